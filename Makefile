@@ -58,7 +58,7 @@ $(GO) build -ldflags '-s -w' -tags $(TAGS),no_grpc -o $(1)/runtime/ $(CONTAINERD
 endef
 
 # The first command compiles the packages of all programs together, while npm downloads packages.
-build: prepare-runtime ## build bin/berthd, bin/berth, bin/berth-helper, and containerd and runc in bin/runtime
+build: prepare-runtime ## build berthd, berth and berth-helper in bin/, plus containerd and runc in bin/runtime
 	@$(GO) list -e -export -deps -tags $(TAGS),$(RUNTIME_TAGS) $(PROGRAMS) $(RUNTIME) >/dev/null 2>&1 & \
 	$(MAKE) --no-print-directory web/dist/index.html; wait
 	$(call build_programs,bin)
@@ -70,50 +70,50 @@ web/dist/index.html: $(shell find web/src -type f ! -name '*.gen.*') web/build.m
 web/node_modules/.package-lock.json: web/package-lock.json
 	cd web && npm ci --ignore-scripts --silent
 
-build-tools: prepare-build ## build bin/berth-sim, a simulator that measures the scheduler
+build-tools: prepare-build ## build bin/berth-sim, the scheduler simulator
 	$(GO_BUILD) -o bin/berth-sim ./test/simulate/berth-sim
 
-test-unit: prepare-build web/dist/index.html $(RUNNER) ## run the tests that need no root
+test-unit: prepare-build web/dist/index.html $(RUNNER) ## run the tests that don't need root
 	@$(RUNNER) unit
 
-test: $(if $(WHY_NO_CONTAINERS),prepare-build web/dist/index.html,prepare-test build) $(RUNNER) ## run test-unit, and the main path with real containers
+test: $(if $(WHY_NO_CONTAINERS),prepare-build web/dist/index.html,prepare-test build) $(RUNNER) ## run test-unit plus the main end-to-end tests with real containers
 	@$(RUNNER) test build/test-result.json
 
 # .ci/run sets TEST_RESULT to the file that "make test" has written.
-test-gate: prepare-gate build $(RUNNER) ## run the tests that .ci/run adds to make test
+test-gate: prepare-gate build $(RUNNER) ## run the extra tests that .ci/run requires beyond make test
 	@$(RUNNER) gate $(TEST_RESULT)
 
-test-full: prepare-full build $(RUNNER) ## run all other tests, or some areas: AREA="hosts gpus"
+test-full: prepare-full build $(RUNNER) ## run all remaining tests (limit with e.g. AREA="hosts gpus")
 	@$(RUNNER) full $(AREA)
 
-torture: prepare-full build $(RUNNER) ## run test-full with larger sizes, and the areas vm-cluster and fleet
+torture: prepare-full build $(RUNNER) ## run test-full at a larger scale, plus the vm-cluster and fleet areas
 	@$(RUNNER) torture $(AREA)
 
 $(RUNNER):
 	@$(GO) build -o $@ ./test/runner
 
-demo: $(if $(WHY_NO_CONTAINERS),prepare-build web/dist/index.html,prepare-run build) ## run a GPU instance in a real container, kill and restart the daemon, then show a made-up lab
+demo: $(if $(WHY_NO_CONTAINERS),prepare-build web/dist/index.html,prepare-run build) ## run a GPU instance in a real container, kill and restart berthd, then open the demo lab
 	$(if $(WHY_NO_CONTAINERS),$(GO_BUILD) -o bin/ $(PROGRAMS),bash test/demo/demo.sh)
 	@bash test/demo/lab.sh "$(WHY_NO_CONTAINERS)"
 
-cluster-demo: prepare-run build ## run a cluster of four simulated hosts that loses its leader and a worker
+cluster-demo: prepare-run build ## run a simulated four-node cluster through leader and worker failures
 	go run ./test/demo/cluster
 
 # The folder has what the driver answers, for the stub of the driver in the tests.
-gpu-test: prepare-run build ## check berth on this host with its NVIDIA GPUs; writes build/gpu-test
+gpu-test: prepare-run build ## test berth on this machine's NVIDIA GPUs (output in build/gpu-test)
 	go test ./test/realgpu -run . -count=1 -timeout 1h -v -real -out $(CURDIR)/build/gpu-test
 
-pictures: prepare-full build ## take pictures of all screens of the demo, in docs/images
+pictures: prepare-full build ## save screenshots of every demo screen to docs/images
 	FONTCONFIG_FILE=$(CURDIR)/test/demo/pictures/fonts.conf go run ./test/demo/pictures
 
-bench: prepare-bench build ## measure the speed of berth; writes docs/performance.md. Options: STEPS="starts idle" AGAINST=COMMIT
+bench: prepare-bench build ## run benchmarks and update docs/performance.md (options: STEPS="starts idle" AGAINST=COMMIT)
 	go run ./test/bench -against="$(AGAINST)" $(STEPS)
 
 # TRACES is the directory with the public traces of GPU clusters. scheduler/experiments.md explains where
 # to download the traces.
 TRACES ?= build/traces
 
-bench-sched: build-tools ## simulate a year of a lab; compare the GPU allocation with published policies on recorded requests
+bench-sched: build-tools ## simulate a year in a lab, and compare GPU allocation with published policies on recorded traces
 	@bin/berth-sim year
 	@test -r $(TRACES)/openb_node_list_gpu_node.csv || { echo "there are no traces in $(TRACES): set TRACES to the directory with the traces (scheduler/experiments.md)" >&2; exit 1; }
 	@mkdir -p build
@@ -129,12 +129,12 @@ bench-sched: build-tools ## simulate a year of a lab; compare the GPU allocation
 
 PACK := bash packaging/package/build.sh $(VERSION) $(NFPM)
 
-deb: build $(NFPM) ## build the Debian package for this machine, build/berth_VERSION_ARCH.deb
+deb: build $(NFPM) ## build the Debian package for this machine (build/berth_VERSION_ARCH.deb)
 	$(PACK) $$(go env GOARCH) bin build deb
 
 # A release is built on amd64. MAX_GLIBC is the version of the C library in RHEL 9; Ubuntu 22.04 has 2.35.
 release: export MAX_GLIBC := 2.34
-release: prepare-release build build-arm64 build-darwin-amd64 build-darwin-arm64 build-windows-amd64 $(NFPM) ## build all files of a release, for amd64 and arm64, in build/release
+release: prepare-release build build-arm64 build-darwin-amd64 build-darwin-arm64 build-windows-amd64 $(NFPM) ## build all amd64 and arm64 release artifacts in build/release
 	rm -rf build/release && mkdir build/release
 	bash packaging/package/notes.sh $(VERSION) >build/release/RELEASE-NOTES.md
 	$(PACK) amd64 bin build/release deb rpm tar darwin windows
@@ -153,28 +153,28 @@ build-darwin-%:
 build-windows-%:
 	GOOS=windows GOARCH=$* CGO_ENABLED=0 $(GO_BUILD) -tags= -o build/windows-$*/ ./cmd/berth
 
-keep-release: prepare-run ## keep this commit and its data for the tests of later versions: RELEASE=v1.2.3
+keep-release: prepare-run ## save this commit and its data for future upgrade tests (RELEASE=v1.2.3)
 	@command -v containerd-shim-runc-v2 >/dev/null || $(MAKE) --no-print-directory build
 	go run -exec 'bash test/releases/keep/otherboot.sh' ./test/releases/keep $(RELEASE)
 	bash test/formats/freeze.sh $(RELEASE)
 
-vm-test: prepare-vm deb ## test the Debian package in a virtual machine with systemd
+vm-test: prepare-vm deb ## test the Debian package in a VM with systemd
 	go run ./test/vm
 
-jupyter-image: prepare-image ## build build/jupyter.tar, an image with Jupyter from Debian packages
+jupyter-image: prepare-image ## build build/jupyter.tar, a Jupyter image made from Debian packages
 	go run ./test/image/jupyter
 
-lint: prepare-build ## run golangci-lint; without a network go vet and gofmt
+lint: prepare-build ## run golangci-lint (or go vet and gofmt when offline)
 	@if $(MAKE) --no-print-directory $(GOLANGCI); then $(GOLANGCI) run ./...; \
 	else echo "lint: golangci-lint $(GOLANGCI_VERSION) can't be downloaded"; go vet ./... && test -z "$$(gofmt -l . | tee /dev/stderr)"; fi
 
 fmt: ## format the Go code
 	go fmt ./...
 
-clean: ## delete all built files
+clean: ## remove build artifacts
 	rm -rf bin build web/node_modules web/dist/*
 
-help: ## list the targets
+help: ## list targets
 	@sed -n 's/^\([a-z-]*\):.* ## /\1\t/p' $(MAKEFILE_LIST) | expand -t 16
 
 prepare-%:

@@ -141,7 +141,7 @@ type Agent struct {
 func New(cfg Config) (*Agent, error) {
 	cfg.setDefaults()
 	if err := os.MkdirAll(filepath.Join(cfg.Dir, "logs"), 0o700); err != nil {
-		return nil, fmt.Errorf("agent: make the log directory: %w", err)
+		return nil, fmt.Errorf("agent: create log directory: %w", err)
 	}
 	file, err := checkpoint.Open(filepath.Join(cfg.Dir, "agent.json"))
 	if err != nil {
@@ -260,8 +260,8 @@ func (a *Agent) VerifyGPUs(ctx context.Context, request model.VerifyNodeRequest)
 }
 
 func (a *Agent) runtimeUnavailable(err error) error {
-	return model.Errorf(model.CodeUnavailable,
-		"the container runtime of node %s doesn't answer; try again when `berth admin node ls` shows it ready: %v", a.cfg.Facts.Name, err)
+	return model.Errorf(model.CodeUnavailable, "container runtime on node %s isn't responding: %v", a.cfg.Facts.Name, err).
+		Advise("Try again when `berth admin node ls` shows the node as ready")
 }
 
 // stamp returns the current time of the boot clock.

@@ -37,7 +37,7 @@ func (a *Agent) watchAssignments(ctx context.Context) error {
 		view, err := a.cfg.Cluster.Assignments(ctx, a.view.at)
 		if err != nil {
 			failures++
-			a.warn("the assignments can't be read from the cluster; containers keep running, and it will be tried again", err)
+			a.warn("failed to fetch assignments; containers keep running, will retry", err)
 			retry.Sleep(ctx, retry.Backoff(failures), nil)
 			continue
 		}
@@ -73,7 +73,7 @@ func (a *Agent) acceptView(view model.AssignmentView) bool {
 		return false
 	}
 	if !a.checkpoint.AcceptView(view.Cluster, view.At) {
-		a.cfg.Log.Warn("an outdated view of the assignments was ignored", "at", view.At)
+		a.cfg.Log.Warn("ignoring stale assignments", "at", view.At)
 		return false
 	}
 	next := map[string]*model.Assignment{}

@@ -12,7 +12,7 @@ import (
 // the agent restarts and so reports everything again, with the fields that fitReport has left out until then.
 func (a *Agent) followClusterVersion(version uint64) error {
 	if version > gate.Version { // this agent would ignore parts of its assignments
-		return &gate.NewerDataError{Data: "the state of the cluster", Version: version}
+		return &gate.NewerDataError{Data: "the cluster state", Version: version}
 	}
 	before := a.clusterVersion.Load()
 	if version <= before {

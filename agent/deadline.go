@@ -139,11 +139,11 @@ func (in *input) expiryReport() *model.RunReport {
 	a := in.assignment
 	if _, reason := in.progress.lifecycle.Deadline(); reason == model.ReasonMaxDuration {
 		return newEndReport(a, model.PhaseFailed, model.ReasonMaxDuration, fmt.Sprintf(
-			"it reached its max duration of %s", words.Seconds(a.Spec.MaxDuration)))
+			"reached max duration (%s)", words.Seconds(a.Spec.MaxDuration)))
 	}
-	message := "its lease has ended and wasn't renewed"
+	message := "time ran out and wasn't renewed"
 	if a.Lease != nil && !a.Lease.PaidUntil.IsZero() {
-		message += "; its time was paid until " + words.ExactTime(a.Lease.PaidUntil)
+		message += " (paid until " + words.ExactTime(a.Lease.PaidUntil) + ")"
 	}
 	return newEndReport(a, model.PhaseStopped, model.ReasonLeaseExpired, message)
 }

@@ -17,7 +17,7 @@ const (
 )
 
 // errDriverSlow reports that the driver didn't answer before deviceCheckTimeout.
-var errDriverSlow = errors.New("the GPU driver didn't answer in time")
+var errDriverSlow = errors.New("GPU driver timed out")
 
 // needsDeviceCheck reports whether the GPUs of the run must be checked before its start.
 func (in *input) needsDeviceCheck() bool {
@@ -43,11 +43,11 @@ func (w *worker) finishDeviceCheck(in input, fault gpu.Fault, err error) {
 	// During the reset of one GPU, no GPU of the host can be read. The run waits for its end, whatever maxDeviceChecks
 	// says.
 	if errors.Is(err, gpu.ErrResetting) || err != nil && w.failures < maxDeviceChecks-1 {
-		w.retryLater("check the GPUs", err)
+		w.retryLater("check GPUs", err)
 		return
 	}
 	if err != nil {
-		w.logFailure("check the GPUs; the run starts without the check", err)
+		w.logFailure("check GPUs (starting anyway)", err)
 	}
 	w.failures = 0
 	w.progress.devicesCheckedAt = w.agent.cfg.Boottime()

@@ -48,7 +48,7 @@ func (a *Agent) pauseFor(volume string) runtime.Pause {
 		if w.containerState == runtime.StateRunning && !w.isStopping && containerspec.VolumeID(a.view.assignments[run]) == volume {
 			return func(ctx context.Context) (func(), error) {
 				if err := a.scheduleThaw(ctx, run); err != nil {
-					a.warn("the guard doesn't know of a container's pause; only berthd can end the pause", err, "run", run)
+					a.warn("failed to notify berth-guard of container pause; only berthd can resume it", err, "run", run)
 				}
 				return a.disk.Pause(ctx, run)
 			}

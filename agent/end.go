@@ -50,7 +50,7 @@ func decideEnd(in input) *model.RunReport {
 		return in.expiryReport()
 	case in.getsNoNewContainer():
 		return newEndReport(a, model.PhaseFailed, model.ReasonExitUnknown,
-			"its container is gone, and its exit status is unknown")
+			"container disappeared; exit status unknown")
 	}
 	return nil
 }
@@ -63,23 +63,24 @@ func exitReport(in *input, exit runtime.Exit) *model.RunReport {
 	case a.Desired == model.RunDesiredStopped:
 		end = newEndReport(a, model.PhaseStopped, stopReason(a), cmp.Or(a.StopMessage, "stopped"))
 		if exit.Known {
-			end.Message += fmt.Sprintf("; exit code %d", exit.Code)
+			end.Message += fmt.Sprintf(" (exit code %d)", exit.Code)
 		}
 	case in.wasEndedByGuard():
 		end = in.expiryReport()
 	case exit.OOM && exit.Known && exit.Code != sigkillExitCode && exit.Code != 0:
 		end = newEndReport(a, model.PhaseFailed, model.ReasonChildOOM, fmt.Sprintf(
-			"it exceeded its memory limit of %s: one of its processes was killed, and its main process ended "+
-				"with exit code %d after %s; give it more memory", words.Size(a.Resources.MemoryMiB), exit.Code, words.Duration(lifetime)))
+			"out of memory (limit %s): a child process was killed, "+
+				"then the run exited with code %d after %s. Request more with --memory",
+			words.Size(a.Resources.MemoryMiB), exit.Code, words.Duration(lifetime)))
 	case exit.OOM && (exit.Code != 0 || !exit.Known):
 		end = newEndReport(a, model.PhaseFailed, model.ReasonOOM, fmt.Sprintf(
-			"it exceeded its memory limit of %s after %s; give it more memory", words.Size(a.Resources.MemoryMiB), words.Duration(lifetime)))
+			"out of memory (limit %s) after %s. Request more with --memory", words.Size(a.Resources.MemoryMiB), words.Duration(lifetime)))
 	case !exit.Known:
 		end = newEndReport(a, model.PhaseFailed, model.ReasonExitUnknown,
-			"its process has ended with an unknown exit status; the node or the container runtime may have been restarted")
+			"exit status unknown; the node or container runtime may have restarted")
 	case exit.PidsExceeded && exit.Code != 0:
 		end = newEndReport(a, model.PhaseFailed, model.ReasonPidsLimit, fmt.Sprintf(
-			"it reached its limit of %d processes and threads, and ended with exit code %d after %s; allow more with --pids-limit, or start fewer",
+			"hit the process and thread limit (%d) and exited with code %d after %s. Raise it with --pids-limit",
 			a.Spec.MaxPids(a.Resources.CPUMilli), exit.Code, words.Duration(lifetime)))
 	case exit.Disk != runtime.DiskHasSpace && exit.Code != 0:
 		end = newEndReport(a, model.PhaseFailed, model.ReasonStorageFull, fmt.Sprintf(
@@ -87,10 +88,10 @@ func exitReport(in *input, exit runtime.Exit) *model.RunReport {
 	case exit.Code == 0:
 		end = newEndReport(a, model.PhaseSucceeded, model.ReasonExited, fmt.Sprintf("exit code 0 after %s", words.Duration(lifetime)))
 		if exit.PidsExceeded {
-			end.Message += fmt.Sprintf("; it reached its limit of %d processes and threads", a.Spec.MaxPids(a.Resources.CPUMilli))
+			end.Message += fmt.Sprintf("; hit the process and thread limit (%d)", a.Spec.MaxPids(a.Resources.CPUMilli))
 		}
 		if exit.OOM {
-			end.Message += fmt.Sprintf("; one of its processes was killed because the run exceeded its memory limit of %s", words.Size(a.Resources.MemoryMiB))
+			end.Message += fmt.Sprintf("; a child process ran out of memory (limit %s)", words.Size(a.Resources.MemoryMiB))
 		}
 	default:
 		end = newEndReport(a, model.PhaseFailed, model.ReasonExited, exitMessage(a, exit.Code, lifetime))
@@ -106,7 +107,7 @@ func newEndReport(a *model.Assignment, phase model.Phase, reason, message string
 // endReportWithContainer returns the final report of a run whose container can't be deleted.
 func endReportWithContainer(p *progress) *model.RunReport {
 	end := *p.end
-	end.Message = fmt.Sprintf("%s; its container can't be deleted, which is tried again, and its devices stay held until then: %s",
+	end.Message = fmt.Sprintf("%s. Its devices stay allocated until the container can be removed (retrying): %s",
 		end.Message, p.stop.deleteError)
 	return &end
 }
@@ -116,28 +117,28 @@ func stopReason(a *model.Assignment) string { return cmp.Or(a.StopReason, reason
 // exitMeanings explains the exit codes that have the same meaning for nearly all programs: the codes of
 // shells, and 128 plus the number of the signal that ended the process.
 var exitMeanings = map[int]string{
-	1:   "the program reported an error",
-	126: "the command can't be executed",
-	127: "the command wasn't found in the image",
-	134: "the program aborted (SIGABRT)",
-	135: "bus error (SIGBUS), which is usual when /dev/shm is full",
-	137: "killed (SIGKILL), but not because of the memory limit",
+	1:   "application error",
+	126: "command isn't executable",
+	127: "command not found in the image",
+	134: "aborted (SIGABRT)",
+	135: "bus error (SIGBUS), often caused by a full /dev/shm",
+	137: "killed (SIGKILL), but not by the memory limit",
 	139: "segmentation fault (SIGSEGV)",
-	143: "ended by SIGTERM, which berth hasn't sent",
+	143: "terminated (SIGTERM), but not by berth",
 }
 
 // exitMessage explains the exit code of a process that failed and that berth hadn't stopped.
 func exitMessage(a *model.Assignment, code int, lifetime time.Duration) string {
 	meaning := exitMeanings[code]
 	if signal := unix.SignalName(unix.Signal(code - 128)); meaning == "" && signal != "" {
-		meaning = "ended by " + signal
+		meaning = "killed by " + signal
 	}
 	text := fmt.Sprintf("exit code %d after %s", code, words.Duration(lifetime))
 	if meaning != "" {
 		text += ": " + meaning
 	}
 	if code == 128+int(unix.SIGBUS) {
-		text += fmt.Sprintf("; /dev/shm had %s: set a larger size with --shm-size", words.Size(a.Spec.ShmSize(a.Resources.MemoryMiB)))
+		text += fmt.Sprintf(". Try a larger --shm-size (currently %s)", words.Size(a.Spec.ShmSize(a.Resources.MemoryMiB)))
 	}
 	return text
 }

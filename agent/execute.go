@@ -23,7 +23,7 @@ func (w *worker) execute(ctx context.Context, next action, in input) error {
 	case doCreate:
 		w.createContainer(actionCtx, in)
 	case doAwaitLease:
-		w.reportDelay(in, reasonAwaitingLease, "everything is ready; the run waits until the cluster grants its lease")
+		w.reportDelay(in, reasonAwaitingLease, "ready; waiting for the cluster to approve the start")
 	case doAwaitGang, doPingGang:
 		w.awaitGang(ctx, next.do, in)
 	case doSetDeadline:

@@ -54,7 +54,7 @@ func (a *Agent) addInterfaces(facts *model.NodeFacts) {
 	}
 	used, faster, err := a.cfg.Interfaces(facts.GangAddress)
 	if err != nil {
-		a.warn("the network interfaces can't be read", err)
+		a.warn("failed to list network interfaces", err)
 		used, faster = a.Facts().GangInterface, a.Facts().FasterInterface
 	}
 	facts.GangInterface, facts.FasterInterface = used, faster

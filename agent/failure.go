@@ -8,6 +8,7 @@ import (
 	"berth/agent/hostcheck"
 	"berth/internal/words"
 	"berth/model"
+	"berth/model/message"
 	"berth/model/redact"
 	"berth/runtime"
 )
@@ -16,8 +17,14 @@ import (
 type failure struct {
 	reason    string
 	message   string // for people
+	advice    string // a sentence that follows the message and the error; optional
 	err       error
 	permanent bool // another try would fail too
+}
+
+// withAdvice appends the failure's advice to a message.
+func (f *failure) withAdvice(text string) string {
+	return message.Plain(text).Advise("%s", f.advice).Message
 }
 
 // failOrRetry schedules another try, or fails the run when the failure is permanent
@@ -25,17 +32,17 @@ type failure struct {
 func (w *worker) failOrRetry(in input, action string, f *failure) {
 	now := w.agent.cfg.Boottime()
 	w.failingSince = cmp.Or(w.failingSince, now)
-	message := redact.Text(fmt.Sprintf("%s: %v", f.message, f.err), w.secrets)
+	text := redact.Text(fmt.Sprintf("%s: %v", f.message, f.err), w.secrets)
 	switch {
 	case f.permanent:
 		w.logFailure(action, f.err)
-		w.progress.end = newEndReport(in.assignment, model.PhaseFailed, f.reason, message)
+		w.progress.end = newEndReport(in.assignment, model.PhaseFailed, f.reason, f.withAdvice(text))
 	case now-w.failingSince >= startTimeout:
 		w.logFailure(action, f.err)
 		w.progress.end = newEndReport(in.assignment, model.PhaseFailed, f.reason,
-			fmt.Sprintf("%s (tried for %s)", message, words.Duration(now-w.failingSince)))
+			f.withAdvice(fmt.Sprintf("%s (gave up after %s)", text, words.Duration(now-w.failingSince))))
 	default:
-		w.reportDelay(in, f.reason, fmt.Sprintf("%s (tried again for up to %s)", message, words.Duration(startTimeout)))
+		w.reportDelay(in, f.reason, f.withAdvice(fmt.Sprintf("%s (retrying for up to %s)", text, words.Duration(startTimeout))))
 		w.retryLater(action, f.err)
 		if errors.Is(f.err, runtime.ErrNoSpace) {
 			w.agent.collector.RemoveImages()

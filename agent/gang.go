@@ -40,9 +40,9 @@ func stepAwaitGang(in input) action {
 // gangReason returns what a waiting member reports. The reason tells the cluster which wait the member has finished.
 func (in *input) gangReason() (reason, message string) {
 	if in.progress.hasReachedGang {
-		return model.ReasonGangConnected, "it reaches all jobs of its gang, and waits until they reach each other"
+		return model.ReasonGangConnected, "connected; waiting for the other ranks to connect"
 	}
-	return model.ReasonWaitingForGang, "it is ready, and waits for the other jobs of its gang"
+	return model.ReasonWaitingForGang, "ready; waiting for the other ranks"
 }
 
 // awaitGang executes an action of stepAwaitGang.
@@ -67,8 +67,8 @@ func (w *worker) finishPing(in input, unreachable []int, err error) {
 	switch {
 	case in.assignment.GangWait == "": // the gang has started: this node had reported the answers before a restart of berthd
 	case err != nil:
-		w.failOrRetry(in, "ping its gang", &failure{err: err, reason: hostcheck.ReasonNetworkFailed,
-			message: "node " + w.agent.cfg.Facts.Name + " can't ping the other jobs of its gang"})
+		w.failOrRetry(in, "ping gang", &failure{err: err, reason: hostcheck.ReasonNetworkFailed,
+			message: "node " + w.agent.cfg.Facts.Name + " can't ping the other ranks"})
 	case len(unreachable) > 0:
 		end := newEndReport(in.assignment, model.PhaseStopped, model.ReasonGangUnreachable,
 			explainUnreachable(in.assignment.Gang, unreachable, w.agent.cfg.GangPort))
@@ -85,12 +85,12 @@ func explainUnreachable(gang *model.AssignedGang, ranks []int, port int) string 
 	own, peer := gang.Members[gang.Rank], gang.Members[ranks[0]]
 	who := peer.Name
 	if len(ranks) > 1 {
-		who += " (and from " + words.Count(len(ranks)-1, "other job") + ")"
+		who += " and " + words.Count(len(ranks)-1, "other rank")
 	}
 	if peer.Node == own.Node {
-		return fmt.Sprintf("%s gets no answer from %s on the same node, %s: a cluster admin must check the log of berthd there", own.Name, who, own.Node)
+		return fmt.Sprintf("%s can't reach %s on the same node (%s). Ask a cluster admin to check the berthd log there", own.Name, who, own.Node)
 	}
-	return fmt.Sprintf("%s gets no answer from %s: node %s (%s) can't reach node %s (%s) at UDP port %d; "+
-		"a cluster admin must open this port in both directions, or set [network] gang_address to addresses that reach each other",
-		own.Name, who, own.Node, own.Address, peer.Node, peer.Address, port)
+	return fmt.Sprintf("%s can't reach %s: no response from node %s (%s) on UDP port %d when pinged from node %s (%s). "+
+		"Ask a cluster admin to open the port in both directions or fix [network] gang_address",
+		own.Name, who, peer.Node, peer.Address, port, own.Node, own.Address)
 }

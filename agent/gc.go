@@ -19,7 +19,7 @@ func (a *Agent) newCollector() *gc.Collector {
 		RemoveUploads: a.removeUploads, IsOnlyHost: a.cfg.IsOnlyHost,
 		ImagesChanged: func(ctx context.Context) {
 			if _, err := a.images.Refresh(ctx); err != nil {
-				a.warn("the images can't be listed", err)
+				a.warn("failed to list images", err)
 			}
 		},
 		Report: func(r model.Report) {

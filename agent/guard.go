@@ -105,7 +105,7 @@ func (w *worker) newGuardDeadline(end checkpoint.Deadline) (guard.Deadline, erro
 	}
 	if err != nil { // the process has ended
 		w.isContainerStale = true
-		return d, fmt.Errorf("read the container's cgroups: %w", err)
+		return d, fmt.Errorf("read container cgroups: %w", err)
 	}
 	return d, nil
 }
@@ -117,9 +117,9 @@ func (w *worker) handleGuardError(in input, err error) {
 	a, p := w.agent, &w.progress
 	if in.container.State == runtime.StateCreated {
 		p.guard.killedBeforeStart = errors.Is(err, guard.ErrEnded)
-		w.failOrRetry(in, "store its deadline with the guard", &failure{
+		w.failOrRetry(in, "register deadline", &failure{
 			reason: reasonNoGuard, err: err, permanent: errors.Is(err, guard.ErrInvalid),
-			message: "the guard of node " + a.cfg.Facts.Name + " can't store the deadline of the run, which has a time limit",
+			message: "can't enforce the run's time limit on node " + a.cfg.Facts.Name,
 		})
 		return
 	}
@@ -134,7 +134,7 @@ func (w *worker) retryGuard(err error) {
 	p.guard.failures++
 	p.guard.retryAt = w.agent.cfg.Boottime() + retry.Backoff(p.guard.failures)
 	if p.guard.failures == 1 || p.guard.failures%100 == 0 {
-		w.agent.warn("the guard doesn't answer for a run; it will be tried again", err, "run", w.run, "tries", p.guard.failures)
+		w.agent.warn("berth-guard isn't responding; will retry", err, "run", w.run, "tries", p.guard.failures)
 	}
 }
 
@@ -203,7 +203,7 @@ func (w *worker) setGraceDeadline(ctx context.Context, in input) (termed bool) {
 		entry, err = a.guardEntry(ctx, w.run)
 	}
 	if err != nil {
-		a.warn("the guard can't store the end of a run's grace; only this daemon can kill the run now", err, "run", w.run)
+		a.warn("failed to register grace period with berth-guard; only berthd can kill the run", err, "run", w.run)
 	}
 	return entry != nil && entry.Termed != 0
 }
@@ -216,6 +216,6 @@ func (w *worker) clearDeadline(ctx context.Context) {
 		return
 	}
 	if err := w.agent.cfg.Guard.Clear(ctx, w.run); err != nil {
-		w.agent.warn("the guard can't remove the deadline of a run; it will be tried again", err, "run", w.run)
+		w.agent.warn("failed to clear run deadline; will retry", err, "run", w.run)
 	}
 }

@@ -31,7 +31,7 @@ func (a *Agent) sendHeartbeats(ctx context.Context) {
 			lastWarning, lastAnswered = 0, now
 		} else if lastWarning == 0 || now >= lastWarning+heartbeatWarnInterval {
 			lastWarning = now
-			a.warn("the heartbeats of this node fail, so leases aren't renewed; it will be tried again", err)
+			a.warn("heartbeat failed, so leases aren't being renewed; will retry", err)
 		}
 		retry.Sleep(ctx, model.HeartbeatInterval, a.heartbeatNow)
 	}

@@ -59,12 +59,13 @@ func (r hostRuns) WaitUntilSynced(ctx context.Context) error {
 	case <-time.After(readyTimeout):
 	}
 	a.mu.Lock()
-	missing := "the cluster's assignments"
+	missing := "the cluster"
 	if !a.containersListed {
 		missing = "its container runtime"
 	}
 	a.mu.Unlock()
-	return model.Errorf(model.CodeUnavailable, "node %s has just started and waits for %s; try again soon", a.cfg.Facts.Name, missing)
+	return model.Errorf(model.CodeUnavailable, "node %s just started and is waiting for %s", a.cfg.Facts.Name, missing).
+		Advise("Try again shortly")
 }
 
 // CheckRunning returns an API error unless the container of the run is running.
@@ -87,16 +88,18 @@ func (r hostRuns) CheckRunning(ctx context.Context, run string) error {
 	}
 	switch {
 	case assignment == nil && known == "":
-		return model.Errorf(model.CodeNotFound, "node %s has no run %s", a.cfg.Facts.Name, run)
+		return model.Errorf(model.CodeNotFound, "run %s not found on node %s", run, a.cfg.Facts.Name)
 	case known == runtime.StateRunning && a.disk.IsFull():
-		return model.Errorf(model.CodeUnavailable,
-			"the container is frozen, because the disk of node %s is full; it continues when the disk has space again", a.cfg.Facts.Name)
+		return model.Errorf(model.CodeUnavailable, "container is frozen because node %s is out of disk space", a.cfg.Facts.Name).
+			Advise("It will resume once space has been freed")
 	case known == runtime.StateRunning:
 		return a.disk.WaitUntilResumed(ctx, run) // no command can start in a paused container
 	case known == runtime.StateExited || assignment == nil || assignment.Phase.IsTerminal():
-		return model.Errorf(model.CodeConflict, "the run has ended; start its instance again")
+		return model.Errorf(model.CodeConflict, "run has already finished").
+			Advise("Start the instance again")
 	}
-	return model.Errorf(model.CodeConflict, "the run is %s; wait until its container is running", assignment.Phase)
+	return model.Errorf(model.CodeConflict, "run is %s", assignment.Phase).
+		Advise("Try again once it's running")
 }
 
 // Redact removes the secrets of a run from an error.

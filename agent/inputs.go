@@ -28,7 +28,7 @@ func (p *preparer) fetchInputs(ctx context.Context, image string, resources *con
 	if err == nil {
 		err = p.unpackInputs(ctx, image, &containerspec.Resources{Disk: resources.Disk, Inputs: dir}, received)
 	}
-	f := &failure{err: err, reason: reasonInputsFailed, message: "its inputs are missing"}
+	f := &failure{err: err, reason: reasonInputsFailed, message: "can't fetch inputs"}
 	refusal, isFromCluster := errors.AsType[*model.Error](err)
 	switch size := p.diskSpec().SizeMiB; {
 	case err == nil:
@@ -36,12 +36,12 @@ func (p *preparer) fetchInputs(ctx context.Context, image string, resources *con
 		return nil
 	case errors.Is(err, errHostDiskFull):
 		f.err, f.reason = runtime.ErrNoSpace, model.ReasonDiskFull
-		f.message = fmt.Sprintf("the disk of node %s is too full for the inputs", p.agent.cfg.Facts.Name)
+		f.message = fmt.Sprintf("node %s is too low on disk space for the inputs", p.agent.cfg.Facts.Name)
 	case errors.Is(err, runtime.ErrNoSpace):
 		const gib = 1024
-		f.permanent, f.message = true, "its inputs don't fit on its volume of "+words.Size(size)
+		f.permanent, f.message = true, "inputs don't fit on the "+words.Size(size)+" volume"
 		needed := size + max(p.assignment.InputsMiB, received.Load()>>20)
-		f.err = fmt.Errorf("start it again with --storage %s", words.FlagSize((needed+gib-1)/gib*gib))
+		f.err, f.advice = runtime.ErrNoSpace, fmt.Sprintf("Try again with --storage %s", words.FlagSize((needed+gib-1)/gib*gib))
 	case isFromCluster:
 		f.permanent, f.err = refusal.Code == model.CodeDenied || refusal.Code == model.CodeInvalid, errors.New(refusal.Message)
 	default:
@@ -128,6 +128,6 @@ func (a *Agent) freeInputs(ctx context.Context, volume string) {
 		}
 	}
 	if err != nil {
-		a.warn("the inputs of an ended run can't be deleted; the next run on the volume tries again", err, "volume", volume)
+		a.warn("failed to delete inputs from finished run; will retry on the volume's next run", err, "volume", volume)
 	}
 }

@@ -45,7 +45,7 @@ func (a *Agent) monitorHost(ctx context.Context) {
 				report.BasicFacts = &model.BasicFacts{Name: a.cfg.Facts.Name, Version: a.cfg.Facts.Version, ClusterVersion: a.cfg.Facts.ClusterVersion}
 			}
 			a.reports.Add(report)
-			a.cfg.Log.Info("the readiness of this node changed", "ready", readiness.Ready, "reason", readiness.Reason, "message", readiness.Message)
+			a.cfg.Log.Info("node readiness changed", "ready", readiness.Ready, "reason", readiness.Reason, "message", readiness.Message)
 		}
 		a.startTest.SetFault(&readiness) // after the report, so that a requeued run isn't placed here again
 		wait := reconcileInterval
@@ -102,7 +102,7 @@ func (a *Agent) checkHost(ctx context.Context, last *hostReport) model.Readiness
 	a.updateContainers(list)
 	if readsDevices { // after updateContainers, so that processes of runs aren't taken for processes outside of berth
 		if err := a.devices.FindForeignUse(ctx); err != nil {
-			a.warn("the use of the GPUs can't be checked", err)
+			a.warn("failed to check for other processes on GPUs", err)
 		}
 	}
 	return ready
@@ -119,12 +119,12 @@ func notReadyForGPU(err error) model.Readiness {
 func notReadyForRuntime(err error) model.Readiness {
 	if errors.Is(err, runtime.ErrInsecure) {
 		return model.Readiness{Reason: reasonRuntimeInsecure, Text: message.New("%s", err.Error()).
-			Advise("running containers continue")}
+			Advise("Running containers aren't affected")}
 	}
 	return model.Readiness{
 		Reason: reasonRuntimeDown,
-		Text: message.New("the container runtime doesn't answer").
-			Advise("%v; running containers continue, and new ones start when it answers again", err),
+		Text: message.New("container runtime isn't responding: %v", err).
+			Advise("Running containers aren't affected. New ones will start once it's back"),
 	}
 }
 
@@ -143,7 +143,7 @@ func (a *Agent) checkHardware(ctx context.Context, info runtime.Info, last *host
 	ctx, cancel := context.WithTimeout(ctx, readingsTimeout)
 	defer cancel()
 	if err := a.devices.CheckReadings(ctx, inventory); err != nil && !errors.Is(err, gpu.ErrSlow) {
-		a.warn("the health of the GPUs can't be checked", err)
+		a.warn("failed to check GPU health", err)
 	}
 	return nil
 }

@@ -22,7 +22,7 @@ import (
 func (p *preparer) attachNetwork(ctx context.Context, hostPorts map[string]int, resources *containerspec.Resources) (f *failure, moved map[string]int) {
 	var err error
 	if p.rdma, err = p.agent.cfg.RDMA.DevicesFor(p.assignment.Gang); err != nil {
-		return &failure{err: err, reason: model.ReasonHostNotReady, message: "its gang gets no RDMA on node " + p.agent.cfg.Facts.Name, permanent: true}, nil
+		return &failure{err: err, reason: model.ReasonHostNotReady, message: "RDMA is unavailable on node " + p.agent.cfg.Facts.Name, permanent: true}, nil
 	}
 	attachment, err := p.tryAttach(ctx, hostPorts)
 	if errors.Is(err, runtime.ErrPortTaken) {
@@ -56,7 +56,7 @@ func (w *worker) reportMovedAddress(in *input) {
 	}
 	if address := w.agent.checkpoint.MovedAddress(in.assignment); address != "" {
 		w.queueReport(in.assignment, model.PhaseRunning, reasonRunning,
-			model.MessageRunning+"; its ports are now published at "+address+", the new address of its node")
+			model.MessageRunning+"; ports moved to the node's new address "+address)
 	}
 }
 
@@ -116,14 +116,14 @@ func (p *preparer) hostPorts(conflict checkpoint.PortConflict) (map[string]int, 
 }
 
 func explainNetworkError(node string, err error) *failure {
-	f := &failure{err: err, reason: hostcheck.ReasonNetworkFailed, message: "its network can't be created on node " + node}
+	f := &failure{err: err, reason: hostcheck.ReasonNetworkFailed, message: "can't set up networking on node " + node}
 	switch {
 	case errors.Is(err, runtime.ErrInvalid):
 		f.permanent = true
 	case errors.Is(err, runtime.ErrNoAddress):
-		f.reason, f.message = reasonNoAddress, "node "+node+" has no free address for containers; enlarge [network] subnet there"
+		f.reason, f.message, f.advice = reasonNoAddress, "node "+node+" is out of container IP addresses", "Expand its [network] subnet"
 	case errors.Is(err, runtime.ErrPortTaken), errors.Is(err, checkpoint.ErrNoPorts):
-		f.reason, f.message = reasonNoPort, "node "+node+" has no free port for the run; enlarge [network] port_range there"
+		f.reason, f.message, f.advice = reasonNoPort, "node "+node+" is out of ports", "Expand its [network] port_range"
 	}
 	return f
 }
@@ -137,7 +137,7 @@ func publishedPorts(a *model.Assignment, address string, host map[string]int) ([
 		}
 		number, err := strconv.Atoi(port.Number)
 		if err != nil {
-			return nil, fmt.Errorf("port %s of the template: %q is no number: %w", port.Name, port.Number, runtime.ErrInvalid)
+			return nil, fmt.Errorf("template port %s isn't a number (got %q): %w", port.Name, port.Number, runtime.ErrInvalid)
 		}
 		list = append(list, runtime.PublishedPort{HostIP: address, HostPort: host[port.Name], Container: number})
 	}

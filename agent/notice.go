@@ -34,7 +34,7 @@ func (n notice) encode() string {
 	}
 	text, err := json.Marshal(n)
 	if err != nil {
-		panic(fmt.Sprintf("agent: a notice can't be encoded: %v", err)) // only a year above 9999 can't be encoded
+		panic(fmt.Sprintf("agent: encode notice: %v", err)) // only a year above 9999 can't be encoded
 	}
 	return string(text) + "\n"
 }
@@ -74,7 +74,7 @@ func (w *worker) writeFiles(a *model.Assignment) {
 	w.progress.keysText = keysText(a)
 	path := filepath.Join(filepath.Dir(w.agent.noticePath(w.run)), containerspec.AuthorizedKeysName)
 	if err := replaceNoticeFile(path, w.progress.keysText); err != nil {
-		w.agent.warn("the SSH keys of a run can't be written", err, "run", w.run)
+		w.agent.warn("failed to write SSH keys for run", err, "run", w.run)
 	}
 }
 
@@ -82,7 +82,7 @@ func (w *worker) writeFiles(a *model.Assignment) {
 func (w *worker) writeGangFiles(a *model.Assignment) error {
 	for name, text := range containerspec.GangFiles(a) {
 		if err := replaceNoticeFile(filepath.Join(filepath.Dir(w.agent.noticePath(w.run)), name), text); err != nil {
-			return fmt.Errorf("write the host file of its gang: %w", err)
+			return fmt.Errorf("write gang hostfile: %w", err)
 		}
 	}
 	return nil
@@ -92,7 +92,7 @@ func (w *worker) writeGangFiles(a *model.Assignment) error {
 func (w *worker) writeNotice(text string) {
 	w.progress.noticeText = text
 	if err := replaceNoticeFile(w.agent.noticePath(w.run), text); err != nil {
-		w.agent.warn("a run's notice can't be written", err, "run", w.run)
+		w.agent.warn("failed to write run notice", err, "run", w.run)
 	}
 }
 
@@ -123,6 +123,6 @@ func replaceNoticeFile(path, text string) error {
 
 func (a *Agent) removeNotice(run string) {
 	if err := os.RemoveAll(filepath.Dir(a.noticePath(run))); err != nil {
-		a.warn("a run's notice can't be removed; it will be tried again", err, "run", run)
+		a.warn("failed to remove run notice; will retry", err, "run", run)
 	}
 }

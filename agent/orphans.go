@@ -76,7 +76,7 @@ func (a *Agent) reportOrphans() {
 func (w *worker) reportOrphan(reason string) error {
 	w.progress.orphanReason = reason
 	placement, _ := containerspec.ParseLabels(w.container)
-	w.agent.cfg.Log.Warn("a container has no assigned run; it keeps running until an operator ends it",
+	w.agent.cfg.Log.Warn("found orphaned container; it will keep running until an admin stops it",
 		"container", w.run, "reason", reason, "cluster", placement.Cluster)
 	o := model.Orphan{
 		Container: w.run, Cluster: placement.Cluster, Epoch: placement.Epoch, Devices: containerspec.UUIDs(placement.Devices), Reason: reason,

@@ -39,7 +39,7 @@ func (w *worker) prepareResources(ctx context.Context, in input) error {
 		return nil
 	}
 	if other != "" {
-		w.reportDelay(in, reasonInUse, fmt.Sprintf("it waits for its volume or ports, which %s still uses", other))
+		w.reportDelay(in, reasonInUse, fmt.Sprintf("waiting for %s to release the volume or ports", other))
 		w.retryLater("prepare", fmt.Errorf("in use by %s", other))
 		return nil
 	}
@@ -49,7 +49,7 @@ func (w *worker) prepareResources(ctx context.Context, in input) error {
 	p := &preparer{agent: a, run: w.run, assignment: assignment, address: a.cfg.Publish.Address()}
 	ports, err := p.hostPorts(checkpoint.PortConflict{})
 	if errors.Is(err, checkpoint.ErrNoPorts) {
-		w.failOrRetry(in, "prepare", &failure{reason: reasonNoPort, message: "node " + a.cfg.Facts.Name + " has no free port for the run", err: err})
+		w.failOrRetry(in, "prepare", &failure{reason: reasonNoPort, message: "node " + a.cfg.Facts.Name + " is out of ports", err: err})
 		return nil
 	} else if err != nil {
 		return err
@@ -57,10 +57,10 @@ func (w *worker) prepareResources(ctx context.Context, in input) error {
 	w.progress.networkAttached, w.progress.mountedDisk = true, containerspec.DiskID(w.run, containerspec.VolumeID(assignment))
 	image := w.progress.image
 	if upload := assignment.Spec.Upload; upload != nil {
-		w.reportDelay(in, reasonUpload, fmt.Sprintf("copying the uploaded files to its volume (%s, compressed)", words.Bytes(upload.Size)))
+		w.reportDelay(in, reasonUpload, fmt.Sprintf("copying uploaded files to the volume (%s compressed)", words.Bytes(upload.Size)))
 	}
 	if assignment.InputsMiB > 0 && w.progress.reason != reasonInputsFailed {
-		w.reportDelay(in, reasonInputs, "copying the results of the jobs that it has waited for to its volume")
+		w.reportDelay(in, reasonInputs, "copying results from upstream jobs to the volume")
 	}
 	timeout := prepareTimeout + model.TransferTime(assignment.InputsMiB)
 	w.startTask(ctx, &w.prepareTask, timeout, func(ctx context.Context) func(input) {
@@ -86,9 +86,9 @@ func (w *worker) prepareResources(ctx context.Context, in input) error {
 // finishPreparing stores the result of prepareResources.
 func (w *worker) finishPreparing(in input, resources *containerspec.Resources, moved map[string]int, failures ...*failure) {
 	for name, port := range moved {
-		message := fmt.Sprintf("its port %s is now published at %d, because another program on node %s uses the old port",
+		message := fmt.Sprintf("port %s moved to %d because another process on node %s took the old one",
 			name, port, w.agent.cfg.Facts.Name)
-		w.runLog().Warn("another program uses the published port of a run; the run gets a new one", "port", name, "host_port", port)
+		w.runLog().Warn("published port is in use by another process; assigned a new one", "port", name, "host_port", port)
 		w.reportDelay(in, reasonPortMoved, message)
 		w.progress.runningNotes += "; " + message // repeated when the run is running, where its user sees it
 	}
@@ -108,7 +108,7 @@ func (w *worker) handlePrepareError(in input, f *failure) {
 		w.retryRuntime(in, f.err)
 	case errors.Is(f.err, errNoImageUser) && errors.Is(f.err, runtime.ErrNotFound):
 		w.progress.image = "" // the image was removed: find or pull it again
-		w.failOrRetry(in, "read the image's user", f)
+		w.failOrRetry(in, "read image user", f)
 	case f.reason == model.ReasonHostNotReady: // back to the queue; the scheduler gets fresh data about this host
 		w.agent.checkHardwareNow()
 		w.progress.end = newEndReport(in.assignment, model.PhaseStopped, f.reason, f.message+": "+f.err.Error())
@@ -133,7 +133,7 @@ func (p *preparer) findShares(r *containerspec.Resources) *failure {
 		share := p.agent.shares.Find(m.Name)
 		if share.Problem != "" {
 			return &failure{reason: reasonNoShare,
-				message: fmt.Sprintf("share %s can't be used on node %s", m.Name, p.agent.cfg.Facts.Name), err: errors.New(share.Problem)}
+				message: fmt.Sprintf("share %s is unavailable on node %s", m.Name, p.agent.cfg.Facts.Name), err: errors.New(share.Problem)}
 		}
 		r.Shares = append(r.Shares, runtime.Mount{Source: share.Path, Target: m.Target, ReadOnly: share.ReadOnly, Share: true})
 		if slices.Contains(*p.agent.hubCaches.Load(), m.Name) {

@@ -49,7 +49,7 @@ func (w *worker) startProbe(ctx context.Context, in input) {
 	a, assignment, p := w.agent, in.assignment, *in.assignment.Spec.Probe
 	timeout := time.Duration(cmp.Or(p.Timeout, model.DefaultProbeTimeout)) * time.Second
 	w.reportReason(in, model.PhaseStarting, reasonAwaitingProbe, fmt.Sprintf(
-		"its container is running; it is ready when %s, within %s", describeProbe(p), words.Duration(timeout)))
+		"container started; waiting for %s (timeout %s)", describeProbe(p), words.Duration(timeout)))
 	elapsed := max(0, a.cfg.Boottime()-milliseconds(in.progress.lifecycle.StartedMS)) // the timeout counts from the start of the process
 	left := max(timeout-elapsed, 0)
 	probe := prober{networks: a.cfg.Networks, boottime: a.cfg.Boottime, assignment: assignment, secrets: w.secrets}
@@ -63,16 +63,16 @@ func (w *worker) startProbe(ctx context.Context, in input) {
 		}
 		return func(in input) {
 			w.progress.end = newEndReport(in.assignment, model.PhaseFailed, reasonNotReady, redact.Text(fmt.Sprintf(
-				"not ready after %s: the probe waits until %s; the last error: %v", words.Duration(timeout), describeProbe(p), last), w.secrets))
+				"timed out after %s waiting for %s (last error: %v)", words.Duration(timeout), describeProbe(p), last), w.secrets))
 		}
 	})
 }
 
 func describeProbe(p model.Probe) string {
 	if p.HTTPPath == "" {
-		return "port " + p.Port + " accepts connections"
+		return "port " + p.Port + " to accept connections"
 	}
-	return fmt.Sprintf("port %s answers GET %s with a status below 500", p.Port, p.HTTPPath)
+	return fmt.Sprintf("port %s to respond to GET %s", p.Port, p.HTTPPath)
 }
 
 // prober asks the container of one run whether it is ready.
@@ -104,7 +104,7 @@ func (p *prober) once(ctx context.Context) error {
 	probe := p.assignment.Spec.Probe
 	port, err := strconv.Atoi(probe.Port)
 	if err != nil {
-		return fmt.Errorf("port %q is no number", probe.Port)
+		return fmt.Errorf("invalid port %q", probe.Port)
 	}
 	dial := func(ctx context.Context, _, _ string) (net.Conn, error) {
 		return p.networks.Dial(ctx, p.assignment.Run, port)
@@ -126,7 +126,7 @@ func (p *prober) once(ctx context.Context) error {
 	}
 	request, err := http.NewRequestWithContext(ctx, http.MethodGet, probeURL(p.assignment, p.secrets), nil)
 	if err != nil {
-		return errors.New("the path of the probe isn't valid")
+		return errors.New("invalid readiness probe path")
 	}
 	response, err := client.Do(request)
 	if err != nil {
@@ -135,7 +135,7 @@ func (p *prober) once(ctx context.Context) error {
 	_, _ = io.CopyN(io.Discard, response.Body, maxProbeHeader) // so that the server can finish a short page
 	response.Body.Close()
 	if response.StatusCode >= http.StatusInternalServerError {
-		return fmt.Errorf("status %d", response.StatusCode)
+		return fmt.Errorf("HTTP status %d", response.StatusCode)
 	}
 	return nil
 }

@@ -18,7 +18,7 @@ const pullTimeout = 24 * time.Hour
 // actionCtx limits the search, and ctx limits the pull.
 func (w *worker) ensureImage(ctx, actionCtx context.Context, in input) {
 	spec := in.assignment.Spec
-	w.reportPhase(in, model.PhasePulling, reasonPulling, "looking for image "+spec.Image)
+	w.reportPhase(in, model.PhasePulling, reasonPulling, "checking for image "+spec.Image)
 	reference, err := w.agent.images.Find(actionCtx, images.OwnerOf(in.assignment), spec.Image, spec.ImageDigest)
 	switch {
 	case errors.Is(err, images.ErrMissing):
@@ -31,15 +31,15 @@ func (w *worker) ensureImage(ctx, actionCtx context.Context, in input) {
 }
 
 func (w *worker) retryRuntime(in input, err error) {
-	w.reportDelay(in, reasonRuntimeDown, "the node's container runtime doesn't answer: "+w.redact(err).Error())
-	w.retryLater("get the image", err)
+	w.reportDelay(in, reasonRuntimeDown, "node's container runtime isn't responding: "+w.redact(err).Error())
+	w.retryLater("fetch image", err)
 }
 
 // pullImage starts a task that pulls the image from its registry.
 func (w *worker) pullImage(ctx context.Context, in input) {
 	assignment := in.assignment
 	w.progress.reason = "" // otherwise reportDelay skips the report: ensureImage has used the same reason
-	w.reportDelay(in, reasonPulling, "pulling image "+assignment.Spec.Image+" from its registry")
+	w.reportDelay(in, reasonPulling, "pulling image "+assignment.Spec.Image)
 	w.startTask(ctx, &w.prepareTask, pullTimeout, func(ctx context.Context) func(input) {
 		reference, err := w.agent.images.PullForRun(ctx, assignment)
 		if err != nil {

@@ -22,7 +22,7 @@ func (w *worker) detachNetwork(ctx context.Context, in input) {
 	a := w.agent
 	a.cfg.Crash(crashBeforeDetach)
 	if err := a.cfg.Networks.Detach(ctx, w.run); err != nil {
-		w.retryRelease(in, "detach the network", fmt.Errorf("its network can't be detached: %w", err))
+		w.retryRelease(in, "detach network", fmt.Errorf("can't detach the network: %w", err))
 		return
 	}
 	a.cfg.Crash(crashAfterDetach)
@@ -48,7 +48,7 @@ func (w *worker) unmountDisk(ctx context.Context, in input) {
 			a.freeInputs(ctx, id)
 		}
 		if err := release(ctx, id); err != nil {
-			w.retryRelease(in, "unmount the volume", fmt.Errorf("its volume %s can't be unmounted: %w", id, err))
+			w.retryRelease(in, "unmount volume", fmt.Errorf("can't unmount volume %s: %w", id, err))
 			return
 		}
 		a.cfg.Crash(crashAfterUnmount)
@@ -68,7 +68,7 @@ func (a *Agent) reportIdleVolume(ctx context.Context, id string) {
 	}
 	list, err := a.cfg.Volumes.List(ctx)
 	if err != nil {
-		a.warn("the size of an unmounted volume can't be read, so its whole size stays reserved", err, "volume", id)
+		a.warn("failed to read unmounted volume's usage; keeping its full size reserved", err, "volume", id)
 		return
 	}
 	for _, v := range list {
@@ -95,10 +95,10 @@ func (w *worker) releaseDevices(ctx context.Context, in input) {
 	// If a process has run, the GPUs' memory must be free too. A container that belongs to no known run may have had one.
 	hasRun := in.assignment == nil || w.progress.lifecycle.StartedMS != 0
 	if err := a.devices.CheckUnused(ctx, w.run, releases, hasRun); errors.Is(err, gpu.ErrResetting) {
-		w.retryLater("release the devices", err) // the devices aren't stuck
+		w.retryLater("release devices", err) // the devices aren't stuck
 		return
 	} else if err != nil {
-		w.retryRelease(in, "release the devices", err)
+		w.retryRelease(in, "release devices", err)
 		return
 	}
 	w.failures = 0
@@ -127,7 +127,7 @@ func (w *worker) retryRelease(in input, action string, err error) {
 	if fault, ok := errors.AsType[devices.FaultError](err); ok {
 		text = fault.Text
 	}
-	text = text.Advise("the node tries again to release its GPUs")
+	text = text.Advise("The node will keep trying to release the GPUs")
 	releases := w.heldDevices(in)
 	if now-p.release.failedAt < killTimeout || len(releases) == 0 || p.release.reported == text.Message {
 		return

@@ -18,13 +18,13 @@ func (a *Agent) sendReports(ctx context.Context) {
 		err := a.cfg.Cluster.Report(ctx, a.fitReport(batch))
 		if reports.IsRefusal(err) {
 			a.count(&a.stats.ReportFailures)
-			a.warn("the cluster has refused a report; only its valid parts will be sent again", err)
+			a.warn("cluster rejected a report; resending only the valid parts", err)
 			return err
 		}
 		if err != nil {
 			failures++
 			a.count(&a.stats.ReportFailures)
-			a.warn("the cluster didn't record a report; it will be sent again", err)
+			a.warn("failed to send report to cluster; will retry", err)
 			retry.Sleep(ctx, retry.Backoff(failures), nil)
 			return err
 		}

@@ -10,12 +10,12 @@ import (
 
 // errRestart makes Agent.Run call reset and start its loops again, within the same process. The agent then has only its
 // checkpoint file, and reports everything to the cluster again.
-var errRestart = errors.New("the agent restarts, and containers keep running")
+var errRestart = errors.New("restarting agent (containers keep running)")
 
 // The reasons for a restart.
 var (
-	errRestored = fmt.Errorf("the cluster was restored; %w", errRestart)
-	errUpgraded = fmt.Errorf("the cluster version has risen; %w", errRestart)
+	errRestored = fmt.Errorf("cluster was restored; %w", errRestart)
+	errUpgraded = fmt.Errorf("cluster was upgraded; %w", errRestart)
 )
 
 // isRestored reports whether the cluster was restored or recovered since the agent received its last view (the list of

@@ -65,6 +65,6 @@ func (w *worker) saveMetrics(ctx context.Context, job *model.Assignment) {
 		}
 	}
 	if err != nil {
-		a.warn("the metrics of a run can't be saved", err, "run", w.run)
+		a.warn("failed to save run metrics", err, "run", w.run)
 	}
 }

@@ -35,14 +35,14 @@ func (w *worker) logEnd(end *model.RunReport) {
 	if end.ExitCode != nil {
 		log = log.With("exit_code", *end.ExitCode)
 	}
-	log.Info("run ended", "lived", milliseconds(end.LivedMS).String(), "message", end.Message)
+	log.Info("run finished", "lived", milliseconds(end.LivedMS).String(), "message", end.Message)
 }
 
 // logEndByCluster logs the end of a run whose end this node doesn't report, because the cluster has ended the run
 // already, as after the node was cut off.
 func (w *worker) logEndByCluster(in input) {
 	end := model.RunReport{Phase: model.PhaseLost, Reason: "ended_by_cluster", LivedMS: in.livedMS(),
-		Message: "the cluster had ended the run before; its container is removed"}
+		Message: "run was already terminated by the cluster; removing its container"}
 	if in.assignment != nil {
 		end.Phase = in.assignment.Phase
 	}

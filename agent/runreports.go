@@ -38,7 +38,7 @@ func (w *worker) reportReason(in input, phase model.Phase, reason, message strin
 
 func (w *worker) queueReport(a *model.Assignment, phase model.Phase, reason, message string) {
 	if w.progress.phase != phase || w.progress.reason != reason {
-		w.runLog().Info("run changed", "phase", phase, "reason", reason, "message", message)
+		w.runLog().Info("run status changed", "phase", phase, "reason", reason, "message", message)
 	}
 	w.progress.phase, w.progress.reason = phase, reason
 	run := model.RunReport{Run: a.Run, Epoch: a.Epoch, Phase: phase, Reason: reason, Message: message}

@@ -8,7 +8,7 @@ import (
 	"berth/model"
 )
 
-var errSearchTooLong = errors.New("the search takes more than an hour")
+var errSearchTooLong = errors.New("search timed out after 1h")
 
 // FindSecrets implements model.NodeService.
 func (a *Agent) FindSecrets(ctx context.Context, order model.SecretSearch) (found []secretscan.Finding, err error) {

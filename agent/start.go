@@ -23,14 +23,14 @@ import (
 
 // errDevicesUnknown reports that the runtime hasn't got the devices of this host
 // yet.
-var errDevicesUnknown = errors.New("the devices of this node aren't known yet")
+var errDevicesUnknown = errors.New("node's devices haven't been detected yet")
 
-const messageCreated = "its container is created"
+const messageCreated = "container created"
 
 func (w *worker) reserveDevices(in input) error {
 	if len(in.assignment.Devices) > 0 && !w.agent.devices.IsConfigured() {
-		w.reportDelay(in, reasonGPUDown, "the GPUs of the node can't be read; the run starts when the driver answers again")
-		w.retryLater("take devices", errDevicesUnknown)
+		w.reportDelay(in, reasonGPUDown, "waiting for the node's GPU driver to respond")
+		w.retryLater("reserve devices", errDevicesUnknown)
 		return nil
 	}
 	if message := w.agent.devices.AwaitsTest(in.assignment.Devices); message != "" {
@@ -44,7 +44,7 @@ func (w *worker) reserveDevices(in input) error {
 	switch {
 	case errors.As(err, &busy):
 		w.reportDelay(in, reasonDeviceBusy, busy.Error())
-		w.retryLater("take devices", busy)
+		w.retryLater("reserve devices", busy)
 	case errors.As(err, &stale):
 		w.progress.end = newEndReport(in.assignment, model.PhaseFailed, reasonStaleEpoch, stale.Error())
 	case err != nil:
@@ -69,7 +69,7 @@ func (w *worker) askGoAhead(ctx context.Context, in input) {
 	answer, err := a.cfg.Cluster.GoAhead(ctx, w.run, a.stamp())
 	if err != nil {
 		w.progress.goAhead = nil
-		w.retryLater("ask for the go-ahead", err)
+		w.retryLater("request permission to start", err)
 		return
 	}
 	a.count(&a.stats.GoAheads)
@@ -77,7 +77,7 @@ func (w *worker) askGoAhead(ctx context.Context, in input) {
 	if in.assignment == nil && answer.Ended || answer.Start {
 		w.failures = 0
 	} else {
-		w.retryLater("ask for the go-ahead", fmt.Errorf("not now: %s", words.Reason(answer.Reason)))
+		w.retryLater("request permission to start", fmt.Errorf("deferred: %s", words.Reason(answer.Reason)))
 	}
 	if in.assignment != nil {
 		a.cfg.Crash(crashAfterGoAhead)
@@ -110,11 +110,11 @@ func (w *worker) createContainer(ctx context.Context, in input) {
 	})
 	a.cfg.Crash(crashAfterCreate)
 	if w.progress.resources.AvoidsDirectCopies {
-		w.progress.runningNotes += "; direct copies between its GPUs fail on this node: NCCL works with " + gpu.NoDirectCopiesVariable +
-			"=1, the default here, but other copies must go through the CPU"
+		w.progress.runningNotes += "; GPU peer-to-peer copies fail on this node, so " + gpu.NoDirectCopiesVariable +
+			"=1 is the default and non-NCCL copies must go through the CPU"
 	}
 	if created.HasPreviousFiles {
-		w.progress.runningNotes += "; files from before an image change or a reset are set aside in " + runtime.PreviousPath
+		w.progress.runningNotes += "; files from before the image change or reset are in " + runtime.PreviousPath
 	}
 	// A member of a gang must first wait for the other members, so startContainer reports this phase.
 	if in.assignment.Gang == nil {
@@ -127,14 +127,14 @@ func (w *worker) handleCreateError(in input, err error) {
 	case errors.Is(err, runtime.ErrNotFound):
 		w.handleMissingImage(in, err)
 	case errors.Is(err, runtime.ErrInsecure):
-		w.reportDelay(in, reasonRuntimeInsecure, "the run starts when the node's container runtime is replaced: "+err.Error())
+		w.reportDelay(in, reasonRuntimeInsecure, "waiting for the node's container runtime to be updated: "+err.Error())
 		w.retryLater("create", err)
 	case errors.Is(err, tenantfiles.ErrIncomplete):
-		w.reportDelay(in, reasonDeleting, "the volume has very many files of an earlier run; the run starts when they are deleted, or given to the user of the image")
+		w.reportDelay(in, reasonDeleting, "cleaning up or changing ownership of many files from an earlier run")
 		w.retryLater("create", err)
 	case runtime.IsUnavailable(err):
 		w.isContainerStale = true
-		w.reportDelay(in, reasonRuntimeDown, "the node's container runtime doesn't answer; the run starts when it does")
+		w.reportDelay(in, reasonRuntimeDown, "waiting for the node's container runtime to respond")
 		w.retryLater("create", err)
 	default:
 		// The id may belong to a container that the agent hasn't seen yet, or to
@@ -142,7 +142,7 @@ func (w *worker) handleCreateError(in input, err error) {
 		w.isContainerStale = errors.Is(err, runtime.ErrExists)
 		if w.createFailures++; w.createFailures == maxCreateAttempts || errors.Is(err, runtime.ErrInvalid) {
 			w.progress.end = newEndReport(in.assignment, model.PhaseFailed, model.ReasonCreateFailed,
-				"the container can't be created: "+w.redact(err).Error())
+				"can't create the container: "+w.redact(err).Error())
 			return
 		}
 		w.retryLater("create", err)
@@ -165,7 +165,7 @@ func (w *worker) startContainer(ctx, actionCtx context.Context, in input) error 
 			return nil
 		}
 		w.progress.end = newEndReport(in.assignment, model.PhaseFailed, model.ReasonStartFailed,
-			"the command of the container can't be started: "+w.redact(err).Error())
+			"can't start the container's command: "+w.redact(err).Error())
 		return nil
 	}
 	a.count(&a.stats.Starts)

@@ -48,8 +48,8 @@ func (w *worker) terminate(ctx context.Context, in input) error {
 	w.isContainerStale = w.isContainerStale || err != nil
 	if err != nil && !errors.Is(err, runtime.ErrNotRunning) {
 		w.reportReason(in, model.PhaseStopping, reasonTermFailed,
-			fmt.Sprintf("SIGTERM can't be sent: %s; SIGKILL follows in %s", w.redact(err), words.Duration(grace)))
-		w.retryLater("send TERM", err)
+			fmt.Sprintf("can't send SIGTERM (%s); sending SIGKILL in %s", w.redact(err), words.Duration(grace)))
+		w.retryLater("send SIGTERM", err)
 		p.retryAt = min(p.retryAt, w.killAt())
 		return nil
 	}
@@ -73,14 +73,14 @@ func (w *worker) explainStop(in input) (reason, message string) {
 	p := &w.progress
 	left := min(in.stopGrace(), w.killAt()-p.stop.graceStart).Round(time.Second)
 	// A container without an assignment belongs to no run, as after the restore of a snapshot: it is "in quarantine".
-	reason, cause := "restored", "the container is in quarantine, and an admin has ended it"
+	reason, cause := "restored", "quarantined container stopped by an admin"
 	if in.assignment != nil {
 		reason, cause = stopReason(in.assignment), in.assignment.StopMessage
 	}
 	if p.end != nil {
 		reason, cause = p.end.Reason, p.end.Message
 	}
-	message = fmt.Sprintf("sent SIGTERM; SIGKILL follows in %s", words.Duration(left))
+	message = fmt.Sprintf("sent SIGTERM, will send SIGKILL in %s", words.Duration(left))
 	if cause != "" {
 		message = cause + "; " + message
 	}
@@ -120,7 +120,7 @@ func (w *worker) killContainer(ctx context.Context, in input) {
 	p.exitedMS = a.cfg.Boottime().Milliseconds()
 	w.setContainer(&c)
 	if in.isContainerStale {
-		w.reportDelay(in, reasonKilled, "all its processes are killed; its end is recorded when the container runtime answers again")
+		w.reportDelay(in, reasonKilled, "all processes killed; waiting for the container runtime to confirm")
 	}
 }
 
@@ -165,15 +165,15 @@ func (w *worker) handleDeleteError(in input, err error) {
 	w.isContainerStale = true
 	p.stop.deleteFailedAt = cmp.Or(p.stop.deleteFailedAt, w.agent.cfg.Boottime())
 	p.stop.deleteError = w.redact(err).Error()
-	w.reportDelay(in, reasonContainerLeft, "its processes have ended, but its container can't be deleted, which is tried again: "+p.stop.deleteError)
+	w.reportDelay(in, reasonContainerLeft, "exited, but can't remove the container (retrying): "+p.stop.deleteError)
 	w.retryLater("delete", err)
 }
 
 // reportStuck handles a run whose processes survive SIGKILL: reportStuck reports the devices as stuck, and reports the
 // end of the run unless that was already done. The agent keeps trying to kill the run.
 func (w *worker) reportStuck(in input) {
-	text := message.New("its processes still exist %s after SIGKILL, probably because a device or disk has failed",
-		words.Duration(killTimeout)).Advise("the devices stay held until the processes are gone or the node is rebooted")
+	text := message.New("processes are still running %s after SIGKILL, probably because a device or disk failed",
+		words.Duration(killTimeout)).Advise("The devices stay allocated until the processes exit or the node reboots")
 	p := &w.progress
 	p.stuckReported = true
 	if a := in.assignment; a != nil && !a.Phase.IsTerminal() && !p.endSent {

@@ -31,7 +31,7 @@ func (a *Agent) removeUploads() {
 	needed := a.view.neededUploads
 	a.mu.Unlock()
 	if err := a.uploads.RemoveUnused(needed); err != nil {
-		a.warn("unused uploads can't be deleted; it will be tried again", err)
+		a.warn("failed to delete unused uploads; will retry", err)
 	}
 }
 
@@ -58,18 +58,19 @@ func (p *preparer) unpackUpload(ctx context.Context, image string, resources *co
 	switch {
 	case errors.Is(err, errHostDiskFull):
 		return &failure{err: runtime.ErrNoSpace, reason: model.ReasonDiskFull,
-			message: fmt.Sprintf("the disk of node %s is too full for the uploaded files", p.agent.cfg.Facts.Name)}
+			message: fmt.Sprintf("node %s is too low on disk space for the uploaded files", p.agent.cfg.Facts.Name)}
 	case archive.err != nil:
 		return &failure{err: archive.err, reason: reasonUploadFailed, permanent: model.CodeOf(archive.err) == model.CodeNotFound,
-			message: "the uploaded files can't be read from any server"}
+			message: "can't fetch the uploaded files from any server"}
 	case errors.Is(err, runtime.ErrNoSpace):
-		return &failure{err: err, reason: reasonUploadFailed, permanent: true,
-			message: fmt.Sprintf("the uploaded files don't fit on the volume of %s: ask for more with --storage", words.Size(p.diskSpec().SizeMiB))}
+		return &failure{err: err, reason: reasonUploadFailed, permanent: true, advice: "Use a larger --storage",
+			message: fmt.Sprintf("uploaded files don't fit on the %s volume", words.Size(p.diskSpec().SizeMiB))}
 	case err != nil:
-		return &failure{err: err, reason: reasonUploadFailed, permanent: errors.Is(err, runtime.ErrInvalid), message: "the uploaded files can't be unpacked"}
+		return &failure{err: err, reason: reasonUploadFailed, permanent: errors.Is(err, runtime.ErrInvalid),
+			message: "can't unpack the uploaded files"}
 	}
 	if err := os.WriteFile(markPath, []byte(mark), 0o600); err != nil {
-		p.agent.warn("an upload can't be marked as unpacked", err, "run", p.run)
+		p.agent.warn("failed to mark upload as unpacked", err, "run", p.run)
 	}
 	return nil
 }

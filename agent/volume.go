@@ -16,21 +16,21 @@ import (
 )
 
 // errNoImageUser reports that the user of the image is unknown. This user must own the results directory of the volume.
-var errNoImageUser = errors.New("the image's user can't be read")
+var errNoImageUser = errors.New("can't determine the image's user")
 
 // errVolumeLost reports that a volume is missing, although the cluster has recorded that the volume exists on this
 // host.
-var errVolumeLost = errors.New("its file is missing")
+var errVolumeLost = errors.New("disk file is missing")
 
 func (w *worker) reportVolumeArriving(in input) {
-	w.reportDelay(in, model.ReasonVolumeArriving, "its volume is on its way to node "+w.agent.cfg.Facts.Name)
+	w.reportDelay(in, model.ReasonVolumeArriving, "moving the volume to node "+w.agent.cfg.Facts.Name)
 }
 
 // mountDisk mounts the volume of the run, and creates the volume if it is new. A run without a volume gets a temporary
 // disk, so that no run writes to the disk of the host.
 func (p *preparer) mountDisk(ctx context.Context, image string, resources *containerspec.Resources) *failure {
 	id, disk := containerspec.VolumeID(p.assignment), p.diskSpec()
-	name := "its volume"
+	name := "the volume"
 	if id == "" {
 		name = "a temporary volume"
 	}
@@ -40,21 +40,21 @@ func (p *preparer) mountDisk(ctx context.Context, image string, resources *conta
 		return nil
 	}
 	node := p.agent.cfg.Facts.Name
-	f := &failure{err: err, reason: hostcheck.ReasonVolumeFailed, message: fmt.Sprintf("%s can't be mounted on node %s", name, node)}
+	f := &failure{err: err, reason: hostcheck.ReasonVolumeFailed, message: fmt.Sprintf("can't mount %s on node %s", name, node)}
 	switch {
 	case errors.Is(err, errNoImageUser):
 		f.permanent, f.reason = errors.Is(err, runtime.ErrInvalid), reasonImageInvalid
-		f.message = "image " + p.assignment.Spec.Image + " can't be used"
+		f.message = "can't use image " + p.assignment.Spec.Image
 	case errors.Is(err, errVolumeLost):
 		p.agent.reports.Add(model.Report{Volumes: []model.VolumeReport{{ID: id, Deleted: true}}})
 		f.permanent, f.reason = true, model.ReasonVolumeLost
-		f.message = fmt.Sprintf("its volume on node %s is lost; the run doesn't start with an empty one", node)
+		f.message = fmt.Sprintf("volume on node %s was lost (not starting with an empty one)", node)
 	case errors.Is(err, runtime.ErrNoSpace):
 		f.reason = reasonNoSpace
-		f.message = fmt.Sprintf("the disk of node %s has no space for %s of %s", node, name, words.Size(disk.SizeMiB))
+		f.message = fmt.Sprintf("not enough disk space on node %s for %s (%s)", node, name, words.Size(disk.SizeMiB))
 	case errors.Is(err, runtime.ErrCorrupt):
 		f.permanent, f.reason = true, reasonVolumeCorrupt
-		f.message = fmt.Sprintf("volume %s on node %s is corrupt; it was left unchanged for an operator to repair", id, node)
+		f.message = fmt.Sprintf("volume %s on node %s is corrupted and was left as is for an admin to repair", id, node)
 	case errors.Is(err, runtime.ErrInvalid):
 		f.permanent = true
 	}
@@ -92,12 +92,12 @@ func (p *preparer) tryMount(ctx context.Context, image string, resources *contai
 	}
 	p.agent.reportNewVolume(a)
 	if err := saveVolumeLabel(p.agent.cfg.Dir, a); err != nil {
-		p.agent.warn("the owner of a volume can't be stored on this node", err, "volume", a.Volume.ID)
+		p.agent.warn("failed to save volume owner", err, "volume", a.Volume.ID)
 	}
 	resources.Disk = dir
 	results, err := makeUserDir(resultsDir(dir), user)
 	if err != nil { // the run starts all the same, so that its user can free space or remove a file in the way
-		p.agent.warn("the directory for a run's results can't be created", err, "run", p.run, "volume", a.Volume.ID)
+		p.agent.warn("failed to create results directory", err, "run", p.run, "volume", a.Volume.ID)
 	}
 	resources.Results = results
 	return nil

@@ -41,7 +41,7 @@ func removeVolumeLabels(dir string, r model.Report) {
 func (a *Agent) reportOldVolumes(ctx context.Context, view *model.AssignmentView) {
 	list, err := a.cfg.Volumes.List(ctx)
 	if err != nil {
-		a.warn("the volumes can't be listed, so a restored cluster learns of them only at the next start of berthd", err)
+		a.warn("failed to list volumes; the restored cluster won't see them until berthd restarts", err)
 	}
 	for _, v := range list {
 		var label model.VolumeLabel

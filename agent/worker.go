@@ -172,7 +172,7 @@ func (w *worker) inspect(ctx context.Context) {
 	case err != nil:
 		w.inspectFailures++
 		w.inspectAt = w.agent.cfg.Boottime() + retry.Backoff(w.inspectFailures)
-		w.logFailure("inspect the container", err)
+		w.logFailure("inspect container", err)
 		return
 	default:
 		w.setContainer(&c)
@@ -264,7 +264,7 @@ func (w *worker) retryLater(action string, err error) {
 // logFailure logs a failure. If the runtime is unavailable it also wakes
 // monitorHost, which reports the node as not ready.
 func (w *worker) logFailure(action string, err error) {
-	retry.Warn(w.runLog(), "an action on a run failed; it will be tried again", w.redact(err), "action", action)
+	retry.Warn(w.runLog(), "run action failed; will retry", w.redact(err), "action", action)
 	if errors.Is(err, runtime.ErrUnavailable) {
 		retry.Notify(w.agent.hostCheckNow)
 	}

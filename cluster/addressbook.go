@@ -90,5 +90,5 @@ func (b *addressBook) advice() string {
 	if len(b.failed) == 0 {
 		return connectAdvice
 	}
-	return "No server answers at " + strings.Join(b.failed, ", ") + ". " + connectAdvice
+	return "No response from " + strings.Join(b.failed, ", ") + ". " + connectAdvice
 }

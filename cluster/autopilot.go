@@ -50,10 +50,10 @@ func (c *Cluster) runAutopilot(ctx context.Context) {
 		a.pollServers(ctx)
 		a.compareStates(ctx)
 		if err := a.c.openForKnownNodes(ctx); err != nil && ctx.Err() == nil {
-			c.log.Warn("the other nodes of the cluster can't connect; retrying", "error", err)
+			c.log.Warn("failed to open the cluster port; will retry", "error", err)
 		}
 		if err := a.step(ctx); err != nil && ctx.Err() == nil {
-			c.log.Warn("can't change the servers of the cluster; retrying", "error", err)
+			c.log.Warn("failed to update Raft configuration; will retry", "error", err)
 		}
 		if !waitFor(ctx, nil, tick) {
 			return
@@ -165,9 +165,9 @@ func (a *autopilotLoop) findServers() map[raft.ServerID]*autopilot.Server {
 func (a *autopilotLoop) step(ctx context.Context) error {
 	all := a.servers()
 	if better, found := autopilot.FindBetterLeader(all); found {
-		a.c.log.Error("this server's clock is wrong: another server becomes the leader", "next", better.ID)
+		a.c.log.Error("clock skew detected on this server; transferring leadership", "next", better.ID)
 		if err := a.c.raft.LeadershipTransferToServer(raft.ServerID(better.ID), raft.ServerAddress(better.RaftAddress)).Error(); err != nil {
-			return fmt.Errorf("hand leadership to a server with a better clock: %w", err)
+			return fmt.Errorf("transfer leadership after clock skew: %w", err)
 		}
 		return nil // the next leader goes on
 	}
@@ -175,7 +175,7 @@ func (a *autopilotLoop) step(ctx context.Context) error {
 	if next.Kind == autopilot.NoChange {
 		return errors.Join(a.finishDemotions(ctx), a.raiseVersion(ctx, all))
 	}
-	a.c.log.Info("changing the servers of the cluster", "server", next.ID, "address", next.Address, "change", string(next.Kind))
+	a.c.log.Info("updating Raft configuration", "server", next.ID, "address", next.Address, "change", string(next.Kind))
 	// After markInQuorum, this server refuses to start without its log. A single server doesn't get the mark: after the
 	// loss of its log it must start, so that an operator can restore a snapshot there.
 	if len(all) > 1 {
@@ -184,7 +184,7 @@ func (a *autopilotLoop) step(ctx context.Context) error {
 		}
 	}
 	if err := a.change(next).Error(); err != nil {
-		return fmt.Errorf("%s, server %s: %w", next.Kind, next.ID, err)
+		return fmt.Errorf("server %s: %s: %w", next.ID, next.Kind, err)
 	}
 	return nil
 }

@@ -30,7 +30,7 @@ func (m *mesh) renewIdentity(ctx context.Context, identity *atomic.Pointer[trust
 		} else if err := renew(ctx); err == nil {
 			changed = nil
 		} else if ctx.Err() == nil {
-			m.log.Warn("can't renew this node's certificate; retrying", "ends", identity.Load().NotAfter(), "error", err)
+			m.log.Warn("failed to renew node certificate; will retry", "expires", identity.Load().NotAfter(), "error", err)
 		}
 		if !waitFor(ctx, changed, time.After(renewalInterval)) {
 			return
@@ -72,7 +72,7 @@ func issueIdentity(authority *trust.Authority, old *trust.Identity, peer trust.P
 	}
 	chain, err := authority.Issue(key.Public(), peer, now)
 	if err != nil {
-		return nil, fmt.Errorf("make this node's certificate: %w", err)
+		return nil, fmt.Errorf("issue node certificate: %w", err)
 	}
 	return trust.NewIdentity(key, chain)
 }
@@ -101,7 +101,7 @@ type certificateAnswer struct {
 func (c *Cluster) issueCertificate(nodeID string, key crypto.PublicKey) (certificateAnswer, error) {
 	node := c.View().Node(nodeID)
 	if node == nil {
-		return certificateAnswer{}, model.Errorf(model.CodeUnavailable, "this server doesn't know the node yet")
+		return certificateAnswer{}, model.Errorf(model.CodeUnavailable, "node not registered on this server yet")
 	}
 	chain, err := c.network.authority.Issue(key, trust.Peer{Node: nodeID, Role: node.Role}, c.cfg.Now())
 	return certificateAnswer{chain}, err

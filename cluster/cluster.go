@@ -148,7 +148,7 @@ func (c *Cluster) openStores() (err error) {
 	}
 	if c.cfg.LogSpace > 0 {
 		if err := c.stores.ReserveLogSpace(c.cfg.LogSpace); err != nil {
-			c.log.Warn("less disk space than planned is reserved for the Raft log: this server may stop when other files fill the disk", "error", err)
+			c.log.Warn("failed to reserve disk space for the Raft log; this server may stop if the disk fills up", "error", err)
 		}
 	}
 	return nil
@@ -226,7 +226,7 @@ func (c *Cluster) transferLeadership() {
 		return
 	}
 	if err := c.raft.LeadershipTransfer().Error(); err != nil {
-		c.log.Info("no server has taken over the leadership; the servers will elect a leader", "error", err)
+		c.log.Info("failed to transfer leadership; the remaining servers will hold an election", "error", err)
 	}
 }
 
@@ -254,7 +254,7 @@ func (c *Cluster) closeAll() error {
 	c.fsm.digests.Stop()
 	close(c.closed)
 	if err != nil {
-		return fmt.Errorf("close the cluster: %w", err)
+		return fmt.Errorf("close cluster: %w", err)
 	}
 	return nil
 }

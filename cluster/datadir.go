@@ -65,7 +65,7 @@ func deleteServerFiles(dir string, log *slog.Logger) error {
 			if _, err := os.Lstat(path); err != nil {
 				continue
 			}
-			log.Info("deleting a file of a server, because this node is a worker", "path", path)
+			log.Info("node is now a worker; deleting leftover server file", "path", path)
 			errs = append(errs, removeContents(path))
 			if info, err := os.Lstat(path); err == nil && info.Mode().IsRegular() {
 				errs = append(errs, os.Remove(path))

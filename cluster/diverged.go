@@ -32,7 +32,7 @@ func (a *autopilotLoop) compareStates(ctx context.Context) {
 	if d.Majority == "" {
 		if a.loggedIndex != d.Index {
 			a.loggedIndex = d.Index
-			a.c.log.Error("servers have different states, and no state has a majority", "index", d.Index, "servers", d.Servers)
+			a.c.log.Error("server states have diverged with no majority", "index", d.Index, "servers", d.Servers)
 		}
 		return
 	}
@@ -43,7 +43,7 @@ func (a *autopilotLoop) compareStates(ctx context.Context) {
 		} else if client := a.c.network.mesh.client(id); client != nil {
 			err := stopOther(ctx, client, majority)
 			if err != nil {
-				a.c.log.Error("a server with a wrong state didn't confirm its end; the next report of the server leads to another attempt",
+				a.c.log.Error("diverged server didn't confirm shutdown; will retry on its next report",
 					"server", id, "index", d.Index, "error", err)
 			}
 			// CodeConflict means that the server refuses to stop. Any other error counts as a stop, because the server
@@ -77,7 +77,7 @@ func (a *autopilotLoop) markDiverged(id string, index uint64) {
 // refuses if this server has no different digest at that index.
 func (c *Cluster) handleDiverged(_ context.Context, majority digest.Digest) (struct{}, error) {
 	if !slices.ContainsFunc(c.fsm.digests.Latest(), func(d digest.Digest) bool { return d.Index == majority.Index && d.Sum != majority.Sum }) {
-		return struct{}{}, model.Errorf(model.CodeConflict, "this server has no other state at index %d", majority.Index)
+		return struct{}{}, model.Errorf(model.CodeConflict, "this server's state hasn't diverged at index %d", majority.Index)
 	}
 	c.stopDiverged(majority)
 	return struct{}{}, nil
@@ -86,6 +86,6 @@ func (c *Cluster) handleDiverged(_ context.Context, majority digest.Digest) (str
 // stopDiverged stops this server. A restart isn't possible, because the snapshots may hold the wrong state
 // too: the server needs a new log (Rejoin).
 func (c *Cluster) stopDiverged(majority digest.Digest) {
-	reason := fmt.Sprintf("the state of this server differs from that of most servers at index %d (their digest is %.16s)", majority.Index, majority.Sum)
-	c.stopForGood(c.membership.withAdvice(raftstore.Untrusted(fmt.Errorf("%s, so it stops", reason))), func(m *Membership) { m.Diverged = reason })
+	reason := fmt.Sprintf("server state diverged from the majority at index %d (majority digest %.16s)", majority.Index, majority.Sum)
+	c.stopForGood(c.membership.withAdvice(raftstore.Untrusted(fmt.Errorf("shutting down: %s", reason))), func(m *Membership) { m.Diverged = reason })
 }

@@ -3,7 +3,6 @@ package cluster
 import (
 	"context"
 	"errors"
-	"fmt"
 	"log/slog"
 	"os"
 	"path/filepath"
@@ -14,6 +13,7 @@ import (
 	"berth/cluster/raftstore"
 	"berth/cluster/trust"
 	"berth/internal/durablefile"
+	"berth/model/message"
 	"berth/state"
 )
 
@@ -45,7 +45,7 @@ func OpenDraft(ctx context.Context, dataDir string, keys []byte, log *slog.Logge
 	}
 	ring, err := keyring.Open(filepath.Join(dir, keysFile))
 	if err != nil {
-		return nil, errors.New("the key file is damaged, or isn't a secret.key of berth")
+		return nil, errors.New("key file is corrupt or isn't a berth secret.key")
 	}
 	if err := checkServersLost(ctx, dataDir, ring.Authority()); err != nil {
 		return nil, err
@@ -61,7 +61,7 @@ func OpenDraft(ctx context.Context, dataDir string, keys []byte, log *slog.Logge
 	case <-d.Ready():
 		return d, nil
 	case <-d.closed:
-		return nil, errors.Join(errors.New("the new cluster didn't start"), ctx.Err())
+		return nil, errors.Join(errors.New("new cluster failed to start"), ctx.Err())
 	}
 }
 
@@ -72,18 +72,20 @@ func checkServersLost(ctx context.Context, dir string, authority *trust.Authorit
 		return err
 	}
 	if m.Role == trust.Server && raftstore.Exists(filepath.Join(dir, raftFolder)) {
-		return errors.New("this server has the cluster's state, which is newer than any snapshot\nTo continue with it: berthd recover")
+		return message.Errorf("this server still has cluster state that's newer than any snapshot").
+			Advise("To use it: `berthd recover`")
 	}
 	own, err := trust.LoadIdentity(filepath.Join(dir, identityFile))
 	if err != nil {
 		return err
 	}
 	if trust.AuthorityHash(own.Authority()) != authority.Hash() {
-		return errors.New("this node is in a cluster with another key: nothing was changed")
+		return errors.New("can't restore: this node belongs to a cluster with a different key")
 	}
 	for _, p := range probeAll(ctx, own, m.knownAddresses(dir), nil) {
 		if p.Err == nil {
-			return fmt.Errorf("the server at %s still runs: nothing was changed\nTo rehearse a restore, use a machine outside of the cluster", p.Address)
+			return message.Errorf("can't restore: the server at %s is still running", p.Address).
+				Advise("To test a restore, use a machine outside the cluster")
 		}
 	}
 	return nil

@@ -2,13 +2,13 @@ package cluster
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"net/http"
 
 	"berth/cluster/link"
 	"berth/cluster/nodeapi"
 	"berth/cluster/trust"
+	"berth/model/message"
 )
 
 // A host that boots from a copy of another host's disk has the same node id and key. To detect such a duplicate, each
@@ -25,8 +25,8 @@ const (
 // the session ends.
 const maxProcessID = 64
 
-var errDuplicate = errors.New("another machine with the identity of this node is connected to the cluster, so one of them is a copy of the other's disk. " +
-	"If this machine is the copy, run berthd clear --move-files and start berthd; then the machine can join with an identity of its own (berthd join)")
+var errDuplicate error = message.Errorf("another machine with the same node identity is already connected (cloned disk?)").
+	Advise("If this machine is the clone, run `berthd clear --move-files`, start berthd, then run `berthd join`")
 
 // withDuplicateCheck answers the requests of isDuplicate and refuseDuplicate. All other
 // requests wait until checked is closed. Only a server may say that this host is a duplicate.
@@ -79,7 +79,7 @@ func (m *mesh) isAnswering(ctx context.Context, node string) bool {
 
 // refuseDuplicate makes a peer end with errDuplicate, and closes the session.
 func (m *mesh) refuseDuplicate(ctx context.Context, s *link.Session) {
-	m.log.Error("a machine was refused, because another machine with its identity is connected: one is a copy of the other's disk",
+	m.log.Error("rejected connection: another machine with the same node identity is connected (cloned disk?)",
 		"peer", s.Peer(), "address", s.RemoteAddr())
 	_ = link.Call(ctx, s.Client(), pathDuplicate, struct{}{}, nil) // the session ends in any case
 	s.Close()                                                      //nolint:errcheck // as above
@@ -91,7 +91,7 @@ func (m *mesh) processOf(ctx context.Context, conn *peerConn) (process string, e
 		return "", err
 	}
 	if len(process) > maxProcessID {
-		return "", fmt.Errorf("a peer names its process with %d bytes", len(process))
+		return "", fmt.Errorf("peer process ID is too long (%d bytes)", len(process))
 	}
 	m.mu.Lock()
 	defer m.mu.Unlock()

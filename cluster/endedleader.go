@@ -35,7 +35,7 @@ func (c *Cluster) replaceEndedLeader(node string) {
 	shorter := conf
 	shorter.HeartbeatTimeout--
 	if err := c.raft.ReloadConfig(shorter); err != nil {
-		c.log.Error("can't replace the leader early", "error", err)
+		c.log.Error("failed to trigger early leader election", "error", err)
 		return
 	}
 	_ = c.raft.ReloadConfig(conf) // was valid before

@@ -39,7 +39,7 @@ func FindMember(ctx context.Context, j JoinConfig) (*Member, error) {
 	err = link.Call(ctx, link.JoinClient(j.Server, token.Authority, identity), pathMember, struct{}{}, &member)
 	switch {
 	case model.CodeOf(err) == model.CodeDenied && !errors.Is(err, link.ErrNotSent):
-		return nil, fmt.Errorf("join the cluster at %s: %w", j.Server, err)
+		return nil, fmt.Errorf("join cluster at %s: %w", j.Server, err)
 	case err != nil:
 		return &Member{Role: identity.Peer().Role, Unconfirmed: err}, nil
 	}
@@ -77,7 +77,7 @@ func (c *Cluster) handleMember(ctx context.Context, _ struct{}) (Member, error) 
 	}
 	node := view.Node(peer.Node)
 	if node == nil {
-		return Member{}, model.Errorf(model.CodeUnavailable, "this server doesn't know the node yet")
+		return Member{}, model.Errorf(model.CodeUnavailable, "node not registered on this server yet")
 	}
 	return Member{Cluster: view.Cluster().Name, Node: node.Name, Role: node.Role}, nil
 }

@@ -14,7 +14,7 @@ import (
 )
 
 // errLeaderConnLost says that the connection broke while the leader handled a command.
-var errLeaderConnLost = errors.New("the connection to the leader broke")
+var errLeaderConnLost = errors.New("lost connection to the leader")
 
 type proposedEntry struct {
 	Entry []byte `json:"entry"`

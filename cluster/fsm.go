@@ -36,7 +36,7 @@ func (f *fsm) waitIndex(ctx context.Context, index uint64, stopping <-chan struc
 		select {
 		case <-applied:
 		case <-ctx.Done():
-			return model.Errorf(model.CodeUnavailable, "this server hasn't caught up yet: it has applied index %d of %d (%v)",
+			return model.Errorf(model.CodeUnavailable, "server is still catching up: applied index %d of %d (%v)",
 				f.view().Index(), index, context.Cause(ctx))
 		case <-stopping:
 			return errStopping()
@@ -89,7 +89,7 @@ func (f *fsm) apply(entries []state.Entry) ([]state.Result, error) {
 		return isDue
 	})
 	if err != nil {
-		f.fatal.Set(fmt.Errorf("this server can't apply the log and stops: %w", err))
+		f.fatal.Set(fmt.Errorf("shutting down: can't apply Raft log: %w", err))
 		return results, err
 	}
 	if isDue {
@@ -101,7 +101,7 @@ func (f *fsm) apply(entries []state.Entry) ([]state.Result, error) {
 // Snapshot returns the present state, which Raft writes while further entries are applied.
 func (f *fsm) Snapshot() (raft.FSMSnapshot, error) {
 	if err := f.fatal.Get(); err != nil {
-		return nil, fmt.Errorf("no snapshot after a fatal error: %w", err)
+		return nil, fmt.Errorf("can't take a snapshot after a fatal error: %w", err)
 	}
 	return fsmSnapshot{f.store.Snapshot(), f.events}, nil
 }
@@ -109,7 +109,7 @@ func (f *fsm) Snapshot() (raft.FSMSnapshot, error) {
 func (f *fsm) Restore(r io.ReadCloser) error {
 	err := f.store.Restore(r)
 	if isNewerData(err) { // the leader would send the same snapshot again and again
-		f.fatal.Set(fmt.Errorf("this server can't apply the log and stops: %w", err))
+		f.fatal.Set(fmt.Errorf("shutting down: can't apply Raft log: %w", err))
 	}
 	f.applied.Notify()
 	return errors.Join(err, r.Close())

@@ -43,5 +43,5 @@ func (c *Cluster) recordHeartbeat(heartbeat model.Heartbeat) error {
 }
 
 func errNoHeartbeat() error {
-	return model.Errorf(model.CodeUnavailable, "the heartbeat didn't reach a leader")
+	return model.Errorf(model.CodeUnavailable, "heartbeat didn't reach the leader")
 }

@@ -15,7 +15,8 @@ func (c *Cluster) Invite(ctx context.Context, propose state.SecretProposer, in m
 	var none model.IssuedJoinToken
 	if c.cfg.Listen == "" {
 		return none, model.Errorf(model.CodeConflict,
-			"other nodes can't connect to this server, because tls_listen is empty: set tls_listen to :7181 and restart berthd")
+			"this server doesn't accept connections from other nodes: tls_listen is empty").
+			Advise("Set tls_listen to :7181 and restart berthd")
 	}
 	token := trust.NewToken(in.Role, c.AuthorityHash())
 	res, secret, err := propose(&state.CreateToken{ID: token.ID, Role: in.Role, Hash: token.SecretHash(),
@@ -30,14 +31,14 @@ func (c *Cluster) Invite(ctx context.Context, propose state.SecretProposer, in m
 	}
 	created := c.View().Token(token.ID)
 	if created == nil || !created.RevokedAt.IsZero() {
-		return none, model.Errorf(model.CodeConflict, "join token %s was revoked: create another", token.ID)
+		return none, model.Errorf(model.CodeConflict, "join token %s was revoked", token.ID).Advise("Create a new token")
 	}
 	return model.IssuedJoinToken{JoinToken: *created, Token: token.Text(), Address: c.Address()}, nil
 }
 
 func (c *Cluster) openForHosts(ctx context.Context) error {
 	if err := c.network.openPort(); err != nil {
-		return model.Errorf(model.CodeConflict, "other nodes can't connect: %v", err)
+		return model.Errorf(model.CodeConflict, "can't accept connections from other nodes: %v", err)
 	}
 	return c.registerServer(ctx)
 }

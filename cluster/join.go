@@ -52,13 +52,13 @@ func Join(ctx context.Context, j JoinConfig) (JoinResult, error) {
 	}
 	var answer joinAnswer
 	if err := link.Call(ctx, link.JoinClient(j.Server, token.Authority, identity), pathJoin, request, &answer); err != nil {
-		return JoinResult{}, fmt.Errorf("join the cluster at %s: %w", j.Server, err)
+		return JoinResult{}, fmt.Errorf("join cluster at %s: %w", j.Server, err)
 	}
 	// A server that was a member before has lost its old log, so it gets a new id in Raft.
 	wasMember := trust.AuthorityHash(identity.Authority()) == token.Authority
 	files, err := j.newMemberFiles(identity, &answer, wasMember)
 	if err != nil {
-		return JoinResult{}, fmt.Errorf("join the cluster at %s: %w", j.Server, err)
+		return JoinResult{}, fmt.Errorf("join cluster at %s: %w", j.Server, err)
 	}
 	files.membership.JoinedAt = j.Server
 	out := JoinResult{Cluster: answer.Cluster, Role: token.Role}
@@ -143,7 +143,7 @@ func moveOldCluster(dir string) (string, error) {
 		err = errors.Join(moveAway(dir, raftFolder, to), moveAway(dir, keysFile, to), moveAway(dir, gpuhistory.FileName, to))
 	}
 	if err != nil {
-		return "", fmt.Errorf("move this node's own cluster out of the way: %w", err)
+		return "", fmt.Errorf("move existing cluster data aside: %w", err)
 	}
 	if os.Remove(to) == nil { // the folder is empty
 		return "", nil

@@ -64,7 +64,7 @@ func (c *Cluster) handleJoin(ctx context.Context, in joinRequest) (joinAnswer, e
 	now, view := c.cfg.Now(), c.View()
 	certificate, from := link.JoiningHost(ctx)
 	if view.Cluster() == nil {
-		return joinAnswer{}, model.Errorf(model.CodeUnavailable, "this server doesn't know its cluster yet: try again in a moment")
+		return joinAnswer{}, model.Errorf(model.CodeUnavailable, "server is still starting").Advise("Try again in a moment")
 	}
 	admit := &state.AdmitNode{
 		Token: in.Token, Secret: trust.Token{Secret: in.Secret}.SecretHash(), Node: in.Node, Name: in.Name, Role: in.Role,
@@ -94,7 +94,7 @@ func (c *Cluster) handleJoin(ctx context.Context, in joinRequest) (joinAnswer, e
 	if in.Role == trust.Server {
 		level = slog.LevelWarn // a server can read all secrets, so operators must see an unexpected join
 	}
-	c.log.Log(ctx, level, "a node has joined the cluster", "name", in.Name, "role", in.Role, "from", admit.From, "token", in.Token)
+	c.log.Log(ctx, level, "node joined the cluster", "name", in.Name, "role", in.Role, "from", admit.From, "token", in.Token)
 	return c.newJoinAnswer(view, in.Role, chain), nil
 }
 
@@ -110,12 +110,12 @@ func (c *Cluster) newJoinAnswer(view state.View, role string, chain []byte) join
 // check refuses hosts with an old binary or a wrong clock.
 func (in *joinRequest) check(clusterVersion uint64, now time.Time) error {
 	if in.Version < clusterVersion {
-		return model.Errorf(model.CodeConflict, "the cluster has version %d, and the node's berthd supports versions up to %d: install a newer berthd on the node",
-			clusterVersion, in.Version)
+		return model.Errorf(model.CodeConflict, "berthd on the node is too old: it supports cluster version %d, but the cluster is at %d",
+			in.Version, clusterVersion).Advise("Upgrade berthd on the node")
 	}
 	if in.Now.Sub(now).Abs() > maxJoinClockSkew {
-		return model.Errorf(model.CodeConflict, "the node's clock shows %s, this server's clock shows %s: correct the wrong clock",
-			words.ExactTime(in.Now), words.ExactTime(now))
+		return model.Errorf(model.CodeConflict, "clock skew too large: node time is %s, server time is %s",
+			words.ExactTime(in.Now), words.ExactTime(now)).Advise("Sync both clocks and try again")
 	}
 	return nil
 }

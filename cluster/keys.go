@@ -3,27 +3,27 @@ package cluster
 import (
 	"crypto/ed25519"
 	"errors"
-	"fmt"
 	"io/fs"
 	"os"
 	"path/filepath"
 
 	"berth/cluster/keyring"
+	"berth/model/message"
 )
 
 // openKeys reads secret.key. Only a server without other servers creates the file.
 func (c *Cluster) openKeys() (err error) {
-	const advice = "run berthd rejoin, which gets the file from another server of the cluster"
+	const advice = "To fetch the file from another server: `berthd rejoin`"
 	path, m := filepath.Join(c.cfg.Dir, keysFile), c.membership.get()
 	if m.IsAlone() {
 		c.Keyring, err = keyring.Open(path)
 		return err
 	}
 	if _, err := os.Stat(path); errors.Is(err, fs.ErrNotExist) {
-		return fmt.Errorf("%s is gone: %s", path, advice)
+		return message.Errorf("%s is missing", path).Advise(advice)
 	}
 	if c.Keyring, err = keyring.Open(path); err != nil {
-		return fmt.Errorf("%w, or %s", err, advice)
+		return message.Errorf("%w", err).Advise(advice)
 	}
 	return nil
 }

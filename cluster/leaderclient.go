@@ -53,7 +53,7 @@ func (l *leaderClient) call(ctx context.Context, r route, path string, in, out a
 	}()
 	err := link.Call(calling, r.client, path, in, out)
 	if err != nil && calling.Err() != nil && ctx.Err() == nil {
-		return fmt.Errorf("%w: another server leads now", link.ErrBroken)
+		return fmt.Errorf("%w: leader changed", link.ErrBroken)
 	}
 	return err
 }

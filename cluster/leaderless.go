@@ -32,11 +32,11 @@ func (v voterContact) hasMajority() bool { return v.reached > v.voters/2 }
 // addresses were tried, and what an operator can do.
 func (v voterContact) explain(silent, search string) string {
 	if v.hasMajority() {
-		return "the cluster has no leader: the servers elect one, which takes some seconds"
+		return "no cluster leader: election in progress (usually takes a few seconds)"
 	}
-	return fmt.Sprintf("the cluster has no leader, because %d of its %d voters must reach each other, and this server reaches %d, itself included: "+
-		"start berthd on %s, or repair the network. %s. Only if most voters are lost for good, continue without them: berthd recover",
-		v.voters/2+1, v.voters, v.reached, silent, search)
+	return fmt.Sprintf("no cluster leader: only %d of %d voters reachable, including this server (quorum is %d). "+
+		"Start berthd on %s or fix the network. %s. If a majority of voters is permanently lost, run: berthd recover",
+		v.reached, v.voters, v.voters/2+1, silent, search)
 }
 
 func (c *Cluster) voterContact() (v voterContact) {

@@ -61,7 +61,7 @@ func (l *lifecycle) whenStarted(next http.Handler) http.Handler {
 }
 
 func errStopping() error {
-	return model.Errorf(model.CodeUnavailable, "this server is stopping, nothing was done: try again")
+	return model.Errorf(model.CodeUnavailable, "request not processed: server is shutting down").Advise("Try again")
 }
 
 // fatalError is the first error after which the daemon must end. The context ends when the error is set.

@@ -1,7 +1,6 @@
 package cluster
 
 import (
-	"cmp"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -18,6 +17,7 @@ import (
 	"berth/cluster/trust"
 	"berth/internal/durablefile"
 	"berth/model"
+	"berth/model/message"
 )
 
 // Membership is the content of cluster.json: what a host knows of its cluster before it has a connection. A host
@@ -58,11 +58,11 @@ func LoadMembership(dir string) (Membership, error) {
 		return m, nil
 	}
 	if err != nil {
-		return m, fmt.Errorf("read which cluster this node belongs to: %w", err)
+		return m, fmt.Errorf("read cluster membership: %w", err)
 	}
 	if err := json.Unmarshal(text, &m); err != nil || m.Role != trust.Server && m.Role != trust.Worker {
-		return m, fmt.Errorf("%s doesn't say which cluster this node belongs to (%v): "+
-			"run berthd rejoin ADDRESS, with the address of another server of the cluster", path, err)
+		return m, message.Errorf("invalid cluster membership file %s (%v)", path, err).
+			Advise("To rejoin through another server: `berthd rejoin ADDRESS`")
 	}
 	return m, nil
 }
@@ -75,14 +75,14 @@ func CheckMembershipKept(dir string) error {
 	if !errors.Is(missing, fs.ErrNotExist) || err != nil || identity.Peer().Role != trust.Worker {
 		return nil //nolint:nilerr // without a certificate, this host has no cluster
 	}
-	return fmt.Errorf("%s is gone, so this worker doesn't know its cluster: run berthd rejoin ADDRESS, with the address of a server",
-		filepath.Join(dir, membershipFile))
+	return message.Errorf("can't find this worker's cluster: %s is missing", filepath.Join(dir, membershipFile)).
+		Advise("To rejoin through a server: `berthd rejoin ADDRESS`")
 }
 
 func (m *Membership) save(dir string) error {
 	text, err := json.MarshalIndent(m, "", "  ")
 	if err != nil {
-		return fmt.Errorf("write which cluster this node belongs to: %w", err)
+		return fmt.Errorf("write cluster membership: %w", err)
 	}
 	return durablefile.Write(filepath.Join(dir, membershipFile), append(text, '\n'))
 }
@@ -123,14 +123,8 @@ func (s *savedMembership) update(change func(*Membership)) error {
 }
 
 // restoreAdvice is the advice after damage on a server without other servers.
-const restoreAdvice = "restore a copy of the folder raft in the data directory; or move that folder away, start an empty cluster, " +
-	"and restore a snapshot there (berth admin cluster snapshot restore FILE)"
-
-// rejoinAdvice returns how a host with outdated data becomes a server again. server is the address of a server with the
-// present data; empty: unknown.
-func rejoinAdvice(host, server string) string {
-	return fmt.Sprintf("on %s, run berthd rejoin %s", host, cmp.Or(server, "SERVER"))
-}
+const restoreAdvice = "If this is the only server, restore the raft directory in the data directory from a backup. " +
+	"Or move it aside, start an empty cluster, and restore a snapshot: `berth admin cluster snapshot restore FILE`"
 
 // withAdvice adds advice for the operator to an error about damaged or lost files.
 func (s *savedMembership) withAdvice(err error) error {
@@ -138,13 +132,12 @@ func (s *savedMembership) withAdvice(err error) error {
 		return err
 	}
 	if s.get().IsAlone() {
-		return fmt.Errorf("%w: %s", err, restoreAdvice)
+		return message.Errorf("%w", err).Advise(restoreAdvice)
 	}
-	return fmt.Errorf("%w. The other servers have the state of the cluster: run berthd rejoin on this node. "+
-		"The node keeps its volumes, and its containers go on. "+
-		"Only if the cluster has no other server: "+
-		"move raft and %s out of %s, start an empty cluster, and restore a snapshot there (berth admin cluster snapshot restore FILE)",
-		err, membershipFile, s.dir)
+	return message.Errorf("%w", err).
+		Advise("Run `berthd rejoin` on this node to resync from the other servers (volumes and running containers aren't affected)").
+		Advise("If no other server is left, move raft and %s out of %s, start an empty cluster, "+
+			"and restore a snapshot: `berth admin cluster snapshot restore FILE`", membershipFile, s.dir)
 }
 
 // checkUsable returns an error for a server with a diverged state, and for a server that has Membership.InQuorum set
@@ -152,14 +145,14 @@ func (s *savedMembership) withAdvice(err error) error {
 func (s *savedMembership) checkUsable() error {
 	m, raftDir := s.get(), filepath.Join(s.dir, raftFolder)
 	if m.Diverged != "" {
-		return raftstore.Untrusted(fmt.Errorf("this server must not continue with its Raft log: %s", m.Diverged))
+		return raftstore.Untrusted(fmt.Errorf("this server's Raft log is no longer usable: %s", m.Diverged))
 	}
 	// The Raft folder gets an owner mark when the server creates or joins a cluster. Without the mark, the log is gone.
 	hasOwner, err := raftstore.HasOwner(raftDir)
 	if err != nil || hasOwner || !m.InQuorum {
 		return err
 	}
-	return raftstore.Untrusted(fmt.Errorf("the Raft log in %s is gone", raftDir))
+	return raftstore.Untrusted(fmt.Errorf("Raft log is missing from %s", raftDir))
 }
 
 // stopWithoutMembership stops a server that has lost cluster.json while its Raft log still names other servers. Without
@@ -170,7 +163,8 @@ func (c *Cluster) stopWithoutMembership() {
 	}
 	for node, address := range c.configuredServers() {
 		if node != c.cfg.NodeID {
-			c.fatal.Set(fmt.Errorf("%s is gone, and the Raft log has other servers: run berthd rejoin %s", filepath.Join(c.cfg.Dir, membershipFile), address))
+			c.fatal.Set(message.Errorf("%s is missing, but the Raft log lists other servers", filepath.Join(c.cfg.Dir, membershipFile)).
+				Advise("To rejoin the cluster: `berthd rejoin %s`", address))
 		}
 	}
 }
@@ -185,7 +179,7 @@ func (c *Cluster) markInQuorum() error {
 // stopForGood stops this server with an error. forbidStart changes the membership so that the server can't start again.
 func (c *Cluster) stopForGood(reason error, forbidStart func(*Membership)) {
 	if err := c.membership.update(forbidStart); err != nil {
-		c.log.Error("can't save that this server must not start again", "error", err)
+		c.log.Error("failed to mark this server as unsafe to restart", "error", err)
 	}
 	c.fatal.Set(reason)
 }

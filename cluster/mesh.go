@@ -130,7 +130,7 @@ func (m *mesh) serve(ctx context.Context, s *link.Session) {
 		})
 	}
 	if err := s.Serve(ctx, m.withDuplicateCheck(s.Peer(), checked, m.handlerFor(s))); err != nil && ctx.Err() == nil {
-		m.log.Info("a session ended", "peer", s.Peer(), "error", err)
+		m.log.Info("session closed", "peer", s.Peer(), "error", err)
 	}
 }
 
@@ -187,7 +187,7 @@ func (m *mesh) maintainSession(ctx context.Context, node, listed string) {
 			release()
 		} else if text := err.Error(); text != logged && ctx.Err() == nil {
 			logged = text
-			m.log.Warn("can't connect to a server; retrying", "server", node, "address", address, "error", err)
+			m.log.Warn("failed to connect to server; will retry", "server", node, "address", address, "error", err)
 		}
 		if errors.Is(err, syscall.ECONNREFUSED) && m.onRefused != nil {
 			m.onRefused(node)

@@ -12,6 +12,7 @@ import (
 	"berth/cluster/link"
 	"berth/cluster/trust"
 	"berth/internal/retry"
+	"berth/model/message"
 )
 
 // network connects a server with all nodes. It holds the server's certificate, the port, the
@@ -80,10 +81,10 @@ func (n *network) openPort() error {
 	n.port, n.address = port, address
 	n.tasks.Go(func() {
 		if err := port.Run(n.ctx, n.joinHandler, func(s *link.Session) { n.mesh.serve(n.ctx, s) }); err != nil && n.ctx.Err() == nil {
-			n.fatal.Set(fmt.Errorf("the port %s for other nodes has failed: %w", address, err))
+			n.fatal.Set(fmt.Errorf("cluster port %s failed: %w", address, err))
 		}
 	})
-	n.cfg.Log.Info("the port for other nodes is open", "address", address)
+	n.cfg.Log.Info("listening on cluster port", "address", address)
 	return nil
 }
 
@@ -122,7 +123,7 @@ func (n *network) disconnectRemovedNodes() {
 func AdvertiseAddress(configured string, listener net.Addr) (string, error) {
 	host, port, err := net.SplitHostPort(listener.String())
 	if err != nil {
-		return "", fmt.Errorf("address of the port: %w", err)
+		return "", fmt.Errorf("parse listen address: %w", err)
 	}
 	if configured != "" {
 		if _, _, err := net.SplitHostPort(configured); err == nil {
@@ -136,7 +137,8 @@ func AdvertiseAddress(configured string, listener net.Addr) (string, error) {
 	// Connecting a UDP socket chooses a route and sends nothing.
 	conn, err := net.Dial("udp", "192.0.2.1:9")
 	if err != nil {
-		return "", fmt.Errorf("this node's address is unknown, because there is no route to other networks: set tls_advertise: %w", err)
+		return "", message.Errorf("can't detect this node's address: no default route (%w)", err).
+			Advise("Set tls_advertise in berthd.toml")
 	}
 	defer conn.Close()
 	host, _, _ = net.SplitHostPort(conn.LocalAddr().String())

@@ -15,6 +15,7 @@ import (
 
 	"berth/cluster/raftstore"
 	"berth/internal/durablefile"
+	"berth/model/message"
 )
 
 // LoadNodeID returns the id of this host from the file node-id in the data directory. The
@@ -27,11 +28,12 @@ func LoadNodeID(dir string) (string, error) {
 		return id, saveNodeID(dir, id)
 	}
 	if err != nil {
-		return "", fmt.Errorf("read the node id: %w", err)
+		return "", fmt.Errorf("read node ID: %w", err)
 	}
 	id, err := uuid.Parse(strings.TrimSpace(string(text)))
 	if err != nil {
-		return "", fmt.Errorf("%s doesn't contain a node id: %w: restore a copy of the file, or run berthd rejoin if the cluster has other servers", path, err)
+		return "", message.Errorf("invalid node ID in %s: %w", path, err).
+			Advise("Restore the file from a backup, or run `berthd rejoin` if the cluster has other servers")
 	}
 	return id.String(), nil
 }

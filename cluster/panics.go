@@ -37,7 +37,7 @@ func (p *PanicLog) Record(what string, value any) {
 	defer p.mu.Unlock()
 	if time.Since(p.loggedAt[what]) >= panicInterval {
 		p.latest, p.loggedAt[what] = what, time.Now()
-		p.log.Error("a rule has failed because of a bug in berthd", "in", what, "error", fmt.Sprint("panic: ", value),
+		p.log.Error("recovered from panic", "in", what, "error", fmt.Sprint("panic: ", value),
 			"stack", string(debug.Stack()))
 	}
 	retry.Notify(p.recorded)
@@ -51,8 +51,8 @@ func (p *PanicLog) Warning() string {
 	if time.Since(at) > panicWarningTime {
 		return ""
 	}
-	return fmt.Sprintf("%s has failed at %s because of a bug in berthd; other work goes on. "+
-		"Report the bug with the stack from the log: journalctl -u berthd -g 'a rule has failed'", p.latest, words.Time(at))
+	return fmt.Sprintf("%s failed at %s due to a bug in berthd; other work continues. "+
+		"Please report it with the stack trace: journalctl -u berthd -g 'recovered from panic'", p.latest, words.Time(at))
 }
 
 // snapshotAfterPanics writes a snapshot after a panic. A log entry that causes a panic is refused, and the snapshot keeps
@@ -66,7 +66,7 @@ func (c *Cluster) snapshotAfterPanics() {
 		case <-c.Panics.recorded:
 		}
 		if err := c.raft.Snapshot().Error(); err != nil && c.ctx.Err() == nil {
-			c.log.Warn("no snapshot was written after the failure of a rule", "error", err)
+			c.log.Warn("failed to write snapshot after panic", "error", err)
 		}
 		retry.Sleep(c.ctx, panicInterval, nil)
 	}

@@ -45,9 +45,10 @@ func (c *Cluster) Node(id string) (model.NodeService, error) {
 	}
 	node := c.View().Node(id)
 	if node == nil {
-		return nil, model.Errorf(model.CodeNotFound, "there is no node %q", id).Advise("`berth admin node ls` lists them")
+		return nil, model.Errorf(model.CodeNotFound, "node %q not found", id).Advise("To list nodes: `berth admin node ls`")
 	}
-	return nil, model.Errorf(model.CodeUnavailable, "node %s isn't connected: is berthd running there?", node.Name)
+	return nil, model.Errorf(model.CodeUnavailable, "node %s isn't connected", node.Name).
+		Advise("Check that berthd is running on it")
 }
 
 // GPUHistoryOf returns the result of Config.GPUHistory on another server.
@@ -77,7 +78,7 @@ func (c *Cluster) AgentServer(node string) *nodeapi.Server {
 		if write := c.inputs.Load(); write != nil {
 			return (*write)(ctx, view, run, w)
 		}
-		return model.Errorf(model.CodeUnavailable, "this server is still starting")
+		return model.Errorf(model.CodeUnavailable, "server is still starting")
 	}
 	return s
 }
@@ -170,7 +171,7 @@ func (c *Cluster) untilLeaderLost(ctx context.Context) (context.Context, context
 	go func() {
 		for retry.Sleep(ctx, time.Second, nil) {
 			if s := c.Status(); s.SinceLeader > maxLeaderSilence {
-				cancel(model.Errorf(model.CodeUnavailable, "this server has had no contact with a leader for %s", words.Duration(s.SinceLeader)))
+				cancel(model.Errorf(model.CodeUnavailable, "no contact with the leader for %s", words.Duration(s.SinceLeader)))
 			}
 		}
 	}()

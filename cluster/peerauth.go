@@ -21,7 +21,7 @@ func (c *Cluster) checkMember(p trust.Peer, keyHash string) error {
 	case p.Role == trust.Server && c.hasLostLeader() && !c.View().HasLeftServers(p.Node):
 		return nil // the leader may be a host that became a server while this server was cut off
 	case node == nil && !isReady:
-		return model.Errorf(model.CodeUnavailable, "this server doesn't know its cluster yet")
+		return model.Errorf(model.CodeUnavailable, "server is still starting")
 	case node == nil:
 		return errNoMember(p)
 	case node.Key != keyHash:
@@ -41,18 +41,19 @@ func (c *Cluster) hasLostLeader() bool {
 }
 
 func errOtherKey(p trust.Peer, node *model.Node) error {
-	return model.Errorf(model.CodeDenied, "%s uses another key than when it joined, or its key was reset", p).
-		Advise("to get a new key, run '`berth admin node reset-key %s`' on a server, and on the node delete "+
-			"node.pem and run berthd join", node.Name)
+	return model.Errorf(model.CodeDenied, "the key for %s was reset or doesn't match the one it joined with", p).
+		Advise("To get a new key, run '`berth admin node reset-key %s`' on a server, "+
+			"then delete node.pem on the node and run berthd join", node.Name)
 }
 
 func errOtherRole(p trust.Peer, node *model.Node) error {
-	return model.Errorf(model.CodeDenied, "%s now has the role %s: berthd changes its role by itself while the cluster has a leader", p, node.Role)
+	return model.Errorf(model.CodeDenied, "%s is now a %s", p, node.Role).
+		Advise("berthd switches roles automatically once the cluster has a leader")
 }
 
 func errNoMember(p trust.Peer) error {
-	return model.Errorf(model.CodeDenied, "%s isn't in this cluster: it was removed or has never joined. "+
-		"To use the machine as a new node, stop berthd there, run berthd clear --move-files, start berthd, and join again (berthd join)", p)
+	return model.Errorf(model.CodeDenied, "%s was removed from this cluster or never joined it", p).
+		Advise("To add the machine as a new node, stop berthd on it, run `berthd clear --move-files`, start berthd, then run `berthd join`")
 }
 
 // identifyHost returns the node that a certificate of this cluster names. The certificate may have expired.

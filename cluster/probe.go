@@ -30,9 +30,9 @@ func (p Probe) String() string {
 	if dns, ok := errors.AsType[*net.DNSError](p.Err); ok {
 		result = "DNS: " + dns.Err
 	} else if errors.Is(p.Err, context.DeadlineExceeded) {
-		result = "no answer"
+		result = "no response"
 	} else if errors.Is(p.Err, trust.ErrUnknownAuthority) {
-		result = "not of this cluster"
+		result = "different cluster"
 	} else if call, ok := errors.AsType[*os.SyscallError](p.Err); ok {
 		result = call.Err.Error()
 	} else if p.Err != nil {

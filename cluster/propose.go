@@ -139,7 +139,7 @@ func (p *proposer) ProposeAsync(ctx context.Context, cmd state.Command, caller s
 	}, nil
 }
 
-var errLeaderChanged = errors.New("the leader has changed")
+var errLeaderChanged = errors.New("leader changed")
 
 // submit passes a request to the goroutine that receives from queue while this server leads.
 // After an error, the request wasn't passed and nothing has happened.
@@ -221,20 +221,21 @@ func isOutcomeLost(err error) bool {
 
 func errLeaderless() error {
 	return model.Errorf(model.CodeUnavailable,
-		"nothing was done, because no leader answered within %s", words.Duration(leaderTimeout)).
-		Advise("try again, or see `berth admin cluster status`")
+		"request not processed: no response from a leader within %s", words.Duration(leaderTimeout)).
+		Advise("Try again, or check `berth admin cluster status`")
 }
 
 func errCanceled(ctx context.Context) error {
-	return model.Errorf(model.CodeUnavailable, "nothing was done, because the request ended before it reached the leader (%v)", context.Cause(ctx))
+	return model.Errorf(model.CodeUnavailable, "request canceled before it reached the leader (%v)", context.Cause(ctx))
 }
 
 func errUnknownOutcome(caller state.Caller, cause error) error {
 	if caller.RequestID == "" {
-		return model.Errorf(model.CodeUnavailable, "the outcome is unknown (%v): check before you try again", cause)
+		return model.Errorf(model.CodeUnavailable, "request outcome unknown (%v)", cause).
+			Advise("Check whether it took effect before retrying")
 	}
 	return model.Errorf(model.CodeUnavailable,
-		"the outcome is unknown (%v): it is safe to retry with the same request id %s", cause, caller.RequestID)
+		"request outcome unknown (%v)", cause).Advise("It's safe to retry with the same request ID (%s)", caller.RequestID)
 }
 
 // serve brings commands into the log during a term. It prepares the commands in sequence and
@@ -259,7 +260,7 @@ func (p *proposer) serve(ctx context.Context, clock termClock) {
 
 func (p *proposer) enqueue(proposal *proposal, entryTime time.Time) {
 	var entry []byte
-	proposal.err = p.onPanic.Guard("the preparation of a request", func() (err error) {
+	proposal.err = p.onPanic.Guard("request preparation", func() (err error) {
 		p.prepare(p.fsm.view(), proposal.cmd)
 		entry, err = p.encode(proposal.cmd, proposal.caller, entryTime)
 		return err

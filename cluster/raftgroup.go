@@ -5,6 +5,7 @@ import (
 	"context"
 	"crypto/rand"
 	"errors"
+	"fmt"
 	"io"
 	"sync"
 	"time"
@@ -112,13 +113,15 @@ func (c *Cluster) checkRaftGroup(peer trust.Peer, group model.RaftGroup) error {
 		return nil // the worker's certificate predates a recovery or restore; its next one names this server's group
 	case c.raftGroup.HasReplaced(group):
 		return c.refusals.add(peer.Node, func() *model.Error {
-			return model.Errorf(model.CodeDenied, "%s has data from before the latest berthd recover, so it can't take part: %s",
-				nameOf(c.View(), peer.Node), rejoinAdvice(nameOf(c.View(), peer.Node), c.Address()))
+			name := nameOf(c.View(), peer.Node)
+			return model.Errorf(model.CodeDenied, "%s has stale data from before the cluster was recovered", name).
+				Advise("On %s, run: `berthd rejoin %s`", name, cmp.Or(c.Address(), "SERVER"))
 		})
 	}
 	return c.refusals.add(peer.Node, func() *model.Error {
-		return model.Errorf(model.CodeConflict, "%s and %s have different data, because more than one server of their cluster was recovered or restored: "+
-			"decide which data to keep, and %s", nameOf(c.View(), peer.Node), nameOf(c.View(), c.cfg.NodeID), rejoinAdvice("each server with the other data", ""))
+		return model.Errorf(model.CodeConflict, "%s and %s have conflicting data because they were recovered or restored separately",
+			nameOf(c.View(), peer.Node), nameOf(c.View(), c.cfg.NodeID)).
+			Advise("Decide which data to keep, then run `berthd rejoin SERVER` on each server that has the other data")
 	})
 }
 
@@ -132,13 +135,14 @@ func (c *Cluster) stopReplaced(peer trust.Peer, group model.RaftGroup) error {
 	if c.network.mesh.wasConnected(peer.Node, rebootTime) {
 		return c.refusals.add(peer.Node, func() *model.Error {
 			return model.Errorf(model.CodeConflict,
-				"berthd recover has run on a server or on a copy of its disk while this cluster worked, and %s belongs to the result: "+
-					"if that was a mistake, stop the recovered server now; otherwise the other servers stop within %s",
-				nameOf(c.View(), peer.Node), words.Duration(rebootTime))
+				"%s belongs to a cluster created by running berthd recover while this one was still healthy", nameOf(c.View(), peer.Node)).
+				Advise("If that was a mistake, stop the recovered server (or its clone) now, or the other servers will shut down within %s",
+					words.Duration(rebootTime))
 		})
 	}
-	next := successor{Group: group, Reason: "this server has data from before the latest berthd recover, so it has stopped for good: " +
-		rejoinAdvice(cmp.Or(c.cfg.Name, "this node"), c.addressOf(peer.Node))}
+	next := successor{Group: group, Reason: fmt.Sprintf(
+		"server disabled: its data is from before the cluster was recovered. On %s, run: berthd rejoin %s",
+		cmp.Or(c.cfg.Name, "this node"), cmp.Or(c.addressOf(peer.Node), "SERVER"))}
 	err := errors.New(next.Reason)
 	c.stopForGood(err, func(m *Membership) { m.Successor = next })
 	return err

@@ -24,7 +24,7 @@ func readRaftHistory(stores *raftstore.Store, restore func(io.Reader) error, app
 	if len(snapshots) > 0 {
 		meta, file, err := stores.Snapshots().Open(snapshots[0].ID)
 		if err != nil {
-			return h, fmt.Errorf("the newest snapshot: %w", err)
+			return h, fmt.Errorf("read latest snapshot: %w", err)
 		}
 		defer file.Close()
 		if err := restore(file); err != nil {

@@ -150,7 +150,7 @@ func (r *reader) waitVerified(ctx context.Context, changed <-chan struct{}, time
 		if err == nil || wasRejected(err) || errors.Is(err, raft.ErrLeadershipLost) {
 			return err
 		}
-		return model.Errorf(model.CodeUnavailable, "leadership couldn't be verified: %v", err)
+		return model.Errorf(model.CodeUnavailable, "can't verify leadership: %v", err)
 	case <-ctx.Done():
 		return errCanceled(ctx)
 	case <-r.closed:

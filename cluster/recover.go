@@ -21,6 +21,7 @@ import (
 	"berth/cluster/raftstore"
 	"berth/cluster/trust"
 	"berth/model"
+	"berth/model/message"
 	"berth/state"
 )
 
@@ -50,7 +51,7 @@ type Recovery struct {
 func OpenRecovery(dir, nodeID string, log *slog.Logger) (_ *Recovery, err error) {
 	raftDir := filepath.Join(dir, raftFolder)
 	if !raftstore.Exists(raftDir) {
-		return nil, fmt.Errorf("there is no cluster in %s: name the data directory of one of its servers", dir)
+		return nil, message.Errorf("no cluster found in %s", dir).Advise("Specify a server's data directory")
 	}
 	if nodeID == "" {
 		if nodeID, err = LoadNodeID(dir); err != nil {
@@ -64,13 +65,13 @@ func OpenRecovery(dir, nodeID string, log *slog.Logger) (_ *Recovery, err error)
 	r := &Recovery{NodeID: nodeID, RaftID: m.raftID(dir, nodeID), dir: dir, store: state.New(), log: log}
 	r.store.OnPanic(newPanicLog(log).Record)
 	if r.stores, err = raftstore.Open(raftDir, string(r.RaftID), raftLogger(log), newFatalError()); err != nil {
-		return nil, fmt.Errorf("%w: nothing was changed: recover on another server of the cluster, or %s", err, restoreAdvice)
+		return nil, message.Errorf("%w", err).Advise("Nothing was changed. Try recovering on another server").Advise(restoreAdvice)
 	}
 	if err := raftstore.RecoverFaults(r.load); isNewerData(err) {
 		return nil, errors.Join(err, r.Close())
 	} else if err != nil {
-		return nil, errors.Join(fmt.Errorf("the cluster in %s can't be read, and nothing was changed: %w: "+
-			"recover it from another of its servers, or restore a snapshot into a new cluster", dir, err), r.Close())
+		return nil, errors.Join(message.Errorf("can't read the cluster in %s: %w", dir, err).
+			Advise("Nothing was changed. Recover on another server, or restore a snapshot into a new cluster"), r.Close())
 	}
 	r.View = r.store.View()
 	r.raftGroup = m.latestRaftGroup(r.View.Cluster().RaftGroup)
@@ -90,7 +91,7 @@ func (r *Recovery) load() error {
 		return err
 	})
 	if err == nil && r.store.View().Cluster() == nil {
-		return errors.New("the log contains no cluster")
+		return errors.New("no cluster found in the Raft log")
 	}
 	r.Index, r.Term, r.Voters, r.configuration = h.index, h.term, votersOf(h.configuration), h.configuration
 	return err
@@ -106,7 +107,7 @@ func (r *Recovery) IsOnlyVoter() bool { return slices.Equal(r.Voters, []raft.Ser
 // nothing.
 func (r *Recovery) Recover(now time.Time) error {
 	if r.IsOnlyVoter() {
-		return errors.New("this server is the only voter of its cluster already: there is nothing to recover")
+		return errors.New("nothing to recover: this server is already the only voter")
 	}
 	entry, err := state.Encode(&state.RaiseIncarnation{RaftGroup: r.raftGroup.Successor(rand.Text())},
 		state.Caller{Role: model.RoleSystem, Principal: r.NodeID}, now)
@@ -132,7 +133,7 @@ func (r *Recovery) Recover(now time.Time) error {
 			raft.Configuration{Servers: []raft.Server{self}})
 	})
 	if err != nil {
-		return fmt.Errorf("make this server the only one of its cluster: %w", err)
+		return fmt.Errorf("make this server the only voter: %w", err)
 	}
 	return nil
 }
@@ -194,8 +195,8 @@ func (r *Recovery) CheckOthersStopped(ctx context.Context) error {
 	if len(running) == 0 {
 		return nil
 	}
-	return fmt.Errorf("berthd still runs on %s, and its data may be newer: nothing was changed. "+
-		"If a majority of the servers can run, start those servers instead. "+
-		"Otherwise compare INDEX in berth admin cluster status, stop berthd on all other servers, and repeat the recovery",
-		strings.Join(slices.Sorted(maps.Keys(running)), " and "))
+	return message.Errorf("can't recover: berthd is still running on %s and may have newer data",
+		strings.Join(slices.Sorted(maps.Keys(running)), " and ")).
+		Advise("If you can start a majority of the servers, do that instead").
+		Advise("Otherwise, compare INDEX in `berth admin cluster status`, stop berthd on all other servers, and try again")
 }

@@ -42,7 +42,7 @@ func (c *Cluster) registerWhenReady() {
 		if err == nil || c.ctx.Err() != nil {
 			return
 		}
-		c.log.Warn("can't write this server's address to the state; retrying", "error", err)
+		c.log.Warn("failed to register server address; will retry", "error", err)
 		retry.Sleep(c.ctx, registrationPause, nil)
 	}
 }

@@ -15,6 +15,7 @@ import (
 	"berth/cluster/link"
 	"berth/cluster/raftstore"
 	"berth/cluster/trust"
+	"berth/model/message"
 	"berth/state"
 )
 
@@ -36,12 +37,12 @@ func Rejoin(ctx context.Context, j JoinConfig) (JoinResult, error) {
 	}
 	files, err := j.newMemberFiles(identity, &answer, true /* wasMember */)
 	if err != nil {
-		return JoinResult{}, fmt.Errorf("rejoin the cluster: %w", err)
+		return JoinResult{}, fmt.Errorf("rejoin cluster: %w", err)
 	}
 	old, _ := LoadMembership(j.Dir) // the file may be damaged
 	files.membership.JoinedAt = cmp.Or(j.Server, old.JoinedAt)
 	if err := runSteps(files.rejoinSteps()); err != nil {
-		return JoinResult{}, fmt.Errorf("rejoin the cluster: %w: repeat the command", err)
+		return JoinResult{}, message.Errorf("rejoin cluster: %w", err).Advise("Run the command again")
 	}
 	return JoinResult{Cluster: answer.Cluster, Role: files.membership.Role, MovedTo: files.movedTo}, nil
 }
@@ -55,7 +56,8 @@ func (j *JoinConfig) nodeIdentity() (*trust.Identity, error) {
 	}
 	keys := filepath.Join(j.Dir, keysFile)
 	if _, missing := os.Stat(keys); missing != nil {
-		return nil, fmt.Errorf("%w. Without that file, the node needs a new key: run berth admin node reset-key NODE on a server, and berthd join here", err)
+		return nil, message.Errorf("%w", err).
+			Advise("Without that file the node needs a new key. Run `berth admin node reset-key NODE` on a server, then `berthd join` here")
 	}
 	ring, err := keyring.Open(keys)
 	if err != nil {
@@ -79,8 +81,8 @@ func (j *JoinConfig) askToRejoin(ctx context.Context, identity *trust.Identity) 
 		servers = m.knownAddresses(j.Dir)
 	}
 	if len(servers) == 0 {
-		return answer, fmt.Errorf("this node knows no other server of its cluster. "+
-			"If there is one, name its address: berthd rejoin ADDRESS. If there is none, %s", restoreAdvice)
+		return answer, message.Errorf("no other servers known to this node").
+			Advise("Run `berthd rejoin ADDRESS` with another server's address").Advise(restoreAdvice)
 	}
 	request := joinRequest{Version: state.Version, Now: time.Now()}
 	for _, address := range servers {
@@ -90,11 +92,11 @@ func (j *JoinConfig) askToRejoin(ctx context.Context, identity *trust.Identity) 
 			return answer, nil
 		}
 		if err == nil || !errors.Is(failed, link.ErrNotSent) {
-			err = fmt.Errorf("rejoin the cluster at %s, nothing was changed: %w", address, failed)
+			err = fmt.Errorf("can't rejoin cluster at %s (nothing was changed): %w", address, failed)
 		}
 	}
 	if j.Server == "" && errors.Is(err, link.ErrNotSent) {
-		err = fmt.Errorf("%w. If the servers have new addresses, name one: berthd rejoin ADDRESS", err)
+		err = message.Errorf("%w", err).Advise("If the server addresses changed, specify one: `berthd rejoin ADDRESS`")
 	}
 	return answer, err
 }

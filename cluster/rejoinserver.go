@@ -2,7 +2,6 @@ package cluster
 
 import (
 	"context"
-	"fmt"
 	"slices"
 
 	"berth/cluster/link"
@@ -28,9 +27,8 @@ func (c *Cluster) handleRejoin(ctx context.Context, in joinRequest) (joinAnswer,
 		return joinAnswer{}, err
 	}
 	if c.network.mesh.isAnswering(ctx, peer.Node) {
-		return joinAnswer{}, model.Errorf(model.CodeConflict,
-			"berthd runs as %s and is connected to the cluster: stop berthd first. If berthd is stopped on this node, "+
-				"another machine has a copy of its disk", nameOf(c.View(), peer.Node))
+		return joinAnswer{}, model.Errorf(model.CodeConflict, "node %s is still connected to the cluster", nameOf(c.View(), peer.Node)).
+			Advise("Stop berthd first. If it's already stopped, another machine is running from a clone of this disk")
 	}
 	view, err := c.Consistent(ctx)
 	if err != nil {
@@ -48,7 +46,7 @@ func (c *Cluster) handleRejoin(ctx context.Context, in joinRequest) (joinAnswer,
 	if err != nil {
 		return joinAnswer{}, err
 	}
-	c.log.Info("a node rejoins the cluster", "peer", peer)
+	c.log.Info("node is rejoining the cluster", "peer", peer)
 	return c.newJoinAnswer(view, peer.Role, chain), nil
 }
 
@@ -56,12 +54,13 @@ func (c *Cluster) handleRejoin(ctx context.Context, in joinRequest) (joinAnswer,
 func (c *Cluster) errNoMajority(rejoining string) error {
 	contact := c.voterContact()
 	others := slices.DeleteFunc(contact.silent, func(id string) bool { return id == rejoining })
-	advice := "try again in a moment"
-	if !contact.hasMajority() {
-		advice = fmt.Sprintf("continue with one of them alone (berthd recover on %s), and then try again here", c.cfg.Name)
-		if len(others) > 0 {
-			advice = fmt.Sprintf("start berthd on %s, and then try again here. Only if they are lost for good, %s", c.namesOf(others), advice)
-		}
+	err := model.Errorf(model.CodeUnavailable, "the other servers have no quorum without this node")
+	switch {
+	case contact.hasMajority():
+		return err.Advise("Try again in a moment")
+	case len(others) == 0:
+		return err.Advise("Run `berthd recover` on %s, then try again here", c.cfg.Name)
 	}
-	return model.Errorf(model.CodeUnavailable, "without this node, the other servers have no majority: %s", advice)
+	return err.Advise("Start berthd on %s, then try again here. If that's no longer possible, run `berthd recover` on %s first",
+		c.namesOf(others), c.cfg.Name)
 }

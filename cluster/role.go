@@ -10,6 +10,7 @@ import (
 	"berth/cluster/trust"
 	"berth/internal/retry"
 	"berth/model"
+	"berth/model/message"
 	"berth/state"
 )
 
@@ -19,7 +20,7 @@ import (
 
 // ErrRestart ends Cluster.Run or Worker.Run if the caller must open a new Cluster or Worker, because the host has another
 // role.
-var ErrRestart = errors.New("berthd must start again")
+var ErrRestart = errors.New("berthd needs to restart")
 
 // roleWatcher finds out whether the state has another role for this host than the running berthd has.
 type roleWatcher struct {
@@ -54,7 +55,7 @@ func (w *roleWatcher) run(ctx context.Context, end *fatalError) {
 			}
 			if err != nil && model.CodeOf(err) != model.CodeDenied && err.Error() != logged && ctx.Err() == nil {
 				logged = err.Error()
-				w.mesh.log.Warn("can't change or check the role of this node", "error", err)
+				w.mesh.log.Warn("failed to check or change node role", "error", err)
 			}
 		}
 	}
@@ -93,8 +94,8 @@ func (w *roleWatcher) ask(ctx context.Context, server string) (*memberFiles, err
 		// A cluster from an old snapshot, or from a server that was behind, may have missed the promotion of this host.
 		// A worker deletes its log, which may be the only copy of the newer state.
 		if group, err := trust.RaftGroupOf(own.Certificate()); err != nil || group.ID != files.membership.RaftGroup.ID {
-			return nil, fmt.Errorf("the server at %s has other data, from a recovery or a restore, in which this node is a worker. "+
-				"If the data there is the right one, run berthd rejoin %s on this node, which then deletes its own", server, server)
+			return nil, message.Errorf("the server at %s has recovered or restored data in which this node is a worker", server).
+				Advise("To accept that data and delete this node's cluster state, run here: `berthd rejoin %s`", server)
 		}
 	}
 	if files.membership.Role == trust.Server {
@@ -112,7 +113,7 @@ func (w *roleWatcher) ask(ctx context.Context, server string) (*memberFiles, err
 // roleChange is the reason for the end of a node that has the files for another role in memory.
 type roleChange struct{ files *memberFiles }
 
-func (r *roleChange) Error() string { return "this node becomes a " + r.files.membership.Role }
+func (r *roleChange) Error() string { return "changing node role to " + r.files.membership.Role }
 
 // finishRoleChange writes the files of the next role if ended is a roleChange, and returns ErrRestart. The node must be
 // closed. After a crash before the last file, the host starts with its old role, and gets the files again.

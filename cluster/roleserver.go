@@ -73,9 +73,9 @@ func (c *Cluster) promoteWorker(ctx context.Context, node, key string, in *roleR
 	case n == nil:
 		return view, errNoMember(trust.Peer{Node: node, Role: trust.Worker})
 	case n.Role != trust.Server:
-		return view, model.Errorf(model.CodeConflict, "this node stays a worker: %s", n.RoleProblem)
+		return view, model.Errorf(model.CodeConflict, "can't promote this node to server: %s", n.RoleProblem)
 	default:
-		c.log.Warn("a worker has become a server, and gets the keys for all secrets", "name", n.Name, "address", n.Address)
+		c.log.Warn("worker promoted to server; sending it the secret encryption keys", "name", n.Name, "address", n.Address)
 		return view, nil
 	}
 }
@@ -88,7 +88,7 @@ func checkRoleRequest(view state.View, peer trust.Peer, key string) error {
 	case node.Key != key:
 		return errOtherKey(peer, node)
 	case peer.Role == trust.Worker && node.Role == trust.Worker && node.NextRole == "":
-		return model.Errorf(model.CodeDenied, "no cluster admin has ordered that %s becomes a server", node.Name)
+		return model.Errorf(model.CodeDenied, "node %s hasn't been promoted to server by a cluster admin", node.Name)
 	}
 	return nil
 }

@@ -39,7 +39,7 @@ func (c *Cluster) listServers() map[string]string {
 			m.ServerAddresses = cluster.ServerAddresses
 		}
 	}); err != nil {
-		c.log.Warn("can't save the addresses of the other servers; retrying", "error", err)
+		c.log.Warn("failed to save server addresses; will retry", "error", err)
 	}
 	return all
 }

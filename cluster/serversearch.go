@@ -3,7 +3,6 @@ package cluster
 import (
 	"context"
 	"errors"
-	"fmt"
 	"io/fs"
 	"maps"
 	"os"
@@ -17,6 +16,7 @@ import (
 	"berth/internal/durablefile"
 	"berth/internal/retry"
 	"berth/model"
+	"berth/model/message"
 )
 
 // pathAddresses is the request for the addresses at which a server knows servers, itself included.
@@ -29,7 +29,7 @@ const (
 )
 
 // connectAdvice tells an operator how a host finds servers with new addresses.
-const connectAdvice = "If the servers have new addresses, run berthd connect ADDRESS on this node, with the present address of a server"
+const connectAdvice = "If the server addresses changed, run berthd connect ADDRESS on this node with a server's current address"
 
 // serverSearch finds servers whose addresses have changed, for a server or for a worker.
 type serverSearch struct {
@@ -94,14 +94,14 @@ func (s *serverSearch) searchOnce(ctx context.Context) (hasFound bool) {
 		case hasAnswered(probes, p.Node, book.get(p.Node, "")): // a server with several addresses keeps the saved address
 		default:
 			if book.set(p.Node, p.Address) {
-				s.mesh.log.Info("a server was found", "server", p.Node, "address", p.Address)
+				s.mesh.log.Info("discovered server", "server", p.Node, "address", p.Address)
 				hasFound = true
 			}
 		}
 	}
 	hasOtherFailures := book.setFailed(failed)
 	if hasOtherFailures && len(failed) > 0 && !hasFound && s.lacksLeader() && ctx.Err() == nil {
-		s.mesh.log.Warn("this node has no contact to a leader. " + book.advice())
+		s.mesh.log.Warn("no contact with the leader. " + book.advice())
 	}
 	s.mesh.notifier.Notify()
 	return hasFound
@@ -163,15 +163,15 @@ func Connect(ctx context.Context, dir string, addresses []string) ([]Probe, erro
 	}
 	own, err := trust.LoadIdentity(filepath.Join(dir, identityFile))
 	if errors.Is(err, fs.ErrNotExist) || err == nil && m.IsAlone() {
-		return nil, fmt.Errorf("the node with the data directory %s has no other server to connect to: "+
-			"a new node needs berthd join, and the only server of a cluster needs nothing", dir)
+		return nil, message.Errorf("the node in %s isn't part of a multi-node cluster", dir).
+			Advise("To add it to one: `berthd join`")
 	} else if err != nil {
 		return nil, err
 	}
 	probes := probeAll(ctx, own, addresses, nil)
 	if !slices.ContainsFunc(probes, func(p Probe) bool { return p.Err == nil && p.Node != own.Peer().Node }) {
-		return probes, errors.New("no other server of this node's cluster answers there, so nothing was changed: " +
-			"check that berthd runs on the server, and that its port (tls_listen) is open")
+		return probes, message.Errorf("no other server in this cluster responded (nothing was changed)").
+			Advise("Check that berthd is running on the server and that its tls_listen port is open")
 	}
 	return probes, durablefile.Write(filepath.Join(dir, connectFile), []byte(strings.Join(addresses, "\n")+"\n"))
 }

@@ -55,14 +55,14 @@ func (a *autopilotLoop) describeServer(s *autopilot.Server, all []autopilot.Serv
 	out.Version, out.Term, out.Index, out.CertificateExpiresAt = r.Version, r.Term, r.LastIndex, r.Certificate
 	switch offset := time.Duration(out.ClockOffsetMS) * time.Millisecond; {
 	case s.DivergedAt > 0:
-		out.Message = fmt.Sprintf("it has stopped, because its state at index %d differed from that of most servers: run berthd rejoin on its node", s.DivergedAt)
+		out.Message = fmt.Sprintf("stopped: state diverged from the majority at index %d. On that node, run: berthd rejoin", s.DivergedAt)
 	case s.IsLeaving:
-		out.Message = "it becomes a worker as soon as the other servers have a majority without it, and a new server, if any, votes"
+		out.Message = "becoming a worker once the other servers have quorum without it and any replacement is a voter"
 	case s.SilentFor > 0:
 		out.IsSilent = true
-		out.Message = "it hasn't answered for " + words.Duration(s.SilentFor)
+		out.Message = "no response for " + words.Duration(s.SilentFor)
 	case offset.Abs() > autopilot.MaxClockSkew:
-		out.Message = fmt.Sprintf("its clock differs from the leader's by %s: is time synchronised on both nodes?", words.Duration(offset))
+		out.Message = fmt.Sprintf("clock is %s off from the leader. Check time sync on both nodes", words.Duration(offset))
 	}
 	return out
 }

@@ -17,7 +17,7 @@ import (
 func (c *Cluster) runTerm(ctx context.Context) {
 	term := c.raft.CurrentTerm()
 	if err := c.applyEarlierEntries(ctx); err != nil || c.raft.CurrentTerm() != term {
-		c.log.Warn("leadership was lost before the term could begin", "term", term, "error", err)
+		c.log.Warn("lost leadership before the term started", "term", term, "error", err)
 		return
 	}
 	c.log.Info("leading", "node", c.cfg.NodeID, "term", term)
@@ -39,7 +39,7 @@ func (c *Cluster) runTermWork(ctx context.Context, term uint64) {
 	work.Go(func() {
 		defer cancel()
 		if jump := clock.waitForClockJump(ctx); jump > 0 {
-			c.log.Warn("this node's clock was set forward, or the node was suspended: the cluster's time follows", "by", jump.Round(time.Second))
+			c.log.Warn("clock jumped forward or node was suspended; advancing cluster time", "by", jump.Round(time.Second))
 		}
 	})
 	work.Go(func() { c.proposer.serve(ctx, clock) })
@@ -76,11 +76,11 @@ func (c *Cluster) runLeaderWork(ctx context.Context, term uint64) {
 		if err == nil || ctx.Err() != nil {
 			return
 		}
-		c.log.Error("leader work failed", "error", err)
+		c.log.Error("leader loop failed", "error", err)
 		if c.raft.LeadershipTransfer().Error() == nil {
 			return
 		}
-		c.log.Warn("no other server can lead; retrying the leader's work", "after", pause)
+		c.log.Warn("no other server can take over; will retry as leader", "after", pause)
 		if !retry.Sleep(ctx, pause, nil) {
 			return
 		}

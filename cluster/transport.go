@@ -99,7 +99,7 @@ func (t limitedTransport) TimeoutNow(id raft.ServerID, address raft.ServerAddres
 	case err := <-answered:
 		return err
 	case <-time.After(t.transfer):
-		return errors.New("the server didn't answer in time")
+		return errors.New("timed out waiting for server")
 	}
 }
 
@@ -124,7 +124,7 @@ func (p limitedPipeline) AppendEntries(in *raft.AppendEntriesRequest, out *raft.
 // Timers.DiskTimeout.
 func (c *Cluster) checkDisk() error {
 	if hanging := c.stores.Hanging(); hanging > c.cfg.Timers.DiskTimeout {
-		return fmt.Errorf("the disk with %s hasn't finished a write for %s", c.stores.Dir(), words.Duration(hanging))
+		return fmt.Errorf("disk write to %s has been stuck for %s", c.stores.Dir(), words.Duration(hanging))
 	}
 	return nil
 }

@@ -73,9 +73,9 @@ func toPlacement(view state.View, d scheduler.Decision) model.Placement {
 	if d.Reason != nil {
 		return model.Placement{Reason: string(d.Reason.Code), Message: d.Reason.Message, Impossible: d.Reason.Final(), Expected: d.Expected}
 	}
-	out := model.Placement{Fits: true, Node: d.Node, Devices: d.Devices, Message: "it fits now"}
+	out := model.Placement{Fits: true, Node: d.Node, Devices: d.Devices, Message: "can start now"}
 	if n := view.Node(d.Node); n != nil {
-		out.Message = "it fits now, on " + n.Name
+		out.Message = "can start now on " + n.Name
 	}
 	return out
 }

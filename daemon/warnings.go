@@ -50,16 +50,16 @@ const maxLeaderSilence = 10 * time.Second
 
 func (d *Daemon) leaderWarning() string {
 	if since := d.Server.Status().SinceLeader; since > maxLeaderSilence {
-		return "this server has had no contact to a leader for " + words.Duration(since) +
-			", so it falls behind: check its disk, its network and its log (journalctl -u berthd -e)"
+		return "this server hasn't heard from a leader in " + words.Duration(since) +
+			" and is falling behind. Check its disk, network and log (journalctl -u berthd -e)"
 	}
 	return ""
 }
 
 func (d *Daemon) historyWarning() string {
 	if err := d.leader.HistoryError(); err != nil {
-		return fmt.Sprintf("old history isn't deleted, because its export failed: %v. "+
-			"The directory of history.export must exist, and its disk must have free space", err)
+		return fmt.Sprintf("can't prune old history because the export failed: %v. "+
+			"Check that the history.export directory exists and has free space", err)
 	}
 	return ""
 }
@@ -78,11 +78,11 @@ func (d *Daemon) CheckSnapshotPlace() []model.StatusWarning {
 	}
 	schedule := d.settings.Load().Snapshots
 	if schedule.Interval == 0 {
-		w.Code, w.Text = model.WarningSnapshotsOff, message.New("it writes no snapshots, so the state has no backup here").
-			Advise("set snapshots.every in berthd.toml")
+		w.Code, w.Text = model.WarningSnapshotsOff, message.New("snapshots are disabled, so cluster state isn't backed up on this server").
+			Advise("Set snapshots.every in berthd.toml")
 	} else if problem := snapshots.PlaceProblem(schedule.Dir, d.config.Dir); problem != "" {
 		w.Text = message.Plain(problem).
-			Advise("set snapshots.dir in berthd.toml to another disk or to a mount of another machine, and keep a copy of secret.key")
+			Advise("Set snapshots.dir in berthd.toml to another disk or a network mount, and save a copy of secret.key")
 	} else {
 		return nil
 	}

@@ -32,7 +32,7 @@ func (d *Daemon) workerOverview() model.Overview {
 	o := model.Overview{Server: d.config.NodeID, Version: d.config.Version,
 		Role: trust.Worker, Runs: map[string]int{"here": stats.Runs}, Warnings: []model.StatusWarning{}}
 	if len(connected) == 0 {
-		cause := "no server can be reached: runs on this node go on, but no new ones start"
+		cause := "can't reach any server; existing runs continue, but new ones can't start"
 		if err != nil {
 			cause += fmt.Sprintf(" (%v)", err)
 		}
@@ -40,8 +40,8 @@ func (d *Daemon) workerOverview() model.Overview {
 	}
 	if command := d.Agent.AcceptCommand(); command != "" {
 		o.Warnings = append(o.Warnings, model.StatusWarning{Severity: model.SeverityWarning, Code: model.WarningHardwareWaiting, Kind: "node", ID: d.config.NodeID,
-			Text: message.New("new or changed hardware of this node gets no runs until a cluster admin accepts it").
-				Advise("run '`%s`' on a server", command)})
+			Text: message.New("this node's new or changed hardware is unschedulable until a cluster admin accepts it").
+				Advise("Run '`%s`' on a server", command)})
 	}
 	if problem := d.Agent.Facts().GangNetworkProblem(); problem.Message != "" {
 		o.Warnings = append(o.Warnings, model.StatusWarning{Severity: model.SeverityInfo,

@@ -18,11 +18,11 @@ type Card struct {
 	Board     Board  `json:"board"`
 	// Place is where the card is, or where the card was last.
 	Place        CardPlace   `json:"place"`
-	LeftAt       time.Time   `json:"left_at,omitzero" doc:"absent: the card is in its node"`
-	Faults       int         `json:"faults" doc:"number of the entries that count as faults of the card"`
-	RecentFaults int         `json:"recent_faults" doc:"number of such entries in the last 30 days"`
-	Replace      string      `json:"replace,omitempty" doc:"why the card should be replaced; absent: there is no reason"`
-	Entries      []CardEntry `json:"entries" doc:"the oldest first"`
+	LeftAt       time.Time   `json:"left_at,omitzero" doc:"when the card was removed from its node; absent if it's still installed"`
+	Faults       int         `json:"faults" doc:"total number of faults counted against the card"`
+	RecentFaults int         `json:"recent_faults" doc:"number of faults counted in the last 30 days"`
+	Replace      string      `json:"replace,omitempty" doc:"why the card should be replaced, if it should"`
+	Entries      []CardEntry `json:"entries" doc:"card history, oldest first"`
 	// ReviewAt is the time at which Replace changes without a new entry; zero: never.
 	ReviewAt time.Time `json:"-"`
 }
@@ -41,13 +41,13 @@ type CardEntry struct {
 	Kind   CardEntryKind `json:"kind" cbor:"1,keyasint"`
 	At     time.Time     `json:"at" cbor:"2,keyasint"`
 	Place  CardPlace     `json:"place" cbor:"3,keyasint"`
-	Note   string        `json:"note,omitempty" cbor:"4,keyasint,omitempty" doc:"of kinds other than fault; it may name users and quote operators"`
-	Repair Repair        `json:"repair,omitempty" cbor:"9,keyasint,omitempty" doc:"of a repair: what was done"`
+	Note   string        `json:"note,omitempty" cbor:"4,keyasint,omitempty" doc:"details for non-fault entries; may include usernames and operator comments"`
+	Repair Repair        `json:"repair,omitempty" cbor:"9,keyasint,omitempty" doc:"action taken (repair entries only)"`
 
-	Findings   []Notice  `json:"findings,omitempty" cbor:"5,keyasint,omitempty" doc:"of a fault: what the driver or berth's test has found, in the order of time"`
-	EndedAt    time.Time `json:"ended_at,omitzero" cbor:"6,keyasint,omitzero" doc:"of a fault; absent: the card hasn't worked in this node since"`
-	Returns    int       `json:"returns,omitempty" cbor:"7,keyasint,omitempty" doc:"how often the fault came back within an hour after it had ended by itself"`
-	NotCounted string    `json:"not_counted,omitempty" cbor:"8,keyasint,omitempty" doc:"why the fault doesn't count against the card; absent: the fault counts"`
+	Findings   []Notice  `json:"findings,omitempty" cbor:"5,keyasint,omitempty" doc:"what the driver or health check found, oldest first (faults only)"`
+	EndedAt    time.Time `json:"ended_at,omitzero" cbor:"6,keyasint,omitzero" doc:"when the fault cleared; absent if the card hasn't recovered in this node"`
+	Returns    int       `json:"returns,omitempty" cbor:"7,keyasint,omitempty" doc:"number of times the fault recurred within an hour of clearing on its own"`
+	NotCounted string    `json:"not_counted,omitempty" cbor:"8,keyasint,omitempty" doc:"why the fault doesn't count against the card; absent if it counts"`
 }
 
 // IsAboutDrain reports whether the entry is the beginning, a change or the end of a drain.
@@ -96,7 +96,7 @@ func NewCard(records []*CardRecord, now time.Time) *Card {
 	slices.SortStableFunc(c.Entries, func(a, b CardEntry) int { return a.At.Compare(b.At) })
 	c.countFaults(now)
 	if current.HasDefect {
-		c.Replace, c.ReviewAt = "a permanent defect", time.Time{}
+		c.Replace, c.ReviewAt = "permanent defect", time.Time{}
 	}
 	return c
 }
@@ -125,6 +125,6 @@ func (c *Card) Notices() []Notice {
 	if c.Replace == "" {
 		return nil
 	}
-	return []Notice{{Reason: ReasonReplace, Text: message.New("%s, replace the card", c.Replace).
-		Advise("`berth admin device export %s` writes a report for the warranty", c.UUID)}}
+	return []Notice{{Reason: ReasonReplace, Text: message.New("card needs replacing (%s)", c.Replace).
+		Advise("To export a report for a warranty claim: `berth admin device export %s`", c.UUID)}}
 }

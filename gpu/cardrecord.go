@@ -49,8 +49,8 @@ const (
 // Values of CardEntry.NotCounted. berth counts the incidents of a card to advise when to replace it. These values say why
 // an incident doesn't count.
 const (
-	causeIsHost    = "all GPUs of the node got the fault together"
-	causeIsUnclear = "a link, another GPU or the node may be the cause"
+	causeIsHost    = "all GPUs on the node failed at the same time"
+	causeIsUnclear = "may have been caused by a link, another GPU or the node"
 )
 
 // IsInHost reports whether the card is in the host of this record.

@@ -10,15 +10,15 @@ import (
 // Device is a device in the state of the cluster.
 type Device struct {
 	Info         `cbor:"1,keyasint"`
-	Node         string `json:"node" cbor:"2,keyasint" doc:"id of its node"`
-	State        State  `json:"state" cbor:"3,keyasint" doc:"free: runs can get the GPU"`
+	Node         string `json:"node" cbor:"2,keyasint" doc:"node ID"`
+	State        State  `json:"state" cbor:"3,keyasint" doc:"device state; free means available for runs"`
 	Health       Health `json:"health" cbor:"4,keyasint"`
-	Reason       string `json:"reason,omitempty" cbor:"5,keyasint,omitempty" doc:"why no run can start on the GPU"`
+	Reason       string `json:"reason,omitempty" cbor:"5,keyasint,omitempty" doc:"why the GPU is unschedulable"`
 	message.Text `cbor:"6,keyasint,omitzero"`
-	Since        time.Time `json:"since" cbor:"7,keyasint" doc:"last change of state or health"`
-	Missing      bool      `json:"missing,omitempty" cbor:"8,keyasint,omitempty" doc:"not in the latest inventory of its node"`
-	Blocked      string    `json:"blocked_by,omitempty" cbor:"9,keyasint,omitempty" doc:"id of the quarantined container on the device"`
-	Holders      []Holder  `json:"holders" cbor:"10,keyasint" doc:"runs that have the GPU or a fraction of the GPU"`
+	Since        time.Time `json:"since" cbor:"7,keyasint" doc:"when the state or health last changed"`
+	Missing      bool      `json:"missing,omitempty" cbor:"8,keyasint,omitempty" doc:"whether the device is missing from its node's latest inventory"`
+	Blocked      string    `json:"blocked_by,omitempty" cbor:"9,keyasint,omitempty" doc:"ID of the quarantined container using the device"`
+	Holders      []Holder  `json:"holders" cbor:"10,keyasint" doc:"runs using all or part of the GPU"`
 	// ListedAtBoot is the boot id of the node when the node listed the device last.
 	ListedAtBoot string `json:"-" cbor:"11,keyasint,omitempty"`
 	// LeftHost reports that the driver of the node lists other devices after a boot, but not this
@@ -26,7 +26,7 @@ type Device struct {
 	LeftHost bool `json:"-" cbor:"12,keyasint,omitempty"`
 	// ReplacedBy is the UUID of the GPU that was found at the PCI address of this device when the host booted.
 	// The device is deleted when no run holds the device any more.
-	ReplacedBy string `json:"replaced_by,omitempty" cbor:"18,keyasint,omitempty" doc:"UUID of the GPU that is at the same PCI address now"`
+	ReplacedBy string `json:"replaced_by,omitempty" cbor:"18,keyasint,omitempty" doc:"UUID of the GPU now at the same PCI address"`
 	// Cleared is the position in the Raft log of the latest "berth admin device clear", with which an operator ends the
 	// faults of the device.
 	Cleared Epoch `json:"-" cbor:"13,keyasint,omitzero"`
@@ -34,14 +34,14 @@ type Device struct {
 	// has faults; zero: the device is healthy.
 	Severity    Severity  `json:"severity,omitempty" cbor:"14,keyasint,omitempty"`
 	FaultySince time.Time `json:"faulty_since,omitzero" cbor:"15,keyasint,omitzero"`
-	Repair      Repair    `json:"repair,omitempty" cbor:"26,keyasint,omitempty" doc:"the least action that ends the fault; absent: none is known"`
-	CanClear    bool      `json:"can_clear,omitempty" cbor:"480,keyasint,omitempty" doc:"berth admin device clear ends the fault"`
-	Notices     []Notice  `json:"notices,omitempty" cbor:"27,keyasint,omitempty" doc:"findings that keep no run away"`
-	Tolerated   []string  `json:"tolerated,omitempty" cbor:"490,keyasint,omitempty" doc:"names of up to 8 processes of the node that use the GPU beside runs"`
+	Repair      Repair    `json:"repair,omitempty" cbor:"26,keyasint,omitempty" doc:"least disruptive action that fixes the fault, if known"`
+	CanClear    bool      `json:"can_clear,omitempty" cbor:"480,keyasint,omitempty" doc:"whether berth admin device clear can clear the fault"`
+	Notices     []Notice  `json:"notices,omitempty" cbor:"27,keyasint,omitempty" doc:"warnings that don't affect scheduling"`
+	Tolerated   []string  `json:"tolerated,omitempty" cbor:"490,keyasint,omitempty" doc:"names of up to 8 host processes allowed to use the GPU alongside runs"`
 	// ReviewAt is the time at which the notice that the card should be replaced changes or ends; zero: never.
 	ReviewAt time.Time `json:"-" cbor:"470,keyasint,omitzero"`
 	// RepairOrder is the latest repair of the GPU. WithRepairDrains derives from it the drains that the repair needs.
-	RepairOrder *RepairOrder `json:"repair_order,omitempty" cbor:"460,keyasint,omitempty" doc:"the latest repair; absent: none"`
+	RepairOrder *RepairOrder `json:"repair_order,omitempty" cbor:"460,keyasint,omitempty" doc:"most recent repair, if any"`
 	// EvictedAt is the time at which a run was last moved off the device, because of a fault or because a program (not a
 	// person) has drained the device.
 	EvictedAt time.Time `json:"-" cbor:"16,keyasint,omitzero"`
@@ -58,15 +58,15 @@ type Device struct {
 	// RunFailures has the latest runs that failed soon after their start. RunsFailSince is the time from which the device
 	// gets no new runs because of such failures; zero: it gets runs.
 	RunFailures   RunFailures `json:"-" cbor:"24,keyasint,omitempty"`
-	RunsFailSince time.Time   `json:"runs_fail_since,omitzero" cbor:"25,keyasint,omitzero" doc:"since when the GPU gets no new runs, because runs failed there that work elsewhere; absent: it gets runs"`
+	RunsFailSince time.Time   `json:"runs_fail_since,omitzero" cbor:"25,keyasint,omitzero" doc:"when the GPU became unschedulable because runs that work elsewhere failed on it"`
 	// Unaccepted is set for a new or changed device of a worker, until a cluster admin accepts the hardware.
-	Unaccepted bool `json:"unaccepted,omitempty" cbor:"50,keyasint,omitempty" doc:"the GPU is new or has changed, and gets no runs until a cluster administrator accepts the hardware of its node"`
+	Unaccepted bool `json:"unaccepted,omitempty" cbor:"50,keyasint,omitempty" doc:"whether the GPU is new or changed, and unschedulable until a cluster admin accepts the node's hardware"`
 	// Drains has the orders of operators and programs to keep runs off the device. A MIG slice has the drains of its GPU.
-	Drains []Drain `json:"drains,omitempty" cbor:"450,keyasint,omitempty" doc:"why the GPU was taken out of use; absent: it isn't drained"`
+	Drains []Drain `json:"drains,omitempty" cbor:"450,keyasint,omitempty" doc:"active drains on the GPU"`
 	// The API fills Name, Reservation and ReservedFrom in answers.
-	Name         string    `json:"name" cbor:"-" doc:"NODE/INDEX, such as gpu-1/3, or gpu-1/3:0 for a MIG slice; the UUID if another GPU has the index now"`
-	Reservation  string    `json:"reservation,omitempty" cbor:"-" doc:"name of the present or next reservation of the GPU"`
-	ReservedFrom time.Time `json:"reserved_from,omitzero" cbor:"-" doc:"start of this reservation"`
+	Name         string    `json:"name" cbor:"-" doc:"NODE/INDEX, e.g. gpu-1/3 (gpu-1/3:0 for a MIG slice), or the UUID if another GPU now has that index"`
+	Reservation  string    `json:"reservation,omitempty" cbor:"-" doc:"name of the GPU's current or next reservation"`
+	ReservedFrom time.Time `json:"reserved_from,omitzero" cbor:"-" doc:"when that reservation starts"`
 }
 
 // MaxTolerated limits Device.Tolerated.
@@ -76,19 +76,19 @@ const MaxTolerated = 8
 // device until the node reports the release, the host reboots, or an operator confirms that the host is off (fencing).
 type Holder struct {
 	Run          string `json:"run" cbor:"1,keyasint"`
-	Milli        int    `json:"milli" cbor:"2,keyasint" doc:"thousandths of the device"`
+	Milli        int    `json:"milli" cbor:"2,keyasint" doc:"GPU fraction in thousandths"`
 	Epoch        Epoch  `json:"-" cbor:"3,keyasint"`
-	Releasing    bool   `json:"releasing,omitempty" cbor:"4,keyasint,omitempty" doc:"the run has ended, but the release isn't reported yet"`
-	Stuck        bool   `json:"stuck,omitempty" cbor:"5,keyasint,omitempty" doc:"the node can't release the device"`
+	Releasing    bool   `json:"releasing,omitempty" cbor:"4,keyasint,omitempty" doc:"whether the run has finished but the node hasn't released the device yet"`
+	Stuck        bool   `json:"stuck,omitempty" cbor:"5,keyasint,omitempty" doc:"whether the node is unable to release the device"`
 	message.Text `cbor:"6,keyasint,omitzero"`
-	IsOverShare  bool `json:"over_fraction,omitempty" cbor:"7,keyasint,omitempty" doc:"the run uses more memory than its fraction, so the device gets no new runs"`
+	IsOverShare  bool `json:"over_fraction,omitempty" cbor:"7,keyasint,omitempty" doc:"whether the run is using more memory than its GPU fraction allows, which blocks new runs on the device"`
 }
 
 // Epoch is a position in the Raft log, such as that of the entry that placed a run. Incarnation increases with each
 // restore of the cluster from a backup, because Raft indexes may start again after a restore.
 type Epoch struct {
 	Incarnation uint64 `json:"incarnation" cbor:"1,keyasint"`
-	Index       uint64 `json:"index" cbor:"2,keyasint" doc:"Raft index of the log entry"`
+	Index       uint64 `json:"index" cbor:"2,keyasint" doc:"Raft log index"`
 }
 
 // Less reports whether e came before o.

@@ -13,12 +13,12 @@ const ReasonDrained = "drained"
 // Drain keeps new runs off a GPU and its MIG slices, and stops their runs at a deadline. A GPU has one drain for each
 // owner (By and Source), so that a monitoring program and an operator don't end each other's drains.
 type Drain struct {
-	By       string    `json:"by" cbor:"1,keyasint" doc:"user who has drained the GPU"`
-	Source   string    `json:"source,omitempty" cbor:"2,keyasint,omitempty" doc:"program or check that has drained the GPU"`
+	By       string    `json:"by" cbor:"1,keyasint" doc:"user who drained the GPU"`
+	Source   string    `json:"source,omitempty" cbor:"2,keyasint,omitempty" doc:"tool or check that drained the GPU"`
 	Reason   string    `json:"reason,omitempty" cbor:"3,keyasint,omitempty"`
 	Since    time.Time `json:"since" cbor:"4,keyasint"`
-	Until    time.Time `json:"until,omitzero" cbor:"5,keyasint,omitzero" doc:"when the drain ends by itself; absent: never"`
-	Deadline time.Time `json:"deadline,omitzero" cbor:"6,keyasint,omitzero" doc:"when the remaining runs are stopped; absent: never"`
+	Until    time.Time `json:"until,omitzero" cbor:"5,keyasint,omitzero" doc:"when the drain expires; absent if it doesn't"`
+	Deadline time.Time `json:"deadline,omitzero" cbor:"6,keyasint,omitzero" doc:"when remaining runs will be stopped; absent if they won't be"`
 	// DeadlinePassed reports that the runs were stopped.
 	DeadlinePassed bool `json:"deadline_passed,omitempty" cbor:"7,keyasint,omitempty"`
 	// DeadlineSeconds is the time that the owner has given the runs. A repeated request with this time keeps Deadline.
@@ -26,7 +26,7 @@ type Drain struct {
 	// IsRateLimited reports that the stop of the runs may come after Deadline, if the cluster has recently stopped the
 	// runs of too many GPUs.
 	IsRateLimited bool   `json:"-" cbor:"9,keyasint,omitempty"`
-	RepairOf      string `json:"repair_of,omitempty" cbor:"460,keyasint,omitempty" doc:"UUID of the GPU whose repair has made the drain, and ends it"`
+	RepairOf      string `json:"repair_of,omitempty" cbor:"460,keyasint,omitempty" doc:"UUID of the GPU being repaired, if a repair created this drain"`
 }
 
 // HasOwner reports whether the drain belongs to this user and this source.
@@ -52,7 +52,7 @@ func (d *Drain) Describe() string {
 		text += " until " + words.Time(d.Until)
 	}
 	if d.Reason != "" {
-		text += `, reason "` + d.Reason + `"`
+		text += ` ("` + d.Reason + `")`
 	}
 	return text
 }

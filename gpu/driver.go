@@ -47,17 +47,17 @@ type Driver interface {
 
 // ErrUnresponsive reports that the driver didn't answer in time, or that its
 // library crashed.
-var ErrUnresponsive = errors.New("the GPU driver does not answer")
+var ErrUnresponsive = errors.New("GPU driver isn't responding")
 
 // ErrSlow reports that the driver works, but answers so late that the caller shouldn't wait.
-var ErrSlow = errors.New("the GPU driver answers slowly")
+var ErrSlow = errors.New("GPU driver is responding slowly")
 
 // ErrStarting reports that the driver is initialising the GPUs. A wrapping error may add advice, but
 // no numbers that change with time, because the node reports each new text to the cluster.
-var ErrStarting = errors.New("the driver is initialising the GPUs")
+var ErrStarting = errors.New("driver is initializing GPUs")
 
 // ErrResetting reports that no GPU of the host can be read at the moment. The other GPUs work, and their runs go on.
-var ErrResetting = errors.New("a GPU of the node is being reset")
+var ErrResetting = errors.New("GPU reset in progress on this node")
 
 // DriverLibDir is the directory in containers for libraries of the GPU driver. If a ContainerDevice has a file below
 // this directory, the directory comes first in LD_LIBRARY_PATH of all processes: the loader cache of the image doesn't

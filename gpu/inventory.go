@@ -44,17 +44,17 @@ func (i *Inventory) GPUOf(uuid string) string {
 
 // Info describes the hardware of one device.
 type Info struct {
-	UUID      string `json:"uuid" cbor:"1,keyasint" doc:"GPU-… or MIG-…"`
-	Index     int    `json:"index" cbor:"2,keyasint" doc:"as the tools of the vendor show it; it can change at every boot"`
-	Minor     int64  `json:"minor" cbor:"3,keyasint" doc:"minor number of the device node"`
-	Model     string `json:"model" cbor:"4,keyasint" doc:"name from the driver, such as NVIDIA A100-SXM4-80GB"`
-	Type      string `json:"type" cbor:"5,keyasint" doc:"name for requests and prices; of a MIG device it ends with -MIG-PROFILE"`
-	Vendor    string `json:"vendor" cbor:"6,keyasint" doc:"such as NVIDIA"`
+	UUID      string `json:"uuid" cbor:"1,keyasint" doc:"device UUID, starting with GPU- or MIG-"`
+	Index     int    `json:"index" cbor:"2,keyasint" doc:"index as shown by nvidia-smi; may change after a reboot"`
+	Minor     int64  `json:"minor" cbor:"3,keyasint" doc:"device minor number"`
+	Model     string `json:"model" cbor:"4,keyasint" doc:"model name reported by the driver, e.g. NVIDIA A100-SXM4-80GB"`
+	Type      string `json:"type" cbor:"5,keyasint" doc:"GPU type used in requests and prices; ends in -MIG-PROFILE for MIG devices"`
+	Vendor    string `json:"vendor" cbor:"6,keyasint" doc:"GPU vendor, e.g. NVIDIA"`
 	MemoryMiB int64  `json:"memory_mib" cbor:"7,keyasint" max:"capacity"`
-	PCIBusID  string `json:"pci_bus_id,omitempty" cbor:"8,keyasint,omitempty" doc:"such as 00000000:07:00.0"`
-	NUMANode  int    `json:"numa_node" cbor:"9,keyasint" doc:"-1: unknown"`
-	Parent    string `json:"parent,omitempty" cbor:"10,keyasint,omitempty" doc:"of a MIG device: UUID of its GPU"`
-	Profile   string `json:"profile,omitempty" cbor:"11,keyasint,omitempty" doc:"of a MIG device, such as 3g.40gb"`
+	PCIBusID  string `json:"pci_bus_id,omitempty" cbor:"8,keyasint,omitempty" doc:"PCI bus ID, e.g. 00000000:07:00.0"`
+	NUMANode  int    `json:"numa_node" cbor:"9,keyasint" doc:"NUMA node, or -1 if unknown"`
+	Parent    string `json:"parent,omitempty" cbor:"10,keyasint,omitempty" doc:"parent GPU's UUID (MIG devices only)"`
+	Profile   string `json:"profile,omitempty" cbor:"11,keyasint,omitempty" doc:"MIG profile, e.g. 3g.40gb"`
 	Simulated bool   `json:"simulated,omitempty" cbor:"12,keyasint,omitempty"`
 	// Capability is the CUDA compute capability, such as "8.0".
 	Capability string `json:"cuda_compute_capability,omitempty" cbor:"13,keyasint,omitempty"`
@@ -71,9 +71,9 @@ type Info struct {
 
 // Board identifies the board of a GPU for its vendor. Values that the driver doesn't give are empty.
 type Board struct {
-	Serial     string `json:"serial,omitempty" cbor:"1,keyasint,omitempty" max:"board" doc:"serial number on the label of the board; most consumer cards have none, and the GPUs of one board have the same"`
+	Serial     string `json:"serial,omitempty" cbor:"1,keyasint,omitempty" max:"board" doc:"serial number printed on the board, shared by all its GPUs; most consumer cards don't have one"`
 	PartNumber string `json:"part_number,omitempty" cbor:"2,keyasint,omitempty" max:"board"`
-	Firmware   string `json:"firmware,omitempty" cbor:"3,keyasint,omitempty" max:"board" doc:"version of the VBIOS"`
+	Firmware   string `json:"firmware,omitempty" cbor:"3,keyasint,omitempty" max:"board" doc:"VBIOS version"`
 }
 
 // AddMessage adds a sentence to Message.

@@ -4,10 +4,10 @@ import "slices"
 
 // Link describes the connection of two devices of a host.
 type Link struct {
-	A      string   `json:"a" cbor:"1,keyasint" doc:"the smaller UUID"`
+	A      string   `json:"a" cbor:"1,keyasint" doc:"UUID of the GPU that sorts first"`
 	B      string   `json:"b" cbor:"2,keyasint"`
 	NVLink int      `json:"nvlink" cbor:"3,keyasint" max:"capacity" doc:"number of NVLinks"`
-	PCIe   PCIeLink `json:"pcie,omitempty" cbor:"4,keyasint" doc:"absent: unknown"`
+	PCIe   PCIeLink `json:"pcie,omitempty" cbor:"4,keyasint" doc:"PCIe path between the two GPUs, if known"`
 }
 
 // PCIeLink is the closest common ancestor of two devices in the PCIe topology.

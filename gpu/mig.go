@@ -8,12 +8,12 @@ import (
 
 // MIGProfile is a kind of MIG slice that a GPU offers, as the driver reports it.
 type MIGProfile struct {
-	Name      string `json:"name" cbor:"1,keyasint" doc:"such as 3g.40gb"`
+	Name      string `json:"name" cbor:"1,keyasint" doc:"profile name, e.g. 3g.40gb"`
 	MemoryMiB int64  `json:"memory_mib" cbor:"2,keyasint" max:"capacity"`
 	Compute   int    `json:"compute_slices" cbor:"3,keyasint" max:"slices" min:"1" doc:"number of compute slices"`
-	Instances int    `json:"max_instances" cbor:"4,keyasint" max:"slices" min:"1" doc:"maximum on one GPU"`
+	Instances int    `json:"max_instances" cbor:"4,keyasint" max:"slices" min:"1" doc:"maximum number of instances per GPU"`
 	Size      int    `json:"memory_slices" cbor:"5,keyasint" max:"slices" min:"1" doc:"number of memory slices"`
-	Starts    []int  `json:"starts" cbor:"6,keyasint" max:"slices" doc:"possible first memory slices"`
+	Starts    []int  `json:"starts" cbor:"6,keyasint" max:"slices" doc:"memory slice offsets where an instance can start"`
 }
 
 // MaxMIGSlices bounds the numbers of slices that a node reports for one GPU. Today's GPUs have at most 8
@@ -56,11 +56,11 @@ type SliceableGPU struct {
 // SliceOrder is a command from the cluster to a node: make a MIG slice on a GPU.
 type SliceOrder struct {
 	Profile string    `json:"profile" cbor:"1,keyasint"`
-	Start   int       `json:"start" cbor:"2,keyasint" doc:"first memory slice"`
-	Remove  []string  `json:"remove,omitempty" cbor:"3,keyasint,omitempty" doc:"UUIDs of the unused slices to remove first"`
-	Epoch   Epoch     `json:"epoch" cbor:"4,keyasint" doc:"of the log entry with the order"`
-	Failed  time.Time `json:"failed_at,omitzero" cbor:"5,keyasint,omitzero" doc:"absent: the node hasn't refused the order"`
-	Message string    `json:"message,omitempty" cbor:"6,keyasint,omitempty" doc:"why the order failed"`
+	Start   int       `json:"start" cbor:"2,keyasint" doc:"starting memory slice"`
+	Remove  []string  `json:"remove,omitempty" cbor:"3,keyasint,omitempty" doc:"UUIDs of unused slices to remove first"`
+	Epoch   Epoch     `json:"epoch" cbor:"4,keyasint" doc:"Raft log position of the request"`
+	Failed  time.Time `json:"failed_at,omitzero" cbor:"5,keyasint,omitzero" doc:"when the node rejected the request, if it did"`
+	Message string    `json:"message,omitempty" cbor:"6,keyasint,omitempty" doc:"why the request failed"`
 	Ordered time.Time `json:"ordered_at" cbor:"7,keyasint"`
 }
 

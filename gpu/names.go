@@ -78,7 +78,7 @@ func canonicalPCIAddress(text string) string {
 // (A100-SXM4-80GB)".
 func (i *Info) NameOn(host string) string {
 	if i.Parent != "" { // the index counts the MIG devices of one GPU
-		return fmt.Sprintf("%s of %s (%s)", i.UUID, host, i.Type)
+		return fmt.Sprintf("%s on %s (%s)", i.UUID, host, i.Type)
 	}
-	return fmt.Sprintf("GPU %d of %s (%s)", i.Index, host, i.Type)
+	return fmt.Sprintf("GPU %d on %s (%s)", i.Index, host, i.Type)
 }

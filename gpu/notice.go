@@ -8,7 +8,7 @@ import (
 
 // Notice is a finding about a device that doesn't prevent runs there, such as a PCIe link with too few lanes.
 type Notice struct {
-	Reason string `json:"reason" cbor:"1,keyasint" doc:"machine-readable, such as slow"`
+	Reason string `json:"reason" cbor:"1,keyasint" doc:"machine-readable reason, e.g. slow"`
 	// Each new text is an entry in the Raft log, so the text has no numbers that change all the time.
 	message.Text `cbor:"2,keyasint,omitzero"`
 }

@@ -11,21 +11,20 @@ func (d *Device) Problem() Fault {
 	switch {
 	case d.Missing && d.LeftHost:
 		return Fault{Reason: ReasonMissing, Severity: Broken,
-			Text: message.New("the driver hasn't found the GPU since the node booted").
-				Advise("if the GPU was taken out, run `berth admin device forget %s`; otherwise check its seat and power", d.UUID)}
+			Text: message.New("GPU hasn't been detected since the node booted").
+				Advise("Check that it's seated and has power. If you removed it: `berth admin device forget %s`", d.UUID)}
 	case d.Missing && d.Parent != "":
-		return Fault{Reason: ReasonMissing, Severity: Broken, Text: message.New("the MIG device was destroyed").
-			Advise("stop its run")}
+		return Fault{Reason: ReasonMissing, Severity: Broken, Text: message.New("MIG device was destroyed").
+			Advise("Stop the run that was using it")}
 	case d.Missing:
 		return Fault{Reason: ReasonMissing, Severity: Broken, Repair: RepairReboot,
-			Text: message.New("the driver doesn't list the GPU any more").
-				Advise("look for \"NVRM\" in the kernel log, and reboot the node with `berth admin device repair %s --reboot`",
-					d.UUID)}
+			Text: message.New("driver no longer lists the GPU").
+				Advise("Check the kernel log for \"NVRM\", then reboot the node: `berth admin device repair %s --reboot`", d.UUID)}
 	case d.FailsAllRuns():
 		return d.reportedFault()
 	case !d.RunsFailSince.IsZero():
 		return Fault{Reason: ReasonRunsFail, CanClear: true,
-			Text: RunsFailText("repair the GPU or its driver", "berth admin device clear "+d.UUID)}
+			Text: RunsFailText("fix the GPU or its driver", "berth admin device clear "+d.UUID)}
 	}
 	// A holder is a run that has the device. It is stuck if the node can't release the device after the run's end.
 	for _, h := range d.Holders {
@@ -37,18 +36,18 @@ func (d *Device) Problem() Fault {
 	case d.RepairDrain() != "":
 		return d.repairProblem()
 	case d.IsDrained():
-		return Fault{Reason: ReasonDrained, Text: message.New("the GPU is %s", d.DescribeDrains()).
-			Advise("a cluster admin ends that with `berth admin device enable %s --all`", cmp.Or(d.Parent, d.UUID))}
+		return Fault{Reason: ReasonDrained, Text: message.New("GPU is %s", d.DescribeDrains()).
+			Advise("A cluster admin can re-enable it: `berth admin device enable %s --all`", cmp.Or(d.Parent, d.UUID))}
 	case d.Unaccepted:
-		return Fault{Reason: ReasonUnaccepted, Text: message.New("the GPU is new or has changed, and isn't accepted yet").
-			Advise("a cluster admin can run `berth admin node accept %s`", d.Node)}
+		return Fault{Reason: ReasonUnaccepted, Text: message.New("new or changed GPU hasn't been accepted yet").
+			Advise("A cluster admin can accept it: `berth admin node accept %s`", d.Node)}
 	case d.Unusable != "" && d.UnusableAdvice != "":
 		return Fault{Reason: ReasonUnusable, Text: message.Plain(d.Unusable).Advise("%s", d.UnusableAdvice)}
 	case d.Unusable != "":
 		return Fault{Reason: ReasonUnusable, Text: message.Plain(d.Unusable)}
 	case d.Blocked != "":
-		return Fault{Reason: ReasonBlocked, Text: message.New("the quarantined container %s uses the GPU", d.Blocked).
-			Advise("see `berth admin node orphans`")}
+		return Fault{Reason: ReasonBlocked, Text: message.New("GPU is in use by quarantined container %s", d.Blocked).
+			Advise("For details: `berth admin node orphans`")}
 	case d.IsBeingTested():
 		return Fault{Reason: d.Reason, Text: d.Text}
 	}

@@ -84,7 +84,7 @@ type Reading struct {
 	IdleSince time.Time `json:"idle_since,omitzero"`
 	// IdleRate is what the runs pay for the idle device, in micro-USD per hour. The API sets IdleRate, not the driver,
 	// and only for clients that may see these runs.
-	IdleRate int64 `json:"idle_micro_usd_per_hour,omitempty" doc:"what the runs pay for an hour of the idle device, with its part of their cores and memory"`
+	IdleRate int64 `json:"idle_micro_usd_per_hour,omitempty" doc:"hourly cost of the idle device to its runs, including a proportional part of their CPUs and memory"`
 }
 
 // ShortestIdleTime is the shortest idle time that isn't a normal pause of the work.

@@ -35,18 +35,18 @@ type RepairOrder struct {
 	Epoch   Epoch      `json:"epoch,omitzero" cbor:"1,keyasint" api:"-"` // identifies the repair
 	By      string     `json:"by" cbor:"2,keyasint"`
 	Step    RepairStep `json:"step" cbor:"3,keyasint"`
-	Since   time.Time  `json:"since" cbor:"4,keyasint" doc:"begin of the step"`
-	Message string     `json:"message" cbor:"5,keyasint" doc:"what happens now; after a failure, what to do"`
-	GPUs    []string   `json:"gpus" cbor:"6,keyasint" doc:"UUIDs of the GPU, and of other GPUs that must be reset at the same time"`
+	Since   time.Time  `json:"since" cbor:"4,keyasint" doc:"when the current step started"`
+	Message string     `json:"message" cbor:"5,keyasint" doc:"current status, or next steps after a failure"`
+	GPUs    []string   `json:"gpus" cbor:"6,keyasint" doc:"UUIDs of the GPU and any others that must be reset with it"`
 	// BootID makes an order harmless after a reboot: the node ignores the orders for other boots.
 	BootID       string    `json:"boot_id,omitzero" cbor:"7,keyasint" api:"-"`
-	Deadline     time.Time `json:"deadline,omitzero" cbor:"8,keyasint,omitzero" doc:"when the runs in the way are stopped; absent: never"`
+	Deadline     time.Time `json:"deadline,omitzero" cbor:"8,keyasint,omitzero" doc:"when blocking runs will be stopped; absent if they won't be"`
 	MayReboot    bool      `json:"may_reboot,omitempty" cbor:"9,keyasint,omitempty"`
 	HasRebooted  bool      `json:"has_rebooted,omitempty" cbor:"10,keyasint,omitempty"`
-	StopServices []string  `json:"stop_services,omitempty" cbor:"11,keyasint,omitempty" doc:"systemd services that may be stopped during the reset, or all"`
+	StopServices []string  `json:"stop_services,omitempty" cbor:"11,keyasint,omitempty" doc:"systemd services that may be stopped during the reset, or 'all'"`
 	// NeededServices is RepairResult.NeededServices of a failed repair.
-	NeededServices []string `json:"needed_services,omitempty" cbor:"12,keyasint,omitempty" doc:"after a failure: a repair that may stop these services can reset the GPU"`
-	ResetFailure   string   `json:"reset_failure,omitempty" cbor:"14,keyasint,omitempty" doc:"why a reboot follows the reset"`
+	NeededServices []string `json:"needed_services,omitempty" cbor:"12,keyasint,omitempty" doc:"services that must be stopped for a failed reset to succeed"`
+	ResetFailure   string   `json:"reset_failure,omitempty" cbor:"14,keyasint,omitempty" doc:"why the reset failed and a reboot is needed"`
 	// DrainsHost reports that the repair has reached the step draining. The host takes no runs until the repair ends.
 	DrainsHost bool `json:"drains_node,omitempty" cbor:"13,keyasint,omitempty" api:"-"`
 }
@@ -92,9 +92,9 @@ func (o *RepairOrder) Method() Repair {
 // Describe returns the message of an active repair. obstacle names the cause of the wait in the steps
 // RepairWaiting and RepairDraining.
 func (o *RepairOrder) Describe(obstacle string) string {
-	reset := "the reset"
+	reset := "the GPU"
 	if len(o.GPUs) > 1 {
-		reset = "the reset of " + strconv.Itoa(len(o.GPUs)) + " GPUs with NVLinks between them"
+		reset = strconv.Itoa(len(o.GPUs)) + " NVLink-connected GPUs"
 	}
 	after := ""
 	if o.ResetFailure != "" {
@@ -102,15 +102,15 @@ func (o *RepairOrder) Describe(obstacle string) string {
 	}
 	switch o.Step {
 	case RepairWaiting:
-		return reset + " waits for " + obstacle
+		return "waiting for " + obstacle + " before resetting " + reset
 	case RepairResetting:
-		return reset + " is in progress"
+		return "resetting " + reset
 	case RepairDraining:
-		return "the reboot of the node" + after + " waits for " + obstacle
+		return "waiting for " + obstacle + " before rebooting the node" + after
 	case RepairRebooting:
-		return "the node reboots" + after
+		return "rebooting the node" + after
 	}
-	return "the GPU is tested after the " + string(o.Method())
+	return "running a health check after the " + string(o.Method())
 }
 
 // AllServices in RepairOrder.StopServices stands for each service that holds the GPU.
@@ -171,15 +171,15 @@ func (d *Device) NeedsReboot() bool { return d.Missing || d.Repair == RepairRebo
 func (d *Device) RepairOrderAfter(result RepairResult) RepairOrder {
 	o := *d.RepairOrder
 	if result.Failure == "" && o.Step == RepairTesting && (d.Missing || d.Health != Healthy && !d.IsBeingTested()) {
-		result.Failure, result.MayNeedReboot = "the GPU still has a fault: "+cmp.Or(d.Brief(), "the driver doesn't list it"), true
+		result.Failure, result.MayNeedReboot = "GPU is still faulty: "+cmp.Or(d.Brief(), "not listed by the driver"), true
 	}
 	switch {
 	case result.Failure == "" && o.Step == RepairResetting:
 		o.Step = RepairTesting
 	case result.Failure == "" && o.Step == RepairTesting:
-		o.Step, o.Message = RepairSucceeded, "it has passed berth's test after the "+string(o.Method())
+		o.Step, o.Message = RepairSucceeded, "health check passed after the "+string(o.Method())
 		if result.Untested != "" {
-			o.Message = "it shows no fault after the " + string(o.Method()) + ", but wasn't tested: " + result.Untested
+			o.Message = "no faults after the " + string(o.Method()) + ", but the health check was skipped: " + result.Untested
 		}
 	case result.Failure == "": // only a new boot ends the step rebooting
 	case result.MayNeedReboot && o.MayReboot && !o.DrainsHost && !o.HasRebooted:
@@ -189,7 +189,7 @@ func (d *Device) RepairOrderAfter(result RepairResult) RepairOrder {
 		if !slices.ContainsFunc(result.NeededServices, func(name string) bool { return !IsServiceName(name) }) {
 			o.NeededServices = result.NeededServices
 		}
-		o.Step, o.Message = RepairFailed, result.Failure+"; "+o.nextAction(d.UUID, result.MayNeedReboot)
+		o.Step, o.Message = RepairFailed, result.Failure+". "+o.nextAction(d.UUID, result.MayNeedReboot)
 	}
 	return o
 }
@@ -199,13 +199,13 @@ func (o *RepairOrder) nextAction(uuid string, mayNeedReboot bool) string {
 	command := "berth admin device repair " + uuid
 	switch {
 	case len(o.NeededServices) > 0:
-		return "to allow that, run " + command + " --stop " + strings.Join(o.NeededServices, ",")
+		return "To let berth stop services during the reset: " + command + " --stop " + strings.Join(o.NeededServices, ",")
 	case mayNeedReboot && o.HasRebooted:
-		return "a reboot hasn't helped: switch the node off and on, or replace the GPU. To try again, run " + command
+		return "Rebooting didn't help, so power-cycle the node or replace the GPU. To retry: " + command
 	case mayNeedReboot:
-		return "a reboot of the node may help: " + command + " --reboot"
+		return "Rebooting the node may help: " + command + " --reboot"
 	}
-	return "to try again, run " + command
+	return "To retry: " + command
 }
 
 // WithRepairDrains returns the drains (orders that keep runs off a GPU) that d must have. all has the devices of its
@@ -218,9 +218,10 @@ func WithRepairDrains(d *Device, all []*Device, now time.Time) []Drain {
 		if isAffected := o.IsActive() && slices.Contains(o.GPUs, d.UUID) || o.HasFailed() && other.UUID == d.UUID; !isAffected {
 			continue
 		}
-		drain := Drain{By: o.By, Source: "repair", Reason: "repair of GPU " + strconv.Itoa(other.Index), Since: now, Deadline: o.Deadline, RepairOf: other.UUID}
+		drain := Drain{By: o.By, Source: "repair", Reason: "repairing GPU " + strconv.Itoa(other.Index),
+			Since: now, Deadline: o.Deadline, RepairOf: other.UUID}
 		if o.HasFailed() {
-			drain.Reason, drain.Deadline = "failed repair", time.Time{}
+			drain.Reason, drain.Deadline = "repair failed", time.Time{}
 		}
 		if i := slices.IndexFunc(d.Drains, func(old Drain) bool { return old.RepairOf == other.UUID }); i >= 0 {
 			drain.Since, drain.DeadlinePassed = d.Drains[i].Since, d.Drains[i].DeadlinePassed && d.Drains[i].Deadline.Equal(drain.Deadline)
@@ -244,10 +245,18 @@ func (d *Device) RepairDrain() string {
 func (d *Device) repairProblem() Fault {
 	switch o := d.RepairOrder; {
 	case o.HasFailed():
-		return Fault{Reason: ReasonRepairFailed, Text: message.New("the repair has failed").Advise("%s", o.Message)}
+		return Fault{Reason: ReasonRepairFailed, Text: message.New("repair failed").Advise("%s", capitalize(o.Message))}
 	case o.IsActive():
-		return Fault{Reason: ReasonDrained, Text: message.New("the GPU is being repaired").Advise("%s", o.Message)}
+		return Fault{Reason: ReasonDrained, Text: message.New("GPU is being repaired").Advise("%s", capitalize(o.Message))}
 	}
-	return Fault{Reason: ReasonDrained, Text: message.New("a repair keeps runs off the device").
-		Advise("`berth admin device get %s` shows the repair", d.RepairDrain())}
+	return Fault{Reason: ReasonDrained, Text: message.New("GPU is drained for a repair").
+		Advise("For details: `berth admin device get %s`", d.RepairDrain())}
+}
+
+// capitalize turns a status phrase into a sentence.
+func capitalize(phrase string) string {
+	if phrase == "" || phrase[0] < 'a' || phrase[0] > 'z' {
+		return phrase
+	}
+	return strings.ToUpper(phrase[:1]) + phrase[1:]
 }

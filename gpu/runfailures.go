@@ -35,10 +35,10 @@ func (f RunFailures) AreSuspicious() bool { return len(f) >= suspiciousFailures 
 const ReasonRunsFail = "runs_fail"
 
 // RunsFailCause is the cause in the messages for ReasonRunsFail.
-const RunsFailCause = "several runs failed there soon after their start, and worked elsewhere"
+const RunsFailCause = "several runs failed on it shortly after starting but worked elsewhere"
 
 // RunsFailText returns a message for ReasonRunsFail. The command lets runs start again after the repair.
 func RunsFailText(repair, command string) message.Text {
 	return message.New(RunsFailCause).
-		Advise("look for the cause in the output of a failed run, %s, and then run `%s`", repair, command)
+		Advise("Check the logs of a failed run, %s, then run `%s`", repair, command)
 }

@@ -41,6 +41,6 @@ func (i *Inventory) Select(include, exclude []string) {
 		}
 	}
 	if len(unknown) > 0 {
-		i.AddMessage(fmt.Sprintf("[gpu] include or exclude has %s, which doesn't exist on this node", strings.Join(unknown, ", ")))
+		i.AddMessage(fmt.Sprintf("ignoring unknown GPUs in [gpu] include or exclude: %s", strings.Join(unknown, ", ")))
 	}
 }

@@ -11,7 +11,7 @@ type Verification struct {
 	// Speeds of large copies, in bytes per second; 0: not measured.
 	ToDevice   int64 `json:"to_device_bytes_per_second,omitempty" cbor:"3,keyasint,omitempty"`
 	FromDevice int64 `json:"from_device_bytes_per_second,omitempty" cbor:"4,keyasint,omitempty"`
-	ToPeer     int64 `json:"to_peer_bytes_per_second,omitempty" cbor:"5,keyasint,omitempty" doc:"of copies to another GPU of the node"`
+	ToPeer     int64 `json:"to_peer_bytes_per_second,omitempty" cbor:"5,keyasint,omitempty" doc:"GPU-to-GPU copy bandwidth in bytes per second"`
 	// LoadSeconds is how long the device has computed without a pause, and Temperature the highest
 	// temperature in that time in °C; 0: unknown.
 	LoadSeconds int `json:"load_seconds,omitempty" cbor:"6,keyasint,omitempty"`
@@ -21,12 +21,12 @@ type Verification struct {
 	// Compute is the speed of the test's kernel, in multiplications per second; 0: not measured.
 	Compute int64 `json:"multiplications_per_second,omitempty" cbor:"401,keyasint,omitempty"`
 	// IsInconclusive reports that Failure concerns only the test: programs may work on the device.
-	IsInconclusive bool `json:"inconclusive,omitempty" cbor:"402,keyasint,omitempty" doc:"the failure concerns only the test, and keeps no run away"`
+	IsInconclusive bool `json:"inconclusive,omitempty" cbor:"402,keyasint,omitempty" doc:"whether the check itself failed to run; the GPU remains schedulable"`
 	// FailedPeers has the UUIDs of the GPUs to which copies fail, although the device works alone. Failure has the error.
-	FailedPeers  []string `json:"failed_peers,omitempty" cbor:"403,keyasint,omitempty" max:"gpus" doc:"the GPU works alone, but copies between the GPU and these GPUs fail"`
-	WorkingPeers []string `json:"working_peers,omitempty" cbor:"404,keyasint,omitempty" max:"gpus" doc:"copies between the GPU and these GPUs work"`
+	FailedPeers  []string `json:"failed_peers,omitempty" cbor:"403,keyasint,omitempty" max:"gpus" doc:"GPUs that this GPU can't exchange data with"`
+	WorkingPeers []string `json:"working_peers,omitempty" cbor:"404,keyasint,omitempty" max:"gpus" doc:"GPUs that this GPU can exchange data with"`
 	// StagedPeers has the UUIDs of the tested GPUs for which the driver offers no direct copies, as on most consumer cards.
-	StagedPeers []string `json:"staged_peers,omitempty" cbor:"405,keyasint,omitempty" max:"gpus" doc:"copies to these GPUs go through the memory of the node"`
+	StagedPeers []string `json:"staged_peers,omitempty" cbor:"405,keyasint,omitempty" max:"gpus" doc:"GPUs reachable only through host memory"`
 	// Order is the log position of the latest TestOrder that the node had accepted before the test began.
 	Order Epoch `json:"order,omitzero" cbor:"400,keyasint,omitzero" api:"-"`
 }

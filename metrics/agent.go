@@ -14,11 +14,13 @@ type Agent struct {
 
 var (
 	agentContainers = counter("agent_containers_total",
-		"Containers that the agent has started, adopted, ended, killed or reaped, since the daemon started.", "action")
-	agentGoAheads = counter("agent_go_aheads_total", "Permissions to start a run that the agent has asked the leader for.")
-	agentReports  = counter("agent_reports_total", "Batches of reports sent to the cluster.", "result")
-	agentRuns     = gauge("agent_runs", "Runs that the agent manages now.")
-	agentOrphans  = gauge("agent_quarantined_containers", "Containers in quarantine: no run that the cluster knows belongs to them.")
+		"Total number of containers the agent started, adopted, stopped, killed or reaped.", "action")
+	agentGoAheads = counter("agent_go_aheads_total",
+		"Total number of requests to the leader for permission to start a run.")
+	agentReports = counter("agent_reports_total", "Total number of report batches sent to the cluster.", "result")
+	agentRuns    = gauge("agent_runs", "Number of runs the agent is managing.")
+	agentOrphans = gauge("agent_quarantined_containers",
+		"Number of containers quarantined because they don't belong to a known run.")
 )
 
 func (m *Metrics) collectAgent(ch chan<- prometheus.Metric) {

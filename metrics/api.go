@@ -27,13 +27,13 @@ func newAPICounters(registry prometheus.Registerer) *apiCounters {
 	register := promauto.With(registry)
 	return &apiCounters{
 		requests: register.NewCounterVec(prometheus.CounterOpts{Name: "berth_api_requests_total",
-			Help: "Answered requests, by route, method and class of the status."}, []string{"route", "method", "code"}),
+			Help: "Total number of API requests by route, method and status class."}, []string{"route", "method", "code"}),
 		duration: register.NewHistogramVec(prometheus.HistogramOpts{Name: "berth_api_request_duration_seconds",
-			Help: "Time to answer, without streams and long polls.", Buckets: requestBuckets}, []string{"method"}),
+			Help: "API request latency, excluding streams and long polls.", Buckets: requestBuckets}, []string{"method"}),
 		inFlight: register.NewGauge(prometheus.GaugeOpts{Name: "berth_api_requests_in_flight",
-			Help: "Requests without an answer yet, without streams and long polls."}),
+			Help: "Number of API requests in flight, excluding streams and long polls."}),
 		streams: register.NewGauge(prometheus.GaugeOpts{Name: "berth_api_open_streams",
-			Help: "Open streams and long polls."}),
+			Help: "Number of open streams and long polls."}),
 	}
 }
 

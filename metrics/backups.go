@@ -11,10 +11,12 @@ import (
 
 var (
 	volumesByBackup = gauge("volumes_by_backup",
-		"Volumes by their last backup: current (has all files), changed (used since), or missing; sent by the leader.", "backup")
+		"Number of volumes by backup status: current, changed (used since the last backup) or missing. Leader only.", "backup")
 	backupsLate = gauge("backups_late",
-		"Volumes, logs, results, uploads and image blobs whose backup is a whole interval late or has failed three times, up to 1000; 0 on a single node without a bucket; sent by the leader.")
-	volumesOldestBackup = gauge("volumes_oldest_backup_timestamp_seconds", "Time of the oldest last backup of a changed volume; 0: no such backup; sent by the leader.")
+		"Number of backups that are a full interval overdue or failed three times, capped at 1000. Always 0 on a "+
+			"single node with no bucket. Leader only.")
+	volumesOldestBackup = gauge("volumes_oldest_backup_timestamp_seconds",
+		"Unix time of the oldest backup among volumes changed since their last backup, or 0 if none. Leader only.")
 )
 
 func sendBackups(ch chan<- prometheus.Metric, view state.View, now time.Time) {

@@ -12,26 +12,29 @@ import (
 
 // Metrics show money in USD, as floats. All other packages count micro-USD in integers.
 var (
-	budgetLimit          = gauge("budget_limit_usd", "Limit of the budget; absent without a budget; sent by the leader.", "workspace", "budget")
-	budgetSpent          = gauge("budget_spent_usd", "Spent money of the budget; sent by the leader.", "workspace", "budget")
-	budgetReserved       = gauge("budget_reserved_usd", "Money of the budget that is reserved for live runs; sent by the leader.", "workspace", "budget")
+	budgetLimit    = gauge("budget_limit_usd", "Budget limit in USD, if one is set. Leader only.", "workspace", "budget")
+	budgetSpent    = gauge("budget_spent_usd", "Amount spent against the budget in USD. Leader only.", "workspace", "budget")
+	budgetReserved = gauge("budget_reserved_usd",
+		"Amount of the budget reserved for active runs in USD. Leader only.", "workspace", "budget")
 	budgetExhaustedUsers = gauge("budget_exhausted_users",
-		"Users who have used up their daily budget; absent without such a budget; sent by the leader.", "workspace")
+		"Number of users who have exhausted their daily budget, if one is set. Leader only.", "workspace")
 	workspaceSpent = counter("workspace_spent_usd_total",
-		"All money that the workspace has ever spent; grows once a minute; absent before the first reservation; sent by the leader.", "workspace")
+		"Total workspace spend in USD, updated every minute. Absent until funds are first reserved. Leader only.", "workspace")
 	workspaceCostRate = gauge("workspace_cost_rate_usd_per_hour",
-		"What the workspace's runs cost now, without steps of external runs; absent before the first reservation; sent by the leader.", "workspace")
+		"Current hourly cost of the workspace's runs, excluding external run steps. Absent until funds are first "+
+			"reserved. Leader only.", "workspace")
 	workspaceReserved = gauge("workspace_reserved_usd",
-		"Money that is reserved for the workspace's live runs; absent before the first reservation; sent by the leader.", "workspace")
+		"Amount reserved for the workspace's active runs in USD. Absent until funds are first reserved. Leader only.", "workspace")
 	workspaceIdleGPUs = counter("workspace_idle_gpu_seconds_total",
-		"GPU time in which runs of the workspace held idle GPUs, as far as the time is charged; "+
-			"absent without such time; sent by the leader.", "workspace")
-	workspaceIdleSpent = counter("workspace_idle_usd_total", "Part of the spent money for idle GPUs; absent without such time; sent by the leader.", "workspace")
-	monthRuns          = gauge("runs_month", "Runs that count for the workspace's monthly limit; absent without such runs; sent by the leader.", "workspace")
-	admissionDenials   = counter("admission_denials_total",
-		"Starts that admission has refused or delayed, by the limit that was reached; sent by the leader.", "workspace", "code")
+		"Total billed GPU time the workspace's runs spent idle. Absent if zero. Leader only.", "workspace")
+	workspaceIdleSpent = counter("workspace_idle_usd_total",
+		"Total spend on idle GPUs in USD. Absent if there was no idle time. Leader only.", "workspace")
+	monthRuns = gauge("runs_month",
+		"Number of runs counted toward the workspace's monthly limit. Absent if zero. Leader only.", "workspace")
+	admissionDenials = counter("admission_denials_total",
+		"Total number of starts denied or delayed, by the limit reached. Leader only.", "workspace", "code")
 	killSwitch = gauge("kill_switch",
-		"Whether the kill switch is on: 1 or 0; for a workspace absent while off; sent by the leader.", "scope", "workspace")
+		"Whether the kill switch is on. Workspaces are only listed while theirs is on. Leader only.", "scope", "workspace")
 )
 
 const microUSD = 1e6

@@ -12,27 +12,32 @@ import (
 )
 
 var (
-	nodeCount  = gauge("nodes", "Nodes by status; sent by the leader.", "status")
-	nodeReady  = gauge("node_ready", "Whether the node is ready for runs, cordoned or not: 1 or 0; sent by the leader.", "node")
+	nodeCount  = gauge("nodes", "Number of nodes by status. Leader only.", "status")
+	nodeReady  = gauge("node_ready", "Whether the node is ready, even if cordoned. Leader only.", "node")
 	nodeFenced = gauge("node_fenced",
-		"1 after an operator has declared the node to be off, until the node boots again, else absent; sent by the leader.", "node")
+		"1 if an admin has fenced the node and it hasn't rebooted since, otherwise absent. Leader only.", "node")
 	nodeHardwareWaiting = gauge("node_hardware_waiting",
-		"1 while new or changed hardware of the worker waits for berth admin node accept, else absent; sent by the leader.", "node")
-	nodeNotReadyInfo   = gauge("node_not_ready_info", "Why the node isn't ready; absent for a ready node; sent by the leader.", "node", "reason")
-	nodeReachable      = gauge("node_reachable", "Whether the leader receives heartbeats of the node: 1 or 0; sent by the leader.", "node", "node_name")
-	deviceCount        = gauge("devices", "Devices by type and state; sent by the leader.", "type", "state")
-	devicesUnhealthy   = gauge("devices_unhealthy", "Devices that are unhealthy or missing; sent by the leader.", "type")
-	devicesUnavailable = gauge("devices_unavailable", "Devices that runs can't get: "+
-		"unhealthy, missing, unusable, blocked, not accepted, or on a node that accepts no runs; sent by the leader.", "type")
-	devicesHeld         = gauge("devices_allocated", "Sum of the devices' fractions that runs have; sent by the leader.", "type")
-	runsByPhase         = gauge("runs", "Runs by kind and phase, with the ended runs that aren't deleted yet; sent by the leader.", "kind", "phase")
-	runsPendingByReason = gauge("runs_pending_reason", "Pending runs by the reason why they wait; sent by the leader.", "reason")
+		"1 if the worker has new or changed hardware waiting for berth admin node accept, otherwise absent. Leader only.", "node")
+	nodeNotReadyInfo   = gauge("node_not_ready_info", "Reason the node isn't ready. Absent for ready nodes. Leader only.", "node", "reason")
+	nodeReachable      = gauge("node_reachable", "Whether the leader is receiving heartbeats from the node. Leader only.", "node", "node_name")
+	deviceCount        = gauge("devices", "Number of devices by type and state. Leader only.", "type", "state")
+	devicesUnhealthy   = gauge("devices_unhealthy", "Number of unhealthy or missing devices. Leader only.", "type")
+	devicesUnavailable = gauge("devices_unavailable",
+		"Number of devices that are unhealthy, missing, unusable, blocked, not accepted or on an unschedulable "+
+			"node. Leader only.", "type")
+	devicesHeld = gauge("devices_allocated",
+		"Number of devices allocated to runs, including GPU fractions. Leader only.", "type")
+	runsByPhase = gauge("runs",
+		"Number of runs by kind and phase, including finished runs that haven't been deleted. Leader only.", "kind", "phase")
+	runsPendingByReason = gauge("runs_pending_reason", "Number of pending runs by reason. Leader only.", "reason")
 	runsOldestPending   = gauge("runs_oldest_pending_timestamp_seconds",
-		"Creation time of the oldest pending run; 0: no run is pending; sent by the leader.")
-	workspaceInfo              = gauge("workspace_info", "Slug of the workspace; always 1; sent by the leader.", "workspace", "slug")
-	workspaceActiveRuns        = gauge("workspace_active_runs", "Runs that count for the workspace's concurrency; sent by the leader.", "workspace")
-	workspacePendingRuns       = gauge("workspace_pending_runs", "Pending runs of the workspace; sent by the leader.", "workspace")
-	workspaceMaxConcurrentRuns = gauge("workspace_max_concurrent_runs", "The workspace's concurrency limit; sent by the leader.", "workspace")
+		"Unix time when the oldest pending run was created, or 0 if none. Leader only.")
+	workspaceInfo       = gauge("workspace_info", "Workspace slug, with a constant value of 1. Leader only.", "workspace", "slug")
+	workspaceActiveRuns = gauge("workspace_active_runs",
+		"Number of runs counted toward the workspace's concurrency limit. Leader only.", "workspace")
+	workspacePendingRuns       = gauge("workspace_pending_runs", "Number of pending runs in the workspace. Leader only.", "workspace")
+	workspaceMaxConcurrentRuns = gauge("workspace_max_concurrent_runs",
+		"Maximum number of concurrent runs in the workspace. Leader only.", "workspace")
 )
 
 var phases = []model.Phase{

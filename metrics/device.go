@@ -12,15 +12,18 @@ import (
 )
 
 var (
-	deviceInfo = gauge("device_info", "Node, type, model and place of the device; always 1.",
+	deviceInfo = gauge("device_info", "Device node, type, model and location, with a constant value of 1.",
 		"node", "node_name", "device", "index", "type", "model", "pci_bus_id", "parent")
-	deviceState         = gauge("device_state", "1 for the device's state, 0 for the other states.", "device", "state")
-	deviceHealthy       = gauge("device_healthy", "Whether the device is healthy, the driver lists it, and runs work there: 1 or 0.", "device")
-	deviceUnhealthyInfo = gauge("device_unhealthy_info", "Why the device is unhealthy; absent for a healthy device.", "device", "reason")
-	deviceNoticeInfo    = gauge("device_notice_info", "A finding that keeps no run away, such as a slow GPU; always 1.", "device", "reason")
-	deviceHeldRatio     = gauge("device_allocated_ratio", "Fraction of the device that runs have, 0 to 1.", "device")
-	deviceDrained       = gauge("device_drained_info", "An operator or a program has taken the device out of use; always 1.", "device")
-	deviceBlocked       = gauge("device_blocked", "Whether a container in quarantine uses the device, so that no run gets it: 1 or 0.", "device")
+	deviceState   = gauge("device_state", "Device state (1 for the current state, 0 for all others).", "device", "state")
+	deviceHealthy = gauge("device_healthy",
+		"Whether the device is healthy, visible to the driver and not causing runs to fail.", "device")
+	deviceUnhealthyInfo = gauge("device_unhealthy_info", "Reason the device is unhealthy. Absent for healthy devices.", "device", "reason")
+	deviceNoticeInfo    = gauge("device_notice_info",
+		"Device warning that doesn't affect scheduling, such as a slow GPU. Always 1.", "device", "reason")
+	deviceHeldRatio = gauge("device_allocated_ratio", "Fraction of the device allocated to runs (0-1).", "device")
+	deviceDrained   = gauge("device_drained_info", "1 if an admin or tool has drained the device, otherwise absent.", "device")
+	deviceBlocked   = gauge("device_blocked",
+		"Whether the device is unschedulable because a quarantined container is using it.", "device")
 )
 
 var deviceStates = []gpu.State{gpu.Free, gpu.Held, gpu.Releasing, gpu.Stuck, gpu.Unavailable}

@@ -11,9 +11,10 @@ import (
 )
 
 var (
-	driverLastSuccess  = gauge("nvml_last_success_timestamp_seconds", "Time of the GPU driver's last answer; 0: none yet, or no driver.")
-	driverUnresponsive = gauge("nvml_unresponsive", "Whether the GPU driver didn't answer the latest call: 1 or 0.")
-	driverRestarts     = counter("nvml_restarts_total", "Restarts of the process that calls the GPU driver.")
+	driverLastSuccess = gauge("nvml_last_success_timestamp_seconds",
+		"Unix time of the last successful GPU driver call, or 0 if none.")
+	driverUnresponsive = gauge("nvml_unresponsive", "Whether the GPU driver failed to respond to the last call.")
+	driverRestarts     = counter("nvml_restarts_total", "Total number of NVML helper process restarts.")
 )
 
 // collectDriver reads the status of earlier calls and doesn't call the driver.
@@ -25,8 +26,8 @@ func (m *Metrics) collectDriver(ch chan<- prometheus.Metric) {
 }
 
 var (
-	deviceRecoveryAction = gauge("device_recovery_action", "Action that the driver asks for, by its number in NVML; 0: none.", "device")
-	deviceLastError      = gauge("device_last_xid", "Number of the device's latest Xid error since the daemon started; absent before the first.", "device")
+	deviceRecoveryAction = gauge("device_recovery_action", "NVML recovery action recommended by the driver, or 0 if none.", "device")
+	deviceLastError      = gauge("device_last_xid", "Most recent Xid error code since berthd started. Absent if none.", "device")
 )
 
 // driverEvents counts the driver's events of this host's devices.
@@ -40,7 +41,7 @@ type driverEvents struct {
 func newDriverEvents(registry prometheus.Registerer) *driverEvents {
 	return &driverEvents{last: map[string]float64{}, events: promauto.With(registry).NewCounterVec(prometheus.CounterOpts{
 		Name: "berth_device_events_total",
-		Help: "Events of the device that the driver has reported since the daemon started, by kind.",
+		Help: "Total number of device events reported by the driver, by kind.",
 	}, []string{"device", "kind"})}
 }
 

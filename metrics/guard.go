@@ -19,9 +19,9 @@ type guardStatus struct {
 }
 
 var (
-	guardUp        = gauge("guard_up", "Whether this node's guard, which ends runs at their deadlines, answers: 1 or 0.")
-	guardEntries   = gauge("guard_entries", "Deadlines that the guard has.")
-	guardLastError = gauge("guard_last_error", "Whether the guard has had an error since it started: 1 or 0. The guard's log has the error.")
+	guardUp        = gauge("guard_up", "Whether berth-guard, which enforces run deadlines on this node, is responding.")
+	guardEntries   = gauge("guard_entries", "Number of run deadlines berth-guard is tracking.")
+	guardLastError = gauge("guard_last_error", "Whether berth-guard has logged an error since it started.")
 )
 
 // readGuard returns no error: a guard that doesn't answer is a valid reading.

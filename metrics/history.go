@@ -15,9 +15,11 @@ type History struct {
 }
 
 var (
-	historyRetention = gauge("history_retention_seconds", "Time after which ended runs are deleted; sent by the leader.")
-	historyOldest    = gauge("history_oldest_run_timestamp_seconds", "End of the run that is deleted next; 0: none; sent by the leader.")
-	historyFailed    = gauge("history_failed", "Whether the last export of ended runs failed, which keeps them in the state: 1 or 0; sent by the leader.")
+	historyRetention = gauge("history_retention_seconds", "How long finished runs are kept, in seconds. Leader only.")
+	historyOldest    = gauge("history_oldest_run_timestamp_seconds",
+		"Unix time when the oldest retained run finished, or 0 if none. Leader only.")
+	historyFailed = gauge("history_failed",
+		"Whether the last run history export failed. Finished runs are kept until it succeeds. Leader only.")
 )
 
 func sendHistory(ch chan<- prometheus.Metric, view state.View, h History) {

@@ -10,10 +10,13 @@ import (
 // A lease is the time that is paid for a run in advance. A hard lease ends its run unless the leader renews the lease. A
 // soft lease never ends its run.
 var (
-	runsLeased        = gauge("runs_leased", "Live runs with a lease, by whether the run ends with the lease; sent by the leader.", "hard")
-	leasesOverdue     = gauge("leases_overdue", "Hard leases of which more than half is used, though renewals are due at a quarter; sent by the leader.")
-	leaseMinRemaining = gauge("lease_min_remaining_seconds", "Time until the first overdue lease ends; absent when none is overdue; sent by the leader.")
-	runWarnings       = gauge("run_warnings", "Live runs that will end soon, by the reason of the warning; sent by the leader.", "reason")
+	runsLeased = gauge("runs_leased",
+		"Number of active runs with a lease, by whether they stop when it expires. Leader only.", "hard")
+	leasesOverdue = gauge("leases_overdue",
+		"Number of hard leases more than half elapsed (renewal is due at one quarter). Leader only.")
+	leaseMinRemaining = gauge("lease_min_remaining_seconds",
+		"Seconds until the next overdue lease expires. Absent if none are overdue. Leader only.")
+	runWarnings = gauge("run_warnings", "Number of active runs that will be stopped soon, by reason. Leader only.", "reason")
 )
 
 func sendLeases(ch chan<- prometheus.Metric, money state.Money) {

@@ -89,7 +89,7 @@ func New(c Config) *Metrics {
 	return m
 }
 
-var buildInfo = gauge("build_info", "Version of the daemon, and name of its node; always 1.", "version", "node_name")
+var buildInfo = gauge("build_info", "berthd version and node name, with a constant value of 1.", "version", "node_name")
 
 // Handler serves /metrics.
 func (m *Metrics) Handler() http.Handler { return m.handler }

@@ -14,26 +14,27 @@ type Disk struct {
 }
 
 var (
-	nodeInfo = gauge("node_info", "Software and driver of this node; always 1.",
+	nodeInfo = gauge("node_info", "Node software and driver versions, with a constant value of 1.",
 		"node", "node_name", "arch", "kernel", "runtime", "gpu_source", "driver_version", "cuda_version")
-	nodeCordoned      = gauge("node_cordoned", "Whether an operator has cordoned this node, so that it gets no new runs: 1 or 0.", "node")
-	nodeDraining      = gauge("node_draining", "Whether this node's runs are being moved away: 1 or 0.", "node")
-	nodeWeakIsolation = gauge("node_weak_isolation", "Whether containers of this node are isolated less than possible, "+
-		"such as by a runtime with known vulnerabilities: 1 or 0. berth admin node get says why.", "node")
+	nodeCordoned      = gauge("node_cordoned", "Whether the node is cordoned.", "node")
+	nodeDraining      = gauge("node_draining", "Whether the node is draining.", "node")
+	nodeWeakIsolation = gauge("node_weak_isolation",
+		"Whether container isolation is weakened, e.g. by a vulnerable runtime. See berth admin node get for details.", "node")
 	nodeLastReport = gauge("node_last_report_timestamp_seconds",
-		"Time of this node's latest recorded report. A node without changes sends no reports.", "node")
-	nodeCPUAllocatable     = gauge("node_cpu_allocatable_cores", "Cores that this node offers to runs.", "node")
-	nodeCPUAllocated       = gauge("node_cpu_allocated_cores", "Cores of this node's active runs.", "node")
-	nodeMemoryAllocatable  = gauge("node_memory_allocatable_bytes", "Memory that this node offers to runs.", "node")
-	nodeMemoryAllocated    = gauge("node_memory_allocated_bytes", "Memory of this node's active runs.", "node")
-	nodeStorageAllocatable = gauge("node_storage_allocatable_bytes", "Disk that this node offers to runs.", "node")
-	nodeStorageAllocated   = gauge("node_storage_allocated_bytes", "Disk space of this node's runs, and of volumes that no run uses.", "node")
-	volumeCount            = gauge("volumes", "Volumes of this node, by state: attached to an instance, detached, or lost.", "node", "state")
-	volumeBytes            = gauge("volumes_bytes", "Size of this node's volumes when they are full, by state.", "node", "state")
-	imageCount             = gauge("images", "Images on this node. Several names of one content count once.", "node")
-	imageBytes             = gauge("images_bytes", "Compressed size of the images on this node.", "node")
-	diskSize               = gauge("disk_size_bytes", "Size of the disk with the data directory (data) or with the images (images).", "node", "disk")
-	diskFree               = gauge("disk_free_bytes", "Free space of the disk with the data directory (data) or with the images (images).", "node", "disk")
+		"Unix time of the node's last recorded report. Nodes only report when something changes.", "node")
+	nodeCPUAllocatable     = gauge("node_cpu_allocatable_cores", "Number of CPUs allocatable to runs.", "node")
+	nodeCPUAllocated       = gauge("node_cpu_allocated_cores", "Number of CPUs allocated to active runs.", "node")
+	nodeMemoryAllocatable  = gauge("node_memory_allocatable_bytes", "Memory allocatable to runs in bytes.", "node")
+	nodeMemoryAllocated    = gauge("node_memory_allocated_bytes", "Memory allocated to active runs in bytes.", "node")
+	nodeStorageAllocatable = gauge("node_storage_allocatable_bytes", "Disk space allocatable to runs in bytes.", "node")
+	nodeStorageAllocated   = gauge("node_storage_allocated_bytes",
+		"Disk space allocated to runs and unused volumes in bytes.", "node")
+	volumeCount = gauge("volumes", "Number of volumes on the node by state (attached, detached or lost).", "node", "state")
+	volumeBytes = gauge("volumes_bytes", "Provisioned volume size on the node in bytes, by state.", "node", "state")
+	imageCount  = gauge("images", "Number of unique images on the node.", "node")
+	imageBytes  = gauge("images_bytes", "Compressed size of all images on the node in bytes.", "node")
+	diskSize    = gauge("disk_size_bytes", "Size of the data or image disk in bytes.", "node", "disk")
+	diskFree    = gauge("disk_free_bytes", "Free space on the data or image disk in bytes.", "node", "disk")
 )
 
 func (m *Metrics) collectNode(ch chan<- prometheus.Metric) {

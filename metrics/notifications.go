@@ -6,9 +6,10 @@ import (
 
 var (
 	notificationAttempts = counter("notification_attempts_total",
-		"Attempts of this server to deliver a message to a notification target; result: delivered or failed.", "service", "result")
-	notificationsQueued = gauge("notifications_queued", "Notifications that wait for their delivery; sent by the leader.")
-	targetsFailing      = gauge("notification_targets_failing", "Notification targets whose latest delivery has failed; sent by the leader.")
+		"Total number of notification delivery attempts by this server, by result (delivered or failed).", "service", "result")
+	notificationsQueued = gauge("notifications_queued", "Number of notifications waiting to be delivered. Leader only.")
+	targetsFailing      = gauge("notification_targets_failing",
+		"Number of notification targets whose last delivery failed. Leader only.")
 )
 
 // DeliveryCount is the number of attempts to deliver messages to a service, by result.

@@ -22,16 +22,16 @@ type Raft struct {
 }
 
 var (
-	connectedServers = gauge("worker_connected_servers", "Servers to which this worker is connected; absent on a server.")
-	raftLeader       = gauge("raft_leader", "Whether this server is the leader: 1 or 0.")
-	raftHasLeader    = gauge("raft_has_leader", "Whether this server knows a leader: 1 or 0.")
-	raftTerm         = gauge("raft_term", "Raft term.")
+	connectedServers = gauge("worker_connected_servers", "Number of servers this worker is connected to. Workers only.")
+	raftLeader       = gauge("raft_leader", "Whether this server is the leader.")
+	raftHasLeader    = gauge("raft_has_leader", "Whether this server sees a leader.")
+	raftTerm         = gauge("raft_term", "Current Raft term.")
 	raftTermsLed     = counter("raft_terms_led_total",
-		"Terms in which this server was the leader, since the daemon started. The sum over all servers is the number of leader changes.")
-	raftCommitIndex   = gauge("raft_commit_index", "Highest committed index that this server knows.")
-	raftAppliedIndex  = gauge("raft_applied_index", "Highest applied index.")
-	raftSnapshotIndex = gauge("raft_snapshot_index", "Index of the latest snapshot; 0: none.")
-	raftWithoutLeader = gauge("raft_without_leader_seconds", "Time since the last message from a leader; 0 on the leader.")
+		"Total number of terms this server has led. Sum across servers to count leader changes.")
+	raftCommitIndex   = gauge("raft_commit_index", "Highest committed Raft index known to this server.")
+	raftAppliedIndex  = gauge("raft_applied_index", "Highest applied Raft index.")
+	raftSnapshotIndex = gauge("raft_snapshot_index", "Raft index of the latest snapshot, or 0 if none.")
+	raftWithoutLeader = gauge("raft_without_leader_seconds", "Seconds since last contact with a leader (0 on the leader).")
 	stateIndex        = gauge("state_index", "Raft index of this server's state.")
 )
 

@@ -15,12 +15,14 @@ func (m *Metrics) collectDevices(ch chan<- prometheus.Metric) {
 
 // The families with several series for each device.
 var (
-	deviceMemory      = deviceFamily(gauge, "memory_bytes", "Memory of the device, by use.", "use")
-	deviceTemperature = deviceFamily(gauge, "temperature_celsius", "Temperature, by sensor.", "sensor")
-	deviceClock       = deviceFamily(gauge, "clock_hertz", "Clock frequency.", "clock")
-	deviceECCErrors   = deviceFamily(counter, "ecc_errors_total", "Memory errors since the driver was loaded.", "kind")
-	devicePCIeTraffic = deviceFamily(gauge, "pcie_bytes_per_second", "PCIe traffic, as seen from the device.", "direction")
-	deviceThrottled   = deviceFamily(gauge, "throttled", "Whether this reason reduces the clock frequencies: 1 or 0.", "reason")
+	deviceMemory      = deviceFamily(gauge, "memory_bytes", "Device memory in bytes, by use.", "use")
+	deviceTemperature = deviceFamily(gauge, "temperature_celsius", "Device temperature in degrees Celsius, by sensor.", "sensor")
+	deviceClock       = deviceFamily(gauge, "clock_hertz", "Clock frequency in hertz.", "clock")
+	deviceECCErrors   = deviceFamily(counter, "ecc_errors_total",
+		"Total number of ECC errors since the driver was loaded.", "kind")
+	devicePCIeTraffic = deviceFamily(gauge, "pcie_bytes_per_second",
+		"PCIe throughput in bytes per second. Direction is relative to the device.", "direction")
+	deviceThrottled = deviceFamily(gauge, "throttled", "Whether clocks are throttled for the given reason.", "reason")
 )
 
 func deviceFamily(kind func(name, help string, labels ...string) family, name, help string, labels ...string) family {
@@ -34,24 +36,27 @@ var quantityFamilies = []struct {
 	family   family
 	label    string
 }{
-	{gpu.Utilization, deviceFamily(gauge, "utilization_ratio", "Fraction of the time in which the compute units had work, 0 to 1."), ""},
-	{gpu.MemoryUtilization, deviceFamily(gauge, "memory_utilization_ratio", "Fraction of the time in which the memory was read or written, 0 to 1."), ""},
+	{gpu.Utilization, deviceFamily(gauge, "utilization_ratio", "Fraction of time the GPU was busy (0-1)."), ""},
+	{gpu.MemoryUtilization, deviceFamily(gauge, "memory_utilization_ratio",
+		"Fraction of time GPU memory was being read or written (0-1)."), ""},
 	{gpu.MemoryUsed, deviceMemory, "used"},
 	{gpu.MemoryFree, deviceMemory, "free"},
 	{gpu.Temperature, deviceTemperature, "gpu"},
 	{gpu.MemoryTemperature, deviceTemperature, "memory"},
-	{gpu.Power, deviceFamily(gauge, "power_watts", "Power consumption."), ""},
-	{gpu.PowerLimit, deviceFamily(gauge, "power_limit_watts", "Limit of the power consumption."), ""},
-	{gpu.Energy, deviceFamily(counter, "energy_joules_total", "Energy consumption since the driver was loaded."), ""},
+	{gpu.Power, deviceFamily(gauge, "power_watts", "Power draw in watts."), ""},
+	{gpu.PowerLimit, deviceFamily(gauge, "power_limit_watts", "Power limit in watts."), ""},
+	{gpu.Energy, deviceFamily(counter, "energy_joules_total",
+		"Total energy consumed since the driver was loaded, in joules."), ""},
 	{gpu.SMClock, deviceClock, "sm"},
 	{gpu.MemoryClock, deviceClock, "memory"},
-	{gpu.FanSpeed, deviceFamily(gauge, "fan_speed_ratio", "Fan speed, 0 to 1."), ""},
+	{gpu.FanSpeed, deviceFamily(gauge, "fan_speed_ratio", "Fan speed as a fraction of the maximum (0-1)."), ""},
 	{gpu.ECCCorrected, deviceECCErrors, "corrected"},
 	{gpu.ECCUncorrected, deviceECCErrors, "uncorrected"},
-	{gpu.RemappedRows, deviceFamily(gauge, "remapped_rows", "Memory rows that were replaced permanently."), ""},
-	{gpu.RemapPending, deviceFamily(gauge, "row_remap_pending", "Whether memory rows will be replaced at the next reset: 1 or 0."), ""},
-	{gpu.RemapFailed, deviceFamily(gauge, "row_remap_failed", "Whether the replacement of a memory row failed: 1 or 0."), ""},
-	{gpu.PCIeReplays, deviceFamily(counter, "pcie_replays_total", "PCIe packets that were sent again since the driver was loaded."), ""},
+	{gpu.RemappedRows, deviceFamily(gauge, "remapped_rows", "Number of permanently remapped memory rows."), ""},
+	{gpu.RemapPending, deviceFamily(gauge, "row_remap_pending", "Whether memory rows will be remapped at the next reset."), ""},
+	{gpu.RemapFailed, deviceFamily(gauge, "row_remap_failed", "Whether memory row remapping failed."), ""},
+	{gpu.PCIeReplays, deviceFamily(counter, "pcie_replays_total",
+		"Total number of PCIe replays since the driver was loaded."), ""},
 	{gpu.PCIeTX, devicePCIeTraffic, "tx"},
 	{gpu.PCIeRX, devicePCIeTraffic, "rx"},
 	{gpu.RecoveryAction, deviceRecoveryAction, ""},

@@ -8,14 +8,14 @@ import (
 )
 
 var (
-	runInfo = gauge("run_info", "Instance and workspace of a running run; always 1.", "run", "instance_id", "workspace")
+	runInfo = gauge("run_info", "Instance and workspace for an active run, with a constant value of 1.", "run", "instance_id", "workspace")
 
 	// runFamilies says which family shows a quantity of a run.
 	runFamilies = map[gpu.Quantity]family{
-		model.RunCPU:            gauge("run_cpu_cores", "Cores that the run uses.", "run"),
-		model.RunMemoryUsed:     gauge("run_memory_bytes", "Memory that the run uses, without page cache that the kernel can drop.", "run"),
-		model.RunGPUUtilization: gauge("run_gpu_utilization_ratio", "Mean utilization of the run's GPUs, 0 to 1.", "run"),
-		model.RunGPUMemoryUsed:  gauge("run_gpu_memory_bytes", "Memory in use on the run's GPUs.", "run"),
+		model.RunCPU:            gauge("run_cpu_cores", "Number of CPUs the run is using.", "run"),
+		model.RunMemoryUsed:     gauge("run_memory_bytes", "Run memory usage in bytes, excluding reclaimable page cache.", "run"),
+		model.RunGPUUtilization: gauge("run_gpu_utilization_ratio", "Average utilization across the run's GPUs (0-1).", "run"),
+		model.RunGPUMemoryUsed:  gauge("run_gpu_memory_bytes", "Memory used on the run's GPUs in bytes.", "run"),
 	}
 )
 

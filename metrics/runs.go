@@ -41,24 +41,27 @@ func newRunCounters() *runCounters {
 	registry := prometheus.NewRegistry()
 	register := promauto.With(registry)
 	counterOpts := func(name, help string) prometheus.CounterOpts {
-		return prometheus.CounterOpts{Name: "berth_" + name, Help: help + "; counted by the leader."}
+		return prometheus.CounterOpts{Name: "berth_" + name, Help: help + ". Counted by the leader."}
 	}
 	histogram := func(name, help string, buckets []float64) prometheus.Histogram {
-		return register.NewHistogram(prometheus.HistogramOpts{Name: "berth_" + name, Help: help + "; counted by the leader.", Buckets: buckets})
+		return register.NewHistogram(prometheus.HistogramOpts{Name: "berth_" + name, Help: help + ". Counted by the leader.", Buckets: buckets})
 	}
 	c := &runCounters{
-		starts:      register.NewCounterVec(counterOpts("run_starts_total", "Runs that reached the phase running"), []string{"kind"}),
-		ends:        register.NewCounterVec(counterOpts("run_ends_total", "Runs that ended, by phase and reason"), []string{"phase", "reason"}),
-		restarts:    register.NewCounter(counterOpts("run_restarts_total", "Runs that a restart policy has created")),
-		evictions:   register.NewCounter(counterOpts("run_evictions_total", "Runs that were stopped to start again elsewhere because a GPU was broken")),
-		pendingTime: histogram("run_pending_seconds", "Time from a run's creation to its placement", waitBuckets),
-		pullTime:    histogram("run_pull_seconds", "Time to pull a run's image, where a pull was needed", startBuckets),
-		startTime:   histogram("run_start_seconds", "Time from a run's placement to the phase running", startBuckets),
+		starts:   register.NewCounterVec(counterOpts("run_starts_total", "Total number of runs started"), []string{"kind"}),
+		ends:     register.NewCounterVec(counterOpts("run_ends_total", "Total number of finished runs by phase and reason"), []string{"phase", "reason"}),
+		restarts: register.NewCounter(counterOpts("run_restarts_total", "Total number of runs created by a restart policy")),
+		evictions: register.NewCounter(counterOpts("run_evictions_total",
+			"Total number of runs evicted because of a GPU failure")),
+		pendingTime: histogram("run_pending_seconds", "Time from run creation to scheduling", waitBuckets),
+		pullTime:    histogram("run_pull_seconds", "Image pull duration for runs that needed a pull", startBuckets),
+		startTime:   histogram("run_start_seconds", "Time from scheduling until the run is running", startBuckets),
 		deniedRenewals: register.NewCounterVec(
-			counterOpts("lease_renewals_denied_total", "Runs whose lease wasn't renewed, by the budget that couldn't pay"), []string{"code"}),
-		expiredLeases: register.NewCounter(counterOpts("leases_expired_total", "Runs that ended because their lease did")),
-		unpaidTime:    register.NewCounter(counterOpts("unpaid_seconds_total", "Time that ended runs have lived beyond their paid time")),
-		registry:      registry,
+			counterOpts("lease_renewals_denied_total", "Total number of runs denied a lease renewal, by exhausted budget"), []string{"code"}),
+		expiredLeases: register.NewCounter(counterOpts("leases_expired_total",
+			"Total number of runs stopped because their lease expired")),
+		unpaidTime: register.NewCounter(counterOpts("unpaid_seconds_total",
+			"Total time finished runs ran past what they had paid for")),
+		registry: registry,
 	}
 	for _, k := range kinds {
 		c.starts.WithLabelValues(string(k))

@@ -17,6 +17,7 @@ import (
 	"time"
 
 	"berth/internal/connlimit"
+	"berth/model/message"
 )
 
 // Server serves GET /metrics, and nothing else, to other hosts.
@@ -53,7 +54,8 @@ func Listen(c ServerConfig) (*Server, error) {
 	if c.Certificate != nil {
 		l = tls.NewListener(l, &tls.Config{MinVersion: tls.VersionTLS13, GetCertificate: c.Certificate})
 	} else if ap, err := netip.ParseAddrPort(c.Address); err == nil && !ap.Addr().IsLoopback() {
-		c.Log.Warn("other nodes get the metrics without TLS: set metrics.tls_cert and metrics.tls_key", "address", c.Address, "token", c.BearerFile != "")
+		c.Log.Warn("serving metrics on the network without TLS; set metrics.tls_cert and metrics.tls_key",
+			"address", c.Address, "token", c.BearerFile != "")
 	}
 	return &Server{c, l}, nil
 }
@@ -90,11 +92,11 @@ func (s *Server) authorize(scrape http.Handler) http.Handler {
 		if s.BearerFile != "" {
 			token, err := ReadToken(s.BearerFile)
 			if err != nil {
-				s.Log.Error("the token for scrapes can't be read; all scrapes are refused", "file", s.BearerFile, "error", err)
+				s.Log.Error("can't read metrics token; rejecting all scrapes", "file", s.BearerFile, "error", err)
 			}
 			if err != nil || !hasBearerToken(r, token) {
 				w.Header().Set("WWW-Authenticate", `Bearer realm="berth metrics"`)
-				http.Error(w, "a bearer token is needed", http.StatusUnauthorized)
+				http.Error(w, "bearer token required", http.StatusUnauthorized)
 				return
 			}
 			connlimit.FromContext(r.Context()).SetClient("scrapes")
@@ -118,7 +120,7 @@ func ReadToken(path string) (string, error) {
 	case len(raw) > maxTokenBytes:
 		return "", fmt.Errorf("%s is larger than %d bytes", path, maxTokenBytes)
 	case token == "":
-		return "", fmt.Errorf("%s has no token: write one to the file, such as the output of `openssl rand -hex 32`", path)
+		return "", message.Errorf("token file %s is empty", path).Advise("To generate a token: openssl rand -hex 32")
 	}
 	return token, nil
 }

@@ -14,8 +14,9 @@ type Snapshots struct {
 }
 
 var (
-	savedSnapshotTime   = gauge("saved_snapshot_timestamp_seconds", "Time of this server's latest scheduled snapshot; 0: none.")
-	savedSnapshotFailed = gauge("saved_snapshot_failed", "Whether the last scheduled snapshot failed: 1 or 0.")
+	savedSnapshotTime = gauge("saved_snapshot_timestamp_seconds",
+		"Unix time of this server's last scheduled snapshot, or 0 if none.")
+	savedSnapshotFailed = gauge("saved_snapshot_failed", "Whether the last scheduled snapshot failed.")
 )
 
 func (m *Metrics) collectSnapshots(ch chan<- prometheus.Metric) {

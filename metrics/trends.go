@@ -24,33 +24,33 @@ func (m *Metrics) Trends() (warnings []model.StatusWarning) {
 	recent := m.samples.oldest(now, reportWindow)
 	if hour.term > 0 && now.term > hour.term+maxElections && m.isLeader() {
 		warn("leader_changes_often",
-			message.New("the servers have held %d elections in the last hour", now.term-hour.term).
-				Advise("look for a slow disk, lost packets, or servers without free cores"))
+			message.New("%d leader elections in the last hour", now.term-hour.term).
+				Advise("Check the servers for slow disks, packet loss or CPU starvation"))
 	}
 	if now.reportFailures >= recent.reportFailures+minFailures && now.reports == recent.reports {
-		warn("reports_fail", message.New("its reports to the cluster fail, so ended runs look alive").
-			Advise("see the log of berthd there, component agent"))
+		warn("reports_fail", message.New("can't report to the cluster, so finished runs may still show as running").
+			Advise("Check the node's berthd log (component agent)"))
 	}
 	if now.internalErrors >= short.internalErrors+minFailures {
-		warn("api_errors", message.New("%d requests have failed with an internal error in the last ten minutes",
+		warn("api_errors", message.New("%d requests failed with an internal error in the last 10m",
 			now.internalErrors-short.internalErrors).
-			Advise("the log of berthd there has each error, component api"))
+			Advise("Check the node's berthd log (component api)"))
 	}
 	if now.driverRestarts > hour.driverRestarts+maxDriverRestarts {
 		warn("driver_restarts",
-			message.New("the process that calls the GPU driver has crashed or hung %d times in the last hour",
+			message.New("NVML helper process crashed or hung %d times in the last hour",
 				now.driverRestarts-hour.driverRestarts).
-				Advise("see dmesg and sudo berth admin doctor there"))
+				Advise("Check dmesg and run sudo berth admin doctor on the node"))
 	}
 	if s := m.GPU.Status(); !s.LastSuccess.IsZero() && now.at.Sub(s.LastSuccess) > maxDriverSilence {
 		warn("driver_silent",
-			message.New("the GPU driver hasn't answered for %s", words.Duration(now.at.Sub(s.LastSuccess))).
-				Advise("see dmesg there, and reboot the node if the driver doesn't recover"))
+			message.New("GPU driver hasn't responded for %s", words.Duration(now.at.Sub(s.LastSuccess))).
+				Advise("Check dmesg on the node and reboot it if the driver doesn't recover"))
 	}
 	for _, uuid := range slices.Sorted(maps.Keys(short.pcieReplays)) {
 		if replays := now.pcieReplays[uuid] - short.pcieReplays[uuid]; replays > maxReplaysPerMinute*shortWindow.Minutes() {
-			warn("pcie_errors", message.New("%s has sent %.0f PCIe packets again in the last ten minutes", uuid, replays).
-				Advise("turn the node off, and check the seat of the card and of its riser"))
+			warn("pcie_errors", message.New("%s had %.0f PCIe replays in the last 10m", uuid, replays).
+				Advise("Power off the node and reseat the card and its riser"))
 		}
 	}
 	return warnings

@@ -7,7 +7,7 @@ import (
 )
 
 var hostWarning = gauge("node_warning",
-	"A problem that only this node knows, such as a failed check of berth admin doctor; always 1. berth status has the text.",
+	"Problem detected by this node, such as a failed berth admin doctor check. Always 1. See berth status for details.",
 	"code", "reason", "severity")
 
 func (m *Metrics) collectWarnings(ch chan<- prometheus.Metric) {

@@ -1,12 +1,12 @@
 #!/bin/sh
-# Installs a release of berth on this host, or changes the host to this release. The script asks no questions, and
-# changes nothing if the release is installed already.
+# Installs berth on this machine, or upgrades or downgrades it to this release. The script never prompts, and does
+# nothing if this version is already installed.
 #
 #   sh install.sh [--client] [DIRECTORY|URL]
 #
-# The argument is the place of SHA256SUMS and the packages; the default is the directory of this script.
-# With --client, and always on macOS and in Git Bash on Windows, the script installs only the client: in ~/.local/bin, or for
-# root in /usr/local/bin.
+# The argument is the location of SHA256SUMS and the packages (default: this script's directory).
+# --client installs only the CLI, to ~/.local/bin (/usr/local/bin for root). It's implied on macOS and in Git Bash on
+# Windows.
 set -eu
 
 fail() {
@@ -25,7 +25,7 @@ find_machine() {
 	case $machine in
 	x86_64) arch=amd64 ;;
 	aarch64 | arm64) arch=arm64 ;;
-	*) fail "berth has packages for x86_64 and aarch64, but this host is $machine" ;;
+	*) fail "unsupported architecture $machine (berth supports x86_64 and aarch64)" ;;
 	esac
 }
 
@@ -36,7 +36,7 @@ choose_package() {
 	elif command -v rpm >/dev/null; then
 		format=rpm prefix=berth- suffix=-1.$machine.rpm
 	else
-		fail "this host uses neither dpkg nor rpm: unpack berth_*_linux_$arch.tar.gz instead"
+		fail "dpkg or rpm is required. Extract berth_*_linux_$arch.tar.gz instead"
 	fi
 }
 
@@ -51,7 +51,7 @@ fetch() {
 		fi
 		;;
 	*) cp "$source/$1" "$work/$1" ;;
-	esac || fail "$source/$1 can't be read: name the directory or the URL with the files of the release"
+	esac || fail "can't read $source/$1. Pass the directory or URL that contains the release files"
 }
 
 installed_version() {
@@ -82,8 +82,8 @@ install_package() {
 find_file() {
 	fetch SHA256SUMS
 	line=$(grep -E "^[0-9a-f]{64}  ${prefix}[0-9A-Za-z.+~]+$suffix\$" "$work/SHA256SUMS") ||
-		fail "$source/SHA256SUMS names no package $prefix*$suffix"
-	[ "$(echo "$line" | grep -c .)" = 1 ] || fail "$source/SHA256SUMS names several packages $prefix*$suffix: use the file of one release"
+		fail "no package matching $prefix*$suffix in $source/SHA256SUMS"
+	[ "$(echo "$line" | grep -c .)" = 1 ] || fail "multiple packages match $prefix*$suffix in $source/SHA256SUMS. Use the file from a single release"
 	file=${line#*  }
 	version=${file#"$prefix"}
 	version=${version%"$suffix"}
@@ -93,7 +93,7 @@ fetch_checked() {
 	fetch "$file"
 	sum=$(if command -v sha256sum >/dev/null; then sha256sum; else shasum -a 256; fi <"$work/$file")
 	[ "${sum%% *}" = "${line%% *}" ] ||
-		fail "$source/$file doesn't have the checksum from SHA256SUMS, and wasn't installed: copy the release again"
+		fail "checksum mismatch for $source/$file; nothing was installed. Download the release again"
 }
 
 install_client() {
@@ -105,7 +105,7 @@ install_client() {
 	if [ "$(id -u)" = 0 ]; then bin=/usr/local/bin; else bin=$HOME/.local/bin; fi
 	(umask 022 && mkdir -p "$bin")
 	install -m 755 "$work/$program" "$bin/$program"
-	echo "installed the client of berth $version as $bin/$program"
+	echo "installed berth CLI $version to $bin/$program"
 	case :$PATH: in
 	*:"$bin":*) ;;
 	*) echo "add $bin to your PATH" ;;
@@ -113,17 +113,17 @@ install_client() {
 }
 
 install_host() {
-	[ "$(id -u)" = 0 ] || fail "the installation needs root: run the script with sudo, or install only the client with --client"
+	[ "$(id -u)" = 0 ] || fail "must be run as root. Use sudo, or pass --client to install only the CLI"
 	choose_package
 	find_file
 	if [ "$(installed_version)" = "$version" ]; then
-		echo "berth $version is installed already"
+		echo "berth $version is already installed"
 		return
 	fi
 	fetch_checked
 	if ! install_package "$work/$file" </dev/null >"$work/log" 2>&1; then
 		cat "$work/log" >&2
-		fail "$file couldn't be installed: the messages of the package manager are above"
+		fail "failed to install $file (see the package manager output above)"
 	fi
 	# The scripts of the package report a configuration that this version can't use, but don't fail.
 	sed -n '/^berth: /,/^berth: /p' "$work/log" >&2

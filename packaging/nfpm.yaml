@@ -8,10 +8,10 @@ section: admin
 priority: optional
 maintainer: The berth authors <berth@localhost>
 description: |
-  GPU workspaces on bare hosts
-  berth hands out GPU workspaces (a notebook, a dev box, a training job) on bare
-  hosts, without Kubernetes and without a database: one daemon per host, berthd,
-  and one client, berth.
+  GPU cluster manager for bare-metal machines
+  berth runs notebooks, dev boxes and training jobs on your own GPU machines,
+  with no Kubernetes or external database. It consists of one service per node
+  (berthd) and a command-line client (berth).
 overrides:
   deb:
     depends:

@@ -5,7 +5,7 @@
 #
 # The first argument is the purpose. Further arguments are the targets of make, for messages.
 #
-#   build      Go, a C compiler, because berthd calls the GPU driver's library, and Node.js for the web page
+#   build      Go, a C compiler, because berthd calls the GPU driver's library, and Node.js for the web UI
 #   runtime    + libseccomp for runc
 #   run        + root, git, iptables, nftables, iproute2, e2fsprogs, a static busybox
 #   test       + ssh, xz
@@ -32,21 +32,21 @@ fail() {
 
 check_go() {
 	command -v go >/dev/null ||
-		fail "go isn't in PATH; berth needs Go $go_needed or newer." \
-			"Install it as go.dev/doc/install says and put its bin folder into PATH."
+		fail "go not found in PATH; berth requires Go $go_needed or later." \
+			"Install it from go.dev/doc/install and add its bin directory to PATH."
 	local version
 	version=$(go env GOVERSION) && [[ $version == go[0-9]* || $version == devel* ]] ||
-		fail "$(command -v go) doesn't work in this folder; berth needs Go $go_needed or newer." \
-			"Install it as go.dev/doc/install says and put its bin folder first in PATH."
+		fail "$(command -v go) doesn't work in this directory; berth requires Go $go_needed or later." \
+			"Install it from go.dev/doc/install and put its bin directory first in PATH."
 	version=${version#go}
 	[[ $version == devel* ]] && return
 	printf '%s\n' "$go_needed" "$version" | sort --check=quiet --version-sort ||
-		fail "Go is $version; berth needs Go $go_needed or newer." \
-			"Install it as go.dev/doc/install says and put its bin folder first in PATH."
+		fail "found Go $version; berth requires Go $go_needed or later." \
+			"Install it from go.dev/doc/install and put its bin directory first in PATH."
 }
 
 check_host() {
-	[[ $(uname -s) == Linux ]] || fail "containers need Linux; this is $(uname -s)."
+	[[ $(uname -s) == Linux ]] || fail "containers require Linux (found $(uname -s))."
 	local why
 	why=$(sh test/need/root.sh)
 	[[ -z $why ]] || fail "make $targets: $why."
@@ -57,7 +57,7 @@ check_owner() {
 	local name
 	for name in bin build build/* web/node_modules web/node_modules/.tests web/dist/*; do
 		[[ ! -e $name || -w $name ]] ||
-			fail "$name belongs to another user." "Type: sudo make $targets" "or: sudo chown -R $(id -un) $PWD"
+			fail "$name is owned by another user." "Run: sudo make $targets" "or: sudo chown -R $(id -un) $PWD"
 	done
 }
 
@@ -132,8 +132,8 @@ check_compiler() {
 	mapfile -t packages < <(missing_compiler)
 	((${#packages[@]} == 0)) && return
 	[[ $(id -u) == 0 ]] ||
-		fail "the build needs packages that only root can install." \
-			"Type: sudo apt-get install ${packages[*]}"
+		fail "missing build dependencies; installing them requires root." \
+			"Run: sudo apt-get install ${packages[*]}"
 	install_packages "${packages[@]}"
 }
 
@@ -142,8 +142,8 @@ check_node() {
 	version=$(node --version)
 	version=${version#v}
 	((${version%%.*} >= node_needed)) ||
-		fail "Node.js is $version; the web page needs version $node_needed or newer." \
-			"Install it as nodejs.org/en/download says and put its bin folder first in PATH."
+		fail "found Node.js $version; the web UI requires $node_needed or later." \
+			"Install it from nodejs.org/en/download and put its bin directory first in PATH."
 }
 
 # is_static reports whether a program works in an image without a C library.
@@ -159,13 +159,13 @@ is_static() {
 unpack() {
 	local package=$1 file=$2 target=build/tools/$3 directory
 	command -v apt-get >/dev/null ||
-		fail "this host has neither a suitable ${target##*/} nor apt-get." \
-			"Copy a static one to $target, then try again."
+		fail "no usable ${target##*/} found, and apt-get isn't available." \
+			"Copy a static binary to $target, then try again."
 	echo "berth: unpacking ${target##*/} to $target"
 	directory=$(mktemp -d)
 	apt_download "$directory" "$package" >/dev/null 2>&1 || {
 		apt-get update -qq || true
-		apt_download "$directory" "$package" || fail "apt-get couldn't download $package; its message is above."
+		apt_download "$directory" "$package" || fail "apt-get couldn't download $package (see the output above)."
 	}
 	dpkg-deb --extract "$directory/$package"_*.deb "$directory/files"
 	mkdir -p build/tools
@@ -180,7 +180,7 @@ apt_download() {
 # prepare_arm64 installs the cross compiler, and unpacks libseccomp for arm64 to build/tools/arm64. apt-get uses
 # temporary lists of packages, so that the host gets no second architecture.
 prepare_arm64() {
-	[[ $(uname -m) == x86_64 ]] || fail "a release is built on x86_64; this is $(uname -m)." "For this machine's package, type: make deb"
+	[[ $(uname -m) == x86_64 ]] || fail "releases must be built on x86_64 (found $(uname -m))." "To build a package for this machine: make deb"
 	command -v aarch64-linux-gnu-gcc >/dev/null && [[ -e /usr/aarch64-linux-gnu/include/stdlib.h ]] ||
 		install_packages gcc-aarch64-linux-gnu libc6-dev-arm64-cross
 	[[ ! -e build/tools/arm64/libseccomp.so ]] || return 0
@@ -192,7 +192,7 @@ prepare_arm64() {
 		-o Dir::State::Lists="$directory" -o Dir::State::Status=/dev/null -o Dir::Cache="$directory")
 	apt-get "${options[@]}" update || true # the download shows an error that matters
 	(cd "$directory" && apt-get "${options[@]}" download libseccomp2) ||
-		fail "apt-get couldn't download libseccomp2 for arm64; its message is above."
+		fail "apt-get couldn't download libseccomp2 for arm64 (see the output above)."
 	dpkg-deb --extract "$directory"/libseccomp2_*.deb "$directory/files"
 	install -D "$(find "$directory/files" -name libseccomp.so.2)" build/tools/arm64/libseccomp.so
 	rm -r "$directory"
@@ -200,8 +200,8 @@ prepare_arm64() {
 
 install_packages() {
 	command -v apt-get >/dev/null ||
-		fail "missing Debian packages: $*" "This host has no apt-get:" \
-			"install the programs of these packages, then try again."
+		fail "missing Debian packages: $*" "apt-get isn't available." \
+			"Install the equivalent packages, then try again."
 	echo "berth: installing $*"
 	local output
 	output=$(apt_install "$@" 2>&1) && return
@@ -209,8 +209,8 @@ install_packages() {
 	output=$(apt_install "$@" 2>&1) && return
 	printf '%s\n' "$output" >&2
 	fail "apt-get couldn't install: $*" \
-		"Its message is above. Nothing was removed. If another package is in the way," \
-		"'apt-get install $*' shows which one."
+		"See the output above. Nothing was removed. To check for package conflicts," \
+		"run: apt-get install $*"
 }
 
 apt_install() {
@@ -242,7 +242,7 @@ main() {
 		[[ $purpose != full || -d build/tools/cloud-init ]] ||
 			unpack cloud-init "" cloud-init # the installed package would configure this host at its next boot
 		[[ $purpose != full ]] || command -v micromamba >/dev/null || # Debian 12 has no such package
-			echo "berth: tests with packages of conda-forge need micromamba in PATH: install it as mamba.readthedocs.io says"
+			echo "berth: tests that use conda-forge packages require micromamba in PATH (see mamba.readthedocs.io)"
 		;;
 	*) fail "usage: prepare.sh build|runtime|run|test|gate|full|bench|image|vm|emulation|release [TARGET…]" ;;
 	esac

@@ -34,9 +34,9 @@ var (
 	// ErrPlatform: the image doesn't support the architecture of this host.
 	ErrPlatform = errors.New("wrong platform")
 	// ErrPortTaken: another program on this host listens on the port.
-	ErrPortTaken = errors.New("port taken")
+	ErrPortTaken = errors.New("port in use")
 	// ErrNoAddress: all addresses of the subnet are in use.
-	ErrNoAddress = errors.New("no address left")
+	ErrNoAddress = errors.New("no addresses available")
 	// ErrCorrupt: the volume can't be mounted, or the mounted file system is another volume.
 	ErrCorrupt = errors.New("corrupt")
 )

@@ -3,6 +3,7 @@ package runtime
 import (
 	"context"
 
+	"berth/model/message"
 	"berth/model/oci"
 )
 
@@ -47,10 +48,13 @@ type Puller interface {
 type PullError struct {
 	Kind   error  // one of the errors of Pull
 	Reason string // such as "registry ghcr.io has no such image or tag"
-	Advice string // such as "check the name"
+	Advice string // a sentence without the final period, such as "Check the name"
 }
 
-func (e *PullError) Error() string { return e.Reason + "; " + e.Advice }
+func (e *PullError) Error() string { return e.Parts().Message }
+
+// Parts lets [message.Of] separate the advice from the cause.
+func (e *PullError) Parts() message.Text { return message.Plain(e.Reason).Advise("%s", e.Advice) }
 
 func (e *PullError) Unwrap() error { return e.Kind }
 

@@ -22,7 +22,7 @@ type placement struct {
 type DeviceBusyError struct{ device, run string }
 
 func (e *DeviceBusyError) Error() string {
-	return fmt.Sprintf("device %s is still held by run %s, whose container isn't deleted yet", e.device, e.run)
+	return fmt.Sprintf("device %s is still in use by run %s, whose container hasn't been removed yet", e.device, e.run)
 }
 
 // StalePlacementError reports that a later placement has already used the device.
@@ -32,7 +32,7 @@ type StalePlacementError struct {
 }
 
 func (e *StalePlacementError) Error() string {
-	return fmt.Sprintf("device %s was assigned to run %s by a later placement (%d.%d)",
+	return fmt.Sprintf("device %s was reassigned to run %s (placement %d.%d)",
 		e.device, e.last.Run, e.last.Epoch.Incarnation, e.last.Epoch.Index)
 }
 

@@ -18,6 +18,7 @@ import (
 	"berth/gpu"
 	"berth/internal/durablefile"
 	"berth/model"
+	"berth/model/message"
 )
 
 // File is the checkpoint of one agent (agent.json). Every change is on disk before
@@ -58,10 +59,11 @@ func Open(path string) (*File, error) {
 	switch {
 	case errors.Is(err, fs.ErrNotExist):
 	case err != nil:
-		return nil, fmt.Errorf("agent: read the checkpoint: %w", err)
+		return nil, fmt.Errorf("agent: read checkpoint: %w", err)
 	default:
 		if err := json.Unmarshal(text, &f.data); err != nil {
-			return nil, fmt.Errorf("agent: %s is damaged: %w; if this node has no running instances, remove the file", path, err)
+			return nil, message.Errorf("agent: %s is corrupted: %w", path, err).
+				Advise("If this node has no running instances, remove the file")
 		}
 	}
 	return f, nil

@@ -11,7 +11,7 @@ import (
 )
 
 // ErrNoPorts reports that other instances use every host port of the range.
-var ErrNoPorts = errors.New("every port of the range is in use")
+var ErrNoPorts = errors.New("all ports are in use")
 
 // hostPorts has the host ports of an instance by port name. An instance keeps its
 // ports while it is stopped. When the range is used up, the instance that started
@@ -102,7 +102,7 @@ func (d *data) pickPort(owner string, within PortRange, inUse func(owner string)
 			}
 		}
 		if oldest == "" {
-			return 0, fmt.Errorf("ports %d to %d: %w", within.First, within.Last, ErrNoPorts)
+			return 0, fmt.Errorf("port range %d-%d: %w", within.First, within.Last, ErrNoPorts)
 		}
 		delete(d.Ports, oldest)
 	}

@@ -105,7 +105,7 @@ func setGangCommand(spec *runtime.Spec, a *model.Assignment) {
 	case a.Gang.Rank == 0:
 		spec.Prelude = append(spec.Prelude, "--launcher")
 	default:
-		note := "this job serves SSH until the command in " + a.Gang.Members[0].Name + " has ended"
+		note := "serving SSH until the command in " + a.Gang.Members[0].Name + " exits"
 		spec.Entrypoint, spec.Args, spec.Init = []string{runtime.HelperPath}, []string{"pause", note}, new(true)
 	}
 }

@@ -87,7 +87,7 @@ func ParseLabels(c *runtime.Container) (Placement, error) {
 	number := func(text string) uint64 {
 		n, err := strconv.ParseUint(text, 10, 64)
 		if err != nil {
-			failed = fmt.Errorf("container %s: label %q: %w", c.ID, text, err)
+			failed = fmt.Errorf("parse container %s label %q: %w", c.ID, text, err)
 		}
 		return n
 	}
@@ -105,7 +105,7 @@ func ParseLabels(c *runtime.Container) (Placement, error) {
 		p.Devices = append(p.Devices, d)
 	}
 	if p.Cluster == "" || c.Labels[LabelRun] != c.ID {
-		failed = fmt.Errorf("container %s has no labels of berth", c.ID)
+		failed = fmt.Errorf("container %s is missing berth's labels", c.ID)
 	}
 	return p, failed
 }

@@ -114,7 +114,7 @@ func (t *tester) planRetest(device string, h *checkpoint.DeviceHealth) []string 
 // giveUp lets runs use devices whose test couldn't run, because this error says nothing about the devices. A device that
 // has failed an earlier test stays out of use.
 func (t *tester) giveUp(devices []string, err error) {
-	t.m.warn("GPUs can't be tested; it will be tried again", fmt.Errorf("%s: %w", strings.Join(devices, ", "), err))
+	t.m.warn("failed to run GPU health check; will retry", fmt.Errorf("%s: %w", strings.Join(devices, ", "), err))
 	t.mu.Lock()
 	t.pause.begin(t.m.host.Boottime())
 	t.mu.Unlock()
@@ -127,15 +127,14 @@ func (t *tester) giveUp(devices []string, err error) {
 func setUntested(h *checkpoint.DeviceHealth, cause string) {
 	if h.Verification == (gpu.Fault{}) && !h.HasTestNotice(gpu.ReasonSlow) {
 		h.SetNotices(checkpoint.TestNotices, gpu.Notice{Reason: gpu.ReasonUntested,
-			Text: message.New("berth's test can't run, so runs get the GPU untested").
-				Advise("%s", cause)})
+			Text: message.New("GPU is schedulable, but its health check couldn't run: %s", cause)})
 	}
 }
 
 // whileVerifying is the fault of a device that runs can't use before the end of its test.
 var whileVerifying = gpu.Fault{Reason: gpu.ReasonVerifying,
-	Text: message.New("the GPU is being tested").
-		Advise("runs can start afterwards, without a load usually within seconds")}
+	Text: message.New("GPU health check in progress").
+		Advise("Runs can start once it finishes, usually within seconds unless it's a load test")}
 
 // backoff is a delay that doubles with each use.
 type backoff struct {
@@ -199,7 +198,7 @@ func (m *Manager) AwaitsTest(devices []model.DeviceAllocation) string {
 	for _, a := range devices {
 		if d := m.findDevice(a.UUID); d != nil && t.stateOf(a.UUID).delaysRuns() {
 			retry.Notify(t.wake)
-			return d.NameOn(m.host.Name) + " is being tested; the run starts afterwards"
+			return "waiting for a health check on " + d.NameOn(m.host.Name)
 		}
 	}
 	return ""

@@ -55,7 +55,7 @@ func (m *Manager) watchEvents(ctx context.Context) {
 		if ctx.Err() != nil {
 			return
 		}
-		m.warn("the events of the GPU driver can't be read; it will be tried again", err)
+		m.warn("failed to read GPU driver events; will retry", err)
 		retry.Sleep(ctx, retry.Backoff(failures), nil)
 	}
 }
@@ -117,6 +117,6 @@ func (m *Manager) storeEventNotice(device string, notice gpu.Notice) {
 		return
 	}
 	device, load := m.inventory.Load().GPUOf(device), m.driverLoadID()
-	notice.Text = notice.Advise("to remove this notice: `berth admin device clear %s`", device)
+	notice.Text = notice.Advise("To dismiss this notice: `berth admin device clear %s`", device)
 	m.updateHealth(device, func(h *checkpoint.DeviceHealth) { h.AddEventNotice(notice, load) })
 }

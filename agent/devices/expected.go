@@ -49,21 +49,21 @@ type setting struct {
 
 var settings = []setting{{
 	property: property{name: "power_limit", tolerance: 0.02, confirmations: 2},
-	quantity: gpu.PowerLimit, reason: "power_limit_lowered", subject: "the power limit",
+	quantity: gpu.PowerLimit, reason: "power_limit_lowered", subject: "power limit",
 	format:     func(watts float64) string { return fmt.Sprintf("%.0f W", watts) },
-	advice:     "the GPU is slower, so check the setting and the power supplies",
+	advice:     "This slows the GPU down. Check the setting and the power supplies",
 	isIntended: isPowerLimitIntended,
 }, {
 	property: property{name: "ecc_mode", confirmations: 2},
 	quantity: gpu.ECCMode, reason: "ecc_turned_off", subject: "ECC",
 	format: func(mode float64) string { return map[bool]string{true: "on", false: "off"}[mode != 0] },
-	advice: "memory errors go unnoticed, so turn ECC on and reboot the node",
+	advice: "Memory errors will go undetected. Enable ECC and reboot the node",
 }, {
 	// A link that is narrower than its slot has the notice gpu.ReasonPCIeNarrow instead.
 	property: property{name: "pcie_width", confirmations: 2},
-	quantity: gpu.PCIeMaxWidth, reason: "pcie_width_lowered", subject: "the width of the PCIe link",
+	quantity: gpu.PCIeMaxWidth, reason: "pcie_width_lowered", subject: "PCIe link width",
 	format:       func(lanes float64) string { return fmt.Sprintf("x%.0f", lanes) },
-	advice:       "copies are slower, so check the slot, the riser and the settings of the firmware",
+	advice:       "This slows GPU transfers. Check the slot, riser and BIOS settings",
 	isIndividual: true,
 }}
 
@@ -75,15 +75,15 @@ func isPowerLimitIntended(d *gpu.Info, r gpu.Reading) bool {
 }
 
 func (s *setting) notice(device string, e checkpoint.Expectation) gpu.Notice {
-	comparison := "but was"
+	comparison := "but used to be"
 	if e.IsInferred {
-		comparison = "but on other GPUs of the same model"
+		comparison = "but other GPUs of this model report"
 	}
 	cause := message.New("%s is %s, %s %s", s.subject, s.format(e.Low), comparison, s.format(e.Normal))
 	return gpu.Notice{Reason: s.reason, Text: cause.AdviseFromTable(s.advice).Advise(acceptAdvice, device)}
 }
 
-const acceptAdvice = "if this is intended: `berth admin device clear %s`"
+const acceptAdvice = "If this is expected: `berth admin device clear %s`"
 
 // checkSettings learns the settings of the GPUs, and stores notices about differences and about errors on links.
 // readings is by UUID.

@@ -33,7 +33,7 @@ func (m *Manager) ReportFaults(ctx context.Context, end *model.RunReport, device
 	}
 	for ctx.Err() == nil {
 		if err := m.readFaults(ctx, devices); err != nil {
-			m.warn("the GPUs of a failed run can't be checked", err, "run", end.Run)
+			m.warn("can't check GPUs after failed run", err, "run", end.Run)
 			return
 		}
 		// Undecided is set while the severity of an error still depends on a recommendation from the driver.
@@ -48,7 +48,7 @@ func (m *Manager) ReportFaults(ctx context.Context, end *model.RunReport, device
 func (m *Manager) readFaults(ctx context.Context, devices []model.DeviceAllocation) error {
 	inventory, err := m.cfg.GPU.Inventory(ctx)
 	if err != nil {
-		return fmt.Errorf("list the GPUs: %w", err)
+		return fmt.Errorf("list GPUs: %w", err)
 	}
 	load, isMissing := m.driverLoadID(), false
 	for _, d := range devices {

@@ -40,7 +40,7 @@ const (
 // begun or changed for the third time, it is held.
 var findingHold = flap.Rule{FirstHold: 5 * time.Minute, FreeEpisodes: 2}
 
-const flapNote = "this comes and goes, and counts until it has stayed away for "
+const flapNote = "This is intermittent and will clear once it's been gone for "
 
 // bootMoment converts a time on the boot clock for package flap, which only compares times.
 func bootMoment(now time.Duration) time.Time { return time.Unix(0, 0).Add(now) }
@@ -49,8 +49,8 @@ func bootMoment(now time.Duration) time.Time { return time.Unix(0, 0).Add(now) }
 const fabricStartTime = 5 * time.Minute
 
 var fabricStarting = gpu.Fault{Reason: gpu.ReasonFabricStarting,
-	Text: message.New("the switches between the GPUs aren't set up yet").
-		Advise("runs start when the fabric manager is ready")}
+	Text: message.New("NVSwitches are still initializing").
+		Advise("Runs will start once Fabric Manager is ready")}
 
 // newFindings returns the stored fault and notices as findings that need no new confirmation.
 func newFindings(fault gpu.Fault, notices []gpu.Notice) findings {

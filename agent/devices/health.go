@@ -17,14 +17,14 @@ func (m *Manager) updateHealth(device string, change func(*checkpoint.DeviceHeal
 	defer m.tester.mu.Unlock()
 	report, err := m.host.Checkpoint.UpdateHealth(device, m.tester.withTests(device, change))
 	if err != nil {
-		m.warn("the health of a device can't be stored", err, "device", device)
+		m.warn("failed to save device health", err, "device", device)
 	}
 	if report != nil {
 		level := slog.LevelWarn
 		if report.Reason == "" || report.Reason == gpu.ReasonVerifying {
 			level = slog.LevelInfo
 		}
-		m.host.Log.Log(context.Background(), level, "the health of a device changed", "device",
+		m.host.Log.Log(context.Background(), level, "device health changed", "device",
 			device, "health", report.Health, "reason", report.Reason, "message", report.Message)
 		m.host.Reports.Add(model.Report{Health: []model.DeviceHealth{*report}})
 	}

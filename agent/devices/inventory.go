@@ -16,10 +16,10 @@ import (
 func (m *Manager) Update(ctx context.Context) (*gpu.Inventory, error) {
 	inventory, err := m.cfg.GPU.Inventory(ctx)
 	if err != nil && m.reported == nil {
-		return nil, fmt.Errorf("the GPUs aren't known yet: %w", err)
+		return nil, fmt.Errorf("GPUs haven't been detected yet: %w", err)
 	}
 	if err != nil {
-		m.warn("the GPUs can't be listed; nothing changes", err)
+		m.warn("failed to list GPUs; keeping the previous inventory", err)
 		return nil, nil
 	}
 	m.slicer.addResults(&inventory)
@@ -52,7 +52,7 @@ func (m *Manager) configure(ctx context.Context, inventory *gpu.Inventory) error
 		devices[i] = m.cfg.GPU.ContainerDevice(d)
 	}
 	if err := m.host.Runtime.SetDevices(ctx, devices); err != nil {
-		return fmt.Errorf("pass the GPUs to the container runtime: %w", err)
+		return fmt.Errorf("register GPUs with container runtime: %w", err)
 	}
 	m.isConfigured.Store(true)
 	m.host.Checkpoint.RetainSlices(func(device string) bool { return inventory.GPUIndex(device) >= 0 })

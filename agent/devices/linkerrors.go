@@ -55,6 +55,6 @@ func (s *linkState) errorNotices(device string, cleared gpu.Epoch, values map[gp
 		return nil
 	}
 	return []gpu.Notice{{Reason: "nvlink_errors",
-		Text: message.New("the NVLinks had errors in the last hour, which can slow down runs with several GPUs").
+		Text: message.New("NVLink errors in the last hour may slow down multi-GPU runs").
 			AdviseFromTable(links.Advice)}}
 }

@@ -48,7 +48,7 @@ func (m *Manager) checkLinks(inventory *gpu.Inventory) {
 				h.Links = gpu.Fault{}
 			case isStarting && float64(links.Up) < e.Normal:
 				h.Links = gpu.Fault{Reason: gpu.ReasonLinksStarting, Severity: gpu.SingleGPUOnly,
-					Text: message.New("the NVLinks aren't up yet, which is normal for some minutes after the start of the driver")}
+					Text: message.New("NVLinks are still coming up, which can take a few minutes after the driver loads")}
 			default:
 				t := m.expected.trendOf(d.UUID, &linksProperty)
 				t.add(float64(links.Up), now)
@@ -84,7 +84,7 @@ func linkFault(device string, e checkpoint.Expectation, advice string) gpu.Fault
 	if !e.IsLow {
 		return gpu.Fault{}
 	}
-	cause := fmt.Sprintf("NVLinks are down, %.0f of %.0f work", e.Low, e.Normal)
+	cause := fmt.Sprintf("only %.0f of %.0f NVLinks are up", e.Low, e.Normal)
 	if e.Low == 0 {
 		cause = "all NVLinks are down"
 	}

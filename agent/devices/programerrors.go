@@ -21,9 +21,9 @@ func (m *Manager) reportProgramError(event gpu.Event) {
 	holders = slices.Compact(holders)
 	message := event.ProgramError.Message
 	if len(holders) > 1 {
-		message += "; other runs share the GPU, so that the cause may be a program of another run"
+		message += " (the GPU is shared, so another run may have caused this)"
 	} else if m.hasDesktop(event.UUID) {
-		message += "; the desktop of the node uses the GPU too, so that the cause may be a program of the desktop"
+		message += " (the node's desktop also uses this GPU and may have caused this)"
 	}
 	for _, run := range holders {
 		assignment := m.host.Runs.TakeProgramError(run)
@@ -36,7 +36,7 @@ func (m *Manager) reportProgramError(event gpu.Event) {
 		}
 		text := message
 		if len(assignment.Devices) > 1 {
-			text += "; the error happened on " + m.nameOfGPU(event.UUID)
+			text += "; affected device: " + m.nameOfGPU(event.UUID)
 		}
 		m.host.Reports.Add(model.Report{ProgramErrors: []model.RunProgramError{
 			{Run: run, Epoch: assignment.Epoch, Reason: event.ProgramError.Reason, Message: text}}})

@@ -60,7 +60,7 @@ func (m *Manager) CheckReadings(ctx context.Context, inventory *gpu.Inventory) e
 	case j.slot <- struct{}{}:
 		defer func() { <-j.slot }()
 	case <-ctx.Done():
-		return fmt.Errorf("read the GPUs' values: %w", ctx.Err())
+		return fmt.Errorf("read GPU metrics: %w", ctx.Err())
 	}
 	if j.judged > stale { // another call has made a fresh reading meanwhile
 		return nil
@@ -71,7 +71,7 @@ func (m *Manager) CheckReadings(ctx context.Context, inventory *gpu.Inventory) e
 	settled := (m.host.Boottime() - recoveryActionDelay).Milliseconds()
 	list, err := m.cfg.GPU.Readings(ctx)
 	if err != nil {
-		return fmt.Errorf("read the GPUs' values: %w", err)
+		return fmt.Errorf("read GPU metrics: %w", err)
 	}
 	j.judged = number
 	readings := map[string]gpu.Reading{}
@@ -133,7 +133,7 @@ func (m *Manager) checkFreshReadings(ctx context.Context, inventory *gpu.Invento
 	}
 	for ctx.Err() == nil {
 		if err := m.CheckReadings(ctx, inventory); err != nil {
-			m.warn("the health of the GPUs can't be checked before a start", err)
+			m.warn("failed to check GPU health before starting a run", err)
 			return
 		}
 		if !slices.ContainsFunc(inventory.Devices, isInDoubt) {

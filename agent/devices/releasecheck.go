@@ -27,7 +27,7 @@ func (m *Manager) CheckUnused(ctx context.Context, run string, releases []model.
 	defer cancel()
 	processes, err := m.processesUnlessSlow(ctx)
 	if err != nil {
-		return fmt.Errorf("the GPU driver can't list the processes on them: %w", err)
+		return fmt.Errorf("list GPU processes: %w", err)
 	}
 	var users []string
 	for _, p := range processes {
@@ -39,7 +39,7 @@ func (m *Manager) CheckUnused(ctx context.Context, run string, releases []model.
 		}
 	}
 	if len(users) > 0 {
-		return errors.New("the run has ended, but the GPU driver still shows " + strings.Join(users, ", "))
+		return errors.New("run finished, but the GPU driver still shows " + strings.Join(users, ", "))
 	}
 	inventory := m.inventory.Load()
 	if !hasRun || inventory == nil {

@@ -81,7 +81,7 @@ func (r *repairer) follow(ctx context.Context, device string, order *gpu.RepairO
 	result := r.results[device]
 	// Epoch identifies one repair.
 	if result.Epoch != order.Epoch || result.Step != order.Step {
-		r.m.host.Log.Info("a step of a repair begins", "device", device, "step", order.Step, "by", order.By)
+		r.m.host.Log.Info("starting repair step", "device", device, "step", order.Step, "by", order.By)
 		switch order.Step {
 		case gpu.RepairResetting:
 			result = r.reset(ctx, device, order)
@@ -109,18 +109,18 @@ func (r *repairer) follow(ctx context.Context, device string, order *gpu.RepairO
 func (r *repairer) reset(ctx context.Context, device string, order *gpu.RepairOrder) gpu.RepairResult {
 	m := r.m
 	if !retry.Poll(ctx, time.Second, settleTimeout, func() bool { return m.inventory.Load() != nil && m.host.Runs.WaitUntilSynced(ctx) == nil }) {
-		return gpu.RepairResult{Failure: "the node doesn't know its GPUs and containers", MayNeedReboot: true}
+		return gpu.RepairResult{Failure: "node couldn't list its GPUs and containers", MayNeedReboot: true}
 	}
 	gpus := slices.DeleteFunc(slices.Clone(m.inventory.Load().Devices), func(d gpu.Info) bool { return !slices.Contains(order.GPUs, d.UUID) })
 	if len(gpus) == 0 {
-		return gpu.RepairResult{Failure: "the driver doesn't list the GPU", MayNeedReboot: true}
+		return gpu.RepairResult{Failure: "driver doesn't list the GPU", MayNeedReboot: true}
 	}
 	if err := m.tester.lock(ctx); err != nil { // a test would hold the GPUs
 		return gpu.RepairResult{Failure: err.Error()}
 	}
 	defer m.tester.unlock()
 	if current := r.currentOrders()[device]; current.Epoch != order.Epoch {
-		return gpu.RepairResult{Failure: "the order was withdrawn before the reset"}
+		return gpu.RepairResult{Failure: "repair was canceled before the reset"}
 	}
 	defer m.host.CheckNow()
 	defer r.startServices(context.WithoutCancel(ctx))
@@ -128,7 +128,7 @@ func (r *repairer) reset(ctx context.Context, device string, order *gpu.RepairOr
 		return result
 	}
 	if err := m.cfg.GPU.Reset(ctx, gpus); err != nil {
-		return gpu.RepairResult{Failure: "the reset has failed: " + err.Error(), MayNeedReboot: true}
+		return gpu.RepairResult{Failure: "reset failed: " + err.Error(), MayNeedReboot: true}
 	}
 	for _, g := range gpus {
 		m.judge.forget(g.UUID)
@@ -142,10 +142,10 @@ func (r *repairer) reset(ctx context.Context, device string, order *gpu.RepairOr
 // reboot reboots the host. After a success, ctx ends before reboot returns.
 func (r *repairer) reboot(ctx context.Context) gpu.RepairResult {
 	if err := r.m.cfg.Systemd.Reboot(ctx); err != nil {
-		return gpu.RepairResult{Failure: "the node can't be rebooted: " + err.Error()}
+		return gpu.RepairResult{Failure: "can't reboot the node: " + err.Error()}
 	}
 	retry.Sleep(ctx, shutdownTimeout, nil)
-	return gpu.RepairResult{Failure: "the node still runs " + words.Duration(shutdownTimeout) + " after systemd has accepted the reboot"}
+	return gpu.RepairResult{Failure: "node is still up " + words.Duration(shutdownTimeout) + " after the reboot was requested"}
 }
 
 // test tests the GPUs of an order. The result is about device, the GPU under repair.
@@ -165,7 +165,7 @@ func (r *repairer) test(ctx context.Context, device string, order *gpu.RepairOrd
 func (r *repairer) readHealth(ctx context.Context) (*gpu.Inventory, gpu.RepairResult) {
 	m := r.m
 	if m.host.Runs.WaitUntilSynced(ctx) != nil || !m.IsConfigured() {
-		return nil, gpu.RepairResult{Failure: "the node doesn't know its GPUs and containers"}
+		return nil, gpu.RepairResult{Failure: "node couldn't list its GPUs and containers"}
 	}
 	inventory, err := m.cfg.GPU.Inventory(ctx)
 	if err == nil {
@@ -175,7 +175,7 @@ func (r *repairer) readHealth(ctx context.Context) (*gpu.Inventory, gpu.RepairRe
 		err = cmp.Or(m.CheckReadings(ctx, &inventory), m.FindForeignUse(ctx))
 	}
 	if err != nil {
-		return nil, gpu.RepairResult{Failure: fmt.Sprintf("the GPU can't be read: %v", err), MayNeedReboot: true}
+		return nil, gpu.RepairResult{Failure: fmt.Sprintf("can't query the GPU: %v", err), MayNeedReboot: true}
 	}
 	return &inventory, gpu.RepairResult{}
 }
@@ -184,10 +184,10 @@ func (r *repairer) readHealth(ctx context.Context) (*gpu.Inventory, gpu.RepairRe
 func (r *repairer) tryTest(ctx context.Context, inventory *gpu.Inventory, device string, gpus []string) (result gpu.RepairResult, isFinal bool) {
 	m := r.m
 	if inventory.GPUIndex(device) < 0 {
-		return gpu.RepairResult{Failure: "the driver doesn't list the GPU", MayNeedReboot: true}, len(inventory.Devices) > 0
+		return gpu.RepairResult{Failure: "driver doesn't list the GPU", MayNeedReboot: true}, len(inventory.Devices) > 0
 	}
 	if fault := m.host.Checkpoint.Health(device).FaultWithoutTest(); fault != (gpu.Fault{}) {
-		result.Failure = "the GPU still has a fault: " + fault.Brief()
+		result.Failure = "GPU is still faulty: " + fault.Brief()
 		result.MayNeedReboot = fault.Repair != "" || fault.Severity.IsBroken()
 		return result, fault.Severity.IsBroken() || fault.Severity == gpu.Worn
 	}
@@ -196,9 +196,9 @@ func (r *repairer) tryTest(ctx context.Context, inventory *gpu.Inventory, device
 		switch parent := inventory.GPUOf(d.UUID); {
 		case !slices.Contains(gpus, parent):
 		case d.Simulated:
-			result.Untested = "the GPU is simulated"
+			result.Untested = "GPU is simulated"
 		case d.Unusable != "" || m.cfg.Verifier == nil:
-			result.Untested = cmp.Or(d.Unusable, "the node can't test GPUs")
+			result.Untested = cmp.Or(d.Unusable, "GPU health checks aren't available on this node")
 		case parent == device:
 			own, all = append(own, d.UUID), append(all, d.UUID)
 		default:
@@ -224,18 +224,18 @@ func (r *repairer) runTest(ctx context.Context, own, all []string) (result gpu.R
 	}
 	results, err := m.testNow(ctx, slices.Compact(slices.Sorted(slices.Values(all))), load)
 	if err != nil {
-		return gpu.RepairResult{Failure: "berth's test can't start: " + err.Error()}, false
+		return gpu.RepairResult{Failure: "can't start the health check: " + err.Error()}, false
 	}
 	for _, uuid := range own {
 		switch v, isTested := results[uuid]; {
 		case !isTested:
-			return gpu.RepairResult{Failure: "an ended run still holds the GPU", MayNeedReboot: true}, false
+			return gpu.RepairResult{Failure: "a finished run hasn't released the GPU", MayNeedReboot: true}, false
 		case v.IsInconclusive:
-			return gpu.RepairResult{Failure: "berth's test has no result: " + v.Failure}, true
+			return gpu.RepairResult{Failure: "health check was inconclusive: " + v.Failure}, true
 		case v.Failure != "":
-			return gpu.RepairResult{Failure: "berth's test has failed: " + v.Failure, MayNeedReboot: true}, true
+			return gpu.RepairResult{Failure: "health check failed: " + v.Failure, MayNeedReboot: true}, true
 		case m.host.Checkpoint.Health(uuid).Verification != gpu.Fault{}:
-			return gpu.RepairResult{Failure: "copies to another GPU have failed earlier, and can't be tested while that GPU has a run or a fault"}, true
+			return gpu.RepairResult{Failure: "copies to another GPU failed earlier and can't be retested while that GPU is busy or faulty"}, true
 		}
 	}
 	return gpu.RepairResult{}, true

@@ -51,11 +51,12 @@ func (r *repairer) stopOpeners(ctx context.Context, gpus []gpu.Info, order *gpu.
 		return gpu.RepairResult{Failure: err.Error()}
 	}
 	if i := slices.IndexFunc(units, func(unit string) bool { return !r.isStoppable(unit) }); i >= 0 {
-		return gpu.RepairResult{Failure: fmt.Sprintf("the GPU is open in %s, whose stop would stop %s too: remove that dependency",
+		return gpu.RepairResult{Failure: fmt.Sprintf("GPU is in use by %s, but stopping that would also stop %s. Remove the dependency",
 			strings.Join(services, ", "), units[i])}
 	}
 	if slices.ContainsFunc(units, func(unit string) bool { return !order.MayStop(unit) }) {
-		return gpu.RepairResult{Failure: "a reset needs a stop of " + strings.Join(units, ", "), NeededServices: units[:min(len(units), model.MaxReportChanges)]}
+		return gpu.RepairResult{Failure: "resetting the GPU requires stopping " + strings.Join(units, ", "),
+			NeededServices: units[:min(len(units), model.MaxReportChanges)]}
 	}
 	// The names are on the disk before the stop, so that the services start again after a crash.
 	file := r.m.host.Checkpoint
@@ -63,7 +64,7 @@ func (r *repairer) stopOpeners(ctx context.Context, gpus []gpu.Info, order *gpu.
 		return gpu.RepairResult{Failure: err.Error()}
 	}
 	r.startFailures = 0
-	r.m.host.Log.Info("services are stopped for the reset of a GPU", "services", units)
+	r.m.host.Log.Info("stopping services for GPU reset", "services", units)
 	if err := r.m.cfg.Systemd.Stop(ctx, units); err != nil {
 		return gpu.RepairResult{Failure: err.Error(), MayNeedReboot: true}
 	}
@@ -76,31 +77,32 @@ func (r *repairer) stopOpeners(ctx context.Context, gpus []gpu.Info, order *gpu.
 func (r *repairer) findServices(ctx context.Context, gpus []gpu.Info, order *gpu.RepairOrder) (services []string, result gpu.RepairResult) {
 	pids, err := r.m.cfg.GPU.FindOpeners(gpus)
 	if err != nil {
-		return nil, gpu.RepairResult{Failure: "the processes of the node can't be listed: " + err.Error()}
+		return nil, gpu.RepairResult{Failure: "can't list the node's processes: " + err.Error()}
 	}
 	for _, pid := range pids {
 		process, exists := r.m.cfg.ProcessOf(pid)
 		switch service := systemd.ServiceOf(process.Cgroup); {
 		case !exists || slices.Contains(services, service):
 		case r.isOfHolder(process, gpus) || service != "" && service == r.ownService():
-			return nil, gpu.RepairResult{Failure: fmt.Sprintf("process %d, which berth has started, still has the GPU open", pid), MayNeedReboot: true}
+			return nil, gpu.RepairResult{Failure: fmt.Sprintf("process %d (started by berth) still has the GPU open", pid), MayNeedReboot: true}
 		// A process of another run is ignored. It can't open this GPU, so it has only opened a file with the same name
 		// as the GPU's device node.
 		case r.m.ownsCgroup(process.Cgroup):
 		case !r.isStoppable(service) && slices.ContainsFunc(gpus, func(g gpu.Info) bool { return r.m.hasDesktop(g.UUID) }):
-			return nil, gpu.RepairResult{MayNeedReboot: true, Failure: fmt.Sprintf("process %d (%s) has the GPU open, and a GPU with a desktop "+
-				"can't be reset: log out, and end the desktop with systemctl stop display-manager", pid, process.Command)}
+			return nil, gpu.RepairResult{MayNeedReboot: true, Failure: fmt.Sprintf(
+				"can't reset a GPU that's running a desktop: process %d (%s) has it open. "+
+					"Log out and run systemctl stop display-manager", pid, process.Command)}
 		case !r.isStoppable(service):
 			return nil, gpu.RepairResult{Failure: fmt.Sprintf(
-				"process %d (%s) has the GPU open, and is no service that a repair may stop: stop the process", pid, process.Command)}
+				"process %d (%s) has the GPU open and isn't a service that berth can stop. Stop it manually", pid, process.Command)}
 		default:
 			main, err := r.m.cfg.Systemd.MainProcess(ctx, service)
 			if err != nil {
 				return nil, gpu.RepairResult{Failure: err.Error()}
 			}
 			if !slices.Contains(pids, main) && !slices.Contains(order.StopServices, service) {
-				return nil, gpu.RepairResult{Failure: fmt.Sprintf("process %d (%s) has the GPU open, and isn't the main process of %s: "+
-					"stop the process, or name that service with --stop", pid, process.Command, service)}
+				return nil, gpu.RepairResult{Failure: fmt.Sprintf("process %d (%s) has the GPU open and isn't the main process of %s. "+
+					"Stop the process, or pass the service to --stop", pid, process.Command, service)}
 			}
 			services = append(services, service)
 		}
@@ -144,12 +146,12 @@ func (r *repairer) startServices(ctx context.Context) {
 	}
 	if err := r.m.cfg.Systemd.Start(ctx, stopped); err != nil {
 		if r.startFailures++; r.startFailures < maxStartFailures || ctx.Err() != nil {
-			r.m.warn("services that were stopped for the reset of a GPU don't start; it will be tried again", err, "services", stopped)
+			r.m.warn("failed to restart services after GPU reset; will retry", err, "services", stopped)
 			return
 		}
-		r.m.host.Log.Error("services that were stopped for the reset of a GPU don't start: repair and start them", "services", stopped, "error", err)
+		r.m.host.Log.Error("failed to restart services after GPU reset; start them manually", "services", stopped, "error", err)
 	}
 	if err := r.m.host.Checkpoint.SetStoppedServices(nil); err != nil {
-		r.m.warn("the start of services can't be stored", err)
+		r.m.warn("failed to record that services were restarted", err)
 	}
 }

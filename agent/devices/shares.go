@@ -79,7 +79,8 @@ func (m *Manager) findTakenShare(inventory *gpu.Inventory, processes []gpu.Proce
 	}
 	for _, a := range m.reportShares(inventory, processes) {
 		if a.Run != assignment.Run && assignment.HasDevice(a.Devices[0].UUID) {
-			return gpu.Fault{Reason: model.ReasonGPUMemoryTaken, Text: message.New("another run on its GPU uses more GPU memory than its fraction")}
+			return gpu.Fault{Reason: model.ReasonGPUMemoryTaken,
+				Text: message.New("another run on the same GPU is using more memory than its fraction allows")}
 		}
 	}
 	return gpu.Fault{}

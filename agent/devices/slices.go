@@ -102,7 +102,7 @@ func (s *slicer) run(ctx context.Context) {
 			continue
 		}
 		if err != nil {
-			s.m.warn("a MIG slice can't be made", err, "device", device, "profile", order.Profile)
+			s.m.warn("failed to create MIG slice", err, "device", device, "profile", order.Profile)
 		}
 		s.setResult(device, sliceResult{order, err, s.m.host.Boottime()})
 		s.m.host.CheckNow()
@@ -119,7 +119,7 @@ func (s *slicer) makeSlice(ctx context.Context, device string, order gpu.SliceOr
 	}
 	for _, slice := range order.Remove {
 		if s.m.host.Checkpoint.IsDeviceHeld(slice) {
-			return fmt.Errorf("a run of this node still holds %s", slice)
+			return fmt.Errorf("%s is still in use by a run", slice)
 		}
 	}
 	return s.m.cfg.GPU.MakeSlice(ctx, device, order)

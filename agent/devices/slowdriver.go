@@ -14,9 +14,9 @@ func (m *Manager) noteSlowDriver(inventory *gpu.Inventory) {
 	var notices []gpu.Notice
 	if m.cfg.GPU.Status().IsSlow {
 		notices = []gpu.Notice{{Reason: "driver_slow",
-			Text: message.New("the GPU driver answers slowly, so that the node sees faults and measurements late, and may " +
-				"start runs without a check of their GPUs").
-				Advise("look for errors of the driver in the kernel log, and reboot the node if that lasts")}}
+			Text: message.New("GPU driver is responding slowly, so faults and metrics may be delayed " +
+				"and runs may start without a GPU check").
+				Advise("Check the kernel log for driver errors and reboot the node if this continues")}}
 	}
 	for _, d := range inventory.Devices {
 		if d.Parent == "" {

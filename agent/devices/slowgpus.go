@@ -61,18 +61,18 @@ func (t *tester) describeSlowness(uuid string, results map[string]gpu.Verificati
 	}
 	// Speed 0 is for computing; 1 and 2 are for copies to and from the GPU.
 	for i, speed := range speedsOf(results[uuid]) {
-		expected, than := own.Best[i], "its earlier speed"
+		expected, than := own.Best[i], "its previous speed"
 		// IsSpeedAccepted: an operator has declared it normal that this GPU is slower than the others.
 		if usual := t.usualSpeed(d, i, results); !own.IsSpeedAccepted && usual > expected {
-			expected, than = usual, "the speed of the other GPUs of its type"
+			expected, than = usual, "the speed of other GPUs of this type"
 		}
 		if ratio := float64(speed) / float64(expected); speed > 0 && ratio < slowRatio {
-			work, advice := "computes", "check its cooling, clocks and power limit"
+			work, advice := "computing", "Check its cooling, clocks and power limit"
 			if i > 0 {
-				work, advice = "copies data", "check its seat and the lanes of its PCIe slot"
+				work, advice = "transferring data", "Check that it's seated properly and its PCIe link is at full width"
 			}
-			return message.New("the GPU %s at about %.0f %% of %s", work, 10*max(1, math.Round(10*ratio)), than).
-				AdviseFromTable(advice).Advise("if this speed is normal: `berth admin device clear %s`", uuid)
+			return message.New("GPU is %s at about %.0f%% of %s", work, 10*max(1, math.Round(10*ratio)), than).
+				AdviseFromTable(advice).Advise("If this is expected: `berth admin device clear %s`", uuid)
 		}
 	}
 	return message.Text{}

@@ -50,7 +50,7 @@ func (m *Manager) CheckBeforeStart(ctx context.Context, assignment *model.Assign
 			fault = m.findHardwareFault(assignment, d.UUID)
 		}
 		if fault != (gpu.Fault{}) {
-			fault.Text = fault.Prefix("%s can't be used: ", d.NameOn(m.host.Name))
+			fault.Text = fault.Prefix("can't use %s: ", d.NameOn(m.host.Name))
 			return fault, nil
 		}
 	}

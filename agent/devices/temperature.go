@@ -31,9 +31,9 @@ func (h thermals) with(values map[gpu.Quantity]float64) thermals {
 	h.highest = max(h.highest, int(values[gpu.Temperature]))
 	switch mask := uint64(values[gpu.ThrottleReasons]); {
 	case mask&(gpu.ThrottledByHeat|gpu.ThrottledByHardwareHeat) != 0:
-		h.slowdown = "the driver has lowered its clocks because of heat: check the cooling"
+		h.slowdown = "GPU was thermally throttled (check the cooling)"
 	case mask&gpu.ThrottledByPowerSupply != 0:
-		h.slowdown = "the driver has lowered its clocks because the power supply asked for that: check the power supply"
+		h.slowdown = "GPU was throttled by the power brake (check the power supply)"
 	}
 	return h
 }

@@ -75,7 +75,7 @@ func (m *Manager) RemoveLeftoverTest(ctx context.Context, list []runtime.Contain
 func (m *Manager) testNow(ctx context.Context, devices []string, load time.Duration) (map[string]gpu.Verification, error) {
 	inventory := m.inventory.Load()
 	if m.cfg.Verifier == nil || inventory == nil {
-		return nil, errors.New("the GPUs aren't known yet")
+		return nil, errors.New("GPUs haven't been detected yet")
 	}
 	if err := m.tester.lock(ctx); err != nil {
 		return nil, err

@@ -65,25 +65,25 @@ func (t *tester) faultOf(device string, results map[string]gpu.Verification) gpu
 		return gpu.Fault{}
 	}
 	f := gpu.Fault{Reason: gpu.ReasonVerificationFailed, Severity: gpu.Broken, CanClear: t.isAutomatic()}
-	f.Text = message.New("berth's test has failed, %s", r.Failure)
+	f.Text = message.New("health check failed: %s", r.Failure)
 	if len(r.FailedPeers) > 0 {
 		var peers []string
 		for _, peer := range r.FailedPeers {
 			peers = append(peers, fmt.Sprint(t.m.inventory.Load().GPUIndex(peer)))
 		}
 		f.Reason, f.Severity = gpu.ReasonPeerCopiesFail, gpu.SingleGPUOnly
-		f.Text = message.New("berth's test has failed together with GPU %s, %s", strings.Join(peers, ", "), r.Failure).
-			Advise("runs with one GPU can still use the GPU")
+		f.Text = message.New("health check failed when paired with GPU %s: %s", strings.Join(peers, ", "), r.Failure).
+			Advise("Single-GPU runs can still use it")
 	}
 	if t.isAutomatic() && r.LoadSeconds == 0 {
-		f.Text = f.Advise("the node repeats the test by itself, or at once with `berth admin node check %s`", t.m.host.Name)
+		f.Text = f.Advise("The check will be retried automatically. To run it now: `berth admin node check %s`", t.m.host.Name)
 	} else {
-		f.Text = f.Advise("to test the GPU again: `berth admin node check %s`", t.m.host.Name)
+		f.Text = f.Advise("To check it again: `berth admin node check %s`", t.m.host.Name)
 	}
 	if slices.ContainsFunc(r.FailedPeers, func(peer string) bool { return slices.Contains(results[peer].FailedPeers, device) }) {
-		f.Text = f.Advise("to use the GPUs together with %s=1: `berth admin device clear %s`", gpu.NoDirectCopiesVariable, device)
+		f.Text = f.Advise("To use the GPUs together with %s=1: `berth admin device clear %s`", gpu.NoDirectCopiesVariable, device)
 	} else if f.CanClear {
-		f.Text = f.Advise("if the test is wrong and programs work, set verify = false in [gpu], restart berthd, "+
+		f.Text = f.Advise("If this is a false alarm, set verify = false in [gpu], restart berthd, "+
 			"and run `berth admin device clear %s`", device)
 	}
 	return f

@@ -51,7 +51,7 @@ func (m *Manager) FindForeignUse(ctx context.Context) error {
 		return nil
 	}
 	if err != nil {
-		return fmt.Errorf("the processes on the GPUs can't be listed: %w", err)
+		return fmt.Errorf("list GPU processes: %w", err)
 	}
 	uses := m.readDeviceUse(ctx, inventory, processes)
 	m.idleMu.Lock()
@@ -134,7 +134,7 @@ func (m *Manager) readUsedMemory(ctx context.Context, inventory *gpu.Inventory) 
 	list, err := m.cfg.GPU.UsedMemory(ctx)
 	if err != nil {
 		if !errors.Is(err, gpu.ErrSlow) {
-			m.warn("the memory of the GPUs can't be read, so what earlier programs have left there isn't noticed", err)
+			m.warn("failed to read GPU memory usage; leaked memory won't be detected", err)
 		}
 		for _, d := range inventory.Devices {
 			uses[d.UUID] = deviceUse{memory: memoryUnanswered}
@@ -169,8 +169,8 @@ func (m *Manager) judgeUse(d *gpu.Info, index int, use deviceUse) (fault gpu.Fau
 		switch {
 		case use.foreign != "":
 			fault = gpu.Fault{Reason: gpu.ReasonHeldByOther,
-				Text: message.New("%s uses %s, but belongs to no run", use.foreign, nameWithUUID(index, d.UUID)).
-					Advise("stop the process, or add its name to [gpu] tolerate in the configuration of the node")}
+				Text: message.New("%s is using %s outside of berth", use.foreign, nameWithUUID(index, d.UUID)).
+					Advise("Stop the process, or add its name to [gpu] tolerate in the node's config")}
 		case !use.recordLeftMemory(h, load): // the device is free
 		case h.Foreign.Reason == reasonMemoryInUse: // the first message stays, because the node reports each new text
 			fault = h.Foreign
@@ -202,10 +202,10 @@ const reasonMemoryInUse = "memory_in_use"
 // idleMiB.
 func newMemoryFault(index int, uuid string, usedMiB, idleMiB int64) gpu.Fault {
 	return gpu.Fault{Reason: reasonMemoryInUse, Repair: gpu.RepairReset, CanClear: true,
-		Text: message.New("%s of the memory of %s are in use, although no program uses the GPU",
+		Text: message.New("%s of memory is in use on %s, but no process is using the GPU",
 			words.Size(usedMiB), nameWithUUID(index, uuid)).
-			Advise("%s are normal: reset the GPU with `berth admin device repair %s/%d`; if the memory is in use for a "+
-				"good reason: `berth admin device clear %s`", words.Size(idleMiB), gpu.NodePlaceholder, index, uuid)}
+			Advise("Normal idle usage is %s. To reset the GPU: `berth admin device repair %s/%d`. "+
+				"If this is expected: `berth admin device clear %s`", words.Size(idleMiB), gpu.NodePlaceholder, index, uuid)}
 }
 
 // nameWithUUID returns the name of a device of this host for messages. index is the index of the device's GPU.

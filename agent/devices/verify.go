@@ -15,10 +15,12 @@ func (m *Manager) Verify(ctx context.Context, request model.VerifyNodeRequest) (
 	}
 	inventory := m.inventory.Load()
 	if m.cfg.Verifier == nil || inventory == nil {
-		return nil, model.Errorf(model.CodeUnavailable, "the GPUs of node %s aren't known yet: try again when `berth admin node ls` shows it ready", m.host.Name)
+		return nil, model.Errorf(model.CodeUnavailable, "node %s hasn't detected its GPUs yet", m.host.Name).
+			Advise("Try again when `berth admin node ls` shows it as ready")
 	}
 	if m.tester.isManual.Swap(true) {
-		return nil, model.Errorf(model.CodeConflict, "another test of the GPUs of node %s is running: try again when that has ended", m.host.Name)
+		return nil, model.Errorf(model.CodeConflict, "a GPU health check is already running on node %s", m.host.Name).
+			Advise("Try again when it finishes")
 	}
 	defer m.tester.isManual.Store(false)
 	if err := m.tester.lock(ctx); err != nil {
@@ -37,13 +39,13 @@ func (m *Manager) Verify(ctx context.Context, request model.VerifyNodeRequest) (
 	}
 	results, err := m.tester.testDevices(ctx, free, load)
 	if err != nil {
-		return nil, model.Errorf(model.CodeConflict, "the GPUs of node %s can't be tested: %v", m.host.Name, err)
+		return nil, model.Errorf(model.CodeConflict, "can't run a GPU health check on node %s: %v", m.host.Name, err)
 	}
 	for i := range list {
 		if result, ok := results[list[i].UUID]; ok {
 			list[i].Result = &result
 		} else if list[i].Skipped == "" {
-			list[i].Skipped = "a run has just started on the GPU"
+			list[i].Skipped = "a run just started on this GPU"
 		}
 	}
 	return list, m.host.Reports.Flush(ctx)
@@ -54,7 +56,7 @@ func (t *tester) whyNotTestable(d *gpu.Info) string {
 	health := t.m.host.Checkpoint.Health(d.UUID)
 	switch {
 	case d.Simulated:
-		return "the GPU is simulated"
+		return "GPU is simulated"
 	case d.Unusable != "":
 		return d.Unusable
 	case health.Driver.IsAbsence():
@@ -63,7 +65,7 @@ func (t *tester) whyNotTestable(d *gpu.Info) string {
 		return health.Foreign.Message
 	}
 	if run := t.runOnDevice(d.UUID); run != "" {
-		return "run " + run + " uses the GPU"
+		return "in use by run " + run
 	}
 	return ""
 }

@@ -13,10 +13,10 @@ import (
 )
 
 // errStream marks the errors of the connection to the server, after which another call may succeed.
-var errStream = errors.New("the connection has ended")
+var errStream = errors.New("connection closed")
 
 func (s *Service) unavailable(why any) error {
-	return model.Errorf(model.CodeUnavailable, "node %s can't transfer the volume now: %v", s.cfg.Node, why)
+	return model.Errorf(model.CodeUnavailable, "node %s can't transfer the volume right now: %v", s.cfg.Node, why)
 }
 
 // explain returns the API error of a call, whose code tells the server whether to try again.
@@ -32,7 +32,7 @@ func (s *Service) explain(ctx context.Context, err error) error {
 	case ctx.Err() != nil, runtime.IsUnavailable(err), errors.Is(err, runtime.ErrInUse), errors.Is(err, errStream), errors.Is(err, io.ErrUnexpectedEOF):
 		return s.unavailable(err)
 	case errors.Is(err, runtime.ErrNoSpace):
-		return model.Errorf(model.CodeConflict, "node %s has no space for the volume: %v", s.cfg.Node, err)
+		return model.Errorf(model.CodeConflict, "not enough disk space for the volume on node %s: %v", s.cfg.Node, err)
 	case errors.Is(err, runtime.ErrNotFound):
 		code = model.CodeNotFound
 	case errors.Is(err, runtime.ErrCorrupt), errors.Is(err, chunks.ErrInvalid):

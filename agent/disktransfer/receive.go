@@ -24,7 +24,7 @@ func (s *Service) ReceiveDisk(ctx context.Context, file string, stream io.Reader
 		o.receivers.Add(1)
 		defer o.receivers.Add(-1)
 		if err := s.cfg.SaveLabel(o.receive); err != nil {
-			return fmt.Errorf("store the owner of the volume: %w", err)
+			return fmt.Errorf("save volume owner: %w", err)
 		}
 		s.cfg.Crash(CrashBeforeReceive)
 		spec := runtime.VolumeSpec{ID: file, SizeMiB: o.receive.Label.SizeMiB}
@@ -58,5 +58,5 @@ func (s *Service) findVolume(ctx context.Context, id string) (runtime.Volume, er
 			return volume, nil
 		}
 	}
-	return runtime.Volume{}, cmp.Or(err, fmt.Errorf("the file of volume %s is missing: %w", id, runtime.ErrNotFound))
+	return runtime.Volume{}, cmp.Or(err, fmt.Errorf("volume %s is missing its disk file: %w", id, runtime.ErrNotFound))
 }

@@ -20,7 +20,8 @@ const (
 )
 
 // ErrMoving is the error for users of a volume that moves away.
-var ErrMoving = model.Errorf(model.CodeConflict, "the volume is moving to another node: try again when `berth volume ls` shows it there")
+var ErrMoving = model.Errorf(model.CodeConflict, "volume is moving to another node").
+	Advise("Try again when `berth volume ls` shows it on the new node")
 
 // SendDisk implements model.DiskService.
 func (s *Service) SendDisk(ctx context.Context, id string, base io.Reader, stream io.Writer) error {
@@ -39,7 +40,7 @@ func (s *Service) SendDisk(ctx context.Context, id string, base io.Reader, strea
 		if !o.send.IsMove {
 			pause = s.endWithCall(ctx, s.cfg.PauseFor(volume.ID))
 		} else if !retry.Poll(ctx, lockInterval, lockTimeout, isUnlocked) {
-			return s.unavailable("the volume is still in use")
+			return s.unavailable("volume is still in use")
 		}
 		s.cfg.Crash(CrashBeforeSend)
 		if err := s.cfg.Volumes.Send(ctx, volume.ID, list, streamWriter{ctx, stream}, pause); err != nil {
@@ -80,7 +81,7 @@ func (s *Service) EndBackup(volume string) {
 	defer s.mu.Unlock()
 	for key, o := range s.orders {
 		if key.isSend && !o.send.IsMove && o.send.File == volume {
-			o.endCall(s.unavailable("its run stops"))
+			o.endCall(s.unavailable("the run is stopping"))
 		}
 	}
 }

@@ -87,7 +87,7 @@ func (s *Service) SetOrders(sends []model.SendOrder, receives []model.ReceiveOrd
 		if o := next[key]; o != nil && o.send == old.send && o.receive == old.receive {
 			next[key] = old
 		} else {
-			old.endCall(s.unavailable("its order has ended"))
+			old.endCall(s.unavailable("transfer is no longer scheduled"))
 			retry.Notify(s.wake)
 		}
 	}
@@ -99,7 +99,7 @@ func (s *Service) Run(ctx context.Context) {
 	s.setStopped(false)
 	for retry.Sleep(ctx, cleanUpInterval, s.wake) {
 		if err := s.cfg.Volumes.RemoveIncomplete(ctx, s.mayBeOrdered); err != nil {
-			retry.Warn(s.cfg.Log, "an incomplete volume can't be deleted; it will be tried again", err)
+			retry.Warn(s.cfg.Log, "failed to delete incomplete volume; will retry", err)
 		}
 	}
 	s.setStopped(true)
@@ -111,7 +111,7 @@ func (s *Service) setStopped(isStopped bool) {
 	defer s.mu.Unlock()
 	if s.isStopped = isStopped; isStopped {
 		for _, o := range s.orders {
-			o.endCall(s.unavailable("berthd stops"))
+			o.endCall(s.unavailable("berthd is shutting down"))
 		}
 	}
 }
@@ -127,7 +127,7 @@ func (s *Service) findOrder(key orderKey) (*order, error) {
 	if o := s.orders[key]; o != nil && !s.isStopped {
 		return o, nil
 	}
-	return nil, s.unavailable("it has no order for this transfer")
+	return nil, s.unavailable("transfer isn't scheduled")
 }
 
 // call runs work in place of an earlier call with the same order, and returns an API error.
@@ -140,7 +140,7 @@ func (s *Service) call(ctx context.Context, key orderKey, work func(context.Cont
 	s.mu.Lock()
 	o, err := s.findOrder(key)
 	if err == nil {
-		o.endCall(s.unavailable("a newer call has the same order"))
+		o.endCall(s.unavailable("superseded by a newer request"))
 		o.endCall = cancel
 	}
 	s.mu.Unlock()

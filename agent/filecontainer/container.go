@@ -26,7 +26,7 @@ func (s *Server) start(c *container) error {
 		return s.explain(c, err)
 	}
 	if !slices.ContainsFunc(list, func(v runtime.Volume) bool { return v.ID == c.disk.Volume }) {
-		return model.Errorf(model.CodeConflict, "volume %s of instance %s isn't on node %s any more", c.disk.Volume, c.disk.Name, s.cfg.Node)
+		return model.Errorf(model.CodeConflict, "volume %s (instance %s) is no longer on node %s", c.disk.Volume, c.disk.Name, s.cfg.Node)
 	}
 	image, err := s.cfg.Image(c.ctx, &c.disk)
 	if err != nil {
@@ -72,7 +72,7 @@ func (s *Server) lock(c *container) error {
 		return owner == ""
 	})
 	if !isLocked {
-		return model.Errorf(model.CodeConflict, "the volume of instance %s is in use by %s: try again later", c.disk.Name, owner)
+		return model.Errorf(model.CodeConflict, "volume for instance %s is in use by %s", c.disk.Name, owner).Advise("Try again later")
 	}
 	return nil
 }
@@ -104,13 +104,14 @@ func (s *Server) explain(c *container, err error) error {
 	case err == nil, model.CodeOf(err) == model.CodeConflict:
 		return err
 	case errors.Is(err, runtime.ErrNoSpace):
-		return model.Errorf(model.CodeConflict, "the disk of node %s has no space to mount the volume of instance %s: %v", s.cfg.Node, c.disk.Name, err)
+		return model.Errorf(model.CodeConflict, "not enough disk space on node %s to mount the volume for instance %s: %v",
+			s.cfg.Node, c.disk.Name, err)
 	case errors.Is(err, runtime.ErrCorrupt):
-		return model.Errorf(model.CodeConflict, "the volume of instance %s is damaged, and an operator must repair it: %v", c.disk.Name, err)
+		return model.Errorf(model.CodeConflict, "volume for instance %s is corrupted and needs an admin to repair it: %v", c.disk.Name, err)
 	case errors.Is(err, runtime.ErrUnavailable):
-		return model.Errorf(model.CodeUnavailable, "the container runtime of node %s doesn't answer: %v", s.cfg.Node, err)
+		return model.Errorf(model.CodeUnavailable, "container runtime on node %s isn't responding: %v", s.cfg.Node, err)
 	}
-	return model.Errorf(model.CodeInternal, "the volume of instance %s can't be opened on node %s: %v", c.disk.Name, s.cfg.Node, err)
+	return model.Errorf(model.CodeInternal, "can't open the volume for instance %s on node %s: %v", c.disk.Name, s.cfg.Node, err)
 }
 
 // remove deletes the container, unmounts the volume and unlocks the volume. If a step fails, the volume
@@ -139,7 +140,7 @@ func (s *Server) remove(c *container) {
 		if err == nil {
 			return
 		}
-		s.cfg.Log.Warn("a file container can't be removed; it will be tried again", "container", c.id, "error", err)
+		s.cfg.Log.Warn("failed to remove file access container; will retry", "container", c.id, "error", err)
 		time.Sleep(retryInterval)
 	}
 }

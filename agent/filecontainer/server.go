@@ -46,8 +46,8 @@ const idPrefix = "files-"
 
 // Errors for the users of a container that must end.
 var (
-	errClosed   = model.Errorf(model.CodeConflict, "the volume was closed before the copy began: repeat the copy")
-	errMadeRoom = model.Errorf(model.CodeTooManyRequests, "the files of too many stopped instances are in use: repeat the copy")
+	errClosed   = model.Errorf(model.CodeConflict, "volume was closed before the copy started").Advise("Try again")
+	errMadeRoom = model.Errorf(model.CodeTooManyRequests, "too many file copies on stopped instances").Advise("Try again")
 )
 
 // ID returns the id of the file container of a volume.
@@ -173,7 +173,7 @@ func (s *Server) findOrStart(disk model.StoredDisk) (c *container, retryAfter <-
 		return c, nil, nil
 	}
 	if s.ctx == nil || s.ctx.Err() != nil {
-		return nil, nil, model.Errorf(model.CodeUnavailable, "node %s is starting or stopping; try again soon", s.cfg.Node)
+		return nil, nil, model.Errorf(model.CodeUnavailable, "node %s is starting or stopping", s.cfg.Node).Advise("Try again shortly")
 	}
 	if retryAfter, err := s.makeRoom(&disk); retryAfter != nil || err != nil {
 		return nil, retryAfter, err
@@ -195,18 +195,18 @@ func (s *Server) startContainer(disk model.StoredDisk) *container {
 // caller waits until retryAfter is closed, and repeats the call. The caller holds mu.
 func (s *Server) makeRoom(disk *model.StoredDisk) (retryAfter <-chan struct{}, err error) {
 	count, unused := s.containersOf(disk, sameUser)
-	limit, whose := maxPerUser, "yours"
+	limit, whose := maxPerUser, "per user"
 	if count < limit {
 		count, unused = s.containersOf(disk, sameWorkspace)
-		limit, whose = maxPerWorkspace, "in your workspace"
+		limit, whose = maxPerWorkspace, "per workspace"
 	}
 	switch {
 	case count < limit && len(s.containers) < maxContainers:
 		return nil, nil
 	case unused == nil:
 		return nil, model.Errorf(model.CodeTooManyRequests,
-			"node %s copies files of %d stopped instances now, %d of them %s, and that is the maximum: try again when a copy has ended",
-			s.cfg.Node, len(s.containers), count, whose)
+			"node %s is already copying files for too many stopped instances (max %d %s)", s.cfg.Node, limit, whose).
+			Advise("Try again when another copy finishes")
 	}
 	if left := minOpenTime - unused.unusedFor(); left > 0 {
 		timeout := make(chan struct{})
@@ -347,7 +347,7 @@ func (s *Server) RemoveLeftovers(ctx context.Context, list []runtime.Container) 
 		}
 	}
 	if err := errors.Join(errs...); err != nil {
-		return nil, fmt.Errorf("remove the file containers of an earlier daemon: %w", err)
+		return nil, fmt.Errorf("remove leftover file access containers: %w", err)
 	}
 	return others, nil
 }

@@ -69,7 +69,7 @@ func (s *Server) runUnpacker(ctx context.Context, spec runtime.Spec, dir string,
 	case code == 0:
 		return nil
 	case code > signalExitCode: // for example, the container was killed from outside
-		return fmt.Errorf("berth-helper was ended by signal %d", code-signalExitCode)
+		return fmt.Errorf("berth-helper was killed by signal %d", code-signalExitCode)
 	case code == process.HelperExitNoSpace:
 		return fmt.Errorf("%.500s: %w", stderr.String(), runtime.ErrNoSpace)
 	}

@@ -26,9 +26,9 @@ const mountTimeout = 10 * time.Minute
 
 // Owners of locks, as shown in messages.
 const (
-	leftoverTask = "the removal of leftovers"
-	volumeTask   = "the deletion of a volume"
-	trimTask     = "the deletion of the files of an ended job"
+	leftoverTask = "a cleanup task"
+	volumeTask   = "a volume deletion"
+	trimTask     = "a finished job's cleanup"
 )
 
 // CrashAfterLogs names a point at which tests crash the agent: logs are deleted, but the cluster doesn't know yet.

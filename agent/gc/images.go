@@ -40,10 +40,10 @@ func (c *Collector) removeImages(ctx context.Context, pinned []string, isUrgent 
 		removed, err = c.images.RunOnce(ctx, time.Now(), c.Runs.UsesImage)
 	}
 	if err != nil {
-		c.warn("unused images can't be removed; it will be tried again", err)
+		c.warn("failed to remove unused images; will retry", err)
 	}
 	if len(removed) > 0 {
-		c.Log.Info("unused images were removed because their disk is getting full", "images", strings.Join(removed, ", "))
+		c.Log.Info("removed unused images to free disk space", "images", strings.Join(removed, ", "))
 		c.ImagesChanged(ctx)
 	}
 }
@@ -55,7 +55,7 @@ func (c *Collector) discardLayers(ctx context.Context) {
 		return
 	}
 	if err := c.Runtime.DiscardLayers(ctx); err != nil {
-		c.warn("the compressed layers of images can't be deleted; it will be tried again", err)
+		c.warn("failed to delete compressed image layers; will retry", err)
 	}
 }
 
@@ -66,7 +66,7 @@ func (c *Collector) findNames(ctx context.Context, digests []string) (names []st
 	}
 	images, err := c.Runtime.Images(ctx)
 	if err != nil {
-		c.warn("withdrawn images can't be listed; it will be tried again", err)
+		c.warn("failed to list withdrawn images; will retry", err)
 	}
 	for _, image := range images {
 		if slices.Contains(digests, image.Digest) {
@@ -84,7 +84,7 @@ func (c *Collector) deleteImages(ctx context.Context, names []string) {
 		err := c.Runtime.RemoveImage(ctx, name)
 		deleted = deleted || err == nil
 		if err != nil && !errors.Is(err, runtime.ErrNotFound) && !errors.Is(err, runtime.ErrInUse) {
-			c.warn("an image that nobody needs can't be deleted; it will be tried again", err, "image", name)
+			c.warn("failed to delete unused image; will retry", err, "image", name)
 		}
 	}
 	if deleted {
@@ -207,19 +207,19 @@ type imageCollector struct {
 func (c *imageCollector) RunOnce(ctx context.Context, now time.Time, inUse func(runtime.Image) bool) (removed []string, err error) {
 	images, err := c.Store.Images(ctx)
 	if err != nil {
-		return nil, fmt.Errorf("list the images: %w", err)
+		return nil, fmt.Errorf("list images: %w", err)
 	}
 	uses := c.recordUse(images, now, inUse)
 	var layersErr error // images are removed nevertheless
 	for high, isFull := c.Policy.High, false; ; {
 		disk, err := c.Store.ImageDisk(ctx)
 		if err != nil {
-			return removed, fmt.Errorf("read the usage of the images' disk: %w", err)
+			return removed, fmt.Errorf("read image disk usage: %w", err)
 		}
 		if !isFull && high > 0 && percent(disk) > float64(high) {
 			isFull, high = true, max(min(c.Policy.Low, high), 1) // remove down to Low
 			if layersErr = errors.Join(c.Store.RemoveUnfinishedPulls(ctx), c.Store.DiscardLayers(ctx)); layersErr != nil {
-				layersErr = fmt.Errorf("remove layers that no run of this node needs: %w", layersErr)
+				layersErr = fmt.Errorf("remove unused layers: %w", layersErr)
 			}
 			continue
 		}

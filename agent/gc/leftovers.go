@@ -18,20 +18,20 @@ func (c *Collector) removeLeftovers(ctx context.Context) {
 	defer c.unlock(leftoverTask)
 	attached, err := c.Networks.List(ctx)
 	if err != nil {
-		c.warn("the networks of this node can't be listed", err)
+		c.warn("failed to list networks", err)
 	}
 	for _, id := range attached {
 		if c.Runs.IsManaged(id) || c.Locks.TryLock(leftoverTask, locks.Network(id)) != "" {
 			continue
 		}
 		if err := c.Networks.Detach(ctx, id); err != nil {
-			c.warn("an unused network can't be detached; it will be tried again", err, "network", id)
+			c.warn("failed to detach unused network; will retry", err, "network", id)
 		}
 		c.Locks.Unlock(leftoverTask)
 	}
 	volumes, err := c.Volumes.List(ctx)
 	if err != nil {
-		c.warn("the volumes of this node can't be listed", err)
+		c.warn("failed to list volumes", err)
 	}
 	for _, volume := range volumes {
 		release := c.Volumes.Unmount
@@ -44,7 +44,7 @@ func (c *Collector) removeLeftovers(ctx context.Context) {
 			continue
 		}
 		if err := release(ctx, volume.ID); err != nil {
-			c.warn("an unused volume can't be unmounted; it will be tried again", err, "volume", volume.ID)
+			c.warn("failed to unmount unused volume; will retry", err, "volume", volume.ID)
 		} else {
 			c.Unmounted(ctx, volume.ID)
 		}
@@ -63,7 +63,7 @@ func (c *Collector) clearStaleDeadlines(ctx context.Context) {
 			continue
 		}
 		if err := c.Guard.Clear(ctx, e.Run); err != nil {
-			c.warn("the guard can't remove the deadline of a run; it will be tried again", err, "run", e.Run)
+			c.warn("failed to clear run deadline; will retry", err, "run", e.Run)
 		}
 	}
 }
@@ -72,14 +72,14 @@ func (c *Collector) clearStaleDeadlines(ctx context.Context) {
 func (c *Collector) removeStaleNotices() {
 	entries, err := os.ReadDir(c.NoticeDir)
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
-		c.warn("the notices of runs can't be listed", err)
+		c.warn("failed to list run notices", err)
 	}
 	for _, entry := range entries {
 		if c.Runs.IsManaged(entry.Name()) {
 			continue
 		}
 		if err := os.RemoveAll(filepath.Join(c.NoticeDir, entry.Name())); err != nil {
-			c.warn("the notice of a run can't be removed; it will be tried again", err, "run", entry.Name())
+			c.warn("failed to remove run notice; will retry", err, "run", entry.Name())
 		}
 	}
 }
@@ -87,10 +87,10 @@ func (c *Collector) removeStaleNotices() {
 func (c *Collector) repairNetworks(ctx context.Context) {
 	missing, err := c.Networks.Repair(ctx)
 	if err != nil {
-		c.warn("the rules of the containers' networks can't be checked", err)
+		c.warn("failed to check container network rules", err)
 	}
 	if len(missing) > 0 {
-		c.Log.Warn("missing rules of the containers' networks were restored; another program on this node removes them",
+		c.Log.Warn("restored missing container network rules; another process on this node is removing them",
 			"missing", strings.Join(missing, ", "))
 	}
 }

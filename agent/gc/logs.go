@@ -71,7 +71,7 @@ func (c *Collector) deleteLogs(runs []string) (deleted []string) {
 	}
 	entries, err := os.ReadDir(c.LogDir)
 	if err != nil {
-		c.warn("the logs of runs can't be listed", err)
+		c.warn("failed to list run logs", err)
 		return nil
 	}
 	isDeleted := map[string]bool{}
@@ -82,7 +82,7 @@ func (c *Collector) deleteLogs(runs []string) (deleted []string) {
 		// With the added dot, both RUN.log and RUN.log.1 match.
 		if run, _, isLog := strings.Cut(entry.Name()+".", ".log."); isLog && isDeleted[run] {
 			if err := os.Remove(filepath.Join(c.LogDir, entry.Name())); err != nil && !errors.Is(err, fs.ErrNotExist) {
-				c.warn("a log can't be deleted; it will be tried again", err, "run", run)
+				c.warn("failed to delete run log; will retry", err, "run", run)
 				delete(isDeleted, run)
 			}
 		}
@@ -95,7 +95,7 @@ func (c *Collector) removeLogs() {
 	c.newLogBytes.Store(0)
 	logs, err := c.endedLogs()
 	if err != nil {
-		c.warn("the logs of runs can't be listed", err)
+		c.warn("failed to list run logs", err)
 		return
 	}
 	space := c.logSpace(logs)
@@ -108,8 +108,8 @@ func (c *Collector) LogProblem() string {
 	if !c.areLogsNearlyFull.Load() {
 		return ""
 	}
-	return "the space for the logs of ended runs is nearly used up; beyond it, old logs are deleted before their jobs. " +
-		"Raise logs.max_mib, make room on the disk, or delete old jobs: berth job prune --older-than 30d"
+	return "log storage is almost full, so old logs will soon be deleted early. " +
+		"Raise logs.max_mib, free up disk space or delete old jobs: berth job prune --older-than 30d"
 }
 
 func sizeOf(logs []endedLog) (bytes int64) {

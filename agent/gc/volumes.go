@@ -26,10 +26,10 @@ func (c *Collector) deleteVolumes(ctx context.Context, volumes []string, reporte
 		}
 		outcome := deleted
 		if other := c.Locks.TryLock(volumeTask, locks.Volume(id)); other != "" {
-			outcome = "it is still in use by " + other
+			outcome = "still in use by " + other
 		} else if err := c.Volumes.Remove(ctx, id); err != nil {
-			outcome = "it can't be deleted yet, which is tried again: " + err.Error()
-			c.warn("a volume can't be deleted; it will be tried again", err, "volume", id)
+			outcome = "deletion failed (retrying): " + err.Error()
+			c.warn("failed to delete volume; will retry", err, "volume", id)
 		}
 		c.unlock(volumeTask)
 		if ctx.Err() != nil || reported[id] == outcome {
@@ -46,7 +46,7 @@ func (c *Collector) deleteVolumes(ctx context.Context, volumes []string, reporte
 
 // errVolumeInUse reports that a run or a copy of files (berth cp) still uses a volume. The release of the volume wakes
 // the collector.
-var errVolumeInUse = errors.New("the volume is in use")
+var errVolumeInUse = errors.New("volume is in use")
 
 // trimVolumes frees space on the volumes of the ended members of job arrays, and reports that. To trim a volume is to
 // delete the changes to the image's files, and with DeletesData the data directory; the results stay. reported has the
@@ -67,7 +67,7 @@ func (c *Collector) trimVolumes(ctx context.Context, orders []model.TrimOrder, r
 			return
 		case !errors.Is(err, errVolumeInUse) && before != err.Error():
 			reported[order] = err.Error()
-			c.warn("the files of an ended job of an array can't be deleted yet; it will be tried again", err, "volume", order.Volume)
+			c.warn("failed to delete files from finished array task; will retry", err, "volume", order.Volume)
 		}
 	}
 }
@@ -164,7 +164,7 @@ func (c *Collector) checkMounted(ctx context.Context, id, dir string, root *os.R
 		return err
 	}
 	if current, err := os.Stat(dir); err != nil || volume == nil || !volume.Mounted || !os.SameFile(opened, current) {
-		return errors.Join(errors.New("it was unmounted meanwhile"), err)
+		return errors.Join(errors.New("volume was unmounted during cleanup"), err)
 	}
 	return nil
 }

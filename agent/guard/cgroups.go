@@ -38,7 +38,7 @@ func CgroupsOf(pid int) ([]string, error) {
 		return err != nil
 	})
 	if len(dirs) == 0 {
-		return nil, fmt.Errorf("process %d has no cgroup of its own", pid)
+		return nil, fmt.Errorf("process %d doesn't have its own cgroup", pid)
 	}
 	return dirs, nil
 }

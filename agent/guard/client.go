@@ -71,10 +71,10 @@ func (c *Client) do(ctx context.Context, r request) error {
 func (c *Client) call(ctx context.Context, r request) (entries []Entry, last reply, err error) {
 	line, err := json.Marshal(r)
 	if err != nil {
-		return nil, last, fmt.Errorf("guard: encode the request: %w", err)
+		return nil, last, fmt.Errorf("guard: encode request: %w", err)
 	}
 	if len(line) >= maxLine {
-		return nil, last, fmt.Errorf("guard: %w: a request of %d bytes: at most %d", ErrInvalid, len(line), maxLine)
+		return nil, last, fmt.Errorf("guard: %w: request is too large (%d bytes, max %d)", ErrInvalid, len(line), maxLine)
 	}
 	ctx, cancel := context.WithTimeout(ctx, callTimeout)
 	defer cancel()

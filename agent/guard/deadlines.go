@@ -78,7 +78,7 @@ func (t *deadlineTable) start(ctx context.Context) error {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	for _, p := range problems {
-		t.log.Error("a stored deadline can't be enforced", "error", p)
+		t.log.Error("can't enforce saved deadline", "error", p)
 		t.lastError = p.Error()
 	}
 	for _, e := range entries {
@@ -100,7 +100,7 @@ func (t *deadlineTable) startTimer(e Entry) {
 // the present deadline of the run.
 func (t *deadlineTable) setDeadline(d *Deadline, stop bool) error {
 	if d.BootID != t.bootID {
-		return fmt.Errorf("%w: run %s: %q, this is %s", ErrOtherBoot, d.Run, d.BootID, t.bootID)
+		return fmt.Errorf("%w: run %s has boot ID %q, current is %s", ErrOtherBoot, d.Run, d.BootID, t.bootID)
 	}
 	for _, dir := range d.Cgroups {
 		if err := t.processes.checkCgroup(dir); err != nil {
@@ -110,7 +110,7 @@ func (t *deadlineTable) setDeadline(d *Deadline, stop bool) error {
 	t.storeMu.Lock()
 	defer t.storeMu.Unlock()
 	if t.closed {
-		return errors.New("the guard is shutting down")
+		return errors.New("berth-guard is shutting down")
 	}
 	t.mu.Lock()
 	next, err := t.replaceEntry(d, stop)
@@ -119,7 +119,7 @@ func (t *deadlineTable) setDeadline(d *Deadline, stop bool) error {
 		return err
 	}
 	if err := t.store.write(&next); err != nil {
-		return t.recordFailure(fmt.Errorf("store the deadline of run %s: %w", d.Run, err))
+		return t.recordFailure(fmt.Errorf("save deadline for run %s: %w", d.Run, err))
 	}
 	return t.commit(d, stop, &next)
 }
@@ -150,7 +150,7 @@ func (t *deadlineTable) replaceEntry(d *Deadline, stop bool) (Entry, error) {
 		return ReplaceDeadline(&r.entry, d, stop, t.now())
 	}
 	if len(t.timers) >= maxEntries {
-		return Entry{}, fmt.Errorf("run %s: the guard already has the maximum of %d deadlines", d.Run, maxEntries)
+		return Entry{}, fmt.Errorf("run %s: deadline limit reached (%d)", d.Run, maxEntries)
 	}
 	return Entry{Deadline: *d}, nil
 }
@@ -163,7 +163,7 @@ func (t *deadlineTable) remove(run string) error {
 	t.storeMu.Lock()
 	defer t.storeMu.Unlock()
 	if err := t.store.remove(run); err != nil {
-		return t.recordFailure(fmt.Errorf("remove the deadline of run %s: %w", run, err))
+		return t.recordFailure(fmt.Errorf("remove deadline for run %s: %w", run, err))
 	}
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -182,7 +182,7 @@ func (t *deadlineTable) refuseDeadlines() error {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if n := len(t.timers); n > 0 {
-		return fmt.Errorf("%w: %d", ErrBusy, n)
+		return fmt.Errorf("%w (%d)", ErrBusy, n)
 	}
 	t.closed = true
 	return nil
@@ -208,7 +208,7 @@ func (t *deadlineTable) fillStatus(s *Status) {
 
 // recordFailure stores an error for the status and returns it.
 func (t *deadlineTable) recordFailure(err error) error {
-	t.log.Error("an operation of the guard failed", "error", err)
+	t.log.Error("guard operation failed", "error", err)
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	t.lastError = err.Error()
@@ -257,6 +257,6 @@ func (t *deadlineTable) saveOne(run string) {
 	e := r.entry
 	t.mu.Unlock()
 	if err := t.store.write(&e); err != nil {
-		_ = t.recordFailure(fmt.Errorf("store the state of run %s: %w", run, err))
+		_ = t.recordFailure(fmt.Errorf("save state for run %s: %w", run, err))
 	}
 }

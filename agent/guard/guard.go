@@ -20,20 +20,20 @@ import (
 // Errors of Client, for errors.Is.
 var (
 	// ErrEarlier: the guard holds a later deadline, which only Stop may replace.
-	ErrEarlier = errors.New("the guard has a later deadline")
+	ErrEarlier = errors.New("a later deadline is already set")
 	// ErrOtherBoot: the deadline is on the clock of another boot.
-	ErrOtherBoot = errors.New("the deadline is of another boot")
+	ErrOtherBoot = errors.New("deadline is from a different boot")
 	// ErrEnded: the deadline of the run was already reached.
-	ErrEnded = errors.New("the run's deadline has passed")
+	ErrEnded = errors.New("deadline already passed")
 	// ErrInvalid: the request or the deadline is invalid.
 	ErrInvalid = errors.New("invalid")
 	// ErrUnavailable: the guard doesn't answer. The deadline may or may not be
 	// stored.
-	ErrUnavailable = errors.New("the guard doesn't answer")
+	ErrUnavailable = errors.New("berth-guard isn't responding")
 	// ErrBusy: a guard with entries can't quit.
-	ErrBusy = errors.New("the guard still has deadlines")
+	ErrBusy = errors.New("berth-guard still has active deadlines")
 	// ErrLocked: another guard uses the directory.
-	ErrLocked = errors.New("another guard uses the directory")
+	ErrLocked = errors.New("directory is locked by another berth-guard")
 )
 
 // Deadline has the times at which the processes of a run end, on the clock of this
@@ -110,25 +110,26 @@ func isRunName(run string) bool { return len(run) <= maxRun && runName.MatchStri
 func (d *Deadline) Check() error {
 	switch {
 	case !isRunName(d.Run):
-		return fmt.Errorf("%w: run %.200q: want 1 to %d of A-Z a-z 0-9 . _ -, and no dot first", ErrInvalid, d.Run, maxRun)
+		return fmt.Errorf("%w: run ID %.200q must be 1-%d characters from [A-Za-z0-9._-] and can't start with a dot", ErrInvalid, d.Run, maxRun)
 	case d.BootID == "":
-		return fmt.Errorf("%w: run %s: no boot id", ErrInvalid, d.Run)
+		return fmt.Errorf("%w: run %s: missing boot ID", ErrInvalid, d.Run)
 	case d.Kill <= 0 || d.Term < 0 || d.Term > d.Kill:
-		return fmt.Errorf("%w: run %s: term %d, kill %d: want 0 ≤ term ≤ kill and 0 < kill", ErrInvalid, d.Run, d.Term, d.Kill)
+		return fmt.Errorf("%w: run %s: kill time must be positive and term time between 0 and kill time (got term %d, kill %d)",
+			ErrInvalid, d.Run, d.Term, d.Kill)
 	case d.Pid < 0 || d.Pid == 1:
-		return fmt.Errorf("%w: run %s: pid %d can't belong to a container", ErrInvalid, d.Run, d.Pid)
+		return fmt.Errorf("%w: run %s: PID %d can't belong to a container", ErrInvalid, d.Run, d.Pid)
 	case d.Signal < 0 || d.Signal > maxSignal:
-		return fmt.Errorf("%w: run %s: signal %d", ErrInvalid, d.Run, d.Signal)
+		return fmt.Errorf("%w: run %s: signal %d is out of range", ErrInvalid, d.Run, d.Signal)
 	case len(d.Cgroups) == 0 || len(d.Cgroups) > maxCgroups:
-		return fmt.Errorf("%w: run %s: %d cgroups: want 1 to %d", ErrInvalid, d.Run, len(d.Cgroups), maxCgroups)
+		return fmt.Errorf("%w: run %s: got %d cgroups, expected 1-%d", ErrInvalid, d.Run, len(d.Cgroups), maxCgroups)
 	case d.Notice != "" && !isCleanPath(d.Notice):
-		return fmt.Errorf("%w: run %s: notice %.200q: want an absolute path", ErrInvalid, d.Run, d.Notice)
+		return fmt.Errorf("%w: run %s: notice path %.200q must be absolute", ErrInvalid, d.Run, d.Notice)
 	case len(d.NoticeText) > MaxNotice:
-		return fmt.Errorf("%w: run %s: a notice of %d bytes: at most %d", ErrInvalid, d.Run, len(d.NoticeText), MaxNotice)
+		return fmt.Errorf("%w: run %s: notice is too large (%d bytes, max %d)", ErrInvalid, d.Run, len(d.NoticeText), MaxNotice)
 	}
 	for _, dir := range d.Cgroups {
 		if !isCleanPath(dir) {
-			return fmt.Errorf("%w: run %s: cgroup %.200q: want an absolute directory", ErrInvalid, d.Run, dir)
+			return fmt.Errorf("%w: run %s: cgroup path %.200q must be absolute", ErrInvalid, d.Run, dir)
 		}
 	}
 	return nil

@@ -29,7 +29,7 @@ func checkCgroupDir(dir string) error {
 	case fsOfDir.Type != unix.CGROUP2_SUPER_MAGIC && fsOfDir.Type != unix.CGROUP_SUPER_MAGIC, dirStat.Mode&unix.S_IFMT != unix.S_IFDIR:
 		return fmt.Errorf("%w: %s isn't a cgroup", ErrInvalid, dir)
 	case dirStat.Dev != parentStat.Dev:
-		return fmt.Errorf("%w: %s is the root of its hierarchy", ErrInvalid, dir)
+		return fmt.Errorf("%w: %s is a root cgroup", ErrInvalid, dir)
 	}
 	return nil
 }
@@ -174,7 +174,7 @@ func killBatch(dir string, pids []int, killed map[int]bool) error {
 // sendSignal sends a signal. A process that has ended is no error.
 func sendSignal(p *os.Process, signal unix.Signal) error {
 	if p.Pid <= 0 {
-		return fmt.Errorf("process %d isn't visible in the guard's pid namespace", p.Pid)
+		return fmt.Errorf("process %d isn't visible in berth-guard's PID namespace", p.Pid)
 	}
 	if err := p.Signal(signal); err != nil && !errors.Is(err, os.ErrProcessDone) {
 		return fmt.Errorf("send %s to process %d: %w", unix.SignalName(signal), p.Pid, err)

@@ -27,7 +27,7 @@ func pidsBelow(dir string) (map[int]bool, error) {
 		return err
 	})
 	if err == nil && (all[os.Getpid()] || all[1]) {
-		err = fmt.Errorf("%w: %s contains the guard or PID 1, so it can't be the cgroup of a run", ErrInvalid, dir)
+		err = fmt.Errorf("%w: %s can't be a run's cgroup because it contains berth-guard or PID 1", ErrInvalid, dir)
 	}
 	return all, err
 }
@@ -64,7 +64,7 @@ func readPids(dir string) ([]int, error) {
 	for field := range strings.FieldsSeq(string(text)) {
 		pid, err := strconv.Atoi(field)
 		if err != nil || pid < 0 {
-			return pids, fmt.Errorf("%s/cgroup.procs: %.20q isn't a pid", dir, field)
+			return pids, fmt.Errorf("%s/cgroup.procs: invalid PID %.20q", dir, field)
 		}
 		pids = append(pids, pid)
 	}

@@ -37,7 +37,7 @@ func Protect() Protection {
 	// MCL_ONFAULT locks only used pages, not the whole address space that the Go
 	// runtime reserves.
 	if err := unix.Mlockall(unix.MCL_CURRENT | unix.MCL_FUTURE | unix.MCL_ONFAULT); err != nil {
-		p.addMissing("its memory can be swapped out: mlockall: %v", err)
+		p.addMissing("memory can be swapped out (mlockall: %v)", err)
 	} else {
 		p.Locked = true
 	}
@@ -45,7 +45,7 @@ func Protect() Protection {
 	err := os.WriteFile(file, []byte(oomExempt), 0)
 	text, readErr := os.ReadFile(file)
 	if p.OOM = strings.TrimSpace(string(text)) == oomExempt; !p.OOM {
-		p.addMissing("the OOM killer may kill it: oom_score_adj: %w", errors.Join(err, readErr))
+		p.addMissing("not protected from the OOM killer (oom_score_adj: %w)", errors.Join(err, readErr))
 	}
 	return p
 }
@@ -96,7 +96,7 @@ func LeaveOwnCgroup() error {
 func (p *Protection) RecordCgroup(err error) {
 	text, readErr := os.ReadFile("/proc/self/cgroup")
 	if err = errors.Join(err, readErr); err != nil {
-		p.addMissing("it has no own cgroup in some hierarchies: %w", err)
+		p.addMissing("no dedicated cgroup in some hierarchies: %w", err)
 		return
 	}
 	for line := range strings.Lines(string(text)) {
@@ -106,7 +106,7 @@ func (p *Protection) RecordCgroup(err error) {
 			return
 		}
 	}
-	p.addMissing("it shares the cgroup of its parent process")
+	p.addMissing("shares a cgroup with its parent process")
 }
 
 // eachHierarchy calls do with the mount point of each cgroup hierarchy.

@@ -114,7 +114,7 @@ func bootClock() int64 {
 func hostBootID() (string, error) {
 	text, err := os.ReadFile("/proc/sys/kernel/random/boot_id")
 	if err != nil {
-		return "", fmt.Errorf("boot id: %w", err)
+		return "", fmt.Errorf("read boot ID: %w", err)
 	}
 	return strings.TrimSpace(string(text)), nil
 }
@@ -126,7 +126,7 @@ const maxSocketPath = 107
 // directory.
 func listen(socket string) (net.Listener, error) {
 	if len(socket) > maxSocketPath {
-		return nil, fmt.Errorf("%w: the path of the socket %s has %d characters; the maximum is %d", ErrInvalid, socket, len(socket), maxSocketPath)
+		return nil, fmt.Errorf("%w: socket path %s is too long (%d characters, max %d)", ErrInvalid, socket, len(socket), maxSocketPath)
 	}
 	if err := os.MkdirAll(filepath.Dir(socket), 0o700); err != nil {
 		return nil, err
@@ -152,7 +152,7 @@ func (s *Server) serve(ctx context.Context, l net.Listener) {
 	defer quit()
 	defer l.Close() // removes the socket, before the next guard can lock the directory
 	context.AfterFunc(ctx, func() { _ = l.Close() })
-	s.Log.Info("the guard runs", "pid", os.Getpid(), "dir", s.Dir, "missing_protection", s.Protection.Missing)
+	s.Log.Info("guard started", "pid", os.Getpid(), "dir", s.Dir, "missing_protection", s.Protection.Missing)
 	if s.Ready != nil {
 		s.Ready()
 	}
@@ -191,7 +191,7 @@ func (s *Server) serveConn(ctx context.Context, conn net.Conn, quit func()) erro
 		}
 	}
 	if errors.Is(lines.Err(), bufio.ErrTooLong) {
-		return out.Encode(errorReply(fmt.Errorf("%w: a line of more than %d bytes", ErrInvalid, maxLine)))
+		return out.Encode(errorReply(fmt.Errorf("%w: line is too long (max %d bytes)", ErrInvalid, maxLine)))
 	}
 	return lines.Err()
 }

@@ -41,9 +41,9 @@ func isEnded(e *Entry, now int64) bool { return e.Killed != 0 || now >= e.Kill }
 func ReplaceDeadline(old *Entry, d *Deadline, stop bool, now int64) (Entry, error) {
 	switch {
 	case d.Kill < old.Kill && !stop:
-		return *old, fmt.Errorf("%w for run %s: %d, not %d", ErrEarlier, d.Run, old.Kill, d.Kill)
+		return *old, fmt.Errorf("%w for run %s (current %d, requested %d)", ErrEarlier, d.Run, old.Kill, d.Kill)
 	case isEnded(old, now) && d.Kill > old.Kill && !stop:
-		return *old, fmt.Errorf("run %s: %w at %d: it can't be moved to %d", d.Run, ErrEnded, old.Kill, d.Kill)
+		return *old, fmt.Errorf("run %s: %w at %d and can't be moved to %d", d.Run, ErrEnded, old.Kill, d.Kill)
 	case isEnded(old, now):
 		return *old, nil
 	}

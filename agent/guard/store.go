@@ -54,7 +54,7 @@ func (s *store) load(bootID string) (entries []Entry, problems []error, err erro
 		e, err := readEntry(path, run)
 		switch {
 		case err != nil:
-			problems = append(problems, fmt.Errorf("%s is damaged and was moved to %s: %w", path, s.damaged, err))
+			problems = append(problems, fmt.Errorf("%s is corrupted and was moved to %s: %w", path, s.damaged, err))
 			problems = append(problems, os.Rename(path, filepath.Join(s.damaged, f.Name())))
 		case e.BootID != bootID:
 			problems = append(problems, os.Remove(path))
@@ -77,13 +77,13 @@ func readEntry(path, run string) (e Entry, err error) {
 	}
 	text, sum, _ := bytes.Cut(content, []byte("\n"))
 	if string(sum) != checksum(text) {
-		return e, errors.New("the checksum is wrong")
+		return e, errors.New("checksum mismatch")
 	}
 	if err := json.Unmarshal(text, &e); err != nil {
 		return e, err
 	}
 	if e.Run != run {
-		return e, fmt.Errorf("it belongs to run %.200q", e.Run)
+		return e, fmt.Errorf("file belongs to run %.200q", e.Run)
 	}
 	return e, e.Check()
 }

@@ -56,12 +56,12 @@ func (s *Supervisor) EnsureRunning(ctx context.Context) {
 	switch {
 	case ctx.Err() != nil:
 	case err != nil:
-		s.Log.Error("the guard doesn't answer; runs with a lease can't start", "error", err)
+		s.Log.Error("berth-guard isn't responding; runs with a time or budget limit can't start", "error", err)
 	case status.Pid != s.pid:
 		s.pid = status.Pid
-		s.Log.Info("the guard is running", "pid", status.Pid, "entries", status.Entries)
+		s.Log.Info("berth-guard is running", "pid", status.Pid, "entries", status.Entries)
 		for _, missing := range status.Missing {
-			s.Log.Warn("the guard lacks a protection", "missing", missing)
+			s.Log.Warn("berth-guard isn't fully protected", "missing", missing)
 		}
 	}
 }
@@ -71,7 +71,7 @@ func StartUnit(unit string) func(context.Context) error {
 	return func(ctx context.Context) error {
 		out, err := exec.CommandContext(ctx, "systemctl", "start", unit).CombinedOutput()
 		if err != nil {
-			return fmt.Errorf("start %s: %w: %s; see journalctl -u %s", unit, err, bytes.TrimSpace(out), unit)
+			return fmt.Errorf("start %s: %w: %s. For details: journalctl -u %s", unit, err, bytes.TrimSpace(out), unit)
 		}
 		return nil
 	}
@@ -83,7 +83,7 @@ func StartProcess(helper, dir, socket string) func(context.Context) error {
 		// #nosec G204 -- berth's own program
 		cmd := exec.CommandContext(ctx, helper, "guard", "--dir", dir, "--socket", socket, "--daemon")
 		if out, err := cmd.CombinedOutput(); err != nil {
-			return fmt.Errorf("start the guard: %w: %s", err, bytes.TrimSpace(out))
+			return fmt.Errorf("start berth-guard: %w: %s", err, bytes.TrimSpace(out))
 		}
 		return nil
 	}
@@ -103,14 +103,14 @@ func Shutdown(ctx context.Context, client *Client) error {
 	old, err := client.Status(ctx)
 	errs = append(errs, err, client.Quit(ctx))
 	if err := errors.Join(errs...); err != nil {
-		return fmt.Errorf("end the guard: %w", err)
+		return fmt.Errorf("stop berth-guard: %w", err)
 	}
 	hasEnded := func() bool {
 		status, err := client.Status(ctx)
 		return isNotListening(err) || err == nil && status.Pid != old.Pid
 	}
 	if !retry.Poll(ctx, pollInterval, startTimeout, hasEnded) {
-		return fmt.Errorf("the guard (pid %d) didn't end within %s", old.Pid, startTimeout)
+		return fmt.Errorf("berth-guard (PID %d) didn't exit within %s", old.Pid, startTimeout)
 	}
 	return nil
 }

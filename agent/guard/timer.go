@@ -57,13 +57,13 @@ func (t *deadlineTable) nextAction(r *runTimer) (e Entry, due action, wait int64
 	case due == actKill && r.entry.Killed == 0:
 		r.entry.Killed = now
 		t.markUnsaved(r.entry.Run)
-		t.log.Info("a run has reached its deadline; its processes are killed", "run", r.entry.Run, "late_ms", now-r.entry.Kill)
+		t.log.Info("run reached its deadline; killing its processes", "run", r.entry.Run, "late_ms", now-r.entry.Kill)
 	}
 	return r.entry, due, wait
 }
 
 func (t *deadlineTable) terminate(r *runTimer, e *Entry) {
-	t.log.Info("a run is near its deadline; its first process gets SIGTERM", "run", e.Run, "pid", e.Pid, "left_ms", e.Kill-t.now())
+	t.log.Info("run is nearing its deadline; sending SIGTERM", "run", e.Run, "pid", e.Pid, "left_ms", e.Kill-t.now())
 	err := t.writeNotice(e)
 	if e.Pid != 0 {
 		err = errors.Join(err, t.processes.sendTerm(&e.Deadline))
@@ -82,7 +82,7 @@ func (t *deadlineTable) writeNotice(e *Entry) error {
 	case err := <-written:
 		return err
 	case <-time.After(noticeTimeout):
-		return errors.New("the notice " + e.Notice + " can't be written in time: its file system may hang")
+		return errors.New("timed out writing " + e.Notice + "; the filesystem may be hung")
 	}
 }
 
@@ -112,7 +112,7 @@ func (t *deadlineTable) setEmptied(r *runTimer, isEmpty bool) {
 	r.entry.Emptied = 0
 	if isEmpty {
 		r.entry.Emptied = t.now()
-		t.log.Info("all processes of the run have ended", "run", r.entry.Run, "took_ms", r.entry.Emptied-r.entry.Killed)
+		t.log.Info("all run processes exited", "run", r.entry.Run, "took_ms", r.entry.Emptied-r.entry.Killed)
 	}
 	t.markUnsaved(r.entry.Run)
 }
@@ -132,6 +132,6 @@ func (t *deadlineTable) recordEntryError(r *runTimer, err error) {
 	t.markUnsaved(r.entry.Run)
 	if err != nil {
 		t.lastError = "run " + r.entry.Run + ": " + text
-		t.log.Error("the processes of a run can't be signalled", "run", r.entry.Run, "error", err)
+		t.log.Error("failed to signal run processes", "run", r.entry.Run, "error", err)
 	}
 }

@@ -99,9 +99,9 @@ func (d *Disk) Run(ctx context.Context) {
 	for ctx.Err() == nil {
 		space, err := d.cfg.Space()
 		if err != nil {
-			retry.Warn(d.cfg.Log, "the free space for volumes is unknown", err)
+			retry.Warn(d.cfg.Log, "failed to read free space on volume disk", err)
 		} else if before, now := d.update(space); before != now {
-			d.cfg.Log.Warn("the free space for volumes changed", "free_mib", space.Free>>20, "accepts_runs", now == diskOK, "containers_frozen", now >= diskFull)
+			d.cfg.Log.Warn("volume disk space level changed", "free_mib", space.Free>>20, "accepts_runs", now == diskOK, "containers_frozen", now >= diskFull)
 			d.cfg.Changed()
 		}
 		d.freezeContainers(ctx)
@@ -138,7 +138,7 @@ func (d *Disk) freezeContainers(ctx context.Context) {
 			continue
 		}
 		if err := d.cfg.Freeze(ctx, id, freeze); err != nil {
-			retry.Warn(d.cfg.Log, "a container can't be frozen or continued; it will be tried again", err, "container", id)
+			retry.Warn(d.cfg.Log, "failed to freeze or resume container; will retry", err, "container", id)
 			continue
 		}
 		d.thawed[id] = !freeze
@@ -163,12 +163,12 @@ func (d *Disk) Readiness() model.Readiness {
 	switch d.level {
 	case diskLow:
 		return model.Readiness{Reason: model.ReasonDiskFull,
-			Text: message.New("the disk of the volumes has less than %s free", words.Size(3*mib)).
-				Advise("below %s the containers are frozen: free disk space", words.Size(mib))}
+			Text: message.New("volume disk has less than %s free", words.Size(3*mib)).
+				Advise("Free up disk space. Containers will be frozen below %s", words.Size(mib))}
 	case diskFull, diskExhausted:
 		return model.Readiness{Reason: model.ReasonDiskFull,
-			Text: message.New("the disk of the volumes is full, so the containers are frozen").
-				Advise("they continue when %s are free: free disk space", words.Size(2*mib))}
+			Text: message.New("volume disk is full; containers are frozen").
+				Advise("Free up disk space. Containers will resume once %s is available", words.Size(2*mib))}
 	}
 	return model.Readiness{Ready: true}
 }
@@ -186,5 +186,5 @@ func (w *SpaceWatch) Problem(dir string, s DiskSpace) string {
 	if !w.isLow {
 		return ""
 	}
-	return fmt.Sprintf("the free space on the disk of %s has fallen below %s: delete files there, or unused images and volumes", dir, words.Bytes(limit))
+	return fmt.Sprintf("disk for %s has less than %s free. Delete files or unused images and volumes", dir, words.Bytes(limit))
 }

@@ -12,7 +12,7 @@ func (d *Disk) Pause(ctx context.Context, id string) (resume func(), err error) 
 	d.freezeMu.Lock()
 	defer d.freezeMu.Unlock()
 	if d.pauseOf(id) != nil {
-		return nil, fmt.Errorf("the container is paused for another backup: %w", runtime.ErrInUse)
+		return nil, fmt.Errorf("container is already paused for another backup: %w", runtime.ErrInUse)
 	}
 	d.mu.Lock()
 	d.paused[id] = make(chan struct{})

@@ -23,7 +23,7 @@ func (r RDMA) Facts() model.RDMAFacts {
 	}
 	devices, err := r.Find()
 	if err != nil {
-		return model.RDMAFacts{Problem: "gangs get no RDMA, because " + err.Error()}
+		return model.RDMAFacts{Problem: "RDMA is unavailable for gangs: " + err.Error()}
 	}
 	return model.RDMAFacts{Link: linkOf(devices), Devices: strings.Join(devices.Names, ", ")}
 }
@@ -36,11 +36,11 @@ func (r RDMA) DevicesFor(gang *model.AssignedGang) (runtime.RDMA, error) {
 		return runtime.RDMA{}, nil
 	}
 	if !slices.ContainsFunc(gang.WorkspaceNames, func(name string) bool { return slices.Contains(r.Workspaces, name) }) {
-		return runtime.RDMA{}, errors.New("[rdma] workspaces no longer names the workspace")
+		return runtime.RDMA{}, errors.New("workspace is no longer listed in [rdma] workspaces")
 	}
 	devices, err := r.Find()
 	if err == nil && linkOf(devices) != gang.RDMA {
-		return runtime.RDMA{}, fmt.Errorf("no %s port is active", gang.RDMA)
+		return runtime.RDMA{}, fmt.Errorf("no active %s port", gang.RDMA)
 	}
 	return devices, err
 }

@@ -76,7 +76,7 @@ func (s *Shares) Find(name string) model.Share {
 			return share
 		}
 	}
-	return model.Share{Problem: "the node doesn't have it any more"}
+	return model.Share{Problem: "no longer configured on the node"}
 }
 
 // Run checks the shares at every interval and reports changes, until ctx ends. If a file server doesn't answer, the
@@ -104,7 +104,7 @@ func (s *Shares) Run(ctx context.Context) {
 				current[i].Workspaces = share.Workspaces // the check may be older than the configuration
 				delete(checks, keyOf(share))
 			case <-timeout:
-				current[i].Problem = "its file system doesn't answer"
+				current[i].Problem = "filesystem isn't responding"
 			}
 		}
 		cancel()
@@ -124,11 +124,11 @@ func (s *Shares) check(share model.Share) model.Share {
 	}
 	if info.IsPublicOnly {
 		share.Note = fmt.Sprintf(
-			"containers can read only the files that all users of the node may read (the directory belongs to root, or %s can't map owners)",
+			"containers can only read world-readable files (the directory is owned by root, or %s doesn't support ID mapping)",
 			info.Type)
 	}
 	if info.OpenSockets != "" {
-		share.Note = strings.TrimPrefix(share.Note+"; containers can use some sockets and named pipes of the node there, because "+info.OpenSockets, "; ")
+		share.Note = strings.TrimPrefix(share.Note+"; containers can access some host sockets and named pipes in it because "+info.OpenSockets, "; ")
 	}
 	share.SizeMiB = info.Total >> 20
 	step := max(1, share.SizeMiB/shareSteps)
@@ -147,7 +147,7 @@ func (s *Shares) set(current []model.Share) {
 	}
 	for _, share := range current {
 		if share.Problem != "" {
-			s.log.Warn("containers can't use a share", "share", share.Name, "path", share.Path, "problem", share.Problem)
+			s.log.Warn("share is unavailable to containers", "share", share.Name, "path", share.Path, "problem", share.Problem)
 		}
 	}
 	s.reports.Add(model.Report{Shares: &current})
@@ -158,7 +158,7 @@ func (s *Shares) set(current []model.Share) {
 func (s *Shares) Announce() {
 	unchecked := s.copyConfigured()
 	for i := range unchecked {
-		unchecked[i].Problem = "it isn't checked yet"
+		unchecked[i].Problem = "not checked yet"
 	}
 	s.mu.Lock()
 	s.current = unchecked

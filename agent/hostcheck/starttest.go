@@ -63,13 +63,11 @@ func (t *StartTest) Run(ctx context.Context) model.Readiness {
 	readiness := model.Readiness{Ready: true}
 	if err := t.testDisk(ctx); err != nil {
 		readiness = model.Readiness{Reason: ReasonVolumeFailed,
-			Text: message.New("containers get no volume here, and new ones start when they do").
-				Advise("%v", err)}
+			Text: message.New("can't create container volumes: %v", err).Advise("New containers will start once this is fixed")}
 	}
 	if err := t.testNetwork(ctx); err != nil {
 		readiness = model.Readiness{Reason: ReasonNetworkFailed,
-			Text: message.New("containers get no network here, and new ones start when they do").
-				Advise("%v", err)}
+			Text: message.New("can't set up container networking: %v", err).Advise("New containers will start once this is fixed")}
 	}
 	if !readiness.Ready {
 		t.isNeeded.Store(true)

@@ -40,7 +40,7 @@ func explain(image, node string, err error) Failure {
 			break
 		}
 	}
-	f.Err, f.Message = err, fmt.Sprintf("node %s can't get image %s", node, image)
+	f.Err, f.Message = err, fmt.Sprintf("node %s can't pull image %s", node, image)
 	if f.isOfRegistry() {
 		f.Message = "image " + image
 	}
@@ -64,7 +64,7 @@ func (s *Store) Explain(image, digest string, err error) Failure {
 	f.Message = fmt.Sprintf("image %s isn't on node %s", image, s.cfg.Node)
 	for _, other := range s.known() {
 		if other.Reference == image && other.Digest != digest {
-			f.Message += fmt.Sprintf(", which has another image of this name (%s)", other.Digest)
+			f.Message += fmt.Sprintf(" (a different image has that name: %s)", other.Digest)
 		}
 	}
 	return f

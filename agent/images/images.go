@@ -17,7 +17,7 @@ import (
 )
 
 // ErrMissing reports that no local image has the digest.
-var ErrMissing = errors.New("the image isn't on this node")
+var ErrMissing = errors.New("image isn't on this node")
 
 // Config configures a Store. All fields are required.
 type Config struct {
@@ -119,7 +119,7 @@ func (s *Store) Refresh(ctx context.Context) ([]runtime.Image, error) {
 	defer s.listMu.Unlock()
 	listed, err := s.cfg.Runtime.Images(ctx)
 	if err != nil {
-		return nil, fmt.Errorf("list the images: %w", err)
+		return nil, fmt.Errorf("list images: %w", err)
 	}
 	// Leave out berth's internal images: the image of the GPU test, and the empty image.
 	images := slices.DeleteFunc(append([]runtime.Image{}, listed...), func(i runtime.Image) bool {

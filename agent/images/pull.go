@@ -135,7 +135,7 @@ func (s *Store) pullForMember(ctx context.Context, member oci.Scope, source runt
 	}
 	defer slots.Release(1)
 	if count := len(s.known()); count >= maxImages {
-		return runtime.Image{}, fmt.Errorf("%w: the node has %d images, and at most %d are allowed", runtime.ErrNoSpace, count, maxImages)
+		return runtime.Image{}, fmt.Errorf("%w: node has %d images (max %d)", runtime.ErrNoSpace, count, maxImages)
 	}
 	return s.pull(ctx, source, progress)
 }

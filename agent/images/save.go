@@ -48,13 +48,16 @@ func (s *Service) saveError(name string, err error) error {
 	reason := func(kind error) string { return strings.TrimPrefix(err.Error(), kind.Error()+": ") }
 	switch {
 	case errors.Is(err, runtime.ErrNotRunning):
-		return model.Errorf(model.CodeConflict, "image %s wasn't saved, because the instance has stopped meanwhile: save it again", name)
+		return model.Errorf(model.CodeConflict, "image %s wasn't saved: the instance stopped during the save", name).
+			Advise("Try again")
 	case errors.Is(err, runtime.ErrInvalid):
-		return model.Errorf(model.CodeConflict, "image %s can't be made: %s", name, reason(runtime.ErrInvalid))
+		return model.Errorf(model.CodeConflict, "can't create image %s: %s", name, reason(runtime.ErrInvalid))
 	case errors.Is(err, runtime.ErrNoSpace):
-		return model.Errorf(model.CodeConflict, "node %s has no space for image %s: %s", s.store.cfg.Node, name, reason(runtime.ErrNoSpace))
+		return model.Errorf(model.CodeConflict, "not enough disk space on node %s for image %s: %s",
+			s.store.cfg.Node, name, reason(runtime.ErrNoSpace))
 	case errors.Is(err, runtime.ErrNotFound):
-		return model.Errorf(model.CodeConflict, "node %s can't store image %s: %v; try again", s.store.cfg.Node, name, err)
+		return model.Errorf(model.CodeConflict, "node %s can't store image %s: %v", s.store.cfg.Node, name, err).
+			Advise("Try again")
 	case runtime.IsUnavailable(err):
 		return s.store.cfg.Unavailable(err)
 	}

@@ -81,12 +81,13 @@ const maxBlobReads = 4
 func (s *Service) ReadBlob(ctx context.Context, blob oci.Blob, offset int64) (oci.BlobPart, error) {
 	defer s.reads.Add(-1)
 	if s.reads.Add(1) > maxBlobReads {
-		return oci.BlobPart{}, model.Errorf(model.CodeUnavailable, "node %s is sending other images: get the image from its registry", s.store.cfg.Node)
+		return oci.BlobPart{}, model.Errorf(model.CodeUnavailable, "node %s is busy serving other images", s.store.cfg.Node).
+			Advise("Pull the image from its registry instead")
 	}
 	part, err := s.store.cfg.Runtime.ReadBlob(ctx, blob, offset)
 	switch {
 	case errors.Is(err, runtime.ErrNotFound):
-		return part, model.Errorf(model.CodeNotFound, "node %s doesn't have blob %.80q of image %.80q", s.store.cfg.Node, blob.Digest, blob.Image)
+		return part, model.Errorf(model.CodeNotFound, "blob %.80q for image %.80q not found on node %s", blob.Digest, blob.Image, s.store.cfg.Node)
 	case err != nil:
 		return part, s.store.cfg.Unavailable(err)
 	}
@@ -97,10 +98,11 @@ func (s *Service) importError(err error) error {
 	switch {
 	case errors.Is(err, runtime.ErrInvalid):
 		return model.Errorf(model.CodeInvalid,
-			"%s. docker save and podman save write archives that can be imported", strings.TrimPrefix(err.Error(), runtime.ErrInvalid.Error()+": "))
+			"%s", strings.TrimPrefix(err.Error(), runtime.ErrInvalid.Error()+": ")).
+			Advise("Create the archive with docker save or podman save")
 	case errors.Is(err, runtime.ErrNoSpace):
 		return model.Errorf(model.CodeConflict,
-			"node %s has no space for the archive: %s", s.store.cfg.Node, strings.TrimPrefix(err.Error(), runtime.ErrNoSpace.Error()+": "))
+			"not enough disk space on node %s for the archive: %s", s.store.cfg.Node, strings.TrimPrefix(err.Error(), runtime.ErrNoSpace.Error()+": "))
 	case runtime.IsUnavailable(err):
 		return s.store.cfg.Unavailable(err)
 	}
@@ -117,10 +119,12 @@ func (s *Service) RemoveImage(ctx context.Context, reference string) error {
 		return s.report(ctx)
 	case errors.Is(err, runtime.ErrNotFound):
 		return model.Errorf(model.CodeNotFound,
-			"node %s has no image %s; `berth image ls` shows what it has", s.store.cfg.Node, shown)
+			"image %s not found on node %s", shown, s.store.cfg.Node).
+			Advise("To list images: `berth image ls`")
 	case errors.Is(err, runtime.ErrInUse):
 		return model.Errorf(model.CodeConflict,
-			"image %s is in use on node %s by %s; stop that first", shown, s.store.cfg.Node, s.runsUsing(ctx, reference))
+			"image %s is in use on node %s by %s", shown, s.store.cfg.Node, s.runsUsing(ctx, reference)).
+			Advise("Stop the runs that use it first")
 	case runtime.IsUnavailable(err):
 		return s.store.cfg.Unavailable(err)
 	}
@@ -149,7 +153,7 @@ func (s *Service) report(ctx context.Context) error {
 	}
 	if err := s.store.cfg.Reports.Flush(ctx); err != nil {
 		return model.Errorf(model.CodeUnavailable,
-			"node %s has finished, but the cluster hasn't recorded it yet: %v", s.store.cfg.Node, err)
+			"node %s finished the operation, but the cluster hasn't recorded it yet: %v", s.store.cfg.Node, err)
 	}
 	return nil
 }

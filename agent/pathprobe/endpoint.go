@@ -192,7 +192,7 @@ func (e *endpoint) exchange(ctx context.Context, payloadBytes int) (roundTrip ti
 // send sends data to the peer, once for each successful probe, and returns the bits per second.
 func (e *endpoint) send(ctx context.Context) (int64, error) {
 	if !e.maySend.Swap(false) {
-		return 0, model.Errorf(model.CodeConflict, "the other node hasn't answered the probes, so it gets no data")
+		return 0, model.Errorf(model.CodeConflict, "can't test bandwidth: the other node didn't respond to probes")
 	}
 	ctx, cancel := context.WithTimeout(ctx, sendTimeout)
 	defer cancel()
@@ -204,7 +204,7 @@ func (e *endpoint) send(ctx context.Context) (int64, error) {
 		group.Go(func() error { return e.sendStream(ctx, began.Add(sendTime), &total) })
 	}
 	if err := group.Wait(); err != nil {
-		return 0, model.Errorf(model.CodeUnavailable, "probes get through, but a TCP connection fails: %v", err)
+		return 0, model.Errorf(model.CodeUnavailable, "probes succeeded, but the TCP connection failed: %v", err)
 	}
 	return int64(float64(total.Load()) * 8 / time.Since(began).Seconds()), nil
 }
@@ -231,7 +231,7 @@ func (e *endpoint) sendStream(ctx context.Context, end time.Time, total *atomic.
 		return err
 	}
 	if _, err := conn.Read(buffer); !errors.Is(err, io.EOF) {
-		return cmp.Or(err, errors.New("the other node has sent data instead of closing the connection"))
+		return cmp.Or(err, errors.New("the other node sent data instead of closing the connection"))
 	}
 	return nil
 }

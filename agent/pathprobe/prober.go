@@ -71,7 +71,8 @@ func (p *Prober) TestPath(ctx context.Context, r model.PathTestRequest) (model.P
 	e := p.current
 	p.mu.Unlock()
 	if e == nil || e.test != r.Test {
-		return model.PathTestAnswer{}, model.Errorf(model.CodeConflict, "the test has ended early, maybe because berthd was restarted: try again")
+		return model.PathTestAnswer{}, model.Errorf(model.CodeConflict, "network check was interrupted, possibly by a berthd restart").
+			Advise("Try again")
 	}
 	switch r.Step {
 	case model.PathStepProbe:
@@ -82,21 +83,23 @@ func (p *Prober) TestPath(ctx context.Context, r model.PathTestRequest) (model.P
 	case model.PathStepClose:
 		return model.PathTestAnswer{HasReceived: e.hasReceived.Load()}, p.close(e)
 	}
-	return model.PathTestAnswer{}, model.InvalidField("step", "%q is unknown", r.Step)
+	return model.PathTestAnswer{}, model.InvalidField("step", "unknown step %q", r.Step)
 }
 
 func (p *Prober) open(ctx context.Context, r *model.PathTestRequest) (answer model.PathTestAnswer, err error) {
 	if r.Rank != 0 && r.Rank != 1 {
-		return answer, model.InvalidField("rank", "%d is neither 0 nor 1", r.Rank)
+		return answer, model.InvalidField("rank", "must be 0 or 1 (got %d)", r.Rank)
 	}
 	answer.GangPort = p.host.GangPort
 	if answer.Interface, err = p.host.Route(r.Hosts[r.Rank], r.Hosts[1-r.Rank]); err != nil {
-		return answer, model.Errorf(model.CodeConflict, "%v: check gang_address in [network] of berthd.toml on both nodes", err)
+		return answer, model.Errorf(model.CodeConflict, "%v", err).
+			Advise("Check [network] gang_address in berthd.toml on both nodes")
 	}
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if p.current != nil {
-		return answer, model.Errorf(model.CodeConflict, "another test of a path is running there, for at most %s: try again later", words.Duration(lifetime))
+		return answer, model.Errorf(model.CodeConflict, "another network check is already running").
+			Advise("Try again in %s", words.Duration(lifetime))
 	}
 	// The garbage collector holds this lock while it removes the network of an earlier test.
 	for p.locks.TryLock(networkID, locks.Network(networkID)) != "" {
@@ -106,11 +109,11 @@ func (p *Prober) open(ctx context.Context, r *model.PathTestRequest) (answer mod
 	}
 	e, err := p.attach(ctx, r)
 	if err != nil {
-		return answer, errors.Join(fmt.Errorf("create the network of the test: %w", err), p.detach())
+		return answer, errors.Join(fmt.Errorf("create test network: %w", err), p.detach())
 	}
 	e.expiry = time.AfterFunc(lifetime, func() {
 		if err := p.close(e); err != nil {
-			p.log.Warn("the network of an abandoned path test can't be detached; it will be tried again", "error", err)
+			p.log.Warn("failed to clean up after abandoned network check; will retry", "error", err)
 		}
 	})
 	p.current, answer.PacketBytes = e, e.mtu

@@ -155,7 +155,7 @@ func (m *Meter) measureRuns(ctx context.Context) {
 			}
 			usage, err := m.cfg.Usage(ctx, run)
 			if err != nil {
-				m.cfg.Log.Debug("a container can't be measured", "run", run, "error", err)
+				m.cfg.Log.Debug("failed to collect container metrics", "run", run, "error", err)
 			}
 			current[run] = cpuTime{}
 			if usage.CPU > 0 {

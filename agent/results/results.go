@@ -70,7 +70,7 @@ func (s *Store) Get(ctx context.Context, request jobmetrics.Request, dirs map[st
 			summary = saved
 			s.Forget(run)
 		} else if !errors.Is(err, fs.ErrNotExist) {
-			summary.Problem = "the node can't read its copy of the metrics, but the results have the file"
+			summary.Problem = "node can't read its saved metrics, but the file is still in the job's results"
 		}
 		if summary.Run = run; !summary.IsEmpty() {
 			found = append(found, summary)
@@ -168,13 +168,13 @@ func explain(dir, name string, openErr error) string {
 	case err != nil:
 		return ""
 	case info.Mode()&fs.ModeSymlink != 0:
-		return name + " is a link, but not a relative link to a file in $BERTH_RESULTS: write the metrics to the file itself"
+		return name + " is a symlink that isn't relative or doesn't point to a file in $BERTH_RESULTS. Write metrics to a regular file"
 	case !info.Mode().IsRegular():
-		return name + " isn't a regular file: write the metrics to a file, not to a directory or a pipe"
+		return name + " isn't a regular file. Write metrics to a file, not a directory or pipe"
 	case errors.Is(openErr, fs.ErrNotExist): // the job has just created the file
 		return ""
 	}
-	return name + " can't be opened now"
+	return "can't open " + name + " right now"
 }
 
 // withFiles returns the summary with the entries of the directory.

@@ -28,7 +28,7 @@ func (s *Server) Exec(ctx context.Context, run string, spec process.ExecSpec, st
 func (s *Server) exec(ctx context.Context, run, key string, spec process.ExecSpec, streams process.ExecStreams) (int, error) {
 	if spec.SSH {
 		if len(spec.Command) > 0 || spec.Terminal {
-			return 0, model.InvalidField("ssh", "can't be combined with a command or a terminal: the SSH client asks for them")
+			return 0, model.InvalidField("ssh", "can't be combined with a command or terminal (the SSH client requests those)")
 		}
 		spec.Command, spec.SSH = []string{runtime.HelperPath, "ssh"}, false
 	}
@@ -60,13 +60,13 @@ func (s *Server) exec(ctx context.Context, run, key string, spec process.ExecSpe
 	case ctx.Err() != nil:
 		return 0, context.Cause(ctx)
 	case errors.Is(err, runtime.ErrNotFound), errors.Is(err, runtime.ErrNotRunning):
-		return 0, model.Errorf(model.CodeConflict, "the container isn't running any more; start its instance again")
+		return 0, model.Errorf(model.CodeConflict, "container is no longer running").Advise("Start the instance again")
 	case errors.Is(err, runtime.ErrInvalid):
-		return 0, model.Errorf(model.CodeInvalid, "the command can't be started in the container: %v", redacted)
+		return 0, model.Errorf(model.CodeInvalid, "can't start the command in the container: %v", redacted)
 	case runtime.IsUnavailable(err):
 		return 0, s.cfg.Unavailable(redacted)
 	}
-	return 0, model.Errorf(model.CodeInternal, "the command has failed: %v", redacted)
+	return 0, model.Errorf(model.CodeInternal, "command failed: %v", redacted)
 }
 
 // countTraffic returns streams that add to the traffic of a run. The start of a command is a use too, except for a kept
@@ -111,7 +111,7 @@ func (s *Server) ListFiles(ctx context.Context, run, path string) (*listing.List
 	}
 	l := new(listing.Listing)
 	if err := json.Unmarshal([]byte(out.String()), l); err != nil || len(l.Entries) > listing.MaxEntries {
-		return nil, model.Errorf(model.CodeInternal, "berth-helper in the container has sent no valid list of files")
+		return nil, model.Errorf(model.CodeInternal, "berth-helper returned an invalid file list")
 	}
 	return l, nil
 }
@@ -127,7 +127,7 @@ func (s *Server) runHelper(ctx context.Context, run, key string, args []string, 
 	}
 	text := stderr.String()
 	if text == "" {
-		return model.Errorf(model.CodeInternal, "berth-helper %s %s failed in the container with exit code %d and no error message", args[0], args[1], code)
+		return model.Errorf(model.CodeInternal, "berth-helper %s %s exited with code %d and no error message", args[0], args[1], code)
 	}
 	return model.Errorf(model.CodeInvalid, "in the container: %v", s.cfg.Runs.Redact(run, errors.New(text)))
 }

@@ -29,9 +29,9 @@ type requestKind struct {
 
 var (
 	execRequests  = requestKind{"commands, terminals and file copies", 32}
-	keptTerminals = requestKind{"terminals of the web page", 32} // a kept terminal outlives its connection
-	dialRequests  = requestKind{"connections to ports", 256}
-	logRequests   = requestKind{"readers of its output", 64}
+	keptTerminals = requestKind{"web UI terminals", 32} // a kept terminal outlives its connection
+	dialRequests  = requestKind{"port connections", 256}
+	logRequests   = requestKind{"log streams", 64}
 )
 
 // limiter limits the requests of users to each run. The zero value is ready.
@@ -53,7 +53,8 @@ func (l *limiter) open(run string, kind requestKind) (end func(), err error) {
 	defer l.mu.Unlock()
 	r := l.find(run)
 	if r.open[kind] >= kind.max {
-		return nil, model.Errorf(model.CodeTooManyRequests, "the run has %d open %s, which is the maximum; end some of them first", kind.max, kind.name)
+		return nil, model.Errorf(model.CodeTooManyRequests, "too many open %s (max %d per run)", kind.name, kind.max).
+			Advise("Close some and try again")
 	}
 	r.open[kind]++
 	return sync.OnceFunc(func() {

@@ -21,10 +21,8 @@ const (
 // the container has ended.
 func (s *Server) Logs(ctx context.Context, run string, spec model.LogSpec, w io.Writer) error {
 	if s.isUnknownRun(run) {
-		return model.Errorf(model.CodeNotFound,
-			"node %s has no output of this run: "+
-				"it has never run there, or its output was deleted because its retention was over or the space for output was used up",
-			s.cfg.Node)
+		return model.Errorf(model.CodeNotFound, "no logs for this run on node %s", s.cfg.Node).
+			Advise("Either it never ran there, or its logs expired or were deleted to free up space")
 	}
 	if spec.Follow {
 		if err := s.cfg.Runs.WaitUntilSynced(ctx); err != nil {
@@ -65,7 +63,7 @@ func (s *Server) logError(ctx context.Context, err error) error {
 	if ctx.Err() != nil {
 		return ctx.Err()
 	}
-	return model.Errorf(model.CodeInternal, "the output of the run can't be read on node %s: %v", s.cfg.Node, err)
+	return model.Errorf(model.CodeInternal, "can't read the run's logs on node %s: %v", s.cfg.Node, err)
 }
 
 // isUnknownRun reports whether this host has neither the run nor its output.

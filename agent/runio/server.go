@@ -56,8 +56,8 @@ func (s *Server) Dial(ctx context.Context, run string, port int) (model.Stream, 
 	conn, err := s.cfg.Networks.Dial(ctx, run, port)
 	if err != nil {
 		end()
-		return nil, model.Errorf(model.CodeUnavailable,
-			"port %d in the container doesn't accept connections: %v; check that its program listens there", port, s.cfg.Runs.Redact(run, err))
+		return nil, model.Errorf(model.CodeUnavailable, "can't connect to port %d in the container: %v", port, s.cfg.Runs.Redact(run, err)).
+			Advise("Check that your app is listening on that port")
 	}
 	return countedStream{conn, s.limits.trafficOf(run), end}, nil
 }

@@ -113,17 +113,16 @@ func (s *runState) describe(a *model.Assignment, measured runtime.Shortages, now
 		add(model.ReasonStorageFull, DescribeDisk(a, measured.Disk))
 	}
 	if measured.IsShmFull {
-		add(model.ReasonShmFull, fmt.Sprintf("its /dev/shm of %s is full, so programs end with a bus error: delete files there, or ask for more with --shm-size",
+		add(model.ReasonShmFull, fmt.Sprintf("/dev/shm is full (%s), which causes bus errors. Delete files there or raise --shm-size",
 			words.Size(a.Spec.ShmSize(a.Resources.MemoryMiB))))
 	}
 	if s.oomKills.set(measured.OOMKills, when, now) {
-		add(model.ReasonChildOOM, fmt.Sprintf("%s it exceeded its memory limit of %s, "+
-			"and one of its processes was killed (%d since its start): use less, or ask for more with --memory",
+		add(model.ReasonChildOOM, fmt.Sprintf("a process ran out of memory %s (limit %s, %d killed so far). Request more with --memory",
 			s.oomKills.when, words.Size(a.Resources.MemoryMiB), s.oomKills.value))
 	}
 	if s.refusals.set(measured.RefusedProcesses, when, now) {
-		add(model.ReasonPidsLimit, fmt.Sprintf("%s it reached its limit of %d processes and threads: start fewer, or allow more with --pids-limit",
-			s.refusals.when, a.Spec.MaxPids(a.Resources.CPUMilli)))
+		add(model.ReasonPidsLimit, fmt.Sprintf("hit the process and thread limit (%d) %s. Raise it with --pids-limit",
+			a.Spec.MaxPids(a.Resources.CPUMilli), s.refusals.when))
 	}
 	return reason, strings.Join(parts, "; ")
 }
@@ -132,7 +131,7 @@ func (s *runState) describe(a *model.Assignment, measured runtime.Shortages, now
 func DescribeDisk(a *model.Assignment, disk runtime.DiskShortage) string {
 	problem := "is full"
 	if disk == runtime.DiskOutOfInodes {
-		problem = "has too many files (no free inodes)"
+		problem = "is out of inodes (too many files)"
 	}
-	return fmt.Sprintf("its volume of %s %s: delete files, or ask for more with --storage", words.Size(containerspec.DiskMiB(a)), problem)
+	return fmt.Sprintf("%s volume %s. Delete files or request more with --storage", words.Size(containerspec.DiskMiB(a)), problem)
 }

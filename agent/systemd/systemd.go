@@ -38,7 +38,7 @@ func (Systemctl) WithDependents(ctx context.Context, units []string) ([]string, 
 			return nil, err
 		}
 		if slices.Contains(strings.Fields(flags), "yes") {
-			return nil, fmt.Errorf("%s is in the way, and systemctl couldn't start it again: stop it yourself", all[i])
+			return nil, fmt.Errorf("%s has to be stopped, but systemctl wouldn't be able to restart it. Stop it manually", all[i])
 		}
 		dependents, err := run(ctx, "show", "--value", "--property=RequiredBy,RequisiteOf,BoundBy,ConsistsOf,PropagatesStopTo", "--", all[i])
 		if err != nil {
@@ -83,7 +83,7 @@ func run(ctx context.Context, args ...string) (string, error) {
 	cmd.Stderr = &said
 	out, err := cmd.Output()
 	if err != nil {
-		return "", fmt.Errorf("systemctl %s has ended with %w and %.300q", args[0], err, strings.TrimSpace(said.String()))
+		return "", fmt.Errorf("systemctl %s failed (%w): %.300q", args[0], err, strings.TrimSpace(said.String()))
 	}
 	return strings.TrimSpace(string(out)), nil
 }

@@ -49,7 +49,7 @@ type Store struct {
 // Open returns the store in a directory, which it creates, and deletes unfinished archives.
 func Open(dir string) (*Store, error) {
 	if err := os.MkdirAll(dir, 0o700); err != nil {
-		return nil, fmt.Errorf("uploads: %w", err)
+		return nil, fmt.Errorf("create upload directory: %w", err)
 	}
 	unfinished, err := filepath.Glob(filepath.Join(dir, unfinishedPrefix+"*"))
 	for _, name := range unfinished {
@@ -84,7 +84,7 @@ func (s *Store) Add(ctx context.Context, uploader string, archive io.Reader) (id
 	}
 	id = uploader + hex.EncodeToString(sum.Sum(nil))
 	if !model.IsUploadID(id) {
-		return "", 0, model.InvalidField("uploader", "%.80q is invalid", uploader)
+		return "", 0, model.InvalidField("uploader", "invalid value %.80q", uploader)
 	}
 	return id, size, storeError(s.move(filepath.Base(name), id))
 }
@@ -94,7 +94,7 @@ func storeError(err error) error {
 	if e := (*model.Error)(nil); err == nil || errors.As(err, &e) {
 		return err
 	}
-	return model.Errorf(model.CodeInternal, "the upload can't be stored: %v", err)
+	return model.Errorf(model.CodeInternal, "can't store the upload: %v", err)
 }
 
 // copyArchive copies an archive, and stops before the disk of the host is full. group is the id prefix of all uploaders
@@ -114,22 +114,21 @@ func (s *Store) copyArchive(w io.Writer, archive io.Reader, group string, quota 
 		switch {
 		case size > model.MaxUploadBytes:
 			return size, model.Errorf(model.CodeInvalid,
-				"the uploaded files have more than %s, compressed", words.Bytes(model.MaxUploadBytes)).
-				Advise("copy large data with `berth cp DIRECTORY INSTANCE:`")
+				"upload is too large (max %s compressed)", words.Bytes(model.MaxUploadBytes)).
+				Advise("To copy large data: `berth cp DIRECTORY INSTANCE:`")
 		case size > quota:
-			return size, model.Errorf(model.CodeConflict,
-				"your uploads for unfinished jobs and for instances that haven't started yet take %s, which is the maximum: "+
-					"delete some of these instances", words.Bytes(model.MaxUploadsOfUser))
+			return size, model.Errorf(model.CodeConflict, "upload storage limit reached (%s per user)", words.Bytes(model.MaxUploadsOfUser)).
+				Advise("Delete some of your unfinished jobs or instances that haven't started yet")
 		case together > model.MaxUploadsTogether:
 			return size, model.Errorf(model.CodeConflict,
-				"the uploads of the workspace, or of all workspaces of its creator, take %s, which is the maximum: "+
-					"delete unfinished jobs, or instances that have never started", words.Bytes(model.MaxUploadsTogether))
+				"upload storage limit reached (%s across all workspaces with the same creator)", words.Bytes(model.MaxUploadsTogether)).
+				Advise("Delete some unfinished jobs or instances that haven't started yet")
 		case errors.Is(err, io.EOF):
 			return size, nil
 		case err != nil:
 			return size, err
 		case disk.Bavail < disk.Blocks/minFreeDivisor:
-			return size, model.Errorf(model.CodeConflict, "the server has too little free disk space for the upload")
+			return size, model.Errorf(model.CodeConflict, "not enough disk space on the server for the upload")
 		}
 	}
 }
@@ -149,12 +148,12 @@ func (s *Store) usedBy(owner string) (used int64, err error) {
 // Read returns at most model.MaxUploadChunk bytes of an archive from an offset on.
 func (s *Store) Read(id string, offset int64) ([]byte, error) {
 	if !model.IsUploadID(id) {
-		return nil, model.InvalidField("id", "%.80q isn't the id of an upload", id)
+		return nil, model.InvalidField("id", "invalid upload ID %.80q", id)
 	}
 	s.restoreSpare(id)
 	file, err := os.Open(filepath.Join(s.dir, id)) // #nosec G304 -- the id has no separators
 	if errors.Is(err, fs.ErrNotExist) {
-		return nil, model.Errorf(model.CodeNotFound, "the uploaded files no longer exist: upload them again, for a new instance")
+		return nil, model.Errorf(model.CodeNotFound, "uploaded files no longer exist").Advise("Create a new instance to upload them again")
 	}
 	if err != nil {
 		return nil, storeError(err)

@@ -55,7 +55,7 @@ func New(cfg Config) *Verifier { return &Verifier{cfg: cfg} }
 // when Run returns, unless a process hangs in the driver. The results are valid in that case too.
 func (v *Verifier) Run(ctx context.Context, devices []string, numaNodes []int, load time.Duration) (results map[string]gpu.Verification, err error) {
 	if !v.isBusy.CompareAndSwap(false, true) {
-		return nil, errors.New("another test is running")
+		return nil, errors.New("another health check is already running")
 	}
 	defer v.isBusy.Store(false)
 	ctx, cancel := context.WithTimeout(ctx, startTimeout+load)
@@ -79,14 +79,14 @@ func (v *Verifier) Run(ctx context.Context, devices []string, numaNodes []int, l
 func (v *Verifier) runContainer(ctx context.Context, devices []string, numaNodes []int, load time.Duration) error {
 	archive, err := EmptyImage()
 	if err != nil {
-		return fmt.Errorf("make the image for the test: %w", err)
+		return fmt.Errorf("build health check image: %w", err)
 	}
 	if _, err := v.cfg.Runtime.Import(ctx, bytes.NewReader(archive), Image); err != nil {
-		return fmt.Errorf("import the image for the test: %w", err)
+		return fmt.Errorf("import health check image: %w", err)
 	}
 	mounts, err := programMounts(v.cfg.Program[0])
 	if err != nil {
-		return fmt.Errorf("find the files of the test: %w", err)
+		return fmt.Errorf("find health check files: %w", err)
 	}
 	if err := os.Remove(v.cfg.LogPath); err != nil && !errors.Is(err, os.ErrNotExist) {
 		return err
@@ -96,10 +96,10 @@ func (v *Verifier) runContainer(ctx context.Context, devices []string, numaNodes
 		spec.OwnCores, spec.NUMANodes = true, numaNodes
 	}
 	if _, err := v.cfg.Runtime.Create(ctx, spec); err != nil {
-		return fmt.Errorf("create the container of the test: %w", err)
+		return fmt.Errorf("create health check container: %w", err)
 	}
 	if _, err := v.cfg.Runtime.Start(ctx, ContainerID); err != nil {
-		return fmt.Errorf("start the container of the test: %w", err)
+		return fmt.Errorf("start health check container: %w", err)
 	}
 	return v.awaitResults(ctx, devices)
 }
@@ -119,7 +119,7 @@ func (v *Verifier) awaitResults(ctx context.Context, devices []string) error {
 			return nil
 		}
 		if !mayBeRunning || ctx.Err() != nil {
-			return fmt.Errorf("wait for the end of the test: %w", err)
+			return fmt.Errorf("wait for health check: %w", err)
 		}
 	}
 }
@@ -142,13 +142,13 @@ func assignment(devices []string, load time.Duration, program []string) *model.A
 func (v *Verifier) readResults(devices []string) (map[string]gpu.Verification, error) {
 	log, err := crilog.ReadFile(v.cfg.LogPath)
 	if err != nil {
-		return nil, fmt.Errorf("read the output of the test: %w", err)
+		return nil, fmt.Errorf("read health check output: %w", err)
 	}
 	lines := bytes.Split(bytes.TrimSpace(log), []byte("\n"))
 	last := lines[len(lines)-1]
 	var results map[string]gpu.Verification
 	if err := json.Unmarshal(last, &results); err != nil || len(results) != len(devices) {
-		return nil, fmt.Errorf("the test has ended without a result: %.300q", last)
+		return nil, fmt.Errorf("health check exited without a result: %.300q", last)
 	}
 	return results, nil
 }
@@ -176,7 +176,7 @@ func (v *Verifier) remove(ctx context.Context) (err error) {
 		return nil
 	}
 	if err := errors.Join(v.cfg.Runtime.Kill(ctx, ContainerID), v.cfg.Runtime.Delete(ctx, ContainerID)); err != nil {
-		return fmt.Errorf("remove the container of the test: %w", err)
+		return fmt.Errorf("remove health check container: %w", err)
 	}
 	return nil
 }
@@ -185,7 +185,7 @@ func (v *Verifier) removeImage(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, removeTimeout)
 	defer cancel()
 	if err := v.cfg.Runtime.RemoveImage(ctx, Image); err != nil && !errors.Is(err, runtime.ErrNotFound) {
-		return fmt.Errorf("remove the image of the test: %w", err)
+		return fmt.Errorf("remove health check image: %w", err)
 	}
 	return nil
 }

@@ -52,12 +52,12 @@ type ChangeKind string
 // The kinds of changes.
 const (
 	NoChange      ChangeKind = ""
-	AddNonvoter   ChangeKind = "add as a candidate"
-	UpdateAddress ChangeKind = "change its address"
-	Promote       ChangeKind = "give it a vote"
-	Demote        ChangeKind = "take its vote away"
-	Remove        ChangeKind = "remove it"
-	HandOver      ChangeKind = "make it the leader"
+	AddNonvoter   ChangeKind = "add as non-voter"
+	UpdateAddress ChangeKind = "update address"
+	Promote       ChangeKind = "promote to voter"
+	Demote        ChangeKind = "demote to non-voter"
+	Remove        ChangeKind = "remove server"
+	HandOver      ChangeKind = "transfer leadership"
 )
 
 // NextChange returns the next step towards an odd number of healthy voters, at most MaxVoters. After each step a
@@ -245,15 +245,15 @@ func WhyNoVote(s *Server, all []Server, stabilizationTime time.Duration) string 
 	case s.IsVoter:
 		return ""
 	case s.SilentFor > 0:
-		return fmt.Sprintf("it hasn't answered for %s", words.Duration(s.SilentFor))
+		return fmt.Sprintf("no response for %s", words.Duration(s.SilentFor))
 	case !s.isInRaft():
-		return "it is being added"
+		return "joining"
 	case s.HealthyFor == 0:
-		return fmt.Sprintf("it is catching up: %d entries behind", s.MissingEntries)
+		return fmt.Sprintf("catching up (log lag: %d)", s.MissingEntries)
 	case s.HealthyFor < stabilizationTime:
-		return fmt.Sprintf("it has kept up for %s: it may vote after %s", words.Duration(s.HealthyFor), words.Duration(stabilizationTime))
+		return fmt.Sprintf("healthy for %s; can become a voter after %s", words.Duration(s.HealthyFor), words.Duration(stabilizationTime))
 	case countVoters(all) >= MaxVoters:
-		return fmt.Sprintf("%d servers vote, no more are needed: it is a spare server", MaxVoters)
+		return fmt.Sprintf("standby (the cluster already has %d voters)", MaxVoters)
 	}
-	return "the number of voters stays odd: it waits for another server"
+	return "waiting for another server to keep the number of voters odd"
 }

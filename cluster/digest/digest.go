@@ -94,7 +94,7 @@ func (d *Digester) compute(snapshot *state.Snapshot, index uint64) {
 	err := snapshot.Write(stoppableWriter{sum, &d.stopped})
 	took := time.Since(start)
 	if err != nil && !errors.Is(err, errStopped) {
-		d.log.Error("can't compute the digest of the state", "index", index, "error", err)
+		d.log.Error("failed to compute state digest", "index", index, "error", err)
 	}
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -121,7 +121,7 @@ func (d *Digester) Latest() []Digest {
 	return slices.Clone(d.digests)
 }
 
-var errStopped = errors.New("the server stops")
+var errStopped = errors.New("server is shutting down")
 
 // stoppableWriter fails once stopped is true.
 type stoppableWriter struct {

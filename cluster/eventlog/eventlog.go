@@ -85,15 +85,13 @@ func (l *Log) Problem(now time.Time) string {
 	defer l.mu.Unlock()
 	switch {
 	case l.problem != "":
-		return fmt.Sprintf("events can't be exported (%s): %s", l.problem, diskAdvice)
+		return fmt.Sprintf("can't export events: %s. Free up disk space or check history.events_dir", l.problem)
 	case l.gap.First > 0 && now.Sub(l.gap.At) < gapWarningTime:
-		return fmt.Sprintf("its export lacks the events %d to %d, before %s: look for them in the files of the other servers",
+		return fmt.Sprintf("event export is missing events %d-%d (before %s). Check the export files on the other servers",
 			l.gap.First, l.gap.Last, words.ExactTime(l.gap.At))
 	}
 	return ""
 }
-
-const diskAdvice = "free space on the disk, or correct history.events_dir"
 
 // Flush writes the queued events up to the first gap, and makes them durable. A disk that hangs delays the caller by
 // flushTimeout at most.
@@ -132,9 +130,9 @@ func (l *Log) setProblem(err error) {
 	l.mu.Unlock()
 	switch {
 	case problem != "" && before == "":
-		l.log.Error("events can't be exported, and wait in memory: "+diskAdvice, "error", problem)
+		l.log.Error("failed to export events; buffering in memory (check disk space and history.events_dir)", "error", problem)
 	case problem == "" && before != "":
-		l.log.Info("events are exported again")
+		l.log.Info("event export resumed")
 	}
 }
 
@@ -217,7 +215,7 @@ type gapLine struct {
 // writeGap gives up the events between the last written event and the next one.
 func (l *Log) writeGap(next state.EventRecord) error {
 	gap := gapLine{At: next.At, Type: "export.gap", First: l.last.Seq + 1, Last: next.Seq - 1}
-	gap.Message = fmt.Sprintf("%d events are missing in the export of this server, and no other server has sent them", next.Seq-gap.First)
+	gap.Message = words.Count(int64(next.Seq-gap.First), "event") + " missing from this server's export and unavailable from other servers" // #nosec G115 -- a count
 	line, err := json.Marshal(gap)
 	if err == nil {
 		err = l.files.append(append(line, '\n'))

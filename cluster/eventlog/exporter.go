@@ -102,7 +102,7 @@ func (e *exporter) askServers(ctx context.Context, from uint64) (best []state.Ev
 		cancel()
 		switch {
 		case err != nil:
-			e.log.Debug("missing events can't be copied from another server", "server", n.Name, "error", err)
+			e.log.Debug("failed to fetch missing events from peer", "server", n.Name, "error", err)
 		case len(events) > 0 && events[0].Seq == from:
 			return events
 		case len(events) > 0 && (best == nil || events[0].Seq < best[0].Seq):

@@ -46,7 +46,7 @@ func Open(dir string, log *slog.Logger) *Store {
 	}
 	damaged, err := readRecords(s.file.path, func(r record) { s.merge(r) })
 	if damaged > 0 || err != nil && !errors.Is(err, fs.ErrNotExist) {
-		log.Warn("a part of the GPU history can't be read, so the timeline may have gaps", "file", s.file.path, "damaged_lines", damaged, "error", err)
+		log.Warn("failed to read some GPU history; the timeline may have gaps", "file", s.file.path, "damaged_lines", damaged, "error", err)
 	}
 	return s
 }
@@ -110,7 +110,7 @@ func (s *Store) Save() (err error) {
 	}
 	if err != nil {
 		f.room = -1
-		return fmt.Errorf("save the GPU history: %w", err)
+		return fmt.Errorf("save GPU history: %w", err)
 	}
 	return nil
 }

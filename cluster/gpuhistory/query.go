@@ -48,11 +48,11 @@ func newWindow(q timeline.Query, now time.Time, lanes int) (*window, error) {
 	case err != nil:
 		return nil, err
 	case q.To.IsZero() && !from.Before(to):
-		return nil, model.InvalidField("from", "%s is in the future: choose an earlier start, or add the end with to", words.Time(from))
+		return nil, model.InvalidField("from", "must be in the past unless you also set an end time (got %s)", words.Time(from))
 	case !from.Before(to):
-		return nil, model.InvalidField("to", "the end (%s) must be after the start (%s)", words.ExactTime(to), words.ExactTime(from))
+		return nil, model.InvalidField("to", "end time (%s) must be after start time (%s)", words.ExactTime(to), words.ExactTime(from))
 	case to.Unix() <= 0:
-		return nil, model.InvalidField("to", "%s is before 1970: choose a later end", words.Time(to))
+		return nil, model.InvalidField("to", "must be after 1970 (got %s)", words.Time(to))
 	}
 	first := max(0, from.Unix())
 	seconds := to.Unix() - first

@@ -54,7 +54,7 @@ func (r *Recorder) Run(ctx context.Context) error {
 	}
 	r.Store.mu.Unlock()
 	if err := r.Store.Save(); err != nil {
-		r.Log.Warn("the latest GPU history is lost", "error", err)
+		r.Log.Warn("failed to save GPU history on shutdown; recent samples were lost", "error", err)
 	}
 	return nil
 }
@@ -118,7 +118,7 @@ func (r *Recorder) saveRegularly(ctx context.Context) {
 			return
 		}
 		if err = r.Store.Save(); err != nil {
-			r.Log.Warn("the GPU history is only in memory until the file can be written", "error", err)
+			r.Log.Warn("failed to save GPU history; keeping it in memory", "error", err)
 		}
 	})
 }
@@ -134,7 +134,7 @@ func (r *Recorder) copyFromServers(ctx context.Context) {
 				continue
 			}
 			if err := r.backupDays(ctx, n.ID, later(copied[n.ID].Add(-time.Minute), now.Add(-Retention)), now); err != nil {
-				r.Log.Debug("the GPU history of another server can't be copied", "server", n.Name, "error", err)
+				r.Log.Debug("failed to fetch GPU history from peer", "server", n.Name, "error", err)
 				continue
 			}
 			copied[n.ID] = now
@@ -152,7 +152,7 @@ func (r *Recorder) backupDays(ctx context.Context, server string, from, until ti
 		}
 		var records []record
 		if err := json.Unmarshal(text, &records); err != nil {
-			return fmt.Errorf("read the history of %s: %w", day, err)
+			return fmt.Errorf("read history for %s: %w", day, err)
 		}
 		r.Store.addAll(records...)
 	}

@@ -19,6 +19,7 @@ import (
 	"berth/cluster/trust"
 	"berth/internal/durablefile"
 	"berth/model"
+	"berth/model/message"
 )
 
 // Keyring holds the keys of a server. A Keyring is immutable.
@@ -55,20 +56,21 @@ func Open(path string) (*Keyring, error) {
 			return nil, err
 		}
 	}
-	content, err := trust.ReadKeyFile(path, "replace all secrets of the cluster")
+	content, err := trust.ReadKeyFile(path, "rotate all cluster secrets")
 	if err != nil {
-		return nil, fmt.Errorf("open the keys for secrets: %w", err)
+		return nil, fmt.Errorf("open keyring: %w", err)
 	}
 	var file keyFile
 	// The error of Unmarshal isn't shown, because it may quote the keys.
 	if json.Unmarshal(content, &file) != nil || len(file.Keys) == 0 {
-		return nil, fmt.Errorf("%s contains no keys: restore a copy of the file", path)
+		return nil, message.Errorf("no keys found in %s", path).Advise("Restore the file from a backup")
 	}
 	k := &Keyring{path: path, content: content, oldest: file.Keys[0].Key, keys: map[string]cipher.AEAD{}}
 	for _, key := range file.Keys {
 		block, err := aes.NewCipher(key.Key)
 		if err != nil || len(key.Key) != sealingKeyLen {
-			return nil, fmt.Errorf("key %s in %s has %d bytes instead of %d: restore a copy of the file", key.ID, path, len(key.Key), sealingKeyLen)
+			return nil, message.Errorf("key %s in %s is %d bytes, expected %d", key.ID, path, len(key.Key), sealingKeyLen).
+				Advise("Restore the file from a backup")
 		}
 		if k.keys[key.ID], err = cipher.NewGCM(block); err != nil {
 			return nil, fmt.Errorf("key %s in %s: %w", key.ID, path, err)
@@ -76,7 +78,7 @@ func Open(path string) (*Keyring, error) {
 		k.sealingID, k.sealing = key.ID, key.Key
 	}
 	if k.authority, err = trust.ParseAuthority([]byte(file.Authority)); err != nil {
-		return nil, fmt.Errorf("%s: %w: restore a copy of the file", path, err)
+		return nil, message.Errorf("%s: %w", path, err).Advise("Restore the file from a backup")
 	}
 	return k, nil
 }
@@ -90,7 +92,7 @@ func create(path string) error {
 	rand.Read(key) // never fails, as documented
 	text, err := json.MarshalIndent(keyFile{Keys: []sealingKey{{ID: rand.Text()[:8], Key: key}}, Authority: string(authority.PEM())}, "", "  ")
 	if err != nil {
-		return fmt.Errorf("create a key for secrets: %w", err)
+		return fmt.Errorf("create encryption key: %w", err)
 	}
 	return durablefile.Write(path, append(text, '\n'))
 }
@@ -115,14 +117,15 @@ func (k *Keyring) Seal(s model.Secret) (model.SealedSecret, error) {
 func (k *Keyring) Open(s model.SealedSecret) (model.Secret, error) {
 	aead := k.keys[s.KeyID]
 	if aead == nil {
-		return model.Secret{}, fmt.Errorf("%s lacks key %q, which is needed to decrypt the secret: restore a copy of the file", k.path, s.KeyID)
+		return model.Secret{}, message.Errorf("can't decrypt secret: %s is missing key %q", k.path, s.KeyID).
+			Advise("Restore the file from a backup")
 	}
 	if len(s.Nonce) != aead.NonceSize() {
-		return model.Secret{}, fmt.Errorf("the secret encrypted with key %q is damaged: its nonce has %d bytes", s.KeyID, len(s.Nonce))
+		return model.Secret{}, fmt.Errorf("secret encrypted with key %q is corrupt: invalid nonce length %d", s.KeyID, len(s.Nonce))
 	}
 	text, err := aead.Open(nil, s.Nonce, s.Ciphertext, nil)
 	if err != nil {
-		return model.Secret{}, fmt.Errorf("the secret can't be decrypted with key %q from %s: the secret or the key is damaged", s.KeyID, k.path)
+		return model.Secret{}, fmt.Errorf("can't decrypt secret with key %q from %s: the secret or the key is corrupt", s.KeyID, k.path)
 	}
 	return model.NewSecret(string(text)), nil
 }

@@ -6,6 +6,7 @@ import (
 	"slices"
 	"time"
 
+	"berth/internal/words"
 	"berth/model"
 	"berth/state"
 )
@@ -38,7 +39,7 @@ func (m *leaseManager) charge(ctx context.Context, nodes ...*model.Node) error {
 	}
 	for runs := range slices.Chunk(all, maxChargesPerEntry) {
 		if err := m.propose(ctx, &state.ChargeRuns{Runs: runs}); err != nil {
-			return fmt.Errorf("charge %d runs: %w", len(runs), err)
+			return fmt.Errorf("charge %s: %w", words.Count(len(runs), "run"), err)
 		}
 	}
 	return nil

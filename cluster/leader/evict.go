@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"berth/internal/retry"
+	"berth/internal/words"
 	"berth/model"
 	"berth/state"
 )
@@ -40,7 +41,7 @@ func (e *evictor) RunOnce(ctx context.Context, view state.View) (next time.Durat
 	plan := view.PlanEvictions(now, func(run *model.Run) bool { return e.canMove(view, run) })
 	if len(plan.Now) > 0 {
 		if err := e.cluster.Propose(ctx, &state.EvictRuns{Runs: plan.Now}); err != nil {
-			return 0, fmt.Errorf("evict %d runs from broken GPUs: %w", len(plan.Now), err)
+			return 0, fmt.Errorf("evict %s from faulty GPUs: %w", words.Count(len(plan.Now), "run"), err)
 		}
 		return evictionRetry, nil
 	}

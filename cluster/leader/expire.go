@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"time"
 
+	"berth/internal/words"
 	"berth/model"
 	"berth/state"
 )
@@ -100,9 +101,9 @@ func (m *leaseManager) expireLeases(ctx context.Context, now time.Duration) (nex
 	if len(cmd.Runs) == 0 {
 		return next, nil
 	}
-	m.log.Warn("leases on unreachable nodes have expired", "runs", len(cmd.Runs))
+	m.log.Warn("leases expired on unreachable nodes", "runs", len(cmd.Runs))
 	if err := m.propose(ctx, cmd); err != nil {
-		return 0, fmt.Errorf("end %d expired leases: %w", len(cmd.Runs), err)
+		return 0, fmt.Errorf("expire %s: %w", words.Count(len(cmd.Runs), "lease"), err)
 	}
 	return next, nil
 }

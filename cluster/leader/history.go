@@ -17,6 +17,7 @@ import (
 
 	"berth/internal/durablefile"
 	"berth/model"
+	"berth/model/message"
 	"berth/state"
 )
 
@@ -87,7 +88,7 @@ func (h *history) RunOnce(ctx context.Context, cluster proposer) (next time.Dura
 	}
 	if err := errors.Join(appendRows("history.export", h.LedgerExport, rows), appendRows("history.audit_export", h.AuditExport, audits)); err != nil {
 		h.exportErr.Store(&err)
-		h.log.Error("the export of history failed; nothing is deleted until an export works",
+		h.log.Error("failed to export history; pruning is paused until an export succeeds",
 			"runs", len(runs)+len(excess), "audit_records", len(audits), "error", err)
 		return exportRetry, nil
 	}
@@ -97,9 +98,9 @@ func (h *history) RunOnce(ctx context.Context, cluster proposer) (next time.Dura
 		fold.Audits = audits[len(audits)-1].Number
 	}
 	if err := cluster.Propose(ctx, fold); err != nil {
-		return 0, fmt.Errorf("delete runs that ended before %s: %w", before.Format(time.RFC3339), err)
+		return 0, fmt.Errorf("prune runs that finished before %s: %w", before.Format(time.RFC3339), err)
 	}
-	h.log.Info("old history deleted", "runs", len(runs), "excess_runs", len(excess), "rows", len(rows), "audit_records", len(audits), "before", before)
+	h.log.Info("pruned old history", "runs", len(runs), "excess_runs", len(excess), "rows", len(rows), "audit_records", len(audits), "before", before)
 	if len(runs) == maxRunsPerEntry || len(excess) == maxRunsPerEntry || len(audits) == maxAuditsPerEntry {
 		next = 0
 	}
@@ -172,7 +173,7 @@ func appendRows[T any](key, path string, rows []T) error {
 		}
 	}
 	if err := appendLines(path, text.Bytes()); err != nil {
-		return fmt.Errorf("%s: %w: create its directory, or make room on its disk", key, err)
+		return message.Errorf("%s: %w", key, err).Advise("Check that the directory exists and the disk isn't full")
 	}
 	return nil
 }

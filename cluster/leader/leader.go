@@ -88,7 +88,7 @@ func (l *Leader) HistoryError() error {
 }
 
 // errRestart ends all loops of a term, to start them again in the same term.
-var errRestart = errors.New("the state was restored, or the state's clock was set back")
+var errRestart = errors.New("state was restored or the cluster clock was set back")
 
 // Run does the leader's work of one Raft term until ctx ends, which is no error. number is the
 // number of the term. After a restore of the state, and after the state's clock was set back,
@@ -99,7 +99,7 @@ func (l *Leader) Run(ctx context.Context, cluster Cluster, number uint64) error 
 		if !errors.Is(err, errRestart) {
 			return err
 		}
-		l.log.Warn("the leader's loops start again", "reason", err)
+		l.log.Warn("restarting leader loops", "reason", err)
 	}
 }
 
@@ -118,11 +118,11 @@ func (l *Leader) runLoops(ctx context.Context, cluster Cluster, number uint64) e
 	start := func(name string, run func(context.Context) error) {
 		loops.Go(func() error { return l.keepRunning(ctx, name, run) })
 	}
-	start("the renewal of leases", t.leases.Run)
-	start("the scheduler", loop.Run)
-	start("the sweep", (&sweeper{t}).Run)
-	start("the eviction of runs", (&evictor{t, loop.Planner.CanMove}).Run)
-	start("the deletion of old history", func(ctx context.Context) error { return l.history.Run(ctx, t) })
+	start("lease renewal", t.leases.Run)
+	start("scheduling", loop.Run)
+	start("timer processing", (&sweeper{t}).Run)
+	start("run eviction", (&evictor{t, loop.Planner.CanMove}).Run)
+	start("history pruning", func(ctx context.Context) error { return l.history.Run(ctx, t) })
 	if l.Notify != nil {
 		loops.Go(func() error { l.Notify(ctx); return nil })
 	}
@@ -139,7 +139,7 @@ func (l *Leader) prepareState(ctx context.Context, t *term) error {
 		ensureID(&first.Workspace)
 		first.Version = state.Version
 		if err := t.Propose(ctx, &first); err != nil {
-			return fmt.Errorf("create the cluster: %w", err)
+			return fmt.Errorf("create cluster: %w", err)
 		}
 	}
 	// A panic in the state's code (hasRuleFailed) must not end the term: the next leader would have the same bug.
@@ -151,7 +151,7 @@ func (l *Leader) prepareState(ctx context.Context, t *term) error {
 	}
 	// An empty LoadSnapshot deletes the uploaded parts.
 	if err := t.Propose(ctx, &state.LoadSnapshot{}); err != nil && !hasRuleFailed(err) {
-		return fmt.Errorf("remove the parts of an interrupted restore: %w", err)
+		return fmt.Errorf("clean up interrupted restore: %w", err)
 	}
 	return nil
 }

@@ -41,7 +41,7 @@ func (s *sweeper) RunOnce(ctx context.Context, view state.View) (next time.Durat
 		return due.Sub(now), nil
 	}
 	if err := s.cluster.Propose(ctx, &state.Sweep{}); err != nil {
-		return 0, fmt.Errorf("carry out what was due at %s: %w", due.Format(time.RFC3339), err)
+		return 0, fmt.Errorf("process timers due at %s: %w", due.Format(time.RFC3339), err)
 	}
 	return sweepRetry, nil
 }

@@ -25,7 +25,7 @@ func installTemplates(ctx context.Context, cluster proposer, files fs.FS) error 
 		return nil
 	}
 	if err := cluster.Propose(ctx, &state.InstallTemplates{Templates: outdated}); err != nil {
-		return fmt.Errorf("install the built-in templates: %w", err)
+		return fmt.Errorf("install built-in templates: %w", err)
 	}
 	return nil
 }
@@ -33,17 +33,17 @@ func installTemplates(ctx context.Context, cluster proposer, files fs.FS) error 
 func readTemplates(files fs.FS) ([]model.Template, error) {
 	names, err := fs.Glob(files, "*.json")
 	if err != nil {
-		return nil, fmt.Errorf("list the built-in templates: %w", err)
+		return nil, fmt.Errorf("list built-in templates: %w", err)
 	}
 	var templates []model.Template
 	for _, name := range names {
 		var t model.Template
 		text, err := fs.ReadFile(files, name)
 		if err = cmp.Or(err, json.Unmarshal(text, &t)); err != nil {
-			return nil, fmt.Errorf("read the built-in template %s: %w", name, err)
+			return nil, fmt.Errorf("read built-in template %s: %w", name, err)
 		}
 		if err := t.Validate(); err != nil {
-			return nil, fmt.Errorf("validate the built-in template %s: %w", name, err)
+			return nil, fmt.Errorf("validate built-in template %s: %w", name, err)
 		}
 		templates = append(templates, t)
 	}

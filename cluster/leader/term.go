@@ -43,7 +43,7 @@ func (t *term) Propose(ctx context.Context, cmd state.Command) error {
 }
 
 func (t *term) RenewLeases(ctx context.Context) error {
-	return t.onPanic.Guard("the renewal of leases", func() error { return t.leases.RenewRecent(ctx) })
+	return t.onPanic.Guard("lease renewal", func() error { return t.leases.RenewRecent(ctx) })
 }
 
 func (t *term) ProposePlacements(ctx context.Context, placements []state.Placement) (applied func() error, err error) {

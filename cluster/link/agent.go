@@ -200,5 +200,5 @@ func Download(ctx context.Context, c *http.Client, path string, in any, w io.Wri
 		return err
 	}
 	defer res.Body.Close()
-	return streamError(ctx, stream.CopyBody(w, res), "read the answer to "+path)
+	return streamError(ctx, stream.CopyBody(w, res), "read response from "+path)
 }

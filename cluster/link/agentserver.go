@@ -143,7 +143,7 @@ func serveStream(w http.ResponseWriter, r *http.Request, agent model.NodeService
 	q := r.URL.Query()
 	port, err := strconv.Atoi(q.Get("port"))
 	if err != nil {
-		err = model.Errorf(model.CodeMalformed, "%q is no port", q.Get("port"))
+		err = model.Errorf(model.CodeMalformed, "invalid port %q", q.Get("port"))
 	} else {
 		err = stream.Serve(w, r, agent, stream.Target{Run: q.Get("run"), Port: port, Terminal: q.Get("terminal")})
 	}

@@ -25,7 +25,7 @@ func (a *agent) Exec(ctx context.Context, run string, spec process.ExecSpec, str
 		return 0, err
 	}
 	code, err := stream.Exec(ctx, ws, spec, streams)
-	return code, streamError(ctx, err, "run a process")
+	return code, streamError(ctx, err, "run command")
 }
 
 func (a *agent) Dial(ctx context.Context, run string, port int) (model.Stream, error) {
@@ -47,7 +47,7 @@ func (a *agent) openStream(ctx context.Context, to stream.Target) (*websocket.Co
 	case refusal != nil:
 		return nil, refusal
 	case err != nil:
-		return nil, newUnavailable(unanswered(), rootCause(ctx, err), "ask for "+pathStream)
+		return nil, newUnavailable(unanswered(), rootCause(ctx, err), "call "+pathStream)
 	}
 	return ws, nil
 }
@@ -70,12 +70,12 @@ func (a *agent) ServeStream(w http.ResponseWriter, r *http.Request, to stream.Ta
 	traced, unanswered := traceConn(ctx)
 	request, err := http.NewRequestWithContext(traced, http.MethodGet, streamURL(to), nil)
 	if err != nil {
-		return fmt.Errorf("ask for %s: %w", pathStream, err)
+		return fmt.Errorf("call %s: %w", pathStream, err)
 	}
 	copyWebSocketHeaders(request.Header, r.Header)
 	res, err := a.http.Transport.RoundTrip(request)
 	if err != nil {
-		return newUnavailable(unanswered(), rootCause(ctx, err), "ask for "+pathStream)
+		return newUnavailable(unanswered(), rootCause(ctx, err), "call "+pathStream)
 	}
 	defer res.Body.Close()
 	node, isOpen := res.Body.(io.ReadWriteCloser)
@@ -84,7 +84,7 @@ func (a *agent) ServeStream(w http.ResponseWriter, r *http.Request, to stream.Ta
 	}
 	client, buffered, err := http.NewResponseController(w).Hijack()
 	if err != nil {
-		return model.Errorf(model.CodeMalformed, "this connection can't become a websocket: %v", err)
+		return model.Errorf(model.CodeMalformed, "can't upgrade to WebSocket: %v", err)
 	}
 	copyWebSocketHeaders(w.Header(), res.Header)
 	answer := http.Response{StatusCode: res.StatusCode, ProtoMajor: 1, ProtoMinor: 1, Header: w.Header()}

@@ -61,18 +61,18 @@ func (k backupStore) List(ctx context.Context, folder string, visit func(name st
 		if errors.Is(err, io.EOF) && len(line) == 0 {
 			return stream.EndError(res)
 		} else if err != nil {
-			return newUnavailable(ErrBroken, rootCause(ctx, err), "read the answer to "+pathListObjects)
+			return newUnavailable(ErrBroken, rootCause(ctx, err), "read response from "+pathListObjects)
 		}
 		name, number, _ := strings.Cut(string(line[:len(line)-1]), " ")
 		size, err := strconv.ParseInt(number, 10, 64)
 		if err != nil || size < 0 || !strings.HasPrefix(name, folder) {
-			return fmt.Errorf("the list of folder %s has the invalid line %.80q", folder, line)
+			return fmt.Errorf("list directory %s: invalid line %.80q", folder, line)
 		}
 		if err := visit(name, min(size, model.MaxObjectBytes)); err != nil {
 			return err
 		}
 	}
-	return fmt.Errorf("folder %s has %d objects or more", folder, maxObjectLines)
+	return fmt.Errorf("directory %s has too many objects (%d or more)", folder, maxObjectLines)
 }
 
 func (k backupStore) Delete(ctx context.Context, names ...string) error {

@@ -49,7 +49,7 @@ func call(ctx context.Context, c *http.Client, path string, maxBytes int64, in, 
 func readAnswer(ctx context.Context, res *http.Response, path string, maxBytes int64, out any) error {
 	text, err := readAll(res.Body, maxBytes, res.ContentLength)
 	if err != nil {
-		return newUnavailable(ErrBroken, rootCause(ctx, err), "read the answer to "+path)
+		return newUnavailable(ErrBroken, rootCause(ctx, err), "read response from "+path)
 	}
 	if binary, ok := out.(encoding.BinaryUnmarshaler); ok {
 		err = binary.UnmarshalBinary(text)
@@ -57,7 +57,7 @@ func readAnswer(ctx context.Context, res *http.Response, path string, maxBytes i
 		err = json.Unmarshal(text, out)
 	}
 	if err != nil {
-		return fmt.Errorf("read the answer to %s: %w", path, err)
+		return fmt.Errorf("read response from %s: %w", path, err)
 	}
 	return nil
 }
@@ -65,7 +65,7 @@ func readAnswer(ctx context.Context, res *http.Response, path string, maxBytes i
 func postJSON(ctx context.Context, c *http.Client, path string, in any) (*http.Response, error) {
 	body, err := json.Marshal(in)
 	if err != nil {
-		return nil, fmt.Errorf("ask for %s: %w", path, err)
+		return nil, fmt.Errorf("call %s: %w", path, err)
 	}
 	return post(ctx, c, path, jsonType, bytes.NewReader(body))
 }
@@ -75,12 +75,12 @@ func post(ctx context.Context, c *http.Client, path, kind string, body io.Reader
 	traced, unanswered := traceConn(ctx)
 	r, err := http.NewRequestWithContext(traced, http.MethodPost, peerURL+path, body)
 	if err != nil {
-		return nil, fmt.Errorf("ask for %s: %w", path, err)
+		return nil, fmt.Errorf("call %s: %w", path, err)
 	}
 	r.Header.Set("Content-Type", kind)
 	res, err := c.Do(r)
 	if err != nil {
-		return nil, newUnavailable(unanswered(), rootCause(ctx, err), "ask for "+path)
+		return nil, newUnavailable(unanswered(), rootCause(ctx, err), "call "+path)
 	}
 	if res.StatusCode != http.StatusOK {
 		defer res.Body.Close()
@@ -93,7 +93,7 @@ func post(ctx context.Context, c *http.Client, path, kind string, body io.Reader
 // and the outcome of the request is unknown.
 func peerError(ctx context.Context, err error, path string) error {
 	if ctx.Err() != nil {
-		return newUnavailable(ErrBroken, ctx.Err(), "ask for "+path)
+		return newUnavailable(ErrBroken, ctx.Err(), "call "+path)
 	}
 	return err
 }
@@ -130,7 +130,7 @@ func readAll(r io.Reader, maxBytes, size int64) ([]byte, error) {
 	buffer := bytes.NewBuffer(make([]byte, 0, min(max(size, 0), maxBytes, oci.MaxBlobAnswer)+bytes.MinRead))
 	_, err := buffer.ReadFrom(io.LimitReader(r, maxBytes+1))
 	if err == nil && int64(buffer.Len()) > maxBytes {
-		err = fmt.Errorf("it has more than %d bytes", maxBytes)
+		err = fmt.Errorf("body exceeds %d bytes", maxBytes)
 	}
 	return buffer.Bytes(), err
 }
@@ -142,7 +142,7 @@ func readError(res *http.Response, path string) error {
 		return e
 	}
 	if res.StatusCode == http.StatusNotFound {
-		return model.Errorf(model.CodeInternal, "the other node doesn't support %s: update berthd there", path)
+		return model.Errorf(model.CodeInternal, "remote node doesn't support %s", path).Advise("Upgrade berthd on that node")
 	}
-	return model.Errorf(model.CodeInternal, "the answer to %s (%s) doesn't come from berthd", path, res.Status)
+	return model.Errorf(model.CodeInternal, "unexpected response from %s (%s): the remote end isn't berthd", path, res.Status)
 }

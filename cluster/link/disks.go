@@ -19,7 +19,7 @@ func (a *agent) Disks() model.DiskService { return disks{a} }
 
 func (d disks) SendDisk(ctx context.Context, order string, base io.Reader, w io.Writer) error {
 	return d.node.postBytes(ctx, pathSendDisk, url.Values{"order": {order}}, base, func(res *http.Response) error {
-		return streamError(ctx, stream.CopyBody(w, res), "read the answer to "+pathSendDisk)
+		return streamError(ctx, stream.CopyBody(w, res), "read response from "+pathSendDisk)
 	})
 }
 

@@ -38,7 +38,7 @@ func writeAnswer(w http.ResponseWriter, r *http.Request, out any, err error) {
 	}
 	text, err := encode()
 	if err != nil {
-		writeError(w, fmt.Errorf("encode the answer to %s: %w", r.URL.Path, err))
+		writeError(w, fmt.Errorf("encode response for %s: %w", r.URL.Path, err))
 		return
 	}
 	w.Header().Set("Content-Type", kind)
@@ -48,23 +48,23 @@ func writeAnswer(w http.ResponseWriter, r *http.Request, out any, err error) {
 
 func readRequest(w http.ResponseWriter, r *http.Request, in any) error {
 	if r.Method != http.MethodPost {
-		return model.Errorf(model.CodeMalformed, "%s takes POST, not %s", r.URL.Path, r.Method)
+		return model.Errorf(model.CodeMalformed, "%s requires POST (got %s)", r.URL.Path, r.Method)
 	}
 	text, err := io.ReadAll(http.MaxBytesReader(w, r.Body, maxJSONBytes))
 	if err != nil {
 		return bodyError(err)
 	}
 	if err := json.Unmarshal(text, in); err != nil {
-		return model.Errorf(model.CodeMalformed, "the request for %s can't be read: %v", r.URL.Path, err)
+		return model.Errorf(model.CodeMalformed, "invalid request for %s: %v", r.URL.Path, err)
 	}
 	return nil
 }
 
 func bodyError(err error) error {
 	if limit, ok := errors.AsType[*http.MaxBytesError](err); ok {
-		return model.Errorf(model.CodeMalformed, "the request has more than %d bytes", limit.Limit)
+		return model.Errorf(model.CodeMalformed, "request body exceeds %d bytes", limit.Limit)
 	}
-	return model.Errorf(model.CodeMalformed, "the request is incomplete: %v", err)
+	return model.Errorf(model.CodeMalformed, "incomplete request: %v", err)
 }
 
 // writeError answers with an error. The HTTP status is the same for all errors; the code in the

@@ -30,7 +30,7 @@ type peerInfo struct {
 // expired certificate: the protocol decides whether such a peer may do anything.
 func (c Config) authenticate(certificates []*x509.Certificate, own *trust.Identity) (peerInfo, error) {
 	if len(certificates) == 0 {
-		return peerInfo{}, fmt.Errorf("%w: there is none", trust.ErrUnknownAuthority)
+		return peerInfo{}, fmt.Errorf("%w: no certificate presented", trust.ErrUnknownAuthority)
 	}
 	leaf := certificates[0]
 	peer, err := trust.VerifyCertificate(leaf, own.Authority(), time.Now())
@@ -83,7 +83,7 @@ func (c Config) serverTLS() *tls.Config {
 			// A client must offer exactly one protocol, so that the checks for one protocol
 			// never apply to another.
 			if len(hello.SupportedProtos) != 1 || !isNodeProtocol(hello.SupportedProtos[0]) {
-				return nil, fmt.Errorf("the client offers the protocols %q, and a node must offer exactly one of berth's protocols", hello.SupportedProtos)
+				return nil, fmt.Errorf("client must offer exactly one berth protocol (got %q)", hello.SupportedProtos)
 			}
 			// With its certificate, a client proves in each handshake that it has the private key.
 			// So nobody else can repeat a recorded request.
@@ -104,7 +104,7 @@ func isNodeProtocol(protocol string) bool {
 func (c Config) webConfig(hello *tls.ClientHelloInfo, own *trust.Identity) (*tls.Config, error) {
 	certificate, err := c.WebCertificate(hello)
 	if err != nil {
-		return nil, fmt.Errorf("the certificate for programs: %w", err)
+		return nil, fmt.Errorf("load API certificate: %w", err)
 	}
 	certificate = cmp.Or(certificate, new(certificateOf(own)))
 	return &tls.Config{MinVersion: tls.VersionTLS13, Certificates: []tls.Certificate{*certificate}, NextProtos: webProtocols}, nil
@@ -120,7 +120,7 @@ func writeGreeting(conn net.Conn, refusal *model.Error) error {
 	if refusal != nil {
 		var err error
 		if text, err = json.Marshal(refusal); err != nil || len(text) > maxGreeting {
-			text, _ = json.Marshal(model.Errorf(refusal.Code, "the reason is too long to be sent")) // strings only
+			text, _ = json.Marshal(model.Errorf(refusal.Code, "error message too long to send")) // strings only
 		}
 	}
 	_, err := conn.Write(append(binary.BigEndian.AppendUint16(nil, uint16(len(text))), text...))
@@ -130,21 +130,21 @@ func writeGreeting(conn net.Conn, refusal *model.Error) error {
 func readGreeting(conn net.Conn) error {
 	var length [2]byte
 	if _, err := io.ReadFull(conn, length[:]); err != nil {
-		return fmt.Errorf("wait for the server's answer: %w", err)
+		return fmt.Errorf("wait for server handshake: %w", err)
 	}
 	n := binary.BigEndian.Uint16(length[:])
 	if n == 0 {
 		return nil
 	}
 	if n > maxGreeting {
-		return errors.New("the server's answer is too long: is berthd running there?")
+		return errors.New("server handshake is too long (is berthd running at that address?)")
 	}
 	text, refusal := make([]byte, n), &model.Error{}
 	if _, err := io.ReadFull(conn, text); err != nil {
-		return fmt.Errorf("%w, and its reason was cut off: %w", ErrRefused, err)
+		return fmt.Errorf("%w (reason truncated: %w)", ErrRefused, err)
 	}
 	if err := json.Unmarshal(text, refusal); err != nil {
-		return fmt.Errorf("%w, and its reason can't be read: %w", ErrRefused, err)
+		return fmt.Errorf("%w (can't parse reason: %w)", ErrRefused, err)
 	}
 	return fmt.Errorf("%w: %w", ErrRefused, refusal)
 }

@@ -17,6 +17,7 @@ import (
 
 	"berth/cluster/trust"
 	"berth/internal/connlimit"
+	"berth/model/message"
 )
 
 // A host that isn't a member yet can't open a session. It sends single HTTP requests with the ALPN protocol
@@ -62,14 +63,14 @@ func checkJoinServer(certificates []*x509.Certificate, authorityHash string, now
 	i := slices.IndexFunc(certificates, func(c *x509.Certificate) bool { return trust.AuthorityHash(c) == authorityHash })
 	// The first certificate is the server's own, so the authority's must come later.
 	if i < 1 {
-		return fmt.Errorf("%w: the token belongs to another cluster than the server at this address", trust.ErrUnknownAuthority)
+		return fmt.Errorf("%w: the token is for a different cluster", trust.ErrUnknownAuthority)
 	}
 	peer, err := trust.VerifyCertificate(certificates[0], certificates[i], now)
 	if errors.Is(err, trust.ErrExpired) {
-		return fmt.Errorf("%w: check the clock of both nodes", err)
+		return message.Errorf("%w", err).Advise("Check the clocks on both nodes")
 	}
 	if err == nil && peer.Role != trust.Server {
-		return fmt.Errorf("%w: it is %s", ErrWrongNode, peer)
+		return fmt.Errorf("%w (%s)", ErrWrongNode, peer)
 	}
 	return err
 }

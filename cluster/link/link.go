@@ -75,22 +75,22 @@ func (c Config) withDefaults() Config {
 var (
 	// ErrRefused says that the peer refuses this node. The *model.Error in the chain has the
 	// reason; CodeDenied means that this node is no member.
-	ErrRefused = errors.New("the server refuses this node")
+	ErrRefused = errors.New("server rejected this node")
 	// ErrNotMember says that Admit has refused the peer.
-	ErrNotMember = errors.New("the other node isn't in this cluster")
+	ErrNotMember = errors.New("peer isn't part of this cluster")
 	// ErrOtherGroup says that CheckRaftGroup has refused the peer.
-	ErrOtherGroup = errors.New("the other node belongs to another Raft group")
+	ErrOtherGroup = errors.New("peer belongs to a different Raft group")
 	// ErrWrongNode says that an unexpected node, or a node with the wrong role, listens at the
 	// address.
-	ErrWrongNode = errors.New("another node uses this address")
+	ErrWrongNode = errors.New("address belongs to a different node")
 )
 
 // Errors of a request over a broken connection.
 var (
 	// ErrBroken says that the peer may have carried out the request or not.
-	ErrBroken = errors.New("no answer came, so the outcome of the request is unknown")
+	ErrBroken = errors.New("no response (outcome unknown)")
 	// ErrNotSent says that the request has never left this node.
-	ErrNotSent = errors.New("the request wasn't sent, because there is no connection")
+	ErrNotSent = errors.New("not connected (request not sent)")
 )
 
 // unavailableError is a *model.Error with CodeUnavailable. Its kind is ErrBroken or ErrNotSent.

@@ -55,7 +55,7 @@ func newSession(conn net.Conn, info peerInfo, c Config, dials bool) (*Session, e
 	mux, err := start(w, config, newStreamMemory)
 	if err != nil {
 		conn.Close()
-		return nil, fmt.Errorf("begin a session: %w", err)
+		return nil, fmt.Errorf("start session: %w", err)
 	}
 	s := &Session{peerInfo: info, conn: w, mux: mux, log: c.Log}
 	s.transport = &http.Transport{
@@ -75,7 +75,7 @@ func newSession(conn net.Conn, info peerInfo, c Config, dials bool) (*Session, e
 func (s *Session) open(ctx context.Context) (net.Conn, error) {
 	stream, err := s.mux.OpenStream(ctx)
 	if err != nil {
-		return nil, fmt.Errorf("the session with %s has ended: %w", s.peer, err)
+		return nil, fmt.Errorf("session with %s closed: %w", s.peer, err)
 	}
 	return &closingStream{Stream: stream}, nil
 }
@@ -164,8 +164,8 @@ func (s *Session) Close() error {
 }
 
 var (
-	errSessionEnded = errors.New("the session has ended")
-	errRenewed      = errors.New("the certificate had expired at the beginning of the session: the node connects again with its next certificate")
+	errSessionEnded = errors.New("session closed")
+	errRenewed      = errors.New("session started with an expired certificate; reconnecting with the renewed one")
 )
 
 // Serve answers the peer's requests. It returns nil after ctx has ended, and an error after the
@@ -190,7 +190,7 @@ func (s *Session) Serve(ctx context.Context, h http.Handler) error {
 	if ctx.Err() != nil {
 		err = nil
 	} else {
-		err = fmt.Errorf("%w with %s: %w", errSessionEnded, s.peer, err)
+		err = fmt.Errorf("%w (%s): %w", errSessionEnded, s.peer, err)
 		s.Close() //nolint:errcheck // nobody reads its streams any more
 	}
 	cancel(errSessionEnded)

@@ -14,7 +14,7 @@ import (
 // MemoryManager before it enlarges a window. Refusals at maxGrownWindows bound the memory of this process.
 var grownWindows atomic.Int64
 
-var errManyWindows = errors.New("the windows of other streams have grown too much")
+var errManyWindows = errors.New("stream window memory limit reached")
 
 // streamMemory implements yamux.MemoryManager for one stream.
 type streamMemory struct {

@@ -96,7 +96,7 @@ func (s *Server) limitSize(ctx context.Context, out *model.AssignmentView, runs 
 		a := &out.Upsert[i]
 		text, err := json.Marshal(toWire(model.AssignmentView{Upsert: out.Upsert[i : i+1]}))
 		if err != nil {
-			return fmt.Errorf("assignment of run %s: %w", a.Run, err)
+			return fmt.Errorf("encode assignment for run %s: %w", a.Run, err)
 		}
 		total += len(text)
 		// A run that has ended can't be failed any more.
@@ -106,8 +106,8 @@ func (s *Server) limitSize(ctx context.Context, out *model.AssignmentView, runs 
 	}
 	for total > maxViewBytes && len(sizes) > 0 {
 		largest := slices.MaxFunc(out.Upsert, func(a, b model.Assignment) int { return cmp.Compare(sizes[a.Run], sizes[b.Run]) })
-		message := fmt.Sprintf("command, environment, secrets and SSH keys of the run have %s, "+
-			"and the node can't take so many large runs at a time: put large data into files",
+		message := fmt.Sprintf("command, environment, secrets and SSH keys total %s, too large alongside the node's other runs. "+
+			"Move large data into files",
 			words.Bytes(sizes[largest.Run]))
 		if err := s.reportFailure(ctx, model.RunReport{Run: largest.Run, Epoch: largest.Epoch, Reason: "assignment_too_large", Message: message}); err != nil {
 			return err
@@ -143,7 +143,7 @@ func (s *Server) failRun(ctx context.Context, run *model.Run, why error) error {
 	if missing, ok := errors.AsType[*model.Error](why); ok {
 		reason, message = "secret_missing", missing.Message
 	} else {
-		s.log.Error("can't decrypt the secrets of a run", "run", run.ID, "error", why)
+		s.log.Error("failed to decrypt run secrets", "run", run.ID, "error", why)
 	}
 	return s.reportFailure(ctx, model.RunReport{Run: run.ID, Epoch: run.Epoch, Reason: reason, Message: message})
 }

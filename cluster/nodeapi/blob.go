@@ -50,7 +50,7 @@ func (s *Server) ReadBlob(ctx context.Context, request model.BlobRequest) (oci.B
 			sources = nil
 		}
 		limited, cancel := context.WithTimeoutCause(ctx, maxBlobWait,
-			model.Errorf(model.CodeConflict, "the other nodes have sent nothing for %s", words.Duration(maxBlobWait)))
+			model.Errorf(model.CodeConflict, "no data from other nodes for %s", words.Duration(maxBlobWait)))
 		defer cancel()
 		ctx = limited
 	}
@@ -68,7 +68,7 @@ func (s *Server) findNeededImage(view state.View, request *model.BlobRequest) (*
 	}
 	run := view.Run(request.Run)
 	if run == nil || run.Node != s.node || run.Phase.IsTerminal() {
-		return nil, model.Errorf(model.CodeNotFound, "this node has no run %.80q", request.Run)
+		return nil, model.Errorf(model.CodeNotFound, "run %.80q not found on this node", request.Run)
 	}
 	getting := view.NodesGettingImage(run)
 	before := max(0, slices.IndexFunc(getting, func(n *model.Node) bool { return n.ID == s.node }))
@@ -78,11 +78,11 @@ func (s *Server) findNeededImage(view state.View, request *model.BlobRequest) (*
 func (s *Server) openPass(view state.View, sealed *model.SealedSecret) (*neededImage, error) {
 	text, err := s.cluster.Open(*sealed)
 	if err != nil {
-		return nil, model.Errorf(model.CodeDenied, "the pass for the image can't be read")
+		return nil, model.Errorf(model.CodeDenied, "invalid image access token")
 	}
 	var pass model.ImagePass
 	if err := json.Unmarshal([]byte(text.Reveal()), &pass); err != nil || pass.Node != s.node || !time.Now().Before(pass.ExpiresAt) {
-		return nil, model.Errorf(model.CodeDenied, "the pass for the image is for another node, or has expired")
+		return nil, model.Errorf(model.CodeDenied, "image access token expired or was issued to another node")
 	}
 	image := &neededImage{owner: pass.Owner, spec: &model.RunSpec{Image: pass.Image, ImageDigest: pass.Digest}}
 	for _, id := range pass.Before {
@@ -115,7 +115,7 @@ func (s *Server) readFrom(ctx context.Context, sources []blobSource, blob oci.Bl
 	if mayComeLater {
 		return oci.BlobPart{}, nil
 	}
-	return oci.BlobPart{}, model.Errorf(model.CodeNotFound, "no other node can send a part of image %.80q", blob.Image)
+	return oci.BlobPart{}, model.Errorf(model.CodeNotFound, "no other node can serve a blob of image %.80q", blob.Image)
 }
 
 // isUsableWithoutRegistry reports whether a node may use an image without the permission of a registry: because the

@@ -21,7 +21,7 @@ func (s *Server) GoAhead(ctx context.Context, runID string, sent model.BootTimes
 	}
 	run := view.Run(runID)
 	if run == nil {
-		answer.Reason = "the cluster has no run " + runID
+		answer.Reason = "run " + runID + " not found"
 		return answer, nil
 	}
 	answer.Known, answer.Ended = true, run.Phase.IsTerminal()
@@ -35,29 +35,29 @@ func (s *Server) whyNotStart(view state.View, run *model.Run, sent model.BootTim
 	lease, w := hardLease(view, run), view.Workspace(run.Workspace)
 	switch {
 	case run.Node != s.node: // a node learns nothing else about the runs of other nodes
-		return "the run isn't on this node"
+		return "run isn't assigned to this node"
 	case run.Phase.IsTerminal():
-		return fmt.Sprintf("the run has ended: %s", run.Phase)
+		return fmt.Sprintf("run already finished (%s)", run.Phase)
 	case run.Desired != model.RunDesiredRunning:
-		return "the run is to stop: " + run.StopReason
+		return "run is stopping: " + run.StopReason
 	case !canStart(run):
-		return fmt.Sprintf("the run was started before: it is %s", run.Phase)
+		return fmt.Sprintf("run already started (%s)", run.Phase)
 	// The entry for a kill switch or an archived workspace also stops the runs. The next cases
 	// make sure that no run starts even if such an entry has missed a run.
 	case view.Cluster().KillSwitch:
-		return "the cluster's kill switch is on"
+		return "cluster kill switch is on"
 	case w != nil && w.KillSwitch:
-		return "the kill switch of workspace " + w.Slug + " is on"
+		return "kill switch is on for workspace " + w.Slug
 	case w == nil || w.IsArchived():
-		return "its workspace is archived"
+		return "workspace is archived"
 	// The first report after a reboot ends all runs assigned to the node by then, so no run may
 	// start before the report.
 	case view.Node(s.node) == nil || view.Node(s.node).Stamp.BootID != sent.BootID:
-		return "this boot of the node isn't recorded yet"
+		return "node hasn't registered since it booted"
 	// The lease is the time that the run may live without contact to the cluster. Its end is a time on the node's boot
 	// clock, so the node can't enforce an end from another boot.
 	case lease != nil && lease.End.BootID != sent.BootID:
-		return "its time isn't granted in this boot of the node yet"
+		return "run time hasn't been approved since the node booted"
 	}
 	return ""
 }

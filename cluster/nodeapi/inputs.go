@@ -22,7 +22,7 @@ func (s *Server) ReadInputs(ctx context.Context, runID string, w io.Writer) erro
 	}
 	run := view.Run(runID)
 	if run == nil || run.Node != s.node || !canStart(run) {
-		return model.Errorf(model.CodeNotFound, "this node has no run %.80q that is about to start", runID)
+		return model.Errorf(model.CodeNotFound, "run %.80q isn't waiting to start on this node", runID)
 	}
 	return s.WriteInputs(ctx, view, run, w)
 }

@@ -13,10 +13,10 @@ import (
 // report that is about another node or too large doesn't enter the log.
 func (s *Server) Report(ctx context.Context, r model.Report) error {
 	if r.Node != s.node {
-		return model.Errorf(model.CodeDenied, "this is node %s, and a node may report for itself only", s.node)
+		return model.Errorf(model.CodeDenied, "node %s can't report for another node", s.node)
 	}
 	if err := r.Validate(); err != nil {
-		s.log.Warn("a report was refused", "node", s.node, "error", err)
+		s.log.Warn("rejected node report", "node", s.node, "error", err)
 		return errors.Join(err, s.showRefusal(ctx, err))
 	}
 	return s.propose(ctx, r)
@@ -37,15 +37,15 @@ func (s *Server) showRefusal(ctx context.Context, why error) error {
 		return nil
 	}
 	return s.propose(ctx, model.Report{Node: s.node, Stamp: n.Stamp, Ready: &model.Readiness{Reason: reasonReportRefused,
-		Text: message.New("the cluster has refused a report of this node (%s)", why.Error()).
-			Advise("check that the node runs an unchanged berthd of the cluster's version, and restart berthd there")}})
+		Text: message.New("cluster rejected a status report from this node: %s", why.Error()).
+			Advise("Check that the node runs the same berthd build as the cluster, then restart berthd")}})
 }
 
 // Heartbeat passes a heartbeat to the leader. Heartbeats don't enter the log, and a lost one
 // needs no repetition: the agent sends the next after model.HeartbeatInterval.
 func (s *Server) Heartbeat(ctx context.Context, heartbeat model.Heartbeat) error {
 	if heartbeat.Node != s.node {
-		return model.Errorf(model.CodeDenied, "this is node %s, and a node may send its own heartbeats only", s.node)
+		return model.Errorf(model.CodeDenied, "node %s can't send heartbeats for another node", s.node)
 	}
 	if err := heartbeat.Validate(); err != nil {
 		return err

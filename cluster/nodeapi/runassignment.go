@@ -120,7 +120,7 @@ func (s *Server) openSecrets(a *model.Assignment, inst *model.Instance, view sta
 	for name, sealed := range inst.Secrets {
 		secret, err := s.cluster.Open(sealed)
 		if err != nil {
-			return fmt.Errorf("variable %s: %w", name, err)
+			return fmt.Errorf("environment variable %s: %w", name, err)
 		}
 		a.Secrets[name] = secret
 	}
@@ -147,7 +147,7 @@ func (s *Server) openLogin(a *model.Assignment, view state.View) error {
 	}
 	password, err := s.cluster.Open(r.Password)
 	if err != nil {
-		return fmt.Errorf("login to registry %s: %w", r.Host, err)
+		return fmt.Errorf("credentials for registry %s: %w", r.Host, err)
 	}
 	a.Login = &model.RegistryLogin{Host: r.Host, Username: r.Username, Password: password}
 	return nil

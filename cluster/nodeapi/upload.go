@@ -19,7 +19,7 @@ func (s *Server) ReadUpload(ctx context.Context, runID string, offset int64) ([]
 			return nil, err
 		}
 		if upload = s.uploadOf(view, runID); upload == nil {
-			return nil, model.Errorf(model.CodeNotFound, "this node has no run %.80q with uploaded files", runID)
+			return nil, model.Errorf(model.CodeNotFound, "no upload found for run %.80q on this node", runID)
 		}
 	}
 	return transfer.ReadUpload(ctx, s.cluster, upload, offset)

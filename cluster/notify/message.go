@@ -41,7 +41,7 @@ func nextMessage(view state.View, t *model.NotificationTarget, mayReportDrops bo
 	record := &state.RecordDelivery{Target: t.ID}
 	if t.PendingTest != 0 {
 		record.Test = t.PendingTest
-		return ownMessage(view, t, now, "test", t.PendingTest, "this is a test", "Notifications for "+t.User+" arrive here."), record
+		return ownMessage(view, t, now, "test", t.PendingTest, "test notification", "Notifications for "+t.User+" will be sent here."), record
 	}
 	var events []*model.Event
 	size := 0
@@ -67,7 +67,7 @@ func nextMessage(view state.View, t *model.NotificationTarget, mayReportDrops bo
 		m.ID += fmt.Sprintf("_%d_%s", len(events), t.ID)
 	}
 	if len(events) > 1 {
-		m.Title, m.Text = fmt.Sprintf("%s, and %d more", m.Title, len(events)-1), ""
+		m.Title, m.Text = fmt.Sprintf("%s (+%d more)", m.Title, len(events)-1), ""
 		for _, e := range events {
 			m.Text += paragraphOf(e)
 		}
@@ -77,8 +77,8 @@ func nextMessage(view state.View, t *model.NotificationTarget, mayReportDrops bo
 }
 
 func droppedMessage(view state.View, t *model.NotificationTarget, oldest *state.QueuedNotification, now time.Time) send.Message {
-	m := ownMessage(view, t, now, "dropped", oldest.Place.Index, fmt.Sprintf("%d notifications were dropped", t.Dropped),
-		fmt.Sprintf("More than %d notifications have waited for this target, so those before %s are lost. The others follow.",
+	m := ownMessage(view, t, now, "dropped", oldest.Place.Index, words.Count(int64(t.Dropped), "notification")+" dropped",
+		fmt.Sprintf("The queue for this target exceeded %d notifications, so those from before %s were dropped. Newer ones will follow.",
 			model.MaxQueuedNotifications, words.Time(oldest.Event.At)))
 	m.ID += fmt.Sprintf("_%d", oldest.Place.Number)
 	return m

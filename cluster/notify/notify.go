@@ -183,7 +183,7 @@ func (w *worker) deliver(ctx context.Context, view state.View, t *model.Notifica
 		if record.Error == t.LastError && record.Test == 0 {
 			return // the state has this error already
 		}
-		w.Log.Warn("a notification wasn't delivered", "target", t.ID, "user", t.User, "service", t.Service, "error", err)
+		w.Log.Warn("failed to deliver notification", "target", t.ID, "user", t.User, "service", t.Service, "error", err)
 	}
 	if _, proposeErr := w.cluster.Propose(ctx, record, state.Caller{Role: model.RoleSystem}); proposeErr != nil {
 		w.noteFailure() // the message is sent again, but not at once

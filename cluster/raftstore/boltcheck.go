@@ -49,11 +49,11 @@ func (l *boltLog) readValues() error {
 		return lastErr
 	}
 	if err != nil {
-		return fmt.Errorf("term and vote: %w", err)
+		return fmt.Errorf("read term and vote: %w", err)
 	}
 	end := len(checksummed) - crc32.Size
 	if end < 0 || binary.BigEndian.Uint32(checksummed[end:]) != crc32.Checksum(checksummed[:end], castagnoli) {
-		return errors.New("term and vote have a wrong checksum")
+		return errors.New("checksum mismatch in term and vote")
 	}
 	return json.Unmarshal(checksummed[:end], &l.values)
 }
@@ -107,7 +107,7 @@ func checkPages(path string) error {
 		sum := fnv.New64a()
 		sum.Write(meta[:metaChecksum])
 		if sum.Sum64() != binary.NativeEndian.Uint64(meta[metaChecksum:]) {
-			return fmt.Errorf("meta page %d has a wrong checksum", page)
+			return fmt.Errorf("checksum mismatch in meta page %d", page)
 		}
 		if transaction := binary.NativeEndian.Uint64(meta[metaTransaction:]); transaction >= newest {
 			root, newest = binary.NativeEndian.Uint64(meta[metaRoot:]), transaction
@@ -128,7 +128,7 @@ func (b *boltFile) checkPage(id uint64) error {
 		return fmt.Errorf("page %d is missing", id)
 	}
 	if b.checked[id] {
-		return fmt.Errorf("page %d is used twice", id)
+		return fmt.Errorf("page %d is referenced twice", id)
 	}
 	b.checked[id] = true
 	return b.checkElements(id, b.content[id*uint64(b.pageSize):]) // #nosec G115 -- not negative
@@ -148,7 +148,7 @@ func (b *boltFile) checkElements(id uint64, page []byte) error {
 			position, keySize, valueSize = number(at+4), number(at+8), number(at+12)
 		}
 		if at+position != end {
-			return fmt.Errorf("page %d is damaged", id)
+			return fmt.Errorf("page %d is corrupt", id)
 		}
 		var err error
 		if kind == branchPage {
@@ -166,7 +166,7 @@ func (b *boltFile) checkElements(id uint64, page []byte) error {
 		end += keySize + valueSize
 	}
 	if binary.NativeEndian.Uint64(page) != id || kind != branchPage && kind != leafPage || number(headerOverflow) != (end-1)/b.pageSize {
-		return fmt.Errorf("page %d is damaged", id)
+		return fmt.Errorf("page %d is corrupt", id)
 	}
 	return nil
 }

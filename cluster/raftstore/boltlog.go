@@ -19,6 +19,7 @@ import (
 	berrors "go.etcd.io/bbolt/errors"
 
 	"berth/internal/durablefile"
+	"berth/model/message"
 )
 
 // ErrKeyNotFound is returned for a key without a value. Raft compares the text.
@@ -47,13 +48,13 @@ func boltOptions() *bbolt.Options {
 func openBoltLog(path string) (*boltLog, error) {
 	if isMissingOrEmpty(path) { // a first start: checkOwner has already refused a lost log
 		if err := createBoltLog(path); err != nil {
-			return nil, fmt.Errorf("create the Raft log: %w", err)
+			return nil, fmt.Errorf("create Raft log: %w", err)
 		}
 	}
 	l := &boltLog{values: map[string][]byte{}}
 	err := recoverFault(func() error { return l.check(path) })
 	if errors.Is(err, berrors.ErrTimeout) {
-		return nil, fmt.Errorf("open the Raft log %s: another process has it open: stop that berthd first", path)
+		return nil, message.Errorf("Raft log %s is locked by another process", path).Advise("Stop the other berthd first")
 	}
 	if err != nil {
 		return nil, damaged(path, err)
@@ -68,13 +69,13 @@ func openBoltLog(path string) (*boltLog, error) {
 		return nil, damaged(path, err)
 	}
 	if err != nil {
-		return nil, fmt.Errorf("write the Raft log %s: %w: check the disk, then start berthd again", path, withoutPath(err))
+		return nil, message.Errorf("write Raft log %s: %w", path, withoutPath(err)).Advise("Check the disk, then restart berthd")
 	}
 	return l, nil
 }
 
 func damaged(path string, err error) error {
-	return Untrusted(fmt.Errorf("the Raft log %s is damaged and wasn't changed: %w", path, err))
+	return Untrusted(fmt.Errorf("Raft log %s is corrupt (left untouched): %w", path, err))
 }
 
 // createBoltLog creates an empty log, which is complete or missing after a power failure.
@@ -123,7 +124,7 @@ func (l *boltLog) GetLog(index uint64, entry *raft.Log) error {
 		return err
 	}
 	if stored.Index != index || !bytes.Equal(stored.Extensions, entryChecksum(&stored)) {
-		return fmt.Errorf("entry %d has a wrong checksum", index)
+		return fmt.Errorf("checksum mismatch in entry %d", index)
 	}
 	stored.Extensions = nil
 	*entry = stored
@@ -185,7 +186,7 @@ func (l *boltLog) GetUint64(key []byte) (uint64, error) {
 		return 0, err
 	}
 	if len(value) != 8 {
-		return 0, fmt.Errorf("%s has %d bytes", key, len(value))
+		return 0, fmt.Errorf("%s has invalid length %d", key, len(value))
 	}
 	return binary.BigEndian.Uint64(value), nil
 }

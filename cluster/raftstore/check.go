@@ -11,6 +11,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"berth/internal/durablefile"
+	"berth/model/message"
 )
 
 const (
@@ -29,14 +30,15 @@ func Exists(dir string) bool {
 func (s *Store) checkHistory() error {
 	newest, err := s.snapshots.check()
 	if err != nil {
-		return Untrusted(fmt.Errorf("a snapshot is damaged and wasn't changed: %w", err))
+		return Untrusted(fmt.Errorf("snapshot is corrupt (left untouched): %w", err))
 	}
 	first, err := s.FirstIndex()
 	if err != nil {
 		return err
 	}
 	if first > newest+1 {
-		return Untrusted(fmt.Errorf("the Raft log begins at entry %d, and the newest snapshot in %s ends at %d", first, s.snapshots.dir, newest))
+		return Untrusted(fmt.Errorf("gap in Raft history: log starts at entry %d, but the latest snapshot in %s ends at %d",
+			first, s.snapshots.dir, newest))
 	}
 	return nil
 }
@@ -50,14 +52,14 @@ func checkOwner(dir, id string) error {
 		return nil
 	}
 	if err != nil {
-		return fmt.Errorf("read to which node the Raft log belongs: %w", err)
+		return fmt.Errorf("read Raft log owner: %w", err)
 	}
 	if owner := strings.TrimSpace(string(text)); owner != id {
-		return fmt.Errorf("the Raft log in %s belongs to node %s, this is node %s: restore the file node-id; "+
-			"or, if the log is from before berthd rejoin, run berthd rejoin again", dir, owner, id)
+		return message.Errorf("Raft log in %s belongs to node %s, but this is node %s", dir, owner, id).
+			Advise("Restore the node-id file. If the log predates a rejoin, run `berthd rejoin` again")
 	}
 	if path := filepath.Join(dir, logFile); isMissingOrEmpty(path) {
-		return Untrusted(fmt.Errorf("the Raft log %s is missing or empty, but this node had one", path))
+		return Untrusted(fmt.Errorf("existing Raft log %s is now missing or empty", path))
 	}
 	return nil
 }

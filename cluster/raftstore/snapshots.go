@@ -12,6 +12,8 @@ import (
 	"sync"
 
 	"github.com/hashicorp/raft"
+
+	"berth/internal/words"
 )
 
 // snapshotStore is Raft's own snapshot store with protection for meta.json, which has no
@@ -67,7 +69,7 @@ func (s *snapshotStore) Open(id string) (*raft.SnapshotMeta, io.ReadCloser, erro
 		_, err = io.ReadFull(file, written)
 	}
 	if err == nil && !bytes.Equal(written, header) {
-		err = fmt.Errorf("its meta.json says %s, it was written as %s", header, written)
+		err = fmt.Errorf("meta.json has %s, but the snapshot header has %s", header, written)
 	}
 	if err != nil {
 		return nil, nil, errors.Join(err, file.Close())
@@ -94,7 +96,7 @@ func (s *snapshotStore) check() (uint64, error) {
 		return 0, err
 	}
 	if len(readable) < min(complete, retainedSnapshots) {
-		return 0, fmt.Errorf("one of %d in %s has a meta.json that can't be read", complete, s.dir)
+		return 0, fmt.Errorf("unreadable meta.json in %s (%s)", s.dir, words.Count(complete, "snapshot"))
 	}
 	newest := uint64(0)
 	for _, meta := range readable {
@@ -114,7 +116,7 @@ func (s *snapshotStore) checkOne(id string) error {
 	defer state.Close()
 	n, err := io.Copy(io.Discard, state)
 	if err == nil && n != meta.Size {
-		err = fmt.Errorf("it has %d bytes, its meta.json says %d", n, meta.Size)
+		err = fmt.Errorf("size is %d bytes, but meta.json says %d", n, meta.Size)
 	}
 	return err
 }

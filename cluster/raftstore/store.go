@@ -19,6 +19,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"berth/internal/durablefile"
+	"berth/model/message"
 )
 
 const retainedSnapshots = 2
@@ -52,7 +53,7 @@ type Store struct {
 // gives ErrUntrusted and isn't changed.
 func Open(dir, nodeID string, logger hclog.Logger, fatal FatalError) (*Store, error) {
 	if err := errors.Join(os.MkdirAll(dir, 0o700), durablefile.SyncFolder(filepath.Dir(dir))); err != nil {
-		return nil, fmt.Errorf("create the folder of the Raft log: %w", err)
+		return nil, fmt.Errorf("create Raft directory: %w", err)
 	}
 	if err := checkOwner(dir, nodeID); err != nil {
 		return nil, err
@@ -69,7 +70,7 @@ func New(dir string, log LogStore, logger hclog.Logger, fatal FatalError) (*Stor
 	s := &Store{dir: dir, log: log, fatal: fatal}
 	files, err := raft.NewFileSnapshotStoreWithLogger(dir, retainedSnapshots, logger)
 	if err != nil {
-		return nil, errors.Join(fmt.Errorf("open the snapshots in %s: %w", dir, err), log.Close())
+		return nil, errors.Join(fmt.Errorf("open snapshots in %s: %w", dir, err), log.Close())
 	}
 	s.snapshots = &snapshotStore{FileSnapshotStore: files, dir: filepath.Join(dir, "snapshots"), writing: map[string]bool{}}
 	if err := s.checkHistory(); err != nil {
@@ -101,7 +102,7 @@ func (s *Store) Bootstrap(conf *raft.Config, transport raft.Transport) error {
 	if !exists {
 		alone := raft.Configuration{Servers: []raft.Server{{ID: conf.LocalID, Address: transport.LocalAddr()}}}
 		if err := raft.BootstrapCluster(conf, s, s, s.snapshots, transport, alone); err != nil {
-			return fmt.Errorf("make a cluster of one voter: %w", err)
+			return fmt.Errorf("bootstrap single-server cluster: %w", err)
 		}
 	}
 	return s.MarkOwner(string(conf.LocalID))
@@ -147,7 +148,7 @@ func (s *Store) call(verb string, operation func() error) error {
 	if verb == verbRead {
 		err = Untrusted(err)
 	}
-	s.fatal.Set(fmt.Errorf("this server stops, because its Raft log has failed: %w: check the disk, then start berthd again", err))
+	s.fatal.Set(message.Errorf("shutting down after Raft log failure: %w", err).Advise("Check the disk, then restart berthd"))
 	return err
 }
 
@@ -202,7 +203,7 @@ func (s *Store) StoreLogs(entries []*raft.Log) error {
 
 // DeleteRange deletes the log entries between two indexes, including both.
 func (s *Store) DeleteRange(from, to uint64) error {
-	return s.write("shorten", func() error { return s.log.DeleteRange(from, to) })
+	return s.write("truncate", func() error { return s.log.DeleteRange(from, to) })
 }
 
 // Set writes a value, such as Raft's vote.

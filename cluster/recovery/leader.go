@@ -66,7 +66,7 @@ func Finish(ctx context.Context, cluster Cluster, log *slog.Logger) {
 		pause := pollInterval
 		for _, target := range left.UnreadStores {
 			if err := readUnreadStore(ctx, cluster, target); err != nil && ctx.Err() == nil {
-				retry.Warn(log, "can't look for backups that are newer than the snapshot; retrying", err, "node", target)
+				retry.Warn(log, "failed to scan for backups newer than the snapshot; will retry", err, "node", target)
 				pause = readRetryInterval
 			}
 		}

@@ -3,7 +3,6 @@ package recovery
 import (
 	"cmp"
 	"context"
-	"errors"
 	"fmt"
 	"os"
 	"slices"
@@ -11,6 +10,7 @@ import (
 
 	"berth/internal/backupstore"
 	"berth/model"
+	"berth/model/message"
 )
 
 // Source is a store of backups that is read without a cluster.
@@ -29,7 +29,7 @@ func OpenSource(place string) (s Source, err error) {
 		return s, err
 	}
 	if s.accessKey, s.secretKey = os.Getenv("AWS_ACCESS_KEY_ID"), os.Getenv("AWS_SECRET_ACCESS_KEY"); s.accessKey == "" || s.secretKey == "" {
-		return s, errors.New("the login of the bucket is missing: set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY")
+		return s, message.Errorf("missing bucket credentials").Advise("Set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY")
 	}
 	s.ObjectStore, err = backupstore.OpenBucket(place, s.accessKey, s.secretKey)
 	return s, err
@@ -46,7 +46,8 @@ func (s Source) ChooseSnapshot(ctx context.Context, keys backupstore.Keys, id st
 		return none, err
 	}
 	claim, err := backupstore.ReadClaim(ctx, s)
-	all, advice := found.Items, "\nChoose one with --snapshot; `berthd backups ls "+s.Place+"` lists them"
+	const advice = "Choose a snapshot with --snapshot. To list them: `berthd backups ls %s`"
+	all := found.Items
 	// A former owner may have finished a snapshot after the takeover.
 	if own := slices.DeleteFunc(slices.Clone(all), func(x backupstore.Snapshot) bool { return x.Claim != claim.ID }); len(own) > 0 && id == "" {
 		all = own
@@ -57,15 +58,15 @@ func (s Source) ChooseSnapshot(ctx context.Context, keys backupstore.Keys, id st
 	case err != nil:
 		return none, err
 	case len(all)+found.Unreadable == 0:
-		return none, fmt.Errorf("%s has no snapshots", s.Place)
+		return none, fmt.Errorf("no snapshots found in %s", s.Place)
 	case len(all) == 0:
-		return none, fmt.Errorf("the key opens none of the snapshots in %s: it is the key of another cluster, or they are damaged", s.Place)
+		return none, fmt.Errorf("can't decrypt any snapshot in %s: the key is for a different cluster or the snapshots are corrupt", s.Place)
 	case id != "":
-		return none, fmt.Errorf("there is no snapshot %q%s", id, advice)
+		return none, message.Errorf("snapshot %q not found", id).Advise(advice, s.Place)
 	case found.Unreadable > 0:
-		return none, fmt.Errorf("%s has a damaged snapshot, which may be the newest%s", s.Place, advice)
+		return none, message.Errorf("a snapshot in %s is corrupt and may be the latest", s.Place).Advise(advice, s.Place)
 	case slices.ContainsFunc(all, func(x backupstore.Snapshot) bool { return x.Header.Cluster != all[0].Header.Cluster }):
-		return none, fmt.Errorf("%s has snapshots of several clusters%s", s.Place, advice)
+		return none, message.Errorf("%s has snapshots from multiple clusters", s.Place).Advise(advice, s.Place)
 	}
 	slices.SortStableFunc(all, func(a, b backupstore.Snapshot) int { return cmp.Compare(a.Header.Incarnation, b.Header.Incarnation) })
 	return all[len(all)-1], nil

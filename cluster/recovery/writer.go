@@ -86,7 +86,7 @@ func (w *Writer) tryWrite(ctx context.Context, cluster Cluster, view state.View,
 		a.retryPause = min(max(2*lastPause, minRetryPause), maxRetryPause)
 	}
 	if err != nil && ctx.Err() == nil {
-		retry.Warn(w.Log, "can't store a snapshot; retrying", err, "after", a.retryPause)
+		retry.Warn(w.Log, "failed to store snapshot; will retry", err, "after", a.retryPause)
 	}
 	return a
 }
@@ -129,7 +129,7 @@ func (w *Writer) write(ctx context.Context, cluster Cluster, view state.View, ta
 // Warning describes the failure of the last attempt; empty: there is none, or this server isn't the leader.
 func (w *Writer) Warning() string {
 	if failure := w.failure.Load(); failure != nil {
-		return "can't store snapshots of the cluster, so a recovery would lack the latest changes: " + failure.Message
+		return "can't store cluster snapshots, so a restore would lose recent changes: " + failure.Message
 	}
 	return ""
 }

@@ -21,7 +21,7 @@ const (
 )
 
 // errOutdated ends an attempt whose task the dispatcher is about to cancel.
-var errOutdated = model.Errorf(model.CodeUnavailable, "the original or the bucket was removed")
+var errOutdated = model.Errorf(model.CodeUnavailable, "source data or bucket was removed")
 
 // attempt is one try of a task. It continues with what earlier attempts have left on the target.
 type attempt struct {
@@ -36,7 +36,7 @@ type attempt struct {
 func (a *attempt) run(ctx context.Context) (success state.Command, err error) {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
-	a.watchdog = time.AfterFunc(a.maxSilence(), func() { cancel(fmt.Errorf("%s has stood still for minutes", describeTask(a.view, a.task))) })
+	a.watchdog = time.AfterFunc(a.maxSilence(), func() { cancel(fmt.Errorf("%s stalled", describeTask(a.view, a.task))) })
 	defer a.watchdog.Stop()
 	if a.backup != nil {
 		success, err = a.workOnBackup(ctx)
@@ -82,7 +82,7 @@ func (e *endError) Unwrap() error { return e.cause }
 func (e *endError) Error() string {
 	switch text := model.ErrorOf(e.cause).Message; {
 	case errors.Is(e.cause, link.ErrBroken), errors.Is(e.cause, link.ErrNotSent):
-		return "the connection to " + e.end + " is broken"
+		return "lost connection to " + e.end
 	case strings.Contains(text, e.end):
 		return text
 	default:
@@ -113,7 +113,7 @@ func describeEnd(view state.View, end string) string {
 
 func describeTask(view state.View, t task) string {
 	if t.from == t.to {
-		return "the work of " + describeEnd(view, t.to)
+		return "operation on " + describeEnd(view, t.to)
 	}
-	return "the transfer from " + describeEnd(view, t.from) + " to " + describeEnd(view, t.to)
+	return "transfer from " + describeEnd(view, t.from) + " to " + describeEnd(view, t.to)
 }

@@ -107,7 +107,7 @@ func (p *dispatcher) start(ctx context.Context, t task) {
 	p.work.Go(func() {
 		defer cancel()
 		pause := repeatPause
-		_ = p.OnPanic.Guard("the transfer of a volume", func() error { pause = p.runTask(ctx, t); return nil }) // OnPanic reports the error
+		_ = p.OnPanic.Guard("volume transfer", func() error { pause = p.runTask(ctx, t); return nil }) // OnPanic reports the error
 		p.mu.Lock()
 		defer p.mu.Unlock()
 		e.repeatAt = time.Now().Add(pause)

@@ -131,7 +131,7 @@ func sendVerified(w io.Writer, want digest.Digest, read func(offset int64) ([]by
 		offset += int64(len(data))
 	}
 	if !verifier.Verified() {
-		return fmt.Errorf("its data doesn't match digest %s", want)
+		return fmt.Errorf("content doesn't match digest %s", want)
 	}
 	return nil
 }

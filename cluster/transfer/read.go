@@ -25,14 +25,15 @@ const readTimeout = 30 * time.Second
 func ReadUpload(ctx context.Context, c Reader, upload *model.Upload, offset int64) ([]byte, error) {
 	view := c.View()
 	server, saved := view.Node(upload.Node), state.BackupToRead(view, state.UploadOf(upload.ID))
-	failure := error(model.Errorf(model.CodeNotFound, "the uploaded files no longer exist: upload them again, for a new instance"))
+	failure := error(model.Errorf(model.CodeNotFound, "uploaded files no longer exist").Advise("Create a new instance to upload them again"))
 	if server != nil && (server.Reachable || saved == nil) {
 		data, err := readOriginalUpload(ctx, c, upload, offset)
 		switch code := model.CodeOf(err); {
 		case err == nil || code == model.CodeInvalid:
 			return data, err
 		case code != model.CodeNotFound && server.FencedAt.IsZero():
-			failure = model.Errorf(model.CodeUnavailable, "only server %s has the uploaded files, and it fails: %s", server.Name, model.ErrorOf(err).Message)
+			failure = model.Errorf(model.CodeUnavailable, "can't read uploaded files from server %s, which has the only copy: %s",
+				server.Name, model.ErrorOf(err).Message)
 		}
 	}
 	if saved == nil {
@@ -63,7 +64,7 @@ func ReadBlobBackup(ctx context.Context, c Reader, image *model.ImageName, diges
 	i := slices.IndexFunc(image.Blobs, func(b model.ImageBlob) bool { return b.Digest == digest })
 	saved := state.BackupToRead(c.View(), state.BlobOf(image, digest))
 	if i < 0 || saved == nil {
-		return part, model.Errorf(model.CodeNotFound, "blob %.80q has no backup", digest)
+		return part, model.Errorf(model.CodeNotFound, "no backup found for blob %.80q", digest)
 	}
 	part.Size = image.Blobs[i].Bytes
 	part.Data, err = readBackup(ctx, c, saved, offset, part.Size)
@@ -84,7 +85,7 @@ func readBackup(ctx context.Context, c Reader, b *model.Backup, offset, size int
 		data, err = backupstore.OpenOutputs(objects, c).ReadAt(ctx, b.ID, b.Head, offset)
 	}
 	if err != nil {
-		return nil, model.Errorf(model.CodeUnavailable, "can't read the backup in %s: %s", describeEnd(view, b.Target), model.ErrorOf(err).Message)
+		return nil, model.Errorf(model.CodeUnavailable, "can't read backup from %s: %s", describeEnd(view, b.Target), model.ErrorOf(err).Message)
 	}
 	return data, nil
 }

@@ -29,7 +29,7 @@ func (d *Driver) runTask(ctx context.Context, t task) time.Duration {
 	case ctx.Err() != nil:
 		return 0
 	case err != nil:
-		d.Log.Warn("a transfer has failed", "work", t.kind, "kind", t.subject.Kind, "of", t.subject.ID, "error", err)
+		d.Log.Warn("transfer failed", "work", t.kind, "kind", t.subject.Kind, "of", t.subject.ID, "error", err)
 		err = d.recordFailure(ctx, t, err)
 	case success == nil: // a check
 		return checkWindow
@@ -45,7 +45,7 @@ func (d *Driver) runTask(ctx context.Context, t task) time.Duration {
 // repeatAttempts returns the command that records the success, or the last error.
 func (d *Driver) repeatAttempts(ctx context.Context, t task) (state.Command, error) {
 	limit := taskTime + time.Duration(t.dataMiB)*taskTimePerMiB
-	ctx, cancel := context.WithTimeoutCause(ctx, limit, fmt.Errorf("%s hasn't ended within %s", describeTask(d.Cluster.View(), t), words.Duration(limit)))
+	ctx, cancel := context.WithTimeoutCause(ctx, limit, fmt.Errorf("%s timed out after %s", describeTask(d.Cluster.View(), t), words.Duration(limit)))
 	defer cancel()
 	var failingSince time.Time
 	for failures, interruptions := 0, 0; ctx.Err() == nil; retry.Sleep(ctx, retry.Backoff(failures), nil) {

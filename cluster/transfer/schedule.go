@@ -60,13 +60,13 @@ func (d *Driver) proposeDue(ctx context.Context, isEarly func(scanned, present s
 		if scanned, at = d.Cluster.View(), time.Now(); !d.IsLeader() {
 			continue
 		}
-		err := d.OnPanic.Guard("the schedule of moves and backups", func() error {
+		err := d.OnPanic.Guard("move and backup scheduling", func() error {
 			due := scan(scanned, d.Now())
 			pause = min(max(minScanPause, pausePerScanTime*time.Since(at)), maxScanPause)
 			return d.proposeAll(ctx, due)
 		})
 		if err != nil {
-			d.Log.Debug("due moves and backups wait for the next scan", "error", err)
+			d.Log.Debug("deferring moves and backups to the next scan", "error", err)
 		}
 	}
 }

@@ -71,11 +71,11 @@ func NewAuthority(now time.Time) (*Authority, error) {
 	}
 	der, err := x509.CreateCertificate(rand.Reader, template, template, key.Public(), key)
 	if err != nil {
-		return nil, fmt.Errorf("make the cluster's authority: %w", err)
+		return nil, fmt.Errorf("create cluster CA: %w", err)
 	}
 	certificate, err := x509.ParseCertificate(der)
 	if err != nil {
-		return nil, fmt.Errorf("make the cluster's authority: %w", err)
+		return nil, fmt.Errorf("create cluster CA: %w", err)
 	}
 	return &Authority{certificate: certificate, key: key}, nil
 }
@@ -85,11 +85,11 @@ func ParseAuthority(text []byte) (*Authority, error) {
 	key, certificates, err := parsePEM(text)
 	switch {
 	case err != nil:
-		return nil, fmt.Errorf("read the cluster's authority: %w", err)
+		return nil, fmt.Errorf("read cluster CA: %w", err)
 	case key == nil || len(certificates) != 1:
-		return nil, errors.New("read the cluster's authority: it must be one certificate and its key")
+		return nil, errors.New("read cluster CA: expected one certificate and its key")
 	case !certificates[0].IsCA || !key.PublicKey.Equal(certificates[0].PublicKey):
-		return nil, errors.New("read the cluster's authority: the certificate isn't an authority's, or the key isn't its own")
+		return nil, errors.New("read cluster CA: not a CA certificate, or the key doesn't match")
 	}
 	return &Authority{certificate: certificates[0], key: key}, nil
 }
@@ -122,7 +122,7 @@ func (a *Authority) Issue(key crypto.PublicKey, peer Peer, now time.Time) (chain
 		return nil, err
 	}
 	if public, ok := key.(*ecdsa.PublicKey); !ok || public.Curve != elliptic.P256() {
-		return nil, fmt.Errorf("a certificate for %s: its key must be ECDSA on P-256, not %T", peer, key)
+		return nil, fmt.Errorf("issue certificate for %s: key must be ECDSA P-256 (got %T)", peer, key)
 	}
 	end := now.Add(nodeValidity)
 	if end.After(a.certificate.NotAfter) {
@@ -139,12 +139,12 @@ func (a *Authority) Issue(key crypto.PublicKey, peer Peer, now time.Time) (chain
 	}
 	group, err := asn1.Marshal(a.raftGroup)
 	if err != nil {
-		return nil, fmt.Errorf("encode the Raft group for certificates: %w", err)
+		return nil, fmt.Errorf("encode Raft group: %w", err)
 	}
 	template.ExtraExtensions = []pkix.Extension{{Id: raftGroupExtension, Value: group}}
 	der, err := x509.CreateCertificate(rand.Reader, template, a.certificate, key, a.key)
 	if err != nil {
-		return nil, fmt.Errorf("make a certificate for %s: %w", peer, err)
+		return nil, fmt.Errorf("issue certificate for %s: %w", peer, err)
 	}
 	return append(certificatePEM(der), certificatePEM(a.certificate.Raw)...), nil
 }
@@ -168,24 +168,24 @@ func parsePEM(text []byte) (key *ecdsa.PrivateKey, certificates []*x509.Certific
 		block, text = pem.Decode(text)
 		switch {
 		case block == nil && len(bytes.TrimSpace(text)) > 0:
-			return nil, nil, errors.New("a part of it isn't PEM: it is damaged")
+			return nil, nil, errors.New("invalid PEM data")
 		case block == nil:
 			return key, certificates, nil
 		case block.Type == certificateBlock:
 			certificate, err := x509.ParseCertificate(block.Bytes)
 			if err != nil {
-				return nil, nil, fmt.Errorf("a certificate in it is damaged: %w", err)
+				return nil, nil, fmt.Errorf("invalid certificate: %w", err)
 			}
 			certificates = append(certificates, certificate)
 		case block.Type == keyBlock && key == nil:
 			parsed, err := x509.ParsePKCS8PrivateKey(block.Bytes)
 			ec, ok := parsed.(*ecdsa.PrivateKey)
 			if err != nil || !ok || ec.Curve != elliptic.P256() {
-				return nil, nil, errors.New("the key in it is damaged or of another kind than ECDSA on P-256")
+				return nil, nil, errors.New("key is corrupt or isn't ECDSA P-256")
 			}
 			key = ec
 		default:
-			return nil, nil, fmt.Errorf("it has a part that doesn't belong there (%q)", block.Type)
+			return nil, nil, fmt.Errorf("unexpected PEM block %q", block.Type)
 		}
 	}
 }
@@ -212,10 +212,10 @@ func (a *Authority) HasRaftGroupOf(certificate *x509.Certificate) bool {
 func RaftGroupOf(certificate *x509.Certificate) (group model.RaftGroup, err error) {
 	i := slices.IndexFunc(certificate.Extensions, func(e pkix.Extension) bool { return e.Id.Equal(raftGroupExtension) })
 	if i < 0 {
-		return group, errors.New("the certificate has no Raft group")
+		return group, errors.New("certificate has no Raft group")
 	}
 	if _, err := asn1.Unmarshal(certificate.Extensions[i].Value, &group); err != nil {
-		return group, fmt.Errorf("read the Raft group in a certificate: %w", err)
+		return group, fmt.Errorf("read Raft group from certificate: %w", err)
 	}
 	return group, nil
 }

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"berth/internal/durablefile"
+	"berth/model/message"
 )
 
 // Identity is the private key of a node with its certificate. An Identity is immutable; a
@@ -26,7 +27,7 @@ type Identity struct {
 func NewKey() (*ecdsa.PrivateKey, error) {
 	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
 	if err != nil {
-		return nil, fmt.Errorf("make a key: %w", err)
+		return nil, fmt.Errorf("generate key: %w", err)
 	}
 	return key, nil
 }
@@ -36,23 +37,23 @@ func NewKey() (*ecdsa.PrivateKey, error) {
 func NewIdentity(key *ecdsa.PrivateKey, chain []byte) (*Identity, error) {
 	_, certificates, err := parsePEM(chain)
 	if err != nil {
-		return nil, fmt.Errorf("read this node's certificate: %w", err)
+		return nil, fmt.Errorf("read node certificate: %w", err)
 	}
 	return newIdentity(key, certificates)
 }
 
 func newIdentity(key *ecdsa.PrivateKey, certificates []*x509.Certificate) (*Identity, error) {
 	if key == nil || len(certificates) != 2 {
-		return nil, errors.New("an identity needs a key and two certificates, the node's and the authority's")
+		return nil, errors.New("node identity requires a key, a node certificate and a CA certificate")
 	}
 	leaf, authority := certificates[0], certificates[1]
 	if !key.PublicKey.Equal(leaf.PublicKey) {
-		return nil, errors.New("this node's certificate is for another key")
+		return nil, errors.New("node certificate doesn't match its key")
 	}
 	// Verify at the last valid moment instead of now, so that an expired certificate passes.
 	peer, err := VerifyCertificate(leaf, authority, leaf.NotAfter)
 	if err != nil {
-		return nil, fmt.Errorf("this node's certificate: %w", err)
+		return nil, fmt.Errorf("verify node certificate: %w", err)
 	}
 	return &Identity{key, leaf, authority, peer}, nil
 }
@@ -83,8 +84,8 @@ func (i *Identity) IsDue(now time.Time) bool {
 // afterLeak is the advice in that error: what to do if somebody else has read the secret.
 func ReadKeyFile(path, afterLeak string) ([]byte, error) {
 	if info, err := os.Stat(path); err == nil && info.Mode().Perm()&0o077 != 0 {
-		return nil, fmt.Errorf("other users can read %s (mode %04o): run chmod 600 on the file; if somebody may have read it, also %s",
-			path, info.Mode().Perm(), afterLeak)
+		return nil, message.Errorf("%s is accessible to other users (mode %04o)", path, info.Mode().Perm()).
+			Advise("Run chmod 600 on it. If someone may have read it, also %s", afterLeak)
 	}
 	return os.ReadFile(path)
 }
@@ -92,17 +93,18 @@ func ReadKeyFile(path, afterLeak string) ([]byte, error) {
 // LoadIdentity reads the file from Save, or returns fs.ErrNotExist. Errors never contain the
 // key.
 func LoadIdentity(path string) (*Identity, error) {
-	text, err := ReadKeyFile(path, "replace the key of the node (berth admin node reset-key NODE)")
+	text, err := ReadKeyFile(path, "reset the node key (berth admin node reset-key NODE)")
 	if err != nil {
-		return nil, fmt.Errorf("read this node's identity: %w", err)
+		return nil, fmt.Errorf("read node identity: %w", err)
 	}
 	key, certificates, err := parsePEM(text)
 	if err != nil {
-		return nil, fmt.Errorf("%s doesn't contain this node's identity: %w: restore a copy of the file, or run berthd rejoin on a server", path, err)
+		return nil, message.Errorf("invalid node identity in %s: %w", path, err).
+			Advise("Restore the file from a backup or, if this node is a server, run `berthd rejoin`")
 	}
 	i, err := newIdentity(key, certificates)
 	if err != nil {
-		return nil, fmt.Errorf("%s: %w: restore a copy of the file", path, err)
+		return nil, message.Errorf("%s: %w", path, err).Advise("Restore the file from a backup")
 	}
 	return i, nil
 }
@@ -112,7 +114,7 @@ func LoadIdentity(path string) (*Identity, error) {
 func (i *Identity) Save(path string) error {
 	text := append(keyPEM(i.key), certificatePEM(i.leaf.Raw)...)
 	if err := durablefile.Write(path, append(text, certificatePEM(i.authority.Raw)...)); err != nil {
-		return fmt.Errorf("write this node's identity: %w", err)
+		return fmt.Errorf("write node identity: %w", err)
 	}
 	return nil
 }

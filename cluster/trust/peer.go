@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"berth/internal/words"
+	"berth/model/message"
 )
 
 // The roles of nodes.
@@ -28,7 +29,7 @@ var nodeID = regexp.MustCompile(`^[A-Za-z0-9][A-Za-z0-9._-]{0,127}$`)
 
 func (p Peer) uri() (*url.URL, error) {
 	if p.Role != Server && p.Role != Worker || !nodeID.MatchString(p.Node) {
-		return nil, fmt.Errorf("a certificate can't contain the role %q and the id %q", p.Role, p.Node)
+		return nil, fmt.Errorf("invalid certificate role %q or node ID %q", p.Role, p.Node)
 	}
 	return &url.URL{Scheme: "berth", Host: p.Role, Path: "/" + p.Node}, nil
 }
@@ -42,25 +43,27 @@ func peerOf(certificate *x509.Certificate) (Peer, error) {
 			return p, nil
 		}
 	}
-	return Peer{}, fmt.Errorf("%w: it contains no node", ErrUnknownAuthority)
+	return Peer{}, fmt.Errorf("%w: no node identity found", ErrUnknownAuthority)
 }
 
 // Errors of VerifyCertificate.
 var (
 	// ErrUnknownAuthority says that another authority has issued the certificate.
-	ErrUnknownAuthority = errors.New("the certificate isn't from this cluster's authority")
+	ErrUnknownAuthority = errors.New("certificate isn't signed by this cluster's CA")
 	// ErrExpired says that the certificate was valid and has expired.
-	ErrExpired = errors.New("the certificate has expired")
+	ErrExpired = errors.New("certificate expired")
 	// ErrNotYetValid says that the validity begins in the future, so the clock of this node or
 	// of the issuer is wrong.
-	ErrNotYetValid = errors.New("the certificate isn't valid yet: check the clock of both nodes")
+	ErrNotYetValid = errors.New("certificate isn't valid yet")
 )
 
 // VerifyCertificate returns the node that a certificate of the authority names. With ErrExpired
 // it returns the Peer too. It doesn't check whether the node is still a member.
 func VerifyCertificate(certificate, authority *x509.Certificate, now time.Time) (Peer, error) {
 	if now.Before(certificate.NotBefore) && certificate.CheckSignatureFrom(authority) == nil {
-		return Peer{}, fmt.Errorf("%w (it begins at %s, here it is %s)", ErrNotYetValid, words.ExactTime(certificate.NotBefore), words.ExactTime(now))
+		return Peer{}, message.Errorf("%w (valid from %s, local time is %s)",
+			ErrNotYetValid, words.ExactTime(certificate.NotBefore), words.ExactTime(now)).
+			Advise("Check the clocks on both nodes")
 	}
 	expired := now.After(certificate.NotAfter)
 	at := now

@@ -2,12 +2,13 @@ package trust
 
 import (
 	"crypto/rand"
-	"errors"
 	"fmt"
 	"hash/crc32"
 	"io"
 	"regexp"
 	"strings"
+
+	"berth/model/message"
 )
 
 // Token is a join token. It also names the authority of the cluster: the joining host checks
@@ -58,7 +59,7 @@ var (
 // tokenLength is the length of a token's text, the same for both roles.
 const tokenLength = len("berth-server-") + 10 + len("-") + 26 + len("-") + 64 + len("-") + 8
 
-const copyHint = "copy the complete token from the output of berth admin cluster token create"
+const copyHint = "Copy the full token printed by `berth admin cluster token create`"
 
 // TokenID returns the id of the join token in a text that has the secret of the token; "" for any other text, also
 // for the name of a host such as berth-server-1.
@@ -76,13 +77,13 @@ func ParseToken(text string) (Token, error) {
 	parts := tokenPattern.FindStringSubmatch(text)
 	switch {
 	case text == "":
-		return Token{}, errors.New("the token is empty: " + copyHint)
+		return Token{}, message.Errorf("join token is empty").Advise(copyHint)
 	case !tokenPrefix.MatchString(text):
-		return Token{}, fmt.Errorf("this isn't a join token (join tokens begin with berth-%s- or berth-%s-): %s", Server, Worker, copyHint)
+		return Token{}, message.Errorf("not a join token: must start with berth-%s- or berth-%s-", Server, Worker).Advise(copyHint)
 	case parts == nil && len(text) < tokenLength:
-		return Token{}, errors.New("the token is cut off: " + copyHint)
+		return Token{}, message.Errorf("join token is truncated").Advise(copyHint)
 	case parts == nil || checksum(strings.TrimSuffix(text, "-"+parts[5])) != parts[5]:
-		return Token{}, errors.New("the token contains a typing error: " + copyHint)
+		return Token{}, message.Errorf("join token has a typo").Advise(copyHint)
 	}
 	return Token{Role: parts[1], ID: parts[2], Secret: parts[3], Authority: parts[4]}, nil
 }

@@ -35,10 +35,10 @@ func runTarOut(path string, w io.Writer) (code int) {
 	}
 	_, err := archive.Pack(w, func(err error) { code = exitCodeOf(err) }, archive.Source{Path: path, Name: name})
 	if errors.Is(err, fs.ErrNotExist) {
-		return exitCodeOf(fmt.Errorf("%s doesn't exist", path))
+		return exitCodeOf(fmt.Errorf("%s: no such file or directory", path))
 	}
 	if err != nil {
-		return exitCodeOf(fmt.Errorf("write the archive of %s: %w", path, err))
+		return exitCodeOf(fmt.Errorf("archive %s: %w", path, err))
 	}
 	return code
 }
@@ -51,7 +51,7 @@ func runTarIn(dir string, r io.Reader) error {
 		_, err = archive.Unpack(plain, dir, archive.Options{Trusted: true, Skip: func(*tar.Header, string) {}})
 	}
 	if err != nil {
-		return fmt.Errorf("unpack in %s: %w", dir, err)
+		return fmt.Errorf("extract to %s: %w", dir, err)
 	}
 	// Read the padding, so that the sender doesn't fail.
 	_, _ = io.Copy(io.Discard, plain)

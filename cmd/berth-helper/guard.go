@@ -41,7 +41,7 @@ func runGuard(args []string) error {
 	switch {
 	case err != nil:
 	case !filepath.IsAbs(a.dir) || !filepath.IsAbs(a.socket) || flags.NArg() > 0:
-		err = errors.New("--dir and --socket with absolute paths are required; --daemon is the only other option")
+		err = errors.New("--dir and --socket are required and must be absolute paths (the only other flag is --daemon)")
 	case a.daemon:
 		err = startGuard(a)
 	default:

@@ -31,7 +31,7 @@ func startGuard(a guardArgs) error {
 	s, err := client.Status(ctx)
 	for attempt := 0; err != nil && attempt < 2; attempt++ {
 		if pid := guard.LockHolder(a.dir); pid > 1 && attempt > 0 {
-			fmt.Printf("the guard of %s (pid %d) doesn't answer and is killed\n", a.dir, pid)
+			fmt.Printf("killing unresponsive guard for %s (pid %d)\n", a.dir, pid)
 			_ = unix.Kill(pid, unix.SIGKILL)
 			retry.Poll(ctx, guardPollInterval, guardStartTimeout, func() bool { return guard.LockHolder(a.dir) == 0 })
 		}
@@ -46,9 +46,9 @@ func startGuard(a guardArgs) error {
 		})
 	}
 	if err != nil {
-		return fmt.Errorf("the guard doesn't answer: %w; the end of its log: %s", err, logTail(guardLog(a.dir)))
+		return fmt.Errorf("guard isn't responding: %w (last log lines: %s)", err, logTail(guardLog(a.dir)))
 	}
-	fmt.Printf("the guard of %s is running: pid %d\n", a.dir, s.Pid)
+	fmt.Printf("guard for %s is running (pid %d)\n", a.dir, s.Pid)
 	return nil
 }
 

@@ -39,32 +39,32 @@ const usage = `usage:
   berth-helper init [--stop-signal NUMBER] -- COMMAND [ARGUMENT...]
                                                run a command as PID 1
   berth-helper driver DIR[:DIR] -- COMMAND [ARGUMENT...]
-                                               add the GPU driver's libraries to the files of the
-                                               dynamic loader, then become the command
+                                               add the GPU driver libraries to the dynamic loader
+                                               config, then exec the command
   berth-helper models DIR... -- COMMAND [ARGUMENT...]
-                                               link the files of shared Hugging Face caches into
-                                               the user's cache, then become the command
+                                               link shared Hugging Face caches into the user's
+                                               cache, then exec the command
   berth-helper gang --port N [--launcher] -- COMMAND [ARGUMENT...]
-                                               set up SSH between the jobs of a gang, then
-                                               become the command; a launcher waits for all jobs
-  berth-helper log MAXBYTES:FILE               write fd 3 and fd 4 to a file of bounded size
-  berth-helper pause [NOTE]                    wait for TERM or INT
-  berth-helper sh [ARGUMENT...]                run bash, or sh if there is no bash
-  berth-helper user USER[:GROUP]               describe a user as JSON
-  berth-helper diagnose CODE COMMAND...        say why a command has ended with an exit code
-  berth-helper list PATH                       describe a file or a directory as JSON
-  berth-helper tar-out PATH                    write a file or directory to stdout as a tar
-  berth-helper tar-in DIR                      unpack a tar from stdin in a directory
-  berth-helper sshd --port N --dir DIR         serve SSH for the keys in $BERTH_SSH_KEY and in the
-                                               file $BERTH_AUTHORIZED_KEYS
-  berth-helper sshd --gang                     serve SSH to the jobs of a gang on the socket fd 3
-  berth-helper ssh                             serve SSH to one client on stdin and stdout
-  berth-helper terminal NAME [COMMAND...]      show a kept terminal, which starts with the command;
-                                               without a command: end the terminal
+                                               set up SSH between a gang's ranks, then exec the
+                                               command (--launcher waits for all ranks first)
+  berth-helper log MAXBYTES:FILE               write fd 3 and fd 4 to a size-capped file
+  berth-helper pause [NOTE]                    wait for SIGTERM or SIGINT
+  berth-helper sh [ARGUMENT...]                run bash, falling back to sh
+  berth-helper user USER[:GROUP]               print user details as JSON
+  berth-helper diagnose CODE COMMAND...        explain a command's exit code
+  berth-helper list PATH                       list a file or directory as JSON
+  berth-helper tar-out PATH                    write a file or directory to stdout as a tar archive
+  berth-helper tar-in DIR                      extract a tar archive from stdin into DIR
+  berth-helper sshd --port N --dir DIR         run an SSH server for the keys in $BERTH_SSH_KEY and
+                                               the file $BERTH_AUTHORIZED_KEYS
+  berth-helper sshd --gang                     run an SSH server for a gang's ranks on socket fd 3
+  berth-helper ssh                             serve one SSH connection on stdin and stdout
+  berth-helper terminal NAME [COMMAND...]      attach to a persistent terminal, starting COMMAND if
+                                               it's new; without COMMAND, close the terminal
   berth-helper guard --dir D --socket S [--daemon]
-                                               end the processes of runs when their time is over
-  berth-helper layer REQUEST                   write the changes of a container to stdout as a layer
-  berth-helper find-secrets DIR                search files for the fingerprints on stdin
+                                               kill runs that reach their deadline
+  berth-helper layer REQUEST                   write a container's changes to stdout as an image layer
+  berth-helper find-secrets DIR                scan files for the secret fingerprints on stdin
   berth-helper version`
 
 func main() {
@@ -143,7 +143,7 @@ func runTool(args []string) int {
 
 func runSSHD(port, dir string) int {
 	if number, err := strconv.Atoi(port); err != nil || number < 0 || number > 65535 {
-		fmt.Fprintf(os.Stderr, "berth-helper sshd: %q is not a port\n", port)
+		fmt.Fprintf(os.Stderr, "berth-helper sshd: invalid port %q\n", port)
 		return 2
 	}
 	return exitCodeOf(sshd.Serve(port, dir))

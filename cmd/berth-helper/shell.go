@@ -13,6 +13,6 @@ import (
 func runShell(args []string) int {
 	shell := account.FindShell()
 	err := syscall.Exec(shell, append([]string{shell}, args...), os.Environ()) // #nosec G204 -- the user's command in the user's container
-	fmt.Fprintf(os.Stderr, "berth: the image has no shell that can run (%s: %v): name a program and its arguments as separate words\n", shell, err)
+	fmt.Fprintf(os.Stderr, "berth: image has no working shell (%s: %v)\nPass the command and its arguments separately, not as one quoted string\n", shell, err)
 	return diagnose.ExitNotFound
 }

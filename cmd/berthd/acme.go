@@ -14,7 +14,7 @@ func (p *components) openACME(ctx context.Context) error {
 	dir := filepath.Join(p.config.DataDir, "acme")
 	if p.daemon.Server == nil {
 		if err := os.RemoveAll(dir); err != nil {
-			p.log.Warn("this worker can't delete the keys of the certificates from its time as a server", "error", err)
+			p.log.Warn("failed to delete ACME keys left over from this node's server role", "error", err)
 		}
 		return nil
 	}
@@ -50,7 +50,7 @@ func (p *components) runACME(ctx context.Context) error {
 			err = manager.Serve(ctx, l)
 		}
 		if err != nil {
-			p.log.Error("this server can't answer the challenges of the certificate authority", "error", err)
+			p.log.Error("can't serve ACME challenges", "error", err)
 		}
 	}()
 	return manager.Run(ctx)

@@ -40,7 +40,7 @@ func (p *components) watchAddress(ctx context.Context) error {
 		// A server whose port for other nodes is closed isn't restarted.
 		isAlone := isServer && p.daemon.Server.Address() == ""
 		if present != last && !isAlone {
-			return fmt.Errorf("%w: the address of this node has changed from %s to %s", cluster.ErrRestart, cmp.Or(last, "none"), present)
+			return fmt.Errorf("%w: node address changed from %s to %s", cluster.ErrRestart, cmp.Or(last, "none"), present)
 		}
 		last = present
 	}

@@ -13,7 +13,7 @@ func (p *components) configureAPI(h *daemon.Host) error {
 	h.API.RequestsPerSecond, h.API.LocalURL, h.API.PublicURL = int(c.Limits.RequestsPerSecond), c.LocalURL(), c.PublicURL()
 	if p.daemon.Server == nil {
 		if c.TLS.API || c.Proxy.URL != "" {
-			p.log.Warn("tls.api and [proxy] have no effect on a worker: only servers serve the API to other nodes")
+			p.log.Warn("ignoring tls.api and [proxy] on a worker: only servers expose the API")
 		}
 		return nil
 	}

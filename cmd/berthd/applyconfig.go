@@ -22,7 +22,7 @@ func (p *components) applyConfig(ctx context.Context, c config.Config) error {
 	p.runtime.SetImagePolicy(prepared.images)
 	p.network.SetPolicy(prepared.network)
 	if _, err := p.network.Repair(ctx); err != nil {
-		p.log.Warn("the firewall of the containers can't be updated; it will be tried again", "error", err)
+		p.log.Warn("failed to update container firewall rules; will retry", "error", err)
 	}
 	p.daemon.Agent.Reconfigure(agentSettings(c))
 	p.daemon.API.Gate.SetRequestsPerSecond(int(c.Limits.RequestsPerSecond))

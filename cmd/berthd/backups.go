@@ -17,28 +17,30 @@ import (
 	"berth/internal/config"
 	"berth/internal/words"
 	"berth/model"
+	"berth/model/message"
 )
 
-const storeHelp = `STORE is the URL of a bucket, whose login is in the variables AWS_ACCESS_KEY_ID and
-AWS_SECRET_ACCESS_KEY, or the folder volumes/backups in the data directory of a node.`
+const storeHelp = `STORE is a bucket URL or the volumes/backups directory in a node's data directory.
+For a bucket, set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY.`
 
 // backupsCommand returns berthd backups, which reads a store without a cluster.
 func backupsCommand() *cobra.Command {
-	cmd := groupCommand("backups", "Read backups of volumes, logs, results and snapshots without a cluster")
-	cmd.Long = `These commands need only the cluster's secret.key and a STORE, which they never change.
+	cmd := groupCommand("backups", "Read backups and snapshots without a running cluster")
+	cmd.Long = `Read volume, log and results backups and cluster snapshots without a running cluster.
+You only need the cluster's secret.key and a STORE. These commands never modify the STORE.
 
 ` + storeHelp
-	cmd.PersistentFlags().String("key-file", filepath.Join(config.Default().DataDir, "secret.key"), "the cluster's secret.key")
+	cmd.PersistentFlags().String("key-file", filepath.Join(config.Default().DataDir, "secret.key"), "path to the cluster's secret.key")
 	snapshot := &cobra.Command{
-		Use: "snapshot STORE FILE", Short: "Write the newest snapshot of the cluster to a new file", Args: cobra.ExactArgs(2),
+		Use: "snapshot STORE FILE", Short: "Save the latest cluster snapshot to a new file", Args: cobra.ExactArgs(2),
 		Example: "  berthd backups snapshot https://s3.example.com/lab lab.snapshot", RunE: withStore(storeReader.extractSnapshot),
 	}
-	snapshot.Flags().String("snapshot", "", "`id` of the snapshot; default: the newest")
+	snapshot.Flags().String("snapshot", "", "snapshot `ID` (default: the latest)")
 	cmd.AddCommand(snapshot, &cobra.Command{
-		Use: "ls STORE", Short: "List the backups and the snapshots", Args: cobra.ExactArgs(1),
+		Use: "ls STORE", Short: "List backups and snapshots", Args: cobra.ExactArgs(1),
 		Example: "  berthd backups ls https://s3.example.com/lab --key-file secret.key", RunE: withStore(storeReader.listContent),
 	}, &cobra.Command{
-		Use: "extract STORE BACKUP FILE", Short: "Write a backup to a new file: an ext4 image, a log, or a tar archive of results", Args: cobra.ExactArgs(3),
+		Use: "extract STORE BACKUP FILE", Short: "Extract a backup to a new file (ext4 image, log or results tarball)", Args: cobra.ExactArgs(3),
 		Example: "  berthd backups extract https://s3.example.com/lab 019b6f1e-52c0-8d41-a3f7-0c9e4b7d2a65 nb.img", RunE: withStore(storeReader.extractBackup),
 	})
 	return cmd
@@ -58,7 +60,7 @@ func withStore(run func(storeReader, []string) error) func(*cobra.Command, []str
 	return func(cmd *cobra.Command, args []string) (err error) {
 		r := storeReader{cmd: cmd, place: args[0], keyFile: cmd.Flag("key-file").Value.String()}
 		if _, err := os.Stat(r.keyFile); err != nil { // keyring.Open would create a new key
-			return fmt.Errorf("%w: name the cluster's secret.key with --key-file", err)
+			return message.Errorf("can't read the key: %w", err).Advise("Use --key-file to point to the cluster's secret.key")
 		}
 		if r.keys, err = keyring.Open(r.keyFile); err != nil {
 			return err
@@ -73,7 +75,7 @@ func withStore(run func(storeReader, []string) error) func(*cobra.Command, []str
 // withoutCode returns an error with only the message for people. err may be nil.
 func withoutCode(err error) error {
 	if withCode, ok := errors.AsType[*model.Error](err); ok {
-		return errors.New(withCode.Message)
+		return &message.Error{Text: withCode.Text}
 	}
 	return err
 }
@@ -82,11 +84,11 @@ func withoutCode(err error) error {
 func (r storeReader) checkFound(what string, readable, unreadable int) error {
 	switch {
 	case readable+unreadable == 0:
-		return fmt.Errorf("%s has no %s", r.place, what)
+		return fmt.Errorf("no %s found in %s", what, r.place)
 	case readable == 0:
-		return fmt.Errorf("%s opens none of the %s in %s: it is the key of another cluster, or they are damaged", r.keyFile, what, r.place)
+		return fmt.Errorf("can't decrypt any %s in %s: they're corrupt, or %s belongs to another cluster", what, r.place, r.keyFile)
 	case unreadable > 0:
-		r.cmd.PrintErrf("warning: left out %d of the %s: damaged, or of a cluster with another key\n", unreadable, what)
+		r.cmd.PrintErrf("warning: skipped %d of the %s (corrupt or encrypted with another key)\n", unreadable, what)
 	}
 	return nil
 }
@@ -149,14 +151,14 @@ func (r storeReader) extractBackup(args []string) error {
 	}
 	i := slices.IndexFunc(found.Items, func(c backupstore.StoredBackup) bool { return c.ID == id })
 	if i < 0 {
-		return fmt.Errorf("there is no readable backup %q: `berthd backups ls %s` lists the ids", id, r.place)
+		return message.Errorf("backup %q not found or unreadable", id).Advise("To list backups: berthd backups ls %s", r.place)
 	}
 	c := found.Items[i]
 	err = writeNewFile(path, func(f *os.File) error {
 		return backupstore.OpenVolume(r.store, r.keys, c.Volume).Extract(r.cmd.Context(), c.Ref, f)
 	})
 	if err == nil {
-		r.cmd.Printf("%s is an ext4 image with the volume of instance %s of %s\n", path, c.Instance, words.Time(c.CreatedAt))
+		r.cmd.Printf("Wrote %s: ext4 image of instance %s's volume, backed up %s\n", path, c.Instance, words.Time(c.CreatedAt))
 	}
 	return err
 }
@@ -164,7 +166,7 @@ func (r storeReader) extractBackup(args []string) error {
 func (r storeReader) extractOutput(o *backupstore.Output, path string) error {
 	err := writeNewFile(path, func(f *os.File) error { return o.Load(r.cmd.Context(), f) })
 	if err == nil {
-		r.cmd.Printf("%s has the %s of job %s of %s\n", path, o.Kind, words.Sanitize(o.Name), words.Time(o.CreatedAt))
+		r.cmd.Printf("Wrote %s: %s of job %s, backed up %s\n", path, o.Kind, words.Sanitize(o.Name), words.Time(o.CreatedAt))
 	}
 	return err
 }
@@ -176,7 +178,8 @@ func (r storeReader) extractSnapshot(args []string) error {
 	}
 	err = writeNewFile(args[0], func(f *os.File) error { return backupstore.OpenSnapshots(r.store, r.keys).Load(r.cmd.Context(), s, f) })
 	if err == nil {
-		r.cmd.Printf("%s has cluster %s of %s. Restore it with: berth admin cluster snapshot restore %[1]s\n", args[0], s.Header.Name, words.ExactTime(s.Header.TakenAt))
+		r.cmd.Printf("Wrote %s: snapshot of cluster %s, taken %s\nTo restore it: berth admin cluster snapshot restore %[1]s\n",
+			args[0], s.Header.Name, words.ExactTime(s.Header.TakenAt))
 	}
 	return err
 }

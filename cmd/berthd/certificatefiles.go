@@ -127,15 +127,15 @@ const maxExpiryNotice = 14 * 24 * time.Hour
 func (f *certificateFiles) warning(now time.Time) string {
 	certificate, err := f.load()
 	if err != nil {
-		return fmt.Sprintf("berthd can't use the present files of the certificate %s, and continues with the earlier certificate: %v", f.cert, err)
+		return fmt.Sprintf("still using the previous certificate because %s failed to load: %v", f.cert, err)
 	}
-	const advice = "replace the certificate and its key; berthd reads the new files by itself"
+	const advice = "Replace the certificate and key files; berthd reloads them automatically"
 	start, end := certificate.Leaf.NotBefore, certificate.Leaf.NotAfter
 	switch left := end.Sub(now); {
 	case left <= 0:
-		return fmt.Sprintf("the certificate %s expired at %s, so clients refuse the connection: %s", f.cert, words.Time(end), advice)
+		return fmt.Sprintf("certificate %s expired at %s, so clients can't connect. %s", f.cert, words.Time(end), advice)
 	case left < min(maxExpiryNotice, end.Sub(start)/6):
-		return fmt.Sprintf("the certificate %s expires at %s: %s", f.cert, words.Time(end), advice)
+		return fmt.Sprintf("certificate %s expires at %s. %s", f.cert, words.Time(end), advice)
 	}
 	return ""
 }

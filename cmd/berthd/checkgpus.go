@@ -23,7 +23,7 @@ import (
 // checkGPUsCommand prints the checks of the GPUs for `berth admin doctor` as JSON. The command isn't for users.
 func checkGPUsCommand() *cobra.Command {
 	return &cobra.Command{
-		Use: "check-gpus", Short: "Read the health of the GPUs for berth admin doctor", Hidden: true, Args: cobra.NoArgs,
+		Use: "check-gpus", Short: "Report GPU health for berth admin doctor", Hidden: true, Args: cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			driver := nvml.NewDriver(nvml.Config{Command: []string{"/proc/self/exe", nvmlChild}, Log: slog.New(slog.DiscardHandler)})
 			checks, err := checkGPUs(cmd.Context(), driver)
@@ -79,7 +79,7 @@ func checkGPUs(ctx context.Context, driver gpu.Driver) ([]model.Check, error) {
 		checks[i].Message = fmt.Sprintf("GPU %s: %s", strings.Join(indexes[checks[i].Name], ", "), checks[i].Message)
 	}
 	if len(checks) == 0 {
-		checks = []model.Check{{Name: "nvidia-health", Status: model.CheckOK, Message: "the driver shows no fault of fabric, settings, memory, PCIe links or clocks"}}
+		checks = []model.Check{{Name: "nvidia-health", Status: model.CheckOK, Message: "no fabric, configuration, memory, PCIe or clock problems reported"}}
 	}
 	return checks, nil
 }

@@ -23,7 +23,7 @@ const (
 func (p *components) newVerifier() (*verifier.Verifier, error) {
 	self, err := os.Executable()
 	if err != nil {
-		return nil, fmt.Errorf("find the path of berthd: %w", err)
+		return nil, fmt.Errorf("find berthd executable: %w", err)
 	}
 	return verifier.New(verifier.Config{
 		Runtime: p.runtime, Program: []string{self, verifyGPUs}, LogPath: filepath.Join(p.config.DataDir, verifyGPUs+".log"),
@@ -34,20 +34,20 @@ func (p *components) newVerifier() (*verifier.Verifier, error) {
 func verifyGPUsCommand() *cobra.Command {
 	var load time.Duration
 	cmd := &cobra.Command{
-		Use: verifyGPUs + " UUID...", Short: "Test the GPUs of a container for berthd", Hidden: true,
+		Use: verifyGPUs + " UUID...", Short: "Run GPU health checks in a container for berthd", Hidden: true,
 		RunE: func(cmd *cobra.Command, args []string) error {
 			return json.NewEncoder(cmd.OutOrStdout()).Encode(cuda.Run(cmd.Context(), cuda.Config{
 				GPUs: args, Load: load, Command: []string{"/proc/self/exe", verifyChild},
 			}))
 		},
 	}
-	cmd.Flags().DurationVar(&load, "load", 0, "how long the GPUs compute")
+	cmd.Flags().DurationVar(&load, "load", 0, "how long to run the load test")
 	return cmd
 }
 
 func verifyChildCommand() *cobra.Command {
 	return &cobra.Command{
-		Use: verifyChild, Short: "Test one GPU for berthd", Hidden: true,
+		Use: verifyChild, Short: "Run a health check on one GPU for berthd", Hidden: true,
 		RunE: func(cmd *cobra.Command, args []string) error { return cuda.ChildMain(args, cmd.OutOrStdout()) },
 	}
 }

@@ -19,6 +19,7 @@ import (
 	"berth/agent/guard"
 	"berth/cluster"
 	"berth/internal/config"
+	"berth/model/message"
 	"berth/runtime/containerd"
 	"berth/runtime/containerd/cgroup"
 	"berth/runtime/network"
@@ -27,25 +28,25 @@ import (
 // clearCommand returns berthd clear, for hosts from which berth is removed, and for demos.
 func clearCommand() *cobra.Command {
 	cmd := &cobra.Command{
-		Use: "clear", Short: "End all containers of this data directory and remove their mounts and networks", Args: cobra.NoArgs,
-		Long: `Ends all containers of this data directory, unmounts their volumes, and removes their
-networks and firewall rules. Also stops the guard, and berth's own containerd if there
-is one. Stop berthd first. All files stay, volumes too: when berthd starts again, it
-starts the runs again. If anything is left, such as a volume that a process of the node
-still uses, the command says so and ends with 1.
+		Use: "clear", Short: "Stop all berth containers and remove their mounts and networks", Args: cobra.NoArgs,
+		Long: `Stop all containers that belong to this data directory, unmount their volumes, and
+remove their networks and firewall rules. This also stops berth-guard and the bundled
+containerd. Stop berthd first.
 
-With --move-files, berthd also moves all files in the data directory to a folder there.
-Then the machine is like a new one, and can join a cluster as a new node. The volumes are in
-volumes/images of that folder, as files with a file system (mount -o loop FILE DIRECTORY).
-The backups that this node has kept of the volumes of other nodes are in volumes/backups.`,
+No files or volumes are deleted, and runs restart the next time berthd starts. Exits
+with status 1 if anything can't be cleaned up, such as a volume that's still in use.
+
+With --move-files, everything in the data directory is also moved to a subdirectory, so
+the machine can join a cluster as a new node. In that subdirectory, volumes/images has the
+volumes (mount -o loop FILE DIRECTORY) and volumes/backups has other nodes' backups.`,
 		Example: "  berthd clear\n  berthd clear --move-files",
 	}
-	move := cmd.Flags().Bool("move-files", false, "also move all files, so that the machine can become a new node")
+	move := cmd.Flags().Bool("move-files", false, "also move all data aside so the machine can join as a new node")
 	return withConfig(cmd, whileStopped(func(cmd *cobra.Command, cfg config.Config) error {
 		if err := clearHost(cmd.Context(), cfg, newLog(cfg, cmd.ErrOrStderr())); err != nil {
 			return err
 		}
-		fmt.Fprintf(cmd.OutOrStdout(), "No container, mount or network of %s is left.\n", cfg.DataDir)
+		fmt.Fprintf(cmd.OutOrStdout(), "Removed all containers, mounts and networks for %s\n", cfg.DataDir)
 		if !*move {
 			return nil
 		}
@@ -53,7 +54,7 @@ The backups that this node has kept of the volumes of other nodes are in volumes
 		if err != nil {
 			return err
 		}
-		fmt.Fprintf(cmd.OutOrStdout(), "All files are in %s now. Delete them when nobody needs the volumes and backups there.\n", to)
+		fmt.Fprintf(cmd.OutOrStdout(), "Moved all files to %s\nDelete that directory once you no longer need its volumes and backups\n", to)
 		return nil
 	}))
 }
@@ -73,7 +74,7 @@ func moveFiles(dir string) (to string, err error) {
 			continue
 		}
 		if err := os.Rename(filepath.Join(dir, f.Name()), filepath.Join(to, f.Name())); err != nil {
-			return "", fmt.Errorf("move the files of the data directory: %w", err)
+			return "", fmt.Errorf("move data directory contents: %w", err)
 		}
 	}
 	return to, nil
@@ -92,7 +93,7 @@ func clearHost(ctx context.Context, c config.Config, log *slog.Logger) error {
 	}
 	errs = append(errs, containerd.ClearRunDirs(c.RunDir), clearVolumes(ctx, c, log), clearNetworks(ctx, c, log))
 	if err := errors.Join(errs...); err != nil {
-		return fmt.Errorf("the node isn't clear; remove the causes and repeat the command:\n%w", err)
+		return message.Errorf("cleanup is incomplete:\n%w", err).Advise("Fix the errors above and try again")
 	}
 	return os.RemoveAll(filepath.Join(c.RunDir, dataDirFile))
 }
@@ -111,7 +112,8 @@ func withOwnRunDir(c config.Config) (config.Config, error) {
 	case os.SameFile(ownerInfo, info):
 		c.DataDir = owner // processes and the bridge are marked with this spelling of the path
 	case recorded == "":
-		return c, fmt.Errorf("berthd has never run on %s, and %s belongs to the berthd of %s: name the data directory with --data-dir", c.DataDir, c.RunDir, owner)
+		return c, message.Errorf("berthd has never used data directory %s, and %s belongs to the berthd that uses %s", c.DataDir, c.RunDir, owner).
+			Advise("Use --data-dir to choose the right data directory")
 	default: // another berthd has taken over the run directory
 		c.RunDir = filepath.Join(c.DataDir, "unused-run-dir") // a placeholder, so that the other berthd's files stay
 	}

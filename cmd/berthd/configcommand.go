@@ -10,8 +10,8 @@ import (
 )
 
 func configCommand() *cobra.Command {
-	cmd := groupCommand("config", "Check the configuration")
-	check := &cobra.Command{Use: "check", Short: "Check the configuration and the files that it names, and print its values", Args: cobra.NoArgs}
+	cmd := groupCommand("config", "Inspect the configuration")
+	check := &cobra.Command{Use: "check", Short: "Validate the configuration and print its values", Args: cobra.NoArgs}
 	withConfig(check, func(cmd *cobra.Command, c config.Config) error {
 		if err := checkConfigFiles(c); err != nil {
 			return err
@@ -25,7 +25,7 @@ func configCommand() *cobra.Command {
 		return nil
 	})
 	keys := &cobra.Command{
-		Use: "keys", Short: "List all keys with flag, environment variable and default", Args: cobra.NoArgs,
+		Use: "keys", Short: "List config keys with their flags, environment variables and defaults", Args: cobra.NoArgs,
 		Run: func(cmd *cobra.Command, _ []string) { listKeys(cmd.OutOrStdout()) },
 	}
 	cmd.AddCommand(check, keys)

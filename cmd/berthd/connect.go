@@ -12,14 +12,13 @@ import (
 // connectCommand returns berthd connect, which tells a host where the servers of its cluster are.
 func connectCommand() *cobra.Command {
 	cmd := &cobra.Command{
-		Use: "connect ADDRESS...", Short: "Tell this node the new address of a server of its cluster", Args: cobra.MinimumNArgs(1),
-		Long: `Tells this node where a server of its cluster is, after the addresses of all servers that
-the node knows have changed. ADDRESS is a DNS name or an IP address, by default with port
-7181. The node learns the other addresses from that server. berthd and the containers
-go on, and the node keeps all its data.
+		Use: "connect ADDRESS...", Short: "Point this node at a server's new address", Args: cobra.MinimumNArgs(1),
+		Long: `Point this node at a server after all the server addresses it knows have changed.
+ADDRESS is a DNS name or IP address (default port: 7181). The node learns the other
+addresses from that server. berthd and containers keep running, and no data is lost.
 
-With a DNS name for the servers (berth admin cluster set --server-addresses), nodes don't need
-this command.`,
+You don't need this if the servers have a DNS name
+(berth admin cluster set --server-addresses).`,
 		Example: "  berthd connect 10.1.0.1\n  berthd connect berth.example.org:7181",
 	}
 	return withConfig(cmd, func(cmd *cobra.Command, cfg config.Config) error {
@@ -28,7 +27,7 @@ this command.`,
 			fmt.Fprintln(cmd.OutOrStdout(), p)
 		}
 		if err == nil {
-			fmt.Fprintln(cmd.OutOrStdout(), "berthd connects there within some seconds: berth status shows the result.")
+			fmt.Fprintln(cmd.OutOrStdout(), "berthd will connect in a few seconds\nTo check: berth status")
 		}
 		return err
 	})

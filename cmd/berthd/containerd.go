@@ -2,7 +2,6 @@ package main
 
 import (
 	"context"
-	"errors"
 	"log/slog"
 	"os"
 	"os/exec"
@@ -11,6 +10,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"berth/internal/config"
+	"berth/model/message"
 	"berth/runtime/containerd"
 	"berth/runtime/network"
 )
@@ -51,26 +51,26 @@ func findHelper() (string, error) {
 	}
 	path, err := exec.LookPath("berth-helper")
 	if err != nil {
-		return "", errors.New("berth-helper is neither beside berthd nor in PATH: put it into the directory of berthd")
+		return "", message.Errorf("berth-helper not found next to berthd or in PATH").Advise("Install it in the same directory as berthd")
 	}
 	return filepath.Abs(path)
 }
 
 // containerdCommand manages the containerd that berthd has started, a process that outlives berthd.
 func containerdCommand() *cobra.Command {
-	cmd := groupCommand("containerd", "Manage the containerd that berthd has started itself")
-	stop := &cobra.Command{Use: "stop", Short: "Stop berth's own containerd; containers go on", Args: cobra.NoArgs}
+	cmd := groupCommand("containerd", "Manage the bundled containerd")
+	stop := &cobra.Command{Use: "stop", Short: "Stop the bundled containerd (containers keep running)", Args: cobra.NoArgs}
 	withConfig(stop, whileStopped(func(cmd *cobra.Command, cfg config.Config) error {
 		choice, err := containerd.ReadChoice(cfg.DataDir)
 		if err != nil {
 			return err
 		}
 		if choice == nil {
-			cmd.Printf("nothing to stop: berthd has never run on %s\n", cfg.DataDir)
+			cmd.Printf("Nothing to stop: berthd has never used %s\n", cfg.DataDir)
 			return nil
 		}
 		if !choice.Own {
-			cmd.Printf("nothing to stop: %s uses the containerd at %s, which berthd didn't start\n", cfg.DataDir, choice.Address)
+			cmd.Printf("Nothing to stop: %s uses an external containerd at %s\n", cfg.DataDir, choice.Address)
 			return nil
 		}
 		return containerd.Stop(cmd.Context(), containerd.OwnDir(cfg.DataDir))

@@ -12,6 +12,7 @@ import (
 
 	"berth/internal/config"
 	"berth/internal/durablefile"
+	"berth/model/message"
 )
 
 const lockFile = "lock" // in the data directory
@@ -44,8 +45,8 @@ func lockDir(dir string) (unlock func(), err error) {
 	_ = f.Close()
 	if errors.Is(err, syscall.EWOULDBLOCK) {
 		holder, _ := os.ReadFile(path) // #nosec G304 -- as above
-		return nil, fmt.Errorf("data directory %s is in use by another berthd (pid %s): stop that one, or give this one its own --data-dir",
-			dir, strings.TrimSpace(string(holder)))
+		return nil, message.Errorf("data directory %s is in use by another berthd (pid %s)", dir, strings.TrimSpace(string(holder))).
+			Advise("Stop that process, or use a different --data-dir")
 	}
 	return nil, fmt.Errorf("lock %s: %w", path, err)
 }
@@ -56,7 +57,7 @@ func whileStopped(run runFunc) runFunc {
 	return func(cmd *cobra.Command, cfg config.Config) error {
 		unlock, err := lockDir(cfg.DataDir)
 		if err != nil {
-			return fmt.Errorf("stop berthd first: %w", err)
+			return fmt.Errorf("berthd must be stopped first: %w", err)
 		}
 		defer unlock()
 		return run(cmd, cfg)

@@ -13,6 +13,7 @@ import (
 	"berth/internal/config"
 	"berth/internal/durablefile"
 	"berth/internal/gate"
+	"berth/model/message"
 )
 
 const dataVersionFile = "version.json" // in the data directory
@@ -36,10 +37,10 @@ func readDataVersion(dir string) (dataVersion, error) {
 		return v, fmt.Errorf("data directory: %w", err)
 	}
 	if err := json.Unmarshal(text, &v); err != nil {
-		return v, fmt.Errorf("%s is damaged: %w: remove the file, and start the version of berthd that has run here last", path, err)
+		return v, message.Errorf("%s is corrupt: %w", path, err).Advise("Delete the file and start the berthd version that last ran here")
 	}
 	if v.ClusterVersion > gate.Version {
-		return v, fmt.Errorf("version %s has changed nothing: %w", version,
+		return v, fmt.Errorf("berthd %s can't start (nothing was changed): %w", version,
 			&gate.NewerDataError{Data: "the data in " + dir, Release: v.Release, Version: v.ClusterVersion})
 	}
 	return v, nil
@@ -79,6 +80,6 @@ func forgetDataVersion(dir string) error {
 // onClusterVersion saves the cluster version that the agent has learned from the servers.
 func (p *components) onClusterVersion(clusterVersion uint64) {
 	if err := recordDataVersion(p.config.DataDir, clusterVersion); err != nil { // for example a full disk
-		p.log.Warn("the cluster version wasn't saved: an older berthd would start here, and end later", "error", err)
+		p.log.Warn("failed to save the cluster version; an older berthd could start here and fail later", "error", err)
 	}
 }

@@ -11,6 +11,7 @@ import (
 
 	"berth/internal/config"
 	"berth/internal/demo"
+	"berth/model/message"
 )
 
 // demoFlags are the flags that may be combined with --demo.
@@ -18,7 +19,7 @@ var demoFlags = []string{"demo", "http-listen", "log-level", "log-format"}
 
 // withDemo adds the flag --demo to the command that runs the daemon.
 func withDemo(cmd *cobra.Command) *cobra.Command {
-	isDemo := cmd.Flags().Bool("demo", false, "show a made-up lab with three simulated nodes instead; needs no root, runs no containers and writes no files")
+	isDemo := cmd.Flags().Bool("demo", false, "run a demo lab with three simulated nodes (no root, containers or files)")
 	runDaemon := cmd.RunE
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		if *isDemo {
@@ -35,7 +36,7 @@ func runDemo(cmd *cobra.Command) (err error) {
 	cmd.Flags().Visit(func(f *pflag.Flag) {
 		flags[f.Name] = f.Value.String()
 		if !slices.Contains(demoFlags, f.Name) {
-			err = fmt.Errorf("--%s has no effect on the demo, which has its own nodes and keeps everything in memory: leave out --%[1]s or --demo", f.Name)
+			err = fmt.Errorf("--%s can't be used with --demo", f.Name)
 		}
 	})
 	if err != nil {
@@ -47,7 +48,7 @@ func runDemo(cmd *cobra.Command) (err error) {
 	}
 	listener, err := net.Listen("tcp", cmp.Or(flags["http-listen"], "127.0.0.1:0"))
 	if err != nil {
-		return fmt.Errorf("%w: without --http-listen, the demo chooses a free port", err)
+		return message.Errorf("%w", err).Advise("Omit --http-listen to use any free port")
 	}
 	defer listener.Close()
 	log, listeners := newLog(cfg, cmd.ErrOrStderr()), []net.Listener{listener}

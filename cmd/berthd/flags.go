@@ -19,7 +19,7 @@ func withConfig(cmd *cobra.Command, run runFunc) *cobra.Command {
 	for _, k := range config.Keys(new(config.Config)) {
 		cmd.Flags().Lookup(k.Flag()).Hidden = k.Path != "data_dir"
 	}
-	cmd.Flags().Lookup("config").Usage += "; the flags of berthd run override its keys here too"
+	cmd.Flags().Lookup("config").Usage += "; berthd run's flags also work here as overrides"
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
 		c, err := configLoader(cmd)()
 		if err != nil {
@@ -32,7 +32,7 @@ func withConfig(cmd *cobra.Command, run runFunc) *cobra.Command {
 
 // addConfigFlags adds --config and a flag for each key to a command.
 func addConfigFlags(cmd *cobra.Command) {
-	cmd.Flags().String("config", config.DefaultFile, "configuration file (TOML)")
+	cmd.Flags().String("config", config.DefaultFile, "path to the TOML config file")
 	for _, k := range config.Keys(new(config.Default())) {
 		cmd.Flags().String(k.Flag(), k.String(), k.Description())
 		cmd.Flags().Lookup(k.Flag()).Hidden = k.IsHidden

@@ -14,6 +14,7 @@ import (
 	"berth/gpu"
 	"berth/gpu/nvml"
 	"berth/gpu/simulated"
+	"berth/model/message"
 )
 
 // openGPUs returns the driver of this host's GPUs. Simulated GPUs beside a real driver are refused, because users would
@@ -28,7 +29,8 @@ func (p *components) openGPUs() (gpu.Driver, error) {
 		}), nil
 	}
 	if kernel := nvml.Detect("/"); kernel.Loaded {
-		return nil, fmt.Errorf("simulate_gpus is set, but NVIDIA driver %s is loaded on this node: remove simulate_gpus", kernel.Version)
+		return nil, message.Errorf("can't simulate GPUs while NVIDIA driver %s is loaded", kernel.Version).
+			Advise("Remove simulate_gpus from the config")
 	}
 	sim, err := simulated.Parse(c.SimulateGPUs)
 	if err != nil {
@@ -52,7 +54,7 @@ const nvmlChild = "nvml-child"
 // child talks to berthd on standard input and output.
 func nvmlChildCommand() *cobra.Command {
 	return &cobra.Command{
-		Use: nvmlChild, Short: "Ask the GPU driver for berthd", Hidden: true, Args: cobra.NoArgs,
+		Use: nvmlChild, Short: "Query the GPU driver for berthd", Hidden: true, Args: cobra.NoArgs,
 		RunE: func(*cobra.Command, []string) error {
 			signal.Ignore(syscall.SIGHUP) // pkill -HUP berthd also reaches this process
 			return nvml.ChildMain(os.Stdin, os.Stdout)

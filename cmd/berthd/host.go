@@ -14,6 +14,7 @@ import (
 	"berth/internal/gate"
 	"berth/internal/words"
 	"berth/model"
+	"berth/model/message"
 )
 
 // hostFacts returns the facts of the node that don't change while berthd runs.
@@ -43,11 +44,11 @@ func hostFacts(c config.Config) (model.NodeFacts, error) {
 func hostSizes(dataDir string) (config.Sizes, error) {
 	var mem unix.Sysinfo_t
 	if err := unix.Sysinfo(&mem); err != nil {
-		return config.Sizes{}, fmt.Errorf("memory of the node: %w", err)
+		return config.Sizes{}, fmt.Errorf("read memory size: %w", err)
 	}
 	var disk unix.Statfs_t
 	if err := unix.Statfs(dataDir, &disk); err != nil {
-		return config.Sizes{}, fmt.Errorf("disk of %s: %w", dataDir, err)
+		return config.Sizes{}, fmt.Errorf("read disk size of %s: %w", dataDir, err)
 	}
 	const mib = 1 << 20
 	return config.Sizes{
@@ -86,9 +87,9 @@ func offeredSizes(c config.Config, host config.Sizes) (offered config.Sizes, not
 	if len(excess) == 0 {
 		return offered, "", nil
 	}
-	note = "offers more than the node has: " + strings.Join(excess, ", ")
+	note = "configured capacity exceeds the hardware: " + strings.Join(excess, ", ")
 	if c.SimulateGPUs == "" {
-		return offered, "", fmt.Errorf("config: [node] %s: lower the values; only with simulate_gpus may they exceed the node", note)
+		return offered, "", message.Errorf("config: [node] %s", note).Advise("Lower the values; overcommitting requires simulate_gpus")
 	}
 	return offered, note, nil
 }
@@ -101,7 +102,7 @@ func nodeName(c config.Config) string {
 func bootID() (string, error) {
 	raw, err := os.ReadFile("/proc/sys/kernel/random/boot_id")
 	if err != nil {
-		return "", fmt.Errorf("boot id: %w", err)
+		return "", fmt.Errorf("read boot ID: %w", err)
 	}
 	return strings.TrimSpace(string(raw)), nil
 }

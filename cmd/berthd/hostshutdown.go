@@ -34,7 +34,7 @@ func stopContainers(ctx context.Context, r runtime.Runtime, log *slog.Logger) {
 	defer cancel()
 	containers, err := r.List(ctx)
 	if err != nil {
-		log.Warn("the node shuts down, and the containers can't be stopped gracefully", "error", err)
+		log.Warn("can't stop containers gracefully for node shutdown", "error", err)
 		return
 	}
 	var group errgroup.Group
@@ -51,6 +51,6 @@ func stopContainers(ctx context.Context, r runtime.Runtime, log *slog.Logger) {
 		})
 	}
 	if err := group.Wait(); err != nil {
-		log.Warn("the node shuts down, and not all containers have ended gracefully", "error", err)
+		log.Warn("some containers didn't stop gracefully before node shutdown", "error", err)
 	}
 }

@@ -19,6 +19,8 @@ import (
 	"berth/daemon"
 	"berth/internal/config"
 	"berth/internal/prompt"
+	"berth/internal/words"
+	"berth/model/message"
 	"berth/state"
 )
 
@@ -27,22 +29,23 @@ const joinTimeout = 30 * time.Second
 func joinCommand() *cobra.Command {
 	var tokenFile string
 	cmd := &cobra.Command{
-		Use: "join ADDRESS", Short: "Make this machine a node of a cluster",
-		Long: `Makes this machine a worker or a server of another cluster. ADDRESS is any server of that
-cluster. If berthd runs as a systemd unit, it is stopped and started again; else stop
-berthd first and start it afterwards.
+		Use: "join ADDRESS", Short: "Join this machine to a cluster",
+		Long: `Join this machine to a cluster as a worker or server. ADDRESS is any server in that
+cluster. The machine's own single-node cluster is discarded, so it must have no
+instances or volumes.
 
-The join token is from 'berth admin cluster token create' on that cluster. It is typed on the
-terminal, or read from standard input or --token-file, not from an argument, because all
-users of this node can see command lines.
+Create a join token on the cluster with 'berth admin cluster token create'. Enter it at
+the prompt, or pass it on stdin or with --token-file. It isn't accepted as an argument,
+because other users on this machine could see it.
 
-The node loses its own cluster, which must have no instances and no volumes.
+Under systemd, berthd restarts automatically. Otherwise, stop it first and start it
+afterward.
 
-On a node that is in the cluster of the token already, the command succeeds and changes
-nothing: it doesn't use the token, which may be used up or expired, and berthd runs on.`,
+If the node is already in the cluster, the command succeeds without changing anything,
+even if the token was already used or has expired.`,
 		Example: "  berthd join 10.0.0.1:7181\n  berthd join 10.0.0.1:7181 --token-file /root/berth-token",
 	}
-	cmd.Flags().StringVar(&tokenFile, "token-file", "", "read the join token from this file (-: standard input)")
+	cmd.Flags().StringVar(&tokenFile, "token-file", "", "read the join token from this file (- for stdin)")
 	cmd.Args = func(cmd *cobra.Command, args []string) error {
 		return cmp.Or(checkCommandLine(cmd), cobra.ExactArgs(1)(cmd, args))
 	}
@@ -59,12 +62,12 @@ nothing: it doesn't use the token, which may be used up or expired, and berthd r
 		if err != nil {
 			return err
 		}
-		fmt.Fprintf(cmd.OutOrStdout(), "This machine is now a %s of cluster %s.\n", joined.Role, joined.Cluster)
+		fmt.Fprintf(cmd.OutOrStdout(), "Joined cluster %s as a %s\n", joined.Cluster, joined.Role)
 		if joined.Role == trust.Worker {
-			fmt.Fprintln(cmd.OutOrStdout(), "It gets runs when its hardware is accepted: on a server, berth status shows the command.")
+			fmt.Fprintln(cmd.OutOrStdout(), "Runs are scheduled here once its hardware is accepted. To see how, run berth status on a server")
 		}
 		if joined.MovedTo != "" {
-			fmt.Fprintf(cmd.OutOrStdout(), "The data of its old cluster is in %s and can be deleted.\n", joined.MovedTo)
+			fmt.Fprintf(cmd.OutOrStdout(), "Moved the old cluster's data to %s (safe to delete)\n", joined.MovedTo)
 		}
 		return nil
 	})
@@ -76,9 +79,9 @@ func checkCommandLine(cmd *cobra.Command) error {
 	if id == "" {
 		return nil
 	}
-	return fmt.Errorf("all users of this node can read the join token on the command line, and join with it: "+
-		"run `berth admin cluster token revoke %s` on a server of the cluster, create another token, "+
-		"and run `%s ADDRESS`, which asks for the token", id, cmd.CommandPath())
+	return message.Errorf("join token exposed: other users on this machine can see command-line arguments").
+		Advise("Run `berth admin cluster token revoke %s` on a server and create a new token. "+
+			"Then run '%s ADDRESS' and enter the token at the prompt", id, cmd.CommandPath())
 }
 
 // readJoinToken reads and checks a join token. Before that, nothing may change on this host.
@@ -86,7 +89,7 @@ func readJoinToken(cmd *cobra.Command, address, file string) (string, error) {
 	console := prompt.Console{Stdin: cmd.InOrStdin(), Stderr: cmd.ErrOrStderr(), Interrupted: cmd.Context().Done()}
 	token, err := console.ReadSecret("Join token for the cluster at "+address+": ", file)
 	if errors.Is(err, context.Canceled) {
-		return "", errors.New("interrupted: nothing was changed")
+		return "", errors.New("interrupted; nothing was changed")
 	}
 	if err == nil {
 		_, err = trust.ParseToken(token)
@@ -108,17 +111,17 @@ func reportMembership(cmd *cobra.Command, c config.Config, token string) (isMemb
 		return false, err
 	}
 	if parsed, _ := trust.ParseToken(token); parsed.Role != member.Role { // readJoinToken has checked the token
-		return true, fmt.Errorf("this node is already a %s of the cluster, but the token is for a %s: nothing was changed. "+
-			"To change the role, run `berth admin node set %s --role %s` on a server", member.Role, parsed.Role, cmp.Or(member.Node, nodeName(c)), parsed.Role)
+		return true, message.Errorf("this node is already a %s in the cluster, but the token is for a %s", member.Role, parsed.Role).
+			Advise("To change its role, run `berth admin node set %s --role %s` on a server", cmp.Or(member.Node, nodeName(c)), parsed.Role)
 	}
 	if member.Unconfirmed != nil {
-		fmt.Fprintf(cmd.OutOrStdout(), "This node is already a %s of the cluster of this token: nothing was changed.\n", member.Role)
-		fmt.Fprintf(cmd.ErrOrStderr(), "warning: %s hasn't confirmed that: %v\n", cmd.Flags().Arg(0), member.Unconfirmed)
+		fmt.Fprintf(cmd.OutOrStdout(), "Already joined this token's cluster as a %s; nothing to do\n", member.Role)
+		fmt.Fprintf(cmd.ErrOrStderr(), "warning: couldn't confirm that with %s: %v\n", cmd.Flags().Arg(0), member.Unconfirmed)
 		return true, nil
 	}
-	fmt.Fprintf(cmd.OutOrStdout(), "This machine is already a %s of cluster %s, as node %s: nothing was changed.\n", member.Role, member.Cluster, member.Node)
+	fmt.Fprintf(cmd.OutOrStdout(), "Already joined cluster %s as %s %s; nothing to do\n", member.Cluster, member.Role, member.Node)
 	if m, err := cluster.LoadMembership(c.DataDir); err == nil && !m.KnowsAddress(c.DataDir, cmd.Flags().Arg(0)) {
-		fmt.Fprintf(cmd.ErrOrStderr(), "If the servers have new addresses, run berthd connect %s\n", cmd.Flags().Arg(0))
+		fmt.Fprintf(cmd.ErrOrStderr(), "If the server addresses changed, run: berthd connect %s\n", cmd.Flags().Arg(0))
 	}
 	return true, nil
 }
@@ -141,7 +144,7 @@ func joinHost(cmd *cobra.Command, c config.Config, token string) (joined cluster
 func joinStoppedHost(cmd *cobra.Command, c config.Config, token string) (joined cluster.JoinResult, err error) {
 	unlock, err := lockDataDir(c.DataDir)
 	if err != nil {
-		return joined, fmt.Errorf("stop berthd first: %w", err)
+		return joined, fmt.Errorf("berthd must be stopped first: %w", err)
 	}
 	defer unlock()
 	join, isSameCluster := cluster.Rejoin, true
@@ -161,7 +164,7 @@ func joinStoppedHost(cmd *cobra.Command, c config.Config, token string) (joined 
 		return joined, err
 	}
 	if err := eventlog.SetAside(c.EventsDir()); err != nil {
-		fmt.Fprintf(cmd.ErrOrStderr(), "warning: %s still has the events of this node's old cluster: stop berthd, and delete these files: %v\n", c.EventsDir(), err)
+		fmt.Fprintf(cmd.ErrOrStderr(), "warning: couldn't move the old cluster's events out of %s: %v\nStop berthd and delete those files\n", c.EventsDir(), err)
 	}
 	return joined, forgetDataVersion(c.DataDir)
 }
@@ -176,12 +179,10 @@ func checkMayJoin(c config.Config) (isSameNode bool, err error) {
 	if _, err := os.Stat(filepath.Join(c.DataDir, "node.pem")); m.Joined && errors.Is(err, os.ErrNotExist) {
 		return true, nil
 	}
-	return false, fmt.Errorf("this node is already in a cluster with other nodes, "+
-		"and either the token is from another cluster, or files of berthd are damaged: nothing was changed. "+
-		"After damage, run berthd rejoin: the node keeps its volumes. "+
-		"For another cluster, move its instances away and run berth admin node remove %s in the old cluster. "+
-		"Then stop berthd here, run berthd clear --move-files, start berthd, and join again",
-		nodeName(c))
+	return false, message.Errorf("this node is already in a multi-node cluster: the token is for a different cluster, or berthd's files are corrupt").
+		Advise("If files are corrupt, run 'berthd rejoin', which keeps the node's volumes. "+
+			"To switch clusters, move this node's instances elsewhere and run `berth admin node remove %s` in the old cluster. "+
+			"Then stop berthd here, run 'berthd clear --move-files', start berthd and join again", nodeName(c))
 }
 
 // checkOwnClusterEmpty returns an error if joining another cluster would lose anything of this host's own cluster,
@@ -207,10 +208,10 @@ func checkOwnClusterEmpty(ctx context.Context, c config.Config, log *slog.Logger
 	select {
 	case <-own.Ready():
 		if contents := describeContents(own.View()); contents != "" {
-			err = fmt.Errorf("this node's own cluster has %s, which would be lost: delete them first", contents)
+			err = message.Errorf("this node's current cluster has %s, which would be lost", contents).Advise("Delete them first")
 		}
 	case <-ctx.Done():
-		err = errors.New("this node's own cluster doesn't start, perhaps because it has other servers: use another data directory")
+		err = message.Errorf("can't start this node's current cluster (it may have other servers)").Advise("Use a different data directory")
 	}
 	cancel()
 	return cmp.Or(<-ended, err)
@@ -220,9 +221,9 @@ func checkOwnClusterEmpty(ctx context.Context, c config.Config, log *slog.Logger
 func describeContents(view state.View) string {
 	switch counts := view.Contents(); {
 	case counts.Nodes > 1:
-		return fmt.Sprintf("%d other nodes", counts.Nodes-1)
+		return words.Count(counts.Nodes-1, "other node")
 	case counts.Instances+counts.Volumes > 0:
-		return fmt.Sprintf("%d instances and %d volumes", counts.Instances, counts.Volumes)
+		return words.Count(counts.Instances, "instance") + " and " + words.Count(counts.Volumes, "volume")
 	}
 	return ""
 }

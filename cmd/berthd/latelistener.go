@@ -70,7 +70,7 @@ func listenOrWait(key, address string, log *slog.Logger) (net.Listener, error) {
 		return nil, fmt.Errorf("%s: %w", key, err)
 	}
 	if isLate {
-		log.Warn("another program, perhaps another berthd, uses the address in "+key+"; berthd answers there as soon as the address is free", "address", address)
+		log.Warn(key+" address is in use, possibly by another berthd; will listen once it's free", "address", address)
 	}
 	return l, nil
 }

@@ -40,7 +40,7 @@ func run(ctx context.Context, args []string, stdout, stderr io.Writer) int {
 
 func command(stdout, stderr io.Writer) *cobra.Command {
 	root := &cobra.Command{
-		Use: "berthd", Short: "berth's daemon: runs GPU workspaces on this node",
+		Use: "berthd", Short: "Run the berth service on a GPU node",
 		SilenceErrors: true, SilenceUsage: true,
 		CompletionOptions: cobra.CompletionOptions{HiddenDefaultCmd: true},
 	}
@@ -54,7 +54,7 @@ func command(stdout, stderr io.Writer) *cobra.Command {
 
 func runCommand() *cobra.Command {
 	cmd := &cobra.Command{
-		Use: "run", Short: "Run the daemon in the foreground", Args: cobra.NoArgs, Long: describeReload(),
+		Use: "run", Short: "Run berthd in the foreground", Args: cobra.NoArgs, Long: describeReload(),
 		Example: "  berthd run --config /etc/berth/berthd.toml\n" +
 			"  berthd run --demo\n" +
 			"  berthd run --data-dir ./data --socket ./berth.sock --simulate-gpus A100-SXM4-80GB:8",
@@ -81,10 +81,10 @@ func describeReload() string {
 			tables = append(tables, "[["+k.Path+"]]")
 		}
 	}
-	return "Runs the daemon in the foreground.\n\n" +
-		"SIGHUP (systemctl reload berthd) reads the configuration file again, and applies the keys\n" +
-		"marked " + config.ReloadMark + ", " + strings.Join(tables, " and ") + ". A wrong file changes nothing.\n" +
-		"The log and berth status show the error, or the changed keys that need a restart."
+	return "Run berthd in the foreground.\n\n" +
+		"SIGHUP (systemctl reload berthd) reloads the config file and applies the keys marked\n" +
+		config.ReloadMark + ", plus " + strings.Join(tables, " and ") + ". An invalid file is ignored.\n" +
+		"Errors and changes that need a restart appear in the log and in berth status."
 }
 
 // groupCommand returns a command that only has subcommands. Without RunE, cobra would accept a misspelled subcommand.

@@ -23,7 +23,7 @@ func (p *components) guardMetrics(ctx context.Context) (metrics.Guard, error) {
 func (p *components) diskMetrics(ctx context.Context) ([]metrics.Disk, error) {
 	var stat unix.Statfs_t
 	if err := unix.Statfs(p.config.DataDir, &stat); err != nil {
-		return nil, fmt.Errorf("disk of %s: %w", p.config.DataDir, err)
+		return nil, fmt.Errorf("read disk usage of %s: %w", p.config.DataDir, err)
 	}
 	all := []metrics.Disk{{
 		Name: "data",

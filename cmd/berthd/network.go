@@ -28,10 +28,10 @@ func openNetworks(ctx context.Context, c config.Config, log *slog.Logger) (*netw
 	}
 	warnings, err := n.Check(ctx)
 	if err != nil {
-		log.Warn("containers have no network on this node", "error", err)
+		log.Warn("container networking is unavailable on this node", "error", err)
 	}
 	for _, w := range warnings {
-		log.Warn("the containers' networks have a problem", "warning", w)
+		log.Warn("container network problem", "warning", w)
 	}
 	return n, nil
 }

@@ -13,26 +13,26 @@ import (
 	"berth/internal/prompt"
 	"berth/internal/words"
 	"berth/model"
+	"berth/model/message"
 )
 
 // recoverCommand returns berthd recover, which restores a cluster that has lost the majority of
 // its servers.
 func recoverCommand() *cobra.Command {
 	cmd := &cobra.Command{
-		Use: "recover", Short: "Continue with this server alone, after the majority of servers is lost for good", Args: cobra.NoArgs,
-		Long: `A cluster without a majority of its servers can't change anything. If the majority is
-lost for good, this command makes this server the only one of the cluster, with the
-state in its data directory. Stop berthd first. The command shows the state and the
-possible losses, and asks for confirmation.
+		Use: "recover", Short: "Recover from permanent quorum loss using only this server", Args: cobra.NoArgs,
+		Long: `Make this server the cluster's only server, using the state in its data directory.
+Use this only if a majority of servers is permanently lost. If you can still start a
+majority, do that instead: it loses no data.
 
-The other servers stop if they start again with their old data, and say so in their
-logs. To bring such a server back, run berthd rejoin there.
+Stop berthd first. The command shows what could be lost and asks for confirmation.
+It won't run while berthd is responding on another server.
 
-If a majority can still be started, start those servers instead: nothing is lost then.
-The command refuses while berthd answers on another server of the cluster.`,
+If the other servers come back with their old data, they log an error and stop.
+Run berthd rejoin on each one to add it back.`,
 		Example: "  berthd recover\n  berthd recover --data-dir /var/lib/berth --yes",
 	}
-	yes := cmd.Flags().BoolP("yes", "y", false, "don't ask for confirmation")
+	yes := cmd.Flags().BoolP("yes", "y", false, "skip the confirmation prompt")
 	return withConfig(cmd, withReadableData(whileStopped(func(cmd *cobra.Command, cfg config.Config) (err error) {
 		r, err := cluster.OpenRecovery(cfg.DataDir, "", newLog(cfg, cmd.ErrOrStderr()))
 		if err != nil {
@@ -44,21 +44,22 @@ The command refuses while berthd answers on another server of the cluster.`,
 			fmt.Fprintln(out, line)
 		}
 		if r.IsOnlyVoter() {
-			return errors.New("there is nothing to recover: this server is the only voter of its cluster. If berthd doesn't start, see its log")
+			return message.Errorf("nothing to recover: this server is already the cluster's only voter").
+				Advise("If berthd doesn't start, check its log")
 		}
 		if err := r.CheckOthersStopped(cmd.Context()); err != nil {
 			return err
 		}
 		console := prompt.Console{Stdin: cmd.InOrStdin(), Stderr: out, Interrupted: cmd.Context().Done()}
-		if !*yes && console.Confirm("Continue with this server alone?") != nil {
-			return errors.New("not confirmed, nothing was changed; use --yes to skip the question")
+		if !*yes && console.Confirm("Continue with only this server?") != nil {
+			return message.Errorf("aborted; nothing was changed").Advise("Use --yes to skip the prompt")
 		}
 		if err := r.Recover(time.Now()); err != nil {
 			return err
 		}
-		fmt.Fprintln(out, "This server is now the only one of its cluster: start berthd.")
+		fmt.Fprintln(out, "Recovered. This is now the cluster's only server; start berthd to continue")
 		if r.View.Cluster().Bucket != nil {
-			fmt.Fprintln(out, "It only reads the bucket until you run:", model.TakeOverCommand)
+			fmt.Fprintln(out, "The backup bucket is read-only until you run:", model.TakeOverCommand)
 		}
 		return nil
 	})))
@@ -67,11 +68,11 @@ The command refuses while berthd answers on another server of the cluster.`,
 func describeRecovery(r *cluster.Recovery, dir string) []string {
 	info, counts := r.View.Cluster(), r.View.Contents()
 	lines := []string{
-		fmt.Sprintf("%s has cluster %s (%s), incarnation %d, up to entry %d of term %d, of %s:",
+		fmt.Sprintf("%s contains cluster %s (%s), incarnation %d, up to Raft index %d (term %d), as of %s:",
 			dir, info.Name, info.ID, info.Incarnation, r.Index, r.Term, words.ExactTime(r.View.At())),
-		fmt.Sprintf("  workspaces %d, instances %d, live runs %d, nodes %d, volumes %d, spent %s",
+		fmt.Sprintf("  workspaces: %d, instances: %d, active runs: %d, nodes: %d, volumes: %d, spend: %s",
 			counts.Workspaces, counts.Instances, counts.LiveRuns, counts.Nodes, counts.Volumes, words.Money(counts.SpentMicroUSD)),
-		fmt.Sprintf("Voters of the cluster, of which it needs %d:", len(r.Voters)/2+1),
+		fmt.Sprintf("Voters (%d needed for quorum):", len(r.Voters)/2+1),
 	}
 	for _, id := range r.Voters {
 		name := "unknown name"
@@ -87,16 +88,16 @@ func describeRecovery(r *cluster.Recovery, dir string) []string {
 		return lines
 	}
 	if r.Replaced != "" {
-		lines = append(lines, "THE CLUSTER WAS RECOVERED ALREADY. Continue only if the recovered server is lost too: "+r.Replaced)
+		lines = append(lines, "WARNING: this cluster was already recovered. Continue only if the recovered server is also lost: "+r.Replaced)
 	}
 	if !slices.Contains(r.Voters, r.RaftID) {
-		lines = append(lines, "THIS SERVER IS NO VOTER: its state may be old. Recover from a voter if one is left.")
+		lines = append(lines, "WARNING: this server isn't a voter, so its state may be stale. Recover from a voter if you still have one.")
 	}
 	return append(lines,
-		"If you continue, this server becomes the only one, and:",
-		fmt.Sprintf("  - all changes after entry %d are lost, even acknowledged ones", r.Index),
-		"  - the latest entries take effect, even unacknowledged ones",
-		"  - the data of the other servers becomes useless: to bring one of them back, run berthd rejoin there",
-		"  - containers go on; containers of lost runs stay in quarantine",
+		"If you continue, this becomes the only server, and:",
+		fmt.Sprintf("  - all changes after index %d are lost, even if they were acknowledged", r.Index),
+		"  - the latest log entries are applied, even if they were never acknowledged",
+		"  - the other servers can't use their data; run berthd rejoin on each one to add it back",
+		"  - containers keep running; those that belong to lost runs are quarantined",
 	)
 }

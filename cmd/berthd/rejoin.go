@@ -11,16 +11,17 @@ import (
 // rejoinCommand returns berthd rejoin, which repairs the membership of a host after damage of berthd's own files.
 func rejoinCommand() *cobra.Command {
 	cmd := &cobra.Command{
-		Use: "rejoin [ADDRESS]", Short: "Connect this node to its cluster again after its Raft log was damaged or lost", Args: cobra.MaximumNArgs(1),
-		Long: `Connects this node to its cluster again after its Raft log, secret.key or cluster.json was
-damaged or lost, or after a recovery of the cluster from another server. The node keeps
-its id and its volumes, its containers go on, and nothing is deleted: the old files are
-moved to a folder. The node needs no join token, because node.pem proves which node it is.
+		Use: "rejoin [ADDRESS]", Short: "Rejoin the cluster after this node's Raft log is corrupted or lost", Args: cobra.MaximumNArgs(1),
+		Long: `Rejoin the cluster after this node's Raft log, secret.key or cluster.json is corrupted
+or lost, or after the cluster was recovered from another server. The node keeps its ID
+and volumes, and containers keep running. Old files are moved aside, not deleted.
+No join token is needed, because node.pem identifies the node.
 
-ADDRESS is any other server of the cluster, and is needed only if this node doesn't know
-one. The other servers must have a leader: then they have everything that was ever
-acknowledged. If berthd runs as a systemd unit, it is stopped and started again; else stop
-berthd first and start it afterwards.`,
+ADDRESS is any other server, and is only needed if this node doesn't know of one. The
+other servers must have a leader, which guarantees they have every acknowledged change.
+
+Under systemd, berthd restarts automatically. Otherwise, stop it first and start it
+afterward.`,
 		Example: "  berthd rejoin\n  berthd rejoin 10.0.0.1:7181",
 	}
 	return withConfig(cmd, func(cmd *cobra.Command, cfg config.Config) error {
@@ -28,8 +29,8 @@ berthd first and start it afterwards.`,
 		if err != nil {
 			return err
 		}
-		fmt.Fprintf(cmd.OutOrStdout(), "This node is a %s of cluster %s again, with its id, volumes and containers.\n"+
-			"Its old files are in %s and can be deleted when berthd works again.\n", joined.Role, joined.Cluster, joined.MovedTo)
+		fmt.Fprintf(cmd.OutOrStdout(), "Rejoined cluster %s as a %s, with the same ID, volumes and containers\n"+
+			"Moved the old files to %s (safe to delete once berthd is healthy)\n", joined.Cluster, joined.Role, joined.MovedTo)
 		return nil
 	})
 }

@@ -62,9 +62,9 @@ func (l *liveConfig) reload(ctx context.Context, log *slog.Logger, apply func(co
 	l.active, l.refusal, l.restartKeys = next, nil, restartKeys
 	l.level.Set(next.SlogLevel())
 	l.mu.Unlock()
-	log.Info("the configuration is reloaded", "changed", strings.Join(changedKeys, ", "))
+	log.Info("config reloaded", "changed", strings.Join(changedKeys, ", "))
 	if len(restartKeys) > 0 {
-		log.Warn("changed keys take effect only after a restart of berthd", "keys", strings.Join(restartKeys, ", "))
+		log.Warn("some config changes require a restart", "keys", strings.Join(restartKeys, ", "))
 	}
 }
 
@@ -73,7 +73,7 @@ func (l *liveConfig) refuse(log *slog.Logger, err error) {
 	l.mu.Lock()
 	l.refusal = err
 	l.mu.Unlock()
-	log.Error("the configuration is refused; the earlier configuration stays in effect", "error", err)
+	log.Error("config reload failed; keeping the previous config", "error", err)
 }
 
 // checkNextStart reports whether a new process would accept the configuration file, and otherwise refuses the file.
@@ -107,7 +107,7 @@ func (l *liveConfig) loadNext() (next config.Config, changedKeys, restartKeys []
 		}
 	}
 	if err := next.Validate(); err != nil {
-		return next, nil, nil, fmt.Errorf("the changes of %s depend on %s, which can change only with a restart of berthd",
+		return next, nil, nil, fmt.Errorf("changes to %s depend on %s, which can't change without a restart",
 			strings.Join(changedKeys, ", "), strings.Join(restartKeys, ", "))
 	}
 	return next, changedKeys, restartKeys, nil
@@ -125,8 +125,8 @@ func (l *liveConfig) refusalWarning() string {
 	if l.refusal == nil {
 		return ""
 	}
-	return fmt.Sprintf("berthd has refused its changed configuration, and continues with the earlier one: %v; "+
-		"correct the file, then run systemctl reload berthd", l.refusal)
+	return fmt.Sprintf("config reload failed, so berthd is using the previous config: %v. "+
+		"Fix the file, then run: systemctl reload berthd", l.refusal)
 }
 
 // restartWarning names the changed keys that aren't in effect; empty: none.
@@ -136,6 +136,6 @@ func (l *liveConfig) restartWarning() string {
 	if len(l.restartKeys) == 0 {
 		return ""
 	}
-	return fmt.Sprintf("the change of %s takes effect only after a restart of berthd, which containers survive: systemctl restart berthd",
+	return fmt.Sprintf("changes to %s require a restart. To apply them (containers keep running): systemctl restart berthd",
 		strings.Join(l.restartKeys, ", "))
 }

@@ -19,38 +19,42 @@ import (
 	"berth/internal/prompt"
 	"berth/internal/words"
 	"berth/model"
+	"berth/model/message"
 )
 
 // restoreCommand returns berthd restore, which brings back a cluster that has lost all its servers.
 func restoreCommand() *cobra.Command {
 	cmd := &cobra.Command{
-		Use: "restore STORE", Short: "Restore a cluster from its backups after all servers are lost", Args: cobra.ExactArgs(1),
-		Long: `Makes this machine the only server of the cluster in STORE. The machine is new, or a
-worker of that cluster, which keeps its volumes and containers.
+		Use: "restore STORE", Short: "Restore a cluster from backups after losing all servers", Args: cobra.ExactArgs(1),
+		Long: `Restore the cluster in STORE, with this machine as its only server. Use a new machine
+or one of the cluster's workers, which keeps its volumes and containers.
+
 
 ` + storeHelp + `
 
-Nodes that don't connect within --wait count as lost. Their runs restart by their restart
-policy, and each instance continues from its last backup at its next start. If workers have
-survived, allow more time, and run berthd connect on them.
+Nodes that don't connect within --wait are considered lost. Their runs restart according
+to their restart policy, and instances resume from their last backup on their next start.
+If any workers survived, increase --wait and run berthd connect on each one.
 
-Without --take-over, the cluster only reads the bucket, so you can rehearse while the real
-cluster runs. If berthd runs as a systemd unit, it is stopped and started again; else stop
-berthd first and start it afterwards.`,
+Without --take-over, the bucket is read-only, so you can test a restore while the real
+cluster is running.
+
+Under systemd, berthd restarts automatically. Otherwise, stop it first and start it
+afterward.`,
 		Example: "  berthd restore https://s3.example.com/lab --key-file secret.key --take-over\n" +
 			"  berthd restore /var/lib/berth/volumes/backups --key-file secret.key",
 	}
 	var o recovery.Options
 	f := cmd.Flags()
-	keyFile := f.String("key-file", "", "your copy of the cluster's secret.key")
-	yes := f.BoolP("yes", "y", false, "don't ask for confirmation")
-	f.StringVar(&o.Snapshot, "snapshot", "", "`id` of the snapshot; default: the newest")
-	f.BoolVar(&o.TakeOver, "take-over", false, "become the owner of the bucket: the former owner stops making backups")
-	f.BoolVar(&o.TrustBackups, "trust-backups", false, "let servers mount the backups of lost workers; not after a break-in")
-	f.DurationVar(&o.Wait, "wait", recovery.DefaultWait, "time for the other nodes to connect")
+	keyFile := f.String("key-file", "", "path to your saved copy of the cluster's secret.key")
+	yes := f.BoolP("yes", "y", false, "skip the confirmation prompt")
+	f.StringVar(&o.Snapshot, "snapshot", "", "snapshot `ID` (default: the latest)")
+	f.BoolVar(&o.TakeOver, "take-over", false, "take ownership of the bucket (the previous owner stops backing up)")
+	f.BoolVar(&o.TrustBackups, "trust-backups", false, "let servers mount backups from lost workers (unsafe after a breach)")
+	f.DurationVar(&o.Wait, "wait", recovery.DefaultWait, "how long to wait for the other nodes to connect")
 	return withConfig(cmd, func(cmd *cobra.Command, c config.Config) (err error) {
 		if *keyFile == "" {
-			return errors.New("the key is missing: name your copy of the cluster's secret.key with --key-file")
+			return message.Errorf("--key-file is required").Advise("Pass your saved copy of the cluster's secret.key")
 		}
 		if o.Key, err = os.ReadFile(*keyFile); err != nil {
 			return err
@@ -63,7 +67,7 @@ berthd first and start it afterwards.`,
 			describeRestore(cmd.OutOrStdout(), &o, h)
 			console := prompt.Console{Stdin: cmd.InOrStdin(), Stderr: cmd.OutOrStdout(), Interrupted: cmd.Context().Done()}
 			if !*yes && console.Confirm("Restore the cluster on this machine?") != nil {
-				return errors.New("not confirmed, nothing was changed; use --yes to skip the question")
+				return message.Errorf("aborted; nothing was changed").Advise("Use --yes to skip the prompt")
 			}
 			return nil
 		}
@@ -72,7 +76,7 @@ berthd first and start it afterwards.`,
 			return withUnitStopped(cmd.Context(), restore)
 		}
 		if err = restore(); err == nil {
-			cmd.Println("Start berthd now.")
+			cmd.Println("Start berthd to continue")
 		}
 		return err
 	})
@@ -81,31 +85,31 @@ berthd first and start it afterwards.`,
 func describeRestore(out io.Writer, o *recovery.Options, h *model.SnapshotHeader) {
 	fmt.Fprintf(out, "Snapshot of cluster %s, taken %s (%s ago): %s, %s\n", h.Name, words.ExactTime(h.TakenAt),
 		words.RoughDuration(time.Since(h.TakenAt)), words.Count(h.Contents.Instances, "instance"), words.Count(h.Contents.Nodes, "node"))
-	fmt.Fprintf(out, "Nodes that don't connect within %s (--wait) count as lost, and their runs restart from backups.\n", words.Duration(o.Wait))
+	fmt.Fprintf(out, "Nodes that don't connect within %s (--wait) are considered lost, and their runs restart from backups.\n", words.Duration(o.Wait))
 	switch {
 	case !o.Source.IsBucket():
 	case o.TakeOver:
-		fmt.Fprintln(out, "This cluster takes over the bucket. If the former owner still runs, it stops making backups.")
+		fmt.Fprintln(out, "This cluster will take over the bucket. If the previous owner is still running, it will stop backing up.")
 	default:
-		fmt.Fprintln(out, "This cluster only reads the bucket and makes no backups. Unless this is a rehearsal, add --take-over.")
+		fmt.Fprintln(out, "The bucket will be read-only, so no new backups will be made. Add --take-over unless this is a test.")
 	}
 }
 
 func restoreStoppedHost(cmd *cobra.Command, c config.Config, o recovery.Options) error {
 	unlock, err := lockDataDir(c.DataDir)
 	if err != nil {
-		return fmt.Errorf("stop berthd first: %w", err)
+		return fmt.Errorf("berthd must be stopped first: %w", err)
 	}
 	defer unlock()
 	if m, err := cluster.LoadMembership(c.DataDir); err == nil && m.IsAlone() {
 		if err := checkOwnClusterEmpty(cmd.Context(), c, o.Log); err != nil {
-			return fmt.Errorf("%w\nIf you don't need that cluster, move %s away", err, filepath.Join(c.DataDir, "raft"))
+			return message.Errorf("%w", err).Advise("If you don't need that cluster, move %s elsewhere", filepath.Join(c.DataDir, "raft"))
 		}
 	}
 	movedTo, err := recovery.Restore(cmd.Context(), o)
 	if err != nil {
 		return err
 	}
-	fmt.Fprintf(cmd.OutOrStdout(), "Restored: this machine is the cluster's only server. Its old files are in %s.\n", movedTo)
+	fmt.Fprintf(cmd.OutOrStdout(), "Restored the cluster with this machine as its only server\nMoved the old files to %s\n", movedTo)
 	return errors.Join(eventlog.SetAside(c.EventsDir()), forgetDataVersion(c.DataDir))
 }

@@ -1,7 +1,6 @@
 package main
 
 import (
-	"fmt"
 	"os"
 	"path/filepath"
 
@@ -10,22 +9,23 @@ import (
 	"berth/api/client"
 	"berth/internal/config"
 	"berth/model"
+	"berth/model/message"
 )
 
 // saveKeyCommand returns berthd save-key. It reads the key from the disk, because no API key may be enough to get it.
 func saveKeyCommand() *cobra.Command {
 	return withConfig(&cobra.Command{
-		Use: "save-key FILE", Short: "Save the key without which no backup can be read", Args: cobra.ExactArgs(1),
-		Long: `Copies the cluster's secret.key to a new file, or with - to standard output, and ends the
-warning of berth status. Run it as root on a server while berthd runs.
+		Use: "save-key FILE", Short: "Save the key needed to restore backups", Args: cobra.ExactArgs(1),
+		Long: `Copy the cluster's secret.key to a new file (- for stdout) and clear the warning in
+berth status. Run this as root on a server while berthd is running.
 
-Keep the key outside of the cluster and its bucket, for example in a password manager. It
-opens all backups and secrets. It never changes, so you save it once.`,
+Store the key outside the cluster and its bucket, e.g. in a password manager. It
+decrypts all backups and secrets. It never changes, so you only need to save it once.`,
 		Example: "  berthd save-key /mnt/usb/secret.key\n  ssh root@gpu-1 berthd save-key - >secret.key",
 	}, func(cmd *cobra.Command, c config.Config) error {
 		key, err := os.ReadFile(filepath.Join(c.DataDir, "secret.key"))
 		if err != nil {
-			return fmt.Errorf("%w\nOnly root on a server can read the key", err)
+			return message.Errorf("%w", err).Advise("Run this command as root on a server")
 		}
 		if err := writeKey(cmd, c, key); err != nil {
 			return err
@@ -35,9 +35,10 @@ opens all backups and secrets. It never changes, so you save it once.`,
 			_, err = api.UpdateCluster(cmd.Context(), model.UpdateClusterRequest{IsKeySaved: new(true)}, 0)
 		}
 		if err != nil {
-			return fmt.Errorf("saved the key, but can't tell the cluster: %w\nTo end the warning: berth admin cluster set --key-saved", withoutCode(err))
+			return message.Errorf("saved the key, but couldn't notify the cluster: %w", withoutCode(err)).
+				Advise("To clear the warning: `berth admin cluster set --key-saved`")
 		}
-		cmd.PrintErrln("Saved the key. Keep it outside of the cluster and its bucket.")
+		cmd.PrintErrln("Key saved. Store it outside the cluster and its bucket")
 		return nil
 	})
 }
@@ -52,7 +53,8 @@ func writeKey(cmd *cobra.Command, c config.Config, key []byte) error {
 		return err
 	}
 	if rest, err := filepath.Rel(c.DataDir, path); err == nil && filepath.IsLocal(rest) {
-		return fmt.Errorf("%s would be lost with the key: choose a place outside of %s", path, c.DataDir)
+		return message.Errorf("%s is inside the data directory, so it would be lost along with the original key", path).
+			Advise("Choose a path outside %s", c.DataDir)
 	}
 	return writeNewFile(path, func(f *os.File) error { _, err := f.Write(key); return err })
 }

@@ -29,7 +29,7 @@ func serveWithRestarts(ctx context.Context, live *liveConfig, log *slog.Logger) 
 		if !errors.Is(err, cluster.ErrRestart) {
 			return err
 		}
-		log.Info("berthd starts again; containers go on", "cause", err)
+		log.Info("restarting berthd; containers keep running", "cause", err)
 		isUnderSystemd := os.Getenv("NOTIFY_SOCKET") != ""
 		if ctx.Err() != nil || (isUnderSystemd && live.checkNextStart(log)) {
 			return nil
@@ -57,14 +57,14 @@ func serve(ctx context.Context, live *liveConfig, log *slog.Logger) (err error) 
 		return err
 	}
 	if err := recordDirs(c); err != nil {
-		log.Warn("berthd clear will need the same run_dir as this berthd", "error", err)
+		log.Warn("failed to record run_dir; berthd clear will need the same run_dir setting", "error", err)
 	}
 	p := &components{config: c, live: live, log: log}
 	defer func() { err = errors.Join(err, p.close()) }()
 	if err := p.open(ctx); err != nil {
 		return err
 	}
-	log.Info("berthd runs", "version", version, "node", p.node, "data_dir", c.DataDir, "socket", l.control.Addr().String(),
+	log.Info("berthd started", "version", version, "node", p.node, "data_dir", c.DataDir, "socket", l.control.Addr().String(),
 		"pid", os.Getpid())
 	err = p.daemon.Run(ctx, slices.Concat(p.hostServices(), p.listenerServices(l))...)
 	if detached := context.WithoutCancel(ctx); isHostShuttingDown(detached) {

@@ -13,6 +13,8 @@ import (
 	"syscall"
 
 	"github.com/coreos/go-systemd/v22/activation"
+
+	"berth/model/message"
 )
 
 // controlGroup is the group whose members may use the control socket, which gives them root's
@@ -29,7 +31,7 @@ func listenControl(path string) (net.Listener, error) {
 	for _, file := range inheritedSockets() {
 		l, err := net.FileListener(file) // Close of such a listener doesn't delete the socket file
 		if err != nil {
-			return nil, fmt.Errorf("socket %s from systemd: %w", file.Name(), err)
+			return nil, fmt.Errorf("use systemd socket %s: %w", file.Name(), err)
 		}
 		if l.Addr().Network() == "unix" {
 			return l, nil
@@ -79,8 +81,8 @@ func makeSocketDir(dir string) error {
 // warnClosedDir logs a warning if users can't reach the sockets in a directory.
 func warnClosedDir(dir string, log *slog.Logger) {
 	if info, err := os.Stat(dir); err == nil && info.Mode().Perm()&0o001 == 0 {
-		log.Warn("only root and its group can enter the directory of the sockets, "+
-			"so people with an API key can't connect on this node: chmod 0711 "+dir, "mode", info.Mode().Perm())
+		log.Warn("socket directory is restricted to root and its group, so local API key users can't connect",
+			"mode", info.Mode().Perm(), "fix", "chmod 0711 "+dir)
 	}
 }
 
@@ -95,12 +97,12 @@ func removeStaleSocket(path string) error {
 		return err
 	}
 	if info.Mode()&os.ModeSocket == 0 {
-		return errors.New("the path is another file: move that file away, or set --socket")
+		return message.Errorf("file exists and isn't a socket").Advise("Move the file, or use a different --socket")
 	}
 	conn, err := net.Dial("unix", path)
 	if err == nil {
 		_ = conn.Close()
-		return errors.New("another process answers on it: stop it, or set --socket")
+		return message.Errorf("in use by another process").Advise("Stop that process, or use a different --socket")
 	}
 	return os.Remove(path)
 }

@@ -25,11 +25,12 @@ func identifyCaller(log *slog.Logger) func(context.Context, net.Conn) context.Co
 		caller, err := readSocketPeer(conn)
 		switch {
 		case err != nil:
-			log.Warn("the user of a connection to the control socket is unknown", "error", err)
+			log.Warn("can't identify control socket peer", "error", err)
 			return ctx
 		case !caller.allowed:
 			return access.WithAuthError(ctx, model.Errorf(model.CodeDenied,
-				"user %s may not use the control socket, which gives the rights of root: %s", caller.name, model.LoginAdvice(caller.name)))
+				"user %s isn't allowed to use the control socket, which grants root access", caller.name).
+				Advise("%s", model.LoginAdvice(caller.name)))
 		}
 		return access.WithPrincipal(ctx, access.Principal{User: caller.name, Role: model.RoleClusterAdmin})
 	}
@@ -45,11 +46,11 @@ type socketPeer struct {
 func readSocketPeer(conn net.Conn) (socketPeer, error) {
 	u, ok := conn.(*net.UnixConn)
 	if !ok {
-		return socketPeer{}, fmt.Errorf("peer of %T: not a unix socket", conn)
+		return socketPeer{}, fmt.Errorf("read peer credentials: %T isn't a Unix socket", conn)
 	}
 	raw, err := u.SyscallConn()
 	if err != nil {
-		return socketPeer{}, fmt.Errorf("peer: %w", err)
+		return socketPeer{}, fmt.Errorf("read peer credentials: %w", err)
 	}
 	var cred *unix.Ucred
 	var groups []uint32
@@ -59,7 +60,7 @@ func readSocketPeer(conn net.Conn) (socketPeer, error) {
 		groups = peerGroups(int(fd))
 	})
 	if err := cmp.Or(err, credErr); err != nil {
-		return socketPeer{}, fmt.Errorf("peer: %w", err)
+		return socketPeer{}, fmt.Errorf("read peer credentials: %w", err)
 	}
 	gid, exists := controlGroupID()
 	inGroup := exists && (int(cred.Gid) == gid || slices.Contains(groups, uint32(gid))) // #nosec G115 -- a gid

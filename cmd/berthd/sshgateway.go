@@ -36,7 +36,7 @@ func (p *components) describeSSHGateway() (*model.SSHGateway, error) {
 func (p *components) serveSSH(listener net.Listener) func(context.Context) error {
 	return func(ctx context.Context) error {
 		if p.daemon.Server == nil {
-			p.log.Warn("ssh_listen has no effect on a worker: only servers have an SSH gateway")
+			p.log.Warn("ignoring ssh_listen on a worker: only servers run the SSH gateway")
 			return listener.Close()
 		}
 		gateway, err := sshgateway.New(sshgateway.Config{

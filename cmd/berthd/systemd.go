@@ -19,7 +19,7 @@ import (
 // sdNotify sends a state to systemd. Without systemd it does nothing.
 func sdNotify(log *slog.Logger, state string) {
 	if _, err := systemd.SdNotify(false, state); err != nil {
-		log.Warn("systemd can't be notified", "state", state, "error", err)
+		log.Warn("failed to notify systemd", "state", state, "error", err)
 	}
 }
 
@@ -37,7 +37,7 @@ func runWatchdog(ctx context.Context, log *slog.Logger, check func(context.Conte
 		if err == nil {
 			sdNotify(log, systemd.SdNotifyWatchdog)
 		} else if ctx.Err() == nil {
-			log.Error("the daemon's self-check failed; systemd's watchdog isn't reset", "error", err)
+			log.Error("self-check failed; not resetting the systemd watchdog", "error", err)
 		}
 		select {
 		case <-ctx.Done():
@@ -86,14 +86,14 @@ func (p *components) notifySystemd(ctx context.Context) error {
 	case <-ctx.Done():
 	}
 	<-ctx.Done()
-	p.log.Info("berthd stops; containers go on", "cause", context.Cause(ctx))
+	p.log.Info("stopping berthd; containers keep running", "cause", context.Cause(ctx))
 	return nil
 }
 
 // checkAlive returns an error if the daemon can't do its work any more.
 func (p *components) checkAlive(ctx context.Context) error {
 	if c := p.daemon.Server; c != nil && c.Status().Role == "shutdown" {
-		return errors.New("raft has stopped")
+		return errors.New("raft is shut down")
 	}
 	return ctx.Err()
 }

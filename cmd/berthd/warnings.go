@@ -89,8 +89,8 @@ func (c *hostCheck) warnings(now time.Time) (all []model.StatusWarning) {
 	}
 	if since := c.runningSince.Load(); since != nil && now.Sub(*since) > maxCheckTime {
 		all = append(all, model.StatusWarning{Severity: model.SeverityError, Code: "checks_hang",
-			Text: message.New("the checks of the node have hung for %s", words.Duration(now.Sub(*since))).
-				Advise("look in dmesg for a disk or a mount that doesn't answer")})
+			Text: message.New("node checks have been stuck for %s", words.Duration(now.Sub(*since))).
+				Advise("Check dmesg for an unresponsive disk or mount")})
 	}
 	return all
 }

@@ -114,7 +114,7 @@ func (p *components) agentConfig(ctx context.Context, facts model.NodeFacts) (ag
 	publish := &publishAddress{sourceAddress: sourceAddress{config: c}, hasOtherHosts: p.daemon.HasOtherHosts}
 	replace := replaceLostAddress(publish.get())
 	if err := p.network.MovePorts(ctx, replace); err != nil {
-		p.log.Warn("the published ports of running containers may still have an earlier address of this node", "error", err)
+		p.log.Warn("failed to update published ports; running containers may still use the node's old address", "error", err)
 	}
 	diskSpace, err := p.diskSpace()
 	if err != nil {

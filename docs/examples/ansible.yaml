@@ -1,20 +1,20 @@
-# Installs, configures and joins the nodes of a cluster. With the files of a newer release, the playbook upgrades the
-# nodes, one after the other. A second run changes nothing.
+# Installs berth on each node, configures it and joins it to the cluster. Run it with a newer release to upgrade the
+# nodes one at a time. The playbook is idempotent.
 #
 #   ansible-playbook -i inventory.ini ansible.yaml -e berth_release=$PWD/release
 #
-# berth_release is the directory with the files of a release. The inventory has one or three servers, and any number of
-# workers. The first server creates the cluster, and the names in the inventory become the names of the nodes.
+# berth_release is the directory with the release files. List one or three servers in the inventory, and any number of
+# workers. The first server creates the cluster, and inventory names become node names.
 #
 #   [berth_servers]
 #   gpu-[1:3]
 #   [berth_workers]
 #   gpu-[4:50]
 #
-# The variable berth_config has more lines for berthd.toml, for all nodes or for some.
+# To add lines to berthd.toml, set berth_config globally or per host.
 - name: Install berth
   hosts: berth_servers:berth_workers
-  serial: 1 # a node that fails ends the playbook, so the other servers keep their majority
+  serial: 1 # stop at the first failed node so the other servers keep quorum
   become: true
   gather_subset: ["!all", "!min", platform, pkg_mgr]
   vars:
@@ -26,7 +26,7 @@
     - name: Copy the release
       ansible.builtin.copy: {src: "{{ item }}", dest: /var/cache/berth/, mode: "0644"}
       with_fileglob: ["{{ berth_release }}/install.sh", "{{ berth_release }}/SHA256SUMS", "{{ berth_release }}/{{ package }}"]
-    - name: Create the directory of the configuration
+    - name: Create the config directory
       ansible.builtin.file: {path: /etc/berth, state: directory, mode: "0755"}
     - name: Write the configuration
       ansible.builtin.copy:
@@ -36,20 +36,20 @@
           name = "{{ inventory_hostname }}"
           {{ berth_config | default('') }}
       register: config
-    - name: Install the package, which starts or restarts berthd
+    - name: Install the package (starts or restarts berthd)
       ansible.builtin.command: sh /var/cache/berth/install.sh
       register: install
-      changed_when: "'installed already' not in install.stdout"
-    - name: Check the configuration, and read the version
+      changed_when: "'already installed' not in install.stdout"
+    - name: Validate the configuration and get the version
       ansible.builtin.shell: berthd config check >/dev/null && berthd version
       register: programs
       changed_when: false
-    - name: Run berthd with this configuration # containers go on
+    - name: Start berthd with this configuration # containers keep running
       ansible.builtin.systemd:
         name: berthd
         state: "{{ 'restarted' if config.changed and not install.changed else 'started' }}"
 
-    - name: Look for the node in the cluster
+    - name: Check whether the node has already joined
       ansible.builtin.command: berth admin node get {{ inventory_hostname }}
       delegate_to: "{{ first }}"
       register: known
@@ -60,16 +60,16 @@
     - name: Join
       when: known.rc == 3 and inventory_hostname != first
       block:
-        - name: Trust the hardware that workers have at their join # otherwise each worker needs "berth admin node accept"
+        - name: Automatically accept worker hardware on join # otherwise each worker needs "berth admin node accept"
           ansible.builtin.command: berth admin cluster set --auto-accept joining
           delegate_to: "{{ first }}"
           when: role == 'worker'
-        - name: Create a join token for this node alone
+        - name: Create a join token for this node
           ansible.builtin.command: berth admin cluster token create --role {{ role }} --ttl 10m -o json
           delegate_to: "{{ first }}"
           register: invitation
           no_log: true # keeps the token out of the system log and the output
-        - name: Write the token to a file # all users of a node can read the arguments and the environment of a task
+        - name: Write the token to a file # task arguments and environment variables are visible to all users on the node
           ansible.builtin.copy: {content: "{{ (invitation.stdout | from_json).token }}", dest: /run/berth-token, mode: "0600"}
           no_log: true
         - name: Join the cluster
@@ -78,7 +78,7 @@
         - name: Delete the token
           ansible.builtin.file: {path: /run/berth-token, state: absent}
 
-    - name: Wait until the cluster sees the node with its version
+    - name: Wait for the node to report the installed version
       ansible.builtin.command: berth admin node get {{ inventory_hostname }} -o json
       delegate_to: "{{ first }}"
       register: node

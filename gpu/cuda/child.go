@@ -48,7 +48,7 @@ func (c *Config) runChild(ctx context.Context, devices, test string, load time.D
 		err = cmd.Start()
 	}
 	if err != nil {
-		return answer, inconclusiveError{fmt.Errorf("start the test: %w", err)}
+		return answer, inconclusiveError{fmt.Errorf("start health check: %w", err)}
 	}
 	messages := make(chan message)
 	go func() {
@@ -62,11 +62,12 @@ func (c *Config) runChild(ctx context.Context, devices, test string, load time.D
 	}
 	kill()
 	if _, exceeded := awaitEnd(messages, exitTimeout); exceeded > 0 {
-		return answer, errors.New("the GPU doesn't answer, and the process of its test can't be ended: reboot the node with berth admin device repair GPU --reboot")
+		return answer, errors.New("GPU isn't responding and the health check process can't be killed. " +
+			"To reboot the node: berth admin device repair GPU --reboot")
 	}
 	return answer, fmt.Errorf(
-		"the GPU doesn't answer while %s (%s): look for \"NVRM\" in the kernel log, and reset the GPU with berth admin device repair GPU",
-		cmp.Or(answer.Step, "ending the test"), words.Duration(exceeded))
+		"GPU stopped responding while %s (timed out after %s). Check the kernel log for \"NVRM\", then "+resetAdvice,
+		cmp.Or(answer.Step, "finishing the health check"), words.Duration(exceeded))
 }
 
 func readMessages(output io.Reader, messages chan<- message) {
@@ -107,11 +108,11 @@ func explainEnd(answer message, process *os.ProcessState, stderr string) error {
 	case answer.Failure != "":
 		return errors.New(answer.Failure)
 	case process.ExitCode() == missingSymbolExitCode:
-		return inconclusiveError{fmt.Errorf("the driver's library lacks a function that the test needs: %.300s", stderr)}
+		return inconclusiveError{fmt.Errorf("CUDA library is missing a required function: %.300s", stderr)}
 	case wasKilled(process):
-		return inconclusiveError{fmt.Errorf("the test was killed while %s: look for \"out of memory\" in the kernel log", answer.Step)}
+		return inconclusiveError{fmt.Errorf("health check was killed while %s. Check the kernel log for \"out of memory\"", answer.Step)}
 	case answer.Step != "" || !process.Success():
-		return fmt.Errorf("the driver's library has ended the test while %s (%s): %.300s", answer.Step, process, stderr)
+		return fmt.Errorf("CUDA library crashed while %s (%s): %.300s", answer.Step, process, stderr)
 	}
 	return nil
 }

@@ -66,7 +66,7 @@ func check(code C.int, doing string, harmless ...int) error {
 	}
 	err := fmt.Errorf("can't %s (%s, CUDA error %d)", doing, name, int(code))
 	if remedy := remedies[int(code)]; remedy != "" {
-		err = fmt.Errorf("%w: %s", err, remedy)
+		err = fmt.Errorf("%w. %s", err, remedy)
 	}
 	if slices.Contains(harmless, int(code)) || slices.Contains(harmlessErrors, int(code)) {
 		return inconclusiveError{err}
@@ -79,14 +79,14 @@ func open() (gpus int, err error) {
 	if problem := C.openLibrary(); problem != nil {
 		// This says nothing about the GPU: the library may need a file that the images of runs have, and that the
 		// container of the test lacks.
-		return 0, inconclusiveError{fmt.Errorf("the library of the driver can't be loaded: %s: "+
-			"install the driver's CUDA library on the node (Debian: libcuda1)", C.GoString(problem))}
+		return 0, inconclusiveError{fmt.Errorf("can't load the CUDA library: %s. "+
+			"Install it on the node (libcuda1 on Debian)", C.GoString(problem))}
 	}
 	var count C.int
-	if err := check(C.cuInit(0), "initialise CUDA"); err != nil {
+	if err := check(C.cuInit(0), "initialize CUDA"); err != nil {
 		return 0, err
 	}
-	err = check(C.cuDeviceGetCount(&count), "count the GPUs")
+	err = check(C.cuDeviceGetCount(&count), "count GPUs")
 	return int(count), err
 }
 
@@ -105,7 +105,7 @@ func openDevice(ordinal int) (*device, error) {
 		return nil, err
 	}
 	code := C.cuDevicePrimaryCtxRetain(&d.context, id)
-	err := check(code, "create a context")
+	err := check(code, "create a CUDA context")
 	if (code == cudaErrorDeviceUnavailable || code == cudaErrorInvalidDevice) && limitsContexts(id) {
 		return nil, inconclusiveError{err}
 	} else if err != nil {
@@ -122,7 +122,7 @@ func limitsContexts(id C.int) bool {
 }
 
 // use makes the device the current device of this thread.
-func (d *device) use() error { return check(C.cuCtxSetCurrent(d.context), "use the context") }
+func (d *device) use() error { return check(C.cuCtxSetCurrent(d.context), "set the CUDA context") }
 
 // inconclusiveError is a failure of the test that says nothing about the GPU.
 type inconclusiveError struct{ error }
@@ -152,14 +152,14 @@ func (d *device) compile() error {
 // allocate reserves up to size bytes on the device, and leaves half of the free memory to other programs.
 func (d *device) allocate(size int) error {
 	var free, total C.size_t
-	if err := check(C.cuMemGetInfo_v2(&free, &total), "read the size of the memory"); err != nil {
+	if err := check(C.cuMemGetInfo_v2(&free, &total), "read the GPU memory size"); err != nil {
 		return err
 	}
 	// On a GPU that shares the memory of the host, the page cache counts as used. So one block is always tried.
 	for blocks := max(1, min(size, int(free/2))/blockSize); ; blocks /= 2 { // #nosec G115 -- less than 2^63 bytes
 		d.size = blocks * blockSize
 		if code := C.cuMemAlloc_v2(&d.memory, C.size_t(d.size)); code != cudaErrorOutOfMemory || blocks == 1 {
-			return check(code, "reserve memory on the GPU")
+			return check(code, "allocate GPU memory")
 		}
 	}
 }
@@ -167,11 +167,11 @@ func (d *device) allocate(size int) error {
 // hostMemory returns one block of pinned (page-locked) host memory, which the device can access by DMA.
 func hostMemory() ([]uint32, error) {
 	var memory unsafe.Pointer
-	if err := check(C.cuMemAllocHost_v2(&memory, blockSize), "lock memory of the node", cudaErrorOperatingSystem); err != nil {
+	if err := check(C.cuMemAllocHost_v2(&memory, blockSize), "allocate pinned host memory", cudaErrorOperatingSystem); err != nil {
 		return nil, err
 	}
 	if memory == nil {
-		return nil, errors.New("the driver returned no memory of the node")
+		return nil, errors.New("can't allocate pinned host memory: driver returned a null pointer")
 	}
 	return unsafe.Slice((*uint32)(memory), blockSize/wordSize), nil
 }
@@ -205,7 +205,7 @@ func (d *device) copyTo(peer *device, size int) error {
 // advance applies the kernel to the first size bytes in the memory of the device, and waits for the end.
 func (d *device) advance(size int, rounds uint32) error {
 	// #nosec G115 -- maxLoadMemory limits the size
-	if err := check(C.launch(d.kernel, d.memory, C.uint(size/wordSize), C.uint(rounds)), "start a kernel"); err != nil {
+	if err := check(C.launch(d.kernel, d.memory, C.uint(size/wordSize), C.uint(rounds)), "launch a kernel"); err != nil {
 		return err
 	}
 	return check(C.cuCtxSynchronize(), "run a kernel")

@@ -72,15 +72,15 @@ func (t *gpuTest) readBadAddress() error {
 }
 
 func (t *gpuTest) prepare(load time.Duration) error {
-	t.begin("starting CUDA")
+	t.begin("initializing CUDA")
 	gpus, err := open()
 	if err != nil {
 		return err
 	}
 	if gpus != 1 {
-		return fmt.Errorf("CUDA shows %d GPUs instead of this one: restart berthd on the node", gpus)
+		return fmt.Errorf("CUDA sees %d GPUs, expected 1. Restart berthd on the node", gpus)
 	}
-	t.begin("creating a context")
+	t.begin("creating a CUDA context")
 	if t.device, err = openDevice(0); err != nil {
 		return err
 	}
@@ -88,7 +88,7 @@ func (t *gpuTest) prepare(load time.Duration) error {
 	if err := t.device.compile(); err != nil {
 		return err
 	}
-	t.begin("reserving memory")
+	t.begin("allocating memory")
 	size := blockSize
 	if load > 0 {
 		size = maxLoadMemory
@@ -134,8 +134,7 @@ func (t *gpuTest) compute(load time.Duration) error {
 func (t *gpuTest) compare(expected linearFunction, offset int, verb string) error {
 	for i, word := range t.block {
 		if want := expected.apply(uint32(i)); word != want { // #nosec G115 -- less than 2^32 words
-			return fmt.Errorf("the GPU has %s a wrong value: word %d of its memory is %d instead of %d: "+
-				"reset the GPU with berth admin device repair GPU, and replace the GPU if that happens again",
+			return fmt.Errorf("GPU %s a wrong value: memory word %d is %d, expected %d. "+resetOrReplaceAdvice,
 				verb, offset/wordSize+i, word, want)
 		}
 	}

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"berth/gpu"
+	"berth/internal/words"
 )
 
 const (
@@ -38,12 +39,12 @@ func (c *Config) addPeers(ctx context.Context, results map[string]gpu.Verificati
 		case err == nil:
 			result.ToPeer = speeds[i]
 		case isInconclusive(err):
-			result.Note = strings.TrimPrefix(result.Note+"; copies to other GPUs weren't tested: "+err.Error(), "; ")
+			result.Note = strings.TrimPrefix(result.Note+"; couldn't test GPU-to-GPU copies: "+err.Error(), "; ")
 		case len(failedPeers) > 0:
 			result.FailedPeers = failedPeers
 			result.Failure = strings.ReplaceAll(pairs[newPair(uuid, result.FailedPeers[0])].err.Error(), "\n", " ")
 		case !hasFailedPair:
-			result.Note = strings.TrimPrefix(result.Note+"; works in pairs, but not with all other GPUs at once: "+err.Error(), "; ")
+			result.Note = strings.TrimPrefix(result.Note+"; copies work between pairs of GPUs, but not across all of them: "+err.Error(), "; ")
 		}
 		results[uuid] = result
 	}
@@ -53,7 +54,7 @@ func (c *Config) addPeers(ctx context.Context, results map[string]gpu.Verificati
 func (c *Config) copyBetween(ctx context.Context, gpus ...string) ([]int64, pairResults, error) {
 	answer, err := c.runChild(ctx, strings.Join(gpus, ","), "peers", 0)
 	if err == nil && len(answer.Peers) != len(gpus) {
-		err = fmt.Errorf("CUDA shows %d GPUs instead of %d: restart berthd on the node", len(answer.Peers), len(gpus))
+		err = fmt.Errorf("CUDA sees %s, expected %d. Restart berthd on the node", words.Count(len(answer.Peers), "GPU"), len(gpus))
 	}
 	pairs := pairResults{}
 	for j := range gpus {

@@ -55,14 +55,14 @@ func testPeers(send func(message)) ([]int64, error) {
 
 // openPeers opens all GPUs, each with one block of memory.
 func openPeers(send func(message)) ([]*device, error) {
-	send(message{Step: "starting CUDA"})
+	send(message{Step: "initializing CUDA"})
 	count, err := open()
 	if err != nil {
 		return nil, err
 	}
 	devices := make([]*device, count)
 	for i := range devices {
-		send(message{Step: fmt.Sprintf("creating context %d", i)})
+		send(message{Step: fmt.Sprintf("creating CUDA context %d", i)})
 		if devices[i], err = openDevice(i); err != nil {
 			return nil, err
 		}
@@ -97,7 +97,7 @@ func (d *device) copyAndCompare(peer *device, block []uint32, seed uint32) (spee
 	}
 	for i, word := range block {
 		if want := uint32(i) * seed; word != want { // #nosec G115 -- less than 2^32 words
-			return 0, errors.New("a copy between GPUs has changed the data: if the node has an IOMMU, disable PCIe ACS or the IOMMU in its firmware")
+			return 0, errors.New("GPU-to-GPU copy corrupted data. If the node has an IOMMU, disable it or PCIe ACS in the BIOS")
 		}
 	}
 	return speed, nil

@@ -70,7 +70,7 @@ func Run(ctx context.Context, c Config) map[string]gpu.Verification {
 func checkSharedMemory() error {
 	var shm unix.Statfs_t
 	if err := unix.Statfs("/dev/shm", &shm); err != nil || int64(shm.Blocks)*shm.Bsize < minShmMiB<<20 { // #nosec G115 -- less than 2^63 bytes
-		return fmt.Errorf("/dev/shm is missing or smaller than %s: restart berthd on the node", words.Size(minShmMiB))
+		return fmt.Errorf("/dev/shm is missing or smaller than %s. Restart berthd on the node", words.Size(minShmMiB))
 	}
 	return nil
 }
@@ -79,7 +79,7 @@ func checkSharedMemory() error {
 func checkLockedMemory() (note string) {
 	var locked unix.Rlimit
 	if err := unix.Getrlimit(unix.RLIMIT_MEMLOCK, &locked); err != nil || locked.Cur != unix.RLIM_INFINITY {
-		return "processes can't lock all their memory, which InfiniBand needs: berthd lacks CAP_SYS_RESOURCE"
+		return "InfiniBand needs unlimited locked memory, but berthd is missing CAP_SYS_RESOURCE"
 	}
 	return ""
 }
@@ -87,11 +87,11 @@ func checkLockedMemory() (note string) {
 // ChildMain runs one test for Run, and writes messages to out. args has the test's name and the load duration.
 func ChildMain(args []string, out io.Writer) error {
 	if len(args) != 2 {
-		return errors.New("the test of a GPU is started by berthd only")
+		return errors.New("this command is for internal use by berthd")
 	}
 	load, err := time.ParseDuration(args[1])
 	if err != nil {
-		return fmt.Errorf("the duration of the load: %w", err)
+		return fmt.Errorf("parse load duration: %w", err)
 	}
 	goruntime.LockOSThread() // CUDA has a current device for each thread
 	defer goruntime.UnlockOSThread()
@@ -108,7 +108,7 @@ func ChildMain(args []string, out io.Writer) error {
 	case "fault": // causes a GPU error on purpose; only "make gpu-test" uses this case
 		err = test.readBadAddress()
 	default:
-		err = fmt.Errorf("there is no test %q", args[0])
+		err = fmt.Errorf("unknown test %q", args[0])
 	}
 	if err != nil {
 		answer = message{Failure: err.Error(), IsInconclusive: isInconclusive(err)}

@@ -1,18 +1,22 @@
 package cuda
 
+const (
+	resetAdvice          = "reset the GPU: berth admin device repair GPU"
+	resetOrReplaceAdvice = "Replace the GPU if this happens again. For now, " + resetAdvice
+)
+
 // remedies has advice for operators by the error of CUDA.
 var remedies = map[int]string{
-	cudaErrorOutOfMemory:       "too little memory is free: nvidia-smi shows which processes use the GPU",
-	cudaErrorDeviceUnavailable: "another process uses the GPU exclusively, or its compute mode is \"prohibited\": set the mode to default (nvidia-smi -c 0)",
-	cudaErrorNoDevice:          "the container can't open the device nodes: check /dev/nvidia* on the node, and run nvidia-modprobe -c 0 -u",
-	cudaErrorInvalidDevice:     "the container can't open the GPU: restart berthd on the node",
-	cudaErrorDeviceNotLicensed: "the virtual GPU has no license: check the service nvidia-gridd",
-	cudaErrorECCUncorrectable: "its memory has an uncorrectable error: " +
-		"reset the GPU with berth admin device repair GPU, and replace the GPU if the error returns",
-	cudaErrorJITCompilerNotFound:   "libnvidia-ptxjitcompiler is missing on the node: install all libraries of the driver",
-	cudaErrorUnsupportedPTXVersion: "the driver doesn't know the version of the test's code: install a driver from 2018 or later",
-	cudaErrorLaunchFailed:          "look for \"NVRM\" in the kernel log of the node, and reset the GPU with berth admin device repair GPU",
-	cudaErrorSystemNotReady:        "start the fabric manager of the node (systemctl enable --now nvidia-fabricmanager); its version must be that of the driver",
-	cudaErrorSystemDriverMismatch:  "the libraries and the kernel module of the driver have different versions: reboot the node",
-	cudaErrorUnknown:               "check that /dev/nvidia-uvm exists on the node (nvidia-modprobe -c 0 -u), and look for \"NVRM\" in the kernel log",
+	cudaErrorOutOfMemory:           "Run nvidia-smi to see which processes are using GPU memory",
+	cudaErrorDeviceUnavailable:     "The GPU's compute mode is exclusive or prohibited. To restore the default: nvidia-smi -c 0",
+	cudaErrorNoDevice:              "Check that /dev/nvidia* exists on the node. To create the device files: nvidia-modprobe -c 0 -u",
+	cudaErrorInvalidDevice:         "The container can't access the GPU. Restart berthd on the node",
+	cudaErrorDeviceNotLicensed:     "The vGPU isn't licensed. Check the nvidia-gridd service",
+	cudaErrorECCUncorrectable:      resetOrReplaceAdvice,
+	cudaErrorJITCompilerNotFound:   "libnvidia-ptxjitcompiler is missing. Install all NVIDIA driver libraries on the node",
+	cudaErrorUnsupportedPTXVersion: "The driver is too old. Install one from 2018 or later",
+	cudaErrorLaunchFailed:          "Check the node's kernel log for \"NVRM\", then " + resetAdvice,
+	cudaErrorSystemNotReady:        "Start a Fabric Manager that matches the driver version: systemctl enable --now nvidia-fabricmanager",
+	cudaErrorSystemDriverMismatch:  "The driver's library and kernel module versions don't match. Reboot the node",
+	cudaErrorUnknown:               "Check the node's kernel log for \"NVRM\". If /dev/nvidia-uvm is missing, run nvidia-modprobe -c 0 -u",
 }

@@ -37,7 +37,7 @@ type Fake struct {
 func New(model string, count int) *Fake {
 	f := &Fake{inventory: gpu.Inventory{Source: "nvml", DriverVersion: "550.54.15", CUDAVersion: "12.4", Devices: []gpu.Info{}}}
 	if count == 0 {
-		f.inventory = gpu.Inventory{Source: "none", Message: "no NVIDIA driver is loaded", Devices: []gpu.Info{}}
+		f.inventory = gpu.Inventory{Source: "none", Message: "NVIDIA driver isn't loaded", Devices: []gpu.Info{}}
 	}
 	for i := range count {
 		f.inventory.Devices = append(f.inventory.Devices, gpu.Info{

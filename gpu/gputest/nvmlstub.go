@@ -29,7 +29,7 @@ func BuildCUDA(ctx context.Context, out, faults string) error {
 func buildStub(ctx context.Context, source, out string, flags []string) error {
 	dirs, err := exec.CommandContext(ctx, "go", "list", "-f", "{{.Dir}}", "berth/gpu/nvml", "github.com/NVIDIA/go-nvml/pkg/nvml").Output()
 	if err != nil {
-		return fmt.Errorf("find %s and the header of NVML: %w", source, err)
+		return fmt.Errorf("find %s and NVML header: %w", source, err)
 	}
 	own, header, _ := strings.Cut(strings.TrimSpace(string(dirs)), "\n")
 	if err := os.MkdirAll(filepath.Dir(out), 0o755); err != nil {

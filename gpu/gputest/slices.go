@@ -24,7 +24,7 @@ func (f *Fake) EnableMIG() {
 	defer f.mu.Unlock()
 	for i := range f.inventory.Devices {
 		d := &f.inventory.Devices[i]
-		d.Unusable = "MIG is enabled, and slices are made when runs ask for them"
+		d.Unusable = "MIG is enabled; slices are created on demand"
 		f.inventory.Sliceable = append(f.inventory.Sliceable, gpu.SliceableGPU{UUID: d.UUID, Profiles: A100Profiles()})
 	}
 }
@@ -49,12 +49,12 @@ func (f *Fake) MakeSlice(ctx context.Context, uuid string, order gpu.SliceOrder)
 	}
 	at := slices.IndexFunc(f.inventory.Devices, func(d gpu.Info) bool { return d.UUID == uuid })
 	if at < 0 || len(f.inventory.Sliceable) == 0 {
-		return errors.New("there is no such GPU in MIG mode")
+		return errors.New("GPU not found or not in MIG mode")
 	}
 	parent, layout := f.inventory.Devices[at], gpu.NewMIGLayout(A100Profiles())
 	profile := layout.Profile(order.Profile)
 	if profile == nil {
-		return fmt.Errorf("the GPU offers no profile %s", order.Profile)
+		return fmt.Errorf("GPU doesn't support MIG profile %s", order.Profile)
 	}
 	left := slices.Clone(f.inventory.Devices)
 	if slices.ContainsFunc(left, func(d gpu.Info) bool {

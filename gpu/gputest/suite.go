@@ -20,18 +20,18 @@ func Suite(t *testing.T, open func(t *testing.T) gpu.Driver) {
 		first, second := open(t), open(t)
 		want := readInventory(t, first)
 		if diff := cmp.Diff(want, readInventory(t, first)); diff != "" {
-			t.Errorf("a second call differs (-first +second):\n%s", diff)
+			t.Errorf("second call returned a different inventory (-first +second):\n%s", diff)
 		}
 		if diff := cmp.Diff(want, readInventory(t, second)); diff != "" {
-			t.Errorf("a second reader differs (-first +second):\n%s", diff)
+			t.Errorf("second reader returned a different inventory (-first +second):\n%s", diff)
 		}
 		closeReader(t, first)
 		if diff := cmp.Diff(want, readInventory(t, second)); diff != "" {
-			t.Errorf("closing one reader changes another (-before +after):\n%s", diff)
+			t.Errorf("closing one reader affected another (-before +after):\n%s", diff)
 		}
 		closeReader(t, second)
 	})
-	t.Run("callers own what they get", func(t *testing.T) {
+	t.Run("results are copies", func(t *testing.T) {
 		reader := open(t)
 		defer closeReader(t, reader)
 		want, changed := readInventory(t, reader), readInventory(t, reader)
@@ -39,7 +39,7 @@ func Suite(t *testing.T, open func(t *testing.T) gpu.Driver) {
 		clear(changed.Devices)
 		clear(changed.Links)
 		if diff := cmp.Diff(want, readInventory(t, reader)); diff != "" {
-			t.Errorf("a caller's change shows (-before +after):\n%s", diff)
+			t.Errorf("caller's change leaked into the driver (-before +after):\n%s", diff)
 		}
 	})
 	t.Run("consistent", func(t *testing.T) {
@@ -49,7 +49,7 @@ func Suite(t *testing.T, open func(t *testing.T) gpu.Driver) {
 			t.Error(problem)
 		}
 	})
-	t.Run("an ended context is an error", func(t *testing.T) {
+	t.Run("canceled context returns an error", func(t *testing.T) {
 		reader := open(t)
 		defer closeReader(t, reader)
 		ctx, cancel := context.WithCancel(t.Context())
@@ -86,7 +86,7 @@ func Problems(inventory gpu.Inventory) []string {
 	byUUID := map[string]gpu.Info{}
 	for _, d := range inventory.Devices {
 		if _, ok := byUUID[d.UUID]; ok {
-			problems = append(problems, fmt.Sprintf("UUID %s twice", d.UUID))
+			problems = append(problems, fmt.Sprintf("duplicate UUID %s", d.UUID))
 		}
 		byUUID[d.UUID] = d
 	}
@@ -99,13 +99,13 @@ func sourceProblems(inventory gpu.Inventory) (problems []string) {
 		problems = append(problems, "no source")
 	}
 	if inventory.Devices == nil {
-		problems = append(problems, "devices are null: JSON readers expect a list")
+		problems = append(problems, "device list is nil, want an empty list")
 	}
 	if len(inventory.Devices) == 0 && inventory.Message == "" {
-		problems = append(problems, "no devices and no message that says why")
+		problems = append(problems, "no devices and no explanatory message")
 	}
 	if inventory.Source == "none" && len(inventory.Devices) > 0 {
-		problems = append(problems, "devices from no source")
+		problems = append(problems, "inventory has devices but no source")
 	}
 	if inventory.Source != "none" && inventory.DriverVersion == "" {
 		problems = append(problems, "no driver version")
@@ -136,15 +136,15 @@ func deviceProblems(inventory gpu.Inventory, byUUID map[string]gpu.Info) (proble
 		}
 		if d.Parent != "" { // a MIG device has the minor and the address of its GPU
 			if parent, ok := byUUID[d.Parent]; !ok || parent.Parent != "" {
-				bad("parent %s is not a whole device of this node", d.Parent)
+				bad("parent %s isn't a physical GPU on this node", d.Parent)
 			}
 			continue
 		}
 		if other, ok := minors[d.Minor]; ok {
-			bad("minor %d is %s's too", d.Minor, other)
+			bad("minor %d is also used by %s", d.Minor, other)
 		}
 		if other, ok := buses[d.PCIBusID]; ok && d.PCIBusID != "" {
-			bad("PCI address %s is %s's too", d.PCIBusID, other)
+			bad("PCI address %s is also used by %s", d.PCIBusID, other)
 		}
 		minors[d.Minor], buses[d.PCIBusID] = d.UUID, d.UUID
 	}
@@ -159,16 +159,16 @@ func linkProblems(inventory gpu.Inventory, byUUID map[string]gpu.Info) (problems
 	for _, l := range inventory.Links {
 		bad := func(text string) { problems = append(problems, fmt.Sprintf("link %s to %s: %s", l.A, l.B, text)) }
 		if _, ok := byUUID[l.A]; !ok {
-			bad("the first is no device of this node")
+			bad("first device isn't on this node")
 		}
 		if _, ok := byUUID[l.B]; !ok {
-			bad("the second is no device of this node")
+			bad("second device isn't on this node")
 		}
 		if l.A >= l.B {
 			bad("the smaller UUID must come first")
 		}
 		if seen[[2]string{l.A, l.B}] {
-			bad("given twice")
+			bad("duplicate entry")
 		}
 		seen[[2]string{l.A, l.B}] = true
 		if l.NVLink < 0 || !slices.Contains(levels, l.PCIe) {

@@ -62,7 +62,7 @@ func liveSuite(t *testing.T, open func(t *testing.T) gpu.Driver) {
 			t.Error(problem)
 		}
 	})
-	t.Run("events end with their context", func(t *testing.T) {
+	t.Run("events stop when the context is canceled", func(t *testing.T) {
 		reader := open(t)
 		defer closeReader(t, reader)
 		checkEventsEnd(t, reader)
@@ -80,15 +80,15 @@ func checkStatus(t *testing.T, reader gpu.Driver) {
 	inventory := readInventory(t, reader)
 	status := reader.Status()
 	if status.Unresponsive || status.Message != "" || status.Restarts != 0 {
-		t.Errorf("after a success: %+v", status)
+		t.Errorf("status after successful call: %+v", status)
 	}
 	if answered := !status.LastSuccess.IsZero(); answered != (inventory.Source != "none") {
 		t.Errorf("last success at %s with source %q", status.LastSuccess, inventory.Source)
 	} else if answered && (status.LastSuccess.Before(before) || status.LastSuccess.After(time.Now())) {
-		t.Errorf("last success at %s, asked at %s", status.LastSuccess, before)
+		t.Errorf("last success at %s, but call started at %s", status.LastSuccess, before)
 	}
 	if diff := cmp.Diff(inventory, readInventory(t, reader)); diff != "" {
-		t.Errorf("asking for the status changes the inventory:\n%s", diff)
+		t.Errorf("reading the status changed the inventory:\n%s", diff)
 	}
 }
 
@@ -97,7 +97,7 @@ func checkEventsEnd(t *testing.T, reader gpu.Driver) {
 	var hasEnded atomic.Bool
 	handle := func(gpu.Event) {
 		if hasEnded.Load() {
-			t.Error("an event after the end")
+			t.Error("received an event after the watch returned")
 		}
 	}
 	for _, wait := range []time.Duration{0, 50 * time.Millisecond} {
@@ -111,7 +111,7 @@ func checkEventsEnd(t *testing.T, reader gpu.Driver) {
 				t.Errorf("error %v, want %v", err, context.DeadlineExceeded)
 			}
 		case <-time.After(testTimeout):
-			t.Errorf("no end %s after that of its context", testTimeout)
+			t.Errorf("still running %s after the context expired", testTimeout)
 		}
 		hasEnded.Store(true)
 		cancel()
@@ -132,33 +132,33 @@ func ReadingProblems(inventory gpu.Inventory, readings []gpu.Reading, now time.T
 	seen := map[string]bool{}
 	for _, r := range readings {
 		bad := func(format string, args ...any) {
-			problems = append(problems, "reading of "+r.UUID+": "+fmt.Sprintf(format, args...))
+			problems = append(problems, "sample for "+r.UUID+": "+fmt.Sprintf(format, args...))
 		}
 		if !hasDevice(inventory, r.UUID) {
-			bad("no device of this node")
+			bad("device isn't on this node")
 		}
 		if seen[r.UUID] {
-			bad("given twice")
+			bad("duplicate entry")
 		}
 		seen[r.UUID] = true
 		if r.At.IsZero() || r.At.After(now) {
-			bad("measured at %s, now is %s", r.At, now)
+			bad("timestamp %s is invalid (now %s)", r.At, now)
 		}
 		if len(r.Values) == 0 {
-			bad("measures nothing, so it should be left out")
+			bad("empty samples should be omitted")
 		}
 		for q, v := range r.Values {
 			switch {
 			case math.IsNaN(v) || math.IsInf(v, 0) || v < 0:
 				bad("%s is %v", q, v)
 			case slices.Contains(ratios, q) && v > 1:
-				bad("%s is %v, at most 1 is possible", q, v)
+				bad("%s is %v, want at most 1", q, v)
 			case slices.Contains(flags, q) && v != 0 && v != 1:
-				bad("%s is %v, which is neither 0 nor 1", q, v)
+				bad("%s is %v, want 0 or 1", q, v)
 			}
 		}
 		if used, total := r.Values[gpu.MemoryUsed]+r.Values[gpu.MemoryFree], r.Values[gpu.MemoryTotal]; used > total {
-			bad("%v bytes of memory used and free, of %v", used, total)
+			bad("used plus free memory is %v bytes, but total is %v", used, total)
 		}
 	}
 	return problems
@@ -176,16 +176,16 @@ func ProcessProblems(inventory gpu.Inventory, processes []gpu.Process) (problems
 			problems = append(problems, fmt.Sprintf("process %d on %s: %s", p.PID, p.UUID, text))
 		}
 		if !hasDevice(inventory, p.UUID) {
-			bad("no device of this node")
+			bad("device isn't on this node")
 		}
 		if p.PID <= 0 {
-			bad("that is no process")
+			bad("invalid PID")
 		}
 		if p.UsedMiB < 0 {
 			bad(fmt.Sprintf("%d MiB used", p.UsedMiB))
 		}
 		if seen[key{p.UUID, p.PID}] {
-			bad("given twice")
+			bad("duplicate entry")
 		}
 		seen[key{p.UUID, p.PID}] = true
 	}
@@ -199,11 +199,11 @@ func MemoryProblems(inventory gpu.Inventory, uses []gpu.MemoryUse) (problems []s
 		i := slices.IndexFunc(inventory.Devices, func(d gpu.Info) bool { return d.UUID == use.UUID })
 		switch {
 		case i < 0:
-			problems = append(problems, use.UUID+": no device of this node")
+			problems = append(problems, use.UUID+": device isn't on this node")
 		case seen[use.UUID]:
-			problems = append(problems, use.UUID+": given twice")
+			problems = append(problems, use.UUID+": duplicate entry")
 		case use.UsedMiB < 0 || use.UsedMiB > inventory.Devices[i].MemoryMiB:
-			problems = append(problems, fmt.Sprintf("%s: %d MiB of %d are used", use.UUID, use.UsedMiB, inventory.Devices[i].MemoryMiB))
+			problems = append(problems, fmt.Sprintf("%s: %d of %d MiB used", use.UUID, use.UsedMiB, inventory.Devices[i].MemoryMiB))
 		}
 		seen[use.UUID] = true
 	}

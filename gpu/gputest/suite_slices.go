@@ -48,13 +48,13 @@ func SlicerSuite(t *testing.T, open func(t *testing.T) gpu.Driver) {
 		want    starts
 	}{
 		{"the first slice", parent.UUID, "3g.40gb", 4, "", false, starts{"3g.40gb": {4}}},
-		{"the same order again", parent.UUID, "3g.40gb", 4, "3g.40gb", false, starts{"3g.40gb": {4}}},
-		{"beside a slice", parent.UUID, "1g.10gb", 2, "", false, starts{"3g.40gb": {4}, "1g.10gb": {2}}},
-		{"in the place of a slice", parent.UUID, "3g.40gb", 0, "", true, starts{"3g.40gb": {4}, "1g.10gb": {2}}},
+		{"repeated request", parent.UUID, "3g.40gb", 4, "3g.40gb", false, starts{"3g.40gb": {4}}},
+		{"next to another slice", parent.UUID, "1g.10gb", 2, "", false, starts{"3g.40gb": {4}, "1g.10gb": {2}}},
+		{"overlapping another slice", parent.UUID, "3g.40gb", 0, "", true, starts{"3g.40gb": {4}, "1g.10gb": {2}}},
 		{"an unknown profile", parent.UUID, "9g.90gb", 0, "1g.10gb", true, starts{"3g.40gb": {4}, "1g.10gb": {2}}},
 		{"an unknown GPU", "GPU-x", "1g.10gb", 0, "", true, starts{"3g.40gb": {4}, "1g.10gb": {2}}},
-		{"after the removal of one slice", parent.UUID, "3g.40gb", 0, "1g.10gb", false, starts{"3g.40gb": {0, 4}}},
-		{"after the removal of all slices", parent.UUID, "7g.80gb", 0, "3g.40gb", false, starts{"7g.80gb": {0}}},
+		{"after removing one slice", parent.UUID, "3g.40gb", 0, "1g.10gb", false, starts{"3g.40gb": {0, 4}}},
+		{"after removing all slices", parent.UUID, "7g.80gb", 0, "3g.40gb", false, starts{"7g.80gb": {0}}},
 	} {
 		order := gpu.SliceOrder{Profile: step.profile, Start: step.start, Remove: []string{"MIG-removed-before"}}
 		for _, d := range readInventory(t, s).Devices {
@@ -72,6 +72,6 @@ func SlicerSuite(t *testing.T, open func(t *testing.T) gpu.Driver) {
 	other := open(t)
 	defer closeReader(t, other)
 	if diff := cmp.Diff(readSlices(t, s, parent.UUID), readSlices(t, other, parent.UUID)); diff != "" {
-		t.Errorf("another reader differs (-first +second):\n%s", diff)
+		t.Errorf("second reader returned different slices (-first +second):\n%s", diff)
 	}
 }

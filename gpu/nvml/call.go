@@ -65,7 +65,7 @@ func (d *Driver) beginCall() error {
 
 // errReplaced is the reason with which replaceChild kills a child. A request that gets this error is sent again, to
 // the next child.
-var errReplaced = errors.New("another process calls the GPU driver")
+var errReplaced = errors.New("NVML helper process was replaced")
 
 // request sends one request to the child, and starts a child if none is running. If the child hangs or
 // crashes in a call to one GPU, request sends the request again to a new child, which skips that GPU.
@@ -168,14 +168,14 @@ func (d *Driver) failChild(c *child, reason error, index int) {
 		d.devices.hangBegan = d.unansweredSince()
 	}
 	if c == d.child && index != noGPU {
-		d.cfg.Log.Warn("the driver doesn't answer for a GPU, which isn't used any more", "index", index, "reason", reason, "pid", c.pid())
+		d.cfg.Log.Warn("GPU isn't responding; taking it out of service", "index", index, "reason", reason, "pid", c.pid())
 		d.devices.markFailed(index, faults.Unresponsive(index, reason.Error()))
 		d.countHungGPU(c, reason)
 		d.replaceChild()
 		return
 	}
 	if c == d.child && !errors.Is(reason, errClosed) {
-		d.cfg.Log.Warn("the GPU driver doesn't answer", "pid", c.pid(), "reason", reason)
+		d.cfg.Log.Warn("GPU driver isn't responding", "pid", c.pid(), "reason", reason)
 		d.setUnresponsive(reason)
 		d.judgeChildFailure(c, reason)
 	}

@@ -62,7 +62,7 @@ const stderrDelay = time.Second
 // startChild starts a child. onStepEnd is called with the duration of each step, and onExit with the cause of the exit.
 func startChild(command []string, onStepEnd func(step, time.Duration), onExit func(*child, error)) (*child, error) {
 	if len(command) == 0 {
-		return nil, errors.New("no command for the process that calls the GPU driver")
+		return nil, errors.New("NVML helper command isn't configured")
 	}
 	c := &child{
 		ready: make(chan struct{}), failed: make(chan struct{}), exited: make(chan struct{}),
@@ -75,7 +75,7 @@ func startChild(command []string, onStepEnd func(step, time.Duration), onExit fu
 	started := make(chan error, 1)
 	go c.run(started, onExit)
 	if err := <-started; err != nil {
-		return nil, fmt.Errorf("start the process that calls the GPU driver: %w", err)
+		return nil, fmt.Errorf("start NVML helper: %w", err)
 	}
 	return c, nil
 }
@@ -193,7 +193,7 @@ func (c *child) send(method string, args any) (*pendingRequest, error) {
 	c.pending[c.lastID] = p
 	if err := json.NewEncoder(c.stdin).Encode(request{ID: c.lastID, Method: method, Args: raw}); err != nil {
 		delete(c.pending, c.lastID)
-		return nil, fmt.Errorf("write to the process that calls the GPU driver: %w", err)
+		return nil, fmt.Errorf("write to NVML helper: %w", err)
 	}
 	return p, nil
 }

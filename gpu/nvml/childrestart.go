@@ -22,7 +22,7 @@ func (d *Driver) currentChild() (*child, error) {
 	}
 	if d.child != nil && d.child.load != load {
 		// The child still has the library of the old driver. GPUs may work with the new one.
-		d.cfg.Log.Info("the GPU driver was loaded again", "driver", Detect(d.cfg.Root).Version)
+		d.cfg.Log.Info("GPU driver was reloaded", "driver", Detect(d.cfg.Root).Version)
 		d.devices.noteDriverReload()
 		d.replaceChild()
 	}
@@ -99,7 +99,7 @@ func (d *Driver) replaceKilledChild(c *child, reason error) {
 		return
 	}
 	if time.Since(d.failures.lastKill) > d.cfg.MaxBackoff {
-		d.cfg.Log.Warn("another process will call the GPU driver", "pid", c.pid(), "reason", reason)
+		d.cfg.Log.Warn("restarting NVML helper", "pid", c.pid(), "reason", reason)
 		d.replaceChild()
 	}
 	d.failures.lastKill = time.Now()

@@ -81,7 +81,7 @@ const ListCommand = "nvidia-smi -L"
 func noDriver() gpu.Inventory {
 	return gpu.Inventory{
 		Source:  "none",
-		Message: "no NVIDIA driver is loaded: neither /" + procVersion + " nor /" + sysModule + " exists",
+		Message: "NVIDIA driver isn't loaded (checked /" + procVersion + " and /" + sysModule + ")",
 		Devices: []gpu.Info{},
 	}
 }

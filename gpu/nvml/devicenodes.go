@@ -55,7 +55,7 @@ func makeUVMNodes(root string) error {
 			return fmt.Errorf("modprobe nvidia-uvm: %w %s", err, reason)
 		}
 		if major = majorOf(root, "nvidia-uvm"); major == 0 {
-			return errors.New("modprobe nvidia-uvm: /proc/devices doesn't list the module")
+			return errors.New("nvidia-uvm isn't in /proc/devices after modprobe")
 		}
 	}
 	return makeNodes(root, 0, gpu.DeviceNode{Path: "/dev/nvidia-uvm", Major: major, Minor: uvmMinor},
@@ -72,7 +72,7 @@ func makeNodes(root string, mode int64, nodes ...gpu.DeviceNode) error {
 	params := map[string]int64{"ModifyDeviceFiles": 1, "DeviceFileUID": 0, "DeviceFileGID": 0, "DeviceFileMode": 0o666}
 	maps.Copy(params, numbers)
 	if params["ModifyDeviceFiles"] == 0 {
-		return errors.New("the driver's parameter ModifyDeviceFiles=0 forbids that")
+		return errors.New("driver parameter ModifyDeviceFiles=0 disables device file creation")
 	}
 	var errs []error
 	for _, node := range nodes {

@@ -58,7 +58,7 @@ type deviceList struct {
 func (s *server) list(p *progress) (deviceList, error) {
 	count, ret := s.lib.DeviceGetCount()
 	if ret != nvml.SUCCESS {
-		return deviceList{}, fmt.Errorf("count the GPUs: %s", ret.Error())
+		return deviceList{}, fmt.Errorf("count GPUs: %s", ret.Error())
 	}
 	l := deviceList{count: min(count, plausible.MaxGPUs), failed: map[int]failure{}}
 	for i := range l.count {

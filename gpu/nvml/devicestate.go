@@ -194,7 +194,7 @@ func (s *deviceState) inventory(driverVersion string) gpu.Inventory {
 	if len(s.Known) == 0 && !s.isListed {
 		inventory.AddMessage(cmp.Or(s.driverFault.Message, slowStartText.Message))
 	} else if len(s.Known) == 0 {
-		inventory.AddMessage(cmp.Or(s.driverFault.Message, "the NVIDIA driver lists no device"))
+		inventory.AddMessage(cmp.Or(s.driverFault.Message, "NVIDIA driver found no GPUs"))
 	}
 	return inventory
 }
@@ -210,7 +210,7 @@ func (s *deviceState) faultOf(info *gpu.Info) gpu.Fault {
 	case f != nil && f.fault != (gpu.Fault{}):
 		return f.fault.WithClearCommand(info.UUID)
 	case !containsDevice(s.latest.Inventory.Devices, info.UUID):
-		return failure{IsLost: true, Error: "the driver doesn't list the GPU any more"}.fault(index).WithClearCommand(info.UUID)
+		return failure{IsLost: true, Error: "no longer listed"}.fault(index).WithClearCommand(info.UUID)
 	case s.filter.Causes()[index] != "":
 		return faults.Impossible(index, s.filter.Causes()[index]).WithClearCommand(info.UUID)
 	case s.latest.CUDAProblem.Message != "":

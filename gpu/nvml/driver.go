@@ -188,7 +188,7 @@ func (d *Driver) Close() error {
 		select {
 		case <-c.exited:
 		case <-deadline:
-			d.cfg.Log.Warn("a process that calls the GPU driver can't be killed and is left running", "pid", c.pid())
+			d.cfg.Log.Warn("failed to kill NVML helper; leaving it running", "pid", c.pid())
 			return nil
 		}
 	}
@@ -204,4 +204,4 @@ func (d *Driver) isClosed() bool {
 	}
 }
 
-var errClosed = errors.New("the reader of the GPU driver is closed")
+var errClosed = errors.New("GPU driver connection is closed")

@@ -13,12 +13,12 @@ import (
 
 var (
 	// errNoAnswer is wrapped in the error of a child that hangs.
-	errNoAnswer = errors.New("no answer")
+	errNoAnswer = errors.New("no response")
 	// errCrashed is wrapped in the error of a child that has ended by itself.
-	errCrashed = errors.New("the process that calls the GPU driver ended")
+	errCrashed = errors.New("NVML helper process exited")
 	// errKilled is wrapped in the error of a child that an operator or the kernel has ended. A kill says nothing about
 	// the driver.
-	errKilled = errors.New("the process that calls the GPU driver was killed")
+	errKilled = errors.New("NVML helper process was killed")
 )
 
 // driverFailures has the recent failures of the whole driver. Driver.mu guards all fields.
@@ -80,7 +80,7 @@ func (d *Driver) judgeHungGPUs() {
 	c := d.child
 	isNextLate := c != nil && !c.hasGPUAnswered.Load() && time.Since(c.started) > 3*d.cfg.CallTimeout
 	if d.failures.hungGPUs >= 2 && isNextLate {
-		d.devices.setDriverFault(withKernelLogAdvice("no answer for one GPU after another"), true /* isBroken */)
+		d.devices.setDriverFault(withKernelLogAdvice("multiple GPUs stopped responding"), true /* isBroken */)
 	}
 }
 
@@ -124,7 +124,7 @@ func (s *deviceState) setDriverFault(text message.Text, isBroken bool) {
 		s.driverFault, s.hangBegan = gpu.Fault{Reason: "driver_failed", Text: text}, time.Time{}
 	case !s.driverFault.Severity.IsBroken():
 		s.driverFault = gpu.Fault{Reason: gpu.ReasonDriverUnresponsive, Severity: gpu.Broken, Repair: gpu.RepairReboot,
-			Text: text.Prefix("the GPU driver has stopped working: ")}
+			Text: text.Prefix("GPU driver failed: ")}
 		for _, info := range s.Known {
 			s.events = append(s.events, gpu.Event{UUID: info.UUID, Kind: gpu.EventLost, At: time.Now()})
 		}

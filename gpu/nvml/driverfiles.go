@@ -43,11 +43,11 @@ func discoverFiles(root, version string) (files []gpu.DriverFile, problem messag
 		return files, missingCUDA(root, version)
 	}
 	if err := makeUVMNodes(root); err != nil {
-		return files, message.New("/dev/nvidia-uvm is missing and can't be created (%v), so CUDA can't work", err).
-			Advise("run nvidia-modprobe -c 0 -u, and look for \"nvidia\" in the kernel log")
+		return files, message.New("CUDA is unavailable because /dev/nvidia-uvm can't be created: %v", err).
+			Advise("Run nvidia-modprobe -c 0 -u and check the kernel log for \"nvidia\"")
 	}
 	if !hasNode(root, "/dev/nvidiactl") {
-		return files, message.New("/dev/nvidiactl is missing, so CUDA can't work").Advise("run nvidia-modprobe")
+		return files, message.New("CUDA is unavailable: /dev/nvidiactl is missing").Advise("Run nvidia-modprobe to create it")
 	}
 	return files, message.Text{}
 }
@@ -62,12 +62,12 @@ func missingCUDA(root, version string) message.Text {
 		files, _ := filepath.Glob(filepath.Join(root, dir, "libcuda.so.*.*"))
 		for _, file := range files {
 			installed := strings.TrimPrefix(filepath.Base(file), "libcuda.so.")
-			return message.New("the driver's libraries have version %s, but its loaded kernel module has version %s, "+
-				"so CUDA can't work", installed, version).Advise("reboot the node, or stop its runs and berthd and reload the modules")
+			return message.New("CUDA is unavailable: driver library version %s doesn't match kernel module version %s", installed, version).
+				Advise(reloadAdvice)
 		}
 	}
-	return message.New("libcuda.so.%s isn't installed, so CUDA can't work", version).
-		Advise("install the driver's CUDA library (Debian: libcuda1)")
+	return message.New("CUDA is unavailable: libcuda.so.%s isn't installed", version).
+		Advise("Install the driver's CUDA library (libcuda1 on Debian)")
 }
 
 // findFiles returns the files that nvcdi finds, and none after an error: missingCUDA gives better advice than nvcdi.

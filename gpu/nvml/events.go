@@ -84,4 +84,4 @@ func (d *Driver) waitEvents(ctx context.Context) ([]gpu.Event, error) {
 	return append(plausible.Events(reply.Events), d.devices.takeEvents()...), err
 }
 
-var errNotLoaded = errors.New("no NVIDIA driver is loaded")
+var errNotLoaded = errors.New("NVIDIA driver isn't loaded")

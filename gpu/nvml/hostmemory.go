@@ -38,7 +38,7 @@ func (s *server) describeMemory(d *device) nvml.Return {
 	if ret == nvml.ERROR_NOT_SUPPORTED || ret == nvml.SUCCESS && integratedTypes.MatchString(d.info.Type) {
 		d.memory, d.info.MemoryMiB = integratedMemory, memTotalMiB(filepath.Join(s.settings.Root, "proc/meminfo"))
 		if strings.HasSuffix(d.info.Model, "(nvgpu)") {
-			d.info.Unusable = "berth doesn't support the driver nvgpu of Jetson Orin, whose GPU needs other device nodes and files"
+			d.info.Unusable = "the Jetson Orin driver (nvgpu) isn't supported"
 		}
 		return nvml.SUCCESS
 	}

@@ -48,6 +48,6 @@ func (d *Driver) saveKnown() {
 		err = os.Rename(path+".new", path)
 	}
 	if err != nil {
-		d.cfg.Log.Warn("the GPUs of this node can't be stored; after a restart, a GPU that doesn't answer is missing", "error", err)
+		d.cfg.Log.Warn("failed to save GPU list; unresponsive GPUs will show as missing after a restart", "error", err)
 	}
 }

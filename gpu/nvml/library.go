@@ -24,15 +24,15 @@ func openLibrary(path string) (*library, error) {
 	path = cmp.Or(path, defaultLibrary)
 	file := dl.New(path, dl.RTLD_LAZY|dl.RTLD_GLOBAL)
 	if err := file.Open(); err != nil {
-		return nil, fmt.Errorf("load the driver's library: %w", err)
+		return nil, fmt.Errorf("load NVML library: %w", err)
 	}
 	for _, needed := range []string{"nvmlErrorString", "nvmlShutdown", "nvmlDeviceGetUUID", "nvmlDeviceGetName", "nvmlDeviceGetMemoryInfo"} {
 		if err := file.Lookup(needed); err != nil {
-			return nil, fmt.Errorf("%s isn't a supported version of NVML: %w", path, err)
+			return nil, fmt.Errorf("unsupported NVML version in %s: %w", path, err)
 		}
 	}
 	if file.Lookup("nvmlInit_v2") != nil && file.Lookup("nvmlInit") != nil {
-		return nil, fmt.Errorf("%s isn't NVML: nvmlInit is missing", path)
+		return nil, fmt.Errorf("%s isn't an NVML library: nvmlInit is missing", path)
 	}
 	l := &library{nvml.New(nvml.WithLibraryPath(path))}
 	if ret := l.Init(); ret != nvml.SUCCESS {
@@ -43,19 +43,20 @@ func openLibrary(path string) (*library, error) {
 
 // withKernelLogAdvice returns the message about a driver that doesn't work at all.
 func withKernelLogAdvice(cause string) message.Text {
-	return message.Plain(cause).Advise("look for \"NVRM\" in the kernel log; if the driver doesn't recover, reboot the node")
+	return message.Plain(cause).Advise("Check the kernel log for \"NVRM\" and reboot the node if the driver doesn't recover")
 }
+
+const reloadAdvice = "Reboot the node, or stop its runs and berthd and reload the NVIDIA kernel modules"
 
 // initError adds advice to errors that an operator can solve.
 func initError(ret nvml.Return) error {
 	switch ret {
 	case nvml.ERROR_LIB_RM_VERSION_MISMATCH:
-		return fmt.Errorf("%s: the driver was upgraded while its old kernel module is loaded; "+
-			"reboot the node, or stop its runs and berthd and reload the modules", ret.Error())
+		return fmt.Errorf("%s: the driver was upgraded, but the old kernel module is still loaded. %s", ret.Error(), reloadAdvice)
 	case nvml.ERROR_DRIVER_NOT_LOADED:
-		return fmt.Errorf("%s: the library can't reach the kernel module", ret.Error())
+		return fmt.Errorf("NVML can't reach the kernel module: %s", ret.Error())
 	default:
-		return fmt.Errorf("start NVML: %s", ret.Error())
+		return fmt.Errorf("initialize NVML: %s", ret.Error())
 	}
 }
 

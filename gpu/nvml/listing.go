@@ -117,7 +117,7 @@ func (d *Driver) requestList() (again bool) {
 }
 
 // errStarting has no numbers that change with time, because the node reports each new text to the cluster.
-var errStarting = fmt.Errorf("%w, which takes some seconds for each GPU without persistence mode: "+
-	"systemctl enable --now nvidia-persistenced makes that faster", gpu.ErrStarting)
+var errStarting = fmt.Errorf("%w, which takes a few seconds per GPU. "+
+	"To speed this up, enable persistence mode: systemctl enable --now nvidia-persistenced", gpu.ErrStarting)
 
-var slowStartText = withKernelLogAdvice("the driver is initialising the GPUs, and answers so slowly that this can take many minutes")
+var slowStartText = withKernelLogAdvice("driver is initializing GPUs very slowly; this may take many minutes")

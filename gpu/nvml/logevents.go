@@ -42,20 +42,20 @@ func (s *logSource) read(host *hostDevices) (events []gpu.Event) {
 	batch, err := s.readBatch()
 	if err != nil {
 		s.isDisabled = true
-		s.warnOnce("the kernel's log can't be read, so errors of NVSwitches and errors of GPUs during a restart of berthd are missed: "+
-			"berth admin doctor says what to do", "error", err)
+		s.warnOnce("can't read the kernel log, so NVSwitch errors and GPU errors during berthd restarts will be missed. "+
+			"For help: berth admin doctor", "error", err)
 		s.warnIfNotStored(logPosition(&s.driver.cfg).SkipExisting()) // NVML reports the errors from now on
 		return nil
 	}
 	if batch.HasGap {
-		s.warnOnce("the kernel has overwritten records of its log before berthd has read them, so errors of GPUs may be missed: dmesg shows what fills the log")
+		s.warnOnce("kernel log overflowed, so GPU errors may have been missed. Run dmesg to see what's filling it")
 	}
 	s.hasReports = batch.IsOld || len(batch.Reports) > 0
 	now := time.Now()
 	for _, report := range batch.Reports {
 		found := host.eventsOf(report)
 		if len(found) == 0 {
-			s.warnOnce("the kernel's log has an error of the GPU at "+report.Address+", which the driver doesn't list", "xid", report.Code)
+			s.warnOnce("kernel log reports an error for unknown GPU "+report.Address, "xid", report.Code)
 		}
 		for _, event := range found {
 			event.At, event.IsOld = now, batch.IsOld
@@ -90,7 +90,7 @@ func (s *logSource) close() {
 
 func (s *logSource) warnIfNotStored(err error) {
 	if err != nil {
-		s.warnOnce("the position in the kernel's log can't be stored, so old errors of GPUs may count again after a restart", "error", err)
+		s.warnOnce("failed to save kernel log position; old GPU errors may be reported again after a restart", "error", err)
 	}
 }
 

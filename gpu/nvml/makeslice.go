@@ -51,7 +51,7 @@ func (s *server) makeSlice(args makeSliceArgs, p *progress) error {
 	}
 	i := slices.IndexFunc(devices, func(d *device) bool { return d.info.UUID == args.GPU && d.sliceable != nil })
 	if i < 0 {
-		return errors.New("the GPU doesn't answer, or its MIG mode is off")
+		return errors.New("GPU isn't responding or isn't in MIG mode")
 	}
 	parent := devices[i]
 	// This tells the parent process, which watches for hangs, which GPU is called next. isWaking allows more time.
@@ -66,7 +66,7 @@ func (s *server) makeSliceOn(parent *device, devices []*device, args makeSliceAr
 	profiles := s.migProfilesOf(parent)
 	at := slices.IndexFunc(profiles, func(o migProfile) bool { return o.Name == args.Profile })
 	if at < 0 {
-		return fmt.Errorf("the GPU offers no profile %s", args.Profile)
+		return fmt.Errorf("GPU doesn't support MIG profile %s", args.Profile)
 	}
 	wanted := profiles[at]
 	instances := instancesOf(parent, profiles)
@@ -86,7 +86,7 @@ func (s *server) makeSliceOn(parent *device, devices []*device, args makeSliceAr
 		}
 		p.beginGPUCall(parent.gpu, true /* isWaking */) // restarts the time limit for each instance
 		if err := g.destroy(); err != nil {
-			return fmt.Errorf("remove the slice at %d: %w", g.info.Placement.Start, err)
+			return fmt.Errorf("remove slice at offset %d: %w", g.info.Placement.Start, err)
 		}
 	}
 	p.beginGPUCall(parent.gpu, true /* isWaking */)
@@ -99,7 +99,7 @@ func (s *server) createInstance(parent *device, profile migProfile, start int) e
 	place := nvml.GpuInstancePlacement{Start: uint32(start), Size: uint32(profile.Size)} // #nosec G115 -- below ten
 	instance, ret := parent.CreateGpuInstanceWithPlacement(&nvml.GpuInstanceProfileInfo{Id: profile.id}, &place)
 	if ret != nvml.SUCCESS {
-		return errors.Join(fmt.Errorf("create a GPU instance %s at %d: %s", profile.Name, start, ret.Error()), nodesErr)
+		return errors.Join(fmt.Errorf("create %s GPU instance at offset %d: %s", profile.Name, start, ret.Error()), nodesErr)
 	}
 	info, ret := instance.GetInfo()
 	if ret == nvml.SUCCESS {
@@ -109,9 +109,9 @@ func (s *server) createInstance(parent *device, profile migProfile, start int) e
 	if ret == nvml.SUCCESS {
 		return nil
 	}
-	err := fmt.Errorf("create the compute instance of a %s at %d: %s", profile.Name, start, ret.Error())
+	err := fmt.Errorf("create %s compute instance at offset %d: %s", profile.Name, start, ret.Error())
 	if ret := instance.Destroy(); ret != nvml.SUCCESS {
-		err = fmt.Errorf("%w; remove its GPU instance: %s", err, ret.Error())
+		err = fmt.Errorf("%w; destroy GPU instance: %s", err, ret.Error())
 	}
 	return errors.Join(err, nodesErr)
 }
@@ -131,11 +131,11 @@ func createComputeInstance(g nvml.GpuInstance, slices int) nvml.Return {
 func (g *gpuInstance) destroy() error {
 	for _, c := range g.compute {
 		if ret := c.Destroy(); ret != nvml.SUCCESS {
-			return fmt.Errorf("destroy its compute instance: %s", ret.Error())
+			return fmt.Errorf("destroy compute instance: %s", ret.Error())
 		}
 	}
 	if ret := g.Destroy(); ret != nvml.SUCCESS {
-		return fmt.Errorf("destroy its GPU instance: %s", ret.Error())
+		return fmt.Errorf("destroy GPU instance: %s", ret.Error())
 	}
 	return nil
 }

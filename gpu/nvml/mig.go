@@ -21,8 +21,8 @@ func (s *server) migDevicesOf(d *device) (found []*device) {
 		return nil
 	}
 	if current != pending {
-		d.info.Unusable = "its MIG mode changes at the next reset"
-		d.info.UnusableAdvice = "reset it or reboot this node"
+		d.info.Unusable = "MIG mode change is pending"
+		d.info.UnusableAdvice = "Reset the GPU or reboot the node to apply it"
 	}
 	if current != nvml.DEVICE_MIG_ENABLE {
 		return nil
@@ -49,13 +49,13 @@ func (s *server) migDevicesOf(d *device) (found []*device) {
 	switch {
 	case d.info.Unusable != "":
 	case d.sliceable != nil:
-		d.info.Unusable = "MIG is enabled, and slices are made when runs ask for them"
+		d.info.Unusable = "MIG is enabled; slices are created on demand"
 	case len(found) > 0: // CUDA can use only its MIG devices
 		d.info.Unusable = "MIG is enabled"
-		d.info.UnusableAdvice = "its MIG devices are offered instead"
+		d.info.UnusableAdvice = "Use its MIG devices instead"
 	default:
-		d.info.Unusable = "MIG is enabled without instances"
-		d.info.UnusableAdvice = fmt.Sprintf("create some (nvidia-smi mig -i %d -cgi … -C) or disable MIG (nvidia-smi -i %d -mig 0)",
+		d.info.Unusable = "MIG is enabled, but no slices exist"
+		d.info.UnusableAdvice = fmt.Sprintf("Create some (nvidia-smi mig -i %d -cgi … -C) or disable MIG (nvidia-smi -i %d -mig 0)",
 			d.info.Index, d.info.Index)
 	}
 	return found

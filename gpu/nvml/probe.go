@@ -11,7 +11,7 @@ import (
 const maxProbeDoublings = 6
 
 // errProbed is the reason with which probe kills its child process at the end.
-var errProbed = errors.New("the probe has ended")
+var errProbed = errors.New("probe finished")
 
 // startProbes starts a probe for each failed GPU whose back-off has passed. A probe tests in a separate process whether
 // the GPU answers again. The caller holds mu.
@@ -29,7 +29,7 @@ func (d *Driver) startProbes() {
 		}
 		c, err := d.startProcess()
 		if err != nil {
-			d.cfg.Log.Warn("a failed GPU can't be probed", "index", index, "reason", err)
+			d.cfg.Log.Warn("can't probe failed GPU", "index", index, "reason", err)
 			return
 		}
 		f.process, f.nextProbe = c, d.nextProbe(f)
@@ -75,7 +75,7 @@ func (d *Driver) probe(c *child, index int) {
 	if f := d.devices.failed[index]; err != nil || f == nil || f.process != c {
 		return
 	}
-	d.cfg.Log.Info("the driver answers again for a GPU", "index", index)
+	d.cfg.Log.Info("GPU is responding again", "index", index)
 	d.devices.markRecovered(index)
 	d.replaceChild()
 }

@@ -22,7 +22,7 @@ const resetProgram = "nvidia-smi"
 // resetTimeout limits a reset, and each of the two steps that follow: restoring the persistence mode, and listing the GPUs.
 const resetTimeout = 5 * time.Minute
 
-var errResetHangs = errors.New(resetProgram + " hangs")
+var errResetHangs = errors.New(resetProgram + " timed out")
 
 // fabricPrograms has the names, as the kernel shortens them, of the programs that keep the NVLinks of all GPUs working.
 // These programs stay during a reset: on Ampere, a GPU behind NVSwitches can be reset alone only while the fabric manager runs.
@@ -170,9 +170,9 @@ func runResetProgram(ctx context.Context, args ...string) (string, error) {
 		case err != nil && ctx.Err() != nil:
 			return "", errResetHangs
 		case errors.Is(err, exec.ErrNotFound):
-			return "", fmt.Errorf("%s isn't installed on the node (Debian: apt install nvidia-smi)", resetProgram)
+			return "", fmt.Errorf("%s isn't installed on the node (on Debian: apt install nvidia-smi)", resetProgram)
 		case err != nil:
-			return "", fmt.Errorf("%s %s has ended with %w and %.400q", resetProgram, args[0], err, text)
+			return "", fmt.Errorf("%s %s failed (%w): %.400q", resetProgram, args[0], err, text)
 		}
 		return text, nil
 	}

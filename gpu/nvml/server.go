@@ -24,10 +24,10 @@ func ChildMain(stdin, stdout *os.File) error {
 	// NVML may print to stdout, so the answers use another file descriptor.
 	answers, err := unix.FcntlInt(stdout.Fd(), unix.F_DUPFD_CLOEXEC, 0)
 	if err != nil {
-		return fmt.Errorf("duplicate standard output: %w", err)
+		return fmt.Errorf("duplicate stdout: %w", err)
 	}
 	if err := unix.Dup2(int(os.Stderr.Fd()), int(stdout.Fd())); err != nil {
-		return fmt.Errorf("redirect standard output: %w", err)
+		return fmt.Errorf("redirect stdout: %w", err)
 	}
 	out := os.NewFile(uintptr(answers), "answers")
 	defer out.Close()
@@ -61,7 +61,7 @@ func (s *server) serve(in io.Reader) error {
 			return nil
 		}
 		if err != nil {
-			return fmt.Errorf("read a request: %w", err)
+			return fmt.Errorf("read request: %w", err)
 		}
 		if r.Method == methodHello {
 			s.answer(r)
@@ -111,14 +111,14 @@ func (s *server) dispatch(r request, p *progress) (any, error) {
 	case methodMakeSlice:
 		return decodeArgs(r, func(args makeSliceArgs) (struct{}, error) { return struct{}{}, s.makeSlice(args, p) })
 	default:
-		return nil, fmt.Errorf("method %q is unknown", r.Method)
+		return nil, fmt.Errorf("unknown method %q", r.Method)
 	}
 }
 
 func decodeArgs[A, R any](r request, f func(A) (R, error)) (any, error) {
 	var args A
 	if err := json.Unmarshal(r.Args, &args); err != nil {
-		return nil, fmt.Errorf("arguments of %q: %w", r.Method, err)
+		return nil, fmt.Errorf("decode %q arguments: %w", r.Method, err)
 	}
 	return f(args)
 }

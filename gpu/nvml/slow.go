@@ -56,7 +56,7 @@ func (d *Driver) noteDuration(s step, took time.Duration) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	if time.Since(d.slow.last) >= slowPeriod {
-		d.cfg.Log.Warn("the GPU driver answers slowly", "index", s.GPU, "took", took.Round(time.Millisecond))
+		d.cfg.Log.Warn("GPU driver is responding slowly", "index", s.GPU, "took", took.Round(time.Millisecond))
 		d.slow.longest = 0
 	}
 	d.slow.last, d.slow.longest = time.Now(), max(d.slow.longest, took.Round(time.Second))

@@ -107,8 +107,8 @@ func (f *Filter) filterReading(r *gpu.Reading) {
 	r.Values = values
 	if hasNotice {
 		r.Notices = append(r.Notices, gpu.Notice{Reason: "impossible_readings",
-			Text: message.New("the driver gives measurements that no GPU can have, and the node leaves them out").
-				Advise("look for errors in the kernel log, and update the driver")})
+			Text: message.New("ignoring implausible metrics from the GPU driver").
+				Advise("Check the kernel log for errors and update the driver")})
 	}
 }
 

@@ -173,28 +173,28 @@ func (f *Filter) findCause(g group, isTaken map[any]bool) string {
 	for i, d := range g.devices {
 		of := ""
 		if i > 0 {
-			of = " of a MIG device"
+			of = " on a MIG device"
 		}
 		switch {
 		case !validUUID.MatchString(d.UUID):
 			return "an invalid UUID" + of
 		case isTaken[d.UUID] || findDevice(g.devices[:i], d.UUID) != nil:
-			return "a UUID" + of + " that another device has"
+			return "a duplicate UUID" + of
 		case i == 0 && !validModel.MatchString(d.Model) || i > 0 && !validProfile.MatchString(d.Profile):
 			return "an invalid name" + of
 		case !isPossibleSize(d.MemoryMiB):
-			return "an impossible memory size" + of
+			return "an invalid memory size" + of
 		case d.MIGStart < 0 || d.MIGStart > gpu.MaxMIGSlices:
-			return "an impossible position" + of
+			return "an invalid placement" + of
 		}
 	}
 	switch d, old := &g.devices[0], f.identities[g.devices[0].Index]; {
 	case d.Minor < 0 || d.Minor > maxMinor || isTaken[d.Minor]:
-		return "an impossible number of its device node"
+		return "an invalid minor number"
 	case old != identity{} && old != identity{d.UUID, d.Minor}: // two runs could get the same GPU
-		return "another UUID or device node than before"
+		return "a changed UUID or minor number"
 	case len(g.sliceable) > 0 && !arePossibleProfiles(g.sliceable[0].Profiles):
-		return "impossible MIG profiles"
+		return "invalid MIG profiles"
 	}
 	return ""
 }

@@ -19,9 +19,8 @@ var (
 )
 
 var simulatedFault = gpu.Fault{Reason: gpu.ReasonSimulatedFault, Severity: gpu.Broken, Repair: gpu.RepairReset,
-	Text: message.New("a simulated memory error").
-		Advise("the fault ends by itself after 10 minutes, or with a repair; simulate_steady = true in the " +
-			"configuration of the node turns simulated faults off")}
+	Text: message.New("simulated memory error").
+		Advise("It clears after 10 minutes or a repair. To turn off simulated faults, set simulate_steady = true in the node's config")}
 
 // mishaps makes devices idle and fail from time to time, so that people without GPUs see how berth treats both.
 type mishaps struct {

@@ -75,16 +75,16 @@ func Types() []string {
 func Parse(s string) (Simulation, error) {
 	name, number, ok := strings.Cut(strings.TrimSpace(s), ":")
 	if !ok || name == "" {
-		return Simulation{}, fmt.Errorf("simulated GPUs %q: want MODEL:COUNT, such as %s:8", s, models[0].Type())
+		return Simulation{}, fmt.Errorf("invalid GPU simulation %q: expected MODEL:COUNT, e.g. %s:8", s, models[0].Type())
 	}
 	at := slices.IndexFunc(models, func(m Model) bool { return gpu.Matches(name, &gpu.Info{Type: m.Type()}) })
 	if at < 0 {
-		return Simulation{}, fmt.Errorf("simulated GPUs %q: no model %q; known are %s",
+		return Simulation{}, fmt.Errorf("invalid GPU simulation %q: unknown model %q (available: %s)",
 			s, name, strings.Join(Types(), ", "))
 	}
 	count, err := strconv.Atoi(strings.TrimSpace(number))
 	if err != nil || count < 1 || count > MaxCount {
-		return Simulation{}, fmt.Errorf("simulated GPUs %q: the count must be a whole number from 1 to %d, not %q",
+		return Simulation{}, fmt.Errorf("invalid GPU simulation %q: count must be an integer between 1 and %d (got %q)",
 			s, MaxCount, number)
 	}
 	return Simulation{Model: models[at], Count: count}, nil

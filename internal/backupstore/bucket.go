@@ -145,24 +145,24 @@ func (b *Bucket) explainError(action string, err error) error {
 	if request, ok := errors.AsType[*url.Error](err); ok {
 		err = request.Err
 	}
-	fail := func(code model.Code, format string, args ...any) error {
+	fail := func(code model.Code, format string, args ...any) *model.Error {
 		return model.Errorf(code, "can't %s bucket %s: "+format, append([]any{action, b.url}, args...)...)
 	}
 	answer := minio.ToErrorResponse(err)
 	switch status, code := answer.StatusCode, words.Sanitize(answer.Code); {
 	case errors.Is(err, context.DeadlineExceeded):
-		return fail(model.CodeUnavailable, "its server doesn't answer in time")
+		return fail(model.CodeUnavailable, "request timed out")
 	case status == 0:
-		return fail(model.CodeUnavailable, "its server is unreachable: %v", err)
+		return fail(model.CodeUnavailable, "server is unreachable (%v)", err)
 	case code == minio.NoSuchBucket:
-		return fail(model.CodeConflict, "its server has no such bucket: check the URL, or create the bucket")
+		return fail(model.CodeConflict, "bucket not found").Advise("Check the URL, or create the bucket")
 	case code == "RequestTimeTooSkewed":
-		return fail(model.CodeConflict, "the clocks of this node and of its server differ too much")
+		return fail(model.CodeConflict, "clock skew between this node and the storage server is too large")
 	case status == http.StatusUnauthorized || status == http.StatusForbidden:
-		return fail(model.CodeConflict, "its server refuses (%.60s): check the access key, the secret key and their permissions", code)
+		return fail(model.CodeConflict, "access denied (%.60s)", code).Advise("Check the access key, the secret key and their permissions")
 	case status >= http.StatusInternalServerError && status != http.StatusInsufficientStorage || status == http.StatusTooManyRequests:
-		return fail(model.CodeUnavailable, "its server has a problem (status %d, %.60s)", status, code)
+		return fail(model.CodeUnavailable, "server error (HTTP %d, %.60s)", status, code)
 	default:
-		return fail(model.CodeConflict, "its server refuses (status %d, %.60s)", status, code)
+		return fail(model.CodeConflict, "request rejected (HTTP %d, %.60s)", status, code)
 	}
 }

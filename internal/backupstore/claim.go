@@ -4,11 +4,11 @@ import (
 	"context"
 	"encoding/json"
 	"errors"
-	"fmt"
 	"sync/atomic"
 	"time"
 
 	"berth/model"
+	"berth/model/message"
 )
 
 const (
@@ -19,7 +19,7 @@ const (
 )
 
 // ErrNotOwner reports that a cluster may only read its bucket.
-var ErrNotOwner = errors.New("another cluster owns the bucket")
+var ErrNotOwner = errors.New("bucket is owned by another cluster")
 
 // ReadClaim returns the claim of a store's owner; zero: there is none.
 func ReadClaim(ctx context.Context, store model.ObjectStore) (claim model.BucketClaim, err error) {
@@ -28,7 +28,7 @@ func ReadClaim(ctx context.Context, store model.ObjectStore) (claim model.Bucket
 		return claim, nil
 	}
 	if err == nil && json.Unmarshal(data, &claim) != nil {
-		err = fmt.Errorf("the bucket's object %q is damaged: delete it", claimObject)
+		err = message.Errorf("bucket object %q is corrupt", claimObject).Advise("Delete that object")
 	}
 	return claim, err
 }

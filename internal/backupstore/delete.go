@@ -43,7 +43,7 @@ type storedChunk struct {
 	id       objectID
 }
 
-var errTooManyChunks = errors.New("the store lists too many chunks")
+var errTooManyChunks = errors.New("too many chunks in the backup store")
 
 // sweepChunks deletes the unused chunks whose id begins with a byte in [from, to).
 func (d *deletion) sweepChunks(ctx context.Context, from, to int) error {

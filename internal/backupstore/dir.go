@@ -75,7 +75,8 @@ func (d *Dir) checkSpace(needed int64) error {
 	}
 	free, reserve := int64(disk.Bavail)*disk.Bsize, min(maxReserveBytes, int64(disk.Blocks)*disk.Bsize/5)
 	if free-needed < reserve {
-		return model.Errorf(model.CodeConflict, "the disk for backups is full: %s has %s free, and the node needs %s", d.root, words.Bytes(free), words.Bytes(reserve))
+		return model.Errorf(model.CodeConflict, "backup disk is full: %s has %s free, and %s is reserved for the node",
+			d.root, words.Bytes(free), words.Bytes(reserve))
 	}
 	return nil
 }

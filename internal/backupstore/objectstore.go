@@ -24,7 +24,7 @@ func checkNames(names ...string) error {
 	for _, name := range names {
 		for element := range strings.SplitSeq(name, "/") {
 			if !isValidElement(element) || len(name) > maxNameLength {
-				return model.Errorf(model.CodeInvalid, "%.100q isn't the name of an object", name)
+				return model.Errorf(model.CodeInvalid, "invalid object name %.100q", name)
 			}
 		}
 	}
@@ -33,13 +33,13 @@ func checkNames(names ...string) error {
 
 func checkObject(name string, data []byte) error {
 	if len(data) > model.MaxObjectBytes {
-		return model.Errorf(model.CodeInvalid, "object %.100q has %d bytes, but the limit is %d", name, len(data), model.MaxObjectBytes)
+		return model.Errorf(model.CodeInvalid, "object %.100q is too large: %d bytes (max %d)", name, len(data), model.MaxObjectBytes)
 	}
 	return checkNames(name)
 }
 
 func notFoundError(name string) error {
-	return model.Errorf(model.CodeNotFound, "there is no object %s", name)
+	return model.Errorf(model.CodeNotFound, "object %s not found", name)
 }
 
 // Cluster is the part of a server that reaches the stores.
@@ -91,7 +91,7 @@ func readProbe(ctx context.Context, store model.ObjectStore, name string) error 
 		return nil
 	})
 	if err == nil && (!isListed || string(data) != name) {
-		return model.Errorf(model.CodeConflict, "the store has accepted an object, but doesn't list or return it: backups wouldn't be safe there")
+		return model.Errorf(model.CodeConflict, "backup store is unreliable: a test object was written but couldn't be listed or read back")
 	}
 	return err
 }

@@ -107,7 +107,7 @@ func (o *Outputs) Save(ctx context.Context, request OutputRequest) (StoredOutput
 
 func (s *outputSaver) putPart(ctx context.Context, name string, part []byte) error {
 	if s.head.Bytes += int64(len(part)); s.head.Bytes>>20 > min(s.MaxMiB, maxOutputObjects/4) {
-		return model.Errorf(model.CodeConflict, "more than %s of %s can't be backed up", words.Bytes(s.head.Bytes), s.Kind)
+		return model.Errorf(model.CodeConflict, "can't back up %s: too large (at least %s)", s.Kind, words.Bytes(s.head.Bytes))
 	}
 	if s.Kind == model.SubjectLog {
 		s.head.Lines, s.isMidLine = s.head.Lines+bytes.Count(part, newline), !bytes.HasSuffix(part, newline)
@@ -130,7 +130,7 @@ func (s *outputSaver) putHead(ctx context.Context) error {
 	}
 	data, err := json.Marshal(s.head)
 	if err != nil || len(data) > chunks.Size {
-		return errors.New("the summary of the metrics is invalid")
+		return errors.New("invalid metrics summary")
 	}
 	if err := s.put(ctx, s.head.folder+"/"+streamHead, data); err != nil {
 		return err
@@ -139,7 +139,7 @@ func (s *outputSaver) putHead(ctx context.Context) error {
 		return err
 	}
 	if err = s.head.Check(ctx); errors.Is(err, ErrDamaged) { // as after a power failure
-		return errors.New("the store has lost a part of the backup while it was written")
+		return errors.New("backup store lost part of the backup during upload")
 	}
 	return err
 }

@@ -43,7 +43,7 @@ const (
 type NoRoomError int64
 
 func (e NoRoomError) Error() string {
-	return "the store has room for only " + words.Size(int64(e)) + " of further backups"
+	return "backup store has only " + words.Size(int64(e)) + " left"
 }
 
 // saver is the state of one Save.
@@ -111,7 +111,7 @@ func (s *saver) findStoredChunks(ctx context.Context) error {
 
 func (s *saver) addOwnChunk(id objectID) error {
 	if s.ownChunks++; s.ownChunks > maxChunksOfBackup(s.SizeMiB) {
-		return fmt.Errorf("the backup has more than twice the data of its volume of %s", words.Size(s.SizeMiB))
+		return fmt.Errorf("backup is more than twice the size of its volume (%s)", words.Size(s.SizeMiB))
 	}
 	s.index.set(id, s.ID, true)
 	return nil
@@ -168,7 +168,7 @@ func (s *saver) storeRecords(ctx context.Context, uploads *errgroup.Group, reade
 			return nil
 		}
 		if err != nil {
-			return fmt.Errorf("read the volume: %w", err)
+			return fmt.Errorf("read volume: %w", err)
 		}
 		id := s.volume.idOf(sum)
 		if sum == (chunks.Sum{}) || s.index.exists(id) {
@@ -183,7 +183,7 @@ func (s *saver) storeRecords(ctx context.Context, uploads *errgroup.Group, reade
 			return s.put(ctx, chunkName(s.ID, id), buffer)
 		})
 	}
-	return fmt.Errorf("the stream of the volume has no end: %w", chunks.ErrInvalid)
+	return fmt.Errorf("volume stream has no end marker: %w", chunks.ErrInvalid)
 }
 
 func (s *saver) put(ctx context.Context, name string, data []byte) error {
@@ -209,7 +209,7 @@ func (s *saver) confirmChunks(ctx context.Context) error {
 		isLost = isLost || !s.index.exists(s.volume.idOf(sum))
 	}
 	if isLost {
-		return errors.New("the store has lost a part of the backup while it was written")
+		return errors.New("backup store lost part of the backup during upload")
 	}
 	return err
 }
@@ -240,7 +240,7 @@ func (s *saver) writeParts(ctx context.Context, h *head) error {
 	}
 	for index, sum := range s.sums.All() {
 		if index >= s.SizeMiB {
-			return fmt.Errorf("the volume is smaller than its last backup: %w", chunks.ErrInvalid)
+			return fmt.Errorf("volume is smaller than its last backup: %w", chunks.ErrInvalid)
 		}
 		part = entry{index, sum, s.index.storedBy(s.volume.idOf(sum))}.appendTo(part)
 		if h.DataMiB++; h.DataMiB%entriesPerPart == 0 {

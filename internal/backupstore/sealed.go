@@ -23,7 +23,7 @@ import (
 
 // ErrDamaged reports that the store has answered, but an object is missing or changed. All other errors say nothing about
 // the stored data.
-var ErrDamaged = errors.New("the stored data is damaged")
+var ErrDamaged = errors.New("backup data is corrupt")
 
 // Keys is the keyring of the cluster.
 type Keys interface {
@@ -105,7 +105,7 @@ func (f *sealedFolder) get(ctx context.Context, name string) ([]byte, error) {
 		return nil, err
 	}
 	if data, err = f.aead.Open(nil, nil, data, []byte(f.prefix+name)); err != nil {
-		return nil, f.damageError(name, "was changed, or belongs to another secret.key")
+		return nil, f.damageError(name, "was modified or encrypted with a different secret.key")
 	}
 	if data, err = f.decoder.DecodeAll(data, nil); err != nil {
 		return nil, f.damageError(name, "can't be decompressed")
@@ -114,10 +114,10 @@ func (f *sealedFolder) get(ctx context.Context, name string) ([]byte, error) {
 }
 
 func (f *sealedFolder) damageError(name, problem string) error {
-	return fmt.Errorf("%w: an object %s (%s%s)", ErrDamaged, problem, f.prefix, name)
+	return fmt.Errorf("%w: object %s%s %s", ErrDamaged, f.prefix, name, problem)
 }
 
-var errLongListing = errors.New("the store lists more objects than it can have")
+var errLongListing = errors.New("backup store listed more objects than expected")
 
 // list visits the objects FOLDER/GROUP/NAME, and fails after a limit of objects.
 func (f *sealedFolder) list(ctx context.Context, folder string, limit int64, visit func(group, name string, bytes int64) error) error {

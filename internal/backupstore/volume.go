@@ -10,6 +10,7 @@ import (
 
 	"berth/internal/chunks"
 	"berth/model"
+	"berth/model/message"
 )
 
 const (
@@ -96,7 +97,7 @@ func (v *Volume) readHead(ctx context.Context, ref Ref) (*head, error) {
 }
 
 func formatError(id string, format int) error {
-	return fmt.Errorf("backup %s has format %d, but this berthd reads only format %d: use a newer berthd", id, format, formatVersion)
+	return message.Errorf("backup %s uses format %d, but this berthd only supports format %d", id, format, formatVersion).Advise("Upgrade berthd")
 }
 
 // readEntries visits the entries of a list by index.

@@ -38,7 +38,7 @@ func OpenImage(path string) (*Image, error) {
 	}
 	size, err := file.Seek(0, io.SeekEnd)
 	if err == nil && size%Size != 0 {
-		err = fmt.Errorf("%s has %d bytes, which is no whole number of MiB: %w", path, size, ErrInvalid)
+		err = fmt.Errorf("size of %s (%d bytes) isn't a multiple of 1 MiB: %w", path, size, ErrInvalid)
 	}
 	if err != nil {
 		return nil, errors.Join(err, file.Close())

@@ -19,7 +19,7 @@ import (
 const Size = 1 << 20
 
 // ErrInvalid reports a list or a stream that is damaged, or larger than allowed.
-var ErrInvalid = errors.New("the data is damaged")
+var ErrInvalid = errors.New("data is corrupt")
 
 // Sum is the SHA-256 sum of a chunk. The zero value stands for a chunk of zeros.
 type Sum [sha256.Size]byte
@@ -93,7 +93,7 @@ func readEntry(r io.Reader, chunks int64) (e entry, err error) {
 		return e, unexpectedEnd(err)
 	}
 	if e.Index < endIndex || e.Index >= chunks {
-		return e, fmt.Errorf("chunk %d is outside of a volume with %d chunks: %w", e.Index, chunks, ErrInvalid)
+		return e, fmt.Errorf("chunk %d is out of range (volume has %d): %w", e.Index, chunks, ErrInvalid)
 	}
 	return e, nil
 }

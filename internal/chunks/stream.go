@@ -56,7 +56,7 @@ func NewReader(from io.Reader, base *List, maxChunks int64) (*Reader, error) {
 		return nil, unexpectedEnd(err)
 	}
 	if r.Chunks < 1 || r.Chunks > maxChunks {
-		return nil, fmt.Errorf("the volume has %d chunks, but at most %d are expected: %w", r.Chunks, maxChunks, ErrInvalid)
+		return nil, fmt.Errorf("volume has %d chunks (max %d): %w", r.Chunks, maxChunks, ErrInvalid)
 	}
 	return r, nil
 }
@@ -74,13 +74,13 @@ func (r *Reader) Next(buffer []byte) (index int64, sum Sum, err error) {
 	case e.Index == endIndex && e.Sum == r.list.Sum():
 		return 0, sum, io.EOF
 	case e.Index == endIndex:
-		return 0, sum, fmt.Errorf("the checksum of the whole volume is wrong: %w", ErrInvalid)
+		return 0, sum, fmt.Errorf("volume checksum mismatch: %w", ErrInvalid)
 	case e.Sum != Sum{}:
 		if _, err := io.ReadFull(r.from, buffer[:Size]); err != nil {
 			return 0, sum, unexpectedEnd(err)
 		}
 		if SumOf(buffer[:Size]) != e.Sum {
-			return 0, sum, fmt.Errorf("the checksum of chunk %d is wrong: %w", e.Index, ErrInvalid)
+			return 0, sum, fmt.Errorf("checksum mismatch in chunk %d: %w", e.Index, ErrInvalid)
 		}
 	}
 	r.list.Set(e.Index, e.Sum)

@@ -18,13 +18,13 @@ import (
 
 // ACME gets the certificates of the API from a certificate authority, instead of tls.certificate.
 type ACME struct {
-	Names      []string `toml:"names" help:"host names that get certificates by ACME, such as gpu.example.org; with names you accept the terms of the authority; servers only; empty: no ACME"`
-	Directory  string   `toml:"directory" help:"URL of the directory of the certificate authority"`
-	CAFile     string   `toml:"ca_file" help:"root certificate (PEM) for the connection to a private authority"`
-	Email      string   `toml:"email" help:"contact address of the account, if the authority demands one"`
-	EABFile    string   `toml:"eab_file" help:"file with the key id and the MAC key of an external account binding, separated by a blank, if the authority demands one"`
-	HTTPListen string   `toml:"http_listen" help:"address that gets the requests of the authority to port 80; unused with dns_command"`
-	DNSCommand string   `toml:"dns_command" help:"program that sets and removes TXT records, for wildcards and for nodes that the authority can't reach; its arguments: present or cleanup, name, value"`
+	Names      []string `toml:"names" help:"host names to get ACME certificates for, e.g. gpu.example.org; setting this accepts the CA's terms of service (servers only)"`
+	Directory  string   `toml:"directory" help:"ACME directory URL"`
+	CAFile     string   `toml:"ca_file" help:"root certificate (PEM) for connecting to a private CA"`
+	Email      string   `toml:"email" help:"account contact email, if the CA requires one"`
+	EABFile    string   `toml:"eab_file" help:"file with the external account binding key ID and MAC key, separated by a space, if the CA requires one"`
+	HTTPListen string   `toml:"http_listen" help:"listen address for HTTP-01 challenges on port 80 (unused with dns_command)"`
+	DNSCommand string   `toml:"dns_command" help:"executable that manages TXT records for DNS-01 challenges (wildcards, nodes the CA can't reach); called with: present|cleanup NAME VALUE"`
 }
 
 const letsEncrypt = "https://acme-v02.api.letsencrypt.org/directory"
@@ -34,29 +34,29 @@ func (c *Config) validateACME() error {
 	for _, name := range a.Names {
 		parent, isWildcard := strings.CutPrefix(name, "*.")
 		if model.ValidateDomain("acme.names", parent) != nil || net.ParseIP(name) != nil {
-			return fmt.Errorf("config: acme.names %q: want a host name in lower case, such as gpu.example.org or *.gpu.example.org", name)
+			return fmt.Errorf("config: acme.names must be lowercase host names, e.g. gpu.example.org or *.gpu.example.org (got %q)", name)
 		}
 		if isWildcard && a.DNSCommand == "" {
-			return fmt.Errorf("config: acme.names %q: authorities check a wildcard only by DNS: set acme.dns_command", name)
+			return fmt.Errorf("config: wildcard %q in acme.names requires acme.dns_command", name)
 		}
 	}
 	switch domain := c.TLS.Domain; {
 	case len(a.Names) == 0:
 		if a.CAFile+a.Email+a.EABFile+a.DNSCommand != "" {
-			return errors.New("config: [acme] needs names, such as [\"gpu.example.org\"]")
+			return errors.New("config: [acme] requires names, e.g. [\"gpu.example.org\"]")
 		}
 	case !c.TLS.API:
-		return errors.New("config: acme.names has no effect without tls.api = true")
+		return errors.New("config: acme.names requires tls.api = true")
 	case c.TLS.Certificate != "":
-		return errors.New("config: tls.certificate and acme.names both give the API a certificate: remove one of them")
+		return errors.New("config: tls.certificate and acme.names can't both be set")
 	case domain != "" && (!slices.Contains(a.Names, domain) || !slices.Contains(a.Names, "*."+domain)):
-		return fmt.Errorf("config: tls.domain needs %q and %q in acme.names", domain, "*."+domain)
+		return fmt.Errorf("config: tls.domain requires %q and %q in acme.names", domain, "*."+domain)
 	case !isHTTPURL(a.Directory) || !strings.HasPrefix(a.Directory, "https://"):
-		return fmt.Errorf("config: acme.directory %q: want a URL with https://, such as %s", a.Directory, letsEncrypt)
+		return fmt.Errorf("config: acme.directory must be an https:// URL, e.g. %s (got %q)", letsEncrypt, a.Directory)
 	case a.DNSCommand != "" && !filepath.IsAbs(a.DNSCommand):
-		return fmt.Errorf("config: acme.dns_command %q: want the absolute path of a program, without arguments", a.DNSCommand)
+		return fmt.Errorf("config: acme.dns_command must be an absolute path with no arguments (got %q)", a.DNSCommand)
 	case a.DNSCommand == "" && a.HTTPListen == "":
-		return errors.New("config: acme.names needs acme.http_listen, such as :80, or acme.dns_command")
+		return errors.New("config: acme.names requires acme.http_listen (e.g. :80) or acme.dns_command")
 	}
 	return validateListenPort("acme.http_listen", a.HTTPListen)
 }
@@ -73,7 +73,7 @@ func (a *ACME) Load() (c acme.Config, err error) {
 			return c, fmt.Errorf("acme.ca_file: %w", err)
 		}
 		if c.Roots = x509.NewCertPool(); !c.Roots.AppendCertsFromPEM(text) {
-			return c, fmt.Errorf("acme.ca_file: %s has no certificate in PEM form", a.CAFile)
+			return c, fmt.Errorf("acme.ca_file: no PEM certificate found in %s", a.CAFile)
 		}
 	}
 	if a.EABFile != "" {
@@ -83,7 +83,7 @@ func (a *ACME) Load() (c acme.Config, err error) {
 		}
 		words := strings.Fields(string(text))
 		if len(words) != 2 {
-			return c, fmt.Errorf("acme.eab_file: %s must have two words: the key id and the MAC key", a.EABFile)
+			return c, fmt.Errorf("acme.eab_file: %s must contain the key ID and MAC key, separated by a space", a.EABFile)
 		}
 		c.KeyID, c.MACKey = words[0], strings.TrimRight(words[1], "=")
 	}

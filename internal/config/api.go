@@ -8,6 +8,7 @@ import (
 	"net/url"
 
 	"berth/model"
+	"berth/model/message"
 )
 
 // LocalURL returns the address of the API for browsers on this host; nil: none.
@@ -38,16 +39,16 @@ func (c *Config) PublicURL() *url.URL {
 
 // TLS opens the API to other hosts, at tls_listen.
 type TLS struct {
-	API         bool   `toml:"api" help:"serve the API at tls_listen for callers with an API key; servers only"`
-	Certificate string `toml:"certificate" reload:"true" help:"certificate chain for the API (PEM), read again when the file changes; default: the cluster's own, which only berth's client can verify"`
-	Key         string `toml:"key" reload:"true" help:"private key of the certificate (PEM)"`
-	Domain      string `toml:"domain" help:"host name of the web page, such as gpu.lab; the pages of instances are at NAME.gpu.lab, so DNS and the certificate need gpu.lab and *.gpu.lab"`
+	API         bool   `toml:"api" help:"serve the API on tls_listen to clients with an API key (servers only)"`
+	Certificate string `toml:"certificate" reload:"true" help:"API certificate chain (PEM), reloaded when the file changes (default: the cluster's own, which only the berth CLI trusts)"`
+	Key         string `toml:"key" reload:"true" help:"private key for the certificate (PEM)"`
+	Domain      string `toml:"domain" help:"web UI host name, e.g. gpu.lab; web apps are served at NAME.gpu.lab, so DNS and the certificate must cover gpu.lab and *.gpu.lab"`
 }
 
 // Limits limits the API's callers.
 type Limits struct {
-	RequestsPerSecond int64 `toml:"requests_per_second" reload:"true" help:"average requests per second of one API key; 0: no limit"`
-	Connections       int64 `toml:"connections" hidden:"true" help:"open connections of callers with an API key or an SSH key, at each port; 0: no limit"`
+	RequestsPerSecond int64 `toml:"requests_per_second" reload:"true" help:"average requests per second allowed per API key (0 for no limit)"`
+	Connections       int64 `toml:"connections" hidden:"true" help:"max open connections per port from clients with an API key or SSH key (0 for no limit)"`
 }
 
 // validateHTTPListen accepts loopback addresses only, because HTTP without TLS must not leave the
@@ -58,10 +59,10 @@ func validateHTTPListen(address string) error {
 	}
 	ap, err := netip.ParseAddrPort(address)
 	if err != nil {
-		return fmt.Errorf("config: http_listen %q: want an address and a port, such as 127.0.0.1:7180: %w", address, err)
+		return fmt.Errorf("config: http_listen must be IP:PORT, e.g. 127.0.0.1:7180 (got %q): %w", address, err)
 	}
 	if !ap.Addr().IsLoopback() {
-		return fmt.Errorf("config: http_listen %q: plain HTTP is served on loopback addresses only, such as 127.0.0.1:%d", address, ap.Port())
+		return fmt.Errorf("config: http_listen is unencrypted, so it must be a loopback address, e.g. 127.0.0.1:%d (got %q)", ap.Port(), address)
 	}
 	return nil
 }
@@ -69,7 +70,7 @@ func validateHTTPListen(address string) error {
 // validateListenPort accepts a port without an address, which means all addresses.
 func validateListenPort(key, address string) error {
 	if _, err := net.ResolveTCPAddr("tcp", address); err != nil && address != "" {
-		return fmt.Errorf("config: %s %q: want [address]:port, such as :7181 or 10.0.0.5:7181: %w", key, address, err)
+		return fmt.Errorf("config: %s must be [ADDRESS]:PORT, e.g. :7181 or 10.0.0.5:7181 (got %q): %w", key, address, err)
 	}
 	return nil
 }
@@ -77,18 +78,18 @@ func validateListenPort(key, address string) error {
 func (c *Config) validateAPIAccess() error {
 	switch {
 	case c.Limits.Connections < 0:
-		return errors.New("config: limits.connections can't be negative; 0 means no limit")
+		return errors.New("config: limits.connections can't be negative (use 0 for no limit)")
 	case c.Limits.RequestsPerSecond < 0:
-		return errors.New("config: limits.requests_per_second can't be negative; 0 means no limit")
+		return errors.New("config: limits.requests_per_second can't be negative (use 0 for no limit)")
 	case (c.TLS.Certificate == "") != (c.TLS.Key == ""):
-		return errors.New("config: tls.certificate and tls.key need each other: set both or neither")
+		return errors.New("config: tls.certificate and tls.key must be set together")
 	case c.TLS.API && c.TLSListen == "":
-		return errors.New("config: tls.api needs tls_listen, such as :7181")
+		return errors.New("config: tls.api requires tls_listen, e.g. :7181")
 	case c.TLS.Domain != "" && (c.TLS.Certificate == "" && len(c.ACME.Names) == 0 || model.ValidateDomain("tls.domain", c.TLS.Domain) != nil):
-		return fmt.Errorf("config: tls.domain %q: "+
-			"want a host name in lower case, such as gpu.lab, and tls.certificate or acme.names for gpu.lab and *.gpu.lab", c.TLS.Domain)
+		return message.Errorf("config: tls.domain must be a lowercase host name with a certificate (got %q)", c.TLS.Domain).
+			Advise("For example, gpu.lab needs tls.certificate or acme.names to cover gpu.lab and *.gpu.lab")
 	case c.TLS.Certificate != "" && !c.TLS.API:
-		return errors.New("config: tls.certificate has no effect without tls.api = true")
+		return errors.New("config: tls.certificate requires tls.api = true")
 	}
 	return nil
 }

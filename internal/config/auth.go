@@ -8,44 +8,45 @@ import (
 
 	"berth/api"
 	"berth/api/oidc"
+	"berth/model/message"
 )
 
 // Auth accepts tokens of an identity provider (OpenID Connect) beside API keys.
 type Auth struct {
-	Issuer           string   `toml:"issuer" help:"URL of the OpenID Connect provider whose tokens (JWT) are accepted; empty: none, unless jwks_file is set"`
-	JWKSFile         string   `toml:"jwks_file" help:"public keys for tokens (JSON web key set), read again when the file changes; default: downloaded from the issuer"`
-	Audience         string   `toml:"audience" help:"required audience of tokens, such as berth's client id at the provider"`
-	ClientID         string   `toml:"client_id" help:"berth's client id at the issuer, for people who sign in on the web page; the provider must allow the redirect to https://HOST:PORT/ui/oidc/callback; empty: the page asks for API keys"`
-	ClientSecretFile string   `toml:"client_secret_file" help:"file with the client's secret; empty: a public client"`
-	Scopes           []string `toml:"scopes" help:"scopes of the sign-in on the web page"`
+	Issuer           string   `toml:"issuer" help:"URL of the OpenID Connect provider whose JWTs are accepted; if empty, JWTs are rejected unless jwks_file is set"`
+	JWKSFile         string   `toml:"jwks_file" help:"JWKS file for verifying tokens, reloaded when it changes (default: fetched from the issuer)"`
+	Audience         string   `toml:"audience" help:"required token audience, e.g. berth's client ID at the provider"`
+	ClientID         string   `toml:"client_id" help:"OIDC client ID for web UI sign-in; the provider must allow redirects to https://HOST:PORT/ui/oidc/callback (default: sign in with API keys)"`
+	ClientSecretFile string   `toml:"client_secret_file" help:"file with the OIDC client secret (empty for a public client)"`
+	Scopes           []string `toml:"scopes" help:"scopes to request for web UI sign-in"`
 
-	UserClaim      string `toml:"user_claim" help:"claim with the user's name, which begins with oidc: in berth; email: the verified address is the name"`
-	WorkspaceClaim string `toml:"workspace_claim" help:"claim with the id or slug of the only workspace that the token may use; empty: all workspaces of the user"`
-	RoleClaim      string `toml:"role_claim" help:"claim with the user's role in that workspace (owner, admin, member), which replaces the role set in berth; empty: roles are set in berth"`
-	AdminRole      string `toml:"admin_role" help:"value of role_claim for admins of the cluster; empty: no token makes an admin"`
-	KeyDays        int64  `toml:"key_days" help:"days for which the API keys, SSH keys and join tokens that users of the provider create may outlast the user's token or browser session, also if the provider blocks the user"`
+	UserClaim      string `toml:"user_claim" help:"claim to use as the username, prefixed with oidc: in berth; with email, the verified address is the username"`
+	WorkspaceClaim string `toml:"workspace_claim" help:"claim with the ID or slug of the one workspace a token can use (default: all of the user's workspaces)"`
+	RoleClaim      string `toml:"role_claim" help:"claim with the user's workspace role (owner, admin or member); overrides the role set in berth"`
+	AdminRole      string `toml:"admin_role" help:"role_claim value that grants cluster admin rights (default: tokens never grant them)"`
+	KeyDays        int64  `toml:"key_days" help:"days that API keys, SSH keys and join tokens created by OIDC users can outlive their token or session, even if the provider blocks the user"`
 }
 
 func (a *Auth) validate() error {
 	switch {
 	case !a.isEnabled():
 		if a.ClientID+a.Audience+a.WorkspaceClaim+a.RoleClaim+a.AdminRole != "" {
-			return errors.New("config: [auth] needs issuer, such as https://login.lab, or jwks_file")
+			return errors.New("config: [auth] requires issuer (e.g. https://login.lab) or jwks_file")
 		}
 	case a.Issuer != "" && !isHTTPURL(a.Issuer):
-		return fmt.Errorf("config: auth.issuer %q: want a URL, such as https://login.lab/realms/gpu", a.Issuer)
+		return fmt.Errorf("config: auth.issuer must be a URL, e.g. https://login.lab/realms/gpu (got %q)", a.Issuer)
 	case a.Audience == "":
-		return errors.New("config: auth.audience is empty: set it to berth's client id, or tokens for any other program of the provider would be accepted")
+		return message.Errorf("config: auth.audience is required").Advise("Set it to berth's client ID so tokens for other apps are rejected")
 	case a.ClientID != "" && a.Issuer == "":
-		return errors.New("config: auth.client_id needs auth.issuer, where people sign in")
+		return errors.New("config: auth.client_id requires auth.issuer")
 	case a.ClientID == "" && a.ClientSecretFile != "":
-		return errors.New("config: auth.client_secret_file needs auth.client_id")
+		return errors.New("config: auth.client_secret_file requires auth.client_id")
 	case !slices.Contains(a.Scopes, "openid"):
-		return fmt.Errorf("config: auth.scopes %q: openid must be among them", a.Scopes)
+		return fmt.Errorf("config: auth.scopes must include openid (got %q)", a.Scopes)
 	case a.KeyDays < 0 || a.KeyDays > 3650:
-		return fmt.Errorf("config: auth.key_days %d: want 0 to 3650", a.KeyDays)
+		return fmt.Errorf("config: auth.key_days must be between 0 and 3650 (got %d)", a.KeyDays)
 	case a.AdminRole != "" && a.RoleClaim == "":
-		return errors.New("config: auth.admin_role needs auth.role_claim: set the claim that has the role")
+		return errors.New("config: auth.admin_role requires auth.role_claim")
 	}
 	return nil
 }

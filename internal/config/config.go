@@ -17,18 +17,18 @@ import (
 // A key with the tag hidden is for tests, which run several daemons on one host. Help texts and
 // the sample file leave such a key out, and a release may remove it.
 type Config struct {
-	Name           string     `toml:"name" help:"name of this node; default: the host name"`
-	DataDir        string     `toml:"data_dir" help:"Raft log, state, keys and logs of containers"`
-	RunDir         string     `toml:"run_dir" hidden:"true" help:"files that may be lost at a reboot: CDI specs, network namespaces, pipes"`
-	Socket         string     `toml:"socket" help:"control socket"`
-	HTTPListen     string     `toml:"http_listen" help:"loopback address for the API with API keys, /livez, /readyz, /version and /metrics; empty: none"`
-	TLSListen      string     `toml:"tls_listen" help:"address for other nodes of the cluster; opened by the first join token, by joining a cluster, or by tls.api; empty: never"`
-	TLSAdvertise   string     `toml:"tls_advertise" help:"address of this node for other nodes, with or without a port; default: the address of its default route"`
-	SSHListen      string     `toml:"ssh_listen" help:"address of the SSH gateway for people without a berth client, such as :7122; servers only; empty: none"`
-	SimulateGPUs   string     `toml:"simulate_gpus" help:"simulated GPUs as MODEL:COUNT, such as A100-SXM4-80GB:8; refused while an NVIDIA driver is loaded"`
-	SimulateSteady bool       `toml:"simulate_steady" help:"simulated GPUs never idle and never fail; without this key they do from time to time"`
-	LogLevel       string     `toml:"log_level" reload:"true" help:"debug, info, warn or error"`
-	LogFormat      string     `toml:"log_format" help:"text or json"`
+	Name           string     `toml:"name" help:"node name (default: the host name)"`
+	DataDir        string     `toml:"data_dir" help:"directory for the Raft log, state, keys and container logs"`
+	RunDir         string     `toml:"run_dir" hidden:"true" help:"directory for runtime files that needn't survive a reboot (CDI specs, network namespaces, pipes)"`
+	Socket         string     `toml:"socket" help:"control socket path"`
+	HTTPListen     string     `toml:"http_listen" help:"loopback address for the API (API key required), /livez, /readyz, /version and /metrics (empty to disable)"`
+	TLSListen      string     `toml:"tls_listen" help:"listen address for cluster traffic; opens once you create a join token, join a cluster or set tls.api (empty to disable)"`
+	TLSAdvertise   string     `toml:"tls_advertise" help:"address that other nodes use to reach this one, with optional port (default: the default route's address)"`
+	SSHListen      string     `toml:"ssh_listen" help:"SSH gateway address for users without the berth CLI, e.g. :7122 (servers only; empty to disable)"`
+	SimulateGPUs   string     `toml:"simulate_gpus" help:"simulate GPUs as MODEL:COUNT, e.g. A100-SXM4-80GB:8 (not allowed while an NVIDIA driver is loaded)"`
+	SimulateSteady bool       `toml:"simulate_steady" help:"keep simulated GPUs from occasionally idling or failing"`
+	LogLevel       string     `toml:"log_level" reload:"true" help:"log level: debug, info, warn or error"`
+	LogFormat      string     `toml:"log_format" help:"log format: text or json"`
 	TLS            TLS        `toml:"tls"`
 	ACME           ACME       `toml:"acme"`
 	Proxy          Proxy      `toml:"proxy"`
@@ -54,24 +54,24 @@ type Config struct {
 
 // Cluster has settings that must be the same on all servers.
 type Cluster struct {
-	RaftMultiplier int64 `toml:"raft_multiplier" help:"1 to 20, the same on all servers: multiplies all Raft timeouts, for servers that are far apart or slow"`
+	RaftMultiplier int64 `toml:"raft_multiplier" help:"Raft timeout multiplier for slow or distant servers (1 to 20; must match on all servers)"`
 }
 
 // Sizes are resources of a host: offered to runs ([node]), or reserved for the host itself
 // ([reserve]).
 type Sizes struct {
-	CPUMilli   int64 `toml:"cpu_milli" help:"thousandths of a core"`
+	CPUMilli   int64 `toml:"cpu_milli" help:"CPU in millicores"`
 	MemoryMiB  int64 `toml:"memory_mib" help:"memory in MiB"`
 	StorageMiB int64 `toml:"storage_mib" help:"disk space in MiB"`
 }
 
 // Containerd selects the containerd that runs the containers.
 type Containerd struct {
-	Address       string `toml:"address" help:"socket of another containerd (version 2 or newer); default: berthd starts its own"`
-	AllowInsecure bool   `toml:"allow_insecure_runtime" help:"run containers even on a containerd or runc from which containers can break out"`
+	Address       string `toml:"address" help:"socket of an external containerd, version 2 or later (default: use the bundled one)"`
+	AllowInsecure bool   `toml:"allow_insecure_runtime" help:"run containers even if containerd or runc has a known container escape vulnerability"`
 	// CgroupParent must be outside berthd's cgroup, so that containers go on when systemd stops berthd.
-	CgroupParent string `toml:"cgroup_parent" hidden:"true" help:"parent cgroup of all containers"`
-	Namespace    string `toml:"namespace" hidden:"true" help:"containerd namespace of all containers and images; daemons that share a containerd need different ones"`
+	CgroupParent string `toml:"cgroup_parent" hidden:"true" help:"parent cgroup for all containers"`
+	Namespace    string `toml:"namespace" hidden:"true" help:"containerd namespace for containers and images; must be unique for each berthd that shares a containerd"`
 }
 
 func Default() Config {

@@ -11,10 +11,10 @@ import (
 
 // History configures the deletion of ended runs from the state. Daily sums of usage stay.
 type History struct {
-	KeepDays    int64  `toml:"keep_days" reload:"true" help:"days after which ended runs, their ledger entries and audit records are deleted from the state"`
-	Export      string `toml:"export" reload:"true" help:"file that gets the ledger entries of old runs as JSON lines before their deletion; empty: none"`
-	AuditExport string `toml:"audit_export" reload:"true" help:"file that gets old audit records as JSON lines before their deletion; empty: none"`
-	EventsDir   string `toml:"events_dir" help:"directory in which this server writes all events as JSON lines, for Loki or Elastic; default: events in data_dir"`
+	KeepDays    int64  `toml:"keep_days" reload:"true" help:"days to keep finished runs, their ledger entries and audit records"`
+	Export      string `toml:"export" reload:"true" help:"file to export ledger entries to (JSON lines) before they're deleted (empty to disable)"`
+	AuditExport string `toml:"audit_export" reload:"true" help:"file to export audit records to (JSON lines) before they're deleted (empty to disable)"`
+	EventsDir   string `toml:"events_dir" help:"directory for this server's event log (JSON lines), e.g. for Loki or Elastic (default: data_dir/events)"`
 }
 
 func (c *Config) EventsDir() string {
@@ -24,14 +24,13 @@ func (c *Config) EventsDir() string {
 func (h *History) validate() error {
 	switch {
 	case h.KeepDays < 1 || h.KeepDays > 3650:
-		return fmt.Errorf("config: history.keep_days %d: want 1 to 3650", h.KeepDays)
+		return fmt.Errorf("config: history.keep_days must be between 1 and 3650 (got %d)", h.KeepDays)
 	case h.Export != "" && !filepath.IsAbs(h.Export):
-		return fmt.Errorf("config: history.export %q: want the absolute path of a file, such as /var/lib/berth/ledger.jsonl", h.Export)
+		return fmt.Errorf("config: history.export must be an absolute file path, e.g. /var/lib/berth/ledger.jsonl (got %q)", h.Export)
 	case h.AuditExport != "" && (!filepath.IsAbs(h.AuditExport) || h.AuditExport == h.Export):
-		return fmt.Errorf("config: history.audit_export %q: "+
-			"want the absolute path of another file than history.export, such as /var/lib/berth/audit.jsonl", h.AuditExport)
+		return fmt.Errorf("config: history.audit_export must be an absolute file path different from history.export (got %q)", h.AuditExport)
 	case h.EventsDir != "" && !filepath.IsAbs(h.EventsDir):
-		return fmt.Errorf("config: history.events_dir %q: want the absolute path of a directory, such as /var/log/berth", h.EventsDir)
+		return fmt.Errorf("config: history.events_dir must be an absolute path, e.g. /var/log/berth (got %q)", h.EventsDir)
 	}
 	return nil
 }

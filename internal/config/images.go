@@ -8,11 +8,11 @@ import (
 
 // Images configures pulls and the removal of unused images.
 type Images struct {
-	AllowedRegistries []string `toml:"allowed_registries" reload:"true" help:"registries that images may come from; empty: all"`
-	MaxGiB            int64    `toml:"max_gib" reload:"true" help:"largest size of one unpacked image in GiB"`
-	WorkspaceGiB      int64    `toml:"workspace_gib" reload:"true" help:"space on this node for the images that the members of one workspace have imported, in GiB; 0: members can't import images"`
-	MemberGiB         int64    `toml:"member_gib" reload:"true" help:"part of workspace_gib for the images of one member, in GiB"`
-	Keep              []string `toml:"keep" reload:"true" help:"images that are never removed, such as ghcr.io/lab/*"`
+	AllowedRegistries []string `toml:"allowed_registries" reload:"true" help:"registries that images can be pulled from (default: all)"`
+	MaxGiB            int64    `toml:"max_gib" reload:"true" help:"max unpacked size per image in GiB"`
+	WorkspaceGiB      int64    `toml:"workspace_gib" reload:"true" help:"per-workspace quota for imported images on this node, in GiB (0 to disable imports by members)"`
+	MemberGiB         int64    `toml:"member_gib" reload:"true" help:"per-member quota within workspace_gib, in GiB"`
+	Keep              []string `toml:"keep" reload:"true" help:"images to never remove, e.g. ghcr.io/lab/*"`
 }
 
 func (i *Images) validate() error {
@@ -23,13 +23,13 @@ func (i *Images) validate() error {
 	}
 	switch {
 	case max(i.MaxGiB, i.WorkspaceGiB, i.MemberGiB) > maxSize:
-		return fmt.Errorf("config: images.max_gib, workspace_gib and member_gib can be at most %d", maxSize)
+		return fmt.Errorf("config: images.max_gib, workspace_gib and member_gib can't exceed %d", maxSize)
 	case i.MaxGiB < 1:
-		return fmt.Errorf("config: images.max_gib %d: want at least 1", i.MaxGiB)
+		return fmt.Errorf("config: images.max_gib must be at least 1 (got %d)", i.MaxGiB)
 	case i.WorkspaceGiB < 0:
-		return fmt.Errorf("config: images.workspace_gib %d: want 0 or more", i.WorkspaceGiB)
+		return fmt.Errorf("config: images.workspace_gib can't be negative (got %d)", i.WorkspaceGiB)
 	case i.MemberGiB < 1:
-		return fmt.Errorf("config: images.member_gib %d: want at least 1", i.MemberGiB)
+		return fmt.Errorf("config: images.member_gib must be at least 1 (got %d)", i.MemberGiB)
 	}
 	return nil
 }

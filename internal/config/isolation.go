@@ -8,13 +8,14 @@ import (
 
 	"github.com/moby/sys/user"
 
+	"berth/model/message"
 	"berth/runtime/containerd"
 )
 
 // Isolation separates containers from the host.
 type Isolation struct {
-	UserNamespace string `toml:"user_namespace" help:"require, auto or off: root in a container is a user without rights on the node; auto: if the kernel supports it"`
-	IDRange       string `toml:"id_range" help:"user and group ids of the node for containers, first-last; each container gets 65536; must not overlap with /etc/subuid"`
+	UserNamespace string `toml:"user_namespace" help:"map container root to an unprivileged host user: require, auto (if the kernel supports it) or off"`
+	IDRange       string `toml:"id_range" help:"host UID and GID range for containers, as FIRST-LAST (65536 per container); must not overlap /etc/subuid"`
 }
 
 // subordinateIDs are the files with the ids that the host gives to its own users for containers.
@@ -23,7 +24,7 @@ var subordinateIDs = []string{"/etc/subuid", "/etc/subgid"}
 func (c *Isolation) validate() error {
 	modes := []containerd.UserNamespaces{containerd.UserNamespacesAuto, containerd.UserNamespacesRequire, containerd.UserNamespacesOff}
 	if !slices.Contains(modes, containerd.UserNamespaces(c.UserNamespace)) {
-		return fmt.Errorf("config: isolation.user_namespace %q is none of require, auto, off", c.UserNamespace)
+		return fmt.Errorf("config: isolation.user_namespace must be require, auto or off (got %q)", c.UserNamespace)
 	}
 	ids, err := containerd.ParseIDRange(c.IDRange)
 	if err != nil {
@@ -47,7 +48,7 @@ func checkOverlap(path string, ids containerd.IDRange) error {
 	}
 	for _, e := range entries {
 		if last := e.SubID + e.Count - 1; e.Name != "berth" && e.SubID <= ids.Last && last >= ids.First {
-			return fmt.Errorf("%s gives %d-%d to user %s: choose a range that no user has", path, e.SubID, last, e.Name)
+			return message.Errorf("overlaps %d-%d, which %s assigns to user %s", e.SubID, last, path, e.Name).Advise("Choose an unused range")
 		}
 	}
 	return err

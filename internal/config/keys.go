@@ -33,14 +33,14 @@ func (k Key) set(text string) (err error) {
 		*field = splitList(text)
 	case *bool:
 		if *field, err = strconv.ParseBool(text); err != nil {
-			return fmt.Errorf("%q is neither true nor false", text)
+			return fmt.Errorf("must be true or false (got %q)", text)
 		}
 	case *int64:
 		if *field, err = strconv.ParseInt(text, 10, 64); err != nil {
-			return fmt.Errorf("%q is not a whole number", text)
+			return fmt.Errorf("must be an integer (got %q)", text)
 		}
 	default:
-		return fmt.Errorf("the key has the unsupported type %s", k.Value.Type())
+		return fmt.Errorf("unsupported key type %s", k.Value.Type())
 	}
 	return nil
 }
@@ -80,8 +80,8 @@ func describeType(path string) string {
 	for _, k := range Keys(new(Config)) {
 		if k.Path == path {
 			return map[reflect.Kind]string{
-				reflect.String: "a text in quotes", reflect.Slice: `a list, such as ["one", "two"]`,
-				reflect.Bool: "true or false, without quotes", reflect.Int64: "a whole number, without quotes",
+				reflect.String: "a quoted string", reflect.Slice: `a list, e.g. ["one", "two"]`,
+				reflect.Bool: "true or false (unquoted)", reflect.Int64: "an integer (unquoted)",
 			}[k.Value.Kind()]
 		}
 	}

@@ -7,6 +7,8 @@ import (
 	"strings"
 
 	"github.com/pelletier/go-toml/v2"
+
+	"berth/model/message"
 )
 
 const DefaultFile = "/etc/berth/berthd.toml"
@@ -28,12 +30,12 @@ func Load(version, path string, named bool, lookup func(string) (string, bool), 
 	for _, k := range Keys(&c) {
 		if v, ok := lookup(k.Env()); ok {
 			if err := k.set(v); err != nil {
-				return c, fmt.Errorf("config: %s=%q: %w", k.Env(), v, err)
+				return c, fmt.Errorf("config: invalid %s: %w", k.Env(), err)
 			}
 		}
 		if v, ok := flags[k.Flag()]; ok {
 			if err := k.set(v); err != nil {
-				return c, fmt.Errorf("config: --%s %q: %w", k.Flag(), v, err)
+				return c, fmt.Errorf("config: invalid --%s: %w", k.Flag(), err)
 			}
 		}
 	}
@@ -53,13 +55,14 @@ func readTOML(version, path string, raw []byte, c *Config) error {
 			row, _ := strict.Errors[i].Position()
 			unknown = append(unknown, fmt.Sprintf("%q (line %d)", strings.Join(strict.Errors[i].Key(), "."), row))
 		}
-		return fmt.Errorf("config %s: unknown key %s; `berthd config keys` lists the keys of this version, %s", path, strings.Join(unknown, ", "), version)
+		return message.Errorf("config %s: unknown key %s", path, strings.Join(unknown, ", ")).
+			Advise("To list the keys that version %s supports: berthd config keys", version)
 	case errors.As(err, &bad):
 		row, col := bad.Position()
 		if key := strings.Join(bad.Key(), "."); strings.Contains(bad.Error(), "cannot decode") && describeType(key) != "" {
-			return fmt.Errorf("config %s: line %d: %s must be %s", path, row, key, describeType(key))
+			return fmt.Errorf("config %s, line %d: %s must be %s", path, row, key, describeType(key))
 		}
-		return fmt.Errorf("config %s: line %d, column %d: %w", path, row, col, err)
+		return fmt.Errorf("config %s, line %d, column %d: %w", path, row, col, err)
 	case err != nil:
 		return fmt.Errorf("config %s: %w", path, err)
 	}

@@ -14,15 +14,15 @@ import (
 
 // Network configures the network of the containers.
 type Network struct {
-	Subnet         string   `toml:"subnet" help:"IPv4 network of the containers; empty: 10.89.0.0/16, or another one if this node uses these addresses"`
-	Bridge         string   `toml:"bridge" hidden:"true" help:"name of the containers' bridge"`
-	PortRange      string   `toml:"port_range" help:"ports of the node for published ports, first-last"`
-	PublishAddress string   `toml:"publish_address" help:"address of this node for published ports; default: 127.0.0.1 on a single node, else the address that other nodes use"`
-	GangAddress    string   `toml:"gang_address" help:"IPv4 address of this node for the traffic between the jobs of gangs; default: the address from which this node reaches the servers"`
-	GangPort       int64    `toml:"gang_port" help:"UDP port for the traffic between the jobs of gangs, the same on all nodes"`
-	DNS            []string `toml:"dns" reload:"true" help:"DNS servers of the containers; used if the node's resolv.conf has only a local stub"`
-	Deny           []string `toml:"deny" reload:"true" help:"networks that containers, notifications and the image pulls of users can't reach, besides those that are always denied"`
-	Allow          []string `toml:"allow" reload:"true" help:"networks that containers can reach as exceptions: in deny, of other programs on this node (Docker, libvirt), or of a VPN"`
+	Subnet         string   `toml:"subnet" help:"IPv4 subnet for containers (default: 10.89.0.0/16, or another subnet if that one is in use)"`
+	Bridge         string   `toml:"bridge" hidden:"true" help:"container bridge name"`
+	PortRange      string   `toml:"port_range" help:"node port range for published ports, as FIRST-LAST"`
+	PublishAddress string   `toml:"publish_address" help:"address to publish ports on (default: 127.0.0.1 on a single node, otherwise the address other nodes use)"`
+	GangAddress    string   `toml:"gang_address" help:"this node's IPv4 address for gang traffic (default: the address it uses to reach the servers)"`
+	GangPort       int64    `toml:"gang_port" help:"UDP port for gang traffic (must match on all nodes)"`
+	DNS            []string `toml:"dns" reload:"true" help:"DNS servers for containers, used if the node's resolv.conf only has a local stub"`
+	Deny           []string `toml:"deny" reload:"true" help:"additional networks to block for containers, notifications and users' image pulls"`
+	Allow          []string `toml:"allow" reload:"true" help:"otherwise blocked networks that containers can reach, e.g. part of deny, a Docker or libvirt network, or a VPN"`
 }
 
 func (c *Config) validateNetwork() error {
@@ -30,14 +30,14 @@ func (c *Config) validateNetwork() error {
 		return fmt.Errorf("config: %w", err)
 	}
 	if _, err := netip.ParseAddr(c.Network.PublishAddress); err != nil && c.Network.PublishAddress != "" {
-		return fmt.Errorf("config: network.publish_address %q: want an address of this node, such as 127.0.0.1", c.Network.PublishAddress)
+		return fmt.Errorf("config: network.publish_address must be one of this node's IP addresses, e.g. 127.0.0.1 (got %q)", c.Network.PublishAddress)
 	}
 	if _, ok := model.ParseGangAddress(c.Network.GangAddress); !ok && c.Network.GangAddress != "" {
-		return fmt.Errorf("config: network.gang_address %q: want an IPv4 address at which other nodes reach this node, such as 10.0.0.5", c.Network.GangAddress)
+		return fmt.Errorf("config: network.gang_address must be an IPv4 address that other nodes can reach, e.g. 10.0.0.5 (got %q)", c.Network.GangAddress)
 	}
 	// Linux gives the ports from 32768 on to the connections of all programs.
 	if port := c.Network.GangPort; port < 1 || port > 32767 {
-		return fmt.Errorf("config: network.gang_port %d is outside 1 to 32767", port)
+		return fmt.Errorf("config: network.gang_port must be between 1 and 32767 (got %d)", port)
 	}
 	_, err := c.Network.ParsePortRange()
 	return err
@@ -49,7 +49,7 @@ func (n *Network) ParsePortRange() ([2]int, error) {
 	from, err1 := strconv.Atoi(first)
 	to, err2 := strconv.Atoi(last)
 	if err1 != nil || err2 != nil || from < 1024 || to > 65535 || from > to {
-		return [2]int{}, fmt.Errorf("config: network.port_range %q: want first-last between 1024 and 65535, such as 30000-32767", n.PortRange)
+		return [2]int{}, fmt.Errorf("config: network.port_range must be FIRST-LAST between 1024 and 65535, e.g. 30000-32767 (got %q)", n.PortRange)
 	}
 	return [2]int{from, to}, nil
 }

@@ -11,14 +11,15 @@ import (
 	"berth/cluster/notify/send"
 	"berth/cluster/trust"
 	"berth/model"
+	"berth/model/message"
 )
 
 // Notify configures the delivery of notifications. The leader delivers, so all servers need the same settings.
 type Notify struct {
-	Allow            []string `toml:"allow" reload:"true" help:"private, loopback and link-local networks that the notification targets of all users may reach, such as 10.1.2.3/32; empty: only the internet"`
-	SMTP             string   `toml:"smtp" reload:"true" help:"mail server for mailto: targets, as smtp://USER@HOST:587 or smtps://USER@HOST; without USER@: no login; empty: none"`
-	SMTPPasswordFile string   `toml:"smtp_password_file" reload:"true" help:"file with the password of the user at the mail server"`
-	MailFrom         string   `toml:"mail_from" reload:"true" help:"sender of the mails, such as berth@example.org"`
+	Allow            []string `toml:"allow" reload:"true" help:"private, loopback or link-local networks that any user's notifications can reach, e.g. 10.1.2.3/32 (default: public addresses only)"`
+	SMTP             string   `toml:"smtp" reload:"true" help:"SMTP server for mailto: targets, as smtp://USER@HOST:587 or smtps://USER@HOST; omit USER@ to skip authentication"`
+	SMTPPasswordFile string   `toml:"smtp_password_file" reload:"true" help:"file with the SMTP password"`
+	MailFrom         string   `toml:"mail_from" reload:"true" help:"sender address for email, e.g. berth@example.org"`
 }
 
 // Sender checks the settings, and reads the password.
@@ -30,7 +31,7 @@ func (n *Notify) Sender() (s send.Sender, err error) {
 			network, err = ip.Prefix(ip.BitLen())
 		}
 		if err != nil {
-			return s, fmt.Errorf("config: notify.allow %q: want an IP address or a network, such as 10.1.2.0/24", text)
+			return s, fmt.Errorf("config: notify.allow must list IP addresses or CIDRs, e.g. 10.1.2.0/24 (got %q)", text)
 		}
 		s.Allowed = append(s.Allowed, network)
 	}
@@ -43,15 +44,15 @@ func (n *Notify) Sender() (s send.Sender, err error) {
 func (n *Notify) mailServer() (*send.MailServer, error) {
 	u, err := url.Parse(n.SMTP)
 	if err != nil { // the error would quote a password
-		return nil, errors.New("config: notify.smtp: want a URL such as smtp://berth@mail.example.org:587")
+		return nil, errors.New("config: notify.smtp must be a URL, e.g. smtp://berth@mail.example.org:587")
 	}
 	if _, hasPassword := u.User.Password(); hasPassword || (u.User == nil) != (n.SMTPPasswordFile == "") {
-		return nil, errors.New("config: notify.smtp: " +
-			"a login needs the user in the URL, as in smtp://USER@HOST:587, and the password in the file notify.smtp_password_file")
+		return nil, message.Errorf("config: invalid notify.smtp credentials").
+			Advise("Put the user in the URL (smtp://USER@HOST:587) and the password in notify.smtp_password_file")
 	}
 	var password []byte
 	if n.SMTPPasswordFile != "" {
-		if password, err = trust.ReadKeyFile(n.SMTPPasswordFile, "change the password at the mail server"); err != nil {
+		if password, err = trust.ReadKeyFile(n.SMTPPasswordFile, "change the SMTP password"); err != nil {
 			return nil, fmt.Errorf("config: notify.smtp_password_file: %w", err)
 		}
 	}

@@ -10,13 +10,14 @@ import (
 
 	"berth/api/access"
 	"berth/cluster/trust"
+	"berth/model/message"
 )
 
 // Proxy describes a reverse proxy, through which clients reach the API and the pages.
 type Proxy struct {
-	URL        string `toml:"url" help:"address of berth at a reverse proxy, such as https://gpu.example.com; servers only; empty: no proxy"`
-	SecretFile string `toml:"secret_file" help:"file with the secret that the proxy sends in the header X-Berth-Proxy-Secret, at least 32 characters"`
-	Pages      bool   `toml:"pages" help:"the pages of instances are at NAME.gpu.example.com, so DNS, the certificate and the proxy need *.gpu.example.com too"`
+	URL        string `toml:"url" help:"berth's public URL behind a reverse proxy, e.g. https://gpu.example.com (servers only)"`
+	SecretFile string `toml:"secret_file" help:"file with the secret that the proxy sends in the X-Berth-Proxy-Secret header (at least 32 characters)"`
+	Pages      bool   `toml:"pages" help:"serve web apps at NAME.gpu.example.com; DNS, the certificate and the proxy must also cover *.gpu.example.com"`
 }
 
 // minProxySecret is the smallest length of the proxy's secret.
@@ -43,14 +44,16 @@ func (p *Proxy) Address() string {
 func (c *Config) validateProxy() error {
 	switch p, u := &c.Proxy, c.Proxy.url(); {
 	case (p.URL == "") != (p.SecretFile == ""):
-		return errors.New("config: proxy.url and proxy.secret_file need each other: set both or neither")
+		return errors.New("config: proxy.url and proxy.secret_file must be set together")
 	case p.URL == "":
 	case u == nil || strings.Contains(u.Hostname(), ":"):
-		return fmt.Errorf("config: proxy.url %q: want https:// and a host name without a path, such as https://gpu.example.com", p.URL)
+		return fmt.Errorf("config: proxy.url must be https://HOST with no path, e.g. https://gpu.example.com (got %q)", p.URL)
 	case p.Pages && net.ParseIP(u.Hostname()) != nil:
-		return fmt.Errorf("config: proxy.url %q: the pages of instances need a host name: use a name, or set proxy.pages = false", p.URL)
+		return message.Errorf("config: proxy.url needs a host name to serve web apps (got %q)", p.URL).
+			Advise("Use a host name, or set proxy.pages = false")
 	case p.Pages && c.TLS.Domain != "":
-		return errors.New("config: tls.domain and proxy.url both give addresses to the pages of instances: remove tls.domain, or set proxy.pages = false")
+		return message.Errorf("config: tls.domain and proxy.url can't both serve web apps").
+			Advise("Remove tls.domain, or set proxy.pages = false")
 	}
 	return nil
 }
@@ -60,14 +63,14 @@ func (p *Proxy) Load() (*access.Proxy, error) {
 	if p.URL == "" {
 		return nil, nil
 	}
-	text, err := trust.ReadKeyFile(p.SecretFile, "replace the secret in this file and in the proxy")
+	text, err := trust.ReadKeyFile(p.SecretFile, "rotate the secret in this file and in the proxy")
 	if err != nil {
 		return nil, fmt.Errorf("proxy.secret_file: %w", err)
 	}
 	secret := strings.TrimSpace(string(text))
 	if len(secret) < minProxySecret || strings.ContainsAny(secret, " \t\r\n") {
-		return nil, fmt.Errorf("proxy.secret_file: %s must have one word of at least %d characters: openssl rand -hex 32 prints such a word",
-			p.SecretFile, minProxySecret)
+		return nil, message.Errorf("proxy.secret_file: %s must contain at least %d characters with no spaces", p.SecretFile, minProxySecret).
+			Advise("To generate a secret: openssl rand -hex 32")
 	}
 	return &access.Proxy{URL: p.url(), Secret: secret}, nil
 }

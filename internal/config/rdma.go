@@ -5,22 +5,24 @@ import (
 
 	"berth/agent/hostcheck"
 	"berth/model"
+	"berth/model/message"
 	"berth/runtime/rdma"
 )
 
 // RDMA gives InfiniBand or RoCE devices to the members of gangs.
 type RDMA struct {
-	Workspaces []string `toml:"workspaces" help:"ids or slugs of the workspaces whose gangs get the InfiniBand or RoCE devices of this node; no firewall sees their traffic; empty: none"`
-	Devices    []string `toml:"devices" help:"names of the devices that gangs get, such as mlx5_0; empty: all with an active port"`
+	Workspaces []string `toml:"workspaces" help:"IDs or slugs of workspaces whose gangs can use this node's InfiniBand or RoCE devices; RDMA traffic bypasses the firewall"`
+	Devices    []string `toml:"devices" help:"RDMA devices that gangs can use, e.g. mlx5_0 (default: all with an active port)"`
 }
 
 func (c RDMA) validate() error {
 	if len(c.Workspaces) > model.MaxShareWorkspaces {
-		return fmt.Errorf("config: rdma.workspaces has %d entries; at most %d", len(c.Workspaces), model.MaxShareWorkspaces)
+		return fmt.Errorf("config: rdma.workspaces has %d entries (max %d)", len(c.Workspaces), model.MaxShareWorkspaces)
 	}
 	for _, name := range c.Workspaces {
 		if model.ValidateSlug(name) != nil { // an id has the form of a slug
-			return fmt.Errorf("config: rdma.workspaces %q: want the id or the slug of a workspace; berth workspace ls shows both", name)
+			return message.Errorf("config: rdma.workspaces must list workspace IDs or slugs (got %q)", name).
+				Advise("To list workspaces: `berth workspace ls`")
 		}
 	}
 	return nil

@@ -5,6 +5,7 @@ import (
 	"strings"
 
 	"berth/model"
+	"berth/model/message"
 )
 
 // Share is a directory of this host that the containers of several instances can use.
@@ -22,28 +23,29 @@ func (s Share) isReadOnly() bool { return s.ReadOnly == nil || *s.ReadOnly }
 // file systems may be mounted later.
 func (c *Config) validateShares() error {
 	if len(c.Shares) > model.MaxShares {
-		return fmt.Errorf("config: there are %d [[share]]; at most %d", len(c.Shares), model.MaxShares)
+		return fmt.Errorf("config: %d [[share]] entries (max %d)", len(c.Shares), model.MaxShares)
 	}
 	seen := map[string]bool{}
 	for _, s := range c.Shares {
 		if err := model.ValidateLabel("name", s.Name, model.MaxSlug); err != nil || seen[s.Name] {
-			return fmt.Errorf("config: [[share]] name %q: want a name that no other [[share]] has, of a-z, 0-9 and hyphens, such as imagenet", s.Name)
+			return fmt.Errorf("config: [[share]] name must be unique and use only lowercase letters, digits and hyphens (got %q)", s.Name)
 		}
 		seen[s.Name] = true
 		if !isBelowRoot(s.Path) {
-			return fmt.Errorf("config: [[share]] %s: path %q: want the absolute path of a directory, such as /srv/imagenet", s.Name, s.Path)
+			return fmt.Errorf("config: path for [[share]] %s must be an absolute directory path, e.g. /srv/imagenet (got %q)", s.Name, s.Path)
 		}
 		for _, own := range []string{c.DataDir, c.RunDir} {
 			if strings.HasPrefix(own+"/", s.Path+"/") || strings.HasPrefix(s.Path+"/", own+"/") {
-				return fmt.Errorf("config: [[share]] %s: path %q: containers must not see %s, which has the files of berthd: choose another directory", s.Name, s.Path, own)
+				return message.Errorf("config: [[share]] %s (%s) would expose berthd's files in %s to containers", s.Name, s.Path, own).
+					Advise("Choose a different directory")
 			}
 		}
 		if s.HubCache && !s.isReadOnly() {
-			return fmt.Errorf("config: [[share]] %s: with hub_cache it must be read-only, or each user could change the models of all: "+
-				"fill it through a second [[share]] with the same path", s.Name)
+			return message.Errorf("config: [[share]] %s must be read-only to use hub_cache, or any user could modify everyone's models", s.Name).
+				Advise("To populate it, add a second [[share]] with the same path")
 		}
 		if len(s.Workspaces) > model.MaxShareWorkspaces {
-			return fmt.Errorf("config: [[share]] %s: %d workspaces; at most %d", s.Name, len(s.Workspaces), model.MaxShareWorkspaces)
+			return fmt.Errorf("config: [[share]] %s has %d workspaces (max %d)", s.Name, len(s.Workspaces), model.MaxShareWorkspaces)
 		}
 	}
 	return nil

@@ -11,20 +11,20 @@ import (
 
 // Snapshots configures this server's scheduled snapshots of the cluster's state.
 type Snapshots struct {
-	Every string `toml:"every" reload:"true" help:"time between two snapshots of the cluster's state, such as 24h; 0: no snapshots"`
-	Keep  int64  `toml:"keep" reload:"true" help:"number of snapshots that are kept"`
-	Dir   string `toml:"dir" reload:"true" help:"directory of the snapshots; default: snapshots in data_dir"`
+	Every string `toml:"every" reload:"true" help:"interval between cluster state snapshots, e.g. 24h (0 to disable)"`
+	Keep  int64  `toml:"keep" reload:"true" help:"number of snapshots to keep"`
+	Dir   string `toml:"dir" reload:"true" help:"snapshot directory (default: data_dir/snapshots)"`
 }
 
 func (s *Snapshots) validate() error {
 	every, err := time.ParseDuration(s.Every)
 	switch {
 	case err != nil || every < 0 || every > 0 && every < time.Minute:
-		return fmt.Errorf("config: snapshots.every %q: want at least one minute, such as 30m or 24h, or 0 for no snapshots", s.Every)
+		return fmt.Errorf("config: snapshots.every must be a duration of at least 1m, or 0 to disable (got %q)", s.Every)
 	case s.Keep < 1 || s.Keep > 10_000:
-		return fmt.Errorf("config: snapshots.keep %d: want 1 to 10000", s.Keep)
+		return fmt.Errorf("config: snapshots.keep must be between 1 and 10000 (got %d)", s.Keep)
 	case s.Dir != "" && !filepath.IsAbs(s.Dir):
-		return fmt.Errorf("config: snapshots.dir %q: want the absolute path of a directory, such as /mnt/backup/berth", s.Dir)
+		return fmt.Errorf("config: snapshots.dir must be an absolute path, e.g. /mnt/backup/berth (got %q)", s.Dir)
 	}
 	return nil
 }

@@ -28,10 +28,10 @@ func (c *Config) Validate() error {
 		*p = abs
 	}
 	if p := c.Containerd.CgroupParent; !isBelowRoot(p) {
-		return fmt.Errorf("config: containerd.cgroup_parent %q: want a path below the root of the cgroups, such as /berth", p)
+		return fmt.Errorf("config: containerd.cgroup_parent must be a path below the cgroup root, e.g. /berth (got %q)", p)
 	}
 	if n := c.Containerd.Namespace; !containerdNamespace.MatchString(n) {
-		return fmt.Errorf("config: containerd.namespace %q: want letters and digits, with single . _ - between them", n)
+		return fmt.Errorf("config: containerd.namespace must be letters and digits, separated by single dots, underscores or hyphens (got %q)", n)
 	}
 	if err := errors.Join(validateHTTPListen(c.HTTPListen), validateListenPort("tls_listen", c.TLSListen),
 		validateListenPort("ssh_listen", c.SSHListen)); err != nil {
@@ -43,13 +43,13 @@ func (c *Config) Validate() error {
 		}
 	}
 	if !slices.Contains([]string{"debug", "info", "warn", "error"}, c.LogLevel) {
-		return fmt.Errorf("config: log_level %q is none of debug, info, warn, error", c.LogLevel)
+		return fmt.Errorf("config: log_level must be debug, info, warn or error (got %q)", c.LogLevel)
 	}
 	if c.LogFormat != "text" && c.LogFormat != "json" {
-		return fmt.Errorf("config: log_format %q is neither text nor json", c.LogFormat)
+		return fmt.Errorf("config: log_format must be text or json (got %q)", c.LogFormat)
 	}
 	if p := c.Cluster.RaftMultiplier; p < 1 || p > 20 {
-		return fmt.Errorf("config: cluster.raft_multiplier %d is outside 1 to 20", p)
+		return fmt.Errorf("config: cluster.raft_multiplier must be between 1 and 20 (got %d)", p)
 	}
 	if c.Name != "" {
 		if err := model.ValidateNodeName("name", c.Name); err != nil {

@@ -184,8 +184,8 @@ func NameOfAddress(remote string) string {
 	address, err := netip.ParseAddr(host)
 	if err == nil && address.Unmap().Is6() {
 		if network, err := address.Prefix(64); err == nil {
-			return "the network " + network.String()
+			return "network " + network.String()
 		}
 	}
-	return "the address " + host
+	return "address " + host
 }

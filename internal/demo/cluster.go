@@ -44,10 +44,11 @@ type memoryCluster struct {
 
 func (c *memoryCluster) Propose(_ context.Context, cmd state.Command, by state.Caller) (state.Result, error) {
 	if _, isRestore := cmd.(*state.LoadSnapshot); isRestore {
-		return state.Result{}, model.Errorf(model.CodeConflict, "the demo restores no snapshots: start the demo again to get a new lab")
+		return state.Result{}, model.Errorf(model.CodeConflict, "can't restore snapshots in the demo").Advise("Restart the demo to reset the lab")
 	}
 	if _, changesRole := cmd.(*state.SetNodeRole); changesRole {
-		return state.Result{}, model.Errorf(model.CodeConflict, "the nodes of the demo keep their roles, because they are simulated: start berthd without --demo")
+		return state.Result{}, model.Errorf(model.CodeConflict, "can't change node roles in the demo").
+			Advise("For a real cluster, start berthd without --demo")
 	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -112,7 +113,7 @@ func (c *memoryCluster) Node(id string) (model.NodeService, error) {
 			return h, nil
 		}
 	}
-	return nil, model.Errorf(model.CodeUnavailable, "node %s can't be reached", id)
+	return nil, model.Errorf(model.CodeUnavailable, "node %s is unreachable", id)
 }
 
 func (c *memoryCluster) Status() api.ClusterStatus {
@@ -129,5 +130,6 @@ func (c *memoryCluster) Members(context.Context) (servers []model.Server, err er
 }
 
 func (c *memoryCluster) Invite(context.Context, state.SecretProposer, model.CreateJoinTokenRequest) (model.IssuedJoinToken, error) {
-	return model.IssuedJoinToken{}, model.Errorf(model.CodeConflict, "no node can join the demo, because its nodes are simulated: start berthd without --demo")
+	return model.IssuedJoinToken{}, model.Errorf(model.CodeConflict, "can't add nodes in the demo").
+		Advise("For a real cluster, start berthd without --demo")
 }

@@ -27,20 +27,20 @@ import (
 	"berth/model"
 )
 
-const welcome = `This is a demo of berth: 15 made-up people work on three simulated nodes. No container runs, and no file is written.
+const welcome = `berth demo: 15 fictional users on three simulated nodes. No containers are started and no files are written.
 
-Open this address, which signs you in as %[1]s, an administrator:
+Open this URL to sign in as %[1]s (an admin):
 
     %[2]s
 
-Add ?as=grebe to the address to see the lab as a member. From another computer, first run there: ssh -N -L %[3]s:%[4]s HOST
+Add ?as=grebe to the URL to view the lab as a member. To connect from another machine, first run: ssh -N -L %[3]s:%[4]s HOST
 
-For the client, in another terminal:
+To try the CLI, run this in another terminal:
 
     export BERTH_ADDR=http://%[4]s BERTH_TOKEN=%[5]s
     berth ps
 
-Ctrl-C ends the demo.
+Press Ctrl-C to stop the demo.
 `
 
 // Run simulates the past of the lab, tells the visitor the address, and serves the lab until ctx ends. Then Run returns nil.
@@ -77,7 +77,7 @@ func (l *lab) serve(ctx context.Context, listeners []net.Listener, handler http.
 	services, ctx := errgroup.WithContext(ctx)
 	web := l.api.Server(handler)
 	notifier := &notify.Notifier{Log: l.api.Log, Send: func(context.Context, model.Secret, model.Secret, send.Message) error {
-		return errors.New("the demo sends no messages")
+		return errors.New("notifications are disabled in the demo")
 	}}
 	for _, listener := range listeners {
 		services.Go(func() error { return web.Serve(listener) })
@@ -102,7 +102,7 @@ func withSignIn(a *server.API, secretPath string) http.Handler {
 		case slices.ContainsFunc(people, func(p person) bool { return p.name == user }):
 			a.Gate.SignInAs(w, r, principalOf(user))
 		default:
-			http.Error(w, "The demo has no such person. The screen People lists all names.", http.StatusNotFound)
+			http.Error(w, "Demo user not found. See the People page for a list of users.", http.StatusNotFound)
 		}
 	})
 }

@@ -141,7 +141,7 @@ func (l *lab) catchUp(ctx context.Context) error {
 		}
 		l.setTime(slices.MaxFunc([]time.Time{next, l.cluster.clock.now()}, time.Time.Compare))
 		if err := errors.Join(l.step(ctx), l.failures, ctx.Err()); err != nil {
-			return fmt.Errorf("simulate the lab at %s: %w", words.Time(l.now), err)
+			return fmt.Errorf("simulate lab at %s: %w", words.Time(l.now), err)
 		}
 		l.record(ctx, isPresent)
 	}
@@ -206,7 +206,7 @@ func (l *lab) runDueActions(ctx context.Context) {
 		if l.now.Before(l.opening) {
 			l.failures = errors.Join(l.failures, err)
 		} else if err != nil {
-			l.api.Log.Debug("the cluster has refused an action of a made-up person", "error", err)
+			l.api.Log.Debug("simulated user action rejected", "error", err)
 		}
 	}
 }

@@ -70,7 +70,7 @@ func (l *lab) setUp(ctx context.Context) (err error) {
 	commands := []state.Command{
 		&state.SetPrice{Resource: "gpu", GPUType: h100, Amount: 2.80 * dollar},
 		&state.SetPrice{Resource: "gpu", GPUType: a100, Amount: 1.60 * dollar},
-		&state.UpdateWorkspace{ID: w, Name: new("Demo lab"), Description: new("All people of this lab are made up."), Limits: model.LimitChanges{
+		&state.UpdateWorkspace{ID: w, Name: new("Demo lab"), Description: new("Everyone in this lab is fictional."), Limits: model.LimitChanges{
 			DailyBudget: model.Some[int64](1500 * dollar), MonthlyBudget: model.Some(l.monthlyBudget()),
 			UserDailyBudget: model.Some[int64](1400 * dollar), MaxConcurrentRuns: model.Some[int64](100),
 		}},
@@ -87,7 +87,7 @@ func (l *lab) setUp(ctx context.Context) (err error) {
 	for _, cmd := range commands {
 		err = errors.Join(err, l.propose(ctx, visitor, cmd))
 	}
-	key, keyErr := native.CreateKey(ctx, l.as(visitor), &model.CreateKeyRequest{Kind: model.KeyAdmin, Name: "client of the demo's visitor"})
+	key, keyErr := native.CreateKey(ctx, l.as(visitor), &model.CreateKeyRequest{Kind: model.KeyAdmin, Name: "demo CLI"})
 	if keyErr == nil {
 		l.visitorKey = key.Secret
 	}

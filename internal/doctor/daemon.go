@@ -37,16 +37,16 @@ func (e *checker) checkMountNamespace(context.Context) {
 	own, err2 := os.Readlink(e.path(fmt.Sprintf("/proc/%d/ns/mnt", pid)))
 	switch {
 	case err1 != nil || err2 != nil:
-		e.warn("mount-namespace", "", "the mount namespace of berthd (pid %d) is unknown", pid)
+		e.warn("mount-namespace", "", "can't determine berthd's mount namespace (pid %d)", pid)
 	case first != own:
-		e.fail("mount-namespace", "see unit-mounts; without systemd, check how berthd is started (unshare, a container)",
-			"berthd (pid %d) has its own mount namespace: containerd can't see the volumes that berthd mounts", pid)
+		e.fail("mount-namespace", "see the unit-mounts check; without systemd, make sure berthd isn't started with unshare or in a container",
+			"berthd (pid %d) is in its own mount namespace, so containerd can't see its volumes", pid)
 	default:
-		e.ok("mount-namespace", "berthd (pid %d) uses the node's mount namespace", pid)
+		e.ok("mount-namespace", "berthd (pid %d) is in the host mount namespace", pid)
 	}
 }
 
-const socketModeFix = "chown root:berth and chmod 0660 the socket, or restart berthd; if systemd creates the socket, check berthd.socket"
+const socketModeFix = "chown root:berth and chmod 0660 the socket, or restart berthd; under systemd, check berthd.socket"
 
 func (e *checker) checkControlSocket(context.Context) {
 	info, err := os.Lstat(e.path(e.Socket))
@@ -57,17 +57,17 @@ func (e *checker) checkControlSocket(context.Context) {
 	mode := info.Mode().Perm()
 	switch {
 	case info.Mode().Type() != fs.ModeSocket || !ok:
-		e.fail("control-socket", "move the file away", "%s isn't a socket", e.Socket)
+		e.fail("control-socket", "move or delete the file", "%s isn't a socket", e.Socket)
 	case mode&0o007 != 0:
-		e.fail("control-socket", socketModeFix, "%s has mode %04o: every user of this node can get root access", e.Socket, mode)
+		e.fail("control-socket", socketModeFix, "%s has mode %04o, so any user on this node can get root access", e.Socket, mode)
 	case mode&0o070 == 0:
-		e.ok("control-socket", "%s is accessible only to its owner (mode %04o)", e.Socket, mode)
+		e.ok("control-socket", "%s is only accessible to its owner (mode %04o)", e.Socket, mode)
 	default:
 		name, members := e.socketGroup(stat.Gid)
 		if name == "berth" || stat.Gid == 0 {
-			e.ok("control-socket", "%s is accessible to group %s, which gives root access; its members: %s", e.Socket, name, members)
+			e.ok("control-socket", "%s gives root access to group %s (members: %s)", e.Socket, name, members)
 		} else {
-			e.warn("control-socket", socketModeFix, "%s is accessible to group %s, not berth, which gives root access; its members: %s", e.Socket, name, members)
+			e.warn("control-socket", socketModeFix, "%s gives root access to group %s instead of berth (members: %s)", e.Socket, name, members)
 		}
 	}
 }
@@ -104,35 +104,36 @@ func (e *checker) checkDaemon(ctx context.Context) {
 	}
 	switch {
 	case !hasSocket && e.UID != 0:
-		e.warn("berthd", runAsRoot, "berthd doesn't run here, or this user has no access to %s", e.Socket)
+		e.warn("berthd", runAsRoot, "berthd isn't running, or you don't have access to %s", e.Socket)
 	case err != nil && e.UID != 0:
-		e.warn("berthd", runAsRoot, "this user can't connect to berthd on %s: %v", e.Socket, err)
+		e.warn("berthd", runAsRoot, "can't connect to berthd at %s: %v", e.Socket, err)
 	case err != nil && e.readStopReason() != "":
 		e.fail("berthd", "", "berthd can't start: %s", e.readStopReason())
 	case !hasSocket:
-		e.warn("berthd", "systemctl start berthd, or start berthd by hand", "berthd doesn't run here: %s doesn't exist", e.Socket)
+		e.warn("berthd", "systemctl start berthd, or start it manually", "berthd isn't running: %s doesn't exist", e.Socket)
 	case err != nil:
-		e.fail("berthd", "see why: systemctl status berthd; journalctl -u berthd -e", "berthd doesn't answer on %s: %v", e.Socket, err)
+		e.fail("berthd", "check systemctl status berthd and journalctl -u berthd -e", "berthd isn't responding at %s: %v", e.Socket, err)
 	case d.IsWorker && d.Message != "":
-		e.fail("berthd", "correct the cause, which is also in the log: journalctl -u berthd -e", "berthd %s answers, but %s", d.Version, d.Message)
+		e.fail("berthd", "check the log: journalctl -u berthd -e", "berthd %s is running, but %s", d.Version, d.Message)
 	case d.AcceptCommand != "":
 		e.warn("berthd", "run '"+d.AcceptCommand+"' on a server",
-			"berthd %s answers, but new or changed hardware of this node gets no runs until a cluster admin accepts it", d.Version)
+			"berthd %s is running, but this node's new or changed hardware is unschedulable until a cluster admin accepts it", d.Version)
 	case d.IsWorker:
-		e.ok("berthd", "berthd %s answers, and this worker is connected to a server; there, berth admin node ls shows whether the node is ready", d.Version)
+		e.ok("berthd", "berthd %s is running and connected to a server (for node status, run berth admin node ls there)", d.Version)
 	case d.Node == "":
-		e.warn("berthd", "berth events", "berthd %s answers, but its node isn't in the cluster yet", d.Version)
+		e.warn("berthd", "berth events", "berthd %s is running, but its node hasn't registered with the cluster yet", d.Version)
 	case !d.Ready:
-		e.fail("berthd", "berth admin node get "+d.Node, "berthd %s answers, but node %s isn't ready: %s: %s", d.Version, d.Node, words.Reason(d.Reason), d.Message)
+		e.fail("berthd", "berth admin node get "+d.Node, "berthd %s is running, but node %s isn't ready (%s): %s",
+			d.Version, d.Node, words.Reason(d.Reason), d.Message)
 	default:
-		e.ok("berthd", "berthd %s answers, and node %s is ready", d.Version, d.Node)
+		e.ok("berthd", "berthd %s is running and node %s is ready", d.Version, d.Node)
 	}
 	e.warnIfSet("dns", d.DNSProblem)
 	e.warnIfSet("gang-network", d.GangNetworkProblem)
 	for _, s := range d.Shares {
 		switch {
 		case s.Problem != "":
-			e.warn("share-"+s.Name, "correct it on this node, or remove the [[share]] from berthd.toml",
+			e.warn("share-"+s.Name, "fix the share on this node, or remove its [[share]] entry from berthd.toml",
 				"containers can't use share %s (%s): %s", s.Name, s.Path, s.Problem)
 		case s.Note != "":
 			e.ok("share-"+s.Name, "%s: %s", s.Path, s.Note)

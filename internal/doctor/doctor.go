@@ -103,7 +103,7 @@ func Warnings(ctx context.Context, h Host, o Options, cost Cost) (warnings []mod
 		}
 		w := model.StatusWarning{Severity: severityOf(c), Code: model.WarningHostCheck, Reason: c.Name, Text: message.Plain(c.Message)}
 		if c.Fix != "" {
-			w.Text = w.Advise("To do there: %s", c.Fix)
+			w.Text = w.Advise("Suggested fix on that node: %s", c.Fix)
 		}
 		warnings = append(warnings, w)
 	}
@@ -153,7 +153,7 @@ func (e *checker) skipUnlessRoot(name string) bool {
 	if e.UID == 0 {
 		return false
 	}
-	e.warn(name, runAsRoot, "skipped: this check requires root")
+	e.warn(name, runAsRoot, "skipped (requires root)")
 	return true
 }
 
@@ -161,8 +161,8 @@ const runAsRoot = "sudo berth admin doctor"
 
 func (e *checker) checkUser(context.Context) {
 	if e.UID == 0 {
-		e.ok("root", "berth admin doctor runs as root")
+		e.ok("root", "running as root")
 		return
 	}
-	e.warn("root", runAsRoot, "berth admin doctor runs as uid %d: checks that require root are skipped", e.UID)
+	e.warn("root", runAsRoot, "running as UID %d; skipping checks that require root", e.UID)
 }

@@ -6,6 +6,7 @@ import (
 	"strings"
 
 	"berth/agent/guard"
+	"berth/internal/words"
 )
 
 // Guard is the status of the guard, the process that ends runs when their leases are over.
@@ -35,7 +36,7 @@ func AskGuard(runDir string) func(context.Context) (Guard, error) {
 	}
 }
 
-const guardLog = "journalctl -u berth-guard -e; without systemd see guard.log in /run/berth/guard"
+const guardLog = "check journalctl -u berth-guard -e, or /run/berth/guard/guard.log without systemd"
 
 func (e *checker) checkGuard(ctx context.Context) {
 	if e.skipUnlessRoot("guard") {
@@ -46,18 +47,19 @@ func (e *checker) checkGuard(ctx context.Context) {
 	g, err := e.Guard(ctx)
 	switch {
 	case err != nil && e.daemonPid() == 0:
-		e.warn("guard", "systemctl start berth-guard, or start berthd", "the guard doesn't run here: runs aren't ended when their leases expire: %v", err)
+		e.warn("guard", "systemctl start berth-guard, or start berthd", "berth-guard isn't running, so run deadlines aren't enforced: %v", err)
 	case err != nil:
-		e.fail("guard", guardLog, "the guard doesn't answer: no run with a lease can start: %v", err)
+		e.fail("guard", guardLog, "berth-guard isn't responding, so runs with a deadline can't start: %v", err)
 	case g.Damaged > 0:
-		e.warn("guard", "check the files in the directory damaged next to the guard's socket, then remove them",
-			"the guard (pid %d) can't read %d stored deadlines: their runs don't end while berthd is down", g.Pid, g.Damaged)
+		e.warn("guard", "inspect and delete the files in the damaged/ directory next to berth-guard's socket",
+			"berth-guard (pid %d) can't read %s, so the affected runs won't be stopped while berthd is down",
+			g.Pid, words.Count(g.Damaged, "saved deadline"))
 	case g.Error != "":
-		e.warn("guard", guardLog, "the guard (pid %d) can't end a run in time: %s", g.Pid, g.Error)
+		e.warn("guard", guardLog, "berth-guard (pid %d) failed to stop a run on time: %s", g.Pid, g.Error)
 	case len(g.MissingProtection) > 0:
-		e.warn("guard", "start the guard with the package's unit, berth-guard.service",
-			"the guard (pid %d) lacks protection: %s", g.Pid, strings.Join(g.MissingProtection, "; "))
+		e.warn("guard", "run it with the packaged berth-guard.service unit",
+			"berth-guard (pid %d) isn't fully protected: %s", g.Pid, strings.Join(g.MissingProtection, "; "))
 	default:
-		e.ok("guard", "the guard (pid %d) answers and is protected", g.Pid)
+		e.ok("guard", "berth-guard (pid %d) is running and protected", g.Pid)
 	}
 }

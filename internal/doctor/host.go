@@ -141,7 +141,7 @@ func runProgram(ctx context.Context, path string, args ...string) (string, error
 	cmd.WaitDelay = time.Second
 	output, err := cmd.Output()
 	if ctx.Err() != nil {
-		return "", fmt.Errorf("%s doesn't end", path)
+		return "", fmt.Errorf("%s timed out", path)
 	}
 	if failed, ok := errors.AsType[*exec.ExitError](err); ok && len(failed.Stderr) > 0 {
 		return "", fmt.Errorf("%s: %s", path, strings.Join(strings.Fields(string(failed.Stderr)), " "))
@@ -221,10 +221,10 @@ func pingGRPC(ctx context.Context, socket string) error {
 	}
 	frame := make([]byte, len(emptySettings))
 	if _, err := io.ReadFull(conn, frame); err != nil {
-		return fmt.Errorf("the server accepts connections but doesn't answer: %w", err)
+		return fmt.Errorf("server accepts connections but isn't responding: %w", err)
 	}
 	if frame[3] != emptySettings[3] {
-		return errors.New("the server doesn't use gRPC")
+		return errors.New("not a gRPC server")
 	}
 	return nil
 }

@@ -21,7 +21,7 @@ const (
 func (h Host) kernelRelease() string { return h.read("/proc/sys/kernel/osrelease") }
 
 // WSLProblem says why berthd doesn't work if IsWSL is true.
-const WSLProblem = "WSL2 isn't supported: the GPUs belong to the driver of Windows, so berth can't give them to containers"
+const WSLProblem = "WSL2 isn't supported: the Windows driver owns the GPUs, so berth can't assign them to containers"
 
 // IsWSL reports whether the host is the Windows Subsystem for Linux, also with a kernel that the user has built.
 func (h Host) IsWSL() bool {
@@ -33,13 +33,13 @@ func (e *checker) checkKernel(context.Context) {
 	version := advisory.ParseVersion(release)
 	switch {
 	case e.IsWSL():
-		e.fail("kernel", "run berthd on a machine that boots Linux itself; the client works in WSL", WSLProblem)
+		e.fail("kernel", "run berthd on native Linux (the berth CLI works in WSL)", WSLProblem)
 	case version == "":
-		e.warn("kernel", "", "the kernel version is unknown: /proc/sys/kernel/osrelease contains %q", release)
+		e.warn("kernel", "", "can't parse kernel version %q from /proc/sys/kernel/osrelease", release)
 	case semver.Compare(version, minKernel) < 0:
-		e.fail("kernel", "install a kernel of 5.10 or newer", "Linux %s is older than 5.4", release)
+		e.fail("kernel", "upgrade to Linux 5.10 or later", "Linux %s is too old (minimum 5.4)", release)
 	case semver.Compare(version, testedKernel) < 0:
-		e.warn("kernel", "install a kernel of 5.10 or newer", "berth isn't tested with Linux %s, which is older than 5.10", release)
+		e.warn("kernel", "upgrade to Linux 5.10 or later", "Linux %s is untested (5.10 or later is recommended)", release)
 	default:
 		e.ok("kernel", "Linux %s", release)
 	}
@@ -48,11 +48,11 @@ func (e *checker) checkKernel(context.Context) {
 // checkLiveBackups checks what package runtime/volume/live needs.
 func (e *checker) checkLiveBackups(context.Context) {
 	if e.exists("/sys/kernel/btf/vmlinux") && semver.Compare(advisory.ParseVersion(e.kernelRelease()), "v5.11.0") >= 0 {
-		e.ok("disk-copies", "the kernel allows copies of volumes that are in use")
+		e.ok("disk-copies", "kernel supports live volume backups")
 		return
 	}
-	e.warn("disk-copies", "install a kernel of 5.11 or newer with CONFIG_DEBUG_INFO_BTF",
-		"disks are copied only when their instances are stopped: the kernel is too old, or has no BTF")
+	e.warn("disk-copies", "upgrade to Linux 5.11 or later with CONFIG_DEBUG_INFO_BTF",
+		"volumes are only backed up while their instance is stopped: kernel is too old or has no BTF")
 }
 
 // kernelFeature is a kernel module or option that berth needs.
@@ -63,12 +63,12 @@ type kernelFeature struct {
 }
 
 var neededFeatures = []kernelFeature{
-	{module: "overlay", config: "CONFIG_OVERLAY_FS", filesystem: true, why: "the files of containers"},
+	{module: "overlay", config: "CONFIG_OVERLAY_FS", filesystem: true, why: "container filesystems"},
 	{module: "ext4", config: "CONFIG_EXT4_FS", filesystem: true, why: "volumes"},
 	{module: "loop", config: "CONFIG_BLK_DEV_LOOP", why: "volumes"},
-	{module: "bridge", config: "CONFIG_BRIDGE", why: "the network of containers"},
-	{module: "veth", config: "CONFIG_VETH", why: "the network of containers"},
-	{module: "nf_tables", config: "CONFIG_NF_TABLES", why: "the rules of the network"},
+	{module: "bridge", config: "CONFIG_BRIDGE", why: "container networking"},
+	{module: "veth", config: "CONFIG_VETH", why: "container networking"},
+	{module: "nf_tables", config: "CONFIG_NF_TABLES", why: "firewall rules"},
 }
 
 func (e *checker) checkFeatures(context.Context) {
@@ -86,17 +86,17 @@ func (e *checker) checkFeatures(context.Context) {
 	}
 	switch {
 	case len(absent) > 0:
-		e.fail("kernel-features", "install the distribution's full kernel (Ubuntu: linux-modules-extra), or build a kernel with these features",
-			"this kernel has no %s", strings.Join(absent, ", "))
+		e.fail("kernel-features", "install your distribution's full kernel (Ubuntu: linux-modules-extra), or build one with these features",
+			"kernel is missing %s", strings.Join(absent, ", "))
 	case len(unknown) > 0:
-		e.warn("kernel-features", "", "unknown whether this kernel has %s: neither its modules nor its configuration are on this node", strings.Join(unknown, ", "))
+		e.warn("kernel-features", "", "can't check for %s: kernel modules and config not found", strings.Join(unknown, ", "))
 	default:
 		e.ok("kernel-features", "%s", strings.Join(there, ", "))
 	}
 	if e.exists("/dev/loop-control") {
 		e.ok("loop-devices", "/dev/loop-control exists")
 	} else {
-		e.fail("loop-devices", "modprobe loop, and add loop to /etc/modules-load.d/berth.conf", "/dev/loop-control doesn't exist: volumes can't be mounted")
+		e.fail("loop-devices", "modprobe loop, and add loop to /etc/modules-load.d/berth.conf", "can't mount volumes: /dev/loop-control doesn't exist")
 	}
 }
 
@@ -152,8 +152,8 @@ func (e *checker) checkCgroupV2() {
 		missing = append(missing, "devices (CONFIG_CGROUP_BPF)")
 	}
 	if len(missing) > 0 {
-		e.fail("cgroups", "enable these controllers on the kernel's command line, or install the distribution's kernel",
-			"cgroup v2 without %s: containers can't be limited", strings.Join(missing, ", "))
+		e.fail("cgroups", "enable these controllers on the kernel command line, or install your distribution's kernel",
+			"can't enforce container limits: cgroup v2 is missing %s", strings.Join(missing, ", "))
 		return
 	}
 	e.ok("cgroups", "v2 with cpu, memory and pids")
@@ -176,8 +176,8 @@ func (e *checker) checkCgroupV1() {
 		}
 	}
 	if len(missing) > 0 {
-		e.fail("cgroups", "mount these controllers, or boot with systemd.unified_cgroup_hierarchy=1 for cgroup v2; memory may need cgroup_enable=memory",
-			"cgroup v1 without %s: containers can't be limited", strings.Join(missing, ", "))
+		e.fail("cgroups", "mount these controllers, or boot with systemd.unified_cgroup_hierarchy=1 for cgroup v2 (memory may need cgroup_enable=memory)",
+			"can't enforce container limits: cgroup v1 is missing %s", strings.Join(missing, ", "))
 		return
 	}
 	e.ok("cgroups", "v1 with cpu, memory, pids, devices and freezer")
@@ -186,8 +186,8 @@ func (e *checker) checkCgroupV1() {
 func (e *checker) checkSecurityModules(context.Context) {
 	switch {
 	case e.read("/sys/fs/selinux/enforce") == "1":
-		e.warn("security-module", "test with permissive mode first (setenforce 0), and check denials with ausearch -m avc",
-			"SELinux is enforcing: berth isn't tested with SELinux and doesn't label its containers")
+		e.warn("security-module", "try permissive mode first (setenforce 0) and check for denials with ausearch -m avc",
+			"SELinux is enforcing, but berth is untested with SELinux and doesn't label its containers")
 	case e.read("/sys/module/apparmor/parameters/enabled") == "Y":
 		e.ok("security-module", "AppArmor is enabled")
 	case e.exists("/sys/fs/selinux/enforce"):

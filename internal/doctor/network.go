@@ -36,27 +36,27 @@ const countProbe = "table inet berth-doctor { chain count { ct count over 1 drop
 
 func (e *checker) checkFirewall(ctx context.Context) {
 	if missing := e.missingPrograms("nft", "iptables", "iptables-restore"); missing != "" {
-		e.fail("firewall", "apt install nftables iptables", "firewall rules can't be set: %s isn't installed", missing)
+		e.fail("firewall", "apt install nftables iptables", "can't set firewall rules: missing %s", missing)
 		return
 	}
 	if e.skipUnlessRoot("firewall") {
 		return
 	}
 	if _, err := e.Run(ctx, e.findProgram("nft"), "-c", nftProbe); err != nil {
-		e.fail("firewall", "install the distribution's full kernel (nf_tables, nft_nat, nft_masq, nft_fib_inet, nft_reject_inet)",
-			"the kernel rejects berth's firewall rules: %v", err)
+		e.fail("firewall", "install your distribution's full kernel (nf_tables, nft_nat, nft_masq, nft_fib_inet, nft_reject_inet)",
+			"kernel rejected berth's firewall rules: %v", err)
 		return
 	}
 	if _, err := e.Run(ctx, e.findProgram("iptables"), "-w", "5", "-S", "FORWARD"); err != nil {
-		e.fail("firewall", "run iptables -S FORWARD to see the error; Debian's package iptables works with nf_tables", "iptables doesn't work: %v", err)
+		e.fail("firewall", "run iptables -S FORWARD for details (Debian's iptables package works with nf_tables)", "iptables failed: %v", err)
 		return
 	}
 	if _, err := e.Run(ctx, e.findProgram("nft"), "--check", countProbe); err != nil {
-		e.warn("firewall", "install the distribution's full kernel (nft_connlimit)",
-			"nft and iptables work, but the kernel can't count connections: one container can fill the connection tracking table of this node")
+		e.warn("firewall", "install your distribution's full kernel (nft_connlimit)",
+			"kernel doesn't support connection limits, so one container could fill the node's conntrack table")
 		return
 	}
-	e.ok("firewall", "nft and iptables work")
+	e.ok("firewall", "nft and iptables are working")
 }
 
 func (e *checker) checkForwarding(context.Context) {
@@ -64,14 +64,14 @@ func (e *checker) checkForwarding(context.Context) {
 		e.ok("forwarding", "net.ipv4.ip_forward is on")
 		return
 	}
-	e.ok("forwarding", "net.ipv4.ip_forward is off: berthd turns it on with the first network; make sure that no file in sysctl.d turns it off again")
+	e.ok("forwarding", "net.ipv4.ip_forward is off; berthd will enable it when needed (make sure nothing in sysctl.d turns it back off)")
 }
 
 // checkRoutes checks that the subnet from --subnet overlaps with no route of this host. berthd itself warns about the
 // subnet that it uses.
 func (e *checker) checkRoutes(context.Context) {
 	if !e.Subnet.IsValid() {
-		e.ok("subnet", "berthd chooses a subnet that this node doesn't use; if you set network.subnet, check it with --subnet")
+		e.ok("subnet", "berthd picks an unused subnet automatically (if you set network.subnet, check it with --subnet)")
 		return
 	}
 	for line := range strings.Lines(e.read("/proc/net/route")) {
@@ -81,12 +81,12 @@ func (e *checker) checkRoutes(context.Context) {
 		}
 		// Routes wider than /8 don't count: they are the default route, or the halves by which some VPNs replace it.
 		if route := routePrefix(fields[1], fields[7]); route.Bits() >= 8 && route.Overlaps(e.Subnet) {
-			e.fail("subnet", "set [network] subnet in /etc/berth/berthd.toml to an unused subnet, and repeat this check with --subnet",
-				"the containers' subnet %s overlaps with this node's route to %s on %s", e.Subnet, route, fields[0])
+			e.fail("subnet", "set network.subnet in /etc/berth/berthd.toml to an unused subnet, then rerun with --subnet",
+				"container subnet %s overlaps the route to %s on %s", e.Subnet, route, fields[0])
 			return
 		}
 	}
-	e.ok("subnet", "%s overlaps with no route of this node", e.Subnet)
+	e.ok("subnet", "%s doesn't overlap any routes", e.Subnet)
 }
 
 // routePrefix parses a destination and mask of /proc/net/route, whose byte order is the machine's:

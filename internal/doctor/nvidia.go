@@ -14,6 +14,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"berth/internal/words"
 	"berth/model"
 )
 
@@ -31,7 +32,7 @@ func (e *checker) checkGPUs(ctx context.Context) {
 	}
 	first, _, _ := strings.Cut(loaded, "\n")
 	version := driverVersion.FindString(first)
-	e.ok("nvidia-driver", "the NVIDIA driver %s is loaded", version)
+	e.ok("nvidia-driver", "NVIDIA driver %s is loaded", version)
 	e.checkDriverLibraries(version)
 	// These checks open all GPUs. In berthd, they would make the reset of a GPU fail, and pile up while the driver hangs.
 	if !e.isInDaemon {
@@ -54,7 +55,7 @@ func (e *checker) checkGPUHealth(ctx context.Context) {
 		return
 	}
 	if program == "" {
-		e.warn(name, "install the berth package", "skipped: this check requires the program berthd")
+		e.warn(name, "install the berth package", "skipped (requires berthd)")
 		return
 	}
 	ctx, cancel := context.WithTimeout(ctx, gpuHealthTimeout)
@@ -65,7 +66,7 @@ func (e *checker) checkGPUHealth(ctx context.Context) {
 		err = json.Unmarshal([]byte(out), &checks)
 	}
 	if err != nil {
-		e.warn(name, "see nvidia-smi, and berth status if berthd runs", "the health of the GPUs is unknown: %v", err)
+		e.warn(name, "check nvidia-smi, and berth status if berthd is running", "can't check GPU health: %v", err)
 	}
 	e.checks = append(e.checks, checks...)
 }
@@ -74,7 +75,7 @@ var capabilitiesPattern = regexp.MustCompile(`(?m)^CapEff:\s+([[:xdigit:]]+)`)
 
 // checkKernelLog checks that berthd may read /dev/kmsg.
 func (e *checker) checkKernelLog() {
-	const name, effect = "nvidia-kernel-log", "berthd misses errors of NVSwitches, and Xid errors while berthd is down"
+	const name, effect = "nvidia-kernel-log", "NVSwitch errors go undetected, as do Xid errors that occur while berthd is down"
 	hasCapability := true // also if berthd doesn't run
 	if m := capabilitiesPattern.FindStringSubmatch(e.read(fmt.Sprintf("/proc/%d/status", e.daemonPid()))); m != nil {
 		mask, err := strconv.ParseUint(m[1], 16, 64)
@@ -82,12 +83,12 @@ func (e *checker) checkKernelLog() {
 	}
 	switch {
 	case !e.exists("/dev/kmsg"):
-		e.warn(name, "run berthd on the node itself, or pass /dev/kmsg to its container", "/dev/kmsg doesn't exist: %s", effect)
+		e.warn(name, "run berthd directly on the host, or pass /dev/kmsg into its container", "/dev/kmsg doesn't exist, so %s", effect)
 	case !hasCapability && e.read("/proc/sys/kernel/dmesg_restrict") != "0":
 		e.warn(name, "add CAP_SYSLOG to CapabilityBoundingSet in berthd.service, then systemctl daemon-reload && systemctl restart berthd",
-			"berthd lacks CAP_SYSLOG and can't read /dev/kmsg: %s", effect)
+			"berthd can't read /dev/kmsg without CAP_SYSLOG, so %s", effect)
 	default:
-		e.ok(name, "berthd may read the errors of GPUs in /dev/kmsg")
+		e.ok(name, "berthd can read GPU errors from /dev/kmsg")
 	}
 }
 
@@ -97,12 +98,12 @@ func (e *checker) checkPersistence(ctx context.Context) {
 	if !e.exists("/run/nvidia-persistenced/socket") {
 		modes, err := e.Run(ctx, e.findProgram("nvidia-smi"), "--query-gpu=persistence_mode", "--format=csv,noheader")
 		if err != nil || strings.Contains(modes, "Disabled") {
-			e.ok("nvidia-persistence", "the GPUs have no persistence mode, so a start of berthd takes some seconds for each; "+
-				"to shorten that: systemctl enable --now nvidia-persistenced")
+			e.ok("nvidia-persistence", "persistence mode is off, which adds a few seconds per GPU to berthd startup. "+
+				"To enable it: systemctl enable --now nvidia-persistenced")
 			return
 		}
 	}
-	e.ok("nvidia-persistence", "the GPUs have persistence mode")
+	e.ok("nvidia-persistence", "persistence mode is on")
 }
 
 // checkMissingDriver looks for NVIDIA GPUs without a driver on the PCI bus: vendor 0x10de, class
@@ -117,12 +118,13 @@ func (e *checker) checkMissingDriver() {
 	}
 	switch {
 	case found == 0:
-		e.ok("nvidia-driver", "no NVIDIA GPU and no driver: this node offers no GPUs, or simulated ones")
+		e.ok("nvidia-driver", "no NVIDIA GPUs or driver found; this node can only use CPUs or simulated GPUs")
 	case e.exists("/sys/module/nouveau"):
-		e.warn("nvidia-driver", "install NVIDIA's driver (Debian: nvidia-driver) and reboot", "%d NVIDIA GPUs use the nouveau driver and can't be allocated", found)
+		e.warn("nvidia-driver", "install the NVIDIA driver (Debian: nvidia-driver) and reboot",
+			"can't use %s with the nouveau driver", words.Count(found, "NVIDIA GPU"))
 	default:
-		e.warn("nvidia-driver", "install NVIDIA's driver, or find out why the driver isn't loaded: modprobe nvidia; dmesg",
-			"%d NVIDIA GPUs have no driver and can't be allocated", found)
+		e.warn("nvidia-driver", "install the NVIDIA driver, or check why it isn't loaded: modprobe nvidia; dmesg",
+			"found %s, but no driver is loaded", words.Count(found, "NVIDIA GPU"))
 	}
 }
 
@@ -134,8 +136,8 @@ var libraryDirs = []string{"/usr/lib/*-linux-gnu", "/usr/lib/*-linux-gnu/nvidia/
 // after an upgrade of the packages without a reboot, and then don't work together.
 func (e *checker) checkDriverLibraries(version string) {
 	for _, library := range []struct{ name, install string }{
-		{"libnvidia-ml", "install the driver's libraries (Debian: libnvidia-ml1)"},
-		{"libcuda", "install the driver's CUDA library (Debian: libcuda1)"},
+		{"libnvidia-ml", "install the driver libraries (Debian: libnvidia-ml1)"},
+		{"libcuda", "install the CUDA driver library (Debian: libcuda1)"},
 	} {
 		var versions []string
 		soname := false
@@ -151,12 +153,12 @@ func (e *checker) checkDriverLibraries(version string) {
 		case len(versions) == 0 && !soname:
 			e.fail("nvidia-"+library.name, library.install, "%s.so.1 isn't installed", library.name)
 		case len(versions) == 0:
-			e.warn("nvidia-"+library.name, "", "the version of %s.so.1 is unknown, so it may not match driver %s", library.name, version)
+			e.warn("nvidia-"+library.name, "", "can't determine the version of %s.so.1; it may not match driver %s", library.name, version)
 		case !slices.Contains(versions, version):
 			e.fail("nvidia-"+library.name, "stop the instances on this node, then reboot",
-				"reboot required: the loaded driver is %s, but %s has version %s", version, library.name, strings.Join(versions, ", "))
+				"reboot required: driver %s is loaded, but %s is version %s", version, library.name, strings.Join(versions, ", "))
 		case !soname:
-			e.fail("nvidia-"+library.name, "ldconfig", "%s.so.%s exists, but the link %s.so.1 is missing", library.name, version, library.name)
+			e.fail("nvidia-"+library.name, "ldconfig", "%s.so.%s exists, but the %s.so.1 symlink is missing", library.name, version, library.name)
 		default:
 			e.ok("nvidia-"+library.name, "%s.so.1 matches the loaded driver", library.name)
 		}
@@ -191,14 +193,14 @@ func (e *checker) checkDeviceNodes() {
 	switch {
 	case (len(missing) > 0 || uvm == "") && e.skipUnlessRoot("nvidia-devices"): // root would have created the nodes
 	case len(missing) > 0:
-		e.fail("nvidia-devices", "run nvidia-smi, which creates the device nodes; if that fails, check dmesg",
-			"device nodes are missing: %s", strings.Join(missing, ", "))
+		e.fail("nvidia-devices", "run nvidia-smi to create them; if that fails, check dmesg",
+			"missing device nodes: %s", strings.Join(missing, ", "))
 	case uvm != "" && loaded != nil && uvm != loaded[1]:
 		e.fail("nvidia-devices", "rm /dev/nvidia-uvm*, then restart berthd",
-			"/dev/nvidia-uvm has the major number %s, but the loaded module has %s: CUDA doesn't work in containers", uvm, loaded[1])
+			"CUDA won't work in containers: /dev/nvidia-uvm has major number %s, but the loaded module uses %s", uvm, loaded[1])
 	case uvm == "":
-		e.warn("nvidia-devices", "start berthd, which creates it, or run nvidia-modprobe -c 0 -u", "/dev/nvidia-uvm is missing: CUDA doesn't work in containers")
+		e.warn("nvidia-devices", "start berthd to create it, or run nvidia-modprobe -c 0 -u", "CUDA won't work in containers: /dev/nvidia-uvm is missing")
 	default:
-		e.ok("nvidia-devices", "the device nodes of %d GPUs, nvidiactl and nvidia-uvm exist", len(gpus))
+		e.ok("nvidia-devices", "found device nodes for %s, nvidiactl and nvidia-uvm", words.Count(len(gpus), "GPU"))
 	}
 }

@@ -12,7 +12,7 @@ import (
 
 const (
 	minContainerd   = "v2.0.0" // the oldest version that reports the version of its runc
-	installPrograms = "reinstall the package berth, which includes containerd and runc; in a checkout: make build"
+	installPrograms = "reinstall the berth package, which includes containerd and runc (from source: make build)"
 )
 
 // containerdChoice is the content of containerd.json in the data directory: the containerd that
@@ -53,9 +53,9 @@ func (e *checker) checkContainerd(ctx context.Context) {
 	switch {
 	case version == "":
 	case semver.Compare(version, minContainerd) < 0:
-		e.fail("containerd-version", "install containerd 2 there; "+
-			"or, on a node without volumes, remove containerd.address and use a new data directory, so that berthd starts its own containerd",
-			"%s is version %s, berth needs %s", program, version[1:], minContainerd[1:])
+		e.fail("containerd-version", "upgrade to containerd 2, "+
+			"or switch to the bundled one: remove containerd.address and use a new data directory (only if the node has no volumes)",
+			"%s is version %s, but berth requires %s or later", program, version[1:], minContainerd[1:])
 	default:
 		e.ok("containerd-version", "%s is version %s", program, version[1:])
 		e.checkVulnerabilities(ctx, "containerd-cves", program, version, advisory.Containerd)
@@ -75,21 +75,21 @@ func (e *checker) checkContainerdSocket(ctx context.Context, program string) {
 	err := e.PingGRPC(ctx, chosen.Address)
 	switch {
 	case err == nil:
-		e.ok("containerd", "containerd answers at %s", chosen.Address)
+		e.ok("containerd", "containerd is responding at %s", chosen.Address)
 	case chosen.Own:
-		e.warn("containerd", "start berthd, which starts this containerd; its log is in "+
+		e.warn("containerd", "start berthd, which starts containerd; for logs, see "+
 			filepath.Join(filepath.Dir(chosen.Address), "containerd.log")+" or journalctl -u berth-containerd",
-			"berth's own containerd doesn't answer at %s: %v", chosen.Address, err)
+			"bundled containerd isn't responding at %s: %v", chosen.Address, err)
 	default:
-		e.fail("containerd", "start containerd (systemctl start containerd), and check why it stopped (journalctl -u containerd)",
-			"the containerd with this node's containers doesn't answer at %s: %v", chosen.Address, err)
+		e.fail("containerd", "run systemctl start containerd, and check journalctl -u containerd to see why it stopped",
+			"external containerd isn't responding at %s: %v", chosen.Address, err)
 	}
 }
 
 func (e *checker) checkRunc(ctx context.Context) {
 	program := e.findRuntimeProgram("runc")
 	if program == "" {
-		e.fail("runc", installPrograms, "runc isn't installed: containers can't start")
+		e.fail("runc", installPrograms, "runc isn't installed, so containers can't start")
 		return
 	}
 	if version := e.programVersion(ctx, "runc", program); version != "" {
@@ -106,7 +106,7 @@ func (e *checker) checkToolkit(ctx context.Context) {
 		return
 	}
 	if version := e.programVersion(ctx, "nvidia-toolkit", program); version != "" {
-		e.ok("nvidia-toolkit", "%s is version %s; berth doesn't use it", program, version[1:])
+		e.ok("nvidia-toolkit", "%s is version %s (not used by berth)", program, version[1:])
 		e.checkVulnerabilities(ctx, "nvidia-toolkit-cves", program, version, advisory.Toolkit)
 	}
 }
@@ -116,19 +116,19 @@ func (e *checker) checkToolkit(ctx context.Context) {
 func (e *checker) programVersion(ctx context.Context, name, program string) string {
 	out, err := e.Run(ctx, program, "--version")
 	if err != nil {
-		e.fail(name, "run "+program+" --version to see the error", "the version is unknown: %v", err)
+		e.fail(name, "run "+program+" --version for details", "can't determine version: %v", err)
 		return ""
 	}
 	version := advisory.ParseVersion(out)
 	if version == "" {
-		e.warn(name, "", "the version is unknown: %s --version prints %q", program, out)
+		e.warn(name, "", "can't parse the output of %s --version: %q", program, out)
 	}
 	return version
 }
 
 func (e *checker) checkFilesystemTools(context.Context) {
 	if missing := e.missingPrograms("mkfs.ext4", "e2fsck", "resize2fs"); missing != "" {
-		e.fail("e2fsprogs", "apt install e2fsprogs", "volumes can't be created or repaired: %s isn't installed", missing)
+		e.fail("e2fsprogs", "apt install e2fsprogs", "can't create or repair volumes: missing %s", missing)
 		return
 	}
 	e.ok("e2fsprogs", "mkfs.ext4, e2fsck and resize2fs are installed")

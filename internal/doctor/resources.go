@@ -57,8 +57,8 @@ func (e *checker) checkDisks(context.Context) {
 			e.checks = e.checks[:len(e.checks)-1] // one disk gets one warning
 		}
 		if slices.Contains(append(networkTypes, "overlay"), images.Type) {
-			e.fail("disk-images-type", "put containerd's root (root in /etc/containerd/config.toml) on a local disk with ext4 or xfs",
-				"%s is on %s, which doesn't support the layers of containers", root, images.Type)
+			e.fail("disk-images-type", "move containerd's root directory (set in /etc/containerd/config.toml) to a local ext4 or xfs disk",
+				"%s is on %s, which doesn't support container layers", root, images.Type)
 		} else {
 			e.ok("disk-images-type", "%s is on %s", root, images.Type)
 		}
@@ -71,22 +71,22 @@ func (e *checker) checkDiskSpace(name, dir string) *Filesystem {
 	place := e.nearestExisting(dir)
 	fs, err := e.Statfs(place)
 	if err != nil {
-		e.warn(name, "", "the disk of %s is unknown: %v", dir, err)
+		e.warn(name, "", "can't read disk usage for %s: %v", dir, err)
 		return nil
 	}
-	free := fmt.Sprintf("%s: %s of %s are free", dir, words.Bytes(fs.Free), words.Bytes(fs.Size))
-	fixSpace := "free disk space, or use a larger disk"
+	free := fmt.Sprintf("%s: %s of %s free", dir, words.Bytes(fs.Free), words.Bytes(fs.Size))
+	fixSpace := "free up disk space, or use a larger disk"
 	switch {
 	case fs.Inodes > 0 && fs.FreeInodes == 0:
-		e.fail(name, "delete files, or recreate the file system with more inodes", "%s has no inodes left", dir)
+		e.fail(name, "delete files, or recreate the filesystem with more inodes", "%s is out of inodes", dir)
 	case fs.Free < minDiskFree:
 		e.fail(name, fixSpace, "%s", free)
 	case fs.Free < diskReserve:
-		e.warn(name, fixSpace, "%s, less than the %s that berthd reserves: no storage can be allocated", free, words.Bytes(diskReserve))
+		e.warn(name, fixSpace, "%s, below berthd's %s reserve, so no storage can be allocated", free, words.Bytes(diskReserve))
 	case fs.Inodes > 0 && (fs.Inodes-fs.FreeInodes)*100/fs.Inodes >= maxInodeUse:
-		e.warn(name, "delete files, or recreate the file system with more inodes", "%s has used %d of %d inodes", dir, fs.Inodes-fs.FreeInodes, fs.Inodes)
+		e.warn(name, "delete files, or recreate the filesystem with more inodes", "%s is using %d of %d inodes", dir, fs.Inodes-fs.FreeInodes, fs.Inodes)
 	case fs.Free < ampleDiskFree && fs.Size > 0 && (fs.Size-min(fs.Free, fs.Size))*100/fs.Size >= imageGCThreshold:
-		e.warn(name, fixSpace, "%s: above %d %% usage, berthd removes unused pulled images", free, imageGCThreshold)
+		e.warn(name, fixSpace, "%s (berthd removes unused pulled images above %d%% usage)", free, imageGCThreshold)
 	default:
 		e.ok(name, "%s", free)
 	}
@@ -96,17 +96,17 @@ func (e *checker) checkDiskSpace(name, dir string) *Filesystem {
 // checkDataFilesystem checks the type of the data directory's file system. The Raft log must
 // survive a crash of the host, so it must be on a local disk.
 func (e *checker) checkDataFilesystem(kind string) {
-	local := "move the directory to a local disk with ext4 or xfs (data_dir in /etc/berth/berthd.toml)"
+	local := "move the directory to a local ext4 or xfs disk (data_dir in /etc/berth/berthd.toml)"
 	switch {
 	case slices.Contains(networkTypes, kind):
-		e.warn("disk-data-type", local, "%s is on %s: a server's log and volumes need a local disk", e.DataDir, kind)
+		e.warn("disk-data-type", local, "%s is on %s, but the Raft log and volumes need a local disk", e.DataDir, kind)
 	case kind == "overlay":
-		e.warn("disk-data-type", local, "%s is on overlay, as in a container: its data is lost with the container", e.DataDir)
+		e.warn("disk-data-type", local, "%s is on overlay, so its data will be lost if berthd's container is removed", e.DataDir)
 	case slices.Contains(memoryTypes, kind):
-		e.warn("disk-data-type", local, "%s is on %s: the cluster's state is lost at a reboot", e.DataDir, kind)
+		e.warn("disk-data-type", local, "%s is on %s, so cluster state will be lost on reboot", e.DataDir, kind)
 	case slices.Contains(unreservedTypes, kind):
-		e.ok("disk-data-type", "%s is on %s, which can't reserve space for the volumes of instances: "+
-			"berthd freezes the containers when other files fill the disk", e.DataDir, kind)
+		e.ok("disk-data-type", "%s is on %s, which can't reserve space for volumes; "+
+			"berthd freezes containers if other files fill the disk", e.DataDir, kind)
 	default:
 		e.ok("disk-data-type", "%s is on %s", e.DataDir, kind)
 	}
@@ -132,17 +132,17 @@ func (e *checker) checkFsync(context.Context) {
 	dir := e.nearestExisting(e.DataDir)
 	took, err := e.Sync(dir)
 	if err != nil || len(took) == 0 {
-		e.warn("fsync", "check whether the disk is full or read-only: df "+dir+"; dmesg", "writing 4 KiB to %s failed: %v", dir, err)
+		e.warn("fsync", "check whether the disk is full or read-only: df "+dir+"; dmesg", "test write to %s failed: %v", dir, err)
 		return
 	}
 	slices.Sort(took)
 	median := took[len(took)/2]
 	if median > maxFsync {
-		e.warn("fsync", "move the data directory to a faster disk (SSD or NVMe with power-loss protection), since every change waits for the disk",
-			"writing 4 KiB to the disk of %s takes %v (median of %d), more than %v", dir, words.Duration(median), len(took), words.Duration(maxFsync))
+		e.warn("fsync", "move the data directory to a faster disk (SSD or NVMe with power-loss protection); every cluster change waits on fsync",
+			"4 KiB fsync in %s takes %v (median of %d); expected under %v", dir, words.Duration(median), len(took), words.Duration(maxFsync))
 		return
 	}
-	e.ok("fsync", "writing 4 KiB to the disk of %s takes %v (median of %d)", dir, words.Duration(median), len(took))
+	e.ok("fsync", "4 KiB fsync in %s takes %v (median of %d)", dir, words.Duration(median), len(took))
 }
 
 func (e *checker) checkMemory(context.Context) {
@@ -157,14 +157,14 @@ func (e *checker) checkMemory(context.Context) {
 	total, available := sizes["MemTotal"], sizes["MemAvailable"]
 	switch {
 	case total == 0:
-		e.warn("memory", "", "the memory size is unknown: /proc/meminfo has no MemTotal")
+		e.warn("memory", "", "can't determine memory size: MemTotal not found in /proc/meminfo")
 	case total < minMemory:
-		e.warn("memory", "lower [reserve] memory_mib in /etc/berth/berthd.toml, or add memory",
-			"%s of memory: berthd reserves 1 GiB of it for the node", words.Bytes(total))
+		e.warn("memory", "lower reserve.memory_mib in /etc/berth/berthd.toml, or add memory",
+			"only %s of memory, and berthd reserves 1 GiB for the node", words.Bytes(total))
 	case available < min(total/20, memoryReserve):
-		e.warn("memory", "find the largest processes: ps aux --sort -rss", "only %s of %s of memory are available", words.Bytes(available), words.Bytes(total))
+		e.warn("memory", "find the largest processes: ps aux --sort -rss", "only %s of %s memory available", words.Bytes(available), words.Bytes(total))
 	default:
-		e.ok("memory", "%s of %s are available", words.Bytes(available), words.Bytes(total))
+		e.ok("memory", "%s of %s available", words.Bytes(available), words.Bytes(total))
 	}
 }
 
@@ -172,13 +172,13 @@ func (e *checker) checkClock(context.Context) {
 	c, err := e.Clock()
 	switch {
 	case err != nil:
-		e.warn("clock", "", "unknown whether the clock is synchronised: %v", err)
+		e.warn("clock", "", "can't check clock synchronization: %v", err)
 	case c.Synchronised || c.MaxError <= maxClockError: // chrony without rtcsync tells the kernel only the error
-		e.ok("clock", "synchronised, with an estimated error of at most %v", words.Duration(c.MaxError))
+		e.ok("clock", "synchronized (max error %v)", words.Duration(c.MaxError))
 	case e.isInDaemon && e.hasBootedWithin(clockSyncTime):
 	default:
 		e.warn("clock", "apt install chrony (or systemd-timesyncd), then check chronyc tracking or timedatectl",
-			"the clock isn't synchronised: the times in logs may be wrong, and a server whose clock is off by a second can't stay the leader")
+			"clock isn't synchronized: log timestamps may be wrong, and a server that's off by 1s can't remain leader")
 	}
 }
 
@@ -193,7 +193,7 @@ func (e *checker) hasBootedWithin(limit time.Duration) bool {
 func (e *checker) checkOpenFiles(context.Context) {
 	who, limits := "berthd", e.read(fmt.Sprintf("/proc/%d/limits", e.daemonPid()))
 	if limits == "" {
-		who, limits = "a process of this user", e.read("/proc/self/limits")
+		who, limits = "the current user", e.read("/proc/self/limits")
 	}
 	for line := range strings.Lines(limits) {
 		rest, ok := strings.CutPrefix(line, "Max open files")
@@ -203,11 +203,11 @@ func (e *checker) checkOpenFiles(context.Context) {
 		}
 		if hard, err := strconv.Atoi(fields[1]); err == nil && hard < minOpenFiles {
 			e.warn("open-files", "set LimitNOFILE=1048576 in berthd.service, or ulimit -Hn 1048576",
-				"%s may open %d files, but at least %d are required for connections and logs", who, hard, minOpenFiles)
+				"open file limit for %s is %d, but at least %d is required", who, hard, minOpenFiles)
 			return
 		}
-		e.ok("open-files", "%s may open %s files", who, fields[1])
+		e.ok("open-files", "open file limit for %s is %s", who, fields[1])
 		return
 	}
-	e.warn("open-files", "", "the limit of open files is unknown")
+	e.warn("open-files", "", "can't determine the open file limit")
 }

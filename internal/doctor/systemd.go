@@ -22,12 +22,12 @@ var privateMounts = map[string]string{
 // fix.
 func (e *checker) checkUnit(ctx context.Context) {
 	if !e.exists("/run/systemd/system") {
-		e.ok("unit", "this node doesn't run systemd: something else must start berthd after a reboot")
+		e.ok("unit", "systemd isn't running; make sure something else starts berthd at boot")
 		return
 	}
 	out, err := e.Run(ctx, e.findProgram("systemctl"), "show", "berthd.service")
 	if err != nil {
-		e.warn("unit", "systemctl status berthd", "the state of berthd.service is unknown: %v", err)
+		e.warn("unit", "systemctl status berthd", "can't read berthd.service status: %v", err)
 		return
 	}
 	p := parseProperties(out)
@@ -38,7 +38,7 @@ func (e *checker) checkUnit(ctx context.Context) {
 	e.checkUnitMounts(p)
 	if mode := p["KillMode"]; mode != "process" {
 		e.fail("unit-kill-mode", "set KillMode=process in berthd.service, then systemctl daemon-reload",
-			"KillMode is %s: stopping berthd would also kill processes that containers need", mode)
+			"KillMode is %s, so stopping berthd would also kill processes that containers need", mode)
 	}
 }
 
@@ -55,17 +55,17 @@ func parseProperties(text string) map[string]string {
 func (e *checker) checkUnitState(p map[string]string) {
 	switch {
 	case p["LoadState"] != "loaded":
-		e.warn("unit", "install the berth package, or write a unit", "there is no berthd.service (%s): berthd won't start after a reboot", p["LoadState"])
+		e.warn("unit", "install the berth package, or create a unit file", "berthd.service isn't loaded (%s), so berthd won't start at boot", p["LoadState"])
 	case p["ActiveState"] == "failed":
-		e.fail("unit", "journalctl -u berthd -e", "berthd.service has failed (%s)", p["Result"])
+		e.fail("unit", "journalctl -u berthd -e", "berthd.service failed (%s)", p["Result"])
 	case p["ActiveState"] == "reloading" || p["SubState"] == "start": // a start can take minutes
 		e.ok("unit", "berthd.service is %s", p["ActiveState"])
 	case p["ActiveState"] != "active":
 		e.warn("unit", "systemctl enable --now berthd", "berthd.service is %s", p["ActiveState"])
 	case p["UnitFileState"] == "disabled":
-		e.warn("unit", "systemctl enable berthd", "berthd.service is active but not enabled: berthd won't start after a reboot")
+		e.warn("unit", "systemctl enable berthd", "berthd.service is active but not enabled, so it won't start at boot")
 	default:
-		e.ok("unit", "berthd.service is active, restarted %s times", p["NRestarts"])
+		e.ok("unit", "berthd.service is active (restarts: %s)", p["NRestarts"])
 	}
 }
 
@@ -80,10 +80,10 @@ func (e *checker) checkUnitMounts(p map[string]string) {
 	}
 	slices.Sort(set)
 	if len(set) == 0 {
-		e.ok("unit-mounts", "berthd.service has no setting that hides volumes from containerd")
+		e.ok("unit-mounts", "berthd.service doesn't hide volumes from containerd")
 		return
 	}
 	where := p["FragmentPath"] + " " + p["DropInPaths"]
-	e.fail("unit-mounts", "remove them from "+strings.TrimSpace(where)+", then systemctl daemon-reload && systemctl restart berthd",
-		"berthd.service has its own mount namespace, which hides volumes from containerd, because of: %s", strings.Join(set, ", "))
+	e.fail("unit-mounts", "remove these settings from "+strings.TrimSpace(where)+", then systemctl daemon-reload && systemctl restart berthd",
+		"berthd.service has settings that hide volumes from containerd in a private mount namespace: %s", strings.Join(set, ", "))
 }

@@ -30,13 +30,13 @@ func (e *checker) checkVulnerabilities(ctx context.Context, name, program, versi
 	}
 	switch {
 	case len(open) == 0 && fixedByDistribution > 0:
-		e.ok(name, "%s has no known vulnerabilities (%d fixed by the distribution, according to the changelog)", p, fixedByDistribution)
+		e.ok(name, "%s has no known vulnerabilities (its changelog lists %d as patched)", p, fixedByDistribution)
 	case len(open) == 0:
 		e.ok(name, "%s %s has no known vulnerabilities", program, version[1:])
 	case p.backportsFixes():
-		e.warn(name, p.upgradeAdvice(fix), "%s: according to the changelog, these vulnerabilities aren't fixed: %s", p, strings.Join(open, "; "))
+		e.warn(name, p.upgradeAdvice(fix), "%s has vulnerabilities that its changelog doesn't list as patched: %s", p, strings.Join(open, "; "))
 	default:
-		e.warn(name, "install a version with the fixes", "%s %s has known vulnerabilities: %s", program, version[1:], strings.Join(open, "; "))
+		e.warn(name, "upgrade to a patched version", "%s %s has known vulnerabilities: %s", program, version[1:], strings.Join(open, "; "))
 	}
 }
 

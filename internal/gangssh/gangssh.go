@@ -60,14 +60,14 @@ func Run(g Args) int {
 	members := findMembers("/", strings.Fields(os.Getenv(hostsVariable)))
 	// The next steps change files of the image. Most commands need none of these files, so an error is only printed.
 	if err := configureSSHClient("/", members, g.port, os.Getenv(gangSecretVariable)); err != nil {
-		fmt.Fprintln(os.Stderr, "berth: ssh to the other jobs of the gang won't work:", err)
+		fmt.Fprintln(os.Stderr, "berth: failed to set up SSH to the other ranks:", err)
 	}
 	if err := linkHostFile("/", os.Getenv(hostFileVariable)); err != nil {
 		fmt.Fprintf(os.Stderr, "berth: DeepSpeed needs --hostfile $%s: %v\n", hostFileVariable, err)
 	}
 	// The server starts after the files are written, because a session may use ssh at once, as Open MPI does.
 	if err := startGangServer(g.port); err != nil {
-		fmt.Fprintln(os.Stderr, "berth: the SSH server for the other jobs of the gang can't start:", err)
+		fmt.Fprintln(os.Stderr, "berth: failed to start the SSH server for the other ranks:", err)
 		return 1
 	}
 	_ = os.Unsetenv(gangSecretVariable)

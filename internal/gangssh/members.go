@@ -38,7 +38,7 @@ func awaitMembers(ctx context.Context, members []gangMember, port string) {
 	dialer := net.Dialer{Timeout: time.Second}
 	for _, m := range members {
 		notice := time.AfterFunc(memberWaitNotice, func() {
-			fmt.Fprintf(os.Stderr, "berth: the command starts when %s accepts SSH connections; berth get %[1]s shows the state of the job\n", m.name)
+			fmt.Fprintf(os.Stderr, "berth: waiting for %s to accept SSH connections\nTo check on it: berth get %[1]s\n", m.name)
 		})
 		for ctx.Err() == nil {
 			if conn, err := dialer.DialContext(ctx, "tcp", net.JoinHostPort(m.address, port)); err == nil {

@@ -18,13 +18,14 @@ type NewerDataError struct {
 }
 
 func (e *NewerDataError) Error() string {
-	writer, wanted := "a newer berthd", "a newer berthd, such as that of the other servers"
+	writer, wanted := "a newer berthd", "the same berthd version as the other servers"
 	if e.Release != "" {
-		writer, wanted = "berthd "+e.Release, "berthd "+e.Release+" or newer"
+		writer, wanted = "berthd "+e.Release, "berthd "+e.Release+" or later"
 	}
-	detail := fmt.Sprintf("and has cluster version %d", e.Version)
+	detail := fmt.Sprintf("cluster version %d", e.Version)
 	if e.Version == 0 {
-		detail = fmt.Sprintf("and is intact (%v)", e.Cause)
+		detail = fmt.Sprintf("not corrupt: %v", e.Cause)
 	}
-	return fmt.Sprintf("%s is from %s %s, but this version reads up to cluster version %d: install %s", e.Data, writer, detail, Version, wanted)
+	return fmt.Sprintf("%s was written by %s (%s), but this berthd only supports up to cluster version %d. Install %s",
+		e.Data, writer, detail, Version, wanted)
 }

@@ -49,7 +49,7 @@ func (c *CappedFile) writeDropNote() bool {
 	if c.dropped == 0 {
 		return true
 	}
-	if !c.writeNote(fmt.Sprintf("berth: %d bytes of output are missing here: %v", c.dropped, c.dropErr)) {
+	if !c.writeNote(fmt.Sprintf("berth: dropped %d bytes of output: %v", c.dropped, c.dropErr)) {
 		return false
 	}
 	c.dropped = 0

@@ -56,7 +56,7 @@ func parseTarget(target string) (limit int64, path string, err error) {
 	size, path, ok := strings.Cut(target, ":")
 	limit, err = strconv.ParseInt(size, 10, 64)
 	if !ok || err != nil || limit <= 0 || path == "" {
-		return 0, "", fmt.Errorf("berth-helper log: %q is not MAXBYTES:FILE", target)
+		return 0, "", fmt.Errorf("berth-helper log: expected MAXBYTES:FILE (got %q)", target)
 	}
 	return limit, path, nil
 }

@@ -22,7 +22,7 @@ const (
 	readBurst    = 1000
 )
 
-const rateNote = "berth: the output exceeds 1 MiB per second, so the program waits until its output is written; write large data to files instead"
+const rateNote = "berth: output exceeds 1 MiB/s and is being throttled, which slows the process. Write large data to files instead"
 
 // outputLimiter limits the output of a container to outputRate, and the reads of the output to one
 // per readInterval. The container isn't told to wait: its pipe is full until the next read.

@@ -27,7 +27,7 @@ func RunWithDriver(dirs, command []string) int {
 		return 128 + int(unix.SIGTERM)
 	}
 	if err != nil { // most programs find the driver without the cache
-		fmt.Fprintln(os.Stderr, "berth: the image's ldconfig has failed, so ldconfig -p may not list the GPU driver:", err)
+		fmt.Fprintln(os.Stderr, "berth: ldconfig failed, so ldconfig -p may not list the GPU driver libraries:", err)
 	}
 	return Exec(command)
 }

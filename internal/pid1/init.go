@@ -177,10 +177,10 @@ func spawn(args []string) (pid, code int) {
 		return pid, 0
 	}
 	if errors.Is(err, exec.ErrNotFound) || (path == "" && errors.Is(err, fs.ErrNotExist)) {
-		fmt.Fprintf(os.Stderr, "berth: cannot run %q: %v; check the command, and that the image contains the program\n", args[0], err)
+		fmt.Fprintf(os.Stderr, "berth: can't run %q: %v. Check that the command is spelled correctly and installed in the image\n", args[0], err)
 		return 0, diagnose.ExitNotFound
 	}
-	fmt.Fprintf(os.Stderr, "berth: cannot run %q: %v\n", args[0], err)
+	fmt.Fprintf(os.Stderr, "berth: can't run %q: %v\n", args[0], err)
 	return 0, diagnose.ExitCannotRun
 }
 

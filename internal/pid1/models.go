@@ -29,14 +29,14 @@ func RunWithModels(shares, command []string) int {
 	select {
 	case err = <-result:
 	case <-time.After(linkTimeout):
-		err = errors.New("the share is too slow")
+		err = errors.New("timed out reading the share")
 	case <-ctx.Done():
 	}
 	if ctx.Err() != nil {
 		return 128 + int(unix.SIGTERM)
 	}
 	if err != nil {
-		fmt.Fprintln(os.Stderr, "berth: some shared models aren't in the Hugging Face cache, and are downloaded when needed:", err)
+		fmt.Fprintln(os.Stderr, "berth: couldn't link some shared models into the Hugging Face cache, so they'll be downloaded on demand:", err)
 	}
 	return Exec(command)
 }

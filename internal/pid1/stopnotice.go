@@ -41,9 +41,9 @@ func readStopReason(path string) string {
 	}
 	content, err := os.ReadFile(path)
 	if err != nil || json.Unmarshal(content, &notice) != nil || notice.Stopping.Message == "" {
-		return "the container stops"
+		return "container is stopping"
 	}
-	return "the container stops: " + strings.Map(func(c rune) rune {
+	return "container is stopping: " + strings.Map(func(c rune) rune {
 		if unicode.IsControl(c) {
 			return ' '
 		}

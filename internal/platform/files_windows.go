@@ -25,7 +25,7 @@ func ResolveLinks(path string) (string, error) {
 	defer f.Close()
 	name := make([]uint16, windows.MAX_LONG_PATH)
 	if _, err := windows.GetFinalPathNameByHandle(windows.Handle(f.Fd()), &name[0], uint32(len(name)), 0); err != nil {
-		return "", &fs.PathError{Op: "resolve the links in", Path: path, Err: err}
+		return "", &fs.PathError{Op: "resolve symlinks in", Path: path, Err: err}
 	}
 	return strings.NewReplacer(`\\?\UNC\`, `\\`, `\\?\`, "").Replace(windows.UTF16ToString(name)), nil
 }
@@ -54,7 +54,7 @@ func CreatePrivate(path string) (*os.File, error) {
 
 // FindExposure returns nil if the access list of a file admits only this user, administrators and the system.
 func FindExposure(path string, _ fs.FileInfo) *Exposure {
-	unknown := &Exposure{"no readable access list", "keep the file on a disk with NTFS"}
+	unknown := &Exposure{"can't read its ACL", "move the file to an NTFS drive"}
 	rights, err := windows.GetNamedSecurityInfo(path, windows.SE_FILE_OBJECT, windows.DACL_SECURITY_INFORMATION)
 	if err != nil || rights == nil {
 		return unknown
@@ -69,7 +69,7 @@ func FindExposure(path string, _ fs.FileInfo) *Exposure {
 			return unknown
 		}
 		if other := otherAccount((*windows.SID)(unsafe.Pointer(&entry.SidStart))); other != "" && entry.Header.AceType == windows.ACCESS_ALLOWED_ACE_TYPE {
-			return &Exposure{other + " has access", "remove this access in the file's Properties, under Security"}
+			return &Exposure{other + " has access", "remove that permission under Properties > Security"}
 		}
 	}
 	return nil

@@ -12,6 +12,7 @@ import (
 
 	"berth/internal/platform"
 	"berth/internal/words"
+	"berth/model/message"
 )
 
 // Console has the streams through which a person or a script answers a command.
@@ -35,7 +36,7 @@ func (c *Console) ReadSecret(prompt, file string) (string, error) {
 	if file != "" && file != "-" {
 		opened, err := os.Open(file)
 		if err != nil {
-			return "", fmt.Errorf("read the secret: %w", err)
+			return "", fmt.Errorf("read secret: %w", err)
 		}
 		defer opened.Close()
 		source = opened
@@ -48,9 +49,9 @@ func (c *Console) ReadSecret(prompt, file string) (string, error) {
 	case errors.Is(err, context.Canceled):
 		return "", err
 	case err != nil:
-		return "", fmt.Errorf("read the secret: %w", err)
+		return "", fmt.Errorf("read secret: %w", err)
 	case len(text) > maxSecret:
-		return "", fmt.Errorf("the secret is longer than %s: check that this is the right file", words.Bytes(maxSecret))
+		return "", message.Errorf("secret is too large (max %s)", words.Bytes(maxSecret)).Advise("Check that you passed the right file")
 	}
 	return strings.TrimRight(text, "\r\n"), nil
 }
@@ -59,7 +60,7 @@ func (c *Console) ReadSecret(prompt, file string) (string, error) {
 func (c *Console) askSecret(prompt string) (string, error) {
 	show, err := hideInput(c.Stdin.(FileDescriptor))
 	if err != nil {
-		return "", fmt.Errorf("read from the terminal: %w", err)
+		return "", fmt.Errorf("read from terminal: %w", err)
 	}
 	defer show()
 	fmt.Fprint(c.Stderr, words.Sanitize(prompt))
@@ -69,7 +70,7 @@ func (c *Console) askSecret(prompt string) (string, error) {
 	}
 	fmt.Fprintln(c.Stderr)
 	if err != nil && !errors.Is(err, io.EOF) {
-		return "", fmt.Errorf("read from the terminal: %w", err)
+		return "", fmt.Errorf("read from terminal: %w", err)
 	}
 	return strings.TrimRight(typed, "\r\n"), nil
 }
@@ -85,7 +86,7 @@ func (c *Console) Confirm(format string, args ...any) error {
 	case "y", "yes":
 		return nil
 	}
-	return errors.New("not confirmed: nothing was changed")
+	return errors.New("aborted; nothing was changed")
 }
 
 func (c *Console) readLine() (string, error) {

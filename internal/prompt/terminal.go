@@ -22,7 +22,7 @@ func MakeRaw(input io.Reader, screen any) (keys io.Reader, restore func(), err e
 	fd := int(input.(FileDescriptor).Fd())
 	before, err := term.MakeRaw(fd)
 	if err != nil {
-		return nil, nil, fmt.Errorf("set the terminal to raw mode: %w", err)
+		return nil, nil, fmt.Errorf("set terminal to raw mode: %w", err)
 	}
 	restoreScreen := makeScreenRaw(screen)
 	return rawKeys(input), func() {

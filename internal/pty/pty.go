@@ -50,7 +50,7 @@ func openPTY() (master, terminal *os.File, err error) {
 	}
 	if err != nil {
 		master.Close()
-		return nil, nil, fmt.Errorf("open a pseudoterminal: %w", err)
+		return nil, nil, fmt.Errorf("open pty: %w", err)
 	}
 	return master, terminal, nil
 }

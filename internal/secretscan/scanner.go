@@ -52,7 +52,7 @@ func (s *Scanner) Add(f Finding) {
 // Scan searches the name and the content of a file.
 func (s *Scanner) Scan(ctx context.Context, name string, content io.Reader) error {
 	s.match([]byte(name), 0, func(secret string) {
-		name = "a file whose name has a secret"
+		name = "a file whose name contains a secret"
 		s.Add(Finding{secret, name})
 	})
 	found := func(secret string) { s.Add(Finding{secret, name}) }

@@ -29,7 +29,7 @@ const (
 func EncodeHeader(header model.SnapshotHeader) ([]byte, error) {
 	text, err := json.Marshal(header)
 	if err != nil {
-		return nil, fmt.Errorf("encode the header of a snapshot: %w", err)
+		return nil, fmt.Errorf("encode snapshot header: %w", err)
 	}
 	lines := fmt.Appendf(nil, "%s%s\n%s\n", FileType, format, text)
 	return fmt.Appendf(lines, "%x\n", sha256.Sum256(lines)), nil
@@ -51,9 +51,9 @@ func Open(r io.Reader) (*Reader, error) {
 	start, _ := s.from.Peek(len(FileType))
 	switch {
 	case len(start) == 0:
-		return nil, Errorf("the file is empty")
+		return nil, Errorf("file is empty")
 	case !strings.HasPrefix(FileType, string(start)):
-		return nil, Errorf("not a snapshot of berth: the file begins with %.20q", start)
+		return nil, Errorf("not a berth snapshot (starts with %.20q)", start)
 	}
 	var lines [3][]byte
 	for i := range lines {
@@ -63,30 +63,31 @@ func Open(r io.Reader) (*Reader, error) {
 		}
 		lines[i] = line
 		if i == 0 && string(line) != FileType+format+"\n" {
-			return nil, Errorf("the first line is %.60q, but this berth reads format %s only: use a newer berth, or another copy of the file", line, format)
+			return nil, Errorf("unsupported format %.60q (expected format %s)", line, format).
+				Advise("Upgrade berth, or try another copy of the file")
 		}
 	}
 	if sum := sha256.Sum256(bytes.Join(lines[:2], nil)); string(lines[2]) != hex.EncodeToString(sum[:])+"\n" {
-		return nil, Errorf("the header is damaged (wrong checksum): use another copy of the file, or another snapshot")
+		return nil, Errorf("header checksum mismatch").Advise("Try another copy of the file, or a different snapshot")
 	}
 	if err := json.Unmarshal(lines[1], &s.Header); err != nil {
-		return nil, Errorf("can't decode the header: %v", err)
+		return nil, Errorf("malformed header (%v)", err)
 	}
 	return s, nil
 }
 
 // Errorf returns an error about the content of a snapshot file.
-func Errorf(format string, args ...any) error {
-	return model.Errorf(model.CodeInvalid, "can't use the snapshot file: "+format, args...)
+func Errorf(format string, args ...any) *model.Error {
+	return model.Errorf(model.CodeInvalid, "invalid snapshot file: "+format, args...)
 }
 
 func (s *Reader) readLine() ([]byte, error) {
 	line, err := s.from.ReadSlice('\n')
 	switch {
 	case errors.Is(err, io.EOF):
-		return nil, Errorf("the file ends within the header: use another copy of the file")
+		return nil, Errorf("header is truncated").Advise("Try another copy of the file")
 	case errors.Is(err, bufio.ErrBufferFull):
-		return nil, Errorf("the header has no end: use another copy of the file")
+		return nil, Errorf("header is too long").Advise("Try another copy of the file")
 	case err != nil:
 		return nil, fmt.Errorf("read snapshot: %w", err)
 	}
@@ -105,7 +106,7 @@ func (s *Reader) Read(p []byte) (int, error) {
 	case !errors.Is(err, io.EOF):
 		return n, err
 	case s.read < s.Header.Bytes:
-		return n, Errorf("the file ends after %d of the %d bytes of the state: use another copy of the file", s.read, s.Header.Bytes)
+		return n, Errorf("truncated after %d of %d bytes", s.read, s.Header.Bytes).Advise("Try another copy of the file")
 	}
 	return n, nil
 }
@@ -113,10 +114,10 @@ func (s *Reader) Read(p []byte) (int, error) {
 // verify is called after the last byte of the state, and returns io.EOF if the file is undamaged.
 func (s *Reader) verify() error {
 	if hex.EncodeToString(s.hash.Sum(nil)) != s.Header.SHA256 {
-		return Errorf("the state is damaged (wrong checksum): use another copy of the file, or another snapshot")
+		return Errorf("checksum mismatch").Advise("Try another copy of the file, or a different snapshot")
 	}
 	if _, err := s.from.Peek(1); err == nil {
-		return Errorf("the file has more data than the header says: use another copy of the file")
+		return Errorf("unexpected trailing data").Advise("Try another copy of the file")
 	}
 	return io.EOF
 }

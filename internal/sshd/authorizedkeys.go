@@ -34,12 +34,12 @@ func parseKeys(text string) ([]authorizedKey, error) {
 	for rest := bytes.TrimSpace([]byte(text)); len(rest) > 0; {
 		public, _, options, after, err := ssh.ParseAuthorizedKey(rest)
 		if err != nil {
-			return keys, fmt.Errorf("key %d isn't a public key: %w", len(keys)+1, err)
+			return keys, fmt.Errorf("key %d isn't a valid public key: %w", len(keys)+1, err)
 		}
 		key := authorizedKey{PublicKey: public}
 		for _, option := range options {
 			if !key.setOption(option) {
-				return keys, fmt.Errorf("options such as %s are not supported", option)
+				return keys, fmt.Errorf("unsupported key option %s", option)
 			}
 		}
 		keys, rest = append(keys, key), bytes.TrimSpace(after)
@@ -81,10 +81,10 @@ func (k *authorizedKey) explainRefusal(address net.Addr) string {
 	client, _ := netip.ParseAddrPort(address.String()) // an invalid address is in no network
 	switch {
 	case k.hasExpired():
-		return "your SSH key has expired on " + words.ExactTime(k.expiresAt) +
-			", with the API key or sign-in that has stored the key. Log in to berth and store the key again: berth ssh-key add FILE.pub"
+		return "your SSH key expired at " + words.ExactTime(k.expiresAt) +
+			", along with the API key or session that added it. Log in to berth and add it again: berth ssh-key add FILE.pub"
 	case len(k.from) > 0 && !slices.ContainsFunc(k.from, func(network netip.Prefix) bool { return network.Contains(client.Addr()) }):
-		return "your SSH key isn't valid for a client at " + client.Addr().String() + ", because an API key with allowed_ips has stored the key"
+		return "your SSH key can't be used from " + client.Addr().String() + " because it was added with an IP-restricted API key"
 	}
 	return ""
 }

@@ -181,7 +181,7 @@ func (l *listeners) listenUnix(ctx context.Context, path string, describe func(n
 func (l *listeners) add(ctx context.Context, key string, listener net.Listener, describe func(net.Conn) (string, []byte)) error {
 	if len(l.open) >= maxListeners || l.open[key] != nil {
 		listener.Close()
-		return errors.New("too many forwarded ports, or the port is forwarded already")
+		return errors.New("port is already forwarded, or too many ports are forwarded")
 	}
 	l.open[key] = listener
 	l.serving.Go(func() { l.accept(ctx, listener, describe) })
@@ -191,7 +191,7 @@ func (l *listeners) add(ctx context.Context, key string, listener net.Listener, 
 func (l *listeners) close(key string) error {
 	listener := l.open[key]
 	if listener == nil {
-		return errors.New("not forwarded")
+		return errors.New("port isn't forwarded")
 	}
 	delete(l.open, key)
 	return listener.Close()

@@ -12,6 +12,7 @@ import (
 	"golang.org/x/crypto/ssh"
 
 	"berth/internal/durablefile"
+	"berth/model/message"
 )
 
 const HostKeyName = "host_ed25519"
@@ -29,7 +30,8 @@ func hostKey(dir string) (ssh.Signer, error) {
 	}
 	signer, err := ssh.ParsePrivateKey(content)
 	if err != nil {
-		return nil, fmt.Errorf("host key %s: %w; delete the file to create a new key, about which clients will warn", path, err)
+		return nil, message.Errorf("invalid host key %s: %w", path, err).
+			Advise("Delete the file to generate a new key (clients will warn that it changed)")
 	}
 	return signer, nil
 }

@@ -51,9 +51,9 @@ func Serve(port, dir string) error {
 	// server that was started with nohup.
 	ctx, stop := signal.NotifyContext(context.Background(), unix.SIGTERM, unix.SIGINT, unix.SIGHUP)
 	defer stop()
-	fmt.Fprintf(os.Stderr, "berth: SSH server listens on %s, its host key is %s\n", listener.Addr(), server.fingerprint)
+	fmt.Fprintf(os.Stderr, "berth: SSH server listening on %s (host key %s)\n", listener.Addr(), server.fingerprint)
 	if !slices.ContainsFunc(server.knownKeys(), func(k authorizedKey) bool { return !k.hasExpired() }) {
-		fmt.Fprintln(os.Stderr, "berth: nobody can log in yet: add your SSH key with berth ssh-key add FILE.pub")
+		fmt.Fprintln(os.Stderr, "berth: no authorized SSH keys yet. To add yours: berth ssh-key add FILE.pub")
 	}
 	server.serve(ctx, listener)
 	return nil
@@ -96,7 +96,7 @@ func newSSHServer(explicit, storedPath, dir string) (*sshServer, error) {
 		return nil, fmt.Errorf("%s: %w", ExplicitKeysVariable, err)
 	}
 	if len(keys) == 0 && storedPath == "" {
-		return nil, fmt.Errorf("%s has no public key", ExplicitKeysVariable)
+		return nil, fmt.Errorf("no public key found in %s", ExplicitKeysVariable)
 	}
 	host, err := hostKey(dir)
 	if err != nil {
@@ -120,7 +120,7 @@ func (s *sshServer) checkKey(client ssh.ConnMetadata, key ssh.PublicKey) (*ssh.P
 		}
 		banner += "berth: " + why + "\n"
 	}
-	return nil, &ssh.BannerError{Err: errors.New("the key is refused"), Message: banner}
+	return nil, &ssh.BannerError{Err: errors.New("key rejected"), Message: banner}
 }
 
 // prepare completes the server with a host key and a configuration. It also changes the working directory of

@@ -24,7 +24,7 @@ func ServeStdio() error {
 	debug.SetGCPercent(20) // saves memory: the server is idle most of the time
 	host, err := readHostKey(conn)
 	if err != nil {
-		return fmt.Errorf("read the host key: %w", err)
+		return fmt.Errorf("read host key: %w", err)
 	}
 	server := &sshServer{}
 	if err := server.prepare(host, &ssh.ServerConfig{NoClientAuth: true}); err != nil {
@@ -32,7 +32,7 @@ func ServeStdio() error {
 	}
 	client, channels, requests, err := ssh.NewServerConn(conn, server.config)
 	if err != nil {
-		return fmt.Errorf("begin the SSH connection: %w", err)
+		return fmt.Errorf("start SSH connection: %w", err)
 	}
 	server.serveClient(context.Background(), client, channels, requests)
 	return nil

@@ -126,7 +126,7 @@ func (e *receivedEnd) onFrame(c Channel, content []byte) {
 	}
 	var end End
 	if err := json.Unmarshal(content, &end); err != nil {
-		end.Error = model.Errorf(model.CodeInternal, "read the result: %v", err)
+		end.Error = model.Errorf(model.CodeInternal, "decode result: %v", err)
 	}
 	e.Store(&end)
 }
@@ -144,7 +144,7 @@ func sessionError(ctx context.Context, err error) error {
 	case ctx.Err() != nil:
 		return ctx.Err()
 	case err == nil:
-		return model.Errorf(model.CodeUnavailable, "the connection to berthd ended")
+		return model.Errorf(model.CodeUnavailable, "connection to berthd closed")
 	}
 	return err
 }

@@ -45,7 +45,7 @@ func Relay(ctx context.Context, client net.Conn, fromClient io.Reader, node io.R
 		return
 	}
 	if err == nil {
-		err = model.Errorf(model.CodeUnavailable, "the connection to the node broke")
+		err = model.Errorf(model.CodeUnavailable, "lost connection to the node")
 	}
 	end()
 	content, _ := json.Marshal(End{Error: errorFor(ctx, err)}) // strings only
@@ -63,7 +63,7 @@ type frameScanner struct {
 	isClosed bool   // the last frame ends the websocket
 }
 
-var errBadFrame = errors.New("the node has sent a frame that isn't part of the protocol")
+var errBadFrame = errors.New("received an invalid frame from the node")
 
 func (f *frameScanner) isMidFrame() bool { return f.missing > 0 || len(f.header) > 0 }
 

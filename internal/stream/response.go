@@ -94,7 +94,7 @@ func EndError(res *http.Response) error {
 		err = json.Unmarshal([]byte(text), e)
 	}
 	if err != nil {
-		return fmt.Errorf("the response was interrupted, and its error can't be read: %w", err)
+		return fmt.Errorf("response was interrupted, and the error details are unreadable: %w", err)
 	}
 	return e
 }

@@ -92,10 +92,10 @@ func readSpec(ctx context.Context, ws *websocket.Conn) (spec process.ExecSpec, e
 	ws.SetReadLimit(maxMessage)
 	kind, text, err := ws.Read(ctx)
 	if err != nil || kind != websocket.MessageText {
-		return spec, model.Errorf(model.CodeMalformed, "the first message must be text: an ExecSpec as JSON")
+		return spec, model.Errorf(model.CodeMalformed, "first message must be a text message with a JSON ExecSpec")
 	}
 	if err := json.Unmarshal(text, &spec); err != nil {
-		return spec, model.Errorf(model.CodeMalformed, "the ExecSpec can't be read: %v", err)
+		return spec, model.Errorf(model.CodeMalformed, "invalid ExecSpec: %v", err)
 	}
 	return spec, nil
 }
@@ -119,7 +119,7 @@ func errorFor(ctx context.Context, err error) *model.Error {
 	return model.ErrorOf(err)
 }
 
-var errClientGone = errors.New("the client is gone")
+var errClientGone = errors.New("client disconnected")
 
 // withSession returns a context that ends with ctx or with the session. Then all reads and
 // writes of the session fail, so that a client that reads nothing doesn't delay a shutdown.

@@ -138,9 +138,9 @@ func (s *Session) Interrupt(err error) {
 }
 
 // ErrBroken says that a session ended without a proper close.
-var ErrBroken = errors.New("the connection broke")
+var ErrBroken = errors.New("connection lost")
 
-var errClosed = fmt.Errorf("the connection was closed: %w", io.ErrClosedPipe)
+var errClosed = fmt.Errorf("connection closed: %w", io.ErrClosedPipe)
 
 // finish ends the session with the error of its first call.
 func (s *Session) finish(err error) {
@@ -173,9 +173,9 @@ func (s *Session) readFrames() {
 func (s *Session) readFrame(kind websocket.MessageType, message io.Reader) error {
 	var channel [1]byte
 	if _, err := io.ReadFull(message, channel[:]); errors.Is(err, io.EOF) || err == nil && kind != websocket.MessageBinary {
-		return errors.New("a message isn't a frame: a byte for the channel, then the content")
+		return errors.New("invalid frame: expected a binary message that starts with a channel byte")
 	} else if err != nil {
-		return fmt.Errorf("read the channel of a frame: %w", err)
+		return fmt.Errorf("read frame channel: %w", err)
 	}
 	c := Channel(channel[0])
 	if window := s.receiving[c]; window != nil {
@@ -183,7 +183,7 @@ func (s *Session) readFrame(kind websocket.MessageType, message io.Reader) error
 	}
 	content, err := io.ReadAll(message)
 	if err != nil {
-		return fmt.Errorf("read a frame: %w", err)
+		return fmt.Errorf("read frame: %w", err)
 	}
 	return s.handleFrame(c, content)
 }
@@ -210,7 +210,7 @@ func (s *Session) handleFrame(c Channel, content []byte) error {
 
 func (s *Session) handleWindowUpdate(content []byte) error {
 	if len(content) != 5 || s.sending[Channel(content[0])] == nil {
-		return errors.New("a window update has the wrong length or channel")
+		return errors.New("invalid window update: wrong length or channel")
 	}
 	s.sending[Channel(content[0])].add(int(binary.BigEndian.Uint32(content[1:])))
 	return nil
@@ -229,7 +229,7 @@ func (s *Session) runPings(interval, timeout time.Duration) {
 		err := s.ws.Ping(ctx)
 		cancel()
 		if err != nil {
-			s.finish(fmt.Errorf("%w, because the other side doesn't answer: %w", ErrBroken, err))
+			s.finish(fmt.Errorf("%w (peer isn't responding): %w", ErrBroken, err))
 			_ = s.ws.CloseNow() // a normal close would wait for an answer
 			return
 		}
@@ -256,7 +256,7 @@ func (s *Session) sendFrame(frame []byte) error {
 func (s *Session) SendJSON(c Channel, v any) error {
 	content, err := json.Marshal(v)
 	if err != nil {
-		return fmt.Errorf("encode a frame: %w", err)
+		return fmt.Errorf("encode frame: %w", err)
 	}
 	return s.Send(c, content)
 }

@@ -78,7 +78,7 @@ func (w *receiveWindow) add(n int) error {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	if w.unread+n > w.size {
-		return errors.New("the other side has sent more than the window allows")
+		return errors.New("peer exceeded the flow control window")
 	}
 	if !w.ended {
 		w.end, w.unread = w.end+n, w.unread+n

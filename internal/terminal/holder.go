@@ -72,7 +72,7 @@ func newHolder(command []string, size pty.WindowSize, stallTimeout time.Duration
 	h.shell.SysProcAttr = &unix.SysProcAttr{Setsid: true}
 	var err error
 	if h.master, err = pty.Start(h.shell, size, ""); err != nil {
-		h.show(fmt.Appendf(nil, "berth: the shell can't be started: %v\r\n", err))
+		h.show(fmt.Appendf(nil, "berth: can't start shell: %v\r\n", err))
 		h.recordEnd(1)
 		return h
 	}

@@ -21,7 +21,7 @@ import (
 // holder with the command.
 func Run(name string, command []string) error {
 	if _, err := term.MakeRaw(0); err != nil {
-		return fmt.Errorf("a kept terminal needs a terminal: %w", err)
+		return fmt.Errorf("persistent terminals require a TTY: %w", err)
 	}
 	// When the container stops, PID 1 writes the reason to all terminals. TIOCEXCL keeps it from opening this terminal,
 	// so that the user sees the reason only once, through the holder's terminal.
@@ -29,11 +29,11 @@ func Run(name string, command []string) error {
 	resized := make(chan os.Signal, 1)
 	signal.Notify(resized, unix.SIGWINCH)
 	if err := startHolder(name, command); err != nil {
-		return fmt.Errorf("start the terminal: %w", err)
+		return fmt.Errorf("start terminal: %w", err)
 	}
 	conn, err := dialHolder(name, frameAttach, encodedSize())
 	if err != nil {
-		return fmt.Errorf("open the terminal: %w", err)
+		return fmt.Errorf("open terminal: %w", err)
 	}
 	defer func() { _ = conn.Close() }()
 	go func() {
@@ -59,7 +59,7 @@ func End(name string) error {
 	if errors.Is(err, unix.ECONNREFUSED) {
 		return nil
 	} else if err != nil {
-		return fmt.Errorf("end the terminal: %w", err)
+		return fmt.Errorf("close terminal: %w", err)
 	}
 	defer func() { _ = conn.Close() }()
 	_, _ = io.Copy(io.Discard, conn) // the holder sends nothing, and closes the connection at its end
@@ -82,7 +82,7 @@ func checkPeer(conn *net.UnixConn) error {
 	var failure error
 	err = raw.Control(func(fd uintptr) { peer, failure = unix.GetsockoptUcred(int(fd), unix.SOL_SOCKET, unix.SO_PEERCRED) })
 	if err = errors.Join(err, failure); err == nil && int(peer.Uid) != os.Geteuid() {
-		err = fmt.Errorf("the terminal belongs to the user %d of the container", peer.Uid)
+		err = fmt.Errorf("terminal belongs to another user in the container (UID %d)", peer.Uid)
 	}
 	return err
 }

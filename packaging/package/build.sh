@@ -19,7 +19,7 @@ declare -rA rpm_arch=([amd64]=x86_64 [arm64]=aarch64)
 # The programs need the newest version of the C library that one of their symbols names.
 glibc=$(readelf --version-info "$programs"/berth* "$programs"/runtime/* | sed -n 's/.*Name: GLIBC_\([0-9.]*\) .*/\1/p' | sort --version-sort | tail -n 1)
 if ! printf '%s\n' "$glibc" "${MAX_GLIBC:-$glibc}" | sort --check=quiet --version-sort; then
-	echo "build.sh: the programs for $arch need glibc $glibc, but a release must run with $MAX_GLIBC: build it on Debian 12" >&2
+	echo "build.sh: the $arch binaries require glibc $glibc, but releases must run on $MAX_GLIBC. Build on Debian 12" >&2
 	exit 1
 fi
 

@@ -9,7 +9,7 @@ section=$1
 [[ $section =~ ^v[0-9]+\.[0-9]+\.[0-9]+$ ]] || section=$(awk '$1 == "##" { print $2; exit }' CHANGELOG.md)
 notes=$(awk -v section="$section" '$1 == "##" { inside = $2 == section; next } inside' CHANGELOG.md)
 if [[ -z $notes ]]; then
-	echo "notes.sh: CHANGELOG.md has no section \"## $section\": describe the release there" >&2
+	echo "notes.sh: CHANGELOG.md has no \"## $section\" section. Add the release notes there" >&2
 	exit 1
 fi
 printf '# berth %s\n%s\n' "$1" "$notes"

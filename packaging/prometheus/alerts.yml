@@ -13,10 +13,10 @@ groups:
         annotations:
           status: node_unreachable
           runbook: berth admin runbook node-unreachable
-          summary: "berthd on {{ $labels.instance }} can't be scraped"
+          summary: "Can't scrape berthd on {{ $labels.instance }}"
           description: >-
-            Containers go on, but no run starts or stops on this node. Run `systemctl status berthd`
-            and `journalctl -u berthd -n 100` there. If berthd runs, its metrics address is blocked.
+            Containers keep running, but runs can't start or stop on this node. Check `systemctl status berthd`
+            and `journalctl -u berthd -n 100` on the node. If berthd is running, its metrics address is blocked.
 
       - alert: BerthManyDown
         expr: count by (job) (up{job="berth"} == 0) > 3
@@ -25,10 +25,10 @@ groups:
         annotations:
           status: node_unreachable
           runbook: berth admin runbook node-unreachable
-          summary: "berthd on {{ $value }} nodes can't be scraped"
+          summary: "Can't scrape berthd on {{ $value }} nodes"
           description: >-
-            Look for one cause: power, a switch, or the token or certificate for the scrapes. `berth status`
-            says whether the cluster reaches these nodes.
+            Look for a common cause, such as power, a network switch, or the scrape token or certificate. Run
+            `berth status` to see whether the cluster can reach these nodes.
 
       - alert: BerthNoLeader
         expr: >-
@@ -39,10 +39,10 @@ groups:
         annotations:
           status: no_leader
           runbook: berth admin runbook no-leader
-          summary: "the cluster has no leader"
+          summary: "Cluster has no leader"
           description: >-
-            All changes wait. More than half of the servers must run and reach each other: see
-            `berth status` and the log of berthd on each server.
+            All writes are blocked. A majority of servers must be up and able to reach each other. Check
+            `berth status` and the berthd log on each server.
 
       - alert: BerthServerWithoutLeader
         expr: berth_raft_has_leader == 0 and on (job) max by (job) (berth_raft_has_leader) == 1
@@ -51,10 +51,10 @@ groups:
         annotations:
           status: server_without_leader
           runbook: berth admin runbook no-leader
-          summary: "the server {{ $labels.instance }} knows no leader"
+          summary: "Server {{ $labels.instance }} can't find a leader"
           description: >-
-            Requests to this server wait. Check its network connection, and run `berth status` on
-            another server.
+            Requests to this server are blocked. Check its network connection and run `berth status` on another
+            server.
 
       - alert: BerthServerBehind
         expr: >-
@@ -65,10 +65,10 @@ groups:
         annotations:
           status: server_behind
           runbook: berth admin runbook no-leader
-          summary: "the server {{ $labels.instance }} is {{ $value }} log entries behind"
+          summary: "Server {{ $labels.instance }} is {{ $value }} log entries behind"
           description: >-
-            Its answers are old, and it is of no help if another server fails. Check its disk, its network
-            and its log; `berth admin cluster status` shows all servers.
+            It's serving stale data and can't take over if another server fails. Check its disk, network and
+            log. Run `berth admin cluster status` to see all servers.
 
       - alert: BerthLeaderChangesOften
         expr: sum by (job) (increase(berth_raft_terms_led_total[1h])) > 5
@@ -76,10 +76,10 @@ groups:
         annotations:
           status: leader_changes_often
           runbook: berth admin runbook no-leader
-          summary: "the leader changed {{ printf \"%.0f\" $value }} times in an hour"
+          summary: "Leader changed {{ printf \"%.0f\" $value }} times in the last hour"
           description: >-
-            Each leader change delays writes by about a second. Usual causes are disks with a slow
-            fsync, packet loss, or servers without free CPU.
+            Each leader change delays writes by about a second. Common causes are slow disk fsyncs, packet loss
+            and CPU starvation.
 
       - alert: BerthNodeNotReady
         expr: max by (job, node, node_name) (berth_node_reachable == 1) and on (job, node) berth_node_ready == 0
@@ -88,11 +88,11 @@ groups:
         annotations:
           status: node_not_ready
           runbook: berth admin runbook node-not-ready
-          summary: "node {{ $labels.node_name }} accepts no runs"
+          summary: "Node {{ $labels.node_name }} isn't ready"
           description: >-
-            `berth admin node get {{ $labels.node_name }}` says why; berth_node_not_ready_info has the reason.
-            runtime_unavailable: look at containerd there; gpu_unavailable: look at the driver
-            with nvidia-smi. Its runs go on.
+            Existing runs continue, but new ones can't start. Run `berth admin node get {{ $labels.node_name }}`
+            or query berth_node_not_ready_info for the reason. For runtime_unavailable, check containerd. For
+            gpu_unavailable, check the driver with nvidia-smi.
 
       - alert: BerthNodeUnreachable
         expr: >-
@@ -103,10 +103,10 @@ groups:
         annotations:
           status: node_unreachable
           runbook: berth admin runbook node-unreachable
-          summary: "node {{ $labels.node_name }} is unreachable"
+          summary: "Node {{ $labels.node_name }} is unreachable"
           description: >-
-            The node is down, berthd doesn't run there, or the network is interrupted. Runs on the
-            node go on if the node does; other runs don't get their devices.
+            The node, its network or berthd is down. If the node is still up, its runs continue. Their devices
+            stay allocated.
 
       - alert: BerthManyNodesUnreachable
         expr: count by (job) (max by (job, node, node_name) (berth_node_reachable == 0 unless on (job, node) berth_node_fenced)) > 3
@@ -117,7 +117,7 @@ groups:
           runbook: berth admin runbook node-unreachable
           summary: "{{ $value }} nodes are unreachable"
           description: >-
-            Look for one cause, such as power or a switch. `berth status` names the nodes.
+            Look for a common cause, such as power or a network switch. Run `berth status` to list the nodes.
 
       - alert: BerthDriverUnresponsive
         expr: berth_nvml_unresponsive == 1
@@ -126,10 +126,10 @@ groups:
         annotations:
           status: driver_silent
           runbook: berth admin runbook gpu-fault
-          summary: "the GPU driver of {{ $labels.instance }} doesn't answer"
+          summary: "GPU driver on {{ $labels.instance }} isn't responding"
           description: >-
-            No new runs with GPUs are placed there. Check whether nvidia-smi hangs, and look for NVRM and Xid
-            in dmesg. If the driver doesn't recover, reboot the node.
+            New GPU runs won't be scheduled on this node. Check whether nvidia-smi hangs, and search dmesg for
+            NVRM and Xid. Reboot the node if the driver doesn't recover.
 
       - alert: BerthReadingsOld
         expr: >-
@@ -140,10 +140,10 @@ groups:
         annotations:
           status: driver_silent
           runbook: berth admin runbook gpu-fault
-          summary: "the GPU readings of {{ $labels.instance }} are minutes old"
+          summary: "GPU metrics from {{ $labels.instance }} are stale"
           description: >-
-            The health of the GPUs may be out of date. See the log of berthd there, component gpu,
-            and check whether nvidia-smi answers.
+            GPU health may be out of date. Check the node's berthd log (component gpu) and whether nvidia-smi
+            responds.
 
       - alert: BerthDriverProcessRestarts
         expr: increase(berth_nvml_restarts_total[1h]) > 3
@@ -151,10 +151,10 @@ groups:
         annotations:
           status: driver_restarts
           runbook: berth admin runbook gpu-fault
-          summary: "the process that calls the GPU driver of {{ $labels.instance }} crashes repeatedly"
+          summary: "NVML helper process on {{ $labels.instance }} keeps crashing"
           description: >-
-            The driver's library crashes or hangs. berthd and the containers aren't affected. See
-            dmesg, and check with nvidia-smi that driver and library have the same version.
+            The driver library is crashing or hanging. berthd and containers aren't affected. Check dmesg, and
+            run nvidia-smi to confirm that the driver and library versions match.
 
       - alert: BerthDeviceUnhealthy
         expr: >-
@@ -166,10 +166,10 @@ groups:
         annotations:
           status: device_unusable
           runbook: berth admin runbook gpu-fault
-          summary: "GPU {{ $labels.device }} ({{ $labels.type }}) of node {{ $labels.node_name }} is unhealthy"
+          summary: "GPU {{ $labels.device }} ({{ $labels.type }}) on node {{ $labels.node_name }} is unhealthy"
           description: >-
-            No new run gets this GPU, or no run with several GPUs.
-            `berth admin device get {{ $labels.device }}` shows the fault and what to do.
+            This GPU is unschedulable or limited to single-GPU runs. Run
+            `berth admin device get {{ $labels.device }}` to see the fault and how to fix it.
 
       # The reasons too_hot and memory_errors have alerts of their own.
       - alert: BerthDeviceNotice
@@ -183,8 +183,8 @@ groups:
           runbook: berth admin runbook gpu-fault
           summary: "GPU {{ $labels.device }} on {{ $labels.node_name }} needs attention ({{ $labels.reason }})"
           description: >-
-            Runs still get this GPU. `berth admin device get {{ $labels.device }}` shows the finding and
-            what to do.
+            This GPU is still schedulable. Run `berth admin device get {{ $labels.device }}` for details and
+            next steps.
 
       - alert: BerthDeviceStuck
         expr: max by (job, device, node, node_name) (berth_device_info) and on (job, device) berth_device_state{state="stuck"} == 1
@@ -193,11 +193,11 @@ groups:
         annotations:
           status: device_unusable
           runbook: berth admin runbook gpu-fault
-          summary: "GPU {{ $labels.device }} on {{ $labels.node_name }} isn't released by an ended run"
+          summary: "GPU {{ $labels.device }} on {{ $labels.node_name }} wasn't released by a finished run"
           description: >-
-            A process of the run can't be killed, or the GPU's memory isn't freed. `berth admin device get
-            {{ $labels.device }}` names the process. A process in state D ends only with a reboot
-            of the node.
+            A process can't be killed, or GPU memory wasn't freed. Run
+            `berth admin device get {{ $labels.device }}` to find the process. If it's in state D, reboot the
+            node.
 
       - alert: BerthDeviceReleasing
         expr: >-
@@ -208,10 +208,11 @@ groups:
         annotations:
           status: device_releasing
           runbook: berth admin runbook gpu-fault
-          summary: "the release of GPU {{ $labels.device }} on {{ $labels.node_name }} takes long"
+          summary: "GPU {{ $labels.device }} on {{ $labels.node_name }} is taking a long time to release"
           description: >-
-            The node hasn't confirmed that all processes of the ended run are gone. See
-            `berth admin device get {{ $labels.device }}`, and check containerd and the node's connection.
+            The node hasn't confirmed that the finished run's processes have exited. Run
+            `berth admin device get {{ $labels.device }}`, and check containerd and the node's network
+            connection.
 
       - alert: BerthDeviceHot
         expr: berth_device_throttled{reason=~"thermal|hardware_thermal"} == 1
@@ -220,9 +221,9 @@ groups:
         annotations:
           status: device_notice
           runbook: berth admin runbook gpu-fault
-          summary: "GPU {{ $labels.device }} on {{ $labels.instance }} is slowed down by heat"
+          summary: "GPU {{ $labels.device }} on {{ $labels.instance }} is thermally throttled"
           description: >-
-            Runs on this GPU are slow. Check fans, air filters and the temperature of the room.
+            Runs on this GPU are slower than usual. Check the fans, air filters and room temperature.
 
       - alert: BerthDeviceMemoryErrors
         expr: increase(berth_device_ecc_errors_total{kind="uncorrected"}[1h]) > 0 or berth_device_row_remap_failed == 1
@@ -230,10 +231,10 @@ groups:
         annotations:
           status: device_notice
           runbook: berth admin runbook gpu-fault
-          summary: "GPU {{ $labels.device }} on {{ $labels.instance }} has uncorrected memory errors"
+          summary: "GPU {{ $labels.device }} on {{ $labels.instance }} has uncorrectable memory errors"
           description: >-
-            The affected application has ended or computes with wrong data. Reset the GPU with
-            berth admin device repair. If the errors return, have the GPU replaced.
+            The affected application crashed or may be using corrupted data. Reset the GPU with
+            `berth admin device repair`, and replace it if the errors come back.
 
       # The limit is that of DCGM for 16 lanes of PCIe 5: 31 replays in a minute.
       - alert: BerthDevicePCIeErrors
@@ -243,10 +244,10 @@ groups:
         annotations:
           status: pcie_errors
           runbook: berth admin runbook gpu-fault
-          summary: "GPU {{ $labels.device }} on {{ $labels.instance }} sends many PCIe packets again"
+          summary: "GPU {{ $labels.device }} on {{ $labels.instance }} has a high PCIe replay rate"
           description: >-
-            Backups to and from this GPU are slow, and the GPU may fall off the bus. Turn the node
-            off, and check the seat of the card and of its riser.
+            Transfers to and from this GPU are slow, and it may fall off the bus. Power off the node and reseat
+            the card and its riser.
 
       - alert: BerthDiskNearlyFull
         expr: >-
@@ -257,11 +258,11 @@ groups:
         annotations:
           status: node_check
           runbook: berth admin runbook node-not-ready
-          summary: "the disk for {{ $labels.disk }} of {{ $labels.instance }} has {{ $value | humanizePercentage }} free"
+          summary: "The {{ $labels.disk }} disk on {{ $labels.instance }} has only {{ $value | humanizePercentage }} free"
           description: >-
-            The disk "images" has only images that are in use or listed in images.keep; berth has
-            removed the others. The disk "data" has volumes, logs and the Raft log: remove detached
-            volumes (`berth volume ls`) or other files. berthd ends if it can't write its log.
+            On the images disk, berth has already removed every image that isn't in use or listed in
+            images.keep. The data disk stores volumes, logs and the Raft log, so delete detached volumes
+            (`berth volume ls`) or other files. berthd exits if it can't write the Raft log.
 
       - alert: BerthStorageNearlyPromised
         expr: >-
@@ -272,10 +273,10 @@ groups:
         annotations:
           status: storage_assigned
           runbook: berth admin runbook disk-full
-          summary: "more than 90 % of the storage of node {{ $labels.node_name }} is assigned"
+          summary: "Storage on node {{ $labels.node_name }} is more than 90% allocated"
           description: >-
-            New volumes may not fit, even if the disk has free space. `berth volume ls` lists
-            detached volumes, which can be removed.
+            New volumes may not fit even if the disk has free space. Run `berth volume ls` to find detached
+            volumes you can delete.
 
       - alert: BerthVolumeLost
         expr: max by (job, node, node_name) (berth_node_info) and on (job, node) berth_volumes{state="lost"} > 0
@@ -284,10 +285,10 @@ groups:
         annotations:
           status: volumes_lost
           runbook: berth admin runbook volume-lost
-          summary: "volumes of node {{ $labels.node_name }} are missing on its disk"
+          summary: "Volumes are missing from the disk on node {{ $labels.node_name }}"
           description: >-
-            The instances of these volumes don't start. Check that the file system of the data
-            directory is mounted. `berth volume ls` lists the missing volumes.
+            Instances that use these volumes can't start. Check that the data directory's filesystem is mounted.
+            Run `berth volume ls` to see which volumes are missing.
 
       - alert: BerthBackupsLate
         expr: max by (job) (berth_backups_late) > 0
@@ -296,10 +297,10 @@ groups:
         annotations:
           status: backup_late
           runbook: berth admin runbook volume-lost
-          summary: "volumes, or logs and results of jobs, have no recent backup"
+          summary: "Backups of volumes, job logs or results are overdue"
           description: >-
-            Their newer files would be lost with their node. `berth status` has the cause, and
-            `berth volume ls -A` marks the volumes.
+            Recent changes would be lost if a node failed. Run `berth status` for the cause and
+            `berth volume ls -A` to see the affected volumes.
 
       - alert: BerthRunsPendingLong
         expr: berth_runs_oldest_pending_timestamp_seconds > 0 and time() - berth_runs_oldest_pending_timestamp_seconds > 3600
@@ -308,10 +309,10 @@ groups:
         annotations:
           status: runs_pending_long
           runbook: berth admin runbook work-waits
-          summary: "a run has been pending for more than an hour"
+          summary: "A run has been pending for more than an hour"
           description: >-
-            berth_runs_pending_reason has the reasons, and `berth get NAME` explains one
-            run. If all GPUs are in use, there is nothing to repair.
+            Query berth_runs_pending_reason for a breakdown, or run `berth get NAME` for a specific run. If all
+            GPUs are simply busy, no action is needed.
 
       - alert: BerthStartsFail
         expr: >-
@@ -321,9 +322,9 @@ groups:
         annotations:
           status: starts_fail
           runbook: berth admin runbook node-not-ready
-          summary: "runs fail with reason {{ $labels.reason }}"
+          summary: "Runs are failing to start ({{ $labels.reason }})"
           description: >-
-            `berth status` names the nodes and quotes the latest error. The runbook has the reasons,
+            Run `berth status` to see the affected nodes and the latest error. The runbook explains each reason,
             such as network_failed, under "Health checks".
 
       - alert: BerthReportsFail
@@ -337,10 +338,10 @@ groups:
         annotations:
           status: reports_fail
           runbook: berth admin runbook node-not-ready
-          summary: "the reports of {{ $labels.instance }} fail"
+          summary: "{{ $labels.instance }} can't report to the cluster"
           description: >-
-            The cluster doesn't know of changes on this node: ended runs look alive, and free GPUs
-            look used. The reports are sent again. See the log of berthd, component agent.
+            The cluster isn't seeing changes on this node, so finished runs look active and free GPUs look busy.
+            Reports are retried automatically. Check the berthd log (component agent).
 
       - alert: BerthQuarantinedContainers
         expr: berth_agent_quarantined_containers > 0
@@ -349,10 +350,10 @@ groups:
         annotations:
           status: quarantined_containers
           runbook: berth admin runbook undo
-          summary: "{{ $value }} containers on {{ $labels.instance }} belong to no run that the cluster knows"
+          summary: "{{ $labels.instance }} has quarantined containers ({{ $value }})"
           description: >-
-            No run gets the GPUs of these containers. The runbook explains how to inspect and
-            remove quarantined containers.
+            These containers don't belong to any known run, and their GPUs are unschedulable. See the runbook
+            for how to inspect and remove them.
 
       - alert: BerthAPIErrors
         expr: >-
@@ -364,10 +365,10 @@ groups:
         annotations:
           status: api_errors
           runbook: berth admin runbook no-leader
-          summary: "{{ $value | humanizePercentage }} of the requests to {{ $labels.instance }} fail"
+          summary: "{{ $value | humanizePercentage }} of requests to {{ $labels.instance }} are failing"
           description: >-
-            Status 503 means that a node doesn't answer. All other errors are faults of berth;
-            the log of berthd, component api, has each error with its request id.
+            A 503 means a node isn't responding. Any other error is a problem in berth. The berthd log
+            (component api) lists each error with its request ID.
 
       - alert: BerthBudgetNearlyUsed
         expr: >-
@@ -379,11 +380,11 @@ groups:
         annotations:
           status: budget_nearly_used
           runbook: berth admin runbook work-waits
-          summary: "{{ $value | humanizePercentage }} of a budget ({{ $labels.budget }}) of workspace {{ $labels.slug }} is spent or reserved"
+          summary: "Workspace {{ $labels.slug }} has spent or reserved {{ $value | humanizePercentage }} of its budget ({{ $labels.budget }})"
           description: >-
-            When the budget is used up, no run starts, and running runs end with their paid time.
-            `berth workspace usage {{ $labels.slug }}` shows the usage and the next reset. An
-            alert without a workspace is about the cluster's budget.
+            Once the budget is exhausted, new runs can't start and active runs stop when their paid time runs
+            out. Run `berth workspace usage {{ $labels.slug }}` to see usage and the next reset. If no workspace
+            is shown, this alert is for the cluster budget.
 
       - alert: BerthLeaseEndsSoon
         expr: berth_lease_min_remaining_seconds < 600
@@ -392,10 +393,10 @@ groups:
         annotations:
           status: lease_overdue
           runbook: berth admin runbook node-not-ready
-          summary: "the lease of a run ends in {{ $value | humanizeDuration }} and isn't renewed"
+          summary: "A run's lease expires in {{ $value | humanizeDuration }} and hasn't been renewed"
           description: >-
-            The run ends with its lease. Either a budget can't pay for more time (berth_run_warnings
-            has the reason, `berth events` the run), or the node is unreachable (`berth admin node ls`).
+            The run will stop when its lease expires. Either a budget is exhausted (see berth_run_warnings and
+            `berth events`) or the node is unreachable (see `berth admin node ls`).
 
       - alert: BerthGuardDown
         expr: berth_guard_up == 0
@@ -404,10 +405,10 @@ groups:
         annotations:
           status: node_check
           runbook: berth admin runbook node-not-ready
-          summary: "the guard of {{ $labels.instance }} doesn't answer"
+          summary: "berth-guard on {{ $labels.instance }} isn't responding"
           description: >-
-            No run with a lease starts there, and running runs may not end at their deadline. See
-            `systemctl status berth-guard` there, and the log of berthd, component guard.
+            Runs with a time or budget limit can't start on this node, and active runs may overrun their
+            deadlines. Check `systemctl status berth-guard` and the berthd log (component guard).
 
       - alert: BerthNodeWarning
         expr: >-
@@ -419,10 +420,10 @@ groups:
         annotations:
           status: node_check
           runbook: berth admin runbook node-not-ready
-          summary: "{{ $value }} nodes report the problem {{ $labels.code }} {{ $labels.reason }}"
+          summary: "Problem reported by {{ $value }} node(s): {{ $labels.code }} {{ $labels.reason }}"
           description: >-
-            `berth status` names the nodes and says what to do. This alert has the findings of `berth admin doctor`
-            and of berthd that have no alert of their own.
+            Run `berth status` to see the affected nodes and next steps. This alert covers problems found by
+            berthd or `berth admin doctor` that don't have their own alert.
 
       - alert: BerthStartsDenied
         expr: >-
@@ -432,10 +433,10 @@ groups:
         annotations:
           status: starts_denied
           runbook: berth admin runbook work-waits
-          summary: "{{ printf \"%.0f\" $value }} starts of workspace {{ $labels.slug }} were denied in half an hour: {{ $labels.code }}"
+          summary: "{{ printf \"%.0f\" $value }} starts denied in workspace {{ $labels.slug }} in the last 30 minutes ({{ $labels.code }})"
           description: >-
-            `berth workspace usage {{ $labels.slug }}` shows the limit and its usage. A program
-            that repeats a start without a pause causes this alert too.
+            Run `berth workspace usage {{ $labels.slug }}` to see the limit and current usage. A client retrying
+            in a tight loop can also trigger this alert.
 
       - alert: BerthTimeUnpaid
         expr: sum by (job) (increase(berth_unpaid_seconds_total[1h])) > 1
@@ -443,10 +444,10 @@ groups:
         annotations:
           status: time_unpaid
           runbook: berth admin runbook node-not-ready
-          summary: "runs have lived {{ $value | humanizeDuration }} beyond their paid time"
+          summary: "Runs exceeded their paid time by {{ $value | humanizeDuration }}"
           description: >-
-            The nodes have ended these runs late: the guard didn't answer, the node was suspended or
-            had no free CPU, or a process couldn't be killed. `berth get` shows unpaid_ms.
+            These runs were stopped late because berth-guard wasn't responding, the node was suspended or
+            CPU-starved, or a process couldn't be killed. Run `berth get RUN_ID` for details.
 
       - alert: BerthKillSwitchOn
         expr: >-
@@ -458,10 +459,11 @@ groups:
         annotations:
           status: kill_switch
           runbook: berth admin runbook work-waits
-          summary: "a kill switch ({{ $labels.scope }}) has been on for a day"
+          summary: "A kill switch ({{ $labels.scope }}) has been on for a day"
           description: >-
-            No run starts in {{ if $labels.slug }}workspace {{ $labels.slug }}{{ else }}the whole cluster{{ end }}.
-            To switch it off: `berth workspace kill-switch off` or `berth admin cluster kill-switch off`.
+            No runs can start in {{ if $labels.slug }}workspace {{ $labels.slug }}{{ else }}the
+            cluster{{ end }}. To turn it off, run `berth workspace kill-switch off` or
+            `berth admin cluster kill-switch off`.
 
       - alert: BerthHistoryKept
         expr: >-
@@ -472,11 +474,11 @@ groups:
         annotations:
           status: history_kept
           runbook: berth admin runbook disk-full
-          summary: "ended runs aren't deleted after history.keep_days"
+          summary: "Finished runs aren't being deleted after history.keep_days"
           description: >-
-            Their export to history.export fails, so the runs stay in the state, which grows.
-            `berth status` and the leader's log, component history, have the reason. The export's
-            directory must exist, and its disk must have free space.
+            Exports to history.export are failing, so finished runs are piling up in the cluster state. Check
+            `berth status` and the leader's log (component history). Make sure the export directory exists and
+            has free space.
 
       - alert: BerthSnapshotFailed
         expr: berth_saved_snapshot_failed == 1
@@ -485,8 +487,7 @@ groups:
         annotations:
           status: snapshot_failed
           runbook: berth admin runbook disk-full
-          summary: "{{ $labels.instance }} can't write its scheduled snapshots"
+          summary: "{{ $labels.instance }} can't write scheduled snapshots"
           description: >-
-            The cluster's state isn't saved to files any more. `berth status` and the log of that
-            berthd, component snapshots, have the reason. snapshots.dir must be writable, and its
-            disk must have free space.
+            The cluster state is no longer being saved to snapshot files. Check `berth status` and the server's
+            berthd log (component snapshots). Make sure snapshots.dir is writable and has free space.

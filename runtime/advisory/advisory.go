@@ -70,34 +70,34 @@ func ParseVersion(text string) string {
 // program without a match can still be vulnerable.
 var (
 	Runc = []Advisory{
-		{CVEs: []string{"CVE-2024-21626"}, Impact: "a container can reach the node's files by a leaked descriptor", Breakout: true, fixed: []string{"v1.1.12"}},
-		{CVEs: []string{"CVE-2024-45310"}, Impact: "a container can create empty files on the node", fixed: []string{"v1.1.14", "v1.2.0-rc.3"}},
+		{CVEs: []string{"CVE-2024-21626"}, Impact: "a leaked file descriptor exposes host files to containers", Breakout: true, fixed: []string{"v1.1.12"}},
+		{CVEs: []string{"CVE-2024-45310"}, Impact: "containers can create empty files on the host", fixed: []string{"v1.1.14", "v1.2.0-rc.3"}},
 		{
-			CVEs: []string{"CVE-2025-31133", "CVE-2025-52565", "CVE-2025-52881"}, Impact: "a container can break out by its mounts", Breakout: true,
+			CVEs: []string{"CVE-2025-31133", "CVE-2025-52565", "CVE-2025-52881"}, Impact: "container escape through mounts", Breakout: true,
 			fixed: []string{"v1.2.8", "v1.3.3", "v1.4.0-rc.3"},
 		},
 		{CVEs: []string{"CVE-2026-41579"}, fixed: []string{"v1.3.6", "v1.4.3"}},
 	}
 	Containerd = []Advisory{
-		{CVEs: []string{"CVE-2024-40635"}, Impact: "an image's large user id becomes root", fixed: []string{"v1.6.38", "v1.7.27", "v2.0.4"}},
+		{CVEs: []string{"CVE-2024-40635"}, Impact: "a large UID in an image runs as root", fixed: []string{"v1.6.38", "v1.7.27", "v2.0.4"}},
 		{
-			CVEs: []string{"CVE-2024-25621"}, Impact: "its directories are open to other users of the node",
+			CVEs: []string{"CVE-2024-25621"}, Impact: "containerd's directories are accessible to other local users",
 			fixed: []string{"v1.7.29", "v2.0.7", "v2.1.5", "v2.2.0"},
 		},
 		{
-			CVEs: []string{"CVE-2025-64329"}, Impact: "attaching over and over by CRI, which berth doesn't use, eats the node's memory",
+			CVEs: []string{"CVE-2025-64329"}, Impact: "repeated CRI attach calls exhaust host memory, but berth doesn't use CRI",
 			fixed: []string{"v1.7.29", "v2.0.7", "v2.1.5", "v2.2.0"},
 		},
 		{
-			CVEs: []string{"CVE-2025-47290"}, Impact: "an image can change the node's files while it is pulled", Breakout: true,
+			CVEs: []string{"CVE-2025-47290"}, Impact: "an image can modify host files during a pull", Breakout: true,
 			introduced: "v2.1.0", fixed: []string{"v2.1.1"},
 		},
-		{CVEs: []string{"CVE-2026-46680"}, Impact: "an image's user that looks like a number can become root", fixed: []string{"v1.7.32", "v2.2.4", "v2.3.1"}},
+		{CVEs: []string{"CVE-2026-46680"}, Impact: "an image with a numeric-looking user name can run as root", fixed: []string{"v1.7.32", "v2.2.4", "v2.3.1"}},
 		{CVEs: []string{"CVE-2026-53488"}, fixed: []string{"v1.7.33", "v2.0.10", "v2.1.9", "v2.2.5", "v2.3.2"}},
 	}
 	Toolkit = []Advisory{ // NVIDIA Container Toolkit
-		{CVEs: []string{"CVE-2024-0132"}, Impact: "an image can reach the node's files", Breakout: true, fixed: []string{"v1.16.2"}},
-		{CVEs: []string{"CVE-2025-23359"}, Impact: "an image can reach the node's files", Breakout: true, fixed: []string{"v1.17.4"}},
-		{CVEs: []string{"CVE-2025-23266"}, Impact: "an image can run its own code as root of the node", Breakout: true, fixed: []string{"v1.17.8"}},
+		{CVEs: []string{"CVE-2024-0132"}, Impact: "a crafted image can access host files", Breakout: true, fixed: []string{"v1.16.2"}},
+		{CVEs: []string{"CVE-2025-23359"}, Impact: "a crafted image can access host files", Breakout: true, fixed: []string{"v1.17.4"}},
+		{CVEs: []string{"CVE-2025-23266"}, Impact: "a crafted image can run code as root on the host", Breakout: true, fixed: []string{"v1.17.8"}},
 	}
 )

@@ -3,11 +3,12 @@ package archive
 import (
 	"archive/tar"
 	"errors"
-	"fmt"
 	"io"
 	"path"
 	"strings"
 	"time"
+
+	"berth/model/message"
 )
 
 // Bundle combines several archives into a tar archive of a single directory.
@@ -57,7 +58,7 @@ func (b *Bundle) AddArchive(name string, write func(io.Writer) error) error {
 		return writeErr
 	}
 	if err == nil && padded != "" { // people unpack a bundle with tar, which can't remove the zeros
-		return fmt.Errorf("%.200q became shorter while it was read, so its copy ends with zero bytes: download it again", padded)
+		return message.Errorf("%.200q shrank during the download and was padded with zeros", padded).Advise("Download it again")
 	}
 	return err
 }
@@ -106,7 +107,7 @@ func (b *Bundle) skips(dir, name string, entry *tar.Header) bool {
 	}
 	reason := new(unpacker).skipReason(strings.TrimPrefix(name, dir+"/"), entry)
 	if name == dir && entry.Typeflag != tar.TypeDir {
-		reason = "it isn't a directory"
+		reason = "not a directory"
 	}
 	if reason != "" {
 		b.Skip(name, reason)

@@ -53,7 +53,7 @@ func newNameChecker(root *os.Root) *nameChecker {
 func (c *nameChecker) check(name string) error {
 	dir, base, depth := path.Dir(name), path.Base(name), strings.Count(name, "/")
 	if platform.IsWindows && invalidOnWindows.MatchString(base) {
-		return refusal(fmt.Sprintf("Windows doesn't allow the name %.200q", base))
+		return refusal(fmt.Sprintf("name %.200q isn't allowed on Windows", base))
 	}
 	known := c.dirs[depth]
 	if known == nil || known.dir != dir {
@@ -69,7 +69,7 @@ func (c *nameChecker) check(name string) error {
 		err = c.list(known)
 	}
 	if err == nil && !known.names[base] {
-		return refusal(fmt.Sprintf("this file system takes %.200q for an existing name with another spelling: rename one of the two", base))
+		return refusal(fmt.Sprintf("%.200q conflicts with a differently spelled name on this filesystem. Rename one of them", base))
 	}
 	return err
 }

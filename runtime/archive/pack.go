@@ -163,7 +163,7 @@ func (p *packer) leaveOut(why error) error {
 
 // leaveOutIrregular reports a reparse point of Windows, which may lead anywhere.
 func (p *packer) leaveOutIrregular(file string) error {
-	return p.leaveOut(fmt.Errorf("%s is a junction, or a placeholder for a file in another place", file))
+	return p.leaveOut(fmt.Errorf("%s is a junction or a placeholder for a file stored elsewhere", file))
 }
 
 // add adds an entry of a directory. Another program may replace a directory of the path by a link at any time, so add
@@ -212,7 +212,7 @@ func (p *packer) addFile(f *os.File, err error, file, name string) error {
 	defer f.Close()
 	info, err := f.Stat()
 	if err != nil || !info.Mode().IsRegular() {
-		return p.leaveOut(fmt.Errorf("%s isn't a regular file any more", file))
+		return p.leaveOut(fmt.Errorf("%s is no longer a regular file", file))
 	}
 	if err := p.writeHeader(tar.TypeReg, info, f, name, ""); err != nil {
 		return err
@@ -224,7 +224,7 @@ func (p *packer) addFile(f *os.File, err error, file, name string) error {
 		return nil
 	}
 	if err != nil {
-		p.report(fmt.Errorf("%s: only %d of %d bytes were copied: %w", file, n, info.Size(), err))
+		p.report(fmt.Errorf("%s: copied only %d of %d bytes: %w", file, n, info.Size(), err))
 	}
 	return p.shorten(info.Size(), n)
 }

@@ -45,7 +45,7 @@ func (f *SingleFile) WriteTo(w io.Writer) (int64, error) {
 		return n, err
 	}
 	if f.u.finalSize(f.header) != f.Size {
-		return n, fmt.Errorf("the file became shorter than %d bytes during the copy", f.Size)
+		return n, fmt.Errorf("file shrank during the copy (expected %d bytes)", f.Size)
 	}
 	written, err := w.Write(last)
 	return n + int64(written), err

@@ -16,20 +16,20 @@ func (u *unpacker) skipReason(name string, entry *tar.Header) string {
 	switch entry.Typeflag {
 	case tar.TypeReg, tar.TypeDir, tar.TypeSymlink, tar.TypeLink, tar.TypeGNUSparse:
 	default:
-		return "only files, directories and links are copied"
+		return "not a file, directory or symlink"
 	}
 	switch {
 	case len(name) > maxPath:
-		return "its path is too long"
+		return "path too long"
 	case u.Trusted:
 		return ""
 	case strings.ContainsFunc(name, unicode.IsControl):
-		return "its name has control characters"
+		return "name contains control characters"
 	case entry.Typeflag == tar.TypeLink || entry.Typeflag == tar.TypeGNUSparse || isSparse(entry):
 		// A short archive can have a sparse file that fills the disk.
-		return "hard links and sparse files aren't copied"
+		return "hard links and sparse files aren't supported"
 	case entry.Typeflag == tar.TypeSymlink && !isInside(name, entry.Linkname):
-		return fmt.Sprintf("it is a link to %.200q, which isn't part of the copy", entry.Linkname)
+		return fmt.Sprintf("symlink target %.200q is outside the copied directory", entry.Linkname)
 	}
 	return ""
 }

@@ -14,6 +14,7 @@ import (
 	"strings"
 
 	"berth/internal/platform"
+	"berth/model/message"
 )
 
 // Options are the options of Unpack.
@@ -101,7 +102,7 @@ func (u *unpacker) addCopy() error {
 func (u *unpacker) first() (*tar.Header, error) {
 	first, err := u.next()
 	if first != nil && first.Typeflag != tar.TypeReg && first.Typeflag != tar.TypeDir {
-		return nil, fmt.Errorf("%q is neither a file nor a directory", first.Name)
+		return nil, fmt.Errorf("%q isn't a file or directory", first.Name)
 	}
 	return first, err
 }
@@ -110,7 +111,7 @@ func (u *unpacker) first() (*tar.Header, error) {
 func (u *unpacker) checkEnd() error {
 	more, err := u.next()
 	if more != nil {
-		return errors.New("the archive of a single file has other entries, which aren't copied")
+		return errors.New("single-file archive has extra entries, which weren't copied")
 	}
 	return err
 }
@@ -125,7 +126,7 @@ func (u *unpacker) next() (entry *tar.Header, err error) {
 			return nil, nil
 		}
 		if err != nil {
-			return nil, fmt.Errorf("read the archive: %w", err)
+			return nil, fmt.Errorf("read archive: %w", err)
 		}
 	}
 	return entry, nil
@@ -155,7 +156,7 @@ func (u *unpacker) forEachEntry(add func(name string, entry *tar.Header) error) 
 		}
 		name := path.Clean(entry.Name)
 		if !isLocal(name) {
-			return fmt.Errorf("the archive has an entry %q outside of the directory: the copy was stopped", entry.Name)
+			return fmt.Errorf("copy aborted: archive entry %q is outside the target directory", entry.Name)
 		}
 		if u.Name != "" {
 			_, below, _ := strings.Cut(name, "/")
@@ -183,7 +184,7 @@ func (u *unpacker) create(name string, entry *tar.Header) error {
 		return refusal(reason)
 	}
 	if entry.Typeflag == tar.TypeSymlink && platform.IsWindows { // links need a privilege there, and isInside knows only the paths of Unix
-		return refusal(fmt.Sprintf("it is a link to %.200q, and copies to Windows have no links", entry.Linkname))
+		return refusal(fmt.Sprintf("can't create symlink to %.200q on Windows", entry.Linkname))
 	}
 	if entry.Typeflag == tar.TypeDir {
 		return u.makeDir(name, entry.FileInfo().Mode())
@@ -228,7 +229,7 @@ func (u *unpacker) replace(name string, create func(temporary string) error) err
 // rename replaces a file or link, but no device, pipe or directory.
 func (u *unpacker) rename(from, to string) error {
 	if info, err := u.root.Lstat(to); err == nil && !info.Mode().IsRegular() && info.Mode().Type() != fs.ModeSymlink {
-		return errors.New("a directory, device or pipe with this name exists")
+		return errors.New("a directory, device or pipe with that name already exists")
 	}
 	return u.root.Rename(from, to)
 }
@@ -246,7 +247,8 @@ func (u *unpacker) makeDir(dir string, mode fs.FileMode) error {
 	}
 	info, err := u.root.Lstat(dir)
 	if err == nil && (info.Mode().Type() == fs.ModeSymlink || info.Mode().Type() == fs.ModeIrregular) { // a junction of Windows is irregular
-		return fmt.Errorf("%q is a link there, and copies follow no links: delete the link, or copy into the directory behind it", dir)
+		return message.Errorf("won't copy through symlink %q at the destination", dir).
+			Advise("Delete the link, or copy directly to its target")
 	}
 	if err != nil || !info.IsDir() {
 		if err := u.root.Mkdir(dir, mode.Perm()|0o700); err != nil {

@@ -9,6 +9,7 @@ import (
 
 	"github.com/containerd/containerd/v2/core/containers"
 
+	"berth/model/message"
 	"berth/runtime"
 	"berth/runtime/containerd/connection"
 )
@@ -57,7 +58,7 @@ func (r *Runtime) recordedCgroupPath(record containers.Container) string {
 // doesn't exist either, the error is runtime.ErrUnavailable.
 func (r *Runtime) findCgroupPath(ctx context.Context, id string) (string, error) {
 	if !validID.MatchString(id) { // the id becomes a part of a path
-		return "", fmt.Errorf("%w: container id %q", runtime.ErrInvalid, id)
+		return "", fmt.Errorf("%w: container ID %q", runtime.ErrInvalid, id)
 	}
 	if name, ok := r.cgroupPaths.Load(id); ok {
 		return name.(string), nil
@@ -72,9 +73,8 @@ func (r *Runtime) findCgroupPath(ctx context.Context, id string) (string, error)
 	if connection.IsNotFound(err) || len(r.cgroups.Dirs(name)) > 0 {
 		return name, nil
 	}
-	return "", fmt.Errorf("containerd at %s doesn't answer, and container %s has no cgroup %s; "+
-		"the container may have ended or may have another cgroup; check that containerd runs: %w: %w",
-		r.cfg.Address, id, name, runtime.ErrUnavailable, err)
+	return "", message.Errorf("containerd at %s isn't responding, and container %s has no cgroup %s (it may have exited): %w: %w",
+		r.cfg.Address, id, name, runtime.ErrUnavailable, err).Advise("Check that containerd is running")
 }
 
 // Freeze implements runtime.Runtime. Freeze doesn't need containerd if this Runtime has created or
@@ -85,7 +85,7 @@ func (r *Runtime) Freeze(ctx context.Context, id string, frozen bool) error {
 		err = r.cgroups.Freeze(path, frozen)
 	}
 	if err != nil {
-		return fmt.Errorf("freeze or continue container %s: %w", id, err)
+		return fmt.Errorf("freeze or thaw container %s: %w", id, err)
 	}
 	return nil
 }
@@ -99,7 +99,7 @@ func (r *Runtime) UnwrittenBytes() (int64, error) {
 func (r *Runtime) Usage(ctx context.Context, id string) (runtime.Usage, error) {
 	path, err := r.findCgroupPath(ctx, id)
 	if err != nil {
-		return runtime.Usage{}, fmt.Errorf("measure container %s: %w", id, err)
+		return runtime.Usage{}, fmt.Errorf("read usage for container %s: %w", id, err)
 	}
 	return r.cgroups.Usage(path), nil
 }

@@ -11,6 +11,7 @@ import (
 	"path/filepath"
 
 	"berth/internal/durablefile"
+	"berth/model/message"
 )
 
 // Choice records which containerd, namespace and parent cgroup the berthd of a data directory uses. The choice never
@@ -34,19 +35,20 @@ const (
 func makeChoice(ctx context.Context, choice Choice, dataDir string, log *slog.Logger) (*Choice, error) {
 	if choice.Address != "" {
 		if err := checkSocket(choice.Address); err != nil {
-			return nil, fmt.Errorf("containerd.address %s: %w: start that containerd, or remove the setting", choice.Address, err)
+			return nil, message.Errorf("containerd.address %s: %w", choice.Address, err).
+				Advise("Start that containerd, or remove the setting")
 		}
 	} else {
 		if err := Clear(ctx, OwnDir(dataDir), choice.CgroupParent); err != nil {
-			return nil, fmt.Errorf("end the containers of an earlier installation in %s: %w", dataDir, err)
+			return nil, fmt.Errorf("stop containers left by a previous installation in %s: %w", dataDir, err)
 		}
 		address, err := Spawn(ctx, spawnConfig(dataDir, log))
 		if err != nil {
-			return nil, fmt.Errorf("berth's own containerd doesn't start: %w", err)
+			return nil, fmt.Errorf("start bundled containerd: %w", err)
 		}
 		choice.Address, choice.Own = address, true
 	}
-	log.Info("containerd chosen for this data directory; the choice can't be changed", "address", choice.Address, "own", choice.Own)
+	log.Info("selected containerd for this data directory (can't be changed later)", "address", choice.Address, "own", choice.Own)
 	return &choice, choice.write(dataDir)
 }
 
@@ -59,8 +61,8 @@ func (c *Choice) checkSettings(want Choice, dataDir string) error {
 		{"namespace", want.Namespace, DefaultNamespace, cmp.Or(c.Namespace, DefaultNamespace)},
 	} {
 		if s.want != "" && s.want != s.fallback && s.want != s.is {
-			return fmt.Errorf("containerd.%s is %s, but the containers of %s are in %s and can't move: remove the setting",
-				s.key, s.want, dataDir, s.is)
+			return message.Errorf("can't change containerd.%s to %s: data directory %s already uses %s", s.key, s.want, dataDir, s.is).
+				Advise("Remove the setting")
 		}
 	}
 	return nil
@@ -76,11 +78,11 @@ func ReadChoice(dataDir string) (*Choice, error) {
 		return nil, nil
 	}
 	if err != nil {
-		return nil, fmt.Errorf("containerd's address: %w", err)
+		return nil, fmt.Errorf("read containerd address: %w", err)
 	}
 	c := &Choice{}
 	if err := json.Unmarshal(raw, c); err != nil {
-		return nil, fmt.Errorf("containerd's address: %s: %w", choicePath(dataDir), err)
+		return nil, fmt.Errorf("read containerd address from %s: %w", choicePath(dataDir), err)
 	}
 	return c, nil
 }
@@ -91,7 +93,7 @@ func (c *Choice) write(dataDir string) error {
 		err = durablefile.Write(choicePath(dataDir), append(raw, '\n'))
 	}
 	if err != nil {
-		return fmt.Errorf("containerd's address: %w", err)
+		return fmt.Errorf("save containerd address: %w", err)
 	}
 	return nil
 }

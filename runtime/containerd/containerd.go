@@ -105,10 +105,10 @@ func New(ctx context.Context, cfg Config) (*Runtime, error) {
 		return nil, err
 	}
 	if cfg.RunDir == "" {
-		return nil, fmt.Errorf("the runtime has no run directory: %w", runtime.ErrInvalid)
+		return nil, fmt.Errorf("run directory not set: %w", runtime.ErrInvalid)
 	}
 	if err := cfg.removeStaleMounts(); err != nil {
-		return nil, fmt.Errorf("remove the mounts of an earlier berthd: %w", err)
+		return nil, fmt.Errorf("remove stale mounts: %w", err)
 	}
 	devices, err := openCDICache(cfg.cdiDir())
 	if err != nil {
@@ -116,7 +116,7 @@ func New(ctx context.Context, cfg Config) (*Runtime, error) {
 	}
 	limits, err := hostRlimits()
 	if err != nil {
-		return nil, fmt.Errorf("read this process's limits: %w", err)
+		return nil, fmt.Errorf("read process rlimits: %w", err)
 	}
 	isolation, err := openIsolation(cfg)
 	if err != nil {
@@ -137,7 +137,7 @@ func New(ctx context.Context, cfg Config) (*Runtime, error) {
 	abandoned, err := lockAbandonedExecs(cfg.execDir())
 	if err != nil {
 		c.Close()
-		return nil, fmt.Errorf("prepare the directory of pipes %s: %w", cfg.execDir(), err)
+		return nil, fmt.Errorf("prepare exec directory %s: %w", cfg.execDir(), err)
 	}
 	r := &Runtime{
 		Store: imagestore.New(imagestore.Config{
@@ -160,10 +160,10 @@ func New(ctx context.Context, cfg Config) (*Runtime, error) {
 
 func checkHelper(path string) error {
 	if !filepath.IsAbs(path) {
-		return fmt.Errorf("the path of berth-helper must be absolute, it is %q", path)
+		return fmt.Errorf("berth-helper path must be absolute (got %q)", path)
 	}
 	if _, err := os.Stat(path); err != nil {
-		return fmt.Errorf("every container needs berth-helper: %w", err)
+		return fmt.Errorf("can't find berth-helper, which every container needs: %w", err)
 	}
 	return nil
 }

@@ -42,7 +42,7 @@ func (r *Runtime) limitCPU(record containers.Container) error {
 	}
 	milli, err := strconv.ParseInt(label, 10, 64)
 	if err != nil || milli <= 0 {
-		return fmt.Errorf("the label %s is %q, not a number of thousandths of a core", cpuLabel, label)
+		return fmt.Errorf("label %s must be a number of millicores (got %q)", cpuLabel, label)
 	}
 	r.cpuMu.Lock()
 	defer r.cpuMu.Unlock()
@@ -64,7 +64,7 @@ func (r *Runtime) assignCores(record containers.Container, milli int64) error {
 	}
 	var nodes []int
 	if err := json.Unmarshal([]byte(label), &nodes); err != nil {
-		return fmt.Errorf("the label %s is %q, not a list of NUMA nodes", coresLabel, label)
+		return fmt.Errorf("label %s must be a list of NUMA nodes (got %q)", coresLabel, label)
 	}
 	near := cpuset.New()
 	for _, node := range nodes {

@@ -80,7 +80,7 @@ func (r *Runtime) Create(ctx context.Context, spec runtime.Spec) (runtime.Create
 		return runtime.Created{}, errors.Join(r.client.WrapError(err, "create container %s", spec.ID), r.removeContainer(cleanup, c.record))
 	}
 	if err := r.cgroups.LimitAllProcesses(r.cfg.CgroupParent, "/proc/sys"); err != nil {
-		r.cfg.Log.Warn("the containers together may use up the processes of this node", "error", err)
+		r.cfg.Log.Warn("failed to set overall PID limit; containers can exhaust this node's PIDs", "error", err)
 	}
 	return runtime.Created{
 		CgroupPath: r.recordedCgroupPath(c.record), Pid: int(pid), StopSignal: recordedStopSignal(c.record),
@@ -117,7 +117,7 @@ func (r *Runtime) storeRecord(ctx context.Context, c *creation) error {
 	}
 	encoded, err := typeurl.MarshalAny(oci)
 	if err != nil {
-		return fmt.Errorf("encode the spec: %w", err)
+		return fmt.Errorf("encode container spec: %w", err)
 	}
 	labels := map[string]string{}
 	maps.Copy(labels, c.spec.Labels)
@@ -165,7 +165,7 @@ func (r *Runtime) createTask(ctx context.Context, c *creation) (pid uint32, err 
 	}
 	var oci specs.Spec // as runc will read it
 	if err := json.Unmarshal(c.record.Spec.GetValue(), &oci); err != nil {
-		return 0, fmt.Errorf("read the spec of the container: %w", err)
+		return 0, fmt.Errorf("read container spec: %w", err)
 	}
 	root, unmountRoot, err := r.mountRoot(c.spec.ID, files)
 	if err != nil {
@@ -217,7 +217,7 @@ func (r *Runtime) logAddress(spec runtime.Spec) (string, error) {
 		return "", nil
 	}
 	if err := os.MkdirAll(filepath.Dir(spec.LogPath), 0o750); err != nil {
-		return "", fmt.Errorf("create the directory of the log: %w", err)
+		return "", fmt.Errorf("create log directory: %w", err)
 	}
 	target := strconv.FormatInt(cmp.Or(spec.Limits.LogBytes, defaultLogBytes), 10) + ":" + spec.LogPath
 	logger := url.URL{Scheme: "binary", Path: r.cfg.Helper, RawQuery: url.Values{"log": {target}}.Encode()}

@@ -37,7 +37,7 @@ func (r *Runtime) prepareDataDirs(ctx context.Context, mounts []runtime.Mount, l
 			continue
 		}
 		if err := r.withReadOnlyMount(layers, func(root string) error { return r.prepareDataDir(ctx, root, m, user) }); err != nil {
-			return fmt.Errorf("prepare the data directory %s: %w", m.Target, err)
+			return fmt.Errorf("prepare data directory %s: %w", m.Target, err)
 		}
 	}
 	return nil
@@ -63,7 +63,7 @@ func (r *Runtime) prepareDataDir(ctx context.Context, root string, m runtime.Mou
 	from, stat, isInImage := findDir(root, m.Target)
 	if _, err := os.Lstat(m.Source); errors.Is(err, fs.ErrNotExist) {
 		if err := createDataDir(ctx, m.Source, from, isInImage); err != nil {
-			return fmt.Errorf("copy the image's files to the volume: %w", err)
+			return fmt.Errorf("copy image files to volume: %w", err)
 		}
 	}
 	owner := user
@@ -82,7 +82,7 @@ func (r *Runtime) prepareDataDir(ctx context.Context, root string, m runtime.Mou
 // user can delete files.
 func recordUser(dir, value string) error {
 	if err := unix.Lsetxattr(dir, userAttribute, []byte(value), 0); err != nil && !errors.Is(err, unix.ENOSPC) {
-		return fmt.Errorf("store the user of the directory: %w", err)
+		return fmt.Errorf("record directory owner: %w", err)
 	}
 	return nil
 }

@@ -26,7 +26,7 @@ func (r *Runtime) Delete(ctx context.Context, id string) error {
 	// containerd may not have noticed yet that the last process is dead.
 	c := r.describeContainer(record, process)
 	if c.State == runtime.StateRunning && len(r.cgroups.Processes(c.CgroupPath)) > 0 {
-		return fmt.Errorf("delete container %s: it runs; stop it first: %w", id, runtime.ErrInUse)
+		return fmt.Errorf("can't delete running container %s: %w", id, runtime.ErrInUse)
 	}
 	return r.removeContainer(ctx, record)
 }
@@ -43,12 +43,12 @@ func (r *Runtime) removeContainer(ctx context.Context, record containers.Contain
 		err = r.endForgottenTask(ctx, record.ID, path)
 	}
 	if err != nil {
-		return r.client.WrapError(err, "delete the task of container %s", record.ID)
+		return r.client.WrapError(err, "delete task for container %s", record.ID)
 	}
 	if record.SnapshotKey != "" {
 		err := r.client.SnapshotService(record.Snapshotter).Remove(ctx, record.SnapshotKey)
 		if connection.IgnoreNotFound(err) != nil {
-			return r.client.WrapError(err, "remove the snapshot of container %s", record.ID)
+			return r.client.WrapError(err, "remove snapshot for container %s", record.ID)
 		}
 	}
 	if err := errors.Join(r.unmapDisk(record.ID), r.cgroups.Remove(path), os.RemoveAll(r.coresPath(record.ID))); err != nil {
@@ -56,7 +56,7 @@ func (r *Runtime) removeContainer(ctx context.Context, record containers.Contain
 	}
 	// startTask has stored a sandbox record, so that the exit code survives a restart of containerd.
 	if err := r.client.SandboxStore().Delete(ctx, record.ID); connection.IgnoreNotFound(err) != nil {
-		return r.client.WrapError(err, "delete the sandbox record of container %s", record.ID)
+		return r.client.WrapError(err, "delete sandbox record for container %s", record.ID)
 	}
 	if err := r.client.ContainerService().Delete(ctx, record.ID); connection.IgnoreNotFound(err) != nil {
 		return r.client.WrapError(err, "delete container %s", record.ID)
@@ -99,7 +99,7 @@ func (r *Runtime) endForgottenTask(ctx context.Context, id, cgroup string) error
 			err = endProcess(ctx, pid, unix.SIGKILL)
 		}
 		if err != nil {
-			return fmt.Errorf("end the shim: %w", err)
+			return fmt.Errorf("stop shim: %w", err)
 		}
 	}
 	if err := r.cgroups.Kill(ctx, cgroup); err != nil {

@@ -12,6 +12,7 @@ import (
 	cdispecs "tags.cncf.io/container-device-interface/specs-go"
 
 	"berth/gpu"
+	"berth/model/message"
 	"berth/runtime"
 )
 
@@ -25,11 +26,11 @@ const (
 
 func openCDICache(dir string) (*cdi.Cache, error) {
 	if err := os.MkdirAll(dir, 0o700); err != nil {
-		return nil, fmt.Errorf("create the directory of device specs: %w", err)
+		return nil, fmt.Errorf("create CDI spec directory: %w", err)
 	}
 	devices, err := cdi.NewCache(cdi.WithSpecDirs(dir), cdi.WithAutoRefresh(false))
 	if err != nil {
-		return nil, fmt.Errorf("read the device specs in %s: %w", dir, err)
+		return nil, fmt.Errorf("read CDI specs in %s: %w", dir, err)
 	}
 	return devices, nil
 }
@@ -37,10 +38,11 @@ func openCDICache(dir string) (*cdi.Cache, error) {
 // SetDevices implements runtime.Runtime. The call atomically replaces the only CDI spec in cdiDir.
 func (r *Runtime) SetDevices(_ context.Context, devices []gpu.ContainerDevice) error {
 	if err := r.writeDevices(devices); err != nil {
-		return fmt.Errorf("write the device spec in %s: %w", r.cfg.cdiDir(), err)
+		return fmt.Errorf("write CDI spec in %s: %w", r.cfg.cdiDir(), err)
 	}
 	if err := r.devices.Refresh(); err != nil {
-		return fmt.Errorf("read the device specs in %s; the directory must contain only berth's specs: %w", r.cfg.cdiDir(), err)
+		return message.Errorf("read CDI specs in %s: %w", r.cfg.cdiDir(), err).
+			Advise("Remove any specs there that berth didn't create")
 	}
 	return nil
 }
@@ -94,7 +96,7 @@ func (r *Runtime) injectDevices(spec *specs.Spec, names []string, files *hostFil
 	others := slices.Clone(spec.Mounts) // CDI sorts the files of the driver in between
 	if unknown, err := r.devices.InjectDevices(spec, qualified...); err != nil {
 		if len(unknown) > 0 {
-			return fmt.Errorf("%w: this node has no device %q", runtime.ErrInvalid, unknown)
+			return fmt.Errorf("%w: device %q not found on this node", runtime.ErrInvalid, unknown)
 		}
 		return fmt.Errorf("inject devices: %w", err)
 	}

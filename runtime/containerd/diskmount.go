@@ -38,7 +38,7 @@ func (r *Runtime) mapDisk(disk, target string, ids idMapping) error {
 	}
 	defer namespace.Close()
 	if err := mount.IDMapMount(disk, target, int(namespace.Fd())); err != nil {
-		return fmt.Errorf("mount the volume with the ids of the container: %w", err)
+		return fmt.Errorf("create ID-mapped volume mount: %w", err)
 	}
 	return nil
 }
@@ -56,7 +56,7 @@ func (r *Runtime) unmapUnusedDisks(mapped []os.DirEntry, records []containers.Co
 			continue
 		}
 		if err := r.unmapDisk(id); err != nil {
-			r.cfg.Log.Warn("the volume of a deleted container can't be unmounted; it will be tried again", "container", id, "error", err)
+			r.cfg.Log.Warn("failed to unmount a deleted container's volume; will retry", "container", id, "error", err)
 		}
 	}
 }

@@ -67,11 +67,11 @@ func (r *Runtime) runProcess(ctx context.Context, record containers.Container, p
 	}
 	e := &execution{r: r, dir: dir, cgroup: r.recordedCgroupPath(record)}
 	if e.pipes, err = newPipes(dir.path, p.Terminal, streams.Stdin != nil); err != nil {
-		return 0, errors.Join(fmt.Errorf("exec in container %s: create the pipes: %w", id, err), dir.remove())
+		return 0, errors.Join(fmt.Errorf("exec in container %s: create pipes: %w", id, err), dir.remove())
 	}
 	if err := e.start(ctx, p); err != nil {
 		if err := r.emptyRuncLog(ctx, id); err != nil {
-			r.cfg.Log.Debug("the size of runc's log isn't known", "container", id, "error", err)
+			r.cfg.Log.Debug("failed to check runc log size", "container", id, "error", err)
 		}
 		e.cleanUp(ctx)
 		return 0, err
@@ -111,7 +111,7 @@ type execution struct {
 func (e *execution) start(ctx context.Context, process *specs.Process) error {
 	encoded, err := typeurl.MarshalAnyToProto(process)
 	if err != nil {
-		return fmt.Errorf("encode the process: %w", err)
+		return fmt.Errorf("encode process spec: %w", err)
 	}
 	bounded, cancel := context.WithTimeout(context.WithoutCancel(ctx), taskTimeout)
 	defer cancel()
@@ -140,7 +140,7 @@ func (e *execution) explainError(ctx context.Context, err error) error {
 		return stateErr
 	}
 	if reason, ok := parseCommandError(err); ok {
-		return fmt.Errorf("%w: cannot run the command: %s", runtime.ErrInvalid, reason)
+		return fmt.Errorf("%w: can't run command: %s", runtime.ErrInvalid, reason)
 	}
 	return e.r.client.WrapError(err, "exec in container %s", e.dir.container)
 }
@@ -251,7 +251,7 @@ func (e *execution) cleanUp(ctx context.Context) {
 		err = e.dir.remove()
 	}
 	if err != nil {
-		e.r.cfg.Log.Warn("an ended exec can't be removed completely; the next start of berthd tries again", "container", e.dir.container, "error", err)
+		e.r.cfg.Log.Warn("failed to clean up exec; will retry when berthd restarts", "container", e.dir.container, "error", err)
 	}
 }
 
@@ -265,7 +265,7 @@ func (e *execution) deleteProcess(ctx context.Context) error {
 		_, err := service.DeleteProcess(ctx, &tasks.DeleteProcessRequest{ContainerID: e.dir.container, ExecID: e.dir.exec})
 		err = connection.IgnoreNotFound(err)
 		if err == nil || connection.IsUnavailable(err) || !retry.Sleep(ctx, deleteRetryInterval, nil) {
-			return e.r.client.WrapError(err, "delete an exec of container %s", e.dir.container)
+			return e.r.client.WrapError(err, "delete exec in container %s", e.dir.container)
 		}
 	}
 }

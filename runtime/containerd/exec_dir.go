@@ -122,7 +122,7 @@ func (r *Runtime) endAbandonedExecs(ctx context.Context, abandoned []*execDir) {
 			if err == nil {
 				break
 			}
-			r.cfg.Log.Debug("a process that a killed berthd has started can't be ended yet; it will be tried again", "container", d.container, "error", err)
+			r.cfg.Log.Debug("failed to kill orphaned exec process; will retry", "container", d.container, "error", err)
 			if !retry.Sleep(ctx, endRetryInterval, nil) {
 				d.unlock()
 				break

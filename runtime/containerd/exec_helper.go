@@ -43,7 +43,7 @@ type helperOutput []byte
 
 func (o *helperOutput) Write(p []byte) (int, error) {
 	if len(*o)+len(p) > maxHelperOutput {
-		return 0, errors.New("the output of berth-helper is too long")
+		return 0, errors.New("berth-helper output is too long")
 	}
 	*o = append(*o, p...)
 	return len(p), nil
@@ -60,12 +60,12 @@ func (r *Runtime) setUser(ctx context.Context, record containers.Container, p *s
 	}
 	var found user.ExecUser
 	if code != 0 || json.Unmarshal([]byte(output), &found) != nil {
-		return fmt.Errorf("%w: user %q can't be looked up (exit code %d): %.300s", runtime.ErrInvalid, spec.User, code, output)
+		return fmt.Errorf("%w: can't look up user %q (exit code %d): %.300s", runtime.ErrInvalid, spec.User, code, output)
 	}
 	var ids []uint32
 	for _, id := range append([]int{found.Uid, found.Gid}, found.Sgids...) {
 		if id < 0 || id >= idsPerContainer {
-			return fmt.Errorf("%w: user %q has the user or group id %d; containers have the ids 0 to %d", runtime.ErrInvalid, spec.User, id, idsPerContainer-1)
+			return fmt.Errorf("%w: user %q has UID or GID %d (must be 0-%d)", runtime.ErrInvalid, spec.User, id, idsPerContainer-1)
 		}
 		ids = append(ids, uint32(id))
 	}

@@ -31,7 +31,7 @@ func (e *execution) backupInput(ctx context.Context, input io.Reader, fail func(
 			break
 		}
 		if err != nil {
-			fail(fmt.Errorf("read its input: %w", err))
+			fail(fmt.Errorf("read input: %w", err))
 			return
 		}
 	}

@@ -146,7 +146,7 @@ func (p *pipes) copyOutput(streams process.ExecStreams, fail func(error)) (drain
 	for i, output := range p.outputs {
 		p.reading.Go(func() {
 			if err := p.copyStream(cmp.Or(writers[i], io.Discard), output); err != nil {
-				fail(fmt.Errorf("write its output: %w", err))
+				fail(fmt.Errorf("write output: %w", err))
 				_ = p.copyStream(io.Discard, output)
 			}
 			copying.Done()

@@ -24,20 +24,20 @@ const maxUser = 512
 
 func validateExec(spec process.ExecSpec) error {
 	if len(spec.Command) == 0 || spec.Command[0] == "" {
-		return fmt.Errorf("%w: no command to run", runtime.ErrInvalid)
+		return fmt.Errorf("%w: no command specified", runtime.ErrInvalid)
 	}
 	// The kernel refuses longer paths too. The check is here because runc hangs if its error message, which quotes the
 	// path, is very long.
 	if len(spec.Command[0]) > maxPath || len(spec.Dir) > maxPath {
-		return fmt.Errorf("%w: the path of the command or of its directory has more than %d bytes", runtime.ErrInvalid, maxPath)
+		return fmt.Errorf("%w: command or working directory path is too long (max %d bytes)", runtime.ErrInvalid, maxPath)
 	}
 	if len(spec.User) > maxUser {
-		return fmt.Errorf("%w: the user has more than %d bytes", runtime.ErrInvalid, maxUser)
+		return fmt.Errorf("%w: user name is too long (max %d bytes)", runtime.ErrInvalid, maxUser)
 	}
 	texts := append(slices.Clone(spec.Command), spec.Dir, spec.User)
 	for _, v := range spec.Env {
 		if v.Name == "" || strings.ContainsRune(v.Name, '=') {
-			return fmt.Errorf("%w: %q can't be the name of an environment variable", runtime.ErrInvalid, v.Name)
+			return fmt.Errorf("%w: bad environment variable name %q", runtime.ErrInvalid, v.Name)
 		}
 		texts = append(texts, v.Name, v.Value)
 	}
@@ -46,7 +46,7 @@ func validateExec(spec process.ExecSpec) error {
 	}
 	for _, text := range texts {
 		if strings.ContainsRune(text, 0) {
-			return fmt.Errorf("%w: %q has a zero byte in it", runtime.ErrInvalid, text)
+			return fmt.Errorf("%w: %q contains a NUL byte", runtime.ErrInvalid, text)
 		}
 	}
 	return nil
@@ -60,11 +60,11 @@ func execProcess(encoded []byte, spec process.ExecSpec) (*specs.Process, error) 
 		Mounts  []specs.Mount  `json:"mounts"`
 	}
 	if err := json.Unmarshal(encoded, &container); err != nil {
-		return nil, fmt.Errorf("read the container's spec: %w", err)
+		return nil, fmt.Errorf("read container spec: %w", err)
 	}
 	p := container.Process
 	if p == nil {
-		return nil, errors.New("the container's spec has no process")
+		return nil, errors.New("container spec has no process")
 	}
 	p.Args = spec.Command
 	if p.Capabilities != nil {

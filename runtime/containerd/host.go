@@ -99,7 +99,7 @@ func (h *HostRuntime) Supervise(ctx context.Context) error {
 	for {
 		h.ensureRunning(ctx)
 		if err := rotateLog(OwnDir(h.dataDir)); err != nil {
-			h.cfg.Log.Warn("the log of berth's own containerd can't be shortened; it will be tried again", "error", err)
+			h.cfg.Log.Warn("failed to rotate containerd log; will retry", "error", err)
 		}
 		if !retry.Sleep(ctx, checkInterval, nil) {
 			return nil
@@ -115,6 +115,6 @@ func (h *HostRuntime) ensureRunning(ctx context.Context) {
 		return
 	}
 	if _, err := Spawn(ctx, spawnConfig(h.dataDir, h.cfg.Log)); err != nil && ctx.Err() == nil {
-		h.cfg.Log.Error("berth's own containerd doesn't start; no container can start until it does", "error", err)
+		h.cfg.Log.Error("failed to start bundled containerd; containers can't start without it", "error", err)
 	}
 }

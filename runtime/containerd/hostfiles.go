@@ -79,11 +79,11 @@ func (h *hostFiles) mount() error {
 		return err
 	}
 	if err := unix.Mount("berth", h.dir, "tmpfs", unix.MS_NOSUID, "mode=700"); err != nil {
-		return fmt.Errorf("mount a tmpfs at %s: %w", h.dir, err)
+		return fmt.Errorf("mount tmpfs at %s: %w", h.dir, err)
 	}
 	for _, write := range h.writers {
 		if err := write(); err != nil {
-			return fmt.Errorf("copy a file of the node for the container: %w", err)
+			return fmt.Errorf("copy host file for container: %w", err)
 		}
 	}
 	return nil

@@ -15,6 +15,9 @@ import (
 	"github.com/containerd/containerd/v2/core/containers"
 	"github.com/containerd/containerd/v2/core/snapshots"
 	"github.com/opencontainers/runtime-spec/specs-go"
+
+	"berth/internal/words"
+	"berth/model/message"
 )
 
 const (
@@ -43,14 +46,14 @@ func ParseIDRange(text string) (r IDRange, err error) {
 		r.Last, err = strconv.ParseInt(last, 10, 64)
 	}
 	if err != nil {
-		return r, fmt.Errorf("%q isn't a range of ids such as %s", text, DefaultIDRange)
+		return r, fmt.Errorf("invalid ID range %q (expected e.g. %s)", text, DefaultIDRange)
 	}
 	return r, r.check()
 }
 
 func (r IDRange) check() error {
 	if r.First < idsPerContainer || r.Last >= 1<<32-1 || r.Last-r.First+1 < idsPerContainer {
-		return fmt.Errorf("%s: the range must have at least %d ids, all above %d and below 2^32-1", r, idsPerContainer, idsPerContainer-1)
+		return fmt.Errorf("%s: range must contain at least %d IDs, all above %d and below 2^32-1", r, idsPerContainer, idsPerContainer-1)
 	}
 	return nil
 }
@@ -125,14 +128,13 @@ func (t *idTable) reserve(
 			continue
 		}
 		if err != nil {
-			return idMapping{}, false, fmt.Errorf("claim user ids: %w", err)
+			return idMapping{}, false, fmt.Errorf("claim UID range: %w", err)
 		}
 		t.used[id] = first
 		return idMapping{first: first}, true, nil
 	}
-	return idMapping{}, false, fmt.Errorf(
-		"all ids of isolation.id_range %s are used, by %d containers of this berthd and by others on this node; configure a larger range",
-		t.ids, len(t.used))
+	return idMapping{}, false, message.Errorf("isolation.id_range %s is exhausted (in use by %s here, plus any other berthd on this node)",
+		t.ids, words.Count(len(t.used), "container")).Advise("Configure a larger range")
 }
 
 func (t *idTable) claim(first int64) string {

@@ -3,7 +3,6 @@ package containerd
 import (
 	"cmp"
 	"context"
-	"fmt"
 
 	"github.com/containerd/containerd/v2/core/images"
 	"github.com/containerd/containerd/v2/core/mount"
@@ -12,6 +11,7 @@ import (
 	ocispec "github.com/opencontainers/image-spec/specs-go/v1"
 	"github.com/opencontainers/runtime-spec/specs-go"
 
+	"berth/model/message"
 	"berth/runtime"
 	"berth/runtime/containerd/imagestore"
 	"berth/runtime/tenantfiles"
@@ -44,12 +44,12 @@ const maxDetails = 128
 func (r *Runtime) findImage(ctx context.Context, reference, wanted string) (images.Image, *imageDetails, error) {
 	image, err := r.client.ImageService().Get(ctx, reference)
 	if err != nil {
-		return images.Image{}, nil, r.client.WrapError(err, "image %q on this node", reference)
+		return images.Image{}, nil, r.client.WrapError(err, "look up image %q on this node", reference)
 	}
 	digest := image.Target.Digest
 	if wanted != "" && digest.String() != wanted {
-		return images.Image{}, nil, fmt.Errorf("image %s has digest %s on this node, but the container needs %s; import that image: %w",
-			reference, digest, wanted, runtime.ErrNotFound)
+		return images.Image{}, nil, message.Errorf("image %s has digest %s on this node, but the container needs %s: %w",
+			reference, digest, wanted, runtime.ErrNotFound).Advise("Import the matching image")
 	}
 	r.detailsMu.Lock()
 	details := r.details[digest]

@@ -44,7 +44,7 @@ func (r *Runtime) withReadOnlyMount(layers []mount.Mount, read func(root string)
 	}
 	defer func() { err = errors.Join(err, mount.UnmountMounts(guarded, root, unix.UMOUNT_NOFOLLOW)) }()
 	if err := mount.All(guarded, root); err != nil {
-		return fmt.Errorf("mount the files: %w", err)
+		return fmt.Errorf("mount image layers: %w", err)
 	}
 	return read(root)
 }
@@ -63,7 +63,7 @@ func readUser(root, declared string) (found specs.User, home string, err error) 
 	}
 	u, err := user.GetExecUser(declared, nil, bytes.NewReader(passwd), bytes.NewReader(group))
 	if err != nil {
-		return found, "", fmt.Errorf("%w: user %q of the image: %w", runtime.ErrInvalid, declared, err)
+		return found, "", fmt.Errorf("%w: image user %q: %w", runtime.ErrInvalid, declared, err)
 	}
 	found = specs.User{UID: uint32(u.Uid), GID: uint32(u.Gid)} // #nosec G115 -- GetExecUser checks the range
 	for _, gid := range u.Sgids {
@@ -97,7 +97,7 @@ func findDir(root, dir string) (path string, stat unix.Stat_t, ok bool) {
 func readUserFile(root, name string) ([]byte, error) {
 	content, err := tenantfiles.ReadFile(root, name, maxUserFile)
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
-		return nil, fmt.Errorf("%w: the image's users can't be read: %w", runtime.ErrInvalid, err)
+		return nil, fmt.Errorf("%w: can't read the image's user database: %w", runtime.ErrInvalid, err)
 	}
 	return content, nil
 }

@@ -42,7 +42,7 @@ func (r *Runtime) getContainer(ctx context.Context, id string) (containers.Conta
 func (r *Runtime) List(ctx context.Context) ([]runtime.Container, error) {
 	mapped, err := os.ReadDir(r.cfg.disksDir())
 	if ignoreNotExist(err) != nil {
-		return nil, fmt.Errorf("list the mounted volumes of containers: %w", err)
+		return nil, fmt.Errorf("list container volume mounts: %w", err)
 	}
 	// The tasks are listed after the records. In the opposite order, a container that is created
 	// between the two calls would look like a container whose task is gone.

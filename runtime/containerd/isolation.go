@@ -42,14 +42,14 @@ const profileName = "berth-container"
 func openIsolation(cfg Config) (i isolation, err error) {
 	if apparmor.HostSupports() {
 		if err := defaults.LoadDefaultProfile(profileName); err != nil {
-			cfg.Log.Warn("containers run without AppArmor; is the package apparmor installed?", "error", err)
+			cfg.Log.Warn("running containers without AppArmor; is the apparmor package installed?", "error", err)
 		} else {
 			i.profile = profileName
 		}
 	}
 	i.ids, i.weakness, err = openIDTable(cfg)
 	if err := raiseKernelLimits("/proc/sys"); err != nil {
-		cfg.Log.Warn("one container can take all watched files, terminals, processes or asynchronous I/O of this node", "error", err)
+		cfg.Log.Warn("failed to raise kernel limits; one container can exhaust this node's inotify watches, PTYs, PIDs or AIO contexts", "error", err)
 	}
 	return i, err
 }
@@ -87,14 +87,14 @@ func raiseKernelLimits(dir string) error {
 // openIDTable returns the table of ids for user namespaces. If containers get no user namespaces,
 // the table is nil and weakness says why.
 func openIDTable(cfg Config) (table *idTable, weakness string, err error) {
-	const consequence = "containers have no user namespaces, so root in a container is root on the node: "
+	const consequence = "user namespaces are disabled, so container root is host root: "
 	wanted := cfg.UserNamespaces
 	switch wanted {
 	case UserNamespacesOff:
 		return nil, consequence + "isolation.user_namespace is off", nil
 	case UserNamespacesAuto, UserNamespacesRequire:
 	default:
-		return nil, "", fmt.Errorf("isolation.user_namespace %q is none of auto, require, off", wanted)
+		return nil, "", fmt.Errorf("isolation.user_namespace must be auto, require or off (got %q)", wanted)
 	}
 	missing := missingUserNamespaces()
 	if missing == "" {
@@ -102,7 +102,7 @@ func openIDTable(cfg Config) (table *idTable, weakness string, err error) {
 		return table, "", err
 	}
 	if wanted == UserNamespacesRequire {
-		return nil, "", fmt.Errorf("%w: isolation.user_namespace is require, but %s", runtime.ErrInsecure, missing)
+		return nil, "", fmt.Errorf("%w: isolation.user_namespace is set to require, but %s", runtime.ErrInsecure, missing)
 	}
 	return nil, consequence + missing, nil
 }
@@ -111,10 +111,10 @@ func openIDTable(cfg Config) (table *idTable, weakness string, err error) {
 // is empty if the host can.
 func missingUserNamespaces() string {
 	if most, err := os.ReadFile("/proc/sys/user/max_user_namespaces"); err != nil || strings.TrimSpace(string(most)) == "0" {
-		return "this kernel allows none (sysctl user.max_user_namespaces)"
+		return "the kernel doesn't allow any (sysctl user.max_user_namespaces)"
 	}
 	if supported, err := overlayutils.SupportsIDMappedMounts(); err != nil || !supported {
-		return "this kernel can't map the ids of overlayfs, which Linux 5.19 and later can"
+		return "the kernel doesn't support ID-mapped overlayfs mounts (requires Linux 5.19 or later)"
 	}
 	return ""
 }

@@ -28,7 +28,7 @@ func (r *Runtime) Start(ctx context.Context, id string) (runtime.Process, error)
 	process := runtime.Process{Pid: int(pid), StartedAt: time.Now().UTC()}
 	marked := containers.Container{ID: id, Labels: map[string]string{startedLabel: process.StartedAt.Format(time.RFC3339Nano)}}
 	if _, err := r.client.ContainerService().Update(ctx, marked, "labels."+startedLabel); err != nil {
-		r.cfg.Log.Warn("the start time of a container wasn't recorded", "container", id, "error", err)
+		r.cfg.Log.Warn("failed to record container start time", "container", id, "error", err)
 	}
 	return process, nil
 }
@@ -53,7 +53,8 @@ func (r *Runtime) startTask(ctx context.Context, id string) (pid uint32, err err
 		return 0, err
 	}
 	if err != nil && !errdefs.IsAlreadyExists(connection.Native(err)) {
-		r.cfg.Log.Warn("the exit code of a container will be unknown if the container ends while containerd is down", "container", id, "error", err)
+		r.cfg.Log.Warn("failed to register container sandbox; its exit code will be lost if it exits while containerd is down",
+			"container", id, "error", err)
 	}
 	response, err := r.client.TaskService().Start(ctx, &tasks.StartRequest{ContainerID: id})
 	return response.GetPid(), err

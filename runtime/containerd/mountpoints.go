@@ -11,6 +11,7 @@ import (
 
 	"github.com/opencontainers/runtime-spec/specs-go"
 
+	"berth/model/message"
 	"berth/runtime"
 	"berth/runtime/containerd/layerdiff"
 	"berth/runtime/tenantfiles"
@@ -34,7 +35,7 @@ func checkMountPoints(root string, spec *specs.Spec) error {
 		}
 		if slices.Contains(kernelDirs, target) {
 			if place, err := tenantfiles.Resolve(root, target); err != nil || place != target {
-				return fmt.Errorf("%w: %s is a link in the files of the container; it must be a directory", runtime.ErrInvalid, target)
+				return fmt.Errorf("%w: %s in the container must be a directory, not a symlink", runtime.ErrInvalid, target)
 			}
 			continue
 		}
@@ -43,7 +44,7 @@ func checkMountPoints(root string, spec *specs.Spec) error {
 			return newMountPointError(target, reached.Mount, reached.Mount)
 		}
 		if err != nil {
-			return fmt.Errorf("%w: the mount point %s can't be used: %w", runtime.ErrInvalid, target, err)
+			return fmt.Errorf("%w: can't use mount point %s: %w", runtime.ErrInvalid, target, err)
 		}
 		for _, other := range used {
 			if isBelow(other, place) {
@@ -54,7 +55,7 @@ func checkMountPoints(root string, spec *specs.Spec) error {
 	}
 	// The files in /proc lead out of the container while runc starts the process.
 	if dir, err := tenantfiles.Resolve(root, spec.Process.Cwd); err != nil || isWithin(dir, "/proc") {
-		return fmt.Errorf("%w: the working directory %s can't be used: it must not be in /proc", runtime.ErrInvalid, spec.Process.Cwd)
+		return fmt.Errorf("%w: working directory %s can't be resolved or is inside /proc", runtime.ErrInvalid, spec.Process.Cwd)
 	}
 	return nil
 }
@@ -87,10 +88,10 @@ func markMountPoints(disk string, places []string) {
 // other is the conflicting mount point.
 func newMountPointError(target, place, other string) error {
 	if !isWithin(target, place) {
-		target = fmt.Sprintf("%s, which leads to %s in the files of the container", target, place)
+		target = fmt.Sprintf("%s (resolves to %s in the container)", target, place)
 	}
-	return fmt.Errorf("%w: nothing can be mounted on %s, because %s is reserved; choose another path, or start with the files of the image",
-		runtime.ErrInvalid, target, other)
+	return message.Errorf("%w: can't mount on %s: %s is reserved", runtime.ErrInvalid, target, other).
+		Advise("Choose another path, or reset the root filesystem")
 }
 
 // isBelow reports whether a clean path is in a directory or in one of its subdirectories.

@@ -36,12 +36,12 @@ func (r *Runtime) retireOldLayer(ctx context.Context, c *creation) error {
 	}
 	if c.spec.Root == runtime.RootKeep {
 		if err := r.withReadOnlyMount(c.layers, func(image string) error { return r.keepHomes(ctx, c, image) }); err != nil {
-			return fmt.Errorf("keep the home directory: %w", err)
+			return fmt.Errorf("preserve home directory: %w", err)
 		}
 	}
 	previous := filepath.Join(c.spec.Disk, runtime.DiskPrevious)
 	if err := setAside(filepath.Join(old, runtime.LayerUpper), previous); err != nil {
-		return fmt.Errorf("set aside the old files: %w", err)
+		return fmt.Errorf("move old files aside: %w", err)
 	}
 	if c.details.user.UID != 0 { // the user must be able to read and delete them
 		if err := r.changeOwner(ctx, previous, c.details.user); err != nil {

@@ -40,7 +40,7 @@ func (r *Runtime) rootFS(ctx context.Context, c *creation) (files mount.Mount, e
 		files = viewOf(c.layers[0], spec.Disk, disk)
 	default:
 		if err := r.prepareRootLayer(ctx, c); err != nil {
-			return files, fmt.Errorf("prepare the root layer: %w", err)
+			return files, fmt.Errorf("prepare root layer: %w", err)
 		}
 		if err := r.prepareDataDirs(ctx, spec.Mounts, c.layers, c.details.user); err != nil {
 			return files, err

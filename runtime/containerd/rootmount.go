@@ -36,7 +36,7 @@ func (r *Runtime) mountRoot(container string, files mount.Mount) (_ string, _ fu
 	}
 	files.Options = append(slices.Clone(files.Options), "nosuid", "nodev", "noexec")
 	if err := files.Mount(root); err != nil {
-		return "", nil, fmt.Errorf("mount the root file system: %w", err)
+		return "", nil, fmt.Errorf("mount root filesystem: %w", err)
 	}
 	return root, unmount, nil
 }
@@ -44,7 +44,7 @@ func (r *Runtime) mountRoot(container string, files mount.Mount) (_ string, _ fu
 // allowPrograms remounts root without the options nosuid, nodev and noexec, which mountRoot has set.
 func allowPrograms(root string) error {
 	if err := unix.Mount("", root, "", unix.MS_REMOUNT|unix.MS_BIND, ""); err != nil {
-		return fmt.Errorf("allow programs in the root file system: %w", err)
+		return fmt.Errorf("remount root filesystem as executable: %w", err)
 	}
 	return nil
 }
@@ -74,7 +74,7 @@ func (r *Runtime) mapLayers(overlay mount.Mount, target string) (mount.Mount, er
 	}
 	defer namespace.Close()
 	if err := mount.IDMapMountWithAttrs(parent, target, int(namespace.Fd()), unix.MOUNT_ATTR_RDONLY, 0); err != nil {
-		return overlay, fmt.Errorf("mount the layers of the image with the ids of the container: %w", err)
+		return overlay, fmt.Errorf("create ID-mapped mount for image layers: %w", err)
 	}
 	for i, layer := range layers {
 		layers[i] = filepath.Join(target, strings.TrimPrefix(layer, parent))

@@ -12,6 +12,7 @@ import (
 	"github.com/opencontainers/runtime-spec/specs-go"
 
 	"berth/internal/words"
+	"berth/model/message"
 	"berth/runtime"
 	"berth/runtime/containerd/imagestore"
 	"berth/runtime/containerd/layerdiff"
@@ -28,7 +29,7 @@ func (r *Runtime) Save(ctx context.Context, spec runtime.SaveSpec) (runtime.Save
 	}
 	var oci specs.Spec
 	if err := json.Unmarshal(record.Spec.GetValue(), &oci); err != nil {
-		return runtime.Saved{}, fmt.Errorf("read the spec of container %s: %w", spec.Container, err)
+		return runtime.Saved{}, fmt.Errorf("read spec for container %s: %w", spec.Container, err)
 	}
 	if err := r.checkRunning(ctx, spec.Container); err != nil {
 		return runtime.Saved{}, err
@@ -39,7 +40,7 @@ func (r *Runtime) Save(ctx context.Context, spec runtime.SaveSpec) (runtime.Save
 	}
 	disk := record.Labels[diskLabel]
 	if disk == "" || readLayerBase(filepath.Join(disk, runtime.DiskRoot)).chain != details.parent {
-		return runtime.Saved{}, fmt.Errorf("%w: the volume has no changes to the files of this image", runtime.ErrInvalid)
+		return runtime.Saved{}, fmt.Errorf("%w: volume has no root filesystem changes for this image", runtime.ErrInvalid)
 	}
 	request := layerdiff.Request{
 		Upper: filepath.Join(disk, runtime.DiskRoot, runtime.LayerUpper), Data: filepath.Join(disk, runtime.DiskData), Home: envValue(oci.Process.Env, "HOME"),
@@ -52,9 +53,10 @@ func (r *Runtime) Save(ctx context.Context, spec runtime.SaveSpec) (runtime.Save
 		case err != nil:
 			return err
 		case report.TooLarge != "":
-			return fmt.Errorf("%w. With %.200s, the changed files have more than the %s that are left", limit.Err, report.TooLarge, words.Bytes(limit.Bytes))
+			return message.Errorf("%w",
+				limit.Err).Advise("The changed files exceeded the remaining %s at %.200s", words.Bytes(limit.Bytes), report.TooLarge)
 		case report.Error != "":
-			return fmt.Errorf("%w: the files of the instance can't be read: %s", runtime.ErrInvalid, report.Error)
+			return fmt.Errorf("%w: can't read instance files: %s", runtime.ErrInvalid, report.Error)
 		}
 		return nil
 	})

@@ -26,7 +26,7 @@ func (r *Runtime) FindSecretsOnDisk(ctx context.Context, container string, searc
 	}
 	disk := record.Labels[diskLabel]
 	if disk == "" {
-		return nil, fmt.Errorf("%w: container %s has no disk", runtime.ErrInvalid, container)
+		return nil, fmt.Errorf("%w: container %s has no volume", runtime.ErrInvalid, container)
 	}
 	return layerdiff.FindSecrets(ctx, r.cfg.Helper, disk, search)
 }

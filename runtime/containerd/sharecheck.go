@@ -14,6 +14,7 @@ import (
 	"github.com/moby/sys/mountinfo"
 	"golang.org/x/sys/unix"
 
+	"berth/model/message"
 	"berth/runtime"
 )
 
@@ -22,8 +23,8 @@ import (
 // the Unix sockets of other processes; not every kernel supports it. In the texts of errors, "its" means the share's.
 
 // errOwnedByRoot is the error for a writable share that belongs to root.
-var errOwnedByRoot = errors.New("its directory belongs to root, and containers never write as root of the node: " +
-	"give it to a user without other rights (chown USER:GROUP)")
+var errOwnedByRoot error = message.Errorf("directory is owned by root, and containers can't write as the host's root user").
+	Advise("Change its owner to an unprivileged user (chown USER:GROUP)")
 
 // CheckShare implements runtime.Sharer.
 func (r *Runtime) CheckShare(path string, readOnly bool) (info runtime.ShareInfo, err error) {
@@ -34,12 +35,12 @@ func (r *Runtime) CheckShare(path string, readOnly bool) (info runtime.ShareInfo
 	defer dir.Close()
 	mounted, err := mountOf(dir)
 	if err != nil {
-		return info, fmt.Errorf("its mount can't be found: %w", err)
+		return info, fmt.Errorf("can't find the directory's mount: %w", err)
 	}
 	var stat unix.Stat_t
 	var disk unix.Statfs_t
 	if err := cmp.Or(unix.Fstat(int(dir.Fd()), &stat), unix.Fstatfs(int(dir.Fd()), &disk)); err != nil {
-		return info, fmt.Errorf("its file system doesn't work: %w", err)
+		return info, fmt.Errorf("can't access filesystem: %w", err)
 	}
 	// #nosec G115 -- sizes of a file system
 	info = runtime.ShareInfo{Type: mounted.FSType, Total: int64(disk.Blocks) * disk.Bsize, Free: int64(disk.Bavail) * disk.Bsize}
@@ -48,7 +49,7 @@ func (r *Runtime) CheckShare(path string, readOnly bool) (info runtime.ShareInfo
 			return info, err
 		}
 	} else if _, err := dir.Readdirnames(1); errors.Is(err, io.EOF) {
-		return info, errors.New("its directory is empty: is its file system mounted?")
+		return info, message.Errorf("directory is empty").Advise("Check that its filesystem is mounted")
 	}
 	// A trial mount shows whether the share can be mapped.
 	anyUser := runtime.User{UID: uint32(DefaultIDRange.First), GID: uint32(DefaultIDRange.First)}
@@ -66,7 +67,7 @@ func (r *Runtime) CheckShare(path string, readOnly bool) (info runtime.ShareInfo
 	case !readOnly:
 		return info, r.checkWriters(dir, isMapped, true)
 	case !isMapped && stat.Mode&readableByAll != readableByAll:
-		return info, errors.New("containers can't read its directory, because only some users of the node may: chmod o+rx the directory")
+		return info, message.Errorf("directory isn't world-readable, so containers can't read it").Advise("Run chmod o+rx on it")
 	}
 	return info, nil
 }
@@ -88,11 +89,13 @@ func (r *Runtime) checkWritableShare(mounted *mountinfo.Info, stat *unix.Stat_t)
 			return err
 		}
 		if other.Major == mounted.Major && other.Minor == mounted.Minor {
-			return fmt.Errorf("containers could fill the disk of the node (%s is on it too): mount a file system of its own there, or set read_only = true", path)
+			return message.Errorf("containers could fill the node's disk: the share is on the same filesystem as %s", path).
+				Advise("Mount a dedicated filesystem there, or set read_only = true")
 		}
 	}
 	if !slices.Contains(strings.Split(mounted.Options, ","), "nosuid") {
-		return errors.New("containers could leave programs there that give users of the node the rights of others: mount its file system with the option nosuid")
+		return message.Errorf("containers could leave setuid binaries in the share").
+			Advise("Mount its filesystem with the nosuid option")
 	}
 	if stat.Uid == 0 || stat.Gid == 0 {
 		return errOwnedByRoot
@@ -124,7 +127,7 @@ func (r *Runtime) checkNoSockets(dir *os.File, isMapped bool) error {
 	var owner unix.Stat_t
 	sockets, err := os.ReadFile("/proc/thread-self/net/unix") // without the sockets of containers, which have other namespaces
 	if err := cmp.Or(err, unix.Fstat(int(dir.Fd()), &owner)); err != nil {
-		return fmt.Errorf("its sockets can't be listed: %w", err)
+		return fmt.Errorf("can't list sockets: %w", err)
 	}
 	for _, match := range boundPath.FindAllStringSubmatch(string(sockets), -1) {
 		name := strings.TrimPrefix(filepath.Clean(match[1]), filepath.Clean(dir.Name())+"/")
@@ -135,8 +138,8 @@ func (r *Runtime) checkNoSockets(dir *os.File, isMapped bool) error {
 		isSocket := stat.Mode&unix.S_IFMT == unix.S_IFSOCK
 		belongsToOwner := stat.Uid == owner.Uid && stat.Gid == owner.Gid
 		if isSocket && (!isMapped || belongsToOwner) {
-			return fmt.Errorf("containers could connect to a process of the node through the socket %q: "+
-				"move the socket out of the share, or set read_only = true", name)
+			return message.Errorf("containers could reach a host process through socket %q", name).
+				Advise("Move the socket out of the share, or set read_only = true")
 		}
 	}
 	return nil
@@ -153,7 +156,7 @@ func mountOf(file *os.File) (*mountinfo.Info, error) {
 		return !isSame, isSame
 	})
 	if err != nil || len(found) == 0 {
-		return nil, cmp.Or(err, errors.New("it isn't mounted any more"))
+		return nil, cmp.Or(err, errors.New("no longer mounted"))
 	}
 	return found[0], nil
 }

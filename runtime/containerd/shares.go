@@ -13,6 +13,7 @@ import (
 	"github.com/opencontainers/runtime-spec/specs-go"
 	"golang.org/x/sys/unix"
 
+	"berth/model/message"
 	"berth/runtime"
 	"berth/runtime/containerd/socketfilter"
 )
@@ -28,13 +29,13 @@ func openShare(dir string) (*os.File, error) {
 	case err == nil:
 		return os.NewFile(uintptr(fd), dir), nil // #nosec G115 -- a file descriptor isn't negative
 	case errors.Is(err, unix.ENOENT):
-		return nil, errors.New("its directory doesn't exist")
+		return nil, errors.New("directory doesn't exist")
 	case errors.Is(err, unix.ENOTDIR):
-		return nil, errors.New("its path isn't a directory")
+		return nil, errors.New("path isn't a directory")
 	case errors.Is(err, unix.ELOOP):
-		return nil, errors.New("its path has a symbolic link: configure the path to which the link leads (realpath shows it)")
+		return nil, message.Errorf("path contains a symlink").Advise("Configure the resolved path instead (see realpath)")
 	}
-	return nil, fmt.Errorf("its directory can't be opened: %w", err)
+	return nil, fmt.Errorf("can't open directory: %w", err)
 }
 
 // cloneShare returns a mount of a share that isn't attached to a path yet. The mount is idmapped: the files of the
@@ -60,14 +61,14 @@ func (r *Runtime) cloneShare(dir *os.File, readOnly bool, user runtime.User) (tr
 	}
 	tree, err = unix.OpenTree(int(dir.Fd()), "", flags)
 	if err != nil {
-		return -1, false, fmt.Errorf("clone the mount: %w", err)
+		return -1, false, fmt.Errorf("clone mount: %w", err)
 	}
 	attributes := unix.MountAttr{Attr_set: unix.MOUNT_ATTR_NOSUID | unix.MOUNT_ATTR_NODEV, Propagation: unix.MS_PRIVATE}
 	if readOnly {
 		attributes.Attr_set |= unix.MOUNT_ATTR_RDONLY
 	}
 	if err := unix.MountSetattr(tree, "", unix.AT_EMPTY_PATH|unix.AT_RECURSIVE, &attributes); err != nil {
-		return -1, false, errors.Join(fmt.Errorf("protect the mount, which needs Linux 5.12 or later: %w", err), unix.Close(tree))
+		return -1, false, errors.Join(fmt.Errorf("set mount attributes (requires Linux 5.12 or later): %w", err), unix.Close(tree))
 	}
 	uid, gid := stat.Uid, stat.Gid
 	isOfRoot := stat.Uid == 0 || stat.Gid == 0
@@ -104,7 +105,7 @@ func (r *Runtime) filterSockets(record containers.Container) error {
 	case err == nil:
 		return filter.Attach(r.cgroups.UnifiedDir(r.recordedCgroupPath(record)))
 	case socketfilter.IsTemporary(err):
-		return fmt.Errorf("load the filter for sockets in shares: %w", err)
+		return fmt.Errorf("load share socket filter: %w", err)
 	}
 	return nil
 }
@@ -140,7 +141,7 @@ func (r *Runtime) mountShares(ctx context.Context, spec runtime.Spec, user specs
 		defer close(done)
 		for _, i := range shares {
 			if err := r.mountShare(spec.Mounts[i], r.sharePath(spec.ID, i), onHost); err != nil {
-				failure = fmt.Errorf("share for %s: %w", spec.Mounts[i].Target, err)
+				failure = fmt.Errorf("mount share at %s: %w", spec.Mounts[i].Target, err)
 				return
 			}
 		}
@@ -156,7 +157,7 @@ func (r *Runtime) mountShares(ctx context.Context, spec runtime.Spec, user specs
 			<-done
 			unmount()
 		}()
-		return nil, fmt.Errorf("mount the shares: the file system doesn't answer: %w", ctx.Err())
+		return nil, fmt.Errorf("mount shares: filesystem isn't responding: %w", ctx.Err())
 	}
 }
 

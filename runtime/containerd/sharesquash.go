@@ -9,6 +9,8 @@ import (
 	goruntime "runtime"
 
 	"golang.org/x/sys/unix"
+
+	"berth/model/message"
 )
 
 // A share is a directory of the host that several containers use. Containers must write there as the owner of the share.
@@ -30,13 +32,14 @@ type squashedShare struct {
 func (r *Runtime) checkSquash(dir *os.File, mayUseCache bool) error {
 	var stat unix.Stat_t
 	if err := unix.Fstat(int(dir.Fd()), &stat); err != nil {
-		return fmt.Errorf("its file system doesn't work: %w", err)
+		return fmt.Errorf("can't access filesystem: %w", err)
 	}
 	if stat.Uid == 0 || stat.Gid == 0 {
 		return errOwnedByRoot
 	}
 	if stat.Mode&unix.S_ISVTX != 0 { // the client checks the sticky bit, with the ids of the container
-		return errors.New("containers couldn't rename or delete their files there, because its directory has the sticky bit: chmod -t the directory")
+		return message.Errorf("directory has the sticky bit set, so containers can't rename or delete their files").
+			Advise("Run chmod -t on it")
 	}
 	share := squashedShare{device: stat.Dev, inode: stat.Ino, uid: stat.Uid, gid: stat.Gid}
 	cached, _ := r.squashedShares.Load(dir.Name())
@@ -51,13 +54,13 @@ func (r *Runtime) checkSquash(dir *os.File, mayUseCache bool) error {
 	}
 	r.squashedShares.Delete(dir.Name())
 	if errors.Is(err, errOtherOwner) || errors.Is(err, os.ErrPermission) {
-		return fmt.Errorf("containers can't write there, because its file system neither maps owners nor treats all users as the owner of the directory: "+
-			"export it with the options rw,all_squash,anonuid=%d,anongid=%d, or set read_only = true", stat.Uid, stat.Gid)
+		return message.Errorf("containers can't write to the share: its filesystem doesn't support ID mapping or squash users to the directory owner").
+			Advise("Export it with rw,all_squash,anonuid=%d,anongid=%d, or set read_only = true", stat.Uid, stat.Gid)
 	}
-	return fmt.Errorf("a test directory can't be created there: %w", err)
+	return fmt.Errorf("can't create test directory: %w", err)
 }
 
-var errOtherOwner = errors.New("a new directory has another owner than the share")
+var errOtherOwner = errors.New("new directories aren't owned by the share's owner")
 
 // probeSquash creates a private directory in dir as a user whom no file server knows. In the private directory, a second
 // such user and root must be able to create directories, which must belong to the owner of dir. Containers may change dir
@@ -121,7 +124,7 @@ func setFileIDs(uid, gid int) error {
 	newGID, _ := unix.SetfsgidRetGid(-1)
 	newUID, _ := unix.SetfsuidRetUid(-1)
 	if newUID != uid || newGID != gid {
-		return errors.New("berthd can't act as another user: berthd needs CAP_SETUID and CAP_SETGID")
+		return errors.New("can't switch user: berthd needs CAP_SETUID and CAP_SETGID")
 	}
 	return nil
 }

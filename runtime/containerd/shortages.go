@@ -24,7 +24,7 @@ const (
 func (r *Runtime) Shortages(ctx context.Context, id string) (runtime.Shortages, error) {
 	path, err := r.findCgroupPath(ctx, id)
 	if err != nil {
-		return runtime.Shortages{}, fmt.Errorf("measure container %s: %w", id, err)
+		return runtime.Shortages{}, fmt.Errorf("read resource pressure for container %s: %w", id, err)
 	}
 	return runtime.Shortages{
 		OOMKills: r.cgroups.OOMKills(path), RefusedProcesses: r.cgroups.RefusedProcesses(path),

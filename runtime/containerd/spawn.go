@@ -23,6 +23,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"berth/model/message"
 	"berth/runtime/containerd/connection"
 	"berth/runtime/containerd/imagestore"
 )
@@ -72,8 +73,8 @@ func Spawn(ctx context.Context, cfg SpawnConfig) (address string, err error) {
 	}
 	address = filepath.Join(dir, socketName)
 	if len(address) > maxSocketPath {
-		return "", fmt.Errorf("containerd's socket would be %s, %d characters; the kernel allows %d: use a shorter data directory",
-			address, len(address), maxSocketPath)
+		return "", message.Errorf("containerd socket path %s is too long (%d characters, max %d)", address, len(address), maxSocketPath).
+			Advise("Use a shorter data directory path")
 	}
 	timeout := cmp.Or(cfg.Timeout, defaultSpawnTimeout)
 	if isServing(ctx, address) {
@@ -82,22 +83,23 @@ func Spawn(ctx context.Context, cfg SpawnConfig) (address string, err error) {
 	if pid := findContainerd(dir); pid > 0 {
 		served, err := waitForExisting(ctx, pid, address, timeout)
 		if err != nil {
-			return "", fmt.Errorf("containerd in %s doesn't answer and doesn't end: %w", dir, err)
+			return "", fmt.Errorf("can't stop unresponsive containerd in %s: %w", dir, err)
 		}
 		if served {
 			return address, nil
 		}
-		cfg.Log.Warn("berth's own containerd has ended, or was killed because it didn't answer; it is started again", "pid", pid, "timeout", timeout)
+		cfg.Log.Warn("bundled containerd exited or was killed for not responding; restarting it", "pid", pid, "timeout", timeout)
 	}
 	binary, err := exec.LookPath(filepath.Join(cfg.Programs, "containerd"))
 	if err != nil {
-		return "", fmt.Errorf("containerd is missing; reinstall the package berth, or run make build in a checkout: %w", err)
+		return "", message.Errorf("can't find containerd: %w", err).
+			Advise("Reinstall the berth package, or run make build in a source checkout")
 	}
 	if err := os.MkdirAll(dir, 0o711); err != nil {
 		return "", err
 	}
 	if err := writeConfig(dir); err != nil {
-		return "", fmt.Errorf("write containerd's configuration: %w", err)
+		return "", fmt.Errorf("write containerd config: %w", err)
 	}
 	if cfg.Service {
 		return address, startService(ctx, cfg, binary, address, timeout)
@@ -110,13 +112,13 @@ func Spawn(ctx context.Context, cfg SpawnConfig) (address string, err error) {
 	defer stop(nil)
 	go func() { // waits for the end of containerd, so that no zombie process is left
 		_ = containerd.Wait()
-		stop(errors.New("it ended"))
+		stop(errors.New("process exited"))
 	}()
 	if err := waitUntilServing(ctx, address, timeout); err != nil {
-		return "", fmt.Errorf("%s doesn't serve: %w; the end of its log: %s",
+		return "", fmt.Errorf("%s failed to start: %w (last log lines: %s)",
 			binary, cmp.Or(context.Cause(ctx), err), lastLines(filepath.Join(dir, logName)))
 	}
-	cfg.Log.Info("berth's own containerd has started", "binary", binary, "address", address)
+	cfg.Log.Info("started bundled containerd", "binary", binary, "address", address)
 	return address, nil
 }
 
@@ -133,9 +135,9 @@ func startService(ctx context.Context, cfg SpawnConfig, binary, address string, 
 		err = waitUntilServing(ctx, address, timeout)
 	}
 	if err != nil {
-		return fmt.Errorf("systemd can't start %s: %w: %s; see %s", binary, err, bytes.TrimSpace(out), log)
+		return message.Errorf("systemd failed to start %s: %w: %s", binary, err, bytes.TrimSpace(out)).Advise("For details, see %s", log)
 	}
-	cfg.Log.Info("berth's own containerd has started", "unit", cfg.Unit, "address", address)
+	cfg.Log.Info("started bundled containerd", "unit", cfg.Unit, "address", address)
 	return nil
 }
 
@@ -143,7 +145,7 @@ func startService(ctx context.Context, cfg SpawnConfig, binary, address string, 
 // transient and has a new name each time, because the shims of an earlier containerd still run in the earlier unit.
 func transientUnitCommand(binary, log string) []string {
 	dir := filepath.Dir(log)
-	command := []string{"systemd-run", "--quiet", "--collect", "--service-type=notify", "--description=containerd of berth in " + dir,
+	command := []string{"systemd-run", "--quiet", "--collect", "--service-type=notify", "--description=berth containerd in " + dir,
 		"--setenv=" + pathVariable(binary), "--setenv=" + maxProcsVariable()}
 	for _, property := range []string{
 		"KillMode=process", "Delegate=yes", "OOMScoreAdjust=-999", "LimitNOFILE=1048576", "LimitNPROC=infinity", "LimitCORE=infinity",
@@ -271,7 +273,7 @@ func waitUntilServing(ctx context.Context, address string, timeout time.Duration
 	defer c.Close()
 	ok, err := c.IsServing(ctx)
 	if err == nil && !ok {
-		err = errors.New("it says that it isn't serving")
+		err = errors.New("health check reports not serving")
 	}
 	return err
 }

@@ -60,7 +60,7 @@ func Clear(ctx context.Context, dir, cgroupParent string) error {
 	}
 	for _, pid := range findProcesses("-address", filepath.Join(dir, socketName)) {
 		if err := endProcess(ctx, pid, unix.SIGKILL); err != nil {
-			return fmt.Errorf("stop the shims of containerd in %s: %w", dir, err)
+			return fmt.Errorf("stop containerd shims in %s: %w", dir, err)
 		}
 	}
 	for bundle, path := range cgroups {

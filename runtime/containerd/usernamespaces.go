@@ -30,7 +30,7 @@ func (n *userNamespaces) open(uids, gids string) (*os.File, error) {
 	if file == nil {
 		var err error
 		if file, err = mount.GetUsernsFD(uids, gids); err != nil {
-			return nil, fmt.Errorf("make a user namespace: %w", err)
+			return nil, fmt.Errorf("create user namespace: %w", err)
 		}
 		if n.cached == nil || len(n.cached) >= maxUserNamespaces {
 			n.reset()
@@ -39,7 +39,7 @@ func (n *userNamespaces) open(uids, gids string) (*os.File, error) {
 	}
 	fd, err := unix.FcntlInt(file.Fd(), unix.F_DUPFD_CLOEXEC, 0)
 	if err != nil {
-		return nil, fmt.Errorf("open a user namespace: %w", err)
+		return nil, fmt.Errorf("open user namespace: %w", err)
 	}
 	return os.NewFile(uintptr(fd), file.Name()), nil // #nosec G115 -- a file descriptor isn't negative
 }

@@ -12,6 +12,7 @@ import (
 	"github.com/opencontainers/runtime-spec/specs-go/features"
 	"golang.org/x/mod/semver"
 
+	"berth/model/message"
 	"berth/runtime"
 	"berth/runtime/advisory"
 )
@@ -37,20 +38,21 @@ type runcCache struct {
 func (r *Runtime) Info(ctx context.Context) (runtime.Info, error) {
 	version, err := r.client.Version(ctx)
 	if err != nil {
-		return runtime.Info{}, r.client.WrapError(err, "ask containerd for its version")
+		return runtime.Info{}, r.client.WrapError(err, "get containerd version")
 	}
 	info := runtime.Info{Name: "containerd", Version: strings.TrimSuffix(version.Version, "+unknown"), Address: r.cfg.Address, Weakness: r.weakness}
 	if parsed := advisory.ParseVersion(info.Version); parsed == "" || semver.Compare(parsed, minVersion) < 0 {
-		return info, fmt.Errorf("%w: containerd at %s has version %q, berth needs %s or newer", runtime.ErrInsecure, r.cfg.Address, info.Version, minVersion[1:])
+		return info, fmt.Errorf("%w: containerd at %s is version %q, but berth requires %s or later",
+			runtime.ErrInsecure, r.cfg.Address, info.Version, minVersion[1:])
 	}
 	if info.Runc, err = r.runcVersion(ctx); err != nil {
 		return info, err
 	}
 	if known := breakouts(info.Version, info.Runc); known != "" {
-		known = fmt.Sprintf("containers can break out of the runtime at %s: %s", r.cfg.Address, known)
+		known = fmt.Sprintf("runtime at %s has known container escape vulnerabilities: %s", r.cfg.Address, known)
 		if !r.cfg.AllowInsecure {
-			return info, fmt.Errorf("%w: %s; install fixed versions, or allow this runtime with containerd.allow_insecure_runtime",
-				runtime.ErrInsecure, known)
+			return info, message.Errorf("%w: %s", runtime.ErrInsecure, known).
+				Advise("Upgrade to a fixed version, or set containerd.allow_insecure_runtime to use it anyway")
 		}
 		info.Weakness = strings.TrimPrefix(info.Weakness+"; "+known, "; ")
 	}
@@ -66,21 +68,21 @@ func (r *Runtime) runcVersion(ctx context.Context) (string, error) {
 	}
 	response, err := r.client.IntrospectionService().PluginInfo(ctx, "io.containerd.runtime.v2", "task", &apitypes.RuntimeRequest{RuntimePath: runcRuntime})
 	if err != nil {
-		return "", r.client.WrapError(err, "ask for the version of runc")
+		return "", r.client.WrapError(err, "get runc version")
 	}
 	var info apitypes.RuntimeInfo
 	var supported features.Features
 	if err := typeurl.UnmarshalTo(response.Extra, &info); err != nil {
-		return "", fmt.Errorf("read the information about runc: %w", err)
+		return "", fmt.Errorf("read runc info: %w", err)
 	}
 	if info.Features != nil {
 		if err := typeurl.UnmarshalTo(info.Features, &supported); err != nil {
-			return "", fmt.Errorf("read the features of runc: %w", err)
+			return "", fmt.Errorf("read runc features: %w", err)
 		}
 	}
 	version := strings.TrimSpace(supported.Annotations[runcVersionKey])
 	if version == "" { // runc reports its version since 1.1
-		return "", fmt.Errorf("%w: the runc of containerd at %s doesn't report its version", runtime.ErrInsecure, r.cfg.Address)
+		return "", fmt.Errorf("%w: runc for containerd at %s doesn't report its version", runtime.ErrInsecure, r.cfg.Address)
 	}
 	r.runc.version, r.runc.readAt = version, time.Now()
 	return version, nil

@@ -41,7 +41,7 @@ func (s suspect) check() string {
 		return ""
 	}
 	if isOutsideOfPath {
-		return fmt.Sprintf("%s isn't in PATH: write %s", s.name, quote("./"+s.name))
+		return fmt.Sprintf("%s isn't in PATH. Use %s instead", s.name, quote("./"+s.name))
 	}
 	file, err := os.OpenFile(name, os.O_RDONLY|unix.O_NONBLOCK, 0) // #nosec G304 -- in the container, for its user
 	if err != nil {
@@ -51,11 +51,11 @@ func (s suspect) check() string {
 	head, _ := io.ReadAll(io.LimitReader(file, headSize)) // after an error, the bytes until then are checked
 	switch {
 	case s.hasWindowsLineEnds(string(head)):
-		return fmt.Sprintf(`%s has Windows line ends (CRLF), with which a script doesn't run on Linux: convert the file with sed -i 's/\r$//' %s`, name, quote(name))
+		return fmt.Sprintf(`%s has Windows (CRLF) line endings. To convert it: sed -i 's/\r$//' %s`, name, quote(name))
 	case s.use == readByShell:
 		return ""
 	case info.Mode()&0o111 == 0:
-		return fmt.Sprintf("%s isn't executable: run chmod +x %s", name, quote(name))
+		return fmt.Sprintf("%s isn't executable. To fix it: chmod +x %s", name, quote(name))
 	case bytes.HasPrefix(head, []byte(elf.ELFMAG)):
 		return checkProgram(name, file)
 	}
@@ -94,13 +94,13 @@ func exists(program string) bool {
 func (s suspect) checkScript(name, head string) string {
 	switch interpreter := interpreterOf(head); {
 	case interpreter != "" && !exists(interpreter):
-		return fmt.Sprintf("the first line of %s names the interpreter %s, which the image doesn't have: change the line, or use another image", name, interpreter)
+		return fmt.Sprintf("%s needs interpreter %s, which isn't in the image. Change the #! line or use another image", name, interpreter)
 	case interpreter != "":
 		return ""
 	case strings.Contains(head, "\x00"):
-		return name + " is no program for Linux; it may be for macOS or Windows: build the program for Linux"
+		return name + " isn't a Linux executable (it may be for macOS or Windows). Rebuild it for Linux"
 	case s.use == executed || path.Ext(name) == ".py" || strings.HasPrefix(head, "\ufeff"):
-		return name + " doesn't begin with #!: make a line such as #!/bin/sh or #!/usr/bin/env python3 its very first bytes"
+		return name + " doesn't start with a shebang. Put #!/bin/sh or #!/usr/bin/env python3 at the very start of the file"
 	}
 	return ""
 }
@@ -117,7 +117,8 @@ func checkProgram(name string, file io.ReaderAt) string {
 	}
 	runsHere := architecture == goruntime.GOARCH || architecture == "386" && goruntime.GOARCH == "amd64"
 	if !runsHere {
-		return fmt.Sprintf("%s is a program for %s, but this node is %s: build the program or the image for linux/%[3]s", name, architecture, goruntime.GOARCH)
+		return fmt.Sprintf("%s is built for %s, but this node is %s. Rebuild the binary or image for linux/%[3]s",
+			name, architecture, goruntime.GOARCH)
 	}
 	for _, part := range program.Progs {
 		if part.Type != elf.PT_INTERP {
@@ -125,8 +126,7 @@ func checkProgram(name string, file io.ReaderAt) string {
 		}
 		text, _ := io.ReadAll(io.LimitReader(part.Open(), headSize)) // an error leaves no name
 		if loader := strings.TrimRight(string(text), "\x00"); loader != "" && !exists(loader) {
-			return fmt.Sprintf("%s needs the loader %s, which the image doesn't have: "+
-				"the program was built for another C library; build the program in this image", name, loader)
+			return fmt.Sprintf("%s was built for a different C library: loader %s isn't in the image. Rebuild it inside this image", name, loader)
 		}
 	}
 	return ""

@@ -15,6 +15,7 @@ import (
 	"github.com/opencontainers/go-digest"
 	ocispec "github.com/opencontainers/image-spec/specs-go/v1"
 
+	"berth/model/message"
 	"berth/model/oci"
 )
 
@@ -89,7 +90,7 @@ func (a *Archive) readFiles(plain io.Reader) error {
 			return NewTarError(err)
 		}
 		if entries == maxEntries {
-			return fmt.Errorf("%w: the archive has more than %d entries", ErrInvalid, maxEntries)
+			return fmt.Errorf("%w: archive has too many entries (max %d)", ErrInvalid, maxEntries)
 		}
 		if a.Reserve != nil {
 			if err := a.Reserve(header.Size); err != nil {
@@ -103,10 +104,10 @@ func (a *Archive) readFiles(plain io.Reader) error {
 	// The checksum of a compressed stream comes after the padding, so the padding must be read.
 	padding, err := io.CopyN(io.Discard, plain, maxPadding)
 	if err == nil {
-		return fmt.Errorf("%w: the archive has more than %d bytes after its end mark", ErrInvalid, padding)
+		return fmt.Errorf("%w: archive has more than %d bytes of trailing data", ErrInvalid, padding)
 	}
 	if err != io.EOF {
-		return fmt.Errorf("%w: the archive is incomplete: %w", ErrInvalid, err)
+		return fmt.Errorf("%w: archive is truncated: %w", ErrInvalid, err)
 	}
 	return nil
 }
@@ -117,13 +118,13 @@ func (a *Archive) readEntry(header *tar.Header) error {
 	name := path.Clean(header.Name)
 	switch {
 	case !filepath.IsLocal(header.Name):
-		return fmt.Errorf("%w: the archive contains the path %.100q, which is outside of the archive", ErrInvalid, header.Name)
+		return fmt.Errorf("%w: path %.100q points outside the archive", ErrInvalid, header.Name)
 	case header.Typeflag == tar.TypeDir:
 		return nil
 	case header.Typeflag == tar.TypeSymlink || header.Typeflag == tar.TypeLink:
 		return a.addLink(header)
 	case header.Typeflag != tar.TypeReg:
-		return fmt.Errorf("%w: %.100q in the archive is neither a file nor a directory", ErrInvalid, header.Name)
+		return fmt.Errorf("%w: archive entry %.100q isn't a file or directory", ErrInvalid, header.Name)
 	}
 	if blob := blobPath.FindStringSubmatch(name); blob != nil {
 		return a.storeFile(name, digest.NewDigestFromEncoded(digest.SHA256, blob[1]), header.Size)
@@ -136,13 +137,13 @@ func (a *Archive) readEntry(header *tar.Header) error {
 	case dockerFile.MatchString(name):
 		return a.storeFile(name, "", header.Size)
 	}
-	return fmt.Errorf("%w: the archive contains %.100q, which isn't part of an image. An archive of \"docker export\" has only files; use \"docker save\"",
-		ErrInvalid, header.Name)
+	return message.Errorf("%w: archive entry %.100q isn't part of an image", ErrInvalid, header.Name).
+		Advise("Create the archive with docker save, not docker export")
 }
 
 func (a *Archive) readDocument(name string, size int64) error {
 	if a.documents[name] != nil {
-		return fmt.Errorf("%w: the archive contains %s twice", ErrInvalid, name)
+		return fmt.Errorf("%w: archive contains %s twice", ErrInvalid, name)
 	}
 	if err := CheckSize(name, size); err != nil {
 		return err
@@ -159,13 +160,13 @@ func (a *Archive) readDocument(name string, size int64) error {
 func (a *Archive) parseIndex() (*ocispec.Index, error) {
 	var version ocispec.ImageLayout
 	if a.documents[ocispec.ImageLayoutFile] == nil {
-		return nil, fmt.Errorf("%w: the archive has neither %s nor %s, so it contains no image", ErrInvalid, ocispec.ImageLayoutFile, dockerManifest)
+		return nil, fmt.Errorf("%w: not an image archive (no %s or %s)", ErrInvalid, ocispec.ImageLayoutFile, dockerManifest)
 	}
 	if err := a.decodeDocument(ocispec.ImageLayoutFile, &version); err != nil {
 		return nil, err
 	}
 	if version.Version != ocispec.ImageLayoutVersion {
-		return nil, fmt.Errorf("%w: the archive is an OCI image layout of version %.100q, not %s",
+		return nil, fmt.Errorf("%w: unsupported OCI image layout version %.100q (expected %s)",
 			ErrInvalid, version.Version, ocispec.ImageLayoutVersion)
 	}
 	index := &ocispec.Index{}
@@ -174,14 +175,14 @@ func (a *Archive) parseIndex() (*ocispec.Index, error) {
 
 func (a *Archive) decodeDocument(name string, value any) error {
 	if err := json.Unmarshal(a.documents[name], value); err != nil {
-		return fmt.Errorf("%w: %s of the archive can't be read: %w", ErrInvalid, name, err)
+		return fmt.Errorf("%w: can't parse %s in archive: %w", ErrInvalid, name, err)
 	}
 	return nil
 }
 
 // NewTarError returns the error for an archive whose stream has failed with err.
 func NewTarError(err error) error {
-	return fmt.Errorf("%w: the archive isn't a complete tar file: %w", ErrInvalid, err)
+	return fmt.Errorf("%w: archive is truncated or isn't a tar file: %w", ErrInvalid, err)
 }
 
 // storeFile stores a file of the archive as a blob. known is the digest in the name of the file. If known is

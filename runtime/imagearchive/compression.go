@@ -57,7 +57,7 @@ func Decompress(stream io.Reader) (plain io.Reader, closePlain func(), err error
 		}
 	}
 	if err != nil {
-		return nil, nil, fmt.Errorf("%w: the archive can't be decompressed: %w", ErrInvalid, err)
+		return nil, nil, fmt.Errorf("%w: can't decompress archive: %w", ErrInvalid, err)
 	}
 	return plain, closePlain, nil
 }

@@ -37,7 +37,7 @@ func (a *Archive) addLink(header *tar.Header) error {
 		target = path.Join(path.Dir(name), header.Linkname)
 	}
 	if !dockerFile.MatchString(name) || !dockerFile.MatchString(target) {
-		return fmt.Errorf("%w: the archive contains the link %.100q; only links between layers are allowed", ErrInvalid, header.Name)
+		return fmt.Errorf("%w: unexpected link %.100q in archive (only links between layers are allowed)", ErrInvalid, header.Name)
 	}
 	a.links[name] = target
 	return nil
@@ -60,7 +60,7 @@ func (a *Archive) findBlob(name string) (ocispec.Descriptor, error) {
 		}
 		at = target
 	}
-	return ocispec.Descriptor{}, fmt.Errorf("%w: the archive is incomplete: %s names the file %.100q, which is missing", ErrInvalid, dockerManifest, name)
+	return ocispec.Descriptor{}, fmt.Errorf("%w: archive is incomplete: %s references missing file %.100q", ErrInvalid, dockerManifest, name)
 }
 
 // convertDockerImages stores an OCI manifest for each image in manifest.json, and returns an index of
@@ -107,7 +107,7 @@ func (a *Archive) convertDockerImage(image dockerImage) (ocispec.Descriptor, err
 	}
 	document, err := json.Marshal(manifest)
 	if err != nil {
-		return ocispec.Descriptor{}, fmt.Errorf("write the manifest of an image: %w", err)
+		return ocispec.Descriptor{}, fmt.Errorf("write image manifest: %w", err)
 	}
 	found := ocispec.Descriptor{MediaType: manifest.MediaType, Digest: digest.FromBytes(document), Size: int64(len(document))}
 	return found, a.storeBlob(found.Digest, found.Size, bytes.NewReader(document))

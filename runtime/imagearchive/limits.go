@@ -22,14 +22,14 @@ func CheckSize(name string, size int64) error {
 	if size <= MaxDocument {
 		return nil
 	}
-	return fmt.Errorf("%w: %s has %d bytes, more than the %d that any image needs", ErrInvalid, name, size, MaxDocument)
+	return fmt.Errorf("%w: %s is too large (%d bytes, max %d)", ErrInvalid, name, size, MaxDocument)
 }
 
 // CheckElements returns an error if a document has too many JSON elements. CheckElements must be
 // called before the document is decoded. It counts the commas between the elements.
 func CheckElements(name string, document []byte) error {
 	if elements := bytes.Count(document, []byte(",")); elements > maxElements {
-		return fmt.Errorf("%w: %s has %d elements, more than the %d that any image needs", ErrInvalid, name, elements, maxElements)
+		return fmt.Errorf("%w: %s has too many elements (%d, max %d)", ErrInvalid, name, elements, maxElements)
 	}
 	return nil
 }

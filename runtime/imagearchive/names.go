@@ -7,6 +7,7 @@ import (
 
 	ocispec "github.com/opencontainers/image-spec/specs-go/v1"
 
+	"berth/model/message"
 	"berth/model/oci"
 )
 
@@ -19,7 +20,8 @@ func namedImages(index *ocispec.Index, name string) ([]Image, error) {
 	if name != "" {
 		first := index.Manifests[0]
 		if slices.ContainsFunc(index.Manifests, func(d ocispec.Descriptor) bool { return d.Digest != first.Digest }) {
-			return nil, fmt.Errorf("%w: the archive contains %d images, so they can't all be named %s; leave out the name", ErrInvalid, len(index.Manifests), name)
+			return nil, message.Errorf("%w: archive contains %d images, so they can't all be named %s", ErrInvalid, len(index.Manifests), name).
+				Advise("Omit --name")
 		}
 		index.Manifests = index.Manifests[:1]
 	}
@@ -31,13 +33,15 @@ func namedImages(index *ocispec.Index, name string) ([]Image, error) {
 		parsed, err := oci.ParseReference(image.Name)
 		switch {
 		case image.Name == "":
-			return nil, fmt.Errorf("%w: the archive contains an image without a name; give it a name such as demo:latest (--name)", ErrInvalid)
+			return nil, message.Errorf("%w: archive contains an unnamed image", ErrInvalid).
+				Advise("Name it with --name, e.g. --name demo:latest")
 		case err != nil:
-			return nil, fmt.Errorf("%w: %.100q can't be the name of an image; give it a name such as demo:latest: %w", ErrInvalid, image.Name, err)
+			return nil, message.Errorf("%w: bad image name %.100q: %w", ErrInvalid, image.Name, err).
+				Advise("Use a name like demo:latest")
 		case parsed.Digest() != "" && parsed.Digest() != manifest.Digest.String():
-			return nil, fmt.Errorf("%w: the image has digest %.100s, not that of its name %s", ErrInvalid, manifest.Digest, image.Name)
+			return nil, fmt.Errorf("%w: image digest %.100s doesn't match the digest in its name %s", ErrInvalid, manifest.Digest, image.Name)
 		case taken[parsed]:
-			return nil, fmt.Errorf("%w: the archive gives the name %s to more than one image", ErrInvalid, image.Name)
+			return nil, fmt.Errorf("%w: archive has multiple images named %s", ErrInvalid, image.Name)
 		}
 		taken[parsed] = true
 		found = append(found, image)
@@ -46,7 +50,7 @@ func namedImages(index *ocispec.Index, name string) ([]Image, error) {
 }
 
 func newCountError(count int) error {
-	return fmt.Errorf("%w: the archive contains %d images; 1 to %d are allowed", ErrInvalid, count, maxImages)
+	return fmt.Errorf("%w: archive contains %d images (must be 1 to %d)", ErrInvalid, count, maxImages)
 }
 
 // annotationName is the annotation in which containerd and Docker store the complete name.
@@ -61,7 +65,7 @@ func addScope(scope string, images []Image) error {
 		}
 		images[i].Name = scope + oci.ScopeEnd + reference.String()
 		if len(images[i].Name) > oci.MaxReference {
-			return fmt.Errorf("%w: the name %.100s of an image is too long; give it a shorter name (--name)", ErrInvalid, reference)
+			return message.Errorf("%w: image name %.100s is too long", ErrInvalid, reference).Advise("Choose a shorter one with --name")
 		}
 	}
 	return nil

@@ -34,23 +34,23 @@ func Read(name string, file io.ReaderAt, size int64, isFinished bool) jobmetrics
 		read = p.readSamples
 	}
 	if err := read(file, size); err != nil {
-		return jobmetrics.Summary{Problem: fmt.Sprintf("%s can't be read: %v", name, err)}
+		return jobmetrics.Summary{Problem: fmt.Sprintf("can't read %s: %v", name, err)}
 	}
 	s := jobmetrics.Summary{Metrics: p.table.metrics()}
 	switch {
 	case size > MaxBytes && len(s.Metrics) == 0:
-		s.AddProblem(fmt.Sprintf("%s has more than %s and no lines with a JSON object: write one object on each line", name, words.Bytes(MaxBytes)))
+		s.AddProblem(fmt.Sprintf("%s is larger than %s and isn't in JSON Lines format. Write one JSON object per line", name, words.Bytes(MaxBytes)))
 	case size > MaxBytes:
-		s.AddProblem(fmt.Sprintf("%s has more than %s, so the curves come from samples of the file", name, words.Bytes(MaxBytes)))
+		s.AddProblem(fmt.Sprintf("%s is larger than %s, so the charts show a sample", name, words.Bytes(MaxBytes)))
 	case p.badLines > 0 && len(s.Metrics) == 0:
-		s.AddProblem(fmt.Sprintf(`line %d of %s isn't valid JSON: write one object such as {"loss": 0.3}, or one object on each line`, p.firstBadLine, name))
+		s.AddProblem(fmt.Sprintf(`invalid JSON on line %d of %s. Write a single object like {"loss": 0.3}, or one object per line`, p.firstBadLine, name))
 	case p.badLines > 0:
-		s.AddProblem(fmt.Sprintf("line %d of %s isn't a JSON object, and all such lines are left out", p.firstBadLine, name))
+		s.AddProblem(fmt.Sprintf("skipped lines in %s that aren't JSON objects (first on line %d)", name, p.firstBadLine))
 	case p.isTruncated && isFinished:
-		s.AddProblem(name + " ends in the middle of a JSON object, which is left out")
+		s.AddProblem("skipped an incomplete JSON object at the end of " + name)
 	}
 	if p.table.isIncomplete {
-		s.AddProblem(fmt.Sprintf("only the first %d keys of %s with names of up to %d bytes are shown", jobmetrics.MaxMetrics, name, jobmetrics.MaxName))
+		s.AddProblem(fmt.Sprintf("showing only the first %d keys in %s (max key length %d bytes)", jobmetrics.MaxMetrics, name, jobmetrics.MaxName))
 	}
 	return s
 }

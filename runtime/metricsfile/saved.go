@@ -40,7 +40,7 @@ func Load(path, curve string) (s jobmetrics.Summary, err error) {
 	}
 	lines := bytes.Split(bytes.TrimSuffix(text, []byte("\n")), []byte("\n"))
 	if err := json.Unmarshal(lines[0], &s); err != nil || len(lines) != 2+len(s.Metrics) {
-		return jobmetrics.Summary{}, errors.New("the saved summary is damaged")
+		return jobmetrics.Summary{}, errors.New("saved summary is corrupt")
 	}
 	if curve == jobmetrics.Everything {
 		err = json.Unmarshal(lines[1], &s.Files)

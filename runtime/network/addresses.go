@@ -1,10 +1,10 @@
 package network
 
 import (
-	"fmt"
 	"net/netip"
 	"slices"
 
+	"berth/model/message"
 	"berth/runtime"
 )
 
@@ -39,8 +39,8 @@ func (n *Networks) freeAddress(records map[string]record, overlaps []usedNetwork
 			address = first
 		}
 		if address == start {
-			return netip.Addr{}, fmt.Errorf("all %d addresses of %s are in use; a larger network.subnet has more: %w",
-				len(used), n.subnet, runtime.ErrNoAddress)
+			return netip.Addr{}, message.Errorf("%w in %s (%d in use)", runtime.ErrNoAddress, n.subnet, len(used)).
+				Advise("Configure a larger network.subnet")
 		}
 	}
 }

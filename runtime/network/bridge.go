@@ -6,6 +6,7 @@ import (
 
 	"github.com/vishvananda/netlink"
 
+	"berth/model/message"
 	"berth/runtime"
 )
 
@@ -24,7 +25,7 @@ func (n *Networks) ensureHost() (bridge netlink.Link, missing []string, err erro
 	if bridge.Attrs().Flags&net.FlagUp == 0 {
 		missing = append(missing, "bridge "+n.bridge+" was down")
 		if err := netlink.LinkSetUp(bridge); err != nil {
-			return nil, nil, fmt.Errorf("set %s up: %w", n.bridge, err)
+			return nil, nil, fmt.Errorf("bring up %s: %w", n.bridge, err)
 		}
 	}
 	return bridge, missing, nil
@@ -45,7 +46,7 @@ func (n *Networks) ensureBridge() (bridge netlink.Link, missing []string, err er
 	}
 	addresses, err := netlink.AddrList(bridge, netlink.FAMILY_V4)
 	if err != nil {
-		return nil, nil, fmt.Errorf("addresses of %s: %w", n.bridge, err)
+		return nil, nil, fmt.Errorf("list addresses on %s: %w", n.bridge, err)
 	}
 	want := netlink.Addr{IPNet: ipNetwork(n.gateway, n.subnet.Bits())}
 	has := false
@@ -60,9 +61,9 @@ func (n *Networks) ensureBridge() (bridge netlink.Link, missing []string, err er
 		if err := n.checkMainRoutes(); err != nil {
 			return nil, nil, err
 		}
-		missing = append(missing, "address "+want.IPNet.String()+" of "+n.bridge)
+		missing = append(missing, "address "+want.IPNet.String()+" on "+n.bridge)
 		if err := netlink.AddrReplace(bridge, &want); err != nil {
-			return nil, nil, fmt.Errorf("give %s the address %s: %w", n.bridge, want.IPNet, err)
+			return nil, nil, fmt.Errorf("add address %s to %s: %w", want.IPNet, n.bridge, err)
 		}
 	}
 	return bridge, missing, nil
@@ -75,7 +76,7 @@ func (n *Networks) makeBridge() (netlink.Link, error) {
 	attrs := netlink.NewLinkAttrs()
 	attrs.Name, attrs.MTU, attrs.HardwareAddr = n.bridge, uplinkMTU(), macOf(n.gateway)
 	if err := netlink.LinkAdd(&netlink.Bridge{LinkAttrs: attrs}); err != nil {
-		return nil, fmt.Errorf("make bridge %s (needs root and the kernel's bridge module): %w", n.bridge, err)
+		return nil, fmt.Errorf("create bridge %s (requires root and the bridge kernel module): %w", n.bridge, err)
 	}
 	bridge, err := netlink.LinkByName(n.bridge)
 	if err == nil {
@@ -103,7 +104,7 @@ func (n *Networks) checkOwner(link netlink.Link) error {
 	if link.Type() == "bridge" && (alias == n.owner() || isLeftByCrash) {
 		return nil
 	}
-	return fmt.Errorf("interface %s exists and isn't of this berth (%s, marked %q, want %q): "+
-		"set network.bridge to another name, or remove it with 'ip link del %s': %w",
-		n.bridge, link.Type(), alias, n.owner(), n.bridge, runtime.ErrUnavailable)
+	return message.Errorf("interface %s already exists and doesn't belong to this berthd (type %s, alias %q, expected %q): %w",
+		n.bridge, link.Type(), alias, n.owner(), runtime.ErrUnavailable).
+		Advise("Set network.bridge to another name, or remove the interface: ip link del %s", n.bridge)
 }

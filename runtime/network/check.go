@@ -17,7 +17,7 @@ func (n *Networks) Check(ctx context.Context) (warnings []string, err error) {
 	}
 	chains, err := run(ctx, "", "nft", "list", "chains")
 	if err != nil {
-		return nil, fmt.Errorf("nftables doesn't work here (it needs root and the kernel's nf_tables): %w", err)
+		return nil, fmt.Errorf("can't use nftables (requires root and the nf_tables kernel module): %w", err)
 	}
 	bridge, err := findLink(n.bridge)
 	if err != nil {
@@ -39,8 +39,8 @@ func (n *Networks) Check(ctx context.Context) (warnings []string, err error) {
 		return nil, err
 	}
 	if !n.firewall.countsConnections(ctx) {
-		warnings = append(warnings, "one container can fill this node's connection tracking table: "+
-			"the kernel has no nft_connlimit, which is part of the distribution's full kernel")
+		warnings = append(warnings, "nft_connlimit kernel module is missing, so one container can fill this node's conntrack table. "+
+			"Install your distribution's full kernel")
 	}
 	return append(warnings, findDroppingChains(chains, n.bridge)...), nil
 }
@@ -62,7 +62,7 @@ func findDroppingChains(chains, bridge string) (warnings []string) {
 		ours := table == "ip filter" && chain == "FORWARD"
 		if ip4 && !ours && strings.Contains(line, "hook forward") && strings.Contains(line, "policy drop") {
 			warnings = append(warnings, fmt.Sprintf(
-				"chain %s of nftables table %s drops forwarded packets: containers reach nothing until it accepts those from and to the interface %s",
+				"nftables chain %s in table %s drops forwarded packets, so containers have no network access. Allow traffic to and from %s",
 				chain, table, bridge))
 		}
 	}

@@ -32,7 +32,7 @@ func (n *Networks) resolvConf() (text string, servers []netip.Addr) {
 		}
 	}
 	if len(servers) == 0 {
-		return "# This node names no DNS server that containers can reach; see network.dns of berthd.\n", nil
+		return "# No DNS server on this node is reachable from containers. See network.dns in berthd.toml.\n", nil
 	}
 	return text, servers
 }
@@ -45,13 +45,12 @@ func (n *Networks) DNSProblem() message.Text {
 		return message.Text{}
 	}
 	raw, _ := os.ReadFile(n.resolvPaths[0]) // #nosec G304 -- a fixed place
-	cause := "this node names no DNS server"
+	cause := "no DNS server is configured on this node"
 	if _, named := pickServers(string(raw), func(netip.Addr) bool { return true }); len(named) > 0 {
-		cause = fmt.Sprintf("they can't reach this node's DNS servers %s, which are on the node itself, denied or IPv6", named)
+		cause = fmt.Sprintf("this node's DNS servers %s are local, denied or IPv6", named)
 	}
-	return message.New("containers can't resolve names: %s", cause).
-		Advise(`add a server that they can reach to /etc/berth/berthd.toml, such as dns = ["192.168.1.1"] in [network], ` +
-			"and reload berthd")
+	return message.New("DNS doesn't work in containers: %s", cause).
+		Advise(`Add a reachable server under [network] in /etc/berth/berthd.toml, e.g. dns = ["192.168.1.1"], then reload berthd`)
 }
 
 // pickServers keeps the lines of reachable servers and the search options.
@@ -81,7 +80,7 @@ func (n *Networks) reachableFilter() func(netip.Addr) bool {
 	own := map[netip.Addr]bool{}
 	addresses, err := net.InterfaceAddrs()
 	if err != nil {
-		n.log.Warn("can't read this node's addresses, so a DNS server on it may be given to containers", "error", err)
+		n.log.Warn("failed to list node addresses; containers may get an unreachable local DNS server", "error", err)
 	}
 	for _, address := range addresses {
 		if prefix, err := netip.ParsePrefix(address.String()); err == nil {

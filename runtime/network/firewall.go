@@ -9,6 +9,7 @@ import (
 	"regexp"
 	"strings"
 
+	"berth/model/message"
 	"berth/runtime"
 )
 
@@ -57,7 +58,7 @@ func (f *firewall) apply(ctx context.Context, text string) error {
 	if _, err := run(ctx, text, "nft", "-f", "-"); err != nil {
 		// An existing table may have another structure, from another version of berth.
 		if _, retried := run(ctx, f.tableDeletion()+text, "nft", "-f", "-"); retried != nil {
-			return fmt.Errorf("set the rules of nftables' table %s: %w", f.tableName(), err)
+			return fmt.Errorf("apply rules to nftables table %s: %w", f.tableName(), err)
 		}
 	}
 	f.applied = text
@@ -76,14 +77,14 @@ func (f *firewall) repair(ctx context.Context, text string) (missing []string, e
 	}
 	after := f.list(ctx)
 	if after == "" {
-		return nil, fmt.Errorf("nftables' table %s isn't there after it was set: %w", f.tableName(), runtime.ErrUnavailable)
+		return nil, fmt.Errorf("nftables table %s is missing after applying rules: %w", f.tableName(), runtime.ErrUnavailable)
 	}
 	f.listed = after
 	switch {
 	case before == "":
 		return []string{"nftables table inet " + f.tableName()}, nil
 	case isCurrent && before != after:
-		return []string{"rules of nftables table inet " + f.tableName()}, nil
+		return []string{"rules in nftables table inet " + f.tableName()}, nil
 	}
 	return nil, nil // nothing was missing: the rules may only be new, as after a change of the host's DNS servers
 }
@@ -109,7 +110,7 @@ func (f *firewall) removeRules(ctx context.Context) error {
 	forward.rules = nil
 	_, errChain := setChains(ctx, forward, f.inputChain(0, nil))
 	if err := errors.Join(errTable, errChain); err != nil {
-		return fmt.Errorf("remove the rules of %s: %w", f.bridge, err)
+		return fmt.Errorf("remove firewall rules for %s: %w", f.bridge, err)
 	}
 	return nil
 }
@@ -132,5 +133,6 @@ func run(ctx context.Context, input, name string, args ...string) (string, error
 }
 
 func newNotInstalledError(program string) error {
-	return fmt.Errorf("%s isn't installed on this node, Debian's packages nftables and iptables have it: %w", program, runtime.ErrUnavailable)
+	return message.Errorf("%s isn't installed on this node: %w", program, runtime.ErrUnavailable).
+		Advise("Install the nftables and iptables packages")
 }

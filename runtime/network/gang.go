@@ -15,6 +15,7 @@ import (
 	"github.com/vishvananda/netlink/nl"
 	"golang.org/x/sys/unix"
 
+	"berth/model/message"
 	"berth/runtime"
 )
 
@@ -52,7 +53,7 @@ func (n *Networks) connectGang(ctx context.Context, ns *os.File, r record, recor
 	var link netlink.Link
 	err = inNetNS(ns.Name(), func() error {
 		if _, err := run(ctx, rules.String(), "nft", "-f", "-"); err != nil { // before packets can flow
-			return fmt.Errorf("set the rules inside the namespace: %w", err)
+			return fmt.Errorf("apply rules in network namespace: %w", err)
 		}
 		link, err = findLink(containerInterface)
 		return err
@@ -123,7 +124,7 @@ func ensureIdlePair(exists bool, mtu int) error {
 	veth.PeerName = containerInterface // the peer gets the lower index
 	if !exists {
 		if err := netlink.LinkAdd(veth); err != nil {
-			return fmt.Errorf("make interface %s: %w", containerInterface, err)
+			return fmt.Errorf("create interface %s: %w", containerInterface, err)
 		}
 	}
 	return netlink.LinkSetUp(veth) // some programs skip an interface without a carrier
@@ -143,11 +144,10 @@ func (n *Networks) makeVXLAN(ns *os.File, r record, mtu int) error {
 		return err
 	}
 	if err := netlink.LinkAdd(vxlan); errors.Is(err, unix.EEXIST) {
-		return fmt.Errorf("another program of this node, such as a second berthd, uses the VNI %d at the UDP port %d: "+
-			"give each cluster its own network.gang_port: %w",
-			vxlan.VxlanId, n.gangPort, runtime.ErrUnavailable)
+		return message.Errorf("VNI %d on UDP port %d is used by another process, possibly a second berthd: %w",
+			vxlan.VxlanId, n.gangPort, runtime.ErrUnavailable).Advise("Give each cluster its own network.gang_port")
 	} else if err != nil {
-		return fmt.Errorf("make a VXLAN interface with the VNI %d (needs the kernel's module vxlan): %w", vxlan.VxlanId, err)
+		return fmt.Errorf("create VXLAN interface with VNI %d (requires the vxlan kernel module): %w", vxlan.VxlanId, err)
 	}
 	return inNetNS(ns.Name(), func() error {
 		link, err := netlink.LinkByName(attrs.Name)
@@ -166,9 +166,10 @@ func (n *Networks) configureGangLink(gang *runtime.GangSpec) error {
 		return fmt.Errorf("interface %s: %w", containerInterface, err)
 	}
 	if err := netlink.LinkSetUp(link); errors.Is(err, unix.EADDRINUSE) {
-		return fmt.Errorf("another program of this node uses the UDP port %d of gangs; `ss -ulpn` names the program: %w", n.gangPort, runtime.ErrUnavailable)
+		return message.Errorf("gang UDP port %d is used by another process: %w", n.gangPort, runtime.ErrUnavailable).
+			Advise("To find it: ss -ulpn")
 	} else if err != nil {
-		return fmt.Errorf("set %s up: %w", containerInterface, err)
+		return fmt.Errorf("bring up %s: %w", containerInterface, err)
 	}
 	for rank, member := range gang.Members {
 		if member.Host == gang.Members[gang.Rank].Host {
@@ -183,12 +184,12 @@ func (n *Networks) configureGangLink(gang *runtime.GangSpec) error {
 			netlink.NeighSet(neighbour(link, address)),
 		)
 		if err != nil {
-			return fmt.Errorf("add the entries for %s to %s: %w", member.Name, containerInterface, err)
+			return fmt.Errorf("add forwarding entries for %s to %s: %w", member.Name, containerInterface, err)
 		}
 	}
 	own := netlink.Addr{IPNet: ipNetwork(runtime.MemberAddress(gang.Rank), runtime.GangSubnet().Bits())}
 	if err := netlink.AddrReplace(link, &own); err != nil {
-		return fmt.Errorf("give %s the address %s: %w", containerInterface, own.IPNet, err)
+		return fmt.Errorf("add address %s to %s: %w", own.IPNet, containerInterface, err)
 	}
 	return nil
 }
@@ -231,7 +232,7 @@ func removeGangLinks(nsPath string) error {
 		request.AddData(nl.NewIfInfomsg(unix.AF_UNSPEC))
 		request.AddData(nl.NewRtAttr(unix.IFLA_GROUP, nl.Uint32Attr(group)))
 		if _, err := request.Execute(unix.NETLINK_ROUTE, 0); err != nil && !errors.Is(err, unix.ENODEV) {
-			return fmt.Errorf("remove the interfaces to the gang: %w", err)
+			return fmt.Errorf("remove gang interfaces: %w", err)
 		}
 		return nil
 	})

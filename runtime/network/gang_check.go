@@ -8,6 +8,7 @@ import (
 	"github.com/vishvananda/netlink"
 	"golang.org/x/sys/unix"
 
+	"berth/model/message"
 	"berth/runtime"
 )
 
@@ -24,21 +25,21 @@ func (n *Networks) checkGang(spec runtime.NetworkSpec, records map[string]record
 		return err
 	}
 	if n.subnet.Overlaps(runtime.GangSubnet()) {
-		return fmt.Errorf("the containers' network %s overlaps with %s, the network of gangs: change network.subnet: %w",
-			n.subnet, runtime.GangSubnet(), runtime.ErrUnavailable)
+		return message.Errorf("container subnet %s overlaps gang subnet %s: %w", n.subnet, runtime.GangSubnet(), runtime.ErrUnavailable).
+			Advise("Change network.subnet")
 	}
 	self := gang.Members[gang.Rank]
 	for id, r := range records {
 		if other := r.Spec.Gang; id != spec.ID && other != nil && other.Members[other.Rank].VNI == self.VNI {
-			return fmt.Errorf("network %s still has the VNI %d: %w", id, self.VNI, runtime.ErrUnavailable)
+			return fmt.Errorf("network %s is still using VNI %d: %w", id, self.VNI, runtime.ErrUnavailable)
 		}
 	}
 	if len(remoteHosts(gang)) == 0 {
 		return nil
 	}
 	if routes, err := netlink.RouteGet(self.Host.AsSlice()); err != nil || len(routes) == 0 || routes[0].Type != unix.RTN_LOCAL {
-		return fmt.Errorf("this node has no address %s for the packets of gangs: set network.gang_address to an address of this node: %w",
-			self.Host, runtime.ErrUnavailable)
+		return message.Errorf("gang address %s isn't assigned to this node: %w", self.Host, runtime.ErrUnavailable).
+			Advise("Set network.gang_address to one of the node's addresses")
 	}
 	return nil
 }
@@ -50,7 +51,7 @@ var memberName = regexp.MustCompile(`^[a-zA-Z0-9_.-]+$`)
 func (n *Networks) validateGang(gang *runtime.GangSpec) error {
 	most := 1<<(32-runtime.GangSubnet().Bits()) - 2 // without the network and broadcast addresses
 	if size := len(gang.Members); gang.Rank < 0 || gang.Rank >= size || size > most {
-		return fmt.Errorf("rank %d in a gang of %d jobs: want a rank below the size, and at most %d jobs: %w", gang.Rank, size, most, runtime.ErrInvalid)
+		return fmt.Errorf("rank %d or gang size %d is out of range (max size %d): %w", gang.Rank, size, most, runtime.ErrInvalid)
 	}
 	hasRemote := len(remoteHosts(gang)) > 0
 	for rank, member := range gang.Members {
@@ -58,12 +59,12 @@ func (n *Networks) validateGang(gang *runtime.GangSpec) error {
 		isReachable := member.Host.Is4() && member.Host.IsGlobalUnicast() && !n.subnet.Contains(member.Host)
 		switch {
 		case !memberName.MatchString(member.Name):
-			return fmt.Errorf("name %q of rank %d: want a host name: %w", member.Name, rank, runtime.ErrInvalid)
+			return fmt.Errorf("name %q for rank %d must be a host name: %w", member.Name, rank, runtime.ErrInvalid)
 		case member.VNI == 0 || member.VNI > maxVNI || isTaken:
-			return fmt.Errorf("VNI %d of %s: want 1 to %d, and another VNI for each job: %w", member.VNI, member.Name, maxVNI, runtime.ErrInvalid)
+			return fmt.Errorf("VNI %d for %s must be unique and between 1 and %d: %w", member.VNI, member.Name, maxVNI, runtime.ErrInvalid)
 		case hasRemote && !isReachable:
-			return fmt.Errorf("other nodes can't reach the node of %s at the address %s: set network.gang_address there: %w",
-				member.Name, member.Host, runtime.ErrInvalid)
+			return message.Errorf("the node running %s has gang address %s, which other nodes can't reach: %w",
+				member.Name, member.Host, runtime.ErrInvalid).Advise("Set network.gang_address on that node")
 		}
 	}
 	return nil

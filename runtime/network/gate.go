@@ -59,7 +59,7 @@ func setGate(link netlink.Link) error {
 		err = addGate(index)
 	}
 	if err != nil {
-		return fmt.Errorf("add a packet filter to %s (needs the kernel's modules sch_ingress and cls_bpf): %w", link.Attrs().Name, err)
+		return fmt.Errorf("add packet filter to %s (requires the sch_ingress and cls_bpf kernel modules): %w", link.Attrs().Name, err)
 	}
 	return nil
 }

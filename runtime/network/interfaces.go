@@ -33,7 +33,7 @@ func FindInterfaces(address netip.Addr) (used, faster Interface, err error) {
 	}
 	addresses, err := netlink.AddrList(nil, netlink.FAMILY_ALL)
 	if err != nil {
-		return used, faster, fmt.Errorf("list the addresses of this node: %w", err)
+		return used, faster, fmt.Errorf("list node addresses: %w", err)
 	}
 	used, faster = hostLinks{links, readCardSpeed}.compare(addresses, address)
 	return used, faster, nil

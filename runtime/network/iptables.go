@@ -50,7 +50,7 @@ func (n *Networks) ensureChains(ctx context.Context, records map[string]record) 
 func setChains(ctx context.Context, chains ...acceptChain) (missing []string, err error) {
 	listing, err := run(ctx, "", "iptables", "-w", "5", "-S")
 	if err != nil {
-		return nil, fmt.Errorf("list the rules of iptables: %w", err)
+		return nil, fmt.Errorf("list iptables rules: %w", err)
 	}
 	for _, chain := range chains {
 		commands := chain.corrections(listing)
@@ -58,7 +58,7 @@ func setChains(ctx context.Context, chains ...acceptChain) (missing []string, er
 			continue
 		}
 		if _, err := run(ctx, "*filter\n"+commands+"COMMIT\n", "iptables-restore", "-w", "5", "--noflush"); err != nil {
-			return missing, fmt.Errorf("set chain %s of iptables: %w", chain.name, err)
+			return missing, fmt.Errorf("update iptables chain %s: %w", chain.name, err)
 		}
 		if len(chain.rules) > 0 {
 			missing = append(missing, "iptables chain "+chain.name)

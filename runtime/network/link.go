@@ -39,7 +39,7 @@ func listLinks() ([]netlink.Link, error) {
 			return links, nil
 		}
 		if !errors.Is(err, netlink.ErrDumpInterrupted) || tries == 100 {
-			return nil, fmt.Errorf("list the interfaces of this node: %w", err)
+			return nil, fmt.Errorf("list network interfaces: %w", err)
 		}
 	}
 }

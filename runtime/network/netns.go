@@ -69,11 +69,11 @@ func makeNetNS(path, sysFS string, prepare func() error) error {
 		return err
 	}
 	if err := unix.Mknod(path, unix.S_IFREG|0o444, 0); err != nil && !errors.Is(err, unix.EEXIST) {
-		return fmt.Errorf("create the mount point %s: %w", path, err)
+		return fmt.Errorf("create mount point %s: %w", path, err)
 	}
 	return onOwnThread(func() error {
 		if err := unix.Unshare(unix.CLONE_NEWNET); err != nil {
-			return fmt.Errorf("make a network namespace (needs root): %w", err)
+			return fmt.Errorf("create network namespace (requires root): %w", err)
 		}
 		for _, scope := range []string{"all", "default"} {
 			if _, err := setSysctl("net/ipv6/conf/"+scope+"/disable_ipv6", "1"); err != nil && !errors.Is(err, fs.ErrNotExist) {
@@ -89,10 +89,10 @@ func makeNetNS(path, sysFS string, prepare func() error) error {
 			return err
 		}
 		if err := unix.Mount("sysfs", sysFS, "sysfs", unix.MS_NOSUID|unix.MS_NODEV|unix.MS_NOEXEC|unix.MS_RDONLY, ""); err != nil {
-			return fmt.Errorf("mount a sysfs on %s: %w", sysFS, err)
+			return fmt.Errorf("mount sysfs on %s: %w", sysFS, err)
 		}
 		if err := unix.Mount(ownNetNS, path, "", unix.MS_BIND, ""); err != nil {
-			return fmt.Errorf("mount a network namespace on %s: %w", path, err)
+			return fmt.Errorf("mount network namespace on %s: %w", path, err)
 		}
 		return nil
 	})

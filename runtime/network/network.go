@@ -84,13 +84,13 @@ func New(cfg Config) (*Networks, error) {
 		return nil, fmt.Errorf("network: %w", err)
 	}
 	if !bridgeName.MatchString(n.bridge) {
-		return nil, fmt.Errorf("network.bridge %q: want a name of at most 15 letters, digits, dots and dashes, a letter first", n.bridge)
+		return nil, fmt.Errorf("network.bridge must start with a letter and contain at most 15 letters, digits, dots and hyphens (got %q)", n.bridge)
 	}
 	subnet, ok := parseSubnet(cfg.Subnet)
 	if n.choosesSubnet {
 		subnet = n.storedSubnet()
 	} else if !ok {
-		return nil, fmt.Errorf("network.subnet %q: want an IPv4 network between /8 and /28, such as 10.89.0.0/16", cfg.Subnet)
+		return nil, fmt.Errorf("network.subnet must be an IPv4 network between /8 and /28, e.g. 10.89.0.0/16 (got %q)", cfg.Subnet)
 	}
 	n.setSubnet(subnet)
 	policy, err := ParsePolicy(cfg)

@@ -28,11 +28,11 @@ func (n *Networks) PingGang(ctx context.Context, id string, timeout time.Duratio
 	}
 	gang := records[id].Spec.Gang
 	if gang == nil || !isNetNS(n.nsPath(id)) {
-		return nil, fmt.Errorf("gang of network %s: %w", id, runtime.ErrNotFound)
+		return nil, fmt.Errorf("look up gang for network %s: %w", id, runtime.ErrNotFound)
 	}
 	conn, err := openPingSocket(n.nsPath(id))
 	if err != nil {
-		return nil, fmt.Errorf("network %s: open a socket for pings: %w", id, err)
+		return nil, fmt.Errorf("network %s: open ping socket: %w", id, err)
 	}
 	defer func() { err = errors.Join(err, conn.Close()) }()
 	for rank := range gang.Members {

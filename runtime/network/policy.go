@@ -22,7 +22,7 @@ func ParsePolicy(cfg Config) (p Policy, err error) {
 	for _, server := range cfg.DNS {
 		address, err := netip.ParseAddr(server)
 		if err != nil {
-			return p, fmt.Errorf("network.dns %q: want the address of a DNS server", server)
+			return p, fmt.Errorf("network.dns must be an IP address (got %q)", server)
 		}
 		p.dns = append(p.dns, address)
 	}
@@ -43,7 +43,7 @@ func parseNetworks(key string, texts []string) ([]netip.Prefix, error) {
 	for _, text := range texts {
 		prefix, err := netip.ParsePrefix(text)
 		if err != nil {
-			return nil, fmt.Errorf("network.%s %q: want a network, such as 192.168.0.0/16", key, text)
+			return nil, fmt.Errorf("network.%s must be in CIDR notation, e.g. 192.168.0.0/16 (got %q)", key, text)
 		}
 		all = append(all, prefix.Masked())
 	}

@@ -24,13 +24,13 @@ func checkPorts(ctx context.Context, spec runtime.NetworkSpec, records map[strin
 		}
 		for _, other := range spec.Ports[:i] {
 			if collide(port, other) {
-				return fmt.Errorf("port %d is asked for twice: %w", port.HostPort, runtime.ErrInvalid)
+				return fmt.Errorf("duplicate port %d: %w", port.HostPort, runtime.ErrInvalid)
 			}
 		}
 		for id, r := range records {
 			for _, other := range r.Spec.Ports {
 				if id != spec.ID && collide(port, other) {
-					return fmt.Errorf("port %d of %s is published for %s: %w", port.HostPort, port.HostIP, id, runtime.ErrPortTaken)
+					return fmt.Errorf("port %d on %s is already published for %s: %w", port.HostPort, port.HostIP, id, runtime.ErrPortTaken)
 				}
 			}
 		}
@@ -45,9 +45,9 @@ func checkPort(port runtime.PublishedPort) error {
 	address, err := netip.ParseAddr(port.HostIP)
 	switch {
 	case err != nil || !address.Is4():
-		return fmt.Errorf("address %q for a published port: want an IPv4 address of this node: %w", port.HostIP, runtime.ErrInvalid)
+		return fmt.Errorf("publish address %q must be one of this node's IPv4 addresses: %w", port.HostIP, runtime.ErrInvalid)
 	case !isValidPort(port.HostPort) || !isValidPort(port.Container):
-		return fmt.Errorf("published port %d to %d: want 1 to 65535: %w", port.HostPort, port.Container, runtime.ErrInvalid)
+		return fmt.Errorf("ports in mapping %d:%d must be between 1 and 65535: %w", port.HostPort, port.Container, runtime.ErrInvalid)
 	}
 	return nil
 }
@@ -67,11 +67,11 @@ func checkPortFree(ctx context.Context, port runtime.PublishedPort) error {
 	listener, err := config.Listen(ctx, "tcp4", net.JoinHostPort(port.HostIP, strconv.Itoa(port.HostPort)))
 	switch {
 	case errors.Is(err, unix.EADDRINUSE):
-		return fmt.Errorf("a process of this node uses port %d of %s: %w", port.HostPort, port.HostIP, runtime.ErrPortTaken)
+		return fmt.Errorf("another process is listening on port %d on %s: %w", port.HostPort, port.HostIP, runtime.ErrPortTaken)
 	case errors.Is(err, unix.EADDRNOTAVAIL):
-		return fmt.Errorf("this node has no address %s to publish a port on: %w", port.HostIP, runtime.ErrInvalid)
+		return fmt.Errorf("publish address %s isn't assigned to this node: %w", port.HostIP, runtime.ErrInvalid)
 	case err != nil:
-		return fmt.Errorf("port %d of %s: %w", port.HostPort, port.HostIP, err)
+		return fmt.Errorf("check port %d on %s: %w", port.HostPort, port.HostIP, err)
 	}
 	return listener.Close()
 }

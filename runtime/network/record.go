@@ -43,7 +43,7 @@ var validID = regexp.MustCompile(`^[a-zA-Z0-9_.-]{1,76}$`)
 
 func checkID(id string) error {
 	if !validID.MatchString(id) || id == "." || id == ".." {
-		return fmt.Errorf("network id %q: want 1 to 76 letters, digits, dashes, dots and underscores: %w", id, runtime.ErrInvalid)
+		return fmt.Errorf("network ID %q must be 1 to 76 letters, digits, hyphens, dots or underscores: %w", id, runtime.ErrInvalid)
 	}
 	return nil
 }

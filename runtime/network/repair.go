@@ -71,7 +71,7 @@ func (n *Networks) reconnect(ctx context.Context, bridge netlink.Link, records m
 			errs = append(errs, fmt.Errorf("network %s: %w", id, err))
 			continue
 		}
-		missing = append(missing, "interface of "+id)
+		missing = append(missing, "interface for "+id)
 	}
 	return missing, errors.Join(errs...)
 }

@@ -76,13 +76,13 @@ func (n *Networks) addRoCEInterfaces(ctx context.Context, spec runtime.NetworkSp
 		return err
 	})
 	if err != nil {
-		return fmt.Errorf("set the rules for RoCE: %w", err)
+		return fmt.Errorf("apply RoCE rules: %w", err)
 	}
 	address := roceRange(spec).Addr()
 	for i, card := range spec.RoCEInterfaces {
 		address = address.Next()
 		if err := addRoCEInterface(ns, card, rocePrefix+strconv.Itoa(i), address); err != nil {
-			return fmt.Errorf("interface for RoCE on %s (needs IPv6 and the module macvlan): %w", card, err)
+			return fmt.Errorf("create RoCE interface on %s (requires IPv6 and the macvlan kernel module): %w", card, err)
 		}
 	}
 	return nil

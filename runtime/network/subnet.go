@@ -14,6 +14,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"berth/internal/durablefile"
+	"berth/model/message"
 	"berth/runtime"
 )
 
@@ -60,7 +61,7 @@ type usedNetwork struct {
 
 func (u usedNetwork) String() string {
 	if u.route == nil {
-		return u.prefix.Addr().String() + ", a server of the cluster or of DNS"
+		return u.prefix.Addr().String() + " (a cluster or DNS server)"
 	}
 	way := "a route"
 	if link, err := netlink.LinkByIndex(u.route.LinkIndex); err == nil {
@@ -69,7 +70,7 @@ func (u usedNetwork) String() string {
 	if table := u.route.Table; table != unix.RT_TABLE_MAIN && table != unix.RT_TABLE_LOCAL {
 		way += fmt.Sprintf(" (routing table %d)", table)
 	}
-	return fmt.Sprintf("%s, which this node reaches by %s", u.prefix, way)
+	return fmt.Sprintf("%s (reached via %s)", u.prefix, way)
 }
 
 // usedNetworks returns the routes of all routing tables, except for those of the bridge, and then the servers.
@@ -110,7 +111,7 @@ func listIPv4Routes() ([]netlink.Route, error) {
 			return routes, nil
 		}
 		if !errors.Is(err, netlink.ErrDumpInterrupted) || tries == 100 {
-			return nil, fmt.Errorf("read the routes of this node: %w", err)
+			return nil, fmt.Errorf("list routes: %w", err)
 		}
 	}
 }
@@ -146,9 +147,9 @@ func (n *Networks) avoidOverlaps(records map[string]record) ([]usedNetwork, erro
 		return overlaps, nil
 	}
 	if err := errors.Join(os.MkdirAll(filepath.Dir(n.dir), 0o700), durablefile.Write(n.subnetFile(), []byte(subnet.String()+"\n"))); err != nil {
-		return nil, fmt.Errorf("store the containers' new network: %w", err)
+		return nil, fmt.Errorf("save new container subnet: %w", err)
 	}
-	n.log.Warn("the containers get another network", "subnet", subnet, "before", n.subnet, "overlapped_with", overlaps[0].String())
+	n.log.Warn("changed container subnet to avoid an overlap", "subnet", subnet, "before", n.subnet, "overlapped_with", overlaps[0].String())
 	n.setSubnet(subnet)
 	return nil, nil
 }
@@ -166,7 +167,8 @@ func (n *Networks) moveIdleBridge(ctx context.Context, records map[string]record
 }
 
 func (n *Networks) overlapError(with usedNetwork) error {
-	return fmt.Errorf("the containers' network %s overlaps with %s: set network.subnet to one that nothing uses: %w", n.subnet, with, runtime.ErrUnavailable)
+	return message.Errorf("container subnet %s overlaps %s: %w", n.subnet, with, runtime.ErrUnavailable).
+		Advise("Set network.subnet to an unused range")
 }
 
 // checkMainRoutes returns an error if the address of the bridge would hide a route of the main table. The routes of
@@ -193,8 +195,8 @@ func (n *Networks) checkRouteTo(address netip.Addr, bridge netlink.Link) error {
 		return nil // with the sysctl ignore_routes_with_linkdown, the kernel ignores the bridge's route until it has a port
 	}
 	if prefix.Bits() < minNetworkBits {
-		return fmt.Errorf("the packets for containers go to %s: exclude %s from this VPN, or let the VPN permit the local network: %w",
-			usedNetwork{prefix, &route}, n.subnet, runtime.ErrUnavailable)
+		return message.Errorf("container traffic is being routed to %s: %w", usedNetwork{prefix, &route}, runtime.ErrUnavailable).
+			Advise("Exclude %s from the VPN, or allow local network access in its settings", n.subnet)
 	}
 	return n.overlapError(usedNetwork{prefix, &route})
 }
@@ -205,11 +207,11 @@ func (n *Networks) SubnetProblem() string {
 	defer n.mu.Unlock()
 	used, _ := n.usedNetworks() // Attach reports the error
 	if overlaps := overlapping(used, n.subnet); len(overlaps) > 0 {
-		advice := "set network.subnet to one that nothing uses, stop the instances of this node, and restart berthd"
+		advice := "Set network.subnet to an unused range, stop this node's instances, and restart berthd"
 		if free, ok := n.freeSubnet(used); ok {
-			advice = fmt.Sprintf("berthd changes to %s as soon as no container runs on this node", free)
+			advice = fmt.Sprintf("berthd will switch to %s once no containers are running on this node", free)
 		}
-		return fmt.Sprintf("the containers' network %s overlaps with %s: %s", n.subnet, overlaps[0], advice)
+		return fmt.Sprintf("container subnet %s overlaps %s. %s", n.subnet, overlaps[0], advice)
 	}
 	return ""
 }
@@ -222,12 +224,12 @@ func (n *Networks) GangSubnetProblem() string {
 	gangs := runtime.GangSubnet()
 	if n.subnet.Overlaps(gangs) {
 		return fmt.Sprintf(
-			"no gang can start here, because the containers' network %s overlaps with %s, the network of gangs: change network.subnet",
+			"gangs can't start on this node: container subnet %s overlaps gang subnet %s. Change network.subnet",
 			n.subnet, gangs)
 	}
 	if overlaps := overlapping(used, gangs); len(overlaps) > 0 {
-		return fmt.Sprintf("the network of gangs, %s, overlaps with %s: "+
-			"jobs of gangs can't reach other nodes in %[1]s, so move what they need to other addresses", gangs, overlaps[0])
+		return fmt.Sprintf("gang subnet %s overlaps %s, so gang jobs can't reach outside hosts in that range. "+
+			"Move any services they need to other addresses", gangs, overlaps[0])
 	}
 	return ""
 }

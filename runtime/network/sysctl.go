@@ -32,7 +32,7 @@ func (n *Networks) ensureSysctls() (changed []string, err error) {
 			return changed, err
 		}
 		if wrote {
-			changed = append(changed, "kernel setting "+s.name+" = "+s.value)
+			changed = append(changed, "sysctl "+s.name+" = "+s.value)
 		}
 	}
 	return changed, nil

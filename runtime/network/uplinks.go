@@ -27,7 +27,7 @@ func uplinks() ([]string, error) {
 	}
 	routes, err := allRoutes()
 	if err != nil {
-		return nil, fmt.Errorf("read the routes of this node: %w", err)
+		return nil, fmt.Errorf("list routes: %w", err)
 	}
 	indexes := map[int]bool{}
 	for _, link := range links {

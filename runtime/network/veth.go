@@ -50,14 +50,14 @@ func (n *Networks) connect(ctx context.Context, bridge netlink.Link, r record, r
 		veth.PeerName, veth.PeerHardwareAddr, veth.PeerMTU = r.bridgeInterface(), macOf(r.Address), uint32(attrs.MTU) // #nosec G115 -- at most 1500
 		veth.PeerNamespace = netlink.NsFd(int(ns.Fd()))
 		if err := netlink.LinkAdd(veth); err != nil {
-			return fmt.Errorf("make interface %s: %w", attrs.Name, err)
+			return fmt.Errorf("create interface %s: %w", attrs.Name, err)
 		}
 		if outer, err = netlink.LinkByName(attrs.Name); err != nil {
 			return fmt.Errorf("interface %s: %w", attrs.Name, err)
 		}
 	}
 	if err := inNetNS(ns.Name(), func() error { return n.configureInside(bridge, r) }); err != nil {
-		return fmt.Errorf("inside the namespace: %w", err)
+		return fmt.Errorf("configure network namespace: %w", err)
 	}
 	return n.attachToBridge(bridge, outer, r.Address)
 }
@@ -93,7 +93,7 @@ func (n *Networks) forgetNeighbour(address netip.Addr) error {
 		return err
 	}
 	if err := netlink.NeighDel(neighbour(bridge, address)); err != nil && !errors.Is(err, unix.ENOENT) {
-		return fmt.Errorf("remove %s from the neighbours of %s: %w", address, n.bridge, err)
+		return fmt.Errorf("remove neighbor %s from %s: %w", address, n.bridge, err)
 	}
 	return nil
 }
@@ -109,7 +109,7 @@ func (n *Networks) configureInside(bridge netlink.Link, r record) error {
 		return fmt.Errorf("interface %s: %w", name, err)
 	}
 	if err := netlink.LinkSetUp(link); err != nil {
-		return fmt.Errorf("set %s up: %w", name, err)
+		return fmt.Errorf("bring up %s: %w", name, err)
 	}
 	if r.Spec.Gang == nil {
 		err = netlink.AddrReplace(link, &netlink.Addr{IPNet: singleAddressNetwork(r.Address)})
@@ -119,7 +119,7 @@ func (n *Networks) configureInside(bridge netlink.Link, r record) error {
 		err = netlink.NeighSet(gateway)
 	}
 	if err != nil {
-		return fmt.Errorf("configure %s for the address %s: %w", name, r.Address, err)
+		return fmt.Errorf("configure %s with address %s: %w", name, r.Address, err)
 	}
 	index := link.Attrs().Index
 	for _, route := range []netlink.Route{

@@ -37,11 +37,11 @@ type device struct {
 // network cards support RoCE too. The error says why containers can use no device, and what to do.
 func (h Host) Find() (runtime.RDMA, error) {
 	if h.read("sys/module/ib_core/parameters/netns_mode") == "N" {
-		return runtime.RDMA{}, errors.New("the kernel hides the RDMA devices from containers: remove the option netns_mode=0 of the module ib_core, and reboot")
+		return runtime.RDMA{}, errors.New("RDMA devices are hidden from containers. Remove netns_mode=0 from the ib_core module options and reboot")
 	}
 	devices := h.activeDevices()
 	if len(devices) == 0 {
-		return runtime.RDMA{}, errors.New("no RDMA device has an active port: check rdma link, the module ib_uverbs, and [rdma] devices")
+		return runtime.RDMA{}, errors.New("no RDMA device has an active port. Check the output of rdma link, the ib_uverbs module, and the rdma.devices setting")
 	}
 	hasInfiniBand := slices.ContainsFunc(devices, func(d device) bool { return !d.isRoCE })
 	found := runtime.RDMA{IsRoCE: !hasInfiniBand}
@@ -101,7 +101,7 @@ func (h Host) node(name string) (gpu.DeviceNode, error) {
 		return gpu.DeviceNode{}, fmt.Errorf("device node %s: %w", path, err)
 	}
 	if stat.Mode&unix.S_IFMT != unix.S_IFCHR {
-		return gpu.DeviceNode{}, fmt.Errorf("%s isn't a character device: check the rules of udev", path)
+		return gpu.DeviceNode{}, fmt.Errorf("%s isn't a character device. Check the udev rules", path)
 	}
 	return gpu.DeviceNode{Path: path, Major: int64(unix.Major(stat.Rdev)), Minor: int64(unix.Minor(stat.Rdev))}, nil
 }

@@ -75,7 +75,7 @@ func (f *Fake) program(id string, spec process.ExecSpec) (program Program, ended
 	c := f.containers[id]
 	switch {
 	case len(spec.Command) == 0:
-		return nil, nil, fmt.Errorf("%w: no command", runtime.ErrInvalid)
+		return nil, nil, fmt.Errorf("%w: no command specified", runtime.ErrInvalid)
 	case c == nil:
 		return nil, nil, runtime.ErrNotFound
 	case c.State != runtime.StateRunning:
@@ -85,10 +85,10 @@ func (f *Fake) program(id string, spec process.ExecSpec) (program Program, ended
 		program = suitePrograms[strings.Join(spec.Command, " ")]
 	}
 	if program == nil {
-		return nil, nil, fmt.Errorf("%w: cannot run the command: %q: %w", runtime.ErrInvalid, spec.Command[0], errNoCommand)
+		return nil, nil, fmt.Errorf("%w: can't run command: %q: %w", runtime.ErrInvalid, spec.Command[0], errNoCommand)
 	}
 	if spec.Dir == noDir {
-		return nil, nil, fmt.Errorf("%w: no directory %s", runtime.ErrInvalid, spec.Dir)
+		return nil, nil, fmt.Errorf("%w: directory %s not found", runtime.ErrInvalid, spec.Dir)
 	}
 	return program, c.ended, nil
 }

@@ -162,7 +162,7 @@ func (b blobs) store(known digest.Digest, _ int64, content io.Reader) error {
 	}
 	found := digest.FromBytes(blob)
 	if known != "" && known != found {
-		return fmt.Errorf("%w: blob %s is damaged", runtime.ErrInvalid, known)
+		return fmt.Errorf("%w: archive blob %s is corrupt", runtime.ErrInvalid, known)
 	}
 	b[found] = blob
 	return nil

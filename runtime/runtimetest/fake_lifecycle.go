@@ -26,7 +26,7 @@ func (f *Fake) Create(ctx context.Context, spec runtime.Spec) (runtime.Created, 
 	image, ok := f.images[spec.Image]
 	switch {
 	case spec.ID == "" || strings.ContainsAny(spec.ID, "/ "):
-		return runtime.Created{}, fmt.Errorf("container id %q: %w", spec.ID, runtime.ErrInvalid)
+		return runtime.Created{}, fmt.Errorf("container ID %q: %w", spec.ID, runtime.ErrInvalid)
 	case f.containers[spec.ID] != nil:
 		return runtime.Created{}, fmt.Errorf("container %s: %w", spec.ID, runtime.ErrExists)
 	case !ok:
@@ -67,7 +67,7 @@ func (f *Fake) Start(ctx context.Context, id string) (runtime.Process, error) {
 		return runtime.Process{}, fmt.Errorf("container %s: %w", id, runtime.ErrNotFound)
 	}
 	if c.State != runtime.StateCreated {
-		return runtime.Process{}, fmt.Errorf("container %s was started before", id)
+		return runtime.Process{}, fmt.Errorf("container %s was already started", id)
 	}
 	c.State = runtime.StateRunning
 	process := runtime.Process{Pid: c.Pid, StartedAt: time.Now().UTC()}
@@ -152,7 +152,7 @@ func (f *Fake) Kill(ctx context.Context, id string) error {
 	}
 	f.mu.Unlock()
 	<-ctx.Done()
-	return fmt.Errorf("container %s still has a process after SIGKILL: %w", id, context.Cause(ctx))
+	return fmt.Errorf("container %s is still running after SIGKILL: %w", id, context.Cause(ctx))
 }
 
 // Freeze implements runtime.Runtime. IsFrozen returns the result.
@@ -248,7 +248,7 @@ func (f *Fake) Delete(ctx context.Context, id string) error {
 	}
 	switch c.State {
 	case runtime.StateRunning:
-		return fmt.Errorf("container %s runs: %w", id, runtime.ErrInUse)
+		return fmt.Errorf("can't delete running container %s: %w", id, runtime.ErrInUse)
 	case runtime.StateCreated:
 		c.finish(runtime.Exit{Known: true, Code: 128 + int(unix.SIGKILL)}) // ends pending calls of Wait
 	}

@@ -144,7 +144,7 @@ func (f *FakeNetworks) Attach(ctx context.Context, spec runtime.NetworkSpec) (ru
 
 func (f *FakeNetworks) check(spec runtime.NetworkSpec) error {
 	if spec.ID == "" || len(spec.ID) > 76 || strings.Trim(spec.ID, ".") == "" || strings.ContainsAny(spec.ID, "/ \n") {
-		return fmt.Errorf("network id %q: %w", spec.ID, runtime.ErrInvalid)
+		return fmt.Errorf("network ID %q: %w", spec.ID, runtime.ErrInvalid)
 	}
 	for i, port := range spec.Ports {
 		address, err := netip.ParseAddr(port.HostIP)
@@ -157,7 +157,7 @@ func (f *FakeNetworks) check(spec runtime.NetworkSpec) error {
 		}
 		for id, other := range f.attached {
 			if id != spec.ID && slices.ContainsFunc(other.spec.Ports, func(p runtime.PublishedPort) bool { return p.HostPort == port.HostPort }) {
-				return fmt.Errorf("port %d, of %s: %w", port.HostPort, id, runtime.ErrPortTaken)
+				return fmt.Errorf("port %d is already published for %s: %w", port.HostPort, id, runtime.ErrPortTaken)
 			}
 		}
 	}
@@ -258,7 +258,7 @@ func (f *FakeNetworks) PingGang(ctx context.Context, id string, _ time.Duration)
 	defer f.mu.Unlock()
 	gang := f.attached[id].spec.Gang
 	if gang == nil {
-		return nil, fmt.Errorf("gang of network %s: %w", id, runtime.ErrNotFound)
+		return nil, fmt.Errorf("look up gang for network %s: %w", id, runtime.ErrNotFound)
 	}
 	return slices.DeleteFunc(slices.Clone(f.silent), func(rank int) bool { return rank == gang.Rank || rank >= len(gang.Members) }), nil
 }

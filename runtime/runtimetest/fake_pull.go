@@ -96,7 +96,7 @@ func (f *Fake) Pull(ctx context.Context, source runtime.ImageSource, progress fu
 	}
 	found, err := f.find(ctx, source)
 	if err == nil && found.Architecture != "" {
-		err = fmt.Errorf("%w: image %s is made for %s", runtime.ErrPlatform, source.Reference, found.Architecture)
+		err = fmt.Errorf("%w: image %s is built for %s", runtime.ErrPlatform, source.Reference, found.Architecture)
 	}
 	if err != nil {
 		return runtime.Image{}, err
@@ -104,7 +104,7 @@ func (f *Fake) Pull(ctx context.Context, source runtime.ImageSource, progress fu
 	reached := oci.PullProgress{Reference: source.Reference, DoneBytes: remoteSize / 2, TotalBytes: remoteSize, Layers: 2, LayersDone: 1}
 	progress(reached)
 	if err = f.enter(ctx, "Unpack"); err == nil && found.Damaged {
-		err = fmt.Errorf("%w: image %s: a layer isn't what its digest says", runtime.ErrInvalid, source.Reference)
+		err = fmt.Errorf("%w: image %s: layer doesn't match its digest", runtime.ErrInvalid, source.Reference)
 	}
 	if err != nil {
 		progress(reached)
@@ -166,7 +166,7 @@ func (f *Fake) ask(source runtime.ImageSource) (remote, error) {
 	}
 	host, _, _ := strings.Cut(name, "/")
 	if name == "" || strings.ContainsAny(name, " ?") || strings.ToLower(name) != name {
-		return remote{}, fmt.Errorf("%w: %q can't be an image", runtime.ErrInvalid, source.Reference)
+		return remote{}, fmt.Errorf("%w: bad image name %q", runtime.ErrInvalid, source.Reference)
 	}
 	if !f.allows(host) {
 		return remote{}, fmt.Errorf("%w: registry %s isn't allowed", runtime.ErrDenied, host)
@@ -178,14 +178,14 @@ func (f *Fake) ask(source runtime.ImageSource) (remote, error) {
 			continue
 		}
 		if offered.Username != source.Username || offered.Password != source.Password {
-			return remote{}, fmt.Errorf("%w: registry %s wants another login", runtime.ErrDenied, host)
+			return remote{}, fmt.Errorf("%w: registry %s rejected the credentials", runtime.ErrDenied, host)
 		}
 		if pinned == "" || pinned == offered.digest {
 			return offered, nil
 		}
 	}
 	if !known {
-		return remote{}, fmt.Errorf("%w: nothing answers at %s", runtime.ErrRegistry, host)
+		return remote{}, fmt.Errorf("%w: %s is unreachable", runtime.ErrRegistry, host)
 	}
 	return remote{}, fmt.Errorf("%w: registry %s has no image %s", runtime.ErrNotFound, host, source.Reference)
 }

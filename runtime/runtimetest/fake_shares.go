@@ -22,7 +22,7 @@ func (f *Fake) CheckShare(dir string, _ bool) (runtime.ShareInfo, error) {
 	check := f.shares[dir]
 	f.mu.Unlock()
 	if check == nil {
-		return runtime.ShareInfo{}, errors.New("its directory doesn't exist")
+		return runtime.ShareInfo{}, errors.New("directory doesn't exist")
 	}
 	return check()
 }

@@ -29,7 +29,7 @@ func (c *Chown) Continue(ctx context.Context, parent *os.File, name string) erro
 		err = ErrIncomplete
 	}
 	if err != nil {
-		return fmt.Errorf("change the owner of %s/%s: %w", parent.Name(), name, err)
+		return fmt.Errorf("chown %s/%s: %w", parent.Name(), name, err)
 	}
 	return nil
 }

@@ -21,7 +21,7 @@ const maxDuration = 10 * time.Second
 
 // ErrIncomplete reports that RemoveAll or Chown.Continue has reached its time limit before the last file. The next call
 // continues.
-var ErrIncomplete = errors.New("there are very many files, and only a part is done yet")
+var ErrIncomplete = errors.New("still in progress (large number of files)")
 
 // RemoveAll deletes the entry name of a directory, with all files below it. A missing entry is not an
 // error. RemoveAll needs the same memory and the same number of open files for every tree, and follows

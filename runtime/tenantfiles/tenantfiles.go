@@ -35,7 +35,7 @@ func Resolve(root, name string, mounts ...string) (string, error) {
 // MountError says that a path leads to or through a mount.
 type MountError struct{ Mount string }
 
-func (e *MountError) Error() string { return "the path leads to " + e.Mount }
+func (e *MountError) Error() string { return "path resolves to " + e.Mount }
 
 // mountedFiles is a securejoin.VFS for the files below root that returns a MountError at each mount point. The
 // container sees the mounted files there, so the hidden files below root would resolve a path wrongly.
@@ -98,7 +98,7 @@ func ReadFile(root, name string, limit int64) ([]byte, error) {
 		return nil, err
 	}
 	if int64(len(content)) > limit {
-		return nil, fmt.Errorf("%s has more than %d bytes", name, limit)
+		return nil, fmt.Errorf("%s is too large (max %d bytes)", name, limit)
 	}
 	return content, nil
 }

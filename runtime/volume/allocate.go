@@ -35,13 +35,13 @@ func (v *Volumes) reserveSpace(id string, image *os.File, size int64) error {
 		return err
 	}
 	if free/mebibyte-missing < v.reserveMiB {
-		return fmt.Errorf("the volume needs %s more, but the disk of %s has only %s free, and %s must stay free: %w",
+		return fmt.Errorf("volume needs %s more, but %s has only %s free (%s reserved): %w",
 			words.Size(missing), v.dir, words.Bytes(free), words.Size(v.reserveMiB), runtime.ErrNoSpace)
 	}
 	err = unix.Fallocate(int(image.Fd()), unix.FALLOC_FL_KEEP_SIZE, 0, size)
 	switch {
 	case errors.Is(err, unix.EOPNOTSUPP):
-		v.log.Warn("the node's file system can't reserve space for the volume: containers are frozen when the node's disk is full", "volume", id)
+		v.log.Warn("filesystem can't preallocate volume space; containers will be frozen if the disk fills up", "volume", id)
 	case errors.Is(err, unix.ENOSPC):
 		err = fmt.Errorf("reserve %s: %w: %w", words.Size(missing), err, runtime.ErrNoSpace)
 		return errors.Join(err, image.Truncate(stat.Size)) // frees the space after the end of the image

@@ -105,7 +105,7 @@ func (v *Volumes) writeChunk(part *os.File, c chunk) error {
 		return err
 	}
 	if reserve := max(v.reserveMiB*mebibyte, min(maxFillReserve, total/10)); free-chunks.Size < reserve {
-		return fmt.Errorf("the disk of %s is full, because %s must stay free: %w", v.dir, words.Bytes(reserve), runtime.ErrNoSpace)
+		return fmt.Errorf("%s is full (%s must stay free): %w", v.dir, words.Bytes(reserve), runtime.ErrNoSpace)
 	}
 	_, err = part.WriteAt(c.data, c.index*chunks.Size)
 	return err

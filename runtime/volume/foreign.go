@@ -32,7 +32,7 @@ var superblockRules = []struct {
 	{"features", 0x64, 1, 0x46b, 0},
 	{"block size", 0x18, 2, 2, 0},
 	{"group size", 0x20, 2, 32768, 0},
-	{"reaction to errors", 0x3c, 1, 2, 0}, // not a panic of the host
+	{"error behavior", 0x3c, 1, 2, 0}, // not a panic of the host
 	{"operating system", 0x48, 1, 0, 0},
 	{"revision", 0x4c, 1, 1, 0},
 	{"first inode", 0x54, 1, 11, 0},
@@ -62,7 +62,7 @@ func checkForeignImage(ctx context.Context, image *os.File) error {
 	if err == nil || ctx.Err() != nil || errors.Is(err, errNoTool) {
 		return cmp.Or(context.Cause(ctx), err)
 	}
-	return fmt.Errorf("the received file system is refused: %w: %w", err, runtime.ErrCorrupt)
+	return fmt.Errorf("rejected incoming filesystem: %w: %w", err, runtime.ErrCorrupt)
 }
 
 // checkAfter lets e2fsck change an image, and then checks all of the result: a journal can replace even the superblock.
@@ -76,7 +76,7 @@ func checkAfter(ctx context.Context, image *os.File, options ...string) error {
 	const features, needsRecovery = 0x60, 0x4
 	super, err := readSuperblock(image)
 	if err == nil && (super.hasErrors || super.raw[features]&needsRecovery != 0) {
-		return errors.New("it has errors or an unfinished journal")
+		return errors.New("filesystem has errors or needs journal recovery")
 	}
 	return err
 }
@@ -89,18 +89,18 @@ func checkSuperblock(image *os.File) error {
 	for _, rule := range superblockRules {
 		for i := range rule.words {
 			if got := binary.LittleEndian.Uint32(super.raw[rule.offset+4*i:]); got&^rule.ignored != rule.want {
-				return fmt.Errorf("it differs from berth's file systems in its %s (%#x, not %#x)", rule.name, got, rule.want)
+				return fmt.Errorf("unexpected %s in superblock (got %#x, expected %#x)", rule.name, got, rule.want)
 			}
 		}
 	}
 	id := super.raw[0x68:]
 	device, err := os.Readlink(fmt.Sprintf("%s/%x-%x-%x-%x-%x", uuidLinks, id[:4], id[4:6], id[6:8], id[8:10], id[10:16]))
 	if err == nil && !strings.HasPrefix(filepath.Base(device), "loop") {
-		return errors.New("it has the UUID of a disk of this node")
+		return errors.New("filesystem UUID conflicts with a disk on this node")
 	}
 	info, err := image.Stat()
 	if err == nil && (super.bytes <= 0 || super.bytes > info.Size()) {
-		return errors.New("it is larger than its file")
+		return errors.New("filesystem is larger than its image file")
 	}
 	return err
 }
@@ -114,7 +114,7 @@ func setID(image *os.File, id string) error {
 	defer device.Close()
 	mount, err := mountDetached(device)
 	if err != nil {
-		return fmt.Errorf("mount the received file system: %w", err)
+		return fmt.Errorf("mount incoming filesystem: %w", err)
 	}
 	defer unix.Close(mount)
 	path := fmt.Sprintf("/proc/self/fd/%d", mount)

@@ -22,7 +22,7 @@ var copyOnWriteTypes = []int64{unix.BTRFS_SUPER_MAGIC, 0x2fc12fc1 /* ZFS */, 0xc
 func (v *Volumes) ReservesSpace() (bool, error) {
 	var disk unix.Statfs_t
 	if err := unix.Statfs(v.dir, &disk); err != nil {
-		return false, fmt.Errorf("file system of %s: %w", v.dir, err)
+		return false, fmt.Errorf("statfs %s: %w", v.dir, err)
 	}
 	// Thin volumes are sparse files, for which no space is reserved.
 	if v.thin || slices.Contains(copyOnWriteTypes, int64(disk.Type)) { //nolint:unconvert // the type depends on the architecture
@@ -47,7 +47,7 @@ func (v *Volumes) FreeSpace() (free, total int64, err error) { return diskSpace(
 func diskSpace(dir string) (free, total int64, err error) {
 	var disk unix.Statfs_t
 	if err := unix.Statfs(dir, &disk); err != nil {
-		return 0, 0, fmt.Errorf("free space of %s: %w", dir, err)
+		return 0, 0, fmt.Errorf("check free space on %s: %w", dir, err)
 	}
 	return int64(disk.Bavail) * disk.Bsize, int64(disk.Blocks) * disk.Bsize, nil
 }
@@ -60,9 +60,9 @@ func (v *Volumes) checkFreeSpace(sizeMiB int64) error {
 	case err != nil:
 		return err
 	case sizeMiB > total/mebibyte:
-		return fmt.Errorf("the volume needs %s, but the disk of %s has only %s: %w", words.Size(sizeMiB), v.dir, words.Bytes(total), runtime.ErrNoSpace)
+		return fmt.Errorf("volume needs %s, but the disk at %s is only %s: %w", words.Size(sizeMiB), v.dir, words.Bytes(total), runtime.ErrNoSpace)
 	case free/mebibyte < v.reserveMiB:
-		return fmt.Errorf("the disk of %s has only %s free, and %s must stay free: %w", v.dir, words.Bytes(free), words.Size(v.reserveMiB), runtime.ErrNoSpace)
+		return fmt.Errorf("%s has only %s free (minimum %s): %w", v.dir, words.Bytes(free), words.Size(v.reserveMiB), runtime.ErrNoSpace)
 	}
 	return nil
 }

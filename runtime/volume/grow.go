@@ -19,7 +19,7 @@ const maxUnusedTail = 8 * mebibyte
 
 // errResizeDenied reports that the kernel doesn't allow this process to resize a mounted file
 // system.
-var errResizeDenied = errors.New("this process isn't allowed to resize a mounted file system")
+var errResizeDenied = errors.New("no permission to resize a mounted filesystem")
 
 // grow enlarges a mounted volume to the size in spec: first the image file, then the loop device, then the file system.
 // grow also completes a growth that a crash has interrupted. A power failure does no damage, because the kernel grows a
@@ -48,7 +48,7 @@ func (v *Volumes) grow(spec runtime.VolumeSpec, image *os.File, device *loopDevi
 	if err := resizeMounted(v.mountPath(spec.ID), want); err != nil {
 		return fmt.Errorf("grow to %s: %w", words.Bytes(want), err)
 	}
-	v.log.Info("grew a volume", "volume", spec.ID, "size_mib", want/mebibyte)
+	v.log.Info("expanded volume", "volume", spec.ID, "size_mib", want/mebibyte)
 	return nil
 }
 
@@ -57,7 +57,7 @@ func (v *Volumes) grow(spec runtime.VolumeSpec, image *os.File, device *loopDevi
 // containers: the kernel lets only processes with CAP_SYS_RESOURCE resize a mounted file system.
 func (v *Volumes) growUnmounted(ctx context.Context, id string, image *os.File) error {
 	if err := v.unmount(ctx, id); err != nil {
-		return fmt.Errorf("unmount the volume to grow it: %w", err)
+		return fmt.Errorf("unmount volume for resize: %w", err)
 	}
 	if err := runE2fsck(image); err != nil { // resize2fs requires a check before
 		return err
@@ -66,7 +66,7 @@ func (v *Volumes) growUnmounted(ctx context.Context, id string, image *os.File) 
 	if err := (tool{name: "resize2fs"}).run(context.Background(), image); err != nil {
 		return fmt.Errorf("grow: %w", markNoSpace(err))
 	}
-	v.log.Info("grew a volume while unmounted", "volume", id)
+	v.log.Info("expanded volume offline", "volume", id)
 	return nil
 }
 
@@ -108,6 +108,6 @@ func resizeMounted(mountPoint string, size int64) error {
 	case unix.EPERM:
 		return errResizeDenied
 	default:
-		return markNoSpace(os.NewSyscallError("resize the file system", errno))
+		return markNoSpace(os.NewSyscallError("resize filesystem", errno))
 	}
 }

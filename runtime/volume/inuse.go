@@ -52,7 +52,7 @@ func findDeviceInUse(image *os.File) (*loopDevice, error) {
 func (d *loopDevice) describeUser() string {
 	var stat unix.Stat_t
 	if err := unix.Fstat(int(d.Fd()), &stat); err != nil {
-		return "the file system is still mounted"
+		return "the filesystem is still mounted"
 	}
 	number := fmt.Sprintf(" %d:%d ", unix.Major(stat.Rdev), unix.Minor(stat.Rdev))
 	processes, _ := filepath.Glob("/proc/[0-9]*")
@@ -62,9 +62,9 @@ func (d *loopDevice) describeUser() string {
 			continue
 		}
 		name, _ := os.ReadFile(filepath.Join(process, "comm"))
-		return fmt.Sprintf("process %s (%s) still uses the file system", filepath.Base(process), strings.TrimSpace(string(name)))
+		return fmt.Sprintf("process %s (%s) is still using the filesystem", filepath.Base(process), strings.TrimSpace(string(name)))
 	}
-	return "another process still uses the file system"
+	return "another process is still using the filesystem"
 }
 
 // hasOpenFile reports whether a process has an open file or its working directory on a device. The

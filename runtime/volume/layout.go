@@ -47,7 +47,7 @@ func checkLayout(top string) error {
 		}
 	}
 	if err != nil {
-		return fmt.Errorf("the volume has files that berth hasn't made: %w: %w", err, runtime.ErrCorrupt)
+		return fmt.Errorf("unexpected files in volume: %w: %w", err, runtime.ErrCorrupt)
 	}
 	return nil
 }
@@ -67,7 +67,7 @@ func checkDir(top, name string) error {
 	}
 	// The kernel could find one entry now and the other one later.
 	if len(slices.Compact(slices.Sorted(slices.Values(names)))) < len(names) {
-		return fmt.Errorf("%q has two entries with the same name", name)
+		return fmt.Errorf("%q has duplicate entries", name)
 	}
 	for i := range names {
 		names[i] = path.Join(name, names[i])
@@ -87,11 +87,11 @@ func checkEntries(top string, names []string) error {
 		case !isDir && slices.Contains(layoutDirs, name):
 			return fmt.Errorf("%q isn't a directory", name)
 		case !isDir && (stat.Mode&unix.S_IFMT != unix.S_IFREG || stat.Nlink != 1):
-			return fmt.Errorf("%q is a link, a pipe or a device", name)
+			return fmt.Errorf("%q is a link, pipe or device", name)
 		case slices.Contains(layoutFiles, name) && (isDir || stat.Size > maxLayoutFileBytes):
-			return fmt.Errorf("%q isn't a small file", name)
+			return fmt.Errorf("%q is too large or isn't a file", name)
 		case stat.Attributes&(unix.STATX_ATTR_IMMUTABLE|unix.STATX_ATTR_APPEND|unix.STATX_ATTR_ENCRYPTED|unix.STATX_ATTR_VERITY) != 0:
-			return fmt.Errorf("%q is protected from changes", name)
+			return fmt.Errorf("%q is immutable or otherwise write-protected", name)
 		}
 	}
 	return nil

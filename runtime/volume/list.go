@@ -21,7 +21,7 @@ func (v *Volumes) List(ctx context.Context) ([]runtime.Volume, error) {
 	}
 	entries, err := fs.ReadDir(v.images.FS(), ".")
 	if err != nil {
-		return nil, fmt.Errorf("list the volumes in %s: %w", v.dir, err)
+		return nil, fmt.Errorf("list volumes in %s: %w", v.dir, err)
 	}
 	mounted, err := v.findMounts()
 	if err != nil {

@@ -8,6 +8,8 @@ import (
 	"path/filepath"
 
 	"golang.org/x/sys/unix"
+
+	"berth/model/message"
 )
 
 // Device numbers of Linux; see Documentation/admin-guide/devices.txt of the kernel.
@@ -27,13 +29,13 @@ type loopDevice struct {
 func attachLoop(image *os.File) (*loopDevice, error) {
 	control, err := openDeviceNode("/dev/loop-control", unix.S_IFCHR, unix.Mkdev(miscMajor, loopControlMinor))
 	if err != nil {
-		return nil, fmt.Errorf("loop devices can't be used: load the kernel module loop, and run this program as root: %w", err)
+		return nil, message.Errorf("can't use loop devices: %w", err).Advise("Load the loop kernel module and run berthd as root")
 	}
 	defer control.Close()
 	for range 64 {
 		number, err := unix.IoctlRetInt(int(control.Fd()), unix.LOOP_CTL_GET_FREE)
 		if err != nil {
-			return nil, fmt.Errorf("find a free loop device: %w", err)
+			return nil, fmt.Errorf("find free loop device: %w", err)
 		}
 		device, err := openLoop(number)
 		if err != nil {
@@ -48,7 +50,7 @@ func attachLoop(image *os.File) (*loopDevice, error) {
 			return nil, fmt.Errorf("attach %s to %s: %w", image.Name(), device.Name(), err)
 		}
 	}
-	return nil, fmt.Errorf("attach %s: other processes have taken each free loop device first", image.Name())
+	return nil, fmt.Errorf("attach %s: other processes claimed every free loop device", image.Name())
 }
 
 // configureLoop attaches an image to a free device and sets the options of the device. Kernels
@@ -93,11 +95,11 @@ func (d *loopDevice) isBackedBy(image *os.File) (bool, error) {
 		return false, nil // the device has no backing file
 	}
 	if err != nil {
-		return false, fmt.Errorf("status of %s: %w", d.Name(), err)
+		return false, fmt.Errorf("get status of %s: %w", d.Name(), err)
 	}
 	var stat unix.Stat_t
 	if err := unix.Fstat(int(image.Fd()), &stat); err != nil {
-		return false, fmt.Errorf("stat of %s: %w", image.Name(), err)
+		return false, fmt.Errorf("stat %s: %w", image.Name(), err)
 	}
 	return status.Device == stat.Dev && status.Inode == stat.Ino, nil
 }
@@ -137,7 +139,7 @@ func openDeviceNode(path string, kind uint32, device uint64) (*os.File, error) {
 		return file, err
 	}
 	if err := unix.Mknod(path, kind|0o600, int(device)); err != nil && !errors.Is(err, unix.EEXIST) {
-		return nil, fmt.Errorf("create the device node %s: %w", path, err)
+		return nil, fmt.Errorf("create device node %s: %w", path, err)
 	}
 	return os.OpenFile(path, os.O_RDWR|unix.O_CLOEXEC, 0)
 }

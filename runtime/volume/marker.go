@@ -23,22 +23,22 @@ func checkMarker(path, id string) error {
 	// The flags are for a wrong marker, which may be a symbolic link or a named pipe.
 	marker, err := os.OpenFile(filepath.Join(path, markerName), os.O_RDONLY|unix.O_NOFOLLOW|unix.O_NONBLOCK, 0)
 	if err != nil {
-		return fmt.Errorf("the file system at %s isn't a volume of berth: %w: %w", path, err, runtime.ErrCorrupt)
+		return fmt.Errorf("filesystem at %s isn't a berth volume: %w: %w", path, err, runtime.ErrCorrupt)
 	}
 	defer marker.Close()
 	var stat unix.Stat_t
 	if err := unix.Fstat(int(marker.Fd()), &stat); err != nil {
-		return fmt.Errorf("stat of %s: %w", marker.Name(), err)
+		return fmt.Errorf("stat %s: %w", marker.Name(), err)
 	}
 	if stat.Mode&unix.S_IFMT != unix.S_IFREG || stat.Uid != 0 {
-		return fmt.Errorf("%s isn't a regular file of root: %w", marker.Name(), runtime.ErrCorrupt)
+		return fmt.Errorf("%s isn't a regular file owned by root: %w", marker.Name(), runtime.ErrCorrupt)
 	}
 	raw, err := io.ReadAll(io.LimitReader(marker, maxIDLength+2))
 	if err != nil {
 		return fmt.Errorf("read %s: %w: %w", marker.Name(), err, runtime.ErrCorrupt)
 	}
 	if found := strings.TrimSuffix(string(raw), "\n"); found != id {
-		return fmt.Errorf("the file system at %s is volume %q, not volume %s: %w", path, found, id, runtime.ErrCorrupt)
+		return fmt.Errorf("filesystem at %s is volume %q, expected %s: %w", path, found, id, runtime.ErrCorrupt)
 	}
 	return nil
 }
@@ -48,7 +48,7 @@ func checkMarker(path, id string) error {
 func rewriteMarker(path, id string) error {
 	marker, err := os.OpenFile(filepath.Join(path, markerName), os.O_WRONLY|unix.O_NOFOLLOW, 0)
 	if err != nil {
-		return fmt.Errorf("the file system isn't a volume of berth: %w: %w", err, runtime.ErrCorrupt)
+		return fmt.Errorf("filesystem isn't a berth volume: %w: %w", err, runtime.ErrCorrupt)
 	}
 	n, err := marker.WriteString(id + "\n")
 	return errors.Join(err, marker.Truncate(int64(n)), marker.Sync(), marker.Close())

@@ -10,6 +10,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"berth/internal/words"
+	"berth/model/message"
 	"berth/runtime"
 )
 
@@ -25,7 +26,7 @@ func (v *Volumes) Mount(ctx context.Context, spec runtime.VolumeSpec) (string, e
 // error, a volume that wasn't mounted before is unmounted again, and a new image is deleted.
 func (v *Volumes) mount(ctx context.Context, spec runtime.VolumeSpec) error {
 	if spec.SizeMiB < minSizeMiB {
-		return fmt.Errorf("the size is %s, but must be at least %s: %w", words.Size(spec.SizeMiB), words.Size(minSizeMiB), runtime.ErrInvalid)
+		return fmt.Errorf("size %s is below the minimum of %s: %w", words.Size(spec.SizeMiB), words.Size(minSizeMiB), runtime.ErrInvalid)
 	}
 	v.endSend(spec.ID)
 	image, isNew, err := v.openImage(ctx, spec)
@@ -91,13 +92,13 @@ func (v *Volumes) openImage(ctx context.Context, spec runtime.VolumeSpec) (image
 		return nil, false, err
 	}
 	if mounted != nil {
-		return nil, false, fmt.Errorf("the image file was deleted while the volume was mounted: copy the files that you need from %s, "+
-			"then delete the volume: %w", v.mountPath(spec.ID), runtime.ErrCorrupt)
+		return nil, false, message.Errorf("image file was deleted while the volume was mounted: %w", runtime.ErrCorrupt).
+			Advise("Copy any files you need from %s, then delete the volume", v.mountPath(spec.ID))
 	}
 	if err := v.createVolume(ctx, spec); err != nil {
 		return nil, false, fmt.Errorf("create: %w", err)
 	}
-	v.log.Info("created a volume", "volume", spec.ID, "size_mib", spec.SizeMiB)
+	v.log.Info("created volume", "volume", spec.ID, "size_mib", spec.SizeMiB)
 	image, err = v.images.OpenFile(name, os.O_RDWR, 0)
 	return image, true, err
 }
@@ -126,12 +127,12 @@ func (v *Volumes) reuseMount(ctx context.Context, id string, image *os.File) (*l
 			return nil, err
 		}
 		if isVolume {
-			v.log.Warn("a volume is read-only after an error of its file system; the volume is unmounted for a repair", "volume", id)
+			v.log.Warn("volume is read-only after a filesystem error; unmounting for repair", "volume", id)
 			return nil, ignoreInUse(v.unmount(ctx, id))
 		}
 	}
-	return nil, fmt.Errorf("another file system (%s from %s) is mounted at %s: unmount the other file system: %w",
-		mounted.FSType, mounted.Source, v.mountPath(id), runtime.ErrCorrupt)
+	return nil, message.Errorf("another filesystem (%s from %s) is mounted at %s: %w",
+		mounted.FSType, mounted.Source, v.mountPath(id), runtime.ErrCorrupt).Advise("Unmount it first")
 }
 
 // attachAndMount mounts an image through a free loop device.
@@ -151,7 +152,7 @@ func (v *Volumes) mountDevice(id string, device *loopDevice) (*loopDevice, error
 	}
 	device.Close()
 	if errors.Is(err, unix.ENODEV) {
-		return nil, errors.New("the kernel doesn't support ext4: load the kernel module ext4")
+		return nil, message.Errorf("kernel doesn't support ext4").Advise("Load the ext4 kernel module")
 	}
 	return nil, &os.PathError{Op: "mount", Path: device.Name() + " on " + v.mountPath(id), Err: err}
 }
@@ -168,8 +169,8 @@ func (v *Volumes) makeMountPoint(id string) error {
 		return err
 	}
 	if len(entries) > 0 {
-		return fmt.Errorf("%s has files (%s, …) that were written while the volume wasn't mounted: "+
-			"move the files to another directory: %w", v.mountPath(id), entries[0].Name(), runtime.ErrCorrupt)
+		return message.Errorf("mount point %s isn't empty (found %s): %w", v.mountPath(id), entries[0].Name(), runtime.ErrCorrupt).
+			Advise("These files were written while the volume was unmounted. Move them somewhere else")
 	}
 	return nil
 }

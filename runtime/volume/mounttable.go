@@ -18,7 +18,7 @@ func (v *Volumes) findMounts() (map[string]*mountinfo.Info, error) {
 		return filepath.Dir(m.Mountpoint) != dir, false
 	})
 	if err != nil {
-		return nil, fmt.Errorf("read the mount table: %w", err)
+		return nil, fmt.Errorf("read mount table: %w", err)
 	}
 	byID := map[string]*mountinfo.Info{}
 	for _, m := range mounts {

@@ -91,7 +91,7 @@ func (v *Volumes) finishPart(ctx context.Context, id string) error {
 	if err := v.images.Rename(id+partSuffix, id+imageSuffix); err != nil {
 		return err
 	}
-	v.log.Info("received a volume", "volume", id)
+	v.log.Info("received volume", "volume", id)
 	return durablefile.SyncFolder(v.images.Name())
 }
 

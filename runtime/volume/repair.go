@@ -9,6 +9,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"berth/model/message"
 	"berth/runtime"
 )
 
@@ -26,7 +27,7 @@ func (v *Volumes) mountWithRepair(id string, image *os.File) (*loopDevice, error
 	if device != nil { // an active file system can't be repaired
 		if super, err := readSuperblock(device); err == nil && super.hasErrors {
 			defer device.Close()
-			return nil, fmt.Errorf("the file system must be repaired, but %s: %w", device.describeUser(), runtime.ErrInUse)
+			return nil, fmt.Errorf("repair needed, but %s: %w", device.describeUser(), runtime.ErrInUse)
 		}
 		return v.mountDevice(id, device)
 	}
@@ -35,12 +36,12 @@ func (v *Volumes) mountWithRepair(id string, image *os.File) (*loopDevice, error
 		if !isDamageError(err) {
 			return device, err
 		}
-		v.log.Warn("a volume can't be mounted and is repaired now", "volume", id, "error", err)
+		v.log.Warn("failed to mount volume; repairing", "volume", id, "error", err)
 	}
 	if err := runE2fsck(image); err != nil {
 		return nil, err
 	}
-	v.log.Warn("repaired a volume", "volume", id)
+	v.log.Warn("repaired volume", "volume", id)
 	device, err = v.attachAndMount(id, image)
 	if isDamageError(err) {
 		return nil, corruptError(image, err)
@@ -67,6 +68,6 @@ func runE2fsck(image *os.File) error {
 }
 
 func corruptError(image *os.File, err error) error {
-	return fmt.Errorf("the file system is damaged: try to repair a copy of %s with e2fsck -f, as a user without privileges: %w: %w",
-		image.Name(), err, runtime.ErrCorrupt)
+	return message.Errorf("filesystem is damaged: %w: %w", err, runtime.ErrCorrupt).
+		Advise("Try running e2fsck -f on a copy of %s as an unprivileged user", image.Name())
 }

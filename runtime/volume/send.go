@@ -17,7 +17,7 @@ import (
 
 const sendPollInterval = 250 * time.Millisecond
 
-var errSendEnded = fmt.Errorf("the volume was needed while it was read: %w", runtime.ErrInUse)
+var errSendEnded = fmt.Errorf("read interrupted by another operation on the volume: %w", runtime.ErrInUse)
 
 // Send implements runtime.Volumes. It holds the lock of the volume neither while it waits nor while it reads.
 func (v *Volumes) Send(ctx context.Context, id string, base *chunks.List, stream io.Writer, pause runtime.Pause) (err error) {
@@ -53,7 +53,7 @@ func (v *Volumes) Send(ctx context.Context, id string, base *chunks.List, stream
 func (v *Volumes) checkSendable(ctx context.Context, id string, canPause bool) (isMounted bool, err error) {
 	image, err := v.images.Open(id + imageSuffix)
 	if errors.Is(err, fs.ErrNotExist) {
-		return false, fmt.Errorf("its file is missing: %w", runtime.ErrNotFound)
+		return false, fmt.Errorf("image file is missing: %w", runtime.ErrNotFound)
 	}
 	if err != nil {
 		return false, err

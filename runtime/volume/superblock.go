@@ -15,7 +15,7 @@ type superblock struct {
 	hasErrors bool  // the kernel has found an error in the file system
 }
 
-var errNoExt4 = errors.New("the image has no ext4 file system")
+var errNoExt4 = errors.New("no ext4 filesystem found in image")
 
 func readSuperblock(image io.ReaderAt) (superblock, error) {
 	const (
@@ -37,7 +37,7 @@ func readSuperblock(image io.ReaderAt) (superblock, error) {
 	)
 	raw := make([]byte, size)
 	if _, err := image.ReadAt(raw, start); err != nil {
-		return superblock{}, fmt.Errorf("read the superblock: %w", err)
+		return superblock{}, fmt.Errorf("read superblock: %w", err)
 	}
 	order := binary.LittleEndian
 	shift := order.Uint32(raw[logBlock:])

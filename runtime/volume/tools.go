@@ -12,7 +12,7 @@ import (
 // directories.
 var toolDirs = []string{"/usr/sbin", "/sbin"}
 
-var errNoTool = errors.New("isn't on this node: install the package e2fsprogs")
+var errNoTool = errors.New("isn't installed on this node (install the e2fsprogs package)")
 
 // findTool returns the path of a program of e2fsprogs.
 func findTool(name string) (string, error) {

@@ -67,7 +67,7 @@ func (v *Volumes) remove(ctx context.Context, id string) error {
 	}
 	err := v.images.Remove(id + imageSuffix)
 	if err == nil {
-		v.log.Info("deleted a volume", "volume", id)
+		v.log.Info("deleted volume", "volume", id)
 		err = durablefile.SyncFolder(v.images.Name())
 	}
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
@@ -174,5 +174,5 @@ func (v *Volumes) trimFreeBlocks(id string) {
 		}
 		err = errno
 	}
-	v.log.Debug("the free blocks of a volume can't be returned to the disk", "volume", id, "error", err)
+	v.log.Debug("failed to trim volume", "volume", id, "error", err)
 }

@@ -98,7 +98,7 @@ var validID = regexp.MustCompile(fmt.Sprintf("^[a-zA-Z0-9-]{1,%d}$", maxIDLength
 // while it created or removed a volume. New mounts no volume.
 func New(cfg Config) (*Volumes, error) {
 	if cfg.Dir == "" {
-		return nil, errors.New("volumes: the configuration has no directory")
+		return nil, errors.New("volumes: Dir must be set")
 	}
 	v := &Volumes{
 		reserveMiB: cmp.Or(cfg.ReserveMiB, defaultReserveMiB), thin: cfg.Thin, inUseTimeout: defaultInUseTimeout,
@@ -155,7 +155,7 @@ func (v *Volumes) removeLeftovers() error {
 		if err := v.images.RemoveAll(entry.Name()); err != nil {
 			return err
 		}
-		v.log.Info("deleted an incomplete volume", "volume", strings.TrimPrefix(entry.Name(), unfinishedPrefix))
+		v.log.Info("deleted incomplete volume", "volume", strings.TrimPrefix(entry.Name(), unfinishedPrefix))
 	}
 	mounts, err := fs.ReadDir(v.mounts.FS(), ".")
 	if err != nil {
@@ -167,7 +167,7 @@ func (v *Volumes) removeLeftovers() error {
 		}
 		// Remove fails if the directory has files or is a mount point in use.
 		if err := v.mounts.Remove(entry.Name()); err != nil {
-			v.log.Warn("a mount point has no volume and can't be deleted: check its files, then delete it",
+			v.log.Warn("failed to remove orphaned mount point; check its contents and delete it manually",
 				"path", v.mountPath(entry.Name()), "error", err)
 		}
 	}
@@ -191,7 +191,7 @@ func (v *Volumes) withPart(ctx context.Context, id string, work func() error) er
 
 func (v *Volumes) withLock(ctx context.Context, id, key string, work func() error) error {
 	if !validID.MatchString(id) {
-		return fmt.Errorf("volume id %q: only letters, digits and '-' are allowed, and at most %d characters: %w",
+		return fmt.Errorf("volume ID %q must contain only letters, digits and hyphens (max %d characters): %w",
 			id, maxIDLength, runtime.ErrInvalid)
 	}
 	unlock, err := v.locks.Lock(ctx, key)

@@ -14,7 +14,7 @@ run_programs() {
 
 write_configuration
 expect "installed berth" sh /mnt/install.sh
-expect "installed already" sh /mnt/install.sh
+expect "already installed" sh /mnt/install.sh
 run_programs
 passed "install.sh installs the .deb beside an existing configuration; berthd answers berth"
 

@@ -219,7 +219,7 @@ func (g *Fake) ForgetAll() {
 // ProcessStart stands in for guard.ProcessStart.
 func (g *Fake) ProcessStart(pid int) (uint64, error) {
 	if c, _ := g.containers.OfProcess(pid); c.ID == "" {
-		return 0, fmt.Errorf("no process %d", pid)
+		return 0, fmt.Errorf("process %d not found", pid)
 	}
 	return startOf(pid), nil
 }
@@ -228,7 +228,7 @@ func (g *Fake) ProcessStart(pid int) (uint64, error) {
 func (g *Fake) CgroupsOf(pid int) ([]string, error) {
 	c, _ := g.containers.OfProcess(pid)
 	if c.ID == "" {
-		return nil, fmt.Errorf("no process %d", pid)
+		return nil, fmt.Errorf("process %d not found", pid)
 	}
 	return []string{cgroupOf(c.ID)}, nil
 }

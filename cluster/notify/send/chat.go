@@ -71,14 +71,15 @@ type httpClient func(*http.Request) (*http.Response, error)
 func (do httpClient) Do(r *http.Request) (*http.Response, error) { return do(r) }
 
 // errRequestFailed hides the real error from a service, so that the service doesn't wait and retry by itself.
-var errRequestFailed = errors.New("the request has failed")
+var errRequestFailed = errors.New("request failed")
 
 // findChatEndpoint checks the URL of a chat, and returns where its first request would go. For that, it sends a
 // message through an HTTP client that only records the URL.
 func findChatEndpoint(u *url.URL) (first *url.URL, err error) {
 	service, isKnown := chats[u.Scheme]
 	if !isKnown {
-		return nil, fmt.Errorf("must begin with mailto:, smtp://, https:// for a signed webhook, or %s://", strings.Join(slices.Sorted(maps.Keys(chats)), "://, "))
+		return nil, fmt.Errorf("must start with mailto:, smtp://, https:// (signed webhook), or %s://",
+			strings.Join(slices.Sorted(maps.Keys(chats)), "://, "))
 	}
 	_ = sendChat(u, Message{Title: "test", Text: "test"}, func(r *http.Request) (*http.Response, error) { // always fails
 		first = cmp.Or(first, r.URL)
@@ -86,7 +87,7 @@ func findChatEndpoint(u *url.URL) (first *url.URL, err error) {
 	})
 	// A Matrix URL with a user and a password is refused: each message would be a new login at the Matrix server.
 	if first == nil || u.Scheme == "matrix" && u.User.Username() != "" {
-		return nil, fmt.Errorf("doesn't have the form %s", service.form)
+		return nil, fmt.Errorf("must be in the form %s", service.form)
 	}
 	return first, nil
 }
@@ -118,7 +119,7 @@ func sendChat(u *url.URL, m Message, do httpClient) (err error) {
 	client := httpClient(func(r *http.Request) (response *http.Response, err error) {
 		requests++
 		if requests > maxChatRequests {
-			requestErr = failure("the URL has too many receivers")
+			requestErr = failure("too many recipients in the URL")
 		} else if response, err = do(r); err == nil {
 			return response, nil
 		}
@@ -134,7 +135,7 @@ func sendChat(u *url.URL, m Message, do httpClient) (err error) {
 	}
 	if errors.Is(err, slack.ErrAPIResponseFailure) {
 		if code := slackErrorCode.FindStringSubmatch(err.Error()); code != nil {
-			return failure("Slack has refused the message: " + code[1])
+			return failure("Slack rejected the message: " + code[1])
 		}
 	}
 	return cmp.Or(requestErr, err)

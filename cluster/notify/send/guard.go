@@ -31,7 +31,7 @@ func (s *Sender) checkAddress(ip netip.Addr) error {
 
 // errInternalAddress doesn't name the address, so that users can't look up internal names.
 const errInternalAddress = failure(
-	"the host has a private or local address, or one in network.deny: ask the operator to add its network to notify.allow in berthd.toml")
+	"host address is private, local, or listed in network.deny. Ask a cluster admin to add it to notify.allow in berthd.toml")
 
 // isOwnAddress reports whether an address belongs to this host; true if the addresses are unknown.
 func isOwnAddress(ip netip.Addr) bool {
@@ -81,11 +81,11 @@ func connect(ctx context.Context, address string, proxy *url.URL) (net.Conn, err
 		return dialer.DialContext(ctx, "tcp", address)
 	}
 	if proxy.Scheme != "http" {
-		return nil, failure("the proxy of berthd isn't an http:// proxy: ask the operator")
+		return nil, failure("berthd's proxy must be an http:// proxy. Contact a cluster admin")
 	}
 	conn, err := dialer.DialContext(ctx, "tcp", net.JoinHostPort(proxy.Hostname(), cmp.Or(proxy.Port(), "80")))
 	if err != nil {
-		return nil, failure("the proxy of berthd doesn't answer: ask the operator")
+		return nil, failure("can't reach berthd's proxy. Contact a cluster admin")
 	}
 	_ = conn.SetDeadline(time.Now().Add(timeout)) // fails only for a closed connection
 	request := &http.Request{Method: http.MethodConnect, URL: &url.URL{Opaque: address}, Host: address, Header: http.Header{}}
@@ -98,7 +98,7 @@ func connect(ctx context.Context, address string, proxy *url.URL) (net.Conn, err
 	}
 	response, err := http.ReadResponse(bufio.NewReader(conn), request) //nolint:bodyclose // the body is the tunnel
 	if err != nil || response.StatusCode != http.StatusOK {
-		return nil, errors.Join(failure("the proxy of berthd has refused the connection: ask the operator"), conn.Close())
+		return nil, errors.Join(failure("berthd's proxy rejected the connection. Contact a cluster admin"), conn.Close())
 	}
 	return conn, nil
 }

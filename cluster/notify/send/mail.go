@@ -37,11 +37,11 @@ type MailServer struct {
 // quote the URL.
 func NewMailServer(u *url.URL, password model.Secret, from string) (*MailServer, error) {
 	if u.Scheme != "smtp" && u.Scheme != "smtps" || u.Hostname() == "" {
-		return nil, errors.New("the mail server must be smtp://HOST:PORT or smtps://HOST:PORT")
+		return nil, errors.New("mail server must be smtp://HOST:PORT or smtps://HOST:PORT")
 	}
 	sender, err := mail.ParseAddress(from)
 	if err != nil {
-		return nil, errors.New("the sender (from) must be an e-mail address, such as berth@example.org")
+		return nil, errors.New("sender (from) must be an email address, e.g. berth@example.org")
 	}
 	s := &MailServer{host: u.Hostname(), port: cmp.Or(u.Port(), "25"), from: sender, user: u.User.Username(), password: password}
 	s.isTLS = u.Scheme == "smtps" || s.port == "465"
@@ -73,7 +73,7 @@ func (t *Target) setOwnServer() error {
 		err = t.setRecipients(server, option(t.url, "to", "toaddresses"))
 	}
 	if err != nil {
-		return fmt.Errorf("%w; the form is smtp://USER:PASSWORD@HOST:PORT?from=ADDRESS&to=ADDRESS", err)
+		return fmt.Errorf("%w (expected smtp://USER:PASSWORD@HOST:PORT?from=ADDRESS&to=ADDRESS)", err)
 	}
 	t.Service = ownSMTP
 	return nil
@@ -83,15 +83,15 @@ const maxRecipients = 5
 
 func (t *Target) setRecipients(server *MailServer, list string) error {
 	if server == nil {
-		return errors.New("the cluster has no mail server: ask the operator to set notify.smtp in berthd.toml, or use your own server with smtp://")
+		return errors.New("no mail server configured. Ask a cluster admin to set notify.smtp in berthd.toml, or use your own with smtp://")
 	}
 	addresses, err := mail.ParseAddressList(list)
 	if err != nil || len(addresses) == 0 || len(addresses) > maxRecipients {
-		return fmt.Errorf("needs 1 to %d receivers, such as anna@example.org", maxRecipients)
+		return fmt.Errorf("must have 1 to %d recipients, e.g. anna@example.org", maxRecipients)
 	}
 	for _, a := range addresses {
 		if strings.ContainsAny(a.Address, " <>\"\\\t") {
-			return errors.New("has an e-mail address with special characters: use an address such as anna@example.org")
+			return errors.New("email address can't contain whitespace, quotes, backslashes or angle brackets")
 		}
 		t.to = append(t.to, a.Address)
 	}
@@ -165,7 +165,7 @@ func (s *MailServer) logIn(conn net.Conn, roots *x509.CertPool) (*smtp.Client, e
 		return client, nil
 	}
 	if _, isEncrypted := client.TLSConnectionState(); !isEncrypted && s.host != "localhost" && s.host != "127.0.0.1" {
-		return nil, failure("the connection to the mail server isn't encrypted, so the password isn't sent: use a port with TLS, such as 587 or 465")
+		return nil, failure("won't send the mail password over an unencrypted connection. Use a TLS port such as 587 or 465")
 	}
 	return client, client.Auth(smtp.PlainAuth("", s.user, s.password.Reveal(), s.host))
 }

@@ -71,14 +71,14 @@ func (s *Sender) Parse(secret model.Secret) (*Target, error) {
 
 func (s *Sender) parse(text string) (*Target, error) {
 	if len(text) > model.MaxTargetURL {
-		return nil, fmt.Errorf("is longer than %d bytes", model.MaxTargetURL)
+		return nil, fmt.Errorf("too long (max %d bytes)", model.MaxTargetURL)
 	}
 	if !strings.Contains(text, ":") && strings.Contains(text, "@") {
 		text = "mailto:" + text
 	}
 	u, err := url.Parse(rewriteChatWebhook(text))
 	if err != nil { // the error quotes the URL
-		return nil, errors.New("isn't a valid URL: berth notify add --help has examples; write special characters of a password as %XX")
+		return nil, errors.New("not a valid URL. Percent-encode any special characters in the password. For examples: berth notify add --help")
 	}
 	t := &Target{Service: u.Scheme, url: u}
 	switch u.Scheme {
@@ -105,7 +105,7 @@ func (s *Sender) parse(text string) (*Target, error) {
 func (s *Sender) checkHost(host string) error {
 	switch host {
 	case "":
-		return errors.New("has no host: berth notify add --help has examples")
+		return errors.New("missing host name. For examples: berth notify add --help")
 	case "localhost":
 		host = "127.0.0.1"
 	}
@@ -146,7 +146,7 @@ func (s *Sender) do(r *http.Request) (*http.Response, error) {
 	if s.Proxy != nil {
 		var err error
 		if proxy, err = s.Proxy(r); err != nil {
-			return nil, failure("the proxy setting of berthd is invalid: ask the operator")
+			return nil, failure("berthd's proxy setting is invalid. Contact a cluster admin")
 		}
 	}
 	client := http.Client{
@@ -164,9 +164,9 @@ func (s *Sender) do(r *http.Request) (*http.Response, error) {
 	}
 	if status := response.StatusCode; status/100 != 2 {
 		_ = response.Body.Close()
-		text := strings.TrimSpace(fmt.Sprintf("the server has answered with status %d %s", status, http.StatusText(status)))
+		text := strings.TrimSpace(fmt.Sprintf("server returned %d %s", status, http.StatusText(status)))
 		if status/100 == 3 {
-			text += ", and redirects aren't followed: use the final URL"
+			text += ". Redirects aren't followed, so use the final URL"
 		}
 		return nil, failure(text)
 	}
@@ -188,24 +188,24 @@ func explain(err error) error {
 		return known
 	}
 	if reply, ok := errors.AsType[*textproto.Error](err); ok {
-		return failure(fmt.Sprintf("the mail server has refused the message with code %d: check the addresses and the login", reply.Code))
+		return failure(fmt.Sprintf("mail server rejected the message (code %d). Check the addresses and credentials", reply.Code))
 	}
 	if _, ok := errors.AsType[*net.DNSError](err); ok {
-		return failure("the name of the host can't be resolved")
+		return failure("can't resolve host name")
 	}
 	if _, ok := errors.AsType[*tls.CertificateVerificationError](err); ok {
-		return failure("the certificate of the server isn't valid for its name, or berthd's host doesn't trust its issuer")
+		return failure("server certificate doesn't match the host name or isn't trusted by berthd")
 	}
 	network, isNetwork := errors.AsType[net.Error](err)
 	switch {
 	case isNetwork && network.Timeout():
-		return failure("the server hasn't answered in time")
+		return failure("request timed out")
 	case errors.Is(err, syscall.ECONNREFUSED):
-		return failure("the host has refused the connection")
+		return failure("connection refused")
 	case errors.Is(err, syscall.ENETUNREACH), errors.Is(err, syscall.EHOSTUNREACH):
-		return failure("there is no route to the host")
+		return failure("no route to host")
 	case errors.Is(err, io.EOF), errors.Is(err, syscall.ECONNRESET):
-		return failure("the server has closed the connection")
+		return failure("connection closed by server")
 	}
-	return failure("the answer of the server isn't that of the service: check the scheme, the port and the token in the URL")
+	return failure("unexpected response from server. Check the URL's scheme, port and token")
 }

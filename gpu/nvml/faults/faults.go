@@ -13,19 +13,19 @@ import (
 // Lost returns the fault of a GPU that the driver has lost. index is the GPU's index
 // in nvidia-smi; -1: unknown.
 func Lost(index int, cause string) gpu.Fault {
-	return newFault(gpu.ReasonLost, gpu.Broken, index, "the driver has lost GPU INDEX ("+cause+")", adviceResetOrReboot)
+	return newFault(gpu.ReasonLost, gpu.Broken, index, "driver lost contact with GPU INDEX ("+cause+")", adviceResetOrReboot)
 }
 
 // Unresponsive returns the fault of a GPU for which the driver hangs, crashes or
 // returns errors.
 func Unresponsive(index int, cause string) gpu.Fault {
-	return newFault(gpu.ReasonUnresponsive, gpu.Broken, index, "the driver doesn't answer for GPU INDEX ("+cause+")", adviceResetOrReboot)
+	return newFault(gpu.ReasonUnresponsive, gpu.Broken, index, "GPU INDEX isn't responding ("+cause+")", adviceResetOrReboot)
 }
 
 // Impossible returns the fault of a GPU that the driver describes with a value that no GPU can have. Programs may work
 // there, so the fault has no severity: the runs go on, and no new run starts, whatever the fault policy says.
 func Impossible(index int, cause string) gpu.Fault {
-	return newFault("impossible_value", "", index, "the driver describes GPU INDEX with "+cause, adviceResetOrReboot)
+	return newFault("impossible_value", "", index, "driver reports "+cause+" for GPU INDEX", adviceResetOrReboot)
 }
 
 // LinkAdvice says what to do about a bad NVLink of a GPU.
@@ -56,15 +56,15 @@ const (
 
 // Advice for operators.
 var (
-	adviceReset         = advice{gpu.RepairReset, "reset the GPU with " + repairCommand}
-	adviceResetOrReboot = advice{gpu.RepairReset, "reset the GPU, and reboot the node if that fails, with " + rebootCommand}
-	adviceRebootHost    = advice{gpu.RepairReboot, "reboot the node with " + rebootCommand}
-	adviceReboot        = advice{gpu.RepairReboot, adviceRebootHost.text + "; if the error returns, contact the vendor of the hardware"}
-	adviceResetLater    = advice{gpu.RepairReset, "reset the GPU at a convenient time with " + repairCommand}
-	adviceReplace       = advice{gpu.RepairReset, adviceReset.text + "; if the error returns, replace the GPU"}
+	adviceReset         = advice{gpu.RepairReset, "To reset the GPU: " + repairCommand}
+	adviceResetOrReboot = advice{gpu.RepairReset, "To reset the GPU, rebooting the node if needed: " + rebootCommand}
+	adviceRebootHost    = advice{gpu.RepairReboot, "To reboot the node: " + rebootCommand}
+	adviceReboot        = advice{gpu.RepairReboot, doIfItReturns + ". " + adviceRebootHost.text}
+	adviceResetLater    = advice{gpu.RepairReset, "Reset the GPU when convenient: " + repairCommand}
+	adviceReplace       = advice{gpu.RepairReset, "Replace the GPU if this happens again. To reset it: " + repairCommand}
 	adviceCheckLinks    = advice{gpu.RepairReset,
-		"check the NVLinks of GPU INDEX (nvidia-smi nvlink -s -e -i INDEX) and the GPUs connected to them, then " + adviceReset.text}
-	adviceCheckPower = advice{"", "check that the auxiliary power of GPU INDEX is connected"}
+		"Check the NVLinks on GPU INDEX (nvidia-smi nvlink -s -e -i INDEX) and its peers, then reset it: " + repairCommand}
+	adviceCheckPower = advice{"", "Check the GPU's power cables"}
 )
 
 // advice says what to do about a fault: repair is for programs, and text is for people.
@@ -83,9 +83,9 @@ type recoveryAction struct {
 var recoveryActions = map[int]recoveryAction{
 	1: {gpu.Broken, adviceReset},
 	2: {gpu.Broken, adviceRebootHost},
-	3: {gpu.Worn, advice{"", "stop the runs on the GPUs that are connected to GPU INDEX by NVLink"}},
-	4: {gpu.Broken, advice{gpu.RepairReset, "stop the runs on the GPUs that are connected to GPU INDEX by NVLink; then " + adviceReset.text}},
-	5: {gpu.Broken, advice{"", "recover the IMEX domain of GPU INDEX"}},
-	6: {gpu.Broken, advice{gpu.RepairReboot, "reset the PCIe bus of GPU INDEX, or " + adviceRebootHost.text}},
-	7: {gpu.Broken, advice{gpu.RepairReboot, "reset the whole system, or " + adviceRebootHost.text}},
+	3: {gpu.Worn, advice{"", "Stop all runs on GPUs connected to GPU INDEX over NVLink"}},
+	4: {gpu.Broken, advice{gpu.RepairReset, "Stop all runs on GPUs connected to GPU INDEX over NVLink, then reset it: " + repairCommand}},
+	5: {gpu.Broken, advice{"", "Recover the GPU's IMEX domain"}},
+	6: {gpu.Broken, advice{gpu.RepairReboot, "Reset the GPU's PCIe bus, or reboot the node: " + rebootCommand}},
+	7: {gpu.Broken, advice{gpu.RepairReboot, "Do a full system reset, or reboot the node: " + rebootCommand}},
 }

@@ -38,7 +38,7 @@ func bits(positions ...int) (mask uint32) {
 // JudgeDetails corrects the meaning that JudgeEvent has given to an event. index and capability belong to the GPU.
 func JudgeDetails(e *gpu.Event, details Details, index int, capability string) {
 	if isNVLink5Xid(e.Code) && details.IsFatal {
-		e.Fault = xidFault{gpu.Broken, "a fatal NVLink error", adviceCheckLinks}.of(e.Code, index)
+		e.Fault = xidFault{gpu.Broken, "fatal NVLink error", adviceCheckLinks}.of(e.Code, index)
 	}
 	if e.Code != nvlinkXid || capability != hopperCapability || details.LinkRegisters == [7]uint32{} {
 		return
@@ -51,10 +51,10 @@ func JudgeDetails(e *gpu.Event, details Details, index int, capability string) {
 	}
 	switch {
 	case fabricReset != 0:
-		e.Fault = xidFault{gpu.Broken, "the NVLink fabric needs a reset", adviceReboot}.of(e.Code, index)
+		e.Fault = xidFault{gpu.Broken, "NVLink fabric needs a reset", adviceReboot}.of(e.Code, index)
 	case linkFault != 0: // the fault of JudgeEvent stays
 	case other != 0:
-		e.Fault, e.Notice = gpu.Fault{}, xidNotice{"an NVLink error that needs no reset", doIfItReturns}.of(e.Code, index)
+		e.Fault, e.Notice = gpu.Fault{}, xidNotice{"non-fatal NVLink error", doIfItReturns}.of(e.Code, index)
 	default:
 		e.Fault = gpu.Fault{}
 	}
@@ -71,7 +71,8 @@ func IsFatalToFabric(code uint64) bool {
 func OfSwitch(code uint64, address string, index int, isOwnPort bool) gpu.Fault {
 	reason := gpu.ReasonPrefixSwitchError + fmt.Sprint(code)
 	if isOwnPort {
-		return newFault(reason, gpu.Broken, index, fmt.Sprintf("a fatal error on the port of GPU INDEX at NVSwitch %s (SXid %d)", address, code), adviceResetOrReboot)
+		cause := fmt.Sprintf("fatal error on the NVSwitch %s port for GPU INDEX (SXid %d)", address, code)
+		return newFault(reason, gpu.Broken, index, cause, adviceResetOrReboot)
 	}
-	return newFault(reason, gpu.HostDown, index, fmt.Sprintf("a fatal error of NVSwitch %s (SXid %d)", address, code), adviceReboot)
+	return newFault(reason, gpu.HostDown, index, fmt.Sprintf("fatal error on NVSwitch %s (SXid %d)", address, code), adviceReboot)
 }

@@ -21,59 +21,59 @@ type xidFault struct {
 // has no action for 167 and higher numbers. Drivers that report these numbers recommend an action themselves (the
 // recovery action), and berth follows it.
 var xidFaults = map[uint64]xidFault{
-	46:  {gpu.Broken, "GPU INDEX has stopped processing", adviceReset},
-	48:  {gpu.Broken, "a double-bit memory error", adviceReset},
-	54:  {gpu.Broken, "the auxiliary power of GPU INDEX isn't connected", adviceCheckPower},
-	62:  {gpu.Broken, "the micro-controller of GPU INDEX has halted", adviceReset},
-	64:  {gpu.Broken, "a row of memory can't be remapped", adviceReplace},
-	74:  {gpu.Worn, "an NVLink error", adviceCheckLinks},
+	46:  {gpu.Broken, "GPU INDEX stopped processing", adviceReset},
+	48:  {gpu.Broken, "double-bit ECC error", adviceReset},
+	54:  {gpu.Broken, "auxiliary power isn't connected to GPU INDEX", adviceCheckPower},
+	62:  {gpu.Broken, "microcontroller halted on GPU INDEX", adviceReset},
+	64:  {gpu.Broken, "memory row remapping failed", adviceReplace},
+	74:  {gpu.Worn, "NVLink error", adviceCheckLinks},
 	79:  {gpu.Broken, "GPU INDEX has fallen off the bus", adviceReboot},
-	95:  {gpu.Broken, "an uncontained memory error", adviceReset},
-	109: {gpu.Broken, "a context switch on GPU INDEX has timed out", adviceReset},
-	110: {gpu.Broken, "a security fault", adviceResetOrReboot},
-	119: {gpu.Broken, "the system processor (GSP) of GPU INDEX doesn't answer", adviceReset},
-	120: {gpu.Broken, "the system processor (GSP) of GPU INDEX reported an error", adviceReset},
-	136: {gpu.Broken, "the training of a link failed", adviceReset},
-	140: {gpu.Broken, "an unrecovered memory error", adviceReplace},
-	142: {gpu.Broken, "a video encoder (NVENC) of GPU INDEX has failed", adviceReplace},
-	143: {gpu.Broken, "GPU INDEX couldn't be initialised", adviceReset},
-	151: {gpu.HostDown, "the rotation of an encryption key has failed", adviceRebootHost},
-	155: {gpu.Broken, "an NVLink error that the driver has defined", adviceCheckLinks},
-	156: {gpu.Broken, "a part of GPU INDEX was retired", adviceReset},
-	158: {gpu.Broken, "a fatal timeout", adviceReset},
-	159: {gpu.Broken, "an error between GPU INDEX and the processor (CHI)", adviceReset},
-	167: {gpu.Broken, "a fatal timeout on the PCIe link of GPU INDEX", adviceReset},
-	169: {gpu.Broken, "the security processor (SEC2) of GPU INDEX has halted", adviceReset},
-	171: {gpu.Broken, "an uncorrectable error in the DRAM", adviceReset},
-	172: {gpu.Broken, "an uncorrectable error in the SRAM", adviceReplace},
-	173: {gpu.Broken, "the link between GPU INDEX and the processor (C2C) has failed", adviceReboot},
-	182: {gpu.Broken, "a reset of GPU INDEX has failed", adviceReboot},
+	95:  {gpu.Broken, "uncontained memory error", adviceReset},
+	109: {gpu.Broken, "context switch timed out on GPU INDEX", adviceReset},
+	110: {gpu.Broken, "security fault", adviceResetOrReboot},
+	119: {gpu.Broken, "GPU System Processor (GSP) timed out on GPU INDEX", adviceReset},
+	120: {gpu.Broken, "GPU System Processor (GSP) error on GPU INDEX", adviceReset},
+	136: {gpu.Broken, "link training failed", adviceReset},
+	140: {gpu.Broken, "unrecovered ECC error", adviceReplace},
+	142: {gpu.Broken, "video encoder (NVENC) failed on GPU INDEX", adviceReplace},
+	143: {gpu.Broken, "GPU INDEX failed to initialize", adviceReset},
+	151: {gpu.HostDown, "encryption key rotation failed", adviceRebootHost},
+	155: {gpu.Broken, "software-defined NVLink error", adviceCheckLinks},
+	156: {gpu.Broken, "faulty hardware unit retired on GPU INDEX", adviceReset},
+	158: {gpu.Broken, "fatal GPU timeout", adviceReset},
+	159: {gpu.Broken, "CPU interconnect (CHI) error on GPU INDEX", adviceReset},
+	167: {gpu.Broken, "fatal PCIe timeout on GPU INDEX", adviceReset},
+	169: {gpu.Broken, "security processor (SEC2) halted on GPU INDEX", adviceReset},
+	171: {gpu.Broken, "uncorrectable DRAM error", adviceReset},
+	172: {gpu.Broken, "uncorrectable SRAM error", adviceReplace},
+	173: {gpu.Broken, "CPU link (C2C) failed on GPU INDEX", adviceReboot},
+	182: {gpu.Broken, "GPU INDEX failed to reset", adviceReboot},
 }
 
 // xidNotice is the notice after an Xid error that doesn't prevent runs on the GPU.
 type xidNotice struct{ what, do string }
 
 const (
-	doDiagnostics = "run NVIDIA's diagnostics while GPU INDEX is free (dcgmi diag -r 3 -i INDEX)"
-	doFieldTest   = "ask the vendor of the hardware for the field diagnostics of GPU INDEX"
-	doIfItReturns = "if the error returns, contact the vendor of the hardware"
+	doDiagnostics = "Run NVIDIA's diagnostics when GPU INDEX is idle: dcgmi diag -r 3 -i INDEX"
+	doFieldTest   = "Ask your vendor to run field diagnostics on GPU INDEX"
+	doIfItReturns = "Contact your hardware vendor if this happens again"
 )
 
 // xidNotices has the Xid errors of the hardware that need no immediate action. 171 and 172 follow Xid 48, whose fault
 // is stored first, so their notices tell which memory has failed.
 var xidNotices = map[uint64]xidNotice{
-	63:  {"a part of the memory was marked for replacement", "the next reset or reboot replaces the part"},
-	92:  {"many memory errors were corrected", doFieldTest},
-	93:  {"the InfoROM has reached its limit of writes", doIfItReturns},
-	94:  {"a contained memory error has ended a program", doIfItReturns},
-	121: {"errors on the link to the processor (C2C) were corrected", doIfItReturns},
-	157: {"a faulty part of GPU INDEX can't be retired", doFieldTest},
-	160: {"a memory channel was marked for replacement", "the next reset or reboot replaces the channel"},
-	161: {"a faulty memory channel can't be replaced", doFieldTest},
-	168: {"GPU INDEX has less memory because of errors", doFieldTest},
-	171: {"the uncorrectable error was in the DRAM", "a reset replaces the row of memory"},
-	172: {"the uncorrectable error was in the SRAM, which has no spare rows", doIfItReturns},
-	176: {"many errors on the PCIe link were corrected", "check the seat of GPU INDEX and its riser"},
+	63:  {"faulty memory was marked for remapping", "It will be remapped at the next reset or reboot"},
+	92:  {"high rate of corrected memory errors", doFieldTest},
+	93:  {"InfoROM reached its write limit", doIfItReturns},
+	94:  {"contained memory error terminated a process", doIfItReturns},
+	121: {"corrected errors on the CPU link (C2C)", doIfItReturns},
+	157: {"failed to retire a faulty hardware unit on GPU INDEX", doFieldTest},
+	160: {"memory channel was marked for repair", "It will be repaired at the next reset or reboot"},
+	161: {"failed to repair a faulty memory channel", doFieldTest},
+	168: {"errors reduced the usable memory on GPU INDEX", doFieldTest},
+	171: {"uncorrectable error in DRAM", "Resetting the GPU will remap the affected row"},
+	172: {"uncorrectable error in SRAM, which can't be remapped", doIfItReturns},
+	176: {"high rate of corrected PCIe errors", "Reseat GPU INDEX and its riser"},
 }
 
 // harmlessXids has the Xid errors that NVIDIA's catalogue recommends to ignore, or whose number alone doesn't show a
@@ -83,13 +83,13 @@ var harmlessXids = []uint64{14, 16, 37, 38, 44, 56, 66, 67, 106, 107, 108, 137, 
 
 // programErrors has the Xid errors that end a program on the GPU. The GPU stays healthy.
 var programErrors = map[uint64]string{
-	13:         "your program caused an exception on the GPU, for example by an address beyond the end of an array",
-	31:         "your program read a bad address on the GPU",
-	43:         "your program was stopped by the GPU after an error",
-	CleanupXid: "your program was killed while it used the GPU, or the node's fabric manager has stopped",
-	68:         "your program sent bad data to the video decoder of the GPU",
-	69:         "your program sent a bad command to the GPU",
-	94:         "your program was ended by a memory error of the GPU, and can be started again",
+	13:         "your process caused a GPU exception, such as an out-of-bounds access",
+	31:         "your process accessed an invalid GPU memory address",
+	43:         "the GPU stopped your process after an error",
+	CleanupXid: "your process was killed while using the GPU, or the node's Fabric Manager stopped",
+	68:         "your process sent invalid data to the GPU's video decoder",
+	69:         "your process sent an invalid command to the GPU",
+	94:         "a GPU memory error terminated your process; it's safe to restart",
 }
 
 // rareProgramErrors has further Xid errors after which NVIDIA's catalogue recommends to restart the program.
@@ -111,7 +111,7 @@ const (
 // JudgeEvent sets the meaning of an event, based on its kind and Xid. index is the GPU's index in nvidia-smi.
 func JudgeEvent(e *gpu.Event, index int) {
 	if e.Kind == gpu.EventDoubleBitECC {
-		e.Fault = newFault(gpu.ReasonDoubleBitECC, gpu.Broken, index, "a double-bit memory error", adviceReset)
+		e.Fault = newFault(gpu.ReasonDoubleBitECC, gpu.Broken, index, "double-bit ECC error", adviceReset)
 	}
 	if e.Kind != gpu.EventError {
 		return
@@ -119,7 +119,7 @@ func JudgeEvent(e *gpu.Event, index int) {
 	e.HasNewAction, e.IfRepeated = e.Code == newActionXid, repetitionNotice(e.Code, index)
 	program := programErrors[e.Code]
 	if slices.Contains(rareProgramErrors, e.Code) {
-		program = "your program caused an error on the GPU"
+		program = "your process caused a GPU error"
 	}
 	if program != "" {
 		e.ProgramError = gpu.Fault{Reason: xidReason(e.Code), Text: message.Plain(withXid(program, e.Code))}
@@ -131,7 +131,7 @@ func JudgeEvent(e *gpu.Event, index int) {
 	if notice, ok := xidNotices[e.Code]; ok {
 		e.Notice = notice.of(e.Code, index)
 	} else if program == "" && !isFault && !slices.Contains(harmlessXids, e.Code) {
-		e.Notice = xidNotice{"an error that berth doesn't know", "look up the number at docs.nvidia.com/deploy/xid-errors"}.of(e.Code, index)
+		e.Notice = xidNotice{"unknown GPU error", "Look it up at docs.nvidia.com/deploy/xid-errors"}.of(e.Code, index)
 	}
 }
 
@@ -140,11 +140,11 @@ func repetitionNotice(code uint64, index int) gpu.Notice {
 	switch code {
 	case 13, 31:
 		return gpu.Notice{Reason: "xid_13_31_repeated", Text: newText(
-			"programs of several people in a row had errors that faulty hardware can cause too (Xid 13 or 31)", doDiagnostics, index)}
+			"several users in a row hit Xid 13 or 31, which may point to faulty hardware", doDiagnostics, index)}
 	case CleanupXid:
 		return gpu.Notice{Reason: "xid_45_repeated",
-			Text: message.New("the driver has ended programs of several people in a row without another error (Xid 45)").
-				Advise("on a node with NVSwitches, check the fabric manager (journalctl -u nvidia-fabricmanager)")}
+			Text: message.New("driver killed processes for several users in a row with no other error (Xid 45)").
+				Advise("If the node has NVSwitches, check Fabric Manager: journalctl -u nvidia-fabricmanager")}
 	}
 	return gpu.Notice{}
 }

@@ -54,7 +54,7 @@ func (l *Log) Read() (Batch, error) {
 	for range limit {
 		r, ok, err := l.reader.next()
 		if err != nil {
-			return Batch{}, fmt.Errorf("read the kernel's log: %w", err)
+			return Batch{}, fmt.Errorf("read kernel log: %w", err)
 		}
 		if !ok {
 			break

@@ -17,7 +17,7 @@ func (h *Host) VerifyGPUs(_ context.Context, in model.VerifyNodeRequest) (result
 		result := model.DeviceVerification{UUID: d.UUID, Name: d.NameOn(h.Name)}
 		switch {
 		case len(d.Holders) > 0:
-			result.Skipped = "a run uses the GPU"
+			result.Skipped = "GPU is in use"
 		case d.Health != gpu.Healthy:
 			result.Result = &gpu.Verification{Failure: d.Message}
 		default:

@@ -61,12 +61,12 @@ func (h *Host) runLs(c *container, name string) (output string, code int) {
 }
 
 func (h *Host) describeGPUs(c *container) string {
-	text := fmt.Sprintf("GPU  %-24s %19s %5s\n", "Name (simulated)", "Memory", "Load")
+	text := fmt.Sprintf("GPU  %-24s %19s %5s\n", "Name (simulated)", "Memory", "Util")
 	for n, index := range h.indexesOf(c) {
 		v := h.measureGPU([]container{*c}, index, h.Now()).Values
-		text += fmt.Sprintf("%3d  %-24s %7.0f / %5d MiB %3.0f %%\n", n, h.model.Name, v[gpu.MemoryUsed]/(1<<20), h.model.MemoryMiB, 100*v[gpu.Utilization])
+		text += fmt.Sprintf("%3d  %-24s %7.0f / %5d MiB %4.0f%%\n", n, h.model.Name, v[gpu.MemoryUsed]/(1<<20), h.model.MemoryMiB, 100*v[gpu.Utilization])
 	}
 	return text
 }
 
-const shellHelp = "This is a demo, so no program runs. The simulated shell knows: cat, echo, exit, hostname, ls, nvidia-smi, pwd"
+const shellHelp = "This is a simulated demo shell. Available commands: cat, echo, exit, hostname, ls, nvidia-smi, pwd"

@@ -18,7 +18,7 @@ func (h *Host) Exec(ctx context.Context, run string, spec process.ExecSpec, stre
 	c, ok := h.container(run)
 	switch {
 	case spec.SSH:
-		return 0, model.Errorf(model.CodeConflict, "the simulated containers of the demo have no SSH server: use berth shell NAME")
+		return 0, model.Errorf(model.CodeConflict, "SSH isn't available in the demo").Advise("Use `berth shell NAME` instead")
 	case !ok:
 		return 0, model.Errorf(model.CodeConflict, "run %s has no container", run)
 	}

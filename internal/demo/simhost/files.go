@@ -19,8 +19,8 @@ import (
 	"berth/runtime/metricsfile"
 )
 
-var errNoDisk = model.Errorf(model.CodeConflict,
-	"the simulated nodes of the demo have no volumes, so files and images can't be added or removed: start berthd without --demo")
+var errNoDisk = model.Errorf(model.CodeConflict, "can't add or remove files or images in the demo").
+	Advise("For a real cluster, start berthd without --demo")
 
 // files has the contents of a container's files, by path. Directories exist only as parts of these paths.
 type files map[string]string
@@ -29,7 +29,7 @@ func (c *container) dataDir() string { return cmp.Or(c.run.Spec.VolumePath, "/wo
 
 func (h *Host) filesOf(c *container) files {
 	all := files{
-		path.Join(c.dataDir(), "README.md"): "# " + c.name + "\n\nThis is a demo of berth. The files of all instances are made up.\n",
+		path.Join(c.dataDir(), "README.md"): "# " + c.name + "\n\nThis is a berth demo. All files are simulated.\n",
 		path.Join(c.dataDir(), "train.py"): "import json, os\n\n" +
 			"with open(os.environ[\"BERTH_RESULTS\"] + \"/metrics.json\", \"a\") as metrics:\n" +
 			"    print(json.dumps({\"step\": 0, \"val_loss\": 3.9}), file=metrics)\n",
@@ -37,7 +37,7 @@ func (h *Host) filesOf(c *container) files {
 	if c.hasMetrics() {
 		all[runtime.ResultsPath+"/metrics.json"] = c.metricsAt(c.ageAt(h.Now()))
 	} else {
-		all[runtime.ResultsPath+"/README.md"] = "A job leaves its results in this directory.\n"
+		all[runtime.ResultsPath+"/README.md"] = "Jobs write their results to this directory.\n"
 	}
 	return all
 }
@@ -68,7 +68,7 @@ func (h *Host) findFiles(run, name string) (container, files, error) {
 			}
 		}
 	}
-	return container{}, nil, model.Errorf(model.CodeNotFound, "there is no %s in the container", name)
+	return container{}, nil, model.Errorf(model.CodeNotFound, "%s not found in the container", name)
 }
 
 // OpenDisk implements [model.NodeService].

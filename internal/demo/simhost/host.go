@@ -114,7 +114,7 @@ func (h *Host) report(ctx context.Context, changes *model.Report) error {
 		next, rest, isComplete = model.DivideReport(rest)
 		next.Node, next.Stamp = h.ID, h.stamp()
 		if _, err := h.Cluster.Propose(ctx, &state.Report{Report: next}, state.Caller{Principal: h.ID, Role: model.RoleNode}); err != nil {
-			return fmt.Errorf("report of %s: %w", h.Name, err)
+			return fmt.Errorf("report status of node %s: %w", h.Name, err)
 		}
 	}
 	return nil
@@ -125,7 +125,7 @@ func (h *Host) BreakGPU(ctx context.Context, index int) error {
 	uuid := h.inventory.Devices[index].UUID
 	return h.report(ctx, &model.Report{Health: []model.DeviceHealth{{Device: uuid, Health: gpu.Unhealthy, Reason: gpu.ReasonDoubleBitECC, Severity: gpu.Broken,
 		CanClear: true, Text: message.New("memory errors").
-				Advise("reset the GPU with `berth admin device repair %s/%d`; after a repair by other means: `berth admin device clear %s`",
+				Advise("To reset the GPU: `berth admin device repair %s/%d`. If you fixed it another way: `berth admin device clear %s`",
 				gpu.NodePlaceholder, index, uuid)}}})
 }
 
@@ -191,7 +191,7 @@ func (h *Host) followOrders(view state.View) *model.Report {
 	for _, uuid := range slices.Sorted(maps.Keys(orders.RepairOrders)) {
 		order := orders.RepairOrders[uuid]
 		r.Health = append(r.Health, model.DeviceHealth{Device: uuid, Health: gpu.Healthy,
-			RepairResult: &gpu.RepairResult{Epoch: order.Epoch, Step: order.Step, Untested: "the GPU is simulated"}})
+			RepairResult: &gpu.RepairResult{Epoch: order.Epoch, Step: order.Step, Untested: "GPU is simulated"}})
 	}
 	return r
 }
@@ -222,7 +222,7 @@ func (h *Host) start(view state.View, run *model.Run, r *model.Report) container
 		c.name = inst.Name
 	}
 	c.seed = seedOf(c.name)
-	r.Runs = append(r.Runs, model.RunReport{Run: run.ID, Epoch: run.Epoch, Phase: model.PhaseStarting, Reason: "starting", Message: "its container starts"},
+	r.Runs = append(r.Runs, model.RunReport{Run: run.ID, Epoch: run.Epoch, Phase: model.PhaseStarting, Reason: "starting", Message: "starting container"},
 		model.RunReport{Run: run.ID, Epoch: run.Epoch, Phase: model.PhaseRunning, Reason: "running", Message: model.MessageRunning})
 	if v := view.AssignedVolume(run); v != nil {
 		r.Volumes = append(r.Volumes, model.VolumeReport{ID: v.ID, OnDisk: true})
@@ -254,9 +254,9 @@ func (h *Host) findEnd(view state.View, run *model.Run, c *container) *model.Run
 		return exit(model.PhaseSucceeded, 0)
 	case run.Spec.MaxDuration > 0 && age >= maxDuration(run):
 		return &model.RunReport{Phase: model.PhaseFailed, Reason: model.ReasonMaxDuration,
-			Message: "it reached its max duration of " + words.Seconds(run.Spec.MaxDuration)}
+			Message: "exceeded max duration of " + words.Seconds(run.Spec.MaxDuration)}
 	case lease.IsDeadline && lease.End.BootID == bootID && lease.End.BoottimeMS <= h.stamp().BoottimeMS:
-		return &model.RunReport{Phase: model.PhaseStopped, Reason: model.ReasonLeaseExpired, Message: "its paid time has ended"}
+		return &model.RunReport{Phase: model.PhaseStopped, Reason: model.ReasonLeaseExpired, Message: "ran out of paid time"}
 	}
 	return nil
 }

@@ -27,7 +27,7 @@ func (c *container) logInterval() time.Duration {
 
 // logAt returns the output of a container until a time.
 func (c *container) logAt(now time.Time) []logLine {
-	lines := []logLine{{0, "This is a demo: no program runs, and all output is made up."}}
+	lines := []logLine{{0, "This is a demo. All output is simulated."}}
 	if c.Pattern != Interactive {
 		lines = append(lines, logLine{0, "$ " + strings.Join(c.run.Spec.Command, " ")})
 	}
@@ -49,13 +49,13 @@ func (c *container) logText(age time.Duration, number int) string {
 		if chance < 0.3 {
 			return "INFO Saving file at /analysis.ipynb"
 		}
-		return fmt.Sprintf("INFO Cell %d has finished after %.1f s", number, 110*noise(c.seed, number))
+		return fmt.Sprintf("INFO Cell %d finished in %.1fs", number, 110*noise(c.seed, number))
 	}
 	progress := c.progressAt(age)
 	step := int(progress * trainingSteps)
 	switch {
 	case chance < 0.01:
-		return fmt.Sprintf("WARNING step %d: the data loader has kept the GPU waiting for %.1f s", step, 2+300*chance)
+		return fmt.Sprintf("WARNING step %d: GPU waited %.1fs for the data loader", step, 2+300*chance)
 	case number%50 == 0:
 		return fmt.Sprintf("INFO step %d: saved checkpoints/%d.pt", step, step)
 	}

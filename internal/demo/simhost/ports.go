@@ -13,7 +13,7 @@ import (
 
 const placeholderPage = `<!doctype html><html lang="en"><meta charset="utf-8"><meta name="color-scheme" content="light dark"><title>%[1]s</title>
 <body style="font: 16px system-ui; max-width: 36em; margin: 20vh auto; padding: 0 1em"><main><h1>%[1]s</h1>
-<p>With real nodes, this address leads to the program on port %[2]d of the instance, such as Jupyter. The demo runs no programs.</p></main>`
+<p>On a real cluster, this URL opens the app on port %[2]d of the instance, such as Jupyter. The demo doesn't run any apps.</p></main>`
 
 // Dial implements [model.NodeService]. Each port answers one HTTP request with a page that says that no program runs.
 func (h *Host) Dial(_ context.Context, run string, port int) (model.Stream, error) {

@@ -107,7 +107,7 @@ func (c FS) Kill(ctx context.Context, path string) error {
 		}
 		select {
 		case <-ctx.Done():
-			return fmt.Errorf("cgroup %s still has %d processes after SIGKILL, such as %d: %w", path, len(pids), pids[0], context.Cause(ctx))
+			return fmt.Errorf("cgroup %s isn't empty after SIGKILL (%d left, including PID %d): %w", path, len(pids), pids[0], context.Cause(ctx))
 		case <-time.After(pause):
 		}
 	}
@@ -117,7 +117,7 @@ func (c FS) Kill(ctx context.Context, path string) error {
 // all processes of the host.
 func checkNotRoot(path string) error {
 	if filepath.Join("/", path) == "/" {
-		return fmt.Errorf("cgroup %q has all processes of the node, not those of a container", path)
+		return fmt.Errorf("%q is the root cgroup, not a container cgroup", path)
 	}
 	return nil
 }

@@ -44,7 +44,7 @@ func (c FS) AssignCores(path string, milli int64, offered, near cpuset.CPUSet) (
 	if errors.Is(err, fs.ErrNotExist) {
 		return offered, nil
 	}
-	return cpuset.New(), fmt.Errorf("assign cores to cgroup %s: %w", path, err)
+	return cpuset.New(), fmt.Errorf("assign CPUs to cgroup %s: %w", path, err)
 }
 
 // cores returns the cores on which the processes of a cgroup may run.

@@ -19,7 +19,7 @@ func (c FS) LimitAllProcesses(parent, procSysDir string) error {
 		file := filepath.Join(procSysDir, "kernel", name)
 		n := readNumber(file)
 		if n == 0 {
-			return fmt.Errorf("the kernel setting %s can't be read", file)
+			return fmt.Errorf("can't read sysctl %s", file)
 		}
 		hostMax = min(hostMax, n)
 	}

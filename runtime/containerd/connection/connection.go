@@ -17,6 +17,7 @@ import (
 	"google.golang.org/grpc/backoff"
 	"google.golang.org/grpc/status"
 
+	"berth/model/message"
 	"berth/runtime"
 )
 
@@ -69,7 +70,8 @@ func (c *Client) WrapError(err error, format string, args ...any) error {
 	case IsDiskFull(err):
 		return fmt.Errorf("%s: %w: %w", what, runtime.ErrNoSpace, err)
 	case IsUnavailable(err):
-		return fmt.Errorf("%s: containerd at %s doesn't answer; check that it runs: %w: %w", what, c.address, runtime.ErrUnavailable, err)
+		return message.Errorf("%s: no response from containerd at %s: %w: %w", what, c.address, runtime.ErrUnavailable, err).
+			Advise("Check that containerd is running")
 	}
 	return fmt.Errorf("%s: %w", what, err)
 }

@@ -20,7 +20,7 @@ func withIdleTimeout(stream io.Reader) (archive io.Reader, stop func()) {
 		buffer := make([]byte, 256<<10)
 		for {
 			timer := time.AfterFunc(archiveTimeout, func() {
-				in.CloseWithError(fmt.Errorf("the sender has sent nothing for %s", words.Duration(archiveTimeout)))
+				in.CloseWithError(fmt.Errorf("no data received for %s", words.Duration(archiveTimeout)))
 			})
 			n, err := stream.Read(buffer)
 			timer.Stop()

@@ -22,7 +22,7 @@ func (s *Store) ReadBlob(ctx context.Context, blob oci.Blob, offset int64) (oci.
 	missing := fmt.Errorf("%w: blob %.80q of image %.80q", runtime.ErrNotFound, blob.Digest, blob.Image)
 	found, err := s.findBlob(ctx, blob)
 	if err != nil {
-		return oci.BlobPart{}, s.client.WrapError(err, "look for blob %.80q", blob.Digest)
+		return oci.BlobPart{}, s.client.WrapError(err, "look up blob %.80q", blob.Digest)
 	}
 	unfinished := s.findUnfinished(blob)
 	if found.Digest == "" && unfinished != nil {

@@ -12,6 +12,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"berth/internal/words"
+	"berth/model/message"
 	"berth/runtime"
 	"berth/runtime/containerd/connection"
 )
@@ -61,7 +62,7 @@ func (s *Store) newDiskSpace(ctx context.Context) (*diskSpace, error) {
 	for _, path := range roots {
 		var stat unix.Statfs_t
 		if err := m.statfs(path, &stat); err != nil {
-			return nil, fmt.Errorf("free space of %s: %w", path, err)
+			return nil, fmt.Errorf("check free space on %s: %w", path, err)
 		}
 		size := int64(stat.Blocks) * stat.Bsize
 		m.disks = append(m.disks, disk{
@@ -112,7 +113,7 @@ func (s *Store) imageRoots(ctx context.Context) ([]string, error) {
 	response, err := s.client.IntrospectionService().Plugins(ctx,
 		"type==io.containerd.content.v1", "type==io.containerd.snapshotter.v1,id=="+Snapshotter)
 	if err != nil {
-		return nil, s.client.WrapError(err, "ask containerd where it stores images")
+		return nil, s.client.WrapError(err, "get containerd image directories")
 	}
 	var roots []string
 	for _, plugin := range response.Plugins {
@@ -133,7 +134,7 @@ func (s *Store) ImageDisk(ctx context.Context) (runtime.DiskUse, error) {
 	for _, root := range roots {
 		var stat unix.Statfs_t
 		if err := s.Statfs(root, &stat); err != nil {
-			return runtime.DiskUse{}, fmt.Errorf("use of the disk of %s: %w", root, err)
+			return runtime.DiskUse{}, fmt.Errorf("read disk usage for %s: %w", root, err)
 		}
 		use := diskUse(&stat)
 		if fullest.Total == 0 || float64(use.Used)/float64(max(use.Total, 1)) > float64(fullest.Used)/float64(fullest.Total) {
@@ -161,7 +162,7 @@ func freeBytes(stat *unix.Statfs_t) int64 { return int64(stat.Bavail) * stat.Bsi
 // the file is read.
 func (m *diskSpace) reserve(size int64) error {
 	if size > m.archiveLeft {
-		return m.newLimitError("the archive's files have")
+		return m.newLimitError("archive")
 	}
 	m.archiveLeft -= size
 	return m.check(size)
@@ -173,16 +174,16 @@ func (m *diskSpace) check(more int64) error {
 	for _, disk := range m.disks {
 		var stat unix.Statfs_t
 		if err := m.statfs(disk.path, &stat); err != nil {
-			return fmt.Errorf("free space of %s: %w", disk.path, err)
+			return fmt.Errorf("check free space on %s: %w", disk.path, err)
 		}
 		now := freeBytes(&stat)
 		if now-more < disk.keepFree {
-			return fmt.Errorf("%w: %s has %s free, and %s must stay free; remove images (berth image rm IMAGE), or other files",
-				runtime.ErrNoSpace, disk.path, words.Bytes(now), words.Bytes(disk.keepFree))
+			return message.Errorf("%w: %s has %s free (minimum %s)", runtime.ErrNoSpace, disk.path, words.Bytes(now), words.Bytes(disk.keepFree)).
+				Advise("Free up disk space, or remove images: `berth image rm IMAGE`")
 		}
 		if stat.Ffree < disk.keepInodes {
-			return fmt.Errorf("%w: %s has %d of %d inodes free, and %d must stay free; remove images with many files, or other files",
-				runtime.ErrNoSpace, disk.path, stat.Ffree, stat.Files, disk.keepInodes)
+			return message.Errorf("%w: %s has %d of %d inodes free (minimum %d)",
+				runtime.ErrNoSpace, disk.path, stat.Ffree, stat.Files, disk.keepInodes).Advise("Delete unneeded files, or remove images with many files")
 		}
 		if err := m.checkUnpacked(disk.freeAtStart-now, int64(disk.inodesAtStart)-int64(stat.Ffree)); err != nil {
 			return err
@@ -203,15 +204,15 @@ func (m *diskSpace) checkUnpacked(bytes, files int64) error {
 	}
 	switch {
 	case used.Size > m.max:
-		return m.newLimitError("unpacked, its layers take")
+		return m.newLimitError("unpacked image")
 	case used.Inodes > maxFiles:
-		return fmt.Errorf("%w: unpacked, its layers have more than the %d files that one image may have", runtime.ErrInvalid, int64(maxFiles))
+		return fmt.Errorf("%w: image has too many files (max %d)", runtime.ErrInvalid, int64(maxFiles))
 	}
 	return nil
 }
 
 func (m *diskSpace) newLimitError(what string) error {
-	return fmt.Errorf("%w: %s more than the %d bytes that one import may take", runtime.ErrInvalid, what, m.max)
+	return fmt.Errorf("%w: %s exceeds the import size limit (%s)", runtime.ErrInvalid, what, words.Bytes(m.max))
 }
 
 // watch returns a context that is canceled when check fails. The cause of the context is the error

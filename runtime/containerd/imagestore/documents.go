@@ -11,6 +11,7 @@ import (
 	"github.com/opencontainers/go-digest"
 	ocispec "github.com/opencontainers/image-spec/specs-go/v1"
 
+	"berth/model/message"
 	"berth/runtime"
 	"berth/runtime/imagearchive"
 )
@@ -40,7 +41,7 @@ func (s *Store) decodeConfig(ctx context.Context, descriptor ocispec.Descriptor)
 		return config, err
 	}
 	if err := json.Unmarshal(blob, &config); err != nil {
-		return config, fmt.Errorf("%w: its configuration %s can't be read: %w", runtime.ErrInvalid, descriptor.Digest, err)
+		return config, fmt.Errorf("%w: can't parse image config %s: %w", runtime.ErrInvalid, descriptor.Digest, err)
 	}
 	return config, nil
 }
@@ -81,7 +82,8 @@ func checkedSizes(store content.Store, next images.HandlerFunc) images.HandlerFu
 			return nil, err
 		}
 		if info.Size != descriptor.Size {
-			return nil, fmt.Errorf("%w: blob %s has %d bytes, and the image says %d", runtime.ErrInvalid, descriptor.Digest, info.Size, descriptor.Size)
+			return nil, fmt.Errorf("%w: blob %s is %d bytes, but the image declares %d",
+				runtime.ErrInvalid, descriptor.Digest, info.Size, descriptor.Size)
 		}
 		return next(ctx, descriptor)
 	}
@@ -93,7 +95,8 @@ const maxLayers = 256
 
 func checkLayerCount(layers []ocispec.Descriptor) error {
 	if len(layers) > maxLayers {
-		return fmt.Errorf("%w: the image has %d layers, and at most %d are allowed; build the image with fewer steps", runtime.ErrInvalid, len(layers), maxLayers)
+		return message.Errorf("%w: image has %d layers (max %d)", runtime.ErrInvalid, len(layers), maxLayers).
+			Advise("Rebuild it with fewer steps")
 	}
 	return nil
 }

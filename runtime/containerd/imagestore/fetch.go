@@ -15,6 +15,7 @@ import (
 	"github.com/opencontainers/image-spec/identity"
 	ocispec "github.com/opencontainers/image-spec/specs-go/v1"
 
+	"berth/internal/words"
 	"berth/runtime"
 	"berth/runtime/containerd/registry"
 	"berth/runtime/imagearchive"
@@ -40,12 +41,12 @@ func (p *pull) fetchDocuments(ctx context.Context, target ocispec.Descriptor) (*
 		}
 		children, err := images.Children(ctx, p.client.ContentStore(), target)
 		if err != nil {
-			return nil, fmt.Errorf("%w: %s %s can't be read: %w", runtime.ErrInvalid, target.MediaType, target.Digest, err)
+			return nil, fmt.Errorf("%w: can't parse %s %s: %w", runtime.ErrInvalid, target.MediaType, target.Digest, err)
 		}
 		for i := range children {
 			children[i] = registry.PlainDescriptor(children[i])
 			if err := children[i].Digest.Validate(); err != nil || children[i].Size <= 0 {
-				return nil, fmt.Errorf("%w: manifest %s has a part with an invalid digest or size: %.100q, %d bytes",
+				return nil, fmt.Errorf("%w: manifest %s has an entry with an invalid digest or size (%.100q, %d bytes)",
 					runtime.ErrInvalid, target.Digest, children[i].Digest, children[i].Size)
 			}
 		}
@@ -60,7 +61,7 @@ func (p *pull) fetchDocuments(ctx context.Context, target ocispec.Descriptor) (*
 		found.children[target.Digest] = []ocispec.Descriptor{child}
 		target = child
 	}
-	return nil, fmt.Errorf("%w: its indexes are nested more than %d deep", runtime.ErrInvalid, maxNesting)
+	return nil, fmt.Errorf("%w: image indexes are nested too deeply (max %d)", runtime.ErrInvalid, maxNesting)
 }
 
 // chooseManifest returns the entry of an index that fits this host best. If several entries fit equally well, the first
@@ -89,8 +90,8 @@ func chooseManifest(children []ocispec.Descriptor) (ocispec.Descriptor, error) {
 func newPlatformError(has string) error {
 	own := platforms.Format(platforms.DefaultSpec())
 	return &runtime.PullError{Kind: runtime.ErrPlatform,
-		Reason: fmt.Sprintf("the image is built for the processor architecture %s, and this node has %s", cmp.Or(has, "unknown"), own),
-		Advice: "use an image for " + own + " (docker buildx build --platform " + own + ")"}
+		Reason: fmt.Sprintf("image is built for %s, but this node is %s", cmp.Or(has, "unknown"), own),
+		Advice: "Use an image built for " + own + " (docker buildx build --platform " + own + ")"}
 }
 
 // checkManifest fetches the configuration of an image, and checks the platform and the layers
@@ -114,17 +115,17 @@ func (p *pull) checkManifest(ctx context.Context, found *imageParts, parts []oci
 	var size int64
 	for i, layer := range layers {
 		if !images.IsLayerType(layer.MediaType) {
-			return fmt.Errorf("%w: its part %s is of type %.100q, which isn't a layer of a container image", runtime.ErrInvalid, layer.Digest, layer.MediaType)
+			return fmt.Errorf("%w: layer %s has unsupported media type %.100q", runtime.ErrInvalid, layer.Digest, layer.MediaType)
 		}
 		if i >= len(chain) {
-			return fmt.Errorf("%w: it has %d layers, and its configuration lists %d", runtime.ErrInvalid, len(layers), len(chain))
+			return fmt.Errorf("%w: layer count mismatch: %d in the manifest, %d in the image config", runtime.ErrInvalid, len(layers), len(chain))
 		}
 		found.snapshots[layer.Digest] = chain[i].String()
 		if slices.ContainsFunc(found.layers, func(d ocispec.Descriptor) bool { return d.Digest == layer.Digest }) {
 			continue
 		}
 		if layer.Size > p.policy.Load().MaxImport-size {
-			return fmt.Errorf("%w: its layers have more than the %d bytes that one image may take", runtime.ErrInvalid, p.policy.Load().MaxImport)
+			return fmt.Errorf("%w: image exceeds the size limit (%s)", runtime.ErrInvalid, words.Bytes(p.policy.Load().MaxImport))
 		}
 		size += layer.Size
 		p.meter.addBlob(layer, true)

@@ -10,6 +10,8 @@ import (
 	"github.com/containerd/errdefs"
 	"github.com/containerd/platforms"
 
+	"berth/internal/words"
+	"berth/model/message"
 	"berth/runtime"
 )
 
@@ -26,7 +28,7 @@ func (s *Store) Images(ctx context.Context) ([]runtime.Image, error) {
 	for _, image := range stored {
 		described, err := s.describeImage(ctx, image)
 		if err != nil && !errdefs.IsNotFound(err) { // the image is being removed
-			return nil, s.client.WrapError(err, "size of image %s", image.Name)
+			return nil, s.client.WrapError(err, "get size of image %s", image.Name)
 		}
 		list = append(list, described)
 	}
@@ -61,7 +63,7 @@ func (s *Store) collectGarbage(ctx context.Context) {
 		err = manager.Delete(ctx, lease, leases.SynchronousDelete)
 	}
 	if err != nil {
-		s.cfg.Log.Warn("the content of removed images is deleted later", "error", err)
+		s.cfg.Log.Warn("garbage collection failed; space from removed images will be freed later", "error", err)
 	}
 }
 
@@ -73,11 +75,11 @@ func (s *Store) removeImageName(ctx context.Context, reference string) error {
 	}
 	users, err := s.client.ContainerService().List(ctx, fmt.Sprintf("image==%q", reference))
 	if err != nil {
-		return s.client.WrapError(err, "list the containers of image %s", reference)
+		return s.client.WrapError(err, "list containers using image %s", reference)
 	}
 	if len(users) > 0 {
-		return fmt.Errorf("image %s: container %s uses the image (%d containers in total); delete the containers first: %w",
-			reference, users[0].ID, len(users), runtime.ErrInUse)
+		return message.Errorf("can't remove image %s: %w by %s, including %s",
+			reference, runtime.ErrInUse, words.Count(len(users), "container"), users[0].ID).Advise("Delete the containers first")
 	}
 	return s.client.WrapError(s.client.ImageService().Delete(ctx, reference), "remove image %s", reference)
 }

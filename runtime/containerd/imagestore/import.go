@@ -102,13 +102,13 @@ func (s *Store) newBlobStore(ctx context.Context) func(digest.Digest, int64, io.
 		case err == nil:
 			return nil
 		case ctx.Err() != nil:
-			return s.client.WrapError(err, "store the archive")
+			return s.client.WrapError(err, "store archive")
 		case source.err != nil:
 			return imagearchive.NewTarError(source.err)
 		case errdefs.IsFailedPrecondition(kind) || errdefs.IsInvalidArgument(kind):
-			return fmt.Errorf("%w: blob %s of the archive is damaged: %w", runtime.ErrInvalid, name, err)
+			return fmt.Errorf("%w: archive blob %s is corrupt: %w", runtime.ErrInvalid, name, err)
 		}
-		return s.client.WrapError(err, "store blob %s of the archive", name)
+		return s.client.WrapError(err, "store archive blob %s", name)
 	}
 }
 
@@ -146,6 +146,6 @@ func (s *Store) completeImage(ctx context.Context, image images.Image) (stored r
 	case errors.Is(err, runtime.ErrInvalid):
 		return runtime.Image{}, fmt.Errorf("image %s: %w", name, err)
 	}
-	return runtime.Image{}, fmt.Errorf("%w: image %s of the archive is incomplete, or not for the architecture of this node: %w",
+	return runtime.Image{}, fmt.Errorf("%w: image %s is incomplete or doesn't match this node's architecture: %w",
 		runtime.ErrInvalid, name, err)
 }

@@ -29,16 +29,16 @@ func (s *Store) createPullLease(ctx context.Context, full string) (leased contex
 	manager := s.client.LeasesService()
 	old, err := manager.List(ctx, fmt.Sprintf("labels.%q==%q", labelPull, full))
 	if err != nil {
-		return nil, lease, s.client.WrapError(err, "list the leases")
+		return nil, lease, s.client.WrapError(err, "list containerd leases")
 	}
 	lease, err = manager.Create(ctx, leases.WithRandomID(), leases.WithExpiration(pullLeaseDuration),
 		leases.WithLabels(map[string]string{labelPull: full}))
 	if err != nil {
-		return nil, lease, s.client.WrapError(err, "create a lease")
+		return nil, lease, s.client.WrapError(err, "create containerd lease")
 	}
 	for _, before := range old {
 		if err := s.moveLease(ctx, before, lease); err != nil {
-			s.cfg.Log.Warn("the content of an earlier pull can't be kept and may be fetched again", "image", full, "error", err)
+			s.cfg.Log.Warn("failed to keep content from an earlier pull; it may be downloaded again", "image", full, "error", err)
 		}
 	}
 	return leases.WithLease(ctx, lease.ID), lease, nil
@@ -62,7 +62,7 @@ func (s *Store) moveLease(ctx context.Context, from, to leases.Lease) error {
 func (s *Store) RemoveUnfinishedPulls(ctx context.Context) error {
 	list, err := s.client.LeasesService().List(ctx, fmt.Sprintf("labels.%q", labelPull))
 	if err != nil {
-		return s.client.WrapError(err, "list the leases")
+		return s.client.WrapError(err, "list containerd leases")
 	}
 	for _, lease := range list {
 		if _, isRunning := s.pullMeters.Load(lease.Labels[labelPull]); !isRunning {
@@ -78,7 +78,7 @@ func (s *Store) RemoveUnfinishedPulls(ctx context.Context) error {
 func (s *Store) CreateLease(ctx context.Context) (leased context.Context, release func(), err error) {
 	lease, err := s.client.LeasesService().Create(ctx, leases.WithRandomID(), leases.WithExpiration(leaseDuration))
 	if err != nil {
-		return nil, nil, s.client.WrapError(err, "create a lease")
+		return nil, nil, s.client.WrapError(err, "create containerd lease")
 	}
 	return leases.WithLease(ctx, lease.ID), func() { s.deleteLease(ctx, lease) }, nil
 }
@@ -88,6 +88,6 @@ func (s *Store) deleteLease(ctx context.Context, lease leases.Lease) {
 	bounded, cancel := context.WithTimeout(context.WithoutCancel(ctx), leaseDeleteTimeout)
 	defer cancel()
 	if err := s.client.LeasesService().Delete(bounded, lease, leases.SynchronousDelete); err != nil {
-		s.cfg.Log.Warn("a lease in containerd can't be deleted; it expires by itself", "error", err, "labels", lease.Labels)
+		s.cfg.Log.Warn("failed to delete containerd lease; it will expire automatically", "error", err, "labels", lease.Labels)
 	}
 }

@@ -51,7 +51,7 @@ func (s *Store) Pull(ctx context.Context, source runtime.ImageSource, progress f
 	}
 	unlock, err := s.pullLocks.Lock(ctx, remote.FullName)
 	if err != nil {
-		return runtime.Image{}, fmt.Errorf("image %s: wait for another pull of it: %w", source.Reference, err)
+		return runtime.Image{}, fmt.Errorf("wait for concurrent pull of image %s: %w", source.Reference, err)
 	}
 	defer unlock()
 	s.pullMeters.Store(remote.FullName, meter)

@@ -47,7 +47,7 @@ func (s *Store) AddLayer(ctx context.Context, base images.Image, spec runtime.Sa
 			return nil, err
 		}
 		image.Target, err = s.storeDocuments(ctx, parts, layer, diffID)
-		return []images.Image{image}, s.client.WrapError(err, "store the manifest")
+		return []images.Image{image}, s.client.WrapError(err, "store manifest")
 	})
 	if err != nil {
 		return runtime.Saved{}, err
@@ -60,12 +60,12 @@ func (s *Store) AddLayer(ctx context.Context, base images.Image, spec runtime.Sa
 func (s *Store) storeLayer(ctx context.Context, space *importSpace, write LayerWriter) (_ ocispec.Descriptor, diffID digest.Digest, _ error) {
 	blob, err := content.OpenWriter(ctx, s.contentStore(), content.WithRef("berth-save-"+uuid.NewString()))
 	if err != nil {
-		return ocispec.Descriptor{}, "", s.client.WrapError(err, "store the layer")
+		return ocispec.Descriptor{}, "", s.client.WrapError(err, "store layer")
 	}
 	defer blob.Close()
 	limit := space.left
 	if space.disk.max < limit.Bytes {
-		limit = Limit{space.disk.max, space.disk.newLimitError("its files have")}
+		limit = Limit{space.disk.max, space.disk.newLimitError("new layer")}
 	}
 	stored, plain := &blobWriter{store: s, to: blob, space: space, hash: digest.SHA256.Digester()}, digest.SHA256.Digester()
 	buffered := bufio.NewWriterSize(stored, maxWrite)
@@ -79,7 +79,7 @@ func (s *Store) storeLayer(ctx context.Context, space *importSpace, write LayerW
 	}
 	layer := ocispec.Descriptor{MediaType: ocispec.MediaTypeImageLayerZstd, Digest: stored.hash.Digest(), Size: stored.size}
 	if err := blob.Commit(ctx, layer.Size, layer.Digest); err != nil && !errdefs.IsAlreadyExists(connection.Native(err)) {
-		return layer, "", s.client.WrapError(err, "store the layer")
+		return layer, "", s.client.WrapError(err, "store layer")
 	}
 	return layer, plain.Digest(), s.leaseBlob(ctx, layer)
 }
@@ -99,7 +99,7 @@ func (w *blobWriter) Write(p []byte) (int, error) {
 	}
 	n, err := io.MultiWriter(w.to, w.hash.Hash()).Write(p)
 	w.size += int64(n)
-	return n, w.store.client.WrapError(err, "store the layer")
+	return n, w.store.client.WrapError(err, "store layer")
 }
 
 // storeDocuments stores the configuration and the manifest of the new image, and returns the manifest. The time in the

@@ -66,9 +66,10 @@ func (s *Store) completeBase(ctx context.Context, base *baseImage, source runtim
 		if err == nil || watched.Err() != nil {
 			return limitOrError(ctx, watched, err)
 		}
-		s.cfg.Log.Warn("discarded layers can't be fetched again, so a saved image gets a new layer in their place", "image", source.Reference, "error", err)
+		s.cfg.Log.Warn("failed to refetch discarded layers; the saved image will use a flattened layer instead",
+			"image", source.Reference, "error", err)
 	}
-	return limitOrError(ctx, watched, s.client.WrapError(s.flatten(watched, base), "make one layer of the image"))
+	return limitOrError(ctx, watched, s.client.WrapError(s.flatten(watched, base), "flatten image"))
 }
 
 // fetchMissingLayers fetches the layers that DiscardLayers has deleted, or that a pull has skipped.

@@ -63,7 +63,7 @@ func (s *Store) SearchImage(ctx context.Context, image images.Image, search secr
 	}
 	document, err := content.ReadBlob(ctx, s.client.ContentStore(), manifest.Config)
 	if err == nil {
-		err = scanner.Scan(ctx, "the image's variables or history", bytes.NewReader(document))
+		err = scanner.Scan(ctx, "the image's environment variables or history", bytes.NewReader(document))
 	}
 	for _, layer := range manifest.Layers {
 		if err == nil {

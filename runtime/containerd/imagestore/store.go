@@ -94,6 +94,6 @@ func acquireSlot(ctx context.Context, slots chan struct{}) (leave func(), err er
 	case slots <- struct{}{}:
 		return func() { <-slots }, nil
 	case <-ctx.Done():
-		return nil, fmt.Errorf("wait for the end of another import: %w", context.Cause(ctx))
+		return nil, fmt.Errorf("wait for another import to finish: %w", context.Cause(ctx))
 	}
 }

@@ -77,12 +77,12 @@ func (i *unfinishedImage) read(ctx context.Context, d ocispec.Descriptor, offset
 	defer file.Close()
 	info, err := file.Stat()
 	if err != nil {
-		return part, fmt.Errorf("size of an unfinished blob: %w", err)
+		return part, fmt.Errorf("stat partial blob: %w", err)
 	}
 	part.Data = make([]byte, max(0, min(oci.MaxBlobPart, min(info.Size(), d.Size)-offset)))
 	read, err := file.ReadAt(part.Data, offset)
 	if err != nil && !errors.Is(err, io.EOF) {
-		return part, fmt.Errorf("read an unfinished blob: %w", err)
+		return part, fmt.Errorf("read partial blob: %w", err)
 	}
 	part.Data = part.Data[:read]
 	return part, nil

@@ -16,6 +16,7 @@ import (
 	"golang.org/x/sync/semaphore"
 
 	"berth/internal/words"
+	"berth/model/message"
 	"berth/runtime"
 	"berth/runtime/containerd/connection"
 	"berth/runtime/containerd/registry"
@@ -66,7 +67,7 @@ func (s *Store) unpackLayers(ctx context.Context, image images.Image, applier di
 func (s *Store) snapshotterCapabilities(ctx context.Context) ([]string, error) {
 	response, err := s.client.IntrospectionService().Plugins(ctx, "type==io.containerd.snapshotter.v1,id=="+Snapshotter)
 	if err != nil {
-		return nil, s.client.WrapError(err, "ask containerd for the properties of its snapshotter")
+		return nil, s.client.WrapError(err, "get snapshotter capabilities")
 	}
 	var all []string
 	for _, plugin := range response.Plugins {
@@ -134,12 +135,12 @@ func (s *Store) unpackError(ctx, watched context.Context, image images.Image, er
 	case errors.Is(err, runtime.ErrNoSpace), errors.Is(err, runtime.ErrInvalid), errors.Is(err, runtime.ErrNotFound):
 		return err
 	case ctx.Err() == nil && connection.IsDiskFull(err):
-		s.cfg.Log.Warn("an image can't be unpacked, because the disk is full", "image", image.Name, "error", err)
-		return fmt.Errorf("%w: the disk of the images is full; remove some (berth image rm IMAGE)", runtime.ErrNoSpace)
+		s.cfg.Log.Warn("failed to unpack image: disk is full", "image", image.Name, "error", err)
+		return message.Errorf("%w: image disk is full", runtime.ErrNoSpace).Advise("To remove an image: `berth image rm IMAGE`")
 	case ctx.Err() != nil, connection.IsUnavailable(err):
 		return s.client.WrapError(err, "unpack image %s", image.Name)
 	}
-	return fmt.Errorf("%w: its layers can't be unpacked: %w", runtime.ErrInvalid, err)
+	return fmt.Errorf("%w: can't unpack layers: %w", runtime.ErrInvalid, err)
 }
 
 // unpackTimeout limits the unpacking of an image, for which other imports wait. The space limits aren't enough: a small
@@ -157,5 +158,5 @@ func (s *Store) watchUnpacking(ctx context.Context, space *diskSpace) (watched c
 }
 
 func newUnpackTimeoutError(limit time.Duration) error {
-	return fmt.Errorf("%w: its layers can't be unpacked within %s", runtime.ErrInvalid, words.Duration(limit))
+	return fmt.Errorf("%w: unpacking timed out after %s", runtime.ErrInvalid, words.Duration(limit))
 }

@@ -11,6 +11,7 @@ import (
 	"github.com/containerd/containerd/v2/core/snapshots"
 
 	"berth/internal/words"
+	"berth/model/message"
 	"berth/model/oci"
 	"berth/runtime"
 )
@@ -53,7 +54,7 @@ func (s *Store) importForWorkspace(ctx context.Context, scope string, expected [
 	receive func(context.Context, *importSpace) ([]images.Image, error)) ([]runtime.Image, error) {
 	unlock, err := s.importLocks.Lock(ctx, scope)
 	if err != nil {
-		return nil, fmt.Errorf("wait for the end of another import: %w", err)
+		return nil, fmt.Errorf("wait for another import to finish: %w", err)
 	}
 	defer unlock()
 	leave, err := acquireSlot(ctx, s.workspaceSlots)
@@ -62,7 +63,7 @@ func (s *Store) importForWorkspace(ctx context.Context, scope string, expected [
 	}
 	defer leave()
 	ctx, cancel := context.WithTimeoutCause(ctx, leaseDuration,
-		fmt.Errorf("%w: the import has taken longer than %s", runtime.ErrInvalid, words.Duration(leaseDuration)))
+		fmt.Errorf("%w: import timed out after %s", runtime.ErrInvalid, words.Duration(leaseDuration)))
 	defer cancel()
 	left, errFull, err := s.importSpaceLeft(ctx, scope, expected)
 	if err != nil {
@@ -116,7 +117,8 @@ func (s *Store) unpackForWorkspace(ctx context.Context, found []images.Image, sc
 	if err != nil {
 		return nil, err
 	} else if len(kept) > 0 {
-		errFull = fmt.Errorf("%w. The old version of the image counts too, until its jobs have ended and its instances are deleted", errFull)
+		errFull = message.Errorf("%w", errFull).
+			Advise("The previous version of the image still counts until its jobs finish and its instances are deleted")
 	}
 	space, err := s.newWorkspaceDiskSpace(ctx)
 	if err != nil {
@@ -132,7 +134,7 @@ func (s *Store) unpackForWorkspace(ctx context.Context, found []images.Image, sc
 	for i, image := range found {
 		need, err := s.spaceOf(ctx, image)
 		if err != nil {
-			return nil, s.client.WrapError(err, "size of image %s", image.Name)
+			return nil, s.client.WrapError(err, "get size of image %s", image.Name)
 		}
 		found[i].Labels = map[string]string{labelSpace: strconv.FormatInt(need, 10)}
 		if image.Labels[labelPublisher] != "" { // the image of the publisher has the space already

@@ -14,6 +14,7 @@ import (
 	ocispec "github.com/opencontainers/image-spec/specs-go/v1"
 
 	"berth/internal/words"
+	"berth/model/message"
 	"berth/model/oci"
 	"berth/runtime"
 )
@@ -102,9 +103,9 @@ func (s *Store) importSpaceLeft(ctx context.Context, scope string, added []image
 			count++
 		}
 	}
-	errFull = fmt.Errorf("%w: each member may have %d images with %s there (images.member_gib); "+
-		"remove some (berth image rm IMAGE), or ask an admin of the workspace to import the image",
-		runtime.ErrNoSpace, maxMemberImages, words.Bytes(s.policy.Load().MaxMemberBytes))
+	errFull = message.Errorf("%w: per-member limit reached (%d images or %s per node, set by images.member_gib)",
+		runtime.ErrNoSpace, maxMemberImages, words.Bytes(s.policy.Load().MaxMemberBytes)).
+		Advise("Remove images with `berth image rm IMAGE`, or ask a workspace admin to import this one")
 	switch {
 	case count > maxMemberImages || ownLeft <= 0:
 		return 0, nil, errFull
@@ -115,7 +116,7 @@ func (s *Store) importSpaceLeft(ctx context.Context, scope string, added []image
 }
 
 // errManyImages reports that the limit for the images of all workspaces is reached.
-var errManyImages = errors.New("the workspaces have too many images there")
+var errManyImages = errors.New("node limit for workspace images reached")
 
 // workspaceSpaceLeft returns how many more bytes the images of a workspace may take on this host, and an error if the
 // host can't have more images of the workspace. added has the new images; stored images that they replace don't count.
@@ -140,14 +141,16 @@ func (s *Store) workspaceSpaceLeft(ctx context.Context, workspace string, added 
 	}
 	switch {
 	case s.policy.Load().MaxWorkspaceBytes == 0:
-		return 0, fmt.Errorf("%w: members can't import images here (images.workspace_gib is 0); ask a cluster admin to import the image", runtime.ErrNoSpace)
+		return 0, message.Errorf("%w: image imports by members are disabled (images.workspace_gib is 0)", runtime.ErrNoSpace).
+			Advise("Ask a cluster admin to import the image")
 	case left <= 0:
 		return 0, s.newWorkspaceSpaceError()
 	case own+len(added) > maxWorkspaceImages:
-		return 0, fmt.Errorf("%w: the workspace has %d images there, and at most %d are allowed; remove some (berth image rm IMAGE)",
-			runtime.ErrNoSpace, own, maxWorkspaceImages)
+		return 0, message.Errorf("%w: workspace has %s on this node (max %d)", runtime.ErrNoSpace, words.Count(own, "image"), maxWorkspaceImages).
+			Advise("To remove one: `berth image rm IMAGE`")
 	case all+len(added) > s.MaxAllWorkspaceImages:
-		return 0, fmt.Errorf("%w: %w: at most %d are allowed; remove some (berth image rm IMAGE)", runtime.ErrNoSpace, errManyImages, s.MaxAllWorkspaceImages)
+		return 0, message.Errorf("%w: %w (%d)", runtime.ErrNoSpace, errManyImages, s.MaxAllWorkspaceImages).
+			Advise("To remove one: `berth image rm IMAGE`")
 	}
 	return left, nil
 }
@@ -157,8 +160,8 @@ func isReplaced(image images.Image, added []images.Image) bool {
 }
 
 func (s *Store) newWorkspaceSpaceError() error {
-	return fmt.Errorf("%w: the images of the workspace may need %s there (images.workspace_gib); remove some (berth image rm IMAGE)",
-		runtime.ErrNoSpace, words.Bytes(s.policy.Load().MaxWorkspaceBytes))
+	return message.Errorf("%w: workspace image storage limit reached (%s per node, set by images.workspace_gib)",
+		runtime.ErrNoSpace, words.Bytes(s.policy.Load().MaxWorkspaceBytes)).Advise("To remove an image: `berth image rm IMAGE`")
 }
 
 // makeWorkspaceSpace checks that new images, which need this number of bytes, fit in the limits for images of

@@ -62,7 +62,7 @@ func Write(ctx context.Context, helper string, request Request, maxSilence time.
 	case output.err != nil:
 		return report, output.err
 	case running.Err() != nil:
-		return Report{Error: "reading them makes no progress"}, nil
+		return Report{Error: "read stalled"}, nil
 	case err != nil:
 		return report, fmt.Errorf("%s layer: %w: %.200s", helper, err, stderr.String())
 	}
@@ -121,7 +121,7 @@ func Run(argument string) error {
 }
 
 func limitMemory() error {
-	return os.NewSyscallError("limit the memory", unix.Setrlimit(unix.RLIMIT_DATA, &unix.Rlimit{Cur: maxMemory, Max: maxMemory}))
+	return os.NewSyscallError("set memory limit", unix.Setrlimit(unix.RLIMIT_DATA, &unix.Rlimit{Cur: maxMemory, Max: maxMemory}))
 }
 
 // openTree returns a private mount of a directory. Unlike with chroot alone, ".." never leads out of such a mount, not
@@ -135,7 +135,7 @@ func openTree(dir string) (fd int, err error) {
 
 func changeRoot(tree int) error {
 	if err := unix.Fchdir(tree); err != nil {
-		return fmt.Errorf("enter the files of the container: %w", err)
+		return fmt.Errorf("enter container filesystem: %w", err)
 	}
 	return os.NewSyscallError("chroot", unix.Chroot("."))
 }

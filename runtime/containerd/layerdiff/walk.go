@@ -60,7 +60,7 @@ func (w *walker) writeLayer() error {
 		case errors.Is(err, fs.ErrNotExist) || name == "/" && err == nil: // the container may have deleted the file
 			return nil
 		case errors.Is(err, unix.ENAMETOOLONG):
-			return fmt.Errorf("the directories in %.100s are nested too deeply: delete them", name)
+			return fmt.Errorf("directories in %.100s are nested too deeply. Delete them and try again", name)
 		case err != nil:
 			return err
 		}
@@ -100,7 +100,7 @@ func (w *walker) visit(name string, info fs.FileInfo) error {
 func (w *walker) add(name string, info fs.FileInfo) (err error) {
 	if info.Size() > w.output.left { // also for a sparse file, whose holes the layer would have as zeros
 		w.report.TooLarge = name
-		return errors.New("the layer is too large")
+		return errors.New("layer is too large")
 	}
 	if name == loaderCache && info.Size() <= maxLoaderCache {
 		err = w.addLoaderCache(info)
@@ -108,7 +108,7 @@ func (w *walker) add(name string, info fs.FileInfo) (err error) {
 		err = w.changes.HandleChange(continuity.ChangeKindAdd, name, info, nil)
 	}
 	if err != nil && !errors.Is(err, tar.ErrWriteTooLong) { // a file that grows, such as a log, is saved with its earlier size
-		return fmt.Errorf("%s has probably changed during the save (%w): save again, or stop the instance first", name, err)
+		return fmt.Errorf("%s probably changed during the save (%w). Try again, or stop the instance first", name, err)
 	}
 	return nil
 }

@@ -34,7 +34,7 @@ func hostPort(scheme, host string) string {
 func parseMirror(text string) (address, error) {
 	parsed, err := url.Parse(text)
 	if err != nil || parsed.Scheme != "http" && parsed.Scheme != "https" || parsed.Host == "" || parsed.User != nil || parsed.RawQuery != "" {
-		return address{}, errors.New("each mirror must be a URL without a login, such as https://mirror.lab:5000")
+		return address{}, errors.New("mirror must be a URL without credentials, e.g. https://mirror.lab:5000")
 	}
 	root := path.Clean("/" + parsed.Path)
 	if root != "/v2" && !strings.HasPrefix(root, "/v2/") {

@@ -63,7 +63,7 @@ func (c *Client) add(registry Config) error {
 		return err
 	}
 	if c.mirrors[name] != nil {
-		return errors.New("it is configured twice")
+		return errors.New("configured more than once")
 	}
 	addresses := []address{}
 	for _, text := range registry.Mirrors {
@@ -96,14 +96,14 @@ func (c *Client) add(registry Config) error {
 func readRoots(file string) (*x509.CertPool, error) {
 	content, err := os.ReadFile(file) // #nosec G304 -- the operator names it
 	if err != nil {
-		return nil, fmt.Errorf("read its ca_file: %w", err)
+		return nil, fmt.Errorf("read ca_file: %w", err)
 	}
 	roots, err := x509.SystemCertPool()
 	if err != nil {
-		return nil, fmt.Errorf("this node's certificate authorities: %w", err)
+		return nil, fmt.Errorf("load system CA certificates: %w", err)
 	}
 	if !roots.AppendCertsFromPEM(content) {
-		return nil, fmt.Errorf("its ca_file %s holds no certificate in PEM form", file)
+		return nil, fmt.Errorf("no PEM certificates found in ca_file %s", file)
 	}
 	return roots, nil
 }

@@ -25,8 +25,8 @@ const maxErrorText = 300
 
 // Advice for errors of registries.
 const (
-	adviceImport   = "import the image from a file (berth image import FILE)"
-	adviceSettings = " in a [[registry]] of that host in the daemon's configuration"
+	adviceImport   = "import the image from a file: berth image import FILE"
+	adviceSettings = " in this host's [[registry]] section of berthd.toml"
 )
 
 // explainError returns the cause of a failed request to the endpoint. The text of the libraries isn't
@@ -55,11 +55,11 @@ func (e *endpoint) classifyError(err error) *runtime.PullError {
 	var status remoteerrors.ErrUnexpectedStatus
 	switch {
 	case errors.Is(err, errNoTLS):
-		return &runtime.PullError{Kind: runtime.ErrRegistry, Reason: "leads to " + withoutURL(err).Error(),
-			Advice: "if that is right, set plain_http" + adviceSettings}
+		return &runtime.PullError{Kind: runtime.ErrRegistry, Reason: "redirected to " + withoutURL(err).Error(),
+			Advice: "If that's expected, set plain_http" + adviceSettings}
 	case hasType[*http.MaxBytesError](err) || errdefs.IsFailedPrecondition(err):
-		return &runtime.PullError{Kind: runtime.ErrInvalid, Reason: "sends more bytes than it announced, or more bytes than any image needs",
-			Advice: "check that it is a registry"}
+		return &runtime.PullError{Kind: runtime.ErrInvalid, Reason: "sent an oversized response",
+			Advice: "Check that the address is a container registry"}
 	case errors.As(err, &status):
 		return e.explainStatus(status, err)
 	case errors.Is(err, docker.ErrInvalidAuthorization):
@@ -73,13 +73,13 @@ func (e *endpoint) classifyError(err error) *runtime.PullError {
 // newContentError returns the error for an image whose content can't be used. err must wrap ErrInvalid.
 func newContentError(err error) *runtime.PullError {
 	return &runtime.PullError{Kind: runtime.ErrInvalid, Reason: strings.TrimPrefix(err.Error(), runtime.ErrInvalid.Error()+": "),
-		Advice: "build the image again, and push it"}
+		Advice: "Rebuild the image and push it again"}
 }
 
 // newMissingError returns the error for an image that a registry doesn't have. message quotes the registry
 // and is appended to the reason; it may be empty.
 func newMissingError(message string) *runtime.PullError {
-	return &runtime.PullError{Kind: runtime.ErrNotFound, Reason: "has no such image or tag" + message, Advice: "check the name, or " + adviceImport}
+	return &runtime.PullError{Kind: runtime.ErrNotFound, Reason: "has no such image or tag" + message, Advice: "Check the name, or " + adviceImport}
 }
 
 // explainDenial describes a refused access. Registries give the same answer for an image that doesn't
@@ -87,18 +87,18 @@ func newMissingError(message string) *runtime.PullError {
 func (e *endpoint) explainDenial(message string) *runtime.PullError {
 	login := "berth admin registry login " + e.registry + " -u USER"
 	if e.password != "" {
-		return &runtime.PullError{Kind: runtime.ErrDenied, Reason: "has no such image, or refuses it to the saved login" + message,
-			Advice: "check the name, or save another login (" + login + ")"}
+		return &runtime.PullError{Kind: runtime.ErrDenied, Reason: "has no such image, or denied access with the saved credentials" + message,
+			Advice: "Check the name, or update the credentials: " + login}
 	}
 	return &runtime.PullError{Kind: runtime.ErrDenied, Reason: "has no such image, or the image is private" + message,
-		Advice: "check the name, save a login (" + login + "), or " + adviceImport}
+		Advice: "Check the name, log in (" + login + "), or " + adviceImport}
 }
 
 // explainStatus describes an answer with an unexpected HTTP status.
 func (e *endpoint) explainStatus(status remoteerrors.ErrUnexpectedStatus, err error) *runtime.PullError {
 	message := ""
 	if words, ok := errors.AsType[docker.Errors](err); ok {
-		message = " (its message: " + words.Error() + ")"
+		message = " (registry said: " + words.Error() + ")"
 	}
 	aboutContent := strings.Contains(status.RequestURL, "/manifests/") || strings.Contains(status.RequestURL, "/blobs/")
 	switch {
@@ -107,10 +107,10 @@ func (e *endpoint) explainStatus(status remoteerrors.ErrUnexpectedStatus, err er
 	case status.StatusCode == http.StatusNotFound && aboutContent:
 		return newMissingError(message)
 	case status.StatusCode == http.StatusTooManyRequests:
-		return &runtime.PullError{Kind: runtime.ErrRegistry, Reason: "allows no more pulls for now (rate limit)",
-			Advice: "try again later, or save a login, which has a higher limit (berth admin registry login " + e.registry + " -u USER)"}
+		return &runtime.PullError{Kind: runtime.ErrRegistry, Reason: "is rate limiting pulls",
+			Advice: "Try again later, or log in for a higher limit: berth admin registry login " + e.registry + " -u USER"}
 	}
-	return &runtime.PullError{Kind: runtime.ErrRegistry, Reason: fmt.Sprintf("answers %.50s%s", status.Status, message), Advice: "try again later"}
+	return &runtime.PullError{Kind: runtime.ErrRegistry, Reason: fmt.Sprintf("returned %.50s%s", status.Status, message), Advice: "Try again later"}
 }
 
 // explainConnection describes a failed connection. Users must not explore the private network of the host, so a missing
@@ -122,28 +122,28 @@ func (e *endpoint) explainConnection(err error) *runtime.PullError {
 	reason, advice := "", ""
 	switch {
 	case hasType[*net.DNSError](err) && e.isKnown:
-		reason, advice = "its name can't be resolved", "check the network and the DNS of the node, or "+adviceImport
+		reason, advice = "DNS lookup failed", "Check the node's network and DNS, or "+adviceImport
 	case hasType[*net.DNSError](err), errors.Is(err, errForbidden):
-		reason, advice = "its name has no public address", "check the name and the node's DNS. A registry in a private network needs a login "+
-			"(berth admin registry login HOST -u USER), or a [[registry]] with its host and port in the daemon's configuration"
+		reason, advice = "no public address found", "Check the name and the node's DNS. For a registry on a private network, log in "+
+			"(berth admin registry login HOST -u USER) or add a [[registry]] section with its host and port to berthd.toml"
 	case errors.Is(err, syscall.ECONNREFUSED):
-		reason, advice = "nothing listens there", "check the port, and that the registry runs"
+		reason, advice = "connection refused", "Check the port and that the registry is running"
 	case hasType[x509.UnknownAuthorityError](err):
-		reason, advice = "its certificate is signed by an authority that this node doesn't trust", "set ca_file"+adviceSettings
+		reason, advice = "certificate signed by unknown authority", "Set ca_file"+adviceSettings
 	case hasType[x509.HostnameError](err):
-		reason, advice = "its certificate is for another name", "check the name"
+		reason, advice = "certificate doesn't match the host name", "Check the registry name"
 	case errors.As(err, &invalid):
-		reason, advice = "its certificate isn't valid: "+invalid.Error(), "check the registry, and the clock of this node"
+		reason, advice = "invalid certificate: "+invalid.Error(), "Check the registry's certificate and this node's clock"
 	case hasType[tls.RecordHeaderError](err), strings.Contains(err.Error(), "HTTP response to HTTPS client"):
-		reason, advice = "it doesn't speak TLS", "if that is right, set plain_http"+adviceSettings
+		reason, advice = "server doesn't support TLS", "If that's expected, set plain_http"+adviceSettings
 	case errors.Is(err, errRedirect):
-		reason, advice = "it "+errRedirect.Error(), "check the registry"
+		reason, advice = errRedirect.Error(), "Check the registry's configuration"
 	case errors.As(err, &timeout) && timeout.Timeout():
-		reason, advice = "it doesn't answer in time", "check the network, and whether this node needs a proxy"
+		reason, advice = "connection timed out", "Check the network and whether this node needs a proxy"
 	default:
-		reason, advice = withoutURL(err).Error(), "check the network, and that it is a registry"
+		reason, advice = withoutURL(err).Error(), "Check the network and that the address is a container registry"
 	}
-	return &runtime.PullError{Kind: runtime.ErrRegistry, Reason: "can't be reached: " + reason, Advice: advice}
+	return &runtime.PullError{Kind: runtime.ErrRegistry, Reason: "is unreachable: " + reason, Advice: advice}
 }
 
 // withoutURL returns the cause of an error of the HTTP client without the URL of the request.

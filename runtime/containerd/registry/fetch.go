@@ -54,7 +54,7 @@ func (e *endpoint) fetch(ctx context.Context, store content.Store, d ocispec.Des
 	}
 	switch {
 	case isWrongContent:
-		return retry, fmt.Errorf("%w: %s serves something else as blob %s of %d bytes", runtime.ErrInvalid, e.name(), d.Digest, d.Size)
+		return retry, fmt.Errorf("%w: %s returned the wrong content for blob %s (%d bytes)", runtime.ErrInvalid, e.name(), d.Digest, d.Size)
 	case source.err != nil:
 		return retry, source.err
 	}

@@ -45,8 +45,8 @@ func (c *Client) Open(ctx context.Context, source runtime.ImageSource) (*Image, 
 	hasPeers := source.Peers != nil && source.Digest != ""
 	// Hosts copy the image of a workspace whatever its name is. The name of a given image has no real registry.
 	if !c.allows(registry) && (!hasPeers || source.Scope == oci.Scope{}) {
-		return nil, &runtime.PullError{Kind: runtime.ErrDenied, Reason: "this node takes no images from registry " + registry,
-			Advice: "use another registry, or change images.allowed_registries in the daemon's configuration"}
+		return nil, &runtime.PullError{Kind: runtime.ErrDenied, Reason: "registry " + registry + " isn't allowed on this node",
+			Advice: "Use another registry, or add this one to images.allowed_registries in berthd.toml"}
 	}
 	addresses := c.addresses(registry)
 	own := addresses[len(addresses)-1]
@@ -108,7 +108,7 @@ func (m *Image) tryEndpoints(ctx context.Context, try func(*endpoint) error) err
 			notes = append(notes, failure.Reason)
 		}
 	}
-	return fmt.Errorf("%w: no other node can send the image, and this node takes no images from its registry", runtime.ErrRegistry)
+	return fmt.Errorf("%w: no other node can provide the image, and its registry isn't allowed on this node", runtime.ErrRegistry)
 }
 
 // storeError is an error of the content store of this host. Another endpoint can't help.
@@ -137,9 +137,9 @@ func (m *Image) askForDescriptor(ctx context.Context) (ocispec.Descriptor, error
 		}
 		switch {
 		case target.MediaType == images.MediaTypeDockerSchema1Manifest:
-			return fmt.Errorf("%w: the image has Docker's schema 1 format, which isn't supported", runtime.ErrInvalid)
+			return fmt.Errorf("%w: Docker schema 1 images aren't supported", runtime.ErrInvalid)
 		case !images.IsManifestType(target.MediaType) && !images.IsIndexType(target.MediaType):
-			return fmt.Errorf("it answers with %.50q, which isn't an image", target.MediaType)
+			return fmt.Errorf("response isn't an image (media type %.50q)", target.MediaType)
 		}
 		found = PlainDescriptor(target)
 		return imagearchive.CheckSize("manifest "+target.Digest.String(), target.Size)

@@ -119,7 +119,7 @@ func (t *peers) RoundTrip(request *http.Request) (*http.Response, error) {
 func checkPeerDocument(name string, text []byte) (mediaType string, err error) {
 	wanted, err := digest.Parse(name)
 	if err != nil || wanted.Algorithm().FromBytes(text) != wanted {
-		return "", fmt.Errorf("they serve something else as document %.80q", name)
+		return "", fmt.Errorf("peer returned the wrong content for %.80q", name)
 	}
 	var document struct {
 		MediaType string            `json:"mediaType"`
@@ -201,7 +201,7 @@ func (t *peers) readPart(ctx context.Context, name string, offset int64, isDocum
 		case isDocument && part.NeedsRegistry:
 			return part, runtime.ErrNotFound
 		case time.Since(began) >= limit:
-			return part, fmt.Errorf("they have sent nothing for %s", words.Duration(limit))
+			return part, fmt.Errorf("no data received for %s", words.Duration(limit))
 		}
 		select {
 		case <-ctx.Done():

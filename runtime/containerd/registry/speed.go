@@ -20,7 +20,7 @@ const (
 	speedFactor = 2
 )
 
-var errSlowPeers = errors.New("they send the image more slowly than the registry")
+var errSlowPeers = errors.New("peer download is slower than the registry")
 
 // speedTest keeps a slow host from delaying the pulls of others. While a pull copies a blob from other hosts of the
 // cluster (a peerBody), speedTest sometimes reads the next bytes from the registry instead, and compares the speeds. If the

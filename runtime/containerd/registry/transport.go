@@ -30,7 +30,7 @@ const (
 
 var (
 	errNoTLS    = errors.New("without TLS")
-	errRedirect = errors.New("redirected too often, or with a login to another host")
+	errRedirect = errors.New("too many redirects, or a redirect that would send credentials to another host")
 )
 
 // connections has the connections of one pull, and decides which addresses the pull may reach.
@@ -204,7 +204,7 @@ func (s limitedTransport) RoundTrip(request *http.Request) (*http.Response, erro
 
 // errForbidden reports that a pull may not connect to an address. The error doesn't contain the address, and users get
 // the same message as for a failed DNS lookup, so that a user can't learn what exists in the networks of this host.
-var errForbidden = errors.New("an address that this pull may not reach")
+var errForbidden = errors.New("address not allowed for this pull")
 
 // isPrivate reports whether an address isn't public, or belongs to a network of this host.
 func isPrivate(ip netip.Addr) bool {

@@ -68,7 +68,7 @@ func (b *builder) offset(path string) int16 {
 	for _, name := range names[1:] {
 		var ok bool
 		if current, ok = btftypes.FindMember(current, name); !ok {
-			b.err = errors.Join(b.err, fmt.Errorf("the kernel has no field %s", path))
+			b.err = errors.Join(b.err, fmt.Errorf("kernel field %s not found", path))
 			return 0
 		}
 	}

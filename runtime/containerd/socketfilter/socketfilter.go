@@ -58,13 +58,13 @@ func load() (*Filter, error) {
 	}
 	types, err := btf.LoadSpec("/sys/kernel/btf/vmlinux")
 	if err != nil {
-		return nil, fmt.Errorf("the types of the kernel (BTF) can't be read: %w", err)
+		return nil, fmt.Errorf("can't read kernel BTF: %w", err)
 	}
 	b, f := &builder{types: types}, &Filter{}
 	for hook, instructions := range b.programs() {
 		program, err := b.load(hook, instructions)
 		if err != nil {
-			return nil, fmt.Errorf("the kernel refuses a BPF program for the security hook %s: %w", hook, err)
+			return nil, fmt.Errorf("load BPF program for LSM hook %s: %w", hook, err)
 		}
 		f.programs = append(f.programs, program)
 	}
@@ -78,7 +78,7 @@ func load() (*Filter, error) {
 func (f *Filter) tryAttach() error {
 	dir, err := os.MkdirTemp(cgroup.Host().UnifiedDir("/"), "berth-socketfilter-")
 	if err != nil {
-		return fmt.Errorf("cgroup v2 can't be used: %w", err)
+		return fmt.Errorf("cgroup v2 is unavailable: %w", err)
 	}
 	defer func() { _ = os.Remove(dir) }() // an empty cgroup that stays does no harm
 	return f.Attach(dir)
@@ -89,10 +89,10 @@ func (f *Filter) tryAttach() error {
 func checkModule() error {
 	modules, err := readModules()
 	if err != nil {
-		return fmt.Errorf("the security modules of the kernel can't be listed: %w", err)
+		return fmt.Errorf("can't list kernel security modules: %w", err)
 	}
 	if !slices.Contains(strings.Split(modules, ","), "bpf") {
-		return fmt.Errorf("the kernel's security module bpf is off: boot the node with lsm=%s,bpf", modules)
+		return fmt.Errorf("the BPF security module is disabled (boot the node with lsm=%s,bpf to enable it)", modules)
 	}
 	return nil
 }
@@ -173,7 +173,7 @@ func (f *Filter) Attach(dir string) error {
 		// The request is a union bpf_attr for BPF_PROG_ATTACH. Without flags, the program replaces an earlier program.
 		request := struct{ cgroup, program, attachType uint32 }{uint32(target.Fd()), uint32(program.Fd()), unix.BPF_LSM_CGROUP} // #nosec G115 -- file descriptors
 		if _, err := call(unix.BPF_PROG_ATTACH, &request); err != nil {
-			return fmt.Errorf("attach the filter for %s: %w", program.Name(), err)
+			return fmt.Errorf("attach filter %s: %w", program.Name(), err)
 		}
 	}
 	return nil

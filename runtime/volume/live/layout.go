@@ -31,7 +31,7 @@ func kernelLayout() (*layout, error) {
 	defer debug.FreeOSMemory() // the types need as much memory as a backup
 	types, err := btf.LoadSpec("/sys/kernel/btf/vmlinux")
 	if err != nil {
-		return nil, fmt.Errorf("the types of the kernel (BTF) can't be read: %w", err)
+		return nil, fmt.Errorf("can't read kernel BTF: %w", err)
 	}
 	var handler *btf.Typedef
 	if err := types.TypeByName("btf_trace_"+tracepoint, &handler); err != nil {
@@ -45,14 +45,14 @@ func kernelLayout() (*layout, error) {
 func layoutOf(handler btf.Type) (l *layout, err error) {
 	function, ok := targetOf(handler).(*btf.FuncProto)
 	if !ok || len(function.Params) != 2 { // private data, and the request
-		return nil, fmt.Errorf("the tracepoint %s has other arguments than since Linux 5.11", tracepoint)
+		return nil, fmt.Errorf("tracepoint %s has an unexpected signature (requires Linux 5.11 or later)", tracepoint)
 	}
 	request := function.Params[1].Type
 	find := func(names ...string) (p path) {
 		field := btf.Member{Type: request}
 		for _, name := range names {
 			if field, ok = btftypes.FindMember(btf.Member{Type: targetOf(field.Type)}, name); !ok {
-				err = fmt.Errorf("the kernel has no field %s", name)
+				err = fmt.Errorf("kernel field %s not found", name)
 				return nil
 			}
 			p = append(p, int32(field.Offset.Bytes()))

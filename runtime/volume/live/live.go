@@ -20,10 +20,10 @@ import (
 const maxSends = 3
 
 var (
-	errInterrupted = fmt.Errorf("the volume was unmounted, has grown, or is read for a newer backup: %w", runtime.ErrUnavailable)
-	errUnsupported = errors.New("this node can back up a volume only while its instance is stopped")
-	errTooBusy     = errors.New("the volume changes faster than it can be backed up: try again when its programs write less, or stop the instance")
-	errMissed      = errors.New("the kernel's count of writes to the volume differs from the observed writes: stop the instance to get a backup")
+	errInterrupted = fmt.Errorf("backup interrupted by an unmount, a resize or a newer backup: %w", runtime.ErrUnavailable)
+	errUnsupported = errors.New("this node can only back up volumes of stopped instances")
+	errTooBusy     = errors.New("volume is changing too fast to back up. Try again when there are fewer writes, or stop the instance")
+	errMissed      = errors.New("couldn't track all writes to the volume. Stop the instance to back it up")
 )
 
 // Disk is a mounted volume.

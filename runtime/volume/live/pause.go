@@ -38,7 +38,7 @@ func (t *transfer) sendRest(ctx context.Context) error {
 	// On Go's heap, this memory would allow as much garbage again.
 	memory, err := unix.Mmap(-1, 0, maxHeld*chunks.Size, unix.PROT_READ|unix.PROT_WRITE, unix.MAP_ANON|unix.MAP_PRIVATE)
 	if err != nil {
-		return fmt.Errorf("get memory for the backup: %w", err)
+		return fmt.Errorf("allocate backup buffer: %w", err)
 	}
 	defer func() { _ = unix.Munmap(memory) }()
 	held := &heldChunks{map[int64][]byte{}, memory}
@@ -107,7 +107,7 @@ func (t *transfer) whilePaused(ctx context.Context, work func(context.Context) e
 	defer cancel()
 	resume, err := t.disk.Pause(freezing)
 	if err != nil {
-		return fmt.Errorf("pause the programs that use the volume: %w", err)
+		return fmt.Errorf("pause processes using the volume: %w", err)
 	}
 	pause, endPause := context.WithDeadlineCause(ctx, began.Add(limit), errNextRound)
 	resumed := make(chan time.Duration)

@@ -19,7 +19,7 @@ const (
 )
 
 // errNextRound ends a round that has run out of time or memory.
-var errNextRound = errors.New("the backup needs another round")
+var errNextRound = errors.New("backup needs another pass")
 
 // transfer is the state of one Send.
 type transfer struct {
@@ -66,12 +66,12 @@ func (c *Copier) send(ctx context.Context, disk Disk, h *history, base *chunks.L
 
 func (t *transfer) sendRounds(ctx context.Context) error {
 	if err := t.withKeepAlive(func() error { return t.trim(ctx) }); err != nil && ctx.Err() == nil {
-		t.log.Warn("the trim of a volume has ended early, so its backup may be larger than necessary", "volume", t.disk.ID, "error", err)
+		t.log.Warn("volume trim didn't finish; the backup may be larger than necessary", "volume", t.disk.ID, "error", err)
 	}
 	for round := 1; round <= maxRounds && ctx.Err() == nil; round++ {
 		err := t.sendRound(ctx)
 		if err == nil {
-			t.log.Info("read a volume that is in use", "volume", t.disk.ID, "rounds", round, "pause", t.longestPause)
+			t.log.Info("finished reading live volume", "volume", t.disk.ID, "rounds", round, "pause", t.longestPause)
 		}
 		if !errors.Is(err, errNextRound) {
 			return err
@@ -112,7 +112,7 @@ func (t *transfer) collect(ctx context.Context) error {
 	case isMissed && t.hasMissed:
 		return errMissed
 	case isMissed:
-		t.log.Warn("writes to a volume were missed, so the whole volume is read again", "volume", t.disk.ID)
+		t.log.Warn("missed some volume writes; rereading the entire volume", "volume", t.disk.ID)
 		t.hasMissed = true
 		t.due.addAll()
 	}
