@@ -1,8 +1,9 @@
-// Package agent runs the assignments of one host: it starts, watches, stops and adopts the containers of runs, and
-// reports their state to the cluster. The agent is level-triggered: the pure function step compares the assignment of a
-// run with its container and returns the next action, and a worker (a goroutine per run) executes that action. A run is
-// one execution of a container, and its assignment is everything that the cluster tells the node about the run.
-// DESIGN.md describes the loops, the locks and the files.
+// Package agent runs one node's assignments. It starts, monitors, stops and adopts containers, and reports their state
+// to the cluster. A run is one execution of a container, and its assignment is everything the cluster tells the node
+// about it.
+//
+// The agent is level-triggered. The pure function step compares an assignment with its container and returns the next
+// action, which the run's worker goroutine executes. See DESIGN.md for the loops, locks and files.
 package agent
 
 import (

@@ -1,8 +1,8 @@
-// Package api has the code that the handlers of berth's HTTP API share: the state as a caller may see it (type View),
-// routes, lists, errors and streams. The packages native and images have the handlers of the native API under
-// /berth/v1. The package dialects has the handlers of the APIs of other products, and the package server serves HTTP.
-// View decides what a caller may see. The state decides what a caller may change. Only these packages know HTTP status
-// codes.
+// Package api provides the code shared by berth's HTTP handlers: View (the state as a caller is allowed to see it),
+// routes, lists, errors and streams. View authorizes reads, and the state authorizes writes.
+//
+// Packages native and images implement the native API under /berth/v1, dialects implements other products' APIs, and
+// server serves them over HTTP. Only these packages deal in HTTP status codes.
 package api
 
 import (

@@ -1,6 +1,5 @@
-// Package cluster keeps the replicated state of a cluster with Raft. It starts and ends the
-// work of the leader, takes commands on any server, answers reads, lets hosts join, and
-// connects the agents of all nodes with the servers.
+// Package cluster replicates the cluster state with Raft. It starts and stops leader duties, accepts commands on any
+// server, serves reads, handles joins, and connects agents to servers.
 package cluster
 
 import (

@@ -1,6 +1,6 @@
-// Package daemon connects the components of berthd: cluster, leader, agent, API and metrics. The caller provides the
-// host, which is real in cmd/berthd and simulated in test/simrack, and calls Open, Attach, Run and Close in this order.
-// The demo, which has neither Raft nor agents, uses NewLeader and NewAPI.
+// Package daemon wires together berthd's components: cluster, leader, agent, API and metrics. The caller supplies the
+// host (real in cmd/berthd, simulated in test/simrack) and calls Open, Attach, Run and Close, in that order. The demo
+// has no Raft or agents, so it uses NewLeader and NewAPI instead.
 package daemon
 
 import (

@@ -1,6 +1,5 @@
-// Package gpu defines GPU devices, their types, links, health and holders. Package
-// gpu/nvml has the devices of NVIDIA, package gpu/simulated simulates devices, and package
-// gpu/gputest has a fake and a conformance suite for Driver.
+// Package gpu defines GPU devices and their types, links, health and holders. Package gpu/nvml implements Driver for
+// NVIDIA, gpu/simulated simulates it, and gpu/gputest provides a fake and a conformance suite.
 package gpu
 
 // Inventory has all devices of a host and their links.

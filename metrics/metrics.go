@@ -1,10 +1,8 @@
-// Package metrics serves what berthd knows as Prometheus metrics. Gauges about the state
-// are computed from the state at each scrape. Labels have ids, fixed words, names of hosts and
-// slugs of workspaces, never free text of users.
+// Package metrics exports berthd's Prometheus metrics. State gauges are computed on each scrape. Label values are IDs,
+// fixed strings, node names and workspace slugs, never free-form user input.
 //
-// Each daemon sends the metrics of its own host: node, devices, volumes, disks. Only the
-// leader sends what is about the whole cluster (runs, workspaces, readiness of nodes), and
-// what the state knows about workers, so that sums over all daemons are right.
+// Each berthd exports its own node, device, volume and disk metrics. Only the leader exports cluster-wide metrics
+// (runs, workspaces, node readiness) and what the state knows about workers, so sums across nodes don't double count.
 package metrics
 
 import (

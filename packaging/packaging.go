@@ -1,5 +1,4 @@
-// Package packaging has the files that are shipped with berth's programs. berthd embeds the
-// built-in templates.
+// Package packaging contains the files that ship with berth's binaries. berthd embeds the built-in templates.
 package packaging
 
 import (

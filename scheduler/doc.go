@@ -1,10 +1,9 @@
-// Package scheduler decides which node and which GPUs a run gets. Its decisions are
-// suggestions: the log entry that places a run checks them again ([berth/state/fit]).
-// docs/internals/scheduling.md explains the rules.
+// Package scheduler chooses a node and GPUs for each run. Its choices are only suggestions, which the state rechecks
+// when it applies the placement ([berth/state/fit]). See docs/internals/scheduling.md for the rules.
 //
-// Loop calls Planner.Suggest, which makes one round over the queue (round.go). Four things hold resources back:
-//   - a reservation of GPUs for a period, which an admin makes (calendar.go)
-//   - a reserved place, for a waiting run that fits nowhere (reservedplace.go)
-//   - a kept place, for the restart of an ended run (keptplace.go)
-//   - a part of a GPU limit, which is kept for a large waiting run (limitroom.go)
+// Loop calls Planner.Suggest, which makes one pass over the queue (round.go). Four things hold resources back:
+//   - an admin's GPU reservation for a time window (calendar.go)
+//   - a place reserved for a queued run that doesn't fit anywhere yet (reservedplace.go)
+//   - a place kept for a run that's about to restart (keptplace.go)
+//   - headroom under a GPU limit, kept for a large queued run (limitroom.go)
 package scheduler

@@ -1,10 +1,9 @@
-// Package state is the replicated state machine: the tables of the cluster and the commands that change them. Apply
-// reads no clock, draws no random number and does no I/O, so all servers have the same bytes after the same log
-// entries. All rules that must never be broken are checked here, where all writes are in one order. DESIGN.md describes
-// how an entry is applied.
+// Package state implements the replicated state machine: the cluster's tables and the commands that change them. Apply
+// uses no clock, randomness or I/O, so the same log produces identical bytes on every server. All hard invariants are
+// enforced here, where writes are serialized. See DESIGN.md for how an entry is applied.
 //
-// Begin with commands.go, apply.go and transaction.go. A stored row is never changed: a rule copies the row, changes the
-// copy, and writes the copy. runs is a table, and t.runs has its rules: t.runs.put also updates the run's instance.
+// Start with commands.go, apply.go and transaction.go. Stored rows are immutable, so rules modify a copy and write
+// that. runs is a table, and t.runs holds its rules; for example, t.runs.put also updates the run's instance.
 package state
 
 import (

@@ -1,5 +1,4 @@
-// Package web contains the web page: its sources in TypeScript, and the bundle that "make build"
-// writes to the directory dist.
+// Package web contains the web UI: the TypeScript sources and the bundle that "make build" writes to dist.
 package web
 
 import (

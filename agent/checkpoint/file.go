@@ -1,6 +1,6 @@
-// Package checkpoint stores what an agent must know after a restart: the latest placement of each device, final reports
-// of runs that the cluster may not have recorded, start and deadlines of each process, host ports, and problems of
-// devices. The current holders of each device are in memory only.
+// Package checkpoint persists the agent state that must survive a restart: each device's latest placement,
+// unacknowledged final reports, process start times and deadlines, host ports, and device problems. It also tracks each
+// device's current holders, in memory only.
 package checkpoint
 
 import (

@@ -1,5 +1,5 @@
-// Package devices manages the GPUs of a host and their MIG devices: the package lists them, watches their health, checks
-// before and after each run that nothing else uses them, tests them, and makes MIG devices.
+// Package devices manages a node's GPUs and MIG devices. It lists them, monitors and tests their health, checks for
+// foreign use before and after each run, and creates MIG devices.
 package devices
 
 import (

@@ -1,5 +1,5 @@
-// Package disktransfer lets servers read and write the volumes of this host, for moves, backups and restores. A call needs
-// an order of the cluster, and ends with that order.
+// Package disktransfer lets servers read and write this node's volumes for moves, backups and restores. A call requires
+// an order from the cluster, and is canceled when that order ends.
 package disktransfer
 
 import (

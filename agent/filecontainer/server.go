@@ -1,7 +1,6 @@
-// Package filecontainer gives users access to the files of runs that have ended. The files on a disk
-// are hostile input for the host: links, devices, and names of any kind. So the daemon never opens the
-// files: berth-helper reads and writes them in a file container, which has the isolation and
-// the disk of the run, but no GPU, no network and no program of the user.
+// Package filecontainer gives users access to the files of finished runs. Those files are untrusted and can include
+// links, devices and arbitrary names, so berthd never opens them. Instead, berth-helper accesses them from a file
+// container, which has the run's disk and isolation but no GPU, network or user process.
 package filecontainer
 
 import (

@@ -1,6 +1,6 @@
-// Package gc removes what no run needs any more: networks, mounts, deadlines and notice files (which tell a container
-// about its stop) that a crash or a reboot has left, volumes and logs that the cluster orders to delete, logs
-// beyond their space, and unused images when their disk gets full.
+// Package gc cleans up what runs no longer need. It removes networks, mounts, deadlines and stop notice files left by a
+// crash or reboot. It also deletes volumes and logs on the cluster's orders, logs over quota, and unused images when
+// the disk fills up.
 package gc
 
 import (

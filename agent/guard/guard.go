@@ -1,12 +1,11 @@
-// Package guard ends the processes of runs at their deadline, even while berthd is
-// paused, dead or restarting. The guard is a separate small process (`berth-helper
-// guard`) that knows only cgroups and deadlines: SIGTERM for the first process of a
-// container, and later SIGKILL for its cgroups. Each deadline is on disk before the
-// guard acknowledges it, so a restart loses none.
+// Package guard enforces run deadlines, even while berthd is paused, dead or restarting. The guard is a small separate
+// process (`berth-helper guard`) that knows only about cgroups and deadlines. It sends SIGTERM to a container's first
+// process, and later SIGKILL to its cgroups. Deadlines are persisted before they're acknowledged, so they survive a
+// restart.
 //
-// Server implements the process and Client its protocol; CgroupsOf and ProcessStart
-// return what a Deadline needs. All times are milliseconds on CLOCK_BOOTTIME, which
-// includes suspended time and can't be set. A deadline of another boot is ignored.
+// Server implements the process, and Client its protocol. CgroupsOf and ProcessStart return the values a Deadline
+// needs. All times are milliseconds on CLOCK_BOOTTIME, which includes suspended time and can't be set. Deadlines from
+// another boot are ignored.
 package guard
 
 import (

@@ -1,5 +1,5 @@
-// Package hostcheck checks whether a host can run containers: the free space of its disk, its shared directories, and
-// whether containers get a network and a disk.
+// Package hostcheck checks that a host can run containers. It covers free disk space, shared directories, and container
+// network and disk setup.
 package hostcheck
 
 import (

@@ -1,4 +1,4 @@
-// Package images pulls, lists and removes the images of a host, and reports them to the cluster.
+// Package images pulls, lists and removes a node's images, and reports them to the cluster.
 package images
 
 import (

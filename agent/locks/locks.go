@@ -1,6 +1,5 @@
-// Package locks has the owners of a host's exclusive resources: the volume and the
-// ports of an instance, and network attachments. A new run of an instance waits
-// until the run before it has released them.
+// Package locks tracks ownership of a node's exclusive resources: instance volumes, instance ports and network
+// attachments. An instance's next run waits until the previous one releases them.
 package locks
 
 import "sync"

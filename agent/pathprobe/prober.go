@@ -1,6 +1,6 @@
-// Package pathprobe is one end of a test of the path between two hosts (berth admin node check --with). Each host attaches a
-// network without a container, and both networks form a gang. So the packets of the test take the same route as the
-// packets of a training, and firewalls need no other port. Package api/pathverify leads both ends through the steps.
+// Package pathprobe implements one end of a network check between two nodes (berth admin node check --with). The nodes
+// form a gang with networks but no containers. Test packets therefore take the same route as training traffic, and need
+// no extra firewall port. Package api/pathverify coordinates the two ends.
 package pathprobe
 
 import (

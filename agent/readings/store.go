@@ -1,5 +1,4 @@
-// Package readings stores the measurements of the last hour in memory, with a fixed size for each
-// run and each GPU.
+// Package readings keeps the last hour of metrics in memory, using a fixed amount per run and GPU.
 package readings
 
 import (

@@ -1,4 +1,4 @@
-// Package reports queues an agent's reports until the cluster has recorded them.
+// Package reports queues an agent's reports until the cluster acknowledges them.
 package reports
 
 import (

@@ -1,6 +1,6 @@
-// Package results summarizes the directories $BERTH_RESULTS of the runs of one host. While the disk of a run is mounted,
-// the summary comes from the disk. At the end of the run, the summary is saved beside the run's log and is deleted with
-// the log. So no request mounts a disk, and the replicated state has no metrics.
+// Package results summarizes each run's $BERTH_RESULTS directory. While the run's disk is mounted, it reads the disk.
+// When the run finishes, it saves the summary next to the log, and the two are deleted together. Requests therefore
+// never mount a disk, and job metrics stay out of the replicated state.
 package results
 
 import (

@@ -1,5 +1,4 @@
-// Package runio gives users access to their runs: it executes commands in a container,
-// copies files, connects to ports, and reads the output.
+// Package runio gives users access to their runs: exec, file copy, port forwarding and logs.
 package runio
 
 import (

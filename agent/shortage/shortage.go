@@ -1,6 +1,6 @@
-// Package shortage tells the cluster when a running container lacks a resource of its own: memory, processes, space on
-// its disk or in /dev/shm. The container continues in these cases, so its user would only see a program that dies or
-// fails. The shortage becomes the reason and the message of the run.
+// Package shortage reports resource pressure in running containers: memory, processes, disk space and /dev/shm. The
+// container survives these conditions, so the user would otherwise see only a process failing. The pressure is reported
+// as the run's reason and message.
 package shortage
 
 import (

@@ -1,5 +1,5 @@
-// Package systemd stops and starts services of the host, and reboots the host. systemd does the work, so berthd needs
-// neither CAP_SYS_BOOT nor the system call reboot.
+// Package systemd stops and starts host services and reboots the host. It delegates to systemd, so berthd needs neither
+// CAP_SYS_BOOT nor the reboot system call.
 package systemd
 
 import (

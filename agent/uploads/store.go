@@ -1,5 +1,5 @@
-// Package uploads stores the directories that users upload for new instances, as compressed archives on
-// the disk of a server. Before an instance starts, its node fetches the archive.
+// Package uploads stores directories uploaded for new instances as compressed archives on a server's disk. A node
+// fetches the archive before starting the instance.
 package uploads
 
 import (

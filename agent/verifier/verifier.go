@@ -1,5 +1,4 @@
-// Package verifier tests free GPUs of this host in a container that gets the GPUs in the same way as the container of a
-// run.
+// Package verifier runs health checks on free GPUs, in a container that gets its GPUs the same way a run does.
 package verifier
 
 import (

@@ -1,6 +1,6 @@
-// Package access authenticates requests, limits the request rate and the connections of each caller, and cancels long
-// requests when the caller loses the permission. It also serves what only browsers need: the sign-in with its sessions,
-// and the pages of instances (web pages that programs in an instance serve, such as Jupyter).
+// Package access authenticates requests, enforces per-caller rate and connection limits, and cancels long-running
+// requests when access is revoked. It also handles browser sign-in and sessions, and proxies instances' web apps, such
+// as Jupyter.
 package access
 
 import (

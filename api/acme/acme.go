@@ -1,9 +1,9 @@
-// Package acme gets and renews the certificates for HTTPS clients from a certificate authority that speaks ACME
-// (RFC 8555). Connections between nodes never use these certificates.
+// Package acme obtains and renews HTTPS certificates from an ACME (RFC 8555) certificate authority. They're never used
+// for connections between nodes.
 //
-// Each server orders its own certificates, and all servers of a cluster share one account at the authority. The answer
-// to an HTTP challenge depends only on the challenge and the account's key. So any server behind a name can answer for
-// the other servers, without a connection between them.
+// Each server orders its own certificates, but all servers share one ACME account. An HTTP challenge response depends
+// only on the challenge and the account key, so any server behind a name can answer for the others without contacting
+// them.
 package acme
 
 import (

@@ -1,5 +1,5 @@
-// Package dialects lists the published workspace APIs that a server speaks beside its native
-// API. To add a dialect, add a package below this folder and a line in All.
+// Package dialects lists the published workspace APIs that berth serves alongside its native API. To add a dialect,
+// create a subpackage and add it to All.
 package dialects
 
 import (

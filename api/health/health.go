@@ -1,5 +1,5 @@
-// Package health finds the problems of servers, hosts, starts and budgets for berth status, and orders and groups all
-// warnings, so that the list stays short in a large cluster.
+// Package health detects server, node, startup and budget problems for berth status. It sorts and groups the warnings
+// to keep the list short on large clusters.
 package health
 
 import (

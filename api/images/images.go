@@ -1,5 +1,4 @@
-// Package images has the handlers of the native API for images and registries, and decides which image the name in a request
-// means.
+// Package images implements the native API's image and registry handlers, and resolves image names in requests.
 package images
 
 import (

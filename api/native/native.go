@@ -1,5 +1,5 @@
-// Package native has the handlers of the native API below /berth/v1, except those of images. The handlers of the published
-// APIs of other products call its exported functions.
+// Package native implements the native API under /berth/v1, except for images. The dialects call its exported
+// functions.
 package native
 
 import (

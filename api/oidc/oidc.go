@@ -1,5 +1,5 @@
-// Package oidc verifies JSON web tokens with the keys of an OpenID Connect provider or with
-// keys from a file, and signs browsers in at the provider.
+// Package oidc verifies JSON Web Tokens against keys from an OpenID Connect provider or a file, and implements browser
+// sign-in with the provider.
 package oidc
 
 import (

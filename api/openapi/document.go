@@ -1,5 +1,5 @@
-// Package openapi makes the OpenAPI document of the native API from the operations that huma has registered, and makes
-// requests and answers behave as the document says. api/DESIGN.md has the rules.
+// Package openapi generates the native API's OpenAPI document from the operations registered with huma, and keeps
+// requests and responses consistent with it. See api/DESIGN.md for the rules.
 package openapi
 
 import (

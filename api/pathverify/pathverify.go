@@ -1,5 +1,5 @@
-// Package pathverify leads two nodes through a test of the path that the packets of gangs take between them, and
-// explains the result. Package agent/pathprobe is the part on the nodes.
+// Package pathverify coordinates a network check of the gang path between two nodes, and explains the result. Package
+// agent/pathprobe implements the node side.
 package pathverify
 
 import (

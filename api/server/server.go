@@ -1,5 +1,5 @@
-// Package server answers the requests to berth's HTTP API: it authenticates callers, limits requests and connections, and
-// calls the handlers. On a worker, it passes the requests on to a server.
+// Package server serves berth's HTTP API. It authenticates callers, limits requests and connections, and dispatches to
+// the handlers. On a worker, it proxies requests to a server.
 package server
 
 import (

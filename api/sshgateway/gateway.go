@@ -1,6 +1,5 @@
-// Package sshgateway serves SSH to people who have no berth client: ssh INSTANCE@HOST -p PORT. The gateway
-// knows people by their stored SSH keys, and passes all channels and requests on to an SSH server in the
-// container of the instance.
+// Package sshgateway provides SSH access without the berth client: ssh INSTANCE@HOST -p PORT. It authenticates users by
+// their stored SSH keys, and forwards all channels and requests to an SSH server in the instance's container.
 package sshgateway
 
 import (

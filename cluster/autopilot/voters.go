@@ -1,6 +1,5 @@
-// Package autopilot decides which servers of a cluster vote, and whether the leader must be
-// replaced. The package contains only decisions: the leader gathers the facts and changes
-// Raft's configuration.
+// Package autopilot decides which servers vote and whether the leader should be replaced. It only makes decisions; the
+// leader gathers the inputs and changes the Raft configuration.
 package autopilot
 
 import (

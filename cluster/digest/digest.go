@@ -1,7 +1,6 @@
-// Package digest compares the replicated state of servers. The states are equal as long as each
-// server applies the same entries in the same way and has no damaged memory. To check that,
-// each server computes a checksum of its complete state after the same log entries, and the
-// leader compares the checksums. The comparison also finds damage in rows that no entry changes.
+// Package digest detects state divergence between servers, whether from nondeterminism or memory corruption. Each
+// server checksums its entire state at the same log index, and the leader compares the results. This also catches
+// corruption in rows that are never written.
 package digest
 
 import (

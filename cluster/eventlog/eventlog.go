@@ -1,5 +1,5 @@
-// Package eventlog writes all events of the cluster as JSON lines to files on a server, for log shippers. A server that
-// has missed events copies them from the other servers.
+// Package eventlog exports cluster events as JSON Lines files on each server, for log shippers. A server backfills
+// missed events from its peers.
 package eventlog
 
 import (

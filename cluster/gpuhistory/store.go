@@ -1,5 +1,5 @@
-// Package gpuhistory records who had which GPU when, with the load, the idle times and the outages of the GPUs. Each
-// server has its own copy in memory and in a file. The history isn't part of the replicated state, and decides nothing.
+// Package gpuhistory records who used which GPU and when, along with utilization, idle time and outages. Each server
+// keeps its own copy in memory and on disk. The history is informational and isn't part of the replicated state.
 package gpuhistory
 
 import (

@@ -1,6 +1,5 @@
-// Package keyring encrypts secrets before they enter the Raft log. The keys are in a file
-// beside the log, together with the cluster's certificate authority. Every server has the file,
-// and no worker does. Neither the log nor the snapshots contain a key.
+// Package keyring encrypts secrets before they enter the Raft log. The keys and the cluster's certificate authority are
+// in a file next to the log, on servers only. Keys never appear in the log or in snapshots.
 package keyring
 
 import (

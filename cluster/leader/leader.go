@@ -1,6 +1,6 @@
-// Package leader does the work that only the leader of a cluster does. It fills in values such as ids before commands
-// enter the log, grants and ends leases, places pending runs, and proposes timed work such as deletions. A lease is the
-// time for which a run may go on, with its price reserved in the budgets.
+// Package leader implements the duties of the cluster leader. It fills in values such as IDs before commands enter the
+// log, grants and expires leases, places pending runs, and proposes scheduled work such as deletions. A lease is how
+// long a run may continue, with its cost reserved in the budgets.
 package leader
 
 import (

@@ -1,7 +1,6 @@
-// Package link connects the nodes of a cluster. All nodes connect to one TLS 1.3 port; ALPN
-// selects the protocol of a connection. A session carries HTTP requests in both directions over
-// one connection. Certificates (package trust) and the list of members decide which nodes may
-// connect.
+// Package link connects cluster nodes over a single TLS 1.3 port, using ALPN to select the protocol. A session carries
+// HTTP requests in both directions over one connection. Nodes are authorized by certificate (package trust) and cluster
+// membership.
 package link
 
 import (

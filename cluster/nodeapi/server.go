@@ -1,6 +1,6 @@
-// Package nodeapi is what the agent of a node asks of the cluster: assignments (the runs that the node must run),
-// reports, go-aheads (permissions to start a container) and heartbeats. The agent of a server calls a Server directly;
-// the agent of a worker uses a Client, which calls the Server of any server of the cluster.
+// Package nodeapi is the API that agents use to talk to the cluster: assignments (what to run), reports, go-aheads
+// (permission to start a container) and heartbeats. On a server, the agent calls Server directly. On a worker, it uses
+// a Client, which can call any server.
 package nodeapi
 
 import (

@@ -1,5 +1,5 @@
-// Package notify delivers the queued notifications of the state to their targets: chats, mailboxes and webhooks. Only the
-// leader delivers. DESIGN.md describes the steps from an event to its delivery.
+// Package notify delivers queued notifications to chat, email and webhook targets. It runs only on the leader. See
+// DESIGN.md for the path from event to delivery.
 package notify
 
 import (

@@ -1,6 +1,5 @@
-// Package raftstore keeps Raft's log, term, vote and snapshots on disk. Everything has a
-// checksum and is read once at each start, so that a damaged disk is found before the
-// server votes or answers.
+// Package raftstore stores the Raft log, term, vote and snapshots on disk. Everything is checksummed and verified at
+// startup, so corruption is caught before the server votes or serves requests.
 package raftstore
 
 import (

@@ -1,5 +1,5 @@
-// Package recovery brings back a cluster whose servers are all gone, from secret.key and a store of backups. It has the
-// leader's work before and after that, and Restore for the new server. DESIGN.md describes the whole mechanism.
+// Package recovery rebuilds a cluster that has lost all its servers, from secret.key and a backup store. It contains
+// the leader's work before and after a recovery, and Restore for the new server. See DESIGN.md.
 package recovery
 
 import (

@@ -1,5 +1,5 @@
-// Package transfer carries out the moves and restores of volumes that the state has recorded, and writes, checks,
-// deletes and reads the backups of all subjects. It runs on each server. DESIGN.md describes the whole mechanism.
+// Package transfer executes the volume moves and restores recorded in the state. It also writes, checks, deletes and
+// reads backups of every kind. It runs on every server. See DESIGN.md.
 package transfer
 
 import (

@@ -1,6 +1,5 @@
-// Package trust has the certificate authority of a cluster, the certificates of its nodes, and
-// join tokens. It uses neither the network nor the replicated state, so it doesn't know whether
-// a node is still a member.
+// Package trust implements the cluster's certificate authority, node certificates and join tokens. It has no access to
+// the network or the replicated state, so it can't tell whether a node is still in the cluster.
 package trust
 
 import (

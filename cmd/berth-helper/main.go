@@ -1,19 +1,18 @@
-// Command berth-helper is a small static program with several roles beside or
-// inside containers:
+// Command berth-helper is a small static binary that runs in or alongside containers. It has several roles:
 //
-//   - init: PID 1 of a container
-//   - driver: tells the dynamic loader of a container about the GPU driver, then becomes its PID 1
-//   - models: links shared models into the Hugging Face cache of a container, then becomes its PID 1
-//   - gang: prepares a member of a gang for SSH, then becomes its PID 1
-//   - log: writes the container's output; containerd's shim starts it
-//   - guard: ends runs at their deadline (package guard)
-//   - layer: reads the changes of a container for a saved image; berthd starts it (package layerdiff)
-//   - find-secrets: searches a volume before a hand-over; berthd starts it (package layerdiff)
-//   - pause, list, tar-out, tar-in, sshd, ssh: tools for images that lack them
-//   - terminal, terminal-holder: a terminal of the web page that outlives its connection
-//   - sh, user, diagnose: tasks that need the files of a running container, which berthd doesn't read
+//   - init: a container's PID 1
+//   - driver: registers the GPU driver with the dynamic loader, then execs PID 1
+//   - models: links shared models into the Hugging Face cache, then execs PID 1
+//   - gang: sets up SSH for a gang rank, then execs PID 1
+//   - log: writes container output; started by containerd's shim
+//   - guard: enforces run deadlines (package guard)
+//   - layer: reads a container's changes for a saved image; started by berthd (package layerdiff)
+//   - find-secrets: scans a volume before a transfer; started by berthd (package layerdiff)
+//   - pause, list, tar-out, tar-in, sshd, ssh: tools for images that don't have them
+//   - terminal, terminal-holder: a web UI terminal that survives disconnects
+//   - sh, user, diagnose: operations on a running container's files, which berthd never reads
 //
-// No role needs berthd or containerd to be running.
+// None of them requires berthd or containerd to be running.
 package main
 
 import (

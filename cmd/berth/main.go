@@ -1,4 +1,4 @@
-// Command berth is the command-line client of berthd. Package commands lists its commands.
+// Command berth is the command-line client for berthd. See package commands for the command tree.
 package main
 
 import (

@@ -1,5 +1,5 @@
-// Command berthd is berth's daemon, one on each host. It reads the configuration, opens the parts of
-// the host and gives them to package daemon (wire.go), and runs them (serve.go).
+// Command berthd is the berth daemon, which runs on every node. It loads the config, wires the host's components into
+// package daemon (wire.go), and runs them (serve.go).
 package main
 
 import (

@@ -1,4 +1,4 @@
-// Package runbooks has the pages for emergencies, so that the client can name and print them without a network.
+// Package runbooks embeds the emergency runbooks, so the client can list and print them offline.
 package runbooks
 
 import (

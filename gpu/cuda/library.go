@@ -1,5 +1,5 @@
-// Package cuda tests the GPUs of a container through the library of the GPU driver. The tests need no
-// CUDA toolkit: the driver compiles the kernel.
+// Package cuda tests a container's GPUs through the driver library. It doesn't need the CUDA toolkit, because the
+// driver compiles the kernel.
 package cuda
 
 /*

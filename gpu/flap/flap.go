@@ -1,5 +1,5 @@
-// Package flap turns a problem that comes and goes into one steady fault or notice. A problem counts until it has stayed
-// away for some time, the hold. The hold doubles with each return of the problem. The package has no clock.
+// Package flap debounces an intermittent problem into one stable fault or notice. A problem stays active until it has
+// been absent for the hold time, which doubles with each recurrence. The package never reads a clock.
 package flap
 
 import "time"

@@ -1,5 +1,4 @@
-// Package gputest has a fake gpu.Driver and the conformance suite for all
-// implementations.
+// Package gputest provides a fake gpu.Driver and a conformance suite for all implementations.
 package gputest
 
 import (

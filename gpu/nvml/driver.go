@@ -1,9 +1,8 @@
-// Package nvml reads GPUs through NVML, the library of the NVIDIA driver. It also
-// returns the device nodes and driver files that a container needs for a GPU.
+// Package nvml reads GPUs through NVML, NVIDIA's driver library. It also finds the device nodes and driver files that a
+// GPU container needs.
 //
-// NVML can hang or crash on broken hardware, so Driver loads NVML in a child process
-// only (ChildMain). DESIGN.md describes the processes, their time limits, and what
-// follows after a failure.
+// NVML can hang or crash on broken hardware, so Driver loads it only in a child process (ChildMain). See DESIGN.md for
+// the process model, timeouts and failure handling.
 package nvml
 
 import (

@@ -1,5 +1,5 @@
-// Package plausible removes the values that no GPU can have, and single jumps, from the answers of a driver. The
-// package knows no vendor, and has no clock.
+// Package plausible filters impossible values and one-off spikes out of driver responses. It's vendor-neutral and never
+// reads a clock.
 package plausible
 
 import (

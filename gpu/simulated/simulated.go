@@ -1,4 +1,4 @@
-// Package simulated has the gpu.Driver of a host with simulated GPUs, which look like GPUs of NVIDIA.
+// Package simulated implements a gpu.Driver whose simulated GPUs look like NVIDIA's.
 package simulated
 
 import (

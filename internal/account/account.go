@@ -1,4 +1,4 @@
-// Package account finds the name, the home directory and the shell of the user in a container.
+// Package account looks up a container user's name, home directory and shell.
 package account
 
 import (

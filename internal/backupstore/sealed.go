@@ -1,6 +1,5 @@
-// Package backupstore keeps encrypted backups of volumes, of the logs and results of jobs, and of the cluster's state, in a
-// directory or in an S3 bucket. It trusts neither the store nor the node that sends the data.
-// docs/reference/backup-format.md describes the objects.
+// Package backupstore stores encrypted backups of volumes, job logs and results, and cluster state in a directory or S3
+// bucket. It trusts neither the store nor the sending node. See docs/reference/backup-format.md for the object format.
 package backupstore
 
 import (

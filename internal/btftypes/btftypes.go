@@ -1,4 +1,4 @@
-// Package btftypes finds fields in the types of the kernel (BTF), for BPF programs.
+// Package btftypes looks up fields in kernel type information (BTF) for BPF programs.
 package btftypes
 
 import "github.com/cilium/ebpf/btf"

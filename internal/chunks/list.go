@@ -1,5 +1,5 @@
-// Package chunks describes the image file of a volume as a list of the SHA-256 sums of its chunks, and has the stream
-// that changes one list into another. Moves, backups and restores all use this stream.
+// Package chunks represents a volume image as a list of SHA-256 chunk hashes, and implements the stream that turns one
+// list into another. Moves, backups and restores all use it.
 package chunks
 
 import (

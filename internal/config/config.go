@@ -1,5 +1,5 @@
-// Package config has the settings of berthd. The file of a table, such as gpu.go for [gpu], has its keys, their
-// validation, and their conversion for the package that uses them.
+// Package config defines berthd's settings. Each config table has its own file (gpu.go for [gpu]) with its keys,
+// validation, and conversion for the package that uses them.
 package config
 
 import (

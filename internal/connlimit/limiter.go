@@ -1,6 +1,6 @@
-// Package connlimit limits the open connections of a port, so that clients without credentials can't keep other
-// clients out. A client is anonymous until a request of the client has valid credentials. The connections of
-// anonymous and of authenticated clients have separate limits.
+// Package connlimit limits a port's open connections so that unauthenticated clients can't lock out others. A client is
+// anonymous until it sends a request with valid credentials. Anonymous and authenticated connections have separate
+// limits.
 package connlimit
 
 import (

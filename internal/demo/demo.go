@@ -1,5 +1,5 @@
-// Package demo shows berth without GPUs: a made-up lab works on three simulated hosts. State, leader, scheduler, API and
-// web page are the real code, and all data is in memory. DESIGN.md says what is simulated.
+// Package demo runs berth without GPUs, as a fictional lab on three simulated nodes. The state, leader, scheduler, API
+// and web UI are real, and all data is in memory. See DESIGN.md for what's simulated.
 package demo
 
 import (

@@ -1,5 +1,5 @@
-// Package doctor checks whether a host meets the requirements of berth. The checks access the machine only through the
-// type Host, so that tests can use a fake machine.
+// Package doctor checks that a host meets berth's requirements. Checks access the machine only through Host, so tests
+// can fake it.
 package doctor
 
 import (

@@ -1,4 +1,4 @@
-// Package durablefile writes small files that survive a power failure.
+// Package durablefile writes small files so that they survive a power failure.
 package durablefile
 
 import (

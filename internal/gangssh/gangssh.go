@@ -1,5 +1,5 @@
-// Package gangssh lets the members of a gang log in to each other with SSH, as MPI and DeepSpeed do. A gang is a
-// distributed job whose containers, the members, start together.
+// Package gangssh lets a gang's ranks SSH into each other, as MPI and DeepSpeed require. A gang is a distributed job
+// whose containers (ranks) start together.
 package gangssh
 
 import (

@@ -1,6 +1,6 @@
-// Package gate keeps what is new in a cluster version away from a cluster that has an older version. The cluster version
-// is the number of the data formats that all nodes can read, also during an upgrade. Fields are marked by the tag since,
-// and commands, rows and constants by the interface Versioned. state/DESIGN.md has the rules.
+// Package gate holds back new features until the cluster version supports them. The cluster version identifies the data
+// formats that every node can read, even mid-upgrade. Fields are marked with the since tag; commands, rows and
+// constants implement Versioned. See state/DESIGN.md for the rules.
 package gate
 
 import "fmt"

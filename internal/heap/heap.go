@@ -1,4 +1,4 @@
-// Package heap limits how much garbage a process with a large heap keeps.
+// Package heap limits how much garbage a process with a large heap accumulates.
 package heap
 
 import (

@@ -1,7 +1,7 @@
-// Package hubcache links the files of shared Hugging Face caches into the private cache of a user. One cache for all wouldn't
-// do: anybody could poison a writable cache, and a read-only cache fails for each model that it lacks.
+// Package hubcache links files from shared Hugging Face caches into a user's private cache. A single shared cache
+// wouldn't work: anyone could poison a writable one, and a read-only one fails on every missing model.
 //
-// Only blobs are linked, whose names are their checksums. The library downloads a blob whose link dangles.
+// Only blobs, which are named by checksum, are linked. If a link dangles, the library downloads the blob.
 package hubcache
 
 import (

@@ -1,4 +1,4 @@
-// Package keylock lets calls with the same key run one after another.
+// Package keylock serializes calls that share a key.
 package keylock
 
 import (

@@ -1,4 +1,4 @@
-// Package logwriter writes the output of a container to a file, with limits for size and rate.
+// Package logwriter writes container output to a file, with size and rate limits.
 package logwriter
 
 import (

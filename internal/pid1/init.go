@@ -1,5 +1,5 @@
-// Package pid1 is the first process of a container. It starts the command, reaps orphaned processes, and stops all
-// processes in an order that lets programs save their work.
+// Package pid1 implements a container's init process. It starts the command, reaps orphans, and stops processes in an
+// order that lets them save their work.
 package pid1
 
 import (

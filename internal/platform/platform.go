@@ -1,4 +1,4 @@
-// Package platform has what differs between Unix and Windows in local files: links, owners and access rights.
+// Package platform abstracts the differences between Unix and Windows files: links, ownership and permissions.
 package platform
 
 import goruntime "runtime"

@@ -1,4 +1,4 @@
-// Package prompt asks a person or a script for confirmations and secrets.
+// Package prompt reads confirmations and secrets from a user or script.
 package prompt
 
 import (

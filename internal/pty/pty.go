@@ -1,4 +1,4 @@
-// Package pty starts programs in pseudoterminals.
+// Package pty starts processes in pseudoterminals.
 package pty
 
 import (

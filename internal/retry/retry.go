@@ -1,4 +1,4 @@
-// Package retry has helpers for periodic loops and retries: back-off, interruptible sleep and polling.
+// Package retry provides backoff, interruptible sleep and polling for loops and retries.
 package retry
 
 import (

@@ -1,7 +1,7 @@
-// Package secretscan finds the values of secrets in files that one person is about to get from another.
+// Package secretscan finds secret values in files before they pass from one user to another.
 //
-// A server turns the values into a Search, which has only their fingerprints. So a node can search its files for secrets
-// that its runs have never had. Compressed and encrypted files hide a value.
+// A server turns the values into a Search, which contains only their fingerprints. That lets a node scan for secrets
+// its runs never received. Values in compressed or encrypted files aren't detected.
 package secretscan
 
 import (

@@ -1,4 +1,4 @@
-// Package snapshotfile has the format of snapshot files. It checks a file without decoding the state in it.
+// Package snapshotfile defines the snapshot file format. It can validate a file without decoding the state.
 package snapshotfile
 
 import (

@@ -1,4 +1,4 @@
-// Package sshd is the SSH server that berth-helper runs in a container: sessions, SFTP and forwarded ports.
+// Package sshd implements the SSH server that berth-helper runs in containers, with sessions, SFTP and port forwarding.
 package sshd
 
 import (

@@ -1,7 +1,6 @@
-// Package stream carries the bytes of a process or of a connection over one websocket. Each
-// binary message is a frame: one byte for the channel, then the content. Each channel has a
-// window, as in HTTP/2: a sender stops when the window is full of unread bytes. So a slow
-// reader of one channel delays neither the other channels nor the answers to pings.
+// Package stream multiplexes process I/O or a connection over one WebSocket. Each binary message is a frame: a channel
+// byte followed by the payload. Channels have HTTP/2-style flow control windows, so a slow reader on one doesn't block
+// other channels or pings.
 package stream
 
 import (

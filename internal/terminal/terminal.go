@@ -1,5 +1,5 @@
-// Package terminal runs in a container, and keeps the terminals that users open there through berth's web UI. A process,
-// the holder, owns the shell and its recent output, so that a terminal outlives its connection.
+// Package terminal runs inside a container and manages terminals opened from the web UI. A holder process owns the
+// shell and its recent output, so terminals survive disconnects.
 package terminal
 
 import (

@@ -1,4 +1,4 @@
-// Package jobmetrics describes the metrics of a job: the last value of each metric, and a curve with few points.
+// Package jobmetrics defines a job's metrics summary: each metric's last value and a downsampled curve.
 package jobmetrics
 
 import (

@@ -1,4 +1,4 @@
-// Package label has the labels of nodes, and the selectors with which runs choose nodes by their labels.
+// Package label implements node labels and the selectors that runs use to match them.
 package label
 
 import (

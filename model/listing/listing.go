@@ -1,4 +1,4 @@
-// Package listing describes the files of a directory in a container.
+// Package listing defines the directory listing format for files in a container.
 package listing
 
 import "time"

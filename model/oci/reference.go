@@ -1,5 +1,5 @@
-// Package oci has the references, scopes and blobs of container images. All other packages use this
-// parser, so that a reference means the same everywhere.
+// Package oci defines container image references, scopes and blobs. All packages use its parser, so a reference means
+// the same thing everywhere.
 package oci
 
 import (

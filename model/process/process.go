@@ -1,4 +1,4 @@
-// Package process describes processes that run in a container beside its main program.
+// Package process describes processes that run in a container alongside its main command.
 package process
 
 import "io"

@@ -1,4 +1,4 @@
-// Package redact removes secrets from errors, texts and logs.
+// Package redact removes secrets from errors, strings and logs.
 package redact
 
 import (

@@ -1,5 +1,5 @@
-// Package timeline defines the types of GET /timeline: who had which GPU when. A lane is one GPU of a host, and is named
-// by the index of the GPU.
+// Package timeline defines the types for GET /timeline, which shows who used which GPU and when. A lane is one GPU on a
+// node, identified by its index.
 package timeline
 
 import (

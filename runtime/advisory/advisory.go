@@ -1,4 +1,4 @@
-// Package advisory lists published vulnerabilities of the programs that run containers.
+// Package advisory lists published vulnerabilities in container runtimes.
 package advisory
 
 import (

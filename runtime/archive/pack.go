@@ -1,6 +1,5 @@
-// Package archive copies files, directories and symbolic links as tar archives between a host and
-// a container. The container may belong to an attacker: Unpack writes nothing outside of the
-// destination, whatever the archive contains.
+// Package archive copies files, directories and symlinks between a host and a container as tar archives. The container
+// may be malicious, so Unpack never writes outside the destination.
 package archive
 
 import (

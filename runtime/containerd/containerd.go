@@ -1,5 +1,5 @@
-// Package containerd implements runtime.Runtime with containerd and runc. If the host has no containerd, this package
-// can start a private containerd, called "berth's own containerd". berthd uses containerd only through this package.
+// Package containerd implements runtime.Runtime on containerd and runc. If the host doesn't provide containerd, it can
+// start a private one ("berth's own containerd"). All of berthd's containerd access goes through this package.
 package containerd
 
 import (

@@ -1,9 +1,8 @@
-// Package crilog reads and writes the output of a container in the format of Kubernetes' container runtime interface.
-// Each record is a line such as
+// Package crilog reads and writes container logs in the Kubernetes CRI format. Each record is a line like this:
 //
 //	2016-10-06T00:17:09.669794202Z stdout F text
 //
-// With the tag P instead of F, the next record continues the line of the output.
+// A P tag instead of F marks a partial line, which continues in the next record.
 package crilog
 
 import (

@@ -1,5 +1,5 @@
-// Package diagnose finds out why the scripts or programs of a command don't run: the kernel and shells only say "no
-// such file" or "exec format error". Explain reads files, so only berth-helper calls Explain, inside of a container.
+// Package diagnose explains why a script or binary won't run, when the kernel or shell says only "no such file" or
+// "exec format error". Explain reads the container's files, so only berth-helper calls it, from inside the container.
 package diagnose
 
 import (

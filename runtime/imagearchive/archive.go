@@ -1,4 +1,4 @@
-// Package imagearchive reads tar archives of container images, which are hostile input.
+// Package imagearchive reads untrusted container image tar archives.
 package imagearchive
 
 import (

@@ -1,5 +1,4 @@
-// Package listdir lists the files of a directory. berth-helper uses the package inside of a container, so links
-// can't lead out of the container.
+// Package listdir lists a directory. berth-helper runs it inside the container, so symlinks can't escape.
 package listdir
 
 import (

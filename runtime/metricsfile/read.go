@@ -1,5 +1,5 @@
-// Package metricsfile turns the JSON that a job writes to $BERTH_RESULTS/metrics.json into a small summary. The file is
-// hostile input, so time, memory and the size of the summary have limits that don't depend on the file.
+// Package metricsfile summarizes the JSON that a job writes to $BERTH_RESULTS/metrics.json. The file is untrusted, so
+// time, memory and summary size are bounded regardless of its contents.
 package metricsfile
 
 import (

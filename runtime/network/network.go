@@ -1,7 +1,7 @@
-// Package network implements runtime.Networks on Linux: a bridge, a named network namespace with a veth pair for each
-// attachment (the network of one container), and an nftables table that forwards published ports and blocks traffic
-// between containers, to the host, to other networks on the host and to metadata services. The members of a gang also
-// get a private network over VXLAN. DESIGN.md explains the design.
+// Package network implements runtime.Networks on Linux. Each attachment (one container's network) gets a named network
+// namespace and a veth pair to a shared bridge. An nftables table forwards published ports, and blocks traffic to other
+// containers, the host, its other networks and metadata services. Gang ranks also get a private VXLAN network. See
+// DESIGN.md.
 package network
 
 import (

@@ -1,4 +1,4 @@
-// Package rdma finds the InfiniBand and RoCE devices of a host in sysfs.
+// Package rdma discovers InfiniBand and RoCE devices in sysfs.
 package rdma
 
 import (

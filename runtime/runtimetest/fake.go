@@ -1,5 +1,4 @@
-// Package runtimetest has an in-memory runtime for the tests of other packages, and the
-// conformance suites that every runtime must pass.
+// Package runtimetest provides an in-memory runtime for tests, and the conformance suites that every runtime must pass.
 package runtimetest
 
 import (

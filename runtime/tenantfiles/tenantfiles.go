@@ -1,7 +1,6 @@
-// Package tenantfiles reads, deletes and changes the owner of files that a tenant controls: the files of images and of
-// containers. Any part of such a path may be a symbolic link, and instead of a file there may be a
-// pipe, a device, a file without end, or a directory tree of any depth. All code that runs as root on
-// the host and uses such files does so through this package.
+// Package tenantfiles safely reads, deletes and chowns tenant-controlled files in images and containers. Any path
+// component may be a symlink, and any file may turn out to be a pipe, a device, endless, or an arbitrarily deep tree.
+// Code running as host root must access such files only through this package.
 package tenantfiles
 
 import (

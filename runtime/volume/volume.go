@@ -1,28 +1,22 @@
-// Package volume manages the disks of containers. A volume has a fixed size and holds all files
-// that a container writes: the changes to its root file system, the data directory and the
-// results (see runtime.DiskRoot). Each volume is an ext4 file system in an image file, mounted
-// through a loop device. Project quotas would be cheaper, but not every kernel and file system
-// supports project quotas.
+// Package volume manages container disks. A volume has a fixed size and holds everything a container writes: root
+// filesystem changes, the data directory and results (see runtime.DiskRoot). Each volume is an ext4 image file mounted
+// through a loop device. Project quotas would be cheaper, but not every kernel and filesystem supports them.
 //
-// Space: while a volume is mounted, space for the whole image is reserved on the host's disk, except with Config.Thin.
-// Unmount frees the reserved space that holds no data, so the image of an unmounted volume is sparse.
+// Space: Unless Config.Thin is set, a mounted volume's full size is reserved on the host's disk. Unmount frees the
+// unused part, leaving a sparse image.
 //
-// Unmount: the unmount is lazy, as with umount -l. Processes with open files on the volume can
-// continue, and the file system stays active until the last of these processes has closed its
-// files. A Mount in the meantime mounts the same loop device again. Unmount waits 2 seconds for these processes; a
-// volume that is in use for longer keeps reserved space until its next unmount.
+// Unmounting: Unmount is lazy, like umount -l. The filesystem stays active until all open files are closed, and a Mount
+// in the meantime reuses the loop device. Unmount waits up to 2 seconds for that. A volume that's still busy keeps its
+// reserved space until the next unmount.
 //
-// Crashes: a new image has a temporary name until the image is complete. The kernel detaches a
-// loop device after its last use, so a killed process leaves no loop devices behind. Mounted
-// volumes stay mounted without the process; the next process finds the mounts in the mount table.
+// Crashes: A new image has a temporary name until it's complete. The kernel detaches loop devices after their last use,
+// so a killed process doesn't leak them. Volumes stay mounted, and the next process finds them in the mount table.
 //
-// Other hosts: Send and Receive carry an image to another host. A received image is hostile: foreign.go checks its file
-// system before the kernel sees it, and each mount checks the files that root uses there (layout.go).
+// Transfers: Send and Receive copy an image to another node. Received images are untrusted. foreign.go checks the
+// filesystem before the kernel sees it, and layout.go checks the files that root uses on every mount.
 //
-// Mount namespaces: volumes are mounted in the mount namespace of this process. containerd must
-// use the same mount namespace, so neither systemd unit may have options such as PrivateTmp or
-// ProtectSystem. Otherwise containerd sees only the empty mount points, and containers can't
-// start.
+// Mount namespaces: containerd must share this process's mount namespace, so neither systemd unit can use options like
+// PrivateTmp or ProtectSystem. Otherwise containerd sees empty mount points, and containers won't start.
 package volume
 
 import (

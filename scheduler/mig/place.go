@@ -1,4 +1,4 @@
-// Package mig chooses the GPU and the position of a new MIG slice, so that most room remains for future slices.
+// Package mig chooses the GPU and position for a new MIG slice, leaving as much room as possible for future slices.
 package mig
 
 import (

@@ -1,4 +1,4 @@
-// Package queue says which pending runs may be placed on a node now, and in which order.
+// Package queue determines which pending runs are eligible for placement, and in what order.
 package queue
 
 import (

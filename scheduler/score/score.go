@@ -1,5 +1,5 @@
-// Package score chooses the host where a run takes the least usable capacity from future runs. Costs and prices in this
-// package measure GPU capacity, not money. docs/internals/scheduling.md explains the costs.
+// Package score picks the node where a run takes the least usable capacity from future runs. Costs and prices here
+// measure GPU capacity, not dollars. See docs/internals/scheduling.md.
 package score
 
 import (

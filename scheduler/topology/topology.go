@@ -1,5 +1,5 @@
-// Package topology chooses GPUs of one host by their links. docs/internals/scheduling.md explains
-// the rules, and what was tried instead.
+// Package topology chooses GPUs within a node based on their interconnect. See docs/internals/scheduling.md for the
+// rules and the alternatives we tried.
 package topology
 
 import (

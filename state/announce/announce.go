@@ -1,5 +1,5 @@
-// Package announce decides which events are notifications, for whom, and with which words. The state calls the package at
-// the end of each log entry, on every server, so the package must be deterministic.
+// Package announce decides which events become notifications, who gets them, and what they say. Every server calls it
+// at the end of each log entry, so it must be deterministic.
 package announce
 
 import (

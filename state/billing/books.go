@@ -1,6 +1,5 @@
-// Package billing charges runs for their running time, and lets them run only as long as the budgets pay. A run gets its
-// time in advance, as a lease, whose price is reserved in the budgets. A meter counts the time and the money of one run.
-// DESIGN.md has the details.
+// Package billing charges runs for their time, and lets them run only as long as their budgets allow. Time is granted
+// in advance as a lease, whose cost is reserved in the budgets. A meter tracks one run's time and cost. See DESIGN.md.
 package billing
 
 import (

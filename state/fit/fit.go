@@ -1,5 +1,5 @@
-// Package fit decides whether a run fits on a node. The scheduler checks this before it suggests a node and devices,
-// and the state checks it again when a log entry places the run there. All functions are pure.
+// Package fit decides whether a run fits on a node. The scheduler uses it to suggest a placement, and the state uses it
+// again to validate one. All functions are pure.
 package fit
 
 import (

@@ -1,9 +1,7 @@
-// Package memdb is an in-memory database with snapshots and several indexes for each
-// table. Readers take no lock and never wait: they hold a version of all tables, and a
-// writer copies what it changes. One goroutine at a time writes.
+// Package memdb is a copy-on-write in-memory database with snapshots and multiple indexes per table. Readers hold an
+// immutable version of all tables, and never lock or block. There's one writer at a time.
 //
-// The package knows nothing of the rows that it stores. The same writes in the same
-// order give the same bytes in a snapshot file.
+// The package is agnostic about row types. The same writes in the same order produce byte-identical snapshots.
 package memdb
 
 import (

@@ -1,5 +1,4 @@
-// Package snapshots writes the whole state of a cluster to a snapshot file, by request or
-// on a schedule, and restores a cluster from such a file.
+// Package snapshots writes the cluster state to a snapshot file, on demand or on a schedule, and restores from one.
 package snapshots
 
 import (

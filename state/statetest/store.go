@@ -1,5 +1,5 @@
-// Package statetest gives tests a cluster state without Raft: commands are applied at once,
-// as on a cluster with one server.
+// Package statetest provides a cluster state without Raft for tests. Commands are applied immediately, as on a
+// single-server cluster.
 package statetest
 
 import (

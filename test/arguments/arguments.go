@@ -1,5 +1,4 @@
-// Package arguments finds commands and documents that put secrets on a command line, where all users of a host can
-// read them.
+// Package arguments finds commands and docs that put secrets on a command line, where any local user can read them.
 package arguments
 
 import (

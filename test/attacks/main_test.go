@@ -1,5 +1,5 @@
-// Package attacks attacks berthd as a tenant, a node, an image or a stranger could: with the real
-// binaries, containers and sockets. docs/internals/attacks.md lists the attacks.
+// Package attacks attacks berthd as a malicious tenant, node, image or unauthenticated client, using real binaries,
+// containers and sockets. See docs/internals/attacks.md for the list.
 package attacks
 
 import (

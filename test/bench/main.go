@@ -1,9 +1,10 @@
-// Command bench measures the speed of berth on this host. Each time is measured beside a baseline of the same run, such
-// as containerd alone or bare Raft. The command prints a table and writes build/bench.json and build/cost.svg; a
-// whole run without a failed step also writes docs/performance.md. With words as arguments, the command
-// runs only the steps whose names have one of the words, and writes no JSON. Only errors make the command fail, never a
-// slow result. The command needs root and the binaries of "make build". Each step removes all its resources at the end,
-// also after an interrupt.
+// Command bench benchmarks berth on this machine. Each timing is paired with a baseline from the same run, such as
+// plain containerd or bare Raft. It prints a table and writes build/bench.json and build/cost.svg. A full run with no
+// failures also updates docs/performance.md. With arguments, it runs only the steps whose names contain one of them,
+// and writes no JSON.
+//
+// It requires root and the binaries from "make build". It fails on errors, never on slow results. Every step cleans up
+// after itself, even if interrupted.
 package main
 
 import (

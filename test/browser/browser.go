@@ -1,4 +1,4 @@
-// Package browser drives a headless Chromium in tests.
+// Package browser drives headless Chromium in tests.
 package browser
 
 import (

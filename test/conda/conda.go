@@ -1,4 +1,4 @@
-// Package conda gives tests the programs and headers of conda-forge.
+// Package conda provides binaries and headers from conda-forge for tests.
 package conda
 
 import (

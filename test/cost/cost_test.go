@@ -1,6 +1,5 @@
-// Package cost limits the work of the paths that people wait for. The tests count rows and allocations, which are the
-// same on each machine. "make bench" measures the times. No test here may be parallel, because the counts are those of
-// the whole process.
+// Package cost bounds the work done on latency-sensitive paths. The tests count rows and allocations, which don't vary
+// by machine; "make bench" measures time. The counts are process-wide, so these tests must not run in parallel.
 package cost
 
 import (

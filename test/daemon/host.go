@@ -1,5 +1,5 @@
-// Package daemon starts berthd for tests, with the real binaries, containerd, runc and sockets.
-// Only the GPUs are simulated.
+// Package daemon starts berthd for tests, with real binaries, containerd, runc and sockets. Only the GPUs are
+// simulated.
 package daemon
 
 import (

@@ -1,5 +1,5 @@
-// Package debian downloads packages of Debian 12 for tests. It installs nothing: apt gets its own sources, lists and
-// status, so the packages of this host make no difference and don't change.
+// Package debian downloads Debian 12 packages for tests without installing them. apt runs with its own sources, lists
+// and status, isolated from the host's packages.
 package debian
 
 import (

@@ -1,5 +1,4 @@
-// Package dialects_test uses the server with unchanged clients of the products whose APIs berth
-// serves.
+// Package dialects_test tests the published APIs with each product's unmodified client.
 package dialects_test
 
 import (

@@ -1,5 +1,4 @@
-// Package e2e tests berthd with the real binaries, containerd, runc and sockets. Only the GPUs
-// are simulated.
+// Package e2e tests berthd with real binaries, containerd, runc and sockets. Only the GPUs are simulated.
 package e2e
 
 import (

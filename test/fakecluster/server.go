@@ -1,6 +1,5 @@
-// Package fakecluster is a cluster of one host for tests of clients. It has the real API and
-// the real state, a leader that applies commands at once, and a fake agent without containers,
-// which does what the test says.
+// Package fakecluster provides a single-node cluster for client tests. The API and state are real, the leader applies
+// commands immediately, and the agent is a scriptable fake with no containers.
 package fakecluster
 
 import (

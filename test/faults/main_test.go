@@ -1,6 +1,5 @@
-// Package faults injects faults into a cluster of real processes while clients write and read.
-// It checks that no acknowledged write is lost, that no limit is exceeded, that no GPU has two
-// holders, and that writes work again soon.
+// Package faults injects faults into a cluster of real processes under client load. It checks that no acknowledged
+// write is lost, no limit is exceeded, no GPU is double-booked, and writes recover quickly.
 package faults
 
 import (

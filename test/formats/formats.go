@@ -1,5 +1,5 @@
-// Package formats compares berth's formats with their descriptions from each release. A description is written once, by
-// freeze.sh, and no flag of a test changes it. docs/internals/formats.md has the rules.
+// Package formats checks berth's formats against descriptions frozen at each release. freeze.sh writes each description
+// once, and no test flag regenerates it. See docs/internals/formats.md.
 package formats
 
 import (

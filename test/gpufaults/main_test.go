@@ -1,5 +1,5 @@
-// Package gpufaults tests hosts whose GPUs fail. berthd, containerd and runc are the real programs. Only the
-// NVIDIA driver is a stub, whose behaviour the tests change while berthd runs.
+// Package gpufaults tests GPU failures with real berthd, containerd and runc. Only the NVIDIA driver is a stub, which
+// the tests control while berthd is running.
 package gpufaults
 
 import (

@@ -1,4 +1,4 @@
-// Package gpureport lets the tests of a GPU driver check that the state of a cluster accepts an inventory.
+// Package gpureport lets GPU driver tests check that the cluster state accepts an inventory.
 package gpureport
 
 import (

@@ -1,6 +1,6 @@
-// Package hosts simulates several hosts on this machine. Each host is a network namespace with
-// a real berthd, a containerd, a data directory, a cgroup and simulated GPUs. Tests can make
-// the network between the hosts fail. At the end everything is removed.
+// Package hosts simulates multiple hosts on this machine. Each is a network namespace with a real berthd and
+// containerd, a data directory, a cgroup and simulated GPUs. Tests can inject network faults between them. Everything
+// is cleaned up afterward.
 package hosts
 
 import (

@@ -1,4 +1,4 @@
-// Command image writes the image of the demo as an OCI archive.
+// Command image writes the demo image as an OCI archive.
 package main
 
 import (

@@ -1,5 +1,5 @@
-// Package images builds small images with unusual settings that images of users have, from a static
-// busybox and without a network.
+// Package images builds small test images with the unusual settings found in users' images. It uses a static busybox
+// and needs no network.
 package images
 
 import (

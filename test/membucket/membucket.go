@@ -1,4 +1,4 @@
-// Package membucket is an S3 server in memory, for tests that need a bucket and aren't about S3. It checks no login.
+// Package membucket is an in-memory S3 server for tests that just need a bucket. It doesn't check credentials.
 package membucket
 
 import (

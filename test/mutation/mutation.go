@@ -1,5 +1,5 @@
-// Package mutation builds tests with bugs in the product, to show that the tests notice these bugs. The go command reads
-// the changed files from an overlay, so the source stays as it is.
+// Package mutation builds tests with injected bugs, to prove that the tests catch them. It uses a go build overlay, so
+// the source tree isn't modified.
 package mutation
 
 import (

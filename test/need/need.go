@@ -1,5 +1,5 @@
-// Package need leaves out tests that can't run on this machine. "make test" lists such tests with the reason in its
-// last lines. In the gate and in "make test-full", a test that is left out has failed.
+// Package need skips tests that can't run on this machine. "make test" lists them, with reasons, at the end. In the
+// gate and "make test-full", a skip is a failure.
 package need
 
 import (

@@ -1,6 +1,6 @@
-// Package nextversion builds a made-up next version of berth for the tests of upgrades. It has the next cluster version,
-// a setting (berth admin cluster set --motto), a command with a table and a route (berth admin cluster greet), and a fact of nodes
-// (color). The go command reads these changes from an overlay, so the source stays as it is.
+// Package nextversion builds a fictional next version of berth for upgrade tests. It adds a cluster version, a setting
+// (berth admin cluster set --motto), a command with a table and a route (berth admin cluster greet), and a node fact
+// (color). It uses a go build overlay, so the source tree isn't modified.
 package nextversion
 
 import (

@@ -1,4 +1,4 @@
-// Package nginx runs a real nginx before berth, with the configuration of docs/examples/nginx.conf.
+// Package nginx runs a real nginx in front of berth, configured with docs/examples/nginx.conf.
 package nginx
 
 import (

@@ -1,4 +1,4 @@
-// Package pebble runs Pebble, the ACME server for tests by Let's Encrypt, in the process of a test.
+// Package pebble runs Pebble, Let's Encrypt's ACME test server, in-process.
 package pebble
 
 import (

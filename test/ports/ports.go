@@ -1,4 +1,4 @@
-// Package ports reserves TCP ports for programs that a test starts.
+// Package ports reserves TCP ports for processes that tests start.
 package ports
 
 import (

@@ -1,4 +1,4 @@
-// Package programs builds the programs of berth for tests.
+// Package programs builds berth's binaries for tests.
 package programs
 
 import (

@@ -1,4 +1,4 @@
-// Package provision runs the examples for Ansible and cloud-init with the real programs, on machines with systemd.
+// Package provision runs the Ansible and cloud-init examples with the real tools on systemd machines.
 package provision
 
 import (

@@ -1,6 +1,5 @@
-// Package published finds the API documents of other products for tests. The documents
-// are not part of this repository: the environment variable BERTH_SPECS names a directory
-// that holds them.
+// Package published locates other products' API specs for tests. They aren't in this repository; set BERTH_SPECS to the
+// directory that contains them.
 package published
 
 import (

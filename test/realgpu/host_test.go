@@ -1,5 +1,5 @@
-// Package realgpu checks berth on a host with NVIDIA GPUs, from the list of GPUs to an error of a program. Without
-// GPUs, a stub of the driver takes their place. The command make gpu-test uses the real driver.
+// Package realgpu tests berth on NVIDIA GPUs, from inventory to application errors. "make gpu-test" uses the real
+// driver; without GPUs, a stub stands in.
 package realgpu
 
 import (

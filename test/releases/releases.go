@@ -1,7 +1,6 @@
-// Package releases has what the tests need of berth's former releases. The folder testdata has one folder for each
-// release, written by "make keep-release": the commit, a data directory, a snapshot, and what the release has answered
-// about this data. The programs of a release are built from its commit. While no release is recorded, the present
-// source stands in for one.
+// Package releases gives tests access to past berth releases. "make keep-release" writes one directory per release in
+// testdata, with the commit, a data directory, a snapshot, and that release's responses for the data. Binaries are
+// built from the commit. Until a release is recorded, the current source stands in for one.
 package releases
 
 import (

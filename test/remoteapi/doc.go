@@ -1,3 +1,3 @@
-// Package remoteapi tests the API through its clients: on the control socket, over TLS from
-// other hosts, and through workers.
+// Package remoteapi tests the API through its clients: over the control socket, over TLS from other hosts, and through
+// workers.
 package remoteapi

@@ -1,7 +1,6 @@
-// Package rules checks rules for the source code: the allowed imports between packages, the
-// purity of the replicated state, the size of files and functions, and the pinned module
-// versions. Each rule is a function that takes a source tree and returns the violations, so
-// that tests can also apply the rule to invalid trees.
+// Package rules lints the source tree for allowed imports, state machine purity, file and function size, and pinned
+// module versions. Each rule is a function from a source tree to its violations, so it can be tested against invalid
+// trees too.
 package rules
 
 import (

@@ -1,4 +1,4 @@
-// Package seaweed gives tests a real S3 server: SeaweedFS from conda-forge.
+// Package seaweed runs a real S3 server for tests: SeaweedFS from conda-forge.
 package seaweed
 
 import (

@@ -1,5 +1,4 @@
-// Package simulate runs the scheduler on described clusters, without hosts and containers. The
-// decisions are the decisions of the real scheduler.
+// Package simulate runs the real scheduler on modeled clusters, with no hosts or containers.
 package simulate
 
 import (

@@ -1,9 +1,10 @@
-// Package tier has the marks that say when a test runs. A test without a mark is a unit test: it needs no root, and
-// runs in "make test" beside the tests of another package. There and in the gate, marked tests run one package at a time.
+// Package tier provides markers that control when a test runs. An unmarked test is a unit test: it doesn't need root,
+// and "make test" runs it in parallel with other packages. Marked tests run one package at a time, both there and in
+// the gate.
 //
-// A mark is a statement in the body of a test function. In TestMain, it applies to all tests of the package that have
-// no mark of their own. test/runner reads the marks from the source. "go test" runs a marked test only if the flag
-// -run selects the test, for example with "-run .". docs/internals/testing.md says how to choose a tier.
+// A marker is a statement in the test function's body. In TestMain, it sets the default for the package. test/runner
+// reads markers from the source. "go test" runs a marked test only when -run selects it, e.g. "-run .". See
+// docs/internals/testing.md for how to choose a tier.
 package tier
 
 import (

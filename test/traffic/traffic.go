@@ -1,5 +1,5 @@
-// Package traffic has the clients that write and read while a test injects faults, into real hosts or into a simulated
-// cluster. It checks that no acknowledged write is lost, and that no limit is exceeded.
+// Package traffic generates client load during fault injection, on real or simulated clusters. It checks that no
+// acknowledged write is lost and no limit is exceeded.
 package traffic
 
 import (

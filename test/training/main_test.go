@@ -1,4 +1,4 @@
-// Package training runs the examples of docs/users/gangs.md with the real frameworks on several hosts.
+// Package training runs the examples in docs/users/gangs.md with the real frameworks across multiple nodes.
 package training
 
 import (

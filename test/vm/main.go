@@ -1,11 +1,10 @@
-// Command vm tests the berth package on a bare host: Debian with systemd as PID 1, cgroup v2
-// and AppArmor, booted in software emulation. The command installs the package as an operator
-// would, and checks that a restart, an upgrade, a reboot and a power cut have the effects that
-// docs/operators describes.
+// Command vm tests the berth package on a fresh, software-emulated Debian VM with systemd as PID 1, cgroup v2 and
+// AppArmor. It installs the package as an operator would, and checks that restarts, upgrades, reboots and power
+// failures behave as docs/operators describes.
 //
-// With -cluster, the command creates one cluster of three such hosts with the latest release,
-// upgrades the hosts and cuts their power under load, disturbs the network and changes the clocks. The
-// steps check that an acknowledged write is flushed to the disks of a majority of the servers (see the type disk).
+// With -cluster, it builds a three-node cluster on the latest release. It then upgrades the nodes, cuts power under
+// load, disrupts the network and changes the clocks. The steps check that acknowledged writes are flushed to disk on a
+// majority of servers (see type disk).
 package main
 
 import (

@@ -1,4 +1,4 @@
-// Package web tests the web page in a real browser, with a real berthd and real containers.
+// Package web tests the web UI in a real browser, with a real berthd and real containers.
 package web
 
 import (

@@ -1,4 +1,4 @@
-// Package guardtest has a guard for simulated containers.
+// Package guardtest provides a fake guard for simulated containers.
 package guardtest
 
 import (

@@ -1,6 +1,5 @@
-// Package boltz is the administrative part of Boltz's Compute API: workspaces, API keys and usage.
-// Boltz runs predictions of molecular structures, and a workspace separates the predictions of one team from
-// those of other teams. berth has the workspaces, but no predictions.
+// Package boltz implements the admin part of Boltz's Compute API: workspaces, API keys and usage. Boltz predicts
+// molecular structures, and uses workspaces to separate teams. berth implements the workspaces but not the predictions.
 package boltz
 
 import (

@@ -1,5 +1,5 @@
-// Package crud is the API of PraisonAI's platform for workspaces with members and projects. Errors have
-// FastAPI's format, because PraisonAI's client expects this format.
+// Package crud implements the PraisonAI platform API for workspaces, members and projects. Errors use FastAPI's format,
+// which the PraisonAI client expects.
 package crud
 
 import (

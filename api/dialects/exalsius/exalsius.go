@@ -1,6 +1,5 @@
-// Package exalsius is the API of the product exalsius. A workspace of exalsius is an instance of
-// berth. The package serves version 1.23 of the API, and the parts of version 1.46 that the
-// product's command line needs.
+// Package exalsius implements the exalsius API. An exalsius workspace maps to a berth instance. It serves API version
+// 1.23, plus the parts of 1.46 that the exalsius CLI needs.
 package exalsius
 
 import (

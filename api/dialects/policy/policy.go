@@ -1,6 +1,6 @@
-// Package policy is the API of the product Pikarc. Programs outside of berth ask for permission to run and to call
-// language models, so that the budgets and the kill switch of a workspace limit them. berth records each such program
-// as an external run: a run without a container. The caller's API key selects the workspace.
+// Package policy implements the Pikarc API. Apps outside berth use it to ask permission to run and to call language
+// models, which subjects them to a workspace's budgets and kill switch. berth records each one as an external run,
+// which has no container. The caller's API key selects the workspace.
 package policy
 
 import (

@@ -1,5 +1,5 @@
-// Package send sends one message to a chat service, a mailbox or a webhook. Users choose the URLs, and the URLs are
-// secrets. So the package connects only to permitted addresses, and its errors quote neither a URL nor an answer.
+// Package send sends a single message by chat, email or webhook. The URLs are user-supplied and secret, so it connects
+// only to allowed addresses, and its errors never include a URL or response.
 package send
 
 import (

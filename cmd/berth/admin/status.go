@@ -1,5 +1,5 @@
-// Package admin implements the commands of an operator: nodes, GPUs, images, servers, join tokens,
-// snapshots, events, the audit log, and the check of a host (doctor).
+// Package admin implements the operator commands for nodes, GPUs, images, servers, join tokens, snapshots, events, the
+// audit log and host checks (doctor).
 package admin
 
 import (

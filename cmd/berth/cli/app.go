@@ -1,5 +1,5 @@
-// Package cli holds what the commands of berth share: the connection to berthd, global flags,
-// list and get commands with --watch, completion, prompts, exit codes and saved logins.
+// Package cli provides the code shared by berth's commands: the connection to berthd, global flags, list and get
+// commands with --watch, completion, prompts, exit codes and saved logins.
 package cli
 
 import (

@@ -1,4 +1,4 @@
-// Package commands lists the commands of berth. The packages beside it implement them with the native API.
+// Package commands assembles berth's command tree. Its sibling packages implement the commands using the native API.
 package commands
 
 import (

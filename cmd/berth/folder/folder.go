@@ -1,6 +1,6 @@
-// Package folder handles a local folder for which berth up creates an instance. The package gives the folder an id,
-// opens files only inside of the folder, and stores what the user has allowed each image to get, such as secrets. The
-// package also selects the files of an upload, and finds the files that have changed since an upload.
+// Package folder manages the local directory behind berth up. It assigns the directory an ID, confines file access to
+// it, and remembers what the user has approved for each image, such as secrets. It also selects files to upload, and
+// finds those changed since an upload.
 package folder
 
 import (

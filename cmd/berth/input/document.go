@@ -1,5 +1,5 @@
-// Package input reads the files that people write, in YAML and JSON. The type of a field decides how its value is
-// read: 3.10 without quotes is a text in a text field. Errors name file, line and field.
+// Package input parses handwritten YAML and JSON files. Values are parsed according to the field's type, so an unquoted
+// 3.10 in a string field stays a string. Errors include the file, line and field.
 package input
 
 import (

@@ -1,5 +1,5 @@
-// Package output writes the results of commands: tables and pages for people, JSON and YAML for
-// programs. A View describes how objects of one type are shown.
+// Package output formats command results as tables, detail views, JSON or YAML. A View describes how to display one
+// type of object.
 package output
 
 import (

@@ -1,4 +1,5 @@
-// Package quantity reads sizes, numbers of cores, amounts of money, durations and times from flags. Package words writes them.
+// Package quantity parses sizes, CPU counts, dollar amounts, durations and times from flags. Package words formats
+// them.
 package quantity
 
 import (

@@ -1,5 +1,5 @@
-// Package tenancy implements the commands for tenants and their costs: workspaces, members, projects,
-// API keys, limits, prices, usage and the ledger.
+// Package tenancy implements the commands for workspaces, members, projects, API keys, limits, prices, usage and the
+// ledger.
 package tenancy
 
 import (

@@ -1,4 +1,4 @@
-// Package faults says what the errors and readings of the NVIDIA driver mean for a GPU, and what to do. The package needs no
+// Package faults interprets NVIDIA driver errors and samples, and recommends what to do about them. It doesn't need a
 // driver.
 package faults
 

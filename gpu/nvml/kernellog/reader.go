@@ -1,5 +1,5 @@
-// Package kernellog reads the errors of the NVIDIA driver from the kernel's log (/dev/kmsg). The log has errors that
-// NVML doesn't report: errors from the time when berthd didn't run, errors of NVSwitches, and details of NVLink errors.
+// Package kernellog reads NVIDIA driver errors from the kernel log (/dev/kmsg). The log covers what NVML misses: errors
+// while berthd was down, NVSwitch errors, and NVLink error details.
 package kernellog
 
 import (

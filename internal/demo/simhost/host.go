@@ -1,5 +1,5 @@
-// Package simhost has the hosts of the demo. A Host reports to the real state as an agent does, but starts no containers: load,
-// output and files of a run are computed from a [Program] and the time.
+// Package simhost simulates the demo's nodes. A Host reports to the real state like an agent, but starts no containers.
+// A run's utilization, output and files are computed from a [Program] and the time.
 package simhost
 
 import (

@@ -1,4 +1,4 @@
-// Package cgroup measures, limits and ends the processes of a cgroup, with cgroup v1 and v2.
+// Package cgroup measures, limits and kills a cgroup's processes. It supports cgroup v1 and v2.
 package cgroup
 
 import (

@@ -1,4 +1,4 @@
-// Package connection connects to containerd and translates the errors of containerd.
+// Package connection connects to containerd and translates its errors.
 package connection
 
 import (

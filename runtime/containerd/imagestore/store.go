@@ -1,4 +1,4 @@
-// Package imagestore pulls, imports and removes the images of this host, and limits how much of the disk they take.
+// Package imagestore pulls, imports and removes local images, and limits their disk usage.
 package imagestore
 
 import (

@@ -1,9 +1,8 @@
-// Package layerdiff turns the changes of a container to its root file system into a layer of an image, and searches
-// a disk for secrets.
+// Package layerdiff builds an image layer from a container's root filesystem changes, and scans disks for secrets.
 //
-// The files are hostile, and the container changes them meanwhile: between two system calls, a directory can become a link
-// and a file can become a pipe. So a process of its own, `berth-helper layer` or `find-secrets`, reads the files. Its root directory
-// has only these files, its memory is limited, and berthd can kill it.
+// The files are untrusted and can change concurrently: between two system calls, a directory can become a symlink or a
+// file a pipe. So they're read by a separate process, `berth-helper layer` or `find-secrets`. Its root directory
+// contains only those files, its memory is limited, and berthd can kill it.
 package layerdiff
 
 import (

@@ -1,4 +1,4 @@
-// Package registry fetches images from container registries, from their mirrors, and from other hosts of the cluster.
+// Package registry fetches images from container registries, mirrors and other nodes.
 package registry
 
 import (

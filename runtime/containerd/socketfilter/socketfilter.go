@@ -1,10 +1,10 @@
-// Package socketfilter keeps containers from talking to other processes through special files in a shared directory.
-// Linux has no mount option for that: even on a read-only mount, a process can connect to a Unix socket and open a named
-// pipe. So the package attaches programs of the kernel's security module bpf to the cgroup of a container:
-//   - a Unix socket reaches only sockets of its own network namespace, which are the sockets of the same container;
-//   - a named pipe on a read-only mount can't be opened.
+// Package socketfilter stops containers from reaching other processes through special files in a shared directory. No
+// mount option does this: even a read-only mount allows connecting to Unix sockets and opening named pipes. Instead,
+// the package attaches BPF LSM programs to the container's cgroup, which ensure that:
+//   - Unix sockets can reach only their own network namespace, and so only the same container
+//   - named pipes on read-only mounts can't be opened
 //
-// The programs need Linux 6.0 or later. They stay attached until the cgroup is removed, also without berthd.
+// The programs require Linux 6.0 or later. They stay attached until the cgroup is removed, even if berthd exits.
 package socketfilter
 
 import (

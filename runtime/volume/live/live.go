@@ -1,5 +1,5 @@
-// Package live backs up a disk while containers write to it. The backup is what a power failure after a sync would leave.
-// DESIGN.md explains the method.
+// Package live backs up a disk while containers are writing to it. The backup is crash-consistent, as if power had
+// failed right after a sync. See DESIGN.md.
 package live
 
 import (

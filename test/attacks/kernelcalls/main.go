@@ -1,5 +1,5 @@
-// Command kernelcalls runs in a container and tries system calls that could give a container
-// power over its host. For each attempt, the command prints a line "NAME ok" or "NAME: ERROR".
+// Command kernelcalls runs in a container and tries system calls that could compromise the host. It prints "NAME ok" or
+// "NAME: ERROR" for each.
 package main
 
 import (

@@ -1,5 +1,5 @@
-// Command stamp runs in the benchmark's containers. The command prints its start time in
-// nanoseconds since 1970, sends zeros to each connection to port 8888, and ends at a signal.
+// Command stamp runs in benchmark containers. It prints its start time in Unix nanoseconds, streams zeros to every
+// connection on port 8888, and exits on a signal.
 package main
 
 import (

@@ -1,6 +1,5 @@
-// Command cluster demonstrates a cluster of four simulated hosts on this machine. Hosts join
-// with tokens, the leader is killed, and a worker is cut off. The command checks every step and
-// removes all its resources at the end.
+// Command cluster demonstrates a four-node simulated cluster on this machine. It joins nodes with tokens, kills the
+// leader and partitions a worker. It verifies each step and cleans up afterward.
 package main
 
 import (

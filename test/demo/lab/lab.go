@@ -1,4 +1,4 @@
-// Package lab starts "berthd run --demo" for tests and pictures.
+// Package lab starts "berthd run --demo" for tests and screenshots.
 package lab
 
 import (

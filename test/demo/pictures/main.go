@@ -1,4 +1,4 @@
-// Command pictures takes pictures of all screens of the demo: in a wide and in a narrow window, light and dark.
+// Command pictures takes screenshots of every demo screen: wide and narrow, light and dark.
 package main
 
 import (

@@ -1,5 +1,5 @@
-// Command jupyter builds an image with Jupyter from Debian packages and writes the image as an
-// OCI archive. Later calls reuse the archive.
+// Command jupyter builds a Jupyter image from Debian packages and writes it as an OCI archive. Later runs reuse the
+// archive.
 package main
 
 import (

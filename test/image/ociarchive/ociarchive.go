@@ -1,6 +1,5 @@
-// Package ociarchive builds the small image of berth's demo and tests: a static busybox with
-// links for its commands, and the shell script workload.sh. Builds from the same busybox
-// produce identical archives, byte for byte.
+// Package ociarchive builds the small image used by the demo and tests: a static busybox, its command links, and
+// workload.sh. Builds from the same busybox are byte-for-byte reproducible.
 package ociarchive
 
 import (

@@ -1,6 +1,6 @@
-// Package torch builds an image with PyTorch (gloo, no CUDA), Open MPI, mpi4py and an SSH client from the packages of
-// Debian 12. The packages are only unpacked: the build installs nothing on this host, and needs no mount namespace, in
-// which the volumes of other tests would stay in use. The build needs root and a Debian mirror.
+// Package torch builds an image with PyTorch (gloo, no CUDA), Open MPI, mpi4py and an SSH client from Debian 12
+// packages. It only unpacks them, so it installs nothing on the host and needs no mount namespace, which would keep
+// other tests' volumes busy. It requires root and a Debian mirror.
 package torch
 
 import (

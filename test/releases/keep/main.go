@@ -1,4 +1,4 @@
-// Command keep records the commit that is checked out as a release in test/releases/testdata: see make keep-release.
+// Command keep records the checked-out commit as a release in test/releases/testdata. See "make keep-release".
 package main
 
 import (

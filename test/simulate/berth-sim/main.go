@@ -1,5 +1,5 @@
-// Command berth-sim measures berth's scheduler on described clusters, without hosts: on recorded requests, on a year
-// of a lab, on GPUs with links, on MIG slices, and for a checker over HTTP.
+// Command berth-sim evaluates berth's scheduler on modeled clusters. It can replay recorded requests, simulate a lab's
+// year, exercise GPU topologies and MIG slices, or serve a checker over HTTP.
 package main
 
 import (

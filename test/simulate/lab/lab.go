@@ -1,7 +1,8 @@
-// Package lab simulates a year of a research lab on the real state, scheduler and leader. Only hosts, people and time
-// are simulated. The checks measure what people feel, with their own bookkeeping.
+// Package lab simulates a year in a research lab using the real state, scheduler and leader. Only nodes, users and time
+// are simulated. The checks keep their own records to measure what users experience.
 //
-// work.go and episodes.go say what happens, people.go and hosts.go do it, and the other files check the outcome.
+// work.go and episodes.go define what happens, people.go and hosts.go carry it out, and the other files check the
+// outcome.
 package lab
 
 import (

@@ -1,7 +1,7 @@
-// Command sockets runs in a container and uses the special files that its arguments name. The ending of a name is the
-// kind of the file: .stream, .packet, .datagram or .fifo. The command prints each use that succeeds.
+// Command sockets runs in a container, tries each special file named in its arguments, and prints the ones that work.
+// The extension gives the file type: .stream, .packet, .datagram or .fifo.
 //
-// An argument +NAME creates the file. With the last argument "wait", the command keeps its sockets open for ever.
+// An argument of the form +NAME creates the file. If the last argument is "wait", the sockets stay open forever.
 package main
 
 import (
