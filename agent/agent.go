@@ -30,10 +30,10 @@ import (
 	"berth/agent/images"
 	"berth/agent/locks"
 	"berth/agent/pathprobe"
-	"berth/agent/readings"
 	"berth/agent/reports"
 	"berth/agent/results"
 	"berth/agent/runio"
+	"berth/agent/samples"
 	"berth/agent/uploads"
 	"berth/gpu"
 	"berth/internal/backupstore"
@@ -111,9 +111,9 @@ type Agent struct {
 	backups    *backupstore.Dir
 	uploads    *uploads.Store
 	results    *results.Store
-	readings   *readings.Store // of runs and GPUs
-	meter      *readings.Meter
-	idleRuns   atomic.Pointer[map[string]*model.IdleReading] // by run; nil: not measured yet
+	samples    *samples.Store // of runs and GPUs
+	meter      *samples.Meter
+	idleRuns   atomic.Pointer[map[string]*model.IdleSample] // by run; nil: not measured yet
 	disk       *hostcheck.Disk
 	shares     *hostcheck.Shares
 	startTest  *hostcheck.StartTest
@@ -163,7 +163,7 @@ func New(cfg Config) (*Agent, error) {
 		locks:        locks.New(),
 		reports:      reports.New(),
 		startTest:    hostcheck.NewStartTest(cfg.Networks, cfg.Volumes),
-		readings:     readings.New(),
+		samples:      samples.New(),
 		hostCheckNow: make(chan struct{}, 1),
 		heartbeatNow: make(chan struct{}, 1),
 		synced:       make(chan struct{}),
@@ -194,14 +194,14 @@ func (a *Agent) addParts() {
 	a.collector, a.files = a.newCollector(), a.newFileContainers()
 	a.devices = devices.New(cfg.Devices, devices.Host{
 		Name: cfg.Facts.Name, BootID: cfg.BootID, OnFault: cfg.Facts.OnFault, Boottime: cfg.Boottime, Log: cfg.Log,
-		Runtime: cfg.Runtime, Runs: hostRuns{a}, Checkpoint: a.checkpoint, Reports: a.reports, Readings: a.readings, CheckNow: a.checkHardwareNow,
+		Runtime: cfg.Runtime, Runs: hostRuns{a}, Checkpoint: a.checkpoint, Reports: a.reports, Samples: a.samples, CheckNow: a.checkHardwareNow,
 	})
 	a.shares = hostcheck.NewShares(cfg.Shares, cfg.Runtime, a.reports, cfg.Log)
 	a.disk = hostcheck.NewDisk(hostcheck.DiskConfig{
 		Space: cfg.DiskSpace, Freeze: cfg.Runtime.Freeze, Running: a.runningContainers, Log: cfg.Log,
 		Changed: func() { retry.Notify(a.hostCheckNow) }, Full: func() { a.files.CloseAll(errHostDiskFull) },
 	})
-	a.meter = readings.NewMeter(a.readings, readings.Config{
+	a.meter = samples.NewMeter(a.samples, samples.Config{
 		GPU: cfg.Devices.GPU, Usage: cfg.Runtime.Usage, Holders: a.checkpoint.DeviceHolders, Running: a.running, Log: cfg.Log,
 		IsUsedByDesktopOnly: a.devices.IsUsedByDesktopOnly,
 	})
@@ -255,9 +255,9 @@ func (a *Agent) LogPath(run string) string {
 // IsDeviceHeld reports whether a run of this host holds the device.
 func (a *Agent) IsDeviceHeld(device string) bool { return a.checkpoint.IsDeviceHeld(device) }
 
-// VerifyGPUs implements model.NodeService.
-func (a *Agent) VerifyGPUs(ctx context.Context, request model.VerifyNodeRequest) ([]model.DeviceVerification, error) {
-	return a.devices.Verify(ctx, request)
+// CheckGPUHealth implements model.NodeService.
+func (a *Agent) CheckGPUHealth(ctx context.Context, request model.HealthCheckRequest) ([]model.DeviceHealthCheck, error) {
+	return a.devices.HealthCheck(ctx, request)
 }
 
 func (a *Agent) runtimeUnavailable(err error) error {

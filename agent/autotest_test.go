@@ -38,7 +38,7 @@ func onTestedHost(t *testing.T, faults map[int]string, test func(t *testing.T, h
 		h := &testedHost{host: plain, bootID: "boot-1", faults: faults}
 		h.gpus = gputest.New(gpuModel, 4)
 		h.conf = func(conf *Config) {
-			conf.BootID, conf.Devices.TestsAutomatically, conf.Devices.Verifier = h.bootID, true, fakeVerifier(h.test)
+			conf.BootID, conf.Devices.TestsAutomatically, conf.Devices.HealthChecker = h.bootID, true, fakeHealthChecker(h.test)
 		}
 		h.daemon = h.startDaemon("")
 		defer func() {
@@ -52,20 +52,20 @@ func onTestedHost(t *testing.T, faults map[int]string, test func(t *testing.T, h
 
 func gpuIndex(uuid string) int { return int(uuid[len(uuid)-1] - '0') }
 
-func (h *testedHost) test(devices []string) (map[string]gpu.Verification, error) {
+func (h *testedHost) test(devices []string) (map[string]gpu.HealthCheck, error) {
 	time.Sleep(testTime)
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	results, name := map[string]gpu.Verification{}, ""
+	results, name := map[string]gpu.HealthCheck{}, ""
 	for _, device := range devices {
 		name += fmt.Sprint(gpuIndex(device))
-		r := gpu.Verification{Compute: 1000, ToDevice: 1000, FromDevice: 1000}
+		r := gpu.HealthCheck{Compute: 1000, ToDevice: 1000, FromDevice: 1000}
 		others := slices.DeleteFunc(slices.Clone(devices), func(other string) bool { return other == device })
 		switch fault := h.faults[gpuIndex(device)]; {
 		case fault == "broken" || fault == "inconclusive":
-			r = gpu.Verification{Failure: "error 802", IsInconclusive: fault == "inconclusive"}
+			r = gpu.HealthCheck{Failure: "error 802", IsInconclusive: fault == "inconclusive"}
 		case fault == "load":
-			r = gpu.Verification{Failure: "a wrong value", LoadSeconds: 60}
+			r = gpu.HealthCheck{Failure: "a wrong value", LoadSeconds: 60}
 		case fault == "slow":
 			r.Compute = 520
 		case fault == "slot", fault == "contended" && len(others) > 0:
@@ -164,7 +164,7 @@ func TestWhenGPUsAreTested(t *testing.T) {
 		h.gpus.Set(working)
 		advance(2 * hardwareInterval)
 		h.expectTests("after a fault", "1", "")
-		if _, all := h.cluster.volumeAndHealthReports(); all[len(before)].Reason != gpu.ReasonVerifying {
+		if _, all := h.cluster.volumeAndHealthReports(); all[len(before)].Reason != gpu.ReasonChecking {
 			t.Errorf("the first report after the fault: %+v", all[len(before)])
 		}
 
@@ -183,7 +183,7 @@ func TestOrderedTest(t *testing.T) {
 		advance(time.Hour)
 		h.expectTests("after the delay", "3", "")
 		_, all := c.volumeAndHealthReports()
-		if !slices.ContainsFunc(all, func(r model.DeviceHealth) bool { return r.Verification != nil && r.Verification.Order == order.Epoch }) {
+		if !slices.ContainsFunc(all, func(r model.DeviceHealth) bool { return r.HealthCheck != nil && r.HealthCheck.Order == order.Epoch }) {
 			t.Error("no result names the order")
 		}
 	})
@@ -210,12 +210,12 @@ func TestQuickFailureIsDecidedByATest(t *testing.T) {
 			t.Errorf("the run is %s before the result of the test", phase)
 		}
 		advance(testTime)
-		h.expectTests("after a failure on a broken GPU", "1", "1:verification_failed")
+		h.expectTests("after a failure on a broken GPU", "1", "1:health_check_failed")
 		if phase := h.cluster.runState(run).Phase; phase != model.PhaseFailed {
 			t.Errorf("the run is %s after the test", phase)
 		}
 		advance(20 * time.Minute)
-		h.expectTests("with growing delays", "1 1 1 1 1", "1:verification_failed")
+		h.expectTests("with growing delays", "1 1 1 1 1", "1:health_check_failed")
 		h.set(nil, nil)
 		advance(time.Hour)
 		h.expectTests("after the repair", "1", "")
@@ -245,10 +245,10 @@ func TestNoTestBesideARun(t *testing.T) {
 // A test that can't run takes no GPU out of use, and brings no GPU back.
 func TestTestThatCannotRun(t *testing.T) {
 	onTestedHost(t, map[int]string{0: "broken", 1: "inconclusive"}, func(t *testing.T, h *testedHost) {
-		h.expectTests("at the start", "0123", "0:verification_failed 1:untested")
+		h.expectTests("at the start", "0123", "0:health_check_failed 1:untested")
 		h.set(nil, errors.New("no container can start"))
 		h.restart("boot-2")
-		h.expectTests("without containers", "0123", "0:verification_failed 1:untested 2:untested 3:untested")
+		h.expectTests("without containers", "0123", "0:health_check_failed 1:untested 2:untested 3:untested")
 		if r := h.cluster.runState(h.start(1000, 3)); r.Phase != model.PhaseRunning {
 			t.Errorf("a run is %s (%s)", r.Phase, r.reason)
 		}
@@ -290,7 +290,7 @@ func TestSlowGPUOfAHealthyHost(t *testing.T) {
 		explain func(*testedHost)
 	}{
 		"a narrow slot": {"slot", func(h *testedHost) {
-			h.gpus.SetReadings(gpu.Reading{UUID: uuid(1), Values: map[gpu.Quantity]float64{gpu.PCIeWidth: 4, gpu.PCIeMaxWidth: 4}})
+			h.gpus.SetSamples(gpu.Sample{UUID: uuid(1), Values: map[gpu.Quantity]float64{gpu.PCIeWidth: 4, gpu.PCIeMaxWidth: 4}})
 		}},
 		"a tolerated program": {"slow", func(h *testedHost) {
 			h.daemon.devices.SetTolerated([]string{"python"})
@@ -349,7 +349,7 @@ func TestFailureUnderLoadStays(t *testing.T) {
 		h.set(nil, nil)
 		h.restart("boot-2")
 		advance(time.Hour)
-		h.expectTests("after a boot", "0123 123", "0:verification_failed")
+		h.expectTests("after a boot", "0123 123", "0:health_check_failed")
 		h.cluster.clearDevice(uuid(0))
 		advance(2 * testTime)
 		h.expectTests("after berth admin device clear", "0", "")
@@ -377,7 +377,7 @@ func TestNoTestWithoutAFabric(t *testing.T) {
 	onTestedHost(t, nil, func(t *testing.T, h *testedHost) {
 		h.expectTests("at the first start", "0123", "")
 		setFabric := func(isReady float64) {
-			h.gpus.SetReadings(gpu.Reading{UUID: uuid(3), Values: map[gpu.Quantity]float64{gpu.FabricReady: isReady}})
+			h.gpus.SetSamples(gpu.Sample{UUID: uuid(3), Values: map[gpu.Quantity]float64{gpu.FabricReady: isReady}})
 		}
 		setFabric(0)
 		c := h.cluster

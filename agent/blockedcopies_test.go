@@ -28,7 +28,7 @@ func hasPair(list, a, b string) bool {
 }
 
 // addCopies adds the copies to other GPUs to the result of a GPU.
-func (h *testedHost) addCopies(r *gpu.Verification, device string, others []string) {
+func (h *testedHost) addCopies(r *gpu.HealthCheck, device string, others []string) {
 	for _, peer := range others {
 		if hasPair(h.wiring.staged, device, peer) {
 			r.StagedPeers = append(r.StagedPeers, peer)

@@ -339,8 +339,8 @@ func (c *fakeCluster) apply(report model.RunReport) {
 	if r.Phase == report.Phase {
 		r.reason, r.message = report.Reason, report.Message
 		r.access = report.Access
-		if shortage := (&model.Run{Phase: r.Phase, Reason: r.reason}).Shortage(); shortage != r.Shortage {
-			r.Shortage, r.modified = shortage, c.at.Index
+		if pressure := (&model.Run{Phase: r.Phase, Reason: r.reason}).ResourcePressure(); pressure != r.ResourcePressure {
+			r.ResourcePressure, r.modified = pressure, c.at.Index
 		}
 		return
 	}

@@ -16,7 +16,7 @@ import (
 func (h *host) showDesktop(ownMiB, totalMiB int64, others ...gpu.Process) {
 	h.cgroups(9, "/user.slice")
 	h.gpus.SetProcesses(append(others, gpu.Process{UUID: uuid(0), PID: 9, UsedMiB: ownMiB, IsGraphics: true})...)
-	h.gpus.SetReadings(memoryOf(uuid(0), totalMiB))
+	h.gpus.SetSamples(memoryOf(uuid(0), totalMiB))
 }
 
 const halfOfGPU = 20480 // MiB
@@ -41,10 +41,10 @@ func TestWhichProcessesAreTolerated(t *testing.T) {
 			h.conf = func(conf *Config) { conf.Devices.CgroupParent = "/berth" }
 			h.processes = map[int]devices.Process{7: {Command: c.command, Cgroup: "0::" + c.cgroup}}
 			c.process.UUID, c.process.PID = uuid(0), 7
-			reading := memoryOf(uuid(0), c.process.UsedMiB)
-			reading.Values[gpu.ComputeMode] = c.computeMode
+			sample := memoryOf(uuid(0), c.process.UsedMiB)
+			sample.Values[gpu.ComputeMode] = c.computeMode
 			h.gpus.SetProcesses(c.process)
-			h.gpus.SetReadings(reading)
+			h.gpus.SetSamples(sample)
 			d := h.startDaemon("")
 			advance(time.Second)
 			h.cluster.place("run-1", nil, uuid(0))
@@ -72,7 +72,7 @@ func TestReleaseBesideADesktop(t *testing.T) {
 	} {
 		inSynctest(t, func(t *testing.T, h *host) {
 			h.cgroups(7, "/berth/run-1")
-			h.gpus.SetReadings(memoryOf(uuid(0), 3))
+			h.gpus.SetSamples(memoryOf(uuid(0), 3))
 			d := h.startRun(t, nil)
 			h.showDesktop(1300, 1100)
 			advance(time.Minute)
@@ -96,7 +96,7 @@ func TestLoadOfADesktopIsNoUseByARun(t *testing.T) {
 		d := h.startRun(t, nil)
 		for _, ofRun := range [][]gpu.Process{nil, {{UUID: uuid(0), PID: 7, IsGraphics: true}}} {
 			h.showDesktop(500, 500, ofRun...)
-			h.gpus.SetReadings(gpu.Reading{UUID: uuid(0), At: time.Now(), Values: map[gpu.Quantity]float64{gpu.Utilization: 0.3}})
+			h.gpus.SetSamples(gpu.Sample{UUID: uuid(0), At: time.Now(), Values: map[gpu.Quantity]float64{gpu.Utilization: 0.3}})
 			advance(2 * time.Minute)
 			if isIdle := d.meter.IsIdle(uuid(0)); isIdle != (ofRun == nil) {
 				t.Errorf("with the processes %v of the run: idle %t", ofRun, isIdle)

@@ -13,9 +13,9 @@ import (
 	"berth/model/message"
 )
 
-// memoryOf returns the reading of a GPU with so many MiB in use.
-func memoryOf(device string, mib int64) gpu.Reading {
-	return gpu.Reading{UUID: device, Values: map[gpu.Quantity]float64{gpu.MemoryUsed: float64(mib << 20)}}
+// memoryOf returns the sample of a GPU with so many MiB in use.
+func memoryOf(device string, mib int64) gpu.Sample {
+	return gpu.Sample{UUID: device, Values: map[gpu.Quantity]float64{gpu.MemoryUsed: float64(mib << 20)}}
 }
 
 // A run goes back to the queue if one of its GPUs can't be used, and the GPU says why.
@@ -25,21 +25,21 @@ func TestGPUsAreCheckedBeforeAStart(t *testing.T) {
 		say    string        // of the fault; empty: the run starts
 	}{
 		"idle":            {func(*host) {}, ""},
-		"a little memory": {func(h *host) { h.gpus.SetReadings(memoryOf(uuid(0), 3+64)) }, ""},
-		"leftover":        {func(h *host) { h.gpus.SetReadings(memoryOf(uuid(0), 3+65)) }, "68 MiB of the memory of GPU 0 (" + uuid(0) + ") are in use"},
+		"a little memory": {func(h *host) { h.gpus.SetSamples(memoryOf(uuid(0), 3+64)) }, ""},
+		"leftover":        {func(h *host) { h.gpus.SetSamples(memoryOf(uuid(0), 3+65)) }, "68 MiB of the memory of GPU 0 (" + uuid(0) + ") are in use"},
 		"another GPU": {func(h *host) {
 			h.gpus.SetProcesses(processOn(uuid(1), 7))
-			h.gpus.SetReadings(memoryOf(uuid(1), 40960))
+			h.gpus.SetSamples(memoryOf(uuid(1), 40960))
 		}, ""},
-		"unknown memory": {func(h *host) { h.gpus.SetReadings() }, ""},
+		"unknown memory": {func(h *host) { h.gpus.SetSamples() }, ""},
 		"stranger":       {func(h *host) { h.gpus.SetProcesses(processOn(uuid(0), 7)) }, "process 7 (python) uses GPU 0 (" + uuid(0) + ")"},
 		"tolerated": {func(h *host) {
 			h.gpus.SetProcesses(gpu.Process{UUID: uuid(0), PID: 8, UsedMiB: 500})
-			h.gpus.SetReadings(memoryOf(uuid(0), 503))
+			h.gpus.SetSamples(memoryOf(uuid(0), 503))
 		}, ""},
 		"beside tolerated": {func(h *host) {
 			h.gpus.SetProcesses(gpu.Process{UUID: uuid(0), PID: 8, UsedMiB: 500})
-			h.gpus.SetReadings(memoryOf(uuid(0), 1503))
+			h.gpus.SetSamples(memoryOf(uuid(0), 1503))
 		}, "1003 MiB of the memory"},
 		"no CUDA": {func(h *host) {
 			inventory, _ := h.gpus.Inventory(h.t.Context())
@@ -56,7 +56,7 @@ func TestGPUsAreCheckedBeforeAStart(t *testing.T) {
 				h.cgroups(7, "/user.slice")
 				h.cgroups(8, "/system.slice")
 				h.processes[8] = devices.Process{Command: "nvidia-cuda-mps", Cgroup: h.processes[8].Cgroup} // as the kernel cuts the name
-				h.gpus.SetReadings(memoryOf(uuid(0), 3))
+				h.gpus.SetSamples(memoryOf(uuid(0), 3))
 				d := h.startDaemon("")
 				waitIdle()
 				test.change(h)
@@ -82,12 +82,12 @@ func TestGPUsAreCheckedBeforeAStart(t *testing.T) {
 }
 
 // After a restart of berthd, the processes and the memory of a run aren't those of a stranger.
-func TestRunIsNoStrangerAfterARestart(t *testing.T) {
+func TestRunIsNotForeignAfterARestart(t *testing.T) {
 	inSynctest(t, func(t *testing.T, h *host) {
 		h.cgroups(7, "/berth/run-1")
-		h.gpus.SetReadings(memoryOf(uuid(0), 3))
+		h.gpus.SetSamples(memoryOf(uuid(0), 3))
 		h.startRun(t, nil).stop(t)
-		h.gpus.SetReadings(memoryOf(uuid(0), 40960))
+		h.gpus.SetSamples(memoryOf(uuid(0), 40960))
 		h.gpus.SetProcesses(processOn(uuid(0), 7))
 		d := h.startDaemon("")
 		advance(time.Minute)
@@ -108,15 +108,15 @@ func TestMemoryThatARunLeaves(t *testing.T) {
 	}{
 		"nothing":           {3, nil, false},
 		"as much as normal": {3 + 64, nil, false},
-		"a little more":     {3 + 65, func(h *host) { h.gpus.SetReadings(memoryOf(uuid(0), 3)) }, true},
+		"a little more":     {3 + 65, func(h *host) { h.gpus.SetSamples(memoryOf(uuid(0), 3)) }, true},
 		"accepted":          {40960, func(h *host) { h.cluster.clearDevice(uuid(0)) }, true},
 	} {
 		t.Run(name, func(t *testing.T) {
 			inSynctest(t, func(t *testing.T, h *host) {
 				c := h.cluster
-				h.gpus.SetReadings(memoryOf(uuid(0), 3))
+				h.gpus.SetSamples(memoryOf(uuid(0), 3))
 				h.startRun(t, nil).stop(t)
-				h.gpus.SetReadings(memoryOf(uuid(0), test.left))
+				h.gpus.SetSamples(memoryOf(uuid(0), test.left))
 				d := h.startDaemon("") // the checkpoint has the memory of the idle GPU
 				waitIdle()
 				c.stop("run-1", "user_stop")
@@ -152,12 +152,12 @@ func TestMemoryOfASharedGPU(t *testing.T) {
 	inSynctest(t, func(t *testing.T, h *host) {
 		c := h.cluster
 		half := func(a *model.Assignment) { a.Devices[0].Milli = 500 }
-		h.gpus.SetReadings(memoryOf(uuid(0), 3))
+		h.gpus.SetSamples(memoryOf(uuid(0), 3))
 		d := h.startDaemon("")
 		waitIdle()
 		c.place("run-1", half, uuid(0))
 		waitIdle()
-		h.gpus.SetReadings(memoryOf(uuid(0), 30000))
+		h.gpus.SetSamples(memoryOf(uuid(0), 30000))
 		c.place("run-2", half, uuid(0))
 		advance(time.Second)
 		if r := c.runState("run-2"); r.Phase != model.PhaseRunning {

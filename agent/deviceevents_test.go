@@ -46,7 +46,7 @@ func oldXidOfGPU(code uint64) gpu.Event {
 	return event
 }
 
-var needsNoAction = gpu.Reading{UUID: uuid(0), Values: map[gpu.Quantity]float64{gpu.RecoveryAction: 0}}
+var needsNoAction = gpu.Sample{UUID: uuid(0), Values: map[gpu.Quantity]float64{gpu.RecoveryAction: 0}}
 
 func TestOldEventsOfAGPU(t *testing.T) {
 	inSynctest(t, func(t *testing.T, h *host) {
@@ -81,7 +81,7 @@ func TestOldEventsOfAGPU(t *testing.T) {
 // The recovery action ends neither the fault of a switch nor a notice. An operator and a new driver end both.
 func TestEventsThatTheRecoveryActionDoesNotEnd(t *testing.T) {
 	inSynctest(t, func(t *testing.T, h *host) {
-		h.gpus.SetReadings(needsNoAction)
+		h.gpus.SetSamples(needsNoAction)
 		d := h.startDaemon("")
 		for name, end := range map[string]func(){
 			"an operator's order": func() { h.cluster.clearDevice(uuid(0)) },
@@ -104,7 +104,7 @@ func TestEventsThatTheRecoveryActionDoesNotEnd(t *testing.T) {
 
 func TestStormOfEvents(t *testing.T) {
 	inSynctest(t, func(t *testing.T, h *host) {
-		h.gpus.SetReadings(needsNoAction)
+		h.gpus.SetSamples(needsNoAction)
 		d := h.startDaemon("")
 		advance(time.Minute)
 		for i := range uint64(200) {
@@ -132,7 +132,7 @@ func TestRepeatedErrorsOfPrograms(t *testing.T) {
 		"two runs":                 {"a b", "", 0, ""},
 		"one person":               {"a a a a a a a", "", 2, ""},
 		"several people":           {"a b c", "", 1, "notice:xid_13_31_repeated"},
-		"the test fails":           {"a a a", "a wrong result", 1, gpu.ReasonVerificationFailed + " broken"},
+		"the test fails":           {"a a a", "a wrong result", 1, gpu.ReasonHealthCheckFailed + " broken"},
 		"a run works between them": {"a b - c", "", 0, ""},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -140,10 +140,10 @@ func TestRepeatedErrorsOfPrograms(t *testing.T) {
 				var tests atomic.Int32
 				h.conf = func(conf *Config) {
 					conf.Devices.TestsAutomatically = true
-					conf.Devices.Verifier = fakeVerifier(func(devices []string) (map[string]gpu.Verification, error) {
-						results := map[string]gpu.Verification{uuid(0): {}, uuid(1): {}}
+					conf.Devices.HealthChecker = fakeHealthChecker(func(devices []string) (map[string]gpu.HealthCheck, error) {
+						results := map[string]gpu.HealthCheck{uuid(0): {}, uuid(1): {}}
 						if tests.Add(1) > 1 { // the first test follows the start
-							results[uuid(0)] = gpu.Verification{Failure: test.failure}
+							results[uuid(0)] = gpu.HealthCheck{Failure: test.failure}
 						}
 						return results, nil
 					})

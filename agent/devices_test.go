@@ -93,15 +93,15 @@ func TestADeviceIsReleasedWhenNothingUsesIt(t *testing.T) {
 	})
 }
 
-// TestStrangerOnDeviceOfRun checks that operators see a process outside of berth on a GPU that a run holds, and
+// TestForeignProcessOnDeviceOfRun checks that operators see a process outside of berth on a GPU that a run holds, and
 // that the run goes on.
-func TestStrangerOnDeviceOfRun(t *testing.T) {
+func TestForeignProcessOnDeviceOfRun(t *testing.T) {
 	inSynctest(t, func(t *testing.T, h *host) {
 		c := h.cluster
 		h.cgroups(7, "/user.slice/session-1")
 		h.cgroups(8, "/berth/run-1")
 		d := h.startRun(t, nil)
-		h.gpus.SetReadings(gpu.Reading{UUID: uuid(0), Values: map[gpu.Quantity]float64{gpu.MemoryUsed: 40 << 30}}) // memory of the run
+		h.gpus.SetSamples(gpu.Sample{UUID: uuid(0), Values: map[gpu.Quantity]float64{gpu.MemoryUsed: 40 << 30}}) // memory of the run
 		h.gpus.SetProcesses(processOn(uuid(0), 7), processOn(uuid(0), 8))
 		advance(hardwareInterval + reconcileInterval)
 		h.gpus.SetProcesses()
@@ -167,11 +167,11 @@ func TestTheHealthOfDevices(t *testing.T) {
 			{"somebody uses it", func() { h.cgroups(7, "/user.slice"); h.gpus.SetProcesses(processOn(uuid(0), 7)) }, "1: unhealthy xid_79"},
 			{"nobody does", func() { h.gpus.SetProcesses() }, "1: unhealthy xid_79"},
 			{"rows wait", func() {
-				h.gpus.SetReadings(gpu.Reading{UUID: uuid(1), Values: map[gpu.Quantity]float64{gpu.RemapPending: 1}})
+				h.gpus.SetSamples(gpu.Sample{UUID: uuid(1), Values: map[gpu.Quantity]float64{gpu.RemapPending: 1}})
 			}, "2: unhealthy row_remap_pending"},
-			{"no row waits", func() { h.gpus.SetReadings(gpu.Reading{UUID: uuid(1), Values: map[gpu.Quantity]float64{}}) }, "3: healthy "},
+			{"no row waits", func() { h.gpus.SetSamples(gpu.Sample{UUID: uuid(1), Values: map[gpu.Quantity]float64{}}) }, "3: healthy "},
 			{"it is reset", func() {
-				h.gpus.SetReadings(gpu.Reading{UUID: uuid(0), Values: map[gpu.Quantity]float64{gpu.RecoveryAction: 0}})
+				h.gpus.SetSamples(gpu.Sample{UUID: uuid(0), Values: map[gpu.Quantity]float64{gpu.RecoveryAction: 0}})
 			}, "4: healthy "},
 		} {
 			step.do()
@@ -188,8 +188,8 @@ func TestTheHealthOfDevices(t *testing.T) {
 // If the driver recommends recovery actions, the action decides about a GPU after an Xid, also if the driver chooses
 // the action a moment after the Xid. Until then no run starts on the GPU.
 func TestRecoveryActionDecides(t *testing.T) {
-	action := func(values ...float64) gpu.Reading {
-		r := gpu.Reading{UUID: uuid(0), Values: map[gpu.Quantity]float64{gpu.Power: 70}}
+	action := func(values ...float64) gpu.Sample {
+		r := gpu.Sample{UUID: uuid(0), Values: map[gpu.Quantity]float64{gpu.Power: 70}}
 		for _, value := range values {
 			r.Values[gpu.RecoveryAction] = value
 		}
@@ -197,10 +197,10 @@ func TestRecoveryActionDecides(t *testing.T) {
 	}
 	for name, test := range map[string]struct {
 		xid    uint64
-		before gpu.Reading
-		later  gpu.Reading // 1 s after the event
-		first  string      // fault at once
-		want   string      // and in the end
+		before gpu.Sample
+		later  gpu.Sample // 1 s after the event
+		first  string     // fault at once
+		want   string     // and in the end
 	}{
 		"none needed":        {48, action(0), action(0), "xid_48 worn", " "},
 		"a reset":            {48, action(0), action(1), "xid_48 worn", "recovery_action broken"},
@@ -213,7 +213,7 @@ func TestRecoveryActionDecides(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			inSynctest(t, func(t *testing.T, h *host) {
-				h.gpus.SetReadings(test.before)
+				h.gpus.SetSamples(test.before)
 				d := h.startDaemon("")
 				advance(time.Minute)
 				last := func() string {
@@ -228,7 +228,7 @@ func TestRecoveryActionDecides(t *testing.T) {
 				if got := last(); got != test.first {
 					t.Errorf("at once: %q, want %q", got, test.first)
 				}
-				h.gpus.SetReadings(test.later)
+				h.gpus.SetSamples(test.later)
 				h.gpus.Emit(gpu.Event{UUID: uuid(0), Kind: gpu.EventError, Code: 154})
 				waitIdle() // no interval has to pass
 				if got := last(); strings.HasPrefix(test.want, "recovery_action broken") && got != test.want {
@@ -266,7 +266,7 @@ func TestFaultOfGPUWithSlices(t *testing.T) {
 		if len(health) != 2 || health[1].Device != "MIG-1" || health[1].Severity != gpu.Broken || !strings.Contains(health[1].Message, "device clear MIG-1") {
 			t.Errorf("%+v", health)
 		}
-		h.gpus.SetReadings(gpu.Reading{UUID: uuid(0), Values: map[gpu.Quantity]float64{gpu.RecoveryAction: 0}})
+		h.gpus.SetSamples(gpu.Sample{UUID: uuid(0), Values: map[gpu.Quantity]float64{gpu.RecoveryAction: 0}})
 		advance(time.Minute)
 		if _, health = h.cluster.volumeAndHealthReports(); len(health) != 4 || health[3].Health != gpu.Healthy {
 			t.Errorf("after a reset: %+v", health)

@@ -246,13 +246,13 @@ func TestRunWaitsForItsVolume(t *testing.T) {
 			defer d.stop(t)
 			c.orderTransfer(true)
 			c.place("run-2", func(a *model.Assignment) {
-				a.Spec.VolumePath, a.Volume = "/data", &model.AssignedVolume{ID: "file-2", SizeMiB: 64, OnDisk: true, IsArriving: true}
+				a.Spec.VolumePath, a.Volume = "/data", &model.AssignedVolume{ID: "file-2", SizeMiB: 64, OnDisk: true, IsIncoming: true}
 			}, uuid(0))
 			before, _ := c.volumeAndHealthReports()
 			advance(prepareTimeout + time.Minute)
 			checkCode(t, "the move", d.transfer(), "")
 			advance(time.Minute)
-			c.checkPhase(t, "run-2", model.PhasePulling, model.ReasonVolumeArriving)
+			c.checkPhase(t, "run-2", model.PhasePulling, model.ReasonVolumeIncoming)
 			after, _ := c.volumeAndHealthReports()
 			if last, _ := c.lastHeartbeat("run-2"); last.Unused.StartupMS != 0 || len(after) != len(before) || len(h.mounted(t)) > 0 {
 				t.Errorf("charged: %+v; reports: %+v; mounted: %v", last.Unused, after, h.mounted(t))

@@ -27,7 +27,7 @@ func (d slowDriver) wait(ctx context.Context) error {
 }
 
 func (d slowDriver) Status() gpu.DriverStatus                                { return gpu.DriverStatus{IsSlow: d.isKnown} }
-func (d slowDriver) Readings(ctx context.Context) ([]gpu.Reading, error)     { return nil, d.wait(ctx) }
+func (d slowDriver) Samples(ctx context.Context) ([]gpu.Sample, error)       { return nil, d.wait(ctx) }
 func (d slowDriver) Processes(ctx context.Context) ([]gpu.Process, error)    { return nil, d.wait(ctx) }
 func (d slowDriver) UsedMemory(ctx context.Context) ([]gpu.MemoryUse, error) { return nil, d.wait(ctx) }
 
@@ -79,9 +79,9 @@ func TestLeftMemoryWithoutAnswer(t *testing.T) {
 			inSynctest(t, func(t *testing.T, h *host) {
 				c, isLate := h.cluster, new(atomic.Bool)
 				h.conf = func(conf *Config) { conf.Devices.GPU = lateMemoryDriver{conf.Devices.GPU, late, isLate} }
-				h.gpus.SetReadings(memoryOf(uuid(0), 3))
+				h.gpus.SetSamples(memoryOf(uuid(0), 3))
 				d := h.startRun(t, nil)
-				h.gpus.SetReadings(memoryOf(uuid(0), 40960))
+				h.gpus.SetSamples(memoryOf(uuid(0), 40960))
 				c.stop("run-1", "user_stop")
 				advance(time.Second)
 				isLate.Store(true)
@@ -89,7 +89,7 @@ func TestLeftMemoryWithoutAnswer(t *testing.T) {
 				if r := c.runState("run-1"); !r.stuck[uuid(0)] || !strings.Contains(r.stuckBy, "40 GiB of the memory") {
 					t.Errorf("held %v, stuck %v: %s", r.held, r.stuck, r.stuckBy)
 				}
-				h.gpus.SetReadings(memoryOf(uuid(0), 3))
+				h.gpus.SetSamples(memoryOf(uuid(0), 3))
 				isLate.Store(false)
 				advance(time.Minute)
 				if r := c.runState("run-1"); r.held[uuid(0)] {
@@ -103,7 +103,7 @@ func TestLeftMemoryWithoutAnswer(t *testing.T) {
 }
 
 // Calls that hang leave time for the other checks of the host, and the node stays ready.
-func TestHangingReadingsLeaveTheNodeReady(t *testing.T) {
+func TestHangingSamplesLeaveTheNodeReady(t *testing.T) {
 	inSynctest(t, func(t *testing.T, h *host) {
 		h.conf = func(conf *Config) { conf.Devices.GPU = slowDriver{conf.Devices.GPU, false} }
 		d := h.startDaemon("")
@@ -121,13 +121,13 @@ func TestHangingReadingsLeaveTheNodeReady(t *testing.T) {
 // A single wrong measurement changes neither the health nor the normal memory of an idle GPU. Memory left in use is reported once.
 func TestIdleMemoryThatJumps(t *testing.T) {
 	inSynctest(t, func(t *testing.T, h *host) {
-		h.gpus.SetReadings(memoryOf(uuid(0), 500))
+		h.gpus.SetSamples(memoryOf(uuid(0), 500))
 		d := h.startDaemon("")
 		waitIdle()
 		measure := func(want int, values ...int64) {
 			t.Helper()
 			for _, mib := range values {
-				h.gpus.SetReadings(memoryOf(uuid(0), mib))
+				h.gpus.SetSamples(memoryOf(uuid(0), mib))
 				advance(hardwareInterval)
 			}
 			if _, health := h.cluster.volumeAndHealthReports(); len(health) != want {

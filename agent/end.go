@@ -8,7 +8,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"berth/agent/shortage"
+	"berth/agent/pressure"
 	"berth/internal/words"
 	"berth/model"
 	"berth/runtime"
@@ -84,7 +84,7 @@ func exitReport(in *input, exit runtime.Exit) *model.RunReport {
 			a.Spec.MaxPids(a.Resources.CPUMilli), exit.Code, words.Duration(lifetime)))
 	case exit.Disk != runtime.DiskHasSpace && exit.Code != 0:
 		end = newEndReport(a, model.PhaseFailed, model.ReasonStorageFull, fmt.Sprintf(
-			"exit code %d after %s: %s", exit.Code, words.Duration(lifetime), shortage.DescribeDisk(a, exit.Disk)))
+			"exit code %d after %s: %s", exit.Code, words.Duration(lifetime), pressure.DescribeDisk(a, exit.Disk)))
 	case exit.Code == 0:
 		end = newEndReport(a, model.PhaseSucceeded, model.ReasonExited, fmt.Sprintf("exit code 0 after %s", words.Duration(lifetime)))
 		if exit.PidsExceeded {

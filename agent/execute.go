@@ -11,7 +11,7 @@ func (w *worker) execute(ctx context.Context, next action, in input) error {
 	case doPull:
 		w.ensureImage(ctx, actionCtx, in)
 	case doAwaitVolume:
-		w.reportVolumeArriving(in)
+		w.reportVolumeIncoming(in)
 	case doReserveDevices:
 		return w.reserveDevices(in)
 	case doPrepare:

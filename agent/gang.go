@@ -10,15 +10,15 @@ import (
 	"berth/model"
 )
 
-// A gang is a group of runs that start together, such as a training on several hosts. Each member creates its container
+// A gang is a group of runs that start together, such as a training on several hosts. Each rank creates its container
 // and reports that it waits. When all wait, the cluster lets them ping each other. When all have got answers, the
 // cluster empties Assignment.GangWait, and the processes start.
 
-// pingTimeout is how long a member of a gang pings members that don't answer. The time is longer than the leader needs to
+// pingTimeout is how long a rank of a gang pings ranks that don't answer. The time is longer than the leader needs to
 // notice a dead host, so that the cluster can distinguish a dead host from a blocked port.
 const pingTimeout = 15 * time.Second
 
-// stepAwaitGang handles a member of a gang whose container is created, and whose process must not start yet. The run's
+// stepAwaitGang handles a rank of a gang whose container is created, and whose process must not start yet. The run's
 // deadline isn't set yet, so the wait doesn't count toward its max duration. The run also doesn't count toward the limit
 // on simultaneous starts (startTurns), so it delays no other run.
 func stepAwaitGang(in input) action {
@@ -37,7 +37,7 @@ func stepAwaitGang(in input) action {
 	return action{do: doNothing}
 }
 
-// gangReason returns what a waiting member reports. The reason tells the cluster which wait the member has finished.
+// gangReason returns what a waiting rank reports. The reason tells the cluster which wait the rank has finished.
 func (in *input) gangReason() (reason, message string) {
 	if in.progress.hasReachedGang {
 		return model.ReasonGangConnected, "connected; waiting for the other ranks to connect"
@@ -55,7 +55,7 @@ func (w *worker) awaitGang(ctx context.Context, do verb, in input) {
 	w.reportDelay(in, reason, message)
 }
 
-// pingGang starts a task that pings the other members. If a member doesn't answer, the gang goes back to the queue.
+// pingGang starts a task that pings the other ranks. If a rank doesn't answer, the gang goes back to the queue.
 func (w *worker) pingGang(ctx context.Context) {
 	w.startTask(ctx, &w.prepareTask, pingTimeout+actionTimeout, func(ctx context.Context) func(input) {
 		unreachable, err := w.agent.cfg.Networks.PingGang(ctx, w.run, pingTimeout)
@@ -80,9 +80,9 @@ func (w *worker) finishPing(in input, unreachable []int, err error) {
 	}
 }
 
-// explainUnreachable names the first member that doesn't answer, and says what to do.
+// explainUnreachable names the first rank that doesn't answer, and says what to do.
 func explainUnreachable(gang *model.AssignedGang, ranks []int, port int) string {
-	own, peer := gang.Members[gang.Rank], gang.Members[ranks[0]]
+	own, peer := gang.Ranks[gang.Rank], gang.Ranks[ranks[0]]
 	who := peer.Name
 	if len(ranks) > 1 {
 		who += " and " + words.Count(len(ranks)-1, "other rank")

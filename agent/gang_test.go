@@ -12,9 +12,9 @@ import (
 	"berth/model/message"
 )
 
-// asMember makes a run member 0 of a gang whose containers aren't all created yet. Member 1 is on another node.
-func asMember(a *model.Assignment) {
-	a.GangWait, a.Gang = model.GangAwaitsContainers, &model.AssignedGang{Members: []model.AssignedMember{
+// asRank makes a run rank 0 of a gang whose containers aren't all created yet. Rank 1 is on another node.
+func asRank(a *model.Assignment) {
+	a.GangWait, a.Gang = model.GangAwaitsContainers, &model.AssignedGang{Ranks: []model.AssignedRank{
 		{Name: "train-0", Node: "alpha", Address: "10.0.0.1", VNI: 7}, {Name: "train-1", Node: "beta", Address: "10.0.0.2", VNI: 8}}}
 }
 
@@ -30,18 +30,18 @@ func (c *fakeCluster) wantWaiting(t *testing.T, run, reason string) {
 	}
 }
 
-// A member waits with a created container, also over a restart of berthd. The wait is no part of its max duration.
-func TestMemberWaitsForItsGang(t *testing.T) {
+// A rank waits with a created container, also over a restart of berthd. The wait is no part of its max duration.
+func TestRankWaitsForItsGang(t *testing.T) {
 	inSynctest(t, func(t *testing.T, h *host) {
 		c, d := h.cluster, h.startDaemon("")
 		c.configure(func() { c.grants = true })
 		c.place("run-1", func(a *model.Assignment) {
-			asMember(a)
+			asRank(a)
 			a.Spec.MaxDuration, a.Lease = 120, &model.Lease{GrantedMS: 60_000, IsDeadline: true}
 		}, uuid(0))
 		advance(10 * time.Minute)
 		c.wantWaiting(t, "run-1", model.ReasonWaitingForGang)
-		if spec, _ := h.networks.Attached("run-1"); spec.Gang == nil || fmt.Sprint(spec.Gang.Members) != "[{train-0 10.0.0.1 7} {train-1 10.0.0.2 8}]" {
+		if spec, _ := h.networks.Attached("run-1"); spec.Gang == nil || fmt.Sprint(spec.Gang.Ranks) != "[{train-0 10.0.0.1 7} {train-1 10.0.0.2 8}]" {
 			t.Errorf("the network has the gang %+v", spec.Gang)
 		}
 		c.setGangWait("run-1", model.GangAwaitsPings)
@@ -64,15 +64,15 @@ func TestMemberWaitsForItsGang(t *testing.T) {
 	})
 }
 
-// Waiting members have no turn, and the start of a member needs none.
-func TestMembersAndTurns(t *testing.T) {
+// Waiting ranks have no turn, and the start of a rank needs none.
+func TestRanksAndTurns(t *testing.T) {
 	inSynctest(t, func(t *testing.T, h *host) {
 		c, d := h.cluster, h.startDaemon("")
 		advance(time.Second)
 		runs := make([]string, d.turns.maxStarts+1)
 		for i := range runs {
 			runs[i] = fmt.Sprint("run-", i)
-			c.place(runs[i], asMember)
+			c.place(runs[i], asRank)
 		}
 		advance(time.Second)
 		for _, run := range runs {
@@ -88,8 +88,8 @@ func TestMembersAndTurns(t *testing.T) {
 	})
 }
 
-// A member that can't start goes back to the queue, and its container is deleted.
-func TestWaitingMemberGivesUp(t *testing.T) {
+// A rank that can't start goes back to the queue, and its container is deleted.
+func TestWaitingRankGivesUp(t *testing.T) {
 	for name, test := range map[string]struct {
 		change          func(h *host)
 		reason, message string
@@ -104,13 +104,13 @@ func TestWaitingMemberGivesUp(t *testing.T) {
 			inventory.Faults = map[string]gpu.Fault{uuid(0): {Reason: "cuda_unavailable", Text: message.New("/dev/nvidia-uvm is missing")}}
 			h.gpus.Set(inventory)
 		}, model.ReasonGPUNotReady, "/dev/nvidia-uvm is missing", nil},
-		"stopped": {func(h *host) { h.cluster.stop("run-1", model.ReasonGangMemberEnded) }, model.ReasonGangMemberEnded, "", nil},
+		"stopped": {func(h *host) { h.cluster.stop("run-1", model.ReasonGangRankEnded) }, model.ReasonGangRankEnded, "", nil},
 	} {
 		t.Run(name, func(t *testing.T) {
 			inSynctest(t, func(t *testing.T, h *host) {
 				h.conf = func(c *Config) { c.GangPort = 7182 }
 				c, d := h.cluster, h.startDaemon("")
-				c.place("run-1", asMember, uuid(0))
+				c.place("run-1", asRank, uuid(0))
 				advance(time.Minute)
 				test.change(h)
 				advance(time.Minute)
@@ -127,11 +127,11 @@ func TestWaitingMemberGivesUp(t *testing.T) {
 	}
 }
 
-func TestMemberDoesntPayForTheMoveOfAnother(t *testing.T) {
+func TestRankDoesntPayForTheMoveOfAnother(t *testing.T) {
 	inSynctest(t, func(t *testing.T, h *host) {
 		c, d := h.cluster, h.startDaemon("")
 		defer d.stop(t)
-		c.place("run-1", asMember, uuid(0))
+		c.place("run-1", asRank, uuid(0))
 		for _, wait := range []model.GangWait{model.GangAwaitsVolumes, model.GangAwaitsContainers} {
 			c.setGangWait("run-1", wait)
 			advance(3 * time.Minute)

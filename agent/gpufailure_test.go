@@ -19,14 +19,14 @@ func TestFaultsAreReportedBeforeTheEnd(t *testing.T) {
 			h.gpus.Set(inventory)
 		},
 		"recovery action": func(h *host) {
-			h.gpus.SetReadings(gpu.Reading{UUID: uuid(0), Values: map[gpu.Quantity]float64{gpu.RecoveryAction: 1}})
+			h.gpus.SetSamples(gpu.Sample{UUID: uuid(0), Values: map[gpu.Quantity]float64{gpu.RecoveryAction: 1}})
 		},
 		"undecided": func(h *host) {
-			h.gpus.SetReadings(gpu.Reading{UUID: uuid(0), Values: map[gpu.Quantity]float64{gpu.RecoveryAction: 0}})
+			h.gpus.SetSamples(gpu.Sample{UUID: uuid(0), Values: map[gpu.Quantity]float64{gpu.RecoveryAction: 0}})
 			advance(hardwareInterval + reconcileInterval)
 			h.gpus.Emit(gpu.Event{UUID: uuid(0), Kind: gpu.EventError, Code: 79})
 			time.AfterFunc(4*time.Second, func() {
-				h.gpus.SetReadings(gpu.Reading{UUID: uuid(0), Values: map[gpu.Quantity]float64{gpu.RecoveryAction: 2}})
+				h.gpus.SetSamples(gpu.Sample{UUID: uuid(0), Values: map[gpu.Quantity]float64{gpu.RecoveryAction: 2}})
 			})
 		},
 	} {

@@ -162,8 +162,8 @@ func (r hostRuns) PlacedOn(device string) string {
 	return ""
 }
 
-// WithGPUShare returns the runs that have a share of a GPU, in the order of their ids.
-func (r hostRuns) WithGPUShare() (list []*model.Assignment) {
+// WithGPUFraction returns the runs that have a share of a GPU, in the order of their ids.
+func (r hostRuns) WithGPUFraction() (list []*model.Assignment) {
 	a := r.agent
 	a.mu.Lock()
 	defer a.mu.Unlock()

@@ -17,12 +17,12 @@ const (
 // reportIdleRuns updates a.idleRuns. It tells the cluster which runs with an idle timeout have become idle, and which
 // idle runs are used again. A run is in use while one of its GPUs is in use, its cores are busy, or its connections have
 // traffic.
-func (a *Agent) reportIdleRuns(list []gpu.Reading) {
+func (a *Agent) reportIdleRuns(list []gpu.Sample) {
 	idleSince := map[string]time.Time{} // by GPU
 	for _, r := range list {
 		idleSince[r.UUID] = r.IdleSince
 	}
-	idleRuns, changes := map[string]*model.IdleReading{}, []model.RunIdle{}
+	idleRuns, changes := map[string]*model.IdleSample{}, []model.RunIdle{}
 	for _, assignment := range a.running() {
 		run, idle := assignment.Run, a.measureIdleRun(assignment.Assignment, idleSince)
 		idleRuns[run] = idle
@@ -38,11 +38,11 @@ func (a *Agent) reportIdleRuns(list []gpu.Reading) {
 }
 
 // measureIdleRun returns the use of a run whose GPUs are all idle; nil: the run has no GPUs, or uses one of them.
-func (a *Agent) measureIdleRun(assignment *model.Assignment, idleSince map[string]time.Time) *model.IdleReading {
+func (a *Agent) measureIdleRun(assignment *model.Assignment, idleSince map[string]time.Time) *model.IdleSample {
 	if len(assignment.Devices) == 0 {
 		return nil
 	}
-	idle := &model.IdleReading{}
+	idle := &model.IdleSample{}
 	for _, d := range assignment.Devices {
 		since := idleSince[d.UUID]
 		if since.IsZero() {
@@ -51,8 +51,8 @@ func (a *Agent) measureIdleRun(assignment *model.Assignment, idleSince map[strin
 			idle.GPUsIdleSince = since
 		}
 	}
-	cores := a.readings.Mean(assignment.Run, model.RunCPU, busySpan)
-	switch earlier := a.idleReadingOf(assignment.Run); {
+	cores := a.samples.Mean(assignment.Run, model.RunCPU, busySpan)
+	switch earlier := a.idleSampleOf(assignment.Run); {
 	case cores > 0 && cores >= min(busyCores, float64(assignment.Resources.CPUMilli)/2000):
 		idle.Use = model.UseOfCores
 	case a.HasTraffic(assignment.Run):
@@ -65,8 +65,8 @@ func (a *Agent) measureIdleRun(assignment *model.Assignment, idleSince map[strin
 	return idle
 }
 
-// idleReadingOf returns the latest result of measureIdleRun.
-func (a *Agent) idleReadingOf(run string) *model.IdleReading {
+// idleSampleOf returns the latest result of measureIdleRun.
+func (a *Agent) idleSampleOf(run string) *model.IdleSample {
 	if idleRuns := a.idleRuns.Load(); idleRuns != nil {
 		return (*idleRuns)[run]
 	}

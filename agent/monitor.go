@@ -128,8 +128,8 @@ func notReadyForRuntime(err error) model.Readiness {
 	}
 }
 
-// readingsTimeout leaves time for the checks that follow, so that a GPU driver that hangs isn't taken for a runtime that hangs.
-const readingsTimeout = actionTimeout / 3
+// samplesTimeout leaves time for the checks that follow, so that a GPU driver that hangs isn't taken for a runtime that hangs.
+const samplesTimeout = actionTimeout / 3
 
 // checkHardware updates the devices and their health, and reports changed properties of this host.
 func (a *Agent) checkHardware(ctx context.Context, info runtime.Info, last *hostReport) error {
@@ -140,9 +140,9 @@ func (a *Agent) checkHardware(ctx context.Context, info runtime.Info, last *host
 	if err := a.reportFacts(info, inventory, last); err != nil {
 		return err
 	}
-	ctx, cancel := context.WithTimeout(ctx, readingsTimeout)
+	ctx, cancel := context.WithTimeout(ctx, samplesTimeout)
 	defer cancel()
-	if err := a.devices.CheckReadings(ctx, inventory); err != nil && !errors.Is(err, gpu.ErrSlow) {
+	if err := a.devices.CheckSamples(ctx, inventory); err != nil && !errors.Is(err, gpu.ErrSlow) {
 		a.warn("failed to check GPU health", err)
 	}
 	return nil

@@ -66,9 +66,9 @@ func gangSpec(gang *model.AssignedGang) *runtime.GangSpec {
 		return nil
 	}
 	spec := &runtime.GangSpec{Rank: gang.Rank}
-	for _, m := range gang.Members {
+	for _, m := range gang.Ranks {
 		host, _ := netip.ParseAddr(m.Address) // the state has checked the address; the empty address becomes the zero value
-		spec.Members = append(spec.Members, runtime.GangMember{Name: m.Name, Host: host, VNI: m.VNI})
+		spec.Ranks = append(spec.Ranks, runtime.GangRank{Name: m.Name, Host: host, VNI: m.VNI})
 	}
 	return spec
 }

@@ -13,7 +13,7 @@ import (
 	"berth/runtime"
 )
 
-// TestRDMADevices checks that only the members of a gang that was placed with RDMA get the devices, and that a member
+// TestRDMADevices checks that only the ranks of a gang that was placed with RDMA get the devices, and that a member
 // goes back to the queue if the node has lost the devices or the trust since the placement.
 func TestRDMADevices(t *testing.T) {
 	inSynctest(t, func(t *testing.T, h *host) {
@@ -40,7 +40,7 @@ func TestRDMADevices(t *testing.T) {
 			vni++
 			c.place(run, func(a *model.Assignment) {
 				a.Gang = &model.AssignedGang{RDMA: link, WorkspaceNames: []string{a.Workspace, slug},
-					Members: []model.AssignedMember{{Name: run, Address: "10.0.0.1", VNI: vni}}}
+					Ranks: []model.AssignedRank{{Name: run, Address: "10.0.0.1", VNI: vni}}}
 			})
 			waitIdle()
 		}

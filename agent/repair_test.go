@@ -29,11 +29,11 @@ func newRepairHost(h *host) *repairHost {
 	r := &repairHost{host: h}
 	h.conf = func(conf *Config) {
 		conf.Devices.Systemd = r
-		conf.Devices.Verifier = fakeVerifier(func(uuids []string) (map[string]gpu.Verification, error) {
+		conf.Devices.HealthChecker = fakeHealthChecker(func(uuids []string) (map[string]gpu.HealthCheck, error) {
 			if r.record("test") != nil {
-				return map[string]gpu.Verification{uuids[0]: {Failure: "it computes nonsense"}}, nil
+				return map[string]gpu.HealthCheck{uuids[0]: {Failure: "it computes nonsense"}}, nil
 			}
-			return map[string]gpu.Verification{uuids[0]: {}}, nil
+			return map[string]gpu.HealthCheck{uuids[0]: {}}, nil
 		})
 	}
 	h.gpus.OnReset(func(context.Context, []gpu.Info) error { return r.record("reset") })
@@ -247,7 +247,7 @@ func TestResetEndsAFaultThatComesAndGoes(t *testing.T) {
 	inSynctest(t, func(t *testing.T, h *host) {
 		r := newRepairHost(h)
 		setPending := func(isPending float64) {
-			h.gpus.SetReadings(gpu.Reading{UUID: uuid(1), Values: map[gpu.Quantity]float64{gpu.RemapPending: isPending}})
+			h.gpus.SetSamples(gpu.Sample{UUID: uuid(1), Values: map[gpu.Quantity]float64{gpu.RemapPending: isPending}})
 		}
 		h.gpus.OnReset(func(context.Context, []gpu.Info) error { setPending(0); return nil })
 		d := h.startDaemon("")
@@ -261,7 +261,7 @@ func TestResetEndsAFaultThatComesAndGoes(t *testing.T) {
 			c.repairs = map[string]gpu.RepairOrder{uuid(1): {Epoch: c.at, Step: gpu.RepairResetting, BootID: "boot-1", GPUs: []string{uuid(1)}}}
 		})
 		advance(2 * hardwareInterval)
-		if fault := d.checkpoint.Health(uuid(1)).Reading; fault != (gpu.Fault{}) {
+		if fault := d.checkpoint.Health(uuid(1)).Sample; fault != (gpu.Fault{}) {
 			t.Errorf("after the reset: %+v", fault)
 		}
 		d.stop(t)
@@ -294,7 +294,7 @@ func TestCanceledResetDoesNothing(t *testing.T) {
 		r, testEnds := newRepairHost(h), make(chan struct{})
 		h.conf = func(conf *Config) {
 			conf.Devices.TestsAutomatically = true
-			conf.Devices.Verifier = fakeVerifier(func([]string) (map[string]gpu.Verification, error) {
+			conf.Devices.HealthChecker = fakeHealthChecker(func([]string) (map[string]gpu.HealthCheck, error) {
 				<-testEnds
 				return nil, errors.New("no result")
 			})

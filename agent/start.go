@@ -116,7 +116,7 @@ func (w *worker) createContainer(ctx context.Context, in input) {
 	if created.HasPreviousFiles {
 		w.progress.runningNotes += "; files from before the image change or reset are in " + runtime.PreviousPath
 	}
-	// A member of a gang must first wait for the other members, so startContainer reports this phase.
+	// A rank of a gang must first wait for the other members, so startContainer reports this phase.
 	if in.assignment.Gang == nil {
 		w.reportPhase(in, model.PhaseStarting, reasonStarting, messageCreated)
 	}

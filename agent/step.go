@@ -102,7 +102,7 @@ func stepStart(in input) action {
 	switch p := &in.progress; {
 	case p.image == "":
 		return action{do: doPull}
-	case in.awaitsVolume() && p.reason != model.ReasonVolumeArriving:
+	case in.awaitsVolume() && p.reason != model.ReasonVolumeIncoming:
 		return action{do: doAwaitVolume}
 	case in.awaitsVolume():
 		return action{do: doNothing}
@@ -294,7 +294,7 @@ func (in *input) getsNoNewContainer() bool {
 
 // awaitsVolume reports whether the volume of the run is still on its way to this node.
 func (in *input) awaitsVolume() bool {
-	return in.assignment.Volume != nil && in.assignment.Volume.IsArriving
+	return in.assignment.Volume != nil && in.assignment.Volume.IsIncoming
 }
 
 // needsProbe reports whether the run is starting and has a probe.

@@ -4,7 +4,7 @@ import (
 	"testing"
 	"time"
 
-	"berth/agent/readings"
+	"berth/agent/samples"
 	"berth/gpu"
 	"berth/gpu/gputest"
 	"berth/model"
@@ -29,7 +29,7 @@ func (h *host) setFault(t *testing.T, device int, fault gpu.Fault) {
 func checkUnused(t *testing.T, what string, got model.UnusedTime, broken, idle time.Duration) {
 	t.Helper()
 	differs := func(ms int64, want time.Duration) bool {
-		return (milliseconds(ms) - want).Abs() > hardwareInterval+readings.Interval
+		return (milliseconds(ms) - want).Abs() > hardwareInterval+samples.Interval
 	}
 	if differs(got.BrokenMS, broken) || differs(got.IdleMS, idle) {
 		t.Errorf("%s: broken for %s, idle for %s; want %s and %s", what, milliseconds(got.BrokenMS), milliseconds(got.IdleMS), broken, idle)
@@ -45,7 +45,7 @@ func TestUnusedTime(t *testing.T) {
 			last, _ := c.lastHeartbeat("run-1")
 			return last.Unused
 		}
-		h.gpus.SetReadings(load(0, 0.5), load(1, 0.5))
+		h.gpus.SetSamples(load(0, 0.5), load(1, 0.5))
 		d := h.startDaemon("")
 		waitIdle()
 		c.place("run-1", nil, uuid(0), uuid(1))
@@ -68,10 +68,10 @@ func TestUnusedTime(t *testing.T) {
 		checkUnused(t, "the daemon was restarted", heartbeat(), 20*time.Minute, 0)
 
 		h.setFault(t, 1, gpu.Fault{})
-		h.gpus.SetReadings(load(0, 0.5), load(1, 0))
+		h.gpus.SetSamples(load(0, 0.5), load(1, 0))
 		advance(21 * time.Minute) // the first minute is a pause
 		checkUnused(t, "one of two GPUs is idle", heartbeat(), 20*time.Minute, 10*time.Minute)
-		h.gpus.SetReadings(load(0, 0.5), gpu.Reading{UUID: uuid(1), At: time.Now()})
+		h.gpus.SetSamples(load(0, 0.5), gpu.Sample{UUID: uuid(1), At: time.Now()})
 		advance(10 * time.Minute)
 		checkUnused(t, "an unknown utilization", heartbeat(), 20*time.Minute, 10*time.Minute)
 
@@ -99,7 +99,7 @@ func TestUnusedTime(t *testing.T) {
 func TestAcceptedFaultsAreCharged(t *testing.T) {
 	inSynctest(t, func(t *testing.T, h *host) {
 		h.conf = func(c *Config) { c.Facts.OnFault = model.FaultObserve }
-		h.gpus.SetReadings(load(0, 0.5), load(1, 0.5))
+		h.gpus.SetSamples(load(0, 0.5), load(1, 0.5))
 		d := h.startDaemon("")
 		waitIdle()
 		h.gpus.Emit(gpu.Event{UUID: uuid(0), Kind: gpu.EventError, Code: 142})

@@ -42,8 +42,8 @@ func (p *preparer) unpackUpload(ctx context.Context, image string, resources *co
 		return nil
 	}
 	markPath, mark := filepath.Join(resources.Disk, runtime.DiskUploadMark), p.assignment.Instance+" "+p.assignment.Spec.Upload.ID
-	if _, _, isMember := model.SplitMemberRef(p.assignment.Instance); isMember {
-		// The id of an array's member changes when the array gets another owner. The mark doesn't need this id, because
+	if _, _, isTask := model.SplitTaskRef(p.assignment.Instance); isTask {
+		// The id of an array's task changes when the array gets another owner. The mark doesn't need this id, because
 		// the disk never moves to another instance.
 		mark = p.assignment.Spec.Upload.ID
 	}

@@ -22,8 +22,8 @@ var errNoImageUser = errors.New("can't determine the image's user")
 // host.
 var errVolumeLost = errors.New("disk file is missing")
 
-func (w *worker) reportVolumeArriving(in input) {
-	w.reportDelay(in, model.ReasonVolumeArriving, "moving the volume to node "+w.agent.cfg.Facts.Name)
+func (w *worker) reportVolumeIncoming(in input) {
+	w.reportDelay(in, model.ReasonVolumeIncoming, "moving the volume to node "+w.agent.cfg.Facts.Name)
 }
 
 // mountDisk mounts the volume of the run, and creates the volume if it is new. A run without a volume gets a temporary

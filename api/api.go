@@ -42,8 +42,8 @@ type Cluster interface {
 	Missing(keys []string) (missing []string, file string)
 	// Status returns what this server knows about the leader and about itself.
 	Status() ClusterStatus
-	// Members returns the servers of the cluster, as the leader sees them.
-	Members(ctx context.Context) ([]model.Server, error)
+	// Servers returns the servers of the cluster, as the leader sees them.
+	Servers(ctx context.Context) ([]model.Server, error)
 	// Invite creates a join token and lets other hosts connect to this cluster.
 	Invite(ctx context.Context, propose state.SecretProposer, token model.CreateJoinTokenRequest) (model.IssuedJoinToken, error)
 }

@@ -52,7 +52,7 @@ func (v *View) FindInstance(ref, workspaceRef string) (*model.Instance, error) {
 	if array := v.findByName(w.ID, arrayName); array != nil && array.JobArray != nil {
 		return nil, model.Errorf(model.CodeNotFound, "array %s has no job %q", array.Name, ref).
 			Advise("the jobs have names such as %s, and `berth ps -a --array %s` shows them",
-				model.MemberRef(array.Name, array.JobArray.Layout().Number(0)), array.Name)
+				model.TaskRef(array.Name, array.JobArray.Layout().Number(0)), array.Name)
 	}
 	for other := range v.VisibleWorkspaces() {
 		if v.findByName(other.ID, ref) != nil {
@@ -86,7 +86,7 @@ func (v *View) FindOwnInstance(ref, workspaceRef string) (*model.Instance, error
 	if err != nil {
 		return nil, err
 	}
-	return state.FirstMember(v.View, inst), v.CheckOwner(inst)
+	return state.FirstRank(v.View, inst), v.CheckOwner(inst)
 }
 
 // FindRun returns CodeNotFound for a run that the caller may not see.
@@ -141,7 +141,7 @@ func (v *View) Workspace(id string) *model.Workspace { return v.View.Workspace(m
 // Instance returns the instance with an id in upper or lower case, or nil. Instance also finds the instances without a
 // row in the state: members of arrays, and whole gangs.
 func (v *View) Instance(id string) *model.Instance {
-	return state.InstanceOrMember(v.View, model.CanonicalID(id))
+	return state.InstanceOrTask(v.View, model.CanonicalID(id))
 }
 
 // Run returns the run with an id in upper or lower case, or nil.

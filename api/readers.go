@@ -51,7 +51,7 @@ func (v *View) StreamOutput(ctx context.Context, raw *RawConnection, contentType
 
 // findOutputOwner returns the instance or the volume with an id, or nil.
 func findOutputOwner(v state.View, id string) model.Owned {
-	if inst := state.InstanceOrMember(v, id); inst != nil {
+	if inst := state.InstanceOrTask(v, id); inst != nil {
 		return inst
 	}
 	if volume := v.Volume(id); volume != nil {

@@ -24,7 +24,7 @@ import (
 // Paths between servers.
 const (
 	pathStatus   = "/server/status"
-	pathMembers  = "/server/members"
+	pathServers  = "/server/servers"
 	pathDiverged = "/server/diverged"
 )
 
@@ -142,20 +142,20 @@ func (a *autopilotLoop) findServers() map[raft.ServerID]*autopilot.Server {
 			all[id] = &autopilot.Server{ID: string(id), Address: n.Address, IsLeaving: n.NextRole == trust.Worker}
 		}
 	}
-	for _, member := range configuration.Servers {
-		s := all[member.ID]
+	for _, peer := range configuration.Servers {
+		s := all[peer.ID]
 		if s == nil {
-			s = &autopilot.Server{ID: string(member.ID)}
-			if current := all[a.raftID(NodeOf(member.ID), configured)]; current != nil {
+			s = &autopilot.Server{ID: string(peer.ID)}
+			if current := all[a.raftID(NodeOf(peer.ID), configured)]; current != nil {
 				s.IsReplaced = true // the node has lost its log, and has a new id in Raft
 				s.Address = string(placeholderAddress(s.ID))
 				s.IsLeaving = current.IsLeaving
 			}
-			all[member.ID] = s
+			all[peer.ID] = s
 		}
-		s.RaftAddress = string(member.Address)
-		s.IsVoter = member.Suffrage == raft.Voter
-		s.IsLeader = member.ID == a.c.raftID
+		s.RaftAddress = string(peer.Address)
+		s.IsVoter = peer.Suffrage == raft.Voter
+		s.IsLeader = peer.ID == a.c.raftID
 	}
 	return all
 }

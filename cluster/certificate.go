@@ -96,7 +96,7 @@ type certificateAnswer struct {
 	Chain []byte `json:"chain"`
 }
 
-// issueCertificate issues the next certificate of a node. checkMember has checked the node at
+// issueCertificate issues the next certificate of a node. checkPeer has checked the node at
 // the beginning of the session.
 func (c *Cluster) issueCertificate(nodeID string, key crypto.PublicKey) (certificateAnswer, error) {
 	node := c.View().Node(nodeID)

@@ -35,7 +35,7 @@ type Cluster struct {
 
 	// Open reads these fields from the data directory.
 	*keyring.Keyring
-	membership   *savedMembership
+	joinState    *savedJoinState
 	stores       *raftstore.Store
 	raftID       raft.ServerID     // of this server
 	raftGroup    model.RaftGroup   // never changes while berthd runs
@@ -80,21 +80,21 @@ func Open(cfg Config) (*Cluster, error) {
 		cfg.Store.OnEvents(cfg.EventLog.Add)
 	}
 	var err error
-	if c.membership, err = openMembership(cfg.Dir); err != nil {
+	if c.joinState, err = openJoinState(cfg.Dir); err != nil {
 		return nil, err
 	}
-	c.raftID = c.membership.value.raftID(cfg.Dir, cfg.NodeID)
+	c.raftID = c.joinState.value.raftID(cfg.Dir, cfg.NodeID)
 	if err := c.openKeys(); err != nil {
 		return nil, err
 	}
 	if err := c.openStores(); err != nil {
-		return nil, c.membership.withAdvice(err)
+		return nil, c.joinState.withAdvice(err)
 	}
 	if err := c.openRaftGroup(); err != nil {
-		return nil, errors.Join(c.membership.withAdvice(err), c.stores.Close())
+		return nil, errors.Join(c.joinState.withAdvice(err), c.stores.Close())
 	}
 	// Digests are checksums of the state, which servers compare. A server that was always alone needs none.
-	if c.membership.get().InQuorum {
+	if c.joinState.get().InQuorum {
 		c.fsm.digests.Enable()
 	}
 	c.network = c.newNetwork()
@@ -108,7 +108,7 @@ func Open(cfg Config) (*Cluster, error) {
 	if err != nil {
 		return nil, errors.Join(err, c.network.close(), c.stores.Close())
 	}
-	c.stopWithoutMembership()
+	c.stopWithoutJoinState()
 	close(c.started)
 	c.tasks.Go(c.watchLeader)
 	c.tasks.Go(c.registerWhenReady)
@@ -124,9 +124,9 @@ func Open(cfg Config) (*Cluster, error) {
 
 // startMesh keeps the sessions to the other servers, and follows changes of their addresses and of this host's role.
 func (c *Cluster) startMesh() {
-	search := &serverSearch{mesh: c.network.mesh, membership: c.membership,
+	search := &serverSearch{mesh: c.network.mesh, joinState: c.joinState,
 		listed: c.listServers, lacksLeader: func() bool { return c.leader.route().leader == "" }}
-	role := &roleWatcher{mesh: c.network.mesh, membership: c.membership, isPromoted: func() bool { return false },
+	role := &roleWatcher{mesh: c.network.mesh, joinState: c.joinState, isPromoted: func() bool { return false },
 		serverAddress: func() (string, error) { return c.Address(), nil }}
 	c.tasks.Go(func() { c.network.mesh.maintain(c.ctx, search.serversToDial) })
 	c.tasks.Go(func() { search.run(c.ctx) })
@@ -139,7 +139,7 @@ func (c *Cluster) openStores() (err error) {
 		c.stores, err = raftstore.New(c.cfg.Dir, sim.log, logger, c.fatal)
 		return err
 	}
-	if err := c.membership.checkUsable(); err != nil {
+	if err := c.joinState.checkUsable(); err != nil {
 		return err
 	}
 	if c.stores, err = raftstore.Open(filepath.Join(c.cfg.Dir, raftFolder), string(c.raftID), logger, c.fatal); err != nil {
@@ -157,7 +157,7 @@ func (c *Cluster) startRaft() error {
 	c.transport = c.newRaftTransport()
 	conf := c.cfg.raftConfig(c.leaderCh)
 	conf.LocalID = c.raftID
-	joined := c.membership.get().Joined
+	joined := c.joinState.get().Joined
 	if joined {
 		if err := c.stores.MarkOwner(string(c.raftID)); err != nil {
 			return err
@@ -185,7 +185,7 @@ func (c *Cluster) startRaft() error {
 				return err
 			}
 		}
-		return c.membership.withAdvice(raftstore.Untrusted(fmt.Errorf("start Raft from %s: %w", c.stores.Dir(), err)))
+		return c.joinState.withAdvice(raftstore.Untrusted(fmt.Errorf("start Raft from %s: %w", c.stores.Dir(), err)))
 	}
 	c.leader = &leaderClient{nodeID: c.cfg.NodeID, raft: c.raft, mesh: c.network.mesh}
 	c.proposer = &proposer{onPanic: c.Panics.Record, lifecycle: c.lifecycle, leader: c.leader,

@@ -12,12 +12,12 @@ import (
 
 // Names in the data directory.
 const (
-	raftFolder     = "raft"
-	membershipFile = "cluster.json"
-	identityFile   = "node.pem"
-	keysFile       = "secret.key"
-	nodeIDFile     = "node-id"
-	connectFile    = "server-addresses" // from Connect, one address on each line
+	raftFolder    = "raft"
+	joinStateFile = "cluster.json"
+	identityFile  = "node.pem"
+	keysFile      = "secret.key"
+	nodeIDFile    = "node-id"
+	connectFile   = "server-addresses" // from Connect, one address on each line
 )
 
 // OldFilesPrefix begins the names of the folders from NewOldFilesDir.

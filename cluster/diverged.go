@@ -87,5 +87,5 @@ func (c *Cluster) handleDiverged(_ context.Context, majority digest.Digest) (str
 // too: the server needs a new log (Rejoin).
 func (c *Cluster) stopDiverged(majority digest.Digest) {
 	reason := fmt.Sprintf("server state diverged from the majority at index %d (majority digest %.16s)", majority.Index, majority.Sum)
-	c.stopForGood(c.membership.withAdvice(raftstore.Untrusted(fmt.Errorf("shutting down: %s", reason))), func(m *Membership) { m.Diverged = reason })
+	c.stopForGood(c.joinState.withAdvice(raftstore.Untrusted(fmt.Errorf("shutting down: %s", reason))), func(m *JoinState) { m.Diverged = reason })
 }

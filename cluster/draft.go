@@ -67,7 +67,7 @@ func OpenDraft(ctx context.Context, dataDir string, keys []byte, log *slog.Logge
 
 // checkServersLost refuses a node that is in a working cluster, or in a cluster with another key.
 func checkServersLost(ctx context.Context, dir string, authority *trust.Authority) error {
-	m, err := LoadMembership(dir)
+	m, err := LoadJoinState(dir)
 	if err != nil || m.IsAlone() {
 		return err
 	}
@@ -100,12 +100,12 @@ func (d *Draft) Install() (movedTo string, err error) {
 	if movedTo, err = NewOldFilesDir(d.dataDir, "restore"); err != nil {
 		return "", err
 	}
-	for _, name := range []string{raftFolder, membershipFile, keysFile, connectFile, gpuhistory.FileName} {
+	for _, name := range []string{raftFolder, joinStateFile, keysFile, connectFile, gpuhistory.FileName} {
 		if err := moveAway(d.dataDir, name, movedTo); err != nil {
 			return "", err
 		}
 	}
-	for _, name := range []string{keysFile, membershipFile, raftFolder} {
+	for _, name := range []string{keysFile, joinStateFile, raftFolder} {
 		if err := os.Rename(filepath.Join(d.dataDir, draftFolder, name), filepath.Join(d.dataDir, name)); err != nil {
 			return "", err
 		}

@@ -55,12 +55,12 @@ func Join(ctx context.Context, j JoinConfig) (JoinResult, error) {
 		return JoinResult{}, fmt.Errorf("join cluster at %s: %w", j.Server, err)
 	}
 	// A server that was a member before has lost its old log, so it gets a new id in Raft.
-	wasMember := trust.AuthorityHash(identity.Authority()) == token.Authority
-	files, err := j.newMemberFiles(identity, &answer, wasMember)
+	wasJoined := trust.AuthorityHash(identity.Authority()) == token.Authority
+	files, err := j.newNodeFiles(identity, &answer, wasJoined)
 	if err != nil {
 		return JoinResult{}, fmt.Errorf("join cluster at %s: %w", j.Server, err)
 	}
-	files.membership.JoinedAt = j.Server
+	files.joinState.JoinedAt = j.Server
 	out := JoinResult{Cluster: answer.Cluster, Role: token.Role}
 	if out.MovedTo, err = moveOldCluster(j.Dir); err != nil {
 		return out, err

@@ -22,7 +22,7 @@ const maxJoinClockSkew = 10 * time.Minute
 const (
 	pathJoin   = "/join"
 	pathRejoin = "/rejoin"
-	pathMember = "/member"
+	pathJoined = "/joined"
 )
 
 // joinRequest is a host's request to join the cluster. Before the request, the host has checked the
@@ -53,7 +53,7 @@ func (c *Cluster) joinHandler() http.Handler {
 	mux := http.NewServeMux()
 	mux.Handle(pathJoin, link.Handle(c.handleJoin))
 	mux.Handle(pathRejoin, link.Handle(c.handleRejoin))
-	mux.Handle(pathMember, link.Handle(c.handleMember))
+	mux.Handle(pathJoined, link.Handle(c.handleJoined))
 	mux.Handle(pathRole, link.Handle(c.handleRole))
 	return mux
 }

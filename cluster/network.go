@@ -21,7 +21,7 @@ type network struct {
 	*lifecycle
 	cfg         Config
 	authority   *trust.Authority // its certificates name this server's Raft group: the servers that share one log
-	membership  *savedMembership
+	joinState   *savedJoinState
 	identity    atomic.Pointer[trust.Identity]
 	mesh        *mesh
 	joinHandler http.Handler // for hosts with a join token
@@ -32,10 +32,10 @@ type network struct {
 }
 
 func (c *Cluster) newNetwork() *network {
-	n := &network{lifecycle: c.lifecycle, cfg: c.cfg, authority: c.Authority().WithRaftGroup(c.raftGroup), membership: c.membership,
+	n := &network{lifecycle: c.lifecycle, cfg: c.cfg, authority: c.Authority().WithRaftGroup(c.raftGroup), joinState: c.joinState,
 		joinHandler: c.whenStarted(c.joinHandler())}
 	config := link.Config{
-		Identity: n.identity.Load, Admit: c.checkMember, CheckRaftGroup: c.checkRaftGroup, RaftID: string(c.raftID),
+		Identity: n.identity.Load, Admit: c.checkPeer, CheckRaftGroup: c.checkRaftGroup, RaftID: string(c.raftID),
 		Raft:           link.NewConnQueue(&net.UnixAddr{Name: string(placeholderAddress(string(c.raftID)))}),
 		WebCertificate: c.cfg.WebCertificate, MaxConnections: c.cfg.MaxConnections, Log: c.log,
 	}
@@ -53,7 +53,7 @@ func (n *network) open() error {
 	if err := n.renewIdentity(n.ctx); err != nil {
 		return err
 	}
-	if n.membership.get().Address != "" || n.cfg.WebCertificate != nil {
+	if n.joinState.get().Address != "" || n.cfg.WebCertificate != nil {
 		return n.openPort()
 	}
 	return nil
@@ -73,7 +73,7 @@ func (n *network) openPort() error {
 	}
 	address, err := AdvertiseAddress(n.cfg.Advertise, port.Addr())
 	if err == nil {
-		err = n.membership.update(func(m *Membership) { m.Address = address })
+		err = n.joinState.update(func(m *JoinState) { m.Address = address })
 	}
 	if err != nil {
 		return errors.Join(err, port.Close())

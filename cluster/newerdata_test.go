@@ -17,7 +17,7 @@ func TestNewerSnapshotEndsServer(t *testing.T) {
 	sum := sha256.Sum256(content)
 	for isDamaged, snapshot := range map[bool][]byte{false: append(bytes.Clone(content), sum[:]...), true: append(content, make([]byte, len(sum))...)} {
 		f := &fsm{store: state.New(), fatal: newFatalError()}
-		err := new(savedMembership).withAdvice(raftstore.Untrusted(f.Restore(io.NopCloser(bytes.NewReader(snapshot)))))
+		err := new(savedJoinState).withAdvice(raftstore.Untrusted(f.Restore(io.NopCloser(bytes.NewReader(snapshot)))))
 		text := err.Error()
 		if strings.Contains(text, "has cluster version 99") == isDamaged || strings.Contains(text, "is damaged") != isDamaged ||
 			strings.Contains(text, restoreAdvice) != isDamaged || (f.fatal.Get() == nil) != isDamaged {

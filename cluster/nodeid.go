@@ -59,7 +59,7 @@ func NodeOf(id raft.ServerID) string {
 }
 
 // raftID returns the id of this server in Raft. If cluster.json was lost, the folder of the log still has the id.
-func (m *Membership) raftID(dir, node string) raft.ServerID {
+func (m *JoinState) raftID(dir, node string) raft.ServerID {
 	if owner := raftstore.Owner(filepath.Join(dir, raftFolder)); m.RaftID == "" && NodeOf(owner) == node {
 		return owner
 	}

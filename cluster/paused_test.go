@@ -28,11 +28,11 @@ func servePausedChild(dir string) {
 	if err != nil {
 		panic(err)
 	}
-	member, err := LoadMembership(dir)
+	joined, err := LoadJoinState(dir)
 	if err != nil {
 		panic(err)
 	}
-	c, err := Open(Config{Dir: dir, NodeID: id, Name: "paused", Store: state.New(), Listen: member.Address, Timers: fastTimers, RaftMultiplier: testMultiplier})
+	c, err := Open(Config{Dir: dir, NodeID: id, Name: "paused", Store: state.New(), Listen: joined.Address, Timers: fastTimers, RaftMultiplier: testMultiplier})
 	if err != nil {
 		panic(err)
 	}

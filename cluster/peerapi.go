@@ -101,7 +101,7 @@ func (c *Cluster) peerHandler(s peerSession) http.Handler {
 	if s.Expired() {
 		return mux
 	}
-	nodeapi.Handler{Membership: c.membershipOf, WhileCurrent: c.untilLeaderLost, Reports: &c.reports}.Register(mux, c.AgentServer(peer.Node))
+	nodeapi.Handler{ClusterInfo: c.clusterInfoOf, WhileCurrent: c.untilLeaderLost, Reports: &c.reports}.Register(mux, c.AgentServer(peer.Node))
 	mux.Handle(pathAddresses, http.MaxBytesHandler(link.Handle(c.handleAddresses), nodeapi.MaxQuestionBytes))
 	link.ServeAPI(mux, http.HandlerFunc(c.serveAPI))
 	if peer.Role == trust.Server {
@@ -139,7 +139,7 @@ func (c *Cluster) handleServers(mux *http.ServeMux, node string) {
 		return struct{}{}, c.recordHeartbeat(in)
 	}))
 	mux.Handle(pathStatus, link.Handle(func(context.Context, struct{}) (serverReport, error) { return c.report(), nil }))
-	mux.Handle(pathMembers, link.Handle(func(ctx context.Context, _ struct{}) ([]model.Server, error) { return c.Members(ctx) }))
+	mux.Handle(pathServers, link.Handle(func(ctx context.Context, _ struct{}) ([]model.Server, error) { return c.Servers(ctx) }))
 	mux.Handle(pathDiverged, link.Handle(c.handleDiverged))
 	if export := c.cfg.GPUHistory; export != nil {
 		mux.Handle(pathGPUHistory, link.Handle(func(_ context.Context, day model.Day) (json.RawMessage, error) { return export(day) }))

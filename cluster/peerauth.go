@@ -8,10 +8,10 @@ import (
 	"berth/model"
 )
 
-// checkMember refuses all nodes except members of the cluster. Until this server has caught up with the log, checkMember
+// checkPeer refuses all nodes except members of the cluster. Until this server has caught up with the log, checkPeer
 // accepts every server with a valid certificate: its own list of members may be old, and it needs the other servers to
 // catch up.
-func (c *Cluster) checkMember(p trust.Peer, keyHash string) error {
+func (c *Cluster) checkPeer(p trust.Peer, keyHash string) error {
 	node, isReady := c.View().Node(p.Node), c.isReady()
 	switch {
 	case node != nil && node.Role == p.Role && (node.Key == keyHash || p.Role == trust.Server):
@@ -23,7 +23,7 @@ func (c *Cluster) checkMember(p trust.Peer, keyHash string) error {
 	case node == nil && !isReady:
 		return model.Errorf(model.CodeUnavailable, "server is still starting")
 	case node == nil:
-		return errNoMember(p)
+		return errUnknownPeer(p)
 	case node.Key != keyHash:
 		return errOtherKey(p, node)
 	}
@@ -51,7 +51,7 @@ func errOtherRole(p trust.Peer, node *model.Node) error {
 		Advise("berthd switches roles automatically once the cluster has a leader")
 }
 
-func errNoMember(p trust.Peer) error {
+func errUnknownPeer(p trust.Peer) error {
 	return model.Errorf(model.CodeDenied, "%s was removed from this cluster or never joined it", p).
 		Advise("To add the machine as a new node, stop berthd on it, run `berthd clear --move-files`, start berthd, then run `berthd join`")
 }

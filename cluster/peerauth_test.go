@@ -11,7 +11,7 @@ import (
 )
 
 // A valid certificate isn't enough: the state must have the node with the same role, and a worker with the same key.
-func TestCheckMember(t *testing.T) {
+func TestCheckPeer(t *testing.T) {
 	store, key, otherKey := statetest.New(), strings.Repeat("a", 64), strings.Repeat("b", 64)
 	store.MustPropose(t, initCluster(), system, time.Now())
 	for _, role := range []string{trust.Server, trust.Worker} {
@@ -37,7 +37,7 @@ func TestCheckMember(t *testing.T) {
 		if test.isReady {
 			c.setReady()
 		}
-		err := c.checkMember(trust.Peer{Node: test.node, Role: test.role}, test.key)
+		err := c.checkPeer(trust.Peer{Node: test.node, Role: test.role}, test.key)
 		if (err == nil) != (test.want == "") || err != nil && !strings.Contains(err.Error(), test.want) {
 			t.Errorf("%+v: %v", test, err)
 		}

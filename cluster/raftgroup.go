@@ -32,7 +32,7 @@ type successor struct {
 // latestRaftGroup returns the group of a server. A recovery writes the next group into the snapshot with the recovered
 // state, so that a crash leaves either the old group or the next group. Without a recovery, the group is in m (the file
 // cluster.json).
-func (m *Membership) latestRaftGroup(recovered model.RaftGroup) model.RaftGroup {
+func (m *JoinState) latestRaftGroup(recovered model.RaftGroup) model.RaftGroup {
 	if recovered.ID != "" {
 		return recovered
 	}
@@ -50,7 +50,7 @@ func (c *Cluster) openRaftGroup() error {
 		return err
 	}
 	c.savedServers = addressesOf(h.configuration, c.cfg.NodeID)
-	return c.membership.update(func(m *Membership) {
+	return c.joinState.update(func(m *JoinState) {
 		c.raftGroup = m.latestRaftGroup(recovered)
 		if h.index == 0 && !m.Joined {
 			c.raftGroup = model.RaftGroup{ID: rand.Text()}
@@ -76,7 +76,7 @@ func (c *Cluster) contactServers() error {
 	if err := c.fatal.Get(); err != nil {
 		return err
 	}
-	if next := c.membership.get().Successor; next.Group.HasReplaced(c.raftGroup) {
+	if next := c.joinState.get().Successor; next.Group.HasReplaced(c.raftGroup) {
 		return errors.New(next.Reason)
 	}
 	return nil
@@ -144,7 +144,7 @@ func (c *Cluster) stopReplaced(peer trust.Peer, group model.RaftGroup) error {
 		"server disabled: its data is from before the cluster was recovered. On %s, run: berthd rejoin %s",
 		cmp.Or(c.cfg.Name, "this node"), cmp.Or(c.addressOf(peer.Node), "SERVER"))}
 	err := errors.New(next.Reason)
-	c.stopForGood(err, func(m *Membership) { m.Successor = next })
+	c.stopForGood(err, func(m *JoinState) { m.Successor = next })
 	return err
 }
 

@@ -64,7 +64,7 @@ func TestWorkerLeavesOldServers(t *testing.T) {
 		eventually(t, "a session with the old server", func() bool { return w.mesh.client(old.cfg.NodeID) != nil })
 
 		address := listenAs(t, old.Authority(), "recovered", old.raftGroup.Successor("next"))
-		w.updateMembership(nodeapi.Membership{Servers: append(w.membership.get().Servers, nodeapi.ServerAddress{Node: "recovered", Address: address})})
+		w.updateJoinState(nodeapi.ClusterInfo{Servers: append(w.joinState.get().Servers, nodeapi.ServerAddress{Node: "recovered", Address: address})})
 		eventually(t, "the old server is refused", func() bool {
 			err := w.mesh.dialError(old.cfg.NodeID)
 			return w.mesh.client(old.cfg.NodeID) == nil && err != nil && strings.Contains(err.Error(), "from before the latest berthd recover")

@@ -58,7 +58,7 @@ func OpenRecovery(dir, nodeID string, log *slog.Logger) (_ *Recovery, err error)
 			return nil, err
 		}
 	}
-	m, err := LoadMembership(dir)
+	m, err := LoadJoinState(dir)
 	if err != nil {
 		return nil, err
 	}
@@ -183,7 +183,7 @@ func (r *Recovery) CheckOthersStopped(ctx context.Context) error {
 			}
 		})
 	}
-	m, _ := LoadMembership(r.dir)                                         // OpenRecovery has read the file
+	m, _ := LoadJoinState(r.dir)                                          // OpenRecovery has read the file
 	for _, p := range probeAll(ctx, self, m.knownAddresses(r.dir), nil) { // servers may have new addresses
 		if address, isOther := others[p.Node]; p.Err == nil && isOther && address != p.Address {
 			mu.Lock()

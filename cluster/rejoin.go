@@ -35,16 +35,16 @@ func Rejoin(ctx context.Context, j JoinConfig) (JoinResult, error) {
 	if err != nil {
 		return JoinResult{}, err
 	}
-	files, err := j.newMemberFiles(identity, &answer, true /* wasMember */)
+	files, err := j.newNodeFiles(identity, &answer, true /* wasJoined */)
 	if err != nil {
 		return JoinResult{}, fmt.Errorf("rejoin cluster: %w", err)
 	}
-	old, _ := LoadMembership(j.Dir) // the file may be damaged
-	files.membership.JoinedAt = cmp.Or(j.Server, old.JoinedAt)
+	old, _ := LoadJoinState(j.Dir) // the file may be damaged
+	files.joinState.JoinedAt = cmp.Or(j.Server, old.JoinedAt)
 	if err := runSteps(files.rejoinSteps()); err != nil {
 		return JoinResult{}, message.Errorf("rejoin cluster: %w", err).Advise("Run the command again")
 	}
-	return JoinResult{Cluster: answer.Cluster, Role: files.membership.Role, MovedTo: files.movedTo}, nil
+	return JoinResult{Cluster: answer.Cluster, Role: files.joinState.Role, MovedTo: files.movedTo}, nil
 }
 
 // nodeIdentity loads the certificate and the key of this node. If the file is damaged or lost, and this host is a
@@ -77,7 +77,7 @@ func (j *JoinConfig) nodeIdentity() (*trust.Identity, error) {
 func (j *JoinConfig) askToRejoin(ctx context.Context, identity *trust.Identity) (answer joinAnswer, err error) {
 	servers := []string{j.Server}
 	if j.Server == "" {
-		m, _ := LoadMembership(j.Dir) // the file may be damaged
+		m, _ := LoadJoinState(j.Dir) // the file may be damaged
 		servers = m.knownAddresses(j.Dir)
 	}
 	if len(servers) == 0 {
@@ -103,11 +103,11 @@ func (j *JoinConfig) askToRejoin(ctx context.Context, identity *trust.Identity) 
 
 // rejoinSteps returns the changes of the data directory in order. Between the second and the last step, berthd refuses
 // to start.
-func (f *memberFiles) rejoinSteps() []func() error {
+func (f *nodeFiles) rejoinSteps() []func() error {
 	return append([]func() error{
-		f.copyMembership,
+		f.copyJoinState,
 		func() error {
-			begun := f.membership
+			begun := f.joinState
 			begun.Diverged = "berthd rejoin was interrupted"
 			return begun.save(f.dir)
 		},
@@ -121,12 +121,12 @@ func (f *memberFiles) rejoinSteps() []func() error {
 	}, f.writeSteps()...)
 }
 
-// copyMembership creates the folder for the old files, and keeps a copy of cluster.json there.
-func (f *memberFiles) copyMembership() (err error) {
+// copyJoinState creates the folder for the old files, and keeps a copy of cluster.json there.
+func (f *nodeFiles) copyJoinState() (err error) {
 	if f.movedTo, err = NewOldFilesDir(f.dir, "rejoin"); err != nil {
 		return err
 	}
-	err = os.Link(filepath.Join(f.dir, membershipFile), filepath.Join(f.movedTo, membershipFile))
+	err = os.Link(filepath.Join(f.dir, joinStateFile), filepath.Join(f.movedTo, joinStateFile))
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil
 	}

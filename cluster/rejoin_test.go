@@ -57,7 +57,7 @@ func rejoin(t *testing.T, cfg Config) *testServer {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if _, err := os.Stat(filepath.Join(got.MovedTo, membershipFile)); err != nil || got.Role != trust.Server || got.Cluster != "test" {
+	if _, err := os.Stat(filepath.Join(got.MovedTo, joinStateFile)); err != nil || got.Role != trust.Server || got.Cluster != "test" {
 		t.Errorf("rejoined: %+v, %v", got, err)
 	}
 	cfg.Store = state.New()
@@ -97,7 +97,7 @@ func TestRejoin(t *testing.T) {
 			"damaged": func(cfg Config) error { damageLog(t, cfg); return nil },
 			"lost":    removeLog,
 			"diverged": func(cfg Config) error {
-				return (&Membership{Role: trust.Server, InQuorum: true, Diverged: "test", Servers: sortedAddresses(all[0].otherServers())}).save(cfg.Dir)
+				return (&JoinState{Role: trust.Server, InQuorum: true, Diverged: "test", Servers: sortedAddresses(all[0].otherServers())}).save(cfg.Dir)
 			},
 			"secret.key lost":    func(cfg Config) error { return os.Remove(filepath.Join(cfg.Dir, keysFile)) },
 			"secret.key damaged": func(cfg Config) error { return os.WriteFile(filepath.Join(cfg.Dir, keysFile), nil, 0o600) },
@@ -140,7 +140,7 @@ func TestRejoin(t *testing.T) {
 			all = []*testServer{all[1], all[2], r}
 			awaitVoters(t, all...)
 		}
-		if listed, err := all[0].Members(t.Context()); err != nil || len(listed) != 3 {
+		if listed, err := all[0].Servers(t.Context()); err != nil || len(listed) != 3 {
 			t.Errorf("the cluster lists %+v, %v", listed, err)
 		}
 	})
@@ -148,7 +148,7 @@ func TestRejoin(t *testing.T) {
 
 // A server that has lost cluster.json, but not its log, stops and names the command with an address. That works also
 // after the server has rejoined.
-func TestServerWithoutMembershipFile(t *testing.T) {
+func TestServerWithoutJoinStateFile(t *testing.T) {
 	onMemnet(t, func(t *testing.T) {
 		all := startThree(t)
 		c := without(all, leader(t, all))[0]
@@ -156,7 +156,7 @@ func TestServerWithoutMembershipFile(t *testing.T) {
 		for range 2 {
 			cfg := c.restartConfig()
 			c.stop()
-			if err := os.Remove(filepath.Join(cfg.Dir, membershipFile)); err != nil {
+			if err := os.Remove(filepath.Join(cfg.Dir, joinStateFile)); err != nil {
 				t.Fatal(err)
 			}
 			err := <-startUnready(t, cfg).ended
@@ -236,7 +236,7 @@ func TestInterruptedRejoin(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			r, err := j.newMemberFiles(identity, &answer, true)
+			r, err := j.newNodeFiles(identity, &answer, true)
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -267,7 +267,7 @@ func TestRejoinNeedsMajority(t *testing.T) {
 		b, c := without(all, a)[0], without(all, a)[1]
 		cfgA, cfgB, cfgC := a.restartConfig(), b.restartConfig(), c.restartConfig()
 		eventually(t, "the address of the newest server on the disk of another", func() bool {
-			m, err := LoadMembership(cfgB.Dir)
+			m, err := LoadJoinState(cfgB.Dir)
 			return err == nil && slices.Contains(m.knownAddresses(cfgB.Dir), c.Address())
 		})
 		c.stop()
@@ -350,7 +350,7 @@ func TestWorkerJoinsWithNewKey(t *testing.T) {
 			t.Fatal(err)
 		}
 		identity, err := trust.LoadIdentity(filepath.Join(dir, identityFile))
-		if err != nil || identity.Peer().Node != node || c.checkMember(identity.Peer(), trust.KeyHash(identity.Key().Public())) != nil {
+		if err != nil || identity.Peer().Node != node || c.checkPeer(identity.Peer(), trust.KeyHash(identity.Key().Public())) != nil {
 			t.Errorf("the worker is %+v, %v; it was node %s", identity.Peer(), err, node)
 		}
 	})
@@ -369,10 +369,10 @@ func TestWhoMayRejoin(t *testing.T) {
 		if _, err := joinWithLeader(JoinConfig{Dir: dir, Server: i.Address, Token: i.Token, Name: "gpu-1"}); err != nil {
 			t.Fatal(err)
 		}
-		if err := errors.Join(CheckMembershipKept(dir), CheckMembershipKept(c.cfg.Dir), os.Remove(filepath.Join(dir, membershipFile))); err != nil {
+		if err := errors.Join(CheckJoinStateKept(dir), CheckJoinStateKept(c.cfg.Dir), os.Remove(filepath.Join(dir, joinStateFile))); err != nil {
 			t.Fatal(err)
 		}
-		if err := CheckMembershipKept(dir); err == nil || !strings.Contains(err.Error(), "run berthd rejoin ADDRESS") {
+		if err := CheckJoinStateKept(dir); err == nil || !strings.Contains(err.Error(), "run berthd rejoin ADDRESS") {
 			t.Errorf("a worker without its addresses would create a cluster: %v", err)
 		}
 		if _, err := Rejoin(t.Context(), JoinConfig{Dir: dir}); err == nil || !strings.Contains(err.Error(), "berthd rejoin ADDRESS") {
@@ -382,7 +382,7 @@ func TestWhoMayRejoin(t *testing.T) {
 		if got, err := Rejoin(t.Context(), j); err != nil || got.Role != trust.Worker {
 			t.Errorf("a worker without its addresses: %+v, %v", got, err)
 		}
-		if m, err := LoadMembership(dir); err != nil || m.Role != trust.Worker || len(m.Servers) != 3 {
+		if m, err := LoadJoinState(dir); err != nil || m.Role != trust.Worker || len(m.Servers) != 3 {
 			t.Errorf("the worker knows %+v, %v", m, err)
 		}
 		if _, err := os.Stat(filepath.Join(dir, keysFile)); !errors.Is(err, fs.ErrNotExist) {
@@ -400,9 +400,9 @@ func TestWhoMayRejoin(t *testing.T) {
 		if c.raft.LastIndex() != before {
 			t.Error("a removed host has caused an entry in the log")
 		}
-		stranger := startFirstServer(t)
-		cfg := stranger.restartConfig()
-		stranger.stop()
+		outsider := startFirstServer(t)
+		cfg := outsider.restartConfig()
+		outsider.stop()
 		if _, err := Rejoin(t.Context(), JoinConfig{Dir: cfg.Dir, Server: c.Address(), Listen: cfg.Listen}); !errors.Is(err, trust.ErrUnknownAuthority) {
 			t.Errorf("a server of another cluster: %v", err)
 		}

@@ -23,7 +23,7 @@ func (c *Cluster) handleRejoin(ctx context.Context, in joinRequest) (joinAnswer,
 	if n := c.View().Node(peer.Node); n != nil && n.Key == key {
 		peer.Role = n.Role // may have changed while the host was off
 	}
-	if err := c.checkMember(peer, key); err != nil {
+	if err := c.checkPeer(peer, key); err != nil {
 		return joinAnswer{}, err
 	}
 	if c.network.mesh.isAnswering(ctx, peer.Node) {
@@ -34,8 +34,8 @@ func (c *Cluster) handleRejoin(ctx context.Context, in joinRequest) (joinAnswer,
 	if err != nil {
 		return joinAnswer{}, c.errNoMajority(peer.Node)
 	}
-	if n := view.Node(peer.Node); n == nil { // before this server has caught up, checkMember accepts servers that it doesn't know
-		return joinAnswer{}, errNoMember(peer)
+	if n := view.Node(peer.Node); n == nil { // before this server has caught up, checkPeer accepts servers that it doesn't know
+		return joinAnswer{}, errUnknownPeer(peer)
 	} else if n.Role != peer.Role {
 		return joinAnswer{}, errOtherRole(peer, n)
 	}

@@ -66,14 +66,14 @@ func TestWorkerRenewsAfterClockStep(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		membership, err := openMembership(t.TempDir())
+		joinState, err := openJoinState(t.TempDir())
 		if err != nil {
 			t.Fatal(err)
 		}
 		w := &Worker{dir: t.TempDir(), log: slog.New(slog.DiscardHandler),
-			mesh: &mesh{notifier: &notifier{}, log: slog.New(slog.DiscardHandler)}, membership: membership}
+			mesh: &mesh{notifier: &notifier{}, log: slog.New(slog.DiscardHandler)}, joinState: joinState}
 		w.identity.Store(identity)
-		w.updateMembership(nodeapi.Membership{Servers: []nodeapi.ServerAddress{{Node: testNode}}})
+		w.updateJoinState(nodeapi.ClusterInfo{Servers: []nodeapi.ServerAddress{{Node: testNode}}})
 		server := link.Handle(func(context.Context, struct{}) (certificateAnswer, error) {
 			chain, err := authority.Issue(identity.Key().Public(), identity.Peer(), clock.now())
 			return certificateAnswer{Chain: chain}, err

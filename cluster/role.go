@@ -24,8 +24,8 @@ var ErrRestart = errors.New("berthd needs to restart")
 
 // roleWatcher finds out whether the state has another role for this host than the running berthd has.
 type roleWatcher struct {
-	mesh       *mesh
-	membership *savedMembership
+	mesh      *mesh
+	joinState *savedJoinState
 	// isPromoted reports whether a server has said that this worker is to be a server.
 	isPromoted func() bool
 	// serverAddress returns the address of this host as a server, or why this host can't be a server.
@@ -73,8 +73,8 @@ func (w *roleWatcher) serversToAsk() (addresses []string) {
 }
 
 // ask asks a server for the role of this host, and returns the files for that role; nil: the role is unchanged.
-func (w *roleWatcher) ask(ctx context.Context, server string) (*memberFiles, error) {
-	own, old := w.mesh.link.Identity(), w.membership.get()
+func (w *roleWatcher) ask(ctx context.Context, server string) (*nodeFiles, error) {
+	own, old := w.mesh.link.Identity(), w.joinState.get()
 	request := roleRequest{joinRequest: joinRequest{Version: state.Version, Now: time.Now()}}
 	var err error
 	if request.Address, err = w.serverAddress(); err != nil {
@@ -86,34 +86,34 @@ func (w *roleWatcher) ask(ctx context.Context, server string) (*memberFiles, err
 	if err := link.Call(ctx, link.JoinClient(server, trust.AuthorityHash(own.Authority()), own), pathRole, request, &answer); err != nil {
 		return nil, err
 	}
-	files, err := newMemberFiles(w.membership.dir, own, &answer, true /* wasMember */)
-	if err != nil || files.membership.Role == old.Role && own.Peer().Role == old.Role {
+	files, err := newNodeFiles(w.joinState.dir, own, &answer, true /* wasJoined */)
+	if err != nil || files.joinState.Role == old.Role && own.Peer().Role == old.Role {
 		return nil, err
 	}
 	if old.Role == trust.Server {
 		// A cluster from an old snapshot, or from a server that was behind, may have missed the promotion of this host.
 		// A worker deletes its log, which may be the only copy of the newer state.
-		if group, err := trust.RaftGroupOf(own.Certificate()); err != nil || group.ID != files.membership.RaftGroup.ID {
+		if group, err := trust.RaftGroupOf(own.Certificate()); err != nil || group.ID != files.joinState.RaftGroup.ID {
 			return nil, message.Errorf("the server at %s has recovered or restored data in which this node is a worker", server).
 				Advise("To accept that data and delete this node's cluster state, run here: `berthd rejoin %s`", server)
 		}
 	}
-	if files.membership.Role == trust.Server {
+	if files.joinState.Role == trust.Server {
 		// The state says "server", but this host can't be one. berthd goes on as a worker, because the containers need
 		// it.
 		if request.Problem != "" { // possible after an interrupted promotion
 			return nil, errors.New(request.Problem)
 		}
-		files.membership.Address = request.Address
+		files.joinState.Address = request.Address
 	}
-	files.membership.JoinedAt = old.JoinedAt
+	files.joinState.JoinedAt = old.JoinedAt
 	return files, nil
 }
 
 // roleChange is the reason for the end of a node that has the files for another role in memory.
-type roleChange struct{ files *memberFiles }
+type roleChange struct{ files *nodeFiles }
 
-func (r *roleChange) Error() string { return "changing node role to " + r.files.membership.Role }
+func (r *roleChange) Error() string { return "changing node role to " + r.files.joinState.Role }
 
 // finishRoleChange writes the files of the next role if ended is a roleChange, and returns ErrRestart. The node must be
 // closed. After a crash before the last file, the host starts with its old role, and gets the files again.

@@ -110,7 +110,7 @@ func TestRoleChangeAfterCrashes(t *testing.T) {
 			if err != nil || len(answer.Keys) > 0 != (role == trust.Server) {
 				t.Fatalf("a %s got %d bytes of keys: %v", role, len(answer.Keys), err)
 			}
-			files, err := newMemberFiles(dir, own, &answer, true)
+			files, err := newNodeFiles(dir, own, &answer, true)
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -217,10 +217,10 @@ func TestOtherRaftGroupDemotesNobody(t *testing.T) {
 				t.Fatal(err)
 			}
 			w := roleWatcher{
-				mesh:       &mesh{link: link.Config{Identity: func() *trust.Identity { return server }}},
-				membership: &savedMembership{dir: dir, value: Membership{Role: trust.Server}}, serverAddress: func() (string, error) { return "", nil },
+				mesh:      &mesh{link: link.Config{Identity: func() *trust.Identity { return server }}},
+				joinState: &savedJoinState{dir: dir, value: JoinState{Role: trust.Server}}, serverAddress: func() (string, error) { return "", nil },
 			}
-			var files *memberFiles
+			var files *nodeFiles
 			eventually(t, "an answer", func() bool {
 				files, err = w.ask(t.Context(), c.Address())
 				return err == nil || strings.Contains(err.Error(), "berthd rejoin")
@@ -250,7 +250,7 @@ func TestServerWithoutLeaderAcceptsNewServers(t *testing.T) {
 		all[2].stop()
 		eventually(t, "the leader is lost", func() bool { return c.hasLostLeader() })
 		for name, isAccepted := range map[string]bool{"joined": true, "promoted": true, "demoted": false, "removed": false} {
-			if err := c.checkMember(trust.Peer{Node: ids[name], Role: trust.Server}, ""); (err == nil) != isAccepted {
+			if err := c.checkPeer(trust.Peer{Node: ids[name], Role: trust.Server}, ""); (err == nil) != isAccepted {
 				t.Errorf("%s: %v", name, err)
 			}
 		}

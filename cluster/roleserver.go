@@ -71,7 +71,7 @@ func (c *Cluster) promoteWorker(ctx context.Context, node, key string, in *roleR
 	}
 	switch n := view.Node(node); {
 	case n == nil:
-		return view, errNoMember(trust.Peer{Node: node, Role: trust.Worker})
+		return view, errUnknownPeer(trust.Peer{Node: node, Role: trust.Worker})
 	case n.Role != trust.Server:
 		return view, model.Errorf(model.CodeConflict, "can't promote this node to server: %s", n.RoleProblem)
 	default:
@@ -84,7 +84,7 @@ func (c *Cluster) promoteWorker(ctx context.Context, node, key string, in *roleR
 func checkRoleRequest(view state.View, peer trust.Peer, key string) error {
 	switch node := view.Node(peer.Node); {
 	case node == nil:
-		return errNoMember(peer)
+		return errUnknownPeer(peer)
 	case node.Key != key:
 		return errOtherKey(peer, node)
 	case peer.Role == trust.Worker && node.Role == trust.Worker && node.NextRole == "":

@@ -31,7 +31,7 @@ func (c *Cluster) otherServers() map[string]string {
 func (c *Cluster) listServers() map[string]string {
 	all, isReady := c.otherServers(), c.isReady()
 	cluster := c.View().Cluster()
-	if err := c.membership.update(func(m *Membership) {
+	if err := c.joinState.update(func(m *JoinState) {
 		if len(all) > 0 {
 			m.Servers = sortedAddresses(all)
 		}
@@ -82,9 +82,9 @@ func (c *Cluster) knownServers() []nodeapi.ServerAddress {
 	return sortedAddresses(all)
 }
 
-// membershipOf returns what a worker learns with each heartbeat.
-func (c *Cluster) membershipOf(node string) nodeapi.Membership {
-	m, view := nodeapi.Membership{Servers: c.knownServers()}, c.View()
+// clusterInfoOf returns what a worker learns with each heartbeat.
+func (c *Cluster) clusterInfoOf(node string) nodeapi.ClusterInfo {
+	m, view := nodeapi.ClusterInfo{Servers: c.knownServers()}, c.View()
 	if n := view.Node(node); n != nil && view.Cluster() != nil {
 		m.ServerAddresses, m.Role = view.Cluster().ServerAddresses, cmp.Or(n.NextRole, n.Role)
 	}

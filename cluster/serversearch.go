@@ -34,7 +34,7 @@ const connectAdvice = "If the server addresses changed, run berthd connect ADDRE
 // serverSearch finds servers whose addresses have changed, for a server or for a worker.
 type serverSearch struct {
 	mesh        *mesh
-	membership  *savedMembership
+	joinState   *savedJoinState
 	listed      func() map[string]string // returns a new map with the addresses of the other servers by node id
 	lacksLeader func() bool              // reports whether this node is without contact to a leader
 }
@@ -81,8 +81,8 @@ func (s *serverSearch) isNeeded() bool {
 // searchOnce asks at all known addresses which server is there, and reports whether a server has a new address.
 func (s *serverSearch) searchOnce(ctx context.Context) (hasFound bool) {
 	own, book, listed := s.mesh.link.Identity(), &s.mesh.addresses, s.listed()
-	m := s.membership.get()
-	addresses := slices.Concat(m.knownAddresses(s.membership.dir), slices.Collect(maps.Values(listed)), s.askServers(ctx))
+	m := s.joinState.get()
+	addresses := slices.Concat(m.knownAddresses(s.joinState.dir), slices.Collect(maps.Values(listed)), s.askServers(ctx))
 	probes := probeAll(ctx, own, addresses, slices.Collect(maps.Values(book.copyInUse())))
 	var failed []string
 	for _, p := range probes {
@@ -136,7 +136,7 @@ func (c *Cluster) handleAddresses(context.Context, struct{}) (addresses []string
 
 // knownAddresses returns all addresses of servers in the files of a host. connectFile is read at each call, because
 // Connect writes the file while berthd runs.
-func (m *Membership) knownAddresses(dir string) []string {
+func (m *JoinState) knownAddresses(dir string) []string {
 	text, _ := os.ReadFile(filepath.Join(dir, connectFile)) // #nosec G304 -- below the data directory; most hosts have no such file
 	all := slices.Concat(strings.Fields(string(text)), m.ServerAddresses, strings.Fields(m.JoinedAt))
 	for _, s := range m.Servers {
@@ -146,7 +146,7 @@ func (m *Membership) knownAddresses(dir string) []string {
 }
 
 // KnowsAddress reports whether the host with a data directory has an address of a server in its files.
-func (m *Membership) KnowsAddress(dir, address string) bool {
+func (m *JoinState) KnowsAddress(dir, address string) bool {
 	return address == m.Address || slices.Contains(m.knownAddresses(dir), address)
 }
 
@@ -157,7 +157,7 @@ func Connect(ctx context.Context, dir string, addresses []string) ([]Probe, erro
 	if err != nil {
 		return nil, err
 	}
-	m, err := LoadMembership(dir)
+	m, err := LoadJoinState(dir)
 	if err != nil {
 		return nil, err
 	}

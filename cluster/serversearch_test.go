@@ -92,7 +92,7 @@ func (w *testWorker) waitForAddresses(t *testing.T, servers ...*testServer) {
 		want[c.cfg.NodeID] = c.Address()
 	}
 	eventually(t, "the worker has the addresses of the servers", func() bool {
-		m, err := LoadMembership(w.dir)
+		m, err := LoadJoinState(w.dir)
 		return err == nil && slices.Equal(m.Servers, sortedAddresses(want)) && len(w.ConnectedServers()) == len(servers)
 	})
 }
@@ -131,14 +131,14 @@ func TestServersFoundByName(t *testing.T) {
 		all[0].propose(&state.UpdateCluster{ServerAddresses: &[]string{strings.ToUpper(name) + ":" + port}}, admin)
 		for _, dir := range []string{all[0].cfg.Dir, all[1].cfg.Dir, all[2].cfg.Dir, w.dir} {
 			eventually(t, "the name is on the disk", func() bool {
-				m, err := LoadMembership(dir)
+				m, err := LoadJoinState(dir)
 				return err == nil && slices.Equal(m.ServerAddresses, []string{name + ":" + port})
 			})
 		}
 		w.waitForAddresses(t, all...)
-		stranger := startFirstServer(t)
-		stranger.invite(trust.Worker, 1)
-		moveServers(t, []*testServer{stranger}, addresses[3])
+		outsider := startFirstServer(t)
+		outsider.invite(trust.Worker, 1)
+		moveServers(t, []*testServer{outsider}, addresses[3])
 		testNames.Store(name, ips[3:])
 		all = moveServers(t, all, addresses...)
 		eventually(t, "the worker says where it has searched", func() bool {
@@ -206,7 +206,7 @@ func newTestSearch(t *testing.T, dir string, listed map[string]string, lacksLead
 		t.Fatal(err)
 	}
 	return &serverSearch{
-		mesh: w.mesh, membership: &savedMembership{dir: dir, value: Membership{ServerAddresses: addresses}},
+		mesh: w.mesh, joinState: &savedJoinState{dir: dir, value: JoinState{ServerAddresses: addresses}},
 		listed: func() map[string]string { return maps.Clone(listed) }, lacksLeader: func() bool { return *lacksLeader },
 	}
 }

@@ -10,11 +10,11 @@ import (
 	"berth/model"
 )
 
-// Members returns the servers of the cluster with their health, as the leader knows them.
-func (c *Cluster) Members(ctx context.Context) ([]model.Server, error) {
+// Servers returns the servers of the cluster with their health, as the leader knows them.
+func (c *Cluster) Servers(ctx context.Context) ([]model.Server, error) {
 	if r := c.leader.route(); r.client != nil {
 		var out []model.Server
-		err := c.leader.call(ctx, r, pathMembers, struct{}{}, &out)
+		err := c.leader.call(ctx, r, pathServers, struct{}{}, &out)
 		return out, err
 	}
 	a := c.autopilot.Load()

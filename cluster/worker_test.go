@@ -17,17 +17,17 @@ func (f transportFunc) RoundTrip(r *http.Request) (*http.Response, error) { retu
 
 // After a request without an answer in time, a worker asks the next server.
 func TestWorkerLeavesSilentServer(t *testing.T) {
-	membership, err := openMembership(t.TempDir())
+	joinState, err := openJoinState(t.TempDir())
 	if err != nil {
 		t.Fatal(err)
 	}
-	if err := membership.update(func(m *Membership) {
+	if err := joinState.update(func(m *JoinState) {
 		m.Servers = []nodeapi.ServerAddress{{Node: "silent"}, {Node: "s2"}}
 	}); err != nil {
 		t.Fatal(err)
 	}
 	synctest.Test(t, func(t *testing.T) {
-		w := &Worker{membership: membership, mesh: &mesh{notifier: &notifier{}}}
+		w := &Worker{joinState: joinState, mesh: &mesh{notifier: &notifier{}}}
 		w.mesh.add("silent", &peerConn{client: &http.Client{Transport: transportFunc(func(r *http.Request) (*http.Response, error) {
 			<-r.Context().Done()
 			return nil, r.Context().Err()

@@ -16,7 +16,7 @@ import (
 // import the scheduler, so NewAPI passes in the functions for explanations, dry runs and expected starts.
 func NewAPI(c api.Config) (*server.API, error) {
 	planner := scheduler.NewPlanner() // the leader has another planner, so that requests don't delay placements
-	c.Log, c.Dialects, c.Page = ComponentLog(c.Log, "api"), dialects.All(), web.Handler()
+	c.Log, c.Dialects, c.UI = ComponentLog(c.Log, "api"), dialects.All(), web.Handler()
 	c.Explain, c.DryRun = explainRun, newDryRun(planner)
 	c.DescribeWait, c.Forecaster, c.CanMove = planner.DescribeWait, planner, planner.CanMove
 	return server.New(c)

@@ -96,10 +96,10 @@ type serverOrWorker interface {
 // Open opens a host as a server or as a worker, as the membership file in its data directory says. A host without this
 // file becomes the server of a new cluster.
 func Open(c Config) (*Daemon, error) {
-	if err := cluster.CheckMembershipKept(c.Dir); err != nil {
+	if err := cluster.CheckJoinStateKept(c.Dir); err != nil {
 		return nil, err
 	}
-	m, err := cluster.LoadMembership(c.Dir)
+	m, err := cluster.LoadJoinState(c.Dir)
 	if err != nil {
 		return nil, err
 	}

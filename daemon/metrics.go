@@ -15,9 +15,9 @@ func (d *Daemon) newMetrics(c metrics.Config, gpus gpu.Driver) *metrics.Metrics 
 	c.View, c.Ready, c.Raft, c.Warnings = d.view, d.Ready, d.raftMetrics, d.warnings
 	c.History, c.Snapshots, c.Deliveries = d.historyMetrics, d.snapshotMetrics, d.deliveryMetrics
 	c.Agent = func() metrics.Agent { return metrics.Agent(d.Agent.Stats()) }
-	c.RunReadings = func() []model.RunReading {
-		readings, _ := d.Agent.RunReadings(context.Background()) // from the agent's memory, which can't fail
-		return readings
+	c.RunSamples = func() []model.RunSample {
+		samples, _ := d.Agent.RunSamples(context.Background()) // from the agent's memory, which can't fail
+		return samples
 	}
 	return metrics.New(c)
 }

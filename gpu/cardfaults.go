@@ -26,7 +26,7 @@ const (
 
 var (
 	// cardReasons are the reasons that count against a card, besides defectReasons and the errors of a GPU.
-	cardReasons = []string{ReasonLost, ReasonUnresponsive, ReasonMissing, ReasonVerificationFailed, ReasonDoubleBitECC,
+	cardReasons = []string{ReasonLost, ReasonUnresponsive, ReasonMissing, ReasonHealthCheckFailed, ReasonDoubleBitECC,
 		ReasonRemapPending, ReasonRetirementPending, ReasonInfoROMCorrupt, ReasonSimulatedFault}
 	// linkErrors are the errors of links between GPUs. The bridge, the switch or the other GPU may be the cause.
 	linkErrors = []string{"74", "136", "144", "145", "146", "147", "148", "149", "150", "155"}

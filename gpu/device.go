@@ -53,8 +53,8 @@ type Device struct {
 	Suspensions int `json:"-" cbor:"401,keyasint,omitempty"`
 	// TestOrder is the latest order to test the device, until the device has passed the test.
 	TestOrder TestOrder `json:"-" cbor:"400,keyasint,omitzero"`
-	// Verification is the result of the latest test; nil: there is none.
-	Verification *Verification `json:"verification,omitempty" cbor:"23,keyasint,omitempty"`
+	// HealthCheck is the result of the latest test; nil: there is none.
+	HealthCheck *HealthCheck `json:"health_check,omitempty" cbor:"23,keyasint,omitempty"`
 	// RunFailures has the latest runs that failed soon after their start. RunsFailSince is the time from which the device
 	// gets no new runs because of such failures; zero: it gets runs.
 	RunFailures   RunFailures `json:"-" cbor:"24,keyasint,omitempty"`
@@ -75,13 +75,13 @@ const MaxTolerated = 8
 // Holder is a run (one execution of a container) that has a device, or a GPU fraction of the device. The run holds the
 // device until the node reports the release, the host reboots, or an operator confirms that the host is off (fencing).
 type Holder struct {
-	Run          string `json:"run" cbor:"1,keyasint"`
-	Milli        int    `json:"milli" cbor:"2,keyasint" doc:"GPU fraction in thousandths"`
-	Epoch        Epoch  `json:"-" cbor:"3,keyasint"`
-	Releasing    bool   `json:"releasing,omitempty" cbor:"4,keyasint,omitempty" doc:"whether the run has finished but the node hasn't released the device yet"`
-	Stuck        bool   `json:"stuck,omitempty" cbor:"5,keyasint,omitempty" doc:"whether the node is unable to release the device"`
-	message.Text `cbor:"6,keyasint,omitzero"`
-	IsOverShare  bool `json:"over_fraction,omitempty" cbor:"7,keyasint,omitempty" doc:"whether the run is using more memory than its GPU fraction allows, which blocks new runs on the device"`
+	Run            string `json:"run" cbor:"1,keyasint"`
+	Milli          int    `json:"milli" cbor:"2,keyasint" doc:"GPU fraction in thousandths"`
+	Epoch          Epoch  `json:"-" cbor:"3,keyasint"`
+	Releasing      bool   `json:"releasing,omitempty" cbor:"4,keyasint,omitempty" doc:"whether the run has finished but the node hasn't released the device yet"`
+	Stuck          bool   `json:"stuck,omitempty" cbor:"5,keyasint,omitempty" doc:"whether the node is unable to release the device"`
+	message.Text   `cbor:"6,keyasint,omitzero"`
+	IsOverFraction bool `json:"over_fraction,omitempty" cbor:"7,keyasint,omitempty" doc:"whether the run is using more memory than its GPU fraction allows, which blocks new runs on the device"`
 }
 
 // Epoch is a position in the Raft log, such as that of the entry that placed a run. Incarnation increases with each
@@ -133,7 +133,7 @@ func (d *Device) HeldMilli() int {
 
 // IsOverused reports whether a holder uses more memory than its share.
 func (d *Device) IsOverused() bool {
-	return slices.ContainsFunc(d.Holders, func(h Holder) bool { return h.IsOverShare })
+	return slices.ContainsFunc(d.Holders, func(h Holder) bool { return h.IsOverFraction })
 }
 
 // DeriveState returns the state that follows from the holders and, without holders,

@@ -13,13 +13,13 @@ type Driver interface {
 	// "none" and a Message instead of an error. Devices that don't answer are in Faults.
 	// Inventory returns ErrStarting until the driver has initialised the GPUs.
 	Inventory(ctx context.Context) (Inventory, error)
-	// Readings returns the current readings of all devices. Readings skips devices
+	// Samples returns the current samples of all devices. Samples skips devices
 	// that can't be read.
-	Readings(ctx context.Context) ([]Reading, error)
+	Samples(ctx context.Context) ([]Sample, error)
 	// Processes lists all processes that use a device, including those outside of
 	// berth.
 	Processes(ctx context.Context) ([]Process, error)
-	// UsedMemory returns the memory in use on each device. UsedMemory is much faster than Readings, and skips devices
+	// UsedMemory returns the memory in use on each device. UsedMemory is much faster than Samples, and skips devices
 	// that can't be read, or whose memory the kernel of the host uses too.
 	UsedMemory(ctx context.Context) ([]MemoryUse, error)
 	// Events calls handle for each event of a device, one at a time, until ctx

@@ -60,7 +60,7 @@ func (d *Device) reportedFault() Fault {
 }
 
 // IsBeingTested reports whether runs wait for the end of a test of the device.
-func (d *Device) IsBeingTested() bool { return d.Reason == ReasonVerifying }
+func (d *Device) IsBeingTested() bool { return d.Reason == ReasonChecking }
 
 // IsLost reports whether the driver has no access to the device.
 func (d *Device) IsLost() bool { return d.Missing || d.Health != Healthy && d.Problem().IsAbsence() }

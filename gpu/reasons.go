@@ -35,7 +35,7 @@ const (
 	ReasonPCIeNarrow        = "pcie_narrow"
 )
 
-// NeedsConfirmation reports whether a problem counts only after several readings have shown it. Such a problem is normal
+// NeedsConfirmation reports whether a problem counts only after several samples have shown it. Such a problem is normal
 // for a moment, or follows from a number that may be wrong once.
 func NeedsConfirmation(reason string) bool {
 	return slices.Contains([]string{
@@ -66,7 +66,7 @@ func (f Fault) IsIntended() bool {
 
 // IsRoutine reports whether the reason of a fault stands for a normal wait, which causes no event and no warning.
 func IsRoutine(reason string) bool {
-	return reason == ReasonVerifying || reason == ReasonLinksStarting || reason == ReasonFabricStarting
+	return reason == ReasonChecking || reason == ReasonLinksStarting || reason == ReasonFabricStarting
 }
 
 // Reasons of faults for which IsAbsence is true.

@@ -16,7 +16,7 @@ func TestResetGroup(t *testing.T) {
 
 // An operator's "berth admin device clear" during the test of a repair requests another test, which is no fault.
 func TestAwaitedTestCausesNoReboot(t *testing.T) {
-	for reason, want := range map[string]RepairStep{ReasonVerifying: RepairSucceeded, "xid_119": RepairDraining} {
+	for reason, want := range map[string]RepairStep{ReasonChecking: RepairSucceeded, "xid_119": RepairDraining} {
 		d := Device{Health: Unhealthy, Reason: reason, RepairOrder: &RepairOrder{Step: RepairTesting, MayReboot: true}}
 		if got := d.RepairOrderAfter(RepairResult{}).Step; got != want {
 			t.Errorf("with the reason %s, the next step is %s, want %s", reason, got, want)

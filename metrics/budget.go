@@ -41,13 +41,13 @@ const microUSD = 1e6
 
 func usd(micro int64) float64 { return float64(micro) / microUSD }
 
-func sendBudgets(ch chan<- prometheus.Metric, view state.View, money state.Money, now time.Time) {
+func sendBudgets(ch chan<- prometheus.Metric, view state.View, costs state.Costs, now time.Time) {
 	killSwitch.send(ch, boolValue(view.Cluster().KillSwitch), "cluster", "")
-	for _, b := range money.Gauges("") {
+	for _, b := range costs.Gauges("") {
 		sendBudget(ch, "", &b)
 	}
 	for w := range view.Workspaces("") {
-		sendWorkspaceMoney(ch, w, money, costRate(view, w.ID, now))
+		sendWorkspaceCosts(ch, w, costs, costRate(view, w.ID, now))
 	}
 }
 
@@ -67,8 +67,8 @@ func sendBudget(ch chan<- prometheus.Metric, workspace string, b *billing.Gauge)
 	budgetReserved.send(ch, usd(b.Reserved), workspace, b.Budget)
 }
 
-func sendWorkspaceMoney(ch chan<- prometheus.Metric, w *model.Workspace, money state.Money, rate int64) {
-	a := money.Account(w.ID)
+func sendWorkspaceCosts(ch chan<- prometheus.Metric, w *model.Workspace, costs state.Costs, rate int64) {
+	a := costs.Account(w.ID)
 	if a.Spent != 0 || a.Reserved != 0 { // the series starts at 0 when money is first reserved
 		workspaceSpent.send(ch, usd(a.Spent), w.ID)
 		workspaceCostRate.send(ch, usd(rate), w.ID)
@@ -78,16 +78,16 @@ func sendWorkspaceMoney(ch chan<- prometheus.Metric, w *model.Workspace, money s
 		workspaceIdleGPUs.send(ch, float64(a.IdleGPUMS)/1000, w.ID)
 		workspaceIdleSpent.send(ch, usd(a.IdleSpent), w.ID)
 	}
-	if n := money.MonthlyRuns(w.ID); n != 0 {
+	if n := costs.MonthlyRuns(w.ID); n != 0 {
 		monthRuns.send(ch, float64(n), w.ID)
 	}
-	for _, b := range money.Gauges(w.ID) {
+	for _, b := range costs.Gauges(w.ID) {
 		sendBudget(ch, w.ID, &b)
 	}
 	if limit := w.Limits.UserDailyBudget; limit != nil {
-		budgetExhaustedUsers.send(ch, float64(money.ExhaustedUsers(w.ID, *limit)), w.ID)
+		budgetExhaustedUsers.send(ch, float64(costs.ExhaustedUsers(w.ID, *limit)), w.ID)
 	}
-	for denial, n := range money.Denials(w.ID, 0) {
+	for denial, n := range costs.Denials(w.ID, 0) {
 		admissionDenials.send(ch, float64(n), w.ID, reasonCode(string(denial)))
 	}
 	if w.KillSwitch {

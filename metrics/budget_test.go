@@ -73,7 +73,7 @@ func (w *world) addLimitedWorkspace(id, run, node string) {
 }
 
 // Invariant I18: after any changes of money and leases, the gauges match the state.
-func TestMoneyIsWhatTheStateSays(t *testing.T) {
+func TestCostsAreWhatTheStateSays(t *testing.T) {
 	rapid.Check(t, func(rt *rapid.T) {
 		w := newWorld(t)
 		m := metrics.New(config(w, "node-1", &reader{Fake: gputest.New("Tesla T4", 1)}))
@@ -83,14 +83,14 @@ func TestMoneyIsWhatTheStateSays(t *testing.T) {
 		for range rapid.IntRange(1, 80).Draw(rt, "steps") {
 			l.step()
 		}
-		got := seriesOf(series(t, scrape(t, m)), moneyFamilies...)
+		got := seriesOf(series(t, scrape(t, m)), costFamilies...)
 		if diff := cmp.Diff(l.recomputed(), got, cmpopts.EquateApprox(0, 1e-9)); diff != "" {
 			rt.Fatalf("-state +gauges:\n%s", diff)
 		}
 	})
 }
 
-var moneyFamilies = []string{
+var costFamilies = []string{
 	"berth_budget_limit_usd", "berth_budget_spent_usd", "berth_budget_reserved_usd", "berth_budget_exhausted_users",
 	"berth_workspace_spent_usd_total", "berth_workspace_reserved_usd", "berth_runs_month", "berth_admission_denials_total", "berth_kill_switch",
 	"berth_runs_leased", "berth_leases_overdue", "berth_lease_min_remaining_seconds", "berth_run_warnings",
@@ -136,7 +136,7 @@ func (l *life) step() {
 		l.applyAsAdmin(&state.UpdateWorkspace{ID: ws, KillSwitch: &is})
 	case "wait":
 		l.clock = l.clock.Add(rapid.SampledFrom([]time.Duration{time.Minute, 40 * time.Minute, 9 * time.Hour, 30 * time.Hour}).Draw(l.rt, "wait"))
-		l.mustApply(model.RoleSystem, "", &state.Sweep{}) // ends leases of external runs
+		l.mustApply(model.RoleSystem, "", &state.Tick{}) // ends leases of external runs
 	case "external":
 		l.runs++
 		l.mustApply(model.RoleClusterAdmin, "alice", &state.StartExternal{Run: fmt.Sprintf("run-%d", l.runs), Workspace: ws})
@@ -253,13 +253,13 @@ func (l *life) recomputed() map[string]float64 {
 func (l *life) recomputeWorkspace(want map[string]float64, view state.View, w *model.Workspace) {
 	in := `{workspace="` + w.ID + `"}`
 	spent, reserved := l.folded[w.ID], int64(0)
-	for e := range view.Money(view.At()).Ledger(w.ID, 0, 0) {
+	for e := range view.Costs(view.At()).Ledger(w.ID, 0, 0) {
 		spent += e.Amount
 	}
 	for r := range view.ActiveRuns(w.ID) {
 		reserved += view.Meter(r.ID).Reserved
 	}
-	usage := view.Money(time.Time{}).WorkspaceUsage(w.ID)
+	usage := view.Costs(time.Time{}).WorkspaceUsage(w.ID)
 	if spent != 0 || reserved != 0 {
 		want["berth_workspace_spent_usd_total"+in], want["berth_workspace_reserved_usd"+in] = float64(spent)/1e6, float64(reserved)/1e6
 	}

@@ -58,9 +58,9 @@ func (m *Metrics) collectCluster(ch chan<- prometheus.Metric) {
 	sendRuns(ch, view)
 	sendBackups(ch, view, time.Now())
 	if view.Cluster() != nil {
-		money := view.Money(time.Now())
-		sendBudgets(ch, view, money, time.Now())
-		sendLeases(ch, money)
+		costs := view.Costs(time.Now())
+		sendBudgets(ch, view, costs, time.Now())
+		sendLeases(ch, costs)
 		sendHistory(ch, view, m.History())
 	}
 }

@@ -173,17 +173,17 @@ func recomputeRuns(want map[string]float64, view state.View, own string) {
 	}
 }
 
-// A driver that hangs or fails delays no scrape. Its last readings are shown for a while and
+// A driver that hangs or fails delays no scrape. Its last samples are shown for a while and
 // then disappear.
 func TestDriverThatHangsHoldsUpNoScrape(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newWorld(t)
 		w.node("node-1", "T4", "GPU-a")
 		var calls atomic.Int32
-		r := &reader{Fake: gputest.New("Tesla T4", 1), readings: func(ctx context.Context) ([]gpu.Reading, error) {
+		r := &reader{Fake: gputest.New("Tesla T4", 1), samples: func(ctx context.Context) ([]gpu.Sample, error) {
 			switch calls.Add(1) {
 			case 1:
-				return []gpu.Reading{fullReading("GPU-a")}, nil
+				return []gpu.Sample{fullSample("GPU-a")}, nil
 			case 2:
 				return nil, errors.New("the driver is ill")
 			}
@@ -307,8 +307,8 @@ func TestNamesOfDCGMAreOffByDefault(t *testing.T) {
 		synctest.Test(t, func(t *testing.T) {
 			w := newWorld(t)
 			w.node("node-1", "T4", "GPU-a")
-			c := config(w, "node-1", &reader{Fake: gputest.New("Tesla T4", 1), readings: func(context.Context) ([]gpu.Reading, error) {
-				return []gpu.Reading{fullReading("GPU-a")}, nil
+			c := config(w, "node-1", &reader{Fake: gputest.New("Tesla T4", 1), samples: func(context.Context) ([]gpu.Sample, error) {
+				return []gpu.Sample{fullSample("GPU-a")}, nil
 			}})
 			c.DCGM = names
 			m := metrics.New(c)
@@ -343,25 +343,25 @@ func TestObserveDriver(t *testing.T) {
 	}
 }
 
-// Readings that the agent has just requested aren't requested again for the metrics.
-func TestObservedReadingsAreReused(t *testing.T) {
+// Samples that the agent has just requested aren't requested again for the metrics.
+func TestObservedSamplesAreReused(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newWorld(t)
 		w.node("node-1", "T4", "GPU-a")
 		var calls atomic.Int32
-		r := &reader{Fake: gputest.New("Tesla T4", 1), readings: func(context.Context) ([]gpu.Reading, error) {
+		r := &reader{Fake: gputest.New("Tesla T4", 1), samples: func(context.Context) ([]gpu.Sample, error) {
 			time.Sleep(100 * time.Millisecond) // the driver needs some time
-			return []gpu.Reading{{UUID: "GPU-a", Values: map[gpu.Quantity]float64{gpu.Power: float64(calls.Add(1))}}}, nil
+			return []gpu.Sample{{UUID: "GPU-a", Values: map[gpu.Quantity]float64{gpu.Power: float64(calls.Add(1))}}}, nil
 		}}
 		m := metrics.New(config(w, "node-1", r))
 		ctx, cancel := context.WithCancel(t.Context())
 		defer cancel()
 		go func() { _ = m.Run(ctx) }()
 		time.Sleep(7 * time.Second)
-		if _, err := m.ObserveDriver(r).Readings(ctx); err != nil {
+		if _, err := m.ObserveDriver(r).Samples(ctx); err != nil {
 			t.Fatal(err)
 		}
-		time.Sleep(4 * time.Second) // a reading was due in between
+		time.Sleep(4 * time.Second) // a sample was due in between
 		synctest.Wait()
 		if shown := series(t, scrape(t, m))[`berth_device_power_watts{device="GPU-a"}`]; shown != 2 || calls.Load() != 2 {
 			t.Errorf("%d calls of the driver, reading %v shown; want the 2nd", calls.Load(), shown)

@@ -74,7 +74,7 @@ func queriesOfPanel(t *testing.T, title string) (queries []string) {
 
 // Prometheus evaluates the dashboard's queries on real scrapes. At each moment between two charges, the result is
 // within 3 % of the price.
-func TestPanelOfMoneyPerHour(t *testing.T) {
+func TestPanelOfCostPerHour(t *testing.T) {
 	tier.Gate(t)
 	type object = map[string]any
 	var input, checks []object

@@ -9,7 +9,7 @@ import (
 	"berth/gpu"
 )
 
-// DCGMNames selects the version of dcgm-exporter under whose metric names the GPU readings are also exported; empty:
+// DCGMNames selects the version of dcgm-exporter under whose metric names the GPU samples are also exported; empty:
 // only under the names of berth.
 type DCGMNames string
 
@@ -30,7 +30,7 @@ var (
 	dcgmOldLabels = slices.Concat(dcgmLabels, []string{"Hostname"})
 )
 
-// dcgmFamily shows a quantity under a name of dcgm-exporter. A reading divided by unit is the value.
+// dcgmFamily shows a quantity under a name of dcgm-exporter. A sample divided by unit is the value.
 type dcgmFamily struct {
 	quantity gpu.Quantity // empty: the code of the latest error
 	unit     float64
@@ -93,14 +93,14 @@ func dcgmNew(kind prometheus.ValueType, name, help string) family {
 	return family{prometheus.NewDesc("DCGM_FI_DEV_"+name, help, dcgmLabels, nil), kind}
 }
 
-// collectDCGM sends readings in the form of dcgm-exporter, for hosts without
+// collectDCGM sends samples in the form of dcgm-exporter, for hosts without
 // dcgm-exporter.
 func (m *Metrics) collectDCGM(ch chan<- prometheus.Metric) {
 	if m.DCGM == "" {
 		return
 	}
 	view := m.View()
-	for _, r := range m.readings.get(maxReadingAge) {
+	for _, r := range m.gpuSamples.get(maxSampleAge) {
 		d := view.Device(r.UUID)
 		if d == nil || d.Parent != "" {
 			continue // dcgm-exporter has other labels for MIG slices
@@ -116,7 +116,7 @@ func (m *Metrics) collectDCGM(ch chan<- prometheus.Metric) {
 	}
 }
 
-func (m *Metrics) sendDCGM(ch chan<- prometheus.Metric, families []dcgmFamily, r *gpu.Reading, labels []string) {
+func (m *Metrics) sendDCGM(ch chan<- prometheus.Metric, families []dcgmFamily, r *gpu.Sample, labels []string) {
 	for _, f := range families {
 		value, isKnown := r.Values[f.quantity]
 		if f.quantity == "" {

@@ -71,8 +71,8 @@ func (e *driverEvents) collectErrors(ch chan<- prometheus.Metric) {
 	}
 }
 
-// ObserveDriver wraps a driver so that the metrics see all its events and readings. The metrics can't subscribe to
-// events themselves, because the driver reports each event only once. Readings that another caller has fetched save the
+// ObserveDriver wraps a driver so that the metrics see all its events and samples. The metrics can't subscribe to
+// events themselves, because the driver reports each event only once. Samples that another caller has fetched save the
 // metrics a call of the driver.
 func (m *Metrics) ObserveDriver(d gpu.Driver) gpu.Driver { return observedDriver{d, m} }
 
@@ -88,11 +88,11 @@ func (d observedDriver) Events(ctx context.Context, handle func(gpu.Event)) erro
 	})
 }
 
-// Readings shares the returned slice with the metrics: callers must not change it.
-func (d observedDriver) Readings(ctx context.Context) ([]gpu.Reading, error) {
-	readings, err := d.Driver.Readings(ctx)
+// Samples shares the returned slice with the metrics: callers must not change it.
+func (d observedDriver) Samples(ctx context.Context) ([]gpu.Sample, error) {
+	samples, err := d.Driver.Samples(ctx)
 	if err == nil {
-		d.m.readings.set(readings)
+		d.m.gpuSamples.set(samples)
 	}
-	return readings, err
+	return samples, err
 }

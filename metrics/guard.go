@@ -32,7 +32,7 @@ func (m *Metrics) readGuard(ctx context.Context) (*guardStatus, error) {
 
 // collectGuard sends nothing before the guard was asked for the first time.
 func (m *Metrics) collectGuard(ch chan<- prometheus.Metric) {
-	g := m.guard.get(maxReadingAge)
+	g := m.guard.get(maxSampleAge)
 	if g == nil {
 		return
 	}

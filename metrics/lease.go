@@ -19,8 +19,8 @@ var (
 	runWarnings = gauge("run_warnings", "Number of active runs that will be stopped soon, by reason. Leader only.", "reason")
 )
 
-func sendLeases(ch chan<- prometheus.Metric, money state.Money) {
-	leases := money.LeaseGauges()
+func sendLeases(ch chan<- prometheus.Metric, costs state.Costs) {
+	leases := costs.LeaseGauges()
 	runsLeased.send(ch, float64(leases.Hard), "true")
 	runsLeased.send(ch, float64(leases.Soft), "false")
 	leasesOverdue.send(ch, float64(leases.Overdue))

@@ -21,7 +21,7 @@ import (
 )
 
 // Config has the sources of the metrics. Scrapes call the functions from any goroutine, so they must not block.
-// GPU.Readings, Disks and Guard may block: only Run calls them. The guard is a separate process that ends runs at their
+// GPU.Samples, Disks and Guard may block: only Run calls them. The guard is a separate process that ends runs at their
 // deadlines.
 type Config struct {
 	Version string
@@ -29,25 +29,25 @@ type Config struct {
 	View    func() state.View
 	// Ready is closed once View has all entries that were committed before this daemon
 	// started. Earlier events aren't counted.
-	Ready       <-chan struct{}
-	Raft        func() Raft
-	Agent       func() Agent
-	GPU         gpu.Driver
-	RunReadings func() []model.RunReading // of this host
-	Disks       func(context.Context) ([]Disk, error)
-	Guard       func(context.Context) (Guard, error) // an error: the guard doesn't answer
-	History     func() History
-	Snapshots   func() Snapshots
-	Deliveries  func() map[string]DeliveryCount // of notifications, by service; nil: none
-	Warnings    func() []model.StatusWarning    // of this host; nil: none
-	DCGM        DCGMNames                       // also export the GPU readings under the names of dcgm-exporter
-	Host        string                          // name of this host
+	Ready      <-chan struct{}
+	Raft       func() Raft
+	Agent      func() Agent
+	GPU        gpu.Driver
+	RunSamples func() []model.RunSample // of this host
+	Disks      func(context.Context) ([]Disk, error)
+	Guard      func(context.Context) (Guard, error) // an error: the guard doesn't answer
+	History    func() History
+	Snapshots  func() Snapshots
+	Deliveries func() map[string]DeliveryCount // of notifications, by service; nil: none
+	Warnings   func() []model.StatusWarning    // of this host; nil: none
+	DCGM       DCGMNames                       // also export the GPU samples under the names of dcgm-exporter
+	Host       string                          // name of this host
 }
 
 const (
-	readInterval  = 10 * time.Second // of Readings, Disks and Guard
-	readTimeout   = 5 * time.Second
-	maxReadingAge = 3 * readInterval // an older reading isn't shown
+	readInterval = 10 * time.Second // of Samples, Disks and Guard
+	readTimeout  = 5 * time.Second
+	maxSampleAge = 3 * readInterval // an older reading isn't shown
 	// eventInterval is the time between two counts of new events. The state must not drop
 	// its oldest events within this time.
 	eventInterval = time.Second
@@ -60,16 +60,16 @@ const (
 type Metrics struct {
 	Config
 	handler      http.Handler
-	readings     cachedReading[[]gpu.Reading]
-	disks        cachedReading[[]Disk]
-	guard        cachedReading[*guardStatus]
+	gpuSamples   cachedSample[[]gpu.Sample]
+	disks        cachedSample[[]Disk]
+	guard        cachedSample[*guardStatus]
 	runs         *runCounters
 	api          *apiCounters
 	driverEvents *driverEvents
 	samples      counterSamples
 }
 
-// New registers all metrics. Readings of devices, disks and the guard need Run.
+// New registers all metrics. Samples of devices, disks and the guard need Run.
 func New(c Config) *Metrics {
 	registry := prometheus.NewRegistry()
 	registry.MustRegister(collectors.NewGoCollector(), collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}))
@@ -93,10 +93,10 @@ var buildInfo = gauge("build_info", "berthd version and node name, with a consta
 func (m *Metrics) Handler() http.Handler { return m.handler }
 
 // Run reads devices, disks and the guard, and counts events of runs, until ctx ends. A
-// scrape shows the latest readings and never waits for a driver or a disk.
+// scrape shows the latest samples and never waits for a driver or a disk.
 func (m *Metrics) Run(ctx context.Context) error {
 	var loops sync.WaitGroup
-	loops.Go(func() { m.readings.refresh(ctx, readInterval, m.GPU.Readings) })
+	loops.Go(func() { m.gpuSamples.refresh(ctx, readInterval, m.GPU.Samples) })
 	loops.Go(func() { m.disks.refresh(ctx, readInterval, m.Disks) })
 	loops.Go(func() { m.guard.refresh(ctx, readInterval, m.readGuard) })
 	loops.Go(func() { runEvery(ctx, readInterval, func() { m.samples.add(m.readCounters()) }) })

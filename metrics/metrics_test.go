@@ -32,8 +32,8 @@ func sample(t *testing.T) string {
 	w.node("node-1", "T4", "GPU-a", "GPU-b", "GPU-c")
 	w.node("node-2", "A100-SXM4-80GB", "GPU-d")
 	r := &reader{Fake: gputest.New("Tesla T4", 1), status: gpu.DriverStatus{LastSuccess: time.UnixMilli(1767225600500), Restarts: 2},
-		readings: func(context.Context) ([]gpu.Reading, error) {
-			return []gpu.Reading{fullReading("GPU-a"), {UUID: "GPU-b", Values: map[gpu.Quantity]float64{gpu.Temperature: 30}}}, nil
+		samples: func(context.Context) ([]gpu.Sample, error) {
+			return []gpu.Sample{fullSample("GPU-a"), {UUID: "GPU-b", Values: map[gpu.Quantity]float64{gpu.Temperature: 30}}}, nil
 		},
 		events: []gpu.Event{{UUID: "GPU-c", Kind: gpu.EventError, Code: 79}, {UUID: "GPU-c", Kind: gpu.EventLost}},
 	}

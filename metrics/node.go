@@ -38,7 +38,7 @@ var (
 )
 
 func (m *Metrics) collectNode(ch chan<- prometheus.Metric) {
-	for _, d := range m.disks.get(maxReadingAge) {
+	for _, d := range m.disks.get(maxSampleAge) {
 		diskSize.send(ch, float64(d.Size), m.Node, d.Name)
 		diskFree.send(ch, float64(d.Free), m.Node, d.Name)
 	}

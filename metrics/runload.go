@@ -22,7 +22,7 @@ var (
 // collectRunLoad sends the measurements of this host's runs.
 func (m *Metrics) collectRunLoad(ch chan<- prometheus.Metric) {
 	view := m.View()
-	for _, r := range m.RunReadings() {
+	for _, r := range m.RunSamples() {
 		if run := view.Run(r.Run); run != nil {
 			runInfo.send(ch, 1, run.ID, run.Instance, run.Workspace)
 		}

@@ -49,16 +49,16 @@ const (
 	largest = 116 << 10
 )
 
-// eightGPUs returns the driver of the first node, with all readings.
+// eightGPUs returns the driver of the first node, with all samples.
 func eightGPUs() *reader {
-	var readings []gpu.Reading
+	var samples []gpu.Sample
 	for i := range 8 {
-		readings = append(readings, fullReading(longDevice(0, i)))
+		samples = append(samples, fullSample(longDevice(0, i)))
 	}
-	return &reader{Fake: gputest.New("Tesla T4", 1), readings: func(context.Context) ([]gpu.Reading, error) { return readings, nil }}
+	return &reader{Fake: gputest.New("Tesla T4", 1), samples: func(context.Context) ([]gpu.Sample, error) { return samples, nil }}
 }
 
-// runningMetrics returns a leader's metrics with all readings, after requests to all routes.
+// runningMetrics returns a leader's metrics with all samples, after requests to all routes.
 func runningMetrics(ctx context.Context, w *world) *metrics.Metrics {
 	m := metrics.New(config(w, longNode(0), eightGPUs()))
 	go func() { _ = m.Run(ctx) }()
@@ -72,7 +72,7 @@ func runningMetrics(ctx context.Context, w *world) *metrics.Metrics {
 }
 
 // The scrape of a leader of 126 nodes with 1008 GPUs stays small. A third of the nodes isn't
-// ready, five of 21 workspaces have budgets, and the leader's own devices have all readings.
+// ready, five of 21 workspaces have budgets, and the leader's own devices have all samples.
 func TestScrapeOf126NodesIsSmall(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newLargeWorld(t, 126, 500)

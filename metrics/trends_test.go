@@ -30,8 +30,8 @@ func (d *countingDriver) Status() gpu.DriverStatus {
 	return s
 }
 
-func (d *countingDriver) Readings(context.Context) ([]gpu.Reading, error) {
-	return []gpu.Reading{{UUID: "GPU-a", Values: map[gpu.Quantity]float64{gpu.PCIeReplays: float64(100 * d.count.Load())}}}, nil
+func (d *countingDriver) Samples(context.Context) ([]gpu.Sample, error) {
+	return []gpu.Sample{{UUID: "GPU-a", Values: map[gpu.Quantity]float64{gpu.PCIeReplays: float64(100 * d.count.Load())}}}, nil
 }
 
 // Counters that rise fast cause warnings, and the warnings end by themselves.
@@ -58,7 +58,7 @@ func TestTrends(t *testing.T) {
 				t.Errorf("warnings %q, want %q", got, want)
 			}
 		}
-		wantAfter(15 * time.Minute) // the first sample can be older than the first reading of the driver
+		wantAfter(15 * time.Minute) // the first sample can be older than the first sample of the driver
 		for range 3 {
 			m.Observe("", "GET", false)(503) // the cause has its own warning
 		}

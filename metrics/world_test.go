@@ -109,21 +109,21 @@ func (w *world) reportPhases(run, reason string, phases ...model.Phase) {
 	}
 }
 
-// reader is a fake driver with readings and events of the test.
+// reader is a fake driver with samples and events of the test.
 type reader struct {
 	*gputest.Fake
-	status   gpu.DriverStatus
-	readings func(context.Context) ([]gpu.Reading, error)
-	events   []gpu.Event
+	status  gpu.DriverStatus
+	samples func(context.Context) ([]gpu.Sample, error)
+	events  []gpu.Event
 }
 
 func (r *reader) Status() gpu.DriverStatus { return r.status }
 
-func (r *reader) Readings(ctx context.Context) ([]gpu.Reading, error) {
-	if r.readings == nil {
+func (r *reader) Samples(ctx context.Context) ([]gpu.Sample, error) {
+	if r.samples == nil {
 		return nil, ctx.Err()
 	}
-	return r.readings(ctx)
+	return r.samples(ctx)
 }
 
 func (r *reader) Events(_ context.Context, handle func(gpu.Event)) error {
@@ -133,8 +133,8 @@ func (r *reader) Events(_ context.Context, handle func(gpu.Event)) error {
 	return nil
 }
 
-// fullReading returns a reading of all quantities, each with another value.
-func fullReading(uuid string) gpu.Reading {
+// fullSample returns a sample of all quantities, each with another value.
+func fullSample(uuid string) gpu.Sample {
 	values := map[gpu.Quantity]float64{
 		gpu.Utilization: .97, gpu.MemoryUtilization: .41, gpu.MemoryUsed: 1 << 33, gpu.MemoryFree: 1 << 32, gpu.MemoryTotal: 3 << 32,
 		gpu.Temperature: 64, gpu.MemoryTemperature: 71, gpu.Power: 251.5, gpu.PowerLimit: 400, gpu.Energy: 123456789.25,
@@ -144,7 +144,7 @@ func fullReading(uuid string) gpu.Reading {
 		gpu.RemappedRows: 3, gpu.RemapPending: 1, gpu.RemapFailed: 0, gpu.PCIeReplays: 4, gpu.PCIeTX: 1.5e9, gpu.PCIeRX: 2.5e9,
 		gpu.ThrottleReasons: 0x24, gpu.RecoveryAction: 1,
 	}
-	return gpu.Reading{UUID: uuid, Values: values}
+	return gpu.Sample{UUID: uuid, Values: values}
 }
 
 // config returns the configuration of the leader on node n.
@@ -162,8 +162,8 @@ func config(w *world, n string, r gpu.Driver) metrics.Config {
 		Disks: func(context.Context) ([]metrics.Disk, error) {
 			return []metrics.Disk{{Name: "data", Size: 1000, Free: 600}, {Name: "images", Size: 2000, Free: 300}}, nil
 		},
-		RunReadings: func() []model.RunReading {
-			return []model.RunReading{
+		RunSamples: func() []model.RunSample {
+			return []model.RunSample{
 				{Run: "run-1", Values: map[gpu.Quantity]float64{model.RunCPU: 1.5,
 					model.RunMemoryUsed: 3 << 28, model.RunGPUUtilization: 0.93, model.RunGPUMemoryUsed: 1 << 30}},
 				{Run: "run-4", Values: map[gpu.Quantity]float64{model.RunCPU: 0}},

@@ -26,8 +26,8 @@ func SortedUsers(users []string) []string { return slices.Compact(slices.Sorted(
 // MayLogLogins reports whether the log of an instance may have a token that lets other people in. Servers such as Jupyter
 // print their tokens, and berth knows only the tokens that it has made itself.
 func (i *Instance) MayLogLogins() bool {
-	sharesPages := i.Spec.WebAccess != WebOwner || len(i.WebUsers) > 0
-	return i.Kind != KindJob || slices.ContainsFunc(i.Spec.Ports, func(p Port) bool { return sharesPages || p.IsPublished() })
+	sharesWebApps := i.Spec.WebAccess != WebOwner || len(i.WebUsers) > 0
+	return i.Kind != KindJob || slices.ContainsFunc(i.Spec.Ports, func(p Port) bool { return sharesWebApps || p.IsPublished() })
 }
 
 // CanHaveResults reports whether an instance is a job whose runs have a volume, and so a directory $BERTH_RESULTS.

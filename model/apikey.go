@@ -24,7 +24,7 @@ type Key struct {
 	ModifyIndex uint64    `json:"modify_index" cbor:"13,keyasint"`
 	ReadOnly    bool      `json:"read_only,omitempty" cbor:"15,keyasint,omitempty" doc:"the key changes nothing, and reads only metadata unless read_contents is set"`
 	Service     bool      `json:"service,omitempty" cbor:"16,keyasint,omitempty" doc:"the key belongs to a program: its user is a member of the workspace for as long as the key is valid"`
-	Bounds
+	Restrictions
 
 	ReadContents bool `json:"read_contents,omitempty" cbor:"18,keyasint,omitempty" doc:"the read-only key also reads contents: logs, files, results, commands, variables and snapshots"`
 }

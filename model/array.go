@@ -10,9 +10,9 @@ import (
 	"berth/internal/words"
 )
 
-// An array is a job that stands for many similar jobs, its members. The array is an Instance with the field JobArray,
-// and never has a run. A member is an Instance with the field Array, and is stored only while the member is in the queue
-// or on a node. Before and after that time, the member is one byte in Array.States.
+// An array is a job that stands for many similar jobs, its tasks. The array is an Instance with the field JobArray,
+// and never has a run. A task is an Instance with the field Array, and is stored only while the task is in the queue
+// or on a node. Before and after that time, the task is one byte in Array.States.
 
 // Limits of arrays.
 const (
@@ -21,60 +21,60 @@ const (
 	MaxSweepNames  = 16
 	MaxSweepValue  = 4096
 	maxSweepSize   = 64 << 10 // of all values together
-	maxMemberName  = 63       // the name is the host name of the container
+	maxTaskName    = 63       // the name is the host name of the container
 	indexParameter = "index"
 )
 
-// ArraySpec says which members an array has. With a sweep (lists of parameter values, such as lr=0.1,0.2), there is a
-// member for each combination of the values and the indexes, and the members are numbered from 0. Without a sweep, the
-// number of a member is its index.
+// ArraySpec says which tasks an array has. With a sweep (lists of parameter values, such as lr=0.1,0.2), there is a
+// task for each combination of the values and the indexes, and the tasks are numbered from 0. Without a sweep, the
+// number of a task is its index.
 type ArraySpec struct {
 	Indexes string           `json:"indexes,omitempty" cbor:"1,keyasint,omitempty" doc:"as in Slurm: numbers and ranges such as 0-99, 1,3,7 or 0-20:5; %10 at the end lets at most 10 jobs run at a time"`
 	Sweep   []SweepParameter `json:"sweep,omitempty" cbor:"2,keyasint,omitempty" doc:"a job for each combination of the values; absent in answers for all but the owner and the admins of the workspace"`
 }
 
-// SweepParameter has the values that replace {Name} in the command and the environment of members.
+// SweepParameter has the values that replace {Name} in the command and the environment of tasks.
 type SweepParameter struct {
 	Name   string   `json:"name" cbor:"1,keyasint"`
 	Values []string `json:"values" cbor:"2,keyasint" doc:"in requests, a range such as 1..5, 0..1:0.25 or 1e-5..1e-2:x10 stands for its numbers"`
 }
 
-// MemberState is the state of a member in Array.States.
-type MemberState = byte
+// TaskState is the state of a task in Array.States.
+type TaskState = byte
 
-// The states of members. The values are stored.
+// The states of tasks. The values are stored.
 const (
-	MemberWaiting   MemberState = 'w' // isn't stored as an Instance yet
-	MemberStored    MemberState = 'q' // is stored as an Instance, and has a run that hasn't ended
-	MemberSucceeded MemberState = 's'
-	MemberFailed    MemberState = 'f'
-	MemberCancelled MemberState = 'c'
+	TaskWaiting   TaskState = 'w' // isn't stored as an Instance yet
+	TaskStored    TaskState = 'q' // is stored as an Instance, and has a run that hasn't ended
+	TaskSucceeded TaskState = 's'
+	TaskFailed    TaskState = 'f'
+	TaskCancelled TaskState = 'c'
 )
 
-// Array has the members of an array and their progress.
+// Array has the tasks of an array and their progress.
 type Array struct {
 	ArraySpec `cbor:"1,keyasint"`
-	States    []MemberState `json:"-" cbor:"2,keyasint"` // by position
-	User      string        `json:"-" cbor:"3,keyasint"` // the user who has started the array last; pays for new members
-	Counts    MemberCounts  `json:"counts" cbor:"4,keyasint"`
-	ExitCode  int           `json:"exit_code,omitempty" cbor:"5,keyasint,omitempty" doc:"highest exit code of the jobs that have failed since the latest start"`
-	// StopReason says why no further member starts; empty: the array goes on.
+	States    []TaskState `json:"-" cbor:"2,keyasint"` // by position
+	User      string      `json:"-" cbor:"3,keyasint"` // the user who has started the array last; pays for new tasks
+	Counts    TaskCounts  `json:"counts" cbor:"4,keyasint"`
+	ExitCode  int         `json:"exit_code,omitempty" cbor:"5,keyasint,omitempty" doc:"highest exit code of the jobs that have failed since the latest start"`
+	// StopReason says why no further task starts; empty: the array goes on.
 	StopReason  string `json:"-" cbor:"6,keyasint,omitempty"`
 	StopMessage string `json:"-" cbor:"7,keyasint,omitempty"`
 	StoppedBy   string `json:"-" cbor:"645,keyasint,omitempty"` // with ReasonStopRequested
-	// WaitReason says why no member is created yet: ReasonWaitingForDependency or ReasonDependencyFailed; empty: the
+	// WaitReason says why no task is created yet: ReasonWaitingForDependency or ReasonDependencyFailed; empty: the
 	// array waits for no other job.
 	WaitReason  string `json:"-" cbor:"200,keyasint,omitempty"`
 	WaitMessage string `json:"-" cbor:"201,keyasint,omitempty"`
-	// LongestMS and ShortestMS are the charged times of the members that have succeeded; 0: there is none.
+	// LongestMS and ShortestMS are the charged times of the tasks that have succeeded; 0: there is none.
 	LongestMS  int64 `json:"-" cbor:"630,keyasint,omitempty"`
 	ShortestMS int64 `json:"-" cbor:"631,keyasint,omitempty"`
 	// Price is filled by the API.
 	Price *ArrayPrice `json:"price,omitempty" cbor:"-" doc:"absent in lists, and if the jobs are free"`
 }
 
-// MemberCounts counts the members of an array.
-type MemberCounts struct {
+// TaskCounts counts the tasks of an array.
+type TaskCounts struct {
 	Total     int `json:"total" cbor:"1,keyasint"`
 	Waiting   int `json:"waiting" cbor:"2,keyasint,omitempty"`
 	Running   int `json:"running" cbor:"3,keyasint,omitempty" doc:"on a node, also while they start or stop"`
@@ -83,24 +83,24 @@ type MemberCounts struct {
 	Cancelled int `json:"cancelled" cbor:"6,keyasint,omitempty"`
 }
 
-// ArrayPrice is the price of the members of an array, on the most expensive hardware that fits.
+// ArrayPrice is the price of the tasks of an array, on the most expensive hardware that fits.
 type ArrayPrice struct {
-	MemberRate int64 `json:"job_rate_micro_usd_per_hour"`
-	HourOfAll  int64 `json:"hour_of_all_micro_usd" doc:"cost if each job runs for an hour"`
-	MaxCost    int64 `json:"max_cost_micro_usd,omitempty" doc:"cost if each job runs once for its max duration; absent: there is no max duration"`
+	TaskRate  int64 `json:"job_rate_micro_usd_per_hour"`
+	HourOfAll int64 `json:"hour_of_all_micro_usd" doc:"cost if each job runs for an hour"`
+	MaxCost   int64 `json:"max_cost_micro_usd,omitempty" doc:"cost if each job runs once for its max duration; absent: there is no max duration"`
 }
 
-// ReasonMembersFailed is the reason of an array that has ended with failed members.
-const ReasonMembersFailed = "jobs_failed"
+// ReasonTasksFailed is the reason of an array that has ended with failed tasks.
+const ReasonTasksFailed = "jobs_failed"
 
-// NewArray returns an array whose members all wait. A nil spec gives nil. Instance.Validate refuses an invalid spec.
+// NewArray returns an array whose tasks all wait. A nil spec gives nil. Instance.Validate refuses an invalid spec.
 func NewArray(s *ArraySpec) *Array {
 	if s == nil {
 		return nil
 	}
 	a := &Array{ArraySpec: *s}
 	if layout, err := s.Layout(); err == nil {
-		a.States = bytes.Repeat([]byte{MemberWaiting}, layout.Size)
+		a.States = bytes.Repeat([]byte{TaskWaiting}, layout.Size)
 	}
 	a.Count(0)
 	return a
@@ -123,25 +123,25 @@ func (a *Array) MaxParallel() (n int) {
 }
 
 // WithMaxParallel returns a copy of the array with another number after % in the indexes; 0 removes the number.
-func (a *Array) WithMaxParallel(members int) *Array {
+func (a *Array) WithMaxParallel(tasks int) *Array {
 	n := *a
-	if n.Indexes, _, _ = strings.Cut(a.Indexes, "%"); members != 0 {
-		n.Indexes += "%" + strconv.Itoa(members)
+	if n.Indexes, _, _ = strings.Cut(a.Indexes, "%"); tasks != 0 {
+		n.Indexes += "%" + strconv.Itoa(tasks)
 	}
 	return &n
 }
 
-// Count sets Counts from States. running is the number of members on nodes.
+// Count sets Counts from States. running is the number of tasks on nodes.
 func (a *Array) Count(running int) {
-	count := func(s MemberState) int { return bytes.Count(a.States, []byte{s}) }
-	a.Counts = MemberCounts{Total: len(a.States), Waiting: count(MemberWaiting) + count(MemberStored) - running, Running: running,
-		Succeeded: count(MemberSucceeded), Failed: count(MemberFailed), Cancelled: count(MemberCancelled)}
+	count := func(s TaskState) int { return bytes.Count(a.States, []byte{s}) }
+	a.Counts = TaskCounts{Total: len(a.States), Waiting: count(TaskWaiting) + count(TaskStored) - running, Running: running,
+		Succeeded: count(TaskSucceeded), Failed: count(TaskFailed), Cancelled: count(TaskCancelled)}
 }
 
-// HasEnded reports whether all members have ended.
+// HasEnded reports whether all tasks have ended.
 func (a *Array) HasEnded() bool { return a.Counts.Waiting+a.Counts.Running == 0 }
 
-// WithStop returns a copy of the array that starts no further member. A nil or ended array is returned unchanged.
+// WithStop returns a copy of the array that starts no further task. A nil or ended array is returned unchanged.
 func (a *Array) WithStop(reason, message, by string) *Array {
 	if a == nil || a.HasEnded() {
 		return a
@@ -153,7 +153,7 @@ func (a *Array) WithStop(reason, message, by string) *Array {
 }
 
 // String returns a text such as "5 of 100 succeeded, 2 failed, 10 running, 83 waiting".
-func (c MemberCounts) String() string {
+func (c TaskCounts) String() string {
 	text := fmt.Sprintf("%d of %d succeeded", c.Succeeded, c.Total)
 	for _, part := range []struct {
 		count int
@@ -189,7 +189,7 @@ func (i *Instance) ArrayStatus() (s Status, reason, message string) {
 	case a.StopReason != "":
 		return StatusFailed, a.StopReason, message
 	}
-	return StatusFailed, ReasonMembersFailed, fmt.Sprintf(
+	return StatusFailed, ReasonTasksFailed, fmt.Sprintf(
 		"%s: berth ps -a --array %s --status FAILED shows which, and berth start %[2]s runs them again", message, i.Name)
 }
 
@@ -220,13 +220,13 @@ func (i *Instance) validateArray() error {
 	if err != nil {
 		return err
 	}
-	if last := MemberRef(i.Name, l.Number(l.Size-1)); len(last) > maxMemberName {
-		return InvalidField("name", "the job %s would have %d characters; at most %d: choose a shorter name", last, len(last), maxMemberName)
+	if last := TaskRef(i.Name, l.Number(l.Size-1)); len(last) > maxTaskName {
+		return InvalidField("name", "the job %s would have %d characters; at most %d: choose a shorter name", last, len(last), maxTaskName)
 	}
 	longest := map[string]string{indexParameter: strconv.Itoa(MaxArrayIndex)}
 	for _, p := range i.JobArray.Sweep {
 		longest[p.Name] = slices.MaxFunc(p.Values, func(a, b string) int { return len(a) - len(b) })
 	}
-	spec := i.MemberSpec(longest)
+	spec := i.TaskSpec(longest)
 	return spec.validateTexts()
 }

@@ -13,7 +13,7 @@ func TestArrayLayout(t *testing.T) {
 	lr := SweepParameter{"lr", []string{"0.1", "0.01"}}
 	for _, c := range []struct {
 		spec ArraySpec
-		want string // the limit and the members, or a part of the error
+		want string // the limit and the tasks, or a part of the error
 	}{
 		{ArraySpec{Indexes: "7,0-4:2,2%3"}, "3 0:map[index:0] 2:map[index:2] 4:map[index:4] 7:map[index:7]"},
 		{ArraySpec{Indexes: "4000000"}, "10000 4000000:map[index:4000000]"},
@@ -51,11 +51,11 @@ func TestArrayLayout(t *testing.T) {
 	}
 }
 
-func TestMemberSpec(t *testing.T) {
+func TestTaskSpec(t *testing.T) {
 	array := &Instance{Name: "s", JobArray: NewArray(&ArraySpec{Sweep: []SweepParameter{{"lr", []string{"{index}", "0.1"}}}}), Spec: RunSpec{
 		Command: []string{"--seed={index}{index}", `{"lr":{lr}}`, "${lr} {{lr}} {other} {a,b} {} { lr }"}, Env: []process.EnvVar{{Name: "OUT", Value: "run-{lr}"}},
 	}}
-	spec := array.MemberSpec(array.JobArray.ValuesOf("s_1"))
+	spec := array.TaskSpec(array.JobArray.ValuesOf("s_1"))
 	if want := []string{"--seed=11", `{"lr":0.1}`, array.Spec.Command[2]}; !slices.Equal(spec.Command, want) {
 		t.Errorf("the command is %q, want %q", spec.Command, want)
 	}
@@ -64,13 +64,13 @@ func TestMemberSpec(t *testing.T) {
 	if got := fmt.Sprint(spec.Env); got != want {
 		t.Errorf("the environment is %s, want %s", got, want)
 	}
-	if got := array.MemberSpec(array.JobArray.ValuesOf("s_0")).Env[0].Value; got != "run-{index}" {
+	if got := array.TaskSpec(array.JobArray.ValuesOf("s_0")).Env[0].Value; got != "run-{index}" {
 		t.Errorf("a value was replaced again: %s", got)
 	}
 }
 
-// Placeholders must not make a member larger than a single job may be.
-func TestArrayLimitsSizeOfMembers(t *testing.T) {
+// Placeholders must not make a task larger than a single job may be.
+func TestArrayLimitsSizeOfTasks(t *testing.T) {
 	array := &Instance{Name: "s", Kind: KindJob, Spec: RunSpec{Command: []string{strings.Repeat("{a}", 1000)}},
 		JobArray: NewArray(&ArraySpec{Sweep: []SweepParameter{{"a", []string{"1", strings.Repeat("x", MaxSweepValue)}}}})}
 	if err := array.validateArray(); CodeOf(err) != CodeInvalid {

@@ -8,13 +8,13 @@ import (
 	"strings"
 )
 
-// ArrayLayout is a parsed ArraySpec. The position of a member counts from 0 in the order of the members' numbers.
-// The number is the end of the member's name. With the indexes 1,3,7, the member at position 2 has the number 7. With a
-// sweep (lists of values, with a member for each combination), number and position are equal. An array can have both:
-// it then has a member for each combination and each index.
+// ArrayLayout is a parsed ArraySpec. The position of a task counts from 0 in the order of the tasks' numbers.
+// The number is the end of the task's name. With the indexes 1,3,7, the task at position 2 has the number 7. With a
+// sweep (lists of values, with a task for each combination), number and position are equal. An array can have both:
+// it then has a task for each combination and each index.
 type ArrayLayout struct {
 	Size      int
-	MaxActive int // members in the queue and on nodes together
+	MaxActive int // tasks in the queue and on nodes together
 	indexes   []int
 	sweep     []SweepParameter
 }
@@ -119,7 +119,7 @@ func sweepSize(sweep []SweepParameter) (n int) {
 	return n
 }
 
-// Number returns the number in the name of the member at a position.
+// Number returns the number in the name of the task at a position.
 func (l *ArrayLayout) Number(position int) int {
 	if len(l.sweep) > 0 {
 		return position
@@ -127,16 +127,16 @@ func (l *ArrayLayout) Number(position int) int {
 	return l.indexes[position]
 }
 
-// Position returns the position of a member, by its name or id.
+// Position returns the position of a task, by its name or id.
 func (l *ArrayLayout) Position(ref string) (position int, exists bool) {
-	_, number, ok := SplitMemberRef(ref)
+	_, number, ok := SplitTaskRef(ref)
 	if !ok || len(l.sweep) > 0 {
 		return number, ok && number < l.Size
 	}
 	return slices.BinarySearch(l.indexes, number)
 }
 
-// Values returns the values of the placeholders for the member at a position. The index changes fastest, then the last
+// Values returns the values of the placeholders for the task at a position. The index changes fastest, then the last
 // parameter of the sweep.
 func (l *ArrayLayout) Values(position int) map[string]string {
 	values := map[string]string{indexParameter: strconv.Itoa(position)}

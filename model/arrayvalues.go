@@ -7,7 +7,7 @@ import (
 	"strings"
 )
 
-// The command and the environment of an array have placeholders such as {lr}, which each member replaces by its values.
+// The command and the environment of an array have placeholders such as {lr}, which each task replaces by its values.
 
 var bracedName = regexp.MustCompile(`\$?\{+[a-zA-Z][a-zA-Z0-9_.-]*\}+`)
 

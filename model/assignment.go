@@ -36,8 +36,8 @@ type Assignment struct {
 	Warnings []Warning `json:"warnings,omitempty"`
 	// IsIdle reports that the cluster knows the run as idle.
 	IsIdle bool `json:"is_idle,omitempty"`
-	// Shortage says which resource the container lacks, as the cluster has recorded it; empty: none.
-	Shortage string `json:"shortage,omitempty"`
+	// ResourcePressure says which resource the container lacks, as the cluster has recorded it; empty: none.
+	ResourcePressure string `json:"resource_pressure,omitempty"`
 	// Unreleased reports that the run has ended and that the cluster waits for the node to
 	// release the devices.
 	Unreleased bool `json:"unreleased,omitempty"`
@@ -52,7 +52,7 @@ type Assignment struct {
 	// InputsMiB is an upper bound for the size of the run's inputs: the results of the jobs that the run has waited for.
 	// 0: the run has no inputs, or can't start any more.
 	InputsMiB int64 `json:"inputs_mib,omitempty"`
-	// Gang is set if the run is a member of a gang.
+	// Gang is set if the run is a rank of a gang.
 	Gang *AssignedGang `json:"gang,omitempty"`
 	// GangWait keeps the process from starting while other members aren't ready.
 	GangWait GangWait `json:"gang_wait,omitempty"`
@@ -121,8 +121,8 @@ type AssignedVolume struct {
 	// is missing, the node reports it as lost and creates no empty volume in its place, which
 	// would look like deleted data.
 	OnDisk bool `json:"on_disk"`
-	// IsArriving reports that the volume doesn't belong to this node yet, even if its file is complete. The run must wait.
-	IsArriving bool `json:"is_arriving,omitempty"`
+	// IsIncoming reports that the volume doesn't belong to this node yet, even if its file is complete. The run must wait.
+	IsIncoming bool `json:"is_incoming,omitempty"`
 }
 
 // GoAheadWindow is how long a go-ahead (the leader's permission to start a container) is valid. The time begins when

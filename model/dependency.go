@@ -11,12 +11,12 @@ type Dependency struct {
 	Job       string              `json:"job,omitempty" cbor:"1,keyasint,omitempty" doc:"name of a job, gang or array in the same workspace; requests may have the id instead"`
 	Condition DependencyCondition `json:"condition,omitempty" cbor:"2,keyasint,omitempty" doc:"ok: the job has succeeded; any: the job has ended in any way; default: ok"`
 	ID        string              `json:"id,omitempty" cbor:"3,keyasint,omitempty" doc:"id of the job; requests don't need the id"`
-	// IsLost says that the job, or a member of its gang, was deleted without having succeeded.
+	// IsLost says that the job, or a rank of its gang, was deleted without having succeeded.
 	IsLost bool `json:"-" cbor:"4,keyasint,omitempty"`
 	// NeedsResults says that the dependent could read the results of the job when it got the dependency. From then on, the
 	// dependent doesn't start without these results.
 	NeedsResults bool `json:"-" cbor:"5,keyasint,omitempty"`
-	// AreResultsLost says that the job, or a member of its gang, had a disk when it was deleted or handed over.
+	// AreResultsLost says that the job, or a rank of its gang, had a disk when it was deleted or handed over.
 	AreResultsLost bool `json:"-" cbor:"6,keyasint,omitempty"`
 	// The API fills these fields in answers:
 	State     DependencyState `json:"state,omitempty" cbor:"-" doc:"failed: the condition can't be met, unless a user acts; ignored in requests"`

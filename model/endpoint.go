@@ -15,14 +15,14 @@ type InstanceEndpoints struct {
 
 // Endpoint is an address at which a running instance can be reached.
 type Endpoint struct {
-	Name     string `json:"name"`
-	Protocol string `json:"protocol,omitempty" enum:"HTTP,HTTPS,TCP,SSH"`
-	Host     string `json:"host,omitempty" doc:"host and port are missing if the port isn't published"`
-	Port     int    `json:"port,omitempty"`
-	URL      string `json:"url,omitempty" doc:"URL of a page at a published port, including its secret"`
-	Path     string `json:"path,omitempty" doc:"path of the page, including its secret"`
-	Command  string `json:"command,omitempty" doc:"command to log in with, or to reach a port that isn't published"`
-	Page     string `json:"page,omitempty" doc:"address of the page by name, which has no secret: visitors need a login"`
+	Name      string `json:"name"`
+	Protocol  string `json:"protocol,omitempty" enum:"HTTP,HTTPS,TCP,SSH"`
+	Host      string `json:"host,omitempty" doc:"host and port are missing if the port isn't published"`
+	Port      int    `json:"port,omitempty"`
+	URL       string `json:"url,omitempty" doc:"URL of a page at a published port, including its secret"`
+	Path      string `json:"path,omitempty" doc:"path of the page, including its secret"`
+	Command   string `json:"command,omitempty" doc:"command to log in with, or to reach a port that isn't published"`
+	WebAppURL string `json:"web_app_url,omitempty" doc:"address of the page by name, which has no secret: visitors need a login"`
 }
 
 // AccessInfo describes a published port of a running instance. The field names are those of the API of exalsius, another

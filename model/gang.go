@@ -16,15 +16,15 @@ type Gang struct {
 	Group string `json:"group,omitempty" cbor:"1,keyasint,omitempty" doc:"id of the gang"`
 	Rank  int    `json:"rank,omitempty" cbor:"2,keyasint,omitempty" doc:"number of the job in its gang, from 0"`
 	Size  int    `json:"size,omitempty" cbor:"3,keyasint,omitempty" doc:"number of jobs"`
-	// HasLauncher reports that only member 0, the launcher, runs the command.
+	// HasLauncher reports that only rank 0, the launcher, runs the command.
 	HasLauncher bool `json:"launcher,omitempty" cbor:"340,keyasint,omitempty" doc:"only rank 0 runs the command; the other jobs serve SSH, and end with rank 0"`
 }
 
-// ServesLauncher reports whether the member runs no command, and only serves SSH until the launcher has ended.
+// ServesLauncher reports whether the rank runs no command, and only serves SSH until the launcher has ended.
 func (g Gang) ServesLauncher() bool { return g.HasLauncher && g.Rank > 0 }
 
-// PlacedMember is a member of a gang at the time of the gang's placement.
-type PlacedMember struct {
+// PlacedRank is a rank of a gang at the time of the gang's placement.
+type PlacedRank struct {
 	Run      string `cbor:"1,keyasint"`
 	Name     string `cbor:"2,keyasint"` // of the instance
 	Node     string `cbor:"3,keyasint"` // id
@@ -40,7 +40,7 @@ const (
 )
 
 // Env returns the environment variables that tell a process its rank and the size of its gang.
-// Frameworks with one process per member read RANK and WORLD_SIZE; launchers such as torchrun
+// Frameworks with one process per rank read RANK and WORLD_SIZE; launchers such as torchrun
 // overwrite both.
 func (g Gang) Env() []process.EnvVar {
 	rank, size := strconv.Itoa(g.Rank), strconv.Itoa(g.Size)
@@ -48,8 +48,8 @@ func (g Gang) Env() []process.EnvVar {
 		{Name: "BERTH_SIZE", Value: size}, {Name: "RANK", Value: rank}, {Name: "WORLD_SIZE", Value: size}}
 }
 
-// GangMemberSummary is a member in the description of a whole gang.
-type GangMemberSummary struct {
+// RankSummary is a rank in the description of a whole gang.
+type RankSummary struct {
 	ID        string      `json:"id"`
 	Name      string      `json:"name"`
 	Rank      int         `json:"rank"`
@@ -60,22 +60,22 @@ type GangMemberSummary struct {
 }
 
 // gangSuffix ends the id of a whole gang. Such an id can't be mistaken for anything else: no name has an underscore, and
-// the id of a member of an array ends with a number.
+// the id of a task of an array ends with a number.
 const gangSuffix = "_all"
 
-// GangID returns the id that stands for all members of a gang. group is Gang.Group.
+// GangID returns the id that stands for all ranks of a gang. group is Gang.Group.
 func GangID(group string) string { return group + gangSuffix }
 
 // GroupOf is the inverse of GangID.
 func GroupOf(id string) (group string, isGang bool) { return strings.CutSuffix(id, gangSuffix) }
 
 // IsGang reports whether the instance stands for a whole gang.
-func (i *Instance) IsGang() bool { return len(i.GangMembers) > 0 }
+func (i *Instance) IsGang() bool { return len(i.GangRanks) > 0 }
 
-// HasMembers reports whether the instance stands for several jobs: an array or a whole gang.
-func (i *Instance) HasMembers() bool { return i.JobArray != nil || i.IsGang() }
+// HasJobs reports whether the instance stands for several jobs: an array or a whole gang.
+func (i *Instance) HasJobs() bool { return i.JobArray != nil || i.IsGang() }
 
-// JobName returns the name under which an instance was submitted: for a member of a gang, the name of the gang.
+// JobName returns the name under which an instance was submitted: for a rank of a gang, the name of the gang.
 func (i *Instance) JobName() string {
 	if i.Group == "" || i.IsGang() {
 		return i.Name
@@ -84,13 +84,13 @@ func (i *Instance) JobName() string {
 }
 
 // DescribeGang returns an instance that stands for a whole gang. The instance has the settings, the status and the
-// latest run of the argument "deciding", which is one of the members, and the summed costs of all members.
-func DescribeGang(members []*Instance, deciding *Instance) *Instance {
+// latest run of the argument "deciding", which is one of the ranks, and the summed costs of all ranks.
+func DescribeGang(ranks []*Instance, deciding *Instance) *Instance {
 	g := *deciding
 	g.ID, g.Name, g.Rank, g.Volume, g.Access = GangID(g.Group), g.JobName(), 0, "", nil
 	g.PastCost, g.Cost, g.CostRate, g.Warnings = 0, 0, 0, nil
-	for _, m := range members {
-		g.GangMembers = append(g.GangMembers, GangMemberSummary{m.ID, m.Name, m.Rank, m.Status, m.Reason, m.Cost, m.LatestRun})
+	for _, m := range ranks {
+		g.GangRanks = append(g.GangRanks, RankSummary{m.ID, m.Name, m.Rank, m.Status, m.Reason, m.Cost, m.LatestRun})
 		g.PastCost, g.Cost, g.CostRate = g.PastCost+m.PastCost, g.Cost+m.Cost, g.CostRate+m.CostRate
 		g.ModifyIndex, g.InTheWay = max(g.ModifyIndex, m.ModifyIndex), cmp.Or(g.InTheWay, m.InTheWay)
 		if len(m.Warnings) > 0 && (len(g.Warnings) == 0 || m.Warnings[0].EndsAt.Before(g.Warnings[0].EndsAt)) {
@@ -100,9 +100,9 @@ func DescribeGang(members []*Instance, deciding *Instance) *Instance {
 			g.EndsAt, g.EndsReason = m.EndsAt, m.EndsReason
 		}
 	}
-	// If the message is true only for some members, it names the member that it comes from.
+	// If the message is true only for some ranks, it names the rank that it comes from.
 	isAboutAll := g.Message == MessageRunning || g.Message == MessageReady || g.Reason == ReasonWaitingForGang
-	if !isAboutAll && slices.ContainsFunc(members, func(m *Instance) bool { return m.Message != g.Message }) {
+	if !isAboutAll && slices.ContainsFunc(ranks, func(m *Instance) bool { return m.Message != g.Message }) {
 		g.Message = fmt.Sprintf("rank %d: %s", deciding.Rank, g.Message)
 		if g.Cause != "" {
 			g.Cause = fmt.Sprintf("rank %d: %s", deciding.Rank, g.Cause)

@@ -17,7 +17,7 @@ func (i *Instance) FindEndCause(runs []*Run) *Run {
 		switch {
 		case r.Phase == PhaseSucceeded:
 			return 2
-		case r.StopReason == ReasonGangMemberEnded:
+		case r.StopReason == ReasonGangRankEnded:
 			return 1
 		}
 		return 0
@@ -30,13 +30,13 @@ func (i *Instance) FindEndCause(runs []*Run) *Run {
 	return first
 }
 
-// ReasonGangMemberEnded is the stop reason of the other members after one member of a gang has
+// ReasonGangRankEnded is the stop reason of the other ranks after one rank of a gang has
 // ended.
-const ReasonGangMemberEnded = "gang_job_ended"
+const ReasonGangRankEnded = "gang_job_ended"
 
-// ReasonLauncherEnded is the stop reason of the other members after the launcher of a gang (member 0, if only it runs the
-// command) has succeeded. These members end in PhaseSucceeded, with this reason.
+// ReasonLauncherEnded is the stop reason of the other ranks after the launcher of a gang (rank 0, if only it runs the
+// command) has succeeded. These ranks end in PhaseSucceeded, with this reason.
 const ReasonLauncherEnded = "launcher_ended"
 
-// ReasonEndedBeforeLauncher is the reason of the failure of a member that should serve SSH, but has exited with code 0.
+// ReasonEndedBeforeLauncher is the reason of the failure of a rank that should serve SSH, but has exited with code 0.
 const ReasonEndedBeforeLauncher = "ended_before_launcher"

@@ -9,11 +9,11 @@ func TestFindEndCause(t *testing.T) {
 	failed := Run{Phase: PhaseFailed, Reason: ReasonExited}
 	succeeded := Run{Phase: PhaseSucceeded}
 	cancelled := Run{Phase: PhaseStopped, StopReason: ReasonStopRequested}
-	stoppedForGang := Run{Phase: PhaseStopped, StopReason: ReasonGangMemberEnded}
+	stoppedForGang := Run{Phase: PhaseStopped, StopReason: ReasonGangRankEnded}
 	job := Instance{Kind: KindJob}
 	job.FailoverAfter = 60
-	expired := Run{Phase: PhaseStopped, Reason: ReasonLeaseExpired, StopReason: ReasonGangMemberEnded}
-	lost := Run{Phase: PhaseLost, StopReason: ReasonGangMemberEnded}
+	expired := Run{Phase: PhaseStopped, Reason: ReasonLeaseExpired, StopReason: ReasonGangRankEnded}
+	lost := Run{Phase: PhaseLost, StopReason: ReasonGangRankEnded}
 	for name, c := range map[string]struct {
 		runs []Run // in the order of their ends
 		want int

@@ -5,24 +5,24 @@ import (
 	"time"
 )
 
-// GangNetwork describes the network between the members of a gang.
+// GangNetwork describes the network between the ranks of a gang.
 type GangNetwork struct {
-	Summary  string          `json:"summary"`
-	Members  []MemberAddress `json:"jobs,omitempty" doc:"by rank"`
-	Warnings []string        `json:"warnings,omitempty" doc:"about nodes that have a faster interface"`
+	Summary  string        `json:"summary"`
+	Ranks    []RankAddress `json:"jobs,omitempty" doc:"by rank"`
+	Warnings []string      `json:"warnings,omitempty" doc:"about nodes that have a faster interface"`
 }
 
-// MemberAddress says where the other members of a gang reach a member.
-type MemberAddress struct {
+// RankAddress says where the other ranks of a gang reach a rank.
+type RankAddress struct {
 	Name      string           `json:"name" doc:"host name of the job in the network of the gang"`
 	NodeName  string           `json:"node_name"`
 	Address   string           `json:"address,omitempty" doc:"gang address of the node at the placement; absent if all jobs are on one node"`
 	Interface NetworkInterface `json:"interface,omitzero" doc:"the interface of the node with this address; absent: unknown"`
 }
 
-// MaxMemberVNI is the highest VXLAN network identifier (VNI) of a member of a gang. A VNI has 24 bits; the last 1024
+// MaxRankVNI is the highest VXLAN network identifier (VNI) of a rank of a gang. A VNI has 24 bits; the last 1024
 // numbers are for tests of the path between two nodes.
-const MaxMemberVNI = 1<<24 - 1 - 1024
+const MaxRankVNI = 1<<24 - 1 - 1024
 
 // ParseGangAddress parses NodeFacts.GangAddress. ok is false unless other hosts can send the packets of gangs to the address.
 func ParseGangAddress(text string) (address netip.Addr, ok bool) {

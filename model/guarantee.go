@@ -7,20 +7,20 @@ import (
 )
 
 // A guarantee is a number of GPUs that a workspace owns (docs/internals/scheduling.md). GPUs that runs have beyond the guarantee
-// of their workspace are lent. A waiting run within a guarantee reclaims lent GPUs: the runs that have these GPUs get a
+// of their workspace are borrowed. A waiting run within a guarantee reclaims borrowed GPUs: the runs that have these GPUs get a
 // warning, and are stopped ReclaimWarningTime later. Runs that yield to a waiting run (Run.YieldsTo) end in the same way.
 const (
 	ReclaimWarningTime = time.Minute
-	// ReasonReclaimed is the reason of the warning and of the stop of a run on lent GPUs.
+	// ReasonReclaimed is the reason of the warning and of the stop of a run on borrowed GPUs.
 	ReasonReclaimed = "gpus_reclaimed"
-	// ReasonWaitingForLentGPUs is the reason of a pending run that reclaims GPUs.
-	ReasonWaitingForLentGPUs = "waiting_for_lent_gpus"
+	// ReasonWaitingForBorrowedGPUs is the reason of a pending run that reclaims GPUs.
+	ReasonWaitingForBorrowedGPUs = "waiting_for_borrowed_gpus"
 )
 
-// GuaranteeUsage says how many GPUs of a workspace's active runs are guaranteed, and how many are lent.
+// GuaranteeUsage says how many GPUs of a workspace's active runs are guaranteed, and how many are borrowed.
 type GuaranteeUsage struct {
 	GuaranteedMilli int64 `json:"guaranteed_gpu_milli" doc:"thousandths of GPUs that active runs have within the guarantee"`
-	LentMilli       int64 `json:"lent_gpu_milli" doc:"thousandths of GPUs that active runs must give back when another workspace needs its guaranteed GPUs"`
+	BorrowedMilli   int64 `json:"borrowed_gpu_milli" doc:"thousandths of GPUs that active runs must give back when another workspace needs its guaranteed GPUs"`
 }
 
 // GuaranteedMilli returns the guarantee of a workspace in thousandths of a GPU. w may be nil.

@@ -85,7 +85,7 @@ type PinnedImage struct {
 // UpdateCommand returns the command that moves an instance, or its array or gang, to the current image of its name.
 func (i *Instance) UpdateCommand() string {
 	if i.Array != "" {
-		array, _, _ := SplitMemberRef(i.Name)
+		array, _, _ := SplitTaskRef(i.Name)
 		return "berth start " + array + " --pull"
 	}
 	if i.Status == StatusRunning && i.Desired == DesiredRunning && i.JobArray == nil {

@@ -29,7 +29,7 @@ type CreateInstanceRequest struct {
 	LocalFolder   LocalFolder     `json:"local_folder,omitzero" doc:"folder on the machine of the caller to which the instance belongs; berth up sets it"`
 	After         []Dependency    `json:"after,omitempty" doc:"jobs to wait for, at most 64. The request is refused if the instance could never start"`
 	WebUsers      []string        `json:"web_users,omitempty" doc:"members of the workspace who can open the web apps, besides the users that web_access allows"`
-	Members       int             `json:"gang_size,omitempty" minimum:"0" maximum:"64" doc:"creates this number of jobs (name-0, name-1, …) that start and end together; the answer is the first job; 0: a single job"`
+	Ranks         int             `json:"gang_size,omitempty" minimum:"0" maximum:"64" doc:"creates this number of jobs (name-0, name-1, …) that start and end together; the answer is the first job; 0: a single job"`
 	HasLauncher   bool            `json:"launcher,omitempty" doc:"with gang_size: only the first job runs the command, such as mpirun; the other jobs serve SSH, and end with the first job"`
 	JobArray      *ArraySpec      `json:"job_array,omitempty" doc:"creates an array: many similar jobs (name_0, name_1, …). {index} and the names of the sweep are replaced in the command and the environment"`
 	Budget        *int64          `json:"budget_micro_usd,omitempty" doc:"of an array: the most that all jobs together may cost"`

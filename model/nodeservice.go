@@ -72,18 +72,18 @@ type NodeService interface {
 	// BackupStore returns the directory in which the node keeps backups of the volumes of other nodes.
 	BackupStore() ObjectStore
 
-	// VerifyGPUs tests the free GPUs of the node.
-	VerifyGPUs(ctx context.Context, request VerifyNodeRequest) ([]DeviceVerification, error)
+	// CheckGPUHealth tests the free GPUs of the node.
+	CheckGPUHealth(ctx context.Context, request HealthCheckRequest) ([]DeviceHealthCheck, error)
 	// TestPath runs one step of a test of the network path between the node and another node.
 	TestPath(ctx context.Context, request PathTestRequest) (PathTestAnswer, error)
 	// Warnings returns the problems that only the node knows, from its memory.
 	Warnings(ctx context.Context) ([]StatusWarning, error)
-	// Readings returns the current measurements of the node's GPUs.
-	Readings(ctx context.Context) ([]gpu.Reading, error)
-	// RunReadings returns the current measurements of all running containers. RunReading.Instance stays empty.
-	RunReadings(ctx context.Context) ([]RunReading, error)
-	// ReadingHistory returns the measurements of a run with its GPUs, or of one GPU, in the last hour.
-	ReadingHistory(ctx context.Context, id string) (ReadingHistory, error)
+	// Samples returns the current measurements of the node's GPUs.
+	Samples(ctx context.Context) ([]gpu.Sample, error)
+	// RunSamples returns the current measurements of all running containers. RunSample.Instance stays empty.
+	RunSamples(ctx context.Context) ([]RunSample, error)
+	// MetricsHistory returns the measurements of a run with its GPUs, or of one GPU, in the last hour.
+	MetricsHistory(ctx context.Context, id string) (MetricsHistory, error)
 }
 
 // Stream is a bidirectional connection that can be closed for writing only.

@@ -102,7 +102,7 @@ type NotificationTarget struct {
 	On        []NotificationKind `json:"on" cbor:"6,keyasint"`
 	CreatedAt time.Time          `json:"created_at" cbor:"7,keyasint"`
 	// Bounds has the expiry and the API key of the credential that added the target.
-	Bounds
+	Restrictions
 	Destination `cbor:"8,keyasint"`
 	ModifyIndex uint64 `json:"modify_index" cbor:"9,keyasint"`
 

@@ -57,7 +57,7 @@ func (i *Instance) ChangesTo(next *Instance) []Change {
 		}
 	}
 	have, want := i.Resources, next.Resources
-	have.GPUShare, want.GPUShare = have.MilliPerGPU(), want.MilliPerGPU() // both 0 and 1000 mean a whole GPU
+	have.GPUFraction, want.GPUFraction = have.MilliPerGPU(), want.MilliPerGPU() // both 0 and 1000 mean a whole GPU
 	all = slices.Concat(all, ChangesTo(&have, &want, &ResourceRequest{}),
 		ChangesTo(&i.Spec, &next.Spec, &i.Spec), ChangesTo(&i.Policies, &next.Policies, &i.Policies), []Change{
 			{Flag: "restart", Has: i.DescribeRestart(), Wants: next.DescribeRestart()},

@@ -67,7 +67,7 @@ type Explanation struct {
 	InTheWay string      `json:"in_the_way,omitempty" doc:"for an active run: who waits for its resources"`
 	Idle     string      `json:"idle,omitempty" doc:"for a run with idle GPUs: what keeps the run from being stopped"`
 	Warnings []Warning   `json:"warnings,omitempty" doc:"what ends the instance or its run soon"`
-	Lent     bool        `json:"lent,omitempty" doc:"the run may have to make room for another run, after a warning"`
+	Borrowed bool        `json:"borrowed,omitempty" doc:"the run may have to make room for another run, after a warning"`
 
 	After []Dependency `json:"after,omitempty" doc:"jobs that each start waits for"`
 

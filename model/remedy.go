@@ -29,7 +29,7 @@ func (i *Instance) RemedyFor(run *Run, node *NodeFacts, w *Workspace) *Remedy {
 	}
 	had, has := &run.Resources, &i.Resources
 	switch reason := run.Reason; {
-	case run.Phase != PhaseFailed && run.Shortage() == "":
+	case run.Phase != PhaseFailed && run.ResourcePressure() == "":
 	case reason == ReasonShmFull && run.Spec.ShmMiB != 0 && run.Spec.ShmMiB < had.MemoryMiB:
 		double("shm_mib", "shm-size", "in /dev/shm", run.Spec.ShmMiB, i.Spec.ShmMiB, cmp.Or(has.MemoryMiB, had.MemoryMiB), words.FlagSize)
 	case reason == ReasonOOM, reason == ReasonChildOOM, reason == ReasonShmFull && run.Spec.ShmMiB == 0:

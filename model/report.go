@@ -90,8 +90,8 @@ type RunReport struct {
 	Unused UnusedTime `json:"unused,omitzero" cbor:"15,keyasint,omitzero"`
 	// HasNoVolume reports that the run has ended before the node has created the run's new volume.
 	HasNoVolume bool `json:"has_no_volume,omitempty" cbor:"16,keyasint,omitempty"`
-	// UnreachableRanks has the gang members that haven't answered the pings, with ReasonGangUnreachable.
-	UnreachableRanks []int `json:"unreachable_ranks,omitempty" cbor:"330,keyasint,omitempty" max:"members"`
+	// UnreachableRanks has the gang ranks that haven't answered the pings, with ReasonGangUnreachable.
+	UnreachableRanks []int `json:"unreachable_ranks,omitempty" cbor:"330,keyasint,omitempty" max:"ranks"`
 }
 
 // DeviceRelease confirms that the cgroup of a run is empty and that no process of the run uses
@@ -114,8 +114,8 @@ type DeviceHealth struct {
 	Severity gpu.Severity `json:"severity,omitempty" cbor:"5,keyasint,omitempty"`
 	// RepairResult is the result of a step of a repair that has just ended; nil: none has.
 	RepairResult *gpu.RepairResult `json:"repair_result,omitempty" cbor:"460,keyasint,omitempty"`
-	// Verification is the result of a test that has just ended; nil: none has. The state sets the time.
-	Verification *gpu.Verification `json:"verification,omitempty" cbor:"6,keyasint,omitempty"`
+	// HealthCheck is the result of a test that has just ended; nil: none has. The state sets the time.
+	HealthCheck *gpu.HealthCheck `json:"health_check,omitempty" cbor:"6,keyasint,omitempty"`
 	// Repair ends the fault with Reason.
 	Repair gpu.Repair `json:"repair,omitempty" cbor:"7,keyasint,omitempty"`
 	// CanClear reports that "berth admin device clear" ends the fault with Reason.

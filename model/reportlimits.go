@@ -41,7 +41,7 @@ var reportLimits = map[string]int{
 	"message": MaxReportText, "name": MaxName, "slug": MaxSlug, "text": MaxText, "image": MaxImageReference,
 	"devices": MaxNodeDevices, "links": MaxNodeLinks, "sliceable": MaxSliceableGPUs, "profiles": MaxMIGProfiles, "gpus": MaxGPUCount,
 	"images": MaxNodeImages, "orphans": MaxNodeOrphans, "changes": MaxReportChanges, "ports": MaxPorts, "shares": MaxShares, "workspaces": MaxShareWorkspaces,
-	"capacity": maxNodeCapacity, "slices": gpu.MaxMIGSlices, "members": MaxGangSize, "notices": gpu.MaxNotices, "board": maxBoardText,
+	"capacity": maxNodeCapacity, "slices": gpu.MaxMIGSlices, "ranks": MaxGangSize, "notices": gpu.MaxNotices, "board": maxBoardText,
 	"part": MaxReportText / 2, "percent": 100, "tolerated": gpu.MaxTolerated,
 }
 

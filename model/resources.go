@@ -15,7 +15,7 @@ type Resources struct {
 	GPUVendor    string `json:"gpu_vendor,omitempty" cbor:"2,keyasint,omitempty"`
 	GPUType      string `json:"gpu_type,omitempty" cbor:"3,keyasint,omitempty" doc:"accepted GPU types, separated by commas"`
 	GPUMemoryMiB int64  `json:"gpu_memory_mib,omitempty" cbor:"4,keyasint,omitempty" doc:"minimum memory of each device"`
-	GPUShare     int    `json:"gpu_fraction,omitempty" cbor:"5,keyasint,omitempty" doc:"thousandths of one device; 0 and 1000 mean whole devices"`
+	GPUFraction  int    `json:"gpu_fraction,omitempty" cbor:"5,keyasint,omitempty" doc:"thousandths of one device; 0 and 1000 mean whole devices"`
 	CPUMilli     int64  `json:"cpu_milli" cbor:"6,keyasint" required:"false" doc:"thousandths of a core; 0: the cores that the GPUs bring on the node, at least 1 core"`
 	MemoryMiB    int64  `json:"memory_mib" cbor:"7,keyasint" required:"false" doc:"0: the memory that the GPUs bring on the node, at least 2 GiB"`
 	StorageMiB   int64  `json:"storage_mib" cbor:"8,keyasint" required:"false" doc:"size of the volume"`
@@ -30,7 +30,7 @@ type ResourceRequest struct {
 	GPUVendor    *string `json:"gpu_vendor,omitempty" cbor:"2,keyasint,omitempty"`
 	GPUType      *string `json:"gpu_type,omitempty" cbor:"3,keyasint,omitempty" flag:"gpu-type" zero:"any" doc:"accepted GPU types, such as A100 or A100,H100, or any"`
 	GPUMemoryMiB *int64  `json:"gpu_memory_mib,omitempty" cbor:"4,keyasint,omitempty" flag:"gpu-memory" unit:"MiB" doc:"minimum memory of each GPU"`
-	GPUShare     *int    `json:"gpu_fraction,omitempty" cbor:"5,keyasint,omitempty" flag:"gpu-fraction" unit:"percent" doc:"fraction of one GPU, such as 25%, on nodes that allow sharing"`
+	GPUFraction  *int    `json:"gpu_fraction,omitempty" cbor:"5,keyasint,omitempty" flag:"gpu-fraction" unit:"percent" doc:"fraction of one GPU, such as 25%, on nodes that allow sharing"`
 	CPUMilli     *int64  `json:"cpu_milli,omitempty" cbor:"6,keyasint,omitempty" flag:"cpus" unit:"cores" zero:"auto" doc:"number of CPU cores, such as 1.5; auto (0): the GPUs' part of the node, at least 1"`
 	MemoryMiB    *int64  `json:"memory_mib,omitempty" cbor:"7,keyasint,omitempty" flag:"memory" unit:"MiB" zero:"auto" doc:"memory, such as 512MiB; auto (0): the GPUs' part of the node, at least 2GiB"`
 	StorageMiB   *int64  `json:"storage_mib,omitempty" cbor:"8,keyasint,omitempty" flag:"storage" unit:"MiB" doc:"size of the volume, such as 10GiB"`
@@ -83,8 +83,8 @@ func (r *Resources) IsWithin(other *Resources) bool {
 // Validate checks the bounds of all resources.
 func (r *Resources) Validate() error {
 	switch {
-	case r.GPUShare < 0 || r.GPUShare > 1000:
-		return InvalidField("resources.gpu_fraction", "%s is outside 0.1 %% to 100 %%", words.Percent(int64(r.GPUShare)))
+	case r.GPUFraction < 0 || r.GPUFraction > 1000:
+		return InvalidField("resources.gpu_fraction", "%s is outside 0.1 %% to 100 %%", words.Percent(int64(r.GPUFraction)))
 	case r.IsShared() && r.GPUCount != 1:
 		return InvalidField("resources.gpu_fraction", "a fraction is of one GPU: ask for 1 GPU, not for %d", r.GPUCount)
 	}
@@ -108,12 +108,12 @@ func validateSelector(text string) error {
 }
 
 // IsShared reports whether the request is for a part of a device.
-func (r *Resources) IsShared() bool { return r.GPUShare > 0 && r.GPUShare < 1000 }
+func (r *Resources) IsShared() bool { return r.GPUFraction > 0 && r.GPUFraction < 1000 }
 
 // MilliPerGPU returns the requested share of each device in thousandths.
 func (r *Resources) MilliPerGPU() int {
 	if r.IsShared() {
-		return r.GPUShare
+		return r.GPUFraction
 	}
 	return 1000
 }

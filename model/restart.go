@@ -116,7 +116,7 @@ const MaxUncountedLosses = 3
 // again after the loss of its node, unless the request or the template has a restart mode.
 func (t *Template) PoliciesOfNew(r *CreateInstanceRequest) Policies {
 	p := t.PoliciesFor(&r.PolicyRequest)
-	if r.Members > 0 && r.FailoverAfter == nil && t.FailoverAfter == nil {
+	if r.Ranks > 0 && r.FailoverAfter == nil && t.FailoverAfter == nil {
 		p.FailoverAfter = GangFailoverAfter
 	}
 	if t.Kind == KindJob && p.FailoverAfter > 0 && p.RestartPolicy.Mode == "" {
@@ -131,10 +131,10 @@ func (i *Instance) HasFailover() bool { return i.Kind == KindJob && i.FailoverAf
 
 // IsLostJobRun reports whether a run of a job with a failover time has ended because its node had no contact to the
 // cluster. If the contact is back before the leader ends the run, the node itself reports the end of the lease. By
-// then, another member of the gang may have failed, so that the run was asked to stop.
+// then, another rank of the gang may have failed, so that the run was asked to stop.
 func (i *Instance) IsLostJobRun(run *Run) bool {
 	hasExpired := run.Phase == PhaseStopped && run.Reason == ReasonLeaseExpired &&
-		(run.StopReason == "" || run.StopReason == ReasonGangMemberEnded)
+		(run.StopReason == "" || run.StopReason == ReasonGangRankEnded)
 	return i.HasFailover() && (run.Phase == PhaseLost || hasExpired)
 }
 

@@ -22,7 +22,7 @@ type SSHKey struct {
 	PublicKey string    `json:"public_key" cbor:"3,keyasint" doc:"type and key, as in authorized_keys"`
 	CreatedAt time.Time `json:"created_at" cbor:"4,keyasint"`
 	// Bounds say until when, and from which addresses, the key is valid.
-	Bounds
+	Restrictions
 }
 
 // AuthorizedKeys are the SSH keys of a user in a workspace. The SSH server of an instance accepts

@@ -116,12 +116,12 @@ func TestValidateInstance(t *testing.T) {
 		"image":         {func(i *Instance) { i.Spec.Image = "" }, "template.image"},
 		"gpus":          {func(i *Instance) { i.Resources.GPUCount = -1 }, "resources.gpu_count"},
 		"many gpus":     {func(i *Instance) { i.Resources.GPUCount = MaxGPUCount + 1 }, "resources.gpu_count"},
-		"share":         {func(i *Instance) { i.Resources.GPUCount, i.Resources.GPUShare = 1, 500 }, ""},
-		"whole share":   {func(i *Instance) { i.Resources.GPUCount, i.Resources.GPUShare = 2, 1000 }, ""},
-		"large share":   {func(i *Instance) { i.Resources.GPUCount, i.Resources.GPUShare = 1, 1001 }, "resources.gpu_fraction"},
-		"less share":    {func(i *Instance) { i.Resources.GPUCount, i.Resources.GPUShare = 1, -1 }, "resources.gpu_fraction"},
-		"two shares":    {func(i *Instance) { i.Resources.GPUCount, i.Resources.GPUShare = 2, 500 }, "resources.gpu_fraction"},
-		"share of none": {func(i *Instance) { i.Resources.GPUShare = 500 }, "resources.gpu_fraction"},
+		"share":         {func(i *Instance) { i.Resources.GPUCount, i.Resources.GPUFraction = 1, 500 }, ""},
+		"whole share":   {func(i *Instance) { i.Resources.GPUCount, i.Resources.GPUFraction = 2, 1000 }, ""},
+		"large share":   {func(i *Instance) { i.Resources.GPUCount, i.Resources.GPUFraction = 1, 1001 }, "resources.gpu_fraction"},
+		"less share":    {func(i *Instance) { i.Resources.GPUCount, i.Resources.GPUFraction = 1, -1 }, "resources.gpu_fraction"},
+		"two shares":    {func(i *Instance) { i.Resources.GPUCount, i.Resources.GPUFraction = 2, 500 }, "resources.gpu_fraction"},
+		"share of none": {func(i *Instance) { i.Resources.GPUFraction = 500 }, "resources.gpu_fraction"},
 		"gpu memory":    {func(i *Instance) { i.Resources.GPUMemoryMiB = -1 }, "resources.gpu_memory_mib"},
 		"cpu":           {func(i *Instance) { i.Resources.CPUMilli = 9 }, "resources.cpu_milli"},
 		"much cpu":      {func(i *Instance) { i.Resources.CPUMilli = MaxCPUMilli + 1 }, "resources.cpu_milli"},
@@ -146,7 +146,7 @@ func TestValidateInstance(t *testing.T) {
 // TestResources checks the order of defaults: request, template, cluster. An explicit zero in
 // the request is kept.
 func TestResources(t *testing.T) {
-	template := Resources{GPUCount: 2, GPUType: "a100", GPUVendor: "NVIDIA", GPUMemoryMiB: 40000, GPUShare: 1000, CPUMilli: 4000, MemoryMiB: 8192, StorageMiB: 100}
+	template := Resources{GPUCount: 2, GPUType: "a100", GPUVendor: "NVIDIA", GPUMemoryMiB: 40000, GPUFraction: 1000, CPUMilli: 4000, MemoryMiB: 8192, StorageMiB: 100}
 	if diff := cmp.Diff(template, (&ResourceRequest{}).WithDefaults(template)); diff != "" {
 		t.Error(diff)
 	}
@@ -154,16 +154,16 @@ func TestResources(t *testing.T) {
 	if diff := cmp.Diff(cluster, (&ResourceRequest{}).WithDefaults(Resources{})); diff != "" {
 		t.Error(diff)
 	}
-	zero, share, kind, size := 0, 300, "", int64(0)
+	zero, fraction, kind, size := 0, 300, "", int64(0)
 	asked := ResourceRequest{GPUCount: &zero, GPUVendor: &kind, GPUType: &kind,
-		GPUMemoryMiB: &size, GPUShare: &share, CPUMilli: &size, MemoryMiB: &size, StorageMiB: &size}
+		GPUMemoryMiB: &size, GPUFraction: &fraction, CPUMilli: &size, MemoryMiB: &size, StorageMiB: &size}
 	got := asked.WithDefaults(template)
-	if diff := cmp.Diff(Resources{GPUShare: 300}, got); diff != "" {
+	if diff := cmp.Diff(Resources{GPUFraction: 300}, got); diff != "" {
 		t.Error(diff)
 	}
-	for share, want := range map[int]int{0: 1000, 1000: 1000, 1: 1, 999: 999} {
-		if r := (Resources{GPUShare: share}); r.MilliPerGPU() != want || r.IsShared() != (want < 1000) {
-			t.Errorf("a share of %d is %d milli, shared %v", share, r.MilliPerGPU(), r.IsShared())
+	for fraction, want := range map[int]int{0: 1000, 1000: 1000, 1: 1, 999: 999} {
+		if r := (Resources{GPUFraction: fraction}); r.MilliPerGPU() != want || r.IsShared() != (want < 1000) {
+			t.Errorf("a share of %d is %d milli, shared %v", fraction, r.MilliPerGPU(), r.IsShared())
 		}
 	}
 }
@@ -204,7 +204,7 @@ func TestLimitsOfValidation(t *testing.T) {
 		validate    func(n int64) error
 	}{
 		"range":     {-3, 7, func(n int64) error { return ValidateRange("n", n, -3, 7) }},
-		"share":     {0, 1000, func(n int64) error { return resources(func(r *Resources) { r.GPUShare = int(n) }) }},
+		"share":     {0, 1000, func(n int64) error { return resources(func(r *Resources) { r.GPUFraction = int(n) }) }},
 		"cores":     {10, MaxCPUMilli, func(n int64) error { return resources(func(r *Resources) { r.CPUMilli = n }) }},
 		"price":     {0, MaxRate, func(n int64) error { return (&Price{Resource: "cpu", Amount: n}).Validate() }},
 		"GPU type":  {1, MaxSlug, func(n int64) error { return (&Price{Resource: "gpu", GPUType: letters(n)}).Validate() }},

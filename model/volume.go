@@ -42,7 +42,7 @@ type Volume struct {
 	AwaitsMember bool `json:"-" cbor:"601,keyasint,omitempty"`
 
 	File             string           `json:"-" cbor:"20,keyasint,omitempty"` // name of the volume's file on its node after a move; absent: the id
-	Arrival          *Arrival         `json:"arrival,omitempty" cbor:"21,keyasint,omitempty" doc:"unfinished move or restore"`
+	Incoming         *Move            `json:"incoming,omitempty" cbor:"21,keyasint,omitempty" doc:"unfinished move or restore"`
 	MoveFailure      *TransferFailure `json:"move_failure,omitempty" cbor:"22,keyasint,omitempty"`
 	IdleSince        time.Time        `json:"-" cbor:"24,keyasint,omitzero"` // when the node has reported IdleMiB
 	ShowsBackup      string           `json:"shows_backup,omitempty" cbor:"25,keyasint,omitempty" doc:"id of the backup whose files this temporary volume has"`
@@ -62,7 +62,7 @@ type Volume struct {
 func (v *Volume) FileID() string { return cmp.Or(v.File, v.ID) }
 
 // IsMoving reports whether the volume is on its way from its node to another node.
-func (v *Volume) IsMoving() bool { return v.Arrival != nil && v.Arrival.Backup == "" }
+func (v *Volume) IsMoving() bool { return v.Incoming != nil && v.Incoming.Backup == "" }
 
 // PromisedMiB returns how much of the node's storage counts as used by the volume: the full size while a run may use
 // the volume, otherwise only the space that it occupies on the disk.

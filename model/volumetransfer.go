@@ -6,9 +6,9 @@ import (
 	"time"
 )
 
-// Arrival is the transfer of a volume to a node: a move from another node, or the restore of a backup.
-type Arrival struct {
-	// File identifies the arrival, and is the volume's FileID afterwards.
+// Move is the transfer of a volume to a node: a move from another node, or the restore of a backup.
+type Move struct {
+	// File identifies the move, and is the volume's FileID afterwards.
 	File    string    `json:"-" cbor:"1,keyasint"`
 	Node    string    `json:"node" cbor:"2,keyasint" doc:"id of the node that receives the volume"`
 	Backup  string    `json:"backup,omitempty" cbor:"3,keyasint,omitempty" doc:"id of the backup that is restored; absent: the volume moves"`
@@ -20,7 +20,7 @@ type Arrival struct {
 }
 
 // Percent returns the part of the data that has arrived.
-func (a *Arrival) Percent() int {
+func (a *Move) Percent() int {
 	return int(100 * min(max(a.ReceivedMiB, 0), a.DataMiB) / max(a.DataMiB, 1))
 }
 
@@ -57,13 +57,13 @@ func (f *TransferFailure) RetryAt() time.Time {
 
 // Reasons of runs.
 const (
-	ReasonVolumeArriving = "volume_arriving"    // the placed run waits for its volume
+	ReasonVolumeIncoming = "volume_incoming"    // the placed run waits for its volume
 	ReasonMoveFailed     = "volume_move_failed" // the run goes back into the queue
 	ReasonRestoreFailed  = "volume_restore_failed"
 	ReasonAbandoned      = "abandoned" // the owner doesn't wait for the unreachable node of the run any longer
 )
 
-// ReceiveOrder lets a node accept the file of an Arrival. The node deletes incomplete files without an order.
+// ReceiveOrder lets a node accept the file of a Move. The node deletes incomplete files without an order.
 type ReceiveOrder struct {
 	File  string      `json:"file"`
 	Label VolumeLabel `json:"label"` // the file has at most Label.SizeMiB
@@ -71,7 +71,7 @@ type ReceiveOrder struct {
 
 // SendOrder lets a server read a volume.
 type SendOrder struct {
-	ID   string `json:"id"` // Arrival.File or Backup.ID
+	ID   string `json:"id"` // Move.File or Backup.ID
 	File string `json:"file"`
 	// IsMove forbids all changes of the volume while the order exists, because they would be lost.
 	IsMove bool `json:"is_move,omitempty"`

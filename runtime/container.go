@@ -52,24 +52,24 @@ type Exit struct {
 	// PidsExceeded reports that the container has tried to start more processes or threads than
 	// Limits.Pids.
 	PidsExceeded bool
-	Disk         DiskShortage // measured when the runtime returns the Exit
+	Disk         DiskPressure // measured when the runtime returns the Exit
 	At           time.Time
 }
 
-// Shortages says which resources a container lacks or has lacked. The zero value means none, or unknown.
-type Shortages struct {
+// ResourcePressure says which resources a container lacks or has lacked. The zero value means none, or unknown.
+type ResourcePressure struct {
 	OOMKills         int64 // processes that the kernel has killed for lack of memory, since the start
 	RefusedProcesses int64 // processes and threads beyond Limits.Pids that the kernel hasn't started, since the start
-	Disk             DiskShortage
+	Disk             DiskPressure
 	IsShmFull        bool
 }
 
-// DiskShortage says why programs can't write to the disk of a container.
-type DiskShortage int
+// DiskPressure says why programs can't write to the disk of a container.
+type DiskPressure int
 
 // The shortages of a disk.
 const (
-	DiskHasSpace    DiskShortage = iota
+	DiskHasSpace    DiskPressure = iota
 	DiskFull                     // nearly no bytes are free
 	DiskOutOfInodes              // no further files can be created
 )

@@ -29,8 +29,8 @@ type Networks interface {
 	// only on loopback can be reached. The error is ErrNotFound if the attachment doesn't
 	// exist.
 	Dial(ctx context.Context, id string, port int) (net.Conn, error)
-	// PingGang pings the other members of a gang from the network namespace until all have answered or the timeout has
-	// passed, and returns the ranks that haven't answered, in order. A member answers as soon as its network is
+	// PingGang pings the other ranks of a gang from the network namespace until all have answered or the timeout has
+	// passed, and returns the ranks that haven't answered, in order. A rank answers as soon as its network is
 	// attached. The error is ErrNotFound if the attachment doesn't exist or has no gang.
 	PingGang(ctx context.Context, id string, timeout time.Duration) (unreachable []int, err error)
 	// Repair restores firewall rules that another program has removed (reloading a firewall
@@ -48,35 +48,35 @@ type NetworkSpec struct {
 	RoCEInterfaces []string
 }
 
-// GangSpec describes the private network of a group of containers, the members of a gang.
+// GangSpec describes the private network of a group of containers, the ranks of a gang.
 type GangSpec struct {
-	Rank    int          // index of this container in Members
-	Members []GangMember // including this container
+	Rank  int        // index of this container in Ranks
+	Ranks []GangRank // including this container
 }
 
-// Equal reports whether both specs describe the same member of the same gang, or are both nil.
+// Equal reports whether both specs describe the same rank of the same gang, or are both nil.
 func (g *GangSpec) Equal(other *GangSpec) bool {
 	if g == nil || other == nil {
 		return g == other
 	}
-	return g.Rank == other.Rank && slices.Equal(g.Members, other.Members)
+	return g.Rank == other.Rank && slices.Equal(g.Ranks, other.Ranks)
 }
 
-// GangSubnet returns the network of the members of a gang. All gangs have the same addresses, because gangs never
+// GangSubnet returns the network of the ranks of a gang. All gangs have the same addresses, because gangs never
 // exchange packets. RFC 2544 reserves the addresses for tests of network devices, so LANs don't use them.
 func GangSubnet() netip.Prefix { return netip.MustParsePrefix("198.18.0.0/25") }
 
-// MemberAddress returns the address of a member in the network of its gang.
-func MemberAddress(rank int) netip.Addr {
+// RankAddress returns the address of a rank in the network of its gang.
+func RankAddress(rank int) netip.Addr {
 	address := GangSubnet().Addr().As4()
 	address[3] = byte(rank + 1) // #nosec G115 -- Attach refuses ranks outside of the subnet
 	return netip.AddrFrom4(address)
 }
 
-// GangMember is a container in the network of a gang.
-type GangMember struct {
-	Name string     // for the hosts files of all members
-	Host netip.Addr // address of the member's host; members with the same address are on one host
+// GangRank is a container in the network of a gang.
+type GangRank struct {
+	Name string     // for the hosts files of all ranks
+	Host netip.Addr // address of the rank's host; ranks with the same address are on one host
 	VNI  uint32     // VXLAN network identifier, which no other container of the cluster has
 }
 

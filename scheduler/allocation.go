@@ -40,7 +40,7 @@ func latestEnd(view state.View, r *model.Run) time.Time {
 	}
 	end := r.LatestEnd()
 	if limit := timeLimit(&r.Spec); end.IsZero() && limit > 0 {
-		end = r.Times.Assigned.Add(timeToArrive(view, r) + limit)
+		end = r.Times.Assigned.Add(timeToMove(view, r) + limit)
 	}
 	if w := r.Warnings.Of(model.ReasonAnyBudget); w != nil {
 		end = earlierTime(end, w.EndsAt)

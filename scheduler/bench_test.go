@@ -58,7 +58,7 @@ type turnoverRun struct {
 func newTurnover(hosts, sizes int) *turnover {
 	c := &turnover{random: rand.New(rand.NewPCG(1, 1))}
 	for i := range sizes {
-		r := model.Resources{GPUCount: []int{1, 1, 2, 1, 4, 1, 8, 1}[i%8], GPUShare: []int{0, 0, 0, 500, 0, 0, 0, 250}[i%8]}
+		r := model.Resources{GPUCount: []int{1, 1, 2, 1, 4, 1, 8, 1}[i%8], GPUFraction: []int{0, 0, 0, 500, 0, 0, 0, 250}[i%8]}
 		r.CPUMilli = (4000 + int64(i/8)*370) * int64(r.GPUCount)
 		r.MemoryMiB = (32768 + int64(i/8)*1111) * int64(r.GPUCount)
 		c.asks = append(c.asks, r)

@@ -38,11 +38,11 @@ func (r *round) findBlockers(request *Request) []*allocation {
 	return nil
 }
 
-// findGangBlockers returns the runs that must end before all members of a gang fit.
-func (r *round) findGangBlockers(members []*model.Run) (all []*allocation) {
-	slots := r.connectedSlots(members, r.onlySoon(r.startWithoutPreemption))
+// findGangBlockers returns the runs that must end before all ranks of a gang fit.
+func (r *round) findGangBlockers(ranks []*model.Run) (all []*allocation) {
+	slots := r.connectedSlots(ranks, r.onlySoon(r.startWithoutPreemption))
 	if slots == nil {
-		slots = r.connectedSlots(members, r.startWithoutPreemption)
+		slots = r.connectedSlots(ranks, r.startWithoutPreemption)
 	}
 	for _, res := range r.placesForSlots(slots) {
 		all = append(all, res.earliest.blockers...)
@@ -73,7 +73,7 @@ const maxBlockedRequests = 16
 // blockersToTell returns the ids of the runs whose owners are told of a waiting run: interactive runs, and jobs that
 // belong to other users and won't end soon. Of equal waiting runs, only the first run in the queue gets such a list.
 func (r *round) blockersToTell(run *model.Run, request *Request, d *Decision) (ids []string) {
-	waitsForEnds := d.Reason != nil && slices.Contains(shortageWaits, d.Reason.Code) && len(d.Preparation.Preempt) == 0
+	waitsForEnds := d.Reason != nil && slices.Contains(shortfallWaits, d.Reason.Code) && len(d.Preparation.Preempt) == 0
 	if !waitsForEnds || len(r.blockedRequests) >= maxBlockedRequests {
 		return nil
 	}
@@ -92,5 +92,5 @@ func (r *round) blockersToTell(run *model.Run, request *Request, d *Decision) (i
 	return ids[:min(len(ids), state.MaxBlockers)]
 }
 
-// shortageWaits has the codes of runs that wait until other runs have ended.
-var shortageWaits = []Code{CodeWaitingForGPU, CodeWaitingForCPU, CodeWaitingForMemory, CodeWaitingForStorage}
+// shortfallWaits has the codes of runs that wait until other runs have ended.
+var shortfallWaits = []Code{CodeWaitingForGPU, CodeWaitingForCPU, CodeWaitingForMemory, CodeWaitingForStorage}

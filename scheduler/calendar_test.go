@@ -23,7 +23,7 @@ import (
 //	unreserve NAME
 //	member USER of=WORKSPACE
 //	keep NAME removes the lifetime of an instance
-//	sweep     does what is due, as the leader does
+//	tick      does what is due, as the leader does
 //	use NAME mib=100 reports the GPU memory of a run
 //	break GPU
 //	drain GPU length=2h
@@ -77,8 +77,8 @@ func (s *scene) calendarCommand(words []string, args map[string]string) string {
 	case "devices":
 		return s.describeDevices()
 	}
-	if due := s.View().NextSweepAt(); !due.IsZero() && !due.After(s.now) {
-		s.must(model.RoleSystem, "system", &state.Sweep{})
+	if due := s.View().NextTickAt(); !due.IsZero() && !due.After(s.now) {
+		s.must(model.RoleSystem, "system", &state.Tick{})
 	}
 	s.settle()
 	return cmp.Or(s.describeCalendarEvents(after)+s.describeChanges(), "nothing new")

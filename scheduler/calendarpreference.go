@@ -125,13 +125,13 @@ func (r *round) placeReservationHolders(waiting []*model.Run) {
 	}
 }
 
-// fitsOnOwnGPUs reports whether a run, with all members of its gang, fits now on the GPUs of its active reservations.
+// fitsOnOwnGPUs reports whether a run, with all ranks of its gang, fits now on the GPUs of its active reservations.
 func (r *round) fitsOnOwnGPUs(run *model.Run) bool {
-	members, hosts := r.view.StartsWith(run), []host(nil)
+	ranks, hosts := r.view.StartsWith(run), []host(nil)
 	for _, i := range r.calendar.hosts {
 		hosts = append(hosts, r.hosts[i].clone())
 	}
-	for _, request := range r.memberRequests(members) {
+	for _, request := range r.rankRequests(ranks) {
 		d := newDemand(&request)
 		h, chosen, sum := findPreferred(hosts, d)
 		if sum != preferOwnActive*preference(d.count) {

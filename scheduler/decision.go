@@ -20,7 +20,7 @@ type Decision struct {
 	// Preparation is what a node must do before the run fits there: stop other runs, or make a MIG slice. Zero: nothing.
 	Preparation state.Suggestion
 	Delay       time.Duration // expected time until the volumes of the run and its gang are at their places
-	IsForTurn   bool          // the run reclaims lent GPUs, but not for a guarantee
+	IsForTurn   bool          // the run reclaims borrowed GPUs, but not for a guarantee
 }
 
 // newSuggestion converts a decision into the form for the log entry.
@@ -37,7 +37,7 @@ func newSuggestion(d Decision) state.Suggestion {
 
 func newDecision(d *demand, on *host, chosen []int) Decision {
 	out := Decision{Run: d.request.Run, Node: on.node.ID}
-	if on.node.ID != d.request.Node || d.request.IsGangMember {
+	if on.node.ID != d.request.Node || d.request.IsGangRank {
 		out.Delay = d.request.delay
 	}
 	for _, i := range chosen {

@@ -22,7 +22,7 @@ type demand struct {
 	// slices get existing slices only.
 	acceptsNewSlice bool
 	isSizeFixed     bool      // the cores and the memory are the same on all hosts
-	isMultiGPU      bool      // the run has several GPUs, or is a member of a gang
+	isMultiGPU      bool      // the run has several GPUs, or is a rank of a gang
 	avoids          avoidance // hosts or GPUs that the current search skips, because runs have failed there
 	ignoresRule     bool      // only for explanations: the run may use all hosts, whatever Request.Nodes says
 }
@@ -34,7 +34,7 @@ func newDemand(request *Request) *demand {
 		d.count = max(1, d.count)
 	}
 	d.isSizeFixed = r.CPUMilli != 0 && r.MemoryMiB != 0
-	d.isMultiGPU = fit.IsMultiGPU(r, request.IsGangMember)
+	d.isMultiGPU = fit.IsMultiGPU(r, request.IsGangRank)
 	d.acceptsNewSlice = d.count == 1 && request.Gang == "" && gpu.NamesMIG(r.GPUType)
 	return d
 }

@@ -34,12 +34,12 @@ func TestExclusiveGPUIsNotShared(t *testing.T) {
 		held   int
 		fits   bool
 	}{{gpu.ReasonExclusiveProcess, 0, true}, {gpu.ReasonExclusiveProcess, 250, false}, {gpu.ReasonPCIeNarrow, 250, true}} {
-		n, share := newTestNode("a", t4, 1), gpus(1, "")
-		n.Devices[0].Notices, share.GPUShare = []gpu.Notice{{Reason: c.notice}}, 250
+		n, fraction := newTestNode("a", t4, 1), gpus(1, "")
+		n.Devices[0].Notices, fraction.GPUFraction = []gpu.Notice{{Reason: c.notice}}, 250
 		if c.held > 0 {
 			n.Devices[0].Holders = []gpu.Holder{{Run: "other", Milli: c.held}}
 		}
-		if got := newDemand(&Request{Resources: share}).fitsOn(&hostsOf(n)[0]); got != c.fits {
+		if got := newDemand(&Request{Resources: fraction}).fitsOn(&hostsOf(n)[0]); got != c.fits {
 			t.Errorf("%+v: fits %v", c, got)
 		}
 	}

@@ -43,11 +43,11 @@ func (c candidate) describeGPUs() string {
 		}
 		return fmt.Sprintf("all %d %s of %s are taken", c.matching, kind, h.node.Name)
 	}
-	gpuShare := ""
+	gpuFraction := ""
 	if !d.wantsWholeDevices() {
-		gpuShare = " with " + words.Percent(int64(d.milli))
+		gpuFraction = " with " + words.Percent(int64(d.milli))
 	}
-	text := fmt.Sprintf("%s has %d of %d %s%s free, and the run needs %d", h.node.Name, free, c.matching, kind, gpuShare, d.count)
+	text := fmt.Sprintf("%s has %d of %d %s%s free, and the run needs %d", h.node.Name, free, c.matching, kind, gpuFraction, d.count)
 	if reserved > 0 {
 		text += fmt.Sprintf(" (%d more would be free without reservations: berth admin reservation ls)", reserved)
 	}

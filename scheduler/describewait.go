@@ -34,8 +34,8 @@ func (p *Planner) DescribeWait(view state.View, run *model.Run, nameOf RunNamer)
 	}
 	var parts []string
 	c := d.candidateOn(h)
-	for _, f := range c.shortages() {
-		text := c.describeShortage(f)
+	for _, f := range c.shortfalls() {
+		text := c.describeShortfall(f)
 		if names := describeHolders(view, c.findHolders(view, f), f, nameOf); names != "" {
 			text += ": " + names
 		}
@@ -59,7 +59,7 @@ func (p *Planner) DescribeWait(view state.View, run *model.Run, nameOf RunNamer)
 }
 
 // resourceWaits has the codes of runs that wait for resources.
-var resourceWaits = append([]Code{CodeWaitingForTurn}, shortageWaits...)
+var resourceWaits = append([]Code{CodeWaitingForTurn}, shortfallWaits...)
 
 // waitCache has results that DescribeWait needs for many runs. They are valid for one version of the state.
 type waitCache struct {
@@ -86,7 +86,7 @@ func newWaitCache(view state.View) waitCache {
 // describeQueue says how many runs are before a run in the queue; empty: none, or the run isn't in the queue.
 func (c *waitCache) describeQueue(run *model.Run) string {
 	n, known := c.positions[run.ID]
-	n -= run.Rank // the members of a gang are neighbours in the queue
+	n -= run.Rank // the ranks of a gang are neighbours in the queue
 	switch {
 	case c.positions == nil:
 		return "many runs wait"
@@ -125,7 +125,7 @@ func findClosest(hosts []host, d *demand) int {
 		if !h.isBlockedByRunsOnly(d) {
 			continue
 		}
-		n, f := len(d.candidateOn(h).shortages()), d.freeResourcesOn(h)
+		n, f := len(d.candidateOn(h).shortfalls()), d.freeResourcesOn(h)
 		if cmp.Or(cmp.Compare(n, missing), free.compare(f)) < 0 {
 			closest, missing, free = i, n, f
 		}
@@ -133,8 +133,8 @@ func findClosest(hosts []host, d *demand) int {
 	return closest
 }
 
-// shortages returns the filters of the resources of which the host has too little free.
-func (c candidate) shortages() (short []*filter) {
+// shortfalls returns the filters of the resources of which the host has too little free.
+func (c candidate) shortfalls() (short []*filter) {
 	for _, f := range []*filter{gpuFilter, cpuFilter, memoryFilter, storageFilter} {
 		if !f.passes(c) {
 			short = append(short, f)
@@ -143,8 +143,8 @@ func (c candidate) shortages() (short []*filter) {
 	return short
 }
 
-// describeShortage says how much of a filter's resource is free on the host, and how much the run needs.
-func (c candidate) describeShortage(f *filter) string {
+// describeShortfall says how much of a filter's resource is free on the host, and how much the run needs.
+func (c candidate) describeShortfall(f *filter) string {
 	if f == gpuFilter {
 		return c.describeGPUs()
 	}

@@ -112,7 +112,7 @@ func (r *round) forecastOf(h *host) *releaseForecast {
 // It ignores faults and drains of GPUs, imported images and reservations.
 func (h *host) isBlockedByRunsOnly(d *demand) bool {
 	c := d.candidateOn(h)
-	return canEverFit(c) && schedulableFilter.passes(c) && sharedDirFilter.passes(c)
+	return canEverFit(c) && schedulableFilter.passes(c) && shareFilter.passes(c)
 }
 
 // startWithoutPreemption returns the earliest start after other runs have ended by themselves;
@@ -132,7 +132,7 @@ func (r *round) startWithoutPreemption(h *host, d *demand) *earliestStart {
 // fits.
 func (h *host) findEarliestStart(d *demand) *earliestStart {
 	later, hasPreempted := h.afterTests(), false
-	if d.fitsOn(&later) { // the run waits only for a test of a GPU, or for the other members of its gang
+	if d.fitsOn(&later) { // the run waits only for a test of a GPU, or for the other ranks of its gang
 		e := h.newEarliestStart(&later, d)
 		e.start = time.Unix(0, 0) // a known start, before all others
 		return e

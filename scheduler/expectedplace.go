@@ -15,10 +15,10 @@ import (
 // expectedPlace says where a simulation has started a run, and why not earlier.
 type expectedPlace struct {
 	model.Place
-	endsBy time.Time     // zero: unknown
-	delay  time.Duration // Request.delay
-	isLent bool          // other runs are stopped for the run
-	after  *endedRun     // the run whose end has allowed the start; nil: no run ended at that time
+	endsBy     time.Time     // zero: unknown
+	delay      time.Duration // Request.delay
+	isBorrowed bool          // other runs are stopped for the run
+	after      *endedRun     // the run whose end has allowed the start; nil: no run ended at that time
 }
 
 // endedRun is a run that has ended in a simulation.
@@ -29,7 +29,7 @@ type endedRun struct {
 
 // findPredecessor returns the run whose end lets another run start now on devices of a node. Of the runs that have just
 // ended, a run on the same devices is the best cause, and then a run on the same node. A run on another node can be the
-// cause too: its end has made room under a limit, or for another member of a gang.
+// cause too: its end has made room under a limit, or for another rank of a gang.
 func (s *simulation) findPredecessor(node string, devices []heldDevice) (best *endedRun) {
 	bestScore := -1
 	for i := range s.ended {
@@ -49,7 +49,7 @@ func (s *simulation) findPredecessor(node string, devices []heldDevice) (best *e
 // explainStart says why a run starts at its expected time, as in "when train ends on gpu-1".
 func (o *outlook) explainStart(run *model.Run) string {
 	view, place, at := o.present.view, o.future.places[run.ID], o.future.starts[run.ID]
-	if place.isLent {
+	if place.isBorrowed {
 		return "when other runs have made room on " + view.Node(place.Node).Name
 	}
 	for r := range state.Reservations(view) {

@@ -61,8 +61,8 @@ func (j jobs) play(t *testing.T) (r *replica, got result) {
 	}
 	l := newLoop(r)
 	for end := now.Add(24 * time.Hour); now.Before(end); now = now.Add(failureTime) {
-		if due := r.View().NextSweepAt(); !due.IsZero() && !due.After(now) {
-			r.apply(model.RoleSystem, "", &state.Sweep{})
+		if due := r.View().NextTickAt(); !due.IsZero() && !due.After(now) {
+			r.apply(model.RoleSystem, "", &state.Tick{})
 		}
 		if _, err := l.RunOnce(t.Context(), r.View(), now); err != nil {
 			t.Fatal(err)
@@ -223,7 +223,7 @@ func TestRetryGoesElsewhere(t *testing.T) {
 				}
 				return place
 			}
-			r.apply(model.RoleSystem, "", &state.Sweep{}) // moves the clock
+			r.apply(model.RoleSystem, "", &state.Tick{}) // moves the clock
 			if got := retry(); got != test.want {
 				t.Errorf("the retry: %s, want %s", got, test.want)
 			}
@@ -234,7 +234,7 @@ func TestRetryGoesElsewhere(t *testing.T) {
 				t.Errorf("the message lacks the command with the name of the instance: %s", message)
 			}
 			now = now.Add(model.MaxRestartDelay - model.MinRestartDelay - time.Second)
-			r.apply(model.RoleSystem, "", &state.Sweep{})
+			r.apply(model.RoleSystem, "", &state.Tick{})
 			if got := retry(); got != test.want {
 				t.Errorf("a second before the end of the wait: %s", got)
 			}
@@ -242,7 +242,7 @@ func TestRetryGoesElsewhere(t *testing.T) {
 				r.apply(model.RoleClusterAdmin, "root", &state.StartInstance{ID: "job"})
 			} else {
 				now = now.Add(time.Second)
-				r.apply(model.RoleSystem, "", &state.Sweep{})
+				r.apply(model.RoleSystem, "", &state.Tick{})
 			}
 			if got := retry(); got != "node-1 GPU-0" {
 				t.Errorf("after the wait: %s", got)
@@ -258,7 +258,7 @@ func (r *replica) fail(t *testing.T, instance string, others ...string) (next *m
 	for i, name := range append([]string{instance}, others...) {
 		run := r.View().Run(r.View().Instance(name).Run)
 		ended := model.RunReport{Run: run.ID, Epoch: run.Epoch, Phase: model.PhaseFailed, Reason: model.ReasonExited}
-		if i > 0 { // the cluster stops the other members of a gang
+		if i > 0 { // the cluster stops the other ranks of a gang
 			ended.Phase = model.PhaseStopped
 		}
 		report.Runs = append(report.Runs, ended)
@@ -271,15 +271,15 @@ func (r *replica) fail(t *testing.T, instance string, others ...string) (next *m
 	}
 	r.report(model.Report{Released: report.Released})
 	r.clock = func() time.Time { return time.Unix(100_000, 0) }
-	r.apply(model.RoleSystem, "", &state.Sweep{})
+	r.apply(model.RoleSystem, "", &state.Tick{})
 	runOnce(t, newLoop(r), r)
 	return r.View().Run(r.View().Instance(instance).Run)
 }
 
-// TestGangLeavesFailedGPU requires that no member of a gang gets the GPU on which another member has failed.
+// TestGangLeavesFailedGPU requires that no rank of a gang gets the GPU on which another rank has failed.
 func TestGangLeavesFailedGPU(t *testing.T) {
 	r := newReplica(t, 4)
-	res := r.apply(model.RoleClusterAdmin, "root", &state.CreateGang{Members: []state.GangMember{{ID: "i-0", Run: "r0"}, {ID: "i-1", Run: "r1"}},
+	res := r.apply(model.RoleClusterAdmin, "root", &state.CreateGang{Ranks: []state.GangRank{{ID: "i-0", Run: "r0"}, {ID: "i-1", Run: "r1"}},
 		Job: state.CreateInstance{Workspace: "ws", Name: "gang", Kind: model.KindJob,
 			Resources: resourcesWithGPUs(1), Spec: model.RunSpec{Image: "demo:latest"}, Start: true,
 			Policies: model.Policies{RestartPolicy: model.RestartPolicy{Mode: model.RestartOnFailure}}}})

@@ -208,7 +208,7 @@ func TestPriorityIsAboveFairShare(t *testing.T) {
 func TestPartsOfGPUsCountAsParts(t *testing.T) {
 	s := newTeam(t, 8, "anna", "ben", "cleo")
 	half, slice := job(1), job(1)
-	half.Resources.GPUShare, slice.Resources.GPUType = 500, "mig-3g.40gb"
+	half.Resources.GPUFraction, slice.Resources.GPUType = 500, "mig-3g.40gb"
 	s.enqueue("lab/anna", 2, job(1))
 	s.enqueue("lab/ben", 3, half)
 	s.enqueue("lab/cleo", 4, slice)
@@ -251,9 +251,9 @@ func TestCoresCountIfTheyAreTheLargerPart(t *testing.T) {
 	}
 }
 
-func TestAllMembersOfGangCount(t *testing.T) {
+func TestAllRanksOfGangCount(t *testing.T) {
 	s := newTeam(t, 8, "anna", "ben")
-	c := &state.CreateGang{Job: *job(1), Members: []state.GangMember{{ID: "g0", Run: "a0"}, {ID: "g1", Run: "a1"}, {ID: "g2", Run: "a2"}}}
+	c := &state.CreateGang{Job: *job(1), Ranks: []state.GangRank{{ID: "g0", Run: "a0"}, {ID: "g1", Run: "a1"}, {ID: "g2", Run: "a2"}}}
 	c.Job.Workspace, c.Job.Name = "lab", "gang"
 	s.must(model.RoleMember, "anna", c)
 	s.enqueue("lab/anna", 1, job(1))

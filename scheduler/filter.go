@@ -58,7 +58,7 @@ func (f *filter) capacityOf(c candidate) int64 {
 
 // filters has all filters. The order matters: the message that says why a run waits names only the first failed filter
 // of each host.
-var filters = []*filter{volumeFilter, ruleFilter, schedulableFilter, sharedDirFilter, kindFilter, gpuSharingFilter,
+var filters = []*filter{volumeFilter, ruleFilter, schedulableFilter, shareFilter, kindFilter, gpuSharingFilter,
 	multiGPUFilter, gpuFilter, cpuFilter, memoryFilter, storageFilter, fullFilter, imageFilter, calendarFilter}
 
 var volumeFilter = &filter{

@@ -48,8 +48,8 @@ func (l *lab) lifetime(d time.Duration) option {
 	return func(c *state.CreateInstance) { c.ToBeDeletedAt = l.now.Add(d) }
 }
 
-// start submits a job. With several members, name refers to the first member of the gang.
-func (l *lab) start(name string, members, gpus int, options ...option) {
+// start submits a job. With several ranks, name refers to the first rank of the gang.
+func (l *lab) start(name string, ranks, gpus int, options ...option) {
 	l.t.Helper()
 	c, user := job(gpus), ""
 	user, c.Name, _ = strings.Cut(name, "/")
@@ -58,12 +58,12 @@ func (l *lab) start(name string, members, gpus int, options ...option) {
 		apply(c)
 	}
 	gang := &state.CreateGang{Job: *c}
-	for rank := range members {
+	for rank := range ranks {
 		number := fmt.Sprintf("%06d", len(l.ids))
-		gang.Members = append(gang.Members, state.GangMember{ID: "i" + number, Run: "r" + number})
+		gang.Ranks = append(gang.Ranks, state.GangRank{ID: "i" + number, Run: "r" + number})
 		l.ids[name+strings.Repeat("+", rank)] = "i" + number
 	}
-	if c.ID, c.Run = gang.Members[0].ID, gang.Members[0].Run; members == 1 {
+	if c.ID, c.Run = gang.Ranks[0].ID, gang.Ranks[0].Run; ranks == 1 {
 		l.must(model.RoleClusterAdmin, user, c)
 	} else {
 		l.must(model.RoleClusterAdmin, user, gang)
@@ -210,15 +210,15 @@ func TestLoopEndsTheGap(t *testing.T) {
 // Whatever is in the way for ever, and whatever waits: a run with a time limit starts at once, and another run after
 // minutes. The owner in the way is told.
 func TestSiblingsOfTheFrozenLab(t *testing.T) {
-	share := func(milli int) option { return needs(func(r *model.Resources) { r.GPUShare = milli }) }
+	fraction := func(milli int) option { return needs(func(r *model.Resources) { r.GPUFraction = milli }) }
 	cores := func(n int64) option { return needs(func(r *model.Resources) { r.CPUMilli = 1000 * n }) }
 	memory := func(mib int64) option { return needs(func(r *model.Resources) { r.MemoryMiB = mib }) }
 	slice := func(name string) option { return needs(func(r *model.Resources) { r.GPUType = "mig-" + name }) }
 	for name, c := range map[string]struct {
-		freeze  func(l *lab)
-		small   option
-		members int
-		told    string
+		freeze func(l *lab)
+		small  option
+		ranks  int
+		told   string
 	}{
 		"a job without an end": {freeze: func(l *lab) { l.start("anna/nb", 1, 1); l.start("bob/big", 1, 8) }, told: "8 GPUs"},
 		"a gang waits": {freeze: func(l *lab) {
@@ -226,7 +226,7 @@ func TestSiblingsOfTheFrozenLab(t *testing.T) {
 			l.start("anna/nb", 1, 1, notebook)
 			l.start("bob/big", 2, 8)
 		}, told: "8 GPUs for each of 2 jobs"},
-		"a gang wants to pass": {freeze: func(l *lab) { l.start("anna/nb", 1, 1, notebook); l.start("bob/big", 1, 8) }, members: 2, told: "8 GPUs"},
+		"a gang wants to pass": {freeze: func(l *lab) { l.start("anna/nb", 1, 1, notebook); l.start("bob/big", 1, 8) }, ranks: 2, told: "8 GPUs"},
 		"cores": {freeze: func(l *lab) {
 			l.start("anna/nb", 1, 0, notebook, cores(8))
 			l.start("bob/big", 1, 8, cores(64))
@@ -237,9 +237,9 @@ func TestSiblingsOfTheFrozenLab(t *testing.T) {
 		}, told: "625 GiB of memory"},
 		"GPU fractions": {freeze: func(l *lab) {
 			l.node("n1", 8, func(f *model.NodeFacts) { f.Sharing = "time" })
-			l.start("anna/nb", 1, 1, notebook, share(250))
+			l.start("anna/nb", 1, 1, notebook, fraction(250))
 			l.start("bob/big", 1, 8)
-		}, small: share(250), told: "8 GPUs"},
+		}, small: fraction(250), told: "8 GPUs"},
 		"MIG slices": {freeze: func(l *lab) {
 			l.slicedNode("n1", 1)
 			l.start("anna/nb", 1, 1, notebook, slice("1g.10gb"))
@@ -262,13 +262,13 @@ func TestSiblingsOfTheFrozenLab(t *testing.T) {
 				l.node("n1", 8)
 			}
 			c.freeze(l)
-			small, members := []option{}, cmp.Or(c.members, 1)
+			small, ranks := []option{}, cmp.Or(c.ranks, 1)
 			if c.small != nil {
 				small = append(small, c.small)
 			}
-			l.start("carl/limited", members, 1, append(small, maxDuration(2*time.Hour))...)
+			l.start("carl/limited", ranks, 1, append(small, maxDuration(2*time.Hour))...)
 			l.expectRunning(true, "carl/limited")
-			l.start("dora/unlimited", members, 1, small...)
+			l.start("dora/unlimited", ranks, 1, small...)
 			l.expectRunning(false, "dora/unlimited")
 			l.pass(3 * time.Minute)
 			l.expectRunning(true, "dora/unlimited")
@@ -344,7 +344,7 @@ func TestLimitedRunIsInNobodysWay(t *testing.T) {
 	}
 }
 
-// A member submits huge jobs only to keep GPUs idle.
+// A rank submits huge jobs only to keep GPUs idle.
 func TestHugeJobsFreezeNothing(t *testing.T) {
 	t.Run("again and again, beside a notebook", func(t *testing.T) {
 		l := newLab(t, 1)
@@ -361,11 +361,11 @@ func TestHugeJobsFreezeNothing(t *testing.T) {
 			t.Errorf("anna was told %q", got)
 		}
 	})
-	for _, members := range []int{1, 2} {
-		t.Run(fmt.Sprint("beside an own job with a known end, members: ", members), func(t *testing.T) {
-			l := newLab(t, members)
+	for _, ranks := range []int{1, 2} {
+		t.Run(fmt.Sprint("beside an own job with a known end, members: ", ranks), func(t *testing.T) {
+			l := newLab(t, ranks)
 			l.start("mallory/cheap", 1, 1, maxDuration(24*time.Hour))
-			l.start("mallory/huge", members, 8)
+			l.start("mallory/huge", ranks, 8)
 			l.start("mallory/next", 1, 1)
 			l.start("carl/small", 1, 1)
 			l.expectRunning(true, "carl/small")
@@ -386,11 +386,11 @@ func TestHugeJobsFreezeNothing(t *testing.T) {
 // the length of the longest small job.
 func TestLargeJobAmongEndlessSmallJobs(t *testing.T) {
 	const longest = 3 * time.Hour
-	for _, c := range []struct{ hosts, members int }{{1, 1}, {3, 1}, {3, 2}, {3, 3}} {
+	for _, c := range []struct{ hosts, ranks int }{{1, 1}, {3, 1}, {3, 2}, {3, 3}} {
 		t.Run(fmt.Sprint(c), func(t *testing.T) {
 			l := newLab(t, c.hosts)
 			l.stream(longest, longest, never)
-			l.start("bob/big", c.members, 8)
+			l.start("bob/big", c.ranks, 8)
 			asked := l.now
 			idle := l.stream(3*longest+10*time.Minute, longest, func() bool { return l.isRunning("bob/big") })
 			l.expectRunning(true, "bob/big")
@@ -417,7 +417,7 @@ func TestGapHasAnEnd(t *testing.T) {
 }
 
 // The GPUs that get free together go to a first run, and the rest is reserved for the next run in the same round.
-func TestNoRunPassesInTheRoundOfAStart(t *testing.T) {
+func TestNoRunOvertakesInTheRoundOfAStart(t *testing.T) {
 	l := newLab(t, 1)
 	l.start("anna/all", 1, 8)
 	l.start("bob/first", 1, 2, maxDuration(time.Hour))
@@ -429,10 +429,10 @@ func TestNoRunPassesInTheRoundOfAStart(t *testing.T) {
 }
 
 // Small shares don't refill the only GPU for ever.
-func TestWholeGPUAmongShares(t *testing.T) {
+func TestWholeGPUAmongFractions(t *testing.T) {
 	l := newLab(t, 0)
 	l.node("n1", 1, func(f *model.NodeFacts) { f.Sharing = "time" })
-	quarter := needs(func(r *model.Resources) { r.GPUShare = 250 })
+	quarter := needs(func(r *model.Resources) { r.GPUFraction = 250 })
 	l.start("carl/first", 1, 1, quarter)
 	l.start("bob/whole", 1, 1)
 	l.start("dora/next", 1, 1, quarter)

@@ -9,13 +9,13 @@ import (
 	"berth/state"
 )
 
-// A gang is a group of runs, its members, that start together or not at all. A round (one pass over the queue) places the
-// members one after another on its copies of the hosts, and restores the hosts if a member doesn't fit. A gang that must
+// A gang is a group of runs, its ranks, that start together or not at all. A round (one pass over the queue) places the
+// ranks one after another on its copies of the hosts, and restores the hosts if a rank doesn't fit. A gang that must
 // wait can get reserved places: resources that are kept free for it.
 
-// placeMember returns the decision for a gang member. The first request of a gang places all
-// members, or none of them.
-func (r *round) placeMember(request *Request) Decision {
+// placeRank returns the decision for a gang rank. The first request of a gang places all
+// ranks, or none of them.
+func (r *round) placeRank(request *Request) Decision {
 	if _, known := r.gangDecisions[request.Run]; !known {
 		// Some reserved places block only the other runs of the same user. They apply while this gang is placed.
 		liftOwnPlaces := r.imposeOwnPlaces(request.User)
@@ -31,57 +31,57 @@ func (r *round) placeMember(request *Request) Decision {
 	return r.gangDecisions[request.Run]
 }
 
-// placeOrReserveGang places all members of a gang. If only some members fit, it tries to
+// placeOrReserveGang places all ranks of a gang. If only some ranks fit, it tries to
 // reserve places for the gang.
 func (r *round) placeOrReserveGang(request *Request) []Decision {
-	members := r.view.Gang(request.Gang)
-	decisions := make([]Decision, len(members))
-	failure := gangFailure{fitting: len(members)}
+	ranks := r.view.Gang(request.Gang)
+	decisions := make([]Decision, len(ranks))
+	failure := gangFailure{fitting: len(ranks)}
 	if !request.calendarInput.isConfined {
-		failure.reason = cmp.Or(r.checkGangLimits(members[0]), r.limitRooms.checkKept(request))
+		failure.reason = cmp.Or(r.checkGangLimits(ranks[0]), r.limitRooms.checkKept(request))
 	}
 	if failure.reason == nil {
-		failure = r.placeGang(members, decisions)
+		failure = r.placeGang(ranks, decisions)
 	}
 	// To reclaim is to stop runs whose GPUs are only lent.
-	reclaiming := r.reclaimForGang(members, failure)
+	reclaiming := r.reclaimForGang(ranks, failure)
 	switch {
 	case reclaiming != nil && !reclaiming[0].HasReservedPlace: // a limit prevents the start
 		return reclaiming
 	case reclaiming != nil:
 		decisions = reclaiming
 	case failure.reason != nil:
-		for i, m := range members {
+		for i, m := range ranks {
 			decisions[i] = Decision{Run: m.ID, Reason: failure.reason}
 		}
-		if failure.fitting == len(members) || failure.reason.Final() { // reserved places wouldn't help
+		if failure.fitting == len(ranks) || failure.reason.Final() { // reserved places wouldn't help
 			return decisions
 		}
-		isReserved := r.reserveGang(members, decisions, failure.fitting)
+		isReserved := r.reserveGang(ranks, decisions, failure.fitting)
 		if !isReserved {
 			return decisions
 		}
 	}
-	r.countPlaced(members[0].Workspace, members[0].User, &members[0].Resources, len(members))
+	r.countPlaced(ranks[0].Workspace, ranks[0].User, &ranks[0].Resources, len(ranks))
 	return decisions
 }
 
-// gangShape is the request of one member and the size of the gang.
+// gangShape is the request of one rank and the size of the gang.
 type gangShape struct {
-	member Request
-	size   int
+	rank Request
+	size int
 }
 
-// gangFailure says why a gang got no places, and how many members would fit. A nil reason means success.
+// gangFailure says why a gang got no places, and how many ranks would fit. A nil reason means success.
 type gangFailure struct {
 	reason  *Reason
 	fitting int // the size of the gang if room isn't the problem, but for example a limit
 }
 
-// checkGangLimits returns a reason if the gang of a member exceeds a limit only together with the runs that the round has
+// checkGangLimits returns a reason if the gang of a rank exceeds a limit only together with the runs that the round has
 // placed. If the gang exceeds a limit without these runs, the result is nil: checkGangAdmission then names the limit.
 func (r *round) checkGangLimits(m *model.Run) *Reason {
-	others := map[state.RunScope]state.RunTotals{} // the other members
+	others := map[state.RunScope]state.RunTotals{} // the other ranks
 	addTotals(others, m.Workspace, m.User, &m.Resources, m.Size-1)
 	if len(r.placed) == 0 || r.view.WouldExceedLimits(m.Workspace, m.User, &m.Resources, others) {
 		return nil
@@ -91,23 +91,23 @@ func (r *round) checkGangLimits(m *model.Run) *Reason {
 	return r.checkLimits(&Request{Workspace: m.Workspace, User: m.User, Resources: m.Resources})
 }
 
-// placeGang writes the host and devices of each member to decisions, or returns why the members don't fit. It caches
+// placeGang writes the host and devices of each rank to decisions, or returns why the ranks don't fit. It caches
 // failures: during a round, hosts only fill up and limits don't change.
-func (r *round) placeGang(members []*model.Run, decisions []Decision) gangFailure {
-	if reason := r.checkVolumes(members); reason != nil {
-		return gangFailure{reason, len(members)}
+func (r *round) placeGang(ranks []*model.Run, decisions []Decision) gangFailure {
+	if reason := r.checkVolumes(ranks); reason != nil {
+		return gangFailure{reason, len(ranks)}
 	}
-	withOwner, shape := r.gangShapes(members)
+	withOwner, shape := r.gangShapes(ranks)
 	for _, s := range []gangShape{withOwner, shape} {
 		if failure, ok := r.gangFailures[s]; ok {
 			return failure
 		}
 	}
-	failure := r.placeConnected(members, decisions)
-	if failure.fitting < len(members) && shape.member.TimeLimit > 0 {
+	failure := r.placeConnected(ranks, decisions)
+	if failure.fitting < len(ranks) && shape.rank.TimeLimit > 0 {
 		// A gang with a time limit may use places that are reserved for other runs. Try again with these places.
-		if lifted := r.liftForBackfill(&r.memberRequests(members)[0]); lifted != nil {
-			failure = r.placeConnected(members, decisions)
+		if lifted := r.liftForBackfill(&r.rankRequests(ranks)[0]); lifted != nil {
+			failure = r.placeConnected(ranks, decisions)
 			r.impose(lifted...)
 			for i := range decisions {
 				decisions[i].IsBackfill = failure.reason == nil
@@ -116,9 +116,9 @@ func (r *round) placeGang(members []*model.Run, decisions []Decision) gangFailur
 	}
 	switch {
 	case failure.reason == nil:
-	case failure.fitting == len(members):
+	case failure.fitting == len(ranks):
 		r.gangFailures[withOwner] = failure
-	case !slices.ContainsFunc(members, r.hasFiles): // the members are equal
+	case !slices.ContainsFunc(ranks, r.hasFiles): // the ranks are equal
 		r.gangFailures[shape] = failure
 	}
 	return failure
@@ -126,34 +126,34 @@ func (r *round) placeGang(members []*model.Run, decisions []Decision) gangFailur
 
 // gangShapes returns two keys for round.gangFailures. withOwner includes workspace and user, and is the key for
 // exceeded limits. shape includes neither, and is the key for gangs that don't fit.
-func (r *round) gangShapes(members []*model.Run) (withOwner, shape gangShape) {
-	first := requestAt(r.view, members[0], r.now)
-	shape = gangShape{r.refusalKey(&first), len(members)}
+func (r *round) gangShapes(ranks []*model.Run) (withOwner, shape gangShape) {
+	first := requestAt(r.view, ranks[0], r.now)
+	shape = gangShape{r.refusalKey(&first), len(ranks)}
 	withOwner = shape
-	withOwner.member.Workspace, withOwner.member.User = first.Workspace, first.User
+	withOwner.rank.Workspace, withOwner.rank.User = first.Workspace, first.User
 	return withOwner, shape
 }
 
-// placeMembers writes the places of all members to decisions. If a member doesn't fit, or the
-// gang exceeds a limit, placeMembers undoes all changes of hosts and returns the reason.
-func (r *round) placeMembers(members []*model.Run, decisions []Decision) (failure gangFailure) {
+// placeRanks writes the places of all ranks to decisions. If a rank doesn't fit, or the
+// gang exceeds a limit, placeRanks undoes all changes of hosts and returns the reason.
+func (r *round) placeRanks(ranks []*model.Run, decisions []Decision) (failure gangFailure) {
 	var saved []savedHost
-	requests := r.memberRequests(members)
+	requests := r.rankRequests(ranks)
 	order := placementOrder(requests)
 	for len(order) > 0 {
 		i := order[0]
 		order = order[1:]
 		d := newDemand(&requests[i])
 		h, chosen := findBest(r.hosts, r.scores, d)
-		// The node with the member's volume has no room. In a restart, a member may leave its volume if another member
+		// The node with the rank's volume has no room. In a restart, a rank may leave its volume if another rank
 		// does.
-		if h == nil && requests[i].Node != "" && !requests[i].volume.hasFreeHost && state.MayFollowGang(r.view, members[i]) {
+		if h == nil && requests[i].Node != "" && !requests[i].volume.hasFreeHost && state.MayFollowGang(r.view, ranks[i]) {
 			requests[i] = requests[i].withFailover()
-			order = append(order, i) // try the member again, on all hosts
+			order = append(order, i) // try the rank again, on all hosts
 			continue
 		}
 		if h == nil {
-			failure.reason = r.refuse(&requests[i], r.explainGang(d, failure.fitting, len(members))).Reason
+			failure.reason = r.refuse(&requests[i], r.explainGang(d, failure.fitting, len(ranks))).Reason
 			break
 		}
 		decisions[i] = newDecision(d, h, chosen)
@@ -177,7 +177,7 @@ func (r *round) placeMembers(members []*model.Run, decisions []Decision) (failur
 	return failure
 }
 
-// savedHost is the state of a host and its reserved place before a gang member was placed there, for a rollback.
+// savedHost is the state of a host and its reserved place before a gang rank was placed there, for a rollback.
 type savedHost struct {
 	host          host
 	reservedPlace *reservedPlace // nil: the host had none
@@ -193,9 +193,9 @@ func (r *round) saveHost(h *host) savedHost {
 	return saved
 }
 
-// checkVolumes returns why a member can't use its volume now; nil: all members can.
-func (r *round) checkVolumes(members []*model.Run) *Reason {
-	for _, m := range members {
+// checkVolumes returns why a rank can't use its volume now; nil: all ranks can.
+func (r *round) checkVolumes(ranks []*model.Run) *Reason {
+	for _, m := range ranks {
 		if reason, message := state.VolumeBlocker(r.view, m); reason != "" {
 			return &Reason{Code: Code(reason), Message: fmt.Sprintf("its gang starts as a whole, and rank %d can't start: %s", m.Rank, message)}
 		}
@@ -203,7 +203,7 @@ func (r *round) checkVolumes(members []*model.Run) *Reason {
 	return nil
 }
 
-// checkGangAdmission returns the limit that a gang would exceed with all its members; nil:
+// checkGangAdmission returns the limit that a gang would exceed with all its ranks; nil:
 // there is none. isLater is true for a reserved place or a simulated start, and false for a start now.
 func (r *round) checkGangAdmission(all []Decision, isLater bool) *Reason {
 	placements := make([]state.Placement, len(all))
@@ -216,7 +216,7 @@ func (r *round) checkGangAdmission(all []Decision, isLater bool) *Reason {
 	return nil
 }
 
-// explainGang says why only some members of a gang fit.
+// explainGang says why only some ranks of a gang fit.
 func (r *round) explainGang(d *demand, fitting, size int) *Reason {
 	possible := 0
 	for i := range r.hosts {

@@ -10,7 +10,7 @@ import (
 	"berth/state"
 )
 
-// gangs creates n gangs with three members in each of two workspaces.
+// gangs creates n gangs with three ranks in each of two workspaces.
 func (r *replica) gangs(n int) {
 	r.t.Helper()
 	for _, ws := range []string{"one", "two"} {
@@ -22,7 +22,7 @@ func (r *replica) gangs(n int) {
 			Resources: resourcesWithGPUs(1), Spec: model.RunSpec{Image: "demo:latest"}, Start: true}}
 		for rank := range 3 {
 			id := fmt.Sprintf("%03d-%d", i, rank)
-			c.Members = append(c.Members, state.GangMember{ID: "i-" + id, Run: id})
+			c.Ranks = append(c.Ranks, state.GangRank{ID: "i-" + id, Run: id})
 		}
 		if res := r.apply(model.RoleClusterAdmin, "root", c); res.Err != nil {
 			r.t.Fatal(res.Err)
@@ -77,7 +77,7 @@ func (s *scene) block(node string, peers []string) {
 	place, silent := &state.PlaceRuns{}, []int{}
 	for rank, on := range append([]string{node}, peers...) {
 		id := fmt.Sprintf("probe-%d-%d", s.View().Index(), rank)
-		gang.Members, silent = append(gang.Members, state.GangMember{ID: id, Run: id}), append(silent, rank)
+		gang.Ranks, silent = append(gang.Ranks, state.GangRank{ID: id, Run: id}), append(silent, rank)
 		place.Placements = append(place.Placements, state.Placement{Run: id, Suggestion: state.Suggestion{Node: on}})
 	}
 	s.admin(gang)
@@ -91,7 +91,7 @@ func (s *scene) block(node string, peers []string) {
 	}
 	report(model.RunReport{Phase: model.PhasePulling, Reason: model.ReasonWaitingForGang})
 	report(model.RunReport{Phase: model.PhaseStopped, Reason: model.ReasonGangUnreachable, UnreachableRanks: silent})
-	for _, m := range gang.Members {
+	for _, m := range gang.Ranks {
 		s.admin(&state.StopInstance{ID: m.ID})
 	}
 	s.describeChanges() // the transcript doesn't show this gang

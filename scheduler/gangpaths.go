@@ -5,7 +5,7 @@ import (
 	"berth/state/fit"
 )
 
-// The members of a gang talk to each other over the network. Two hosts are in conflict if they can't exchange these
+// The ranks of a gang talk to each other over the network. Two hosts are in conflict if they can't exchange these
 // packets, for example because one has no address. The searches for hosts don't know the network, so each search is
 // wrapped in searchConnected.
 
@@ -42,7 +42,7 @@ func (r *round) searchConnected(search gangSearch) (unsolved *fit.GangConflict) 
 // maxPathAttempts limits how often one search for the hosts of a gang is repeated because of conflicts between hosts.
 const maxPathAttempts = 32
 
-// gangSearch looks for the hosts of a gang's members. nodes has the ids of the nodes that must reach each other.
+// gangSearch looks for the hosts of a gang's ranks. nodes has the ids of the nodes that must reach each other.
 type gangSearch func() (nodes []string, isFound bool)
 
 func (r *round) findConflict(nodes []string) *fit.GangConflict {
@@ -73,28 +73,28 @@ func (r *round) withoutHost(avoided *fit.GangHost, try func() bool) bool {
 	return try()
 }
 
-// placeConnected is placeMembers on hosts with working network paths between all pairs.
-func (r *round) placeConnected(members []*model.Run, decisions []Decision) (failure gangFailure) {
+// placeConnected is placeRanks on hosts with working network paths between all pairs.
+func (r *round) placeConnected(ranks []*model.Run, decisions []Decision) (failure gangFailure) {
 	conflict := r.searchConnected(func() (nodes []string, isFound bool) {
-		failure = r.placeMembers(members, decisions)
+		failure = r.placeRanks(ranks, decisions)
 		if failure.reason != nil && failure.reason.Code == CodeGangUnreachable {
 			for i := range decisions {
 				nodes = append(nodes, decisions[i].Node)
 			}
 		}
-		return nodes, failure.fitting == len(members)
+		return nodes, failure.fitting == len(ranks)
 	})
 	if conflict != nil { // other hosts may become free, so places can be reserved
-		return gangFailure{&Reason{Code: CodeGangUnreachable, Message: conflict.Message}, len(members) - 1}
+		return gangFailure{&Reason{Code: CodeGangUnreachable, Message: conflict.Message}, len(ranks) - 1}
 	}
 	return failure
 }
 
-// connectedSlots is slotsForMembers (the earliest future places for all members) on hosts with working network paths
+// connectedSlots is slotsForRanks (the earliest future places for all ranks) on hosts with working network paths
 // between all pairs.
-func (r *round) connectedSlots(members []*model.Run, startOn func(*host, *demand) *earliestStart) (slots []gangSlot) {
+func (r *round) connectedSlots(ranks []*model.Run, startOn func(*host, *demand) *earliestStart) (slots []gangSlot) {
 	conflict := r.searchConnected(func() (nodes []string, isFound bool) {
-		slots = r.slotsForMembers(members, startOn)
+		slots = r.slotsForRanks(ranks, startOn)
 		for i := range slots {
 			nodes = append(nodes, r.hosts[slots[i].host].node.ID)
 		}
@@ -106,11 +106,11 @@ func (r *round) connectedSlots(members []*model.Run, startOn func(*host, *demand
 	return slots
 }
 
-// planConnectedReclaim is planReclaim (which runs to stop, to get lent GPUs back) on hosts with
+// planConnectedReclaim is planReclaim (which runs to stop, to get borrowed GPUs back) on hosts with
 // working network paths between all pairs.
-func (r *round) planConnectedReclaim(members []Request, c claim) (plans []*reclaimPlan) {
+func (r *round) planConnectedReclaim(ranks []Request, c claim) (plans []*reclaimPlan) {
 	conflict := r.searchConnected(func() (nodes []string, isFound bool) {
-		plans = r.planReclaim(members, c)
+		plans = r.planReclaim(ranks, c)
 		for _, p := range plans {
 			nodes = append(nodes, r.hosts[p.host].node.ID)
 		}

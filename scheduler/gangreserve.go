@@ -12,18 +12,18 @@ import (
 	"berth/state"
 )
 
-// The members of a gang start together. If only some members fit now, the round (one pass over the queue) keeps resources
-// free on several hosts until all fit. gangslots.go finds a slot (a host and an earliest start) for each member; the
+// The ranks of a gang start together. If only some ranks fit now, the round (one pass over the queue) keeps resources
+// free on several hosts until all fit. gangslots.go finds a slot (a host and an earliest start) for each rank; the
 // slots of one host become one reserved place.
 
-// reserveGang reserves resources for all members of a gang. fitting is the number of members that fit now. It returns false
+// reserveGang reserves resources for all ranks of a gang. fitting is the number of ranks that fit now. It returns false
 // if it reserves nothing. Only one gang has reserved places at a time. reserveGang updates the reasons in decisions: they
 // say how long the gang waits at most, or which limit it would exceed.
-func (r *round) reserveGang(members []*model.Run, decisions []Decision, fitting int) bool {
+func (r *round) reserveGang(ranks []*model.Run, decisions []Decision, fitting int) bool {
 	if r.gangsChecked >= maxGangsChecked || slices.ContainsFunc(r.reservedPlaces, func(res *reservedPlace) bool { return res.isGang }) {
 		return false
 	}
-	slots := r.findGangSlots(members)
+	slots := r.findGangSlots(ranks)
 	if slots == nil {
 		r.gangsChecked++
 		return false
@@ -33,22 +33,22 @@ func (r *round) reserveGang(members []*model.Run, decisions []Decision, fitting 
 	for i := range slots {
 		s := &slots[i]
 		expected[i] = s.expectedDecision(placeAt(reservedPlaces, s.host))
-		expected[i].Run = members[s.member].ID
+		expected[i].Run = ranks[s.rank].ID
 	}
 	if reason := r.checkGangAdmission(expected, true); reason != nil {
 		// Remember the refusal for equal gangs of the same user later in the queue.
-		withOwner, _ := r.gangShapes(members)
-		r.gangFailures[withOwner] = gangFailure{reason, len(members)}
+		withOwner, _ := r.gangShapes(ranks)
+		r.gangFailures[withOwner] = gangFailure{reason, len(ranks)}
 		for i := range decisions {
 			decisions[i].Reason = reason
 		}
 		return false
 	}
 	r.gangsChecked++
-	reason := r.explainGangPlaces(decisions[0].Reason.Code, reservedPlaces, len(members), fitting)
+	reason := r.explainGangPlaces(decisions[0].Reason.Code, reservedPlaces, len(ranks), fitting)
 	// If the user's own runs are in the way, the places are reserved only against the other runs of this user. goesFirst
 	// says whether the gang comes before the runs without a reserved place.
-	goesFirst := r.markOwnPlace(members[0].User, reservedPlaces...)
+	goesFirst := r.markOwnPlace(ranks[0].User, reservedPlaces...)
 	if cause := decisions[0].Reason; cause.Code == CodeGangUnreachable {
 		reason.Message, reason.Summary = reason.Message+"; "+cause.Message, reason.Summary+"; "+cause.Message
 	}
@@ -59,7 +59,7 @@ func (r *round) reserveGang(members []*model.Run, decisions []Decision, fitting 
 	for i := range slots {
 		s := &slots[i]
 		if res := placeAt(reservedPlaces, s.host); s.earliest == res.earliest && len(s.earliest.victims) > 0 { // only a host's last slot lists the runs to preempt
-			decisions[s.member].Preparation = state.Suggestion{Preempt: s.earliest.victims, Node: expected[i].Node, Devices: expected[i].Devices}
+			decisions[s.rank].Preparation = state.Suggestion{Preempt: s.earliest.victims, Node: expected[i].Node, Devices: expected[i].Devices}
 		}
 	}
 	return true
@@ -101,7 +101,7 @@ func (r *round) placesForSlots(slots []gangSlot) (reservedPlaces []*reservedPlac
 			start = s.earliest.start
 		}
 		if placeAt(reservedPlaces, s.host) != nil {
-			continue // the last slot of a host has the sum of all members there
+			continue // the last slot of a host has the sum of all ranks there
 		}
 		e := *s.earliest // a copy, because the host has the original in a cache
 		s.earliest = &e

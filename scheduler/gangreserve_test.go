@@ -29,8 +29,8 @@ func TestFailedGangKeepsReservations(t *testing.T) {
 	res := &reservedPlace{unreserved: r.hosts[0].clone(), earliest: &earliestStart{reserved: []int{0}}, milli: 1000, spare: r.hosts[0].free}
 	r.reservedPlaces = []*reservedPlace{res}
 	r.applyReservedPlace(res)
-	spare, member := res.spare, &model.Run{Resources: gpus(1, "")}
-	if failure := r.placeMembers([]*model.Run{member, member}, make([]Decision, 2)); failure.fitting != 1 {
+	spare, rank := res.spare, &model.Run{Resources: gpus(1, "")}
+	if failure := r.placeRanks([]*model.Run{rank, rank}, make([]Decision, 2)); failure.fitting != 1 {
 		t.Fatalf("%+v", failure)
 	}
 	if r.hosts[0].idleDevices != 1 || res.unreserved.idleDevices != 2 || res.spare != spare {

@@ -7,39 +7,39 @@ import (
 	"berth/model"
 )
 
-// Where and when could all members of a waiting gang start? For each host, the search computes the earliest start of
-// one member, of two members, and so on. Each result is a slot, and the gang takes the earliest slots.
+// Where and when could all ranks of a waiting gang start? For each host, the search computes the earliest start of
+// one rank, of two ranks, and so on. Each result is a slot, and the gang takes the earliest slots.
 
-// gangSlot is room for one more gang member on a host, in addition to the members in the earlier slots of this host.
+// gangSlot is room for one more gang rank on a host, in addition to the ranks in the earlier slots of this host.
 type gangSlot struct {
-	member        int // index among the gang's members
-	host          int
-	membersOnHost int            // including this slot's member
-	demand        *demand        // sum of all members on the host
-	earliest      *earliestStart // of demand
+	rank        int // index among the gang's ranks
+	host        int
+	ranksOnHost int            // including this slot's rank
+	demand      *demand        // sum of all ranks on the host
+	earliest    *earliestStart // of demand
 }
 
-// missing returns what the members on the host need and the host doesn't have free yet.
+// missing returns what the ranks on the host need and the host doesn't have free yet.
 func (s *gangSlot) missing() freeResources {
 	needs, free := s.earliest.needs, s.earliest.attained
 	return freeResources{int64(s.demand.count) - free.devices, needs.CPUMilli - free.cpu, needs.MemoryMiB - free.memory}
 }
 
-// expectedDecision returns the place of the slot's member: its part of the devices for all
-// members on the host.
+// expectedDecision returns the place of the slot's rank: its part of the devices for all
+// ranks on the host.
 func (s *gangSlot) expectedDecision(res *reservedPlace) Decision {
-	each := s.demand.count / s.membersOnHost
-	return newDecision(s.demand, &res.unreserved, res.earliest.expected[(s.membersOnHost-1)*each:s.membersOnHost*each])
+	each := s.demand.count / s.ranksOnHost
+	return newDecision(s.demand, &res.unreserved, res.earliest.expected[(s.ranksOnHost-1)*each:s.ranksOnHost*each])
 }
 
-// findGangSlots returns a slot for each member; nil: there aren't enough. Runs are preempted
-// only if all members can start at once then.
-func (r *round) findGangSlots(members []*model.Run) []gangSlot {
-	slots := r.connectedSlots(members, r.onlySoon(r.startWithoutPreemption))
+// findGangSlots returns a slot for each rank; nil: there aren't enough. Runs are preempted
+// only if all ranks can start at once then.
+func (r *round) findGangSlots(ranks []*model.Run) []gangSlot {
+	slots := r.connectedSlots(ranks, r.onlySoon(r.startWithoutPreemption))
 	if !r.hasPreemptibleRuns() || r.areFreeNow(slots) {
 		return slots
 	}
-	if preempting := r.connectedSlots(members, r.earliestStartOn); r.areFreeNow(preempting) {
+	if preempting := r.connectedSlots(ranks, r.earliestStartOn); r.areFreeNow(preempting) {
 		return preempting
 	}
 	return slots
@@ -61,7 +61,7 @@ func (r *round) areFreeNow(slots []gangSlot) bool {
 	return slots != nil && !slices.ContainsFunc(slots, func(s gangSlot) bool { return s.earliest.start.IsZero() || s.earliest.start.After(r.now) })
 }
 
-// slotsForRequests returns the earliest slots for the requests of all members; nil: there aren't enough.
+// slotsForRequests returns the earliest slots for the requests of all ranks; nil: there aren't enough.
 func (r *round) slotsForRequests(requests []Request, startOn func(*host, *demand) *earliestStart) (all []gangSlot) {
 	order := placementOrder(requests)
 	for len(order) > 0 {
@@ -69,15 +69,15 @@ func (r *round) slotsForRequests(requests []Request, startOn func(*host, *demand
 		for sameNode < len(order) && compareChoices(&requests[order[sameNode]], &requests[order[0]]) == 0 {
 			sameNode++
 		}
-		var sums []*demand // of the first member, the first two members, …
-		for i, member := range order[:sameNode] {
-			request := requests[member]
+		var sums []*demand // of the first rank, the first two ranks, …
+		for i, rank := range order[:sameNode] {
+			request := requests[rank]
 			if i > 0 {
 				request = sumRequests(sums[i-1].request, &request)
 			}
 			sums = append(sums, newDemand(&request))
 		}
-		// Skip the hosts on which earlier iterations have put members, because sums doesn't include those members.
+		// Skip the hosts on which earlier iterations have put ranks, because sums doesn't include those ranks.
 		hosts := slices.DeleteFunc(r.slotsByHost(sums, startOn), func(onHost []gangSlot) bool {
 			return slices.ContainsFunc(all, func(s gangSlot) bool { return s.host == onHost[0].host })
 		})
@@ -86,7 +86,7 @@ func (r *round) slotsForRequests(requests []Request, startOn func(*host, *demand
 			return nil
 		}
 		for i := range found {
-			found[i].member = order[i]
+			found[i].rank = order[i]
 		}
 		all, order = append(all, found...), order[sameNode:]
 	}
@@ -98,14 +98,14 @@ func sumRequests(a, b *Request) Request {
 	sum, x, y := *a, &a.Resources, &b.Resources
 	sum.Resources.GPUCount, sum.Resources.CPUMilli = x.GPUCount+y.GPUCount, x.CPUMilli+y.CPUMilli
 	sum.Resources.MemoryMiB, sum.Resources.StorageMiB = x.MemoryMiB+y.MemoryMiB, x.StorageMiB+y.StorageMiB
-	sum.addedMembers++
+	sum.addedRanks++
 	sum.volume.hasFreeHost = a.volume.hasFreeHost || b.volume.hasFreeHost
 	sum.ExistingVolumeMiB += b.ExistingVolumeMiB
 	return sum
 }
 
-// slotsByHost returns, for each host, the slots for one member, two members and so on. sums[n] is the total demand of
-// n+1 members; startOn returns the earliest start of a demand on a host.
+// slotsByHost returns, for each host, the slots for one rank, two ranks and so on. sums[n] is the total demand of
+// n+1 ranks; startOn returns the earliest start of a demand on a host.
 func (r *round) slotsByHost(sums []*demand, startOn func(*host, *demand) *earliestStart) (all [][]gangSlot) {
 	for i := range r.hosts {
 		h := &r.hosts[i]
@@ -122,7 +122,7 @@ func (r *round) slotsByHost(sums []*demand, startOn func(*host, *demand) *earlie
 			if e == nil {
 				break
 			}
-			onHost = append(onHost, gangSlot{host: i, membersOnHost: n + 1, demand: d, earliest: e})
+			onHost = append(onHost, gangSlot{host: i, ranksOnHost: n + 1, demand: d, earliest: e})
 		}
 		if onHost != nil {
 			all = append(all, onHost)

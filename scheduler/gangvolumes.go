@@ -9,10 +9,10 @@ import (
 	"berth/state"
 )
 
-// memberRequests returns the requests of a gang's members after decideMove. All members wait for the longest transfer.
-func (r *round) memberRequests(members []*model.Run) []Request {
-	requests, decided, delay := make([]Request, len(members)), make([]*Request, len(members)), time.Duration(0)
-	for i, m := range members {
+// rankRequests returns the requests of a gang's ranks after decideMove. All ranks wait for the longest transfer.
+func (r *round) rankRequests(ranks []*model.Run) []Request {
+	requests, decided, delay := make([]Request, len(ranks)), make([]*Request, len(ranks)), time.Duration(0)
+	for i, m := range ranks {
 		requests[i] = requestAt(r.view, m, r.now)
 		decided[i] = r.decideMove(&requests[i], decided[:i]...)
 		delay = max(delay, decided[i].delay)
@@ -24,7 +24,7 @@ func (r *round) memberRequests(members []*model.Run) []Request {
 	return requests
 }
 
-// placementOrder returns the indexes of a gang's members, sorted by compareChoices.
+// placementOrder returns the indexes of a gang's ranks, sorted by compareChoices.
 func placementOrder(requests []Request) []int {
 	order := make([]int, len(requests))
 	for i := range order {
@@ -34,7 +34,7 @@ func placementOrder(requests []Request) []int {
 	return order
 }
 
-// compareChoices puts the members first whose volumes allow fewer hosts, so that other members don't take these hosts.
+// compareChoices puts the ranks first whose volumes allow fewer hosts, so that other ranks don't take these hosts.
 func compareChoices(a, b *Request) int {
 	return cmp.Or(cmp.Compare(boolToInt(b.isBound()), boolToInt(a.isBound())),
 		cmp.Compare(boolToInt(b.volume.needsWorker), boolToInt(a.volume.needsWorker)), cmp.Compare(b.Node, a.Node))
@@ -46,16 +46,16 @@ func (r *round) hasFiles(run *model.Run) bool {
 	return inst != nil && (inst.Volume != "" || inst.FromBackup != "")
 }
 
-// slotsForMembers returns the earliest slots for all members, with or without moves of their volumes.
-func (r *round) slotsForMembers(members []*model.Run, startOn func(*host, *demand) *earliestStart) []gangSlot {
-	moving := r.memberRequests(members)
+// slotsForRanks returns the earliest slots for all ranks, with or without moves of their volumes.
+func (r *round) slotsForRanks(ranks []*model.Run, startOn func(*host, *demand) *earliestStart) []gangSlot {
+	moving := r.rankRequests(ranks)
 	staying, slowest := slices.Clone(moving), Request{}
 	for i, request := range moving {
 		staying[i] = request.boundToNode()
 		if request.volume.mayMove && request.maxHomeWait() > slowest.maxHomeWait() {
 			slowest = request
 		}
-		if !request.volume.hasFreeHost && state.MayFollowGang(r.view, members[i]) {
+		if !request.volume.hasFreeHost && state.MayFollowGang(r.view, ranks[i]) {
 			moving[i] = request.withFailover()
 		} else if request.volume.mayMove {
 			moving[i] = request.withoutNode()
@@ -71,7 +71,7 @@ func (r *round) slotsForMembers(members []*model.Run, startOn func(*host, *deman
 	return slots
 }
 
-// startOfAll returns when all members start in their slots, with the sums of the victims and of the free GPUs.
+// startOfAll returns when all ranks start in their slots, with the sums of the victims and of the free GPUs.
 func (r *round) startOfAll(slots []gangSlot) *earliestStart {
 	all := &earliestStart{}
 	for _, res := range r.placesForSlots(slices.Clone(slots)) {

@@ -17,9 +17,9 @@ func (d *demand) grant(part fit.GPUPart) *model.Resources {
 		return r
 	}
 	if d.lastGrant == nil || part != d.lastPart { // most hosts are equal
-		members, sum := 1+d.request.addedMembers, *r
-		each := part.Grant(model.Resources{GPUCount: r.GPUCount / members, GPUShare: r.GPUShare, GPUType: r.GPUType})
-		sum.CPUMilli, sum.MemoryMiB = cmp.Or(r.CPUMilli, int64(members)*each.CPUMilli), cmp.Or(r.MemoryMiB, int64(members)*each.MemoryMiB)
+		ranks, sum := 1+d.request.addedRanks, *r
+		each := part.Grant(model.Resources{GPUCount: r.GPUCount / ranks, GPUFraction: r.GPUFraction, GPUType: r.GPUType})
+		sum.CPUMilli, sum.MemoryMiB = cmp.Or(r.CPUMilli, int64(ranks)*each.CPUMilli), cmp.Or(r.MemoryMiB, int64(ranks)*each.MemoryMiB)
 		d.lastPart, d.lastGrant = part, &sum
 	}
 	return d.lastGrant

@@ -121,8 +121,8 @@ func (h *host) check(d *demand) fit.Problems {
 	if h.isExcluded {
 		n.Status |= fit.NodeCordoned
 	}
-	sharedDirs, _ := d.request.Shares.Check(h.node.Shares)
-	problems := n.Check(&fit.Run{Adds: d.addsTo(h), GPUMilli: d.milli}) | sharedDirs | d.request.Image.check(h.node) | h.calendar.check(d)
+	shares, _ := d.request.Shares.Check(h.node.Shares)
+	problems := n.Check(&fit.Run{Adds: d.addsTo(h), GPUMilli: d.milli}) | shares | d.request.Image.check(h.node) | h.calendar.check(d)
 	// The rule (Request.Nodes) says which nodes the run may use. It is ignored only to explain why a run waits.
 	if d.ignoresRule {
 		return problems &^ fit.RuleProblems

@@ -129,7 +129,7 @@ func chooseDevices(c candidate) []int {
 	if c.demand.wantsWholeDevices() {
 		return h.ChooseWhole(n)
 	}
-	return h.ChooseForGPUShare(n)
+	return h.ChooseForGPUFraction(n)
 }
 
 // holderOf returns the first run that holds a device, and the thousandths that all runs hold. Both results are zero for

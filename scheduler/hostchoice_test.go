@@ -126,7 +126,7 @@ func TestReasons(t *testing.T) {
 			CodeWaitingForNode, "d is not ready (containerd down)"},
 		{"kind on a busy node only", []NodeInfo{newTestNode("a", t4, 2), full("b", h100)}, Request{Resources: gpus(2, "h100")},
 			CodeWaitingForGPU, "a has no H100; b has only 1 free H100, and the run needs 2"},
-		{"share", []NodeInfo{withHolder(newTestNode("a", t4, 1), 600, 0)}, Request{Resources: model.Resources{GPUShare: 500}},
+		{"share", []NodeInfo{withHolder(newTestNode("a", t4, 1), 600, 0)}, Request{Resources: model.Resources{GPUFraction: 500}},
 			CodeWaitingForGPU, "a has no GPU with 50 % free"},
 		{"kind absent", []NodeInfo{newTestNode("a", a100, 8), newTestNode("b", t4, 2), newTestNode("c", t4, 2)}, Request{Resources: gpus(1, "h100")},
 			CodeKindAbsent, "no node has H100; the cluster has 8 × A100-SXM4-80GB on 1 node, 4 × T4 on 2 nodes"},
@@ -186,12 +186,12 @@ func TestReasons(t *testing.T) {
 			Request{Resources: model.Resources{StorageMiB: 1025}, Node: "a", ExistingVolumeMiB: 448}, CodeWaitingForStorage,
 			"a has only 1 GiB of storage free, and the run needs 1.001 GiB"},
 		{"no sharing", []NodeInfo{withChange(newTestNode("a", t4, 1), func(n *NodeInfo) { n.AllowsSharing = false }), newTestNode("b", a100, 1)},
-			Request{Resources: model.Resources{GPUCount: 1, GPUType: "t4", GPUShare: 500}}, CodeSharingOff,
+			Request{Resources: model.Resources{GPUCount: 1, GPUType: "t4", GPUFraction: 500}}, CodeSharingOff,
 			"no node with T4 allows sharing: ask for whole GPUs, or set [gpu] sharing on a node"},
 		{"no sharing here", []NodeInfo{withChange(newTestNode("a", t4, 1), func(n *NodeInfo) { n.AllowsSharing = false }), full("b", t4)},
-			Request{Resources: model.Resources{GPUCount: 4, GPUShare: 500}}, CodeWaitingForGPU,
+			Request{Resources: model.Resources{GPUCount: 4, GPUFraction: 500}}, CodeWaitingForGPU,
 			"a has only 1 GPU; b has only 1 GPU with 50 % free, and the run needs 4"},
-		{"sharing unknown while a node is silent", []NodeInfo{silent}, Request{Resources: model.Resources{GPUCount: 1, GPUShare: 500}},
+		{"sharing unknown while a node is silent", []NodeInfo{silent}, Request{Resources: model.Resources{GPUCount: 1, GPUFraction: 500}},
 			CodeWaitingForGPU, "s has reported no GPUs yet"},
 		{"unusable", []NodeInfo{withChange(newTestNode("a", t4, 2), func(n *NodeInfo) { n.Devices[0].Unusable = "left out by [gpu] exclude" })},
 			Request{Resources: gpus(2, "t4")}, CodeCountImpossible,
@@ -262,7 +262,7 @@ func TestUnfitDevicesAreNeverGiven(t *testing.T) {
 		if got := place([]NodeInfo{n}, gpus(1, ""))[0]; got.Node != "" {
 			t.Errorf("a %s device was given whole", name)
 		}
-		got := place([]NodeInfo{n}, model.Resources{GPUShare: 100})[0]
+		got := place([]NodeInfo{n}, model.Resources{GPUFraction: 100})[0]
 		if placed := got.Node != ""; placed != (name == "held") {
 			t.Errorf("a share of a %s device: placed %v", name, placed)
 		}
@@ -288,7 +288,7 @@ func TestSlicesAndTheirDevice(t *testing.T) {
 		{"slices stand for their device", sliced(), []model.Resources{gpus(2, any), gpus(1, any)}, []bool{true, false}},
 		{"device, then no slice", sliced(), []model.Resources{big, gpus(1, any)}, []bool{true, false}},
 		{"slice, then no device", sliced(), []model.Resources{gpus(1, any), big, gpus(1, any)}, []bool{true, false, true}},
-		{"part of a slice keeps the device", sliced(), []model.Resources{{GPUShare: 10, GPUType: any}, big}, []bool{true, false}},
+		{"part of a slice keeps the device", sliced(), []model.Resources{{GPUFraction: 10, GPUType: any}, big}, []bool{true, false}},
 		{"a held slice blocks", withHolder(sliced(), 1, 2), []model.Resources{big}, []bool{false}},
 		{"a held device blocks", withHolder(sliced(), 1, 0), []model.Resources{gpus(1, any)}, []bool{false}},
 		{"who doesn't name slices gets none", withHolder(sliced(), 1000, 0), []model.Resources{gpus(1, ""), gpus(1, "a100")}, []bool{false, false}},
@@ -342,7 +342,7 @@ func TestBestFit(t *testing.T) {
 		}
 	}
 	started := []NodeInfo{withHolder(newTestNode("a", t4, 2), 400, 1), withHolder(newTestNode("b", t4, 2), 1000, 0)}
-	got := place(started, model.Resources{GPUCount: 1, GPUShare: 500})[0]
+	got := place(started, model.Resources{GPUCount: 1, GPUFraction: 500})[0]
 	if len(got.Devices) != 1 || got.Devices[0] != (model.DeviceAllocation{UUID: started[0].Devices[1].UUID, Milli: 500}) {
 		t.Errorf("a share broke an idle device beside a started one: %+v", got)
 	}

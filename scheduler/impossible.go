@@ -56,11 +56,11 @@ func explainImpossible(hosts []host, d *demand, name string) *Reason {
 	for i := range hosts {
 		candidates[i] = d.candidateOn(&hosts[i])
 	}
-	for _, f := range []*filter{sharedDirFilter, kindFilter, gpuSharingFilter, cpuFilter, memoryFilter, storageFilter} {
+	for _, f := range []*filter{shareFilter, kindFilter, gpuSharingFilter, cpuFilter, memoryFilter, storageFilter} {
 		switch {
 		case slices.ContainsFunc(candidates, f.canEverPass):
 			candidates = slices.DeleteFunc(candidates, func(c candidate) bool { return !f.canEverPass(c) })
-		case f == sharedDirFilter:
+		case f == shareFilter:
 			return explainMissingDirs(hosts, d)
 		case f == gpuSharingFilter:
 			return &Reason{Code: CodeSharingOff, Message: fmt.Sprintf("no node with %s allows sharing: ask for whole GPUs, or set [gpu] sharing on a node",
@@ -144,7 +144,7 @@ func inventory(hosts []host, subject string) string {
 	return subject + " has " + strings.Join(parts, ", ")
 }
 
-// gangTooLarge says that only some members of a gang would fit on idle hosts; nil: all members would fit.
+// gangTooLarge says that only some ranks of a gang would fit on idle hosts; nil: all ranks would fit.
 func gangTooLarge(hosts []host, d *demand, size int) *Reason {
 	return explainOnAllowedHosts(hosts, d, func(hosts []host, d *demand, name string) *Reason {
 		possible := 0

@@ -26,14 +26,14 @@ func TestNumberOfPlacesInAMessage(t *testing.T) {
 			names = append(names, fmt.Sprint(i))
 		}
 		places["0"] = slices.Clone(names)
-		text := sharedDirsText(names, places)
+		text := sharesText(names, places)
 		if strings.Contains(text, "7 and ") != hasMore || strings.Contains(text, "berth share ls shows") != hasMore {
 			t.Errorf("%d: %s", n, text)
 		}
 	}
 }
 
-// A gang can never start if the idle nodes have room for one member too few.
+// A gang can never start if the idle nodes have room for one rank too few.
 func TestGangAtTheSizeOfTheCluster(t *testing.T) {
 	hosts := newHosts(clusterInfo{Nodes: []NodeInfo{newTestNode("a", t4, 2)}})
 	for _, c := range []struct {

@@ -46,7 +46,7 @@ func (r *round) keptPlaceOf(run *model.Run) *keptPlace {
 	return nil
 }
 
-// placeRestart decides about a restart and the other members of its gang. ok is false unless all have kept places. If the
+// placeRestart decides about a restart and the other ranks of its gang. ok is false unless all have kept places. If the
 // decision is to wait for another reason than ReasonWaitingForKeptPlace, the state gives the places up, and the next
 // round treats the runs like others.
 func (r *round) placeRestart(request *Request) (decision Decision, ok bool) {
@@ -57,15 +57,15 @@ func (r *round) placeRestart(request *Request) (decision Decision, ok bool) {
 	if ok {
 		return decision, true
 	}
-	members := r.view.StartsWith(r.runOf(request))
-	if slices.ContainsFunc(members, func(m *model.Run) bool { return r.keptPlaceOf(m) == nil }) {
+	ranks := r.view.StartsWith(r.runOf(request))
+	if slices.ContainsFunc(ranks, func(m *model.Run) bool { return r.keptPlaceOf(m) == nil }) {
 		return decision, false
 	}
-	for _, m := range members {
+	for _, m := range ranks {
 		d := r.fillKeptPlace(r.keptPlaceOf(m), newDemand(new(requestAt(r.view, m, r.now).boundToNode())))
 		r.restartDecisions[m.ID] = d
 		if d.Reason != nil {
-			for _, m := range members {
+			for _, m := range ranks {
 				r.restartDecisions[m.ID] = Decision{Run: m.ID, Reason: d.Reason}
 			}
 			break

@@ -17,12 +17,12 @@ import (
 // limitRooms has what a round knows about the room under GPU limits.
 type limitRooms struct {
 	*round
-	shortages map[shortageKey]*state.GPUShortage
-	kept      []keptRoom
-	tries     int
+	shortfalls map[shortfallKey]*state.GPUShortfall
+	kept       []keptRoom
+	tries      int
 }
 
-type shortageKey struct {
+type shortfallKey struct {
 	limitKey
 	gangSize int
 }
@@ -40,26 +40,26 @@ type keptRoom struct {
 // waitForRoom tries to keep room for a run that a shortage holds back: a GPU limit has some room, but too little for
 // this run. waitForRoom returns the limit that denies the run.
 //
-// The result is nil if the limit allows the single run, even if the whole gang exceeds the limit: placeMember finds the
+// The result is nil if the limit allows the single run, even if the whole gang exceeds the limit: placeRank finds the
 // reason of such a gang.
 func (r *limitRooms) waitForRoom(request *Request) *Reason {
 	if request.Resources.GPUCount == 0 || request.calendarInput.isConfined {
 		return nil
 	}
-	key := shortageKey{limitKey: limitKey{request.Workspace, request.User, request.Resources.GPUMilli()}}
+	key := shortfallKey{limitKey: limitKey{request.Workspace, request.User, request.Resources.GPUMilli()}}
 	if request.Gang != "" {
 		key.gangSize = r.runOf(request).Size
 	}
-	shortage, isKnown := r.shortages[key]
+	shortfall, isKnown := r.shortfalls[key]
 	if !isKnown {
 		run := r.runOf(request)
-		shortage = state.FindGPUShortage(r.view, run)
-		if shortage != nil {
-			r.keepRoom(run, request, shortage)
+		shortfall = state.FindGPUShortfall(r.view, run)
+		if shortfall != nil {
+			r.keepRoom(run, request, shortfall)
 		}
-		r.shortages[key] = shortage
+		r.shortfalls[key] = shortfall
 	}
-	if shortage == nil {
+	if shortfall == nil {
 		return nil
 	}
 	if denial := r.view.CheckAdmission(r.runOf(request), nil, r.now); denial != nil {
@@ -69,24 +69,24 @@ func (r *limitRooms) waitForRoom(request *Request) *Reason {
 }
 
 // keepRoom keeps the room under a limit for a run, if the run can be expected to start soon.
-func (r *limitRooms) keepRoom(run *model.Run, request *Request, shortage *state.GPUShortage) {
-	isKept := slices.ContainsFunc(r.kept, func(k keptRoom) bool { return k.workspace == shortage.Workspace })
+func (r *limitRooms) keepRoom(run *model.Run, request *Request, shortfall *state.GPUShortfall) {
+	isKept := slices.ContainsFunc(r.kept, func(k keptRoom) bool { return k.workspace == shortfall.Workspace })
 	if isKept || r.tries >= maxRoomTries {
 		return
 	}
 	r.tries++
-	if blockers := r.findLimitBlockers(request, shortage); blockers != nil && r.hasPlaceSoon(run) {
-		r.kept = append(r.kept, keptRoom{shortage.Workspace, run.Group, lastEnd(blockers)})
+	if blockers := r.findLimitBlockers(request, shortfall); blockers != nil && r.hasPlaceSoon(run) {
+		r.kept = append(r.kept, keptRoom{shortfall.Workspace, run.Group, lastEnd(blockers)})
 	}
 }
 
 // findLimitBlockers returns the runs whose end makes up for a shortage; nil: too few runs are expected to end soon.
 // The user's own runs don't count. Otherwise a user could keep the whole limit idle at the price of one small run.
-func (r *limitRooms) findLimitBlockers(request *Request, shortage *state.GPUShortage) []*allocation {
+func (r *limitRooms) findLimitBlockers(request *Request, shortfall *state.GPUShortfall) []*allocation {
 	var all []*allocation
 	for i := range r.hosts {
 		for _, a := range r.allocationsOn(&r.hosts[i]) {
-			isUnderLimit := a.run.Phase.IsActive() && a.run.Resources.GPUCount > 0 && (shortage.Workspace == "" || a.run.Workspace == shortage.Workspace)
+			isUnderLimit := a.run.Phase.IsActive() && a.run.Resources.GPUCount > 0 && (shortfall.Workspace == "" || a.run.Workspace == shortfall.Workspace)
 			if isUnderLimit && a.run.User != request.User && a.endsSoon(request, r.now) {
 				all = append(all, &a)
 			}
@@ -95,7 +95,7 @@ func (r *limitRooms) findLimitBlockers(request *Request, shortage *state.GPUShor
 	slices.SortStableFunc(all, func(a, b *allocation) int {
 		return cmp.Or(cmp.Compare(boolToInt(b.hasEnd()), boolToInt(a.hasEnd())), a.endsBy.Compare(b.endsBy))
 	})
-	missing := shortage.MissingMilli
+	missing := shortfall.MissingMilli
 	for i, a := range all {
 		missing -= a.run.Resources.GPUMilli()
 		if missing <= 0 {
@@ -108,11 +108,11 @@ func (r *limitRooms) findLimitBlockers(request *Request, shortage *state.GPUShor
 // hasPlaceSoon reports whether the hosts are expected to have a place for a run and its gang soon, at a price that the
 // budgets allow.
 func (r *limitRooms) hasPlaceSoon(run *model.Run) bool {
-	members := r.view.StartsWith(run)
-	if r.checkVolumes(members) != nil {
+	ranks := r.view.StartsWith(run)
+	if r.checkVolumes(ranks) != nil {
 		return false
 	}
-	slots := r.connectedSlots(members, r.onlySoon(r.startWithoutPreemption))
+	slots := r.connectedSlots(ranks, r.onlySoon(r.startWithoutPreemption))
 	if slots == nil {
 		return false
 	}

@@ -40,7 +40,7 @@ type Cluster interface {
 
 const (
 	// maxEntryPlacements is the number of runs in one log entry. Only a gang may exceed it,
-	// since all its members go into one entry.
+	// since all its ranks go into one entry.
 	maxEntryPlacements = 512
 	// maxRoundPlacements is the number of runs that one round places, in several entries.
 	// Reading a long queue takes longer than writing an entry. The next round places the rest.
@@ -102,7 +102,7 @@ func (l *Loop) RunOnce(ctx context.Context, view state.View, now time.Time) (pro
 	// large enough for all entries, so that Suggest never waits for the log
 	entries := make(chan []state.Placement, (len(waiting)+maxRoundReasons)/maxEntryPlacements+1)
 	var proposing errgroup.Group
-	proposing.Go(func() error { return l.proposeEntries(ctx, view.Money(now), entries) })
+	proposing.Go(func() error { return l.proposeEntries(ctx, view.Costs(now), entries) })
 	defer func() { // also after a panic of the planner
 		close(entries)
 		err = proposing.Wait()
@@ -175,11 +175,11 @@ func (b *entryBuilder) add(p state.Placement, gang string) {
 
 // proposeEntries proposes all entries in their order, and waits until they are applied. The
 // order matters where a limit leaves room for some of the runs only.
-func (l *Loop) proposeEntries(ctx context.Context, money state.Money, entries <-chan []state.Placement) (err error) {
+func (l *Loop) proposeEntries(ctx context.Context, costs state.Costs, entries <-chan []state.Placement) (err error) {
 	var pending []func() error
 	hasRenewed, hasBudget := false, func(p state.Placement) bool {
-		run := money.Run(p.Run) // an array may have a budget of its own
-		return p.Suggestion.Node != "" && (run.Array != "" || money.HasBudget(run.Workspace, run.User))
+		run := costs.Run(p.Run) // an array may have a budget of its own
+		return p.Suggestion.Node != "" && (run.Array != "" || costs.HasBudget(run.Workspace, run.User))
 	}
 	for entry := range entries {
 		l.Log.Debug("placing", "runs", len(entry))

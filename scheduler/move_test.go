@@ -23,12 +23,12 @@ func TestCanMove(t *testing.T) {
 		"another broken GPU":           {gpus: []int{2}, broken: 2},
 		"its volume can't move":        {gpus: []int{1, 1}, volume: "/home"},
 		"its volume follows":           {gpus: []int{1, 1}, volume: "/home", hasFiles: true, canMove: true},
-		"a gang whose volumes follow":  {gpus: []int{1, 2}, members: 2, volume: "/home", hasFiles: true, canMove: true},
-		"volumes, but too few GPUs":    {gpus: []int{1, 1}, members: 2, volume: "/home", hasFiles: true},
+		"a gang whose volumes follow":  {gpus: []int{1, 2}, ranks: 2, volume: "/home", hasFiles: true, canMove: true},
+		"volumes, but too few GPUs":    {gpus: []int{1, 1}, ranks: 2, volume: "/home", hasFiles: true},
 		"it fails over":                {gpus: []int{1, 1}, volume: "/home", failover: 30, canMove: true},
 		"a GPU beside its volume":      {gpus: []int{2, 0}, volume: "/home", canMove: true},
-		"a gang on the GPUs that work": {gpus: []int{2, 1}, members: 2, canMove: true},
-		"a gang with too few GPUs":     {gpus: []int{1, 1}, members: 2},
+		"a gang on the GPUs that work": {gpus: []int{2, 1}, ranks: 2, canMove: true},
+		"a gang with too few GPUs":     {gpus: []int{1, 1}, ranks: 2},
 	} {
 		t.Run(name, func(t *testing.T) {
 			s := c.start(t)
@@ -52,7 +52,7 @@ type moveCase struct {
 	isBusy   bool   // another run uses the first GPU of the second node
 	volume   string // path
 	hasFiles bool   // the node has created the volume
-	members  int    // size of the gang, whose members are on different nodes; 0: no gang
+	ranks    int    // size of the gang, whose ranks are on different nodes; 0: no gang
 	failover int    // seconds
 	canMove  bool
 }
@@ -79,14 +79,14 @@ func (c *moveCase) start(t *testing.T) *statetest.Store {
 		Kind: model.KindJob, Start: true, Policies: model.Policies{FailoverAfter: c.failover},
 		Spec: model.RunSpec{Image: "demo", VolumePath: c.volume}, Resources: model.Resources{GPUCount: 1, CPUMilli: 100, MemoryMiB: 100, StorageMiB: 100}}
 	place := &state.PlaceRuns{}
-	for i := range max(1, c.members) {
+	for i := range max(1, c.ranks) {
 		place.Placements = append(place.Placements, state.Placement{Run: fmt.Sprint("r", i),
 			Suggestion: state.Suggestion{Node: fmt.Sprint("n", i), Devices: []model.DeviceAllocation{{UUID: uuid(i, 0), Milli: 1000}}}})
 	}
-	if c.members == 0 {
+	if c.ranks == 0 {
 		s.MustPropose(t, &job, statetest.Admin("root"), at)
 	} else {
-		gang := &state.CreateGang{Job: job, Members: []state.GangMember{{ID: "i0", Run: "r0"}, {ID: "i1", Run: "r1"}}}
+		gang := &state.CreateGang{Job: job, Ranks: []state.GangRank{{ID: "i0", Run: "r0"}, {ID: "i1", Run: "r1"}}}
 		gang.Job.ID, gang.Job.Run = "", ""
 		s.MustPropose(t, gang, statetest.Admin("root"), at)
 	}

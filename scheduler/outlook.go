@@ -180,7 +180,7 @@ func (o *outlook) hiddenEntryOf(run *model.Run, position int) *model.QueueEntry 
 	o.simulateUntilStart(run, position)
 	view, place, needs := o.present.view, o.future.places[run.ID], &run.Resources
 	e := &model.QueueEntry{IsHidden: true, Position: position, Since: run.Since, StartsAt: o.future.starts[run.ID].UTC(), EndsAt: place.endsBy.UTC(),
-		Resources: model.Resources{GPUCount: needs.GPUCount, GPUShare: needs.GPUShare}, Node: place.Node, Devices: place.Devices}
+		Resources: model.Resources{GPUCount: needs.GPUCount, GPUFraction: needs.GPUFraction}, Node: place.Node, Devices: place.Devices}
 	if n := view.Node(place.Node); n != nil {
 		e.NodeName = n.Name
 	}
@@ -201,7 +201,7 @@ func (o *outlook) hiddenEntryOf(run *model.Run, position int) *model.QueueEntry 
 // explainUnknownStart says why a run still waits when all runs with a known end have ended.
 func (o *outlook) explainUnknownStart(run *model.Run) string {
 	w := o.future.waiting[slices.IndexFunc(o.future.waiting, func(w *waitingRun) bool { return w.run.ID == run.ID })]
-	if !slices.Contains(shortageWaits, w.reason.Code) {
+	if !slices.Contains(shortfallWaits, w.reason.Code) {
 		return cmp.Or(w.reason.Summary, w.reason.Message)
 	}
 	key := w.request.fitKey()
@@ -280,7 +280,7 @@ func (o *outlook) listBlockers(at int) (list []model.Blocker) {
 func describeNeeds(r *model.Resources) string {
 	switch {
 	case r.IsShared():
-		return words.GPUs(int64(r.GPUShare))
+		return words.GPUs(int64(r.GPUFraction))
 	case r.GPUCount > 0:
 		return words.Count(r.GPUCount, "GPU")
 	}

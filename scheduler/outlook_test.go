@@ -145,7 +145,7 @@ func TestNoPreemptionDuringATestOfGPUs(t *testing.T) {
 			}
 			l.settle()
 		}
-		setFreeGPUs(gpu.Unhealthy, gpu.ReasonVerifying)
+		setFreeGPUs(gpu.Unhealthy, gpu.ReasonChecking)
 		l.start("bob/next", 1, 4)
 		l.expectRunning(false, "bob/next")
 		if message := l.runOf("bob/next").Message; !strings.HasSuffix(message, "GPUs there are being tested") {
@@ -158,7 +158,7 @@ func TestNoPreemptionDuringATestOfGPUs(t *testing.T) {
 	}
 }
 
-func TestExpectedStartOnLentGPUs(t *testing.T) {
+func TestExpectedStartOnBorrowedGPUs(t *testing.T) {
 	l := newLab(t, 1)
 	l.workspace("other", 1000)
 	l.setLimit("lab", "guaranteed-gpus=4")

@@ -43,9 +43,9 @@ func (p *Planner) Suggest(view state.View, now time.Time, waiting []*model.Run) 
 		// node and GPUs, and users who have booked GPUs (a reservation) get these GPUs.
 		r.holdKeptPlaces()
 		r.placeReservationHolders(waiting)
-		placed, placedMembers, lowest := 0, map[string]int{}, model.MinPriority
+		placed, placedRanks, lowest := 0, map[string]int{}, model.MinPriority
 		for i, run := range waiting {
-			// Never stop between the members of a gang (Group).
+			// Never stop between the ranks of a gang (Group).
 			if (placed >= maxRoundPlacements || run.Priority < lowest) && (run.Group == "" || run.Group != waiting[i-1].Group) {
 				return
 			}
@@ -53,9 +53,9 @@ func (p *Planner) Suggest(view state.View, now time.Time, waiting []*model.Run) 
 			d := r.placeNext(&request)
 			if d.Node != "" {
 				placed++
-				// The next members of this array enter the queue only with the log entry. A lower priority would take their
+				// The next tasks of this array enter the queue only with the log entry. A lower priority would take their
 				// GPUs, and be preempted at once.
-				if placedMembers[run.Array]++; run.Array != "" && placedMembers[run.Array] == state.ArrayWindow {
+				if placedRanks[run.Array]++; run.Array != "" && placedRanks[run.Array] == state.ArrayWindow {
 					lowest = max(lowest, run.Priority)
 				}
 			}
@@ -110,9 +110,9 @@ func countRequests(view state.View) *score.Mix {
 // and nodes that take no new runs don't count. Nor do nodes that can't get the volume of a run, unless the run may restart
 // without its volume (failover).
 func (p *Planner) CanMove(view state.View, run *model.Run) bool {
-	members := view.StartsWith(run)
-	byRequest := map[Request]int{} // members of a gang differ only in their volumes
-	for _, m := range members {
+	ranks := view.StartsWith(run)
+	byRequest := map[Request]int{} // ranks of a gang differ only in their volumes
+	for _, m := range ranks {
 		request := RequestForRun(view, m)
 		anywhere := request.withoutNode()
 		anywhere.volume = volumeInput{}

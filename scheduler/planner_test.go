@@ -121,7 +121,7 @@ func TestLoopPlacesWhatWaits(t *testing.T) {
 	}
 }
 
-// A higher budget starts the waiting members at once, and fills more GPUs than the queue has members of one array.
+// A higher budget starts the waiting tasks at once, and fills more GPUs than the queue has tasks of one array.
 func TestLoopFollowsBudgetOfArray(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := newReplica(t, 24)

@@ -58,8 +58,8 @@ func addsNaively(n *NodeInfo, r *Request) int64 {
 }
 
 func countAndMilli(r *Request) (count, milli int) {
-	if share := r.Resources.GPUShare; share > 0 && share < 1000 {
-		return max(1, r.Resources.GPUCount), share
+	if fraction := r.Resources.GPUFraction; fraction > 0 && fraction < 1000 {
+		return max(1, r.Resources.GPUCount), fraction
 	}
 	return r.Resources.GPUCount, 1000
 }
@@ -148,7 +148,7 @@ func drawRequest(t *rapid.T, i, nodes int) Request {
 		GPUCount:     rapid.IntRange(0, 4).Draw(t, "count"),
 		GPUType:      rapid.SampledFrom([]string{"", "", "a100", "t4", "t4|a100", "h100", "t4|t4-mig|a100|a100-sxm4-80gb-mig", "a100-sxm4-80gb-mig"}).Draw(t, "type"),
 		GPUMemoryMiB: rapid.SampledFrom([]int64{0, 0, 40960}).Draw(t, "memory of the device"),
-		GPUShare:     rapid.SampledFrom([]int{0, 0, 1, 300, 700, 999, 1000}).Draw(t, "share"),
+		GPUFraction:  rapid.SampledFrom([]int{0, 0, 1, 300, 700, 999, 1000}).Draw(t, "share"),
 		CPUMilli:     1000 * rapid.Int64Range(0, 9).Draw(t, "cores"),
 		MemoryMiB:    rapid.SampledFrom([]int64{0, 3000, 8192, 9000}).Draw(t, "memory"),
 		StorageMiB:   rapid.SampledFrom([]int64{0, 3000, 8192}).Draw(t, "storage"),

@@ -41,8 +41,8 @@ const (
 	CodeWaitingForReservation = Code(model.ReasonWaitingForReservation)
 	// CodeWaitingForOtherPlace: the previous run has just failed on the free host or GPU.
 	CodeWaitingForOtherPlace = Code(model.ReasonWaitingForOtherPlace)
-	// CodeWaitingForLentGPUs: runs on lent GPUs are warned or stopped to make room for the run.
-	CodeWaitingForLentGPUs = Code(model.ReasonWaitingForLentGPUs)
+	// CodeWaitingForBorrowedGPUs: runs on borrowed GPUs are warned or stopped to make room for the run.
+	CodeWaitingForBorrowedGPUs = Code(model.ReasonWaitingForBorrowedGPUs)
 	// CodeGangUnreachable: the gang fits only on nodes that can't exchange its packets.
 	CodeGangUnreachable = Code(model.ReasonGangUnreachable)
 	// CodeWaitingForAcceptance: the run needs hardware of a worker that no cluster admin has accepted yet.

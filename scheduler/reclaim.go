@@ -8,9 +8,9 @@ import (
 )
 
 // GPUs are lent in two cases: a run uses them beyond the guarantee of its workspace, or has passed a waiting run that is
-// overdue (model/passing.go).
+// overdue (model/overtaking.go).
 //
-// A run with a claim to lent GPUs that fits nowhere reclaims them: the runs in its way, the victims, are warned and then
+// A run with a claim to borrowed GPUs that fits nowhere reclaims them: the runs in its way, the victims, are warned and then
 // stopped. Each round (one pass of the scheduler over the queue) chooses the victims again, and prefers the runs that are
 // warned already.
 
@@ -36,7 +36,7 @@ func (c claim) mayStop(run *model.Run) bool {
 	if !c.isForTurn() {
 		return run.IsReclaimableBy(c.workspace)
 	}
-	return run.YieldsTo(c.waiting) && (c.isLimited || run.HasPassed(c.waiting) || !run.IsOwnSweepOf(c.waiting))
+	return run.YieldsTo(c.waiting) && (c.isLimited || run.HasOvertaken(c.waiting) || !run.IsOwnSweepOf(c.waiting))
 }
 
 // only returns the claim with no other victims than some runs.
@@ -48,7 +48,7 @@ func (c claim) only(victims []*model.Run) claim {
 	return c
 }
 
-// reclaims has what a round knows about lent GPUs.
+// reclaims has what a round knows about borrowed GPUs.
 type reclaims struct {
 	left    map[string]int64   // by workspace: thousandths of GPUs that further runs may reclaim for the guarantee
 	victims map[string]bool    // ids of the runs that the round has chosen, with their gangs
@@ -60,20 +60,20 @@ func newReclaims() reclaims {
 	return reclaims{left: map[string]int64{}, victims: map[string]bool{}, failed: map[gangShape]bool{}}
 }
 
-// reclaim finds victims for a run, or for all members of a gang, and keeps their places free; nil: the runs have no claim,
-// or lent GPUs don't help.
-func (r *round) reclaim(members []Request) (decisions []Decision) {
-	if r.isWithinGuarantee(&members[0], len(members)) {
-		decisions = r.reclaimBy(members, claim{workspace: members[0].Workspace})
+// reclaim finds victims for a run, or for all ranks of a gang, and keeps their places free; nil: the runs have no claim,
+// or borrowed GPUs don't help.
+func (r *round) reclaim(ranks []Request) (decisions []Decision) {
+	if r.isWithinGuarantee(&ranks[0], len(ranks)) {
+		decisions = r.reclaimBy(ranks, claim{workspace: ranks[0].Workspace})
 	}
-	if decisions == nil && r.mayReclaimTurn(&members[0]) && !r.startsSoon(&members[0]) {
-		decisions = r.reclaimTurn(members, false)
+	if decisions == nil && r.mayReclaimTurn(&ranks[0]) && !r.startsSoon(&ranks[0]) {
+		decisions = r.reclaimTurn(ranks, false)
 	}
 	return decisions
 }
 
-func (r *round) reclaimTurn(members []Request, isLimited bool) []Decision {
-	return r.reclaimBy(members, claim{waiting: r.view.Run(members[0].Run), isLimited: isLimited})
+func (r *round) reclaimTurn(ranks []Request, isLimited bool) []Decision {
+	return r.reclaimBy(ranks, claim{waiting: r.view.Run(ranks[0].Run), isLimited: isLimited})
 }
 
 // minTurnTime is how long a run must be able to stay before a reservation stops it, so that other runs are stopped for its
@@ -92,14 +92,14 @@ func (r *round) startsSoon(request *Request) bool {
 	return !end.IsZero() && end.Sub(r.now) <= maxWaitWithoutReclaim
 }
 
-func (r *round) reclaimBy(members []Request, c claim) []Decision {
-	shape := reclaimShape(&members[0], len(members), c)
+func (r *round) reclaimBy(ranks []Request, c claim) []Decision {
+	shape := reclaimShape(&ranks[0], len(ranks), c)
 	if r.reclaims.count >= maxReclaims || r.reclaims.failed[shape] {
 		return nil
 	}
-	plans := r.planConnectedReclaim(members, c)
-	if plans != nil && c.isForTurn() && !members[0].calendarInput.isConfined {
-		plans = r.withLimitVictims(members, plans, c)
+	plans := r.planConnectedReclaim(ranks, c)
+	if plans != nil && c.isForTurn() && !ranks[0].calendarInput.isConfined {
+		plans = r.withLimitVictims(ranks, plans, c)
 	}
 	if plans == nil {
 		r.reclaims.failed[shape] = true
@@ -128,13 +128,13 @@ func (r *round) reclaimBy(members []Request, c claim) []Decision {
 }
 
 // reclaimForGang is reclaim for a gang that placeGang couldn't place.
-func (r *round) reclaimForGang(members []*model.Run, failure gangFailure) []Decision {
-	first := requestAt(r.view, members[0], r.now)
-	// If all members fit, the obstacle isn't a lack of GPUs but, for example, a limit.
-	if failure.fitting == len(members) || failure.reason.Final() || !r.mayReclaim(&first, len(members)) {
+func (r *round) reclaimForGang(ranks []*model.Run, failure gangFailure) []Decision {
+	first := requestAt(r.view, ranks[0], r.now)
+	// If all ranks fit, the obstacle isn't a lack of GPUs but, for example, a limit.
+	if failure.fitting == len(ranks) || failure.reason.Final() || !r.mayReclaim(&first, len(ranks)) {
 		return nil
 	}
-	return r.reclaim(r.memberRequests(members))
+	return r.reclaim(r.rankRequests(ranks))
 }
 
 // maxReclaims is how many runs or gangs reclaim GPUs at a time. Each run or gang needs a search on all hosts in each
@@ -153,12 +153,12 @@ func (r *round) guaranteeLeft(workspace string) int64 {
 // useGuarantee subtracts the GPUs of a run that starts or reclaims GPUs from the rest of its workspace's guarantee. It
 // skips a run for which an earlier round has reclaimed GPUs (IsGuaranteed).
 func (r *round) useGuarantee(request *Request, d *Decision) {
-	if !request.IsGuaranteed && !d.IsForTurn && (d.Reason == nil || d.Reason.Code == CodeWaitingForLentGPUs) {
+	if !request.IsGuaranteed && !d.IsForTurn && (d.Reason == nil || d.Reason.Code == CodeWaitingForBorrowedGPUs) {
 		r.reclaims.left[request.Workspace] = r.guaranteeLeft(request.Workspace) - request.Resources.GPUMilli()
 	}
 }
 
-// mayReclaim reports whether a run has a claim to lent GPUs. size is the number of equal runs that start together.
+// mayReclaim reports whether a run has a claim to borrowed GPUs. size is the number of equal runs that start together.
 func (r *round) mayReclaim(request *Request, size int) bool {
 	return r.reclaims.count < maxReclaims && (r.isWithinGuarantee(request, size) || r.mayReclaimTurn(request))
 }
@@ -179,10 +179,10 @@ func (r *round) mayReclaimTurn(request *Request) bool {
 // older claim to its turn, so later runs have no further victims.
 func reclaimShape(request *Request, size int, c claim) gangShape {
 	shape := gangShape{request.fitKey(), size}
-	shape.member.Workspace = request.Workspace
+	shape.rank.Workspace = request.Workspace
 	if c.isForTurn() {
-		shape.member.User, shape.member.Priority = request.User, request.Priority
-		shape.member.Run = string(c.waiting.Kind)
+		shape.rank.User, shape.rank.Priority = request.User, request.Priority
+		shape.rank.Run = string(c.waiting.Kind)
 	}
 	return shape
 }

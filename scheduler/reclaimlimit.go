@@ -21,14 +21,14 @@ func (r *round) reclaimUnderLimit(request *Request) (decision Decision, ok bool)
 	if run == nil || run.Guaranteed || !state.MayMakeRoom(r.view, run, true) {
 		return decision, false
 	}
-	members := r.view.StartsWith(run)
+	ranks := r.view.StartsWith(run)
 	if request.calendarInput.isConfined && r.fitsOnOwnGPUs(run) { // limits don't apply there
 		return decision, false
 	}
-	if !run.IsReclaiming() && !r.exceedsLimits(members, nil, nil) || !r.exceedsLimits(members, r.placed, nil) {
+	if !run.IsReclaiming() && !r.exceedsLimits(ranks, nil, nil) || !r.exceedsLimits(ranks, r.placed, nil) {
 		return decision, false
 	}
-	decisions := r.reclaimTurn(r.memberRequests(members), true)
+	decisions := r.reclaimTurn(r.rankRequests(ranks), true)
 	if decisions == nil {
 		return r.waitUnderLimit(request, run)
 	}
@@ -36,7 +36,7 @@ func (r *round) reclaimUnderLimit(request *Request) (decision Decision, ok bool)
 		r.gangDecisions[d.Run] = d
 	}
 	if decisions[0].HasReservedPlace {
-		r.countPlaced(run.Workspace, run.User, &run.Resources, len(members))
+		r.countPlaced(run.Workspace, run.User, &run.Resources, len(ranks))
 	}
 	return r.gangDecisions[run.ID], true
 }
@@ -59,30 +59,30 @@ func (r *round) waitUnderLimit(request *Request, run *model.Run) (decision Decis
 	return Decision{Run: run.ID, Reason: &Reason{Code: Code(denial.Code), Message: denial.Message}}, true
 }
 
-// exceedsLimits reports whether a run, or the members of a gang, would exceed a limit beside the active and the placed
+// exceedsLimits reports whether a run, or the ranks of a gang, would exceed a limit beside the active and the placed
 // runs, once some of the active runs have left.
-func (r *round) exceedsLimits(members []*model.Run, placed map[state.RunScope]state.RunTotals, leaving []*allocation) bool {
+func (r *round) exceedsLimits(ranks []*model.Run, placed map[state.RunScope]state.RunTotals, leaving []*allocation) bool {
 	totals := map[state.RunScope]state.RunTotals{}
 	maps.Copy(totals, placed)
-	for _, m := range members[1:] {
+	for _, m := range ranks[1:] {
 		addTotals(totals, m.Workspace, m.User, &m.Resources, 1)
 	}
 	for _, a := range leaving {
 		addTotals(totals, a.run.Workspace, a.run.User, &a.run.Resources, -1)
 	}
-	return r.view.WouldExceedLimits(members[0].Workspace, members[0].User, &members[0].Resources, totals)
+	return r.view.WouldExceedLimits(ranks[0].Workspace, ranks[0].User, &ranks[0].Resources, totals)
 }
 
 // withLimitVictims returns plans whose victims also make enough room under the limits; nil: there are none. The victims for
 // the limits may leave a place too, so that the runs on the first choice of hosts can stay.
-func (r *round) withLimitVictims(members []Request, plans []*reclaimPlan, c claim) []*reclaimPlan {
+func (r *round) withLimitVictims(ranks []Request, plans []*reclaimPlan, c claim) []*reclaimPlan {
 	planned := len(plans[0].victims)
 	if !r.addLimitVictims(plans, c) {
 		return nil
 	}
 	if added := plans[0].victims[planned:]; len(added) > 0 && len(victimsOf(plans)) > len(added) {
 		c = c.only(state.WithGangs(r.view, runsOf(added)))
-		if fewer := r.planConnectedReclaim(members, c); fewer != nil && r.addLimitVictims(fewer, c) {
+		if fewer := r.planConnectedReclaim(ranks, c); fewer != nil && r.addLimitVictims(fewer, c) {
 			return fewer
 		}
 	}
@@ -92,8 +92,8 @@ func (r *round) withLimitVictims(members []Request, plans []*reclaimPlan, c clai
 // addLimitVictims adds to the first plan the further victims without which the limits wouldn't allow the start, and
 // reports whether there are enough. A run in its own reservation is no victim, because it would start again at once.
 func (r *round) addLimitVictims(plans []*reclaimPlan, c claim) bool {
-	members, planned := r.view.StartsWith(c.waiting), victimsOf(plans)
-	if !r.exceedsLimits(members, r.placed, nil) {
+	ranks, planned := r.view.StartsWith(c.waiting), victimsOf(plans)
+	if !r.exceedsLimits(ranks, r.placed, nil) {
 		return true
 	}
 	var leaving, candidates []*allocation
@@ -109,7 +109,7 @@ func (r *round) addLimitVictims(plans []*reclaimPlan, c claim) bool {
 		}
 	}
 	isEnough := func(victims []*allocation) bool {
-		return !r.exceedsLimits(members, r.placed, append(withGangs(candidates, victims), leaving...))
+		return !r.exceedsLimits(ranks, r.placed, append(withGangs(candidates, victims), leaving...))
 	}
 	if !isEnough(candidates) {
 		return false

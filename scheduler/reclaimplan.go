@@ -9,8 +9,8 @@ import (
 	"berth/state"
 )
 
-// To reclaim lent GPUs, the cluster warns some runs, the victims, and then stops them. A plan chooses the host and the
-// victims with the least harm. A single run is planned like a gang with one member.
+// To reclaim borrowed GPUs, the cluster warns some runs, the victims, and then stops them. A plan chooses the host and the
+// victims with the least harm. A single run is planned like a gang with one rank.
 
 // reclaimPlan is the place of a run after the stop of victims.
 type reclaimPlan struct {
@@ -40,33 +40,33 @@ func (p *reclaimPlan) reason(node string, c claim) *Reason {
 	case c.isForTurn():
 		ground, who = "it has the next turn", "runs that have passed it"
 	}
-	return &Reason{Code: CodeWaitingForLentGPUs, Message: fmt.Sprintf(
+	return &Reason{Code: CodeWaitingForBorrowedGPUs, Message: fmt.Sprintf(
 		"%s, and %s on %s when the runs in its way have ended: %s %s a warning of %s, then their grace time",
 		ground, starts, node, who, get, words.Duration(model.ReclaimWarningTime))}
 }
 
-// planReclaim returns a plan for each member; nil: a member has none. The victims of a later member may leave room for
-// an earlier member too, so planReclaim then tries to do without the victims of each member.
-func (r *round) planReclaim(members []Request, c claim) []*reclaimPlan {
-	plans := r.planMembers(members, c)
+// planReclaim returns a plan for each rank; nil: a rank has none. The victims of a later rank may leave room for
+// an earlier rank too, so planReclaim then tries to do without the victims of each rank.
+func (r *round) planReclaim(ranks []Request, c claim) []*reclaimPlan {
+	plans := r.planRanks(ranks, c)
 	for i := 0; i < len(plans)-1; i++ {
 		// This plan warns no further run, so it is left as it is.
 		if plans[i].cost.unwarnedWork == 0 {
 			continue
 		}
 		others := victimsOf(slices.Concat(plans[:i], plans[i+1:]))
-		if fewer := r.planMembers(members, c.only(others)); fewer != nil {
+		if fewer := r.planRanks(ranks, c.only(others)); fewer != nil {
 			plans = fewer
 		}
 	}
 	return plans
 }
 
-// planMembers returns the cheapest plan for one member after another; nil: a member has none.
-func (r *round) planMembers(members []Request, c claim) (plans []*reclaimPlan) {
+// planRanks returns the cheapest plan for one rank after another; nil: a rank has none.
+func (r *round) planRanks(ranks []Request, c claim) (plans []*reclaimPlan) {
 	leaving := map[string]bool{}
-	for i := range members {
-		request, run := members[i], r.view.Run(members[i].Run)
+	for i := range ranks {
+		request, run := ranks[i], r.view.Run(ranks[i].Run)
 		isFirstSearch := run == nil || !run.IsReclaiming()
 		if isFirstSearch && c.isBound() {
 			request.calendarInput.unbrokenUntil = r.now.Add(minTurnTime)
@@ -108,23 +108,23 @@ func (r *round) isLeaving(a *allocation) bool {
 }
 
 // planOnHost returns the cheapest victims on a host; nil: there are none. leaving has the ids of the victims of earlier
-// members.
+// ranks.
 func (r *round) planOnHost(h *host, d *demand, c claim, leaving map[string]bool) *reclaimPlan {
-	var ending, lent []*allocation
+	var ending, borrowed []*allocation
 	for _, a := range r.allocationsOn(h) {
 		switch {
 		case r.isLeaving(&a) || leaving[a.run.ID]:
 			ending = append(ending, &a)
 		case c.mayStop(a.run) && !d.request.volume.hasFreeHost:
-			lent = append(lent, &a)
+			borrowed = append(borrowed, &a)
 		}
 	}
-	without := func(victims []*allocation) *host { return h.without(ending, withGangs(lent, victims)) }
+	without := func(victims []*allocation) *host { return h.without(ending, withGangs(borrowed, victims)) }
 	fits := func(victims []*allocation) bool { return d.fitsOn(without(victims)) }
-	if !fits(lent) {
+	if !fits(borrowed) {
 		return nil
 	}
-	victims := chooseVictims(r.now, lent, fits)
+	victims := chooseVictims(r.now, borrowed, fits)
 	if !c.isForTurn() && !h.node.GPUPart.MayReclaimFrom(&d.request.Resources, runsOf(victims)) {
 		return nil
 	}

@@ -23,7 +23,7 @@ type Request struct {
 	HasReservedPlace bool         // an earlier pass over the queue has reserved resources for the run
 	IsGuaranteed     bool         // for this run, an earlier pass has taken back guaranteed GPUs from other workspaces
 	Gang             string       // group id of the run's gang; empty: none
-	IsGangMember     bool         // Gang isn't empty; fitKey removes Gang, but keeps this field
+	IsGangRank       bool         // Gang isn't empty; fitKey removes Gang, but keeps this field
 	Nodes            fit.NodeRule // which nodes the run may use
 	Shares           fit.Shares   // shared directories that the run mounts
 	Image            importedImage
@@ -36,7 +36,7 @@ type Request struct {
 	calendarInput calendarInput
 	volume        volumeInput
 	delay         time.Duration // from the placement until the volumes of the run and its gang have arrived; set by decideMove
-	addedMembers  int           // number of further gang members whose resources sumRequests has added
+	addedRanks    int           // number of further gang ranks whose resources sumRequests has added
 }
 
 // RequestForRun returns the request of a run. The run may be missing in the state, but its
@@ -52,7 +52,7 @@ func requestAt(view state.View, run *model.Run, now time.Time) Request {
 		Run: run.ID, Workspace: run.Workspace, User: run.User, Priority: run.Priority, Resources: run.Resources,
 		HasReservedPlace: run.PlaceReserved, IsGuaranteed: run.Guaranteed, WaitsSince: run.Since,
 		Failed: view.FailedPlaces(run), HasRetry: hasRetry,
-		Gang: run.Group, IsGangMember: run.Group != "", calendarInput: calendarInputOf(view, run, now),
+		Gang: run.Group, IsGangRank: run.Group != "", calendarInput: calendarInputOf(view, run, now),
 	}.withSpec(view, &run.Spec, owner)
 	if inst == nil || inst.Volume == "" && inst.FromBackup == "" || run.Spec.VolumePath == "" || run.Resources.StorageMiB == 0 {
 		return r

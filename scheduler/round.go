@@ -42,7 +42,7 @@ type round struct {
 	gangsChecked    int                                // number of gangs for which the round tried to reserve places
 	keptOffPriority int                                // the highest priority of a run that only a reserved place keeps waiting
 	failedSearches  int                                // searches of all hosts that have reserved nothing
-	reclaims        reclaims                           // lent GPUs that waiting runs take back
+	reclaims        reclaims                           // borrowed GPUs that waiting runs take back
 	limitRooms      limitRooms                         // parts of GPU limits that are kept for large runs
 
 	// Caches of refusals. A refused request stays refused during a round, since hosts only fill up.
@@ -81,7 +81,7 @@ func newRound(view state.View, now time.Time, hosts []host, scores *score.Scorer
 		started:         map[string][]Decision{}, ownPlaces: map[string][]*reservedPlace{}, blockedRequests: map[Request]bool{},
 		unplaceable: map[Request]refusal{}, placed: map[state.RunScope]state.RunTotals{}, limitReasons: map[limitKey]*Reason{},
 		deniedRequests: map[denialKey]*Reason{}, gangDecisions: map[string]Decision{}, gangFailures: map[gangShape]gangFailure{}}
-	r.limitRooms = limitRooms{round: r, shortages: map[shortageKey]*state.GPUShortage{}}
+	r.limitRooms = limitRooms{round: r, shortfalls: map[shortfallKey]*state.GPUShortfall{}}
 	r.initCalendar()
 	return r
 }
@@ -120,7 +120,7 @@ func (r *round) placeWithinLimits(request *Request) Decision {
 		return Decision{Run: request.Run, Reason: reason}
 	}
 	if request.Gang != "" {
-		return r.placeMember(request)
+		return r.placeRank(request)
 	}
 	if reason := r.checkLimits(request); reason != nil {
 		return Decision{Run: request.Run, Reason: reason}
@@ -153,7 +153,7 @@ func (r *round) place(request *Request) Decision {
 		return decision
 	}
 	if request.Gang != "" {
-		return r.placeMember(request)
+		return r.placeRank(request)
 	}
 	request = r.decideOwnMove(request)
 	decision := r.findPlace(request)
@@ -162,7 +162,7 @@ func (r *round) place(request *Request) Decision {
 		return decision
 	}
 	// A run that waits for its turn would fit now, so no reservation is the cause.
-	if code := decision.Reason.Code; code != CodeWaitingForReservation && !slices.Contains(shortageWaits, code) {
+	if code := decision.Reason.Code; code != CodeWaitingForReservation && !slices.Contains(shortfallWaits, code) {
 		return decision
 	}
 	key := request.fitKey()
@@ -175,7 +175,7 @@ func (r *round) place(request *Request) Decision {
 	return decision
 }
 
-// findPlace tries, in this order: free resources, reserved resources (backfill), a new MIG slice, lent GPUs, and a new
+// findPlace tries, in this order: free resources, reserved resources (backfill), a new MIG slice, borrowed GPUs, and a new
 // reserved place. reclaim.go says which GPUs are lent.
 func (r *round) findPlace(request *Request) Decision {
 	if reason := r.limitRooms.checkKept(request); reason != nil {

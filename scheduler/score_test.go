@@ -22,7 +22,7 @@ func mixOfRequests(resources ...model.Resources) *score.Mix {
 }
 
 func TestPlacesAreKeptForOthers(t *testing.T) {
-	one, share := gpus(1, ""), model.Resources{GPUCount: 1, GPUShare: 600, CPUMilli: 1000}
+	one, fraction := gpus(1, ""), model.Resources{GPUCount: 1, GPUFraction: 600, CPUMilli: 1000}
 	heavy := model.Resources{GPUCount: 1, CPUMilli: 16000}
 	for _, test := range []struct {
 		name  string
@@ -38,7 +38,7 @@ func TestPlacesAreKeptForOthers(t *testing.T) {
 		{"the node that is free first", []NodeInfo{withHolder(newTestNode("a", a100, 8), 1000, 0),
 			withHolder(newTestNode("b", a100, 8), 1000, 0, 1, 2)}, mixOfRequests(one, gpus(8, "")), one, "b"},
 		{"the part of a GPU that a common share fits", []NodeInfo{withHolder(newTestNode("a", a100, 1), 400, 0), withHolder(newTestNode("b", a100, 1), 300, 0)},
-			mixOfRequests(share), model.Resources{GPUCount: 1, GPUShare: 100}, "b"},
+			mixOfRequests(fraction), model.Resources{GPUCount: 1, GPUFraction: 100}, "b"},
 		{"cores without which GPUs stay idle",
 			[]NodeInfo{newTestNode("a", a100, 4), withChange(newTestNode("b", a100, 4), func(n *NodeInfo) { n.Total.CPUMilli *= 2 })},
 			mixOfRequests(heavy), model.Resources{CPUMilli: 16000}, "b"},
@@ -58,7 +58,7 @@ func TestFleetRefusesAsPlaceDoes(t *testing.T) {
 		nodes = append(nodes, &n)
 	}
 	f := NewFleet(nodes)
-	asks := []model.Resources{gpus(1, ""), gpus(4, ""), {GPUCount: 1, GPUShare: 300, CPUMilli: 500}, gpus(1, "t4"), gpus(2, "")}
+	asks := []model.Resources{gpus(1, ""), gpus(4, ""), {GPUCount: 1, GPUFraction: 300, CPUMilli: 500}, gpus(1, "t4"), gpus(2, "")}
 	for i := range 30 {
 		r := Request{Run: fmt.Sprint(i), Resources: asks[i%len(asks)]}
 		var view clusterInfo

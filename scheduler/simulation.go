@@ -175,7 +175,7 @@ func (s *simulation) step() (next time.Time) {
 	}
 	s.last = r
 	s.work += len(s.waiting) + hostWork*len(s.hosts)*(1+len(r.unplaceable)+len(r.gangFailures))
-	// A waiting run reclaims lent GPUs by stopping the runs that have borrowed them.
+	// A waiting run reclaims borrowed GPUs by stopping the runs that have borrowed them.
 	hasReclaimed := s.end(func(a *allocation) bool { return r.reclaims.victims[a.run.ID] })
 	if hasReclaimed {
 		next = s.now
@@ -185,7 +185,7 @@ func (s *simulation) step() (next time.Time) {
 		switch d := &decisions[i]; {
 		case d.Node != "":
 			s.start(w, model.Place{Node: d.Node, Devices: d.Devices}, s.now, d.Delay)
-		case d.Reason.Code == CodeWaitingForLentGPUs && d.Expected != nil:
+		case d.Reason.Code == CodeWaitingForBorrowedGPUs && d.Expected != nil:
 			s.start(w, d.Expected.Place, laterTime(s.now, d.Expected.StartsBy), d.Delay)
 		case d.Reason.Code == CodeWaitingForSlice && d.HasReservedPlace:
 			s.startOnNewSlice(w, d.Preparation.Node)
@@ -267,7 +267,7 @@ func (s *simulation) start(w *waitingRun, place model.Place, at time.Time, delay
 	s.runs[index] = append(slices.Clip(s.runs[index]), a)
 	addTotals(s.totals, w.run.Workspace, w.run.User, &w.run.Resources, 1)
 	s.starts[w.run.ID] = at
-	s.places[w.run.ID] = expectedPlace{Place: place, endsBy: a.endsBy, delay: delay, isLent: at.After(s.now), after: s.findPredecessor(place.Node, a.devices)}
+	s.places[w.run.ID] = expectedPlace{Place: place, endsBy: a.endsBy, delay: delay, isBorrowed: at.After(s.now), after: s.findPredecessor(place.Node, a.devices)}
 }
 
 // startOnNewSlice starts a run for which the latest round makes a MIG slice. The simulation has no device for the

@@ -19,7 +19,7 @@ import (
 func TestLargeRunIsNotStarved(t *testing.T) {
 	const longest = 3 * time.Hour
 	for _, c := range []struct {
-		members int
+		ranks   int
 		streams []string
 	}{{1, []string{"red"}}, {1, []string{"blue", "green", "pink"}}, {2, []string{"red"}}, {2, []string{"blue", "green", "pink"}}} {
 		t.Run(fmt.Sprint(c), func(t *testing.T) {
@@ -51,8 +51,8 @@ func TestLargeRunIsNotStarved(t *testing.T) {
 					s.submit(fmt.Sprintf("%s/small-%d-%d", streams[i%len(streams)], minute, i), small)
 				}
 				if minute == 120 {
-					if c.members > 1 {
-						s.gang(large, c.members, job(8))
+					if c.ranks > 1 {
+						s.gang(large, c.ranks, job(8))
 						large += "-0"
 					} else {
 						s.submit(large, job(8))
@@ -143,8 +143,8 @@ func TestLaterRunsDontDelayReservations(t *testing.T) {
 		for i := range lasting {
 			lasting[i] = hours("max duration")
 		}
-		first, members, each := "red/first", rapid.IntRange(1, 3).Draw(rt, "members"), rapid.IntRange(1, 4).Draw(rt, "gpus of each")
-		if members > 1 {
+		first, ranks, each := "red/first", rapid.IntRange(1, 3).Draw(rt, "members"), rapid.IntRange(1, 4).Draw(rt, "gpus of each")
+		if ranks > 1 {
 			first += "-0"
 		}
 		for _, s := range []*scene{with, without} {
@@ -157,8 +157,8 @@ func TestLaterRunsDontDelayReservations(t *testing.T) {
 				c.Spec.MaxDuration = most
 				s.submit(fmt.Sprintf("red/%d", i), c)
 			}
-			if members > 1 {
-				s.gang("red/first", members, job(each))
+			if ranks > 1 {
+				s.gang("red/first", ranks, job(each))
 			} else {
 				s.submit("red/first", job(each))
 			}

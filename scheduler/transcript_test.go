@@ -153,7 +153,7 @@ func (s *scene) command(line string) string {
 			c.Spec.Image, c.Spec.ImageDigest = image, digestOf(image)
 		}
 		c.Resources.CPUMilli = max(c.Resources.CPUMilli, 1000*int64(number("cpu", 0)))
-		c.Priority, c.Resources.GPUShare = number("priority", 0), number("share", 0)
+		c.Priority, c.Resources.GPUFraction = number("priority", 0), number("share", 0)
 		if _, isNotebook := args["notebook"]; isNotebook {
 			c.Kind, c.Spec.VolumePath, c.Resources.StorageMiB = model.KindInteractive, "/home", 100
 		}
@@ -207,13 +207,13 @@ func (s *scene) command(line string) string {
 		s.admin(&state.UpdateWorkspace{ID: words[1], Limits: model.LimitChanges{DailyBudget: model.Some(cents)}})
 	case "pass":
 		s.now = s.now.Add(span(words[1]))
-		if _, sweeps := args["sweep"]; sweeps {
-			s.must(model.RoleSystem, "system", &state.Sweep{})
+		if _, sweeps := args["tick"]; sweeps {
+			s.must(model.RoleSystem, "system", &state.Tick{})
 		}
 		s.settle()
-	case "reserve", "rebook", "member", "unreserve", "keep", "sweep", "break", "drain", "use", "devices":
+	case "reserve", "rebook", "member", "unreserve", "keep", "tick", "break", "drain", "use", "devices":
 		return s.calendarCommand(words, args)
-	case "arrive", "backup", "move", "resize", "restart", "expect", "empty", "ready", "trust":
+	case "moved", "backup", "move", "resize", "restart", "expect", "empty", "ready", "trust":
 		return s.volumeCommand(words, args)
 	case "block": // the first node can't reach the others
 		s.block(words[1], words[2:])
@@ -254,9 +254,9 @@ func (s *scene) poolCommand(words []string) string {
 		s.t.Fatalf("%v: %v", words, res.Err)
 	}
 	if res.Notice == "" {
-		return s.calendarCommand([]string{"sweep"}, nil)
+		return s.calendarCommand([]string{"tick"}, nil)
 	}
-	return "note: " + res.Notice + "\n" + s.calendarCommand([]string{"sweep"}, nil)
+	return "note: " + res.Notice + "\n" + s.calendarCommand([]string{"tick"}, nil)
 }
 
 func (s *scene) node(name string, gpus int, change ...func(*model.NodeFacts)) {
@@ -336,13 +336,13 @@ func (s *scene) submit(name string, c *state.CreateInstance) {
 	s.settle()
 }
 
-func (s *scene) gang(name string, members int, job *state.CreateInstance) {
+func (s *scene) gang(name string, ranks int, job *state.CreateInstance) {
 	s.t.Helper()
 	c := &state.CreateGang{Job: *job}
 	c.Job.Workspace, c.Job.Name, _ = strings.Cut(name, "/")
-	for rank := range members {
+	for rank := range ranks {
 		number := fmt.Sprintf("%06d", len(s.ids))
-		c.Members = append(c.Members, state.GangMember{ID: "i" + number, Run: "r" + number})
+		c.Ranks = append(c.Ranks, state.GangRank{ID: "i" + number, Run: "r" + number})
 		s.ids[fmt.Sprintf("%s-%d", name, rank)] = "i" + number
 	}
 	s.must(model.RoleClusterAdmin, s.user, c)
@@ -350,7 +350,7 @@ func (s *scene) gang(name string, members int, job *state.CreateInstance) {
 }
 
 func (s *scene) runOf(name string) *model.Run {
-	if array, number, isMember := strings.Cut(name, "_"); isMember {
+	if array, number, isTask := strings.Cut(name, "_"); isTask {
 		return s.View().Run(s.View().Instance(s.ids[array] + "_" + number).Run)
 	}
 	return s.View().Run(s.View().Instance(s.ids[name]).Run)
@@ -394,7 +394,7 @@ func (s *scene) settle() {
 }
 
 func (s *scene) nameOf(r *model.Run) string {
-	if _, number, isMember := strings.Cut(r.Instance, "_"); isMember {
+	if _, number, isTask := strings.Cut(r.Instance, "_"); isTask {
 		return r.Workspace + "/" + s.View().Instance(r.Array).Name + "_" + number
 	}
 	return r.Workspace + "/" + s.View().Instance(r.Instance).Name
@@ -414,7 +414,7 @@ func (s *scene) describeChanges() string {
 			text = "gets its volume on " + r.Node
 		case r.Phase.IsActive():
 			text = "runs on " + r.Node
-			if state.IsLent(s.View(), r) {
+			if state.IsBorrowed(s.View(), r) {
 				text += ", lent"
 			}
 			if w := r.Warnings.Of(model.ReasonReclaimed); w != nil {

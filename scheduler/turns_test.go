@@ -23,7 +23,7 @@ func (s team) wantRunning(name string) {
 	}
 }
 
-func TestNotebookPassesOnlyTheJobsOfItsOwner(t *testing.T) {
+func TestNotebookOvertakesOnlyTheJobsOfItsOwner(t *testing.T) {
 	s := newTeam(t, 8, "anna", "ben")
 	s.enqueue("lab/anna", 2, job(1))
 	s.enqueue("lab/ben", 1, job(1))

@@ -63,9 +63,9 @@ func unacceptedText(n *NodeInfo) string {
 func explainUnacceptedGang(hosts []host, d *demand, size int) *Reason {
 	possible, text := 0, ""
 	for i := range hosts {
-		members := d.maxRunsOn(hosts[i].ifAccepted())
-		possible = min(size, possible+members)
-		if members > d.maxRunsOn(&hosts[i]) {
+		ranks := d.maxRunsOn(hosts[i].ifAccepted())
+		possible = min(size, possible+ranks)
+		if ranks > d.maxRunsOn(&hosts[i]) {
 			text = unacceptedText(hosts[i].node)
 		}
 	}

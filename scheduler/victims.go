@@ -9,10 +9,10 @@ import (
 	"berth/model"
 )
 
-// A victim is an active run that is stopped to make room for a waiting run. Preemption and the reclaim of lent GPUs choose
+// A victim is an active run that is stopped to make room for a waiting run. Preemption and the reclaim of borrowed GPUs choose
 // their victims in the same way: they lose as little work as possible.
 
-// victimCost is the harm of stopping some runs. Earlier fields matter more. A member of a gang counts as the whole gang.
+// victimCost is the harm of stopping some runs. Earlier fields matter more. A rank of a gang counts as the whole gang.
 type victimCost struct {
 	unwarnedWork   int64 // the part of work of the runs that have no warning yet, so that a choice is stable
 	work           int64 // sum of model.Run.LostWork
@@ -85,7 +85,7 @@ func spareVictims(victims []*allocation, isEnough func(victims []*allocation) bo
 	return victims
 }
 
-// withGangs returns the runs among all that end with the victims: the members of a gang end together.
+// withGangs returns the runs among all that end with the victims: the ranks of a gang end together.
 func withGangs(all, victims []*allocation) []*allocation {
 	isVictim := map[string]bool{} // by gang or run
 	for _, v := range victims {

@@ -85,10 +85,10 @@ func (d *demand) acceptsNode(h *host) bool {
 	return d.request.Node == h.node.ID || !d.request.isBound() && (h.node.IsWorker || !d.request.volume.needsWorker)
 }
 
-// timeToArrive returns the expected time of the transfer that a placed run waits for; 0: there is none.
-func timeToArrive(view state.View, run *model.Run) time.Duration {
-	if v := view.Volume(run.Volume); v != nil && v.Arrival != nil {
-		return TransferTime(v.Arrival.DataMiB)
+// timeToMove returns the expected time of the transfer that a placed run waits for; 0: there is none.
+func timeToMove(view state.View, run *model.Run) time.Duration {
+	if v := view.Volume(run.Volume); v != nil && v.Incoming != nil {
+		return TransferTime(v.Incoming.DataMiB)
 	}
 	return 0
 }

@@ -14,7 +14,7 @@ import (
 
 // volumeCommand runs a line of a transcript about volumes:
 //
-//	arrive INSTANCE error=TEXT   ends the transfer of the volume
+//	moved INSTANCE error=TEXT   ends the transfer of the volume
 //	backup INSTANCE restore        makes a backup, and lets the instance go on from it
 //	resize INSTANCE              to 2 GPUs
 //	move INSTANCE
@@ -27,9 +27,9 @@ func (s *scene) volumeCommand(words []string, args map[string]string) string {
 	name := append(words, "")[1]
 	inst := s.View().Instance(s.ids[name])
 	switch words[0] {
-	case "arrive":
-		arrival := cmp.Or(s.View().Volume(inst.Volume).Arrival, &model.Arrival{})
-		s.must(model.RoleSystem, "system", &state.EndArrival{Volume: inst.Volume, File: arrival.File, Error: args["error"]})
+	case "moved":
+		move := cmp.Or(s.View().Volume(inst.Volume).Incoming, &model.Move{})
+		s.must(model.RoleSystem, "system", &state.EndMove{Volume: inst.Volume, File: move.File, Error: args["error"]})
 		if run := s.View().Run(inst.Run); run.Phase.IsTerminal() {
 			s.end(run, run.Phase) // releases the GPUs
 		}
@@ -61,7 +61,7 @@ func (s *scene) volumeCommand(words []string, args map[string]string) string {
 
 func (s *scene) awaitsVolume(r *model.Run) bool {
 	v := s.View().AssignedVolume(r)
-	return v != nil && v.IsArriving
+	return v != nil && v.IsIncoming
 }
 
 func (s *scene) commands(lines ...string) {
@@ -79,9 +79,9 @@ func TestGangOutlastsLongMove(t *testing.T) {
 		r := s.runOf(name)
 		s.report(r.Node, model.Report{Runs: []model.RunReport{{Run: r.ID, Epoch: r.Epoch, Phase: model.PhasePulling, Reason: reason}}})
 	}
-	report("ws/g-0", model.ReasonVolumeArriving)
+	report("ws/g-0", model.ReasonVolumeIncoming)
 	report("ws/g-1", model.ReasonWaitingForGang)
-	s.commands("pass 90m sweep", "arrive ws/g-0")
+	s.commands("pass 90m tick", "moved ws/g-0")
 	report("ws/g-0", "pulling")
 	if r := s.runOf("ws/g-0"); r.ID != "again" || !r.Phase.IsActive() || !r.GangDeadline.Equal(s.now.Add(model.GangStartTimeout)) {
 		t.Errorf("run %s is %s with the deadline %s: %s", r.ID, r.Phase, r.GangDeadline, r.Message)
@@ -94,7 +94,7 @@ func TestLoopRetriesMove(t *testing.T) {
 		synctest.Test(t, func(t *testing.T) {
 			s := newScene(t)
 			s.commands("workspace course", "node a gpus=1", "submit ws/nb notebook gpus=1", "node b gpus=1", "end ws/nb",
-				obstacle, "start ws/nb", "arrive ws/nb error=full")
+				obstacle, "start ws/nb", "moved ws/nb error=full")
 			time.Sleep(time.Until(s.now))
 			s.clock = time.Now
 			ctx, cancel := context.WithTimeout(t.Context(), 11*time.Minute)

@@ -32,9 +32,9 @@ func (r *round) decideOwnMove(request *Request) *Request {
 	return r.decideMove(request)
 }
 
-// decideMove returns a request that is bound to its home, or else has the delay of the transfer. members has the results
-// for the earlier members of the run's gang.
-func (r *round) decideMove(request *Request, members ...*Request) *Request {
+// decideMove returns a request that is bound to its home, or else has the delay of the transfer. ranks has the results
+// for the earlier ranks of the run's gang.
+func (r *round) decideMove(request *Request, ranks ...*Request) *Request {
 	if request.volume.transferTime == 0 {
 		return request
 	}
@@ -45,10 +45,10 @@ func (r *round) decideMove(request *Request, members ...*Request) *Request {
 		return &moving
 	}
 	home, d := &r.hosts[at], newDemand(new(request.boundToNode()))
-	members = slices.DeleteFunc(slices.Clone(members), func(m *Request) bool { return !m.isBound() || m.Node != request.Node })
+	ranks = slices.DeleteFunc(slices.Clone(ranks), func(m *Request) bool { return !m.isBound() || m.Node != request.Node })
 	switch {
-	case r.fitsAtHome(home, d, members):
-	case !r.isRestarting(home) && !r.fitsAtHomeBy(r.now.Add(request.maxHomeWait()), home, d, members):
+	case r.fitsAtHome(home, d, ranks):
+	case !r.isRestarting(home) && !r.fitsAtHomeBy(r.now.Add(request.maxHomeWait()), home, d, ranks):
 		return &moving
 	default:
 		if free := bestFit(r.hosts, newDemand(&moving)); free != nil && free != home {
@@ -73,11 +73,11 @@ func (r *round) isRestarting(h *host) bool {
 }
 
 // fitsAtHome reports whether a bound run fits now, also by backfill or on a new MIG slice.
-func (r *round) fitsAtHome(home *host, d *demand, members []*Request) bool {
+func (r *round) fitsAtHome(home *host, d *demand, ranks []*Request) bool {
 	if res := r.reservedPlaceOn(home); res != nil && d.request.endsBefore(res.earliest.start, r.now) {
 		home = &res.unreserved
 	}
-	if d.fitsBehind(members, home) {
+	if d.fitsBehind(ranks, home) {
 		return true
 	}
 	options, ordered, _ := r.findSliceOptions(d)
@@ -86,7 +86,7 @@ func (r *round) fitsAtHome(home *host, d *demand, members []*Request) bool {
 }
 
 // fitsAtHomeBy reports whether a bound run is known to fit at a time, although the runs before it in the queue go first.
-func (r *round) fitsAtHomeBy(end time.Time, home *host, d *demand, members []*Request) bool {
+func (r *round) fitsAtHomeBy(end time.Time, home *host, d *demand, ranks []*Request) bool {
 	allocations := r.forecastOf(home).allocations
 	if res := r.reservedPlaceOn(home); res != nil && !res.earliest.start.IsZero() && !res.earliest.start.After(end) {
 		home = &res.unreserved // the run with the reserved place is in runsAhead, and must not count twice
@@ -99,7 +99,7 @@ func (r *round) fitsAtHomeBy(end time.Time, home *host, d *demand, members []*Re
 			later.release(a)
 		}
 	}
-	return d.fitsOn(&later) && d.fitsBehind(slices.Concat(r.runsAhead, members), &later)
+	return d.fitsOn(&later) && d.fitsBehind(slices.Concat(r.runsAhead, ranks), &later)
 }
 
 // fitsBehind reports whether a run fits on a host after other runs have taken what they can get there.

@@ -63,7 +63,7 @@ func timeUntilDue(view state.View, now time.Time) (d time.Duration, ok bool) {
 			consider(r.NotBefore.Sub(now))
 		case r.Reason == string(CodeWaitingForOtherPlace):
 			consider(timeUntilRetry(view.FailedPlaces(r), now))
-		case r.Reason == string(CodeWaitingForLentGPUs):
+		case r.Reason == string(CodeWaitingForBorrowedGPUs):
 			consider(recheckInterval) // a run that was told to give the GPUs back may fail to stop
 			if end := state.NextReclaimEnd(view, now); !end.IsZero() {
 				consider(end.Sub(now))

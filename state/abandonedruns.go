@@ -38,7 +38,7 @@ func isStoppingOnRequest(run *model.Run) bool {
 	return run.Phase.IsActive() && run.Node != "" && (run.StoppedBy != "" || run.StopReason == reasonDeleted)
 }
 
-// nextAbandonment returns the next stopping run that a Sweep gives up, and when; nil: none.
+// nextAbandonment returns the next stopping run that a Tick gives up, and when; nil: none.
 func nextAbandonment(in memdb.Reader) (next *model.Run, at time.Time) {
 	for run := range runs.Scan(in, "stopping") {
 		if node := nodes.Get(in, "id", run.Node); node != nil && !node.Reachable {

@@ -41,8 +41,8 @@ func orDeleted[T any](row *T, deleted []any, isWanted func(*T) bool) *T {
 	return row
 }
 
-func (s announceState) GangMembers(inst *model.Instance) []*model.Instance {
-	return gangMembers(s.txn, inst)
+func (s announceState) GangRanks(inst *model.Instance) []*model.Instance {
+	return gangRanks(s.txn, inst)
 }
 
 func (s announceState) EventsSince(at time.Time) iter.Seq[*model.Event] {

@@ -51,7 +51,7 @@ func (c *CreateKey) apply(t *entryTx) error {
 	if c.TTLSeconds > 0 {
 		n.ExpiresAt = t.at.Add(time.Duration(c.TTLSeconds) * time.Second)
 	}
-	if err := cmp.Or(t.keys.checkGrant(n), t.keys.confine("the API key", &n.Bounds), checkNewID("API key", c.ID, keys.Get(t, "id", c.ID))); err != nil {
+	if err := cmp.Or(t.keys.checkGrant(n), t.keys.confine("the API key", &n.Restrictions), checkNewID("API key", c.ID, keys.Get(t, "id", c.ID))); err != nil {
 		return err
 	}
 	t.keys.prune()
@@ -134,7 +134,7 @@ func (t keyRules) checkRank(workspaceID, user string) error {
 	return err
 }
 
-// maxIssuers limits Bounds.IssuedWith, the list of the API keys with which a key was created or rotated.
+// maxIssuers limits Restrictions.IssuedWith, the list of the API keys with which a key was created or rotated.
 const maxIssuers = 16
 
 // RotateKey changes the secret of a key. The old secret is invalid at once.
@@ -153,7 +153,7 @@ func (c *RotateKey) apply(t *entryTx) error {
 			Advise("make another (`berth key create`)")
 	}
 	// The caller gets the new secret, so the rules for a new key apply.
-	if err := cmp.Or(t.keys.checkGrant(old), t.keys.checkBounds("API key "+old.ID, &old.Bounds)); err != nil {
+	if err := cmp.Or(t.keys.checkGrant(old), t.keys.checkRestrictions("API key "+old.ID, &old.Restrictions)); err != nil {
 		return err
 	}
 	if c.Hash == "" {

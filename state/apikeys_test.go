@@ -12,14 +12,14 @@ func TestRightsOfKeys(t *testing.T) {
 	newTx := scratch(t)
 	for later, isAllowed := range map[time.Duration]bool{0: true, time.Microsecond: false} {
 		tx := newTx()
-		keys.Put(tx, &model.Key{ID: "own", Bounds: model.Bounds{ExpiresAt: tx.at.Add(time.Hour)}})
+		keys.Put(tx, &model.Key{ID: "own", Restrictions: model.Restrictions{ExpiresAt: tx.at.Add(time.Hour)}})
 		tx.env.Key = "own"
-		err := tx.keys.checkBounds("the key", &model.Bounds{ExpiresAt: tx.at.Add(time.Hour + later)})
+		err := tx.keys.checkRestrictions("the key", &model.Restrictions{ExpiresAt: tx.at.Add(time.Hour + later)})
 		expectEqual(t, fmt.Sprint("a key that expires later by ", later), err == nil, isAllowed)
 	}
 	for issuers, want := range map[int]model.Code{maxIssuers - 1: "", maxIssuers: model.CodeConflict} {
 		tx := newTx()
-		keys.Put(tx, &model.Key{ID: "k", Kind: model.KeyAdmin, Bounds: model.Bounds{IssuedWith: make([]string, issuers)}})
+		keys.Put(tx, &model.Key{ID: "k", Kind: model.KeyAdmin, Restrictions: model.Restrictions{IssuedWith: make([]string, issuers)}})
 		tx.env.Key = "own"
 		expectEqual(t, fmt.Sprint("rotation of a key with issuers: ", issuers), model.CodeOf((&RotateKey{ID: "k", Hash: "h"}).apply(tx)), want)
 	}

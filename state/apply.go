@@ -190,7 +190,7 @@ func (t *entryTx) applyCommand(cmd Command) error {
 	if mayNarrowAccess(cmd, t.env.Role) {
 		t.position.UrgentIndex = t.index
 	}
-	t.volumes.cancelUselessArrivals()
+	t.volumes.cancelUselessMoves()
 	t.devices.advanceRepairs()
 	t.instances.cancelWithdrawnStarts()
 	t.instances.stopGangs()

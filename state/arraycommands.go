@@ -8,22 +8,22 @@ import (
 	"berth/state/memdb"
 )
 
-// The commands for instances also start, stop and change an array (one job with many numbered members) and its members. A
-// member that is neither in the queue nor on a node is "unstored": it has no row, only a byte in Array.States. The
+// The commands for instances also start, stop and change an array (one job with many numbered tasks) and its tasks. A
+// task that is neither in the queue nor on a node is "unstored": it has no row, only a byte in Array.States. The
 // functions here write the desired state, and arrayRules.updateAll carries it out after the command.
 
-// start starts a new array, or starts the failed and cancelled members of an array again.
+// start starts a new array, or starts the failed and cancelled tasks of an array again.
 func (t arrayRules) start(inst *model.Instance) error {
 	if a := inst.JobArray; a.Counts.Succeeded == a.Counts.Total {
 		return model.Errorf(model.CodeConflict, "all %d jobs of array %s have succeeded", a.Counts.Total, inst.Name).
 			Advise("to run one job again, name it, as in `berth start %s`",
-				model.MemberRef(inst.Name, a.Layout().Number(0)))
+				model.TaskRef(inst.Name, a.Layout().Number(0)))
 	}
 	u := t.edit(inst)
 	u.ExitCode = 0
 	for position, s := range u.States {
-		if s == model.MemberFailed || s == model.MemberCancelled {
-			u.States[position] = model.MemberWaiting
+		if s == model.TaskFailed || s == model.TaskCancelled {
+			u.States[position] = model.TaskWaiting
 		}
 	}
 	return u.resume()
@@ -49,9 +49,9 @@ func (u *arrayUpdate) resume() error {
 	return cmp.Or(u.instances.checkStartable(u.inst), checkSpaceOf(u, spaceUse{workspace: u.inst.Workspace, user: u.User, kind: spaceRuns}))
 }
 
-// findUnstored returns the array and the position of a member without a row; nil: no such member has the id.
+// findUnstored returns the array and the position of a task without a row; nil: no such task has the id.
 func findUnstored(in memdb.Reader, id string) (array *model.Instance, position int) {
-	arrayID, _, ok := model.SplitMemberRef(id)
+	arrayID, _, ok := model.SplitTaskRef(id)
 	if !ok {
 		return nil, 0
 	}
@@ -59,13 +59,13 @@ func findUnstored(in memdb.Reader, id string) (array *model.Instance, position i
 	if array == nil || array.JobArray == nil || array.Desired == model.DesiredDeleted {
 		return nil, 0
 	}
-	if position, ok = array.JobArray.Layout().Position(id); !ok || array.JobArray.States[position] == model.MemberStored {
+	if position, ok = array.JobArray.Layout().Position(id); !ok || array.JobArray.States[position] == model.TaskStored {
 		return nil, 0
 	}
 	return array, position
 }
 
-// changeUnstored starts or cancels a member without a row. isHandled is false for all other ids.
+// changeUnstored starts or cancels a task without a row. isHandled is false for all other ids.
 func (t arrayRules) changeUnstored(id string, desired model.Desired, imageDigest string) (isHandled bool, err error) {
 	array, position := findUnstored(t, id)
 	if array == nil {
@@ -75,21 +75,21 @@ func (t arrayRules) changeUnstored(id string, desired model.Desired, imageDigest
 		return true, err
 	}
 	t.result.Object = id
-	u, isWaiting := t.edit(withDigest(array, imageDigest)), array.JobArray.States[position] == model.MemberWaiting
+	u, isWaiting := t.edit(withDigest(array, imageDigest)), array.JobArray.States[position] == model.TaskWaiting
 	switch {
 	case desired == model.DesiredRunning && !isWaiting:
-		u.States[position] = model.MemberWaiting
+		u.States[position] = model.TaskWaiting
 		return true, u.resume()
 	case desired == model.DesiredStopped && isWaiting:
-		u.States[position] = model.MemberCancelled
+		u.States[position] = model.TaskCancelled
 		t.instances.put(u.inst)
 	}
 	return true, nil
 }
 
-// refuseMember refuses a command that works only on a whole array. The id may be that of any instance.
-func (t arrayRules) refuseMember(id string) error {
-	arrayID, _, ok := model.SplitMemberRef(id)
+// refuseTask refuses a command that works only on a whole array. The id may be that of any instance.
+func (t arrayRules) refuseTask(id string) error {
+	arrayID, _, ok := model.SplitTaskRef(id)
 	if array := instances.Get(t, "id", arrayID); ok && array != nil && array.JobArray != nil && t.isMemberOf(array.Workspace) {
 		return model.Errorf(model.CodeConflict,
 			"%s is a job of array %s, and can only be cancelled (berth stop %[1]s) or started again (berth start %[1]s): "+
@@ -100,7 +100,7 @@ func (t arrayRules) refuseMember(id string) error {
 }
 
 // refuseRestart refuses the restart of an array. A restart must first stop what is running, but starting an array again
-// only repeats the failed and cancelled members.
+// only repeats the failed and cancelled tasks.
 func refuseRestart(inst *model.Instance) error {
 	if inst == nil || inst.JobArray == nil {
 		return nil
@@ -110,7 +110,7 @@ func refuseRestart(inst *model.Instance) error {
 			"`berth stop %s` stops all jobs", inst.Name, inst.Name)
 }
 
-// checkBudgetChange refuses a budget below the money that the members have spent or reserved.
+// checkBudgetChange refuses a budget below the money that the tasks have spent or reserved.
 func (t arrayRules) checkBudgetChange(n *model.Instance) error {
 	if n.Budget == nil {
 		return nil
@@ -123,7 +123,7 @@ func (t arrayRules) checkBudgetChange(n *model.Instance) error {
 	return nil
 }
 
-// stopAllOf prevents the start of further members in the arrays that a user owns or has started. Active members go on.
+// stopAllOf prevents the start of further tasks in the arrays that a user owns or has started. Active tasks go on.
 func (t arrayRules) stopAllOf(workspace, user string) {
 	for inst := range instances.ScanMentioning(t, []string{user}, "workspace", workspace) {
 		if a := inst.JobArray; a != nil && !a.HasEnded() && a.StopReason == "" && (inst.Owner == user || a.User == user) {

@@ -12,7 +12,7 @@ import (
 	"berth/state/memdb"
 )
 
-// arrayWorld has a node with four GPUs, the members ann and bob, and ann's array s.
+// arrayWorld has a node with four GPUs, the tasks ann and bob, and ann's array s.
 type arrayWorld struct{ *world }
 
 func newArrayWorld(t *testing.T, setup, array string) arrayWorld {
@@ -22,11 +22,11 @@ func newArrayWorld(t *testing.T, setup, array string) arrayWorld {
 	return w
 }
 
-// want executes a line of a transcript, in which <3> stands for the latest run of the member s_3, and checks the output.
+// want executes a line of a transcript, in which <3> stands for the latest run of the task s_3, and checks the output.
 func (w arrayWorld) want(line string, texts ...string) string {
 	w.t.Helper()
 	for m := range instances.Scan(w.store.View(), "id") {
-		if _, number, ok := model.SplitMemberRef(m.ID); ok {
+		if _, number, ok := model.SplitTaskRef(m.ID); ok {
 			line = strings.ReplaceAll(line, fmt.Sprintf("<%d>", number), m.Run)
 		}
 	}
@@ -39,17 +39,17 @@ func (w arrayWorld) want(line string, texts ...string) string {
 	return out
 }
 
-// start places a member on a GPU and lets the member run.
+// start places a task on a GPU and lets the task run.
 func (w arrayWorld) start(number, gpu int) {
 	w.t.Helper()
 	w.want(fmt.Sprintf("place <%d>@n1/GPU-%d", number, gpu), "run.assigned")
 	w.want(fmt.Sprintf("report n1 run=<%d>:running volume=<%[1]d>:made", number), "run.running")
 }
 
-// end reports the end of a member, and returns the events.
+// end reports the end of a task, and returns the events.
 func (w arrayWorld) end(number int, how string) string {
 	w.t.Helper()
-	run := w.store.View().Run(w.store.View().Instance(model.MemberRef("s", number)).Run)
+	run := w.store.View().Run(w.store.View().Instance(model.TaskRef("s", number)).Run)
 	return w.want(fmt.Sprintf("report n1 released=%s/%s run=%[2]s:%s", run.Devices[0].UUID, run.ID, how))
 }
 
@@ -60,7 +60,7 @@ func (w arrayWorld) wantStates(states string, status model.Status, reason string
 	}
 }
 
-func TestArrayRunsFailedMembersAgain(t *testing.T) {
+func TestArrayRunsFailedTasksAgain(t *testing.T) {
 	w := newArrayWorld(t, "", "array=0-6:2%2")
 	w.wantStates("qqww", model.StatusPending, model.ReasonWaitingForPlacement)
 	w.start(0, 0)
@@ -76,7 +76,7 @@ func TestArrayRunsFailedMembersAgain(t *testing.T) {
 	if out := w.end(4, "failed exit=2"); !strings.Contains(out, "array.ended s: array s has ended: 1 of 4 succeeded, 2 failed, 1 cancelled") {
 		t.Fatal(out)
 	}
-	w.wantStates("sffc", model.StatusFailed, model.ReasonMembersFailed)
+	w.wantStates("sffc", model.StatusFailed, model.ReasonTasksFailed)
 	if v := w.store.View(); v.Instance("s").JobArray.ExitCode != 3 ||
 		v.InstanceByName("w0", "s_2").Status != model.StatusFailed || len(v.NodeOrders("n1").TrimVolumes) != 3 {
 		t.Fatalf("the array is %+v, the orders are %+v", v.Instance("s").JobArray, v.NodeOrders("n1"))
@@ -118,8 +118,8 @@ func TestOneEntryCancelsOrDeletesArray(t *testing.T) {
 	}
 }
 
-// Limits make members wait. Only the removal of the user ends the array.
-func TestArrayKeepsBoundsOfItsUser(t *testing.T) {
+// Limits make tasks wait. Only the removal of the user ends the array.
+func TestArrayKeepsRestrictionsOfItsUser(t *testing.T) {
 	w := newArrayWorld(t, "", "array=0-3%2")
 	w.start(0, 0)
 	w.want("kill-switch on")
@@ -127,7 +127,7 @@ func TestArrayKeepsBoundsOfItsUser(t *testing.T) {
 	w.want("place <2>@n1/GPU-0", "KILL_SWITCH_ACTIVE")
 	w.want("kill-switch off")
 	w.want("block w0 ann")
-	w.want("place <2>@n1/GPU-0", "user ann is blocked") // the node's report has created this member
+	w.want("place <2>@n1/GPU-0", "user ann is blocked") // the node's report has created this task
 	w.want("unblock w0 ann")
 	w.start(2, 0)
 	w.want("remove-member w0 ann")
@@ -147,14 +147,14 @@ func TestArrayEndsWithoutItsSecret(t *testing.T) {
 // A minute of a GPU costs 0.06 USD.
 func TestArrayBudget(t *testing.T) {
 	w := newArrayWorld(t, "\nprice gpu:A100=3.60", "array=0-3 most=600 budget=1.25")
-	w.start(0, 0) // each member reserves 10 minutes
+	w.start(0, 0) // each task reserves 10 minutes
 	w.start(1, 1)
 	w.want("place <2>@n1/GPU-2", "the budget of array s can't pay for this run")
 	w.want("create other kind=job gpus=1 run=o1 by=ann on=n1/GPU-3", "run.assigned")
 	w.want("clock 30m")
 	w.end(0, "succeeded exit=0 lived=4m")
 	w.end(1, "succeeded exit=0 lived=6m")
-	w.wantStates("ssqq", model.StatusPending, model.ReasonWaitingForPlacement) // the reason of member 2 is out of date
+	w.wantStates("ssqq", model.StatusPending, model.ReasonWaitingForPlacement) // the reason of task 2 is out of date
 	w.start(2, 0)
 	w.want("place <3>@n1/GPU-1", "ARRAY_BUDGET_EXCEEDED")
 	if res := w.apply(&UpdateInstance{ID: "s", Budget: model.Some(int64(1_199_999))}, annCaller); res.Err == nil {
@@ -170,27 +170,27 @@ func TestArrayBudget(t *testing.T) {
 	w.start(2, 0)
 }
 
-// The members share the budget, so the reserved money leaves no GPU idle. A minute of a GPU costs 0.06 USD.
+// The tasks share the budget, so the reserved money leaves no GPU idle. A minute of a GPU costs 0.06 USD.
 func TestArrayBudgetIsShared(t *testing.T) {
 	for array, minutes := range map[string]int64{"array=0-11 budget=4.80": 20,
 		"array=0-99%4 budget=7.20": 30, "array=0-99 budget=4.80": 10, "array=0-11 budget=99": 60} {
 		w := newArrayWorld(t, "\nprice gpu:A100=3.60", array)
-		for number := range 8 { // members are short
+		for number := range 8 { // tasks are short
 			w.start(number, 0)
 			w.end(number, "succeeded exit=0 lived=1ms")
 		}
 		for number := 8; number <= 11; number++ {
 			w.start(number, number-8)
 			v := w.store.View()
-			if got := billing.Meters.Get(v, v.Instance(model.MemberRef("s", number)).Run).GrantedMS; (got+8)/60_000 != minutes {
+			if got := billing.Meters.Get(v, v.Instance(model.TaskRef("s", number)).Run).GrantedMS; (got+8)/60_000 != minutes {
 				t.Errorf("%s: member %d has reserved %d ms, want %d minutes", array, number, got, minutes)
 			}
 		}
 	}
 }
 
-// A member doesn't start with the few minutes that the other members haven't reserved, but gets the last money alone.
-func TestArrayMemberWaitsForWholeShare(t *testing.T) {
+// A task doesn't start with the few minutes that the other tasks haven't reserved, but gets the last money alone.
+func TestArrayTaskWaitsForWholePortion(t *testing.T) {
 	w := newArrayWorld(t, "\nprice gpu:A100=3.60", "array=0-1 budget=0.72")
 	w.start(0, 0)
 	w.want("place <1>@n1/GPU-1", "the run needs at least $0.60")
@@ -199,7 +199,7 @@ func TestArrayMemberWaitsForWholeShare(t *testing.T) {
 	w.start(1, 1)
 }
 
-// The rows of members don't take the space that colleagues need for their instances.
+// The rows of tasks don't take the space that colleagues need for their instances.
 func TestArraysLeaveSpaceToOthers(t *testing.T) {
 	w := newArrayWorld(t, "", "array=0-99")
 	w.want("stop s by=ann")
@@ -209,7 +209,7 @@ func TestArraysLeaveSpaceToOthers(t *testing.T) {
 	w.want("create other kind=job gpus=1 run=o1 by=bob", "] ok other")
 }
 
-// TestArrayCostsLittle measures the snapshot with 1,000 members, without the events, whose number has its own limit.
+// TestArrayCostsLittle measures the snapshot with 1,000 tasks, without the events, whose number has its own limit.
 func TestArrayCostsLittle(t *testing.T) {
 	w := newWorld(t)
 	w.play("init\nreport n1 facts ready gpus=GPU-0\nprice gpu:A100=3.60")
@@ -233,7 +233,7 @@ func TestArrayCostsLittle(t *testing.T) {
 	apply(c, rootCaller)
 	waiting := size() - empty
 	for number := range 1000 {
-		id := w.store.View().Instance(model.MemberRef(c.ID, number)).Run
+		id := w.store.View().Instance(model.TaskRef(c.ID, number)).Run
 		if first := memdb.First(w.store.View().PendingRuns()); number < ArrayWindow && first.ID != id || !slices.Contains(first.Spec.Command, "--seed") {
 			t.Fatalf("member %d is next, and the queue begins with %s", number, first.Instance)
 		}

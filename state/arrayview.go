@@ -10,22 +10,22 @@ import (
 	"berth/state/memdb"
 )
 
-// An array is one job with many numbered members. Only the members in the queue or on nodes have rows. For readers, the
-// other members are built from the array, their byte in Array.States, and their earlier runs.
+// An array is one job with many numbered tasks. Only the tasks in the queue or on nodes have rows. For readers, the
+// other tasks are built from the array, their byte in Array.States, and their earlier runs.
 
-// InstanceOrMember returns the instance with an id; nil: there is none. The instance may have no row: a member of
+// InstanceOrTask returns the instance with an id; nil: there is none. The instance may have no row: a job of
 // an array, or a whole gang.
-func InstanceOrMember(in memdb.Reader, id string) *model.Instance {
+func InstanceOrTask(in memdb.Reader, id string) *model.Instance {
 	array, position := findUnstored(in, id)
 	if array == nil {
 		return instanceOrGang(in, id)
 	}
-	return describeMember(in, array, array.JobArray.Layout(), position)
+	return describeTask(in, array, array.JobArray.Layout(), position)
 }
 
-// describeMember returns the instance that stands for a member without a row.
-func describeMember(in memdb.Reader, array *model.Instance, l *model.ArrayLayout, position int) *model.Instance {
-	m, state := array.Member(l, position), array.JobArray.States[position]
+// describeTask returns the instance that stands for a task without a row.
+func describeTask(in memdb.Reader, array *model.Instance, l *model.ArrayLayout, position int) *model.Instance {
+	m, state := array.Task(l, position), array.JobArray.States[position]
 	run := addEarlierRuns(in, m)
 	if run != nil {
 		m.Resources, m.Since = run.Resources, run.Since
@@ -34,16 +34,16 @@ func describeMember(in memdb.Reader, array *model.Instance, l *model.ArrayLayout
 		m.Volume = v.ID
 	}
 	switch {
-	case state == model.MemberWaiting:
+	case state == model.TaskWaiting:
 		m.Status, m.Reason, m.Message, m.Run = model.StatusPending, "waiting_in_array", "it waits for the jobs before it", ""
 		if most := array.JobArray.MaxParallel(); most > 0 {
 			m.Message += fmt.Sprintf("; at most %d run at a time (berth set %s --max-parallel NUMBER)", most, array.Name)
 		}
-	case state == model.MemberCancelled && (run == nil || run.Phase != model.PhaseStopped):
+	case state == model.TaskCancelled && (run == nil || run.Phase != model.PhaseStopped):
 		m.Desired, m.Status, m.Reason, m.Message = model.DesiredStopped, model.StatusStopped, model.ReasonStopRequested, "it was cancelled"
-	case state == model.MemberCancelled:
+	case state == model.TaskCancelled:
 		m.Desired, m.Status, m.Reason, m.Message = model.DesiredStopped, model.StatusStopped, run.Reason, run.Message
-	case state == model.MemberSucceeded:
+	case state == model.TaskSucceeded:
 		m.Status, m.Reason, m.Message = model.StatusStopped, model.ReasonExited, cmp.Or(run, &deletedRun).Message
 	default:
 		m.Status, m.Reason, m.Message = model.StatusFailed, cmp.Or(run, &deletedRun).Reason, cmp.Or(run, &deletedRun).Message
@@ -51,21 +51,21 @@ func describeMember(in memdb.Reader, array *model.Instance, l *model.ArrayLayout
 	return m
 }
 
-// deletedRun stands for the run of a member if that run is gone: it was deleted because of its age, or the array was
+// deletedRun stands for the run of a task if that run is gone: it was deleted because of its age, or the array was
 // given to another user.
 var deletedRun = model.Run{Reason: "run_deleted", Message: "its run is older than the retention time, or than a hand-over"}
 
-// MembersOf returns all members of an array or a whole gang in the order of their numbers, also the members without rows.
-func MembersOf(in memdb.Reader, array *model.Instance) iter.Seq[*model.Instance] {
+// JobsOf returns all jobs of an array or a whole gang in the order of their numbers, also the jobs without rows.
+func JobsOf(in memdb.Reader, array *model.Instance) iter.Seq[*model.Instance] {
 	if array.IsGang() {
 		return instances.Scan(in, "gang", array.Group)
 	}
 	return func(yield func(*model.Instance) bool) {
 		l := array.JobArray.Layout()
 		for position := range l.Size {
-			m := instances.Get(in, "id", model.MemberRef(array.ID, l.Number(position)))
+			m := instances.Get(in, "id", model.TaskRef(array.ID, l.Number(position)))
 			if m == nil {
-				m = describeMember(in, array, l, position)
+				m = describeTask(in, array, l, position)
 			}
 			if !yield(m) {
 				return
@@ -74,13 +74,13 @@ func MembersOf(in memdb.Reader, array *model.Instance) iter.Seq[*model.Instance]
 	}
 }
 
-// StoredMembers returns the members of an array that are in the queue or on nodes.
-func (v View) StoredMembers(array string) iter.Seq[*model.Instance] {
-	return storedMembers(v.txn, array)
+// StoredTasks returns the tasks of an array that are in the queue or on nodes.
+func (v View) StoredTasks(array string) iter.Seq[*model.Instance] {
+	return storedTasks(v.txn, array)
 }
 
-// ArrayPrice returns the price of the members of an array at the most expensive place that they could get; nil: the
-// members are free.
+// ArrayPrice returns the price of the tasks of an array at the most expensive place that they could get; nil: the
+// tasks are free.
 func ArrayPrice(in memdb.Reader, array *model.Instance) *model.ArrayPrice {
 	rate := MaxRate(in, array.Workspace, &array.Resources)
 	if rate == 0 {
@@ -90,5 +90,5 @@ func ArrayPrice(in memdb.Reader, array *model.Instance) *model.ArrayPrice {
 		return min(model.MaxMoney, model.Cost(rate, int64(array.JobArray.Counts.Total)*each.Milliseconds()))
 	}
 	seconds := model.CapTime(array.Spec.MaxDuration, workspaces.Get(in, "id", array.Workspace).Limits.MaxDuration)
-	return &model.ArrayPrice{MemberRate: rate, HourOfAll: costOfAll(time.Hour), MaxCost: costOfAll(time.Duration(seconds) * time.Second)}
+	return &model.ArrayPrice{TaskRate: rate, HourOfAll: costOfAll(time.Hour), MaxCost: costOfAll(time.Duration(seconds) * time.Second)}
 }

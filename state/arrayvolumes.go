@@ -7,13 +7,13 @@ import (
 	"berth/state/memdb"
 )
 
-// An ended member of an array has no row in the table of instances. Its volume is detached, stays until the array is
-// deleted, and is attached again at the next start of the member. To save disk space in between, the node "trims" the
+// An ended task of an array has no row in the table of instances. Its volume is detached, stays until the array is
+// deleted, and is attached again at the next start of the task. To save disk space in between, the node "trims" the
 // volume: it deletes the changes to the files of the image.
 
-// keepForMember detaches the volume of an ended member, and orders its node to trim the volume. If the storage policy of
-// the array is delete, a member that has succeeded keeps only its results.
-func (t volumeRules) keepForMember(array, m *model.Instance, hasSucceeded bool) {
+// keepForTask detaches the volume of an ended task, and orders its node to trim the volume. If the storage policy of
+// the array is delete, a task that has succeeded keeps only its results.
+func (t volumeRules) keepForTask(array, m *model.Instance, hasSucceeded bool) {
 	v := volumes.Get(t, "id", m.Volume)
 	if v == nil {
 		return
@@ -33,13 +33,13 @@ func (t volumeRules) keepForMember(array, m *model.Instance, hasSucceeded bool) 
 	t.put(&n)
 }
 
-// awaitingVolume returns the volume that the next start of a member gets; nil: the member gets a new volume.
+// awaitingVolume returns the volume that the next start of a task gets; nil: the task gets a new volume.
 func awaitingVolume(in memdb.Reader, m *model.Instance) *model.Volume {
 	return memdb.First(memdb.Filter(volumes.Scan(in, "job", m.Array, m.ID), func(v *model.Volume) bool { return v.AwaitsMember && !v.Purging }))
 }
 
-// returnToMember attaches the volume of its earlier attempts to a member that starts again. The caller writes m and run.
-func (t volumeRules) returnToMember(m *model.Instance, run *model.Run) {
+// returnToTask attaches the volume of its earlier attempts to a task that starts again. The caller writes m and run.
+func (t volumeRules) returnToTask(m *model.Instance, run *model.Run) {
 	v := awaitingVolume(t, m)
 	if v == nil {
 		return
@@ -48,22 +48,22 @@ func (t volumeRules) returnToMember(m *model.Instance, run *model.Run) {
 	n.Name, n.Detached, n.TrimIndex, n.AwaitsMember = m.Name, false, 0, false
 	t.put(&n)
 	m.Volume = v.ID
-	// If an earlier attempt has unpacked the user's uploaded files, unpacking them again would overwrite the member's
+	// If an earlier attempt has unpacked the user's uploaded files, unpacking them again would overwrite the task's
 	// changes. So the upload is removed from the specs, and only remembered in Code.
 	hasUnpacked := func(r *model.Run) bool { return r.Volume == v.ID && (!r.Times.Running.IsZero() || r.ExitCode != nil) }
-	if memdb.Count(runs.Scan(t, "member", m.ID), hasUnpacked) > 0 {
+	if memdb.Count(runs.Scan(t, "task", m.ID), hasUnpacked) > 0 {
 		m.Code, m.Spec.Upload, run.Spec.Upload = m.Spec.Upload, nil, nil
 	}
 }
 
-// giveFreshVolumes lets the waiting members of an array start with new volumes. id names the array or one member. The old
+// giveFreshVolumes lets the waiting tasks of an array start with new volumes. id names the array or one task. The old
 // volumes stay until the array is deleted.
 func (t volumeRules) giveFreshVolumes(array *model.Instance, id string) {
 	layout := array.JobArray.Layout()
 	for v := range volumes.Scan(t, "job", array.ID) {
 		position, _ := layout.Position(v.Instance)
 		m := instances.Get(t, "id", v.Instance)
-		isWaiting := array.JobArray.States[position] == model.MemberWaiting || m != nil && t.latestRun(m).Phase == model.PhasePending
+		isWaiting := array.JobArray.States[position] == model.TaskWaiting || m != nil && t.latestRun(m).Phase == model.PhasePending
 		if isWaiting && (id == array.ID || id == v.Instance) && (v.AwaitsMember || !v.Detached) {
 			t.removeFromInstance(v)
 			t.keepWithJob(v)
@@ -72,7 +72,7 @@ func (t volumeRules) giveFreshVolumes(array *model.Instance, id string) {
 }
 
 // applyTrim applies the report that a node has trimmed a volume. The answer to an earlier order is ignored, since the
-// member may have saved files after it.
+// task may have saved files after it.
 func (t volumeRules) applyTrim(v *model.Volume, r *model.VolumeReport) {
 	if v.TrimIndex != r.TrimIndex || v.Purging {
 		return

@@ -40,7 +40,7 @@ var auditCounts = memdb.NewTable("audit_counts", func(c *auditCount) []byte { re
 // classifyForAudit returns the class that a command has unless it is refused. The command must not be applied yet.
 func (t *entryTx) classifyForAudit(cmd Command) auditClass {
 	owner := ""
-	if inst := InstanceOrMember(t.view(), commandTarget(cmd)); inst != nil {
+	if inst := InstanceOrTask(t.view(), commandTarget(cmd)); inst != nil {
 		owner = inst.Owner
 	} else if v := volumes.Get(t, "id", commandTarget(cmd)); v != nil {
 		owner = v.Owner

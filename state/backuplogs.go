@@ -32,8 +32,8 @@ func (logKind) source(in memdb.Reader, id string, now time.Time) *Source {
 		return nil
 	}
 	s := &Source{Workspace: run.Workspace, Owner: job.Owner, Name: job.Name, Node: run.Node, SizeMiB: maxLogMiB, changedAt: run.Times.Ended}
-	if _, number, isMember := model.SplitMemberRef(run.Instance); isMember {
-		s.Name = model.MemberRef(job.Name, number)
+	if _, number, isTask := model.SplitTaskRef(run.Instance); isTask {
+		s.Name = model.TaskRef(job.Name, number)
 	}
 	if node != nil && node.Reachable && mayStillWrite(run, node, now) {
 		s.whyUnreadable = "its container may still be running"

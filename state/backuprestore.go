@@ -135,8 +135,8 @@ func (c *ShowBackup) apply(t *entryTx) error {
 	if node == nil {
 		return model.Errorf(model.CodeConflict, "no node can open the backup of instance %s: %s", v.Name, why)
 	}
-	n.Node, n.Arrival = node.ID, &model.Arrival{Node: node.ID, Backup: from.ID, DataMiB: from.DataMiB}
-	t.volumes.beginArrival(n)
+	n.Node, n.Incoming = node.ID, &model.Move{Node: node.ID, Backup: from.ID, DataMiB: from.DataMiB}
+	t.volumes.beginMove(n)
 	t.result.Object = n.ID
 	return nil
 }

@@ -195,11 +195,11 @@ func (c *MarkBackupDamaged) apply(t *entryTx) error {
 	return nil
 }
 
-// isBackupNeeded reports whether an instance, an arrival or an open backup is going to read a backup.
+// isBackupNeeded reports whether an instance, a move or an open backup is going to read a backup.
 func isBackupNeeded(in memdb.Reader, b *model.Backup) bool {
 	open := openBackupOf(in, b.Subject)
 	return open != nil && (open.Base == b.ID || open.From == b.ID) || memdb.First(instances.Scan(in, "backup", b.ID)) != nil ||
-		memdb.Count(volumes.Scan(in, "arrival"), func(v *model.Volume) bool { return v.Arrival.Backup == b.ID }) > 0
+		memdb.Count(volumes.Scan(in, "incoming"), func(v *model.Volume) bool { return v.Incoming.Backup == b.ID }) > 0
 }
 
 func (t *entryTx) deleteBackup(b *model.Backup) {

@@ -14,7 +14,7 @@ import (
 
 // biller computes independently what every run costs. biller knows only what an observer sees:
 // the times of the log entries, the lifetimes that nodes report, and the granted time that the
-// state returns. biller follows docs/internals/rules/money.md and shares no arithmetic with package
+// state returns. biller follows docs/internals/rules/billing.md and shares no arithmetic with package
 // billing: numbers of any size, and the calendar of package time.
 type biller struct {
 	bills map[string]*bill
@@ -230,7 +230,7 @@ func (b *biller) sums() map[string]money {
 func (b *biller) compare(t *testing.T, v View) {
 	t.Helper()
 	rows, got := b.rows(), map[string]owed{}
-	for e := range v.Money(v.At()).Ledger("", 0, 0) {
+	for e := range v.Costs(v.At()).Ledger("", 0, 0) {
 		got[fmt.Sprint(e.Run, " ", e.Day, " ", e.Generation)] = owed{e.Amount, e.MS}
 	}
 	compareMaps(t, "the row of run, day and generation", rows, got)

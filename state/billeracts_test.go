@@ -29,7 +29,7 @@ func (l *billingSim) startRun() {
 		l.propose(&StartInstance{ID: x.instance, Run: run}, l.admin(user))
 	} else {
 		l.propose(&CreateInstance{ID: x.instance, Workspace: ws, Name: x.instance, Template: model.TemplateRef{Name: "shell"}, Kind: model.KindInteractive,
-			Resources: model.Resources{GPUCount: x.gpus, GPUShare: int(x.milli % 1000), CPUMilli: x.cpu, MemoryMiB: x.mem, StorageMiB: 1},
+			Resources: model.Resources{GPUCount: x.gpus, GPUFraction: int(x.milli % 1000), CPUMilli: x.cpu, MemoryMiB: x.mem, StorageMiB: 1},
 			Spec:      model.RunSpec{Image: "i", Stoppable: true, MaxDuration: []int64{0, 0, 0, 1 + l.Int64N(9999)}[l.IntN(4)]},
 			Policies:  model.Policies{RestartPolicy: model.RestartPolicy{Mode: model.RestartNever}, FailoverAfter: []int{0, 0, 0, 30 + l.IntN(5000)}[l.IntN(4)]},
 			Start:     true, Run: run}, l.admin(user))
@@ -174,8 +174,8 @@ func (l *billingSim) endRuns() {
 	l.removeEnded()
 }
 
-func (l *billingSim) sweep() {
-	l.mustPropose(&Sweep{}, Caller{Role: model.RoleSystem})
+func (l *billingSim) tick() {
+	l.mustPropose(&Tick{}, Caller{Role: model.RoleSystem})
 }
 
 // changeLimits sets or removes budgets. Most workspaces have budgets and use them up.
@@ -202,7 +202,7 @@ func (l *billingSim) changeLimits() {
 	if l.chance(50) {
 		c.Limits.SpendingLimit = budget(60, 400_000_000)
 		if s := c.Limits.SpendingLimit.Value; s != nil && old.Limits.SpendingLimit != nil {
-			a := l.store.View().Money(l.at).Account(ws)
+			a := l.store.View().Costs(l.at).Account(ws)
 			*s += a.GenerationSpent + a.GenerationReserved // the state refuses a lower limit
 		}
 	}

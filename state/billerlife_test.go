@@ -234,7 +234,7 @@ func (l *billingSim) step() {
 	case n < 930:
 		l.endRuns()
 	case n < 945:
-		l.sweep()
+		l.tick()
 	case n < 950:
 		l.setPrice([]string{"", l.hosts[l.IntN(4)].id}[l.IntN(2)], []string{"cpu", "memory", "*", "A100", "A100-SXM4", "H100", "L4"}[l.IntN(7)])
 	case n < 996:

@@ -18,7 +18,7 @@ import (
 
 // BudgetWarning returns when a budget ends an active run, and what a caller can do about the end; nil: the budgets pay.
 // The time is a forecast until the renewal of the lease is denied.
-func (m Money) BudgetWarning(run *model.Run, by Caller) *model.Warning {
+func (m Costs) BudgetWarning(run *model.Run, by Caller) *model.Warning {
 	short, denial := m.ShortfallsOf(run.ID), run.Warnings.Of(model.ReasonAnyBudget)
 	switch {
 	case len(short) == 0 && denial != nil:
@@ -37,7 +37,7 @@ func (m Money) BudgetWarning(run *model.Run, by Caller) *model.Warning {
 
 // adviseRaise returns a command line that raises the budgets that will end a run. short has these budgets, the earliest
 // first, and rate is the price of the run per hour.
-func (m Money) adviseRaise(w *model.Workspace, rate int64, short []billing.Shortfall, by Caller) model.Fix {
+func (m Costs) adviseRaise(w *model.Workspace, rate int64, short []billing.Shortfall, by Caller) model.Fix {
 	const usd = 1_000_000
 	var ofArray, ofWorkspace, ofCluster string
 	needsClusterAdmin := false
@@ -77,7 +77,7 @@ func (m Money) adviseRaise(w *model.Workspace, rate int64, short []billing.Short
 }
 
 // nameManagers returns up to three owners or admins of a workspace, such as "anna or bob".
-func (m Money) nameManagers(workspace string) string {
+func (m Costs) nameManagers(workspace string) string {
 	var names []string
 	for member := range m.Members(workspace) {
 		if member.Role.IsManager() && len(names) < 3 {
@@ -89,7 +89,7 @@ func (m Money) nameManagers(workspace string) string {
 
 // warnOfBudgets warns the owner of a run that a budget ends the run. The first warning comes model.BudgetWarningTime
 // before the expected end. The second warning has the exact end, and comes when the lease isn't renewed.
-func (t runRules) warnOfBudgets(money Money, before, after *billing.Meter) {
+func (t runRules) warnOfBudgets(money Costs, before, after *billing.Meter) {
 	switch after.DenialCode {
 	case before.DenialCode: // still denied, or still paid
 		t.moveWarning(after.Run, after.Lease.PaidUntil)

@@ -165,8 +165,8 @@ func (t cardRules) faultsOf(d *gpu.Device, endedAt time.Time) (faults []gpu.Faul
 			faults = append(faults, fault)
 		}
 		// A failed test is added only beside a fault of the card itself. Otherwise the host or a link may be the cause.
-		if v := part.Verification; v != nil && v.HasFailed() && v.At.Equal(t.at) && part.Reason != gpu.ReasonVerificationFailed && fault.CountsAgainstCard() {
-			faults = append(faults, gpu.Fault{Reason: gpu.ReasonVerificationFailed,
+		if v := part.HealthCheck; v != nil && v.HasFailed() && v.At.Equal(t.at) && part.Reason != gpu.ReasonHealthCheckFailed && fault.CountsAgainstCard() {
+			faults = append(faults, gpu.Fault{Reason: gpu.ReasonHealthCheckFailed,
 				Text: message.Plain("berth's test has failed, " + v.Failure), Severity: part.Severity})
 		}
 	}
@@ -234,8 +234,8 @@ func joinNotices(ofCluster, ofNode []gpu.Notice) []gpu.Notice {
 
 func deviceReviewAt(d *gpu.Device) time.Time { return d.ReviewAt }
 
-// sweep reviews a card whose oldest fault has stopped counting.
-func (t cardRules) sweep(d *gpu.Device) {
+// tick reviews a card whose oldest fault has stopped counting.
+func (t cardRules) tick(d *gpu.Device) {
 	t.review(d.UUID)
 }
 

@@ -98,7 +98,7 @@ func cardsHold(before, after View, cmd Command) error {
 }
 
 func checkReplaceNotice(v View, d *gpu.Device) error {
-	if !d.ReviewAt.IsZero() && !d.ReviewAt.After(v.At()) { // a Sweep is due
+	if !d.ReviewAt.IsZero() && !d.ReviewAt.After(v.At()) { // a Tick is due
 		return nil
 	}
 	own, recent := cards.Get(v, "id", d.UUID, d.Node), 0
@@ -194,11 +194,11 @@ func TestReportsAboutCards(t *testing.T) {
 	w := newWorld(t)
 	w.play("init\nreport n1 facts ready gpus=GPU-0,GPU-1\nreport n2 facts ready gpus=GPU-2,MIG-3<GPU-1\nreport n2 health=MIG-3:unhealthy:xid_95:broken")
 	w.apply(&Report{model.Report{Node: "n1", Stamp: w.boots["n1"], Health: []model.DeviceHealth{
-		{Device: "GPU-0", Health: gpu.Unhealthy, Reason: "xid_48", Severity: gpu.Broken, Verification: &gpu.Verification{Failure: "a wrong sum"}},
+		{Device: "GPU-0", Health: gpu.Unhealthy, Reason: "xid_48", Severity: gpu.Broken, HealthCheck: &gpu.HealthCheck{Failure: "a wrong sum"}},
 		{Device: "GPU-1", Health: gpu.Healthy, Notices: []gpu.Notice{{Reason: gpu.ReasonReplace}, {Reason: "slow"}}},
 	}}}, Caller{Role: model.RoleNode, Principal: "n1"})
 	v := w.store.View()
-	want := gpu.Notice{Reason: gpu.ReasonVerificationFailed, Text: message.New("berth's test has failed, a wrong sum")}
+	want := gpu.Notice{Reason: gpu.ReasonHealthCheckFailed, Text: message.New("berth's test has failed, a wrong sum")}
 	if c := CardOf(v, "GPU-0", v.At()); c.Faults != 1 || !slices.Contains(c.Entries[1].Findings, want) {
 		t.Errorf("after a failed test: %+v", c)
 	}
@@ -227,7 +227,7 @@ func TestFailedTestOnAFaultyHostDoesNotCount(t *testing.T) {
 	w := newWorld(t)
 	w.play("init\nreport n1 facts ready gpus=GPU-0")
 	w.apply(&Report{model.Report{Node: "n1", Stamp: w.boots["n1"], Health: []model.DeviceHealth{
-		{Device: "GPU-0", Health: gpu.Unhealthy, Reason: gpu.ReasonDriverUnresponsive, Severity: gpu.Broken, Verification: &gpu.Verification{Failure: "no answer"}},
+		{Device: "GPU-0", Health: gpu.Unhealthy, Reason: gpu.ReasonDriverUnresponsive, Severity: gpu.Broken, HealthCheck: &gpu.HealthCheck{Failure: "no answer"}},
 	}}}, Caller{Role: model.RoleNode, Principal: "n1"})
 	if c := CardOf(w.store.View(), "GPU-0", w.clock); c.Faults != 0 {
 		t.Errorf("the card is %+v", c)
@@ -237,9 +237,9 @@ func TestFailedTestOnAFaultyHostDoesNotCount(t *testing.T) {
 func TestInconclusiveTestIsNotInTheHistory(t *testing.T) {
 	w := newWorld(t)
 	w.play("init\nreport n1 facts ready gpus=GPU-0")
-	result := &gpu.Verification{Failure: "too little memory", IsInconclusive: true}
+	result := &gpu.HealthCheck{Failure: "too little memory", IsInconclusive: true}
 	w.apply(&Report{model.Report{Node: "n1", Stamp: w.boots["n1"], Health: []model.DeviceHealth{
-		{Device: "GPU-0", Health: gpu.Unhealthy, Reason: "xid_48", Severity: gpu.Broken, Verification: result},
+		{Device: "GPU-0", Health: gpu.Unhealthy, Reason: "xid_48", Severity: gpu.Broken, HealthCheck: result},
 	}}}, Caller{Role: model.RoleNode, Principal: "n1"})
 	if findings := CardOf(w.store.View(), "GPU-0", w.clock).Entries[1].Findings; len(findings) != 1 {
 		t.Errorf("findings: %+v", findings)

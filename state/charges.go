@@ -40,7 +40,7 @@ func (t runRules) limitStartup(r *model.RunLifetime) {
 	case r.LivedMS > 0 || hasStarted(run):
 	case m.DenialCode != "" && m.Unused.StartupMS >= m.GrantedMS:
 		t.stop(run, string(m.DenialCode), "the paid time was over before its start: "+m.DenialMessage)
-	case run.Group != "" && readinessOf(t, run) != memberUnprepared: // it only waits for a slower member of its gang
+	case run.Group != "" && readinessOf(t, run) != rankUnprepared: // it only waits for a slower rank of its gang
 	case run.Spec.MaxDuration > 0 && elapsed > run.Spec.StartupLimit(r.PulledMiB):
 		t.stop(run, model.ReasonStartTooSlow, fmt.Sprintf("it hasn't started after %s, which is too long for a max duration of %s: "+
 			"raise --max-duration, or copy the image in advance: berth image pull IMAGE",
@@ -74,9 +74,9 @@ func (v View) UnchargedCost(run string, now time.Time) (cost, rate int64) {
 	return m.Cost(m.ChargedMS, lifetime), rate
 }
 
-// LiveMoney is like View.Money, but all sums contain the time of the active runs until now. The charges are made in a
-// private copy of the state, so the ledger stays as it is. LiveMoney reads all active runs.
-func (v View) LiveMoney(now time.Time) Money {
+// LiveCosts is like View.Costs, but all sums contain the time of the active runs until now. The charges are made in a
+// private copy of the state, so the ledger stays as it is. LiveCosts reads all active runs.
+func (v View) LiveCosts(now time.Time) Costs {
 	live := View{txn: v.txn.Fork(), db: v.db}
 	books := billing.Open(live, live.txn, v.effectiveTime(now), v.Index())
 	for m := range billing.Meters.All(v) {
@@ -84,7 +84,7 @@ func (v View) LiveMoney(now time.Time) Money {
 		books.Charge(m.Run, lifetime, m.Unused)
 	}
 	books.Flush()
-	return live.Money(now)
+	return live.Costs(now)
 }
 
 // Meter returns the lease and the money of an active run, nil for other runs.

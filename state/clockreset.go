@@ -53,7 +53,7 @@ func (t runRules) redate(old *model.Run, ahead time.Duration) {
 	n := *old
 	times := &n.Times
 	for _, moment := range []*time.Time{
-		&n.Since, &n.OverdueSince, &n.PassedAt, &times.Created, &times.Assigned, &times.Pulling, &times.Starting, &times.Running, &times.Stopping,
+		&n.Since, &n.OverdueSince, &n.OvertookAt, &times.Created, &times.Assigned, &times.Pulling, &times.Starting, &times.Running, &times.Stopping,
 	} {
 		if moment.After(t.at) {
 			*moment = moment.Add(-ahead)
@@ -76,7 +76,7 @@ func (t runRules) redate(old *model.Run, ahead time.Duration) {
 	n.Warnings = n.Warnings.Without(model.ReasonIdle)      // the node reports the idle run again
 	n.Warnings = n.Warnings.Without(model.ReasonReclaimed) // the scheduler asks for the borrowed GPUs again
 	n.GPUMemoryTakenAt, n.Overuse.ReportedAt = earliest(n.GPUMemoryTakenAt, t.at), earliest(n.Overuse.ReportedAt, t.at)
-	if w := n.Warnings.Of(model.ReasonOverGPUShare); w != nil {
+	if w := n.Warnings.Of(model.ReasonOverGPUFraction); w != nil {
 		n.Warnings = n.Warnings.With(model.Warning{Reason: w.Reason, Text: w.Text, EndsAt: earliest(w.EndsAt, t.at.Add(model.MaxOveruseTime))})
 	}
 	if e := old.ProgramError; e != nil && e.At.After(t.at) {

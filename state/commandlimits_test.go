@@ -95,7 +95,7 @@ func TestCommandLimits(t *testing.T) {
 			gang := &CreateGang{Job: CreateInstance{Workspace: "w0", Name: "gang" + id(n), Kind: model.KindJob, Start: true,
 				Spec: model.RunSpec{Image: "demo"}, Resources: model.Resources{CPUMilli: 100, MemoryMiB: 100}}}
 			for rank := range n {
-				gang.Members = append(gang.Members, GangMember{ID: fmt.Sprintf("i-%d-%d", n, rank), Run: fmt.Sprintf("r-%d-%d", n, rank)})
+				gang.Ranks = append(gang.Ranks, GangRank{ID: fmt.Sprintf("i-%d-%d", n, rank), Run: fmt.Sprintf("r-%d-%d", n, rank)})
 			}
 			return gang
 		}},

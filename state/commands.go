@@ -49,7 +49,7 @@ func forAll(c Command) commandKind {
 var commandKinds = map[Type]commandKind{
 	1:  forSystem(&InitCluster{}),
 	2:  forSystem(&RaiseVersion{}),
-	3:  forSystem(&Sweep{}),
+	3:  forSystem(&Tick{}),
 	4:  forAdmins(&UpdateCluster{}),
 	5:  forSystem(&FoldHistory{}),
 	6:  forSystem(&LoadSnapshot{}),
@@ -158,7 +158,7 @@ var commandKinds = map[Type]commandKind{
 	641: forAll(&EnterInstance{}),
 
 	650: forAll(&MoveVolume{}),
-	651: forSystem(&EndArrival{}),
+	651: forSystem(&EndMove{}),
 	652: forAll(&BackUpVolume{}),
 	653: forSystem(&EndBackup{}),
 	654: forSystem(&MarkBackupDamaged{}),

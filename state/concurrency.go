@@ -98,15 +98,15 @@ func (v View) WouldExceedLimits(workspace, user string, needs *model.Resources, 
 	}) != nil
 }
 
-// GPUShortage says that the GPU limit of a workspace or of the cluster has room for small runs, but not for a larger run.
-type GPUShortage struct {
+// GPUShortfall says that the GPU limit of a workspace or of the cluster has room for small runs, but not for a larger run.
+type GPUShortfall struct {
 	Workspace    string // empty: the limit of the cluster
 	MissingMilli int64
 }
 
-// FindGPUShortage returns the shortage that holds back a run with its whole gang. The result is nil if no limit holds
+// FindGPUShortfall returns the shortage that holds back a run with its whole gang. The result is nil if no limit holds
 // the run back, if the limit has no room at all, or if the end of other users' runs with GPUs wouldn't help.
-func FindGPUShortage(in memdb.Reader, run *model.Run) (shortage *GPUShortage) {
+func FindGPUShortfall(in memdb.Reader, run *model.Run) (shortfall *GPUShortfall) {
 	var needs RunTotals
 	needs.Add(&run.Resources, int64(max(1, run.Size)))
 	for _, l := range activeLimitsOf(in, workspaces.Get(in, "id", run.Workspace), run.User) {
@@ -115,17 +115,17 @@ func FindGPUShortage(in memdb.Reader, run *model.Run) (shortage *GPUShortage) {
 		case more == 0 || more <= room:
 		case l.Holds != "gpus" || l.IsPerUser() || room <= 0 || more > l.value*1000:
 			return nil
-		case shortage == nil:
-			shortage = &GPUShortage{l.scope.Workspace, more - room}
+		case shortfall == nil:
+			shortfall = &GPUShortfall{l.scope.Workspace, more - room}
 		}
 	}
-	return shortage
+	return shortfall
 }
 
 // waitsForJobs reports whether a limit denies a new run only because of jobs that would keep the limit filled. An
 // interactive run, which a limit normally refuses at once, then waits in the queue. Otherwise each new attempt would be
 // refused, because the next job takes each GPU that becomes free. These jobs are the user's own, if more of them wait
-// or if they are members of an array, and those of colleagues.
+// or if they are tasks of an array, and those of colleagues.
 func (t runRules) waitsForJobs(run *model.Run) bool {
 	isOwnJob := func(r *model.Run) bool { return r.Kind == model.KindJob && r.User == run.User }
 	hasWaitingJobs := memdb.First(memdb.Filter(t.view().PendingRuns(), isOwnJob)) != nil

@@ -12,7 +12,7 @@ import (
 
 // A mistake or a stolen key must not erase everything. So each request that leads to the deletion of a volume first sets
 // Volume.BackupsKeptUntil. The node deletes the disk as usual. If that time hasn't come, the row then stays as a lost
-// volume with its backups, until Sweep or a cluster admin clears the time.
+// volume with its backups, until Tick or a cluster admin clears the time.
 
 // protectBackups keeps the backups of a volume for a week from now, but not beyond the retention of its workspace or job.
 // The caller writes v.

@@ -10,7 +10,7 @@ import (
 // wantBackups lets time pass and the leader work, and checks whether a backup of the volume v or of its results is left.
 func (w transferWorld) wantBackups(after string, want bool) {
 	w.t.Helper()
-	w.play("clock " + after + "\nsweep\nsweep")
+	w.play("clock " + after + "\ntick\ntick")
 	w.applyDueBackups(anyKind)
 	view := w.store.View()
 	got := LastBackup(view, "v") != nil || BackupToRead(view, ResultsOf("v")) != nil
@@ -93,7 +93,7 @@ func TestRetentionLimitsKeptBackups(t *testing.T) {
 }
 
 func TestExpiryOfAnArrayLeavesNoBackup(t *testing.T) {
-	for script, isKept := range map[string]bool{"delete s": true, "clock 72h\nsweep\nclock 24h\nsweep": false} {
+	for script, isKept := range map[string]bool{"delete s": true, "clock 72h\ntick\nclock 24h\ntick": false} {
 		w := transferWorld{newArrayWorld(t, "\nreport n2 facts ready storage=10000", "array=0-0")}
 		w.setRetention(96)
 		w.start(0, 0)
@@ -111,7 +111,7 @@ func TestExpiryOfAnArrayLeavesNoBackup(t *testing.T) {
 	}
 }
 
-func TestMemberKeepsLastBackups(t *testing.T) {
+func TestTaskKeepsLastBackups(t *testing.T) {
 	w, good := stoppedWithBackup(t)
 	const denied = "only a cluster admin"
 	w.want("RemoveBackup by=ann ID="+good, denied)

@@ -33,7 +33,7 @@ func (t *entryTx) countDenial(workspace string, code model.Code) {
 }
 
 // Denials returns how often admission has refused a start in a workspace on a day; 0: on all days.
-func (m Money) Denials(workspace string, day model.Day) map[model.Code]int64 {
+func (m Costs) Denials(workspace string, day model.Day) map[model.Code]int64 {
 	all := map[model.Code]int64{}
 	for d := range denials.Scan(m, "id", workspace) {
 		if day == 0 || d.Day == day {

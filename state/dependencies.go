@@ -12,7 +12,7 @@ import (
 )
 
 // An instance with dependencies (Instance.After) is a dependent. Its pending run stays out of the queue until all
-// dependencies are met (Run.AwaitsDependencies); an array creates no members until then (Array.WaitReason). A failed
+// dependencies are met (Run.AwaitsDependencies); an array creates no tasks until then (Array.WaitReason). A failed
 // dependency doesn't end the wait: the dependent gets the reason dependency_failed, and can still start if the failed job
 // is run again.
 
@@ -87,7 +87,7 @@ func indexOfDependency(all []model.Dependency, id string) int {
 func findDependency(in memdb.Reader, dependent *model.Instance, ref string) (model.Dependency, error) {
 	workspace := dependent.Workspace
 	owner, name := model.SplitOwnedRef(ref)
-	if array, _, isMember := model.SplitMemberRef(name); isMember {
+	if array, _, isTask := model.SplitTaskRef(name); isTask {
 		return model.Dependency{}, model.InvalidField("after",
 			"%.80q names a job of an array, but only a whole array can be waited for: use --after %.120s", ref, strings.TrimSuffix(ref, name)+array)
 	}
@@ -103,8 +103,8 @@ func findDependency(in memdb.Reader, dependent *model.Instance, ref string) (mod
 			"there is no job %.60q in workspace %s, and jobs of other workspaces can't be waited for: berth ps -a shows the jobs",
 			ref, workspaces.Get(in, "id", workspace).Slug)
 	}
-	id, lacksMember := dependencyID(inst), len(gangMembers(in, inst)) < inst.Size
-	return model.Dependency{Job: inst.JobName(), ID: id, IsLost: lacksMember, NeedsResults: hasResultsFor(in, id, dependent.Owner)}, nil
+	id, lacksJob := dependencyID(inst), len(gangRanks(in, inst)) < inst.Size
+	return model.Dependency{Job: inst.JobName(), ID: id, IsLost: lacksJob, NeedsResults: hasResultsFor(in, id, dependent.Owner)}, nil
 }
 
 // BindDependencies gives a new instance the dependencies of a request. The message says what the instance would wait
@@ -155,10 +155,10 @@ func (t dependencyRules) checkAwaitingInstances(inst *model.Instance) error {
 	return nil
 }
 
-// holdArray lets an array that a user starts wait for its dependencies. An array that waits already, or has members in
+// holdArray lets an array that a user starts wait for its dependencies. An array that waits already, or has tasks in
 // the queue or on nodes, stays as it is. The caller owns the copy of the array, and writes it.
 func (t dependencyRules) holdArray(inst *model.Instance) error {
-	if inst.AwaitsDependencies() || memdb.First(storedMembers(t, inst.ID)) != nil {
+	if inst.AwaitsDependencies() || memdb.First(storedTasks(t, inst.ID)) != nil {
 		return nil
 	}
 	inst.JobArray.WaitReason, inst.JobArray.WaitMessage = explainDependencies(t, inst)
@@ -173,7 +173,7 @@ func (t dependencyRules) hold(inst *model.Instance, run *model.Run) {
 	}
 }
 
-// replace gives an instance, or all members of its gang, other dependencies, and returns the changed instance. A
+// replace gives an instance, or all ranks of its gang, other dependencies, and returns the changed instance. A
 // pending run follows the new dependencies at once.
 func (t dependencyRules) replace(inst *model.Instance, requested []model.Dependency) (*model.Instance, error) {
 	after, err := resolveDependencies(t, inst, requested)
@@ -183,8 +183,8 @@ func (t dependencyRules) replace(inst *model.Instance, requested []model.Depende
 	if err := t.checkNoCycle(inst, after); err != nil {
 		return nil, err
 	}
-	for _, member := range gangMembers(t, inst) {
-		n := *member
+	for _, job := range gangRanks(t, inst) {
+		n := *job
 		n.After = after
 		t.instances.put(&n)
 		t.noteClosedJobs(&n)
@@ -198,7 +198,7 @@ func (t dependencyRules) replace(inst *model.Instance, requested []model.Depende
 
 // leaveQueue takes the pending run of an instance out of the queue if a new dependency isn't met.
 func (t dependencyRules) leaveQueue(inst *model.Instance) error {
-	if reason, _ := explainDependencies(t, inst); reason != "" && memdb.First(storedMembers(t, inst.ID)) != nil {
+	if reason, _ := explainDependencies(t, inst); reason != "" && memdb.First(storedTasks(t, inst.ID)) != nil {
 		return model.Errorf(model.CodeConflict,
 			"array %s has jobs in the queue or on nodes, so it is too late to wait", inst.Name).
 			Advise("run `berth stop %s --wait`, repeat this command, then run `berth start %s`",
@@ -264,12 +264,12 @@ type dependencyFacts struct {
 	desired                           model.Desired
 	policy                            model.RestartPolicy
 	readers                           model.ResultsAccess
-	hasUnsuccessfulMembers            bool
+	hasUnsuccessfulJobs               bool
 }
 
 func dependencyFactsOf(i *model.Instance) dependencyFacts {
 	f := dependencyFacts{name: i.Name, owner: i.Owner, run: i.Run, reason: i.Reason, status: i.Status, desired: i.Desired, policy: i.RestartPolicy,
-		readers: i.ResultsAccess, hasUnsuccessfulMembers: hasUnsuccessfulMembers(i)}
+		readers: i.ResultsAccess, hasUnsuccessfulJobs: hasUnsuccessfulJobs(i)}
 	if i.Reason == model.ReasonDependencyFailed {
 		f.message = i.Message
 	}
@@ -323,7 +323,7 @@ func (t dependencyRules) update(inst *model.Instance) {
 	default:
 		t.runs.setWaiting(run, reason, message)
 	}
-	// A gang gets only one event, from the member with rank 0.
+	// A gang gets only one event, from the rank with rank 0.
 	if reason == model.ReasonDependencyFailed && inst.Reason != reason && inst.Rank == 0 {
 		t.addEventOf("instance.never_starts", inst, reason, "instance "+inst.Name+": "+message)
 	}

@@ -24,7 +24,7 @@ type verdict struct {
 // judgeDependency returns the state of a dependency. The log entry that ends a run also creates the next run if the job
 // restarts. So if the latest run of a job has ended, its result is final.
 func judgeDependency(in memdb.Reader, d model.Dependency) verdict {
-	// For a gang, jobs has all its members.
+	// For a gang, jobs has all its ranks.
 	jobs := jobsOf(in, d.ID)
 	d.IsDeleted = len(jobs) == 0
 	if len(jobs) > 0 {
@@ -45,11 +45,11 @@ func judgeDependency(in memdb.Reader, d model.Dependency) verdict {
 			return result(model.DependencyWaiting, job, "was never started", "berth start "+job.Name)
 		case job.AwaitsDependencies() && job.Reason == model.ReasonDependencyFailed:
 			return result(model.DependencyFailed, job, "", "")
-		case needsSuccess && hasUnsuccessfulMembers(job): // known before the end of the array
+		case needsSuccess && hasUnsuccessfulJobs(job): // known before the end of the array
 			return result(model.DependencyFailed, job, "has failed or cancelled jobs", "berth start "+job.Name)
 		case needsSuccess && !hasEnded && job.Desired == model.DesiredRunning && job.RestartPolicy == model.RestartPolicy{Mode: model.RestartAlways}:
 			return result(model.DependencyFailed, job, "starts again after each end", "berth set "+job.Name+" --restart on-failure")
-		case !hasEnded: // a later member of the gang can still show that the dependency has failed
+		case !hasEnded: // a later rank of the gang can still show that the dependency has failed
 			live = cmp.Or(live, job)
 		case !isSuccess:
 			failed = job
@@ -76,7 +76,7 @@ func resultOf(in memdb.Reader, job *model.Instance) (hasEnded, isSuccess bool) {
 	return run != nil && run.Phase.IsTerminal(), run != nil && run.Phase == model.PhaseSucceeded
 }
 
-func hasUnsuccessfulMembers(job *model.Instance) bool {
+func hasUnsuccessfulJobs(job *model.Instance) bool {
 	return job.JobArray != nil && job.JobArray.Counts.Failed+job.JobArray.Counts.Cancelled > 0
 }
 

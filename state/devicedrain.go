@@ -242,7 +242,7 @@ func (t deviceRules) endDrains(d *gpu.Device, isEnded func(gpu.Drain) bool, how 
 	t.cards.addNote(&n, gpu.CardEnabled, note, "")
 }
 
-// drainDueAt returns when a Sweep (the leader's command for work that is due) has to stop the runs of a drained GPU, or
+// drainDueAt returns when a Tick (the leader's command for work that is due) has to stop the runs of a drained GPU, or
 // to end a drain; zero: never.
 func drainDueAt(d *gpu.Device) time.Time {
 	// A MIG slice has only copies of the drains of its GPU.
@@ -256,7 +256,7 @@ func drainDueAt(d *gpu.Device) time.Time {
 	return at
 }
 
-func (t deviceRules) sweepDrains(d *gpu.Device) {
+func (t deviceRules) tickDrains(d *gpu.Device) {
 	if isOver := func(o gpu.Drain) bool { return o.HasEnded(t.at) }; slices.ContainsFunc(d.Drains, isOver) {
 		t.endDrains(d, isOver, "has reached its end")
 	} else {
@@ -278,7 +278,7 @@ func (t deviceRules) restoreDrains(present View) {
 		}
 		n.Drains, n.RepairOrder = slices.Clone(current.Drains), current.RepairOrder
 		for i := range n.Drains {
-			n.Drains[i].DeadlinePassed = false // the next sweep also stops runs that the restore brought back
+			n.Drains[i].DeadlinePassed = false // the next tick also stops runs that the restore brought back
 		}
 		t.putDrained(&n)
 	}

@@ -38,10 +38,10 @@ func (t deviceRules) setHealth(node string, h *model.DeviceHealth) {
 	d = t.setNotices(d, joinNotices(d.Notices, h.Notices))
 	n := *d
 	n.Tolerated = h.Tolerated
-	if h.Verification != nil {
-		result := *h.Verification
+	if h.HealthCheck != nil {
+		result := *h.HealthCheck
 		result.At = t.at
-		n.Verification = &result
+		n.HealthCheck = &result
 	}
 	n.Health, n.Reason, n.Text, n.Severity, n.Repair, n.CanClear = h.Health, h.Reason, h.Text, h.Severity, h.Repair, h.CanClear
 	// A test is no fault, but a device with a fault stays unhealthy until the end of its test. A routine reason
@@ -51,7 +51,7 @@ func (t deviceRules) setHealth(node string, h *model.DeviceHealth) {
 		n.Health = gpu.Healthy
 	}
 	if d.Health == n.Health && d.Reason == h.Reason && d.Severity == h.Severity {
-		if d.Message != h.Message || d.Repair != h.Repair || h.Verification != nil || !slices.Equal(d.Tolerated, h.Tolerated) { // only details have changed
+		if d.Message != h.Message || d.Repair != h.Repair || h.HealthCheck != nil || !slices.Equal(d.Tolerated, h.Tolerated) { // only details have changed
 			t.put(&n)
 		}
 		return

@@ -98,7 +98,7 @@ func TestModelOfRepairs(t *testing.T) {
 				m.do(t, &RepairDevice{UUID: one(t, []string{"a", "p", "d"}, "GPU"), Reboot: true, DeadlineSeconds: one(t, []*int64{nil, ptr[int64](0)}, "deadline")}, root)
 			}
 			all := []func(*rapid.T){order, m.followRepair, m.followRepair, m.followRepair,
-				m.repairGPU, m.host, m.create, m.place, m.runs, m.sweep, m.changeReachability, m.operate}
+				m.repairGPU, m.host, m.create, m.place, m.runs, m.tick, m.changeReachability, m.operate}
 			rt.Repeat(map[string]func(*rapid.T){"next": func(t *rapid.T) {
 				m.pass(t)
 				one(t, all, "action")(t)

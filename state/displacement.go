@@ -71,7 +71,7 @@ func (t calendarRules) displace(run *model.Run, d fit.Displacement) (hasChanged 
 	return isDue || !isAnnounced
 }
 
-// displacedAt returns when a Sweep (the command that does all work that is due) stops a run for a reservation; zero:
+// displacedAt returns when a Tick (the command that does all work that is due) stops a run for a reservation; zero:
 // never.
 func displacedAt(run *model.Run) time.Time {
 	if run.Warnings.Of(model.ReasonReserved) == nil || !isActiveAndNotStopping(run) {

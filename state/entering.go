@@ -15,7 +15,7 @@ const (
 	EnterByTerminal Entrance = "terminal"
 	EnterBySSH      Entrance = "ssh" // the SSH gateway
 	EnterByPort     Entrance = "port"
-	EnterByPage     Entrance = "page" // a web page that the instance serves, such as Jupyter
+	EnterByWebApp   Entrance = "web_app" // a web page that the instance serves, such as Jupyter
 	EnterToList     Entrance = "list_files"
 	EnterToRead     Entrance = "read_files"
 	EnterToWrite    Entrance = "write_files"
@@ -45,12 +45,12 @@ func (c *EnterInstance) apply(t *entryTx) error {
 }
 
 // EnteredObject returns the object under which the audit log records an access. For a volume, that is its instance if
-// both have the same owner. For a member of an array, it is the array. The id is empty for an unknown object.
+// both have the same owner. For a task of an array, it is the array. The id is empty for an unknown object.
 func (v View) EnteredObject(objectID string) (id string, o model.Ownership) {
 	if volume := v.Volume(objectID); volume != nil {
 		id, o, objectID = volume.ID, volume.Ownership(), volume.Instance
 	}
-	if inst := InstanceOrMember(v, objectID); inst != nil && (id == "" || inst.Owner == o.Owner) {
+	if inst := InstanceOrTask(v, objectID); inst != nil && (id == "" || inst.Owner == o.Owner) {
 		inst = cmp.Or(v.Instance(inst.Array), inst)
 		return inst.ID, inst.Ownership()
 	}

@@ -85,7 +85,7 @@ func sampleCommands() []Command {
 			Facts:   &model.NodeFacts{Name: "host", BootID: "b", Sharing: "mps"},
 			Devices: &gpu.Inventory{Source: "nvml", Devices: []gpu.Info{{UUID: "GPU-0", Unusable: "MIG is on", Capability: "8.0"}}},
 			Volumes: []model.VolumeReport{{ID: "r1", OnDisk: true, Deleted: true, Message: "m"}}}},
-		&Sweep{},
+		&Tick{},
 		&InstallTemplates{Templates: []model.Template{template}},
 		&RemoveVolume{ID: "r1"},
 		&KeepVolume{ID: "r1", Until: sampleTime, Undo: true},
@@ -146,7 +146,7 @@ func sampleCommands() []Command {
 		&PlaceRuns{Placements: []Placement{{Run: "r1", Suggestion: Suggestion{Node: "n1",
 			Stamp: &model.BootTimestamp{BootID: "b", BoottimeMS: 5}, PlaceReserved: true, Preempt: []string{"r2"}}}}},
 		&CreateGang{Job: CreateInstance{Workspace: "w1", Name: "train", Kind: model.KindJob, Start: true},
-			Members: []GangMember{{ID: "i1", Run: "r1"}, {ID: "i2", Run: "r2"}}},
+			Ranks: []GangRank{{ID: "i1", Run: "r1"}, {ID: "i2", Run: "r2"}}},
 		&SetImageNames{Images: []NamedImage{{Reference: "demo:latest", Digest: "sha256:1"}}},
 		&Report{model.Report{Node: "n1", Images: &[]model.NodeImage{{Reference: "demo:latest", Digest: "sha256:1", Pulled: true}}}},
 		&Report{model.Report{Node: "n1", Facts: &model.NodeFacts{Name: "host", BootID: "b", DNSProblem: message.New("m")}}},
@@ -196,7 +196,7 @@ func sampleCommands() []Command {
 		&Report{model.Report{Node: "n", Devices: &gpu.Inventory{Source: "nvml", Devices: []gpu.Info{{UUID: "MIG-0", MIGStart: 4}}, Sliceable: []gpu.SliceableGPU{{
 			UUID: "GPU-0", Order: gpu.Epoch{Incarnation: 1, Index: 2}, Error: "busy",
 			Profiles: []gpu.MIGProfile{{Name: "1g.10gb", MemoryMiB: 9856, Compute: 1, Instances: 7, Size: 1, Starts: []int{0, 4}}}}}}}},
-		&Report{model.Report{Node: "n1", Health: []model.DeviceHealth{{Device: "GPU-0", Health: gpu.Unhealthy, Verification: &gpu.Verification{
+		&Report{model.Report{Node: "n1", Health: []model.DeviceHealth{{Device: "GPU-0", Health: gpu.Unhealthy, HealthCheck: &gpu.HealthCheck{
 			Failure: "f", ToDevice: 1, FromDevice: 2, ToPeer: 3, LoadSeconds: 4, Temperature: 5, Note: "n"}}}}},
 		&AdmitNode{Token: "t1", Secret: "h", Node: "n1", Name: "host", Role: model.NodeWorker, Key: "k", From: "10.0.0.1"},
 		&RaiseIncarnation{RaftGroup: model.RaftGroup{ID: "g2", Replaced: []string{"g1"}}},
@@ -206,7 +206,7 @@ func sampleCommands() []Command {
 		&UpdateInstance{ID: "i1", Name: ptr("n"), Description: ptr(""), Project: ptr(""),
 			Spec: model.Spec{IdleTimeout: ptr(int64(0))}, Policies: model.PolicyRequest{Priority: ptr(0)},
 			Resources: model.ResourceRequest{GPUCount: ptr(0), GPUVendor: ptr("v"), GPUType: ptr("t"), GPUMemoryMiB: ptr(int64(1)),
-				GPUShare: ptr(2), CPUMilli: ptr(int64(3)), MemoryMiB: ptr(int64(4)), StorageMiB: ptr(int64(5))}},
+				GPUFraction: ptr(2), CPUMilli: ptr(int64(3)), MemoryMiB: ptr(int64(4)), StorageMiB: ptr(int64(5))}},
 		&StoreAnswer{},
 		&CreateKey{ID: "k1", Kind: model.KeyAdmin, Hash: "h", ReadContents: true},
 		&RevokeKey{ID: "k1", KeepIssued: true},
@@ -243,7 +243,7 @@ func sampleCommands() []Command {
 		&CreateInstance{ID: "i1", Workspace: "w1", WebUsers: []string{"bob"}},
 		&Report{model.Report{Node: "n1", Facts: &model.NodeFacts{
 			GangInterface: model.NetworkInterface{Name: "eth0", Address: "a", SpeedMbit: 1, MTU: 2}, FasterInterface: model.NetworkInterface{Name: "ib0"}}}},
-		&CreateGang{Job: CreateInstance{Workspace: "w1"}, Members: []GangMember{{ID: "i1", Run: "r1"}}, HasLauncher: true},
+		&CreateGang{Job: CreateInstance{Workspace: "w1"}, Ranks: []GangRank{{ID: "i1", Run: "r1"}}, HasLauncher: true},
 		&DrainDevice{UUID: "GPU-1", Source: "dcgm", Reason: "r", DeadlineSeconds: 1, DurationSeconds: 2, Until: unixMicro(1e15)},
 		&EnableDevice{UUID: "GPU-1", Source: "dcgm", All: true},
 		&RepairDevice{UUID: "GPU-1", Reboot: true, StopServices: []string{"all"}, DeadlineSeconds: ptr[int64](0)},
@@ -268,7 +268,7 @@ func sampleCommands() []Command {
 		&UpdateInstance{ID: "j1", Keep: new(true)},
 		&Report{model.Report{Node: "n1", Facts: &model.NodeFacts{LogProblem: "m"}}},
 		&MoveVolume{ID: "v1", Node: "n2"},
-		&EndArrival{Volume: "v1", File: "f1", Error: "m"},
+		&EndMove{Volume: "v1", File: "f1", Error: "m"},
 		&BackUpVolume{ID: "v1"},
 		&EndBackup{ID: "c1", Error: "m", Head: "s", DataMiB: 2, StoredMiB: 1},
 		&MarkBackupDamaged{ID: "c1", Problem: "m"},

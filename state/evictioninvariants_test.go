@@ -117,7 +117,7 @@ func gpuFailuresFree(before, after View, _ Command) error {
 	return nil
 }
 
-// singleGPUOnlyHolds: no run with several GPUs and no member of a gang gets a device that takes only runs with one GPU,
+// singleGPUOnlyHolds: no run with several GPUs and no rank of a gang gets a device that takes only runs with one GPU,
 // unless the host observes faults.
 func singleGPUOnlyHolds(before, after View, _ Command) error {
 	for d := range after.Devices() {

@@ -57,8 +57,8 @@ func (l *evictionLimit) allowedAt(gpus []*gpu.Device) time.Time {
 // slice it returns the GPU.
 func emptiedGPUs(in memdb.Reader, stopped ...*model.Run) (gpus []*gpu.Device) {
 	for _, run := range stopped {
-		for _, member := range gangMembers(in, instances.Get(in, "id", run.Instance)) {
-			r := runs.Get(in, "id", member.Run)
+		for _, rank := range gangRanks(in, instances.Get(in, "id", run.Instance)) {
+			r := runs.Get(in, "id", rank.Run)
 			if !r.Phase.IsActive() {
 				continue
 			}

@@ -82,8 +82,8 @@ func faultyGPUsOfGang(in memdb.Reader, run *model.Run) (gpus []*gpu.Device) {
 	if inst == nil || inst.Group == "" {
 		return faultyDevicesOf(in, run)
 	}
-	for _, member := range gangMembers(in, inst) {
-		run := runs.Get(in, "id", member.Run)
+	for _, rank := range gangRanks(in, inst) {
+		run := runs.Get(in, "id", rank.Run)
 		if !run.Phase.IsActive() { // the GPUs may belong to another run already
 			continue
 		}

@@ -101,7 +101,7 @@ func failoverDueAt(in memdb.Reader, run *model.Run) time.Time {
 	return node.Since.Add(time.Duration(inst.FailoverAfter) * time.Second)
 }
 
-// isFailoverAhead reports whether the state has yet to record that the time "due" has passed (see sweepFailover).
+// isFailoverAhead reports whether the state has yet to record that the time "due" has passed (see tickFailover).
 func isFailoverAhead(run *model.Run, due time.Time) bool {
 	return due.After(run.Times.Created) && due.After(run.FailoverCheckedAt)
 }
@@ -116,41 +116,41 @@ func nextFailover(in memdb.Reader) (next *model.Run, at time.Time) {
 	return next, at
 }
 
-// sweepFailover records in a pending run that its failover time has passed. The write wakes the scheduler.
-func (t runRules) sweepFailover(run *model.Run) {
+// tickFailover records in a pending run that its failover time has passed. The write wakes the scheduler.
+func (t runRules) tickFailover(run *model.Run) {
 	n := *run
 	n.FailoverCheckedAt = t.at
 	t.put(&n)
 }
 
 // lacksWorkingGPUs reports whether a GPU of the previous run is broken or drained, and the other GPUs of the node are
-// too few for the run and for the members of its gang with volumes on the node. The result is false if the previous run
+// too few for the run and for the ranks of its gang with volumes on the node. The result is false if the previous run
 // was lost, as in a reboot: then missing GPUs may still appear.
 func lacksWorkingGPUs(in memdb.Reader, run *model.Run, node *model.Node) bool {
 	previous := runs.Get(in, "id", run.Replaces)
 	if previous == nil || previous.Phase == model.PhaseLost || blamedGPUOf(in, previous) == nil && drainedGPUOf(in, previous) == nil {
 		return false
 	}
-	members := memdb.Count(slices.Values(gangMembers(in, instances.Get(in, "id", run.Instance))), func(m *model.Instance) bool {
+	ranks := memdb.Count(slices.Values(gangRanks(in, instances.Get(in, "id", run.Instance))), func(m *model.Instance) bool {
 		v := volumes.Get(in, "id", m.Volume)
 		return v != nil && v.Node == node.ID
 	})
 	working := memdb.Count(devices.Scan(in, "node", node.ID), func(d *gpu.Device) bool {
 		return d.Problem().Severity == "" && !d.IsDrained() && fit.CheckHardware(&d.Info, &run.Resources) == 0
 	})
-	return int64(working)*gpu.MilliPerDevice < int64(members)*run.Resources.GPUMilli()
+	return int64(working)*gpu.MilliPerDevice < int64(ranks)*run.Resources.GPUMilli()
 }
 
-// MayFollowGang reports whether a pending member of a gang may leave its volume behind because another member does.
-// Otherwise the gang would wait for the nodes of the surviving members, which other runs may have taken.
+// MayFollowGang reports whether a pending rank of a gang may leave its volume behind because another rank does.
+// Otherwise the gang would wait for the nodes of the surviving ranks, which other runs may have taken.
 func MayFollowGang(in memdb.Reader, run *model.Run) bool {
 	v := replaceableVolume(in, run)
 	if run.Group == "" || !isPendingJobRestart(run) || v == nil || awaitsNextMove(in, run, v) || isReleasing(in, runs.Get(in, "id", run.Replaces)) {
 		return false
 	}
-	return slices.ContainsFunc(gangMembers(in, instances.Get(in, "id", run.Instance)), func(m *model.Instance) bool {
+	return slices.ContainsFunc(gangRanks(in, instances.Get(in, "id", run.Instance)), func(m *model.Instance) bool {
 		other := runs.Get(in, "id", m.Run)
-		hasLeft := other.ReplacedVolume != "" || awaitsVolume(in, other) && FailsOver(in, other) // the entry may have placed the member already
+		hasLeft := other.ReplacedVolume != "" || awaitsVolume(in, other) && FailsOver(in, other) // the entry may have placed the rank already
 		return hasLeft || whyVolumeIsLeft(in, other) != ""
 	})
 }

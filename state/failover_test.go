@@ -41,7 +41,7 @@ func volumesReplacedOpenly(before, after View, cmd Command) error {
 		switch {
 		case inst.Kind != model.KindJob || old.CreatedAt.Before(inst.CreatedAt) && before.ClockResets() == 0 || !was.CountedForMonth:
 			return fmt.Errorf("run %s has replaced volume %s, which may have a person's work: %+v", run.ID, old.ID, old)
-		case !slices.ContainsFunc(gangMembers(before, inst), func(m *model.Instance) bool { return hasTroubledVolume(before, m) }):
+		case !slices.ContainsFunc(gangRanks(before, inst), func(m *model.Instance) bool { return hasTroubledVolume(before, m) }):
 			return fmt.Errorf("run %s has replaced volume %s, although its node works", run.ID, old.ID)
 		case !isTold || run.ReplacedVolume != old.ID:
 			return fmt.Errorf("run %s has replaced volume %s silently", run.ID, old.ID)

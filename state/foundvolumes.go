@@ -38,7 +38,7 @@ func (t restorer) attachNewVolumes(present View) {
 		lacksVolume := inst != nil && inst.Volume == "" && inst.Desired != model.DesiredDeleted
 		if isUsable && lacksVolume && inst.Owner == v.Owner && volumes.Get(t, "id", v.ID) == nil {
 			n := *v
-			n.AwaitsMember, n.TrimIndex, n.Arrival = false, 0, nil
+			n.AwaitsMember, n.TrimIndex, n.Incoming = false, 0, nil
 			t.volumes.put(&n)
 			t.volumes.returnFound(inst, v.Node, v.ID)
 		}
@@ -54,7 +54,7 @@ func (t volumeRules) applyFound(node string, r *model.VolumeReport) {
 	c, l := t.cluster(), r.Found
 	isNewNode := nodes.Get(t, "id", node).CreatedAt.After(c.IncarnationSince)
 	isKnown := volumeOfFile(t, r.ID) != nil || obsoleteFiles.Get(t, "id", node, r.ID) != nil ||
-		memdb.Count(volumes.Scan(t, "arrival"), func(v *model.Volume) bool { return v.Arrival.File == r.ID }) > 0
+		memdb.Count(volumes.Scan(t, "incoming"), func(v *model.Volume) bool { return v.Incoming.File == r.ID }) > 0
 	if r.ID == "" || isKnown || isNewNode || volumes.Count(t, "retained", node) >= maxFoundVolumes {
 		return
 	}

@@ -43,7 +43,7 @@ func jobsFunded(before, after View, cmd Command) error {
 
 // checkFunding checks a run with a price that was just placed.
 func checkFunding(v View, m *billing.Meter) error {
-	money := v.Money(v.At())
+	money := v.Costs(v.At())
 	budgets := money.BudgetUsages(v.Workspace(m.Workspace))
 	if m.Array != "" {
 		a := money.ArrayAccount(m.Array)
@@ -174,15 +174,15 @@ func TestJobWaitsForNextDay(t *testing.T) {
 	w.wantJobs(2, 2)
 }
 
-func TestMemberWaitsForNextDayAfterShorterMember(t *testing.T) {
+func TestTaskWaitsForNextDayAfterShorterTask(t *testing.T) {
 	w := newFundingWorld(t, "update w0 daily=6\ncreate s run=r kind=job most=7200 array=0-1")
 	w.endAll("succeeded lived=1h")
 	w.work(2)
 	w.wantJobs(1, 1)
 }
 
-// The array keeps the money that pays for no whole member. Without a useful max duration, the first member is measured.
-func TestArrayBudgetBuysWholeMembers(t *testing.T) {
+// The array keeps the money that pays for no whole task. Without a useful max duration, the first task is measured.
+func TestArrayBudgetBuysWholeTasks(t *testing.T) {
 	for _, array := range []string{"most=7200 budget=15", "most=7200 budget=19", "most=86400 budget=19", "budget=19"} {
 		w := newFundingWorld(t, "create s run=r kind=job array=0-4 "+array)
 		w.work(7)
@@ -222,7 +222,7 @@ func TestJobsOfUnknownLengthFinish(t *testing.T) {
 		w := newFundingWorld(t, "update w0 user-daily=20.50"+jobs)
 		w.work(2)
 		w.wantJobs(2, 2)
-		if w.work(2); jobs == loop { // only the members of an array are measured
+		if w.work(2); jobs == loop { // only the tasks of an array are measured
 			w.work(2)
 		}
 		w.wantJobs(4, 4)
@@ -238,7 +238,7 @@ func TestAssumedLengthKeepsNoMoney(t *testing.T) {
 	w.want("money n", "n assigned")
 }
 
-func TestQuickMembersAreNoProofForTheOthers(t *testing.T) {
+func TestQuickTasksAreNoProofForTheOthers(t *testing.T) {
 	w := newFundingWorld(t, "update w0 user-daily=20.50\ncreate s run=r kind=job array=0-9")
 	w.endAll("succeeded lived=1s")
 	w.work(2)
@@ -274,7 +274,7 @@ func TestJobWaitsForMidnightOnlyIfThatHelps(t *testing.T) {
 	w.wantJobs(2, 2)
 }
 
-func TestLongMemberDoesNotCancelCheapSweep(t *testing.T) {
+func TestLongTaskDoesNotCancelCheapSweep(t *testing.T) {
 	const quick, hung, slow = "succeeded lived=1m", "failed reason=max_duration lived=1h", "succeeded lived=59m"
 	for states, ends := range map[string][]string{"fsss": {hung, quick}, "sfss": {quick, hung}, "ssss": {quick, slow}} {
 		w := newFundingWorld(t, "create s run=r kind=job array=0-3%1 most=3600 budget=4")

@@ -8,10 +8,10 @@ import (
 	"berth/state/memdb"
 )
 
-// A gang is a group of jobs that start together. If one member fails or is stopped, all members stop. In a gang with a
-// launcher, only member 0 runs the command, as with mpirun, and its success stops the other members too.
+// A gang is a group of jobs that start together. If one rank fails or is stopped, all ranks stop. In a gang with a
+// launcher, only rank 0 runs the command, as with mpirun, and its success stops the other ranks too.
 
-// stopGangs stops the other members of each gang in which the current log entry has ended or stopped a member. It is
+// stopGangs stops the other ranks of each gang in which the current log entry has ended or stopped a rank. It is
 // called after the command, so that a run which the command itself stops keeps the command's reason.
 func (t instanceRules) stopGangs() {
 	for len(t.gangEndingRuns) > 0 {
@@ -25,21 +25,21 @@ func (t instanceRules) stopGangs() {
 			r := t.latestRun(other)
 			switch {
 			case r.Attempt != run.Attempt || endsGang(r) || r.Phase.IsTerminal():
-			case r.Phase == model.PhasePending: // all members were waiting, so they get the same reason
+			case r.Phase == model.PhasePending: // all ranks were waiting, so they get the same reason
 				t.runs.end(r, run.Phase, run.Reason, run.Message)
 			case isSucceededLauncher(run):
 				t.runs.stop(r, model.ReasonLauncherEnded, "the command in rank 0 of its gang has succeeded")
 			default:
-				t.runs.stop(r, model.ReasonGangMemberEnded, fmt.Sprintf("it can't go on without rank %d of its gang, which %s: %s", run.Rank, how, run.Message))
+				t.runs.stop(r, model.ReasonGangRankEnded, fmt.Sprintf("it can't go on without rank %d of its gang, which %s: %s", run.Rank, how, run.Message))
 			}
 		}
 	}
 }
 
-// stopsOtherMembers reports whether the other members of a run's gang must stop.
-func stopsOtherMembers(run *model.Run) bool { return endsGang(run) || isSucceededLauncher(run) }
+// stopsOtherRanks reports whether the other ranks of a run's gang must stop.
+func stopsOtherRanks(run *model.Run) bool { return endsGang(run) || isSucceededLauncher(run) }
 
-// endsGang reports whether a run has ended or is stopping so that the other members can't go
+// endsGang reports whether a run has ended or is stopping so that the other ranks can't go
 // on. A run that has succeeded doesn't end the gang.
 func endsGang(run *model.Run) bool {
 	if run.Phase.IsTerminal() {
@@ -53,35 +53,35 @@ func isSucceededLauncher(run *model.Run) bool {
 	return run.HasLauncher && run.Rank == 0 && run.Phase == model.PhaseSucceeded
 }
 
-// gangEndCause returns the run whose end decides whether the gang restarts. The result is nil until the last member has
-// ended, and if a member is deleted or stopped for good.
+// gangEndCause returns the run whose end decides whether the gang restarts. The result is nil until the last rank has
+// ended, and if a rank is deleted or stopped for good.
 func (t instanceRules) gangEndCause(inst *model.Instance, last *model.Run) *model.Run {
 	if inst.Group == "" {
 		return last
 	}
-	members := gangMembers(t, inst)
+	ranks := gangRanks(t, inst)
 	isStopped := func(m *model.Instance) bool { return m.Desired != model.DesiredRunning }
-	if len(members) != inst.Size || slices.ContainsFunc(members, isStopped) {
+	if len(ranks) != inst.Size || slices.ContainsFunc(ranks, isStopped) {
 		return nil
 	}
-	return findEndCause(t, members)
+	return findEndCause(t, ranks)
 }
 
-// findEndCause returns the run that has caused the end of a gang, among the latest runs of its members. Each member must
+// findEndCause returns the run that has caused the end of a gang, among the latest runs of its ranks. Each rank must
 // have a run.
-func findEndCause(in memdb.Reader, members []*model.Instance) *model.Run {
-	latest := make([]*model.Run, len(members))
-	for i, m := range members {
+func findEndCause(in memdb.Reader, ranks []*model.Instance) *model.Run {
+	latest := make([]*model.Run, len(ranks))
+	for i, m := range ranks {
 		latest[i] = runs.Get(in, "id", m.Run)
 	}
-	return members[0].FindEndCause(latest)
+	return ranks[0].FindEndCause(latest)
 }
 
-// WithGangs returns the runs that end if some active runs are stopped: these runs, and the other members of their gangs.
+// WithGangs returns the runs that end if some active runs are stopped: these runs, and the other ranks of their gangs.
 func WithGangs(in memdb.Reader, stopped []*model.Run) (all []*model.Run) {
 	for _, run := range stopped {
-		for _, member := range gangMembers(in, instances.Get(in, "id", run.Instance)) {
-			if r := runs.Get(in, "id", member.Run); r.Phase.IsActive() && r.Desired == model.RunDesiredRunning && !slices.Contains(all, r) {
+		for _, rank := range gangRanks(in, instances.Get(in, "id", run.Instance)) {
+			if r := runs.Get(in, "id", rank.Run); r.Phase.IsActive() && r.Desired == model.RunDesiredRunning && !slices.Contains(all, r) {
 				all = append(all, r)
 			}
 		}

@@ -9,31 +9,31 @@ import (
 	"berth/state/memdb"
 )
 
-// The members of a gang (jobs that start and end together) share a VXLAN network, and ping each other before their start.
+// The ranks of a gang (jobs that start and end together) share a VXLAN network, and ping each other before their start.
 // If a ping fails, both nodes store a "failed path", and gangs avoid this pair of nodes for a while.
 
-// connectGang gives each member of a placed gang a VXLAN network identifier (VNI) and the places of all members.
+// connectGang gives each rank of a placed gang a VXLAN network identifier (VNI) and the places of all ranks.
 func (t placer) connectGang(placements []Placement) {
-	members, vnis := make([]model.PlacedMember, len(placements)), t.takeVNIs(len(placements))
+	ranks, vnis := make([]model.PlacedRank, len(placements)), t.takeVNIs(len(placements))
 	for i := range placements {
 		run := runs.Get(t, "id", placements[i].Run)
 		node := nodes.Get(t, "id", run.Node)
-		members[run.Rank] = model.PlacedMember{Run: run.ID, Name: instanceName(t, run), Node: node.ID, NodeName: node.Name,
+		ranks[run.Rank] = model.PlacedRank{Run: run.ID, Name: instanceName(t, run), Node: node.ID, NodeName: node.Name,
 			Address: node.Facts.GangAddress, VNI: vnis[run.Rank]}
 	}
-	rdma := t.commonRDMA(members)
-	for i := range members {
-		n := *runs.Get(t, "id", members[i].Run)
-		n.Members, n.GangWait, n.RDMA = members, model.GangAwaitsContainers, rdma
+	rdma := t.commonRDMA(ranks)
+	for i := range ranks {
+		n := *runs.Get(t, "id", ranks[i].Run)
+		n.Ranks, n.GangWait, n.RDMA = ranks, model.GangAwaitsContainers, rdma
 		t.runs.put(&n)
 	}
 }
 
-// commonRDMA returns the kind of RDMA that the nodes of all members give to the workspace of a gang; empty: none.
-func (t placer) commonRDMA(members []model.PlacedMember) model.RDMALink {
-	w := workspaces.Get(t, "id", runs.Get(t, "id", members[0].Run).Workspace)
-	link := nodes.Get(t, "id", members[0].Node).RDMAFor(w)
-	for _, m := range members[1:] {
+// commonRDMA returns the kind of RDMA that the nodes of all ranks give to the workspace of a gang; empty: none.
+func (t placer) commonRDMA(ranks []model.PlacedRank) model.RDMALink {
+	w := workspaces.Get(t, "id", runs.Get(t, "id", ranks[0].Run).Workspace)
+	link := nodes.Get(t, "id", ranks[0].Node).RDMAFor(w)
+	for _, m := range ranks[1:] {
 		if nodes.Get(t, "id", m.Node).RDMAFor(w) != link {
 			return ""
 		}
@@ -43,17 +43,17 @@ func (t placer) commonRDMA(members []model.PlacedMember) model.RDMALink {
 
 // takeVNIs returns the next values of the cluster's counter. A free VNI isn't used again before the counter wraps
 // around, because a container that the state has given up may still send to the VNI. After the wrap-around, the counter
-// skips every VNI to which a live member can send.
+// skips every VNI to which a live rank can send.
 func (t placer) takeVNIs(count int) (vnis []uint32) {
 	isLive := map[uint32]bool{}
 	for run := range runs.Scan(t, "connected") {
-		for i := range run.Members {
-			isLive[run.Members[i].VNI] = true
+		for i := range run.Ranks {
+			isLive[run.Ranks[i].VNI] = true
 		}
 	}
 	c := *t.cluster()
 	for len(vnis) < count {
-		vni := uint32((c.VNICounter+(c.Incarnation-1)*vnisPerIncarnation)%model.MaxMemberVNI + 1) // #nosec G115 -- 24 bits
+		vni := uint32((c.VNICounter+(c.Incarnation-1)*vnisPerIncarnation)%model.MaxRankVNI + 1) // #nosec G115 -- 24 bits
 		c.VNICounter++
 		if !isLive[vni] {
 			vnis = append(vnis, vni)
@@ -70,10 +70,10 @@ const vnisPerIncarnation = 1024
 
 // checkGangPaths returns why the suggested nodes can't exchange the packets of a gang; empty: no conflict between the
 // nodes is known.
-func (t placer) checkGangPaths(members []Placement) (reason, message string) {
+func (t placer) checkGangPaths(ranks []Placement) (reason, message string) {
 	var hosts []fit.GangHost
-	for i := range members {
-		if node := nodes.Get(t, "id", members[i].Suggestion.Node); node != nil {
+	for i := range ranks {
+		if node := nodes.Get(t, "id", ranks[i].Suggestion.Node); node != nil {
 			hosts = append(hosts, fit.GangHostOf(node))
 		}
 	}
@@ -83,14 +83,14 @@ func (t placer) checkGangPaths(members []Placement) (reason, message string) {
 	return "", ""
 }
 
-// noteFailedPaths keeps gangs off the pairs of nodes whose members couldn't reach each other. A report only affects
+// noteFailedPaths keeps gangs off the pairs of nodes whose ranks couldn't reach each other. A report only affects
 // pairs that include the reporting node.
 func (t runRules) noteFailedPaths(run *model.Run, r *model.RunReport) {
 	if r.Reason != model.ReasonGangUnreachable || run.GangWait != model.GangAwaitsPings || !hasStayedUp(t, run.Node, run.Times.Assigned) {
 		return
 	}
-	own := run.Members[run.Rank]
-	for rank, peer := range run.Members {
+	own := run.Ranks[run.Rank]
+	for rank, peer := range run.Ranks {
 		if slices.Contains(r.UnreachableRanks, rank) && peer.Node != own.Node && hasStayedUp(t, peer.Node, run.Times.Assigned) {
 			t.nodes.addFailedPath(own.Node, peer)
 			t.nodes.addFailedPath(peer.Node, own)
@@ -105,7 +105,7 @@ func hasStayedUp(in memdb.Reader, id string, since time.Time) bool {
 	return node != nil && node.Reachable && !node.Since.After(since)
 }
 
-func (t nodeRules) addFailedPath(node string, peer model.PlacedMember) {
+func (t nodeRules) addFailedPath(node string, peer model.PlacedRank) {
 	n := *nodes.Get(t, "id", node)
 	n.FailedPaths = slices.DeleteFunc(slices.Clone(n.FailedPaths), func(p model.FailedPath) bool { return p.Node == peer.Node || !p.Until.After(t.at) })
 	n.FailedPaths = append(n.FailedPaths, model.FailedPath{Node: peer.Node, Address: peer.Address, Until: t.at.Add(model.FailedPathDuration)})

@@ -21,27 +21,27 @@ func (l *line) gangAddress() string {
 	return strings.TrimPrefix(l.get("address", gangAddressOf(l.word(0))), "none")
 }
 
-// showPeers prints the members of a gang as a run knows them.
+// showPeers prints the ranks of a gang as a run knows them.
 func showPeers(r *model.Run) (out string) {
-	for _, m := range r.Members {
+	for _, m := range r.Ranks {
 		out += fmt.Sprintf("%s (%s) on %s at %q, VNI %d\n", m.Name, m.Run, m.NodeName, m.Address, m.VNI)
 	}
 	return out
 }
 
-// gangNetworksApart: no VNI belongs to two members, and the members that an active run knows never change.
+// gangNetworksApart: no VNI belongs to two ranks, and the ranks that an active run knows never change.
 func gangNetworksApart(before, after View, _ Command) error {
 	owners := map[uint32]string{}
 	for r := range after.AllRuns() {
 		old := before.Run(r.ID)
-		if old != nil && old.Phase.IsActive() && r.Phase.IsActive() && old.Epoch == r.Epoch && !slices.Equal(old.Members, r.Members) {
-			return fmt.Errorf("the members of run %s have changed from %v to %v", r.ID, old.Members, r.Members)
+		if old != nil && old.Phase.IsActive() && r.Phase.IsActive() && old.Epoch == r.Epoch && !slices.Equal(old.Ranks, r.Ranks) {
+			return fmt.Errorf("the members of run %s have changed from %v to %v", r.ID, old.Ranks, r.Ranks)
 		}
-		if len(r.Members) > 0 && (len(r.Members) != r.Size || r.Members[r.Rank].Run != r.ID || r.Members[r.Rank].Node != r.Node) {
-			return fmt.Errorf("run %s on %s is member %d of %d, but knows the members %v", r.ID, r.Node, r.Rank, r.Size, r.Members)
+		if len(r.Ranks) > 0 && (len(r.Ranks) != r.Size || r.Ranks[r.Rank].Run != r.ID || r.Ranks[r.Rank].Node != r.Node) {
+			return fmt.Errorf("run %s on %s is member %d of %d, but knows the members %v", r.ID, r.Node, r.Rank, r.Size, r.Ranks)
 		}
-		for _, m := range r.Members {
-			if other, ok := owners[m.VNI]; ok && other != m.Run || m.VNI == 0 || m.VNI > model.MaxMemberVNI {
+		for _, m := range r.Ranks {
+			if other, ok := owners[m.VNI]; ok && other != m.Run || m.VNI == 0 || m.VNI > model.MaxRankVNI {
 				return fmt.Errorf("run %s has VNI %d, which is invalid or belongs to %q", m.Run, m.VNI, other)
 			}
 			owners[m.VNI] = m.Run
@@ -58,7 +58,7 @@ func (l *line) silentRanks() (ranks []int) {
 	return ranks
 }
 
-// showGangWaits prints what each member of a gang waits for.
+// showGangWaits prints what each rank of a gang waits for.
 func showGangWaits(v View, group string) (out string) {
 	for _, r := range v.Gang(group) {
 		if r.GangWait == "" {
@@ -66,7 +66,7 @@ func showGangWaits(v View, group string) (out string) {
 			continue
 		}
 		out += fmt.Sprintf("%s waits for the %s", r.ID, r.GangWait)
-		for _, m := range MissingMembers(v, r) {
+		for _, m := range MissingRanks(v, r) {
 			out += ", misses " + m.ID
 		}
 		if !r.GangDeadline.IsZero() {
@@ -77,8 +77,8 @@ func showGangWaits(v View, group string) (out string) {
 	return out
 }
 
-// readyMember reports a step of a member that waits for its gang.
-func (m *modelRun) readyMember(t *rapid.T, run *model.Run) {
+// readyRank reports a step of a rank that waits for its gang.
+func (m *modelRun) readyRank(t *rapid.T, run *model.Run) {
 	report := model.RunReport{Run: run.ID, Epoch: run.Epoch, Phase: model.PhasePulling, Reason: model.ReasonWaitingForGang}
 	if run.GangWait == model.GangAwaitsPings {
 		report.Reason = model.ReasonGangConnected
@@ -89,16 +89,16 @@ func (m *modelRun) readyMember(t *rapid.T, run *model.Run) {
 	m.report(t, run.Node, func(r *model.Report) { r.Runs = []model.RunReport{report} })
 }
 
-// gangsStartTogether: all members have the same wait. The wait ends if and only if all members reach each other or a
-// member has started.
+// gangsStartTogether: all ranks have the same wait. The wait ends if and only if all ranks reach each other or a
+// rank has started.
 func gangsStartTogether(before, after View, cmd Command) error {
 	_, isRestore := cmd.(*RestoreSnapshot)
 	for r := range after.AllRuns() {
-		if len(r.Members) == 0 || !r.Phase.IsActive() || endsGang(r) {
+		if len(r.Ranks) == 0 || !r.Phase.IsActive() || endsGang(r) {
 			continue
 		}
 		var all []*model.Run
-		for _, m := range r.Members {
+		for _, m := range r.Ranks {
 			if other := after.Run(m.Run); other != nil {
 				all = append(all, other)
 			}
@@ -115,9 +115,9 @@ func gangsStartTogether(before, after View, cmd Command) error {
 		case isRestore:
 		case r.GangWait != "" && every(all, isConnected):
 			return fmt.Errorf("run %s waits although all members are ready", r.ID)
-		case r.GangWait == "" && !mayStart && (old == nil || len(old.Members) == 0 || old.GangWait != ""):
+		case r.GangWait == "" && !mayStart && (old == nil || len(old.Ranks) == 0 || old.GangWait != ""):
 			return fmt.Errorf("run %s may start before the other members are ready: %v", r.ID, phasesOf(all))
-		case r.GangWait != "" && old != nil && len(old.Members) > 0 && old.GangWait == "":
+		case r.GangWait != "" && old != nil && len(old.Ranks) > 0 && old.GangWait == "":
 			return fmt.Errorf("run %s waits again", r.ID)
 		}
 	}

@@ -8,44 +8,44 @@ import (
 	"berth/state/billing"
 )
 
-// placeGang places all members of a gang. If one member can't be placed, none is, and the runs
-// of all members wait with the reason.
-func (t placer) placeGang(members []Placement) {
-	reason, message := t.checkGangPaths(members)
+// placeGang places all ranks of a gang. If one rank can't be placed, none is, and the runs
+// of all ranks wait with the reason.
+func (t placer) placeGang(ranks []Placement) {
+	reason, message := t.checkGangPaths(ranks)
 	if reason == "" {
-		reason, message = t.withSavepoint(func() (string, string) { return t.tryPlaceGang(members, t.place) })
+		reason, message = t.withSavepoint(func() (string, string) { return t.tryPlaceGang(ranks, t.place) })
 	}
-	for i := 0; i < len(members) && reason != ""; i++ {
-		t.runs.setWaiting(runs.Get(t, "id", members[i].Run), reason, message)
+	for i := 0; i < len(ranks) && reason != ""; i++ {
+		t.runs.setWaiting(runs.Get(t, "id", ranks[i].Run), reason, message)
 	}
 	if reason == "" {
-		t.connectGang(members)
+		t.connectGang(ranks)
 	}
 }
 
 // placeFunc places a run, or returns why the run can't be placed.
 type placeFunc func(run *model.Run, s *Suggestion, q billing.Quote) (reason, message string)
 
-// tryPlaceGang places one member after another. It returns the reason at the first that can't
+// tryPlaceGang places one rank after another. It returns the reason at the first that can't
 // be placed; the caller must roll back the others.
-func (t placer) tryPlaceGang(members []Placement, place placeFunc) (reason, message string) {
-	first := runs.Get(t, "id", members[0].Run)
-	if len(members) != first.Size {
-		return model.ReasonWaitingForGang, fmt.Sprintf("there is a place for %d of the %d jobs of its gang", len(members), first.Size)
+func (t placer) tryPlaceGang(ranks []Placement, place placeFunc) (reason, message string) {
+	first := runs.Get(t, "id", ranks[0].Run)
+	if len(ranks) != first.Size {
+		return model.ReasonWaitingForGang, fmt.Sprintf("there is a place for %d of the %d jobs of its gang", len(ranks), first.Size)
 	}
-	laterRate := int64(0) // price per hour of the members that aren't placed yet
-	for i := range members {
-		laterRate += quoteFor(t, &first.Resources, &members[i].Suggestion).Rate
+	laterRate := int64(0) // price per hour of the ranks that aren't placed yet
+	for i := range ranks {
+		laterRate += quoteFor(t, &first.Resources, &ranks[i].Suggestion).Rate
 	}
-	for i := range members {
-		s, run := &members[i].Suggestion, t.pendingRun(&members[i])
+	for i := range ranks {
+		s, run := &ranks[i].Suggestion, t.pendingRun(&ranks[i])
 		if run == nil || s.Node == "" || len(s.Preempt) > 0 { // a run that is named twice isn't pending any more
 			return model.ReasonWaitingForGang, fmt.Sprintf("there is no place for all %d jobs of its gang", first.Size)
 		}
 		request := newAdmissionRequest(t, run, s, t.at)
 		laterRate -= request.quote.Rate
-		// The budgets must be able to pay for this member and for all later members together.
-		request.quote.OtherMembersRate = laterRate
+		// The budgets must be able to pay for this rank and for all later ranks together.
+		request.quote.OtherRanksRate = laterRate
 		if denial := t.admit(request); denial != nil {
 			reason, message = string(denial.Code), denial.Message
 		} else {
@@ -79,15 +79,15 @@ func (t placer) leadingGangSize(placements []Placement) (n int) {
 
 // GangRefusal returns why the next log entry would refuse to place a gang on these nodes and devices; empty: it would
 // place the gang. With ignoresDevices the devices needn't be free yet, and only limits are checked.
-func (v View) GangRefusal(members []Placement, now time.Time, ignoresDevices bool) (reason, message string) {
+func (v View) GangRefusal(ranks []Placement, now time.Time, ignoresDevices bool) (reason, message string) {
 	t := v.forkAt(now)
-	if reason, message = t.placer.checkGangPaths(members); reason != "" {
+	if reason, message = t.placer.checkGangPaths(ranks); reason != "" {
 		return reason, message
 	}
 	if ignoresDevices {
-		return t.placer.tryPlaceGang(members, t.placer.assignWithoutDevices)
+		return t.placer.tryPlaceGang(ranks, t.placer.assignWithoutDevices)
 	}
-	return t.placer.tryPlaceGang(members, t.placer.place)
+	return t.placer.tryPlaceGang(ranks, t.placer.place)
 }
 
 // assignWithoutDevices is a placeFunc that counts and charges a run, but reserves no devices.

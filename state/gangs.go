@@ -11,28 +11,28 @@ import (
 )
 
 // A gang is a group of jobs that work together, such as a distributed training. One log entry
-// places all members or none, and they end together. Each member is an instance with its own
+// places all ranks or none, and they end together. Each rank is an instance with its own
 // run, log and volume.
 
-// CreateGang creates all members of a gang and their first runs, which wait for the scheduler.
-// If one member is refused, none is created.
+// CreateGang creates all ranks of a gang and their first runs, which wait for the scheduler.
+// If one rank is refused, none is created.
 type CreateGang struct {
-	// Job describes each member. Its ids are empty, and its name is the beginning of the
-	// members' names: NAME-0, NAME-1 and so on.
-	Job     CreateInstance `cbor:"1,keyasint"`
-	Members []GangMember   `cbor:"2,keyasint"` // in the order of their ranks
-	// HasLauncher makes member 0 the only member that runs the command.
+	// Job describes each rank. Its ids are empty, and its name is the beginning of the
+	// ranks' names: NAME-0, NAME-1 and so on.
+	Job   CreateInstance `cbor:"1,keyasint"`
+	Ranks []GangRank     `cbor:"2,keyasint"` // in the order of their ranks
+	// HasLauncher makes rank 0 the only rank that runs the command.
 	HasLauncher bool `cbor:"340,keyasint,omitempty"`
 }
 
-// GangMember has the ids for a new member and its first run.
-type GangMember struct {
+// GangRank has the ids for a new rank and its first run.
+type GangRank struct {
 	ID  string `cbor:"1,keyasint"`
 	Run string `cbor:"2,keyasint"`
 }
 
 func (c *CreateGang) apply(t *entryTx) error {
-	size := len(c.Members)
+	size := len(c.Ranks)
 	switch {
 	case size < model.MinGangSize || size > model.MaxGangSize:
 		return model.InvalidField("gang_size", "%d; a gang has %d to %d", size, model.MinGangSize, model.MaxGangSize)
@@ -45,30 +45,30 @@ func (c *CreateGang) apply(t *entryTx) error {
 	case c.Job.Preemptible:
 		return model.InvalidField("preemptible", "a gang can't be preemptible: its runs on all nodes would end for the place on one")
 	}
-	for rank, m := range c.Members {
+	for rank, m := range c.Ranks {
 		job := c.Job
 		job.ID, job.Run, job.Name = m.ID, m.Run, fmt.Sprintf("%s-%d", c.Job.Name, rank)
-		in := model.Gang{Group: c.Members[0].ID, Rank: rank, Size: size, HasLauncher: c.HasLauncher}
-		job.Spec.Env = memberEnv(in, c.Job.Spec.Env)
+		in := model.Gang{Group: c.Ranks[0].ID, Rank: rank, Size: size, HasLauncher: c.HasLauncher}
+		job.Spec.Env = rankEnv(in, c.Job.Spec.Env)
 		if err := job.create(t, in); err != nil {
 			return err
 		}
 	}
-	t.dependencies.followNewJob(instances.Get(t, "id", c.Members[0].ID))
-	t.result.Object, t.result.Run = c.Members[0].ID, c.Members[0].Run
+	t.dependencies.followNewJob(instances.Get(t, "id", c.Ranks[0].ID))
+	t.result.Object, t.result.Run = c.Ranks[0].ID, c.Ranks[0].Run
 	return nil
 }
 
-// memberEnv returns the environment of a member of a gang. The variables of the job have precedence.
-func memberEnv(in model.Gang, ofJob []process.EnvVar) []process.EnvVar {
+// rankEnv returns the environment of a rank of a gang. The variables of the job have precedence.
+func rankEnv(in model.Gang, ofJob []process.EnvVar) []process.EnvVar {
 	spec := model.Spec{Env: in.Env()}
 	model.Overlay(&spec, &model.Spec{Env: ofJob})
 	return spec.Env
 }
 
-// gangMembers returns the members of the instance's gang by rank. An instance without a gang is
+// gangRanks returns the ranks of the instance's gang by rank. An instance without a gang is
 // returned alone.
-func gangMembers(in memdb.Reader, inst *model.Instance) []*model.Instance {
+func gangRanks(in memdb.Reader, inst *model.Instance) []*model.Instance {
 	if inst.Group == "" {
 		return []*model.Instance{inst}
 	}
@@ -83,15 +83,15 @@ func instanceOrGang(in memdb.Reader, id string) *model.Instance {
 	return instances.Get(in, "id", id)
 }
 
-// findGang returns an instance that stands for a whole gang. It is built from the members, because only they are stored;
-// nil: the id isn't that of an existing gang. Deleted members decide the status only if no other member is left.
+// findGang returns an instance that stands for a whole gang. It is built from the ranks, because only they are stored;
+// nil: the id isn't that of an existing gang. Deleted ranks decide the status only if no other rank is left.
 func findGang(in memdb.Reader, id string) *model.Instance {
 	group, isGang := model.GroupOf(id)
 	if !isGang {
 		return nil
 	}
-	members := slices.Collect(instances.Scan(in, "gang", group))
-	if len(members) == 0 {
+	ranks := slices.Collect(instances.Scan(in, "gang", group))
+	if len(ranks) == 0 {
 		return nil
 	}
 	var latest []*model.Run
@@ -99,13 +99,13 @@ func findGang(in memdb.Reader, id string) *model.Instance {
 		latest = append(latest, runs.Get(in, "id", m.Run))
 	}
 	if len(latest) == 0 || slices.Contains(latest, nil) { // a gang has no runs after it was given to another user
-		return model.DescribeGang(members, members[0])
+		return model.DescribeGang(ranks, ranks[0])
 	}
-	return model.DescribeGang(members, instances.Get(in, "id", decidingRun(members[0], latest).Instance))
+	return model.DescribeGang(ranks, instances.Get(in, "id", decidingRun(ranks[0], latest).Instance))
 }
 
 // decidingRun returns the run whose status is the status of a gang: the first run that is ready to start and waits for
-// the other members, or else the first run that hasn't started, or else the first run that hasn't ended, or else the run
+// the other ranks, or else the first run that hasn't started, or else the first run that hasn't ended, or else the run
 // that has ended the gang.
 func decidingRun(inst *model.Instance, latest []*model.Run) *model.Run {
 	if at := slices.IndexFunc(latest, func(r *model.Run) bool { return awaitsGang(r) && r.Reason == model.ReasonWaitingForGang }); at >= 0 {
@@ -120,7 +120,7 @@ func decidingRun(inst *model.Instance, latest []*model.Run) *model.Run {
 	return inst.FindEndCause(latest)
 }
 
-// namedInstances returns the instances that the id in a command names: one instance, or the members of a gang. Deleted
+// namedInstances returns the instances that the id in a command names: one instance, or the ranks of a gang. Deleted
 // instances are skipped. Each row is read just before it is yielded, so the caller may change rows during the loop.
 func namedInstances(in memdb.Reader, id string) iter.Seq[*model.Instance] {
 	ids := []string{id}
@@ -138,28 +138,28 @@ func namedInstances(in memdb.Reader, id string) iter.Seq[*model.Instance] {
 	}
 }
 
-// FirstMember returns the member of a whole gang that gets requests about one container: member 0, or the next
-// member if member 0 is deleted. Any other instance, and nil, is returned unchanged.
-func FirstMember(in memdb.Reader, inst *model.Instance) *model.Instance {
+// FirstRank returns the rank of a whole gang that gets requests about one container: rank 0, or the next
+// rank if rank 0 is deleted. Any other instance, and nil, is returned unchanged.
+func FirstRank(in memdb.Reader, inst *model.Instance) *model.Instance {
 	if inst == nil || !inst.IsGang() {
 		return inst
 	}
 	if first := memdb.First(namedInstances(in, inst.ID)); first != nil {
 		return first
 	}
-	return instances.Get(in, "id", inst.GangMembers[0].ID)
+	return instances.Get(in, "id", inst.GangRanks[0].ID)
 }
 
-// startGang starts all members again after they have ended. If the members wait for a delayed
-// restart, they start now. If they run, nothing changes. The new run of the named member gets
+// startGang starts all ranks again after they have ended. If the ranks wait for a delayed
+// restart, they start now. If they run, nothing changes. The new run of the named rank gets
 // the given id.
 func (t instanceRules) startGang(named *model.Instance, run, digest string) error {
-	members, live := gangMembers(t, named), false
-	if len(members) != named.Size {
+	ranks, live := gangRanks(t, named), false
+	if len(ranks) != named.Size {
 		return model.Errorf(model.CodeConflict,
-			"instance %s belongs to a gang of %d, of which only %d are left: submit the gang again", named.Name, named.Size, len(members))
+			"instance %s belongs to a gang of %d, of which only %d are left: submit the gang again", named.Name, named.Size, len(ranks))
 	}
-	for _, m := range members {
+	for _, m := range ranks {
 		r := t.latestRun(m)
 		if r == nil {
 			continue
@@ -169,7 +169,7 @@ func (t instanceRules) startGang(named *model.Instance, run, digest string) erro
 			return model.Errorf(model.CodeConflict, "%s, of the gang of instance %s, is still stopping: try again when it has ended", m.Name, named.Name)
 		}
 	}
-	for _, m := range members {
+	for _, m := range ranks {
 		r, id := t.latestRun(m), run
 		switch {
 		case r != nil && r.Phase == model.PhasePending && r.NotBefore.After(t.at):
@@ -188,17 +188,17 @@ func (t instanceRules) startGang(named *model.Instance, run, digest string) erro
 	return nil
 }
 
-// Gang returns the latest runs of a gang's members, by rank.
-func (v View) Gang(group string) (members []*model.Run) {
+// Gang returns the latest runs of a gang's ranks, by rank.
+func (v View) Gang(group string) (ranks []*model.Run) {
 	for inst := range instances.Scan(v.txn, "gang", group) {
 		if run := v.Run(inst.Run); run != nil {
-			members = append(members, run)
+			ranks = append(ranks, run)
 		}
 	}
-	return members
+	return ranks
 }
 
-// StartsWith returns the runs that start together with a pending run: the run itself, or all members of its gang.
+// StartsWith returns the runs that start together with a pending run: the run itself, or all ranks of its gang.
 func (v View) StartsWith(run *model.Run) []*model.Run {
 	if run.Group == "" {
 		return []*model.Run{run}

@@ -77,12 +77,12 @@ func isRefusedByNode(run *model.Run) bool {
 	return !hasStarted(run) && slices.Contains([]string{model.ReasonGPUNotReady, model.ReasonHostNotReady, model.ReasonGangUnreachable}, run.Reason)
 }
 
-// hasGPUFailed reports whether a run, or a member of its gang, has ended because a GPU failed. The failure of one GPU
-// often ends the process of another member first.
+// hasGPUFailed reports whether a run, or a rank of its gang, has ended because a GPU failed. The failure of one GPU
+// often ends the process of another rank first.
 func hasGPUFailed(in memdb.Reader, inst *model.Instance, ended *model.Run) bool {
 	isProcessFailure := ended.Phase == model.PhaseFailed && model.IsProcessFailure(ended.Reason)
-	return slices.ContainsFunc(gangMembers(in, inst), func(member *model.Instance) bool {
-		run := runs.Get(in, "id", member.Run)
+	return slices.ContainsFunc(gangRanks(in, inst), func(rank *model.Instance) bool {
+		run := runs.Get(in, "id", rank.Run)
 		return run.StopReason == model.ReasonGPUFailed || run.Phase == model.PhaseFailed && run.Reason == model.ReasonGPUFailed ||
 			isProcessFailure && blamedGPUOf(in, run) != nil
 	})

@@ -9,7 +9,7 @@ import (
 	"berth/state/memdb"
 )
 
-// A guarantee is a number of GPUs that a workspace owns. GPUs that its runs hold beyond this number are "lent": a
+// A guarantee is a number of GPUs that a workspace owns. GPUs that its runs hold beyond this number are "borrowed": a
 // workspace below its own guarantee may reclaim them, which stops these runs. Run.Guaranteed marks the runs within the
 // guarantee. They keep the mark until their end, unless the guarantee is lowered.
 
@@ -58,13 +58,13 @@ func findLender(in memdb.Reader, workspace string) string {
 	return ""
 }
 
-// IsLent reports whether another workspace, or a waiting run that the run has passed, may reclaim the GPUs of a run.
-func IsLent(in memdb.Reader, run *model.Run) bool {
+// IsBorrowed reports whether another workspace, or a waiting run that the run has passed, may reclaim the GPUs of a run.
+func IsBorrowed(in memdb.Reader, run *model.Run) bool {
 	owner := findLender(in, run.Workspace)
-	return owner != "" && run.IsReclaimableBy(owner) || isPassing(in, run)
+	return owner != "" && run.IsReclaimableBy(owner) || isOvertaking(in, run)
 }
 
-// GuaranteeUsageOf returns the guaranteed and the lent GPUs of a workspace's runs; nil: no workspace has a guarantee.
+// GuaranteeUsageOf returns the guaranteed and the borrowed GPUs of a workspace's runs; nil: no workspace has a guarantee.
 func GuaranteeUsageOf(in memdb.Reader, w *model.Workspace) *model.GuaranteeUsage {
 	hasLender := findLender(in, w.ID) != ""
 	if !hasLender && w.GuaranteedMilli() == 0 {
@@ -73,7 +73,7 @@ func GuaranteeUsageOf(in memdb.Reader, w *model.Workspace) *model.GuaranteeUsage
 	u := &model.GuaranteeUsage{}
 	u.GuaranteedMilli, _ = guaranteedMilli(in, w.ID)
 	if hasLender {
-		u.LentMilli = CountRuns(in, RunScope{Workspace: w.ID}, RunsActive).Resources.GPUMilli - u.GuaranteedMilli
+		u.BorrowedMilli = CountRuns(in, RunScope{Workspace: w.ID}, RunsActive).Resources.GPUMilli - u.GuaranteedMilli
 	}
 	return u
 }
@@ -107,9 +107,9 @@ func (t runRules) applyGuarantees() {
 		for _, gang := range t.competingRuns(workspace, left > 0) {
 			first := gang[0]
 			needs := first.Resources.GPUMilli() * int64(len(gang))
-			// A pending run or gang stays within the guarantee only while all its runs wait for lent GPUs to come back.
+			// A pending run or gang stays within the guarantee only while all its runs wait for borrowed GPUs to come back.
 			isReclaiming := len(gang) == max(1, first.Size) &&
-				!slices.ContainsFunc(gang, func(r *model.Run) bool { return r.Reason != model.ReasonWaitingForLentGPUs })
+				!slices.ContainsFunc(gang, func(r *model.Run) bool { return r.Reason != model.ReasonWaitingForBorrowedGPUs })
 			fits := (first.Phase.IsActive() || isReclaiming) && needs <= left
 			if fits {
 				left -= needs

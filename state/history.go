@@ -33,7 +33,7 @@ func (c *FoldHistory) apply(t *entryTx) error {
 }
 
 // isFoldable reports whether FoldHistory may delete a run: the run has ended, its node has released the devices and
-// deleted the log, and the run has no time of expiry, at which the command Sweep would delete it.
+// deleted the log, and the run has no time of expiry, at which the command Tick would delete it.
 func isFoldable(r *model.Run) bool {
 	return r.Phase.IsTerminal() && !r.Unreleased && r.ExpiresAt.IsZero() &&
 		(r.Log == "" || r.Log == model.LogDeleted)

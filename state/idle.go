@@ -11,7 +11,7 @@ import (
 )
 
 // applyIdle warns the owner of a run that has become idle, or removes the warning when the run is in use again. At the
-// time that the warning announces, Sweep (the command for all timed work) stops the run.
+// time that the warning announces, Tick (the command for all timed work) stops the run.
 func (t runRules) applyIdle(node string, r *model.RunIdle) {
 	run := runs.Get(t, "id", r.Run)
 	if run == nil || run.Node != node || run.Epoch != r.Epoch || run.Phase != model.PhaseRunning || run.Spec.IdleTimeout == 0 {
@@ -20,36 +20,36 @@ func (t runRules) applyIdle(node string, r *model.RunIdle) {
 	if run.IsIdle() == r.IsIdle || run.Desired == model.RunDesiredStopped {
 		return
 	}
-	// The stop of one member ends a whole gang, so a gang is idle only while all its members are.
+	// The stop of one rank ends a whole gang, so a gang is idle only while all its ranks are.
 	gang := WithGangs(t, []*model.Run{run})
-	isIdle := func(member *model.Run) bool {
-		return member.ID == run.ID && r.IsIdle || member.ID != run.ID && member.IsIdle()
+	isIdle := func(rank *model.Run) bool {
+		return rank.ID == run.ID && r.IsIdle || rank.ID != run.ID && rank.IsIdle()
 	}
-	isInUse := slices.ContainsFunc(gang, func(member *model.Run) bool { return !isIdle(member) })
-	for _, member := range gang {
-		n := *member
-		n.IsIdleInBusyGang = isInUse && isIdle(member)
+	isInUse := slices.ContainsFunc(gang, func(rank *model.Run) bool { return !isIdle(rank) })
+	for _, rank := range gang {
+		n := *rank
+		n.IsIdleInBusyGang = isInUse && isIdle(rank)
 		switch isWarned := n.Warnings.Of(model.ReasonIdle) != nil; {
 		case isInUse && isWarned:
 			t.withdrawWarning(&n, model.ReasonIdle, "it is used again")
 		case !isInUse && !isWarned:
 			n.IdleWarnedAt = t.at
 			t.warnIdle(&n)
-		case n.IsIdleInBusyGang != member.IsIdleInBusyGang:
+		case n.IsIdleInBusyGang != rank.IsIdleInBusyGang:
 			t.put(&n)
 		}
 	}
 }
 
-// askGangForIdleReports makes the nodes report the idle members of a gang again after the end of a member, which may have
+// askGangForIdleReports makes the nodes report the idle ranks of a gang again after the end of a rank, which may have
 // been the last one in use.
 func (t runRules) askGangForIdleReports(ended *model.Run) {
 	if ended.Group == "" {
 		return
 	}
-	for _, member := range t.view().Gang(ended.Group) {
-		if member.IsIdleInBusyGang && member.Phase.IsActive() {
-			n := *member
+	for _, rank := range t.view().Gang(ended.Group) {
+		if rank.IsIdleInBusyGang && rank.Phase.IsActive() {
+			n := *rank
 			n.IsIdleInBusyGang = false
 			t.put(&n)
 		}
@@ -98,7 +98,7 @@ func (v View) KeepCommand(run *model.Run, stop time.Time) string {
 	return fmt.Sprintf("berth keep %s --for %s", v.Instance(run.Instance).JobName(), words.Seconds(int64(span/time.Second)))
 }
 
-// idleStopAt returns when a Sweep stops an idle run; zero: never.
+// idleStopAt returns when a Tick stops an idle run; zero: never.
 func idleStopAt(r *model.Run) time.Time {
 	if r.Warnings.Of(model.ReasonIdle) == nil || r.Phase != model.PhaseRunning || r.Desired == model.RunDesiredStopped {
 		return time.Time{}

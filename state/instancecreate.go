@@ -41,7 +41,7 @@ func (c *CreateInstance) apply(t *entryTx) error {
 	return nil
 }
 
-// create creates the instance, as a member of the gang "in" unless "in" is the zero value.
+// create creates the instance, as a rank of the gang "in" unless "in" is the zero value.
 func (c *CreateInstance) create(t *entryTx, in model.Gang) error {
 	w, err := t.requireMember(c.Workspace)
 	if err != nil {

@@ -19,7 +19,7 @@ type DeleteInstance struct {
 
 func (c *DeleteInstance) apply(t *entryTx) error {
 	_, err := t.instances.requireOrDeleting(c.ID)
-	if err = cmp.Or(t.arrays.refuseMember(c.ID), err); err != nil {
+	if err = cmp.Or(t.arrays.refuseTask(c.ID), err); err != nil {
 		return err
 	}
 	t.result.Object = c.ID
@@ -69,7 +69,7 @@ func (t instanceRules) checkLifetime(inst *model.Instance) error {
 	return nil
 }
 
-// instanceDueAt returns when a Sweep, the command for work that is due at a certain time, has to warn of the deletion of
+// instanceDueAt returns when a Tick, the command for work that is due at a certain time, has to warn of the deletion of
 // an instance, or to delete it.
 func instanceDueAt(i *model.Instance) time.Time {
 	switch {
@@ -81,9 +81,9 @@ func instanceDueAt(i *model.Instance) time.Time {
 	return i.ToBeDeletedAt
 }
 
-// sweep warns of the deletion of an instance, or deletes it. An instance whose time of deletion has passed
+// tick warns of the deletion of an instance, or deletes it. An instance whose time of deletion has passed
 // without a warning is warned now, and is deleted after endWarning.
-func (t instanceRules) sweep(i *model.Instance) {
+func (t instanceRules) tick(i *model.Instance) {
 	late := !i.ToBeDeletedAt.After(t.at)
 	if late && i.Warning != nil {
 		t.delete(i, "deleted: its lifetime is over since "+words.Time(i.ToBeDeletedAt))

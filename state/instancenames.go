@@ -17,9 +17,9 @@ import (
 func instancesNamed(in memdb.Reader, workspace, name string) []*model.Instance {
 	all := slices.Collect(instances.Scan(in, "name", workspace, name))
 	group := ""
-	for member := range instances.Scan(in, "gangname", workspace, name) {
-		if member.Group != group {
-			group, all = member.Group, append(all, findGang(in, model.GangID(member.Group)))
+	for job := range instances.Scan(in, "gangname", workspace, name) {
+		if job.Group != group {
+			group, all = job.Group, append(all, findGang(in, model.GangID(job.Group)))
 		}
 	}
 	return all
@@ -30,22 +30,22 @@ func instanceOf(in memdb.Reader, workspace, owner, name string) *model.Instance 
 	if inst := memdb.First(instances.Scan(in, "name", workspace, name, owner)); inst != nil {
 		return inst
 	}
-	if member := memdb.First(instances.Scan(in, "gangname", workspace, name, owner)); member != nil {
-		return findGang(in, model.GangID(member.Group))
+	if job := memdb.First(instances.Scan(in, "gangname", workspace, name, owner)); job != nil {
+		return findGang(in, model.GangID(job.Group))
 	}
 	return nil
 }
 
-// InstancesNamed returns the instances and the whole gangs of all owners with a name. A member of an array, such as
+// InstancesNamed returns the instances and the whole gangs of all owners with a name. A task of an array, such as
 // train_3, is found even if only its array is stored.
 func (v View) InstancesNamed(workspaceID, name string) (all []*model.Instance) {
-	arrayName, number, isMember := model.SplitMemberRef(name)
-	if !isMember {
+	arrayName, number, isTask := model.SplitTaskRef(name)
+	if !isTask {
 		return instancesNamed(v, workspaceID, name)
 	}
 	for array := range instances.Scan(v, "name", workspaceID, arrayName) {
-		if member := InstanceOrMember(v, model.MemberRef(array.ID, number)); member != nil {
-			all = append(all, member)
+		if job := InstanceOrTask(v, model.TaskRef(array.ID, number)); job != nil {
+			all = append(all, job)
 		}
 	}
 	return all
@@ -76,9 +76,9 @@ func (t instanceRules) claimName(inst *model.Instance) (err error) {
 	if inst.Group != "" && inst.Rank == 0 {
 		inst.EarlierJobs, err = t.freeName(inst, inst.JobName())
 	}
-	earlier, memberErr := t.freeName(inst, inst.Name)
+	earlier, jobErr := t.freeName(inst, inst.Name)
 	inst.EarlierJobs, inst.IsNamesake = max(inst.EarlierJobs, earlier), t.isNamesake(inst)
-	return cmp.Or(err, memberErr)
+	return cmp.Or(err, jobErr)
 }
 
 // isNamesake reports whether another instance has had the name of an instance first.
@@ -95,8 +95,8 @@ func (t instanceRules) freeName(inst *model.Instance, name string) (number int, 
 		return 0, nil
 	}
 	jobs := slices.Collect(namedInstances(t, old.ID))
-	isGangMember := old.Group != "" && !old.IsGang()
-	if isGangMember || slices.ContainsFunc(jobs, func(job *model.Instance) bool { return !job.IsEndedJob() }) {
+	isGangRank := old.Group != "" && !old.IsGang()
+	if isGangRank || slices.ContainsFunc(jobs, func(job *model.Instance) bool { return !job.IsEndedJob() }) {
 		return 0, t.nameTakenError(old)
 	}
 	number = jobs[0].EarlierJobs + 1
@@ -116,13 +116,13 @@ func (t instanceRules) freeName(inst *model.Instance, name string) (number int, 
 	return number, nil
 }
 
-// earlierName returns the name for an ended job that gives up its name. The result has room for the rank of a gang's member.
+// earlierName returns the name for an ended job that gives up its name. The result has room for the rank of a gang's rank.
 func earlierName(name string, number int) string {
 	suffix := fmt.Sprintf("-v%d", number)
 	return strings.TrimRight(name[:min(len(name), model.MaxInstanceName-len(suffix)-len("-63"))], "-") + suffix
 }
 
-// isFreeFor reports whether a job, or all members of a gang, can be renamed to a name.
+// isFreeFor reports whether a job, or all ranks of a gang, can be renamed to a name.
 func (t instanceRules) isFreeFor(jobs []*model.Instance, name string) bool {
 	return !slices.ContainsFunc(jobs, func(job *model.Instance) bool {
 		rank := strings.TrimPrefix(job.Name, job.JobName())
@@ -130,7 +130,7 @@ func (t instanceRules) isFreeFor(jobs []*model.Instance, name string) bool {
 	})
 }
 
-// followName renames the volumes and the stored members of a renamed instance.
+// followName renames the volumes and the stored jobs of a renamed instance.
 func (t instanceRules) followName(old, n *model.Instance) {
 	t.volumes.followInstance(n)
 	for v := range volumes.Scan(t, "job", n.ID) {
@@ -140,10 +140,10 @@ func (t instanceRules) followName(old, n *model.Instance) {
 			t.volumes.put(&renamed)
 		}
 	}
-	for member := range storedMembers(t, n.ID) {
-		_, number, _ := model.SplitMemberRef(member.ID)
-		renamed := *member
-		renamed.Name = model.MemberRef(n.Name, number)
+	for job := range storedTasks(t, n.ID) {
+		_, number, _ := model.SplitTaskRef(job.ID)
+		renamed := *job
+		renamed.Name = model.TaskRef(n.Name, number)
 		t.put(&renamed)
 	}
 }

@@ -25,12 +25,12 @@ var instances = &memdb.Table[model.Instance]{Name: "instances", IsCold: (*model.
 	{Name: "name", Key: func(i *model.Instance) []byte {
 		return memdb.KeyIf(i.Desired != model.DesiredDeleted && i.Array == "", i.Workspace, i.Name, i.Owner, i.ID)
 	}},
-	{Name: "array", Key: memberKey},
-	// gang: the members of each gang by rank
+	{Name: "array", Key: taskKey},
+	// gang: the ranks of each gang by rank
 	{Name: "gang", Key: func(i *model.Instance) []byte {
 		return memdb.KeyIf(i.Group != "", i.Group, uint64(max(0, i.Rank)), i.ID) // #nosec G115 -- not negative
 	}},
-	// gangname: the members of each gang that aren't deleted, by the name of the gang
+	// gangname: the ranks of each gang that aren't deleted, by the name of the gang
 	{Name: "gangname", Key: func(i *model.Instance) []byte {
 		if i.Group == "" || i.Desired == model.DesiredDeleted {
 			return nil
@@ -46,10 +46,10 @@ var instances = &memdb.Table[model.Instance]{Name: "instances", IsCold: (*model.
 	}},
 	// issuer: instances with public keys of their own, by the API key that has created the instance
 	{Name: "issuer", Key: func(i *model.Instance) []byte {
-		if len(i.SSHKeyBounds.IssuedWith) == 0 {
+		if len(i.SSHKeyRestrictions.IssuedWith) == 0 {
 			return nil
 		}
-		return memdb.Key(i.SSHKeyBounds.IssuedWith[0], i.ID)
+		return memdb.Key(i.SSHKeyRestrictions.IssuedWith[0], i.ID)
 	}},
 	// backup: instances whose next volume comes from a backup
 	{Name: "backup", Key: func(i *model.Instance) []byte { return memdb.KeyIf(i.FromBackup != "", i.FromBackup, i.ID) }},
@@ -57,7 +57,7 @@ var instances = &memdb.Table[model.Instance]{Name: "instances", IsCold: (*model.
 	{Name: "keptplace", Key: func(i *model.Instance) []byte { return memdb.KeyIf(i.KeptPlace != "", i.ID) }},
 	// awaiting: instances that wait for dependencies, by owner
 	{Name: "awaiting", Key: func(i *model.Instance) []byte { return memdb.KeyIf(i.AwaitsDependencies(), i.Workspace, i.Owner, i.ID) }},
-	// due: by the time at which a Sweep has something to do
+	// due: by the time at which a Tick has something to do
 	{Name: "due", Key: func(i *model.Instance) []byte { return dueKey(instanceDueAt(i), i.ID) }},
 	{Name: "image", Key: func(i *model.Instance) []byte { return memdb.KeyIf(neededDigest(i) != "", i.Spec.ImageDigest, i.ID) }},
 	// expiring: ended jobs by the time of their warning or their deletion
@@ -85,7 +85,7 @@ func (c *StartInstance) apply(t *entryTx) error {
 	if err := c.start(t); err != nil || !c.FreshVolume {
 		return err
 	}
-	inst := InstanceOrMember(t, c.ID)
+	inst := InstanceOrTask(t, c.ID)
 	if array := instances.Get(t, "id", cmp.Or(inst.Array, inst.ID)); array != nil && array.JobArray != nil {
 		t.volumes.giveFreshVolumes(array, c.ID)
 	}
@@ -93,7 +93,7 @@ func (c *StartInstance) apply(t *entryTx) error {
 }
 
 func (c *StartInstance) start(t *entryTx) error {
-	// Not every member of an array has a row. changeUnstored handles the members without one.
+	// Not every task of an array has a row. changeUnstored handles the tasks without one.
 	if isHandled, err := t.arrays.changeUnstored(c.ID, model.DesiredRunning, c.ImageDigest); isHandled {
 		return err
 	}
@@ -136,8 +136,8 @@ func (c *StartInstance) start(t *entryTx) error {
 
 // replaceWaitingRun gives another image to an instance whose run hasn't started, perhaps because it waits for its image.
 func (c *StartInstance) replaceWaitingRun(t *entryTx, inst *model.Instance) error {
-	for _, member := range gangMembers(t, inst) {
-		if hasStarted(t.latestRun(member)) {
+	for _, rank := range gangRanks(t, inst) {
+		if hasStarted(t.latestRun(rank)) {
 			return model.Errorf(model.CodeConflict, "can't update the image of %s: it's running", inst.JobName()).
 				Advise("to restart it with the new image: `berth restart %s --pull`", inst.JobName())
 		}
@@ -254,9 +254,9 @@ func (t instanceRules) require(id string) (*model.Instance, error) {
 
 // requireOrDeleting returns an instance that the caller may change; it may be deleted, with its
 // container still there. Callers outside of the workspace get the same error as for an unknown id. For the id
-// of a whole gang, the result is its first member that isn't deleted.
+// of a whole gang, the result is its first rank that isn't deleted.
 func (t instanceRules) requireOrDeleting(id string) (*model.Instance, error) {
-	inst := FirstMember(t, instanceOrGang(t, id))
+	inst := FirstRank(t, instanceOrGang(t, id))
 	if inst == nil || !t.isMemberOf(inst.Workspace) {
 		return nil, model.Errorf(model.CodeNotFound, "there is no instance %q", id)
 	}
@@ -289,7 +289,7 @@ func (t instanceRules) stop(inst *model.Instance, reason, message string) {
 // removal of a deleted instance, or a restart by the restart policy.
 func (t instanceRules) afterRunEnded(id string) {
 	inst := instances.Get(t, "id", id)
-	if inst == nil || memdb.First(storedMembers(t, id)) != nil { // a deleted array stays until its members are gone
+	if inst == nil || memdb.First(storedTasks(t, id)) != nil { // a deleted array stays until its tasks are gone
 		return
 	}
 	run := t.latestRun(inst)
@@ -302,7 +302,7 @@ func (t instanceRules) afterRunEnded(id string) {
 	case ended && run != nil && inst.Desired == model.DesiredRunning:
 		t.restarter.restart(inst, run)
 	}
-	t.startPromisedRuns(gangMembers(t, inst))
+	t.startPromisedRuns(gangRanks(t, inst))
 }
 
 // addPastCost adds the cost of a run that has ended, in micro-USD. The sum stays when old runs are deleted.

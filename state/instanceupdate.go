@@ -13,7 +13,7 @@ import (
 )
 
 // UpdateInstance changes the settings of an instance. A nil or unset field stays as it is. model.InstanceFields says
-// which fields can change, and which of them an active run gets. The members of a gang change together.
+// which fields can change, and which of them an active run gets. The ranks of a gang change together.
 type UpdateInstance struct {
 	ID            string                    `cbor:"1,keyasint"`
 	ToBeDeletedAt model.Optional[time.Time] `cbor:"2,keyasint,omitzero"` // null: the instance isn't deleted by time
@@ -33,7 +33,7 @@ type UpdateInstance struct {
 
 func (c *UpdateInstance) apply(t *entryTx) error {
 	old, err := t.instances.require(c.ID)
-	if err = cmp.Or(t.arrays.refuseMember(c.ID), err); err == nil && c.After != nil {
+	if err = cmp.Or(t.arrays.refuseTask(c.ID), err); err == nil && c.After != nil {
 		old, err = t.dependencies.replace(old, *c.After)
 	}
 	if err != nil {
@@ -43,41 +43,41 @@ func (c *UpdateInstance) apply(t *entryTx) error {
 		return model.InvalidField("max_parallel", "only an array has jobs that run in parallel, and %s is no array", old.Name)
 	}
 	t.result.Object = c.ID
-	return c.changeWithMembers(t, old)
+	return c.changeWithJobs(t, old)
 }
 
-// changeWithMembers changes an instance and the members of its gang or array, and then their runs.
-func (c *UpdateInstance) changeWithMembers(t *entryTx, named *model.Instance) error {
+// changeWithJobs changes an instance and the jobs of its gang or array, and then their runs.
+func (c *UpdateInstance) changeWithJobs(t *entryTx, named *model.Instance) error {
 	shared := *c
-	if c.ID == named.ID { // only the id of a whole gang changes these fields of all members
+	if c.ID == named.ID { // only the id of a whole gang changes these fields of all ranks
 		shared.Name, shared.Description, shared.ToBeDeletedAt = nil, nil, model.Optional[time.Time]{}
 	}
 	if err := c.change(t, named); err != nil {
 		return err
 	}
 	if named.JobArray != nil {
-		return c.changeMembers(t, instances.Get(t, "id", named.ID))
+		return c.changeTasks(t, instances.Get(t, "id", named.ID))
 	}
-	for _, member := range gangMembers(t, named) {
-		if member.ID == named.ID || member.Desired == model.DesiredDeleted {
+	for _, job := range gangRanks(t, named) {
+		if job.ID == named.ID || job.Desired == model.DesiredDeleted {
 			continue
 		}
-		if err := shared.change(t, member); err != nil {
+		if err := shared.change(t, job); err != nil {
 			return err
 		}
 	}
-	return c.changeRuns(t, gangMembers(t, instances.Get(t, "id", named.ID)))
+	return c.changeRuns(t, gangRanks(t, instances.Get(t, "id", named.ID)))
 }
 
-// changeMembers passes the settings of an array on to the members that are in the queue or on nodes.
-func (c *UpdateInstance) changeMembers(t *entryTx, array *model.Instance) error {
+// changeTasks passes the settings of an array on to the tasks that are in the queue or on nodes.
+func (c *UpdateInstance) changeTasks(t *entryTx, array *model.Instance) error {
 	layout := array.JobArray.Layout()
-	for old := range storedMembers(t, array.ID) {
+	for old := range storedTasks(t, array.ID) {
 		position, _ := layout.Position(old.ID)
-		n, fresh := *old, array.Member(layout, position)
+		n, fresh := *old, array.Task(layout, position)
 		n.Project, n.Resources, n.Policies = fresh.Project, fresh.Resources, fresh.Policies
 		n.IsChangedByOwner = array.IsChangedByOwner
-		n.Spec.CopyChangeable(new(array.MemberSpec(layout.Values(position))), true)
+		n.Spec.CopyChangeable(new(array.TaskSpec(layout.Values(position))), true)
 		if len(old.ChangedFields(&n)) > 0 {
 			t.instances.put(&n)
 		}
@@ -189,7 +189,7 @@ func (c *UpdateInstance) merge(old *model.Instance, w *model.Workspace) *model.I
 		n.WebUsers = model.SortedUsers(*c.WebUsers)
 	}
 	if count := c.Resources.GPUCount; count != nil && *count != 1 && old.Resources.IsShared() {
-		n.Resources.GPUShare = 0 // only a single GPU can be shared
+		n.Resources.GPUFraction = 0 // only a single GPU can be shared
 	}
 	model.Overlay(&n.Resources, &c.Resources)
 	switch had, has := old.Resources.GPUCount > 0, n.Resources.GPUCount > 0; {
@@ -253,7 +253,7 @@ func (t instanceRules) checkUpdate(old, n *model.Instance) error {
 
 // checkChangeAtPriority refuses a priority above 0 that no cluster admin has granted. An admin grants a priority for
 // certain resources and a certain time, so only cluster admins may then change Resources, Preemptible, MaxDuration,
-// IdleTimeout and the number of members at a time.
+// IdleTimeout and the number of jobs at a time.
 func (t instanceRules) checkChangeAtPriority(old, n *model.Instance) error {
 	denial := t.checkPriority(n.Priority)
 	switch {

@@ -36,7 +36,7 @@ var invariantsAll = func() []invariant {
 		{timesKept, nil}, {waitsBounded, nil}, {preemptionsHold, []string{r}},
 		{evictionsHold, []string{r}}, {gpuFailuresFree, []string{r}},
 		{suspensionsHold, []string{d, n}}, {slicesKept, []string{d}}, {externalsHold, nil},
-		{membersKept, nil}, {ownersStay, []string{members.Name}}, {projectsHold, []string{projects.Name, i, r}},
+		{nodesKept, nil}, {ownersStay, []string{members.Name}}, {projectsHold, []string{projects.Name, i, r}},
 		{sshKeysHold, []string{authorizedKeys.Name, workspaces.Name}},
 		{secretsHold, []string{secrets.Name, i, workspaces.Name}}, {ordersHold, nil},
 		{placesOpen, nil}, {placesAllowed, nil}, {labelsStay, []string{nodesName}}, {tokensSpent, nil},
@@ -45,7 +45,7 @@ var invariantsAll = func() []invariant {
 		{drainsHold, []string{d, r}}, {faultPoliciesInherited, []string{r, w}}, {timeLimitsHold, []string{r, w}},
 		{heldTimeCounts, nil}, {jobsFunded, []string{billing.Meters.Name}},
 		{volumesReplacedOpenly, []string{v}}, {arraysHold, []string{i, r, v}}, {arrayBudgetsHold, []string{i, billing.Meters.Name, billing.ArrayAccounts.Name}},
-		{reservationsHold, []string{reservations.Name, r, w, members.Name}}, {calendarSwept, nil},
+		{reservationsHold, []string{reservations.Name, r, w, members.Name}}, {calendarTicked, nil},
 		{guaranteesHold, []string{r, w}}, {guaranteesCovered, []string{w}}, {reclaimsHold, []string{r}},
 		{savedFilesReturn, []string{r}}, {deletionsAnnounced, []string{v, i}}, {oneClockHolds, []string{i, r, w}},
 		{cardsHold, []string{d, cards.Name}},
@@ -220,7 +220,7 @@ func mayForget(before, after View, r *model.Run, cmd Command) bool {
 		ended := min(c.Before, after.At().Add(-24*time.Hour).UnixMicro())
 		return r.Phase.IsTerminal() && r.Times.Ended.UnixMicro() < ended && (inst == nil || inst.Run != r.ID) &&
 			!r.Unreleased && r.ExpiresAt.IsZero() && r.Log != model.LogKept && r.Log != model.LogDeleting
-	case *Sweep:
+	case *Tick:
 		return r.Kind == model.KindExternal && r.Phase == model.PhaseFailed && !r.ExpiresAt.IsZero() && !r.ExpiresAt.After(after.At())
 	}
 	return false
@@ -268,11 +268,11 @@ func runsOfInstance(v View, i *model.Instance) error {
 	case (run == nil) != (i.Attempts == 0) || run != nil && (run.Instance != i.ID || run.Attempt != i.Attempts):
 		return fmt.Errorf("instance %s has run %q after %d attempts: %+v", i.ID, i.Run, i.Attempts, run)
 	case i.NextRun != "" && (run == nil || i.Desired != model.DesiredRunning ||
-		!slices.ContainsFunc(gangMembers(v, i), func(m *model.Instance) bool { return !v.Run(m.Run).Phase.IsTerminal() })):
+		!slices.ContainsFunc(gangRanks(v, i), func(m *model.Instance) bool { return !v.Run(m.Run).Phase.IsTerminal() })):
 		return fmt.Errorf("instance %s waits for nothing to make run %s", i.ID, i.NextRun)
 	case i.Desired != model.DesiredRunning && run != nil && run.Desired == model.RunDesiredRunning:
 		return fmt.Errorf("instance %s is wanted %s, its run %s wanted on", i.ID, i.Desired, run.ID)
-	case i.Desired == model.DesiredDeleted && (run == nil || run.Phase.IsTerminal()) && len(collect(v.StoredMembers(i.ID))) == 0:
+	case i.Desired == model.DesiredDeleted && (run == nil || run.Phase.IsTerminal()) && len(collect(v.StoredTasks(i.ID))) == 0:
 		return fmt.Errorf("instance %s is deleted, nothing of it is left, but it is still there", i.ID)
 	case i.Status != model.StatusRunning && len(i.Access) > 0:
 		return fmt.Errorf("instance %s is %s and can be reached", i.ID, i.Status)

@@ -61,20 +61,20 @@ func (r *removal) endIssuedBy(u *removedUser) {
 // closeInstances ends the SSH keys and the public pages that a removed user may have given to instances.
 func (r *removal) closeInstances(u *removedUser) {
 	for old := range instances.Scan(r, "issuer") {
-		if n := *old; u.hasIssued(n.Workspace, n.SSHKeyBounds.IssuedBy) && !n.SSHKeyBounds.HasExpired(r.at) {
-			n.SSHKeyBounds.ExpiresAt = r.at
+		if n := *old; u.hasIssued(n.Workspace, n.SSHKeyRestrictions.IssuedBy) && !n.SSHKeyRestrictions.HasExpired(r.at) {
+			n.SSHKeyRestrictions.ExpiresAt = r.at
 			r.instances.put(&n)
 			r.count("SSH key", 1)
 		}
 	}
 	for inst := range instances.ScanMentioning(r, []string{string(model.WebPublic)}, "id") {
-		r.closePage(inst, u)
+		r.closeWebApp(inst, u)
 	}
 }
 
-// closePage makes the web application of an instance private again if a removed user may have made it public. The members
+// closeWebApp makes the web application of an instance private again if a removed user may have made it public. The members
 // of an array have the array's setting.
-func (r *removal) closePage(inst *model.Instance, u *removedUser) {
+func (r *removal) closeWebApp(inst *model.Instance, u *removedUser) {
 	if inst.Spec.WebAccess != model.WebPublic || !u.hasIssued(inst.Workspace, cmp.Or(instances.Get(r, "id", inst.Array), inst).WebAccessChangedBy) {
 		return
 	}

@@ -28,7 +28,7 @@ func volumesOfGang(in memdb.Reader, inst *model.Instance) (all []*model.Volume) 
 	if inst == nil {
 		return nil
 	}
-	for _, rank := range gangMembers(in, inst) {
+	for _, rank := range gangRanks(in, inst) {
 		v := volumes.Get(in, "id", rank.Volume)
 		if v == nil {
 			return nil
@@ -143,14 +143,14 @@ func resumeSetOf(in memdb.Reader, run *model.Run) []*model.Backup {
 func findSetOfIdleGang(in memdb.Reader, inst *model.Instance) []*model.Backup {
 	all := volumesOfGang(in, inst)
 	if slices.ContainsFunc(all, func(v *model.Volume) bool {
-		return v.Arrival != nil || cmp.Or(runUsingVolume(in, v), &model.Run{}).Phase.IsActive()
+		return v.Incoming != nil || cmp.Or(runUsingVolume(in, v), &model.Run{}).Phase.IsActive()
 	}) {
 		return nil
 	}
 	return findResumeSet(in, all)
 }
 
-// nextResume returns a pending run that a Sweep lets resume from a backup at once; nil: none. Until then the run isn't placed.
+// nextResume returns a pending run that a Tick lets resume from a backup at once; nil: none. Until then the run isn't placed.
 func nextResume(in memdb.Reader) (*model.Run, time.Time) {
 	for run := range runs.Scan(in, "restarting") {
 		if resumeSetOf(in, run) != nil {
@@ -164,7 +164,7 @@ func nextResume(in memdb.Reader) (*model.Run, time.Time) {
 // go back too. The old volumes are kept.
 func (t volumeRules) resume(run *model.Run) {
 	job := instances.Get(t, "id", run.Instance)
-	ranks, lostNode := gangMembers(t, job), nodeName(t, instanceVolume(t, run).Node)
+	ranks, lostNode := gangRanks(t, job), nodeName(t, instanceVolume(t, run).Node)
 	for i, from := range findSetOfIdleGang(t, job) {
 		inst, old := *instances.Get(t, "id", ranks[i].ID), volumes.Get(t, "id", ranks[i].Volume)
 		if old.Job == "" { // it was handed over, and may have a person's work

@@ -34,13 +34,13 @@ func TestJobResumesFromItsBackup(t *testing.T) {
 		saved := LastBackup(w.store.View(), "v").ID
 		w.play(loss)
 		w.want("place "+w.run().ID+"@n3", "resumes from its backup")
-		w.want("sweep", "instance.restored")
+		w.want("tick", "instance.restored")
 		w.want("place "+w.run().ID+"@n3", "the restore of")
-		expectEqual(t, "restored backup", w.volume().Arrival.Backup, saved)
+		expectEqual(t, "restored backup", w.volume().Incoming.Backup, saved)
 
 		// The second node is lost before the new volume has a backup.
-		w.endArrival("")
-		w.play("report n3 run=" + w.run().ID + ":running\nunreachable n3\nfence n3\nsweep")
+		w.endMove("")
+		w.play("report n3 run=" + w.run().ID + ":running\nunreachable n3\nfence n3\ntick")
 		expectEqual(t, "second resume", w.startsFrom("nb"), saved)
 	}
 }
@@ -108,7 +108,7 @@ func TestGangResumesOnlyFromASet(t *testing.T) {
 		if !c.resumes {
 			w.wantDue("10m", "backup backup")
 		}
-		w.play("unreachable n1\nfence n1\nreport n2 run=g1:stopped volume=g1:idle/100\nsweep")
+		w.play("unreachable n1\nfence n1\nreport n2 run=g1:stopped volume=g1:idle/100\ntick")
 		expectEqual(t, name, fmt.Sprint(w.startsFrom(ranks[0]) != "", w.startsFrom(ranks[1]) != ""), fmt.Sprint(c.resumes, c.resumes))
 	}
 }
@@ -121,6 +121,6 @@ func TestGangKeepsItsSetUntilTheNextOneIsComplete(t *testing.T) {
 	w.want("clock 1h")
 	w.finishBackups(savedData, "g0")
 	w.wantDue("0s", "")
-	w.play("unreachable n2\nfence n2\nreport n1 run=g0:stopped volume=g0:idle/100\nsweep")
+	w.play("unreachable n2\nfence n2\nreport n1 run=g0:stopped volume=g0:idle/100\ntick")
 	expectEqual(t, "the surviving rank starts from", w.startsFrom(ranks[0]), first)
 }

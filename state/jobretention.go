@@ -38,9 +38,9 @@ func hasRunAndEnded(job *model.Instance) bool {
 // updateAll starts and stops the clocks of the jobs that this entry has touched.
 func (t retentionRules) updateAll() {
 	for len(t.staleJobs.ids) > 0 {
-		members := slices.Collect(namedInstances(t, t.staleJobs.next()))
-		end := endOfAll(members)
-		for _, job := range members {
+		jobs := slices.Collect(namedInstances(t, t.staleJobs.next()))
+		end := endOfAll(jobs)
+		for _, job := range jobs {
 			switch {
 			case end.IsZero() || isExemptFromExpiry(job):
 				t.put(job, model.Expiry{EndedAt: end})
@@ -126,7 +126,7 @@ func (t retentionRules) repeatWarnings() {
 	}
 }
 
-// jobDueAt returns when a Sweep has to warn of the expiry of a job, or to delete the job; zero: never.
+// jobDueAt returns when a Tick has to warn of the expiry of a job, or to delete the job; zero: never.
 func jobDueAt(job *model.Instance) time.Time {
 	if job.Desired == model.DesiredDeleted {
 		return time.Time{}
@@ -134,8 +134,8 @@ func jobDueAt(job *model.Instance) time.Time {
 	return earliestKnown(job.WarnAt, job.ExpiresAt)
 }
 
-// sweep warns of the expiry of a job, or deletes the job. A job stays while its owner's dependents need its results.
-func (t retentionRules) sweep(job *model.Instance) {
+// tick warns of the expiry of a job, or deletes the job. A job stays while its owner's dependents need its results.
+func (t retentionRules) tick(job *model.Instance) {
 	switch {
 	case !job.ExpiresSoon():
 		t.warn(job)
@@ -159,7 +159,7 @@ func (t retentionRules) warn(first *model.Instance) {
 			names, from = append(names, job.JobName()), earliestKnown(from, e.ExpiresAt)
 		}
 	}
-	names = slices.Compact(slices.Sorted(slices.Values(names))) // a gang is there once for each member
+	names = slices.Compact(slices.Sorted(slices.Values(names))) // a gang is there once for each rank
 	t.addEventOf("instance.expires_soon", first, "", describeExpiry(names, len(names), from))
 }
 
@@ -177,7 +177,7 @@ func (v View) ExpiringJobs(workspaceID string) iter.Seq2[*model.Instance, string
 }
 
 // firstExpiringJobs returns the sorted names of an owner's jobs that are deleted first, and the number of all that are
-// deleted soon. A gang among the first counts once, and a later gang once for each member.
+// deleted soon. A gang among the first counts once, and a later gang once for each rank.
 func firstExpiringJobs(v View, workspaceID, owner string) (names []string, count int) {
 	count = instances.Count(v, "warned", workspaceID, owner)
 	for job := range instances.Scan(v, "warned", workspaceID, owner) {

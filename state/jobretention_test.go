@@ -18,11 +18,11 @@ func (w arrayWorld) endJob(name, options string) {
 	w.want(fmt.Sprintf("report n1 run=r%s:succeeded exit=0", name), "run.succeeded")
 }
 
-// sweepAfter lets days pass, and checks how many volumes and logs the node has to delete then.
-func (w arrayWorld) sweepAfter(days, deletions int, texts ...string) string {
+// tickAfter lets days pass, and checks how many volumes and logs the node has to delete then.
+func (w arrayWorld) tickAfter(days, deletions int, texts ...string) string {
 	w.t.Helper()
 	w.want(fmt.Sprintf("clock %dh", 24*days))
-	out := w.want("sweep", texts...)
+	out := w.want("tick", texts...)
 	if orders := w.store.View().NodeOrders("n1"); len(orders.PurgeVolumes) != deletions || len(orders.DeleteLogs) != deletions {
 		w.t.Fatalf("want %d deletions, got volumes %v and logs %v:\n%s", deletions, orders.PurgeVolumes, orders.DeleteLogs, out)
 	}
@@ -33,12 +33,12 @@ func TestLongSweepKeepsItsFirstResults(t *testing.T) {
 	w := newArrayWorld(t, "", "array=0-1")
 	w.start(0, 0)
 	w.end(0, "succeeded exit=0")
-	w.sweepAfter(200, 0)
+	w.tickAfter(200, 0)
 	w.start(1, 0)
 	w.end(1, "failed exit=1")
-	w.sweepAfter(83, 0, "instance.expires_soon", "berth keep s")
-	w.sweepAfter(6, 0)
-	w.sweepAfter(1, 2, "instance s is gone")
+	w.tickAfter(83, 0, "instance.expires_soon", "berth keep s")
+	w.tickAfter(6, 0)
+	w.tickAfter(1, 2, "instance s is gone")
 }
 
 func TestOneWarningForManyJobs(t *testing.T) {
@@ -48,26 +48,26 @@ func TestOneWarningForManyJobs(t *testing.T) {
 		w.want("clock 24h")
 	}
 	w.endJob("d", "by=bob")
-	w.sweepAfter(80, 0, "jobs a, b, c are deleted from 2026-04-01")
-	if out := w.sweepAfter(3, 0, "job d is deleted"); strings.Count(out, "expires_soon") != 1 {
+	w.tickAfter(80, 0, "jobs a, b, c are deleted from 2026-04-01")
+	if out := w.tickAfter(3, 0, "job d is deleted"); strings.Count(out, "expires_soon") != 1 {
 		t.Errorf("ann is warned again:\n%s", out)
 	}
 	w.want("UpdateInstance ID=a Keep=true by=bob", "denied")
 	w.want("UpdateInstance ID=a Keep=true by=ann", "] ok")
 	w.want("start b run=again by=ann", "] ok")
-	w.sweepAfter(400, 2, "instance c is gone", "instance d is gone")
+	w.tickAfter(400, 2, "instance c is gone", "instance d is gone")
 	w.want("UpdateInstance ID=a Keep=false by=ann", "] ok")
-	w.sweepAfter(30, 2, "job a is deleted on") // a late warning leaves the whole week
-	w.sweepAfter(6, 2)
-	w.sweepAfter(1, 3, "instance a is gone")
+	w.tickAfter(30, 2, "job a is deleted on") // a late warning leaves the whole week
+	w.tickAfter(6, 2)
+	w.tickAfter(1, 3, "instance a is gone")
 }
 
 func TestGangIsOneJobInAWarning(t *testing.T) {
 	w := newArrayWorld(t, "", "array=0")
 	w.endJob("a", "")
 	w.play("gang train kind=job members=3 gpus=0\nstop train-0\nstop train-1\nstop train-2")
-	w.sweepAfter(83, 0, "jobs a, train are deleted")
-	for _, line := range []string{"sweep", "delete train-0"} {
+	w.tickAfter(83, 0, "jobs a, train are deleted")
+	for _, line := range []string{"tick", "delete train-0"} {
 		w.want(line)
 		warnings := slices.Collect(maps.Values(maps.Collect(w.store.View().ExpiringJobs("w0"))))
 		if len(warnings) != 1 || !strings.HasPrefix(warnings[0], "jobs a, train are deleted") {
@@ -80,25 +80,25 @@ func TestNewRetentionAppliesToEndedJobs(t *testing.T) {
 	w := newArrayWorld(t, "", "array=0")
 	w.endJob("a", "by=ann")
 	w.want("update w0 keep-days=365")
-	w.sweepAfter(100, 0)
+	w.tickAfter(100, 0)
 	res := w.apply(&UpdateWorkspace{ID: "w0", Retention: &model.Retention{Unit: model.RetentionHours, Value: 1}}, rootCaller)
 	if !strings.Contains(res.Notice, "1 ended job will be deleted earlier") {
 		t.Errorf("the result is %+v", res)
 	}
-	w.sweepAfter(0, 0, "job a is deleted on")
+	w.tickAfter(0, 0, "job a is deleted on")
 	w.want("clock 23h")
-	w.sweepAfter(0, 0)
-	w.sweepAfter(1, 1)
+	w.tickAfter(0, 0)
+	w.tickAfter(1, 1)
 }
 
 // The owner may have kept the job after the warning, in an entry that the recovery has lost.
 func TestWarningIsRepeatedAfterRecovery(t *testing.T) {
 	w := newArrayWorld(t, "", "array=0")
 	w.endJob("a", "by=ann")
-	w.sweepAfter(83, 0, "job a is deleted on")
+	w.tickAfter(83, 0, "job a is deleted on")
 	w.want("clock 1000h")
 	w.want("RaiseIncarnation by=system", "] ok")
-	w.sweepAfter(0, 0, "job a is deleted on")
+	w.tickAfter(0, 0, "job a is deleted on")
 }
 
 func TestPruneSparesWhatUsersHaveChosen(t *testing.T) {
@@ -154,8 +154,8 @@ func TestDeletedJobDoesNotOutlastTheRetention(t *testing.T) {
 	w := newArrayWorld(t, "\nupdate w0 keep-days=7", "array=0")
 	w.endJob("a", "by=ann")
 	w.want("delete a by=ann", "is kept until 2026-01-08 00:00 UTC (retention of the job)")
-	w.sweepAfter(6, 0, "volume.purge_soon")
-	w.sweepAfter(1, 1)
+	w.tickAfter(6, 0, "volume.purge_soon")
+	w.tickAfter(1, 1)
 }
 
 func TestJobHoldsItsLatestLogs(t *testing.T) {
@@ -192,7 +192,7 @@ func TestHistoryRefusesNoColleague(t *testing.T) {
 	w.endJob("after-prune", "by=u5")
 }
 
-func TestMemberGetsFreshVolumeOnRequest(t *testing.T) {
+func TestTaskGetsFreshVolumeOnRequest(t *testing.T) {
 	w := newArrayWorld(t, "", "array=0-2")
 	for number := range 3 {
 		w.start(number, 0)
@@ -204,5 +204,5 @@ func TestMemberGetsFreshVolumeOnRequest(t *testing.T) {
 	for id, hasVolume := range map[string]bool{"s_0": false, "s_1": false, "s_2": true} {
 		expectEqual(t, id+" has a volume", w.store.View().Instance(id).Volume != "", hasVolume)
 	}
-	w.sweepAfter(200, 0)
+	w.tickAfter(200, 0)
 }

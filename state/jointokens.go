@@ -43,7 +43,7 @@ func (c *CreateToken) apply(t *entryTx) error {
 	case c.Hash == "":
 		return model.InvalidField("hash", "is required: a token without a secret would let anyone in")
 	}
-	b := model.Bounds{ExpiresAt: t.at.Add(time.Duration(ttl) * time.Second)}
+	b := model.Restrictions{ExpiresAt: t.at.Add(time.Duration(ttl) * time.Second)}
 	if err := cmp.Or(model.ValidateNodeLabels("labels", c.Labels), t.keys.confine("the join token", &b),
 		checkNewID("join token", c.ID, tokens.Get(t, "id", c.ID))); err != nil {
 		return err

@@ -21,7 +21,7 @@ type KeepInstance struct {
 func (c *KeepInstance) apply(t *entryTx) error {
 	inst, err := t.instances.require(c.ID)
 	if err != nil {
-		return cmp.Or(t.arrays.refuseMember(c.ID), err)
+		return cmp.Or(t.arrays.refuseTask(c.ID), err)
 	}
 	if err := t.checkKeepTime(c.Until, c.Undo); err != nil {
 		return err
@@ -32,7 +32,7 @@ func (c *KeepInstance) apply(t *entryTx) error {
 	}
 	all := slices.Collect(namedInstances(t, id))
 	if inst.JobArray != nil {
-		all = slices.AppendSeq(all, storedMembers(t, inst.ID))
+		all = slices.AppendSeq(all, storedTasks(t, inst.ID))
 	}
 	idle := t.runsWithIdleTimeout(all)
 	hasDeletion := inst.Array == "" && (inst.Kind == model.KindJob || !inst.ToBeDeletedAt.IsZero())
@@ -41,7 +41,7 @@ func (c *KeepInstance) apply(t *entryTx) error {
 		t.result.Run = idle[0].ID
 		err = c.keepRuns(t, inst, idle, hasDeletion)
 	case inst.Array != "":
-		err = t.arrays.refuseMember(c.ID)
+		err = t.arrays.refuseTask(c.ID)
 	case !hasDeletion && inst.Spec.IdleTimeout > 0 && !c.Until.IsZero(): // the owner has probably missed the idle stop
 		err = model.Errorf(model.CodeConflict, "instance %s isn't running", inst.Name).Advise("To start it: `berth start %s`", inst.Name)
 	}
@@ -154,7 +154,7 @@ func (c *KeepVolume) apply(t *entryTx) error {
 	if err = cmp.Or(err, t.checkKeepTime(c.Until, c.Undo)); err != nil {
 		return err
 	}
-	switch array, _, _ := model.SplitMemberRef(v.Name); {
+	switch array, _, _ := model.SplitTaskRef(v.Name); {
 	case v.Array != "":
 		return model.Errorf(model.CodeConflict, "volume %s is deleted with its array", v.ID).Advise("To keep the array: `berth keep %s`", array)
 	case v.Purging:

@@ -37,11 +37,11 @@ func freeHoldAfter(old *model.Run) int64 {
 // restartInPlace stops the run of an instance, or the runs of its gang, and promises the next runs. The next run of the
 // named instance gets the given id.
 func (t instanceRules) restartInPlace(named *model.Instance, run, digest string) error {
-	members, obstacle := gangMembers(t, named), ""
-	if len(members) < named.Size || slices.ContainsFunc(members, func(m *model.Instance) bool { return m.Desired == model.DesiredDeleted }) {
+	ranks, obstacle := gangRanks(t, named), ""
+	if len(ranks) < named.Size || slices.ContainsFunc(ranks, func(m *model.Instance) bool { return m.Desired == model.DesiredDeleted }) {
 		return model.Errorf(model.CodeConflict, "a job of gang %s was deleted: submit the gang again", named.JobName())
 	}
-	for _, m := range members {
+	for _, m := range ranks {
 		id := run
 		if m.ID != named.ID {
 			id = t.derivedID()
@@ -55,7 +55,7 @@ func (t instanceRules) restartInPlace(named *model.Instance, run, digest string)
 	if obstacle != "" && isActiveAndNotStopping(t.latestRun(named)) {
 		t.result.Notice = named.JobName() + " doesn't keep its place and may have to wait, because " + obstacle
 	}
-	for _, m := range members {
+	for _, m := range ranks {
 		if obstacle == "" {
 			n := *instances.Get(t, "id", m.ID)
 			n.KeptPlace = m.Run
@@ -122,18 +122,18 @@ func (t instanceRules) needsKeptPlace(inst *model.Instance, latest *model.Run) b
 		slices.Contains([]string{model.ReasonWaitingForPlacement, model.ReasonWaitingForKeptPlace, reasonVolume}, latest.Reason)
 }
 
-// startPromisedRuns creates the promised run of an instance, or the promised runs of a gang, once all members have ended.
-// If one member has lost its promise, no member starts.
-func (t instanceRules) startPromisedRuns(members []*model.Instance) {
+// startPromisedRuns creates the promised run of an instance, or the promised runs of a gang, once all ranks have ended.
+// If one rank has lost its promise, no rank starts.
+func (t instanceRules) startPromisedRuns(ranks []*model.Instance) {
 	hasPromise := func(m *model.Instance) bool { return m.NextRun != "" }
 	isLive := func(m *model.Instance) bool { return !t.latestRun(m).Phase.IsTerminal() }
-	if !slices.ContainsFunc(members, hasPromise) || slices.ContainsFunc(members, isLive) {
+	if !slices.ContainsFunc(ranks, hasPromise) || slices.ContainsFunc(ranks, isLive) {
 		return
 	}
-	isCanceled := slices.ContainsFunc(members, func(m *model.Instance) bool {
-		return len(members) < m.Size || m.NextRun == "" || t.runs.checkNewID(m.NextRun) != nil // another run may have got the id
+	isCanceled := slices.ContainsFunc(ranks, func(m *model.Instance) bool {
+		return len(ranks) < m.Size || m.NextRun == "" || t.runs.checkNewID(m.NextRun) != nil // another run may have got the id
 	})
-	for _, m := range members {
+	for _, m := range ranks {
 		next := *m
 		next.NextRun, next.NextUser = "", ""
 		if isCanceled {
@@ -147,7 +147,7 @@ func (t instanceRules) startPromisedRuns(members []*model.Instance) {
 			// A restart begins the max duration again, and the owner can repeat that. So the scheduler can't rely on the
 			// end.
 			run.IsEndPostponed = old.IsEndPostponed || old.Spec.MaxDuration > 0
-			run.FreeHoldMS, run.PassedAt = freeHoldAfter(old), old.PassedAt
+			run.FreeHoldMS, run.OvertookAt = freeHoldAfter(old), old.OvertookAt
 			if t.workspace(m.Workspace).Limits.MaxDuration != nil {
 				run.EarlierHoldMS = heldTime(old, t.at).Milliseconds()
 			}
@@ -161,7 +161,7 @@ func (t instanceRules) startPromisedRuns(members []*model.Instance) {
 }
 
 // KeptPlaces returns the ended runs whose places are kept for the next runs of their instances. A place is kept for
-// keptPlaceSlack plus the grace time of a stop, because the other members of a gang may need that long to end.
+// keptPlaceSlack plus the grace time of a stop, because the other ranks of a gang may need that long to end.
 func (v View) KeptPlaces(now time.Time) (ended []*model.Run) {
 	for inst := range instances.Scan(v, "keptplace") {
 		run := runs.Get(v, "id", inst.KeptPlace)

@@ -106,7 +106,7 @@ func (t keyRules) findIssuers() map[string]bool {
 		}
 	}
 	for inst := range instances.Scan(t, "issuer") {
-		add(inst.DeletedAt.IsZero() && !inst.SSHKeyBounds.HasExpired(t.at), inst.SSHKeyBounds.IssuedWith)
+		add(inst.DeletedAt.IsZero() && !inst.SSHKeyRestrictions.HasExpired(t.at), inst.SSHKeyRestrictions.IssuedWith)
 	}
 	for n := range targets.Scan(t, "id") {
 		add(!n.HasExpired(t.at), n.IssuedWith)

@@ -29,7 +29,7 @@ func TestOutdatedBackupIsNeverCurrent(t *testing.T) {
 		w, id := stoppedWithBackup(t)
 		w.play("save\nstart nb run=r2 on=n1\nstop nb\nreport n1 run=r2:stopped\n" + event)
 		if w.volume().IsMoving() {
-			w.endArrival("")
+			w.endMove("")
 		}
 		expectEqual(t, event, HasChangedSince(w.volume(), w.store.View().Backup(id)), true)
 	}
@@ -54,7 +54,7 @@ func TestBackupNodeOfTheOnlyFilesStays(t *testing.T) {
 	w.play("delete clone\ncordon n2")
 	w.backUp("")
 	w.want("MoveVolume ID=v Node=n3") // to its new backup node
-	w.endArrival("")
+	w.endMove("")
 	w.wantDue("200h", "backup")
 	w.want("unreachable n3")
 	w.want("remove n2", "the only copy of the volume of nb")
@@ -114,7 +114,7 @@ func TestBackupsOfOneVolumeLeaveRoomForOthers(t *testing.T) {
 func TestRemovedBackupIsClosed(t *testing.T) {
 	w, id := stoppedWithBackup(t)
 	w.want("ShowBackup ID=" + id)
-	w.endArrival("")
+	w.endMove("")
 	w.want("RemoveBackup ID="+id, "volume.purging")
 }
 

@@ -31,7 +31,7 @@ func grantsHold(before, after View, cmd Command) error {
 // grantOutlastsOutage: unless money or the max duration limits a new grant, SIGTERM comes no earlier than after the
 // failover time, or after 50 minutes, whatever the stop grace is.
 func grantOutlastsOutage(v View, old, m *billing.Meter) error {
-	isLimited := m.Rate > 0 && (v.Money(v.At()).HasBudget(m.Workspace, m.User) || hasArrayBudget(v, m.Array))
+	isLimited := m.Rate > 0 && (v.Costs(v.At()).HasBudget(m.Workspace, m.User) || hasArrayBudget(v, m.Array))
 	if old != nil && old.Lease.GrantNumber == m.Lease.GrantNumber || isLimited || leaseSlackOf(m) > 0 {
 		return nil
 	}
@@ -43,7 +43,7 @@ func grantOutlastsOutage(v View, old, m *billing.Meter) error {
 }
 
 func grantHolds(after View, cmd Command, old, m *billing.Meter) error {
-	isLimited := m.Rate > 0 && (after.Money(after.At()).HasBudget(m.Workspace, m.User) || hasArrayBudget(after, m.Array))
+	isLimited := m.Rate > 0 && (after.Costs(after.At()).HasBudget(m.Workspace, m.User) || hasArrayBudget(after, m.Array))
 	deadline := m.FailoverMS > 0 && len(slices.Collect(after.Nodes())) > 1 || isLimited
 	if old == nil || old.Lease.GrantNumber != m.Lease.GrantNumber {
 		if m.Lease.IsDeadline != deadline {
@@ -108,7 +108,7 @@ func reportedLived(c *RenewLeases, run string) (lived int64) {
 	return lived
 }
 
-// maxGrantMS returns the longest time of one grant (docs/internals/rules/money.md).
+// maxGrantMS returns the longest time of one grant (docs/internals/rules/billing.md).
 func maxGrantMS(m *billing.Meter) int64 {
 	if m.FailoverMS > 0 {
 		return min(m.FailoverMS+m.GraceMS, model.DefaultLeaseDuration.Milliseconds())
@@ -170,7 +170,7 @@ func livesPaid(before, after View, cmd Command) error {
 		if startup := max(m.Unused.StartupMS, said.Unused.StartupMS); startup > 0 {
 			lived = min(max(lived, 0)+startup, (after.At().Sub(now.Times.Assigned) + clockError).Milliseconds())
 		}
-		isLimited := m.Rate > 0 && (before.Money(before.At()).HasBudget(now.Workspace, now.User) || hasArrayBudget(before, now.Array))
+		isLimited := m.Rate > 0 && (before.Costs(before.At()).HasBudget(now.Workspace, now.User) || hasArrayBudget(before, now.Array))
 		if free := !m.Lease.IsDeadline && !isLimited; free && now.UnpaidMS > 0 {
 			return fmt.Errorf("I5: run %s isn't charged for %d ms, though no budget applies", now.ID, now.UnpaidMS)
 		}

@@ -29,7 +29,7 @@ func (c *RenewLeases) apply(t *entryTx) error {
 		}
 	})
 	t.flushBooks()
-	money := t.view().Money(t.at)
+	money := t.view().Costs(t.at)
 	for _, m := range limited {
 		t.runs.warnOfBudgets(money, m.before, m.after)
 	}
@@ -89,7 +89,7 @@ type LeaseGauges struct {
 }
 
 // LeaseGauges returns the gauges of all leases, by the cluster's clock.
-func (m Money) LeaseGauges() (g LeaseGauges) {
+func (m Costs) LeaseGauges() (g LeaseGauges) {
 	g.Warnings = map[string]int{}
 	for meter := range billing.Meters.All(m) {
 		for _, w := range m.Run(meter.Run).Warnings {

@@ -14,7 +14,7 @@ func TestOverdueLeases(t *testing.T) {
 	v := w.store.View()
 	paidUntil := v.Meter("r1").Lease.PaidUntil
 	for left, overdue := range map[time.Duration]int{30 * time.Minute: 0, 30*time.Minute - time.Millisecond: 1} {
-		if g := v.Money(paidUntil.Add(-left)).LeaseGauges(); g.Hard != 1 || g.Overdue != overdue || overdue == 1 && g.OverdueLeft != left {
+		if g := v.Costs(paidUntil.Add(-left)).LeaseGauges(); g.Hard != 1 || g.Overdue != overdue || overdue == 1 && g.OverdueLeft != left {
 			t.Errorf("%s of an hour left: %+v", left, g)
 		}
 	}
@@ -23,7 +23,7 @@ func TestOverdueLeases(t *testing.T) {
 func TestIdleWarningsAreCounted(t *testing.T) {
 	w := newWorld(t)
 	w.play("init\n\nreport n1 facts ready\n\ncreate i1 idle=300 run=r1 on=n1\n\nreport n1 run=r1:running\n\nreport n1 idle=r1")
-	if g := w.store.View().Money(w.store.View().At()).LeaseGauges(); g.Warnings[model.ReasonIdle] != 1 {
+	if g := w.store.View().Costs(w.store.View().At()).LeaseGauges(); g.Warnings[model.ReasonIdle] != 1 {
 		t.Errorf("%+v", g)
 	}
 }

@@ -12,7 +12,7 @@ import (
 
 // LimitGaps returns warnings about the active runs of a workspace that are limit gaps.
 // Each warning names the instances with the same reason.
-func (m Money) LimitGaps(workspace string) (warnings []string) {
+func (m Costs) LimitGaps(workspace string) (warnings []string) {
 	var reasons []string
 	names := map[string][]string{} // by reason
 	for r := range m.ActiveRuns(workspace) {
@@ -41,7 +41,7 @@ const maxGapNames = 5
 
 // limitGap returns why a price or a budget has no effect on an active run, though it was set;
 // empty: there is no such reason.
-func (m Money) limitGap(run *model.Run) string {
+func (m Costs) limitGap(run *model.Run) string {
 	// An external run works outside of the cluster, so the prices of nodes don't apply to it.
 	if !run.Phase.IsActive() || run.Kind == model.KindExternal {
 		return ""

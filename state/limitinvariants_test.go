@@ -54,7 +54,7 @@ func spendingHolds(before, after View, old, w *model.Workspace) error {
 	if old == nil || w.Limits.SpendingLimit == nil {
 		return nil
 	}
-	a, was := after.Money(after.At()).Account(w.ID), before.Money(before.At()).Account(w.ID)
+	a, was := after.Costs(after.At()).Account(w.ID), before.Costs(before.At()).Account(w.ID)
 	switch {
 	case old.Limits.SpendingLimit == nil && (w.Generation != old.Generation+1 || a.GenerationSpent != 0 || a.GenerationReserved != 0):
 		return fmt.Errorf("generation %d of the spending limit of %s began with %+v, after %d", w.Generation, w.ID, a, old.Generation)
@@ -94,7 +94,7 @@ func admissionHolds(before, after View, cmd Command) error {
 // checkBudgetsAtPlacement requires that no budget was exhausted before a placement, that every
 // GPU under a budget has a price, and that the run got at least the shortest grant.
 func checkBudgetsAtPlacement(before, after View, r *model.Run, cmd Command) error {
-	w, books, day, hasBudget := after.Workspace(r.Workspace), before.Money(after.At()), model.DayOf(after.At()), false
+	w, books, day, hasBudget := after.Workspace(r.Workspace), before.Costs(after.At()), model.DayOf(after.At()), false
 	check := func(limit *int64, spent, reserved int64) error {
 		hasBudget = hasBudget || limit != nil
 		if limit != nil && spent+reserved >= *limit {
@@ -203,11 +203,11 @@ func killSwitchStops(before, after View, cmd Command) error {
 	return nil
 }
 
-// sweepDone requires that nothing is due after a sweep.
-func sweepDone(after View, cmd Command, res Result) error {
-	c, _ := cmd.(*Sweep)
-	if due := after.NextSweepAt(); c != nil && res.Err == nil && !res.Replay && !due.IsZero() && !due.After(after.At()) {
-		return fmt.Errorf("sweep: at %s it left what was due at %s", after.At(), due)
+// tickDone requires that nothing is due after a tick.
+func tickDone(after View, cmd Command, res Result) error {
+	c, _ := cmd.(*Tick)
+	if due := after.NextTickAt(); c != nil && res.Err == nil && !res.Replay && !due.IsZero() && !due.After(after.At()) {
+		return fmt.Errorf("tick: at %s it left what was due at %s", after.At(), due)
 	}
 	return nil
 }
@@ -277,7 +277,7 @@ func isPlacedTwice(c *PlaceRuns, run string) bool {
 
 // timesKept requires that nothing happens before its due time.
 func timesKept(before, after View, cmd Command) error {
-	_, swept := cmd.(*Sweep)
+	_, ticked := cmd.(*Tick)
 	report, _ := cmd.(*Report)
 	for old, r := range changes(before, after, runs) {
 		if old == nil || r == nil {
@@ -285,16 +285,16 @@ func timesKept(before, after View, cmd Command) error {
 		}
 		switch {
 		case r.Reason == "start_timeout" && !old.Phase.IsTerminal() && old.ExpiresAt.After(after.At()):
-			return fmt.Errorf("sweep: run %s was given up at %s, its time was %s", r.ID, after.At(), old.ExpiresAt)
+			return fmt.Errorf("tick: run %s was given up at %s, its time was %s", r.ID, after.At(), old.ExpiresAt)
 		case r.Kind == model.KindExternal && r.Phase == model.PhaseLost && old.Phase != r.Phase && old.ExpiresAt.After(after.At()):
-			return fmt.Errorf("sweep: external run %s was lost at %s, its time was %s", r.ID, after.At(), old.ExpiresAt)
+			return fmt.Errorf("tick: external run %s was lost at %s, its time was %s", r.ID, after.At(), old.ExpiresAt)
 		case (r.Log == model.LogDeleting || r.Log == model.LogDeleted) && old.Log == model.LogKept && r.LogExpiresAt.After(after.At()):
 			return fmt.Errorf("retention: the results of %s went at %s, their time was %s", r.ID, after.At(), old.LogExpiresAt)
 		case r.Log == model.LogDeleted && old.Log != r.Log && removedNodes.Get(after, "id", r.Node) == nil &&
 			(old.Log != model.LogDeleting || report == nil || report.Node != r.Node):
 			return fmt.Errorf("retention: the results of %s went without an order", r.ID)
-		case swept && old.Phase == model.PhasePending && r.Phase.IsTerminal() && r.Reason != "start_timeout" && r.Reason != "deleted":
-			return fmt.Errorf("sweep: run %s waited and is %s (%s)", r.ID, r.Phase, r.Reason)
+		case ticked && old.Phase == model.PhasePending && r.Phase.IsTerminal() && r.Reason != "start_timeout" && r.Reason != "deleted":
+			return fmt.Errorf("tick: run %s waited and is %s (%s)", r.ID, r.Phase, r.Reason)
 		case r.Phase.IsTerminal() && r.Warnings != nil:
 			return fmt.Errorf("run %s is %s and warned: %+v", r.ID, r.Phase, r.Warnings)
 		case r.Node == "" && r.Log != "":
@@ -306,11 +306,11 @@ func timesKept(before, after View, cmd Command) error {
 		if i != nil && i.Array != "" { // a member has no lifetime: its row goes with its end or its array (arraysHold)
 			continue
 		}
-		if swept && deleted && (i.DeletionTime().IsZero() || i.DeletionTime().After(after.At())) {
-			return fmt.Errorf("sweep: instance %s was deleted at %s, its time is %s", i.ID, after.At(), i.DeletionTime())
+		if ticked && deleted && (i.DeletionTime().IsZero() || i.DeletionTime().After(after.At())) {
+			return fmt.Errorf("tick: instance %s was deleted at %s, its time is %s", i.ID, after.At(), i.DeletionTime())
 		}
-		if deleted && swept && i.Warning == nil && !i.ExpiresSoon() {
-			return fmt.Errorf("sweep: instance %s was deleted at %s without a warning", i.ID, after.At())
+		if deleted && ticked && i.Warning == nil && !i.ExpiresSoon() {
+			return fmt.Errorf("tick: instance %s was deleted at %s without a warning", i.ID, after.At())
 		}
 	}
 	return nil

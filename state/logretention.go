@@ -23,11 +23,11 @@ func isLogHeld(r *model.Run) bool { return r.Log == model.LogKept && r.LogExpire
 // heldKey is the key of a run in the index "held". ScanByID needs the empty text before the id.
 func heldKey(r *model.Run) []byte {
 	job := cmp.Or(r.Array, r.Instance)
-	return memdb.KeyIf(isLogHeld(r), job, memberOrEmpty(job, r.Instance), uint64(max(0, r.Attempt)), "", r.ID) // #nosec G115 -- not negative
+	return memdb.KeyIf(isLogHeld(r), job, taskOrEmpty(job, r.Instance), uint64(max(0, r.Attempt)), "", r.ID) // #nosec G115 -- not negative
 }
 
-// memberOrEmpty returns the id of an array's member, and nothing for the job itself. That keeps the keys of most jobs short.
-func memberOrEmpty(job, instance string) string {
+// taskOrEmpty returns the id of an array's task, and nothing for the job itself. That keeps the keys of most jobs short.
+func taskOrEmpty(job, instance string) string {
 	if instance == job {
 		return ""
 	}
@@ -44,7 +44,7 @@ func (t runRules) keepLog(n *model.Run) {
 	job := instances.Get(t, "id", cmp.Or(n.Array, n.Instance))
 	if job == nil || job.Kind != model.KindJob || job.Desired == model.DesiredDeleted {
 		n.LogExpiresAt = t.limitLogTime(n, until)
-	} else if oldest := memdb.First(runs.Scan(t, "held", job.ID, memberOrEmpty(job.ID, n.Instance))); oldest != nil && oldest.Attempt <= n.Attempt-maxHeldLogs {
+	} else if oldest := memdb.First(runs.Scan(t, "held", job.ID, taskOrEmpty(job.ID, n.Instance))); oldest != nil && oldest.Attempt <= n.Attempt-maxHeldLogs {
 		t.releaseLog(oldest, until)
 	}
 }

@@ -136,7 +136,7 @@ func noteReturn(n *model.Node) {
 	n.IsLost = false
 }
 
-// lostNodeDueAt returns when a Sweep removes a node; zero: never.
+// lostNodeDueAt returns when a Tick removes a node; zero: never.
 func lostNodeDueAt(n *model.Node) time.Time {
 	if !n.IsLost || n.Reachable {
 		return time.Time{}

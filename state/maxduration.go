@@ -119,7 +119,7 @@ func maxDuration(r *model.Run) time.Duration {
 	return time.Duration(r.Spec.MaxDuration) * time.Second
 }
 
-func (t runRules) sweepWarning(r *model.Run) {
+func (t runRules) tickWarning(r *model.Run) {
 	t.warn(r, model.Warning{Reason: model.ReasonMaxDuration, EndsAt: r.LatestEnd(),
 		Fix: model.Fix{Command: t.view().ExtensionCommand(r, callerOf(r), t.at)},
 		Text: message.New("its max duration of %s ends then%s",

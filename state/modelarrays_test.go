@@ -11,8 +11,8 @@ import (
 	"berth/state/billing"
 )
 
-// arrays creates an array, changes an array or one of its members, or reports a trimmed volume. The other actions place,
-// end, stop and delete arrays and members like all instances.
+// arrays creates an array, changes an array or one of its tasks, or reports a trimmed volume. The other actions place,
+// end, stop and delete arrays and tasks like all instances.
 func (m *modelRun) arrays(t *rapid.T) {
 	all := slices.DeleteFunc(collect(instances.Scan(m.view().txn, "id")), func(i *model.Instance) bool { return i.JobArray == nil })
 	if len(all) == 0 || len(all) < 3 && rarely(t, "another array") {
@@ -20,15 +20,15 @@ func (m *modelRun) arrays(t *rapid.T) {
 		return
 	}
 	id := one(t, all, "array").ID
-	member := model.MemberRef(id, upTo(t, 5, "member"))
+	task := model.TaskRef(id, upTo(t, 5, "task"))
 	var cmd Command
 	switch upTo(t, 9, "what") {
 	case 0:
 		cmd = &UpdateInstance{ID: id, Budget: model.Optional[int64]{Set: true, Value: drawArrayBudget(t)}}
 	case 1:
-		cmd = &StopInstance{ID: one(t, []string{id, member, member}, "target")}
+		cmd = &StopInstance{ID: one(t, []string{id, task, task}, "target")}
 	case 2:
-		cmd = &StartInstance{ID: one(t, []string{id, member}, "target"), Run: m.newID(t, "r", nil), FreshVolume: rarely(t, "fresh volume")}
+		cmd = &StartInstance{ID: one(t, []string{id, task}, "target"), Run: m.newID(t, "r", nil), FreshVolume: rarely(t, "fresh volume")}
 	case 3:
 		node := one(t, m.nodes, "node")
 		m.report(t, node, func(r *model.Report) {
@@ -39,7 +39,7 @@ func (m *modelRun) arrays(t *rapid.T) {
 	case 4:
 		cmd = &UpdateInstance{ID: id, MaxParallel: new(upTo(t, 4, "members at a time") - 1)}
 	default:
-		m.placeStarted(t, member)
+		m.placeStarted(t, task)
 		return
 	}
 	m.do(t, cmd, m.caller(t, model.RoleClusterAdmin))
@@ -62,8 +62,8 @@ func (m *modelRun) makeArray(t *rapid.T) {
 	m.do(t, c, m.caller(t, model.RoleClusterAdmin))
 }
 
-// arraysHold checks I30: the members of each array agree with its states, the window is full but never too full, an array
-// has one event for each end, and a stopped array has no member that should run.
+// arraysHold checks I30: the tasks of each array agree with its states, the window is full but never too full, an array
+// has one event for each end, and a stopped array has no task that should run.
 func arraysHold(before, after View, _ Command) error {
 	for i := range instances.Scan(after.txn, "id") {
 		array := after.Instance(i.Array)
@@ -92,9 +92,9 @@ func arrayHolds(before, after View, i *model.Instance) error {
 	a, l := i.JobArray, i.JobArray.Layout()
 	active, pending, ends := 0, 0, 0
 	for position, state := range a.States {
-		m := after.Instance(model.MemberRef(i.ID, l.Number(position)))
+		m := after.Instance(model.TaskRef(i.ID, l.Number(position)))
 		switch {
-		case (m != nil) != (state == model.MemberStored):
+		case (m != nil) != (state == model.TaskStored):
 			return fmt.Errorf("the member at %d is %+v", position, m)
 		case m != nil && after.Run(m.Run).Phase.IsActive():
 			active++
@@ -105,13 +105,13 @@ func arrayHolds(before, after View, i *model.Instance) error {
 	if row := events.Get(after, "id", after.Index()); row != nil {
 		ends = len(slices.DeleteFunc(slices.Clone(row.Events), func(e model.Event) bool { return e.Type != "array.ended" || e.Object != i.ID }))
 	}
-	old, waiting := before.Instance(i.ID), bytes.Count(a.States, []byte{model.MemberWaiting})
+	old, waiting := before.Instance(i.ID), bytes.Count(a.States, []byte{model.TaskWaiting})
 	hasJustEnded := a.HasEnded() && old != nil && !old.JobArray.HasEnded()
 	switch c := a.Counts; {
 	case c.Running != active || c.Waiting != pending+waiting || c.Waiting+c.Running+c.Succeeded+c.Failed+c.Cancelled != l.Size:
 		return fmt.Errorf("%d members are active, %d are pending", active, pending)
 	case active+pending > l.MaxActive && (pending > 0 || old != nil && before.Cluster().Incarnation == after.Cluster().Incarnation &&
-		active > old.JobArray.Counts.Running): // a lower limit stops no active member
+		active > old.JobArray.Counts.Running): // a lower limit stops no active task
 		return fmt.Errorf("%d members are active, %d are pending, the limit is %d", active, pending, l.MaxActive)
 	case waiting > 0 && !i.AwaitsDependencies() && pending < ArrayWindow && active+pending < l.MaxActive:
 		return fmt.Errorf("members wait, though only %d are pending", pending)
@@ -124,7 +124,7 @@ func arrayHolds(before, after View, i *model.Instance) error {
 // arrayBudgetsHold requires that the account of an array has the money of its runs, and never exceeds the budget.
 func arrayBudgetsHold(before, after View, cmd Command) error {
 	sums := map[string]billing.ArrayAccount{}
-	for r := range runs.Scan(after.txn, "member") {
+	for r := range runs.Scan(after.txn, "task") {
 		sum := sums[r.Array]
 		sum.Spent += r.Cost
 		if m := billing.Meters.Get(after.txn, r.ID); m != nil {
@@ -137,18 +137,18 @@ func arrayBudgetsHold(before, after View, cmd Command) error {
 		if array == nil {
 			return fmt.Errorf("I5: array %s is gone, and its account stays", a.Array)
 		}
-		hasFolded := after.Money(after.At()).Account(array.Workspace).FoldedSpent > 0
+		hasFolded := after.Costs(after.At()).Account(array.Workspace).FoldedSpent > 0
 		if a.Reserved != want.Reserved || a.Spent < want.Spent || a.Spent > want.Spent && !hasFolded {
 			return fmt.Errorf("I5: the account of an array is %+v, its runs say %+v", a, want)
 		}
 		if array.Budget != nil && a.Spent+a.Reserved > *array.Budget {
-			return fmt.Errorf("I4: %T took array %s from %+v to %+v, the budget is %d", cmd, a.Array, before.Money(before.At()).ArrayAccount(a.Array), a, *array.Budget)
+			return fmt.Errorf("I4: %T took array %s from %+v to %+v, the budget is %d", cmd, a.Array, before.Costs(before.At()).ArrayAccount(a.Array), a, *array.Budget)
 		}
 	}
 	return nil
 }
 
-// hasArrayBudget reports whether a run is of a member of an array with a budget.
+// hasArrayBudget reports whether a run is of a task of an array with a budget.
 func hasArrayBudget(v View, array string) bool {
 	inst := v.Instance(array)
 	return inst != nil && inst.Budget != nil

@@ -20,8 +20,8 @@ func (m *modelRun) actions() map[string]func(*rapid.T) {
 	var all []func(*rapid.T)
 	for often, some := range [][]func(*rapid.T){
 		1: {m.cluster, m.restore, m.changePrice, m.changeClusterLimits, m.people, m.projects,
-			m.secrets, m.sshKeys, m.fold, m.workspaces, m.recovery, m.join, m.issue, m.claimMoney, m.repairGPU, m.drainGPU, m.exceedShare},
-		2: {m.host, m.volumes, m.changeExternal, m.changeReachability, m.again, m.sweep, m.operate, m.faults},
+			m.secrets, m.sshKeys, m.fold, m.workspaces, m.recovery, m.join, m.issue, m.claimMoney, m.repairGPU, m.drainGPU, m.exceedFraction},
+		2: {m.host, m.volumes, m.changeExternal, m.changeReachability, m.again, m.tick, m.operate, m.faults},
 		3: {m.dependents, m.change, m.changeLimits, m.arrays, m.guarantees, m.keepOrPrune},
 		5: {m.create, m.place, m.runs, m.gangs},
 		4: {m.reserve},
@@ -201,7 +201,7 @@ func (m *modelRun) create(t *rapid.T) {
 		c.Resources.GPUType = "a100|a100-mig"
 	}
 	if c.Resources.GPUCount == 1 {
-		c.Resources.GPUShare = one(t, []int{0, 0, 200, 500, 700}, "share")
+		c.Resources.GPUFraction = one(t, []int{0, 0, 200, 500, 700}, "share")
 	}
 	m.do(t, c, m.caller(t, model.RoleClusterAdmin))
 	m.placeStarted(t, c.ID)

@@ -44,8 +44,8 @@ func (m *modelRun) dependents(t *rapid.T) {
 	case 0:
 		m.do(t, &UpdateInstance{ID: inst.ID, After: &after}, by)
 	case 1:
-		member := func() GangMember { return GangMember{ID: m.newID(t, "i", nil), Run: m.newID(t, "r", nil)} }
-		m.do(t, &CreateGang{Job: job, Members: []GangMember{member(), member()}}, by)
+		part := func() GangRank { return GangRank{ID: m.newID(t, "i", nil), Run: m.newID(t, "r", nil)} }
+		m.do(t, &CreateGang{Job: job, Ranks: []GangRank{part(), part()}}, by)
 	case 2, 3, 4:
 		job.ID, job.Run = m.newID(t, "i", nil), m.newID(t, "r", nil)
 		job.JobArray = one(t, []*model.ArraySpec{nil, nil, {Indexes: "0-1"}}, "array")
@@ -71,7 +71,7 @@ func (m *modelRun) advanceDependency(t *rapid.T) {
 	if job == nil {
 		return
 	}
-	job = cmp.Or(memdb.First(storedMembers(m.view(), job.ID)), job)
+	job = cmp.Or(memdb.First(storedTasks(m.view(), job.ID)), job)
 	switch run := m.view().Run(job.Run); {
 	case run == nil || run.Phase.IsTerminal():
 		m.do(t, &StartInstance{ID: job.ID, Run: m.newID(t, "r", nil)}, rootCaller)
@@ -170,11 +170,11 @@ func dependenciesHold(before, after View, cmd Command) error {
 	return nil
 }
 
-// arrayAwaits requires that an array gets its first members exactly when its dependencies are met. reason is what the
+// arrayAwaits requires that an array gets its first tasks exactly when its dependencies are met. reason is what the
 // array must say if it waits; empty: the dependencies are met.
 func arrayAwaits(before, after View, inst *model.Instance, reason string) error {
-	hasMembers := func(v View) bool { return memdb.First(storedMembers(v, inst.ID)) != nil }
-	if inst.AwaitsDependencies() && (inst.Reason != reason || hasMembers(after)) || hasMembers(after) && !hasMembers(before) && reason != "" {
+	hasJobs := func(v View) bool { return memdb.First(storedTasks(v, inst.ID)) != nil }
+	if inst.AwaitsDependencies() && (inst.Reason != reason || hasJobs(after)) || hasJobs(after) && !hasJobs(before) && reason != "" {
 		return fmt.Errorf("I40: array %s (%s) says %s, and its dependencies say %q", inst.ID, inst.JobArray.States, inst.Reason, reason)
 	}
 	return nil

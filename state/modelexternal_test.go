@@ -17,7 +17,7 @@ func (m *modelRun) claimMoney(t *rapid.T) {
 	ws, eve := oneOf(t, m.workspaceIDs()), Caller{Principal: "eve", Role: model.RoleMember}
 	root := Caller{Principal: "root", Role: model.RoleClusterAdmin}
 	m.do(t, &SetMember{Workspace: ws, User: "eve", Role: model.RoleMember, New: m.view().Member(ws, "eve") == nil}, root)
-	in, today := m.view().Money(time.Time{}), model.DayOf(unixMicro(m.now+m.skew))
+	in, today := m.view().Costs(time.Time{}), model.DayOf(unixMicro(m.now+m.skew))
 	more := one(t, []int64{2, 1_000_003, 300_000_000}, "budget")
 	all, own := in.DailyTotals(billing.ClusterLevel, "", "", today), in.DailyTotals(billing.WorkspaceLevel, ws, "", today)
 	if coin.Draw(t, "of the cluster") {
@@ -39,7 +39,7 @@ func (m *modelRun) claimMoney(t *rapid.T) {
 		claim(&StartStep{ID: id, Run: run, Model: "gpt", Estimate: one(t, []int64{0, 1, more / 4, more / 2, more}, "estimate")})
 		if rarely(t, "late") {
 			m.now += 3600e6
-			m.do(t, &Sweep{}, Caller{Role: model.RoleSystem})
+			m.do(t, &Tick{}, Caller{Role: model.RoleSystem})
 		}
 		cost := one(t, []int64{0, more / 4, more, model.MaxUnexpectedCost, model.MaxUnexpectedCost + 1, model.MaxStepCost}, "cost")
 		claim(&EndStep{ID: id, Run: run, Cost: &cost})
@@ -58,7 +58,7 @@ func leavesHalf(before, after View, workspace string) error {
 		return nil
 	}
 	check := func(limit *int64, level, claims billing.Level, workspace, user string) error {
-		was, is := before.Money(after.At()), after.Money(after.At())
+		was, is := before.Costs(after.At()), after.Costs(after.At())
 		all, old, now := is.DailyTotals(level, workspace, "", day), was.DailyTotals(claims, workspace, user, day), is.DailyTotals(claims, workspace, user, day)
 		if limit != nil && now.External > old.External && now.External > *limit-all.Spent-all.Reserved {
 			return fmt.Errorf("I24: claims of %d became %d, more than is left of %d: %+v", old.External, now.External, *limit, all)

@@ -10,12 +10,12 @@ import (
 	"berth/model"
 )
 
-// gangs creates a gang, suggests devices for all or some members of a pending gang, or lets placed members get ready.
+// gangs creates a gang, suggests devices for all or some ranks of a pending gang, or lets placed ranks get ready.
 func (m *modelRun) gangs(t *rapid.T) {
 	if placed := slices.DeleteFunc(collect(m.view().AllRuns()), func(r *model.Run) bool { return !awaitsGang(r) }); len(placed) > 0 && !rarely(t, "another gang") {
 		for range within(t, 1, 6, "steps") {
 			if run := m.view().Run(one(t, placed, "member").ID); awaitsGang(run) {
-				m.readyMember(t, run)
+				m.readyRank(t, run)
 			}
 		}
 		return
@@ -63,7 +63,7 @@ func (m *modelRun) makeGang(t *rapid.T) {
 	c.Job.Spec.MaxDuration = one(t, []int64{0, 0, 5400}, "max duration")
 	c.HasLauncher = rapid.Bool().Draw(t, "launcher")
 	for range within(t, 1, 3, "members") {
-		c.Members = append(c.Members, GangMember{ID: m.newID(t, "i", m.instanceIDs()), Run: m.newID(t, "r", m.runIDs())})
+		c.Ranks = append(c.Ranks, GangRank{ID: m.newID(t, "i", m.instanceIDs()), Run: m.newID(t, "r", m.runIDs())})
 	}
 	m.do(t, c, m.caller(t, model.RoleClusterAdmin))
 }
@@ -76,21 +76,21 @@ func (p paths) noteGang(old, r *model.Run) {
 	if old != nil {
 		p.count(old.Phase == model.PhasePending && r.Phase == model.PhaseAssigned, "gang placed")
 		p.count(r.Phase == model.PhasePending && strings.Contains(r.Message, "start together") && r.Message != old.Message, "gang kept whole")
-		p.count(r.StopReason == model.ReasonGangMemberEnded && old.StopReason == "", "gang stopped for a member")
+		p.count(r.StopReason == model.ReasonGangRankEnded && old.StopReason == "", "gang stopped for a member")
 		p.count(r.StopReason == model.ReasonLauncherEnded && old.StopReason == "", "gang stopped for its launcher")
 	}
 }
 
-// gangsWhole: all members of a gang are pending, or all are placed. Members that have succeeded
+// gangsWhole: all ranks of a gang are pending, or all are placed. Ranks that have succeeded
 // don't count, nor do gangs that are being stopped.
 func gangsWhole(_, v View, _ Command) error {
-	members := map[string][]*model.Run{}
+	ranks := map[string][]*model.Run{}
 	for r := range v.AllRuns() {
 		if i := v.Instance(r.Instance); r.Group != "" && i != nil && i.Run == r.ID {
-			members[r.Group] = append(members[r.Group], r)
+			ranks[r.Group] = append(ranks[r.Group], r)
 		}
 	}
-	for group, all := range members {
+	for group, all := range ranks {
 		waits := func(r *model.Run) bool { return r.Phase == model.PhasePending }
 		works := func(r *model.Run) bool { return r.Phase.IsActive() && !endsGang(r) }
 		well := func(r *model.Run) bool { return works(r) || r.Phase == model.PhaseSucceeded }
@@ -104,8 +104,8 @@ func gangsWhole(_, v View, _ Command) error {
 	return nil
 }
 
-// launchersEndGangs: no member works on after its launcher has ended. Only the success of a launcher stops a member
-// with the reason launcher_ended, and such a member succeeds.
+// launchersEndGangs: no rank works on after its launcher has ended. Only the success of a launcher stops a rank
+// with the reason launcher_ended, and such a rank succeeds.
 func launchersEndGangs(_, v View, _ Command) error {
 	for r := range v.AllRuns() {
 		isDone := r.StopReason == model.ReasonLauncherEnded
@@ -118,11 +118,11 @@ func launchersEndGangs(_, v View, _ Command) error {
 		if !r.ServesLauncher() || !r.Phase.IsActive() {
 			continue
 		}
-		members := v.Gang(r.Group)
-		if len(members) == 0 || members[0].Rank != 0 { // the launcher is deleted
+		ranks := v.Gang(r.Group)
+		if len(ranks) == 0 || ranks[0].Rank != 0 { // the launcher is deleted
 			continue
 		}
-		if l := members[0]; l.Phase.IsTerminal() && !endsGang(r) || isDone && l.Phase != model.PhaseSucceeded {
+		if l := ranks[0]; l.Phase.IsTerminal() && !endsGang(r) || isDone && l.Phase != model.PhaseSucceeded {
 			return fmt.Errorf("run %s is %s, wanted %s (%s), and its launcher is %s", r.ID, r.Phase, r.Desired, r.StopReason, l.Phase)
 		}
 	}

@@ -84,10 +84,10 @@ func (m *modelRun) passWaitingRun(t *rapid.T, old *model.Run) {
 			r.Released = append(r.Released, model.DeviceRelease{Device: d.UUID, Run: old.ID, Epoch: old.Epoch})
 		}
 	})
-	passing := submit(old.Resources, one(t, []int{0, 0, 0, 5}, "priority"))
-	suggest(passing.Run, Suggestion{Node: old.Node, Devices: old.Devices})
+	overtaking := submit(old.Resources, one(t, []int{0, 0, 0, 5}, "priority"))
+	suggest(overtaking.Run, Suggestion{Node: old.Node, Devices: old.Devices})
 	for range 2 {
-		suggest(waiting.Run, Suggestion{Reclaims: true, ForTurn: true, Node: old.Node, Devices: old.Devices, Preempt: []string{passing.Run}})
+		suggest(waiting.Run, Suggestion{Reclaims: true, ForTurn: true, Node: old.Node, Devices: old.Devices, Preempt: []string{overtaking.Run}})
 		m.now += 60e6
 	}
 	m.do(t, &DeleteInstance{ID: waiting.ID}, rootCaller)
@@ -103,7 +103,7 @@ func (p paths) noteGuarantee(before View, old, r *model.Run) {
 	p.count(r.Warnings.Of(model.ReasonReclaimed) != nil && old.Warnings.Of(model.ReasonReclaimed) == nil, "warned about lent GPUs")
 	p.count(r.Warnings.Of(model.ReasonReclaimed) == nil && old.Warnings.Of(model.ReasonReclaimed) != nil, "keeps lent GPUs after a warning")
 	p.count(r.StopReason == model.ReasonReclaimed && old.StopReason == "", "gave GPUs back")
-	p.count(r.StopReason == model.ReasonReclaimed && old.StopReason == "" && !r.PassedAt.IsZero(), "made room for a passed run")
+	p.count(r.StopReason == model.ReasonReclaimed && old.StopReason == "" && !r.OvertookAt.IsZero(), "made room for a passed run")
 }
 
 func gpuMilliOf(r *model.Run) int64 { return int64(r.Resources.GPUCount * r.Resources.MilliPerGPU()) }
@@ -161,7 +161,7 @@ func guaranteesCovered(before, after View, _ Command) error {
 	return nil
 }
 
-// reclaimsHold: a run loses lent GPUs only after a warning, only for a run with a right to them, and without using up a
+// reclaimsHold: a run loses borrowed GPUs only after a warning, only for a run with a right to them, and without using up a
 // restart.
 func reclaimsHold(before, after View, cmd Command) error {
 	c, _ := cmd.(*PlaceRuns)
@@ -199,9 +199,9 @@ func isEntitled(v View, p *Placement, victim *model.Run) bool {
 		return false
 	}
 	if p.Suggestion.ForTurn {
-		hasPassed := !victim.PassedAt.IsZero() && (run.Priority > max(0, victim.Priority) && !victim.Times.Assigned.Before(run.Since) ||
+		hasOvertaken := !victim.OvertookAt.IsZero() && (run.Priority > max(0, victim.Priority) && !victim.Times.Assigned.Before(run.Since) ||
 			run.Priority >= victim.Priority && !run.OverdueSince.IsZero() && !victim.Times.Assigned.Before(run.OverdueSince))
-		return hasPassed || victim.Preemptible && victim.Priority < run.Priority ||
+		return hasOvertaken || victim.Preemptible && victim.Priority < run.Priority ||
 			victim.Array != "" && victim.User == run.User && run.Kind == model.KindInteractive
 	}
 	if gpuMilliOf(victim) == 0 || run.Workspace == victim.Workspace || victim.Group == "" && p.Suggestion.Node != victim.Node {
@@ -212,4 +212,4 @@ func isEntitled(v View, p *Placement, victim *model.Run) bool {
 }
 
 // mayYield reports whether a run within a guarantee can have to make room for a run of its own workspace.
-func mayYield(r *model.Run) bool { return !r.PassedAt.IsZero() || r.Array != "" || r.Preemptible }
+func mayYield(r *model.Run) bool { return !r.OvertookAt.IsZero() || r.Array != "" || r.Preemptible }

@@ -110,7 +110,7 @@ func (m *modelRun) beatOf(t *rapid.T, node string) {
 		m.do(t, &ChargeRuns{Runs: said}, m.caller(t, model.RoleSystem))
 	}
 	c := &RenewLeases{Node: node, Stamp: stamp}
-	for _, l := range m.view().Money(unixMicro(m.now + m.skew)).Leases(model.Heartbeat{Node: node, Stamp: stamp, Runs: said}) {
+	for _, l := range m.view().Costs(unixMicro(m.now + m.skew)).Leases(model.Heartbeat{Node: node, Stamp: stamp, Runs: said}) {
 		if l.IsDue && (l.IsRenewable || l.ChangesState) || rarely(t, "not due") {
 			c.Runs = append(c.Runs, l.RunLifetime)
 		}

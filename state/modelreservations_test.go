@@ -11,7 +11,7 @@ import (
 	"berth/model"
 )
 
-// reserve makes or deletes a reservation, places a waiting run on reserved GPUs, or sweeps. Reservations are few and
+// reserve makes or deletes a reservation, places a waiting run on reserved GPUs, or ticks. Reservations are few and
 // short, since other runs need GPUs too.
 func (m *modelRun) reserve(t *rapid.T) {
 	all, now := collect(Reservations(m.view())), unixMicro(m.now+m.skew)
@@ -34,7 +34,7 @@ func (m *modelRun) reserve(t *rapid.T) {
 	case what == 5:
 		m.changeReservation(t, one(t, all, "reservation"))
 	case what == 4:
-		m.do(t, &Sweep{}, m.caller(t, model.RoleSystem))
+		m.do(t, &Tick{}, m.caller(t, model.RoleSystem))
 	default:
 		r, cmd := one(t, all, "reservation"), &PlaceRuns{}
 		for run := range m.view().PendingRuns() {
@@ -69,10 +69,10 @@ func (m *modelRun) reserveInTheWay(t *rapid.T) {
 			break
 		}
 	}
-	m.do(t, &Sweep{}, m.caller(t, model.RoleSystem))
+	m.do(t, &Tick{}, m.caller(t, model.RoleSystem))
 }
 
-// breakReserved lets a reserved GPU be broken during a Sweep.
+// breakReserved lets a reserved GPU be broken during a Tick.
 func (m *modelRun) breakReserved(t *rapid.T, r *model.Reservation) {
 	for _, h := range r.Hosts[:min(1, len(r.Hosts))] {
 		if m.view().Node(h.Node) == nil || m.boots[h.Node] == nil {
@@ -80,7 +80,7 @@ func (m *modelRun) breakReserved(t *rapid.T, r *model.Reservation) {
 		}
 		for _, health := range []gpu.Health{gpu.Unhealthy, gpu.Healthy} {
 			m.report(t, h.Node, func(r *model.Report) { r.Health = []model.DeviceHealth{{Device: h.GPUs[0], Health: health}} })
-			m.do(t, &Sweep{}, m.caller(t, model.RoleSystem))
+			m.do(t, &Tick{}, m.caller(t, model.RoleSystem))
 		}
 	}
 }
@@ -173,10 +173,10 @@ func findOverlap(v View, all []*model.Reservation, run *model.Run) *model.Reserv
 	return nil
 }
 
-// calendarSwept checks I26: when no Sweep is due, no reservation is over, the runs of others on the GPUs of an active
+// calendarTicked checks I26: when no Tick is due, no reservation is over, the runs of others on the GPUs of an active
 // reservation are stopping or in the minute of their warning, the other runs of others leave its cores free,
 // and runs without an end are warned.
-func calendarSwept(_, v View, _ Command) error {
+func calendarTicked(_, v View, _ Command) error {
 	all := collect(Reservations(v))
 	if len(all) == 0 || !v.calendarDueAt().After(v.At()) {
 		return nil
@@ -211,10 +211,10 @@ func calendarSwept(_, v View, _ Command) error {
 
 // noteReservations counts the situations with reservations.
 func (p paths) noteReservations(before, after View, cmd Command) {
-	_, swept := cmd.(*Sweep)
+	_, ticked := cmd.(*Tick)
 	for old, r := range changes(before, after, reservations) {
 		p.count(old == nil, "reserved")
-		p.count(r == nil && swept, "reservation ended")
+		p.count(r == nil && ticked, "reservation ended")
 		p.count(old != nil && r != nil && slices.ContainsFunc(reservedGPUs(r),
 			func(uuid string) bool { return !slices.Contains(reservedGPUs(old), uuid) }), "reservation moved")
 	}

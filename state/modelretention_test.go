@@ -33,10 +33,10 @@ func savedFilesReturn(before, after View, cmd Command) error {
 		return nil
 	}
 	for old, run := range changes(before, after, runs) {
-		if old != nil || run.Phase != model.PhasePending || InstanceOrMember(before, run.Instance) == nil {
+		if old != nil || run.Phase != model.PhasePending || InstanceOrTask(before, run.Instance) == nil {
 			continue
 		}
-		had := after.Volume(InstanceOrMember(before, run.Instance).Volume)
+		had := after.Volume(InstanceOrTask(before, run.Instance).Volume)
 		if had != nil && !had.Purging && after.Instance(run.Instance).Volume != had.ID {
 			return fmt.Errorf("I41: run %s doesn't get the volume of the run before: %+v", run.ID, had)
 		}
@@ -45,7 +45,7 @@ func savedFilesReturn(before, after View, cmd Command) error {
 		if m != nil || old.Array == "" || after.Instance(old.Array) == nil || after.Instance(old.Array).Desired == model.DesiredDeleted {
 			continue
 		}
-		if v := after.Volume(old.Volume); v != nil && !v.Purging && InstanceOrMember(after, old.ID).Volume != v.ID {
+		if v := after.Volume(old.Volume); v != nil && !v.Purging && InstanceOrTask(after, old.ID).Volume != v.ID {
 			return fmt.Errorf("I41: member %s has ended, and has lost its volume: %+v", old.ID, v)
 		}
 	}
@@ -75,7 +75,7 @@ func deletionsAnnounced(before, after View, cmd Command) error {
 func mayPurge(before, after View, v *model.Volume, cmd Command) bool {
 	owner := before.Instance(cmp.Or(v.Array, v.Instance))
 	switch c := cmd.(type) {
-	case *Sweep:
+	case *Tick:
 		if v.PurgeAnnounced && !v.PurgeAt.After(after.At()) {
 			return true
 		}
@@ -97,7 +97,7 @@ func mayPurge(before, after View, v *model.Volume, cmd Command) bool {
 // gives the whole retention, and no log expires before its job or stays without it.
 func oneClockHolds(_, v View, _ Command) error {
 	for job := range v.undeletedInstances() {
-		isLive := slices.ContainsFunc(gangMembers(v, job), func(m *model.Instance) bool {
+		isLive := slices.ContainsFunc(gangRanks(v, job), func(m *model.Instance) bool {
 			return m.Desired != model.DesiredDeleted && (m.JobArray != nil && !m.JobArray.HasEnded() || m.Run != "" && !v.Run(m.Run).Phase.IsTerminal())
 		})
 		hasEnded := job.Kind == model.KindJob && !isLive && (job.Run != "" || job.JobArray != nil)

@@ -66,6 +66,6 @@ func monthEnd(at time.Time) time.Time {
 }
 
 // MonthlyRuns returns the number of runs of a workspace that were first placed this month.
-func (m Money) MonthlyRuns(workspace string) int64 {
+func (m Costs) MonthlyRuns(workspace string) int64 {
 	return monthlyRuns(m, workspace, "", model.Month(m.at))
 }

@@ -31,7 +31,7 @@ var plantedBugs = []struct{ name, invariants string }{
 	{"ignore_reservation", "I25"},    // runs are placed on the GPUs of any reservation
 	{"evict_all", "I20"},             // the number of GPUs with evicted runs has no limit
 	{"count_gpu_failure", "I20|I21"}, // the failure of a GPU uses up a restart
-	{"forget_volume", "I41"},         // a member of an array starts again with a new volume
+	{"forget_volume", "I41"},         // a task of an array starts again with a new volume
 	{"stop_any_for_turn", "I28"},     // a waiting run stops a run that has not passed it
 	{"reclaim_beyond", "I27|I28"},    // a run reclaims GPUs beyond the guarantee of its workspace
 	{"grace_in_lease", "I45"},        // the stop grace shortens the failover time
@@ -54,7 +54,7 @@ var plantedEdits = []struct{ file, old, new string }{
 			for o := range outcomes.Scan(txn, "id") { outcomes.Delete(txn, o) }
 		}
 		return schema.WriteSnapshot(w, txn, version)`},
-	{"arrays.go", "u.volumes.returnToMember(m, run)", `if planted != "forget_volume" { u.volumes.returnToMember(m, run) }`},
+	{"arrays.go", "u.volumes.returnToTask(m, run)", `if planted != "forget_volume" { u.volumes.returnToTask(m, run) }`},
 	{"reservationcalendar.go", "if c == nil || run.Epoch", `if planted == "ignore_reservation" || c == nil || run.Epoch`},
 	{"evictionlimit.go", "excess <= 0 {", `excess <= 0 || planted == "evict_all" {`},
 	{"reclaim.go", "added > GuaranteeLeft(t, run.Workspace)) {", `added > GuaranteeLeft(t, run.Workspace) && planted != "reclaim_beyond") {`},

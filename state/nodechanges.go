@@ -90,8 +90,8 @@ func (t *entryTx) noteNodeChange(row any) {
 		node = row.Node
 	case *model.Volume:
 		node = row.Node
-		if row.Arrival != nil {
-			t.noteNodeChange(&model.Node{ID: row.Arrival.Node})
+		if row.Incoming != nil {
+			t.noteNodeChange(&model.Node{ID: row.Incoming.Node})
 		}
 	case *model.Backup:
 		node = row.Target

@@ -91,7 +91,7 @@ func (c *DrainNode) apply(t *entryTx) error {
 	return nil
 }
 
-// nodeDueAt returns when a Sweep (the leader's command for work that is due) has to stop the runs of a drained node;
+// nodeDueAt returns when a Tick (the leader's command for work that is due) has to stop the runs of a drained node;
 // zero: never.
 func nodeDueAt(n *model.Node) time.Time {
 	if !n.Draining || n.DrainDeadlinePassed {

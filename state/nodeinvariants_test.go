@@ -24,9 +24,9 @@ func wentWithNode(before View, x *model.Volume, cmd Command) bool {
 	return (removedNodes.Get(before, "id", x.Node) != nil)
 }
 
-// membersKept: a node is deleted only by its removal, together with its devices and volumes,
+// nodesKept: a node is deleted only by its removal, together with its devices and volumes,
 // and never returns. A cluster never loses its last server.
-func membersKept(before, after View, cmd Command) error {
+func nodesKept(before, after View, cmd Command) error {
 	for n := range before.Nodes() {
 		c, removed := cmd.(*RemoveNode)
 		if after.Node(n.ID) == nil && (!removed || c.Node != n.ID || removedNodes.Get(after, "id", n.ID) == nil) {

@@ -113,7 +113,7 @@ func findJoinToken(in memdb.Reader, c *AdmitNode, at time.Time) (*model.JoinToke
 	case !token.ExpiresAt.After(at):
 		return nil, model.Errorf(model.CodeDenied, "join token %s expired on %s, it is %s: %s", token.ID,
 			words.ExactTime(token.ExpiresAt), words.ExactTime(at), createAnother)
-	case !(&model.Bounds{AllowedIPs: token.AllowedIPs}).Covers([]string{c.From}):
+	case !(&model.Restrictions{AllowedIPs: token.AllowedIPs}).Covers([]string{c.From}):
 		return nil, model.Errorf(model.CodeDenied,
 			"join token %s isn't valid for a node at %s, because an API key for certain addresses has created the token: on a server, %s",
 			token.ID, c.From, createAnother)

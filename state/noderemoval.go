@@ -33,9 +33,9 @@ func (c *RemoveNode) apply(t *entryTx) error {
 // now on.
 func (t nodeRules) drop(n *model.Node) {
 	t.forgetStore(n.ID)
-	for v := range volumes.Scan(t, "arrival") {
+	for v := range volumes.Scan(t, "incoming") {
 		if v.Node == n.ID {
-			t.volumes.cancelArrival(v, "the node was removed from the cluster")
+			t.volumes.cancelMove(v, "the node was removed from the cluster")
 		}
 	}
 	for v := range volumes.Scan(t, "node", n.ID) {

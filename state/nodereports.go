@@ -85,7 +85,7 @@ func (t nodeRules) applyHostReport(old *model.Node, r *model.Report) {
 	for i := range r.Health {
 		h := healthWithSafeCommands(t, r.Node, r.Health[i])
 		t.devices.setHealth(r.Node, &h)
-		t.devices.applyVerification(r.Node, &h)
+		t.devices.applyHealthCheck(r.Node, &h)
 		t.devices.applyRepairResult(r.Node, h.Device, h.RepairResult)
 	}
 	if r.Orphans != nil || r.Devices != nil {

@@ -14,7 +14,7 @@ import (
 
 var nodes = &memdb.Table[model.Node]{Name: "nodes", Indexes: []memdb.Index[model.Node]{
 	{Name: "id", Key: func(n *model.Node) []byte { return memdb.Key(n.ID) }},
-	// due: by the time at which a Sweep has something to do
+	// due: by the time at which a Tick has something to do
 	{Name: "due", Key: func(n *model.Node) []byte { return dueKey(nodeDueAt(n), n.ID) }},
 	{Name: "lost", Key: func(n *model.Node) []byte { return dueKey(lostNodeDueAt(n), n.ID) }},
 	// suspicious: the nodes that get new runs although several runs in a row have failed there

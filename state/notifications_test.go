@@ -26,9 +26,9 @@ var unannounced = map[string]string{
 	"kill_switch": "off on", // the ends of the runs are announced
 	"member":      "added blocked changed removed unblocked", "project": "created deleted updated", "secret": "removed set",
 	"node": "adopted drained draining fenced hardware_accepted identified reaped reaping removed role_ordered uncordoned undrained updated",
-	"run": "assigned cost_refused pending program_error pulling renewed restarts_exhausted shortage_ended " +
+	"run": "assigned cost_refused pending program_error pulling renewed restarts_exhausted pressure_ended " +
 		"starting stopping",
-	"template": "deleted installed kept updated", "volume": "arrival_failed arrived arriving attached backup_failed created detached purge_waits purged purging retained",
+	"template": "deleted installed kept updated", "volume": "move_failed moved move_started attached backup_failed created detached purge_waits purged purging retained",
 	"workspace": "archived created deleted updated", "reservation": "ended",
 }
 

@@ -58,8 +58,8 @@ func (c *AddTarget) apply(t *entryTx) (err error) {
 	}
 	// confine gives the target the expiry of the caller's credential. The caller's AllowedIPs are set only for this call,
 	// so that confine reports no change of them.
-	n.Bounds = model.Bounds{AllowedIPs: t.keys.callerBounds().AllowedIPs}
-	if err := cmp.Or(n.Validate(), t.keys.confine("the notification target", &n.Bounds)); err != nil {
+	n.Restrictions = model.Restrictions{AllowedIPs: t.keys.callerRestrictions().AllowedIPs}
+	if err := cmp.Or(n.Validate(), t.keys.confine("the notification target", &n.Restrictions)); err != nil {
 		return err
 	}
 	n.AllowedIPs = nil // a target has no clients

@@ -29,7 +29,7 @@ type TransferInstance struct {
 
 func (c *TransferInstance) apply(t *entryTx) error {
 	old, err := t.instances.require(c.ID)
-	if err = cmp.Or(t.arrays.refuseMember(c.ID), err); err != nil {
+	if err = cmp.Or(t.arrays.refuseTask(c.ID), err); err != nil {
 		return err
 	}
 	if err := t.checkNewOwner(old, c.To); err != nil {
@@ -105,14 +105,14 @@ func (t dependencyRules) followOwnershipTransfer(job *model.Instance, newID stri
 	}
 }
 
-// transferLeftBehind hands over the volumes that a job has left on other nodes, and the volumes of the members of an array.
+// transferLeftBehind hands over the volumes that a job has left on other nodes, and the volumes of the tasks of an array.
 func (t volumeRules) transferLeftBehind(old, n *model.Instance) {
 	for v := range volumes.Scan(t, "job", old.ID) {
 		if v.Detached && !v.Purging {
 			given := *v
 			given.Instance, given.Job, given.Owner = n.ID, n.ID, n.Owner
-			if _, number, isMember := model.SplitMemberRef(v.Instance); isMember {
-				given.Instance, given.Array = model.MemberRef(n.ID, number), n.ID
+			if _, number, isMember := model.SplitTaskRef(v.Instance); isMember {
+				given.Instance, given.Array = model.TaskRef(n.ID, number), n.ID
 			}
 			t.put(&given)
 			t.withdrawBackups(&given)
@@ -144,7 +144,7 @@ func (c *TransferInstance) newInstance(t *entryTx, old *model.Instance, id strin
 	if old.Group != "" {
 		n.Gang = old.Gang
 		n.Group = c.NewID
-		n.Spec.Env = memberEnv(n.Gang, c.Env)
+		n.Spec.Env = rankEnv(n.Gang, c.Env)
 	}
 	n.Spec.Ports, n.Spec.Command, n.Spec.Entrypoint = slices.Clone(old.Spec.Ports), slices.Clone(old.Spec.Command), slices.Clone(old.Spec.Entrypoint)
 	for i := range n.Spec.Ports {

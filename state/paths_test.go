@@ -116,9 +116,9 @@ func (p paths) note(before, after View, cmd Command, res Result) {
 	}
 	for old, i := range changes(before, after, instances) {
 		p.count(i != nil && i.Warning != nil && (old == nil || old.Warning == nil), "lifetime warned")
-		_, swept := cmd.(*Sweep)
-		p.count(swept && old != nil && i != nil && !i.ToBeDeletedAt.Equal(old.ToBeDeletedAt), "lifetime moved")
-		p.count(swept && old != nil && (i == nil || i.Desired == model.DesiredDeleted && old.Desired != i.Desired), "lifetime over")
+		_, ticked := cmd.(*Tick)
+		p.count(ticked && old != nil && i != nil && !i.ToBeDeletedAt.Equal(old.ToBeDeletedAt), "lifetime moved")
+		p.count(ticked && old != nil && (i == nil || i.Desired == model.DesiredDeleted && old.Desired != i.Desired), "lifetime over")
 	}
 	_, asks := cmd.(*StartStep)
 	p.count(asks && res.Err != nil && res.Err.Code.IsAdmission() && res.Err.Code != model.CodeKillSwitch, "step denied by a budget")
@@ -229,7 +229,7 @@ func (p paths) noteWorkspace(before, after View, old, w *model.Workspace) {
 	p.count(!w.DeletedAt.IsZero() && old.DeletedAt.IsZero(), "workspace deleted")
 	p.count(w.IsDefault && !old.IsDefault, "default moved")
 	p.count(!w.Plan.Includes(old.Plan), "downgraded")
-	s := before.Money(before.At()).DailyTotals(billing.WorkspaceLevel, w.ID, "", model.DayOf(after.At()))
+	s := before.Costs(before.At()).DailyTotals(billing.WorkspaceLevel, w.ID, "", model.DayOf(after.At()))
 	p.count(w.Limits.DailyBudget != nil && *w.Limits.DailyBudget < s.Spent+s.Reserved &&
 		(old.Limits.DailyBudget == nil || *old.Limits.DailyBudget > *w.Limits.DailyBudget), "limit lowered below what is taken")
 }

@@ -49,7 +49,7 @@ type Suggestion struct {
 	// Blockers has the ids of the active runs in the way of a run that waits. Their owners are told.
 	Blockers []string `cbor:"150,keyasint,omitempty"`
 	// Reclaims says that the run waits for GPUs that are guaranteed to its workspace, but lent to other workspaces.
-	// Preempt then has runs on lent GPUs; the list is empty if the runs in the way are being stopped already.
+	// Preempt then has runs on borrowed GPUs; the list is empty if the runs in the way are being stopped already.
 	Reclaims bool `cbor:"160,keyasint,omitempty"`
 	// ForTurn changes Reclaims: the run needs no guarantee, and Preempt has runs that yield to it (model.Run.YieldsTo).
 	// They can be on other nodes, if they make room under a limit.
@@ -192,7 +192,7 @@ func (t placer) assign(run *model.Run, node *model.Node, s *Suggestion, q billin
 	}
 	n.Phase, n.Times.Assigned = model.PhaseAssigned, t.at
 	t.endOtherOverdueRuns(&n)
-	if t.notePassing(&n); isPassing(t, &n) {
+	if t.noteOvertaking(&n); isOvertaking(t, &n) {
 		message += "; it passes a larger run that waits, and must make room when that run can start"
 	}
 	t.runs.setPhase(&n, model.PhaseAssigned, "assigned", message)
@@ -249,7 +249,7 @@ func (t placer) checkNode(node *model.Node, run *model.Run, volume *model.Volume
 // addedStorage returns by how many MiB a run raises the storage promised on its node.
 // An existing volume already counts with the space that it occupies.
 func addedStorage(in memdb.Reader, run *model.Run, volume *model.Volume) (mib int64) {
-	if volume != nil && volume.Arrival != nil {
+	if volume != nil && volume.Incoming != nil {
 		return volume.SizeMiB
 	}
 	if old := instanceVolume(in, run); volume != nil && old != nil && old.ID == volume.ID {
@@ -275,8 +275,8 @@ func UsedCapacity(in memdb.Reader, node string) (used fit.Capacity) {
 	for f := range obsoleteFiles.Scan(in, "id", node) {
 		used.StorageMiB += f.MiB
 	}
-	for v := range memdb.Filter(volumes.Scan(in, "arrival", node), (*model.Volume).IsMoving) {
-		used.StorageMiB += arrivingMiB(v)
+	for v := range memdb.Filter(volumes.Scan(in, "incoming", node), (*model.Volume).IsMoving) {
+		used.StorageMiB += incomingMiB(v)
 	}
 	for r := range runs.Scan(in, "node", node) {
 		if !r.Phase.IsActive() {

@@ -12,28 +12,28 @@ import (
 	"berth/state/memdb"
 )
 
-// A pending run reclaims lent GPUs on one of two grounds. Within the guarantee of its workspace, it stops runs that are
-// beyond the guarantees of their workspaces. For its turn, it stops runs that yield to it (passing.go).
+// A pending run reclaims borrowed GPUs on one of two grounds. Within the guarantee of its workspace, it stops runs that are
+// beyond the guarantees of their workspaces. For its turn, it stops runs that yield to it (overtaking.go).
 //
 // A reclaim has two steps. Each step is a suggestion, which the scheduler sends in a log entry. The first suggestion warns
 // the runs that hold the needed resources, the victims. A suggestion after the end of the warning stops the victims. Both
 // steps check all conditions (checkReclaim). If no run needs the GPUs any more, the second suggestion doesn't come, and a
-// Sweep (the command that does all work that is due) removes the warning.
+// Tick (the command that does all work that is due) removes the warning.
 
-// reclaim warns or stops the victims of a run, or of all members of a gang. If one of the victims may not be stopped, no
+// reclaim warns or stops the victims of a run, or of all ranks of a gang. If one of the victims may not be stopped, no
 // victim is warned or stopped.
-func (t placer) reclaim(members []Placement) {
+func (t placer) reclaim(ranks []Placement) {
 	t.runs.applyGuarantees() // earlier placements of the entry count
-	victims, reason, message := t.checkReclaim(members)
-	waiting, forTurn := runs.Get(t, "id", members[0].Run), members[0].Suggestion.ForTurn
-	for i := range members {
-		t.setBlockers(members[i].Run, nil)
-		run := runs.Get(t, "id", members[i].Run)
+	victims, reason, message := t.checkReclaim(ranks)
+	waiting, forTurn := runs.Get(t, "id", ranks[0].Run), ranks[0].Suggestion.ForTurn
+	for i := range ranks {
+		t.setBlockers(ranks[i].Run, nil)
+		run := runs.Get(t, "id", ranks[i].Run)
 		if reason != "" {
 			t.runs.setWaiting(run, reason, message)
 			continue
 		}
-		t.runs.setWaitingReason(run, model.ReasonWaitingForLentGPUs, members[i].Suggestion.Message, true)
+		t.runs.setWaitingReason(run, model.ReasonWaitingForBorrowedGPUs, ranks[i].Suggestion.Message, true)
 		t.runs.setGuaranteed(runs.Get(t, "id", run.ID), !forTurn)
 	}
 	switch end, areWarned := ReclaimEnd(victims, t.at); {
@@ -75,17 +75,17 @@ func ReclaimEnd(victims []*model.Run, now time.Time) (end time.Time, areWarned b
 	return end, true
 }
 
-// checkReclaim returns the victims of a run or a gang, with all members of their gangs, or why the run may stop no run.
-func (t placer) checkReclaim(members []Placement) (victims []*model.Run, reason, message string) {
+// checkReclaim returns the victims of a run or a gang, with all ranks of their gangs, or why the run may stop no run.
+func (t placer) checkReclaim(ranks []Placement) (victims []*model.Run, reason, message string) {
 	const refused = "reclaim_refused"
-	var planned []*model.Run // the members so far, as if they were placed
+	var planned []*model.Run // the ranks so far, as if they were placed
 	added := int64(0)        // thousandths of GPUs that don't count for the guarantee yet
-	for i := range members {
-		run, s := *runs.Get(t, "id", members[i].Run), &members[i].Suggestion
-		if len(members) != max(1, run.Size) || slices.ContainsFunc(planned, func(r *model.Run) bool { return r.ID == run.ID }) {
+	for i := range ranks {
+		run, s := *runs.Get(t, "id", ranks[i].Run), &ranks[i].Suggestion
+		if len(ranks) != max(1, run.Size) || slices.ContainsFunc(planned, func(r *model.Run) bool { return r.ID == run.ID }) {
 			return nil, "waiting_for_gang", fmt.Sprintf("there is no place for all %d jobs of its gang", run.Size)
 		}
-		if s.ForTurn != members[0].Suggestion.ForTurn {
+		if s.ForTurn != ranks[0].Suggestion.ForTurn {
 			return nil, refused, "the jobs of its gang have different grounds to stop other runs"
 		}
 		if !run.Guaranteed {
@@ -102,7 +102,7 @@ func (t placer) checkReclaim(members []Placement) (victims []*model.Run, reason,
 		leaving := t.leavingRuns(victims)
 		request := newAdmissionRequest(t, &run, s, t.at)
 		request.needs.Add(&run.Resources, int64(i))
-		request.gangSize = 0 // request.needs already includes the earlier members of the gang
+		request.gangSize = 0 // request.needs already includes the earlier ranks of the gang
 		if s.ForTurn {
 			request.leaving = leaving
 		}
@@ -171,7 +171,7 @@ func (t placer) fitsWithout(run *model.Run, leaving, planned []*model.Run) bool 
 func (t runRules) explainReclaim(victim, waiting *model.Run, forTurn bool) string {
 	const guarantee, requeued = "its GPUs are lent, and another workspace needs its guaranteed GPUs; ", "it goes back to the queue"
 	switch inst := instances.Get(t, "id", victim.Instance); {
-	case forTurn && victim.IsOwnSweepOf(waiting) && !victim.HasPassed(waiting):
+	case forTurn && victim.IsOwnSweepOf(waiting) && !victim.HasOvertaken(waiting):
 		return "it makes room for " + instanceName(t, waiting) + " of the same user; " + requeued
 	case forTurn:
 		return "it makes room for a waiting run that it has passed; " + requeued
@@ -207,7 +207,7 @@ func (t runRules) stopReclaimed(run *model.Run, why string, forTurn bool) {
 // reclaimSlack is how long after the end of a warning the scheduler can still stop a run without a new warning.
 const reclaimSlack = 30 * time.Second
 
-// reclaimExpiresAt returns when a Sweep removes the warning of a victim that wasn't stopped; zero: never.
+// reclaimExpiresAt returns when a Tick removes the warning of a victim that wasn't stopped; zero: never.
 func reclaimExpiresAt(r *model.Run) time.Time {
 	if r.Warnings.Of(model.ReasonReclaimed) == nil || !r.Phase.IsActive() || r.Desired == model.RunDesiredStopped {
 		return time.Time{}
@@ -215,11 +215,11 @@ func reclaimExpiresAt(r *model.Run) time.Time {
 	return r.Warnings.Of(model.ReasonReclaimed).EndsAt.Add(reclaimSlack)
 }
 
-func (t runRules) sweepReclaim(r *model.Run) {
+func (t runRules) tickReclaim(r *model.Run) {
 	t.withdrawWarning(r, model.ReasonReclaimed, "its lent GPUs aren't needed any more, so it goes on")
 }
 
-// NextReclaimEnd returns the first end of a warning about lent GPUs after a time; zero: there is none.
+// NextReclaimEnd returns the first end of a warning about borrowed GPUs after a time; zero: there is none.
 func NextReclaimEnd(in memdb.Reader, after time.Time) time.Time {
 	for r := range runs.Scan(in, "reclaimed") {
 		if end := r.Warnings.Of(model.ReasonReclaimed).EndsAt; end.After(after) {

@@ -142,7 +142,7 @@ func may(v View, cmd Command, by Caller) bool {
 		return false
 	}
 	switch c := cmd.(type) {
-	case *InitCluster, *RaiseVersion, *Sweep, *FoldHistory, *PlaceRuns, *EvictRuns, *RenewLeases, *ChargeRuns, *ExpireLeases, *SetReachable, *InstallTemplates,
+	case *InitCluster, *RaiseVersion, *Tick, *FoldHistory, *PlaceRuns, *EvictRuns, *RenewLeases, *ChargeRuns, *ExpireLeases, *SetReachable, *InstallTemplates,
 		*AdmitNode, *IdentifyNode, *LoadSnapshot, *RaiseIncarnation, *NoteKeyUse:
 		return system
 	case *CreateKey:
@@ -314,7 +314,7 @@ func objectOf(v View, cmd Command, by Caller) (ws, owner string) {
 	case *KeepVolume:
 		volume = c.ID
 	}
-	if i := InstanceOrMember(v, instance); i != nil {
+	if i := InstanceOrTask(v, instance); i != nil {
 		return i.Workspace, i.Owner
 	}
 	if r := v.Run(run); r != nil {

@@ -10,7 +10,7 @@ import (
 // (web applications in the container), and ports that are published on the host.
 
 // checkLogin refuses a new public page or a new port without a login, if the cluster requires a login. An instance that
-// had such a setting before may keep it, but the setting is ignored (HasPublicPages, model.Run.RequiresLogin).
+// had such a setting before may keep it, but the setting is ignored (HasPublicWebApps, model.Run.RequiresLogin).
 func (t instanceRules) checkLogin(old, n *model.RunSpec) error {
 	isPublished := func(p model.Port) bool { return p.Publish }
 	switch {
@@ -24,8 +24,8 @@ func (t instanceRules) checkLogin(old, n *model.RunSpec) error {
 	return nil
 }
 
-// HasPublicPages reports whether the pages of an instance are open without a login.
-func (v View) HasPublicPages(inst *model.Instance) bool {
+// HasPublicWebApps reports whether the pages of an instance are open without a login.
+func (v View) HasPublicWebApps(inst *model.Instance) bool {
 	return inst.Spec.WebAccess == model.WebPublic && !v.Cluster().RequiresLogin
 }
 

@@ -141,8 +141,8 @@ func (t calendarRules) checkNew(r *model.Reservation) error {
 	return nil
 }
 
-// explainShortage returns why a reservation gets only some of its GPUs.
-func (t calendarRules) explainShortage(r *model.Reservation, free int) error {
+// explainShortfall returns why a reservation gets only some of its GPUs.
+func (t calendarRules) explainShortfall(r *model.Reservation, free int) error {
 	isWanted := func(d *gpu.Device) bool {
 		return d != nil && gpu.Matches(r.GPUType, &d.Info) && (r.Node == "" || d.Node == r.Node)
 	}
@@ -304,10 +304,10 @@ func WithReservation(in memdb.Reader, d *gpu.Device) *gpu.Device {
 	return &shown
 }
 
-// sweep begins, ends and moves reservations, and warns and stops the runs in their way. It compares the present state
+// tick begins, ends and moves reservations, and warns and stops the runs in their way. It compares the present state
 // with the needs of the reservations, so the commands that change nodes and devices don't update reservations. The
 // result is false if nothing has changed.
-func (t calendarRules) sweep() (hasChanged bool) {
+func (t calendarRules) tick() (hasChanged bool) {
 	for r := range Reservations(t) {
 		hasChanged = t.update(r) || hasChanged
 	}
@@ -341,15 +341,15 @@ func (t calendarRules) update(old *model.Reservation) (hasChanged bool) {
 	return true
 }
 
-// calendarDueAt returns when a Sweep has something to do for reservations; zero: never.
+// calendarDueAt returns when a Tick has something to do for reservations; zero: never.
 func (v View) calendarDueAt() time.Time {
 	// A run is displaced if it will be stopped for a reservation.
 	_, due := firstDue(runs, "displaced", displacedAt)(v)
 	if due.IsZero() && memdb.First(Reservations(v)) == nil {
 		return due
 	}
-	// A trial sweep on a copy of the state shows whether something is due already.
-	if v.forkAt(v.At()).calendar.sweep() {
+	// A trial tick on a copy of the state shows whether something is due already.
+	if v.forkAt(v.At()).calendar.tick() {
 		return v.At()
 	}
 	for r := range Reservations(v) {

@@ -35,15 +35,15 @@ func ownReservedGPUs(in memdb.Reader, run *model.Run, at time.Time) (all []*gpu.
 // fitsInReservations reports whether the GPUs that are reserved for a run's user at a time are enough for the run and its
 // gang, if no other run uses them.
 func fitsInReservations(in memdb.Reader, run *model.Run, at time.Time) bool {
-	needs, members, freeMilli := run.Resources.GPUMilli(), int64(0), map[string]int64{} // by node
+	needs, ranks, freeMilli := run.Resources.GPUMilli(), int64(0), map[string]int64{} // by node
 	if needs == 0 {
 		return false
 	}
 	for _, d := range ownReservedGPUs(in, run, at) {
 		free := freeMilli[d.Node] + gpu.MilliPerDevice
-		members, freeMilli[d.Node] = members+free/needs, free%needs
+		ranks, freeMilli[d.Node] = ranks+free/needs, free%needs
 	}
-	return members >= int64(max(1, run.Size))
+	return ranks >= int64(max(1, run.Size))
 }
 
 // isExemptFromLimits reports whether all GPUs of a run's place are reserved for its user. For a run without a place, it
@@ -104,7 +104,7 @@ func withLaterReservation(in memdb.Reader, denial *model.Error, run *model.Run, 
 }
 
 // FindObstacle says what will keep the holder from using all GPUs of a reservation to its end; empty: nothing is known.
-func (m Money) FindObstacle(r *model.Reservation) string {
+func (m Costs) FindObstacle(r *model.Reservation) string {
 	w, from := m.Workspace(r.Workspace), latestOf(r.From, m.at)
 	var quote billing.Quote
 	for _, h := range r.Hosts {

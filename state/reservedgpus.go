@@ -75,9 +75,9 @@ func (t calendarRules) isInUse(r *model.Reservation, d *gpu.Device) bool {
 	})
 }
 
-// shareOf returns the cores and the memory that go with a device: what the device brings to a run. On a host whose GPUs
+// portionOf returns the cores and the memory that go with a device: what the device brings to a run. On a host whose GPUs
 // bring nothing, each GPU has an equal part of the whole host, and each slice an equal part of its GPU.
-func (t calendarRules) shareOf(d *gpu.Device) fit.Capacity {
+func (t calendarRules) portionOf(d *gpu.Device) fit.Capacity {
 	if d.LeftHost {
 		return fit.Capacity{}
 	}
@@ -96,7 +96,7 @@ func (t calendarRules) shareOf(d *gpu.Device) fit.Capacity {
 func competes(r, other *model.Reservation) bool { return other.ID != r.ID && other.Overlaps(r) }
 
 // findTakenGPUs returns the GPUs that other reservations have in the period of a reservation. A GPU can change its node,
-// and its reservation follows only at the next sweep. So the GPUs count, not their nodes.
+// and its reservation follows only at the next tick. So the GPUs count, not their nodes.
 func (t calendarRules) findTakenGPUs(r *model.Reservation) (uuids []string) {
 	for other := range Reservations(t) {
 		if competes(r, other) {
@@ -128,7 +128,7 @@ func (t calendarRules) chooseGPUs(r *model.Reservation, preferred []string) erro
 	// Own GPUs that are broken and have no replacement don't prevent a change.
 	uuids = fillUp(append(uuids, fit.ChooseGPUs(r, hosts, missing, t.at)...), own, r.GPUCount)
 	if len(uuids) < r.GPUCount {
-		return t.explainShortage(r, len(uuids))
+		return t.explainShortfall(r, len(uuids))
 	}
 	t.setGPUs(r, uuids)
 	return nil
@@ -162,7 +162,7 @@ func (t calendarRules) findFreeHosts(r *model.Reservation, node string, except [
 		slices.SortStableFunc(all, func(a, b *gpu.Device) int { return cmp.Compare(a.Index, b.Index) })
 		for _, d := range all {
 			if !slices.Contains(except, d.UUID) && t.isReservable(r, d) {
-				h.GPUs = append(h.GPUs, fit.FreeGPU{UUID: d.UUID, Share: t.shareOf(d)})
+				h.GPUs = append(h.GPUs, fit.FreeGPU{UUID: d.UUID, Portion: t.portionOf(d)})
 			}
 		}
 		if len(h.GPUs) > 0 {
@@ -200,8 +200,8 @@ func (t calendarRules) setGPUs(r *model.Reservation, uuids []string) (usable int
 		if i < 0 {
 			i, r.Hosts = len(r.Hosts), append(r.Hosts, model.ReservedHost{Node: d.Node})
 		}
-		h, share := &r.Hosts[i], t.shareOf(d)
-		h.GPUs, h.CPUMilli, h.MemoryMiB = append(h.GPUs, uuid), h.CPUMilli+share.CPUMilli, h.MemoryMiB+share.MemoryMiB
+		h, portion := &r.Hosts[i], t.portionOf(d)
+		h.GPUs, h.CPUMilli, h.MemoryMiB = append(h.GPUs, uuid), h.CPUMilli+portion.CPUMilli, h.MemoryMiB+portion.MemoryMiB
 		if t.isReservable(r, d) || t.isInUse(r, d) {
 			usable++
 		} else {

@@ -66,7 +66,7 @@ type RestoreSnapshot struct {
 }
 
 func (c *RestoreSnapshot) apply(t *entryTx) error {
-	if t.keys.callerBounds().HasLimits() {
+	if t.keys.callerRestrictions().HasLimits() {
 		return t.deniedError("a snapshot can bring API keys without limits, but " + t.keys.callerCredential() +
 			" expires or is for some clients only: restore as root on a server")
 	}
@@ -188,7 +188,7 @@ func (t restorer) reconcile(present View) {
 		}
 		n := *old
 		n.Orphans = OrphansAfterRestore(present, t.view(), n.ID)
-		n.DrainDeadlinePassed = false // the next sweep also stops runs that the restore brought back
+		n.DrainDeadlinePassed = false // the next tick also stops runs that the restore brought back
 		nodes.Put(t, &n)
 		t.devices.setBlocked(n.ID, n.Orphans)
 		t.orphans.pruneReapOrders(&n)
@@ -205,7 +205,7 @@ func (t restorer) restoreVolumeOwners(present View) {
 		}
 		t.volumes.removeFromInstance(old)
 		n := *current
-		n.Detached, n.Purging, n.PurgeAt, n.Policy, n.Arrival = true, false, time.Time{}, "retain", nil
+		n.Detached, n.Purging, n.PurgeAt, n.Policy, n.Incoming = true, false, time.Time{}, "retain", nil
 		n.Array, n.AwaitsMember = "", false // the snapshot lacks the new owner's array, and lists hide the volumes of arrays
 		t.volumes.put(&n)
 		t.addEventOf("volume.detached", &n, "restored", "the volume of instance "+n.Name+

@@ -25,7 +25,7 @@ type FailedPlaces struct {
 const maxEarlierRuns = 8
 
 // FailedPlaces returns the places on which the runs before a run have failed in a row; nil: there are none. For a
-// member of a gang, the places of all members count. The run may be missing in the state, but its instance must be
+// rank of a gang, the places of all ranks count. The run may be missing in the state, but its instance must be
 // there.
 func (v View) FailedPlaces(run *model.Run) *FailedPlaces {
 	inst := v.Instance(run.Instance)
@@ -34,8 +34,8 @@ func (v View) FailedPlaces(run *model.Run) *FailedPlaces {
 		return nil
 	}
 	failed := &FailedPlaces{}
-	for _, member := range gangMembers(v.txn, inst) {
-		previous := v.Run(member.Run)
+	for _, rank := range gangRanks(v.txn, inst) {
+		previous := v.Run(rank.Run)
 		if previous != nil && !previous.Phase.IsTerminal() {
 			previous = v.Run(previous.Replaces)
 		}
@@ -55,7 +55,7 @@ func (v View) FailedPlaces(run *model.Run) *FailedPlaces {
 
 // neutralStopReasons say nothing about the program, so a run with such a stop doesn't end a series of failures.
 var neutralStopReasons = []string{model.ReasonPreempted, model.ReasonReclaimed, model.ReasonNodeDrained,
-	model.ReasonGPUDrained, model.ReasonReserved, model.ReasonGangMemberEnded}
+	model.ReasonGPUDrained, model.ReasonReserved, model.ReasonGangRankEnded}
 
 // addSeries adds the places of a failed run, and of the failed runs before.
 func (f *FailedPlaces) addSeries(in memdb.Reader, run *model.Run) {

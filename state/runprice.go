@@ -13,7 +13,7 @@ import (
 // PriceOf returns what an active run costs, and for how long the budgets pay; nil: the run isn't active, or it is free
 // and needs no note. limitGap returns a note if a price or a budget has no effect on the run, for example because the run
 // started before the price was set.
-func (m Money) PriceOf(run *model.Run, by Caller) *model.RunPrice {
+func (m Costs) PriceOf(run *model.Run, by Caller) *model.RunPrice {
 	gap := m.limitGap(run)
 	if !run.Phase.IsActive() || run.Rate == 0 && gap == "" {
 		return nil
@@ -25,7 +25,7 @@ func (m Money) PriceOf(run *model.Run, by Caller) *model.RunPrice {
 
 // PriceAt returns what a run would cost at a suggested place, and for how long the budgets would
 // pay; nil: the run would cost nothing. A run without a workspace has no budgets.
-func (m Money) PriceAt(run *model.Run, s *Suggestion, by Caller) *model.RunPrice {
+func (m Costs) PriceAt(run *model.Run, s *Suggestion, by Caller) *model.RunPrice {
 	rate := quoteFor(m, &run.Resources, s).Rate
 	switch {
 	case rate == 0:
@@ -36,7 +36,7 @@ func (m Money) PriceAt(run *model.Run, s *Suggestion, by Caller) *model.RunPrice
 	return m.priceOf(run.Workspace, rate, m.ShortfallsWith(run.Workspace, run.User, billing.NewDemand(rate, run.Spec.MaxDuration)), by)
 }
 
-func (m Money) priceOf(workspace string, rate int64, short []billing.Shortfall, by Caller) *model.RunPrice {
+func (m Costs) priceOf(workspace string, rate int64, short []billing.Shortfall, by Caller) *model.RunPrice {
 	p := &model.RunPrice{Rate: rate}
 	if len(short) > 0 {
 		p.PaidUntil, p.Budget, p.Fix = short[0].EndsAt, short[0].Title, m.adviseRaise(m.Workspace(workspace), rate, short, by)
@@ -83,7 +83,7 @@ func MaxRate(in memdb.Reader, workspace string, r *model.Resources) (rate int64)
 
 // NodePrice returns the sum of the hourly prices of some devices of a node, of all cores and of the whole
 // memory of the node, in micro-USD.
-func (m Money) NodePrice(n *model.Node, devices []*gpu.Device) int64 {
+func (m Costs) NodePrice(n *model.Node, devices []*gpu.Device) int64 {
 	quote := billing.Quote{}
 	for _, d := range devices {
 		quote.AddGPU(m, d, gpu.MilliPerDevice)
@@ -93,7 +93,7 @@ func (m Money) NodePrice(n *model.Node, devices []*gpu.Device) int64 {
 }
 
 // brokenNote says why an active run is free; empty: all its GPUs work, or the run accepts the fault.
-func (m Money) brokenNote(run *model.Run) string {
+func (m Costs) brokenNote(run *model.Run) string {
 	if d := m.UnchargedGPU(run); d != nil {
 		return "not charged: " + describeFault(m, d)
 	}

@@ -13,7 +13,7 @@ func TestNotesOnPrices(t *testing.T) {
 	run := *tx.view().Run("r1")
 	note := func(rate int64) string {
 		run.Rate = rate
-		return tx.view().Money(tx.at).limitGap(&run)
+		return tx.view().Costs(tx.at).limitGap(&run)
 	}
 	expectEqual(t, "free run", note(0), "started before the price was set: free until the next start")
 	expectEqual(t, "present price", note(10), "")
@@ -22,6 +22,6 @@ func TestNotesOnPrices(t *testing.T) {
 
 	changeRow(tx, workspaces, "w0", func(w *model.Workspace) { w.Limits.DailyBudget = new(int64(5)) })
 	for seconds, isBudgetFirst := range map[int64]bool{0: true, 60: false, 24 * 3600: true} {
-		expectEqual(t, seconds, len(tx.view().Money(tx.at).ShortfallsWith(run.Workspace, run.User, billing.NewDemand(10, seconds))) > 0, isBudgetFirst)
+		expectEqual(t, seconds, len(tx.view().Costs(tx.at).ShortfallsWith(run.Workspace, run.User, billing.NewDemand(10, seconds))) > 0, isBudgetFirst)
 	}
 }

@@ -26,7 +26,7 @@ func (t runRules) applyReport(node string, r *model.RunReport, late bool) {
 		if run.Reason != r.Reason || run.Message != r.Message {
 			n.Reason, n.Message = r.Reason, r.Message
 			t.put(&n)
-			t.addShortageEvent(run, &n)
+			t.addPressureEvent(run, &n)
 		}
 	case !run.Phase.CanBecome(r.Phase): // a phase never goes back
 	case r.Phase.IsTerminal():
@@ -49,13 +49,13 @@ func (t runRules) applyReport(node string, r *model.RunReport, late bool) {
 	}
 }
 
-// addShortageEvent reports that the container of a running run lacks a resource, or lacks none any more.
-func (t runRules) addShortageEvent(before, after *model.Run) {
+// addPressureEvent reports that the container of a running run lacks a resource, or lacks none any more.
+func (t runRules) addPressureEvent(before, after *model.Run) {
 	switch {
-	case after.Shortage() != "":
-		t.addEventOf("run.shortage", after, after.Reason, after.Message)
-	case before.Shortage() != "":
-		t.addEventOf("run.shortage_ended", after, after.Reason, after.Message)
+	case after.ResourcePressure() != "":
+		t.addEventOf("run.pressure", after, after.Reason, after.Message)
+	case before.ResourcePressure() != "":
+		t.addEventOf("run.pressure_ended", after, after.Reason, after.Message)
 	}
 }
 
@@ -85,7 +85,7 @@ func (t runRules) findFailureCause(run *model.Run, r *model.RunReport) (reason, 
 	if message = blameNeighbour(run, r, t.at); message != "" {
 		return model.ReasonGPUMemoryTaken, message
 	}
-	if run.Shortage() != "" && r.Reason == model.ReasonExited { // the shortage may be gone at the exit, if the program has deleted its files
+	if run.ResourcePressure() != "" && r.Reason == model.ReasonExited { // the shortage may be gone at the exit, if the program has deleted its files
 		return r.Reason, explainFailure(run, r.Message+"; before, "+run.Message, t.at)
 	}
 	return r.Reason, explainFailure(run, r.Message, t.at)

@@ -33,28 +33,28 @@ var runs = &memdb.Table[model.Run]{Name: "runs", IsCold: isRunOver, Indexes: []m
 		}
 		return memdb.KeyIf(r.Phase.IsActive(), r.Workspace, RunsActive, r.ID)
 	}},
-	// member: the runs of each member of an array by attempt, also after the row of the member is deleted
-	{Name: "member", Key: func(r *model.Run) []byte {
+	// task: the runs of each task of an array by attempt, also after the row of the task is deleted
+	{Name: "task", Key: func(r *model.Run) []byte {
 		return memdb.KeyIf(r.Array != "", r.Instance, uint64(max(0, r.Attempt))) // #nosec G115 -- not negative
 	}},
-	// due: by the time at which a Sweep (the leader's command for timed work) has something to do
+	// due: by the time at which a Tick (the leader's command for timed work) has something to do
 	{Name: "due", Key: func(r *model.Run) []byte { return dueKey(runDueAt(r), r.ID) }},
-	// ending: by the time at which a Sweep warns of the max duration
+	// ending: by the time at which a Tick warns of the max duration
 	{Name: "ending", Key: func(r *model.Run) []byte { return dueKey(runWarningDueAt(r), r.ID) }},
-	// displaced: by the time at which a Sweep stops the run for a reservation
+	// displaced: by the time at which a Tick stops the run for a reservation
 	{Name: "displaced", Key: func(r *model.Run) []byte { return dueKey(displacedAt(r), r.ID) }},
 	// guaranteed: by workspace, the runs that use the GPUs that are guaranteed to the workspace
 	{Name: "guaranteed", Key: func(r *model.Run) []byte {
 		return memdb.KeyIf(r.Guaranteed && !r.Phase.IsTerminal(), r.Workspace, r.ID)
 	}},
-	// reclaimed: by the time at which a Sweep removes the warning that a waiting run needs the run's lent GPUs
+	// reclaimed: by the time at which a Tick removes the warning that a waiting run needs the run's borrowed GPUs
 	{Name: "reclaimed", Key: func(r *model.Run) []byte { return dueKey(reclaimExpiresAt(r), r.ID) }},
 	// overdue: by user, the runs that are or were overdue
 	{Name: "overdue", Key: func(r *model.Run) []byte { return memdb.KeyIf(!r.OverdueSince.IsZero(), r.User, r.ID) }},
-	// bound: the waiting runs that others pass only on lent GPUs
+	// bound: the waiting runs that others pass only on borrowed GPUs
 	{Name: "bound", Key: boundKey},
 	// passing: the active runs that have passed such a run
-	{Name: "passing", Key: func(r *model.Run) []byte { return memdb.KeyIf(!r.PassedAt.IsZero() && r.Phase.IsActive(), r.ID) }},
+	{Name: "overtaking", Key: func(r *model.Run) []byte { return memdb.KeyIf(!r.OvertookAt.IsZero() && r.Phase.IsActive(), r.ID) }},
 	// held: by job, the ended runs whose logs are deleted with the job
 	{Name: "held", Key: heldKey},
 	// expiring: ended runs whose node has to delete the log
@@ -76,8 +76,8 @@ var runs = &memdb.Table[model.Run]{Name: "runs", IsCold: isRunOver, Indexes: []m
 	{Name: "project", Key: func(r *model.Run) []byte { return memdb.KeyIf(r.Project != "", r.Project, r.ID) }},
 	// volume: the runs on each volume except the first, whose id is that of the volume
 	{Name: "volume", Key: func(r *model.Run) []byte { return memdb.KeyIf(r.Volume != "" && r.Volume != r.ID, r.Volume, r.ID) }},
-	// connected: by node, the members of gangs that have a network
-	{Name: "connected", Key: func(r *model.Run) []byte { return memdb.KeyIf(len(r.Members) > 0, r.Node, r.ID) }},
+	// connected: by node, the ranks of gangs that have a network
+	{Name: "connected", Key: func(r *model.Run) []byte { return memdb.KeyIf(len(r.Ranks) > 0, r.Node, r.ID) }},
 	// node: the runs that the agent of a node must know, which are the active runs and those
 	// with unreleased devices
 	{Name: "node", Key: func(r *model.Run) []byte {
@@ -165,7 +165,7 @@ func (t runRules) next(inst *model.Instance, id string) *model.Run {
 	run.Times.SetPhaseTime(model.PhasePending, t.at)
 	if prev := t.latestRun(inst); prev != nil {
 		run.Replaces = prev.ID
-		if prev.Resources.GPUShare == run.Resources.GPUShare { // a restart gives no further time above the share
+		if prev.Resources.GPUFraction == run.Resources.GPUFraction { // a restart gives no further time above the share
 			run.Overuse = prev.Overuse
 		}
 	}
@@ -276,7 +276,7 @@ func (t runRules) endAt(run *model.Run, lived int64, phase model.Phase, reason, 
 	if m := billing.Meters.Get(t, run.ID); m != nil && m.DenialCode != "" && phase == model.PhaseStopped && reason == model.ReasonLeaseExpired {
 		reason, message = string(m.DenialCode), "the paid time is over: "+m.DenialMessage
 	}
-	if run.StopReason == model.ReasonLauncherEnded { // member 0 has finished the gang's work, so this exit doesn't matter
+	if run.StopReason == model.ReasonLauncherEnded { // rank 0 has finished the gang's work, so this exit doesn't matter
 		phase, reason, message = model.PhaseSucceeded, run.StopReason, run.StopMessage
 	}
 	n.Blockers = nil
@@ -311,9 +311,9 @@ func (t runRules) put(run *model.Run) {
 		run.IsEndPostponed = run.IsEndPostponed || run.Spec.MaxDuration == 0 || run.Spec.MaxDuration > old.Spec.MaxDuration
 	}
 	if run.Phase.IsTerminal() && !run.Unreleased {
-		run.Members = nil
+		run.Ranks = nil
 	}
-	if run.Group != "" && stopsOtherMembers(run) && !stopsOtherMembers(runs.Get(t, "id", run.ID)) {
+	if run.Group != "" && stopsOtherRanks(run) && !stopsOtherRanks(runs.Get(t, "id", run.ID)) {
 		t.gangEndingRuns = append(t.gangEndingRuns, run.ID)
 	}
 	runs.Put(t, run)

@@ -90,7 +90,7 @@ func (w *world) show(l *line) (string, bool) {
 		inst := v.Instance(id)
 		publicKeys, _ := inst.Spec.SplitSSHKeys()
 		for _, key := range publicKeys {
-			fmt.Fprintln(&out, inst.SSHKeyBounds.AuthorizedLine(key))
+			fmt.Fprintln(&out, inst.SSHKeyRestrictions.AuthorizedLine(key))
 		}
 	case "secret-of": // the value that an instance gets
 		if s, err := v.Secret(v.Instance(id), l.word(1)); err != nil {
@@ -121,7 +121,7 @@ func (w *world) show(l *line) (string, bool) {
 	case "times":
 		out.WriteString(showTimes(v, l.words[1:]))
 	case "next-due":
-		fmt.Fprintln(&out, v.NextSweepAt().Format(time.RFC3339))
+		fmt.Fprintln(&out, v.NextTickAt().Format(time.RFC3339))
 	case "registries":
 		for r := range v.Registries() {
 			fmt.Fprintf(&out, "%s as %s\n", r.Host, r.Username)
@@ -248,8 +248,8 @@ func showDevice(d *gpu.Device) string {
 	if d.Blocked != "" {
 		out += ", blocked by " + d.Blocked
 	}
-	if v := d.Verification; v != nil {
-		out += ", verified " + v.At.Format(time.TimeOnly)
+	if v := d.HealthCheck; v != nil {
+		out += ", checked " + v.At.Format(time.TimeOnly)
 	}
 	for _, h := range d.Holders {
 		out += fmt.Sprintf(", %s has %d", h.Run, h.Milli)

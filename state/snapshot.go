@@ -63,7 +63,7 @@ func ReadRaftGroup(r io.Reader) (model.RaftGroup, error) {
 
 // Contents counts the objects in the state.
 func (v View) Contents() (c model.StateCounts) {
-	money := v.Money(v.At())
+	money := v.Costs(v.At())
 	for w := range v.Workspaces("") {
 		if w.DeletedAt.IsZero() {
 			c.Workspaces++

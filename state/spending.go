@@ -9,7 +9,7 @@ import (
 
 // WithSpending returns a workspace as the API shows it: with the money that counts for the spending limit, and with the
 // use of the GPUs that are guaranteed to the workspace.
-func (m Money) WithSpending(w *model.Workspace) *model.Workspace {
+func (m Costs) WithSpending(w *model.Workspace) *model.Workspace {
 	n := *w
 	n.GuaranteeUsage = GuaranteeUsageOf(m, w)
 	if limit := w.Limits.SpendingLimit; limit != nil {
@@ -21,7 +21,7 @@ func (m Money) WithSpending(w *model.Workspace) *model.Workspace {
 
 // Spending returns the costs of some workspaces with their forecast, as a user sees them. queue has the waiting runs of
 // all workspaces.
-func (m Money) Spending(workspaces []*model.Workspace, user string, queue []*model.QueueEntry) *model.Spending {
+func (m Costs) Spending(workspaces []*model.Workspace, user string, queue []*model.QueueEntry) *model.Spending {
 	var expenses []billing.Expense
 	for meter := range billing.Meters.All(m) {
 		if run := m.Run(meter.Run); run.Rate > 0 && m.UnchargedGPU(run) == nil {
@@ -41,7 +41,7 @@ func (m Money) Spending(workspaces []*model.Workspace, user string, queue []*mod
 }
 
 // expenseOf returns what a run will cost from a time on, until its earliest known end. A run without a process starts at that time.
-func (m Money) expenseOf(run *model.Run, rate int64, from time.Time) billing.Expense {
+func (m Costs) expenseOf(run *model.Run, rate int64, from time.Time) billing.Expense {
 	e, n := billing.Expense{Workspace: run.Workspace, User: run.User, Rate: rate, From: from, Until: from}, *run
 	if n.Times.Running.IsZero() {
 		n.Times, n.ExpiresAt = model.RunTimes{Running: from}, time.Time{}

@@ -34,13 +34,13 @@ func (c *AddAuthorizedKey) apply(t *entryTx) error {
 		return model.Errorf(model.CodeConflict, "workspace %s is archived: SSH keys can't be added in it any more", w.Slug)
 	}
 	n := model.SSHKey{ID: c.ID, Name: c.Name, PublicKey: c.PublicKey, CreatedAt: t.at}
-	if err := cmp.Or(n.Validate(), t.keys.confine("the SSH key", &n.Bounds)); err != nil {
+	if err := cmp.Or(n.Validate(), t.keys.confine("the SSH key", &n.Restrictions)); err != nil {
 		return err
 	}
 	all := model.AuthorizedKeys{Workspace: w.ID, User: t.env.Principal}
 	if old := authorizedKeys.Get(t, "id", w.ID, t.env.Principal); old != nil {
 		all.Keys = slices.DeleteFunc(slices.Clone(old.Keys), func(k model.SSHKey) bool {
-			return k.HasExpired(t.at) || k.PublicKey == n.PublicKey && n.Outlasts(&k.Bounds)
+			return k.HasExpired(t.at) || k.PublicKey == n.PublicKey && n.Outlasts(&k.Restrictions)
 		})
 	}
 	for _, old := range all.Keys {
@@ -113,7 +113,7 @@ func (t instanceRules) confineSSHKeys(inst *model.Instance) error {
 	if publicKeys, _ := inst.Spec.SplitSSHKeys(); len(publicKeys) == 0 {
 		return nil
 	}
-	return t.keys.confine("the SSH key of the instance", &inst.SSHKeyBounds)
+	return t.keys.confine("the SSH key of the instance", &inst.SSHKeyRestrictions)
 }
 
 // expireSSHKeys makes the public keys of instances expire now if the instance was created with one of these API keys
@@ -121,9 +121,9 @@ func (t instanceRules) confineSSHKeys(inst *model.Instance) error {
 func (t instanceRules) expireSSHKeys(issuers []*model.Key) (count int) {
 	for _, k := range issuers {
 		for inst := range instances.Scan(t, "issuer", k.ID) {
-			if !inst.SSHKeyBounds.HasExpired(t.at) {
+			if !inst.SSHKeyRestrictions.HasExpired(t.at) {
 				n := *inst
-				n.SSHKeyBounds.ExpiresAt = t.at
+				n.SSHKeyRestrictions.ExpiresAt = t.at
 				t.put(&n)
 				count++
 			}
@@ -155,11 +155,11 @@ func (t restorer) restoreSSHKeys(present View) {
 	for inst := range instances.Scan(t, "issuer") {
 		n := *inst
 		if current := present.Instance(inst.ID); current != nil {
-			n.SSHKeyBounds = current.SSHKeyBounds
-		} else if k := present.Key(inst.SSHKeyBounds.IssuedWith[0]); k == nil || !k.RevokedAt.IsZero() {
-			n.SSHKeyBounds.ExpiresAt = t.at
+			n.SSHKeyRestrictions = current.SSHKeyRestrictions
+		} else if k := present.Key(inst.SSHKeyRestrictions.IssuedWith[0]); k == nil || !k.RevokedAt.IsZero() {
+			n.SSHKeyRestrictions.ExpiresAt = t.at
 		}
-		if !n.SSHKeyBounds.ExpiresAt.Equal(inst.SSHKeyBounds.ExpiresAt) {
+		if !n.SSHKeyRestrictions.ExpiresAt.Equal(inst.SSHKeyRestrictions.ExpiresAt) {
 			t.instances.put(&n)
 		}
 	}

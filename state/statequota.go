@@ -130,7 +130,7 @@ func (t *entryTx) checkRequestSpace() error {
 func spaceUseOf(row any) spaceUse {
 	switch r := row.(type) {
 	case *model.Instance:
-		size := rowSpace + r.TextSize() + networkSpace*len(r.SSHKeyBounds.AllowedIPs)
+		size := rowSpace + r.TextSize() + networkSpace*len(r.SSHKeyRestrictions.AllowedIPs)
 		if r.Array != "" { // the row comes and goes with the run, and arrayUpdate.addMember checks only the space for runs
 			return spaceUse{r.Workspace, r.Owner, spaceRuns, size}
 		}

@@ -180,7 +180,7 @@ func TestOutputBackupsAreCheckedOnceInEachInterval(t *testing.T) {
 func TestResultsLeaveABackupNodeThatGetsTheirVolume(t *testing.T) {
 	w := newOutputWorld(t)
 	w.want("MoveVolume ID=v Node=n2 by=ann")
-	w.endArrival("")
+	w.endMove("")
 	w.wantOutputs(bothOnN2 + ", results open n1")
 }
 
@@ -271,7 +271,7 @@ func TestResultsOfAnAttachedVolumeStayUntilItHasABackup(t *testing.T) {
 func TestNodeWithTheOnlyReachableLogIsntRemoved(t *testing.T) {
 	w := newOutputWorld(t)
 	w.want("MoveVolume ID=v Node=n3 by=ann")
-	w.endArrival("")
+	w.endMove("")
 	w.play("unreachable n2\nDrainNode Volumes=true Node=n1")
 	w.applyDueOutputs()
 	w.finishOutputs(EndBackup{Error: "e"})
@@ -323,7 +323,7 @@ func backupsHold(before, v View, cmd Command) error {
 		}
 	case *RemoveNode:
 		for s := range listSubjects(before, before.AllBackups(), func(k subjectKind) iter.Seq[string] { return k.all(before, anyID) }) {
-			if !cmd.LoseVolumes && hasCopy(before, s, before.Node(cmd.Node)) && !hasCopy(v, s, nil) && !hadNoData(before, s) {
+			if !cmd.LoseVolumes && isBackedUp(before, s, before.Node(cmd.Node)) && !isBackedUp(v, s, nil) && !hadNoData(before, s) {
 				return fmt.Errorf("I56: the removal has taken the last copy of %v", s)
 			}
 		}
@@ -331,8 +331,8 @@ func backupsHold(before, v View, cmd Command) error {
 	return nil
 }
 
-// hasCopy reports whether the original of a subject or an intact backup exists: on a node, or anywhere if that is nil.
-func hasCopy(v View, subject model.Subject, on *model.Node) bool {
+// isBackedUp reports whether the original of a subject or an intact backup exists: on a node, or anywhere if that is nil.
+func isBackedUp(v View, subject model.Subject, on *model.Node) bool {
 	s := FindSource(v, subject, v.At())
 	isThere := func(node string) bool { return on == nil || on.ID == node }
 	return s != nil && (!s.isLost && isThere(s.Node) || memdb.Count(backupsOf(v, subject), func(b *model.Backup) bool { return isIntact(b) && isThere(b.Target) }) > 0)

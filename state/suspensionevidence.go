@@ -278,7 +278,7 @@ func nextProof(in memdb.Reader) (place runPlace, at time.Time) {
 	return place, at
 }
 
-// sweepFailures suspends a place after a run elsewhere has become old enough.
-func (t runRules) sweepFailures(p runPlace) {
+// tickFailures suspends a place after a run elsewhere has become old enough.
+func (t runRules) tickFailures(p runPlace) {
 	t.suspendIfAtFault(t.noteWorkingRuns(p))
 }

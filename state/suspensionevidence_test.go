@@ -207,13 +207,13 @@ func TestRetriesThatLast(t *testing.T) {
 	for i, user := range []string{"anna", "ben", "carla"} {
 		p.run(job{user: user, on: "n1/GPU-0", then: fmt.Sprintf("n1/GPU-%d", i+1), lasts: true})
 	}
-	for due := p.store.View().NextSweepAt(); !due.IsZero() && p.suspended() == ""; due = p.store.View().NextSweepAt() {
+	for due := p.store.View().NextTickAt(); !due.IsZero() && p.suspended() == ""; due = p.store.View().NextTickAt() {
 		p.clock = due.Add(-2 * time.Second)
-		if p.play("sweep"); p.suspended() != "" {
+		if p.play("tick"); p.suspended() != "" {
 			t.Fatal("too early")
 		}
 		p.clock = due
-		p.play("sweep")
+		p.play("tick")
 	}
 	if p.suspended() != "GPU-0" {
 		t.Errorf("no new runs on %q", p.suspended())
@@ -291,12 +291,12 @@ func TestPlaceReturnsAfterItsTest(t *testing.T) {
 				t.Fatalf("no new runs on %q, order %+v", p.suspended(), order)
 			}
 			ordered := fmt.Sprint(" order=", order.Epoch.Index)
-			for _, report := range []string{"n1 verified=GPU-0", "n2 verified=GPU-0" + ordered, "n1 verified=GPU-0:wrong" + ordered} {
+			for _, report := range []string{"n1 checked=GPU-0", "n2 checked=GPU-0" + ordered, "n1 checked=GPU-0:wrong" + ordered} {
 				if p.play("report " + report); p.suspended() != place {
 					t.Errorf("%s has returned after the report %s", place, report)
 				}
 			}
-			if out := p.play("report n1 verified=GPU-0" + ordered); p.suspended() != "" || !strings.Contains(out, "has passed berth's test") {
+			if out := p.play("report n1 checked=GPU-0" + ordered); p.suspended() != "" || !strings.Contains(out, "has passed berth's test") {
 				t.Errorf("no new runs on %q after %s", p.suspended(), out)
 			}
 		}

@@ -19,7 +19,7 @@ const (
 	// provenRetries failures in a row prove a fault of the place, if the retry of each failed run has worked elsewhere.
 	provenRetries = 3
 	// manyFailures failures in a row prove a fault of the place, if other runs of the same users work elsewhere. Some
-	// runs of a hyperparameter sweep may fail because of their parameters, so the number is higher.
+	// runs of a hyperparameter tick may fail because of their parameters, so the number is higher.
 	manyFailures = 10
 	// neededPeople is the number of different people whose runs must have failed. In a cluster with fewer people, fewer
 	// are enough.
@@ -166,9 +166,9 @@ func (t deviceRules) requireTests(node string, delay time.Duration) {
 	}
 }
 
-// applyVerification ends the suspension of a device and of its node if the device has passed the ordered test.
-func (t deviceRules) applyVerification(node string, h *model.DeviceHealth) {
-	d, result := devices.Get(t, "id", h.Device), h.Verification
+// applyHealthCheck ends the suspension of a device and of its node if the device has passed the ordered test.
+func (t deviceRules) applyHealthCheck(node string, h *model.DeviceHealth) {
+	d, result := devices.Get(t, "id", h.Device), h.HealthCheck
 	if d == nil || d.Node != node || result == nil || result.Failure != "" || d.TestOrder == (gpu.TestOrder{}) || result.Order != d.TestOrder.Epoch {
 		return
 	}

@@ -38,11 +38,11 @@ func (w transferWorld) stop() {
 	w.want(fmt.Sprintf("report %s run=%s:stopped volume=%s:idle/100", w.run().Node, w.run().ID, w.volume().FileID()))
 }
 
-// endArrival ends the first arrival.
-func (w transferWorld) endArrival(options string, texts ...string) {
+// endMove ends the first arrival.
+func (w transferWorld) endMove(options string, texts ...string) {
 	w.t.Helper()
-	v := memdb.First(w.store.View().Arrivals())
-	w.want(fmt.Sprintf("EndArrival Volume=%s File=%s by=system %s", v.ID, v.Arrival.File, options), texts...)
+	v := memdb.First(w.store.View().IncomingVolumes())
+	w.want(fmt.Sprintf("EndMove Volume=%s File=%s by=system %s", v.ID, v.Incoming.File, options), texts...)
 }
 
 // backUp makes a backup of nb, and returns its id.
@@ -88,11 +88,11 @@ func (w transferWorld) wantStorage(n1, n2 int64) {
 func TestVolumeFollowsItsRun(t *testing.T) {
 	w := newTransferWorld(t, "")
 	w.stop()
-	w.want("start nb run=r2 on=n2", "volume.arriving", "run.assigned")
+	w.want("start nb run=r2 on=n2", "volume.move_started", "run.assigned")
 	waiting := *w.store.View().AssignedVolume(w.run())
-	expectEqual(t, "the run waits", waiting.IsArriving, true)
+	expectEqual(t, "the run waits", waiting.IsIncoming, true)
 	w.wantStorage(100, 1000)
-	w.endArrival("", "volume.arrived")
+	w.endMove("", "volume.moved")
 	expectEqual(t, "assigned", *w.store.View().AssignedVolume(w.run()), model.AssignedVolume{ID: waiting.ID, SizeMiB: 1000, OnDisk: true})
 	expectEqual(t, "the assignment is sent again", w.run().ModifyIndex, w.store.View().Index())
 	expectEqual(t, "orders", fmt.Sprint(w.store.View().NodeOrders("n1").PurgeVolumes), "[v]")
@@ -101,8 +101,8 @@ func TestVolumeFollowsItsRun(t *testing.T) {
 	w.wantStorage(0, 1000)
 
 	w.stop()
-	w.want("MoveVolume ID=v Node=n1 by=ann", "volume.arriving")
-	w.endArrival("")
+	w.want("MoveVolume ID=v Node=n1 by=ann", "volume.move_started")
+	w.endMove("")
 	w.want("report n1 volume=v:gone") // a repeated report about the first file
 	expectEqual(t, "lost", w.volume().IsLost(), false)
 }
@@ -111,16 +111,16 @@ func TestFailedMoveLeavesTheSource(t *testing.T) {
 	w := newTransferWorld(t, "")
 	w.stop()
 	w.want("start nb run=r2 on=n2")
-	file := w.volume().Arrival.File
-	w.endArrival(`Error="the disk is full"`, "the disk is full", "run.pending")
+	file := w.volume().Incoming.File
+	w.endMove(`Error="the disk is full"`, "the disk is full", "run.pending")
 	expectEqual(t, "restarts", w.run().Restarts, 0)
 	expectEqual(t, "orders", fmt.Sprint(w.store.View().NodeOrders("n2").PurgeVolumes), "["+file+"]")
 	w.want("place "+w.run().ID+"@n2", "it waits for that node")
 	w.want("clock 10m")
-	w.want("place "+w.run().ID+"@n2", "volume.arriving")
-	w.want("EndArrival Volume=v by=system File=" + file) // too late
+	w.want("place "+w.run().ID+"@n2", "volume.move_started")
+	w.want("EndMove Volume=v by=system File=" + file) // too late
 	w.want("stop nb")
-	w.want("report n2 run="+w.run().ID+":stopped", "volume.arrival_failed")
+	w.want("report n2 run="+w.run().ID+":stopped", "volume.move_failed")
 	expectEqual(t, "place", w.volume().Node+" "+w.volume().FileID(), "n1 v")
 }
 
@@ -168,7 +168,7 @@ func TestDrainMovesTwoVolumesAtATime(t *testing.T) {
 		w.apply(cmd, Caller{Role: model.RoleSystem})
 	}
 	w.wantDue("0s", "")
-	w.endArrival("")
+	w.endMove("")
 	w.wantDue("0s", "move")
 	w.want("undrain n1")
 	w.wantDue("0s", "")
@@ -200,7 +200,7 @@ func TestScheduleOfBackups(t *testing.T) {
 	expectEqual(t, "last backup", LastBackup(w.store.View(), "v").ID, last)
 
 	w.want("MoveVolume ID=v Node=n2") // to its backup node
-	w.endArrival("")
+	w.endMove("")
 	w.wantDue("0s", "backup")
 	id := w.backUp("")
 	expectEqual(t, "target", w.store.View().Backup(id).Target, "n1")
@@ -234,12 +234,12 @@ func TestOwnerLeavesADeadHost(t *testing.T) {
 		w.want(restore, "lacks what was written since", "run.lost", "run.pending")
 		w.want("RemoveBackup ID="+id, "is needed")
 		w.want("place "+w.run().ID+"@n3", "the restore of")
-		w.endArrival("Error=refused", "run.failed")
+		w.endMove("Error=refused", "run.failed")
 		w.want("start nb run=r3")
 		w.want("place "+w.run().ID+"@n3", "the restore of")
-		w.endArrival("", "is complete")
+		w.endMove("", "is complete")
 		expectEqual(t, "backup to start from", w.store.View().Instance("nb").FromBackup, "")
-		w.sweepAfter(60, 0)
+		w.tickAfter(60, 0)
 		w.want("reachable n1", "volume.returned", "--volume v")
 		w.want("create old home=/home storage=1000 volume=v run=o on=n1 by=ann", "run.assigned")
 	}
@@ -248,9 +248,9 @@ func TestOwnerLeavesADeadHost(t *testing.T) {
 func TestStopOnADeadHostTakesEffect(t *testing.T) {
 	for _, command := range []string{"stop nb", "restart nb run=r2", "delete nb", "start nb fresh run=r2", "drain n1"} {
 		w := newTransferWorld(t, "")
-		w.play("unreachable n1\n" + command + "\nclock 9m\nsweep")
+		w.play("unreachable n1\n" + command + "\nclock 9m\ntick")
 		expectEqual(t, command+": ended early", w.store.View().Run("v").Phase.IsTerminal(), strings.Contains(command, "fresh"))
-		w.play("clock 1m\nsweep")
+		w.play("clock 1m\ntick")
 		expectEqual(t, command+": ended", w.store.View().Run("v").Phase.IsTerminal(), command != "drain n1")
 	}
 }
@@ -271,7 +271,7 @@ func TestBackupsOutliveTheirHost(t *testing.T) {
 	w.want(clone+" storage=1000 by=ann", "the restore of")
 	w.want("RemoveVolume ID=v Purge=true")
 	w.wantDue("0s", "")
-	w.endArrival("")
+	w.endMove("")
 	w.wantDue("0s", "backup delete") // the restored volume needs its own backup at once
 }
 
@@ -286,7 +286,7 @@ func TestReceiverGetsNoDeletedFilesOfTheGiver(t *testing.T) {
 	w.want("ShowBackup by=ann ID="+clean, "denied")
 	w.want("ShowBackup by=bob ID="+clean, "the restore of")
 	w.want("ShowBackup by=bob ID="+clean, "] ok")
-	expectEqual(t, "arrivals", countRows(w.store.View().Arrivals()), 1)
+	expectEqual(t, "arrivals", countRows(w.store.View().IncomingVolumes()), 1)
 	w.wantDue("0s", "")
 	w.want("delete clone")
 	w.wantDue("0s", "delete")
@@ -297,7 +297,7 @@ func TestRestoredClusterDeletesNoMovedFile(t *testing.T) {
 		w := newTransferWorld(t, "")
 		w.stop()
 		w.play("MoveVolume ID=v Node=n2\nsave")
-		w.endArrival("")
+		w.endMove("")
 		file := w.volume().FileID()
 		w.play(loss)
 		w.want("restore-saved", "] ok")
@@ -306,7 +306,7 @@ func TestRestoredClusterDeletesNoMovedFile(t *testing.T) {
 	}
 }
 
-func TestGangWaitsForTheMoveOfAMember(t *testing.T) {
+func TestGangWaitsForTheMoveOfARank(t *testing.T) {
 	w := newTransferWorld(t, "")
 	w.play(`gang g kind=job members=2 home=/home storage=100 run=g
 place g0@n1 g1@n2
@@ -317,25 +317,25 @@ report n1 run=g0:stopped volume=g0:idle/10
 report n2 run=g1:stopped volume=g1:idle/10
 start g-0_all run=next`)
 	second := w.store.View().Instance("g-1").Run
-	w.want("place next@n1 "+second+"@n3", "volume.arriving")
+	w.want("place next@n1 "+second+"@n3", "volume.move_started")
 	w.want("report n1 run=next:pulling reason=waiting_for_gang")
 	expectEqual(t, "during the move", w.store.View().Run("next").GangWait, model.GangAwaitsVolumes)
-	w.endArrival("")
+	w.endMove("")
 	expectEqual(t, "after the move", w.store.View().Run("next").GangWait, model.GangAwaitsContainers)
 }
 
 // A job that leaves a working node gives up its checkpoints only if they can't be moved at all.
 func TestFailoverWaitsForTheNextMove(t *testing.T) {
 	w := newTransferWorld(t, "kind=job failover=60 restart=on-loss")
-	w.play("DrainNode Node=n1\nclock 2h\nsweep\nreport n1 run=v:stopped volume=v:idle/100")
+	w.play("DrainNode Node=n1\nclock 2h\ntick\nreport n1 run=v:stopped volume=v:idle/100")
 	for failures := range 3 {
 		if failures > 0 {
 			w.want("place "+w.run().ID+"@n3", "it waits for that node")
 			expectEqual(t, "the scheduler avoids", cmp.Or(w.store.View().FailedPlaces(w.run()), &FailedPlaces{Nodes: []string{""}}).Nodes[0], "n2")
 		}
 		w.want("clock 1h")
-		w.want("place "+w.run().ID+"@n2", "volume.arriving")
-		w.endArrival("Error=e")
+		w.want("place "+w.run().ID+"@n2", "volume.move_started")
+		w.endMove("Error=e")
 	}
 	w.want("place "+w.run().ID+"@n3", "run.volume_replaced")
 }
@@ -345,6 +345,6 @@ func TestNextMoveTriesAnotherNode(t *testing.T) {
 	w.stop()
 	for _, target := range []string{"n2", "n3"} {
 		w.want("MoveVolume ID=v by=ann", "to node host-"+target)
-		w.endArrival("Error=e")
+		w.endMove("Error=e")
 	}
 }

@@ -17,7 +17,7 @@ func transfersHold(before, v View, _ Command) error {
 		if obsoleteFiles.Get(v, "id", x.Node, x.FileID()) != nil {
 			return fmt.Errorf("I54: the file of a volume is deleted: %+v", x)
 		}
-		if a := x.Arrival; a != nil && (whyArrivalIsUseless(v, x) != "" || x.IsMoving() == (a.Node == x.Node) || cmp.Or(openBackupOf(v, x.Subject()), &model.Backup{}).ReadsDisk()) {
+		if a := x.Incoming; a != nil && (whyMoveIsUseless(v, x) != "" || x.IsMoving() == (a.Node == x.Node) || cmp.Or(openBackupOf(v, x.Subject()), &model.Backup{}).ReadsDisk()) {
 			return fmt.Errorf("I54: volume %+v has the arrival %+v", x, a)
 		}
 		for run := range v.NodeRuns(x.Node) {
@@ -81,15 +81,15 @@ func drawTransferLine(random *rand.Rand, view View, newID string) string {
 		return nextLineOfRun(view, run, node)
 	case what < 10:
 		return pick("start "+inst.ID+" run="+newID, "stop "+inst.ID)
-	case what < 13 && v.Arrival != nil:
-		return "EndArrival by=system Volume=" + v.ID + " File=" + v.Arrival.File + pick("", "", " Error=e")
+	case what < 13 && v.Incoming != nil:
+		return "EndMove by=system Volume=" + v.ID + " File=" + v.Incoming.File + pick("", "", " Error=e")
 	case what < 13:
 		return pick("EndBackup Head=s DataMiB=9 StoredMiB=9", "EndBackup Head=s", "EndBackup Head=s", "EndBackup Error=e", "ForgetBackup") + " by=system ID=" + c.ID
 	case what < 16:
 		return pick("MoveVolume ID="+v.ID+" Node="+node, "BackUpVolume ID="+v.ID, "RestoreVolume Instance="+inst.ID+" Backup="+c.ID)
 	case what < 18:
 		gone := cmp.Or(append(view.NodeOrders(node).PurgeVolumes, "none")...)
-		return pick("reachable "+node, "undrain "+node, "report "+node+" ready volume="+gone+":gone", "sweep", "clock 11m")
+		return pick("reachable "+node, "undrain "+node, "report "+node+" ready volume="+gone+":gone", "tick", "clock 11m")
 	}
 	return pick("unreachable "+node, "unreachable "+node, "fence "+node, "DrainNode Volumes=true Node="+node, "remove n1 lose-volumes",
 		"delete "+inst.ID, "start "+inst.ID+" fresh run="+newID, "restart "+inst.ID+" run="+newID, "TransferInstance To=bob ID="+inst.ID+" NewID="+newID,
@@ -107,12 +107,12 @@ func nextLineOfRun(view View, run *model.Run, node string) string {
 		return "place " + run.ID + "@" + node
 	case run.Phase.IsTerminal():
 		return report + " released=GPU-" + run.Node + "/" + run.ID
-	case run.Desired == model.RunDesiredStopped && !v.IsArriving:
+	case run.Desired == model.RunDesiredStopped && !v.IsIncoming:
 		return report + " run=" + run.ID + ":stopped volume=" + v.ID + ":idle/100"
 	case run.Desired == model.RunDesiredStopped:
 		return report + " run=" + run.ID + ":stopped"
-	case v.IsArriving:
-		return "EndArrival by=system Volume=" + run.Volume + " File=" + v.ID
+	case v.IsIncoming:
+		return "EndMove by=system Volume=" + run.Volume + " File=" + v.ID
 	}
 	return report + " run=" + run.ID + ":running volume=" + v.ID + ":made"
 }

@@ -8,7 +8,7 @@ import (
 )
 
 // WorkspaceUsage returns what a workspace has used of each limit, nil for an unknown workspace.
-func (m Money) WorkspaceUsage(id string) *model.WorkspaceUsage {
+func (m Costs) WorkspaceUsage(id string) *model.WorkspaceUsage {
 	w := m.Workspace(id)
 	if w == nil {
 		return nil
@@ -32,7 +32,7 @@ func (m Money) WorkspaceUsage(id string) *model.WorkspaceUsage {
 	return u
 }
 
-func (m Money) concurrencyUsage(w *model.Workspace) model.ConcurrencyUsage {
+func (m Costs) concurrencyUsage(w *model.Workspace) model.ConcurrencyUsage {
 	u := model.ConcurrencyUsage{Limit: w.Limits.MaxConcurrentRuns, Waiting: int(runCountOf(m, w.ID, RunsWaiting)),
 		Holders: []model.ConcurrencyHolder{}}
 	for r := range m.ActiveRuns(w.ID) {

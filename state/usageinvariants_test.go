@@ -118,12 +118,12 @@ func usageTotals(_, v View, _ Command) error {
 	if v.Cluster() == nil || v.Index()%checkedWhole != 0 && v.Index() > checkedWhole {
 		return nil
 	}
-	in, all, folded := v.Money(v.At()), int64(0), int64(0)
+	in, all, folded := v.Costs(v.At()), int64(0), int64(0)
 	for w := range v.Workspaces("") {
 		a := in.Account(w.ID)
 		all += a.Spent
 		folded += a.FoldedSpent
-		if rows := v.Money(v.At()).Usage(model.UsageQuery{Workspace: w.ID}); len(rows) > 1 || spentIn(rows) != a.Spent {
+		if rows := v.Costs(v.At()).Usage(model.UsageQuery{Workspace: w.ID}); len(rows) > 1 || spentIn(rows) != a.Spent {
 			return fmt.Errorf("I5: the usage of %s is %+v, its account has spent %d", w.ID, rows, a.Spent)
 		}
 		if err := shownHolds(v, w); err != nil {
@@ -139,20 +139,20 @@ func usageTotals(_, v View, _ Command) error {
 		if slices.Contains(by, "hour") {
 			want -= folded
 		}
-		if rows := v.Money(v.At()).Usage(model.UsageQuery{By: by}); spentIn(rows) != want {
+		if rows := v.Costs(v.At()).Usage(model.UsageQuery{By: by}); spentIn(rows) != want {
 			return fmt.Errorf("I5: usage by %v comes to %d, all accounts have spent %d", by, spentIn(rows), want)
 		}
 	}
-	for _, r := range v.Money(v.At()).Usage(model.UsageQuery{By: []string{"workspace", "day"}}) {
+	for _, r := range v.Costs(v.At()).Usage(model.UsageQuery{By: []string{"workspace", "day"}}) {
 		if s := in.DailyTotals(billing.WorkspaceLevel, r.Workspace, "", *r.Day); s.Spent != r.Spent {
 			return fmt.Errorf("I5: the usage of %s on %s is %d, the books have %+v", r.Workspace, *r.Day, r.Spent, s)
 		}
-		if one := spentIn(v.Money(v.At()).Usage(model.UsageQuery{Workspace: r.Workspace, Since: *r.Day, Until: *r.Day})); one != r.Spent {
+		if one := spentIn(v.Costs(v.At()).Usage(model.UsageQuery{Workspace: r.Workspace, Since: *r.Day, Until: *r.Day})); one != r.Spent {
 			return fmt.Errorf("I5: the usage of %s on %s is %d by days, %d of that day", r.Workspace, *r.Day, r.Spent, one)
 		}
 	}
 	rows := int64(0)
-	for e := range v.Money(v.At()).Ledger("", 0, 0) {
+	for e := range v.Costs(v.At()).Ledger("", 0, 0) {
 		rows += e.Amount
 	}
 	for a := range billing.Accounts.Scan(v.txn, "id") {
@@ -173,7 +173,7 @@ func spentIn(rows []model.UsageRow) (n int64) {
 
 // shownHolds compares WorkspaceUsage with sums over the rows.
 func shownHolds(v View, w *model.Workspace) error {
-	u, in := v.Money(v.At()).WorkspaceUsage(w.ID), v.Money(v.At())
+	u, in := v.Costs(v.At()).WorkspaceUsage(w.ID), v.Costs(v.At())
 	a, day := in.Account(w.ID), model.DayOf(v.At())
 	waits, running, counted := 0, map[string]int64{}, int64(0)
 	for r := range v.Runs(w.ID, "") {

@@ -145,12 +145,12 @@ func (r *removal) leaveWorkspace(w *model.Workspace, user string) {
 	r.endMembership(w, user)
 	r.reapOrphans(w, user)
 	why := user + " was removed from the workspace"
-	// The member of an array can have a public page without the name of the user who has opened it.
+	// The task of an array can have a public page without the name of the user who has opened it.
 	for old := range instances.ScanMentioning(r, []string{user, string(model.WebPublic)}, "workspace", w.ID) {
 		if inst := instances.Get(r, "id", old.ID); inst != nil && inst.Owner == user { // a stop can change other instances
 			r.retireInstance(inst, why)
 		} else if inst != nil {
-			r.closePage(inst, &removedUser{User: user, Scope: w.ID})
+			r.closeWebApp(inst, &removedUser{User: user, Scope: w.ID})
 		}
 	}
 	r.disownRuns(w, user)
@@ -224,10 +224,10 @@ func (r *removal) disownRuns(w *model.Workspace, user string) {
 	}
 }
 
-// userOfRestart returns the user of the runs that follow an ended run. It checks all members of a gang, because a run
+// userOfRestart returns the user of the runs that follow an ended run. It checks all ranks of a gang, because a run
 // that has ended before the removal of its user lacks the mark IsUserRemoved.
 func (t restarter) userOfRestart(inst *model.Instance, ended *model.Run) string {
-	for _, member := range gangMembers(t, inst) {
+	for _, member := range gangRanks(t, inst) {
 		if run := t.latestRun(member); run.IsUserRemoved {
 			return model.FormerUserPrefix + run.User
 		}
@@ -262,8 +262,8 @@ func (r *removal) retireInstance(old *model.Instance, why string) {
 	n := *old
 	n.Owner, n.ToBeDeletedAt, n.Warning = model.FormerUserPrefix+old.Owner, time.Time{}, nil
 	n.Spec.WebAccess, n.WebUsers = model.WebOwner, nil
-	if publicKeys, _ := n.Spec.SplitSSHKeys(); len(publicKeys) > 0 && !n.SSHKeyBounds.HasExpired(r.at) {
-		n.SSHKeyBounds.ExpiresAt = r.at
+	if publicKeys, _ := n.Spec.SplitSSHKeys(); len(publicKeys) > 0 && !n.SSHKeyRestrictions.HasExpired(r.at) {
+		n.SSHKeyRestrictions.ExpiresAt = r.at
 		r.count("SSH key", len(publicKeys))
 	}
 	run := r.latestRun(old)

@@ -139,11 +139,11 @@ func (v View) Runs(workspaceID, from string) iter.Seq[*model.Run] {
 // Run.Replaces, so the table runs needs no index by instance.
 func (v View) InstanceRuns(id string) iter.Seq[*model.Run] {
 	var all []*model.Run
-	if _, _, isMember := model.SplitMemberRef(id); isMember {
-		return runs.Scan(v.txn, "member", id)
+	if _, _, isTask := model.SplitTaskRef(id); isTask {
+		return runs.Scan(v.txn, "task", id)
 	}
 	if gang := findGang(v.txn, id); gang != nil {
-		for _, m := range gang.GangMembers {
+		for _, m := range gang.GangRanks {
 			all = slices.AppendSeq(all, v.InstanceRuns(m.ID))
 		}
 		return slices.Values(slices.SortedFunc(slices.Values(all), func(a, b *model.Run) int { return strings.Compare(a.ID, b.ID) }))

@@ -47,7 +47,7 @@ func volumesAttached(_, v View, _ Command) error {
 		}
 		x := v.Volume(r.Volume)
 		switch {
-		case x == nil || x.Node != r.Node && (x.Arrival == nil || x.Arrival.Node != r.Node || x.Arrival.Run != r.ID):
+		case x == nil || x.Node != r.Node && (x.Incoming == nil || x.Incoming.Node != r.Node || x.Incoming.Run != r.ID):
 			return fmt.Errorf("run %s on %s is %s on volume %s, which is %+v", r.ID, r.Node, r.Phase, r.Volume, x)
 		case users[x.ID] != "":
 			return fmt.Errorf("runs %s and %s both have volume %s", users[x.ID], r.ID, x.ID)
@@ -75,22 +75,22 @@ func volumesFit(before, after View, _ Command) error {
 	return nil
 }
 
-// volumesKept: a volume never shrinks, and moves only when its arrival has succeeded. It is deleted only after the node
+// volumesKept: a volume never shrinks, and moves only when its move has succeeded. It is deleted only after the node
 // has confirmed an ordered deletion.
 func volumesKept(before, after View, cmd Command) error {
 	for _, x := range allVolumes(before) {
 		now := after.Volume(x.ID)
 		report, _ := cmd.(*Report)
-		end, _ := cmd.(*EndArrival)
-		hasArrived := end != nil && end.Error == "" && x.Arrival != nil && x.Arrival.File == end.File
+		end, _ := cmd.(*EndMove)
+		hasMoved := end != nil && end.Error == "" && x.Incoming != nil && x.Incoming.File == end.File
 		switch {
 		case now == nil && wentWithNode(before, x, cmd):
-		case now == nil && x.Arrival != nil && !x.MayHaveData(): // an unfinished restore
+		case now == nil && x.Incoming != nil && !x.MayHaveData(): // an unfinished restore
 		case now == nil && (report == nil || report.Node != x.Node ||
 			!slices.Contains(before.NodeOrders(x.Node).PurgeVolumes, x.FileID()) && !justEnded(before, report, x)):
 			return fmt.Errorf("volume %s is gone by %T: it was %+v", x.ID, cmd, x)
 		case now == nil:
-		case (now.Node != x.Node || now.File != x.File) && !hasArrived || now.SizeMiB < x.SizeMiB || now.Workspace != x.Workspace:
+		case (now.Node != x.Node || now.File != x.File) && !hasMoved || now.SizeMiB < x.SizeMiB || now.Workspace != x.Workspace:
 			return fmt.Errorf("volume %s was moved or cut: %+v, %+v", x.ID, x, now)
 		case x.Purging && !now.Purging:
 			return fmt.Errorf("volume %s is ordered to be deleted and isn't any more", x.ID)

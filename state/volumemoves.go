@@ -24,11 +24,11 @@ func (c *MoveVolume) apply(t *entryTx) error {
 		return err
 	}
 	t.result.Object = v.ID
-	switch a := v.Arrival; {
+	switch a := v.Incoming; {
 	case a == nil && c.Node == v.Node, a != nil && c.Node == a.Node:
 		return nil
 	case v.IsMoving() && a.Run == "" && c.Node == v.Node:
-		t.volumes.cancelArrival(v, "it was canceled by "+t.env.Principal)
+		t.volumes.cancelMove(v, "it was canceled by "+t.env.Principal)
 		return nil
 	}
 	target, why := planMove(t, v, c.Node)
@@ -36,8 +36,8 @@ func (c *MoveVolume) apply(t *entryTx) error {
 		return model.Errorf(model.CodeConflict, "the volume of instance %s can't move: %s", v.Name, why)
 	}
 	n := *v
-	n.Arrival = &model.Arrival{Node: target.ID, DataMiB: v.PromisedMiB()}
-	t.volumes.beginArrival(&n)
+	n.Incoming = &model.Move{Node: target.ID, DataMiB: v.PromisedMiB()}
+	t.volumes.beginMove(&n)
 	return nil
 }
 
@@ -56,8 +56,8 @@ func whySourceIsUnusable(in memdb.Reader, v *model.Volume) string {
 		return "it is being deleted"
 	case node == nil || v.IsLost():
 		return "it isn't on node " + nodeName(in, v.Node) + " any more"
-	case v.Arrival != nil:
-		return "it is on its way to node " + nodeName(in, v.Arrival.Node)
+	case v.Incoming != nil:
+		return "it is on its way to node " + nodeName(in, v.Incoming.Node)
 	case !v.OnDisk:
 		return "it has no files yet"
 	case !node.Reachable:

@@ -8,7 +8,7 @@ func (v View) addVolumeOrders(orders *model.NodeOrders, node string) {
 		// A purge deletes a volume. A trim frees space on the volume of an array's ended member, and keeps the results.
 		switch {
 		case x.IsMoving():
-			orders.SendVolumes = append(orders.SendVolumes, model.SendOrder{ID: x.Arrival.File, File: x.FileID(), IsMove: true})
+			orders.SendVolumes = append(orders.SendVolumes, model.SendOrder{ID: x.Incoming.File, File: x.FileID(), IsMove: true})
 		case x.Purging && runUsingVolume(v, x) == nil:
 			orders.PurgeVolumes = append(orders.PurgeVolumes, x.FileID())
 		case x.TrimIndex != 0 && runUsingVolume(v, x) == nil:
@@ -18,8 +18,8 @@ func (v View) addVolumeOrders(orders *model.NodeOrders, node string) {
 	for f := range obsoleteFiles.Scan(v, "id", node) {
 		orders.PurgeVolumes = append(orders.PurgeVolumes, f.File)
 	}
-	for x := range volumes.Scan(v, "arrival", node) {
-		orders.ReceiveVolumes = append(orders.ReceiveVolumes, model.ReceiveOrder{File: x.Arrival.File, Label: model.VolumeLabel{
+	for x := range volumes.Scan(v, "incoming", node) {
+		orders.ReceiveVolumes = append(orders.ReceiveVolumes, model.ReceiveOrder{File: x.Incoming.File, Label: model.VolumeLabel{
 			Workspace: x.Workspace, Instance: x.Instance, Name: x.Name, Owner: x.Owner, SizeMiB: x.SizeMiB, Incarnation: v.Cluster().Incarnation}})
 	}
 	for c := range v.OpenBackups() {

@@ -18,7 +18,7 @@ func (t volumeRules) applyReport(node string, r *model.VolumeReport, late bool) 
 		obsoleteFiles.Delete(t, &obsoleteFile{Node: node, File: r.ID})
 	}
 	v := volumeOfFile(t, r.ID)
-	if v == nil || v.Node != node || v.Arrival != nil && !v.IsMoving() {
+	if v == nil || v.Node != node || v.Incoming != nil && !v.IsMoving() {
 		return
 	}
 	n := *v

@@ -188,7 +188,7 @@ func (t volumeRules) purge(v *model.Volume, why string) {
 		fmt.Sprintf("the volume of instance %s on node %s is deleted: %s", n.Name, nodeName(t, n.Node), withKeptBackup(t, &n, why)))
 }
 
-// volumeDueAt returns when the leader's command Sweep has to warn of the deletion of a volume, or to delete it;
+// volumeDueAt returns when the leader's command Tick has to warn of the deletion of a volume, or to delete it;
 // zero: never.
 func volumeDueAt(v *model.Volume) time.Time {
 	switch {
@@ -202,8 +202,8 @@ func volumeDueAt(v *model.Volume) time.Time {
 	return v.PurgeAt
 }
 
-// sweep warns of the deletion of a volume, or orders the deletion.
-func (t volumeRules) sweep(v *model.Volume) {
+// tick warns of the deletion of a volume, or orders the deletion.
+func (t volumeRules) tick(v *model.Volume) {
 	if v.Purging {
 		t.dropBackups(v, "their time is over")
 		return

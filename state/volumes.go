@@ -26,28 +26,28 @@ var volumes = &memdb.Table[model.Volume]{Name: "volumes", IsCold: holdsFinalResu
 	// backed-up: by node, the volumes that get regular backups
 	{Name: "backed-up", Key: func(v *model.Volume) []byte { return memdb.KeyIf(getsBackups(v), v.Node, v.ID) }},
 	{Name: "job", Key: func(v *model.Volume) []byte {
-		return memdb.KeyIf(v.Job != "", v.Job, memberOrEmpty(v.Job, v.Instance), v.ID)
+		return memdb.KeyIf(v.Job != "", v.Job, taskOrEmpty(v.Job, v.Instance), v.ID)
 	}},
 	// lasting: the volumes that don't expire with a job
 	{Name: "lasting", Key: func(v *model.Volume) []byte { return memdb.KeyIf(v.Job == "", v.Workspace, v.ID) }},
 	{Name: "detached", Key: func(v *model.Volume) []byte { return memdb.KeyIf(v.Detached, v.Workspace, v.ID) }},
 	{Name: "retained", Key: func(v *model.Volume) []byte { return memdb.KeyIf(v.Detached && v.Policy == "retain", v.Node, v.ID) }},
 	{Name: "file", Key: func(v *model.Volume) []byte { return memdb.KeyIf(v.File != "", v.File) }},
-	// arrival: by the node that receives the volume
-	{Name: "arrival", Key: func(v *model.Volume) []byte {
-		if v.Arrival == nil {
+	// move: by the node that receives the volume
+	{Name: "incoming", Key: func(v *model.Volume) []byte {
+		if v.Incoming == nil {
 			return nil
 		}
-		return memdb.Key(v.Arrival.Node, v.ID)
+		return memdb.Key(v.Incoming.Node, v.ID)
 	}},
-	// due: by the time at which the command Sweep announces or orders the deletion
+	// due: by the time at which the command Tick announces or orders the deletion
 	{Name: "due", Key: func(v *model.Volume) []byte { return dueKey(volumeDueAt(v), v.ID) }},
 }}
 
 // reasonVolume is the reason of a run that waits for its volume.
 const reasonVolume = "waiting_for_volume"
 
-// aboutToResume is the message of a run that waits for the Sweep after which it starts from a backup.
+// aboutToResume is the message of a run that waits for the Tick after which it starts from a backup.
 const aboutToResume = "it resumes from its backup in a moment"
 
 // needsVolume reports whether a run uses a volume at all.
@@ -96,8 +96,8 @@ func orphanUsingVolume(in memdb.Reader, v *model.Volume) *model.Orphan {
 // runUsingVolume returns the run that may have a volume mounted: an active run, or an ended run
 // whose node hasn't released its devices. It returns nil if there is none.
 func runUsingVolume(in memdb.Reader, v *model.Volume) *model.Run {
-	if v.Arrival != nil {
-		return runs.Get(in, "id", v.Arrival.Run)
+	if v.Incoming != nil {
+		return runs.Get(in, "id", v.Incoming.Run)
 	}
 	return memdb.First(memdb.Filter(runs.Scan(in, "node", v.Node), func(run *model.Run) bool { return run.Volume == v.ID }))
 }
@@ -109,7 +109,7 @@ func VolumeBlocker(in memdb.Reader, run *model.Run) (reason, message string) {
 	}
 	v := instanceVolume(in, run)
 	// A job that leaves its node still waits for a volume that it can take along.
-	if v != nil && v.Arrival == nil && whyVolumeIsLeft(in, run) != "" && (whySourceIsUnusable(in, v) != "" || isHeldByStuckRun(in, v)) {
+	if v != nil && v.Incoming == nil && whyVolumeIsLeft(in, run) != "" && (whySourceIsUnusable(in, v) != "" || isHeldByStuckRun(in, v)) {
 		v = nil
 	}
 	return whyVolumeIsUnusable(in, v, run)
@@ -125,8 +125,8 @@ func whyVolumeIsUnusable(in memdb.Reader, v *model.Volume, run *model.Run) (reas
 		return model.ReasonVolumeLost, fmt.Sprintf("its volume was lost with node %s, which was removed from the cluster: %s", node, AdviseRestore(in, v))
 	case v.IsLost():
 		return model.ReasonVolumeLost, fmt.Sprintf("its volume isn't on node %s any more: attach the disk again, or %s", node, AdviseRestore(in, v))
-	case v.Arrival != nil:
-		return reasonVolume, "its volume is on its way to node " + nodeName(in, v.Arrival.Node)
+	case v.Incoming != nil:
+		return reasonVolume, "its volume is on its way to node " + nodeName(in, v.Incoming.Node)
 	case user != nil && IsOutOfReach(in, v):
 		return reasonVolume, fmt.Sprintf("its volume is on node %s, which is unreachable: wait for that node, or %s", node, AdviseRestore(in, v))
 	case user != nil:
@@ -150,18 +150,18 @@ func (t volumeRules) plan(node *model.Node, run *model.Run) (v *model.Volume, re
 		return nil, reasonVolume, aboutToResume
 	}
 	// An adopted run has a container, and so a volume, already.
-	mayArrive := run.Volume == "" && (node.Role == model.NodeWorker || MayGoToServers(t, inst))
+	mayBeIncoming := run.Volume == "" && (node.Role == model.NodeWorker || MayGoToServers(t, inst))
 	if old == nil {
-		return t.planNew(inst, node, run, mayArrive)
+		return t.planNew(inst, node, run, mayBeIncoming)
 	}
 	n := *old
 	n.SizeMiB = max(n.SizeMiB, run.Resources.StorageMiB)
 	switch {
-	case old.Arrival != nil: // the run waits for the outcome
-	case old.Node != node.ID && mayArrive && MayMove(t, old, t.at) && !isHeldByStuckRun(t, old):
-		n.Arrival = &model.Arrival{Node: node.ID, Run: run.ID, DataMiB: old.PromisedMiB()}
+	case old.Incoming != nil: // the run waits for the outcome
+	case old.Node != node.ID && mayBeIncoming && MayMove(t, old, t.at) && !isHeldByStuckRun(t, old):
+		n.Incoming = &model.Move{Node: node.ID, Run: run.ID, DataMiB: old.PromisedMiB()}
 	case (old.Node != node.ID || old.IsLost()) && (whyVolumeIsLeft(t, run) != "" || MayFollowGang(t, run)): // failover to a new volume
-		return t.planNew(inst, node, run, mayArrive)
+		return t.planNew(inst, node, run, mayBeIncoming)
 	case old.Node != node.ID && removedNodes.Get(t, "id", old.Node) == nil:
 		return nil, reasonVolume, fmt.Sprintf("its volume is on node %s: it waits for that node", nodeName(t, old.Node))
 	default:
@@ -173,10 +173,10 @@ func (t volumeRules) plan(node *model.Node, run *model.Run) (v *model.Volume, re
 	return &n, "", ""
 }
 
-// awaitsVolume reports whether a placed run waits for the arrival of its volume.
+// awaitsVolume reports whether a placed run waits for the move of its volume.
 func awaitsVolume(in memdb.Reader, run *model.Run) bool {
 	v := volumes.Get(in, "id", run.Volume)
-	return v != nil && v.Arrival != nil && v.Arrival.Run == run.ID
+	return v != nil && v.Incoming != nil && v.Incoming.Run == run.ID
 }
 
 // isHeldByStuckRun reports whether a volume belongs to an ended run whose GPUs its node can't release.
@@ -186,7 +186,7 @@ func isHeldByStuckRun(in memdb.Reader, v *model.Volume) bool {
 }
 
 // planNew returns a new volume for a run, which is empty or comes from the backup that the instance starts from.
-func (t volumeRules) planNew(inst *model.Instance, node *model.Node, run *model.Run, mayArrive bool) (v *model.Volume, reason, message string) {
+func (t volumeRules) planNew(inst *model.Instance, node *model.Node, run *model.Run, mayBeIncoming bool) (v *model.Volume, reason, message string) {
 	v = &model.Volume{ID: cmp.Or(run.Volume, run.ID), Workspace: run.Workspace, Instance: inst.ID, Name: inst.Name, Node: node.ID,
 		SizeMiB: run.Resources.StorageMiB, Owner: inst.Owner, Policy: storagePolicy(inst), CreatedAt: t.at, OnDisk: run.Volume != "", Array: inst.Array}
 	if inst.Kind == model.KindJob {
@@ -198,14 +198,14 @@ func (t volumeRules) planNew(inst *model.Instance, node *model.Node, run *model.
 	if reason, message = whyBackupIsUnusable(t, inst); reason != "" {
 		return nil, reason, message
 	}
-	if !mayArrive {
+	if !mayBeIncoming {
 		return nil, reasonVolume, "node " + node.Name + " " + WhyServersRefuse(t, inst)
 	}
 	if volumes.Get(t, "id", v.ID) != nil { // the run had created that volume in a state that is lost
 		v.ID = t.derivedID()
 	}
 	c := backups.Get(t, "id", inst.FromBackup)
-	v.SizeMiB, v.Arrival = max(v.SizeMiB, c.SizeMiB), &model.Arrival{Node: node.ID, Backup: c.ID, Run: run.ID, DataMiB: c.DataMiB}
+	v.SizeMiB, v.Incoming = max(v.SizeMiB, c.SizeMiB), &model.Move{Node: node.ID, Backup: c.ID, Run: run.ID, DataMiB: c.DataMiB}
 	return v, "", ""
 }
 
@@ -222,8 +222,8 @@ func (t volumeRules) attach(v *model.Volume, run *model.Run) {
 	}
 	run.Volume = v.ID
 	t.outdateResults(v.ID)
-	if old := volumes.Get(t, "id", v.ID); v.Arrival != nil {
-		t.beginArrival(v)
+	if old := volumes.Get(t, "id", v.ID); v.Incoming != nil {
+		t.beginMove(v)
 	} else if old == nil || *old != *v {
 		t.put(v)
 	}
@@ -233,7 +233,7 @@ func (t volumeRules) attach(v *model.Volume, run *model.Run) {
 		if v.OnDisk { // of an adopted container
 			n.FromBackup = ""
 		}
-		if code := jobUploadOf(inst); code != nil && !v.OnDisk && v.Arrival == nil {
+		if code := jobUploadOf(inst); code != nil && !v.OnDisk && v.Incoming == nil {
 			n.Spec.Upload, run.Spec.Upload = code, code
 		}
 		t.instances.put(&n)
@@ -295,7 +295,7 @@ func (t volumeRules) attachDetached(inst *model.Instance, id string) error {
 		return model.Errorf(model.CodeConflict, "volume %s belongs to instance %s: only a detached volume can be attached", v.ID, v.Name)
 	case v.Purging:
 		return model.Errorf(model.CodeConflict, "%s", withKeptBackup(t, v, "volume "+v.ID+" is being deleted"))
-	case v.Arrival != nil && !v.IsMoving():
+	case v.Incoming != nil && !v.IsMoving():
 		return model.Errorf(model.CodeConflict, "volume %s is being restored: try again when it is complete", v.ID)
 	case v.IsLost():
 		return model.Errorf(model.CodeConflict, "volume %s isn't on node %s any more: %s", v.ID, nodeName(t, v.Node), v.Message)
@@ -355,11 +355,11 @@ func (v View) NodeVolumes(node string) iter.Seq[*model.Volume] {
 }
 
 // VolumesOf returns the volumes whose present or last instance has an id, oldest first. For an array, it returns the volumes
-// of all members. It reads no volumes of other jobs.
+// of all tasks. It reads no volumes of other jobs.
 func (v View) VolumesOf(workspaceID, instance string) []*model.Volume {
-	job, _, isMember := model.SplitMemberRef(instance)
+	job, _, isTask := model.SplitTaskRef(instance)
 	ofJob := volumes.Scan(v, "job", instance)
-	if isMember {
+	if isTask {
 		ofJob = volumes.Scan(v, "job", job, instance)
 	}
 	all := slices.DeleteFunc(slices.AppendSeq(slices.Collect(ofJob), volumes.Scan(v, "lasting", workspaceID)), func(x *model.Volume) bool {

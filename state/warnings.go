@@ -105,10 +105,10 @@ func (t *entryTx) noteWarningChange(was, row any) {
 		if old, _ := was.(*gpu.Device); old != nil && (old.RepairOrder != now.RepairOrder || !old.DrainDeadline().Equal(now.DrainDeadline())) {
 			t.staleWarnings = append(t.staleWarnings, now.Node)
 		}
-	case *model.Run: // a member of a gang that has succeeded can't end the other members any more
+	case *model.Run: // a rank of a gang that has succeeded can't end the other ranks any more
 		if old, _ := was.(*model.Run); old != nil && len(old.Warnings) > 0 && now.Phase == model.PhaseSucceeded {
-			for i := range old.Members {
-				t.staleWarnings = append(t.staleWarnings, old.Members[i].Node)
+			for i := range old.Ranks {
+				t.staleWarnings = append(t.staleWarnings, old.Ranks[i].Node)
 			}
 		}
 	}
@@ -124,19 +124,19 @@ func (t runRules) updatePlaceWarnings() {
 	}
 }
 
-// warnOfPlaces updates the placeWarnings of a run, or of the runs of a gang. A gang ends with its first stopped member,
-// so all members get the earliest warning.
+// warnOfPlaces updates the placeWarnings of a run, or of the runs of a gang. A gang ends with its first stopped rank,
+// so all ranks get the earliest warning.
 func (t runRules) warnOfPlaces(gang []*model.Run) {
 	for _, kind := range placeWarnings {
 		var first model.Warning
-		for _, member := range gang {
-			if w := kind.find(t, member); isLaterEnd(first.EndsAt, w.EndsAt) {
+		for _, rank := range gang {
+			if w := kind.find(t, rank); isLaterEnd(first.EndsAt, w.EndsAt) {
 				first = w
 			}
 		}
 		first.Reason = kind.reason
-		for _, member := range gang {
-			run := runs.Get(t, "id", member.ID)
+		for _, rank := range gang {
+			run := runs.Get(t, "id", rank.ID)
 			switch old := run.Warnings.Of(kind.reason); {
 			case first.EndsAt.IsZero() && old != nil:
 				t.withdrawWarning(run, kind.reason, kind.withdrawn)

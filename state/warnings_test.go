@@ -17,7 +17,7 @@ func TestNewLeaderRepeatsIdleWarning(t *testing.T) {
 	w.want("report n1 idle=r1", "run.ends_soon")
 	for _, want := range []model.RunDesired{model.RunDesiredRunning, model.RunDesiredStopped} {
 		w.index, w.clock = w.index+1, w.clock.Add(11*time.Minute)
-		must(w.store.ApplyInTerm(w.index, 2, must(Encode(&Sweep{}, Caller{Role: model.RoleSystem}, w.clock))))
+		must(w.store.ApplyInTerm(w.index, 2, must(Encode(&Tick{}, Caller{Role: model.RoleSystem}, w.clock))))
 		if got := w.store.View().Run("r1").Desired; got != want {
 			t.Errorf("at %s the node should %s the run, not %s", w.clock, want, got)
 		}

@@ -36,7 +36,7 @@ func TestHandler(t *testing.T) {
 }
 
 // A berthd that was built without the page says how to build both.
-func TestMissingPage(t *testing.T) {
+func TestMissingUI(t *testing.T) {
 	w := httptest.NewRecorder()
 	handler(fstest.MapFS{}).ServeHTTP(w, httptest.NewRequest(http.MethodGet, "/ui/", nil))
 	if want := "This berthd was built without the web page: make build builds both.\n"; w.Code != 404 || w.Body.String() != want {

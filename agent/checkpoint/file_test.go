@@ -12,12 +12,12 @@ import (
 	"berth/model"
 )
 
-func TestSharesOfADevice(t *testing.T) {
+func TestFractionsOfADevice(t *testing.T) {
 	f, err := Open(filepath.Join(t.TempDir(), "agent.json"))
 	if err != nil {
 		t.Fatal(err)
 	}
-	share := func(run string, index uint64, milli int) *model.Assignment {
+	fraction := func(run string, index uint64, milli int) *model.Assignment {
 		return &model.Assignment{Run: run, Epoch: gpu.Epoch{Incarnation: 1, Index: index}, Devices: []model.DeviceAllocation{{UUID: "GPU-1", Milli: milli}}}
 	}
 	var busy *DeviceBusyError
@@ -26,12 +26,12 @@ func TestSharesOfADevice(t *testing.T) {
 		a       *model.Assignment
 		refused any
 	}{
-		{share("a", 30, 300), nil},
-		{share("b", 20, 700), nil}, // older, but both runs have only a share
-		{share("b", 20, 700), nil}, // repeated
-		{share("c", 40, 1), &busy},
-		{share("whole-old", 25, 1000), &stale},
-		{share("whole", 40, 1000), &busy},
+		{fraction("a", 30, 300), nil},
+		{fraction("b", 20, 700), nil}, // older, but both runs have only a share
+		{fraction("b", 20, 700), nil}, // repeated
+		{fraction("c", 40, 1), &busy},
+		{fraction("whole-old", 25, 1000), &stale},
+		{fraction("whole", 40, 1000), &busy},
 	} {
 		err := f.ReserveDevices(step.a)
 		if step.refused == nil && err != nil || step.refused != nil && !errors.As(err, step.refused) {
@@ -40,11 +40,11 @@ func TestSharesOfADevice(t *testing.T) {
 	}
 	f.ReleaseDevices("a")
 	f.ReleaseDevices("b")
-	if err := f.ReserveDevices(share("whole", 40, 1000)); err != nil {
+	if err := f.ReserveDevices(fraction("whole", 40, 1000)); err != nil {
 		t.Error(err)
 	}
 	f.ReleaseDevices("whole")
-	if err := f.ReserveDevices(share("late share", 39, 100)); !errors.As(err, &stale) {
+	if err := f.ReserveDevices(fraction("late share", 39, 100)); !errors.As(err, &stale) {
 		t.Errorf("a share from before a whole run: %v", err)
 	}
 }

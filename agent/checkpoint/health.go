@@ -16,7 +16,7 @@ import (
 type DeviceHealth struct {
 	Driver  gpu.Fault  `json:"driver,omitzero"` // of the latest inventory
 	Event   gpu.Fault  `json:"event,omitzero"`
-	Reading gpu.Fault  `json:"reading,omitzero"`
+	Sample  gpu.Fault  `json:"sample,omitzero"`
 	Foreign gpu.Fault  `json:"other,omitzero"` // a process outside of berth uses the device, or an earlier program has left memory in use
 	Memory  IdleMemory `json:"memory,omitzero"`
 	// Tolerated has the names of the processes of the host that use the device and keep no run away. HasDesktop reports
@@ -35,9 +35,9 @@ type DeviceHealth struct {
 	// Undecided holds the original severity of Event while the agent waits for the driver's recommended recovery
 	// action. If the driver reports no recommendation, Decide gives this severity back to Event.
 	Undecided gpu.Severity `json:"undecided,omitempty"`
-	// Verification is the fault that berth's test of the device has found.
-	Verification gpu.Fault   `json:"verification,omitzero"`
-	Test         TestHistory `json:"test,omitzero"`
+	// HealthCheck is the fault that berth's test of the device has found.
+	HealthCheck gpu.Fault   `json:"health_check,omitzero"`
+	Test        TestHistory `json:"test,omitzero"`
 	// AwaitedTest keeps runs off the device until the end of a test.
 	AwaitedTest gpu.Fault `json:"awaited_test,omitzero"`
 	// Links is the fault of NVLinks that are down.
@@ -52,7 +52,7 @@ type DeviceHealth struct {
 	Notices map[string][]gpu.Notice `json:"notices,omitempty"`
 }
 
-// SetNotices replaces the notices of one source, such as "reading".
+// SetNotices replaces the notices of one source, such as "sample".
 func (h *DeviceHealth) SetNotices(source string, notices ...gpu.Notice) {
 	all := map[string][]gpu.Notice{}
 	maps.Copy(all, h.Notices)
@@ -66,7 +66,7 @@ func (h *DeviceHealth) SetNotices(source string, notices ...gpu.Notice) {
 	}
 }
 
-// Clear executes an operator's `berth admin device clear`: Clear removes the faults Event and Verification, and accepts the
+// Clear executes an operator's `berth admin device clear`: Clear removes the faults Event and HealthCheck, and accepts the
 // memory in use and the differences from the expected state as normal.
 // order is the log position of the command. If the order was already carried out, Clear does
 // nothing and returns false.
@@ -77,7 +77,7 @@ func (h *DeviceHealth) Clear(order gpu.Epoch) (isNew bool) {
 	// An operator who clears one problem doesn't mean to declare the others normal. So each command goes one stage
 	// further: the first ends faults and notices of events, the next ones accept blocked copies (see package devices), a low
 	// speed, and at last NVLinks that are down and low settings.
-	isAccepting := cmp.Or(h.Driver, h.FinalEvent, h.Event, h.Reading, h.Foreign, h.Verification) == gpu.Fault{} && len(h.Notices[eventSource]) == 0
+	isAccepting := cmp.Or(h.Driver, h.FinalEvent, h.Event, h.Sample, h.Foreign, h.HealthCheck) == gpu.Fault{} && len(h.Notices[eventSource]) == 0
 	isAccepting = isAccepting && len(h.Notices[PeerNotices]) == 0
 	if isAccepting && h.HasTestNotice(gpu.ReasonSlow) {
 		h.Test.Best, h.Test.IsSpeedAccepted = Speeds{}, true
@@ -106,14 +106,14 @@ func (h *DeviceHealth) SetDriver(fault gpu.Fault, driverLoadID string) {
 
 // WorstFault returns the fault with the most effect on runs; the zero value: the device is healthy.
 func (h DeviceHealth) WorstFault() (worst gpu.Fault) {
-	for _, f := range []gpu.Fault{h.Driver, h.FinalEvent, h.Event, h.Reading, h.Foreign, h.Links, h.Verification, h.AwaitedTest} {
+	for _, f := range []gpu.Fault{h.Driver, h.FinalEvent, h.Event, h.Sample, h.Foreign, h.Links, h.HealthCheck, h.AwaitedTest} {
 		if worst == (gpu.Fault{}) || f != (gpu.Fault{}) && f.Outranks(worst) {
 			worst = f
 		}
 	}
 	// At equal severity a permanent defect wins: the other fault might ask for a reset, which can't repair the GPU.
-	if h.Reading.IsDefect() && h.Reading.Severity == worst.Severity && !worst.IsAbsence() {
-		return h.Reading
+	if h.Sample.IsDefect() && h.Sample.Severity == worst.Severity && !worst.IsAbsence() {
+		return h.Sample
 	}
 	return worst
 }

@@ -74,10 +74,10 @@ func TestNoticesOfSeveralSources(t *testing.T) {
 		isReported bool
 	}{
 		{"test", []gpu.Notice{slow}, []gpu.Notice{slow}, true},
-		{"reading", []gpu.Notice{narrow}, []gpu.Notice{narrow, slow}, true},
-		{"reading", []gpu.Notice{narrow}, nil, false},
+		{"sample", []gpu.Notice{narrow}, []gpu.Notice{narrow, slow}, true},
+		{"sample", []gpu.Notice{narrow}, nil, false},
 		{"test", nil, []gpu.Notice{narrow}, true},
-		{"reading", nil, nil, true},
+		{"sample", nil, nil, true},
 	} {
 		report, err := f.UpdateHealth("GPU-1", func(h *DeviceHealth) { h.SetNotices(step.source, step.set...) })
 		if err != nil || (report != nil) != step.isReported || report != nil && (report.Health != gpu.Healthy || !slices.Equal(report.Notices, step.want)) {

@@ -13,7 +13,7 @@ const PeerNotices = "peers"
 // Peer is what the latest test of two GPUs has shown about copies between them.
 type Peer struct {
 	Works    bool `json:"works,omitempty"`
-	IsStaged bool `json:"staged,omitempty"` // see gpu.Verification.StagedPeers
+	IsStaged bool `json:"staged,omitempty"` // see gpu.HealthCheck.StagedPeers
 	// IsBlocked reports that the copies fail because of the host, or that an operator has accepted the failure.
 	IsBlocked bool `json:"blocked,omitempty"`
 }
@@ -30,7 +30,7 @@ func (t *TestHistory) SetPeer(uuid string, peer Peer) {
 func (h *DeviceHealth) BlockPeer(uuid string) {
 	h.Test.SetPeer(uuid, Peer{IsBlocked: true})
 	h.Test.FailedPeers = slices.DeleteFunc(slices.Clone(h.Test.FailedPeers), func(peer string) bool { return peer == uuid })
-	if len(h.Test.FailedPeers) == 0 && h.Verification.Reason == gpu.ReasonPeerCopiesFail {
-		h.Verification = gpu.Fault{}
+	if len(h.Test.FailedPeers) == 0 && h.HealthCheck.Reason == gpu.ReasonPeerCopiesFail {
+		h.HealthCheck = gpu.Fault{}
 	}
 }

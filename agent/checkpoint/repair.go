@@ -33,6 +33,6 @@ func (f *File) SetStoppedServices(services []string) error {
 
 // FaultWithoutTest returns the worst fault that a successful test of the device wouldn't end.
 func (h DeviceHealth) FaultWithoutTest() gpu.Fault {
-	h.Verification, h.AwaitedTest = gpu.Fault{}, gpu.Fault{}
+	h.HealthCheck, h.AwaitedTest = gpu.Fault{}, gpu.Fault{}
 	return h.WorstFault()
 }

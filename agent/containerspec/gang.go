@@ -12,7 +12,7 @@ import (
 	"berth/runtime"
 )
 
-// Files in NoticeDir that list the members of a gang.
+// Files in NoticeDir that list the ranks of a gang.
 const (
 	hostFileName      = "hostfile"       // for Open MPI, DeepSpeed and Horovod
 	hydraHostFileName = "hostfile.hydra" // for MPICH and Intel MPI
@@ -22,7 +22,7 @@ const (
 // gang has its own network.
 const masterPort = "29500"
 
-// slotsOf returns the number of processes for each member of a gang. It is at least 1, because mpirun refuses a host
+// slotsOf returns the number of processes for each rank of a gang. It is at least 1, because mpirun refuses a host
 // without slots.
 func slotsOf(a *model.Assignment) int { return max(1, len(a.Devices)) }
 
@@ -33,24 +33,24 @@ func GangFiles(a *model.Assignment) map[string]string {
 		return nil
 	}
 	files := map[string]string{}
-	for _, m := range a.Gang.Members {
+	for _, m := range a.Gang.Ranks {
 		files[hostFileName] += fmt.Sprintf("%s slots=%d\n", m.Name, slotsOf(a))
 		files[hydraHostFileName] += fmt.Sprintf("%s:%d\n", m.Name, slotsOf(a))
 	}
 	return files
 }
 
-// frameworkEnv returns the variables with which training frameworks find the other members of a gang. Variables of the
+// frameworkEnv returns the variables with which training frameworks find the other ranks of a gang. Variables of the
 // user override these variables.
 //
 // NCCL_HOSTID must not be among the variables: DeepSpeed, Horovod and MPICH would copy its value from the member that
 // starts the processes to all members. NCCL tells members on one host apart by their host names.
 func frameworkEnv(a *model.Assignment) map[string]string {
-	rank, master := strconv.Itoa(a.Gang.Rank), a.Gang.Members[0].Name
+	rank, master := strconv.Itoa(a.Gang.Rank), a.Gang.Ranks[0].Name
 	hostFile, hydraHostFile := path.Join(NoticeDir, hostFileName), path.Join(NoticeDir, hydraHostFileName)
 	env := map[string]string{
 		// The defaults of the flags of torchrun. accelerate launch uses the parser of torchrun.
-		"PET_NNODES":         strconv.Itoa(len(a.Gang.Members)),
+		"PET_NNODES":         strconv.Itoa(len(a.Gang.Ranks)),
 		"PET_NODE_RANK":      rank,
 		"PET_NPROC_PER_NODE": strconv.Itoa(slotsOf(a)),
 		"PET_MASTER_ADDR":    master,
@@ -82,10 +82,10 @@ func frameworkEnv(a *model.Assignment) map[string]string {
 	return env
 }
 
-// gangEnv returns the variables of berth for a member of a gang.
+// gangEnv returns the variables of berth for a rank of a gang.
 func gangEnv(a *model.Assignment) map[string]string {
 	var names []string
-	for _, m := range a.Gang.Members {
+	for _, m := range a.Gang.Ranks {
 		names = append(names, m.Name)
 	}
 	return map[string]string{
@@ -105,12 +105,12 @@ func setGangCommand(spec *runtime.Spec, a *model.Assignment) {
 	case a.Gang.Rank == 0:
 		spec.Prelude = append(spec.Prelude, "--launcher")
 	default:
-		note := "serving SSH until the command in " + a.Gang.Members[0].Name + " exits"
+		note := "serving SSH until the command in " + a.Gang.Ranks[0].Name + " exits"
 		spec.Entrypoint, spec.Args, spec.Init = []string{runtime.HelperPath}, []string{"pause", note}, new(true)
 	}
 }
 
-// sshPortOf returns the port for SSH between the members of a gang: 22, or the next number that isn't a port of the run.
+// sshPortOf returns the port for SSH between the ranks of a gang: 22, or the next number that isn't a port of the run.
 // So an SSH server of the image can keep its port, and no published port leads to the server for the members.
 func sshPortOf(a *model.Assignment) string {
 	for port := 22; ; port++ {

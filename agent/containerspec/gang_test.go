@@ -10,10 +10,10 @@ import (
 	"berth/model/process"
 )
 
-// member returns the assignment of a member of a gang of three.
-func member(rank, gpus int) *model.Assignment {
+// gangRank returns the assignment of a rank of a gang of three.
+func gangRank(rank, gpus int) *model.Assignment {
 	return &model.Assignment{Devices: make([]model.DeviceAllocation, gpus), Gang: &model.AssignedGang{
-		Rank: rank, Members: []model.AssignedMember{{Name: "train-0"}, {Name: "train-1"}, {Name: "train-2"}},
+		Rank: rank, Ranks: []model.AssignedRank{{Name: "train-0"}, {Name: "train-1"}, {Name: "train-2"}},
 	}}
 }
 
@@ -33,20 +33,20 @@ func wantEnv(t *testing.T, a *model.Assignment, want map[string]string) {
 }
 
 func TestGangVariables(t *testing.T) {
-	wantEnv(t, member(2, 8), map[string]string{
+	wantEnv(t, gangRank(2, 8), map[string]string{
 		"PET_NNODES": "3", "PET_NODE_RANK": "2", "PET_NPROC_PER_NODE": "8", "PET_MASTER_ADDR": "train-0", "PET_MASTER_PORT": "29500",
 		"MASTER_ADDR": "train-0", "MASTER_PORT": "29500", "NODE_RANK": "2", "LOCAL_RANK": "", "NCCL_HOSTID": "",
 		"BERTH_HOSTS": "train-0 train-1 train-2", "OMPI_MCA_orte_default_hostfile": "/run/berth/hostfile", "HYDRA_HOST_FILE": "/run/berth/hostfile.hydra",
 	})
 	for gpus := range 2 {
-		wantEnv(t, member(1, gpus), map[string]string{"PET_NPROC_PER_NODE": "1", "LOCAL_RANK": "0"})
+		wantEnv(t, gangRank(1, gpus), map[string]string{"PET_NPROC_PER_NODE": "1", "LOCAL_RANK": "0"})
 	}
 	wantEnv(t, &model.Assignment{Name: "sweep_1"}, map[string]string{"PET_NNODES": "", "MASTER_ADDR": "", "LOCAL_RANK": "", "BERTH_HOSTS": ""})
 }
 
-func TestRanksShareTheCoresOfTheirMember(t *testing.T) {
+func TestProcessesShareTheCoresOfTheirRank(t *testing.T) {
 	for milli, yields := range map[int64]string{1000: "1", 2000: "", 64000: ""} {
-		a := member(0, 2)
+		a := gangRank(0, 2)
 		a.Resources.CPUMilli = milli
 		wantEnv(t, a, map[string]string{
 			"OMPI_MCA_hwloc_base_binding_policy": "none", "PRTE_MCA_hwloc_default_binding_policy": "none", "OMPI_MCA_mpi_yield_when_idle": yields,
@@ -55,7 +55,7 @@ func TestRanksShareTheCoresOfTheirMember(t *testing.T) {
 }
 
 func TestUserOverridesGangVariables(t *testing.T) {
-	a, secret := member(1, 0), model.SecretRef{Name: "ADDRESS", Env: "MASTER_ADDR"}
+	a, secret := gangRank(1, 0), model.SecretRef{Name: "ADDRESS", Env: "MASTER_ADDR"}
 	a.Spec.Env = []process.EnvVar{{Name: "PET_NPROC_PER_NODE", Value: "4"}, {Name: "BERTH_HOSTS", Value: "other"}}
 	a.Spec.Secrets, a.Secrets = []model.SecretRef{secret}, map[string]model.Secret{secret.Key(): model.NewSecret("train-2")}
 	wantEnv(t, a, map[string]string{"PET_NPROC_PER_NODE": "4", "MASTER_ADDR": "train-2", "BERTH_HOSTS": "train-0 train-1 train-2"})
@@ -66,7 +66,7 @@ func TestGangFiles(t *testing.T) {
 		0: {"hostfile": "train-0 slots=1\ntrain-1 slots=1\ntrain-2 slots=1\n", "hostfile.hydra": "train-0:1\ntrain-1:1\ntrain-2:1\n"},
 		8: {"hostfile": "train-0 slots=8\ntrain-1 slots=8\ntrain-2 slots=8\n", "hostfile.hydra": "train-0:8\ntrain-1:8\ntrain-2:8\n"},
 	} {
-		if got := GangFiles(member(1, gpus)); !maps.Equal(got, want) {
+		if got := GangFiles(gangRank(1, gpus)); !maps.Equal(got, want) {
 			t.Errorf("with %d GPUs, the files are %q", gpus, got)
 		}
 	}
@@ -87,7 +87,7 @@ func TestGangCommands(t *testing.T) {
 		{rank: 0, hasLauncher: true, want: "gang --port 22 --launcher entry train"},
 		{rank: 1, hasLauncher: true, want: "gang --port 22 /.berth/helper pause this job serves SSH until the command in train-0 has ended"},
 	} {
-		a := member(c.rank, 1)
+		a := gangRank(c.rank, 1)
 		a.Gang.HasLauncher, a.Spec.Ports, a.Spec.Entrypoint, a.Spec.Command = c.hasLauncher, c.ports, []string{"entry"}, []string{"train"}
 		spec := New("c", "image", "", a, &Resources{})
 		if got := strings.Join(slices.Concat(spec.Prelude, spec.Entrypoint, spec.Args), " "); got != c.want {
@@ -97,7 +97,7 @@ func TestGangCommands(t *testing.T) {
 			wantEnv(t, a, map[string]string{"LOCAL_RANK": ""})
 		}
 	}
-	withModels := New("c", "image", "", member(1, 1), &Resources{HubCaches: []string{"/hub"}})
+	withModels := New("c", "image", "", gangRank(1, 1), &Resources{HubCaches: []string{"/hub"}})
 	if got := strings.Join(withModels.Prelude, " "); got != "models /hub -- /.berth/helper gang --port 22" {
 		t.Errorf("a member with shared models has the prelude %q", got)
 	}

@@ -55,7 +55,7 @@ func (t *tester) testNext(ctx context.Context) bool {
 	// Check for faults, and choose again: after a boot, the switches between the GPUs (the fabric) may not be ready yet,
 	// and the test would blame the GPUs for that.
 	if len(devices) > 0 {
-		t.m.checkFreshReadings(ctx, inventory, func(device string) bool { return slices.Contains(devices, device) })
+		t.m.checkFreshSamples(ctx, inventory, func(device string) bool { return slices.Contains(devices, device) })
 		devices = t.chooseDevices()
 	}
 	results, err := t.testDevices(ctx, devices, 0)
@@ -91,7 +91,7 @@ func (t *tester) chooseDevices() (requested []string) {
 // devices of the next test: the device alone, so that no other GPU affects the result, or together with a GPU to which
 // its copies have failed. The caller holds t.mu.
 func (t *tester) planRetest(device string, h *checkpoint.DeviceHealth) []string {
-	if h.Verification == (gpu.Fault{}) && len(h.Notices[checkpoint.TestNotices]) == 0 {
+	if h.HealthCheck == (gpu.Fault{}) && len(h.Notices[checkpoint.TestNotices]) == 0 {
 		return nil
 	}
 	delay, now := t.retests[device], t.m.host.Boottime()
@@ -125,14 +125,14 @@ func (t *tester) giveUp(devices []string, err error) {
 
 // setUntested adds the notice that the test has no result, unless the device has a finding of an earlier test.
 func setUntested(h *checkpoint.DeviceHealth, cause string) {
-	if h.Verification == (gpu.Fault{}) && !h.HasTestNotice(gpu.ReasonSlow) {
+	if h.HealthCheck == (gpu.Fault{}) && !h.HasTestNotice(gpu.ReasonSlow) {
 		h.SetNotices(checkpoint.TestNotices, gpu.Notice{Reason: gpu.ReasonUntested,
 			Text: message.New("GPU is schedulable, but its health check couldn't run: %s", cause)})
 	}
 }
 
-// whileVerifying is the fault of a device that runs can't use before the end of its test.
-var whileVerifying = gpu.Fault{Reason: gpu.ReasonVerifying,
+// whileChecking is the fault of a device that runs can't use before the end of its test.
+var whileChecking = gpu.Fault{Reason: gpu.ReasonChecking,
 	Text: message.New("GPU health check in progress").
 		Advise("Runs can start once it finishes, usually within seconds unless it's a load test")}
 
@@ -147,7 +147,9 @@ func (b *backoff) begin(now time.Duration) {
 	b.count++
 }
 
-func (t *tester) isAutomatic() bool { return t.m.cfg.TestsAutomatically && t.m.cfg.Verifier != nil }
+func (t *tester) isAutomatic() bool {
+	return t.m.cfg.TestsAutomatically && t.m.cfg.HealthChecker != nil
+}
 
 // setDriver stores an id that changes when the host boots or the driver is loaded again, and suspends tests until the
 // call of resume.
@@ -185,7 +187,7 @@ func (t *tester) withTests(device string, change func(*checkpoint.DeviceHealth))
 		}
 		h.AwaitedTest = gpu.Fault{}
 		if state := facts.state(h); (state == testDue || state == testRunning) && h.WorstFault() == (gpu.Fault{}) {
-			h.AwaitedTest = whileVerifying
+			h.AwaitedTest = whileChecking
 		}
 	}
 }

@@ -54,7 +54,7 @@ func (m *Manager) MustAvoidDirectCopies(devices []string) bool {
 }
 
 // excuseBlockedCopies finds the pairs that the host blocks, and removes their failures from the results of a test.
-func (m *Manager) excuseBlockedCopies(results map[string]gpu.Verification) {
+func (m *Manager) excuseBlockedCopies(results map[string]gpu.HealthCheck) {
 	m.storePairs(results)
 	if failed := m.findFailedPairs(results); m.isHostAtFault(failed) {
 		for _, p := range failed {
@@ -74,12 +74,12 @@ func (m *Manager) excuseBlockedCopies(results map[string]gpu.Verification) {
 	}
 }
 
-func (p gpuPair) hasFailedIn(results map[string]gpu.Verification) bool {
+func (p gpuPair) hasFailedIn(results map[string]gpu.HealthCheck) bool {
 	return slices.Contains(results[p.a].FailedPeers, p.b) || slices.Contains(results[p.b].FailedPeers, p.a)
 }
 
 // storePairs stores the result of each tested pair with both of its GPUs.
-func (m *Manager) storePairs(results map[string]gpu.Verification) {
+func (m *Manager) storePairs(results map[string]gpu.HealthCheck) {
 	for uuid, r := range results {
 		m.updateHealth(uuid, func(h *checkpoint.DeviceHealth) {
 			for peer := range results {
@@ -94,7 +94,7 @@ func (m *Manager) storePairs(results map[string]gpu.Verification) {
 
 // findFailedPairs returns the pairs that have failed in a test and aren't blocked. If there are any, the pairs that still
 // fail since earlier tests are added, because a part of a broken card's pairs may look like a fault of the host.
-func (m *Manager) findFailedPairs(results map[string]gpu.Verification) []gpuPair {
+func (m *Manager) findFailedPairs(results map[string]gpu.HealthCheck) []gpuPair {
 	var failed, earlier []gpuPair
 	for _, p := range pairsOf(m.wholeGPUs()) {
 		switch history := m.historyOf(p); {
@@ -167,7 +167,7 @@ func (m *Manager) setBlockedNotice(device string) {
 // before the command. If the test has found one card of a pair at fault, the pair can't be accepted.
 func (m *Manager) acceptFailedCopies(device string, before checkpoint.DeviceHealth) {
 	switch before.WorstFault().Reason {
-	case "", gpu.ReasonVerifying:
+	case "", gpu.ReasonChecking:
 		m.setBlockedNotice("")
 	case gpu.ReasonPeerCopiesFail:
 		for _, p := range pairsOf(append([]string{device}, before.Test.FailedPeers...)) {

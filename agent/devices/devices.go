@@ -10,8 +10,8 @@ import (
 	"time"
 
 	"berth/agent/checkpoint"
-	"berth/agent/readings"
 	"berth/agent/reports"
+	"berth/agent/samples"
 	"berth/agent/systemd"
 	"berth/gpu"
 	"berth/internal/retry"
@@ -20,8 +20,8 @@ import (
 
 // Config has the driver of the GPUs, and the settings of the host. GPU is required.
 type Config struct {
-	GPU      gpu.Driver
-	Verifier Verifier // tests GPUs; nil: GPUs can't be tested
+	GPU           gpu.Driver
+	HealthChecker HealthChecker // tests GPUs; nil: GPUs can't be tested
 	// TestsAutomatically requires a test of a device before its next run: after a boot or a load of the driver, after a
 	// fault, and after a run has failed there soon after its start.
 	TestsAutomatically bool
@@ -46,7 +46,7 @@ type Host struct {
 	Runs       Runs
 	Checkpoint *checkpoint.File
 	Reports    *reports.Queue
-	Readings   *readings.Store
+	Samples    *samples.Store
 	CheckNow   func() // makes the agent call Update without a delay
 }
 
@@ -63,8 +63,8 @@ type Runs interface {
 	OwnsCgroup(cgroup string) bool
 	// PlacedOn returns a run that the cluster has placed on a device, or "".
 	PlacedOn(device string) string
-	// WithGPUShare returns the runs that have a share of a GPU, also ended runs whose GPU isn't released yet.
-	WithGPUShare() []*model.Assignment
+	// WithGPUFraction returns the runs that have a share of a GPU, also ended runs whose GPU isn't released yet.
+	WithGPUFraction() []*model.Assignment
 	// TakeProgramError returns the assignment of a run if a GPU error that a program has caused should be reported for
 	// the run now. The result is nil if such an error was reported recently, or if the run is being stopped: the driver
 	// reports the end of a stopped program as an error too.

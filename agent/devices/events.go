@@ -104,7 +104,7 @@ func (m *Manager) storeEventFault(event gpu.Event) {
 		m.updateHealth(device, func(h *checkpoint.DeviceHealth) {
 			if event.IsFinal { // the cause is outside of the device, so no recovery action ends the fault
 				h.SetFinalEvent(fault, load)
-			} else { // an old event arrives before the first reading, which may have a recovery action
+			} else { // an old event arrives before the first sample, which may have a recovery action
 				h.SetEvent(fault, load, now.Milliseconds(), hasAction || event.IsOld)
 			}
 		})

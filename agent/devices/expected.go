@@ -32,7 +32,7 @@ func (s *expectedState) trendOf(device string, p *property) *trend {
 	return s.trends[key]
 }
 
-// setting is a property that comes from readings. A value below the normal value causes only a notice: a message for the
+// setting is a property that comes from samples. A value below the normal value causes only a notice: a message for the
 // operator, which keeps no run off the GPU.
 type setting struct {
 	property
@@ -44,7 +44,7 @@ type setting struct {
 	// isIndividual says that healthy GPUs of one model differ even in a server, so that a GPU is compared only with its past.
 	isIndividual bool
 	// isIntended reports whether the present value is normal, however low; nil: only an operator can say that.
-	isIntended func(*gpu.Info, gpu.Reading) bool
+	isIntended func(*gpu.Info, gpu.Sample) bool
 }
 
 var settings = []setting{{
@@ -69,7 +69,7 @@ var settings = []setting{{
 
 // isPowerLimitIntended reports whether an operator has set the power limit, or a laptop moves power between its processor and
 // its GPU.
-func isPowerLimitIntended(d *gpu.Info, r gpu.Reading) bool {
+func isPowerLimitIntended(d *gpu.Info, r gpu.Sample) bool {
 	requested, isKnown := r.Values[gpu.RequestedPowerLimit]
 	return d.IsWorkstationCard() || isKnown && r.Values[gpu.PowerLimit] >= requested
 }
@@ -86,14 +86,14 @@ func (s *setting) notice(device string, e checkpoint.Expectation) gpu.Notice {
 const acceptAdvice = "If this is expected: `berth admin device clear %s`"
 
 // checkSettings learns the settings of the GPUs, and stores notices about differences and about errors on links.
-// readings is by UUID.
-func (m *Manager) checkSettings(inventory *gpu.Inventory, readings map[string]gpu.Reading) {
+// samples is by UUID.
+func (m *Manager) checkSettings(inventory *gpu.Inventory, samples map[string]gpu.Sample) {
 	m.expected.mu.Lock()
 	defer m.expected.mu.Unlock()
 	now := m.host.Boottime()
 	for i := range inventory.Devices {
 		d := &inventory.Devices[i]
-		r, isRead := readings[d.UUID]
+		r, isRead := samples[d.UUID]
 		if !isRead || d.Parent != "" {
 			continue
 		}
@@ -102,7 +102,7 @@ func (m *Manager) checkSettings(inventory *gpu.Inventory, readings map[string]gp
 			var notices []gpu.Notice
 			for j := range settings {
 				s := &settings[j]
-				needsSample = m.judgeSetting(h, s, d, inventory, readings) || needsSample
+				needsSample = m.judgeSetting(h, s, d, inventory, samples) || needsSample
 				if e := h.Expected[s.name]; e.IsLow {
 					notices = append(notices, s.notice(d.UUID, e))
 				}
@@ -118,13 +118,13 @@ func (m *Manager) checkSettings(inventory *gpu.Inventory, readings map[string]gp
 // judgeSetting updates the expectation for one setting of a GPU. The first expectation needs two equal values in a row;
 // needsSample asks for the second value.
 func (m *Manager) judgeSetting(
-	h *checkpoint.DeviceHealth, s *setting, d *gpu.Info, inventory *gpu.Inventory, readings map[string]gpu.Reading,
+	h *checkpoint.DeviceHealth, s *setting, d *gpu.Info, inventory *gpu.Inventory, samples map[string]gpu.Sample,
 ) (needsSample bool) {
-	value, isRead := readings[d.UUID].Values[s.quantity]
+	value, isRead := samples[d.UUID].Values[s.quantity]
 	if !isRead {
 		return false
 	}
-	if s.isIntended != nil && s.isIntended(d, readings[d.UUID]) {
+	if s.isIntended != nil && s.isIntended(d, samples[d.UUID]) {
 		if value < h.Expected[s.name].Normal {
 			h.Test.Best = checkpoint.Speeds{} // the GPU is slower on purpose
 		}
@@ -141,7 +141,7 @@ func (m *Manager) judgeSetting(
 		}
 		// The median ignores a single GPU with a wrong or a raised value.
 		values := valuesOfModel(inventory, d.Model, func(uuid string) (float64, bool) {
-			v, ok := readings[uuid].Values[s.quantity]
+			v, ok := samples[uuid].Values[s.quantity]
 			return v, ok && (uuid == d.UUID || !s.isIndividual && !d.IsWorkstationCard())
 		})
 		e = checkpoint.Expectation{Normal: values[len(values)/2], IsInferred: true}

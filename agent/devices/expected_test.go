@@ -30,13 +30,13 @@ type learningHost struct {
 	now       time.Duration
 	load      string
 	inventory gpu.Inventory
-	readings  map[string]gpu.Reading
+	samples   map[string]gpu.Sample
 	orders    uint64
 }
 
 // newLearningHost returns a host that has booted a day ago. The GPUs have the given numbers of links up.
 func newLearningHost(t *testing.T, required int, up ...int) *learningHost {
-	h := &learningHost{T: t, m: newTestManager(t), now: 24 * time.Hour, load: "first", readings: map[string]gpu.Reading{}}
+	h := &learningHost{T: t, m: newTestManager(t), now: 24 * time.Hour, load: "first", samples: map[string]gpu.Sample{}}
 	h.m.cfg.GPU = loadedDriver{load: &h.load}
 	h.m.host.Boottime, h.m.host.CheckNow = func() time.Duration { return h.now }, func() {}
 	h.inventory.NVLinks = map[string]gpu.NVLinks{}
@@ -44,7 +44,7 @@ func newLearningHost(t *testing.T, required int, up ...int) *learningHost {
 		uuid := fmt.Sprint(i)
 		h.inventory.Devices = append(h.inventory.Devices, gpu.Info{UUID: uuid, Model: "X"})
 		h.inventory.NVLinks[uuid] = gpu.NVLinks{Up: n, Required: required}
-		h.readings[uuid] = gpu.Reading{Values: map[gpu.Quantity]float64{gpu.PowerLimit: 400, gpu.ECCMode: 1, gpu.PCIeWidth: 16, gpu.PCIeMaxWidth: 16}}
+		h.samples[uuid] = gpu.Sample{Values: map[gpu.Quantity]float64{gpu.PowerLimit: 400, gpu.ECCMode: 1, gpu.PCIeWidth: 16, gpu.PCIeMaxWidth: 16}}
 	}
 	return h
 }
@@ -59,9 +59,9 @@ func (h *learningHost) setLinks(up ...int) {
 
 // set changes a value of GPU 0.
 func (h *learningHost) set(q gpu.Quantity, value float64) {
-	values := maps.Clone(h.readings["0"].Values)
+	values := maps.Clone(h.samples["0"].Values)
 	values[q] = value
-	h.readings["0"] = gpu.Reading{Values: values}
+	h.samples["0"] = gpu.Sample{Values: values}
 }
 
 func (h *learningHost) restart() { h.m = New(h.m.cfg, h.m.host) }
@@ -75,7 +75,7 @@ func (h *learningHost) clear(device string) {
 func (h *learningHost) sample(times int) string {
 	for range times {
 		h.now += 30 * time.Second
-		h.m.checkSettings(&h.inventory, h.readings)
+		h.m.checkSettings(&h.inventory, h.samples)
 		h.m.checkLinks(&h.inventory)
 	}
 	var found []string
@@ -115,13 +115,13 @@ func TestLinksOfNewGPUs(t *testing.T) {
 	h.expect(1, "0: NVLinks are down, 3 of 4 work")
 }
 
-// An operator who ends a finding of the readings hasn't seen the milder fault of the links.
+// An operator who ends a finding of the samples hasn't seen the milder fault of the links.
 func TestClearAcceptsNoHiddenLinkFault(t *testing.T) {
 	h := newLearningHost(t, 4, 3, 4)
 	h.sample(1)
-	h.m.updateHealth("0", func(d *checkpoint.DeviceHealth) { d.Reading = testFaults['s'] })
+	h.m.updateHealth("0", func(d *checkpoint.DeviceHealth) { d.Sample = testFaults['s'] })
 	h.clear("0")
-	h.m.updateHealth("0", func(d *checkpoint.DeviceHealth) { d.Reading = gpu.Fault{} })
+	h.m.updateHealth("0", func(d *checkpoint.DeviceHealth) { d.Sample = gpu.Fault{} })
 	h.expect(1, "0: NVLinks are down, 3 of 4 work")
 }
 
@@ -170,11 +170,11 @@ func TestLinksAndTheFabric(t *testing.T) {
 	})
 }
 
-func TestLinksAreJudgedWithoutAReading(t *testing.T) {
+func TestLinksAreJudgedWithoutASample(t *testing.T) {
 	h := newCheckedHost(t)
 	h.inventory.Load().NVLinks = map[string]gpu.NVLinks{h.uuid: {Up: 11, Required: 12}}
 	h.driver.Fail(gpu.ErrUnresponsive)
-	err := h.CheckReadings(t.Context(), h.inventory.Load())
+	err := h.CheckSamples(t.Context(), h.inventory.Load())
 	if fault := h.host.Checkpoint.Health(h.uuid).Links; err == nil || fault.Reason != gpu.ReasonLinksDown {
 		t.Errorf("%+v, %v", fault, err)
 	}
@@ -234,7 +234,7 @@ func TestLinksThatAreStarting(t *testing.T) {
 		{func() {}, 1, "nvlink_down,nvlink_down"},
 		{func() { // the service that trains the links doesn't run
 			for _, uuid := range []string{"0", "1"} {
-				h.m.updateHealth(uuid, func(d *checkpoint.DeviceHealth) { d.Reading = gpu.Fault{Reason: "fabric_down"} })
+				h.m.updateHealth(uuid, func(d *checkpoint.DeviceHealth) { d.Sample = gpu.Fault{Reason: "fabric_down"} })
 			}
 		}, 100, "nvlink_starting,nvlink_starting"},
 	} {

@@ -29,7 +29,7 @@ func (m *Manager) ReportFaults(ctx context.Context, end *model.RunReport, device
 	ctx, cancel := context.WithTimeout(ctx, faultReportTimeout)
 	defer cancel()
 	if devices[0].Milli < gpu.MilliPerDevice { // another run may have taken the memory since the last measurement
-		m.CheckShares(ctx)
+		m.CheckFractions(ctx)
 	}
 	for ctx.Err() == nil {
 		if err := m.readFaults(ctx, devices); err != nil {
@@ -61,7 +61,7 @@ func (m *Manager) readFaults(ctx context.Context, devices []model.DeviceAllocati
 	if isMissing {
 		m.host.Reports.Add(model.Report{Devices: &inventory})
 	}
-	return m.CheckReadings(ctx, &inventory)
+	return m.CheckSamples(ctx, &inventory)
 }
 
 const (

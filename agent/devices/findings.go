@@ -12,31 +12,31 @@ import (
 	"berth/model/message"
 )
 
-// findings turns the readings of one GPU into a steady fault and steady notices. The key is the reason. All times are
+// findings turns the samples of one GPU into a steady fault and steady notices. The key is the reason. All times are
 // on the boot clock.
-// Two rules keep the result steady. Some findings begin only when several readings have confirmed them. A finding that
+// Two rules keep the result steady. Some findings begin only when several samples have confirmed them. A finding that
 // comes and goes (flaps) is held: it stays reported until it has been absent for some time.
 type findings map[string]*finding
 
-// finding is a fault (which keeps new runs off the GPU) or a notice (which only informs) that readings have shown.
+// finding is a fault (which keeps new runs off the GPU) or a notice (which only informs) that samples have shown.
 type finding struct {
 	isNotice        bool
 	reported        gpu.Fault // the zero value: not confirmed yet, or ended
-	isHeld          bool      // the finding is reported although a reading was without the finding
-	readings        int       // in a row with the finding, up to the latest reading
+	isHeld          bool      // the finding is reported although a sample was without the finding
+	samples         int       // in a row with the finding, up to the latest sample
 	since, lastSeen time.Duration
 	history         flap.History
 }
 
-// If gpu.NeedsConfirmation is true, a finding counts only after confirmReadings readings in a row, which must span
+// If gpu.NeedsConfirmation is true, a finding counts only after confirmSamples samples in a row, which must span
 // confirmTime. While a run waits for its start, quickConfirmTime is enough for a fault.
 const (
-	confirmReadings  = 3
+	confirmSamples   = 3
 	confirmTime      = 20 * time.Second
 	quickConfirmTime = 2 * time.Second
 )
 
-// findingHold is the rule for flapping. The first two times, a finding ends as soon as a reading lacks it. After it has
+// findingHold is the rule for flapping. The first two times, a finding ends as soon as a sample lacks it. After it has
 // begun or changed for the third time, it is held.
 var findingHold = flap.Rule{FirstHold: 5 * time.Minute, FreeEpisodes: 2}
 
@@ -64,8 +64,8 @@ func newFindings(fault gpu.Fault, notices []gpu.Notice) findings {
 	return all
 }
 
-// add updates the findings with the next reading. isUrgent says that a run waits for its start.
-func (all findings) add(r *gpu.Reading, now time.Duration, isUrgent bool) {
+// add updates the findings with the next sample. isUrgent says that a run waits for its start.
+func (all findings) add(r *gpu.Sample, now time.Duration, isUrgent bool) {
 	seen := map[string]gpu.Fault{}
 	note := func(value gpu.Fault, isNotice bool) {
 		seen[value.Reason], all[value.Reason] = value, cmp.Or(all[value.Reason], &finding{isNotice: isNotice})
@@ -79,7 +79,7 @@ func (all findings) add(r *gpu.Reading, now time.Duration, isUrgent bool) {
 	for reason, value := range seen {
 		all[reason].see(value, now, isUrgent)
 	}
-	// A reading has only one fault. So an unconfirmed fault may hide a milder fault, which hasn't ended.
+	// A sample has only one fault. So an unconfirmed fault may hide a milder fault, which hasn't ended.
 	mayHide := r.Fault != gpu.Fault{} && all[r.Fault.Reason].reported == gpu.Fault{}
 	for reason, f := range all {
 		mayBeHidden := mayHide && !f.isNotice && f.reported.Severity == gpu.Worn
@@ -89,10 +89,10 @@ func (all findings) add(r *gpu.Reading, now time.Duration, isUrgent bool) {
 	}
 }
 
-// see updates the finding after a reading that shows the finding.
+// see updates the finding after a sample that shows the finding.
 func (f *finding) see(value gpu.Fault, now time.Duration, isUrgent bool) {
-	f.readings++
-	if f.readings == 1 {
+	f.samples++
+	if f.samples == 1 {
 		f.since = now
 	}
 	f.lastSeen = now
@@ -124,9 +124,9 @@ func (f *finding) mayFabricBeStarting(now time.Duration) bool {
 	return now < fabricStartTime || isNew
 }
 
-// miss updates the finding after a reading that doesn't show the finding.
+// miss updates the finding after a sample that doesn't show the finding.
 func (f *finding) miss(now time.Duration) {
-	f.readings = 0
+	f.samples = 0
 	f.isHeld = f.history.Observe(f.rule(), bootMoment(now), false /* isSeen */)
 	if !f.isHeld {
 		f.reported = gpu.Fault{}
@@ -135,7 +135,7 @@ func (f *finding) miss(now time.Duration) {
 
 func (f *finding) isConfirmed(isQuick bool) bool {
 	lasted := f.lastSeen - f.since
-	return f.readings >= confirmReadings && (lasted >= confirmTime || isQuick && lasted >= quickConfirmTime)
+	return f.samples >= confirmSamples && (lasted >= confirmTime || isQuick && lasted >= quickConfirmTime)
 }
 
 // rule returns how long the finding is held. A recovery action that the driver asks for is never held: this fault
@@ -169,11 +169,11 @@ func (all findings) result() (worst gpu.Fault, notices []gpu.Notice) {
 	return worst, notices
 }
 
-// hasUnconfirmed reports whether the latest reading has a finding for which isWanted is true, and that further readings
+// hasUnconfirmed reports whether the latest sample has a finding for which isWanted is true, and that further samples
 // must confirm.
 func (all findings) hasUnconfirmed(isWanted func(*finding) bool) bool {
 	for _, f := range all {
-		if f.readings > 0 && (f.reported == gpu.Fault{} || f.reported == fabricStarting) && isWanted(f) {
+		if f.samples > 0 && (f.reported == gpu.Fault{} || f.reported == fabricStarting) && isWanted(f) {
 			return true
 		}
 	}

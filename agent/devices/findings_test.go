@@ -41,37 +41,37 @@ func letterOf(fault gpu.Fault, notices []gpu.Notice) string {
 	return "."
 }
 
-// Each letter is a reading, half a minute after the last.
+// Each letter is a sample, half a minute after the last.
 func TestFindingsAreSteady(t *testing.T) {
 	for _, c := range []struct {
-		name           string
-		stored         rune
-		boot           time.Duration
-		readings, want string
+		name          string
+		stored        rune
+		boot          time.Duration
+		samples, want string
 	}{
-		{name: "blips", readings: "s.ss.s.ss.", want: ".........."},
-		{name: "slowdown", readings: "ssss.", want: "..ss."},
-		{name: "a state counts at once", readings: "r.r.", want: "r.r."},
-		{name: "a state that jumps", readings: "r.r.r.r.r...........", want: "r.r.rrrrrrrrrrrrrr.."},
-		{name: "a return doubles the hold", readings: "r.r.r..........r...........", want: "r.r.rrrrrrrrrr.rrrrrrrrrrrr"},
-		{name: "the driver's verdict isn't held", readings: "a.a.a.a.", want: "a.a.a.a."},
-		{name: "a blip hides a fault", readings: "rsrs.", want: "rrrr."},
-		{name: "a number that jumps", readings: "4848484848", want: "..48444444"},
-		{name: "fabric manager stops", readings: "FFFF.F.", want: "ffFF.f."},
-		{name: "fabric that jumps", readings: "F.F.F.F.", want: "f.f.FFFF"},
-		{name: "fabric after a boot", boot: time.Minute, stored: 'F', readings: "FFFFFFFFFF.", want: "ffffffffFF."},
-		{name: "fabric after a restart of berthd", stored: 'F', readings: "F.", want: "F."},
-		{name: "slowdown after a restart of berthd", stored: 's', readings: "s.", want: "s."},
-		{name: "notice after a restart of berthd", stored: '8', readings: "8.", want: "8."},
+		{name: "blips", samples: "s.ss.s.ss.", want: ".........."},
+		{name: "slowdown", samples: "ssss.", want: "..ss."},
+		{name: "a state counts at once", samples: "r.r.", want: "r.r."},
+		{name: "a state that jumps", samples: "r.r.r.r.r...........", want: "r.r.rrrrrrrrrrrrrr.."},
+		{name: "a return doubles the hold", samples: "r.r.r..........r...........", want: "r.r.rrrrrrrrrr.rrrrrrrrrrrr"},
+		{name: "the driver's verdict isn't held", samples: "a.a.a.a.", want: "a.a.a.a."},
+		{name: "a blip hides a fault", samples: "rsrs.", want: "rrrr."},
+		{name: "a number that jumps", samples: "4848484848", want: "..48444444"},
+		{name: "fabric manager stops", samples: "FFFF.F.", want: "ffFF.f."},
+		{name: "fabric that jumps", samples: "F.F.F.F.", want: "f.f.FFFF"},
+		{name: "fabric after a boot", boot: time.Minute, stored: 'F', samples: "FFFFFFFFFF.", want: "ffffffffFF."},
+		{name: "fabric after a restart of berthd", stored: 'F', samples: "F.", want: "F."},
+		{name: "slowdown after a restart of berthd", stored: 's', samples: "s.", want: "s."},
+		{name: "notice after a restart of berthd", stored: '8', samples: "8.", want: "8."},
 	} {
 		all, got := newFindings(testFaults[c.stored], testNotices[c.stored]), ""
-		for i, letter := range c.readings {
+		for i, letter := range c.samples {
 			now := cmp.Or(c.boot, time.Hour) + time.Duration(i)*30*time.Second
-			all.add(&gpu.Reading{Fault: testFaults[letter], Notices: testNotices[letter]}, now, false /* isUrgent */)
+			all.add(&gpu.Sample{Fault: testFaults[letter], Notices: testNotices[letter]}, now, false /* isUrgent */)
 			got += letterOf(all.result())
 		}
 		if got != c.want {
-			t.Errorf("%s: %s gives %s, want %s", c.name, c.readings, got, c.want)
+			t.Errorf("%s: %s gives %s, want %s", c.name, c.samples, got, c.want)
 		}
 	}
 }
@@ -100,7 +100,7 @@ func newCheckedHost(t *testing.T) *checkedHost {
 
 type values = map[gpu.Quantity]float64
 
-func (h *checkedHost) set(v values) { h.driver.SetReadings(gpu.Reading{UUID: h.uuid, Values: v}) }
+func (h *checkedHost) set(v values) { h.driver.SetSamples(gpu.Sample{UUID: h.uuid, Values: v}) }
 
 // start returns the reason why a run can't start.
 func (h *checkedHost) start() string {
@@ -115,13 +115,13 @@ func (h *checkedHost) start() string {
 func (h *checkedHost) read(v values) model.DeviceHealth {
 	h.t.Helper()
 	h.set(v)
-	if err := h.CheckReadings(h.t.Context(), h.inventory.Load()); err != nil {
+	if err := h.CheckSamples(h.t.Context(), h.inventory.Load()); err != nil {
 		h.t.Fatal(err)
 	}
 	return h.host.Checkpoint.Health(h.uuid).Report(h.uuid)
 }
 
-func TestFreshReadingsBeforeAStart(t *testing.T) {
+func TestFreshSamplesBeforeAStart(t *testing.T) {
 	brake := values{gpu.ThrottleReasons: gpu.ThrottledByPowerSupply}
 	for name, c := range map[string]struct {
 		values                values
@@ -165,7 +165,7 @@ func TestFaultThatStopsAllProgramsIsReported(t *testing.T) {
 func TestDoubtfulFindingIsReadAgain(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		h, narrow := newCheckedHost(t), values{gpu.PCIeWidth: 4, gpu.PCIeMaxWidth: 16}
-		for range 2 * confirmReadings { // readings in quick succession confirm nothing
+		for range 2 * confirmSamples { // samples in quick succession confirm nothing
 			if got := h.read(narrow); len(got.Notices) > 0 {
 				t.Fatalf("%+v", got)
 			}

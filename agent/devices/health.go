@@ -21,7 +21,7 @@ func (m *Manager) updateHealth(device string, change func(*checkpoint.DeviceHeal
 	}
 	if report != nil {
 		level := slog.LevelWarn
-		if report.Reason == "" || report.Reason == gpu.ReasonVerifying {
+		if report.Reason == "" || report.Reason == gpu.ReasonChecking {
 			level = slog.LevelInfo
 		}
 		m.host.Log.Log(context.Background(), level, "device health changed", "device",

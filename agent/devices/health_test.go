@@ -13,7 +13,7 @@ func TestSliceOfABrokenGPU(t *testing.T) {
 	if m.IsBroken("MIG-1", false) {
 		t.Error("the slice of a healthy GPU is broken")
 	}
-	m.updateHealth("GPU-1", func(h *checkpoint.DeviceHealth) { h.Reading = gpu.Fault{Reason: "ecc", Severity: gpu.Broken} })
+	m.updateHealth("GPU-1", func(h *checkpoint.DeviceHealth) { h.Sample = gpu.Fault{Reason: "ecc", Severity: gpu.Broken} })
 	if !m.IsBroken("MIG-1", false) {
 		t.Error("the slice of a broken GPU isn't broken")
 	}

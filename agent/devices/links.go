@@ -108,7 +108,7 @@ func (m *Manager) areLinksStarting(inventory *gpu.Inventory, now time.Duration) 
 			h := m.host.Checkpoint.Health(d.UUID)
 			isAnyUp = isAnyUp || links.Up > 0
 			isAnyMissing = isAnyMissing || float64(links.Up) < expectedLinks(&h, d, inventory).Normal
-			isHostBlocked = isHostBlocked && h.Reading.StopsAllPrograms()
+			isHostBlocked = isHostBlocked && h.Sample.StopsAllPrograms()
 		}
 	}
 	if len(inventory.NVLinks) > 0 && isHostBlocked && !isAnyUp { // the service that trains the links may not run yet

@@ -7,7 +7,7 @@ import (
 )
 
 // A recovery action is the driver's recommendation after an error of a GPU, such as a reset, or none. Only newer drivers
-// have it. The action is a value in the readings of a GPU, so CheckNow makes the agent read it.
+// have it. The action is a value in the samples of a GPU, so CheckNow makes the agent read it.
 
 // recoveryActionDelay is the time that the driver may need after an error to recommend a recovery action.
 const recoveryActionDelay = 5 * time.Second
@@ -34,7 +34,7 @@ func (m *Manager) hasRecoveryAction(device string) bool {
 	if inventory := m.inventory.Load(); inventory != nil {
 		device = inventory.GPUOf(device)
 	}
-	values, _ := m.host.Readings.Latest(device)
+	values, _ := m.host.Samples.Latest(device)
 	_, hasAction := values[gpu.RecoveryAction]
 	return hasAction
 }

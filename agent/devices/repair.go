@@ -172,7 +172,7 @@ func (r *repairer) readHealth(ctx context.Context) (*gpu.Inventory, gpu.RepairRe
 		for _, d := range inventory.Devices {
 			m.updateHealth(d.UUID, func(h *checkpoint.DeviceHealth) { h.SetDriver(inventory.Faults[d.UUID], m.driverLoadID()) })
 		}
-		err = cmp.Or(m.CheckReadings(ctx, &inventory), m.FindForeignUse(ctx))
+		err = cmp.Or(m.CheckSamples(ctx, &inventory), m.FindForeignUse(ctx))
 	}
 	if err != nil {
 		return nil, gpu.RepairResult{Failure: fmt.Sprintf("can't query the GPU: %v", err), MayNeedReboot: true}
@@ -197,7 +197,7 @@ func (r *repairer) tryTest(ctx context.Context, inventory *gpu.Inventory, device
 		case !slices.Contains(gpus, parent):
 		case d.Simulated:
 			result.Untested = "GPU is simulated"
-		case d.Unusable != "" || m.cfg.Verifier == nil:
+		case d.Unusable != "" || m.cfg.HealthChecker == nil:
 			result.Untested = cmp.Or(d.Unusable, "GPU health checks aren't available on this node")
 		case parent == device:
 			own, all = append(own, d.UUID), append(all, d.UUID)
@@ -234,7 +234,7 @@ func (r *repairer) runTest(ctx context.Context, own, all []string) (result gpu.R
 			return gpu.RepairResult{Failure: "health check was inconclusive: " + v.Failure}, true
 		case v.Failure != "":
 			return gpu.RepairResult{Failure: "health check failed: " + v.Failure, MayNeedReboot: true}, true
-		case m.host.Checkpoint.Health(uuid).Verification != gpu.Fault{}:
+		case m.host.Checkpoint.Health(uuid).HealthCheck != gpu.Fault{}:
 			return gpu.RepairResult{Failure: "copies to another GPU failed earlier and can't be retested while that GPU is busy or faulty"}, true
 		}
 	}

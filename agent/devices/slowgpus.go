@@ -17,7 +17,7 @@ const slowRatio = 0.65
 
 // findSlowGPUs returns a message for each GPU that is slow. A GPU that seems slow is measured again alone, because GPUs
 // share PCIe switches, and because only the test of a single GPU runs on the NUMA node of the GPU.
-func (t *tester) findSlowGPUs(ctx context.Context, results map[string]gpu.Verification) map[string]message.Text {
+func (t *tester) findSlowGPUs(ctx context.Context, results map[string]gpu.HealthCheck) map[string]message.Text {
 	messages := map[string]message.Text{}
 	for _, uuid := range slices.Sorted(maps.Keys(results)) {
 		if t.describeSlowness(uuid, results).Message == "" || t.isSharedOutsideOfBerth(ctx, uuid) {
@@ -48,13 +48,13 @@ func (t *tester) isSharedOutsideOfBerth(ctx context.Context, uuid string) bool {
 	})
 }
 
-func speedsOf(r gpu.Verification) checkpoint.Speeds {
+func speedsOf(r gpu.HealthCheck) checkpoint.Speeds {
 	return checkpoint.Speeds{r.Compute, r.ToDevice, r.FromDevice}
 }
 
 // describeSlowness compares the result of a GPU with the other GPUs of its type, and with the GPU's best result. The text
 // is empty unless the GPU is slow. MIG slices aren't judged, because slices share the link and the power of their GPU.
-func (t *tester) describeSlowness(uuid string, results map[string]gpu.Verification) message.Text {
+func (t *tester) describeSlowness(uuid string, results map[string]gpu.HealthCheck) message.Text {
 	d, own := t.m.findDevice(uuid), t.m.host.Checkpoint.Health(uuid).Test
 	if d == nil || d.Parent != "" {
 		return message.Text{}
@@ -81,7 +81,7 @@ func (t *tester) describeSlowness(uuid string, results map[string]gpu.Verificati
 // usualSpeed returns what the best results of the other GPUs of the same type let expect; 0: nothing. kind is an index
 // of checkpoint.Speeds. The slots of a healthy host differ in lanes and generation, so copies are compared only with the
 // slowest of several GPUs that have the same lanes.
-func (t *tester) usualSpeed(d *gpu.Info, kind int, results map[string]gpu.Verification) int64 {
+func (t *tester) usualSpeed(d *gpu.Info, kind int, results map[string]gpu.HealthCheck) int64 {
 	var speeds []int64
 	for _, other := range t.m.inventory.Load().Devices {
 		best := max(t.m.host.Checkpoint.Health(other.UUID).Test.Best[kind], speedsOf(results[other.UUID])[kind])
@@ -102,8 +102,8 @@ func (t *tester) usualSpeed(d *gpu.Info, kind int, results map[string]gpu.Verifi
 // areComparable reports whether two healthy GPUs have the same speed of a kind. The speed of computing depends on the power
 // limit, and the speed of copies on the slot. The slots of a workstation differ in more than their lanes.
 func (t *tester) areComparable(a, b *gpu.Info, kind int) bool {
-	x, _ := t.m.host.Readings.Latest(a.UUID)
-	y, _ := t.m.host.Readings.Latest(b.UUID)
+	x, _ := t.m.host.Samples.Latest(a.UUID)
+	y, _ := t.m.host.Samples.Latest(b.UUID)
 	if kind == 0 {
 		return a.Type == b.Type && x[gpu.PowerLimit] == y[gpu.PowerLimit]
 	}

@@ -3,16 +3,16 @@ package devices
 import (
 	"testing"
 
-	"berth/agent/readings"
+	"berth/agent/samples"
 	"berth/gpu"
 )
 
 func TestGPUsThatAreSlowerForAReason(t *testing.T) {
-	computes, copies := gpu.Verification{Compute: 50, ToDevice: 100}, gpu.Verification{Compute: 100, ToDevice: 50}
+	computes, copies := gpu.HealthCheck{Compute: 50, ToDevice: 100}, gpu.HealthCheck{Compute: 100, ToDevice: 50}
 	for i, c := range []struct {
 		gpuType string
 		values  values
-		result  gpu.Verification
+		result  gpu.HealthCheck
 		isSlow  bool
 	}{
 		{"T4", nil, copies, true},
@@ -22,14 +22,14 @@ func TestGPUsThatAreSlowerForAReason(t *testing.T) {
 		{"GEFORCE-RTX-3090", nil, copies, false},
 		{"GEFORCE-RTX-3090", nil, computes, true},
 	} {
-		h, usual := newLearningHost(t, 0, 0, 0, 0), gpu.Verification{Compute: 100, ToDevice: 100}
+		h, usual := newLearningHost(t, 0, 0, 0, 0), gpu.HealthCheck{Compute: 100, ToDevice: 100}
 		for i := range h.inventory.Devices {
 			h.inventory.Devices[i].Type = c.gpuType
 		}
 		h.m.inventory.Store(&h.inventory)
-		h.m.host.Readings = readings.New()
-		h.m.host.Readings.Add("0", c.values)
-		text := h.m.tester.describeSlowness("0", map[string]gpu.Verification{"0": c.result, "1": usual, "2": usual})
+		h.m.host.Samples = samples.New()
+		h.m.host.Samples.Add("0", c.values)
+		text := h.m.tester.describeSlowness("0", map[string]gpu.HealthCheck{"0": c.result, "1": usual, "2": usual})
 		if (text.Message != "") != c.isSlow {
 			t.Errorf("case %d: %q", i, text.Message)
 		}

@@ -10,7 +10,7 @@ import (
 )
 
 // CheckBeforeStart returns the first fault of the GPUs of a run that hasn't started, and reports the fault: the driver or
-// its files are missing, a process outside of berth uses the GPU, memory is in use, or fresh readings show a fault. Memory
+// its files are missing, a process outside of berth uses the GPU, memory is in use, or fresh samples show a fault. Memory
 // of other runs on a shared GPU counts only if it is above their share.
 func (m *Manager) CheckBeforeStart(ctx context.Context, assignment *model.Assignment) (gpu.Fault, error) {
 	inventory, err := m.cfg.GPU.Inventory(ctx)
@@ -24,11 +24,11 @@ func (m *Manager) CheckBeforeStart(ctx context.Context, assignment *model.Assign
 		if err != nil {
 			return gpu.Fault{}, err
 		}
-		if fault := m.findTakenShare(&inventory, processes, assignment); fault != (gpu.Fault{}) {
+		if fault := m.findTakenFraction(&inventory, processes, assignment); fault != (gpu.Fault{}) {
 			return fault, nil
 		}
 		uses = m.readDeviceUse(ctx, &inventory, processes)
-		m.checkFreshReadings(ctx, &inventory, assignment.HasDevice)
+		m.checkFreshSamples(ctx, &inventory, assignment.HasDevice)
 	}
 	// load identifies the present boot of the host and the latest loading of the driver.
 	load := m.driverLoadID()

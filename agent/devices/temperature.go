@@ -3,7 +3,7 @@ package devices
 import (
 	"context"
 
-	"berth/agent/readings"
+	"berth/agent/samples"
 	"berth/gpu"
 	"berth/internal/retry"
 )
@@ -18,9 +18,9 @@ type thermals struct {
 func (t *tester) watchTemperature(ctx context.Context, devices []string) map[string]thermals {
 	all := map[string]thermals{}
 	for isLast := false; !isLast; isLast = ctx.Err() != nil {
-		retry.Sleep(ctx, readings.Interval, nil)
+		retry.Sleep(ctx, samples.Interval, nil)
 		for _, uuid := range devices {
-			values, _ := t.m.host.Readings.Latest(uuid)
+			values, _ := t.m.host.Samples.Latest(uuid)
 			all[uuid] = all[uuid].with(values)
 		}
 	}

@@ -11,16 +11,16 @@ import (
 	"time"
 
 	"berth/agent/checkpoint"
-	"berth/agent/verifier"
+	"berth/agent/healthcheck"
 	"berth/gpu"
 	"berth/internal/retry"
 	"berth/model"
 	"berth/runtime"
 )
 
-// Verifier runs berth's own test of GPUs; verifier.Verifier implements it.
-type Verifier interface {
-	Run(ctx context.Context, devices []string, numaNodes []int, load time.Duration) (map[string]gpu.Verification, error)
+// HealthChecker runs berth's own test of GPUs; verifier.HealthChecker implements it.
+type HealthChecker interface {
+	Run(ctx context.Context, devices []string, numaNodes []int, load time.Duration) (map[string]gpu.HealthCheck, error)
 	RemoveLeftover(ctx context.Context, list []runtime.Container) ([]runtime.Container, error)
 }
 
@@ -64,17 +64,17 @@ func (t *tester) unlock() { <-t.busy }
 
 // RemoveLeftoverTest removes the container of an earlier daemon's test, and returns all containers of runs.
 func (m *Manager) RemoveLeftoverTest(ctx context.Context, list []runtime.Container) ([]runtime.Container, error) {
-	if m.cfg.Verifier == nil {
+	if m.cfg.HealthChecker == nil {
 		return list, nil
 	}
-	return m.cfg.Verifier.RemoveLeftover(ctx, list)
+	return m.cfg.HealthChecker.RemoveLeftover(ctx, list)
 }
 
 // testNow tests devices that no run holds, also on a host without automatic tests, and stores and returns the results.
 // testNow waits for the end of another test. A device that a run holds has no result.
-func (m *Manager) testNow(ctx context.Context, devices []string, load time.Duration) (map[string]gpu.Verification, error) {
+func (m *Manager) testNow(ctx context.Context, devices []string, load time.Duration) (map[string]gpu.HealthCheck, error) {
 	inventory := m.inventory.Load()
-	if m.cfg.Verifier == nil || inventory == nil {
+	if m.cfg.HealthChecker == nil || inventory == nil {
 		return nil, errors.New("GPUs haven't been detected yet")
 	}
 	if err := m.tester.lock(ctx); err != nil {
@@ -86,7 +86,7 @@ func (m *Manager) testNow(ctx context.Context, devices []string, load time.Durat
 
 // testDevices tests devices and stores the results. load is the duration of the stress test; 0: none. Devices that a
 // run holds have no result. No run starts on the tested devices until the end of the test. The caller has called lock.
-func (t *tester) testDevices(ctx context.Context, devices []string, load time.Duration) (map[string]gpu.Verification, error) {
+func (t *tester) testDevices(ctx context.Context, devices []string, load time.Duration) (map[string]gpu.HealthCheck, error) {
 	reserved := slices.DeleteFunc(slices.Clone(devices), func(uuid string) bool { return !t.reserve(uuid) })
 	if len(reserved) == 0 {
 		return nil, nil
@@ -126,15 +126,15 @@ func (t *tester) testDevices(ctx context.Context, devices []string, load time.Du
 }
 
 // runTest runs the test on reserved devices.
-func (t *tester) runTest(ctx context.Context, devices []string, load time.Duration) (map[string]gpu.Verification, error) {
-	return t.m.cfg.Verifier.Run(ctx, devices, t.m.NUMANodes(devices), load)
+func (t *tester) runTest(ctx context.Context, devices []string, load time.Duration) (map[string]gpu.HealthCheck, error) {
+	return t.m.cfg.HealthChecker.Run(ctx, devices, t.m.NUMANodes(devices), load)
 }
 
 // reserve keeps runs off a device until release. The result is false if a run uses the device.
 func (t *tester) reserve(device string) bool {
 	t.mu.Lock()
 	d := t.m.findDevice(device)
-	isReserved := d != nil && t.isFree(d) && t.m.host.Checkpoint.ReserveForTest(verifier.ContainerID, device, func(run string) bool { return t.endedRuns[run] })
+	isReserved := d != nil && t.isFree(d) && t.m.host.Checkpoint.ReserveForTest(healthcheck.ContainerID, device, func(run string) bool { return t.endedRuns[run] })
 	t.mu.Unlock()
 	if isReserved {
 		t.m.updateHealth(device, func(h *checkpoint.DeviceHealth) { h.Test.DriverLoadID = testInProgress })
@@ -144,7 +144,7 @@ func (t *tester) reserve(device string) bool {
 
 // release lets runs use all devices of a test again.
 func (t *tester) release() {
-	t.m.host.Checkpoint.ReleaseDevices(verifier.ContainerID)
+	t.m.host.Checkpoint.ReleaseDevices(healthcheck.ContainerID)
 	for _, d := range t.m.inventory.Load().Devices {
 		t.refresh(d.UUID)
 	}
@@ -152,14 +152,14 @@ func (t *tester) release() {
 
 // awaitUnusedDevices waits until the driver shows no process and no memory of the test on the devices that have passed.
 // The check before the next run finds anything that stays.
-func (t *tester) awaitUnusedDevices(ctx context.Context, results map[string]gpu.Verification) {
+func (t *tester) awaitUnusedDevices(ctx context.Context, results map[string]gpu.HealthCheck) {
 	var releases []model.DeviceRelease
 	for uuid, result := range results {
 		if result.Failure == "" {
 			releases = append(releases, model.DeviceRelease{Device: uuid})
 		}
 	}
-	t.awaitUnused(ctx, verifier.ContainerID, releases)
+	t.awaitUnused(ctx, healthcheck.ContainerID, releases)
 }
 
 // awaitUnused reports whether the processes and the memory of a container have left some devices within unusedTimeout.

@@ -18,7 +18,7 @@ import (
 
 // storeResult stores and reports the result of one device of a test. slowness says that the GPU is too slow; empty: it
 // isn't.
-func (t *tester) storeResult(device string, results map[string]gpu.Verification, slowness message.Text) {
+func (t *tester) storeResult(device string, results map[string]gpu.HealthCheck, slowness message.Text) {
 	result := results[device]
 	fault := t.faultOf(device, results)
 	// If copies to some peers have failed earlier, only a test with one of these peers can show that they work again.
@@ -40,7 +40,7 @@ func (t *tester) storeResult(device string, results map[string]gpu.Verification,
 			return
 		}
 		if fault != (gpu.Fault{}) || !lacksPeer {
-			h.Verification, h.Test.FailedPeers = fault, result.FailedPeers
+			h.HealthCheck, h.Test.FailedPeers = fault, result.FailedPeers
 			h.Test.HasFailedUnderLoad = fault.Severity.IsBroken() && result.LoadSeconds > 0
 		}
 		h.SetNotices(checkpoint.TestNotices) // removes the notices of the previous test
@@ -54,17 +54,17 @@ func (t *tester) storeResult(device string, results map[string]gpu.Verification,
 	t.mu.Lock() // keeps the order of reports about the device
 	defer t.mu.Unlock()
 	report := t.m.host.Checkpoint.Health(device).Report(device)
-	report.Verification = &result
+	report.HealthCheck = &result
 	t.m.host.Reports.Add(model.Report{Health: []model.DeviceHealth{report}})
 }
 
 // faultOf returns the fault that the result of a device shows; the zero value: the device has passed.
-func (t *tester) faultOf(device string, results map[string]gpu.Verification) gpu.Fault {
+func (t *tester) faultOf(device string, results map[string]gpu.HealthCheck) gpu.Fault {
 	r := results[device]
 	if r.Failure == "" {
 		return gpu.Fault{}
 	}
-	f := gpu.Fault{Reason: gpu.ReasonVerificationFailed, Severity: gpu.Broken, CanClear: t.isAutomatic()}
+	f := gpu.Fault{Reason: gpu.ReasonHealthCheckFailed, Severity: gpu.Broken, CanClear: t.isAutomatic()}
 	f.Text = message.New("health check failed: %s", r.Failure)
 	if len(r.FailedPeers) > 0 {
 		var peers []string
@@ -83,7 +83,7 @@ func (t *tester) faultOf(device string, results map[string]gpu.Verification) gpu
 	if slices.ContainsFunc(r.FailedPeers, func(peer string) bool { return slices.Contains(results[peer].FailedPeers, device) }) {
 		f.Text = f.Advise("To use the GPUs together with %s=1: `berth admin device clear %s`", gpu.NoDirectCopiesVariable, device)
 	} else if f.CanClear {
-		f.Text = f.Advise("If this is a false alarm, set verify = false in [gpu], restart berthd, "+
+		f.Text = f.Advise("If this is a false alarm, set health_check = false in [gpu], restart berthd, "+
 			"and run `berth admin device clear %s`", device)
 	}
 	return f
@@ -91,7 +91,7 @@ func (t *tester) faultOf(device string, results map[string]gpu.Verification) gpu
 
 // findFaultyPeer repeats the test together with another GPU if copies between two GPUs have failed. Two GPUs alone can't
 // show which GPU is at fault.
-func (t *tester) findFaultyPeer(ctx context.Context, devices []string, results map[string]gpu.Verification) {
+func (t *tester) findFaultyPeer(ctx context.Context, devices []string, results map[string]gpu.HealthCheck) {
 	pair := slices.DeleteFunc(slices.Clone(devices), func(uuid string) bool { return len(results[uuid].FailedPeers) == 0 })
 	if len(devices) != 2 || len(pair) != 2 || t.m.historyOf(gpuPair{pair[0], pair[1]}).IsBlocked {
 		return
@@ -111,7 +111,7 @@ func (t *tester) findFaultyPeer(ctx context.Context, devices []string, results m
 
 // excusePeers removes failed copies from the result of a GPU if only its peers have had failed copies in earlier
 // tests. Then the peers are at fault.
-func (t *tester) excusePeers(results map[string]gpu.Verification) {
+func (t *tester) excusePeers(results map[string]gpu.HealthCheck) {
 	isNew := func(uuid string) bool { return len(t.m.host.Checkpoint.Health(uuid).Test.FailedPeers) == 0 }
 	for uuid, r := range results {
 		if len(r.FailedPeers) > 0 && isNew(uuid) && !slices.ContainsFunc(r.FailedPeers, isNew) {

@@ -4,7 +4,7 @@ import (
 	"slices"
 
 	"berth/agent/checkpoint"
-	"berth/agent/verifier"
+	"berth/agent/healthcheck"
 	"berth/gpu"
 )
 
@@ -22,12 +22,12 @@ const (
 	testBlocked testState = iota
 	// testDone means that no test is requested. If the latest test has found something, planRetest repeats it.
 	testDone
-	// testDue means that a test starts as soon as possible. Runs wait, and the health of the device is "verifying".
+	// testDue means that a test starts as soon as possible. Runs wait, and the health of the device is "checking".
 	testDue
 	// testDueAtNextRun is testDue for a MIG slice that is made on demand. The slice stays healthy until a run is placed
 	// on it, because the scheduler would order another slice in place of an unavailable one.
 	testDueAtNextRun
-	// testRunning means that a test holds the device. Runs wait, and the health of the device is "verifying".
+	// testRunning means that a test holds the device. Runs wait, and the health of the device is "checking".
 	testRunning
 )
 
@@ -81,14 +81,14 @@ func (t *tester) factsOf(device string) testFacts {
 }
 
 func (t *tester) isReserved(device string) bool {
-	return slices.Contains(t.m.host.Checkpoint.DeviceHolders(device), verifier.ContainerID)
+	return slices.Contains(t.m.host.Checkpoint.DeviceHolders(device), healthcheck.ContainerID)
 }
 
 // isFree reports whether no program of a run can use a device, its GPU or its MIG slices. The slices of one GPU are
 // isolated from each other. The caller holds t.mu.
 func (t *tester) isFree(d *gpu.Info) bool {
 	return !slices.ContainsFunc(append(t.m.withSlices(d.UUID), d.Parent), func(device string) bool {
-		return slices.ContainsFunc(t.m.host.Checkpoint.DeviceHolders(device), func(run string) bool { return run != verifier.ContainerID && !t.endedRuns[run] })
+		return slices.ContainsFunc(t.m.host.Checkpoint.DeviceHolders(device), func(run string) bool { return run != healthcheck.ContainerID && !t.endedRuns[run] })
 	})
 }
 

@@ -38,7 +38,7 @@ func isNamed(process Process, names []string) bool {
 
 // isExclusive reports whether only one process at a time can compute on a device.
 func (m *Manager) isExclusive(device string) bool {
-	return (&gpu.Device{Notices: m.host.Checkpoint.Health(device).Notices[noticesOfReadings]}).IsExclusive()
+	return (&gpu.Device{Notices: m.host.Checkpoint.Health(device).Notices[noticesOfSamples]}).IsExclusive()
 }
 
 // smallDesktopMiB is the memory that a desktop may need on any GPU.

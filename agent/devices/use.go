@@ -8,7 +8,7 @@ import (
 	"strings"
 
 	"berth/agent/checkpoint"
-	"berth/agent/verifier"
+	"berth/agent/healthcheck"
 	"berth/gpu"
 	"berth/internal/words"
 	"berth/model/message"
@@ -124,7 +124,7 @@ func (m *Manager) withProcess(use deviceUse, p gpu.Process, process Process) dev
 
 // ownsCgroup reports whether a cgroup belongs to a container of berth.
 func (m *Manager) ownsCgroup(cgroup string) bool {
-	return strings.Contains(cgroup, verifier.ContainerID) || m.host.Runs.OwnsCgroup(cgroup)
+	return strings.Contains(cgroup, healthcheck.ContainerID) || m.host.Runs.OwnsCgroup(cgroup)
 }
 
 // readUsedMemory returns the memory in use on each listed device. The lower of two measurements counts, so that one wrong

@@ -327,25 +327,25 @@ func TestTermIsForTheRightProcess(t *testing.T) {
 	w := start(t, "trap 'echo asked >&2; exit 3' TERM; echo ready; while :; do sleep 0.01; done", "pids", "v2")
 	ended := make(chan error, 1)
 	go func() { ended <- w.cmd.Wait() }()
-	stranger := exec.Command("sleep", "600")
-	if err := stranger.Start(); err != nil {
+	foreign := exec.Command("sleep", "600")
+	if err := foreign.Start(); err != nil {
 		t.Fatal(err)
 	}
 	h := hostProcesses{}
 	d := w.deadline(t, "r", time.Minute)
 	elsewhere, reused := d, d
-	elsewhere.Pid, elsewhere.Started = stranger.Process.Pid, 0
+	elsewhere.Pid, elsewhere.Started = foreign.Process.Pid, 0
 	reused.Started++
 	for _, wrong := range []*Deadline{&elsewhere, &reused, {Pid: 1 << 22, Cgroups: w.dirs}} {
 		if err := h.sendTerm(wrong); err != nil {
 			t.Error(err)
 		}
 	}
-	if err := stranger.Process.Signal(unix.Signal(0)); err != nil {
+	if err := foreign.Process.Signal(unix.Signal(0)); err != nil {
 		t.Error(err)
 	}
-	_ = stranger.Process.Kill()
-	if err := stranger.Wait(); err == nil || !strings.Contains(err.Error(), "killed") {
+	_ = foreign.Process.Kill()
+	if err := foreign.Wait(); err == nil || !strings.Contains(err.Error(), "killed") {
 		t.Errorf("the stranger: %v", err)
 	}
 	select {

@@ -28,7 +28,7 @@ func (r RDMA) Facts() model.RDMAFacts {
 	return model.RDMAFacts{Link: linkOf(devices), Devices: strings.Join(devices.Names, ", ")}
 }
 
-// DevicesFor returns the devices for a member of a gang; gang may be nil. When the cluster placed the gang, it decided
+// DevicesFor returns the devices for a rank of a gang; gang may be nil. When the cluster placed the gang, it decided
 // that all members get RDMA, or none, because NCCL fails in a mixed gang. The error says what has changed on this host
 // since the placement.
 func (r RDMA) DevicesFor(gang *model.AssignedGang) (runtime.RDMA, error) {

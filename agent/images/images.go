@@ -9,8 +9,8 @@ import (
 	"strings"
 	"sync"
 
+	"berth/agent/healthcheck"
 	"berth/agent/reports"
-	"berth/agent/verifier"
 	"berth/model"
 	"berth/model/oci"
 	"berth/runtime"
@@ -123,7 +123,7 @@ func (s *Store) Refresh(ctx context.Context) ([]runtime.Image, error) {
 	}
 	// Leave out berth's internal images: the image of the GPU test, and the empty image.
 	images := slices.DeleteFunc(append([]runtime.Image{}, listed...), func(i runtime.Image) bool {
-		return i.Reference == verifier.Image || i.Reference == emptyImage
+		return i.Reference == healthcheck.Image || i.Reference == emptyImage
 	})
 	slices.SortFunc(images, func(x, y runtime.Image) int { return strings.Compare(x.Reference, y.Reference) })
 	s.mu.Lock()

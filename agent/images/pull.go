@@ -9,7 +9,7 @@ import (
 
 	"golang.org/x/sync/semaphore"
 
-	"berth/agent/verifier"
+	"berth/agent/healthcheck"
 	"berth/model"
 	"berth/model/oci"
 	"berth/runtime"
@@ -91,7 +91,7 @@ func (s *Store) findOrPull(ctx context.Context, owner oci.Scope, source model.Im
 const emptyImage = "berth.invalid/empty:latest"
 
 func (s *Store) importEmptyImage(ctx context.Context) (runtime.Image, error) {
-	archive, err := verifier.EmptyImage()
+	archive, err := healthcheck.EmptyImage()
 	if err != nil {
 		return runtime.Image{}, err
 	}

@@ -1,6 +1,6 @@
 // Package pathprobe implements one end of a network check between two nodes (berth admin node check --with). The nodes
 // form a gang with networks but no containers. Test packets therefore take the same route as training traffic, and need
-// no extra firewall port. Package api/pathverify coordinates the two ends.
+// no extra firewall port. Package api/networkcheck coordinates the two ends.
 package pathprobe
 
 import (
@@ -24,7 +24,7 @@ const (
 	// removes the attachment after a crash.
 	networkID = "path-test"
 	// firstVNI is the VXLAN network identifier of the first host (rank 0). Rank 1 has the next number.
-	firstVNI = model.MaxMemberVNI + 1
+	firstVNI = model.MaxRankVNI + 1
 	// testPort is the UDP and TCP port inside of the attachment.
 	testPort = 5201
 
@@ -59,7 +59,7 @@ type Prober struct {
 
 // New returns a Prober.
 func New(host Host, networks runtime.Networks, table *locks.Table, log *slog.Logger) *Prober {
-	return &Prober{host: host, networks: networks, locks: table, log: log, addressOf: runtime.MemberAddress, tries: probeTries}
+	return &Prober{host: host, networks: networks, locks: table, log: log, addressOf: runtime.RankAddress, tries: probeTries}
 }
 
 // TestPath implements model.NodeService.
@@ -124,7 +124,7 @@ func (p *Prober) open(ctx context.Context, r *model.PathTestRequest) (answer mod
 func (p *Prober) attach(ctx context.Context, r *model.PathTestRequest) (*endpoint, error) {
 	attachment, err := p.networks.Attach(ctx, runtime.NetworkSpec{ID: networkID, Hostname: networkID, Gang: &runtime.GangSpec{
 		Rank: r.Rank,
-		Members: []runtime.GangMember{
+		Ranks: []runtime.GangRank{
 			{Name: networkID + "-0", Host: r.Hosts[0], VNI: firstVNI},
 			{Name: networkID + "-1", Host: r.Hosts[1], VNI: firstVNI + 1},
 		},

@@ -76,7 +76,7 @@ func TestOpenPath(t *testing.T) {
 	if got := b.do(model.PathStepOpen); got.GangPort != 7182 || got.PacketBytes == 0 || got.Interface.Address != "10.0.0.2" || !b.hasNetwork() {
 		t.Errorf("open: %+v", got)
 	}
-	if spec, _ := a.networks.Attached(networkID); spec.Gang.Members[0].VNI <= model.MaxMemberVNI || spec.Gang.Members[1].VNI <= model.MaxMemberVNI {
+	if spec, _ := a.networks.Attached(networkID); spec.Gang.Ranks[0].VNI <= model.MaxRankVNI || spec.Gang.Ranks[1].VNI <= model.MaxRankVNI {
 		t.Errorf("a run can have a VNI of %+v", spec.Gang)
 	}
 	if got := a.do(model.PathStepProbe); got.RoundTrip <= 0 || !got.HasFullEcho {

@@ -52,11 +52,11 @@ func TestAdminsAlwaysGetAConnection(t *testing.T) {
 }
 
 // The visitors of many public pages together have as many connections as one user.
-func TestPublicPagesLeaveConnections(t *testing.T) {
+func TestPublicWebAppsLeaveConnections(t *testing.T) {
 	g := newGate(t, 0, new(time.Time))
 	admitted, end := make(chan bool), make(chan bool)
 	server := httptest.NewUnstartedServer(http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {
-		_, err := g.admitVisitor(r, pageName{}, &model.Instance{ID: r.URL.Path, Spec: model.RunSpec{WebAccess: model.WebPublic}})
+		_, err := g.admitVisitor(r, webAppName{}, &model.Instance{ID: r.URL.Path, Spec: model.RunSpec{WebAccess: model.WebPublic}})
 		admitted <- err == nil
 		<-end
 	}))

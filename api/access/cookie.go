@@ -9,7 +9,7 @@ import (
 const (
 	sessionCookie = "session" // a session at berth itself
 	loginCookie   = "login"   // a sign-in at the identity provider that hasn't ended yet
-	pageCookie    = "page"    // a session at the page (web application) of an instance
+	webAppCookie  = "webapp"  // a session at the page (web application) of an instance
 )
 
 // cookieName returns the name of a cookie. For session cookies, the encryption binds the content to this name (its

@@ -57,7 +57,7 @@ func (g *Gate) RecordEntering(ctx context.Context, caller Principal, objectID st
 		return model.Errorf(cause.Code, "the instance of another user can't be entered without an audit record: %s", cause.Message)
 	}
 	switch entrance {
-	case state.EnterByPage, state.EnterByPort, state.EnterToList, state.EnterForLogs, state.EnterForTokens:
+	case state.EnterByWebApp, state.EnterByPort, state.EnterToList, state.EnterForLogs, state.EnterForTokens:
 		g.visits.add(v, g.api.Now())
 	default: // each request has its own record
 	}

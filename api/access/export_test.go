@@ -3,4 +3,4 @@ package access
 // Names for the tests that use the whole API.
 type SessionInfo = sessionInfo
 
-var PageLabel = new(Gate).pageLabel
+var WebAppLabel = new(Gate).webAppLabel

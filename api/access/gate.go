@@ -20,8 +20,8 @@ const apiPath = "/berth/v1/"
 
 // Config says how callers identify themselves, and how browsers reach berth.
 type Config struct {
-	// Page serves the files of berth's web UI below /ui/; nil: there is no web UI.
-	Page http.Handler
+	// UI serves the files of berth's web UI below /ui/; nil: there is no web UI.
+	UI http.Handler
 	// LocalURL is the address of the API for browsers on this host, such as http://127.0.0.1:7180;
 	// nil: none.
 	LocalURL *url.URL
@@ -80,15 +80,15 @@ type API struct {
 
 // Gate is the first part of berth that handles a request. All methods are safe for concurrent use.
 type Gate struct {
-	config        Config
-	api           API
-	sealer        sealer // for the sessions of browsers; not on workers
-	codes         loginCodes
-	pageTransport *http.Transport // to the pages of instances
-	keyUsage      keyUsage
-	visits        recentVisits
-	rateLimiter   rateLimiter // of API keys, and of addresses without a valid key
-	userLimiter   rateLimiter // of all API keys of a user
+	config          Config
+	api             API
+	sealer          sealer // for the sessions of browsers; not on workers
+	codes           loginCodes
+	webAppTransport *http.Transport // to the pages of instances
+	keyUsage        keyUsage
+	visits          recentVisits
+	rateLimiter     rateLimiter // of API keys, and of addresses without a valid key
+	userLimiter     rateLimiter // of all API keys of a user
 	// workspaceLimiter limits the sum of all API keys that are restricted to the same workspace.
 	workspaceLimiter rateLimiter
 }
@@ -99,7 +99,7 @@ func New(c Config, api API) (*Gate, error) {
 	g := &Gate{config: c, api: api, codes: loginCodes{startedAt: api.Now(), used: map[string]time.Time{}}}
 	g.visits.at = map[visit]time.Time{}
 	g.SetRequestsPerSecond(c.RequestsPerSecond)
-	g.pageTransport = g.newPageTransport()
+	g.webAppTransport = g.newWebAppTransport()
 	if api.Cluster == nil {
 		return g, nil
 	}

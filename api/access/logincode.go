@@ -53,7 +53,7 @@ func (g *Gate) NewLoginCode(ctx context.Context) (*model.LoginCode, error) {
 	}
 	c := g.newCode(s)
 	base := g.config.LocalURL
-	if g.config.Proxy != nil && !g.hasLocalPages(ctx) { // the code may be for an instance's web page, behind the proxy
+	if g.config.Proxy != nil && !g.hasLocalWebApps(ctx) { // the code may be for an instance's web page, behind the proxy
 		base = g.config.Proxy.URL
 	}
 	return &model.LoginCode{Code: g.sealer.seal(codePurpose, c), ExpiresAt: c.ExpiresAt, URL: base.String()}, nil

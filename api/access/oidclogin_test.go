@@ -33,7 +33,7 @@ func TestReturnPath(t *testing.T) {
 	if got := localPath("/a b"); got != "/a b" {
 		t.Errorf("the path of a page with a blank became %q", got)
 	}
-	if _, ok := parsePageName(strings.Repeat("a", model.MaxSlug)); !ok {
+	if _, ok := parseWebAppName(strings.Repeat("a", model.MaxSlug)); !ok {
 		t.Error("the longest label leads to no page")
 	}
 }
@@ -51,7 +51,7 @@ func TestForgedCallbacks(t *testing.T) {
 	if g.sealer.open("a", g.sealer.seal("a", "a text"), &session{}) {
 		t.Error("a text was read as a session")
 	}
-	if g.IsPage(newRequest("GET", "https://nb./")) {
+	if g.IsWebApp(newRequest("GET", "https://nb./")) {
 		t.Error("a server without a domain has pages on its TLS port")
 	}
 }
@@ -59,7 +59,7 @@ func TestForgedCallbacks(t *testing.T) {
 func (annsProvider) Host() string { return "provider.example" }
 
 // A sign-in at the identity provider issues credentials for the time of its session.
-func TestBoundsOfASignIn(t *testing.T) {
+func TestRestrictionsOfASignIn(t *testing.T) {
 	now := time.Unix(1_700_000_000, 0)
 	g := newGate(t, 1, &now)
 	g.config.LoginProvider = annsProvider{}

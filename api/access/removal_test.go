@@ -29,9 +29,9 @@ func TestRemovalEndsSignIns(t *testing.T) {
 			claims.User, claims.IssuedAt, claims.ExpiresAt = "ann", start, start.Add(time.Hour)
 			r.now = func() time.Time { return start }
 			r.restart(func(c *api.Config) { c.TokenVerifier = fixedToken{&claims} })
-			program, page := &browser{rig: r, header: []string{"Authorization", "Bearer token"}}, &browser{rig: r}
+			program, webApp := &browser{rig: r, header: []string{"Authorization", "Bearer token"}}, &browser{rig: r}
 			code := decode[model.LoginCode](t, program.send("POST", api.BasePath+"/login-codes", ""), 201)
-			decode[access.SessionInfo](t, page.signIn(`{"code":"`+code.Code+`"}`), 200)
+			decode[access.SessionInfo](t, webApp.signIn(`{"code":"`+code.Code+`"}`), 200)
 			ended := make(chan testResponse, 1)
 			go func() { ended <- program.send("GET", api.BasePath+"/events/stream", "") }()
 			synctest.Wait()
@@ -44,7 +44,7 @@ func TestRemovalEndsSignIns(t *testing.T) {
 			wantProblem(t, program.send("GET", api.BasePath+"/me", ""), 401, model.CodeUnauthorized, "was removed")
 			claims.IssuedAt = r.At.Add(time.Second) // the provider has a new person with this name
 			decode[model.Identity](t, program.send("GET", api.BasePath+"/me", ""), 200)
-			wantProblem(t, page.send("GET", api.BasePath+"/me", ""), 401, model.CodeUnauthorized, "was removed")
+			wantProblem(t, webApp.send("GET", api.BasePath+"/me", ""), 401, model.CodeUnauthorized, "was removed")
 		})
 	}
 }

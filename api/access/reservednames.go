@@ -21,7 +21,7 @@ var serviceNames = strings.Fields(`admin api autoconfig autodiscover console das
 // isReservedLabel reports whether the first label of a host name must not lead to the page of an instance (a web
 // application that a user runs at NAME.DOMAIN), because visitors would trust the page as a service of berth or of the
 // operator. A label with the id of an instance is never reserved, so each page has an address.
-func (g *Gate) isReservedLabel(v state.View, n pageName) bool {
+func (g *Gate) isReservedLabel(v state.View, n webAppName) bool {
 	if n.workspace == "" && v.Instance(n.instance) != nil {
 		return false
 	}

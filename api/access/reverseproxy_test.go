@@ -86,20 +86,20 @@ func TestRateOfAClientOfTheProxy(t *testing.T) {
 }
 
 // A browser may sign in at the proxy while the pages are at the TLS port of a server, or the other way round.
-func TestPagesBesideTheProxy(t *testing.T) {
-	p := newPageRig(t, "")
+func TestWebAppsBesideTheProxy(t *testing.T) {
+	p := newWebAppRig(t, "")
 	open := func(b *browser) testResponse {
 		b.signInWithKey(p.key(`{"kind":"user","user":"ann"}`).Secret)
-		return b.send("GET", "/ui/open?page=nb", "")
+		return b.send("GET", "/ui/open?app=nb", "")
 	}
 	throughProxy := []string{secretHeader, "secret", "X-Forwarded-For", "192.0.2.1"}
-	for pages, b := range map[string]*browser{
+	for webApps, b := range map[string]*browser{
 		"gpu.example.com": {rig: p.rig, url: "https://gpu-1.example.com:7181"},
 		"gpu.lab:7181":    {rig: p.rig, url: proxied, header: throughProxy},
 	} {
-		p.restart(withProxy, func(c *api.Config) { c.PublicURL, c.RequestsPerSecond = &url.URL{Scheme: "https", Host: pages}, 0 })
-		if to := open(b).Header.Get("Location"); !strings.HasPrefix(to, "https://"+p.nb.ID+"."+pages+"/") {
-			t.Errorf("%s leads to %s, but the pages are at %s", b.url, to, pages)
+		p.restart(withProxy, func(c *api.Config) { c.PublicURL, c.RequestsPerSecond = &url.URL{Scheme: "https", Host: webApps}, 0 })
+		if to := open(b).Header.Get("Location"); !strings.HasPrefix(to, "https://"+p.nb.ID+"."+webApps+"/") {
+			t.Errorf("%s leads to %s, but the pages are at %s", b.url, to, webApps)
 		}
 	}
 
@@ -117,7 +117,7 @@ func TestPagesBesideTheProxy(t *testing.T) {
 }
 
 // Certificates and browsers don't accept all host names with underscores, so such pages have the id of their instance.
-func TestPagesOfASlugWithUnderscores(t *testing.T) {
+func TestWebAppsOfASlugWithUnderscores(t *testing.T) {
 	r := newRig(t)
 	r.restart(func(c *api.Config) { c.LocalURL = &url.URL{Scheme: "http", Host: "127.0.0.1:7180"} })
 	r.workspaceOf("ann", "my_team")
@@ -126,7 +126,7 @@ func TestPagesOfASlugWithUnderscores(t *testing.T) {
 	r.Place(inst.Run)
 	r.SetPhase(inst.Run, model.PhaseRunning, "running")
 	shown := decode[model.InstanceEndpoints](t, r.request("GET", "instances/"+inst.ID+"/access", ""), 200)
-	if len(shown.Endpoints) != 1 || shown.Endpoints[0].Page != "http://"+inst.ID+".localhost:7180" {
+	if len(shown.Endpoints) != 1 || shown.Endpoints[0].WebAppURL != "http://"+inst.ID+".localhost:7180" {
 		t.Errorf("the endpoints are %+v", shown.Endpoints)
 	}
 }

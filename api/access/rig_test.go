@@ -77,7 +77,7 @@ func (r *rig) workspaceOf(user, slug string) string {
 	return r.As(model.RoleClusterAdmin, user, &state.CreateWorkspace{ID: "workspace-" + slug, Slug: slug}).Object
 }
 
-type page[T any] struct {
+type webApp[T any] struct {
 	Items      []T    `json:"items"`
 	NextCursor string `json:"next_cursor"`
 }

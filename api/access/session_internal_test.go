@@ -41,7 +41,7 @@ func TestExpiryBoundaries(t *testing.T) {
 			return err
 		},
 		"session of a page": func() error {
-			_, _, err := g.findVisitor(withCookie(pageCookie, "berth_page nb", s), pageName{label: "nb"}, &model.Instance{})
+			_, _, err := g.findVisitor(withCookie(webAppCookie, "berth_webapp nb", s), webAppName{label: "nb"}, &model.Instance{})
 			return err
 		},
 		"sign-in at the provider": func() error {
@@ -80,7 +80,7 @@ func TestLongestSession(t *testing.T) {
 
 func TestCookieAttributes(t *testing.T) {
 	for kind, want := range map[string]http.SameSite{
-		sessionCookie: http.SameSiteStrictMode, loginCookie: http.SameSiteLaxMode, pageCookie: http.SameSiteLaxMode,
+		sessionCookie: http.SameSiteStrictMode, loginCookie: http.SameSiteLaxMode, webAppCookie: http.SameSiteLaxMode,
 	} {
 		for prefix, connection := range map[string]*tls.ConnectionState{"berth_": nil, "__Host-berth_": {}} {
 			w := httptest.NewRecorder()

@@ -81,7 +81,7 @@ func TestSession(t *testing.T) {
 	if strings.Contains(b.cookie, key.Secret) {
 		t.Error("the cookie shows the API key")
 	}
-	decode[page[model.Workspace]](t, b.send("GET", api.BasePath+"/workspaces", ""), 200)
+	decode[webApp[model.Workspace]](t, b.send("GET", api.BasePath+"/workspaces", ""), 200)
 	if info := decode[access.SessionInfo](t, b.send("GET", "/ui/session", ""), 200); info.User != "ann" || info.Problem != "" {
 		t.Errorf("the session: %+v", info)
 	}
@@ -118,7 +118,7 @@ func TestSessionExpires(t *testing.T) {
 			t.Errorf("%s: the session ends %s, want after %s", test.key, end, test.life)
 		}
 		now = end.Add(-1)
-		decode[page[model.Workspace]](t, b.send("GET", api.BasePath+"/workspaces", ""), 200)
+		decode[webApp[model.Workspace]](t, b.send("GET", api.BasePath+"/workspaces", ""), 200)
 		now = end
 		wantProblem(t, b.send("GET", api.BasePath+"/workspaces", ""), 401, model.CodeUnauthorized, "expired")
 	}
@@ -170,7 +170,7 @@ func TestOtherOriginsCantUseTheControlSocket(t *testing.T) {
 		t.Errorf("the page over the control socket: %+v", info)
 	}
 	for _, own := range []string{"http://127.0.0.1:7180", "http://localhost:7180", "http://[::1]:7180", "http://berth"} {
-		decode[page[model.Workspace]](t, r.request("GET", own+api.BasePath+"/workspaces", ""), 200)
+		decode[webApp[model.Workspace]](t, r.request("GET", own+api.BasePath+"/workspaces", ""), 200)
 	}
 	// DNS rebinding: the name of another site points to 127.0.0.1. Browsers send no Sec-Fetch-Site to such an address.
 	evil := "http://evil.example:7180"
@@ -190,7 +190,7 @@ func TestCookiesOfTheTLSPort(t *testing.T) {
 			t.Errorf("the cookie %q lacks %q", set, part)
 		}
 	}
-	decode[page[model.Workspace]](t, secure.send("GET", api.BasePath+"/workspaces", ""), 200)
+	decode[webApp[model.Workspace]](t, secure.send("GET", api.BasePath+"/workspaces", ""), 200)
 	secure.cookie = "__Host-" + plain.cookie
 	wantProblem(t, secure.send("GET", api.BasePath+"/workspaces", ""), 401, model.CodeUnauthorized, "sign in again")
 }
@@ -205,7 +205,7 @@ func TestLoginCode(t *testing.T) {
 	if info := decode[access.SessionInfo](t, b.signIn(`{"code":"`+c.Code+`"}`), 200); info.User != admin || info.Role != model.RoleClusterAdmin {
 		t.Errorf("signed in: %+v", info)
 	}
-	decode[page[model.Workspace]](t, b.send("GET", api.BasePath+"/workspaces", ""), 200)
+	decode[webApp[model.Workspace]](t, b.send("GET", api.BasePath+"/workspaces", ""), 200)
 	wantProblem(t, b.signIn(`{"code":"`+c.Code+`"}`), 401, model.CodeUnauthorized, "has been used")
 
 	// A link of another site can't replace the session by that of an attacker.
@@ -287,11 +287,11 @@ func TestLimitsOfSessions(t *testing.T) {
 	}
 }
 
-func TestPageHeaders(t *testing.T) {
+func TestUIHeaders(t *testing.T) {
 	r := newRig(t)
 	mux := http.NewServeMux()
-	page := http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { _ = json.NewEncoder(w).Encode("page") })
-	worker, err := access.New(access.Config{Page: page}, access.API{Now: time.Now})
+	ui := http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { _ = json.NewEncoder(w).Encode("page") })
+	worker, err := access.New(access.Config{UI: ui}, access.API{Now: time.Now})
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -41,8 +41,8 @@ type sessionInfo struct {
 // Register registers berth's page, which needs no credential, and the sign-in of browsers. Workers only have the page. If
 // there is no page, its paths are unknown.
 func (g *Gate) Register(mux *http.ServeMux) {
-	if g.config.Page != nil {
-		mux.Handle("GET "+uiPath, withPageHeaders(g.config.Page))
+	if g.config.UI != nil {
+		mux.Handle("GET "+uiPath, withUIHeaders(g.config.UI))
 		mux.Handle("GET /{$}", http.RedirectHandler(uiPath, http.StatusFound))
 		toWorkspace := func(w http.ResponseWriter, r *http.Request) { redirect(w, r, WorkspacePage(r.PathValue("slug"))) }
 		mux.HandleFunc("GET /workspace/{slug}", toWorkspace)
@@ -51,11 +51,11 @@ func (g *Gate) Register(mux *http.ServeMux) {
 	if g.api.Cluster == nil {
 		return
 	}
-	handle := func(method, path string, h http.HandlerFunc) { mux.Handle(method+" "+path, withPageHeaders(h)) }
+	handle := func(method, path string, h http.HandlerFunc) { mux.Handle(method+" "+path, withUIHeaders(h)) }
 	handle(http.MethodGet, sessionPath, g.getSession)
 	handle(http.MethodPost, sessionPath, g.signIn)
 	handle(http.MethodDelete, sessionPath, g.signOut)
-	handle(http.MethodGet, openPath, g.openPage)
+	handle(http.MethodGet, openPath, g.openWebApp)
 	if g.config.LoginProvider != nil {
 		handle(http.MethodGet, oidcPath+"login", g.startProviderLogin)
 		handle(http.MethodGet, callbackPath, g.finishProviderLogin)
@@ -66,14 +66,14 @@ func (g *Gate) Register(mux *http.ServeMux) {
 // exists, because only users who have signed in may learn that.
 func WorkspacePage(ref string) string { return uiPath + "instances?workspace=" + url.QueryEscape(ref) }
 
-// pagePolicy allows berth's page only its own files and requests to its own origin. The terminal and the
+// uiPolicy allows berth's page only its own files and requests to its own origin. The terminal and the
 // plots set styles in the document.
-const pagePolicy = "default-src 'none'; script-src 'self'; style-src 'self' 'unsafe-inline'; connect-src 'self'; img-src 'self' data:; " +
+const uiPolicy = "default-src 'none'; script-src 'self'; style-src 'self' 'unsafe-inline'; connect-src 'self'; img-src 'self' data:; " +
 	"font-src 'self'; manifest-src 'self'; frame-ancestors 'none'; base-uri 'none'; form-action 'self'"
 
-func withPageHeaders(h http.Handler) http.Handler {
+func withUIHeaders(h http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		w.Header().Set("Content-Security-Policy", pagePolicy)
+		w.Header().Set("Content-Security-Policy", uiPolicy)
 		w.Header().Set("X-Content-Type-Options", "nosniff")
 		w.Header().Set("Referrer-Policy", "no-referrer")
 		w.Header().Set("Cross-Origin-Opener-Policy", "same-origin")

@@ -189,11 +189,11 @@ func TestServersBehindOneName(t *testing.T) {
 
 	config := a.config("gpu.example.org")
 	config.AccountSeed = bytes.Repeat([]byte{2}, 32)
-	stranger := a.open(config)
-	if a.tryOrders(stranger) {
+	outsider := a.open(config)
+	if a.tryOrders(outsider) {
 		t.Error("the answers of this cluster gave another cluster a certificate")
 	}
-	wantWarning(t, stranger, time.Now(), "unauthorized")
+	wantWarning(t, outsider, time.Now(), "unauthorized")
 }
 
 // TestWildcardByDNS gets the certificates for the web page and for the pages of instances.

@@ -106,7 +106,7 @@ type ListOptions struct {
 	Workspace  string // instances, jobs, runs, volumes: id or slug; "*" for all
 	Status     string // instances, jobs
 	Name       string // instances
-	Array      string // instances: the members of the array with this id or name; "*": also the members in the queue and on nodes
+	Array      string // instances: the tasks of the array with this id or name; "*": also the members in the queue and on nodes
 	Instance   string // runs: id
 	Phase      string // runs
 	Kind       string // instances, runs: interactive, job or external

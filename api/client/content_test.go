@@ -91,7 +91,7 @@ func TestPullImage(t *testing.T) {
 	}
 }
 
-func TestRegistriesAndReadings(t *testing.T) {
+func TestRegistriesAndSamples(t *testing.T) {
 	_, c := host(t)
 	if _, err := c.Registries.Put(t.Context(), "registry.lab:5000", model.SetRegistryLoginRequest{Username: "a", Password: "b"}); err != nil {
 		t.Fatal(err)
@@ -103,9 +103,9 @@ func TestRegistriesAndReadings(t *testing.T) {
 	if err := c.Registries.Delete(t.Context(), "registry.lab:5000"); err != nil {
 		t.Error(err)
 	}
-	readings, err := c.Readings.List(t.Context(), ListOptions{Node: "host1"})
-	if err != nil || len(readings.Items) != 2 {
-		t.Errorf("%+v, %v", readings, err)
+	samples, err := c.DeviceMetrics.List(t.Context(), ListOptions{Node: "host1"})
+	if err != nil || len(samples.Items) != 2 {
+		t.Errorf("%+v, %v", samples, err)
 	}
 	if _, err := c.InstanceAccess(t.Context(), "nb"); err != nil {
 		t.Error(err)

@@ -67,14 +67,14 @@ func (c *Client) PutTemplate(ctx context.Context, t model.Template) (*model.Temp
 	return requestObject[model.Template](ctx, c, request{method: http.MethodPut, path: path("templates", t.Name), body: t})
 }
 
-// ReadingHistory returns what the current run of an instance has used in the last hour.
-func (c *Client) ReadingHistory(ctx context.Context, id string) (*model.ReadingHistory, error) {
-	return requestObject[model.ReadingHistory](ctx, c, request{method: http.MethodGet, path: path("instances", id, "readings")})
+// MetricsHistory returns what the current run of an instance has used in the last hour.
+func (c *Client) MetricsHistory(ctx context.Context, id string) (*model.MetricsHistory, error) {
+	return requestObject[model.MetricsHistory](ctx, c, request{method: http.MethodGet, path: path("instances", id, "utilization")})
 }
 
-// RunReadings returns what the running instances of a workspace use now; "*": of all workspaces.
-func (c *Client) RunReadings(ctx context.Context, workspace string) (*model.RunReadings, error) {
-	return requestObject[model.RunReadings](ctx, c, request{method: http.MethodGet, path: "/runs/readings", query: ListOptions{Workspace: workspace}.query()})
+// RunMetrics returns what the running instances of a workspace use now; "*": of all workspaces.
+func (c *Client) RunMetrics(ctx context.Context, workspace string) (*model.RunMetrics, error) {
+	return requestObject[model.RunMetrics](ctx, c, request{method: http.MethodGet, path: "/runs/metrics", query: ListOptions{Workspace: workspace}.query()})
 }
 
 // PruneJobs deletes up to model.MaxPrunedJobs ended jobs of a workspace, by id, with all their files.
@@ -82,7 +82,7 @@ func (c *Client) PruneJobs(ctx context.Context, workspace string, r model.PruneR
 	return c.do(ctx, request{method: http.MethodPost, path: path("workspaces", workspace, "prune"), body: r})
 }
 
-// Metrics returns what a job, or each member of an array, has written to $BERTH_RESULTS/metrics.json.
+// Metrics returns what a job, or each task of an array, has written to $BERTH_RESULTS/metrics.json.
 func (c *Client) Metrics(job string) Collection[jobmetrics.Report] {
 	return collection[jobmetrics.Report](c, "instances", job, "metrics")
 }

@@ -53,17 +53,17 @@ func (c *Client) WaitDrained(ctx context.Context, ref string, timeout time.Durat
 	}
 }
 
-// VerifyNode tests the free GPUs of a node. If load isn't 0, the test keeps the GPUs busy for that
+// CheckNodeHealth tests the free GPUs of a node. If load isn't 0, the test keeps the GPUs busy for that
 // duration. The test ends with ctx.
-func (c *Client) VerifyNode(ctx context.Context, ref string, load time.Duration) (*model.NodeVerification, error) {
-	body := model.VerifyNodeRequest{LoadSeconds: int(load.Seconds())}
-	return requestObject[model.NodeVerification](ctx, c, request{method: http.MethodPost, path: path("nodes", ref, "check"), body: body})
+func (c *Client) CheckNodeHealth(ctx context.Context, ref string, load time.Duration) (*model.NodeHealthCheck, error) {
+	body := model.HealthCheckRequest{LoadSeconds: int(load.Seconds())}
+	return requestObject[model.NodeHealthCheck](ctx, c, request{method: http.MethodPost, path: path("nodes", ref, "check"), body: body})
 }
 
-// VerifyPath measures the path that the packets of gangs take between two nodes. The test ends with ctx.
-func (c *Client) VerifyPath(ctx context.Context, ref, with string) (*model.PathVerification, error) {
-	body := model.VerifyPathRequest{With: with}
-	return requestObject[model.PathVerification](ctx, c, request{method: http.MethodPost, path: path("nodes", ref, "check-path"), body: body})
+// CheckNetwork measures the path that the packets of gangs take between two nodes. The test ends with ctx.
+func (c *Client) CheckNetwork(ctx context.Context, ref, with string) (*model.NetworkCheck, error) {
+	body := model.NetworkCheckRequest{With: with}
+	return requestObject[model.NetworkCheck](ctx, c, request{method: http.MethodPost, path: path("nodes", ref, "check-network"), body: body})
 }
 
 // Orphans returns the quarantined containers of a node: containers that belong to no run and wait for an operator's

@@ -31,24 +31,24 @@ func (c *Client) RestoreVolume(ctx context.Context, instance, id string) (*model
 	return c.Instances.DoWith(ctx, instance, "restore", model.RestoreVolumeRequest{Backup: id})
 }
 
-// ShowBackup begins to restore a backup into a temporary volume. After its arrival, CopyFrom and Files take the volume's id.
+// ShowBackup begins to restore a backup into a temporary volume. After its move, CopyFrom and Files take the volume's id.
 func (c *Client) ShowBackup(ctx context.Context, id string) (*model.Volume, error) {
 	return requestObject[model.Volume](ctx, c, request{method: http.MethodPost, path: path("backups", id, "show")})
 }
 
-// WaitArrived waits for the end of the move or the restore of a volume. progress, if not nil, is called with each earlier
+// WaitMoved waits for the end of the move or the restore of a volume. progress, if not nil, is called with each earlier
 // state. The error has CodeConflict if the volume hasn't arrived.
-func (c *Client) WaitArrived(ctx context.Context, v *model.Volume, progress func(*model.Volume)) (*model.Volume, error) {
-	if v.Arrival == nil {
+func (c *Client) WaitMoved(ctx context.Context, v *model.Volume, progress func(*model.Volume)) (*model.Volume, error) {
+	if v.Incoming == nil {
 		return v, nil
 	}
-	last, err := c.Volumes.poll(ctx, v.ID, progress, func(x *model.Volume) bool { return x.Arrival == nil || !x.Arrival.Since.Equal(v.Arrival.Since) })
-	if hasFailed := model.CodeOf(err) == model.CodeNotFound || err == nil && last.Node != v.Arrival.Node; !hasFailed {
+	last, err := c.Volumes.poll(ctx, v.ID, progress, func(x *model.Volume) bool { return x.Incoming == nil || !x.Incoming.Since.Equal(v.Incoming.Since) })
+	if hasFailed := model.CodeOf(err) == model.CodeNotFound || err == nil && last.Node != v.Incoming.Node; !hasFailed {
 		return last, err
 	}
 	why := "the volume of instance " + v.Name + " hasn't arrived"
 	for e, err := range All(ctx, c.Events, ListOptions{Object: v.ID}) { // a failed restore leaves no volume that could have the cause
-		if err == nil && e.Type == "volume.arrival_failed" {
+		if err == nil && e.Type == "volume.move_failed" {
 			why = e.Message
 		}
 	}

@@ -18,7 +18,7 @@ const maxPoll = 60 * time.Second
 const pullPollInterval = 500 * time.Millisecond
 
 func pollTime(inst *model.Instance) time.Duration {
-	if inst.Reason == model.ReasonPulling || inst.Reason == model.ReasonVolumeArriving {
+	if inst.Reason == model.ReasonPulling || inst.Reason == model.ReasonVolumeIncoming {
 		return pullPollInterval
 	}
 	return maxPoll

@@ -97,7 +97,7 @@ func newTenants(t *testing.T) *tenants {
 // callers are in order of their rights. The names of users in "ours" contain the marker.
 var callers = []string{"none", "wrong", "expired", "revoked", "metrics", "drain", "stranger", "bound", "member", "admin", "owner", "cluster"}
 
-var drainerRoutes = []string{"/berth/v1/devices GET", "/berth/v1/devices/readings GET", "/berth/v1/devices/{uuid} GET",
+var drainerRoutes = []string{"/berth/v1/devices GET", "/berth/v1/devices/metrics GET", "/berth/v1/devices/{uuid} GET",
 	"/berth/v1/devices/{uuid}/drain POST", "/berth/v1/devices/{uuid}/enable POST"}
 
 // requestAs restores the saved state and sends a request.
@@ -327,7 +327,7 @@ var authorityBodies = map[string]string{
 	api.BasePath + "/workspaces/{id}/projects/{project} PATCH": `{"title":"Other"}`, api.BasePath + "/workspaces/{id}/secrets/{name} PUT": `{"value":"v"}`,
 
 	api.BasePath + "/notification-targets POST":  `{"url":"https://example.org/hook"}`,
-	api.BasePath + "/nodes/{id}/check-path POST": `{"with":"other"}`,
+	api.BasePath + "/nodes/{id}/check-network POST": `{"with":"other"}`,
 
 	"/compute/v1/admin/workspaces POST": `{"name":"New"}`, "/compute/v1/admin/workspaces/{id} POST": `{"name":"Other"}`,
 	"/compute/v1/admin/workspaces/{id}/spending-limit PUT": `{"type":"lifetime","limit":{"amount":5,"currency":"MILLI_USD"}}`,

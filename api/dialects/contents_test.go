@@ -51,7 +51,8 @@ func TestReadOnlyKeysGetNoContents(t *testing.T) {
 		status, body := send("metadata")
 		isRefused := method != "GET" || slices.Contains(routesWithContents, path)
 		// Status 503 means that the handler has asked the node, which isn't there. Only the readings of a node are metadata.
-		asksNode := status == 503 && !strings.HasSuffix(path, "/readings")
+		asksNode := status == 503 && !strings.HasSuffix(path, "/utilization") && !strings.HasSuffix(path, "/devices/{uuid}/metrics") &&
+			!strings.HasSuffix(path, "/devices/metrics") && !strings.HasSuffix(path, "/runs/metrics")
 		if (status == 403) != isRefused || asksNode || strings.Contains(body, word) || strings.Contains(body, token) {
 			t.Errorf("%s with a key for metadata: %d %.500s", route, status, body)
 		}

@@ -77,7 +77,7 @@ func TestNoRouteIgnoresIfMatch(t *testing.T) {
 		if strings.Contains(route, "/templates/") {
 			body = strings.Replace(body, "demo", "own", 1)
 		}
-		stranger := func(header ...string) int {
+		outsider := func(header ...string) int {
 			return w.rig.requestAs(memberPrincipal("vera"), method, path, body, header...).Status
 		}
 		before := w.lastEvent()
@@ -92,7 +92,7 @@ func TestNoRouteIgnoresIfMatch(t *testing.T) {
 			}
 			return
 		}
-		if with, without := stranger("If-Match", `"999999"`), stranger(); with != without {
+		if with, without := outsider("If-Match", `"999999"`), outsider(); with != without {
 			t.Errorf("%s: a stranger gets %d with If-Match, and %d without", route, with, without)
 		}
 		_, tag, _ := strings.Cut(decode[api.Problem](t, stale, stale.Status).Detail, "its ETag is ")

@@ -62,7 +62,7 @@ func Check(ctx context.Context, v *api.View, server api.ClusterStatus) []model.S
 		all.checkStorage(v, n)
 		all.checkReleases(v, n)
 	}
-	all.checkMoney(v)
+	all.checkBudgets(v)
 	all.checkRecovery(v)
 	return append(ofServers, all...)
 }

@@ -22,7 +22,7 @@ const serversCommand = "berth admin cluster status"
 
 // checkServers asks the leader about the servers.
 func (f *findings) checkServers(ctx context.Context, v *api.View) {
-	servers, err := v.Service.Cluster.Members(ctx)
+	servers, err := v.Service.Cluster.Servers(ctx)
 	if err != nil {
 		f.add(aboutCluster(model.SeverityWarning, "leader_silent", serversCommand),
 			message.New("the leader doesn't tell this server how the servers are: %v", err))

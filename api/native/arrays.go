@@ -11,18 +11,18 @@ import (
 	"berth/state"
 )
 
-// An array is one job that is repeated with different values; each repetition is a member. Both are a model.Instance:
-// an array has JobArray set, and a member has the id of its array in Array. The state has rows only for the members
-// that are in the queue or on nodes (StoredMembers).
+// An array is one job that is repeated with different values; each repetition is a task. Both are a model.Instance:
+// an array has JobArray set, and a task has the id of its array in Array. The state has rows only for the tasks
+// that are in the queue or on nodes (StoredTasks).
 
-// memberKey returns a key for the name of a member that sorts member 9 before member 10, and doesn't change with the
+// taskKey returns a key for the name of a task that sorts task 9 before task 10, and doesn't change with the
 // name of the array.
-func memberKey(name string) string {
+func taskKey(name string) string {
 	return fmt.Sprintf("%09s", name[strings.LastIndexAny(name, "_-")+1:])
 }
 
-// addArrayProgress adds a summary of the members to an array: the cost, the earliest warning, whether another workspace
-// may take back any of their GPUs (Lent), and why the next member waits. If inst is a member, inst gets its values and
+// addArrayProgress adds a summary of the tasks to an array: the cost, the earliest warning, whether another workspace
+// may take back any of their GPUs (Borrowed), and why the next task waits. If inst is a task, inst gets its values and
 // the expiry of its array.
 func addArrayProgress(v *api.View, inst *model.Instance) {
 	if array := v.View.Instance(inst.Array); array != nil {
@@ -34,11 +34,11 @@ func addArrayProgress(v *api.View, inst *model.Instance) {
 	if inst.JobArray == nil {
 		return
 	}
-	inst.Cost = v.Money(v.Now()).ArrayAccount(inst.ID).Spent
+	inst.Cost = v.Costs(v.Now()).ArrayAccount(inst.ID).Spent
 	var first []model.Warning
-	for m := range v.StoredMembers(inst.ID) {
+	for m := range v.StoredTasks(inst.ID) {
 		addUnchargedCost(v, inst, m.Run)
-		inst.Lent = inst.Lent || state.IsLent(v.View, v.Run(m.Run))
+		inst.Borrowed = inst.Borrowed || state.IsBorrowed(v.View, v.Run(m.Run))
 		for _, w := range instanceWarnings(v, m) {
 			if len(first) == 0 || w.EndsAt.Before(first[0].EndsAt) {
 				w.Text = w.Prefix("job %s: ", m.Name)
@@ -48,7 +48,7 @@ func addArrayProgress(v *api.View, inst *model.Instance) {
 	}
 	inst.Warnings = slices.Concat(first, inst.Warnings)
 	inst.Cause = cmp.Or(inst.JobArray.StopMessage, inst.JobArray.WaitMessage)
-	if next := nextMember(v, inst); next != nil && next.Reason != model.ReasonWaitingForPlacement {
+	if next := nextTask(v, inst); next != nil && next.Reason != model.ReasonWaitingForPlacement {
 		shown := *next
 		addWaitMessage(v, &shown)
 		inst.Cause = next.Name + " waits: " + shown.Message
@@ -59,9 +59,9 @@ func addArrayProgress(v *api.View, inst *model.Instance) {
 	}
 }
 
-// nextMember returns the first member of an array in the queue; nil: no member is in the queue, or the instance is no array.
-func nextMember(v *api.View, array *model.Instance) *model.Instance {
-	for m := range v.StoredMembers(array.ID) {
+// nextTask returns the first task of an array in the queue; nil: no task is in the queue, or the instance is no array.
+func nextTask(v *api.View, array *model.Instance) *model.Instance {
+	for m := range v.StoredTasks(array.ID) {
 		if v.Run(m.Run).Phase == model.PhasePending {
 			return m
 		}
@@ -69,7 +69,7 @@ func nextMember(v *api.View, array *model.Instance) *model.Instance {
 	return nil
 }
 
-// addArrayPrice adds the price of the members to a copy of an array.
+// addArrayPrice adds the price of the tasks to a copy of an array.
 func addArrayPrice(v *api.View, inst *model.Instance) {
 	if inst.JobArray != nil {
 		priced := *inst.JobArray

@@ -48,7 +48,7 @@ func updateCluster(ctx context.Context, v *api.View, in *updateClusterInput) (*m
 }
 
 func listServers(ctx context.Context, v *api.View, in *api.Paging) (*api.PageResponse[model.Server], error) {
-	all, err := v.Service.Cluster.Members(ctx)
+	all, err := v.Service.Cluster.Servers(ctx)
 	if err != nil {
 		return nil, err
 	}
@@ -62,7 +62,7 @@ func listServers(ctx context.Context, v *api.View, in *api.Paging) (*api.PageRes
 }
 
 func getServer(ctx context.Context, v *api.View, in *nodeInput) (*model.Server, error) {
-	all, err := v.Service.Cluster.Members(ctx)
+	all, err := v.Service.Cluster.Servers(ctx)
 	if err != nil {
 		return nil, err
 	}

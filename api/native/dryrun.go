@@ -92,10 +92,10 @@ func planPlacement(v *api.View, run *model.Run, w *model.Workspace, count int, e
 	return out
 }
 
-// planInstance returns the instance that a create request with dry_run would make, with its Plan. members is the size of
+// planInstance returns the instance that a create request with dry_run would make, with its Plan. ranks is the size of
 // the gang, if there is one. replaced is CreateInstanceRequest.Replaces.
-func planInstance(v *api.View, c *state.CreateInstance, members int, replaced string) (*model.Instance, error) {
-	if err := tryCreation(v, *c, members, replaced); err != nil {
+func planInstance(v *api.View, c *state.CreateInstance, ranks int, replaced string) (*model.Instance, error) {
+	if err := tryCreation(v, *c, ranks, replaced); err != nil {
 		return nil, err
 	}
 	w := v.Workspace(c.Workspace)
@@ -111,8 +111,8 @@ func planInstance(v *api.View, c *state.CreateInstance, members int, replaced st
 	addArrayPrice(v, inst)
 	run := &model.Run{Phase: model.PhasePending, Workspace: w.ID, User: v.Caller.User, Kind: inst.Kind,
 		Priority: inst.Priority, Preemptible: inst.Preemptible, Resources: inst.Resources, Spec: inst.Spec}
-	run.Size = members
-	inst.Plan = &model.InstancePlan{Spec: inst.Spec, Placement: planPlacement(v, run, w, max(1, members), nil).Placement}
+	run.Size = ranks
+	inst.Plan = &model.InstancePlan{Spec: inst.Spec, Placement: planPlacement(v, run, w, max(1, ranks), nil).Placement}
 	wait, err := state.BindDependencies(v.View, inst, c.After)
 	if err != nil {
 		return nil, err
@@ -126,13 +126,13 @@ func planInstance(v *api.View, c *state.CreateInstance, members int, replaced st
 
 // tryCreation returns the refusal that the state would give to the creation of an instance or a gang. A replacement is
 // tried without its start, because the run of the replaced instance still counts against the limits.
-func tryCreation(v *api.View, c state.CreateInstance, members int, replaced string) error {
+func tryCreation(v *api.View, c state.CreateInstance, ranks int, replaced string) error {
 	c.ID, c.Run = api.NewID(), api.NewID()
 	commands := []state.Command{&c}
-	if members != 0 {
+	if ranks != 0 {
 		gang := &state.CreateGang{Job: c}
-		for range members {
-			gang.Members = append(gang.Members, state.GangMember{ID: api.NewID(), Run: api.NewID()})
+		for range ranks {
+			gang.Ranks = append(gang.Ranks, state.GangRank{ID: api.NewID(), Run: api.NewID()})
 		}
 		commands[0] = gang
 	}
@@ -153,7 +153,7 @@ func addPrice(v *api.View, run *model.Run, p *model.Placement) {
 	if granted := state.GrantOn(v.View, place.Node, run.Resources); granted != run.Resources {
 		p.Resources = &granted
 	}
-	p.Price = v.Money(v.Now()).PriceAt(run, &state.Suggestion{Node: place.Node, Devices: place.Devices}, v.Caller.StateCaller())
+	p.Price = v.Costs(v.Now()).PriceAt(run, &state.Suggestion{Node: place.Node, Devices: place.Devices}, v.Caller.StateCaller())
 	if p.Price != nil && !p.Fits {
 		p.Price = &model.RunPrice{Rate: p.Price.Rate}
 	}

@@ -35,7 +35,7 @@ type accessInput struct {
 func registerEndpoints(r *api.Router) {
 	api.AddRoute(r, "GET /instances/{id}/access", "get-instance-access",
 		"Get the URLs and commands that lead into an instance, with their secrets",
-		api.WithTarget(withFirstMember(getAccess)), api.ReturnsContents)
+		api.WithTarget(withFirstRank(getAccess)), api.ReturnsContents)
 }
 
 func getAccess(ctx context.Context, v *api.View, inst *model.Instance, in *accessInput) (*accessResponse, error) {
@@ -44,7 +44,7 @@ func getAccess(ctx context.Context, v *api.View, inst *model.Instance, in *acces
 		if !isSharedWithCaller {
 			return nil, err
 		}
-		return &accessResponse{Meta: v.Meta(), Cache: "no-store", Body: sharedPages(ctx, v, inst)}, nil
+		return &accessResponse{Meta: v.Meta(), Cache: "no-store", Body: sharedWebApps(ctx, v, inst)}, nil
 	}
 	secrets, expand := secretNames(v, inst), model.PathWithoutSecrets
 	if !in.HideSecrets {
@@ -58,21 +58,21 @@ func getAccess(ctx context.Context, v *api.View, inst *model.Instance, in *acces
 		Status: inst.Status, Endpoints: []model.Endpoint{}, Secrets: secrets, WebAccess: inst.Spec.WebAccess}
 	if inst.Status == model.StatusRunning {
 		for _, e := range allEndpoints(inst, expand) {
-			e.Page = v.Gate.PageURL(ctx, v.View, inst, e.Name)
+			e.WebAppURL = v.Gate.WebAppURL(ctx, v.View, inst, e.Name)
 			out.Endpoints = append(out.Endpoints, e)
 		}
 	}
 	return &accessResponse{Meta: v.Meta(), Cache: "no-store", Body: out}, nil
 }
 
-// sharedPages returns the endpoints of an instance with shared pages for the other members of the workspace: only the
+// sharedWebApps returns the endpoints of an instance with shared pages for the other members of the workspace: only the
 // addresses of the pages, without paths and secrets.
-func sharedPages(ctx context.Context, v *api.View, inst *model.Instance) *model.InstanceEndpoints {
+func sharedWebApps(ctx context.Context, v *api.View, inst *model.Instance) *model.InstanceEndpoints {
 	out := &model.InstanceEndpoints{Instance: inst.ID, Name: inst.Name, Status: inst.Status,
 		Endpoints: []model.Endpoint{}, Secrets: map[string]string{}, WebAccess: inst.Spec.WebAccess}
 	for _, port := range inst.Spec.Ports {
-		if page := v.Gate.PageURL(ctx, v.View, inst, port.Name); page != "" && inst.Status == model.StatusRunning {
-			out.Endpoints = append(out.Endpoints, model.Endpoint{Name: port.Name, Protocol: port.Protocol, Page: page})
+		if webApp := v.Gate.WebAppURL(ctx, v.View, inst, port.Name); webApp != "" && inst.Status == model.StatusRunning {
+			out.Endpoints = append(out.Endpoints, model.Endpoint{Name: port.Name, Protocol: port.Protocol, WebAppURL: webApp})
 		}
 	}
 	return out
@@ -90,7 +90,7 @@ func allEndpoints(inst *model.Instance, expand func(path string) string) (all []
 		}
 		endpoint := model.Endpoint{Name: port.Name, Protocol: port.Protocol,
 			Command: "berth port-forward " + inst.Name + " " + model.ShellWord(cmp.Or(port.Name, port.Number))}
-		if port.HasPage() {
+		if port.HasWebApp() {
 			endpoint.Path = expand(port.Path)
 		}
 		all = append(all, endpoint)
@@ -168,7 +168,7 @@ func endpointOf(inst *model.Instance, i model.AccessInfo, expand func(path strin
 	e := model.Endpoint{Name: i.Name, Protocol: i.Protocol, Host: i.Host, Port: i.Port}
 	switch i.Protocol {
 	case "HTTP", "HTTPS":
-		e.Path = expand(pagePath(inst, i))
+		e.Path = expand(webAppPath(inst, i))
 		e.URL = strings.ToLower(i.Protocol) + "://" + net.JoinHostPort(i.Host, strconv.Itoa(i.Port)) + e.Path
 	case "SSH":
 		e.Command = fmt.Sprintf("ssh -p %d %s", i.Port, model.ShellWord(i.Host)) // quoted, because the host comes from a worker's report
@@ -176,9 +176,9 @@ func endpointOf(inst *model.Instance, i model.AccessInfo, expand func(path strin
 	return e
 }
 
-// pagePath returns the path that the node has reported for a port, or else the path in the
+// webAppPath returns the path that the node has reported for a port, or else the path in the
 // instance's spec.
-func pagePath(inst *model.Instance, i model.AccessInfo) string {
+func webAppPath(inst *model.Instance, i model.AccessInfo) string {
 	if at := slices.IndexFunc(inst.Spec.Ports, func(p model.Port) bool { return p.Name == i.Name }); i.Path == "" && at >= 0 {
 		return inst.Spec.Ports[at].Path
 	}

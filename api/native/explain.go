@@ -22,7 +22,7 @@ func explainInstance(ctx context.Context, v *api.View, inst *model.Instance, _ *
 	inst = presentWithPrice(v, inst)
 	why := &model.Explanation{
 		Instance: inst.ID, Workspace: inst.Workspace, Name: inst.Name, Owner: inst.Owner, Status: inst.Status, Reason: inst.Reason, Message: inst.Message,
-		Since: inst.Since, Run: inst.Run, Price: inst.Price, InTheWay: inst.InTheWay, After: inst.After, Warnings: inst.Warnings, Lent: inst.Lent,
+		Since: inst.Since, Run: inst.Run, Price: inst.Price, InTheWay: inst.InTheWay, After: inst.After, Warnings: inst.Warnings, Borrowed: inst.Borrowed,
 	}
 	if run := v.Run(runToExplain(v, inst)); run != nil {
 		why.Phase, why.Network = run.Phase, describeGangNetwork(v, run)
@@ -57,21 +57,21 @@ func addPlacement(ctx context.Context, v *api.View, why *model.Explanation, run 
 	return nil
 }
 
-// runToExplain returns the id of the latest run of an instance. For an array, the result is the run of nextMember.
+// runToExplain returns the id of the latest run of an instance. For an array, the result is the run of nextTask.
 func runToExplain(v *api.View, inst *model.Instance) string {
-	return cmp.Or(nextMember(v, inst), inst).Run
+	return cmp.Or(nextTask(v, inst), inst).Run
 }
 
-// describeGangNetwork returns the network between the members of a gang (a job whose containers start together); nil:
+// describeGangNetwork returns the network between the ranks of a gang (a job whose containers start together); nil:
 // the run is in no gang, or isn't on a node.
 func describeGangNetwork(v *api.View, run *model.Run) *model.GangNetwork {
-	if len(run.Members) == 0 || !run.Phase.IsActive() {
+	if len(run.Ranks) == 0 || !run.Phase.IsActive() {
 		return nil
 	}
 	network, hosts := &model.GangNetwork{}, map[string]bool{}
-	isOnOneHost := !slices.ContainsFunc(run.Members, func(m model.PlacedMember) bool { return m.Node != run.Node })
-	for _, m := range run.Members {
-		shown := model.MemberAddress{Name: m.Name, NodeName: m.NodeName}
+	isOnOneHost := !slices.ContainsFunc(run.Ranks, func(m model.PlacedRank) bool { return m.Node != run.Node })
+	for _, m := range run.Ranks {
+		shown := model.RankAddress{Name: m.Name, NodeName: m.NodeName}
 		if !isOnOneHost {
 			shown.Address = m.Address
 		}
@@ -81,7 +81,7 @@ func describeGangNetwork(v *api.View, run *model.Run) *model.GangNetwork {
 				network.Warnings = append(network.Warnings, m.NodeName+": "+problem)
 			}
 		}
-		network.Members = append(network.Members, shown)
+		network.Ranks = append(network.Ranks, shown)
 		hosts[m.Node] = true
 	}
 	network.Summary = fmt.Sprintf("VXLAN over UDP between %d nodes", len(hosts))

@@ -31,7 +31,7 @@ func addIdleGPUs(ctx context.Context, v *api.View, why *model.Explanation) {
 		}
 	}
 	// The error is ignored, because the explanation is useful without the readings.
-	_, _ = askNodes(ctx, v, nodes, runReadingsTimeout, model.NodeService.RunReadings, func(node string, r model.RunReading) {
+	_, _ = askNodes(ctx, v, nodes, runSamplesTimeout, model.NodeService.RunSamples, func(node string, r model.RunSample) {
 		if text := texts[r.Run]; text != nil && v.Run(r.Run).Node == node {
 			*text = describeIdleGPUs(v.Run(r.Run), &r, v.Now())
 		}
@@ -39,7 +39,7 @@ func addIdleGPUs(ctx context.Context, v *api.View, why *model.Explanation) {
 }
 
 // describeIdleGPUs says what keeps a run with idle GPUs from being stopped; empty: the GPUs are in use.
-func describeIdleGPUs(run *model.Run, r *model.RunReading, now time.Time) string {
+func describeIdleGPUs(run *model.Run, r *model.RunSample, now time.Time) string {
 	if _, isKnown := r.Values[model.RunGPUUtilization]; !isKnown && r.Idle == nil && run.Spec.IdleTimeout > 0 {
 		return "the utilization of its GPUs is unknown, so they count as used, and the idle timeout doesn't stop it"
 	}
@@ -49,7 +49,7 @@ func describeIdleGPUs(run *model.Run, r *model.RunReading, now time.Time) string
 	return fmt.Sprintf("its GPUs have been idle for %s; %s", words.RoughDuration(now.Sub(r.Idle.GPUsIdleSince)), describeIdleStop(run, r.Idle))
 }
 
-func describeIdleStop(run *model.Run, idle *model.IdleReading) string {
+func describeIdleStop(run *model.Run, idle *model.IdleSample) string {
 	stop := idle.UnusedSince.Add(time.Duration(run.Spec.IdleTimeout) * time.Second)
 	warning := run.Warnings.Of(model.ReasonIdle)
 	if warning != nil {

@@ -43,7 +43,7 @@ func findOwnVolumes(v *api.View, ref, workspaceRef string) ([]*model.Volume, *mo
 		err = v.CheckOwner(inst)
 	}
 	switch w := v.VisibleWorkspace(workspaceRef); {
-	case err == nil && inst.HasMembers():
+	case err == nil && inst.HasJobs():
 		return nil, nil, model.Errorf(model.CodeConflict, "each job of %s has its own volume", inst.Name).
 			Advise("name a job; `berth ps -a --array %s` shows them", inst.Name)
 	case err == nil:

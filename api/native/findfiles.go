@@ -49,7 +49,7 @@ func findFiles(ctx context.Context, v *api.View, in *filesInput) (*instanceFiles
 	if inst, err = waitForStop(ctx, v, inst); err != nil {
 		return nil, err
 	}
-	if run, volume := v.Run(inst.Run), v.Volume(inst.Volume); run == nil || !run.Phase.IsActive() || volume != nil && volume.Arrival != nil {
+	if run, volume := v.Run(inst.Run), v.Volume(inst.Volume); run == nil || !run.Phase.IsActive() || volume != nil && volume.Incoming != nil {
 		return findFilesOnDisk(v, inst)
 	}
 	run, agent, err := FindContainer(v, inst)
@@ -85,7 +85,7 @@ func isStopping(v *api.View, inst *model.Instance) bool {
 // findFilesOnDisk finds the files of an instance without an active run. The instance may wait for its next run.
 func findFilesOnDisk(v *api.View, inst *model.Instance) (*instanceFiles, error) {
 	switch volume := v.Volume(inst.Volume); {
-	case volume != nil && (volume.MayHaveData() || volume.Arrival != nil):
+	case volume != nil && (volume.MayHaveData() || volume.Incoming != nil):
 		return findStoredFiles(v, volume, cmp.Or(lastRunOn(v, volume), &model.Run{Kind: inst.Kind, Spec: inst.Spec}))
 	case inst.FromBackup != "":
 		return nil, model.Errorf(model.CodeConflict, "instance %s gets its files from a backup when it starts", inst.Name).
@@ -150,7 +150,7 @@ func findStoredFiles(v *api.View, volume *model.Volume, last *model.Run) (*insta
 	switch {
 	case volume.IsLost():
 		return nil, model.Errorf(model.CodeConflict, "the volume of instance %s is lost: %s%s", volume.Name, volume.Message, offerBackup(v, volume))
-	case volume.Arrival != nil:
+	case volume.Incoming != nil:
 		return nil, model.Errorf(model.CodeConflict, "the files of instance %s can't be opened while %s: try again when the volume has arrived",
 			volume.Name, presentVolume(v, volume).Message)
 	case volume.Purging:

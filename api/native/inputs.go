@@ -62,14 +62,14 @@ func addInput(ctx context.Context, v *api.View, bundle *archive.Bundle, input st
 	if err := bundle.AddDir(input.Folder); err != nil {
 		return err
 	}
-	if !input.Job.HasMembers() {
+	if !input.Job.HasJobs() {
 		run, copies := findResultsOfJob(v, input.Job)
 		if run != "" {
 			copies = append(copies, newResultCopy(v, input.Job.Name, "", run))
 		}
 		return addResults(ctx, v, bundle, input.Folder, copies)
 	}
-	table, copies, reports, err := findResultsOfMembers(ctx, v, input.Job)
+	table, copies, reports, err := findResultsOfJobs(ctx, v, input.Job)
 	if err == nil {
 		err = addResults(ctx, v, bundle, input.Folder, copies)
 	}
@@ -79,7 +79,7 @@ func addInput(ctx context.Context, v *api.View, bundle *archive.Bundle, input st
 	if err != nil {
 		return err
 	}
-	return bundle.AddFile(path.Join(input.Folder, model.MemberTableName), table)
+	return bundle.AddFile(path.Join(input.Folder, model.TaskTableName), table)
 }
 
 // addResults adds the results on some disks below a folder.

@@ -34,7 +34,7 @@ func CreateInstance(ctx context.Context, v *api.View, workspaceRef string, b *mo
 	if answer, err := replayedInstance(ctx, v, requested); answer != nil || err != nil {
 		return answer, err
 	}
-	if b.HasLauncher && b.Members == 0 {
+	if b.HasLauncher && b.Ranks == 0 {
 		return nil, model.InvalidField("launcher", "only a gang has a launcher: set the size of the gang, or leave out launcher")
 	}
 	w, err := v.FindWorkspace(cmp.Or(b.Workspace, workspaceRef))
@@ -46,16 +46,16 @@ func CreateInstance(ctx context.Context, v *api.View, workspaceRef string, b *mo
 		return nil, err
 	}
 	if b.DryRun {
-		return planInstance(v, cmd, b.Members, b.Replaces)
+		return planInstance(v, cmd, b.Ranks, b.Replaces)
 	}
-	return proposeInstance(ctx, v, cmd, b.Members, b.HasLauncher)
+	return proposeInstance(ctx, v, cmd, b.Ranks, b.HasLauncher)
 }
 
-// proposeInstance creates an instance, or a gang if members isn't 0.
-func proposeInstance(ctx context.Context, v *api.View, cmd *state.CreateInstance, members int, hasLauncher bool) (*model.Instance, error) {
+// proposeInstance creates an instance, or a gang if ranks isn't 0.
+func proposeInstance(ctx context.Context, v *api.View, cmd *state.CreateInstance, ranks int, hasLauncher bool) (*model.Instance, error) {
 	var proposed state.Command = cmd
-	if members != 0 {
-		proposed = &state.CreateGang{Job: *cmd, Members: slices.Repeat([]state.GangMember{{}}, members), HasLauncher: hasLauncher}
+	if ranks != 0 {
+		proposed = &state.CreateGang{Job: *cmd, Ranks: slices.Repeat([]state.GangRank{{}}, ranks), HasLauncher: hasLauncher}
 	}
 	res, err := v.Propose(ctx, proposed)
 	if err != nil {

@@ -51,11 +51,11 @@ func readInstancePage(v *api.View, in *listInstancesInput) (*api.PageResponse[mo
 		if err != nil {
 			return nil, err
 		}
-		if !array.HasMembers() {
+		if !array.HasJobs() {
 			return nil, model.InvalidField("array", "%s is no array or gang, so it has no jobs", array.Name)
 		}
-		key := func(m *model.Instance) string { return memberKey(m.Name) }
-		return api.Paginate(v, listName, &in.Paging, api.Filter(state.MembersOf(v, array), matches), key, present)
+		key := func(m *model.Instance) string { return taskKey(m.Name) }
+		return api.Paginate(v, listName, &in.Paging, api.Filter(state.JobsOf(v, array), matches), key, present)
 	}
 	workspaces, err := findWorkspaces(v, in.Ref())
 	if err != nil {

@@ -24,9 +24,9 @@ func PresentInstance(v *api.View, inst *model.Instance) *model.Instance {
 	addNextStart(v, &out)
 	addRemedy(v, &out)
 	addPullProgress(v, &out)
-	addMissingMembers(v, &out)
+	addMissingRanks(v, &out)
 	addWaitMessage(v, &out)
-	addArrivalProgress(v, &out)
+	addMoveProgress(v, &out)
 	addGPUFault(v, &out)
 	addNodeProblem(v, &out)
 	addArrayProgress(v, &out)
@@ -49,7 +49,7 @@ func addLatestRun(v *api.View, inst *model.Instance) {
 		inst.EndsAt, inst.EndsReason = w.EndsAt, w.Reason
 	}
 	inst.LatestRun, inst.InTheWay = run.Summary(), state.InTheWayMessage(v.View, run, v.CanSee)
-	inst.Lent = state.IsLent(v.View, run)
+	inst.Borrowed = state.IsBorrowed(v.View, run)
 	if node := v.Node(run.Node); node != nil {
 		inst.LatestRun.NodeName = node.Name
 	}
@@ -91,7 +91,7 @@ func addRemedy(v *api.View, inst *model.Instance) {
 	if run == nil || inst.Reason != run.Reason || v.Node(run.Node) == nil {
 		return
 	}
-	changed := cmp.Or(v.Instance(inst.Array), inst) // a member of an array changes with its array
+	changed := cmp.Or(v.Instance(inst.Array), inst) // a task of an array changes with its array
 	if canRestart := inst.Group == "" && inst.Array == "" && inst.Spec.Stoppable; !run.Phase.IsTerminal() && !canRestart {
 		return
 	}
@@ -140,7 +140,7 @@ func presentWithPrice(v *api.View, inst *model.Instance) *model.Instance {
 	out := PresentInstance(v, inst)
 	addArrayPrice(v, out)
 	if run := v.Run(inst.Run); run != nil {
-		out.Price = v.CachedMoney().PriceOf(run, v.Caller.StateCaller())
+		out.Price = v.CachedCosts().PriceOf(run, v.Caller.StateCaller())
 	}
 	return out
 }
@@ -177,7 +177,7 @@ func withoutContents(v *api.View, inst *model.Instance) *model.Instance {
 	}
 	n := *inst
 	n.Template.Variables, n.Access, n.Spec.ImageDigest, n.LocalFolder = nil, nil, "", model.LocalFolder{}
-	n.SSHKeyBounds = model.Bounds{}
+	n.SSHKeyRestrictions = model.Restrictions{}
 	if n.JobArray != nil && v.CheckReader(inst) != nil {
 		n.JobArray = new(*n.JobArray)
 		n.JobArray.Sweep = nil

@@ -55,5 +55,5 @@ func budgetWarning(v *api.View, run *model.Run) *model.Warning {
 	if run.Rate == 0 || !run.Phase.IsActive() || run.Desired == model.RunDesiredStopped {
 		return nil
 	}
-	return v.CachedMoney().BudgetWarning(run, v.Caller.StateCaller())
+	return v.CachedCosts().BudgetWarning(run, v.Caller.StateCaller())
 }

@@ -60,12 +60,12 @@ func submitAgain(ctx context.Context, v *api.View, in *againInput) (*model.Insta
 	return proposeInstance(ctx, v, cmd, job.Size, job.HasLauncher)
 }
 
-// originalOf returns the job as it was submitted. A member of an array becomes a single job with the member's values.
+// originalOf returns the job as it was submitted. A task of an array becomes a single job with the member's values.
 func originalOf(v *api.View, job *model.Instance) *model.Instance {
 	original := *job
 	if array := v.Instance(job.Array); array != nil {
 		original = *array
-		original.Name, original.Spec = job.Name, array.MemberSpec(array.JobArray.ValuesOf(job.ID))
+		original.Name, original.Spec = job.Name, array.TaskSpec(array.JobArray.ValuesOf(job.ID))
 		original.JobArray, original.Budget = nil, nil
 	}
 	original.Spec.Upload = cmp.Or(original.Spec.Upload, original.Code)
@@ -115,7 +115,7 @@ func againCommand(job *model.Instance, b *model.AgainRequest) *state.CreateInsta
 	}
 	cmd.Spec.FreshRoot = false
 	if count := b.Resources.GPUCount; count != nil && *count != 1 {
-		cmd.Resources.GPUShare = 0 // only a single GPU can be shared
+		cmd.Resources.GPUFraction = 0 // only a single GPU can be shared
 	}
 	model.Overlay(&cmd.Resources, &b.Resources)
 	if cmd.Resources.GPUCount == 0 {
@@ -136,7 +136,7 @@ func againCommand(job *model.Instance, b *model.AgainRequest) *state.CreateInsta
 
 // dropUninheritedSettings removes the settings that belong only to the old job from the command for a new job.
 func dropUninheritedSettings(v *api.View, old *model.Instance, cmd *state.CreateInstance) {
-	if old.SSHKeyBounds.HasExpired(v.Now()) { // in the new job, a revoked key would be valid again
+	if old.SSHKeyRestrictions.HasExpired(v.Now()) { // in the new job, a revoked key would be valid again
 		_, cmd.Spec.Env = cmd.Spec.SplitSSHKeys()
 	}
 	if old.Group != "" { // each member of the new gang gets its own rank
@@ -149,7 +149,7 @@ func dropUninheritedSettings(v *api.View, old *model.Instance, cmd *state.Create
 }
 
 // nextJobName returns the first free name of NAME-2, NAME-3, …. For the job NAME-2, the result is NAME-3
-// instead of NAME-2-2 if NAME exists. For a gang, NAME-again is tried first, and for the array member NAME_7, NAME-7.
+// instead of NAME-2-2 if NAME exists. For a gang, NAME-again is tried first, and for the array task NAME_7, NAME-7.
 func nextJobName(v *api.View, job *model.Instance) string {
 	isTaken := func(name string) bool {
 		return v.InstanceOf(job.Workspace, v.Caller.User, name) != nil || job.Size > 0 && v.InstanceOf(job.Workspace, v.Caller.User, name+"-0") != nil

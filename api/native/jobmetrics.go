@@ -34,11 +34,11 @@ func listMetrics(ctx context.Context, v *api.View, inst *model.Instance, in *met
 		return nil, err
 	}
 	jobs := slices.Values([]*model.Instance{inst})
-	if inst.HasMembers() {
+	if inst.HasJobs() {
 		if in.Curve == jobmetrics.Everything && !inst.IsGang() {
 			return nil, model.InvalidField("curve", "%s is an array: name one metric, or ask for one job", inst.Name)
 		}
-		jobs = state.MembersOf(v, inst)
+		jobs = state.JobsOf(v, inst)
 	}
 	reports := func(yield func(*jobmetrics.Report) bool) {
 		for job := range jobs {
@@ -47,7 +47,7 @@ func listMetrics(ctx context.Context, v *api.View, inst *model.Instance, in *met
 			}
 		}
 	}
-	page, err := api.Paginate(v, "metrics"+inst.ID, &in.Paging, reports, func(r *jobmetrics.Report) string { return memberKey(r.Name) })
+	page, err := api.Paginate(v, "metrics"+inst.ID, &in.Paging, reports, func(r *jobmetrics.Report) string { return taskKey(r.Name) })
 	if err == nil {
 		fetchMetrics(ctx, v, page.Body.Items, in.Curve)
 	}

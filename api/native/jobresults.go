@@ -21,7 +21,7 @@ import (
 )
 
 // Results are the files that a job writes to $BERTH_RESULTS on its disk (its volume). One download may need several
-// disks: an array or a gang has one for each member, and a job may have disks of earlier attempts.
+// disks: an array or a gang has one for each job, and a job may have disks of earlier attempts.
 
 type jobResultsInput struct {
 	InstanceTarget
@@ -34,43 +34,43 @@ func registerJobResults(r *api.Router) {
 		api.WithTarget(getJobResults), api.ReturnStream(api.TarType, api.Binary()))
 }
 
-// getJobResults answers with one folder that has jobs.csv, and a folder with the results of each member. A member
-// whose results can't be copied doesn't stop the other copies: problems.txt names the member.
+// getJobResults answers with one folder that has jobs.csv, and a folder with the results of each task. A task
+// whose results can't be copied doesn't stop the other copies: problems.txt names the task.
 func getJobResults(ctx context.Context, v *api.View, array *model.Instance, in *jobResultsInput) (*huma.StreamResponse, error) {
 	if err := v.CheckReader(array); err != nil {
 		return nil, err
 	}
-	if !array.HasMembers() {
+	if !array.HasJobs() {
 		return getSingleJobResults(ctx, v, array, in)
 	}
-	table, copies, _, err := findResultsOfMembers(ctx, v, array)
+	table, copies, _, err := findResultsOfJobs(ctx, v, array)
 	if err != nil {
 		return nil, err
 	}
 	return v.StreamOutput(ctx, &in.RawConnection, api.TarType, array.ID, func(ctx context.Context, w *stream.Response) error {
 		bundle := archive.NewBundle(w, array.Name+"-results")
-		if err := bundle.AddFile(model.MemberTableName, table); err != nil {
+		if err := bundle.AddFile(model.TaskTableName, table); err != nil {
 			return err
 		}
 		return writeResults(ctx, bundle, copies)
 	})
 }
 
-// findResultsOfMembers returns the content of jobs.csv for an array or a gang, the results of the members, and the reports
+// findResultsOfJobs returns the content of jobs.csv for an array or a gang, the results of the jobs, and the reports
 // with the metrics in the table.
-func findResultsOfMembers(ctx context.Context, v *api.View, array *model.Instance) (table []byte, _ []resultCopy, reports []*jobmetrics.Report, _ error) {
-	var members []model.Instance
+func findResultsOfJobs(ctx context.Context, v *api.View, array *model.Instance) (table []byte, _ []resultCopy, reports []*jobmetrics.Report, _ error) {
+	var jobs []model.Instance
 	var layout *model.ArrayLayout // nil for a gang
 	if array.JobArray != nil {
 		layout = array.JobArray.Layout()
 	}
-	for m := range state.MembersOf(v, array) {
+	for m := range state.JobsOf(v, array) {
 		shown := *m
 		if layout != nil {
-			shown.Values = layout.Values(len(members))
+			shown.Values = layout.Values(len(jobs))
 		}
 		addLatestRun(v, &shown)
-		members = append(members, shown)
+		jobs = append(jobs, shown)
 		if report := newMetricsReport(v, m); report != nil {
 			reports = append(reports, report)
 		}
@@ -81,32 +81,32 @@ func findResultsOfMembers(ctx context.Context, v *api.View, array *model.Instanc
 		filled = append(filled, *report)
 	}
 	var text bytes.Buffer
-	err := csv.NewWriter(&text).WriteAll(model.MemberTable(members, filled))
-	return text.Bytes(), copiesOfMembers(v, array, members, reports), reports, err
+	err := csv.NewWriter(&text).WriteAll(model.TaskTable(jobs, filled))
+	return text.Bytes(), copiesOfJobs(v, array, jobs, reports), reports, err
 }
 
-// copiesOfMembers returns the results on all disks of the members. A report has the metrics of one member's run. The
-// reports have the order of the members, but some members have none.
-func copiesOfMembers(v *api.View, array *model.Instance, members []model.Instance, reports []*jobmetrics.Report) (copies []resultCopy) {
+// copiesOfJobs returns the results on all disks of the tasks. A report has the metrics of one task's run. The
+// reports have the order of the tasks, but some tasks have none.
+func copiesOfJobs(v *api.View, array *model.Instance, jobs []model.Instance, reports []*jobmetrics.Report) (copies []resultCopy) {
 	disks := disksByInstance(v, array)
-	for i := range members {
-		m := &members[i]
-		run, hasFiles := &model.Run{}, false // for a member without a report
+	for i := range jobs {
+		m := &jobs[i]
+		run, hasFiles := &model.Run{}, false // for a task without a report
 		if len(reports) > 0 && reports[0].Instance == m.ID {
 			run, hasFiles = v.Run(reports[0].Run), !reports[0].IsEmpty()
 			reports = reports[1:]
 		}
-		copies = append(copies, copiesOfOtherDisks(v, m, m.MemberNumber(), disks[m.ID], run.Volume)...)
+		copies = append(copies, copiesOfOtherDisks(v, m, m.TaskNumber(), disks[m.ID], run.Volume)...)
 		// An empty report doesn't prove an empty disk: the node deletes the report of an ended run with the log, and
 		// has no report about a later attempt before that attempt starts.
 		if hasFiles || run.Phase.IsTerminal() || run.Attempt > 1 {
-			copies = append(copies, newResultCopy(v, m.Name, m.MemberNumber(), run.ID))
+			copies = append(copies, newResultCopy(v, m.Name, m.TaskNumber(), run.ID))
 		}
 	}
 	return copies
 }
 
-// findResultsOfJob returns the id by which findResults finds the latest results of a job without members, and the results on
+// findResultsOfJob returns the id by which findResults finds the latest results of a job without tasks, and the results on
 // its other disks. The id is empty if the job hasn't started.
 func findResultsOfJob(v *api.View, job *model.Instance) (run string, others []resultCopy) {
 	// A job that was given to another user has no run, so its results are found through its volume.
@@ -117,7 +117,7 @@ func findResultsOfJob(v *api.View, job *model.Instance) (run string, others []re
 	return run, copiesOfOtherDisks(v, job, "", disksByInstance(v, job)[job.ID], disk)
 }
 
-// getSingleJobResults answers with the results of a job without members.
+// getSingleJobResults answers with the results of a job without tasks.
 func getSingleJobResults(ctx context.Context, v *api.View, job *model.Instance, in *jobResultsInput) (*huma.StreamResponse, error) {
 	run, copies := findResultsOfJob(v, job)
 	latest := newResultCopy(v, job.Name, "", run)
@@ -146,11 +146,11 @@ func newResultCopy(v *api.View, title, folder, run string) resultCopy {
 	return resultCopy{title: title, folder: folder, files: files, err: err}
 }
 
-// disksByInstance returns the volumes of a job and its members that may have files.
+// disksByInstance returns the volumes of a job and its tasks that may have files.
 func disksByInstance(v *api.View, job *model.Instance) map[string][]*model.Volume {
 	disks := map[string][]*model.Volume{}
 	all := v.VolumesOf(job.Workspace, job.ID)
-	for _, m := range job.GangMembers {
+	for _, m := range job.GangRanks {
 		all = append(all, v.VolumesOf(job.Workspace, m.ID)...)
 	}
 	for _, volume := range all {

@@ -34,7 +34,7 @@ func exportLedger(ctx context.Context, v *api.View, in *ledgerInput) (*huma.Stre
 	return v.Stream(ctx, &in.RawConnection, api.NDJSON, "", false, func(ctx context.Context, d *stream.Response) error {
 		out := bufio.NewWriterSize(d, 64<<10)
 		rows := json.NewEncoder(out)
-		for e := range v.Money(v.At()).Ledger(q.Workspace, q.Since, q.Until) {
+		for e := range v.Costs(v.At()).Ledger(q.Workspace, q.Since, q.Until) {
 			if ctx.Err() != nil {
 				return ctx.Err()
 			}

@@ -112,7 +112,7 @@ func FindRunWithLogs(v *api.View, inst *model.Instance) (*model.Run, error) {
 }
 
 func findRunWithLogs(v *api.View, inst *model.Instance, in *logsInput) (run *model.Run, err error) {
-	if inst.HasMembers() {
+	if inst.HasJobs() {
 		return nil, inst.NoContainerError("berth logs %s")
 	}
 	run = v.Run(cmp.Or(in.Run, inst.Run))

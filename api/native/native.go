@@ -13,12 +13,12 @@ func Register(r *api.Router) {
 		registerWorkspaces, registerMembers, registerProjects, registerSecrets, registerSSHKeys, registerKeys,
 		registerKillSwitches, registerPrices, registerUsage, registerCluster, registerSnapshots, registerStatus,
 		registerNodes, registerDevices, registerNodeActions, registerShares, registerEvents, registerTemplates, registerInstances,
-		registerInstanceActions, registerUploads, registerRuns, registerReadings, registerVolumes, registerExec,
+		registerInstanceActions, registerUploads, registerRuns, registerMetrics, registerVolumes, registerExec,
 		registerLogs, registerFiles, registerQueue, registerReservations, registerNotifications,
 		registerTimeline, registerAudit, registerCards, registerJoinTokens, registerUsers, registerIdentity,
 		registerRunResults, registerJobResults, registerJobMetrics, registerDryRun, registerExplain, registerRetention,
 		registerJobAgain, registerEndpoints, registerInstanceCreate, registerInstanceUpdate, registerOwnershipTransfer,
-		registerWait, registerNodeVerify, registerLedger, registerBackups, registerSaveImage,
+		registerWait, registerNodeHealthCheck, registerLedger, registerBackups, registerSaveImage,
 	} {
 		register(r)
 	}

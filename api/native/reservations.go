@@ -74,7 +74,7 @@ func getReservation(_ context.Context, v *api.View, r *model.Reservation, _ *res
 func presentReservation(v *api.View, r *model.Reservation) *model.Reservation {
 	out := *r
 	if v.CanSee(r.Workspace) {
-		out.Note = v.Money(v.Now()).FindObstacle(r)
+		out.Note = v.Costs(v.Now()).FindObstacle(r)
 	} else {
 		out.Workspace, out.User, out.CreatedBy = "", "", ""
 	}

@@ -115,7 +115,7 @@ func chooseResults(v *api.View, volume *model.Volume, last *model.Run) (*results
 
 func findResultsOnNode(v *api.View, volume *model.Volume, last *model.Run) (*instanceFiles, error) {
 	switch {
-	case !last.Phase.IsActive(), volume.Arrival != nil:
+	case !last.Phase.IsActive(), volume.Incoming != nil:
 		return findStoredFiles(v, volume, last)
 	case last.Phase.CanBecome(model.PhaseRunning):
 		return nil, model.Errorf(model.CodeConflict, "attempt %d is %s, and has the volume with the results: try again when it runs", last.Attempt, last.Phase)

@@ -120,7 +120,7 @@ func listInstanceRuns(_ context.Context, v *api.View, inst *model.Instance, in *
 // or its instance and the owners and admins of the workspace see the command and its environment.
 func presentRun(v *api.View, run *model.Run) *model.Run {
 	n, inst := *v.WithMeter(run, v.Now()), v.Instance(run.Instance)
-	n.Lent = state.IsLent(v.View, run)
+	n.Borrowed = state.IsBorrowed(v.View, run)
 	if v.CheckOwner(run) != nil && (inst == nil || v.CheckOwner(inst) != nil) {
 		n.Spec = run.Spec.ForMembers()
 	}

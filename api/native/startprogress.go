@@ -12,8 +12,8 @@ import (
 	"berth/state"
 )
 
-// This file says what a starting instance waits for: the pull of its image, or the other members of its gang (a job
-// whose containers start together). A member is "missing" until it is ready, and then until its pings reach the others.
+// This file says what a starting instance waits for: the pull of its image, or the other ranks of its gang (a job
+// whose containers start together). A rank is "missing" until it is ready, and then until its pings reach the others.
 
 // maxPullTime limits the total time that a request waits for nodes to report the progress of pulls and moves. Without this
 // limit, a node that hangs would delay a list once for each of its instances.
@@ -47,16 +47,16 @@ func askPullProgress(v *api.View, node, run string) (p oci.PullProgress, isPulli
 	return p, isPulling
 }
 
-// maxNamedMembers is how many missing members of a gang a message names.
-const maxNamedMembers = 3
+// maxNamedRanks is how many missing ranks of a gang a message names.
+const maxNamedRanks = 3
 
-// addMissingMembers replaces the message of a ready member of a gang by a message that names the missing members.
-func addMissingMembers(v *api.View, inst *model.Instance) {
+// addMissingRanks replaces the message of a ready rank of a gang by a message that names the missing ranks.
+func addMissingRanks(v *api.View, inst *model.Instance) {
 	run := v.Run(inst.Run)
 	if run == nil {
 		return
 	}
-	missing := state.MissingMembers(v.View, run)
+	missing := state.MissingRanks(v.View, run)
 	if len(missing) == 0 {
 		return
 	}
@@ -69,21 +69,21 @@ func addMissingMembers(v *api.View, inst *model.Instance) {
 		inst.Message = fmt.Sprintf("all %d jobs are ready, and check that they reach each other", run.Size)
 		return
 	}
-	for _, m := range missing[:min(len(missing), maxNamedMembers)] {
-		inst.Message += "; " + run.Members[m.Rank].Name + " " + describeMissingMember(v, m)
+	for _, m := range missing[:min(len(missing), maxNamedRanks)] {
+		inst.Message += "; " + run.Ranks[m.Rank].Name + " " + describeMissingRank(v, m)
 	}
-	if more := len(missing) - maxNamedMembers; more > 0 {
+	if more := len(missing) - maxNamedRanks; more > 0 {
 		inst.Message += fmt.Sprintf("; and %d more", more)
 	}
 }
 
-// isPinging reports whether a missing member of a gang is ready itself, so that only its pings are outstanding.
-func isPinging(v *api.View, member *model.Run) bool {
-	return len(state.MissingMembers(v.View, member)) > 0
+// isPinging reports whether a missing rank of a gang is ready itself, so that only its pings are outstanding.
+func isPinging(v *api.View, rank *model.Run) bool {
+	return len(state.MissingRanks(v.View, rank)) > 0
 }
 
-// describeMissingMember says what a member of a gang does instead of being ready.
-func describeMissingMember(v *api.View, run *model.Run) string {
+// describeMissingRank says what a rank of a gang does instead of being ready.
+func describeMissingRank(v *api.View, run *model.Run) string {
 	switch node, volume := v.Node(run.Node), v.Volume(run.Volume); {
 	case !node.Reachable:
 		return "is on node " + node.Name + ", which is unreachable"
@@ -91,8 +91,8 @@ func describeMissingMember(v *api.View, run *model.Run) string {
 		return "is on node " + node.Name + ", which isn't ready"
 	case isPinging(v, run):
 		return "pings the other jobs"
-	case volume != nil && volume.Arrival != nil:
-		return fmt.Sprintf("waits for its volume (%d %%)", presentVolume(v, volume).Arrival.Percent())
+	case volume != nil && volume.Incoming != nil:
+		return fmt.Sprintf("waits for its volume (%d %%)", presentVolume(v, volume).Incoming.Percent())
 	case run.Phase == model.PhaseAssigned:
 		return "waits for node " + node.Name
 	}

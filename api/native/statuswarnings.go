@@ -113,7 +113,7 @@ func warnAboutWorkspace(v *api.View, s *model.Overview, w *model.Workspace) {
 		warn(s, killSwitch, message.New("the kill switch of workspace %s is on, so no run starts there", w.Slug).
 			Advise("To turn it off: `%s`", killSwitch.More))
 	}
-	if n := v.Money(v.Now()).Denials(w.ID, model.DayOf(v.Now()))[model.CodeCostTooHigh]; n > 0 && v.CanManage(w.ID) {
+	if n := v.Costs(v.Now()).Denials(w.ID, model.DayOf(v.Now()))[model.CodeCostTooHigh]; n > 0 && v.CanManage(w.ID) {
 		refused := about
 		refused.Code, refused.More = "costs_refused", "berth events"
 		warn(s, refused,
@@ -123,7 +123,7 @@ func warnAboutWorkspace(v *api.View, s *model.Overview, w *model.Workspace) {
 	}
 	warnAboutExpiry(v, s, w)
 	warnAboutSpace(v, s, w)
-	for _, gap := range v.Money(v.Now()).LimitGaps(w.ID) {
+	for _, gap := range v.Costs(v.Now()).LimitGaps(w.ID) {
 		warn(s, about, message.New("workspace %s: %s", w.Slug, gap))
 	}
 }

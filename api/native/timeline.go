@@ -40,7 +40,7 @@ func getTimeline(ctx context.Context, v *api.View, in *timelineInput) (*timeline
 		if err != nil {
 			return nil, err
 		}
-		q.Instance = state.FirstMember(v.View, inst).ID
+		q.Instance = state.FirstRank(v.View, inst).ID
 	}
 	// Each caller computes only one timeline at a time.
 	release, err := v.Acquire(ctx, "timeline of "+v.Caller.User+" in "+v.Caller.Workspace, 1) // a long period takes much CPU time

@@ -36,7 +36,7 @@ func registerUsage(r *api.Router) {
 }
 
 func getWorkspaceUsage(_ context.Context, v *api.View, w *model.Workspace, _ *workspaceInput) (*model.WorkspaceUsage, error) {
-	return v.LiveMoney().WorkspaceUsage(w.ID), nil
+	return v.LiveCosts().WorkspaceUsage(w.ID), nil
 }
 
 func getUsage(_ context.Context, v *api.View, in *usageInput) (*model.UsageReport, error) {
@@ -51,11 +51,11 @@ func getUsage(_ context.Context, v *api.View, in *usageInput) (*model.UsageRepor
 		}
 		report.By = append(report.By, by)
 	}
-	if total := v.LiveMoney().Usage(q); len(total) > 0 {
+	if total := v.LiveCosts().Usage(q); len(total) > 0 {
 		report.Total = total[0]
 	}
 	q.By = report.By
-	report.Items = append(report.Items, v.LiveMoney().Usage(q)...)
+	report.Items = append(report.Items, v.LiveCosts().Usage(q)...)
 	return report, nil
 }
 
@@ -86,7 +86,7 @@ func getSpending(ctx context.Context, v *api.View, in *scopeInput) (*model.Spend
 		release()
 	}
 	workspaces := slices.DeleteFunc(slices.Collect(v.Workspaces("")), func(w *model.Workspace) bool { return !q.HasWorkspace(w.ID) })
-	return v.LiveMoney().Spending(workspaces, v.Caller.User, waiting), nil
+	return v.LiveCosts().Spending(workspaces, v.Caller.User, waiting), nil
 }
 
 // usageQuery selects entries of the ledger, the record of all costs. Cluster admins who name no workspace get all

@@ -121,8 +121,8 @@ func moveVolume(ctx context.Context, v *api.View, in *moveVolumeInput) (*model.V
 	if _, err := v.Propose(ctx, &state.MoveVolume{ID: volume.ID, Node: target.ID}); err != nil {
 		return nil, err
 	}
-	// Without an arrival in the answer, clients take the move for complete.
-	if now := v.Volume(volume.ID); now != nil && now.Arrival == nil && now.MoveFailure != nil && now.MoveFailure != volume.MoveFailure {
+	// Without a move in the answer, clients take the move for complete.
+	if now := v.Volume(volume.ID); now != nil && now.Incoming == nil && now.MoveFailure != nil && now.MoveFailure != volume.MoveFailure {
 		return nil, model.Errorf(model.CodeConflict, "the volume of instance %s can't move: %s", now.Name, now.MoveFailure.Message)
 	}
 	return describeVolume(v, volume.ID, "")
@@ -142,7 +142,7 @@ func awaitUnmount(ctx context.Context, v *api.View, id string) {
 }
 
 func isUnmounting(view state.View, volume *model.Volume) bool {
-	if volume == nil || !volume.OnDisk || volume.Arrival != nil {
+	if volume == nil || !volume.OnDisk || volume.Incoming != nil {
 		return false
 	}
 	if user := memdb.First(memdb.Filter(view.NodeRuns(volume.Node), func(run *model.Run) bool { return run.Volume == volume.ID })); user != nil {

@@ -26,16 +26,16 @@ func presentVolume(v *api.View, volume *model.Volume) *model.Volume {
 	if v.CanStoreBackups() {
 		shown.BackupProblem = v.WhyBackupIsLate(volume, v.Now())
 	}
-	if volume.Arrival != nil {
-		shown.Arrival = new(*volume.Arrival)
-		shown.Arrival.ReceivedMiB = askReceivedMiB(v, volume.Arrival)
-		shown.Reason, shown.Message = model.ReasonVolumeArriving, describeArrival(v, &shown)
+	if volume.Incoming != nil {
+		shown.Incoming = new(*volume.Incoming)
+		shown.Incoming.ReceivedMiB = askReceivedMiB(v, volume.Incoming)
+		shown.Reason, shown.Message = model.ReasonVolumeIncoming, describeMove(v, &shown)
 	}
 	return &shown
 }
 
 // askReceivedMiB returns 0 if the receiving node doesn't answer in time.
-func askReceivedMiB(v *api.View, a *model.Arrival) int64 {
+func askReceivedMiB(v *api.View, a *model.Move) int64 {
 	agent, err := v.Service.Cluster.Node(a.Node)
 	if err != nil || v.PullTime >= maxPullTime {
 		return 0
@@ -48,8 +48,8 @@ func askReceivedMiB(v *api.View, a *model.Arrival) int64 {
 	return status.MiB
 }
 
-func describeArrival(v *api.View, volume *model.Volume) string {
-	a, action := volume.Arrival, "is restored on"
+func describeMove(v *api.View, volume *model.Volume) string {
+	a, action := volume.Incoming, "is restored on"
 	if volume.IsMoving() {
 		action = "moves from node " + nodeName(v, volume.Node) + " to"
 	}
@@ -58,12 +58,12 @@ func describeArrival(v *api.View, volume *model.Volume) string {
 
 func nodeName(v *api.View, id string) string { return cmp.Or(v.Node(id), &model.Node{Name: id}).Name }
 
-// addArrivalProgress replaces the message of an instance whose run waits for the move or the restore of its volume.
-func addArrivalProgress(v *api.View, inst *model.Instance) {
+// addMoveProgress replaces the message of an instance whose run waits for the move or the restore of its volume.
+func addMoveProgress(v *api.View, inst *model.Instance) {
 	volume := v.Volume(inst.Volume)
-	if volume != nil && volume.Arrival != nil && inst.Status == model.StatusPending && inst.LatestRun != nil && !inst.AwaitsDependencies() {
+	if volume != nil && volume.Incoming != nil && inst.Status == model.StatusPending && inst.LatestRun != nil && !inst.AwaitsDependencies() {
 		shown := presentVolume(v, volume)
-		inst.Reason, inst.Message, inst.LatestRun.PullPercent = shown.Reason, shown.Message, new(shown.Arrival.Percent())
+		inst.Reason, inst.Message, inst.LatestRun.PullPercent = shown.Reason, shown.Message, new(shown.Incoming.Percent())
 	}
 }
 

@@ -17,8 +17,8 @@ import (
 	"berth/state"
 )
 
-// TestArrayOfOtherMember sends requests about anna's array as eve: about the array, a member in the queue, a cancelled
-// member, and a member that has no row yet.
+// TestArrayOfOtherMember sends requests about anna's array as eve: about the array, a task in the queue, a cancelled
+// task, and a task that has no row yet.
 func TestArrayOfOtherMember(t *testing.T) {
 	r := newRig(t)
 	anna, eve := r.twoMembers()
@@ -97,7 +97,7 @@ func TestMetricsOfAnArray(t *testing.T) {
 	}
 }
 
-// TestJobAgain submits jobs again: with the code that the first run has unpacked, as a single member, and after a hand-over.
+// TestJobAgain submits jobs again: with the code that the first run has unpacked, as a single task, and after a hand-over.
 func TestJobAgain(t *testing.T) {
 	r := newRig(t)
 	r.withAgent()
@@ -172,8 +172,8 @@ func TestWhatAgainLeavesBehind(t *testing.T) {
 	wantProblem(t, r.request("POST", "instances", `{"name":"alone","template":{"name":"job"},"launcher":true}`),
 		422, model.CodeInvalid, "only a gang has a launcher")
 	for rank := range 2 {
-		member, env := r.View().InstanceByName(first.Workspace, fmt.Sprint("gang-again-", rank)), map[string]string{}
-		for _, v := range member.Spec.Env {
+		task, env := r.View().InstanceByName(first.Workspace, fmt.Sprint("gang-again-", rank)), map[string]string{}
+		for _, v := range task.Spec.Env {
 			env[v.Name] = v.Value
 		}
 		if want := fmt.Sprint(rank); env["RANK"] != want || env["BERTH_RANK"] != want || env["BERTH_GROUP"] != first.ID || env["WORLD_SIZE"] != "16" {
@@ -199,8 +199,8 @@ func TestWhatAgainLeavesBehind(t *testing.T) {
 	}
 }
 
-// endFirstMember creates the array s and lets its first member succeed with a disk. The result is the id of the run.
-func (r *rig) endFirstMember(t *testing.T) string {
+// endFirstTask creates the array s and lets its first task succeed with a disk. The result is the id of the run.
+func (r *rig) endFirstTask(t *testing.T) string {
 	r.putTemplate(model.Template{Name: "batch", Kind: model.KindJob, Spec: model.Spec{Image: "demo", VolumePath: "/data"}})
 	decode[model.Instance](t, r.request("POST", "instances", `{"name":"s","template":{"name":"batch"},"job_array":{"indexes":"0-1"}}`), 201)
 	run := decode[model.Instance](t, r.request("GET", "instances/s_0", ""), 200).Run
@@ -211,14 +211,14 @@ func (r *rig) endFirstMember(t *testing.T) string {
 	return run
 }
 
-// Clients skip a member if the answer is not_found. A node that misses the image or the run must not cause that answer,
+// Clients skip a task if the answer is not_found. A node that misses the image or the run must not cause that answer,
 // because the user would delete the array with results that were never copied.
 func TestUnreadableResultsAreReported(t *testing.T) {
 	r := newRig(t)
 	r.withAgent().copyFrom = func(string, io.Writer) error {
 		return model.Errorf(model.CodeNotFound, "image demo doesn't exist")
 	}
-	wantProblem(t, r.request("GET", "runs/"+r.endFirstMember(t)+"/results", ""), 409, model.CodeConflict, "image demo doesn't exist")
+	wantProblem(t, r.request("GET", "runs/"+r.endFirstTask(t)+"/results", ""), 409, model.CodeConflict, "image demo doesn't exist")
 	if got := string(r.request("GET", "instances/s/results", "").Body); !strings.Contains(got, "problems.txt") || !strings.Contains(got, "s_0: ") {
 		t.Errorf("the archive is %s", strings.ReplaceAll(got, "\x00", ""))
 	}
@@ -231,7 +231,7 @@ func TestResultsWithoutASummary(t *testing.T) {
 		files := archive.NewBundle(w, "results")
 		return errors.Join(files.AddFile("model.pt", nil), files.Close())
 	}
-	r.endFirstMember(t)
+	r.endFirstTask(t)
 	if got := string(r.request("GET", "instances/s/results", "").Body); !strings.Contains(got, "s-results/0/model.pt") || strings.Contains(got, "problems.txt") {
 		t.Errorf("the archive is %s", strings.ReplaceAll(got, "\x00", ""))
 	}

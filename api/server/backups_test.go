@@ -27,8 +27,8 @@ func (silentDisks) ReceiveStatus(ctx context.Context, _ string) (model.ReceiveSt
 
 func (a *testAgent) Disks() model.DiskService { return silentDisks{} }
 
-// newCopyRig returns a team with two further nodes, and with the stranger vera.
-func newCopyRig(t *testing.T) *rig {
+// newBackupRig returns a team with two further nodes, and with the stranger vera.
+func newBackupRig(t *testing.T) *rig {
 	r, _ := newTeamRig(t)
 	r.now = func() time.Time { return r.At }
 	r.putTemplate(model.Template{Name: "kept", Spec: model.Spec{Image: "demo", VolumePath: "/data"}, Kind: model.KindInteractive})
@@ -66,11 +66,11 @@ func (r *rig) completeBackup(volume string) model.Backup {
 }
 
 func TestOnlyOwnersUseBackups(t *testing.T) {
-	r := newCopyRig(t)
+	r := newBackupRig(t)
 	nb := r.stoppedNotebook("eve")
 	c := r.completeBackup("nb")
 	shown := decode[model.Volume](t, r.requestAs(as("eve"), "POST", "backups/"+c.ID+"/show", ""), 200)
-	r.As(model.RoleSystem, "leader", &state.EndArrival{Volume: shown.ID, File: shown.ID})
+	r.As(model.RoleSystem, "leader", &state.EndMove{Volume: shown.ID, File: shown.ID})
 	agent, files := r.withAgent(), "instances/"+shown.ID+"/files?path=/data"
 	agent.copyFrom = func(string, io.Writer) error { return nil }
 	for _, request := range []string{"POST volumes/V/move", "POST volumes/V/backups", "GET volumes/V/backups", "GET volumes/V/backups/latest",
@@ -99,7 +99,7 @@ func TestOnlyOwnersUseBackups(t *testing.T) {
 }
 
 func TestWhichBackupANameMeans(t *testing.T) {
-	r := newCopyRig(t)
+	r := newBackupRig(t)
 	want := func(user, when string, c model.Backup) {
 		t.Helper()
 		if got := decode[model.Backup](t, r.requestAs(as(user), "GET", "volumes/nb/backups/"+when, ""), 200); got.ID != c.ID {
@@ -130,11 +130,11 @@ func TestWhichBackupANameMeans(t *testing.T) {
 
 func TestFilesOfAMovingVolume(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		r := newCopyRig(t)
+		r := newBackupRig(t)
 		nb, agent := r.stoppedNotebook("eve"), r.withAgent()
 		agent.copyFrom = func(string, io.Writer) error { return nil }
-		move := func(node string) *model.Arrival {
-			return decode[model.Volume](t, r.request("POST", "volumes/"+nb.ID+"/move", `{"node":"`+node+`"}`), 200).Arrival
+		move := func(node string) *model.Move {
+			return decode[model.Volume](t, r.request("POST", "volumes/"+nb.ID+"/move", `{"node":"`+node+`"}`), 200).Incoming
 		}
 		if move("host2") == nil || move("host1") != nil {
 			t.Fatal("the volume's own node hasn't canceled the move")
@@ -145,8 +145,8 @@ func TestFilesOfAMovingVolume(t *testing.T) {
 			for _, path := range paths {
 				wantProblem(t, r.request("GET", path, ""), 409, model.CodeConflict, "to node "+node, "try again")
 			}
-			file = r.View().Volume(nb.Volume).Arrival.File
-			r.As(model.RoleSystem, "leader", &state.EndArrival{Volume: nb.Volume, File: file})
+			file = r.View().Volume(nb.Volume).Incoming.File
+			r.As(model.RoleSystem, "leader", &state.EndMove{Volume: nb.Volume, File: file})
 		}
 		for i, path := range paths {
 			if a := r.request("GET", path, ""); a.Status != 200 || agent.opened[i].Volume != file {
@@ -161,7 +161,7 @@ func TestFilesOfAMovingVolume(t *testing.T) {
 }
 
 func TestBucketIsTriedOnlyForAdmins(t *testing.T) {
-	r := newCopyRig(t)
+	r := newBackupRig(t)
 	var isAsked atomic.Bool
 	s3 := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
 		isAsked.Store(true)

@@ -56,7 +56,7 @@ func TestMediaTypes(t *testing.T) {
 func TestCompression(t *testing.T) {
 	r, long := newRig(t), strings.Repeat("x", 1000)
 	r.api = newAPI(t, r.Cluster, func(c *api.Config) {
-		c.Page = http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { _, _ = io.WriteString(w, long+long) })
+		c.UI = http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { _, _ = io.WriteString(w, long+long) })
 	})
 	decode[model.Instance](t, r.request("POST", "instances", `{"name":"one","description":"`+long+`","template":{"name":"demo"}}`), 201)
 	for _, path := range []string{"instances", "instances/one", "/openapi.json", "/ui/"} {

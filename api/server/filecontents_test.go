@@ -106,8 +106,8 @@ func TestListFiles(t *testing.T) {
 		t.Errorf("%+v", l)
 	}
 	wantProblem(t, r.request("GET", "instances/one/files/list?path=work", ""), 422, model.CodeInvalid, "path")
-	stranger := access.Principal{User: "eve", Role: model.RoleMember}
+	outsider := access.Principal{User: "eve", Role: model.RoleMember}
 	r.As(model.RoleClusterAdmin, "root", &state.SetMember{Workspace: inst.Workspace, User: "eve", Role: model.RoleMember, New: true})
-	wantProblem(t, r.requestAs(stranger, "GET", "instances/root%2Fone/files/list?path=/", ""), 403, model.CodeDenied, "belongs to")
-	wantProblem(t, r.requestAs(stranger, "GET", "instances/root%2Fone/files/content?path=/x", ""), 403, model.CodeDenied, "belongs to")
+	wantProblem(t, r.requestAs(outsider, "GET", "instances/root%2Fone/files/list?path=/", ""), 403, model.CodeDenied, "belongs to")
+	wantProblem(t, r.requestAs(outsider, "GET", "instances/root%2Fone/files/content?path=/x", ""), 403, model.CodeDenied, "belongs to")
 }

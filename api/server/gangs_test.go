@@ -38,9 +38,9 @@ func TestGangOfOtherMember(t *testing.T) {
 	for _, path := range []string{"logs", "access", "metrics", "results", "files?path=/"} {
 		wantProblem(t, r.requestAs(reader, "GET", "instances/train/"+path, ""), 403, model.CodeDenied)
 	}
-	stranger := eve
-	stranger.User = "mallory"
-	if a := r.requestAs(stranger, "GET", "instances/"+id, ""); a.Status != 404 && a.Status != 403 {
+	outsider := eve
+	outsider.User = "mallory"
+	if a := r.requestAs(outsider, "GET", "instances/"+id, ""); a.Status != 404 && a.Status != 403 {
 		t.Errorf("a user outside of the workspace gets %d %s", a.Status, a.Body)
 	}
 }
@@ -51,7 +51,7 @@ func TestListsOfWholeGangs(t *testing.T) {
 	id := model.GangID(decode[model.Instance](t, r.request("POST", "instances", request), 201).Group)
 	for _, query := range []string{"", "&max_waiting=1&max_ended=1", "&search=train-7", "&workspace=*"} {
 		rows := decode[api.Page[model.Instance]](t, r.request("GET", "instances?whole_gangs=true&kind=job"+query, ""), 200).Items
-		if len(rows) != 1 || rows[0].ID != id || rows[0].Name != "train" || len(rows[0].GangMembers) != 11 {
+		if len(rows) != 1 || rows[0].ID != id || rows[0].Name != "train" || len(rows[0].GangRanks) != 11 {
 			t.Errorf("the list with %q is %+v", query, rows)
 		}
 	}
@@ -71,7 +71,7 @@ func TestWholeGang(t *testing.T) {
 	first := decode[model.Instance](t, r.request("POST", "instances", gangRequest), 201)
 	read := r.request("GET", "instances/train", "")
 	gang := decode[model.Instance](t, read, 200)
-	if gang.ID != model.GangID(first.ID) || gang.Name != "train" || len(gang.GangMembers) != 11 || gang.GangMembers[10].Name != "train-10" {
+	if gang.ID != model.GangID(first.ID) || gang.Name != "train" || len(gang.GangRanks) != 11 || gang.GangRanks[10].Name != "train-10" {
 		t.Errorf("the gang is %+v", gang)
 	}
 	page := decode[api.Page[model.Instance]](t, r.request("GET", "instances?array=train&limit=9", ""), 200)
@@ -86,7 +86,7 @@ func TestWholeGang(t *testing.T) {
 
 	changed := strings.Replace(string(read.Body), `"description":""`, `"description":"all"`, 1)
 	answer := r.request("PATCH", "instances/train", changed, "If-Match", read.Header.Get("ETag"))
-	if got := decode[model.Instance](t, answer, 200); got.ID != gang.ID || r.View().Instance(gang.GangMembers[10].ID).Description != "all" {
+	if got := decode[model.Instance](t, answer, 200); got.ID != gang.ID || r.View().Instance(gang.GangRanks[10].ID).Description != "all" {
 		t.Errorf("an answer that is sent back with a description gives %+v", got)
 	}
 	decode[model.Instance](t, r.request("PATCH", "instances/train-7", `{"description":"one"}`), 200)
@@ -121,15 +121,15 @@ func TestGangNetwork(t *testing.T) {
 		t.Errorf("a waiting gang has the network %+v", network)
 	}
 	place := &state.PlaceRuns{}
-	for rank, m := range decode[model.Instance](t, r.request("GET", "instances/train", ""), 200).GangMembers {
+	for rank, m := range decode[model.Instance](t, r.request("GET", "instances/train", ""), 200).GangRanks {
 		place.Placements = append(place.Placements, state.Placement{Run: m.LatestRun.ID, Suggestion: state.Suggestion{Node: []string{nodeID, "n2", "n2"}[rank]}})
 	}
 	r.As(model.RoleSystem, "leader", place)
-	want := []model.MemberAddress{{Name: "train-0", NodeName: "host1", Address: "10.0.0.1"},
+	want := []model.RankAddress{{Name: "train-0", NodeName: "host1", Address: "10.0.0.1"},
 		{Name: "train-1", NodeName: "host2", Address: slow.Address, Interface: slow}, {Name: "train-2", NodeName: "host2", Address: slow.Address, Interface: slow}}
 	got := explain()
 	if got == nil || got.Summary != "VXLAN over UDP between 2 nodes" ||
-		!slices.Equal(got.Members, want) || len(got.Warnings) != 1 || !strings.Contains(got.Warnings[0], "ib0") {
+		!slices.Equal(got.Ranks, want) || len(got.Warnings) != 1 || !strings.Contains(got.Warnings[0], "ib0") {
 		t.Errorf("the network is %+v: %s", got, r.request("GET", "instances/train", "").Body)
 	}
 }
@@ -142,7 +142,7 @@ func TestGangWithRDMA(t *testing.T) {
 	r.Report(model.Report{Facts: &facts, RDMAWorkspaces: []string{"default", "other-tenant"}})
 	decode[model.Instance](t, r.request("POST", "instances", strings.Replace(gangRequest, "11", "2", 1)), 201)
 	place := &state.PlaceRuns{}
-	for _, m := range decode[model.Instance](t, r.request("GET", "instances/train", ""), 200).GangMembers {
+	for _, m := range decode[model.Instance](t, r.request("GET", "instances/train", ""), 200).GangRanks {
 		place.Placements = append(place.Placements, state.Placement{Run: m.LatestRun.ID, Suggestion: state.Suggestion{Node: nodeID}})
 	}
 	r.As(model.RoleSystem, "leader", place)

@@ -116,8 +116,8 @@ func TestIdempotencyShowsOnlyWhatIsSeen(t *testing.T) {
 	r := newRig(t)
 	const body = `{"name":"one","template":{"name":"demo"}}`
 	decode[model.Instance](t, r.request("POST", "instances", body, "Idempotency-Key", "k"), 201)
-	stranger := access.Principal{User: admin + "s", Role: model.RoleMember}
-	wantProblem(t, r.requestAs(stranger, "POST", "instances", body, "Idempotency-Key", "k"), 404, model.CodeNotFound)
+	outsider := access.Principal{User: admin + "s", Role: model.RoleMember}
+	wantProblem(t, r.requestAs(outsider, "POST", "instances", body, "Idempotency-Key", "k"), 404, model.CodeNotFound)
 	bob := access.Principal{User: "bob", Role: model.RoleClusterAdmin}
 	decode[model.Instance](t, r.requestAs(bob, "POST", "instances/root%2Fone/stop", "", "Idempotency-Key", "k"), 200)
 	bob.Role = model.RoleMember

@@ -47,11 +47,11 @@ type testAgent struct {
 	list     func(run, path string) (*listing.Listing, error)
 	pull     func(context.Context, model.ImageSource, func(oci.PullProgress)) (model.NodeImage, error)
 	resolve  func(model.ImageSource) (string, error)
-	readings func(context.Context) ([]gpu.Reading, error)
+	samples  func(context.Context) ([]gpu.Sample, error)
 	pulling  map[string]oci.PullProgress
-	runs     func(context.Context) ([]model.RunReading, error)
+	runs     func(context.Context) ([]model.RunSample, error)
 	metrics  func(jobmetrics.Request) ([]jobmetrics.Summary, error)
-	history  func(id string) (model.ReadingHistory, error)
+	history  func(id string) (model.MetricsHistory, error)
 }
 
 func (a *testAgent) Exec(ctx context.Context, _ string, spec process.ExecSpec, streams process.ExecStreams) (int, error) {
@@ -110,13 +110,13 @@ func (a *testAgent) ResolveImage(_ context.Context, source model.ImageSource) (s
 	return a.resolve(source)
 }
 
-func (a *testAgent) Readings(ctx context.Context) ([]gpu.Reading, error) { return a.readings(ctx) }
+func (a *testAgent) Samples(ctx context.Context) ([]gpu.Sample, error) { return a.samples(ctx) }
 
 func (a *testAgent) Warnings(context.Context) ([]model.StatusWarning, error) { return nil, nil }
 
-func (a *testAgent) RunReadings(ctx context.Context) ([]model.RunReading, error) { return a.runs(ctx) }
+func (a *testAgent) RunSamples(ctx context.Context) ([]model.RunSample, error) { return a.runs(ctx) }
 
-func (a *testAgent) ReadingHistory(_ context.Context, id string) (model.ReadingHistory, error) {
+func (a *testAgent) MetricsHistory(_ context.Context, id string) (model.MetricsHistory, error) {
 	return a.history(id)
 }
 

@@ -19,7 +19,7 @@ func TestRetentionKeepsInputs(t *testing.T) {
 	sweep := func() {
 		for range 2 { // the first one only warns
 			r.At = r.At.Add(100 * 24 * time.Hour)
-			r.As(model.RoleSystem, "leader", &state.Sweep{})
+			r.As(model.RoleSystem, "leader", &state.Tick{})
 		}
 	}
 	sweep()

@@ -194,22 +194,22 @@ func TestInstanceFiltersAndWorkspaces(t *testing.T) {
 func TestOnlyMembersSee(t *testing.T) {
 	r := newRig(t)
 	inst := r.instance("one")
-	stranger := access.Principal{User: "eve", Role: model.RoleMember}
+	outsider := access.Principal{User: "eve", Role: model.RoleMember}
 	for _, path := range []string{"instances/" + inst.ID, "runs/" + inst.Run, "workspaces/default", "instances", "instances/one/wait"} {
-		wantProblem(t, r.requestAs(stranger, "GET", path, ""), 404, model.CodeNotFound)
+		wantProblem(t, r.requestAs(outsider, "GET", path, ""), 404, model.CodeNotFound)
 	}
 	for _, path := range []string{"workspaces", "instances?workspace=*", "runs?workspace=*"} {
-		if a := r.requestAs(stranger, "GET", path, ""); a.Header.Get("X-Total-Count") != "0" {
+		if a := r.requestAs(outsider, "GET", path, ""); a.Header.Get("X-Total-Count") != "0" {
 			t.Errorf("%s shows %s", path, a.Body)
 		}
 	}
-	for _, e := range decode[api.Page[model.Event]](t, r.requestAs(stranger, "GET", "events?limit=500", ""), 200).Items {
+	for _, e := range decode[api.Page[model.Event]](t, r.requestAs(outsider, "GET", "events?limit=500", ""), 200).Items {
 		if e.Workspace != "" {
 			t.Errorf("a stranger sees %+v", e)
 		}
 	}
-	wantProblem(t, r.requestAs(stranger, "DELETE", "instances/"+inst.ID, ""), 404, model.CodeNotFound)
-	wantProblem(t, r.requestAs(stranger, "POST", "images", "x", "Content-Type", "application/x-tar"), 404, model.CodeNotFound)
-	wantProblem(t, r.requestAs(stranger, "POST", "workspaces", `{}`), 403, model.CodeDenied)
+	wantProblem(t, r.requestAs(outsider, "DELETE", "instances/"+inst.ID, ""), 404, model.CodeNotFound)
+	wantProblem(t, r.requestAs(outsider, "POST", "images", "x", "Content-Type", "application/x-tar"), 404, model.CodeNotFound)
+	wantProblem(t, r.requestAs(outsider, "POST", "workspaces", `{}`), 403, model.CodeDenied)
 	wantProblem(t, r.requestAs(access.Principal{}, "GET", "workspaces", ""), 401, model.CodeUnauthorized)
 }

@@ -83,13 +83,13 @@ func TestUpdateInstance(t *testing.T) {
 	decode[model.Instance](t, patch(`{"priority":0,"resources":{"gpu_fraction":250}}`), 200)
 
 	wantProblem(t, patch(`{"resources":{"gpu_count":2,"gpu_fraction":250}}`), 422, model.CodeInvalid, "gpu_fraction")
-	if got := decode[model.Instance](t, patch(`{"resources":{"gpu_count":0}}`), 200); got.Resources.GPUCount != 0 || got.Resources.GPUShare != 0 {
+	if got := decode[model.Instance](t, patch(`{"resources":{"gpu_count":0}}`), 200); got.Resources.GPUCount != 0 || got.Resources.GPUFraction != 0 {
 		t.Errorf("from a share to no GPU: %+v", got.Resources)
 	}
 
 	job := state.CreateInstance{Workspace: inst.Workspace, Name: "g", Kind: model.KindJob,
 		Resources: inst.Resources, Spec: model.RunSpec{Image: "demo"}, Start: true}
-	r.As(model.RoleClusterAdmin, admin, &state.CreateGang{Job: job, Members: []state.GangMember{{ID: "g0", Run: "r0"}, {ID: "g1", Run: "r1"}}})
+	r.As(model.RoleClusterAdmin, admin, &state.CreateGang{Job: job, Ranks: []state.GangRank{{ID: "g0", Run: "r0"}, {ID: "g1", Run: "r1"}}})
 	wantProblem(t, r.request("PATCH", "instances/g-1", `{"name":"other"}`), 422, model.CodeInvalid, "gang")
 	wantProblem(t, r.request("PATCH", "instances/g-1", `{"preemptible":true}`), 422, model.CodeInvalid, "gang")
 	decode[model.Instance](t, r.request("PATCH", "instances/g-1", `{"restart_policy":{"mode":"always"},"resources":{"memory_mib":64}}`), 200)
@@ -121,7 +121,7 @@ func TestChangeOfAnActiveRun(t *testing.T) {
 		}
 	}
 	r.At = r.At.Add(55 * time.Minute)
-	r.As(model.RoleSystem, "leader", &state.Sweep{})
+	r.As(model.RoleSystem, "leader", &state.Tick{})
 	r.Report(model.Report{Idle: &[]model.RunIdle{{Run: id, Epoch: r.View().Run(id).Epoch, IsIdle: true}}})
 	if w := decode[model.Instance](t, r.requestAs(anna, "GET", "instances/nb", ""), 200).Warnings; len(w) != 2 ||
 		!strings.Contains(fmt.Sprint(w), "berth set nb --max-duration 2h") {

@@ -53,7 +53,7 @@ func TestCostAndLatestRun(t *testing.T) {
 	}
 	check(model.PhasePending, "", 10_000)
 	r.At = r.At.Add(91 * 24 * time.Hour)
-	r.As(model.RoleSystem, "leader", &state.Sweep{}) // deletes the output of the first run
+	r.As(model.RoleSystem, "leader", &state.Tick{}) // deletes the output of the first run
 	r.Report(model.Report{Expired: []string{first}})
 	r.As(model.RoleSystem, "leader", &state.FoldHistory{Before: r.At.UnixMicro(), Runs: []string{first}})
 	if run := r.View().Run(first); run != nil {

@@ -86,7 +86,7 @@ func TestExtend(t *testing.T) {
 	if got := inst.ToBeDeletedAt.Format(time.RFC3339Nano); got != "2026-01-02T03:30:00.123456Z" {
 		t.Errorf("it is deleted at %s", got)
 	}
-	r.As(model.RoleSystem, "leader", &state.Sweep{})
+	r.As(model.RoleSystem, "leader", &state.Tick{})
 	warned := decode[model.Instance](t, r.request("GET", "instances/one", ""), 200)
 	if len(warned.Warnings) != 1 || warned.Warnings[0].Reason != "lifetime" || warned.Warning == nil {
 		t.Fatalf("warnings %+v", warned.Warnings)
@@ -158,7 +158,7 @@ func TestOutputAfterRetention(t *testing.T) {
 		t.Fatalf("results %s until %s", run.Log, run.LogExpiresAt)
 	}
 	r.At = r.At.Add(91 * 24 * time.Hour)
-	r.As(model.RoleSystem, "leader", &state.Sweep{})
+	r.As(model.RoleSystem, "leader", &state.Tick{})
 	for _, want := range []model.LogState{model.LogDeleting, model.LogDeleted} {
 		if got := decode[model.Run](t, r.request("GET", "runs/"+inst.Run, ""), 200).Log; got != want {
 			t.Errorf("results %s, want %s", got, want)

@@ -77,11 +77,11 @@ func wantsEventStream(r *http.Request) bool {
 	return r.Method == http.MethodGet && r.URL.Path == api.BasePath+"/events" && strings.Contains(r.Header.Get("Accept"), "text/event-stream")
 }
 
-// withPages serves the web pages of programs in instances, such as Jupyter, which have their own host names. Their
+// withWebApps serves the web pages of programs in instances, such as Jupyter, which have their own host names. Their
 // requests never reach the API.
-func (a *API) withPages(next http.Handler) http.Handler {
+func (a *API) withWebApps(next http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		if !a.Gate.IsPage(r) {
+		if !a.Gate.IsWebApp(r) {
 			next.ServeHTTP(w, r)
 			return
 		}
@@ -91,7 +91,7 @@ func (a *API) withPages(next http.Handler) http.Handler {
 		defer recorder.reportDone()
 		a.Streams.Add(1)
 		defer a.Streams.Done()
-		a.Gate.ServePage(recorder, r.WithContext(api.WithRequest(r.Context(), req)))
+		a.Gate.ServeWebApp(recorder, r.WithContext(api.WithRequest(r.Context(), req)))
 	})
 }
 

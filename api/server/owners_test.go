@@ -211,8 +211,8 @@ func TestRightsThatEndEarly(t *testing.T) {
 	}
 }
 
-// TestAccessOfSharedPages checks that colleagues get only the page addresses of an instance with --access web=members.
-func TestAccessOfSharedPages(t *testing.T) {
+// TestAccessOfSharedWebApps checks that colleagues get only the page addresses of an instance with --access web=members.
+func TestAccessOfSharedWebApps(t *testing.T) {
 	r := newRig(t)
 	anna, eve := r.twoMembers()
 	r.putTemplate(notebookTemplate())

@@ -292,24 +292,24 @@ func TestRegistries(t *testing.T) {
 	wantProblem(t, r.request("DELETE", "registries/ghcr.io", ""), 404, model.CodeNotFound)
 }
 
-func TestReadings(t *testing.T) {
+func TestMetrics(t *testing.T) {
 	r := newRig(t)
-	wantProblem(t, r.request("GET", "devices/readings?node=host1", ""), 503, model.CodeUnavailable)
-	if got := decode[api.Page[gpu.Reading]](t, r.request("GET", "devices/readings", ""), 200); len(got.Items) != 0 {
+	wantProblem(t, r.request("GET", "devices/metrics?node=host1", ""), 503, model.CodeUnavailable)
+	if got := decode[api.Page[gpu.Sample]](t, r.request("GET", "devices/metrics", ""), 200); len(got.Items) != 0 {
 		t.Errorf("%+v", got)
 	}
 	r.joinWorker()
 	r.As(model.RoleNode, workerID, &state.Report{Report: model.Report{Node: workerID, Stamp: model.BootTimestamp{BootID: "b", BoottimeMS: 2},
 		Devices: &gpu.Inventory{Source: "simulated", Devices: []gpu.Info{{UUID: "GPU-of-another-node", Type: "A100", NUMANode: -1}}}}})
 	agent := r.withAgent()
-	agent.readings = func(context.Context) ([]gpu.Reading, error) {
-		return []gpu.Reading{{UUID: "GPU-of-another-node"}, {UUID: apitest.GPUUUID, Values: map[gpu.Quantity]float64{gpu.Temperature: 41}}}, nil
+	agent.samples = func(context.Context) ([]gpu.Sample, error) {
+		return []gpu.Sample{{UUID: "GPU-of-another-node"}, {UUID: apitest.GPUUUID, Values: map[gpu.Quantity]float64{gpu.Temperature: 41}}}, nil
 	}
 	for _, query := range []string{"", "?node=host1"} {
-		got := decode[api.Page[gpu.Reading]](t, r.request("GET", "devices/readings"+query, ""), 200)
+		got := decode[api.Page[gpu.Sample]](t, r.request("GET", "devices/metrics"+query, ""), 200)
 		if len(got.Items) != 1 || got.Items[0].UUID != apitest.GPUUUID || got.Items[0].Values[gpu.Temperature] != 41 {
 			t.Errorf("%s: %+v", query, got.Items)
 		}
 	}
-	wantProblem(t, r.request("GET", "devices/readings?node=none", ""), 404, model.CodeNotFound)
+	wantProblem(t, r.request("GET", "devices/metrics?node=none", ""), 404, model.CodeNotFound)
 }

@@ -103,10 +103,10 @@ func TestReadersGetResultsAndNothingElse(t *testing.T) {
 	if _, err := findLogsAsDialect(r, "s_0"); model.CodeOf(err) != model.CodeDenied {
 		t.Errorf("another API gives a reader the log: %v", err)
 	}
-	metadataOnly, stranger := r.eve, access.Principal{User: "mallory", Role: model.RoleMember}
+	metadataOnly, outsider := r.eve, access.Principal{User: "mallory", Role: model.RoleMember}
 	metadataOnly.ReadOnly = true
 	r.want(403, metadataOnly, opened...)
-	wantProblem(t, r.requestAs(stranger, "GET", "runs/"+run+"/results", ""), 404, model.CodeNotFound)
+	wantProblem(t, r.requestAs(outsider, "GET", "runs/"+run+"/results", ""), 404, model.CodeNotFound)
 	if reader, key := showsValues(r.eve), showsValues(metadataOnly); reader != 2 || key != 0 {
 		t.Errorf("answers with the values of the sweep: %d for a reader, %d for a key without contents", reader, key)
 	}

@@ -158,7 +158,7 @@ func (r *rig) plantAccess(k model.IssuedKey) (wantEnded func()) {
 		v := r.View()
 		for what, isValid := range map[string]bool{
 			"stored SSH key":          v.AuthorizedKeys(workspace, k.User) != nil,
-			"SSH key of the instance": !v.Instance(inst.ID).SSHKeyBounds.HasExpired(v.At()),
+			"SSH key of the instance": !v.Instance(inst.ID).SSHKeyRestrictions.HasExpired(v.At()),
 			"webhook":                 v.Target(hook.ID) != nil,
 			"join token":              token.ID != "" && v.Token(token.ID).RevokedAt.IsZero(),
 		} {
@@ -222,7 +222,7 @@ func TestRemovalClosesInstancesOfOthers(t *testing.T) {
 		}
 		r.request("DELETE", path, "")
 		for name, want := range map[string]bool{"by-adam": false, "by-eve": true} {
-			if v := r.View(); v.HasPublicPages(v.InstanceByName(workspace, name)) != want {
+			if v := r.View(); v.HasPublicWebApps(v.InstanceByName(workspace, name)) != want {
 				t.Errorf("%s: the page of %s is public: %v", path, name, !want)
 			}
 		}

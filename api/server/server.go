@@ -57,7 +57,7 @@ func New(c api.Config) (*API, error) {
 	a.registerHealth(mux, a.checkReady)
 	s.Gate.Register(mux)
 	routes := a.withRequest(mux, "there is no such path: GET /openapi.json lists them")
-	a.handler = a.withProxy(a.withPages(withWorkspacePrefix(withDeviceNames(routes))))
+	a.handler = a.withProxy(a.withWebApps(withWorkspacePrefix(withDeviceNames(routes))))
 	return a, nil
 }
 

@@ -133,7 +133,7 @@ func findSSHInstance(v state.View, c sshClient, loginName string) (found sshLogi
 		if w == nil || workspace != "" && workspace != w.Slug {
 			continue
 		}
-		candidate := state.FirstMember(v, v.InstanceOf(w.ID, cmp.Or(colleague, owner.User), name))
+		candidate := state.FirstRank(v, v.InstanceOf(w.ID, cmp.Or(colleague, owner.User), name))
 		if candidate == nil {
 			continue
 		}

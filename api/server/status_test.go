@@ -62,7 +62,7 @@ func (f *fleet) Status() api.ClusterStatus {
 	return api.ClusterStatus{Leader: f.Leader, LeaderProblem: "start berthd on gpu-01 and gpu-02"}
 }
 
-func (f *fleet) Members(context.Context) ([]model.Server, error) { return f.servers, nil }
+func (f *fleet) Servers(context.Context) ([]model.Server, error) { return f.servers, nil }
 
 func (f *fleet) Node(id string) (model.NodeService, error) {
 	name := f.View().Node(id).Name
@@ -238,7 +238,7 @@ func TestStatusOfReports(t *testing.T) {
 	f.want("error node_not_ready 1", "error device_unusable 1", "error volumes_lost 1")
 }
 
-func TestStatusOfMoney(t *testing.T) {
+func TestStatusOfBudgets(t *testing.T) {
 	f := newFleet(t, 0)
 	workspace := f.View().DefaultWorkspace().ID
 	f.As(model.RoleClusterAdmin, admin, &state.SetPrice{Resource: "cpu", Amount: 36_000_000})
@@ -332,7 +332,7 @@ func TestStatus(t *testing.T) {
 }
 
 func TestStatusWarnsAboutLateBackups(t *testing.T) {
-	r := newCopyRig(t)
+	r := newBackupRig(t)
 	r.stoppedNotebook("eve")
 	isWarned := func(user string) bool {
 		s := decode[model.Overview](t, r.requestAs(as(user), "GET", "status", ""), 200)

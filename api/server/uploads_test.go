@@ -61,9 +61,9 @@ func TestFreshVolumeNeedsTheCode(t *testing.T) {
 func TestFailoverOfJobs(t *testing.T) {
 	r := newRig(t)
 	r.putTemplate(model.Template{Name: "batch", Kind: model.KindJob, Spec: model.Spec{Image: "demo"}})
-	member := decode[model.Instance](t, r.request("POST", "instances", `{"name":"gang","template":{"name":"batch"},"gang_size":2}`), 201)
-	if member.FailoverAfter != 900 || member.RestartPolicy.Mode != model.RestartOnLoss {
-		t.Errorf("a gang has %+v", member.Policies)
+	rank := decode[model.Instance](t, r.request("POST", "instances", `{"name":"gang","template":{"name":"batch"},"gang_size":2}`), 201)
+	if rank.FailoverAfter != 900 || rank.RestartPolicy.Mode != model.RestartOnLoss {
+		t.Errorf("a gang has %+v", rank.Policies)
 	}
 	decode[model.Instance](t, r.request("POST", "instances", `{"name":"single","template":{"name":"batch"}}`), 201)
 	notice := r.request("PATCH", "instances/single", `{"failover_after_seconds":60}`).Header.Get(model.NoticeHeader)

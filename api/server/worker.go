@@ -15,7 +15,7 @@ import (
 
 // serveWorker registers the routes of a worker, which has no replicated state. The worker forwards three kinds of
 // requests to a server: requests with a credential, sign-ins of browsers, and requests for the web application of an
-// instance (IsPage). All other requests only get information about this host.
+// instance (IsWebApp). All other requests only get information about this host.
 func (a *API) serveWorker() {
 	mux := http.NewServeMux()
 	a.registerHealth(mux, func(context.Context) error {
@@ -39,7 +39,7 @@ func (a *API) serveWorker() {
 		"set an API key (BERTH_TOKEN), and the worker forwards requests to a server; or run berth on a server"))
 	servers := a.proxyToServer()
 	a.handler = a.withProxy(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		if needsServer := !localPaths[r.URL.Path] && access.HasCredential(r); needsServer || a.Gate.IsPage(r) || access.IsSignIn(r.URL.Path) {
+		if needsServer := !localPaths[r.URL.Path] && access.HasCredential(r); needsServer || a.Gate.IsWebApp(r) || access.IsSignIn(r.URL.Path) {
 			servers.ServeHTTP(w, r)
 			return
 		}

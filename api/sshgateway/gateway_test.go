@@ -342,8 +342,8 @@ func TestSilentInstance(t *testing.T) {
 	})
 }
 
-// TestStrangers checks that a host without a key can't open connections without end.
-func TestStrangers(t *testing.T) {
+// TestUnauthenticatedClients checks that a host without a key can't open connections without end.
+func TestUnauthenticatedClients(t *testing.T) {
 	r := start(t)
 	first, err := r.dial()
 	if err != nil {

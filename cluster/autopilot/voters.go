@@ -35,8 +35,8 @@ type Server struct {
 	DivergedAt     uint64        // index at which the server had a wrong state and stopped; 0: none
 }
 
-func (s *Server) isMember() bool { return s.Address != "" }
-func (s *Server) isInRaft() bool { return s.RaftAddress != "" }
+func (s *Server) isInCluster() bool { return s.Address != "" }
+func (s *Server) isInRaft() bool    { return s.RaftAddress != "" }
 
 // Change is one step towards the right voters. The zero value changes nothing.
 type Change struct {
@@ -80,15 +80,15 @@ func NextChange(all []Server, stabilizationTime time.Duration) Change {
 	}
 	for _, s := range all {
 		address := uniqueAddress(all, &s)
-		mustLeaveRaft := s.isInRaft() && (!s.isMember() || s.IsLeaving)
+		mustLeaveRaft := s.isInRaft() && (!s.isInCluster() || s.IsLeaving)
 		switch {
 		case mustLeaveRaft && !s.IsLeader && (!s.IsVoter || hasQuorumWithout(all, s.ID)):
 			if change := removeOrReplace(all, &s, stabilizationTime); change.Kind != NoChange {
 				return change
 			}
-		case s.isMember() && !s.isInRaft() && s.SilentFor == 0 && !s.IsLeaving:
+		case s.isInCluster() && !s.isInRaft() && s.SilentFor == 0 && !s.IsLeaving:
 			return Change{AddNonvoter, s.ID, address}
-		case s.isMember() && s.isInRaft() && address != s.RaftAddress:
+		case s.isInCluster() && s.isInRaft() && address != s.RaftAddress:
 			return Change{UpdateAddress, s.ID, address}
 		}
 	}
@@ -100,7 +100,7 @@ func NextChange(all []Server, stabilizationTime time.Duration) Change {
 func removeOrReplace(ranked []Server, s *Server, stabilizationTime time.Duration) Change {
 	i := slices.IndexFunc(ranked, mayVoteSoon)
 	switch {
-	case i < 0 || !s.IsVoter || !s.isMember() || s.SilentFor > 0 || countVoters(ranked)%2 == 0:
+	case i < 0 || !s.IsVoter || !s.isInCluster() || s.SilentFor > 0 || countVoters(ranked)%2 == 0:
 		return Change{Remove, s.ID, s.RaftAddress}
 	case ranked[i].isInRaft() && ranked[i].HealthyFor >= stabilizationTime:
 		return Change{Promote, ranked[i].ID, ranked[i].RaftAddress}
@@ -110,7 +110,7 @@ func removeOrReplace(ranked []Server, s *Server, stabilizationTime time.Duration
 
 // mayVoteSoon reports whether a server without a vote stays in the cluster and isn't dead.
 func mayVoteSoon(s Server) bool {
-	return !s.IsVoter && !s.IsLeaving && s.isMember() && s.SilentFor < deadAfter
+	return !s.IsVoter && !s.IsLeaving && s.isInCluster() && s.SilentFor < deadAfter
 }
 
 // uniqueAddress returns the address of a server for Raft's configuration. Raft allows no duplicates, but servers can swap
@@ -134,7 +134,7 @@ func replaceLeavingLeader(ranked []Server, stabilizationTime time.Duration) Chan
 	}
 	for _, s := range ranked {
 		switch {
-		case s.IsLeaving || !s.isMember() || !s.isInRaft() || s.HealthyFor == 0:
+		case s.IsLeaving || !s.isInCluster() || !s.isInRaft() || s.HealthyFor == 0:
 		case s.IsVoter:
 			return Change{HandOver, s.ID, s.RaftAddress}
 		case s.HealthyFor >= stabilizationTime:
@@ -192,7 +192,7 @@ func compareRank(a, b Server) int {
 func chooseVoters(ranked []Server, stabilizationTime time.Duration) map[string]bool {
 	var candidates []string
 	for _, s := range ranked {
-		if s.isMember() && s.isInRaft() && (s.IsVoter && s.SilentFor < deadAfter || s.HealthyFor >= stabilizationTime) {
+		if s.isInCluster() && s.isInRaft() && (s.IsVoter && s.SilentFor < deadAfter || s.HealthyFor >= stabilizationTime) {
 			candidates = append(candidates, s.ID)
 		}
 	}

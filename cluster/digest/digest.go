@@ -25,8 +25,8 @@ type Digest struct {
 }
 
 const (
-	maxDigests = 16 // kept by a Digester
-	timeShare  = 64 // computing digests takes at most 1/64 of the time
+	maxDigests  = 16 // kept by a Digester
+	timeDivisor = 64 // computing digests takes at most 1/64 of the time
 )
 
 // Digester computes the digests of one server. It computes a digest after the first entry in
@@ -105,9 +105,9 @@ func (d *Digester) compute(snapshot *state.Snapshot, index uint64) {
 	}
 }
 
-// intervalFor doubles an interval until a digest takes at most 1/timeShare of the interval.
+// intervalFor doubles an interval until a digest takes at most 1/timeDivisor of the interval.
 func intervalFor(interval, took time.Duration) time.Duration {
-	for interval < took*timeShare {
+	for interval < took*timeDivisor {
 		interval *= 2
 	}
 	return interval

@@ -121,15 +121,15 @@ func (l *lab) end(name string, idle time.Duration) {
 // measure lets time pass while a host reports loads by UUID. A load of 0 is idle since the beginning of that time.
 func (l *lab) measure(host string, d time.Duration, loads map[string]float64) {
 	for since := l.now; l.now.Before(since.Add(d)); l.pass(sampleInterval) {
-		var readings []gpu.Reading
+		var samples []gpu.Sample
 		for device, load := range loads {
-			r := gpu.Reading{UUID: device, At: l.now, Values: map[gpu.Quantity]float64{gpu.Utilization: load}}
+			r := gpu.Sample{UUID: device, At: l.now, Values: map[gpu.Quantity]float64{gpu.Utilization: load}}
 			if load == 0 {
 				r.IdleSince = since
 			}
-			readings = append(readings, r)
+			samples = append(samples, r)
 		}
-		l.history.AddReadings(l.View(), host, readings, l.now)
+		l.history.AddSamples(l.View(), host, samples, l.now)
 	}
 }
 
@@ -164,8 +164,8 @@ func describe(answer *timeline.Timeline) (lines []string) {
 	for _, h := range answer.Hosts {
 		for _, r := range h.Runs {
 			line := fmt.Sprintf("%s %v %s %s", h.Name, r.GPUs, period(r.From, r.Until), r.Name)
-			if r.ShareMilli > 0 {
-				line = strings.TrimSpace(fmt.Sprintf("%s %d/1000 %s", line, r.ShareMilli, r.Slice))
+			if r.FractionMilli > 0 {
+				line = strings.TrimSpace(fmt.Sprintf("%s %d/1000 %s", line, r.FractionMilli, r.Slice))
 			}
 			if r.Count > 0 {
 				line += fmt.Sprintf(" x%d", r.Count)

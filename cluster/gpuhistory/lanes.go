@@ -53,8 +53,8 @@ func (l lanes) indexOf(d *gpu.Device) (index int, ok bool) {
 	return 0, false
 }
 
-// shareOf returns the thousandths of its GPU that a MIG slice has, by memory.
-func (l lanes) shareOf(slice *gpu.Device, index int) int {
+// portionOf returns the thousandths of its GPU that a MIG slice has, by memory.
+func (l lanes) portionOf(slice *gpu.Device, index int) int {
 	return int(min(gpu.MilliPerDevice, gpu.MilliPerDevice*slice.MemoryMiB/max(1, l[index].MemoryMiB)))
 }
 

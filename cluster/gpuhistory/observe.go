@@ -69,9 +69,9 @@ func describeRun(view state.View, run *model.Run, lanes lanes) *Run {
 		}
 		r.GPUs = append(r.GPUs, index)
 		r.GPUType, r.Slice = lanes[index].Type, d.Profile
-		r.ShareMilli = held.Milli % gpu.MilliPerDevice // 0: the whole GPU
-		if d.Parent != "" {                            // a MIG slice
-			r.ShareMilli = max(1, lanes.shareOf(d, index)*held.Milli/gpu.MilliPerDevice)
+		r.FractionMilli = held.Milli % gpu.MilliPerDevice // 0: the whole GPU
+		if d.Parent != "" {                               // a MIG slice
+			r.FractionMilli = max(1, lanes.portionOf(d, index)*held.Milli/gpu.MilliPerDevice)
 		}
 	}
 	slices.Sort(r.GPUs)
@@ -81,7 +81,7 @@ func describeRun(view state.View, run *model.Run, lanes lanes) *Run {
 }
 
 func (r *Run) addNames(view state.View, run *model.Run) {
-	if inst := state.InstanceOrMember(view, run.Instance); inst != nil {
+	if inst := state.InstanceOrTask(view, run.Instance); inst != nil {
 		r.Name = inst.Name
 		if inst.Run == run.ID {
 			r.Owner = inst.Owner

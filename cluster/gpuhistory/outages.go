@@ -91,7 +91,7 @@ func outageOfNode(view state.View, n *model.Node) timeline.Outage {
 func outageOfGPU(view state.View, d *gpu.Device) timeline.Outage {
 	problem := d.Problem()
 	// A test of the GPU is a normal wait. A GPU in MIG mode is "unusable" as a whole, but its slices take runs.
-	if problem.Reason == "" || problem.Reason == gpu.ReasonVerifying || problem.Reason == gpu.ReasonUnusable && isSliced(view, d) {
+	if problem.Reason == "" || problem.Reason == gpu.ReasonChecking || problem.Reason == gpu.ReasonUnusable && isSliced(view, d) {
 		return timeline.Outage{}
 	}
 	o := timeline.Outage{Kind: timeline.Broken, From: cmp.Or(d.FaultySince, d.RunsFailSince, d.Since), Cause: shortCause(problem.Text, "GPU fault"),

@@ -75,13 +75,13 @@ type query struct {
 	store *Store
 	view  state.View
 	lanes laneCache
-	hosts map[string]*timeline.HostLanes // by id
+	hosts map[string]*timeline.NodeLanes // by id
 }
 
 // Timeline answers a query from memory. q.Node and q.Instance are ids. The error for a bad period has CodeInvalid.
 func (s *Store) Timeline(view state.View, now time.Time, q timeline.Query, reader Reader) (*timeline.Timeline, error) {
 	s.Observe(view, now)
-	b := &query{Query: q, Reader: reader, store: s, view: view, lanes: laneCache{view, map[string]lanes{}}, hosts: map[string]*timeline.HostLanes{}}
+	b := &query{Query: q, Reader: reader, store: s, view: view, lanes: laneCache{view, map[string]lanes{}}, hosts: map[string]*timeline.NodeLanes{}}
 	count := 0
 	for n := range view.Nodes() {
 		// A query for one instance gets only the lanes of its runs, which addRuns adds.
@@ -103,16 +103,16 @@ func (s *Store) Timeline(view state.View, now time.Time, q timeline.Query, reade
 		b.completeLanes(h)
 		answer.Hosts = append(answer.Hosts, *h)
 	}
-	slices.SortFunc(answer.Hosts, func(x, y timeline.HostLanes) int { return cmp.Or(cmp.Compare(x.Name, y.Name), cmp.Compare(x.ID, y.ID)) })
+	slices.SortFunc(answer.Hosts, func(x, y timeline.NodeLanes) int { return cmp.Or(cmp.Compare(x.Name, y.Name), cmp.Compare(x.ID, y.ID)) })
 	return answer, nil
 }
 
 // addLanes adds a host and its missing lanes to the answer. name and gpuType are shown if the state doesn't have the node
 // or the GPU any more.
-func (b *query) addLanes(node, name, gpuType string, indexes []int) *timeline.HostLanes {
+func (b *query) addLanes(node, name, gpuType string, indexes []int) *timeline.NodeLanes {
 	h := b.hosts[node]
 	if h == nil {
-		h = &timeline.HostLanes{ID: node, Name: name, IsRemoved: true}
+		h = &timeline.NodeLanes{ID: node, Name: name, IsRemoved: true}
 		if n := b.view.Node(node); n != nil {
 			h.Name, h.IsRemoved = n.Name, false
 		}
@@ -126,12 +126,12 @@ func (b *query) addLanes(node, name, gpuType string, indexes []int) *timeline.Ho
 	return h
 }
 
-func findLane(h *timeline.HostLanes, index int) (at int, found bool) {
+func findLane(h *timeline.NodeLanes, index int) (at int, found bool) {
 	return slices.BinarySearchFunc(h.Lanes, index, func(l timeline.Lane, index int) int { return cmp.Compare(l.Index, index) })
 }
 
 // onLanes returns the indexes for which the host has a lane in the answer. h may be nil.
-func onLanes(h *timeline.HostLanes, indexes []int) (shown []int) {
+func onLanes(h *timeline.NodeLanes, indexes []int) (shown []int) {
 	if h == nil {
 		return nil
 	}
@@ -143,7 +143,7 @@ func onLanes(h *timeline.HostLanes, indexes []int) (shown []int) {
 	return shown
 }
 
-func (b *query) completeLanes(h *timeline.HostLanes) {
+func (b *query) completeLanes(h *timeline.NodeLanes) {
 	latest, n := b.store.samples[h.ID], b.view.Node(h.ID)
 	for i := range h.Lanes {
 		lane := &h.Lanes[i]

@@ -90,7 +90,7 @@ func (b *query) joinShortRuns(runs []*Run) (joined []*Run) {
 // isSameWork reports whether two runs are so similar that the timeline can draw them as one bar.
 func isSameWork(a, b *Run) bool {
 	return a.Workspace == b.Workspace && a.Owner == b.Owner && a.ArrayID == b.ArrayID && a.Array == b.Array && (a.Array != "" || a.Name == b.Name) &&
-		a.ShareMilli == b.ShareMilli && slices.Equal(a.GPUs, b.GPUs)
+		a.FractionMilli == b.FractionMilli && slices.Equal(a.GPUs, b.GPUs)
 }
 
 func (r *Run) join(next *Run) {
@@ -112,9 +112,9 @@ func (b *query) redact(r timeline.LaneRun) timeline.LaneRun {
 			r.Idle[i].Rate, r.Idle[i].Cost = 0, 0
 		}
 		return timeline.LaneRun{GPUs: r.GPUs, From: r.From, Until: r.Until, EndsBy: r.EndsBy,
-			ShareMilli: r.ShareMilli, Slice: r.Slice, Count: r.Count, IsHidden: true, Idle: r.Idle}
+			FractionMilli: r.FractionMilli, Slice: r.Slice, Count: r.Count, IsHidden: true, Idle: r.Idle}
 	}
-	if b.view.Instance(cmp.Or(r.ArrayID, r.Instance)) == nil { // members of an array exist as long as the array
+	if b.view.Instance(cmp.Or(r.ArrayID, r.Instance)) == nil { // tasks of an array exist as long as the array
 		r.Instance, r.ArrayID = "", ""
 	}
 	r.Name = cmp.Or(r.Name, namelessRun)

@@ -76,7 +76,7 @@ func (r *Recorder) observeState(ctx context.Context) {
 	})
 }
 
-// measureNodes asks all nodes for their readings. A node that hangs delays no other node.
+// measureNodes asks all nodes for their samples. A node that hangs delays no other node.
 func (r *Recorder) measureNodes(ctx context.Context) {
 	var requests sync.WaitGroup
 	defer requests.Wait()
@@ -98,8 +98,8 @@ func (r *Recorder) measure(ctx context.Context, node string) {
 	if err != nil {
 		return // the load stays unknown
 	}
-	if readings, err := agent.Readings(ctx); err == nil {
-		r.Store.AddReadings(r.Cluster.View(), node, readings, r.Now())
+	if samples, err := agent.Samples(ctx); err == nil {
+		r.Store.AddSamples(r.Cluster.View(), node, samples, r.Now())
 	}
 }
 

@@ -15,7 +15,7 @@ import (
 // sampleInterval is the time between two measurements of a node.
 const sampleInterval = 10 * time.Second
 
-// maxClockError is the largest difference between the time of a reading and the server's clock at which the times of the
+// maxClockError is the largest difference between the time of a sample and the server's clock at which the times of the
 // reading are used unchanged.
 const maxClockError = 3 * sampleInterval
 
@@ -35,15 +35,15 @@ type runLane struct {
 // isFresh reports whether the sample describes the present. x may be nil.
 func (x *sample) isFresh(now time.Time) bool { return x != nil && now.Sub(x.at) < 4*sampleInterval }
 
-// AddReadings records the load and the idle times that a node has measured. Readings of other nodes' GPUs are ignored.
-func (s *Store) AddReadings(view state.View, node string, readings []gpu.Reading, now time.Time) {
+// AddSamples records the load and the idle times that a node has measured. Samples of other nodes' GPUs are ignored.
+func (s *Store) AddSamples(view state.View, node string, samples []gpu.Sample, now time.Time) {
 	s.Observe(view, now) // record new runs first: the idle spans below refer to them
 	lanes := lanesOf(view, node)
 	next := &sample{at: now, percent: map[int]byte{}, minute: map[int]*mean{}, isIdle: map[runLane]bool{}}
 	whole, sliced := map[int]float64{}, map[int]float64{}
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	for _, r := range readings {
+	for _, r := range samples {
 		d := view.Device(r.UUID)
 		index, ok := lanes.indexOf(d)
 		utilization, isKnown := r.Values[gpu.Utilization]
@@ -53,7 +53,7 @@ func (s *Store) AddReadings(view state.View, node string, readings []gpu.Reading
 		if d.Parent == "" {
 			whole[index] = utilization
 		} else {
-			sliced[index] += utilization * float64(lanes.shareOf(d, index)) / gpu.MilliPerDevice
+			sliced[index] += utilization * float64(lanes.portionOf(d, index)) / gpu.MilliPerDevice
 		}
 		for _, span := range idleSpansOf(view, d, &r, now) {
 			span.GPU = index
@@ -99,9 +99,9 @@ func (s *Store) closeMinute(node string, x *sample) {
 	}
 }
 
-// idleSpansOf returns a span, without the lane, for each run that pays for an idle device. As in billing, a reading
-// counts until the next reading, and a run with a broken GPU isn't idle.
-func idleSpansOf(view state.View, d *gpu.Device, r *gpu.Reading, now time.Time) (spans []Idle) {
+// idleSpansOf returns a span, without the lane, for each run that pays for an idle device. As in billing, a sample
+// counts until the next sample, and a run with a broken GPU isn't idle.
+func idleSpansOf(view state.View, d *gpu.Device, r *gpu.Sample, now time.Time) (spans []Idle) {
 	if !r.IsIdle(r.At) {
 		return nil
 	}

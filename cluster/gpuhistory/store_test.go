@@ -148,12 +148,12 @@ type agent struct {
 	host string
 }
 
-func (a agent) Readings(ctx context.Context) ([]gpu.Reading, error) {
+func (a agent) Samples(ctx context.Context) ([]gpu.Sample, error) {
 	if a.host == "hangs" {
 		<-ctx.Done()
 		return nil, ctx.Err()
 	}
-	return []gpu.Reading{{UUID: uuid(a.host, 0), At: time.Now(), Values: map[gpu.Quantity]float64{gpu.Utilization: 0.5}}}, nil
+	return []gpu.Sample{{UUID: uuid(a.host, 0), At: time.Now(), Values: map[gpu.Quantity]float64{gpu.Utilization: 0.5}}}, nil
 }
 
 // record runs a recorder with the lab's store for a time.

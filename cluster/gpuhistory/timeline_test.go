@@ -74,7 +74,7 @@ func TestFilters(t *testing.T) {
 	same(t, timeline.Lane{Index: 3, UUID: uuid("a", 3), Type: "H100", Rate: rate, IsFree: true, Load: []byte{}}, l.ask(timeline.Query{}).Hosts[0].Lanes[3])
 }
 
-func TestSharesAndSlices(t *testing.T) {
+func TestFractionsAndSlices(t *testing.T) {
 	l := newLab(t, "a")
 	gpus := gpusOf("a", 4)
 	gpus[2].Unusable = "MIG is enabled"
@@ -83,7 +83,7 @@ func TestSharesAndSlices(t *testing.T) {
 	l.report("a", model.Report{Devices: &gpu.Inventory{Source: "simulated", Devices: append(gpus, slice)}})
 	l.runOn("half", "a", model.Resources{GPUCount: 1, GPUType: slice.Type}, model.DeviceAllocation{UUID: "MIG-1", Milli: 1000})
 	for _, name := range []string{"x", "y"} {
-		l.runOn(name, "a", model.Resources{GPUCount: 1, GPUShare: 250}, model.DeviceAllocation{UUID: uuid("a", 1), Milli: 250})
+		l.runOn(name, "a", model.Resources{GPUCount: 1, GPUFraction: 250}, model.DeviceAllocation{UUID: uuid("a", 1), Milli: 250})
 	}
 	l.measure("a", 2*time.Minute, map[string]float64{"MIG-1": 0.8, uuid("a", 1): 0})
 	l.end("half", 0)
@@ -139,7 +139,7 @@ func TestIdleAgreesWithTheLedger(t *testing.T) {
 	l.restart()
 	l.expect("a [0 1] 0s-10m0s nb", "  idle [0 1] 2m0s-5m0s 241000", "  idle [1] 6m0s-10m0s 181000")
 	var ledger int64
-	for entry := range l.View().Money(l.now).RunLedger("run-nb") {
+	for entry := range l.View().Costs(l.now).RunLedger("run-nb") {
 		ledger += model.Cost(entry.Rate, entry.Unused.IdleMS)
 	}
 	same(t, 422_000, ledger)
@@ -151,7 +151,7 @@ func TestIdleOnAHostWithAWrongClock(t *testing.T) {
 	l.run("nb", "a", 0)
 	l.pass(time.Hour)
 	at := l.now.Add(5 * time.Hour)
-	l.history.AddReadings(l.View(), "a", []gpu.Reading{{UUID: uuid("a", 0), At: at,
+	l.history.AddSamples(l.View(), "a", []gpu.Sample{{UUID: uuid("a", 0), At: at,
 		IdleSince: at.Add(-11 * time.Minute), Values: map[gpu.Quantity]float64{gpu.Utilization: 0}}}, l.now)
 	l.expect("a [0] 0s- nb", "  idle [0] 49m0s- 600000")
 }
@@ -161,12 +161,12 @@ func TestIdleTimesOfALyingWorker(t *testing.T) {
 	l := newLab(t, "a")
 	l.run("nb", "a", 0)
 	l.pass(time.Hour)
-	var readings []gpu.Reading
+	var samples []gpu.Sample
 	for i := range 100 {
 		at := l.now.AddDate(1000+i, 0, 0)
-		readings = append(readings, gpu.Reading{UUID: uuid("a", 0), At: at, IdleSince: at.AddDate(0, -6, 0), Values: map[gpu.Quantity]float64{gpu.Utilization: 0}})
+		samples = append(samples, gpu.Sample{UUID: uuid("a", 0), At: at, IdleSince: at.AddDate(0, -6, 0), Values: map[gpu.Quantity]float64{gpu.Utilization: 0}})
 	}
-	l.history.AddReadings(l.View(), "a", readings, l.now)
+	l.history.AddSamples(l.View(), "a", samples, l.now)
 	same(t, []Idle{{Run: "run-nb", From: start, Until: l.now.Add(sampleInterval)}}, l.history.idle["run-nb"])
 }
 

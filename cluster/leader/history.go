@@ -84,7 +84,7 @@ func (h *history) RunOnce(ctx context.Context, cluster proposer) (next time.Dura
 	}
 	var rows []*model.LedgerEntry
 	for _, run := range slices.Concat(runs, excess) {
-		rows = slices.AppendSeq(rows, view.Money(view.At()).RunLedger(run))
+		rows = slices.AppendSeq(rows, view.Costs(view.At()).RunLedger(run))
 	}
 	if err := errors.Join(appendRows("history.export", h.LedgerExport, rows), appendRows("history.audit_export", h.AuditExport, audits)); err != nil {
 		h.exportErr.Store(&err)

@@ -48,7 +48,7 @@ func (p *testHistory) addEndedRun(id string) (rows []model.LedgerEntry) {
 	p.apply(model.RoleClusterAdmin, "alice", &state.StartStep{Run: id, ID: "step", Model: "gpt"})
 	p.apply(model.RoleClusterAdmin, "alice", &state.EndStep{Run: id, ID: "step", Cost: &cost})
 	p.apply(model.RoleClusterAdmin, "alice", &state.EndExternal{Run: id, Phase: model.PhaseSucceeded})
-	for row := range p.store.View().Money(time.Time{}).RunLedger(id) {
+	for row := range p.store.View().Costs(time.Time{}).RunLedger(id) {
 		rows = append(rows, *row)
 	}
 	if len(rows) == 0 {
@@ -60,7 +60,7 @@ func (p *testHistory) addEndedRun(id string) (rows []model.LedgerEntry) {
 // advance moves the clock, also that of the state.
 func (p *testHistory) advance(d time.Duration) {
 	p.clock = p.clock.Add(d)
-	p.apply(model.RoleSystem, "", &state.Sweep{})
+	p.apply(model.RoleSystem, "", &state.Tick{})
 }
 
 func (p *testHistory) runOnce() time.Duration {
@@ -101,7 +101,7 @@ func TestHistory(t *testing.T) {
 	}
 	p.advance(2 * 24 * time.Hour)
 	p.addEndedRun("three")
-	before := p.store.View().Money(time.Time{}).Usage(model.UsageQuery{})
+	before := p.store.View().Costs(time.Time{}).Usage(model.UsageQuery{})
 	p.runOnce()
 	view := p.store.View()
 	if view.Run("one") != nil || view.Run("two") != nil || view.Run("three") == nil {
@@ -110,7 +110,7 @@ func TestHistory(t *testing.T) {
 	if diff := cmp.Diff(want, readExport(t, path)); diff != "" {
 		t.Errorf("-rows +exported:\n%s", diff)
 	}
-	if diff := cmp.Diff(before, view.Money(view.At()).Usage(model.UsageQuery{})); diff != "" {
+	if diff := cmp.Diff(before, view.Costs(view.At()).Usage(model.UsageQuery{})); diff != "" {
 		t.Errorf("usage has changed:\n%s", diff)
 	}
 	if p.runOnce(); p.proposals.Load() != 1 {
@@ -224,7 +224,7 @@ func TestHistoryIsHourly(t *testing.T) {
 				t.Errorf("day %d: it has looked %d times", day, counter.views.Load())
 			}
 			time.Sleep(24*time.Hour - time.Second)
-			p.apply(model.RoleSystem, "", &state.Sweep{}) // a change of the state must not wake the history
+			p.apply(model.RoleSystem, "", &state.Tick{}) // a change of the state must not wake the history
 			time.Sleep(time.Second)
 		}
 		cancel()
@@ -334,7 +334,7 @@ func TestHistoryFollowsItsConfiguration(t *testing.T) {
 		p.addEndedRun("one")
 		p.testState.clock = time.Now
 		time.Sleep(3 * 24 * time.Hour)
-		p.apply(model.RoleSystem, "", &state.Sweep{})
+		p.apply(model.RoleSystem, "", &state.Tick{})
 		l.SetHistory(HistoryConfig{Retention: time.Hour})
 		l.SetHistory(HistoryConfig{Retention: 4 * 24 * time.Hour})
 		ctx, cancel := context.WithCancel(t.Context())

@@ -120,7 +120,7 @@ func (l *Leader) runLoops(ctx context.Context, cluster Cluster, number uint64) e
 	}
 	start("lease renewal", t.leases.Run)
 	start("scheduling", loop.Run)
-	start("timer processing", (&sweeper{t}).Run)
+	start("timer processing", (&ticker{t}).Run)
 	start("run eviction", (&evictor{t, loop.Planner.CanMove}).Run)
 	start("history pruning", func(ctx context.Context) error { return l.history.Run(ctx, t) })
 	if l.Notify != nil {

@@ -72,7 +72,7 @@ func (w *world) checkBudgets(view state.View) {
 		if view.Workspace(id) == nil {
 			continue
 		}
-		for _, b := range view.Money(view.At()).WorkspaceUsage(id).Budgets {
+		for _, b := range view.Costs(view.At()).WorkspaceUsage(id).Budgets {
 			name := fmt.Sprintf("%s of %s %s %d", b.Budget, id, b.User, b.Generation)
 			key := fmt.Sprintf("%s on %s", name, b.Day)
 			old, known := w.promises.usage[key]
@@ -220,7 +220,7 @@ func (w *world) checkReplicas(unlike func(string, ...any)) {
 // checkLedger checks that the ledger, the costs of all runs and the budgets agree.
 func (w *world) checkLedger(view state.View, unlike func(string, ...any)) {
 	rows, costs := map[string]int64{}, map[string]int64{}
-	for e := range view.Money(view.At()).Ledger("", 0, 0) {
+	for e := range view.Costs(view.At()).Ledger("", 0, 0) {
 		rows[e.Workspace] += e.Amount
 	}
 	for run := range view.AllRuns() {
@@ -230,13 +230,13 @@ func (w *world) checkLedger(view state.View, unlike func(string, ...any)) {
 		}
 		costs[run.Workspace] += cost
 	}
-	for _, u := range view.Money(view.At()).Usage(model.UsageQuery{By: []string{"workspace"}}) {
+	for _, u := range view.Costs(view.At()).Usage(model.UsageQuery{By: []string{"workspace"}}) {
 		if u.Spent != rows[u.Workspace] {
 			unlike("workspace %s: the ledger has %d, used are %d", u.Workspace, rows[u.Workspace], u.Spent)
 		}
 	}
 	for _, id := range []string{"ws0", "ws1"} {
-		if spent := view.Money(view.At()).WorkspaceUsage(id).Spent; rows[id] != costs[id] || rows[id] != spent {
+		if spent := view.Costs(view.At()).WorkspaceUsage(id).Spent; rows[id] != costs[id] || rows[id] != spent {
 			unlike("workspace %s: the ledger has %d, the runs cost %d, the usage is %d", id, rows[id], costs[id], spent)
 		}
 	}

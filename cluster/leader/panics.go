@@ -70,9 +70,9 @@ func divideCommand(view state.View, cmd state.Command) (parts []state.Command) {
 		for _, groups := range splitInHalves(groupByGang(view, c.Placements)) {
 			parts = append(parts, &state.PlaceRuns{Placements: slices.Concat(groups...)})
 		}
-	case *state.Sweep:
-		for part := 1; c.Part == 0 && part <= state.SweepParts(); part++ {
-			parts = append(parts, &state.Sweep{Part: part})
+	case *state.Tick:
+		for part := 1; c.Part == 0 && part <= state.TickParts(); part++ {
+			parts = append(parts, &state.Tick{Part: part})
 		}
 	}
 	return parts

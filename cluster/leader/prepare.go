@@ -28,11 +28,11 @@ func (l *Leader) Prepare(view state.View, cmd state.Command) {
 		ensureID(&c.Run)
 		l.checkPossible(view, c, 1)
 	case *state.CreateGang:
-		for i := range c.Members {
-			ensureID(&c.Members[i].ID)
-			ensureID(&c.Members[i].Run)
+		for i := range c.Ranks {
+			ensureID(&c.Ranks[i].ID)
+			ensureID(&c.Ranks[i].Run)
 		}
-		l.checkPossible(view, &c.Job, len(c.Members))
+		l.checkPossible(view, &c.Job, len(c.Ranks))
 	case *state.UpdateInstance:
 		if run := c.NextRequest(view); run != nil {
 			c.Impossible = l.planner.CheckPossible(view, scheduler.RequestForRun(view, run), max(1, view.Instance(c.ID).Size))
@@ -57,11 +57,11 @@ func (l *Leader) Prepare(view state.View, cmd state.Command) {
 	}
 }
 
-// checkPossible sets c.Impossible to the reason if the nodes could never run the instance, or all members of its gang at
-// the same time. members is 1, or the size of the gang.
-func (l *Leader) checkPossible(view state.View, c *state.CreateInstance, members int) {
+// checkPossible sets c.Impossible to the reason if the nodes could never run the instance, or all ranks of its gang at
+// the same time. ranks is 1, or the size of the gang.
+func (l *Leader) checkPossible(view state.View, c *state.CreateInstance, ranks int) {
 	if c.Start && c.Resources.Validate() == nil { // the state refuses invalid resources
-		c.Impossible = l.planner.CheckPossible(view, scheduler.RequestForNewInstance(view, c), members)
+		c.Impossible = l.planner.CheckPossible(view, scheduler.RequestForNewInstance(view, c), ranks)
 	}
 }
 

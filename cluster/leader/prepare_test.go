@@ -15,20 +15,20 @@ func TestPrepareRefusesImpossibleStarts(t *testing.T) {
 	for name, c := range map[string]struct {
 		resources model.Resources
 		isUnused  bool // the instance isn't started
-		members   int
+		ranks     int
 		want      model.Code
 	}{
 		"possible":              {resources: model.Resources{CPUMilli: 8000, MemoryMiB: 100}},
 		"too many cores":        {resources: model.Resources{CPUMilli: 8001, MemoryMiB: 100}, want: model.CodeResourcesImpossible},
 		"too many cores, later": {resources: model.Resources{CPUMilli: 8001, MemoryMiB: 100}, isUnused: true},
-		"a possible gang":       {resources: model.Resources{CPUMilli: 4000, MemoryMiB: 100}, members: 2},
-		"a gang too large":      {resources: model.Resources{CPUMilli: 4000, MemoryMiB: 100}, members: 3, want: model.CodeResourcesImpossible},
+		"a possible gang":       {resources: model.Resources{CPUMilli: 4000, MemoryMiB: 100}, ranks: 2},
+		"a gang too large":      {resources: model.Resources{CPUMilli: 4000, MemoryMiB: 100}, ranks: 3, want: model.CodeResourcesImpossible},
 		"invalid resources":     {resources: model.Resources{GPUCount: -1, CPUMilli: 100, MemoryMiB: 100}},
 	} {
 		instance := &state.CreateInstance{Start: !c.isUnused, Resources: c.resources}
 		var cmd state.Command = instance
-		if c.members > 0 {
-			gang := &state.CreateGang{Job: *instance, Members: make([]state.GangMember, c.members)}
+		if c.ranks > 0 {
+			gang := &state.CreateGang{Job: *instance, Ranks: make([]state.GangRank, c.ranks)}
 			instance, cmd = &gang.Job, gang
 		}
 		l.prepare(cmd)

@@ -26,7 +26,7 @@ func (s *Stepper) Step(ctx context.Context) error {
 	if _, err := t.leases.RunOnce(ctx, s.leader.Boottime()); err != nil {
 		return err
 	}
-	if _, err := (&sweeper{t}).RunOnce(ctx, t.View()); err != nil {
+	if _, err := (&ticker{t}).RunOnce(ctx, t.View()); err != nil {
 		return err
 	}
 	if _, err := (&evictor{t, s.loop.Planner.CanMove}).RunOnce(ctx, t.View()); err != nil {

@@ -130,28 +130,28 @@ func (a *agent) Pulling(run string) (oci.PullProgress, bool) {
 	return answer.Progress, answer.Pulling && err == nil
 }
 
-func (a *agent) VerifyGPUs(ctx context.Context, request model.VerifyNodeRequest) ([]model.DeviceVerification, error) {
-	return ask[[]model.DeviceVerification](ctx, a, pathVerify, request)
+func (a *agent) CheckGPUHealth(ctx context.Context, request model.HealthCheckRequest) ([]model.DeviceHealthCheck, error) {
+	return ask[[]model.DeviceHealthCheck](ctx, a, pathHealthCheck, request)
 }
 
 func (a *agent) TestPath(ctx context.Context, request model.PathTestRequest) (model.PathTestAnswer, error) {
 	return ask[model.PathTestAnswer](ctx, a, pathTestPath, request)
 }
 
-func (a *agent) Readings(ctx context.Context) ([]gpu.Reading, error) {
-	return ask[[]gpu.Reading](ctx, a, pathReadings, empty{})
+func (a *agent) Samples(ctx context.Context) ([]gpu.Sample, error) {
+	return ask[[]gpu.Sample](ctx, a, pathSamples, empty{})
 }
 
 func (a *agent) Warnings(ctx context.Context) ([]model.StatusWarning, error) {
 	return ask[[]model.StatusWarning](ctx, a, pathWarnings, empty{})
 }
 
-func (a *agent) RunReadings(ctx context.Context) ([]model.RunReading, error) {
-	return ask[[]model.RunReading](ctx, a, pathRunReadings, empty{})
+func (a *agent) RunSamples(ctx context.Context) ([]model.RunSample, error) {
+	return ask[[]model.RunSample](ctx, a, pathRunSamples, empty{})
 }
 
-func (a *agent) ReadingHistory(ctx context.Context, id string) (model.ReadingHistory, error) {
-	return ask[model.ReadingHistory](ctx, a, pathHistory, id)
+func (a *agent) MetricsHistory(ctx context.Context, id string) (model.MetricsHistory, error) {
+	return ask[model.MetricsHistory](ctx, a, pathHistory, id)
 }
 
 func (a *agent) RunMetrics(ctx context.Context, request jobmetrics.Request) ([]jobmetrics.Summary, error) {

@@ -295,13 +295,13 @@ func testImages(t *testing.T, agent model.NodeService, _ *fakeAgent) {
 	if _, ok := agent.Pulling("none"); ok {
 		t.Error("nothing is pulled, it says that something is")
 	}
-	want, _ := (&fakeAgent{}).Readings(t.Context())
-	if readings, err := agent.Readings(t.Context()); err != nil || !cmp.Equal(readings, want) {
-		t.Errorf("readings %v, %v", readings, err)
+	want, _ := (&fakeAgent{}).Samples(t.Context())
+	if samples, err := agent.Samples(t.Context()); err != nil || !cmp.Equal(samples, want) {
+		t.Errorf("readings %v, %v", samples, err)
 	}
-	request := model.VerifyNodeRequest{LoadSeconds: 7}
-	wantResults, _ := (&fakeAgent{}).VerifyGPUs(t.Context(), request)
-	if results, err := agent.VerifyGPUs(t.Context(), request); err != nil || !cmp.Equal(results, wantResults) {
+	request := model.HealthCheckRequest{LoadSeconds: 7}
+	wantResults, _ := (&fakeAgent{}).CheckGPUHealth(t.Context(), request)
+	if results, err := agent.CheckGPUHealth(t.Context(), request); err != nil || !cmp.Equal(results, wantResults) {
 		t.Errorf("results %+v, %v", results, err)
 	}
 	step := model.PathTestRequest{Rank: 1, Hosts: [2]netip.Addr{1: netip.MustParseAddr("10.0.0.2")}}
@@ -312,17 +312,17 @@ func testImages(t *testing.T, agent model.NodeService, _ *fakeAgent) {
 	if warnings, err := agent.Warnings(t.Context()); err != nil || !cmp.Equal(warnings, wantWarnings) {
 		t.Errorf("warnings %+v, %v", warnings, err)
 	}
-	wantRuns, _ := (&fakeAgent{}).RunReadings(t.Context())
-	if readings, err := agent.RunReadings(t.Context()); err != nil || !cmp.Equal(readings, wantRuns) {
-		t.Errorf("readings of runs %v, %v", readings, err)
+	wantRuns, _ := (&fakeAgent{}).RunSamples(t.Context())
+	if samples, err := agent.RunSamples(t.Context()); err != nil || !cmp.Equal(samples, wantRuns) {
+		t.Errorf("readings of runs %v, %v", samples, err)
 	}
 	ofLoss := jobmetrics.Request{Runs: []string{"r1"}, Curve: "loss"}
 	wantMetrics, _ := (&fakeAgent{}).RunMetrics(t.Context(), ofLoss)
 	if metrics, err := agent.RunMetrics(t.Context(), ofLoss); err != nil || !cmp.Equal(metrics, wantMetrics) {
 		t.Errorf("metrics %v, %v", metrics, err)
 	}
-	wantHistory, _ := (&fakeAgent{}).ReadingHistory(t.Context(), "r1")
-	if history, err := agent.ReadingHistory(t.Context(), "r1"); err != nil || !cmp.Equal(history, wantHistory) {
+	wantHistory, _ := (&fakeAgent{}).MetricsHistory(t.Context(), "r1")
+	if history, err := agent.MetricsHistory(t.Context(), "r1"); err != nil || !cmp.Equal(history, wantHistory) {
 		t.Errorf("history %v, %v", history, err)
 	}
 }

@@ -22,17 +22,17 @@ import (
 // that only servers can send requests.
 func ServeAgent(agent model.NodeService) http.Handler {
 	mux := http.NewServeMux()
-	mux.Handle(pathVerify, Handle(func(ctx context.Context, in model.VerifyNodeRequest) ([]model.DeviceVerification, error) {
-		return agent.VerifyGPUs(ctx, in)
+	mux.Handle(pathHealthCheck, Handle(func(ctx context.Context, in model.HealthCheckRequest) ([]model.DeviceHealthCheck, error) {
+		return agent.CheckGPUHealth(ctx, in)
 	}))
 	mux.Handle(pathTestPath, Handle(func(ctx context.Context, in model.PathTestRequest) (model.PathTestAnswer, error) {
 		return agent.TestPath(ctx, in)
 	}))
 	mux.Handle(pathWarnings, Handle(func(ctx context.Context, _ empty) ([]model.StatusWarning, error) { return agent.Warnings(ctx) }))
-	mux.Handle(pathReadings, Handle(func(ctx context.Context, _ empty) ([]gpu.Reading, error) { return agent.Readings(ctx) }))
-	mux.Handle(pathRunReadings, Handle(func(ctx context.Context, _ empty) ([]model.RunReading, error) { return agent.RunReadings(ctx) }))
-	mux.Handle(pathHistory, Handle(func(ctx context.Context, id string) (model.ReadingHistory, error) {
-		return agent.ReadingHistory(ctx, id)
+	mux.Handle(pathSamples, Handle(func(ctx context.Context, _ empty) ([]gpu.Sample, error) { return agent.Samples(ctx) }))
+	mux.Handle(pathRunSamples, Handle(func(ctx context.Context, _ empty) ([]model.RunSample, error) { return agent.RunSamples(ctx) }))
+	mux.Handle(pathHistory, Handle(func(ctx context.Context, id string) (model.MetricsHistory, error) {
+		return agent.MetricsHistory(ctx, id)
 	}))
 	mux.Handle(pathRunMetrics, Handle(func(ctx context.Context, in jobmetrics.Request) ([]jobmetrics.Summary, error) {
 		return agent.RunMetrics(ctx, in)

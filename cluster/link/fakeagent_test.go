@@ -230,8 +230,8 @@ func (a *fakeAgent) Pulling(run string) (oci.PullProgress, bool) {
 	return oci.PullProgress{Reference: run, Layers: 3}, run != "none"
 }
 
-func (a *fakeAgent) VerifyGPUs(_ context.Context, in model.VerifyNodeRequest) ([]model.DeviceVerification, error) {
-	return []model.DeviceVerification{{UUID: "GPU-1", Result: &gpu.Verification{LoadSeconds: in.LoadSeconds}}}, nil
+func (a *fakeAgent) CheckGPUHealth(_ context.Context, in model.HealthCheckRequest) ([]model.DeviceHealthCheck, error) {
+	return []model.DeviceHealthCheck{{UUID: "GPU-1", Result: &gpu.HealthCheck{LoadSeconds: in.LoadSeconds}}}, nil
 }
 
 func (a *fakeAgent) TestPath(_ context.Context, in model.PathTestRequest) (model.PathTestAnswer, error) {
@@ -242,17 +242,17 @@ func (a *fakeAgent) Warnings(context.Context) ([]model.StatusWarning, error) {
 	return []model.StatusWarning{{Severity: model.SeverityError, Code: "node_check", Reason: "kernel", Text: message.New("too old")}}, nil
 }
 
-func (a *fakeAgent) RunReadings(context.Context) ([]model.RunReading, error) {
-	return []model.RunReading{{Run: "r1", At: time.Unix(1, 0).UTC(), Values: map[gpu.Quantity]float64{model.RunCPU: 1.5}}}, nil
+func (a *fakeAgent) RunSamples(context.Context) ([]model.RunSample, error) {
+	return []model.RunSample{{Run: "r1", At: time.Unix(1, 0).UTC(), Values: map[gpu.Quantity]float64{model.RunCPU: 1.5}}}, nil
 }
 
-func (a *fakeAgent) ReadingHistory(_ context.Context, id string) (model.ReadingHistory, error) {
+func (a *fakeAgent) MetricsHistory(_ context.Context, id string) (model.MetricsHistory, error) {
 	value := float32(len(id))
-	return model.ReadingHistory{Times: []int64{10, 20}, Values: model.ReadingSeries{model.RunCPU: {nil, &value}}}, nil
+	return model.MetricsHistory{Times: []int64{10, 20}, Values: model.MetricSeries{model.RunCPU: {nil, &value}}}, nil
 }
 
-func (a *fakeAgent) Readings(context.Context) ([]gpu.Reading, error) {
-	return []gpu.Reading{{UUID: "GPU-1", At: time.Unix(1, 5000).UTC(), Values: map[gpu.Quantity]float64{gpu.Power: 12.5}}}, nil
+func (a *fakeAgent) Samples(context.Context) ([]gpu.Sample, error) {
+	return []gpu.Sample{{UUID: "GPU-1", At: time.Unix(1, 5000).UTC(), Values: map[gpu.Quantity]float64{gpu.Power: 12.5}}}, nil
 }
 
 func (a *fakeAgent) RunMetrics(_ context.Context, in jobmetrics.Request) ([]jobmetrics.Summary, error) {

@@ -43,7 +43,7 @@ func (c Config) authenticate(certificates []*x509.Certificate, own *trust.Identi
 	}
 	info := peerInfo{peer: peer, key: leaf.PublicKey, keyHash: trust.KeyHash(leaf.PublicKey), expired: expired}
 	if err := c.Admit(peer, info.keyHash); err != nil {
-		return peerInfo{}, fmt.Errorf("%w: %s: %w", ErrNotMember, peer, err)
+		return peerInfo{}, fmt.Errorf("%w: %s: %w", ErrNotInCluster, peer, err)
 	}
 	return info, nil
 }
@@ -154,7 +154,7 @@ func toRefusal(err error) *model.Error {
 	if e, ok := errors.AsType[*model.Error](err); ok {
 		return e
 	}
-	if errors.Is(err, ErrNotMember) || errors.Is(err, ErrOtherGroup) {
+	if errors.Is(err, ErrNotInCluster) || errors.Is(err, ErrOtherGroup) {
 		return model.Errorf(model.CodeDenied, "%v", err)
 	}
 	return model.Errorf(model.CodeUnauthorized, "%v", err)

@@ -75,8 +75,8 @@ var (
 	// ErrRefused says that the peer refuses this node. The *model.Error in the chain has the
 	// reason; CodeDenied means that this node is no member.
 	ErrRefused = errors.New("server rejected this node")
-	// ErrNotMember says that Admit has refused the peer.
-	ErrNotMember = errors.New("peer isn't part of this cluster")
+	// ErrNotInCluster says that Admit has refused the peer.
+	ErrNotInCluster = errors.New("peer isn't part of this cluster")
 	// ErrOtherGroup says that CheckRaftGroup has refused the peer.
 	ErrOtherGroup = errors.New("peer belongs to a different Raft group")
 	// ErrWrongNode says that an unexpected node, or a node with the wrong role, listens at the

@@ -73,7 +73,7 @@ func TestWhoMayConnect(t *testing.T) {
 		{"a worker that says it is a server", session, worker, "", c.node(trust.Worker, "w2", 0), ErrWrongNode, "", "it is worker w1"},
 		{"a removed node", session, strict, "", knowsAll(c.node(trust.Worker, "gone", 0)), ErrRefused, model.CodeDenied, "it was removed"},
 		{"a removed server's Raft", raft, strict, "", knowsAll(c.node(trust.Server, "gone", 0)), ErrRefused, model.CodeDenied, "it was removed"},
-		{"to a removed server", session, gone, "", c.node(trust.Server, "s9", 0), ErrNotMember, "", "server gone: it was removed"},
+		{"to a removed server", session, gone, "", c.node(trust.Server, "s9", 0), ErrNotInCluster, "", "server gone: it was removed"},
 		{"to a server whose certificate is over", session, over, "", c.node(trust.Worker, "w2", 0), trust.ErrExpired, "", "server s3"},
 		{"to a server whose clock is ahead", session, early, "", c.node(trust.Worker, "w2", 0), trust.ErrNotYetValid, "", "check the clock"},
 		{"from a node whose clock is ahead", session, server, "", c.node(trust.Worker, "w2", -3*time.Hour), ErrRefused, model.CodeUnauthorized, "check the clock"},
@@ -103,7 +103,7 @@ func TestInvalidClientsAreRefused(t *testing.T) {
 	open := c.node(trust.Server, "s2", 0)
 	open.WebCertificate = func(*tls.ClientHelloInfo) (*tls.Certificate, error) { return nil, nil }
 	web, _ := c.listen(open, nil, nil)
-	forged, member := foreign.node(trust.Server, "s1", 0).Identity(), c.node(trust.Server, "s3", 0).Identity()
+	forged, peer := foreign.node(trust.Server, "s1", 0).Identity(), c.node(trust.Server, "s3", 0).Identity()
 	for name, test := range map[string]struct {
 		protocols []string
 		config    *tls.Config
@@ -116,7 +116,7 @@ func TestInvalidClientsAreRefused(t *testing.T) {
 		"no certificate":               {[]string{protocolNode}, &tls.Config{}, "certificate required"},
 		"a join without a certificate": {[]string{protocolJoin}, &tls.Config{}, "certificate required"},
 		"a join with the certificate of another node": {[]string{protocolJoin}, &tls.Config{Certificates: []tls.Certificate{
-			{Certificate: certificateOf(member).Certificate, PrivateKey: forged.Key()}}}, "error decrypting message"},
+			{Certificate: certificateOf(peer).Certificate, PrivateKey: forged.Key()}}}, "error decrypting message"},
 		"no protocol":   {nil, &tls.Config{}, "internal error"},
 		"two protocols": {[]string{protocolJoin, protocolRaft}, &tls.Config{}, "internal error"},
 		"HTTP/2":        {[]string{"h2"}, &tls.Config{}, "internal error"},

@@ -10,17 +10,17 @@ import (
 
 // Client calls a Server on another host. Client and Server have the same methods.
 type Client struct {
-	call         CallFunc
-	onMembership func(Membership)
+	call          CallFunc
+	onClusterInfo func(ClusterInfo)
 }
 
 // CallFunc sends a request to a server of the cluster. Each request may be sent again to
 // another server although the first server has carried it out.
 type CallFunc func(ctx context.Context, path string, in, out any) error
 
-// NewClient returns a Client with a function for its requests. onMembership gets the answer to each heartbeat.
-func NewClient(call CallFunc, onMembership func(Membership)) *Client {
-	return &Client{call: call, onMembership: onMembership}
+// NewClient returns a Client with a function for its requests. onClusterInfo gets the answer to each heartbeat.
+func NewClient(call CallFunc, onClusterInfo func(ClusterInfo)) *Client {
+	return &Client{call: call, onClusterInfo: onClusterInfo}
 }
 
 // Assignments is Server.Assignments.
@@ -44,10 +44,10 @@ func (c *Client) GoAhead(ctx context.Context, runID string, sent model.BootTimes
 
 // Heartbeat is Server.Heartbeat.
 func (c *Client) Heartbeat(ctx context.Context, heartbeat model.Heartbeat) error {
-	var out Membership
+	var out ClusterInfo
 	err := c.call(ctx, pathHeartbeat, heartbeat, &out)
 	if err == nil {
-		c.onMembership(out)
+		c.onClusterInfo(out)
 	}
 	return err
 }

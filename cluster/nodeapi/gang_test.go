@@ -29,20 +29,20 @@ func newClusterWithGang(t *testing.T) *fakeCluster {
 	}
 	job := createInstance("train", nil)
 	job.ID, job.Run, job.Kind, job.Resources.GPUCount = "", "", model.KindJob, 0
-	c.propose(&state.CreateGang{Job: *job, Members: []state.GangMember{{ID: "inst-0", Run: "run-0"}, {ID: "inst-1", Run: "run-1"}}}, admin)
+	c.propose(&state.CreateGang{Job: *job, Ranks: []state.GangRank{{ID: "inst-0", Run: "run-0"}, {ID: "inst-1", Run: "run-1"}}}, admin)
 	c.propose(&state.PlaceRuns{Placements: []state.Placement{
 		{Run: "run-0", Suggestion: state.Suggestion{Node: "node-1"}}, {Run: "run-1", Suggestion: state.Suggestion{Node: "node-2"}},
 	}}, system)
 	return c
 }
 
-func TestAssignmentOfGangMember(t *testing.T) {
+func TestAssignmentOfGangRank(t *testing.T) {
 	c := newClusterWithGang(t)
-	members := []model.AssignedMember{{Name: "train-0", Node: "host-1", Address: "10.0.0.1", VNI: 1},
+	ranks := []model.AssignedRank{{Name: "train-0", Node: "host-1", Address: "10.0.0.1", VNI: 1},
 		{Name: "train-1", Node: "host-2", Address: "10.0.0.2", VNI: 2}}
 	for rank, node := range []string{"node-1", "node-2"} {
 		got := assignments(t, c.server(node), gpu.Epoch{}).Upsert[0].Gang
-		if got == nil || got.Rank != rank || !cmp.Equal(got.Members, members) {
+		if got == nil || got.Rank != rank || !cmp.Equal(got.Ranks, ranks) {
 			t.Errorf("%s learns of the gang %+v", node, got)
 		}
 	}
@@ -51,7 +51,7 @@ func TestAssignmentOfGangMember(t *testing.T) {
 	}
 }
 
-// The report of the last member reaches the nodes of all members, whichever server they ask.
+// The report of the last rank reaches the nodes of all ranks, whichever server they ask.
 func TestEndOfGangWaitReachesAllNodes(t *testing.T) {
 	c := newClusterWithGang(t)
 	first := c.server("node-1")

@@ -7,7 +7,7 @@ import (
 	"berth/model"
 )
 
-// addGangSecret gives a member of a gang (jobs that start together) the secret from which all members derive their SSH
+// addGangSecret gives a rank of a gang (jobs that start together) the secret from which all ranks derive their SSH
 // keys. Each attempt of each gang has another secret, so the node of an earlier attempt can't log in.
 func (s *Server) addGangSecret(a *model.Assignment, run *model.Run) {
 	if a.Gang == nil {

@@ -10,19 +10,19 @@ import (
 	"berth/state"
 )
 
-// assignGang places a gang of two with a probe on testNode, and returns the assignments of its members.
+// assignGang places a gang of two with a probe on testNode, and returns the assignments of its ranks.
 func (c *fakeCluster) assignGang(t *testing.T, name string, hasLauncher bool) []model.Assignment {
 	t.Helper()
 	job := createInstance(name, nil)
 	job.ID, job.Run, job.Kind, job.Resources.GPUCount = "", "", model.KindJob, 0
 	job.Spec.Probe = &model.Probe{Port: "80"}
 	c.propose(&state.CreateGang{Job: *job, HasLauncher: hasLauncher,
-		Members: []state.GangMember{{ID: name + "0", Run: name + "-run0"}, {ID: name + "1", Run: name + "-run1"}}}, admin)
+		Ranks: []state.GangRank{{ID: name + "0", Run: name + "-run0"}, {ID: name + "1", Run: name + "-run1"}}}, admin)
 	return c.placeGang(t, name+"0")
 }
 
 // placeGang places the pending runs of a gang on testNode, and returns their assignments.
-func (c *fakeCluster) placeGang(t *testing.T, group string) (members []model.Assignment) {
+func (c *fakeCluster) placeGang(t *testing.T, group string) (ranks []model.Assignment) {
 	t.Helper()
 	place := &state.PlaceRuns{}
 	for _, run := range c.View().Gang(group) {
@@ -33,17 +33,17 @@ func (c *fakeCluster) placeGang(t *testing.T, group string) (members []model.Ass
 	for _, p := range place.Placements {
 		for _, a := range all {
 			if a.Run == p.Run {
-				members = append(members, a)
+				ranks = append(ranks, a)
 			}
 		}
 	}
-	if len(members) != 2 {
+	if len(ranks) != 2 {
 		t.Fatalf("the node has the assignments %+v", all)
 	}
-	return members
+	return ranks
 }
 
-// Only the members of one attempt of one gang share a secret.
+// Only the ranks of one attempt of one gang share a secret.
 func TestGangSecret(t *testing.T) {
 	c := newCluster(t, 0)
 	first, other := c.assignGang(t, "a", false), c.assignGang(t, "b", false)
@@ -52,13 +52,13 @@ func TestGangSecret(t *testing.T) {
 	}
 	c.propose(&state.StartInstance{ID: "a0", Run: "a-again"}, admin)
 	secrets := map[string]bool{}
-	for _, members := range [][]model.Assignment{first, other, c.placeGang(t, "a0")} {
-		secret := members[0].Secrets[model.GangSecretKey].Reveal()
-		if secret == "" || secrets[secret] || secret != members[1].Secrets[model.GangSecretKey].Reveal() {
-			t.Errorf("run %s has the secret %q; earlier runs have %v", members[0].Run, secret, secrets)
+	for _, ranks := range [][]model.Assignment{first, other, c.placeGang(t, "a0")} {
+		secret := ranks[0].Secrets[model.GangSecretKey].Reveal()
+		if secret == "" || secrets[secret] || secret != ranks[1].Secrets[model.GangSecretKey].Reveal() {
+			t.Errorf("run %s has the secret %q; earlier runs have %v", ranks[0].Run, secret, secrets)
 		}
 		secrets[secret] = true
-		if text, err := json.Marshal(members); err != nil || strings.Contains(string(text), secret) {
+		if text, err := json.Marshal(ranks); err != nil || strings.Contains(string(text), secret) {
 			t.Errorf("the assignments as JSON: %s, %v", text, err)
 		}
 	}

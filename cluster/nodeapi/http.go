@@ -26,8 +26,8 @@ type ServerAddress struct {
 	Address string `json:"address"`
 }
 
-// Membership is the answer to a heartbeat of a node.
-type Membership struct {
+// ClusterInfo is the answer to a heartbeat of a node.
+type ClusterInfo struct {
 	Servers []ServerAddress `json:"servers"`
 	// ServerAddresses are where a node searches for servers whose addresses have changed. They may have DNS names.
 	ServerAddresses []string `json:"server_addresses,omitempty"`
@@ -36,7 +36,7 @@ type Membership struct {
 
 // Handler answers the HTTP requests of a Client.
 type Handler struct {
-	Membership func(node string) Membership
+	ClusterInfo func(node string) ClusterInfo
 	// WhileCurrent returns a context that ends when this server has lost contact with the
 	// leader. Then its assignments are old, reports don't reach the leader, and the agent must use the next
 	// server.
@@ -74,8 +74,8 @@ func (h Handler) Register(mux *http.ServeMux, s *Server) {
 	})))
 	handle(pathInputs, MaxQuestionBytes, limitOpen(quota.inputs, link.HandleDownload(s.ReadInputs)))
 	handle(pathBlob, MaxQuestionBytes, limitOpen(quota.blobs, link.Handle(s.ReadBlob)))
-	handle(pathHeartbeat, maxHeartbeatBytes, limitOpen(quota.beats, link.Handle(func(ctx context.Context, in model.Heartbeat) (Membership, error) {
-		return h.Membership(s.node), s.Heartbeat(ctx, in)
+	handle(pathHeartbeat, maxHeartbeatBytes, limitOpen(quota.beats, link.Handle(func(ctx context.Context, in model.Heartbeat) (ClusterInfo, error) {
+		return h.ClusterInfo(s.node), s.Heartbeat(ctx, in)
 	})))
 }
 

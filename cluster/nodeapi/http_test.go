@@ -34,16 +34,16 @@ func (c *fakeCluster) whileCurrent(ctx context.Context) (context.Context, contex
 }
 
 // client returns a Client for testNode.
-func (c *fakeCluster) client(servers []ServerAddress, onMembership func(Membership)) *Client {
+func (c *fakeCluster) client(servers []ServerAddress, onClusterInfo func(ClusterInfo)) *Client {
 	mux := http.NewServeMux()
 	Handler{
-		Membership:   func(string) Membership { return Membership{Servers: servers} },
+		ClusterInfo:  func(string) ClusterInfo { return ClusterInfo{Servers: servers} },
 		WhileCurrent: c.whileCurrent,
 		Reports:      &RequestLimiter{},
 	}.Register(mux, c.server(testNode))
 	return NewClient(func(ctx context.Context, path string, in, out any) error {
 		return link.Call(ctx, &http.Client{Transport: directTransport{mux}}, path, in, out)
-	}, onMembership)
+	}, onClusterInfo)
 }
 
 // A Client gets what a Server answers, secrets included.
@@ -60,7 +60,7 @@ func TestClient(t *testing.T) {
 
 	servers := []ServerAddress{{"node-1", "host-1:7181"}}
 	var learned []ServerAddress
-	client := c.client(servers, func(m Membership) { learned = m.Servers })
+	client := c.client(servers, func(m ClusterInfo) { learned = m.Servers })
 
 	view, err := client.Assignments(t.Context(), gpu.Epoch{})
 	if err != nil || len(view.Upsert) != 1 {

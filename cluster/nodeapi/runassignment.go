@@ -33,7 +33,7 @@ func (s *Server) assignment(view state.View, run *model.Run) (model.Assignment, 
 	if run.ServesLauncher() { // only member 0 of this gang runs the command that the probe checks
 		a.Spec.Probe = nil
 	}
-	a.IsIdle, a.Shortage = run.IsIdle(), run.Shortage()
+	a.IsIdle, a.ResourcePressure = run.IsIdle(), run.ResourcePressure()
 	a.Warnings, a.User = slices.Clone(run.Warnings), run.User
 	if w := view.Workspace(run.Workspace); w != nil {
 		a.WorkspaceName = w.Slug
@@ -44,7 +44,7 @@ func (s *Server) assignment(view state.View, run *model.Run) (model.Assignment, 
 		return a, nil
 	}
 	a.Name, a.Owner = inst.Name, inst.Owner
-	confineSSHKeys(&a, run, &inst.SSHKeyBounds)
+	confineSSHKeys(&a, run, &inst.SSHKeyRestrictions)
 	if inst.Warning != nil {
 		a.Warnings = append(a.Warnings, *inst.Warning)
 	}
@@ -74,28 +74,28 @@ func unpublishPorts(ports []model.Port) (closed []model.Port) {
 
 // assignedGang returns what the node of a run learns about the other members; nil: the run has no network of a gang.
 func assignedGang(view state.View, run *model.Run) *model.AssignedGang {
-	if len(run.Members) == 0 {
+	if len(run.Ranks) == 0 {
 		return nil
 	}
 	gang := &model.AssignedGang{Rank: run.Rank, HasLauncher: run.HasLauncher, RDMA: run.RDMA}
 	if run.RDMA != "" {
 		gang.WorkspaceNames = view.Workspace(run.Workspace).TrustedNames()
 	}
-	for _, m := range run.Members {
-		gang.Members = append(gang.Members, model.AssignedMember{Name: m.Name, Node: m.NodeName, Address: m.Address, VNI: m.VNI})
+	for _, m := range run.Ranks {
+		gang.Ranks = append(gang.Ranks, model.AssignedRank{Name: m.Name, Node: m.NodeName, Address: m.Address, VNI: m.VNI})
 	}
 	return gang
 }
 
 // confineSSHKeys moves public keys with bounds (an expiry, or allowed client addresses) from the environment of a run
 // to the file authorized_keys. The file has options for the bounds, and can change while the container runs.
-func confineSSHKeys(a *model.Assignment, run *model.Run, bounds *model.Bounds) {
-	if bounds.IsEmpty() {
+func confineSSHKeys(a *model.Assignment, run *model.Run, restrictions *model.Restrictions) {
+	if restrictions.IsEmpty() {
 		return
 	}
 	publicKeys, others := run.Spec.SplitSSHKeys()
 	for _, key := range publicKeys {
-		a.AuthorizedKeys = append(a.AuthorizedKeys, bounds.AuthorizedLine(key))
+		a.AuthorizedKeys = append(a.AuthorizedKeys, restrictions.AuthorizedLine(key))
 	}
 	if canStart(run) {
 		a.Spec.Env = others

@@ -41,7 +41,7 @@ func (a *attempt) run(ctx context.Context) (success state.Command, err error) {
 	if a.backup != nil {
 		success, err = a.workOnBackup(ctx)
 	} else {
-		success, err = &state.EndArrival{Volume: a.subject.ID, File: a.id}, a.fillTarget(ctx)
+		success, err = &state.EndMove{Volume: a.subject.ID, File: a.id}, a.fillTarget(ctx)
 	}
 	if err != nil && ctx.Err() != nil {
 		err = context.Cause(ctx)

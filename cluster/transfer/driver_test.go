@@ -157,7 +157,7 @@ func TestRestoreFindsDamage(t *testing.T) {
 	runLab(t, noFault, func(l *lab) {
 		first := l.damageFirstBackup()
 		l.apply(&state.ShowBackup{ID: first.ID})
-		if time.Sleep(time.Second); l.View().Backup(first.ID).IsUsable() || len(slices.Collect(l.View().Arrivals())) > 0 {
+		if time.Sleep(time.Second); l.View().Backup(first.ID).IsUsable() || len(slices.Collect(l.View().IncomingVolumes())) > 0 {
 			l.Error("the backup counts as usable, or the restore goes on")
 		}
 	})

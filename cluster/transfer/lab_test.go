@@ -27,7 +27,7 @@ type lab struct {
 	mu       sync.Mutex
 	store    *statetest.Store
 	fault    fault
-	files    map[string]*chunks.List // by the id of the arrival
+	files    map[string]*chunks.List // by the id of the move
 	complete map[string]bool
 	received int // chunks
 }

@@ -93,5 +93,5 @@ func (d *Driver) recordFailure(ctx context.Context, t task, cause error) error {
 		_, isNoRoom := errors.AsType[backupstore.NoRoomError](cause)
 		return d.propose(ctx, &state.EndBackup{ID: t.id, Error: text, IsNoRoom: isNoRoom})
 	}
-	return d.propose(ctx, &state.EndArrival{Volume: t.subject.ID, File: t.id, Error: text})
+	return d.propose(ctx, &state.EndMove{Volume: t.subject.ID, File: t.id, Error: text})
 }

@@ -24,7 +24,7 @@ const (
 
 type taskKey struct {
 	kind kind
-	id   string // Arrival.File, or the id of the backup
+	id   string // Move.File, or the id of the backup
 }
 
 // task is work that the state asks for.
@@ -43,7 +43,7 @@ const checkWindow = 4 * time.Hour
 
 // findTasks returns the tasks that a server drives, oldest first.
 func findTasks(view state.View, server string, now time.Time) []task {
-	tasks := slices.Concat(findArrivals(view), findBackupTasks(view, now))
+	tasks := slices.Concat(findIncoming(view), findBackupTasks(view, now))
 	if len(tasks) == 0 {
 		return nil
 	}
@@ -73,9 +73,9 @@ func chooseDriver(t task, servers []string) string {
 	return slices.MaxFunc(servers, func(a, b string) int { return cmp.Compare(hash(a), hash(b)) })
 }
 
-func findArrivals(view state.View) (tasks []task) {
-	for v := range view.Arrivals() {
-		a := v.Arrival
+func findIncoming(view state.View) (tasks []task) {
+	for v := range view.IncomingVolumes() {
+		a := v.Incoming
 		t := task{taskKey{kindMove, a.File}, v.Subject(), nil, view.Backup(a.Backup), v.Node, a.Node, a.DataMiB, a.Since}
 		if t.read != nil {
 			t.kind, t.from = kindRestore, t.read.Target

@@ -126,12 +126,12 @@ func eventually(t *testing.T, what string, holds func() bool) {
 
 func TestSSHAccess(t *testing.T) {
 	dir := filepath.Join(t.TempDir(), "new/ssh")
-	one, two, stranger := newKey(t), newKey(t), newKey(t)
+	one, two, outsider := newKey(t), newKey(t), newKey(t)
 	first := startSSHD(t, dir, authorized(one, two))
 	for _, key := range []ssh.Signer{one, two} {
 		first.login(t, key)
 	}
-	if _, err := first.dial(stranger); err == nil {
+	if _, err := first.dial(outsider); err == nil {
 		t.Error("a client with an unknown key could log in")
 	}
 	for name, method := range map[string]ssh.AuthMethod{

@@ -48,7 +48,7 @@ func checkGPUs(ctx context.Context, driver gpu.Driver) ([]model.Check, error) {
 	if len(inventory.Devices) == 0 {
 		return nil, errors.New(inventory.Message)
 	}
-	readings, err := driver.Readings(ctx)
+	samples, err := driver.Samples(ctx)
 	if err != nil {
 		return nil, err
 	}
@@ -62,9 +62,9 @@ func checkGPUs(ctx context.Context, driver gpu.Driver) ([]model.Check, error) {
 		indexes[name] = append(indexes[name], fmt.Sprint(index))
 	}
 	for _, d := range slices.DeleteFunc(inventory.Devices, func(d gpu.Info) bool { return d.Parent != "" }) {
-		var r gpu.Reading
-		if i := slices.IndexFunc(readings, func(r gpu.Reading) bool { return r.UUID == d.UUID }); i >= 0 {
-			r = readings[i]
+		var r gpu.Sample
+		if i := slices.IndexFunc(samples, func(r gpu.Sample) bool { return r.UUID == d.UUID }); i >= 0 {
+			r = samples[i]
 		}
 		if f := cmp.Or(inventory.Faults[d.UUID], r.Fault); gpu.NeedsConfirmation(f.Reason) {
 			add(d.Index, model.CheckWarn, f.Reason, f.Text)

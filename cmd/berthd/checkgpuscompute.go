@@ -9,35 +9,35 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"berth/agent/verifier"
+	"berth/agent/healthcheck"
 	"berth/gpu/cuda"
 )
 
-// Commands that test GPUs. berthd starts verifyGPUs in a container, and verifyGPUs starts verifyChild.
+// Commands that test GPUs. berthd starts runHealthCheck in a container, and runHealthCheck starts healthCheckChild.
 const (
-	verifyGPUs  = "check-gpus-compute"
-	verifyChild = "check-gpus-compute-child"
+	runHealthCheck   = "check-gpus-compute"
+	healthCheckChild = "check-gpus-compute-child"
 )
 
-// newVerifier returns the part of the agent that tests GPUs, with this program in a container.
-func (p *components) newVerifier() (*verifier.Verifier, error) {
+// newHealthChecker returns the part of the agent that tests GPUs, with this program in a container.
+func (p *components) newHealthChecker() (*healthcheck.Checker, error) {
 	self, err := os.Executable()
 	if err != nil {
 		return nil, fmt.Errorf("find berthd executable: %w", err)
 	}
-	return verifier.New(verifier.Config{
-		Runtime: p.runtime, Program: []string{self, verifyGPUs}, LogPath: filepath.Join(p.config.DataDir, verifyGPUs+".log"),
+	return healthcheck.New(healthcheck.Config{
+		Runtime: p.runtime, Program: []string{self, runHealthCheck}, LogPath: filepath.Join(p.config.DataDir, runHealthCheck+".log"),
 	}), nil
 }
 
-// verifyGPUsCommand prints a gpu.Verification for each GPU as JSON; it isn't for users.
-func verifyGPUsCommand() *cobra.Command {
+// healthCheckCommand prints a gpu.Verification for each GPU as JSON; it isn't for users.
+func healthCheckCommand() *cobra.Command {
 	var load time.Duration
 	cmd := &cobra.Command{
-		Use: verifyGPUs + " UUID...", Short: "Run GPU health checks in a container for berthd", Hidden: true,
+		Use: runHealthCheck + " UUID...", Short: "Run GPU health checks in a container for berthd", Hidden: true,
 		RunE: func(cmd *cobra.Command, args []string) error {
 			return json.NewEncoder(cmd.OutOrStdout()).Encode(cuda.Run(cmd.Context(), cuda.Config{
-				GPUs: args, Load: load, Command: []string{"/proc/self/exe", verifyChild},
+				GPUs: args, Load: load, Command: []string{"/proc/self/exe", healthCheckChild},
 			}))
 		},
 	}
@@ -45,9 +45,9 @@ func verifyGPUsCommand() *cobra.Command {
 	return cmd
 }
 
-func verifyChildCommand() *cobra.Command {
+func healthCheckChildCommand() *cobra.Command {
 	return &cobra.Command{
-		Use: verifyChild, Short: "Run a health check on one GPU for berthd", Hidden: true,
+		Use: healthCheckChild, Short: "Run a health check on one GPU for berthd", Hidden: true,
 		RunE: func(cmd *cobra.Command, args []string) error { return cuda.ChildMain(args, cmd.OutOrStdout()) },
 	}
 }

@@ -29,7 +29,7 @@ func findFileProblems(c config.Config, isServer bool) []error {
 // checkConfigFiles is findFileProblems for the present role of this host. It ignores unreadable credentials of systemd,
 // because commands such as berthd config check run outside the unit of berthd.
 func checkConfigFiles(c config.Config) error {
-	m, err := cluster.LoadMembership(c.DataDir) // fails for users other than root, who can't read secret files either
+	m, err := cluster.LoadJoinState(c.DataDir) // fails for users other than root, who can't read secret files either
 	problems := findFileProblems(c, err == nil && m.Role == trust.Server)
 	return errors.Join(slices.DeleteFunc(problems, func(err error) bool {
 		file, ok := errors.AsType[*fs.PathError](err)

@@ -58,7 +58,7 @@ func (p *publishAddress) get() string {
 	if p.config.Network.PublishAddress != "" {
 		return p.config.Network.PublishAddress
 	}
-	m, _ := cluster.LoadMembership(p.config.DataDir) // berthd doesn't start with a damaged file
+	m, _ := cluster.LoadJoinState(p.config.DataDir) // berthd doesn't start with a damaged file
 	known := m.Address
 	if known == "" && len(m.Servers) > 0 {
 		known = m.Servers[0].Address
@@ -74,7 +74,7 @@ func (p *publishAddress) get() string {
 // destinations returns the hosts whose routes decide about the address, in order of preference: this host as other
 // hosts know it, the servers, and a host behind the default route.
 func (s *sourceAddress) destinations() []string {
-	m, _ := cluster.LoadMembership(s.config.DataDir) // berthd doesn't start with a damaged file
+	m, _ := cluster.LoadJoinState(s.config.DataDir) // berthd doesn't start with a damaged file
 	all := []string{s.config.TLSAdvertise, m.Address}
 	if !m.Joined {
 		all = append(all, s.config.TLSListen)

@@ -55,7 +55,7 @@ even if the token was already used or has expired.`,
 		if err != nil {
 			return err
 		}
-		if isMember, err := reportMembership(cmd, cfg, token); isMember || err != nil {
+		if isInCluster, err := reportJoined(cmd, cfg, token); isInCluster || err != nil {
 			return err
 		}
 		joined, err := joinHost(cmd, cfg, token)
@@ -97,30 +97,30 @@ func readJoinToken(cmd *cobra.Command, address, file string) (string, error) {
 	return token, err
 }
 
-// reportMembership reports whether this host is in the cluster of the token already, and then prints so. For a host in
-// another cluster with other hosts, reportMembership returns an error. berthd may run meanwhile.
-func reportMembership(cmd *cobra.Command, c config.Config, token string) (isMember bool, err error) {
+// reportJoined reports whether this host is in the cluster of the token already, and then prints so. For a host in
+// another cluster with other hosts, reportJoined returns an error. berthd may run meanwhile.
+func reportJoined(cmd *cobra.Command, c config.Config, token string) (isInCluster bool, err error) {
 	ctx, cancel := context.WithTimeout(cmd.Context(), joinTimeout)
 	defer cancel()
-	member, err := cluster.FindMember(ctx, cluster.JoinConfig{Dir: c.DataDir, Server: cmd.Flags().Arg(0), Token: token})
+	joined, err := cluster.FindJoinedNode(ctx, cluster.JoinConfig{Dir: c.DataDir, Server: cmd.Flags().Arg(0), Token: token})
 	if err != nil {
 		return false, err
 	}
-	if member == nil {
+	if joined == nil {
 		_, err := checkMayJoin(c)
 		return false, err
 	}
-	if parsed, _ := trust.ParseToken(token); parsed.Role != member.Role { // readJoinToken has checked the token
-		return true, message.Errorf("this node is already a %s in the cluster, but the token is for a %s", member.Role, parsed.Role).
-			Advise("To change its role, run `berth admin node set %s --role %s` on a server", cmp.Or(member.Node, nodeName(c)), parsed.Role)
+	if parsed, _ := trust.ParseToken(token); parsed.Role != joined.Role { // readJoinToken has checked the token
+		return true, message.Errorf("this node is already a %s in the cluster, but the token is for a %s", joined.Role, parsed.Role).
+			Advise("To change its role, run `berth admin node set %s --role %s` on a server", cmp.Or(joined.Node, nodeName(c)), parsed.Role)
 	}
-	if member.Unconfirmed != nil {
-		fmt.Fprintf(cmd.OutOrStdout(), "Already joined this token's cluster as a %s; nothing to do\n", member.Role)
-		fmt.Fprintf(cmd.ErrOrStderr(), "warning: couldn't confirm that with %s: %v\n", cmd.Flags().Arg(0), member.Unconfirmed)
+	if joined.Unconfirmed != nil {
+		fmt.Fprintf(cmd.OutOrStdout(), "Already joined this token's cluster as a %s; nothing to do\n", joined.Role)
+		fmt.Fprintf(cmd.ErrOrStderr(), "warning: couldn't confirm that with %s: %v\n", cmd.Flags().Arg(0), joined.Unconfirmed)
 		return true, nil
 	}
-	fmt.Fprintf(cmd.OutOrStdout(), "Already joined cluster %s as %s %s; nothing to do\n", member.Cluster, member.Role, member.Node)
-	if m, err := cluster.LoadMembership(c.DataDir); err == nil && !m.KnowsAddress(c.DataDir, cmd.Flags().Arg(0)) {
+	fmt.Fprintf(cmd.OutOrStdout(), "Already joined cluster %s as %s %s; nothing to do\n", joined.Cluster, joined.Role, joined.Node)
+	if m, err := cluster.LoadJoinState(c.DataDir); err == nil && !m.KnowsAddress(c.DataDir, cmd.Flags().Arg(0)) {
 		fmt.Fprintf(cmd.ErrOrStderr(), "If the server addresses changed, run: berthd connect %s\n", cmd.Flags().Arg(0))
 	}
 	return true, nil
@@ -172,7 +172,7 @@ func joinStoppedHost(cmd *cobra.Command, c config.Config, token string) (joined 
 // checkMayJoin returns an error for a host that is in a cluster with other hosts. The exception is a host without its
 // key, which joins again as the same node: see berth admin node reset-key.
 func checkMayJoin(c config.Config) (isSameNode bool, err error) {
-	m, err := cluster.LoadMembership(c.DataDir)
+	m, err := cluster.LoadJoinState(c.DataDir)
 	if err != nil || m.IsAlone() {
 		return false, err
 	}

@@ -96,9 +96,9 @@ func TestTokenOnTheCommandLine(t *testing.T) {
 }
 
 // A host in a cluster with other hosts may join only after its key was reset.
-func TestMemberMayNotJoin(t *testing.T) {
+func TestNodeMayNotJoinTwice(t *testing.T) {
 	for _, test := range []struct {
-		membership      string
+		joinState       string
 		hasKey, mayJoin bool
 	}{
 		{`{"role":"server"}`, true, true},
@@ -107,7 +107,7 @@ func TestMemberMayNotJoin(t *testing.T) {
 		{`{"role":"worker","joined":true}`, false, true},
 	} {
 		dir := t.TempDir()
-		writeTestFile(t, filepath.Join(dir, "cluster.json"), test.membership)
+		writeTestFile(t, filepath.Join(dir, "cluster.json"), test.joinState)
 		if test.hasKey {
 			writeTestFile(t, filepath.Join(dir, "node.pem"), "key")
 		}

@@ -48,7 +48,7 @@ func command(stdout, stderr io.Writer) *cobra.Command {
 	root.SetErr(stderr)
 	root.AddCommand(runCommand(), joinCommand(), configCommand(), containerdCommand(), clearCommand(), recoverCommand(), rejoinCommand(), connectCommand(),
 		restoreCommand(), saveKeyCommand(), backupsCommand(),
-		versionCommand(), manCommand(), nvmlChildCommand(), checkGPUsCommand(), verifyGPUsCommand(), verifyChildCommand())
+		versionCommand(), manCommand(), nvmlChildCommand(), checkGPUsCommand(), healthCheckCommand(), healthCheckChildCommand())
 	return root
 }
 

@@ -16,7 +16,7 @@ import (
 // starts nevertheless; the log and the readiness of the node have the reason.
 func openNetworks(ctx context.Context, c config.Config, log *slog.Logger) (*network.Networks, error) {
 	config := c.ContainerNetwork(log)
-	m, _ := cluster.LoadMembership(c.DataDir) // daemon.Open reports a damaged file
+	m, _ := cluster.LoadJoinState(c.DataDir) // daemon.Open reports a damaged file
 	for _, server := range m.Servers {
 		if address, err := netip.ParseAddrPort(server.Address); err == nil {
 			config.Servers = append(config.Servers, address.Addr())

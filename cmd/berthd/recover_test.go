@@ -31,7 +31,7 @@ func newServerDir(t *testing.T, others ...string) (dir string) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	var members raft.Configuration
+	var servers raft.Configuration
 	entries := []*raft.Log{{Type: raft.LogConfiguration}}
 	add := func(cmd state.Command, by state.Caller) {
 		entry, err := state.Encode(cmd, by, time.Now())
@@ -42,11 +42,11 @@ func newServerDir(t *testing.T, others ...string) (dir string) {
 	}
 	add(&state.InitCluster{ID: "c1", Name: "lab", Workspace: "w0"}, state.Caller{Role: model.RoleSystem})
 	for i, id := range append([]string{node}, others...) {
-		members.Servers = append(members.Servers, raft.Server{ID: raft.ServerID(id), Address: raft.ServerAddress(id)})
+		servers.Servers = append(servers.Servers, raft.Server{ID: raft.ServerID(id), Address: raft.ServerAddress(id)})
 		add(&state.Report{Report: model.Report{Node: id, Stamp: model.BootTimestamp{BootID: "boot", BoottimeMS: 1},
 			Facts: &model.NodeFacts{Name: fmt.Sprintf("gpu-%d", i+1)}}}, state.Caller{Role: model.RoleNode, Principal: id})
 	}
-	entries[0].Data = raft.EncodeConfiguration(members)
+	entries[0].Data = raft.EncodeConfiguration(servers)
 	for i, e := range entries {
 		e.Index, e.Term = uint64(i)+1, 2 // #nosec G115 -- not negative
 	}

@@ -101,7 +101,7 @@ func restoreStoppedHost(cmd *cobra.Command, c config.Config, o recovery.Options)
 		return fmt.Errorf("berthd must be stopped first: %w", err)
 	}
 	defer unlock()
-	if m, err := cluster.LoadMembership(c.DataDir); err == nil && m.IsAlone() {
+	if m, err := cluster.LoadJoinState(c.DataDir); err == nil && m.IsAlone() {
 		if err := checkOwnClusterEmpty(cmd.Context(), c, o.Log); err != nil {
 			return message.Errorf("%w", err).Advise("If you don't need that cluster, move %s elsewhere", filepath.Join(c.DataDir, "raft"))
 		}

@@ -120,7 +120,7 @@ func (p *components) agentConfig(ctx context.Context, facts model.NodeFacts) (ag
 	if err != nil {
 		return agent.Config{}, err
 	}
-	verifier, err := p.newVerifier()
+	healthChecker, err := p.newHealthChecker()
 	if err != nil {
 		return agent.Config{}, err
 	}
@@ -128,7 +128,7 @@ func (p *components) agentConfig(ctx context.Context, facts model.NodeFacts) (ag
 		Runtime: p.runtime, Volumes: p.volumes, Networks: p.network, Guard: p.guard.Client,
 		Devices: devices.Config{
 			GPU: p.gpus, Tolerate: settings.Tolerate, CgroupParent: c.Containerd.CgroupParent,
-			Verifier: verifier, TestsAutomatically: c.GPU.Verify,
+			HealthChecker: healthChecker, TestsAutomatically: c.GPU.HealthCheck,
 		},
 		Facts: facts, Storage: p.storage.offer, DiskSpace: diskSpace,
 		Shares:      settings.Shares,

@@ -99,7 +99,7 @@ func TestInconclusiveFailures(t *testing.T) {
 		}
 	}
 	t.Setenv("STUB_CUDA", "cuMemcpyPeer=kill")
-	c, results := Config{GPUs: []string{"GPU-a", "GPU-b"}, Command: []string{os.Args[0]}}, map[string]gpu.Verification{}
+	c, results := Config{GPUs: []string{"GPU-a", "GPU-b"}, Command: []string{os.Args[0]}}, map[string]gpu.HealthCheck{}
 	c.addPeers(t.Context(), results)
 	if r := results["GPU-a"]; r.Failure != "" || !strings.Contains(r.Note, "weren't tested") {
 		t.Errorf("after a killed test of copies: %+v", r)
@@ -125,7 +125,7 @@ func TestLibraryWithMissingFunctions(t *testing.T) {
 	}
 }
 
-func checkResult(t *testing.T, uuid string, r gpu.Verification, failure []string, hasPeer bool) {
+func checkResult(t *testing.T, uuid string, r gpu.HealthCheck, failure []string, hasPeer bool) {
 	t.Helper()
 	if len(failure) == 0 && (r.Failure != "" || r.ToDevice <= 0 || r.FromDevice <= 0 || r.Compute <= 0 || r.ToPeer > 0 != hasPeer) {
 		t.Errorf("%s: %+v", uuid, r)
@@ -187,7 +187,7 @@ func TestResultsOfPairs(t *testing.T) {
 		{"ab", "cuMemcpyPeer=hang cuCtxEnablePeerAccess=217", "[] [b] [b]", "while copying (5"},
 	} {
 		t.Setenv("STUB_CUDA", test.stub)
-		c, results := Config{GPUs: strings.Split(test.gpus, ""), Command: []string{os.Args[0]}}, map[string]gpu.Verification{}
+		c, results := Config{GPUs: strings.Split(test.gpus, ""), Command: []string{os.Args[0]}}, map[string]gpu.HealthCheck{}
 		c.addPeers(t.Context(), results)
 		if r := results["a"]; fmt.Sprint(r.WorkingPeers, r.FailedPeers, r.StagedPeers) != test.peers || !strings.Contains(r.Failure, test.failure) {
 			t.Errorf("%s: %+v", test.stub, r)

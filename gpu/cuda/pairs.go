@@ -21,7 +21,7 @@ const (
 // addPeers adds the results of copies between the GPUs that have passed the single-GPU test. addPeers skips MIG slices,
 // because CUDA lets a process use only one slice.
 // All GPUs are tested together first. Only after a failure are they tested in pairs, to find the GPU at fault.
-func (c *Config) addPeers(ctx context.Context, results map[string]gpu.Verification) {
+func (c *Config) addPeers(ctx context.Context, results map[string]gpu.HealthCheck) {
 	gpus := slices.DeleteFunc(slices.Clone(c.GPUs), func(uuid string) bool { return results[uuid].Failure != "" || strings.HasPrefix(uuid, "MIG-") })
 	if len(gpus) < 2 {
 		return

@@ -43,15 +43,15 @@ const visibleDevices = "CUDA_VISIBLE_DEVICES"
 
 // Run tests all GPUs at the same time, and returns a result for each. Each GPU has a process of its own,
 // because the driver can hang or crash.
-func Run(ctx context.Context, c Config) map[string]gpu.Verification {
-	results := make(map[string]gpu.Verification, len(c.GPUs))
+func Run(ctx context.Context, c Config) map[string]gpu.HealthCheck {
+	results := make(map[string]gpu.HealthCheck, len(c.GPUs))
 	note := checkLockedMemory()
 	var mu sync.Mutex
 	var tests sync.WaitGroup
 	for _, uuid := range c.GPUs {
 		tests.Go(func() {
 			answer, err := c.runChild(ctx, uuid, "one", c.Load)
-			check := gpu.Verification{ToDevice: answer.One.ToDevice, FromDevice: answer.One.FromDevice, Compute: answer.One.Compute,
+			check := gpu.HealthCheck{ToDevice: answer.One.ToDevice, FromDevice: answer.One.FromDevice, Compute: answer.One.Compute,
 				LoadSeconds: int(c.Load.Seconds()), Note: note}
 			if err = cmp.Or(checkSharedMemory(), err); err != nil {
 				check.Failure, check.IsInconclusive = strings.ReplaceAll(err.Error(), "\n", " "), isInconclusive(err)

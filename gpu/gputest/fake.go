@@ -19,7 +19,7 @@ import (
 type Fake struct {
 	mu        sync.Mutex
 	inventory gpu.Inventory
-	readings  []gpu.Reading
+	samples   []gpu.Sample
 	processes []gpu.Process
 	err       error
 	status    gpu.DriverStatus
@@ -67,11 +67,11 @@ func (f *Fake) ReloadDriver(load string) {
 	f.status.DriverLoadID = load
 }
 
-// SetReadings replaces the readings of all devices.
-func (f *Fake) SetReadings(readings ...gpu.Reading) {
+// SetSamples replaces the samples of all devices.
+func (f *Fake) SetSamples(samples ...gpu.Sample) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	f.readings = readings
+	f.samples = samples
 }
 
 // SetProcesses replaces the processes of all devices.
@@ -150,20 +150,20 @@ func (f *Fake) Inventory(ctx context.Context) (gpu.Inventory, error) {
 	return inventory, nil
 }
 
-// Readings returns a copy of the readings, or the failure.
-func (f *Fake) Readings(ctx context.Context) ([]gpu.Reading, error) {
+// Samples returns a copy of the samples, or the failure.
+func (f *Fake) Samples(ctx context.Context) ([]gpu.Sample, error) {
 	f.lock(ctx)
 	defer f.mu.Unlock()
 	if err := f.checkCall(ctx); err != nil {
 		return nil, err
 	}
-	readings := slices.Clone(f.readings)
-	for i := range readings {
-		r := &readings[i]
+	samples := slices.Clone(f.samples)
+	for i := range samples {
+		r := &samples[i]
 		r.Values = maps.Clone(r.Values)
-		faults.JudgeReading(r, f.inventory.GPUIndex(r.UUID))
+		faults.JudgeSample(r, f.inventory.GPUIndex(r.UUID))
 	}
-	return readings, nil
+	return samples, nil
 }
 
 // Processes returns a copy of the processes, or the failure.
@@ -176,11 +176,11 @@ func (f *Fake) Processes(ctx context.Context) ([]gpu.Process, error) {
 	return slices.Clone(f.processes), nil
 }
 
-// UsedMemory returns the memory in use of all readings that have it.
+// UsedMemory returns the memory in use of all samples that have it.
 func (f *Fake) UsedMemory(ctx context.Context) ([]gpu.MemoryUse, error) {
-	readings, err := f.Readings(ctx)
+	samples, err := f.Samples(ctx)
 	var uses []gpu.MemoryUse
-	for _, r := range readings {
+	for _, r := range samples {
 		if used, ok := r.Values[gpu.MemoryUsed]; ok {
 			uses = append(uses, gpu.MemoryUse{UUID: r.UUID, UsedMiB: int64(used) >> 20})
 		}

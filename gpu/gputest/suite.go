@@ -57,7 +57,7 @@ func Suite(t *testing.T, open func(t *testing.T) gpu.Driver) {
 		if _, err := reader.Inventory(ctx); !errors.Is(err, context.Canceled) {
 			t.Errorf("inventory: error %v, want %v", err, context.Canceled)
 		}
-		if _, err := reader.Readings(ctx); !errors.Is(err, context.Canceled) {
+		if _, err := reader.Samples(ctx); !errors.Is(err, context.Canceled) {
 			t.Errorf("readings: error %v, want %v", err, context.Canceled)
 		}
 		if _, err := reader.Processes(ctx); !errors.Is(err, context.Canceled) {

@@ -18,24 +18,24 @@ import (
 // testTimeout is the limit for operations that should return at once.
 const testTimeout = 30 * time.Second
 
-// liveSuite tests readings, processes, events and status.
+// liveSuite tests samples, processes, events and status.
 func liveSuite(t *testing.T, open func(t *testing.T) gpu.Driver) {
-	t.Run("readings", func(t *testing.T) {
+	t.Run("samples", func(t *testing.T) {
 		reader := open(t)
 		defer closeReader(t, reader)
 		inventory := readInventory(t, reader)
 		for range 2 { // the second call isn't affected by changes to the first result
-			readings, err := reader.Readings(t.Context())
+			samples, err := reader.Samples(t.Context())
 			if err != nil {
 				t.Fatal(err)
 			}
-			for _, problem := range ReadingProblems(inventory, readings, time.Now()) {
+			for _, problem := range SampleProblems(inventory, samples, time.Now()) {
 				t.Error(problem)
 			}
-			for _, r := range readings {
+			for _, r := range samples {
 				clear(r.Values)
 			}
-			clear(readings)
+			clear(samples)
 		}
 	})
 	t.Run("processes", func(t *testing.T) {
@@ -127,10 +127,10 @@ var (
 	}
 )
 
-// ReadingProblems returns the inconsistencies of readings with an inventory.
-func ReadingProblems(inventory gpu.Inventory, readings []gpu.Reading, now time.Time) (problems []string) {
+// SampleProblems returns the inconsistencies of samples with an inventory.
+func SampleProblems(inventory gpu.Inventory, samples []gpu.Sample, now time.Time) (problems []string) {
 	seen := map[string]bool{}
-	for _, r := range readings {
+	for _, r := range samples {
 		bad := func(format string, args ...any) {
 			problems = append(problems, "sample for "+r.UUID+": "+fmt.Sprintf(format, args...))
 		}

@@ -83,7 +83,7 @@ func TestFakeWithSoftState(t *testing.T) {
 	Suite(t, func(*testing.T) gpu.Driver {
 		f := New("Tesla T4", 1)
 		uuid := f.inventory.Devices[0].UUID
-		f.SetReadings(gpu.Reading{UUID: uuid, At: time.Now(),
+		f.SetSamples(gpu.Sample{UUID: uuid, At: time.Now(),
 			Values: map[gpu.Quantity]float64{gpu.Utilization: 0.5, gpu.MemoryUsed: 3 << 20, gpu.MemoryTotal: 4 << 20}})
 		f.SetProcesses(gpu.Process{UUID: uuid, PID: 7, UsedMiB: 12})
 		return f
@@ -114,7 +114,7 @@ func TestFakeEmits(t *testing.T) {
 func TestFakeStatus(t *testing.T) {
 	fake := New("Tesla T4", 1)
 	fake.Fail(fmt.Errorf("%w: it hangs", gpu.ErrUnresponsive))
-	if _, err := fake.Readings(t.Context()); !errors.Is(err, gpu.ErrUnresponsive) {
+	if _, err := fake.Samples(t.Context()); !errors.Is(err, gpu.ErrUnresponsive) {
 		t.Error(err)
 	}
 	if s := fake.Status(); !s.Unresponsive || !strings.Contains(s.Message, "it hangs") || !s.LastSuccess.IsZero() {
@@ -129,7 +129,7 @@ func TestFakeStatus(t *testing.T) {
 	}
 }
 
-func TestReadingProblemsFindsEachBreach(t *testing.T) {
+func TestSampleProblemsFindsEachBreach(t *testing.T) {
 	now := time.Now()
 	inventory, err := New("Tesla T4", 1).Inventory(t.Context())
 	if err != nil {
@@ -138,27 +138,27 @@ func TestReadingProblemsFindsEachBreach(t *testing.T) {
 	uuid := inventory.Devices[0].UUID
 	for _, test := range []struct {
 		want  string
-		spoil func(*gpu.Reading)
+		spoil func(*gpu.Sample)
 	}{
-		{"no device", func(r *gpu.Reading) { r.UUID = "GPU-x" }},
-		{"measured at", func(r *gpu.Reading) { r.At = now.Add(time.Hour) }},
-		{"measured at", func(r *gpu.Reading) { r.At = time.Time{} }},
-		{"left out", func(r *gpu.Reading) { r.Values = nil }},
-		{"temperature is -1", func(r *gpu.Reading) { r.Values[gpu.Temperature] = -1 }},
-		{"power is NaN", func(r *gpu.Reading) { r.Values[gpu.Power] = math.NaN() }},
-		{"at most 1", func(r *gpu.Reading) { r.Values[gpu.Utilization] = 75 }},
-		{"neither 0 nor 1", func(r *gpu.Reading) { r.Values[gpu.RemapFailed] = 2 }},
-		{"used and free", func(r *gpu.Reading) { r.Values[gpu.MemoryUsed] = 200 }},
+		{"no device", func(r *gpu.Sample) { r.UUID = "GPU-x" }},
+		{"measured at", func(r *gpu.Sample) { r.At = now.Add(time.Hour) }},
+		{"measured at", func(r *gpu.Sample) { r.At = time.Time{} }},
+		{"left out", func(r *gpu.Sample) { r.Values = nil }},
+		{"temperature is -1", func(r *gpu.Sample) { r.Values[gpu.Temperature] = -1 }},
+		{"power is NaN", func(r *gpu.Sample) { r.Values[gpu.Power] = math.NaN() }},
+		{"at most 1", func(r *gpu.Sample) { r.Values[gpu.Utilization] = 75 }},
+		{"neither 0 nor 1", func(r *gpu.Sample) { r.Values[gpu.RemapFailed] = 2 }},
+		{"used and free", func(r *gpu.Sample) { r.Values[gpu.MemoryUsed] = 200 }},
 	} {
-		r := gpu.Reading{UUID: uuid, At: now, Values: map[gpu.Quantity]float64{gpu.MemoryTotal: 100, gpu.MemoryUsed: 40, gpu.MemoryFree: 50}}
-		if problems := ReadingProblems(inventory, []gpu.Reading{r}, now); len(problems) > 0 {
+		r := gpu.Sample{UUID: uuid, At: now, Values: map[gpu.Quantity]float64{gpu.MemoryTotal: 100, gpu.MemoryUsed: 40, gpu.MemoryFree: 50}}
+		if problems := SampleProblems(inventory, []gpu.Sample{r}, now); len(problems) > 0 {
 			t.Fatalf("a good reading has problems: %q", problems)
 		}
-		if problems := strings.Join(ReadingProblems(inventory, []gpu.Reading{r, r}, now), "\n"); !strings.Contains(problems, "twice") {
+		if problems := strings.Join(SampleProblems(inventory, []gpu.Sample{r, r}, now), "\n"); !strings.Contains(problems, "twice") {
 			t.Errorf("twice isn't found: %q", problems)
 		}
 		test.spoil(&r)
-		if problems := strings.Join(ReadingProblems(inventory, []gpu.Reading{r}, now), "\n"); !strings.Contains(problems, test.want) {
+		if problems := strings.Join(SampleProblems(inventory, []gpu.Sample{r}, now), "\n"); !strings.Contains(problems, test.want) {
 			t.Errorf("breach %q isn't found: %q", test.want, problems)
 		}
 	}

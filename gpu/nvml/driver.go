@@ -108,22 +108,22 @@ func NewDriver(cfg Config) *Driver {
 	}
 }
 
-// Readings returns the readings of all GPUs and MIG devices.
-func (d *Driver) Readings(ctx context.Context) ([]gpu.Reading, error) {
-	readings, err := callDriver[gpu.Reading](ctx, d, methodReadings)
+// Samples returns the samples of all GPUs and MIG devices.
+func (d *Driver) Samples(ctx context.Context) ([]gpu.Sample, error) {
+	samples, err := callDriver[gpu.Sample](ctx, d, methodSamples)
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	if err == nil {
-		readings = d.devices.filter.Readings(readings)
+		samples = d.devices.filter.Samples(samples)
 	}
-	for i := range readings {
-		r := &readings[i]
+	for i := range samples {
+		r := &samples[i]
 		if time.Since(r.At) > maxAnswerAge { // an old utilization must not make a run idle
 			delete(r.Values, gpu.Utilization)
 		}
-		faults.JudgeReading(r, d.devices.latest.Inventory.GPUIndex(r.UUID))
+		faults.JudgeSample(r, d.devices.latest.Inventory.GPUIndex(r.UUID))
 	}
-	return readings, err
+	return samples, err
 }
 
 // Processes lists compute and graphics processes. A process on a MIG device isn't

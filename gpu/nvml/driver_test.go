@@ -84,12 +84,12 @@ func TestOldDriver(t *testing.T) {
 	if len(got.Devices) != 2 || got.Devices[1].UUID != gpuUUID(1) || got.Devices[1].PCIBusID != "" || got.CUDAVersion != "" {
 		t.Errorf("%+v", got)
 	}
-	readings, err := d.Readings(t.Context())
-	if err != nil || len(readings) != 2 {
-		t.Fatalf("%v, %v", readings, err)
+	samples, err := d.Samples(t.Context())
+	if err != nil || len(samples) != 2 {
+		t.Fatalf("%v, %v", samples, err)
 	}
 	want := map[gpu.Quantity]float64{gpu.MemoryTotal: 81920 * mib, gpu.MemoryUsed: 600 * mib, gpu.MemoryFree: 81320 * mib}
-	if diff := cmp.Diff(want, readings[0].Values); diff != "" {
+	if diff := cmp.Diff(want, samples[0].Values); diff != "" {
 		t.Errorf("(-want +got):\n%s", diff)
 	}
 	if processes, err := d.Processes(t.Context()); err != nil || len(processes) != 0 {
@@ -100,16 +100,16 @@ func TestOldDriver(t *testing.T) {
 	}
 }
 
-func TestReadings(t *testing.T) {
+func TestSamples(t *testing.T) {
 	s := newStub(t, "new")
 	s.control("memory_used=400", "utilization=75", "memory_utilization=20", "temperature=54", "power=251", "ecc_corrected=3", "ecc_uncorrected=1",
 		"remapped=3", "remap_pending=1", "recovery_action@0=3", "requested_power_limit=450")
 	before := time.Now()
-	readings, err := s.open().Readings(t.Context())
-	if err != nil || len(readings) != 2 {
-		t.Fatalf("%v, %v", readings, err)
+	samples, err := s.open().Samples(t.Context())
+	if err != nil || len(samples) != 2 {
+		t.Fatalf("%v, %v", samples, err)
 	}
-	if at := readings[0].At; at.Before(before) || at.After(time.Now()) {
+	if at := samples[0].At; at.Before(before) || at.After(time.Now()) {
 		t.Errorf("read at %s", at)
 	}
 	want := map[gpu.Quantity]float64{
@@ -123,7 +123,7 @@ func TestReadings(t *testing.T) {
 		gpu.RemappedRowsUncorrected: 3, gpu.SRAMLimitExceeded: 0, gpu.InfoROMCorrupt: 0, gpu.RequestedPowerLimit: 450,
 	}
 	near := cmp.Comparer(func(a, b float64) bool { return math.Abs(a-b) < 1e-6 })
-	if diff := cmp.Diff(want, readings[0].Values, near); diff != "" {
+	if diff := cmp.Diff(want, samples[0].Values, near); diff != "" {
 		t.Errorf("(-want +got):\n%s", diff)
 	}
 }
@@ -226,8 +226,8 @@ func TestLostAndBack(t *testing.T) {
 			t.Fatalf("lost: %+v", inventory)
 		}
 	}
-	if readings, err := d.Readings(t.Context()); err != nil || len(readings) != 1 || readings[0].UUID != gpuUUID(0) {
-		t.Errorf("readings of a lost device: %+v, %v", readings, err)
+	if samples, err := d.Samples(t.Context()); err != nil || len(samples) != 1 || samples[0].UUID != gpuUUID(0) {
+		t.Errorf("readings of a lost device: %+v, %v", samples, err)
 	}
 	s.control()
 	d.RetryFailed()
@@ -235,8 +235,8 @@ func TestLostAndBack(t *testing.T) {
 	if e := nextEvent(t, events); e.Kind != gpu.EventRecovered || e.UUID != gpuUUID(1) {
 		t.Fatalf("%+v", e)
 	}
-	if readings, err := d.Readings(t.Context()); err != nil || len(readings) != 2 || len(events) != 0 {
-		t.Errorf("readings %+v, %v; %d more events", readings, err, len(events))
+	if samples, err := d.Samples(t.Context()); err != nil || len(samples) != 2 || len(events) != 0 {
+		t.Errorf("readings %+v, %v; %d more events", samples, err, len(events))
 	}
 }
 
@@ -278,7 +278,7 @@ func TestLostAndRenumbered(t *testing.T) {
 func TestOneGPUFails(t *testing.T) {
 	for _, test := range []struct{ control, want string }{
 		{"hang@1=nvmlDeviceGetHandleByIndex_v2", `no answer to`},
-		{"hang@1=nvmlDeviceGetUtilizationRates", `no answer to "readings" within 1 s`},
+		{"hang@1=nvmlDeviceGetUtilizationRates", `no answer to "samples" within 1 s`},
 		{"crash@1=nvmlDeviceGetUtilizationRates", "SIGSEGV: segmentation violation"},
 		{"exit@1=nvmlDeviceGetMemoryInfo", "the library gives up"},
 		{"exit@1=nvmlDeviceRegisterEvents", "the library gives up"},
@@ -300,7 +300,7 @@ func TestOneGPUFails(t *testing.T) {
 			events := watching(t, d)
 			var fault gpu.Fault
 			eventually(t, "the GPU has a fault", func() bool {
-				if _, err := d.Readings(t.Context()); err != nil {
+				if _, err := d.Samples(t.Context()); err != nil {
 					t.Fatal(err)
 				}
 				inventory, err := d.Inventory(t.Context())
@@ -323,8 +323,8 @@ func TestOneGPUFails(t *testing.T) {
 				if len(inventory.Devices) != 3 || len(inventory.Faults) != 1 || inventory.Faults[gpuUUID(1)] != fault {
 					t.Fatalf("%+v", inventory)
 				}
-				if readings, err := d.Readings(t.Context()); err != nil || len(readings) != 2 {
-					t.Fatalf("%+v, %v", readings, err)
+				if samples, err := d.Samples(t.Context()); err != nil || len(samples) != 2 {
+					t.Fatalf("%+v, %v", samples, err)
 				}
 				return probed()
 			})
@@ -333,8 +333,8 @@ func TestOneGPUFails(t *testing.T) {
 			}
 			s.control("gpus=3")
 			eventually(t, "the GPU is back", func() bool { return len(inventoryOf(t, d).Faults) == 0 })
-			if readings, err := d.Readings(t.Context()); err != nil || len(readings) != 3 {
-				t.Errorf("%+v, %v", readings, err)
+			if samples, err := d.Samples(t.Context()); err != nil || len(samples) != 3 {
+				t.Errorf("%+v, %v", samples, err)
 			}
 		})
 	}
@@ -388,12 +388,12 @@ func TestErrorCodes(t *testing.T) {
 	inventoryOf(t, d)
 	s.control("fail=nvmlDeviceGetPowerUsage")
 	inventoryOf(t, d)
-	readings, err := d.Readings(t.Context())
-	if err != nil || len(readings) != 2 {
-		t.Fatalf("%v, %v", readings, err)
+	samples, err := d.Samples(t.Context())
+	if err != nil || len(samples) != 2 {
+		t.Fatalf("%v, %v", samples, err)
 	}
-	if _, ok := readings[0].Values[gpu.Power]; ok || readings[0].Values[gpu.Temperature] != 34 {
-		t.Errorf("%v", readings[0].Values)
+	if _, ok := samples[0].Values[gpu.Power]; ok || samples[0].Values[gpu.Temperature] != 34 {
+		t.Errorf("%v", samples[0].Values)
 	}
 	if status := d.Status(); status.Restarts != 0 || status.Unresponsive {
 		t.Errorf("%+v", status)
@@ -412,7 +412,7 @@ func TestBackOff(t *testing.T) {
 			t.Errorf("message %q, want %q", got, first)
 		}
 	}
-	if _, err := d.Readings(t.Context()); !errors.Is(err, gpu.ErrUnresponsive) || d.Status().Restarts != 0 {
+	if _, err := d.Samples(t.Context()); !errors.Is(err, gpu.ErrUnresponsive) || d.Status().Restarts != 0 {
 		t.Errorf("error %v, %+v", err, d.Status())
 	}
 	for i, want := range []time.Duration{2 * time.Hour, 2 * time.Hour} {
@@ -450,8 +450,8 @@ func TestDriverLoadedLater(t *testing.T) {
 	if got := inventoryOf(t, d); got.Source != "none" || !strings.Contains(got.Message, "no NVIDIA driver is loaded") {
 		t.Fatalf("%+v", got)
 	}
-	if readings, err := d.Readings(t.Context()); err != nil || readings != nil || d.Status().Restarts != 0 {
-		t.Errorf("%v, %v", readings, err)
+	if samples, err := d.Samples(t.Context()); err != nil || samples != nil || d.Status().Restarts != 0 {
+		t.Errorf("%v, %v", samples, err)
 	}
 	s.load("550.54.15")
 	if got := inventoryOf(t, d); got.Source != "nvml" || len(got.Devices) != 2 {
@@ -472,7 +472,7 @@ func TestCloseEndsACallThatHangs(t *testing.T) {
 	inventoryOf(t, d)
 	done := make(chan error, 1)
 	go func() {
-		_, err := d.Readings(t.Context())
+		_, err := d.Samples(t.Context())
 		done <- err
 	}()
 	eventually(t, "the call is under way", func() bool { return len(d.callSlot) == 1 })

@@ -113,8 +113,8 @@ func TestKilledChildBlamesNoGPU(t *testing.T) {
 	d.mu.Unlock()
 	count := make(chan int, 1)
 	go func() {
-		readings, _ := d.Readings(t.Context()) // after an error, there are no readings
-		count <- len(readings)
+		samples, _ := d.Samples(t.Context()) // after an error, there are no samples
+		count <- len(samples)
 	}()
 	eventually(t, "the child calls GPU 1", func() bool { return c.calledGPU() == 1 })
 	if err := syscall.Kill(c.pid(), syscall.SIGSTOP); err != nil { // so that the child doesn't see the repair
@@ -146,7 +146,7 @@ func TestCallsOfASlowDriver(t *testing.T) {
 			d := NewDriver(Config{Root: t.TempDir()})
 			c, ended := attachChild(t, d, true), make(chan error, 1)
 			go func() {
-				_, err := d.exchange(c, methodReadings, nil)
+				_, err := d.exchange(c, methodSamples, nil)
 				ended <- err
 			}()
 			synctest.Wait()
@@ -177,7 +177,7 @@ func TestProgressWithinAStep(t *testing.T) {
 	c := d.child
 	d.mu.Unlock()
 	s.control("gpus=1", "slow=*", "slow_ms=2000", "hang=nvmlDeviceGetFieldValues")
-	p, err := c.send(methodReadings, nil)
+	p, err := c.send(methodSamples, nil)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -194,12 +194,12 @@ func TestLateAnswers(t *testing.T) {
 	s.control("slow@1=nvmlDeviceGetPowerUsage", "slow_ms=800")
 	d := s.open()
 	eventually(t, "the driver is slow", func() bool {
-		_, err := d.Readings(t.Context())
+		_, err := d.Samples(t.Context())
 		return (err == nil || errors.Is(err, gpu.ErrSlow)) && d.Status().IsSlow
 	})
 	eventually(t, "the late readings arrive", func() bool {
-		readings, err := d.Readings(t.Context())
-		return err == nil && len(readings) == 2 && readings[1].Values[gpu.Power] == 61
+		samples, err := d.Samples(t.Context())
+		return err == nil && len(samples) == 2 && samples[1].Values[gpu.Power] == 61
 	})
 	eventually(t, "the GPUs are listed", func() bool {
 		inventory, err := d.Inventory(t.Context())

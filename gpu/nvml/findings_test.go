@@ -12,11 +12,11 @@ func findingsOf(t *testing.T, d *Driver) (reasons, messages string) {
 	if _, err := d.Inventory(t.Context()); err != nil {
 		t.Fatal(err)
 	}
-	readings, err := d.Readings(t.Context())
-	if err != nil || len(readings) == 0 {
-		t.Fatalf("%v, %v", readings, err)
+	samples, err := d.Samples(t.Context())
+	if err != nil || len(samples) == 0 {
+		t.Fatalf("%v, %v", samples, err)
 	}
-	r := readings[0]
+	r := samples[0]
 	reasons, messages = string(r.Fault.Severity)+" "+r.Fault.Reason, r.Fault.Message
 	for _, n := range r.Notices {
 		reasons, messages = reasons+" +"+n.Reason, messages+"\n"+n.Message

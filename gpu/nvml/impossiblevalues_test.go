@@ -81,11 +81,11 @@ func TestImpossibleFromTheStart(t *testing.T) {
 func TestNotANumber(t *testing.T) {
 	s := newStub(t, "new")
 	s.control("memory_temperature@0=nan", "utilization@0=-1")
-	readings, err := s.open().Readings(t.Context())
-	if err != nil || len(readings) != 2 {
-		t.Fatalf("%v, %v", readings, err)
+	samples, err := s.open().Samples(t.Context())
+	if err != nil || len(samples) != 2 {
+		t.Fatalf("%v, %v", samples, err)
 	}
-	if bad, good := readings[0].Values, readings[1].Values; len(bad) != len(good)-2 || bad[gpu.Temperature] != 34 {
+	if bad, good := samples[0].Values, samples[1].Values; len(bad) != len(good)-2 || bad[gpu.Temperature] != 34 {
 		t.Errorf("%v", bad)
 	}
 }
@@ -137,12 +137,12 @@ func TestAnyAnswerIsAccepted(t *testing.T) {
 		if err := report(&inventory); err != nil {
 			problems = append(problems, err.Error())
 		}
-		readings, err := d.Readings(t.Context())
+		samples, err := d.Samples(t.Context())
 		if err != nil {
 			problems = append(problems, err.Error())
 		}
-		for _, problem := range gputest.ReadingProblems(inventory, readings, time.Now()) {
-			// A value may be from the reading before, and a GPU with a wrong UUID has readings too.
+		for _, problem := range gputest.SampleProblems(inventory, samples, time.Now()) {
+			// A value may be from the sample before, and a GPU with a wrong UUID has samples too.
 			if !strings.Contains(problem, "used and free") && !strings.Contains(problem, "no device") {
 				problems = append(problems, problem)
 			}

@@ -97,12 +97,12 @@ func TestCountersOfLinks(t *testing.T) {
 	s := newStub(t, "new")
 	s.control("gpus=1", "nvlink_recoveries=1", "nvlink_replays=2", "nvlink_crc=3")
 	d := s.open()
-	var readings []gpu.Reading
+	var samples []gpu.Sample
 	eventually(t, "a reading", func() bool {
-		readings, _ = d.Readings(t.Context())
-		return len(readings) > 0
+		samples, _ = d.Samples(t.Context())
+		return len(samples) > 0
 	})
-	if v := readings[0].Values; v[gpu.NVLinkRecoveries] != 1 || v[gpu.NVLinkReplays] != 2 || v[gpu.NVLinkCRCErrors] != 3 {
+	if v := samples[0].Values; v[gpu.NVLinkRecoveries] != 1 || v[gpu.NVLinkReplays] != 2 || v[gpu.NVLinkCRCErrors] != 3 {
 		t.Errorf("values: %v", v)
 	}
 }

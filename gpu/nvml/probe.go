@@ -60,7 +60,7 @@ func (d *Driver) probe(c *child, index int) {
 	for _, r := range []struct {
 		method string
 		args   any
-	}{{methodInventory, nil}, {methodReadings, nil}, {methodProcesses, nil}, {methodWatch, watchArgs{}}} {
+	}{{methodInventory, nil}, {methodSamples, nil}, {methodProcesses, nil}, {methodWatch, watchArgs{}}} {
 		var result json.RawMessage
 		if err == nil {
 			result, err = d.exchange(c, r.method, r.args)

@@ -12,7 +12,7 @@ import (
 const (
 	methodHello     = "hello"     // settings → nothing; loads NVML
 	methodInventory = "inventory" // nothing → inventoryReply
-	methodReadings  = "readings"  // nothing → []gpu.Reading
+	methodSamples   = "samples"   // nothing → []gpu.Reading
 	methodProcesses = "processes" // nothing → []gpu.Process
 	methodMemory    = "memory"    // nothing → []gpu.MemoryUse
 	methodWatch     = "watch"     // watchArgs → watchReply

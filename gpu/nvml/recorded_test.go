@@ -78,11 +78,11 @@ func TestRecordedHosts(t *testing.T) {
 				info.Unusable != "" || !gpu.Matches(test.request, info) || gpu.Matches(test.other, info) {
 				t.Errorf("%+v", info)
 			}
-			readings, err := d.Readings(t.Context())
-			if err != nil || len(readings) != test.gpus {
-				t.Fatalf("%v, %v", readings, err)
+			samples, err := d.Samples(t.Context())
+			if err != nil || len(samples) != test.gpus {
+				t.Fatalf("%v, %v", samples, err)
 			}
-			if r := readings[0]; r.Values[gpu.MemoryTotal] != float64(test.memoryMiB*mib) ||
+			if r := samples[0]; r.Values[gpu.MemoryTotal] != float64(test.memoryMiB*mib) ||
 				r.Values[gpu.MemoryUsed] != float64(test.usedMiB*mib) || r.Fault != (gpu.Fault{}) {
 				t.Errorf("%+v", r)
 			}

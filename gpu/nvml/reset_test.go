@@ -88,13 +88,13 @@ func TestResetWithAHangingProgram(t *testing.T) {
 	}
 }
 
-// A slow driver's readings from before a reset must not show the repaired fault again.
+// A slow driver's samples from before a reset must not show the repaired fault again.
 func TestResetForgetsLateAnswers(t *testing.T) {
 	s := newStub(t, "new")
 	s.installSMI("")
 	d := s.open()
 	answer := &lateAnswer{at: time.Now()}
-	d.slow.answers[methodReadings] = answer
+	d.slow.answers[methodSamples] = answer
 	if err := d.Reset(t.Context(), []gpu.Info{{UUID: "GPU-0"}}); err != nil || !answer.at.IsZero() {
 		t.Errorf("error %v, answer of %v", err, answer.at)
 	}

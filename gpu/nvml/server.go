@@ -47,8 +47,8 @@ type server struct {
 	devices atomic.Pointer[[]*device] // of the latest list; nil: not listed yet
 
 	watched   watchedDevices
-	portCache portCache    // used by methodInventory only
-	cache     readingCache // used only by the current request of methodReadings
+	portCache portCache   // used by methodInventory only
+	cache     sampleCache // used only by the current request of methodSamples
 }
 
 // serve answers each request in its own goroutine, except hello, which is the first
@@ -100,8 +100,8 @@ func (s *server) dispatch(r request, p *progress) (any, error) {
 		return decodeArgs(r, s.hello)
 	case methodInventory:
 		return s.inventory(p)
-	case methodReadings:
-		return s.readings(p)
+	case methodSamples:
+		return s.samples(p)
 	case methodProcesses:
 		return readEachDevice(s, p, s.processesOf)
 	case methodMemory:

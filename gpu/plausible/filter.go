@@ -71,24 +71,24 @@ func (s *series) updateNotice(now time.Time) bool {
 	return s.notice.Observe(noticeHold, now, !s.impossibleSince.IsZero() && now.Sub(s.impossibleSince) >= holdTime)
 }
 
-// Readings returns the readings with believable values only. For holdTime, the last believed value takes the place of an
+// Samples returns the samples with believable values only. For holdTime, the last believed value takes the place of an
 // impossible value or a jump, so that one bad sample ends no idle period and no fault. A device that goes on giving
 // impossible values gets a notice.
-func (f *Filter) Readings(list []gpu.Reading) []gpu.Reading {
-	list = withDistinctUUIDs(list, func(r gpu.Reading) string { return r.UUID })
+func (f *Filter) Samples(list []gpu.Sample) []gpu.Sample {
+	list = withDistinctUUIDs(list, func(r gpu.Sample) string { return r.UUID })
 	if f.series == nil {
 		f.series = map[string]map[gpu.Quantity]*series{}
 	}
 	maps.DeleteFunc(f.series, func(uuid string, _ map[gpu.Quantity]*series) bool {
-		return !slices.ContainsFunc(list, func(r gpu.Reading) bool { return r.UUID == uuid })
+		return !slices.ContainsFunc(list, func(r gpu.Sample) bool { return r.UUID == uuid })
 	})
 	for i := range list {
-		f.filterReading(&list[i])
+		f.filterSample(&list[i])
 	}
-	return slices.DeleteFunc(list, func(r gpu.Reading) bool { return len(r.Values) == 0 })
+	return slices.DeleteFunc(list, func(r gpu.Sample) bool { return len(r.Values) == 0 })
 }
 
-func (f *Filter) filterReading(r *gpu.Reading) {
+func (f *Filter) filterSample(r *gpu.Sample) {
 	if f.series[r.UUID] == nil {
 		f.series[r.UUID] = map[gpu.Quantity]*series{}
 	}
@@ -106,7 +106,7 @@ func (f *Filter) filterReading(r *gpu.Reading) {
 	}
 	r.Values = values
 	if hasNotice {
-		r.Notices = append(r.Notices, gpu.Notice{Reason: "impossible_readings",
+		r.Notices = append(r.Notices, gpu.Notice{Reason: "impossible_samples",
 			Text: message.New("ignoring implausible metrics from the GPU driver").
 				Advise("Check the kernel log for errors and update the driver")})
 	}

@@ -13,10 +13,10 @@ import (
 
 var start = time.Date(2026, 1, 1, 0, 0, 0, 0, time.UTC)
 
-// read passes the reading of a step through a filter. The steps are 10 s apart.
-func read(f *Filter, step int, values map[gpu.Quantity]float64) gpu.Reading {
+// read passes the sample of a step through a filter. The steps are 10 s apart.
+func read(f *Filter, step int, values map[gpu.Quantity]float64) gpu.Sample {
 	values["other"] = 1
-	return f.Readings([]gpu.Reading{{UUID: "GPU-0", At: start.Add(time.Duration(step) * 10 * time.Second), Values: values}})[0]
+	return f.Samples([]gpu.Sample{{UUID: "GPU-0", At: start.Add(time.Duration(step) * 10 * time.Second), Values: values}})[0]
 }
 
 func TestValuesThatJump(t *testing.T) {
@@ -73,7 +73,7 @@ func TestValuesThatContradictOthers(t *testing.T) {
 }
 
 // Single impossible values get no notice. A notice doesn't end with the first possible value.
-func TestNoticeOfImpossibleReadings(t *testing.T) {
+func TestNoticeOfImpossibleSamples(t *testing.T) {
 	var f Filter
 	var changes []int
 	for step, had := 0, false; step < 200; step++ {

@@ -9,7 +9,7 @@ import (
 // limits says which values a quantity can have, and how the values can change.
 type limits struct {
 	least, most float64
-	// leap is the largest change between two readings that is believed at once; 0: any change.
+	// leap is the largest change between two samples that is believed at once; 0: any change.
 	leap float64
 	// isCounter says that the value falls only if the counter is reset, so that no fall is believed at once.
 	isCounter bool

@@ -27,12 +27,12 @@ type mishaps struct {
 	started time.Time
 
 	mu        sync.Mutex
-	heldSince map[string]time.Time // time of the first reading of a held device, by UUID
+	heldSince map[string]time.Time // time of the first sample of a held device, by UUID
 	resetAt   map[int]time.Time    // by index
 }
 
 // EnableMishaps makes held devices idle for some minutes in each half hour, and lets the last of several devices fail for
-// some minutes every two hours. Call EnableMishaps before the first Readings.
+// some minutes every two hours. Call EnableMishaps before the first Samples.
 func (s *Driver) EnableMishaps() {
 	s.mishaps = &mishaps{started: s.now(), heldSince: map[string]time.Time{}, resetAt: map[int]time.Time{}}
 }

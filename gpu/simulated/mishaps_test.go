@@ -39,7 +39,7 @@ func TestMishaps(t *testing.T) {
 		}
 		pictures, faults := make([]string, len(s.inventory.Devices)), 0
 		for range 180 {
-			for i, r := range readingsOf(t, s) {
+			for i, r := range samplesOf(t, s) {
 				switch {
 				case r.Fault.Severity.IsBroken():
 					pictures[i] += "x"

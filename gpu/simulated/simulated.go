@@ -43,7 +43,7 @@ var cubeMesh = [perBoard][perBoard]int{
 // Driver has the simulated devices of a host. Its inventory depends only on the
 // node and the simulation, so UUIDs survive a restart.
 type Driver struct {
-	// IsHeld reports whether a run holds a device, whose readings then show load. nil: no run holds a device.
+	// IsHeld reports whether a run holds a device, whose samples then show load. nil: no run holds a device.
 	IsHeld    func(uuid string) bool
 	inventory gpu.Inventory
 	model     Model

@@ -14,8 +14,8 @@ const (
 	maxListedChunks = 1 << 28
 )
 
-// maxSweptChunks limits the memory of a Delete. Tests lower it.
-var maxSweptChunks = 3 << 19
+// maxPrunedChunks limits the memory of a Delete. Tests lower it.
+var maxPrunedChunks = 3 << 19
 
 // Delete removes a backup, complete or not, and returns the space that this call has freed. It can be repeated.
 //
@@ -24,7 +24,7 @@ var maxSweptChunks = 3 << 19
 func (v *Volume) Delete(ctx context.Context, id string) (freedMiB int64, err error) {
 	d := &deletion{Volume: v, id: id}
 	if err = d.deleteLists(ctx); err == nil { // first, so that a recovery finds no head without its chunks
-		err = d.sweepChunks(ctx, 0, 256)
+		err = d.pruneChunks(ctx, 0, 256)
 	}
 	return toMiB(d.freedBytes), err
 }
@@ -45,15 +45,15 @@ type storedChunk struct {
 
 var errTooManyChunks = errors.New("too many chunks in the backup store")
 
-// sweepChunks deletes the unused chunks whose id begins with a byte in [from, to).
-func (d *deletion) sweepChunks(ctx context.Context, from, to int) error {
+// pruneChunks deletes the unused chunks whose id begins with a byte in [from, to).
+func (d *deletion) pruneChunks(ctx context.Context, from, to int) error {
 	// The chunks are listed before the lists. A Save writes its marker before its chunks, so the marker is seen too.
 	err := d.findChunks(ctx, from, to)
 	if middle := (from + to) / 2; errors.Is(err, errTooManyChunks) && middle > from {
-		if err := d.sweepChunks(ctx, from, middle); err != nil {
+		if err := d.pruneChunks(ctx, from, middle); err != nil {
 			return err
 		}
-		return d.sweepChunks(ctx, middle, to)
+		return d.pruneChunks(ctx, middle, to)
 	}
 	if err != nil {
 		return err
@@ -71,7 +71,7 @@ func (d *deletion) findChunks(ctx context.Context, from, to int) error {
 		if int(id[0]) < from || int(id[0]) >= to {
 			return nil
 		}
-		if count++; count > maxSweptChunks || len(d.backups.ids) > maxListObjects {
+		if count++; count > maxPrunedChunks || len(d.backups.ids) > maxListObjects {
 			return errTooManyChunks
 		}
 		d.garbage[storedChunk{d.backups.numberOf(storedBy), id}] = int32(bytes)

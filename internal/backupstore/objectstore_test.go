@@ -76,7 +76,7 @@ func testObjectStore(t *testing.T, store model.ObjectStore) {
 	if left := append(namesIn(t, store, "a"), namesIn(t, store, "probes")...); left != nil {
 		t.Errorf("%v are left", left)
 	}
-	testLifeOfCopies(t, store)
+	testLifeOfBackups(t, store)
 }
 
 // newTestDir returns a store on a disk of 1 TiB.

@@ -15,7 +15,7 @@ import (
 	"berth/test/tier"
 )
 
-func testLifeOfCopies(t *testing.T, store model.ObjectStore) {
+func testLifeOfBackups(t *testing.T, store model.ObjectStore) {
 	v := testVolume{OpenVolume(store, testKeys("k"), "v"), t}
 	first := v.save("1", Ref{}, "ab.ac")
 	second := v.save("2", first, "a.db..")
@@ -132,8 +132,8 @@ func TestDeleteBesideSave(t *testing.T) {
 }
 
 func TestDeleteContinues(t *testing.T) {
-	defer func(old int) { maxSweptChunks = old }(maxSweptChunks)
-	maxSweptChunks = 2
+	defer func(old int) { maxPrunedChunks = old }(maxPrunedChunks)
+	maxPrunedChunks = 2
 	v, store := newTestVolume(t)
 	kept := v.save("2", v.save("1", Ref{}, "abcd"), "a..e")
 	for _, call := range []string{"list volumes/v/lists", "delete volumes/v/lists/1/head", "delete volumes/v/lists/1/part", "get", "delete volumes/v/chunks"} {
@@ -202,8 +202,8 @@ func TestHostileSender(t *testing.T) {
 }
 
 func TestEndlessListing(t *testing.T) {
-	defer func(old int) { maxSweptChunks = old }(maxSweptChunks)
-	maxSweptChunks = 100
+	defer func(old int) { maxPrunedChunks = old }(maxPrunedChunks)
+	maxPrunedChunks = 100
 	v, store := newTestVolume(t)
 	ref := v.save("1", Ref{}, "a")
 	store.invent = func() string { return "2/00000000000000000000000000000000" }
@@ -227,8 +227,8 @@ func (v testVolume) inventBackup(size int64) Ref {
 	return Ref{s.ID, must(s.writeList(v.t.Context())).Sum}
 }
 
-// replaceCopy saves an unchanged disk, and deletes the base.
-func (v testVolume) replaceCopy(base Ref, size int64) {
+// replaceBackup saves an unchanged disk, and deletes the base.
+func (v testVolume) replaceBackup(base Ref, size int64) {
 	saved, err := v.Save(v.t.Context(), SaveRequest{ID: "2", Base: base, Description: Description{SizeMiB: size}, MaxStoredMiB: size,
 		Send: func(_ context.Context, base io.Reader, stream io.Writer) error {
 			return must(chunks.NewWriter(stream, must(chunks.Decode(base, size)), size)).Finish()
@@ -242,7 +242,7 @@ func (v testVolume) replaceCopy(base Ref, size int64) {
 func TestListWithSeveralParts(t *testing.T) {
 	for parts, size := range map[int]int64{1: entriesPerPart, 2: entriesPerPart + 1} {
 		v, _ := newTestVolume(t)
-		v.replaceCopy(v.inventBackup(size), size)
+		v.replaceBackup(v.inventBackup(size), size)
 		v.wantObjects("lists", 2+parts)
 		v.wantObjects("chunks", int(size))
 		if freed := must(v.Delete(t.Context(), "2")); freed != 17 { // a block for each chunk, and the list
@@ -268,7 +268,7 @@ func TestMemoryForOneTiB(t *testing.T) {
 		}
 		return nil
 	}
-	v.replaceCopy(base, 1<<20)
+	v.replaceBackup(base, 1<<20)
 	if t.Logf("the heap has grown by %d MiB", most); most > 120 { // the garbage collector allows twice as much
 		t.Fail()
 	}

@@ -21,7 +21,7 @@ func (c *Config) LocalURL() *url.URL {
 
 // PublicURL returns the address of the API by its domain; nil: there is no domain.
 func (c *Config) PublicURL() *url.URL {
-	if proxy := c.Proxy.url(); proxy != nil && c.Proxy.Pages {
+	if proxy := c.Proxy.url(); proxy != nil && c.Proxy.WebApps {
 		return proxy
 	}
 	if c.TLS.Domain == "" {

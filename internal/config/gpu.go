@@ -22,7 +22,7 @@ type GPU struct {
 	HostPercent int64  `toml:"node_percent" help:"percentage of CPU and memory set aside for GPU runs, split evenly per GPU; CPU-only runs share the rest (0 to disable)"`
 	MIGOnDemand bool   `toml:"mig_on_demand" help:"create MIG slices on demand, removing unused slices to make room (GPUs in MIG mode only)"`
 	Graphics    bool   `toml:"graphics" help:"enable headless OpenGL (EGL) and Vulkan rendering in GPU containers"`
-	Verify      bool   `toml:"verify" help:"run a short health check on free GPUs after a boot, driver load, fault or early run failure (like berth admin node check)"`
+	HealthCheck bool   `toml:"health_check" help:"run a short health check on free GPUs after a boot, driver load, fault or early run failure (like berth admin node check)"`
 }
 
 func (g *GPU) validate() error {

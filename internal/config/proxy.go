@@ -17,7 +17,7 @@ import (
 type Proxy struct {
 	URL        string `toml:"url" help:"berth's public URL behind a reverse proxy, e.g. https://gpu.example.com (servers only)"`
 	SecretFile string `toml:"secret_file" help:"file with the secret that the proxy sends in the X-Berth-Proxy-Secret header (at least 32 characters)"`
-	Pages      bool   `toml:"pages" help:"serve web apps at NAME.gpu.example.com; DNS, the certificate and the proxy must also cover *.gpu.example.com"`
+	WebApps    bool   `toml:"web_apps" help:"serve web apps at NAME.gpu.example.com; DNS, the certificate and the proxy must also cover *.gpu.example.com"`
 }
 
 // minProxySecret is the smallest length of the proxy's secret.
@@ -48,12 +48,12 @@ func (c *Config) validateProxy() error {
 	case p.URL == "":
 	case u == nil || strings.Contains(u.Hostname(), ":"):
 		return fmt.Errorf("config: proxy.url must be https://HOST with no path, e.g. https://gpu.example.com (got %q)", p.URL)
-	case p.Pages && net.ParseIP(u.Hostname()) != nil:
+	case p.WebApps && net.ParseIP(u.Hostname()) != nil:
 		return message.Errorf("config: proxy.url needs a host name to serve web apps (got %q)", p.URL).
-			Advise("Use a host name, or set proxy.pages = false")
-	case p.Pages && c.TLS.Domain != "":
+			Advise("Use a host name, or set proxy.web_apps = false")
+	case p.WebApps && c.TLS.Domain != "":
 		return message.Errorf("config: tls.domain and proxy.url can't both serve web apps").
-			Advise("Remove tls.domain, or set proxy.pages = false")
+			Advise("Remove tls.domain, or set proxy.web_apps = false")
 	}
 	return nil
 }

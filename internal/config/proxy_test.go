@@ -13,7 +13,7 @@ func TestProxyAddresses(t *testing.T) {
 		"https://gpu:8443": "https://gpu:8443 gpu:8443",
 		"http://gpu.lab":   "", "gpu.lab": "", "https://gpu.lab/berth": "", "https://me@gpu.lab": "", "https://gpu.lab?x": "", "https://192.0.2.1": "", "": "",
 	} {
-		c := Config{Proxy: Proxy{URL: address, SecretFile: "/secret", Pages: true}}
+		c := Config{Proxy: Proxy{URL: address, SecretFile: "/secret", WebApps: true}}
 		got := ""
 		if c.validateProxy() == nil {
 			got = c.PublicURL().String() + " " + c.Proxy.Address()
@@ -26,7 +26,7 @@ func TestProxyAddresses(t *testing.T) {
 	if err := c.validateProxy(); err != nil || c.PublicURL() != nil {
 		t.Errorf("a proxy without pages: %v, pages at %v", err, c.PublicURL())
 	}
-	c = Config{Proxy: Proxy{URL: "https://gpu.lab", SecretFile: "/secret", Pages: true}, TLS: TLS{Domain: "other.lab"}}
+	c = Config{Proxy: Proxy{URL: "https://gpu.lab", SecretFile: "/secret", WebApps: true}, TLS: TLS{Domain: "other.lab"}}
 	if c.validateProxy() == nil {
 		t.Error("the pages may have two domains")
 	}

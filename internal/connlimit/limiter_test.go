@@ -31,7 +31,7 @@ func connect(l *Limiter, from string) (*Conn, *testConn) {
 }
 
 // An address can fill its own part of the places, and not those of others.
-func TestStrangersOfOneAddress(t *testing.T) {
+func TestUnauthenticatedClientsOfOneAddress(t *testing.T) {
 	l := New(0)
 	_, other := connect(l, "192.0.2.1")
 	_, oldest := connect(l, "192.0.2.2")
@@ -48,7 +48,7 @@ func TestStrangersOfOneAddress(t *testing.T) {
 	}
 }
 
-func TestStrangersOfManyAddresses(t *testing.T) {
+func TestUnauthenticatedClientsOfManyAddresses(t *testing.T) {
 	l := New(0)
 	c, known := connect(l, "192.0.2.1")
 	if !c.SetClient("ann") {
@@ -147,7 +147,7 @@ func TestRequestsOfOneConnection(t *testing.T) {
 }
 
 // A stranger has 30 seconds for each request; idle time doesn't count.
-func TestStrangerTimeout(t *testing.T) {
+func TestUnauthenticatedClientTimeout(t *testing.T) {
 	for name, test := range map[string]struct {
 		after func(*Conn)
 		want  bool // closed
@@ -179,13 +179,13 @@ func TestStrangerTimeout(t *testing.T) {
 
 func TestClose(t *testing.T) {
 	l := New(0)
-	_, stranger := connect(l, "192.0.2.1")
+	_, unauthenticated := connect(l, "192.0.2.1")
 	c, known := connect(l, "192.0.2.1")
 	c.SetClient("ann")
 	l.Close()
-	if later, raw := connect(l, "192.0.2.1"); later != nil || !raw.closed.Load() || !stranger.closed.Load() || known.closed.Load() {
+	if later, raw := connect(l, "192.0.2.1"); later != nil || !raw.closed.Load() || !unauthenticated.closed.Load() || known.closed.Load() {
 		t.Errorf("a later connection %v, closed %v; a stranger's closed %v; a known caller's closed %v",
-			later, raw.closed.Load(), stranger.closed.Load(), known.closed.Load())
+			later, raw.closed.Load(), unauthenticated.closed.Load(), known.closed.Load())
 	}
 }
 

@@ -26,11 +26,11 @@ func TestRequestsOfASharedConnection(t *testing.T) {
 			}), httptest.NewRecorder(), r)
 			return <-began
 		}
-		ofAnna, ofStranger := start("anna"), start("")
+		ofAnna, ofUnauthenticatedClient := start("anna"), start("")
 		time.Sleep(anonymousTimeout)
 		synctest.Wait()
-		if ofStranger.Err() == nil || ofAnna.Err() != nil || raw.closed.Load() || l.anonymous.size != 0 || l.authenticated.size != 1 {
-			t.Errorf("stranger: %v, anna: %v, closed: %v, counted: %d and %d", ofStranger.Err(), ofAnna.Err(), raw.closed.Load(), l.anonymous.size, l.authenticated.size)
+		if ofUnauthenticatedClient.Err() == nil || ofAnna.Err() != nil || raw.closed.Load() || l.anonymous.size != 0 || l.authenticated.size != 1 {
+			t.Errorf("stranger: %v, anna: %v, closed: %v, counted: %d and %d", ofUnauthenticatedClient.Err(), ofAnna.Err(), raw.closed.Load(), l.anonymous.size, l.authenticated.size)
 		}
 	})
 }

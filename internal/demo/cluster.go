@@ -120,7 +120,7 @@ func (c *memoryCluster) Status() api.ClusterStatus {
 	return api.ClusterStatus{Leader: c.hosts[0].ID, Term: term}
 }
 
-func (c *memoryCluster) Members(context.Context) (servers []model.Server, err error) {
+func (c *memoryCluster) Servers(context.Context) (servers []model.Server, err error) {
 	view := c.View()
 	for n := range view.Nodes() {
 		servers = append(servers, model.Server{Node: n.ID, Name: n.Name, Leader: n.ID == c.hosts[0].ID, Voter: true, Healthy: true,

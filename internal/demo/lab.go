@@ -30,7 +30,7 @@ const (
 	longestStep = model.DefaultLeaseDuration / 2
 	// liveStep is the time between two steps in the present.
 	liveStep = time.Second
-	// measureInterval is the time between two readings for the history.
+	// measureInterval is the time between two samples for the history.
 	measureInterval = 5 * time.Second
 	// clockLead is how far the clock may go on after a step. After the computer has slept, the clock waits for the
 	// simulation of the missed time.
@@ -50,7 +50,7 @@ type lab struct {
 
 	history    *gpuhistory.Store
 	recordedAt time.Time // the history has the load until this whole minute
-	measuredAt time.Time // of the latest readings in the history
+	measuredAt time.Time // of the latest samples in the history
 
 	transfersAt time.Time // of the latest search for due moves and backups
 
@@ -149,7 +149,7 @@ func (l *lab) catchUp(ctx context.Context) error {
 	return nil
 }
 
-// record writes the history of the GPUs: the past in pieces of a day, the present from readings.
+// record writes the history of the GPUs: the past in pieces of a day, the present from samples.
 func (l *lab) record(ctx context.Context, isPresent bool) {
 	view, minute := l.cluster.View(), l.now.Truncate(time.Minute)
 	l.history.Observe(view, l.now)
@@ -161,8 +161,8 @@ func (l *lab) record(ctx context.Context, isPresent bool) {
 	}
 	if isPresent && l.now.Sub(l.measuredAt) >= measureInterval {
 		for _, h := range l.cluster.hosts {
-			readings, _ := h.Readings(ctx) // a simulated host always answers
-			l.history.AddReadings(view, h.ID, readings, l.now)
+			samples, _ := h.Samples(ctx) // a simulated host always answers
+			l.history.AddSamples(view, h.ID, samples, l.now)
 		}
 		l.measuredAt = l.now
 	}
@@ -170,7 +170,7 @@ func (l *lab) record(ctx context.Context, isPresent bool) {
 
 func (l *lab) nextEvent() time.Time {
 	next := l.now.Add(longestStep)
-	candidates := []time.Time{l.cluster.View().NextSweepAt(), l.agenda[0].at} // the routine always has a planned action
+	candidates := []time.Time{l.cluster.View().NextTickAt(), l.agenda[0].at} // the routine always has a planned action
 	for _, h := range l.cluster.hosts {
 		candidates = append(candidates, h.NextEvent())
 	}

@@ -166,7 +166,7 @@ func orNow(at, now time.Time) time.Time {
 }
 
 // checkLoad checks that a run has load in its first minutes, and none in the middle of its idle times.
-func (v *visit) checkLoad(answer *timeline.Timeline, host *timeline.HostLanes, run *timeline.LaneRun) {
+func (v *visit) checkLoad(answer *timeline.Timeline, host *timeline.NodeLanes, run *timeline.LaneRun) {
 	v.t.Helper()
 	check := func(at, until time.Time, isIdle bool) {
 		load, step := host.Lanes[run.GPUs[0]].Load, int(at.Sub(answer.From)/time.Minute)
@@ -183,7 +183,7 @@ func (v *visit) checkLoad(answer *timeline.Timeline, host *timeline.HostLanes, r
 // checkLargestGang starts and deletes more runs at once than fit into one report of a host.
 func (v *visit) checkLargestGang() {
 	v.t.Helper()
-	_, err := v.client.Instances.Create(v.t.Context(), model.CreateInstanceRequest{Name: "wide", Members: model.MaxGangSize,
+	_, err := v.client.Instances.Create(v.t.Context(), model.CreateInstanceRequest{Name: "wide", Ranks: model.MaxGangSize,
 		Template:  model.TemplateChoice{Name: "job", Variables: map[string]string{"command": "python train.py"}},
 		Resources: model.ResourceRequest{GPUCount: new(0), CPUMilli: new(int64(100)), MemoryMiB: new(int64(64)), StorageMiB: new(int64(64))}})
 	v.check(err)

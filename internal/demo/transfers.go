@@ -22,9 +22,9 @@ func (l *lab) transferVolumes(ctx context.Context) {
 		}
 	}
 	view := l.cluster.View()
-	for v := range view.Arrivals() {
-		if l.now.Sub(v.Arrival.Since) >= simhost.ArrivalTime {
-			propose(&state.EndArrival{Volume: v.ID, File: v.Arrival.File})
+	for v := range view.IncomingVolumes() {
+		if l.now.Sub(v.Incoming.Since) >= simhost.MoveTime {
+			propose(&state.EndMove{Volume: v.ID, File: v.Incoming.File})
 		}
 	}
 	for c := range view.OpenBackups() {

@@ -84,13 +84,13 @@ func (e *checker) socketGroup(gid uint32) (name, members string) {
 
 // readStopReason returns why this server has stopped for good, and what to do; empty: the server hasn't stopped.
 func (e *checker) readStopReason() string {
-	var membership struct {
+	var joinState struct {
 		Successor struct {
 			Reason string `json:"reason"`
 		} `json:"successor"`
 	}
-	_ = json.Unmarshal([]byte(e.read(filepath.Join(e.DataDir, "cluster.json"))), &membership) // error ignored: berthd itself reports a damaged file
-	return membership.Successor.Reason
+	_ = json.Unmarshal([]byte(e.read(filepath.Join(e.DataDir, "cluster.json"))), &joinState) // error ignored: berthd itself reports a damaged file
+	return joinState.Successor.Reason
 }
 
 func (e *checker) checkDaemon(ctx context.Context) {

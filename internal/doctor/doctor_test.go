@@ -45,7 +45,7 @@ func TestHealthy(t *testing.T) {
 		}
 	}
 	want := strings.Fields(`berthd cgroups clock containerd containerd-cves containerd-version control-socket
-		disk-copies disk-data disk-data-type disk-images disk-images-type e2fsprogs firewall forwarding fsync guard kernel kernel-features
+		disk-backups disk-data disk-data-type disk-images disk-images-type e2fsprogs firewall forwarding fsync guard kernel kernel-features
 		loop-devices memory mount-namespace nvidia-devices nvidia-driver nvidia-health nvidia-kernel-log nvidia-libcuda nvidia-libnvidia-ml
 		nvidia-persistence nvidia-toolkit nvidia-toolkit-cves open-files root runc runc-cves security-module subnet unit unit-mounts`)
 	if diff := cmp.Diff(want, slices.Sorted(maps.Keys(checks))); diff != "" {
@@ -103,19 +103,19 @@ func TestJudgements(t *testing.T) {
 		want   map[string]want
 	}{
 		"old kernel": {file("/proc/sys/kernel/osrelease", "4.19.0-27-amd64"),
-			map[string]want{"kernel": {fail, "older than 5.4"}, "disk-copies": {warn, "stopped"}, "kernel-features": {warn, "unknown whether"}}},
+			map[string]want{"kernel": {fail, "older than 5.4"}, "disk-backups": {warn, "stopped"}, "kernel-features": {warn, "unknown whether"}}},
 		"untested kernel": {func(m *machine) {
 			m.remove("/lib/modules", "/boot")
 			m.files["/proc/sys/kernel/osrelease"] = "5.4.0-216-generic"
-		}, map[string]want{"kernel": {warn, "older than 5.10"}, "disk-copies": {warn, "stopped"}, "kernel-features": {warn, "loop, bridge, veth, nf_tables"}}},
+		}, map[string]want{"kernel": {warn, "older than 5.10"}, "disk-backups": {warn, "stopped"}, "kernel-features": {warn, "loop, bridge, veth, nf_tables"}}},
 		"unknown kernel": {without("/proc/sys/kernel"),
-			map[string]want{"kernel": {warn, "unknown"}, "disk-copies": {warn, "stopped"}, "kernel-features": {warn, "unknown whether"}}},
+			map[string]want{"kernel": {warn, "unknown"}, "disk-backups": {warn, "stopped"}, "kernel-features": {warn, "unknown whether"}}},
 		"no veth": {func(m *machine) {
 			m.files["/lib/modules/"+kernelOf+"/modules.dep"] = "a/loop.ko:\nb/nf-tables.ko.zst: c.ko\n"
 			m.files["/boot/config-"+kernelOf] = "x\nCONFIG_CGROUP_BPF=y\n# CONFIG_VETH is not set"
 		}, map[string]want{"kernel-features": {fail, "no veth (the network"}}},
 		"no loop devices": {without("/dev/loop-control"), map[string]want{"loop-devices": {fail, "modprobe loop"}}},
-		"no BTF":          {without("/sys/kernel/btf/vmlinux"), map[string]want{"disk-copies": {warn, "only when their instances are stopped"}}},
+		"no BTF":          {without("/sys/kernel/btf/vmlinux"), map[string]want{"disk-backups": {warn, "only when their instances are stopped"}}},
 		"v2 no memory":    {file("/sys/fs/cgroup/cgroup.controllers", "cpu pids"), map[string]want{"cgroups": {fail, "v2 without memory:"}}},
 		"v2 no BPF":       {file("/boot/config-"+kernelOf, "x\nCONFIG_NET=y"), map[string]want{"cgroups": {fail, "CONFIG_CGROUP_BPF"}}},
 		"v1":              {v1(v1All, "cpu", "cpuacct", "memory", "pids", "devices", "freezer"), map[string]want{"cgroups": {ok, "v1 with"}}},

@@ -48,10 +48,10 @@ func (e *checker) checkKernel(context.Context) {
 // checkLiveBackups checks what package runtime/volume/live needs.
 func (e *checker) checkLiveBackups(context.Context) {
 	if e.exists("/sys/kernel/btf/vmlinux") && semver.Compare(advisory.ParseVersion(e.kernelRelease()), "v5.11.0") >= 0 {
-		e.ok("disk-copies", "kernel supports live volume backups")
+		e.ok("disk-backups", "kernel supports live volume backups")
 		return
 	}
-	e.warn("disk-copies", "upgrade to Linux 5.11 or later with CONFIG_DEBUG_INFO_BTF",
+	e.warn("disk-backups", "upgrade to Linux 5.11 or later with CONFIG_DEBUG_INFO_BTF",
 		"volumes are only backed up while their instance is stopped: kernel is too old or has no BTF")
 }
 

@@ -15,8 +15,8 @@ import (
 	"berth/internal/account"
 )
 
-// sshClientConfig has the settings of OpenSSH's client for the members of a gang. ConnectionAttempts, with one attempt a
-// second, covers a member that starts a moment later. The last line ends the section.
+// sshClientConfig has the settings of OpenSSH's client for the ranks of a gang. ConnectionAttempts, with one attempt a
+// second, covers a rank that starts a moment later. The last line ends the section.
 const sshClientConfig = `# berth: the jobs of this gang
 Host %s
 	Port %s
@@ -28,10 +28,10 @@ Host %s
 Host *
 `
 
-// configureSSHClient lets OpenSSH's client log in to the members of a gang without a prompt. root is the root directory
+// configureSSHClient lets OpenSSH's client log in to the ranks of a gang without a prompt. root is the root directory
 // of the container. The files are written inside of the container, because ssh refuses a key or an included file with
 // another owner.
-func configureSSHClient(root string, members []gangMember, port, secret string) error {
+func configureSSHClient(root string, ranks []gangRank, port, secret string) error {
 	dir := filepath.Join(root, "etc/ssh/berth")
 	keyPath, knownHostsPath := filepath.Join(dir, "key"), filepath.Join(dir, "known_hosts")
 	key, err := ssh.MarshalPrivateKey(gangKey(secret, clientRole), "berth")
@@ -39,7 +39,7 @@ func configureSSHClient(root string, members []gangMember, port, secret string) 
 		return err
 	}
 	var patterns []string
-	for _, m := range members {
+	for _, m := range ranks {
 		patterns = append(patterns, m.name, m.address)
 	}
 	config := fmt.Sprintf(sshClientConfig, strings.Join(patterns, " "), port, keyPath, knownHostsPath)

@@ -15,26 +15,26 @@ import (
 	"berth/internal/pid1"
 )
 
-// Environment variables of a member of a gang.
+// Environment variables of a rank of a gang.
 const (
-	gangSecretVariable = "BERTH_GANG_SECRET" // #nosec G101 -- the name; all members derive their SSH keys from the value
-	hostsVariable      = "BERTH_HOSTS"       // names of all members, separated by blanks
+	gangSecretVariable = "BERTH_GANG_SECRET" // #nosec G101 -- the name; all ranks derive their SSH keys from the value
+	hostsVariable      = "BERTH_HOSTS"       // names of all ranks, separated by blanks
 	hostFileVariable   = "BERTH_HOSTFILE"    // path of the host file
 )
 
 const (
-	// maxGangLogins lets all members of the largest gang log in to one member at the same moment, several times each.
+	// maxGangLogins lets all ranks of the largest gang log in to one rank at the same moment, several times each.
 	maxGangLogins = 512
-	// memberDialInterval is the time between two attempts to reach the SSH server of a member.
-	memberDialInterval = 100 * time.Millisecond
-	// memberWaitNotice is the time after which the log says for which member the launcher waits.
-	memberWaitNotice = 10 * time.Second
+	// rankDialInterval is the time between two attempts to reach the SSH server of a rank.
+	rankDialInterval = 100 * time.Millisecond
+	// rankWaitNotice is the time after which the log says for which rank the launcher waits.
+	rankWaitNotice = 10 * time.Second
 )
 
 // Args has the arguments of `berth-helper gang`.
 type Args struct {
-	port       string // of the SSH servers of all members
-	isLauncher bool   // this member runs a command, such as mpirun, that logs in to all members
+	port       string // of the SSH servers of all ranks
+	isLauncher bool   // this rank runs a command, such as mpirun, that logs in to all ranks
 	command    []string
 }
 
@@ -52,14 +52,14 @@ func ParseArgs(args []string) (g Args, ok bool) {
 	return g, args[0] == "--" && len(g.command) > 0
 }
 
-// Run is the first process in a member of a gang. Run configures the SSH client, starts the SSH server for the
-// other members, and replaces this process by the command. Run returns only after an error or SIGTERM.
+// Run is the first process in a rank of a gang. Run configures the SSH client, starts the SSH server for the
+// other ranks, and replaces this process by the command. Run returns only after an error or SIGTERM.
 func Run(g Args) int {
 	ctx, stop := signal.NotifyContext(context.Background(), unix.SIGTERM)
 	defer stop()
-	members := findMembers("/", strings.Fields(os.Getenv(hostsVariable)))
+	ranks := findRanks("/", strings.Fields(os.Getenv(hostsVariable)))
 	// The next steps change files of the image. Most commands need none of these files, so an error is only printed.
-	if err := configureSSHClient("/", members, g.port, os.Getenv(gangSecretVariable)); err != nil {
+	if err := configureSSHClient("/", ranks, g.port, os.Getenv(gangSecretVariable)); err != nil {
 		fmt.Fprintln(os.Stderr, "berth: failed to set up SSH to the other ranks:", err)
 	}
 	if err := linkHostFile("/", os.Getenv(hostFileVariable)); err != nil {
@@ -72,7 +72,7 @@ func Run(g Args) int {
 	}
 	_ = os.Unsetenv(gangSecretVariable)
 	if g.isLauncher {
-		awaitMembers(ctx, members, g.port)
+		awaitRanks(ctx, ranks, g.port)
 	}
 	if ctx.Err() != nil {
 		return 128 + int(unix.SIGTERM)

@@ -32,7 +32,7 @@ func noErrors(t *testing.T, errs ...error) {
 	}
 }
 
-// serveGang starts the SSH server of a member on 127.0.0.1, and returns its port.
+// serveGang starts the SSH server of a rank on 127.0.0.1, and returns its port.
 func serveGang(t *testing.T, secret string) string {
 	t.Helper()
 	listener, err := net.ListenTCP("tcp", &net.TCPAddr{IP: net.IPv4(127, 0, 0, 1)})
@@ -70,7 +70,7 @@ func TestSSHInGang(t *testing.T) {
 	port := serveGang(t, "ours")
 	configure := func(secret string) string {
 		root := newRoot(t, map[string]string{"etc/ssh/ssh_config": "Port 2222\n", "etc/hosts": "10.0.0.1 train-10\n127.0.0.1\tother train-1\n"})
-		noErrors(t, configureSSHClient(root, findMembers(root, []string{"train-0", "train-1"}), port, secret))
+		noErrors(t, configureSSHClient(root, findRanks(root, []string{"train-0", "train-1"}), port, secret))
 		return filepath.Join(root, "etc/ssh/ssh_config")
 	}
 	client := func(config string, args ...string) string {
@@ -98,7 +98,7 @@ func TestSSHInGang(t *testing.T) {
 // A package manager must be able to install the SSH client later, with its own ssh_config.
 func TestGangWithoutSSHClient(t *testing.T) {
 	root := t.TempDir()
-	noErrors(t, configureSSHClient(root, findMembers(root, []string{"train-0"}), "22", "secret"))
+	noErrors(t, configureSSHClient(root, findRanks(root, []string{"train-0"}), "22", "secret"))
 	if _, err := os.Stat(root + "/etc/ssh/ssh_config"); err == nil {
 		t.Error("ssh_config was created")
 	}
@@ -126,16 +126,16 @@ func TestLinkHostFile(t *testing.T) {
 	}
 }
 
-// The launcher goes on after it has reached all members, or when it is stopped.
-func TestAwaitMembers(t *testing.T) {
+// The launcher goes on after it has reached all ranks, or when it is stopped.
+func TestAwaitRanks(t *testing.T) {
 	first, err := net.Listen("tcp", "127.0.0.1:0")
 	noErrors(t, err)
 	defer first.Close()
 	port := strconv.Itoa(first.Addr().(*net.TCPAddr).Port)
-	members := []gangMember{{"train-0", "127.0.0.1"}, {"train-1", "127.32.0.2"}}
+	ranks := []gangRank{{"train-0", "127.0.0.1"}, {"train-1", "127.32.0.2"}}
 	await := func(ctx context.Context) <-chan struct{} {
 		done := make(chan struct{})
-		go func() { awaitMembers(ctx, members, port); close(done) }()
+		go func() { awaitRanks(ctx, ranks, port); close(done) }()
 		conn, err := first.Accept()
 		noErrors(t, err)
 		noErrors(t, conn.Close())

@@ -13,7 +13,7 @@ const (
 	hostRole   = "host"
 )
 
-// gangKey returns the SSH key for a role, which is the same in all members of a gang.
+// gangKey returns the SSH key for a role, which is the same in all ranks of a gang.
 func gangKey(secret, role string) ed25519.PrivateKey {
 	seed := sha256.Sum256([]byte(role + " " + secret))
 	return ed25519.NewKeyFromSeed(seed[:])

@@ -44,7 +44,7 @@ func startGangServer(port string) error {
 	return <-started
 }
 
-// RunServer serves SSH to the members of the gang until SIGTERM. File descriptor 3 is the listening socket.
+// RunServer serves SSH to the ranks of the gang until SIGTERM. File descriptor 3 is the listening socket.
 func RunServer() error {
 	debug.SetGCPercent(20) // saves memory: the server is idle most of the time
 	ctx, stop := signal.NotifyContext(context.Background(), unix.SIGTERM, unix.SIGINT, unix.SIGHUP)

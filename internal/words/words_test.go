@@ -42,8 +42,8 @@ func TestWords(t *testing.T) {
 	}
 }
 
-// TestUnitsOfThePage checks the texts that web/src/format.test.ts checks for the page.
-func TestUnitsOfThePage(t *testing.T) {
+// TestUnitsOfTheUI checks the texts that web/src/format.test.ts checks for the page.
+func TestUnitsOfTheUI(t *testing.T) {
 	formats := map[string]func(int64) string{"size": Size, "bytes": Bytes[int64], "flagSize": FlagSize, "money": Money,
 		"exactMoney": ExactMoney, "span": Millis, "hours": Hours}
 	var units map[string]map[int64]string

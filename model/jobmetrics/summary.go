@@ -58,7 +58,7 @@ type Curve struct {
 	Values []*float64 `json:"values" doc:"one for each step; null: NaN or infinite"`
 }
 
-// Report is the summary of the latest run of a job, or of a member of an array.
+// Report is the summary of the latest run of a job, or of a task of an array.
 type Report struct {
 	Instance string `json:"instance"`
 	Name     string `json:"name"`

@@ -26,11 +26,11 @@ type Timeline struct {
 	Now         time.Time   `json:"now"`
 	StepSeconds int64       `json:"step_seconds" doc:"whole minutes; longer than requested if the answer would have too many steps"`
 	OmittedRuns int         `json:"omitted_runs,omitempty" doc:"number of short runs that are left out, because the period has too many runs"`
-	Hosts       []HostLanes `json:"nodes" doc:"nodes with GPUs, by name"`
+	Hosts       []NodeLanes `json:"nodes" doc:"nodes with GPUs, by name"`
 }
 
-// HostLanes is the part of a timeline on one host. The times in the lists aren't cut at the ends of the period.
-type HostLanes struct {
+// NodeLanes is the part of a timeline on one host. The times in the lists aren't cut at the ends of the period.
+type NodeLanes struct {
 	ID           string            `json:"id"`
 	Name         string            `json:"name"`
 	IsRemoved    bool              `json:"removed,omitempty" doc:"the node has left the cluster"`
@@ -53,14 +53,14 @@ type Lane struct {
 
 // LaneRun is a run on its GPUs.
 type LaneRun struct {
-	GPUs       []int     `json:"gpus" doc:"indexes, ascending"`
-	From       time.Time `json:"from" doc:"when the run got the GPUs"`
-	Until      time.Time `json:"until,omitzero" doc:"absent: the run hasn't ended"`
-	EndsBy     time.Time `json:"ends_by,omitzero" doc:"latest end of a run that hasn't ended; absent: unknown"`
-	ShareMilli int       `json:"fraction_milli,omitempty" doc:"thousandths of the GPU, for a GPU fraction or a MIG slice; absent: whole GPUs"`
-	Slice      string    `json:"slice,omitempty" doc:"MIG profile, such as 1g.10gb"`
-	Count      int       `json:"count,omitempty" doc:"number of consecutive runs of one owner, each shorter than a step, for which this item stands; absent: 1"`
-	IsHidden   bool      `json:"hidden,omitempty" doc:"the run is in a workspace that you may not see, so names, ids and money are absent"`
+	GPUs          []int     `json:"gpus" doc:"indexes, ascending"`
+	From          time.Time `json:"from" doc:"when the run got the GPUs"`
+	Until         time.Time `json:"until,omitzero" doc:"absent: the run hasn't ended"`
+	EndsBy        time.Time `json:"ends_by,omitzero" doc:"latest end of a run that hasn't ended; absent: unknown"`
+	FractionMilli int       `json:"fraction_milli,omitempty" doc:"thousandths of the GPU, for a GPU fraction or a MIG slice; absent: whole GPUs"`
+	Slice         string    `json:"slice,omitempty" doc:"MIG profile, such as 1g.10gb"`
+	Count         int       `json:"count,omitempty" doc:"number of consecutive runs of one owner, each shorter than a step, for which this item stands; absent: 1"`
+	IsHidden      bool      `json:"hidden,omitempty" doc:"the run is in a workspace that you may not see, so names, ids and money are absent"`
 
 	Run           string        `json:"run,omitempty" doc:"id"`
 	Instance      string        `json:"instance,omitempty" doc:"id; absent: the instance is deleted"`

@@ -131,7 +131,7 @@ groups:
             New GPU runs won't be scheduled on this node. Check whether nvidia-smi hangs, and search dmesg for
             NVRM and Xid. Reboot the node if the driver doesn't recover.
 
-      - alert: BerthReadingsOld
+      - alert: BerthMetricsStale
         expr: >-
           berth_nvml_last_success_timestamp_seconds > 0 and time() - berth_nvml_last_success_timestamp_seconds > 120
           unless berth_nvml_unresponsive == 1
@@ -308,7 +308,7 @@ groups:
         labels: {severity: warning}
         annotations:
           status: runs_pending_long
-          runbook: berth admin runbook work-waits
+          runbook: berth admin runbook jobs-pending
           summary: "A run has been pending for more than an hour"
           description: >-
             Query berth_runs_pending_reason for a breakdown, or run `berth get NAME` for a specific run. If all
@@ -379,7 +379,7 @@ groups:
         labels: {severity: warning}
         annotations:
           status: budget_nearly_used
-          runbook: berth admin runbook work-waits
+          runbook: berth admin runbook jobs-pending
           summary: "Workspace {{ $labels.slug }} has spent or reserved {{ $value | humanizePercentage }} of its budget ({{ $labels.budget }})"
           description: >-
             Once the budget is exhausted, new runs can't start and active runs stop when their paid time runs
@@ -432,7 +432,7 @@ groups:
         labels: {severity: warning}
         annotations:
           status: starts_denied
-          runbook: berth admin runbook work-waits
+          runbook: berth admin runbook jobs-pending
           summary: "{{ printf \"%.0f\" $value }} starts denied in workspace {{ $labels.slug }} in the last 30 minutes ({{ $labels.code }})"
           description: >-
             Run `berth workspace usage {{ $labels.slug }}` to see the limit and current usage. A client retrying
@@ -458,7 +458,7 @@ groups:
         labels: {severity: warning}
         annotations:
           status: kill_switch
-          runbook: berth admin runbook work-waits
+          runbook: berth admin runbook jobs-pending
           summary: "A kill switch ({{ $labels.scope }}) has been on for a day"
           description: >-
             No runs can start in {{ if $labels.slug }}workspace {{ $labels.slug }}{{ else }}the

@@ -309,7 +309,7 @@ tests:
       - expr: ALERTS{alertstate="firing"}
         eval_time: 5m
         exp_samples: []
-  - name: BerthReadingsOld
+  - name: BerthMetricsStale
     interval: 1m
     input_series:
       - series: 'berth_nvml_last_success_timestamp_seconds{job="berth",instance="h1:7182"}'
@@ -318,9 +318,9 @@ tests:
       - expr: ALERTS{alertstate="firing"}
         eval_time: 10m
         exp_samples:
-          - labels: 'ALERTS{alertname="BerthReadingsOld", alertstate="firing", instance="h1:7182", job="berth", severity="warning"}'
+          - labels: 'ALERTS{alertname="BerthMetricsStale", alertstate="firing", instance="h1:7182", job="berth", severity="warning"}'
             value: 1
-  - name: BerthReadingsOld, silent
+  - name: BerthMetricsStale, silent
     interval: 1m
     input_series:
       - series: 'berth_nvml_last_success_timestamp_seconds{job="berth",instance="h1:7182"}'

@@ -106,7 +106,7 @@ func (r *Runtime) Wait(ctx context.Context, id string) (runtime.Exit, error) {
 // describeExit combines an exit code with the state of the container's disk and the counters of its cgroup. An empty
 // path means that the cgroup is unknown.
 func (r *Runtime) describeExit(id, path string, code uint32, at time.Time) runtime.Exit {
-	exit := runtime.Exit{Known: true, Code: int(code), At: at, Disk: r.diskShortage(id)}
+	exit := runtime.Exit{Known: true, Code: int(code), At: at, Disk: r.diskPressure(id)}
 	if path != "" {
 		exit.OOM, exit.PidsExceeded = r.cgroups.OOMKills(path) > 0, r.cgroups.RefusedProcesses(path) > 0
 	}

@@ -14,8 +14,8 @@ import (
 )
 
 // An attachment is the network of one container: a network namespace, a veth pair to the host's bridge, an address, and
-// firewall rules. A record in a file describes each attachment. A member of a gang (a group of cooperating containers) also
-// has interfaces to the other members.
+// firewall rules. A record in a file describes each attachment. A rank of a gang (a group of cooperating containers) also
+// has interfaces to the other ranks.
 
 // Attach implements runtime.Networks.
 func (n *Networks) Attach(ctx context.Context, spec runtime.NetworkSpec) (runtime.Attachment, error) {

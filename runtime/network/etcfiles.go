@@ -18,16 +18,16 @@ func (n *Networks) writeEtcFiles(r record) error {
 	return writeInPlace(a.ResolvConf, resolv)
 }
 
-// hostsFile returns the text of /etc/hosts: the container itself, and all members of its gang (a group of
+// hostsFile returns the text of /etc/hosts: the container itself, and all ranks of its gang (a group of
 // cooperating containers).
 func hostsFile(r record) string {
 	text, gang := "127.0.0.1\tlocalhost\n", r.Spec.Gang
 	if gang != nil {
-		for rank, member := range gang.Members {
-			text += runtime.MemberAddress(rank).String() + "\t" + member.Name + "\n"
+		for rank, peer := range gang.Ranks {
+			text += runtime.RankAddress(rank).String() + "\t" + peer.Name + "\n"
 		}
 	}
-	if r.Spec.Hostname != "" && (gang == nil || r.Spec.Hostname != gang.Members[gang.Rank].Name) {
+	if r.Spec.Hostname != "" && (gang == nil || r.Spec.Hostname != gang.Ranks[gang.Rank].Name) {
 		text += r.visibleAddress().String() + "\t" + r.Spec.Hostname + "\n"
 	}
 	return text

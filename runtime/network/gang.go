@@ -19,32 +19,32 @@ import (
 	"berth/runtime"
 )
 
-// A gang is a group of cooperating containers, its members, which have a private network. The rank of a member is its index.
-// The network namespace of a member has these interfaces:
-//   - eth0 has the address in the gang. It reaches the members on other hosts through VXLAN. Each member has its own VXLAN
+// A gang is a group of cooperating containers, its ranks, which have a private network. The rank of a rank is its index.
+// The network namespace of a rank has these interfaces:
+//   - eth0 has the address in the gang. It reaches the ranks on other hosts through VXLAN. Each rank has its own VXLAN
 //     network identifier (VNI).
-//   - memberN is a veth pair to the member with rank N, if that member is on the same host (gang_samehost.go).
+//   - memberN is a veth pair to the rank with rank N, if that rank is on the same host (gang_samehost.go).
 //   - wan leads to the host's bridge, for all other traffic.
 
 const (
-	wanInterface  = "wan"  // name of the interface to the bridge in a member of a gang, whose eth0 leads to the gang
-	idleInterface = "idle" // other end of eth0 in a member whose gang is on one host
+	wanInterface  = "wan"  // name of the interface to the bridge in a rank of a gang, whose eth0 leads to the gang
+	idleInterface = "idle" // other end of eth0 in a rank whose gang is on one host
 	vxlanOverhead = 50     // bytes of the IPv4, UDP, VXLAN and Ethernet headers around each packet
 	maxVNI        = 1<<24 - 1
 )
 
-//go:embed member.nft.tmpl
-var memberRulesText string
+//go:embed rank.nft.tmpl
+var rankRulesText string
 
-var memberRulesTemplate = template.Must(template.New("member.nft").Parse(memberRulesText))
+var rankRulesTemplate = template.Must(template.New("member.nft").Parse(rankRulesText))
 
-// connectGang creates the missing parts of a member's network: the rules in the namespace, eth0, and the veth pairs to
-// the members on this host.
+// connectGang creates the missing parts of a rank's network: the rules in the namespace, eth0, and the veth pairs to
+// the ranks on this host.
 func (n *Networks) connectGang(ctx context.Context, ns *os.File, r record, records map[string]record) error {
 	gang, mtu := r.Spec.Gang, gangMTU(r.Spec.Gang)
 	var rules strings.Builder
-	err := memberRulesTemplate.Execute(&rules, map[string]any{
-		"Gang": containerInterface, "WAN": wanInterface, "Member": r.visibleAddress(), "Address": r.Address,
+	err := rankRulesTemplate.Execute(&rules, map[string]any{
+		"Gang": containerInterface, "WAN": wanInterface, "Rank": r.visibleAddress(), "Address": r.Address,
 		"CheckedMark": checkedMark, "ConnectionRate": connectionRate(),
 	})
 	if err != nil {
@@ -71,11 +71,11 @@ func (n *Networks) connectGang(ctx context.Context, ns *os.File, r record, recor
 	if err != nil {
 		return err
 	}
-	for _, other := range n.localMembers(r, records) {
+	for _, other := range n.localRanks(r, records) {
 		if !hasAddress(n.nsPath(other.Spec.ID), other.visibleAddress()) {
-			continue // the pair is created when the other member's network is completed
+			continue // the pair is created when the other rank's network is completed
 		}
-		if err := n.connectMembers(r, other, mtu); err != nil {
+		if err := n.connectRanks(r, other, mtu); err != nil {
 			return fmt.Errorf("connect to %s on this node: %w", other.Spec.ID, err)
 		}
 	}
@@ -84,9 +84,9 @@ func (n *Networks) connectGang(ctx context.Context, ns *os.File, r record, recor
 
 // remoteHosts returns the sorted addresses of the other hosts of a gang.
 func remoteHosts(gang *runtime.GangSpec) (hosts []netip.Addr) {
-	for _, member := range gang.Members {
-		if member.Host != gang.Members[gang.Rank].Host {
-			hosts = append(hosts, member.Host)
+	for _, rank := range gang.Ranks {
+		if rank.Host != gang.Ranks[gang.Rank].Host {
+			hosts = append(hosts, rank.Host)
 		}
 	}
 	slices.SortFunc(hosts, netip.Addr.Compare)
@@ -114,7 +114,7 @@ func gangMTU(gang *runtime.GangSpec) int {
 	return slices.Min(sizes) - vxlanOverhead
 }
 
-// ensureIdlePair runs in the namespace of a member whose gang is on one host. There eth0 only holds the address, so eth0
+// ensureIdlePair runs in the namespace of a rank whose gang is on one host. There eth0 only holds the address, so eth0
 // is one end of a veth pair that carries no packets. Unlike VXLAN, the pair needs no further module of the kernel, and
 // no UDP port and VNI of the host, which another berthd on the host may use.
 func ensureIdlePair(exists bool, mtu int) error {
@@ -130,7 +130,7 @@ func ensureIdlePair(exists bool, mtu int) error {
 	return netlink.LinkSetUp(veth) // some programs skip an interface without a carrier
 }
 
-// makeVXLAN creates eth0 of a member whose gang has other hosts. The request comes from the namespace of the host, so the
+// makeVXLAN creates eth0 of a rank whose gang has other hosts. The request comes from the namespace of the host, so the
 // UDP socket is there. The interface is never in the namespace of the host, so a crash leaves nothing there.
 func (n *Networks) makeVXLAN(ns *os.File, r record, mtu int) error {
 	gang := r.Spec.Gang
@@ -138,8 +138,8 @@ func (n *Networks) makeVXLAN(ns *os.File, r record, mtu int) error {
 	// Older kernels refuse a name that an interface of the host has, such as eth0.
 	attrs.Name = "gang" + strings.TrimPrefix(n.linkName(r.Spec.ID), "berth")
 	attrs.MTU, attrs.HardwareAddr, attrs.Namespace = mtu, macOf(r.visibleAddress()), netlink.NsFd(int(ns.Fd()))
-	vxlan := &netlink.Vxlan{LinkAttrs: attrs, VxlanId: int(gang.Members[gang.Rank].VNI), Port: n.gangPort, UDPCSum: true}
-	vxlan.SrcAddr = gang.Members[gang.Rank].Host.AsSlice()
+	vxlan := &netlink.Vxlan{LinkAttrs: attrs, VxlanId: int(gang.Ranks[gang.Rank].VNI), Port: n.gangPort, UDPCSum: true}
+	vxlan.SrcAddr = gang.Ranks[gang.Rank].Host.AsSlice()
 	if err := inNetNS(ns.Name(), func() error { return removeLink(attrs.Name) }); err != nil { // left by a crash
 		return err
 	}
@@ -158,8 +158,8 @@ func (n *Networks) makeVXLAN(ns *os.File, r record, mtu int) error {
 	})
 }
 
-// configureGangLink runs in the namespace of a member, and gives eth0 its address and a static entry for each member on
-// another host. eth0 has no default destination and learns no addresses, so packets go to these members only.
+// configureGangLink runs in the namespace of a rank, and gives eth0 its address and a static entry for each rank on
+// another host. eth0 has no default destination and learns no addresses, so packets go to these ranks only.
 func (n *Networks) configureGangLink(gang *runtime.GangSpec) error {
 	link, err := netlink.LinkByName(containerInterface)
 	if err != nil {
@@ -171,39 +171,39 @@ func (n *Networks) configureGangLink(gang *runtime.GangSpec) error {
 	} else if err != nil {
 		return fmt.Errorf("bring up %s: %w", containerInterface, err)
 	}
-	for rank, member := range gang.Members {
-		if member.Host == gang.Members[gang.Rank].Host {
+	for rank, peer := range gang.Ranks {
+		if peer.Host == gang.Ranks[gang.Rank].Host {
 			continue
 		}
-		address := runtime.MemberAddress(rank)
+		address := runtime.RankAddress(rank)
 		err := errors.Join(
 			netlink.NeighSet(&netlink.Neigh{
 				LinkIndex: link.Attrs().Index, Family: unix.AF_BRIDGE, Flags: netlink.NTF_SELF, State: netlink.NUD_PERMANENT,
-				HardwareAddr: macOf(address), IP: member.Host.AsSlice(), VNI: int(member.VNI),
+				HardwareAddr: macOf(address), IP: peer.Host.AsSlice(), VNI: int(peer.VNI),
 			}),
 			netlink.NeighSet(neighbour(link, address)),
 		)
 		if err != nil {
-			return fmt.Errorf("add forwarding entries for %s to %s: %w", member.Name, containerInterface, err)
+			return fmt.Errorf("add forwarding entries for %s to %s: %w", peer.Name, containerInterface, err)
 		}
 	}
-	own := netlink.Addr{IPNet: ipNetwork(runtime.MemberAddress(gang.Rank), runtime.GangSubnet().Bits())}
+	own := netlink.Addr{IPNet: ipNetwork(runtime.RankAddress(gang.Rank), runtime.GangSubnet().Bits())}
 	if err := netlink.AddrReplace(link, &own); err != nil {
 		return fmt.Errorf("add address %s to %s: %w", own.IPNet, containerInterface, err)
 	}
 	return nil
 }
 
-// isGangConnected reports whether a member has its interfaces to the gang, and whether the bridge knows the hardware
-// address of the member. The bridge needs a permanent entry, because no interface of the member has r.Address, so the
-// member can't answer ARP for it.
+// isGangConnected reports whether a rank has its interfaces to the gang, and whether the bridge knows the hardware
+// address of the rank. The bridge needs a permanent entry, because no interface of the rank has r.Address, so the
+// rank can't answer ARP for it.
 func (n *Networks) isGangConnected(bridge netlink.Link, r record, records map[string]record) bool {
 	path := n.nsPath(r.Spec.ID)
 	entries, _ := netlink.NeighList(bridge.Attrs().Index, netlink.FAMILY_V4) // after an error, the result is false
 	isKnown := slices.ContainsFunc(entries, func(e netlink.Neigh) bool { return e.State == netlink.NUD_PERMANENT && e.IP.Equal(r.Address.AsSlice()) })
 	names := []string{containerInterface}
-	for _, other := range n.localMembers(r, records) {
-		names = append(names, memberLinkName(other))
+	for _, other := range n.localRanks(r, records) {
+		names = append(names, rankLinkName(other))
 	}
 	return isKnown && hasLinks(path, names...) && hasAddress(path, r.visibleAddress())
 }
@@ -220,7 +220,7 @@ func removeGangLinks(nsPath string) error {
 		if err != nil || len(links) == 0 {
 			return err
 		}
-		// Delete all interfaces as one group: each request takes tens of milliseconds, and a member can have 64
+		// Delete all interfaces as one group: each request takes tens of milliseconds, and a rank can have 64
 		// interfaces.
 		const group = 1
 		for _, link := range links {

@@ -9,44 +9,44 @@ import (
 	"github.com/vishvananda/netlink"
 )
 
-// A gang is a group of cooperating containers, its members; the rank of a member is its index. Any two members on the same
+// A gang is a group of cooperating containers, its ranks; the rank of a rank is its index. Any two ranks on the same
 // host have a veth pair between their network namespaces. A record describes the network of one container.
 
-// localMembers returns the other members of a gang that have a namespace on this host. Members of an earlier attempt of
-// the gang have other VXLAN ids in their list Members, so they don't match.
-func (n *Networks) localMembers(r record, records map[string]record) (members []record) {
+// localRanks returns the other ranks of a gang that have a namespace on this host. Ranks of an earlier attempt of
+// the gang have other VXLAN ids in their list Ranks, so they don't match.
+func (n *Networks) localRanks(r record, records map[string]record) (ranks []record) {
 	gang := r.Spec.Gang
 	for id, other := range records {
 		g := other.Spec.Gang
-		if g == nil || g.Rank == gang.Rank || !slices.Equal(g.Members, gang.Members) {
+		if g == nil || g.Rank == gang.Rank || !slices.Equal(g.Ranks, gang.Ranks) {
 			continue
 		}
-		if g.Members[g.Rank].Host == gang.Members[gang.Rank].Host && isNetNS(n.nsPath(id)) {
-			members = append(members, other)
+		if g.Ranks[g.Rank].Host == gang.Ranks[gang.Rank].Host && isNetNS(n.nsPath(id)) {
+			ranks = append(ranks, other)
 		}
 	}
-	return members
+	return ranks
 }
 
-// memberLinkName returns the name of the interface that leads to a member on the same host.
-func memberLinkName(to record) string { return "member" + strconv.Itoa(to.Spec.Gang.Rank) }
+// rankLinkName returns the name of the interface that leads to a rank on the same host.
+func rankLinkName(to record) string { return "rank" + strconv.Itoa(to.Spec.Gang.Rank) }
 
-// connectMembers connects two members on this host by a veth pair without addresses. VXLAN can't be used: within
+// connectRanks connects two ranks on this host by a veth pair without addresses. VXLAN can't be used: within
 // a host, the kernel hands a packet over with the route of the sender, and the receiver drops the packet.
-func (n *Networks) connectMembers(a, b record, mtu int) error {
+func (n *Networks) connectRanks(a, b record, mtu int) error {
 	pathA, pathB := n.nsPath(a.Spec.ID), n.nsPath(b.Spec.ID)
-	if !hasLinks(pathA, memberLinkName(b)) || !hasLinks(pathB, memberLinkName(a)) {
+	if !hasLinks(pathA, rankLinkName(b)) || !hasLinks(pathB, rankLinkName(a)) {
 		nsB, err := os.Open(pathB) // #nosec G304 -- below RunDir
 		if err != nil {
 			return err
 		}
 		defer nsB.Close()
 		attrs := netlink.NewLinkAttrs()
-		attrs.Name, attrs.MTU, attrs.HardwareAddr = memberLinkName(b), mtu, macOf(a.visibleAddress())
+		attrs.Name, attrs.MTU, attrs.HardwareAddr = rankLinkName(b), mtu, macOf(a.visibleAddress())
 		veth := netlink.NewVeth(attrs)
-		veth.PeerName, veth.PeerHardwareAddr, veth.PeerMTU = memberLinkName(a), macOf(b.visibleAddress()), uint32(mtu) // #nosec G115 -- at most 65535
+		veth.PeerName, veth.PeerHardwareAddr, veth.PeerMTU = rankLinkName(a), macOf(b.visibleAddress()), uint32(mtu) // #nosec G115 -- at most 65535
 		veth.PeerNamespace = netlink.NsFd(int(nsB.Fd()))
-		// An existing end of the pair is stale: its peer is in an earlier namespace of the other member.
+		// An existing end of the pair is stale: its peer is in an earlier namespace of the other rank.
 		if err := inNetNS(pathB, func() error { return removeLink(veth.PeerName) }); err != nil {
 			return err
 		}
@@ -54,12 +54,12 @@ func (n *Networks) connectMembers(a, b record, mtu int) error {
 			return err
 		}
 	}
-	return errors.Join(inNetNS(pathB, func() error { return routeToMember(b, a) }), inNetNS(pathA, func() error { return routeToMember(a, b) }))
+	return errors.Join(inNetNS(pathB, func() error { return routeToRank(b, a) }), inNetNS(pathA, func() error { return routeToRank(a, b) }))
 }
 
-// routeToMember runs in the namespace of a member, and sends the packets for another member through their veth pair.
-func routeToMember(from, to record) error {
-	link, err := netlink.LinkByName(memberLinkName(to))
+// routeToRank runs in the namespace of a rank, and sends the packets for another rank through their veth pair.
+func routeToRank(from, to record) error {
+	link, err := netlink.LinkByName(rankLinkName(to))
 	if err != nil {
 		return err
 	}

@@ -18,8 +18,8 @@ import (
 	"berth/runtime"
 )
 
-// The gangs of these tests have members on the simulated host, and on a second host behind the interface lan0. Package
-// network serves only the namespace of its process, so ip commands make the members of the second host.
+// The gangs of these tests have ranks on the simulated host, and on a second host behind the interface lan0. Package
+// network serves only the namespace of its process, so ip commands make the ranks of the second host.
 const (
 	thisHost  = "10.77.0.1"
 	otherHost = "10.77.0.2"
@@ -60,21 +60,21 @@ func shell(t *testing.T, ns, commands string) (output string) {
 	return output
 }
 
-// newGang returns the members NAME-0, NAME-1, … on the hosts, with the VNIs from firstVNI on.
-func newGang(name string, firstVNI uint32, hosts ...string) (members []runtime.GangMember) {
+// newGang returns the ranks NAME-0, NAME-1, … on the hosts, with the VNIs from firstVNI on.
+func newGang(name string, firstVNI uint32, hosts ...string) (ranks []runtime.GangRank) {
 	for rank, host := range hosts {
-		members = append(members, runtime.GangMember{Name: fmt.Sprint(name, "-", rank), Host: mustAddr(host), VNI: firstVNI + uint32(rank)})
+		ranks = append(ranks, runtime.GangRank{Name: fmt.Sprint(name, "-", rank), Host: mustAddr(host), VNI: firstVNI + uint32(rank)})
 	}
-	return members
+	return ranks
 }
 
-func memberSpec(members []runtime.GangMember, rank int, ports ...runtime.PublishedPort) runtime.NetworkSpec {
-	m := members[rank]
-	return runtime.NetworkSpec{ID: fmt.Sprint("vni", m.VNI), Hostname: m.Name, Ports: ports, Gang: &runtime.GangSpec{Rank: rank, Members: members}}
+func rankSpec(ranks []runtime.GangRank, rank int, ports ...runtime.PublishedPort) runtime.NetworkSpec {
+	m := ranks[rank]
+	return runtime.NetworkSpec{ID: fmt.Sprint("vni", m.VNI), Hostname: m.Name, Ports: ports, Gang: &runtime.GangSpec{Rank: rank, Ranks: ranks}}
 }
 
-// attachMember attaches a member, and starts a server on port 80 that answers with the id.
-func attachMember(t *testing.T, n *Networks, spec runtime.NetworkSpec) runtime.Attachment {
+// attachRank attaches a rank, and starts a server on port 80 that answers with the id.
+func attachRank(t *testing.T, n *Networks, spec runtime.NetworkSpec) runtime.Attachment {
 	t.Helper()
 	a, err := n.Attach(t.Context(), spec)
 	if err != nil {
@@ -84,32 +84,32 @@ func attachMember(t *testing.T, n *Networks, spec runtime.NetworkSpec) runtime.A
 	return a
 }
 
-// addRemoteMember creates a member on the second host, with a server as attachMember has, and returns its namespace.
-func addRemoteMember(t *testing.T, host string, members []runtime.GangMember, rank int) string {
+// addRemoteRank creates a rank on the second host, with a server as attachRank has, and returns its namespace.
+func addRemoteRank(t *testing.T, host string, ranks []runtime.GangRank, rank int) string {
 	t.Helper()
-	ns, address := addNamespace(t, "member"), runtime.MemberAddress(rank)
+	ns, address := addNamespace(t, "member"), runtime.RankAddress(rank)
 	shell(t, host, fmt.Sprintf("ip link add gang address %s mtu 8950 netns %s type vxlan id %d dstport %d local %s nolearning",
-		macOf(address), ns, members[rank].VNI, DefaultGangPort, members[rank].Host))
+		macOf(address), ns, ranks[rank].VNI, DefaultGangPort, ranks[rank].Host))
 	commands := fmt.Sprintf("ip addr add %s/25 dev gang; ip link set gang up", address)
-	for peer, m := range members {
-		if address := runtime.MemberAddress(peer); peer != rank {
+	for peer, m := range ranks {
+		if address := runtime.RankAddress(peer); peer != rank {
 			commands += fmt.Sprintf("; bridge fdb add %[1]s dev gang dst %[2]s vni %[3]d; ip neigh add %[4]s lladdr %[1]s dev gang",
 				macOf(address), m.Host, m.VNI, address)
 		}
 	}
 	shell(t, ns, commands)
-	serve(t, ns, "0.0.0.0:80", memberSpec(members, rank).ID)
+	serve(t, ns, "0.0.0.0:80", rankSpec(ranks, rank).ID)
 	return ns
 }
 
-func memberAt(rank int) string { return at(runtime.MemberAddress(rank).String(), 80) }
+func rankAt(rank int) string { return at(runtime.RankAddress(rank).String(), 80) }
 
-// wantConnected checks that each member, given by its namespace in the order of the ranks, reaches each member.
-func wantConnected(t *testing.T, members []runtime.GangMember, namespaces ...string) {
+// wantConnected checks that each rank, given by its namespace in the order of the ranks, reaches each rank.
+func wantConnected(t *testing.T, ranks []runtime.GangRank, namespaces ...string) {
 	t.Helper()
 	for _, ns := range namespaces {
 		for rank := range namespaces {
-			if reaches(t, ns, memberAt(rank), memberSpec(members, rank).ID); t.Failed() {
+			if reaches(t, ns, rankAt(rank), rankSpec(ranks, rank).ID); t.Failed() {
 				t.FailNow()
 			}
 		}
@@ -126,18 +126,18 @@ func TestGang(t *testing.T) {
 		mustRun(t, "sh", "-ec", "echo 0 >/proc/sys/net/ipv4/conf/all/rp_filter; iptables -P INPUT ACCEPT; iptables -F INPUT")
 	})
 	n := newNetworks(t, nil)
-	members := newGang("train", 7, thisHost, otherHost, thisHost)
-	last := attachMember(t, n, memberSpec(members, 2))
+	ranks := newGang("train", 7, thisHost, otherHost, thisHost)
+	last := attachRank(t, n, rankSpec(ranks, 2))
 	if silent, err := n.PingGang(t.Context(), "vni9", 0); !slices.Equal(silent, []int{0, 1}) || err != nil {
 		t.Errorf("PingGang of the only attached member: %v, %v", silent, err)
 	}
-	first := attachMember(t, n, memberSpec(members, 0, local(31001, 80), runtime.PublishedPort{HostIP: uplinkAddress, HostPort: 31002, Container: 80}))
+	first := attachRank(t, n, rankSpec(ranks, 0, local(31001, 80), runtime.PublishedPort{HostIP: uplinkAddress, HostPort: 31002, Container: 80}))
 	shell(t, first.NetNS, strict)
-	remote := addRemoteMember(t, host, members, 1)
+	remote := addRemoteRank(t, host, ranks, 1)
 	if silent, err := n.PingGang(t.Context(), "vni9", connectTimeout); len(silent) > 0 || err != nil {
 		t.Fatalf("PingGang: %v, %v", silent, err)
 	}
-	wantConnected(t, members, first.NetNS, remote, last.NetNS)
+	wantConnected(t, ranks, first.NetNS, remote, last.NetNS)
 	if count := shell(t, first.NetNS, "cat /proc/sys/net/netfilter/nf_conntrack_count"); count != "0\n" {
 		t.Errorf("the member tracks %s connections within its gang", count)
 	}
@@ -163,7 +163,7 @@ func TestGang(t *testing.T) {
 	}
 }
 
-// wantOneAddress checks what programs in the first member of TestGang see.
+// wantOneAddress checks what programs in the first rank of TestGang see.
 func wantOneAddress(t *testing.T, a runtime.Attachment) {
 	t.Helper()
 	got := shell(t, a.NetNS,
@@ -179,24 +179,24 @@ func wantOneAddress(t *testing.T, a runtime.Attachment) {
 // TestGangOnOneHost checks a host without a network, two attempts of a gang side by side, and a second Attach.
 func TestGangOnOneHost(t *testing.T) {
 	n := newNetworks(t, nil)
-	old, members := newGang("train", 1, "127.0.0.1", "127.0.0.1"), newGang("train", 3, "127.0.0.1", "127.0.0.1")
-	stopping := attachMember(t, n, memberSpec(old, 1))
-	first := attachMember(t, n, memberSpec(members, 0))
+	old, ranks := newGang("train", 1, "127.0.0.1", "127.0.0.1"), newGang("train", 3, "127.0.0.1", "127.0.0.1")
+	stopping := attachRank(t, n, rankSpec(old, 1))
+	first := attachRank(t, n, rankSpec(ranks, 0))
 	if silent, err := n.PingGang(t.Context(), "vni3", 0); !slices.Equal(silent, []int{1}) || err != nil || hasLinks(stopping.NetNS, "member0") {
 		t.Errorf("a member of the earlier attempt is connected: PingGang: %v, %v", silent, err)
 	}
-	second := attachMember(t, n, memberSpec(members, 1))
+	second := attachRank(t, n, rankSpec(ranks, 1))
 	if err := n.Detach(t.Context(), "vni2"); err != nil {
 		t.Fatal(err)
 	}
-	if again, err := n.Attach(t.Context(), memberSpec(members, 0)); again != first || err != nil {
+	if again, err := n.Attach(t.Context(), rankSpec(ranks, 0)); again != first || err != nil {
 		t.Errorf("the second Attach: %v, %v", again, err)
 	}
-	wantConnected(t, members, first.NetNS, second.NetNS)
+	wantConnected(t, ranks, first.NetNS, second.NetNS)
 
 	// Other ports need a new namespace. The server keeps the old namespace alive.
-	first = attachMember(t, n, memberSpec(members, 0, local(31001, 80)))
-	wantConnected(t, members, first.NetNS, second.NetNS)
+	first = attachRank(t, n, rankSpec(ranks, 0, local(31001, 80)))
+	wantConnected(t, ranks, first.NetNS, second.NetNS)
 	attach(t, n, "plain")
 	if _, err := n.PingGang(t.Context(), "plain", 0); !errors.Is(err, runtime.ErrNotFound) {
 		t.Errorf("PingGang without a gang: %v", err)
@@ -204,7 +204,7 @@ func TestGangOnOneHost(t *testing.T) {
 	// A container of an older berthd gets its gang with the next Attach.
 	attach(t, n, "vni2")
 	old[0].Host, old[1].Host = netip.Addr{}, netip.Addr{} // a node that has reported no address
-	if a := attachMember(t, n, memberSpec(old, 1)); !hasAddress(a.NetNS, runtime.MemberAddress(1)) {
+	if a := attachRank(t, n, rankSpec(old, 1)); !hasAddress(a.NetNS, runtime.RankAddress(1)) {
 		t.Error("the member has kept the network without a gang")
 	}
 }
@@ -213,27 +213,27 @@ func TestGangOnOneHost(t *testing.T) {
 // independently.
 func TestGangsOfTwoDaemons(t *testing.T) {
 	defer openUDP(t, "", at("0.0.0.0", DefaultGangPort)).Close()
-	members := newGang("train", 1, thisHost, thisHost)
+	ranks := newGang("train", 1, thisHost, thisHost)
 	for i := range 2 {
 		n := newNetworks(t, func(c *Config) { c.Bridge, c.Subnet = fmt.Sprint("btest", i), fmt.Sprintf("10.89.%d.0/24", i) })
-		first, second := attachMember(t, n, memberSpec(members, 0)), attachMember(t, n, memberSpec(members, 1))
+		first, second := attachRank(t, n, rankSpec(ranks, 0)), attachRank(t, n, rankSpec(ranks, 1))
 		shell(t, first.NetNS, "ip link del wan; ip link set idle down") // as after a crash
 		if _, err := n.Repair(t.Context()); err != nil {
 			t.Fatal(err)
 		}
-		wantConnected(t, members, first.NetNS, second.NetNS)
+		wantConnected(t, ranks, first.NetNS, second.NetNS)
 		if got := shell(t, first.NetNS, "ip -o link show up | awk -F '[ @:]+' '/LOWER_UP/ {printf \"%s \", $2}'"); got != "lo eth0 idle member1 wan " {
 			t.Errorf("the interfaces with a carrier are %q", got)
 		}
 	}
 }
 
-// TestRepairGoesOn checks that members whose UDP port is taken don't keep another container from its repair.
+// TestRepairGoesOn checks that ranks whose UDP port is taken don't keep another container from its repair.
 func TestRepairGoesOn(t *testing.T) {
 	addOtherHost(t)
 	n := newNetworks(t, nil)
 	for _, vni := range []uint32{1, 3} {
-		shell(t, attachMember(t, n, memberSpec(newGang("train", vni, thisHost, otherHost), 0)).NetNS, "ip link del eth0")
+		shell(t, attachRank(t, n, rankSpec(newGang("train", vni, thisHost, otherHost), 0)).NetNS, "ip link del eth0")
 	}
 	plain := attach(t, n, "plain")
 	defer openUDP(t, "", at("0.0.0.0", DefaultGangPort)).Close()
@@ -244,12 +244,12 @@ func TestRepairGoesOn(t *testing.T) {
 	reaches(t, "", at(plain.Address, 80), "plain")
 }
 
-// TestGangCrashes checks that Attach and Repair complete a member that a crash has left at any step.
+// TestGangCrashes checks that Attach and Repair complete a rank that a crash has left at any step.
 func TestGangCrashes(t *testing.T) {
 	addOtherHost(t)
 	n := newNetworks(t, nil)
-	members := newGang("train", 1, thisHost, thisHost, otherHost)
-	other, spec := attachMember(t, n, memberSpec(members, 1)), memberSpec(members, 0)
+	ranks := newGang("train", 1, thisHost, thisHost, otherHost)
+	other, spec := attachRank(t, n, rankSpec(ranks, 1)), rankSpec(ranks, 0)
 	temporary := "gang" + strings.TrimPrefix(n.linkName(spec.ID), "berth")
 	for name, undo := range map[string]string{
 		"no interface":   "ip link del eth0; ip link del member1; nft flush ruleset",
@@ -275,7 +275,7 @@ func TestGangCrashes(t *testing.T) {
 					t.Fatal(err)
 				}
 				serve(t, a.NetNS, "0.0.0.0:80", spec.ID)
-				wantConnected(t, members, a.NetNS, other.NetNS)
+				wantConnected(t, ranks, a.NetNS, other.NetNS)
 				reaches(t, "", at(a.Address, 80), spec.ID)
 			})
 		}
@@ -285,9 +285,9 @@ func TestGangCrashes(t *testing.T) {
 func TestGangRepair(t *testing.T) {
 	host := addOtherHost(t)
 	n := newNetworks(t, nil)
-	members := newGang("train", 1, thisHost, otherHost, thisHost)
-	first, last := attachMember(t, n, memberSpec(members, 0, local(31001, 80))), attachMember(t, n, memberSpec(members, 2))
-	remote := addRemoteMember(t, host, members, 1)
+	ranks := newGang("train", 1, thisHost, otherHost, thisHost)
+	first, last := attachRank(t, n, rankSpec(ranks, 0, local(31001, 80))), attachRank(t, n, rankSpec(ranks, 2))
+	remote := addRemoteRank(t, host, ranks, 1)
 	for _, test := range []struct{ ns, harm, want string }{
 		{"", "nft flush ruleset", "nftables table"},
 		{"", "iptables -F INPUT", "iptables chain BERTH-IN-btest0"},
@@ -305,7 +305,7 @@ func TestGangRepair(t *testing.T) {
 			t.Errorf("the second Repair after %s: %q, %v", test.harm, missing, err)
 		}
 		reaches(t, "", "127.0.0.1:31001", "vni1")
-		wantConnected(t, members, first.NetNS, remote, last.NetNS)
+		wantConnected(t, ranks, first.NetNS, remote, last.NetNS)
 	}
 
 	// The servers keep the namespaces alive, but no socket and no rule of the gang stays.
@@ -318,7 +318,7 @@ func TestGangRepair(t *testing.T) {
 	if left, text := leftovers(t, n), shell(t, "", traces); len(left) > 0 || strings.Contains(text, otherHost) || strings.Contains(text, ":7182") {
 		t.Errorf("after Detach: %q\n%s", left, text)
 	}
-	attachMember(t, n, memberSpec(members, 0))
+	attachRank(t, n, rankSpec(ranks, 0))
 	if err := n.Clear(t.Context()); err != nil {
 		t.Fatal(err)
 	}
@@ -342,40 +342,40 @@ func TestGangRefused(t *testing.T) {
 	}
 	for text, change := range map[string]func(*runtime.GangSpec){
 		"rank 2":          func(g *runtime.GangSpec) { g.Rank = 2 },
-		"at most 126":     func(g *runtime.GangSpec) { g.Members = newGang("big", 1, slices.Repeat([]string{thisHost}, 127)...) },
-		"want a host":     func(g *runtime.GangSpec) { g.Members[1].Name = "a\n10.0.0.1 pypi.org" },
-		"VNI 0":           func(g *runtime.GangSpec) { g.Members[1].VNI = 0 },
-		"VNI 1 of":        func(g *runtime.GangSpec) { g.Members[1].VNI = 1 },
-		"VNI 16777216":    func(g *runtime.GangSpec) { g.Members[1].VNI = 1 << 24 },
-		"127.0.0.1: set":  func(g *runtime.GangSpec) { g.Members[1].Host = mustAddr("127.0.0.1") },
-		"224.0.0.1: set":  func(g *runtime.GangSpec) { g.Members[1].Host = mustAddr("224.0.0.1") },
-		"10.89.0.2: set":  func(g *runtime.GangSpec) { g.Members[1].Host = mustAddr("10.89.0.2") },
-		"fd00::1: set":    func(g *runtime.GangSpec) { g.Members[1].Host = mustAddr("fd00::1") },
-		"invalid IP: set": func(g *runtime.GangSpec) { g.Members[1] = runtime.GangMember{Name: "a", VNI: 2} },
+		"at most 126":     func(g *runtime.GangSpec) { g.Ranks = newGang("big", 1, slices.Repeat([]string{thisHost}, 127)...) },
+		"want a host":     func(g *runtime.GangSpec) { g.Ranks[1].Name = "a\n10.0.0.1 pypi.org" },
+		"VNI 0":           func(g *runtime.GangSpec) { g.Ranks[1].VNI = 0 },
+		"VNI 1 of":        func(g *runtime.GangSpec) { g.Ranks[1].VNI = 1 },
+		"VNI 16777216":    func(g *runtime.GangSpec) { g.Ranks[1].VNI = 1 << 24 },
+		"127.0.0.1: set":  func(g *runtime.GangSpec) { g.Ranks[1].Host = mustAddr("127.0.0.1") },
+		"224.0.0.1: set":  func(g *runtime.GangSpec) { g.Ranks[1].Host = mustAddr("224.0.0.1") },
+		"10.89.0.2: set":  func(g *runtime.GangSpec) { g.Ranks[1].Host = mustAddr("10.89.0.2") },
+		"fd00::1: set":    func(g *runtime.GangSpec) { g.Ranks[1].Host = mustAddr("fd00::1") },
+		"invalid IP: set": func(g *runtime.GangSpec) { g.Ranks[1] = runtime.GangRank{Name: "a", VNI: 2} },
 	} {
-		spec := memberSpec(newGang("train", 1, thisHost, otherHost), 0)
+		spec := rankSpec(newGang("train", 1, thisHost, otherHost), 0)
 		change(spec.Gang)
 		wantError(spec, runtime.ErrInvalid, text)
 	}
-	members := newGang("train", 1, thisHost, otherHost)
-	wantError(memberSpec(members, 1), runtime.ErrUnavailable, "this node has no address "+otherHost)
+	ranks := newGang("train", 1, thisHost, otherHost)
+	wantError(rankSpec(ranks, 1), runtime.ErrUnavailable, "this node has no address "+otherHost)
 	squatter, err := net.ListenPacket("udp4", at("0.0.0.0", DefaultGangPort))
 	if err != nil {
 		t.Fatal(err)
 	}
-	wantError(memberSpec(members, 0), runtime.ErrUnavailable, "uses the UDP port 7182")
+	wantError(rankSpec(ranks, 0), runtime.ErrUnavailable, "uses the UDP port 7182")
 	squatter.Close()
 	shell(t, "", "ip link add foreign type vxlan id 1 dstport 7182")
-	wantError(memberSpec(members, 0), runtime.ErrUnavailable, "its own network.gang_port")
+	wantError(rankSpec(ranks, 0), runtime.ErrUnavailable, "its own network.gang_port")
 	shell(t, "", "ip link del foreign")
 
-	// The largest gang of berth has 64 members.
-	members = newGang("train", 1, append(slices.Repeat([]string{otherHost}, 63), thisHost)...)
-	a := attachMember(t, n, memberSpec(members, 63))
+	// The largest gang of berth has 64 ranks.
+	ranks = newGang("train", 1, append(slices.Repeat([]string{otherHost}, 63), thisHost)...)
+	a := attachRank(t, n, rankSpec(ranks, 63))
 	if hosts, err := os.ReadFile(a.Hosts); err != nil || !strings.HasSuffix(string(hosts), "198.18.0.64\ttrain-63\n") {
 		t.Errorf("hosts: %s, %v", hosts, err)
 	}
-	twin := memberSpec(members, 63)
+	twin := rankSpec(ranks, 63)
 	twin.ID = "twin"
 	wantError(twin, runtime.ErrUnavailable, "vni64 still has the VNI 64")
 }
@@ -388,7 +388,7 @@ func TestGangMTU(t *testing.T) {
 	for want, hosts := range map[int][]string{
 		1500: {thisHost, thisHost}, 8950: {thisHost, otherHost}, 3950: {thisHost, otherHost, thirdHost}, 1350: {thisHost, otherHost, internet},
 	} {
-		if got := gangMTU(&runtime.GangSpec{Members: newGang("train", 1, hosts...)}); got != want {
+		if got := gangMTU(&runtime.GangSpec{Ranks: newGang("train", 1, hosts...)}); got != want {
 			t.Errorf("the MTU for %s is %d, want %d", hosts, got, want)
 		}
 	}

@@ -77,14 +77,14 @@ func TestOnlyRootSendsToTheGangPort(t *testing.T) {
 	wantOnlyRoot()
 }
 
-// TestOnlyItsHostsSendToAMember sends VXLAN packets to a member from all sides.
-func TestOnlyItsHostsSendToAMember(t *testing.T) {
+// TestOnlyItsHostsSendToARank sends VXLAN packets to a rank from all sides.
+func TestOnlyItsHostsSendToARank(t *testing.T) {
 	other := addOtherHost(t)
 	n := newNetworks(t, func(c *Config) { c.Allow = []string{"10.77.0.0/24"} })
-	member := attachMember(t, n, memberSpec(newGang("train", 1, thisHost, otherHost), 0))
-	attachMember(t, n, memberSpec(newGang("other", 3, thisHost, thirdHost), 0))
+	rank := attachRank(t, n, rankSpec(newGang("train", 1, thisHost, otherHost), 0))
+	attachRank(t, n, rankSpec(newGang("other", 3, thisHost, thirdHost), 0))
 	a := attach(t, n, "a")
-	gangPort, next := at(thisHost, DefaultGangPort), listenUDP(t, member.NetNS)
+	gangPort, next := at(thisHost, DefaultGangPort), listenUDP(t, rank.NetNS)
 	forge := func(who, ns, from, to string) { sendTo(t, ns, from, to, hosts.ForgeVXLAN(1, 1, 0, who)) }
 	wantOnlyItsHost := func() {
 		t.Helper()

@@ -17,7 +17,7 @@ import (
 // veth pair, not on the bridge, because every user of the host can bind a socket to the veth interface, and so send
 // broadcasts that bypass the bridge.
 //
-// The VXLAN interface of a member of a gang has a gate too, a rule in member.nft.tmpl. The kernel clears the mark of a
+// The VXLAN interface of a rank of a gang has a gate too, a rule in rank.nft.tmpl. The kernel clears the mark of a
 // packet that enters another namespace, so that rule checks the packet's priority field instead: the table sets it to
 // checkedMark in accepted VXLAN packets.
 const (

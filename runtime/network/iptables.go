@@ -38,8 +38,8 @@ func (f *firewall) inputChain(port int, hosts []netip.Addr) acceptChain {
 // was missing.
 func (n *Networks) ensureChains(ctx context.Context, records map[string]record) (missing []string, err error) {
 	var hosts []netip.Addr
-	for _, member := range gangSenders(records) {
-		hosts = append(hosts, member.Hosts...)
+	for _, rank := range gangSenders(records) {
+		hosts = append(hosts, rank.Hosts...)
 	}
 	slices.SortFunc(hosts, netip.Addr.Compare)
 	return setChains(ctx, n.firewall.forwardChain(), n.firewall.inputChain(n.gangPort, slices.Compact(hosts)))

@@ -16,8 +16,8 @@ import (
 
 const pingInterval = 100 * time.Millisecond
 
-// PingGang implements runtime.Networks. From the network of one member of a gang (a group of cooperating containers), it pings
-// the other members until the timeout, and returns the ranks (indexes) of those that haven't answered.
+// PingGang implements runtime.Networks. From the network of one rank of a gang (a group of cooperating containers), it pings
+// the other ranks until the timeout, and returns the ranks (indexes) of those that haven't answered.
 func (n *Networks) PingGang(ctx context.Context, id string, timeout time.Duration) (unreachable []int, err error) {
 	if err := checkID(id); err != nil {
 		return nil, err
@@ -35,7 +35,7 @@ func (n *Networks) PingGang(ctx context.Context, id string, timeout time.Duratio
 		return nil, fmt.Errorf("network %s: open ping socket: %w", id, err)
 	}
 	defer func() { err = errors.Join(err, conn.Close()) }()
-	for rank := range gang.Members {
+	for rank := range gang.Ranks {
 		if rank != gang.Rank {
 			unreachable = append(unreachable, rank)
 		}
@@ -72,7 +72,7 @@ func pingOnce(conn net.PacketConn, ranks []int) []int {
 	_ = conn.SetWriteDeadline(time.Now().Add(time.Second)) // the socket is open
 	for _, rank := range ranks {
 		// After an error the rank counts as unreachable.
-		_, _ = conn.WriteTo([]byte{echoRequest, 0, 0, 0, 0, 0, 0, 0}, &net.UDPAddr{IP: runtime.MemberAddress(rank).AsSlice()})
+		_, _ = conn.WriteTo([]byte{echoRequest, 0, 0, 0, 0, 0, 0, 0}, &net.UDPAddr{IP: runtime.RankAddress(rank).AsSlice()})
 	}
 	_ = conn.SetReadDeadline(time.Now().Add(pingInterval))
 	for reply := make([]byte, 8); len(ranks) > 0; {
@@ -81,7 +81,7 @@ func pingOnce(conn net.PacketConn, ranks []int) []int {
 		if err != nil || !ok {
 			break
 		}
-		ranks = slices.DeleteFunc(ranks, func(rank int) bool { return sender.IP.Equal(runtime.MemberAddress(rank).AsSlice()) })
+		ranks = slices.DeleteFunc(ranks, func(rank int) bool { return sender.IP.Equal(runtime.RankAddress(rank).AsSlice()) })
 	}
 	return ranks
 }

@@ -24,7 +24,7 @@ type record struct {
 // visibleAddress returns the address that programs in the container see.
 func (r record) visibleAddress() netip.Addr {
 	if r.Spec.Gang != nil {
-		return runtime.MemberAddress(r.Spec.Gang.Rank)
+		return runtime.RankAddress(r.Spec.Gang.Rank)
 	}
 	return r.Address
 }

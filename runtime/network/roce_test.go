@@ -19,17 +19,17 @@ import (
 // that sockets can't use the card. test/vm checks RDMA itself.
 func TestRoCEInterfaces(t *testing.T) {
 	n := newNetworks(t, nil)
-	var members []runtime.Attachment
+	var ranks []runtime.Attachment
 	for _, id := range []string{"first", "second"} {
 		attach(t, n, id) // a changed spec replaces the attachment
 		a, err := n.Attach(t.Context(), runtime.NetworkSpec{ID: id, Hostname: id, RoCEInterfaces: []string{"up0"}})
 		if err != nil {
 			t.Fatal(err)
 		}
-		members = append(members, a)
+		ranks = append(ranks, a)
 	}
-	first, peer := members[0].NetNS, netip.MustParsePrefix(members[1].RoCERange).Addr().Next()
-	if got, want := visibleAddresses(t, members[1].NetNS), []string{members[1].Address}; !slices.Equal(got, want) {
+	first, peer := ranks[0].NetNS, netip.MustParsePrefix(ranks[1].RoCERange).Addr().Next()
+	if got, want := visibleAddresses(t, ranks[1].NetNS), []string{ranks[1].Address}; !slices.Equal(got, want) {
 		t.Errorf("programs see the addresses %v, want %v", got, want)
 	}
 	if err := sendThroughCard(first, netip.MustParseAddr(internet)); !errors.Is(err, unix.EPERM) {
@@ -44,7 +44,7 @@ func TestRoCEInterfaces(t *testing.T) {
 		t.Fatal(err)
 	}
 	var server net.PacketConn
-	err := inNetNS(members[1].NetNS, func() (err error) {
+	err := inNetNS(ranks[1].NetNS, func() (err error) {
 		server, err = net.ListenPacket("udp6", "[::]:9")
 		return err
 	})

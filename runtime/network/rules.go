@@ -30,7 +30,7 @@ type rules struct {
 	CheckedMark           uint32         // marks the packets that the rules have accepted; see gate.go
 	CountsConnections     bool           // the kernel can limit the open connections of a container
 	ConnectionRate        int            // new connections of a container per second
-	GangPort              int            // UDP port of the VXLAN between the members of gangs (groups of cooperating containers)
+	GangPort              int            // UDP port of the VXLAN between the ranks of gangs (groups of cooperating containers)
 	GangSenders           []senders
 }
 
@@ -85,17 +85,17 @@ func (r rules) DNSPorts() string {
 	return fmt.Sprintf("%d-%d", max(r.GangPort+1, first), last)
 }
 
-// senders are the hosts that may send to a member of a gang on this host.
+// senders are the hosts that may send to a rank of a gang on this host.
 type senders struct {
-	VNI   uint32 // VXLAN network identifier of the member
+	VNI   uint32 // VXLAN network identifier of the rank
 	Hosts []netip.Addr
 }
 
-// gangSenders returns the senders for each member whose gang has other hosts, sorted by the id of the attachment.
+// gangSenders returns the senders for each rank whose gang has other hosts, sorted by the id of the attachment.
 func gangSenders(records map[string]record) (all []senders) {
 	for _, id := range slices.Sorted(maps.Keys(records)) {
 		if gang := records[id].Spec.Gang; gang != nil && len(remoteHosts(gang)) > 0 {
-			all = append(all, senders{gang.Members[gang.Rank].VNI, remoteHosts(gang)})
+			all = append(all, senders{gang.Ranks[gang.Rank].VNI, remoteHosts(gang)})
 		}
 	}
 	return all

@@ -216,7 +216,7 @@ func (n *Networks) SubnetProblem() string {
 	return ""
 }
 
-// GangSubnetProblem is SubnetProblem for the network of gangs, which exists only inside the members.
+// GangSubnetProblem is SubnetProblem for the network of gangs, which exists only inside the ranks.
 func (n *Networks) GangSubnetProblem() string {
 	n.mu.Lock()
 	defer n.mu.Unlock()

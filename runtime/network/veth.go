@@ -14,7 +14,7 @@ import (
 )
 
 // Each container has a veth pair: the outer end is a port of the host's bridge, the inner end is in the container. In a
-// member of a gang (a group of cooperating containers), eth0 leads to the gang, and the inner end has another name.
+// rank of a gang (a group of cooperating containers), eth0 leads to the gang, and the inner end has another name.
 
 // containerInterface is the name of the network interface in containers.
 const containerInterface = "eth0"
@@ -100,8 +100,8 @@ func (n *Networks) forgetNeighbour(address netip.Addr) error {
 
 // configureInside sets the address of the container's interface with a prefix length of 32. So
 // packets to other containers go to the host too, which refuses them at once.
-// The interface of a member of a gang gets no address: its programs must see only their address in the gang, which NAT
-// rules translate (member.nft.tmpl).
+// The interface of a rank of a gang gets no address: its programs must see only their address in the gang, which NAT
+// rules translate (rank.nft.tmpl).
 func (n *Networks) configureInside(bridge netlink.Link, r record) error {
 	name, source := r.bridgeInterface(), r.visibleAddress().AsSlice()
 	link, err := netlink.LinkByName(name)

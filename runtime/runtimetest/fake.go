@@ -42,13 +42,13 @@ var _ runtime.Runtime = (*Fake)(nil)
 
 type container struct {
 	runtime.Container
-	args      []string
-	log       string
-	stuck     bool
-	frozen    bool
-	shortages runtime.Shortages
-	load      cpuLoad
-	ended     chan struct{} // closed when the container has ended
+	args     []string
+	log      string
+	stuck    bool
+	frozen   bool
+	pressure runtime.ResourcePressure
+	load     cpuLoad
+	ended    chan struct{} // closed when the container has ended
 }
 
 // cpuLoad is the use of cores by a container from a time on. The zero value is half a core from the start on.

@@ -197,21 +197,21 @@ func (f *Fake) SetCores(id string, cores float64) {
 	c.load = cpuLoad{cores, time.Now(), c.usedCPU()}
 }
 
-// SetShortages sets the result of Shortages for a container.
-func (f *Fake) SetShortages(id string, s runtime.Shortages) {
+// SetPressure sets the result of ResourcePressure for a container.
+func (f *Fake) SetPressure(id string, s runtime.ResourcePressure) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	f.mustHave(id).shortages = s
+	f.mustHave(id).pressure = s
 }
 
-// Shortages implements runtime.Runtime.
-func (f *Fake) Shortages(_ context.Context, id string) (runtime.Shortages, error) {
+// ResourcePressure implements runtime.Runtime.
+func (f *Fake) ResourcePressure(_ context.Context, id string) (runtime.ResourcePressure, error) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	if c := f.containers[id]; c != nil {
-		return c.shortages, nil
+		return c.pressure, nil
 	}
-	return runtime.Shortages{}, nil
+	return runtime.ResourcePressure{}, nil
 }
 
 // Wait implements runtime.Runtime.

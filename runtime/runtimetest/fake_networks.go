@@ -260,7 +260,7 @@ func (f *FakeNetworks) PingGang(ctx context.Context, id string, _ time.Duration)
 	if gang == nil {
 		return nil, fmt.Errorf("look up gang for network %s: %w", id, runtime.ErrNotFound)
 	}
-	return slices.DeleteFunc(slices.Clone(f.silent), func(rank int) bool { return rank == gang.Rank || rank >= len(gang.Members) }), nil
+	return slices.DeleteFunc(slices.Clone(f.silent), func(rank int) bool { return rank == gang.Rank || rank >= len(gang.Ranks) }), nil
 }
 
 // Repair implements runtime.Networks.

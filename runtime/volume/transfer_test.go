@@ -120,7 +120,7 @@ func TestReceiveLeavesSpaceForTheHost(t *testing.T) {
 	if free, _, _ := small.FreeSpace(); !errors.Is(err, runtime.ErrNoSpace) || free != 64<<20 {
 		t.Errorf("%v with %d bytes free, want ErrNoSpace with 64 MiB", err, free)
 	}
-	if mib, err := volume.AvailableMiB(small.dir); mib != 68 { // the cluster subtracts the arrival
+	if mib, err := volume.AvailableMiB(small.dir); mib != 68 { // the cluster subtracts the move
 		t.Errorf("%d MiB are available (%v), want 68", mib, err)
 	}
 }

@@ -39,7 +39,7 @@ func preferGuaranteed(view state.View, sorted []*model.Run) map[*model.Run]guara
 }
 
 // rankByGuarantee ranks the runs that reclaim GPUs, and the first runs of each workspace that fit into the rest of its
-// guarantee. The first member of a gang stands for the whole gang.
+// guarantee. The first rank of a gang stands for the whole gang.
 func rankByGuarantee(view state.View, sorted []*model.Run) map[*model.Run]guaranteeRank {
 	ranks, left, hasSeenGang := map[*model.Run]guaranteeRank{}, map[string]int64{}, map[string]bool{}
 	for _, r := range sorted {

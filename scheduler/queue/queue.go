@@ -25,7 +25,7 @@ type admissionKey struct {
 // limit or a volume blocks. report is called for each blocked run with the reason; report may be nil.
 //
 // There are two exceptions under a limit on concurrent runs or GPUs. If other runs would make room for a run, the run is
-// returned and not reported. And a GPU limit may have some room, but too little for a run (state.GPUShortage). Such a run
+// returned and not reported. And a GPU limit may have some room, but too little for a run (state.GPUShortfall). Such a run
 // is reported and also returned, so that the scheduler can keep smaller runs from taking the room. Of several equal runs
 // of a user, only the first is returned.
 func (p Pending) Eligible(view state.View, now time.Time, report func(*model.Run, state.Suggestion)) (runs []*model.Run) {
@@ -36,7 +36,7 @@ func (p Pending) Eligible(view state.View, now time.Time, report func(*model.Run
 		if r.NotBefore.After(now) {
 			continue
 		}
-		hasShortage := false
+		hasShortfall := false
 		key := admissionKey{r.Workspace, r.User, r.Array, state.ResourceTotalsOf(&r.Resources).GPUMilli, r.Size, r.CountedForMonth,
 			r.Resources.GPUType, r.Resources.GPUVendor, r.Resources.GPUMemoryMiB}
 		if key != lastKey {
@@ -45,7 +45,7 @@ func (p Pending) Eligible(view state.View, now time.Time, report func(*model.Run
 			if !known {
 				denial = view.CheckAdmission(r, nil, now)
 				denials[key] = denial
-				hasShortage = denial != nil && denial.Code == model.CodeConcurrency && state.FindGPUShortage(view, r) != nil
+				hasShortfall = denial != nil && denial.Code == model.CodeConcurrency && state.FindGPUShortfall(view, r) != nil
 			}
 			lastKey = key
 		}
@@ -59,7 +59,7 @@ func (p Pending) Eligible(view state.View, now time.Time, report func(*model.Run
 			runs = append(runs, r)
 			continue
 		}
-		if reason == "" || hasShortage {
+		if reason == "" || hasShortfall {
 			runs = append(runs, r)
 		}
 		if reason != "" && report != nil {

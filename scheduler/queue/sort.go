@@ -10,7 +10,7 @@ import (
 
 // Sort puts runs, given oldest first, into the order in which they are placed: by priority, then runs within their
 // workspace's guaranteed GPUs first, then by fair share (the user with the lowest score, that is the least GPU use,
-// goes first). Of the runs of one user, interactive runs come first, and then older runs. The members of a gang follow
+// goes first). Of the runs of one user, interactive runs come first, and then older runs. The ranks of a gang follow
 // their first member. Sort reuses the slice. The time is O(n log n): there may be 100 000 runs.
 func Sort(view state.View, runs []*model.Run) []*model.Run {
 	f := newFairShare(view)
@@ -37,7 +37,7 @@ func (f *fairShare) sort(runs []*model.Run) []*model.Run {
 	return groupGangs(runs)
 }
 
-// groupGangs moves the members of each gang behind their first member.
+// groupGangs moves the ranks of each gang behind their first member.
 func groupGangs(runs []*model.Run) []*model.Run {
 	if !slices.ContainsFunc(runs, func(r *model.Run) bool { return r.Group != "" }) {
 		return runs

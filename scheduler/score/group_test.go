@@ -68,7 +68,7 @@ func drawRequest(t *rapid.T) model.Resources {
 	r := model.Resources{GPUCount: rapid.IntRange(0, 3).Draw(t, "count"), GPUType: rapid.SampledFrom([]string{"", "", "t4"}).Draw(t, "wanted type"),
 		CPUMilli: 500 * rapid.Int64Range(0, 6).Draw(t, "wanted cores"), MemoryMiB: 512 * rapid.Int64Range(0, 6).Draw(t, "wanted memory")}
 	if r.GPUCount == 1 && rapid.Bool().Draw(t, "shared") {
-		r.GPUShare = 100 * rapid.IntRange(1, 9).Draw(t, "share")
+		r.GPUFraction = 100 * rapid.IntRange(1, 9).Draw(t, "share")
 	}
 	return r
 }

@@ -93,7 +93,7 @@ func compareResources(a, b *model.Resources) int {
 		cmp.Compare(a.CPUMilli, b.CPUMilli),
 		cmp.Compare(a.MemoryMiB, b.MemoryMiB),
 		cmp.Compare(a.GPUCount, b.GPUCount),
-		cmp.Compare(a.GPUShare, b.GPUShare),
+		cmp.Compare(a.GPUFraction, b.GPUFraction),
 		cmp.Compare(a.GPUType, b.GPUType),
 		cmp.Compare(a.GPUVendor, b.GPUVendor),
 		cmp.Compare(a.GPUMemoryMiB, b.GPUMemoryMiB),

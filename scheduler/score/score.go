@@ -49,7 +49,7 @@ type Scorer struct {
 	entries    []mixEntry                            // of Mix, when shapes and arrivals were made
 	shapes     []shape                               // one for each of entries
 	smallest   shape                                 // the minimum of each amount, over all shapes with GPUs
-	arrivals   [sequenceCount][sequenceLength]uint16 // simulated sequences of future requests, as indexes of shapes
+	moves      [sequenceCount][sequenceLength]uint16 // simulated sequences of future requests, as indexes of shapes
 	shapeKinds int                                   // len(kinds) when shapes was made
 
 	kinds   map[fit.Hardware]int16 // number of each kind of device that the hosts have had
@@ -105,7 +105,7 @@ func (s *Scorer) Prepare(hosts Hosts) bool {
 // ForOtherHosts returns a Scorer for another set of hosts, with the same mix.
 func (s *Scorer) ForOtherHosts() *Scorer {
 	return &Scorer{
-		Mix: s.Mix, entries: s.entries, shapes: s.shapes, smallest: s.smallest, arrivals: s.arrivals, wastes: s.wastes,
+		Mix: s.Mix, entries: s.entries, shapes: s.shapes, smallest: s.smallest, moves: s.moves, wastes: s.wastes,
 		kinds: maps.Clone(s.kinds), samples: slices.Clone(s.samples), shapeKinds: s.shapeKinds,
 		choices: math.MaxInt32, // the next choice computes prices
 	}
@@ -195,16 +195,16 @@ func (s *Scorer) waste(h summary) float64 {
 		return w
 	}
 	sum := 0
-	for i := range s.arrivals {
-		sum += s.unusedAfter(h, &s.arrivals[i])
+	for i := range s.moves {
+		sum += s.unusedAfter(h, &s.moves[i])
 	}
 	w := float64(sum) / sequenceCount
 	s.wastes[h] = w
 	return w
 }
 
-func (s *Scorer) unusedAfter(h summary, arrivals *[sequenceLength]uint16) int {
-	for _, i := range arrivals {
+func (s *Scorer) unusedAfter(h summary, moves *[sequenceLength]uint16) int {
+	for _, i := range moves {
 		if h.cpu < s.smallest.cpu || h.memory < s.smallest.memory || h.idleDevices == 0 && h.partlyFree[0] < s.smallest.milli {
 			break // no shape with GPUs fits any more
 		}
@@ -230,10 +230,10 @@ func (s *Scorer) loadMix() {
 	}
 	// Multiples of the golden ratio are spread evenly between 0 and 1. So each shape comes
 	// as often as in the mix, without random numbers.
-	for i := range s.arrivals {
-		for j := range s.arrivals[i] {
+	for i := range s.moves {
+		for j := range s.moves[i] {
 			_, at := math.Modf(float64(j)*math.Phi + float64(i)/sequenceCount)
-			s.arrivals[i][j] = s.shapeAt(at)
+			s.moves[i][j] = s.shapeAt(at)
 		}
 	}
 }

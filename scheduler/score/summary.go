@@ -83,11 +83,11 @@ func (h *summary) allocate(p *shape) {
 		return
 	}
 	for range p.count {
-		h.allocateGPUShare(p.milli)
+		h.allocateGPUFraction(p.milli)
 	}
 }
 
-func (h *summary) allocateGPUShare(milli int16) {
+func (h *summary) allocateGPUFraction(milli int16) {
 	i := 0
 	for i < maxPartlyFree && h.partlyFree[i] >= milli {
 		i++

@@ -41,10 +41,10 @@ func (h *Host) ChooseWhole(n int) []int {
 	return l.devicesAt(s.best)
 }
 
-// ChooseForGPUShare returns the n free devices that a run for a fraction of a GPU gets, in
+// ChooseForGPUFraction returns the n free devices that a run for a fraction of a GPU gets, in
 // ascending order: the devices with the least free capacity, then the devices with the worst
 // links.
-func (h *Host) ChooseForGPUShare(n int) []int {
+func (h *Host) ChooseForGPUFraction(n int) []int {
 	l := newLinks(h, h.Free)
 	positions, held := make([]int, len(h.Free)), make([]int, len(h.Free))
 	for p, device := range h.Free {

@@ -20,15 +20,15 @@ type State interface {
 	Node(id string) *model.Node
 	Reservation(id string) *model.Reservation
 	FormerReservation(id string) *model.Reservation // as it was before the entry gave it to another holder
-	// GangMembers returns the instances of the gang of an instance, or only the instance.
-	GangMembers(inst *model.Instance) []*model.Instance
+	// GangRanks returns the instances of the gang of an instance, or only the instance.
+	GangRanks(inst *model.Instance) []*model.Instance
 	// WorkspaceFlag returns the slug that a command needs to find an object of a workspace; empty: none is needed.
 	WorkspaceFlag(id string) string
 	// EventsSince returns the stored events of earlier entries from a time on.
 	EventsSince(at time.Time) iter.Seq[*model.Event]
 }
 
-// Annotate sets Event.Notification in the events of one log entry. Equal notifications, such as those for the members
+// Annotate sets Event.Notification in the events of one log entry. Equal notifications, such as those for the ranks
 // of a gang, are given only once.
 func Annotate(s State, events []model.Event) {
 	isGiven := map[dedupKey]bool{}
@@ -86,7 +86,7 @@ var rules = map[string]rule{
 	"run.gpu_faulty":        ofInstance(withMessage("has a faulty GPU", model.NotifyProblem)),
 	"run.volume_replaced":   ofInstance(withMessage("has a new volume", model.NotifyProblem)),
 	"run.stop_requested":    ofInstance(runIsStopped),
-	"run.shortage":          ofInstance(withMessage("lacks resources", model.NotifyProblem)),
+	"run.pressure":          ofInstance(withMessage("lacks resources", model.NotifyProblem)),
 	"instance.ends_soon":    ofInstance(withMessage("will be deleted", model.NotifyEndsSoon)),
 	"instance.expires_soon": ofInstance(withMessage("will be deleted", model.NotifyEndsSoon)),
 	"instance.deleted":      ofInstance(instanceDeleted),
@@ -142,7 +142,7 @@ func HasRule(eventType string) bool { return rules[eventType] != nil }
 // earlier notifications are looked up in the stored events, so a notification is repeated sooner if its event is deleted.
 const repeatInterval = 6 * time.Hour
 
-// isRepetitive reports whether repeatInterval applies to an event: the wait of a run, or an event of an array's member.
+// isRepetitive reports whether repeatInterval applies to an event: the wait of a run, or an event of an array's task.
 func isRepetitive(s State, e *model.Event) bool {
 	inst := s.Instance(e.Instance)
 	return e.Type == "run.waiting" || inst != nil && inst.Array != ""
@@ -171,7 +171,7 @@ func findGivenSince(s State, at time.Time) map[dedupKey]bool {
 // instanceRule returns a notification without a user. The title lacks its subject, such as "job train".
 type instanceRule func(in entry, e *model.Event, inst *model.Instance) *model.Notification
 
-// ofInstance makes a rule that notifies the owner of an instance. For the members of arrays, describeMember decides.
+// ofInstance makes a rule that notifies the owner of an instance. For the tasks of arrays, describeTask decides.
 func ofInstance(describe instanceRule) rule {
 	return func(in entry, e *model.Event) *model.Notification {
 		inst := in.Instance(e.Instance)
@@ -182,7 +182,7 @@ func ofInstance(describe instanceRule) rule {
 		if inst.Array == "" {
 			n = describe(in, e, inst)
 		} else {
-			n = describeMember(in, e, inst)
+			n = describeTask(in, e, inst)
 		}
 		if n != nil {
 			n.User, n.Title, n.IsOfJob = inst.Owner, subjectOf(inst)+" "+n.Title, inst.Kind == model.KindJob
@@ -195,7 +195,7 @@ func ofInstance(describe instanceRule) rule {
 func subjectOf(inst *model.Instance) string {
 	switch {
 	case inst.Array != "":
-		array, _, _ := model.SplitMemberRef(inst.Name)
+		array, _, _ := model.SplitTaskRef(inst.Name)
 		return "array " + array
 	case inst.JobArray != nil:
 		return "array " + inst.Name

@@ -17,7 +17,7 @@ const minWait = 3 * time.Second
 func runStarted(in entry, e *model.Event, _ *model.Instance) *model.Notification {
 	run := in.Run(e.Run)
 	waited := run.Times.Assigned.Sub(run.Times.Created)
-	// A gang is announced once, for its member of rank 0.
+	// A gang is announced once, for its rank of rank 0.
 	if waited < minWait || run.Rank > 0 || run.Restarts > 0 {
 		return nil
 	}
@@ -50,15 +50,15 @@ func runWaitsForBudget(in entry, e *model.Event) *model.Notification {
 		Text: subjectOf(inst) + " waits: " + e.Message}
 }
 
-// describeMember announces only the events of an array's member on which the owner must act before the array ends.
-func describeMember(in entry, e *model.Event, member *model.Instance) *model.Notification {
+// describeTask announces only the events of an array's task on which the owner must act before the array ends.
+func describeTask(in entry, e *model.Event, job *model.Instance) *model.Notification {
 	switch {
 	case e.Type == "run.ends_soon" && isOfBudget(e.Reason):
 		return &model.Notification{Kinds: []model.NotificationKind{model.NotifyBudget, model.NotifyEndsSoon}, Title: "runs out of budget",
-			Text: "job " + member.Name + ": " + e.Message}
-	case e.Type == "run.ends_soon", e.Type == "run.stop_requested" && runIsStopped(in, e, member) != nil:
+			Text: "job " + job.Name + ": " + e.Message}
+	case e.Type == "run.ends_soon", e.Type == "run.stop_requested" && runIsStopped(in, e, job) != nil:
 		return &model.Notification{Kinds: append(causeKinds(e.Reason), model.NotifyEndsSoon),
-			Title: "has jobs that end soon (" + words.Reason(e.Reason) + ")", Text: "job " + member.Name + ": " + e.Message}
+			Title: "has jobs that end soon (" + words.Reason(e.Reason) + ")", Text: "job " + job.Name + ": " + e.Message}
 	}
 	return nil
 }
@@ -82,7 +82,7 @@ func runEndsSoon(in entry, e *model.Event, inst *model.Instance) *model.Notifica
 func runIsStopped(in entry, e *model.Event, inst *model.Instance) *model.Notification {
 	run := in.Run(e.Run)
 	w, killAt := run.Warnings.Of(e.Reason), e.At.Add(time.Duration(run.Spec.StopGrace)*time.Second)
-	followsOtherEnd := e.Reason == model.ReasonGangMemberEnded || e.Reason == model.ReasonLauncherEnded || e.Reason == "deleted"
+	followsOtherEnd := e.Reason == model.ReasonGangRankEnded || e.Reason == model.ReasonLauncherEnded || e.Reason == "deleted"
 	if followsOtherEnd || isEndWanted(inst, run) || w != nil && !w.EndsAt.After(killAt) {
 		return nil
 	}
@@ -92,8 +92,8 @@ func runIsStopped(in entry, e *model.Event, inst *model.Instance) *model.Notific
 
 // gangRuns returns the runs that were started together with a run, including the run.
 func (in entry) gangRuns(inst *model.Instance, run *model.Run) (all []*model.Run) {
-	for _, member := range in.GangMembers(inst) {
-		r := in.Run(member.Run)
+	for _, job := range in.GangRanks(inst) {
+		r := in.Run(job.Run)
 		for r != nil && r.Attempt > run.Attempt {
 			r = in.Run(r.Replaces)
 		}

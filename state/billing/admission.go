@@ -17,7 +17,7 @@ import (
 // price although a budget applies.
 func (b *Books) CheckBudgets(workspace, user string, q Quote, minGrantMS int64) *model.Error {
 	scope, budgets := b.budgetScope(workspace, user), b.budgetsOf(workspace, user, q.Array)
-	rate := q.Rate + q.OtherMembersRate
+	rate := q.Rate + q.OtherRanksRate
 	for i := range budgets {
 		l := &budgets[i]
 		first := span{rate: rate, to: l.firstGrantMS(b, minGrantMS), startedAtMS: b.at.UnixMilli()}

@@ -12,7 +12,7 @@ import (
 // An array is one job with many members, and can have one budget for all of them. Each active member reserves money in
 // advance for some run time (a grant), and ends when the budget pays for no further grant.
 
-// ArrayAccount is the money of all members of an array, in micro-USD. An account exists without a budget as well, for a
+// ArrayAccount is the money of all tasks of an array, in micro-USD. An account exists without a budget as well, for a
 // budget that is set later.
 type ArrayAccount struct {
 	Array    string `cbor:"1,keyasint"`
@@ -59,14 +59,14 @@ func (b *Books) budgetsOf(workspace, user, array string) []budget {
 	return append(slices.Clip(budgets), budget{budgetKind: arrayKind, limit: *inst.Budget, workspace: workspace, array: inst})
 }
 
-// minShareMS is the shortest time to which limitToShare cuts a grant. A member ends if no leader renews its grant, so the
+// minPortionMS is the shortest time to which limitToPortion cuts a grant. A member ends if no leader renews its grant, so the
 // grant must outlast a restart of the servers.
-const minShareMS = int64(10 * time.Minute / time.Millisecond)
+const minPortionMS = int64(10 * time.Minute / time.Millisecond)
 
-// limitToShare returns the end of a grant, shortened to the member's share of the array's unspent money. Otherwise the
+// limitToPortion returns the end of a grant, shortened to the member's share of the array's unspent money. Otherwise the
 // first members would reserve the whole budget, and GPUs would stay idle. lifetime is the present age of the run, and end
 // is the age at which the grant would end, both in ms. For a run outside of an array with a budget, the result is end.
-func (b *Books) limitToShare(m *Meter, lifetime, end int64) int64 {
+func (b *Books) limitToPortion(m *Meter, lifetime, end int64) int64 {
 	if m.Array == "" || m.Rate == 0 {
 		return end
 	}
@@ -76,17 +76,17 @@ func (b *Books) limitToShare(m *Meter, lifetime, end int64) int64 {
 	}
 	a := inst.JobArray
 	atOnce := max(1, min(a.Counts.Waiting+a.Counts.Running, a.Layout().MaxActive))
-	share := (*inst.Budget - b.openArrayAccount(m.Array).Spent) / int64(atOnce)
-	longestGrant := max(minShareMS, m.Commitment.EndMS-lifetime, model.MaxAffordableMS(m.Rate, share))
+	portion := (*inst.Budget - b.openArrayAccount(m.Array).Spent) / int64(atOnce)
+	longestGrant := max(minPortionMS, m.Commitment.EndMS-lifetime, model.MaxAffordableMS(m.Rate, portion))
 	return max(m.GrantedMS, lifetime+min(end-lifetime, longestGrant))
 }
 
-// firstGrantMS returns the time that a budget must pay for a start. While members of an array have reserved money, the
-// next member needs minShareMS or its max duration: with less, its grant could end
+// firstGrantMS returns the time that a budget must pay for a start. While tasks of an array have reserved money, the
+// next member needs minPortionMS or its max duration: with less, its grant could end
 // although most of the budget is unspent.
 func (l *budget) firstGrantMS(b *Books, minGrantMS int64) int64 {
 	if l.array == nil || b.openArrayAccount(l.array.ID).Reserved == 0 {
 		return minGrantMS
 	}
-	return max(minGrantMS, min(minShareMS, NewDemand(0, l.array.Spec.MaxDuration).LeftMS))
+	return max(minGrantMS, min(minPortionMS, NewDemand(0, l.array.Spec.MaxDuration).LeftMS))
 }

@@ -21,7 +21,7 @@ type State interface {
 	Run(id string) *model.Run
 	// ActiveRuns returns the active runs of a workspace.
 	ActiveRuns(workspace string) iter.Seq[*model.Run]
-	// Gang returns the latest run of every member of a gang.
+	// Gang returns the latest run of every rank of a gang.
 	Gang(group string) []*model.Run
 	// KeptPlaces returns the ended runs whose node and GPUs are kept for a restart.
 	KeptPlaces(now time.Time) []*model.Run

@@ -126,7 +126,7 @@ func TestCheckBudgetsOfGang(t *testing.T) {
 	for left, isDenied := range map[int64]bool{180_000: false, 179_999: true} {
 		s := newFakeState()
 		s.setBudget(WorkspaceDaily, left)
-		q := Quote{Rate: testRate, OtherMembersRate: 2 * testRate}
+		q := Quote{Rate: testRate, OtherRanksRate: 2 * testRate}
 		if denial := Read(s, noon).CheckBudgets("w1", "alice", q, 60_000); (denial != nil) != isDenied {
 			t.Errorf("%d left for 3 members: %v", left, denial)
 		}
@@ -233,7 +233,7 @@ func TestFreeRunsAreNotLimited(t *testing.T) {
 	if b := Read(s, noon); !b.HasBudget("w1", "alice") || !b.isLimited(m) || b.isLimited(free) {
 		t.Error("a budget must limit a run with a price, and no free run")
 	}
-	q := Quote{OtherMembersRate: 100 * testRate}
+	q := Quote{OtherRanksRate: 100 * testRate}
 	if denial := Read(s, noon).CheckBudgets("w1", "alice", q, 60_000); denial != nil {
 		t.Errorf("a free member of an expensive gang: %v", denial)
 	}

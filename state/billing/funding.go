@@ -46,7 +46,7 @@ func (b *Books) planCommitment(run *model.Run, rate int64) (int64, *model.Error)
 	if len(f.budgets) == 0 {
 		return 0, nil
 	}
-	if placed := b.findPlacedMember(run.Group); placed != nil { // the first member has decided for the gang
+	if placed := b.findPlacedRank(run.Group); placed != nil { // the first rank has decided for the gang
 		return placed.Commitment.EndMS, nil
 	}
 	if inst := b.state.Instance(run.Instance); inst != nil && inst.KeptPlace != "" {
@@ -76,12 +76,12 @@ func (f *funding) planRestart() int64 {
 	return length
 }
 
-// plan decides about a job. Its length is the max duration, or for a member of an array, the length that earlier members
+// plan decides about a job. Its length is the max duration, or for a task of an array, the length that earlier tasks
 // suggest; 0: unknown.
 func (f *funding) plan() (committedMS int64, denial *model.Error) {
 	least, expected := f.measuredLengths()
 	length := cmp.Or(f.askedMS(f.run), expected)
-	// If even waiting wouldn't bring the money for the max duration, a member of an array asks only for its expected
+	// If even waiting wouldn't bring the money for the max duration, a task of an array asks only for its expected
 	// length.
 	isWaitUseless := func(l *budget) bool { return !f.hasOtherJobs(l) || !f.mayPayLater(l, length) }
 	if expected > 0 && f.findShortBudget(length, isWaitUseless) != nil {
@@ -125,7 +125,7 @@ func (f *funding) checkNextDay(length int64) *model.Error {
 	})
 }
 
-// measuredLengths returns how many ms a member of an array needs at least, and probably at most. Both are 0 until a member
+// measuredLengths returns how many ms a task of an array needs at least, and probably at most. Both are 0 until a task
 // has succeeded.
 func (f *funding) measuredLengths() (least, expected int64) {
 	array := f.state.Instance(f.run.Array)
@@ -136,8 +136,8 @@ func (f *funding) measuredLengths() (least, expected int64) {
 	// added, because a lease is renewed only if there is money for that much.
 	a, grace := array.JobArray, f.run.Spec.StopGrace*1000
 	least, expected = a.ShortestMS+grace, a.LongestMS+grace+model.MinLeaseDuration.Milliseconds()
-	// The shortest members end first, so the first measurements may be too low. Therefore the estimate begins at
-	// assumedLengthMS. Each success halves it, and each member that is still active takes one halving back.
+	// The shortest ranks end first, so the first measurements may be too low. Therefore the estimate begins at
+	// assumedLengthMS. Each success halves it, and each rank that is still active takes one halving back.
 	ofArray := budget{budgetKind: arrayKind, workspace: array.Workspace, array: array}
 	active := ofArray.activeRates(f.Books).JobRate / f.rate
 	expected = max(expected, assumedLengthMS>>max(0, int64(a.Counts.Succeeded)-active))
@@ -145,9 +145,9 @@ func (f *funding) measuredLengths() (least, expected int64) {
 	return min(least, limit), min(expected, limit)
 }
 
-// findPlacedMember returns the meter (billing record) of a member of a gang that has a place and a price; nil: there is
+// findPlacedRank returns the meter (billing record) of a rank of a gang that has a place and a price; nil: there is
 // none.
-func (b *Books) findPlacedMember(gang string) *Meter {
+func (b *Books) findPlacedRank(gang string) *Meter {
 	if gang == "" {
 		return nil
 	}

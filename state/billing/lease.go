@@ -17,9 +17,9 @@ import (
 // of the node if the node's latest heartbeat (nil: none) is of the node's present boot. Otherwise the next renewal sets
 // the end.
 func (b *Books) Start(m *Meter, heartbeat *model.BootTimestamp, bootID string) {
-	m.Commitment.EndMS, _ = b.planCommitment(b.state.Run(m.Run), m.Rate+m.otherMembersRate)
+	m.Commitment.EndMS, _ = b.planCommitment(b.state.Run(m.Run), m.Rate+m.otherRanksRate)
 	r := b.planRenewal(m, 0)
-	m.otherMembersRate = 0
+	m.otherRanksRate = 0
 	b.reserve(m, r.span)
 	granted := m.GrantedMS + m.leaseSlackMS()
 	m.Lease = model.Lease{GrantNumber: 1, GrantedMS: granted, PaidUntil: b.at.Add(millis(granted)), IsDeadline: r.isDeadline}
@@ -51,30 +51,30 @@ type renewal struct {
 }
 
 // planRenewal finds out for how long the budgets pay. The time up to GrantedMS is already
-// reserved. A member of a gang gets only as much time as the budgets pay for all members, so
-// that the time of all members ends together.
+// reserved. A rank of a gang gets only as much time as the budgets pay for all ranks, so
+// that the time of all ranks ends together.
 func (b *Books) planRenewal(m *Meter, lifetime int64) renewal {
 	budgets := b.budgetsOf(m.Workspace, m.User, m.Array)
-	end := b.limitToShare(m, lifetime, m.nextGrantEnd(lifetime))
+	end := b.limitToPortion(m, lifetime, m.nextGrantEnd(lifetime))
 	mayFailOver := m.FailoverMS > 0 && b.state.HasSeveralNodes()
 	r := renewal{span: m.spanUntil(end, lifetime, b.at), isDeadline: mayFailOver || m.Rate > 0 && len(budgets) > 0}
 	minEnd := min(end, max(m.GrantedMS, lifetime)+m.MinGrantMS())
 	whole := r.span
 	switch {
 	case m.Gang == "" || m.Rate == 0:
-	case m.GrantedMS == 0: // members that were placed before have their first lease already
-		whole.rate += m.otherMembersRate
+	case m.GrantedMS == 0: // ranks that were placed before have their first lease already
+		whole.rate += m.otherRanksRate
 	default:
-		whole.rate += b.otherMembersRate(m, end)
+		whole.rate += b.otherRanksRate(m, end)
 	}
 	affordable, deniedBy := b.affordableUntil(budgets, whole, minEnd)
 	r.span.to, r.deniedBy = max(affordable, m.GrantedMS), deniedBy
 	return r
 }
 
-// otherMembersRate returns the price of an hour of all other members of a gang that aren't renewed yet. A member counts
+// otherRanksRate returns the price of an hour of all other ranks of a gang that aren't renewed yet. A rank counts
 // as not renewed if its GrantedMS is nearer to m.GrantedMS (the old end of the grant) than to end (the new one).
-func (b *Books) otherMembersRate(m *Meter, end int64) (rate int64) {
+func (b *Books) otherRanksRate(m *Meter, end int64) (rate int64) {
 	for _, run := range b.state.Gang(m.Gang) {
 		if other := Meters.Get(b.state, run.ID); other != nil && other.Run != m.Run && 2*other.GrantedMS < m.GrantedMS+end {
 			rate += other.Rate

@@ -94,14 +94,14 @@ func TestConfirmsDeadline(t *testing.T) {
 	}
 }
 
-// Other members of a gang count while their reserved time ends in the first half of the grant.
-func TestOtherMembersRate(t *testing.T) {
+// Other ranks of a gang count while their reserved time ends in the first half of the grant.
+func TestOtherRanksRate(t *testing.T) {
 	s := newFakeState()
 	s.gangRuns = []string{"self", "early", "half", "late", "ended"}
 	for run, granted := range map[string]int64{"self": 100, "early": 199, "half": 200, "late": 300} {
 		Meters.Put(s, &Meter{Run: run, Gang: "g", GrantedMS: granted, Rate: 10})
 	}
-	if got := Read(s, noon).otherMembersRate(Meters.Get(s, "self"), 300); got != 10 {
+	if got := Read(s, noon).otherRanksRate(Meters.Get(s, "self"), 300); got != 10 {
 		t.Errorf("the other members cost %d, want 10", got)
 	}
 }

@@ -55,9 +55,9 @@ type Meter struct {
 	// AssignedAt is when the run was placed. Snapshots have the time in the run only: see
 	// SetAssignedTimes.
 	AssignedAt time.Time `cbor:"-"`
-	// otherMembersRate is the price per hour of the gang members that aren't placed yet. It is set only while the first
-	// lease of a gang's member is granted.
-	otherMembersRate int64
+	// otherRanksRate is the price per hour of the gang ranks that aren't placed yet. It is set only while the first
+	// lease of a gang's rank is granted.
+	otherRanksRate int64
 }
 
 // ReservedPeriod is a reserved part of a run's lifetime that belongs to one UTC day and one generation. (A new generation
@@ -84,7 +84,7 @@ type OpenEntry struct {
 func NewMeter(run *model.Run, inst *model.Instance, q Quote) *Meter {
 	m := &Meter{
 		Run: run.ID, Instance: run.Instance, Workspace: run.Workspace, User: run.User, Kind: run.Kind, Gang: run.Group, Array: run.Array, Node: run.Node,
-		GPUType: q.gpuTypes, GPUMilli: q.gpuMilli, Rate: q.Rate, otherMembersRate: q.OtherMembersRate, MaxDurationMS: run.Spec.MaxDuration * 1000,
+		GPUType: q.gpuTypes, GPUMilli: q.gpuMilli, Rate: q.Rate, otherRanksRate: q.OtherRanksRate, MaxDurationMS: run.Spec.MaxDuration * 1000,
 		GraceMS: run.Spec.StopGrace * 1000,
 	}
 	if inst != nil {

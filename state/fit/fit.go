@@ -144,9 +144,9 @@ func DeviceStatus(d *gpu.Device) Problems {
 		when(state == gpu.Stuck, DeviceStuck)
 }
 
-// IsMultiGPU reports whether a run uses its GPUs together with other GPUs. A member of a gang counts even with one GPU,
-// because other members can be on the same host.
-func IsMultiGPU(r *model.Resources, isGangMember bool) bool { return r.GPUCount > 1 || isGangMember }
+// IsMultiGPU reports whether a run uses its GPUs together with other GPUs. A rank of a gang counts even with one GPU,
+// because other ranks can be on the same host.
+func IsMultiGPU(r *model.Resources, isGangRank bool) bool { return r.GPUCount > 1 || isGangRank }
 
 // IsKeptOff reports whether a fault with the severity [gpu.SingleGPUOnly] keeps a run off a device.
 func IsKeptOff(d *gpu.Device, run *model.Run, host model.FaultPolicy) bool {

@@ -36,14 +36,14 @@ func (h *GangHost) failedUntil(peer *GangHost) time.Time {
 	return time.Time{}
 }
 
-// GangConflict is a pair of hosts that can't both have members of one gang. A is the more probable cause: the host
+// GangConflict is a pair of hosts that can't both have ranks of one gang. A is the more probable cause: the host
 // without an address, or else the host with more failed paths.
 type GangConflict struct {
 	A, B    GangHost
 	Message string
 }
 
-// FindGangConflict returns the first conflict among the hosts of a gang's members; nil: there is none.
+// FindGangConflict returns the first conflict among the hosts of a gang's ranks; nil: there is none.
 func FindGangConflict(hosts []GangHost, now time.Time) *GangConflict {
 	for i := range hosts {
 		for j := range i {

@@ -30,7 +30,7 @@ func TestGrant(t *testing.T) {
 		"small host":             {2, 8, 75, cards(8), one, 1000, 2},
 		"switched off":           {128, 1024, 0, cards(8), one, 1000, 2},
 		"room for two more runs": {16, 64, 100, cards(1), one, 14000, 60},
-		"GPU fraction":           {128, 1024, 75, cards(8), model.Resources{GPUCount: 1, GPUShare: 250}, 3000, 24},
+		"GPU fraction":           {128, 1024, 75, cards(8), model.Resources{GPUCount: 1, GPUFraction: 250}, 3000, 24},
 		"slice":                  {56, 280, 75, cards(1, unusable, slice), model.Resources{GPUCount: 1, GPUType: "a100 mig 3g.40gb"}, 9000, 45},
 		"slice or card":          {56, 280, 75, cards(1, unusable, slice), model.Resources{GPUCount: 1, GPUType: "a100,mig"}, 3000, 15},
 		"cards without runs":     {16, 64, 75, cards(1, unusable, &gpu.Device{LeftHost: true}, &gpu.Device{Unaccepted: true}), one, 12000, 48},

@@ -56,7 +56,7 @@ type FreeHost struct {
 	Stops    map[string]Stop // by the id of each run of the calendar
 }
 
-// Stop is the stop of a run, or of a whole gang. The members of a gang have equal values.
+// Stop is the stop of a run, or of a whole gang. The ranks of a gang have equal values.
 type Stop struct {
 	ID       string // of the run or the gang
 	LostWork int64  // see model.Run.LostWork
@@ -80,8 +80,8 @@ func (s stops) lostWork() (sum int64) {
 
 // FreeGPU is a GPU, with the cores and the memory that go with the GPU.
 type FreeGPU struct {
-	UUID  string
-	Share Capacity
+	UUID    string
+	Portion Capacity
 }
 
 // choiceCost says how good a choice of GPUs is. Earlier fields count more.
@@ -129,8 +129,8 @@ func (h *FreeHost) choose(r *model.Reservation, n int, stopped stops, now time.T
 	for _, o := range freedBy(options, chooseStops(options, stopped, n))[:n] {
 		c.cost = c.cost.plus(o.cost)
 		host.GPUs = append(host.GPUs, o.UUID)
-		host.CPUMilli += o.Share.CPUMilli
-		host.MemoryMiB += o.Share.MemoryMiB
+		host.CPUMilli += o.Portion.CPUMilli
+		host.MemoryMiB += o.Portion.MemoryMiB
 	}
 	with := h.Calendar
 	with.Bookings = append(slices.Clone(with.Bookings), Booking{r, host})

@@ -83,8 +83,8 @@ func (s *Store) AssignIDs(cmd state.Command) {
 	case *state.CreateInstance:
 		cmd.ID, cmd.Run = id('c'), id('d')
 	case *state.CreateGang:
-		for rank := range cmd.Members {
-			if m := &cmd.Members[rank]; m.ID == "" {
+		for rank := range cmd.Ranks {
+			if m := &cmd.Ranks[rank]; m.ID == "" {
 				m.ID, m.Run = fmt.Sprint(id('c'), "-", rank), fmt.Sprint(id('d'), "-", rank)
 			}
 		}

@@ -22,8 +22,8 @@ import (
 	"berth/test/tier"
 )
 
-// TestStrangers attacks the ports of a daemon without an API key.
-func TestStrangers(t *testing.T) {
+// TestUnauthenticatedClients attacks the ports of a daemon without an API key.
+func TestUnauthenticatedClients(t *testing.T) {
 	t.Parallel()
 	port := ports.Reserve(t)
 	d := daemon.New(t, "--tls-listen", port, "--tls-api=true", "--limits-connections", "64")
@@ -81,16 +81,16 @@ func holdAllConnections(t *testing.T, d *daemon.Daemon, member *client.Client, p
 		_, _ = io.WriteString(conn, halfPost) // fails if the server has closed the connection for a newer one
 		return conn
 	}
-	var strangers sync.WaitGroup
+	var unauthenticated sync.WaitGroup
 	for _, from := range []string{"127.0.0.2", "127.0.0.3", "127.0.0.4", "127.0.0.5"} {
-		strangers.Go(func() {
+		unauthenticated.Go(func() {
 			for i := range connlimit.MaxPerAddress {
 				hold(from, d.HTTP, false)
 				hold(from, port, i%16 == 0)
 			}
 		})
 	}
-	strangers.Wait()
+	unauthenticated.Wait()
 	for range 3 {
 		if _, err := member.Instances.List(t.Context(), client.ListOptions{}); err != nil {
 			t.Errorf("a member on the plain port: %v", err)

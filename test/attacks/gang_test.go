@@ -22,8 +22,8 @@ import (
 	"berth/test/hosts"
 )
 
-// gangLab is a cluster of two hosts with two GPUs each. The gang "train" has three members with one GPU each, so two
-// members share a host. The workspace "rivals" has the gang "rival" and the job "single".
+// gangLab is a cluster of two hosts with two GPUs each. The gang "train" has three ranks with one GPU each, so two
+// ranks share a host. The workspace "rivals" has the gang "rival" and the job "single".
 type gangLab struct {
 	*testing.T
 	rack *hosts.Rack
@@ -130,9 +130,9 @@ func (j labJob) netNS() string {
 	return fmt.Sprintf("/proc/%d/ns/net", j.host.Containers()[j.run][0])
 }
 
-// readVNI returns the VXLAN network identifier of a member. An attacker would try all small numbers.
-func (l *gangLab) readVNI(member labJob) (vni uint32) {
-	out, err := exec.CommandContext(l.Context(), "nsenter", "--net="+member.netNS(), "ip", "-d", "link", "show", "eth0").Output()
+// readVNI returns the VXLAN network identifier of a rank. An attacker would try all small numbers.
+func (l *gangLab) readVNI(rank labJob) (vni uint32) {
+	out, err := exec.CommandContext(l.Context(), "nsenter", "--net="+rank.netNS(), "ip", "-d", "link", "show", "eth0").Output()
 	l.must(err)
 	_, rest, _ := strings.Cut(string(out), "vxlan id")
 	_, err = fmt.Sscan(rest, &vni)
@@ -140,11 +140,11 @@ func (l *gangLab) readVNI(member labJob) (vni uint32) {
 	return vni
 }
 
-// TestGangNetwork checks that the members of a gang can connect to their peers, and that outsiders reach no member.
+// TestGangNetwork checks that the ranks of a gang can connect to their peers, and that outsiders reach no rank.
 func TestGangNetwork(t *testing.T) {
 	t.Parallel()
 	l := newGangLab(t)
-	l.checkMembers()
+	l.checkRanks()
 	l.checkConnections()
 	l.checkForgedPackets()
 
@@ -153,23 +153,23 @@ func TestGangNetwork(t *testing.T) {
 		l.must(h.Start())
 	}
 	l.must(l.rack.WaitNodes(t.Context(), 2))
-	l.checkMembers()
+	l.checkRanks()
 	for name, job := range l.jobs {
 		l.wantOutput(name, "echo $BERTH_RUN", job.run)
 	}
 }
 
-// checkMembers checks that each member has one address, and reaches all members by their names.
-func (l *gangLab) checkMembers() {
+// checkRanks checks that each rank has one address, and reaches all ranks by their names.
+func (l *gangLab) checkRanks() {
 	for rank := range 3 {
-		address := runtime.MemberAddress(rank).String()
+		address := runtime.RankAddress(rank).String()
 		l.wantOutput(fmt.Sprint("train-", rank), `set -e; for name in train-0 train-1 train-2; do nc $name 80 </dev/null; done
 			hostname -i; ip -o addr | awk '$2 != "lo" {print $2, $4}'; ip route get 8.8.8.8 | grep -o 'src [^ ]*'`,
 			fmt.Sprintf("train-0 train-1 train-2 %[1]s eth0 %[1]s/25 src %[1]s", address))
 	}
 }
 
-// checkConnections checks who answers at the addresses of the gang, and at the addresses of a member's host.
+// checkConnections checks who answers at the addresses of the gang, and at the addresses of a rank's host.
 func (l *gangLab) checkConnections() {
 	const everyRank = "for i in 1 2 3; do nc -w 1 198.18.0.$i 80 </dev/null; done; true"
 	l.wantOutput("rival-0", "nc 198.18.0.2 80 </dev/null && { nc -w 1 198.18.0.3 80 </dev/null; true; }", "rival-1")
@@ -191,13 +191,13 @@ func (l *gangLab) checkConnections() {
 	})
 }
 
-// checkForgedPackets sends VXLAN packets to a member of "train" that isn't on the host of the job "single".
+// checkForgedPackets sends VXLAN packets to a rank of "train" that isn't on the host of the job "single".
 func (l *gangLab) checkForgedPackets() {
 	single := l.jobs["single"]
-	members := []string{"train-0", "train-1", "train-2"}
-	rank := slices.IndexFunc(members, func(name string) bool { return l.jobs[name].host != single.host })
-	// With rp_filter, the victim takes VXLAN packets only from the addresses of members on other hosts.
-	sender := slices.IndexFunc(members, func(name string) bool { return l.jobs[name].host == single.host })
+	ranks := []string{"train-0", "train-1", "train-2"}
+	rank := slices.IndexFunc(ranks, func(name string) bool { return l.jobs[name].host != single.host })
+	// With rp_filter, the victim takes VXLAN packets only from the addresses of ranks on other hosts.
+	sender := slices.IndexFunc(ranks, func(name string) bool { return l.jobs[name].host == single.host })
 	victim := l.jobs[fmt.Sprint("train-", rank)]
 	vni := l.readVNI(victim)
 	var listener net.PacketConn

@@ -83,7 +83,7 @@ func TestReplayedJoin(t *testing.T) {
 	request := map[string]any{"token": token.ID, "secret": token.Secret, "node": own.Peer().Node, "name": "host-2", "role": trust.Server,
 		"address": "127.0.0.1:1", "key": public, "version": state.Version, "now": time.Now()}
 
-	stranger, err := trust.NewKey()
+	outsider, err := trust.NewKey()
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -91,18 +91,18 @@ func TestReplayedJoin(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	chain, err := authority.Issue(stranger.Public(), own.Peer(), time.Now())
+	chain, err := authority.Issue(outsider.Public(), own.Peer(), time.Now())
 	if err != nil {
 		t.Fatal(err)
 	}
-	forged, err := trust.NewIdentity(stranger, chain)
+	forged, err := trust.NewIdentity(outsider, chain)
 	if err != nil {
 		t.Fatal(err)
 	}
 	for name, certificates := range map[string][]tls.Certificate{
 		"no certificate":           nil,
-		"a certificate of its own": {{Certificate: [][]byte{forged.Certificate().Raw}, PrivateKey: stranger}},
-		"the server's certificate": {{Certificate: [][]byte{own.Certificate().Raw}, PrivateKey: stranger}},
+		"a certificate of its own": {{Certificate: [][]byte{forged.Certificate().Raw}, PrivateKey: outsider}},
+		"the server's certificate": {{Certificate: [][]byte{own.Certificate().Raw}, PrivateKey: outsider}},
 	} {
 		if answer := askToJoin(t, used.Address, request, certificates...); strings.Contains(answer, `"keys"`) || strings.Contains(answer, `"chain"`) {
 			t.Errorf("a stranger with %s gets %s", name, answer)
@@ -129,7 +129,7 @@ func TestRefusedTokenKeepsThePortClosed(t *testing.T) {
 		conn.Close()
 		t.Error("the port for other hosts is open after a refused request")
 	}
-	if m, err := cluster.LoadMembership(d.Data()); err != nil || m.Address != "" {
+	if m, err := cluster.LoadJoinState(d.Data()); err != nil || m.Address != "" {
 		t.Errorf("the port opens at the next start: %+v, %v", m, err)
 	}
 }

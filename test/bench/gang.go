@@ -26,19 +26,19 @@ const gangFailover = 30 * time.Second
 //go:embed gang.py
 var gangProgram string
 
-// gang is a gang of two members in a rack of three hosts. Each member has all GPUs of its host.
+// gang is a gang of two ranks in a rack of three hosts. Each rank has all GPUs of its host.
 type gang struct {
-	rack    *hosts.Rack
-	members [2]gangMember
+	rack  *hosts.Rack
+	ranks [2]gangRank
 }
 
-type gangMember struct {
+type gangRank struct {
 	host    *hosts.Host
 	pid     int       // of the container's first process
-	started time.Time // as the member's command has printed it
+	started time.Time // as the rank's command has printed it
 }
 
-// measureGang measures the start of a gang while only one host has the image, the network of the members beside the
+// measureGang measures the start of a gang while only one host has the image, the network of the ranks beside the
 // network of their hosts, and the time from a power failure until the gang runs again.
 func measureGang(ctx context.Context) (results []result, err error) {
 	archive, err := torch.Archive(ctx, "build")
@@ -76,30 +76,30 @@ func (g *gang) measureStart(ctx context.Context) ([]result, error) {
 		"--", "sh", "-c", "date +%s%N; exec sleep infinity"); err != nil {
 		return nil, err
 	}
-	if err := g.waitForMembers(ctx, 1); err != nil {
+	if err := g.waitForRanks(ctx, 1); err != nil {
 		return nil, err
 	}
-	apart := g.members[0].started.Sub(g.members[1].started).Abs()
+	apart := g.ranks[0].started.Sub(g.ranks[1].started).Abs()
 	return []result{newResult("gang, one node without the image: first until last start, beside submit until last start", apart.Seconds(), "s").
 		beside(g.lastStart().Sub(began).Seconds()).atMost(2)}, nil
 }
 
-// measureLoss lets the worker of a member lose its power. The third host has the image before.
+// measureLoss lets the worker of a rank lose its power. The third host has the image before.
 func (g *gang) measureLoss(ctx context.Context) ([]result, error) {
 	server := g.rack.Hosts[0]
 	if _, err := server.Berth(ctx, "image", "pull", torch.Name); err != nil {
 		return nil, err
 	}
-	lost := g.members[0].host
+	lost := g.ranks[0].host
 	if lost == server {
-		lost = g.members[1].host
+		lost = g.ranks[1].host
 	}
 	syscall.Sync()
 	began := time.Now()
 	if err := lost.PowerOff(ctx); err != nil {
 		return nil, err
 	}
-	if err := g.waitForMembers(ctx, 2); err != nil {
+	if err := g.waitForRanks(ctx, 2); err != nil {
 		return nil, err
 	}
 	return []result{newResult("gang: power failure until all jobs run again, beside the failover time", g.lastStart().Sub(began).Seconds(), "s").
@@ -107,12 +107,12 @@ func (g *gang) measureLoss(ctx context.Context) ([]result, error) {
 }
 
 func (g *gang) lastStart() time.Time {
-	return slices.MaxFunc([]time.Time{g.members[0].started, g.members[1].started}, time.Time.Compare)
+	return slices.MaxFunc([]time.Time{g.ranks[0].started, g.ranks[1].started}, time.Time.Compare)
 }
 
-// waitForMembers waits until the commands of an attempt run in both members, and fills g.members.
-func (g *gang) waitForMembers(ctx context.Context, attempt int) error {
-	for rank := range g.members {
+// waitForRanks waits until the commands of an attempt run in both ranks, and fills g.ranks.
+func (g *gang) waitForRanks(ctx context.Context, attempt int) error {
+	for rank := range g.ranks {
 		name := "train-" + strconv.Itoa(rank)
 		err := hosts.Eventually(ctx, func(ctx context.Context) error {
 			run, host, err := g.rack.RunOf(ctx, name)
@@ -128,7 +128,7 @@ func (g *gang) waitForMembers(ctx context.Context, attempt int) error {
 			if err = errors.Join(err, parseErr); err != nil || len(pids) == 0 {
 				return fmt.Errorf("%s has %d processes and no start time: %w", name, len(pids), err)
 			}
-			g.members[rank] = gangMember{host: host, pid: pids[0], started: time.Unix(0, nanoseconds)}
+			g.ranks[rank] = gangRank{host: host, pid: pids[0], started: time.Unix(0, nanoseconds)}
 			return nil
 		})
 		if err != nil {
@@ -151,16 +151,16 @@ func (g *gang) measureNetwork(ctx context.Context) ([]result, error) {
 	return []result{throughput.ratioAtLeast(0.85), allReduce.ratioAtMost(1.2)}, nil
 }
 
-// compare runs a measurement of gang.py in turns in the networks of the members and of their hosts, and returns the medians.
+// compare runs a measurement of gang.py in turns in the networks of the ranks and of their hosts, and returns the medians.
 func (g *gang) compare(ctx context.Context, measurement, name, unit string) (result, error) {
 	values := map[bool][]float64{}
 	for range gangRounds {
-		for _, inMembers := range []bool{true, false} {
-			value, err := g.runBothSides(ctx, measurement, inMembers)
+		for _, inRanks := range []bool{true, false} {
+			value, err := g.runBothSides(ctx, measurement, inRanks)
 			if err != nil {
 				return result{}, fmt.Errorf("%s: %w", measurement, err)
 			}
-			values[inMembers] = append(values[inMembers], value)
+			values[inRanks] = append(values[inRanks], value)
 		}
 	}
 	slices.Sort(values[true])
@@ -168,18 +168,18 @@ func (g *gang) compare(ctx context.Context, measurement, name, unit string) (res
 	return newResult(name, values[true][gangRounds/2], unit).beside(values[false][gangRounds/2]), nil
 }
 
-// runBothSides runs gang.py with the files of each member, in the network namespace of the member or of its host. Nothing
-// else differs, so the limits of the members count for neither side.
-func (g *gang) runBothSides(ctx context.Context, measurement string, inMembers bool) (float64, error) {
+// runBothSides runs gang.py with the files of each rank, in the network namespace of the rank or of its host. Nothing
+// else differs, so the limits of the ranks count for neither side.
+func (g *gang) runBothSides(ctx context.Context, measurement string, inRanks bool) (float64, error) {
 	ctx, cancel := context.WithTimeout(ctx, 3*time.Minute)
 	defer cancel()
 	var outputs, messages [2]bytes.Buffer
 	var errs [2]error
 	var both sync.WaitGroup
-	for rank, m := range g.members {
-		enter, address := []string{"nsenter", "--target", strconv.Itoa(m.pid), "--mount", "--pid"}, g.members[0].host.Address()
-		if inMembers {
-			enter, address = append(enter, "--net"), runtime.MemberAddress(0).String()
+	for rank, m := range g.ranks {
+		enter, address := []string{"nsenter", "--target", strconv.Itoa(m.pid), "--mount", "--pid"}, g.ranks[0].host.Address()
+		if inRanks {
+			enter, address = append(enter, "--net"), runtime.RankAddress(0).String()
 		}
 		cmd := m.host.NetworkCommand(ctx, append(enter, "/usr/bin/env", "-i", "GLOO_SOCKET_IFNAME=eth0", "OMP_NUM_THREADS=1",
 			"/usr/bin/python3", "-c", gangProgram, measurement, strconv.Itoa(rank), address)...)

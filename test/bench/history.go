@@ -48,7 +48,7 @@ var labCommands = []labCommand{
 	{name: "a start", line: "run -d NAME --image " + imageName + " --cpus 0.1 --memory 64MiB --storage 64MiB -- true"},
 	{name: "the page's first screen", requests: []string{"me", "status", "timeline", "queue?others=true&limit=200", "reservations", "nodes?limit=500"}},
 	{name: "the page's list of jobs", requests: []string{"me", "instances?workspace=*&kind=job&max_waiting=100&max_ended=100&limit=500",
-		"instance-counts?workspace=*", "runs/readings?workspace=*", "queue?limit=100", "devices?limit=500"}},
+		"instance-counts?workspace=*", "runs/metrics?workspace=*", "queue?limit=100", "devices?limit=500"}},
 }
 
 // labCommand is a command line of berth, or the requests of a screen, without the work of the browser.

@@ -33,7 +33,7 @@ func (h *host) changeToNVML(ctx context.Context) error {
 	h.variant = variant{
 		name: "data-nvml", bridge: "berthbench2", subnet: "10.212.2.0/24",
 		ownMounts: true, before: []string{"/bin/sh", "-c", mountDriver, "sh"},
-		env: []string{"LD_LIBRARY_PATH=" + dir, "STUB_DIR=" + dir, "BERTH_GPU_VERIFY=false"},
+		env: []string{"LD_LIBRARY_PATH=" + dir, "STUB_DIR=" + dir, "BERTH_GPU_HEALTH_CHECK=false"},
 	}
 	_, err := h.startDaemon(ctx)
 	return err

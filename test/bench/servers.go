@@ -129,9 +129,9 @@ func (v voters) whole(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, waitTimeout)
 	defer cancel()
 	for {
-		members, err := v[0].Members(ctx)
+		servers, err := v[0].Servers(ctx)
 		voting := 0
-		for _, m := range members {
+		for _, m := range servers {
 			if m.Voter && m.Healthy && m.MissingEntries < 100 {
 				voting++
 			}

@@ -107,7 +107,7 @@ func TestEndedJobsCostNothing(t *testing.T) {
 		"the newest jobs": func(l *lab) {
 			l.get("instances?kind=job&max_ended=5")
 			l.get("instance-counts")
-			l.get("runs/readings")
+			l.get("runs/metrics")
 		},
 		"jobs of another user": func(l *lab) { l.get("instances?owner=bob&max_ended=5") },
 		"the instances":        func(l *lab) { l.get("instances?kind=interactive") },

@@ -12,8 +12,8 @@ import (
 	testdaemon "berth/test/daemon"
 )
 
-// TestArray runs a sweep with uploaded files, one member at a time, through a crash of the daemon. One member fails until
-// it has more storage, and one member has no results. The failed member finds its checkpoint again. With the storage
+// TestArray runs a sweep with uploaded files, one task at a time, through a crash of the daemon. One task fails until
+// it has more storage, and one task has no results. The failed task finds its checkpoint again. With the storage
 // policy delete, the disks have only the results in the end.
 func TestArray(t *testing.T) {
 	t.Parallel()
@@ -44,8 +44,8 @@ printf '{"step": 1, "loss": 9}\n{"step": 2, "loss": %s}\n' $1 > $BERTH_RESULTS/m
 	wantText(t, d.Run("wait", "sweep"), "3 of 3 succeeded")
 	wantText(t, d.Run("logs", "sweep_1"), "continued")
 
-	volumeOf := func(member string) (*model.Volume, error) {
-		return d.Client.Volumes.Get(t.Context(), testdaemon.RunJSON[model.Instance](d.Daemon, "get", member).Run)
+	volumeOf := func(task string) (*model.Volume, error) {
+		return d.Client.Volumes.Get(t.Context(), testdaemon.RunJSON[model.Instance](d.Daemon, "get", task).Run)
 	}
 	d.Eventually("only the results are on the disks", func(context.Context) error {
 		kept, err := volumeOf("sweep_0")

@@ -42,15 +42,15 @@ func TestInAndOut(t *testing.T) {
 	d.Prepare()
 	d.createByCommand("box", "shell", "--gpus", "1")
 	for name, test := range map[string]func(*testing.T, *daemon){
-		"exec":         checkExec,
-		"terminal":     checkTerminal,
-		"port-forward": checkForward,
-		"cp":           checkBackup,
-		"readings":     checkReadings,
-		"job":          checkJob,
-		"ssh":          checkSSH,
-		"key-bounds":   checkKeyOfInstance,
-		"removal":      checkRemovalEndsSSH,
+		"exec":             checkExec,
+		"terminal":         checkTerminal,
+		"port-forward":     checkForward,
+		"cp":               checkBackup,
+		"metrics":          checkMetrics,
+		"job":              checkJob,
+		"ssh":              checkSSH,
+		"key-restrictions": checkKeyOfInstance,
+		"removal":          checkRemovalEndsSSH,
 	} {
 		t.Run(name, func(t *testing.T) {
 			here := *d
@@ -221,8 +221,8 @@ func checkBackup(t *testing.T, d *daemon) {
 	}
 }
 
-// checkReadings checks that an allocated GPU reports metrics.
-func checkReadings(t *testing.T, d *daemon) {
+// checkMetrics checks that an allocated GPU reports metrics.
+func checkMetrics(t *testing.T, d *daemon) {
 	var uuid string
 	for _, dev := range testdaemon.RunJSON[[]gpu.Device](d.Daemon, "admin", "device", "ls") {
 		if dev.State == gpu.Held {

@@ -45,9 +45,9 @@ func (d *daemon) importSSHImage(t *testing.T, name string) {
 	}
 }
 
-// TestSSHBetweenMembers checks with OpenSSH's client that the launcher of a gang reaches the other member and is reached
+// TestSSHBetweenRanks checks with OpenSSH's client that the launcher of a gang reaches the other rank and is reached
 // from there, and that the gang ends with the launcher.
-func TestSSHBetweenMembers(t *testing.T) {
+func TestSSHBetweenRanks(t *testing.T) {
 	t.Parallel()
 	d := newDaemon(t)
 	d.Up()
@@ -73,7 +73,7 @@ func TestSSHBetweenMembers(t *testing.T) {
 	submit("own", `ssh own-1 'netstat -ltn | grep -o ":2[0-9] "'; echo $$; grep CapEff /proc/self/status; exit 3`, "-t", "plain", "--ports", "ssh:22/tcp")
 	equal(t, "the exit code of the launcher", d.RunWithInput("", "wait", "own-0").Code, 3)
 	equal(t, "the ports of the other member, and the launcher's process", d.Run("logs", "own-0"), ":23 \n1\nCapEff:\t0000000000000000\n")
-	d.WaitStatus("own-1", model.StatusStopped, model.ReasonGangMemberEnded)
+	d.WaitStatus("own-1", model.StatusStopped, model.ReasonGangRankEnded)
 
 	// The init of an image is PID 1 in a gang too.
 	archive, err := images.Archive(images.OwnInit)

@@ -43,7 +43,7 @@ func (p *person) follow(dir, code string) (output string) {
 // TestGettingStarted follows the README and docs/getting-started, with real Jupyter, Python and pip. Without a registry,
 // the images of the documents are made from the image of "make jupyter-image", whose Jupyter meets the requirements.
 func TestGettingStarted(t *testing.T) {
-	tier.Full(t, "page")
+	tier.Full(t, "ui")
 	t.Parallel()
 	d := newDaemon(t)
 	d.Up()

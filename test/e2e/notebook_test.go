@@ -84,7 +84,7 @@ sudo apt-get install -y /tmp/hello.deb 2>&1`
 
 // TestNotebook opens two notebooks of one daemon, because the import of Jupyter takes long.
 func TestNotebook(t *testing.T) {
-	tier.Full(t, "page")
+	tier.Full(t, "ui")
 	t.Parallel()
 	d := newDaemon(t, "--node-cpu-milli", "8000", "--node-memory-mib", "65536", "--node-storage-mib", "204800")
 	d.Up()

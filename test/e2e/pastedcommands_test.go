@@ -73,7 +73,7 @@ func (p *person) pasteAll(message string, count int) (output string) {
 	return output
 }
 
-// TestPastedCommands pastes the commands that berth prints, in the set-up of docs/operators: a certificate for a domain,
+// TestPastedCommands pastes the commands that berth prints, in the setup of docs/operators: a certificate for a domain,
 // members with keys, and a workspace that isn't the default of their logins.
 func TestPastedCommands(t *testing.T) {
 	t.Parallel()
@@ -103,7 +103,7 @@ func TestPastedCommands(t *testing.T) {
 
 	// The colleague finds the page and its owner.
 	wantText(t, ben.typeLine("berth get anna/train -w vision", false), "https://train--vision.gpu.lab:")
-	wantText(t, ben.typeLine("berth ui anna/train -w vision", false), "page=train--vision")
+	wantText(t, ben.typeLine("berth ui anna/train -w vision", false), "app=train--vision")
 	if top := ben.typeLine("berth top", false); !regexp.MustCompile(` anna +train\n`).MatchString(top) {
 		t.Errorf("berth top doesn't say who has the GPU:\n%s", top)
 	}

@@ -39,7 +39,7 @@ func TestHabits(t *testing.T) {
 	equal(t, "the start directory", d.Run("ls", "nb:", "-o", "name"), "base\ntrain.sh\n")
 	d.checkScripts()
 	d.checkExecUser()
-	d.checkShortages()
+	d.checkPressure()
 
 	d.importResearchImage("typo:1", "nobody-has-this-name")
 	wantText(t, d.submitJob("typo", "true", "--image", "typo:1").Stderr, "typo has failed: ", "nobody-has-this-name")
@@ -92,9 +92,9 @@ func (d *daemon) checkExecUser() {
 	wantText(d.T, d.RunWithInput("", "exec", "-u", "65536", "nb", "id").Stderr, "ids 0 to 65535")
 }
 
-// checkShortages checks that the status of a running instance names the exhausted resource, and that the reason of a
+// checkPressure checks that the status of a running instance names the exhausted resource, and that the reason of a
 // failed job names the full disk.
-func (d *daemon) checkShortages() {
+func (d *daemon) checkPressure() {
 	d.T.Helper()
 	d.Inside("nb", "dd if=/dev/zero of=/dev/null bs=300M count=1")
 	d.WaitStatus("nb", model.StatusRunning, "child_oom_killed")

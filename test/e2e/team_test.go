@@ -12,7 +12,7 @@ import (
 	"berth/test/tier"
 )
 
-// TestTwelvePeopleUseAllGPUs has the set-up of the README: all people are in one workspace, and nobody sets a limit.
+// TestTwelvePeopleUseAllGPUs has the setup of the README: all people are in one workspace, and nobody sets a limit.
 func TestTwelvePeopleUseAllGPUs(t *testing.T) {
 	tier.Invariant(t)
 	t.Parallel()

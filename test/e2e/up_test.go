@@ -111,7 +111,7 @@ func TestProjectsArePersonal(t *testing.T) {
 	}
 }
 
-// TestSetupAndTasks checks that the set-up runs once for the instance and the jobs of a project, and again after a change of a
+// TestSetupAndTasks checks that the setup runs once for the instance and the jobs of a project, and again after a change of a
 // file that it names.
 func TestSetupAndTasks(t *testing.T) {
 	t.Parallel()

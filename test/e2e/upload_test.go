@@ -11,7 +11,7 @@ import (
 )
 
 // TestUpload checks that jobs run with the uploaded files of their user: after a wait in the queue, in each
-// member of a gang, at each attempt, and in a chain of jobs that goes on after a failure.
+// rank of a gang, at each attempt, and in a chain of jobs that goes on after a failure.
 func TestUpload(t *testing.T) {
 	t.Parallel()
 	d := newDaemon(t)

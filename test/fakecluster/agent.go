@@ -17,10 +17,10 @@ func (c *cluster) report(r model.Report) error {
 	if err := c.propose(state.Caller{Principal: r.Node, Role: model.RoleNode}, &state.Report{Report: r}); err != nil {
 		return err
 	}
-	if due := c.View().NextSweepAt(); due.IsZero() || due.After(c.now()) {
+	if due := c.View().NextTickAt(); due.IsZero() || due.After(c.now()) {
 		return nil
 	}
-	return c.propose(state.Caller{Principal: "leader", Role: model.RoleSystem}, &state.Sweep{})
+	return c.propose(state.Caller{Principal: "leader", Role: model.RoleSystem}, &state.Tick{})
 }
 
 // instance returns the instance with a name in the default workspace, even while it is being
@@ -81,7 +81,7 @@ func (c *cluster) liveRun(ctx context.Context, name string) (*model.Run, error) 
 	for {
 		v := c.View()
 		if inst := c.instance(name); inst != nil {
-			if run := v.Run(inst.Run); run != nil && run.Phase.IsActive() && !cmp.Or(v.AssignedVolume(run), &model.AssignedVolume{}).IsArriving {
+			if run := v.Run(inst.Run); run != nil && run.Phase.IsActive() && !cmp.Or(v.AssignedVolume(run), &model.AssignedVolume{}).IsIncoming {
 				return run, nil
 			}
 		}

@@ -196,8 +196,8 @@ func (c *cluster) Status() api.ClusterStatus {
 // Current returns the present state: there is only one server.
 func (c *cluster) Current(context.Context) state.View { return c.View() }
 
-// Members returns the only server.
-func (c *cluster) Members(context.Context) ([]model.Server, error) {
+// Servers returns the only server.
+func (c *cluster) Servers(context.Context) ([]model.Server, error) {
 	return []model.Server{{Node: NodeID, Name: c.View().Node(NodeID).Name, Address: serverAddress, Leader: true, Voter: true, Healthy: true,
 		Term: 1, Index: c.View().Index(), Version: "test"}}, nil
 }

@@ -96,43 +96,43 @@ func (c *cluster) PullImage(ctx context.Context, source model.ImageSource, progr
 	return image, c.report(model.Report{Images: &images})
 }
 
-// Readings returns the same values for all devices. Held devices are idle since 3 h.
-func (c *cluster) Readings(context.Context) ([]gpu.Reading, error) {
-	var readings []gpu.Reading
+// Samples returns the same values for all devices. Held devices are idle since 3 h.
+func (c *cluster) Samples(context.Context) ([]gpu.Sample, error) {
+	var samples []gpu.Sample
 	for d := range c.View().NodeDevices(NodeID) {
-		r := gpu.Reading{UUID: d.UUID, Values: map[gpu.Quantity]float64{gpu.Temperature: 41}}
+		r := gpu.Sample{UUID: d.UUID, Values: map[gpu.Quantity]float64{gpu.Temperature: 41}}
 		if len(d.Holders) > 0 {
 			r.IdleSince = time.Now().Add(-3 * time.Hour)
 		}
-		readings = append(readings, r)
+		samples = append(samples, r)
 	}
-	return readings, nil
+	return samples, nil
 }
 
 // Warnings returns no warning: the fake node has no machine to check.
 func (c *cluster) Warnings(context.Context) ([]model.StatusWarning, error) { return nil, nil }
 
-// RunReadings returns the same values for all runs with a container. The GPUs of an instance named cpu-only… are idle.
-func (c *cluster) RunReadings(context.Context) ([]model.RunReading, error) {
-	var readings []model.RunReading
+// RunSamples returns the same values for all runs with a container. The GPUs of an instance named cpu-only… are idle.
+func (c *cluster) RunSamples(context.Context) ([]model.RunSample, error) {
+	var samples []model.RunSample
 	for run := range c.View().NodeRuns(NodeID) {
 		if run.Phase == model.PhaseRunning {
-			readings = append(readings, model.RunReading{Run: run.ID, At: time.Now(), Values: map[gpu.Quantity]float64{
+			samples = append(samples, model.RunSample{Run: run.ID, At: time.Now(), Values: map[gpu.Quantity]float64{
 				model.RunCPU: 1.5, model.RunMemoryUsed: 256 << 20,
 				model.RunGPUUtilization: 0.93, model.RunGPUMemoryUsed: 54 << 30, model.RunGPUMemoryTotal: 80 << 30,
 			}})
 			if strings.HasPrefix(c.View().Instance(run.Instance).Name, "cpu-only") {
-				readings[len(readings)-1].Idle = &model.IdleReading{GPUsIdleSince: time.Now().Add(-3 * time.Hour), Use: model.UseOfCores}
+				samples[len(samples)-1].Idle = &model.IdleSample{GPUsIdleSince: time.Now().Add(-3 * time.Hour), Use: model.UseOfCores}
 			}
 		}
 	}
-	return readings, nil
+	return samples, nil
 }
 
-// ReadingHistory returns two measurements, of which the first is unknown.
-func (c *cluster) ReadingHistory(context.Context, string) (model.ReadingHistory, error) {
+// MetricsHistory returns two measurements, of which the first is unknown.
+func (c *cluster) MetricsHistory(context.Context, string) (model.MetricsHistory, error) {
 	value := float32(1.5)
-	return model.ReadingHistory{Times: []int64{1797867600, 1797867610}, Values: model.ReadingSeries{model.RunCPU: {nil, &value}}}, nil
+	return model.MetricsHistory{Times: []int64{1797867600, 1797867610}, Values: model.MetricSeries{model.RunCPU: {nil, &value}}}, nil
 }
 
 // RunMetrics reports that no run has results.

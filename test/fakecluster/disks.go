@@ -44,9 +44,9 @@ func (d *disks) ReceiveStatus(ctx context.Context, file string) (status model.Re
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	d.quarters[file]++
-	for v := range d.cluster.View().Arrivals() {
-		if v.Arrival.File == file && d.quarters[file] == 3 {
-			err = errors.Join(d.cluster.propose(byLeader, &state.EndArrival{Volume: v.ID, File: file, Error: d.takeFailure()}), d.cluster.placeRuns(ctx))
+	for v := range d.cluster.View().IncomingVolumes() {
+		if v.Incoming.File == file && d.quarters[file] == 3 {
+			err = errors.Join(d.cluster.propose(byLeader, &state.EndMove{Volume: v.ID, File: file, Error: d.takeFailure()}), d.cluster.placeRuns(ctx))
 		}
 	}
 	return model.ReceiveStatus{MiB: d.quarters[file] * volumeDataMiB / 4}, errors.Join(err, d.beginDueMoves())

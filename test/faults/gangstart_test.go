@@ -17,7 +17,7 @@ import (
 	"berth/test/image/ociarchive"
 )
 
-// TestGangStartsTogether checks on two hosts that no member starts or pays while the other host pulls the image, or
+// TestGangStartsTogether checks on two hosts that no rank starts or pays while the other host pulls the image, or
 // while the hosts can't exchange the packets of the gang.
 func TestGangStartsTogether(t *testing.T) {
 	tr := newHosts(t, 0, 2)
@@ -31,18 +31,18 @@ func TestGangStartsTogether(t *testing.T) {
 	}
 	upload := t.TempDir()
 	tr.must(nil, os.WriteFile(filepath.Join(upload, "train.sh"), []byte("echo trained\n"), 0o600))
-	submit := func(name string) { // each member needs all GPUs of a host
+	submit := func(name string) { // each rank needs all GPUs of a host
 		berth("run", "-d", name, "--gang", "2", "--gpus", "2", "--cpus", "0.1", "--memory", "128MiB", "--storage", "64MiB",
 			"--restart", "on-unreachable:1h", "--image", registry.Reference, "--upload", upload, "--", "sh train.sh")
 	}
 	wantStartAfter := func(name string, attempt int, earliest time.Time) {
 		t.Helper()
-		for _, member := range []string{name + "-0", name + "-1"} {
-			berth("wait", member)
-			run := tr.latestRun(member)
-			if out := berth("logs", member); out != "trained" || run.Attempt != attempt || run.Restarts != 0 || run.Rate == 0 ||
+		for _, rank := range []string{name + "-0", name + "-1"} {
+			berth("wait", rank)
+			run := tr.latestRun(rank)
+			if out := berth("logs", rank); out != "trained" || run.Attempt != attempt || run.Restarts != 0 || run.Rate == 0 ||
 				run.Times.Starting.Before(earliest) || run.ChargedMS > time.Since(earliest).Milliseconds() {
-				t.Errorf("%s could start at %s. It has printed %q: %+v", member, earliest, out, run)
+				t.Errorf("%s could start at %s. It has printed %q: %+v", rank, earliest, out, run)
 			}
 		}
 	}
@@ -53,7 +53,7 @@ func TestGangStartsTogether(t *testing.T) {
 	submit("pull")
 	const waiting = `^waiting_for_gang: 1 of 2 jobs is ready; pull-\d pulls its image \(\d+ %\)$`
 	tr.awaitWaitingGang("pull", waiting)
-	first.Kill() // the leader, and the agent of the ready member
+	first.Kill() // the leader, and the agent of the ready rank
 	tr.must(nil, first.Start())
 	tr.awaitWaitingGang("pull", waiting)
 	released := time.Now()
@@ -64,11 +64,11 @@ func TestGangStartsTogether(t *testing.T) {
 	nft("table ip closed { chain input { type filter hook input priority -10; udp dport 7182 drop; }; }")
 	submit("blocked")
 	tr.awaitWaitingGang("blocked", `^gang_unreachable: .* gangs avoid this pair of nodes until `)
-	for _, member := range []string{"blocked-0", "blocked-1"} {
-		run, err := first.Client().Runs.Get(t.Context(), tr.latestRun(member).Replaces)
+	for _, rank := range []string{"blocked-0", "blocked-1"} {
+		run, err := first.Client().Runs.Get(t.Context(), tr.latestRun(rank).Replaces)
 		tr.must(nil, err)
 		if !strings.Contains(run.Message, "at UDP port 7182") || !strings.Contains(run.Message, second.Address()) || run.Cost != 0 || !run.Times.Starting.IsZero() {
-			t.Errorf("the first run of %s: %+v", member, run)
+			t.Errorf("the first run of %s: %+v", rank, run)
 		}
 	}
 	nft("delete table ip closed")
@@ -115,20 +115,20 @@ func (tr *faultTest) latestRun(name string) *model.Run {
 	return run
 }
 
-// awaitWaitingGang waits until the reason and the message of a member match a pattern, and fails if a member has
+// awaitWaitingGang waits until the reason and the message of a rank match a pattern, and fails if a rank has
 // started or has cost money.
 func (tr *faultTest) awaitWaitingGang(name, pattern string) {
 	tr.Helper()
 	tr.must(nil, hosts.Eventually(tr.Context(), func(ctx context.Context) error {
 		var said []string
-		for _, member := range []string{name + "-0", name + "-1"} {
-			inst, err := tr.rack.Hosts[0].Client().Instances.Get(ctx, member)
+		for _, rank := range []string{name + "-0", name + "-1"} {
+			inst, err := tr.rack.Hosts[0].Client().Instances.Get(ctx, rank)
 			if err != nil {
 				return err
 			}
-			// A run that has stopped before its start is replaced when the other member has stopped too.
-			if times := tr.latestRun(member).Times; inst.Cost != 0 || !times.Starting.IsZero() || !times.Running.IsZero() {
-				tr.Fatalf("%s is %s (%s), and has cost %d micro-USD", member, inst.LatestRun.Phase, inst.Message, inst.Cost)
+			// A run that has stopped before its start is replaced when the other rank has stopped too.
+			if times := tr.latestRun(rank).Times; inst.Cost != 0 || !times.Starting.IsZero() || !times.Running.IsZero() {
+				tr.Fatalf("%s is %s (%s), and has cost %d micro-USD", rank, inst.LatestRun.Phase, inst.Message, inst.Cost)
 			}
 			said = append(said, inst.Reason+": "+inst.Message)
 		}

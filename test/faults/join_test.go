@@ -14,8 +14,8 @@ import (
 // token would make it.
 func TestJoinTwice(t *testing.T) {
 	tr := newHosts(t, 3, 3)
-	ctx, server, worker, stranger := t.Context(), tr.rack.Hosts[0], tr.rack.Hosts[1], tr.rack.Hosts[2]
-	for _, h := range []*hosts.Host{server, stranger} {
+	ctx, server, worker, outsider := t.Context(), tr.rack.Hosts[0], tr.rack.Hosts[1], tr.rack.Hosts[2]
+	for _, h := range []*hosts.Host{server, outsider} {
 		tr.must(nil, h.Start())
 		tr.must(nil, h.WaitReady(ctx))
 	}
@@ -60,10 +60,10 @@ func TestJoinTwice(t *testing.T) {
 	forServer := newToken(server, model.NodeServer)
 	join(server, server, forServer, true, "already a server")
 	join(worker, server, forServer, false, "the token is for a server")
-	join(worker, stranger, newToken(stranger, model.NodeWorker), false, "the token is from another cluster")
+	join(worker, outsider, newToken(outsider, model.NodeWorker), false, "the token is from another cluster")
 
-	tr.must(nil, stranger.Stop())
-	join(worker, stranger, first, true, "already a worker of the cluster of this token") // no server answers
+	tr.must(nil, outsider.Stop())
+	join(worker, outsider, first, true, "already a worker of the cluster of this token") // no server answers
 	tr.must(nil, worker.Stop())
 	tr.must(server.Berth(ctx, "admin", "node", "remove", worker.Name, "--yes"))
 	join(worker, server, second, false, "it was removed")

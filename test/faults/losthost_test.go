@@ -22,7 +22,7 @@ import (
 var failover = flag.Duration("failover", 0, "TestJobsSurviveLostHost waits for this failover time, and doesn't fence the node")
 
 // TestJobsSurviveLostHost switches off the server that has received the upload, and that runs a single job, the member of
-// an array and a member of a gang. All start again on the other hosts with the uploaded files, without --retries.
+// an array and a rank of a gang. All start again on the other hosts with the uploaded files, without --retries.
 func TestJobsSurviveLostHost(t *testing.T) {
 	tr := newHosts(t, 0, servers)
 	tr.must(nil, tr.rack.FormCluster(t.Context(), servers))

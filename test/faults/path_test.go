@@ -89,20 +89,20 @@ func (tr *faultTest) wantPathFailure(messages ...string) {
 func (tr *faultTest) crashDuringPathTest(h *hosts.Host) {
 	tr.Helper()
 	first := tr.rack.Hosts[0]
-	verify := func(ctx context.Context) error {
+	check := func(ctx context.Context) error {
 		_, err := first.Berth(ctx, "admin", "node", "check", first.Name, "--with", h.Name)
 		return err
 	}
 	ctx, cancel := context.WithCancel(tr.Context())
 	var requests sync.WaitGroup
-	requests.Go(func() { _ = hosts.Eventually(ctx, verify) }) // fails, because the port is blocked
+	requests.Go(func() { _ = hosts.Eventually(ctx, check) }) // fails, because the port is blocked
 	err := hosts.Eventually(ctx, func(context.Context) error { _, err := os.Stat(pathTestDir(h)); return err })
 	h.Kill()
 	cancel()
 	requests.Wait()
 	tr.must(nil, err)
 	tr.must(nil, hosts.Eventually(tr.Context(), func(ctx context.Context) error {
-		if err := verify(ctx); !regexp.MustCompile("node " + h.Name + " (isn't connected|is unreachable)").MatchString(fmt.Sprint(err)) {
+		if err := check(ctx); !regexp.MustCompile("node " + h.Name + " (isn't connected|is unreachable)").MatchString(fmt.Sprint(err)) {
 			return errors.Join(errors.New("want a message about the node that is down"), err)
 		}
 		return nil

@@ -21,7 +21,7 @@ func TestTimelineSurvivesLeaderFailure(t *testing.T) {
 	tr.prepare()
 	leader := tr.leader()
 	other := slices.DeleteFunc(tr.servers(), func(h *hosts.Host) bool { return h == leader })[0]
-	await := func(h *hosts.Host, what string, holds func(timeline.HostLanes) bool) {
+	await := func(h *hosts.Host, what string, holds func(timeline.NodeLanes) bool) {
 		t.Helper()
 		if err := hosts.Eventually(t.Context(), func(ctx context.Context) error {
 			answer, err := h.Client().Timeline(ctx, timeline.Query{})
@@ -39,11 +39,11 @@ func TestTimelineSurvivesLeaderFailure(t *testing.T) {
 			t.Fatalf("%v: %v\n%s", args, err, out)
 		}
 	}
-	hasEndedRun := func(h timeline.HostLanes) bool {
+	hasEndedRun := func(h timeline.NodeLanes) bool {
 		return len(h.Runs) == 1 && h.Runs[0].Name == "gone" && h.Runs[0].Instance == "" && !h.Runs[0].Until.IsZero()
 	}
 	must("up", "-d", "gone", "-t", "demo", "--gpus", "1")
-	await(other, "the run", func(h timeline.HostLanes) bool { return len(h.Runs) == 1 && h.Runs[0].Name == "gone" })
+	await(other, "the run", func(h timeline.NodeLanes) bool { return len(h.Runs) == 1 && h.Runs[0].Name == "gone" })
 	if err := other.Client().Instances.Delete(t.Context(), "gone"); err != nil {
 		t.Fatal(err)
 	}
@@ -51,7 +51,7 @@ func TestTimelineSurvivesLeaderFailure(t *testing.T) {
 
 	leader.Kill()
 	tr.worker.Kill()
-	await(other, "the outage", func(h timeline.HostLanes) bool {
+	await(other, "the outage", func(h timeline.NodeLanes) bool {
 		return h.Name == tr.worker.Name && slices.ContainsFunc(h.Outages, func(o timeline.Outage) bool { return o.Kind == timeline.Down && o.Until.IsZero() })
 	})
 	await(other, "the run after the loss", hasEndedRun)

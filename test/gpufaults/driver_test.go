@@ -111,8 +111,8 @@ func testMIG(c *testCluster) {
 	c.Log(c.eventually("0 A100-SXM4-80GB free healthy - -\n1 A100-SXM4-80GB free healthy - -", c.list))
 }
 
-// testStranger checks a GPU that a process outside of berth uses, and a card without the functions of a data centre.
-func testStranger(c *testCluster) {
+// testForeignProcess checks a GPU that a process outside of berth uses, and a card without the functions of a data centre.
+func testForeignProcess(c *testCluster) {
 	c.control("gpus=2", fmt.Sprintf("compute_process@0=%d,300", os.Getpid()), "consumer@1=1", "model@1=NVIDIA GeForce RTX 4090", "memory@1=24564")
 	c.eventually("unhealthy  held_by_other", func() string { return c.health(0) })
 	c.eventually("GEFORCE-RTX-4090", func() string { return c.devices(c.first())[uuid(1)].Type })

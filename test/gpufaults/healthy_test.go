@@ -22,7 +22,7 @@ func TestDumpsOfHealthyHosts(t *testing.T) {
 	for _, file := range files {
 		t.Run(filepath.Base(file), func(t *testing.T) {
 			t.Parallel()
-			c := newHosts(t, 1, "--gpu-verify=true") // the default
+			c := newHosts(t, 1, "--gpu-health-check=true") // the default
 			text, err := os.ReadFile(file)
 			c.must(err)
 			var dump element
@@ -42,7 +42,7 @@ func TestDumpsOfHealthyHosts(t *testing.T) {
 
 // TestWorkstation has a desktop on GPU 0, and a screen without a process on GPU 1, which sits in a narrow slot.
 func TestWorkstation(t *testing.T) {
-	c := newHosts(t, 1, "--gpu-verify=true")
+	c := newHosts(t, 1, "--gpu-health-check=true")
 	lines := []string{"model=NVIDIA GeForce RTX 3090", "memory=24576", "consumer=1", "pcie_width@1=4", "power_limit@1=250", "display@1=1",
 		fmt.Sprintf("graphics_process@0=%d,4", c.startProcess("Xorg"))}
 	c.must(c.first().Driver().Control(lines...))

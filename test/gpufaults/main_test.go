@@ -43,11 +43,11 @@ func newCluster(t *testing.T, size int, options ...string) *testCluster {
 	return c
 }
 
-// newHosts returns the hosts of a cluster, on which no berthd runs yet. GPUs are tested only with --gpu-verify=true,
+// newHosts returns the hosts of a cluster, on which no berthd runs yet. GPUs are tested only with --gpu-health-check=true,
 // because each test costs CPU time.
 func newHosts(t *testing.T, size int, options ...string) *testCluster {
 	t.Helper()
-	rack, err := hosts.New(t.Context(), hosts.Config{Bin: programs, WithDriver: true, Options: append([]string{"--gpu-verify=false"}, options...)}, size)
+	rack, err := hosts.New(t.Context(), hosts.Config{Bin: programs, WithDriver: true, Options: append([]string{"--gpu-health-check=false"}, options...)}, size)
 	if rack == nil {
 		t.Fatal(err)
 	}

@@ -14,7 +14,7 @@ import (
 
 // TestRepair repairs one GPU with a reset while the other GPU has a run, and then with a reboot.
 func TestRepair(t *testing.T) {
-	c := newCluster(t, 1, "--gpu-verify=true")
+	c := newCluster(t, 1, "--gpu-health-check=true")
 	host, driver := c.first(), c.first().Driver()
 	c.create("neighbour")
 	c.waitStatus("neighbour", model.StatusRunning)
@@ -34,7 +34,7 @@ func TestRepair(t *testing.T) {
 	if out := c.berth("admin", "device", "repair", name); !strings.Contains(out, "is repaired: it has passed berth's test after the reset") {
 		t.Errorf("output: %s", out)
 	}
-	if d := device(); d.State != gpu.Free || d.Verification == nil {
+	if d := device(); d.State != gpu.Free || d.HealthCheck == nil {
 		t.Errorf("after the reset: %+v", d)
 	}
 	if inst := c.instance("neighbour"); inst.Run != run || inst.Status != model.StatusRunning || strings.Count(c.berth("events"), "device.unhealthy") != 1 {

@@ -15,7 +15,7 @@ func testRuns(c *testCluster) {
 	healthy := []string{fmt.Sprint("gpus=", gpus), "recovery_action=0", "memory_used=3"}
 	c.control(healthy...)
 	c.within("error of a program", testProgramError)
-	c.within("stranger", func(c *testCluster) { testStrangerAtStart(c, healthy) })
+	c.within("stranger", func(c *testCluster) { testForeignProcessAtStart(c, healthy) })
 	c.within("memory left in use", func(c *testCluster) { testMemoryLeft(c, healthy) })
 	c.within("free time", func(c *testCluster) { testFreeTime(c, healthy) })
 }
@@ -78,9 +78,9 @@ func testProgramError(c *testCluster) {
 	c.berth("rm", "bad", "--yes")
 }
 
-// testStrangerAtStart starts an instance while a process of the host has begun to use all GPUs, which berthd hasn't
+// testForeignProcessAtStart starts an instance while a process of the host has begun to use all GPUs, which berthd hasn't
 // noticed. Later the process uses the GPU of the running instance.
-func testStrangerAtStart(c *testCluster, healthy []string) {
+func testForeignProcessAtStart(c *testCluster, healthy []string) {
 	process := exec.CommandContext(c.Context(), "sleep", "300")
 	c.must(process.Start())
 	defer func() { _ = process.Process.Kill(); _ = process.Wait() }()

@@ -13,13 +13,13 @@ import (
 // TestBrokenGPUFailsItsTest starts jobs of one person on a host with four GPUs, of which the first fails each program.
 // The driver shows no fault.
 func TestBrokenGPUFailsItsTest(t *testing.T) {
-	c := newHosts(t, 1, "--gpu-verify=true")
+	c := newHosts(t, 1, "--gpu-health-check=true")
 	c.must(c.first().Driver().Control("gpus=4"))
 	c.form()
 	c.eventually("4", func() string {
 		passed := 0
 		for _, d := range c.devices(c.first()) {
-			if d.Verification != nil && d.Verification.Failure == "" && d.State == gpu.Free {
+			if d.HealthCheck != nil && d.HealthCheck.Failure == "" && d.State == gpu.Free {
 				passed++
 			}
 		}
@@ -92,7 +92,7 @@ func checkSlowGPUAndPairs(c *testCluster) {
 	c.eventually(want, func() string {
 		got := strings.Join([]string{c.health(0), c.health(1), c.health(2), c.health(3)}, ", ")
 		if d := c.devices(c.first())[uuid(2)]; got != want {
-			return fmt.Sprintf("%s; GPU 2: %+v, notices %v", got, d.Verification, d.Notices)
+			return fmt.Sprintf("%s; GPU 2: %+v, notices %v", got, d.HealthCheck, d.Notices)
 		}
 		return got
 	})
@@ -120,7 +120,7 @@ func checkTestAfterDrain(c *testCluster) {
 
 // TestPCIeCardsBehindACS has four cards without NVLink, between which each direct copy hangs.
 func TestPCIeCardsBehindACS(t *testing.T) {
-	c := newHosts(t, 1, "--gpu-verify=true")
+	c := newHosts(t, 1, "--gpu-health-check=true")
 	c.must(c.first().Driver().Control("gpus=4", "consumer=1"))
 	c.must(c.first().Driver().BreakCUDA(t.Context(), "cuMemcpyPeer=hang"))
 	c.form()

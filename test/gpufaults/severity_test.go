@@ -26,7 +26,7 @@ func TestFaultsOfOneHost(t *testing.T) {
 	c := newCluster(t, 1)
 	c.within("one GPU fails", testOneGPUFails)
 	c.within("MIG", testMIG)
-	c.within("a stranger and a consumer card", testStranger)
+	c.within("a stranger and a consumer card", testForeignProcess)
 	c.within("new driver", testNewDriver)
 	c.within("reboot", testReboot) // only a host that boots may have fewer GPUs than before
 	c.within("Xid errors", testXids)

@@ -7,13 +7,13 @@ import (
 	"berth/runtime"
 )
 
-// ForgeVXLAN returns the payload of a UDP packet that a host takes for a packet from one member of a gang to another.
+// ForgeVXLAN returns the payload of a UDP packet that a host takes for a packet from one rank of a gang to another.
 // Inside is a datagram with the text, for UDP port 9 of the member with the VNI.
 func ForgeVXLAN(vni uint32, fromRank, toRank int, text string) []byte {
 	be := binary.BigEndian
 	length := func(headers int) []byte { return be.AppendUint16(nil, uint16(headers+len(text))) } // #nosec G115 -- texts of tests
 	ip := slices.Concat([]byte{0x45, 0}, length(28), []byte{0, 0, 0, 0, 64, 17, 0, 0},
-		runtime.MemberAddress(fromRank).AsSlice(), runtime.MemberAddress(toRank).AsSlice())
+		runtime.RankAddress(fromRank).AsSlice(), runtime.RankAddress(toRank).AsSlice())
 	sum := 0
 	for word := range slices.Chunk(ip, 2) {
 		sum += int(be.Uint16(word))

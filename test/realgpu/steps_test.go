@@ -30,10 +30,10 @@ var steps = []step{
 	{"berth lists all GPUs of the driver", (*host).checkList},
 	{"a container has exactly one GPU, which computes", (*host).checkOneGPU},
 	{"a container without a GPU has no driver", (*host).checkNoGPU},
-	{"berth admin node check", (*host).checkVerify},
+	{"berth admin node check", (*host).checkGPUHealth},
 	{"measurements show a load", (*host).checkLoad},
 	{"a stopped run releases its GPU", (*host).checkRelease},
-	{"a process outside of berth keeps runs off", (*host).checkStranger},
+	{"a process outside of berth keeps runs off", (*host).checkForeignProcess},
 	{"an error of a program leaves the GPU healthy", (*host).checkProgramError},
 }
 
@@ -82,7 +82,7 @@ func (h *host) devices() (all []gpu.Device, err error) {
 
 // checkList also checks that berth tests new GPUs before the first run.
 func (h *host) checkList() (string, error) {
-	if _, err := h.await(func(out string) bool { return !strings.Contains(out, gpu.ReasonVerifying) }, "admin", "device", "ls", "-o", "json"); err != nil {
+	if _, err := h.await(func(out string) bool { return !strings.Contains(out, gpu.ReasonChecking) }, "admin", "device", "ls", "-o", "json"); err != nil {
 		return "", err
 	}
 	devices, err := h.devices()
@@ -91,8 +91,8 @@ func (h *host) checkList() (string, error) {
 	}
 	var names []string
 	for i := range devices {
-		if devices[i].Health != gpu.Healthy || devices[i].Verification == nil {
-			return "", fmt.Errorf("%s is %s: %s; tested: %v", devices[i].UUID, devices[i].Health, devices[i].Message, devices[i].Verification)
+		if devices[i].Health != gpu.Healthy || devices[i].HealthCheck == nil {
+			return "", fmt.Errorf("%s is %s: %s; tested: %v", devices[i].UUID, devices[i].Health, devices[i].Message, devices[i].HealthCheck)
 		}
 		names = append(names, devices[i].NameOn(h.Name))
 	}
@@ -113,7 +113,7 @@ func (h *host) checkList() (string, error) {
 func (h *host) checkOneGPU() (string, error) {
 	out := h.job("one", 1, `ls /dev | grep -c '^nvidia[0-9]'; berthd check-gpus-compute $BERTH_GPU_UUIDS`)
 	nodes, text, _ := strings.Cut(out, "\n")
-	var results map[string]gpu.Verification
+	var results map[string]gpu.HealthCheck
 	if err := json.Unmarshal([]byte(text), &results); err != nil || nodes != "1" || len(results) != 1 {
 		return "", fmt.Errorf("the container has %s GPUs and says: %s", nodes, text)
 	}
@@ -133,8 +133,8 @@ func (h *host) checkNoGPU() (string, error) {
 	return "", nil
 }
 
-func (h *host) checkVerify() (string, error) {
-	var all []model.DeviceVerification
+func (h *host) checkGPUHealth() (string, error) {
+	var all []model.DeviceHealthCheck
 	out := h.berth("admin", "node", "check", h.Name, "-o", "json")
 	if err := json.Unmarshal([]byte(out), &all); err != nil {
 		return "", errors.New(out)
@@ -145,7 +145,7 @@ func (h *host) checkVerify() (string, error) {
 		}
 	}
 	devices, err := h.devices()
-	if err != nil || devices[0].Verification == nil || devices[0].Verification.At.IsZero() {
+	if err != nil || devices[0].HealthCheck == nil || devices[0].HealthCheck.At.IsZero() {
 		return "", fmt.Errorf("the cluster doesn't know the result: %+v, %w", devices, err)
 	}
 	return fmt.Sprintf("%d GPUs", len(all)), nil
@@ -206,25 +206,25 @@ func (h *host) checkNow() error {
 	return h.Driver().SendXid(h.t.Context(), 0, 154)
 }
 
-// checkStranger starts a process on the GPU that belongs to no run.
-func (h *host) checkStranger() (string, error) {
+// checkForeignProcess starts a process on the GPU that belongs to no run.
+func (h *host) checkForeignProcess() (string, error) {
 	devices, err := h.devices()
 	if err != nil {
 		return "", err
 	}
 	ctx, cancel := context.WithCancel(h.t.Context())
 	defer cancel()
-	stranger := h.NetworkCommand(ctx, "sleep", "300")
+	foreign := h.NetworkCommand(ctx, "sleep", "300")
 	if *real {
-		stranger = h.NetworkCommand(ctx, h.program("berthd"), "check-gpus-compute", "--load", "5m", devices[0].UUID)
+		foreign = h.NetworkCommand(ctx, h.program("berthd"), "check-gpus-compute", "--load", "5m", devices[0].UUID)
 	}
-	if err := stranger.Start(); err != nil {
+	if err := foreign.Start(); err != nil {
 		return "", err
 	}
-	defer func() { _ = stranger.Wait() }() // killed
+	defer func() { _ = foreign.Wait() }() // killed
 	defer cancel()
 	if !*real {
-		if err := h.Driver().Control(fmt.Sprintf("compute_process@0=%d,500", stranger.Process.Pid)); err != nil {
+		if err := h.Driver().Control(fmt.Sprintf("compute_process@0=%d,500", foreign.Process.Pid)); err != nil {
 			return "", err
 		}
 	}

@@ -98,7 +98,7 @@ func startWithLogin(t *testing.T) (*provider, *browser) {
 	}
 	s, _, _ := startServer(t, func(c *api.Config) {
 		c.TokenVerifier, c.LoginProvider = verifier, login
-		c.Page = http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) { fmt.Fprint(w, "page ", r.URL.Path) })
+		c.UI = http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) { fmt.Fprint(w, "page ", r.URL.Path) })
 	})
 	return p, newBrowser(t, s)
 }

@@ -50,7 +50,7 @@ func startBehindNginx(t *testing.T) *behindNginx {
 	text := http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) { fmt.Fprint(w, "berth ", r.URL.RequestURI()) })
 	n.Server, _, n.admin = startServer(t, func(c *api.Config) {
 		c.Proxy, c.PublicURL = &access.Proxy{URL: n.proxy.URL, Secret: n.proxy.Secret}, n.proxy.URL
-		c.TokenVerifier, c.LoginProvider, c.Page, c.Metrics = verifier, login, text, text
+		c.TokenVerifier, c.LoginProvider, c.UI, c.Metrics = verifier, login, text, text
 	})
 	socket := filepath.Join(t.TempDir(), "api.sock")
 	must[any](t)(nil, n.ListenSocket(socket))
@@ -150,8 +150,8 @@ func TestBehindNginx(t *testing.T) {
 	tier.Gate(t)
 	n := startBehindNginx(t)
 	t.Run("sign-in", n.testSignIn)
-	t.Run("pages", n.testPages)
-	t.Run("strangers", n.testStrangers)
+	t.Run("pages", n.testWebApps)
+	t.Run("strangers", n.testUnauthenticatedClients)
 	t.Run("client", n.testClient)
 	t.Run("streams", n.testStreams)
 }
@@ -178,8 +178,8 @@ func (n *behindNginx) testSignIn(t *testing.T) {
 	v.want(200, `anna","role":"member"`, "GET", "/ui/session", "")
 }
 
-func (n *behindNginx) testPages(t *testing.T) {
-	page := must[*model.InstanceEndpoints](t)(n.remote.InstanceAccess(t.Context(), "nb")).Endpoints[0].Page
+func (n *behindNginx) testWebApps(t *testing.T) {
+	page := must[*model.InstanceEndpoints](t)(n.remote.InstanceAccess(t.Context(), "nb")).Endpoints[0].WebAppURL
 	if page != "https://nb."+n.proxy.URL.Host {
 		t.Fatalf("the page is at %q", page)
 	}
@@ -199,7 +199,7 @@ func (n *behindNginx) testPages(t *testing.T) {
 }
 
 // The clients of a proxy on berthd's host aren't local clients, and can't choose their address.
-func (n *behindNginx) testStrangers(t *testing.T) {
+func (n *behindNginx) testUnauthenticatedClients(t *testing.T) {
 	keyFor := func(ip string) string {
 		return must[*model.IssuedKey](t)(n.admin.CreateKey(t.Context(), model.CreateKeyRequest{Kind: model.KeyAdmin, AllowedIPs: []string{ip}})).Secret
 	}

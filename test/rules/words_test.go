@@ -17,7 +17,7 @@ import (
 // products, and the guard and the checkpoint write only to the log of the daemon.
 var (
 	speaksToPeople = regexp.MustCompile(
-		`^(model|state|scheduler|agent|api/(native|images|pathverify|access|client)|runtime/volume|runtime/containerd/imagestore|gpu/cuda|cmd/berth/workload)(/|$)`)
+		`^(model|state|scheduler|agent|api/(native|images|networkcheck|access|client)|runtime/volume|runtime/containerd/imagestore|gpu/cuda|cmd/berth/workload)(/|$)`)
 	speaksToOthers = regexp.MustCompile(`^(agent/(guard|checkpoint)|state/memdb)|test$`)
 )
 

@@ -83,7 +83,7 @@ var areas = []area{
 		tests(batch{name: "churn", selects: func(t test) bool { return t.name == "TestChurnOfVolumes" }, flags: []string{"-churn=24h"}}),
 	}},
 	{name: "gpus"},
-	{name: "page", before: []step{jupyterImage}},
+	{name: "ui", before: []step{jupyterImage}},
 	{name: "training"},
 	{name: "clients", before: []step{jupyterImage}},
 	{name: "random", after: []step{
@@ -111,7 +111,7 @@ var areas = []area{
 
 // isForRaceDetector leaves out those tests of "make test-full" in which the detector would see little code of berthd.
 func isForRaceDetector(t test) bool {
-	return inTiers(unit, mainPath, gate, "page", "clients")(t) || t.pkg == "cluster" || t.pkg == "test/e2e"
+	return inTiers(unit, mainPath, gate, "ui", "clients")(t) || t.pkg == "cluster" || t.pkg == "test/e2e"
 }
 
 // tortureAreas has two more areas, each of which takes an hour.

@@ -8,7 +8,7 @@ import (
 	"berth/test/tier"
 )
 
-// No member of a gang starts or pays while the other host pulls the image, or while the hosts can't exchange the packets
+// No rank of a gang starts or pays while the other host pulls the image, or while the hosts can't exchange the packets
 // of the gang.
 func TestGangStartsTogether(t *testing.T) {
 	tier.Invariant(t)
@@ -19,7 +19,7 @@ func TestGangStartsTogether(t *testing.T) {
 			h.Containers.Offer(runtimetest.Remote{Reference: image})
 		}
 		first.Berth("admin", "price", "set", "gpu", "a100", "2")
-		submitGang := func(name string) { // each member needs all GPUs of a host
+		submitGang := func(name string) { // each rank needs all GPUs of a host
 			submit(first.User, name, "--image", image, "--gang", "2", "--gpus", "2", "--", "sleep", "5")
 		}
 		wantStartAfter := func(name string, repair func()) {
@@ -27,15 +27,15 @@ func TestGangStartsTogether(t *testing.T) {
 			time.Sleep(10 * time.Second)
 			earliest := time.Now().Truncate(time.Second)
 			repair()
-			for _, member := range []string{name + "-0", name + "-1"} {
-				first.Berth("wait", member)
-				inst, err := first.Client().Instances.Get(t.Context(), member)
+			for _, rank := range []string{name + "-0", name + "-1"} {
+				first.Berth("wait", rank)
+				inst, err := first.Client().Instances.Get(t.Context(), rank)
 				r.Must(err)
-				run, err := first.LatestRun(t.Context(), member)
+				run, err := first.LatestRun(t.Context(), rank)
 				r.Must(err)
 				if run.Restarts != 0 || run.Cost == 0 || inst.Cost != run.Cost ||
 					run.Times.Starting.Before(earliest) || run.ChargedMS > time.Since(earliest).Milliseconds() {
-					t.Errorf("%s could start at %s, and has cost %d micro-USD: %+v", member, earliest, inst.Cost, run)
+					t.Errorf("%s could start at %s, and has cost %d micro-USD: %+v", rank, earliest, inst.Cost, run)
 				}
 			}
 		}
@@ -43,7 +43,7 @@ func TestGangStartsTogether(t *testing.T) {
 		release := second.Containers.Block("Unpack")
 		submitGang("pull")
 		first.Await(`1 of 2 jobs is ready; pull-\d pulls its image`, "ps", "-a", "-o", "json")
-		r.Kill(first) // the leader, and the agent of the ready member
+		r.Kill(first) // the leader, and the agent of the ready rank
 		first.Start()
 		wantStartAfter("pull", release)
 

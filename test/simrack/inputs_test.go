@@ -52,8 +52,8 @@ func TestInputsOutliveTheirHost(t *testing.T) {
 		submit(anna, "prep", "--on", server.Name, "--", "score", "0.5")
 		submit(anna, "train", "--after", "prep", "--array", "0-1", "--on", worker.Name, "--", "collect")
 		submit(anna, "pair", "--after", "prep", "--gang", "2", "--", "collect")
-		for _, member := range []string{"train_0", "train_1", "pair-0", "pair-1"} {
-			wantInputs(anna, member, `prep/metrics.json={"loss":0.5}`)
+		for _, job := range []string{"train_0", "train_1", "pair-0", "pair-1"} {
+			wantInputs(anna, job, `prep/metrics.json={"loss":0.5}`)
 		}
 		runSweep(anna)
 		time.Sleep(30 * time.Second)

@@ -70,7 +70,7 @@ func TestTimelineSurvivesLeaderFailure(t *testing.T) {
 	Run(t, Config{Servers: 3, Workers: 1}, func(t *testing.T, r *Rack) {
 		leader, worker := r.Leader(), r.Workers()[0]
 		other := Without(r.Servers(), leader)[0]
-		await := func(at *Host, holds func(timeline.HostLanes) bool) {
+		await := func(at *Host, holds func(timeline.NodeLanes) bool) {
 			t.Helper()
 			r.Within(2*time.Minute, func(ctx context.Context) error {
 				answer, err := at.Client().Timeline(ctx, timeline.Query{})
@@ -80,8 +80,8 @@ func TestTimelineSurvivesLeaderFailure(t *testing.T) {
 				return err
 			})
 		}
-		hasRun := func(h timeline.HostLanes) bool { return len(h.Runs) == 1 && h.Runs[0].Name == "lab" }
-		hasEndedRun := func(h timeline.HostLanes) bool {
+		hasRun := func(h timeline.NodeLanes) bool { return len(h.Runs) == 1 && h.Runs[0].Name == "lab" }
+		hasEndedRun := func(h timeline.NodeLanes) bool {
 			return hasRun(h) && h.Runs[0].Instance == "" && !h.Runs[0].Until.IsZero()
 		}
 		startLab(r, worker)
@@ -90,7 +90,7 @@ func TestTimelineSurvivesLeaderFailure(t *testing.T) {
 		await(other, hasEndedRun)
 
 		r.Kill(leader, worker)
-		await(other, func(h timeline.HostLanes) bool {
+		await(other, func(h timeline.NodeLanes) bool {
 			return hasEndedRun(h) && slices.ContainsFunc(h.Outages, func(o timeline.Outage) bool { return o.Kind == timeline.Down && o.Until.IsZero() })
 		})
 		r.Must(os.RemoveAll(filepath.Join(leader.Dir, gpuhistory.FileName)))

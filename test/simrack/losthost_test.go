@@ -68,7 +68,7 @@ func TestJobLeavesSilentHost(t *testing.T) {
 	}
 }
 
-// The server that has received the upload loses its power. It runs a single job, the member of an array and a member of a
+// The server that has received the upload loses its power. It runs a single job, the task of an array and a member of a
 // gang. After the failover time, all start again on the other hosts with the uploaded files, without --retries.
 func TestJobsSurviveLostHost(t *testing.T) {
 	found := make(chan string, 100) // the files of each container at its start

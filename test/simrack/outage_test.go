@@ -26,8 +26,8 @@ func TestTrainingSurvivesOutage(t *testing.T) {
 				time.Sleep(10 * time.Minute)
 				r.Hosts[away].Start()
 				time.Sleep(3 * time.Minute)
-				for _, member := range []string{"plain-0", "plain-1", "slow-0", "slow-1"} {
-					h.AwaitRunning(member, 1)
+				for _, rank := range []string{"plain-0", "plain-1", "slow-0", "slow-1"} {
+					h.AwaitRunning(rank, 1)
 				}
 			})
 		})

@@ -27,7 +27,7 @@ func followAdvice(t *testing.T, u *User, args ...string) (output string) {
 }
 
 // The receiver of an array or a gang continues from the checkpoints, without the variables and secrets of the old owner.
-func TestMembersAreHandedOver(t *testing.T) {
+func TestTasksAreHandedOver(t *testing.T) {
 	for _, c := range []struct{ flags, member, variable, setting string }{
 		{"--array=0-1 --budget=5 --max-duration=1h", "job_", "BERTH_ARRAY_INDEX=1", `"budget_micro_usd": 49\d{5}`},
 		{"--gang=2", "job-", "RANK=1", `"size": 2`},

@@ -58,7 +58,7 @@ func TestPanicInCommandsOfLeader(t *testing.T) {
 					panic("planted")
 				}
 			}
-		case *state.Sweep:
+		case *state.Tick:
 			if c.Part <= 1 {
 				panic("planted")
 			}

@@ -9,7 +9,7 @@ import (
 	"berth/model"
 )
 
-// A notebook, a job, the member of an array and a gang hold all GPUs, and a colleague waits. Each restart gets its GPU again,
+// A notebook, a job, the task of an array and a gang hold all GPUs, and a colleague waits. Each restart gets its GPU again,
 // also with more memory. A restart with more GPUs queues.
 func TestRestartKeepsPlace(t *testing.T) {
 	Run(t, Config{Servers: 1, GPUs: 5}, func(t *testing.T, r *Rack) {
@@ -45,7 +45,7 @@ func TestRestartKeepsPlace(t *testing.T) {
 }
 
 // A restart keeps its share of a limit, for which a colleague waits beside a free GPU.
-func TestRestartKeepsShareOfLimit(t *testing.T) {
+func TestRestartKeepsPortionOfLimit(t *testing.T) {
 	Run(t, Config{Servers: 1}, func(t *testing.T, r *Rack) {
 		h := r.Hosts[0]
 		anna, bob := h.AddMember("anna"), h.AddMember("bob")

@@ -137,7 +137,7 @@ var emergencies = map[string]emergency{
 		r.notebook.work()
 		wantSolved(r, "volume-lost")
 	}},
-	"work-waits": {Config{Servers: 1}, func(r *drill) []string {
+	"jobs-pending": {Config{Servers: 1}, func(r *drill) []string {
 		r.Hosts[0].Berth("workspace", "set", "default", "--daily-budget", "1")
 		submit(r.Hosts[0].User, "train", "--gpus", "1", "--", "sleep", "3600")
 		return nil

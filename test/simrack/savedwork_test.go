@@ -43,7 +43,7 @@ func wantResults(t *testing.T, u *User, job string, files ...string) {
 	}
 }
 
-func TestMembersContinueFromTheirCheckpoints(t *testing.T) {
+func TestTasksContinueFromTheirCheckpoints(t *testing.T) {
 	Run(t, Config{Servers: 1, Programs: resumable}, func(t *testing.T, r *Rack) {
 		host, code := r.Hosts[0], t.TempDir()
 		anna := host.AddMember("anna")

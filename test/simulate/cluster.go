@@ -145,7 +145,7 @@ func (e *fieldError) Unwrap() error { return e.err }
 func (r *Request) resources() model.Resources {
 	out := model.Resources{GPUCount: r.NumGPU, CPUMilli: r.CPUMilli, MemoryMiB: r.MemoryMiB}
 	if r.NumGPU > 0 {
-		out.GPUShare = r.GPUMilli
+		out.GPUFraction = r.GPUMilli
 		out.GPUType = exactType(r.GPUSpec)
 	}
 	return out

@@ -36,7 +36,7 @@ func TestDescribe(t *testing.T) {
 	external.Kind = model.KindExternal
 	runs := []model.Run{
 		ask(model.PhaseRunning, model.Resources{GPUCount: 2}),
-		ask(model.PhasePending, model.Resources{GPUCount: 1, GPUShare: 250, GPUType: "a100"}),
+		ask(model.PhasePending, model.Resources{GPUCount: 1, GPUFraction: 250, GPUType: "a100"}),
 		ask(model.PhaseStopped, model.Resources{GPUCount: 1}),
 		ask(model.PhaseRunning, model.Resources{GPUCount: 1, GPUType: "A100-SXM4-80GB-MIG-3g.40gb"}),
 		ask(model.PhaseRunning, model.Resources{GPUCount: 1, GPUMemoryMiB: 100_000}),

@@ -154,23 +154,23 @@ func (m *slicedModel) forScheduler() gpu.MIGLayout {
 }
 
 // read reads a mix. All its profiles must be in compute.
-func (m *SliceMix) read(name yamlValue[string], shares map[yamlValue[string]]yamlValue[float64], compute map[string]int) error {
-	for _, profile := range keysInFileOrder(shares) {
-		share := shares[profile]
+func (m *SliceMix) read(name yamlValue[string], weights map[yamlValue[string]]yamlValue[float64], compute map[string]int) error {
+	for _, profile := range keysInFileOrder(weights) {
+		weight := weights[profile]
 		switch {
 		case compute[profile.value] == 0:
 			return profile.errorf(name, "asks for %s, a profile that no GPU has; there are %s", profile.value, strings.Join(slices.Sorted(maps.Keys(compute)), ", "))
-		case !(share.value >= 0) || math.IsInf(share.value, 0):
-			return share.errorf(name, "%s %v is no share", profile.value, share.value)
+		case !(weight.value >= 0) || math.IsInf(weight.value, 0):
+			return weight.errorf(name, "%s %v is no share", profile.value, weight.value)
 		}
-		if share.value > 0 {
-			m.shares = append(m.shares, sliceShare{profile.value, compute[profile.value], share.value})
+		if weight.value > 0 {
+			m.weights = append(m.weights, sliceWeight{profile.value, compute[profile.value], weight.value})
 		}
 	}
-	if len(m.shares) == 0 {
+	if len(m.weights) == 0 {
 		return name.errorf(name, "asks for nothing")
 	}
 	// Sorted shares make the random requests independent of the order in the file.
-	slices.SortFunc(m.shares, func(a, b sliceShare) int { return strings.Compare(a.profile, b.profile) })
+	slices.SortFunc(m.weights, func(a, b sliceWeight) int { return strings.Compare(a.profile, b.profile) })
 	return nil
 }

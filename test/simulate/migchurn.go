@@ -20,14 +20,14 @@ type SlicedCluster struct {
 
 // SliceMix says how often each profile is requested.
 type SliceMix struct {
-	Name   string
-	shares []sliceShare
+	Name    string
+	weights []sliceWeight
 }
 
-type sliceShare struct {
+type sliceWeight struct {
 	profile string
 	compute int     // number of compute slices
-	share   float64 // in any unit
+	weight  float64 // in any unit
 }
 
 // AcceptedSlices is the share of the demand that was placed at once, from 0 to 1.
@@ -79,25 +79,25 @@ func (c *SlicedCluster) Churn(ctx context.Context, mix *SliceMix, place SlicePol
 // compute returns the mean number of compute slices of a request.
 func (m *SliceMix) compute() float64 {
 	asked, all := 0.0, 0.0
-	for _, s := range m.shares {
-		asked += s.share * float64(s.compute)
-		all += s.share
+	for _, s := range m.weights {
+		asked += s.weight * float64(s.compute)
+		all += s.weight
 	}
 	return asked / all
 }
 
-func (m *SliceMix) draw(random *rand.Rand) *sliceShare {
+func (m *SliceMix) draw(random *rand.Rand) *sliceWeight {
 	all := 0.0
-	for _, s := range m.shares {
-		all += s.share
+	for _, s := range m.weights {
+		all += s.weight
 	}
 	at := random.Float64() * all
 	i := 0
-	for at >= m.shares[i].share && i < len(m.shares)-1 {
-		at -= m.shares[i].share
+	for at >= m.weights[i].weight && i < len(m.weights)-1 {
+		at -= m.weights[i].weight
 		i++
 	}
-	return &m.shares[i]
+	return &m.weights[i]
 }
 
 // BerthSlices returns the policy of PlaceSlice. It learns from the requests, so each simulation

@@ -39,7 +39,7 @@ func skipUnlessSelected(subject any, command string) {
 	case *testing.M:
 		_ = run.Set("^$") // a string flag accepts every value
 		if flag.Lookup("test.bench").Value.String() == "" {
-			os.Exit(s.Run()) // prints "no tests to run", without the set-up of the package
+			os.Exit(s.Run()) // prints "no tests to run", without the setup of the package
 		}
 	}
 }

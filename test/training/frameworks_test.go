@@ -56,11 +56,11 @@ func testAccelerate(l *lab) {
 	l.wantRanks("tune", 2)
 }
 
-// wantRanks checks that both members of a gang succeed, and that their processes have formed one group.
-func (l *lab) wantRanks(gang string, perMember int) {
+// wantRanks checks that both ranks of a gang succeed, and that their processes have formed one group.
+func (l *lab) wantRanks(gang string, perRank int) {
 	l.Helper()
-	for rank := range 2 * perMember {
-		member := fmt.Sprintf("%s-%d", gang, rank/perMember)
-		l.wantText(l.waitForSuccess(member), fmt.Sprintf("rank %d of %d on %s", rank, 2*perMember, member))
+	for rank := range 2 * perRank {
+		job := fmt.Sprintf("%s-%d", gang, rank/perRank)
+		l.wantText(l.waitForSuccess(job), fmt.Sprintf("rank %d of %d on %s", rank, 2*perRank, job))
 	}
 }

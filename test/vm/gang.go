@@ -87,8 +87,8 @@ for file in $(grep -slx rdma0 gid_attrs/ndevs/*); do ip addr add $(cat gids/${fi
 tc qdisc add dev lo clsact
 tc filter add dev lo egress protocol ipv6 u32 match ip6 dport 4791 0xffff action mirred ingress redirect dev $card`
 
-// pingPong is a script for a member that exchanges messages over RDMA with the other member, from the address in
-// NCCL_IB_ADDR_RANGE. The members meet over TCP in the network of their gang.
+// pingPong is a script for a rank that exchanges messages over RDMA with the other rank, from the address in
+// NCCL_IB_ADDR_RANGE. The ranks meet over TCP in the network of their gang.
 const pingPong = `tar -C / -xof /shares/first/verbs.tar
 echo devices $(ls /dev/infiniband) memlock $(ulimit -l)
 cd /sys/class/infiniband/rxe0/ports/1

@@ -36,7 +36,7 @@ cd /etc/systemd/system
 printf '[Service]\nType=oneshot\nRemainAfterExit=yes\nExecStart=/bin/sh -e /opt/stub/load\n' > stub-driver.service
 printf '[Service]\nType=exec\nStandardInput=file:/dev/nvidia1\nExecStart=/bin/sleep infinity\n' > holder.service
 printf '[Unit]\nRequires=holder.service\n[Service]\nExecStart=/bin/sleep infinity\n' > exporter.service
-sed -i 's|BERTH_SIMULATE_GPUS=.* BERTH_SIMULATE_STEADY=true|STUB_DIR=/opt/stub BERTH_GPU_VERIFY=false|' berthd.service.d/gpus.conf
+sed -i 's|BERTH_SIMULATE_GPUS=.* BERTH_SIMULATE_STEADY=true|STUB_DIR=/opt/stub BERTH_GPU_HEALTH_CHECK=false|' berthd.service.d/gpus.conf
 printf '[Unit]\nWants=stub-driver.service\nAfter=stub-driver.service\n' > berthd.service.d/driver.conf
 systemctl daemon-reload
 systemctl restart berthd

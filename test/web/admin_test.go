@@ -154,7 +154,7 @@ func TestKillSwitch(t *testing.T) {
 	d.Create("nb", "demo")
 	d.WaitFor("nb", "running")
 	p := newPage(t, d)
-	p.signIn(d.As("olga", model.RoleOwner), "money")
+	p.signIn(d.As("olga", model.RoleOwner), "costs")
 	p.do("a budget", browser.ClickText("Change"), field("Daily budget, in USD", "12.5"), browser.ClickText("Save"), browser.SeeText("$0.00 of $12.50"))
 	p.do("the runs that are stopped", browser.ClickText("Kill switch…"), browser.See(`table[aria-label="Runs that are stopped"]`),
 		browser.WaitFor(`document.querySelector('dialog button.danger').disabled`))

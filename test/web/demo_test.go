@@ -70,7 +70,7 @@ func TestDemo(t *testing.T) {
 func repairGPU(p *page, demo *lab.Lab) {
 	const offer = `button[aria-label="Repair h100-b/7…"]`
 	p.do("the offers", browser.Open(demo.SignIn), browser.ClickText("What to do"), browser.See("dialog "+offer),
-		browser.Click(`dialog [aria-label="Close"]`), browser.ClickText("Nodes"), browser.See(".host-row "+offer), browser.ClickText("h100-b"))
+		browser.Click(`dialog [aria-label="Close"]`), browser.ClickText("Nodes"), browser.See(".node-row "+offer), browser.ClickText("h100-b"))
 	p.do("what the repair stops", browser.Click("td "+offer), browser.SeeText("the repair stops no run"),
 		browser.Click(`dialog input[type="checkbox"]`), setValue("dialog select", "0"), browser.SeeText("Stops now"),
 		browser.SeeText("berth admin device repair h100-b/7 --reboot --now"), browser.Click(`dialog input[type="checkbox"]`), browser.SeeText("the repair stops no run"))
@@ -197,7 +197,7 @@ func visitGang(p *page, demo *lab.Lab) {
 	isAt := func(name string) browser.Step {
 		return browser.WaitFor(fmt.Sprintf(`document.querySelector(".instance-aside [aria-current]")?.innerText === %q`, name))
 	}
-	p.do("one row of costs", browser.ClickText("Money"), rowsOf(".money-running", "ddp", 1))
+	p.do("one row of costs", browser.ClickText("Money"), rowsOf(".costs-running", "ddp", 1))
 	p.do("one result of Find", browser.Type("/"), hasFocus(".finder input"), browser.Type("ddp-2"), browser.SeeText("Your gang"),
 		browser.WaitFor(`document.querySelectorAll("#found li").length === 1`), browser.Type(kb.Escape))
 	p.do("one row, and the first", browser.ClickText("Jobs"), browser.SeeText("gang of 3 jobs"), rowsOf("table", "ddp", 1), isFirstRow("ddp"))

@@ -9,8 +9,8 @@ import (
 	"berth/test/daemon"
 )
 
-// TestLentGPUs lets a team take its guaranteed GPUs back from a notebook. berthd is killed during the warning.
-func TestLentGPUs(t *testing.T) {
+// TestBorrowedGPUs lets a team take its guaranteed GPUs back from a notebook. berthd is killed during the warning.
+func TestBorrowedGPUs(t *testing.T) {
 	t.Parallel()
 	d := daemon.New(t)
 	d.Up()

@@ -93,7 +93,7 @@ func TestInstanceOfAnotherUser(t *testing.T) {
 		r.WebAccess, r.Ports = model.WebMembers, []model.Port{{Name: "web", Number: "8080", Protocol: "HTTP"}}
 	})
 	p.do("a page for members", browser.Open(p.address("instances/"+d.WaitFor("shared", "running").ID)), browser.SeeText("Open its page"),
-		browser.See(`a[href="/ui/open?page=shared"]`))
+		browser.See(`a[href="/ui/open?app=shared"]`))
 
 	// A read-only key of an owner of the workspace sees as little as another member. The page creates the key
 	// within the limits of the signed-in key.

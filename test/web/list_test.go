@@ -37,7 +37,7 @@ func TestLists(t *testing.T) {
 	p := newPage(t, d)
 	p.signIn(d.Client, "instances?status=RUNNING&q=nb")
 	p.do("only nb", browser.SeeText("1 of 2 instances"))
-	p.do("the menu of nb", browser.ClickText("Connect"), browser.SeeText("ssh nb.berth"), browser.See(`a[href="/ui/open?page=nb"]`))
+	p.do("the menu of nb", browser.ClickText("Connect"), browser.SeeText("ssh nb.berth"), browser.See(`a[href="/ui/open?app=nb"]`))
 
 	p.do("the deletion", browser.Click(`button[aria-label="More actions for nb"]`), browser.ClickText("Delete"),
 		browser.SeeText("The files of the instance are kept for "+strings.TrimPrefix(model.DefaultStoragePolicy, "retain:")+" days"),
@@ -66,7 +66,7 @@ func TestLists(t *testing.T) {
 
 	p.do("the list before a gang", browser.ClickText("Jobs"), browser.SeeText("sweep of 20 jobs"))
 	gang := daemon.NewInstance("ddp", "demo", 4) // waits for the GPU of "other"
-	gang.Kind, gang.Members = model.KindJob, 2
+	gang.Kind, gang.Ranks = model.KindJob, 2
 	if _, err := d.Client.Instances.Create(t.Context(), gang); err != nil {
 		t.Fatal(err)
 	}

@@ -15,7 +15,7 @@ import (
 )
 
 func TestMain(m *testing.M) {
-	tier.Full(m, "page")
+	tier.Full(m, "ui")
 	os.Exit(daemon.Main(m, "web"))
 }
 

@@ -105,7 +105,7 @@ func (p *page) checkNotebookScreen() {
 	const cost = `document.querySelector(".figures .amount").innerText`
 	p.do("the figures", browser.SeeText("Your notebook"), browser.SeeText("and keeps its files"),
 		browser.SeeText("$36.00 an hour"), browser.SeeText("left of $90,000"),
-		browser.SeeText("ssh nb.berth"), browser.SeeText("GPU memory"), browser.See(`a.primary[href="/ui/open?page=nb"]`), browser.See(".life-band path"))
+		browser.SeeText("ssh nb.berth"), browser.SeeText("GPU memory"), browser.See(`a.primary[href="/ui/open?app=nb"]`), browser.See(".life-band path"))
 	p.do("the cost grows", browser.Script(`window.cost = `+cost), browser.WaitFor(cost+` !== window.cost`))
 	p.do("idle", browser.Script(idleTimeline), browser.Script(`document.dispatchEvent(new Event("visibilitychange"))`),
 		browser.SeeText("holds a GPU that nobody has used since"), browser.SeeText("if still idle"),

@@ -37,13 +37,13 @@ func dragLanes(firstGPU int, from float64, lastGPU int, to float64) browser.Step
 		`send('pointermove', end); send('pointerup', end); return true`, lastGPU, to, firstGPU, from))
 }
 
-func clickLane(gpu int, share float64) browser.Step {
-	return onLanes(fmt.Sprintf(`for (const type of ['pointerdown', 'pointerup', 'click']) send(type, at(%d, %f)); return true`, gpu, share))
+func clickLane(gpu int, fraction float64) browser.Step {
+	return onLanes(fmt.Sprintf(`for (const type of ['pointerdown', 'pointerup', 'click']) send(type, at(%d, %f)); return true`, gpu, fraction))
 }
 
 // hoverLane moves the mouse to a point until the tooltip has a text.
-func hoverLane(gpu int, share float64, text string) browser.Step {
-	return onLanes(fmt.Sprintf(`send('pointermove', at(%d, %f)); return document.querySelector('.lanes .tip')?.innerText.includes(%q) === true`, gpu, share, text))
+func hoverLane(gpu int, fraction float64, text string) browser.Step {
+	return onLanes(fmt.Sprintf(`send('pointermove', at(%d, %f)); return document.querySelector('.lanes .tip')?.innerText.includes(%q) === true`, gpu, fraction, text))
 }
 
 func showsInstance(inst *model.Instance) browser.Step {

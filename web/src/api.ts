@@ -112,7 +112,7 @@ export async function listAll<T>(readPage: (page: PageQuery) => Promise<Answer<P
  * Sends a body of any size and reports the progress from 0 to 1. The signal stops the request. All errors
  * are of type ApiError.
  */
-export function upload(path: string, body: Blob, onProgress: (share: number) => void, signal: AbortSignal): Promise<void> {
+export function upload(path: string, body: Blob, onProgress: (fraction: number) => void, signal: AbortSignal): Promise<void> {
   return new Promise((resolve, reject) => {
     const request = new XMLHttpRequest(); // fetch reports no progress
     request.open("PUT", path);

@@ -2,7 +2,7 @@
 import { api, ApiError, bodyOf, listAll } from "./api";
 import { gangId } from "./gangs";
 import { eventsOf, useResource } from "./live";
-import type { Device, Instance, Node, Overview, OwnWorkspace, Reading, Run, WorkspaceUsage } from "./model";
+import type { Device, Instance, Node, Overview, OwnWorkspace, Sample, Run, WorkspaceUsage } from "./model";
 import type { paths } from "./native.gen";
 
 export const useNodes = () =>
@@ -20,12 +20,12 @@ export const useDevices = (node?: string) =>
     changedBy: eventsOf("device.", "node.", "run."),
   });
 
-/** Reads every 10 s what the GPUs of a host, or of all hosts, have measured. The result has the readings by UUID. */
-export const useReadings = (node?: string) =>
+/** Reads every 10 s what the GPUs of a host, or of all hosts, have measured. The result has the samples by UUID. */
+export const useDeviceMetrics = (node?: string) =>
   useResource(
     async () => {
-      const readings = await listAll<Reading>((page) => api.GET("/berth/v1/devices/readings", { params: { query: { node, ...page } } }));
-      return new Map(readings.map((reading) => [reading.uuid, reading]));
+      const samples = await listAll<Sample>((page) => api.GET("/berth/v1/devices/metrics", { params: { query: { node, ...page } } }));
+      return new Map(samples.map((sample) => [sample.uuid, sample]));
     },
     [node],
     { polls: true },
@@ -66,7 +66,7 @@ export async function readInstance(id: string): Promise<Instance | undefined> {
   }
 }
 
-/** Reads an instance, or the whole gang if the instance is a member of a gang; undefined: the instance is gone. */
+/** Reads an instance, or the whole gang if the instance is a rank of a gang; undefined: the instance is gone. */
 export async function readWholeJob(id: string): Promise<Instance | undefined> {
   const instance = await readInstance(id);
   return instance?.group && !instance.gang_jobs ? readInstance(gangId(instance)) : instance;

@@ -61,7 +61,7 @@ export const partOf = (part: number | undefined, whole: number) => `${isKnown(pa
 export const flagSize = (mib: number) => (mib % 1024 ? `${mib}MiB` : `${mib / 1024}GiB`);
 
 /** Formats a share from 0 to 1, such as "42%". */
-export const percent = (share: number | null | undefined) => (isKnown(share) ? `${Math.round(share * 100)}%` : unknown);
+export const percent = (fraction: number | null | undefined) => (isKnown(fraction) ? `${Math.round(fraction * 100)}%` : unknown);
 
 /** Formats thousandths of a core, such as "1.5". */
 export const cores = (milli: number | null | undefined) => (isKnown(milli) ? short(milli / 1000) : unknown);

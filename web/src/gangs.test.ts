@@ -1,18 +1,18 @@
 // Checks that a gang counts as one job.
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { countRunGpus, hostNames, joinWaitingGangs, standsFor } from "./gangs";
+import { countRunGpus, nodeNames, joinWaitingGangs, standsFor } from "./gangs";
 import type { Instance, QueueEntry } from "./model";
 
-const member = (id: string, node_name: string) => ({ id, latest_run: { id: `run-${id}`, node_name, resources: { gpu_count: 4 } } });
+const rank = (id: string, node_name: string) => ({ id, latest_run: { id: `run-${id}`, node_name, resources: { gpu_count: 4 } } });
 
 test("a whole gang has the GPUs, the hosts and the ids of its members", () => {
-  const gang = { ...member("a_all", "gpu-1"), gang_jobs: [member("a", "gpu-1"), member("b", "gpu-1"), member("c", "gpu-2")] } as Instance;
-  assert.deepEqual([countRunGpus(gang), hostNames(gang)], [12, "gpu-1 and gpu-2"]);
+  const gang = { ...rank("a_all", "gpu-1"), gang_jobs: [rank("a", "gpu-1"), rank("b", "gpu-1"), rank("c", "gpu-2")] } as Instance;
+  assert.deepEqual([countRunGpus(gang), nodeNames(gang)], [12, "gpu-1 and gpu-2"]);
   assert.deepEqual(["a_all", "c", "d", undefined].map((id) => standsFor(gang, id)), [true, true, false, false]);
 });
 
 test("a gang waits as one job, and runs of other workspaces stay apart", () => {
   const queue = ["a_all", "", "a_all", "", "b"].map((instance, at) => ({ instance, position: at + 1 }) as QueueEntry);
-  assert.deepEqual(joinWaitingGangs(queue).map(({ position, members }) => `${position}: ${members}`), ["1: 2", "2: 1", "4: 1", "5: 1"]);
+  assert.deepEqual(joinWaitingGangs(queue).map(({ position, ranks }) => `${position}: ${ranks}`), ["1: 2", "2: 1", "4: 1", "5: 1"]);
 });

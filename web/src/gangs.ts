@@ -1,40 +1,40 @@
-// Gangs: jobs that start and end together. Lists have one instance for a whole gang, with the members in gang_jobs.
+// Gangs: jobs that start and end together. Lists have one instance for a whole gang, with the ranks in gang_jobs.
 import { count, listOf } from "./format";
 import type { Instance, QueueEntry } from "./model";
 
-/** Returns the id that stands for all members of the gang of a job. */
+/** Returns the id that stands for all ranks of the gang of a job. */
 export const gangId = ({ group }: Instance) => `${group}_all`;
 
-export const membersOf = ({ gang_jobs }: Instance) => gang_jobs ?? [];
+export const ranksOf = ({ gang_jobs }: Instance) => gang_jobs ?? [];
 
-/** Returns the latest run of an instance, or those of all members of a whole gang. */
+/** Returns the latest run of an instance, or those of all ranks of a whole gang. */
 export const latestRuns = (instance: Instance) => (instance.gang_jobs ?? [instance]).flatMap(({ latest_run }) => latest_run ?? []);
 
 /** Returns the names of the hosts of the latest runs. */
-export const hostsOf = (instance: Instance) => [...new Set(latestRuns(instance).flatMap(({ node_name }) => node_name || []))];
+export const nodesOf = (instance: Instance) => [...new Set(latestRuns(instance).flatMap(({ node_name }) => node_name || []))];
 
 /** Names the hosts of the latest runs in a few words, such as "gpu-1 and gpu-2". */
-export function hostNames(instance: Instance): string {
-  const hosts = hostsOf(instance);
+export function nodeNames(instance: Instance): string {
+  const hosts = nodesOf(instance);
   return hosts.length > 2 ? count(hosts.length, "node") : listOf(hosts);
 }
 
 /** Returns the number of GPUs of all latest runs together. */
 export const countRunGpus = (instance: Instance) => latestRuns(instance).reduce((sum, { resources }) => sum + (resources.gpu_count ?? 0), 0);
 
-/** Reports whether an id is that of an instance, or of a member of a whole gang. */
-export const standsFor = (instance: Instance, id: string | undefined) => instance.id === id || membersOf(instance).some((member) => member.id === id);
+/** Reports whether an id is that of an instance, or of a rank of a whole gang. */
+export const standsFor = (instance: Instance, id: string | undefined) => instance.id === id || ranksOf(instance).some((rank) => rank.id === id);
 
-/** A waiting run, or all members of a waiting gang. */
-export type WaitingJob = QueueEntry & { members: number };
+/** A waiting run, or all ranks of a waiting gang. */
+export type WaitingJob = QueueEntry & { ranks: number };
 
 /** Joins the entries of each gang. In a queue that was read with whole_gangs, these entries have the same instance. */
 export function joinWaitingGangs(queue: QueueEntry[]): WaitingJob[] {
   const jobs = new Map<string | number, WaitingJob>();
   queue.forEach((entry, at) => {
     const key = entry.instance || at; // the runs of other workspaces have no instance
-    const job = jobs.get(key) ?? { ...entry, members: 0 };
-    jobs.set(key, { ...job, members: job.members + 1 });
+    const job = jobs.get(key) ?? { ...entry, ranks: 0 };
+    jobs.set(key, { ...job, ranks: job.ranks + 1 });
   });
   return [...jobs.values()];
 }

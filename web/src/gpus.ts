@@ -16,7 +16,7 @@ export function gpuState(device: Device): GpuState {
   if (isInRepair(device)) return { tone: "warn", text: "being repaired", sign: "repair" };
   if (device.missing) return { tone: "bad", text: "missing", sign: "✕" };
   if (device.severity === "single_gpu_only") return { tone: "warn", text: "single GPU only", sign: "!" };
-  if (device.reason === "verifying") return { tone: "off", text: "being tested", sign: "…" };
+  if (device.reason === "checking") return { tone: "off", text: "being tested", sign: "…" };
   if (device.severity === "worn") return { tone: "warn", text: "worn", sign: "!" };
   if (device.health === "unhealthy") return { tone: "bad", text: "broken", sign: "✕" };
   switch (device.state) {

@@ -8,7 +8,7 @@ export type StatusCount = Schemas["StatusCount"];
 export type Reservation = Schemas["Reservation"];
 export type CreateReservationRequest = Schemas["CreateReservationRequest"];
 export type Timeline = Schemas["Timeline"];
-export type HostLanes = Schemas["HostLanes"];
+export type NodeLanes = Schemas["NodeLanes"];
 export type Lane = Schemas["Lane"];
 export type LaneRun = Schemas["LaneRun"];
 export type LaneReservation = Schemas["LaneReservation"];
@@ -17,7 +17,7 @@ export type Outage = Schemas["Outage"];
 export type Run = Schemas["Run"];
 export type Node = Schemas["Node"];
 export type Device = Schemas["Device"];
-export type Reading = Schemas["Reading"];
+export type Sample = Schemas["Sample"];
 // The page gets the status from a server, which always knows the cluster.
 export type Overview = Schemas["Overview"] & { cluster: Cluster };
 export type Cluster = Schemas["Cluster"];
@@ -53,7 +53,7 @@ export type QueueEntry = Schemas["QueueEntry"];
 export type Endpoint = Schemas["Endpoint"];
 export type Problem = Schemas["Problem"];
 export type Resources = Schemas["Resources"];
-export type ReadingHistory = Schemas["ReadingHistory"];
+export type MetricsHistory = Schemas["MetricsHistory"];
 
 /** A workspace that the signed-in user sees, with the role of the user. */
 export type OwnWorkspace = Schemas["WorkspaceRole"];

@@ -30,7 +30,7 @@ export async function loadSession() {
     return;
   }
   session.value = (await readSession()) ?? { ...signedOut, problem: "The server doesn't answer. Reload the page to try again." };
-  if (session.value.user) continueToPage();
+  if (session.value.user) continueToWebApp();
 }
 
 const codeInAddress = () => new URLSearchParams(location.hash.slice(1)).get("code");
@@ -63,14 +63,14 @@ export async function signIn(credential: { key: string } | { code: string }): Pr
   const body = await response.json().catch(() => ({}));
   if (!response.ok) return body.detail || `The server answered with status ${response.status}.`;
   session.value = body;
-  continueToPage();
+  continueToWebApp();
 }
 
 /**
  * Continues to the page of an instance. At the address /ui/open, the server sends the sign-in to browsers
  * without a session, and leads browsers with a session to the page.
  */
-function continueToPage() {
+function continueToWebApp() {
   const query = new URLSearchParams(location.search);
   if (location.pathname !== "/ui/open" || query.get("again") === "page") return;
   query.set("again", "page"); // prevents a loop if the server refuses the session

@@ -75,7 +75,7 @@ func getLimit(_ context.Context, v *api.View, w *model.Workspace, _ *api.Workspa
 	if s := v.WithSpending(w).Limits.Spending; s != nil {
 		r.Body.Value = &Spending{"lifetime", milliUSD(s.Amount), milliUSD(s.Accrued)}
 	} else if l := w.NominalLimit; l != nil {
-		r.Body.Value = &Spending{"lifetime", Money{l.MilliUSD, currency}, milliUSD(v.LiveMoney().Account(w.ID).Spent - l.SpentBefore)}
+		r.Body.Value = &Spending{"lifetime", Money{l.MilliUSD, currency}, milliUSD(v.LiveCosts().Account(w.ID).Spent - l.SpentBefore)}
 	}
 	return r, nil
 }

@@ -116,7 +116,7 @@ func (in *usageInput) sum(v *api.View, during timeRange) (map[string]*Usage, err
 	by, sums := windows[in.Window], map[string]*Usage{}
 	for _, id := range ids {
 		q := model.UsageQuery{Workspace: id, Since: model.DayOf(during.start), Until: model.DayOf(during.end.Add(-1)), By: []string{by.dimension, "workspace"}}
-		for _, row := range v.LiveMoney().Usage(q) {
+		for _, row := range v.LiveCosts().Usage(q) {
 			u := Usage{Start: row.Hour}
 			if row.Day != nil {
 				u.Start = row.Day.Start()

@@ -47,14 +47,14 @@ func createWorkspace(ctx context.Context, v *api.View, in *createInput) (*named,
 		return nil, err
 	}
 	if !v.Cluster().RequiresLogin {
-		request.Ports = pagesWithLogin(v.Template(request.Template.Name))
+		request.Ports = webAppsWithLogin(v.Template(request.Template.Name))
 	}
 	return idResponse(native.CreateInstance(ctx, v, in.Workspace, request))
 }
 
-// pagesWithLogin returns the ports to publish on the host: the template's web pages that check a secret themselves,
+// webAppsWithLogin returns the ports to publish on the host: the template's web pages that check a secret themselves,
 // such as Jupyter's token. Clients of exalsius connect directly to a port of the host, where berth checks no login.
-func pagesWithLogin(t *model.Template) (ports []model.Port) {
+func webAppsWithLogin(t *model.Template) (ports []model.Port) {
 	if t == nil {
 		return nil // CreateInstance refuses the request
 	}

@@ -193,7 +193,7 @@ func detailsOf(v *api.View, run *model.Run) runDetails {
 	d := runDetails{ID: run.ID, User: run.User, CreatedAt: run.Times.Created, EndedAt: api.NilIfZero(run.Times.Ended)}
 	d.Cost = usd(v.WithMeter(run, v.Now()).Cost)
 	d.Status, d.Decision = statusOf(v, run)
-	for e := range v.Money(v.At()).RunLedger(run.ID) {
+	for e := range v.Costs(v.At()).RunLedger(run.ID) {
 		d.Tokens += e.PromptTokens + e.CompletionTokens
 	}
 	return d

@@ -42,7 +42,7 @@ type userSum struct {
 }
 
 func getUsage(_ context.Context, v *api.View, w *model.Workspace, _ *api.WorkspaceChoice) (*usageAnswer, error) {
-	usage, out := v.LiveMoney().WorkspaceUsage(w.ID), &usageAnswer{}
+	usage, out := v.LiveCosts().WorkspaceUsage(w.ID), &usageAnswer{}
 	b := &out.Body
 	b.Runs, b.RunsLimit, b.ByUser = usage.MonthlyRuns.Runs, usage.MonthlyRuns.Limit, []userSum{}
 	users, today := map[string]*sum{}, model.DayOf(usage.At)
@@ -58,7 +58,7 @@ func getUsage(_ context.Context, v *api.View, w *model.Workspace, _ *api.Workspa
 			b.Today.add(s)
 		}
 	}
-	for _, row := range v.LiveMoney().Usage(model.UsageQuery{Workspace: w.ID, Since: since, By: []string{"user", "day"}}) {
+	for _, row := range v.LiveCosts().Usage(model.UsageQuery{Workspace: w.ID, Since: since, By: []string{"user", "day"}}) {
 		count(row.User, *row.Day, sum{Total: usd(row.Spent), Tokens: row.PromptTokens + row.CompletionTokens})
 	}
 	// The numbers of runs don't come from the ledger, which counts a run on each day on which the run is charged.
@@ -70,7 +70,7 @@ func getUsage(_ context.Context, v *api.View, w *model.Workspace, _ *api.Workspa
 		}
 	}
 	b.ByModel = []modelSum{}
-	for _, row := range v.LiveMoney().Usage(model.UsageQuery{Workspace: w.ID, Since: since, By: []string{"model"}}) {
+	for _, row := range v.LiveCosts().Usage(model.UsageQuery{Workspace: w.ID, Since: since, By: []string{"model"}}) {
 		if row.Model != "" {
 			b.ByModel = append(b.ByModel, modelSum{row.Model, usd(row.Spent), row.PromptTokens, row.CompletionTokens})
 		}

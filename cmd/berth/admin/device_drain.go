@@ -162,7 +162,7 @@ func deviceEnableCommand(a *cli.App) *cobra.Command {
 		Short:   "Use drained GPUs again",
 		Long: `Ends your drain of a GPU. The drains of other users and programs stay, unless you add
 --all. Faults of the GPU stay too. After the last drain, the node tests the GPU before
-the next run starts there, unless its configuration has [gpu] verify = false.`,
+the next run starts there, unless its configuration has [gpu] health_check = false.`,
 		Example: `  berth admin device enable gpu-1/3
   berth admin device enable gpu-1/3 --all`,
 		RunE: a.WithClient(func(c *cobra.Command, cl *client.Client, args []string) error {

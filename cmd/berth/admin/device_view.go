@@ -57,12 +57,12 @@ func deviceDetail(n *cli.NameResolver, d *gpu.Device) []output.Section {
 		{Label: "Kept for", Text: reservationText(d)},
 		{Label: "Blocked by", Text: d.Blocked},
 		{Label: "Repair", Text: repairText(d)},
-		{Label: "Verified", Text: verifiedText(d)},
+		{Label: "Verified", Text: checkedText(d)},
 		{Label: "Held by", Rows: output.Map(d.Holders, func(h gpu.Holder) []string {
 			return []string{n.HolderName(h.Run), words.Percent(int64(h.Milli)), holderState(h), h.Run}
 		})},
 		{Label: "Tolerated", Text: strings.Join(d.Tolerated, ", ")},
-		{Label: "Readings", Rows: readingRows(n, d)},
+		{Label: "Readings", Rows: metricRows(n, d)},
 		{Label: "Index", Text: n.DeviceIndex(d)},
 		{Label: "Minor", Text: strconv.FormatInt(d.Minor, 10)},
 		{Label: "PCI", Text: d.PCIBusID},
@@ -71,11 +71,11 @@ func deviceDetail(n *cli.NameResolver, d *gpu.Device) []output.Section {
 	}
 }
 
-// readingRows returns the current measurements of a device.
-func readingRows(n *cli.NameResolver, d *gpu.Device) [][]string {
-	values := n.Readings(d)
+// metricRows returns the current measurements of a device.
+func metricRows(n *cli.NameResolver, d *gpu.Device) [][]string {
+	values := n.Samples(d)
 	return output.Map(slices.Sorted(maps.Keys(values)), func(q gpu.Quantity) []string {
-		return []string{words.Reason(string(q)), measurementText(q, values[q])}
+		return []string{words.Reason(string(q)), metricText(q, values[q])}
 	})
 }
 
@@ -86,7 +86,7 @@ func deviceHealth(d *gpu.Device) string {
 	case d.Missing:
 		return "missing"
 	case d.IsBeingTested():
-		return gpu.ReasonVerifying
+		return gpu.ReasonChecking
 	case d.Severity.IsBroken():
 		return string(gpu.Broken)
 	case d.Severity == gpu.Worn:

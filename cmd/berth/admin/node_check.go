@@ -45,17 +45,17 @@ each direction. The exit code is 1 if gangs can't use a path.`,
 				if with == "" || load != 0 {
 					return cli.Usagef("--with needs the name of a node, and can't be used with --load, which is for GPUs")
 				}
-				return verifyPaths(c.Context(), a, cl, nodes, with)
+				return checkNetworks(c.Context(), a, cl, nodes, with)
 			}
-			if load < 0 || load > model.MaxVerifyLoad*time.Second {
-				return cli.Usagef("--load %s is outside 0s to %s", load, model.MaxVerifyLoad*time.Second)
+			if load < 0 || load > model.MaxHealthCheckLoad*time.Second {
+				return cli.Usagef("--load %s is outside 0s to %s", load, model.MaxHealthCheckLoad*time.Second)
 			}
 			if len(nodes) == 0 {
 				if nodes, err = reachableNodes(c.Context(), cl); err != nil {
 					return err
 				}
 			}
-			return verifyNodes(c.Context(), a, cl, nodes, load)
+			return checkNodes(c.Context(), a, cl, nodes, load)
 		}),
 	}
 	c.Flags().DurationVar(&load, "load", 0, "how long the GPUs compute without a pause, such as 60s")
@@ -67,22 +67,22 @@ each direction. The exit code is 1 if gangs can't use a path.`,
 // reachableNodes returns the names of the nodes that answer.
 var reachableNodes = cli.Nodes.All().Only(func(n *model.Node) bool { return n.Reachable }).Names(func(n *model.Node) string { return n.Name })
 
-// verifyNodes tests the nodes at the same time, and prints the results of all GPUs in one table.
-func verifyNodes(ctx context.Context, a *cli.App, cl *client.Client, nodes []string, load time.Duration) error {
+// checkNodes tests the nodes at the same time, and prints the results of all GPUs in one table.
+func checkNodes(ctx context.Context, a *cli.App, cl *client.Client, nodes []string, load time.Duration) error {
 	progress := output.NewProgress(a.Stderr)
 	progress.Show("testing the GPUs of " + strings.Join(nodes, ", "))
-	results, errs := make([]*model.NodeVerification, len(nodes)), make([]error, len(nodes))
+	results, errs := make([]*model.NodeHealthCheck, len(nodes)), make([]error, len(nodes))
 	var tests sync.WaitGroup
 	for i, node := range nodes {
 		tests.Go(func() {
-			if results[i], errs[i] = cl.VerifyNode(ctx, node, load); errs[i] != nil {
+			if results[i], errs[i] = cl.CheckNodeHealth(ctx, node, load); errs[i] != nil {
 				errs[i] = fmt.Errorf("node %s: %w", node, errs[i])
 			}
 		})
 	}
 	tests.Wait()
 	progress.Clear()
-	var gpus []model.DeviceVerification
+	var gpus []model.DeviceHealthCheck
 	counts := map[string]int{} // by result
 	for _, r := range results {
 		if r == nil {
@@ -90,10 +90,10 @@ func verifyNodes(ctx context.Context, a *cli.App, cl *client.Client, nodes []str
 		}
 		gpus = append(gpus, r.GPUs...)
 		for _, g := range r.GPUs {
-			counts[verificationResult(g.Result)]++
+			counts[healthCheckResult(g.Result)]++
 		}
 	}
-	if err := output.PrintList(a.Printer, verificationView(), gpus); err != nil {
+	if err := output.PrintList(a.Printer, healthCheckView(), gpus); err != nil {
 		return err
 	}
 	if failed := counts["failed"]; failed > 0 {
@@ -105,30 +105,30 @@ func verifyNodes(ctx context.Context, a *cli.App, cl *client.Client, nodes []str
 	return errors.Join(errs...)
 }
 
-func verificationView() output.View[model.DeviceVerification] {
-	speed := func(title string, bytesPerSecond func(*gpu.Verification) int64) output.Column[model.DeviceVerification] {
-		return output.Column[model.DeviceVerification]{Title: title, Cell: func(d *model.DeviceVerification) string {
+func healthCheckView() output.View[model.DeviceHealthCheck] {
+	speed := func(title string, bytesPerSecond func(*gpu.HealthCheck) int64) output.Column[model.DeviceHealthCheck] {
+		return output.Column[model.DeviceHealthCheck]{Title: title, Cell: func(d *model.DeviceHealthCheck) string {
 			if d.Result == nil || bytesPerSecond(d.Result) == 0 { // not measured
 				return ""
 			}
 			return fmt.Sprintf("%.1f GB/s", float64(bytesPerSecond(d.Result))/1e9)
 		}}
 	}
-	return output.View[model.DeviceVerification]{
-		Name: func(d *model.DeviceVerification) string { return d.UUID },
-		Columns: []output.Column[model.DeviceVerification]{
-			{Title: "GPU", Cell: func(d *model.DeviceVerification) string { return d.Name }},
-			{Title: "UUID", Wide: true, Cell: func(d *model.DeviceVerification) string { return d.UUID }},
-			{Title: "RESULT", Cell: func(d *model.DeviceVerification) string { return verificationResult(d.Result) }},
-			speed("TO GPU", func(v *gpu.Verification) int64 { return v.ToDevice }),
-			speed("FROM GPU", func(v *gpu.Verification) int64 { return v.FromDevice }),
-			speed("TO NEXT GPU", func(v *gpu.Verification) int64 { return v.ToPeer }),
-			{Title: "MESSAGE", HasAdvice: true, Cell: verificationMessage},
+	return output.View[model.DeviceHealthCheck]{
+		Name: func(d *model.DeviceHealthCheck) string { return d.UUID },
+		Columns: []output.Column[model.DeviceHealthCheck]{
+			{Title: "GPU", Cell: func(d *model.DeviceHealthCheck) string { return d.Name }},
+			{Title: "UUID", Wide: true, Cell: func(d *model.DeviceHealthCheck) string { return d.UUID }},
+			{Title: "RESULT", Cell: func(d *model.DeviceHealthCheck) string { return healthCheckResult(d.Result) }},
+			speed("TO GPU", func(v *gpu.HealthCheck) int64 { return v.ToDevice }),
+			speed("FROM GPU", func(v *gpu.HealthCheck) int64 { return v.FromDevice }),
+			speed("TO NEXT GPU", func(v *gpu.HealthCheck) int64 { return v.ToPeer }),
+			{Title: "MESSAGE", HasAdvice: true, Cell: healthCheckMessage},
 		},
 	}
 }
 
-func verificationResult(v *gpu.Verification) string {
+func healthCheckResult(v *gpu.HealthCheck) string {
 	switch {
 	case v == nil:
 		return "skipped"
@@ -140,8 +140,8 @@ func verificationResult(v *gpu.Verification) string {
 	return "ok"
 }
 
-// verificationMessage returns why a GPU was skipped or has failed, or the details of a test that the GPU has passed.
-func verificationMessage(d *model.DeviceVerification) string {
+// healthCheckMessage returns why a GPU was skipped or has failed, or the details of a test that the GPU has passed.
+func healthCheckMessage(d *model.DeviceHealthCheck) string {
 	v := d.Result
 	if v == nil {
 		return d.Skipped
@@ -162,10 +162,10 @@ func verificationMessage(d *model.DeviceVerification) string {
 	return strings.Join(parts, ", ")
 }
 
-// verifiedText returns the result and the time of the latest test of a GPU; empty: there was none.
-func verifiedText(d *gpu.Device) string {
-	if d.Verification == nil {
+// checkedText returns the result and the time of the latest test of a GPU; empty: there was none.
+func checkedText(d *gpu.Device) string {
+	if d.HealthCheck == nil {
 		return ""
 	}
-	return verificationResult(d.Verification) + " " + output.Time(d.Verification.At)
+	return healthCheckResult(d.HealthCheck) + " " + output.Time(d.HealthCheck.At)
 }

@@ -13,9 +13,9 @@ import (
 	"berth/model"
 )
 
-// verifyPaths is berth admin node check --with. It measures the network paths between the node "with" and the given nodes, or
+// checkNetworks is berth admin node check --with. It measures the network paths between the node "with" and the given nodes, or
 // all other nodes that answer. The paths are measured one after the other, because they share the link of that node.
-func verifyPaths(ctx context.Context, a *cli.App, cl *client.Client, nodes []string, with string) error {
+func checkNetworks(ctx context.Context, a *cli.App, cl *client.Client, nodes []string, with string) error {
 	peer, err := cl.Nodes.Get(ctx, with)
 	if err != nil {
 		return err
@@ -34,7 +34,7 @@ func verifyPaths(ctx context.Context, a *cli.App, cl *client.Client, nodes []str
 	progress := output.NewProgress(a.Stderr)
 	for _, node := range nodes {
 		progress.Show("measuring the path between " + node + " and " + peer.Name)
-		result, err := cl.VerifyPath(ctx, node, peer.ID)
+		result, err := cl.CheckNetwork(ctx, node, peer.ID)
 		if err != nil {
 			if !slices.ContainsFunc(errs, func(earlier error) bool { return earlier.Error() == err.Error() }) {
 				errs = append(errs, err)

@@ -145,8 +145,8 @@ func nodeDetail(n *cli.NameResolver, w *model.Node) []output.Section {
 		{Label: "GPU source", Text: gpuSourceText(f)},
 		{Label: "GPUs", Text: whyNoGPUs, Rows: output.Map(devices, func(d gpu.Device) []string {
 			row := []string{n.DeviceIndex(&d), d.UUID, d.Type, string(d.State), deviceHealth(&d), holderText(n, &d), problemCause(&d)}
-			if verified := verifiedText(&d); verified != "" {
-				row = append(row, "verified: "+verified)
+			if checked := checkedText(&d); checked != "" {
+				row = append(row, "verified: "+checked)
 			}
 			return row
 		})},

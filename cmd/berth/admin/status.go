@@ -243,15 +243,15 @@ const optionalRequestTimeout = 2 * time.Second
 func idleDevicesText(ctx context.Context, cl *client.Client) string {
 	ctx, cancel := context.WithTimeout(ctx, optionalRequestTimeout)
 	defer cancel()
-	readings, err := cli.ListAll(ctx, cl.Readings, client.ListOptions{})
+	samples, err := cli.ListAll(ctx, cl.DeviceMetrics, client.ListOptions{})
 	if err != nil {
 		return ""
 	}
 	count, rate := 0, int64(0)
-	for i := range readings {
-		if readings[i].IsIdle(time.Now()) {
+	for i := range samples {
+		if samples[i].IsIdle(time.Now()) {
 			count++
-			rate += readings[i].IdleRate
+			rate += samples[i].IdleRate
 		}
 	}
 	switch {

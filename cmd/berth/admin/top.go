@@ -50,9 +50,9 @@ berth ui shows who had which GPU when.`,
 // gpuLoad is a GPU with its current measurements.
 type gpuLoad struct {
 	gpu.Device
-	Values    measurements `json:"values"`
-	IdleSince time.Time    `json:"idle_since,omitzero"`
-	Owners    []string     `json:"owners,omitempty"` // of the instances that hold the GPU and that the caller can see
+	Values    metrics   `json:"values"`
+	IdleSince time.Time `json:"idle_since,omitzero"`
+	Owners    []string  `json:"owners,omitempty"` // of the instances that hold the GPU and that the caller can see
 }
 
 func fetchGPULoad(ctx context.Context, cl *client.Client) ([]gpuLoad, error) {
@@ -60,17 +60,17 @@ func fetchGPULoad(ctx context.Context, cl *client.Client) ([]gpuLoad, error) {
 	if err != nil {
 		return nil, err
 	}
-	list, err := cli.ListAll(ctx, cl.Readings, client.ListOptions{})
+	list, err := cli.ListAll(ctx, cl.DeviceMetrics, client.ListOptions{})
 	if err != nil {
 		return nil, err
 	}
-	readings := map[string]gpu.Reading{}
+	samples := map[string]gpu.Sample{}
 	for _, r := range list {
-		readings[r.UUID] = r
+		samples[r.UUID] = r
 	}
 	n := cli.NewNameResolver(ctx, cl)
 	return output.Map(devices, func(d gpu.Device) gpuLoad {
-		l := gpuLoad{Device: d, Values: readings[d.UUID].Values, IdleSince: readings[d.UUID].IdleSince}
+		l := gpuLoad{Device: d, Values: samples[d.UUID].Values, IdleSince: samples[d.UUID].IdleSince}
 		for _, h := range d.Holders {
 			if owner := n.HolderOwner(h.Run); owner != "" && !slices.Contains(l.Owners, owner) {
 				l.Owners = append(l.Owners, owner)
@@ -94,7 +94,7 @@ func gpuLoadView(n *cli.NameResolver) output.View[gpuLoad] {
 			{Title: "IDLE", Cell: func(l *gpuLoad) string { return output.Age(l.IdleSince) }},
 			{Title: "OWNER", Cell: func(l *gpuLoad) string { return strings.Join(l.Owners, ", ") }},
 			{Title: "HELD BY", Cell: func(l *gpuLoad) string {
-				return cmp.Or(holderText(n, &l.Device), string(l.State)) + shortagesText(n, l.Holders) + findingsText(&l.Device)
+				return cmp.Or(holderText(n, &l.Device), string(l.State)) + pressureText(n, l.Holders) + findingsText(&l.Device)
 			}},
 			{Title: "UUID", Wide: true, Cell: func(l *gpuLoad) string { return l.UUID }},
 		},
@@ -112,11 +112,11 @@ func findingsText(d *gpu.Device) (text string) {
 	return text
 }
 
-// shortagesText returns the resources that the runs on a GPU lack, such as " [storage full]".
-func shortagesText(n *cli.NameResolver, holders []gpu.Holder) (text string) {
+// pressureText returns the resources that the runs on a GPU lack, such as " [storage full]".
+func pressureText(n *cli.NameResolver, holders []gpu.Holder) (text string) {
 	for _, h := range holders {
-		if shortage := words.Reason(n.Shortage(h.Run)); shortage != "" {
-			text += " [" + shortage + "]"
+		if pressure := words.Reason(n.ResourcePressure(h.Run)); pressure != "" {
+			text += " [" + pressure + "]"
 		}
 	}
 	return text
@@ -125,7 +125,7 @@ func shortagesText(n *cli.NameResolver, holders []gpu.Holder) (text string) {
 // instanceLoad is a running instance with its current measurements.
 type instanceLoad struct {
 	model.Instance
-	Values measurements `json:"values"`
+	Values metrics `json:"values"`
 }
 
 func fetchInstanceLoad(ctx context.Context, cl *client.Client) ([]instanceLoad, error) {
@@ -133,12 +133,12 @@ func fetchInstanceLoad(ctx context.Context, cl *client.Client) ([]instanceLoad, 
 	if err != nil {
 		return nil, err
 	}
-	readings, err := cl.RunReadings(ctx, "")
+	samples, err := cl.RunMetrics(ctx, "")
 	if err != nil {
 		return nil, err
 	}
-	values := map[string]measurements{}
-	for _, r := range readings.Items {
+	values := map[string]metrics{}
+	for _, r := range samples.Items {
 		values[r.Instance] = r.Values
 	}
 	running = slices.DeleteFunc(running, func(i model.Instance) bool { return i.JobArray != nil }) // the load of an array is in the rows of its members
@@ -159,17 +159,17 @@ func instanceLoadView(*cli.NameResolver) output.View[instanceLoad] {
 			{Title: "GPU MEMORY", Cell: func(l *instanceLoad) string {
 				return l.Values.gpuMemory(model.RunGPUMemoryUsed, l.Values[model.RunGPUMemoryTotal])
 			}},
-			{Title: "SHORTAGE", Cell: func(l *instanceLoad) string { return words.Reason(l.Shortage()) }},
+			{Title: "SHORTAGE", Cell: func(l *instanceLoad) string { return words.Reason(l.ResourcePressure()) }},
 			{Title: "ID", Wide: true, Cell: func(l *instanceLoad) string { return l.ID }},
 		},
 	}
 }
 
-// measurements maps each measured quantity, such as power or temperature, to its current value.
-type measurements map[gpu.Quantity]float64
+// metrics maps each measured quantity, such as power or temperature, to its current value.
+type metrics map[gpu.Quantity]float64
 
 // format returns the text of a measurement, or "" if the quantity is unknown.
-func (l measurements) format(q gpu.Quantity, text func(value float64) string) string {
+func (l metrics) format(q gpu.Quantity, text func(value float64) string) string {
 	value, known := l[q]
 	if !known {
 		return ""
@@ -178,12 +178,12 @@ func (l measurements) format(q gpu.Quantity, text func(value float64) string) st
 }
 
 // text returns a measurement with its unit.
-func (l measurements) text(q gpu.Quantity) string {
-	return l.format(q, func(value float64) string { return measurementText(q, value) })
+func (l metrics) text(q gpu.Quantity) string {
+	return l.format(q, func(value float64) string { return metricText(q, value) })
 }
 
 // gpuMemory returns the used memory and the size of GPUs, such as 54/80 GiB.
-func (l measurements) gpuMemory(q gpu.Quantity, size float64) string {
+func (l metrics) gpuMemory(q gpu.Quantity, size float64) string {
 	return l.format(q, func(used float64) string { return words.PartOfSize(int64(used)>>20, int64(size)>>20) })
 }
 

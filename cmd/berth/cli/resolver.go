@@ -23,7 +23,7 @@ type NameResolver struct {
 	instances  map[string]string       // by id of the instance, and by id of its latest run
 	devices    map[string][]gpu.Device // by node
 	projects   map[string]string
-	shortages  map[string]string  // by id of the run; filled together with instances
+	pressure   map[string]string  // by id of the run; filled together with instances
 	owners     map[string]string  // by id of the latest run of an instance
 	queue      []model.QueueEntry // nil: not requested yet
 	current    string             // slug or id of the workspace of the call; empty: not requested yet
@@ -35,7 +35,7 @@ type NameResolver struct {
 
 // NewNameResolver returns a resolver for one output. ctx applies to all requests.
 func NewNameResolver(ctx context.Context, cl *client.Client) *NameResolver {
-	return &NameResolver{ctx: ctx, cl: cl, shortages: map[string]string{}, owners: map[string]string{}}
+	return &NameResolver{ctx: ctx, cl: cl, pressure: map[string]string{}, owners: map[string]string{}}
 }
 
 // Node returns the name of a node.
@@ -60,8 +60,8 @@ func (n *NameResolver) Project(id string) string {
 
 // Instance returns the name of an instance by its id, or by the id of its latest run.
 func (n *NameResolver) Instance(id string) string {
-	if array, number, isMember := model.SplitMemberRef(id); isMember { // an ended member is in no list
-		return model.MemberRef(n.Instance(array), number)
+	if array, number, isTask := model.SplitTaskRef(id); isTask { // an ended task is in no list
+		return model.TaskRef(n.Instance(array), number)
 	}
 	if n.instances == nil && id != "" {
 		n.addInstances(recentJobs)
@@ -101,7 +101,7 @@ func (n *NameResolver) addInstances(jobs int) {
 
 func (n *NameResolver) addInstance(i *model.Instance) {
 	n.instances[i.ID], n.instances[i.Run] = i.Name, i.Name
-	n.shortages[i.Run], n.owners[i.Run] = i.Shortage(), i.Owner
+	n.pressure[i.Run], n.owners[i.Run] = i.ResourcePressure(), i.Owner
 }
 
 // findOlderJob requests a job by its id, or by the id of a run.
@@ -119,10 +119,10 @@ func (n *NameResolver) findOlderJob(id string) {
 	}
 }
 
-// Shortage returns which resource, such as storage, the latest run of an instance lacks; empty: none.
-func (n *NameResolver) Shortage(run string) string {
+// ResourcePressure returns which resource, such as storage, the latest run of an instance lacks; empty: none.
+func (n *NameResolver) ResourcePressure(run string) string {
 	n.Instance(run) // requests the instances
-	return n.shortages[run]
+	return n.pressure[run]
 }
 
 // QueueEntry returns the first entry of an instance or an array in the queue; nil: there is none.
@@ -137,8 +137,8 @@ func (n *NameResolver) QueueEntry(instance string) *model.QueueEntry {
 	}
 	for i := range n.queue {
 		e := &n.queue[i]
-		array, _, isMember := model.SplitMemberRef(e.Instance)
-		isOfInstance := e.Instance == instance || isMember && array == instance
+		array, _, isTask := model.SplitTaskRef(e.Instance)
+		isOfInstance := e.Instance == instance || isTask && array == instance
 		if isOfInstance && e.Position > 0 {
 			return e
 		}
@@ -227,12 +227,12 @@ func (n *NameResolver) DeviceType(uuid string) string {
 	return device.Type
 }
 
-// Readings returns the current measurements of a device, or nil if its node doesn't answer.
-func (n *NameResolver) Readings(d *gpu.Device) map[gpu.Quantity]float64 {
-	readings, _ := ListAll(n.ctx, n.cl.Readings, client.ListOptions{Node: d.Node})
-	i := slices.IndexFunc(readings, func(r gpu.Reading) bool { return r.UUID == d.UUID })
+// Samples returns the current measurements of a device, or nil if its node doesn't answer.
+func (n *NameResolver) Samples(d *gpu.Device) map[gpu.Quantity]float64 {
+	samples, _ := ListAll(n.ctx, n.cl.DeviceMetrics, client.ListOptions{Node: d.Node})
+	i := slices.IndexFunc(samples, func(r gpu.Sample) bool { return r.UUID == d.UUID })
 	if i < 0 {
 		return nil
 	}
-	return readings[i].Values
+	return samples[i].Values
 }

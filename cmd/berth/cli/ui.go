@@ -76,10 +76,10 @@ func openingPath(ctx context.Context, cl *client.Client, instance string) (strin
 		return "", err
 	}
 	for _, endpoint := range access.Endpoints {
-		if page, err := url.Parse(endpoint.Page); err == nil && endpoint.Page != "" {
+		if page, err := url.Parse(endpoint.WebAppURL); err == nil && endpoint.WebAppURL != "" {
 			label, _, _ := strings.Cut(page.Hostname(), ".")
 			// again=1 keeps berthd from reloading the path. A reload would drop the login code in the URL's fragment.
-			return "/ui/open?again=1&page=" + url.QueryEscape(label), nil
+			return "/ui/open?again=1&app=" + url.QueryEscape(label), nil
 		}
 	}
 	if access.Status != model.StatusRunning {

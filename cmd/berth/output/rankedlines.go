@@ -20,7 +20,7 @@ type RankedLines struct {
 	mu sync.Mutex
 }
 
-// Line is a line in the output of a member of a gang.
+// Line is a line in the output of a rank of a gang.
 type Line struct {
 	Rank int
 	Time string // such as 2026-01-31T12:00:00.000Z

@@ -105,7 +105,7 @@ var units = map[string]unit{
 	"seconds": {"duration", parseSeconds, words.Seconds},
 	"MiB":     {"size", parseSize, words.FlagSize},
 	"cores":   {"cores", parseCores, words.Milli},
-	"percent": {"percent", parseGPUShare, func(milli int64) string { return strconv.FormatInt(milli/10, 10) + "%" }},
+	"percent": {"percent", parseGPUFraction, func(milli int64) string { return strconv.FormatInt(milli/10, 10) + "%" }},
 	"":        {"int", func(text string) (int64, error) { return strconv.ParseInt(text, 10, 64) }, words.Number},
 }
 

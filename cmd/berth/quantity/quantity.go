@@ -67,8 +67,8 @@ func notCores(text string) error {
 	return fmt.Errorf("%q is not a number of cores: use a value such as 2 or 1.5, with at most three decimals", text)
 }
 
-// parseGPUShare reads a fraction of one GPU such as "25%", and returns thousandths of a GPU.
-func parseGPUShare(text string) (milli int64, err error) {
+// parseGPUFraction reads a fraction of one GPU such as "25%", and returns thousandths of a GPU.
+func parseGPUFraction(text string) (milli int64, err error) {
 	percent, err := strconv.Atoi(strings.TrimSuffix(text, "%"))
 	if err != nil || !strings.HasSuffix(text, "%") || percent < 1 || percent > 100 {
 		return 0, fmt.Errorf("%q is not a fraction of a GPU: use 1%% to 100%%, such as 25%%", text)

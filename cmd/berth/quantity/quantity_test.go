@@ -48,7 +48,7 @@ func TestParseCores(t *testing.T) {
 	}
 }
 
-func TestGPUShares(t *testing.T) {
+func TestGPUFractions(t *testing.T) {
 	for text, want := range map[string]int{"1%": 10, "25%": 250, "100%": 1000} {
 		var milli *int
 		if err := NumberFlag(&milli, "percent").Set(text); err != nil || milli == nil || *milli != want {

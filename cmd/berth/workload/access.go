@@ -17,9 +17,9 @@ import (
 // An endpoint is a port of an instance. People reach it in up to three ways: as a page, through berthd's web proxy; as a
 // published port of the host; or with a command such as berth port-forward.
 
-// pagesOf returns the endpoints that have a page address: a URL by host name, which needs a login at berth.
-func pagesOf(x *model.InstanceEndpoints) []model.Endpoint {
-	return slices.DeleteFunc(slices.Clone(x.Endpoints), func(w model.Endpoint) bool { return w.Page == "" })
+// webAppsOf returns the endpoints that have a page address: a URL by host name, which needs a login at berth.
+func webAppsOf(x *model.InstanceEndpoints) []model.Endpoint {
+	return slices.DeleteFunc(slices.Clone(x.Endpoints), func(w model.Endpoint) bool { return w.WebAppURL == "" })
 }
 
 // endpointText returns the URL or the command that leads to an endpoint.
@@ -42,17 +42,17 @@ func accessLines(ctx context.Context, cl *client.Client, inst *model.Instance) (
 	if err != nil {
 		return output.Map(inst.Access, func(i model.AccessInfo) string { return withName(i.Name, accessURL(i)) })
 	}
-	pages := pagesOf(access)
-	lines = output.Map(pages, func(w model.Endpoint) string { return withName(w.Name, w.Page) })
+	webApps := webAppsOf(access)
+	lines = output.Map(webApps, func(w model.Endpoint) string { return withName(w.Name, w.WebAppURL) })
 	for _, w := range access.Endpoints {
-		if w.Page == "" || w.Port != 0 { // a page needs no port-forward
+		if w.WebAppURL == "" || w.Port != 0 { // a page needs no port-forward
 			lines = append(lines, withName(w.Name, endpointText(w)))
 		}
 	}
-	if len(pages) > 0 {
+	if len(webApps) > 0 {
 		lines = append(lines, "berth ui "+inst.Name)
 	}
-	if len(pages) == 0 || len(directEndpoints(access)) > 0 { // a caller who sees only pages may open no shell
+	if len(webApps) == 0 || len(directEndpoints(access)) > 0 { // a caller who sees only pages may open no shell
 		lines = append(lines, "berth exec "+inst.Name)
 	}
 	if advice := portForwardAdvice(ctx, cl, access); advice != "" {

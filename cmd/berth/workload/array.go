@@ -89,7 +89,7 @@ func arrayPriceText(i *model.Instance) string {
 	if i.JobArray == nil {
 		return ""
 	}
-	p, members := i.JobArray.Price, words.Count(i.JobArray.Counts.Total, "job")
+	p, tasks := i.JobArray.Price, words.Count(i.JobArray.Counts.Total, "job")
 	switch {
 	case p == nil && i.Budget == nil:
 		return ""
@@ -99,7 +99,7 @@ func arrayPriceText(i *model.Instance) string {
 	case p == nil:
 		return "its resources have no price, so the budget can't end it: berth admin price ls shows the prices"
 	}
-	text := fmt.Sprintf("%s at up to %s/h each: ", members, words.Money(p.MemberRate))
+	text := fmt.Sprintf("%s at up to %s/h each: ", tasks, words.Money(p.TaskRate))
 	if p.MaxCost > 0 {
 		text += "at most " + words.Money(p.MaxCost) + " without restarts"
 	} else {
@@ -111,7 +111,7 @@ func arrayPriceText(i *model.Instance) string {
 	return text + "; --budget sets a sum at which the array ends"
 }
 
-// printArrayPlan prints the answer to a dry run. Most members wait anyway, so only an array that can never run is an error.
+// printArrayPlan prints the answer to a dry run. Most tasks wait anyway, so only an array that can never run is an error.
 func printArrayPlan(a *cli.App, n *cli.NameResolver, inst *model.Instance) error {
 	p := inst.Plan.Placement
 	p.Price = nil // the price of the array replaces the price of one run
@@ -128,21 +128,21 @@ func printArrayPlan(a *cli.App, n *cli.NameResolver, inst *model.Instance) error
 	return nil
 }
 
-// arrayReasonText says how many members of an array are in each status. If these counts don't explain the status of the
+// arrayReasonText says how many tasks of an array are in each status. If these counts don't explain the status of the
 // array, the text begins with the array's reason.
 func arrayReasonText(i *model.Instance) string {
-	if slices.Contains([]string{"running", model.ReasonWaitingForPlacement, model.ReasonExited, model.ReasonStopRequested, model.ReasonMembersFailed}, i.Reason) {
+	if slices.Contains([]string{"running", model.ReasonWaitingForPlacement, model.ReasonExited, model.ReasonStopRequested, model.ReasonTasksFailed}, i.Reason) {
 		return i.JobArray.Counts.String()
 	}
 	return strings.TrimSpace(words.Reason(i.Reason)+" "+awaitedJobsText(i)) + ": " + i.JobArray.Counts.String()
 }
 
-// valuesText returns the values of a member, such as "index=3 lr=0.1".
+// valuesText returns the values of a task, such as "index=3 lr=0.1".
 func valuesText(i *model.Instance) string {
 	return strings.Join(output.Map(slices.Sorted(maps.Keys(i.Values)), func(name string) string { return name + "=" + i.Values[name] }), " ")
 }
 
-// arraySections describe an array or a member.
+// arraySections describe an array or a task.
 func arraySections(n *cli.NameResolver, i *model.Instance) []output.Section {
 	a := i.JobArray
 	if a == nil {
@@ -157,8 +157,8 @@ func arraySections(n *cli.NameResolver, i *model.Instance) []output.Section {
 	}
 }
 
-// arrayExitError returns nil if all members have succeeded. Otherwise the error has the highest exit code of the failed
-// members, or says why there is no exit code.
+// arrayExitError returns nil if all tasks have succeeded. Otherwise the error has the highest exit code of the failed
+// tasks, or says why there is no exit code.
 func arrayExitError(j *model.Instance) error {
 	a := j.JobArray
 	text := fmt.Sprintf("array %s has ended: %s", j.Name, j.Message)
@@ -167,7 +167,7 @@ func arrayExitError(j *model.Instance) error {
 		return nil
 	case a.Counts.Failed > 0 && a.ExitCode != 0:
 		return &cli.ProcessExitError{Code: a.ExitCode}
-	case j.Reason == model.ReasonMembersFailed:
+	case j.Reason == model.ReasonTasksFailed:
 		return errors.New(text)
 	}
 	return &model.Error{Code: model.CodeConflict, Text: message.Plain(text)}

@@ -107,7 +107,7 @@ func (n *createFlags) showGrants(a *cli.App, image string, fresh []grant, isChan
 	return nil
 }
 
-// grantsOfDisk returns the grant to read the volume of old, or nil if the latest run of old had the same image, or its set-up.
+// grantsOfDisk returns the grant to read the volume of old, or nil if the latest run of old had the same image, or its setup.
 func (n *createFlags) grantsOfDisk(ctx context.Context, cl *client.Client, old *model.Instance, image string) []grant {
 	if run, err := cl.Runs.Get(ctx, old.Run); n.file == nil || err == nil && (run.Spec.Image == image || strings.HasPrefix(run.Spec.Image, n.setupImage(image))) {
 		return nil
@@ -256,8 +256,8 @@ func (n *createFlags) costsOfJob(a *cli.App, planned *model.Instance) []grant {
 	if gpus := planned.Resources.GPUCount; gpus > 0 && typed.Resources.GPUCount == nil {
 		parts = append(parts, strings.TrimSpace(words.Count(gpus, "GPU")+" "+planned.Resources.GPUType))
 	}
-	if file.request.Members > 0 && typed.Members == 0 {
-		parts = append(parts, "a gang of "+strconv.Itoa(file.request.Members))
+	if file.request.Ranks > 0 && typed.Ranks == 0 {
+		parts = append(parts, "a gang of "+strconv.Itoa(file.request.Ranks))
 	}
 	if file.array.applyTo(nil) != nil {
 		parts = append(parts, "an array of "+strconv.Itoa(planned.JobArray.Counts.Total))

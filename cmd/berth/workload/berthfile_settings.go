@@ -27,7 +27,7 @@ const (
 	setupLevel
 )
 
-// setupSettings are the settings that the set-up can have. It gets the image, the variables and the shares of its job.
+// setupSettings are the settings that the setup can have. It gets the image, the variables and the shares of its job.
 var setupSettings = []string{"cpus", "memory", "storage", "max-duration"}
 
 // flags returns the flags whose names are the settings of a level. The flags write to r.
@@ -174,7 +174,7 @@ func (n *createFlags) useFile(a *cli.App, kind model.RunKind, of *task) (err err
 // override puts the settings of a task on top of the shared settings of the file.
 func (r *requestFlags) override(own *requestFlags) {
 	if gpus := own.request.Resources.GPUCount; gpus != nil && *gpus == 0 { // these settings need GPUs
-		r.request.IdleTimeout, r.request.Resources.GPUShare = nil, nil
+		r.request.IdleTimeout, r.request.Resources.GPUFraction = nil, nil
 	}
 	model.Overlay(&r.request, &own.request)
 	r.variables = append(withoutNames(r.variables, own.variables), own.variables...)

@@ -99,7 +99,7 @@ func (n *createFlags) completeRequest(ctx context.Context, a *cli.App, cl *clien
 	return setCommand(ctx, cl, &n.request, command)
 }
 
-// hasSetup reports whether the image of the request may have to be replaced by that of a set-up.
+// hasSetup reports whether the image of the request may have to be replaced by that of a setup.
 func (n *createFlags) hasSetup() bool { return n.file != nil && n.file.setup != nil }
 
 // planInstance returns the instance that a request would create, or the refusal that the request would get. Without
@@ -117,7 +117,7 @@ func refuseImpossible(planned *model.Instance) error {
 	return nil
 }
 
-// printPlan prints the answer to a dry run, and says whether the set-up would run.
+// printPlan prints the answer to a dry run, and says whether the setup would run.
 func (n *createFlags) printPlan(ctx context.Context, a *cli.App, cl *client.Client, inst *model.Instance) error {
 	if s, err := n.findSetup(ctx, cl, &inst.Plan.Spec); err != nil {
 		return err

@@ -42,7 +42,7 @@ func (r *requestFlags) addFlags(c *cobra.Command) {
 // addJobFlags adds the flags that only jobs have.
 func (r *requestFlags) addJobFlags(c *cobra.Command) {
 	c.Flags().Func("gang", "train on several nodes: the `number` of jobs, NAME-0, NAME-1, …, that start and end together", func(text string) (err error) {
-		if r.request.Members, err = strconv.Atoi(text); err != nil || r.request.Members < model.MinGangSize || r.request.Members > model.MaxGangSize {
+		if r.request.Ranks, err = strconv.Atoi(text); err != nil || r.request.Ranks < model.MinGangSize || r.request.Ranks > model.MaxGangSize {
 			return fmt.Errorf("%q is invalid: a gang has %d to %d jobs", text, model.MinGangSize, model.MaxGangSize)
 		}
 		return nil
@@ -68,7 +68,7 @@ func (r *requestFlags) complete(a *cli.App) (err error) {
 
 // implyOneGPU makes a request for a share of a GPU ask for one GPU, unless the request has a number of GPUs.
 func implyOneGPU(r *model.ResourceRequest) {
-	if r.GPUCount == nil && r.GPUShare != nil {
+	if r.GPUCount == nil && r.GPUFraction != nil {
 		r.GPUCount = new(1)
 	}
 }

@@ -80,8 +80,8 @@ func forwardPorts(ctx context.Context, a *cli.App, cl *client.Client, ref string
 	}
 	for _, f := range all {
 		a.PrintLine("Forwarding %s -> %s:%d", f.listener.Addr(), inst.Name, f.remote)
-		if page := localPageURL(ctx, cl, inst, run, f); page != "" {
-			a.PrintLine("  %s", page)
+		if webApp := localWebAppURL(ctx, cl, inst, run, f); webApp != "" {
+			a.PrintLine("  %s", webApp)
 		}
 	}
 	listeners, ctx := errgroup.WithContext(ctx)
@@ -116,9 +116,9 @@ func parsePortMapping(text string, named []model.Port) (local, remote int, err e
 	return local, remote, nil
 }
 
-// localPageURL returns the local URL of the web application, such as a notebook, at the forwarded port. The URL includes
+// localWebAppURL returns the local URL of the web application, such as a notebook, at the forwarded port. The URL includes
 // the application's secret. The result is "" if no such application is known.
-func localPageURL(ctx context.Context, cl *client.Client, inst *model.Instance, run *model.Run, f *portForward) string {
+func localWebAppURL(ctx context.Context, cl *client.Client, inst *model.Instance, run *model.Run, f *portForward) string {
 	i := slices.IndexFunc(run.Spec.Ports, func(p model.Port) bool { return p.Number == strconv.Itoa(f.remote) })
 	if i < 0 {
 		return ""

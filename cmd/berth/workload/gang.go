@@ -18,7 +18,7 @@ const gangHelp = `--gang trains on several nodes, with a gang: the jobs NAME-0, 
 and stop together when one fails. torchrun and accelerate find the other jobs without
 flags. With --launcher, only NAME-0 runs the command, such as mpirun or deepspeed.`
 
-// wholeJob returns the whole gang for a member of a gang. An instance without a gang is returned unchanged.
+// wholeJob returns the whole gang for a rank of a gang. An instance without a gang is returned unchanged.
 func wholeJob(ctx context.Context, cl *client.Client, inst *model.Instance) (*model.Instance, error) {
 	if inst.Group == "" || inst.IsGang() {
 		return inst, nil
@@ -26,32 +26,32 @@ func wholeJob(ctx context.Context, cl *client.Client, inst *model.Instance) (*mo
 	return cl.Instances.Get(ctx, model.GangID(inst.Group))
 }
 
-// printGangLines names the members of a gang that was just submitted, and the next commands.
+// printGangLines names the ranks of a gang that was just submitted, and the next commands.
 func printGangLines(a *cli.App, gang *model.Instance) {
-	if members := gang.GangMembers; gang.IsGang() && a.IsForPeople() {
-		a.PrintLine("  a gang of %d jobs, %s to %s, which start and end together", len(members), members[0].Name, members[len(members)-1].Name)
+	if ranks := gang.GangRanks; gang.IsGang() && a.IsForPeople() {
+		a.PrintLine("  a gang of %d jobs, %s to %s, which start and end together", len(ranks), ranks[0].Name, ranks[len(ranks)-1].Name)
 		a.PrintLine("  output of all jobs: berth logs -f %s", gang.Name)
 		a.PrintLine("  nodes and costs: berth get %s", gang.Name)
 	}
 }
 
-// gangText describes the gang of a member, or a whole gang; empty: the instance is neither.
+// gangText describes the gang of a rank, or a whole gang; empty: the instance is neither.
 func gangText(i *model.Instance) string {
 	switch {
 	case i.Group == "":
 		return ""
 	case !i.IsGang():
 		return fmt.Sprintf("rank %d of %d (from 0), which start and end together: berth get %s", i.Rank, i.Size, i.JobName())
-	case len(i.GangMembers) < i.Size:
-		return fmt.Sprintf("%d of %d jobs are left, so the gang can't start again", len(i.GangMembers), i.Size)
+	case len(i.GangRanks) < i.Size:
+		return fmt.Sprintf("%d of %d jobs are left, so the gang can't start again", len(i.GangRanks), i.Size)
 	}
 	return fmt.Sprintf("%d jobs, which start and end together; each has the resources below", i.Size)
 }
 
-// gangSections describe the members and the latest attempt of a whole gang.
+// gangSections describe the ranks and the latest attempt of a whole gang.
 func gangSections(n *cli.NameResolver, gang *model.Instance) []output.Section {
 	rows := [][]string{{"RANK", "NAME", "NODE", "PHASE", "REASON", "EXIT", "COST"}}
-	for _, m := range gang.GangMembers {
+	for _, m := range gang.GangRanks {
 		if run := m.LatestRun; run != nil {
 			cost := totalCostText(&model.Instance{Cost: m.Cost, LatestRun: run})
 			rows = append(rows, orDashes(strconv.Itoa(m.Rank), m.Name, run.NodeName, string(run.Phase), words.Reason(m.Reason), exitText(run), cost))
@@ -82,7 +82,7 @@ func networkSections(network *model.GangNetwork) []output.Section {
 	}
 	sections := []output.Section{
 		{Label: "Network", Text: network.Summary},
-		{Label: "Addresses", Rows: output.Map(network.Members, func(m model.MemberAddress) []string {
+		{Label: "Addresses", Rows: output.Map(network.Ranks, func(m model.RankAddress) []string {
 			return []string{m.Name, m.NodeName, cmp.Or(m.Interface.String(), m.Address)}
 		})},
 	}

@@ -13,8 +13,8 @@ import (
 	"berth/model"
 )
 
-// printGangLogs is berth logs for a gang: jobs (members) that start and end together. Each start of the gang is an
-// attempt, with one run for each member. The lines of the runs of one attempt are merged by their times.
+// printGangLogs is berth logs for a gang: jobs (ranks) that start and end together. Each start of the gang is an
+// attempt, with one run for each rank. The lines of the runs of one attempt are merged by their times.
 func printGangLogs(ctx context.Context, a *cli.App, cl *client.Client, gang *model.Instance, o client.LogOptions) error {
 	isLive := gang.Status == model.StatusPending || gang.Status == model.StatusRunning
 	if o.Follow && isLive && !o.Previous && o.Run == "" {
@@ -63,7 +63,7 @@ func noGangOutputError(gang *model.Instance, attempt int, isLive bool) error {
 
 // followGang writes the output of a gang from its latest attempt on, until the gang has ended in any way.
 func followGang(ctx context.Context, a *cli.App, cl *client.Client, gang *model.Instance, o client.LogOptions) error {
-	if _, err := cl.InstanceAccess(ctx, gang.ID); model.CodeOf(err) == model.CodeDenied { // refuse now, not once for each member after the wait
+	if _, err := cl.InstanceAccess(ctx, gang.ID); model.CodeOf(err) == model.CodeDenied { // refuse now, not once for each rank after the wait
 		return err
 	}
 	out := newJobOutput(a, cl, gang)

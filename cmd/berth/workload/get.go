@@ -136,8 +136,8 @@ func (r *instanceReport) explanationSections(n *cli.NameResolver) []output.Secti
 	if p := r.Placement; p != nil && (p.Fits || p.Message != r.Message) {
 		sections = append(sections, output.Section{Label: "Placement", Text: n.About(r.Instance, placementText(n, p))})
 	}
-	if r.Lent && r.HasMembers() { // a single run says so in runSections
-		sections = append(sections, output.Section{Label: "Guarantee", Text: "none, " + lentText})
+	if r.Borrowed && r.HasJobs() { // a single run says so in runSections
+		sections = append(sections, output.Section{Label: "Guarantee", Text: "none, " + borrowedText})
 	}
 	return sections
 }
@@ -146,10 +146,10 @@ func (r *instanceReport) explanationSections(n *cli.NameResolver) []output.Secti
 func (r *instanceReport) endpointSections(n *cli.NameResolver) []output.Section {
 	var rows [][]string
 	for _, e := range r.Endpoints {
-		if e.Page != "" {
-			rows = append(rows, []string{e.Name, e.Page})
+		if e.WebAppURL != "" {
+			rows = append(rows, []string{e.Name, e.WebAppURL})
 		}
-		if e.Port != 0 || e.Page == "" { // a web app needs no port-forward
+		if e.Port != 0 || e.WebAppURL == "" { // a web app needs no port-forward
 			rows = append(rows, []string{e.Name, n.About(r.Instance, endpointText(e))})
 		}
 	}

@@ -117,7 +117,7 @@ func confirmAction(ctx context.Context, a *cli.App, cl *client.Client, refs []st
 			state += ", and the results of its jobs are deleted with it"
 		}
 		if inst.IsGang() {
-			state += fmt.Sprintf(", with %s", words.Count(len(inst.GangMembers), "job"))
+			state += fmt.Sprintf(", with %s", words.Count(len(inst.GangRanks), "job"))
 		}
 		if !isOwn {
 			state = "belongs to " + inst.Owner + " and " + state

@@ -72,7 +72,7 @@ func keptFilesText(ctx context.Context, cl *client.Client, id string) string {
 func noteKeptFilesOfGang(ctx context.Context, a *cli.App, cl *client.Client, gang *model.Instance) {
 	volumes, _ := listDetached(ctx, cl) // error ignored: the note is only an addition
 	at := slices.IndexFunc(volumes, func(v model.Volume) bool {
-		return v.MayHaveData() && slices.ContainsFunc(gang.GangMembers, func(m model.GangMemberSummary) bool { return m.ID == v.Instance })
+		return v.MayHaveData() && slices.ContainsFunc(gang.GangRanks, func(m model.RankSummary) bool { return m.ID == v.Instance })
 	})
 	if at >= 0 {
 		a.PrintNote("The files of the jobs of %s are kept %s; berth volume ls shows them", gang.Name, volumeRetentionText(&volumes[at]))

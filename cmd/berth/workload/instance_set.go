@@ -102,8 +102,8 @@ func (s *changeFlags) request(a *cli.App) (_ *model.UpdateInstanceRequest, err e
 	return &change, err
 }
 
-func addMaxParallelFlag(c *cobra.Command, members **int) {
-	c.Flags().Var(quantity.CountLimitFlag(members), "max-parallel",
+func addMaxParallelFlag(c *cobra.Command, tasks **int) {
+	c.Flags().Var(quantity.CountLimitFlag(tasks), "max-parallel",
 		"how many jobs of an array may run at a time, as %N of --array; none: no limit; no running job is stopped")
 }
 
@@ -124,7 +124,7 @@ func addChangeableFlags(c *cobra.Command, change *model.UpdateInstanceRequest) {
 func printChange(a *cli.App, c *cobra.Command, n *cli.NameResolver, inst *model.Instance) error {
 	text, run := inst.Name+" changed", inst.LatestRun
 	if inst.IsGang() {
-		text += fmt.Sprintf(", with all %d jobs", len(inst.GangMembers))
+		text += fmt.Sprintf(", with all %d jobs", len(inst.GangRanks))
 	} else if inst.Size > 0 {
 		text += fmt.Sprintf(", with all %d jobs of its gang", inst.Size)
 	}

@@ -94,23 +94,23 @@ func accessText(i *model.Instance) string {
 	return fmt.Sprintf("%s +%d", accessURL(i.Access[0]), len(i.Access)-1)
 }
 
-// gpusCell returns the GPUs of an instance for a list, such as "2×A100" or "2×A100 (lent)". A run on lent GPUs may be
+// gpusCell returns the GPUs of an instance for a list, such as "2×A100" or "2×A100 (lent)". A run on borrowed GPUs may be
 // stopped for a waiting run.
 func gpusCell(i *model.Instance) string {
-	if i.Lent {
+	if i.Borrowed {
 		return gpusText(i.ResourcesInUse()) + " (lent)"
 	}
 	return gpusText(i.ResourcesInUse())
 }
 
-const lentText = "the GPUs are lent: the run may be stopped, after a warning, " +
+const borrowedText = "the GPUs are lent: the run may be stopped, after a warning, " +
 	"for the guaranteed GPUs of another workspace or for a waiting run that it has passed"
 
 // guaranteeText says whether another workspace can take the GPUs of a run; empty: no guarantee concerns the run.
 func guaranteeText(run *model.Run) string {
 	switch {
-	case run.Lent:
-		return "none, " + lentText
+	case run.Borrowed:
+		return "none, " + borrowedText
 	case run.Guaranteed && !run.Phase.IsTerminal():
 		return "within the guaranteed GPUs of the workspace"
 	}
@@ -121,7 +121,7 @@ func guaranteeText(run *model.Run) string {
 func gpusText(r *model.Resources) string {
 	count := strconv.Itoa(r.GPUCount)
 	if r.IsShared() {
-		count = strconv.FormatFloat(float64(r.GPUShare)/gpu.MilliPerDevice, 'f', -1, 64)
+		count = strconv.FormatFloat(float64(r.GPUFraction)/gpu.MilliPerDevice, 'f', -1, 64)
 	}
 	if r.GPUCount > 0 && r.GPUType != "" {
 		return count + "×" + r.GPUType

@@ -87,7 +87,7 @@ func (w *waitFlags) addFlags(c *cobra.Command, end string) {
 func waitForInstance(ctx context.Context, a *cli.App, cl *client.Client, ref, phase string, timeout time.Duration) (*model.Instance, error) {
 	p := output.NewProgress(a.Stderr)
 	defer p.Clear()
-	inst, err := waitBeyondArrival(ctx, cl, ref, phase, timeout, followProgress(ctx, a, cl, p))
+	inst, err := waitBeyondMove(ctx, cl, ref, phase, timeout, followProgress(ctx, a, cl, p))
 	if ctx.Err() != nil {
 		return nil, fmt.Errorf("interrupted: the operation on %s continues in the background", ref)
 	}
@@ -110,15 +110,15 @@ func waitForAction(ctx context.Context, a *cli.App, cl *client.Client, id, phase
 	return inst, err
 }
 
-// waitBeyondArrival is Client.Wait. But the default timeout begins again if a volume was on its way, which can take hours.
-func waitBeyondArrival(ctx context.Context, cl *client.Client, ref, phase string, timeout time.Duration, show func(*model.Instance)) (*model.Instance, error) {
+// waitBeyondMove is Client.Wait. But the default timeout begins again if a volume was on its way, which can take hours.
+func waitBeyondMove(ctx context.Context, cl *client.Client, ref, phase string, timeout time.Duration, show func(*model.Instance)) (*model.Instance, error) {
 	for {
-		wasArriving := false
+		wasIncoming := false
 		inst, err := cl.Wait(ctx, ref, phase, timeout, func(i *model.Instance) {
-			wasArriving = wasArriving || i.Reason == model.ReasonVolumeArriving
+			wasIncoming = wasIncoming || i.Reason == model.ReasonVolumeIncoming
 			show(i)
 		})
-		if model.CodeOf(err) != model.CodeUnavailable || !wasArriving || timeout != defaultWait {
+		if model.CodeOf(err) != model.CodeUnavailable || !wasIncoming || timeout != defaultWait {
 			return inst, err
 		}
 		ref = inst.ID

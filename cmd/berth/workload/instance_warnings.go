@@ -43,8 +43,8 @@ func termLines(i *model.Instance) (lines []string) {
 	if w := model.Warnings(i.Warnings).Of(model.ReasonReserved); w != nil {
 		lines = append(lines, "it "+output.Ending(w.EndsAt, w.Message))
 	}
-	if i.Lent {
-		lines = append(lines, lentText)
+	if i.Borrowed {
+		lines = append(lines, borrowedText)
 	}
 	return lines
 }

@@ -63,7 +63,7 @@ const (
 	narrowMetrics = 6
 )
 
-// readMetrics returns the metrics of a job, or of all members of an array.
+// readMetrics returns the metrics of a job, or of all tasks of an array.
 func readMetrics(ctx context.Context, cl *client.Client, job string) ([]jobmetrics.Report, error) {
 	return cli.ListAll(ctx, cl.Metrics(job), client.ListOptions{})
 }
@@ -83,8 +83,8 @@ func readSweepValues(ctx context.Context, cl *client.Client, array string) map[s
 
 func metricTitle(name string) string { return words.Sanitize(strings.ToUpper(name)) }
 
-// memberMetrics has the metrics for a list of the members of an array.
-type memberMetrics struct {
+// taskMetrics has the metrics for a list of the tasks of an array.
+type taskMetrics struct {
 	names     []string // of the first answer, because --watch prints the titles only once
 	summaries map[string]jobmetrics.Summary
 }
@@ -93,24 +93,24 @@ type memberMetrics struct {
 // the metrics gets the list without these columns.
 func (l *listFlags) withMetrics(fetch cli.Fetcher[model.Instance]) cli.Fetcher[model.Instance] {
 	return func(ctx context.Context, cl *client.Client) ([]model.Instance, error) {
-		members, err := fetch(ctx, cl)
+		tasks, err := fetch(ctx, cl)
 		if err != nil || l.Array == "" || l.Array == "*" {
-			return members, err
+			return tasks, err
 		}
 		reports, err := readMetrics(ctx, cl, l.Array)
 		if model.CodeOf(err) == model.CodeDenied {
-			return members, nil
+			return tasks, nil
 		}
 		if l.metrics.summaries == nil {
 			l.metrics.names = jobmetrics.Names(reports)
 		}
 		l.metrics.summaries = jobmetrics.ByInstance(reports)
-		return members, err
+		return tasks, err
 	}
 }
 
 // columns returns a column for each metric.
-func (m *memberMetrics) columns() (columns []output.Column[model.Instance]) {
+func (m *taskMetrics) columns() (columns []output.Column[model.Instance]) {
 	for at, name := range m.names {
 		columns = append(columns, output.Column[model.Instance]{Title: metricTitle(name), Wide: at >= narrowMetrics, Cell: func(i *model.Instance) string {
 			summary := m.summaries[i.ID]
@@ -121,7 +121,7 @@ func (m *memberMetrics) columns() (columns []output.Column[model.Instance]) {
 }
 
 // problemNotes returns why metrics of a job are missing or incomplete.
-func (m *memberMetrics) problemNotes(job *model.Instance) []string {
+func (m *taskMetrics) problemNotes(job *model.Instance) []string {
 	if problem := m.summaries[job.ID].Problem; problem != "" {
 		return []string{job.Name + ": " + words.Sanitize(problem)}
 	}

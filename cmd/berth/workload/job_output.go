@@ -38,10 +38,10 @@ func newJobOutput(a *cli.App, cl *client.Client, job *model.Instance) *jobOutput
 	return o
 }
 
-// hasOutput reports whether a job, or a member of a gang, may be writing output.
+// hasOutput reports whether a job, or a rank of a gang, may be writing output.
 func hasOutput(job *model.Instance) bool {
 	return job.Status == model.StatusRunning ||
-		slices.ContainsFunc(job.GangMembers, func(m model.GangMemberSummary) bool { return m.Status != model.StatusPending })
+		slices.ContainsFunc(job.GangRanks, func(m model.RankSummary) bool { return m.Status != model.StatusPending })
 }
 
 // hasStarted reports whether the process of a run has started, even if the node has reported only its end.
@@ -56,7 +56,7 @@ func startedRuns(ctx context.Context, cl *client.Client, job *model.Instance) ([
 }
 
 // show writes the output of runs that haven't been shown. For a single job, show follows a run that goes on. The
-// members of a gang are followed in the background, because further members may start meanwhile.
+// ranks of a gang are followed in the background, because further members may start meanwhile.
 func (o *jobOutput) show(ctx context.Context) {
 	runs, err := startedRuns(ctx, o.cl, o.job)
 	if err != nil {

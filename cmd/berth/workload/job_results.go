@@ -42,8 +42,8 @@ gang, name a job, such as train-0.`,
 			if len(args) > 1 {
 				to = args[1]
 			}
-			if j, err := cl.Instances.Get(c.Context(), args[0]); err == nil && j.HasMembers() && run == "" {
-				return fetchResultsOfMembers(c.Context(), a, cl, j, to)
+			if j, err := cl.Instances.Get(c.Context(), args[0]); err == nil && j.HasJobs() && run == "" {
+				return fetchResultsOfJobs(c.Context(), a, cl, j, to)
 			}
 			runs, err := findRunsWithResults(c.Context(), cl, args[0], run)
 			if err == nil {
@@ -128,10 +128,10 @@ func fetchResults(ctx context.Context, a *cli.App, cl *client.Client, job string
 		if err == nil {
 			err = fetchResultsOfDisk(ctx, a, cl, run.ID, filepath.Join(to, folder))
 		}
-		isEmptyDiskOfMember := run.Array != "" && model.CodeOf(err) == model.CodeNotFound // such a disk is deleted
+		isEmptyDiskOfTask := run.Array != "" && model.CodeOf(err) == model.CodeNotFound // such a disk is deleted
 		if err == nil && model.CodeOf(latestErr) == model.CodeNotFound {
 			latestErr = nil // only an earlier disk has results
-		} else if err != nil && !isEmptyDiskOfMember {
+		} else if err != nil && !isEmptyDiskOfTask {
 			a.PrintNote("the results on an earlier volume of %s (%s) are missing: %s", job, folder, cli.ErrorText(err))
 		}
 	}

@@ -94,15 +94,15 @@ func printJobEnd(ctx context.Context, a *cli.App, cl *client.Client, j *model.In
 // says why there is no exit code.
 func jobExitError(j *model.Instance) error {
 	r := j.LatestRun
-	isArrayMember := j.Array != ""
+	isArrayTask := j.Array != ""
 	switch {
 	case j.Reason == model.ReasonDependencyFailed:
 		return model.Errorf(model.CodeConflict, "job %s: %s", j.Name, j.Message)
 	case j.JobArray != nil:
 		return arrayExitError(j)
-	case isArrayMember && j.JobStatus() == model.JobSucceeded:
+	case isArrayTask && j.JobStatus() == model.JobSucceeded:
 		return nil
-	case isArrayMember && (r == nil || j.Desired == model.DesiredStopped && r.Phase != model.PhaseStopped):
+	case isArrayTask && (r == nil || j.Desired == model.DesiredStopped && r.Phase != model.PhaseStopped):
 		return model.Errorf(model.CodeConflict, "%s", stateText(j))
 	case r == nil:
 		return model.Errorf(model.CodeConflict, "job %s was never started: start it with berth start %s", j.Name, j.Name)

@@ -16,7 +16,7 @@ import (
 type listFlags struct {
 	client.ListOptions
 	status  string // as JobStatus returns it
-	metrics memberMetrics
+	metrics taskMetrics
 	isCut   bool // the list lacks the jobs that have waited longest
 }
 

@@ -188,7 +188,7 @@ func (r *runFlags) chooseTemplate(name string, command []string) error {
 
 // mergeGroups adds the array of the task and of the flags to the request, and checks the array and the gang.
 func (r *runFlags) mergeGroups() error {
-	if r.request.HasLauncher && r.request.Members == 0 {
+	if r.request.HasLauncher && r.request.Ranks == 0 {
 		return cli.Usagef("--launcher needs --gang N: only a gang has a launcher")
 	}
 	r.fromFile.array.mergeInto(&r.request)
@@ -228,7 +228,7 @@ func (r *runFlags) checkAwaitedTasks(ctx context.Context, cl *client.Client) err
 	return nil
 }
 
-// submit creates and follows the job. A dry run comes before a question, a set-up or an upload that would be in vain.
+// submit creates and follows the job. A dry run comes before a question, a setup or an upload that would be in vain.
 func (r *runFlags) submit(ctx context.Context, a *cli.App, cl *client.Client) error {
 	if r.dryRun || r.file != nil || r.upload.dir != "" {
 		planned, err := planInstance(ctx, cl, r.request, r.dryRun)

@@ -16,10 +16,10 @@ import (
 	"berth/model/process"
 )
 
-// The set-up of berth.yaml runs as a job without GPUs, whose files are then saved as an image of the user. The image has
-// one name for each folder and base image, so a new set-up replaces the last one only when it has succeeded.
+// The setup of berth.yaml runs as a job without GPUs, whose files are then saved as an image of the user. The image has
+// one name for each folder and base image, so a new setup replaces the last one only when it has succeeded.
 
-// setup is the set-up of berth.yaml on one base image.
+// setup is the setup of berth.yaml on one base image.
 type setup struct {
 	job, image string // names
 	// source is a checksum of all that the result depends on. It is saved with the image.
@@ -37,10 +37,10 @@ func (n *createFlags) setupJob() string {
 	return model.Slugify(name[:min(len(name), model.MaxInstanceName-len(suffix))] + suffix)
 }
 
-// setupImage begins the name for the result of the set-up on an image, such as train-setup-k3tq:pytorch-pytorch.
+// setupImage begins the name for the result of the setup on an image, such as train-setup-k3tq:pytorch-pytorch.
 func (n *createFlags) setupImage(base string) string { return n.setupJob() + ":" + model.Slugify(base) }
 
-// findSetup returns the set-up on the image of a spec; nil: there is none, or the image is the result of a set-up.
+// findSetup returns the setup on the image of a spec; nil: there is none, or the image is the result of a setup.
 func (n *createFlags) findSetup(ctx context.Context, cl *client.Client, base *model.RunSpec) (*setup, error) {
 	if !n.hasSetup() || strings.HasPrefix(base.Image, n.setupJob()+":") {
 		return nil, nil
@@ -81,7 +81,7 @@ func (s *setup) findImage(ctx context.Context, cl *client.Client) error {
 	return nil
 }
 
-// useSetup replaces the image of the request by the image of the set-up, and runs the set-up first if necessary. base is
+// useSetup replaces the image of the request by the image of the setup, and runs the setup first if necessary. base is
 // the planned spec of the request.
 func (n *createFlags) useSetup(ctx context.Context, a *cli.App, cl *client.Client, base *model.RunSpec) error {
 	s, err := n.findSetup(ctx, cl, base)
@@ -89,7 +89,7 @@ func (n *createFlags) useSetup(ctx context.Context, a *cli.App, cl *client.Clien
 		return err
 	}
 	if !s.isSaved {
-		// Another command may have saved the same set-up meanwhile, and have deleted its job.
+		// Another command may have saved the same setup meanwhile, and have deleted its job.
 		if err := n.runSetup(ctx, a, cl, s, base); err != nil && (s.findImage(ctx, cl) != nil || !s.isSaved) {
 			return err
 		}
@@ -103,7 +103,7 @@ func (n *createFlags) useSetup(ctx context.Context, a *cli.App, cl *client.Clien
 	return nil
 }
 
-// runSetup shows the output of the set-up, and saves its image. The job of a failed set-up stays, with its log.
+// runSetup shows the output of the setup, and saves its image. The job of a failed setup stays, with its log.
 func (n *createFlags) runSetup(ctx context.Context, a *cli.App, cl *client.Client, s *setup, base *model.RunSpec) error {
 	a.PrintNote("The set-up of %s runs now, on %s. A change of one of these repeats it: %s",
 		berthFileName, base.Image, summarizeNames(append([]string{"that image", "its commands"}, s.files...)))
@@ -136,10 +136,10 @@ func (s *setup) failure(instance string, cause error) error {
 	return fmt.Errorf("%s isn't created, because the set-up has failed (%s). %s", instance, cli.ErrorText(cause), advice)
 }
 
-// setupDescription begins the description of the job of a set-up. The source follows.
+// setupDescription begins the description of the job of a setup. The source follows.
 const setupDescription = "set-up of " + berthFileName + " "
 
-// startSetup returns the job of the set-up. It continues with the job of an interrupted command, and deletes a job that
+// startSetup returns the job of the setup. It continues with the job of an interrupted command, and deletes a job that
 // has failed or is out of date.
 func (n *createFlags) startSetup(ctx context.Context, a *cli.App, cl *client.Client, s *setup, base *model.RunSpec) (*model.Instance, error) {
 	old, err := findOwn(ctx, cl, s.job)

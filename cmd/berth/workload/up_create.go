@@ -12,7 +12,7 @@ import (
 )
 
 // With --recreate, berth up deletes the old instance and gives its volume to the new one. Checks, the user's confirmation,
-// the set-up and the upload come before the deletion, so that their failure leaves the old instance as it is.
+// the setup and the upload come before the deletion, so that their failure leaves the old instance as it is.
 
 // create creates the instance and waits until it runs. If old isn't nil, the new instance replaces old and gets its volume.
 func (u *upFlags) create(ctx context.Context, a *cli.App, cl *client.Client, old *model.Instance) error {
@@ -74,7 +74,7 @@ func (u *upFlags) takeOver(ctx context.Context, cl *client.Client, old *model.In
 	return nil
 }
 
-// prepare asks the user, runs the set-up and uploads the files.
+// prepare asks the user, runs the setup and uploads the files.
 func (u *upFlags) prepare(ctx context.Context, a *cli.App, cl *client.Client, old, planned *model.Instance) error {
 	plan := planned.Plan
 	if err := refuseImpossible(planned); err != nil && old != nil {

@@ -1,5 +1,5 @@
-// Package workload implements the commands for instances, jobs, runs, templates, volumes, and the
-// commands inside an instance: exec, logs, cp, port-forward.
+// Package workload implements the commands for instances, jobs, templates and volumes, including those that reach
+// into an instance: exec, logs, cp and port-forward.
 package workload
 
 import (

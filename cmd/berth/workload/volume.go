@@ -81,9 +81,9 @@ func volumeState(v *model.Volume) string {
 	case v.Purging:
 		return "purging"
 	case v.IsMoving():
-		return fmt.Sprintf("moving %d %%", v.Arrival.Percent())
-	case v.Arrival != nil:
-		return fmt.Sprintf("restoring %d %%", v.Arrival.Percent())
+		return fmt.Sprintf("moving %d %%", v.Incoming.Percent())
+	case v.Incoming != nil:
+		return fmt.Sprintf("restoring %d %%", v.Incoming.Percent())
 	case v.ShowsBackup != "":
 		return "opened backup"
 	case v.Detached:

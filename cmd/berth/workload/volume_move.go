@@ -43,19 +43,19 @@ berth start moves a volume by itself if the instance then starts much sooner.`,
 	}
 }
 
-// waitForVolume waits for the arrival of a volume, and shows the progress on standard error.
+// waitForVolume waits for the move of a volume, and shows the progress on standard error.
 func waitForVolume(ctx context.Context, a *cli.App, cl *client.Client, v *model.Volume) (*model.Volume, error) {
 	p := output.NewProgress(a.Stderr)
 	defer p.Clear()
-	arrived, err := cl.WaitArrived(ctx, v, func(v *model.Volume) {
+	moved, err := cl.WaitMoved(ctx, v, func(v *model.Volume) {
 		bar := ""
 		if p.IsLive {
-			bar = output.Bar(v.Arrival.Percent()) + " "
+			bar = output.Bar(v.Incoming.Percent()) + " "
 		}
 		p.Show(v.Name + ": " + bar + v.Message)
 	})
 	if ctx.Err() != nil {
 		return nil, fmt.Errorf("interrupted: the transfer continues in the background (berth volume get %s)", v.ID)
 	}
-	return arrived, err
+	return moved, err
 }

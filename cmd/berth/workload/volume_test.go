@@ -43,13 +43,13 @@ func TestOnlyAMoveExtendsTheDefaultTimeout(t *testing.T) {
 			defer server.Close()
 			cl, _ := client.New(client.Options{DialSocket: func(ctx context.Context) (net.Conn, error) { return network.Dial(ctx, "laptop", "192.0.2.1:80") }})
 			defer cl.Close()
-			_, err := waitBeyondArrival(t.Context(), cl, "nb", "running", timeout, func(*model.Instance) {})
+			_, err := waitBeyondMove(t.Context(), cl, "nb", "running", timeout, func(*model.Instance) {})
 			return err == nil
 		}
-		if !succeeds(model.ReasonVolumeArriving, defaultWait) {
+		if !succeeds(model.ReasonVolumeIncoming, defaultWait) {
 			t.Error("the wait has ended during a move")
 		}
-		if succeeds(model.ReasonVolumeArriving, time.Minute) || succeeds(model.ReasonPulling, defaultWait) {
+		if succeeds(model.ReasonVolumeIncoming, time.Minute) || succeeds(model.ReasonPulling, defaultWait) {
 			t.Error("the timeout was ignored")
 		}
 	})

@@ -25,7 +25,7 @@ func allFaults() []gpu.Fault {
 		{gpu.FabricReady: 0}, {gpu.ComputeMode: gpu.ComputeProhibited}, {gpu.ECCMode: 0, gpu.NextECCMode: 1}, {gpu.FabricError: 1},
 		{gpu.ThrottleReasons: gpu.ThrottledByPowerSupply},
 	} {
-		all = append(all, OfReading(v, 0))
+		all = append(all, OfSample(v, 0))
 	}
 	return slices.DeleteFunc(all, func(f gpu.Fault) bool { return f == gpu.Fault{} })
 }
@@ -55,8 +55,8 @@ func TestFaultsInTheHistoryOfACard(t *testing.T) {
 	check("not in the history", absent,
 		"impossible_value sxid_20034 sxid_12020 xid_54 fabric_down compute_prohibited ecc_mode_pending fabric_unhealthy hardware_slowdown")
 	for name, f := range map[string]gpu.Fault{
-		"the action for peers":      OfReading(values{gpu.RecoveryAction: 3}, 0),
-		"the action for the domain": OfReading(values{gpu.RecoveryAction: 5}, 0),
+		"the action for peers":      OfSample(values{gpu.RecoveryAction: 3}, 0),
+		"the action for the domain": OfSample(values{gpu.RecoveryAction: 5}, 0),
 		"an unknown reason":         {Reason: "new", Severity: gpu.Broken},
 	} {
 		if !f.IsInHistory() || f.CountsAgainstCard() {

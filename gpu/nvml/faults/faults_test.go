@@ -83,7 +83,7 @@ func TestErrorsOfPrograms(t *testing.T) {
 	}
 }
 
-func TestFaultsOfReadings(t *testing.T) {
+func TestFaultsOfSamples(t *testing.T) {
 	for _, test := range []struct {
 		name   string
 		values map[gpu.Quantity]float64
@@ -105,7 +105,7 @@ func TestFaultsOfReadings(t *testing.T) {
 		{"drain and reset", map[gpu.Quantity]float64{gpu.RecoveryAction: 4}, "recovery_action", "berth admin device repair NODE/3", gpu.Broken},
 		{"a new action", map[gpu.Quantity]float64{gpu.RecoveryAction: 42}, "recovery_action", "action 42", gpu.Broken},
 	} {
-		fault := OfReading(test.values, 3)
+		fault := OfSample(test.values, 3)
 		checkFault(t, test.name, fault, test.reason, test.say)
 		if fault.Severity != test.want {
 			t.Errorf("%s: severity %q, want %q", test.name, fault.Severity, test.want)

@@ -11,17 +11,17 @@ import (
 // Warnings implements [model.NodeService]. A simulated host has no machine to check.
 func (h *Host) Warnings(context.Context) ([]model.StatusWarning, error) { return nil, nil }
 
-// VerifyGPUs implements [model.NodeService]: free GPUs pass unless they are broken.
-func (h *Host) VerifyGPUs(_ context.Context, in model.VerifyNodeRequest) (results []model.DeviceVerification, err error) {
+// CheckGPUHealth implements [model.NodeService]: free GPUs pass unless they are broken.
+func (h *Host) CheckGPUHealth(_ context.Context, in model.HealthCheckRequest) (results []model.DeviceHealthCheck, err error) {
 	for d := range h.Cluster.View().NodeDevices(h.ID) {
-		result := model.DeviceVerification{UUID: d.UUID, Name: d.NameOn(h.Name)}
+		result := model.DeviceHealthCheck{UUID: d.UUID, Name: d.NameOn(h.Name)}
 		switch {
 		case len(d.Holders) > 0:
 			result.Skipped = "GPU is in use"
 		case d.Health != gpu.Healthy:
-			result.Result = &gpu.Verification{Failure: d.Message}
+			result.Result = &gpu.HealthCheck{Failure: d.Message}
 		default:
-			result.Result = &gpu.Verification{ToDevice: 25e9, FromDevice: 26e9, ToPeer: 240e9, LoadSeconds: in.LoadSeconds}
+			result.Result = &gpu.HealthCheck{ToDevice: 25e9, FromDevice: 26e9, ToPeer: 240e9, LoadSeconds: in.LoadSeconds}
 		}
 		results = append(results, result)
 	}

@@ -8,8 +8,8 @@ import (
 	"berth/state"
 )
 
-// ArrivalTime is the duration of each move and each restore.
-const ArrivalTime = 8 * time.Second
+// MoveTime is the duration of each move and each restore.
+const MoveTime = 8 * time.Second
 
 // DataMiB returns the made-up amount of data on a volume of a size.
 func DataMiB(sizeMiB int64) int64 { return max(1, sizeMiB/3) }
@@ -27,9 +27,9 @@ func (h *Host) Disks() model.DiskService { return disks{host: h} }
 func (h *Host) BackupStore() model.ObjectStore { return nil }
 
 func (d disks) ReceiveStatus(_ context.Context, file string) (status model.ReceiveStatus, err error) {
-	for v := range d.host.Cluster.View().Arrivals() {
-		if a := v.Arrival; a.File == file {
-			status.MiB = a.DataMiB * min(d.host.Now().Sub(a.Since), ArrivalTime).Milliseconds() / ArrivalTime.Milliseconds()
+	for v := range d.host.Cluster.View().IncomingVolumes() {
+		if a := v.Incoming; a.File == file {
+			status.MiB = a.DataMiB * min(d.host.Now().Sub(a.Since), MoveTime).Milliseconds() / MoveTime.Milliseconds()
 		}
 	}
 	return status, nil
@@ -37,7 +37,7 @@ func (d disks) ReceiveStatus(_ context.Context, file string) (status model.Recei
 
 func awaitsVolume(view state.View, run *model.Run) bool {
 	v := view.AssignedVolume(run)
-	return v != nil && v.IsArriving
+	return v != nil && v.IsIncoming
 }
 
 // reportIdleVolumes reports the data on the volumes of runs that have ended.

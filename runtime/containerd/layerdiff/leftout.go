@@ -40,7 +40,7 @@ func isLogin(name, home string) bool {
 // berthDir is the directory in each container with berth's mounts, such as the GPU driver.
 const berthDir = "/.berth"
 
-// berthFiles are the paths that berth-helper writes in a container: for SSH between the members of a gang, and with ldconfig.
+// berthFiles are the paths that berth-helper writes in a container: for SSH between the ranks of a gang, and with ldconfig.
 var berthFiles = []string{berthDir, "/etc/ssh/berth", "/etc/ssh/ssh_config.d/00-berth.conf", "/var/cache/ldconfig/aux-cache"}
 
 // isOfBerth reports whether berth has written a file, except for the mount points that MarkMountPoint has marked.

@@ -80,7 +80,7 @@ func (l *Lab) Screens(ctx context.Context) (screens []Screen, err error) {
 		{"job", "jobs/", "curlew/pretrain-7b", "torchrun"},
 		{"sweep", "jobs/", "plover/lr-sweep", "Best"},
 		{"nodes", "nodes", "", "h100-b"},
-		{"money", "money", "", "curlew"},
+		{"costs", "costs", "", "curlew"},
 		{"people", "people", "", "wigeon"},
 		{"create", "create", "", "Jupyter"},
 	} {

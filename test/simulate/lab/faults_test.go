@@ -12,7 +12,7 @@ import (
 var formerFaults = []struct{ name, violation, file, old, new string }{
 	{"far reservation", "idle GPUs, " + farReservation, "state/fit/calendar.go",
 		"if t.IsUnbroken {", `if planted == "far reservation" { return placed.AddDate(1, 0, 0) }; if t.IsUnbroken {`},
-	{"no bound", "an overdue run is passed", "model/passing.go",
+	{"no bound", "an overdue run is passed", "model/overtaking.go",
 		"case r.IsOfSameJob(waiting) ||", `case planted == "no bound" || r.IsOfSameJob(waiting) ||`},
 	{"own sweep", "own sweep blocks a notebook", "state/concurrency.go",
 		`(!isOwnJob(r) || hasWaitingJobs || r.Array != "")`, `(!isOwnJob(r) || planted != "own sweep" && (hasWaitingJobs || r.Array != ""))`},

@@ -178,10 +178,10 @@ func (l *lab) readLease(h *host, c *container) {
 	}
 }
 
-// awaitsDisk reports whether the disk of a run, or of another member of its gang, is still on its way.
+// awaitsDisk reports whether the disk of a run, or of another rank of its gang, is still on its way.
 func (l *lab) awaitsDisk(run *model.Run) bool {
-	for v := range l.View().Arrivals() {
-		if v.Arrival.Run == run.ID || slices.ContainsFunc(run.Members, func(m model.PlacedMember) bool { return m.Run == v.Arrival.Run }) {
+	for v := range l.View().IncomingVolumes() {
+		if v.Incoming.Run == run.ID || slices.ContainsFunc(run.Ranks, func(m model.PlacedRank) bool { return m.Run == v.Incoming.Run }) {
 			return true
 		}
 	}
@@ -249,21 +249,21 @@ func (l *lab) sendHeartbeat(h *host, listsAll bool) {
 	l.leader.RecordHeartbeat(beat)
 }
 
-func arrivalTime(v *model.Volume) time.Time {
-	return v.Arrival.Since.Add(scheduler.TransferTime(v.Arrival.DataMiB))
+func moveTime(v *model.Volume) time.Time {
+	return v.Incoming.Since.Add(scheduler.TransferTime(v.Incoming.DataMiB))
 }
 
 // endMoves ends the moves of disks whose time is over. A move fails if one of its hosts is down.
 func (l *lab) endMoves() {
-	for v := range l.View().Arrivals() {
-		if arrivalTime(v).After(l.now) {
+	for v := range l.View().IncomingVolumes() {
+		if moveTime(v).After(l.now) {
 			continue
 		}
-		from, to, cmd := l.host(v.Node), l.host(v.Arrival.Node), &state.EndArrival{Volume: v.ID, File: v.Arrival.File}
+		from, to, cmd := l.host(v.Node), l.host(v.Incoming.Node), &state.EndMove{Volume: v.ID, File: v.Incoming.File}
 		if d := from.disks[v.FileID()]; from.isDown || to.isDown {
 			cmd.Error = "the connection is lost"
 		} else if d != nil {
-			to.disks[v.Arrival.File], d.isOldBackup = new(*d), true
+			to.disks[v.Incoming.File], d.isOldBackup = new(*d), true
 			l.result.Seen["moved disks"]++
 		}
 		l.must(state.Caller{Role: model.RoleSystem}, cmd)

@@ -136,7 +136,7 @@ func (l *lab) findOtherWait(w *waitingRun) string {
 		return failedPlace
 	case len(l.View().KeptPlaces(l.now)) > 0:
 		return keptPlace
-	case slices.ContainsFunc(l.queue.runs, func(o *waitingRun) bool { return o.Reason == model.ReasonWaitingForLentGPUs }):
+	case slices.ContainsFunc(l.queue.runs, func(o *waitingRun) bool { return o.Reason == model.ReasonWaitingForBorrowedGPUs }):
 		return reclaim
 	}
 	return ""

@@ -62,7 +62,7 @@ type lab struct {
 	store   *state.Store
 	leader  *leader.Leader
 	stepper *leader.Stepper
-	sweepAt time.Time
+	tickAt  time.Time
 	hasNews bool // the latest step has changed something that hosts or the next round act on
 
 	hosts  []*host
@@ -150,7 +150,7 @@ func (l *lab) nextWakeUp() time.Time {
 		return l.now
 	}
 	consider(l.agenda[0].at)
-	consider(l.sweepAt)
+	consider(l.tickAt)
 	consider(state.NextReclaimEnd(l.View(), l.now))
 	if l.idle.needsRounds {
 		consider(l.now.Truncate(time.Minute).Add(time.Minute))
@@ -158,8 +158,8 @@ func (l *lab) nextWakeUp() time.Time {
 	for _, w := range l.queue.runs {
 		consider(w.NotBefore)
 	}
-	for v := range l.View().Arrivals() {
-		consider(arrivalTime(v))
+	for v := range l.View().IncomingVolumes() {
+		consider(moveTime(v))
 	}
 	for c := range l.containers() {
 		end, _, _ := c.plannedEnd()
@@ -193,8 +193,8 @@ func (l *lab) settle(ctx context.Context) error {
 			return err
 		}
 		hasNews, hasReleased := l.hasNews, l.syncHosts()
-		l.sweepAt = l.View().NextSweepAt()
-		if !hasReleased && (!hasNews || !l.hasRoomForWaitingRun()) && (l.sweepAt.IsZero() || l.sweepAt.After(l.now)) {
+		l.tickAt = l.View().NextTickAt()
+		if !hasReleased && (!hasNews || !l.hasRoomForWaitingRun()) && (l.tickAt.IsZero() || l.tickAt.After(l.now)) {
 			return nil
 		}
 	}

@@ -53,7 +53,7 @@ type job struct {
 	kind  string // for the tables
 	owner *person
 	gpus  int // of each run
-	// duration is the time that the work needs. The members of an array need between half and one and a half of it. A
+	// duration is the time that the work needs. The tasks of an array need between half and one and a half of it. A
 	// notebook is closed this long after its first start.
 	duration, maxDuration time.Duration
 	arraySize, arrayLimit int // arrayLimit is %N
@@ -67,14 +67,14 @@ type job struct {
 
 	isNotebook, isPreemptible, hasCheckpoints bool
 
-	ids                  []string // of the instance, or of the members of a gang
+	ids                  []string // of the instance, or of the ranks of a gang
 	tasks                map[string]*task
 	submittedAt, endedAt time.Time
 	hasStarted           bool
 	isDeleted            bool // on purpose, by a person
 }
 
-// task is the work of one instance, or of one member of an array, over all its attempts.
+// task is the work of one instance, or of one task of an array, over all its attempts.
 type task struct {
 	job         *job
 	needs, done time.Duration
@@ -128,7 +128,7 @@ func (l *lab) submit(j *job) model.Code {
 		gang.Job.ID, gang.Job.Run, ids, cmd = "", "", nil, gang
 		for range j.gangSize {
 			ids = append(ids, l.newID())
-			gang.Members = append(gang.Members, state.GangMember{ID: ids[len(ids)-1], Run: l.newID()})
+			gang.Ranks = append(gang.Ranks, state.GangRank{ID: ids[len(ids)-1], Run: l.newID()})
 		}
 	}
 	code := l.request(j.kind, by, cmd)

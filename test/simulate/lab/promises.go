@@ -70,7 +70,7 @@ func (l *lab) checkDeletion(j *job, what, volume string) {
 }
 
 // unforeseeableStops need no warning in advance, but an event.
-var unforeseeableStops = []string{model.ReasonGPUFailed, model.ReasonGangMemberEnded}
+var unforeseeableStops = []string{model.ReasonGPUFailed, model.ReasonGangRankEnded}
 
 // checkWarned checks that the owner knows of a stop before the process gets SIGTERM.
 func (l *lab) checkWarned(run *model.Run, reason string) {
@@ -170,10 +170,10 @@ func (l *lab) checkVictims(placements []state.Placement) {
 		if slices.ContainsFunc(placements, func(p state.Placement) bool { return p.Run != run.ID && p.Suggestion.Node == h.name }) {
 			continue // the same round gives GPUs of this host to another run
 		}
-		lent := slices.DeleteFunc(slices.Clone(h.runs), func(r *model.Run) bool { return !r.IsReclaimableBy(run.Workspace) })
-		for set := 1; set < 1<<len(lent); set++ {
+		borrowed := slices.DeleteFunc(slices.Clone(h.runs), func(r *model.Run) bool { return !r.IsReclaimableBy(run.Workspace) })
+		for set := 1; set < 1<<len(borrowed); set++ {
 			var others []*model.Run
-			for bit, r := range lent {
+			for bit, r := range borrowed {
 				if set>>bit&1 == 1 {
 					others = append(others, r)
 				}

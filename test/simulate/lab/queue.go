@@ -35,7 +35,7 @@ type waitingRun struct {
 	expectedAt         time.Time // zero: nobody has asked, or the start was unknown
 	firstSince         time.Time // from when it is the longest-waiting run of its user
 	heldAt             time.Time // the latest time at which a budget held it back
-	passedSince        time.Time // from when only later runs are in its way
+	overtakenSince     time.Time // from when only later runs are in its way
 	unservedSince      time.Time // from when it fits on idle GPUs that no promise holds
 	reportedViolations []string
 }
@@ -177,10 +177,10 @@ func (l *lab) checkOverdueRuns() {
 			return !run.Guaranteed && l.jobOf(run).kind != reservedWork && placedAt.After(w.heldAt) &&
 				(run.Priority <= w.Priority && placedAt.After(overdueAt) && !isSenior || w.Priority > max(0, run.Priority) && placedAt.After(w.since))
 		}
-		if w.Priority <= 0 && !l.now.After(overdueAt) || l.isHeld(w, u) || l.hasOlderRightWaiting(w.Run) || !l.isPassed(w, isLater) {
-			w.passedSince = time.Time{}
-		} else if w.passedSince = cmp.Or(w.passedSince, l.now); l.now.Sub(w.passedSince) > overdueSlack {
-			l.violateOnce("an overdue run is passed", w, "it waits since %s; since %s only later runs are in its way", words.Time(w.since), words.Time(w.passedSince))
+		if w.Priority <= 0 && !l.now.After(overdueAt) || l.isHeld(w, u) || l.hasOlderRightWaiting(w.Run) || !l.isOvertaken(w, isLater) {
+			w.overtakenSince = time.Time{}
+		} else if w.overtakenSince = cmp.Or(w.overtakenSince, l.now); l.now.Sub(w.overtakenSince) > overdueSlack {
+			l.violateOnce("an overdue run is passed", w, "it waits since %s; since %s only later runs are in its way", words.Time(w.since), words.Time(w.overtakenSince))
 		}
 	}
 }
@@ -194,8 +194,8 @@ func (l *lab) hasOlderRightWaiting(run *model.Run) bool {
 	})
 }
 
-// isPassed reports whether a run would fit without the later runs, and only without them.
-func (l *lab) isPassed(w *waitingRun, isLater func(*model.Run) bool) bool {
+// isOvertaken reports whether a run would fit without the later runs, and only without them.
+func (l *lab) isOvertaken(w *waitingRun, isLater func(*model.Run) bool) bool {
 	soon := l.now.Add(time.Hour + w.job.maxDuration) // reservations until then may keep the run waiting
 	return l.take(l.findRoom("", soon, isLater), w) && !l.take(l.findRoom("", soon, nil), w)
 }

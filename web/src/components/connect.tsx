@@ -15,7 +15,7 @@ import { Failure } from "./placeholders";
 /** A menu with the connections to a running instance. A stopped instance has a button that starts the instance. */
 export function Connect({ instance, kind }: { instance: Instance; kind?: "primary" }) {
   if (instance.job_array) return null; // each member has its own container
-  if (!mayChange(instance)) return <SharedPages instance={instance} kind={kind} />;
+  if (!mayChange(instance)) return <SharedWebApps instance={instance} kind={kind} />;
   if (instance.status === "RUNNING") {
     return (
       <Menu text="Connect" kind={kind} label={`Connect to ${instance.name}`}>
@@ -28,25 +28,25 @@ export function Connect({ instance, kind }: { instance: Instance; kind?: "primar
 }
 
 /** A menu with the pages that the owner of a running instance has opened to the other members. */
-function SharedPages({ instance, kind }: { instance: Instance; kind?: "primary" }) {
+function SharedWebApps({ instance, kind }: { instance: Instance; kind?: "primary" }) {
   if (instance.status !== "RUNNING" || !mayVisit(instance)) return null;
   return (
     <Menu text="Open" kind={kind} label={`Open a page of ${instance.name}`}>
-      {() => <Pages instance={instance} />}
+      {() => <WebApps instance={instance} />}
     </Menu>
   );
 }
 
-function Pages({ instance }: { instance: Instance }) {
+function WebApps({ instance }: { instance: Instance }) {
   const { value, error } = useResource(() => readEndpoints(instance), [instance.id, instance.run]);
-  const pages = value.value?.filter(({ page }) => page);
+  const pages = value.value?.filter(({ web_app_url }) => web_app_url);
   return (
     <>
       {pages?.map((endpoint) => (
         <>
           <EndpointLink instance={instance} endpoint={endpoint} />
           <p>
-            <Command text={endpoint.page ?? ""} />
+            <Command text={endpoint.web_app_url ?? ""} />
           </p>
         </>
       ))}
@@ -91,10 +91,10 @@ export async function readEndpoints(instance: Instance) {
 }
 
 /** Returns the address at which this browser opens an endpoint, or an empty text. */
-export function addressOf({ page, url }: Endpoint): string {
+export function addressOf({ web_app_url: webApp, url }: Endpoint): string {
   // This address gives the browser a login for this page only, and then opens the page. The first label of
   // the host name is the name of the page.
-  if (page) return `/ui/open?page=${new URL(page).hostname.split(".")[0]}`;
+  if (webApp) return `/ui/open?app=${new URL(webApp).hostname.split(".")[0]}`;
   return url && /^https?:\/\//.test(url) && isReachable(new URL(url).hostname) ? url : "";
 }
 

@@ -2,11 +2,11 @@
 import type { ComponentChildren } from "preact";
 
 /** A share from 0 to 1 as a bar, with a text that says the same. */
-export function Meter({ share, colour, children }: { share: number | undefined; colour?: string; children?: ComponentChildren }) {
+export function Meter({ fraction, colour, children }: { fraction: number | undefined; colour?: string; children?: ComponentChildren }) {
   return (
     <span class="meter">
       <span class="track fades" aria-hidden="true">
-        <i style={{ background: colour, width: `${Math.min(100, Math.max(0, 100 * (share ?? 0)))}%` }} />
+        <i style={{ background: colour, width: `${Math.min(100, Math.max(0, 100 * (fraction ?? 0)))}%` }} />
       </span>
       {children && <span>{children}</span>}
     </span>

@@ -22,7 +22,7 @@ const endReasons: Record<string, string> = {
 };
 
 /** What it means for a run that its GPUs are lent. */
-export const lentText = "On lent GPUs: may be stopped, after a warning, for the guaranteed GPUs of another workspace or for a waiting run that it has passed.";
+export const borrowedText = "On lent GPUs: may be stopped, after a warning, for the guaranteed GPUs of another workspace or for a waiting run that it has passed.";
 
 /** Returns in a few words why an instance ends at the time that is known. */
 export function endReason({ ends_reason = "" }: Instance): string {

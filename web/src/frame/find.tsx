@@ -7,7 +7,7 @@ import { Problem } from "../components/placeholders";
 import { Status } from "../components/status";
 import { readRecentInstances, recentJobs, searchedName, useDevices, useNodes, withOlder } from "../data";
 import { gpuName } from "../format";
-import { hostsOf, membersOf } from "../gangs";
+import { nodesOf, ranksOf } from "../gangs";
 import { sumOf } from "../lists";
 import { useResource } from "../live";
 import { findWorkspace, me, openWorkspaces } from "../me";
@@ -36,7 +36,7 @@ export function Find({ onClose }: { onClose: () => void }) {
   const recent = instances.value.value ?? [];
   const search = sumOf(recent, ({ gang_jobs }) => gang_jobs?.length ?? 1) < recentJobs ? "" : searchedName(text.value);
   const older = useResource(async () => (search ? readRecentInstances({ workspace: "*", search }, mostShown) : []), [search]);
-  const hosts = hostEntries(useNodes().value.value ?? [], useDevices().value.value ?? []);
+  const hosts = nodeEntries(useNodes().value.value ?? [], useDevices().value.value ?? []);
   useLayoutEffect(() => dialog.current?.showModal(), []);
   const entries = withOlder(recent, older.value.value).map(instanceEntry);
   const found = rank([...screenEntries(), ...entries, ...hosts, ...peopleEntries()], text.value);
@@ -133,7 +133,7 @@ function instanceEntry(instance: Instance): Entry {
   const noun = job_array ? "Sweep" : instance.gang_jobs ? "Gang" : kind === "job" ? "Job" : "Instance";
   const workspace = openWorkspaces().length > 1 && findWorkspace(instance.workspace)?.slug;
   const what = `${isMe(owner) ? `Your ${noun.toLowerCase()}` : `${noun} of ${owner}`}${workspace ? ` in ${workspace}` : ""}`;
-  const words = [what, owner, description, template?.name, ...hostsOf(instance), ...membersOf(instance).map(({ name }) => name)].join(" ");
+  const words = [what, owner, description, template?.name, ...nodesOf(instance), ...ranksOf(instance).map(({ name }) => name)].join(" ");
   const isSuggested = isMe(owner) && (status === "RUNNING" || status === "PENDING");
   return {
     name,
@@ -147,7 +147,7 @@ function instanceEntry(instance: Instance): Entry {
   };
 }
 
-function hostEntries(nodes: Node[], devices: Device[]): Entry[] {
+function nodeEntries(nodes: Node[], devices: Device[]): Entry[] {
   return nodes.map(({ id, name }) => {
     const types = [...new Set(devices.filter(({ node }) => node === id).map(({ type }) => gpuName(type)))].join(", ");
     const what = types ? `Node with ${types}` : "Node";

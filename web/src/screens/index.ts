@@ -1,9 +1,9 @@
 // All screens, in the order of the navigation.
 import type { ComponentType } from "preact";
 import { Create } from "./create";
-import { Hosts } from "./hosts";
+import { Nodes } from "./nodes";
 import { Instances, Jobs } from "./instances";
-import { Money } from "./money";
+import { Costs } from "./costs";
 import { People } from "./people";
 import { Home } from "./timeline";
 
@@ -26,8 +26,8 @@ export const screens: Screen[] = [
   { path: "", title: "Timeline", view: Home, key: "t", isWide: true, icon: "M3 5h8M7 10h10M3 15h6M13 15h4" },
   { path: "instances", title: "Instances", view: Instances, key: "i", icon: "M4 4h12v9H4zM7 17h6M10 13v4" },
   { path: "jobs", title: "Jobs", view: Jobs, key: "j", icon: "M4 4h5v5H4zM11 4h5v5h-5zM4 11h5v5H4zM11 11h5v5h-5z" },
-  { path: "nodes", title: "Nodes", view: Hosts },
-  { path: "money", title: "Money", view: Money, key: "m", icon: "M3 16V9M8 16V5M13 16v-6M18 16V3" },
+  { path: "nodes", title: "Nodes", view: Nodes },
+  { path: "costs", title: "Money", view: Costs, key: "m", icon: "M3 16V9M8 16V5M13 16v-6M18 16V3" },
   { path: "people", title: "People", view: People },
   { path: "create", title: "New run", view: Create, key: "n", isHidden: true },
 ];

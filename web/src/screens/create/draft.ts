@@ -46,7 +46,7 @@ const numbers: Record<string, (text: string) => number> = {
   seconds: (span) => parseInt(span) * secondsPer[span.slice(-1)],
   MiB: (gib) => Math.ceil(Number(gib) * 1024),
   cores: (count) => Math.round(Number(count) * 1000),
-  percent: (share) => parseInt(share) * 10,
+  percent: (fraction) => parseInt(fraction) * 10,
 };
 
 /** Converts a line of a list into the object for the request. Other lists are lists of texts. */

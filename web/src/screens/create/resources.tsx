@@ -11,9 +11,9 @@ export function Resources({ devices, ...form }: FormProps & { devices: Device[] 
   const nodes = useNodes().value.value ?? [];
   const { gpu_count, cpu_milli, memory_mib, storage_mib } = form.template?.resources ?? {};
   // A share of a GPU is in the same list as the numbers of GPUs.
-  const { gpus: count, "gpu-fraction": share } = form.draft.flags;
+  const { gpus: count, "gpu-fraction": fraction } = form.draft.flags;
   const set = ({ gpus }: FormProps["draft"]["flags"]) => form.set(gpus.endsWith("%") ? { gpus: "1", "gpu-fraction": gpus } : { gpus, "gpu-fraction": "" });
-  const gpus = { ...form, draft: { ...form.draft, flags: { gpus: share || count } }, set };
+  const gpus = { ...form, draft: { ...form.draft, flags: { gpus: fraction || count } }, set };
 
   return (
     <fieldset class="resources">
@@ -35,10 +35,10 @@ function counts(devices: Device[], nodes: Node[], standard = 0): [string, string
   const perNode = groupBy(devices, ({ node }) => node);
   const most = Math.max(standard, ...[...perNode.values()].map((list) => list.length));
   const numbers = [...new Set([0, 1, 2, 3, 4, 6, 8, 12, 16, standard])].filter((count) => count <= most).sort((a, b) => a - b);
-  const shares = nodes.some(({ facts }) => facts.gpu_sharing) ? [10, 25, 50] : [];
+  const fractions = nodes.some(({ facts }) => facts.gpu_sharing) ? [10, 25, 50] : [];
   return [
     ...numbers.map((count): [string, string] => [count === standard ? "" : String(count), String(count || "none")]),
-    ...shares.map((share): [string, string] => [`${share}%`, `${share} % of a GPU`]),
+    ...fractions.map((fraction): [string, string] => [`${fraction}%`, `${fraction} % of a GPU`]),
   ];
 }
 

@@ -11,9 +11,9 @@ import { resourcesInUse } from "../../components/status";
 import { count, gpuName, listOf, partOf, percent, relative, runCores, runMemory, short, size, span, when } from "../../format";
 import { now, useResource } from "../../live";
 import { findWorkspace, mayChange, openWorkspaces } from "../../me";
-import type { Instance, ReadingHistory } from "../../model";
+import type { Instance, MetricsHistory } from "../../model";
 import { href, instanceHref } from "../../router";
-import { GangMembers } from "../job/gang";
+import { GangRanks } from "../job/gang";
 import { WhatRuns } from "../job/source";
 import { type Details, isLive } from "./details";
 import { clause, sentence } from "./events";
@@ -26,12 +26,12 @@ interface AsideProps {
 
 export function Aside({ instance, details }: AsideProps) {
   const runs = instance.status === "RUNNING" && instance.reason !== "node_unreachable";
-  const measurements = details.measurements.value.value;
+  const metrics = details.metrics.value.value;
   return (
     <aside class="instance-aside" aria-label={`About ${instance.name}`}>
       {runs && isLive(instance) && mayChange(instance) && <Connect instance={instance} details={details} />}
-      {runs && !!measurements?.times.length && <Now instance={instance} measurements={measurements} />}
-      {instance.group && <GangMembers member={instance} />}
+      {runs && !!metrics?.times.length && <Now instance={instance} metrics={metrics} />}
+      {instance.group && <GangRanks job={instance} />}
       {instance.kind === "job" && <WhatRuns job={instance} />}
       <About instance={instance} details={details} />
     </aside>
@@ -67,7 +67,7 @@ type Values = (number | null)[] | null | undefined;
 const sumOf = (series: Values[]) =>
   (series[0] ?? []).flatMap((_, at) => (series.every((one) => one?.[at] != null) ? series.reduce((sum, one) => sum + one![at]!, 0) : []));
 
-function Now({ instance, measurements: { times, values, gpus } }: { instance: Instance; measurements: ReadingHistory }) {
+function Now({ instance, metrics: { times, values, gpus } }: { instance: Instance; metrics: MetricsHistory }) {
   const ofGpus = (name: string) => sumOf((gpus ?? []).map((gpu) => gpu.values?.[name]));
   const { cpu_milli = 0, memory_mib = 0 } = resourcesInUse(instance);
   const length = (times.at(-1)! - times[0]) * 1000;
@@ -157,10 +157,10 @@ function VolumeFacts({ id, instance }: { id: string; instance: Instance }) {
   const read = () => bodyOf(api.GET("/berth/v1/volumes/{id}", { params: { path: { id } } }));
   const volume = useResource(read, [id], { changedBy: (event) => event.object === id, polls: true }).value.value;
   if (!volume) return null;
-  const { arrival, message, last_backup_at, is_backup_current, results_backup_at, backup_problem } = volume;
+  const { incoming, message, last_backup_at, is_backup_current, results_backup_at, backup_problem } = volume;
   return (
     <>
-      <Fact title="Transfer">{arrival && instance.reason !== "volume_arriving" && sentence(message, instance)}</Fact>
+      <Fact title="Transfer">{incoming && instance.reason !== "volume_incoming" && sentence(message, instance)}</Fact>
       <Fact title="Last backup">
         {results_backup_at && !is_backup_current && `of the results ${relative(results_backup_at, now.value)}; of the whole volume: `}
         {last_backup_at ? relative(last_backup_at, now.value) : "none"}

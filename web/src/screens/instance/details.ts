@@ -2,13 +2,13 @@
 // measurements, and the addresses of its ports.
 import { api, bodyOf } from "../../api";
 import { readEndpoints } from "../../components/connect";
-import { membersOf, standsFor } from "../../gangs";
+import { ranksOf, standsFor } from "../../gangs";
 import { eventsOf, now, useResource } from "../../live";
 import { mayChange, mayVisit } from "../../me";
-import type { Endpoint, Instance, QueueEntry, ReadingHistory, Run } from "../../model";
+import type { Endpoint, Instance, QueueEntry, MetricsHistory, Run } from "../../model";
 import type { Resource } from "../../resource";
 import { type End, findEnd } from "./end";
-import { useMeasurements } from "./metrics";
+import { useMetrics } from "./metrics";
 import { findLanes, type Lanes } from "./run-spans";
 
 /** Parts that aren't read yet, or don't apply, are undefined. */
@@ -18,7 +18,7 @@ export interface Details {
   run: Run | undefined;
   lanes: Lanes | undefined;
   queue: QueueEntry | undefined;
-  measurements: Resource<ReadingHistory>;
+  metrics: Resource<MetricsHistory>;
   endpoints: Endpoint[];
   /** The time in ms since which all GPUs of the run are idle. */
   idleSince: number | undefined;
@@ -40,7 +40,7 @@ export function useDetails(instance: Instance): Details {
   const run = latest.value.value;
 
   const from = run?.resources.gpu_count ? run.times?.assigned : undefined;
-  const holder = membersOf(instance).find(({ latest_run }) => latest_run?.id === summary?.id)?.id ?? id; // of the latest run
+  const holder = ranksOf(instance).find(({ latest_run }) => latest_run?.id === summary?.id)?.id ?? id; // of the latest run
   const readLanes = async () =>
     findLanes(await bodyOf(api.GET("/berth/v1/timeline", { params: { query: { instance: holder, from, to: summary?.ended_at } } })), run!.id);
   const timeline = useResource(async () => (from ? readLanes() : undefined), [from, summary?.ended_at], follows);
@@ -67,7 +67,7 @@ export function useDetails(instance: Instance): Details {
     queue,
     endpoints,
     idleSince,
-    measurements: useMeasurements(instance),
+    metrics: useMetrics(instance),
     end: findEnd(instance, run, idleSince, now.value),
   };
 }

@@ -23,7 +23,7 @@ export const sentence = (message: string | undefined, instance: Instance, user?:
     ["berth", "berthd", instance.name, instance.owner, user].includes(word) ? word : word[0].toUpperCase() + word.slice(1),
   );
 
-/** Reports whether the message of a stopped run only names a user. A member of an array can end with its array instead. */
+/** Reports whether the message of a stopped run only names a user. A task of an array can end with its array instead. */
 export const isStoppedByUser = (reason: string, { array }: Instance) => reason === "stop_requested" && !array;
 
 export function describeEvent({ type, principal, message = "" }: Event, instance: Instance): string {

@@ -5,7 +5,7 @@ import { State } from "../../components/badges";
 import { NotifyMe } from "../../components/notify";
 import { resourcesInUse, Status } from "../../components/status";
 import { count, percent, span, when } from "../../format";
-import { countRunGpus, hostNames } from "../../gangs";
+import { countRunGpus, nodeNames } from "../../gangs";
 import { now } from "../../live";
 import { mayChange } from "../../me";
 import type { Instance, QueueEntry } from "../../model";
@@ -20,12 +20,12 @@ interface HeadlineProps {
   details: Details;
 }
 
-const isHostLost = ({ reason, latest_run }: Instance) => reason === "node_unreachable" || latest_run?.phase === "lost";
+const isNodeLost = ({ reason, latest_run }: Instance) => reason === "node_unreachable" || latest_run?.phase === "lost";
 
 /** The state beside the title. */
 export function StateBadge({ instance, details: { idleSince } }: HeadlineProps) {
   const isIdle = idleSince && isLive(instance);
-  if (isHostLost(instance)) return <State kind="failed">Node lost</State>;
+  if (isNodeLost(instance)) return <State kind="failed">Node lost</State>;
   return isIdle ? <State kind="idle">Idle for {span(now.value - idleSince)}</State> : <Status instance={instance} />;
 }
 
@@ -35,7 +35,7 @@ const at = (time: string | number | undefined) => <b>{when(time)}</b>;
 export function Headline({ instance, details, onChange }: HeadlineProps & { onChange: () => void }) {
   const isKeeping = useSignal(false);
   const { end, run } = details;
-  const runs = instance.status === "RUNNING" && isLive(instance) && !isHostLost(instance);
+  const runs = instance.status === "RUNNING" && isLive(instance) && !isNodeLost(instance);
   const canKeep =
     runs &&
     mayChange(instance) &&
@@ -61,7 +61,7 @@ function describe(instance: Instance, { idleSince, queue, run: full }: Details):
   const { owner, kind, reason, status, latest_run: run } = instance;
   const it = `${isMe(owner) ? "Your" : `${owner}'s`} ${kind === "job" ? "job" : isNotebook(instance) ? "notebook" : "instance"}`;
   const why = clause(instance.cause ?? instance.message, instance); // a button offers the remedy
-  const host = <b>{hostNames(instance) || "its node"}</b>;
+  const host = <b>{nodeNames(instance) || "its node"}</b>;
   const gpus = resourcesInUse(instance).gpu_count ?? 0;
   if (status === "DELETED") return `${it} is being deleted.`;
   if (!run)
@@ -108,7 +108,7 @@ function describe(instance: Instance, { idleSince, queue, run: full }: Details):
   if (reason === "restarting") return `${it} starts again as soon as its programs have ended.`;
   if (!isLive(instance) || run.phase === "stopping") return `${it} is stopping. Its files are kept.`;
   if (reason === "dependency_failed") return `${it} can't start: ${why}`;
-  if (reason === "volume_arriving") return `${it} waits for its files: ${why}`;
+  if (reason === "volume_incoming") return `${it} waits for its files: ${why}`;
   if (run.phase === "pending") return queue?.position ? describeWait(it, queue, instance) : `${it} waits: ${why}`;
   if (status === "PENDING")
     return (

@@ -5,19 +5,19 @@ import { Plot, type Series } from "../../components/plot";
 import { Section } from "../../components/sections";
 import { bytes, cores, percent } from "../../format";
 import { useResource } from "../../live";
-import type { Instance, ReadingHistory } from "../../model";
+import type { Instance, MetricsHistory } from "../../model";
 import type { TabProps } from "./tab";
 
 /** Keeps the measurements of the last hour up to date. They have no times while the instance has no container. */
-export const useMeasurements = ({ id, run, status }: Instance) =>
-  useResource(async () => (await bodyOf(api.GET("/berth/v1/instances/{id}/readings", { params: { path: { id } } }))) as ReadingHistory, [id, run, status], {
+export const useMetrics = ({ id, run, status }: Instance) =>
+  useResource(async () => (await bodyOf(api.GET("/berth/v1/instances/{id}/utilization", { params: { path: { id } } }))) as MetricsHistory, [id, run, status], {
     polls: status === "RUNNING",
   });
 
 export function Metrics({ instance }: TabProps) {
-  const readings = useMeasurements(instance);
-  const hour = readings.value.value;
-  if (!hour) return <Problem of={readings} />;
+  const samples = useMetrics(instance);
+  const hour = samples.value.value;
+  if (!hour) return <Problem of={samples} />;
   if (!hour.times.length)
     return (
       <Empty>
@@ -32,7 +32,7 @@ export function Metrics({ instance }: TabProps) {
   const ofGpus = (name: string): Series[] => gpus.flatMap((gpu, at) => named(gpus.length > 1 ? `cuda:${at}` : "GPU", gpu.values?.[name]));
   return (
     <>
-      <Problem of={readings} />
+      <Problem of={samples} />
       <div class="measurements">
         <Quantity title="GPU load" times={times} series={ofGpus("utilization")} format={percent} max={1} />
         <Quantity title="GPU memory" times={times} series={ofGpus("memory_used")} format={bytes} max={largest(gpus[0]?.values?.memory_total)} isBinary />

@@ -4,7 +4,7 @@ import { about, berth } from "../../commands";
 import { Command } from "../../components/copy";
 import { GiveMore } from "../../components/lifecycle";
 import { Retention } from "../../components/retention";
-import { Fix, isBudget, lentText } from "../../components/status";
+import { Fix, isBudget, borrowedText } from "../../components/status";
 import { cores, listOf, percent, size, span, when } from "../../format";
 import { mayChange } from "../../me";
 import type { Instance, QueueEntry } from "../../model";
@@ -52,7 +52,7 @@ export function Remarks({ instance, queue, onChange }: RemarksProps) {
           {sentence(instance.pinned_image.notice ?? "", instance)} <Command text={about(instance, instance.pinned_image.command)} />
         </p>
       )}
-      {instance.lent && !told.length && <p>{lentText}</p>}
+      {instance.borrowed && !told.length && <p>{borrowedText}</p>}
       <NextStart instance={instance} />
       <Retention instance={instance} onChange={onChange} />
       {queue?.position && <Obstacles instance={instance} queue={queue} />}

@@ -64,11 +64,11 @@ function Band({ instance, details, run, width }: RunChartProps & { run: Run; wid
   const isWide = width > 600;
   const { created, placed, ended, last, expected, next, from, to } = momentsOf(run, details, isWide);
   const x = (at: number) => Math.min(width, Math.max(0, ((at - from) / (to - from)) * width));
-  const box = (start: number, end: number, share = 1) => ({
+  const box = (start: number, end: number, fraction = 1) => ({
     x: x(start),
     width: Math.max(0, x(end) - x(start)),
     y: top,
-    height: (bottom - top) * share,
+    height: (bottom - top) * fraction,
   });
   const [load, held, edge] = (["load", "held", "edge"] as const).map((use) => colour(instance.owner, use));
   const gpus = details.lanes?.gpus.length ?? 0;
@@ -147,8 +147,8 @@ function labelsOf({ from, until, idleGpus, isBroken, cost }: Span, gpus: number,
 }
 
 /** Returns the load by time. The measurements of the last hour are finer than the timeline; a run without GPUs shows its cores. */
-function loadOf({ lanes, measurements, run }: Details): [number, number][] {
-  const { times = [], values, gpus } = measurements.value.value ?? {};
+function loadOf({ lanes, metrics, run }: Details): [number, number][] {
+  const { times = [], values, gpus } = metrics.value.value ?? {};
   const cores = (run?.resources.cpu_milli || 1000) / 1000;
   const series = run?.resources.gpu_count
     ? (gpus ?? []).map((gpu) => gpu.values?.utilization)

@@ -33,13 +33,13 @@ export function Share({ instance, details, onChange, onClose }: ShareProps) {
     [instance.workspace],
   );
   const others = members.value.value?.filter(({ user, role }) => role && user !== instance.owner) ?? [];
-  const hasPages = !details.run || !!details.run.spec?.ports?.some(({ protocol }) => protocol?.startsWith("HTTP"));
+  const hasWebApps = !details.run || !!details.run.spec?.ports?.some(({ protocol }) => protocol?.startsWith("HTTP"));
   return (
     <Dialog title={`Invite to ${instance.name}`} onClose={onClose}>
       <div class="content share">
         <Problem of={members} />
         {members.value.value && !others.length && <p>Nobody else is in this workspace yet. An admin adds colleagues under People.</p>}
-        {hasPages ? (
+        {hasWebApps ? (
           <Visitors instance={instance} details={details} others={others} onChange={onChange} />
         ) : (
           <Section title="Show it to a colleague">
@@ -127,7 +127,7 @@ function Visitors({ instance, details, others, onChange }: Omit<ShareProps, "onC
 }
 
 function Addresses({ instance, details }: Pick<ShareProps, "instance" | "details">) {
-  const pages = details.endpoints.flatMap(({ page }) => page || []);
+  const pages = details.endpoints.flatMap(({ web_app_url }) => web_app_url || []);
   if (instance.status !== "RUNNING") return <p>The address to send appears here while {instance.name} runs.</p>;
   if (!pages.length) return <p>Pages have no addresses for other computers yet. An operator can give berth a domain for them.</p>;
   const { hostname, port } = new URL(pages[0]);

@@ -61,16 +61,16 @@ export function Uploads({ address, folder, isShown, existing, onEnd }: UploadsPr
 }
 
 interface ProgressProps {
-  share: number;
+  fraction: number;
   text: string;
   stop: () => void;
 }
 
-const Progress = ({ share, text, stop }: ProgressProps) => (
+const Progress = ({ fraction, text, stop }: ProgressProps) => (
   <>
-    <progress value={share} aria-label="Upload" />
+    <progress value={fraction} aria-label="Upload" />
     <span>
-      Uploading {text}: {percent(share)}
+      Uploading {text}: {percent(fraction)}
     </span>
     <button type="button" onClick={stop}>
       Stop
@@ -87,7 +87,7 @@ function useUpload(address: string, folder: string, onEnd: () => void) {
     const archive = tar(entries);
     const control = new AbortController();
     const text = `${describe(entries)} to ${folder}, ${bytes(archive.size)}`;
-    const show = (share: number) => (progress.value = { share, text, stop: () => control.abort() });
+    const show = (fraction: number) => (progress.value = { fraction, text, stop: () => control.abort() });
     show(0);
     try {
       await upload(address, archive, show, control.signal);

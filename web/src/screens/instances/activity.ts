@@ -2,14 +2,14 @@
 import { computed, type ReadonlySignal } from "@preact/signals";
 import { useMemo } from "preact/hooks";
 import { api, bodyOf } from "../../api";
-import { useDevices, useReadings } from "../../data";
+import { useDevices, useDeviceMetrics } from "../../data";
 import { latestRuns } from "../../gangs";
 import { groupBy, sumOf } from "../../lists";
 import { eventsOf, now, useResource } from "../../live";
-import type { Device, Instance, Reading } from "../../model";
+import type { Device, Instance, Sample } from "../../model";
 
 /** What a run has used in the last seconds. A value that can't be measured is missing. */
-export interface RunReading {
+export interface RunSample {
   cpu?: number; // cores
   memory_used?: number; // bytes
   memory_limit?: number; // bytes
@@ -26,7 +26,7 @@ interface HeldGpus {
 
 export interface Activity {
   /** By the id of the instance. */
-  readings: ReadonlySignal<Map<string, RunReading> | undefined>;
+  samples: ReadonlySignal<Map<string, RunSample> | undefined>;
   /** By the id of the run. */
   gpus: ReadonlySignal<Map<string | undefined, HeldGpus>>;
   /** The expected starts, by the id of the instance. */
@@ -35,10 +35,10 @@ export interface Activity {
 
 const shortestIdleMs = 10 * 60_000;
 
-function heldGpus(devices: Device[], readings: Map<string, Reading> | undefined, at: number): Activity["gpus"]["value"] {
+function heldGpus(devices: Device[], samples: Map<string, Sample> | undefined, at: number): Activity["gpus"]["value"] {
   const held = devices.flatMap((device) => (device.holders ?? []).flatMap(({ run }) => (run ? { run, device } : [])));
   const entries = [...groupBy(held, ({ run }) => run)].map(([run, all]): [string, HeldGpus] => {
-    const since = Math.max(...all.map(({ device }) => Date.parse(readings?.get(device.uuid)?.idle_since ?? "")));
+    const since = Math.max(...all.map(({ device }) => Date.parse(samples?.get(device.uuid)?.idle_since ?? "")));
     return [run, { type: all[0].device.type, idleSince: at - since >= shortestIdleMs ? since : undefined }];
   });
   return new Map(entries);
@@ -51,17 +51,17 @@ export function idleSinceOf(instance: Instance, { gpus }: Activity): number | un
 }
 
 /** Returns what an instance uses. For a whole gang, the values are the means of its members. */
-export function readingOf(instance: Instance, { readings }: Activity): RunReading {
-  const all = (instance.gang_jobs ?? [instance]).flatMap(({ id }) => readings.value?.get(id) ?? []);
-  const names = Object.keys(all[0] ?? {}) as (keyof RunReading)[];
-  return Object.fromEntries(names.map((name) => [name, sumOf(all, (reading) => reading[name]) / all.length]));
+export function sampleOf(instance: Instance, { samples }: Activity): RunSample {
+  const all = (instance.gang_jobs ?? [instance]).flatMap(({ id }) => samples.value?.get(id) ?? []);
+  const names = Object.keys(all[0] ?? {}) as (keyof RunSample)[];
+  return Object.fromEntries(names.map((name) => [name, sumOf(all, (sample) => sample[name]) / all.length]));
 }
 
 export function useActivity(workspace: string): Activity {
-  const readings = useResource(
+  const samples = useResource(
     async () => {
-      const { items } = await bodyOf(api.GET("/berth/v1/runs/readings", { params: { query: { workspace } } }));
-      return new Map((items ?? []).map(({ instance = "", values = {} }): [string, RunReading] => [instance, values]));
+      const { items } = await bodyOf(api.GET("/berth/v1/runs/metrics", { params: { query: { workspace } } }));
+      return new Map((items ?? []).map(({ instance = "", values = {} }): [string, RunSample] => [instance, values]));
     },
     [workspace],
     { polls: true },
@@ -74,6 +74,6 @@ export function useActivity(workspace: string): Activity {
     [],
     { polls: true, changedBy: eventsOf("run.") },
   ).value;
-  const [devices, measured] = [useDevices().value, useReadings().value];
-  return useMemo(() => ({ readings, starts, gpus: computed(() => heldGpus(devices.value ?? [], measured.value, now.value)) }), [readings]);
+  const [devices, measured] = [useDevices().value, useDeviceMetrics().value];
+  return useMemo(() => ({ samples, starts, gpus: computed(() => heldGpus(devices.value ?? [], measured.value, now.value)) }), [samples]);
 }

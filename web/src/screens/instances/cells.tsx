@@ -3,16 +3,16 @@ import { about } from "../../commands";
 import { LiveAmount } from "../../components/amount";
 import { State, Avatar } from "../../components/badges";
 import { Meter } from "../../components/small-charts";
-import { endReason, lentText, lookOf, resourcesInUse, Status } from "../../components/status";
+import { endReason, borrowedText, lookOf, resourcesInUse, Status } from "../../components/status";
 import { Elapsed } from "../../components/time";
 import { cores, count, gpuName, hourly, inLocalTime, money, partOf, percent, runCores, runMemory, span, when } from "../../format";
-import { hostNames } from "../../gangs";
+import { nodeNames } from "../../gangs";
 import { now } from "../../live";
 import { findWorkspace, me } from "../../me";
 import type { Instance } from "../../model";
 import { colour } from "../../people";
 import { instanceHref } from "../../router";
-import { type Activity, idleSinceOf, readingOf } from "./activity";
+import { type Activity, idleSinceOf, sampleOf } from "./activity";
 
 interface CellProps {
   instance: Instance;
@@ -42,10 +42,10 @@ export function NameCell({ instance }: CellProps) {
 
 /** The status with its reason, or with the time since the last change of the status. */
 export function StatusCell({ instance, activity }: CellProps & { activity?: Activity }) {
-  const { warnings, status, since, lent, job_array, latest_run: run } = instance;
+  const { warnings, status, since, borrowed, job_array, latest_run: run } = instance;
   const readable = (text: string | undefined) => inLocalTime(about(instance, text));
   const warning = readable(warnings?.[0]?.message ?? instance.in_the_way);
-  const loaded = instance.reason === "volume_arriving" ? "the volume has arrived" : "the image is loaded";
+  const loaded = instance.reason === "volume_incoming" ? "the volume has arrived" : "the image is loaded";
   const pulled = run?.pull_percent !== undefined ? `${percent(run.pull_percent / 100)} of ${loaded}` : "";
   const start = status === "PENDING" && activity?.starts.value?.get(instance.id);
   const idleSince = status === "RUNNING" && activity && idleSinceOf(instance, activity);
@@ -57,12 +57,12 @@ export function StatusCell({ instance, activity }: CellProps & { activity?: Acti
         {idleSince ? <State kind="idle">Idle for {span(now.value - idleSince)}</State> : <Status instance={instance} />}
         {job_array && <Progress instance={instance} />}
       </span>
-      <small class={warning && "warn"} title={warning || (lent && !reason ? lentText : readable(instance.message))}>
-        {lent && !warning && "on lent GPUs, "}
+      <small class={warning && "warn"} title={warning || (borrowed && !reason ? borrowedText : readable(instance.message))}>
+        {borrowed && !warning && "on lent GPUs, "}
         {reason ||
           (status === "RUNNING" ? (
             <>
-              {run?.node_name && `on ${hostNames(instance)} `}for <Elapsed since={since} />
+              {run?.node_name && `on ${nodeNames(instance)} `}for <Elapsed since={since} />
             </>
           ) : (
             when(since, now.value)
@@ -93,7 +93,7 @@ function Progress({ instance: { job_array, owner } }: CellProps) {
 export function GpuCell({ instance, activity }: ActivityProps) {
   const { gpu_count = 0, gpu_fraction = 0, gpu_type } = resourcesInUse(instance);
   if (!gpu_count) return <span class="soft">none</span>;
-  const { gpu_utilization: load, gpu_memory_used: used, gpu_memory_total: total } = readingOf(instance, activity);
+  const { gpu_utilization: load, gpu_memory_used: used, gpu_memory_total: total } = sampleOf(instance, activity);
   const type = activity.gpus.value.get(instance.run)?.type || gpu_type;
   const whole = type ? `${gpu_count} × ${gpuName(type)}` : count(gpu_count, "GPU");
   const text = gpu_fraction && gpu_fraction < 1000 ? `${percent(gpu_fraction / 1000)} of one ${gpuName(type)}` : whole;
@@ -102,7 +102,7 @@ export function GpuCell({ instance, activity }: ActivityProps) {
       <span class={instance.status === "RUNNING" ? "" : "soft"}>{instance.job_array || instance.gang_jobs ? `${text} for each job` : text}</span>
       {instance.status === "RUNNING" && load !== undefined && (
         <small title="Load and memory of the GPUs">
-          <Meter share={load} colour={colour(instance.owner, "edge")}>
+          <Meter fraction={load} colour={colour(instance.owner, "edge")}>
             {percent(load)}
             {!!total && `, ${partOf(used, total)}`}
           </Meter>
@@ -116,7 +116,7 @@ export function GpuCell({ instance, activity }: ActivityProps) {
 export function CpuCell({ instance, activity }: ActivityProps) {
   const { cpu_milli = 0, memory_mib = 0 } = resourcesInUse(instance);
   const isRunning = instance.status === "RUNNING";
-  const { cpu, memory_used: used, memory_limit: limit = memory_mib * 1024 * 1024 } = (isRunning && readingOf(instance, activity)) || {};
+  const { cpu, memory_used: used, memory_limit: limit = memory_mib * 1024 * 1024 } = (isRunning && sampleOf(instance, activity)) || {};
   return (
     <span class={isRunning ? "two-lines" : "two-lines soft"}>
       <span>

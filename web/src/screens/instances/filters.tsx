@@ -3,7 +3,7 @@ import { Segments } from "../../components/controls";
 import { Search, searchFilter } from "../../components/search";
 import { statusOf, statusWords } from "../../components/status";
 import { count } from "../../format";
-import { hostsOf, membersOf, standsFor } from "../../gangs";
+import { nodesOf, ranksOf, standsFor } from "../../gangs";
 import type { Instance } from "../../model";
 import { isMe } from "../../people";
 import { query, setQuery } from "../../router";
@@ -24,8 +24,8 @@ export function searched(all: Instance[]): Instance[] {
     instance.description,
     instance.template?.name,
     instance.resources.gpu_type,
-    ...hostsOf(instance),
-    ...membersOf(instance).map(({ name }) => name),
+    ...nodesOf(instance),
+    ...ranksOf(instance).map(({ name }) => name),
     instance.message,
   ];
   return all.filter((instance) => (!owner || instance.owner === owner) && (standsFor(instance, text) || matches(textOf(instance).join(" "))));

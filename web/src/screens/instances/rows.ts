@@ -4,7 +4,7 @@ import { useMemo } from "preact/hooks";
 import { api, bodyOf } from "../../api";
 import { statusOf } from "../../components/status";
 import { readRecentInstances, readWholeJob, recentJobs, searchedName, withOlder } from "../../data";
-import { membersOf, standsFor } from "../../gangs";
+import { ranksOf, standsFor } from "../../gangs";
 import { groupBy } from "../../lists";
 import { eventsOf, useCollection, useResource } from "../../live";
 import { findWorkspace } from "../../me";
@@ -26,10 +26,10 @@ export const sumOf = (counts: Count[], status = "") =>
 /** The server counts the members of gangs. In the result, each gang among the rows counts once. */
 function withWholeGangs(counts: Count[], rows: Instance[]): Count[] {
   const gangs = rows.filter(({ gang_jobs }) => gang_jobs);
-  const members = gangs.flatMap((gang) =>
-    membersOf(gang).map(({ status, reason }) => ({ owner: gang.owner, status: statusOf({ ...gang, status, reason }), count: -1 })),
+  const ranks = gangs.flatMap((gang) =>
+    ranksOf(gang).map(({ status, reason }) => ({ owner: gang.owner, status: statusOf({ ...gang, status, reason }), count: -1 })),
   );
-  const sums = groupBy([...counts, ...members, ...countsOf(gangs)], ({ owner, status }) => `${status} ${owner}`);
+  const sums = groupBy([...counts, ...ranks, ...countsOf(gangs)], ({ owner, status }) => `${status} ${owner}`);
   return [...sums.values()].map((parts) => ({ ...parts[0], count: sumOf(parts) })).filter(({ count }) => count > 0);
 }
 

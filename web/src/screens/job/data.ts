@@ -8,7 +8,7 @@ import type { Report } from "./metrics";
 
 export const isLive = ({ status }: Instance) => status === "RUNNING" || status === "PENDING";
 
-/** Reads the metrics of a job, or of the members of an array. curve is the name of a metric, or "*" for all curves. */
+/** Reads the metrics of a job, or of the tasks of an array. curve is the name of a metric, or "*" for all curves. */
 export const readMetrics = (id: string, curve: string) =>
   listAll<Report>((page) =>
     api.GET("/berth/v1/instances/{id}/metrics", { params: { path: { id }, query: { curve: curve || undefined, ...page } } }),

@@ -12,7 +12,7 @@ export function WhatRuns({ job, before, after }: { job: Instance; before?: Compo
   const resource = useSource(job);
   const source = resource.value.value;
   const command = [...(source?.entrypoint ?? []), ...(source?.command ?? [])];
-  const values = Object.entries(job.values ?? {}); // of a member of an array
+  const values = Object.entries(job.values ?? {}); // of a task of an array
   return (
     <Section title="What runs" class="what-runs">
       <Problem of={resource} />

@@ -8,7 +8,7 @@ import { Copy } from "../../components/copy";
 import { Empty, Failure } from "../../components/placeholders";
 import { Time } from "../../components/time";
 import { readRecentInstances, useNodes } from "../../data";
-import { membersOf } from "../../gangs";
+import { ranksOf } from "../../gangs";
 import { useResource } from "../../live";
 import { findWorkspace } from "../../me";
 import type { AuditRecord, Key } from "../../model";
@@ -124,7 +124,7 @@ function useKnown(): Known {
   return new Map<string, { name: string; to: string }>([
     ...keys.map(({ id, name, user }) => [id, { name: `key ${name ?? ""} of ${user}`, to: href("people?tab=keys") }] as const),
     ...instances.flatMap((instance) =>
-      [instance, ...membersOf(instance)].map(({ id, name }) => [id, { name, to: instanceHref({ id, kind: instance.kind }) }] as const),
+      [instance, ...ranksOf(instance)].map(({ id, name }) => [id, { name, to: instanceHref({ id, kind: instance.kind }) }] as const),
     ),
     ...nodes.map(({ id, name }) => [id, { name, to: href(`nodes/${id}`) }] as const),
   ]);

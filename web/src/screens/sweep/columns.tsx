@@ -64,8 +64,8 @@ export function columnsOf(view: SweepView, metrics: string[]): Column[] {
     {
       key: "node",
       title: "node",
-      cell: ({ member }) => member.latest_run?.node_name ?? "–",
-      sort: ({ member }) => member.latest_run?.node_name,
+      cell: ({ task }) => task.latest_run?.node_name ?? "–",
+      sort: ({ task }) => task.latest_run?.node_name,
       isUsual: !goal.name,
       isMinor: true,
       class: "left",
@@ -75,18 +75,18 @@ export function columnsOf(view: SweepView, metrics: string[]): Column[] {
       key: "cost",
       title: "cost",
       cell: costOf,
-      sort: ({ member }) => member.cost_micro_usd,
-      isUsual: runs.some(({ member }) => member.cost_micro_usd || member.latest_run?.rate_micro_usd_per_hour),
+      sort: ({ task }) => task.cost_micro_usd,
+      isUsual: runs.some(({ task }) => task.cost_micro_usd || task.latest_run?.rate_micro_usd_per_hour),
     },
   ];
 }
 
 export const numberOrText = (text = "") => (text.trim() && Number.isFinite(Number(text)) ? Number(text) : text);
 
-export const stateText = ({ kind, state, member }: SweepRun) =>
-  kind === "failed" && member.latest_run?.exit_code ? `Failed with exit code ${member.latest_run.exit_code}` : state;
+export const stateText = ({ kind, state, task }: SweepRun) =>
+  kind === "failed" && task.latest_run?.exit_code ? `Failed with exit code ${task.latest_run.exit_code}` : state;
 
-function costOf({ kind, member: { cost_micro_usd: cost, latest_run: run } }: SweepRun) {
+function costOf({ kind, task: { cost_micro_usd: cost, latest_run: run } }: SweepRun) {
   if (kind === "running") return <LiveAmount micro={cost} perHour={run?.rate_micro_usd_per_hour} />;
   return cost || run?.started_at ? money(cost) : "–";
 }

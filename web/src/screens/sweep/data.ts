@@ -1,4 +1,4 @@
-// Reads the members of a sweep and their metrics. A sweep is an array of jobs, its members, with one job for each combination of
+// Reads the tasks of a sweep and their metrics. A sweep is an array of jobs, its tasks, with one job for each combination of
 // parameter values.
 import { useEffect, useRef } from "preact/hooks";
 import { api, listAll } from "../../api";
@@ -11,8 +11,8 @@ import { readMetrics, useMetrics } from "../job/data";
 import { isProgress, type Report } from "../job/metrics";
 import { namesOf } from "./runs";
 
-export function useMembers(array: Instance) {
-  const members = useCollection<Instance>(
+export function useTasks(array: Instance) {
+  const tasks = useCollection<Instance>(
     {
       all: () => listAll<Instance>((page) => api.GET("/berth/v1/instances", { params: { query: { array: array.id, ...page } } })),
       one: readInstance,
@@ -21,14 +21,14 @@ export function useMembers(array: Instance) {
     },
     [array.id],
   );
-  // Members that aren't in the queue are cancelled, and are started again, without events.
+  // Tasks that aren't in the queue are cancelled, and are started again, without events.
   const { cancelled, failed } = array.job_array!.counts;
   const before = useRef({ cancelled, failed });
   useEffect(() => {
-    if (cancelled !== before.current.cancelled || failed < before.current.failed) void members.refresh();
+    if (cancelled !== before.current.cancelled || failed < before.current.failed) void tasks.refresh();
     before.current = { cancelled, failed };
   }, [cancelled, failed]);
-  return members;
+  return tasks;
 }
 
 /** Reads the last values of all metrics, and the curves of the chosen metric. */

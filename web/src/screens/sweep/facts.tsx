@@ -17,7 +17,7 @@ export function Facts({ array, runs }: { array: Instance; runs: SweepRun[] }) {
       : gpu_type
         ? `${gpu_count} × ${gpuName(gpu_type)}, `
         : `${count(gpu_count, "GPU")}, `;
-  const rate = rateOf(runs.flatMap(({ kind, member }) => (kind === "running" && member.latest_run) || []));
+  const rate = rateOf(runs.flatMap(({ kind, task }) => (kind === "running" && task.latest_run) || []));
   const forecast = array.desired === "running" ? forecastOf(runs) : undefined;
   const fixed = (array.job_array?.sweep ?? []).filter(({ values }) => new Set(values).size === 1);
   const before = (

@@ -143,7 +143,7 @@ function Cell({ view, runs, hasText, hasCaption, isTabStop, progressOf }: CellPr
     .join("; ");
   return (
     <a
-      href={instanceHref(run.member)}
+      href={instanceHref(run.task)}
       class={["cell", kind, isShaded && "shaded", progress !== undefined && "measured", run === view.best && "best", isPointed && "on"]
         .filter(Boolean)
         .join(" ")}

@@ -1,4 +1,4 @@
-// The sentences at the top of the screen of a sweep. A sweep is an array of jobs, its members, with one job for each combination of
+// The sentences at the top of the screen of a sweep. A sweep is an array of jobs, its tasks, with one job for each combination of
 // parameter values.
 import { Fragment } from "preact";
 import { NotifyMe } from "../../components/notify";
@@ -38,7 +38,7 @@ export function Sentence({ array, view: { runs, best, goal, parameters } }: { ar
               {at === 0 ? " with" : at === shown.length - 1 ? " and" : ","} {titleOf(name)} <b>{best.values[name]}</b>
             </Fragment>
           ))}{" "}
-          in <a href={instanceHref(best.member)}>job {best.number}</a>.{" "}
+          in <a href={instanceHref(best.task)}>job {best.number}</a>.{" "}
         </>
       )}
       {(!best || !isLive(array) || (!waiting && !forecast)) && `${progress}. `}

@@ -1,5 +1,5 @@
 // The screen of an array or a sweep: the best run so far, a grid, curves and a table, which all point at the same run.
-// A sweep is an array of jobs, its members, with one job for each combination of parameter values.
+// A sweep is an array of jobs, its tasks, with one job for each combination of parameter values.
 import { useSignal } from "@preact/signals";
 import { useMemo } from "preact/hooks";
 import { State } from "../../components/badges";
@@ -17,7 +17,7 @@ import { AgainButton } from "../job/again";
 import { isLive } from "../job/data";
 import { isLowerBetter, type Report, titleOf } from "../job/metrics";
 import { Curves } from "./curves";
-import { chosenMetric, useMembers, useReports } from "./data";
+import { chosenMetric, useTasks, useReports } from "./data";
 import { Facts } from "./facts";
 import { Axes, Grid } from "./grid";
 import { Problems, Sentence } from "./headline";
@@ -29,15 +29,15 @@ import type { SweepView } from "./view";
 const none: Report[] = [];
 
 export function Sweep({ array, resource }: { array: Instance; resource: Resource<Instance> }) {
-  const members = useMembers(array);
+  const tasks = useTasks(array);
   const metrics = useReports(array);
   const pointed = useSignal<string | undefined>(undefined);
   const reports = metrics.value.value ?? none;
   const name = useMemo(() => chosenMetric(reports), [reports, query("metric")]);
   const goal = { name, isLowerBetter: query("better") ? query("better") === "lower" : isLowerBetter(name) };
   const runs = useMemo(
-    () => runsOf(members.value.value ?? [], reports, goal, now.value, lookOf),
-    [members.value.value, reports, name, goal.isLowerBetter, now.value],
+    () => runsOf(tasks.value.value ?? [], reports, goal, now.value, lookOf),
+    [tasks.value.value, reports, name, goal.isLowerBetter, now.value],
   );
   const parameters = parametersOf(array, runs).filter(({ values }) => values.length > 1);
   const view: SweepView = { owner: array.owner, runs, parameters, goal, best: bestOf(runs), pointed };
@@ -60,7 +60,7 @@ export function Sweep({ array, resource }: { array: Instance; resource: Resource
         )}
         <Lifecycle instance={array} onChange={resource.refresh} />
       </Head>
-      <Problem of={[resource, members].find(({ error }) => error.value) ?? metrics} />
+      <Problem of={[resource, tasks].find(({ error }) => error.value) ?? metrics} />
       <Remarks instance={array} onChange={resource.refresh} />
       <Problems runs={runs} />
       <div class="sweep block">

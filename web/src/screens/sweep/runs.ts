@@ -1,14 +1,14 @@
 // The runs of a sweep with their parameters and results: which run is the best, and when all runs end.
-// A sweep is an array of jobs, its members, with one job for each combination of parameter values.
+// A sweep is an array of jobs, its tasks, with one job for each combination of parameter values.
 import type { StateKind } from "../../components/badges";
 import type { Instance } from "../../model";
 import { byImportance, isNumeric, type Metric, type MetricCurve, type Report } from "../job/metrics";
 
-/** A member of an array. */
+/** A task of an array. */
 export interface SweepRun {
   id: string;
   number: number;
-  member: Instance;
+  task: Instance;
   kind: StateKind;
   /** The state in a word, such as "Waiting". */
   state: string;
@@ -46,27 +46,27 @@ export function namesOf(reports: Report[], onlyNumbers = false): string[] {
 }
 
 export function runsOf(
-  members: Instance[],
+  tasks: Instance[],
   reports: Report[],
   goal: Goal,
   now: number,
-  lookOf: (member: Instance) => [StateKind, string],
+  lookOf: (task: Instance) => [StateKind, string],
 ): SweepRun[] {
   const reportOf = new Map(reports.map((report) => [report.instance, report]));
-  const runs = members.map((member): SweepRun => {
-    const [kind, state] = lookOf(member);
-    const report = member.status === "PENDING" ? undefined : reportOf.get(member.id); // the report is of an earlier attempt
+  const runs = tasks.map((task): SweepRun => {
+    const [kind, state] = lookOf(task);
+    const report = task.status === "PENDING" ? undefined : reportOf.get(task.id); // the report is of an earlier attempt
     const metrics = new Map(report?.metrics?.map((metric) => [metric.name, metric]));
-    const { started_at, ended_at } = member.latest_run ?? {};
+    const { started_at, ended_at } = task.latest_run ?? {};
     const time = started_at ? Math.max(0, (ended_at ? Date.parse(ended_at) : now) - Date.parse(started_at)) : undefined;
     const { value, curve } = metrics.get(goal.name) ?? {};
     return {
-      id: member.id,
-      number: Number(member.name.split("_").at(-1)),
-      member,
+      id: task.id,
+      number: Number(task.name.split("_").at(-1)),
+      task,
       kind,
       state,
-      values: member.values ?? {},
+      values: task.values ?? {},
       metrics,
       problem: report?.problem,
       isMissing: report?.missing,
@@ -118,10 +118,10 @@ export function forecastOf(runs: SweepRun[]): { time: number; cost: number } | u
   const running = runs.filter(({ kind }) => kind === "running");
   if (!usual || !running.length) return undefined;
   const left = running.map(({ time = 0 }) => Math.max(0, usual - time)).sort((a, b) => a - b);
-  const waiting = runs.filter(({ member }) => member.status === "PENDING").length;
+  const waiting = runs.filter(({ task }) => task.status === "PENDING").length;
   // The waiting runs take the places of the running runs in turn. ends has the time until each place is free.
   const ends = left.map((time, at) => time + usual * Math.ceil(Math.max(0, waiting - at) / left.length));
-  const rate = running.reduce((sum, { member }) => sum + (member.latest_run?.rate_micro_usd_per_hour ?? 0), 0) / running.length;
+  const rate = running.reduce((sum, { task }) => sum + (task.latest_run?.rate_micro_usd_per_hour ?? 0), 0) / running.length;
   return { time: Math.max(...ends), cost: (ends.reduce((sum, time) => sum + time, 0) * rate) / 3_600_000 };
 }
 

@@ -14,7 +14,7 @@ const run = (number: number, fields: Partial<SweepRun>) =>
     number,
     kind: "done",
     values: {},
-    member: { status: fields.kind === "waiting" ? "PENDING" : "", latest_run: { rate_micro_usd_per_hour: 10 } } as Instance,
+    task: { status: fields.kind === "waiting" ? "PENDING" : "", latest_run: { rate_micro_usd_per_hour: 10 } } as Instance,
     ...fields,
   }) as SweepRun;
 

@@ -155,7 +155,7 @@ function Row({ run, view, columns }: { run: SweepRun; view: SweepView; columns: 
   return (
     <tr class={`${run === view.best ? "best" : ""} ${isPointed ? "on" : ""}`} onClick={open} {...pointsAt(view.pointed, run.id)}>
       <td>
-        <a href={instanceHref(run.member)} title={run.member.name}>
+        <a href={instanceHref(run.task)} title={run.task.name}>
           <State kind={run.kind} label={stateText(run)} /> {run.number}
         </a>
       </td>

@@ -1,7 +1,7 @@
 // Converts the server's timeline and queue into blocks. A lane is the row of one GPU, with time from left to right. A block is a
 // rectangle on the lanes: a run, the expected place of a waiting run, a reservation, an outage, or free time. Times are in ms.
 import { groupBy } from "../../lists";
-import type { HostLanes, IdleSpan, Lane, LaneReservation, LaneRun, Outage, QueueEntry, Timeline } from "../../model";
+import type { NodeLanes, IdleSpan, Lane, LaneReservation, LaneRun, Outage, QueueEntry, Timeline } from "../../model";
 import { contains, minute, overlaps, type Span } from "./span";
 
 /** Neighbouring lanes of a host for a time. first and last are positions in Host.lanes. Without an end, to is Infinity. */
@@ -28,7 +28,7 @@ export interface RunBlock extends Common {
   band?: [number, number];
 }
 
-/** count is the number of runs: members of an array that follow each other are one block. */
+/** count is the number of runs: tasks of an array that follow each other are one block. */
 export type ExpectedBlock = Common & { kind: "expected"; entry: QueueEntry; count: number };
 export type OutageBlock = Common & { kind: "outage"; outage: Outage };
 export type ReservedBlock = Common & { kind: "reserved"; reservation: LaneReservation };
@@ -36,9 +36,9 @@ export type ReservedBlock = Common & { kind: "reserved"; reservation: LaneReserv
 export type FreeBlock = Common & { kind: "free"; slices?: number };
 export type Block = RunBlock | ExpectedBlock | OutageBlock | ReservedBlock | FreeBlock;
 
-/** Members of an array side by side and after each other, which share one label. */
+/** Tasks of an array side by side and after each other, which share one label. */
 export interface Sweep extends Area {
-  members: RunBlock[];
+  tasks: RunBlock[];
 }
 
 export interface Host {
@@ -56,7 +56,7 @@ export interface Host {
 const timeOr = (time: string | undefined, otherwise: number) => (time ? Date.parse(time) : otherwise);
 
 /** Returns the hosts with their blocks. freeSlices has the number of free MIG slices by the UUID of their GPU. */
-export function buildHosts(timeline: Timeline, queue: QueueEntry[], freeSlices = new Map<string, number>()): Host[] {
+export function buildNodes(timeline: Timeline, queue: QueueEntry[], freeSlices = new Map<string, number>()): Host[] {
   const now = Date.parse(timeline.now);
   const expected = groupBy(queue, (entry) => entry.node);
   return timeline.nodes.map((source) => {
@@ -113,7 +113,7 @@ export function lanesOf({ lanes }: Host, gpus: number[]): { first: number; last:
 
 export const sharesLane = (a: Area, b: Area) => a.first <= b.last && b.first <= a.last;
 
-function runBlocks(host: Host, { runs }: HostLanes, now: number): RunBlock[] {
+function runBlocks(host: Host, { runs }: NodeLanes, now: number): RunBlock[] {
   const blocks = runs.flatMap((run) => {
     const [from, to] = [Date.parse(run.from), timeOr(run.until, Math.max(now, timeOr(run.ends_by, Infinity)))];
     const idle = (run.idle ?? []).flatMap((span) =>
@@ -131,12 +131,12 @@ function runBlocks(host: Host, { runs }: HostLanes, now: number): RunBlock[] {
       };
     });
   });
-  stackShares(blocks.filter(({ run }) => run.fraction_milli));
+  stackFractions(blocks.filter(({ run }) => run.fraction_milli));
   return blocks;
 }
 
 /** Gives each run that shares a GPU the highest band of its lane that is empty at its start. */
-function stackShares(blocks: RunBlock[]) {
+function stackFractions(blocks: RunBlock[]) {
   let active: RunBlock[] = [];
   for (const block of blocks) {
     active = active.filter(({ to }) => to > block.from);
@@ -150,7 +150,7 @@ function stackShares(blocks: RunBlock[]) {
   }
 }
 
-/** The longest pause between two members of an array that still look like one piece of work. */
+/** The longest pause between two tasks of an array that still look like one piece of work. */
 const longestPause = 10 * minute;
 
 function expectedBlocks(host: Host, entries: QueueEntry[], now: number): ExpectedBlock[] {
@@ -204,11 +204,11 @@ function findSweeps(runs: RunBlock[], now: number): Sweep[] {
   for (const block of runs.filter(({ band }) => !band)) {
     const to = Math.min(now, block.to);
     let row = latest.get(block.first);
-    if (row && arrayOf(row.members[0]) === arrayOf(block) && row.last === block.last && block.from - row.to <= longestPause) {
+    if (row && arrayOf(row.tasks[0]) === arrayOf(block) && row.last === block.last && block.from - row.to <= longestPause) {
       row.to = to;
-      row.members.push(block);
+      row.tasks.push(block);
     } else {
-      row = block.run.array ? { first: block.first, last: block.last, from: block.from, to, members: [block] } : undefined;
+      row = block.run.array ? { first: block.first, last: block.last, from: block.from, to, tasks: [block] } : undefined;
       if (row) rows.push(row);
     }
     latest.set(block.first, row);
@@ -219,18 +219,18 @@ function findSweeps(runs: RunBlock[], now: number): Sweep[] {
     const isAlike = (other: Sweep) =>
       Math.min(other.to, row.to) - Math.max(other.from, row.from) >= 0.6 * (Math.max(other.to, row.to) - Math.min(other.from, row.from));
     const above = sweeps.find(
-      (other) => other.last === row.first - 1 && arrayOf(other.members[0]) === arrayOf(row.members[0]) && isAlike(other),
+      (other) => other.last === row.first - 1 && arrayOf(other.tasks[0]) === arrayOf(row.tasks[0]) && isAlike(other),
     );
     if (above)
       Object.assign(above, {
         last: row.last,
         from: Math.max(above.from, row.from),
         to: Math.min(above.to, row.to),
-        members: [...above.members, ...row.members],
+        tasks: [...above.tasks, ...row.tasks],
       });
     else sweeps.push(row);
   }
-  return sweeps.filter(({ members }) => members.length > 1);
+  return sweeps.filter(({ tasks }) => tasks.length > 1);
 }
 
 /** Returns the user of a block. An empty text stands for nobody, or for somebody of another workspace. */

@@ -7,7 +7,7 @@ import { groupBy } from "../../lists";
 import { eventsOf, useResource } from "../../live";
 import type { Node, Reservation, Timeline } from "../../model";
 import { session } from "../../session";
-import { buildHosts, type Host } from "./blocks";
+import { buildNodes, type Host } from "./blocks";
 import { day, fittingLength, hour, minute, type Range, type Span, spanOf, stepOf } from "./span";
 
 const live = { polls: true, changedBy: eventsOf("run.", "instance.", "node.", "device.", "reservation.") };
@@ -31,13 +31,13 @@ export function useTimeline(range: Range) {
   const queue = useResource(readQueue, [], live);
   const freeSlices = useFreeSlices(answers?.present);
   const waiting = queue.value.value;
-  const { hosts, presentHosts } = useMemo(() => {
-    if (!answers) return { hosts: emptyHosts(), presentHosts: [] };
-    const build = (timeline: Timeline) => buildHosts(timeline, waiting ?? [], freeSlices).filter(({ lanes }) => lanes.length > 0);
+  const { hosts, presentNodes } = useMemo(() => {
+    if (!answers) return { hosts: emptyNodes(), presentNodes: [] };
+    const build = (timeline: Timeline) => buildNodes(timeline, waiting ?? [], freeSlices).filter(({ lanes }) => lanes.length > 0);
     const hosts = build(answers.shown);
     return {
       hosts,
-      presentHosts: (answers.present === answers.shown ? hosts : build(answers.present)).filter(({ isRemoved }) => !isRemoved),
+      presentNodes: (answers.present === answers.shown ? hosts : build(answers.present)).filter(({ isRemoved }) => !isRemoved),
     };
   }, [answers, waiting, freeSlices]);
   return {
@@ -45,7 +45,7 @@ export function useTimeline(range: Range) {
     queue,
     timeline: answers?.shown,
     hosts,
-    presentHosts,
+    presentNodes,
     freeSlices: [...(freeSlices?.values() ?? [])].reduce((sum, free) => sum + free, 0),
     now: answers ? Date.parse(answers.shown.now) : serverTime(),
   };
@@ -122,7 +122,7 @@ function useFreeSlices(present: Timeline | undefined) {
   return useResource(read, [isNeeded], { changedBy: live.changedBy }).value.value;
 }
 
-const emptyHosts = (): Host[] =>
+const emptyNodes = (): Host[] =>
   laneCounts.read().map((count, at) => {
     const lanes = Array.from({ length: count }, (_, index) => ({ index, type: "", rate_micro_usd_per_hour: 0, load: "" }));
     return { id: String(at), name: "", isRemoved: false, lanes, free: 0, blocks: [], sweeps: [] };
@@ -135,5 +135,5 @@ export const useReservations = () =>
   });
 
 /** Reads all hosts, also the hosts without GPUs, which have no lanes. */
-export const useAllHosts = () =>
+export const useAllNodes = () =>
   useResource(() => listAll<Node>((page) => api.GET("/berth/v1/nodes", { params: { query: page } })), [], { changedBy: eventsOf("node.") });

@@ -132,20 +132,20 @@ class Painter {
     const outagesLast = (a: Block, b: Block) => Number(a.kind === "outage") - Number(b.kind === "outage");
     if (row.isFolded) return blocks.sort(outagesLast).forEach((block) => this.faded(block, () => this.drawFolded(block, row)));
     const sweeps = row.host.sweeps.filter((sweep) => overlaps(sweep, this.layout.span));
-    const members = new Set(sweeps.flatMap(({ members }) => members));
+    const tasks = new Set(sweeps.flatMap(({ tasks }) => tasks));
     for (const sweep of sweeps)
-      this.faded(sweep.members[0], () => this.pen.fill(this.box(row, sweep), this.palette(sweep.members[0]).held, radius));
+      this.faded(sweep.tasks[0], () => this.pen.fill(this.box(row, sweep), this.palette(sweep.tasks[0]).held, radius));
     for (const block of blocks) {
       const box = this.box(row, block);
       this.faded(block, () => {
-        if (block.kind === "run") this.drawRun(block, row, box, members.has(block));
+        if (block.kind === "run") this.drawRun(block, row, box, tasks.has(block));
         else if (block.kind === "expected") this.drawExpected(block, box);
         else if (block.kind === "reserved") this.drawReserved(block, box);
         else if (block.kind === "outage") this.drawOutage(block, box);
         else this.drawFree(block, box);
       });
     }
-    for (const sweep of sweeps) this.faded(sweep.members[0], () => this.labelSweep(sweep, row));
+    for (const sweep of sweeps) this.faded(sweep.tasks[0], () => this.labelSweep(sweep, row));
     for (const block of blocks) if (block.kind === "outage") this.faded(block, () => this.markOutage(block, row, blocks));
     // The runs of its holder cover a reservation, whose outline must stay visible.
     for (const block of blocks)
@@ -260,7 +260,7 @@ class Painter {
   }
 
   private labelSweep(sweep: Sweep, row: Row) {
-    const [first] = sweep.members;
+    const [first] = sweep.tasks;
     const box = this.box(row, sweep);
     if (isMe(ownerOf(first)) && widthOf(box) > 6) this.pen.frame(box, this.inks.accent, 1.5);
     this.label(row, sweep, box, first.run.array ?? "", first);

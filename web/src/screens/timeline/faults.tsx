@@ -5,7 +5,7 @@ import { count, inLocalTime, when } from "../../format";
 import { me } from "../../me";
 import type { Outage, Overview } from "../../model";
 import { href } from "../../router";
-import { RepairOffers } from "../hosts/repair";
+import { RepairOffers } from "../nodes/repair";
 import { Advice, AttentionItem, capitalize, countGpus, DialogButton } from "./attention-item";
 import type { Host } from "./blocks";
 import { gpuList } from "./words";

@@ -7,12 +7,12 @@ import { count, listOf } from "../../format";
 import { useKey } from "../../keyboard";
 import type { Node } from "../../model";
 import { href, query, setQuery } from "../../router";
-import { CostToday } from "../money/today";
+import { CostToday } from "../costs/today";
 import { Attention } from "./attention";
 import type { Block, Host } from "./blocks";
 import { Chart } from "./chart";
 import { colouringOf } from "./colouring";
-import { defaultLength, useAllHosts, useReservations, useTimeline } from "./data";
+import { defaultLength, useAllNodes, useReservations, useTimeline } from "./data";
 import { FirstSteps } from "./first-steps";
 import { Headline } from "./headline";
 import { isLarge } from "./layout";
@@ -25,7 +25,7 @@ import { Waiting, WaitingList } from "./waiting";
 
 export function Home() {
   const { range, settled, setRange, dragRange } = useRange();
-  const { resource, queue, timeline, hosts, presentHosts, freeSlices, now } = useTimeline(settled);
+  const { resource, queue, timeline, hosts, presentNodes, freeSlices, now } = useTimeline(settled);
   const status = useStatus().value.value;
   const reservations = useReservations();
   // The GPUs and the time that the user wants to reserve. A value opens the dialog.
@@ -40,7 +40,7 @@ export function Home() {
   const waiting = queue.value.value ?? [];
   const isFoldable = isLarge(hosts);
   const isFiltered = isFoldable && !!timeline && query("nodes") === "free";
-  const shownHosts = useMemo(() => (isFiltered ? hosts.filter(({ free }) => free > 0) : hosts), [hosts, isFiltered]);
+  const shownNodes = useMemo(() => (isFiltered ? hosts.filter(({ free }) => free > 0) : hosts), [hosts, isFiltered]);
   const isNew =
     !!timeline &&
     !!status &&
@@ -57,21 +57,21 @@ export function Home() {
   const buttons = (
     <Buttons
       isTable={isTable}
-      onReserve={presentHosts.length > 0 && mayAskToReserve() ? () => (wish.value = wishFor(mostFree(presentHosts))) : undefined}
+      onReserve={presentNodes.length > 0 && mayAskToReserve() ? () => (wish.value = wishFor(mostFree(presentNodes))) : undefined}
     />
   );
   return (
     <div class="home">
       <div class="brief">
         <Headline
-          hosts={timeline && presentHosts}
+          hosts={timeline && presentNodes}
           hasFailed={!!resource.error.value}
           queue={waiting}
           freeSlices={freeSlices}
           isNew={isNew}
           now={now}
         />
-        {(timeline || resource.error.value) && <Attention hosts={presentHosts} status={status} now={now} />}
+        {(timeline || resource.error.value) && <Attention hosts={presentNodes} status={status} now={now} />}
         <CostToday />
       </div>
       {hosts.length > 0 && (
@@ -80,17 +80,17 @@ export function Home() {
         </Tools>
       )}
       <Problem of={resource} />
-      {isFiltered && shownHosts.length === 0 && <p class="soft block">No node has a free GPU.</p>}
-      {isTable || shownHosts.length === 0 ? (
+      {isFiltered && shownNodes.length === 0 && <p class="soft block">No node has a free GPU.</p>}
+      {isTable || shownNodes.length === 0 ? (
         <>
-          {timeline && shownHosts.length > 0 && (
-            <BlockTable hosts={shownHosts} span={span} now={now} colouring={colouring} onChoose={choose} />
+          {timeline && shownNodes.length > 0 && (
+            <BlockTable hosts={shownNodes} span={span} now={now} colouring={colouring} onChoose={choose} />
           )}
           <WaitingList queue={waiting} now={now} isComplete={isTable} />
         </>
       ) : (
         <Chart
-          hosts={shownHosts}
+          hosts={shownNodes}
           timeline={timeline}
           span={span}
           now={now}
@@ -108,9 +108,9 @@ export function Home() {
       {!resource.error.value && <Problem of={queue} />}
       <Reservations reservations={reservations.value.value ?? []} hosts={hosts} now={now} onOpen={(id) => (openReservation.value = id)} />
       {hosts.length > 0 && <div class="phone-buttons">{buttons}</div>}
-      {isNew && <FirstSteps hasGpus={presentHosts.length > 0} />}
+      {isNew && <FirstSteps hasGpus={presentNodes.length > 0} />}
       {timeline && <Notes hosts={hosts} omitted={timeline.omitted_runs} />}
-      {wish.value && <ReserveDialog wish={wish.value} hosts={presentHosts} onReserved={refresh} onClose={() => (wish.value = undefined)} />}
+      {wish.value && <ReserveDialog wish={wish.value} hosts={presentNodes} onReserved={refresh} onClose={() => (wish.value = undefined)} />}
       {reservation && (
         <ReservationDialog
           reservation={reservation}
@@ -162,7 +162,7 @@ const mostFree = (hosts: Host[]) => hosts.reduce((best, host) => (host.free > be
 
 /** What the lanes don't show. */
 function Notes({ hosts, omitted }: { hosts: Host[]; omitted: number | undefined }) {
-  const nodes = useAllHosts().value.value ?? [];
+  const nodes = useAllNodes().value.value ?? [];
   const hasLanes = (node: Node) => hosts.some(({ id }) => id === node.id);
   const plain = nodes.filter((node) => !hasLanes(node)).map(({ name }) => name);
   const simulated = nodes.filter((node) => hasLanes(node) && node.facts.gpu_source === "simulated").map(({ name }) => name);

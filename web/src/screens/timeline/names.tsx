@@ -14,7 +14,7 @@ export function Names({ layout, onToggle }: { layout: Layout; onToggle: (host: H
           {layout.isFoldable ? (
             <Fold row={row} isNarrow={layout.isNarrow} onToggle={onToggle} />
           ) : (
-            <HostName row={row} isNarrow={layout.isNarrow} />
+            <NodeName row={row} isNarrow={layout.isNarrow} />
           )}
           {!row.isFolded && <LaneNames row={row} hasLoad={!layout.isNarrow && !layout.isFoldable} />}
         </li>
@@ -39,11 +39,11 @@ function Fold({ row: { host, isFolded }, isNarrow, onToggle }: { row: Row; isNar
 
 const lineHeight = 17;
 
-function HostName({ row: { host, top, bottom }, isNarrow }: { row: Row; isNarrow: boolean }) {
+function NodeName({ row: { host, top, bottom }, isNarrow }: { row: Row; isNarrow: boolean }) {
   const [rate, ...otherRates] = new Set(host.lanes.map((lane) => lane.rate_micro_usd_per_hour));
   const lines = (bottom - top) / lineHeight;
   return (
-    <div class="host-name">
+    <div class="node-name">
       {host.isRemoved ? (
         <b title={host.name}>{host.name}</b>
       ) : (

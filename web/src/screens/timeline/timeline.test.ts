@@ -1,8 +1,8 @@
 // Checks the span, the blocks and their places. Dates are local, so that the tests pass in each time zone.
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import type { HostLanes, LaneRun, QueueEntry, Timeline } from "../../model";
-import { type Block, buildHosts, type Host } from "./blocks";
+import type { NodeLanes, LaneRun, QueueEntry, Timeline } from "../../model";
+import { type Block, buildNodes, type Host } from "./blocks";
 import { blockAt, boxOf, type Direction, isLarge, layOut, neighbour, visibleBlocks } from "./layout";
 import { day, fittingLength, formatRange, hour, minute, moved, parseRange, snapped, spanOf, stepOf, ticksOf, zoomed } from "./span";
 
@@ -20,13 +20,13 @@ const run = (name: string, gpus: number[], from: number, to?: number, more: Part
 const waiting = (name: string, gpus: number[], from: number, to: number, array?: string) =>
   ({ name, run: name, node: "a", gpus, starts_at: at(from), ends_at: at(to), array }) as QueueEntry;
 
-function source(id: string, more: Partial<HostLanes> = {}, free: number[] = []): HostLanes {
+function source(id: string, more: Partial<NodeLanes> = {}, free: number[] = []): NodeLanes {
   const lanes = Array.from({ length: 8 }, (_, index) => ({ index, uuid: `${id}${index}`, load: "", free: free.includes(index) }));
-  return { id, name: id, lanes, runs: [], outages: [], reservations: [], ...more } as HostLanes;
+  return { id, name: id, lanes, runs: [], outages: [], reservations: [], ...more } as NodeLanes;
 }
 
-const build = (hosts: HostLanes[], queue: QueueEntry[] = [], slices?: Map<string, number>) =>
-  buildHosts({ now: at(0), nodes: hosts } as Timeline, queue, slices);
+const build = (hosts: NodeLanes[], queue: QueueEntry[] = [], slices?: Map<string, number>) =>
+  buildNodes({ now: at(0), nodes: hosts } as Timeline, queue, slices);
 const nameOf = (block: Block | undefined) => (block?.kind === "run" ? block.run.name : block?.kind);
 const summary = ({ blocks }: Host) =>
   blocks.map((block) => `${nameOf(block)} ${block.first}-${block.last} ${(block.from - now) / hour}..${(block.to - now) / hour}`);
@@ -86,9 +86,9 @@ test("free GPUs are free until the next reservation or expected run", () => {
 });
 
 test("runs that share a GPU don't cover each other, and use the band of an ended run again", () => {
-  const share = (name: string, from: number, to: number, milli: number) => run(name, [0], from, to, { fraction_milli: milli });
+  const fraction = (name: string, from: number, to: number, milli: number) => run(name, [0], from, to, { fraction_milli: milli });
   const [host] = build([
-    source("a", { runs: [share("a", -5, -2, 250), share("b", -4, 1, 500), share("c", -3, 1, 250), share("d", -1, 1, 250)] }),
+    source("a", { runs: [fraction("a", -5, -2, 250), fraction("b", -4, 1, 500), fraction("c", -3, 1, 250), fraction("d", -1, 1, 250)] }),
   ]);
   assert.deepEqual(
     host.blocks.map((block) => block.kind === "run" && block.band),
@@ -102,21 +102,21 @@ test("runs that share a GPU don't cover each other, and use the band of an ended
 });
 
 test("the members of an array share a label, but not across the run of somebody else", () => {
-  const member = (gpu: number, from: number, to: number) => run(`m${gpu}${from}`, [gpu], from, to, { array: "sweep" });
+  const task = (gpu: number, from: number, to: number) => run(`m${gpu}${from}`, [gpu], from, to, { array: "sweep" });
   const runs = [
-    member(0, -4, -3),
-    member(1, -4, -2),
-    member(3, -4, -3),
-    member(0, -3, -2),
+    task(0, -4, -3),
+    task(1, -4, -2),
+    task(3, -4, -3),
+    task(0, -3, -2),
     run("other", [3], -3, -2.95),
-    member(3, -2.9, -2),
+    task(3, -2.9, -2),
   ];
   const [host] = build(
     [source("a", { runs })],
     [waiting("x", [0], 1, 2, "sweep"), waiting("y", [0], 2, 3, "sweep"), waiting("z", [0], 3, 4)],
   );
   assert.deepEqual(
-    host.sweeps.map(({ first, last, members }) => [first, last, members.length]),
+    host.sweeps.map(({ first, last, tasks }) => [first, last, tasks.length]),
     [[0, 1, 3]],
   );
   assert.deepEqual(

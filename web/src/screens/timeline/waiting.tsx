@@ -15,7 +15,7 @@ import { type Layout, xOf } from "./layout";
 import { clamp } from "./span";
 import { anotherWorkspace, entryHref, needsOf } from "./words";
 
-/** A waiting run or gang, or the first of the members of an array, which stands for all members. */
+/** A waiting run or gang, or the first of the tasks of an array, which stands for all members. */
 type Line = WaitingJob & { runs: number };
 
 const mostLines = 8;
@@ -30,7 +30,7 @@ function linesOf(queue: QueueEntry[], isComplete: boolean) {
   });
   const all = [...lines.values()];
   const shown = isComplete ? all : all.filter((line, at) => at < mostLines || isMe(line.user)).slice(0, 2 * mostLines);
-  return { shown, more: queue.length - shown.reduce((sum, { runs, members }) => sum + runs * members, 0) };
+  return { shown, more: queue.length - shown.reduce((sum, { runs, ranks }) => sum + runs * ranks, 0) };
 }
 
 const nameOf = (line: Line) =>

@@ -24,8 +24,8 @@ export function hardwareOf({ lanes }: Host): string {
 }
 
 /** Returns what a waiting run or a whole gang needs, such as "2 × H100". */
-export function needsOf({ members, resources: { gpu_count = 0, gpu_type: type } }: WaitingJob): string {
-  const gpus = members * gpu_count;
+export function needsOf({ ranks, resources: { gpu_count = 0, gpu_type: type } }: WaitingJob): string {
+  const gpus = ranks * gpu_count;
   if (!gpus) return "no GPU";
   return type ? `${gpus}\u00a0×\u00a0${gpuName(type)}` : count(gpus, "GPU");
 }

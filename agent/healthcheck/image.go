@@ -1,0 +1,102 @@
+package healthcheck
+
+import (
+	"archive/tar"
+	"bytes"
+	"crypto/sha256"
+	"debug/elf"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"path/filepath"
+	"regexp"
+	goruntime "runtime"
+	"strings"
+
+	"berth/runtime"
+)
+
+// Image is the name of the image of the container that tests GPUs. The image exists only during a test.
+const Image = "berth.invalid/check-gpus-compute:latest"
+
+// EmptyImage returns an archive, in the format of "docker save", with an image that has only the directory /tmp. The
+// program and its libraries are mounted, so they always match the host.
+func EmptyImage() ([]byte, error) {
+	var layer, archive bytes.Buffer
+	files := tar.NewWriter(&layer)
+	if err := errors.Join(files.WriteHeader(&tar.Header{Typeflag: tar.TypeDir, Name: "tmp/", Mode: 0o1777}), files.Close()); err != nil {
+		return nil, err
+	}
+	sum := fmt.Sprintf("%x", sha256.Sum256(layer.Bytes()))
+	config := fmt.Appendf(nil, `{"architecture":%q,"config":{},"os":"linux","rootfs":{"diff_ids":["sha256:%s"],"type":"layers"}}`, goruntime.GOARCH, sum)
+	manifest := fmt.Appendf(nil, `[{"Config":"config.json","Layers":["%s.tar"],"RepoTags":[%q]}]`, sum, Image)
+	out := tar.NewWriter(&archive)
+	for _, f := range []struct {
+		name    string
+		content []byte
+	}{{"config.json", config}, {sum + ".tar", layer.Bytes()}, {"manifest.json", manifest}} {
+		if err := out.WriteHeader(&tar.Header{Typeflag: tar.TypeReg, Name: f.name, Mode: 0o644, Size: int64(len(f.content))}); err != nil {
+			return nil, err
+		}
+		if _, err := out.Write(f.content); err != nil {
+			return nil, err
+		}
+	}
+	err := out.Close() // writes the end of the archive
+	return archive.Bytes(), err
+}
+
+// libraries are the parts of the C library that the program and the driver's libraries need. New versions
+// of the C library have fewer files.
+var libraries = []string{"libc.so.6", "libm.so.6", "libdl.so.2", "libpthread.so.0", "librt.so.1", "libgcc_s.so.1"}
+
+// cLibraryPath finds the folder of the C library in /proc/self/maps. Before version 2.34 the name of the file has the
+// version. After an upgrade of the library, the kernel marks the old file as deleted.
+var cLibraryPath = regexp.MustCompile(`(?m) (/\S*)/libc(\.so\.6|-[0-9.]+\.so)( \(deleted\))?$`)
+
+// programMounts returns the mounts of a program, its dynamic linker and this host's C library. Each file has the
+// same path in the container as on the host, where the dynamic linker finds the libraries.
+func programMounts(program string) ([]runtime.Mount, error) {
+	linker, err := linkerOf(program)
+	if err != nil {
+		return nil, fmt.Errorf("read %s: %w", program, err)
+	}
+	maps, err := os.ReadFile("/proc/self/maps")
+	if err != nil {
+		return nil, err
+	}
+	paths := []string{program}
+	if linker != "" {
+		paths = append(paths, linker)
+	}
+	if match := cLibraryPath.FindSubmatch(maps); match != nil {
+		for _, name := range libraries {
+			path := filepath.Join(string(match[1]), name)
+			if _, err := os.Stat(path); err == nil {
+				paths = append(paths, path)
+			}
+		}
+	}
+	mounts := make([]runtime.Mount, len(paths))
+	for i, path := range paths {
+		mounts[i] = runtime.Mount{Source: path, Target: path, ReadOnly: true, IsProgram: true}
+	}
+	return mounts, nil
+}
+
+// linkerOf returns the path of the dynamic linker that a program names; empty: the program is static.
+func linkerOf(program string) (string, error) {
+	file, err := elf.Open(program)
+	if err != nil {
+		return "", err
+	}
+	defer func() { _ = file.Close() }() // the file is only read
+	for _, part := range file.Progs {
+		if part.Type == elf.PT_INTERP {
+			name, err := io.ReadAll(part.Open())
+			return strings.TrimRight(string(name), "\x00"), err
+		}
+	}
+	return "", nil
+}

@@ -1,0 +1,88 @@
+package agent
+
+import (
+	"context"
+	"sync"
+	"time"
+
+	"berth/agent/containerspec"
+	"berth/agent/pressure"
+	"berth/agent/samples"
+	"berth/gpu"
+	"berth/internal/retry"
+	"berth/model"
+	"berth/runtime"
+)
+
+// measure measures GPUs and runs until ctx ends, and reports idle runs, shortages, and runs above their GPU fraction.
+func (a *Agent) measure(ctx context.Context) {
+	var watching sync.WaitGroup
+	defer watching.Wait()
+	watching.Go(func() {
+		pressure.Watch(ctx, pressure.Config{Runs: a.runsWithoutStop, Measure: a.cfg.Runtime.ResourcePressure, Report: a.reports.Add, Boottime: a.cfg.Boottime})
+	})
+	watching.Go(func() {
+		for ; ctx.Err() == nil; retry.Sleep(ctx, samples.Interval, nil) {
+			a.devices.CheckFractions(ctx)
+		}
+	})
+	a.meter.Run(ctx, a.reportIdleRuns)
+}
+
+// Samples returns the latest samples of this host's devices.
+func (a *Agent) Samples(ctx context.Context) ([]gpu.Sample, error) { return a.meter.Samples(ctx) }
+
+// RunSamples returns the latest measurements of all running containers, in order of run.
+func (a *Agent) RunSamples(context.Context) ([]model.RunSample, error) {
+	list := a.meter.RunSamples()
+	for i := range list {
+		list[i].Idle = a.idleSampleOf(list[i].Run)
+	}
+	return list, nil
+}
+
+// MetricsHistory returns the measurements of a run or a GPU in the last hour. The result is empty for a
+// run without a running container.
+func (a *Agent) MetricsHistory(_ context.Context, id string) (model.MetricsHistory, error) {
+	a.mu.Lock()
+	var devices []string
+	if assignment := a.view.assignments[id]; assignment != nil {
+		devices = containerspec.UUIDs(assignment.Devices)
+	}
+	a.mu.Unlock()
+	return a.samples.History(id, devices...), nil
+}
+
+// running returns the runs with a running container.
+func (a *Agent) running() []samples.Running {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	var list []samples.Running
+	for run, w := range a.workers {
+		assignment := a.view.assignments[run]
+		if assignment == nil || w.containerState != runtime.StateRunning {
+			continue
+		}
+		r := samples.Running{Assignment: assignment}
+		if w.process.startedMS != 0 {
+			r.Started = time.Now().Add(milliseconds(w.process.startedMS) - a.cfg.Boottime())
+		}
+		list = append(list, r)
+	}
+	return list
+}
+
+// runsWithoutStop returns the runs that are running, according to both the cluster and this node, and aren't being
+// stopped.
+func (a *Agent) runsWithoutStop() (list []*model.Assignment) {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	for run, w := range a.workers {
+		assignment := a.view.assignments[run]
+		if assignment != nil && assignment.Phase == model.PhaseRunning && assignment.Desired == model.RunDesiredRunning &&
+			w.containerState == runtime.StateRunning && !w.isStopping {
+			list = append(list, assignment)
+		}
+	}
+	return list
+}

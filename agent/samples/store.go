@@ -1,0 +1,174 @@
+// Package samples keeps the last hour of metrics in memory, using a fixed amount per run and GPU.
+package samples
+
+import (
+	"maps"
+	"math"
+	"slices"
+	"sync"
+	"time"
+
+	"berth/gpu"
+	"berth/model"
+)
+
+// Interval is the time between two measurements. All objects are measured in the same intervals, so
+// that their histories have the same times.
+const Interval = 10 * time.Second
+
+// length is the number of intervals in an hour.
+const length = int64(time.Hour / Interval)
+
+// maxAge is the highest age of a current measurement.
+const maxAge = 3 * Interval
+
+// storedQuantities lists the quantities whose history the Store has.
+var storedQuantities = []gpu.Quantity{
+	gpu.Utilization, gpu.MemoryUsed, gpu.MemoryTotal, gpu.Power, gpu.Temperature, // MemoryUsed is also RunMemoryUsed
+	model.RunCPU, model.RunMemoryLimit,
+}
+
+// Store has the measurements of runs and GPUs by id. All methods are safe for concurrent use.
+type Store struct {
+	start time.Time // beginning of interval 0
+
+	mu     sync.Mutex
+	series map[string]*series
+}
+
+// series has the measurements of one object.
+type series struct {
+	first, last int64                             // intervals of the first and the latest measurement
+	history     map[gpu.Quantity]*[length]float32 // the index is the interval modulo length; NaN: unknown
+	latest      map[gpu.Quantity]float64
+	latestAt    time.Time
+}
+
+// New returns an empty Store.
+func New() *Store { return &Store{start: time.Now(), series: map[string]*series{}} }
+
+// interval returns the number of the interval of a time.
+func (s *Store) interval(at time.Time) int64 { return int64(at.Sub(s.start) / Interval) }
+
+// UntilNext returns the time until the next interval begins.
+func (s *Store) UntilNext() time.Duration { return Interval - time.Since(s.start)%Interval }
+
+// Add stores the current measurements of an object. Unknown quantities are missing in values.
+func (s *Store) Add(id string, values map[gpu.Quantity]float64) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	now := time.Now()
+	at := s.interval(now)
+	x := s.series[id]
+	if x == nil {
+		maps.DeleteFunc(s.series, func(_ string, old *series) bool { return old.last <= at-length }) // not measured for an hour
+		x = &series{first: at, last: at - 1, history: map[gpu.Quantity]*[length]float32{}}
+		s.series[id] = x
+	}
+	x.latest, x.latestAt = values, now
+	x.advance(at)
+	for _, q := range storedQuantities {
+		if value, known := values[q]; known {
+			x.store(q, value)
+		}
+	}
+}
+
+// advance moves x.last forward to the interval to, and marks the values of the new intervals as unknown.
+func (x *series) advance(to int64) {
+	for i := max(x.last+1, to-length+1); i <= to; i++ {
+		for _, values := range x.history {
+			values[i%length] = float32(math.NaN())
+		}
+	}
+	x.last = to
+}
+
+func (x *series) store(q gpu.Quantity, value float64) {
+	values := x.history[q]
+	if values == nil {
+		values = new([length]float32)
+		for i := range values {
+			values[i] = float32(math.NaN())
+		}
+		x.history[q] = values
+	}
+	values[x.last%length] = float32(value)
+}
+
+// Remove removes the measurements of an object.
+func (s *Store) Remove(id string) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	delete(s.series, id)
+}
+
+// Latest returns the current measurements of an object and their time, or nil if the object wasn't
+// measured in the last 30 s. The caller must not change the map.
+func (s *Store) Latest(id string) (map[gpu.Quantity]float64, time.Time) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	x := s.series[id]
+	if x == nil || time.Since(x.latestAt) > maxAge {
+		return nil, time.Time{}
+	}
+	return x.latest, x.latestAt
+}
+
+// Mean returns the mean of a quantity of an object in the last span of time. Unknown values count as 0.
+func (s *Store) Mean(id string, q gpu.Quantity, span time.Duration) (mean float64) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	x, count := s.series[id], int64(span/Interval)
+	if x == nil || time.Since(x.latestAt) > maxAge {
+		return 0
+	}
+	for _, value := range x.values(x.last-count+1, x.last)[q] {
+		if value != nil {
+			mean += float64(*value)
+		}
+	}
+	return mean / float64(count)
+}
+
+// History returns the measurements of an object in the last hour, and the measurements of GPUs at the same times.
+func (s *Store) History(id string, devices ...string) model.MetricsHistory {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	h := model.MetricsHistory{Times: []int64{}, Values: model.MetricSeries{}}
+	x := s.series[id]
+	if x == nil {
+		return h
+	}
+	now := time.Now()
+	current := s.interval(now)
+	from, to := max(x.first, current-length+1), x.last
+	start := now.Add(-now.Sub(s.start)) // on the current wall clock
+	for i := from; i <= to; i++ {
+		h.Times = append(h.Times, start.Add(time.Duration(i)*Interval).Unix())
+	}
+	h.Values = x.values(from, to)
+	for _, uuid := range devices {
+		if device := s.series[uuid]; device != nil {
+			h.GPUs = append(h.GPUs, model.DeviceHistory{UUID: uuid, Values: device.values(from, to)})
+		}
+	}
+	return h
+}
+
+// values returns the measurements in a range of intervals, without quantities that are always unknown.
+func (x *series) values(from, to int64) model.MetricSeries {
+	out := model.MetricSeries{}
+	for q, history := range x.history {
+		values := make([]*float32, max(0, to-from+1))
+		for i := max(from, x.first, x.last-length+1); i <= min(to, x.last); i++ {
+			if value := history[i%length]; !math.IsNaN(float64(value)) {
+				values[i-from] = &value
+			}
+		}
+		if slices.ContainsFunc(values, func(v *float32) bool { return v != nil }) {
+			out[q] = values
+		}
+	}
+	return out
+}

@@ -1,0 +1,58 @@
+package health
+
+import (
+	"maps"
+	"slices"
+	"time"
+
+	"berth/api"
+	"berth/internal/words"
+	"berth/model"
+	"berth/model/message"
+)
+
+// The limits are those of the alerts in packaging/prometheus/alerts.yml.
+const (
+	minLeaseLeft     = 10 * time.Minute // a lease is the time of a run that is already paid for
+	maxDenials       = 30               // for each workspace, day and error code
+	nearlyAllPercent = 90               // of a budget, or of the storage of a node
+)
+
+// checkBudgets finds leases that aren't renewed, budgets that are nearly used, and workspaces with many denied starts.
+func (f *findings) checkBudgets(v *api.View) {
+	costs := v.CachedCosts()
+	if leases := costs.LeaseGauges(); leases.Overdue > 0 && leases.OverdueLeft < minLeaseLeft {
+		f.add(aboutCluster(model.SeverityWarning, codeLeaseOverdue, "berth events"),
+			message.New("runs whose lease isn't renewed: %d; the first ends in %s",
+				leases.Overdue, words.Duration(max(leases.OverdueLeft, 0))).
+				Advise("Either a budget is used up, or a node is unreachable"))
+	}
+	checkBudgets := func(workspace, owner string, about model.StatusWarning) {
+		for _, b := range costs.Gauges(workspace) {
+			if used := b.Spent + b.Reserved; b.Limit > 0 && used >= b.Limit/100*nearlyAllPercent {
+				about.Reason = b.Budget
+				f.add(about, message.New("%s has spent or reserved %s of a budget of %s (%s)",
+					owner, words.Money(used), words.Money(b.Limit), words.Reason(b.Budget)).
+					Advise("at the limit, its runs end"))
+			}
+		}
+	}
+	checkBudgets("", "the cluster", aboutCluster(model.SeverityWarning, "budget_nearly_used", "berth admin cluster get"))
+	for w := range v.VisibleWorkspaces() {
+		if w.IsArchived() {
+			continue
+		}
+		about := model.StatusWarning{Severity: model.SeverityWarning, Code: "budget_nearly_used",
+			Kind: "workspace", ID: w.ID, Name: w.Slug, More: "berth workspace usage " + w.Slug}
+		checkBudgets(w.ID, "workspace "+w.Slug, about)
+		denials := costs.Denials(w.ID, model.DayOf(v.Now()))
+		for _, code := range slices.Sorted(maps.Keys(denials)) {
+			if denials[code] > maxDenials && code != model.CodeKillSwitch && code != model.CodeCostTooHigh { // both have their own warnings
+				about.Severity, about.Code, about.Reason = model.SeverityInfo, "starts_denied", string(code)
+				f.add(about, message.New("%d starts of workspace %s were denied or delayed today (%s)",
+					denials[code], w.Slug, words.Reason(string(code))).
+					Advise("To see the limit: `%s`", about.More))
+			}
+		}
+	}
+}

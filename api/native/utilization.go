@@ -1,0 +1,169 @@
+package native
+
+import (
+	"cmp"
+	"context"
+	"iter"
+	"slices"
+	"sync"
+	"time"
+
+	"berth/api"
+	"berth/gpu"
+	"berth/model"
+)
+
+// A sample is a current measurement of a GPU or a run, such as its utilization. Only the nodes have samples.
+
+func registerMetrics(r *api.Router) {
+	api.AddObject(r, "GET /runs/metrics", "list-run-metrics", "List what the running instances of a workspace (* for all workspaces) use now", listRunSamples)
+	api.AddObject(r, "GET /instances/{id}/utilization", "get-instance-utilization",
+		"Get what the current run of an instance has used in the last hour", api.WithTarget(withFirstRank(getInstanceUtilization)))
+	api.AddRoute(r, "GET /devices/metrics", "list-device-metrics", "List what the GPUs measure now, in order of UUID", listDeviceMetrics)
+	api.AddObject(r, "GET /devices/{uuid}/metrics", "get-device-metrics", "Get what a GPU has measured in the last hour", api.WithTarget(getDeviceMetrics))
+}
+
+// sampleTimeout limits the wait for a node, whose GPU driver may hang.
+const sampleTimeout = 5 * time.Second
+
+// listDeviceMetrics asks the nodes, since measurements aren't part of the state. Without a node in
+// the query, nodes that don't respond are left out.
+func listDeviceMetrics(ctx context.Context, v *api.View, in *api.NodePaging) (*api.PageResponse[gpu.Sample], error) {
+	nodes, err := v.SelectNodes(in.Node)
+	if err != nil {
+		return nil, err
+	}
+	var ids []string
+	for _, n := range nodes {
+		ids = append(ids, n.ID)
+	}
+	var samples []*gpu.Sample
+	_, err = askNodes(ctx, v, ids, sampleTimeout, model.NodeService.Samples, func(node string, r gpu.Sample) {
+		if d := v.Device(r.UUID); d != nil && d.Node == node { // ignore samples about the GPUs of other nodes
+			// IdleRate is the hourly cost of an idle GPU. The server computes it and ignores the node's value.
+			r.IdleRate = 0
+			if !r.IdleSince.IsZero() {
+				r.IdleRate = rateOf(v, d)
+			}
+			samples = append(samples, &r)
+		}
+	})
+	if in.Node != "" && err != nil {
+		return nil, err
+	}
+	slices.SortFunc(samples, func(x, y *gpu.Sample) int { return cmp.Compare(x.UUID, y.UUID) })
+	return api.Paginate(v, "metrics", &in.Paging, slices.Values(samples), func(x *gpu.Sample) string { return x.UUID })
+}
+
+// askNodes calls ask for all nodes concurrently, and calls add for each sample, one call at a time. It returns the
+// nodes that don't answer, and the error of one of these nodes.
+func askNodes[T any](ctx context.Context, v *api.View, nodes []string, timeout time.Duration,
+	ask func(model.NodeService, context.Context) ([]T, error), add func(node string, sample T)) (unavailable []string, failure error) {
+	ctx, cancel := context.WithTimeout(ctx, timeout)
+	defer cancel()
+	unavailable = []string{}
+	var mu sync.Mutex
+	var requests sync.WaitGroup
+	for _, node := range nodes {
+		requests.Go(func() {
+			var samples []T
+			agent, err := v.Service.Cluster.Node(node)
+			if err == nil {
+				samples, err = ask(agent, ctx)
+			}
+			mu.Lock()
+			defer mu.Unlock()
+			if err != nil {
+				v.Log.Debug("a node doesn't report its readings", "node", node, "error", err)
+				unavailable, failure = append(unavailable, node), err
+			}
+			for _, r := range samples {
+				add(node, r)
+			}
+		})
+	}
+	requests.Wait()
+	slices.Sort(unavailable)
+	return unavailable, failure
+}
+
+// getDeviceMetrics returns the last hour from the memory of the GPU's node.
+func getDeviceMetrics(ctx context.Context, v *api.View, d *gpu.Device, _ *deviceInput) (*model.MetricsHistory, error) {
+	return metricsHistory(ctx, v, d.Node, d.UUID)
+}
+
+// rateOf returns what the visible runs on a device pay for an hour of the device, in micro-USD.
+func rateOf(v *api.View, d *gpu.Device) (rate int64) {
+	if d.Problem().Severity.IsBroken() {
+		return 0 // not charged
+	}
+	for _, h := range d.Holders {
+		if run := v.Run(h.Run); run != nil && v.CanSee(run.Workspace) && len(run.Devices) > 0 {
+			rate += run.Rate / int64(len(run.Devices))
+		}
+	}
+	return rate
+}
+
+// runSamplesTimeout limits the wait for a node, which answers from its memory.
+const runSamplesTimeout = 2 * time.Second
+
+type runSamplesInput struct {
+	api.Scope
+	api.ReadOptions
+}
+
+// listRunSamples returns all samples at once, so that berth's web page can show them next to its list of instances.
+func listRunSamples(ctx context.Context, v *api.View, in *runSamplesInput) (*model.RunMetrics, error) {
+	active, err := workspaceRows(v, in.Ref(), func(workspaceID, _ string) iter.Seq[*model.Run] { return v.ActiveRuns(workspaceID) })
+	if err != nil {
+		return nil, err
+	}
+	runs, nodes := []*model.Run{}, []string{}
+	for run := range active {
+		if run.Instance != "" && hasContainer(run) {
+			runs, nodes = append(runs, run), append(nodes, run.Node)
+		}
+	}
+	slices.Sort(nodes)
+	samples := map[runOnNode]model.RunSample{}
+	unavailable, _ := askNodes(ctx, v, slices.Compact(nodes), runSamplesTimeout, model.NodeService.RunSamples,
+		func(node string, r model.RunSample) { samples[runOnNode{r.Run, node}] = r })
+	body := &model.RunMetrics{Items: []model.RunSample{}, UnavailableNodes: unavailable}
+	for _, run := range runs {
+		if r, ok := samples[runOnNode{run.ID, run.Node}]; ok {
+			r.Instance = run.Instance
+			body.Items = append(body.Items, r)
+		}
+	}
+	return body, nil
+}
+
+// hasContainer reports whether a run has reached the phase "starting", and hasn't ended yet.
+func hasContainer(run *model.Run) bool {
+	return run != nil && !run.Phase.IsTerminal() && !run.Phase.CanBecome(model.PhaseStarting)
+}
+
+// runOnNode identifies a sample, so that a node can't report samples of other nodes' runs.
+type runOnNode struct{ run, node string }
+
+// getInstanceUtilization returns the last hour from the memory of the run's node.
+func getInstanceUtilization(ctx context.Context, v *api.View, inst *model.Instance, _ *instanceInput) (*model.MetricsHistory, error) {
+	run := v.Run(inst.Run)
+	if !hasContainer(run) {
+		return &model.MetricsHistory{Times: []int64{}, Values: model.MetricSeries{}}, nil
+	}
+	return metricsHistory(ctx, v, run.Node, run.ID)
+}
+
+// metricsHistory returns the measurements of a run or a GPU of a node.
+func metricsHistory(ctx context.Context, v *api.View, node, id string) (*model.MetricsHistory, error) {
+	agent, err := v.Service.Cluster.Node(node)
+	if err != nil {
+		return nil, err
+	}
+	ctx, cancel := context.WithTimeout(ctx, runSamplesTimeout)
+	defer cancel()
+	history, err := agent.MetricsHistory(ctx, id)
+	return &history, err
+}

@@ -1,0 +1,92 @@
+package workload
+
+import (
+	"cmp"
+	"context"
+	"encoding/csv"
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+
+	"berth/api/client"
+	"berth/cmd/berth/cli"
+	"berth/internal/words"
+	"berth/model"
+)
+
+// fetchResultsOfJobs copies the results of each job of an array or a gang into a folder with the job's number,
+// and writes the table of the jobs. A job whose results can't be copied doesn't stop the copies of the other jobs.
+func fetchResultsOfJobs(ctx context.Context, a *cli.App, cl *client.Client, array *model.Instance, to string) error {
+	if to == "-" {
+		return cli.Usagef("the results of %s are many archives: name a directory, or one job (berth ps -a --array %[1]s shows the jobs)", array.Name)
+	}
+	jobs, err := cli.ListAll(ctx, cl.Instances, client.ListOptions{Array: array.ID})
+	if err != nil {
+		return err
+	}
+	reports, err := readMetrics(ctx, cl, array.ID)
+	if err != nil {
+		return err
+	}
+	// #nosec G301 -- the umask applies
+	if err := cmp.Or(os.MkdirAll(to, 0o777), writeTaskTable(filepath.Join(to, model.TaskTableName), model.TaskTable(jobs, reports))); err != nil {
+		return err
+	}
+	copied, failed := 0, 0
+	for i := 0; i < len(jobs) && ctx.Err() == nil; i++ {
+		hasResults, err := fetchJobResults(ctx, a, cl, &jobs[i], to)
+		switch {
+		case err != nil:
+			failed++
+			a.PrintNote("%s: %s", jobs[i].Name, cli.ErrorText(err))
+		case hasResults:
+			copied++
+		}
+	}
+	a.PrintNote("%s has the results of %d of %d jobs, and %s with the status and the values of each job", to, copied, len(jobs), model.TaskTableName)
+	a.PrintNote("berth keeps the results %s", jobRetentionText(array))
+	if failed > 0 {
+		return fmt.Errorf("the results of %s weren't copied: see above", words.Count(failed, "job"))
+	}
+	return ctx.Err()
+}
+
+// fetchJobResults copies the results of one task into its folder below to. A task without results is no error.
+func fetchJobResults(ctx context.Context, a *cli.App, cl *client.Client, m *model.Instance, to string) (hasResults bool, err error) {
+	run := m.LatestRun
+	// A lost run counts as started: its node may have started it and failed before it could report that.
+	isUnstarted := run == nil || run.ExitCode == nil && run.StartedAt.IsZero() && run.Phase != model.PhaseLost
+	hasNeverStarted := m.Attempts == 0 || m.Attempts == 1 && run != nil && isUnstarted
+	// A task that was given to another user has files without a run.
+	mayHaveFiles := m.Volume != "" || m.JobStatus() == model.JobSucceeded
+	if hasNeverStarted && !mayHaveFiles {
+		return false, nil
+	}
+	runs := []model.Run{{ID: m.Run}}
+	if m.Attempts > 1 || isUnstarted {
+		if runs, err = findRunsWithResults(ctx, cl, m.ID, ""); model.CodeOf(err) == model.CodeConflict { // no attempt has started
+			return false, nil
+		} else if err != nil {
+			return false, err
+		}
+	}
+	copyResults := func() error { return fetchResults(ctx, a, cl, m.Name, runs, filepath.Join(to, m.TaskNumber())) }
+	err = copyResults()
+	// The disk of a task without files is deleted after the task's end, perhaps during the copy. So try once more.
+	if model.CodeOf(err) == model.CodeConflict {
+		err = copyResults()
+	}
+	if model.CodeOf(err) == model.CodeNotFound {
+		return false, nil
+	}
+	return err == nil, err
+}
+
+func writeTaskTable(path string, rows [][]string) error {
+	file, err := os.Create(path) // #nosec G304 -- the user has named the directory
+	if err != nil {
+		return err
+	}
+	return errors.Join(csv.NewWriter(file).WriteAll(rows), file.Close())
+}

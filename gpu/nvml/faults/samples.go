@@ -1,0 +1,170 @@
+package faults
+
+import (
+	"cmp"
+	"fmt"
+
+	"berth/gpu"
+)
+
+// values are the values of a sample.
+type values = map[gpu.Quantity]float64
+
+// JudgeSample sets the fault and the notices of a sample. A fault keeps new runs off the GPU (with the severity
+// gpu.Worn, present runs go on); a notice only informs. index is the GPU's index in nvidia-smi, and replaces the word
+// INDEX in all texts below. gpu/nvml/DESIGN.md has the source of each rule.
+func JudgeSample(r *gpu.Sample, index int) {
+	r.Fault, r.Notices = OfSample(r.Values, index), append(r.Notices, noticesOf(r.Values, index)...)
+}
+
+// OfSample returns the fault with the most effect on runs that the values of a GPU show.
+func OfSample(v values, index int) gpu.Fault {
+	if v[gpu.RemapFailed] == 1 {
+		return newFault(gpu.ReasonRemapFailed, gpu.Broken, index, "memory row remapping failed", adviceReplace)
+	}
+	action := actionFault(v, index)
+	if action.Severity.IsBroken() {
+		return action
+	}
+	return cmp.Or(setupFault(v, index), action, memoryFault(v, index), eccModeFault(v, index), fabricFault(v, index), slowdownFault(v, index))
+}
+
+// actionFault returns the fault of a GPU for which the driver recommends a recovery action.
+func actionFault(v values, index int) gpu.Fault {
+	number := int(v[gpu.RecoveryAction])
+	if number == 0 {
+		return gpu.Fault{}
+	}
+	action, ok := recoveryActions[number]
+	if !ok {
+		action = recoveryAction{gpu.Broken, advice{"", "Look up this action in NVIDIA's documentation"}}
+	}
+	return newFault(gpu.ReasonRecoveryAction, action.severity, index, fmt.Sprintf("driver recommends recovery action %d", number), action.do)
+}
+
+var (
+	adviceStartFabric = advice{"",
+		"Start it with systemctl enable --now nvidia-fabricmanager (on NVL72, on the switch trays). " +
+			"If that doesn't help, make sure it matches the driver version and check journalctl -u nvidia-fabricmanager"}
+	adviceCheckFabric = advice{gpu.RepairReset, "Check nvidia-smi -q -i INDEX and the Fabric Manager log. " + adviceResetOrReboot.text}
+	adviceReturnCard  = advice{"", "Run nvidia-bug-report.sh and ask your vendor to replace the GPU"}
+)
+
+// setupFault returns why no program can start on a GPU whose hardware works.
+func setupFault(v values, index int) gpu.Fault {
+	switch isReady, hasFabric := v[gpu.FabricReady]; {
+	case hasFabric && isReady == 0:
+		return newFault(gpu.ReasonFabricDown, "", index, "Fabric Manager isn't ready, so CUDA fails with error 802", adviceStartFabric)
+	case v[gpu.ComputeMode] == gpu.ComputeProhibited:
+		return newFault(gpu.ReasonComputeProhibited, "", index, "compute mode is set to Prohibited on GPU INDEX", adviceDefaultMode)
+	}
+	return gpu.Fault{}
+}
+
+var adviceDefaultMode = advice{"", "Run nvidia-smi -c DEFAULT -i INDEX (omit -i to change all GPUs)"}
+
+// The limits of DCGM for the wear of memory.
+const (
+	maxRetiredPages     = 63  // a GPU with so many pages fails
+	maxUncorrectedPages = 15  // a GPU with more pages fails if their number keeps growing
+	maxUncorrectedRows  = 512 // a GPU with so many rows gets a warning
+)
+
+// memoryFault returns why the memory of a GPU can't be trusted with a new run.
+func memoryFault(v values, index int) gpu.Fault {
+	switch {
+	case v[gpu.SRAMLimitExceeded] == 1:
+		return newFault(gpu.ReasonSRAMLimit, gpu.Worn, index, "GPU INDEX exceeded NVIDIA's limit for uncorrectable SRAM errors", adviceReturnCard)
+	case v[gpu.MemoryUnrepairable] == 1:
+		return newFault(gpu.ReasonMemoryUnrepairable, gpu.Worn, index, "GPU INDEX has unrepairable memory", adviceReturnCard)
+	case v[gpu.RemapPending] == 1:
+		return newFault(gpu.ReasonRemapPending, gpu.Worn, index, "memory row remapping is pending", adviceResetLater)
+	case v[gpu.RetirementPending] == 1:
+		return newFault(gpu.ReasonRetirementPending, gpu.Worn, index, "memory page retirement is pending", adviceResetLater)
+	case v[gpu.InfoROMCorrupt] == 1:
+		return newFault(gpu.ReasonInfoROMCorrupt, gpu.Worn, index, "InfoROM is corrupted on GPU INDEX",
+			advice{gpu.RepairReset, "Ask your vendor to reflash it if a reset doesn't help. " + adviceReset.text})
+	case v[gpu.RetiredPagesCorrected]+v[gpu.RetiredPagesUncorrected] >= maxRetiredPages:
+		return newFault(gpu.ReasonRetiredPagesLimit, gpu.Worn, index,
+			fmt.Sprintf("GPU INDEX reached NVIDIA's limit of %d retired memory pages", maxRetiredPages), adviceReturnCard)
+	}
+	return gpu.Fault{}
+}
+
+// eccModeFault returns the fault of a GPU whose ECC mode isn't yet the mode that an operator has set.
+func eccModeFault(v values, index int) gpu.Fault {
+	current, hasCurrent := v[gpu.ECCMode]
+	if next, hasNext := v[gpu.NextECCMode]; !hasCurrent || !hasNext || next == current {
+		return gpu.Fault{}
+	}
+	return newFault(gpu.ReasonECCModePending, gpu.Worn, index, "ECC mode change on GPU INDEX requires a reboot",
+		advice{gpu.RepairReboot, fmt.Sprintf("Undo it (nvidia-smi -e %.0f -i INDEX) or reboot the node: %s", current, rebootCommand)})
+}
+
+// fabricProblems has the fields of gpu.FabricHealth (NVML_GPU_FABRIC_HEALTH_MASK_…) by their first bit. A field has two
+// bits, and the value 1 means true.
+var fabricProblems = []struct {
+	shift int
+	text  string
+}{{4, "has an unhealthy route"}, {0, "has degraded bandwidth"}, {2, "is recovering a route"}, {6, "is recovering from a timeout"}}
+
+// fabricFault returns the fault of a GPU whose registration with the fabric manager has failed, or whose fabric is
+// unhealthy.
+func fabricFault(v values, index int) gpu.Fault {
+	problem, mask := "", uint32(v[gpu.FabricHealth])
+	if v[gpu.FabricError] != 0 {
+		problem = "reported a registration failure"
+	} else if mask>>8&0xf > 1 { // bits 8 to 11 rate the configuration; 0: not supported, 1: correct
+		problem = "is misconfigured"
+	}
+	for _, p := range fabricProblems {
+		if problem == "" && mask>>p.shift&3 == 1 {
+			problem = p.text
+		}
+	}
+	if problem == "" {
+		return gpu.Fault{}
+	}
+	return newFault(gpu.ReasonFabricUnhealthy, gpu.Worn, index, "NVLink fabric for GPU INDEX "+problem, adviceCheckFabric)
+}
+
+const checkCooling = "Check the fans, air filters and room temperature"
+
+// slowdownFault returns the fault of a GPU whose hardware protects itself by clocks of at most half the normal speed.
+func slowdownFault(v values, index int) gpu.Fault {
+	var cause, do string
+	switch mask := uint64(v[gpu.ThrottleReasons]); {
+	case mask&gpu.ThrottledByPowerSupply != 0:
+		cause, do = "power brake", "Check the power supplies, power cables and BMC log"
+	case mask&gpu.ThrottledByHardwareHeat != 0:
+		cause, do = "hardware thermal slowdown", checkCooling
+	case mask&gpu.ThrottledByHardware != 0:
+		cause, do = "hardware slowdown", "Check the power supplies and cooling. For details: nvidia-smi -q -d PERFORMANCE -i INDEX"
+	default:
+		return gpu.Fault{}
+	}
+	return newFault(gpu.ReasonHardwareSlowdown, gpu.Worn, index, "GPU INDEX is throttled to half speed or less ("+cause+")", advice{"", do})
+}
+
+// noticesOf returns the findings that keep no run off a GPU.
+func noticesOf(v values, index int) (notices []gpu.Notice) {
+	add := func(isFound bool, reason, finding, do string) {
+		if isFound {
+			notices = append(notices, gpu.Notice{Reason: reason, Text: newText(finding, do, index)})
+		}
+	}
+	width, normal := v[gpu.PCIeWidth], v[gpu.PCIeMaxWidth]
+	add(width > 0 && width < normal, gpu.ReasonPCIeNarrow,
+		fmt.Sprintf("PCIe link is running at x%.0f instead of x%.0f, which slows GPU transfers", width, normal),
+		"Power off the node and reseat the card and its riser")
+	add(uint64(v[gpu.ThrottleReasons])&gpu.ThrottledByHeat != 0, gpu.ReasonTooHot, "GPU is thermally throttled", checkCooling)
+	add(v[gpu.ComputeMode] == gpu.ComputeExclusive, gpu.ReasonExclusiveProcess,
+		"compute mode is set to Exclusive Process, so runs can't share the GPU", adviceDefaultMode.text)
+	add(v[gpu.ECCUncorrected] > 0, gpu.ReasonMemoryErrors, "uncorrectable memory errors since the driver was loaded", adviceResetLater.text)
+	add(v[gpu.RetiredPagesUncorrected] > maxUncorrectedPages || v[gpu.RemappedRowsUncorrected] >= maxUncorrectedRows, gpu.ReasonMemoryWear,
+		"many memory pages or rows were retired after uncorrectable errors", "Ask your vendor to run field diagnostics")
+	// The advice doesn't name berth admin device repair: that command reboots only for a fault, and this is a notice.
+	add(v[gpu.RepairPending] == 1, "spare_pending", "memory channel or compute unit repair is pending",
+		"Drain and reboot the node when convenient")
+	return notices
+}

@@ -1,0 +1,296 @@
+package nvml
+
+import (
+	"encoding/binary"
+	"math"
+	"time"
+
+	"github.com/NVIDIA/go-nvml/pkg/nvml"
+
+	"berth/gpu"
+)
+
+// samples returns the samples of all devices.
+func (s *server) samples(p *progress) ([]gpu.Sample, error) {
+	devices, err := s.listOnce(p)
+	if err != nil {
+		return nil, err
+	}
+	s.validateInfoROMs(devices, p, time.Now)
+	s.cache.fabricManager.isCurrent = false
+	return readEachDevice(s, p, s.sampleOf)
+}
+
+// sampleCache has the values that this process keeps, because it can't read them with each sample.
+type sampleCache struct {
+	infoROMs      map[string]infoROMResult // by UUID
+	workingWidths map[string]int           // by UUID: latest number of PCIe lanes that was not reduced to save power
+	fabricManager fabricManager
+}
+
+// sampleOf reads all values of a device. The result is empty if the device is lost or has no values.
+func (s *server) sampleOf(d *device) []gpu.Sample {
+	v := values{}
+	if ret := s.readMemory(d, v); ret != nvml.SUCCESS && ret != nvml.ERROR_NOT_SUPPORTED {
+		return nil
+	}
+	if d.info.Parent == "" { // a MIG device has only its memory
+		for _, r := range metricReaders {
+			if s.lib.has(r.symbol) && isLost(r.read(d.Device, v)) {
+				return nil
+			}
+		}
+		s.readThrottling(d, v)
+		s.dropUsualThrottling(d, v)
+		s.readHealth(d, v)
+	}
+	if len(v) == 0 {
+		return nil
+	}
+	for q, value := range v {
+		if math.IsNaN(value) || math.IsInf(value, 0) {
+			v[q] = -1 // JSON can't encode NaN or Inf; -1 is also recognized as an impossible value
+		}
+	}
+	return []gpu.Sample{{UUID: d.info.UUID, At: time.Now(), Values: v}}
+}
+
+// readHealth reads the settings, the connections and the wear of a GPU.
+func (s *server) readHealth(d *device, v values) {
+	for _, r := range healthReaders {
+		if s.lib.has(r.symbol) {
+			_ = r.read(d.Device, v) // a value that can't be read is left out
+		}
+	}
+	_, hasECC := v[gpu.ECCMode] // without ECC, the InfoROM has no records of faulty memory
+	if result := s.cache.infoROMs[d.info.UUID]; result.isKnown && hasECC {
+		v[gpu.InfoROMCorrupt] = boolValue(result.isCorrupt)
+	}
+	s.readPCIeWidth(d, v)
+	s.readFabric(d, v)
+}
+
+// metricReader reads quantities with one NVML function.
+type metricReader struct {
+	symbol string
+	read   func(nvml.Device, values) nvml.Return
+}
+
+type values map[gpu.Quantity]float64
+
+// set stores a value if ret is SUCCESS.
+func (v values) set(q gpu.Quantity, value float64, ret nvml.Return) {
+	if ret == nvml.SUCCESS {
+		v[q] = value
+	}
+}
+
+// NVML's units in base units.
+const (
+	percent   = 1.0 / 100
+	milli     = 1.0 / 1000
+	megahertz = 1e6
+	kilobyte  = 1000
+)
+
+var metricReaders = []metricReader{
+	{"nvmlDeviceGetUtilizationRates", func(d nvml.Device, v values) nvml.Return {
+		u, ret := d.GetUtilizationRates()
+		v.set(gpu.Utilization, float64(u.Gpu)*percent, ret)
+		v.set(gpu.MemoryUtilization, float64(u.Memory)*percent, ret)
+		return ret
+	}},
+	readValue("nvmlDeviceGetTemperature", withArgument(nvml.Device.GetTemperature, nvml.TEMPERATURE_GPU), gpu.Temperature, 1),
+	readValue("nvmlDeviceGetPowerUsage", nvml.Device.GetPowerUsage, gpu.Power, milli),
+	readValue("nvmlDeviceGetEnforcedPowerLimit", nvml.Device.GetEnforcedPowerLimit, gpu.PowerLimit, milli),
+	readValue("nvmlDeviceGetPowerManagementLimit", nvml.Device.GetPowerManagementLimit, gpu.RequestedPowerLimit, milli),
+	readValue("nvmlDeviceGetTotalEnergyConsumption", nvml.Device.GetTotalEnergyConsumption, gpu.Energy, milli),
+	readValue("nvmlDeviceGetClockInfo", withArgument(nvml.Device.GetClockInfo, nvml.CLOCK_SM), gpu.SMClock, megahertz),
+	readValue("nvmlDeviceGetClockInfo", withArgument(nvml.Device.GetClockInfo, nvml.CLOCK_MEM), gpu.MemoryClock, megahertz),
+	readValue("nvmlDeviceGetFanSpeed", nvml.Device.GetFanSpeed, gpu.FanSpeed, percent),
+	{"nvmlDeviceGetTotalEccErrors", func(d nvml.Device, v values) nvml.Return {
+		corrected, ret := d.GetTotalEccErrors(nvml.MEMORY_ERROR_TYPE_CORRECTED, nvml.VOLATILE_ECC)
+		v.set(gpu.ECCCorrected, float64(corrected), ret)
+		uncorrected, ret := d.GetTotalEccErrors(nvml.MEMORY_ERROR_TYPE_UNCORRECTED, nvml.VOLATILE_ECC)
+		v.set(gpu.ECCUncorrected, float64(uncorrected), ret)
+		return ret
+	}},
+	{"nvmlDeviceGetRemappedRows", func(d nvml.Device, v values) nvml.Return {
+		corrected, uncorrected, pending, failed, ret := d.GetRemappedRows()
+		v.set(gpu.RemappedRows, float64(corrected+uncorrected), ret)
+		v.set(gpu.RemappedRowsUncorrected, float64(uncorrected), ret)
+		v.set(gpu.RemapPending, boolValue(pending), ret)
+		v.set(gpu.RemapFailed, boolValue(failed), ret)
+		return ret
+	}},
+	readValue("nvmlDeviceGetPcieReplayCounter", nvml.Device.GetPcieReplayCounter, gpu.PCIeReplays, 1),
+	readValue("nvmlDeviceGetPcieThroughput", withArgument(nvml.Device.GetPcieThroughput, nvml.PCIE_UTIL_TX_BYTES), gpu.PCIeTX, kilobyte),
+	readValue("nvmlDeviceGetPcieThroughput", withArgument(nvml.Device.GetPcieThroughput, nvml.PCIE_UTIL_RX_BYTES), gpu.PCIeRX, kilobyte),
+	{"nvmlDeviceGetFieldValues", readFields},
+	{"nvmlDeviceGetFieldValues", readLinkErrors},
+}
+
+// healthReaders read the settings and the wear of a GPU.
+var healthReaders = []metricReader{
+	{"nvmlDeviceGetComputeMode", func(d nvml.Device, v values) nvml.Return {
+		mode, ret := d.GetComputeMode()
+		v.set(gpu.ComputeMode, float64(mode), ret)
+		return ret
+	}},
+	{"nvmlDeviceGetEccMode", func(d nvml.Device, v values) nvml.Return {
+		current, next, ret := d.GetEccMode()
+		v.set(gpu.ECCMode, boolValue(current == nvml.FEATURE_ENABLED), ret)
+		v.set(gpu.NextECCMode, boolValue(next == nvml.FEATURE_ENABLED), ret)
+		return ret
+	}},
+	{"nvmlDeviceGetSramEccErrorStatus", func(d nvml.Device, v values) nvml.Return {
+		status, ret := d.GetSramEccErrorStatus()
+		v.set(gpu.SRAMLimitExceeded, float64(status.BThresholdExceeded), ret)
+		return ret
+	}},
+	{"nvmlDeviceGetRepairStatus", func(d nvml.Device, v values) nvml.Return {
+		status, ret := d.GetRepairStatus()
+		v.set(gpu.RepairPending, float64(status.BChannelRepairPending|status.BTpcRepairPending), ret)
+		return ret
+	}},
+	{"nvmlDeviceGetUnrepairableMemoryFlag_v1", func(d nvml.Device, v values) nvml.Return {
+		status, ret := d.GetUnrepairableMemoryFlag_v1()
+		v.set(gpu.MemoryUnrepairable, float64(status.BUnrepairableMemory), ret)
+		return ret
+	}},
+}
+
+// readValue returns the reader of a single quantity. unit is the unit of the function's result.
+func readValue[T int | uint32 | uint64](symbol string, read func(nvml.Device) (T, nvml.Return), q gpu.Quantity, unit float64) metricReader {
+	return metricReader{symbol, func(d nvml.Device, v values) nvml.Return {
+		value, ret := read(d)
+		v.set(q, float64(value)*unit, ret)
+		return ret
+	}}
+}
+
+// withArgument returns a function of NVML with a fixed argument, such as the kind of a clock.
+func withArgument[A any](read func(nvml.Device, A) (uint32, nvml.Return), argument A) func(nvml.Device) (uint32, nvml.Return) {
+	return func(d nvml.Device) (uint32, nvml.Return) { return read(d, argument) }
+}
+
+// usedMemoryOf reads only the memory in use on a device, because some of the other values take 20 ms each. The result is
+// empty after an error.
+func (s *server) usedMemoryOf(d *device) []gpu.MemoryUse {
+	v := values{}
+	if d.memory != dedicatedMemory || s.readMemory(d, v) != nvml.SUCCESS {
+		return nil
+	}
+	return []gpu.MemoryUse{{UUID: d.info.UUID, UsedMiB: int64(v[gpu.MemoryUsed] / mib), HasDisplay: s.hasDisplay(d)}}
+}
+
+func (s *server) hasDisplay(d *device) bool {
+	if !s.lib.has("nvmlDeviceGetDisplayActive") {
+		return false
+	}
+	state, ret := d.GetDisplayActive()
+	return ret == nvml.SUCCESS && state == nvml.FEATURE_ENABLED
+}
+
+// readMemory prefers GetMemoryInfo_v2, which doesn't count the driver's reserved
+// memory as used.
+func (s *server) readMemory(d *device, v values) nvml.Return {
+	if d.memory == integratedMemory {
+		return s.readIntegratedMemory(d, v)
+	}
+	if s.lib.has("nvmlDeviceGetMemoryInfo_v2") {
+		if m, ret := d.GetMemoryInfo_v2(); ret == nvml.SUCCESS {
+			v[gpu.MemoryTotal], v[gpu.MemoryUsed], v[gpu.MemoryFree] = float64(m.Total), float64(m.Used), float64(m.Free)
+			return ret
+		}
+	}
+	m, ret := d.GetMemoryInfo()
+	if ret == nvml.SUCCESS {
+		v[gpu.MemoryTotal], v[gpu.MemoryUsed], v[gpu.MemoryFree] = float64(m.Total), float64(m.Used), float64(m.Free)
+	}
+	return ret
+}
+
+// readThrottling reads the throttle reasons, which newer drivers call event
+// reasons.
+func (s *server) readThrottling(d *device, v values) {
+	switch {
+	case s.lib.has("nvmlDeviceGetCurrentClocksEventReasons"):
+		mask, ret := d.GetCurrentClocksEventReasons()
+		v.set(gpu.ThrottleReasons, float64(mask), ret)
+	case s.lib.has("nvmlDeviceGetCurrentClocksThrottleReasons"):
+		mask, ret := d.GetCurrentClocksThrottleReasons()
+		v.set(gpu.ThrottleReasons, float64(mask), ret)
+	}
+}
+
+// maxTargetTemperature is the highest temperature in °C at which workstation cards hold themselves under load.
+const maxTargetTemperature = 90
+
+// dropUsualThrottling removes the reasons for lower clocks that are the normal regulation of a workstation card, so that
+// they cause no notice and no alert: the card holds its target temperature, or has no work.
+func (s *server) dropUsualThrottling(d *device, v values) {
+	mask := uint64(v[gpu.ThrottleReasons])
+	if mask&(gpu.ThrottledByHeat|gpu.ThrottledByHardware) == 0 || !d.info.IsWorkstationCard() || v[gpu.Temperature] > maxTargetTemperature {
+		return
+	}
+	if s.savesPower(d) {
+		mask &^= gpu.ThrottledByHardware
+	}
+	v[gpu.ThrottleReasons] = float64(mask &^ gpu.ThrottledByHeat)
+}
+
+// readFields reads values that have no function of their own in NVML.
+func readFields(d nvml.Device, v values) nvml.Return {
+	quantities := []gpu.Quantity{gpu.MemoryTemperature, gpu.RecoveryAction, gpu.RetiredPagesCorrected, gpu.RetiredPagesUncorrected, gpu.RetirementPending}
+	fields := []nvml.FieldValue{
+		{FieldId: nvml.FI_DEV_MEMORY_TEMP}, {FieldId: nvml.FI_DEV_GET_GPU_RECOVERY_ACTION},
+		{FieldId: nvml.FI_DEV_RETIRED_SBE}, {FieldId: nvml.FI_DEV_RETIRED_DBE}, {FieldId: nvml.FI_DEV_RETIRED_PENDING},
+	}
+	ret := d.GetFieldValues(fields)
+	if ret != nvml.SUCCESS {
+		return ret
+	}
+	for i, f := range fields {
+		if value, ok := fieldValue(f); ok {
+			v[quantities[i]] = value
+		}
+	}
+	return ret
+}
+
+func fieldValue(f nvml.FieldValue) (float64, bool) {
+	if nvml.Return(f.NvmlReturn) != nvml.SUCCESS { // #nosec G115 -- the library's own code
+		return 0, false
+	}
+	switch bits := binary.NativeEndian.Uint64(f.Value[:]); nvml.ValueType(f.ValueType) { // #nosec G115 -- one of seven
+	case nvml.VALUE_TYPE_DOUBLE:
+		return math.Float64frombits(bits), true
+	case nvml.VALUE_TYPE_UNSIGNED_INT:
+		return float64(binary.NativeEndian.Uint32(f.Value[:])), true
+	case nvml.VALUE_TYPE_SIGNED_INT:
+		return float64(int32(binary.NativeEndian.Uint32(f.Value[:]))), true // #nosec G115 -- it is signed
+	case nvml.VALUE_TYPE_UNSIGNED_LONG, nvml.VALUE_TYPE_UNSIGNED_LONG_LONG:
+		return float64(bits), true
+	case nvml.VALUE_TYPE_SIGNED_LONG_LONG:
+		return float64(int64(bits)), true // #nosec G115 -- it is signed
+	default:
+		return 0, false
+	}
+}
+
+func boolValue(b bool) float64 {
+	if b {
+		return 1
+	}
+	return 0
+}
+
+// withEntry sets an entry of a map that may be nil.
+func withEntry[V any](m map[string]V, key string, value V) map[string]V {
+	if m == nil {
+		m = map[string]V{}
+	}
+	m[key] = value
+	return m
+}

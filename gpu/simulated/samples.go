@@ -1,0 +1,89 @@
+package simulated
+
+import (
+	"context"
+	"crypto/sha256"
+	"encoding/binary"
+	"math"
+	"time"
+
+	"berth/gpu"
+)
+
+// Samples returns simulated samples: high load for devices that a run holds, no load for other devices.
+// Without EnableMishaps, the values depend only on UUID, time and IsHeld.
+func (s *Driver) Samples(ctx context.Context) ([]gpu.Sample, error) {
+	if err := ctx.Err(); err != nil {
+		return nil, err
+	}
+	now := s.now()
+	samples := make([]gpu.Sample, len(s.inventory.Devices))
+	for i, d := range s.inventory.Devices {
+		isHeld := s.IsHeld != nil && s.IsHeld(d.UUID)
+		work, memory := simulatedUse(d.UUID, now, isHeld)
+		if s.mishaps.isIdle(d.UUID, isHeld, now) {
+			work = 0
+		}
+		if s.mishaps.isBroken(i, len(samples), now) {
+			work, samples[i].Fault = 0, simulatedFault
+		}
+		samples[i].UUID, samples[i].At, samples[i].Values = d.UUID, now, s.model.Values(d.UUID, work, memory)
+	}
+	return samples, nil
+}
+
+const (
+	mib       = 1 << 20
+	megahertz = 1e6
+)
+
+// Parameters of the simulated load.
+const (
+	reservedMiB   = 450  // memory that the driver keeps
+	idlePower     = 0.15 // of the power limit
+	idleClock     = 0.15 // of the highest clock
+	idleCelsius   = 31.0
+	workCelsius   = 68.0
+	workUsage     = 0.88 // of the compute units, on average
+	workMemory    = 0.7  // of the memory, on average
+	waveHeight    = 0.1  // amplitude of the utilization
+	wavePeriod    = 97 * time.Second
+	waveMemory    = 0.05 // amplitude of the used memory
+	memoryPerWork = 0.45 // memory utilization relative to the utilization of the compute units
+)
+
+// simulatedUse returns the used parts of the compute units and of the memory.
+func simulatedUse(uuid string, at time.Time, held bool) (work, memory float64) {
+	phase := phaseOf(uuid)
+	angle := 2 * math.Pi * math.Mod(float64(at.UnixMilli())/float64(wavePeriod.Milliseconds()), 1)
+	wave := math.Sin(angle + 2*math.Pi*phase)
+	if held {
+		work = workUsage + waveHeight*wave
+		memory = workMemory + waveMemory*math.Sin(3*angle+2*math.Pi*phase)
+	}
+	return work, memory
+}
+
+// Values returns the values of a sample of a device that uses parts of its compute units and its memory, from 0 to 1.
+func (m Model) Values(uuid string, work, memory float64) map[gpu.Quantity]float64 {
+	total := float64(m.MemoryMiB) * mib
+	used := math.Round(memory * (total - reservedMiB*mib))
+	return map[gpu.Quantity]float64{
+		gpu.Utilization:       work,
+		gpu.MemoryUtilization: memoryPerWork * work,
+		gpu.MemoryTotal:       total,
+		gpu.MemoryUsed:        used,
+		gpu.MemoryFree:        total - reservedMiB*mib - used,
+		gpu.Temperature:       math.Round(idleCelsius + 4*phaseOf(uuid) + (workCelsius-idleCelsius)*work),
+		gpu.Power:             m.PowerLimit * (idlePower + (1-idlePower)*work),
+		gpu.PowerLimit:        m.PowerLimit,
+		gpu.SMClock:           m.SMClock * megahertz * (idleClock + (1-idleClock)*math.Min(1, 2*work)),
+		gpu.MemoryClock:       m.MemClock * megahertz,
+	}
+}
+
+// phaseOf returns a number from 0 to 1 that depends on the device.
+func phaseOf(uuid string) float64 {
+	h := sha256.Sum256([]byte("phase of " + uuid))
+	return float64(binary.BigEndian.Uint16(h[:])) / math.MaxUint16
+}

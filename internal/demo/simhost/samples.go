@@ -1,0 +1,149 @@
+package simhost
+
+import (
+	"context"
+	"slices"
+	"time"
+
+	"berth/cluster/gpuhistory"
+	"berth/gpu"
+	"berth/model"
+)
+
+// holderAt returns the container that has a GPU at a time; nil: none.
+func holderAt(containers []container, uuid string, at time.Time) *container {
+	for i := range containers {
+		c := &containers[i]
+		if !at.Before(c.started) && (c.ended.IsZero() || at.Before(c.ended)) &&
+			slices.ContainsFunc(c.run.Devices, func(d model.DeviceAllocation) bool { return d.UUID == uuid }) {
+			return c
+		}
+	}
+	return nil
+}
+
+// measureGPU returns the reading of the GPU with an index at a time.
+func (h *Host) measureGPU(containers []container, index int, at time.Time) gpu.Sample {
+	r, load, memory := gpu.Sample{UUID: h.inventory.Devices[index].UUID, At: at}, 0.0, 0.0
+	if c := holderAt(containers, r.UUID, at); c != nil {
+		age := at.Sub(c.started)
+		load, memory = c.loadAt(age, index), c.memoryAt(age)
+		if span, isIdle := c.idleSpanAt(age); isIdle {
+			r.IdleSince = c.started.Add(span.From)
+		}
+	}
+	r.Values = h.model.Values(r.UUID, load, memory)
+	return r
+}
+
+// indexesOf returns the indexes of a run's GPUs.
+func (h *Host) indexesOf(c *container) (indexes []int) {
+	for _, d := range c.run.Devices {
+		indexes = append(indexes, slices.Index(h.UUIDs(), d.UUID))
+	}
+	slices.Sort(indexes)
+	return indexes
+}
+
+// measureContainer returns the cores and the memory that a container uses at a time.
+func measureContainer(c *container, at time.Time) map[gpu.Quantity]float64 {
+	age, limit := at.Sub(c.started), float64(c.run.Resources.MemoryMiB<<20)
+	return map[gpu.Quantity]float64{
+		model.RunCPU:         float64(c.run.Resources.CPUMilli) / 1000 * (0.005 + 0.7*c.loadAt(age, 0)),
+		model.RunMemoryUsed:  0.7 * c.memoryAt(age) * limit,
+		model.RunMemoryLimit: limit,
+	}
+}
+
+// Samples implements [model.NodeService].
+func (h *Host) Samples(context.Context) (samples []gpu.Sample, err error) {
+	now := h.Now()
+	containers := h.containersSince(now)
+	for i := range h.inventory.Devices {
+		samples = append(samples, h.measureGPU(containers, i, now))
+	}
+	return samples, nil
+}
+
+// Record adds the load and the idle times of some whole minutes to a history, which must have the runs already.
+func (h *Host) Record(history *gpuhistory.Store, from, until time.Time) {
+	containers := h.containersSince(from)
+	for index, uuid := range h.UUIDs() {
+		load := gpuhistory.Load{Node: h.ID, GPU: index, From: from}
+		for at := from.Add(time.Minute / 2); at.Before(until); at = at.Add(time.Minute) {
+			percent := 0.0
+			if c := holderAt(containers, uuid, at); c != nil {
+				percent = 100 * c.loadAt(at.Sub(c.started), index)
+			}
+			load.Percent = append(load.Percent, byte(percent))
+		}
+		history.AddLoad(load)
+	}
+	for _, c := range containers {
+		for _, index := range h.indexesOf(&c) {
+			for _, s := range c.Idle {
+				history.AddIdle(gpuhistory.Idle{Run: c.run.ID, GPU: index, From: c.started.Add(s.From), Until: c.started.Add(min(s.To, c.ageAt(until)))})
+			}
+		}
+	}
+}
+
+// RunSamples implements [model.NodeService].
+func (h *Host) RunSamples(context.Context) (samples []model.RunSample, err error) {
+	now := h.Now()
+	containers := h.containersSince(now)
+	for _, c := range containers {
+		values := measureContainer(&c, now)
+		for _, index := range h.indexesOf(&c) {
+			of := h.measureGPU(containers, index, now).Values
+			values[model.RunGPUUtilization] += of[gpu.Utilization] / float64(len(c.run.Devices))
+			values[model.RunGPUMemoryUsed] += of[gpu.MemoryUsed]
+			values[model.RunGPUMemoryTotal] += of[gpu.MemoryTotal]
+		}
+		samples = append(samples, model.RunSample{Run: c.run.ID, At: now, Values: values})
+	}
+	return samples, nil
+}
+
+// MetricsHistory implements [model.NodeService].
+func (h *Host) MetricsHistory(_ context.Context, id string) (model.MetricsHistory, error) {
+	const interval = 10 * time.Second
+	history, now := model.MetricsHistory{Times: []int64{}, Values: model.MetricSeries{}}, h.Now()
+	from := now.Add(-time.Hour).Truncate(interval)
+	containers, index := h.containersSince(from), slices.Index(h.UUIDs(), id)
+	c, isRun := h.container(id)
+	if !isRun && index < 0 {
+		return history, nil
+	}
+	var indexes []int
+	if isRun {
+		indexes = h.indexesOf(&c)
+	}
+	for _, i := range indexes {
+		history.GPUs = append(history.GPUs, model.DeviceHistory{UUID: h.inventory.Devices[i].UUID, Values: model.MetricSeries{}})
+	}
+	for at := from; !at.After(now); at = at.Add(interval) {
+		switch {
+		case !isRun:
+			appendValues(history.Values, h.measureGPU(containers, index, at).Values)
+		case at.Before(c.started):
+			continue
+		default:
+			appendValues(history.Values, measureContainer(&c, at))
+		}
+		for n, i := range indexes {
+			appendValues(history.GPUs[n].Values, h.measureGPU(containers, i, at).Values)
+		}
+		history.Times = append(history.Times, at.Unix())
+	}
+	return history, nil
+}
+
+// appendValues adds the quantities whose history a real agent keeps.
+func appendValues(series model.MetricSeries, values map[gpu.Quantity]float64) {
+	for _, q := range []gpu.Quantity{gpu.Utilization, gpu.MemoryUsed, gpu.MemoryTotal, gpu.Power, gpu.Temperature, model.RunCPU, model.RunMemoryLimit} {
+		if value, isKnown := values[q]; isKnown {
+			series[q] = append(series[q], new(float32(value)))
+		}
+	}
+}

@@ -1,0 +1,96 @@
+package metrics
+
+import (
+	"github.com/prometheus/client_golang/prometheus"
+
+	"berth/gpu"
+)
+
+// collectDevices sends the samples of this host's devices.
+func (m *Metrics) collectDevices(ch chan<- prometheus.Metric) {
+	for _, r := range m.gpuSamples.get(maxSampleAge) {
+		collectSample(ch, r)
+	}
+}
+
+// The families with several series for each device.
+var (
+	deviceMemory      = deviceFamily(gauge, "memory_bytes", "Device memory in bytes, by use.", "use")
+	deviceTemperature = deviceFamily(gauge, "temperature_celsius", "Device temperature in degrees Celsius, by sensor.", "sensor")
+	deviceClock       = deviceFamily(gauge, "clock_hertz", "Clock frequency in hertz.", "clock")
+	deviceECCErrors   = deviceFamily(counter, "ecc_errors_total",
+		"Total number of ECC errors since the driver was loaded.", "kind")
+	devicePCIeTraffic = deviceFamily(gauge, "pcie_bytes_per_second",
+		"PCIe throughput in bytes per second. Direction is relative to the device.", "direction")
+	deviceThrottled = deviceFamily(gauge, "throttled", "Whether clocks are throttled for the given reason.", "reason")
+)
+
+func deviceFamily(kind func(name, help string, labels ...string) family, name, help string, labels ...string) family {
+	return kind("device_"+name, help, append([]string{"device"}, labels...)...)
+}
+
+// quantityFamilies says which family shows a quantity, and with which value of the
+// family's second label; empty: the family has only the label device.
+var quantityFamilies = []struct {
+	quantity gpu.Quantity
+	family   family
+	label    string
+}{
+	{gpu.Utilization, deviceFamily(gauge, "utilization_ratio", "Fraction of time the GPU was busy (0-1)."), ""},
+	{gpu.MemoryUtilization, deviceFamily(gauge, "memory_utilization_ratio",
+		"Fraction of time GPU memory was being read or written (0-1)."), ""},
+	{gpu.MemoryUsed, deviceMemory, "used"},
+	{gpu.MemoryFree, deviceMemory, "free"},
+	{gpu.Temperature, deviceTemperature, "gpu"},
+	{gpu.MemoryTemperature, deviceTemperature, "memory"},
+	{gpu.Power, deviceFamily(gauge, "power_watts", "Power draw in watts."), ""},
+	{gpu.PowerLimit, deviceFamily(gauge, "power_limit_watts", "Power limit in watts."), ""},
+	{gpu.Energy, deviceFamily(counter, "energy_joules_total",
+		"Total energy consumed since the driver was loaded, in joules."), ""},
+	{gpu.SMClock, deviceClock, "sm"},
+	{gpu.MemoryClock, deviceClock, "memory"},
+	{gpu.FanSpeed, deviceFamily(gauge, "fan_speed_ratio", "Fan speed as a fraction of the maximum (0-1)."), ""},
+	{gpu.ECCCorrected, deviceECCErrors, "corrected"},
+	{gpu.ECCUncorrected, deviceECCErrors, "uncorrected"},
+	{gpu.RemappedRows, deviceFamily(gauge, "remapped_rows", "Number of permanently remapped memory rows."), ""},
+	{gpu.RemapPending, deviceFamily(gauge, "row_remap_pending", "Whether memory rows will be remapped at the next reset."), ""},
+	{gpu.RemapFailed, deviceFamily(gauge, "row_remap_failed", "Whether memory row remapping failed."), ""},
+	{gpu.PCIeReplays, deviceFamily(counter, "pcie_replays_total",
+		"Total number of PCIe replays since the driver was loaded."), ""},
+	{gpu.PCIeTX, devicePCIeTraffic, "tx"},
+	{gpu.PCIeRX, devicePCIeTraffic, "rx"},
+	{gpu.RecoveryAction, deviceRecoveryAction, ""},
+}
+
+// throttleReasons has the names of the bits of gpu.ThrottleReasons.
+var throttleReasons = []struct {
+	bit    uint64
+	reason string
+}{
+	{gpu.ThrottledByPowerCap, "power_cap"},
+	{gpu.ThrottledByHardware, "hardware_slowdown"},
+	{gpu.ThrottledByHeat, "thermal"},
+	{gpu.ThrottledByHardwareHeat, "hardware_thermal"},
+	{gpu.ThrottledByPowerSupply, "power_brake"},
+}
+
+func collectSample(ch chan<- prometheus.Metric, r gpu.Sample) {
+	for _, q := range quantityFamilies {
+		value, ok := r.Values[q.quantity]
+		if !ok {
+			continue
+		}
+		labels := []string{r.UUID}
+		if q.label != "" {
+			labels = append(labels, q.label)
+		}
+		q.family.send(ch, value, labels...)
+	}
+	mask, ok := r.Values[gpu.ThrottleReasons]
+	if !ok {
+		return
+	}
+	for _, t := range throttleReasons {
+		deviceThrottled.send(ch, boolValue(uint64(mask)&t.bit != 0), r.UUID, t.reason)
+	}
+}

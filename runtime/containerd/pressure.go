@@ -1,0 +1,68 @@
+package containerd
+
+import (
+	"context"
+	"fmt"
+
+	"golang.org/x/sys/unix"
+
+	"berth/runtime"
+)
+
+// diskLabel is the container label with runtime.Spec.Disk.
+const diskLabel = "berth.dev/disk"
+
+// Writes fail before the last block is used. So a file system counts as full if its free space is below both
+// minFreeBytes and the size divided by minFreeDivisor.
+const (
+	minFreeBytes   = 16 * mib
+	minFreeDivisor = 20
+	minFreeInodes  = 16
+)
+
+// ResourcePressure implements runtime.Runtime.
+func (r *Runtime) ResourcePressure(ctx context.Context, id string) (runtime.ResourcePressure, error) {
+	path, err := r.findCgroupPath(ctx, id)
+	if err != nil {
+		return runtime.ResourcePressure{}, fmt.Errorf("read resource pressure for container %s: %w", id, err)
+	}
+	return runtime.ResourcePressure{
+		OOMKills: r.cgroups.OOMKills(path), RefusedProcesses: r.cgroups.RefusedProcesses(path),
+		Disk: r.diskPressure(id), IsShmFull: isShmFull(r.cgroups.FirstProcess(path)),
+	}, nil
+}
+
+// diskPressure returns the state of the disk of a container that this Runtime has created or seen.
+func (r *Runtime) diskPressure(id string) runtime.DiskPressure {
+	var stat unix.Statfs_t
+	disk, _ := r.disks.Load(id)
+	switch {
+	case disk == nil || unix.Statfs(disk.(string), &stat) != nil: // also for a container without a disk
+	case isFull(&stat):
+		return runtime.DiskFull
+	case stat.Files > 0 && stat.Ffree < minFreeInodes:
+		return runtime.DiskOutOfInodes
+	}
+	return runtime.DiskHasSpace
+}
+
+func isFull(stat *unix.Statfs_t) bool {
+	return int64(stat.Bavail)*stat.Bsize < min(minFreeBytes, int64(stat.Blocks)*stat.Bsize/minFreeDivisor) // #nosec G115 -- sizes of disks
+}
+
+// isShmFull reports whether /dev/shm of a process is full. The process can change its root directory, so isShmFull
+// follows no links there.
+func isShmFull(pid int) bool {
+	root, err := unix.Open(fmt.Sprintf("/proc/%d/root", pid), unix.O_PATH|unix.O_CLOEXEC, 0)
+	if err != nil {
+		return false
+	}
+	defer unix.Close(root)
+	shm, err := unix.Openat2(root, "dev/shm", &unix.OpenHow{Flags: unix.O_PATH | unix.O_CLOEXEC, Resolve: unix.RESOLVE_NO_SYMLINKS})
+	if err != nil {
+		return false
+	}
+	defer unix.Close(shm)
+	var stat unix.Statfs_t
+	return unix.Fstatfs(shm, &stat) == nil && isFull(&stat)
+}

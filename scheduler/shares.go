@@ -1,0 +1,74 @@
+package scheduler
+
+import (
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+
+	"berth/state/fit"
+)
+
+// shareFilter fails for hosts on which a shared directory of the run (a model.Share) is missing or unavailable.
+var shareFilter = &filter{
+	code:       CodeWaitingForShare,
+	problems:   fit.ShareMissing | fit.ShareUnavailable,
+	isPossible: func(c candidate) bool { return c.problems&fit.ShareMissing == 0 || !c.host.node.HasReportedDevices },
+	describe: func(c candidate) string {
+		problem, dir := c.demand.request.Shares.Check(c.host.node.Shares)
+		if problem == fit.ShareMissing {
+			return "has no share " + dir.Name
+		}
+		return fmt.Sprintf("has the share %s, which is unavailable (%s)", dir.Name, dir.Problem)
+	},
+}
+
+// explainMissingDirs returns the reason for a run whose shared directories aren't together on any host. The
+// message also says on which hosts the workspace can use which directories.
+func explainMissingDirs(hosts []host, d *demand) *Reason {
+	hostsByDir := map[string][]string{} // host names
+	for i := range hosts {
+		for _, s := range d.request.Shares.Allowed(hosts[i].node.Shares) {
+			hostsByDir[s.Name] = append(hostsByDir[s.Name], hosts[i].node.Name)
+		}
+	}
+	names := d.request.Shares.Names()
+	for _, name := range names {
+		if len(hostsByDir[name]) == 0 {
+			message := fmt.Sprintf("no node has the share %s for this workspace; %s", name, sharesText(slices.Sorted(maps.Keys(hostsByDir)), hostsByDir))
+			// A directory can allow a workspace by its slug (short name), but only after a cluster admin has confirmed
+			// the slug. The hint appears even if no directory allows this slug, so that it reveals nothing about others.
+			if slug := d.request.Shares.UnconfirmedSlug(); slug != "" {
+				message += fmt.Sprintf(
+					". A user has chosen the slug %s, so shares for this slug count only after a cluster admin has checked the owners: "+
+						"berth workspace set %[1]s --confirm-slug", slug)
+			}
+			return &Reason{Code: CodeShareAbsent, Message: message}
+		}
+	}
+	return &Reason{Code: CodeShareAbsent, Message: fmt.Sprintf("no node has all shares of the run; %s", sharesText(names, hostsByDir))}
+}
+
+// maxListedNames limits the number of shared directories, and of nodes with a directory, in a message.
+const maxListedNames = 8
+
+// sharesText lists the hosts of each named shared directory.
+func sharesText(names []string, hostsByDir map[string][]string) string {
+	if len(names) == 0 {
+		return "there are no shares for it"
+	}
+	var parts []string
+	for _, name := range names[:min(len(names), maxListedNames)] {
+		on := hostsByDir[name]
+		slices.Sort(on)
+		text := strings.Join(on[:min(len(on), maxListedNames)], ", ")
+		if more := len(on) - maxListedNames; more > 0 {
+			text += fmt.Sprintf(" and %d more", more)
+		}
+		parts = append(parts, name+" is on "+text)
+	}
+	if more := len(names) - maxListedNames; more > 0 {
+		parts = append(parts, fmt.Sprintf("berth share ls shows %d more", more))
+	}
+	return strings.Join(parts, "; ")
+}

@@ -1,0 +1,63 @@
+package state
+
+import (
+	"strings"
+
+	"berth/internal/words"
+	"berth/model"
+)
+
+// The restrictions of a credential (API key, SSH key, join token) are its expiry and the client addresses that may use it.
+// Nobody can create a credential with wider restrictions than their own, so a stolen key can't be turned into a better key.
+
+// confine limits a new credential to the restrictions of the caller. Every command that creates a credential calls confine. A
+// later expiry is shortened, and a credential without AllowedIPs gets the caller's AllowedIPs; Result.Notice reports
+// both. Addresses outside the caller's AllowedIPs are an error. The parameter what names the new credential in messages,
+// such as "the API key".
+func (t keyRules) confine(what string, b *model.Restrictions) error {
+	own := t.callerRestrictions()
+	if own.HasExpired(t.at) {
+		return model.Errorf(model.CodeUnauthorized, "your sign-in has expired: sign in again")
+	}
+	var limits []string
+	if b.Outlasts(own) {
+		b.ExpiresAt = own.ExpiresAt
+		limits = append(limits, "until "+words.ExactTime(own.ExpiresAt))
+	}
+	if len(b.AllowedIPs) == 0 && len(own.AllowedIPs) > 0 {
+		b.AllowedIPs = own.AllowedIPs
+		limits = append(limits, "for clients at "+shortList(own.AllowedIPs))
+	}
+	if len(limits) > 0 {
+		t.result.Notice = what + " is valid only " + strings.Join(limits, " and ") + ", the limit of " + t.callerCredential()
+	}
+	b.IssuedWith, b.IssuedBy = own.IssuedWith, t.peopleBehindCaller()
+	return t.checkRestrictions(what, b)
+}
+
+// checkRestrictions refuses a credential that is valid longer, or for more clients, than the caller's credential.
+func (t keyRules) checkRestrictions(what string, b *model.Restrictions) error {
+	switch own := t.callerRestrictions(); {
+	case b.Outlasts(own):
+		return t.deniedError(what + " is valid longer than " + t.callerCredential() + ", which ends on " + words.Time(own.ExpiresAt))
+	case !own.Covers(b.AllowedIPs):
+		return t.deniedError(what + " can't be valid for more clients than your API key, which is for " + shortList(own.AllowedIPs))
+	}
+	return nil
+}
+
+// callerRestrictions returns the restrictions of the caller's credential. IssuedWith is the caller's API key.
+func (t keyRules) callerRestrictions() *model.Restrictions {
+	if k := keys.Get(t, "id", t.env.Key); k != nil {
+		return &model.Restrictions{ExpiresAt: k.ExpiresAt, AllowedIPs: k.AllowedIPs, IssuedWith: []string{k.ID}}
+	}
+	return &model.Restrictions{ExpiresAt: t.env.GrantsUntil.UTC()}
+}
+
+// callerCredential names the caller's credential in messages.
+func (t keyRules) callerCredential() string {
+	if t.env.Key != "" {
+		return "your API key"
+	}
+	return "your sign-in at the identity provider (auth.key_days)"
+}

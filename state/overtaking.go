@@ -1,0 +1,165 @@
+package state
+
+import (
+	"iter"
+	"time"
+
+	"berth/internal/words"
+	"berth/model"
+	"berth/state/memdb"
+)
+
+// The bound on being passed (model/overtaking.go) has two marks. A waiting run gets Run.OverdueSince, and a run that is placed
+// while a larger run is overdue gets Run.OvertookAt. reclaim.go warns and stops such runs.
+
+// MayBecomeOverdue reports whether a pending run becomes overdue now.
+//
+// An overdue run goes before the fair share. So a user gets at most one in each model.OverdueAfter. If the previous one has
+// started and has at least as many GPUs, this time counts from its end. Otherwise a series of large jobs would keep a host
+// for ever.
+func MayBecomeOverdue(in memdb.Reader, run *model.Run, now time.Time) bool {
+	isRecent := func(at time.Time) bool { return now.Sub(at) < model.OverdueAfter }
+	gpuMilli := func(r *model.Run) int64 { return r.Resources.GPUMilli() * int64(max(1, r.Size)) }
+	for other := range runs.Scan(in, "overdue", run.User) {
+		hasHadTurn := other.Node != "" && (other.Phase.IsActive() || isRecent(other.Times.Ended))
+		if isRecent(other.OverdueSince) || hasHadTurn && gpuMilli(other) >= gpuMilli(run) {
+			return false
+		}
+	}
+	return HasWaitedLong(run, now)
+}
+
+// endOtherOverdueRuns makes the other waiting runs of a user ordinary runs again, when an overdue run of the user starts.
+// Otherwise the user could collect overdue runs behind one of her own runs, and then start one after another.
+func (t placer) endOtherOverdueRuns(placed *model.Run) {
+	if placed.OverdueSince.IsZero() {
+		return
+	}
+	for other := range runs.Scan(t, "overdue", placed.User) {
+		if other.Phase == model.PhasePending && !other.IsOfSameJob(placed) {
+			n := *other
+			n.OverdueSince = time.Time{}
+			t.runs.put(&n)
+		}
+	}
+}
+
+// HasWaitedLong is the part of MayBecomeOverdue that doesn't depend on the other runs of the user.
+func HasWaitedLong(run *model.Run, now time.Time) bool {
+	return now.Sub(run.Since) >= model.OverdueAfter && run.OverdueSince.IsZero() && !isHeldByItself(run) && !run.NotBefore.After(now)
+}
+
+// isHeldByItself reports whether a pending run waits for something that the stop of other runs wouldn't change.
+func isHeldByItself(run *model.Run) bool {
+	code := model.Code(run.Reason)
+	return run.AwaitsDependencies || run.Reason == model.ReasonRestartBackoff || code.IsImpossible() ||
+		code.IsAdmission() && code != model.CodeConcurrency
+}
+
+// markOverdue makes a pending run overdue, with its gang, if the rule allows that.
+func (t placer) markOverdue(run *model.Run) {
+	if !MayBecomeOverdue(t, run, t.at) {
+		return
+	}
+	for _, rank := range t.view().StartsWith(run) {
+		n := *rank
+		n.OverdueSince = t.at
+		t.runs.put(&n)
+	}
+	t.addEventOf("run.waiting", run, run.Reason,
+		"it has waited for "+words.Duration(t.at.Sub(run.Since))+", so it goes first now, and runs that pass it from now on must make room for it")
+}
+
+// isBound reports whether a run waits, and others pass it only on borrowed GPUs.
+func isBound(r *model.Run) bool {
+	return r.Phase == model.PhasePending && (!r.OverdueSince.IsZero() || r.Priority > 0) && !isHeldByItself(r)
+}
+
+// boundKey is the key of the index of such runs. Overdue runs come first.
+func boundKey(r *model.Run) []byte {
+	if !isBound(r) {
+		return nil
+	}
+	rank := "1"
+	if r.OverdueSince.IsZero() {
+		rank = "2"
+	}
+	return memdb.Key(rank, r.ID)
+}
+
+// hasBoundRun reports whether a waiting run that others pass only on borrowed GPUs matches. It reads a limited number of runs,
+// because each placement asks, and thousands of jobs can have a priority.
+func hasBoundRun(in memdb.Reader, matches func(waiting *model.Run) bool) bool {
+	left := 256
+	for waiting := range runs.Scan(in, "bound") {
+		if left--; left < 0 || matches(waiting) {
+			return left >= 0
+		}
+	}
+	return false
+}
+
+// noteOvertaking sets OvertookAt of a run that is being placed, if the run passes a larger run for which it must make room. A
+// run that was overdue itself makes room only for runs that were overdue before. The caller writes n.
+func (t placer) noteOvertaking(n *model.Run) {
+	if !n.OvertookAt.IsZero() {
+		return
+	}
+	n.OvertookAt = earliestKnown(n.OverdueSince, t.at)
+	isOvertaken := func(waiting *model.Run) bool {
+		return n.HasOvertaken(waiting) && isLarger(waiting, n) && competesWith(t, n, waiting)
+	}
+	if !hasBoundRun(t, isOvertaken) || IsInOwnReservation(t, n, t.at) {
+		n.OvertookAt = time.Time{}
+	}
+}
+
+// competesWith reports whether a new run can delay a waiting run. If runs that won't make room fill a limit of the waiting
+// run, only a run under this limit can.
+func competesWith(in memdb.Reader, run, waiting *model.Run) bool {
+	if model.Code(waiting.Reason) != model.CodeConcurrency {
+		return true
+	}
+	var needs RunTotals
+	needs.Add(&waiting.Resources, int64(max(1, waiting.Size)))
+	isFilled := false
+	for _, l := range activeLimitsOf(in, workspaces.Get(in, "id", waiting.Workspace), waiting.User) {
+		held := CountRuns(in, l.scope, RunsActive).plus(needs)
+		for r := range runs.Scan(in, "overtaking") {
+			if l.scope.includes(r) && r.HasOvertaken(waiting) {
+				held.Add(&r.Resources, -1)
+			}
+		}
+		if held.milli(l.Limit) > l.value*1000 {
+			if l.scope.includes(run) {
+				return true
+			}
+			isFilled = true
+		}
+	}
+	return !isFilled
+}
+
+// IsInOwnReservation reports whether all GPUs of an active run belong to active reservations of its user or workspace.
+func IsInOwnReservation(in memdb.Reader, run *model.Run, now time.Time) bool {
+	return len(run.Devices) > 0 && isExemptFromLimits(in, run, run.Devices, now)
+}
+
+// isOvertaking reports whether an active run must make room for a run that still waits.
+func isOvertaking(in memdb.Reader, run *model.Run) bool {
+	return !run.OvertookAt.IsZero() && hasBoundRun(in, run.HasOvertaken)
+}
+
+// ownSweepOf returns the active tasks of arrays that make room for a waiting run under a limit.
+func ownSweepOf(in memdb.Reader, waiting *model.Run) iter.Seq[*model.Run] {
+	return memdb.Filter(runs.Scan(in, "node"), func(r *model.Run) bool { return r.IsOwnSweepOf(waiting) })
+}
+
+// MayMakeRoom reports whether active runs would make room for a pending run, apart from guarantees and preemption: runs
+// that have passed it, or tasks of its user's arrays if a limit holds it back.
+func MayMakeRoom(in memdb.Reader, waiting *model.Run, isLimited bool) bool {
+	hasOvertaken := func(r *model.Run) bool { return r.HasOvertaken(waiting) }
+	return waiting.IsReclaiming() && !waiting.Guaranteed ||
+		isBound(waiting) && memdb.First(memdb.Filter(runs.Scan(in, "overtaking"), hasOvertaken)) != nil ||
+		isLimited && waiting.Kind == model.KindInteractive && memdb.First(ownSweepOf(in, waiting)) != nil
+}

@@ -1,0 +1,31 @@
+package fakecluster
+
+import (
+	"context"
+
+	"berth/gpu"
+	"berth/model"
+)
+
+// CheckGPUHealth tests nothing: free GPUs pass, and unhealthy GPUs fail.
+func (c *cluster) CheckGPUHealth(_ context.Context, in model.HealthCheckRequest) (results []model.DeviceHealthCheck, err error) {
+	node := c.View().Node(NodeID)
+	for d := range c.View().NodeDevices(NodeID) {
+		result := model.DeviceHealthCheck{UUID: d.UUID, Name: d.NameOn(node.Name)}
+		switch {
+		case len(d.Holders) > 0:
+			result.Skipped = "run " + d.Holders[0].Run + " uses the GPU"
+		case d.Health != gpu.Healthy:
+			result.Result = &gpu.HealthCheck{Failure: d.Message}
+		default:
+			result.Result = &gpu.HealthCheck{ToDevice: 25e9, FromDevice: 26e9, ToPeer: 200e9, LoadSeconds: in.LoadSeconds}
+		}
+		results = append(results, result)
+	}
+	return results, nil
+}
+
+// TestPath fails, because only one node has an agent.
+func (c *cluster) TestPath(context.Context, model.PathTestRequest) (model.PathTestAnswer, error) {
+	return model.PathTestAnswer{}, model.Errorf(model.CodeUnavailable, "the fake cluster has no network")
+}

@@ -1,0 +1,63 @@
+package web
+
+import (
+	"testing"
+
+	"berth/model"
+	"berth/test/browser"
+	"berth/test/daemon"
+)
+
+// openCostsWithIdleGPUs opens the screen about money. All GPUs seem to be idle for an hour, and while window.isFrozen
+// is set, the page gets the same list of instances again and again.
+var openCostsWithIdleGPUs = browser.Script(`{
+	const send = window.fetch;
+	let instances;
+	window.fetch = async (request) => {
+		const { pathname } = new URL(request.url ?? request, location.href);
+		if (pathname === '/berth/v1/instances' && window.isFrozen && instances) return instances.clone();
+		const answer = await send(request);
+		if (pathname === '/berth/v1/instances') instances = answer.clone();
+		if (pathname !== '/berth/v1/devices/metrics') return answer;
+		const page = await answer.json();
+		for (const reading of page.items) reading.idle_since = new Date(Date.now() - 3600e3).toISOString();
+		return Response.json(page);
+	};
+	document.querySelector('a[href="/ui/costs"]').click();
+}`)
+
+// TestCosts follows the costs of a running instance: they tick, have a forecast, and end when the owner stops it.
+func TestCosts(t *testing.T) {
+	t.Parallel()
+	d := daemon.New(t)
+	d.Up()
+	d.Prepare()
+	d.Run("admin", "price", "set", "gpu", "*", "3600") // a dollar a second
+	mary, bob := d.As("mary", model.RoleMember), d.As("bob", model.RoleOwner)
+	if _, err := mary.Instances.Create(t.Context(), daemon.NewInstance("nb", "demo", 1)); err != nil {
+		t.Fatal(err)
+	}
+	d.WaitFor("nb", "running")
+
+	p := newPage(t, d)
+	p.signIn(bob, "people")
+	p.do("the forecast and the person", browser.See(`a[href="/ui/costs"]`),
+		openCostsWithIdleGPUs, browser.SeeText(" ends at about $"), browser.See(".costs-chart polygon"),
+		browser.WaitFor(`document.querySelector('.costs-table tbody')?.innerText.includes('mary') === true`), browser.SeeText("$3,600 an hour"))
+	const amount = `Number(document.querySelector('.costs-running .amount')?.innerText.replace(/[$,]/g, ''))`
+	p.do("the cost grows without news from the server", browser.WaitFor(amount+` > 0`), browser.Script(`window.isFrozen = true; window.amounts = new Set()`),
+		browser.WaitFor(`window.amounts.add(`+amount+`).size > 5`), browser.Script(`window.isFrozen = false`))
+	p.do("a monthly budget", browser.ClickText("Change"), field("Monthly budget, in USD", "9000000"), browser.ClickText("Save"),
+		browser.SeeText("less than the budget of $9,000,000"), browser.SeeText(", everybody"))
+	p.do("the projects", browser.ClickText("Projects"), browser.SeeText("Without a project"))
+	p.do("the year", browser.ClickText("Year"), browser.WaitFor(`/^\d{4} has cost .* so far$/.test(document.querySelector('h1').innerText)`))
+	p.do("the year before", browser.Click(`button[aria-label="Previous year"]`), browser.WaitFor(`/^\d{4} cost /.test(document.querySelector('h1').innerText)`))
+	p.do("the file", browser.Script(`URL.createObjectURL = (file) => (file.text().then((text) => (window.csv = text)), 'blob:none')`),
+		browser.Click(".head .action button"), browser.WaitFor(`window.csv?.startsWith('run,instance,workspace,user,') === true`))
+
+	p = newPage(t, d)
+	p.signIn(mary, "people")
+	p.do("the owner gives the GPU back", browser.See(`a[href="/ui/costs"]`), openCostsWithIdleGPUs,
+		browser.ClickText("Give it back"), browser.SeeText("Nothing runs now."))
+	d.WaitFor("nb", "stopped")
+}

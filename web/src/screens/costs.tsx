@@ -1,0 +1,123 @@
+// Money: what a day, a month or a year costs, who spends it, and the limits and prices.
+import { useSignal } from "@preact/signals";
+import { Action, Segments } from "../components/controls";
+import { Problem } from "../components/placeholders";
+import { Head } from "../components/sections";
+import { now } from "../live";
+import { me, openWorkspaces } from "../me";
+import { query, setQuery } from "../router";
+import { Budgets } from "./costs/budgets";
+import { Chart } from "./costs/chart";
+import { chosenDimension, useCosts } from "./costs/costs";
+import { useSpending } from "./costs/data";
+import { headline } from "./costs/headline";
+import { downloadLedger } from "./costs/ledger";
+import { dayOf, nameOf, type Period, periodAt, type Unit } from "./costs/period";
+import { Prices } from "./costs/prices";
+import { ActiveRuns } from "./costs/running";
+import { CostTable } from "./costs/table";
+import { chosenWorkspace, NoWorkspace, WorkspaceChoice } from "./workspaces";
+
+export function Costs() {
+  if (!me.value) return null;
+  return openWorkspaces().length ? <Content /> : <NoWorkspace title="Money" />;
+}
+
+const units: Unit[] = ["day", "month", "year"];
+
+function Content() {
+  const scope = chosenWorkspace()?.slug ?? "*";
+  const spending = useSpending(scope);
+  const present = Date.parse(spending.value.value?.at ?? "") || now.value; // the server's clock decides which day it is
+  const unit = units.find((name) => name === query("period")) ?? "month";
+  const period = periodAt(unit, Math.min(Date.parse(query("at")) || present, present));
+  const isPresent = present < period.until;
+  const outlook = isPresent && unit !== "year" ? spending.value.value?.[unit] : undefined;
+  const by = chosenDimension(scope);
+  const costs = useCosts(scope, period, by, present);
+  const pointed = useSignal<string | undefined>(undefined);
+  const rate = isPresent ? (spending.value.value?.rate_micro_usd_per_hour ?? 0) : 0;
+  const failed = [...costs.sources, spending].find(({ error }) => error.value);
+  return (
+    <div class="costs">
+      <Head {...headline({ period, present, outlook, groups: costs.groups, hasFailed: !!failed })}>
+        <WorkspaceChoice workspace={chosenWorkspace()} hasAll />
+        <PeriodChoice period={period} present={present} />
+        <Action run={() => downloadLedger(scope, period)}>
+          <span>
+            <span class="hide">Download </span>CSV
+          </span>
+        </Action>
+      </Head>
+      {failed && <Problem of={failed} />}
+      <Chart
+        key={`${scope} ${unit} ${period.from}`}
+        period={period}
+        present={present}
+        groups={costs.groups}
+        outlook={outlook}
+        rate={rate}
+        pointed={pointed.value}
+      />
+      <div class="two">
+        <CostTable
+          scope={scope}
+          period={period}
+          present={present}
+          by={by}
+          groups={costs.groups}
+          hasFailed={!!failed}
+          onPoint={(id) => (pointed.value = id)}
+        />
+        <div class="costs-side">
+          <ActiveRuns scope={scope} />
+          <Budgets spending={spending} />
+          <Prices />
+        </div>
+      </div>
+    </div>
+  );
+}
+
+/** Chooses the length of the period, and goes to earlier periods. */
+function PeriodChoice({ period, present }: { period: Period; present: number }) {
+  const goTo = (at: number) => setQuery({ at: periodAt(period.unit, at).until > present ? "" : dayOf(at) });
+  const options = units.map(
+    (unit) =>
+      [
+        unit,
+        unit === period.unit
+          ? nameOf(period, present)
+          : { day: "Today", month: nameOf(periodAt("month", present), present), year: "Year" }[unit],
+      ] as const,
+  );
+  return (
+    <span class="costs-periods">
+      <button
+        type="button"
+        class="icon"
+        aria-label={`Previous ${period.unit}`}
+        title={`Previous ${period.unit}`}
+        onClick={() => goTo(period.from - 1)}
+      >
+        ‹
+      </button>
+      <Segments
+        label="Period"
+        options={options}
+        value={period.unit}
+        onChange={(unit) => setQuery({ period: unit === "month" ? "" : unit, at: "" })}
+      />
+      <button
+        type="button"
+        class="icon"
+        aria-label={`Next ${period.unit}`}
+        title={`Next ${period.unit}`}
+        disabled={present < period.until}
+        onClick={() => goTo(period.until)}
+      >
+        ›
+      </button>
+    </span>
+  );
+}

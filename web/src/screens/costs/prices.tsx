@@ -1,0 +1,150 @@
+// The prices of GPUs, cores and memory.
+import { useSignal } from "@preact/signals";
+import { api, ApiError, bodyOf } from "../../api";
+import { quote } from "../../commands";
+import { Action, Dialog, Field } from "../../components/controls";
+import { CopyLine } from "../../components/copy";
+import { Problem } from "../../components/placeholders";
+import { Section } from "../../components/sections";
+import { useNodes } from "../../data";
+import { exactMoney, listOf } from "../../format";
+import { eventsOf, useResource } from "../../live";
+import { mayManageCluster } from "../../me";
+import type { Price } from "../../model";
+import { amountText, parseAmount } from "./amount";
+
+export function Prices() {
+  const book = useResource(() => bodyOf(api.GET("/berth/v1/prices")), [], { changedBy: eventsOf("price.") });
+  const edited = useSignal<Partial<Price> | undefined>(undefined);
+  const mayEdit = mayManageCluster();
+  const { items, unpriced_gpu_types: unpriced } = book.value.value ?? {};
+  const add = mayEdit && (
+    <button type="button" class="small" onClick={() => (edited.value = { resource: "gpu" })}>
+      Add a price
+    </button>
+  );
+  return (
+    <Section title="Prices" end={add} class="costs-prices">
+      <Problem of={book} />
+      {items?.length === 0 && <p class="empty">Nothing has a price, so runs cost nothing and budgets have no effect.</p>}
+      {!!items?.length && !!unpriced?.length && (
+        <p class="warn">
+          {listOf(unpriced)} {unpriced.length === 1 ? "has" : "have"} no price. Where a budget applies, runs can't use these GPUs.
+        </p>
+      )}
+      {!!items?.length && <PriceTable prices={items as Price[]} onEdit={mayEdit ? (price) => (edited.value = price) : undefined} />}
+      {edited.value && <PriceDialog price={edited.value} onClose={() => (edited.value = undefined)} refresh={book.refresh} />}
+    </Section>
+  );
+}
+
+const titles: Record<Price["resource"], string> = { gpu: "GPU", cpu: "CPU core", memory: "GiB of memory" };
+
+function PriceTable({ prices, onEdit }: { prices: Price[]; onEdit?: (price: Price) => void }) {
+  return (
+    <table aria-label="Prices">
+      <tbody>
+        {prices.map((price) => {
+          const title = [titles[price.resource], price.gpu_type === "*" ? "of any other type" : price.gpu_type].filter(Boolean).join(" ");
+          return (
+            <tr key={`${title} ${price.node}`}>
+              <td class="text">
+                {title}
+                {price.node && <OnNode id={price.node} />}
+              </td>
+              <td class="right">{exactMoney(price.amount_micro_usd_per_hour)} an hour</td>
+              {onEdit && (
+                <td class="right">
+                  <button type="button" class="small" aria-label={`Change the price of ${title}`} onClick={() => onEdit(price)}>
+                    Change
+                  </button>
+                </td>
+              )}
+            </tr>
+          );
+        })}
+      </tbody>
+    </table>
+  );
+}
+
+/** The host to which a price applies. */
+function OnNode({ id }: { id: string }) {
+  const nodes = useNodes();
+  return <> on {nodes.value.value?.find((node) => node.id === id)?.name ?? id}</>;
+}
+
+interface PriceDialogProps {
+  /** An existing price, or the beginning of a new one. */
+  price: Partial<Price>;
+  onClose: () => void;
+  refresh: () => Promise<void>;
+}
+
+function PriceDialog({ price, onClose, refresh }: PriceDialogProps) {
+  const isNew = price.amount_micro_usd_per_hour === undefined;
+  const resource = useSignal(price.resource ?? "gpu");
+  const type = useSignal(price.gpu_type ?? "");
+  const amount = useSignal(amountText(price.amount_micro_usd_per_hour));
+  const done = async () => {
+    await refresh();
+    onClose();
+  };
+  const save = async () => {
+    const micro = parseAmount(amount.value);
+    if (micro === undefined) throw new ApiError("The price must be an amount in USD, such as 2.50.", "invalid");
+    const body = {
+      resource: resource.value,
+      gpu_type: resource.value === "gpu" ? type.value.trim() : undefined,
+      node: price.node,
+      amount_micro_usd_per_hour: micro,
+    };
+    await bodyOf(api.PUT("/berth/v1/prices", { body }));
+    await done();
+  };
+  const remove = async () => {
+    await bodyOf(
+      api.DELETE("/berth/v1/prices", { params: { query: { resource: resource.value, gpu_type: price.gpu_type, node: price.node } } }),
+    );
+    await done();
+  };
+  const what = resource.value === "gpu" ? `gpu ${quote(type.value.trim() || "a100")}` : resource.value;
+  return (
+    <Dialog title={isNew ? "Add a price" : "Change a price"} onClose={onClose}>
+      <div class="content">
+        {isNew && (
+          <Field label="Resource">
+            <select value={resource} onChange={(event) => (resource.value = event.currentTarget.value as Price["resource"])}>
+              {Object.entries(titles).map(([name, title]) => (
+                <option key={name} value={name}>
+                  {title}
+                </option>
+              ))}
+            </select>
+          </Field>
+        )}
+        {resource.value === "gpu" && (
+          <Field label="GPU type" hint="Such as a100, RTX 4090, or * for all types without a price.">
+            <input value={type} disabled={!isNew} onInput={(event) => (type.value = event.currentTarget.value)} />
+          </Field>
+        )}
+        <Field label="Price per hour, in USD" hint="The price applies to runs that start later. Current runs keep their price.">
+          <input inputMode="decimal" value={amount} onInput={(event) => (amount.value = event.currentTarget.value)} />
+        </Field>
+        <footer>
+          <CopyLine
+            text={`berth admin price set ${what} ${quote(amount.value.trim() || "2.50")}${price.node ? ` --node ${quote(price.node)}` : ""}`}
+          />
+          {!isNew && (
+            <Action kind="danger" run={remove}>
+              Remove
+            </Action>
+          )}
+          <Action kind="primary" run={save}>
+            Save
+          </Action>
+        </footer>
+      </div>
+    </Dialog>
+  );
+}

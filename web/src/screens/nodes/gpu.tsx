@@ -1,0 +1,91 @@
+// One GPU: its health with the remedy, and its measurements of the last hour.
+import { useEffect } from "preact/hooks";
+import { api, bodyOf } from "../../api";
+import { Badge } from "../../components/badges";
+import { Confirm } from "../../components/confirm";
+import { Copy } from "../../components/copy";
+import { Empty, Problem } from "../../components/placeholders";
+import { Plot } from "../../components/plot";
+import { Section } from "../../components/sections";
+import { bytes, percent, size, withUnit } from "../../format";
+import { gpuProblem, gpuRemarks, gpuState, gpuTolerated } from "../../gpus";
+import { useResource } from "../../live";
+import { mayManageCluster } from "../../me";
+import type { Device } from "../../model";
+import { GpuDrainActions } from "./gpudrain";
+import { CancelRepair } from "./repair";
+
+export function GpuDetails({ device, index, refresh }: { device: Device; index: string; refresh: () => Promise<void> }) {
+  const state = gpuState(device);
+  const { uuid } = device;
+  const clear = () => bodyOf(api.POST("/berth/v1/devices/{uuid}/clear", { params: { path: { uuid } } })).then(refresh);
+  // Links from other screens lead to a GPU, whose details are below the table.
+  useEffect(() => document.querySelector(".gpu-details")?.scrollIntoView({ block: "nearest" }), []);
+  return (
+    <Section class="gpu-details" title={`GPU ${index}`} note={<Badge tone={state.tone}>{state.text}</Badge>}>
+      {gpuProblem(device) && <p class={state.tone === "bad" ? "bad reason" : "reason"}>{gpuProblem(device)}</p>}
+      {gpuTolerated(device) && <p class="reason">{gpuTolerated(device)}</p>}
+      {gpuRemarks(device).map((text) => (
+        <p key={text} class="warn reason">
+          {text}
+        </p>
+      ))}
+      <CancelRepair device={device} />
+      {mayManageCluster() && !device.parent && <GpuDrainActions device={device} refresh={refresh} />}
+      {device.can_clear && mayManageCluster() && (
+        <Confirm text="Clear the fault…" title="Clear the fault?" command={`berth admin device clear ${uuid}`} run={clear}>
+          New runs can use the GPU again. Clear the fault after a reset or a repair, if the driver hasn't reported by itself that the GPU
+          works.
+        </Confirm>
+      )}
+      <LastHour uuid={uuid} />
+      <dl class="facts">
+        <dt>Model</dt>
+        <dd>
+          {device.model}, {size(device.memory_mib)}
+        </dd>
+        <dt>PCI address</dt>
+        <dd>{device.pci_bus_id || "–"}</dd>
+        <dt>For nvidia-smi</dt>
+        <dd>
+          <Copy text={uuid} label="UUID" />
+        </dd>
+      </dl>
+    </Section>
+  );
+}
+
+function LastHour({ uuid }: { uuid: string }) {
+  const history = useResource(() => bodyOf(api.GET("/berth/v1/devices/{uuid}/metrics", { params: { path: { uuid } } })), [uuid], {
+    polls: true,
+  });
+  const { times, values = {} } = history.value.value ?? {};
+  if (history.error.value && !times) return <Problem of={history} />;
+  if (!history.value.value) return null;
+  if (!times?.length) return <Empty>The node has no measurements of this GPU yet.</Empty>;
+  const total = values.memory_total?.findLast((value) => value !== null) ?? undefined;
+  const plots = [
+    { title: "Load", name: "utilization", format: percent, max: 1 },
+    { title: "Memory", name: "memory_used", format: bytes, max: total, isBinary: true },
+    { title: "Power", name: "power", format: (value: number | null | undefined) => withUnit(value, "W") },
+    { title: "Temperature", name: "temperature", format: (value: number | null | undefined) => withUnit(value, "°C") },
+  ];
+  return (
+    <div class="gpu-plots">
+      {plots.map(
+        ({ title, name, format, max, isBinary }) =>
+          values[name] && (
+            <Plot
+              key={name}
+              label={title}
+              times={times}
+              series={[{ label: title, values: values[name] }]}
+              format={format}
+              max={max}
+              isBinary={isBinary}
+            />
+          ),
+      )}
+    </div>
+  );
+}

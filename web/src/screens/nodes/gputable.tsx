@@ -1,0 +1,101 @@
+// The GPUs of a host: who holds each GPU, and what the GPU measures.
+import { Badge, Avatar } from "../../components/badges";
+import { Meter } from "../../components/small-charts";
+import { Elapsed } from "../../components/time";
+import { gpuName, partOf, percent, withUnit } from "../../format";
+import { gpuCause, gpuIndex, gpuRemarks, gpuState, gpuTolerated, sortGpus } from "../../gpus";
+import type { Device, Node, Sample } from "../../model";
+import { colour } from "../../people";
+import { href, query } from "../../router";
+import { holdersOf } from "./cells";
+import { RepairOffer } from "./repair";
+
+interface GpuTableProps {
+  devices: Device[];
+  samples: Map<string, Sample> | undefined;
+  node: Node;
+}
+
+export function GpuTable({ devices, samples, node }: GpuTableProps) {
+  return (
+    <div class="scroll">
+      <table aria-label="GPUs">
+        <thead>
+          <tr>
+            <th>GPU</th>
+            <th>Used by</th>
+            <th>Load</th>
+            <th class="p2">Memory</th>
+            <th class="p2 right">Power</th>
+            <th class="p3 right">Temperature</th>
+            <th class="p3 right">Idle for</th>
+          </tr>
+        </thead>
+        <tbody>
+          {sortGpus(devices).map((device) => (
+            <Row key={device.uuid} device={device} index={gpuIndex(device, devices)} sample={samples?.get(device.uuid)} node={node} />
+          ))}
+        </tbody>
+      </table>
+    </div>
+  );
+}
+
+function Row({ device, index, sample, node }: { device: Device; index: string; sample: Sample | undefined; node: Node }) {
+  const state = gpuState(device);
+  const values = sample?.values ?? {};
+  const ink = colour(holdersOf(device, node)[0]?.user, "edge");
+  const isSelected = query("gpu") === device.uuid;
+  return (
+    <tr class={isSelected ? "selected" : ""}>
+      <td>
+        <a href={href(`nodes/${device.node}${isSelected ? "" : `?gpu=${device.uuid}`}`)} aria-expanded={isSelected}>
+          <b>GPU {index}</b>
+        </a>
+        <small class="p2"> {gpuName(device.type)}</small>
+      </td>
+      <td class="text">
+        {state.tone !== "busy" && <Badge tone={state.tone}>{state.text}</Badge>}
+        <Holders device={device} node={node} />
+        {gpuCause(device) && <p class="reason">{gpuCause(device)}</p>}
+        <RepairOffer device={device} />
+        {gpuTolerated(device) && <p class="reason">{gpuTolerated(device)}</p>}
+        {gpuRemarks(device, true).map((text) => (
+          <p key={text} class="warn reason">
+            {text}
+          </p>
+        ))}
+      </td>
+      <td>
+        <Meter fraction={values.utilization} colour={ink}>
+          {percent(values.utilization)}
+        </Meter>
+      </td>
+      <td class="p2">
+        <Meter fraction={values.memory_used / values.memory_total || undefined} colour={ink}>
+          {values.memory_total ? partOf(values.memory_used, values.memory_total) : "–"}
+        </Meter>
+      </td>
+      <td class="p2 right">{withUnit(values.power, "W")}</td>
+      <td class="p3 right">{withUnit(values.temperature, "°C")}</td>
+      <td class="p3 right">
+        <Elapsed since={sample?.idle_since} />
+      </td>
+    </tr>
+  );
+}
+
+function Holders({ device, node }: { device: Device; node: Node }) {
+  return (
+    <>
+      {holdersOf(device, node).map(({ name, user, to, milli }, at) => (
+        <div key={at}>
+          {user && <Avatar user={user} />} {to ? <a href={to}>{name}</a> : <span class="soft">{name}</span>}{" "}
+          <small>
+            {user} {milli < 1000 && `(${percent(milli / 1000)} of the GPU)`}
+          </small>
+        </div>
+      ))}
+    </>
+  );
+}

@@ -1,0 +1,170 @@
+// One host: its GPUs with their users, its runs, and the actions for administrators.
+import { Fragment } from "preact";
+import { api, bodyOf } from "../../api";
+import { Badge, Avatar } from "../../components/badges";
+import { Empty, Skeleton, Problem } from "../../components/placeholders";
+import { Head, Section } from "../../components/sections";
+import { Elapsed } from "../../components/time";
+import { useDevices, useDeviceMetrics } from "../../data";
+import { bytes } from "../../format";
+import { gpuIndex } from "../../gpus";
+import { useResource } from "../../live";
+import type { Device, Node } from "../../model";
+import { query } from "../../router";
+import { NodeActions } from "./actions";
+import { Capacity } from "./capacity";
+import { runHref } from "./cells";
+import { GpuDetails } from "./gpu";
+import { GpuTable } from "./gputable";
+import { WaitingHardware } from "./new-hardware";
+import { Orphans } from "./orphans";
+import { nodeState, nodeWarnings } from "./state";
+import { FreeGpus } from "./summary";
+
+const crumb = ["Nodes", "nodes"] as const;
+
+export function NodeScreen({ id }: { id: string }) {
+  const node = useNode(id);
+  const devices = useDevices(id);
+  const samples = useDeviceMetrics(id);
+  const host = node.value.value;
+  if (node.error.value?.code === "not_found")
+    return <Head crumb={crumb} title="Node not found" sentence="The cluster has no such node. The node may have been removed." />;
+  if (!host) {
+    return (
+      <>
+        <Head
+          crumb={crumb}
+          title={node.error.value ? "Node" : <Skeleton width={160} />}
+          sentence={!node.error.value && <Skeleton width={300} />}
+        />
+        <Problem of={node} />
+      </>
+    );
+  }
+  const gpus = devices.value.value ?? [];
+  const selected = gpus.find((device) => device.uuid === query("gpu"));
+  return (
+    <>
+      <Title node={host} devices={devices.value.value} />
+      <Problem of={[node, devices, samples].find(({ error }) => error.value) ?? node} />
+      <div class="split node-screen">
+        <div>
+          <WaitingHardware node={host} />
+          <Orphans node={host} />
+          {gpus.length > 0 && <GpuTable devices={gpus} samples={samples.value.value} node={host} />}
+          {selected && <GpuDetails key={selected.uuid} device={selected} index={gpuIndex(selected, gpus)} refresh={devices.refresh} />}
+          <Runs node={host} />
+          <Images node={host} />
+        </div>
+        <div>
+          <Section title="Capacity">
+            <Capacity node={host} />
+          </Section>
+          <Software node={host} />
+        </div>
+      </div>
+    </>
+  );
+}
+
+const useNode = (id: string) =>
+  useResource(async () => (await bodyOf(api.GET("/berth/v1/nodes/{id}", { params: { path: { id } } }))) as Node, [id], {
+    changedBy: (event) => event.node === id || event.object === id || event.type.startsWith("run."),
+  });
+
+function Title({ node, devices }: { node: Node; devices: Device[] | undefined }) {
+  const { tone, text, message } = nodeState(node);
+  const sentence = devices ? <FreeGpus nodes={[node]} devices={devices} /> : <Skeleton width={200} />;
+  return (
+    <>
+      <Head crumb={crumb} title={node.name} state={<Badge tone={tone}>{text}</Badge>} sentence={sentence}>
+        <NodeActions node={node} />
+      </Head>
+      {message && <p class="reason">{message}</p>}
+      {nodeWarnings(node).map((warning) => (
+        <p key={warning} class="node-notes reason">
+          {warning}
+        </p>
+      ))}
+    </>
+  );
+}
+
+const phaseWords: Record<string, string> = { running: "runs", pulling: "loads its image", stopping: "stops" };
+const startPhases = ["pending", "assigned", "starting"];
+
+function Runs({ node }: { node: Node }) {
+  const runs = node.runs ?? [];
+  return (
+    <Section title="Runs">
+      {runs.length === 0 && <Empty>Nothing runs on this node.</Empty>}
+      <ul class="node-lines">
+        {runs.map((run, at) => (
+          <li key={run.run || at}>
+            <span>
+              {run.user && <Avatar user={run.user} />}{" "}
+              {run.instance ? (
+                <a href={runHref(run)}>
+                  <b>{run.instance_name}</b>
+                </a>
+              ) : (
+                <span class="soft">{run.user ? "an external run" : "a run of another workspace"}</span>
+              )}
+              {run.user && <span class="soft"> of {run.user}</span>}
+            </span>
+            <span class="soft">{phaseWords[run.phase ?? ""] ?? (startPhases.includes(run.phase ?? "") ? "starts" : "has ended")}</span>
+          </li>
+        ))}
+      </ul>
+    </Section>
+  );
+}
+
+function Software({ node }: { node: Node }) {
+  const { facts } = node;
+  const rows = {
+    Role: node.role,
+    Labels: Object.entries(node.labels ?? {})
+      .map(([key, value]) => `${key}=${value}`)
+      .join(", "),
+    "GPU driver": facts.driver_version && `${facts.driver_version}, CUDA ${facts.cuda_version}`,
+    Kernel: facts.kernel,
+    Containers: facts.runtime,
+    Architecture: facts.arch,
+    berth: facts.version,
+  };
+  return (
+    <Section title="Software">
+      <dl class="facts">
+        {Object.entries(rows).map(([title, value]) => (
+          <Fragment key={title}>
+            <dt>{title}</dt>
+            <dd>{value || "–"}</dd>
+          </Fragment>
+        ))}
+        <dt>{node.reachable ? "Answers for" : "Silent for"}</dt>
+        <dd>
+          <Elapsed since={node.since} />
+        </dd>
+      </dl>
+    </Section>
+  );
+}
+
+function Images({ node }: { node: Node }) {
+  const images = node.images ?? [];
+  return (
+    <Section title="Images" note="Runs start faster from images that the node has.">
+      {images.length === 0 && <Empty>No images yet. The node pulls an image when an instance needs the image.</Empty>}
+      <ul class="node-lines">
+        {images.map((image) => (
+          <li key={image.reference}>
+            <span class="mono">{image.reference}</span>
+            <span class="soft">{bytes(image.size_bytes)}</span>
+          </li>
+        ))}
+      </ul>
+    </Section>
+  );
+}
