@@ -400,7 +400,7 @@ func TestARunLastsAsLongAsItMay(t *testing.T) {
 				advance(time.Hour)
 				c.checkPhase(t, "run-1", model.PhaseFailed, "max_duration")
 				c.checkLifetime(t, "run-1", test.lives)
-				if r := c.runState("run-1"); !strings.Contains(r.message, "max duration of 10 min") {
+				if r := c.runState("run-1"); !strings.Contains(r.message, "max duration of 10m") {
 					t.Errorf("message: %s", r.message)
 				}
 				d.stop(t)

@@ -266,7 +266,7 @@ func (w *simWorld) leader() string {
 		w.mu.Unlock()
 		time.Sleep(10 * time.Millisecond)
 	}
-	w.fail("no leader in 100 s")
+	w.fail("no leader in 100s")
 	return w.ids[0]
 }
 
@@ -388,6 +388,6 @@ func TestModel(t *testing.T) {
 		t.Errorf("after %d of %d faults, the cluster took more than %s to work again", all.slow, count, slowRecovery)
 	}
 	if torture && worlds > 1 && (all.time < 20*time.Hour || all.snapshots == 0) {
-		t.Errorf("%d isolations in %s, want 20 h, and servers that come back after the log they need is gone", count, all.time)
+		t.Errorf("%d isolations in %s, want 20h, and servers that come back after the log they need is gone", count, all.time)
 	}
 }

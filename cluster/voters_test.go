@@ -78,7 +78,7 @@ func leader(t *testing.T, among []*testServer) *testServer {
 		}
 		time.Sleep(10 * time.Millisecond)
 	}
-	t.Fatal("no leader in 10 s")
+	t.Fatal("no leader in 10s")
 	return nil
 }
 

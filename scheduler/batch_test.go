@@ -96,7 +96,7 @@ func TestRefusedPlacementsDontFillTheLog(t *testing.T) {
 			t.Fatal(err)
 		}
 		if c.asked < 10 || c.asked > 150 {
-			t.Errorf("it was proposed %d times in 10 s", c.asked)
+			t.Errorf("it was proposed %d times in 10s", c.asked)
 		}
 	})
 }

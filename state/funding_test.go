@@ -356,7 +356,7 @@ func TestCommitmentGrowsWithTheJob(t *testing.T) {
 }
 
 func TestWarningsNameTheTimeOfSIGTERM(t *testing.T) {
-	const text = "SIGTERM comes up to 3 min earlier"
+	const text = "SIGTERM comes up to 3m earlier"
 	w := newFundingWorld(t, "update w0 daily=3\ncreate a run=a kind=job most=480 grace=180 on=n1\ncreate nb run=n grace=180 on=n1")
 	w.play("report n1 run=a:running\nclock 270s")
 	w.want("sweep", "max duration", text)

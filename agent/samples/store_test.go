@@ -92,11 +92,11 @@ func TestLatest(t *testing.T) {
 		at := time.Now()
 		time.Sleep(maxAge)
 		if got, from := s.Latest("run"); !cmp.Equal(got, values{model.RunCPU: 2}) || !from.Equal(at) {
-			t.Errorf("after 30 s: %v from %s", got, from)
+			t.Errorf("after 30s: %v from %s", got, from)
 		}
 		time.Sleep(time.Nanosecond)
 		if got, _ := s.Latest("run"); got != nil {
-			t.Errorf("after more than 30 s: %v", got)
+			t.Errorf("after more than 30s: %v", got)
 		}
 	})
 }

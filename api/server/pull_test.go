@@ -207,9 +207,9 @@ func TestPullProgressShows(t *testing.T) {
 		percent int
 	}{
 		{oci.PullProgress{Reference: "demo", DoneBytes: 43 << 20, TotalBytes: 100 << 20, Layers: 5, LayersDone: 2},
-			"43 % of demo, 43 MiB of 100 MiB, 2 of 5 layers", 43},
-		{oci.PullProgress{Reference: "demo"}, "0 % of demo, its size isn't known yet", 0},
-		{oci.PullProgress{Reference: "demo", DoneBytes: 5, TotalBytes: 5, Unpacking: true}, "100 % of demo, unpacking", 100},
+			"43% of demo, 43 MiB of 100 MiB, 2 of 5 layers", 43},
+		{oci.PullProgress{Reference: "demo"}, "0% of demo, its size isn't known yet", 0},
+		{oci.PullProgress{Reference: "demo", DoneBytes: 5, TotalBytes: 5, Unpacking: true}, "100% of demo, unpacking", 100},
 	} {
 		agent.pulling = map[string]oci.PullProgress{inst.Run: c.p}
 		got := decode[model.Instance](t, r.request("GET", "instances/one", ""), 200)

@@ -336,7 +336,7 @@ func TestSilentInstance(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		listener := make(pipeListener)
 		client := startOn(t, listener, listener.dial).login("silent")
-		if _, _, err := client.OpenChannel("direct-tcpip", nil); err == nil || !strings.Contains(err.Error(), "silent hasn't answered for 20 s") {
+		if _, _, err := client.OpenChannel("direct-tcpip", nil); err == nil || !strings.Contains(err.Error(), "silent hasn't answered for 20s") {
 			t.Errorf("a forwarded port: %v", err)
 		}
 	})

@@ -224,7 +224,7 @@ func TestVoterLimits(t *testing.T) {
 		{five, leader, ""},
 		{five, voter("f", 0), ""},
 		{five, candidate("f", 0), "catching up"},
-		{five, candidate("f", stable-1), "may vote after 10 s"},
+		{five, candidate("f", stable-1), "may vote after 10s"},
 		{five, candidate("f", stable), "a spare server"},
 		{five[:4], candidate("f", stable), "stays odd"},
 		{five, Server{SilentFor: 1}, "hasn't answered"},

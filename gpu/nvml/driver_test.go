@@ -278,7 +278,7 @@ func TestLostAndRenumbered(t *testing.T) {
 func TestOneGPUFails(t *testing.T) {
 	for _, test := range []struct{ control, want string }{
 		{"hang@1=nvmlDeviceGetHandleByIndex_v2", `no answer to`},
-		{"hang@1=nvmlDeviceGetUtilizationRates", `no answer to "samples" within 1 s`},
+		{"hang@1=nvmlDeviceGetUtilizationRates", `no answer to "samples" within 1s`},
 		{"crash@1=nvmlDeviceGetUtilizationRates", "SIGSEGV: segmentation violation"},
 		{"exit@1=nvmlDeviceGetMemoryInfo", "the library gives up"},
 		{"exit@1=nvmlDeviceRegisterEvents", "the library gives up"},
@@ -345,7 +345,7 @@ func TestOneGPUFails(t *testing.T) {
 func TestDriverFails(t *testing.T) {
 	const broken = gpu.ReasonDriverUnresponsive
 	for _, test := range []struct{ control, reason, want string }{
-		{"hang=nvmlInit_v2", broken, `no answer to "hello" within 1 s: look for "NVRM" in the kernel log`},
+		{"hang=nvmlInit_v2", broken, `no answer to "hello" within 1s: look for "NVRM" in the kernel log`},
 		{"exit=nvmlInit_v2", broken, "the library gives up"},
 		{"exit=nvmlDeviceGetCount_v2", broken, "the library gives up"},
 		{"fail=nvmlDeviceGetCount_v2", broken, "count the GPUs: Unknown Error"},

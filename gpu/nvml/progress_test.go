@@ -54,7 +54,7 @@ func TestSlowGPUs(t *testing.T) {
 					t.Errorf("error %v", err)
 				}
 				if fault := d.devices.failed[1]; !test.isWorking &&
-					(!errors.Is(err, errReplaced) || len(d.devices.failed) != 1 || !strings.Contains(fault.fault.Message, "within 1 min")) {
+					(!errors.Is(err, errReplaced) || len(d.devices.failed) != 1 || !strings.Contains(fault.fault.Message, "within 1m")) {
 					t.Errorf("error %v, failed GPUs %v", err, d.devices.failed)
 				}
 			})

@@ -60,7 +60,7 @@ func TestRenewalIsDue(t *testing.T) {
 		{"a quarter", boot(5250), 0, more, true},
 		{"a quarter, denied", boot(5250), 0, denied, true},
 		{"same end", boot(5250), 4250, more, false},
-		{"end 1 ms later", boot(5250), 4249, more, true},
+		{"end 1ms later", boot(5250), 4249, more, true},
 		{"becomes a deadline", boot(5001), 0, renewal{isDeadline: true}, true},
 		{"becomes a deadline, answered heartbeat", boot(5000), 0, renewal{isDeadline: true}, false},
 		{"other boot", model.BootTimestamp{BootID: "c"}, 0, renewal{}, true},

@@ -76,7 +76,7 @@ func TestJobOfAMaxDuration(t *testing.T) {
 		t.Error("the job that exceeded its maximum duration has succeeded")
 	}
 	equal(t, "its output", r.Stdout, "begun\n")
-	wantText(t, r.Stderr, "long has failed", "max duration of 3 s")
+	wantText(t, r.Stderr, "long has failed", "max duration of 3s")
 	equal(t, "its attempts", testdaemon.RunJSON[model.Instance](d.Daemon, "get", "long").Attempts, 1)
 }
 

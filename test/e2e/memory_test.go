@@ -98,8 +98,8 @@ func TestProbeAndJob(t *testing.T) {
 	for _, name := range []string{"silent", "broken", "batch", "bad-batch"} {
 		d.CreateInstance(name, name, nil)
 	}
-	wantText(t, d.WaitStatus("silent", model.StatusFailed, "not_ready").Message, "2 s", "GET /", "8080", "last error", "refused")
-	wantText(t, d.WaitStatus("broken", model.StatusFailed, "not_ready").Message, "3 s", "GET /cgi-bin/x", "last error", "503")
+	wantText(t, d.WaitStatus("silent", model.StatusFailed, "not_ready").Message, "2s", "GET /", "8080", "last error", "refused")
+	wantText(t, d.WaitStatus("broken", model.StatusFailed, "not_ready").Message, "3s", "GET /cgi-bin/x", "last error", "503")
 	if run := d.waitForEnd("batch"); run.Phase != model.PhaseSucceeded || run.ExitCode == nil || *run.ExitCode != 0 {
 		t.Errorf("the successful job: %s: %s", run.Phase, run.Message)
 	}

@@ -51,7 +51,7 @@ var faults = []fault{
 		tr.random.Shuffle(len(two), func(i, j int) { two[i], two[j] = two[j], two[i] })
 		return tr.fail(hosts.Between(two[:1], two[1:2]))
 	}},
-	{"lose 30 % of all packets", true, func(tr *faultTest) (func() bool, error) {
+	{"lose 30% of all packets", true, func(tr *faultTest) (func() bool, error) {
 		all := hosts.Between(tr.rack.Hosts, tr.rack.Hosts)
 		for i := range all {
 			all[i].Percent = 30
@@ -213,7 +213,7 @@ func (o *recoveryTimes) report(t *testing.T) {
 		t.Logf("next write after %-40s %s", name+":", summary(o.times[name]))
 		all = append(all, o.times[name]...)
 	}
-	t.Logf("next write after any fault: %s (goal: p99 up to 3 s)", summary(all))
+	t.Logf("next write after any fault: %s (goal: p99 up to 3s)", summary(all))
 	t.Logf("%d of %d faults had an effect; without: %s", o.seen, o.planned, strings.Join(o.unseen, ", "))
 	if o.seen*100 < o.planned*80 {
 		t.Errorf("invalid: only %d of %d faults had an effect", o.seen, o.planned)

@@ -42,7 +42,7 @@ func listFaults(r *Rack, random *rand.Rand) []fault {
 		{"drop what a server sends", false, func() { r.Drop(100, some(1, r.Servers()), r.Hosts) }},
 		{"drop what the leader is sent", false, func() { r.Drop(100, r.Hosts, []*Host{r.Leader()}) }},
 		{"cut two servers off from each other", false, func() { two := some(2, r.Servers()); r.Drop(100, two, two) }},
-		{"lose 30 % of all packets", true, func() { r.Drop(30, r.Hosts, r.Hosts) }},
+		{"lose 30% of all packets", true, func() { r.Drop(30, r.Hosts, r.Hosts) }},
 	}
 }
 

@@ -21,7 +21,7 @@ var clusterSteps = []step[*cluster]{
 	{"under load, a power cut of a follower loses no acknowledged write", cutFollower},
 	{"under load, a power cut of the leader loses no acknowledged write", cutLeader},
 	{"under load, a power cut of all three loses no acknowledged write", cutAll},
-	{"writes continue with a delay of 50 ms ± 10 ms in each direction and 5 % packet loss", disturbNetwork},
+	{"writes continue with a delay of 50ms ± 10ms in each direction and 5% packet loss", disturbNetwork},
 	{"a leader whose clock is 3 hours ahead transfers the leadership; the cluster's time stays correct", leaderClock},
 	{"a follower whose clock is 3 hours behind is reported; the cluster's time stays correct", followerClock},
 }
@@ -143,7 +143,7 @@ func (c *cluster) measureLatency(ctx context.Context, when string) error {
 		return fmt.Errorf("%s: no write was acknowledged within %s", when, 3*loadDuration)
 	}
 	middle, high, longest := latencies(all)
-	logf("%s: %d writes in %s, half of them within %d ms, 95 %% within %d ms, all within %d ms",
+	logf("%s: %d writes in %s, half of them within %d ms, 95%% within %d ms, all within %d ms",
 		when, len(all), 3*loadDuration, middle.Milliseconds(), high.Milliseconds(), longest.Milliseconds())
 	return nil
 }

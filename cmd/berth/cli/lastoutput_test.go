@@ -10,8 +10,8 @@ import (
 
 func TestLastLines(t *testing.T) {
 	text := "too early\n" + strings.Repeat("line\n", 7) + "\n  indented \n" +
-		"\r 1 %\r 50 %\r 99 %\r\n" + "\x1b[31mred\x1b[0m " + strings.Repeat("é", 400)
-	want := append(strings.Fields(strings.Repeat("line ", 7)), "  indented", " 99 %", "red "+strings.Repeat("é", 296)+"…")
+		"\r 1%\r 50%\r 99%\r\n" + "\x1b[31mred\x1b[0m " + strings.Repeat("é", 400)
+	want := append(strings.Fields(strings.Repeat("line ", 7)), "  indented", " 99%", "red "+strings.Repeat("é", 296)+"…")
 	if diff := cmp.Diff(want, lastLines(text)); diff != "" {
 		t.Errorf("(-want +got):\n%s", diff)
 	}

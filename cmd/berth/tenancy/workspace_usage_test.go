@@ -38,7 +38,7 @@ func TestUsageForPeople(t *testing.T) {
 		"Kill switch:      ON for the cluster: no run can start",
 		"Runs this month:  7, resets in 30 days, at 2026-01-31 00:00 UTC",
 		"Concurrent runs:  1 of 10, 2 waiting",
-		"  daily budget    -     $5.00  $4.00  $0.50     $0.00  in 12 h, at 2026-01-02 00:00 UTC",
+		"  daily budget    -     $5.00  $4.00  $0.50     $0.00  in 12h, at 2026-01-02 00:00 UTC",
 		"  spending limit  -     none   $4.00  $0.00     none   never",
 		"  nb    alice  interactive  running  -     ", "  $1.00     2026-01-01 13:00:00 UTC",
 		"  limit on runs or GPUs  3",

@@ -42,7 +42,7 @@ test("colours become classes, and other sequences disappear", () => {
 });
 
 test("a progress bar shows only its last state", () => {
-  assert.equal(plainText("10 %\r50 %\r100 %\r"), "100 %");
+  assert.equal(plainText("10%\r50%\r100%\r"), "100%");
 });
 
 test("matches are marked across colours", () => {

@@ -10,7 +10,7 @@ import { nodeState } from "./state";
 test("a drain says what happens to each run", () => {
   const now = Date.parse("2027-01-01T12:00:00Z");
   const deadline = now + 3_600_000;
-  assert.equal(consequence({ ends_at: "2027-01-01T12:20:00Z" }, deadline, now), "Ends by itself in 20 min.");
+  assert.equal(consequence({ ends_at: "2027-01-01T12:20:00Z" }, deadline, now), "Ends by itself in 20m.");
   assert.equal(
     consequence({ ends_at: "2027-01-01T13:20:00Z", after_stop: "moves", has_volume: false }, deadline, now),
     "Stops at the deadline and starts again on another node. The files are lost.",
