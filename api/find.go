@@ -50,17 +50,18 @@ func (v *View) FindInstance(ref, workspaceRef string) (*model.Instance, error) {
 	// The rest only chooses the most helpful error.
 	arrayName := ref[:max(0, strings.LastIndexAny(ref, "-_[:."))] // ref may be a misspelled member, such as sweep[3]
 	if array := v.findByName(w.ID, arrayName); array != nil && array.JobArray != nil {
-		return nil, model.Errorf(model.CodeNotFound, "array %s has no job %q", array.Name, ref).
-			Advise("the jobs have names such as %s, and `berth ps -a --array %s` shows them",
+		return nil, model.Errorf(model.CodeNotFound, "task %[2]q not found in array %[1]s", array.Name, ref).
+			Advise("Task names look like %s. To list them: `berth ps -a --array %s`",
 				model.TaskRef(array.Name, array.JobArray.Layout().Number(0)), array.Name)
 	}
 	for other := range v.VisibleWorkspaces() {
 		if v.findByName(other.ID, ref) != nil {
-			return nil, model.Errorf(model.CodeNotFound, "there is no instance or job %q in workspace %s, but in workspace %s: use -w %s", ref, w.Slug, other.Slug, other.Slug)
+			return nil, model.Errorf(model.CodeNotFound, "instance or job %q not found in workspace %s", ref, w.Slug).
+				Advise("It's in workspace %s, so add -w %[1]s", other.Slug)
 		}
 	}
-	return nil, model.Errorf(model.CodeNotFound, "there is no instance or job %q in workspace %s", ref, w.Slug).
-		Advise("`berth ps -a` shows them")
+	return nil, model.Errorf(model.CodeNotFound, "instance or job %q not found in workspace %s", ref, w.Slug).
+		Advise("To list instances and jobs: `berth ps -a`")
 }
 
 // findByName returns the instance with the name OWNER/NAME, or the caller's instance with a name alone, or nil.
@@ -100,7 +101,7 @@ func (v *View) FindRun(id string) (*model.Run, error) {
 	if run != nil || err != nil {
 		return run, err
 	}
-	return nil, model.Errorf(model.CodeNotFound, "there is no run %q", id).Advise("`berth ps --runs` shows them")
+	return nil, model.Errorf(model.CodeNotFound, "run %q not found", id).Advise("To list runs: `berth ps --runs`")
 }
 
 // SelectNodes returns the node with an id or name of the node, or all nodes if ref is empty.
@@ -128,7 +129,7 @@ func (v *View) FindNode(ref string) (*model.Node, error) {
 	if n != nil || err != nil {
 		return n, err
 	}
-	return nil, model.Errorf(model.CodeNotFound, "there is no node %q", ref).Advise("`berth admin node ls` shows them")
+	return nil, model.Errorf(model.CodeNotFound, "node %q not found", ref).Advise("To list nodes: `berth admin node ls`")
 }
 
 // The following methods find objects by ids in lower and upper case, since some clients write

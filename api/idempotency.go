@@ -36,7 +36,7 @@ const (
 
 func describeIdempotencyKey(op *huma.Operation) {
 	op.Parameters = append(op.Parameters, headerParameter(idempotencyHeader,
-		"a random text of at most 255 bytes: for 24 hours, a repetition of the request with this text changes nothing more, and gets the same object"))
+		"random string (max 255 bytes) that makes retries safe: for 24 hours, repeating the request returns the same object and has no further effect"))
 }
 
 // idempotency computes the hashes that the Raft log stores for an Idempotency-Key. The hash of the body is an HMAC with
@@ -56,7 +56,7 @@ func (req *Request) ReadIdempotencyKey(w http.ResponseWriter, r *http.Request) e
 		return nil
 	}
 	if len(clientKey) > maxIdempotencyKey {
-		return model.InvalidField(idempotencyHeader, "%d bytes; at most %d", len(clientKey), maxIdempotencyKey)
+		return model.InvalidField(idempotencyHeader, "too long (%d bytes, max %d)", len(clientKey), maxIdempotencyKey)
 	}
 	caller, err := access.PrincipalOf(r.Context())
 	if err != nil {
@@ -129,11 +129,11 @@ func canonicalJSON(body []byte) []byte {
 func (v *View) answerCipher(i *idempotency) (cipher.AEAD, error) {
 	key := hmac.New(sha256.New, v.Service.Cluster.SessionKey())
 	if err := json.NewEncoder(key).Encode([]any{"stored answer", i.scope, []byte(i.clientKey), v.Caller}); err != nil {
-		return nil, fmt.Errorf("derive the key of a stored answer: %w", err)
+		return nil, fmt.Errorf("derive key for stored response: %w", err)
 	}
 	block, err := aes.NewCipher(key.Sum(nil))
 	if err != nil {
-		return nil, fmt.Errorf("derive the key of a stored answer: %w", err)
+		return nil, fmt.Errorf("derive key for stored response: %w", err)
 	}
 	return cipher.NewGCMWithRandomNonce(block)
 }
@@ -158,7 +158,7 @@ func (v *View) proposeWithAnswer(ctx context.Context, i *idempotency, cmd state.
 	sealed, _ := base64.RawStdEncoding.DecodeString(res.Answer) // Open refuses a damaged text
 	if answer, err = aead.Open(nil, nil, sealed, nil); err != nil {
 		return res, nil, model.Errorf(model.CodeIdempotencyKeyReused,
-			"this Idempotency-Key was used in the last 24 h with another credential, and only that credential gets the answer: use a new Idempotency-Key")
+			"this Idempotency-Key was used with different credentials in the last 24h").Advise("Use a new Idempotency-Key")
 	}
 	return res, answer, nil
 }
@@ -199,7 +199,7 @@ func Once[I, O any](handle func(context.Context, *View, *I) (*O, error)) func(co
 			_, answer, err = v.proposeWithAnswer(ctx, i, &state.StoreAnswer{}, answer)
 		}
 		if err != nil && out != nil { // an error would make the client repeat an effect that has happened
-			v.Log.Warn("the response to a request with an Idempotency-Key isn't stored", "request_id", RequestOf(ctx).ID, "error", err)
+			v.Log.Warn("failed to store response for Idempotency-Key", "request_id", RequestOf(ctx).ID, "error", err)
 			return out, nil
 		}
 		if err != nil {
@@ -207,7 +207,7 @@ func Once[I, O any](handle func(context.Context, *View, *I) (*O, error)) func(co
 		}
 		var first *O
 		if err := json.Unmarshal(answer, &first); err != nil || first == nil { // nil: the stored response has just expired
-			return nil, model.Errorf(model.CodeIdempotencyKeyReused, "this Idempotency-Key was used 24 h ago: use a new key")
+			return nil, model.Errorf(model.CodeIdempotencyKeyReused, "this Idempotency-Key has expired").Advise("Use a new Idempotency-Key")
 		}
 		return first, nil
 	}

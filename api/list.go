@@ -13,27 +13,27 @@ import (
 // Paging selects a page of a list.
 type Paging struct {
 	ReadOptions
-	Limit  int    `query:"limit" minimum:"1" maximum:"500" default:"50" doc:"largest number of items on the page"`
-	Cursor string `query:"cursor" doc:"next_cursor of the previous page"`
+	Limit  int    `query:"limit" minimum:"1" maximum:"500" default:"50" doc:"maximum number of items per page"`
+	Cursor string `query:"cursor" doc:"next_cursor from the previous page"`
 }
 
 // NodePaging selects a page of a list of objects on nodes.
 type NodePaging struct {
 	Paging
-	Node string `query:"node" doc:"id or name of the node"`
+	Node string `query:"node" doc:"node ID or name"`
 }
 
 // Page is the body of a response with one page of a list.
 type Page[T any] struct {
 	Items      []*T   `json:"items"`
-	NextCursor string `json:"next_cursor" doc:"empty on the last page"`
+	NextCursor string `json:"next_cursor" doc:"cursor for the next page; empty on the last page"`
 	encoded    []byte // JSON of Items and NextCursor, when the page comes from the cache
 }
 
 // PageResponse is a response with one page of a list.
 type PageResponse[T any] struct {
 	Meta
-	Total int `header:"X-Total-Count" doc:"number of items in the whole list"`
+	Total int `header:"X-Total-Count" doc:"total number of items across all pages"`
 	Body  Page[T]
 }
 
@@ -138,7 +138,8 @@ func decodeCursor(list, cursor string) (string, error) {
 	raw, _ := base64.RawURLEncoding.DecodeString(cursor) // the comparison below finds all errors
 	key := string(raw[min(len(raw), cursorChecksumSize):])
 	if encodeCursor(list, key) != cursor {
-		return "", model.Errorf(model.CodeMalformed, "the cursor isn't valid for this list: it is incomplete or of another list: list again without a cursor")
+		return "", model.Errorf(model.CodeMalformed, "invalid cursor: truncated or from a different list").
+			Advise("Start again without a cursor")
 	}
 	return key, nil
 }

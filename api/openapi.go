@@ -45,17 +45,17 @@ func describeProblem(r *Router) *huma.Response {
 		status := statusOf(model.Code(code))
 		codes[status] = append(codes[status], code)
 	}
-	text := "The request has failed. The statuses and their codes:\n"
+	text := "The request failed. Error codes by HTTP status:\n"
 	for _, status := range slices.Sorted(maps.Keys(codes)) {
 		text += fmt.Sprintf("\n- %d: %s", status, strings.Join(codes[status], ", "))
 	}
-	text += "\n\nThe code malformed also comes with more specific statuses, such as 413 for a body that is too large."
+	text += "\n\nThe malformed code can also have a more specific status, such as 413 when the body is too large."
 	return &huma.Response{
 		Description: text,
 		Content:     map[string]*huma.MediaType{problemType: {Schema: SchemaOf[Problem](r)}},
 		Headers: map[string]*huma.Header{
-			"Retry-After":  {Description: "seconds until the next attempt; only with the statuses 429 and 503", Schema: &huma.Schema{Type: huma.TypeInteger}},
-			"X-Request-Id": {Description: "id of the request in the log of the server; every answer has this header", Schema: &huma.Schema{Type: huma.TypeString}},
+			"Retry-After":  {Description: "seconds to wait before retrying (429 and 503 only)", Schema: &huma.Schema{Type: huma.TypeInteger}},
+			"X-Request-Id": {Description: "request ID in the server log; included in every response", Schema: &huma.Schema{Type: huma.TypeString}},
 		},
 	}
 }
@@ -134,7 +134,7 @@ func describeInstanceUpdate(schemas huma.Registry) {
 	s := schemas.Schema(reflect.TypeFor[model.UpdateInstanceRequest](), false, "")
 	for _, field := range model.InstanceFields {
 		if p := s.Properties[field.Name]; field.NeedsStart {
-			p.Description = "for a waiting run, or from the next start: " + p.Description
+			p.Description = "applies to a queued run or at the next start: " + p.Description
 		}
 	}
 	s.Properties["env"].WriteOnly, s.Properties["secrets"].WriteOnly = true, true // only runs show them, in their final form

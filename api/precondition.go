@@ -29,9 +29,9 @@ const (
 // something refuse these headers.
 func Conditional(op *huma.Operation) {
 	op.Parameters = append(op.Parameters,
-		headerParameter(ifMatch, "ETags, or * for any ETag: the status is 412, and nothing changes, unless the object has one of these ETags"))
+		headerParameter(ifMatch, "apply the request only if the object has one of these ETags (* matches any); otherwise return 412"))
 	if op.Method == http.MethodPut {
-		op.Parameters = append(op.Parameters, headerParameter(ifNoneMatch, "*: the status is 412, and nothing changes, if the object exists"))
+		op.Parameters = append(op.Parameters, headerParameter(ifNoneMatch, "set to * to apply the request only if the object doesn't exist; otherwise return 412"))
 	}
 }
 
@@ -62,8 +62,8 @@ func withPrecondition[I, O any](op *huma.Operation, handle func(context.Context,
 			// Only PUT creates the object of its path. Other methods fail for a missing object, as If-Match: * demands.
 		default:
 			return nil, model.Errorf(model.CodeVersionMismatch,
-				"%s %s changes no object with an ETag, so nothing was done: send the request without If-Match and If-None-Match",
-				req.Method, req.Path)
+				"%s %s doesn't support conditional requests", req.Method, req.Path).
+				Advise("Nothing was changed. Retry without If-Match and If-None-Match")
 		}
 		return handle(ctx, v, in)
 	}
@@ -105,7 +105,7 @@ func parseETags(h http.Header, name string) (*state.IndexSet, error) {
 	for rest, count := text, 0; rest != "" || count == 0; count++ {
 		tag := firstETag.FindStringSubmatch(rest)
 		if tag == nil || count == maxETags {
-			return nil, model.Errorf(model.CodeMalformed, `%s: %.60q is neither * nor a list of 1 to %d ETags such as "120"`, name, text, maxETags)
+			return nil, model.Errorf(model.CodeMalformed, `invalid %s header %.60q (expected * or up to %d ETags like "120")`, name, text, maxETags)
 		}
 		rest = rest[len(tag[0]):]
 		if index, err := strconv.ParseUint(ownETag.ReplaceAllString(tag[1]+tag[2], "$1"), 10, 64); err == nil {

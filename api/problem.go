@@ -18,17 +18,17 @@ import (
 
 // Problem is the body of every error response (RFC 9457). Clients should decide by the code.
 type Problem struct {
-	Type      string            `json:"type" doc:"always about:blank; see code"`
+	Type      string            `json:"type" doc:"always about:blank; use code to identify the error"`
 	Title     string            `json:"title"`
 	Status    int               `json:"status"`
-	Detail    string            `json:"detail" doc:"what happened, to which object, and what to do"`
-	Cause     string            `json:"cause,omitempty" doc:"the detail without its advice"`
-	Advice    string            `json:"advice,omitempty" doc:"what to do"`
-	Command   string            `json:"command,omitempty" doc:"the first command in the advice"`
+	Detail    string            `json:"detail" doc:"full error message, including any advice"`
+	Cause     string            `json:"cause,omitempty" doc:"error message without the advice"`
+	Advice    string            `json:"advice,omitempty" doc:"suggested next step"`
+	Command   string            `json:"command,omitempty" doc:"first command in the advice"`
 	Code      model.Code        `json:"code"`
-	Fields    map[string]string `json:"fields,omitempty" doc:"path of a field → the rule that the field breaks"`
+	Fields    map[string]string `json:"fields,omitempty" doc:"validation errors by field path"`
 	RequestID string            `json:"request_id"`
-	Unknown   *Unknown          `json:"unknown,omitempty" doc:"present if this berthd doesn't know the route, a field or a value, which a newer version may have"`
+	Unknown   *Unknown          `json:"unknown,omitempty" doc:"set when berthd doesn't recognize the route, a field or a value that a newer version might support"`
 	Instance  string            `json:"-"` // path of the request, for dialects that show the path
 
 	Details []*huma.ErrorDetail `json:"-"` // errors of huma's validation, for dialects that list each error
@@ -36,9 +36,9 @@ type Problem struct {
 
 // Unknown lets a client tell its user that the daemon may be too old for a request.
 type Unknown struct {
-	Version string   `json:"version" doc:"of this berthd"`
-	Fields  []string `json:"fields,omitempty" doc:"keys of the problem's fields; absent: the route is unknown"`
-	Values  []string `json:"values,omitempty" doc:"those of the fields that exist, but have an unknown value"`
+	Version string   `json:"version" doc:"berthd version"`
+	Fields  []string `json:"fields,omitempty" doc:"unrecognized entries in the problem's fields; omitted if the route itself is unknown"`
+	Values  []string `json:"values,omitempty" doc:"fields that are recognized but have an unrecognized value"`
 }
 
 const problemType = "application/problem+json"
@@ -144,9 +144,10 @@ func (p *Problem) nameFieldsForPeople() {
 		}
 		if len(p.Details) == 0 { // no violation of the schema
 			p.Detail = words.Field(field) + ": " + rule
+			p.Cause = strings.Replace(p.Cause, field, words.Field(field), 1)
 		} else if sign, bound, value, ok := parseRangeError(p.Details[0]); ok && len(p.Fields) == 1 {
-			problem := map[rune]string{'<': "large; the most", '>': "small; the least"}[sign]
-			p.Detail = fmt.Sprintf("%s: %s is too %s is %s", words.Field(field), words.Amount(field, value), problem, words.Amount(field, bound))
+			limit := map[rune]string{'<': "at most", '>': "at least"}[sign]
+			p.Detail = fmt.Sprintf("%s: must be %s %s (got %s)", words.Field(field), limit, words.Amount(field, bound), words.Amount(field, value))
 		}
 	}
 }

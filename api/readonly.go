@@ -27,7 +27,7 @@ func RefuseChanges(ctx context.Context, current any, advice string, names ...str
 		value, isSent := sent[name]
 		isStillEmpty := has[name] == nil && (value == nil || reflect.ValueOf(value).IsZero())
 		if isSent && !isStillEmpty && !reflect.DeepEqual(value, has[name]) {
-			return model.InvalidField(name, "can't be changed with this request: %s", advice)
+			return model.InvalidField(name, "can't be changed by this request (%s)", advice)
 		}
 	}
 	return nil

@@ -41,15 +41,15 @@ func (s *Service) newRouter(mux *http.ServeMux, title string, configure func(*hu
 
 // ReadOptions selects how current a response must be.
 type ReadOptions struct {
-	Consistency string `query:"consistency" enum:"default,consistent,stale" doc:"consistent: the leader confirms its leadership after the request has arrived; stale: any server responds, with the age of its state"`
+	Consistency string `query:"consistency" enum:"default,consistent,stale" doc:"read consistency: consistent makes the leader confirm its leadership first; stale lets any server respond and report the age of its state"`
 }
 
 func (o ReadOptions) readOptions() ReadOptions { return o }
 
 // Scope selects the workspace of a request.
 type Scope struct {
-	Workspace       string `query:"workspace" doc:"id or slug"`
-	WorkspaceHeader string `header:"X-Berth-Workspace" doc:"id or slug, when the query has no workspace; without both: the default workspace"`
+	Workspace       string `query:"workspace" doc:"workspace ID or slug"`
+	WorkspaceHeader string `header:"X-Berth-Workspace" doc:"workspace ID or slug, used if the workspace parameter is omitted (default: the default workspace)"`
 }
 
 // Ref returns the id or slug of the workspace; empty: the request names none.
@@ -57,9 +57,9 @@ func (s *Scope) Ref() string { return cmp.Or(s.Workspace, s.WorkspaceHeader) }
 
 // Meta contains the headers that describe the state behind a response.
 type Meta struct {
-	Index uint64 `header:"X-Berth-Index" doc:"log index of the state behind the response"`
-	Age   string `header:"X-Berth-Age-Ms" doc:"maximum age of the state in ms; only with consistency=stale"`
-	ETag  string `header:"ETag" doc:"modify index of the object"`
+	Index uint64 `header:"X-Berth-Index" doc:"Raft log index that the response reflects"`
+	Age   string `header:"X-Berth-Age-Ms" doc:"maximum age of the state in milliseconds (only with consistency=stale)"`
+	ETag  string `header:"ETag" doc:"object version (its modify_index)"`
 }
 
 // Response is a response that has only a body.
@@ -146,7 +146,7 @@ func withView[I, O any](s *Service, handle func(context.Context, *View, *I) (*O,
 	// would silently select the default workspace.
 	for f := range reflect.TypeFor[I]().Fields() {
 		if f.Anonymous && !f.IsExported() {
-			panic(fmt.Sprintf("api: %s embeds %s, which isn't filled in: export it", reflect.TypeFor[I](), f.Name))
+			panic(fmt.Sprintf("api: %s embeds %s, which must be exported to be populated", reflect.TypeFor[I](), f.Name))
 		}
 	}
 	return func(ctx context.Context, in *I) (*O, error) {

@@ -88,7 +88,7 @@ func (v *View) stream(ctx context.Context, raw *RawConnection, contentType strin
 		// The error is in an HTTP trailer, but browsers can't read trailers, and nginx drops them. So the panic breaks
 		// the connection, which both report as a failure.
 		if !errors.Is(err, context.Canceled) {
-			v.Log.Info("a response was interrupted by an error", "request_id", RequestOf(ctx).ID, "path", RequestOf(ctx).Path, "error", err)
+			v.Log.Info("response stream failed", "request_id", RequestOf(ctx).ID, "path", RequestOf(ctx).Path, "error", err)
 		}
 		panic(http.ErrAbortHandler)
 	}
@@ -97,7 +97,7 @@ func (v *View) stream(ctx context.Context, raw *RawConnection, contentType strin
 
 // ReturnStream describes a streamed response. An error after the first byte is in a trailer.
 func ReturnStream(kind string, schema *huma.Schema) func(*huma.Operation) {
-	return ReturnContent("streamed; after an error, the trailer X-Berth-Error contains a quoted JSON object with code and message", kind, schema)
+	return ReturnContent("streamed response; on error, the X-Berth-Error trailer contains a quoted JSON object with code and message", kind, schema)
 }
 
 // ReturnContent describes a response that the handler writes itself.

@@ -22,7 +22,7 @@ func WithTarget[T any, I interface{ Find(*View) (*T, error) }, O any](
 
 // Target is an object in the path of a request.
 type Target struct {
-	ID string `path:"id" doc:"id or name"`
+	ID string `path:"id" doc:"ID or name"`
 }
 
 // WorkspaceTarget is a workspace in the path of a request.

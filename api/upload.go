@@ -42,7 +42,7 @@ func (raw *RawConnection) CheckArchive() error {
 	kind, _, err := mime.ParseMediaType(contentType)
 	if contentType != "" && (err != nil || kind != TarType && kind != BinaryType) {
 		return NewProblem(http.StatusUnsupportedMediaType, model.CodeMalformed,
-			fmt.Sprintf("the body must have the content type %s, not %q", TarType, contentType), nil)
+			fmt.Sprintf("unsupported content type %[2]q (expected %[1]s)", TarType, contentType), nil)
 	}
 	return nil
 }
@@ -50,8 +50,8 @@ func (raw *RawConnection) CheckArchive() error {
 func (u *Upload) checkRate() error {
 	if u.HasMinRate && u.waited > time.Minute && u.received < int64(u.waited.Seconds())*minUploadRate {
 		return model.Errorf(model.CodeUnavailable,
-			"the archive is sent too slowly, less than %s a second: try again over a faster connection, or ask a cluster admin to import it",
-			words.Bytes(minUploadRate))
+			"upload is too slow (under %s/s)", words.Bytes(minUploadRate)).
+			Advise("Retry on a faster connection, or ask a cluster admin to import the archive")
 	}
 	return nil
 }
@@ -84,7 +84,7 @@ func (u *Upload) Read(p []byte) (int, error) {
 		_ = u.control.SetReadDeadline(time.Time{})
 	}
 	if err != nil && !errors.Is(err, io.EOF) {
-		err = model.Errorf(model.CodeMalformed, "the archive is incomplete: %v", err)
+		err = model.Errorf(model.CodeMalformed, "incomplete archive: %v", err)
 	}
 	return n, err
 }

@@ -89,10 +89,10 @@ func ruleText(e *huma.ErrorDetail) string {
 	text, bound, _ := strings.Cut(e.Message, "= ")
 	switch {
 	case isNumber && e.Message == validation.MsgExpectedInteger:
-		return e.Message + ", not " + FormatNumber(value)
+		return e.Message + ", got " + FormatNumber(value)
 	case isNumber && strings.HasPrefix(e.Message, "expected number"):
 		if limit, err := strconv.ParseFloat(bound, 64); err == nil {
-			return text + "= " + FormatNumber(limit) + ", not " + FormatNumber(value)
+			return text + "= " + FormatNumber(limit) + ", got " + FormatNumber(value)
 		}
 	}
 	_, rule := splitTypeError(e.Message)
@@ -103,7 +103,7 @@ func ruleText(e *huma.ErrorDetail) string {
 // the JSON type, the value of some numbers, and the field.
 var typeError = regexp.MustCompile(`json: cannot unmarshal (\w+)(?: (\S+))? into Go (?:struct field \w*\.(?:[A-Z]\w*\.)*(\S+)|\w+) of type \S+$`)
 
-var jsonKinds = map[string]string{"bool": "a truth value", "string": "a text", "number": "a number", "array": "a list", "object": "an object"}
+var jsonKinds = map[string]string{"bool": "a boolean", "string": "a string", "number": "a number", "array": "an array", "object": "an object"}
 
 // splitTypeError returns the field and the rule of a message about a value of a wrong type. Other
 // messages are returned unchanged, without a field.
@@ -113,7 +113,7 @@ func splitTypeError(message string) (field, rule string) {
 	case m == nil:
 		return "", message
 	case m[2] != "":
-		return m[3], m[2] + " isn't a whole number, or is too large"
+		return m[3], m[2] + " isn't an integer or is too large"
 	}
 	return m[3], jsonKinds[m[1]] + " isn't allowed here"
 }

@@ -45,7 +45,7 @@ func (v *View) chooseWorkspace(ctx context.Context) error {
 // WorkspaceChoice selects the workspace of a request to a dialect (the API of another product that berth also serves)
 // whose paths have no workspace.
 type WorkspaceChoice struct {
-	Workspace string `header:"X-Berth-Workspace" doc:"id or slug of a workspace of berth; /w/WORKSPACE before the path chooses a workspace too"`
+	Workspace string `header:"X-Berth-Workspace" doc:"berth workspace ID or slug; alternatively, prefix the path with /w/WORKSPACE"`
 }
 
 // Find returns the workspace for a request that needs exactly one workspace.
@@ -97,24 +97,23 @@ func (v *View) FindWorkspace(ref string) (*model.Workspace, error) {
 	case w != nil || err != nil:
 		return w, err
 	case ref != "" && v.Chosen != "":
-		return nil, model.Errorf(model.CodeNotFound, "there is no workspace %q at this address, which is only for workspace %s", ref, v.Workspace(v.Chosen).Slug)
+		return nil, model.Errorf(model.CodeNotFound, "workspace %q not found: this URL is scoped to workspace %s", ref, v.Workspace(v.Chosen).Slug)
 	case ref != "" || v.Caller.Workspace != "":
-		return nil, model.Errorf(model.CodeNotFound, "there is no workspace %q", cmp.Or(ref, v.Caller.Workspace)).
-			Advise("`berth workspace ls` shows them")
+		return nil, model.Errorf(model.CodeNotFound, "workspace %q not found", cmp.Or(ref, v.Caller.Workspace)).
+			Advise("To list workspaces: `berth workspace ls`")
 	}
 	var slugs []string
 	for _, w := range v.implicitWorkspaces() {
 		slugs = append(slugs, w.Slug)
 	}
 	if len(slugs) == 0 {
-		return nil, model.Errorf(model.CodeNotFound, "you aren't a member of a workspace: ask an admin to add you")
+		return nil, model.Errorf(model.CodeNotFound, "you aren't a member of any workspace").Advise("Ask an admin to add you to one")
 	}
 	if len(slugs) > maxNamedWorkspaces {
 		slugs = append(slugs[:maxNamedWorkspaces], "…")
 	}
-	return nil, model.Errorf(model.CodeInvalid, "you are a member of several workspaces (%s), so choose one: "+
-		"add -w %s to the command of berth; in other clients, put %s%[2]s after the host and port of the address",
-		strings.Join(slugs, ", "), slugs[0], WorkspacePrefix)
+	return nil, model.Errorf(model.CodeInvalid, "you belong to multiple workspaces (%s)", strings.Join(slugs, ", ")).
+		Advise("Choose one with -w %s, or in other clients, append %s%[1]s to the base URL", slugs[0], WorkspacePrefix)
 }
 
 // FindWorkspaceOfName returns the workspace in which to look up ref as a name, after no object of this kind had the id
@@ -122,7 +121,7 @@ func (v *View) FindWorkspace(ref string) (*model.Workspace, error) {
 func (v *View) FindWorkspaceOfName(kind, ref, workspaceRef string) (*model.Workspace, error) {
 	w, err := v.FindWorkspace(workspaceRef)
 	if model.CodeOf(err) == model.CodeInvalid {
-		err = model.Errorf(model.CodeNotFound, "there is no %s with the id %q, and a name needs a workspace: %s", kind, ref, model.ErrorOf(err).Message)
+		err = model.Errorf(model.CodeNotFound, "no %s has ID %q, and looking it up by name requires a workspace: %s", kind, ref, model.ErrorOf(err).Message)
 	}
 	return w, err
 }

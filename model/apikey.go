@@ -12,21 +12,21 @@ import (
 type Key struct {
 	ID          string    `json:"id" cbor:"1,keyasint"`
 	Kind        KeyKind   `json:"kind" cbor:"2,keyasint" enum:"admin,workspace,user,metrics,drain"`
-	Name        string    `json:"name" cbor:"3,keyasint" doc:"purpose of the key"`
-	User        string    `json:"user" cbor:"4,keyasint" doc:"user as whom the key acts"`
-	Workspace   string    `json:"workspace,omitempty" cbor:"5,keyasint,omitempty" doc:"id of the only workspace that the key can access"`
+	Name        string    `json:"name" cbor:"3,keyasint" doc:"what the key is for"`
+	User        string    `json:"user" cbor:"4,keyasint" doc:"user the key acts as"`
+	Workspace   string    `json:"workspace,omitempty" cbor:"5,keyasint,omitempty" doc:"ID of the workspace the key is restricted to"`
 	Hash        string    `json:"-" cbor:"6,keyasint"` // result of HashKey
 	CreatedBy   string    `json:"created_by" cbor:"7,keyasint"`
 	CreatedAt   time.Time `json:"created_at" cbor:"8,keyasint"`
-	RotatedAt   time.Time `json:"rotated_at,omitzero" cbor:"9,keyasint,omitzero" doc:"time of the last change of the secret"`
+	RotatedAt   time.Time `json:"rotated_at,omitzero" cbor:"9,keyasint,omitzero" doc:"when the secret was last rotated"`
 	RevokedAt   time.Time `json:"revoked_at,omitzero" cbor:"11,keyasint,omitzero"`
-	LastUsedAt  time.Time `json:"last_used_at,omitzero" cbor:"12,keyasint,omitzero" doc:"precise to ten minutes"`
+	LastUsedAt  time.Time `json:"last_used_at,omitzero" cbor:"12,keyasint,omitzero" doc:"when the key was last used, accurate to 10 minutes"`
 	ModifyIndex uint64    `json:"modify_index" cbor:"13,keyasint"`
-	ReadOnly    bool      `json:"read_only,omitempty" cbor:"15,keyasint,omitempty" doc:"the key changes nothing, and reads only metadata unless read_contents is set"`
-	Service     bool      `json:"service,omitempty" cbor:"16,keyasint,omitempty" doc:"the key belongs to a program: its user is a member of the workspace for as long as the key is valid"`
+	ReadOnly    bool      `json:"read_only,omitempty" cbor:"15,keyasint,omitempty" doc:"whether the key is read-only; it can read only metadata unless read_contents is set"`
+	Service     bool      `json:"service,omitempty" cbor:"16,keyasint,omitempty" doc:"whether this is a service key, whose user is a workspace member for as long as the key is valid"`
 	Restrictions
 
-	ReadContents bool `json:"read_contents,omitempty" cbor:"18,keyasint,omitempty" doc:"the read-only key also reads contents: logs, files, results, commands, variables and snapshots"`
+	ReadContents bool `json:"read_contents,omitempty" cbor:"18,keyasint,omitempty" doc:"whether the read-only key can also read logs, files, results, commands, environment variables and snapshots"`
 }
 
 // KeyKind is the scope of an API key.
@@ -75,22 +75,22 @@ func (k *Key) Family(all iter.Seq[*Key]) []*Key {
 // CreateKeyRequest creates an API key.
 type CreateKeyRequest struct {
 	Kind       KeyKind `json:"kind,omitempty" enum:"admin,workspace,user,metrics,drain" default:"workspace"`
-	Name       string  `json:"name,omitempty" doc:"purpose of the key"`
-	User       string  `json:"user,omitempty" doc:"user as whom the key acts; default: the caller. Only cluster admins name others"`
-	Workspace  string  `json:"workspace,omitempty" doc:"id or slug of the workspace of a workspace key; default: the caller's, or the default workspace"`
-	TTLSeconds int64   `json:"ttl_seconds,omitempty" minimum:"0" doc:"time until the key expires; 0: never. The key expires with the caller's credential at the latest"`
+	Name       string  `json:"name,omitempty" doc:"what the key is for"`
+	User       string  `json:"user,omitempty" doc:"user the key acts as (default: the caller). Only cluster admins can specify another user"`
+	Workspace  string  `json:"workspace,omitempty" doc:"workspace ID or slug, for a workspace key (default: the caller's workspace, or the default workspace)"`
+	TTLSeconds int64   `json:"ttl_seconds,omitempty" minimum:"0" doc:"key lifetime; 0 for no expiration. The key can't outlive the caller's credential"`
 
-	AllowedIPs   []string `json:"allowed_ips,omitempty" doc:"only clients with these IP addresses, or in these networks such as 10.0.0.0/8, can use the key; absent: all clients that may use the caller's credential"`
-	ReadOnly     bool     `json:"read_only,omitempty" doc:"the key only reads metadata, such as lists, states, costs and events: it changes nothing, opens no terminal and reads no contents"`
-	ReadContents bool     `json:"read_contents,omitempty" doc:"like read_only, but the key also reads contents: logs, files, results, commands, variables and snapshots. Contents can have secrets that open a terminal"`
-	Service      bool     `json:"service,omitempty" doc:"for a program: the workspace gets a new member, key-ID, with the role member, as whom the key acts until it is revoked. Only owners and admins create such keys"`
+	AllowedIPs   []string `json:"allowed_ips,omitempty" doc:"IP addresses or CIDR ranges allowed to use the key, e.g. 10.0.0.0/8 (default: same as the caller's credential)"`
+	ReadOnly     bool     `json:"read_only,omitempty" doc:"limit the key to reading metadata such as lists, statuses, costs and events; it can't make changes, open terminals or read contents"`
+	ReadContents bool     `json:"read_contents,omitempty" doc:"like read_only, but also allow reading logs, files, results, commands, environment variables and snapshots. These may contain secrets that grant shell access"`
+	Service      bool     `json:"service,omitempty" doc:"create a service key, which acts as a new workspace member named key-ID until revoked. Requires the owner or admin role"`
 }
 
 // IssuedKey is a new or rotated key together with its secret. No later answer contains the
 // secret.
 type IssuedKey struct {
 	Key
-	Secret string `json:"key" doc:"value of the header: Authorization: Bearer …"`
+	Secret string `json:"key" doc:"bearer token for the Authorization header"`
 }
 
 // keyPrefix starts every API key, so that secret scanners recognise a leaked key.
@@ -119,12 +119,12 @@ func HashKey(secret string) string {
 
 // LoginAdvice says how a user who may not use the control socket of a host gets access.
 func LoginAdvice(user string) string {
-	return `to get an API key, ask an administrator to run "berth member add ` + ShellWord(user) + ` --key"; then run berth login`
+	return `Ask an admin to create an API key with "berth member add ` + ShellWord(user) + ` --key", then run berth login`
 }
 
 // LoginCode is a one-time code with which a browser gets a session.
 type LoginCode struct {
-	Code      string    `json:"code" doc:"value for POST /ui/session"`
+	Code      string    `json:"code" doc:"code to send to POST /ui/session"`
 	ExpiresAt time.Time `json:"expires_at"`
-	URL       string    `json:"url,omitempty" doc:"address of the web page for browsers on the server's node; absent: http_listen is empty"`
+	URL       string    `json:"url,omitempty" doc:"web UI URL for browsers on the server's node; omitted if http_listen is empty"`
 }

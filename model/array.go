@@ -29,14 +29,14 @@ const (
 // task for each combination of the values and the indexes, and the tasks are numbered from 0. Without a sweep, the
 // number of a task is its index.
 type ArraySpec struct {
-	Indexes string           `json:"indexes,omitempty" cbor:"1,keyasint,omitempty" doc:"as in Slurm: numbers and ranges such as 0-99, 1,3,7 or 0-20:5; %10 at the end lets at most 10 jobs run at a time"`
-	Sweep   []SweepParameter `json:"sweep,omitempty" cbor:"2,keyasint,omitempty" doc:"a job for each combination of the values; absent in answers for all but the owner and the admins of the workspace"`
+	Indexes string           `json:"indexes,omitempty" cbor:"1,keyasint,omitempty" doc:"Slurm-style task indexes, e.g. 0-99, 1,3,7 or 0-20:5; append %10 to run at most 10 tasks at a time"`
+	Sweep   []SweepParameter `json:"sweep,omitempty" cbor:"2,keyasint,omitempty" doc:"sweep parameters, with one task per combination of values; visible only to the owner and workspace admins"`
 }
 
 // SweepParameter has the values that replace {Name} in the command and the environment of tasks.
 type SweepParameter struct {
 	Name   string   `json:"name" cbor:"1,keyasint"`
-	Values []string `json:"values" cbor:"2,keyasint" doc:"in requests, a range such as 1..5, 0..1:0.25 or 1e-5..1e-2:x10 stands for its numbers"`
+	Values []string `json:"values" cbor:"2,keyasint" doc:"parameter values; requests can use ranges, e.g. 1..5, 0..1:0.25 or 1e-5..1e-2:x10"`
 }
 
 // TaskState is the state of a task in Array.States.
@@ -57,7 +57,7 @@ type Array struct {
 	States    []TaskState `json:"-" cbor:"2,keyasint"` // by position
 	User      string      `json:"-" cbor:"3,keyasint"` // the user who has started the array last; pays for new tasks
 	Counts    TaskCounts  `json:"counts" cbor:"4,keyasint"`
-	ExitCode  int         `json:"exit_code,omitempty" cbor:"5,keyasint,omitempty" doc:"highest exit code of the jobs that have failed since the latest start"`
+	ExitCode  int         `json:"exit_code,omitempty" cbor:"5,keyasint,omitempty" doc:"highest exit code among tasks that failed since the last start"`
 	// StopReason says why no further task starts; empty: the array goes on.
 	StopReason  string `json:"-" cbor:"6,keyasint,omitempty"`
 	StopMessage string `json:"-" cbor:"7,keyasint,omitempty"`
@@ -70,14 +70,14 @@ type Array struct {
 	LongestMS  int64 `json:"-" cbor:"630,keyasint,omitempty"`
 	ShortestMS int64 `json:"-" cbor:"631,keyasint,omitempty"`
 	// Price is filled by the API.
-	Price *ArrayPrice `json:"price,omitempty" cbor:"-" doc:"absent in lists, and if the jobs are free"`
+	Price *ArrayPrice `json:"price,omitempty" cbor:"-" doc:"estimated cost; omitted in lists and when the tasks are free"`
 }
 
 // TaskCounts counts the tasks of an array.
 type TaskCounts struct {
 	Total     int `json:"total" cbor:"1,keyasint"`
 	Waiting   int `json:"waiting" cbor:"2,keyasint,omitempty"`
-	Running   int `json:"running" cbor:"3,keyasint,omitempty" doc:"on a node, also while they start or stop"`
+	Running   int `json:"running" cbor:"3,keyasint,omitempty" doc:"tasks on a node, including those starting or stopping"`
 	Succeeded int `json:"succeeded" cbor:"4,keyasint,omitempty"`
 	Failed    int `json:"failed" cbor:"5,keyasint,omitempty"`
 	Cancelled int `json:"cancelled" cbor:"6,keyasint,omitempty"`
@@ -86,8 +86,8 @@ type TaskCounts struct {
 // ArrayPrice is the price of the tasks of an array, on the most expensive hardware that fits.
 type ArrayPrice struct {
 	TaskRate  int64 `json:"job_rate_micro_usd_per_hour"`
-	HourOfAll int64 `json:"hour_of_all_micro_usd" doc:"cost if each job runs for an hour"`
-	MaxCost   int64 `json:"max_cost_micro_usd,omitempty" doc:"cost if each job runs once for its max duration; absent: there is no max duration"`
+	HourOfAll int64 `json:"hour_of_all_micro_usd" doc:"cost if every task runs for an hour"`
+	MaxCost   int64 `json:"max_cost_micro_usd,omitempty" doc:"cost if every task runs once for its max duration; omitted if no max duration is set"`
 }
 
 // ReasonTasksFailed is the reason of an array that has ended with failed tasks.
@@ -158,7 +158,7 @@ func (c TaskCounts) String() string {
 	for _, part := range []struct {
 		count int
 		word  string
-	}{{c.Failed, "failed"}, {c.Cancelled, "cancelled"}, {c.Running, "running"}, {c.Waiting, "waiting"}} {
+	}{{c.Failed, "failed"}, {c.Cancelled, "canceled"}, {c.Running, "running"}, {c.Waiting, "waiting"}} {
 		if part.count > 0 {
 			text += fmt.Sprintf(", %d %s", part.count, part.word)
 		}
@@ -190,7 +190,7 @@ func (i *Instance) ArrayStatus() (s Status, reason, message string) {
 		return StatusFailed, a.StopReason, message
 	}
 	return StatusFailed, ReasonTasksFailed, fmt.Sprintf(
-		"%s: berth ps -a --array %s --status FAILED shows which, and berth start %[2]s runs them again", message, i.Name)
+		"%s. To list the failed tasks: berth ps -a --array %s --status FAILED (to retry them: berth start %[2]s)", message, i.Name)
 }
 
 // textSize returns the bytes that grow with the array; 0 for nil.
@@ -205,23 +205,24 @@ func (a *Array) textSize() int {
 func (i *Instance) validateArray() error {
 	switch {
 	case i.JobArray == nil && i.Budget != nil:
-		return InvalidField("budget_micro_usd",
-			"only an array has a budget of its own: submit the job as an array with one job (--array 0), or limit its time (--max-duration)")
+		return InvalidField("budget_micro_usd", "only arrays can have their own budget").
+			Advise("Submit the job as a one-task array (--array 0), or limit it with --max-duration")
 	case i.JobArray == nil:
 		return nil
 	case i.Kind != KindJob:
-		return InvalidField("job_array", "template %s makes interactive instances: only jobs can be an array", i.Template.Name)
+		return InvalidField("job_array", "only jobs can run as an array, but template %s is interactive", i.Template.Name)
 	case i.Group != "":
-		return InvalidField("job_array", "the jobs of an array can't be gangs: leave out the array or the gang")
+		return InvalidField("job_array", "a job can't be both an array and a gang")
 	case i.Budget != nil && (*i.Budget < 1 || *i.Budget > MaxMoney):
-		return InvalidField("budget_micro_usd", "%s; a budget is more than 0 and at most %s", words.ExactMoney(*i.Budget), words.ExactMoney(MaxMoney))
+		return InvalidField("budget_micro_usd", "must be more than $0 and at most %s (got %s)",
+			words.ExactMoney(MaxMoney), words.ExactMoney(*i.Budget))
 	}
 	l, err := i.JobArray.ArraySpec.Layout()
 	if err != nil {
 		return err
 	}
 	if last := TaskRef(i.Name, l.Number(l.Size-1)); len(last) > maxTaskName {
-		return InvalidField("name", "the job %s would have %d characters; at most %d: choose a shorter name", last, len(last), maxTaskName)
+		return InvalidField("name", "task name %s would be too long (%d characters, max %d)", last, len(last), maxTaskName)
 	}
 	longest := map[string]string{indexParameter: strconv.Itoa(MaxArrayIndex)}
 	for _, p := range i.JobArray.Sweep {

@@ -25,7 +25,7 @@ var (
 )
 
 func tooLargeError() error {
-	return InvalidField("job_array", "has more than %d jobs: submit several arrays", MaxArraySize)
+	return InvalidField("job_array", "too many tasks (max %d)", MaxArraySize).Advise("Split the work into several arrays")
 }
 
 // Layout parses and checks the spec.
@@ -39,7 +39,7 @@ func (s *ArraySpec) Layout() (*ArrayLayout, error) {
 	if hasLimit {
 		n, err := strconv.Atoi(limit)
 		if err != nil || n < 1 {
-			return nil, InvalidField(field, "%.40q: after %% comes the number of jobs that may run at a time, such as 0-99%%10", s.Indexes)
+			return nil, InvalidField(field, "invalid concurrency limit in %.40q: expected a positive number after %%, e.g. 0-99%%10", s.Indexes)
 		}
 		l.MaxActive = n
 	}
@@ -64,16 +64,16 @@ func parseIndexes(field, list string) (indexes []int, err error) {
 	for item := range strings.SplitSeq(list, ",") {
 		m := indexRange.FindStringSubmatch(item)
 		if m == nil {
-			return nil, InvalidField(field, "%.40q is neither a number nor a range: write the indexes as in 0-99, 1,3,7 or 0-20:5", item)
+			return nil, InvalidField(field, "invalid index %.40q: expected numbers or ranges, e.g. 0-99, 1,3,7 or 0-20:5", item)
 		}
 		first, _ := strconv.Atoi(m[1]) // the pattern allows only short numbers
 		last, _ := strconv.Atoi(cmp.Or(m[2], m[1]))
 		step, _ := strconv.Atoi(cmp.Or(m[3], "1"))
 		switch {
 		case last < first || step == 0:
-			return nil, InvalidField(field, "%q has no jobs: a range goes upwards, in steps of 1 or more", item)
+			return nil, InvalidField(field, "invalid range %q: must be ascending, with a step of at least 1", item)
 		case last > MaxArrayIndex:
-			return nil, InvalidField(field, "%q goes beyond %d, the highest index", item, MaxArrayIndex)
+			return nil, InvalidField(field, "%q exceeds the maximum index (%d)", item, MaxArrayIndex)
 		case len(indexes)+(last-first)/step >= MaxArraySize:
 			return nil, tooLargeError()
 		}
@@ -92,20 +92,21 @@ func validateSweep(sweep []SweepParameter) error {
 		p := sweep[i]
 		switch {
 		case !sweepName.MatchString(p.Name):
-			return InvalidField(field, "%.40q can't be a name: use letters, digits and _ . -, beginning with a letter", p.Name)
+			return InvalidField(field, "invalid parameter name %.40q: must start with a letter and contain only letters, digits, '_', '.' and '-'",
+				p.Name)
 		case p.Name == indexParameter:
-			return InvalidField(field, "{index} is the index of the job: choose another name")
+			return InvalidField(field, "{index} is reserved for the task index")
 		case slices.ContainsFunc(sweep[:i], func(o SweepParameter) bool { return SweepVariable(o.Name) == SweepVariable(p.Name) }):
-			return InvalidField(field, "%s is named twice: give all its values in one list", p.Name)
+			return InvalidField(field, "duplicate parameter %s", p.Name).Advise("Put all its values in one list")
 		case len(p.Values) == 0:
-			return InvalidField(field, "%s has no values", p.Name)
+			return InvalidField(field, "parameter %s has no values", p.Name)
 		}
 		for _, value := range p.Values {
 			err = cmp.Or(err, validateName(field+"."+p.Name, value, MaxSweepValue))
 		}
 	}
 	if size := sweepSize(sweep); err == nil && size > maxSweepSize {
-		return InvalidField(field, "the values have %d bytes; at most %d", size, maxSweepSize)
+		return InvalidField(field, "values are too large (%d bytes, max %d)", size, maxSweepSize)
 	}
 	return err
 }

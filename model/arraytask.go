@@ -79,15 +79,14 @@ const (
 // NoContainerError returns the error that an array or a gang has no container. The error suggests the command, with the
 // name of the first job in place of %s.
 func (i *Instance) NoContainerError(command string) error {
-	kind, first := "a gang", ""
+	kind, part, first := "a gang", "rank", ""
 	if i.IsGang() {
 		first = i.GangRanks[0].Name
 	} else {
-		kind, first = "an array", TaskRef(i.Name, i.JobArray.Layout().Number(0))
+		kind, part, first = "an array", "task", TaskRef(i.Name, i.JobArray.Layout().Number(0))
 	}
-	return Errorf(CodeConflict, "%s is %s, and each job has its own container", i.Name, kind).
-		Advise("name a job, as in %s (`berth ps -a --array %s` shows the jobs)",
-			strings.Replace(command, "%s", first, 1), i.Name)
+	return Errorf(CodeConflict, "%s is %s with one container per %s", i.Name, kind, part).
+		Advise("Specify a %s, e.g. %s (to list them: `berth ps -a --array %s`)", part, strings.Replace(command, "%s", first, 1), i.Name)
 }
 
 // TaskNumber returns the number in the name of a job of an array or a gang.

@@ -12,19 +12,19 @@ import (
 // record and the hash of the record before, so a record that is changed, removed or inserted
 // breaks the hashes of all later records.
 type AuditRecord struct {
-	Number    uint64    `json:"number" cbor:"1,keyasint" doc:"number of the record in the cluster, from 1"`
-	Index     uint64    `json:"index" cbor:"2,keyasint" doc:"index of the log entry"`
+	Number    uint64    `json:"number" cbor:"1,keyasint" doc:"cluster-wide sequence number, starting at 1"`
+	Index     uint64    `json:"index" cbor:"2,keyasint" doc:"Raft log index"`
 	At        time.Time `json:"at" cbor:"3,keyasint"`
 	Actor     string    `json:"actor" cbor:"4,keyasint" doc:"user who sent the request"`
-	Key       string    `json:"key,omitempty" cbor:"5,keyasint,omitempty" doc:"id of the API key that was used"`
+	Key       string    `json:"key,omitempty" cbor:"5,keyasint,omitempty" doc:"ID of the API key used"`
 	Role      Role      `json:"role" cbor:"6,keyasint"`
-	Action    string    `json:"action" cbor:"7,keyasint" doc:"such as create_instance"`
-	Target    string    `json:"target,omitempty" cbor:"8,keyasint,omitempty" doc:"id of the affected object"`
-	Workspace string    `json:"workspace,omitempty" cbor:"9,keyasint,omitempty" doc:"id of the workspace"`
-	Result    string    `json:"result" cbor:"10,keyasint" doc:"ok, or the error code of a refused request"`
+	Action    string    `json:"action" cbor:"7,keyasint" doc:"requested action, e.g. create_instance"`
+	Target    string    `json:"target,omitempty" cbor:"8,keyasint,omitempty" doc:"ID of the affected object"`
+	Workspace string    `json:"workspace,omitempty" cbor:"9,keyasint,omitempty" doc:"workspace ID"`
+	Result    string    `json:"result" cbor:"10,keyasint" doc:"ok, or the error code if the request was rejected"`
 	RequestID string    `json:"request_id,omitempty" cbor:"11,keyasint,omitempty"`
-	Count     uint64    `json:"count,omitempty" cbor:"13,keyasint,omitempty" doc:"number of similar requests of the actor on this UTC day, of which only some have a record"`
-	Hash      string    `json:"hash" cbor:"12,keyasint" doc:"SHA-256 of this record and the hash of the previous record"`
+	Count     uint64    `json:"count,omitempty" cbor:"13,keyasint,omitempty" doc:"number of similar requests by this actor on this UTC day; not all of them are recorded"`
+	Hash      string    `json:"hash" cbor:"12,keyasint" doc:"SHA-256 over this record and the previous record's hash"`
 }
 
 // ChainHash computes the hash that the record must have, given the hash of the previous record.
@@ -56,21 +56,21 @@ func (c *AuditVerifier) Verify(r *AuditRecord) error {
 	digest := sha256.Sum256([]byte(r.ChainHash(r.Hash))) // covers all fields
 	switch {
 	case r.Number == 0:
-		return fmt.Errorf("an audit record has no number: the record was inserted or changed")
+		return fmt.Errorf("audit record has no number: it was inserted or modified")
 	case c.first == nil && r.Number == 1 && r.Hash != r.ChainHash(""):
-		return fmt.Errorf("audit record 1 was changed after it was written")
+		return fmt.Errorf("audit record 1 was modified after it was written")
 	case c.first == nil:
 		c.first = r
 	case r.Number < c.first.Number:
-		return fmt.Errorf("audit record %d comes after record %d: the record was inserted, or earlier records were removed", r.Number, c.latest.Number)
+		return fmt.Errorf("audit record %d follows record %d: it was inserted, or earlier records were removed", r.Number, c.latest.Number)
 	case r.Number <= c.latest.Number && digest != c.digests[r.Number-c.first.Number]:
-		return fmt.Errorf("there are two different audit records with the number %d: one was inserted or changed", r.Number)
+		return fmt.Errorf("two different audit records are numbered %d: one was inserted or modified", r.Number)
 	case r.Number <= c.latest.Number:
 		return nil
 	case r.Number != c.latest.Number+1:
-		return fmt.Errorf("audit record %d is followed by %d: the records between them are missing", c.latest.Number, r.Number)
+		return fmt.Errorf("audit records are missing between %d and %d", c.latest.Number, r.Number)
 	case r.Hash != r.ChainHash(c.latest.Hash):
-		return fmt.Errorf("audit record %d or the record before was changed after it was written", r.Number)
+		return fmt.Errorf("audit record %d or the one before it was modified after it was written", r.Number)
 	}
 	c.latest, c.digests = r, append(c.digests, digest)
 	return nil

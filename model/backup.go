@@ -38,12 +38,12 @@ type Backup struct {
 	ID        string      `json:"id" cbor:"1,keyasint"`
 	Subject   Subject     `json:"subject" cbor:"2,keyasint"`
 	Phase     BackupPhase `json:"phase" cbor:"3,keyasint"`
-	CreatedAt time.Time   `json:"created_at" cbor:"4,keyasint" doc:"the backup has everything that was saved before this time"`
-	Target    string      `json:"target,omitempty" cbor:"5,keyasint,omitempty" doc:"id of the node that stores the backup; absent: the bucket of the cluster"`
-	SizeMiB   int64       `json:"size_mib" cbor:"6,keyasint,omitempty" doc:"size of the volume"`
-	DataMiB   int64       `json:"data_mib" cbor:"7,keyasint,omitempty" doc:"space that the volume occupies after a restore"`
-	StoredMiB int64       `json:"stored_mib" cbor:"8,keyasint,omitempty" doc:"space in the store, without the data shared with older backups"`
-	Problem   string      `json:"problem,omitempty" cbor:"9,keyasint,omitempty" doc:"damage that a check has found"`
+	CreatedAt time.Time   `json:"created_at" cbor:"4,keyasint" doc:"backup time; everything written before it is included"`
+	Target    string      `json:"target,omitempty" cbor:"5,keyasint,omitempty" doc:"ID of the backup node; omitted if the backup is in the cluster's bucket"`
+	SizeMiB   int64       `json:"size_mib" cbor:"6,keyasint,omitempty" doc:"volume size"`
+	DataMiB   int64       `json:"data_mib" cbor:"7,keyasint,omitempty" doc:"disk space the volume uses once restored"`
+	StoredMiB int64       `json:"stored_mib" cbor:"8,keyasint,omitempty" doc:"space used in the backup store, excluding data shared with older backups"`
+	Problem   string      `json:"problem,omitempty" cbor:"9,keyasint,omitempty" doc:"corruption found by an integrity check"`
 	// Number orders the backups of a subject, even if the clock was set back.
 	Number uint64 `json:"-" cbor:"14,keyasint"`
 	// Base is the id of the backup whose stored chunks an open backup may share; empty: none.
@@ -66,8 +66,8 @@ type Backup struct {
 	IsFromWorker bool         `json:"-" cbor:"12,keyasint,omitempty"`
 	Origin       BackupOrigin `json:"-" cbor:"13,keyasint,omitzero"`
 	// The API fills these fields in answers:
-	IsUnreachable bool `json:"is_unreachable,omitempty" cbor:"-" doc:"the backup node is unreachable"`
-	IsOfDetached  bool `json:"is_of_detached,omitempty" cbor:"-" doc:"the instance was deleted or got another volume"`
+	IsUnreachable bool `json:"is_unreachable,omitempty" cbor:"-" doc:"whether the backup node is unreachable"`
+	IsOfDetached  bool `json:"is_of_detached,omitempty" cbor:"-" doc:"whether the instance was deleted or now uses a different volume"`
 }
 
 // BackupOrigin has the settings of the instance that are needed to show the files of a backup.
@@ -110,23 +110,23 @@ const LatestBackup = "latest"
 
 // RestoreVolumeRequest lets an instance go on from a backup.
 type RestoreVolumeRequest struct {
-	Backup string `json:"backup,omitempty" doc:"id; default: the newest usable backup, if possible one in a reachable store"`
+	Backup string `json:"backup,omitempty" doc:"backup ID (default: the newest usable backup, preferring reachable ones)"`
 }
 
 // BackupCounts counts the volumes that have a backup or should get one.
 type BackupCounts struct {
-	Current  int       `json:"current" doc:"volumes whose last backup has all their files"`
-	Changed  int       `json:"changed" doc:"volumes that were used since their last backup"`
+	Current  int       `json:"current" doc:"volumes with an up-to-date backup"`
+	Changed  int       `json:"changed" doc:"volumes used since their last backup"`
 	Missing  int       `json:"missing" doc:"volumes without a usable backup"`
-	OldestAt time.Time `json:"oldest_at,omitzero" doc:"time of the oldest of the last backups of the changed volumes"`
+	OldestAt time.Time `json:"oldest_at,omitzero" doc:"oldest last-backup time among the changed volumes"`
 }
 
 // BackupSettings are the settings of the cluster for backups and moves of volumes.
 type BackupSettings struct {
-	IntervalSeconds   *int64  `json:"backup_interval_seconds,omitempty" cbor:"1,keyasint,omitempty" doc:"time between two backups of a volume in use; 0: no automatic backups; absent: a day"`
-	Bucket            *Bucket `json:"bucket,omitempty" cbor:"2,keyasint,omitempty" doc:"stores the backups of volumes; absent: other nodes store them"`
-	TrustsWorkerDisks bool    `json:"trust_worker_volumes,omitempty" cbor:"3,keyasint,omitempty" doc:"servers mount volumes that come from workers; a worker under attack could then attack the kernel of a server"`
-	IsKeySaved        bool    `json:"key_saved,omitempty" cbor:"710,keyasint,omitempty" doc:"an admin has saved secret.key outside of the cluster"`
+	IntervalSeconds   *int64  `json:"backup_interval_seconds,omitempty" cbor:"1,keyasint,omitempty" doc:"backup interval for volumes in use; 0 to disable automatic backups (default: 1 day)"`
+	Bucket            *Bucket `json:"bucket,omitempty" cbor:"2,keyasint,omitempty" doc:"bucket for volume backups; if omitted, backups are stored on other nodes"`
+	TrustsWorkerDisks bool    `json:"trust_worker_volumes,omitempty" cbor:"3,keyasint,omitempty" doc:"whether servers mount volumes that come from workers, which exposes a server's kernel to a compromised worker"`
+	IsKeySaved        bool    `json:"key_saved,omitempty" cbor:"710,keyasint,omitempty" doc:"whether an admin has saved secret.key outside the cluster"`
 	// LastClaim is the id of the cluster's latest BucketClaim, with which it can return to a bucket that it has left.
 	LastClaim string `json:"-" cbor:"711,keyasint,omitempty"`
 }
@@ -141,16 +141,16 @@ func (s *BackupSettings) Interval() time.Duration {
 
 // Bucket is an S3 bucket with its login.
 type Bucket struct {
-	URL        string       `json:"url" cbor:"1,keyasint" doc:"https://HOST/BUCKET or https://HOST/BUCKET/PREFIX"`
+	URL        string       `json:"url" cbor:"1,keyasint" doc:"bucket URL: https://HOST/BUCKET[/PREFIX]"`
 	AccessKey  string       `json:"-" cbor:"2,keyasint,omitempty"`
 	SecretKey  SealedSecret `json:"-" cbor:"3,keyasint,omitzero"`
 	Claim      BucketClaim  `json:"-" cbor:"710,keyasint,omitzero"`
-	IsReadOnly bool         `json:"read_only,omitempty" cbor:"711,keyasint,omitempty" doc:"another copy of the cluster owns the bucket, so this one makes no backups"`
+	IsReadOnly bool         `json:"read_only,omitempty" cbor:"711,keyasint,omitempty" doc:"whether backups are paused because another copy of the cluster owns the bucket"`
 }
 
 // BucketRequest sets the bucket of the cluster.
 type BucketRequest struct {
-	URL       string `json:"url" doc:"https://HOST/BUCKET or https://HOST/BUCKET/PREFIX; empty: other nodes store the backups"`
+	URL       string `json:"url" doc:"https://HOST/BUCKET or https://HOST/BUCKET/PREFIX; empty to store backups on other nodes"`
 	AccessKey string `json:"access_key,omitempty"`
 	SecretKey string `json:"secret_key,omitempty"`
 }
@@ -164,7 +164,7 @@ func ParseBucketURL(text string) (server *url.URL, bucket, prefix string, err er
 		}
 	}
 	// The text isn't repeated, because it may contain a password.
-	return nil, "", "", InvalidField("bucket", "must have the form https://HOST/BUCKET or https://HOST/BUCKET/PREFIX, without a login")
+	return nil, "", "", InvalidField("bucket", "must be https://HOST/BUCKET or https://HOST/BUCKET/PREFIX, without credentials")
 }
 
 // StorageForRuns returns the part of a node's free disk space that it offers to runs, in MiB. The remaining tenth is

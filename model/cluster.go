@@ -9,17 +9,17 @@ type Cluster struct {
 	Incarnation uint64 `json:"-" cbor:"3,keyasint"` // increased by each restore and recovery
 	// IncarnationSince is the time of the latest restore or recovery; zero: there was none.
 	IncarnationSince time.Time `json:"-" cbor:"390,keyasint,omitzero"`
-	Version          uint64    `json:"cluster_version" cbor:"4,keyasint" doc:"version of the formats and features that all nodes support; an older berthd can't run in the cluster"`
-	KillSwitch       bool      `json:"kill_switch" cbor:"5,keyasint" doc:"while the switch is on, no run starts in any workspace"`
+	Version          uint64    `json:"cluster_version" cbor:"4,keyasint" doc:"format and feature version supported by all nodes; older berthd releases can't run in the cluster"`
+	KillSwitch       bool      `json:"kill_switch" cbor:"5,keyasint" doc:"whether the kill switch is on, which blocks new runs in every workspace"`
 	// Limits apply to all workspaces together.
-	Limits      LimitValues       `json:"limits" cbor:"12,keyasint,omitzero" doc:"of all workspaces together; an absent limit means unlimited"`
+	Limits      LimitValues       `json:"limits" cbor:"12,keyasint,omitzero" doc:"limits across all workspaces; omitted limits are unlimited"`
 	Defaults    WorkspaceDefaults `json:"new_workspace_defaults" cbor:"7,keyasint"`
-	Creation    CreationPolicy    `json:"workspace_creation,omitempty" cbor:"8,keyasint,omitempty" doc:"who may create workspaces; absent: admin"`
-	AutoAccept  AutoAccept        `json:"auto_accept,omitempty" cbor:"50,keyasint,omitempty" doc:"which hardware of workers gets runs without the acceptance of a cluster administrator; a new cluster has never"`
+	Creation    CreationPolicy    `json:"workspace_creation,omitempty" cbor:"8,keyasint,omitempty" doc:"who can create workspaces (default: admin)"`
+	AutoAccept  AutoAccept        `json:"auto_accept,omitempty" cbor:"50,keyasint,omitempty" doc:"when to accept worker hardware without a cluster admin's approval (default: never)"`
 	CreatedAt   time.Time         `json:"created_at" cbor:"9,keyasint"`
 	ModifyIndex uint64            `json:"modify_index" cbor:"10,keyasint"`
 	// ServerAddresses are host:port. Each node keeps a backup on its disk.
-	ServerAddresses []string `json:"server_addresses,omitempty" cbor:"500,keyasint,omitempty" doc:"DNS names or IP addresses at which nodes search for servers whose addresses have changed"`
+	ServerAddresses []string `json:"server_addresses,omitempty" cbor:"500,keyasint,omitempty" doc:"DNS names or IP addresses that nodes use to find servers after an address change"`
 	// RaftGroup identifies the set of servers that share one Raft log. `berthd recover` begins a new group and stores it
 	// here. Without a recovery the field is zero, and each server knows its group only from outside the replicated
 	// state.
@@ -28,9 +28,9 @@ type Cluster struct {
 	// setting, so ModifyIndex doesn't follow the counter.
 	VNICounter uint64 `json:"-" cbor:"330,keyasint,omitempty"`
 
-	HoldsVersion bool `json:"hold_version,omitempty" cbor:"480,keyasint,omitempty" doc:"cluster_version doesn't rise after an upgrade of all nodes, so a rollback stays possible"`
+	HoldsVersion bool `json:"hold_version,omitempty" cbor:"480,keyasint,omitempty" doc:"whether cluster_version is held after all nodes are upgraded, to allow a rollback"`
 
-	RequiresLogin bool `json:"require_login,omitempty" cbor:"640,keyasint,omitempty" doc:"no port of an instance is published, not even for SSH, and no page is public"`
+	RequiresLogin bool `json:"require_login,omitempty" cbor:"640,keyasint,omitempty" doc:"whether all access requires a login, which disables published ports (including SSH) and public web apps"`
 
 	BackupSettings `cbor:"650,keyasint,omitzero"`
 	Recovery       Recovery `json:"-" cbor:"710,keyasint,omitzero"`
@@ -46,27 +46,27 @@ const (
 
 // ClockReset is the result of setting the cluster time back to the clock of the leader.
 type ClockReset struct {
-	Reset  bool      `json:"reset" doc:"false if the cluster time was not ahead"`
+	Reset  bool      `json:"reset" doc:"false if the cluster clock wasn't ahead"`
 	Before time.Time `json:"before"`
 	Now    time.Time `json:"now"`
 }
 
 // UpdateClusterRequest changes the fields of the cluster that are present.
 type UpdateClusterRequest struct {
-	HoldsVersion  *bool `json:"hold_version,omitempty" doc:"keep cluster_version after an upgrade of all nodes, so that a rollback stays possible"`
-	RequiresLogin *bool `json:"require_login,omitempty" doc:"no port of an instance is published, not even for SSH, and no page is public"`
+	HoldsVersion  *bool `json:"hold_version,omitempty" doc:"hold cluster_version after all nodes are upgraded, to allow a rollback"`
+	RequiresLogin *bool `json:"require_login,omitempty" doc:"require a login for all access, which disables published ports (including SSH) and public web apps"`
 
-	BackupIntervalSeconds *int64         `json:"backup_interval_seconds,omitempty" doc:"time between two backups of a volume in use; 0: no automatic backups"`
+	BackupIntervalSeconds *int64         `json:"backup_interval_seconds,omitempty" doc:"backup interval for volumes in use; 0 to disable automatic backups"`
 	Bucket                *BucketRequest `json:"bucket,omitempty"`
-	TrustsWorkerDisks     *bool          `json:"trust_worker_volumes,omitempty" doc:"servers mount volumes that come from workers"`
-	TakesOverBucket       bool           `json:"take_over_bucket,omitempty" writeOnly:"true" doc:"become the owner of a bucket that another copy of this cluster owns; that copy stops making backups"`
-	IsKeySaved            *bool          `json:"key_saved,omitempty" doc:"secret.key is saved outside of the cluster"`
+	TrustsWorkerDisks     *bool          `json:"trust_worker_volumes,omitempty" doc:"let servers mount volumes that come from workers"`
+	TakesOverBucket       bool           `json:"take_over_bucket,omitempty" writeOnly:"true" doc:"take over a bucket owned by another copy of this cluster, which then stops making backups"`
+	IsKeySaved            *bool          `json:"key_saved,omitempty" doc:"confirm that secret.key is saved outside the cluster"`
 
 	Name                        *string         `json:"name,omitempty"`
 	KillSwitch                  *bool           `json:"kill_switch,omitempty"`
 	Defaults                    DefaultsChange  `json:"new_workspace_defaults,omitzero"`
-	Creation                    *CreationPolicy `json:"workspace_creation,omitempty" enum:"admin,anyone" doc:"who may create workspaces"`
-	AutoAccept                  *AutoAccept     `json:"auto_accept,omitempty" enum:"joining,always,never" doc:"which hardware of workers gets runs without the acceptance of a cluster administrator"`
-	ServerAddresses             *[]string       `json:"server_addresses,omitempty" doc:"DNS names or IP addresses, with or without a port, at which nodes search for servers; replaces the list"`
-	LimitTable[Optional[int64]] `json:"limits,omitzero" doc:"of all workspaces together; an absent limit stays; null removes the limit"`
+	Creation                    *CreationPolicy `json:"workspace_creation,omitempty" enum:"admin,anyone" doc:"who can create workspaces"`
+	AutoAccept                  *AutoAccept     `json:"auto_accept,omitempty" enum:"joining,always,never" doc:"when to accept worker hardware without a cluster admin's approval"`
+	ServerAddresses             *[]string       `json:"server_addresses,omitempty" doc:"DNS names or IP addresses (port optional) that nodes use to find servers; replaces the current list"`
+	LimitTable[Optional[int64]] `json:"limits,omitzero" doc:"limits across all workspaces; omit a limit to keep it, or set it to null to remove it"`
 }

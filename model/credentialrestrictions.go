@@ -12,9 +12,9 @@ import (
 // token. A new credential stays within the restrictions of the caller who creates it. The zero value has no limits. A struct
 // that embeds Restrictions must not use the same CBOR field numbers.
 type Restrictions struct {
-	ExpiresAt  time.Time `json:"expires_at,omitzero" cbor:"10,keyasint,omitzero" doc:"absent: never"`
-	AllowedIPs []string  `json:"allowed_ips,omitempty" cbor:"14,keyasint,omitempty" doc:"addresses and networks of the clients that may use the key; absent: all"`
-	IssuedWith []string  `json:"issued_with,omitempty" cbor:"17,keyasint,omitempty" doc:"ids of the API keys that have created the key or replaced its secret. Their revocation also ends this key"`
+	ExpiresAt  time.Time `json:"expires_at,omitzero" cbor:"10,keyasint,omitzero" doc:"expiration time; omitted if the key never expires"`
+	AllowedIPs []string  `json:"allowed_ips,omitempty" cbor:"14,keyasint,omitempty" doc:"IP addresses and CIDR ranges allowed to use the key; omitted if unrestricted"`
+	IssuedWith []string  `json:"issued_with,omitempty" cbor:"17,keyasint,omitempty" doc:"IDs of the API keys that created or rotated this key. Revoking one of them also revokes this key"`
 	// IssuedBy has the people who may know the secret: the IssuedBy of the caller's API key, and then the caller.
 	IssuedBy []string `json:"-" cbor:"641,keyasint,omitempty"`
 }
@@ -80,12 +80,12 @@ func parseNetwork(text string) (netip.Prefix, error) {
 // the name of the list in errors.
 func NormalizeNetworks(field string, texts []string) (all []string, err error) {
 	if len(texts) > MaxAllowedIPs {
-		return nil, InvalidField(field, "%d addresses and networks; at most %d", len(texts), MaxAllowedIPs)
+		return nil, InvalidField(field, "too many addresses and networks (%d, max %d)", len(texts), MaxAllowedIPs)
 	}
 	for _, text := range texts {
 		network, err := parseNetwork(text)
 		if err != nil {
-			return nil, InvalidField(field, "%.40q is neither an IP address nor a network such as 10.0.0.0/8", text)
+			return nil, InvalidField(field, "must be an IP address or CIDR range, e.g. 10.0.0.0/8 (got %.40q)", text)
 		}
 		standard := network.String()
 		if network.IsSingleIP() {

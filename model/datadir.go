@@ -32,7 +32,7 @@ func (s *RunSpec) SetWorkDir(dir string) error {
 	}
 	clean := path.Clean(dir)
 	if path.IsAbs(clean) || clean == ".." || strings.HasPrefix(clean, "../") {
-		return InvalidField("work_dir", "%.80q must be a path below the data directory, such as train", dir)
+		return InvalidField("work_dir", "must be a relative path inside the data directory, e.g. train (got %.80q)", dir)
 	}
 	s.WorkDir = path.Join(cmp.Or(s.VolumePath, DefaultDataDir), clean)
 	return validateName("work_dir", s.WorkDir, MaxText)

@@ -49,7 +49,7 @@ func (d *Day) UnmarshalText(b []byte) (err error) {
 func ParseDay(field, text string) (Day, error) {
 	t, err := time.Parse(time.DateOnly, text)
 	if err != nil {
-		return 0, InvalidField(field, "%.40q isn't a UTC date such as 2026-01-31 (no time, no zone)", text)
+		return 0, InvalidField(field, "must be a UTC date, e.g. 2026-01-31 (got %.40q)", text)
 	}
 	return DayOf(t), nil
 }

@@ -8,9 +8,9 @@ import (
 // Dependency is a job whose end an instance waits for before each start that a user asks for. A dependency belongs to
 // the id of the job, so a later job with the same name doesn't count.
 type Dependency struct {
-	Job       string              `json:"job,omitempty" cbor:"1,keyasint,omitempty" doc:"name of a job, gang or array in the same workspace; requests may have the id instead"`
-	Condition DependencyCondition `json:"condition,omitempty" cbor:"2,keyasint,omitempty" doc:"ok: the job has succeeded; any: the job has ended in any way; default: ok"`
-	ID        string              `json:"id,omitempty" cbor:"3,keyasint,omitempty" doc:"id of the job; requests don't need the id"`
+	Job       string              `json:"job,omitempty" cbor:"1,keyasint,omitempty" doc:"name of a job, gang or array in the same workspace; requests can also use its ID"`
+	Condition DependencyCondition `json:"condition,omitempty" cbor:"2,keyasint,omitempty" doc:"ok to wait for success (the default), or any to wait for any exit"`
+	ID        string              `json:"id,omitempty" cbor:"3,keyasint,omitempty" doc:"job ID; optional in requests"`
 	// IsLost says that the job, or a rank of its gang, was deleted without having succeeded.
 	IsLost bool `json:"-" cbor:"4,keyasint,omitempty"`
 	// NeedsResults says that the dependent could read the results of the job when it got the dependency. From then on, the
@@ -19,10 +19,10 @@ type Dependency struct {
 	// AreResultsLost says that the job, or a rank of its gang, had a disk when it was deleted or handed over.
 	AreResultsLost bool `json:"-" cbor:"6,keyasint,omitempty"`
 	// The API fills these fields in answers:
-	State     DependencyState `json:"state,omitempty" cbor:"-" doc:"failed: the condition can't be met, unless a user acts; ignored in requests"`
-	IsDeleted bool            `json:"deleted,omitempty" cbor:"-" doc:"the job doesn't exist any more; ignored in requests"`
-	Input     string          `json:"input,omitempty" cbor:"-" doc:"folder in $BERTH_INPUTS with the results of the job; absent: the instance gets none; ignored in requests"`
-	IsClosed  bool            `json:"closed,omitempty" cbor:"-" doc:"the job is a colleague's, who hasn't opened its results; ignored in requests"`
+	State     DependencyState `json:"state,omitempty" cbor:"-" doc:"dependency state; failed means the condition can't be met without user action. Ignored in requests"`
+	IsDeleted bool            `json:"deleted,omitempty" cbor:"-" doc:"whether the job was deleted; ignored in requests"`
+	Input     string          `json:"input,omitempty" cbor:"-" doc:"directory under $BERTH_INPUTS that contains the job's results, if any; ignored in requests"`
+	IsClosed  bool            `json:"closed,omitempty" cbor:"-" doc:"whether the job belongs to another user who hasn't shared its results; ignored in requests"`
 }
 
 // DependencyCondition says which end of a job meets a dependency. Only the end after all restarts counts.
@@ -77,7 +77,7 @@ func (d Dependency) String() string {
 // in Slurm afterok:JOB or afterany:JOB, where more jobs may follow after colons.
 func ParseDependencies(text string) (all []Dependency, err error) {
 	if strings.Contains(text, "?") {
-		return nil, fmt.Errorf("%q: berth can't wait for one of several jobs, only for all: separate the jobs with commas", text)
+		return nil, fmt.Errorf("invalid dependency %q: \"?\" (any of) isn't supported; use commas to wait for all of the jobs", text)
 	}
 	for item := range strings.SplitSeq(text, ",") {
 		jobs, condition, err := parseDependency(item)
@@ -86,7 +86,7 @@ func ParseDependencies(text string) (all []Dependency, err error) {
 		}
 		for _, job := range jobs {
 			if job == "" {
-				return nil, fmt.Errorf("%q lacks the name of a job: use JOB, JOB:ok or JOB:any", text)
+				return nil, fmt.Errorf("missing job name in %q: expected JOB, JOB:ok or JOB:any", text)
 			}
 			all = append(all, Dependency{Job: job, Condition: condition})
 		}
@@ -105,7 +105,7 @@ func parseDependency(item string) (jobs []string, condition DependencyCondition,
 	case first == "afterok" || first == "afterany":
 		return strings.Split(rest, ":"), DependencyCondition(strings.TrimPrefix(first, "after")), nil
 	case first == "after" || first == "afternotok" || first == "aftercorr":
-		return nil, "", fmt.Errorf("berth has nothing like Slurm's %s: use JOB:ok to wait for the success of a job, or JOB:any to wait for any end", first)
+		return nil, "", fmt.Errorf("dependency type %s isn't supported: use JOB:ok (after success) or JOB:any (after any exit)", first)
 	}
-	return nil, "", fmt.Errorf("%q is invalid: use JOB or JOB:ok to wait for the success of a job, or JOB:any to wait for any end", item)
+	return nil, "", fmt.Errorf("invalid dependency %q: expected JOB, JOB:ok (after success) or JOB:any (after any exit)", item)
 }

@@ -9,7 +9,7 @@ import (
 
 // DrainNodeRequest drains a node.
 type DrainNodeRequest struct {
-	DeadlineSeconds *int64 `json:"deadline_seconds,omitempty" minimum:"0" maximum:"2592000" doc:"time until the remaining runs are stopped; default: one hour; 0: stop now"`
+	DeadlineSeconds *int64 `json:"deadline_seconds,omitempty" minimum:"0" maximum:"2592000" doc:"time until remaining runs are stopped; 0 to stop them now (default: 1h)"`
 	Volumes         bool   `json:"volumes,omitempty" doc:"also move all volumes to other nodes"`
 }
 
@@ -19,8 +19,8 @@ type NodeVolume struct {
 	Name    string `json:"instance_name"`
 	Owner   string `json:"owner"`
 	DataMiB int64  `json:"data_mib"`
-	Message string `json:"message,omitempty" doc:"the progress of its move, or why it doesn't move"`
-	IsStuck bool   `json:"is_stuck,omitempty" doc:"the drain should move the volume, but can't"`
+	Message string `json:"message,omitempty" doc:"move progress, or why the volume isn't moving"`
+	IsStuck bool   `json:"is_stuck,omitempty" doc:"whether the drain is unable to move the volume"`
 }
 
 // Time that runs get before a draining node stops them.
@@ -31,11 +31,11 @@ const (
 
 // DrainDeviceRequest drains a GPU, or changes the caller's drain of the GPU.
 type DrainDeviceRequest struct {
-	Reason          string    `json:"reason,omitempty" doc:"one line that all users can read; absent: an existing drain keeps its reason"`
-	Source          string    `json:"source,omitempty" doc:"name of the program or the check, such as dcgm; a GPU has one drain for each user and source"`
-	DeadlineSeconds *int64    `json:"deadline_seconds,omitempty" minimum:"0" maximum:"2592000" doc:"time until the remaining runs are stopped; default: one hour; 0: stop now. A repeated request with the same value keeps the first deadline"`
-	DurationSeconds int64     `json:"duration_seconds,omitempty" minimum:"0" maximum:"31536000" doc:"time from now until the drain ends by itself; without this and until: never"`
-	Until           time.Time `json:"until,omitzero" doc:"end of the drain, instead of duration_seconds"`
+	Reason          string    `json:"reason,omitempty" doc:"one-line reason, visible to all users; omit to keep an existing drain's reason"`
+	Source          string    `json:"source,omitempty" doc:"tool or check requesting the drain, e.g. dcgm; a GPU has one drain per user and source"`
+	DeadlineSeconds *int64    `json:"deadline_seconds,omitempty" minimum:"0" maximum:"2592000" doc:"time until remaining runs are stopped; 0 to stop them now (default: 1h). Repeating a request with the same value keeps the original deadline"`
+	DurationSeconds int64     `json:"duration_seconds,omitempty" minimum:"0" maximum:"31536000" doc:"how long the drain lasts (default: indefinitely, unless until is set)"`
+	Until           time.Time `json:"until,omitzero" doc:"when the drain ends; alternative to duration_seconds"`
 }
 
 // MaxDrainDuration is the longest drain of a GPU that ends by itself.
@@ -49,9 +49,9 @@ func (r *DrainDeviceRequest) Validate(now time.Time) error {
 	switch {
 	case r.Until.IsZero():
 	case r.DurationSeconds != 0:
-		return InvalidField("until", "can't be combined with duration_seconds")
+		return InvalidField("until", "can't be combined with a duration")
 	case !r.Until.After(now) || r.Until.After(now.Add(MaxDrainDuration)):
-		return InvalidField("until", "%s isn't between now and %s", words.Time(r.Until), words.Time(now.Add(MaxDrainDuration)))
+		return InvalidField("until", "must be between now and %s (got %s)", words.Time(now.Add(MaxDrainDuration)), words.Time(r.Until))
 	}
 	return cmp.Or(validateName("reason", r.Reason, maxDrainReason), validateName("source", r.Source, MaxName),
 		ValidateRange("deadline_seconds", *cmp.Or(r.DeadlineSeconds, new(int64)), 0, int64(MaxDrainTimeout.Seconds())),
@@ -60,8 +60,8 @@ func (r *DrainDeviceRequest) Validate(now time.Time) error {
 
 // EnableDeviceRequest ends the caller's drain of a GPU.
 type EnableDeviceRequest struct {
-	Source string `json:"source,omitempty" doc:"source that the request for the drain has named"`
-	All    bool   `json:"all,omitempty" doc:"also end the drains of other users and sources; only for cluster admins"`
+	Source string `json:"source,omitempty" doc:"source given in the drain request"`
+	All    bool   `json:"all,omitempty" doc:"also end drains by other users and sources (cluster admins only)"`
 }
 
 // AfterStop says what follows when a drain of the node stops a run.

@@ -4,25 +4,25 @@ import "strings"
 
 // InstanceEndpoints lists how to connect to an instance, including the secrets for it.
 type InstanceEndpoints struct {
-	Instance  string            `json:"instance" doc:"id of the instance"`
+	Instance  string            `json:"instance" doc:"instance ID"`
 	Name      string            `json:"name"`
 	Status    Status            `json:"status"`
-	Endpoints []Endpoint        `json:"endpoints" doc:"empty unless the instance is running"`
-	Secrets   map[string]string `json:"secrets" doc:"generated secrets and secrets in URLs, by variable"`
+	Endpoints []Endpoint        `json:"endpoints" doc:"endpoints; empty unless the instance is running"`
+	Secrets   map[string]string `json:"secrets" doc:"generated secrets and secrets used in URLs, keyed by variable name"`
 
-	WebAccess WebAccess `json:"web_access,omitempty" doc:"who may open the pages besides the owner and the admins of the workspace: members or public"`
+	WebAccess WebAccess `json:"web_access,omitempty" doc:"who can open the web apps besides the owner and workspace admins: members or public"`
 }
 
 // Endpoint is an address at which a running instance can be reached.
 type Endpoint struct {
 	Name      string `json:"name"`
 	Protocol  string `json:"protocol,omitempty" enum:"HTTP,HTTPS,TCP,SSH"`
-	Host      string `json:"host,omitempty" doc:"host and port are missing if the port isn't published"`
+	Host      string `json:"host,omitempty" doc:"host to connect to; host and port are omitted if the port isn't published"`
 	Port      int    `json:"port,omitempty"`
-	URL       string `json:"url,omitempty" doc:"URL of a page at a published port, including its secret"`
-	Path      string `json:"path,omitempty" doc:"path of the page, including its secret"`
-	Command   string `json:"command,omitempty" doc:"command to log in with, or to reach a port that isn't published"`
-	WebAppURL string `json:"web_app_url,omitempty" doc:"address of the page by name, which has no secret: visitors need a login"`
+	URL       string `json:"url,omitempty" doc:"web app URL on a published port, including its secret"`
+	Path      string `json:"path,omitempty" doc:"web app path, including its secret"`
+	Command   string `json:"command,omitempty" doc:"command to log in, or to reach an unpublished port"`
+	WebAppURL string `json:"web_app_url,omitempty" doc:"name-based web app URL; contains no secret, so visitors must log in"`
 }
 
 // AccessInfo describes a published port of a running instance. The field names are those of the API of exalsius, another
@@ -33,7 +33,7 @@ type AccessInfo struct {
 	Host     string `json:"host" cbor:"3,keyasint" max:"name"`
 	Port     int    `json:"port" cbor:"4,keyasint"`
 	Name     string `json:"name,omitempty" cbor:"5,keyasint,omitempty" max:"name"`
-	Path     string `json:"path,omitempty" cbor:"6,keyasint,omitempty" max:"text" doc:"path of the page, such as /lab, without secrets"`
+	Path     string `json:"path,omitempty" cbor:"6,keyasint,omitempty" max:"text" doc:"web app path without secrets, e.g. /lab"`
 }
 
 // PathWithoutSecrets hides the variables in the path of a URL, since variables may be secret. If the path has a

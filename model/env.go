@@ -17,7 +17,7 @@ var envName = regexp.MustCompile(`^[A-Za-z_][A-Za-z0-9_.-]*$`)
 // set. field is the field for the error.
 func ValidateEnvName(field, name string) error {
 	if strings.HasPrefix(name, "BERTH_") {
-		return InvalidField(field, "%.40s is reserved: berth sets all variables that begin with BERTH_", name)
+		return InvalidField(field, "can't set %.40s: the BERTH_ prefix is reserved", name)
 	}
 	return validateEnvName(field, name)
 }
@@ -27,11 +27,12 @@ func ValidateEnvName(field, name string) error {
 func validateEnvName(field, name string) error {
 	switch {
 	case len(name) > MaxName:
-		return InvalidField(field, "a name of %d bytes; at most %d", len(name), MaxName)
+		return InvalidField(field, "name is too long (%d bytes, max %d)", len(name), MaxName)
 	case !envName.MatchString(name):
-		return InvalidField(field, "%q can't be the name of an environment variable: use letters, digits and _ . -, beginning with a letter or _", name)
+		return InvalidField(field, "invalid environment variable name %q", name).
+			Advise("Use letters, digits, '_', '.' and '-', starting with a letter or '_'")
 	case gpu.IsRuntimeVariable(name):
-		return InvalidField(field, "%s is reserved: berth itself gives a container its GPUs and their driver; choose their number with --gpus", name)
+		return InvalidField(field, "can't set %s: berth manages the container's GPUs and driver", name).Advise("Use --gpus to request GPUs")
 	}
 	return nil
 }

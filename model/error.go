@@ -79,7 +79,7 @@ func (c Code) IsOfBudget() bool {
 type Error struct {
 	Code         Code `json:"code" cbor:"1,keyasint"`
 	message.Text `cbor:"2,keyasint,omitzero"`
-	Fields       map[string]string `json:"fields,omitempty" cbor:"3,keyasint,omitempty" doc:"path of an invalid field → what is wrong with the value"`
+	Fields       map[string]string `json:"fields,omitempty" cbor:"3,keyasint,omitempty" doc:"validation errors, keyed by field path"`
 }
 
 func (e *Error) Error() string { return string(e.Code) + ": " + e.Message }
@@ -118,9 +118,9 @@ func ErrorOf(err error) *Error {
 	case err == nil || isKnown:
 		return e
 	case errors.Is(err, context.Canceled):
-		return Errorf(CodeUnavailable, "the request was canceled: %v", err)
+		return Errorf(CodeUnavailable, "request canceled: %v", err)
 	case errors.Is(err, context.DeadlineExceeded):
-		return Errorf(CodeUnavailable, "the request took too long: %v", err)
+		return Errorf(CodeUnavailable, "request timed out: %v", err)
 	}
 	return &Error{Code: CodeInternal, Text: message.Of(err).Map(limitText)}
 }

@@ -57,7 +57,7 @@ func (p *ModelPrice) Validate() error {
 // ValidateModelName checks the name of a language model or a tool.
 func ValidateModelName(name string) error {
 	if name == "" || len(name) > MaxName {
-		return InvalidField("model", "must have 1 to %d bytes", MaxName)
+		return InvalidField("model", "must be 1 to %d bytes long", MaxName)
 	}
 	return nil
 }

@@ -5,9 +5,9 @@ import "time"
 // FairShare says whose turn is next in the queue, and why. docs/internals/scheduling.md has the rules.
 type FairShare struct {
 	At      time.Time       `json:"at"`
-	Summary string          `json:"summary" doc:"whose turn is next, in one sentence"`
-	Rule    string          `json:"rule" doc:"how scores are computed, in words"`
-	Items   []FairShareUser `json:"items" doc:"users with runs in the queue, in the order of their turns; then other users with recent use, the lowest score first"`
+	Summary string          `json:"summary" doc:"one-sentence summary of who goes next"`
+	Rule    string          `json:"rule" doc:"description of how scores are computed"`
+	Items   []FairShareUser `json:"items" doc:"users with queued runs, in queue order, followed by other recently active users, lowest score first"`
 }
 
 // FairShareUser is the fair share of a user in one workspace. A member is confirmed if a cluster admin or the identity
@@ -16,14 +16,14 @@ type FairShare struct {
 type FairShareUser struct {
 	Workspace     string `json:"workspace"`
 	User          string `json:"user"`
-	Position      int    `json:"position,omitempty" doc:"of the user's next run in the queue of the cluster, from 1; absent: no run of the user is in the queue"`
-	NextInstance  string `json:"next_instance,omitempty" doc:"id of the instance of the next run"`
-	NextName      string `json:"next_name,omitempty" doc:"name of the instance of the next run"`
-	Waiting       int    `json:"waiting" doc:"number of pending runs, also those that a limit holds back; runs that wait for other jobs don't count"`
-	RecentGPUMS   int64  `json:"recent_gpu_ms" doc:"GPU time; older time counts less"`
-	HeldGPUMilli  int64  `json:"held_gpu_milli" doc:"thousandths of GPUs that active runs hold"`
-	CountsAsMilli int64  `json:"counts_as_gpu_milli,omitempty" doc:"thousandths of GPUs that the held cores or memory count as; absent: not more than held_gpu_milli"`
-	ScoreMS       int64  `json:"score_ms" doc:"recent GPU time, plus a GPU time for the held resources; the lowest score goes first"`
-	GroupScoreMS  int64  `json:"group_score_ms,omitempty" doc:"score against other workspaces, if the user counts together with other users; absent: the same as score_ms"`
-	Why           string `json:"why,omitempty" doc:"why the next run has its position"`
+	Position      int    `json:"position,omitempty" doc:"cluster queue position of the user's next run, starting at 1; omitted if the user has no queued runs"`
+	NextInstance  string `json:"next_instance,omitempty" doc:"instance ID of the user's next run"`
+	NextName      string `json:"next_name,omitempty" doc:"instance name of the user's next run"`
+	Waiting       int    `json:"waiting" doc:"number of pending runs, including those blocked by a limit but not those waiting for other jobs"`
+	RecentGPUMS   int64  `json:"recent_gpu_ms" doc:"recent GPU time, with older usage weighted less"`
+	HeldGPUMilli  int64  `json:"held_gpu_milli" doc:"GPUs allocated to active runs, in thousandths"`
+	CountsAsMilli int64  `json:"counts_as_gpu_milli,omitempty" doc:"GPU equivalent of the allocated CPUs or memory, in thousandths; omitted unless it exceeds held_gpu_milli"`
+	ScoreMS       int64  `json:"score_ms" doc:"recent GPU time plus a charge for currently allocated resources; the lowest score goes first"`
+	GroupScoreMS  int64  `json:"group_score_ms,omitempty" doc:"score used against other workspaces when the user is grouped with other users; omitted if equal to score_ms"`
+	Why           string `json:"why,omitempty" doc:"explanation of the next run's position"`
 }

@@ -23,7 +23,7 @@ func (p FaultPolicy) Validate(field string) error {
 	case "", FaultObserve, FaultExclude, FaultEvict:
 		return nil
 	}
-	return InvalidField(field, "%.40q is none of observe, exclude and evict", string(p))
+	return InvalidField(field, "must be observe, exclude or evict (got %.40q)", string(p))
 }
 
 // Reasons that result from faults of GPUs.

@@ -13,11 +13,11 @@ import (
 // Gang is the position of a job or run in a gang: a group of jobs that start together or not at
 // all. The zero value means that the job is in no gang.
 type Gang struct {
-	Group string `json:"group,omitempty" cbor:"1,keyasint,omitempty" doc:"id of the gang"`
-	Rank  int    `json:"rank,omitempty" cbor:"2,keyasint,omitempty" doc:"number of the job in its gang, from 0"`
-	Size  int    `json:"size,omitempty" cbor:"3,keyasint,omitempty" doc:"number of jobs"`
+	Group string `json:"group,omitempty" cbor:"1,keyasint,omitempty" doc:"gang ID"`
+	Rank  int    `json:"rank,omitempty" cbor:"2,keyasint,omitempty" doc:"rank within the gang, starting at 0"`
+	Size  int    `json:"size,omitempty" cbor:"3,keyasint,omitempty" doc:"number of ranks"`
 	// HasLauncher reports that only rank 0, the launcher, runs the command.
-	HasLauncher bool `json:"launcher,omitempty" cbor:"340,keyasint,omitempty" doc:"only rank 0 runs the command; the other jobs serve SSH, and end with rank 0"`
+	HasLauncher bool `json:"launcher,omitempty" cbor:"340,keyasint,omitempty" doc:"whether only rank 0 runs the command; the other ranks run an SSH server and exit with rank 0"`
 }
 
 // ServesLauncher reports whether the rank runs no command, and only serves SSH until the launcher has ended.

@@ -8,16 +8,16 @@ import (
 // GangNetwork describes the network between the ranks of a gang.
 type GangNetwork struct {
 	Summary  string        `json:"summary"`
-	Ranks    []RankAddress `json:"jobs,omitempty" doc:"by rank"`
-	Warnings []string      `json:"warnings,omitempty" doc:"about nodes that have a faster interface"`
+	Ranks    []RankAddress `json:"jobs,omitempty" doc:"addresses, ordered by rank"`
+	Warnings []string      `json:"warnings,omitempty" doc:"warnings about nodes that have a faster interface available"`
 }
 
 // RankAddress says where the other ranks of a gang reach a rank.
 type RankAddress struct {
-	Name      string           `json:"name" doc:"host name of the job in the network of the gang"`
+	Name      string           `json:"name" doc:"the rank's hostname on the gang network"`
 	NodeName  string           `json:"node_name"`
-	Address   string           `json:"address,omitempty" doc:"gang address of the node at the placement; absent if all jobs are on one node"`
-	Interface NetworkInterface `json:"interface,omitzero" doc:"the interface of the node with this address; absent: unknown"`
+	Address   string           `json:"address,omitempty" doc:"the node's gang address at placement time; omitted if all ranks are on one node"`
+	Interface NetworkInterface `json:"interface,omitzero" doc:"node interface with this address, if known"`
 }
 
 // MaxRankVNI is the highest VXLAN network identifier (VNI) of a rank of a gang. A VNI has 24 bits; the last 1024

@@ -7,12 +7,12 @@ const MaxHealthCheckLoad = 600
 
 // HealthCheckRequest asks for a test of the free GPUs of a node.
 type HealthCheckRequest struct {
-	LoadSeconds int `json:"load_seconds,omitempty" minimum:"0" maximum:"600" doc:"how long the GPUs compute without a pause; default: a moment"`
+	LoadSeconds int `json:"load_seconds,omitempty" minimum:"0" maximum:"600" doc:"how long to keep the GPUs under load (default: a brief test)"`
 }
 
 // NodeHealthCheck has the results of a test of the GPUs of a node.
 type NodeHealthCheck struct {
-	Node string              `json:"node" doc:"id of the node"`
+	Node string              `json:"node" doc:"node ID"`
 	Name string              `json:"name"`
 	GPUs []DeviceHealthCheck `json:"gpus"`
 }
@@ -20,7 +20,7 @@ type NodeHealthCheck struct {
 // DeviceHealthCheck is the result for one GPU or MIG slice. Either Skipped or Result is set.
 type DeviceHealthCheck struct {
 	UUID    string           `json:"uuid"`
-	Name    string           `json:"name" doc:"for people, such as GPU 3 of gpu-1 (A100-SXM4-80GB)"`
-	Skipped string           `json:"skipped,omitempty" doc:"why the GPU wasn't tested, such as a run that uses it"`
+	Name    string           `json:"name" doc:"display name, e.g. GPU 3 on gpu-1 (A100-SXM4-80GB)"`
+	Skipped string           `json:"skipped,omitempty" doc:"why the GPU wasn't tested, e.g. a run is using it"`
 	Result  *gpu.HealthCheck `json:"result,omitempty"`
 }

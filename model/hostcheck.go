@@ -14,5 +14,5 @@ type Check struct {
 	Name    string      `json:"name"`
 	Status  CheckStatus `json:"status"`
 	Message string      `json:"message"`
-	Fix     string      `json:"fix,omitempty" doc:"what to do about it"`
+	Fix     string      `json:"fix,omitempty" doc:"suggested fix"`
 }

@@ -12,17 +12,17 @@ type NodeImage struct {
 	Reference string `json:"reference" cbor:"1,keyasint" max:"image"`
 	Digest    string `json:"digest" cbor:"2,keyasint" max:"name"`
 	Size      int64  `json:"size_bytes" cbor:"3,keyasint"`
-	Pulled    bool   `json:"pulled,omitempty" cbor:"4,keyasint,omitempty" doc:"whether the image comes from a registry; absent: imported"`
+	Pulled    bool   `json:"pulled,omitempty" cbor:"4,keyasint,omitempty" doc:"whether the image was pulled from a registry rather than imported"`
 }
 
 // ImageOnNode is an image together with the node that stores it.
 type ImageOnNode struct {
-	Node     string `json:"node" doc:"id of the node; empty: the image is only in its backup, from which the next run gets it"`
+	Node     string `json:"node" doc:"node ID; empty if the image exists only as a backup, which the next run restores"`
 	NodeName string `json:"node_name"`
 	// Everybody may use an image without a workspace.
-	Workspace string `json:"workspace,omitempty" doc:"id; the image counts only there"`
-	Owner     string `json:"owner,omitempty" doc:"the image counts only for instances of this user"`
-	Source    string `json:"source,omitempty" doc:"of the request that has saved the image; absent for an earlier image of the name, and on an unreachable node"`
+	Workspace string `json:"workspace,omitempty" doc:"ID of the workspace the image is restricted to"`
+	Owner     string `json:"owner,omitempty" doc:"user whose instances the image is restricted to"`
+	Source    string `json:"source,omitempty" doc:"source given when the image was saved; omitted for older images with this name and on unreachable nodes"`
 	NodeImage
 }
 
@@ -76,10 +76,10 @@ func (n *ImageName) Ownership() Ownership { return Ownership{n.Workspace, n.Owne
 // PinnedImage describes the image that all runs of an instance use until its owner updates it.
 type PinnedImage struct {
 	Digest      string `json:"digest"`
-	IsOutdated  bool   `json:"is_outdated,omitempty" doc:"the name of the image is known to mean another image by now"`
-	IsWithdrawn bool   `json:"is_withdrawn,omitempty" doc:"the instance starts only with pull"`
-	Notice      string `json:"notice,omitempty" doc:"for people: why to update"`
-	Command     string `json:"command,omitempty" doc:"updates the image; absent: there is no reason to"`
+	IsOutdated  bool   `json:"is_outdated,omitempty" doc:"whether the image name now points to a different image"`
+	IsWithdrawn bool   `json:"is_withdrawn,omitempty" doc:"whether the image was withdrawn; if so, the instance can only start with pull"`
+	Notice      string `json:"notice,omitempty" doc:"human-readable reason to update"`
+	Command     string `json:"command,omitempty" doc:"command to update the image; omitted if no update is needed"`
 }
 
 // UpdateCommand returns the command that moves an instance, or its array or gang, to the current image of its name.
@@ -97,16 +97,16 @@ func (i *Instance) UpdateCommand() string {
 // WithdrawnImage is an image that no new run may use.
 type WithdrawnImage struct {
 	Digest    string    `json:"digest" cbor:"1,keyasint"`
-	Message   string    `json:"message" cbor:"2,keyasint" doc:"why it was withdrawn"`
-	User      string    `json:"user" cbor:"3,keyasint" doc:"the cluster admin who has withdrawn it"`
+	Message   string    `json:"message" cbor:"2,keyasint" doc:"why the image was withdrawn"`
+	User      string    `json:"user" cbor:"3,keyasint" doc:"cluster admin who withdrew the image"`
 	CreatedAt time.Time `json:"created_at" cbor:"4,keyasint"`
 	// The API fills this field in answers:
-	InUseBy []string `json:"in_use_by,omitempty" cbor:"-" doc:"the instances that still run with the image, as WORKSPACE/OWNER/NAME"`
+	InUseBy []string `json:"in_use_by,omitempty" cbor:"-" doc:"instances still running the image, as WORKSPACE/OWNER/NAME"`
 }
 
 // WithdrawImageRequest withdraws an image.
 type WithdrawImageRequest struct {
-	Message string `json:"message" required:"true" maxLength:"255" doc:"why; shown to the users of the image"`
+	Message string `json:"message" required:"true" maxLength:"255" doc:"reason, shown to the image's users"`
 }
 
 // ImagePass permits a node to copy an image from other nodes although no run on the node needs the image. A server
@@ -133,14 +133,14 @@ type BlobRequest struct {
 
 // SaveImageRequest saves the changes that an instance has made to the files of its image, as an image of the caller.
 type SaveImageRequest struct {
-	Reference string `json:"reference" required:"true" doc:"name of the new image, such as env:1; replaces the caller's image of this name"`
-	Source    string `json:"source,omitempty" maxLength:"255" doc:"says from what the image was made, such as a checksum of the set-up of berth.yaml"`
+	Reference string `json:"reference" required:"true" doc:"name for the new image, e.g. env:1; replaces the caller's existing image with this name"`
+	Source    string `json:"source,omitempty" maxLength:"255" doc:"what the image was built from, e.g. a checksum of the setup in berth.yaml"`
 }
 
 // PublishImageRequest lets all members of a workspace use an image of the caller.
 type PublishImageRequest struct {
-	Reference    string `json:"reference" required:"true" doc:"name of an image that the caller has saved or imported"`
-	AllowSecrets bool   `json:"allow_secrets,omitempty" doc:"skip the search for the values of the owner's secrets"`
+	Reference    string `json:"reference" required:"true" doc:"name of an image the caller saved or imported"`
+	AllowSecrets bool   `json:"allow_secrets,omitempty" doc:"skip scanning for the owner's secrets"`
 }
 
 // SaveOrder tells a node to save the root file system of a container as an image.
@@ -171,13 +171,13 @@ type PullEvent struct {
 
 // PullImageRequest asks for an image on several nodes.
 type PullImageRequest struct {
-	Reference string   `json:"reference" required:"true" doc:"such as docker.io/library/busybox:1.36, or the name of an imported image"`
-	Nodes     []string `json:"nodes,omitempty" maxItems:"1000" doc:"ids or names of nodes; default: all nodes that accept runs"`
+	Reference string   `json:"reference" required:"true" doc:"image reference, e.g. docker.io/library/busybox:1.36, or the name of an imported image"`
+	Nodes     []string `json:"nodes,omitempty" maxItems:"1000" doc:"node IDs or names (default: all nodes that accept runs)"`
 }
 
 // NodePullEvent is one line of the answer to a PullImageRequest. The last line of each node has Image or Error.
 type NodePullEvent struct {
-	Node string `json:"node" doc:"name of the node"`
+	Node string `json:"node" doc:"node name"`
 	PullEvent
 }
 

@@ -10,29 +10,29 @@ import (
 // CreateInstanceRequest creates an instance, or a gang (jobs that start together). Options that the request doesn't set
 // come from the template. In lists, an item replaces the template's item with the same name.
 type CreateInstanceRequest struct {
-	Workspace   string         `json:"workspace,omitempty" doc:"id or slug"` // empty means the workspace of the client, then the default workspace
-	Project     string         `json:"project,omitempty" doc:"id or title"`
-	Name        string         `json:"name" required:"true" doc:"a DNS label of at most 60 characters, unique among your instances in the workspace; your ended job with this name is renamed to NAME-v1, NAME-v2, …"`
+	Workspace   string         `json:"workspace,omitempty" doc:"workspace ID or slug"` // empty means the workspace of the client, then the default workspace
+	Project     string         `json:"project,omitempty" doc:"project ID or title"`
+	Name        string         `json:"name" required:"true" doc:"DNS label of up to 60 characters, unique among your instances in the workspace. A finished job of yours with this name is renamed to NAME-v1, NAME-v2, …"`
 	Description string         `json:"description,omitempty"`
 	Template    TemplateChoice `json:"template" required:"true"`
 	Spec
 	PolicyRequest
-	Resources     ResourceRequest `json:"resources,omitzero" doc:"absent fields come from the template"`
-	Volume        string          `json:"volume,omitempty" doc:"id of a detached volume of the workspace that the instance continues to use, or of a backup that it starts from"`
-	Pull          bool            `json:"pull,omitempty" doc:"with volume: use the current image of the name; default: the one that the volume was last used with"`
-	ToBeDeletedAt time.Time       `json:"to_be_deleted_at,omitzero" doc:"such as 2026-01-31T12:00:00Z, with any offset; default: never"`
-	Kind          RunKind         `json:"kind,omitempty" enum:"interactive,job" doc:"default: that of the template. The policies, the probe and the idle timeout of the template are only for its own kind"`
-	Start         *bool           `json:"start,omitempty" doc:"default: true"`
-	DryRun        bool            `json:"dry_run,omitempty" doc:"create nothing: the answer is the refusal that the request would get, or has a plan that says what would run, where, and at which price"`
-	Replaces      string          `json:"replaces,omitempty" doc:"with dry_run: id of an instance that you would delete first; the plan has the differences to it, and limits aren't checked"`
-	SkipsRegistry bool            `json:"skip_registry,omitempty" doc:"with dry_run: don't look for the image; for a form that asks after each change"`
-	LocalFolder   LocalFolder     `json:"local_folder,omitzero" doc:"folder on the machine of the caller to which the instance belongs; berth up sets it"`
-	After         []Dependency    `json:"after,omitempty" doc:"jobs to wait for, at most 64. The request is refused if the instance could never start"`
-	WebUsers      []string        `json:"web_users,omitempty" doc:"members of the workspace who can open the web apps, besides the users that web_access allows"`
-	Ranks         int             `json:"gang_size,omitempty" minimum:"0" maximum:"64" doc:"creates this number of jobs (name-0, name-1, …) that start and end together; the answer is the first job; 0: a single job"`
-	HasLauncher   bool            `json:"launcher,omitempty" doc:"with gang_size: only the first job runs the command, such as mpirun; the other jobs serve SSH, and end with the first job"`
-	JobArray      *ArraySpec      `json:"job_array,omitempty" doc:"creates an array: many similar jobs (name_0, name_1, …). {index} and the names of the sweep are replaced in the command and the environment"`
-	Budget        *int64          `json:"budget_micro_usd,omitempty" doc:"of an array: the most that all jobs together may cost"`
+	Resources     ResourceRequest `json:"resources,omitzero" doc:"requested resources; omitted fields come from the template"`
+	Volume        string          `json:"volume,omitempty" doc:"ID of a detached volume in the workspace to reuse, or of a backup to start from"`
+	Pull          bool            `json:"pull,omitempty" doc:"with volume, use the latest image with this name instead of the one the volume was last used with"`
+	ToBeDeletedAt time.Time       `json:"to_be_deleted_at,omitzero" doc:"when to delete the instance, e.g. 2026-01-31T12:00:00Z (default: never)"`
+	Kind          RunKind         `json:"kind,omitempty" enum:"interactive,job" doc:"instance kind (default: the template's). If it differs, the template's policies, probe and idle timeout don't apply"`
+	Start         *bool           `json:"start,omitempty" doc:"whether to start the instance (default: true)"`
+	DryRun        bool            `json:"dry_run,omitempty" doc:"don't create anything; return the error the request would get, or a plan showing what would run, where and at what price"`
+	Replaces      string          `json:"replaces,omitempty" doc:"with dry_run, ID of an instance you would delete first; the plan lists the differences, and limits aren't checked"`
+	SkipsRegistry bool            `json:"skip_registry,omitempty" doc:"with dry_run, skip the image lookup; useful for forms that validate on every change"`
+	LocalFolder   LocalFolder     `json:"local_folder,omitzero" doc:"directory on the caller's machine to link to the instance; set by berth up"`
+	After         []Dependency    `json:"after,omitempty" doc:"jobs to wait for (max 64). The request is rejected if the instance could never start"`
+	WebUsers      []string        `json:"web_users,omitempty" doc:"workspace members who can open the web apps, in addition to those allowed by web_access"`
+	Ranks         int             `json:"gang_size,omitempty" minimum:"0" maximum:"64" doc:"create a gang with this many ranks (name-0, name-1, …) that start and stop together, and return rank 0; 0 for a single job"`
+	HasLauncher   bool            `json:"launcher,omitempty" doc:"with gang_size, run the command (e.g. mpirun) only on rank 0; the other ranks run an SSH server and exit with rank 0"`
+	JobArray      *ArraySpec      `json:"job_array,omitempty" doc:"create an array of similar tasks (name_0, name_1, …). {index} and sweep parameters are substituted in the command and environment"`
+	Budget        *int64          `json:"budget_micro_usd,omitempty" doc:"for an array, the max total cost of all tasks"`
 }
 
 // TemplateChoice names a template and the values of its variables, including secrets in plain
@@ -44,9 +44,9 @@ type TemplateChoice struct {
 
 // InstancePlan is the answer to a request with DryRun.
 type InstancePlan struct {
-	Spec      RunSpec   `json:"spec" doc:"the options of all layers together"`
+	Spec      RunSpec   `json:"spec" doc:"effective options after merging the template and the request"`
 	Placement Placement `json:"placement"`
-	Changes   []Change  `json:"changes,omitempty" doc:"differences to the instance that the request replaces"`
+	Changes   []Change  `json:"changes,omitempty" doc:"differences from the instance being replaced"`
 }
 
 // Render overrides the options of the template with the request, and replaces the template's variables by their values.
@@ -65,7 +65,8 @@ func (r *CreateInstanceRequest) Render(t *Template, random func() string) (spec 
 	if r.Image != "" && isVariable(t.Image) {
 		name := placeholderNames(t.Image)[0]
 		if other := values[name]; other != "" && other != r.Image {
-			return spec, nil, nil, InvalidField("image", "is given twice: %s, and %s as variable %q of template %s; leave one out", r.Image, other, name, t.Name)
+			return spec, nil, nil, InvalidField("image", "%s conflicts with %s, set by variable %q of template %s", r.Image, other, name, t.Name).
+				Advise("Specify only one of them")
 		}
 		requested.Image, values[name] = "", r.Image
 	}
@@ -95,7 +96,7 @@ func (s *Spec) validateRequest() error {
 	}
 	for _, v := range s.Env {
 		if hasSecretFor(s.Secrets, v.Name) {
-			return InvalidField("secrets", "%s is set twice, as a variable and by a secret: leave one out", v.Name)
+			return InvalidField("secrets", "%s is set by both an environment variable and a secret", v.Name)
 		}
 		if err := ValidateEnvName("env", v.Name); err != nil {
 			return err

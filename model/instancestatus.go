@@ -26,25 +26,25 @@ const (
 
 // The messages of a run whose container runs without a problem.
 const (
-	MessageRunning = "its container is running"
-	MessageReady   = "its container is ready"
+	MessageRunning = "container is running"
+	MessageReady   = "container is ready"
 )
 
 // DescribeStatus returns the status and the message as the rest of a sentence that begins with the name of the instance,
-// such as "is running" or "has failed: exit code 3". run is the latest run, and may be nil.
+// such as "is running" or "failed: exit code 3". run is the latest run, and may be nil.
 func (i *Instance) DescribeStatus(run *RunSummary) string {
 	text := "is " + strings.ToLower(string(i.Status))
 	switch {
 	case i.Status == StatusFailed:
-		text = "has failed"
+		text = "failed"
 	case i.Status == StatusDeleted:
 		text = "is being deleted"
 	case i.JobStatus() == JobSucceeded:
-		text = "has succeeded"
+		text = "succeeded"
 	case i.JobStatus() == JobCancelled:
-		text = "was cancelled"
+		text = "was canceled"
 	case i.Status == StatusPending && (run == nil || run.Phase == PhasePending):
-		text = "is waiting"
+		text = "is pending"
 	case i.Status == StatusPending:
 		text = "is starting"
 	case i.Status == StatusRunning && i.Desired == DesiredStopped:
@@ -52,6 +52,9 @@ func (i *Instance) DescribeStatus(run *RunSummary) string {
 	}
 	if i.Message == "" || i.Message == MessageRunning || i.Message == MessageReady {
 		return text
+	}
+	if i.Reason == ReasonStopRequested && i.JobArray == nil {
+		return text + " (" + i.Message + ")"
 	}
 	return text + ": " + i.Message
 }
@@ -63,10 +66,10 @@ func (i *Instance) CheckContainer(run *Run) error {
 		return i.NoContainerError("berth shell %s")
 	case i.Status != StatusPending && (run == nil || run.Phase.IsTerminal()):
 		return Errorf(CodeConflict, "instance %s %s", i.Name, i.DescribeStatus(run.Summary())).
-			Advise("`berth start %s` starts it", i.Name)
+			Advise("To start it: `berth start %s`", i.Name)
 	case run == nil || run.Phase.CanBecome(PhaseStarting):
-		return Errorf(CodeConflict, "instance %s has no container yet, it %s", i.Name, i.DescribeStatus(run.Summary())).
-			Advise("`berth wait %s` waits for it", i.Name)
+		return Errorf(CodeConflict, "instance %s has no container yet because it %s", i.Name, i.DescribeStatus(run.Summary())).
+			Advise("To wait for it: `berth wait %s`", i.Name)
 	}
 	return nil
 }

@@ -10,16 +10,16 @@ import (
 // only the options with the struct tag "change" are allowed. With change:"always", an active run gets the new value at
 // once; with change:"start", only the next run does. The functions below read these tags by reflection (layerTypes).
 type UpdateInstanceRequest struct {
-	Name          *string             `json:"name,omitempty" change:"always" doc:"a DNS label of at most 60 characters, unique in its workspace"`
-	Description   Optional[string]    `json:"description,omitzero" change:"always" doc:"null removes the description"`
-	Project       Optional[string]    `json:"project,omitzero" change:"start" doc:"id or title; null: none"`
-	ToBeDeletedAt Optional[time.Time] `json:"to_be_deleted_at,omitzero" change:"always" doc:"such as 2026-01-31T12:00:00Z, with any offset; null: never"`
-	Keep          *bool               `json:"keep,omitempty" change:"always" doc:"the job isn't deleted at the end of the workspace's retention"`
-	Resources     ResourceRequest     `json:"resources,omitzero" change:"start" doc:"absent fields stay; the storage can't be smaller than the volume"`
-	After         *[]Dependency       `json:"after,omitempty" change:"always" doc:"replaces the jobs to wait for, also for a pending run; an empty list removes all"`
-	Budget        Optional[int64]     `json:"budget_micro_usd,omitzero" change:"always" doc:"of an array: the most that all jobs together may cost; null: no budget"`
-	MaxParallel   *int                `json:"max_parallel,omitempty" change:"always" minimum:"0" writeOnly:"true" doc:"of an array: how many jobs may run at a time, the number after % in its indexes; 0: no limit. No running job is stopped"`
-	WebUsers      *[]string           `json:"web_users,omitempty" change:"always" doc:"replaces the members who may open the pages of the instance; an empty list removes all"`
+	Name          *string             `json:"name,omitempty" change:"always" doc:"DNS label of up to 60 characters, unique in the workspace"`
+	Description   Optional[string]    `json:"description,omitzero" change:"always" doc:"new description; null removes it"`
+	Project       Optional[string]    `json:"project,omitzero" change:"start" doc:"project ID or title; null to clear"`
+	ToBeDeletedAt Optional[time.Time] `json:"to_be_deleted_at,omitzero" change:"always" doc:"when to delete the instance, e.g. 2026-01-31T12:00:00Z; null for never"`
+	Keep          *bool               `json:"keep,omitempty" change:"always" doc:"exempt the job from the workspace's retention period"`
+	Resources     ResourceRequest     `json:"resources,omitzero" change:"start" doc:"new resources; omitted fields are unchanged. Storage can't be smaller than the current volume"`
+	After         *[]Dependency       `json:"after,omitempty" change:"always" doc:"replaces the jobs to wait for, including for a pending run; an empty list clears them"`
+	Budget        Optional[int64]     `json:"budget_micro_usd,omitzero" change:"always" doc:"for an array, the max total cost of all tasks; null for no budget"`
+	MaxParallel   *int                `json:"max_parallel,omitempty" change:"always" minimum:"0" writeOnly:"true" doc:"for an array, the max concurrent tasks (the number after % in its indexes); 0 for no limit. Running tasks aren't stopped"`
+	WebUsers      *[]string           `json:"web_users,omitempty" change:"always" doc:"replaces the members who can open the web apps; an empty list clears them"`
 	Spec
 	PolicyRequest
 }

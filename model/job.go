@@ -38,18 +38,18 @@ func (i *Instance) JobStatus() string {
 // AgainRequest submits a new job with the image, the code and the settings of an existing job. Absent fields stay as
 // they are in the existing job.
 type AgainRequest struct {
-	Name      string          `json:"name,omitempty" doc:"default: the name of the existing job, with the next free number"`
+	Name      string          `json:"name,omitempty" doc:"name for the new job (default: the existing job's name plus the next free number)"`
 	Command   []string        `json:"command,omitempty" maxItems:"256"`
 	Resources ResourceRequest `json:"resources,omitzero"`
 	JobArray  *ArraySpec      `json:"job_array,omitempty" doc:"replaces the indexes and the sweep"`
-	Budget    Optional[int64] `json:"budget_micro_usd,omitzero" doc:"of an array; null: no budget"`
-	DryRun    bool            `json:"dry_run,omitempty" doc:"create nothing: the plan in the answer says what would run, where, and at which price"`
+	Budget    Optional[int64] `json:"budget_micro_usd,omitzero" doc:"for an array, the max total cost of all tasks; null for no budget"`
+	DryRun    bool            `json:"dry_run,omitempty" doc:"don't create anything; return a plan showing what would run, where and at what price"`
 }
 
 // JobSource says which program a job runs.
 type JobSource struct {
 	Image      string   `json:"image"`
-	Entrypoint []string `json:"entrypoint,omitempty" doc:"absent for all but the owner and the admins of the workspace"`
-	Command    []string `json:"command,omitempty" doc:"absent for all but the owner and the admins of the workspace; absent too if the image decides"`
-	Code       *Upload  `json:"code,omitempty" doc:"the uploaded files; absent for all but the owner and the admins of the workspace"`
+	Entrypoint []string `json:"entrypoint,omitempty" doc:"entrypoint; visible only to the owner and workspace admins"`
+	Command    []string `json:"command,omitempty" doc:"command; visible only to the owner and workspace admins, and omitted if the image's default is used"`
+	Code       *Upload  `json:"code,omitempty" doc:"uploaded files; visible only to the owner and workspace admins"`
 }

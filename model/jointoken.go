@@ -9,25 +9,25 @@ import (
 // JoinToken allows hosts to join the cluster. The state stores only a hash of the secret.
 type JoinToken struct {
 	ID          string    `json:"id" cbor:"1,keyasint"`
-	Role        string    `json:"role" cbor:"2,keyasint" enum:"server,worker" doc:"role of the nodes that join with the token"`
+	Role        string    `json:"role" cbor:"2,keyasint" enum:"server,worker" doc:"role assigned to nodes that join with the token"`
 	Hash        string    `json:"-" cbor:"3,keyasint"` // hash of the secret
 	UsesLeft    int       `json:"uses_left" cbor:"4,keyasint"`
 	ExpiresAt   time.Time `json:"expires_at" cbor:"5,keyasint"`
 	RevokedAt   time.Time `json:"revoked_at,omitzero" cbor:"6,keyasint,omitzero"`
-	Nodes       []string  `json:"nodes,omitempty" cbor:"7,keyasint,omitempty" doc:"ids of the nodes that joined with it"`
+	Nodes       []string  `json:"nodes,omitempty" cbor:"7,keyasint,omitempty" doc:"IDs of the nodes that joined with the token"`
 	CreatedBy   string    `json:"created_by" cbor:"8,keyasint"`
 	CreatedAt   time.Time `json:"created_at" cbor:"9,keyasint"`
 	ModifyIndex uint64    `json:"modify_index" cbor:"10,keyasint"`
 	// Hosts says from where each node joined, also after its removal. Nodes that joined before berth stored this are
 	// missing.
-	Hosts []JoinedHost `json:"joins,omitempty" cbor:"11,keyasint,omitempty" doc:"the names and addresses with which the nodes joined"`
+	Hosts []JoinedHost `json:"joins,omitempty" cbor:"11,keyasint,omitempty" doc:"names and addresses the nodes joined with"`
 	// AllowedIPs, IssuedWith and IssuedBy tie the token to the credential and the user that have created it, as in
 	// Bounds.
-	AllowedIPs []string          `json:"allowed_ips,omitempty" cbor:"14,keyasint,omitempty" doc:"addresses and networks from which nodes may join: those of the API key that has created the token; absent: all"`
-	IssuedWith []string          `json:"issued_with,omitempty" cbor:"17,keyasint,omitempty" doc:"id of the API key that has created the token. Its revocation also revokes the token"`
+	AllowedIPs []string          `json:"allowed_ips,omitempty" cbor:"14,keyasint,omitempty" doc:"IP addresses and CIDR ranges that nodes can join from, inherited from the API key that created the token; omitted if unrestricted"`
+	IssuedWith []string          `json:"issued_with,omitempty" cbor:"17,keyasint,omitempty" doc:"ID of the API key that created the token. Revoking the key also revokes the token"`
 	IssuedBy   []string          `json:"-" cbor:"641,keyasint,omitempty"`
-	Labels     map[string]string `json:"labels,omitempty" cbor:"530,keyasint,omitempty" doc:"of the new nodes that join with the token"`
-	NoRuns     bool              `json:"no_runs,omitempty" cbor:"531,keyasint,omitempty" doc:"the new nodes that join with the token get no runs"`
+	Labels     map[string]string `json:"labels,omitempty" cbor:"530,keyasint,omitempty" doc:"labels applied to new nodes that join with the token"`
+	NoRuns     bool              `json:"no_runs,omitempty" cbor:"531,keyasint,omitempty" doc:"whether new nodes that join with the token are excluded from scheduling"`
 }
 
 // Defaults and maxima of join tokens. They are bounded because a leaked token lets a stranger
@@ -42,8 +42,8 @@ const (
 // JoinedHost is a host that joined the cluster with a token.
 type JoinedHost struct {
 	Node string    `json:"node" cbor:"1,keyasint"`
-	Name string    `json:"name" cbor:"2,keyasint" doc:"name with which the node joined"`
-	From string    `json:"from" cbor:"3,keyasint" doc:"IP address of the connection with which the node joined"`
+	Name string    `json:"name" cbor:"2,keyasint" doc:"name the node joined with"`
+	From string    `json:"from" cbor:"3,keyasint" doc:"IP address the node joined from"`
 	At   time.Time `json:"at" cbor:"4,keyasint"`
 }
 
@@ -67,16 +67,16 @@ func (j *JoinToken) Status(now time.Time) string {
 // CreateJoinTokenRequest creates a token with which hosts join the cluster.
 type CreateJoinTokenRequest struct {
 	Role       string            `json:"role" enum:"server,worker" default:"worker"`
-	Uses       int               `json:"uses,omitempty" default:"1" minimum:"1" doc:"number of nodes that may join with the token"`
-	TTLSeconds int64             `json:"ttl_seconds,omitempty" default:"3600" minimum:"1" doc:"time until the token expires. The token expires with the caller's credential at the latest"`
-	Labels     map[string]string `json:"labels,omitempty" doc:"of the new nodes that join with the token"`
-	NoRuns     bool              `json:"no_runs,omitempty" doc:"the new nodes that join with the token get no runs"`
+	Uses       int               `json:"uses,omitempty" default:"1" minimum:"1" doc:"number of nodes that can join with the token"`
+	TTLSeconds int64             `json:"ttl_seconds,omitempty" default:"3600" minimum:"1" doc:"token lifetime. The token can't outlive the caller's credential"`
+	Labels     map[string]string `json:"labels,omitempty" doc:"labels to apply to new nodes that join with the token"`
+	NoRuns     bool              `json:"no_runs,omitempty" doc:"don't schedule runs on new nodes that join with the token"`
 }
 
 // IssuedJoinToken is a new join token together with its secret. No later answer contains the
 // secret.
 type IssuedJoinToken struct {
 	JoinToken
-	Token   string `json:"token" doc:"secret that the joining node presents"`
-	Address string `json:"address" doc:"address of a server that accepts the joining node"`
+	Token   string `json:"token" doc:"secret a node uses to join"`
+	Address string `json:"address" doc:"address of a server to join"`
 }

@@ -10,18 +10,18 @@ type SetKillSwitchRequest struct {
 // request, the lists hold the runs that the switch would stop.
 type KillSwitch struct {
 	Active    bool   `json:"active"`
-	Workspace string `json:"workspace,omitempty" doc:"id of the workspace; absent for the kill switch of the cluster"`
-	Name      string `json:"name" doc:"slug of the workspace, or name of the cluster"`
+	Workspace string `json:"workspace,omitempty" doc:"workspace ID; omitted for the cluster kill switch"`
+	Name      string `json:"name" doc:"workspace slug or cluster name"`
 	// A run is either in Runs or in Unreachable.
-	Runs        []StoppedRun `json:"runs" doc:"runs that are stopped with their grace time"`
-	Unreachable []StoppedRun `json:"unreachable" doc:"runs that are stopped when their node reconnects"`
+	Runs        []StoppedRun `json:"runs" doc:"runs being stopped, each with its grace period"`
+	Unreachable []StoppedRun `json:"unreachable" doc:"runs that will be stopped when their node reconnects"`
 }
 
 // StoppedRun is a run that a kill switch or a restore stops.
 type StoppedRun struct {
 	Run       string  `json:"run"`
 	Instance  string  `json:"instance,omitempty"`
-	Name      string  `json:"name,omitempty" doc:"of the instance"`
+	Name      string  `json:"name,omitempty" doc:"instance name"`
 	Workspace string  `json:"workspace"`
 	User      string  `json:"user"`
 	Kind      RunKind `json:"kind"`

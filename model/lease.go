@@ -6,11 +6,11 @@ import "time"
 // Each placed run has a lease, but only a lease with IsDeadline ends the run. Other leases are
 // only known to the cluster: neither nodes nor answers of the API contain them.
 type Lease struct {
-	GrantNumber uint64        `json:"grant_number" cbor:"1,keyasint" doc:"increases with each renewal"`
-	GrantedMS   int64         `json:"granted_ms" cbor:"2,keyasint" doc:"from the heartbeat on which this renewal is based to the end"`
-	End         BootTimestamp `json:"end" cbor:"3,keyasint" doc:"an empty boot id means that the lease is not granted yet"`
-	PaidUntil   time.Time     `json:"paid_until" cbor:"4,keyasint" doc:"the end on the clock of the cluster, only for display"`
-	IsDeadline  bool          `json:"is_deadline" cbor:"5,keyasint" doc:"the node stops the run at the end"`
+	GrantNumber uint64        `json:"grant_number" cbor:"1,keyasint" doc:"incremented on each renewal"`
+	GrantedMS   int64         `json:"granted_ms" cbor:"2,keyasint" doc:"lease length, measured from the heartbeat this renewal is based on"`
+	End         BootTimestamp `json:"end" cbor:"3,keyasint" doc:"when the lease expires; the boot ID is empty until the lease is granted"`
+	PaidUntil   time.Time     `json:"paid_until" cbor:"4,keyasint" doc:"expiration in cluster time, for display only"`
+	IsDeadline  bool          `json:"is_deadline" cbor:"5,keyasint" doc:"whether the node stops the run when the lease expires"`
 }
 
 // Durations of leases.

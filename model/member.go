@@ -6,8 +6,8 @@ import "time"
 type Member struct {
 	Workspace string    `json:"workspace" cbor:"1,keyasint"`
 	User      string    `json:"user" cbor:"2,keyasint"`
-	Role      Role      `json:"role,omitempty" cbor:"3,keyasint" enum:"owner,admin,member" doc:"absent: the user is no member, but may be blocked"`
-	Blocked   bool      `json:"blocked,omitempty" cbor:"4,keyasint,omitempty" doc:"the user can't start runs in the workspace"`
+	Role      Role      `json:"role,omitempty" cbor:"3,keyasint" enum:"owner,admin,member" doc:"workspace role; omitted for non-members, who can still be blocked"`
+	Blocked   bool      `json:"blocked,omitempty" cbor:"4,keyasint,omitempty" doc:"whether the user is blocked from starting runs in the workspace"`
 	CreatedAt time.Time `json:"created_at" cbor:"5,keyasint"`
 	UpdatedAt time.Time `json:"updated_at" cbor:"6,keyasint"`
 	// IsConfirmed is true if a cluster admin or the identity provider has given the user a role in the workspace. Only
@@ -45,17 +45,17 @@ const Colours = 15
 // Validate checks role and user name.
 func (m *Member) Validate() error {
 	if !m.Role.IsMember() {
-		return InvalidField("role", "%.40q is none of owner, admin, member", m.Role)
+		return InvalidField("role", "must be owner, admin or member (got %.40q)", m.Role)
 	}
 	return ValidateUser(m.User)
 }
 
 // AddMemberRequest adds a user to a workspace.
 type AddMemberRequest struct {
-	User string `json:"user" required:"true" doc:"login name, or the user of an API key"`
-	Role Role   `json:"role,omitempty" enum:"owner,admin,member" doc:"default: member"`
+	User string `json:"user" required:"true" doc:"login name or API key user"`
+	Role Role   `json:"role,omitempty" enum:"owner,admin,member" doc:"workspace role (default: member)"`
 
-	NewLogin bool `json:"new_login,omitempty" doc:"the person will get a first API key, so a name that has a valid key is refused"`
+	NewLogin bool `json:"new_login,omitempty" doc:"set if the user will be issued their first API key; rejects names that already have a valid key"`
 }
 
 // UpdateMemberRequest changes the role of a member.

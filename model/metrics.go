@@ -23,14 +23,14 @@ type RunSample struct {
 	Instance string                   `json:"instance"`
 	At       time.Time                `json:"at"`
 	Values   map[gpu.Quantity]float64 `json:"values"`
-	Idle     *IdleSample              `json:"idle,omitempty" doc:"absent: the run has no GPUs, or uses one of them"`
+	Idle     *IdleSample              `json:"idle,omitempty" doc:"idle state; omitted if the run has no GPUs or is using at least one"`
 }
 
 // IdleSample describes a run whose GPUs are all idle.
 type IdleSample struct {
 	GPUsIdleSince time.Time `json:"gpus_idle_since"`
-	Use           RunUse    `json:"use,omitempty" doc:"what keeps the run from being idle; absent: nothing"`
-	UnusedSince   time.Time `json:"unused_since,omitzero" doc:"the idle timeout counts from this time; absent: the run has a use"`
+	Use           RunUse    `json:"use,omitempty" doc:"activity that keeps the run from being considered idle, if any"`
+	UnusedSince   time.Time `json:"unused_since,omitzero" doc:"when the idle timeout started counting; omitted while the run is in use"`
 }
 
 // RunUse is a use of a run besides that of its GPUs.
@@ -44,7 +44,7 @@ const (
 // RunMetrics has the current measurements of several runs.
 type RunMetrics struct {
 	Items            []RunSample `json:"items"`
-	UnavailableNodes []string    `json:"unavailable_nodes" doc:"ids of nodes that didn't answer, so that the readings of their runs are missing"`
+	UnavailableNodes []string    `json:"unavailable_nodes" doc:"IDs of nodes that didn't respond; metrics for their runs are missing"`
 }
 
 // MetricSeries has the values of each quantity at the times of a MetricsHistory. A nil value is
@@ -53,13 +53,13 @@ type MetricSeries map[gpu.Quantity][]*float32
 
 // MetricsHistory has the measurements of a run or a GPU in the last hour.
 type MetricsHistory struct {
-	Times  []int64         `json:"times" doc:"Unix seconds, ascending; each list of values has one value for each time"`
-	Values MetricSeries    `json:"values" doc:"by quantity; null: unknown"`
-	GPUs   []DeviceHistory `json:"gpus,omitempty" doc:"of a run"`
+	Times  []int64         `json:"times" doc:"Unix timestamps in seconds, ascending; each series has one value per timestamp"`
+	Values MetricSeries    `json:"values" doc:"series keyed by metric name; unknown values are null"`
+	GPUs   []DeviceHistory `json:"gpus,omitempty" doc:"per-GPU history, for a run"`
 }
 
 // DeviceHistory has the measurements of a GPU while a run used the GPU.
 type DeviceHistory struct {
 	UUID   string       `json:"uuid"`
-	Values MetricSeries `json:"values" doc:"by quantity; null: unknown"`
+	Values MetricSeries `json:"values" doc:"series keyed by metric name; unknown values are null"`
 }

@@ -30,7 +30,7 @@ func CanonicalID(ref string) string {
 // a name could mean another object.
 func validateNotID(field, name string) error {
 	if idForm.MatchString(name) {
-		return InvalidField(field, "%q has the form of an id, and commands would take it for the id of another object: choose another name", name)
+		return InvalidField(field, "%q looks like an ID and can't be used as a name", name)
 	}
 	return nil
 }
@@ -38,12 +38,12 @@ func validateNotID(field, name string) error {
 // ValidateLabel checks that s is a DNS label of at most longest characters: a–z, 0–9 and inner
 // hyphens. Labels are names of objects, so s must not have the form of an id.
 func ValidateLabel(field, s string, longest int) error {
-	return validateWord(field, s, longest, "-", "a-z, 0-9 and hyphens")
+	return validateWord(field, s, longest, "-", "lowercase letters, digits and hyphens")
 }
 
 // ValidateSlug checks the slug of a workspace: a DNS label that may also have inner underscores.
 func ValidateSlug(slug string) error {
-	return validateWord("slug", slug, MaxSlug, "-_", "a-z, 0-9, hyphens and underscores")
+	return validateWord("slug", slug, MaxSlug, "-_", "lowercase letters, digits, hyphens and underscores")
 }
 
 // validateWord checks that s has only a–z, 0–9 and inner separators. allowed names these characters for the error.
@@ -52,11 +52,11 @@ func validateWord(field, s string, longest int, separators, allowed string) erro
 	case s == "":
 		return InvalidField(field, "is required")
 	case len(s) > longest:
-		return InvalidField(field, "%d characters; at most %d", len(s), longest)
+		return InvalidField(field, "too long (%d characters, max %d)", len(s), longest)
 	case strings.Trim(s, separators) != s:
-		return InvalidField(field, "%q must begin and end with a letter or digit", s)
+		return InvalidField(field, "%q must start and end with a letter or digit", s)
 	case strings.Trim(s, "abcdefghijklmnopqrstuvwxyz0123456789"+separators) != "":
-		return InvalidField(field, "%q may hold %s only", s, allowed)
+		return InvalidField(field, "%q must contain only %s", s, allowed)
 	}
 	return validateNotID(field, s)
 }
@@ -65,7 +65,7 @@ func validateWord(field, s string, longest int, separators, allowed string) erro
 func ValidateDomain(field, s string) error {
 	labels := strings.Split(s, ".")
 	if len(labels) < 2 || len(s) > 253 {
-		return InvalidField(field, "%q is no host name with a dot, such as gpu.lab", s)
+		return InvalidField(field, "must be a fully qualified domain name, e.g. gpu.lab (got %q)", s)
 	}
 	for _, label := range labels {
 		if err := ValidateLabel(field, label, MaxSlug); err != nil {

@@ -7,25 +7,25 @@ import (
 
 // NetworkCheckRequest asks for a test of the path that the packets of gangs take between two nodes.
 type NetworkCheckRequest struct {
-	With string `json:"with" doc:"name or id of the other node"`
+	With string `json:"with" doc:"name or ID of the other node"`
 }
 
 // NetworkCheck has the result of a test of the path between two nodes.
 type NetworkCheck struct {
-	Directions []PathDirection `json:"directions" doc:"to the other node, and back"`
+	Directions []PathDirection `json:"directions" doc:"results for each direction, outbound first"`
 }
 
 // PathDirection is the result of a test for the packets from one node to another.
 type PathDirection struct {
 	From            string           `json:"from" doc:"name of the sending node"`
 	To              string           `json:"to" doc:"name of the receiving node"`
-	FromInterface   NetworkInterface `json:"from_interface" doc:"by which the sending node reaches the receiving node, with its gang address"`
-	ToInterface     NetworkInterface `json:"to_interface" doc:"by which the receiving node reaches the sending node, with its gang address"`
-	Port            int              `json:"port" doc:"UDP port of gangs"`
-	PacketBytes     int              `json:"packet_bytes" doc:"size of a full-size IP packet between jobs of a gang"`
-	BitsPerSecond   int64            `json:"bits_per_second,omitempty" doc:"of four TCP connections together; absent: not measured"`
-	RoundTripMicros int64            `json:"round_trip_microseconds,omitempty" doc:"median; absent: no answer"`
-	Failure         string           `json:"failure,omitempty" doc:"why gangs can't use the path, and what to do; absent: the path works"`
+	FromInterface   NetworkInterface `json:"from_interface" doc:"sending node's interface toward the receiver, with its gang address"`
+	ToInterface     NetworkInterface `json:"to_interface" doc:"receiving node's interface toward the sender, with its gang address"`
+	Port            int              `json:"port" doc:"UDP port for gang traffic"`
+	PacketBytes     int              `json:"packet_bytes" doc:"size of a full IP packet between ranks"`
+	BitsPerSecond   int64            `json:"bits_per_second,omitempty" doc:"combined throughput of four TCP connections; omitted if not measured"`
+	RoundTripMicros int64            `json:"round_trip_microseconds,omitempty" doc:"median round-trip time; omitted if the node didn't respond"`
+	Failure         string           `json:"failure,omitempty" doc:"why gangs can't use this path and how to fix it; omitted if the path works"`
 }
 
 // PathStep is a step of a test of the path between two nodes.

@@ -12,50 +12,50 @@ import (
 // Node is a host of the cluster.
 type Node struct {
 	ID   string `json:"id" cbor:"1,keyasint"`
-	Name string `json:"name" cbor:"2,keyasint" doc:"name of the node"`
+	Name string `json:"name" cbor:"2,keyasint" doc:"node name"`
 	Role string `json:"role" cbor:"3,keyasint" enum:"server,worker"`
 	// NextRole is the role that a cluster admin has ordered, until the node has that role. RoleProblem says why the
 	// latest order to become a server has failed.
-	NextRole    string    `json:"next_role,omitempty" cbor:"500,keyasint,omitempty" enum:"server,worker" doc:"the role that the node is changing to"`
+	NextRole    string    `json:"next_role,omitempty" cbor:"500,keyasint,omitempty" enum:"server,worker" doc:"role the node is switching to"`
 	RoleProblem string    `json:"role_problem,omitempty" cbor:"501,keyasint,omitempty" doc:"why the node couldn't become a server"`
-	DemotedAt   time.Time `json:"demoted_at,omitzero" cbor:"502,keyasint,omitzero" doc:"when the node last stopped being a server; the node has seen the keys of the cluster"`
+	DemotedAt   time.Time `json:"demoted_at,omitzero" cbor:"502,keyasint,omitzero" doc:"when the node was last demoted from server; a former server has had access to the cluster's keys"`
 	// Address is the host:port at which other nodes connect. Empty means that the node only
 	// opens connections itself.
-	Address string `json:"address,omitempty" cbor:"4,keyasint,omitempty" doc:"host:port at which other nodes connect; absent: the node only opens connections"`
+	Address string `json:"address,omitempty" cbor:"4,keyasint,omitempty" doc:"host:port that other nodes connect to; omitted if the node only makes outbound connections"`
 	// Key is the hash of the public key in the node's certificate. Empty means that the node
 	// was never in a cluster with other hosts.
 	Key          string      `json:"-" cbor:"5,keyasint,omitempty"`
 	Facts        NodeFacts   `json:"facts" cbor:"6,keyasint"`
 	Images       []NodeImage `json:"images" cbor:"7,keyasint"`
 	Links        []gpu.Link  `json:"links,omitempty" cbor:"8,keyasint,omitempty"`
-	Reachable    bool        `json:"reachable" cbor:"9,keyasint" doc:"the node sends heartbeats"`
-	Ready        bool        `json:"ready" cbor:"10,keyasint" doc:"the container runtime answers and the node accepts runs"`
+	Reachable    bool        `json:"reachable" cbor:"9,keyasint" doc:"whether the node is sending heartbeats"`
+	Ready        bool        `json:"ready" cbor:"10,keyasint" doc:"whether the container runtime is responding and the node accepts runs"`
 	Reason       string      `json:"reason,omitempty" cbor:"11,keyasint,omitempty"`
 	message.Text `cbor:"12,keyasint,omitzero"`
-	Since        time.Time `json:"since" cbor:"13,keyasint" doc:"last change of ready or reachable"`
-	Cordoned     bool      `json:"cordoned" cbor:"14,keyasint" doc:"no new run starts on the node"`
-	Draining     bool      `json:"draining" cbor:"15,keyasint" doc:"no new run starts on the node, and its runs are stopped at drain_deadline"`
+	Since        time.Time `json:"since" cbor:"13,keyasint" doc:"when ready or reachable last changed"`
+	Cordoned     bool      `json:"cordoned" cbor:"14,keyasint" doc:"whether new runs are blocked from starting on the node"`
+	Draining     bool      `json:"draining" cbor:"15,keyasint" doc:"whether the node is draining: it accepts no new runs, and existing runs are stopped at drain_deadline"`
 	// DrainDeadline is the time at which the remaining runs of a draining node are stopped.
 	// DrainDeadlinePassed reports that those runs were stopped.
 	DrainDeadline       time.Time `json:"drain_deadline,omitzero" cbor:"16,keyasint,omitzero"`
 	DrainDeadlinePassed bool      `json:"drain_deadline_passed,omitempty" cbor:"17,keyasint,omitempty"`
-	DrainsVolumes       bool      `json:"drains_volumes,omitempty" cbor:"650,keyasint,omitempty" doc:"the drain also moves all volumes to other nodes"`
+	DrainsVolumes       bool      `json:"drains_volumes,omitempty" cbor:"650,keyasint,omitempty" doc:"whether the drain also moves all volumes to other nodes"`
 	IsDrainedForRepair  bool      `json:"-" cbor:"460,keyasint,omitempty"` // the repair of a GPU has drained the node for a reboot, and ends the drain; drain_deadline may be absent
 	// FencedAt is the time at which an operator confirmed that no run is left on the host. A
 	// reboot or an uncordon resets the field.
-	FencedAt time.Time `json:"fenced_at,omitzero" cbor:"18,keyasint,omitzero" doc:"when an operator has confirmed that no run is left on the node"`
-	IsLost   bool      `json:"lost,omitempty" cbor:"710,keyasint,omitempty" doc:"the node is fenced, and its instances continue from their backups"`
+	FencedAt time.Time `json:"fenced_at,omitzero" cbor:"18,keyasint,omitzero" doc:"when an operator confirmed that nothing is still running on the node"`
+	IsLost   bool      `json:"lost,omitempty" cbor:"710,keyasint,omitempty" doc:"whether the node is fenced and its instances resume from their backups"`
 	// Runs are the live runs of the node. RunsMessage says what will happen to the runs of a
 	// node that is drained, unreachable or fenced. Free is the CPU, memory and storage that new runs can get.
 	// The API fills these fields in answers.
-	Runs            []NodeRun     `json:"runs,omitempty" cbor:"-" doc:"runs whose containers or GPUs the node hasn't released yet"`
-	RunsMessage     string        `json:"runs_message,omitempty" cbor:"-" doc:"what happens to the runs of a node that is drained, unreachable or fenced"`
-	BackupsLeft     int           `json:"backups_left,omitempty" cbor:"-" doc:"backups that a drain with volumes has yet to make, so that nothing depends on the node; counted up to 1000"`
-	Stuck           []string      `json:"stuck,omitempty" cbor:"-" doc:"what a drain with volumes can't back up and would be lost with the node, with the reasons; at most 20"`
-	Volumes         []NodeVolume  `json:"volumes,omitempty" cbor:"-" doc:"volumes with files on a drained node; only for cluster admins"`
-	Free            FreeCapacity  `json:"free" cbor:"-" doc:"what new runs can get"`
-	FreeWithoutGPUs FreeCapacity  `json:"free_without_gpus" cbor:"-" doc:"what new runs without GPUs can get"`
-	OneGPU          *Resources    `json:"one_gpu,omitempty" cbor:"-" doc:"what a run with one GPU gets by default; absent: nothing belongs to the GPUs"`
+	Runs            []NodeRun     `json:"runs,omitempty" cbor:"-" doc:"runs whose containers or GPUs haven't been released yet"`
+	RunsMessage     string        `json:"runs_message,omitempty" cbor:"-" doc:"what happens to the runs on a drained, unreachable or fenced node"`
+	BackupsLeft     int           `json:"backups_left,omitempty" cbor:"-" doc:"backups a volume drain still has to make before the node can be removed safely (capped at 1000)"`
+	Stuck           []string      `json:"stuck,omitempty" cbor:"-" doc:"data a volume drain can't back up and that would be lost with the node, with reasons (max 20 entries)"`
+	Volumes         []NodeVolume  `json:"volumes,omitempty" cbor:"-" doc:"volumes that still have data on a drained node; visible only to cluster admins"`
+	Free            FreeCapacity  `json:"free" cbor:"-" doc:"capacity available to new runs"`
+	FreeWithoutGPUs FreeCapacity  `json:"free_without_gpus" cbor:"-" doc:"capacity available to new runs without GPUs"`
+	OneGPU          *Resources    `json:"one_gpu,omitempty" cbor:"-" doc:"default resources for a one-GPU run; omitted if no CPUs or memory are set aside for GPUs"`
 	Orphans         []Orphan      `json:"orphans,omitempty" cbor:"19,keyasint,omitempty" doc:"quarantined containers"`
 	Stamp           BootTimestamp `json:"-" cbor:"20,keyasint"`           // of the latest applied report
 	PastBoots       []string      `json:"-" cbor:"21,keyasint,omitempty"` // latest boot ids before the current one
@@ -66,11 +66,11 @@ type Node struct {
 	// RDMAWorkspaces is [rdma] workspaces of the node. Answers omit the list, because the list names other tenants.
 	RDMAWorkspaces []string `json:"-" cbor:"380,keyasint,omitempty"`
 	// JoinedFrom is the source address of the join request, as the server saw it. Address comes from the host itself.
-	JoinedFrom string `json:"joined_from,omitempty" cbor:"40,keyasint,omitempty" doc:"IP address of the connection with which the node joined; absent: the first server, or unknown"`
+	JoinedFrom string `json:"joined_from,omitempty" cbor:"40,keyasint,omitempty" doc:"IP address the node joined from; omitted for the first server or if unknown"`
 	// RunFailures has the latest runs that failed soon after their start. CordonReason says why the cluster itself has
 	// cordoned the node; empty: an operator has cordoned the node, or the node isn't cordoned.
 	RunFailures  gpu.RunFailures `json:"-" cbor:"31,keyasint,omitempty"`
-	CordonReason string          `json:"cordon_reason,omitempty" cbor:"32,keyasint,omitempty" doc:"why the cluster has cordoned the node by itself"`
+	CordonReason string          `json:"cordon_reason,omitempty" cbor:"32,keyasint,omitempty" doc:"why the node was cordoned automatically"`
 	// Suspensions counts how often CordonReason was set since a run has worked on the node.
 	Suspensions int `json:"-" cbor:"400,keyasint,omitempty"`
 	// FailedPaths has the nodes with which this node couldn't exchange the packets of a gang.
@@ -78,10 +78,10 @@ type Node struct {
 	// Offers says which hardware of a worker may get runs, and which a cluster admin must accept first; nil for a server.
 	// In answers, the API puts the hardware that isn't accepted yet into Waiting.
 	Offers  *Offers          `json:"-" cbor:"50,keyasint,omitempty"`
-	Waiting *WaitingHardware `json:"waiting_hardware,omitempty" cbor:"-" doc:"new or changed hardware, which gets no runs until a cluster administrator accepts it; absent: none"`
+	Waiting *WaitingHardware `json:"waiting_hardware,omitempty" cbor:"-" doc:"new or changed hardware, which isn't used until a cluster admin accepts it"`
 	// Only cluster admins change Labels and NoRuns; no report of a node has them.
-	Labels map[string]string `json:"labels,omitempty" cbor:"530,keyasint,omitempty" doc:"by which runs choose nodes; the label pool names the pool of the node"`
-	NoRuns bool              `json:"no_runs,omitempty" cbor:"531,keyasint,omitempty" doc:"the node gets no runs, and its hardware doesn't count as free"`
+	Labels map[string]string `json:"labels,omitempty" cbor:"530,keyasint,omitempty" doc:"labels for node selection; the pool label sets the node's pool"`
+	NoRuns bool              `json:"no_runs,omitempty" cbor:"531,keyasint,omitempty" doc:"whether the node is excluded from scheduling and from free capacity"`
 }
 
 const (
@@ -102,20 +102,20 @@ type NodeRun struct {
 	User   string    `json:"user,omitempty"`
 	Kind   RunKind   `json:"kind,omitempty"`
 	// HasDisk and AfterStop tell operators what a drain of the node would do to the run.
-	HasDisk   *bool     `json:"has_volume,omitempty" doc:"the files of the run are kept when the run is stopped"`
-	AfterStop AfterStop `json:"after_stop,omitempty" doc:"what follows if a drain of the node stops the run: it starts again on another node, waits until this node accepts runs again, or stays stopped"`
+	HasDisk   *bool     `json:"has_volume,omitempty" doc:"whether the run's files are kept when it stops"`
+	AfterStop AfterStop `json:"after_stop,omitempty" doc:"what happens if a drain stops the run: it restarts on another node, waits for this node, or stays stopped"`
 }
 
 // UpdateNodeRequest changes the settings of a node that are present.
 type UpdateNodeRequest struct {
-	SetLabels    map[string]string `json:"set_labels,omitempty" doc:"labels to add or to change; other labels stay"`
-	RemoveLabels []string          `json:"remove_labels,omitempty" maxItems:"32" doc:"keys of labels to remove"`
-	NoRuns       *bool             `json:"no_runs,omitempty" doc:"true: the node gets no runs, and its hardware doesn't count as free"`
+	SetLabels    map[string]string `json:"set_labels,omitempty" doc:"labels to add or update; other labels are unchanged"`
+	RemoveLabels []string          `json:"remove_labels,omitempty" maxItems:"32" doc:"label keys to remove"`
+	NoRuns       *bool             `json:"no_runs,omitempty" doc:"exclude the node from scheduling and from free capacity"`
 }
 
 // SetNodeRoleRequest makes a worker a server, or a server a worker.
 type SetNodeRoleRequest struct {
-	Role string `json:"role" enum:"server,worker" doc:"the present role cancels a change"`
+	Role string `json:"role" enum:"server,worker" doc:"new role; specify the current role to cancel a pending change"`
 }
 
 // Orphan is a container that belongs to no run of the cluster and is left alone (quarantined): its run is unknown, or it
@@ -124,13 +124,13 @@ type Orphan struct {
 	Container string        `json:"container" cbor:"1,keyasint"`
 	Cluster   string        `json:"cluster" cbor:"2,keyasint"`
 	Epoch     gpu.Epoch     `json:"epoch,omitzero" cbor:"3,keyasint" api:"-"`
-	Devices   []string      `json:"devices,omitempty" cbor:"4,keyasint,omitempty" max:"gpus" doc:"UUIDs of the GPUs that the container uses"`
-	Reason    string        `json:"reason" cbor:"5,keyasint" max:"message" doc:"why the container belongs to no run"`
-	Milli     int           `json:"gpu_fraction,omitempty" cbor:"6,keyasint,omitempty" doc:"fraction of each device in thousandths"`
-	Instance  string        `json:"instance,omitempty" cbor:"7,keyasint,omitempty" doc:"from the label of the container; may be unknown to the cluster"`
+	Devices   []string      `json:"devices,omitempty" cbor:"4,keyasint,omitempty" max:"gpus" doc:"UUIDs of the GPUs the container is using"`
+	Reason    string        `json:"reason" cbor:"5,keyasint" max:"message" doc:"why the container doesn't belong to any run"`
+	Milli     int           `json:"gpu_fraction,omitempty" cbor:"6,keyasint,omitempty" doc:"GPU fraction per device, in thousandths"`
+	Instance  string        `json:"instance,omitempty" cbor:"7,keyasint,omitempty" doc:"instance named in the container's label; may be unknown to the cluster"`
 	Volume    string        `json:"volume,omitempty" cbor:"8,keyasint,omitempty"`
 	Started   BootTimestamp `json:"started,omitzero" cbor:"9,keyasint,omitzero" api:"-"` // start of the process on the clock of the node; absent: the container isn't running
-	Reaping   bool          `json:"reaping,omitempty" cbor:"-" doc:"an operator has ordered to kill the container"`
+	Reaping   bool          `json:"reaping,omitempty" cbor:"-" doc:"whether an operator has asked to kill the container"`
 }
 
 // FreeCapacity is the part of a node's capacity that no run and no volume uses.
@@ -154,9 +154,8 @@ var hostName = regexp.MustCompile(`^[a-zA-Z0-9][a-zA-Z0-9._-]*$`)
 // not look the same.
 func ValidateNodeName(field, name string) error {
 	if len(name) > MaxName || !hostName.MatchString(name) {
-		return InvalidField(field,
-			"%.80q isn't the name of a node: use 1 to %d letters, digits, hyphens, dots and underscores, and begin with a letter or digit",
-			name, MaxName)
+		return InvalidField(field, "invalid node name %.80q", name).
+			Advise("Use up to %d letters, digits, hyphens, dots and underscores, starting with a letter or digit", MaxName)
 	}
 	return nil
 }

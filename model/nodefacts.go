@@ -17,35 +17,35 @@ type NodeFacts struct {
 	ClusterVersion uint64       `json:"cluster_version,omitempty" cbor:"480,keyasint,omitempty" doc:"newest cluster version that the node's berthd supports"`
 	Kernel         string       `json:"kernel" cbor:"4,keyasint"`
 	Arch           string       `json:"arch" cbor:"5,keyasint"`
-	Runtime        string       `json:"runtime" cbor:"6,keyasint" max:"message" doc:"name and version, such as containerd 2.4.3, runc 1.5.3"`
+	Runtime        string       `json:"runtime" cbor:"6,keyasint" max:"message" doc:"container runtime name and version, e.g. containerd 2.4.3, runc 1.5.3"`
 	CPUMilli       int64        `json:"cpu_milli" cbor:"7,keyasint" max:"capacity"`
 	MemoryMiB      int64        `json:"memory_mib" cbor:"8,keyasint" max:"capacity"`
 	StorageMiB     int64        `json:"storage_mib" cbor:"9,keyasint" max:"capacity"`
-	CapacityNote   string       `json:"capacity_note,omitempty" cbor:"10,keyasint,omitempty" max:"message" doc:"set if the configuration offers more than the node has"`
+	CapacityNote   string       `json:"capacity_note,omitempty" cbor:"10,keyasint,omitempty" max:"message" doc:"set if the configured capacity exceeds the node's hardware"`
 	GPUSource      string       `json:"gpu_source" cbor:"11,keyasint"`
 	GPUMessage     string       `json:"gpu_message,omitempty" cbor:"12,keyasint,omitempty" max:"message"`
 	DriverVersion  string       `json:"driver_version,omitempty" cbor:"13,keyasint,omitempty"`
 	CUDAVersion    string       `json:"cuda_version,omitempty" cbor:"14,keyasint,omitempty"`
 	PublishAddress string       `json:"publish_address,omitempty" cbor:"15,keyasint,omitempty"`
-	Sharing        string       `json:"gpu_sharing,omitempty" cbor:"16,keyasint,omitempty" enum:"timeslice" doc:"how runs share a GPU; absent: sharing is off"`
-	Weakness       string       `json:"weakness,omitempty" cbor:"17,keyasint,omitempty" doc:"why the containers of the node are isolated less than possible; absent: nothing" max:"message"`
-	DNSProblem     message.Text `json:"dns_problem,omitzero" cbor:"30,keyasint,omitzero" doc:"why the containers of the node can't resolve names; absent: they can"`
-	LogProblem     string       `json:"log_problem,omitempty" cbor:"600,keyasint,omitempty" doc:"the space for the logs of ended runs is nearly used up" max:"message"`
-	DiskProblem    string       `json:"disk_problem,omitempty" cbor:"220,keyasint,omitempty" doc:"the disk of the data directory is nearly full; absent: it has space" max:"message"`
+	Sharing        string       `json:"gpu_sharing,omitempty" cbor:"16,keyasint,omitempty" enum:"timeslice" doc:"GPU sharing mode; omitted if sharing is off"`
+	Weakness       string       `json:"weakness,omitempty" cbor:"17,keyasint,omitempty" doc:"why container isolation is weakened on this node, if it is" max:"message"`
+	DNSProblem     message.Text `json:"dns_problem,omitzero" cbor:"30,keyasint,omitzero" doc:"why DNS resolution is failing in the node's containers, if it is"`
+	LogProblem     string       `json:"log_problem,omitempty" cbor:"600,keyasint,omitempty" doc:"set if log storage for finished runs is nearly full" max:"message"`
+	DiskProblem    string       `json:"disk_problem,omitempty" cbor:"220,keyasint,omitempty" doc:"set if the data directory's disk is nearly full" max:"message"`
 	// GPUHostPercent is [gpu] node_percent.
-	GPUHostPercent int64 `json:"gpu_node_percent,omitempty" cbor:"700,keyasint,omitempty" max:"percent" doc:"part of the cores and the memory that belongs to the GPUs"`
+	GPUHostPercent int64 `json:"gpu_node_percent,omitempty" cbor:"700,keyasint,omitempty" max:"percent" doc:"percentage of CPUs and memory set aside for GPU runs"`
 	// OnFault is the fault policy for runs without their own policy.
-	OnFault FaultPolicy `json:"gpu_on_fault,omitempty" cbor:"31,keyasint,omitempty" doc:"what a fault of a GPU means for runs without an own on_fault; absent: only jobs that restart leave a lost GPU"`
+	OnFault FaultPolicy `json:"gpu_on_fault,omitempty" cbor:"31,keyasint,omitempty" doc:"GPU fault policy for runs that don't set on_fault; if omitted, only restartable jobs are moved off a lost GPU"`
 	// RefusesMemberImages is set if images.workspace_gib is 0.
-	RefusesMemberImages bool `json:"refuses_member_images,omitempty" cbor:"33,keyasint,omitempty" doc:"whether the node can't store images that members have imported"`
+	RefusesMemberImages bool `json:"refuses_member_images,omitempty" cbor:"33,keyasint,omitempty" doc:"whether the node is unable to store member-imported images"`
 	// MaxStorageMiB is the value of StorageMiB while no other files fill the disk.
-	MaxStorageMiB int64     `json:"max_storage_mib,omitempty" cbor:"50,keyasint,omitempty" max:"capacity" doc:"storage for runs while no other files fill the disk"`
-	RDMA          RDMAFacts `json:"rdma,omitzero" cbor:"380,keyasint,omitzero" doc:"absent: the node trusts no workspace with RDMA"`
+	MaxStorageMiB int64     `json:"max_storage_mib,omitempty" cbor:"50,keyasint,omitempty" max:"capacity" doc:"storage available to runs if nothing else uses the disk"`
+	RDMA          RDMAFacts `json:"rdma,omitzero" cbor:"380,keyasint,omitzero" doc:"RDMA support; omitted if no workspace is allowed to use RDMA on this node"`
 	// GangAddress is [network] gang_address, or the address from which the node reaches the servers.
-	GangAddress string `json:"gang_address,omitempty" cbor:"320,keyasint,omitempty" doc:"IP address at which the node exchanges the packets of gangs with other nodes"`
+	GangAddress string `json:"gang_address,omitempty" cbor:"320,keyasint,omitempty" doc:"IP address the node uses for gang traffic"`
 
-	GangInterface   NetworkInterface `json:"gang_interface,omitzero" cbor:"370,keyasint,omitzero" doc:"the interface with gang_address; absent: unknown"`
-	FasterInterface NetworkInterface `json:"faster_interface,omitzero" cbor:"371,keyasint,omitzero" doc:"a working interface that is faster than gang_interface; absent: none"`
+	GangInterface   NetworkInterface `json:"gang_interface,omitzero" cbor:"370,keyasint,omitzero" doc:"interface that has gang_address, if known"`
+	FasterInterface NetworkInterface `json:"faster_interface,omitzero" cbor:"371,keyasint,omitzero" doc:"a working interface that is faster than gang_interface, if any"`
 }
 
 // GangNetworkProblem returns a warning if gangs don't use the fastest interface of the host, or the zero value.
@@ -53,8 +53,8 @@ func (f *NodeFacts) GangNetworkProblem() message.Text {
 	if f.FasterInterface.Name == "" {
 		return message.Text{}
 	}
-	return message.New("gangs use %s, but %s is faster", f.GangInterface, f.FasterInterface).
-		Advise("if the other nodes are in that network too, set gang_address = %q in [network] of berthd.toml on %s, "+
+	return message.New("gang traffic uses %s, but %s is faster", f.GangInterface, f.FasterInterface).
+		Advise("If the other nodes are also on that network, set gang_address = %q under [network] in berthd.toml on %s "+
 			"and restart berthd", f.FasterInterface.Address, f.Name)
 }
 
@@ -62,7 +62,7 @@ func (f *NodeFacts) GangNetworkProblem() message.Text {
 type NetworkInterface struct {
 	Name      string `json:"name" cbor:"1,keyasint"`
 	Address   string `json:"address" cbor:"2,keyasint"`
-	SpeedMbit int64  `json:"speed_mbit,omitempty" cbor:"3,keyasint,omitempty" max:"capacity" doc:"Mbit/s of the network card; absent: unknown"`
+	SpeedMbit int64  `json:"speed_mbit,omitempty" cbor:"3,keyasint,omitempty" max:"capacity" doc:"link speed in Mbit/s, if known"`
 	MTU       int    `json:"mtu" cbor:"4,keyasint" max:"capacity"`
 }
 
@@ -88,9 +88,9 @@ const (
 
 // RDMAFacts describe the RDMA devices that a node gives to the gangs of trusted workspaces.
 type RDMAFacts struct {
-	Link    RDMALink `json:"link,omitempty" cbor:"1,keyasint,omitempty" doc:"absent: gangs get no devices"`
-	Devices string   `json:"devices,omitempty" cbor:"2,keyasint,omitempty" max:"message" doc:"names, such as mlx5_0, mlx5_1"`
-	Problem string   `json:"problem,omitempty" cbor:"3,keyasint,omitempty" max:"message" doc:"why gangs get no devices although the configuration names workspaces"`
+	Link    RDMALink `json:"link,omitempty" cbor:"1,keyasint,omitempty" doc:"RDMA link type; omitted if no devices are available to gangs"`
+	Devices string   `json:"devices,omitempty" cbor:"2,keyasint,omitempty" max:"message" doc:"device names, e.g. mlx5_0, mlx5_1"`
+	Problem string   `json:"problem,omitempty" cbor:"3,keyasint,omitempty" max:"message" doc:"why RDMA devices are unavailable even though RDMA is configured"`
 }
 
 // RDMAFor returns the kind of RDMA that the node gives to the gangs of a workspace; empty: none.

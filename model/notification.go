@@ -11,10 +11,10 @@ import (
 // command, no variable and no output of a run.
 type Notification struct {
 	Kinds   []NotificationKind `json:"kinds" cbor:"1,keyasint"`
-	User    string             `json:"user,omitempty" cbor:"2,keyasint,omitempty" doc:"who is notified; absent: the cluster admins"`
+	User    string             `json:"user,omitempty" cbor:"2,keyasint,omitempty" doc:"user to notify; omitted for notifications to cluster admins"`
 	Title   string             `json:"title" cbor:"3,keyasint"`
 	Text    string             `json:"text" cbor:"4,keyasint"`
-	IsOfJob bool               `json:"of_job,omitempty" cbor:"5,keyasint,omitempty" doc:"the instance of the event is a job"`
+	IsOfJob bool               `json:"of_job,omitempty" cbor:"5,keyasint,omitempty" doc:"whether the event is about a job"`
 }
 
 // NotificationKind is a subject of notifications, which a user can choose for each NotificationTarget.
@@ -46,19 +46,19 @@ type NotificationKindInfo struct {
 
 // NotificationKinds describes all kinds.
 var NotificationKinds = []NotificationKindInfo{
-	{NotifyEnded, false, "a run, a gang or an array has ended, unless you have stopped the run"},
-	{NotifyFailed, false, "a run has failed or is lost, or a job can never start"},
-	{NotifyEndsSoon, false, "a run will be ended, or an instance or a volume will be deleted"},
-	{NotifyBudget, false, "a budget will end a run, or has ended a run"},
-	{NotifyIdle, false, "a run will be stopped for idle GPUs, or was stopped"},
-	{NotifyStarted, false, "a run has started after it had to wait"},
-	{NotifyInTheWay, false, "your run keeps another run waiting, or a colleague asks whether you still need the run"},
-	{NotifyProblem, false, "a run has a faulty GPU or lacks memory or disk space, a volume is lost, or an image is withdrawn"},
-	{NotifyTransferred, false, "a colleague has handed an instance or a volume over to you"},
-	{NotifyReservation, false, "a reservation for you is made, begins, lacks GPUs or is deleted"},
-	{NotifyHosts, true, "a node is unreachable, isn't ready, is back, or is new"},
-	{NotifyGPUs, true, "a GPU is faulty, is missing, or works again"},
-	{NotifyDisks, true, "the disk of a node is nearly full, is full, or has space again"},
+	{NotifyEnded, false, "a run, gang or array finished (unless you stopped it)"},
+	{NotifyFailed, false, "a run failed or was lost, or a job can never start"},
+	{NotifyEndsSoon, false, "a run is about to be stopped, or an instance or volume deleted"},
+	{NotifyBudget, false, "a run was or will be stopped because a budget ran out"},
+	{NotifyIdle, false, "a run was or will be stopped because its GPUs are idle"},
+	{NotifyStarted, false, "a queued run started"},
+	{NotifyInTheWay, false, "your run is blocking a queued run"},
+	{NotifyProblem, false, "a run hit a GPU fault or is low on memory or disk, a volume was lost, or an image was withdrawn"},
+	{NotifyTransferred, false, "an instance or volume was transferred to you"},
+	{NotifyReservation, false, "your reservation was created, started or deleted, or is short of GPUs"},
+	{NotifyHosts, true, "a node joined, became unreachable or not ready, or recovered"},
+	{NotifyGPUs, true, "a GPU failed, went missing or recovered"},
+	{NotifyDisks, true, "a node's disk is full or nearly full, or has free space again"},
 }
 
 // ChooseNotificationKinds returns the wanted kinds in the order of NotificationKinds. Without wanted kinds, the result
@@ -69,7 +69,7 @@ func ChooseNotificationKinds(wanted []NotificationKind, isAdmin bool) (chosen []
 		names = append(names, string(info.Kind))
 		isWanted, isAllowed := slices.Contains(wanted, info.Kind), isAdmin || !info.IsForAdmins
 		if isWanted && !isAllowed {
-			return nil, Errorf(CodeDenied, "only cluster admins get notifications about %s", info.Kind)
+			return nil, Errorf(CodeDenied, "notifications about %s require cluster admin rights", info.Kind)
 		}
 		if isWanted || len(wanted) == 0 && isAllowed {
 			chosen = append(chosen, info.Kind)
@@ -77,7 +77,7 @@ func ChooseNotificationKinds(wanted []NotificationKind, isAdmin bool) (chosen []
 	}
 	for _, kind := range wanted {
 		if !slices.Contains(chosen, kind) {
-			return nil, InvalidField("on", "%.20q is none of %s", kind, strings.Join(names, ", "))
+			return nil, InvalidField("on", "must be one of %s (got %.20q)", strings.Join(names, ", "), kind)
 		}
 	}
 	return chosen, nil
@@ -97,8 +97,8 @@ type NotificationTarget struct {
 	ID        string             `json:"id" cbor:"1,keyasint"`
 	Name      string             `json:"name" cbor:"2,keyasint"`
 	User      string             `json:"user" cbor:"3,keyasint"`
-	Workspace string             `json:"workspace,omitempty" cbor:"4,keyasint,omitempty" doc:"id of the only workspace that the credential which added the target may see; absent: all workspaces of the user"`
-	IsAdmin   bool               `json:"cluster_admin,omitempty" cbor:"5,keyasint,omitempty" doc:"a cluster admin has added the target"`
+	Workspace string             `json:"workspace,omitempty" cbor:"4,keyasint,omitempty" doc:"ID of the workspace the target is restricted to, inherited from the credential that added it; omitted for all of the user's workspaces"`
+	IsAdmin   bool               `json:"cluster_admin,omitempty" cbor:"5,keyasint,omitempty" doc:"whether a cluster admin added the target"`
 	On        []NotificationKind `json:"on" cbor:"6,keyasint"`
 	CreatedAt time.Time          `json:"created_at" cbor:"7,keyasint"`
 	// Bounds has the expiry and the API key of the credential that added the target.
@@ -106,18 +106,18 @@ type NotificationTarget struct {
 	Destination `cbor:"8,keyasint"`
 	ModifyIndex uint64 `json:"modify_index" cbor:"9,keyasint"`
 
-	Queued       int       `json:"queued" cbor:"20,keyasint,omitempty" doc:"notifications that wait for their delivery"`
-	Dropped      int       `json:"dropped,omitempty" cbor:"21,keyasint,omitempty" doc:"notifications that were dropped from the full queue; the next delivery reports this number"`
-	PendingTest  uint64    `json:"pending_test,omitempty" cbor:"22,keyasint,omitempty" doc:"log index of a test that has no result yet; afterwards last_error has the result"`
-	DeliveredAt  time.Time `json:"delivered_at,omitzero" cbor:"23,keyasint,omitzero" doc:"time of the latest delivery"`
-	LastError    string    `json:"last_error,omitempty" cbor:"24,keyasint,omitempty" doc:"why the latest delivery has failed; absent: it has worked"`
+	Queued       int       `json:"queued" cbor:"20,keyasint,omitempty" doc:"notifications awaiting delivery"`
+	Dropped      int       `json:"dropped,omitempty" cbor:"21,keyasint,omitempty" doc:"notifications dropped because the queue was full; the next delivery reports this count"`
+	PendingTest  uint64    `json:"pending_test,omitempty" cbor:"22,keyasint,omitempty" doc:"log index of a test in progress; check last_error for the result once it finishes"`
+	DeliveredAt  time.Time `json:"delivered_at,omitzero" cbor:"23,keyasint,omitzero" doc:"time of the last delivery"`
+	LastError    string    `json:"last_error,omitempty" cbor:"24,keyasint,omitempty" doc:"why the last delivery failed; omitted if it succeeded"`
 	FailingSince time.Time `json:"failing_since,omitzero" cbor:"25,keyasint,omitzero"`
 }
 
 // Destination says where the notifications of a target go.
 type Destination struct {
-	Service string       `json:"service" cbor:"1,keyasint" doc:"such as slack, mailto or webhook"`
-	Address string       `json:"address" cbor:"2,keyasint" doc:"host or e-mail address, without the secret parts of the URL"`
+	Service string       `json:"service" cbor:"1,keyasint" doc:"service type, e.g. slack, mailto or webhook"`
+	Address string       `json:"address" cbor:"2,keyasint" doc:"host or email address, with secrets removed"`
 	URL     SealedSecret `json:"-" cbor:"3,keyasint"`
 	// Fingerprint is a keyed hash of the URL, which is equal for equal URLs.
 	Fingerprint   string        `json:"-" cbor:"4,keyasint"`
@@ -128,7 +128,7 @@ type Destination struct {
 func (t *NotificationTarget) Validate() error {
 	for _, s := range []*SealedSecret{&t.URL, t.SigningSecret} {
 		if s != nil && (len(s.Ciphertext) == 0 || len(s.KeyID)+len(s.Nonce)+len(s.Ciphertext) > MaxTargetURL+sealedSecretExcess) {
-			return InvalidField("url", "must have 1 to %d bytes", MaxTargetURL)
+			return InvalidField("url", "must be 1 to %d bytes long", MaxTargetURL)
 		}
 	}
 	return cmp.Or(ValidateLabel("name", t.Name, MaxSlug), validateText("url", t.Service+t.Address+t.Fingerprint, MaxText))
@@ -136,13 +136,13 @@ func (t *NotificationTarget) Validate() error {
 
 // AddTargetRequest adds a notification target of the caller.
 type AddTargetRequest struct {
-	URL  string             `json:"url" required:"true" doc:"such as slack://…, mailto:anna@example.org, or https://… for a signed webhook. A target of the caller with the same URL is replaced"`
-	Name string             `json:"name,omitempty" doc:"default: the name of the service"`
-	On   []NotificationKind `json:"on,omitempty" doc:"default: all kinds that the caller may get; nodes, gpus and disks are for cluster admins"`
+	URL  string             `json:"url" required:"true" doc:"target URL, e.g. slack://…, mailto:anna@example.org, or https://… for a signed webhook. Replaces the caller's existing target with the same URL"`
+	Name string             `json:"name,omitempty" doc:"target name (default: the service name)"`
+	On   []NotificationKind `json:"on,omitempty" doc:"notification kinds to send (default: all available to the caller); nodes, gpus and disks require cluster admin rights"`
 }
 
 // AddedTarget is a new target. No later answer contains the secret.
 type AddedTarget struct {
 	NotificationTarget
-	Secret string `json:"signing_secret,omitempty" doc:"key of the signatures of a webhook, as in Standard Webhooks"`
+	Secret string `json:"signing_secret,omitempty" doc:"webhook signing key, as defined by Standard Webhooks"`
 }

@@ -51,7 +51,7 @@ func (o Offer) String() string {
 	case OfferFaultyGPUs:
 		return "runs on faulty GPUs"
 	case OfferMemberImages:
-		return "images of members"
+		return "member-imported images"
 	case OfferShare:
 		return "share " + o.Name + " for " + cmp.Or(o.Workspace, "all workspaces")
 	}
@@ -123,8 +123,8 @@ func (r *Report) Parts() (parts ReportParts) {
 
 // WaitingHardware is the new or changed hardware of a worker, which gets no runs until a cluster admin accepts it.
 type WaitingHardware struct {
-	Items []string `json:"items,omitempty" doc:"GPUs, capacity, shares and settings, described for people; only cluster administrators see them"`
-	Index uint64   `json:"index" doc:"changes with the items"`
+	Items []string `json:"items,omitempty" doc:"human-readable list of GPUs, capacity, shares and settings; visible only to cluster admins"`
+	Index uint64   `json:"index" doc:"changes whenever the items change"`
 }
 
 // WaitingHardware returns the offers of the node that wait for acceptance; nil: none.
@@ -148,5 +148,5 @@ func DescribeOffers(offers []Offer) (texts []string) {
 
 // AcceptNodeRequest accepts the waiting hardware of a node.
 type AcceptNodeRequest struct {
-	Index uint64 `json:"index,omitempty" doc:"waiting_hardware.index of the node: the request fails if the node has reported other hardware since; absent: accept whatever waits"`
+	Index uint64 `json:"index,omitempty" doc:"the node's waiting_hardware.index; the request fails if the hardware has changed since. Omit to accept whatever is pending"`
 }

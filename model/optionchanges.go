@@ -15,8 +15,8 @@ import (
 
 // Change is a difference in one option between an existing instance and a request.
 type Change struct {
-	Flag  string `json:"flag" doc:"name of the option on the command line, such as idle-timeout"`
-	Item  string `json:"item,omitempty" doc:"name of the item that differs, such as a variable; absent: the option has a single value"`
+	Flag  string `json:"flag" doc:"command-line flag name, e.g. idle-timeout"`
+	Item  string `json:"item,omitempty" doc:"item that differs, e.g. an environment variable name; omitted for single-value options"`
 	Has   any    `json:"has,omitempty"`
 	Wants any    `json:"wants,omitempty"`
 }

@@ -114,9 +114,9 @@ func checkFields(v reflect.Value, prefix string) error {
 				return err
 			}
 		case o.most != 0 && (field.Int() < o.least || field.Int() > o.most):
-			return InvalidField(name, "%s: %s", words.OutOfRange(name, field.Int(), o.least, o.most), o.Help)
+			return InvalidField(name, "%s", words.OutOfRange(name, field.Int(), o.least, o.most))
 		case o.Words != nil && !slices.Contains(o.Words, field.String()):
-			return InvalidField(name, "%.40q is none of %s", field.String(), strings.Join(o.Words, ", "))
+			return InvalidField(name, "must be one of %s (got %.40q)", strings.Join(o.Words, ", "), field.String())
 		}
 	}
 	return nil
@@ -128,7 +128,7 @@ func checkKeys[T keyed](field string, items []T) error {
 	for _, item := range items {
 		key, _ := keyOf(item)
 		if seen[key] {
-			return InvalidField(field, "%.80q is there twice", key)
+			return InvalidField(field, "duplicate entry %.80q", key)
 		}
 		seen[key] = true
 	}
@@ -140,7 +140,7 @@ func (s *Spec) checkLayer(layer string) error {
 	v := reflect.ValueOf(s).Elem()
 	for i, o := range layerTypes[v.Type()] {
 		if o.in != "" && o.in != layer && !v.Field(i).IsZero() {
-			return InvalidField(o.Name, "can't be in a %s", layer)
+			return InvalidField(o.Name, "can't be set in a %s", layer)
 		}
 	}
 	return nil

@@ -4,26 +4,26 @@ import "time"
 
 // Overview summarises the cluster as seen by one server. berth status shows it.
 type Overview struct {
-	Cluster    *Cluster         `json:"cluster,omitempty" doc:"absent only in the answer of a worker"`
-	User       string           `json:"user,omitempty" doc:"user as whom the request acts"`
-	Server     string           `json:"server" doc:"id of the node that answers"`
-	Role       string           `json:"role,omitempty" enum:"worker" doc:"worker: a node without state, which reports only about itself"`
+	Cluster    *Cluster         `json:"cluster,omitempty" doc:"cluster details; omitted when a worker responds"`
+	User       string           `json:"user,omitempty" doc:"authenticated user"`
+	Server     string           `json:"server" doc:"ID of the responding node"`
+	Role       string           `json:"role,omitempty" enum:"worker" doc:"set to worker if the responding node has no cluster state and reports only on itself"`
 	Version    string           `json:"version"`
-	Address    string           `json:"address,omitempty" doc:"address of the API for other nodes; absent: none"`
-	Authority  string           `json:"authority,omitempty" doc:"fingerprint of the certificate authority, as shown by berth login; absent: the operator's own certificate is used"`
-	SSH        *SSHGateway      `json:"ssh,omitempty" doc:"the SSH gateway of this server; absent: none"`
-	Leader     string           `json:"leader" doc:"id of the leader's node; empty if no leader is known"`
+	Address    string           `json:"address,omitempty" doc:"API address for other nodes, if any"`
+	Authority  string           `json:"authority,omitempty" doc:"CA fingerprint, as shown by berth login; omitted if a custom certificate is used"`
+	SSH        *SSHGateway      `json:"ssh,omitempty" doc:"this server's SSH gateway, if any"`
+	Leader     string           `json:"leader" doc:"leader's node ID; empty if no leader is known"`
 	Term       uint64           `json:"term"`
 	Index      uint64           `json:"index" doc:"last applied log entry"`
 	Nodes      NodeCounts       `json:"nodes"`
-	Devices    map[string]int   `json:"devices" doc:"number of devices by state; unhealthy counts those that are neither healthy nor missing"`
+	Devices    map[string]int   `json:"devices" doc:"device counts by state; unhealthy covers all that are neither healthy nor missing"`
 	Runs       map[string]int   `json:"runs" doc:"number of runs by phase"`
 	Instances  map[string]int   `json:"instances" doc:"number of instances by status"`
 	Workspaces int              `json:"workspaces"`
-	Backups    BackupCounts     `json:"backups" doc:"of the visible volumes"`
-	EndingSoon []ExpiringObject `json:"ending_soon,omitempty" doc:"visible instances and runs that end soon"`
+	Backups    BackupCounts     `json:"backups" doc:"backup status of the volumes visible to the caller"`
+	EndingSoon []ExpiringObject `json:"ending_soon,omitempty" doc:"instances and runs visible to the caller that expire soon"`
 	// LongestWaiting is the run that has been pending longest, among the runs that the caller may see.
-	LongestWaiting *WaitingRun     `json:"longest_waiting,omitempty" doc:"the run that has waited for a place for the longest time; absent: no visible run waits"`
+	LongestWaiting *WaitingRun     `json:"longest_waiting,omitempty" doc:"longest-queued run visible to the caller, if any"`
 	Warnings       []StatusWarning `json:"warnings"`
 }
 
@@ -46,7 +46,7 @@ type VersionInfo struct {
 type WaitingRun struct {
 	Run       string    `json:"run"`
 	Instance  string    `json:"instance"`
-	Name      string    `json:"name" doc:"name of the instance"`
+	Name      string    `json:"name" doc:"instance name"`
 	Workspace string    `json:"workspace"`
 	User      string    `json:"user"`
 	Since     time.Time `json:"since"`
@@ -58,8 +58,8 @@ type WaitingRun struct {
 type ExpiringObject struct {
 	Workspace string `json:"workspace"`
 	Instance  string `json:"instance,omitempty"`
-	Name      string `json:"name,omitempty" doc:"of the instance"`
-	Owner     string `json:"owner,omitempty" doc:"of the instance"`
+	Name      string `json:"name,omitempty" doc:"instance name"`
+	Owner     string `json:"owner,omitempty" doc:"instance owner"`
 	Run       string `json:"run,omitempty"`
 	Warning
 }

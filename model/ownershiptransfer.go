@@ -8,8 +8,8 @@ import (
 
 // TransferOwnershipRequest hands an instance or a detached volume (one without an instance) over to another member of the workspace.
 type TransferOwnershipRequest struct {
-	To           string `json:"to" required:"true" doc:"user who becomes the owner"`
-	AllowSecrets bool   `json:"allow_secrets,omitempty" doc:"skip the search for the values of the owner's secrets"`
+	To           string `json:"to" required:"true" doc:"new owner"`
+	AllowSecrets bool   `json:"allow_secrets,omitempty" doc:"skip scanning for the owner's secrets"`
 }
 
 // RenderForNewOwner returns the variables, the environment and the secrets that an instance of the template has after a

@@ -16,7 +16,7 @@ var planOrder = map[Plan]int{PlanBasic: 1, PlanPro: 2, PlanScale: 3, PlanEnterpr
 // Validate checks the plan, which is the value of the given field.
 func (p Plan) Validate(field string) error {
 	if planOrder[p] == 0 {
-		return InvalidField(field, "%.40q is none of basic, pro, scale, enterprise", p)
+		return InvalidField(field, "must be basic, pro, scale or enterprise (got %.40q)", p)
 	}
 	return nil
 }

@@ -10,9 +10,9 @@ import (
 
 // Price is the price of one hour of a resource in micro-USD.
 type Price struct {
-	Resource string `json:"resource" cbor:"1,keyasint" required:"true" enum:"gpu,cpu,memory" doc:"gpu (one device), cpu (one core) or memory (one GiB)"`
-	GPUType  string `json:"gpu_type,omitempty" cbor:"2,keyasint,omitempty" doc:"type of a gpu: the full name, its first words, or *"`
-	Node     string `json:"node,omitempty" cbor:"3,keyasint,omitempty" doc:"id of the only node with this price"`
+	Resource string `json:"resource" cbor:"1,keyasint" required:"true" enum:"gpu,cpu,memory" doc:"priced unit: gpu (one device), cpu (one CPU) or memory (one GiB)"`
+	GPUType  string `json:"gpu_type,omitempty" cbor:"2,keyasint,omitempty" doc:"GPU type: the full name, its leading words, or * for all"`
+	Node     string `json:"node,omitempty" cbor:"3,keyasint,omitempty" doc:"ID of the node this price is limited to"`
 	Amount   int64  `json:"amount_micro_usd_per_hour" cbor:"4,keyasint" required:"true" minimum:"0" maximum:"1000000000000"`
 }
 
@@ -33,14 +33,14 @@ func (p *Price) Validate() error {
 	switch p.Resource {
 	case "gpu":
 		if gpu.TypeName(p.GPUType) == "" || strings.ContainsAny(p.GPUType, "|,") || strings.ContainsFunc(p.GPUType, unicode.IsControl) || len(p.GPUType) > MaxSlug {
-			return InvalidField("gpu_type", "%.40q isn't one GPU type such as a100 or 'RTX 4090', or * for all", p.GPUType)
+			return InvalidField("gpu_type", "must be a single GPU type, e.g. a100 or 'RTX 4090', or * for all (got %.40q)", p.GPUType)
 		}
 	case "cpu", "memory":
 		if p.GPUType != "" {
-			return InvalidField("gpu_type", "%.40q: only a gpu has a type", p.GPUType)
+			return InvalidField("gpu_type", "only applies to GPU prices (got %.40q)", p.GPUType)
 		}
 	default:
-		return InvalidField("resource", "%.40q is none of gpu, cpu, memory", p.Resource)
+		return InvalidField("resource", "must be gpu, cpu or memory (got %.40q)", p.Resource)
 	}
 	return ValidateRange("amount_micro_usd_per_hour", p.Amount, 0, MaxRate)
 }
@@ -48,8 +48,8 @@ func (p *Price) Validate() error {
 // PriceBook lists all prices, ordered by resource, GPU type and node.
 type PriceBook struct {
 	Items    []Price  `json:"items"`
-	Unpriced []string `json:"unpriced_gpu_types" doc:"GPU types of nodes without a price: where a budget applies, they can't be started"`
-	Unused   []string `json:"unused_gpu_types" doc:"GPU types with a price that no GPU of the cluster has"`
+	Unpriced []string `json:"unpriced_gpu_types" doc:"GPU types in the cluster that have no price; runs subject to a budget can't use them"`
+	Unused   []string `json:"unused_gpu_types" doc:"priced GPU types that don't match any GPU in the cluster"`
 }
 
 // RunPrice is the price of a run, and the time until which the budgets pay. The API computes a RunPrice for
@@ -57,8 +57,8 @@ type PriceBook struct {
 type RunPrice struct {
 	Rate int64 `json:"rate_micro_usd_per_hour"`
 	// PaidUntil is a forecast: it changes when other runs start or end.
-	PaidUntil time.Time `json:"paid_until,omitzero" doc:"about when the first budget is used up, if the active runs go on; absent: the budgets pay without end"`
-	Budget    string    `json:"budget,omitempty" doc:"the budget that is used up then"`
-	Fix       Fix       `json:"fix,omitzero" doc:"raises the budgets"`
-	Note      string    `json:"note,omitempty" doc:"why a price or a budget has no effect on the run, though it was set"`
+	PaidUntil time.Time `json:"paid_until,omitzero" doc:"estimated time the first budget runs out if active runs continue; omitted if none will"`
+	Budget    string    `json:"budget,omitempty" doc:"budget that runs out first"`
+	Fix       Fix       `json:"fix,omitzero" doc:"command to raise the budgets"`
+	Note      string    `json:"note,omitempty" doc:"why a configured price or budget doesn't affect this run"`
 }

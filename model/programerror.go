@@ -9,8 +9,8 @@ import (
 // ProgramError is the latest error that the driver of a GPU has reported about a program of a run. The run may go on,
 // because the program may handle the error.
 type ProgramError struct {
-	Reason  string    `json:"reason" cbor:"1,keyasint" doc:"machine-readable, such as xid_31"`
-	Message string    `json:"message" cbor:"2,keyasint" doc:"for the user of the run"`
+	Reason  string    `json:"reason" cbor:"1,keyasint" doc:"machine-readable reason, e.g. xid_31"`
+	Message string    `json:"message" cbor:"2,keyasint" doc:"explanation for the run's owner"`
 	At      time.Time `json:"at" cbor:"3,keyasint"`
 	Events  int       `json:"-" cbor:"4,keyasint"` // number of events of the run about errors of programs
 }

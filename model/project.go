@@ -22,14 +22,14 @@ type Project struct {
 	UpdatedAt   time.Time       `json:"updated_at" cbor:"9,keyasint"`
 	ModifyIndex uint64          `json:"modify_index" cbor:"10,keyasint"`
 	// The lead is responsible for the project, but gets no additional permissions.
-	LeadType *string `json:"lead_type,omitempty" cbor:"11,keyasint,omitempty" doc:"kind of the lead: any text, such as member or agent"`
-	LeadID   *string `json:"lead_id,omitempty" cbor:"12,keyasint,omitempty" doc:"any text, such as the name of a user"`
+	LeadType *string `json:"lead_type,omitempty" cbor:"11,keyasint,omitempty" doc:"type of project lead; free-form, e.g. member or agent"`
+	LeadID   *string `json:"lead_id,omitempty" cbor:"12,keyasint,omitempty" doc:"project lead; free-form, e.g. a username"`
 }
 
 // Validate checks the fields that a user can set.
 func (p *Project) Validate() error {
 	if p.Status == "" {
-		return InvalidField("status", "is empty: a project begins as %s", ProjectActive)
+		return InvalidField("status", "can't be empty (new projects start as %s)", ProjectActive)
 	}
 	return cmp.Or(
 		validateRequiredName("title", p.Title),
@@ -48,8 +48,8 @@ type CreateProjectRequest struct {
 	Title       string          `json:"title" required:"true"`
 	Description *string         `json:"description,omitempty"`
 	Icon        *string         `json:"icon,omitempty"`
-	Status      string          `json:"status,omitempty" doc:"default: active"`
-	Settings    json.RawMessage `json:"settings,omitempty" doc:"a JSON object of at most 64 KiB"`
+	Status      string          `json:"status,omitempty" doc:"project status (default: active)"`
+	Settings    json.RawMessage `json:"settings,omitempty" doc:"JSON object (max 64 KiB)"`
 	LeadType    *string         `json:"lead_type,omitempty"`
 	LeadID      *string         `json:"lead_id,omitempty"`
 }
@@ -57,10 +57,10 @@ type CreateProjectRequest struct {
 // UpdateProjectRequest changes the fields of a project that are present.
 type UpdateProjectRequest struct {
 	Title       *string         `json:"title,omitempty"`
-	Description *string         `json:"description,omitempty" nullable:"true" doc:"null keeps the description; an empty text clears it"`
-	Icon        *string         `json:"icon,omitempty" nullable:"true" doc:"null keeps the icon; an empty text clears it"`
+	Description *string         `json:"description,omitempty" nullable:"true" doc:"new description; null keeps it and an empty string clears it"`
+	Icon        *string         `json:"icon,omitempty" nullable:"true" doc:"new icon; null keeps it and an empty string clears it"`
 	Status      *string         `json:"status,omitempty"`
-	Settings    json.RawMessage `json:"settings,omitempty" doc:"replaces the settings"`
+	Settings    json.RawMessage `json:"settings,omitempty" doc:"replaces all settings"`
 	LeadType    *string         `json:"lead_type,omitempty"`
 	LeadID      *string         `json:"lead_id,omitempty"`
 }

@@ -7,50 +7,50 @@ import (
 
 // QueueEntry is the position of a waiting run in the queue. The API computes an entry for each answer; the state stores none.
 type QueueEntry struct {
-	Position  int       `json:"position,omitempty" doc:"from 1, among the runs of all workspaces; absent: a limit, a volume or a delay keeps the run out of the queue"`
+	Position  int       `json:"position,omitempty" doc:"position across all workspaces, starting at 1; omitted while the run is held back by a limit, volume or delay"`
 	Run       string    `json:"run"`
 	Instance  string    `json:"instance"`
-	Name      string    `json:"name" doc:"of the instance"`
-	Array     string    `json:"array,omitempty" doc:"name of the array that the job belongs to; advice is for the whole array"`
+	Name      string    `json:"name" doc:"instance name"`
+	Array     string    `json:"array,omitempty" doc:"name of the task's array; any advice applies to the whole array"`
 	Workspace string    `json:"workspace"`
 	User      string    `json:"user"`
 	Resources Resources `json:"resources"`
-	Since     time.Time `json:"since" doc:"start of the wait"`
-	Reason    string    `json:"reason" doc:"such as waiting_for_gpu"`
-	MaxRate   int64     `json:"max_rate_micro_usd_per_hour,omitempty" doc:"price at the most expensive place that the run or its gang could get; absent in lists"`
+	Since     time.Time `json:"since" doc:"when the run started waiting"`
+	Reason    string    `json:"reason" doc:"why the run is waiting, e.g. waiting_for_gpu"`
+	MaxRate   int64     `json:"max_rate_micro_usd_per_hour,omitempty" doc:"highest hourly price the run or its gang could be placed at; omitted in lists"`
 
-	StartsAt       time.Time `json:"starts_at,omitzero" doc:"expected start, if all runs use their whole time and no new run goes first; absent: unknown"`
-	UnknownBecause string    `json:"unknown_because,omitempty" doc:"why no start is known, such as: nb (anna) has no end"`
-	Why            string    `json:"why,omitempty" doc:"the cause of the expected start, such as: when train ends on gpu-1; without a start, the same as unknown_because"`
+	StartsAt       time.Time `json:"starts_at,omitzero" doc:"expected start, assuming all runs use their full duration and no new run goes first; omitted if unknown"`
+	UnknownBecause string    `json:"unknown_because,omitempty" doc:"why the start time is unknown, e.g. a blocking run has no time limit"`
+	Why            string    `json:"why,omitempty" doc:"what the expected start depends on, e.g. another run finishing; same as unknown_because if the start is unknown"`
 	// The expected place and end are absent without an expected start.
-	Node     string    `json:"node,omitempty" doc:"id of the expected node"`
+	Node     string    `json:"node,omitempty" doc:"ID of the expected node"`
 	NodeName string    `json:"node_name,omitempty"`
-	GPUs     []int     `json:"gpus,omitempty" doc:"indexes of the expected GPUs, ascending; absent: no GPUs, or a MIG slice that doesn't exist yet"`
-	EndsAt   time.Time `json:"ends_at,omitzero" doc:"expected end; absent: unknown"`
-	IsHidden bool      `json:"hidden,omitempty" doc:"the run is in a workspace that you may not see, so the entry has only the position, the number of GPUs, the place and the times"`
+	GPUs     []int     `json:"gpus,omitempty" doc:"expected GPU indexes, ascending; omitted if the run needs no GPUs or its MIG slice doesn't exist yet"`
+	EndsAt   time.Time `json:"ends_at,omitzero" doc:"expected end time, if known"`
+	IsHidden bool      `json:"hidden,omitempty" doc:"whether the run is in a workspace you can't see; if so, only its position, GPU count, placement and times are included"`
 	// Devices has the expected GPUs for the price of the run.
 	Devices []DeviceAllocation `json:"-"`
 	// Only the explanation of an instance has the following fields.
-	InTheWay []Blocker `json:"in_the_way,omitempty" doc:"active runs that must end first; absent in lists"`
-	Advice   []Advice  `json:"advice,omitempty" doc:"changes with which the run would start sooner; absent in lists"`
+	InTheWay []Blocker `json:"in_the_way,omitempty" doc:"active runs that must finish first; omitted in lists"`
+	Advice   []Advice  `json:"advice,omitempty" doc:"changes that would let the run start sooner; omitted in lists"`
 }
 
 // Blocker is an active run that must end before a waiting run can start, or another waiting run for which resources are
 // kept free.
 type Blocker struct {
-	Name   string    `json:"name,omitempty" doc:"of the instance; absent: the caller may not see the workspace"`
+	Name   string    `json:"name,omitempty" doc:"instance name; omitted if the caller can't see its workspace"`
 	Owner  string    `json:"owner,omitempty"`
-	Node   string    `json:"node" doc:"name of the node"`
-	Holds  string    `json:"holds" doc:"such as: 2 GPUs"`
-	EndsBy time.Time `json:"ends_by,omitzero" doc:"latest end; absent: unknown"`
-	Idle   string    `json:"idle,omitempty" doc:"if its GPUs are idle: what keeps the run from being stopped"`
+	Node   string    `json:"node" doc:"node name"`
+	Holds  string    `json:"holds" doc:"resources the run is using, e.g. 2 GPUs"`
+	EndsBy time.Time `json:"ends_by,omitzero" doc:"latest end time, if known"`
+	Idle   string    `json:"idle,omitempty" doc:"for a run with idle GPUs, why it hasn't been stopped"`
 	Run    string    `json:"-"`
 }
 
 // Advice is a change of a waiting run that makes the run start sooner.
 type Advice struct {
-	Flags    string    `json:"flags" doc:"of berth set, such as: --max-duration 2h"`
-	StartsAt time.Time `json:"starts_at,omitzero" doc:"expected start after the change; absent: now"`
+	Flags    string    `json:"flags" doc:"flags to pass to berth set, e.g. --max-duration 2h"`
+	StartsAt time.Time `json:"starts_at,omitzero" doc:"expected start after the change; omitted if the run would start now"`
 }
 
 // Notice is the latest message to the owner of a run that is in the way of a waiting run.

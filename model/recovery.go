@@ -31,5 +31,5 @@ const LostNodeLifetime = 7 * 24 * time.Hour
 
 // RestoreNodeRequest declares a node lost, so that its instances continue from their backups.
 type RestoreNodeRequest struct {
-	TrustBackups bool `json:"trust_backups,omitempty" doc:"servers may mount the existing backups of this worker's volumes"`
+	TrustBackups bool `json:"trust_backups,omitempty" doc:"let servers mount existing backups of this worker's volumes"`
 }

@@ -10,7 +10,7 @@ import (
 // Registry is the login for an image registry. The password is encrypted and no answer contains
 // it.
 type Registry struct {
-	Host        string       `json:"host" cbor:"1,keyasint" doc:"such as ghcr.io or registry.lab:5000"`
+	Host        string       `json:"host" cbor:"1,keyasint" doc:"registry host, e.g. ghcr.io or registry.lab:5000"`
 	Username    string       `json:"username" cbor:"2,keyasint"`
 	Password    SealedSecret `json:"-" cbor:"3,keyasint"`
 	CreatedAt   time.Time    `json:"created_at" cbor:"4,keyasint"`
@@ -39,5 +39,5 @@ func (r *Registry) Validate() error {
 // SetRegistryLoginRequest sets the login for an image registry.
 type SetRegistryLoginRequest struct {
 	Username string `json:"username" required:"true"`
-	Password string `json:"password" required:"true" writeOnly:"true" doc:"stored encrypted; no answer contains it"`
+	Password string `json:"password" required:"true" writeOnly:"true" doc:"password; stored encrypted and never returned"`
 }

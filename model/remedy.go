@@ -9,10 +9,10 @@ import (
 
 // Remedy is a larger value for the limit that a run has reached.
 type Remedy struct {
-	Field   string `json:"field" doc:"in the request that changes the instance, such as resources.memory_mib"`
+	Field   string `json:"field" doc:"update request field to change, e.g. resources.memory_mib"`
 	Value   int64  `json:"value"`
-	Amount  string `json:"amount" doc:"the value for people, such as: 4 GiB of memory"`
-	Command string `json:"command" doc:"changes the instance and starts it again"`
+	Amount  string `json:"amount" doc:"human-readable value, e.g. 4 GiB of memory"`
+	Command string `json:"command" doc:"command that applies the change and restarts the instance"`
 }
 
 // RemedyFor proposes to double the limit that the latest run has reached, up to the largest value that berth, the node or
@@ -40,7 +40,7 @@ func (i *Instance) RemedyFor(run *Run, node *NodeFacts, w *Workspace) *Remedy {
 		double("pids_limit", "pids-limit", "processes", run.Spec.MaxPids(had.CPUMilli), i.Spec.PidsLimit, MaxPidsLimit, words.Number)
 	case reason == ReasonMaxDuration && i.Spec.MaxDuration != 0:
 		longest := CapTime(LongestMaxDuration, w.Limits.MaxDuration)
-		double("max_duration_seconds", "max-duration", "of time", run.Spec.MaxDuration, min(i.Spec.MaxDuration, longest), longest, words.Seconds)
+		double("max_duration_seconds", "max-duration", "of run time", run.Spec.MaxDuration, min(i.Spec.MaxDuration, longest), longest, words.Seconds)
 	}
 	switch {
 	case r == nil:

@@ -10,15 +10,15 @@ import (
 // stopping services), or set an earlier deadline for the runs in the way.
 type RepairDeviceRequest struct {
 	Reboot          bool     `json:"reboot,omitempty" doc:"drain and reboot the node if a reset doesn't help"`
-	StopServices    []string `json:"stop_services,omitempty" doc:"systemd services that may be stopped during the reset, such as dcgm.service, or all"`
-	DeadlineSeconds *int64   `json:"deadline_seconds,omitempty" minimum:"0" maximum:"2592000" doc:"time until the runs in the way are stopped; default: never; 0: stop now"`
+	StopServices    []string `json:"stop_services,omitempty" doc:"systemd services that can be stopped during the reset, e.g. dcgm.service, or all"`
+	DeadlineSeconds *int64   `json:"deadline_seconds,omitempty" minimum:"0" maximum:"2592000" doc:"time until blocking runs are stopped; 0 to stop them now (default: never)"`
 }
 
 // Validate checks the names and the deadline.
 func (r *RepairDeviceRequest) Validate() error {
 	for _, name := range r.StopServices {
 		if name != gpu.AllServices && !gpu.IsServiceName(name) {
-			return InvalidField("stop_services", "%.60q is neither the name of a service, such as dcgm.service, nor all", name)
+			return InvalidField("stop_services", "must be a service name, e.g. dcgm.service, or \"all\" (got %.60q)", name)
 		}
 	}
 	return cmp.Or(validateCount("stop_services", len(r.StopServices), MaxReportChanges),

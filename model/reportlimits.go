@@ -129,13 +129,13 @@ func (r *Report) Validate() (err error) {
 	}
 	for i := range r.Health {
 		if h := r.Health[i].Health; h != gpu.Healthy && h != gpu.Unhealthy {
-			err = cmp.Or(err, error(InvalidField("health", "%.40q is neither %s nor %s", h, gpu.Healthy, gpu.Unhealthy)))
+			err = cmp.Or(err, error(InvalidField("health", "must be %s or %s (got %.40q)", gpu.Healthy, gpu.Unhealthy, h)))
 		}
 		if s := r.Health[i].Severity; s != "" && s != gpu.Worn && s != gpu.SingleGPUOnly && !s.IsBroken() {
-			err = cmp.Or(err, error(InvalidField("severity", "%.40q is unknown", s)))
+			err = cmp.Or(err, error(InvalidField("severity", "unknown value %.40q", s)))
 		}
 		if repair := r.Health[i].Repair; repair != "" && repair != gpu.RepairReset && repair != gpu.RepairReboot {
-			err = cmp.Or(err, error(InvalidField("repair", "%.40q is unknown", repair)))
+			err = cmp.Or(err, error(InvalidField("repair", "unknown value %.40q", repair)))
 		}
 	}
 	r.eachPart(func(field string, v reflect.Value, least, most int) {
@@ -144,9 +144,9 @@ func (r *Report) Validate() (err error) {
 		case v.Kind() == reflect.Slice:
 			err = validateCount(field, v.Len(), cmp.Or(most, MaxReportChanges))
 		case v.Kind() == reflect.String && v.Len() > most:
-			err = InvalidField(field, "%d bytes; at most %d", v.Len(), most)
+			err = InvalidField(field, "too long (%d bytes, max %d)", v.Len(), most)
 		case (field == "inventory.devices.uuid" || field == "orphans.container" || field == "volumes.id") && !plainID.MatchString(v.String()):
-			err = InvalidField(field, "%q has characters that no id has", v.String())
+			err = InvalidField(field, "ID %q contains invalid characters", v.String())
 		case v.CanInt():
 			err = ValidateRange(field, v.Int(), int64(least), int64(most))
 		}
@@ -161,7 +161,7 @@ func validateGangAddress(text string) error {
 	if text == "" || err == nil && a.Unmap().WithZone("").String() == text && !a.IsUnspecified() && !a.IsMulticast() {
 		return nil
 	}
-	return InvalidField("facts.gang_address", "%.60q isn't the IP address of a node in its standard form, such as 10.0.0.5", text)
+	return InvalidField("facts.gang_address", "must be a node IP address in canonical form, e.g. 10.0.0.5 (got %.60q)", text)
 }
 
 // WithinLimits changes what Validate would refuse. WithinLimits shortens long texts, and the complete lists of GPUs,

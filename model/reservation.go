@@ -16,19 +16,19 @@ type Reservation struct {
 	Name string `json:"name" cbor:"2,keyasint"`
 	// A user is the holder only within Workspace, because the admins of any other workspace can issue API keys in the
 	// user's name.
-	Workspace string         `json:"workspace,omitempty" cbor:"3,keyasint" doc:"id of the holder's workspace; absent: you may not see the workspace"`
-	User      string         `json:"user,omitempty" cbor:"4,keyasint,omitempty" doc:"the holder; absent: all members of the workspace"`
+	Workspace string         `json:"workspace,omitempty" cbor:"3,keyasint" doc:"ID of the holder's workspace; omitted if you can't see it"`
+	User      string         `json:"user,omitempty" cbor:"4,keyasint,omitempty" doc:"user who holds the reservation; omitted for the whole workspace"`
 	GPUCount  int            `json:"gpu_count" cbor:"5,keyasint"`
-	GPUType   string         `json:"gpu_type,omitempty" cbor:"6,keyasint,omitempty" doc:"accepted GPU types, separated by commas; absent: any"`
-	Node      string         `json:"node,omitempty" cbor:"15,keyasint,omitempty" doc:"id of the requested node; the reservation leaves this node only after a failure, and at the earliest an hour before the start"`
+	GPUType   string         `json:"gpu_type,omitempty" cbor:"6,keyasint,omitempty" doc:"comma-separated list of acceptable GPU types; omitted for any type"`
+	Node      string         `json:"node,omitempty" cbor:"15,keyasint,omitempty" doc:"ID of the requested node; the reservation moves only after a failure, and no earlier than an hour before it starts"`
 	From      time.Time      `json:"from" cbor:"7,keyasint"`
 	Until     time.Time      `json:"until" cbor:"8,keyasint"`
-	IsActive  bool           `json:"active" cbor:"9,keyasint,omitempty" doc:"the period has begun"`
-	Hosts     []ReservedHost `json:"nodes" cbor:"10,keyasint" doc:"the reserved GPUs; they change if a GPU or a node fails"`
+	IsActive  bool           `json:"active" cbor:"9,keyasint,omitempty" doc:"whether the reservation has started"`
+	Hosts     []ReservedHost `json:"nodes" cbor:"10,keyasint" doc:"reserved GPUs by node; may change if a GPU or node fails"`
 	// The API fills Note and InTheWay in answers.
-	Note        string        `json:"note,omitempty" cbor:"-" doc:"a budget or a block that keeps the holder from using the whole reservation"`
-	InTheWay    []RunInTheWay `json:"in_the_way,omitempty" cbor:"-" doc:"runs that are stopped for the reservation, without those of workspaces that you may not see"`
-	Problem     string        `json:"problem,omitempty" cbor:"11,keyasint,omitempty" doc:"why the holder would get fewer GPUs than reserved; absent: all GPUs work"`
+	Note        string        `json:"note,omitempty" cbor:"-" doc:"budget or block that prevents the holder from using the full reservation"`
+	InTheWay    []RunInTheWay `json:"in_the_way,omitempty" cbor:"-" doc:"runs that will be stopped for the reservation, excluding those in workspaces you can't see"`
+	Problem     string        `json:"problem,omitempty" cbor:"11,keyasint,omitempty" doc:"why fewer GPUs are available than reserved; omitted if all are usable"`
 	CreatedBy   string        `json:"created_by" cbor:"12,keyasint"`
 	CreatedAt   time.Time     `json:"created_at" cbor:"13,keyasint"`
 	ModifyIndex uint64        `json:"modify_index" cbor:"14,keyasint"`
@@ -36,9 +36,9 @@ type Reservation struct {
 
 // ReservedHost is the part of a reservation on one node.
 type ReservedHost struct {
-	Node      string   `json:"node" cbor:"1,keyasint" doc:"id"`
-	GPUs      []string `json:"gpus" cbor:"2,keyasint" doc:"UUIDs"`
-	Unusable  []string `json:"unusable_gpus,omitempty" cbor:"3,keyasint,omitempty" doc:"those of the GPUs that take no runs now, and have no replacement"`
+	Node      string   `json:"node" cbor:"1,keyasint" doc:"node ID"`
+	GPUs      []string `json:"gpus" cbor:"2,keyasint" doc:"GPU UUIDs"`
+	Unusable  []string `json:"unusable_gpus,omitempty" cbor:"3,keyasint,omitempty" doc:"reserved GPUs that are currently unschedulable and have no replacement"`
 	CPUMilli  int64    `json:"cpu_milli" cbor:"4,keyasint"`
 	MemoryMiB int64    `json:"memory_mib" cbor:"5,keyasint"`
 }
@@ -56,29 +56,29 @@ type RunInTheWay struct {
 
 // CreateReservationRequest reserves GPUs.
 type CreateReservationRequest struct {
-	Name            string    `json:"name,omitempty" doc:"all users see the name; default: res-NUMBER"`
-	Workspace       string    `json:"workspace,omitempty" doc:"id or slug of the holder's workspace; default: the workspace of the request, or else the only workspace of the user"`
-	User            string    `json:"user,omitempty" doc:"the holder; default: the whole workspace, or you if the body names no workspace"`
+	Name            string    `json:"name,omitempty" doc:"reservation name, visible to all users (default: res-NUMBER)"`
+	Workspace       string    `json:"workspace,omitempty" doc:"ID or slug of the holder's workspace (default: the request's workspace, or the user's only workspace)"`
+	User            string    `json:"user,omitempty" doc:"user who holds the reservation (default: the whole workspace, or you if no workspace is given)"`
 	GPUCount        int       `json:"gpu_count" required:"true"`
-	GPUType         string    `json:"gpu_type,omitempty" doc:"accepted GPU types, separated by commas; default: any"`
-	Node            string    `json:"node,omitempty" doc:"id or name of the node whose GPUs are reserved; default: the cluster chooses"`
-	PreferredGPUs   []string  `json:"preferred_gpus,omitempty" maxItems:"1024" doc:"UUIDs; the cluster chooses among these GPUs if enough of them can be reserved, and otherwise among all GPUs"`
-	From            time.Time `json:"from,omitzero" doc:"default: now"`
-	Until           time.Time `json:"until,omitzero" doc:"the end; or use duration_seconds"`
-	DurationSeconds int64     `json:"duration_seconds,omitempty" minimum:"0" maximum:"31622400" doc:"instead of until"`
-	DryRun          bool      `json:"dry_run,omitempty" doc:"reserve nothing, and answer with the reservation that would be made"`
+	GPUType         string    `json:"gpu_type,omitempty" doc:"comma-separated list of acceptable GPU types (default: any)"`
+	Node            string    `json:"node,omitempty" doc:"ID or name of the node to reserve GPUs on (default: chosen automatically)"`
+	PreferredGPUs   []string  `json:"preferred_gpus,omitempty" maxItems:"1024" doc:"UUIDs of preferred GPUs; if too few are available, any GPUs may be chosen"`
+	From            time.Time `json:"from,omitzero" doc:"start time (default: now)"`
+	Until           time.Time `json:"until,omitzero" doc:"end time; alternative to duration_seconds"`
+	DurationSeconds int64     `json:"duration_seconds,omitempty" minimum:"0" maximum:"31622400" doc:"reservation length; alternative to until"`
+	DryRun          bool      `json:"dry_run,omitempty" doc:"return the reservation that would be created without creating it"`
 }
 
 // UpdateReservationRequest changes a reservation. Absent fields stay as they are.
 type UpdateReservationRequest struct {
-	Workspace       string    `json:"workspace,omitempty" doc:"id or slug of the holder's workspace"`
-	User            *string   `json:"user,omitempty" doc:"the holder; empty: the whole workspace"`
+	Workspace       string    `json:"workspace,omitempty" doc:"ID or slug of the holder's workspace"`
+	User            *string   `json:"user,omitempty" doc:"user who holds the reservation; empty for the whole workspace"`
 	GPUCount        *int      `json:"gpu_count,omitempty"`
-	From            time.Time `json:"from,omitzero" doc:"without until or duration_seconds, the length stays, and so the end moves too"`
-	StartsNow       bool      `json:"starts_now,omitempty" writeOnly:"true" doc:"instead of from"`
+	From            time.Time `json:"from,omitzero" doc:"new start time; the end shifts with it unless until or duration_seconds is set"`
+	StartsNow       bool      `json:"starts_now,omitempty" writeOnly:"true" doc:"start now; alternative to from"`
 	Until           time.Time `json:"until,omitzero"`
-	DurationSeconds int64     `json:"duration_seconds,omitempty" writeOnly:"true" minimum:"0" maximum:"31622400" doc:"from the start; instead of until"`
-	DryRun          bool      `json:"dry_run,omitempty" writeOnly:"true" doc:"change nothing, and answer with the reservation as it would be"`
+	DurationSeconds int64     `json:"duration_seconds,omitempty" writeOnly:"true" minimum:"0" maximum:"31622400" doc:"length from the start time; alternative to until"`
+	DryRun          bool      `json:"dry_run,omitempty" writeOnly:"true" doc:"return the updated reservation without saving it"`
 }
 
 // Bounds of reservations.
@@ -101,11 +101,11 @@ func (r *Reservation) Validate(now time.Time, old *Reservation) error {
 	const days = int(MaxReservationPeriod / (24 * time.Hour))
 	switch {
 	case r.From.Before(now.Add(-time.Minute)) && (old == nil || !old.From.Equal(r.From)):
-		return InvalidField("from", "%s is in the past: choose a later start, or now", words.Time(r.From))
+		return InvalidField("from", "%s is in the past", words.Time(r.From))
 	case r.From.After(now.Add(MaxReservationPeriod)):
 		return InvalidField("from", "%s is more than %d days from now", words.Time(r.From), days)
 	case !r.Until.After(r.From) || !r.Until.After(now):
-		return InvalidField("until", "the end must be in the future, and after the start (%s)", words.Time(r.From))
+		return InvalidField("until", "must be in the future and after the start time (%s)", words.Time(r.From))
 	case r.Until.After(r.From.Add(MaxReservationPeriod)):
 		return InvalidField("until", "%s is more than %d days after the start", words.Time(r.Until), days)
 	}
@@ -144,5 +144,5 @@ func (r *Reservation) Size() string {
 
 // Period returns the start and the end for messages.
 func (r *Reservation) Period() string {
-	return "from " + words.Time(r.From) + " until " + words.Time(r.Until)
+	return "from " + words.Time(r.From) + " to " + words.Time(r.Until)
 }

@@ -13,13 +13,13 @@ import (
 type Resources struct {
 	GPUCount     int    `json:"gpu_count" cbor:"1,keyasint" required:"false"`
 	GPUVendor    string `json:"gpu_vendor,omitempty" cbor:"2,keyasint,omitempty"`
-	GPUType      string `json:"gpu_type,omitempty" cbor:"3,keyasint,omitempty" doc:"accepted GPU types, separated by commas"`
-	GPUMemoryMiB int64  `json:"gpu_memory_mib,omitempty" cbor:"4,keyasint,omitempty" doc:"minimum memory of each device"`
-	GPUFraction  int    `json:"gpu_fraction,omitempty" cbor:"5,keyasint,omitempty" doc:"thousandths of one device; 0 and 1000 mean whole devices"`
-	CPUMilli     int64  `json:"cpu_milli" cbor:"6,keyasint" required:"false" doc:"thousandths of a core; 0: the cores that the GPUs bring on the node, at least 1 core"`
-	MemoryMiB    int64  `json:"memory_mib" cbor:"7,keyasint" required:"false" doc:"0: the memory that the GPUs bring on the node, at least 2 GiB"`
-	StorageMiB   int64  `json:"storage_mib" cbor:"8,keyasint" required:"false" doc:"size of the volume"`
-	NodeSelector string `json:"node_selector,omitempty" cbor:"530,keyasint,omitempty" doc:"labels or names of the accepted nodes, such as pool=teaching; absent: all nodes that the workspace may use"`
+	GPUType      string `json:"gpu_type,omitempty" cbor:"3,keyasint,omitempty" doc:"comma-separated list of acceptable GPU types"`
+	GPUMemoryMiB int64  `json:"gpu_memory_mib,omitempty" cbor:"4,keyasint,omitempty" doc:"minimum memory per GPU"`
+	GPUFraction  int    `json:"gpu_fraction,omitempty" cbor:"5,keyasint,omitempty" doc:"GPU fraction in thousandths; 0 or 1000 for whole GPUs"`
+	CPUMilli     int64  `json:"cpu_milli" cbor:"6,keyasint" required:"false" doc:"CPUs in thousandths; 0 for an amount proportional to the GPUs (at least 1 CPU)"`
+	MemoryMiB    int64  `json:"memory_mib" cbor:"7,keyasint" required:"false" doc:"memory; 0 for an amount proportional to the GPUs (at least 2 GiB)"`
+	StorageMiB   int64  `json:"storage_mib" cbor:"8,keyasint" required:"false" doc:"volume size"`
+	NodeSelector string `json:"node_selector,omitempty" cbor:"530,keyasint,omitempty" doc:"labels or names of eligible nodes, e.g. pool=teaching; omitted for any node the workspace can use"`
 }
 
 // ResourceRequest has the resources that a request sets, with the fields of Resources in the same order. A nil field
@@ -28,13 +28,13 @@ type Resources struct {
 type ResourceRequest struct {
 	GPUCount     *int    `json:"gpu_count,omitempty" cbor:"1,keyasint,omitempty" flag:"gpus" doc:"number of GPUs"`
 	GPUVendor    *string `json:"gpu_vendor,omitempty" cbor:"2,keyasint,omitempty"`
-	GPUType      *string `json:"gpu_type,omitempty" cbor:"3,keyasint,omitempty" flag:"gpu-type" zero:"any" doc:"accepted GPU types, such as A100 or A100,H100, or any"`
-	GPUMemoryMiB *int64  `json:"gpu_memory_mib,omitempty" cbor:"4,keyasint,omitempty" flag:"gpu-memory" unit:"MiB" doc:"minimum memory of each GPU"`
-	GPUFraction  *int    `json:"gpu_fraction,omitempty" cbor:"5,keyasint,omitempty" flag:"gpu-fraction" unit:"percent" doc:"fraction of one GPU, such as 25%, on nodes that allow sharing"`
-	CPUMilli     *int64  `json:"cpu_milli,omitempty" cbor:"6,keyasint,omitempty" flag:"cpus" unit:"cores" zero:"auto" doc:"number of CPU cores, such as 1.5; auto (0): the GPUs' part of the node, at least 1"`
-	MemoryMiB    *int64  `json:"memory_mib,omitempty" cbor:"7,keyasint,omitempty" flag:"memory" unit:"MiB" zero:"auto" doc:"memory, such as 512MiB; auto (0): the GPUs' part of the node, at least 2GiB"`
-	StorageMiB   *int64  `json:"storage_mib,omitempty" cbor:"8,keyasint,omitempty" flag:"storage" unit:"MiB" doc:"size of the volume, such as 10GiB"`
-	NodeSelector *string `json:"node_selector,omitempty" cbor:"530,keyasint,omitempty" flag:"on" zero:"any" doc:"accepted nodes, by labels or names, such as pool=teaching or rack=a,b or gpu-3 or node!=gpu-1, or any"`
+	GPUType      *string `json:"gpu_type,omitempty" cbor:"3,keyasint,omitempty" flag:"gpu-type" zero:"any" doc:"acceptable GPU types, e.g. A100 or A100,H100 (any to allow all)"`
+	GPUMemoryMiB *int64  `json:"gpu_memory_mib,omitempty" cbor:"4,keyasint,omitempty" flag:"gpu-memory" unit:"MiB" doc:"minimum memory per GPU"`
+	GPUFraction  *int    `json:"gpu_fraction,omitempty" cbor:"5,keyasint,omitempty" flag:"gpu-fraction" unit:"percent" doc:"fraction of a GPU, e.g. 25% (needs a node with GPU sharing)"`
+	CPUMilli     *int64  `json:"cpu_milli,omitempty" cbor:"6,keyasint,omitempty" flag:"cpus" unit:"cores" zero:"auto" doc:"number of CPUs, e.g. 1.5 (auto or 0: scales with GPUs, at least 1)"`
+	MemoryMiB    *int64  `json:"memory_mib,omitempty" cbor:"7,keyasint,omitempty" flag:"memory" unit:"MiB" zero:"auto" doc:"memory limit, e.g. 512MiB (auto or 0: scales with GPUs, at least 2GiB)"`
+	StorageMiB   *int64  `json:"storage_mib,omitempty" cbor:"8,keyasint,omitempty" flag:"storage" unit:"MiB" doc:"volume size, e.g. 10GiB"`
+	NodeSelector *string `json:"node_selector,omitempty" cbor:"530,keyasint,omitempty" flag:"on" zero:"any" doc:"nodes to run on, e.g. gpu-3, pool=teaching, rack=a,b, node!=gpu-1 or any"`
 }
 
 // Upper bounds of requests. They detect typing errors; whether a node has the resources is
@@ -84,9 +84,9 @@ func (r *Resources) IsWithin(other *Resources) bool {
 func (r *Resources) Validate() error {
 	switch {
 	case r.GPUFraction < 0 || r.GPUFraction > 1000:
-		return InvalidField("resources.gpu_fraction", "%s is outside 0.1 %% to 100 %%", words.Percent(int64(r.GPUFraction)))
+		return InvalidField("resources.gpu_fraction", "must be between 0.1%% and 100%% (got %s)", words.Percent(int64(r.GPUFraction)))
 	case r.IsShared() && r.GPUCount != 1:
-		return InvalidField("resources.gpu_fraction", "a fraction is of one GPU: ask for 1 GPU, not for %d", r.GPUCount)
+		return InvalidField("resources.gpu_fraction", "requires exactly 1 GPU (got %d)", r.GPUCount)
 	}
 	return cmp.Or(
 		ValidateRange("resources.cpu_milli", r.AtLeast().CPUMilli, 10, MaxCPUMilli),

@@ -22,9 +22,9 @@ const (
 
 // RestartOptions say whether an instance starts again after the end of a run. The tags are those of Options.
 type RestartOptions[N any] struct {
-	Mode RestartMode `json:"mode,omitempty" cbor:"1,keyasint,omitempty" enum:"never,on-loss,on-failure,always" doc:"after which ends of a run the instance starts again: never, on-loss (of the node), on-failure or always; default: never for jobs without a failover time, otherwise on-loss"`
+	Mode RestartMode `json:"mode,omitempty" cbor:"1,keyasint,omitempty" enum:"never,on-loss,on-failure,always" doc:"when to restart: never, on-loss (node lost), on-failure or always (default: never for jobs without failover, otherwise on-loss)"`
 	// A run that lived for RestartCountResetAfter resets the count, except for a job.
-	MaxRestarts N `json:"max_restarts,omitempty" cbor:"2,keyasint,omitempty" minimum:"0" most:"1000000" doc:"largest number of restarts: of a job in total, otherwise in a row; 0: no limit"`
+	MaxRestarts N `json:"max_restarts,omitempty" cbor:"2,keyasint,omitempty" minimum:"0" most:"1000000" doc:"max restarts (total for jobs, consecutive otherwise); 0 for no limit"`
 }
 
 // RestartPolicy is the policy of an instance. An empty Mode means on-loss for interactive instances and never for jobs.

@@ -30,10 +30,10 @@ const (
 func (r Retention) Validate(maxDays int) error {
 	highest := map[RetentionUnit]int{RetentionHours: 24 * maxDays, RetentionDays: maxDays}[r.Unit]
 	if highest == 0 {
-		return InvalidField("data_retention.unit", "%q is neither hours nor days", r.Unit)
+		return InvalidField("data_retention.unit", "must be hours or days (got %q)", r.Unit)
 	}
 	if r.Value < 1 || r.Value > highest {
-		return InvalidField("data_retention.value", "%d is outside 1 to %d %s", r.Value, highest, r.Unit)
+		return InvalidField("data_retention.value", "must be between 1 and %d %s (got %d)", highest, r.Unit, r.Value)
 	}
 	return nil
 }
@@ -53,8 +53,8 @@ func (r Retention) WarningTime() time.Duration { return min(7*24*time.Hour, r.Du
 // Expiry says when an ended job is deleted with its disks, logs and results. The zero value stands for a job that hasn't
 // ended, and for all other instances.
 type Expiry struct {
-	EndedAt   time.Time `json:"ended_at,omitzero" cbor:"1,keyasint,omitzero" doc:"of a job: the end of the whole job, gang or array"`
-	ExpiresAt time.Time `json:"expires_at,omitzero" cbor:"2,keyasint,omitzero" doc:"when the ended job is deleted with all its files; absent with keep, and with to_be_deleted_at"`
+	EndedAt   time.Time `json:"ended_at,omitzero" cbor:"1,keyasint,omitzero" doc:"when the whole job, gang or array finished"`
+	ExpiresAt time.Time `json:"expires_at,omitzero" cbor:"2,keyasint,omitzero" doc:"when the finished job and its files will be deleted; omitted if keep or to_be_deleted_at is set"`
 	// WarnAt is the time at which the owner must be warned. It is zero after the warning.
 	WarnAt time.Time `json:"-" cbor:"3,keyasint,omitzero"`
 }
@@ -73,6 +73,6 @@ const MaxPrunedJobs = 500
 
 // PruneRequest deletes ended jobs now, as the end of their retention would.
 type PruneRequest struct {
-	Jobs    []string  `json:"jobs" doc:"ids of at most 500 jobs, gangs or arrays. If one has not ended or is marked with keep, nothing is deleted"`
-	EndedBy time.Time `json:"ended_by,omitzero" doc:"if a job has ended after this time, because it has run again, nothing is deleted"`
+	Jobs    []string  `json:"jobs" doc:"job, gang or array IDs (max 500). Nothing is deleted if any of them is unfinished or has keep set"`
+	EndedBy time.Time `json:"ended_by,omitzero" doc:"nothing is deleted if any job was rerun and finished after this time"`
 }

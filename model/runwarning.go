@@ -9,7 +9,7 @@ import (
 
 // Warning announces that an instance or a run will end soon.
 type Warning struct {
-	Reason       string `json:"reason" cbor:"1,keyasint" doc:"such as WORKSPACE_DAILY_BUDGET_EXCEEDED, lifetime or max_duration"`
+	Reason       string `json:"reason" cbor:"1,keyasint" doc:"reason code, e.g. WORKSPACE_DAILY_BUDGET_EXCEEDED, lifetime or max_duration"`
 	message.Text `cbor:"2,keyasint,omitzero"`
 	EndsAt       time.Time `json:"ends_at" cbor:"3,keyasint"`
 	// Fix depends on the caller, so only answers of the API have the field.
@@ -19,7 +19,7 @@ type Warning struct {
 // Fix is a command that prevents the end of a run.
 type Fix struct {
 	Command string `json:"command"`
-	Ask     string `json:"ask,omitempty" doc:"who may run the command, such as: anna or bob; absent: the caller"`
+	Ask     string `json:"ask,omitempty" doc:"who can run the command, e.g. anna or bob; omitted if the caller can"`
 }
 
 // String returns the fix as a part of a sentence.

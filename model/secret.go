@@ -51,8 +51,8 @@ const (
 // answer contains the value.
 type NamedSecret struct {
 	Workspace   string       `json:"workspace" cbor:"1,keyasint"`
-	Owner       string       `json:"owner,omitempty" cbor:"2,keyasint,omitempty" doc:"user for whose instances the secret is; absent: for all instances of the workspace"`
-	Shared      bool         `json:"shared" cbor:"-" doc:"the secret is for all instances of the workspace"` // the API fills the field
+	Owner       string       `json:"owner,omitempty" cbor:"2,keyasint,omitempty" doc:"user whose instances can use the secret; omitted for workspace-wide secrets"`
+	Shared      bool         `json:"shared" cbor:"-" doc:"whether all instances in the workspace can use the secret"` // the API fills the field
 	Name        string       `json:"name" cbor:"3,keyasint"`
 	Value       SealedSecret `json:"-" cbor:"4,keyasint"`
 	CreatedAt   time.Time    `json:"created_at" cbor:"5,keyasint"`
@@ -82,7 +82,7 @@ func (s *NamedSecret) Validate() error {
 	}
 	size := len(s.Value.KeyID) + len(s.Value.Nonce) + len(s.Value.Ciphertext)
 	if size > MaxSecretSize+sealedSecretExcess {
-		return InvalidField("value", "the secret has more than %d bytes", MaxSecretSize)
+		return InvalidField("value", "too large (max %d bytes)", MaxSecretSize)
 	}
 	return nil
 }
@@ -90,7 +90,7 @@ func (s *NamedSecret) Validate() error {
 // ValidateSecretValue checks the plain text of a secret. The error doesn't contain the text.
 func ValidateSecretValue(value string) error {
 	if value == "" {
-		return InvalidField("value", "is empty")
+		return InvalidField("value", "can't be empty")
 	}
 	return validateText("value", value, MaxSecretSize)
 }
@@ -98,7 +98,7 @@ func ValidateSecretValue(value string) error {
 // SecretRef gives a container a NamedSecret as an environment variable.
 type SecretRef struct {
 	Name string `json:"name" cbor:"1,keyasint"`
-	Env  string `json:"env,omitempty" cbor:"2,keyasint,omitempty" doc:"environment variable that gets the value; default: the name of the secret"`
+	Env  string `json:"env,omitempty" cbor:"2,keyasint,omitempty" doc:"environment variable to set (default: the secret's name)"`
 }
 
 // EnvName returns the environment variable that gets the value.
@@ -121,7 +121,7 @@ func validateSecretRefs(refs []SecretRef) error {
 			return err
 		}
 		if hasSecretFor(refs[:i], r.EnvName()) {
-			return InvalidField("secrets", "two secrets set the variable %s: give one of them another variable", r.EnvName())
+			return InvalidField("secrets", "environment variable %s is set by more than one secret", r.EnvName())
 		}
 	}
 	return nil
@@ -129,6 +129,6 @@ func validateSecretRefs(refs []SecretRef) error {
 
 // SetSecretRequest creates or replaces a secret.
 type SetSecretRequest struct {
-	Value  string `json:"value" writeOnly:"true" doc:"at most 32 KiB; no answer contains it"`
-	Shared bool   `json:"shared,omitempty" doc:"for all instances of the workspace, not only for those of the caller; only owners and admins of the workspace may set such secrets"`
+	Value  string `json:"value" writeOnly:"true" doc:"secret value (max 32 KiB); never returned"`
+	Shared bool   `json:"shared,omitempty" doc:"make the secret available to all instances in the workspace; requires the owner or admin role"`
 }

@@ -14,18 +14,18 @@ import (
 type Server struct {
 	Node                 string    `json:"node"`
 	Name                 string    `json:"name"`
-	Address              string    `json:"address,omitempty" doc:"host:port for other nodes"`
+	Address              string    `json:"address,omitempty" doc:"host:port that other nodes connect to"`
 	Leader               bool      `json:"leader"`
-	Voter                bool      `json:"voter" doc:"false: the server has all data but no vote yet"`
-	Healthy              bool      `json:"healthy" doc:"the server answers the leader"`
-	IsSilent             bool      `json:"silent,omitempty" doc:"the only known problem is that the server doesn't answer"`
+	Voter                bool      `json:"voter" doc:"whether the server can vote; a nonvoter replicates all data but has no vote yet"`
+	Healthy              bool      `json:"healthy" doc:"whether the server is responding to the leader"`
+	IsSilent             bool      `json:"silent,omitempty" doc:"whether the server is unresponsive with no other known problem"`
 	Term                 uint64    `json:"term"`
-	Index                uint64    `json:"index" doc:"last entry in the log of the server"`
-	MissingEntries       uint64    `json:"missing_entries" doc:"number of entries that the server hasn't received yet"`
-	ClockOffsetMS        int64     `json:"clock_offset_ms" doc:"difference to the clock of the leader"`
+	Index                uint64    `json:"index" doc:"index of the server's last log entry"`
+	MissingEntries       uint64    `json:"missing_entries" doc:"number of log entries the server hasn't received yet"`
+	ClockOffsetMS        int64     `json:"clock_offset_ms" doc:"offset from the leader's clock"`
 	CertificateExpiresAt time.Time `json:"certificate_expires_at,omitzero"`
 	Version              string    `json:"version"`
-	Message              string    `json:"message,omitempty" doc:"why the server has no vote, or what is wrong"`
+	Message              string    `json:"message,omitempty" doc:"why the server is unhealthy or can't vote"`
 }
 
 // RaftGroup identifies the servers that share one Raft log. A new cluster is a new group, and berthd recover
@@ -57,7 +57,8 @@ var dnsName = regexp.MustCompile(`^([a-z0-9_]([a-z0-9_-]{0,61}[a-z0-9])?\.)*[a-z
 // NormalizeServerAddresses checks DNS names and IP addresses of servers, and returns them as host:port without duplicates.
 func NormalizeServerAddresses(field string, addresses []string) (all []string, _ error) {
 	if len(addresses) > maxServerAddresses {
-		return nil, InvalidField(field, "%d addresses; at most %d: one DNS name can have the addresses of all servers", len(addresses), maxServerAddresses)
+		return nil, InvalidField(field, "too many addresses (%d, max %d)", len(addresses), maxServerAddresses).
+			Advise("Use a single DNS name that resolves to all servers")
 	}
 	for _, address := range addresses {
 		host, port, err := net.SplitHostPort(address)
@@ -68,7 +69,7 @@ func NormalizeServerAddresses(field string, addresses []string) (all []string, _
 		ip, ipErr := netip.ParseAddr(host)
 		isHost := ipErr == nil && !ip.IsUnspecified() && ip.Zone() == "" || dnsName.MatchString(host)
 		if number, err := strconv.ParseUint(port, 10, 16); err != nil || number == 0 || !isHost || len(host) > 253 {
-			return nil, InvalidField(field, "%.80q is no DNS name or IP address, such as berth.example.org, 10.0.0.1 or 10.0.0.1:7181", address)
+			return nil, InvalidField(field, "must be a DNS name or IP address, e.g. berth.example.org or 10.0.0.1:7181 (got %.80q)", address)
 		}
 		address = net.JoinHostPort(host, port)
 		if !slices.Contains(all, address) {

@@ -19,12 +19,12 @@ const shareDir = "/shares"
 // and Workspaces come from the configuration of the node.
 type Share struct {
 	Name       string   `json:"name" cbor:"1,keyasint" max:"slug"`
-	Path       string   `json:"path,omitempty" cbor:"2,keyasint" doc:"directory on the node; only cluster administrators see it" max:"text"`
+	Path       string   `json:"path,omitempty" cbor:"2,keyasint" doc:"directory on the node; visible only to cluster admins" max:"text"`
 	ReadOnly   bool     `json:"read_only" cbor:"3,keyasint,omitempty"`
-	Workspaces []string `json:"workspaces,omitempty" cbor:"4,keyasint,omitempty" doc:"ids or slugs of the workspaces that may use the share; absent: all. Only cluster administrators see them" max:"workspaces"`
-	Problem    string   `json:"problem,omitempty" cbor:"5,keyasint,omitempty" doc:"why no run can use the share now; absent: runs can use it" max:"message"`
-	Note       string   `json:"note,omitempty" cbor:"6,keyasint,omitempty" doc:"what the file system of the share can't do; absent: nothing" max:"message"`
-	SizeMiB    int64    `json:"size_mib,omitempty" cbor:"7,keyasint,omitempty" doc:"size of the file system"`
+	Workspaces []string `json:"workspaces,omitempty" cbor:"4,keyasint,omitempty" doc:"IDs or slugs of the workspaces allowed to use the share; omitted if all are. Visible only to cluster admins" max:"workspaces"`
+	Problem    string   `json:"problem,omitempty" cbor:"5,keyasint,omitempty" doc:"why the share is unavailable; omitted if it's usable" max:"message"`
+	Note       string   `json:"note,omitempty" cbor:"6,keyasint,omitempty" doc:"limitations of the share's filesystem, if any" max:"message"`
+	SizeMiB    int64    `json:"size_mib,omitempty" cbor:"7,keyasint,omitempty" doc:"filesystem size"`
 	FreeMiB    int64    `json:"free_mib,omitempty" cbor:"8,keyasint,omitempty" doc:"free space, rounded down"`
 }
 
@@ -35,7 +35,7 @@ func (s *Share) Allows(w *Workspace) bool {
 
 // ShareOnNode is a share together with the node that has it.
 type ShareOnNode struct {
-	Node     string `json:"node" doc:"id of the node"`
+	Node     string `json:"node" doc:"node ID"`
 	NodeName string `json:"node_name"`
 	Share
 }
@@ -66,7 +66,7 @@ func (m ShareMount) Validate() error {
 		return err
 	}
 	if !path.IsAbs(m.Target) || m.Target == "/" || path.Clean(m.Target) != m.Target {
-		return InvalidField("shares", "%.80q: the target must be an absolute path of a directory: %s:/data", m.Target, m.Name)
+		return InvalidField("shares", "mount target must be an absolute directory path, e.g. %s:/data (got %.80q)", m.Name, m.Target)
 	}
 	return nil
 }
@@ -88,8 +88,8 @@ func (s *RunSpec) validateShares() error {
 		}
 		for _, other := range used {
 			if containsPath(other.path, m.Target) || containsPath(m.Target, other.path) {
-				return InvalidField("shares", "share %s can't be at %s, because %s is at %s: choose another target, as in %s:/TARGET",
-					m.Name, m.Target, other.owner, other.path, m.Name)
+				return InvalidField("shares", "can't mount share %s at %s: overlaps %s at %s", m.Name, m.Target, other.owner, other.path).
+					Advise("Choose a different target with %s:/TARGET", m.Name)
 			}
 		}
 		used = append(used, mountPoint{m.Target, "share " + m.Name})

@@ -19,7 +19,7 @@ const MaxSSHKeys = 100
 type SSHKey struct {
 	ID        string    `json:"id" cbor:"1,keyasint"`
 	Name      string    `json:"name" cbor:"2,keyasint"`
-	PublicKey string    `json:"public_key" cbor:"3,keyasint" doc:"type and key, as in authorized_keys"`
+	PublicKey string    `json:"public_key" cbor:"3,keyasint" doc:"key type and key, in authorized_keys format"`
 	CreatedAt time.Time `json:"created_at" cbor:"4,keyasint"`
 	// Bounds say until when, and from which addresses, the key is valid.
 	Restrictions
@@ -43,7 +43,7 @@ func (k *SSHKey) Validate() error {
 		return err
 	}
 	if !publicKeyForm.MatchString(k.PublicKey) {
-		return InvalidField("public_key", "is not the type and the key of an OpenSSH public key, such as ssh-ed25519 AAAA…")
+		return InvalidField("public_key", "must be an OpenSSH public key, e.g. ssh-ed25519 AAAA…")
 	}
 	return nil
 }
@@ -97,12 +97,12 @@ func (s *RunSpec) SplitSSHKeys() (publicKeys []string, others []process.EnvVar) 
 
 // AddSSHKeyRequest stores an SSH key of the caller.
 type AddSSHKeyRequest struct {
-	Name      string `json:"name,omitempty" doc:"default: the comment of the key"`
-	PublicKey string `json:"public_key" required:"true" doc:"a line as in authorized_keys or in a .pub file, without options"`
+	Name      string `json:"name,omitempty" doc:"key name (default: the key's comment)"`
+	PublicKey string `json:"public_key" required:"true" doc:"line from authorized_keys or a .pub file, without options"`
 }
 
 // SSHGateway is a port at which people without a berth client reach their instances with SSH.
 type SSHGateway struct {
-	Address string `json:"address" doc:"host and port: ssh -p PORT INSTANCE@HOST"`
-	HostKey string `json:"host_key" doc:"fingerprint of the host key, the same on all servers; ssh shows it at the first connection"`
+	Address string `json:"address" doc:"host and port, for ssh -p PORT INSTANCE@HOST"`
+	HostKey string `json:"host_key" doc:"host key fingerprint that ssh shows on first connect; the same on all servers"`
 }

@@ -2,11 +2,11 @@ package model
 
 // StatusCount is the number of instances or runs that have the same workspace, owner, kind and status.
 type StatusCount struct {
-	Workspace string  `json:"workspace" doc:"id"`
+	Workspace string  `json:"workspace" doc:"workspace ID"`
 	Owner     string  `json:"owner"`
 	Kind      RunKind `json:"kind"`
-	Status    string  `json:"status" doc:"the status of the instances, but SUCCEEDED or CANCELLED for stopped jobs"` // of runs: the phase
-	Count     int     `json:"count" doc:"an array counts as one, a gang as its jobs"`
+	Status    string  `json:"status" doc:"instance status; stopped jobs are reported as SUCCEEDED or CANCELLED"` // of runs: the phase
+	Count     int     `json:"count" doc:"number of instances; an array counts once, and a gang once per rank"`
 }
 
 // StatusCounts has all counts above 0.

@@ -16,14 +16,14 @@ const (
 // warnings about its own host, without an object, because they must be visible while the cluster has no leader.
 type StatusWarning struct {
 	Severity Severity `json:"severity"`
-	Code     string   `json:"code" doc:"kind of the problem, such as node_unreachable; later versions add codes"`
-	Reason   string   `json:"reason,omitempty" doc:"distinguishes problems with the same code, such as the name of a check of berth admin doctor"`
-	Nodes    []string `json:"nodes,omitempty" doc:"names of the nodes that have the problem; with several nodes, the other fields describe the first"`
-	Kind     string   `json:"kind" enum:"cluster,node,device,workspace,share,price,reservation" doc:"kind of the object"`
-	ID       string   `json:"id,omitempty" doc:"id of the object; of a GPU the UUID, of a price the GPU type"`
+	Code     string   `json:"code" doc:"problem type, e.g. node_unreachable; future versions may add codes"`
+	Reason   string   `json:"reason,omitempty" doc:"distinguishes problems with the same code, e.g. the name of a berth admin doctor check"`
+	Nodes    []string `json:"nodes,omitempty" doc:"names of the affected nodes; the other fields describe the first one"`
+	Kind     string   `json:"kind" enum:"cluster,node,device,workspace,share,price,reservation" doc:"type of the affected object"`
+	ID       string   `json:"id,omitempty" doc:"object ID; the UUID for a GPU, or the GPU type for a price"`
 	Name     string   `json:"name,omitempty"`
 	message.Text
-	More string `json:"more,omitempty" doc:"the command that solves the problem or shows more; replace words in capitals"`
+	More string `json:"more,omitempty" doc:"command that fixes the problem or shows details; uppercase words are placeholders"`
 }
 
 // Codes of warnings that several packages use.

@@ -40,9 +40,8 @@ func expandRanges(values []string) (all []string, err error) {
 		}
 		numbers, ok := numbersOfRange(m[1], m[2], m[3])
 		if !ok {
-			return nil, InvalidField("job_array.sweep",
-				"%.40q is no range with 1 to %d values: write whole numbers as in 1..5, a step as in 0..1:0.25, or a factor as in 1e-5..1e-2:x10",
-				value, MaxArraySize)
+			return nil, InvalidField("job_array.sweep", "invalid range %.40q: must expand to between 1 and %d values", value, MaxArraySize).
+				Advise("Use integers (1..5), a step (0..1:0.25) or a factor (1e-5..1e-2:x10)")
 		}
 		if all = append(all, numbers...); len(all) > MaxArraySize {
 			return nil, tooLargeError()

@@ -15,10 +15,10 @@ type Variable struct {
 	Description string       `json:"description,omitempty" cbor:"3,keyasint,omitempty"`
 	Default     string       `json:"default,omitempty" cbor:"4,keyasint,omitempty"`
 	Required    bool         `json:"required,omitempty" cbor:"5,keyasint,omitempty"`
-	Options     []string     `json:"options,omitempty" cbor:"6,keyasint,omitempty" doc:"if set, the only allowed values"`
+	Options     []string     `json:"options,omitempty" cbor:"6,keyasint,omitempty" doc:"allowed values, if restricted"`
 	// Generate creates a random value for a secret without a value when the instance is
 	// created. The owner finds the value in the endpoints of the instance.
-	Generate bool `json:"generate,omitempty" cbor:"7,keyasint,omitempty" doc:"a secret without a value gets a random value"`
+	Generate bool `json:"generate,omitempty" cbor:"7,keyasint,omitempty" doc:"generate a random value for the secret if none is given"`
 }
 
 // VariableType is the type of a template variable.
@@ -44,16 +44,16 @@ var variableName = regexp.MustCompile(`^[a-z][a-zA-Z0-9_]{0,62}$`)
 func (v *Variable) validate() error {
 	field := "variables." + v.Name
 	if !variableName.MatchString(v.Name) {
-		return InvalidField("variables", "%q can't be a variable's name: letters, digits and _, beginning with a small letter", v.Name)
+		return InvalidField("variables", "name %q must start with a lowercase letter and contain only letters, digits and underscores", v.Name)
 	}
 	if !slices.Contains([]VariableType{VarString, VarInt, VarBool, VarSecret, VarPublicKey}, v.Type) {
-		return InvalidField(field, "type %q is none of string, int, bool, secret, public_key", v.Type)
+		return InvalidField(field, "type must be string, int, bool, secret or public_key (got %q)", v.Type)
 	}
 	if v.Type == VarSecret && (v.Default != "" || len(v.Options) > 0) {
-		return InvalidField(field, "a secret can't have a default or options: templates can be read by others")
+		return InvalidField(field, "a secret can't have a default or options, because other users can read templates")
 	}
 	if v.Generate && v.Type != VarSecret {
-		return InvalidField(field, "only a secret can be generated, it is of type %s", v.Type)
+		return InvalidField(field, "only secrets can be generated (got type %s)", v.Type)
 	}
 	err := cmp.Or(
 		validateText(field, v.Description, MaxText),
@@ -77,19 +77,19 @@ func (v *Variable) validateValue(value string) error {
 	switch v.Type {
 	case VarInt:
 		if _, err := strconv.ParseInt(value, 10, 64); err != nil {
-			return InvalidField(field, "%q is not a whole number", value)
+			return InvalidField(field, "must be an integer (got %q)", value)
 		}
 	case VarBool:
 		if value != "true" && value != "false" {
-			return InvalidField(field, "%q is neither true nor false", value)
+			return InvalidField(field, "must be true or false (got %q)", value)
 		}
 	case VarPublicKey:
 		if !IsPublicKey(value) {
-			return InvalidField(field, "is not an OpenSSH public key (ssh-ed25519 AAAA… name)")
+			return InvalidField(field, "must be an OpenSSH public key, e.g. ssh-ed25519 AAAA…")
 		}
 	}
 	if len(v.Options) > 0 && !slices.Contains(v.Options, value) {
-		return InvalidField(field, "%q is none of %s", value, strings.Join(v.Options, ", "))
+		return InvalidField(field, "must be one of %s (got %q)", strings.Join(v.Options, ", "), value)
 	}
 	return nil
 }
@@ -100,11 +100,11 @@ func IsPublicKey(text string) bool {
 }
 
 func (v *Variable) missingError(template string) error {
-	advice := ""
+	err := InvalidField("template.variables."+v.Name, "is required by template %s (%s)", template, v.Type)
 	if v.Type == VarPublicKey {
-		advice = ": set it, or store your SSH key once with berth ssh-key add FILE.pub"
+		return err.Advise("Set it, or save your SSH key for future use: `berth ssh-key add FILE.pub`")
 	}
-	return InvalidField("template.variables."+v.Name, "is required by template %s (%s)%s", template, v.Type, advice)
+	return err
 }
 
 // variableUse is a ${name} in a text of a template.
@@ -158,15 +158,15 @@ func (t *Template) validatePlaceholders() error {
 	for _, use := range uses {
 		switch v := t.variable(use.name); {
 		case v == nil:
-			return InvalidField(use.field, "${%[1]s} stands for a variable, and the template has no variable %[1]s: "+
-				"add the variable, or write $${%[1]s} for a literal ${%[1]s}", use.name)
+			return InvalidField(use.field, "undefined template variable ${%s}", use.name).
+				Advise("Define it, or write $${%[1]s} for a literal ${%[1]s}", use.name)
 		case v.Type == VarSecret && !use.allowsSecrets:
 			return InvalidField(use.field,
-				"${%s} is a secret, which may stand in env and in the paths of ports only: commands and images can be read by others", use.name)
+				"secret ${%s} can only be used in env and port paths, because other users can see commands and images", use.name)
 		}
 	}
 	if len(uses) > MaxVariableUses {
-		return InvalidField("variables", "are used %d times; at most %d", len(uses), MaxVariableUses)
+		return InvalidField("variables", "too many references (%d, max %d)", len(uses), MaxVariableUses)
 	}
 	return nil
 }

@@ -23,7 +23,7 @@ func ParseTime(field, text string) (time.Time, error) {
 			return at.UTC(), nil
 		}
 	}
-	return time.Time{}, InvalidField(field, "%.60q is not a time such as 2026-01-31T18:00:00Z or 2026-01-31T19:00:00+01:00", text)
+	return time.Time{}, InvalidField(field, "must be a timestamp, e.g. 2026-01-31T18:00:00Z or 2026-01-31T19:00:00+01:00 (got %.60q)", text)
 }
 
 // StoredTime returns a time as the state stores times: in UTC, and rounded down to microseconds. An offset can move a
@@ -31,7 +31,7 @@ func ParseTime(field, text string) (time.Time, error) {
 func StoredTime(field string, at time.Time) (time.Time, error) {
 	stored := at.UTC().Truncate(time.Microsecond)
 	if year := stored.Year(); year < 1 || year > 9999 {
-		return time.Time{}, InvalidField(field, "%s is outside the years 1 to 9999 in UTC", at.Format(time.RFC3339))
+		return time.Time{}, InvalidField(field, "year must be between 1 and 9999 in UTC (got %s)", at.Format(time.RFC3339))
 	}
 	return stored, nil
 }

@@ -60,10 +60,10 @@ func (w *Workspace) CheckTimeLimits(requested *Spec, gpuCount int) error {
 		}
 		wanted := words.Seconds(*seconds)
 		if *seconds == 0 {
-			wanted = `"never"`
+			wanted = "unlimited"
 		}
-		return InvalidField(field, "workspace %s allows at most %s, not %s: choose --%s %s or less, or ask an admin of the workspace to raise the limit",
-			w.Slug, words.Seconds(*limit), wanted, flag, words.Seconds(*limit))
+		return InvalidField(field, "workspace %s allows at most %s (requested %s)", w.Slug, words.Seconds(*limit), wanted).
+			Advise("Use --%s %s or less, or ask a workspace admin to raise the limit", flag, words.Seconds(*limit))
 	}
 	if err := check("max_duration_seconds", "max-duration", requested.MaxDuration, w.Limits.MaxDuration); err != nil || gpuCount == 0 {
 		return err

@@ -21,7 +21,7 @@ const (
 type Upload struct {
 	ID   string `json:"id" cbor:"1,keyasint"`
 	Size int64  `json:"size_bytes" cbor:"2,keyasint"`
-	Node string `json:"node" cbor:"3,keyasint" doc:"id of the server that has received the archive"`
+	Node string `json:"node" cbor:"3,keyasint" doc:"ID of the server that received the archive"`
 }
 
 // UploaderID identifies a user in a workspace. The ids of the user's uploads begin with this text, and only this user
@@ -48,9 +48,9 @@ func (u *Upload) Validate() error {
 	case u == nil:
 		return nil
 	case !IsUploadID(u.ID):
-		return InvalidField("upload.id", "%.80q isn't the id of an upload", u.ID)
+		return InvalidField("upload.id", "invalid upload ID %.80q", u.ID)
 	case u.Size < 0 || u.Size > MaxUploadBytes:
-		return InvalidField("upload.size_bytes", "%d; at most %d", u.Size, MaxUploadBytes)
+		return InvalidField("upload.size_bytes", "must be between 0 and %d (got %d)", MaxUploadBytes, u.Size)
 	}
 	return validateName("upload.node", u.Node, MaxNodeID)
 }

@@ -12,17 +12,17 @@ import (
 type Volume struct {
 	ID             string    `json:"id" cbor:"1,keyasint"`
 	Workspace      string    `json:"workspace" cbor:"2,keyasint"`
-	Instance       string    `json:"instance" cbor:"3,keyasint" doc:"id of the current or last instance"`
+	Instance       string    `json:"instance" cbor:"3,keyasint" doc:"ID of the current or last instance"`
 	Name           string    `json:"instance_name" cbor:"4,keyasint" doc:"name of the current or last instance"`
 	Node           string    `json:"node" cbor:"5,keyasint"`
 	SizeMiB        int64     `json:"size_mib" cbor:"6,keyasint"`
-	Policy         string    `json:"storage_policy" cbor:"7,keyasint" doc:"retain, delete or retain:DAYS; with-job: kept until its job is deleted"`
-	OnDisk         bool      `json:"on_disk" cbor:"8,keyasint" doc:"exists on the disk of its node"`
-	Detached       bool      `json:"detached" cbor:"9,keyasint" doc:"the instance was deleted or got another volume"`
-	Purging        bool      `json:"purging" cbor:"10,keyasint" doc:"the node was ordered to delete the volume and has not confirmed so yet, or only the backups are left"`
+	Policy         string    `json:"storage_policy" cbor:"7,keyasint" doc:"retain, delete, retain:DAYS, or with-job (kept until its job is deleted)"`
+	OnDisk         bool      `json:"on_disk" cbor:"8,keyasint" doc:"whether the volume exists on its node's disk"`
+	Detached       bool      `json:"detached" cbor:"9,keyasint" doc:"whether the instance was deleted or now uses a different volume"`
+	Purging        bool      `json:"purging" cbor:"10,keyasint" doc:"whether deletion is awaiting confirmation from the node, or only backups remain"`
 	Reason         string    `json:"reason,omitempty" cbor:"11,keyasint,omitempty"`
 	Message        string    `json:"message,omitempty" cbor:"12,keyasint,omitempty" doc:"why the node can't delete the volume yet"`
-	PurgeAt        time.Time `json:"purge_at,omitzero" cbor:"13,keyasint,omitzero" doc:"when a detached volume is deleted; absent: never"`
+	PurgeAt        time.Time `json:"purge_at,omitzero" cbor:"13,keyasint,omitzero" doc:"when the detached volume will be deleted, if ever"`
 	PurgeAnnounced bool      `json:"-" cbor:"14,keyasint,omitempty"` // an event has announced the deletion
 	CreatedAt      time.Time `json:"created_at" cbor:"15,keyasint"`
 	UpdatedAt      time.Time `json:"updated_at" cbor:"16,keyasint"`
@@ -30,32 +30,32 @@ type Volume struct {
 	ModifyIndex uint64 `json:"modify_index" cbor:"17,keyasint"`
 	// IdleMiB is the space that the volume occupies on the disk of its node since its latest run
 	// has ended. 0 means that a run may use the volume, or that the node hasn't reported the space.
-	IdleMiB int64 `json:"idle_mib,omitempty" cbor:"18,keyasint,omitempty" doc:"space on the disk of the node while no run uses the volume; absent: a run may use the volume"`
+	IdleMiB int64 `json:"idle_mib,omitempty" cbor:"18,keyasint,omitempty" doc:"disk space used on the node while the volume is idle; omitted if a run may be using it"`
 	// Owner is the owner of the current or last instance.
-	Owner string `json:"owner,omitempty" cbor:"19,keyasint,omitempty" doc:"user who may attach, keep and delete the volume, beside owners and admins of the workspace"`
+	Owner string `json:"owner,omitempty" cbor:"19,keyasint,omitempty" doc:"user who can attach, keep and delete the volume, in addition to workspace owners and admins"`
 	// Job is the id of the job or array that the volume was created for, and with which the volume expires. It is empty
 	// for the volume of an interactive instance, and after a user has attached, kept or handed over the volume.
-	Job       string `json:"job,omitempty" cbor:"600,keyasint,omitempty" doc:"id of the job or array with which the volume is deleted"`
-	Array     string `json:"array,omitempty" cbor:"180,keyasint,omitempty" doc:"id of the array that the instance belongs to; lists leave such volumes out"`
+	Job       string `json:"job,omitempty" cbor:"600,keyasint,omitempty" doc:"ID of the job or array the volume is deleted with"`
+	Array     string `json:"array,omitempty" cbor:"180,keyasint,omitempty" doc:"ID of the instance's array; array volumes are omitted from lists"`
 	TrimIndex uint64 `json:"-" cbor:"602,keyasint,omitempty"` // of the node's open order to free space (TrimOrder); 0: none
 	// AwaitsMember is set if an array's member has ended, and gets this volume back if it is started again.
 	AwaitsMember bool `json:"-" cbor:"601,keyasint,omitempty"`
 
 	File             string           `json:"-" cbor:"20,keyasint,omitempty"` // name of the volume's file on its node after a move; absent: the id
-	Incoming         *Move            `json:"incoming,omitempty" cbor:"21,keyasint,omitempty" doc:"unfinished move or restore"`
+	Incoming         *Move            `json:"incoming,omitempty" cbor:"21,keyasint,omitempty" doc:"move or restore in progress"`
 	MoveFailure      *TransferFailure `json:"move_failure,omitempty" cbor:"22,keyasint,omitempty"`
 	IdleSince        time.Time        `json:"-" cbor:"24,keyasint,omitzero"` // when the node has reported IdleMiB
-	ShowsBackup      string           `json:"shows_backup,omitempty" cbor:"25,keyasint,omitempty" doc:"id of the backup whose files this temporary volume has"`
-	AwaitsNode       bool             `json:"awaits_node,omitempty" cbor:"26,keyasint,omitempty" doc:"the instance went on elsewhere while the node was unreachable; the storage policy applies from the node's return"`
+	ShowsBackup      string           `json:"shows_backup,omitempty" cbor:"25,keyasint,omitempty" doc:"for a temporary volume, the ID of the backup it was restored from"`
+	AwaitsNode       bool             `json:"awaits_node,omitempty" cbor:"26,keyasint,omitempty" doc:"whether the instance failed over while this node was unreachable; the storage policy applies once the node is back"`
 	RestoredFrom     string           `json:"-" cbor:"27,keyasint,omitempty"` // id of the backup whose files the volume has got
-	BackupsKeptUntil time.Time        `json:"backups_kept_until,omitzero" cbor:"720,keyasint,omitzero" doc:"the backups stay until this time, even if the volume is deleted earlier"`
+	BackupsKeptUntil time.Time        `json:"backups_kept_until,omitzero" cbor:"720,keyasint,omitzero" doc:"time until which backups are kept, even if the volume is deleted first"`
 	// The API fills these fields in answers:
 	BackupFailure   *TransferFailure `json:"backup_failure,omitempty" cbor:"-"`
-	LastBackupAt    time.Time        `json:"last_backup_at,omitzero" cbor:"-" doc:"time of the newest usable backup; absent: there is none"`
-	IsBackupCurrent bool             `json:"is_backup_current,omitempty" cbor:"-" doc:"nothing was written since last_backup_at"`
-	ResultsBackupAt time.Time        `json:"results_backup_at,omitzero" cbor:"-" doc:"time of the backup of a job's results; absent: the latest results have no backup"`
-	BackupProblem   string           `json:"backup_problem,omitempty" cbor:"-" doc:"why the next backup is late"`
-	StartDir        string           `json:"start_dir,omitempty" cbor:"-" doc:"of a detached volume: the directory in which relative paths begin; absent in lists"`
+	LastBackupAt    time.Time        `json:"last_backup_at,omitzero" cbor:"-" doc:"time of the newest usable backup, if any"`
+	IsBackupCurrent bool             `json:"is_backup_current,omitempty" cbor:"-" doc:"whether the volume is unchanged since last_backup_at"`
+	ResultsBackupAt time.Time        `json:"results_backup_at,omitzero" cbor:"-" doc:"when the job's results were backed up; omitted if the latest results have no backup"`
+	BackupProblem   string           `json:"backup_problem,omitempty" cbor:"-" doc:"why the next backup is overdue"`
+	StartDir        string           `json:"start_dir,omitempty" cbor:"-" doc:"for a detached volume, the base directory for relative paths; omitted in lists"`
 }
 
 // FileID returns the id under which the node knows the volume. It changes with each move.
@@ -121,7 +121,7 @@ func PurgeTime(policy string, at time.Time) (when time.Time, atOnce bool) {
 // Validate checks the storage policy, which is required.
 func (v *Volume) Validate() error {
 	if v.Policy == "" {
-		return InvalidField("storage_policy", "is required: retain, delete or retain:<days>")
+		return InvalidField("storage_policy", "is required (retain, delete or retain:DAYS)")
 	}
 	return validateStoragePolicy(v.Policy)
 }
@@ -134,7 +134,7 @@ func validateStoragePolicy(policy string) error {
 	case policy == "", policy == "retain", policy == "delete":
 	case limited && err == nil && n >= 1 && n <= MaxRetentionDays && strconv.Itoa(n) == days:
 	default:
-		return InvalidField("storage_policy", "%.40q is none of retain, delete, retain:<days> with 1 to %d days", policy, MaxRetentionDays)
+		return InvalidField("storage_policy", "must be retain, delete or retain:DAYS with 1 to %d days (got %.40q)", MaxRetentionDays, policy)
 	}
 	return nil
 }

@@ -10,13 +10,13 @@ import (
 type Move struct {
 	// File identifies the move, and is the volume's FileID afterwards.
 	File    string    `json:"-" cbor:"1,keyasint"`
-	Node    string    `json:"node" cbor:"2,keyasint" doc:"id of the node that receives the volume"`
-	Backup  string    `json:"backup,omitempty" cbor:"3,keyasint,omitempty" doc:"id of the backup that is restored; absent: the volume moves"`
-	Run     string    `json:"run,omitempty" cbor:"4,keyasint,omitempty" doc:"id of the run that waits for the volume on that node"`
+	Node    string    `json:"node" cbor:"2,keyasint" doc:"destination node ID"`
+	Backup  string    `json:"backup,omitempty" cbor:"3,keyasint,omitempty" doc:"ID of the backup being restored; omitted for a move"`
+	Run     string    `json:"run,omitempty" cbor:"4,keyasint,omitempty" doc:"ID of the run waiting for the volume on the destination node"`
 	DataMiB int64     `json:"data_mib" cbor:"5,keyasint" doc:"expected amount of data"`
 	Since   time.Time `json:"since" cbor:"6,keyasint"`
 	// ReceivedMiB is filled in by the API.
-	ReceivedMiB int64 `json:"received_mib" cbor:"-" doc:"data that has arrived"`
+	ReceivedMiB int64 `json:"received_mib" cbor:"-" doc:"data received so far"`
 }
 
 // Percent returns the part of the data that has arrived.
@@ -26,14 +26,14 @@ func (a *Move) Percent() int {
 
 // MoveVolumeRequest moves a volume that no run uses.
 type MoveVolumeRequest struct {
-	Node string `json:"node,omitempty" doc:"id or name; the volume's own node cancels a move; default: the suitable node with the most free storage"`
+	Node string `json:"node,omitempty" doc:"destination node ID or name (default: the eligible node with the most free storage). Specify the volume's current node to cancel a move"`
 }
 
 // TransferFailure describes the latest failure of a move, a restore or a backup. A success removes it.
 type TransferFailure struct {
 	Message string    `json:"message" cbor:"1,keyasint"`
 	At      time.Time `json:"at" cbor:"2,keyasint"`
-	Count   int       `json:"count" cbor:"3,keyasint" doc:"failures in a row"`
+	Count   int       `json:"count" cbor:"3,keyasint" doc:"consecutive failures"`
 	Target  string    `json:"-" cbor:"4,keyasint,omitempty"` // of a move: id of the node
 }
 

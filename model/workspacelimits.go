@@ -6,31 +6,31 @@ import "encoding/json"
 // A ceiling is the highest value to which the owners of the workspace may set a limit.
 type WorkspaceLimits struct {
 	LimitTable[*int64] `cbor:"7,keyasint,omitzero"`
-	Ceilings           LimitValues    `json:"ceilings,omitzero" cbor:"8,keyasint,omitzero" doc:"highest limits that the owners of the workspace may set"`
-	Spending           *SpendingLimit `json:"spending_limit,omitempty" cbor:"-" readOnly:"true" doc:"what is spent of the spending limit"` // only in answers
+	Ceilings           LimitValues    `json:"ceilings,omitzero" cbor:"8,keyasint,omitzero" doc:"highest limits that workspace owners can set"`
+	Spending           *SpendingLimit `json:"spending_limit,omitempty" cbor:"-" readOnly:"true" doc:"spend counted against the spending limit"` // only in answers
 }
 
 // SpendingLimit is the usage of the spending limit of a workspace. Removing the limit and setting a new one starts the
 // next generation, which counts from 0.
 type SpendingLimit struct {
 	Amount     int64  `json:"amount_micro_usd"`
-	Generation uint64 `json:"generation" doc:"increases with each limit that is set where none was"`
+	Generation uint64 `json:"generation" doc:"incremented each time the limit goes from unset to set"`
 	Accrued    int64  `json:"accrued_micro_usd"`
 	Reserved   int64  `json:"reserved_micro_usd"`
 }
 
 // WorkspaceDefaults are the settings of a new workspace for which the request has no value.
 type WorkspaceDefaults struct {
-	Plan               Plan `json:"plan,omitempty" cbor:"1,keyasint,omitempty" doc:"default: scale"`
+	Plan               Plan `json:"plan,omitempty" cbor:"1,keyasint,omitempty" doc:"plan for new workspaces (default: scale)"`
 	LimitTable[*int64] `cbor:"5,keyasint,omitzero"`
-	Ceilings           LimitValues `json:"ceilings,omitzero" cbor:"6,keyasint,omitzero" doc:"highest limits that the owners of a new workspace may set; absent: the default limit"`
+	Ceilings           LimitValues `json:"ceilings,omitzero" cbor:"6,keyasint,omitzero" doc:"highest limits that a new workspace's owners can set; an omitted ceiling equals the default limit"`
 }
 
 // WorkspaceLimitsChange changes limits and ceilings. The state checks the permission of the caller, the plan and the ceilings
 // (docs/internals/rules/admission.md).
 type WorkspaceLimitsChange struct {
 	LimitTable[Optional[int64]] `cbor:"1,keyasint,omitzero"`
-	Ceilings                    CeilingChanges `json:"ceilings,omitzero" cbor:"2,keyasint,omitzero" doc:"highest limits that the owners of the workspace may set; only for cluster administrators; null: no ceilings"`
+	Ceilings                    CeilingChanges `json:"ceilings,omitzero" cbor:"2,keyasint,omitzero" doc:"highest limits that workspace owners can set; null removes all ceilings (cluster admins only)"`
 }
 
 // CeilingChanges has changes of ceilings.

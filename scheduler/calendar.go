@@ -139,7 +139,7 @@ func (c candidate) countReservedGPUs() (n int) {
 var calendarFilter = &filter{
 	code:     CodeWaitingForReservation,
 	problems: fit.CapacityReserved,
-	describe: func(candidate) string { return "has free cores or memory that belong to a reservation" },
+	describe: func(candidate) string { return "has free CPUs or memory set aside for a reservation" },
 }
 
 // roundCalendar is what a round knows about reservations.

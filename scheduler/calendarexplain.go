@@ -1,7 +1,6 @@
 package scheduler
 
 import (
-	"cmp"
 	"fmt"
 	"slices"
 	"sort"
@@ -49,15 +48,15 @@ func (r *round) explainOwnReservation(request *Request) *Reason {
 		return nil
 	}
 	return &Reason{Code: CodeWaitingForReservation, Message: fmt.Sprintf(
-		"it waits for its reservation %s, which begins at %s, or for other free GPUs", first.Name, words.Time(first.From))}
+		"waiting for free GPUs, or for its reservation %s to start at %s", first.Name, words.Time(first.From))}
 }
 
 // withConfinement adds to the reason of a waiting run that it may use only the GPUs of its reservation.
 func withConfinement(request *Request, d Decision) Decision {
 	if request.calendarInput.isConfined && d.Reason != nil && slices.Contains(resourceWaits, d.Reason.Code) {
-		const why = "; it gets only the GPUs of its reservation, because a limit on runs or GPUs at a time is reached (berth workspace get)"
+		const summary = "waiting for its reserved GPUs: a concurrency limit prevents it from using others"
 		reason := *d.Reason
-		reason.Message, reason.Summary = cmp.Or(reason.Summary, reason.Message)+why, ""
+		reason.Message, reason.Summary = summary+"; "+reason.Message+". To see the limits: berth workspace get", summary
 		d.Reason = &reason
 	}
 	return d
@@ -88,16 +87,16 @@ func (r *round) findObstacle(d *demand, copyOf func(*host) host) (on *host, obst
 // describeObstacle returns the reason of a run that a reservation keeps off a host. The reason doesn't name the holder,
 // who may be in another workspace. isFree is true if the run would start now without the reservation.
 func describeObstacle(h *host, res *model.Reservation, now time.Time, isFree bool) *Reason {
-	text := fmt.Sprintf("it would overlap reservation %s on %s, %s", res.Name, h.node.Name, res.Period())
-	switch longest, _ := adviseDuration(res.From.Sub(now)); {
-	case longest == "":
-		text = fmt.Sprintf("the resources that it needs on %s belong to reservation %s until %s", h.node.Name, res.Name, words.Time(res.Until))
-	case isFree:
-		text += "; with --max-duration " + longest + " it would start now"
-	default:
-		text += "; with --max-duration " + longest + " it could start before then, when enough is free"
+	blocked := fmt.Sprintf("blocked by reservation %s on %s", res.Name, h.node.Name)
+	longest, _ := adviseDuration(res.From.Sub(now))
+	if longest == "" {
+		return &Reason{Code: CodeWaitingForReservation, Message: blocked + " until " + words.Time(res.Until)}
 	}
-	return &Reason{Code: CodeWaitingForReservation, Message: text}
+	advice := ". It might start sooner with --max-duration " + longest
+	if isFree {
+		advice = ". It would start now with --max-duration " + longest
+	}
+	return &Reason{Code: CodeWaitingForReservation, Message: blocked + " " + res.Period() + advice, Summary: blocked + advice}
 }
 
 // advisedDurations are the max durations that messages suggest. The list is short, because each change of a message is a

@@ -3,16 +3,17 @@ package scheduler
 import (
 	"fmt"
 	"slices"
+	"strings"
 
 	"berth/gpu"
 	"berth/internal/words"
 	"berth/state/fit"
 )
 
-// describeGPUs says how many GPUs of the requested kind are free.
+// describeGPUs says how many GPUs of the requested type the run needs, and how many are free on the host.
 func (c candidate) describeGPUs() string {
 	d, h := c.demand, c.host
-	broken, tested, overused, drained := 0, 0, 0, c.describeDrains()
+	broken, tested, overused := 0, 0, 0
 	for i := range h.devices {
 		info := &h.node.Devices[i]
 		switch {
@@ -26,44 +27,39 @@ func (c candidate) describeGPUs() string {
 			broken++
 		}
 	}
-	kind, free, reserved := kindText(d, c.matching), len(c.freeDevices), c.countReservedGPUs()
+	free := len(c.freeDevices)
 	if free == 0 && c.offersNewSlice {
 		if !c.canMakeSlices() {
-			return fmt.Sprintf("%s makes a %s for the run, but its GPUs can't be used now: berth admin device ls", h.node.Name, kind) + drained
+			return fmt.Sprintf("waiting for a %s slice: the GPUs on %s are unavailable", kindText(d, 1), h.node.Name)
 		}
-		return fmt.Sprintf("%s has no free %s, and no GPU there has room for another", h.node.Name, kind) + drained
+		return fmt.Sprintf("waiting for a %s slice: %s has none free and no room to create one", kindText(d, 1), h.node.Name)
 	}
-	hasRemarks := broken+tested+overused+reserved+c.multiGPUFaults > 0 || drained != ""
-	if free == 0 && !hasRemarks && d.wantsWholeDevices() {
-		switch c.matching {
-		case 1:
-			return fmt.Sprintf("the only %s of %s is taken", kind, h.node.Name)
-		case 2:
-			return fmt.Sprintf("both %s of %s are taken", kind, h.node.Name)
+	text := fmt.Sprintf("waiting for GPUs: needs %s, but %s has %d of %d free", describeGPURequest(d), h.node.Name, free, c.matching)
+	var remarks []string
+	remark := func(n int, what string) {
+		if n > 0 {
+			remarks = append(remarks, fmt.Sprint(n, " ", what))
 		}
-		return fmt.Sprintf("all %d %s of %s are taken", c.matching, kind, h.node.Name)
 	}
-	gpuFraction := ""
+	remark(c.countReservedGPUs(), "reserved")
+	remark(len(c.drainedGPUs()), "drained")
+	remark(broken, "unavailable")
+	remark(tested, "in a health check")
+	remark(overused, "with a run over its memory limit")
+	remark(c.multiGPUFaults, "limited to single-GPU runs")
+	if len(remarks) > 0 {
+		text += " (" + strings.Join(remarks, ", ") + ")"
+	}
+	return text
+}
+
+// describeGPURequest returns the requested GPUs, such as "2 GPUs", "4 H100" or "25% of 1 GPU".
+func describeGPURequest(d *demand) string {
+	text := fmt.Sprint(d.count, " ", kindText(d, d.count))
 	if !d.wantsWholeDevices() {
-		gpuFraction = " with " + words.Percent(int64(d.milli))
+		return words.Percent(int64(d.milli)) + " of " + text
 	}
-	text := fmt.Sprintf("%s has %d of %d %s%s free, and the run needs %d", h.node.Name, free, c.matching, kind, gpuFraction, d.count)
-	if reserved > 0 {
-		text += fmt.Sprintf(" (%d more would be free without reservations: berth admin reservation ls)", reserved)
-	}
-	if tested > 0 {
-		text += fmt.Sprintf(" (%d more after a test of the GPUs)", tested)
-	}
-	if overused > 0 {
-		text += fmt.Sprintf(" (on %d, a run uses more GPU memory than its fraction)", overused)
-	}
-	if broken > 0 {
-		text += fmt.Sprintf(" (%d can't be used now: berth admin device ls)", broken)
-	}
-	if c.multiGPUFaults > 0 {
-		text += fmt.Sprintf(" (%d with a fault that allows only runs with one GPU: berth admin device ls)", c.multiGPUFaults)
-	}
-	return text + drained
+	return text
 }
 
 // competesForGPUs reports whether a run on a device of the host may keep the requested GPUs busy. On a host
@@ -87,9 +83,8 @@ func describeDrainsInTheWay(hosts []host, d *demand) string {
 	return ""
 }
 
-// describeDrains returns a remark about the drained GPUs that the run could use otherwise; empty: there are none.
-func (c candidate) describeDrains() string {
-	var drained []*gpu.Device
+// drainedGPUs returns the drained GPUs that the run could use otherwise.
+func (c candidate) drainedGPUs() (drained []*gpu.Device) {
 	for i := range c.host.devices {
 		info := &c.host.node.Devices[i]
 		isDrainedGPU := c.host.devices[i].status&fit.DeviceDrained != 0 && info.Parent == "" && !info.Missing
@@ -97,12 +92,18 @@ func (c candidate) describeDrains() string {
 			drained = append(drained, info)
 		}
 	}
+	return drained
+}
+
+// describeDrains returns a remark about drainedGPUs; empty: there are none.
+func (c candidate) describeDrains() string {
+	drained := c.drainedGPUs()
 	switch len(drained) {
 	case 0:
 		return ""
 	case 1:
 		return fmt.Sprintf(" (%s/%d is %s)", c.host.node.Name, drained[0].Index, drained[0].DescribeDrains())
 	}
-	return fmt.Sprintf(" (%s/%d is %s, and berth admin device ls shows %d more with a drain)",
-		c.host.node.Name, drained[0].Index, drained[0].DescribeDrains(), len(drained)-1)
+	return fmt.Sprintf(" (%s/%d is %s, plus %s)",
+		c.host.node.Name, drained[0].Index, drained[0].DescribeDrains(), words.Count(len(drained)-1, "more drained GPU"))
 }

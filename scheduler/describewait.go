@@ -5,17 +5,17 @@ import (
 	"fmt"
 	"math"
 	"slices"
-	"strings"
 
 	"berth/model"
-	"berth/scheduler/queue"
 	"berth/state"
 )
 
-// DescribeWait returns a message for a run that waits for resources: which resources are missing, which
-// runs use them, and how many runs are before the run in the queue. The state stores only a summary,
-// because these numbers change with each start and end of a run. DescribeWait returns "" if the summary is
-// the whole message. nameOf returns "" for runs that the reader may not see.
+// maxReasonLength is the length up to which DescribeWait adds optional details to a waiting reason.
+const maxReasonLength = 110
+
+// DescribeWait returns one line for a run that waits for resources: what is missing and, if the line has room, which
+// runs use it. The state stores only a summary, because these numbers change with each start and end of a run.
+// DescribeWait returns "" if the summary is the whole message. nameOf returns "" for runs that the reader may not see.
 func (p *Planner) DescribeWait(view state.View, run *model.Run, nameOf RunNamer) string {
 	if run.Phase != model.PhasePending || !slices.Contains(resourceWaits, Code(run.Reason)) {
 		return ""
@@ -24,7 +24,7 @@ func (p *Planner) DescribeWait(view state.View, run *model.Run, nameOf RunNamer)
 	defer p.mu.Unlock()
 	p.cache.update(view, &p.scores)
 	if p.waits.closest == nil || p.waits.index != view.Index() {
-		p.waits = newWaitCache(view)
+		p.waits = waitCache{index: view.Index(), closest: map[Request]int{}}
 	}
 	request := RequestForRun(view, run)
 	d := newDemand(&request)
@@ -32,30 +32,25 @@ func (p *Planner) DescribeWait(view state.View, run *model.Run, nameOf RunNamer)
 	if h == nil || request.calendarInput.isConfined {
 		return ""
 	}
-	var parts []string
 	c := d.candidateOn(h)
-	for _, f := range c.shortfalls() {
-		text := c.describeShortfall(f)
-		if names := describeHolders(view, c.findHolders(view, f), f, nameOf); names != "" {
-			text += ": " + names
+	short := c.shortfalls()
+	if len(short) == 0 {
+		return ""
+	}
+	text := run.Message
+	if !run.PlaceReserved && run.Group == "" && Code(run.Reason) != CodeWaitingForTurn {
+		text = c.describeShortfall(short[0])
+	}
+	addIfRoom := func(label, detail string) {
+		if longer := text + label + detail; detail != "" && len(longer) <= maxReasonLength {
+			text = longer
 		}
-		parts = append(parts, text)
 	}
-	hasStoredMessage := run.PlaceReserved || run.Group != "" || Code(run.Reason) == CodeWaitingForTurn || len(parts) == 0
-	if hasStoredMessage {
-		parts = append([]string{run.Message}, parts...)
+	if describeUnaccepted(p.cache.hosts, d) != "" {
+		addIfRoom("; ", "new hardware needs admin approval")
 	}
-	if ahead := p.waits.describeQueue(run); ahead != "" {
-		parts = append(parts, ahead)
-	}
-	// New hardware of a worker gets no runs until a cluster admin accepts it. The text says if that would help.
-	if text := describeUnaccepted(p.cache.hosts, d); text != "" {
-		parts = append(parts, text)
-	}
-	if text := describeMoveObstacle(p.cache.hosts, &request); text != "" && !hasStoredMessage { // see withMoveObstacle
-		parts = append(parts, text)
-	}
-	return strings.Join(parts, "; ")
+	addIfRoom("; blocked by ", describeHolders(view, c.findHolders(view, short[0]), short[0], nameOf))
+	return text
 }
 
 // resourceWaits has the codes of runs that wait for resources.
@@ -63,40 +58,13 @@ var resourceWaits = append([]Code{CodeWaitingForTurn}, shortfallWaits...)
 
 // waitCache has results that DescribeWait needs for many runs. They are valid for one version of the state.
 type waitCache struct {
-	index     uint64
-	closest   map[Request]int // index of the host that findClosest returned, by Request.fitKey
-	positions map[string]int  // in the queue, by run; nil: the queue is long
+	index   uint64
+	closest map[Request]int // index of the host that findClosest returned, by Request.fitKey
 }
 
 // maxDescribedHosts limits how many comparisons of a host with a request DescribeWait makes for one version of the
 // state. The limit is enough for 100 different requests on 1 000 hosts.
 const maxDescribedHosts = 100_000
-
-func newWaitCache(view state.View) waitCache {
-	c := waitCache{index: view.Index(), closest: map[Request]int{}}
-	if !queue.IsLong(view) {
-		c.positions = map[string]int{}
-		for i, r := range queue.Sort(view, queue.Whole(view).Eligible(view, view.At(), nil)) {
-			c.positions[r.ID] = i
-		}
-	}
-	return c
-}
-
-// describeQueue says how many runs are before a run in the queue; empty: none, or the run isn't in the queue.
-func (c *waitCache) describeQueue(run *model.Run) string {
-	n, known := c.positions[run.ID]
-	n -= run.Rank // the ranks of a gang are neighbours in the queue
-	switch {
-	case c.positions == nil:
-		return "many runs wait"
-	case !known || n <= 0:
-		return ""
-	case n == 1:
-		return "1 run is before it in the queue"
-	}
-	return fmt.Sprintf("%d runs are before it in the queue", n)
-}
 
 // closestHost returns the host on which the fewest resources are missing for a demand; nil: no host that
 // takes new runs could ever meet the demand, or maxDescribedHosts is reached.
@@ -148,9 +116,10 @@ func (c candidate) describeShortfall(f *filter) string {
 	if f == gpuFilter {
 		return c.describeGPUs()
 	}
-	text := c.host.node.Name + " " + describeLack(f, c, max(0, f.available(c)), false)
-	if f == storageFilter {
-		text += detachedText([]host{*c.host})
+	free := max(0, f.available(c))
+	has, needs := formatAmounts(f, free, f.requested(c))
+	if free == 0 {
+		has = "none"
 	}
-	return text
+	return fmt.Sprintf("waiting for %s: needs %s, but %s has %s free%s", f.noun, needs, c.host.node.Name, has, c.restText())
 }

@@ -25,7 +25,7 @@ func (p *Planner) DryRun(view state.View, request Request, count int, without []
 		}
 		hosts = slices.DeleteFunc(slices.Clone(hosts), func(h host) bool { return ignored[h.node.ID] })
 		if len(hosts) == 0 {
-			return []Decision{{Run: request.Run, Reason: &Reason{Code: CodeWaitingForNode, Message: "no node would be left"}}}
+			return []Decision{{Run: request.Run, Reason: &Reason{Code: CodeWaitingForNode, Message: "no nodes would remain"}}}
 		}
 		sortHosts(hosts)
 		scores = scores.ForOtherHosts()

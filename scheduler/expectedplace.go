@@ -50,42 +50,42 @@ func (s *simulation) findPredecessor(node string, devices []heldDevice) (best *e
 func (o *outlook) explainStart(run *model.Run) string {
 	view, place, at := o.present.view, o.future.places[run.ID], o.future.starts[run.ID]
 	if place.isBorrowed {
-		return "when other runs have made room on " + view.Node(place.Node).Name
+		return "after runs on " + view.Node(place.Node).Name + " are preempted"
 	}
 	for r := range state.Reservations(view) {
 		switch {
 		case r.From.Equal(at) && r.IsHeldBy(run.Workspace, run.User) && at.After(o.present.now):
-			return "when the reservation " + r.Name + " begins"
+			return "when reservation " + r.Name + " starts"
 		case r.Until.Equal(at):
-			return "when the reservation " + r.Name + " ends"
+			return "when reservation " + r.Name + " ends"
 		}
 	}
 	for _, held := range place.Devices {
 		if d := view.Device(held.UUID); d != nil && d.DrainEnd().Equal(at) {
-			return "when the drain of " + d.NameOn(view.Node(d.Node).Name) + " ends"
+			return "when the drain on " + d.NameOn(view.Node(d.Node).Name) + " ends"
 		}
 	}
 	switch v := state.VolumeOf(view, run); {
 	case v != nil && v.MoveFailure.RetryAt().Equal(at):
-		return "when its move is tried again"
+		return "when the volume move is retried"
 	case place.after != nil:
 		return o.describeEnd(place.after)
 	case at.After(o.present.now):
-		return "when the place is no longer kept for an earlier run"
+		return "when resources reserved for an earlier run are released"
 	}
-	return "there is room now"
+	return "resources are free now"
 }
 
 func (o *outlook) describeEnd(ended *endedRun) string {
 	view := o.present.view
 	name, _ := o.nameOf(ended.run)
 	if array := view.Instance(ended.run.Array); name == "" {
-		name = "a run of another workspace"
+		name = "a run in another workspace"
 	} else if array != nil {
-		name = "a job of " + array.Name
+		name = "a job in " + array.Name
 	}
 	if ended.isStopped {
 		return fmt.Sprintf("when %s is stopped on %s", name, view.Node(ended.run.Node).Name)
 	}
-	return fmt.Sprintf("when %s ends on %s", name, view.Node(ended.run.Node).Name)
+	return fmt.Sprintf("when %s finishes on %s", name, view.Node(ended.run.Node).Name)
 }

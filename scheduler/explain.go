@@ -13,7 +13,7 @@ import (
 // explain returns why a run fits on no host.
 func explain(hosts []host, d *demand) *Reason {
 	if len(hosts) == 0 {
-		return &Reason{Code: CodeWaitingForNode, Message: "no node is registered yet"}
+		return &Reason{Code: CodeWaitingForNode, Message: "waiting for a node: none has joined the cluster yet"}
 	}
 	reason := explainOnAllowedHosts(hosts, d, explainImpossible)
 	if reason == nil {
@@ -78,24 +78,28 @@ func summaryOf(f *filter, d *demand) string {
 	switch f.code {
 	case CodeWaitingForGPU:
 		if f == multiGPUFilter {
-			return "it waits for a repair, because too many GPUs have a fault that allows only runs with one GPU: berth admin device ls"
+			return "waiting for a GPU repair: too many GPUs are limited to single-GPU runs by a fault"
 		}
-		if !d.wantsWholeDevices() {
-			return fmt.Sprintf("it waits for %s of %d %s", words.Percent(int64(d.milli)), d.count, kindText(d, d.count))
+		if d.count == 1 {
+			return "waiting for " + describeGPURequest(d)
 		}
-		return fmt.Sprintf("it waits for %d free %s on one node", d.count, kindText(d, d.count))
+		return "waiting for " + describeGPURequest(d) + " on one node"
 	case CodeWaitingForCPU, CodeWaitingForMemory, CodeWaitingForStorage:
 		r := d.request.Resources.Known()
 		if amount := map[*filter]int64{cpuFilter: r.CPUMilli, memoryFilter: r.MemoryMiB, storageFilter: r.StorageMiB}[f]; amount > 0 {
-			return "it waits for " + f.format(amount) + " on one node"
+			return "waiting for " + f.format(amount) + " on one node"
 		}
-		return "it waits for the " + f.noun + " that its GPUs bring, because other runs have asked for more than their part"
+		return "waiting for " + f.noun + ": other runs are using more than the per-GPU default"
 	case CodeWaitingForImage:
-		return "no free node has image " + d.request.Image.name + " or can get it from a node or a backup: wait for a node that has it (berth image ls), or use another image"
+		return "waiting for image " + d.request.Image.name + ": no free node has it or can fetch it"
 	case CodeWaitingForTurn:
-		return "the free places are reserved for runs before it in the queue"
+		return "waiting in line: the free resources are reserved for runs ahead in the queue"
 	case CodeWaitingForNode:
-		return "no node that could run it takes new runs now"
+		return "waiting for a node: no suitable node is accepting new runs"
+	case CodeWaitingForShare:
+		return "waiting for a share: " + strings.Join(d.request.Shares.Names(), " or ") + " is unavailable on the nodes that fit"
+	case CodeWaitingForReservation:
+		return "blocked by a reservation: the free CPUs or memory are set aside for it"
 	}
 	return ""
 }
@@ -109,7 +113,7 @@ func detachedText(hosts []host) string {
 	if sum == 0 {
 		return ""
 	}
-	return fmt.Sprintf("; detached volumes have %s, removing them makes room", storage(sum))
+	return fmt.Sprintf("; detached volumes use %s (delete them to free space)", words.Size(sum))
 }
 
 // sentenceAbout joins the name of one host, or the number of several hosts, with a description that begins with "has" or
@@ -134,7 +138,7 @@ func describeLack(f *filter, c candidate, free int64, areSeveral bool) string {
 		if free <= 0 {
 			has, only = f.noun, "no"
 		}
-		return fmt.Sprintf("has %s %s free%s, and the run needs %s", only, has, c.restText(), needs)
+		return fmt.Sprintf("has %s %s free%s (needs %s)", only, has, c.restText(), needs)
 	}
 	kind := "free " + kindText(d, max(1, int(free)))
 	if !d.wantsWholeDevices() {
@@ -142,9 +146,9 @@ func describeLack(f *filter, c candidate, free int64, areSeveral bool) string {
 	}
 	switch {
 	case free > 0:
-		return fmt.Sprintf("has %s %d %s, and the run needs %d", only, free, kind, d.count)
+		return fmt.Sprintf("has %s %d %s (needs %d)", only, free, kind, d.count)
 	case d.count > 1:
-		return fmt.Sprintf("has no %s, and the run needs %d", kind, d.count)
+		return fmt.Sprintf("has no %s (needs %d)", kind, d.count)
 	}
 	return "has no " + kind
 }
@@ -152,16 +156,24 @@ func describeLack(f *filter, c candidate, free int64, areSeveral bool) string {
 // restText returns the words that follow an amount of the host if the amount is without the part of the GPUs.
 func (c candidate) restText() string {
 	if c.host.withholdsFrom(c.demand) {
-		return " for runs without GPUs"
+		return " for CPU-only runs"
 	}
 	return ""
 }
 
-// formatPair returns two amounts of cores, memory or storage that a message compares, such as "1 GiB of memory" and "2 GiB".
-func formatPair(f *filter, a, b int64) (string, string) {
+// formatAmounts returns two amounts of CPU, memory or storage that a message compares, such as "1 GiB" and "2 GiB".
+func formatAmounts(f *filter, a, b int64) (string, string) {
 	if f == cpuFilter {
 		return words.Cores(a), words.Cores(b)
 	}
-	first, second := words.Sizes(a, b)
-	return first + " of " + f.noun, second
+	return words.Sizes(a, b)
+}
+
+// formatPair is formatAmounts with the resource named once, such as "1 GiB of memory" and "2 GiB".
+func formatPair(f *filter, a, b int64) (string, string) {
+	first, second := formatAmounts(f, a, b)
+	if f != cpuFilter {
+		first += " of " + f.noun
+	}
+	return first, second
 }

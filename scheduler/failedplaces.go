@@ -97,8 +97,8 @@ func (r *round) waitForOtherPlace(d *demand, h *host, chosen []int) *Reason {
 		return nil
 	}
 	return &Reason{Code: CodeWaitingForOtherPlace, Message: fmt.Sprintf(
-		"run %d failed on %s, so it waits for another place until %s", failed.Latest.Attempt, where, words.Time(until)),
-		AdviceFormat: "; berth start %s starts it there now"}
+		"avoiding %s until %s because run %d failed there", where, words.Time(until), failed.Latest.Attempt),
+		AdviceFormat: ". To retry now: berth start %s"}
 }
 
 // fitsElsewhere reports whether a run would fit on a host or on GPUs where its instance hasn't failed, if no other runs

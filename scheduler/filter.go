@@ -16,7 +16,7 @@ import (
 type filter struct {
 	code     Code                     // of runs that wait because of this filter
 	problems fit.Problems             // a host with one of these fails; 0: the amounts or isPossible decide
-	describe func(c candidate) string // why a host fails, such as "has no GPU sharing"; begins with "has" or "is"; nil: see describeLack
+	describe func(c candidate) string // why a host fails, such as "is cordoned"; begins with "has" or "is"; nil: see describeLack
 	// isPossible reports whether the host can ever meet a condition that isn't an amount; nil: each host can.
 	isPossible func(c candidate) bool
 
@@ -66,9 +66,9 @@ var volumeFilter = &filter{
 	isPossible: func(c candidate) bool { return c.demand.acceptsNode(c.host) },
 	describe: func(c candidate) string {
 		if c.demand.request.isBound() {
-			return "is not the node of the volume"
+			return "has no access to the volume"
 		}
-		return "is closed to its volume"
+		return "is not allowed to receive the volume"
 	},
 }
 
@@ -94,11 +94,11 @@ var kindFilter = &filter{
 	describe: func(c candidate) string {
 		switch {
 		case !c.host.node.HasReportedDevices:
-			return "has reported no GPUs yet"
+			return "has not reported any GPUs yet"
 		case c.matching == 0 && c.missing > 0:
-			return fmt.Sprintf("has %s that the driver doesn't list at the moment", kindText(c.demand, 0))
+			return fmt.Sprintf("has %s that the driver no longer detects", kindText(c.demand, 0))
 		case c.matching == 0 && c.unusableReason != "":
-			return fmt.Sprintf("has %s that can't be used (%s)", kindText(c.demand, 0), c.unusableReason)
+			return fmt.Sprintf("has only unusable %s (%s)", kindText(c.demand, 0), c.unusableReason)
 		case c.matching == 0:
 			return "has no " + kindText(c.demand, 0)
 		default:
@@ -112,7 +112,7 @@ var gpuSharingFilter = &filter{
 	code:       CodeSharingOff,
 	problems:   fit.SharingOff,
 	isPossible: func(c candidate) bool { return c.problems&fit.SharingOff == 0 || !c.host.node.HasReportedDevices },
-	describe:   func(candidate) string { return "has no GPU sharing" },
+	describe:   func(candidate) string { return "has GPU sharing disabled" },
 }
 
 // multiGPUFilter fails for hosts with too few devices that work together, busy devices included. The run waits for a
@@ -123,7 +123,7 @@ var multiGPUFilter = &filter{
 	available: func(c candidate) int64 { return int64(c.matching - c.multiGPUFaults) },
 	capacity:  kindFilter.capacity,
 	describe: func(c candidate) string {
-		return fmt.Sprintf("has %d of %d %s with a fault that allows only runs with one GPU (berth admin device ls)",
+		return fmt.Sprintf("has %d of %d %s limited to single-GPU runs by a fault (see berth admin device ls)",
 			c.multiGPUFaults, c.matching, kindText(c.demand, c.matching))
 	},
 }
@@ -142,7 +142,7 @@ var cpuFilter = &filter{
 	available: func(c candidate) int64 { return c.host.freeFor(c.demand).CPUMilli },
 	capacity:  func(c candidate) int64 { return c.host.totalFor(c.demand).CPUMilli },
 	format:    words.Cores,
-	noun:      "cores",
+	noun:      "CPUs",
 }
 
 var memoryFilter = &filter{
@@ -172,14 +172,14 @@ var storageFilter = &filter{
 var fullFilter = &filter{
 	code:     CodeWaitingForNode,
 	problems: fit.NodeFull,
-	describe: func(candidate) string { return fmt.Sprintf("has the maximum of %d runs", fit.MaxRuns) },
+	describe: func(candidate) string { return fmt.Sprintf("is at the per-node run limit (%d)", fit.MaxRuns) },
 }
 
 // reservedFilter describes hosts on which the run would fit if no resources were reserved for other runs. It isn't in
 // filters: only explainBusy sees the hosts without their reserved places.
 var reservedFilter = &filter{
 	code:     CodeWaitingForTurn,
-	describe: func(candidate) string { return "has a free place that is reserved for another run" },
+	describe: func(candidate) string { return "has free resources that are reserved for another run" },
 }
 
 // firstFailedFilter returns the first filter that fails; nil: the run fits on the host.

@@ -197,7 +197,7 @@ func (r *round) saveHost(h *host) savedHost {
 func (r *round) checkVolumes(ranks []*model.Run) *Reason {
 	for _, m := range ranks {
 		if reason, message := state.VolumeBlocker(r.view, m); reason != "" {
-			return &Reason{Code: Code(reason), Message: fmt.Sprintf("its gang starts as a whole, and rank %d can't start: %s", m.Rank, message)}
+			return &Reason{Code: Code(reason), Message: fmt.Sprintf("rank %d can't start: %s", m.Rank, message)}
 		}
 	}
 	return nil
@@ -229,8 +229,8 @@ func (r *round) explainGang(d *demand, fitting, size int) *Reason {
 	case possible == size || d.request.Node != "" || d.request.volume.needsWorker:
 		reason = cmp.Or(r.explainReservation(d), reason)
 		return &Reason{Code: reason.Code,
-			Message: fmt.Sprintf("only %d of the %d jobs of its gang fit now, and a gang starts as a whole; the next job: %s", fitting, size, reason.Message),
-			Summary: fmt.Sprintf("all %d jobs of its gang start together, and some don't fit now: %s", size, cmp.Or(reason.Summary, reason.Message))}
+			Message: fmt.Sprintf("only %d of %d ranks fit now, and all must start together. Next rank: %s", fitting, size, reason.Message),
+			Summary: fmt.Sprintf("gang of %d doesn't fit yet: %s", size, cmp.Or(reason.Summary, reason.Message))}
 	}
 	return cmp.Or(explainUnacceptedGang(r.hosts, d, size), gangTooLarge(r.hosts, d, size))
 }

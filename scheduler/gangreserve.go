@@ -50,7 +50,7 @@ func (r *round) reserveGang(ranks []*model.Run, decisions []Decision, fitting in
 	// says whether the gang comes before the runs without a reserved place.
 	goesFirst := r.markOwnPlace(ranks[0].User, reservedPlaces...)
 	if cause := decisions[0].Reason; cause.Code == CodeGangUnreachable {
-		reason.Message, reason.Summary = reason.Message+"; "+cause.Message, reason.Summary+"; "+cause.Message
+		reason.Message, reason.Summary = reason.Message+"; "+cause.Message, cmp.Or(cause.Summary, cause.Message)
 	}
 	for i := range decisions {
 		decisions[i].Reason, decisions[i].HasReservedPlace = reason, goesFirst
@@ -79,14 +79,14 @@ func (r *round) explainGangPlaces(code Code, reservedPlaces []*reservedPlace, si
 	if more := len(names) - maxNames; more > 0 {
 		names = append(names[:maxNames], fmt.Sprintf("%d more", more))
 	}
-	text, end := fmt.Sprintf("%s %s reserved for its gang until all %d jobs fit", strings.Join(names, ", "), isOrAre(len(names) == 1), size), ""
+	text, end := fmt.Sprintf("waiting for all %d ranks to fit: reserved %s", size, strings.Join(names, ", ")), ""
 	switch e := reservedPlaces[0].earliest; {
 	case e.byPreemption:
-		end = "; runs with a lower priority are being stopped for it"
+		end = " (preempting lower-priority runs)"
 	case e.start.After(r.now):
-		end = ", at the latest " + words.Time(e.start)
+		end = " (starts by " + words.Time(e.start) + ")"
 	}
-	return &Reason{Code: code, Message: fmt.Sprintf("%s (now %d)%s", text, fitting, end), Summary: text + end}
+	return &Reason{Code: code, Message: fmt.Sprintf("%s%s; room for %d now", text, end, fitting), Summary: text + end}
 }
 
 // placesForSlots returns one reserved place for each host with slots. All these places get the latest start time of

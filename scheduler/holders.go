@@ -87,9 +87,9 @@ func describeHolders(view state.View, all holders, f *filter, nameOf RunNamer) s
 		parts = append(parts, fmt.Sprintf("%d more", more))
 	}
 	if hidden == 1 {
-		parts = append(parts, fmt.Sprintf("1 run of another workspace (%s)", format(hiddenAmount)))
+		parts = append(parts, fmt.Sprintf("1 run in another workspace (%s)", format(hiddenAmount)))
 	} else if hidden > 1 {
-		parts = append(parts, fmt.Sprintf("%d runs of other workspaces (%s)", hidden, format(hiddenAmount)))
+		parts = append(parts, fmt.Sprintf("%d runs in other workspaces (%s)", hidden, format(hiddenAmount)))
 	}
 	return strings.Join(parts, ", ")
 }

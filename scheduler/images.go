@@ -80,5 +80,5 @@ func (s scoredHosts) preferImage(best int, scores *score.Scorer) int {
 var imageFilter = &filter{
 	code:     CodeWaitingForImage,
 	problems: fit.ImageMissing,
-	describe: func(c candidate) string { return "has no copy of the imported image " + c.demand.request.Image.name },
+	describe: func(c candidate) string { return "is missing imported image " + c.demand.request.Image.name },
 }

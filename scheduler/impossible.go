@@ -63,8 +63,8 @@ func explainImpossible(hosts []host, d *demand, name string) *Reason {
 		case f == shareFilter:
 			return explainMissingDirs(hosts, d)
 		case f == gpuSharingFilter:
-			return &Reason{Code: CodeSharingOff, Message: fmt.Sprintf("no node with %s allows sharing: ask for whole GPUs, or set [gpu] sharing on a node",
-				kindText(d, 0))}
+			return &Reason{Code: CodeSharingOff, Message: fmt.Sprintf(
+				"GPU sharing is disabled on all nodes with %s. Request whole GPUs, or enable [gpu] sharing on a node", kindText(d, 0))}
 		default:
 			return explainCapacity(hosts, d, name, f, candidates)
 		}
@@ -80,7 +80,7 @@ func explainCapacity(hosts []host, d *demand, name string, f *filter, candidates
 	case f == kindFilter && largest == 0:
 		return &Reason{Code: CodeKindAbsent, Message: fmt.Sprintf("no node has %s%s; %s", kindText(d, 0), missingSliceText(hosts, d), inventory(hosts, name))}
 	case f == kindFilter:
-		return &Reason{Code: CodeCountImpossible, Message: fmt.Sprintf("no node has %d %s, the most on one node is %d; %s",
+		return &Reason{Code: CodeCountImpossible, Message: fmt.Sprintf("no node has %d %s (max %d per node); %s",
 			d.count, kindText(d, d.count), largest, inventory(hosts, name))}
 	}
 	among := ""
@@ -88,9 +88,9 @@ func explainCapacity(hosts []host, d *demand, name string, f *filter, candidates
 		among = fmt.Sprintf(" with %d %s", d.count, kindText(d, d.count))
 	}
 	needs, most := formatPair(f, f.requested(c), largest)
-	text := fmt.Sprintf("no node%s offers %s%s; the most is %s", among, needs, c.restText(), most)
+	text := fmt.Sprintf("no node%s has %s%s (max %s)", among, needs, c.restText(), most)
 	if c.host.withholdsFrom(d) {
-		text += ", because the rest belongs to the GPUs: ask for less or for a GPU, or let an operator lower [gpu] node_percent"
+		text += "; the rest is set aside for GPU runs. Request less, add a GPU, or ask an admin to lower [gpu] node_percent"
 	}
 	return &Reason{Code: CodeResourcesImpossible, Message: text}
 }
@@ -108,7 +108,7 @@ func missingSliceText(hosts []host, d *demand) string {
 			}
 		}
 	}
-	return ": no GPU has a MIG slice of this profile"
+	return " (no MIG slice with this profile exists)"
 }
 
 // inventory lists the devices of hosts by type.
@@ -121,7 +121,7 @@ func inventory(hosts []host, subject string) string {
 			switch {
 			case info.Missing, info.Unaccepted:
 			case info.Unusable != "":
-				unusable[info.Type+" that can't be used ("+info.Unusable+")"]++
+				unusable[info.Type+" (unusable: "+info.Unusable+")"]++
 			default:
 				devices[info.Type]++
 				here[info.Type] = true
@@ -155,11 +155,11 @@ func gangTooLarge(hosts []host, d *demand, size int) *Reason {
 		case possible == size:
 			return nil
 		case d.count > 0:
-			return &Reason{Code: CodeCountImpossible, Message: fmt.Sprintf("%s is too small for a gang of %d with %d %s each: %d jobs would fit on idle nodes; %s",
-				name, size, d.count, kindText(d, d.count), possible, inventory(hosts, name))}
+			return &Reason{Code: CodeCountImpossible, Message: fmt.Sprintf("a gang of %d with %d %s each can never fit (room for %s); %s",
+				size, d.count, kindText(d, d.count), words.Count(possible, "rank"), inventory(hosts, name))}
 		}
-		return &Reason{Code: CodeResourcesImpossible, Message: fmt.Sprintf("%s is too small for a gang of %d with %s each: %d jobs would fit on idle nodes",
-			name, size, describeNeeds(&d.request.Resources), possible)}
+		return &Reason{Code: CodeResourcesImpossible, Message: fmt.Sprintf("a gang of %d with %s each can never fit: %s has room for %s",
+			size, describeNeeds(&d.request.Resources), name, words.Count(possible, "rank"))}
 	})
 }
 

@@ -91,14 +91,14 @@ func (r *round) fillKeptPlace(k *keptPlace, d *demand) Decision {
 	free, chosen := d.candidateOn(&trial).freeDevices, []int(nil)
 	for _, held := range k.devices {
 		if h.devices[held.index].status == fit.DeviceReleasing {
-			return Decision{Reason: &Reason{Code: model.ReasonWaitingForKeptPlace, Message: "it starts again when its GPUs are released"}}
+			return Decision{Reason: &Reason{Code: model.ReasonWaitingForKeptPlace, Message: "restarting: waiting for its GPUs to be released"}}
 		}
 		if len(chosen) < d.count && slices.Contains(free, held.index) {
 			chosen = append(chosen, held.index)
 		}
 	}
 	if len(chosen) < d.count || !d.fitsOn(&trial) {
-		return Decision{Reason: &Reason{Code: CodeWaitingForTurn, Message: "it doesn't fit into its old place, so it needs another place"}}
+		return Decision{Reason: &Reason{Code: CodeWaitingForTurn, Message: "waiting to be rescheduled: no longer fits where it ran before"}}
 	}
 	added := d.addsTo(h).Minus(k.usage).AtLeastZero()
 	r.changeHost(k.hostIndex, func(h *host) { h.take(added, fit.Capacity{}) })

@@ -128,8 +128,9 @@ func (r *limitRooms) checkKept(request *Request) *Reason {
 		isOwnGang := k.gang != "" && k.gang == request.Gang
 		if isUnderLimit && !isOwnGang && !request.endsBefore(k.start, r.now) {
 			return &Reason{Code: CodeWaitingForTurn,
-				Message: "the GPUs that the limit of the workspace or of the cluster still allows are kept for a larger run before it in the queue; " +
-					"a run with a short --max-duration may start earlier"}
+				Message: "the rest of the workspace or cluster GPU limit is reserved for a larger run ahead in the queue. " +
+					"A short --max-duration may let it start sooner",
+				Summary: "waiting in line: the rest of the GPU limit is reserved for a larger run ahead in the queue"}
 		}
 	}
 	return nil

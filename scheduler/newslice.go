@@ -142,9 +142,9 @@ func (r *round) findSliceOptions(d *demand) (options []sliceOption, ordered *sli
 func (r *round) explainSliceFailure(order *gpu.SliceOrder, name string) string {
 	switch {
 	case order.IsPending() && !r.now.Before(order.Ordered.Add(sliceTimeout)):
-		return fmt.Sprintf("a %s slice was ordered on %s at %s, and doesn't exist yet", order.Profile, name, words.Time(order.Ordered))
+		return fmt.Sprintf("waiting for a %s slice on %s: requested at %s, but not created yet", order.Profile, name, words.Time(order.Ordered))
 	case order != nil && !order.IsPending() && r.now.Before(order.Failed.Add(sliceRetryInterval)):
-		return fmt.Sprintf("no %s slice could be made on %s, and the next attempt is after %s: %s",
+		return fmt.Sprintf("failed to create a %s slice on %s (retrying at %s): %s",
 			order.Profile, name, words.Time(order.Failed.Add(sliceRetryInterval)), order.Message)
 	}
 	return ""
@@ -226,5 +226,5 @@ func (r *round) awaitSlice(d *demand, h *host, kind sliceKind) Decision {
 		h.allocate(d, nil)
 	})
 	return Decision{Run: d.request.Run, HasReservedPlace: true, Reason: &Reason{Code: CodeWaitingForSlice,
-		Message: fmt.Sprintf("a %s slice is made for the run on %s", kind.profile.Name, h.deviceName(kind.gpu))}}
+		Message: fmt.Sprintf("creating a %s slice on %s", kind.profile.Name, h.deviceName(kind.gpu))}}
 }

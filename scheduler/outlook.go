@@ -160,12 +160,12 @@ func (o *outlook) entryOf(run *model.Run, position int) *model.QueueEntry {
 	case !e.StartsAt.IsZero():
 		e.Why = o.explainStart(run)
 		if delay := o.future.places[run.ID].delay; delay > 0 {
-			e.Why += "; its files then need about " + describeTransfer(delay) + " to get there"
+			e.Why += ", plus about " + describeTransfer(delay) + " to transfer its files"
 		}
 	case position == 0:
-		e.UnknownBecause = "it isn't in the queue yet: " + run.Message
+		e.UnknownBecause = "not queued yet: " + run.Message
 	case !o.simulateUntilStart(run, position):
-		e.UnknownBecause = "too many runs start or end before it"
+		e.UnknownBecause = "too many runs ahead to estimate"
 	default:
 		e.UnknownBecause = o.explainUnknownStart(run)
 	}
@@ -223,7 +223,7 @@ func (o *outlook) describeEndlessDrain(w *waitingRun) string {
 	return ""
 }
 
-// describeEndless says that runs have no known end, as in "nb (anna) has no end"; empty: there are no such runs.
+// describeEndless says that runs have no known end, as in "nb (anna) has no time limit"; empty: there are no such runs.
 func (o *outlook) describeEndless(blockers []*allocation) string {
 	if len(blockers) == 0 {
 		return ""
@@ -232,7 +232,7 @@ func (o *outlook) describeEndless(blockers []*allocation) string {
 		return cmp.Or(cmp.Compare(boolToInt(a.run.Kind == model.KindInteractive), boolToInt(b.run.Kind == model.KindInteractive)),
 			b.run.Times.Assigned.Compare(a.run.Times.Assigned))
 	}).run
-	who, comma := "a run of another workspace", ""
+	who, comma := "a run in another workspace", ""
 	if name, owner := o.nameOf(first); name != "" {
 		who = fmt.Sprintf("%s (%s)", name, owner)
 	}
@@ -241,13 +241,13 @@ func (o *outlook) describeEndless(blockers []*allocation) string {
 	}
 	switch {
 	case len(blockers) > 1:
-		return fmt.Sprintf("%s and %s have no end", who+comma, words.Count(len(blockers)-1, "other run"))
+		return fmt.Sprintf("%s and %s have no known end time", who+comma, words.Count(len(blockers)-1, "other run"))
 	case isEnding(first):
-		return who + comma + " takes too long to stop"
+		return who + comma + " is taking too long to stop"
 	case first.IsEndPostponed:
-		return "the end of " + who + " was postponed before"
+		return who + comma + " was already extended and may be again"
 	}
-	return who + comma + " has no end"
+	return who + comma + " has no time limit"
 }
 
 // listBlockers returns the active runs that must end before the run at an index of the queue fits. If the run would fit
@@ -272,7 +272,7 @@ func (o *outlook) listBlockers(at int) (list []model.Blocker) {
 	liftOwnPlaces := r.imposeOwnPlaces(request.User)
 	defer liftOwnPlaces()
 	if res := r.findBlockingPlace(newDemand(&request)); res != nil && Code(o.queue[at].Reason) == CodeWaitingForTurn {
-		add(view.Run(res.request.Run), res.unreserved.node.Name, "a reserved place", time.Time{})
+		add(view.Run(res.request.Run), res.unreserved.node.Name, "reserved resources", time.Time{})
 	}
 	return list
 }

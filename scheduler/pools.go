@@ -37,18 +37,19 @@ func explainOnAllowedHosts(hosts []host, d *demand, check func(hosts []host, d *
 	}
 	allowed := slices.DeleteFunc(slices.Clone(hosts), func(h host) bool { return !d.mayUse(&h) })
 	if len(allowed) == 0 {
-		return &Reason{Code: CodeNoMatchingNode, Message: d.request.Nodes.ExplainNoNode(settingsOf(hosts))}
+		return &Reason{Code: CodeNoMatchingNode, Message: d.request.Nodes.ExplainNoNode(settingsOf(hosts)),
+			Summary: "waiting for a node: all nodes are excluded by --on, pools or node settings"}
 	}
-	reason := check(allowed, d, "this part of the cluster")
+	reason := check(allowed, d, "this set of nodes")
 	if reason == nil {
 		return nil
 	}
 	unlimited := *d
 	unlimited.ignoresRule = true
 	if check(hosts, &unlimited, "the cluster") == nil {
-		reason.Code = CodeNoMatchingNode
+		reason.Code, reason.Summary = CodeNoMatchingNode, "waiting for a node: doesn't fit on any node that it's allowed to use"
 	}
-	reason.Message = fmt.Sprintf("it may use only %d of %s (%s): %s",
+	reason.Message = fmt.Sprintf("restricted to %d of %s (%s): %s",
 		len(allowed), words.Count(len(hosts), "node"), d.request.Nodes.Limits(settingsOf(hosts)), reason.Message)
 	return reason
 }

@@ -4,10 +4,11 @@ import "berth/model"
 
 // Reason says why a run isn't placed: a code for programs, a message for people.
 type Reason struct {
-	Code    Code
+	Code Code
+	// Message has all the details. Dry runs and the placement section of `berth get` show it.
 	Message string
-	// Summary is the text that the state stores instead of Message; empty: the state stores
-	// Message. The summary has no numbers that change when other runs start or end, because each
+	// Summary is the one line, about 100 characters at most, that the state stores and lists show; empty: Message is
+	// short enough. The summary has no numbers that change when other runs start or end, because each
 	// change of the stored text is a log entry and an event.
 	Summary string
 	// AdviceFormat is the end of the message, as a format for the name of the instance. Runs with equal requests share

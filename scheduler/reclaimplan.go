@@ -31,18 +31,17 @@ func victimsOf(plans []*reclaimPlan) (victims []*model.Run) {
 }
 
 func (p *reclaimPlan) reason(node string, c claim) *Reason {
-	ground, who, starts, get := "it is within the guaranteed GPUs of its workspace", "runs on lent GPUs", "starts", "get"
+	action, whose := "preempting", "runs on borrowed GPUs"
 	switch {
 	case p.demand.request.Run == "": // a dry run
-		starts, get = "would start", "would get"
+		action = "would preempt"
 	case c.isForTurn() && !c.isBound():
-		ground, who = "it goes before the arrays of its user", "their youngest jobs"
+		whose = "the same user's newest array tasks"
 	case c.isForTurn():
-		ground, who = "it has the next turn", "runs that have passed it"
+		whose = "runs that overtook it"
 	}
 	return &Reason{Code: CodeWaitingForBorrowedGPUs, Message: fmt.Sprintf(
-		"%s, and %s on %s when the runs in its way have ended: %s %s a warning of %s, then their grace time",
-		ground, starts, node, who, get, words.Duration(model.ReclaimWarningTime))}
+		"waiting for %s: %s %s (%s warning, then a grace period)", node, action, whose, words.Duration(model.ReclaimWarningTime))}
 }
 
 // planReclaim returns a plan for each rank; nil: a rank has none. The victims of a later rank may leave room for

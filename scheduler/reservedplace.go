@@ -3,6 +3,7 @@ package scheduler
 import (
 	"fmt"
 	"slices"
+	"strings"
 	"time"
 
 	"berth/internal/words"
@@ -159,53 +160,51 @@ func (res *reservedPlace) holdsNoGPU(d *demand) bool {
 // reasonForOthers returns the reason of another run that the reserved place keeps waiting. The reason doesn't name the
 // run with the reserved place, which may be in another workspace. delay is Request.delay of the other run.
 func (res *reservedPlace) reasonForOthers(now time.Time, delay time.Duration) *Reason {
-	text := fmt.Sprintf("it would fit on %s, but the place is reserved for a run before it in the queue", res.unreserved.node.Name)
+	text := fmt.Sprintf("waiting in line: %s is reserved for a run ahead in the queue", res.unreserved.node.Name)
+	reason := &Reason{Code: CodeWaitingForTurn, Message: text, Summary: text}
 	if start := res.earliest.start; start.IsZero() {
-		text += "; it could start there now with a max duration"
+		reason.Message += ". It could start there now with a --max-duration"
 	} else if start = start.Add(-delay); start.After(now) {
-		text += "; it could start there now with a max duration that ends before " + words.Time(start)
+		reason.Message += ". It could start there now with a --max-duration that ends before " + words.Time(start)
 	}
-	return &Reason{Code: CodeWaitingForTurn, Message: text}
+	return reason
 }
 
 // reason returns the message for the owner of the run: the reserved host, the missing resource, and the
 // latest start.
 func (res *reservedPlace) reason(d *demand, now time.Time) *Reason {
 	code, needed, free := d.missing(res.earliest.needs, &res.earliest.free)
-	is, are := "is", "are being"
+	is, preempting := "is", "preempting"
 	if d.request.Run == "" { // a dry run
-		is, are = "would be", "would be"
+		is, preempting = "would be", "would preempt"
 	}
-	text, end := fmt.Sprintf("%s %s reserved for it until %s", res.unreserved.node.Name, is, needed), ""
-	if start := res.earliest.start; start.After(now) {
-		end = ", at the latest " + words.Time(start)
+	var notes []string
+	if res.earliest.byPreemption {
+		notes = append(notes, preempting+" lower-priority runs")
 	}
 	if slices.ContainsFunc(res.earliest.expected, func(i int) bool { return res.unreserved.node.Devices[i].IsBeingTested() }) {
-		end += "; GPUs there are being tested"
+		notes = append(notes, "GPU health check in progress")
 	}
-	if res.earliest.byPreemption {
-		end += "; runs with a lower priority " + are + " stopped for it"
+	if start := res.earliest.start; start.After(now) {
+		notes = append(notes, "starts by "+words.Time(start))
 	}
-	return &Reason{Code: code, Message: text + free + end, Summary: text + end}
+	text := fmt.Sprintf("waiting for %s on %s, which %s reserved for it", needed, res.unreserved.node.Name, is)
+	if len(notes) == 0 {
+		return &Reason{Code: code, Message: text + free, Summary: text}
+	}
+	return &Reason{Code: code, Message: text + " (" + strings.Join(notes, ", ") + ")" + free, Summary: text + " (" + notes[0] + ")"}
 }
 
-// missing returns the first resource of which a host has too little free: the code, the condition for a
-// start, such as "2 GPUs are free there", and the free amount, such as " (now 1)".
+// missing returns the first resource of which a host has too little free: the code, the needed amount,
+// such as "2 GPUs", and the free amount, such as "; 1 free now".
 func (d *demand) missing(wanted fit.Capacity, free *freeResources) (code Code, needed, now string) {
 	switch {
 	case free.devices < int64(d.count):
-		return CodeWaitingForGPU, fmt.Sprintf("%d %s %s free there", d.count, kindText(d, d.count), isOrAre(d.count == 1)), fmt.Sprintf(" (now %d)", free.devices)
+		return CodeWaitingForGPU, describeGPURequest(d), fmt.Sprintf("; %d free now", free.devices)
 	case free.cpu < wanted.CPUMilli:
-		return CodeWaitingForCPU, words.Cores(wanted.CPUMilli) + " " + isOrAre(wanted.CPUMilli == 1000) + " free there", " (now " + words.Cores(free.cpu) + ")"
+		return CodeWaitingForCPU, words.Cores(wanted.CPUMilli), "; " + words.Cores(free.cpu) + " free now"
 	case free.memory < wanted.MemoryMiB:
-		return CodeWaitingForMemory, memory(wanted.MemoryMiB) + " is free there", " (now " + memory(free.memory) + ")"
+		return CodeWaitingForMemory, memory(wanted.MemoryMiB), "; " + words.Size(free.memory) + " free now"
 	}
-	return CodeWaitingForStorage, storage(wanted.StorageMiB) + " is free there", ""
-}
-
-func isOrAre(isSingular bool) string {
-	if isSingular {
-		return "is"
-	}
-	return "are"
+	return CodeWaitingForStorage, storage(wanted.StorageMiB), ""
 }

@@ -17,9 +17,9 @@ var shareFilter = &filter{
 	describe: func(c candidate) string {
 		problem, dir := c.demand.request.Shares.Check(c.host.node.Shares)
 		if problem == fit.ShareMissing {
-			return "has no share " + dir.Name
+			return "is missing share " + dir.Name
 		}
-		return fmt.Sprintf("has the share %s, which is unavailable (%s)", dir.Name, dir.Problem)
+		return fmt.Sprintf("is unable to access share %s (%s)", dir.Name, dir.Problem)
 	},
 }
 
@@ -35,18 +35,19 @@ func explainMissingDirs(hosts []host, d *demand) *Reason {
 	names := d.request.Shares.Names()
 	for _, name := range names {
 		if len(hostsByDir[name]) == 0 {
-			message := fmt.Sprintf("no node has the share %s for this workspace; %s", name, sharesText(slices.Sorted(maps.Keys(hostsByDir)), hostsByDir))
+			message := fmt.Sprintf("share %s isn't available to this workspace on any node; %s",
+				name, sharesText(slices.Sorted(maps.Keys(hostsByDir)), hostsByDir))
 			// A directory can allow a workspace by its slug (short name), but only after a cluster admin has confirmed
 			// the slug. The hint appears even if no directory allows this slug, so that it reveals nothing about others.
 			if slug := d.request.Shares.UnconfirmedSlug(); slug != "" {
 				message += fmt.Sprintf(
-					". A user has chosen the slug %s, so shares for this slug count only after a cluster admin has checked the owners: "+
+					". To use shares granted to the slug %s, a cluster admin must verify the workspace's owners and run: "+
 						"berth workspace set %[1]s --confirm-slug", slug)
 			}
 			return &Reason{Code: CodeShareAbsent, Message: message}
 		}
 	}
-	return &Reason{Code: CodeShareAbsent, Message: fmt.Sprintf("no node has all shares of the run; %s", sharesText(names, hostsByDir))}
+	return &Reason{Code: CodeShareAbsent, Message: "no single node has all the requested shares; " + sharesText(names, hostsByDir)}
 }
 
 // maxListedNames limits the number of shared directories, and of nodes with a directory, in a message.
@@ -55,7 +56,7 @@ const maxListedNames = 8
 // sharesText lists the hosts of each named shared directory.
 func sharesText(names []string, hostsByDir map[string][]string) string {
 	if len(names) == 0 {
-		return "there are no shares for it"
+		return "the workspace has no shares"
 	}
 	var parts []string
 	for _, name := range names[:min(len(names), maxListedNames)] {
@@ -68,7 +69,7 @@ func sharesText(names []string, hostsByDir map[string][]string) string {
 		parts = append(parts, name+" is on "+text)
 	}
 	if more := len(names) - maxListedNames; more > 0 {
-		parts = append(parts, fmt.Sprintf("berth share ls shows %d more", more))
+		parts = append(parts, fmt.Sprintf("%d more (see berth share ls)", more))
 	}
 	return strings.Join(parts, "; ")
 }

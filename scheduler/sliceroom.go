@@ -44,7 +44,7 @@ func (r *round) reserveSlice(d *demand, options []sliceOption) (decision Decisio
 	// If the user's own runs are in the way, the room is reserved only against the other runs of this user.
 	goesFirst := r.markOwnPlace(d.request.User, res)
 	return Decision{Run: d.request.Run, HasReservedPlace: goesFirst, Reason: &Reason{Code: CodeWaitingForGPU,
-		Message: fmt.Sprintf("room for a %s slice is reserved for the run on %s, where %s must become free first",
+		Message: fmt.Sprintf("waiting for a %s slice: %s is reserved for it, but %s must be freed first",
 			profile.Name, h.deviceName(best.gpu), words.Count(best.inUse, "slice"))}}, true
 }
 
@@ -64,7 +64,7 @@ func explainReservedRoom(options []sliceOption) *Reason {
 		o := &options[i]
 		used := o.layout.InUse()
 		for range mig.PossiblePlacements(&used, o.profile.Name) {
-			return &Reason{Code: CodeWaitingForTurn, Message: fmt.Sprintf("a %s slice would fit on %s, but the room is reserved for a run before it in the queue",
+			return &Reason{Code: CodeWaitingForTurn, Message: fmt.Sprintf("waiting in line: the room for a %s slice on %s is reserved for a run ahead in the queue",
 				o.profile.Name, o.host.deviceName(o.gpu))}
 		}
 	}

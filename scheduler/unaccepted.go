@@ -1,6 +1,7 @@
 package scheduler
 
 import (
+	"cmp"
 	"slices"
 
 	"berth/gpu"
@@ -55,7 +56,7 @@ func describeUnaccepted(hosts []host, d *demand) string {
 }
 
 func unacceptedText(n *NodeInfo) string {
-	return "node " + n.Name + " reports new hardware that the run could use, but a cluster admin must accept the hardware first: berth admin node accept " + n.Name
+	return "new hardware on " + n.Name + " needs admin approval. To accept it: berth admin node accept " + n.Name
 }
 
 // explainUnacceptedGang returns the reason for a gang that fits only with waiting hardware; nil: the gang doesn't fit with
@@ -85,5 +86,5 @@ func withUnaccepted(reason *Reason, hosts []host, d *demand) *Reason {
 	case !slices.ContainsFunc(hosts, func(h host) bool { return d.maxRunsOn(&h) > 0 }):
 		return &Reason{Code: CodeWaitingForAcceptance, Message: text}
 	}
-	return &Reason{Code: reason.Code, Message: reason.Message + "; " + text, Summary: reason.Summary}
+	return &Reason{Code: reason.Code, Message: reason.Message + "; " + text, Summary: cmp.Or(reason.Summary, reason.Message)}
 }

@@ -17,7 +17,7 @@ type volumeInput struct {
 	needsWorker   bool          // servers refuse the volume or the backup
 	prefersWorker bool          // on a server, the run would get an empty volume
 	retryAt       time.Time     // a move has failed, and the next may begin at this time; zero: no failure prevents a move
-	whyBound      string        // end of the message of a run that waits for Request.Node
+	whyBound      string        // sentence that ends the detailed message of a run that waits for Request.Node
 	whyNoServer   string        // see needsWorker; empty: state.ServerRefusesDisk
 	hasFreeHost   bool          // the run waits for Request.Node although it fits elsewhere, so no run is stopped for it
 }
@@ -50,9 +50,9 @@ func (r Request) withVolume(view state.View, inst *model.Instance, now time.Time
 		r.volume = volumeInput{mayMove: true, transferTime: TransferTime(v.PromisedMiB()), needsWorker: !state.MayGoToServers(view, inst)}
 	case f != nil && state.MayMove(view, v, f.RetryAt()):
 		r.volume = volumeInput{retryAt: f.RetryAt(), whyBound: fmt.Sprintf(
-			"the move of its volume has failed (%s), and is tried again from %s, or with berth volume move %s", f.Message, words.Time(f.RetryAt()), v.Name)}
+			"The volume move failed (%s) and will be retried at %s. To retry now: berth volume move %s", f.Message, words.Time(f.RetryAt()), v.Name)}
 	default:
-		r.volume.whyBound = "wait for that node, or " + state.AdviseRestore(view, v)
+		r.volume.whyBound = "Wait for that node, or " + state.AdviseRestore(view, v)
 	}
 	return r
 }

@@ -17,15 +17,16 @@ func explainVolume(hosts []host, d *demand) *Reason {
 	if request.Node == "" || request.volume.mayMove && slices.ContainsFunc(hosts, isOtherChoice) {
 		return nil
 	}
-	name, problem := request.Node, "is not in the cluster"
+	name, problem := request.Node, "is no longer in the cluster"
 	if i, found := findHost(hosts, request.Node); found {
 		name, problem = hosts[i].node.Name, d.candidateOn(&hosts[i]).describeHome()
 	}
 	if problem == "" {
 		return nil
 	}
-	return &Reason{Code: CodeWaitingForVolume,
-		Message: fmt.Sprintf("its volume is on node %s, which %s: %s", name, problem, cmp.Or(request.volume.whyBound, "no other node can take it now"))}
+	summary := fmt.Sprintf("waiting for node %s, which stores its volume but %s", name, problem)
+	return &Reason{Code: CodeWaitingForVolume, Summary: summary,
+		Message: summary + ". " + cmp.Or(request.volume.whyBound, "No other node can take the volume right now")}
 }
 
 // describeHome says why a run doesn't start on the host with its volume; empty: the host is only busy.
@@ -37,14 +38,14 @@ func (c candidate) describeHome() string {
 			return f.describe(c)
 		default:
 			has, needs := formatPair(f, f.capacity(c), f.requested(c))
-			return "has " + has + c.restText() + ", and the run needs " + needs
+			return "has only " + has + c.restText() + " (needs " + needs + ")"
 		}
 	}
 	if closed := statusText(cmp.Or(c.host.node.Status&fit.NodeUnreachable, c.host.node.Status)); closed != "" {
 		return "is " + closed
 	}
 	if c.demand.request.volume.hasFreeHost {
-		return "will have room soon"
+		return "is busy for now"
 	}
 	return ""
 }
@@ -56,7 +57,7 @@ func describeMoveObstacle(hosts []host, request *Request) string {
 	}
 	for i := 0; request.volume.needsWorker && i < len(hosts); i++ {
 		if h := &hosts[i]; !h.node.IsWorker && h.isBlockedByRunsOnly(newDemand(new(request.withFailover()))) {
-			return "node " + h.node.Name + " " + cmp.Or(request.volume.whyNoServer, state.ServerRefusesDisk)
+			return "Node " + h.node.Name + " " + cmp.Or(request.volume.whyNoServer, state.ServerRefusesDisk)
 		}
 	}
 	return ""
@@ -65,7 +66,7 @@ func describeMoveObstacle(hosts []host, request *Request) string {
 // hostWaits has the codes of runs that another host could help.
 var hostWaits = append([]Code{CodeWaitingForNode, CodeWaitingForVolume, CodeWaitingForReservation, CodeWaitingForShare, CodeWaitingForImage}, resourceWaits...)
 
-// withMoveObstacle adds describeMoveObstacle to the reason of a decision.
+// withMoveObstacle adds describeMoveObstacle to the details of a decision's reason.
 func (r *round) withMoveObstacle(request *Request, d Decision) Decision {
 	if d.Reason == nil || !slices.Contains(hostWaits, d.Reason.Code) {
 		return d
@@ -74,7 +75,7 @@ func (r *round) withMoveObstacle(request *Request, d Decision) Decision {
 		return d
 	}
 	if text := describeMoveObstacle(r.hosts, request); text != "" {
-		d.Reason = &Reason{Code: d.Reason.Code, Message: d.Reason.Message + "; " + text, Summary: cmp.Or(d.Reason.Summary, d.Reason.Message) + "; " + text}
+		d.Reason = &Reason{Code: d.Reason.Code, Message: d.Reason.Message + ". " + text, Summary: cmp.Or(d.Reason.Summary, d.Reason.Message)}
 	}
 	return d
 }

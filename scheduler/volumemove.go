@@ -59,9 +59,9 @@ func (r *round) decideMove(request *Request, ranks ...*Request) *Request {
 }
 
 func (r *round) adviseMove(request *Request, to *host) string {
-	text := fmt.Sprintf("a move of %s would take about %s", words.Size(request.ExistingVolumeMiB), describeTransfer(request.volume.transferTime))
+	text := fmt.Sprintf("Moving the volume (%s) would take about %s", words.Size(request.ExistingVolumeMiB), describeTransfer(request.volume.transferTime))
 	if run := r.runOf(request); run != nil {
-		text += fmt.Sprintf(" (berth volume move %s %s)", r.view.Instance(run.Instance).Name, to.node.Name)
+		text += fmt.Sprintf(". To move it anyway: berth volume move %s %s", r.view.Instance(run.Instance).Name, to.node.Name)
 	}
 	return text
 }

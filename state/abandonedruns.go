@@ -22,7 +22,8 @@ func (t runRules) abandonActive(inst *model.Instance) error {
 		return nil
 	}
 	if nodes.Get(t, "id", run.Node).Reachable {
-		return model.Errorf(model.CodeConflict, "instance %s has a run that uses its volume: stop the instance first", inst.Name)
+		return model.Errorf(model.CodeConflict, "instance %s is still using its volume", inst.Name).
+			Advise("Stop it first: `berth stop %s`", inst.Name)
 	}
 	t.abandon(run)
 	return nil
@@ -30,7 +31,7 @@ func (t runRules) abandonActive(inst *model.Instance) error {
 
 func (t runRules) abandon(run *model.Run) {
 	t.end(run, model.PhaseLost, model.ReasonAbandoned,
-		"it was given up, because node "+nodeName(t, run.Node)+" is unreachable; if the container still runs, the node ends it on its return")
+		"abandoned because node "+nodeName(t, run.Node)+" is unreachable; the container will be stopped when the node is back")
 }
 
 // isStoppingOnRequest reports whether a user has stopped, restarted or deleted the instance of an active run.
@@ -63,7 +64,7 @@ func (t volumeRules) setAside(inst *model.Instance) (fate string) {
 	}
 	if n.AwaitsNode = node != nil && !node.Reachable; n.AwaitsNode {
 		t.put(&n)
-		fate = "is kept, and its owner is told when node " + node.Name + " is back"
+		fate = "will be kept at least until node " + node.Name + " is back"
 	} else {
 		fate = t.setPurgeTime(&n)
 	}
@@ -79,8 +80,8 @@ func (t volumeRules) offerReturned(node *model.Node) {
 			n := *v
 			n.AwaitsNode = false
 			fate := t.setPurgeTime(&n)
-			t.addEventOf("volume.returned", &n, "", fmt.Sprintf("node %s is back with the old volume of instance %s, which may have newer files and %s: "+
-				"berth up NAME --volume %s opens it", node.Name, n.Name, fate, n.ID))
+			t.addEventOf("volume.returned", &n, "", fmt.Sprintf("node %s is back; the old volume of %s may have newer files and %s. "+
+				"To open it: berth up NAME --volume %s", node.Name, n.Name, fate, n.ID))
 		}
 	}
 }

@@ -2,6 +2,7 @@ package state
 
 import (
 	"cmp"
+	"fmt"
 	"iter"
 	"slices"
 	"strings"
@@ -70,17 +71,17 @@ func (c *CreateKey) validate() error {
 	const longest = 10 * 365 * 24 * 60 * 60 // seconds
 	switch {
 	case !slices.Contains([]model.KeyKind{model.KeyAdmin, model.KeyUser, model.KeyMetrics, model.KeyDrain, model.KeyWorkspace}, c.Kind):
-		return model.InvalidField("kind", "%.40q is none of admin, workspace, user, metrics, drain", c.Kind)
+		return model.InvalidField("kind", "must be admin, workspace, user, metrics or drain (got %.40q)", c.Kind)
 	case c.Hash == "":
-		return model.InvalidField("hash", "is required: a key without a secret would let anyone in")
+		return model.InvalidField("hash", "is required")
 	case len(c.Name) > model.MaxText:
-		return model.InvalidField("name", "is longer than %d bytes", model.MaxText)
+		return model.InvalidField("name", "is too long (max %d bytes)", model.MaxText)
 	case c.TTLSeconds < 0 || c.TTLSeconds > longest:
-		return model.InvalidField("ttl_seconds", "%s (ten years)", words.OutOfRange("ttl_seconds", c.TTLSeconds, 0, longest))
+		return model.InvalidField("ttl_seconds", "%s", words.OutOfRange("ttl_seconds", c.TTLSeconds, 0, longest))
 	case c.Kind != model.KeyWorkspace && c.Workspace != "":
-		return model.InvalidField("workspace", "a key of kind %s has no workspace", c.Kind)
+		return model.InvalidField("workspace", "can't be set for %s keys", c.Kind)
 	case c.Service && (c.Kind != model.KeyWorkspace || c.User != ""):
-		return model.InvalidField("service", "a service key is of kind workspace, and has a user of its own")
+		return model.InvalidField("service", "service keys must be workspace keys and can't specify a user")
 	case c.User != "":
 		return model.ValidateUser(c.User)
 	}
@@ -114,7 +115,7 @@ func (t keyRules) checkGrant(n *model.Key) error {
 		return err
 	}
 	if w.IsArchived() {
-		return model.Errorf(model.CodeConflict, "workspace %s is archived: keys for it can't be created any more", w.Slug)
+		return model.Errorf(model.CodeConflict, "can't create API key: workspace %s is archived", w.Slug)
 	}
 	if n.User == t.env.Principal {
 		return nil
@@ -122,7 +123,7 @@ func (t keyRules) checkGrant(n *model.Key) error {
 	if _, err := t.requireWorkspaceAdmin(w.ID); err != nil || n.Service || t.env.isClusterAdmin() {
 		return err
 	}
-	return t.deniedError("only " + n.User + " and cluster admins may get a key that acts as " + n.User + "; a program gets a service key")
+	return t.deniedError("only " + n.User + " or a cluster admin can issue keys for that user; use a service key for automation")
 }
 
 // checkRank refuses admins of a workspace who change the key of an owner.
@@ -130,7 +131,7 @@ func (t keyRules) checkRank(workspaceID, user string) error {
 	if m := members.Get(t, "id", workspaceID, user); m == nil || m.Role != model.RoleOwner {
 		return nil
 	}
-	_, err := t.requireRole(workspaceID, "only owners of the workspace may revoke the keys of an owner", model.RoleOwner)
+	_, err := t.requireRole(workspaceID, "only workspace owners can revoke an owner's keys", model.RoleOwner)
 	return err
 }
 
@@ -150,22 +151,21 @@ func (c *RotateKey) apply(t *entryTx) error {
 	}
 	if status := old.Status(t.at); status != "valid" {
 		return model.Errorf(model.CodeConflict, "API key %s is %s", old.ID, status).
-			Advise("make another (`berth key create`)")
+			Advise("To create a new one: `berth key create`")
 	}
 	// The caller gets the new secret, so the rules for a new key apply.
 	if err := cmp.Or(t.keys.checkGrant(old), t.keys.checkRestrictions("API key "+old.ID, &old.Restrictions)); err != nil {
 		return err
 	}
 	if c.Hash == "" {
-		return model.InvalidField("hash", "is required: a key without a secret would let anyone in")
+		return model.InvalidField("hash", "is required")
 	}
 	n := *old
 	n.Hash, n.IssuedBy, n.RotatedAt, n.ModifyIndex = c.Hash, t.keys.peopleBehindCaller(), t.at, t.index
 	if own := t.env.Key; own != "" && own != n.ID && !slices.Contains(n.IssuedWith, own) {
 		if len(n.IssuedWith) >= maxIssuers {
-			return model.Errorf(model.CodeConflict,
-				"%d different API keys have issued the secrets of API key %s, and more aren't stored: revoke the key and create another",
-				maxIssuers, n.ID)
+			return model.Errorf(model.CodeConflict, "can't rotate API key %s: too many different keys have rotated it (max %d)", n.ID, maxIssuers).
+				Advise("Revoke it and create a new one")
 		}
 		n.IssuedWith = append(slices.Clone(n.IssuedWith), own)
 	}
@@ -173,13 +173,13 @@ func (c *RotateKey) apply(t *entryTx) error {
 	t.result.Object = n.ID
 	t.keys.addKeyEvent(&n, "rotated")
 	if t.keys.findIssuers()[n.ID] {
-		t.result.Notice = "what was issued with the old secret stays valid. If the secret was stolen, end that too: berth key revoke " + n.ID
+		t.result.Notice = "credentials issued with the old secret are still valid. If it was leaked, revoke them too: berth key revoke " + n.ID
 	}
 	return nil
 }
 
 func (t keyRules) addKeyEvent(k *model.Key, what string) {
-	t.addEventOf("key."+what, k, "", "API key "+k.ID+" ("+string(k.Kind)+", of "+k.User+") "+what+" by "+t.env.Principal)
+	t.addEventOf("key."+what, k, "", fmt.Sprintf("API key %s (%s key for %s) %s by %s", k.ID, k.Kind, k.User, what, t.env.Principal))
 }
 
 // require returns a key that the caller may change: the caller's own key, a key of a workspace whose admin the caller
@@ -195,7 +195,7 @@ func (t keyRules) require(id string) (*model.Key, error) {
 			return k, t.checkRank(k.Workspace, k.User)
 		}
 	}
-	return nil, model.Errorf(model.CodeNotFound, "there is no API key %.40q", id).Advise("`berth key ls` lists them")
+	return nil, model.Errorf(model.CodeNotFound, "API key %.40q not found", id).Advise("To list keys: `berth key ls`")
 }
 
 // prune deletes keys that expired or were revoked longer than keyRetention ago. The issuers of valid credentials stay,
@@ -236,15 +236,15 @@ func (t keyRules) checkCaller(cmd Command) error {
 	k := keys.Get(t, "id", t.env.Key)
 	switch {
 	case k == nil:
-		return model.Errorf(model.CodeUnauthorized, "there is no API key %.40q", t.env.Key)
+		return model.Errorf(model.CodeUnauthorized, "API key %.40q not found", t.env.Key)
 	case k.Status(t.at) != "valid":
 		return model.Errorf(model.CodeUnauthorized, "API key %s is %s", k.ID, k.Status(t.at))
 	case k.User != t.env.Principal, k.Workspace != t.env.Workspace, (k.Kind == model.KeyAdmin) != (t.env.Role == model.RoleClusterAdmin),
 		(k.Kind == model.KeyDrain) != (t.env.Role == model.RoleDrainer):
-		return model.Errorf(model.CodeUnauthorized, "API key %s doesn't permit this", k.ID)
+		return model.Errorf(model.CodeUnauthorized, "API key %s isn't authorized for this request", k.ID)
 	// EnterInstance only writes the audit record of an access, so a read-only key needs it too.
 	case k.ReadOnly && typeOf(cmd) != typeOf(&EnterInstance{}):
-		return model.Errorf(model.CodeDenied, "API key %s can only read", k.ID)
+		return model.Errorf(model.CodeDenied, "API key %s is read-only", k.ID)
 	}
 	return nil
 }

@@ -15,9 +15,8 @@ import (
 // start starts a new array, or starts the failed and cancelled tasks of an array again.
 func (t arrayRules) start(inst *model.Instance) error {
 	if a := inst.JobArray; a.Counts.Succeeded == a.Counts.Total {
-		return model.Errorf(model.CodeConflict, "all %d jobs of array %s have succeeded", a.Counts.Total, inst.Name).
-			Advise("to run one job again, name it, as in `berth start %s`",
-				model.TaskRef(inst.Name, a.Layout().Number(0)))
+		return model.Errorf(model.CodeConflict, "all tasks in array %s already succeeded", inst.Name).
+			Advise("To rerun a single task: `berth start %s`", model.TaskRef(inst.Name, a.Layout().Number(0)))
 	}
 	u := t.edit(inst)
 	u.ExitCode = 0
@@ -36,8 +35,8 @@ func (u *arrayUpdate) resume() error {
 		return denial
 	}
 	if u.inst.Desired != model.DesiredRunning && u.Counts.Running > 0 {
-		return model.Errorf(model.CodeConflict, "jobs of array %s are still stopping", u.inst.Name).
-			Advise("try again after `berth wait %s`", u.inst.Name)
+		return model.Errorf(model.CodeConflict, "array %s is still stopping", u.inst.Name).
+			Advise("Run `berth wait %s` and try again", u.inst.Name)
 	}
 	if err := u.dependencies.holdArray(u.inst); err != nil {
 		return err
@@ -91,10 +90,8 @@ func (t arrayRules) changeUnstored(id string, desired model.Desired, imageDigest
 func (t arrayRules) refuseTask(id string) error {
 	arrayID, _, ok := model.SplitTaskRef(id)
 	if array := instances.Get(t, "id", arrayID); ok && array != nil && array.JobArray != nil && t.isMemberOf(array.Workspace) {
-		return model.Errorf(model.CodeConflict,
-			"%s is a job of array %s, and can only be cancelled (berth stop %[1]s) or started again (berth start %[1]s): "+
-				"to change or delete the jobs, name the array",
-			array.Name+id[len(arrayID):], array.Name)
+		return model.Errorf(model.CodeConflict, "%s is an array task and can only be stopped or started", array.Name+id[len(arrayID):]).
+			Advise("To change or delete tasks, specify the whole array (%s)", array.Name)
 	}
 	return nil
 }
@@ -105,9 +102,8 @@ func refuseRestart(inst *model.Instance) error {
 	if inst == nil || inst.JobArray == nil {
 		return nil
 	}
-	return model.Errorf(model.CodeConflict, "%s is an array", inst.Name).
-		Advise("`berth start %s` runs the failed and cancelled jobs again, and "+
-			"`berth stop %s` stops all jobs", inst.Name, inst.Name)
+	return model.Errorf(model.CodeConflict, "can't restart %s: it's an array", inst.Name).
+		Advise("To rerun failed and canceled tasks: `berth start %s`", inst.Name)
 }
 
 // checkBudgetChange refuses a budget below the money that the tasks have spent or reserved.
@@ -116,9 +112,9 @@ func (t arrayRules) checkBudgetChange(n *model.Instance) error {
 		return nil
 	}
 	if a := t.books().ArrayAccount(n.ID); *n.Budget < a.Spent+a.Reserved {
-		return model.InvalidField("budget_micro_usd",
-			"%s is less than the %s that are spent and the %s that running jobs have reserved: berth stop %s stops all jobs",
-			words.ExactMoney(*n.Budget), words.ExactMoney(a.Spent), words.ExactMoney(a.Reserved), n.Name)
+		return model.InvalidField("budget_micro_usd", "must cover the %s already spent and the %s reserved for running tasks (got %s)",
+			words.ExactMoney(a.Spent), words.ExactMoney(a.Reserved), words.ExactMoney(*n.Budget)).
+			Advise("To stop all tasks: `berth stop %s`", n.Name)
 	}
 	return nil
 }
@@ -128,7 +124,7 @@ func (t arrayRules) stopAllOf(workspace, user string) {
 	for inst := range instances.ScanMentioning(t, []string{user}, "workspace", workspace) {
 		if a := inst.JobArray; a != nil && !a.HasEnded() && a.StopReason == "" && (inst.Owner == user || a.User == user) {
 			n := *inst
-			n.JobArray = a.WithStop(reasonUserRemoved, "no further job starts, because "+user+" was removed from the workspace", "")
+			n.JobArray = a.WithStop(reasonUserRemoved, user+" was removed from the workspace, so no more tasks will start", "")
 			t.instances.put(&n)
 		}
 	}

@@ -108,7 +108,7 @@ func (t arrayRules) addEndEvent(inst *model.Instance) {
 	} else if inst.Reason == model.ReasonExited {
 		outcome = "succeeded"
 	}
-	t.addEventOf("array.ended", inst, outcome, "array "+inst.Name+" has ended: "+inst.Message)
+	t.addEventOf("array.ended", inst, outcome, "array "+inst.Name+" finished: "+inst.Message)
 }
 
 // storedTasks returns the tasks of an array that have rows, in the order of their numbers.
@@ -153,7 +153,7 @@ func (u *arrayUpdate) withdrawSurplusTasks() {
 	surplus := len(live) - u.layout.MaxActive
 	for _, m := range slices.Backward(live) {
 		if surplus > 0 && u.latestRun(m).Phase == model.PhasePending {
-			u.instances.stop(m, reasonMaxParallel, "it waits again, because its array runs at most "+words.Count(u.layout.MaxActive, "job")+" at a time")
+			u.instances.stop(m, reasonMaxParallel, "requeued: the array is limited to "+words.Count(u.layout.MaxActive, "task")+" at a time")
 			surplus--
 		}
 	}
@@ -210,8 +210,7 @@ func (u *arrayUpdate) checkBudget() {
 
 func (u *arrayUpdate) stopForBudget() {
 	u.StopReason = string(model.CodeArrayBudget)
-	u.StopMessage = fmt.Sprintf("its budget pays for no more, %s are spent: "+
-		"to run the other jobs, raise the budget: berth start %s --budget AMOUNT",
+	u.StopMessage = fmt.Sprintf("budget exhausted (%s spent). To run the remaining tasks: berth start %s --budget AMOUNT",
 		words.Money(u.books().ArrayAccount(u.inst.ID).Spent), u.inst.Name)
 }
 
@@ -226,7 +225,7 @@ func (u *arrayUpdate) addTasks() {
 		}
 		if err := u.addTask(position); err != nil {
 			u.StopReason, u.StopMessage = "job_refused",
-				fmt.Sprintf("the next job can't start: %s; then berth start %s continues", model.ErrorOf(err).Message, u.inst.Name)
+				fmt.Sprintf("can't start the next task: %s. To resume afterward: berth start %s", model.ErrorOf(err).Message, u.inst.Name)
 		}
 	}
 }
@@ -248,7 +247,7 @@ func (u *arrayUpdate) addTask(position int) error {
 	}
 	u.States[position] = model.TaskStored
 	u.volumes.returnToTask(m, run)
-	u.runs.add(m, run, fmt.Sprintf("run %d of instance %s was created", run.Attempt, m.Name))
+	u.runs.add(m, run, fmt.Sprintf("run %d of %s created", run.Attempt, m.Name))
 	return nil
 }
 
@@ -265,7 +264,7 @@ func (u *arrayUpdate) stopTasks() {
 	u.States = bytes.ReplaceAll(u.States, []byte{model.TaskWaiting}, []byte{model.TaskCancelled})
 	for m := range storedTasks(u, u.inst.ID) {
 		if m.Desired == model.DesiredRunning && (u.inst.Desired != model.DesiredRunning || u.latestRun(m).Phase == model.PhasePending) {
-			u.instances.stop(m, u.StopReason, "its array has ended: "+u.StopMessage)
+			u.instances.stop(m, u.StopReason, "array ended: "+u.StopMessage)
 		}
 	}
 }
@@ -274,7 +273,7 @@ func (u *arrayUpdate) stopTasks() {
 func (t arrayRules) deleteTasks(inst *model.Instance) {
 	for m := range storedTasks(t, inst.ID) {
 		if m.Desired != model.DesiredDeleted {
-			t.instances.delete(m, "deleted with its array")
+			t.instances.delete(m, "deleted along with its array")
 		}
 	}
 	t.instances.afterRunEnded(inst.ID)

@@ -35,12 +35,12 @@ func describeTask(in memdb.Reader, array *model.Instance, l *model.ArrayLayout, 
 	}
 	switch {
 	case state == model.TaskWaiting:
-		m.Status, m.Reason, m.Message, m.Run = model.StatusPending, "waiting_in_array", "it waits for the jobs before it", ""
+		m.Status, m.Reason, m.Message, m.Run = model.StatusPending, "waiting_in_array", "waiting for earlier tasks", ""
 		if most := array.JobArray.MaxParallel(); most > 0 {
-			m.Message += fmt.Sprintf("; at most %d run at a time (berth set %s --max-parallel NUMBER)", most, array.Name)
+			m.Message += fmt.Sprintf(" (max %d at a time). To change the limit: berth set %s --max-parallel NUMBER", most, array.Name)
 		}
 	case state == model.TaskCancelled && (run == nil || run.Phase != model.PhaseStopped):
-		m.Desired, m.Status, m.Reason, m.Message = model.DesiredStopped, model.StatusStopped, model.ReasonStopRequested, "it was cancelled"
+		m.Desired, m.Status, m.Reason, m.Message = model.DesiredStopped, model.StatusStopped, model.ReasonStopRequested, "canceled"
 	case state == model.TaskCancelled:
 		m.Desired, m.Status, m.Reason, m.Message = model.DesiredStopped, model.StatusStopped, run.Reason, run.Message
 	case state == model.TaskSucceeded:
@@ -53,7 +53,7 @@ func describeTask(in memdb.Reader, array *model.Instance, l *model.ArrayLayout, 
 
 // deletedRun stands for the run of a task if that run is gone: it was deleted because of its age, or the array was
 // given to another user.
-var deletedRun = model.Run{Reason: "run_deleted", Message: "its run is older than the retention time, or than a hand-over"}
+var deletedRun = model.Run{Reason: "run_deleted", Message: "run details are no longer available (expired or removed in a transfer)"}
 
 // JobsOf returns all jobs of an array or a whole gang in the order of their numbers, also the jobs without rows.
 func JobsOf(in memdb.Reader, array *model.Instance) iter.Seq[*model.Instance] {

@@ -81,6 +81,6 @@ func (t volumeRules) applyTrim(v *model.Volume, r *model.VolumeReport) {
 	n.TrimIndex, n.IdleMiB = 0, cmp.Or(r.IdleMiB, n.IdleMiB)
 	t.put(&n)
 	if r.IsEmpty {
-		t.purge(&n, "the job has left no files")
+		t.purge(&n, "the task left no files")
 	}
 }

@@ -146,7 +146,7 @@ func (v View) DescribeDrain(node string, now time.Time) (pending int, stuck []st
 		if risk.IsPending {
 			pending++
 		} else if risk.IsOnlyCopy && (!risk.IsDisk() || risk.Node != node) {
-			stuck = append(stuck, risk.String()+": "+cmp.Or(risk.Problem, "it's still in use"))
+			stuck = append(stuck, risk.String()+": "+cmp.Or(risk.Problem, "still in use"))
 		}
 	}
 	slices.Sort(stuck)

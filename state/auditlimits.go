@@ -86,8 +86,8 @@ func (t *entryTx) checkAuditLimit() error {
 	if t.auditClass != auditOther || t.auditCountOf(auditOther).Count < singleChanges || slices.ContainsFunc(t.events, endsAccess) {
 		return nil
 	}
-	return model.Errorf(model.CodeConflict, "you have made %d changes today besides those of your own instances, and the audit log "+
-		"takes no more from one user: try again after midnight UTC, or ask a cluster admin", singleChanges)
+	return model.Errorf(model.CodeConflict, "daily limit of %d changes reached (changes to your own instances don't count)", singleChanges).
+		Advise("Try again after midnight UTC, or ask a cluster admin")
 }
 
 // countForAudit counts the command of a caller, and reports whether the command gets a record. Beyond the limit, a

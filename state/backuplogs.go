@@ -36,7 +36,7 @@ func (logKind) source(in memdb.Reader, id string, now time.Time) *Source {
 		s.Name = model.TaskRef(job.Name, number)
 	}
 	if node != nil && node.Reachable && mayStillWrite(run, node, now) {
-		s.whyUnreadable = "its container may still be running"
+		s.whyUnreadable = "the container may still be running"
 	}
 	return s
 }

@@ -25,24 +25,24 @@ func (c *RestoreVolume) apply(t *entryTx) error {
 		return err
 	}
 	if old.ID != c.Instance {
-		return model.Errorf(model.CodeConflict, "each job of gang %s has its own volume: name a job, such as %s", old.JobName(), old.Name)
+		return model.Errorf(model.CodeConflict, "each rank in gang %s has its own volume", old.JobName()).Advise("Specify a rank, e.g. %s", old.Name)
 	}
 	n := *old
 	if err := t.volumes.startFromBackup(&n, c.Backup); err != nil {
 		return err
 	}
 	from := backups.Get(t, "id", c.Backup)
-	t.result.Object, t.result.Notice = n.ID, "instance "+n.Name+" goes on from the backup of "+words.Time(from.CreatedAt)
+	t.result.Object, t.result.Notice = n.ID, "instance "+n.Name+" restored from the backup taken at "+words.Time(from.CreatedAt)
 	if v := volumes.Get(t, "id", n.Volume); v != nil {
-		loss := ", and lacks what was written since"
+		loss := " (later changes aren't included)"
 		if v.ID == from.Subject.ID && !HasChangedSince(v, from) {
-			loss = ", which has all its files"
+			loss = " (no changes since then)"
 		}
-		t.result.Notice += fmt.Sprintf("%s; its old volume %s %s", loss, v.ID, t.volumes.setAside(&n))
+		t.result.Notice += fmt.Sprintf("%s. The old volume %s %s", loss, v.ID, t.volumes.setAside(&n))
 	}
 	if t.view().canReturnTo(&n, from.Origin) { // the files belong to that image, and another one would set them aside
 		n.Spec.ImageDigest = from.Origin.ImageDigest
-		t.result.Notice += "; it's back on the version of " + n.Spec.Image + " that it had then"
+		t.result.Notice += ". Image " + n.Spec.Image + " was rolled back to match the backup"
 	}
 	t.instances.put(&n)
 	t.addEventOf("instance.restored", &n, "", t.result.Notice)
@@ -56,9 +56,9 @@ func (t volumeRules) startFromBackup(inst *model.Instance, id string) error {
 	case err != nil:
 		return err
 	case v.Workspace != inst.Workspace || v.Owner != inst.Owner: // not even for admins: disks contain tokens
-		return model.Errorf(model.CodeDenied, "only instances of %s in the same workspace can start from a backup of instance %s", v.Owner, v.Name)
+		return model.Errorf(model.CodeDenied, "backups of %s can only be restored to %s's instances in the same workspace", v.Name, v.Owner)
 	case inst.Array != "" || inst.JobArray != nil:
-		return model.InvalidField("volume", "the jobs of an array can't start from a backup")
+		return model.InvalidField("volume", "array tasks can't start from a backup")
 	case inst.Spec.VolumePath == "":
 		return noDataDirError(inst)
 	case inst.Resources.StorageMiB < c.SizeMiB:
@@ -71,7 +71,8 @@ func (t volumeRules) startFromBackup(inst *model.Instance, id string) error {
 func (t volumeRules) requireCompleteBackup(id string) (*model.Backup, *model.Volume, error) {
 	c, v, err := t.requireBackup(id)
 	if err == nil && (!isComplete(c) || v.IsErased()) {
-		err = model.Errorf(model.CodeConflict, "backup %s is being written or deleted", c.ID).Advise("`berth volume backups %s` lists the others", v.Name)
+		err = model.Errorf(model.CodeConflict, "backup %s is still in progress or is being deleted", c.ID).
+			Advise("To list other backups: `berth volume backups %s`", v.Name)
 	}
 	return c, v, err
 }
@@ -84,11 +85,11 @@ func whyBackupIsUnusable(in memdb.Reader, inst *model.Instance) (reason, message
 	}
 	c := backups.Get(in, "id", inst.FromBackup)
 	if c == nil || !isComplete(c) {
-		return model.ReasonVolumeLost, fmt.Sprintf("the backup that it starts from is lost: choose another one (berth volume backups %s), "+
+		return model.ReasonVolumeLost, fmt.Sprintf("the backup to restore no longer exists. Pick another (berth volume backups %s) "+
 			"or start with an empty volume (berth start %[1]s --fresh-volume)", inst.Name)
 	}
 	if target := nodes.Get(in, "id", c.Target); target != nil && !target.Reachable {
-		return reasonVolume, "the backup that it starts from is on node " + target.Name + ", which is unreachable"
+		return reasonVolume, "waiting for backup node " + target.Name + ", which is unreachable"
 	}
 	return "", ""
 }
@@ -100,9 +101,9 @@ func AdviseRestore(in memdb.Reader, v *model.Volume) string {
 		c = BackupToContinueFrom(in, v)
 	}
 	if c == nil || v.Array != "" {
-		return "start the instance with an empty one (berth start " + v.Name + " --fresh-volume)"
+		return "start with an empty volume: berth start " + v.Name + " --fresh-volume"
 	}
-	return fmt.Sprintf("go on from its backup of %s (berth volume restore %s --start)", words.Time(c.CreatedAt), v.Name)
+	return fmt.Sprintf("restore the backup from %s: berth volume restore %s --start", words.Time(c.CreatedAt), v.Name)
 }
 
 // shownBackupLifetime is how long the volume of a ShowBackup stays.
@@ -133,7 +134,7 @@ func (c *ShowBackup) apply(t *entryTx) error {
 		node, why = chooseTarget(t, n, from.IsFromWorker, "")
 	}
 	if node == nil {
-		return model.Errorf(model.CodeConflict, "no node can open the backup of instance %s: %s", v.Name, why)
+		return model.Errorf(model.CodeConflict, "can't open the backup of %s on any node: %s", v.Name, why)
 	}
 	n.Node, n.Incoming = node.ID, &model.Move{Node: node.ID, Backup: from.ID, DataMiB: from.DataMiB}
 	t.volumes.beginMove(n)

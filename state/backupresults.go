@@ -26,7 +26,7 @@ func (resultsKind) source(in memdb.Reader, id string, _ time.Time) *Source {
 	s := sourceOfVolume(in, v)
 	s.SizeMiB, s.slots = v.SizeMiB, 1+v.PromisedMiB()/mibPerSlot
 	if s.whyUnreadable = cmp.Or(s.whyUnreadable, whyVolumeIsBusy(in, v)); s.IsReadable() && v.TrimIndex != 0 {
-		s.whyUnreadable = "its node is freeing space on the volume"
+		s.whyUnreadable = "the node is freeing up space on the volume"
 	}
 	return s
 }

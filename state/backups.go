@@ -122,7 +122,7 @@ func (c *EndBackup) apply(t *entryTx) error {
 	}
 	source, why, isNoRoom := FindSource(t, open.Subject, t.at), c.Error, c.IsNoRoom
 	if room := RoomFor(t, open, open.Target); why == "" && c.StoredMiB > room {
-		why, isNoRoom = fmt.Sprintf("node %s has room for only %s of further backups", nodeName(t, open.Target), words.Size(room)), true
+		why, isNoRoom = fmt.Sprintf("node %s has only %s left for backups", nodeName(t, open.Target), words.Size(room)), true
 	}
 	if source == nil || why != "" {
 		fullNode := ""
@@ -172,7 +172,7 @@ func (t *entryTx) noteBackupFailure(s *Source, why, fullNode string) {
 	f := &backupFailure{s.Subject, *BackupFailure(t, s.Subject).Next(why, t.at), fullNode}
 	backupFailures.Put(t, f)
 	if s.IsDisk() {
-		t.addEventOf("volume.backup_failed", volumes.Get(t, "id", s.ID), "", "the volume of instance "+s.Name+" has no new backup: "+f.Latest.Message)
+		t.addEventOf("volume.backup_failed", volumes.Get(t, "id", s.ID), "", "volume backup failed for "+s.Name+": "+f.Latest.Message)
 	}
 }
 
@@ -188,10 +188,10 @@ func (c *MarkBackupDamaged) apply(t *entryTx) error {
 		return nil
 	}
 	n := *old
-	n.Problem = cmp.Or(c.Problem, "it is damaged")
+	n.Problem = cmp.Or(c.Problem, "integrity check failed")
 	backups.Put(t, &n)
 	t.cancelOpenBackup(n.Subject) // it may share the damaged part
-	t.noteBackupFailure(FindSource(t, n.Subject, t.at), "its backup of "+words.Time(n.CreatedAt)+" is damaged: "+n.Problem, "")
+	t.noteBackupFailure(FindSource(t, n.Subject, t.at), "the backup from "+words.Time(n.CreatedAt)+" is corrupt ("+n.Problem+")", "")
 	return nil
 }
 

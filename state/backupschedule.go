@@ -235,7 +235,7 @@ func (p *backupPlanner) planBackup(s *Source, from *model.Backup) (next *model.B
 	}
 	isInTarget := func(b *model.Backup) bool { return b.Target == next.Target }
 	if memdb.Count(backupRowsOf(p.in, s.Subject), isInTarget) >= maxBackups {
-		return nil, fmt.Sprintf("it has %d backups, of which the oldest are being deleted: try again later", maxBackups)
+		return nil, fmt.Sprintf("backup limit reached (%d). Try again after the oldest backups are deleted", maxBackups)
 	}
 	// After a damaged backup nothing is shared, because older backups may have the same damaged chunks.
 	base := newestBackup(p.in, s.Subject, func(b *model.Backup) bool { return isComplete(b) && isInTarget(b) })
@@ -259,7 +259,7 @@ func mayFit(in memdb.Reader, b *model.Backup, target string) bool {
 // chooseTarget returns the target for a new backup, or why there is none.
 func (p *backupPlanner) chooseTarget(next *model.Backup, s *Source) (target, why string) {
 	if isBucketReadOnly(p.in) {
-		return "", "another copy of this cluster owns the bucket (" + model.TakeOverCommand + ")"
+		return "", "another copy of this cluster owns the bucket. To take it over: " + model.TakeOverCommand
 	}
 	latest := latestBackups(p.in, s.Subject)
 	targets := slices.DeleteFunc(slices.Clone(p.targets), func(target string) bool {
@@ -267,7 +267,7 @@ func (p *backupPlanner) chooseTarget(next *model.Backup, s *Source) (target, why
 		return hasIt || target != "" && target == s.Node || !mayFit(p.in, next, target)
 	})
 	if len(targets) == 0 {
-		return "", "no other node has room for backups, and the cluster has no bucket (berth admin cluster set --bucket URL)"
+		return "", "no other node has space for backups and no bucket is configured. To add one: berth admin cluster set --bucket URL"
 	}
 	if last := newestBackup(p.in, s.Subject, isComplete); last != nil && s.IsDisk() { // that target needs only the changes
 		if i := slices.Index(targets, last.Target); i > 0 {

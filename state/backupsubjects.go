@@ -77,7 +77,7 @@ func FindSource(in memdb.Reader, subject model.Subject, now time.Time) *Source {
 	switch {
 	case s.whyUnreadable != "":
 	case s.isLost:
-		s.whyUnreadable = "no node has it anymore"
+		s.whyUnreadable = "the data is no longer on any node"
 	case s.isAway:
 		s.whyUnreadable = "node " + node.Name + " is unreachable"
 	}

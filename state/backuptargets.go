@@ -93,12 +93,12 @@ func (t volumeRules) leaveBucket(oldURL, newURL string) error {
 	switch names := describeOnlyCopies(t, "", t.at); {
 	case len(names) == 0:
 		t.forgetStore("")
-		t.result.Notice = "the cluster neither uses nor deletes the backups in " + oldURL + " any more"
+		t.result.Notice = "existing backups in " + oldURL + " are no longer used and won't be deleted automatically"
 	case oldName == newName && oldPrefix == newPrefix:
-		t.result.Notice = "the backups of " + oldURL + " must be at the new address too, because they have the only copy of " + shortList(names)
+		t.result.Notice = "make sure the backups in " + oldURL + " exist at the new URL; they're the only copy of " + shortList(names)
 	default:
-		return model.Errorf(model.CodeConflict, "the present bucket has the only copy of %s", shortList(names)).
-			Advise("restore what you need, and remove the rest. `berth volume rm NAME --purge` also removes the last backup of a deleted volume")
+		return model.Errorf(model.CodeConflict, "the current bucket has the only copy of %s", shortList(names)).
+			Advise("Restore what you need and delete the rest. To delete a volume with its last backup: `berth volume rm NAME --purge`")
 	}
 	return nil
 }

@@ -140,7 +140,7 @@ func (c *BackUpVolume) apply(t *entryTx) error {
 	source.Subject = v.Subject()
 	next, why := newBackupPlanner(t, t.at).planBackup(source, nil)
 	if next == nil {
-		return model.Errorf(model.CodeConflict, "can't back up the volume of %s: %s", v.Name, why)
+		return model.Errorf(model.CodeConflict, "can't back up %s: %s", v.Name, why)
 	}
 	t.beginBackup(next)
 	t.result.Object = next.ID
@@ -158,10 +158,10 @@ func (c *RemoveBackup) apply(t *entryTx) error {
 		return err
 	}
 	if isBackupNeeded(t, old) {
-		return model.Errorf(model.CodeConflict, "backup %s is needed for a restore, or for a newer backup that is being written: try again later", old.ID)
+		return model.Errorf(model.CodeConflict, "backup %s is in use by a restore or another backup", old.ID).Advise("Try again later")
 	}
 	if isLastResort(t, old, t.at) && !t.env.isClusterAdmin() {
-		return t.deniedError("only a cluster admin can delete the newest backup of " + v.Name + ", or the one that undoes the last day")
+		return t.deniedError("only cluster admins can delete the latest backup of " + v.Name + " or the one kept for a 24h rollback")
 	}
 	t.result.Object = old.ID
 	t.deleteBackup(old)
@@ -176,7 +176,7 @@ func (c *RemoveBackup) apply(t *entryTx) error {
 func (t volumeRules) closeShown(v *model.Volume, isRemoved func(*model.Backup) bool) {
 	for x := range volumes.Scan(t, "lasting", v.Workspace) {
 		if b := backups.Get(t, "id", x.ShowsBackup); b != nil && isRemoved(b) && !x.Purging {
-			t.purge(x, "the backup that it shows was removed by "+t.env.Principal)
+			t.purge(x, "its source backup was deleted by "+t.env.Principal)
 		}
 	}
 }
@@ -188,7 +188,7 @@ func (t volumeRules) requireBackup(id string) (*model.Backup, *model.Volume, err
 			return c, v, err
 		}
 	}
-	return nil, nil, model.Errorf(model.CodeNotFound, "there is no backup %.40q", id)
+	return nil, nil, model.Errorf(model.CodeNotFound, "backup %.40q not found", id)
 }
 
 // withdrawBackups hides the backups of a volume that is handed over, because they may have files that the previous owner has

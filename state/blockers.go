@@ -101,14 +101,14 @@ func InTheWayMessage(in memdb.Reader, blocker *model.Run, canSee func(workspace 
 	if waiting == nil {
 		return ""
 	}
-	who, name, needs := "a run of another workspace", instanceName(in, blocker), GrantOn(in, blocker.Node, waiting.Resources)
+	who, name, needs := "a run in another workspace", instanceName(in, blocker), GrantOn(in, blocker.Node, waiting.Resources)
 	if canSee(waiting.Workspace) {
 		who = fmt.Sprintf("%s (%s)", instanceName(in, waiting), waiting.User)
 	}
 	what := words.Count(needs.GPUCount, "GPU")
 	switch {
 	case waiting.Reason == "waiting_for_cpu":
-		what = words.Count(int((needs.CPUMilli+999)/1000), "core")
+		what = words.Count(int((needs.CPUMilli+999)/1000), "CPU")
 	case waiting.Reason == "waiting_for_memory":
 		what = words.Size(needs.MemoryMiB) + " of memory"
 	case waiting.Reason == "waiting_for_storage":
@@ -117,7 +117,7 @@ func InTheWayMessage(in memdb.Reader, blocker *model.Run, canSee func(workspace 
 		what = "a fraction of a GPU"
 	}
 	if waiting.Size > 0 {
-		what += fmt.Sprintf(" for each of %d jobs", waiting.Size)
+		what += fmt.Sprintf(" per rank (%d ranks)", waiting.Size)
 	}
-	return fmt.Sprintf("%s is in the way of %s, which has waited for %s since %s", name, who, what, words.Time(waiting.Since))
+	return fmt.Sprintf("%s is blocking %s, which has been waiting for %s since %s", name, who, what, words.Time(waiting.Since))
 }

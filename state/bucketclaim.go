@@ -24,7 +24,7 @@ type LoseBucket struct {
 func (c *LoseBucket) apply(t *entryTx) error {
 	if bucket := t.cluster().Bucket; bucket != nil && !bucket.IsReadOnly && bucket.Claim.ID == c.Claim {
 		t.dropBucketClaim()
-		t.addEventOf("cluster.updated", t.cluster(), "", "another cluster took over the bucket: this cluster makes no more backups")
+		t.addEventOf("cluster.updated", t.cluster(), "", "backups stopped: another cluster took over the bucket")
 	}
 	return nil
 }

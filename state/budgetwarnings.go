@@ -26,10 +26,10 @@ func (m Costs) BudgetWarning(run *model.Run, by Caller) *model.Warning {
 	case len(short) == 0:
 		return nil
 	}
-	w := &model.Warning{Reason: string(short[0].Code), EndsAt: short[0].EndsAt, Text: message.Plain(short[0].Title + " is used up at about that time"),
+	w := &model.Warning{Reason: string(short[0].Code), EndsAt: short[0].EndsAt, Text: message.Plain(short[0].Title + " is projected to run out"),
 		Fix: m.adviseRaise(m.Workspace(run.Workspace), run.Rate, short, by)}
 	if denial != nil {
-		w.EndsAt, w.Message = denial.EndsAt, short[0].Title+" is used up then"
+		w.EndsAt, w.Message = denial.EndsAt, short[0].Title+" is running out"
 	}
 	w.Message += describeGrace(stopGrace(run))
 	return w
@@ -94,7 +94,7 @@ func (t runRules) warnOfBudgets(money Costs, before, after *billing.Meter) {
 	case before.DenialCode: // still denied, or still paid
 		t.moveWarning(after.Run, after.Lease.PaidUntil)
 	case "":
-		t.withdrawWarning(runs.Get(t, "id", after.Run), model.ReasonAnyBudget, "its lease is renewed again")
+		t.withdrawWarning(runs.Get(t, "id", after.Run), model.ReasonAnyBudget, "stop canceled: budget is available again")
 	default: // a new denial
 		n := *runs.Get(t, "id", after.Run)
 		n.Warnings = n.Warnings.With(model.Warning{Reason: string(after.DenialCode), EndsAt: after.Lease.PaidUntil, Text: message.Plain(after.DenialMessage)})

@@ -105,9 +105,9 @@ func (t cardRules) record(key cardKey) {
 	case isGone && old == nil:
 		return
 	case node == nil:
-		r.Leave("its node was removed from the cluster", t.at)
+		r.Leave("node removed from the cluster", t.at)
 	case isGone:
-		r.Leave("the driver doesn't list the card any more", t.at)
+		r.Leave("no longer detected by the driver", t.at)
 	case t.replacement != nil, old == nil && (!isAcceptedGPU(node, d) || !t.makeRoom(node.ID)):
 		return
 	default:
@@ -167,7 +167,7 @@ func (t cardRules) faultsOf(d *gpu.Device, endedAt time.Time) (faults []gpu.Faul
 		// A failed test is added only beside a fault of the card itself. Otherwise the host or a link may be the cause.
 		if v := part.HealthCheck; v != nil && v.HasFailed() && v.At.Equal(t.at) && part.Reason != gpu.ReasonHealthCheckFailed && fault.CountsAgainstCard() {
 			faults = append(faults, gpu.Fault{Reason: gpu.ReasonHealthCheckFailed,
-				Text: message.Plain("berth's test has failed, " + v.Failure), Severity: part.Severity})
+				Text: message.Plain("health check failed: " + v.Failure), Severity: part.Severity})
 		}
 	}
 	return faults, true

@@ -39,11 +39,11 @@ func (t runRules) limitStartup(r *model.RunLifetime) {
 	switch {
 	case r.LivedMS > 0 || hasStarted(run):
 	case m.DenialCode != "" && m.Unused.StartupMS >= m.GrantedMS:
-		t.stop(run, string(m.DenialCode), "the paid time was over before its start: "+m.DenialMessage)
+		t.stop(run, string(m.DenialCode), "stopped during startup: "+m.DenialMessage)
 	case run.Group != "" && readinessOf(t, run) != rankUnprepared: // it only waits for a slower rank of its gang
 	case run.Spec.MaxDuration > 0 && elapsed > run.Spec.StartupLimit(r.PulledMiB):
-		t.stop(run, model.ReasonStartTooSlow, fmt.Sprintf("it hasn't started after %s, which is too long for a max duration of %s: "+
-			"raise --max-duration, or copy the image in advance: berth image pull IMAGE",
+		t.stop(run, model.ReasonStartTooSlow, fmt.Sprintf("startup timed out after %s (max duration is %s). "+
+			"Raise --max-duration, or pull the image first: berth image pull IMAGE",
 			words.Duration(elapsed), words.Seconds(run.Spec.MaxDuration)))
 	}
 }

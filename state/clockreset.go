@@ -43,7 +43,7 @@ func (c *ResetClock) apply(t *entryTx) error {
 	clusters.Put(t, &n)
 	t.result.Object = n.ID
 	t.addEventOf("cluster.clock_reset", &n, "",
-		fmt.Sprintf("%s set the cluster's time back by %s, to that of the leader's clock", t.env.Principal, words.Duration(ahead)))
+		fmt.Sprintf("%s set the cluster clock back %s to match the leader", t.env.Principal, words.Duration(ahead)))
 	return nil
 }
 

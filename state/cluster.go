@@ -93,7 +93,7 @@ func (c *UpdateCluster) apply(t *entryTx) error {
 	// With AutoAcceptAlways, new hardware of workers no longer waits for a cluster admin to accept it.
 	for node := range nodes.Scan(t, "id") {
 		if n.AutoAccept == model.AutoAcceptAlways && node.HasWaitingHardware() {
-			t.nodes.acceptOffers(node, "by "+t.env.Principal+", who has switched on the automatic acceptance")
+			t.nodes.acceptOffers(node, "when "+t.env.Principal+" turned on auto-accept")
 		}
 	}
 	if c.RequiresLogin != nil && n.RequiresLogin {
@@ -102,7 +102,7 @@ func (c *UpdateCluster) apply(t *entryTx) error {
 	t.addKillSwitchEvent(n.ID, "", "the cluster", old.KillSwitch, n.KillSwitch)
 	if n.KillSwitch && !old.KillSwitch {
 		for w := range workspaces.Scan(t, "id") {
-			t.workspaces.stopRuns(w.ID, model.ReasonKillSwitch, "the cluster's kill switch was switched on by "+t.env.Principal)
+			t.workspaces.stopRuns(w.ID, model.ReasonKillSwitch, "cluster kill switch turned on by "+t.env.Principal)
 		}
 	}
 	return nil
@@ -120,13 +120,13 @@ func (c *UpdateCluster) merge(n *model.Cluster) error {
 	n.RequiresLogin = *cmp.Or(c.RequiresLogin, &n.RequiresLogin)
 	if c.Creation != nil {
 		if *c.Creation != model.CreationByAdmins && *c.Creation != model.CreationByAnyone {
-			return model.InvalidField("workspace_creation", "%.40q is neither admin nor anyone", *c.Creation)
+			return model.InvalidField("workspace_creation", "must be admin or anyone (got %.40q)", *c.Creation)
 		}
 		n.Creation = *c.Creation
 	}
 	if c.AutoAccept != nil {
 		if !slices.Contains([]model.AutoAccept{model.AutoAcceptJoining, model.AutoAcceptAlways, model.AutoAcceptNever}, *c.AutoAccept) {
-			return model.InvalidField("auto_accept", "%.40q is none of joining, always, never", *c.AutoAccept)
+			return model.InvalidField("auto_accept", "must be joining, always or never (got %.40q)", *c.AutoAccept)
 		}
 		n.AutoAccept = *c.AutoAccept
 	}
@@ -151,7 +151,8 @@ func (c *UpdateCluster) merge(n *model.Cluster) error {
 
 func checkClusterLimit(l *model.Limit, n *int64) error {
 	if !l.IsForCluster {
-		return cmp.Or[error](checkDefaultLimit(l, n), model.InvalidField(l.Name, "applies to one workspace: set it there, or in the defaults of new workspaces"))
+		return cmp.Or[error](checkDefaultLimit(l, n), model.InvalidField(l.Name, "can't be set cluster-wide").
+			Advise("Set it on a workspace, or as a default for new workspaces"))
 	}
 	return nil
 }
@@ -159,7 +160,7 @@ func checkClusterLimit(l *model.Limit, n *int64) error {
 // checkDefaultLimit refuses a default for a value that gives something to a workspace, such as guaranteed GPUs.
 func checkDefaultLimit(l *model.Limit, _ *int64) error {
 	if l.IsGrant {
-		return model.InvalidField(l.Name, "is given to one workspace at a time: berth workspace set SLUG --%s NUMBER", l.Flag)
+		return model.InvalidField(l.Name, "can only be set per workspace").Advise("To set it: `berth workspace set SLUG --%s NUMBER`", l.Flag)
 	}
 	return nil
 }

@@ -23,7 +23,7 @@ type Type uint16
 // the ids; a repeated id would overwrite the row of the other object.
 func checkNewID[T any](kind, id string, old *T) error {
 	if id == "" || old != nil {
-		return model.Errorf(model.CodeConflict, "%q can't be the id of a new %s, it is empty or taken: try again", id, kind)
+		return model.Errorf(model.CodeConflict, "%s ID %q is empty or already in use", kind, id).Advise("Try again")
 	}
 	return nil
 }

@@ -58,16 +58,24 @@ func checkSizeLimits(in memdb.Reader, q admissionRequest) *model.Error {
 		if q.isExempt || needs <= l.value*1000 {
 			continue
 		}
-		subject := "the run needs"
+		subject := "run"
 		if q.gangSize > 1 {
-			subject = "its gang needs"
+			subject = "gang"
 		}
 		holder, command := l.describe(q.workspace)
-		return model.Errorf(model.CodeConcurrency,
-			"it can never start under this limit: %s may have %s at a time, and %s %s: ask for fewer, or ask an admin to raise the limit: %s",
-			holder, words.Count(l.value, l.Unit), subject, words.Milli(needs), command)
+		return model.Errorf(model.CodeConcurrency, "%s needs %s, but %s is limited to %d at a time",
+			subject, countMilli(needs, l.Unit), holder, l.value).
+			Advise("Request fewer, or ask an admin to raise the limit: `%s`", command)
 	}
 	return nil
+}
+
+// countMilli returns thousandths of a unit, such as "1 GPU" or "0.5 GPUs".
+func countMilli(milli int64, unit string) string {
+	if milli == 1000 {
+		return words.Count(1, unit)
+	}
+	return words.Milli(milli) + " " + unit + "s"
 }
 
 // checkActiveLimits checks the limits on runs and GPUs at a time. needs has the totals of one more run of a user;
@@ -78,13 +86,13 @@ func checkActiveLimits(in memdb.Reader, w *model.Workspace, user string, needs R
 		if more == 0 || has+more <= l.value*1000 {
 			continue
 		}
-		what := l.Unit + "s, and the run needs " + words.Milli(more)
-		if l.Holds == "runs" {
-			what = "active or waiting runs"
-		}
 		holder, command := l.describe(w)
-		return model.Errorf(model.CodeConcurrency, "%s has %s of %d %s", holder, words.Milli(has), l.value, what).
-			Advise("stop a run (`berth ps`), or ask an admin to raise the limit: %s", command)
+		err := model.Errorf(model.CodeConcurrency, "%s limit reached: needs %s, but %s is using %s of %d",
+			l.Unit, words.Milli(more), holder, words.Milli(has), l.value)
+		if l.Holds == "runs" {
+			err = model.Errorf(model.CodeConcurrency, "run limit reached (%d): %s has %s running or queued", l.value, holder, words.Milli(has))
+		}
+		return err.Advise("Stop a run (see `berth ps`), or ask an admin to raise the limit: `%s`", command)
 	}
 	return nil
 }

@@ -56,7 +56,7 @@ func describeKeptBackup(in memdb.Reader, v *model.Volume) string {
 	if LastBackup(in, v.ID) == nil || v.Array != "" {
 		command = "berth job results " + v.Name
 	}
-	return fmt.Sprintf("the last backup of %s stays until %s. To get it back: %s", v.Name, words.Time(v.BackupsKeptUntil), command)
+	return fmt.Sprintf("the last backup of %s is kept until %s. To restore it: %s", v.Name, words.Time(v.BackupsKeptUntil), command)
 }
 
 // withKeptBackup adds describeKeptBackup to a text about the deletion of a volume.
@@ -70,7 +70,7 @@ func withKeptBackup(in memdb.Reader, v *model.Volume, text string) string {
 // keepOnlyBackups records that the disk of a deleted volume is gone.
 func (t volumeRules) keepOnlyBackups(v *model.Volume) {
 	n := *v
-	n.OnDisk, n.TrimIndex, n.Reason, n.Message = false, 0, model.ReasonVolumeLost, "it was deleted"
+	n.OnDisk, n.TrimIndex, n.Reason, n.Message = false, 0, model.ReasonVolumeLost, "deleted"
 	t.put(&n)
 }
 
@@ -80,7 +80,7 @@ func (t volumeRules) dropBackups(v *model.Volume, why string) {
 	n.BackupsKeptUntil = time.Time{}
 	if v.KeepsBackups() {
 		t.put(&n)
-		t.addEventOf("volume.purging", &n, "", "the backups of instance "+n.Name+" are deleted: "+why)
+		t.addEventOf("volume.purging", &n, "", "deleting backups of "+n.Name+": "+why)
 	} else if !v.Purging {
 		t.purge(&n, why)
 	}

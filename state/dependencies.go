@@ -2,7 +2,6 @@ package state
 
 import (
 	"cmp"
-	"fmt"
 	"slices"
 	"strings"
 	"time"
@@ -50,12 +49,13 @@ func jobsOf(in memdb.Reader, id string) []*model.Instance {
 // stays as it is, so that a client can send back the list that it has read, even if a job in the list was deleted.
 func resolveDependencies(in memdb.Reader, dependent *model.Instance, requested []model.Dependency) (all []model.Dependency, err error) {
 	if len(requested) > model.MaxDependencies {
-		return nil, model.InvalidField("after", "%d jobs; at most %d: wait for an array, or for jobs that wait for the others", len(requested), model.MaxDependencies)
+		return nil, model.InvalidField("after", "too many dependencies (got %d, max %d)", len(requested), model.MaxDependencies).
+			Advise("Depend on an array, or chain the dependencies through intermediate jobs")
 	}
 	for _, r := range requested {
 		condition := cmp.Or(r.Condition, model.AfterOK)
 		if condition != model.AfterOK && condition != model.AfterAny {
-			return nil, model.InvalidField("after", "the condition %.40q is neither ok nor any", r.Condition)
+			return nil, model.InvalidField("after", "condition must be ok or any (got %.40q)", r.Condition)
 		}
 		var d model.Dependency
 		if at := indexOfDependency(dependent.After, r.ID); at >= 0 && (r.Job == "" || r.Job == judgeDependency(in, dependent.After[at]).Job) {
@@ -65,9 +65,8 @@ func resolveDependencies(in memdb.Reader, dependent *model.Instance, requested [
 		}
 		d.Condition = condition
 		if jobs := jobsOf(in, d.ID); condition == model.AfterOK && len(jobs) > 0 && jobs[0].Kind != model.KindJob {
-			return nil, model.InvalidField("after",
-				"%s is an interactive instance, which neither succeeds nor fails: to wait until %s is stopped, use %s:any",
-				d.Job, d.Job, d.Job)
+			return nil, model.InvalidField("after", "%s is an interactive instance, so it never succeeds or fails", d.Job).
+				Advise("To wait until it stops, use --after %s:any", d.Job)
 		}
 		if at := indexOfDependency(all, d.ID); at < 0 {
 			all = append(all, d)
@@ -88,8 +87,8 @@ func findDependency(in memdb.Reader, dependent *model.Instance, ref string) (mod
 	workspace := dependent.Workspace
 	owner, name := model.SplitOwnedRef(ref)
 	if array, _, isTask := model.SplitTaskRef(name); isTask {
-		return model.Dependency{}, model.InvalidField("after",
-			"%.80q names a job of an array, but only a whole array can be waited for: use --after %.120s", ref, strings.TrimSuffix(ref, name)+array)
+		return model.Dependency{}, model.InvalidField("after", "can't depend on a single array task (%.80q)", ref).
+			Advise("To wait for the whole array, use --after %.120s", strings.TrimSuffix(ref, name)+array)
 	}
 	inst := instanceOrGang(in, ref)
 	if inst == nil || inst.Workspace != workspace || inst.Desired == model.DesiredDeleted {
@@ -99,9 +98,8 @@ func findDependency(in memdb.Reader, dependent *model.Instance, ref string) (mod
 		return model.Dependency{}, model.InvalidField("after", "%s", ColleagueNameError(ref, named).Message)
 	}
 	if inst == nil {
-		return model.Dependency{}, model.InvalidField("after",
-			"there is no job %.60q in workspace %s, and jobs of other workspaces can't be waited for: berth ps -a shows the jobs",
-			ref, workspaces.Get(in, "id", workspace).Slug)
+		return model.Dependency{}, model.InvalidField("after", "job %.60q not found in workspace %s", ref, workspaces.Get(in, "id", workspace).Slug).
+			Advise("Dependencies must be in the same workspace. To list jobs: `berth ps -a`")
 	}
 	id, lacksJob := dependencyID(inst), len(gangRanks(in, inst)) < inst.Size
 	return model.Dependency{Job: inst.JobName(), ID: id, IsLost: lacksJob, NeedsResults: hasResultsFor(in, id, dependent.Owner)}, nil
@@ -118,13 +116,15 @@ func BindDependencies(in memdb.Reader, inst *model.Instance, requested []model.D
 		_, message = explainWait(all, inst.Owner)
 		return message, nil
 	}
-	cause := failed.problem + ": wait for another job"
-	if failed.problem == "" {
-		cause = "can never start either: berth get " + failed.job.Name + " says what to do"
-	} else if failed.command != "" {
-		cause = fmt.Sprintf("%s: first %s, or accept any end with --after %s:any", failed.problem, failed.remedy(inst.Owner), failed.Job)
+	refusal := model.Errorf(model.CodeConflict, "can't create %s: dependency %s %s",
+		inst.JobName(), failed.Job, cmp.Or(failed.problem, "can never start"))
+	switch {
+	case failed.problem == "":
+		return "", refusal.Advise("To see why: `berth get %s`", failed.job.Name)
+	case failed.command != "":
+		return "", refusal.Advise("Use --after %s:any to accept any outcome, or first %s", failed.Job, failed.remedy(inst.Owner))
 	}
-	return "", model.Errorf(model.CodeConflict, "%s isn't created, because it could never start: %s %s", inst.JobName(), failed.Job, cause)
+	return "", refusal.Advise("Choose a different job for --after")
 }
 
 // bind is BindDependencies for a command.
@@ -138,7 +138,7 @@ func (t dependencyRules) bind(inst *model.Instance, requested []model.Dependency
 func (t dependencyRules) checkStart(inst *model.Instance) error {
 	switch reason, message := explainDependencies(t, inst); reason {
 	case model.ReasonDependencyFailed:
-		return model.Errorf(model.CodeConflict, "%s isn't started: %s", inst.JobName(), message)
+		return model.Errorf(model.CodeConflict, "can't start %s: %s", inst.JobName(), message)
 	case model.ReasonWaitingForDependency:
 		return t.checkAwaitingInstances(inst)
 	}
@@ -148,9 +148,8 @@ func (t dependencyRules) checkStart(inst *model.Instance) error {
 // checkAwaitingInstances refuses one more waiting instance if its owner has model.MaxAwaitingInstances already.
 func (t dependencyRules) checkAwaitingInstances(inst *model.Instance) error {
 	if n := countRows(instances.Scan(t, "awaiting", inst.Workspace, inst.Owner)); n >= model.MaxAwaitingInstances {
-		return model.Errorf(model.CodeConflict,
-			"user %s has %d jobs that wait for other jobs, which is the maximum: cancel some of these jobs, or wait until they have started",
-			inst.Owner, n)
+		return model.Errorf(model.CodeConflict, "limit reached: user %s already has %d jobs waiting on dependencies", inst.Owner, n).
+			Advise("Cancel some, or wait for them to start")
 	}
 	return nil
 }
@@ -188,7 +187,7 @@ func (t dependencyRules) replace(inst *model.Instance, requested []model.Depende
 		n.After = after
 		t.instances.put(&n)
 		t.noteClosedJobs(&n)
-		t.addEventOf("instance.updated", &n, "", "instance "+n.Name+": after changed by "+t.env.Principal)
+		t.addEventOf("instance.updated", &n, "", "instance "+n.Name+": dependencies changed by "+t.env.Principal)
 		if err := t.leaveQueue(&n); err != nil {
 			return nil, err
 		}
@@ -199,10 +198,8 @@ func (t dependencyRules) replace(inst *model.Instance, requested []model.Depende
 // leaveQueue takes the pending run of an instance out of the queue if a new dependency isn't met.
 func (t dependencyRules) leaveQueue(inst *model.Instance) error {
 	if reason, _ := explainDependencies(t, inst); reason != "" && memdb.First(storedTasks(t, inst.ID)) != nil {
-		return model.Errorf(model.CodeConflict,
-			"array %s has jobs in the queue or on nodes, so it is too late to wait", inst.Name).
-			Advise("run `berth stop %s --wait`, repeat this command, then run `berth start %s`",
-				inst.Name, inst.Name)
+		return model.Errorf(model.CodeConflict, "can't add dependencies: array %s already has queued or running tasks", inst.Name).
+			Advise("Run `berth stop %s --wait`, retry this command, then run `berth start %s`", inst.Name, inst.Name)
 	}
 	run := t.latestRun(inst)
 	if run == nil || run.Phase != model.PhasePending || run.AwaitsDependencies {
@@ -236,9 +233,9 @@ func (t dependencyRules) checkNoCycle(inst *model.Instance, after []model.Depend
 	}
 	for _, d := range after {
 		if d.ID == self {
-			return model.InvalidField("after", "%s can't wait for itself", name)
+			return model.InvalidField("after", "%s can't depend on itself", name)
 		} else if follows[d.ID] {
-			return model.InvalidField("after", "%s can't wait for %s, because %s waits for %s", name, d.Job, d.Job, name)
+			return model.InvalidField("after", "dependency cycle: %s already depends on %s", d.Job, name)
 		}
 	}
 	return nil
@@ -337,7 +334,7 @@ func (t dependencyRules) release(run *model.Run) {
 	if n.NotBefore.After(t.at) {
 		reason = model.ReasonRestartBackoff
 	}
-	t.runs.setWaiting(&n, reason, "it waits for no other job any more")
+	t.runs.setWaiting(&n, reason, "dependencies satisfied")
 }
 
 // idTimeLength is the length of the part of an id that has the time.

@@ -17,7 +17,7 @@ import (
 type verdict struct {
 	model.Dependency
 	job     *model.Instance // the instance that has caused the state; nil: the job is deleted, or no single instance
-	problem string          // such as "has failed"; empty: no problem, or the job itself has a failed dependency
+	problem string          // such as "was canceled"; empty: no problem, or the job itself has a failed dependency
 	command string          // the command with which the owner of the job solves the problem; empty: none
 }
 
@@ -36,7 +36,7 @@ func judgeDependency(in memdb.Reader, d model.Dependency) verdict {
 	}
 	needsSuccess := d.Condition == model.AfterOK
 	if needsSuccess && d.IsLost {
-		return result(model.DependencyFailed, nil, "was deleted without having succeeded", "")
+		return result(model.DependencyFailed, nil, "was deleted before it succeeded", "")
 	}
 	var failed, live *model.Instance
 	for _, job := range jobs {
@@ -46,9 +46,9 @@ func judgeDependency(in memdb.Reader, d model.Dependency) verdict {
 		case job.AwaitsDependencies() && job.Reason == model.ReasonDependencyFailed:
 			return result(model.DependencyFailed, job, "", "")
 		case needsSuccess && hasUnsuccessfulJobs(job): // known before the end of the array
-			return result(model.DependencyFailed, job, "has failed or cancelled jobs", "berth start "+job.Name)
+			return result(model.DependencyFailed, job, "has failed or canceled tasks", "berth start "+job.Name)
 		case needsSuccess && !hasEnded && job.Desired == model.DesiredRunning && job.RestartPolicy == model.RestartPolicy{Mode: model.RestartAlways}:
-			return result(model.DependencyFailed, job, "starts again after each end", "berth set "+job.Name+" --restart on-failure")
+			return result(model.DependencyFailed, job, "is set to always restart", "berth set "+job.Name+" --restart on-failure")
 		case !hasEnded: // a later rank of the gang can still show that the dependency has failed
 			live = cmp.Or(live, job)
 		case !isSuccess:
@@ -84,15 +84,15 @@ func hasUnsuccessfulJobs(job *model.Instance) bool {
 func describeEnd(run *model.Run) string {
 	switch {
 	case run.Phase == model.PhaseLost:
-		return "was lost with its node"
+		return "was lost when its node went down"
 	case run.Phase == model.PhaseStopped && run.Reason == model.ReasonStopRequested:
-		return "was cancelled"
+		return "was canceled"
 	case run.Phase == model.PhaseStopped:
 		return "was stopped (" + words.Reason(run.Reason) + ")"
 	case run.Reason == model.ReasonExited && run.ExitCode != nil:
-		return fmt.Sprintf("has failed with exit code %d", *run.ExitCode)
+		return fmt.Sprintf("failed with exit code %d", *run.ExitCode)
 	}
-	return "has failed (" + words.Reason(run.Reason) + ")"
+	return "failed (" + words.Reason(run.Reason) + ")"
 }
 
 // remedy returns what the owner of a dependent can do about the problem of a job.
@@ -128,12 +128,12 @@ func explainDependencies(in memdb.Reader, dependent *model.Instance) (reason, me
 	}
 	name := dependent.JobName()
 	set := func(jobs string) string { return "berth set " + dependent.Name + " --after " + jobs }
-	remedy := fmt.Sprintf("submit a new job %s, then run %s", failed.Job, set(listDependencies(all)))
+	remedy := fmt.Sprintf("resubmit %s and run %s", failed.Job, set(listDependencies(all)))
 	if failed.command != "" {
-		remedy = failed.remedy(dependent.Owner) + ", and the waiting jobs follow"
+		remedy = failed.remedy(dependent.Owner)
 	}
-	return model.ReasonDependencyFailed, fmt.Sprintf("it can never start, because %s waits for %s, which %s: %s; or start %s without waiting: %s",
-		name, failed.Job, failed.problem, remedy, name, set(model.NoDependencies))
+	return model.ReasonDependencyFailed, fmt.Sprintf("%s depends on %s, which %s. To unblock it, %s (or drop the dependency: %s)",
+		name, failed.Job, failed.problem, remedy, set(model.NoDependencies))
 }
 
 // maxNamedJobs is the number of jobs that a message names.
@@ -162,22 +162,26 @@ func explainWait(all []verdict, owner string) (reason, message string) {
 		if v.State == model.DependencyMet {
 			continue
 		}
-		end := v.Job + " has succeeded"
+		end := v.Job + " to succeed"
 		if v.Condition == model.AfterAny {
-			end = v.Job + " has ended"
+			end = v.Job + " to finish"
 		}
 		ends = append(ends, end)
 		if v.problem != "" {
-			hint = fmt.Sprintf("; %s %s: %s", v.Job, v.problem, v.remedy(owner))
+			hint = fmt.Sprintf(". Job %s %s, so %s", v.Job, v.problem, v.remedy(owner))
 		}
 	}
 	if len(ends) == 0 {
 		return "", ""
 	}
 	if len(ends) > maxNamedJobs {
-		ends = append(ends[:maxNamedJobs-1], fmt.Sprintf("%d more jobs are done", len(ends)-maxNamedJobs+1))
+		ends = append(ends[:maxNamedJobs-1], fmt.Sprintf("%d more jobs", len(ends)-maxNamedJobs+1))
 	}
-	return model.ReasonWaitingForDependency, "it waits until " + strings.Join(ends, " and ") + hint
+	list := ends[len(ends)-1]
+	if len(ends) > 1 {
+		list = strings.Join(ends[:len(ends)-1], ", ") + " and " + list
+	}
+	return model.ReasonWaitingForDependency, "waiting for " + list + hint
 }
 
 // DescribeDependencies returns the dependencies of an instance with their present states, and with the present names of their jobs.

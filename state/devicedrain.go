@@ -48,8 +48,8 @@ func (c *DrainDevice) apply(t *entryTx) error {
 		limit /= 2
 	}
 	if len(d.Drains) >= limit && !slices.ContainsFunc(d.Drains, isOwn) {
-		return model.Errorf(model.CodeConflict, "%s has %d drains already, and gets no more", t.devices.name(d), len(d.Drains)).
-			Advise("`berth admin device get %s` shows them", d.UUID)
+		return model.Errorf(model.CodeConflict, "drain limit reached (%d) for %s", len(d.Drains), t.devices.name(d)).
+			Advise("To list its drains: `berth admin device get %s`", d.UUID)
 	}
 	t.devices.drain(d, drain)
 	return nil
@@ -61,9 +61,9 @@ const maxDrains = 16
 // requireDrainable returns the GPU that a command names, if the caller may drain GPUs.
 func (t deviceRules) requireDrainable(uuid string) (*gpu.Device, error) {
 	if !t.env.isClusterAdmin() && t.env.Role != model.RoleDrainer {
-		return nil, t.deniedError("only a cluster admin, or a program with an API key of the kind drain, may do this")
+		return nil, t.deniedError("this requires cluster admin rights or a drain API key")
 	}
-	return t.requireGPU(uuid, "a drain")
+	return t.requireGPU(uuid, "drain")
 }
 
 // drain adds a drain to a GPU, or replaces the drain of the same owner. A program may repeat its request any number of
@@ -84,8 +84,8 @@ func (t deviceRules) drain(d *gpu.Device, drain gpu.Drain) {
 	}
 	t.putDrained(&n)
 	if isNews {
-		t.addEventOf("device.drained", &n, gpu.ReasonDrained, t.name(&n)+" is drained "+drain.Describe())
-		t.cards.addNote(&n, gpu.CardDrained, "is drained "+drain.Describe(), "")
+		t.addEventOf("device.drained", &n, gpu.ReasonDrained, t.name(&n)+" drained "+drain.Describe())
+		t.cards.addNote(&n, gpu.CardDrained, "drained "+drain.Describe(), "")
 	}
 	t.enforceDeadlines(&n)
 }
@@ -118,11 +118,11 @@ func runsOnGPU(in memdb.Reader, d *gpu.Device) (all []*model.Run) {
 
 // describeDrain tells the users of a drained GPU when their runs are stopped.
 func describeDrain(in memdb.Reader, d *gpu.Device) string {
-	text := "its " + d.NameOn(nodeName(in, d.Node)) + " is " + d.DescribeDrains()
+	text := d.NameOn(nodeName(in, d.Node)) + " has been " + d.DescribeDrains()
 	if deadline := d.DrainDeadline(); !deadline.IsZero() {
-		return text + ": the run is stopped at " + words.Time(deadline) + ", unless it ends before"
+		return text + ". The run will be stopped at " + words.Time(deadline)
 	}
-	return text + ": the run goes on there"
+	return text + ". The run will continue"
 }
 
 // GPUDrainMessage returns who has drained a GPU of an instance's run, and when the run is stopped. The result is empty if
@@ -178,7 +178,7 @@ func (t deviceRules) enforceDeadlines(d *gpu.Device) {
 		}
 		drain.DeadlinePassed = true
 		for _, run := range active {
-			t.runs.stop(runs.Get(t, "id", run.ID), model.ReasonGPUDrained, "its "+t.name(d)+" is drained "+drain.Describe())
+			t.runs.stop(runs.Get(t, "id", run.ID), model.ReasonGPUDrained, t.name(d)+" drained "+drain.Describe())
 		}
 		active = nil
 	}
@@ -200,13 +200,13 @@ func (c *EnableDevice) apply(t *entryTx) error {
 		return err
 	}
 	if c.All && !t.env.isClusterAdmin() {
-		return t.deniedError("only a cluster admin may end the drains of others")
+		return t.deniedError("removing other users' drains requires cluster admin rights")
 	}
 	if repaired := d.RepairDrain(); repaired != "" && c.All {
-		return model.Errorf(model.CodeConflict, "a repair keeps runs off %s", t.devices.name(d)).
-			Advise("a cluster admin ends that with `berth admin device repair %s --cancel`", repaired)
+		return model.Errorf(model.CodeConflict, "%s is drained for a repair", t.devices.name(d)).
+			Advise("To cancel the repair: `berth admin device repair %s --cancel`", repaired)
 	}
-	t.devices.endDrains(d, func(o gpu.Drain) bool { return c.All || o.HasOwner(t.env.Principal, c.Source) }, "was ended by "+t.env.Principal)
+	t.devices.endDrains(d, func(o gpu.Drain) bool { return c.All || o.HasOwner(t.env.Principal, c.Source) }, "was removed by "+t.env.Principal)
 	return nil
 }
 
@@ -226,7 +226,7 @@ func (t deviceRules) endDrains(d *gpu.Device, isEnded func(gpu.Drain) bool, how 
 		return
 	}
 	t.putDrained(&n)
-	note := fmt.Sprintf("the drain by %s %s", strings.Join(owners, " and "), how)
+	note := fmt.Sprintf("drain set by %s %s", strings.Join(owners, " and "), how)
 	if n.IsDrained() {
 		note += ", but the GPU is still " + n.DescribeDrains()
 		t.addEventOf("device.drained", &n, gpu.ReasonDrained, t.name(&n)+": "+note)
@@ -258,7 +258,7 @@ func drainDueAt(d *gpu.Device) time.Time {
 
 func (t deviceRules) tickDrains(d *gpu.Device) {
 	if isOver := func(o gpu.Drain) bool { return o.HasEnded(t.at) }; slices.ContainsFunc(d.Drains, isOver) {
-		t.endDrains(d, isOver, "has reached its end")
+		t.endDrains(d, isOver, "expired")
 	} else {
 		t.enforceDeadlines(d)
 	}

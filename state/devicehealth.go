@@ -23,7 +23,7 @@ func (c *ClearDevice) apply(t *entryTx) error {
 	d.SliceOrder = d.SliceOrder.WithoutFailure()
 	t.devices.put(&d)
 	t.devices.resume(&d)
-	note := "its earlier faults were cleared by " + t.env.Principal
+	note := "faults cleared by " + t.env.Principal
 	t.addEventOf("device.cleared", &d, "", t.devices.name(&d)+": "+note)
 	t.cards.addNote(&d, gpu.CardCleared, note, "")
 	return nil
@@ -61,7 +61,7 @@ func (t deviceRules) setHealth(node string, h *model.DeviceHealth) {
 	t.setBrokenReasons(&n)
 	message := t.name(&n) + ": " + h.Message
 	if h.Health == gpu.Healthy {
-		message = t.name(&n) + " works again"
+		message = t.name(&n) + " is healthy again"
 	}
 	if !gpu.IsRoutine(h.Reason) && (hadFault || h.Health != gpu.Healthy) {
 		t.addEventOf("device."+string(h.Health), &n, h.Reason, message)

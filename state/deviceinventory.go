@@ -58,8 +58,8 @@ func (t deviceRules) setInventory(node *model.Node, inv *gpu.Inventory) {
 func (t deviceRules) addConflictEvent(node *model.Node, uuids []string) {
 	owner := nodeName(t, devices.Get(t, "id", uuids[0]).Node)
 	t.addEvent(model.Event{Type: "device.conflict", Object: uuids[0], Node: node.ID, Reason: "on_another_node",
-		Message: fmt.Sprintf("node %s lists %s of node %s: nothing was changed. "+
-			"If the hardware was moved: boot %s with at least one other GPU, or run berth admin node remove %s. Then restart berthd on %s",
+		Message: fmt.Sprintf("ignoring GPUs reported by node %s: %s already registered to node %s. "+
+			"If you moved the hardware, boot %s with at least one other GPU (or run berth admin node remove %s), then restart berthd on %s",
 			node.Name, shortList(uuids), owner, owner, owner, node.Name)})
 }
 
@@ -86,7 +86,7 @@ func (t deviceRules) markMissing(node *model.Node, listed map[string]bool, added
 		case n.ReplacedBy != "":
 			t.nodes.revokeGPU(&n)
 			t.addEvent(model.Event{Type: "device.replaced", Object: n.ReplacedBy, Node: node.ID,
-				Message: fmt.Sprintf("%s was replaced: %s is in the place of %s", t.name(&n), n.ReplacedBy, n.UUID)})
+				Message: fmt.Sprintf("%s was replaced by %s (previously %s)", t.name(&n), n.ReplacedBy, n.UUID)})
 		case !d.Missing && devices.Get(t, "id", d.UUID) != nil:
 			missing, names = append(missing, &n), append(names, t.name(&n))
 		}
@@ -94,7 +94,7 @@ func (t deviceRules) markMissing(node *model.Node, listed map[string]bool, added
 	if len(missing) == 0 {
 		return
 	}
-	t.addEventOf("device.missing", missing[0], gpu.ReasonMissing, "the driver doesn't list "+shortList(names)+" any more")
+	t.addEventOf("device.missing", missing[0], gpu.ReasonMissing, "the driver no longer detects "+shortList(names))
 	t.addRunFaultEvents(missing...)
 }
 
@@ -124,17 +124,17 @@ func (c *ForgetDevice) apply(t *entryTx) error {
 	name := t.devices.name(d)
 	switch {
 	case !d.Missing:
-		return model.Errorf(model.CodeConflict,
-			"%s is still there: take it out of the node first, or exclude it with [gpu] exclude in the configuration of the node", name)
+		return model.Errorf(model.CodeConflict, "%s is still installed", name).
+			Advise("Remove it from the node first, or add it to [gpu] exclude in the node's config file")
 	case len(d.Holders) > 0 || t.devices.isParentOrSliceHeld(d):
-		return model.Errorf(model.CodeConflict, "a run still holds %s", name).
-			Advise("stop the run, or reboot the node; `berth admin device get %s` shows the run", d.UUID)
+		return model.Errorf(model.CodeConflict, "%s is still allocated to a run", name).
+			Advise("Stop the run or reboot the node. To find the run: `berth admin device get %s`", d.UUID)
 	case d.Blocked != "":
-		return model.Errorf(model.CodeConflict, "the quarantined container %s still holds %s", d.Blocked, name).
-			Advise("`berth admin node reap %s %s`", nodeName(t, d.Node), d.Blocked)
+		return model.Errorf(model.CodeConflict, "%s is in use by quarantined container %s", name, d.Blocked).
+			Advise("To remove the container: `berth admin node reap %s %s`", nodeName(t, d.Node), d.Blocked)
 	}
 	devices.Delete(t, d)
 	t.nodes.revokeGPU(d)
-	t.addEventOf("device.forgotten", d, "", name+" was removed from the list by "+t.env.Principal)
+	t.addEventOf("device.forgotten", d, "", name+" removed from the inventory by "+t.env.Principal)
 	return nil
 }

@@ -27,7 +27,7 @@ type RepairDevice struct {
 }
 
 func (c *RepairDevice) apply(t *entryTx) error {
-	d, err := t.devices.requireGPU(c.UUID, "a repair")
+	d, err := t.devices.requireGPU(c.UUID, "repair")
 	if err != nil {
 		return err
 	}
@@ -47,13 +47,13 @@ func (c *RepairDevice) apply(t *entryTx) error {
 	}
 	switch isNew := !d.RepairOrder.IsActive(); {
 	case c.Reboot && node.Role == model.NodeServer && memdb.Count(nodes.Scan(t, "id"), isServer) == 2:
-		return model.Errorf(model.CodeConflict, "the cluster has two servers, so a reboot of %s may stop the whole cluster: "+
-			"add a third server, or leave out --reboot and reboot the node yourself", node.Name)
+		return model.Errorf(model.CodeConflict, "rebooting %s could take down the cluster: it's one of only two servers", node.Name).
+			Advise("Add a third server, or omit --reboot and reboot the node yourself")
 	case isNew && d.NeedsReboot() && !c.Reboot:
-		return model.Errorf(model.CodeConflict, "only a reboot of the node can repair %s", name).
-			Advise("`berth admin device repair %s --reboot` drains and reboots the node", d.UUID)
+		return model.Errorf(model.CodeConflict, "repairing %s requires a node reboot", name).
+			Advise("To drain and reboot the node: `berth admin device repair %s --reboot`", d.UUID)
 	case isNew:
-		t.addEventOf("device.repair_started", d, "", "the repair of "+name+" was ordered by "+o.By)
+		t.addEventOf("device.repair_started", d, "", "repair of "+name+" requested by "+o.By)
 	}
 	t.devices.putRepair(d, o)
 	return nil
@@ -65,7 +65,7 @@ type CancelRepair struct {
 }
 
 func (c *CancelRepair) apply(t *entryTx) error {
-	d, err := t.devices.requireGPU(c.UUID, "a repair")
+	d, err := t.devices.requireGPU(c.UUID, "repair")
 	if err != nil {
 		return err
 	}
@@ -73,8 +73,8 @@ func (c *CancelRepair) apply(t *entryTx) error {
 	case !o.IsActive() && !o.HasFailed():
 		return model.Errorf(model.CodeConflict, "%s isn't being repaired", t.devices.name(d))
 	case t.at.Before(o.CancelableAt()) && nodes.Get(t, "id", d.Node).Reachable:
-		return model.Errorf(model.CodeConflict, "the repair of %s is at the step %s, which can't be interrupted: try again afterwards, or at %s if the step hangs",
-			t.devices.name(d), o.Step, words.Time(o.CancelableAt()))
+		return model.Errorf(model.CodeConflict, "can't cancel the repair of %s during the %s step", t.devices.name(d), o.Step).
+			Advise("Try again when the step finishes, or after %s if it hangs", words.Time(o.CancelableAt()))
 	}
 	t.devices.endRepair(d, *d.RepairOrder, gpu.RepairCanceled, "canceled by "+t.env.Principal)
 	return nil
@@ -99,14 +99,14 @@ func (t deviceRules) endRepair(d *gpu.Device, o gpu.RepairOrder, step gpu.Repair
 	switch step {
 	case gpu.RepairSucceeded:
 		t.resume(devices.Get(t, "id", d.UUID))
-		t.addEventOf("device.repaired", d, string(o.Method()), t.name(d)+" is repaired: "+message)
-		t.cards.addNote(d, gpu.CardRepaired, "is repaired: "+message, o.Method())
+		t.addEventOf("device.repaired", d, string(o.Method()), t.name(d)+" repaired: "+message)
+		t.cards.addNote(d, gpu.CardRepaired, "repaired: "+message, o.Method())
 	case gpu.RepairFailed:
-		note := "the repair of " + t.name(d) + " has failed: " + message
+		note := "failed to repair " + t.name(d) + ": " + message
 		t.addEventOf("device.repair_failed", d, string(o.Method()), note)
 		t.cards.addNote(d, gpu.CardRepairFailed, note, o.Method())
 	default:
-		t.addEventOf("device.repair_canceled", d, string(o.Method()), "the repair of "+t.name(d)+" was "+message)
+		t.addEventOf("device.repair_canceled", d, string(o.Method()), "repair of "+t.name(d)+" "+message)
 	}
 }
 
@@ -144,7 +144,7 @@ func (t deviceRules) advanceRepair(d *gpu.Device) {
 	o, node := *d.RepairOrder, nodes.Get(t, "id", d.Node)
 	switch {
 	case o.Epoch.Incarnation != t.epoch().Incarnation: // ordered before a restore, and maybe canceled since the snapshot
-		t.endRepair(d, o, gpu.RepairCanceled, "canceled by the restore of the cluster")
+		t.endRepair(d, o, gpu.RepairCanceled, "canceled by a cluster restore")
 		return
 	case o.BootID != node.Stamp.BootID: // each boot resets the GPU, whoever has caused the boot
 		o.Step, o.BootID, o.HasRebooted = gpu.RepairTesting, node.Stamp.BootID, true
@@ -161,7 +161,7 @@ func (t deviceRules) advanceRepair(d *gpu.Device) {
 		t.stopRunsForReboot(node, &o)
 		if obstacle = t.whyNoReboot(node, &o); obstacle == "" {
 			o.Step = gpu.RepairRebooting
-			t.addEventOf("node.rebooting", node, "", "node "+node.Name+" is rebooted to repair "+t.name(d))
+			t.addEventOf("node.rebooting", node, "", "rebooting node "+node.Name+" to repair "+t.name(d))
 		}
 	}
 	o.Message = o.Describe(obstacle)
@@ -177,7 +177,7 @@ func (t deviceRules) whyNoReset(node *model.Node, o *gpu.RepairOrder) string {
 			continue
 		}
 		if d.Blocked != "" {
-			return "a quarantined container: berth admin node orphans " + node.Name
+			return "a quarantined container to be removed (see berth admin node orphans " + node.Name + ")"
 		}
 		for _, h := range d.Holders {
 			if !h.Stuck && !slices.Contains(holders, h.Run) {
@@ -192,7 +192,7 @@ func (t deviceRules) whyNoReset(node *model.Node, o *gpu.RepairOrder) string {
 func (t deviceRules) stopRunsForReboot(node *model.Node, o *gpu.RepairOrder) {
 	for run := range runs.Scan(t, "node", node.ID) {
 		if run.Phase.IsActive() && !o.Deadline.IsZero() && !o.Deadline.After(t.at) {
-			t.runs.stop(runs.Get(t, "id", run.ID), model.ReasonNodeDrained, "its node "+node.Name+" is rebooted to repair a GPU")
+			t.runs.stop(runs.Get(t, "id", run.ID), model.ReasonNodeDrained, "node "+node.Name+" is rebooting to repair a GPU")
 		}
 	}
 }
@@ -200,7 +200,7 @@ func (t deviceRules) stopRunsForReboot(node *model.Node, o *gpu.RepairOrder) {
 // whyNoReboot returns what a reboot waits for; empty: nothing.
 func (t deviceRules) whyNoReboot(node *model.Node, o *gpu.RepairOrder) string {
 	if len(node.Orphans) > 0 {
-		return "a quarantined container: berth admin node orphans " + node.Name
+		return "a quarantined container to be removed (see berth admin node orphans " + node.Name + ")"
 	}
 	live, _ := countActiveAndReleasing(t, node.ID)
 	if wait := describeWait(node, o, live); wait != "" || !isServer(node) {
@@ -212,7 +212,7 @@ func (t deviceRules) whyNoReboot(node *model.Node, o *gpu.RepairOrder) string {
 			continue
 		}
 		if memdb.Count(devices.Scan(t, "repair", other.ID), func(d *gpu.Device) bool { return d.RepairOrder.IsRebootInProgress() }) > 0 {
-			return "the reboot of server " + other.Name
+			return "server " + other.Name + " to finish rebooting"
 		}
 		servers++
 		if !other.Reachable {
@@ -220,7 +220,7 @@ func (t deviceRules) whyNoReboot(node *model.Node, o *gpu.RepairOrder) string {
 		}
 	}
 	if voters := min(servers, 5); servers > 1 && len(away) >= (voters-1)/2 { // at most five servers vote, and each absent server may be a voter
-		return "more servers, because the reboot may cost the cluster its quorum: " + cmp.Or(strings.Join(away, ", "), "a third server") + " must be reachable"
+		return cmp.Or(strings.Join(away, ", "), "a third server") + " to come online (needed for quorum)"
 	}
 	return ""
 }
@@ -229,13 +229,13 @@ func (t deviceRules) whyNoReboot(node *model.Node, o *gpu.RepairOrder) string {
 func describeWait(node *model.Node, o *gpu.RepairOrder, runs int) string {
 	switch {
 	case !node.Reachable:
-		return "node " + node.Name + ", which is unreachable"
+		return "node " + node.Name + " to come back online"
 	case runs == 0:
 		return ""
 	case o.Deadline.IsZero():
-		return "the end of " + words.Count(runs, "run")
+		return words.Count(runs, "run") + " to finish"
 	}
-	return "the end of " + words.Count(runs, "run") + ", with a stop at " + words.Time(o.Deadline)
+	return words.Count(runs, "run") + " to finish (deadline " + words.Time(o.Deadline) + ")"
 }
 
 // updateRepairDrains gives the GPUs of a node the drains that follow from their repairs.
@@ -266,8 +266,8 @@ func (t nodeRules) updateRepairDrain(old *model.Node, own []*gpu.Device) {
 	n.Draining, n.IsDrainedForRepair, n.DrainDeadline, n.DrainDeadlinePassed = isNeeded, isNeeded, deadline, false
 	t.put(&n)
 	if isNeeded {
-		t.addEventOf("node.draining", &n, "", "node "+n.Name+" is drained for a reboot that repairs a GPU")
+		t.addEventOf("node.draining", &n, "", "draining node "+n.Name+" for a reboot to repair a GPU")
 	} else {
-		t.addEventOf("node.undrained", &n, "", "node "+n.Name+" isn't drained any more, because the repair of its GPU has ended")
+		t.addEventOf("node.undrained", &n, "", "node "+n.Name+" is no longer draining: GPU repair ended")
 	}
 }

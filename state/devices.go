@@ -39,15 +39,15 @@ var devices = &memdb.Table[gpu.Device]{Name: "devices", Indexes: []memdb.Index[g
 // holders, so it ensures that at most 1000 milli of a device are held.
 func (t deviceRules) reserve(run *model.Run, node *model.Node, want []model.DeviceAllocation, epoch gpu.Epoch) (reason, message string) {
 	if !matchesRequest(run, want) {
-		return "bad_suggestion", "the scheduler's choice doesn't match the request"
+		return "bad_suggestion", "the GPUs chosen by the scheduler don't match the request"
 	}
 	for _, a := range want {
 		d := devices.Get(t, "id", a.UUID)
 		if d == nil || d.Node != node.ID {
-			return "device_unknown", fmt.Sprintf("%s has no GPU %s", node.Name, a.UUID)
+			return "device_unknown", fmt.Sprintf("GPU %s not found on node %s", a.UUID, node.Name)
 		}
 		if slices.ContainsFunc(want, func(o model.DeviceAllocation) bool { return o.UUID == d.Parent }) {
-			return "bad_suggestion", fmt.Sprintf("GPU %s is a slice of %s: a run can't have both", d.UUID, d.Parent)
+			return "bad_suggestion", fmt.Sprintf("can't allocate both MIG slice %s and its parent GPU %s", d.UUID, d.Parent)
 		}
 		if reason, message = t.check(d, run, a.Milli); reason != "" {
 			return reason, message
@@ -89,31 +89,31 @@ func (t deviceRules) check(d *gpu.Device, run *model.Run, milli int) (reason, me
 	}
 	switch {
 	case problems&fit.DeviceUnusable != 0:
-		return "device_unusable", fmt.Sprintf("%s can't be used: %s", t.name(d), d.Unusable)
+		return "device_unusable", fmt.Sprintf("%s is unusable: %s", t.name(d), d.Unusable)
 	case problems&(fit.DeviceMissing|fit.DeviceUnhealthy|fit.DeviceFaulty) != 0:
-		return "device_unhealthy", fmt.Sprintf("%s can't be used: %s", t.name(d), d.Problem().Message)
+		return "device_unhealthy", fmt.Sprintf("%s is unavailable: %s", t.name(d), d.Problem().Message)
 	case problems&fit.DeviceDrained != 0:
-		return "device_drained", t.name(d) + " is " + d.DescribeDrains()
+		return "device_drained", t.name(d) + " has been " + d.DescribeDrains()
 	case fit.IsKeptOff(d, run, onFault):
-		return "device_unhealthy", fmt.Sprintf("%s takes only runs with one GPU: %s", t.name(d), d.Message)
+		return "device_unhealthy", fmt.Sprintf("%s is limited to single-GPU runs: %s", t.name(d), d.Message)
 	case problems&fit.DeviceUnaccepted != 0:
 		return model.ReasonWaitingForAcceptance, fmt.Sprintf(
-			"%s is new or has changed, and a cluster admin must accept it first: berth admin node accept %s", t.name(d), nodeName(t, d.Node))
+			"%s is new or changed and needs a cluster admin's approval. To accept it: berth admin node accept %s", t.name(d), nodeName(t, d.Node))
 	case problems&fit.DeviceBlocked != 0:
-		return "device_blocked", fmt.Sprintf("%s is held by the quarantined container %s", t.name(d), d.Blocked)
+		return "device_blocked", fmt.Sprintf("%s is in use by quarantined container %s", t.name(d), d.Blocked)
 	case problems&fit.DeviceRemoved != 0:
 		return "waiting_for_gpu", fmt.Sprintf("%s is being removed to make room for another slice", t.name(d))
 	case problems&fit.DeviceMismatch != 0:
-		return "device_mismatch", fmt.Sprintf("%s with %s doesn't match the request", t.name(d), words.Size(d.MemoryMiB))
+		return "device_mismatch", fmt.Sprintf("%s with %s of memory doesn't match the request", t.name(d), words.Size(d.MemoryMiB))
 	case d.IsOverused():
-		return "waiting_for_gpu", "another run on " + t.name(d) + " uses more GPU memory than its fraction"
+		return "waiting_for_gpu", "another run on " + t.name(d) + " is exceeding its GPU memory limit"
 	case problems&fit.DeviceFull != 0 && device.IsExclusive:
-		return "waiting_for_gpu", fmt.Sprintf("another run holds %s, whose compute mode allows only one process", t.name(d))
+		return "waiting_for_gpu", fmt.Sprintf("%s is in use, and its compute mode allows only one process", t.name(d))
 	case problems&fit.DeviceFull != 0:
-		return "waiting_for_gpu", fmt.Sprintf("other runs hold %s of %s, and the run needs %s",
-			words.Percent(int64(device.HeldMilli)), t.name(d), words.Percent(int64(milli)))
+		return "waiting_for_gpu", fmt.Sprintf("needs %s of %s, but %s is already allocated",
+			words.Percent(int64(milli)), t.name(d), words.Percent(int64(device.HeldMilli)))
 	case problems&fit.DeviceRelated != 0:
-		return "waiting_for_gpu", fmt.Sprintf("%s is held through its parent or its slices", t.name(d))
+		return "waiting_for_gpu", fmt.Sprintf("%s is unavailable while its parent GPU or one of its MIG slices is in use", t.name(d))
 	}
 	return "", ""
 }
@@ -164,7 +164,7 @@ func (t deviceRules) release(node string, rel *model.DeviceRelease) {
 		n.Holders = slices.Delete(n.Holders, i, i+1)
 	}
 	t.put(&n)
-	e := model.Event{Type: "device.released", Object: d.UUID, Run: rel.Run, Node: node, Message: "its run has released " + t.devices.name(d)}
+	e := model.Event{Type: "device.released", Object: d.UUID, Run: rel.Run, Node: node, Message: t.devices.name(d) + " released"}
 	if rel.Stuck {
 		e.Type, e.Reason, e.Message = "device.stuck", "release_unconfirmed", t.name(&n)+": "+n.Holders[i].Message
 	}
@@ -220,7 +220,7 @@ func (t deviceRules) name(d *gpu.Device) string { return d.NameOn(nodeName(t, d.
 func (t deviceRules) require(uuid string) (*gpu.Device, error) {
 	d := devices.Get(t, "id", uuid)
 	if d == nil {
-		return nil, model.Errorf(model.CodeNotFound, "there is no GPU %.60q", uuid).Advise("`berth admin device ls` lists them")
+		return nil, model.Errorf(model.CodeNotFound, "GPU %.60q not found", uuid).Advise("To list GPUs: `berth admin device ls`")
 	}
 	t.result.Object = d.UUID
 	return d, nil
@@ -239,7 +239,7 @@ func holdersOf(in memdb.Reader, d *gpu.Device) []gpu.Holder {
 func (t deviceRules) requireGPU(uuid, action string) (*gpu.Device, error) {
 	d, err := t.require(uuid)
 	if err == nil && d.Parent != "" {
-		return nil, model.InvalidField("uuid", "%s is a MIG slice, and %s applies to a GPU with all its slices: name the GPU, %s", t.name(d), action, d.Parent)
+		return nil, model.InvalidField("uuid", "can't %s a single MIG slice: %s", action, t.name(d)).Advise("Specify its parent GPU, %s", d.Parent)
 	}
 	return d, err
 }

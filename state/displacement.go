@@ -32,7 +32,7 @@ func (t calendarRules) updateRuns() (hasChanged bool) {
 		if !isInTheWay[run.ID] {
 			n := *run
 			n.InTheWayOf, hasChanged = "", true
-			t.runs.withdrawWarning(&n, model.ReasonReserved, "it is in the way of no reservation any more")
+			t.runs.withdrawWarning(&n, model.ReasonReserved, "stop canceled: no longer blocking a reservation")
 		}
 	}
 	return hasChanged
@@ -50,10 +50,10 @@ func (t calendarRules) displace(run *model.Run, d fit.Displacement) (hasChanged 
 		d.At = soonest
 	}
 	w := model.Warning{Reason: model.ReasonReserved, EndsAt: d.At,
-		Text: message.New("reservation %s needs the resources of this run on %s", d.For.Name, nodeName(t, run.Node))}
-	w.Message += describeGrace(stopGrace(run)) + "; the run then goes back to the queue"
+		Text: message.New("reservation %s needs this run's resources on %s", d.For.Name, nodeName(t, run.Node))}
+	w.Message += ", so the run will be requeued" + describeGrace(stopGrace(run))
 	if !t.at.Before(d.At.Add(-endWarning)) {
-		w.Text = w.Advise("save your work now")
+		w.Text = w.Advise("Save your work now")
 	}
 	isDue := !t.at.Before(d.At.Add(-stopGrace(run)))
 	if isDue {
@@ -66,7 +66,7 @@ func (t calendarRules) displace(run *model.Run, d fit.Displacement) (hasChanged 
 		t.runs.warn(&n, w)
 	}
 	if isDue {
-		t.runs.stop(&n, model.ReasonReserved, fmt.Sprintf("it is stopped for reservation %s, %s", d.For.Name, d.For.Period()))
+		t.runs.stop(&n, model.ReasonReserved, fmt.Sprintf("preempted by reservation %s, %s", d.For.Name, d.For.Period()))
 	}
 	return isDue || !isAnnounced
 }

@@ -33,14 +33,14 @@ type EnterInstance struct {
 func (c *EnterInstance) apply(t *entryTx) error {
 	id, o := t.view().EnteredObject(c.ID)
 	if id == "" || roleOf(t, t.env.Caller, o.Workspace) == "" {
-		return model.Errorf(model.CodeNotFound, "there is no instance %.40q", c.ID)
+		return model.Errorf(model.CodeNotFound, "instance %.40q not found", c.ID)
 	}
 	if len(c.Entrance) > model.MaxName {
-		return model.InvalidField("entrance", "is longer than %d bytes", model.MaxName)
+		return model.InvalidField("entrance", "is too long (max %d bytes)", model.MaxName)
 	}
 	t.result.Object = id
 	t.addEvent(model.Event{Type: "instance.entered", Object: id, Workspace: o.Workspace, Reason: string(c.Entrance),
-		Message: t.env.Principal + " has entered " + o.Object + " of " + o.Owner})
+		Message: t.env.Principal + " accessed " + o.Object + " (owned by " + o.Owner + ")"})
 	return nil
 }
 

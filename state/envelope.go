@@ -53,14 +53,14 @@ func encodeEntry(t Type, cmd any, by Caller, at time.Time) ([]byte, error) {
 	}
 	payload, err := memdb.Marshal(Envelope{Type: t, At: at.UnixMicro(), Caller: by, Body: body})
 	if err != nil {
-		return nil, fmt.Errorf("encode the envelope of %T: %w", cmd, err)
+		return nil, fmt.Errorf("encode %T envelope: %w", cmd, err)
 	}
 	entry := encodeFrame(payload)
 	if _, _, err := decodeEntry(entry); err != nil {
 		if newer, ok := errors.AsType[*gate.NewerDataError](err); ok { // this binary has just written the entry
 			err = newer.Cause
 		}
-		return nil, model.Errorf(model.CodeInvalid, "the request can't be stored in the log: %v", err)
+		return nil, model.Errorf(model.CodeInvalid, "can't encode the request for the Raft log: %v", err)
 	}
 	return entry, nil
 }
@@ -70,7 +70,7 @@ func encodeEntry(t Type, cmd any, by Caller, at time.Time) ([]byte, error) {
 func Decode(entry []byte) (Command, Caller, error) {
 	env, cmd, err := decodeEntry(entry)
 	if err != nil {
-		return nil, Caller{}, model.Errorf(model.CodeInvalid, "the command can't be read: %v", err)
+		return nil, Caller{}, model.Errorf(model.CodeInvalid, "can't decode command: %v", err)
 	}
 	return cmd, env.Caller, nil
 }
@@ -126,7 +126,7 @@ func encodeFrame(payload []byte) []byte {
 
 func decodeFrame(entry []byte) ([]byte, error) {
 	if len(entry) < frameHeader {
-		return nil, fmt.Errorf("log entry of %d bytes is shorter than its frame", len(entry))
+		return nil, fmt.Errorf("log entry is truncated (%d bytes)", len(entry))
 	}
 	if entry[0] != frameVersion {
 		return nil, newerEntryError(fmt.Errorf("unknown frame version %d", entry[0]))
@@ -134,7 +134,7 @@ func decodeFrame(entry []byte) ([]byte, error) {
 	payload := entry[frameHeader:]
 	want, got := binary.BigEndian.Uint32(entry[1:]), crc32.Checksum(payload, castagnoli)
 	if want != got {
-		return nil, fmt.Errorf("log entry's checksum is %08x, its content gives %08x: the log is damaged", want, got)
+		return nil, fmt.Errorf("log entry is corrupt: checksum mismatch (want %08x, got %08x)", want, got)
 	}
 	return payload, nil
 }

@@ -159,7 +159,7 @@ func parseEventID(after string) (index, n uint64, err error) {
 		n, err = strconv.ParseUint(rest, 10, 63)
 	}
 	if err != nil {
-		return 0, 0, model.InvalidField("after", "%q is not an event's id such as 120.0", after)
+		return 0, 0, model.InvalidField("after", "must be an event ID, e.g. 120.0 (got %q)", after)
 	}
 	return index, n + 1, nil
 }

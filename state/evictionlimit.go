@@ -21,7 +21,7 @@ const (
 	evictionWindow  = 5 * time.Minute
 	evictionDivisor = 4 // a quarter of the GPUs, at least one
 	// EvictionLimitMessage describes this limit to users.
-	EvictionLimitMessage = "only a quarter of all GPUs is emptied within 5 minutes"
+	EvictionLimitMessage = "evictions are limited to 25% of GPUs every 5m"
 )
 
 func newEvictionLimit(in memdb.Reader, at time.Time) *evictionLimit {

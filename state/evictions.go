@@ -31,7 +31,7 @@ func (c *EvictRuns) apply(t *entryTx) error {
 		}
 		limit.count(gpus, t.at)
 		t.devices.markEmptied(gpus)
-		t.runs.stop(run, model.ReasonGPUFailed, describeFault(t, faultyGPUsOfGang(t, run)[0])+"; it starts again on another GPU")
+		t.runs.stop(run, model.ReasonGPUFailed, describeFault(t, faultyGPUsOfGang(t, run)[0])+"; restarting on another GPU")
 	}
 	return nil
 }

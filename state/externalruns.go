@@ -55,7 +55,7 @@ func (c *StartExternal) apply(t *entryTx) error {
 	t.countMonthlyRun(run)
 	t.countExternalRun(run)
 	billing.Meters.Put(t, billing.NewMeter(run, nil, billing.Quote{}))
-	t.runs.setPhase(run, model.PhaseRunning, "running", "admitted; it runs elsewhere")
+	t.runs.setPhase(run, model.PhaseRunning, "running", "running outside the cluster")
 	return nil
 }
 
@@ -92,7 +92,7 @@ func (c *EndExternal) apply(t *entryTx) error {
 		return err
 	}
 	if c.Phase != model.PhaseSucceeded && c.Phase != model.PhaseFailed {
-		return model.InvalidField("phase", "%.40q is neither succeeded nor failed", c.Phase)
+		return model.InvalidField("phase", "must be succeeded or failed (got %.40q)", c.Phase)
 	}
 	t.result.Object, t.result.Run = run.ID, run.ID
 	t.runs.end(run, c.Phase, string(c.Phase), "reported by "+t.env.Principal)
@@ -105,13 +105,13 @@ func (t *entryTx) requireExternalRun(id string) (*model.Run, error) {
 	run := runs.Get(t, "id", id)
 	// A deleted workspace counts too: its runs must be able to end.
 	if run == nil || run.Kind != model.KindExternal || roleOf(t, t.env.Caller, run.Workspace) == "" {
-		return nil, model.Errorf(model.CodeNotFound, "there is no external run %.40q", id)
+		return nil, model.Errorf(model.CodeNotFound, "external run %.40q not found", id)
 	}
 	if err := checkOwner(t, t.env.Caller, run); err != nil {
 		return nil, err
 	}
 	if run.Phase.IsTerminal() {
-		return nil, model.Errorf(model.CodeConflict, "external run %s has ended: it is %s (%s)", id, run.Phase, words.Reason(run.Reason))
+		return nil, model.Errorf(model.CodeConflict, "external run %s already finished (%s: %s)", id, run.Phase, words.Reason(run.Reason))
 	}
 	return run, nil
 }
@@ -133,26 +133,25 @@ func (t *entryTx) checkExternalRuns(run *model.Run, w *model.Workspace) *model.E
 	if limit := w.Limits.MaxConcurrentRuns; claim.HalfOfWorkspace && limit != nil {
 		own, left := CountRuns(t, RunScope{w.ID, run.User}, RunsActive).External, *limit-runCountOf(t, w.ID, RunsActive)-runCountOf(t, w.ID, RunsWaiting)
 		if own >= left {
-			return halfError(model.CodeConcurrency, "user "+run.User, own, left, "end an external run")
+			return halfError(model.CodeConcurrency, "user "+run.User, own, left, "Finish an external run")
 		}
 	}
 	if limit := monthlyLimit(w); claim.HalfOfWorkspace && limit != nil {
 		own, left := monthlyRuns(t, w.ID, run.User, month), *limit-monthlyRuns(t, w.ID, "", month)
 		if own >= left {
-			return halfError(model.CodeMonthlyRuns, "user "+run.User, own, left, "wait for the next month")
+			return halfError(model.CodeMonthlyRuns, "user "+run.User, own, left, "Wait until next month")
 		}
 	}
 	limit := t.cluster().Limits.MaxConcurrentRuns
 	if all := CountRuns(t, RunScope{}, RunsActive); claim.HalfOfCluster && limit != nil && all.External >= *limit-all.Runs {
-		return halfError(model.CodeConcurrency, "the cluster", all.External, *limit-all.Runs, "wait until an external run ends")
+		return halfError(model.CodeConcurrency, "the cluster", all.External, *limit-all.Runs, "Wait for an external run to finish")
 	}
 	return nil
 }
 
 func halfError(code model.Code, who string, own, left int64, remedy string) *model.Error {
-	return model.Errorf(code, "%s has %d external runs, and only %d runs are left for all: "+
-		"external runs get at most half of what the others leave; %s, or ask an admin to start the run",
-		who, own, left, remedy)
+	return model.Errorf(code, "external run limit reached: %s has %d, with only %s left", who, own, words.Count(left, "run slot")).
+		Advise("External runs can use at most half of the available slots. %s, or ask an admin to start this one", remedy)
 }
 
 // countExternalRun counts an external run of a member for the month.

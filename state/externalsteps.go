@@ -40,8 +40,8 @@ func (c *StartStep) apply(t *entryTx) error {
 		return err
 	}
 	if len(m.Steps) >= model.MaxOpenSteps {
-		return model.Errorf(model.CodeConflict,
-			"external run %s has %d open steps, which is the limit: report the cost of finished steps first", run.ID, len(m.Steps))
+		return model.Errorf(model.CodeConflict, "open step limit reached (%d) for external run %s", len(m.Steps), run.ID).
+			Advise("Report the cost of finished steps first")
 	}
 	// A quota limits the size of a user's objects in the state. EndStep may add a record of the cost, which the quota
 	// must not refuse. So the quota is checked now, through t.grown.
@@ -82,7 +82,8 @@ func (c *EndStep) apply(t *entryTx) error {
 	}
 	s := billing.Meters.Get(t, run.ID).FindStep(c.ID)
 	if s == nil {
-		return model.Errorf(model.CodeNotFound, "external run %s has no open step %.40q: the cost of a step can be reported once", run.ID, c.ID)
+		return model.Errorf(model.CodeNotFound, "open step %.40q not found in external run %s", c.ID, run.ID).
+			Advise("A step's cost can only be reported once")
 	}
 	used := model.StepUsage{PromptTokens: c.PromptTokens, CompletionTokens: c.CompletionTokens}
 	if c.Cost != nil {
@@ -112,11 +113,11 @@ func (t *entryTx) checkReportedCost(run *model.Run, s *billing.Step, cost int64)
 	}
 	t.deniedWorkspace = run.Workspace
 	t.refusalEvent = &model.Event{Type: "run.cost_refused", Object: run.ID, Workspace: run.Workspace, Run: run.ID, Reason: string(model.CodeCostTooHigh),
-		Message: fmt.Sprintf("user %s has reported that a step of external run %s has cost %s, with an estimate of %s: the report was refused",
+		Message: fmt.Sprintf("rejected cost report from %s for external run %s: step cost %s, estimated %s",
 			t.env.Principal, run.ID, words.ExactMoney(cost), words.ExactMoney(s.Estimate()))}
-	return model.Errorf(model.CodeCostTooHigh, "a cost of %s is too high for step %s, whose estimated cost was %s: %s may report up to %s for this step. "+
-		"Check the unit of the amount. If the amount is right, ask an owner or admin of the workspace, or a cluster admin, to report the cost",
-		words.ExactMoney(cost), s.ID, words.ExactMoney(s.Estimate()), t.env.Principal, words.ExactMoney(most))
+	return model.Errorf(model.CodeCostTooHigh, "cost %s is too high for step %s (estimated %s, max %s for user %s)",
+		words.ExactMoney(cost), s.ID, words.ExactMoney(s.Estimate()), words.ExactMoney(most), t.env.Principal).
+		Advise("Check the units. If the amount is correct, ask a workspace owner or an admin to report it")
 }
 
 func (c *EndStep) validate() error {

@@ -36,9 +36,9 @@ func whyVolumeIsLeft(in memdb.Reader, run *model.Run) string {
 	case !FailsOver(in, run), awaitsNextMove(in, run, v):
 		return ""
 	case v.IsLost():
-		return "has lost the volume"
+		return "lost the volume"
 	case node.Draining || node.Cordoned:
-		return "takes no new runs"
+		return "isn't accepting new runs"
 	case !mayRunOn(in, run, node):
 		return NodeRuleOf(in, run.Workspace, &run.Resources).Describe(fit.SettingsOf(node))
 	case isTimeOver && node.Reachable:
@@ -46,7 +46,7 @@ func whyVolumeIsLeft(in memdb.Reader, run *model.Run) string {
 	case isTimeOver:
 		return "is unreachable"
 	case lacksWorkingGPUs(in, run, node):
-		return "has too few working GPUs"
+		return "doesn't have enough healthy GPUs"
 	}
 	return ""
 }

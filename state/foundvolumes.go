@@ -77,7 +77,7 @@ func (t volumeRules) putFound(v model.Volume) {
 		if newestBackup(t, v.Subject(), isComplete) == nil {
 			return
 		}
-		v.OnDisk, v.Reason, v.Message = false, model.ReasonVolumeLost, "only its backups are left"
+		v.OnDisk, v.Reason, v.Message = false, model.ReasonVolumeLost, "only backups remain"
 	}
 	if w == nil {
 		w = t.workspaces.ensureRestored()
@@ -85,8 +85,8 @@ func (t volumeRules) putFound(v model.Volume) {
 	if w == nil || !w.DeletedAt.IsZero() {
 		return
 	}
-	message := fmt.Sprintf("the volume of instance %s (%s) is newer than the restored snapshot, and is kept until a user removes it: "+
-		"berth up NAME --volume %s opens it", v.Name, v.Owner, v.ID)
+	message := fmt.Sprintf("found a volume for instance %s (%s) that's newer than the restored snapshot; keeping it until someone deletes it. "+
+		"To open it: berth up NAME --volume %s", v.Name, v.Owner, v.ID)
 	if members.Get(t, "id", v.Workspace, v.Owner) == nil {
 		v.Owner = model.FormerUserPrefix + strings.TrimPrefix(v.Owner, model.FormerUserPrefix)
 	}
@@ -110,7 +110,7 @@ func (t workspaceRules) ensureRestored() *model.Workspace {
 		return nil
 	}
 	workspaces.Put(t, w)
-	t.addEventOf("workspace.created", w, "restored", "workspace "+w.Slug+" created for the volumes of workspaces that the snapshot lacks")
+	t.addEventOf("workspace.created", w, "restored", "workspace "+w.Slug+" created for volumes whose workspace isn't in the snapshot")
 	return w
 }
 

@@ -19,7 +19,7 @@ func (t instanceRules) stopGangs() {
 		t.gangEndingRuns = t.gangEndingRuns[1:]
 		how := "is stopping"
 		if run.Phase.IsTerminal() {
-			how = "has ended (" + string(run.Phase) + ")"
+			how = "ended (" + string(run.Phase) + ")"
 		}
 		for other := range instances.Scan(t, "gang", run.Group) {
 			r := t.latestRun(other)
@@ -28,9 +28,9 @@ func (t instanceRules) stopGangs() {
 			case r.Phase == model.PhasePending: // all ranks were waiting, so they get the same reason
 				t.runs.end(r, run.Phase, run.Reason, run.Message)
 			case isSucceededLauncher(run):
-				t.runs.stop(r, model.ReasonLauncherEnded, "the command in rank 0 of its gang has succeeded")
+				t.runs.stop(r, model.ReasonLauncherEnded, "rank 0 finished successfully")
 			default:
-				t.runs.stop(r, model.ReasonGangRankEnded, fmt.Sprintf("it can't go on without rank %d of its gang, which %s: %s", run.Rank, how, run.Message))
+				t.runs.stop(r, model.ReasonGangRankEnded, fmt.Sprintf("rank %d %s: %s", run.Rank, how, run.Message))
 			}
 		}
 	}

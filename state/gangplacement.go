@@ -31,7 +31,7 @@ type placeFunc func(run *model.Run, s *Suggestion, q billing.Quote) (reason, mes
 func (t placer) tryPlaceGang(ranks []Placement, place placeFunc) (reason, message string) {
 	first := runs.Get(t, "id", ranks[0].Run)
 	if len(ranks) != first.Size {
-		return model.ReasonWaitingForGang, fmt.Sprintf("there is a place for %d of the %d jobs of its gang", len(ranks), first.Size)
+		return model.ReasonWaitingForGang, fmt.Sprintf("waiting for resources: only %d of %d ranks fit", len(ranks), first.Size)
 	}
 	laterRate := int64(0) // price per hour of the ranks that aren't placed yet
 	for i := range ranks {
@@ -40,7 +40,7 @@ func (t placer) tryPlaceGang(ranks []Placement, place placeFunc) (reason, messag
 	for i := range ranks {
 		s, run := &ranks[i].Suggestion, t.pendingRun(&ranks[i])
 		if run == nil || s.Node == "" || len(s.Preempt) > 0 { // a run that is named twice isn't pending any more
-			return model.ReasonWaitingForGang, fmt.Sprintf("there is no place for all %d jobs of its gang", first.Size)
+			return model.ReasonWaitingForGang, fmt.Sprintf("waiting for resources for all %d ranks", first.Size)
 		}
 		request := newAdmissionRequest(t, run, s, t.at)
 		laterRate -= request.quote.Rate
@@ -52,7 +52,7 @@ func (t placer) tryPlaceGang(ranks []Placement, place placeFunc) (reason, messag
 			reason, message = place(run, s, request.quote)
 		}
 		if reason != "" {
-			return reason, fmt.Sprintf("all %d jobs of its gang start together; %d of them could be placed, but not the next: %s", run.Size, i, message)
+			return reason, fmt.Sprintf("only %d of %d ranks fit: %s", i, run.Size, message)
 		}
 	}
 	return "", ""

@@ -127,9 +127,9 @@ func (t runRules) failUnreadyRanks(run *model.Run) {
 		if node := nodes.Get(t, "id", m.Node); !node.Reachable {
 			why = "the node is unreachable"
 		} else if !node.Ready {
-			why = "the node isn't ready: " + node.Message
+			why = "the node isn't ready (" + node.Message + ")"
 		}
-		t.end(m, model.PhaseFailed, model.ReasonGangNotReady, fmt.Sprintf("its gang has waited for %s, but it didn't get ready on node %s: %s",
+		t.end(m, model.PhaseFailed, model.ReasonGangNotReady, fmt.Sprintf("gang timed out after %s waiting for this rank on node %s: %s",
 			words.Duration(model.GangStartTimeout), nodeName(t, m.Node), why))
 	}
 }

@@ -35,15 +35,15 @@ func (c *CreateGang) apply(t *entryTx) error {
 	size := len(c.Ranks)
 	switch {
 	case size < model.MinGangSize || size > model.MaxGangSize:
-		return model.InvalidField("gang_size", "%d; a gang has %d to %d", size, model.MinGangSize, model.MaxGangSize)
+		return model.InvalidField("gang_size", "must be between %d and %d (got %d)", model.MinGangSize, model.MaxGangSize, size)
 	case c.Job.Kind != model.KindJob:
-		return model.InvalidField("gang_size", "template %s makes interactive instances: only jobs start together", c.Job.Template.Name)
+		return model.InvalidField("gang_size", "only applies to jobs, but template %s is interactive", c.Job.Template.Name)
 	case !c.Job.Start:
-		return model.InvalidField("start", "a gang always starts when it is created")
+		return model.InvalidField("start", "can't create a gang without starting it")
 	case c.Job.Volume != "":
-		return model.InvalidField("volume", "%d jobs can't share one volume: each gets a new one", size)
+		return model.InvalidField("volume", "can't be set for a gang; each rank gets its own volume")
 	case c.Job.Preemptible:
-		return model.InvalidField("preemptible", "a gang can't be preemptible: its runs on all nodes would end for the place on one")
+		return model.InvalidField("preemptible", "gangs can't be preemptible")
 	}
 	for rank, m := range c.Ranks {
 		job := c.Job
@@ -156,8 +156,8 @@ func FirstRank(in memdb.Reader, inst *model.Instance) *model.Instance {
 func (t instanceRules) startGang(named *model.Instance, run, digest string) error {
 	ranks, live := gangRanks(t, named), false
 	if len(ranks) != named.Size {
-		return model.Errorf(model.CodeConflict,
-			"instance %s belongs to a gang of %d, of which only %d are left: submit the gang again", named.Name, named.Size, len(ranks))
+		return model.Errorf(model.CodeConflict, "can't start %s: its gang has only %d of %d ranks left", named.Name, len(ranks), named.Size).
+			Advise("Resubmit the gang")
 	}
 	for _, m := range ranks {
 		r := t.latestRun(m)
@@ -166,7 +166,8 @@ func (t instanceRules) startGang(named *model.Instance, run, digest string) erro
 		}
 		live = live || !r.Phase.IsTerminal()
 		if !r.Phase.IsTerminal() && endsGang(r) {
-			return model.Errorf(model.CodeConflict, "%s, of the gang of instance %s, is still stopping: try again when it has ended", m.Name, named.Name)
+			return model.Errorf(model.CodeConflict, "can't start %s: rank %s is still stopping", named.Name, m.Name).
+				Advise("Try again once it has stopped")
 		}
 	}
 	for _, m := range ranks {

@@ -23,7 +23,7 @@ func (v View) GPUFaultMessage(inst *model.Instance, now time.Time, canMove func(
 	if len(faulty) == 0 {
 		return cmp.Or(describeSharedGPU(v.txn, run), describeMultiGPUFault(v.txn, run))
 	}
-	return describeFault(v.txn, faulty[0]) + ": " + v.evictionOutlook(inst, run, faulty, now, canMove)
+	return describeFault(v.txn, faulty[0]) + ". " + v.evictionOutlook(inst, run, faulty, now, canMove)
 }
 
 // evictionOutlook says what will happen to a run on a faulty GPU.
@@ -31,20 +31,20 @@ func (v View) evictionOutlook(inst *model.Instance, run *model.Run, faulty []*gp
 	node := v.Node(run.Node)
 	switch {
 	case mayCauseGPUFaults(run, faulty):
-		return fmt.Sprintf("the run goes on there, because the GPUs of the %d runs before failed too: the program may be the cause", run.GPUFailures)
+		return fmt.Sprintf("The run won't be moved: its last %d attempts also hit GPU failures, so the workload may be the cause", run.GPUFailures)
 	case node != nil && node.Facts.OnFault.AcceptsFaults(run.Spec.OnFault):
-		return "the run goes on there"
+		return "The run won't be moved"
 	case !canMove(run):
-		return "the run goes on there, because no other place could hold it"
+		return "The run won't be moved because it doesn't fit anywhere else"
 	case wantsEviction(v.txn, run):
 		if at := newEvictionLimit(v.txn, now).allowedAt(emptiedGPUs(v.txn, run)); !at.IsZero() {
-			return fmt.Sprintf("the run starts again on another GPU after %s, because %s", words.Time(at), EvictionLimitMessage)
+			return fmt.Sprintf("The run will restart on another GPU after %s (%s)", words.Time(at), EvictionLimitMessage)
 		}
-		return "the run starts again on another GPU"
+		return "The run will restart on another GPU"
 	case inst.Group == "" && inst.Spec.Stoppable:
-		return fmt.Sprintf("the run goes on there; berth restart %s starts it again on another GPU", inst.Name)
+		return "To move to another GPU: berth restart " + inst.Name
 	}
-	return "the run goes on there"
+	return "The run won't be moved"
 }
 
 // describeFault says since when a GPU has a fault, for the users of its runs.
@@ -52,23 +52,23 @@ func describeFault(in memdb.Reader, d *gpu.Device) string {
 	name, since, problem := d.NameOn(nodeName(in, d.Node)), words.Time(d.FaultySince), d.ShownProblem()
 	switch {
 	case problem.Reason == gpu.ReasonDriverUnresponsive:
-		return fmt.Sprintf("the driver of its %s doesn't answer since %s", name, since)
+		return fmt.Sprintf("the driver for %s has been unresponsive since %s", name, since)
 	case d.FaultySince.IsZero(): // the fault concerns only runs with several GPUs
-		return fmt.Sprintf("its %s needs a repair (%s)", name, words.Reason(problem.Reason))
+		return fmt.Sprintf("%s needs repair (%s)", name, words.Reason(problem.Reason))
 	case d.IsLost():
-		return fmt.Sprintf("its %s is lost since %s", name, since)
+		return fmt.Sprintf("%s was lost at %s", name, since)
 	case problem.Severity.IsBroken():
-		return fmt.Sprintf("its %s is broken since %s (%s)", name, since, words.Reason(problem.Reason))
+		return fmt.Sprintf("%s failed at %s (%s)", name, since, words.Reason(problem.Reason))
 	}
-	return fmt.Sprintf("its %s needs a repair since %s (%s)", name, since, words.Reason(problem.Reason))
+	return fmt.Sprintf("%s has needed repair since %s (%s)", name, since, words.Reason(problem.Reason))
 }
 
 // describeSharedGPU returns which GPU of a run a process outside of berth uses too; empty: none.
 func describeSharedGPU(in memdb.Reader, run *model.Run) string {
 	for _, a := range run.Devices {
 		if d := devices.Get(in, "id", a.UUID); d != nil && d.Node == run.Node && d.Problem().Reason == gpu.ReasonHeldByOther {
-			return fmt.Sprintf("a process that no run has started also uses its %s since %s, so the run may lack GPU memory or speed: "+
-				"ask an admin of the cluster to stop the process",
+			return fmt.Sprintf("a process outside berth has been using %s since %s, so the run may be slow or run out of GPU memory. "+
+				"Ask a cluster admin to stop that process",
 				d.NameOn(nodeName(in, d.Node)), words.Time(d.FaultySince))
 		}
 	}
@@ -81,7 +81,7 @@ func describeMultiGPUFault(in memdb.Reader, run *model.Run) string {
 		// IsKeptOff: the GPU has a fault that allows only runs with one GPU. IsRoutine: the cause is only a normal wait,
 		// such as for a test.
 		if d := devices.Get(in, "id", a.UUID); d != nil && fit.IsKeptOff(d, run, model.FaultExclude) && !gpu.IsRoutine(d.Reason) {
-			return fmt.Sprintf("its %s doesn't work well together with other GPUs (%s), so the run may be slow or hang",
+			return fmt.Sprintf("%s has a fault that affects multi-GPU runs (%s), so the run may be slow or hang",
 				d.NameOn(nodeName(in, d.Node)), words.Reason(d.Reason))
 		}
 	}
@@ -97,9 +97,9 @@ func (t deviceRules) setBrokenReasons(d *gpu.Device) {
 	reason := t.name(d) + " was lost"
 	switch {
 	case d.Reason == gpu.ReasonDriverUnresponsive:
-		reason = "the driver of " + t.name(d) + " didn't answer"
+		reason = "the driver for " + t.name(d) + " was unresponsive"
 	case !d.IsLost():
-		reason = fmt.Sprintf("%s was broken (%s)", t.name(d), words.Reason(d.Reason))
+		reason = fmt.Sprintf("%s failed (%s)", t.name(d), words.Reason(d.Reason))
 	}
 	for _, h := range holdersOf(t, d) {
 		t.books().SetBrokenReason(h.Run, reason)

@@ -35,7 +35,7 @@ func (t restarter) restartAfterGPUFailure(inst *model.Instance, ended *model.Run
 		return false
 	}
 	notBefore, when := t.delayAfterUnusableGPUs(ended)
-	t.addNextRuns(inst, ended, counts, notBefore, fmt.Sprintf("it starts again on another GPU%s: run %d ended because a GPU failed", when, ended.Attempt))
+	t.addNextRuns(inst, ended, counts, notBefore, fmt.Sprintf("restarting on another GPU%s after a GPU failure in run %d", when, ended.Attempt))
 	return true
 }
 

@@ -46,7 +46,7 @@ func (t runRules) applyGPUMemory(node string, r *model.RunGPUMemory) {
 	n := *run
 	n.Overuse = overuseAt(run, t.at)
 	if !isOver {
-		t.withdrawWarning(&n, model.ReasonOverGPUFraction, "its GPU memory is within its fraction again")
+		t.withdrawWarning(&n, model.ReasonOverGPUFraction, "GPU memory usage is back within the limit")
 		return
 	}
 	t.enforceFraction(&n, describeOveruse(t, run, d, r.UsedMiB))
@@ -82,9 +82,9 @@ func (t runRules) enforceFraction(n *model.Run, text message.Text) {
 func describeOveruse(in memdb.Reader, run *model.Run, d *gpu.Device, usedMiB int64) message.Text {
 	fraction, name := run.Devices[0], instances.Get(in, "id", cmp.Or(run.Array, run.Instance)).Name
 	used, allowed := words.Sizes(usedMiB, fraction.FractionMiB(&d.Info))
-	return message.New("it uses %s of GPU memory, but its fraction of %s has %s", used, words.Percent(int64(fraction.Milli)), allowed).
-		Advise("ask for a larger fraction with `berth set %s --gpu-fraction %d%%`", name, min(100, (usedMiB*100+d.MemoryMiB-1)/d.MemoryMiB)).
-		Advise("or limit the program: torch.cuda.set_per_process_memory_fraction(%s) for PyTorch, "+
+	return message.New("using %s of GPU memory, but a %s GPU fraction allows only %s", used, words.Percent(int64(fraction.Milli)), allowed).
+		Advise("Request more (`berth set %s --gpu-fraction %d%%`)", name, min(100, (usedMiB*100+d.MemoryMiB-1)/d.MemoryMiB)).
+		Advise("Or cap memory use with torch.cuda.set_per_process_memory_fraction(%s) for PyTorch, "+
 			"XLA_PYTHON_CLIENT_MEM_FRACTION=%[1]s for JAX, TF_FORCE_GPU_ALLOW_GROWTH=true for TensorFlow", words.Milli(int64(fraction.Milli)))
 }
 
@@ -116,7 +116,7 @@ func blameNeighbour(run *model.Run, r *model.RunReport, at time.Time) string {
 		run.Warnings.Of(model.ReasonOverGPUFraction) != nil {
 		return ""
 	}
-	return fmt.Sprintf("another run on its GPU has used more GPU memory than its fraction: %s", r.Message)
+	return fmt.Sprintf("another run on the same GPU exceeded its GPU memory limit: %s", r.Message)
 }
 
 // restartNeighbour starts an instance again whose run has failed with model.ReasonGPUMemoryTaken. The restart doesn't
@@ -128,6 +128,6 @@ func (t restarter) restartNeighbour(inst *model.Instance, ended *model.Run) bool
 		return false
 	}
 	t.addNextRuns(inst, ended, failureCounts{ended.Restarts, gpuFailuresUntil(ended, ended.Times.Ended)}, time.Time{},
-		fmt.Sprintf("it starts again, and this counts as no restart: run %d failed, and %s", ended.Attempt, ended.Message))
+		fmt.Sprintf("restarting (doesn't count toward the restart limit) after run %d failed: %s", ended.Attempt, ended.Message))
 	return true
 }

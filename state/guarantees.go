@@ -164,7 +164,7 @@ func (t runRules) setGuaranteed(run *model.Run, is bool) {
 	n := *run
 	n.Guaranteed = is
 	if is && n.Warnings.Of(model.ReasonReclaimed) != nil {
-		t.withdrawWarning(&n, model.ReasonReclaimed, "its GPUs aren't reclaimed: the run is within the guarantee of its workspace now")
+		t.withdrawWarning(&n, model.ReasonReclaimed, "preemption canceled: the run is now within the workspace's GPU guarantee")
 		return
 	}
 	t.put(&n)

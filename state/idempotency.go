@@ -67,7 +67,7 @@ func idempotentResult(in memdb.Reader, idem IdempotencyKey, index uint64, at tim
 		return Result{}, false
 	case o.Body != idem.Body:
 		return Result{Index: index, Replay: true, Err: model.Errorf(model.CodeIdempotencyKeyReused,
-			"this Idempotency-Key was used in the last 24 h with another request: use a new key")}, true
+			"this Idempotency-Key was already used for a different request in the last 24h").Advise("Use a new key")}, true
 	}
 	return o.replay(), true
 }

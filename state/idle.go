@@ -31,7 +31,7 @@ func (t runRules) applyIdle(node string, r *model.RunIdle) {
 		n.IsIdleInBusyGang = isInUse && isIdle(rank)
 		switch isWarned := n.Warnings.Of(model.ReasonIdle) != nil; {
 		case isInUse && isWarned:
-			t.withdrawWarning(&n, model.ReasonIdle, "it is used again")
+			t.withdrawWarning(&n, model.ReasonIdle, "idle stop canceled: activity resumed")
 		case !isInUse && !isWarned:
 			n.IdleWarnedAt = t.at
 			t.warnIdle(&n)
@@ -65,9 +65,9 @@ func (t runRules) warnIdle(run *model.Run) {
 	n := *run
 	n.IdleWarningTerm = t.term
 	n.Warnings = n.Warnings.With(model.Warning{Reason: model.ReasonIdle}) // KeepCommand counts from the warning
-	text := message.New("its GPUs are idle")
+	text := message.New("GPUs are idle")
 	if keep := t.view().KeepCommand(&n, end); keep != "" {
-		text = text.Advise("`%s` keeps it running", keep)
+		text = text.Advise("To keep it running: `%s`", keep)
 	}
 	t.warn(&n, model.Warning{Reason: model.ReasonIdle, EndsAt: end, Text: text})
 }
@@ -111,7 +111,7 @@ func idleStopAt(r *model.Run) time.Time {
 func (t runRules) stopIdle(run *model.Run) {
 	inst := instances.Get(t, "id", run.Instance)
 	if !nodes.Get(t, "id", run.Node).Reachable || inst == nil {
-		t.withdrawWarning(run, model.ReasonIdle, "its node is unreachable, so the use of its GPUs is unknown")
+		t.withdrawWarning(run, model.ReasonIdle, "idle stop canceled: can't check GPU usage while the node is unreachable")
 		return
 	}
 	// A new Raft term means that the cluster had no leader for some time after the warning. In that time the node
@@ -120,6 +120,6 @@ func (t runRules) stopIdle(run *model.Run) {
 		t.warnIdle(run)
 		return
 	}
-	t.instances.stop(inst, model.ReasonIdle, fmt.Sprintf("its GPUs were idle for %s: berth start %s starts it again",
+	t.instances.stop(inst, model.ReasonIdle, fmt.Sprintf("GPUs were idle for %s. To start it again: berth start %s",
 		words.Seconds(run.Spec.IdleTimeout), inst.Name))
 }

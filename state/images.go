@@ -65,7 +65,7 @@ func (c *SetWorkspaceImageNames) apply(t *entryTx) error {
 			return denial
 		}
 		if image.Digest != "" && c.Owner != "" && c.Owner != t.env.Principal {
-			return t.deniedError("only " + c.Owner + " may import images for the instances of " + c.Owner)
+			return t.deniedError("only " + c.Owner + " can import images for their own instances")
 		}
 		if err := t.setImageName(oci.Scope{Workspace: c.Workspace, Owner: c.Owner}, image); err != nil {
 			return err
@@ -103,11 +103,11 @@ func (t *entryTx) setImageName(scope oci.Scope, image NamedImage) error {
 		return err
 	}
 	if len(image.Source) > model.MaxName {
-		return model.InvalidField("source", "%d bytes; at most %d", len(image.Source), model.MaxName)
+		return model.InvalidField("source", "is too long (max %d bytes)", model.MaxName)
 	}
 	if old == nil && scope == (oci.Scope{}) && countRows(imageNames.Scan(t, "workspace", "")) >= maxImageNames {
-		return model.Errorf(model.CodeConflict, "the cluster has %d image names, the most there may be", maxImageNames).
-			Advise("remove images with `berth image rm IMAGE`")
+		return model.Errorf(model.CodeConflict, "image limit reached (%d)", maxImageNames).
+			Advise("To remove an image: `berth image rm IMAGE`")
 	}
 	if old != nil && old.Digest != image.Digest {
 		t.keepReplacedImage(old)
@@ -118,7 +118,7 @@ func (t *entryTx) setImageName(scope oci.Scope, image NamedImage) error {
 	})
 	message := fmt.Sprintf("image name %s set to %s by %s", name, image.Digest, t.env.Principal)
 	if scope.Owner != "" {
-		message = fmt.Sprintf("image name %s set by %s for own instances", shown, t.env.Principal)
+		message = fmt.Sprintf("image name %s set by %s for personal use", shown, t.env.Principal)
 	}
 	t.addEvent(model.Event{Type: "image.named", Object: shown, Workspace: scope.Workspace, Message: message})
 	return nil

@@ -1,7 +1,7 @@
 package state
 
 import (
-	"fmt"
+	"errors"
 	"time"
 
 	"berth/model"
@@ -54,7 +54,7 @@ const reasonRestored = "restored"
 // markUnreported keeps new runs off a node until its agent reports again. The caller writes the node.
 func (t restorer) markUnreported(n *model.Node) {
 	n.Ready, n.Reason, n.Since, n.ModifyIndex = false, reasonRestored, t.at, t.index
-	n.Text = message.New("its agent hasn't reported since the cluster was restored")
+	n.Text = message.New("no heartbeat since the cluster was restored")
 }
 
 // RaiseIncarnation is the first entry after a recovery from the data of one server
@@ -71,8 +71,7 @@ func (c *RaiseIncarnation) apply(t *entryTx) error {
 	n := *t.cluster()
 	n.RaftGroup = c.RaftGroup
 	clusters.Put(t, &n)
-	t.addEventOf("cluster.recovered", t.cluster(), "", fmt.Sprintf(
-		"the cluster was recovered from the data of one server; its incarnation is %d now", t.cluster().Incarnation))
+	t.addEventOf("cluster.recovered", t.cluster(), "", "cluster recovered from a single server's data")
 	return nil
 }
 
@@ -80,7 +79,7 @@ func (c *RaiseIncarnation) apply(t *entryTx) error {
 func (s *Store) Recover(entry []byte) (Result, error) {
 	p := meta.Get(s.db.Load().Read(), "id", metaKey)
 	if p == nil {
-		return Result{}, fmt.Errorf("there is nothing in the state yet")
+		return Result{}, errors.New("cluster state is empty")
 	}
 	return s.applyOne(Entry{Index: p.logIndex(), Data: entry}, 1)
 }

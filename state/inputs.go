@@ -39,9 +39,9 @@ func judgeInput(in memdb.Reader, v verdict, name, owner string, earlier []verdic
 	switch {
 	case !v.NeedsResults || v.State == model.DependencyFailed:
 	case v.AreResultsLost:
-		v.State, v.job, v.problem, v.command = model.DependencyFailed, nil, "was deleted or handed over with its results", ""
+		v.State, v.job, v.problem, v.command = model.DependencyFailed, nil, "was deleted or transferred along with its results", ""
 	case v.IsClosed:
-		v.State, v.job, v.problem = model.DependencyFailed, jobs[0], "has results that only "+jobs[0].Owner+" may read"
+		v.State, v.job, v.problem = model.DependencyFailed, jobs[0], "has results that only "+jobs[0].Owner+" can read"
 		v.command = "berth set " + v.Job + " --access results=members"
 	}
 	return v
@@ -65,8 +65,8 @@ func (v View) InputsOf(run *model.Run) (inputs []Input, owner string, err error)
 			}
 			inputs = append(inputs, Input{d.Input, job})
 		case d.State == model.DependencyWaiting:
-			return nil, "", model.Errorf(model.CodeDenied, "%s was started again, so its results are incomplete", d.Job).
-				Advise("`berth start %s` waits for the new results", dependent.Name)
+			return nil, "", model.Errorf(model.CodeDenied, "%s was restarted, so its results are incomplete", d.Job).
+				Advise("To wait for the new results: `berth start %s`", dependent.Name)
 		default:
 			_, why := explainDependencies(v, dependent)
 			return nil, "", model.Errorf(model.CodeDenied, "%s", why)
@@ -97,7 +97,8 @@ func (v View) InputsMiB(run *model.Run) (mib int64) {
 func (t dependencyRules) noteClosedJobs(dependent *model.Instance) {
 	all, _ := judgeDependencies(t, dependent)
 	if at := slices.IndexFunc(all, func(v verdict) bool { return v.IsClosed }); at >= 0 {
-		t.result.Notice = fmt.Sprintf("%s gets no results of %s, unless %s opens them before the start: berth set %[2]s --access results=members",
+		t.result.Notice = fmt.Sprintf("%s won't get the results of %s unless %s grants access before it starts. "+
+			"Ask them to run: berth set %[2]s --access results=members",
 			dependent.JobName(), all[at].Job, jobsOf(t, all[at].ID)[0].Owner)
 	}
 }
@@ -109,7 +110,7 @@ func (t dependencyRules) loseResults(job *model.Instance) {
 		return
 	}
 	if waiting := t.findUnfinishedDependent(job, func(*model.Instance) bool { return true }); waiting != nil {
-		t.result.Notice = fmt.Sprintf("%s needs the results of %s, and can't start any more", waiting.JobName(), job.JobName())
+		t.result.Notice = fmt.Sprintf("%s can no longer start: it needs the results of %s", waiting.JobName(), job.JobName())
 	}
 	for link := range dependencyLinks.Scan(t, "id", id) {
 		n := *instances.Get(t, "id", link.Dependent)

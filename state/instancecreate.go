@@ -90,7 +90,7 @@ func (c *CreateInstance) create(t *entryTx, in model.Gang) error {
 	t.instances.put(inst)
 	t.addEventOf("instance.created", inst, "", "instance "+inst.Name+" created from template "+inst.Template.Name)
 	if !c.Start && c.JobArray != nil {
-		return model.InvalidField("start", "an array always starts when it is created")
+		return model.InvalidField("start", "can't create an array without starting it")
 	} else if !c.Start {
 		return nil
 	}

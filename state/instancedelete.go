@@ -55,7 +55,7 @@ func (t instanceRules) deleteFor(inst *model.Instance, reason, why string) {
 	t.put(&n)
 	t.addEventOf("instance.deleted", &n, reason, message)
 	if run := t.latestRun(&n); run != nil && !run.Phase.IsTerminal() {
-		t.runs.stop(run, reasonDeleted, "its instance was deleted")
+		t.runs.stop(run, reasonDeleted, "instance deleted")
 		return
 	}
 	t.afterRunEnded(n.ID)
@@ -64,7 +64,7 @@ func (t instanceRules) deleteFor(inst *model.Instance, reason, why string) {
 // checkLifetime refuses a time of deletion in the past.
 func (t instanceRules) checkLifetime(inst *model.Instance) error {
 	if at := inst.ToBeDeletedAt; !at.IsZero() && !at.After(t.at) {
-		return model.InvalidField("to_be_deleted_at", "%s has passed, it is %s", words.ExactTime(at), words.ExactTime(t.at))
+		return model.InvalidField("to_be_deleted_at", "%s is in the past (current time: %s)", words.ExactTime(at), words.ExactTime(t.at))
 	}
 	return nil
 }
@@ -86,18 +86,18 @@ func instanceDueAt(i *model.Instance) time.Time {
 func (t instanceRules) tick(i *model.Instance) {
 	late := !i.ToBeDeletedAt.After(t.at)
 	if late && i.Warning != nil {
-		t.delete(i, "deleted: its lifetime is over since "+words.Time(i.ToBeDeletedAt))
+		t.delete(i, "deleted (expired at "+words.Time(i.ToBeDeletedAt)+")")
 		return
 	}
 	n := *i
 	why := ""
 	if late {
 		n.ToBeDeletedAt = t.at.Add(endWarning)
-		why = ", not at " + words.Time(i.ToBeDeletedAt) + ", because there was no warning before"
+		why = " (postponed from " + words.Time(i.ToBeDeletedAt) + " to give advance notice)"
 	}
 	n.Warning = &model.Warning{Reason: model.ReasonLifetime, EndsAt: n.ToBeDeletedAt,
-		Text: message.New("it is deleted at %s%s", words.Time(n.ToBeDeletedAt), why).
-			Advise("`berth keep %s --for 1d` changes that", i.Name)}
+		Text: message.New("will be deleted at %s%s", words.Time(n.ToBeDeletedAt), why).
+			Advise("To keep it longer: `berth keep %s --for 1d`", i.Name)}
 	t.put(&n)
-	t.addEventOf("instance.ends_soon", &n, n.Warning.Reason, "instance "+n.Name+": "+n.Warning.Message)
+	t.addEventOf("instance.ends_soon", &n, n.Warning.Reason, "instance "+n.Name+" "+n.Warning.Message)
 }

@@ -68,7 +68,8 @@ func ColleagueNameError(name string, named []*model.Instance) *model.Error {
 	for _, inst := range named {
 		refs = append(refs, model.OwnedRef(inst.Owner, name))
 	}
-	return model.Errorf(model.CodeNotFound, "you have no instance or job %q", name).Advise("for that of a colleague, write %s", shortList(refs))
+	return model.Errorf(model.CodeNotFound, "you don't have an instance or job named %q", name).
+		Advise("To refer to another user's, use %s", shortList(refs))
 }
 
 // claimName gives a name to an instance that gets a new name or a new owner, and that the caller writes afterwards.
@@ -110,9 +111,9 @@ func (t instanceRules) freeName(inst *model.Instance, name string) (number int, 
 		n.IsNamesake = t.isNamesake(&n)
 		t.put(&n)
 		t.followName(job, &n)
-		t.addEventOf("instance.updated", &n, "", "job "+job.Name+" is now named "+n.Name+", because another instance has got its name")
+		t.addEventOf("instance.updated", &n, "", "job "+job.Name+" renamed to "+n.Name+" because its name was reused")
 	}
-	t.result.Notice = fmt.Sprintf("the earlier job %s is now named %s, and keeps its files and results", name, newName)
+	t.result.Notice = fmt.Sprintf("renamed the previous job %s to %s (its files and results are kept)", name, newName)
 	return number, nil
 }
 
@@ -166,7 +167,7 @@ func (t dependencyRules) followNewJob(job *model.Instance) {
 		}
 		after[at] = model.Dependency{Job: job.JobName(), Condition: after[at].Condition}
 		if _, err := t.replace(dependent, after); err == nil { // the new job may itself wait for the dependent
-			t.result.Notice = fmt.Sprintf("the earlier job %s is now named %s, and the jobs that waited for it wait for the new job", job.JobName(), old.Name)
+			t.result.Notice = fmt.Sprintf("renamed the previous job %s to %s; its dependents now wait for the new job", job.JobName(), old.Name)
 		}
 	}
 }
@@ -176,13 +177,13 @@ func (t instanceRules) nameTakenError(old *model.Instance) error {
 	status := strings.ToLower(string(old.Status))
 	switch {
 	case old.Owner != t.env.Principal:
-		return model.Errorf(model.CodeExists, "%s has an instance %s already", old.Owner, old.Name).Advise("one of the two needs another name")
+		return model.Errorf(model.CodeExists, "%s already has an instance named %s", old.Owner, old.Name).Advise("Rename one of them")
 	case old.Group != "" && !old.IsGang():
-		return model.Errorf(model.CodeExists, "a job of your gang %s has the name %s", old.JobName(), old.Name).Advise("choose another name")
+		return model.Errorf(model.CodeExists, "name %s is taken by a rank in your gang %s", old.Name, old.JobName()).Advise("Choose another name")
 	case old.Kind == model.KindJob:
-		return model.Errorf(model.CodeExists, "your job %s hasn't ended, it is %s", old.Name, status).
-			Advise("choose another name, or end it first with `berth stop %s --wait`", old.Name)
+		return model.Errorf(model.CodeExists, "job %s already exists and hasn't finished (%s)", old.Name, status).
+			Advise("Choose another name, or stop it first: `berth stop %s --wait`", old.Name)
 	}
-	return model.Errorf(model.CodeExists, "you have an instance %s already, and it is %s", old.Name, status).
-		Advise("choose another name, or delete it with `berth rm %s`", old.Name)
+	return model.Errorf(model.CodeExists, "instance %s already exists (%s)", old.Name, status).
+		Advise("Choose another name, or delete it first: `berth rm %s`", old.Name)
 }

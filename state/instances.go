@@ -138,8 +138,8 @@ func (c *StartInstance) start(t *entryTx) error {
 func (c *StartInstance) replaceWaitingRun(t *entryTx, inst *model.Instance) error {
 	for _, rank := range gangRanks(t, inst) {
 		if hasStarted(t.latestRun(rank)) {
-			return model.Errorf(model.CodeConflict, "can't update the image of %s: it's running", inst.JobName()).
-				Advise("to restart it with the new image: `berth restart %s --pull`", inst.JobName())
+			return model.Errorf(model.CodeConflict, "can't update the image while %s is running", inst.JobName()).
+				Advise("To restart with the new image: `berth restart %s --pull`", inst.JobName())
 		}
 	}
 	return t.instances.restartInPlace(inst, c.Run, c.ImageDigest)
@@ -195,13 +195,17 @@ func (c *StopInstance) apply(t *entryTx) error {
 		return err
 	}
 	if !inst.Spec.Stoppable {
-		return model.Errorf(model.CodeConflict,
-			"instance %s can't be stopped, because its template doesn't allow it (stoppable = false): delete the instance instead", inst.Name)
+		return model.Errorf(model.CodeConflict, "can't stop %s: its template sets stoppable = false", inst.Name).
+			Advise("To delete it instead: `berth rm %s`", inst.Name)
 	}
 	t.result.Object, t.result.Run = c.ID, inst.Run
+	why := "requested by " + t.env.Principal // shown as "Stopped (requested by bob)"
+	if inst.JobArray != nil {                // follows the task counts
+		why = "stop " + why
+	}
 	for named := range namedInstances(t, c.ID) {
 		if named.Desired == model.DesiredRunning {
-			t.instances.stop(named, model.ReasonStopRequested, "stopped by "+t.env.Principal)
+			t.instances.stop(named, model.ReasonStopRequested, why)
 		}
 	}
 	return nil
@@ -228,8 +232,8 @@ func (c *RestartInstance) apply(t *entryTx) error {
 	if gang := findGang(t, c.ID); gang != nil && run != nil {
 		hasEnded = runs.Get(t, "id", gang.Run).Phase.IsTerminal()
 	} else if inst.Group != "" && !hasEnded {
-		return model.Errorf(model.CodeConflict, "instance %s is a job of a gang, whose jobs start together", inst.Name).
-			Advise("`berth restart %s`", inst.JobName())
+		return model.Errorf(model.CodeConflict, "can't restart %s on its own: it's part of a gang", inst.Name).
+			Advise("To restart the whole gang: `berth restart %s`", inst.JobName())
 	}
 	switch {
 	case hasEnded && inst.Group != "":
@@ -237,8 +241,7 @@ func (c *RestartInstance) apply(t *entryTx) error {
 	case hasEnded:
 		return t.runs.start(withDigest(inst, c.ImageDigest), c.Run)
 	case !inst.Spec.Stoppable:
-		return model.Errorf(model.CodeConflict,
-			"instance %s can't be restarted, because its template doesn't allow it (stoppable = false)", inst.Name)
+		return model.Errorf(model.CodeConflict, "can't restart %s: its template sets stoppable = false", inst.Name)
 	}
 	return t.instances.restartInPlace(inst, c.Run, c.ImageDigest)
 }
@@ -258,7 +261,7 @@ func (t instanceRules) require(id string) (*model.Instance, error) {
 func (t instanceRules) requireOrDeleting(id string) (*model.Instance, error) {
 	inst := FirstRank(t, instanceOrGang(t, id))
 	if inst == nil || !t.isMemberOf(inst.Workspace) {
-		return nil, model.Errorf(model.CodeNotFound, "there is no instance %q", id)
+		return nil, model.Errorf(model.CodeNotFound, "instance %q not found", id)
 	}
 	return inst, checkOwner(t, t.env.Caller, inst)
 }
@@ -297,7 +300,7 @@ func (t instanceRules) afterRunEnded(id string) {
 	case ended && inst.Desired == model.DesiredDeleted:
 		instances.Delete(t, inst)
 		t.dependencies.keepResult(inst)
-		t.addEventOf("instance.gone", inst, "", "instance "+inst.Name+" is gone")
+		t.addEventOf("instance.gone", inst, "", "finished deleting instance "+inst.Name)
 	case ended && inst.NextRun != "": // the promised run takes the place of a restart by the policy
 	case ended && run != nil && inst.Desired == model.DesiredRunning:
 		t.restarter.restart(inst, run)

@@ -10,23 +10,23 @@ import (
 func deriveStatus(inst *model.Instance, run *model.Run) (s model.Status, reason, message string) {
 	switch {
 	case inst.Desired == model.DesiredDeleted:
-		return model.StatusDeleted, "deleting", "its container is being removed"
+		return model.StatusDeleted, "deleting", "removing the container"
 	case inst.JobArray != nil:
 		return inst.ArrayStatus()
 	case run == nil:
-		return model.StatusStopped, "never_started", "it was created without a start"
+		return model.StatusStopped, "never_started", "never started"
 	}
 	reason, message = run.Reason, run.Message
 	// NextRun is set while a restart that a user has asked for waits for the end of the old runs.
 	switch isStopping := run.Desired == model.RunDesiredStopped && !run.Phase.IsTerminal(); {
 	case isStopping && inst.NextRun != "":
-		return model.StatusPending, "restarting", "it starts again when its container has ended"
+		return model.StatusPending, "restarting", "waiting for the old container to exit"
 	case inst.NextRun != "":
-		return model.StatusPending, "restarting", "it starts again when the other jobs of its gang have ended"
+		return model.StatusPending, "restarting", "waiting for the other ranks to stop"
 	case isStopping:
 		reason = "stopping"
 	case hasProcess(run) && run.ProgramError != nil:
-		message += "; at " + words.ExactTime(run.ProgramError.At) + ", " + run.ProgramError.Message
+		message += "; " + run.ProgramError.Message + " (at " + words.ExactTime(run.ProgramError.At) + ")"
 	}
 	switch {
 	case hasProcess(run):

@@ -40,7 +40,7 @@ func (c *UpdateInstance) apply(t *entryTx) error {
 		return err
 	}
 	if c.MaxParallel != nil && old.JobArray == nil {
-		return model.InvalidField("max_parallel", "only an array has jobs that run in parallel, and %s is no array", old.Name)
+		return model.InvalidField("max_parallel", "only applies to arrays, and %s isn't one", old.Name)
 	}
 	t.result.Object = c.ID
 	return c.changeWithJobs(t, old)
@@ -128,7 +128,7 @@ func (c *UpdateInstance) change(t *entryTx, old *model.Instance) error {
 		n.JobArray.User = n.Owner
 	}
 	if n.HasFailover() && !old.HasFailover() && n.RestartPolicy.Mode == model.RestartNever {
-		t.result.Notice = "its restart policy is never, so the job ends after the failover time; to let it start elsewhere: berth set " +
+		t.result.Notice = "the job won't fail over because its restart policy is \"never\". To restart it on another node: berth set " +
 			n.Name + " --restart on-loss"
 	}
 	t.instances.put(n)
@@ -151,7 +151,7 @@ func (t instanceRules) checkNextGPUs(old, n *model.Instance) error {
 		return denial
 	}
 	if denial := t.view().checkLimitsWithout(&next, run); denial != nil {
-		t.result.Notice = "after a restart, the instance couldn't start now: " + denial.Message
+		t.result.Notice = "a restart would currently be blocked: " + denial.Message
 	}
 	return nil
 }
@@ -218,14 +218,14 @@ func (t instanceRules) checkChangeable(old, n *model.Instance, changed []model.I
 	for _, field := range changed {
 		switch {
 		case !field.CanChange:
-			return model.InvalidField(field.Name,
-				"can't be changed: delete the instance, and create a new instance with the volume of the old instance (berth up --recreate does both)")
+			return model.InvalidField(field.Name, "can't be changed on an existing instance").
+				Advise("To recreate the instance and keep its volume: `berth up --recreate`")
 		case old.Group != "" && (field.Name == "name" || field.Name == "preemptible"):
-			return model.InvalidField(field.Name, "can't be changed, because instance %s is a job of a gang: submit a new gang", old.Name)
+			return model.InvalidField(field.Name, "can't be changed because %s is part of a gang", old.Name).Advise("Submit a new gang instead")
 		case field.Name == "keep" && old.Kind != model.KindJob:
-			return model.InvalidField(field.Name, "only jobs are deleted after their end, and %s is an interactive instance", old.Name)
+			return model.InvalidField(field.Name, "only applies to jobs, and %s is an interactive instance", old.Name)
 		case field.Name == "secrets" && t.env.Principal != old.Owner:
-			return t.deniedError("only " + old.Owner + " may choose the secrets of instance " + old.Name)
+			return t.deniedError("only " + old.Owner + " can change the secrets for instance " + old.Name)
 		case field.Name == "secrets":
 			if err := t.checkSecrets(n); err != nil {
 				return err
@@ -264,14 +264,14 @@ func (t instanceRules) checkChangeAtPriority(old, n *model.Instance) error {
 		return nil
 	}
 	return t.deniedError(fmt.Sprintf(
-		"instance %s has the priority %d, so only cluster admins may change its resources, its time limits and whether it is preemptible: "+
-			"ask a cluster admin, or also set the priority to 0", old.Name, old.Priority))
+		"only cluster admins can change the resources, time limits or preemptibility of %s unless its priority (%d) is reset to 0",
+		old.Name, old.Priority))
 }
 
 // checkProject refuses a project that isn't in the workspace. An empty id means no project.
 func (t instanceRules) checkProject(w *model.Workspace, id string) error {
 	if p := projects.Get(t, "id", id); id != "" && (p == nil || p.Workspace != w.ID) {
-		return model.InvalidField("project", "there is no project %.40q in workspace %s: berth project ls shows them", id, w.Slug)
+		return model.InvalidField("project", "%.40q not found in workspace %s", id, w.Slug).Advise("To list projects: `berth project ls`")
 	}
 	return nil
 }
@@ -286,9 +286,9 @@ func (t instanceRules) addUpdateEvents(old, n *model.Instance, changed []model.I
 		case field.Name != "to_be_deleted_at":
 			names = append(names, words.Field(field.Name))
 		case n.ToBeDeletedAt.IsZero():
-			t.addEventOf("instance.extended", n, "", "instance "+n.Name+" isn't deleted by time any more, changed by "+t.env.Principal)
+			t.addEventOf("instance.extended", n, "", "instance "+n.Name+" no longer expires (changed by "+t.env.Principal+")")
 		default:
-			t.addEventOf("instance.extended", n, "", "instance "+n.Name+" is deleted at "+words.Time(n.ToBeDeletedAt)+", changed by "+t.env.Principal)
+			t.addEventOf("instance.extended", n, "", "instance "+n.Name+" now expires at "+words.Time(n.ToBeDeletedAt)+" (changed by "+t.env.Principal+")")
 		}
 	}
 	if len(names) > 0 {
@@ -306,7 +306,7 @@ func (c *UpdateInstance) changeRuns(t *entryTx, gang []*model.Instance) error {
 		}
 	}
 	if blocker != "" && c.Spec.MaxDuration != nil {
-		t.result.Notice = "the active run keeps its max duration, because " + blocker
+		t.result.Notice = "the new max duration won't apply to the current run: " + blocker
 	}
 	for _, inst := range gang {
 		old := t.latestRun(inst)
@@ -377,7 +377,7 @@ func (t runRules) changeActive(old, n *model.Run) {
 	}
 	t.put(n)
 	if node := nodes.Get(t, "id", n.Node); !node.Reachable && !reflect.DeepEqual(n.Spec, old.Spec) {
-		t.result.Notice = "node " + node.Name + " is unreachable: the run keeps its old time limits until the node is back"
+		t.result.Notice = "the new time limits won't take effect until node " + node.Name + " is reachable again"
 	}
 }
 

@@ -41,7 +41,7 @@ func (r *removal) endIssuedBy(u *removedUser) {
 		switch w := r.workspace(k.Workspace); {
 		case u.Scope != scopeCluster && !isServiceUser(r, k.User): // the key of a colleague
 		case k.ID == r.env.Key:
-			r.notes = append(r.notes, u.User+" may know your own API key, which stays valid: run berth key rotate "+k.ID)
+			r.notes = append(r.notes, u.User+" may know your API key, which is still valid. To rotate it: berth key rotate "+k.ID)
 		case k.Service && w != nil: // the user could have submitted work with the key
 			r.record(k.User, w.ID)
 			r.leaveWorkspace(w, k.User)
@@ -86,5 +86,5 @@ func (r *removal) closeWebApp(inst *model.Instance, u *removedUser) {
 		run.Spec.WebAccess = n.Spec.WebAccess
 		r.runs.put(&run)
 	}
-	r.add("public page", n.Name)
+	r.add("public web app", n.Name)
 }

@@ -177,7 +177,8 @@ func (t volumeRules) resume(run *model.Run) {
 		if pending := t.latestRun(&inst); pending.Phase == model.PhasePending {
 			t.runs.put(new(*pending)) // wakes the scheduler
 		}
-		t.addEventOf("instance.restored", &inst, "", fmt.Sprintf("%s resumes from its backup of %s, because it can't continue on node %s; its old volume %s is kept",
+		t.addEventOf("instance.restored", &inst, "", fmt.Sprintf(
+			"resuming %s from the backup taken at %s because it can't continue on node %s (old volume %s is kept)",
 			inst.Name, words.Time(from.CreatedAt), lostNode, old.ID))
 	}
 }

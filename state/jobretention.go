@@ -102,7 +102,7 @@ func (t retentionRules) followWorkspace(id string) (notice string) {
 	if earlier == 0 {
 		return ""
 	}
-	return fmt.Sprintf("%s will be deleted earlier, from %s on", words.Count(earlier, "ended job"), words.Time(first))
+	return fmt.Sprintf("%s will now be deleted sooner, starting %s", words.Count(earlier, "finished job"), words.Time(first))
 }
 
 // repeatWarnings forgets all warnings of deletions, after a restore or a recovery. So the warnings are sent again: a user
@@ -142,7 +142,7 @@ func (t retentionRules) tick(job *model.Instance) {
 	case t.dependencies.isNeededByOwner(job):
 		t.put(job, model.Expiry{EndedAt: job.EndedAt, ExpiresAt: t.at.Add(inputRetention)})
 	default:
-		t.expire(job, model.ReasonExpired, "deleted with its files: the retention of its workspace is over")
+		t.expire(job, model.ReasonExpired, "deleted along with its files (retention period expired)")
 	}
 }
 
@@ -196,10 +196,10 @@ func firstExpiringJobs(v View, workspaceID, owner string) (names []string, count
 // describeExpiry returns the warning about a number of jobs, of which the first is deleted at a time. names needn't be complete.
 func describeExpiry(names []string, count int, from time.Time) string {
 	if count == 1 {
-		return fmt.Sprintf("job %s is deleted on %s, with its files, logs and results. To keep it: berth keep %[1]s",
+		return fmt.Sprintf("job %s and its files, logs and results will be deleted on %s. To keep it: berth keep %[1]s",
 			names[0], words.Time(from))
 	}
-	return fmt.Sprintf("jobs %s are deleted from %s on, with their files, logs and results. To see the dates: berth ps -a -o wide. "+
+	return fmt.Sprintf("jobs %s will be deleted starting %s, along with their files, logs and results (see berth ps -a -o wide). "+
 		"To keep a job: berth keep NAME", shortListOf(names, count), words.Time(from))
 }
 
@@ -243,14 +243,14 @@ func (c *PruneJobs) apply(t *entryTx) error {
 		return err
 	}
 	if len(c.Jobs) > model.MaxPrunedJobs {
-		return model.InvalidField("jobs", "%d jobs; at most %d in one request", len(c.Jobs), model.MaxPrunedJobs)
+		return model.InvalidField("jobs", "too many for one request (got %d, max %d)", len(c.Jobs), model.MaxPrunedJobs)
 	}
 	for _, id := range c.Jobs {
 		for job := range memdb.Filter(namedInstances(t, id), func(job *model.Instance) bool { return job.Workspace == c.Workspace }) {
 			if err := cmp.Or(checkOwner(t, t.env.Caller, job), c.checkPrunable(job, t.at)); err != nil {
 				return err
 			}
-			t.retention.expire(job, "", "deleted with its files by "+t.env.Principal)
+			t.retention.expire(job, "", "deleted along with its files by "+t.env.Principal)
 		}
 	}
 	t.result.Object = c.Workspace
@@ -260,12 +260,12 @@ func (c *PruneJobs) apply(t *entryTx) error {
 func (c *PruneJobs) checkPrunable(job *model.Instance, now time.Time) error {
 	switch {
 	case job.EndedAt.IsZero():
-		return model.Errorf(model.CodeConflict, "%s isn't a job that has ended: choose the jobs again", job.JobName())
+		return model.Errorf(model.CodeConflict, "%s isn't a finished job", job.JobName()).Advise("Select the jobs again and retry")
 	case !c.EndedBy.IsZero() && job.EndedAt.After(c.EndedBy):
-		return model.Errorf(model.CodeConflict, "job %s has run again since it was chosen: choose the jobs again", job.JobName())
+		return model.Errorf(model.CodeConflict, "job %s was rerun after it was selected", job.JobName()).Advise("Select the jobs again and retry")
 	case job.IsKeptAt(now):
-		return model.Errorf(model.CodeConflict, "job %s is marked to be kept", job.JobName()).
-			Advise("To remove the mark: `berth keep %s --undo`", job.JobName())
+		return model.Errorf(model.CodeConflict, "job %s is protected from pruning", job.JobName()).
+			Advise("To remove the protection: `berth keep %s --undo`", job.JobName())
 	}
 	return nil
 }

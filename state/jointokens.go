@@ -37,11 +37,11 @@ func (c *CreateToken) apply(t *entryTx) error {
 	case !isNodeRole(c.Role):
 		return invalidRole(c.Role)
 	case uses < 1 || uses > model.MaxJoinTokenUses:
-		return model.InvalidField("uses", "%d; a token admits 1 to %d nodes", c.Uses, model.MaxJoinTokenUses)
+		return model.InvalidField("uses", "must be between 1 and %d (got %d)", model.MaxJoinTokenUses, c.Uses)
 	case ttl < 1 || ttl > most:
 		return model.InvalidField("ttl_seconds", "%s", words.OutOfRange("ttl_seconds", c.TTLSeconds, 1, most))
 	case c.Hash == "":
-		return model.InvalidField("hash", "is required: a token without a secret would let anyone in")
+		return model.InvalidField("hash", "is required")
 	}
 	b := model.Restrictions{ExpiresAt: t.at.Add(time.Duration(ttl) * time.Second)}
 	if err := cmp.Or(model.ValidateNodeLabels("labels", c.Labels), t.keys.confine("the join token", &b),
@@ -57,7 +57,7 @@ func (c *CreateToken) apply(t *entryTx) error {
 		IssuedBy: b.IssuedBy, Labels: c.Labels, NoRuns: c.NoRuns, CreatedBy: t.env.Principal, CreatedAt: t.at, ModifyIndex: t.index}
 	tokens.Put(t, n)
 	t.result.Object = n.ID
-	t.addEventOf("token.created", n, "", fmt.Sprintf("join token %s created by %s: for %s until %s",
+	t.addEventOf("token.created", n, "", fmt.Sprintf("join token %s created by %s (valid for %s until %s)",
 		n.ID, n.CreatedBy, words.Count(n.UsesLeft, n.Role), words.Time(n.ExpiresAt)))
 	return nil
 }
@@ -70,8 +70,8 @@ type RevokeToken struct {
 func (c *RevokeToken) apply(t *entryTx) error {
 	old := tokens.Get(t, "id", c.ID)
 	if old == nil {
-		return model.Errorf(model.CodeNotFound, "there is no join token %.40q", c.ID).
-			Advise("`berth admin cluster token ls` lists them")
+		return model.Errorf(model.CodeNotFound, "join token %.40q not found", c.ID).
+			Advise("To list tokens: `berth admin cluster token ls`")
 	}
 	t.result.Object = old.ID
 	if old.RevokedAt.IsZero() {

@@ -85,7 +85,7 @@ func (t *entryTx) runsWithIdleTimeout(all []*model.Instance) (found []*model.Run
 // be meant for the deletion of the instance.
 func (c *KeepInstance) keepRuns(t *entryTx, inst *model.Instance, idle []*model.Run, hasDeletion bool) error {
 	until := cmp.Or(c.Until, t.at.Add(model.DefaultIdleKeep)).UTC()
-	latest, limit := t.at.Add(model.MaxIdleTimeout*time.Second), "the longest idle timeout is "+words.Seconds(model.MaxIdleTimeout)
+	latest, limit := t.at.Add(model.MaxIdleTimeout*time.Second), "the max idle timeout is "+words.Seconds(model.MaxIdleTimeout)
 	for _, run := range idle {
 		if deadline := t.view().keepDeadline(run, t.at); !deadline.IsZero() && deadline.Before(latest) {
 			w := t.workspace(run.Workspace)
@@ -93,7 +93,7 @@ func (c *KeepInstance) keepRuns(t *entryTx, inst *model.Instance, idle []*model.
 		}
 	}
 	if until.After(latest) && !c.Undo {
-		text := fmt.Sprintf("%s, so %s can stay idle only until %s", limit, inst.JobName(), words.ExactTime(latest))
+		text := fmt.Sprintf("%s can only stay idle until %s because %s", inst.JobName(), words.ExactTime(latest), limit)
 		if !hasDeletion && (!c.Until.IsZero() || !latest.After(t.at)) {
 			return model.InvalidField("until", "%s", text)
 		}
@@ -121,13 +121,13 @@ func (c *KeepInstance) keepRuns(t *entryTx, inst *model.Instance, idle []*model.
 // postponeDeletion changes the lifetime and the retention of one instance. retentionRules.updateAll then derives the expiry,
 // which always leaves time for a warning.
 func (c *KeepInstance) postponeDeletion(t *entryTx, old *model.Instance) {
-	n, until, what := *old, c.Until.UTC(), "is kept until "+words.Time(c.Until)
+	n, until, what := *old, c.Until.UTC(), "will be kept until "+words.Time(c.Until)
 	switch isJob := old.Kind == model.KindJob; {
 	case c.Undo && old.IsKeptAt(t.at):
-		n.Keep, n.KeptUntil, n.Expiry, what = false, time.Time{}, model.Expiry{EndedAt: old.EndedAt}, "has the default retention again"
+		n.Keep, n.KeptUntil, n.Expiry, what = false, time.Time{}, model.Expiry{EndedAt: old.EndedAt}, "reverted to the default retention"
 	case c.Undo:
 	case until.IsZero():
-		n.Keep, n.ToBeDeletedAt, what = isJob, time.Time{}, "is kept until someone deletes it"
+		n.Keep, n.ToBeDeletedAt, what = isJob, time.Time{}, "will be kept until someone deletes it"
 	case !old.ToBeDeletedAt.IsZero():
 		n.ToBeDeletedAt = latestOf(old.ToBeDeletedAt, until)
 	case isJob && !old.Keep:
@@ -156,11 +156,11 @@ func (c *KeepVolume) apply(t *entryTx) error {
 	}
 	switch array, _, _ := model.SplitTaskRef(v.Name); {
 	case v.Array != "":
-		return model.Errorf(model.CodeConflict, "volume %s is deleted with its array", v.ID).Advise("To keep the array: `berth keep %s`", array)
+		return model.Errorf(model.CodeConflict, "volume %s expires with its array", v.ID).Advise("To keep the array: `berth keep %s`", array)
 	case v.Purging:
 		return model.Errorf(model.CodeConflict, "volume %s is being deleted", v.ID)
 	case v.Policy == model.PolicyWithJob && !c.Until.IsZero(): // its deletion has no time yet, so any time might be earlier
-		return model.Errorf(model.CodeConflict, "volume %s is deleted with its job", v.ID).Advise("To keep the job: `berth keep %s`", v.Name)
+		return model.Errorf(model.CodeConflict, "volume %s expires with its job", v.ID).Advise("To keep the job: `berth keep %s`", v.Name)
 	}
 	t.result.Object = v.ID
 	n := *v
@@ -171,7 +171,7 @@ func (c *KeepVolume) apply(t *entryTx) error {
 	t.volumes.protectBackups(&n)
 	t.volumes.put(&n)
 	end := cmp.Or(words.Time(cmp.Or(n.PurgeAt, c.Until)), "someone deletes it")
-	t.addEventOf("volume.retained", &n, "", fmt.Sprintf("the volume of instance %s is kept until %s (requested by %s)", n.Name, end, t.env.Principal))
+	t.addEventOf("volume.retained", &n, "", fmt.Sprintf("volume for %s will be kept until %s (requested by %s)", n.Name, end, t.env.Principal))
 	return nil
 }
 

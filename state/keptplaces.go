@@ -39,7 +39,7 @@ func freeHoldAfter(old *model.Run) int64 {
 func (t instanceRules) restartInPlace(named *model.Instance, run, digest string) error {
 	ranks, obstacle := gangRanks(t, named), ""
 	if len(ranks) < named.Size || slices.ContainsFunc(ranks, func(m *model.Instance) bool { return m.Desired == model.DesiredDeleted }) {
-		return model.Errorf(model.CodeConflict, "a job of gang %s was deleted: submit the gang again", named.JobName())
+		return model.Errorf(model.CodeConflict, "can't restart gang %s: one of its ranks was deleted", named.JobName()).Advise("Resubmit the gang")
 	}
 	for _, m := range ranks {
 		id := run
@@ -53,7 +53,7 @@ func (t instanceRules) restartInPlace(named *model.Instance, run, digest string)
 	}
 	t.result.Run = instances.Get(t, "id", named.ID).NextRun
 	if obstacle != "" && isActiveAndNotStopping(t.latestRun(named)) {
-		t.result.Notice = named.JobName() + " doesn't keep its place and may have to wait, because " + obstacle
+		t.result.Notice = named.JobName() + " will be requeued and may have to wait: " + obstacle
 	}
 	for _, m := range ranks {
 		if obstacle == "" {
@@ -61,7 +61,7 @@ func (t instanceRules) restartInPlace(named *model.Instance, run, digest string)
 			n.KeptPlace = m.Run
 			t.put(&n)
 		}
-		t.runs.stop(t.latestRun(m), model.ReasonRestartRequested, "restarted by "+t.env.Principal)
+		t.runs.stop(t.latestRun(m), model.ReasonRestartRequested, "restart requested by "+t.env.Principal)
 	}
 	return nil
 }
@@ -70,23 +70,23 @@ func (t instanceRules) restartInPlace(named *model.Instance, run, digest string)
 // max duration begins again, so the caller must be allowed to give more time to the present run.
 func (t instanceRules) whyPlaceIsLost(inst *model.Instance, run *model.Run) string {
 	if !isActiveAndNotStopping(run) {
-		return "not all of it is running"
+		return "not all ranks are running"
 	}
 	w := t.workspace(inst.Workspace)
 	inst = inst.WithTimeLimits(w)
 	switch node, limit := nodes.Get(t, "id", run.Node), w.Limits.MaxDuration; {
 	case needsMoreGPUs(inst, run):
-		return "it needs more GPUs than it has"
+		return "it now needs more GPUs"
 	case !hasRoomToGrow(t, node, run, GrantOn(t, node.ID, inst.Resources)):
-		return "node " + node.Name + " lacks free cores or memory for its new settings"
+		return "node " + node.Name + " doesn't have enough free CPU or memory for the new settings"
 	case fit.NodeStatus(node) != 0 || drainedGPUOf(t, run) != nil || len(faultyDevicesOf(t, run)) > 0:
-		return "its node or its GPU takes no new runs"
+		return "its node or GPU isn't accepting new runs"
 	case run.Warnings.Of(model.ReasonReclaimed) != nil:
-		return "a waiting run needs its lent GPUs"
+		return "a queued run needs its borrowed GPUs"
 	case run.FreeHoldMS-billing.Meters.Get(t, run.ID).ChargedMS > maxFreeHold.Milliseconds():
-		return "it was restarted again and again before it had run for a while"
+		return "it was restarted too many times in quick succession"
 	case limit != nil && heldTime(run, t.at) >= time.Duration(*limit)*time.Second:
-		return "it has held the place for " + words.Seconds(*limit) + ", the max duration of the workspace"
+		return "it reached the workspace's max duration (" + words.Seconds(*limit) + ")"
 	case run.Spec.MaxDuration == 0:
 		return ""
 	case inst.Spec.MaxDuration == 0:
@@ -156,7 +156,7 @@ func (t instanceRules) startPromisedRuns(ranks []*model.Instance) {
 			run.QueueKey = cmp.Or(old.QueueKey, old.ID)
 		}
 		t.dependencies.hold(&next, run)
-		t.runs.add(&next, run, fmt.Sprintf("run %d of instance %s was created", run.Attempt, next.Name))
+		t.runs.add(&next, run, fmt.Sprintf("run %d of %s created", run.Attempt, next.Name))
 	}
 }
 

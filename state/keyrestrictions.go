@@ -17,7 +17,7 @@ import (
 func (t keyRules) confine(what string, b *model.Restrictions) error {
 	own := t.callerRestrictions()
 	if own.HasExpired(t.at) {
-		return model.Errorf(model.CodeUnauthorized, "your sign-in has expired: sign in again")
+		return model.Errorf(model.CodeUnauthorized, "your session has expired").Advise("To log in again: `berth login`")
 	}
 	var limits []string
 	if b.Outlasts(own) {
@@ -26,10 +26,10 @@ func (t keyRules) confine(what string, b *model.Restrictions) error {
 	}
 	if len(b.AllowedIPs) == 0 && len(own.AllowedIPs) > 0 {
 		b.AllowedIPs = own.AllowedIPs
-		limits = append(limits, "for clients at "+shortList(own.AllowedIPs))
+		limits = append(limits, "from "+shortList(own.AllowedIPs))
 	}
 	if len(limits) > 0 {
-		t.result.Notice = what + " is valid only " + strings.Join(limits, " and ") + ", the limit of " + t.callerCredential()
+		t.result.Notice = what + " is only valid " + strings.Join(limits, " and ") + ", the same as " + t.callerCredential()
 	}
 	b.IssuedWith, b.IssuedBy = own.IssuedWith, t.peopleBehindCaller()
 	return t.checkRestrictions(what, b)
@@ -39,9 +39,9 @@ func (t keyRules) confine(what string, b *model.Restrictions) error {
 func (t keyRules) checkRestrictions(what string, b *model.Restrictions) error {
 	switch own := t.callerRestrictions(); {
 	case b.Outlasts(own):
-		return t.deniedError(what + " is valid longer than " + t.callerCredential() + ", which ends on " + words.Time(own.ExpiresAt))
+		return t.deniedError(what + " can't outlive " + t.callerCredential() + ", which expires on " + words.Time(own.ExpiresAt))
 	case !own.Covers(b.AllowedIPs):
-		return t.deniedError(what + " can't be valid for more clients than your API key, which is for " + shortList(own.AllowedIPs))
+		return t.deniedError(what + " can't allow more IP addresses than your API key, which is restricted to " + shortList(own.AllowedIPs))
 	}
 	return nil
 }
@@ -59,5 +59,5 @@ func (t keyRules) callerCredential() string {
 	if t.env.Key != "" {
 		return "your API key"
 	}
-	return "your sign-in at the identity provider (auth.key_days)"
+	return "your SSO session (auth.key_days)"
 }

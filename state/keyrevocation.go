@@ -70,20 +70,19 @@ func (t keyRules) findRevocable(first *model.Key) []*model.Key {
 func (t keyRules) describeRevocation(first *model.Key, apiKeys, sshKeys, joinTokens, endedTargets int) string {
 	var sentences []string
 	if apiKeys+sshKeys+joinTokens > 0 {
-		sentences = append(sentences, fmt.Sprintf("what was issued with API key %s has ended too: %s, %s, %s", first.ID,
+		sentences = append(sentences, fmt.Sprintf("also revoked the credentials issued with API key %s: %s, %s, %s", first.ID,
 			words.Count(apiKeys, "API key"), words.Count(sshKeys, "SSH key"), words.Count(joinTokens, "join token")))
 	}
 	if sshKeys > 0 {
-		sentences = append(sentences, "To use an SSH key again, its user stores the key again with berth ssh-key add FILE.pub")
+		sentences = append(sentences, "SSH keys can be added back (berth ssh-key add FILE.pub)")
 	}
 	if endedTargets > 0 {
-		sentences = append(sentences, "The revocation has removed "+words.Count(endedTargets, "notification target")+
-			": to get notifications again, run berth notify add")
+		sentences = append(sentences, "Removed "+words.Count(endedTargets, "notification target")+" (to set up a new one: berth notify add)")
 	}
 	others := first.Family(memdb.Filter(keys.Scan(t, "id"), func(k *model.Key) bool { return k.ID != t.env.Key }))[1:]
 	if n := memdb.Count(slices.Values(others), func(k *model.Key) bool { return k.Status(t.at) == "valid" }); n > 0 {
 		sentences = append(sentences, fmt.Sprintf(
-			"API key %s has issued %s that you may not revoke. If the key was stolen, ask a cluster admin to run berth key revoke %[1]s",
+			"API key %s issued %s that you don't have permission to revoke. If it was leaked, ask a cluster admin to run berth key revoke %[1]s",
 			first.ID, words.Count(n, "valid key")))
 	}
 	return strings.Join(sentences, ". ")

@@ -1,7 +1,6 @@
 package state
 
 import (
-	"berth/internal/words"
 	"berth/model"
 	"berth/state/memdb"
 )
@@ -11,11 +10,11 @@ import (
 func checkKillSwitch(in memdb.Reader, w *model.Workspace) *model.Error {
 	switch {
 	case clusters.Get(in, "id", "cluster").KillSwitch:
-		return model.Errorf(model.CodeKillSwitch, "the cluster's kill switch is on").
-			Advise("ask a cluster admin to switch it off: `berth admin cluster kill-switch off`")
+		return model.Errorf(model.CodeKillSwitch, "the cluster kill switch is on").
+			Advise("Ask a cluster admin to turn it off: `berth admin cluster kill-switch off`")
 	case w.KillSwitch:
-		return model.Errorf(model.CodeKillSwitch, "the kill switch of workspace %s is on", w.Slug).
-			Advise("ask an owner or admin to switch it off: `berth workspace kill-switch off %s`", w.Slug)
+		return model.Errorf(model.CodeKillSwitch, "the kill switch is on for workspace %s", w.Slug).
+			Advise("Ask a workspace owner or admin to turn it off: `berth workspace kill-switch off %s`", w.Slug)
 	}
 	return nil
 }
@@ -24,7 +23,7 @@ func checkKillSwitch(in memdb.Reader, w *model.Workspace) *model.Error {
 // workspaces with PlanScale or higher may turn the switch on; every workspace may turn it off.
 func checkKillSwitchChange(old, w *model.Workspace) error {
 	if w.KillSwitch && !old.KillSwitch && !w.Plan.Includes(model.PlanScale) {
-		return deniedByPlan("kill_switch", "%s: plan %s doesn't have it, it needs plan scale or higher", words.Field("kill_switch"), w.Plan)
+		return deniedByPlan("kill_switch", "the kill switch requires the scale plan or higher (current plan: %s)", w.Plan)
 	}
 	return nil
 }
@@ -47,9 +46,9 @@ func (t *entryTx) addKillSwitchEvent(object, workspace, owner string, before, af
 		return
 	}
 	e := model.Event{Type: "kill_switch.off", Object: object, Workspace: workspace,
-		Message: "the kill switch of " + owner + " is off: waiting runs may start, stopped runs stay stopped"}
+		Message: "kill switch turned off for " + owner + "; queued runs can start, but stopped runs won't restart"}
 	if after {
-		e.Type, e.Message = "kill_switch.on", "the kill switch of "+owner+" is on: active runs stop, and no run can start"
+		e.Type, e.Message = "kill_switch.on", "kill switch turned on for "+owner+"; stopping all runs and blocking new ones"
 	}
 	t.addEvent(e)
 }

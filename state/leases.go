@@ -19,7 +19,7 @@ type RenewLeases struct {
 func (c *RenewLeases) apply(t *entryTx) error {
 	node := nodes.Get(t, "id", c.Node)
 	if node == nil || node.Stamp.BootID != c.Stamp.BootID {
-		return model.Errorf(model.CodeConflict, "the heartbeat is of boot %s, but node %s has another boot now", c.Stamp.BootID, c.Node)
+		return model.Errorf(model.CodeConflict, "stale heartbeat from boot %s: node %s has since rebooted", c.Stamp.BootID, c.Node)
 	}
 	type renewal struct{ before, after *billing.Meter }
 	var limited []renewal // of the runs that a budget may end
@@ -52,9 +52,7 @@ type ExpiredLease struct {
 
 func (c *ExpireLeases) apply(t *entryTx) error {
 	if c.Term != t.term {
-		return model.Errorf(model.CodeConflict,
-			"the leader of term %d found the leases expired, but this is term %d: the present leader must wait for their end again",
-			c.Term, t.term)
+		return model.Errorf(model.CodeConflict, "ignoring lease expiry from a previous leader (term %d, now %d)", c.Term, t.term)
 	}
 	for _, e := range c.Runs {
 		m := billing.Meters.Get(t, e.Run)
@@ -64,7 +62,7 @@ func (c *ExpireLeases) apply(t *entryTx) error {
 			continue
 		}
 		t.runs.end(runs.Get(t, "id", e.Run), model.PhaseLost, model.ReasonLeaseExpired,
-			"node "+nodeName(t, m.Node)+" is unreachable and the lease is over: the node has ended the run")
+			"terminated because node "+nodeName(t, m.Node)+" was unreachable for too long")
 	}
 	return nil
 }

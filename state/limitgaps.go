@@ -53,15 +53,15 @@ func (m Costs) limitGap(run *model.Run) string {
 	withoutGPUs := quoteFor(m, &run.Resources, &Suggestion{Node: run.Node})
 	switch {
 	case run.Rate == 0 && now.Rate > 0 && hasBudget:
-		return "started before the price was set: free until the next start, and no budget ends it"
+		return "started before pricing was set up; not billed or limited by budgets until restarted"
 	case run.Rate == 0 && now.Rate > 0:
-		return "started before the price was set: free until the next start"
+		return "started before pricing was set up; not billed until restarted"
 	case run.Rate == withoutGPUs.Rate && run.Rate < now.Rate:
-		return "started before the price of the GPUs was set: they are free until the next start"
+		return "started before the GPU price was set; GPUs aren't billed until the next restart"
 	case run.Rate > 0 && hasBudget && meter != nil && !meter.DeadlineConfirmed && node != nil && !node.Reachable:
-		return fmt.Sprintf("node %s was unreachable when the budget was set: the run may go on there after the money is used up", node.Name)
+		return fmt.Sprintf("may exceed the budget because node %s was unreachable when the budget was set", node.Name)
 	case run.Rate == 0 && now.UnpricedType != "" && hasBudget:
-		return fmt.Sprintf("GPU type %s has no price, so no budget ends the run: berth admin price set gpu %s AMOUNT, then restart the instance",
+		return fmt.Sprintf("budgets don't apply because GPU type %s has no price. Set one (berth admin price set gpu %s AMOUNT) and restart the instance",
 			now.UnpricedType, model.ShellWord(now.UnpricedType))
 	}
 	return ""

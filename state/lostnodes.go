@@ -29,8 +29,8 @@ func (c *RestoreNode) apply(t *entryTx) error {
 	} else if n, err := t.nodes.require(c.Node); err != nil {
 		return err
 	} else if n.Reachable {
-		return model.Errorf(model.CodeConflict, "node %s is reachable, so it isn't lost", n.Name).
-			Advise("to move its volumes away: `berth admin node drain %s --volumes`", n.Name)
+		return model.Errorf(model.CodeConflict, "node %s is still reachable", n.Name).
+			Advise("To move its volumes to other nodes: `berth admin node drain %s --volumes`", n.Name)
 	}
 	t.nodes.lose([]string{c.Node}, c.TrustBackups)
 	return nil
@@ -43,7 +43,7 @@ func (t nodeRules) lose(ids []string, trustsBackups bool) {
 			n := *old
 			n.IsLost, n.FencedAt = true, t.at
 			t.put(&n)
-			t.addEventOf("node.fenced", &n, model.ReasonNodeFenced, "node "+n.Name+" is lost: its instances continue from their backups")
+			t.addEventOf("node.fenced", &n, model.ReasonNodeFenced, "node "+n.Name+" marked as lost; restoring its instances from backups")
 		}
 		for v := range volumes.Scan(t, "node", id) {
 			t.volumes.offerWithdrawnBackup(v)
@@ -54,7 +54,7 @@ func (t nodeRules) lose(ids []string, trustsBackups bool) {
 	}
 	for _, id := range ids {
 		if n := nodes.Get(t, "id", id); n != nil {
-			t.endRuns(n, model.ReasonNodeFenced, "its node "+n.Name+" is lost")
+			t.endRuns(n, model.ReasonNodeFenced, "node "+n.Name+" was lost")
 		}
 	}
 	t.volumes.continuePendingRuns()
@@ -105,8 +105,8 @@ func (t volumeRules) continueFromBackup(run *model.Run) {
 	if from == nil {
 		return
 	}
-	message := "instance " + inst.Name + " continues from the backup of " + words.Time(from.CreatedAt) +
-		", because node " + nodeName(t, instanceVolume(t, run).Node) + " is lost"
+	message := "restoring instance " + inst.Name + " from the backup taken at " + words.Time(from.CreatedAt) +
+		" because node " + nodeName(t, instanceVolume(t, run).Node) + " was lost"
 	t.setAside(&inst)
 	inst.FromBackup = from.ID
 	t.instances.put(&inst)
@@ -146,7 +146,7 @@ func lostNodeDueAt(n *model.Node) time.Time {
 
 func (t nodeRules) removeLost(n *model.Node) {
 	t.drop(n)
-	t.addEventOf("node.removed", n, "", "the lost node "+n.Name+" was removed from the cluster")
+	t.addEventOf("node.removed", n, "", "lost node "+n.Name+" removed from the cluster")
 }
 
 // isReplacedBy reports whether a new node takes the place of a lost node, and so may have its GPUs.
@@ -180,5 +180,6 @@ func WhyServersRefuse(in memdb.Reader, inst *model.Instance) string {
 	if v == nil || cmp.Or(nodes.Get(in, "id", v.Node), &model.Node{}).Reachable {
 		return ServerRefusesDisk
 	}
-	return "is a server, which takes the backups of a dead worker only after berth admin node restore " + nodeName(in, v.Node) + " --trust-backups"
+	return "is a server and won't restore a lost worker's backups until an admin runs berth admin node restore " +
+		nodeName(in, v.Node) + " --trust-backups"
 }

@@ -26,24 +26,24 @@ func (v View) MaxDurationBlocker(run *model.Run, seconds int64, by Caller, now t
 		return ""
 	case seconds != 0 && (old == 0 || seconds < old):
 		if !end.IsZero() && !end.Add(-n.Spec.MaxDurationGrace()).After(now) {
-			return "the shorter time is over already, and would end the run without a grace time"
+			return "the shorter limit would stop the run without a grace period"
 		}
 		return ""
 	case run.User != by.Principal && !roleOf(v, by, run.Workspace).IsManager():
-		return run.User + " has started the run and pays for it"
+		return "the run was started by and is billed to " + run.User
 	}
 	if denial := cmp.Or(checkBlocked(v, v.Workspace(run.Workspace), run.User), v.checkLimitsWithout(run, run)); denial != nil {
-		return "the run couldn't start now (" + words.Reason(string(denial.Code)) + ")"
+		return "the run wouldn't be allowed to start now (" + words.Reason(string(denial.Code)) + ")"
 	}
 	if r := v.findCrossedReservation(&n, now); r != nil {
-		return fmt.Sprintf("the run would overlap reservation %s, %s; a max duration that ends before is possible", r.Name, r.Period())
+		return fmt.Sprintf("the run would overlap reservation %s, %s. Choose a max duration that ends before then", r.Name, r.Period())
 	}
-	const later = "; the same command gives it more time when the other run has started"
+	const later = ". Try again once that run has started"
 	switch {
 	case run.IsBackfill && v.hasOvertaken(run, func(waiting *model.Run) bool { return waiting.PlaceReserved || isLarger(waiting, run) }):
-		return "it has passed a waiting run by its early end" + later
+		return "it was backfilled ahead of a queued run" + later
 	case run.IsPlacedByPriority && !by.isClusterAdmin() && v.hasOvertaken(run, func(*model.Run) bool { return true }):
-		return "it has passed a waiting run by a priority that was granted for its present time" + later
+		return "it overtook a queued run with a priority granted only for its current duration" + later
 	}
 	return ""
 }
@@ -122,6 +122,6 @@ func maxDuration(r *model.Run) time.Duration {
 func (t runRules) tickWarning(r *model.Run) {
 	t.warn(r, model.Warning{Reason: model.ReasonMaxDuration, EndsAt: r.LatestEnd(),
 		Fix: model.Fix{Command: t.view().ExtensionCommand(r, callerOf(r), t.at)},
-		Text: message.New("its max duration of %s ends then%s",
+		Text: message.New("max duration is %s%s",
 			words.Seconds(r.Spec.MaxDuration), describeGrace(r.Spec.MaxDurationGrace()))})
 }

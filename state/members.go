@@ -42,8 +42,8 @@ func (c *SetMember) apply(t *entryTx) error {
 	}
 	switch {
 	case c.New && was != "":
-		return model.Errorf(model.CodeExists, "%s is a member of workspace %s already, with role %s", c.User, w.Slug, was).
-			Advise("to change the role, run `berth member set %s --role ROLE`", model.ShellWord(c.User))
+		return model.Errorf(model.CodeExists, "%s is already in workspace %s (role: %s)", c.User, w.Slug, was).
+			Advise("To change the role: `berth member set %s --role ROLE`", model.ShellWord(c.User))
 	case !c.New && was == "":
 		return notMemberError(w, c.User)
 	}
@@ -64,10 +64,10 @@ func (c *SetMember) apply(t *entryTx) error {
 		return nil
 	}
 	e := model.Event{Type: "member.changed", Object: c.User, Workspace: w.ID,
-		Message: c.User + " has role " + string(c.Role) + " in workspace " + w.Slug + " now, it was " + string(was)}
+		Message: c.User + "'s role in workspace " + w.Slug + " changed from " + string(was) + " to " + string(c.Role)}
 	if c.New {
 		m.CreatedAt = t.at
-		e.Type, e.Message = "member.added", c.User+" was added to workspace "+w.Slug+" with role "+string(c.Role)
+		e.Type, e.Message = "member.added", c.User+" added to workspace "+w.Slug+" as "+string(c.Role)
 	}
 	t.workspaces.putMember(&m)
 	t.addEvent(e)
@@ -117,25 +117,25 @@ func colourFor(in memdb.Reader, user string) int {
 }
 
 func notMemberError(w *model.Workspace, user string) error {
-	return model.Errorf(model.CodeNotFound, "%.40q is no member of workspace %s", user, w.Slug).
-		Advise("`berth member ls` shows them")
+	return model.Errorf(model.CodeNotFound, "%.40q isn't a member of workspace %s", user, w.Slug).
+		Advise("To list members: `berth member ls`")
 }
 
 // checkRoleChange checks that the caller may change a user's role from was to role. The empty
 // role means no membership.
 func (t workspaceRules) checkRoleChange(w *model.Workspace, user string, was, role model.Role) error {
 	if user == t.env.Principal && was != "" {
-		return t.deniedError("nobody changes their own membership: ask another owner, or a cluster admin")
+		return t.deniedError("only another owner or a cluster admin can change your membership")
 	}
 	own := roleOf(t, t.env.Caller, w.ID)
 	if (was.IsManager() || role.IsManager()) && own != model.RoleClusterAdmin && own != model.RoleOwner {
-		return t.deniedError("only owners of the workspace make and unmake owners and admins")
+		return t.deniedError("only workspace owners can grant or revoke the owner and admin roles")
 	}
 	if role.IsManager() && isServiceUser(t, user) {
-		return model.InvalidField("role", "%s is a program, which can only be a member", user)
+		return model.InvalidField("role", "must be member because %s is a service account", user)
 	}
 	if role != model.RoleOwner && t.isLastOwner(w, was) {
-		return model.Errorf(model.CodeConflict, "%s is the last owner of workspace %s: make another one first", user, w.Slug)
+		return model.Errorf(model.CodeConflict, "%s is the last owner of workspace %s", user, w.Slug).Advise("Add another owner first")
 	}
 	return nil
 }
@@ -182,9 +182,9 @@ func (c *BlockUser) apply(t *entryTx) error {
 	m.Blocked = c.Blocked
 	t.workspaces.putMember(&m)
 	t.result.Object = c.User
-	e := model.Event{Type: "member.unblocked", Object: c.User, Workspace: w.ID, Message: "user " + c.User + " may start runs again"}
+	e := model.Event{Type: "member.unblocked", Object: c.User, Workspace: w.ID, Message: "user " + c.User + " unblocked"}
 	if c.Blocked {
-		e.Type, e.Message = "member.blocked", "user "+c.User+" can't start runs any more; active runs go on"
+		e.Type, e.Message = "member.blocked", "user "+c.User+" blocked from starting runs; active runs aren't affected"
 	}
 	t.addEvent(e)
 	return nil
@@ -195,9 +195,9 @@ func (c *BlockUser) apply(t *entryTx) error {
 func (t workspaceRules) checkBlock(m *model.Member) (err error) {
 	switch m.Role {
 	case model.RoleOwner:
-		_, err = t.requireRole(m.Workspace, "only a cluster admin may block and unblock an owner")
+		_, err = t.requireRole(m.Workspace, "only cluster admins can block or unblock an owner")
 	case model.RoleAdmin:
-		_, err = t.requireRole(m.Workspace, "only owners of the workspace may block and unblock an admin", model.RoleOwner)
+		_, err = t.requireRole(m.Workspace, "only workspace owners can block or unblock an admin", model.RoleOwner)
 	}
 	return err
 }
@@ -219,15 +219,16 @@ func (t workspaceRules) checkNewMember(w *model.Workspace, user string, isNewLog
 	switch validKeys, name := t.keys.countValid(user), model.ShellWord(user); {
 	case isServiceUser(t, user):
 	case t.env.isClusterAdmin() && validKeys > 0 && isNewLogin:
-		return model.Errorf(model.CodeConflict, "%s is an existing user with %s", user, words.Count(validKeys, "API key")).
-			Advise("Add the same person without a new key. For another person, choose another name, or "+
-				"first run `berth admin user rm %s`", name)
+		return model.Errorf(model.CodeConflict, "user %s already exists and has %s", user, words.Count(validKeys, "API key")).
+			Advise("If this is the same person, add them without a new key. Otherwise, choose another name or "+
+				"remove the old user first: `berth admin user rm %s`", name)
 	case t.env.isClusterAdmin() && validKeys > 0:
-		t.result.Notice = fmt.Sprintf("%s is an existing user with %s. For another person, choose another name, or first run berth admin user rm %s",
+		t.result.Notice = fmt.Sprintf("user %s already exists and has %s. If you meant someone else, choose another name or "+
+			"remove the old user first: berth admin user rm %s",
 			user, words.Count(validKeys, "API key"), name)
 	case !t.env.isClusterAdmin() && validKeys == 0 && len(t.workspacesOf(user)) == 0:
-		return model.Errorf(model.CodeNotFound, "there is no user %q, and only cluster admins add new users: "+
-			"ask one to add %s to workspace %s", user, name, w.Slug)
+		return model.Errorf(model.CodeNotFound, "user %q not found", user).
+			Advise("Only cluster admins can create users. Ask one to add %s to workspace %s", name, w.Slug)
 	}
 	return nil
 }

@@ -38,11 +38,11 @@ func (t deviceRules) orderSlice(run *model.Run, s *Suggestion) (reason, message 
 	d, want := devices.Get(t, "id", s.Slice.GPU), s.Slice
 	node := nodes.Get(t, "id", s.Node)
 	if d == nil || node == nil || d.Node != s.Node {
-		return "device_unknown", fmt.Sprintf("node %s has no GPU %s", nodeName(t, s.Node), want.GPU)
+		return "device_unknown", fmt.Sprintf("GPU %s not found on node %s", want.GPU, nodeName(t, s.Node))
 	}
 	// The status of a node or a device has a bit for each problem, so 0 means usable.
 	if fit.NodeStatus(node) != 0 || !mayRunOn(t, run, node) {
-		return reasonSlice, "node " + node.Name + " takes no new runs"
+		return reasonSlice, "node " + node.Name + " isn't accepting new runs"
 	}
 	var existing []fit.Slice
 	for child := range devices.Scan(t, "parent", d.UUID) {
@@ -50,7 +50,7 @@ func (t deviceRules) orderSlice(run *model.Run, s *Suggestion) (reason, message 
 	}
 	layout, ok := fit.NewMIGLayout(d, fit.DeviceStatus(d), existing)
 	if !ok {
-		return reasonSlice, "no slice can be made now on " + t.name(d)
+		return reasonSlice, "can't create a MIG slice on " + t.name(d) + " right now"
 	}
 	remove, ok := layout.PlanRemoval(want.Profile, want.Start)
 	if !ok {
@@ -59,9 +59,9 @@ func (t deviceRules) orderSlice(run *model.Run, s *Suggestion) (reason, message 
 	n := *d
 	n.SliceOrder = &gpu.SliceOrder{Profile: want.Profile, Start: want.Start, Remove: remove, Ordered: t.at, Epoch: t.epoch()}
 	t.put(&n)
-	e := model.Event{Type: "device.slicing", Object: d.UUID, Node: d.Node, Message: fmt.Sprintf("%s gets a %s slice", t.name(d), want.Profile)}
+	e := model.Event{Type: "device.slicing", Object: d.UUID, Node: d.Node, Message: fmt.Sprintf("creating a %s slice on %s", want.Profile, t.name(d))}
 	if len(remove) > 0 {
-		e.Message += "; these unused slices are removed: " + shortList(remove)
+		e.Message += " and removing unused slices: " + shortList(remove)
 	}
 	t.addEvent(e)
 	return "", ""
@@ -89,6 +89,6 @@ func (t deviceRules) applySliceable(d *gpu.Device, sliceable []gpu.SliceableGPU)
 		failed.Failed, failed.Message, failed.Remove = t.at, s.Error, nil
 		d.SliceOrder = &failed
 		t.addEventOf("device.slice_failed", d, "driver_refused",
-			fmt.Sprintf("%s got no %s slice: %s", t.name(d), order.Profile, s.Error))
+			fmt.Sprintf("failed to create a %s slice on %s: %s", order.Profile, t.name(d), s.Error))
 	}
 }

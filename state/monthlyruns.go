@@ -45,9 +45,8 @@ func checkMonthlyRuns(in memdb.Reader, q admissionRequest) *model.Error {
 		return nil
 	}
 	if n := monthlyRuns(in, q.workspace.ID, "", model.Month(q.at)); n >= *limit {
-		return model.Errorf(model.CodeMonthlyRuns,
-			"workspace %s has used up its %d runs a month (plan %s; %d runs so far): wait until %s", q.workspace.Slug, *limit,
-			q.workspace.Plan, n, words.Time(monthEnd(q.at)))
+		return model.Errorf(model.CodeMonthlyRuns, "monthly run limit reached: workspace %s has used %d of %d (%s plan, resets at %s)",
+			q.workspace.Slug, n, *limit, q.workspace.Plan, words.Time(monthEnd(q.at)))
 	}
 	return nil
 }

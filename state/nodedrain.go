@@ -21,8 +21,8 @@ func (c *CordonNode) apply(t *entryTx) error {
 		return err
 	}
 	if !c.On && old.Draining {
-		return model.Errorf(model.CodeConflict, "node %s is being drained", old.Name).
-			Advise("`berth admin node undrain %s` ends that", old.Name)
+		return model.Errorf(model.CodeConflict, "node %s is draining", old.Name).
+			Advise("To cancel the drain: `berth admin node undrain %s`", old.Name)
 	}
 	isSuspended := old.CordonReason != "" // the cluster has cordoned the node, because runs fail there
 	liftsOtherBlocks := !c.On && (!old.FencedAt.IsZero() || len(old.FailedPaths) > 0)
@@ -35,10 +35,10 @@ func (c *CordonNode) apply(t *entryTx) error {
 	n := *old
 	resumeNode(&n)
 	n.Cordoned = c.On
-	kind, message := "node.cordoned", "takes no new runs, cordoned by "
+	kind, message := "node.cordoned", "cordoned by "
 	if !c.On {
 		n.FencedAt, n.IsLost = time.Time{}, false
-		kind, message = "node.uncordoned", "takes new runs again, uncordoned by "
+		kind, message = "node.uncordoned", "uncordoned by "
 	}
 	t.nodes.put(&n)
 	t.addEventOf(kind, &n, "", "node "+n.Name+" "+message+t.env.Principal)
@@ -60,9 +60,8 @@ func (c *DrainNode) apply(t *entryTx) error {
 		return err
 	}
 	if c.Off && old.IsDrainedForRepair {
-		return model.Errorf(model.CodeConflict, "node %s is drained for the repair of a GPU", old.Name).
-			Advise("`berth admin device ls --node %s` shows the GPU, and `berth admin device repair GPU --cancel` ends the drain",
-				old.Name)
+		return model.Errorf(model.CodeConflict, "node %s is drained for a GPU repair", old.Name).
+			Advise("Find the GPU with `berth admin device ls --node %s`, then run `berth admin device repair GPU --cancel`", old.Name)
 	}
 	n := *old
 	n.IsDrainedForRepair = false // the drain of an operator stays after the repair
@@ -71,7 +70,7 @@ func (c *DrainNode) apply(t *entryTx) error {
 		if old.Draining {
 			n.Draining, n.DrainDeadline, n.DrainDeadlinePassed = false, time.Time{}, false
 			t.nodes.put(&n)
-			t.addEventOf("node.undrained", &n, "", "node "+n.Name+" isn't drained any more, changed by "+t.env.Principal)
+			t.addEventOf("node.undrained", &n, "", "node "+n.Name+" undrained by "+t.env.Principal)
 		}
 		return nil
 	}
@@ -84,7 +83,7 @@ func (c *DrainNode) apply(t *entryTx) error {
 	if c.Seconds > 0 {
 		until = "at " + words.Time(n.DrainDeadline)
 	}
-	t.addEventOf("node.draining", &n, "", "node "+n.Name+" is drained by "+t.env.Principal+": its runs are stopped "+until)
+	t.addEventOf("node.draining", &n, "", "draining node "+n.Name+" (requested by "+t.env.Principal+"); runs will be stopped "+until)
 	if c.Seconds == 0 {
 		t.nodes.enforceDrainDeadline(&n)
 	}
@@ -108,7 +107,7 @@ func (t nodeRules) enforceDrainDeadline(old *model.Node) {
 	t.put(&n)
 	for run := range runs.Scan(t, "node", n.ID) {
 		if run.Phase.IsActive() {
-			t.runs.stop(run, model.ReasonNodeDrained, "its node "+n.Name+" is drained, and the deadline for its end has passed")
+			t.runs.stop(run, model.ReasonNodeDrained, "drain deadline reached on node "+n.Name)
 		}
 	}
 }

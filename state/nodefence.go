@@ -14,9 +14,9 @@ func (c *FenceNode) apply(t *entryTx) error {
 		return err
 	}
 	if old.Reachable {
-		return model.Errorf(model.CodeConflict, "node %s is reachable, so its runs may be active", old.Name).
-			Advise("to empty it, run `berth admin node drain %s`; to remove the node, switch it off first, and fence the "+
-				"node when `berth admin node ls` shows it as unreachable (after about 10 s)", old.Name)
+		return model.Errorf(model.CodeConflict, "can't fence node %s: it's still reachable and may have active runs", old.Name).
+			Advise("To stop its runs, use `berth admin node drain %s`. To fence it, power it off and wait until "+
+				"`berth admin node ls` shows it as unreachable (about 10s)", old.Name)
 	}
 	if !old.FencedAt.IsZero() {
 		return nil // no run was placed there since the first fence
@@ -24,11 +24,11 @@ func (c *FenceNode) apply(t *entryTx) error {
 	n := *old
 	n.FencedAt = t.at
 	t.nodes.put(&n)
-	t.addEventOf("node.fenced", &n, model.ReasonNodeFenced, "node "+n.Name+" was fenced by "+t.env.Principal+": its runs have ended")
+	t.addEventOf("node.fenced", &n, model.ReasonNodeFenced, "node "+n.Name+" fenced by "+t.env.Principal+"; its runs are marked lost")
 	for v := range volumes.Scan(t, "node", n.ID) {
 		t.volumes.offerWithdrawnBackup(v)
 	}
-	t.nodes.endRuns(&n, model.ReasonNodeFenced, "its node "+n.Name+" was fenced by "+t.env.Principal)
+	t.nodes.endRuns(&n, model.ReasonNodeFenced, "node "+n.Name+" was fenced by "+t.env.Principal)
 	return nil
 }
 

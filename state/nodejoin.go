@@ -49,7 +49,7 @@ func (c *AdmitNode) apply(t *entryTx) error {
 	tokens.Put(t, &used)
 	n := model.Node{ID: c.Node, Reachable: true, Reason: "joining", CreatedAt: t.at, Since: t.at,
 		Labels: token.Labels, NoRuns: token.NoRuns,
-		Text: message.New("it was admitted and hasn't reported yet").Advise("is berthd running there?")}
+		Text: message.New("waiting for the node's first report").Advise("Check that berthd is running on the node")}
 	switch {
 	// A host that joins again as the same node keeps its labels, and the hardware that cluster admins have accepted for
 	// it. The new token adds neither.
@@ -61,12 +61,12 @@ func (c *AdmitNode) apply(t *entryTx) error {
 	// Cancel an admin's order to make this worker a server. Servers have the keys for all secrets, and a host that has
 	// only shown a worker's join token must not get them.
 	if n.NextRole == model.NodeServer && n.Key != c.Key {
-		n.NextRole, n.RoleProblem = "", "it has joined with a new key after the order: give the order again"
+		n.NextRole, n.RoleProblem = "", "the node rejoined with a new key, so its role must be set again"
 	}
 	n.Name, n.Role, n.Address, n.Key, n.JoinedFrom = c.Name, c.Role, c.Address, c.Key, c.From
 	t.nodes.put(&n)
 	t.addEventOf("node.joined", &n, "",
-		"node "+n.Name+" joined as a "+n.Role+from+", with token "+token.ID+" of "+token.CreatedBy)
+		"node "+n.Name+" joined as a "+n.Role+from+" using token "+token.ID+" (created by "+token.CreatedBy+")")
 	return nil
 }
 
@@ -94,32 +94,34 @@ func CheckJoin(in memdb.Reader, c *AdmitNode, at time.Time) error {
 	}
 	last := ""
 	if len(token.Hosts) > 0 {
-		last = ". The last node was " + token.Hosts[len(token.Hosts)-1].String() + ": if you don't know this node, somebody has stolen the token"
+		last = " (last used by " + token.Hosts[len(token.Hosts)-1].String() + "; if you don't recognize that node, the token was stolen)"
 	}
-	return model.Errorf(model.CodeDenied, "join token %s is used up", token.ID).
-		Advise("create another (`berth admin cluster token create`)%s", last)
+	return model.Errorf(model.CodeDenied, "join token %s has no uses left%s", token.ID, last).
+		Advise("To create a new one: `berth admin cluster token create`")
 }
 
 // findJoinToken returns the join token of a host if the token is valid at a time. Callers
 // without the secret get no information about the token.
 func findJoinToken(in memdb.Reader, c *AdmitNode, at time.Time) (*model.JoinToken, error) {
 	token := tokens.Get(in, "id", c.Token)
-	const createAnother = "create another (berth admin cluster token create)"
+	const createAnother = "To create a new one: `berth admin cluster token create`"
 	switch {
 	case token == nil || c.Secret == "" || token.Hash != c.Secret:
-		return nil, model.Errorf(model.CodeDenied, "this cluster has no such join token: check that it is complete and of this cluster, or "+createAnother)
+		return nil, model.Errorf(model.CodeDenied, "invalid join token").
+			Advise("Check that you copied the whole token and that it's for this cluster. " + createAnother)
 	case !token.RevokedAt.IsZero():
-		return nil, model.Errorf(model.CodeDenied, "join token %s was revoked on %s: %s", token.ID, words.Time(token.RevokedAt), createAnother)
+		return nil, model.Errorf(model.CodeDenied, "join token %s was revoked at %s", token.ID, words.Time(token.RevokedAt)).
+			Advise(createAnother)
 	case !token.ExpiresAt.After(at):
-		return nil, model.Errorf(model.CodeDenied, "join token %s expired on %s, it is %s: %s", token.ID,
-			words.ExactTime(token.ExpiresAt), words.ExactTime(at), createAnother)
+		return nil, model.Errorf(model.CodeDenied, "join token %s expired at %s (cluster time is %s)", token.ID,
+			words.ExactTime(token.ExpiresAt), words.ExactTime(at)).Advise(createAnother)
 	case !(&model.Restrictions{AllowedIPs: token.AllowedIPs}).Covers([]string{c.From}):
 		return nil, model.Errorf(model.CodeDenied,
-			"join token %s isn't valid for a node at %s, because an API key for certain addresses has created the token: on a server, %s",
-			token.ID, c.From, createAnother)
+			"join token %s can't be used from %s: it was created with an IP-restricted API key", token.ID, c.From).
+			Advise("Create a new one on a server: `berth admin cluster token create`")
 	case token.Role != c.Role:
-		return nil, model.Errorf(model.CodeDenied, "join token %s is for a %s, this node wants to be a %.40q: join as a %s, or %s",
-			token.ID, token.Role, c.Role, token.Role, createAnother)
+		return nil, model.Errorf(model.CodeDenied, "join token %s is for a %s, but this node is joining as %.40q", token.ID, token.Role, c.Role).
+			Advise("Join as a %s, or create a new token: `berth admin cluster token create`", token.Role)
 	}
 	return token, nil
 }
@@ -132,23 +134,22 @@ func checkJoiningHost(in memdb.Reader, c *AdmitNode, old *model.Node) error {
 	}
 	switch {
 	case c.Node == "" || len(c.Node) > model.MaxNodeID:
-		return model.InvalidField("node", "the id of a node has 1 to %d characters", model.MaxNodeID)
+		return model.InvalidField("node", "ID must be 1 to %d characters", model.MaxNodeID)
 	case c.Key == "" || len(c.Key) > model.MaxNodeID:
-		return model.InvalidField("key", "the hash of a public key is required")
+		return model.InvalidField("key", "public key hash is required")
 	case len(c.Address) > model.MaxName:
-		return model.InvalidField("address", "%d characters; at most %d", len(c.Address), model.MaxName)
+		return model.InvalidField("address", "too long (%d characters, max %d)", len(c.Address), model.MaxName)
 	case len(c.From) > model.MaxName:
-		return model.InvalidField("from", "%d characters; at most %d", len(c.From), model.MaxName)
+		return model.InvalidField("from", "too long (%d characters, max %d)", len(c.From), model.MaxName)
 	case c.Role == model.NodeServer && c.Address == "":
-		return model.InvalidField("address", "a server needs an address that other nodes can connect to; a machine without one can join as a worker")
+		return model.InvalidField("address", "a server needs an address that other nodes can reach. Set one, or join as a worker")
 	case old != nil && old.Key != c.Key && old.Key != resetKey:
-		return model.Errorf(model.CodeConflict, "node %s (%s) is in the cluster already, with another key", old.Name, old.ID).
-			Advise("If this machine has a copy of its disk, run berthd clear --move-files here and join again. If "+
-				"this machine is the node itself and has lost its key, run '`berth admin node reset-key %s`' on a server, and join again",
-				old.Name)
+		return model.Errorf(model.CodeConflict, "node %s (%s) already joined with a different key", old.Name, old.ID).
+			Advise("If this machine is a clone of that node, run berthd clear --move-files here and join again. "+
+				"If it's the same node and lost its key, run '`berth admin node reset-key %s`' on a server and join again", old.Name)
 	case old != nil && old.Role != c.Role:
-		return model.Errorf(model.CodeConflict, "node %s is a %s of this cluster already", old.Name, old.Role).
-			Advise("to make it a %s, run '`berth admin node set %s --role %s`' on a server", c.Role, old.Name, c.Role)
+		return model.Errorf(model.CodeConflict, "node %s is already a %s in this cluster", old.Name, old.Role).
+			Advise("To make it a %s, run '`berth admin node set %s --role %s`' on a server", c.Role, old.Name, c.Role)
 	}
 	if memdb.Count(nodes.Scan(in, "id"), func(n *model.Node) bool { return isReplacedBy(n, c.Node, c.Name) }) > 0 {
 		return model.ValidateNodeName("name", c.Name)
@@ -173,7 +174,7 @@ func (c *ResetNodeKey) apply(t *entryTx) error {
 	n := *old
 	n.Key = resetKey
 	t.nodes.put(&n)
-	t.addEventOf("node.identified", &n, "", "node "+n.Name+" needs a new key, by order of "+t.env.Principal+": it must join again")
+	t.addEventOf("node.identified", &n, "", "key for node "+n.Name+" reset by "+t.env.Principal+"; the node must rejoin")
 	return nil
 }
 
@@ -185,9 +186,8 @@ func checkNodeName(in memdb.Reader, node, name string) error {
 	}
 	for n := range nodes.Scan(in, "id") {
 		if n.ID != node && (strings.EqualFold(n.Name, name) || strings.EqualFold(n.ID, name) || strings.EqualFold(n.Name, node)) {
-			return model.Errorf(model.CodeExists, "another node is called %s (%s)", n.Name, n.ID).
-				Advise("give this machine another name, or remove that node if this machine took its place (`berth admin node remove %s`)",
-					n.ID)
+			return model.Errorf(model.CodeExists, "node %s already exists (ID %s)", n.Name, n.ID).
+				Advise("Choose a different name, or remove the old node if this machine replaces it: `berth admin node remove %s`", n.ID)
 		}
 	}
 	return nil
@@ -225,12 +225,12 @@ func (c *IdentifyNode) apply(t *entryTx) error {
 	}
 	old := nodes.Get(t, "id", c.Node)
 	if old != nil && old.Role != c.Role {
-		return model.Errorf(model.CodeConflict, "node %s is a %s of this cluster, it can't become a %s", old.Name, old.Role, c.Role)
+		return model.Errorf(model.CodeConflict, "node %s is registered as a %s and can't start as a %s", old.Name, old.Role, c.Role)
 	}
 	t.result.Object = c.Node
 	if old == nil {
 		old = &model.Node{ID: c.Node, Reachable: true, Reason: "starting", CreatedAt: t.at, Since: t.at,
-			Text: message.New("its agent hasn't reported that it is ready")}
+			Text: message.New(agentStarting)}
 	}
 	n := *old
 	n.Role, n.Address, n.Key = c.Role, c.Address, cmp.Or(c.Key, n.Key)
@@ -241,10 +241,10 @@ func (c *IdentifyNode) apply(t *entryTx) error {
 		return nil
 	}
 	t.nodes.put(&n)
-	at := "other nodes can't connect to it"
+	at := "with no reachable address"
 	if n.Address != "" {
-		at = "its address is " + n.Address
+		at = "at " + n.Address
 	}
-	t.addEventOf("node.identified", &n, "", "node "+n.Name+" is a "+n.Role+": "+at)
+	t.addEventOf("node.identified", &n, "", "node "+n.Name+" registered as a "+n.Role+" "+at)
 	return nil
 }

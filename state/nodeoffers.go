@@ -27,9 +27,8 @@ func (c *AcceptNode) apply(t *entryTx) error {
 		return err
 	}
 	if c.IfIndex != 0 && c.IfIndex != n.Offers.WaitingIndex {
-		return model.Errorf(model.CodeConflict,
-			"node %s has reported other hardware meanwhile, so nothing was accepted", n.Name).
-			Advise("`berth admin node get %s` shows the hardware", n.Name)
+		return model.Errorf(model.CodeConflict, "nothing was accepted: node %s now reports different hardware", n.Name).
+			Advise("To review it: `berth admin node get %s`", n.Name)
 	}
 	t.nodes.acceptOffers(n, "by "+t.env.Principal)
 	return nil
@@ -42,7 +41,8 @@ func (t nodeRules) acceptOffers(n *model.Node, by string) {
 }
 
 func (t nodeRules) addAcceptedEvent(n *model.Node, by string, offers []model.Offer) {
-	t.addEventOf("node.hardware_accepted", n, "", fmt.Sprintf("hardware of node %s was accepted %s: %s", n.Name, by, shortList(model.DescribeOffers(offers))))
+	t.addEventOf("node.hardware_accepted", n, "",
+		fmt.Sprintf("hardware on node %s accepted %s: %s", n.Name, by, shortList(model.DescribeOffers(offers))))
 }
 
 // reviewOffers compares a worker with its accepted offers, after the report was applied to the node and its devices.
@@ -73,7 +73,7 @@ func (t nodeRules) reviewOffers(n *model.Node, r *model.Report) {
 	}
 	n = t.storeOffers(n, offers, first)
 	if joined := fit.NewAccepted(old.Accepted).Uncovered(n.Offers.Accepted); len(joined) > 0 {
-		t.addAcceptedEvent(n, "with its join", joined)
+		t.addAcceptedEvent(n, "on join", joined)
 	}
 	added := slices.DeleteFunc(slices.Clone(n.Offers.Waiting), fit.NewAccepted(old.Waiting).Covers)
 	switch {
@@ -81,7 +81,7 @@ func (t nodeRules) reviewOffers(n *model.Node, r *model.Report) {
 		t.acceptOffers(n, "automatically")
 	case len(added) > 0:
 		t.addEventOf("node.hardware_waiting", n, gpu.ReasonUnaccepted, fmt.Sprintf(
-			"node %s reports new or changed hardware, which gets no runs yet: %s. If the node has this hardware: berth admin node accept %s",
+			"new or changed hardware on node %s won't be used until accepted: %s. If this is expected: berth admin node accept %s",
 			n.Name, shortList(model.DescribeOffers(added)), n.Name))
 	}
 }

@@ -1,7 +1,6 @@
 package state
 
 import (
-	"fmt"
 	"time"
 
 	"berth/internal/words"
@@ -25,7 +24,7 @@ func (c *RemoveNode) apply(t *entryTx) error {
 		return err
 	}
 	t.nodes.drop(n)
-	t.addEventOf("node.removed", n, "", "node "+n.Name+" was removed from the cluster by "+t.env.Principal)
+	t.addEventOf("node.removed", n, "", "node "+n.Name+" removed from the cluster by "+t.env.Principal)
 	return nil
 }
 
@@ -58,31 +57,29 @@ func (t nodeRules) drop(n *model.Node) {
 // checkRemoval returns what prevents the removal of a node, and how to solve that.
 func (t nodeRules) checkRemoval(n *model.Node, loseVolumes bool) error {
 	if isStayingServer(n) && memdb.Count(nodes.Scan(t, "id"), isStayingServer) == 1 {
-		return model.Errorf(model.CodeConflict, "node %s is the last server", n.Name).
-			Advise("the cluster's state is there. Let another server join first " +
-				"(`berth admin cluster token create --role server`)")
+		return model.Errorf(model.CodeConflict, "can't remove node %s: it's the only server", n.Name).
+			Advise("Add another server first: `berth admin cluster token create --role server`")
 	}
 	live, releasing := countActiveAndReleasing(t, n.ID)
-	empty := fmt.Sprintf(": berth admin node drain %s --now --wait empties it", n.Name)
-	if !n.Reachable {
-		empty = fmt.Sprintf(" and is unreachable: if the node is off, run berth admin node fence %s", n.Name)
-	}
 	switch {
+	case live > 0 && !n.Reachable:
+		return model.Errorf(model.CodeConflict, "node %s is unreachable and has %s", n.Name, words.Count(live, "active run")).
+			Advise("If it's powered off, fence it first: `berth admin node fence %s`", n.Name)
 	case live > 0:
-		return model.Errorf(model.CodeConflict, "node %s has %s%s", n.Name, words.Count(live, "live run"), empty)
+		return model.Errorf(model.CodeConflict, "node %s has %s", n.Name, words.Count(live, "active run")).
+			Advise("Drain it first: `berth admin node drain %s --now --wait`", n.Name)
 	case releasing > 0:
-		return model.Errorf(model.CodeConflict,
-			"node %s hasn't released the GPUs of %s", n.Name, words.Count(releasing, "ended run")).
-			Advise("wait for that (`berth admin device ls`), or switch the node off and fence it")
+		return model.Errorf(model.CodeConflict, "node %s is still releasing GPUs from %s", n.Name, words.Count(releasing, "finished run")).
+			Advise("Wait until `berth admin device ls` shows them as free, or power off the node and fence it")
 	}
 	if loseVolumes {
 		return nil
 	}
-	advice := "If the node works, `berth admin node drain %s --volumes --wait` moves everything off it. " +
-		"If only berthd or its files are broken, keep the node: berthd rejoin there repairs it. " +
-		"Only if the node is gone for good, run `berth admin node remove %[1]s --lose-volumes`; backups on other nodes stay"
+	advice := "If the node is healthy, move its data first with `berth admin node drain %s --volumes --wait`. " +
+		"If only berthd is broken, run berthd rejoin on the node instead. " +
+		"If the node is gone for good, use `berth admin node remove %[1]s --lose-volumes` (backups on other nodes are kept)"
 	if left := t.volumes.describeOn(n.ID); len(left) > 0 {
-		return model.Errorf(model.CodeConflict, "node %s has %s with data, which would be lost: %s",
+		return model.Errorf(model.CodeConflict, "removing node %s would lose the data on %s: %s",
 			n.Name, words.Count(len(left), "volume"), shortList(left)).Advise(advice, n.Name)
 	}
 	if lost := describeOnlyCopies(t, n.ID, t.at); len(lost) > 0 {
@@ -121,14 +118,13 @@ func (t volumeRules) drop(v *model.Volume, node *model.Node) {
 		}
 		n.OnDisk, n.Reason, n.Message = false, model.ReasonVolumeLost, "node "+node.Name+" was removed from the cluster"
 		t.put(&n)
-		t.addEventOf("volume.lost", &n, n.Reason, "the volume of instance "+n.Name+" was lost with node "+node.Name+", which was removed from the cluster")
+		t.addEventOf("volume.lost", &n, n.Reason, "volume "+n.Name+" was lost when node "+node.Name+" was removed")
 		return
 	}
 	t.removeFromInstance(v)
 	volumes.Delete(t, v)
 	if v.MayHaveData() {
-		t.addEventOf("volume.lost", v, model.ReasonVolumeLost,
-			"the detached volume of instance "+v.Name+" was lost with node "+node.Name+", which was removed from the cluster")
+		t.addEventOf("volume.lost", v, model.ReasonVolumeLost, "detached volume "+v.Name+" was lost when node "+node.Name+" was removed")
 	}
 }
 
@@ -149,8 +145,7 @@ func checkNotRemoved(in memdb.Reader, node string) error {
 	if d == nil {
 		return nil
 	}
-	return model.Errorf(model.CodeDenied,
-		"node %s (%s) was removed from the cluster on %s, and its id can't be used again: "+
-			"to use the machine as a new node, stop berthd there, run berthd clear --move-files, start berthd, and join the cluster again",
-		d.Name, d.Node, words.Time(d.At))
+	return model.Errorf(model.CodeDenied, "node %s (%s) was removed from the cluster at %s, and its ID can't be reused",
+		d.Name, d.Node, words.Time(d.At)).
+		Advise("To join as a new node, stop berthd on that machine, run berthd clear --move-files, then start berthd and join again")
 }

@@ -24,7 +24,7 @@ type Report struct {
 
 func (c *Report) apply(t *entryTx) error {
 	if t.env.Role != model.RoleNode || t.env.Principal != c.Node {
-		return t.deniedError("a node may report for itself only")
+		return t.deniedError("a node can only report its own status")
 	}
 	if err := cmp.Or(c.Validate(), checkNotRemoved(t, c.Node)); err != nil {
 		return err
@@ -33,7 +33,7 @@ func (c *Report) apply(t *entryTx) error {
 	if old != nil && slices.Contains(old.PastBoots, c.Stamp.BootID) {
 		// A report of an earlier boot would look like a reboot, and would free the devices of
 		// active runs.
-		return model.Errorf(model.CodeConflict, "the report is of an earlier boot (%s) of node %s, which is at boot %s now",
+		return model.Errorf(model.CodeConflict, "stale report from previous boot %s of node %s (current boot is %s)",
 			c.Stamp.BootID, c.Node, old.Stamp.BootID)
 	}
 	late := old != nil && old.Stamp.BootID == c.Stamp.BootID && old.Stamp.BoottimeMS > c.Stamp.BoottimeMS
@@ -107,7 +107,7 @@ func (t nodeRules) applyReport(old *model.Node, r *model.Report) {
 	first := old == nil || old.Stamp == model.BootTimestamp{}
 	rebooted := !first && old.Stamp.BootID != r.Stamp.BootID
 	if first || rebooted { // reports of an earlier boot are out of date
-		n.Ready, n.Reason, n.Text, n.Since = false, "starting", message.New("its agent hasn't reported that it is ready"), t.at
+		n.Ready, n.Reason, n.Text, n.Since = false, "starting", message.New(agentStarting), t.at
 	}
 	if rebooted {
 		n.Orphans, n.FencedAt = nil, time.Time{}
@@ -146,8 +146,8 @@ func (t nodeRules) applyReport(old *model.Node, r *model.Report) {
 	}
 	nodes.Put(t, &n)
 	if rebooted { // no process of the earlier boot is left
-		t.addEventOf("node.rebooted", &n, "new_boot_id", "node "+n.Name+" was rebooted: its runs are lost")
-		t.endRuns(&n, "node_rebooted", "its node "+n.Name+" was rebooted")
+		t.addEventOf("node.rebooted", &n, "new_boot_id", "node "+n.Name+" rebooted; any active runs were lost")
+		t.endRuns(&n, "node_rebooted", "node "+n.Name+" rebooted")
 		t.devices.resumeAll(n.ID)
 	}
 	if rebooted || r.Orphans != nil {
@@ -187,6 +187,9 @@ func (t nodeRules) addDiskEvent(n *model.Node, problem string) {
 	case !wasLow && problem != "":
 		t.addEventOf("node.disk_low", n, "", problem)
 	case wasLow && problem == "":
-		t.addEventOf("node.disk_freed", n, "", "the disk of node "+n.Name+" has free space again")
+		t.addEventOf("node.disk_freed", n, "", "node "+n.Name+" is no longer low on disk space")
 	}
 }
+
+// agentStarting is the status of a node until its agent reports that it is ready.
+const agentStarting = "waiting for berthd to report ready"

@@ -20,23 +20,24 @@ func (c *SetNodeRole) apply(t *entryTx) error {
 	if err != nil {
 		return err
 	}
-	n, news := *old, " becomes a "
+	n, news := *old, " will become a "
 	n.NextRole, n.RoleProblem = c.Role, ""
 	switch {
 	case !isNodeRole(c.Role):
 		return invalidRole(c.Role)
 	case c.Role == old.Role:
-		n.NextRole, news = "", " stays a "
+		n.NextRole, news = "", " will remain a "
 	case c.Role == model.NodeWorker:
 		err = t.nodes.checkDemotion(old)
 	case !old.Reachable:
-		err = model.Errorf(model.CodeConflict, "node %s is unreachable, so it can't become a server: start berthd there first", old.Name)
+		err = model.Errorf(model.CodeConflict, "can't make node %s a server: it's unreachable", old.Name).
+			Advise("Start berthd on the node first")
 	}
 	if err != nil || n.NextRole == old.NextRole && old.RoleProblem == "" {
 		return err
 	}
 	t.nodes.put(&n)
-	t.addEventOf("node.role_ordered", &n, "", "node "+n.Name+news+c.Role+", by order of "+t.env.Principal)
+	t.addEventOf("node.role_ordered", &n, "", "node "+n.Name+news+c.Role+" (requested by "+t.env.Principal+")")
 	return nil
 }
 
@@ -65,11 +66,11 @@ func (t nodeRules) checkDemotion(leaving *model.Node) error {
 	}
 	switch {
 	case staying == 0:
-		return model.Errorf(model.CodeConflict, "node %s is the last server", leaving.Name).
-			Advise("the cluster's state is there. Make another node a server first (`berth admin node set NODE --role server`)")
+		return model.Errorf(model.CodeConflict, "node %s is the only server", leaving.Name).
+			Advise("Promote another node first: `berth admin node set NODE --role server`")
 	case 2*len(unreachable) >= staying:
-		return model.Errorf(model.CodeConflict, "without node %s, the reachable servers would be no majority", leaving.Name).
-			Advise("first start berthd on %s, or make another node a server (`berth admin node set NODE --role server`)",
+		return model.Errorf(model.CodeConflict, "the cluster would lose quorum without node %s", leaving.Name).
+			Advise("Start berthd on %s first, or promote another node: `berth admin node set NODE --role server`",
 				shortList(unreachable))
 	}
 	return nil
@@ -93,28 +94,28 @@ func (c *PromoteNode) apply(t *entryTx) error {
 		return err
 	}
 	if old.NextRole != model.NodeServer || old.Key != c.Key {
-		return model.Errorf(model.CodeDenied, "no cluster admin has ordered that node %s with this key becomes a server", old.Name)
+		return model.Errorf(model.CodeDenied, "no pending promotion for node %s with this key", old.Name)
 	}
 	problem := c.Problem
-	if _, err := model.NormalizeServerAddresses("its address", []string{c.Address}); err != nil && problem == "" {
+	if _, err := model.NormalizeServerAddresses("address", []string{c.Address}); err != nil && problem == "" {
 		problem = model.ErrorOf(err).Message
 	}
 	if problem != "" {
 		n := *old
 		n.NextRole, n.RoleProblem = "", fmt.Sprintf("%.*s", maxRoleProblem, strings.Join(strings.FieldsFunc(problem, unicode.IsControl), " "))
 		t.nodes.put(&n)
-		t.addEventOf("node.role_ordered", &n, "", "node "+n.Name+" stays a worker, because it can't be a server: "+n.RoleProblem)
+		t.addEventOf("node.role_ordered", &n, "", "couldn't promote node "+n.Name+" to server: "+n.RoleProblem)
 		return nil
 	}
 	n := t.nodes.promote(old, c.Address)
-	t.addEventOf("node.role_changed", n, "", "node "+n.Name+" is a server now, at "+n.Address+", and has the keys for all secrets")
+	t.addEventOf("node.role_changed", n, "", "node "+n.Name+" is now a server at "+n.Address+" and can decrypt all secrets")
 	return nil
 }
 
 func (t nodeRules) promote(old *model.Node, address string) *model.Node {
 	// New hardware of a worker (its Offers) gets no runs until a cluster admin accepts it. Servers need no acceptance.
 	if old.HasWaitingHardware() {
-		t.acceptOffers(old, "because the node becomes a server")
+		t.acceptOffers(old, "on promotion to server")
 	}
 	n := *nodes.Get(t, "id", old.ID)
 	n.Role, n.NextRole, n.Address, n.Offers = model.NodeServer, "", address, nil
@@ -134,7 +135,7 @@ func (c *DemoteNode) apply(t *entryTx) error {
 		return err
 	}
 	if old.NextRole != model.NodeWorker {
-		return model.Errorf(model.CodeConflict, "no cluster admin has ordered that node %s becomes a worker", old.Name)
+		return model.Errorf(model.CodeConflict, "no pending demotion for node %s", old.Name)
 	}
 	t.nodes.demote(old)
 	return nil
@@ -144,7 +145,7 @@ func (t nodeRules) demote(old *model.Node) {
 	n := *old
 	n.Role, n.NextRole, n.Address, n.DemotedAt = model.NodeWorker, "", "", t.at
 	worker := t.storeOffers(&n, model.Offers{Facts: new(old.Facts), Shares: old.Shares}, model.AllReportParts)
-	t.addEventOf("node.role_changed", worker, "", "node "+n.Name+" is a worker now")
+	t.addEventOf("node.role_changed", worker, "", "node "+n.Name+" is now a worker")
 }
 
 func isNodeRole(role string) bool {
@@ -152,5 +153,5 @@ func isNodeRole(role string) bool {
 }
 
 func invalidRole(role string) error {
-	return model.InvalidField("role", "%.40q; a node is a %s or a %s", role, model.NodeServer, model.NodeWorker)
+	return model.InvalidField("role", "must be %s or %s (got %.40q)", model.NodeServer, model.NodeWorker, role)
 }

@@ -43,11 +43,11 @@ func (c *UpdateNode) apply(t *entryTx) error {
 		return nil
 	}
 	t.nodes.put(&n)
-	message := fmt.Sprintf("node %s was changed by %s: its labels are %s", n.Name, t.env.Principal, cmp.Or(label.Format(n.Labels), "none"))
+	message := fmt.Sprintf("node %s updated by %s (labels: %s)", n.Name, t.env.Principal, cmp.Or(label.Format(n.Labels), "none"))
 	if n.NoRuns {
-		message += ", and it takes no runs"
+		message += "; scheduling disabled"
 	} else if old.NoRuns {
-		message += ", and it takes runs again"
+		message += "; scheduling enabled"
 	}
 	t.addEventOf("node.updated", &n, "", message)
 	t.result.Notice = describeExcluded(t, &n)
@@ -64,7 +64,7 @@ func (c *UpdateNode) changeLabels(old map[string]string) (map[string]string, err
 			return nil, model.InvalidField("remove_labels", "%v", err)
 		}
 		if _, isSet := c.SetLabels[key]; isSet {
-			return nil, model.InvalidField("remove_labels", "%s can't be set and removed at once", key)
+			return nil, model.InvalidField("remove_labels", "can't both set and remove label %s", key)
 		}
 		delete(labels, key)
 	}
@@ -78,8 +78,8 @@ func (c *UpdateNode) changeLabels(old map[string]string) (map[string]string, err
 func describeExcluded(in memdb.Reader, n *model.Node) string {
 	var parts, names []string
 	if count := memdb.Count(runs.Scan(in, "node", n.ID), func(r *model.Run) bool { return r.Phase.IsActive() && !mayRunOn(in, r, n) }); count > 0 {
-		parts = append(parts, fmt.Sprintf("%s on, but couldn't start there now (berth admin node drain %s stops all its runs)",
-			countedForm(count, "run goes", "runs go"), n.Name))
+		parts = append(parts, fmt.Sprintf("%s no longer eligible for this node but will keep running (to stop all runs: berth admin node drain %s)",
+			countedForm(count, "run is", "runs are"), n.Name))
 	}
 	for v := range memdb.Filter(volumes.Scan(in, "lasting"), func(v *model.Volume) bool { return v.Node == n.ID }) {
 		if inst := instances.Get(in, "id", v.Instance); inst != nil && !v.Detached &&
@@ -88,7 +88,8 @@ func describeExcluded(in memdb.Reader, n *model.Node) string {
 		}
 	}
 	if len(names) > 0 {
-		parts = append(parts, fmt.Sprintf("%s with the volume there can start only after a move (%s)", words.Count(len(names), "instance"), shortList(names)))
+		parts = append(parts, fmt.Sprintf("%s must be moved to another node before starting (%s)",
+			words.Count(len(names), "instance"), shortList(names)))
 	}
 	if len(parts) == 0 {
 		return ""
@@ -105,7 +106,7 @@ type SetReachable struct {
 func (c *SetReachable) apply(t *entryTx) error {
 	old := nodes.Get(t, "id", c.Node)
 	if old == nil {
-		return model.Errorf(model.CodeNotFound, "there is no node %.40q", c.Node)
+		return model.Errorf(model.CodeNotFound, "node %.40q not found", c.Node)
 	}
 	if old.Reachable == c.Reachable {
 		return nil
@@ -116,7 +117,7 @@ func (c *SetReachable) apply(t *entryTx) error {
 	e := model.Event{Type: "node.reachable", Object: n.ID, Node: n.ID, Message: "node " + n.Name + " is reachable again"}
 	if !c.Reachable {
 		e.Type, e.Reason = "node.unreachable", model.ReasonNodeUnreachable
-		e.Message = "node " + n.Name + " is unreachable: its runs go on, runs with a lease until the lease ends"
+		e.Message = "node " + n.Name + " is unreachable; its runs continue unless their paid time runs out"
 	}
 	t.addEvent(e)
 	if c.Reachable {
@@ -146,12 +147,12 @@ func (t nodeRules) restore(present View) {
 		t.put(&n)
 		// Fenced: an operator has declared that the host is off, so the snapshot's runs there have ended.
 		if !n.FencedAt.IsZero() {
-			t.endRuns(&n, model.ReasonNodeFenced, "its node "+n.Name+" was fenced after the snapshot that the cluster was restored from")
+			t.endRuns(&n, model.ReasonNodeFenced, "node "+n.Name+" was fenced after the restored snapshot was taken")
 		}
 	}
 	for d := range removedNodes.Scan(present.txn, "id") {
 		if restored := nodes.Get(t, "id", d.Node); restored != nil {
-			t.endRuns(restored, "restored", "its node "+restored.Name+" was removed after the snapshot that the cluster was restored from")
+			t.endRuns(restored, "restored", "node "+restored.Name+" was removed after the restored snapshot was taken")
 			t.drop(restored)
 		}
 		removedNodes.Put(t, d)
@@ -169,7 +170,7 @@ func (t nodeRules) require(id string) (*model.Node, error) {
 		if err := checkNotRemoved(t, id); err != nil {
 			return nil, err
 		}
-		return nil, model.Errorf(model.CodeNotFound, "there is no node %.40q", id).Advise("`berth admin node ls` lists them")
+		return nil, model.Errorf(model.CodeNotFound, "node %.40q not found", id).Advise("To list nodes: `berth admin node ls`")
 	}
 	t.result.Object = n.ID
 	return n, nil

@@ -35,7 +35,7 @@ func (v View) DescribeNode(n *model.Node) *model.Node {
 	}
 	if !n.Reachable { // the last report of the node is out of date
 		shown.Reason = model.ReasonNodeUnreachable
-		shown.Message = "the leader gets no heartbeat from it: the node is off, its network is broken, or berthd isn't running there"
+		shown.Message = "no heartbeat (the node is down, its network is down, or berthd isn't running)"
 	}
 	shown.RunsMessage = strings.Trim(v.drainOutlook(n)+"; "+unreachableOutlook(&shown), "; ")
 	return &shown
@@ -78,27 +78,26 @@ func (v View) drainOutlook(n *model.Node) string {
 	}
 	switch live, releasing := countActiveAndReleasing(v, n.ID); {
 	case live > 0 && n.DrainDeadline.IsZero():
-		return "the reboot that repairs a GPU waits for the end of " + words.Count(live, "run")
-	case live == 1 && !n.DrainDeadlinePassed:
-		return fmt.Sprintf("1 run may go on until %s, then is stopped", words.Time(n.DrainDeadline))
-	case live > 1 && !n.DrainDeadlinePassed:
-		return fmt.Sprintf("%d runs may go on until %s, then are stopped", live, words.Time(n.DrainDeadline))
+		return "waiting for " + words.Count(live, "run") + " to finish before rebooting to repair a GPU"
+	case live > 0 && !n.DrainDeadlinePassed:
+		return fmt.Sprintf("%s will be stopped at %s", words.Count(live, "run"), words.Time(n.DrainDeadline))
 	case live > 0:
-		return countedForm(live, "run is", "runs are") + " being stopped"
+		return "stopping " + words.Count(live, "run")
 	case releasing > 0:
-		return fmt.Sprintf("the GPUs of %s aren't released yet", words.Count(releasing, "run"))
+		return "releasing GPUs from " + words.Count(releasing, "run")
 	}
-	return "nothing runs there any more"
+	return "no runs left"
 }
 
 // unreachableOutlook returns what will happen to the runs of an unreachable node; empty: the node
 // is reachable.
 func unreachableOutlook(n *model.Node) string {
 	if n.IsLost {
-		return "its instances continue from their backups, and it is removed at " + words.Time(n.FencedAt.Add(model.LostNodeLifetime)) + " unless it comes back"
+		return "instances will resume from their backups; the node will be removed at " +
+			words.Time(n.FencedAt.Add(model.LostNodeLifetime)) + " unless it comes back"
 	}
 	if !n.FencedAt.IsZero() {
-		return fmt.Sprintf("fenced at %s: it takes new runs after its next boot, or after berth admin node uncordon %s", words.Time(n.FencedAt), n.Name)
+		return fmt.Sprintf("fenced since %s (schedulable again after a reboot or berth admin node uncordon %s)", words.Time(n.FencedAt), n.Name)
 	}
 	if n.Reachable {
 		return ""
@@ -120,14 +119,13 @@ func unreachableOutlook(n *model.Node) string {
 	}
 	var fate []string
 	if ending > 0 {
-		fate = append(fate, fmt.Sprintf("%s there with the lease, by %s", countedForm(ending, "run ends", "runs end"), words.Time(last.EndsAt)))
+		fate = append(fate, fmt.Sprintf("%s will stop by %s (end of paid time)", words.Count(ending, "run"), words.Time(last.EndsAt)))
 	}
 	if lasting > 0 {
-		fate = append(fate,
-			fmt.Sprintf("%s on until the node is reachable again, or is fenced because it is off (berth admin node fence %s)",
-				countedForm(lasting, "run goes", "runs go"), n.Name))
+		fate = append(fate, fmt.Sprintf("%s may still be active (if the node is powered off: berth admin node fence %s)",
+			words.Count(lasting, "run"), n.Name))
 	}
-	return since + ": " + cmp.Or(strings.Join(fate, ", "), "no run is there")
+	return since + "; " + cmp.Or(strings.Join(fate, ", "), "no active runs")
 }
 
 // countActiveAndReleasing counts the active runs of a node, and the ended runs whose devices the node hasn't
@@ -154,24 +152,24 @@ func (v View) UnreachableMessage(inst *model.Instance) (message string) {
 	if n == nil || n.Reachable {
 		return ""
 	}
-	fate := fmt.Sprintf("it goes on there; if the node is off, "+
-		"a cluster admin can fence the node (berth admin node fence %s), and the instance can start elsewhere", n.Name)
+	fate := fmt.Sprintf("The instance may still be running. If the node is powered off, "+
+		"a cluster admin can fence it (berth admin node fence %s) so the instance can start elsewhere", n.Name)
 	if m := v.Meter(run.ID); m != nil && m.DeadlineConfirmed && m.Lease.IsDeadline {
-		fate = fmt.Sprintf("it ends there with its lease, by %s", words.Time(m.Lease.PaidUntil))
+		fate = fmt.Sprintf("The instance will stop by %s, when its paid time runs out", words.Time(m.Lease.PaidUntil))
 	}
-	return fmt.Sprintf("its node %s is unreachable since %s: %s", n.Name, words.Time(n.Since), fate)
+	return fmt.Sprintf("node %s has been unreachable since %s. %s", n.Name, words.Time(n.Since), fate)
 }
 
-// AdviseWithoutNode tells the owner of an instance with an UnreachableMessage how to go on.
+// AdviseWithoutNode tells the owner of an instance with an UnreachableMessage what to do.
 func (v View) AdviseWithoutNode(inst *model.Instance) string {
-	advice := "a stop or a restart takes effect once the node has been unreachable for " + words.Duration(abandonAfter)
+	advice := "Stopping or restarting takes effect once the node has been unreachable for " + words.Duration(abandonAfter)
 	if volume := v.Volume(inst.Volume); volume != nil && volume.OnDisk && inst.Array == "" && inst.Desired != model.DesiredDeleted {
-		advice += "; its volume is there, so wait for the node, or " + AdviseRestore(v, volume)
+		advice += ". The volume is on that node, so wait for it to come back, or " + AdviseRestore(v, volume)
 	}
 	return advice
 }
 
-// countedForm returns a number with the singular or the plural of some words: "1 run ends", "2 runs end".
+// countedForm returns a number with the singular or plural form of a phrase: "1 run is", "2 runs are".
 func countedForm(n int, one, many string) string {
 	if n == 1 {
 		return "1 " + one

@@ -37,7 +37,7 @@ type AddTarget struct {
 
 func (c *AddTarget) apply(t *entryTx) (err error) {
 	if !t.env.isClusterAdmin() && !t.isMemberAnywhere() {
-		return t.deniedError("only members of a workspace may add notification targets")
+		return t.deniedError("adding a notification target requires workspace membership")
 	}
 	if err := checkNewID("notification target", c.ID, targets.Get(t, "id", c.ID)); err != nil {
 		return err
@@ -65,11 +65,11 @@ func (c *AddTarget) apply(t *entryTx) (err error) {
 	n.AllowedIPs = nil // a target has no clients
 	switch {
 	case slices.Contains(takenNames, n.Name):
-		return model.Errorf(model.CodeExists, "you have a notification target %s", n.Name).
-			Advise("choose another name, or run `berth notify rm %s` first", n.Name)
+		return model.Errorf(model.CodeExists, "notification target %s already exists", n.Name).
+			Advise("Choose a different name, or remove it first: `berth notify rm %s`", n.Name)
 	case len(takenNames) >= model.MaxTargets:
-		return model.Errorf(model.CodeConflict, "you have %d notification targets, the most that are stored", len(takenNames)).
-			Advise("`berth notify ls` shows them")
+		return model.Errorf(model.CodeConflict, "notification target limit reached (%d)", len(takenNames)).
+			Advise("To list your targets: `berth notify ls`")
 	}
 	t.putTarget(&n)
 	t.result.Object = n.ID
@@ -103,8 +103,8 @@ func MaySeeTarget(by Caller, n *model.NotificationTarget) bool {
 func (t *entryTx) requireTarget(id string) (*model.NotificationTarget, error) {
 	n := targets.Get(t, "id", id)
 	if n == nil || !MaySeeTarget(t.env.Caller, n) {
-		return nil, model.Errorf(model.CodeNotFound, "there is no notification target %.40q", id).
-			Advise("`berth notify ls` shows them")
+		return nil, model.Errorf(model.CodeNotFound, "notification target %.40q not found", id).
+			Advise("To list your targets: `berth notify ls`")
 	}
 	t.result.Object = n.ID
 	return n, nil
@@ -149,8 +149,8 @@ func (c *TestTarget) apply(t *entryTx) error {
 	}
 	if old.HasExpired(t.at) {
 		return model.Errorf(model.CodeConflict,
-			"notification target %s has expired with the credential that added the target", old.Name).
-			Advise("add its URL again with `berth notify add`")
+			"notification target %s expired along with the credentials used to add it", old.Name).
+			Advise("To add it again: `berth notify add`")
 	}
 	n := *old
 	n.PendingTest = t.index

@@ -39,7 +39,7 @@ func (c *AdoptOrphan) apply(t *entryTx) error {
 		return err
 	}
 	if c.Stamp == nil || c.Stamp.BootID != o.Started.BootID {
-		return model.Errorf(model.CodeUnavailable, "node %s has sent no heartbeat lately: try again when it is reachable", n.Name)
+		return model.Errorf(model.CodeUnavailable, "no recent heartbeat from node %s", n.Name).Advise("Try again when it's reachable")
 	}
 	volume := cmp.Or(volumeOfFile(t, o.Volume), &model.Volume{ID: o.Volume}).ID
 	inst = t.volumes.returnFound(inst, n.ID, volume)
@@ -51,16 +51,16 @@ func (c *AdoptOrphan) apply(t *entryTx) error {
 		s.Devices = append(s.Devices, model.DeviceAllocation{UUID: uuid, Milli: o.Milli})
 	}
 	if why := t.orphans.mismatch(run, s.Devices); why != "" {
-		return model.Errorf(model.CodeConflict, "container %s can't be adopted: %s", o.Container, why)
+		return model.Errorf(model.CodeConflict, "can't adopt container %s: %s", o.Container, why)
 	}
 	request := newAdmissionRequest(t, run, s, t.at)
 	if denial := t.admit(request); denial != nil {
 		return denial
 	}
 	t.orphans.remove(n, o)
-	t.runs.add(inst, run, fmt.Sprintf("run %d of instance %s is the quarantined container, adopted by %s", run.Attempt, inst.Name, t.env.Principal))
+	t.runs.add(inst, run, fmt.Sprintf("quarantined container adopted as run %d of instance %s by %s", run.Attempt, inst.Name, t.env.Principal))
 	if reason, message := t.placer.place(run, s, request.quote); reason != "" {
-		return model.Errorf(model.CodeConflict, "container %s can't be adopted: %s", o.Container, message)
+		return model.Errorf(model.CodeConflict, "can't adopt container %s: %s", o.Container, message)
 	}
 	t.books().Adopt(run.ID, c.Stamp.BoottimeMS-o.Started.BoottimeMS)
 	return nil
@@ -69,8 +69,8 @@ func (c *AdoptOrphan) apply(t *entryTx) error {
 func (t orphanRules) require(n *model.Node, container string) (*model.Orphan, error) {
 	i := slices.IndexFunc(n.Orphans, func(o model.Orphan) bool { return o.Container == container })
 	if i < 0 {
-		return nil, model.Errorf(model.CodeNotFound, "node %s has no quarantined container %.80q", n.Name, container).
-			Advise("`berth admin node orphans %s` lists them", n.Name)
+		return nil, model.Errorf(model.CodeNotFound, "quarantined container %.80q not found on node %s", container, n.Name).
+			Advise("To list quarantined containers: `berth admin node orphans %s`", n.Name)
 	}
 	return &n.Orphans[i], nil
 }
@@ -79,32 +79,34 @@ func (t orphanRules) require(n *model.Node, container string) (*model.Orphan, er
 // container can't be its run. A pending run of the instance is ended.
 func (t orphanRules) instanceToAdopt(n *model.Node, o *model.Orphan) (*model.Instance, error) {
 	refuse := func(code model.Code, format string, args ...any) (*model.Instance, error) {
-		return nil, model.Errorf(code, "container %s can't be adopted: %s", o.Container, fmt.Sprintf(format, args...))
+		return nil, model.Errorf(code, "can't adopt container %s: %s", o.Container, fmt.Sprintf(format, args...))
 	}
-	inst, advice := instances.Get(t, "id", o.Instance), fmt.Sprintf("let it finish, or run berth admin node reap %s %s", n.Name, o.Container)
+	inst := instances.Get(t, "id", o.Instance)
+	advice := fmt.Sprintf("Let it finish, or stop it: berth admin node reap %s %s", n.Name, o.Container)
 	if v := volumeOfFile(t, o.Volume); v != nil && v.Detached {
-		advice += ". Its files stay on a detached volume, which berth up NAME --volume " + v.ID + " opens afterwards"
+		advice += " (its files are kept; to open them later: berth up NAME --volume " + v.ID + ")"
 	}
 	switch {
 	case o.Cluster != t.cluster().ID:
-		return refuse(model.CodeConflict, "it is of another cluster")
+		return refuse(model.CodeConflict, "it belongs to another cluster")
 	case reapOrders.Get(t, "id", n.ID, o.Container) != nil:
-		return refuse(model.CodeConflict, "it is being ended")
+		return refuse(model.CodeConflict, "it's being terminated")
 	case o.Started.BootID == "":
-		return refuse(model.CodeUnavailable, "node %s hasn't reported it since the restore of the cluster, or it doesn't run: try again in a moment", n.Name)
+		return refuse(model.CodeUnavailable,
+			"it isn't running, or node %s hasn't reported it since the cluster was restored. Try again in a moment", n.Name)
 	case inst == nil || inst.Desired == model.DesiredDeleted:
-		return refuse(model.CodeConflict, "the cluster doesn't know its instance: %s", advice)
+		return refuse(model.CodeConflict, "its instance no longer exists. %s", advice)
 	case inst.Group != "":
-		return refuse(model.CodeConflict, "instance %s is a job of a gang, which can only start as a whole: %s", inst.Name, advice)
+		return refuse(model.CodeConflict, "%s is part of a gang, whose ranks must start together. %s", inst.Name, advice)
 	case runs.Get(t, "id", o.Container) != nil:
-		return refuse(model.CodeConflict, "its run has already ended in the cluster: berth start %s starts another", inst.Name)
+		return refuse(model.CodeConflict, "its run is already marked as finished. To start a new one: berth start %s", inst.Name)
 	}
 	run := t.latestRun(inst)
 	if run != nil && run.Phase.IsActive() {
-		return refuse(model.CodeConflict, "instance %s has a run that is %s: stop that run first", inst.Name, run.Phase)
+		return refuse(model.CodeConflict, "instance %s already has an active run (%s). Stop it first", inst.Name, run.Phase)
 	}
 	if run != nil && run.Phase == model.PhasePending {
-		t.runs.end(run, model.PhaseStopped, "adopted", "container "+o.Container+" was adopted as the run of its instance")
+		t.runs.end(run, model.PhaseStopped, "adopted", "replaced by adopted container "+o.Container)
 	}
 	return instances.Get(t, "id", inst.ID), nil
 }
@@ -118,16 +120,16 @@ func (t orphanRules) mismatch(run *model.Run, held []model.DeviceAllocation) str
 		for _, a := range held {
 			milli += a.Milli
 		}
-		return fmt.Sprintf("it holds %s on %s, but its instance asks for %s on %s",
+		return fmt.Sprintf("it uses %s on %s, but its instance requests %s on %s",
 			words.GPUs(int64(milli)), words.Count(len(held), "device"), words.GPUs(int64(r.GPUCount*r.MilliPerGPU())), words.Count(r.GPUCount, "device"))
 	}
 	switch {
 	case needsVolume(run) != (run.Volume != ""):
-		return "its instance was changed: only one of the two has a volume"
+		return "the instance's volume was added or removed after the container started"
 	case volume != nil && volume.ID != run.Volume:
-		return fmt.Sprintf("its data is on volume %s, but the data of its instance is on volume %s", run.Volume, volume.ID)
+		return fmt.Sprintf("it uses volume %s, but its instance uses volume %s", run.Volume, volume.ID)
 	case volume == nil && run.Volume != "" && volumes.Get(t, "id", run.Volume) != nil:
-		return fmt.Sprintf("its volume %s belongs to another instance now", run.Volume)
+		return fmt.Sprintf("volume %s now belongs to another instance", run.Volume)
 	}
 	return ""
 }
@@ -139,7 +141,7 @@ func (t orphanRules) remove(old *model.Node, o *model.Orphan) {
 	n.ModifyIndex = t.index
 	nodes.Put(t, &n)
 	t.devices.setBlocked(n.ID, n.Orphans)
-	t.addEventOf("node.adopted", &n, "", "the quarantined container "+o.Container+" on node "+n.Name+" was adopted by "+t.env.Principal)
+	t.addEventOf("node.adopted", &n, "", "quarantined container "+o.Container+" on node "+n.Name+" adopted by "+t.env.Principal)
 }
 
 // reapOrders has the commands that the nodes have not carried out yet.
@@ -162,7 +164,8 @@ func (c *ReapOrphan) apply(t *entryTx) error {
 	}
 	if reapOrders.Get(t, "id", c.Node, c.Container) == nil {
 		reapOrders.Put(t, c)
-		t.addEventOf("node.reaping", n, "", fmt.Sprintf("the quarantined container %s on node %s will be ended, ordered by %s", c.Container, n.Name, t.env.Principal))
+		t.addEventOf("node.reaping", n, "",
+			fmt.Sprintf("terminating quarantined container %s on node %s (requested by %s)", c.Container, n.Name, t.env.Principal))
 	}
 	return nil
 }
@@ -172,7 +175,7 @@ func (t orphanRules) pruneReapOrders(n *model.Node) {
 	for r := range reapOrders.Scan(t, "id", n.ID) {
 		if !slices.ContainsFunc(n.Orphans, func(o model.Orphan) bool { return o.Container == r.Container }) {
 			reapOrders.Delete(t, r)
-			t.addEventOf("node.reaped", n, "", "the quarantined container "+r.Container+" on node "+n.Name+" is gone")
+			t.addEventOf("node.reaped", n, "", "quarantined container "+r.Container+" removed from node "+n.Name)
 		}
 	}
 }

@@ -67,7 +67,7 @@ func (t placer) markOverdue(run *model.Run) {
 		t.runs.put(&n)
 	}
 	t.addEventOf("run.waiting", run, run.Reason,
-		"it has waited for "+words.Duration(t.at.Sub(run.Since))+", so it goes first now, and runs that pass it from now on must make room for it")
+		"moved to the front of the queue after waiting "+words.Duration(t.at.Sub(run.Since))+"; runs that overtake it can now be preempted")
 }
 
 // isBound reports whether a run waits, and others pass it only on borrowed GPUs.

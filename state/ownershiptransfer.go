@@ -36,8 +36,8 @@ func (c *TransferInstance) apply(t *entryTx) error {
 		return err
 	}
 	if old.Group != "" && c.ID == old.ID {
-		return model.Errorf(model.CodeConflict, "%s is a job of a gang, which is handed over as a whole", old.Name).
-			Advise("`berth transfer %s --to %s`", old.JobName(), model.ShellWord(c.To))
+		return model.Errorf(model.CodeConflict, "%s is part of a gang and can't be transferred on its own", old.Name).
+			Advise("To transfer the whole gang: `berth transfer %s --to %s`", old.JobName(), model.ShellWord(c.To))
 	}
 	if err := checkNewID("instance", c.NewID, instances.Get(t, "id", c.NewID)); err != nil {
 		return err
@@ -56,7 +56,7 @@ func (c *TransferInstance) apply(t *entryTx) error {
 		t.result.Object = model.GangID(n.Group)
 	}
 	t.addEventOf("instance.transferred", n, "", fmt.Sprintf(
-		"%s has handed instance %s of %s over to %s; it is stopped, and has the programs and files of %s: berth start %s starts it",
+		"%s transferred instance %s from %s to %s. It's stopped and still has %s's software and files. To start it: berth start %s",
 		t.env.Principal, n.JobName(), old.Owner, c.To, old.Owner, n.JobName()))
 	return t.checkSpaceOfNewOwner(n)
 }
@@ -70,11 +70,11 @@ func (c *TransferInstance) replace(t *entryTx, old, n *model.Instance) error {
 	t.volumes.transferLeftBehind(old, n)
 	withoutVolume := *old
 	withoutVolume.Volume = ""
-	t.instances.delete(&withoutVolume, "handed over to "+c.To+" by "+t.env.Principal)
+	t.instances.delete(&withoutVolume, "transferred to "+c.To+" by "+t.env.Principal)
 	// A colleague can't make a job of the receiver give up its name.
 	if taken := cmp.Or(instanceOf(t, n.Workspace, c.To, n.JobName()), instanceOf(t, n.Workspace, c.To, n.Name)); taken != nil && taken.Group != c.NewID {
-		return model.Errorf(model.CodeExists, "%s has an instance %s already", c.To, taken.Name).
-			Advise("one of the two needs another name, as with `berth set %s --name NAME`", old.JobName())
+		return model.Errorf(model.CodeExists, "%s already has an instance named %s", c.To, taken.Name).
+			Advise("Rename one of them first, e.g. `berth set %s --name NAME`", old.JobName())
 	}
 	n.IsNamesake = t.instances.isNamesake(n)
 	if v := volumes.Get(t, "id", n.Volume); v != nil {
@@ -176,7 +176,7 @@ func describeLeftBehind(old, n *model.Instance) string {
 	if len(names) == 0 {
 		return ""
 	}
-	return n.Owner + " doesn't get these settings of " + old.Owner + ": " + shortList(names)
+	return "these settings weren't transferred from " + old.Owner + " to " + n.Owner + ": " + shortList(names)
 }
 
 // checkTransferable refuses the hand-over of an instance that is in use, or that the receiver could never start.
@@ -185,14 +185,13 @@ func (t instanceRules) checkTransferable(inst *model.Instance, to string) error 
 	isPrivate := t.view().ImportScope(digest, oci.Scope{Workspace: inst.Workspace, Owner: inst.Owner}).Owner != ""
 	switch run := t.latestRun(inst); {
 	case inst.JobArray != nil && !inst.JobArray.HasEnded():
-		return model.Errorf(model.CodeConflict, "array %s can be handed over only after its end", inst.Name).
-			Advise("`berth stop %s --wait`", inst.Name)
+		return model.Errorf(model.CodeConflict, "can't transfer array %s until it finishes", inst.Name).
+			Advise("To stop it now: `berth stop %s --wait`", inst.Name)
 	case run != nil && !run.Phase.IsTerminal():
-		return model.Errorf(model.CodeConflict,
-			"instance %s can be handed over only while it is stopped, and its run is %s", inst.Name, run.Phase).
-			Advise("`berth stop %s --wait`", inst.JobName())
+		return model.Errorf(model.CodeConflict, "can't transfer instance %s while it's %s", inst.Name, run.Phase).
+			Advise("Stop it first: `berth stop %s --wait`", inst.JobName())
 	case isPrivate && !t.view().IsImportedImage(digest, inst.Workspace, to):
-		return model.Errorf(model.CodeConflict, "image %s was imported only for %s, so %s or an admin of the workspace must import it first%s",
+		return model.Errorf(model.CodeConflict, "image %s is private to %s. Ask %s or a workspace admin to import it first%s",
 			inst.Spec.Image, inst.Owner, to, t.adviseOnlyFiles(inst, to))
 	}
 	return nil
@@ -202,11 +201,11 @@ func (t instanceRules) checkTransferable(inst *model.Instance, to string) error 
 func (t instanceRules) adviseOnlyFiles(inst *model.Instance, to string) string {
 	switch v := volumes.Get(t, "id", inst.Volume); {
 	case inst.JobArray != nil || inst.Group != "":
-		return "; to copy only the results: berth job results " + inst.JobName()
+		return ". To download just the results: berth job results " + inst.JobName()
 	case v == nil || !v.OnDisk:
 		return ""
 	}
-	return fmt.Sprintf("; to hand over only the files: berth set %s --storage-policy retain && berth rm %[1]s && berth transfer %s --to %s",
+	return fmt.Sprintf(". To transfer just the files: berth set %s --storage-policy retain && berth rm %[1]s && berth transfer %s --to %s",
 		inst.Name, inst.Volume, model.ShellWord(to))
 }
 
@@ -225,13 +224,11 @@ func (c *TransferVolumeOwnership) apply(t *entryTx) error {
 	case err != nil:
 		return err
 	case v.Array != "":
-		return model.Errorf(model.CodeConflict,
-			"volume %s has the results of a job of an array, and is deleted with the array", v.ID).
-			Advise("`berth job results %s` copies the results", v.Name)
+		return model.Errorf(model.CodeConflict, "can't transfer volume %s: it belongs to an array task and will be deleted with the array", v.ID).
+			Advise("To download the results: `berth job results %s`", v.Name)
 	case !v.Detached:
-		return model.Errorf(model.CodeConflict,
-			"volume %s belongs to instance %s, which is handed over together with its files", v.ID, v.Name).
-			Advise("`berth transfer %s --to %s`", v.Name, model.ShellWord(c.To))
+		return model.Errorf(model.CodeConflict, "volume %s is attached to instance %s", v.ID, v.Name).
+			Advise("To transfer the instance with its files: `berth transfer %s --to %s`", v.Name, model.ShellWord(c.To))
 	case v.Purging:
 		return model.Errorf(model.CodeConflict, "volume %s is being deleted", v.ID)
 	}
@@ -244,7 +241,7 @@ func (c *TransferVolumeOwnership) apply(t *entryTx) error {
 	t.volumes.withdrawBackups(&n)
 	t.result.Object = n.ID
 	t.addEventOf("volume.transferred", &n, "",
-		fmt.Sprintf("%s has handed the files of instance %s of %s over to %s; the volume %s: berth up NAME --volume %s uses it",
+		fmt.Sprintf("%s transferred volume %s from %s to %s; it %s. To use it: berth up NAME --volume %s",
 			t.env.Principal, n.Name, v.Owner, c.To, fate, n.ID))
 	return t.checkSpaceOfNewOwner(&n)
 }
@@ -255,11 +252,11 @@ func (t *entryTx) checkNewOwner(x model.Owned, user string) error {
 	w := t.workspace(o.Workspace)
 	switch m := members.Get(t, "id", w.ID, user); {
 	case w.IsArchived():
-		return model.Errorf(model.CodeConflict, "workspace %s is archived: nothing can be handed over in it any more", w.Slug)
+		return model.Errorf(model.CodeConflict, "can't transfer ownership: workspace %s is archived", w.Slug)
 	case user == "" || m == nil || m.Role == "":
-		return model.InvalidField("to", "%.40q is no member of workspace %s: berth member ls shows them", user, w.Slug)
+		return model.InvalidField("to", "%.40q isn't a member of workspace %s. To list members: berth member ls", user, w.Slug)
 	case user == o.Owner:
-		return model.Errorf(model.CodeConflict, "%s belongs to %s already", o.Object, user)
+		return model.Errorf(model.CodeConflict, "%s already belongs to %s", o.Object, user)
 	}
 	return nil
 }
@@ -270,11 +267,12 @@ func (t *entryTx) checkNewOwner(x model.Owned, user string) error {
 func (t *entryTx) checkSpaceOfNewOwner(row any) error {
 	s := spaceUseOf(row)
 	if sum, limit := spaceOf(t, s, s.user); sum.Bytes > limit.bytes/2 {
-		return model.Errorf(model.CodeConflict, "%s has too many %s to get more from others: ask %s to delete some", s.user, limit.what, s.user)
+		return model.Errorf(model.CodeConflict, "%s has too many %s to receive a transfer", s.user, limit.what).
+			Advise("Ask %s to delete some", s.user)
 	}
 	if sum, limit := spaceOf(t, s, ""); sum.Bytes > limit.bytes/2 && !roleOf(t, t.env.Caller, s.workspace).IsManager() {
-		return model.Errorf(model.CodeConflict,
-			"the workspace has too many %s for hand-overs by members: ask an owner or admin of the workspace to run the command", limit.what)
+		return model.Errorf(model.CodeConflict, "members can't make transfers while the workspace has this many %s", limit.what).
+			Advise("Ask a workspace owner or admin to run the command")
 	}
 	return nil
 }

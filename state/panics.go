@@ -15,8 +15,8 @@ func (h PanicHandler) Guard(what string, do func() error) (err error) {
 	defer func() {
 		if value := recover(); value != nil {
 			h(what, value)
-			err = model.Errorf(model.CodeRuleFailed, "nothing was done, because the request has hit a bug in berthd").
-				Advise("tell a cluster admin, who finds the details with `berth status`")
+			err = model.Errorf(model.CodeRuleFailed, "internal error in berthd; nothing was changed").
+				Advise("Report this to a cluster admin, who can find the details in `berth status`")
 		}
 	}()
 	return do()

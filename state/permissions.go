@@ -19,14 +19,14 @@ func (c *Caller) isClusterAdmin() bool {
 
 func (t *entryTx) requireSystem() error {
 	if t.env.Role != model.RoleSystem {
-		return t.deniedError("only the cluster's own servers may do this")
+		return t.deniedError("this operation is restricted to cluster servers")
 	}
 	return nil
 }
 
 func (t *entryTx) requireAdmin() error {
 	if !t.env.isClusterAdmin() {
-		return t.deniedError("only a cluster admin may do this")
+		return t.deniedError("this requires cluster admin rights")
 	}
 	return nil
 }
@@ -58,8 +58,8 @@ func checkOwner(in memdb.Reader, by Caller, x model.Owned) error {
 		return nil
 	}
 	return model.Errorf(model.CodeDenied,
-		"%s belongs to %s: only this user, and owners and admins of the workspace, may change it and read its contents; you are %s",
-		o.Object, cmp.Or(o.Owner, "nobody"), by.Principal)
+		"%s belongs to %s; only its owner and workspace owners and admins can access it (you are %s)",
+		o.Object, cmp.Or(o.Owner, "no one"), by.Principal)
 }
 
 // isOfFormerUser reports whether an object is a run of a user who was removed since. A run keeps the name of its user
@@ -83,7 +83,7 @@ func (v View) CheckOwner(by Caller, x model.Owned) error { return checkOwner(v.t
 // requireMember returns a workspace in which the caller may create objects.
 func (t *entryTx) requireMember(id string) (*model.Workspace, error) {
 	if !t.isMemberOf(id) { // only members may learn that the workspace exists
-		return nil, model.Errorf(model.CodeNotFound, "there is no workspace %q", id)
+		return nil, model.Errorf(model.CodeNotFound, "workspace %q not found", id)
 	}
 	return t.workspace(id), nil
 }
@@ -97,12 +97,12 @@ func (t *entryTx) isMemberOf(id string) bool {
 // requireWorkspaceAdmin returns a workspace if the caller may change its settings, not only the
 // objects in the workspace.
 func (t *entryTx) requireWorkspaceAdmin(id string) (*model.Workspace, error) {
-	return t.requireRole(id, "only owners and admins of the workspace may do this", model.RoleOwner, model.RoleAdmin)
+	return t.requireRole(id, "this requires the workspace owner or admin role", model.RoleOwner, model.RoleAdmin)
 }
 
 // requireWorkspaceOwner returns a workspace if the caller may archive or delete it.
 func (t *entryTx) requireWorkspaceOwner(id string) (*model.Workspace, error) {
-	return t.requireRole(id, "only owners of the workspace may archive or delete it", model.RoleOwner)
+	return t.requireRole(id, "only a workspace owner can archive or delete the workspace", model.RoleOwner)
 }
 
 // requireRole returns a workspace if the caller is a cluster admin or has one of the roles there.
@@ -113,7 +113,7 @@ func (t *entryTx) requireRole(id, why string, allowed ...model.Role) (*model.Wor
 		return nil, err
 	}
 	if role := roleOf(t, t.env.Caller, id); role != model.RoleClusterAdmin && !slices.Contains(allowed, role) {
-		return nil, model.Errorf(model.CodeDenied, "%s; you are %s (%s)", why, t.env.Principal, role)
+		return nil, model.Errorf(model.CodeDenied, "%s (you are %s, role %s)", why, t.env.Principal, role)
 	}
 	return w, nil
 }
@@ -122,12 +122,12 @@ func (t *entryTx) requireRole(id, why string, allowed ...model.Role) (*model.Wor
 // before the runs of all workspaces, and may preempt them.
 func (t *entryTx) checkPriority(priority int) error {
 	if priority > 0 && !t.env.isClusterAdmin() {
-		return t.deniedError(fmt.Sprintf("only cluster admins may set a priority above 0 (here %d), "+
-			"because such runs go before those of all workspaces: ask a cluster admin, or leave the priority out", priority))
+		return model.ErrorOf(t.deniedError(fmt.Sprintf("priority %d requires cluster admin rights", priority))).
+			Advise("Omit the priority, or ask a cluster admin")
 	}
 	return nil
 }
 
 func (t *entryTx) deniedError(why string) error {
-	return model.Errorf(model.CodeDenied, "%s; you are %s (%s)", why, t.env.Principal, t.env.Role)
+	return model.Errorf(model.CodeDenied, "%s (you are %s, role %s)", why, t.env.Principal, t.env.Role)
 }

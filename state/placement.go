@@ -151,7 +151,7 @@ func (s *Suggestion) FailsRun(run *model.Run) bool {
 func (t placer) place(run *model.Run, s *Suggestion, q billing.Quote) (reason, message string) {
 	node := nodes.Get(t, "id", s.Node)
 	if node == nil {
-		return "node_unknown", "the node chosen for it is not in the cluster"
+		return "node_unknown", "the selected node is no longer in the cluster"
 	}
 	run = withGrantOn(t, node.ID, run)
 	volume, reason, message := t.volumes.plan(node, run)
@@ -193,7 +193,7 @@ func (t placer) assign(run *model.Run, node *model.Node, s *Suggestion, q billin
 	n.Phase, n.Times.Assigned = model.PhaseAssigned, t.at
 	t.endOtherOverdueRuns(&n)
 	if t.noteOvertaking(&n); isOvertaking(t, &n) {
-		message += "; it passes a larger run that waits, and must make room when that run can start"
+		message += "; overtook a larger queued run and will be preempted when that run can start"
 	}
 	t.runs.setPhase(&n, model.PhaseAssigned, "assigned", message)
 }
@@ -208,7 +208,7 @@ func (t placer) checkNode(node *model.Node, run *model.Run, volume *model.Volume
 	users, previous := "runs", runs.Get(t, "id", instances.Get(t, "id", run.Instance).KeptPlace)
 	isAdopted := run.Epoch != (gpu.Epoch{}) // its container uses the node already
 	if kept := keptFrom(t, node, r, previous); kept != (fit.Capacity{}) && !isAdopted {
-		used, users = used.Plus(kept), "runs with the part of its GPUs"
+		used, users = used.Plus(kept), "runs (including capacity set aside for GPUs)"
 	}
 	n := fit.Node{Status: fit.NodeStatus(node), SharesGPUs: f.Sharing != "", Runs: CountNodeRuns(t, node.ID), Free: fit.NodeCapacity(f).Minus(used)}
 	problems := n.Check(&fit.Run{Adds: adds, GPUMilli: r.MilliPerGPU()})
@@ -218,30 +218,31 @@ func (t placer) checkNode(node *model.Node, run *model.Run, volume *model.Volume
 	case !mayRunOn(t, run, node):
 		return "waiting_for_node", "node " + node.Name + " " + NodeRuleOf(t, run.Workspace, r).Describe(fit.SettingsOf(node))
 	case problems&fit.NodeUnreachable != 0:
-		return model.ReasonNodeUnreachable, "node " + node.Name + " is not reachable"
+		return model.ReasonNodeUnreachable, "node " + node.Name + " is unreachable"
 	case problems&fit.NodeNotReady != 0:
-		return "node_not_ready", fmt.Sprintf("node %s is not ready: %s", node.Name, node.Message)
+		return "node_not_ready", fmt.Sprintf("node %s isn't ready: %s", node.Name, node.Message)
 	case problems&fit.NodeFenced != 0:
-		return model.ReasonNodeFenced, "node " + node.Name + " is fenced: it takes new runs after its next boot"
+		return model.ReasonNodeFenced, "node " + node.Name + " is fenced until it reboots"
 	case problems&(fit.NodeCordoned|fit.NodeDraining) != 0:
-		return "node_cordoned", "node " + node.Name + " takes no new runs"
+		return "node_cordoned", "node " + node.Name + " is cordoned or draining"
 	case problems&fit.ShareMissing != 0:
-		return reasonShare, fmt.Sprintf("node %s has no share %s for this workspace: berth share ls shows the shares", node.Name, share.Name)
+		return reasonShare, fmt.Sprintf("share %s isn't available to this workspace on node %s. To list shares: berth share ls",
+			share.Name, node.Name)
 	case problems&fit.ShareUnavailable != 0:
-		return reasonShare, fmt.Sprintf("share %s of node %s is unavailable: %s", share.Name, node.Name, share.Problem)
+		return reasonShare, fmt.Sprintf("share %s is unavailable on node %s: %s", share.Name, node.Name, share.Problem)
 	case problems&fit.SharingOff != 0:
-		return "gpu_sharing_off", "node " + node.Name + " shares no GPUs: ask for whole ones, or set [gpu] sharing there"
+		return "gpu_sharing_off", "GPU sharing is off on node " + node.Name + ". Request whole GPUs, or set [gpu] sharing on the node"
 	case problems&fit.NodeFull != 0:
-		return "waiting_for_node", fmt.Sprintf("node %s has %d runs, and takes no more", node.Name, fit.MaxRuns)
+		return "waiting_for_node", fmt.Sprintf("node %s is at its run limit (%d)", node.Name, fit.MaxRuns)
 	case problems&fit.CPU != 0:
-		return "waiting_for_cpu", fmt.Sprintf("%s has %s, and its %s would use %s",
+		return "waiting_for_cpu", fmt.Sprintf("node %s has %s, but %s would need %s",
 			node.Name, words.Cores(f.CPUMilli), users, words.Cores(used.CPUMilli+adds.CPUMilli))
 	case problems&fit.Memory != 0:
 		has, sum := words.Sizes(f.MemoryMiB, used.MemoryMiB+adds.MemoryMiB)
-		return "waiting_for_memory", fmt.Sprintf("%s has %s of memory, and its %s would use %s", node.Name, has, users, sum)
+		return "waiting_for_memory", fmt.Sprintf("node %s has %s of memory, but %s would need %s", node.Name, has, users, sum)
 	case problems&fit.Storage != 0:
 		has, sum := words.Sizes(f.StorageMiB, used.StorageMiB+adds.StorageMiB)
-		return "waiting_for_storage", fmt.Sprintf("%s has %s of storage, and its volumes and %s would use %s", node.Name, has, users, sum)
+		return "waiting_for_storage", fmt.Sprintf("node %s has %s of storage, but volumes and %s would need %s", node.Name, has, users, sum)
 	}
 	return "", ""
 }

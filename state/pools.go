@@ -53,7 +53,7 @@ func (t workspaceRules) changePools(w *model.Workspace, wanted *[]string) error 
 		pools = nil
 	}
 	if !slices.Equal(pools, w.Pools) && !t.env.isClusterAdmin() {
-		return t.deniedError("only a cluster admin may change the pools of a workspace")
+		return t.deniedError("changing a workspace's pools requires cluster admin rights")
 	}
 	w.Pools = pools
 	return nil
@@ -70,16 +70,16 @@ func describePoolChange(in memdb.Reader, old, w *model.Workspace) string {
 		switch {
 		case pool == label.Open || slices.Contains(old.Pools, pool):
 		case !slices.ContainsFunc(all, func(n fit.NodeSettings) bool { return n.Labels[label.Pool] == pool }):
-			parts = append(parts, fmt.Sprintf("no node is in the pool %s yet (%s)", pool, fit.DescribePools(all)))
+			parts = append(parts, fmt.Sprintf("pool %s has no nodes yet (%s)", pool, fit.DescribePools(all)))
 		default:
-			parts = append(parts, fmt.Sprintf("workspaces that don't name the pool %s start no runs there", pool))
+			parts = append(parts, fmt.Sprintf("pool %s is now restricted to the workspaces assigned to it", pool))
 		}
 	}
 	for _, pool := range openedPools(in, old) {
 		parts = append(parts, describeOpenedPool(pool))
 	}
 	if err := checkGuaranteeInPools(in, w); err != nil {
-		parts = append(parts, "the pools have too few GPUs for the guarantee of the workspace")
+		parts = append(parts, "these pools don't have enough GPUs to cover the workspace's guarantee")
 	}
 	return strings.Join(parts, "; ")
 }
@@ -91,7 +91,7 @@ func openedPools(in memdb.Reader, old *model.Workspace) []string {
 }
 
 func describeOpenedPool(pool string) string {
-	return fmt.Sprintf("no workspace names the pool %s any more, so the pool is open", pool)
+	return fmt.Sprintf("pool %s is now open to all workspaces", pool)
 }
 
 // releasePools is called after a workspace was archived. Only a cluster admin may open a pool to all workspaces this way.
@@ -100,7 +100,7 @@ func (t workspaceRules) releasePools(old *model.Workspace) error {
 	for _, pool := range openedPools(t, old) {
 		if !t.env.isClusterAdmin() {
 			return t.deniedError(fmt.Sprintf(
-				"only a cluster admin may archive or delete workspace %s, because all workspaces could then use its pool %s", old.Slug, pool))
+				"only a cluster admin can archive or delete workspace %s, since that would open pool %s to all workspaces", old.Slug, pool))
 		}
 		parts = append(parts, describeOpenedPool(pool))
 	}
@@ -121,9 +121,8 @@ func checkGuaranteeInPools(in memdb.Reader, w *model.Workspace) error {
 		}
 	}
 	if n, total := w.GuaranteedMilli()/gpu.MilliPerDevice, countGPUs(in, own.Allows); n > 0 && others+n > total {
-		return model.InvalidField("guaranteed_gpus", "%d is too many: the nodes that the workspace may use have %s, "+
-			"and the guarantees of other workspaces take %d there: choose at most %d, or add a pool",
-			n, words.Count(int(total), "GPU"), others, max(0, total-others))
+		return model.InvalidField("guaranteed_gpus", "can't guarantee %d: this workspace's nodes have %s, with %d guaranteed to "+
+			"other workspaces. Use %d or fewer, or add a pool", n, words.Count(int(total), "GPU"), others, max(0, total-others))
 	}
 	return nil
 }

@@ -28,11 +28,12 @@ func (s *IndexSet) contains(index uint64) bool {
 func (p *Precondition) Check(index uint64) error {
 	switch {
 	case p.Match != nil && index == 0:
-		return model.Errorf(model.CodeVersionMismatch, "If-Match: the object doesn't exist: send the request without If-Match to create the object")
+		return model.Errorf(model.CodeVersionMismatch, "If-Match failed: the object doesn't exist").Advise("To create it, omit If-Match")
 	case p.Match != nil && !p.Match.contains(index):
-		return model.Errorf(model.CodeVersionMismatch, `If-Match: the object has changed since you read it, and its ETag is "%d" now: read it again`, index)
+		return model.Errorf(model.CodeVersionMismatch, `If-Match failed: the object has changed (current ETag is "%d")`, index).
+			Advise("Fetch it again and retry")
 	case p.NoneMatch != nil && p.NoneMatch.contains(index):
-		return model.Errorf(model.CodeVersionMismatch, `If-None-Match: the object exists, and its ETag is "%d"`, index)
+		return model.Errorf(model.CodeVersionMismatch, `If-None-Match failed: the object already exists (ETag "%d")`, index)
 	}
 	return nil
 }
@@ -45,8 +46,8 @@ func (t *entryTx) checkPrecondition(cmd Command) error {
 	row := reflect.ValueOf(t.rowOf(cmd))
 	switch {
 	case !row.IsValid():
-		return model.Errorf(model.CodeVersionMismatch,
-			"%s changes no object with an ETag: send the request without If-Match and If-None-Match", auditActions[typeOf(cmd)])
+		return model.Errorf(model.CodeVersionMismatch, "%s doesn't support conditional requests", auditActions[typeOf(cmd)]).
+			Advise("Omit If-Match and If-None-Match")
 	case row.IsNil():
 		return t.env.Precondition.Check(0)
 	}

@@ -20,7 +20,7 @@ func (t placer) stopPreemptible(run *model.Run, s *Suggestion) (hasStopped bool)
 	}
 	for _, id := range s.Preempt {
 		if r := runs.Get(t, "id", id); r != nil && r.Node == s.Node && r.IsPreemptibleBy(run.Workspace, run.Priority) {
-			t.runs.stop(r, model.ReasonPreempted, "it is stopped for a run with a higher priority, and goes back to the queue")
+			t.runs.stop(r, model.ReasonPreempted, "preempted by a higher-priority run; will be requeued")
 			hasStopped = true
 		}
 	}

@@ -17,11 +17,11 @@ func (c *SetPrice) apply(t *entryTx) error {
 		return err
 	}
 	if c.Node != "" && nodes.Get(t, "id", c.Node) == nil {
-		return model.InvalidField("node", "there is no node %.40q", c.Node)
+		return model.InvalidField("node", "%.40q not found", c.Node)
 	}
 	billing.Prices.Put(t, p)
 	t.addEvent(model.Event{Type: "price.set", Object: p.Label(), Node: p.Node,
-		Message: "an hour of " + p.Label() + " costs " + words.ExactMoney(p.Amount) + " from now on"})
+		Message: "price for " + p.Label() + " set to " + words.ExactMoney(p.Amount) + " per hour"})
 	return nil
 }
 
@@ -36,11 +36,11 @@ func (c *RemovePrice) apply(t *entryTx) error {
 	old := billing.Prices.Get(t, "id", c.Resource, c.Node, gpu.TypeKey(c.GPUType))
 	if old == nil {
 		missing := &model.Price{Resource: c.Resource, GPUType: c.GPUType, Node: c.Node}
-		return model.Errorf(model.CodeNotFound, "there is no price for %s", missing.Label()).
-			Advise("`berth admin price ls` lists all prices")
+		return model.Errorf(model.CodeNotFound, "no price set for %s", missing.Label()).
+			Advise("To list prices: `berth admin price ls`")
 	}
 	billing.Prices.Delete(t, old)
-	t.addEvent(model.Event{Type: "price.removed", Object: old.Label(), Node: old.Node, Message: "an hour of " + old.Label() + " has no price from now on"})
+	t.addEvent(model.Event{Type: "price.removed", Object: old.Label(), Node: old.Node, Message: "price for " + old.Label() + " removed"})
 	return nil
 }
 
@@ -64,8 +64,8 @@ func (c *SetModelPrice) apply(t *entryTx) error {
 		return err
 	}
 	billing.ModelPrices.Put(t, p)
-	t.addEvent(model.Event{Type: "price.set", Object: p.Model, Message: "a million tokens of model " + p.Model + " cost " +
-		words.ExactMoney(p.Input) + " (prompt) and " + words.ExactMoney(p.Output) + " (completion) from now on"})
+	t.addEvent(model.Event{Type: "price.set", Object: p.Model, Message: "price for model " + p.Model + " set to " +
+		words.ExactMoney(p.Input) + " (prompt) and " + words.ExactMoney(p.Output) + " (completion) per million tokens"})
 	return nil
 }
 
@@ -77,9 +77,9 @@ type RemoveModelPrice struct {
 func (c *RemoveModelPrice) apply(t *entryTx) error {
 	old := billing.ModelPrices.Get(t, "id", c.Model)
 	if old == nil {
-		return model.Errorf(model.CodeNotFound, "there is no price of model %.40q", c.Model)
+		return model.Errorf(model.CodeNotFound, "no price set for model %.40q", c.Model)
 	}
 	billing.ModelPrices.Delete(t, old)
-	t.addEvent(model.Event{Type: "price.removed", Object: old.Model, Message: "model " + old.Model + " has no price from now on"})
+	t.addEvent(model.Event{Type: "price.removed", Object: old.Model, Message: "price for model " + old.Model + " removed"})
 	return nil
 }

@@ -51,5 +51,5 @@ func explainFailure(run *model.Run, message string, at time.Time) string {
 	if !hasRecentProgramError(run, at) {
 		return message
 	}
-	return message + "; shortly before, " + run.ProgramError.Message
+	return message + "; shortly before that, " + run.ProgramError.Message
 }

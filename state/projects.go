@@ -36,7 +36,7 @@ func (c *CreateProject) apply(t *entryTx) error {
 		return err
 	}
 	if w.IsArchived() {
-		return model.Errorf(model.CodeConflict, "workspace %s is archived: projects can't be created in it any more", w.Slug)
+		return model.Errorf(model.CodeConflict, "can't create project: workspace %s is archived", w.Slug)
 	}
 	if err := checkNewID("project", c.ID, projects.Get(t, "id", c.ID)); err != nil {
 		return err
@@ -90,7 +90,8 @@ func (c *DeleteProject) apply(t *entryTx) error {
 	}
 	isInside := func(i *model.Instance) bool { return i.Project == old.ID && i.Desired != model.DesiredDeleted }
 	if n := memdb.Count(instances.ScanMentioning(t, []string{old.ID}, "workspace", old.Workspace), isInside); n > 0 {
-		return model.Errorf(model.CodeConflict, "project %s has %s: delete what is in it first", old.Title, words.Count(n, "instance"))
+		return model.Errorf(model.CodeConflict, "project %s still has %s", old.Title, words.Count(n, "instance")).
+			Advise("Delete the project's instances first")
 	}
 	projects.Delete(t, old)
 	t.result.Object = old.ID
@@ -104,7 +105,7 @@ func (t workspaceRules) requireProject(id string) (*model.Project, error) {
 	if p := projects.Get(t, "id", id); p != nil && t.isMemberOf(p.Workspace) {
 		return p, nil
 	}
-	return nil, model.Errorf(model.CodeNotFound, "there is no project %.40q", id).Advise("`berth project ls` shows them")
+	return nil, model.Errorf(model.CodeNotFound, "project %.40q not found", id).Advise("To list projects: `berth project ls`")
 }
 
 func (t workspaceRules) putProject(p *model.Project, what string) error {

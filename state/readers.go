@@ -21,7 +21,8 @@ func (v View) CheckReader(by Caller, x model.Owned) error {
 	case inst == nil:
 		return denial
 	case inst.ResultsAccess != model.ResultsMembers:
-		return model.ErrorOf(denial).Advise("To open its results to the workspace, %s runs `berth set %s --access results=members`", inst.Owner, inst.JobName())
+		return model.ErrorOf(denial).
+			Advise("To share the results with the workspace, ask %s to run `berth set %s --access results=members`", inst.Owner, inst.JobName())
 	}
 	return nil
 }
@@ -29,8 +30,8 @@ func (v View) CheckReader(by Caller, x model.Owned) error {
 // CheckLogReader refuses callers who may not read the log of an instance.
 func (v View) CheckLogReader(by Caller, inst *model.Instance) error {
 	if inst.MayLogLogins() && checkOwner(v, by, inst) != nil {
-		return model.ErrorOf(checkOwner(v, by, inst)).Advise("The log of an interactive instance, or of a job with ports that others can reach, " +
-			"can't be opened to the workspace, because programs such as Jupyter print their login tokens")
+		return model.ErrorOf(checkOwner(v, by, inst)).
+			Advise("Logs from interactive instances and jobs with exposed ports can't be shared, since apps like Jupyter print login tokens")
 	}
 	return v.CheckReader(by, inst)
 }

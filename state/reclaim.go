@@ -83,20 +83,20 @@ func (t placer) checkReclaim(ranks []Placement) (victims []*model.Run, reason, m
 	for i := range ranks {
 		run, s := *runs.Get(t, "id", ranks[i].Run), &ranks[i].Suggestion
 		if len(ranks) != max(1, run.Size) || slices.ContainsFunc(planned, func(r *model.Run) bool { return r.ID == run.ID }) {
-			return nil, "waiting_for_gang", fmt.Sprintf("there is no place for all %d jobs of its gang", run.Size)
+			return nil, "waiting_for_gang", fmt.Sprintf("waiting for room for all %d ranks", run.Size)
 		}
 		if s.ForTurn != ranks[0].Suggestion.ForTurn {
-			return nil, refused, "the jobs of its gang have different grounds to stop other runs"
+			return nil, refused, "can't preempt: the gang's ranks have conflicting reasons for preemption"
 		}
 		if !run.Guaranteed {
 			added += run.Resources.GPUMilli()
 		}
 		if !s.ForTurn && (run.Resources.GPUCount == 0 || added > GuaranteeLeft(t, run.Workspace)) {
-			return nil, refused, "the run isn't within the guaranteed GPUs of its workspace"
+			return nil, refused, "can't preempt: the run isn't covered by the workspace's GPU guarantee"
 		}
 		named, isAllowed := t.victimsOf(&run, s)
 		if !isAllowed {
-			return nil, refused, "the runs in its way may not be stopped"
+			return nil, refused, "the blocking runs can't be preempted"
 		}
 		victims = WithGangs(t, append(victims, named...))
 		leaving := t.leavingRuns(victims)
@@ -111,7 +111,7 @@ func (t placer) checkReclaim(ranks []Placement) (victims []*model.Run, reason, m
 		}
 		run.Node, run.Devices, run.Resources = s.Node, s.Devices, GrantOn(t, s.Node, run.Resources)
 		if !t.fitsWithout(&run, leaving, planned) {
-			return nil, refused, "the run wouldn't fit after the stop of the runs on lent GPUs"
+			return nil, refused, "reclaiming borrowed GPUs wouldn't free enough resources"
 		}
 		if reason, message = t.calendar.check(&run, nodes.Get(t, "id", s.Node), s.Devices, leaving...); reason != "" {
 			return nil, reason, message
@@ -169,18 +169,18 @@ func (t placer) fitsWithout(run *model.Run, leaving, planned []*model.Run) bool 
 
 // explainReclaim tells the owner of a victim why the run is stopped, and what follows.
 func (t runRules) explainReclaim(victim, waiting *model.Run, forTurn bool) string {
-	const guarantee, requeued = "its GPUs are lent, and another workspace needs its guaranteed GPUs; ", "it goes back to the queue"
+	const guarantee, requeued = "borrowed GPUs reclaimed for another workspace's guarantee; ", "will be requeued"
 	switch inst := instances.Get(t, "id", victim.Instance); {
 	case forTurn && victim.IsOwnSweepOf(waiting) && !victim.HasOvertaken(waiting):
-		return "it makes room for " + instanceName(t, waiting) + " of the same user; " + requeued
+		return "preempted by the same user's " + instanceName(t, waiting) + "; " + requeued
 	case forTurn:
-		return "it makes room for a waiting run that it has passed; " + requeued
+		return "preempted by a queued run that it overtook; " + requeued
 	case isRequeuedForGuarantee(inst):
 		return guarantee + requeued
 	case inst.Volume != "":
-		return guarantee + "its files are kept, and berth start " + inst.Name + " starts it again"
+		return guarantee + "files are kept. To restart: berth start " + inst.Name
 	default:
-		return guarantee + "it has no volume that keeps its files, and berth start " + inst.Name + " starts it again"
+		return guarantee + "files aren't kept (no volume). To restart: berth start " + inst.Name
 	}
 }
 
@@ -216,7 +216,7 @@ func reclaimExpiresAt(r *model.Run) time.Time {
 }
 
 func (t runRules) tickReclaim(r *model.Run) {
-	t.withdrawWarning(r, model.ReasonReclaimed, "its lent GPUs aren't needed any more, so it goes on")
+	t.withdrawWarning(r, model.ReasonReclaimed, "preemption canceled")
 }
 
 // NextReclaimEnd returns the first end of a warning about borrowed GPUs after a time; zero: there is none.

@@ -37,7 +37,7 @@ func (c *SetRegistry) apply(t *entryTx) error {
 	}
 	registries.Put(t, n)
 	t.result.Object = n.Host
-	t.addEvent(model.Event{Type: "registry.set", Object: n.Host, Message: "login to registry " + n.Host + " set, as " + n.Username})
+	t.addEvent(model.Event{Type: "registry.set", Object: n.Host, Message: "credentials for registry " + n.Host + " set (user " + n.Username + ")"})
 	return nil
 }
 
@@ -49,11 +49,11 @@ type RemoveRegistry struct {
 func (c *RemoveRegistry) apply(t *entryTx) error {
 	old := t.view().Registry(c.Host)
 	if old == nil {
-		return model.Errorf(model.CodeNotFound, "there is no login to registry %.80q", c.Host)
+		return model.Errorf(model.CodeNotFound, "no credentials stored for registry %.80q", c.Host)
 	}
 	registries.Delete(t, old)
 	t.result.Object = old.Host
-	t.addEvent(model.Event{Type: "registry.removed", Object: old.Host, Message: "login to registry " + old.Host + " removed"})
+	t.addEvent(model.Event{Type: "registry.removed", Object: old.Host, Message: "credentials for registry " + old.Host + " removed"})
 	return nil
 }
 

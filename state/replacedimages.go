@@ -50,19 +50,19 @@ func (t *entryTx) removeImageName(name *model.ImageName) error {
 	imageNames.Delete(t, name)
 	for inst := range ImageUsers(t, name) {
 		if !t.view().IsImportedImage(name.Digest, inst.Workspace, inst.Owner) {
-			return model.Errorf(model.CodeConflict, "image %s is in use by %s (owner %s)", shown, inst.Name, inst.Owner).
-				Advise("remove %s first, or change its image", inst.Name)
+			return model.Errorf(model.CodeConflict, "image %s is in use by %s (owned by %s)", shown, inst.Name, inst.Owner).
+				Advise("Delete %s or change its image first", inst.Name)
 		}
 	}
 	if memdb.First(ImageUsers(t, name)) != nil || !isImageNeeded(t, name) {
 		return nil
 	}
 	if !IsImageBackedUp(t, name) {
-		return model.Errorf(model.CodeConflict, "the backup of a volume needs image %s, and the image has no backup of its own", shown).
-			Advise("`berth status` shows backups that are late")
+		return model.Errorf(model.CodeConflict, "image %s is needed by a volume backup and hasn't been backed up yet", shown).
+			Advise("To check for overdue backups: `berth status`")
 	}
 	t.keepReplacedImage(name)
-	t.result.Notice = "the backup of a volume needs image " + shown + ", so a backup of the image stays as long as that one"
+	t.result.Notice = "a backup of image " + shown + " will be kept as long as a volume backup needs it"
 	return nil
 }
 

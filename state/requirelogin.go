@@ -16,10 +16,10 @@ func (t instanceRules) checkLogin(old, n *model.RunSpec) error {
 	switch {
 	case !t.cluster().RequiresLogin:
 	case n.WebAccess == model.WebPublic && old.WebAccess != model.WebPublic:
-		return model.Errorf(model.CodeDenied, "the operator of this cluster forbids pages without a login: use --access web=members")
+		return model.Errorf(model.CodeDenied, "public web apps are disabled on this cluster").Advise("Use --access web=members instead")
 	case slices.ContainsFunc(n.Ports, isPublished) && !slices.ContainsFunc(old.Ports, isPublished):
-		return model.Errorf(model.CodeDenied, "the operator of this cluster forbids ports without a login").
-			Advise("publish no port, and use `berth port-forward INSTANCE PORT`")
+		return model.Errorf(model.CodeDenied, "public ports are disabled on this cluster").
+			Advise("Forward the port instead: `berth port-forward INSTANCE PORT`")
 	}
 	return nil
 }

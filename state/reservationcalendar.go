@@ -92,5 +92,5 @@ func (t calendarRules) check(run *model.Run, node *model.Node, want []model.Devi
 	if r == nil {
 		return "", ""
 	}
-	return model.ReasonWaitingForReservation, fmt.Sprintf("on %s it would overlap reservation %s, %s", node.Name, r.Name, r.Period())
+	return model.ReasonWaitingForReservation, fmt.Sprintf("would overlap reservation %s on node %s (%s)", r.Name, node.Name, r.Period())
 }

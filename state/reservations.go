@@ -50,8 +50,8 @@ func (c *CreateReservation) apply(t *entryTx) error {
 	}
 	r := c.newReservation(t)
 	if !t.env.isClusterAdmin() {
-		return model.Errorf(model.CodeDenied, "only a cluster admin may reserve GPUs, and you are %s (%s)",
-			t.env.Principal, t.env.Role).Advise("ask a cluster admin to run `%s`", c.commandLine(t, r, w))
+		return model.ErrorOf(t.deniedError("reserving GPUs requires cluster admin rights")).
+			Advise("Ask a cluster admin to run `%s`", c.commandLine(t, r, w))
 	}
 	if err := cmp.Or(r.Validate(t.at, nil), checkNewID("reservation", r.ID, reservations.Get(t, "id", r.ID)),
 		t.calendar.checkHolder(r, w), t.calendar.checkNew(r)); err != nil {
@@ -60,7 +60,7 @@ func (c *CreateReservation) apply(t *entryTx) error {
 	if err := t.calendar.chooseGPUs(r, c.Preferred); err != nil {
 		return err
 	}
-	t.calendar.put(r, "created", "was made by")
+	t.calendar.put(r, "created", "created by")
 	return nil
 }
 
@@ -132,11 +132,11 @@ func (t calendarRules) checkHolder(r *model.Reservation, w *model.Workspace) err
 func (t calendarRules) checkNew(r *model.Reservation) error {
 	switch {
 	case reservations.Get(t, "name", r.Name) != nil:
-		return model.Errorf(model.CodeExists, "a reservation with the name %s exists", r.Name).
-			Advise("choose another name, or delete it with `berth admin reservation rm %s`", r.Name)
+		return model.Errorf(model.CodeExists, "reservation %s already exists", r.Name).
+			Advise("Choose a different name, or delete it first: `berth admin reservation rm %s`", r.Name)
 	case countRows(Reservations(t)) >= model.MaxReservations:
-		return model.Errorf(model.CodeConflict, "the cluster has %d reservations, and stores no more", model.MaxReservations).
-			Advise("`berth admin reservation ls` shows them")
+		return model.Errorf(model.CodeConflict, "reservation limit reached (%d)", model.MaxReservations).
+			Advise("To list reservations: `berth admin reservation ls`")
 	}
 	return nil
 }
@@ -152,20 +152,20 @@ func (t calendarRules) explainShortfall(r *model.Reservation, free int) error {
 			others = append(others, fmt.Sprintf("%s has %d %s", other.Name, n, other.Period()))
 		}
 	}
-	text := fmt.Sprintf("%s can't be reserved %s, the most is %d", countedGPUs(r.GPUCount, r.GPUType), r.Period(), free)
+	text := fmt.Sprintf("can't reserve %s %s: only %d available", countedGPUs(r.GPUCount, r.GPUType), r.Period(), free)
 	if len(others) > 0 {
-		return model.Errorf(model.CodeConflict, "%s, because of other reservations (%s)", text, shortList(others)).
-			Advise("ask for fewer GPUs or another time; `berth admin reservation ls` shows all reservations")
+		return model.Errorf(model.CodeConflict, "%s because of other reservations (%s)", text, shortList(others)).
+			Advise("Request fewer GPUs or a different time. To list reservations: `berth admin reservation ls`")
 	}
 	switch existing := memdb.Count(devices.Scan(t, "id"), isWanted); {
 	case existing == 0 && r.Node == "":
 		text = "the cluster has no " + cmp.Or(r.GPUType, "GPUs")
 	case existing > free && existing < r.GPUCount && r.Node == "":
-		text += fmt.Sprintf("; the cluster has only %d", existing)
+		text += fmt.Sprintf(" (the cluster has %d in total)", existing)
 	case existing > free:
-		text += ", because other GPUs are broken or drained, have MIG slices that can change, or are on nodes that take no runs of the workspace"
+		text += " (the rest are faulty, drained, dynamic MIG slices, or on nodes this workspace can't use)"
 	}
-	return model.Errorf(model.CodeConflict, "%s", text).Advise("`berth admin device ls` shows the GPUs")
+	return model.Errorf(model.CodeConflict, "%s", text).Advise("To list GPUs: `berth admin device ls`")
 }
 
 // UpdateReservation changes a reservation, which may be active. Zero fields stay as they are.
@@ -182,7 +182,7 @@ type UpdateReservation struct {
 
 func (c *UpdateReservation) apply(t *entryTx) error {
 	if !t.env.isClusterAdmin() { // not left to commandKinds, because TryReservation calls only apply
-		return t.deniedError("only a cluster admin may change a reservation")
+		return t.deniedError("changing a reservation requires cluster admin rights")
 	}
 	old, err := t.calendar.require(c.ID)
 	if err != nil {
@@ -201,9 +201,9 @@ func (c *UpdateReservation) apply(t *entryTx) error {
 		return err
 	}
 	if hasNewHolder {
-		t.calendar.delete(old, "withdrawn", "was given to another holder by "+t.env.Principal)
+		t.calendar.delete(old, "withdrawn", "reassigned by "+t.env.Principal)
 	}
-	t.calendar.put(r, "changed", "was changed by")
+	t.calendar.put(r, "changed", "updated by")
 	return nil
 }
 
@@ -220,7 +220,7 @@ func (c *UpdateReservation) merge(t *entryTx, old *model.Reservation) *model.Res
 func (t calendarRules) require(id string) (*model.Reservation, error) {
 	r := reservations.Get(t, "id", id)
 	if r == nil {
-		return nil, model.Errorf(model.CodeNotFound, "there is no reservation %.40q", id).Advise("`berth admin reservation ls` shows them")
+		return nil, model.Errorf(model.CodeNotFound, "reservation %.40q not found", id).Advise("To list reservations: `berth admin reservation ls`")
 	}
 	return r, nil
 }
@@ -237,11 +237,11 @@ func (c *DeleteReservation) apply(t *entryTx) error {
 		return err
 	case checkOwner(t, t.env.Caller, r) != nil:
 		return model.Errorf(model.CodeDenied,
-			"reservation %s isn't yours: only its user, owners and admins of its workspace, and cluster admins may delete it; you are %s",
+			"only its holder, a workspace owner or admin, or a cluster admin can delete reservation %s (you are %s)",
 			r.Name, t.env.Principal)
 	}
 	t.result.Object = r.ID
-	t.calendar.delete(r, "deleted", "was deleted by "+t.env.Principal)
+	t.calendar.delete(r, "deleted", "deleted by "+t.env.Principal)
 	t.calendar.updateRuns()
 	return nil
 }
@@ -255,7 +255,7 @@ func (t calendarRules) delete(r *model.Reservation, event, message string) {
 func (t calendarRules) deleteOf(workspace, user, why string) (count int) {
 	for r := range Reservations(t) {
 		if r.Workspace == workspace && (user == "" || r.User == user) {
-			t.delete(r, "deleted", "was deleted, because "+why)
+			t.delete(r, "deleted", "deleted because "+why)
 			count++
 		}
 	}
@@ -316,7 +316,7 @@ func (t calendarRules) tick() (hasChanged bool) {
 
 func (t calendarRules) update(old *model.Reservation) (hasChanged bool) {
 	if !old.Until.After(t.at) {
-		t.delete(old, "ended", "has ended; its runs go on")
+		t.delete(old, "ended", "ended; active runs will continue")
 		return true
 	}
 	r := new(*old)
@@ -324,7 +324,7 @@ func (t calendarRules) update(old *model.Reservation) (hasChanged bool) {
 	if usable := t.setGPUs(r, reservedGPUs(old)); usable < r.GPUCount {
 		if moved := t.withBetterGPUs(r, usable); moved != nil {
 			r = moved
-			t.announce("moved", r, "has "+t.describeGPUs(r)+" now, because some of its GPUs couldn't be used")
+			t.announce("moved", r, "moved to "+t.describeGPUs(r)+" because some of its GPUs became unavailable")
 		}
 	}
 	if reflect.DeepEqual(r, old) {
@@ -333,7 +333,7 @@ func (t calendarRules) update(old *model.Reservation) (hasChanged bool) {
 	r.ModifyIndex = t.index
 	reservations.Put(t, r)
 	if r.IsActive && !old.IsActive {
-		t.announce("started", r, fmt.Sprintf("has begun: %s until %s", t.describeGPUs(r), words.Time(r.Until)))
+		t.announce("started", r, fmt.Sprintf("started: %s until %s", t.describeGPUs(r), words.Time(r.Until)))
 	}
 	if r.Problem != old.Problem && r.Problem != "" {
 		t.announce("incomplete", r, "is incomplete: "+r.Problem)

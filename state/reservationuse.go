@@ -99,7 +99,7 @@ func withLaterReservation(in memdb.Reader, denial *model.Error, run *model.Run, 
 		return denial
 	}
 	return model.Errorf(model.CodeConcurrency,
-		"it can start in its reservation %s, which begins at %s; elsewhere it is too large for a limit on runs or GPUs at a time (berth workspace get)",
+		"waiting for reservation %s (starts at %s); the run exceeds a concurrency limit outside it. To see limits: berth workspace get",
 		first.Name, words.Time(first.From))
 }
 
@@ -117,7 +117,7 @@ func (m Costs) FindObstacle(r *model.Reservation) string {
 	}
 	if denial := cmp.Or(checkBlocked(m, w, r.User), checkMonthlyRuns(m, admissionRequest{workspace: w, at: from}),
 		m.CheckPeriod(w.ID, r.User, quote, from, r.Until)); denial != nil {
-		return "the holder can't use the whole reservation: " + denial.Message
+		return "the reservation can't be fully used: " + denial.Message
 	}
 	return ""
 }

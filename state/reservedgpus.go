@@ -210,8 +210,8 @@ func (t calendarRules) setGPUs(r *model.Reservation, uuids []string) (usable int
 	}
 	if usable < r.GPUCount {
 		r.Problem = fmt.Sprintf(
-			"%s of %d can't be used, and no equal replacement is free: berth admin device ls and berth admin node ls show the faults",
-			words.Count(r.GPUCount-usable, "GPU"), r.GPUCount)
+			"%d of %s unavailable, with no matching replacement free. For details, see berth admin device ls and berth admin node ls",
+			r.GPUCount-usable, words.Count(r.GPUCount, "GPU"))
 	}
 	return usable
 }

@@ -47,7 +47,8 @@ func (c *LoadSnapshot) apply(t *entryTx) error {
 	case c.Number == 0:
 		parts.DeleteAll(t, "id")
 	case !known:
-		return model.Errorf(model.CodeConflict, "another restore has begun, or the leader has changed: nothing was restored, try again")
+		return model.Errorf(model.CodeConflict, "restore interrupted by another restore or a leader change; nothing was restored").
+			Advise("Try again")
 	}
 	parts.Put(t, c)
 	return nil
@@ -67,8 +68,8 @@ type RestoreSnapshot struct {
 
 func (c *RestoreSnapshot) apply(t *entryTx) error {
 	if t.keys.callerRestrictions().HasLimits() {
-		return t.deniedError("a snapshot can bring API keys without limits, but " + t.keys.callerCredential() +
-			" expires or is for some clients only: restore as root on a server")
+		return model.ErrorOf(t.deniedError("can't restore a snapshot: it may contain unrestricted API keys, and " +
+			t.keys.callerCredential() + " has an expiration or IP restriction")).Advise("Run the restore as root on a server")
 	}
 	content, sum, n := []io.Reader{}, sha256.New(), uint64(0)
 	for p := range parts.Scan(t, "id") {
@@ -79,7 +80,7 @@ func (c *RestoreSnapshot) apply(t *entryTx) error {
 		sum.Write(p.Data)
 	}
 	if n != c.Parts || !bytes.Equal(sum.Sum(nil), c.SHA256) {
-		return model.Errorf(model.CodeConflict, "the snapshot is incomplete: nothing was restored, try again")
+		return model.Errorf(model.CodeConflict, "incomplete snapshot upload; nothing was restored").Advise("Try again")
 	}
 	db := newDatabase()
 	txn := db.Begin()
@@ -96,8 +97,7 @@ func (c *RestoreSnapshot) apply(t *entryTx) error {
 	t.restorer.replaceState(db, txn)
 	t.restorer.reconcile(present)
 	t.addEventOf("cluster.restored", t.cluster(), "", fmt.Sprintf(
-		"the cluster was restored by %s from a snapshot of %s, index %d; its incarnation is %d now",
-		t.env.Principal, words.ExactTime(saved.At()), saved.Index(), t.cluster().Incarnation))
+		"cluster restored by %s from a snapshot taken at %s (index %d)", t.env.Principal, words.ExactTime(saved.At()), saved.Index()))
 	t.result.Object = t.cluster().ID
 	return nil
 }
@@ -107,13 +107,14 @@ func (v View) CheckRestorable(saved *model.Cluster) error {
 	current := v.Cluster()
 	switch {
 	case saved == nil:
-		return model.Errorf(model.CodeInvalid, "the snapshot has no cluster in it: there is nothing to restore")
+		return model.Errorf(model.CodeInvalid, "nothing to restore: the snapshot contains no cluster")
 	case saved.Version > current.Version:
-		return model.Errorf(model.CodeInvalid, "the snapshot has cluster version %d, and this cluster has version %d. First %s",
-			saved.Version, current.Version, v.nextUpgradeStep(saved.Version))
+		return model.Errorf(model.CodeInvalid, "the snapshot requires cluster version %d, but this cluster is at version %d",
+			saved.Version, current.Version).Advise("First, %s", v.nextUpgradeStep(saved.Version))
 	case saved.ID != current.ID && !v.isPristine():
-		return model.Errorf(model.CodeConflict, "the snapshot is of cluster %s (%s), this is %s (%s), which isn't empty: "+
-			"restore it into a new cluster, on another node or with another --data-dir of berthd", saved.Name, saved.ID, current.Name, current.ID)
+		return model.Errorf(model.CodeConflict, "can't restore a snapshot from cluster %s (%s) into non-empty cluster %s (%s)",
+			saved.Name, saved.ID, current.Name, current.ID).
+			Advise("Restore it into a new cluster, either on another node or with a different berthd --data-dir")
 	}
 	return nil
 }
@@ -208,8 +209,8 @@ func (t restorer) restoreVolumeOwners(present View) {
 		n.Detached, n.Purging, n.PurgeAt, n.Policy, n.Incoming = true, false, time.Time{}, "retain", nil
 		n.Array, n.AwaitsMember = "", false // the snapshot lacks the new owner's array, and lists hide the volumes of arrays
 		t.volumes.put(&n)
-		t.addEventOf("volume.detached", &n, "restored", "the volume of instance "+n.Name+
-			" belongs to "+n.Owner+" since the time of the restored snapshot: it is kept until a user removes it")
+		t.addEventOf("volume.detached", &n, "restored",
+			"volume "+n.Name+" changed owner to "+n.Owner+" after the restored snapshot was taken; it will be kept until deleted")
 	}
 }
 
@@ -235,7 +236,7 @@ func (t restorer) endRunsEndedInOnce(present View) (some bool) {
 			t.books().Charge(n.ID, current.ChargedMS, current.Unused)
 			t.runs.endAt(&n, current.ChargedMS+current.UnpaidMS, current.Phase, current.Reason, current.Message)
 		case current.Node != "" && current.Epoch != r.Epoch: // its container belongs to a placement that the snapshot doesn't know
-			t.runs.end(r, model.PhaseLost, "restored", "it was placed after the snapshot that the cluster was restored from")
+			t.runs.end(r, model.PhaseLost, "restored", "scheduled after the restored snapshot was taken")
 		default:
 			continue
 		}

@@ -40,7 +40,7 @@ func (t runRules) applyReport(node string, r *model.RunReport, late bool) {
 		// In a gang with a launcher, member 0 runs the command and the others only serve SSH. An early end of such a
 		// member must count as a failure: a success doesn't end the gang, so member 0 would wait for ever.
 		if phase == model.PhaseSucceeded && run.ServesLauncher() && run.StopReason == "" {
-			phase, reason, message = model.PhaseFailed, model.ReasonEndedBeforeLauncher, "its container has ended before the command in rank 0 of its gang"
+			phase, reason, message = model.PhaseFailed, model.ReasonEndedBeforeLauncher, "container exited before rank 0 finished"
 		}
 		t.endAt(&n, lived, phase, reason, message)
 	default:
@@ -77,7 +77,7 @@ func (t runRules) findFailureCause(run *model.Run, r *model.RunReport) (reason, 
 		return r.Reason, r.Message
 	}
 	if inst := instanceOfLatest(t, run); inst != nil && r.Reason == model.ReasonImageMissing { // the registry may have dropped the digest
-		return r.Reason, r.Message + ". To continue on the current image: " + inst.UpdateCommand()
+		return r.Reason, r.Message + ". To switch to the current image: " + inst.UpdateCommand()
 	}
 	if d := blamedGPUOf(t, run); d != nil && model.IsProcessFailure(r.Reason) {
 		return model.ReasonGPUFailed, describeFault(t, d) + ": " + r.Message
@@ -86,7 +86,7 @@ func (t runRules) findFailureCause(run *model.Run, r *model.RunReport) (reason, 
 		return model.ReasonGPUMemoryTaken, message
 	}
 	if run.ResourcePressure() != "" && r.Reason == model.ReasonExited { // the shortage may be gone at the exit, if the program has deleted its files
-		return r.Reason, explainFailure(run, r.Message+"; before, "+run.Message, t.at)
+		return r.Reason, explainFailure(run, r.Message+"; before that, "+run.Message, t.at)
 	}
 	return r.Reason, explainFailure(run, r.Message, t.at)
 }

@@ -115,7 +115,7 @@ func (t runRules) start(inst *model.Instance, id string) error {
 	if err := cmp.Or(t.instances.checkStartable(inst), t.checkNewID(id), t.dependencies.checkStart(inst)); err != nil {
 		return err
 	}
-	t.add(inst, run, fmt.Sprintf("run %d of instance %s was created", run.Attempt, inst.Name))
+	t.add(inst, run, fmt.Sprintf("run %d of %s created", run.Attempt, inst.Name))
 	t.result.Run = run.ID
 	if denial != nil && !run.AwaitsDependencies {
 		t.setWaiting(run, string(denial.Code), t.describeFirstWait(run, denial))
@@ -129,7 +129,7 @@ func (t runRules) describeFirstWait(run *model.Run, denial *model.Error) string 
 	if denial.Code != model.CodeConcurrency || run.Kind != model.KindInteractive || memdb.First(ownSweepOf(t, run)) == nil {
 		return denial.Message
 	}
-	return "a limit on runs or GPUs at a time is reached; jobs of its user's arrays make room after a warning, and go back to the queue"
+	return "concurrency limit reached; waiting for the owner's array tasks to be preempted and requeued"
 }
 
 // waitsAfterDenial reports whether a new run that admission denies goes into the queue. Otherwise its start is refused. A
@@ -155,7 +155,7 @@ func (t runRules) next(inst *model.Instance, id string) *model.Run {
 	run := &model.Run{
 		ID: id, Instance: inst.ID, Workspace: inst.Workspace, Project: inst.Project, User: t.env.Principal, Kind: inst.Kind,
 		Attempt: inst.Attempts + 1, Phase: model.PhasePending, Desired: model.RunDesiredRunning,
-		Reason: model.ReasonWaitingForPlacement, Message: "it waits for the scheduler",
+		Reason: model.ReasonWaitingForPlacement, Message: "waiting to be scheduled",
 		Resources: inst.Resources, Spec: inst.Spec, Priority: inst.Priority, Preemptible: inst.Preemptible, Gang: inst.Gang,
 		Array: inst.Array, Since: t.at, ModifyIndex: t.index,
 	}
@@ -274,7 +274,7 @@ func (t runRules) endAt(run *model.Run, lived int64, phase model.Phase, reason, 
 	n := *run
 	n.Desired, n.ExpiresAt, n.StepsExpireAt = model.RunDesiredStopped, time.Time{}, time.Time{}
 	if m := billing.Meters.Get(t, run.ID); m != nil && m.DenialCode != "" && phase == model.PhaseStopped && reason == model.ReasonLeaseExpired {
-		reason, message = string(m.DenialCode), "the paid time is over: "+m.DenialMessage
+		reason, message = string(m.DenialCode), "paid time ran out: "+m.DenialMessage
 	}
 	if run.StopReason == model.ReasonLauncherEnded { // rank 0 has finished the gang's work, so this exit doesn't matter
 		phase, reason, message = model.PhaseSucceeded, run.StopReason, run.StopMessage

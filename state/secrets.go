@@ -29,7 +29,7 @@ func (c *SetSecret) apply(t *entryTx) error {
 		return err
 	}
 	if w.IsArchived() {
-		return model.Errorf(model.CodeConflict, "workspace %s is archived: secrets can't be set in it any more", w.Slug)
+		return model.Errorf(model.CodeConflict, "can't set secret: workspace %s is archived", w.Slug)
 	}
 	s := &model.NamedSecret{Workspace: w.ID, Owner: owner, Name: c.Name, Value: c.Value, CreatedAt: t.at, UpdatedAt: t.at, ModifyIndex: t.index}
 	if err := s.Validate(); err != nil {
@@ -60,8 +60,8 @@ func (c *RemoveSecret) apply(t *entryTx) error {
 	}
 	old := secrets.Get(t, "id", w.ID, owner, c.Name)
 	if old == nil {
-		return model.Errorf(model.CodeNotFound, "%s has no secret %.40q", cmp.Or(owner, "workspace "+w.Slug), c.Name).
-			Advise("`berth secret ls` shows them")
+		return model.Errorf(model.CodeNotFound, "secret %.40q not found for %s", c.Name, cmp.Or(owner, "workspace "+w.Slug)).
+			Advise("To list secrets: `berth secret ls`")
 	}
 	secrets.Delete(t, old)
 	t.addSecretEvent(old, "removed")
@@ -85,7 +85,7 @@ func (t *entryTx) addSecretEvent(s *model.NamedSecret, what string) {
 	t.result.Object = s.Name
 	if s.Owner == "" {
 		t.addEvent(model.Event{Type: "secret." + what, Object: s.Name, Workspace: s.Workspace,
-			Message: "secret " + s.Name + " of the workspace " + what + " by " + t.env.Principal})
+			Message: "workspace secret " + s.Name + " " + what + " by " + t.env.Principal})
 	}
 }
 
@@ -106,9 +106,8 @@ func (v View) Secret(inst *model.Instance, name string) (*model.NamedSecret, err
 		return s, nil
 	}
 	return nil, model.Errorf(model.CodeConflict,
-		"instance %s needs the secret %s, and neither %s nor the workspace has a secret of this name",
-		inst.Name, name, cmp.Or(inst.Owner, "its owner")).
-		Advise("create it with `berth secret set %s`", name)
+		"instance %s needs secret %s, which isn't set for %s or the workspace", inst.Name, name, cmp.Or(inst.Owner, "its owner")).
+		Advise("To create it: `berth secret set %s`", name)
 }
 
 // Secrets returns the shared secrets of a workspace, then those of a user, each in order of name.
@@ -125,8 +124,8 @@ func (v View) SecretsOfRun(inst *model.Instance, run *model.Run) (map[string]mod
 	for _, r := range run.Spec.Secrets {
 		s, err := v.Secret(inst, r.Name)
 		if err != nil || s.Owner != "" && s.ModifyIndex > run.Epoch.Index {
-			return nil, model.Errorf(model.CodeDenied, "a secret of the run was changed or deleted since its start, so berth can't hide that secret in the log: "+
-				"only %s, and owners and admins of the workspace, may read this log", inst.Owner)
+			return nil, model.Errorf(model.CodeDenied, "can't redact this log: a secret was changed or deleted after the run started").
+				Advise("Only %s and workspace owners and admins can read it", inst.Owner)
 		}
 		all[r.Key()] = s.Value
 	}

@@ -53,7 +53,7 @@ func (s *Store) Restore(r io.Reader) error {
 func ReadRaftGroup(r io.Reader) (model.RaftGroup, error) {
 	txn := newDatabase().Begin()
 	if err := schema.ReadSnapshotUntil(clusters, r, txn); err != nil {
-		return model.RaftGroup{}, fmt.Errorf("read the Raft group of a snapshot: %w", err)
+		return model.RaftGroup{}, fmt.Errorf("read Raft group from snapshot: %w", err)
 	}
 	if c := (View{txn: txn}).Cluster(); c != nil {
 		return c.RaftGroup, nil

@@ -31,7 +31,7 @@ func (c *AddAuthorizedKey) apply(t *entryTx) error {
 		return err
 	}
 	if w.IsArchived() {
-		return model.Errorf(model.CodeConflict, "workspace %s is archived: SSH keys can't be added in it any more", w.Slug)
+		return model.Errorf(model.CodeConflict, "can't add SSH key: workspace %s is archived", w.Slug)
 	}
 	n := model.SSHKey{ID: c.ID, Name: c.Name, PublicKey: c.PublicKey, CreatedAt: t.at}
 	if err := cmp.Or(n.Validate(), t.keys.confine("the SSH key", &n.Restrictions)); err != nil {
@@ -46,13 +46,15 @@ func (c *AddAuthorizedKey) apply(t *entryTx) error {
 	for _, old := range all.Keys {
 		switch {
 		case old.Name == n.Name:
-			return model.Errorf(model.CodeExists, "you have an SSH key %q in workspace %s: choose another name, or delete the key first", n.Name, w.Slug)
+			return model.Errorf(model.CodeExists, "SSH key %q already exists in workspace %s", n.Name, w.Slug).
+				Advise("Choose a different name, or delete the existing key first")
 		case old.PublicKey == n.PublicKey:
-			return model.Errorf(model.CodeExists, "this SSH key is stored in workspace %s, with the name %q", w.Slug, old.Name)
+			return model.Errorf(model.CodeExists, "this SSH key was already added to workspace %s as %q", w.Slug, old.Name)
 		}
 	}
 	if len(all.Keys) >= model.MaxSSHKeys {
-		return model.Errorf(model.CodeConflict, "you have %d SSH keys in workspace %s, the most that are stored: delete one first", len(all.Keys), w.Slug)
+		return model.Errorf(model.CodeConflict, "SSH key limit reached (%d) in workspace %s", len(all.Keys), w.Slug).
+			Advise("Delete one of your keys first")
 	}
 	if err := checkNewID("SSH key", c.ID, findSSHKey(&all, c.ID)); err != nil {
 		return err
@@ -76,8 +78,8 @@ func (c *RemoveAuthorizedKey) apply(t *entryTx) error {
 	}
 	old := authorizedKeys.Get(t, "id", w.ID, t.env.Principal)
 	if old == nil || findSSHKey(old, c.ID) == nil {
-		return model.Errorf(model.CodeNotFound, "you have no SSH key %.40q in workspace %s", c.ID, w.Slug).
-			Advise("`berth ssh-key ls` shows them")
+		return model.Errorf(model.CodeNotFound, "SSH key %.40q not found in workspace %s", c.ID, w.Slug).
+			Advise("To list your keys: `berth ssh-key ls`")
 	}
 	t.result.Object = c.ID
 	t.keys.removeSSHKeysOf(old, func(k model.SSHKey) bool { return k.ID == c.ID })
@@ -113,7 +115,7 @@ func (t instanceRules) confineSSHKeys(inst *model.Instance) error {
 	if publicKeys, _ := inst.Spec.SplitSSHKeys(); len(publicKeys) == 0 {
 		return nil
 	}
-	return t.keys.confine("the SSH key of the instance", &inst.SSHKeyRestrictions)
+	return t.keys.confine("the instance's SSH key", &inst.SSHKeyRestrictions)
 }
 
 // expireSSHKeys makes the public keys of instances expire now if the instance was created with one of these API keys

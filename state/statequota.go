@@ -51,12 +51,12 @@ type spaceLimit struct {
 
 var spaceLimits = map[spaceKind]spaceLimit{
 	spaceObjects: {64 << 20, "instances, volumes, images, members, API keys and secrets",
-		"delete some, or ask a cluster admin for the plan enterprise"},
-	spaceProjects: {16 << 20, "projects", "delete some, or ask a cluster admin for the plan enterprise"},
-	spaceRuns:     {256 << 20, "waiting and active runs", "wait until some have ended, or ask a cluster admin for the plan enterprise"},
-	spaceHistory:  {1 << 30, "ended jobs and runs", "delete old jobs (berth job prune --older-than 30d), whose runs follow within a day"},
-	spaceRequests: {128 << 20, "requests with an Idempotency-Key in the last 24 hours",
-		"send fewer requests, or send them without that header"},
+		"Delete some, or ask a cluster admin for the enterprise plan"},
+	spaceProjects: {16 << 20, "projects", "Delete some, or ask a cluster admin for the enterprise plan"},
+	spaceRuns:     {256 << 20, "queued and active runs", "Wait for some to finish, or ask a cluster admin for the enterprise plan"},
+	spaceHistory: {1 << 30, "finished jobs and runs",
+		"Delete old jobs (their runs are removed within a day): berth job prune --older-than 30d"},
+	spaceRequests: {128 << 20, "requests with an Idempotency-Key in the last 24h", "Send fewer requests, or omit that header"},
 }
 
 // enterpriseFactor multiplies the limits of a workspace with the plan enterprise.
@@ -115,8 +115,8 @@ func checkSpaceOf(in memdb.Reader, s spaceUse) error {
 }
 
 func spaceError(name string, sum usedSpace, limit spaceLimit) error {
-	return model.Errorf(model.CodeConflict, "%s would have %d %s, which need more than the %s that the cluster stores of them: %s",
-		name, sum.Rows, limit.what, words.Bytes(limit.bytes), limit.advice)
+	return model.Errorf(model.CodeConflict, "metadata quota (%s) exceeded: %s would have %d %s",
+		words.Bytes(limit.bytes), name, sum.Rows, limit.what).Advise("%s", limit.advice)
 }
 
 // checkRequestSpace refuses a new request with an Idempotency-Key if the user has sent too many.
@@ -190,7 +190,7 @@ func spaceOwnerOf(in memdb.Reader, s spaceUse) string {
 		return "user " + s.user
 	}
 	if w := workspaces.Get(in, "id", s.workspace); w != nil && w.CreatedBy != "" {
-		return "all workspaces of user " + w.CreatedBy
+		return "workspaces created by " + w.CreatedBy
 	}
 	return s.workspace
 }
@@ -309,8 +309,8 @@ func (v View) NearlyFullSpaces(workspace string) iter.Seq2[string, string] {
 			} else if row.User != limitedMember(v, s) {
 				continue
 			}
-			if isNearlyFull(sum, limit) && !yield(row.User, fmt.Sprintf("the %s of %s take %d %% of the %s that the cluster stores of them: %s",
-				limit.what, cmp.Or(row.User, "all members"), 100*sum.Bytes/limit.bytes, words.Bytes(limit.bytes), limit.advice)) {
+			if isNearlyFull(sum, limit) && !yield(row.User, fmt.Sprintf("%s has used %d%% of the %s metadata quota for %s. %s",
+				cmp.Or(row.User, "the workspace"), 100*sum.Bytes/limit.bytes, words.Bytes(limit.bytes), limit.what, limit.advice)) {
 				return
 			}
 		}

@@ -96,6 +96,6 @@ var schema = memdb.NewSchema(savedTables, derivedTables)
 // the events, and only their export is lost.
 func (h *hooks) exportEvents(row *eventRow, s announceState) {
 	if row != nil && h.onEvents != nil {
-		_ = h.onPanic.Guard("the export of events", func() error { h.onEvents(row.records(s)); return nil })
+		_ = h.onPanic.Guard("event export", func() error { h.onEvents(row.records(s)); return nil })
 	}
 }

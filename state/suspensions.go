@@ -40,7 +40,7 @@ func (t runRules) suspendIfAtFault(p runPlace) {
 		d.Suspensions++
 		t.devices.put(&d)
 		t.addEventOf("device.unhealthy", &d, gpu.ReasonRunsFail,
-			t.devices.name(&d)+" gets no new runs: "+d.Problem().Message)
+			t.devices.name(&d)+" marked unschedulable: "+d.Problem().Message)
 		return
 	}
 	n := *p.node
@@ -48,7 +48,7 @@ func (t runRules) suspendIfAtFault(p runPlace) {
 	t.devices.requireTests(n.ID, suspensionTime(n.Suspensions))
 	n.Suspensions++
 	t.nodes.put(&n)
-	t.addEventOf("node.cordoned", &n, gpu.ReasonRunsFail, "node "+n.Name+" takes no new runs: "+n.CordonReason)
+	t.addEventOf("node.cordoned", &n, gpu.ReasonRunsFail, "node "+n.Name+" cordoned automatically: "+n.CordonReason)
 }
 
 // suspensionTime returns the time after which the node tests a suspended place. The time doubles with each earlier
@@ -177,12 +177,12 @@ func (t deviceRules) applyHealthCheck(node string, h *model.DeviceHealth) {
 	t.put(&tested)
 	if !d.RunsFailSince.IsZero() {
 		t.resume(&tested)
-		t.addEventOf("device.healthy", &tested, "", t.name(d)+" has passed berth's test, and gets new runs again")
+		t.addEventOf("device.healthy", &tested, "", t.name(d)+" passed a health check and is schedulable again")
 	}
 	if n := *nodes.Get(t, "id", node); n.CordonReason != "" {
 		resumeNode(&n)
 		t.nodes.put(&n)
-		t.addEventOf("node.uncordoned", &n, "", "node "+n.Name+" takes new runs again, because "+t.name(d)+" has passed berth's test")
+		t.addEventOf("node.uncordoned", &n, "", "node "+n.Name+" uncordoned after "+t.name(d)+" passed a health check")
 	}
 }
 

@@ -21,12 +21,12 @@ func (c *PutTemplate) apply(t *entryTx) error {
 		return err
 	}
 	if old := templates.Get(t, "id", c.Template.Name); old != nil && old.BuiltIn {
-		return model.Errorf(model.CodeConflict, "template %q is built in and can't be replaced: use another name", old.Name)
+		return model.Errorf(model.CodeConflict, "can't replace built-in template %q", old.Name).Advise("Choose a different name")
 	}
 	t.putTemplate(&c.Template, false)
 	t.result.Object = c.Template.Name
 	t.addEvent(model.Event{Type: "template.updated", Object: c.Template.Name,
-		Message: "template " + c.Template.Name + " written"})
+		Message: "template " + c.Template.Name + " saved"})
 	return nil
 }
 
@@ -48,9 +48,9 @@ func (c *DeleteTemplate) apply(t *entryTx) error {
 	old := templates.Get(t, "id", c.Name)
 	switch {
 	case old == nil:
-		return model.Errorf(model.CodeNotFound, "there is no template %q", c.Name)
+		return model.Errorf(model.CodeNotFound, "template %q not found", c.Name)
 	case old.BuiltIn:
-		return model.Errorf(model.CodeConflict, "template %q is built in and can't be deleted", c.Name)
+		return model.Errorf(model.CodeConflict, "can't delete built-in template %q", c.Name)
 	}
 	templates.Delete(t, old)
 	t.result.Object = c.Name
@@ -74,11 +74,11 @@ func (c *InstallTemplates) apply(t *entryTx) error {
 		switch {
 		case old != nil && !old.BuiltIn:
 			t.addEvent(model.Event{Type: "template.kept", Object: n.Name, Reason: "name_taken",
-				Message: "template " + n.Name + " of this cluster hides the built-in template with the same name: delete it to install the built-in one"})
+				Message: "custom template " + n.Name + " overrides the built-in one. Delete it to install the built-in template"})
 		case old != nil && SameTemplate(old, n):
 		default:
 			t.putTemplate(n, true)
-			t.addEvent(model.Event{Type: "template.installed", Object: n.Name, Message: "template " + n.Name + " installed (built in)"})
+			t.addEvent(model.Event{Type: "template.installed", Object: n.Name, Message: "built-in template " + n.Name + " installed"})
 		}
 	}
 	return nil

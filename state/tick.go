@@ -138,7 +138,8 @@ func runDueAt(r *model.Run) time.Time {
 func (t runRules) tick(r *model.Run) {
 	switch {
 	case r.Phase == model.PhasePending:
-		t.end(r, model.PhaseFailed, model.ReasonStartTimeout, fmt.Sprintf("it has waited for %s: %s", words.Duration(model.StartTimeout), r.Message))
+		t.end(r, model.PhaseFailed, model.ReasonStartTimeout,
+			fmt.Sprintf("timed out after %s in the queue: %s", words.Duration(model.StartTimeout), r.Message))
 	case awaitsGang(r):
 		t.failUnreadyRanks(r)
 	case !idleStopAt(r).IsZero():
@@ -146,7 +147,7 @@ func (t runRules) tick(r *model.Run) {
 	case !r.Phase.IsTerminal() && r.ExpiresAt.After(t.at):
 		t.setStepsExpiry(r, t.books().ExpireSteps(r.ID)) // the cost of a step wasn't reported in time
 	case !r.Phase.IsTerminal():
-		t.end(r, model.PhaseLost, model.ReasonLeaseExpired, "the lease was not renewed in time")
+		t.end(r, model.PhaseLost, model.ReasonLeaseExpired, "the run expired because it wasn't renewed in time")
 	case r.Kind == model.KindExternal:
 		runs.Delete(t, r) // a denied run is part of no count and no total
 	default:

@@ -51,10 +51,10 @@ func (t workspaceRules) propagateTimeLimits(w *model.Workspace) (notice string) 
 		}
 	}
 	if len(shorter) > 0 {
-		notice = "these waiting runs now end after the max duration of the workspace: " + shortList(shorter) + "; "
+		notice = "the workspace's max duration now applies to these queued runs: " + shortList(shorter) + "; "
 	}
 	if len(idleSooner) > 0 {
-		notice += "these runs now have a shorter idle timeout, and get a warning at once if they are idle already: " + shortList(idleSooner)
+		notice += "idle timeout shortened for these runs (any that are already idle get a warning now): " + shortList(idleSooner)
 	}
 	return notice
 }
@@ -66,7 +66,7 @@ func isShorterTime(seconds, than int64) bool { return seconds != 0 && (than == 0
 func (t runRules) noteMaxDuration(inst *model.Instance) {
 	w := t.workspace(inst.Workspace)
 	if seconds := model.CapTime(inst.Spec.MaxDuration, w.Limits.MaxDuration); seconds != inst.Spec.MaxDuration {
-		t.result.Notice = fmt.Sprintf("each run ends after %s, the max duration of workspace %s", words.Seconds(seconds), w.Slug)
+		t.result.Notice = fmt.Sprintf("runs will stop after %s (max duration in workspace %s)", words.Seconds(seconds), w.Slug)
 	}
 }
 
@@ -80,6 +80,6 @@ func maxDurationGap(w *model.Workspace, run *model.Run) string {
 	if run.Kind == model.KindExternal || !isActiveAndNotStopping(run) || model.CapTime(run.Spec.MaxDuration, w.Limits.MaxDuration) == run.Spec.MaxDuration {
 		return ""
 	}
-	return fmt.Sprintf("started before the max duration of %s was set, which applies from the next start; to end such a run earlier: berth stop NAME",
+	return fmt.Sprintf("started before the %s max duration was set, so it won't apply until the next start. To stop a run now: berth stop NAME",
 		words.Seconds(*w.Limits.MaxDuration))
 }

@@ -20,7 +20,8 @@ func (m Costs) WorkspaceUsage(id string) *model.WorkspaceUsage {
 			Runs: m.MonthlyRuns(id)}}
 	if m.HasBudget(id, "") && !billing.HasPrices(m) {
 		u.Warnings = []string{fmt.Sprintf(
-			"workspace %s has a budget, but nothing has a price above 0, so that only external runs can reach it (berth admin price set gpu TYPE AMOUNT)", w.Slug)}
+			"workspace %s has a budget but no prices are set, so only external runs count against it. "+
+				"To set a price: berth admin price set gpu TYPE AMOUNT", w.Slug)}
 	}
 	u.Warnings = append(u.Warnings, m.LimitGaps(id)...)
 	switch {

@@ -77,7 +77,7 @@ func (c *RemoveMember) apply(t *entryTx) error {
 		r.removeTargetsOf(c.User, func(n *model.NotificationTarget) bool { return !n.IsAdmin })
 	}
 	if validKeys := t.keys.countValid(c.User); t.env.isClusterAdmin() && len(others)+validKeys > 0 {
-		r.notes = append(r.notes, fmt.Sprintf("%s still has %s and %s; to end all access, run berth admin user rm %s",
+		r.notes = append(r.notes, fmt.Sprintf("%s still has %s and %s. To revoke all access: berth admin user rm %s",
 			c.User, words.Count(len(others), "workspace"), words.Count(validKeys, "API key"), model.ShellWord(c.User)))
 	}
 	r.finish(c.User)
@@ -96,7 +96,7 @@ func (c *RemoveUser) apply(t *entryTx) error {
 		return err
 	}
 	if c.User == t.env.Principal {
-		return t.deniedError("nobody removes themselves: ask another cluster admin")
+		return model.ErrorOf(t.deniedError("you can't remove yourself")).Advise("Ask another cluster admin")
 	}
 	// The event comes first, so that the audit record belongs to no workspace.
 	t.addEvent(model.Event{Type: "user.removed", Object: c.User, Message: c.User + " was removed from the cluster by " + t.env.Principal})
@@ -113,7 +113,7 @@ func (c *RemoveUser) apply(t *entryTx) error {
 		r.endIssuedBy(removed)
 	}
 	if len(r.kinds)+r.keptVolumes == 0 { // no error: the state doesn't know a cluster admin of the identity provider
-		r.notes = append(r.notes, "The cluster had nothing else of "+c.User+": check the name with berth admin user ls")
+		r.notes = append(r.notes, "Found nothing else belonging to "+c.User+". To check the name: berth admin user ls")
 	}
 	r.finish(c.User)
 	return nil
@@ -239,7 +239,7 @@ func (t restarter) userOfRestart(inst *model.Instance, ended *model.Run) string 
 func (r *removal) endMembership(w *model.Workspace, user string) {
 	if m := r.workspaces.copyMember(w, user); m.Role != "" {
 		if r.workspaces.isLastOwner(w, m.Role) && w.DeletedAt.IsZero() {
-			r.notes = append(r.notes, "Workspace "+w.Slug+" has no owner now")
+			r.notes = append(r.notes, "Workspace "+w.Slug+" no longer has an owner")
 		}
 		m.Role, m.IsConfirmed = "", false
 		r.workspaces.putMember(&m)
@@ -251,8 +251,8 @@ func (r *removal) endMembership(w *model.Workspace, user string) {
 		r.count("SSH key", len(all.Keys))
 		authorizedKeys.Delete(r, all)
 	}
-	r.count("page invitation", r.instances.removeWebUser(w.ID, user))
-	r.count("reservation", r.calendar.deleteOf(w.ID, user, "the user has left the workspace"))
+	r.count("web app invitation", r.instances.removeWebUser(w.ID, user))
+	r.count("reservation", r.calendar.deleteOf(w.ID, user, "the user was removed from the workspace"))
 	r.removeTargetsOf(user, func(n *model.NotificationTarget) bool { return n.Workspace == w.ID })
 	r.arrays.stopAllOf(w.ID, user)
 }
@@ -273,7 +273,7 @@ func (r *removal) retireInstance(old *model.Instance, why string) {
 		return
 	}
 	r.instances.stop(&n, reasonUserRemoved, why)
-	r.add("running or waiting instance", n.Name)
+	r.add("running or queued instance", n.Name)
 }
 
 // keepVolume keeps a volume so that an admin can give it to another user. The planned deletion of a detached volume is
@@ -300,7 +300,7 @@ func (r *removal) revokeKeysOf(user string, isEnded func(*model.Key) bool) {
 func (r *removal) revokeKey(id string) {
 	if k := keys.Get(r, "id", id); k.Status(r.at) == "valid" {
 		r.keys.revoke(k)
-		r.add("API key", k.ID+" of "+k.User)
+		r.add("API key", k.ID+" for "+k.User)
 	}
 }
 
@@ -335,9 +335,9 @@ func (r *removal) finish(user string) {
 		}
 		ended = append(ended, text)
 	}
-	sentences := []string{"ended for " + user + ": " + strings.Join(ended, ", ")}
+	sentences := []string{"revoked or stopped for " + user + ": " + strings.Join(ended, ", ")}
 	if r.keptVolumes > 0 {
-		sentences = append(sentences, fmt.Sprintf("Kept for a hand-over: %s of %s (berth transfer NAME --to USER)",
+		sentences = append(sentences, fmt.Sprintf("Kept %s owned by %s (to transfer: berth transfer NAME --to USER)",
 			words.Count(r.keptVolumes, "volume"), model.FormerUserPrefix+user))
 	}
 	r.result.Object, r.result.Notice = user, strings.Join(append(sentences, r.notes...), ". ")
@@ -353,8 +353,8 @@ func (t instanceRules) checkStartable(inst *model.Instance) error {
 func checkOwnerIsPresent(inst *model.Instance) error {
 	if user, isFormer := strings.CutPrefix(inst.Owner, model.FormerUserPrefix); isFormer {
 		return model.Errorf(model.CodeConflict,
-			"instance %s can't start, because its owner %s was removed", inst.JobName(), user).
-			Advise("hand it over with `berth transfer %s --to USER`", inst.JobName())
+			"can't start instance %s: its owner, %s, was removed", inst.JobName(), user).
+			Advise("Transfer it first: `berth transfer %s --to USER`", inst.JobName())
 	}
 	return nil
 }

@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	"berth/internal/gate"
+	"berth/internal/words"
 	"berth/model"
 )
 
@@ -26,7 +27,7 @@ func (c *RaiseVersion) apply(t *entryTx) error {
 		return nil
 	}
 	if obstacles := t.view().VersionObstacles(c.To); obstacles != "" {
-		return model.Errorf(model.CodeConflict, "the cluster can't have version %d yet: %s", c.To, obstacles)
+		return model.Errorf(model.CodeConflict, "can't upgrade to cluster version %d yet", c.To).Advise("First, %s", obstacles)
 	}
 	// This check must follow the check for obstacles, because it ends a server that is too old. A server that was just
 	// rolled back is an obstacle, so it refuses the entry like all other servers and keeps running.
@@ -37,7 +38,7 @@ func (c *RaiseVersion) apply(t *entryTx) error {
 	n.Version, n.ModifyIndex = c.To, t.index
 	clusters.Put(t, &n)
 	t.addEventOf("cluster.updated", &n, "",
-		fmt.Sprintf("cluster %s has cluster version %d now, and no node can go back to a berthd without this version", n.Name, c.To))
+		fmt.Sprintf("cluster %s upgraded to cluster version %d; nodes can't roll back to a berthd that doesn't support it", n.Name, c.To))
 	return nil
 }
 
@@ -68,7 +69,7 @@ func (v View) VersionObstacles(version uint64) string {
 		steps = append(steps, "start or remove "+listNodes(unreachable))
 	}
 	if v.Cluster().HoldsVersion {
-		steps = append(steps, "end the hold with `berth admin cluster set --hold-version=false`")
+		steps = append(steps, "release the version hold with `berth admin cluster set --hold-version=false`")
 	}
 	return strings.Join(steps, "; ")
 }
@@ -79,7 +80,7 @@ const maxListedNodes = 10
 func listNodes(names []string) string {
 	slices.Sort(names)
 	if more := len(names) - maxListedNodes; more > 0 {
-		return fmt.Sprintf("%s and %d more nodes", strings.Join(names[:maxListedNodes], ", "), more)
+		return fmt.Sprintf("%s and %s", strings.Join(names[:maxListedNodes], ", "), words.Count(more, "more node"))
 	}
 	return strings.Join(names, ", ")
 }
@@ -96,8 +97,8 @@ func (v View) DescribeUpgrade() string {
 		return ""
 	}
 	to := newest.Facts.ClusterVersion
-	return fmt.Sprintf("the upgrade to berthd %s isn't finished: "+
-		"the cluster has version %d, so new features are off and a rollback is possible. For cluster version %d, %s",
+	return fmt.Sprintf("upgrade to berthd %s is incomplete: the cluster is still at version %d, "+
+		"so new features are disabled and you can still roll back. To reach version %d, %s",
 		newest.Facts.Version, v.Cluster().Version, to, v.nextUpgradeStep(to))
 }
 
@@ -127,14 +128,14 @@ func (v View) FitToVersion(cmd Command, by Caller) (Command, Caller, error) {
 		if v.Cluster() == nil {
 			return nil, by, errNotInitialised()
 		}
-		return nil, by, model.Errorf(model.CodeConflict, "nothing was changed: %s needs cluster version %d, and the cluster has version %d. First %s",
-			f.Name, f.Since, cluster.Version, v.nextUpgradeStep(f.Since))
+		return nil, by, model.Errorf(model.CodeConflict, "%s requires cluster version %d, but this cluster is at version %d",
+			f.Name, f.Since, cluster.Version).Advise("First, %s", v.nextUpgradeStep(f.Since))
 	}
 	return cmd, by, nil
 }
 
 func errNotInitialised() error {
-	return model.Errorf(model.CodeUnavailable, "the cluster isn't initialised yet: try again in a moment")
+	return model.Errorf(model.CodeUnavailable, "the cluster is still initializing").Advise("Try again in a moment")
 }
 
 // fitRow returns a row without the features of newer cluster versions; nil: the whole table is newer. So servers with

@@ -41,14 +41,14 @@ func (t volumeRules) beginMove(v *model.Volume) {
 		t.cancelOpenBackup(v.Subject())
 	}
 	t.put(v)
-	t.addEventOf("volume.move_started", v, "", fmt.Sprintf("%s has begun: about %s", describeMove(t, v), words.Size(a.DataMiB)))
+	t.addEventOf("volume.move_started", v, "", fmt.Sprintf("%s started (about %s)", describeMove(t, v), words.Size(a.DataMiB)))
 }
 
 func describeMove(in memdb.Reader, v *model.Volume) string {
 	if v.IsMoving() {
-		return fmt.Sprintf("the move of the volume of instance %s from node %s to node %s", v.Name, nodeName(in, v.Node), nodeName(in, v.Incoming.Node))
+		return fmt.Sprintf("move of volume %s from node %s to %s", v.Name, nodeName(in, v.Node), nodeName(in, v.Incoming.Node))
 	}
-	return fmt.Sprintf("the restore of a backup for instance %s on node %s", v.Name, nodeName(in, v.Node))
+	return fmt.Sprintf("restore of volume %s on node %s", v.Name, nodeName(in, v.Node))
 }
 
 // incomingMiB returns the storage that a moving volume takes on its new node.
@@ -101,7 +101,7 @@ func (t volumeRules) finishMove(v *model.Volume) {
 	}
 	t.put(&n)
 	t.runs.advanceGangs(a.Node)
-	t.addEventOf("volume.moved", &n, "", describeMove(t, v)+" is complete")
+	t.addEventOf("volume.moved", &n, "", describeMove(t, v)+" completed")
 }
 
 // cancelMove ends a move, and lets the receiving node delete its file.
@@ -113,7 +113,7 @@ func (t volumeRules) cancelMove(v *model.Volume, why string) {
 // dropMove ends a move and the run that waits for it. A moving volume stays on its node; the new volume of a
 // restore is deleted.
 func (t volumeRules) dropMove(v *model.Volume, why string) {
-	message, phase, reason := describeMove(t, v)+" has ended without success: "+why, model.PhaseStopped, model.ReasonMoveFailed
+	message, phase, reason := describeMove(t, v)+" didn't complete: "+why, model.PhaseStopped, model.ReasonMoveFailed
 	if v.IsMoving() {
 		n := *v
 		n.Incoming = nil
@@ -153,15 +153,15 @@ func (t volumeRules) cancelUselessMoves() {
 func whyMoveIsUseless(in memdb.Reader, v *model.Volume) string {
 	switch a := v.Incoming; {
 	case a.Run != "" && !cmp.Or(runs.Get(in, "id", a.Run), &model.Run{}).Phase.IsActive():
-		return "its run has ended"
+		return "the run is no longer active"
 	case v.Purging:
 		return "the volume is being deleted"
 	case v.IsLost():
-		return "the volume is lost"
+		return "the volume was lost"
 	case nodes.Get(in, "id", a.Node) == nil:
 		return "the node was removed from the cluster"
 	case a.Backup != "" && backups.Get(in, "id", a.Backup) == nil:
-		return "the backup is lost"
+		return "the backup was lost"
 	}
 	return ""
 }

@@ -28,12 +28,12 @@ func (c *MoveVolume) apply(t *entryTx) error {
 	case a == nil && c.Node == v.Node, a != nil && c.Node == a.Node:
 		return nil
 	case v.IsMoving() && a.Run == "" && c.Node == v.Node:
-		t.volumes.cancelMove(v, "it was canceled by "+t.env.Principal)
+		t.volumes.cancelMove(v, "canceled by "+t.env.Principal)
 		return nil
 	}
 	target, why := planMove(t, v, c.Node)
 	if why != "" {
-		return model.Errorf(model.CodeConflict, "the volume of instance %s can't move: %s", v.Name, why)
+		return model.Errorf(model.CodeConflict, "can't move volume %s: %s", v.Name, why)
 	}
 	n := *v
 	n.Incoming = &model.Move{Node: target.ID, DataMiB: v.PromisedMiB()}
@@ -53,13 +53,13 @@ func planMove(in memdb.Reader, v *model.Volume, node string) (target *model.Node
 func whySourceIsUnusable(in memdb.Reader, v *model.Volume) string {
 	switch node := nodes.Get(in, "id", v.Node); {
 	case v.Purging:
-		return "it is being deleted"
+		return "it's being deleted"
 	case node == nil || v.IsLost():
-		return "it isn't on node " + nodeName(in, v.Node) + " any more"
+		return "it's missing from node " + nodeName(in, v.Node)
 	case v.Incoming != nil:
-		return "it is on its way to node " + nodeName(in, v.Incoming.Node)
+		return "it's already moving to node " + nodeName(in, v.Incoming.Node)
 	case !v.OnDisk:
-		return "it has no files yet"
+		return "it has no data yet"
 	case !node.Reachable:
 		return "node " + node.Name + " is unreachable"
 	case node.Reason == reasonRestored: // an unknown container may use the volume
@@ -71,9 +71,9 @@ func whySourceIsUnusable(in memdb.Reader, v *model.Volume) string {
 func whyVolumeIsBusy(in memdb.Reader, v *model.Volume) string {
 	switch {
 	case runUsingVolume(in, v) != nil:
-		return "a run uses it: berth stop " + v.Name + " --wait"
+		return "it's in use (to stop the run: berth stop " + v.Name + " --wait)"
 	case orphanUsingVolume(in, v) != nil:
-		return "a quarantined container uses it"
+		return "it's in use by a quarantined container"
 	}
 	return ""
 }
@@ -98,7 +98,7 @@ func isWorker(in memdb.Reader, node string) bool {
 
 // ServerRefusesDisk is the end of a sentence about a server. A worker under attack could send a file system that attacks
 // the kernel of the receiver, and a server has the keys of the cluster.
-const ServerRefusesDisk = "is a server, which takes volumes from workers only after berth admin cluster set --trust-worker-volumes"
+const ServerRefusesDisk = "is a server and doesn't accept volumes from workers (to allow it: berth admin cluster set --trust-worker-volumes)"
 
 // chooseTarget returns the best node to receive a volume without a run, or why no node can. If "only" isn't empty, it
 // is the id of the only candidate.
@@ -115,7 +115,7 @@ func chooseTarget(in memdb.Reader, v *model.Volume, isFromWorker bool, only stri
 		}
 	}
 	if best == nil {
-		return nil, cmp.Or(shortList(refusals), "there is no such other node: berth admin node ls lists the nodes")
+		return nil, cmp.Or(shortList(refusals), "no matching destination node (to list nodes: berth admin node ls)")
 	}
 	return best, ""
 }
@@ -158,7 +158,7 @@ func whyNodeRefuses(in memdb.Reader, node *model.Node, v *model.Volume, isFromWo
 	case !rule.Allows(node):
 		return rule.Describe(fit.SettingsOf(node))
 	case fit.NodeStatus(node) != 0:
-		return "takes no new work"
+		return "is unschedulable"
 	case isFromWorker && node.Role != model.NodeWorker && !backupSettings(in).TrustsWorkerDisks:
 		return ServerRefusesDisk
 	case free < v.PromisedMiB():
@@ -193,7 +193,7 @@ func dueMoves(in memdb.Reader, node *model.Node, now time.Time) (moves []Command
 func (v View) WhyVolumeStays(volume *model.Volume) string {
 	_, why := planMove(v, volume, "")
 	if f := volume.MoveFailure; why == "" && f != nil {
-		return "its move has failed, and is tried again at " + words.Time(f.RetryAt()) + ": " + f.Message
+		return "move failed (will retry at " + words.Time(f.RetryAt()) + "): " + f.Message
 	}
 	return why
 }

@@ -31,7 +31,7 @@ func (t volumeRules) applyReport(node string, r *model.VolumeReport, late bool) 
 			} else {
 				volumes.Delete(t, v)
 			}
-			t.addEventOf("volume.purged", v, "", fmt.Sprintf("the volume of instance %s is deleted from node %s", v.Name, nodeName(t, node)))
+			t.addEventOf("volume.purged", v, "", fmt.Sprintf("volume %s deleted from node %s", v.Name, nodeName(t, node)))
 		}
 	case r.TrimIndex != 0: // the node has deleted unneeded files from the volume, as ordered
 		t.applyTrim(v, r)
@@ -49,9 +49,9 @@ func (t volumeRules) applyReport(node string, r *model.VolumeReport, late bool) 
 			n.IdleMiB, n.IdleSince = r.IdleMiB, t.at // the report of the creation was lost in a crash of the node
 		}
 		t.put(&n)
-		message := "the volume of instance " + n.Name + " was created on node " + nodeName(t, node)
+		message := "volume " + n.Name + " created on node " + nodeName(t, node)
 		if v.IsLost() {
-			message = "the volume of instance " + n.Name + " is on node " + nodeName(t, node) + " again"
+			message = "volume " + n.Name + " is back on node " + nodeName(t, node)
 		}
 		t.addEventOf("volume.created", &n, "", message)
 	case !r.OnDisk && v.Purging && !v.IsLost() && r.Message != v.Message: // the node can't delete the volume yet
@@ -68,7 +68,7 @@ func (t volumeRules) markLost(n *model.Volume, why string) {
 		return
 	}
 	n.OnDisk, n.Reason = false, model.ReasonVolumeLost
-	n.Message = cmp.Or(why, "its node doesn't have it any more")
+	n.Message = cmp.Or(why, "not found on disk")
 	t.put(n)
-	t.addEventOf("volume.lost", n, n.Reason, fmt.Sprintf("the volume of instance %s isn't on node %s any more: %s", n.Name, nodeName(t, n.Node), n.Message))
+	t.addEventOf("volume.lost", n, n.Reason, fmt.Sprintf("volume %s is missing from node %s: %s", n.Name, nodeName(t, n.Node), n.Message))
 }

@@ -22,7 +22,7 @@ func (t volumeRules) detach(inst *model.Instance) (fate string) {
 	}
 	if isGone(t, v) {
 		volumes.Delete(t, v)
-		return "was lost before, with node " + nodeName(t, v.Node)
+		return "was already lost with node " + nodeName(t, v.Node)
 	}
 	return t.release(v, inst)
 }
@@ -42,7 +42,7 @@ func (t volumeRules) release(v *model.Volume, inst *model.Instance) (fate string
 		fate = t.expireWithJob(&n, end)
 	}
 	if n.IsLost() {
-		fate = "which is missing on its node, " + fate
+		fate = "is missing from its node and " + fate
 	}
 	t.addDetachedEvent(&n, fate)
 	return fate
@@ -56,14 +56,14 @@ func (t volumeRules) expireWithJob(v *model.Volume, end time.Time) (fate string)
 	v.PurgeAnnounced = end.Sub(t.at) < model.PurgeWarning
 	t.put(v)
 	if v.Purging {
-		return withKeptBackup(t, v, "is deleted now")
+		return withKeptBackup(t, v, "is being deleted")
 	}
-	return fmt.Sprintf("is kept until %s (retention of the job)", words.Time(end))
+	return fmt.Sprintf("will be kept until %s (job retention)", words.Time(end))
 }
 
 func (t volumeRules) addDetachedEvent(v *model.Volume, fate string) {
 	t.addEventOf("volume.detached", v, "",
-		fmt.Sprintf("the volume of instance %s on node %s, %s, %s", v.Name, nodeName(t, v.Node), words.Size(v.SizeMiB), fate))
+		fmt.Sprintf("volume %s (%s on node %s) %s", v.Name, words.Size(v.SizeMiB), nodeName(t, v.Node), fate))
 }
 
 // setPurgeTime sets when a detached volume is deleted by its storage policy, and returns that
@@ -75,11 +75,11 @@ func (t volumeRules) setPurgeTime(v *model.Volume) (fate string) {
 	t.put(v)
 	switch {
 	case v.Purging:
-		return withKeptBackup(t, v, "is deleted now (storage policy delete)")
+		return withKeptBackup(t, v, "is being deleted (storage policy: delete)")
 	case v.PurgeAt.IsZero():
-		return fmt.Sprintf("is kept until a user removes it (storage policy %s)", v.Policy)
+		return fmt.Sprintf("will be kept until deleted (storage policy: %s)", v.Policy)
 	}
-	return fmt.Sprintf("is kept until %s (storage policy %s)", words.Time(v.PurgeAt), v.Policy)
+	return fmt.Sprintf("will be kept until %s (storage policy: %s)", words.Time(v.PurgeAt), v.Policy)
 }
 
 // detachForEmptyVolume detaches the volume of an instance, so that the next run gets a new volume. A run on an
@@ -114,7 +114,7 @@ func (t volumeRules) discardUncreated(id string) {
 	if v == nil || v.MayHaveData() || v.Purging {
 		return
 	}
-	t.discard(v, "its run has ended before the node has created it")
+	t.discard(v, "the run stopped before the volume was created")
 }
 
 // discardUnused deletes the new volume of an ended member whose gang has never started, so that the volume doesn't bind
@@ -127,7 +127,7 @@ func (t volumeRules) discardUnused(run *model.Run) {
 	hasNeverStarted := run.GangWait != "" && !hasStarted(run) && run.ExitCode == nil
 	isNew := run.Volume == run.ID // a volume has the id of its first run
 	if v := volumes.Get(t, "id", run.Volume); v != nil && hasNeverStarted && isNew && !v.Detached && v.RestoredFrom == "" {
-		t.discard(v, "its gang has ended before the start, and is placed again")
+		t.discard(v, "the gang stopped before starting and is being rescheduled")
 	}
 }
 
@@ -165,7 +165,7 @@ func (c *RemoveVolume) apply(t *entryTx) error {
 	t.result.Object = v.ID
 	switch why := "removed by " + t.env.Principal; {
 	case c.Purge && !t.env.isClusterAdmin():
-		return t.deniedError("only a cluster admin can purge the backups of a deleted volume")
+		return t.deniedError("purging backups requires cluster admin rights")
 	case c.Purge:
 		t.volumes.closeShown(v, func(b *model.Backup) bool { return b.Subject == v.Subject() })
 		t.volumes.dropBackups(v, why)
@@ -185,7 +185,7 @@ func (t volumeRules) purge(v *model.Volume, why string) {
 	n.Purging = true
 	t.put(&n)
 	t.addEventOf("volume.purging", &n, "",
-		fmt.Sprintf("the volume of instance %s on node %s is deleted: %s", n.Name, nodeName(t, n.Node), withKeptBackup(t, &n, why)))
+		fmt.Sprintf("deleting volume %s on node %s: %s", n.Name, nodeName(t, n.Node), withKeptBackup(t, &n, why)))
 }
 
 // volumeDueAt returns when the leader's command Tick has to warn of the deletion of a volume, or to delete it;
@@ -205,11 +205,11 @@ func volumeDueAt(v *model.Volume) time.Time {
 // tick warns of the deletion of a volume, or orders the deletion.
 func (t volumeRules) tick(v *model.Volume) {
 	if v.Purging {
-		t.dropBackups(v, "their time is over")
+		t.dropBackups(v, "retention period expired")
 		return
 	}
 	if v.PurgeAnnounced {
-		t.purge(v, "its time is over")
+		t.purge(v, "retention period expired")
 		return
 	}
 	n := *v
@@ -219,6 +219,6 @@ func (t volumeRules) tick(v *model.Volume) {
 	}
 	t.put(&n)
 	t.addEventOf("volume.purge_soon", &n, "", fmt.Sprintf(
-		"the volume of instance %s on node %s is deleted on %s: berth keep %s keeps it", n.Name, nodeName(t, n.Node),
+		"volume %s on node %s will be deleted at %s. To keep it: berth keep %s", n.Name, nodeName(t, n.Node),
 		words.Time(n.PurgeAt), n.ID))
 }

@@ -48,7 +48,7 @@ var volumes = &memdb.Table[model.Volume]{Name: "volumes", IsCold: holdsFinalResu
 const reasonVolume = "waiting_for_volume"
 
 // aboutToResume is the message of a run that waits for the Tick after which it starts from a backup.
-const aboutToResume = "it resumes from its backup in a moment"
+const aboutToResume = "about to resume from backup"
 
 // needsVolume reports whether a run uses a volume at all.
 func needsVolume(run *model.Run) bool {
@@ -122,19 +122,18 @@ func whyVolumeIsUnusable(in memdb.Reader, v *model.Volume, run *model.Run) (reas
 	}
 	switch node, user, orphan := nodeName(in, v.Node), runUsingVolume(in, v), orphanUsingVolume(in, v); {
 	case v.IsLost() && removedNodes.Get(in, "id", v.Node) != nil:
-		return model.ReasonVolumeLost, fmt.Sprintf("its volume was lost with node %s, which was removed from the cluster: %s", node, AdviseRestore(in, v))
+		return model.ReasonVolumeLost, fmt.Sprintf("volume was lost when node %s was removed. To continue, %s", node, AdviseRestore(in, v))
 	case v.IsLost():
-		return model.ReasonVolumeLost, fmt.Sprintf("its volume isn't on node %s any more: attach the disk again, or %s", node, AdviseRestore(in, v))
+		return model.ReasonVolumeLost, fmt.Sprintf("volume is missing from node %s. Reattach the disk, or %s", node, AdviseRestore(in, v))
 	case v.Incoming != nil:
-		return reasonVolume, "its volume is on its way to node " + nodeName(in, v.Incoming.Node)
+		return reasonVolume, "waiting for the volume to move to node " + nodeName(in, v.Incoming.Node)
 	case user != nil && IsOutOfReach(in, v):
-		return reasonVolume, fmt.Sprintf("its volume is on node %s, which is unreachable: wait for that node, or %s", node, AdviseRestore(in, v))
+		return reasonVolume, fmt.Sprintf("volume is on unreachable node %s. Wait for the node, or %s", node, AdviseRestore(in, v))
 	case user != nil:
-		return reasonVolume, fmt.Sprintf("its volume is in use by an earlier run, which is %s: it waits until node %s has confirmed the end of that run",
-			user.Phase, node)
+		return reasonVolume, fmt.Sprintf("waiting for the previous run (%s) to release the volume on node %s", user.Phase, node)
 	case orphan != nil:
-		return reasonVolume, fmt.Sprintf("its volume is in use by a quarantined container: wait for the end of the container, "+
-			"or ask a cluster admin to run berth admin node reap %s %s", node, orphan.Container)
+		return reasonVolume, fmt.Sprintf("volume is in use by a quarantined container. "+
+			"Wait for it to exit, or ask a cluster admin to run berth admin node reap %s %s", node, orphan.Container)
 	}
 	return "", ""
 }
@@ -163,7 +162,7 @@ func (t volumeRules) plan(node *model.Node, run *model.Run) (v *model.Volume, re
 	case (old.Node != node.ID || old.IsLost()) && (whyVolumeIsLeft(t, run) != "" || MayFollowGang(t, run)): // failover to a new volume
 		return t.planNew(inst, node, run, mayBeIncoming)
 	case old.Node != node.ID && removedNodes.Get(t, "id", old.Node) == nil:
-		return nil, reasonVolume, fmt.Sprintf("its volume is on node %s: it waits for that node", nodeName(t, old.Node))
+		return nil, reasonVolume, fmt.Sprintf("waiting for node %s, which has the volume", nodeName(t, old.Node))
 	default:
 		n.IdleMiB = 0
 	}
@@ -244,19 +243,19 @@ func (t volumeRules) attach(v *model.Volume, run *model.Run) {
 // is written by the caller.
 func (t volumeRules) replace(old *model.Volume, run *model.Run) {
 	inst := *instances.Get(t, "id", run.Instance)
-	why := cmp.Or(whyVolumeIsLeft(t, run), "has no room for it while its gang moves")
-	message := fmt.Sprintf("%s gets a new volume on node %s, because node %s %s. ", inst.Name, nodeName(t, run.Node), nodeName(t, old.Node), why)
+	why := cmp.Or(whyVolumeIsLeft(t, run), "has no room for it while the gang moves")
+	message := fmt.Sprintf("%s got a new volume on node %s because node %s %s. ", inst.Name, nodeName(t, run.Node), nodeName(t, old.Node), why)
 	if inst.Spec.Upload != nil || jobUploadOf(&inst) != nil {
-		message += "Its upload is unpacked again. "
+		message += "Uploaded files will be unpacked again. "
 	}
-	message += fmt.Sprintf("It lacks all files that earlier runs wrote to its volume (%s): volume %s ", run.Spec.VolumePath, old.ID)
+	message += fmt.Sprintf("Files that earlier runs wrote to %s aren't on the new volume. The old volume (%s) ", run.Spec.VolumePath, old.ID)
 	t.keepWithJob(old)
 	if removedNodes.Get(t, "id", old.Node) != nil {
 		message += "was lost with the node"
 	} else {
-		message += "is kept as long as the job; when the node is available, berth job results " + inst.Name + " also gets its results"
+		message += "will be kept as long as the job. Once the node is available, berth job results " + inst.Name + " will include its results"
 		if old.Array == "" {
-			message += ", and berth up NAME --volume " + old.ID + " opens it"
+			message += ", and you can open it with berth up NAME --volume " + old.ID
 		}
 	}
 	run.ReplacedVolume = old.ID
@@ -272,7 +271,7 @@ func (t volumeRules) keepWithJob(v *model.Volume) {
 	n := *v
 	n.Detached, n.AwaitsMember, n.Policy = true, false, model.PolicyWithJob
 	t.put(&n)
-	t.addDetachedEvent(&n, "is kept as long as the job")
+	t.addDetachedEvent(&n, "will be kept as long as the job")
 }
 
 // attachDetached gives a new instance a detached volume of its workspace, or lets it start from a backup. The instance's owner
@@ -283,22 +282,23 @@ func (t volumeRules) attachDetached(inst *model.Instance, id string) error {
 		return t.startFromBackup(inst, id)
 	}
 	if v == nil || v.Workspace != inst.Workspace {
-		return model.InvalidField("volume", "there is no volume %.40q in this workspace: berth volume ls lists them", id)
+		return model.InvalidField("volume", "%.40q not found in this workspace. To list volumes: berth volume ls", id)
 	}
 	if err := checkOwner(t, t.env.Caller, v); err != nil {
 		return err
 	}
 	switch {
 	case v.Array != "" || inst.JobArray != nil:
-		return model.InvalidField("volume", "each job of an array has a volume of its own, which stays with the array: berth job results NAME gets the results")
+		return model.InvalidField("volume",
+			"can't attach volumes to or from an array (each task has its own). To download results: berth job results NAME")
 	case !v.Detached:
-		return model.Errorf(model.CodeConflict, "volume %s belongs to instance %s: only a detached volume can be attached", v.ID, v.Name)
+		return model.Errorf(model.CodeConflict, "volume %s is already attached to instance %s", v.ID, v.Name)
 	case v.Purging:
 		return model.Errorf(model.CodeConflict, "%s", withKeptBackup(t, v, "volume "+v.ID+" is being deleted"))
 	case v.Incoming != nil && !v.IsMoving():
-		return model.Errorf(model.CodeConflict, "volume %s is being restored: try again when it is complete", v.ID)
+		return model.Errorf(model.CodeConflict, "volume %s is being restored", v.ID).Advise("Try again when the restore finishes")
 	case v.IsLost():
-		return model.Errorf(model.CodeConflict, "volume %s isn't on node %s any more: %s", v.ID, nodeName(t, v.Node), v.Message)
+		return model.Errorf(model.CodeConflict, "volume %s is missing from node %s: %s", v.ID, nodeName(t, v.Node), v.Message)
 	case inst.Spec.VolumePath == "":
 		return noDataDirError(inst)
 	case inst.Resources.StorageMiB < v.SizeMiB:
@@ -309,7 +309,7 @@ func (t volumeRules) attachDetached(inst *model.Instance, id string) error {
 	n.Detached, n.PurgeAnnounced, n.PurgeAt, n.Job = false, false, time.Time{}, ""
 	n.AwaitsNode, n.ShowsBackup = false, ""
 	t.put(&n)
-	t.addEventOf("volume.attached", &n, "", fmt.Sprintf("the volume of instance %s was attached to instance %s", v.Name, inst.Name))
+	t.addEventOf("volume.attached", &n, "", fmt.Sprintf("volume %s attached to instance %s", v.Name, inst.Name))
 	inst.Volume = v.ID
 	return nil
 }
@@ -410,7 +410,7 @@ func (v View) StoredDisk(volume *model.Volume, last *model.Run) model.StoredDisk
 func (t volumeRules) require(id string) (*model.Volume, error) {
 	v := volumes.Get(t, "id", id)
 	if v == nil || !t.isMemberOf(v.Workspace) {
-		return nil, model.Errorf(model.CodeNotFound, "there is no volume %.40q", id)
+		return nil, model.Errorf(model.CodeNotFound, "volume %.40q not found", id)
 	}
 	return v, checkOwner(t, t.env.Caller, v)
 }
@@ -422,8 +422,8 @@ func (t volumeRules) requireDetached(id string) (*model.Volume, error) {
 		return nil, err
 	}
 	if !v.Detached {
-		return nil, model.Errorf(model.CodeConflict,
-			"volume %s belongs to instance %s: the instance's storage policy (%s) applies after the instance is deleted", v.ID, v.Name, v.Policy)
+		return nil, model.Errorf(model.CodeConflict, "volume %s is attached to instance %s", v.ID, v.Name).
+			Advise("Its storage policy (%s) takes effect when you delete the instance", v.Policy)
 	}
 	return v, nil
 }
@@ -431,7 +431,7 @@ func (t volumeRules) requireDetached(id string) (*model.Volume, error) {
 // shrinkError refuses a size below that of an existing volume.
 func shrinkError(sizeMiB, askedMiB int64) error {
 	asked, has := words.Sizes(askedMiB, sizeMiB)
-	return model.InvalidField("resources.storage_mib", "%s is less than the %s of the volume: a volume can't shrink", asked, has)
+	return model.InvalidField("resources.storage_mib", "can't shrink the volume from %s to %s", has, asked)
 }
 
 func noDataDirError(inst *model.Instance) error {

@@ -29,9 +29,9 @@ func (t runRules) warn(run *model.Run, w model.Warning) {
 // putWarned writes a run, and adds the event about a warning.
 func (t runRules) putWarned(n *model.Run, w *model.Warning) {
 	t.put(n)
-	message := "it ends at " + words.ExactTime(w.EndsAt) + ": " + w.Message
+	message := "will stop at " + words.ExactTime(w.EndsAt) + ": " + w.Message
 	if w.Fix.Command != "" {
-		message += "; to keep it running: " + w.Fix.String()
+		message += ". To keep it running: " + w.Fix.String()
 	}
 	t.addEventOf("run.ends_soon", n, w.Reason, message)
 }
@@ -41,7 +41,7 @@ func describeGrace(grace time.Duration) string {
 	if grace == 0 {
 		return ""
 	}
-	return " (SIGTERM comes up to " + words.Duration(grace) + " earlier)"
+	return " (SIGTERM is sent up to " + words.Duration(grace) + " earlier)"
 }
 
 // withdrawWarning writes a run without the warning with a reason. why is the message of the event.
@@ -59,9 +59,9 @@ var placeWarnings = []struct {
 	find      func(memdb.Reader, *model.Run) model.Warning // a zero EndsAt: no warning
 	withdrawn string
 }{
-	{model.ReasonNodeDrained, findNodeDrain, "the drain of a node doesn't stop it any more"},
-	{model.ReasonGPUDrained, findGPUDrain, "the drain of a GPU doesn't stop it any more"},
-	{model.ReasonNodeUnreachable, findLeaseEnd, "its lease can be renewed again"},
+	{model.ReasonNodeDrained, findNodeDrain, "stop canceled: no longer affected by the node drain"},
+	{model.ReasonGPUDrained, findGPUDrain, "stop canceled: no longer affected by the GPU drain"},
+	{model.ReasonNodeUnreachable, findLeaseEnd, "stop canceled: paid time can be extended again"},
 }
 
 func findNodeDrain(in memdb.Reader, run *model.Run) model.Warning {
@@ -72,7 +72,7 @@ func findNodeDrain(in memdb.Reader, run *model.Run) model.Warning {
 			end = earliestKnown(end, o.Deadline)
 		}
 	}
-	return model.Warning{EndsAt: end, Text: message.Plain("node " + node.Name + " is drained")}
+	return model.Warning{EndsAt: end, Text: message.Plain("node " + node.Name + " is draining")}
 }
 
 func findGPUDrain(in memdb.Reader, run *model.Run) model.Warning {
@@ -90,8 +90,8 @@ func findLeaseEnd(in memdb.Reader, run *model.Run) model.Warning {
 		return model.Warning{}
 	}
 	return model.Warning{EndsAt: m.Lease.PaidUntil,
-		Text: message.New("node %s is unreachable, so the lease isn't renewed%s", node.Name, describeGrace(stopGrace(run))).
-			Advise("the run goes on if the node is back in time")}
+		Text: message.New("node %s is unreachable, so the run's paid time can't be extended%s", node.Name, describeGrace(stopGrace(run))).
+			Advise("The run will continue if the node comes back in time")}
 }
 
 // noteWarningChange notes the nodes whose runs may need other placeWarnings after a write. was and row may be nil.

@@ -13,11 +13,11 @@ import (
 // checkWebUsers refuses new visitors of an instance who aren't members of the workspace, and all visitors of an array.
 func (t instanceRules) checkWebUsers(w *model.Workspace, old, n *model.Instance) error {
 	if n.JobArray != nil && len(n.WebUsers) > 0 {
-		return model.InvalidField("web_users", "%s is an array, and the pages of its jobs can't be shared with single users", n.Name)
+		return model.InvalidField("web_users", "%s is an array, so its web apps can't be shared with individual users", n.Name)
 	}
 	for _, user := range n.WebUsers {
 		if m := members.Get(t, "id", w.ID, user); (m == nil || m.Role == "") && !slices.Contains(old.WebUsers, user) {
-			return model.InvalidField("web_users", "%.40q is no member of workspace %s: berth member ls shows them", user, w.Slug)
+			return model.InvalidField("web_users", "%.40q isn't a member of workspace %s. To list members: berth member ls", user, w.Slug)
 		}
 	}
 	return nil

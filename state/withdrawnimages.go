@@ -23,10 +23,10 @@ type WithdrawImage struct {
 
 func (c *WithdrawImage) apply(t *entryTx) error {
 	if !oci.IsDigest(c.Digest) {
-		return model.InvalidField("digest", "%.80q isn't a full digest: berth image ls -o wide shows them", c.Digest)
+		return model.InvalidField("digest", "%.80q isn't a full digest. To list digests: berth image ls -o wide", c.Digest)
 	}
 	if c.Message == "" || len(c.Message) > model.MaxName {
-		return model.InvalidField("message", "must have 1 to %d bytes", model.MaxName)
+		return model.InvalidField("message", "must be 1 to %d bytes", model.MaxName)
 	}
 	t.result.Object = c.Digest
 	t.addEvent(model.Event{Type: "image.withdrawn", Object: c.Digest, Message: fmt.Sprintf("image %s withdrawn by %s: %s", c.Digest, t.env.Principal, c.Message)})
@@ -51,7 +51,8 @@ func (t instanceRules) withdrawImage(w *model.WithdrawnImage) {
 		t.withdrawnStarts.add(inst.ID)
 		if inst.Array == "" {
 			t.addEventOf("instance.image_withdrawn", inst, model.ReasonImageWithdrawn, fmt.Sprintf(
-				"%s; %s keeps its files, but starts again only with another image: %s", describeWithdrawal(inst.Spec.Image, w), inst.Name, inst.UpdateCommand()))
+				"%s. %s keeps its files but needs a different image to start again. To update it: %s",
+				describeWithdrawal(inst.Spec.Image, w), inst.Name, inst.UpdateCommand()))
 		}
 	}
 }
@@ -89,7 +90,7 @@ type ReinstateImage struct {
 func (c *ReinstateImage) apply(t *entryTx) error {
 	old := t.view().WithdrawnImage(c.Digest)
 	if old == nil {
-		return model.Errorf(model.CodeNotFound, "image %.80q isn't withdrawn", c.Digest).Advise("`berth image withdrawn` lists those that are")
+		return model.Errorf(model.CodeNotFound, "image %.80q isn't withdrawn", c.Digest).Advise("To list withdrawn images: `berth image withdrawn`")
 	}
 	withdrawnImages.Delete(t, old)
 	t.result.Object = old.Digest
@@ -100,7 +101,7 @@ func (c *ReinstateImage) apply(t *entryTx) error {
 // CheckNotWithdrawn refuses a withdrawn digest. image is its name, for the message.
 func (v View) CheckNotWithdrawn(image, digest string) error {
 	if w := v.WithdrawnImage(digest); w != nil {
-		return model.Errorf(model.CodeConflict, "%s", describeWithdrawal(image, w)).Advise("rebuild the image, or use another one")
+		return model.Errorf(model.CodeConflict, "%s", describeWithdrawal(image, w)).Advise("Rebuild the image or use a different one")
 	}
 	return nil
 }
@@ -109,7 +110,7 @@ func (v View) CheckNotWithdrawn(image, digest string) error {
 func (v View) checkImage(inst *model.Instance) error {
 	if w := v.WithdrawnImage(inst.Spec.ImageDigest); w != nil {
 		return model.Errorf(model.CodeConflict, "can't start %s: %s", inst.Name, describeWithdrawal(inst.Spec.Image, w)).
-			Advise("to continue on the current image, with your files: `%s`", inst.UpdateCommand())
+			Advise("To switch to the current image and keep your files: `%s`", inst.UpdateCommand())
 	}
 	return nil
 }

@@ -91,21 +91,21 @@ func (g *Gate) authenticateCredential(r *http.Request, text string) (Principal, 
 func (g *Gate) validKey(r *http.Request, text string) (*model.Key, error) {
 	id, secret, ok := model.ParseKey(text)
 	if !ok {
-		return nil, model.Errorf(model.CodeUnauthorized, "the credential is no API key: API keys begin with berth_")
+		return nil, model.Errorf(model.CodeUnauthorized, "invalid API key: must start with berth_")
 	}
 	k, err := g.findKey(r, id, model.HashKey(secret))
 	switch {
 	case err != nil:
 		return nil, err
 	case k == nil:
-		return nil, model.Errorf(model.CodeUnauthorized, "there is no such API key")
+		return nil, model.Errorf(model.CodeUnauthorized, "unknown API key")
 	}
 	now := g.api.Now()
 	if status := k.Status(now); status != "valid" {
-		return nil, model.Errorf(model.CodeUnauthorized, "this API key is %s: %s", status, model.LoginAdvice(k.User))
+		return nil, model.Errorf(model.CodeUnauthorized, "this API key is %s", status).Advise("%s", model.LoginAdvice(k.User))
 	}
 	if client := model.ClientIP(r.RemoteAddr); !k.Covers([]string{client}) {
-		return nil, model.Errorf(model.CodeDenied, "this API key isn't valid for clients at %s: use another key", client)
+		return nil, model.Errorf(model.CodeDenied, "this API key isn't allowed from %s", client)
 	}
 	g.keyUsage.record(k, now)
 	return k, nil
@@ -115,7 +115,7 @@ func (g *Gate) validKey(r *http.Request, text string) (*model.Key, error) {
 func checkReadOnly(r *http.Request, caller Principal) error {
 	isReading := (r.Method == http.MethodGet || r.Method == http.MethodHead) && r.Header.Get("Upgrade") == ""
 	if caller.ReadOnly && !isReading {
-		return model.Errorf(model.CodeDenied, "this API key can only read: use another key to change something or to open a terminal")
+		return model.Errorf(model.CodeDenied, "this API key is read-only").Advise("Use another key to make changes or open a terminal")
 	}
 	return nil
 }
@@ -123,7 +123,7 @@ func checkReadOnly(r *http.Request, caller Principal) error {
 // drainerRequest matches the method and the escaped path of the requests that an API key of the kind drain permits.
 var drainerRequest = regexp.MustCompile(`^(GET /berth/v1/devices(/[^/]+)?|POST /berth/v1/devices/[^/]+/(drain|enable))$`)
 
-var errDrainOnly = model.Errorf(model.CodeDenied, "this API key can only list, drain and enable GPUs: use an API key of another kind")
+var errDrainOnly = model.Errorf(model.CodeDenied, "this API key can only list, drain and enable GPUs")
 
 // checkDrainer limits an API key of the kind drain, with which a monitoring tool takes GPUs out of use.
 func checkDrainer(r *http.Request, caller Principal) error {

@@ -21,7 +21,7 @@ func (g *Gate) limitConnections(r *http.Request) error {
 		return nil
 	}
 	return model.Errorf(model.CodeTooManyRequests,
-		"%s has too many open connections to this server, or all callers together have: close some, or use another server", caller.User)
+		"connection limit reached for %s or for this server", caller.User).Advise("Close some connections, or use another server")
 }
 
 // limitNames returns the names under which the limiters count a caller. Usually the only name is the user. A caller who

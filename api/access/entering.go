@@ -54,7 +54,7 @@ func (g *Gate) RecordEntering(ctx context.Context, caller Principal, objectID st
 	by.RequestID = uuid.Must(uuid.NewV7()).String()
 	if _, err := g.api.Cluster.Propose(ctx, &state.EnterInstance{ID: objectID, Entrance: entrance}, by); err != nil {
 		cause := model.ErrorOf(err)
-		return model.Errorf(cause.Code, "the instance of another user can't be entered without an audit record: %s", cause.Message)
+		return model.Errorf(cause.Code, "can't access another user's instance: failed to write the audit record: %s", cause.Message)
 	}
 	switch entrance {
 	case state.EnterByWebApp, state.EnterByPort, state.EnterToList, state.EnterForLogs, state.EnterForTokens:

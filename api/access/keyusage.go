@@ -50,7 +50,7 @@ func (g *Gate) Run(ctx context.Context) error {
 		}
 		if last := g.keyUsage.takeAll(); len(last) > 0 {
 			if _, err := g.api.Cluster.Propose(ctx, &state.NoteKeyUse{Used: last}, state.Caller{Role: model.RoleSystem}); err != nil && ctx.Err() == nil {
-				g.api.Log.Debug("can't record when API keys were used", "error", err)
+				g.api.Log.Debug("failed to record API key usage", "error", err)
 			}
 		}
 	}

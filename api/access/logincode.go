@@ -71,19 +71,19 @@ func (g *Gate) newCode(from session) loginCode {
 // redeemCode returns the session in a one-time code for a purpose.
 func (g *Gate) redeemCode(purpose, text string) (session, error) {
 	var c loginCode
-	now, advice := g.api.Now(), "run berth ui again"
+	now, advice := g.api.Now(), "Run berth ui again"
 	if purpose != codePurpose {
-		advice = "open the address of the page again"
+		advice = "Open the web app's URL again"
 	}
 	switch {
 	case !g.sealer.open(purpose, text, &c):
-		return session{}, model.Errorf(model.CodeUnauthorized, "the code is invalid: %s", advice)
+		return session{}, model.Errorf(model.CodeUnauthorized, "invalid sign-in code").Advise("%s", advice)
 	case !c.ExpiresAt.After(now):
-		return session{}, model.Errorf(model.CodeUnauthorized, "the code has expired: %s", advice)
+		return session{}, model.Errorf(model.CodeUnauthorized, "sign-in code has expired").Advise("%s", advice)
 	case c.IssuedAt.Before(g.codes.startedAt):
-		return session{}, model.Errorf(model.CodeUnauthorized, "the code is older than the last restart of this server: %s", advice)
+		return session{}, model.Errorf(model.CodeUnauthorized, "sign-in code expired when the server restarted").Advise("%s", advice)
 	case !g.codes.use(&c, now):
-		return session{}, model.Errorf(model.CodeUnauthorized, "the code has been used: %s", advice)
+		return session{}, model.Errorf(model.CodeUnauthorized, "sign-in code was already used").Advise("%s", advice)
 	}
 	return c.Session, nil
 }

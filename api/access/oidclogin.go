@@ -83,10 +83,10 @@ func (g *Gate) readCallback(r *http.Request) (flow flowCookie, s session, err er
 	switch {
 	case !isValid || subtle.ConstantTimeCompare([]byte(flow.State), []byte(query.Get("state"))) != 1:
 		return flow, s, model.Errorf(model.CodeUnauthorized,
-			"this sign-in wasn't started in this browser, or took longer than %s: sign in again at %s%s",
-			words.Duration(flowTime), originOf(r), uiPath)
+			"sign-in took longer than %s or was started in another browser", words.Duration(flowTime)).
+			Advise("Sign in again at %s%s", originOf(r), uiPath)
 	case query.Get("code") == "":
-		return flow, s, model.Errorf(model.CodeUnauthorized, "%s refuses the sign-in: %.100q %.300q",
+		return flow, s, model.Errorf(model.CodeUnauthorized, "%s rejected the sign-in: %.100q %.300q",
 			g.config.LoginProvider.Host(), query.Get("error"), query.Get("error_description"))
 	}
 	claims, err := g.config.LoginProvider.FinishLogin(r.Context(), flow.LoginFlow, query.Get("code"))

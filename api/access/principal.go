@@ -25,8 +25,8 @@ type Principal struct {
 // CheckContents refuses callers who may read only metadata.
 func (p Principal) CheckContents() error {
 	if p.ReadOnly && !p.ReadContents {
-		return model.Errorf(model.CodeDenied,
-			"this API key can only read metadata: logs, files and other contents need a key without --read-only, or a key with --read-contents")
+		return model.Errorf(model.CodeDenied, "this API key can only read metadata").
+			Advise("To read logs and files, use a key created with --read-contents or without --read-only")
 	}
 	return nil
 }
@@ -51,7 +51,7 @@ func WithAuthError(ctx context.Context, why error) context.Context {
 	return context.WithValue(ctx, authErrorKey{}, why)
 }
 
-var errMetricsOnly = model.Errorf(model.CodeDenied, "this API key is valid for /metrics only: use an API key of another kind")
+var errMetricsOnly = model.Errorf(model.CodeDenied, "this API key is only valid for /metrics")
 
 // PrincipalOf returns the caller of a request. The error says why the request has no caller who may use the API.
 func PrincipalOf(ctx context.Context) (Principal, error) {
@@ -63,8 +63,8 @@ func PrincipalOf(ctx context.Context) (Principal, error) {
 		return p, errMetricsOnly
 	}
 	if !ok || p.Role == "" {
-		return p, model.Errorf(model.CodeUnauthorized, "the request has no credentials").
-			Advise("run `berth login`, or send an API key (Authorization: Bearer berth_…)")
+		return p, model.Errorf(model.CodeUnauthorized, "authentication required").
+			Advise("Run `berth login`, or send an API key (Authorization: Bearer berth_…)")
 	}
 	return p, nil
 }
@@ -87,11 +87,11 @@ func CheckMetrics(ctx context.Context) error {
 	who, ok := ctx.Value(principalKey{}).(Principal)
 	switch {
 	case !ok:
-		return model.Errorf(model.CodeUnauthorized, "from other nodes, /metrics needs an API key").
-			Advise("create one with `berth key create --metrics`")
+		return model.Errorf(model.CodeUnauthorized, "remote access to /metrics requires an API key").
+			Advise("To create one: `berth key create --metrics`")
 	case !who.MetricsOnly && who.Role != model.RoleClusterAdmin:
-		return model.Errorf(model.CodeDenied, "/metrics needs an API key of kind metrics or admin").
-			Advise("create one with `berth key create --metrics`")
+		return model.Errorf(model.CodeDenied, "/metrics requires a metrics or admin API key").
+			Advise("To create one: `berth key create --metrics`")
 	}
 	return nil
 }

@@ -149,6 +149,6 @@ func (g *Gate) CountRequest(caller string) error {
 
 func tooManyRequests(caller string, limit *rateLimiter) error {
 	return model.Errorf(model.CodeTooManyRequests,
-		"%s sends more than %d requests per second: ask less often, or raise limits.requests_per_second on this server",
-		caller, limit.currentRate())
+		"rate limit exceeded for %s (%d requests per second)", caller, limit.currentRate()).
+		Advise("Slow down, or raise limits.requests_per_second on this server")
 }

@@ -25,7 +25,7 @@ type Proxy struct {
 
 const (
 	proxySecretHeader = "X-Berth-Proxy-Secret" // #nosec G101 -- the name of a header
-	proxyAdvice       = "an operator must set the proxy up as in /usr/share/doc/berth/operators/reverse-proxy.md"
+	proxyAdvice       = "Ask an operator to configure the proxy as described in /usr/share/doc/berth/operators/reverse-proxy.md"
 )
 
 // forwardingHeaders are headers that proxies add to a request.
@@ -70,7 +70,7 @@ func checkLocalRequest(r *http.Request) (*http.Request, error) {
 	switch {
 	case r.Context().Value(remoteKey{}) != nil: // the client is known to be remote, and may be behind a proxy of its own
 	case slices.ContainsFunc(forwardingHeaders, func(name string) bool { return r.Header.Get(name) != "" }):
-		return nil, model.Errorf(model.CodeDenied, "the request has come through a reverse proxy that doesn't send the header %s: %s", proxySecretHeader, proxyAdvice)
+		return nil, model.Errorf(model.CodeDenied, "reverse proxy didn't send the %s header", proxySecretHeader).Advise(proxyAdvice)
 	case isForeignHost(r):
 		return r.WithContext(WithRemoteClient(r.Context())), nil
 	}
@@ -83,19 +83,19 @@ func (g *Gate) checkProxy(r *http.Request) error {
 	problem := ""
 	switch {
 	case p == nil:
-		problem = "this berthd has no section [proxy] in its configuration, or is a worker"
+		problem = "this node is a worker or has no [proxy] section in berthd.toml"
 	case subtle.ConstantTimeCompare([]byte(r.Header.Get(proxySecretHeader)), []byte(p.Secret)) != 1:
-		problem = "the header " + proxySecretHeader + " differs from the secret that berthd has read from proxy.secret_file at its start"
+		problem = "the " + proxySecretHeader + " header doesn't match the secret read from proxy.secret_file at startup"
 	case hasIdentity(r.Context()):
-		problem = "the proxy uses the control socket, which gives the rights of root, instead of api.sock"
+		problem = "the proxy must use api.sock, not the control socket (which grants root access)"
 	case !r.ProtoAtLeast(1, 1): // HTTP/1.0 has no terminals, and can't tell a broken download from a complete download
-		problem = "the proxy sends HTTP/1.0 instead of HTTP/1.1"
+		problem = "the proxy must use HTTP/1.1, not HTTP/1.0"
 	case host != p.URL.Hostname() && !strings.HasSuffix(host, "."+p.URL.Hostname()):
-		problem = "the header Host must be the name that the client has used, and this name must be " + p.URL.Hostname() + " or a name below"
+		problem = "the proxy must pass on the client's Host header, which must be " + p.URL.Hostname() + " or a subdomain"
 	default:
 		return nil
 	}
-	return model.Errorf(model.CodeDenied, "berthd refuses the request of the reverse proxy, because %s: %s", problem, proxyAdvice)
+	return model.Errorf(model.CodeDenied, "reverse proxy request rejected: %s", problem).Advise(proxyAdvice)
 }
 
 // forwardedClient returns the last address in X-Forwarded-For. The proxy has added this address; the client may have
@@ -109,7 +109,7 @@ func forwardedClient(h http.Header) (netip.Addr, error) {
 	client, err := netip.ParseAddr(last)
 	if err != nil {
 		return client, model.Errorf(model.CodeDenied,
-			"the header X-Forwarded-For of the reverse proxy doesn't end with the IP address of the client: %s", proxyAdvice)
+			"the reverse proxy's X-Forwarded-For header doesn't end with the client's IP address").Advise(proxyAdvice)
 	}
 	return client.Unmap().WithZone(""), nil
 }

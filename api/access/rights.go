@@ -10,8 +10,8 @@ import (
 
 // Causes of the end of long requests.
 var (
-	ErrShutdown    = model.Errorf(model.CodeUnavailable, "this server is shutting down: try again")
-	errRightsEnded = model.Errorf(model.CodeDenied, "your API key, your token, your session or your permission has ended")
+	ErrShutdown    = model.Errorf(model.CodeUnavailable, "this server is shutting down").Advise("Try again in a moment")
+	errRightsEnded = model.Errorf(model.CodeDenied, "your access has expired or was revoked")
 )
 
 // WithRights returns the context for a long request. The context also ends when the server shuts down, when the

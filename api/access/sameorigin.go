@@ -13,9 +13,8 @@ import (
 // run the code of their owners, often on a neighbouring host name, so SameSite doesn't separate these pages from berth's
 // own web UI. The headers Sec-Fetch-Site and Origin separate them: no page can change these headers.
 
-var errCrossOrigin = model.Errorf(model.CodeDenied,
-	"the request was caused by a page of another origin, so it can't use your session: "+
-		"open berth's own page, or send an API key. If berth is behind a reverse proxy, %s", proxyAdvice)
+var errCrossOrigin = model.Errorf(model.CodeDenied, "cross-origin requests can't use your session").
+	Advise("Use the web UI directly, or send an API key. Behind a reverse proxy? %s", proxyAdvice)
 
 // isSameOrigin reports whether the request was caused by a page of this origin, or by a person who has typed
 // the address. Without the headers Sec-Fetch-Site and Origin, the result is false.
@@ -72,7 +71,7 @@ func checkSocketRequest(r *http.Request) error {
 		return err
 	}
 	if isForeignHost(r) {
-		return model.Errorf(model.CodeDenied, "%.100q isn't a name of this node: use localhost or 127.0.0.1 in the address", r.Host)
+		return model.Errorf(model.CodeDenied, "host %.100q isn't allowed", r.Host).Advise("Use localhost or 127.0.0.1 in the URL")
 	}
 	return nil
 }

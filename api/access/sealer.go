@@ -16,11 +16,11 @@ type sealer struct{ aead cipher.AEAD }
 func newSealer(key []byte) (sealer, error) {
 	block, err := aes.NewCipher(key)
 	if err != nil {
-		return sealer{}, fmt.Errorf("access: the key for sessions: %w", err)
+		return sealer{}, fmt.Errorf("access: load session key: %w", err)
 	}
 	aead, err := cipher.NewGCMWithRandomNonce(block)
 	if err != nil {
-		return sealer{}, fmt.Errorf("access: the key for sessions: %w", err)
+		return sealer{}, fmt.Errorf("access: load session key: %w", err)
 	}
 	return sealer{aead}, nil
 }

@@ -63,10 +63,10 @@ func (g *Gate) authenticateSession(r *http.Request) (Principal, session, error) 
 	}
 	var s session
 	if !g.openCookie(r, sessionCookie, cookieName(r, sessionCookie), &s) {
-		return Principal{}, session{}, model.Errorf(model.CodeUnauthorized, "the session isn't valid any more: sign in again")
+		return Principal{}, session{}, model.Errorf(model.CodeUnauthorized, "your session is no longer valid").Advise("Sign in again")
 	}
 	if !s.ExpiresAt.After(g.api.Now()) {
-		return Principal{}, session{}, model.Errorf(model.CodeUnauthorized, "the session has expired: sign in again")
+		return Principal{}, session{}, model.Errorf(model.CodeUnauthorized, "your session has expired").Advise("Sign in again")
 	}
 	caller, err := g.callerOfSession(r, s)
 	return caller, s, err
@@ -85,7 +85,7 @@ func (g *Gate) callerOfSession(r *http.Request, s session) (Principal, error) {
 // skipped, because the key itself is checked at each request.
 func (s session) checkRemoval(v state.View) error {
 	if s.Key == "" && state.WasRemovedSince(v, s.Principal.StateCaller(), s.IssuedAt) {
-		return model.Errorf(model.CodeUnauthorized, "%s was removed after this sign-in: sign in again", s.Principal.User)
+		return model.Errorf(model.CodeUnauthorized, "user %s was removed after this session started", s.Principal.User).Advise("Sign in again")
 	}
 	return nil
 }

@@ -126,7 +126,7 @@ func (g *Gate) readSignIn(r *http.Request) (caller Principal, s session, err err
 	d := json.NewDecoder(r.Body)
 	d.DisallowUnknownFields()
 	if err := d.Decode(&in); err != nil || (in.Key == "") == (in.Code == "") {
-		return caller, s, model.Errorf(model.CodeMalformed, `the body must be {"key": "berth_…"} or {"code": "…"}`)
+		return caller, s, model.Errorf(model.CodeMalformed, `request body must be {"key": "berth_…"} or {"code": "…"}`)
 	}
 	if in.Key != "" {
 		caller, s, err = g.authenticateCredential(r, in.Key)
@@ -147,8 +147,8 @@ func (g *Gate) readSignIn(r *http.Request) (caller Principal, s session, err err
 	if old, err := PrincipalOf(r.Context()); err == nil && in.Code != "" && old.User != caller.User {
 		// Login CSRF: a link on another site could contain an attacker's code and replace the person's session.
 		return caller, s, model.Errorf(model.CodeConflict,
-			"the code signs in %s, but you are signed in as %s", caller.User, old.User).
-			Advise("sign out first, then run `berth ui` again")
+			"this sign-in code is for %s, but you're signed in as %s", caller.User, old.User).
+			Advise("Sign out, then run `berth ui` again")
 	}
 	return caller, s, nil
 }

@@ -52,13 +52,13 @@ func (g *Gate) callerOfClaims(ctx context.Context, claims TokenClaims) (Principa
 	view := g.api.Cluster.Current(ctx)
 	w := cmp.Or(view.Workspace(claims.Workspace), view.WorkspaceBySlug(claims.Workspace))
 	if w == nil || !w.DeletedAt.IsZero() {
-		return Principal{}, model.Errorf(model.CodeDenied, "this token is for workspace %q, which doesn't exist: ask a cluster admin to create it", claims.Workspace)
+		return Principal{}, model.Errorf(model.CodeDenied, "this token is for workspace %q, which doesn't exist", claims.Workspace).
+			Advise("Ask a cluster admin to create it")
 	}
 	if claims.Workspace != w.ID && w.SlugUnconfirmed {
 		return Principal{}, model.Errorf(model.CodeDenied,
-			"this token is for workspace %s, but a user has chosen this slug, so the workspace "+
-				"may not belong to your team", w.Slug).
-			Advise("Ask a cluster admin to look at its owners, and then to give it another slug, or to run "+
+			"this token is for workspace %s, but a user picked that slug, so it may not be your team's workspace", w.Slug).
+			Advise("Ask a cluster admin to check its owners, then change the slug or confirm it: "+
 				"`berth workspace set %s --confirm-slug`", w.Slug)
 	}
 	p.Workspace = w.ID

@@ -30,8 +30,8 @@ func webAppPurpose(r *http.Request, n webAppName) string {
 }
 
 // errNoLogin means that a request for a page has no valid login.
-var errNoLogin = model.Errorf(model.CodeUnauthorized,
-	"this page needs a login: open its address in a browser, or send an API key (Authorization: Bearer berth_…)")
+var errNoLogin = model.Errorf(model.CodeUnauthorized, "this web app requires a login").
+	Advise("Open the URL in a browser, or send an API key (Authorization: Bearer berth_…)")
 
 // findVisitor returns the caller of a request for an instance's page, with the caller's present rights.
 func (g *Gate) findVisitor(r *http.Request, n webAppName, inst *model.Instance) (Principal, session, error) {
@@ -80,7 +80,7 @@ func (g *Gate) admitVisitor(r *http.Request, n webAppName, inst *model.Instance)
 	if inst != nil && g.api.Cluster.View().HasPublicWebApps(inst) {
 		// The visitors of all public pages count as one client, so that they can't use up the connections of users.
 		if !connlimit.FromContext(r.Context()).SetClient("visitors of public pages", "visitors of instance "+inst.ID) {
-			return r, model.Errorf(model.CodeTooManyRequests, "this page has too many visitors: try again later")
+			return r, model.Errorf(model.CodeTooManyRequests, "this web app has too many connections").Advise("Try again later")
 		}
 		return r, g.CountRequest(connlimit.NameOfAddress(r.RemoteAddr))
 	}
@@ -102,8 +102,8 @@ func (g *Gate) admitVisitor(r *http.Request, n webAppName, inst *model.Instance)
 	return r, g.CountRequest("user " + caller.User + " at instance " + inst.ID)
 }
 
-var errNoWebApp = model.Errorf(model.CodeNotFound, "there is no such page, or you may not open it").
-	Advise("`berth get NAME` shows the addresses of an instance")
+var errNoWebApp = model.Errorf(model.CodeNotFound, "web app not found, or you don't have access to it").
+	Advise("To see an instance's URLs: `berth get NAME`")
 
 // openWebApp leads a browser with a session to the page of an instance. A browser without a session gets the
 // sign-in, which loads this address again.
@@ -115,8 +115,8 @@ func (g *Gate) openWebApp(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	if r.TLS != nil && g.config.PublicURL.Host == "" {
-		g.api.WriteError(w, r, model.Errorf(model.CodeNotFound, "the pages of instances have no host names for other nodes").
-			Advise("use `berth port-forward INSTANCE PORT`, or ask an operator for a domain"))
+		g.api.WriteError(w, r, model.Errorf(model.CodeNotFound, "web apps aren't reachable remotely because no domain is configured").
+			Advise("Use `berth port-forward INSTANCE PORT`, or ask an operator to set up a domain"))
 		return
 	}
 	if !isSameOrigin(r) && !query.Has("again") {

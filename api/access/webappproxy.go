@@ -60,12 +60,12 @@ func (g *Gate) serveWebApp(w http.ResponseWriter, r *http.Request, n webAppName)
 	if err := inst.CheckContainer(run); err != nil {
 		// An anonymous visitor of a public page gets no details about the instance.
 		if _, ok := r.Context().Value(principalKey{}).(Principal); !ok {
-			err = model.Errorf(model.CodeConflict, "this page isn't running now")
+			err = model.Errorf(model.CodeConflict, "this web app isn't running")
 		}
 		return err
 	}
 	if isRootServiceWorker(r) {
-		return model.Errorf(model.CodeDenied, "a service worker for the whole page isn't allowed, because it would also control later instances with this name")
+		return model.Errorf(model.CodeDenied, "root-scoped service workers aren't allowed because they would also control future instances with this name")
 	}
 	ctx, stop := g.WithRights(r.Context(), func(v state.View, caller Principal) bool {
 		current := v.Instance(inst.ID)
@@ -111,7 +111,7 @@ func (g *Gate) refuseVisitor(w http.ResponseWriter, r *http.Request, n webAppNam
 	case errors.Is(err, errNoLogin):
 		redirect(w, r, g.berthOrigin(r)+openPath+"?"+url.Values{"app": {n.label}, "to": {r.URL.RequestURI()}}.Encode())
 	default:
-		m := message{Title: "This page isn't available", Text: model.ErrorOf(err).Message, Link: g.berthOrigin(r) + uiPath}
+		m := message{Title: "Web app unavailable", Text: model.ErrorOf(err).Message, Link: g.berthOrigin(r) + uiPath}
 		if status == http.StatusServiceUnavailable || status == http.StatusConflict { // the browser tries again, because the instance may start
 			m.Next = localPath(r.URL.RequestURI())
 		}
@@ -134,7 +134,7 @@ func (g *Gate) webAppProxy(run *model.Run, port *model.Port) http.Handler {
 		ModifyResponse: func(res *http.Response) error { cleanWebAppResponse(res.Header); return nil },
 		ErrorHandler: func(w http.ResponseWriter, r *http.Request, err error) {
 			if _, isKnown := errors.AsType[*model.Error](err); !isKnown {
-				err = model.Errorf(model.CodeUnavailable, "port %s of the instance doesn't answer: %v", port.Number, err)
+				err = model.Errorf(model.CodeUnavailable, "instance isn't responding on port %s: %v", port.Number, err)
 			}
 			g.refuseVisitor(w, r, webAppName{}, err)
 		},
@@ -174,7 +174,7 @@ func (g *Gate) dialWebApp(ctx context.Context, _, address string) (net.Conn, err
 	}
 	run := g.api.Cluster.View().Run(id)
 	if run == nil {
-		return nil, model.Errorf(model.CodeUnavailable, "run %s has ended", id)
+		return nil, model.Errorf(model.CodeUnavailable, "run %s is no longer running", id)
 	}
 	agent, err := g.api.Cluster.Node(run.Node)
 	if err != nil {

@@ -69,13 +69,13 @@ type Manager struct {
 func New(ctx context.Context, c Config) (m *Manager, err error) {
 	m = &Manager{cfg: c, wake: make(chan struct{}, 1), certificates: map[string]*tls.Certificate{}, failures: map[string]error{}}
 	if m.accountKey, err = ecdsa.ParseRawPrivateKey(elliptic.P256(), c.AccountSeed); err != nil {
-		return nil, fmt.Errorf("make the key of the ACME account: %w", err)
+		return nil, fmt.Errorf("create ACME account key: %w", err)
 	}
 	if m.thumbprint, err = (&acmez.Account{PrivateKey: m.accountKey}).Thumbprint(); err != nil {
-		return nil, fmt.Errorf("make the key of the ACME account: %w", err)
+		return nil, fmt.Errorf("compute ACME account thumbprint: %w", err)
 	}
 	if m.httpAddr, err = net.ResolveTCPAddr("tcp", c.HTTPAddress); err != nil {
-		return nil, fmt.Errorf("address for HTTP challenges: %w", err)
+		return nil, fmt.Errorf("resolve HTTP challenge address: %w", err)
 	}
 	for _, name := range c.Names {
 		_ = m.load(ctx, name) // Run orders a missing certificate, and reports other errors
@@ -142,7 +142,7 @@ func (m *Manager) renewAll(ctx context.Context) (ok bool) {
 		}
 		if err != nil {
 			ok = false
-			m.cfg.Log.Warn("the order of a certificate failed; it will be tried again", "name", name, "authority", m.cfg.Directory, "error", err)
+			m.cfg.Log.Warn("certificate order failed; will retry", "name", name, "authority", m.cfg.Directory, "error", err)
 		}
 		m.mu.Lock()
 		m.failures[name] = err
@@ -186,7 +186,7 @@ func (m *Manager) load(ctx context.Context, name string) error {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	if old := m.certificates[name]; old == nil || !old.Leaf.Equal(stored.Leaf) {
-		m.cfg.Log.Info("a certificate is in use", "name", name, "expires", stored.Leaf.NotAfter)
+		m.cfg.Log.Info("loaded certificate", "name", name, "expires", stored.Leaf.NotAfter)
 		m.certificates[name] = &stored.Certificate
 	}
 	return nil
@@ -237,7 +237,7 @@ func (m *Manager) Warning(now time.Time) string {
 	certificates, failures := maps.Clone(m.certificates), maps.Clone(m.failures)
 	m.mu.Unlock()
 	for _, name := range m.cfg.Names {
-		effect := "browsers refuse the connection, because there is no certificate for " + name + " yet"
+		effect := "browsers can't connect to " + name + " until it has a certificate"
 		if c := certificates[name]; c != nil {
 			verb := "expires"
 			if !now.Before(c.Leaf.NotAfter) {
@@ -246,11 +246,11 @@ func (m *Manager) Warning(now time.Time) string {
 			effect = fmt.Sprintf("the certificate for %s %s at %s", name, verb, words.Time(c.Leaf.NotAfter))
 		}
 		if err := failures[name]; err != nil {
-			return fmt.Sprintf("%s, and the order at %s failed (%v): berthd tries again by itself, and at once after systemctl reload berthd",
+			return fmt.Sprintf("%s; the order from %s failed (%v). It will be retried automatically. To retry now: systemctl reload berthd",
 				effect, m.cfg.Directory, err)
 		}
 		if certificates[name] == nil {
-			return effect + ": berthd waits for the answer of " + m.cfg.Directory
+			return effect + " (waiting for " + m.cfg.Directory + ")"
 		}
 	}
 	return ""

@@ -46,7 +46,7 @@ func (m *Manager) Serve(ctx context.Context, l net.Listener) error {
 func (m *Manager) answerChallenge(w http.ResponseWriter, r *http.Request) {
 	match := challengePath.FindStringSubmatch(r.URL.Path)
 	if match == nil {
-		http.Error(w, "berth uses this port only to get its certificates: use https://", http.StatusNotFound)
+		http.Error(w, "This port only serves ACME challenges. Use https:// instead.", http.StatusNotFound)
 		return
 	}
 	w.Header().Set("Content-Type", "text/plain")

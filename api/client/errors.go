@@ -39,42 +39,42 @@ func (c *Client) connectionError(ctx context.Context, err error) error {
 	if u, ok := errors.AsType[*url.Error](err); ok {
 		err = u.Err // without the URL, which is made up for a socket
 	}
-	hint := "check systemctl status berthd"
+	hint := "To check berthd: systemctl status berthd"
 	var unverified *tls.CertificateVerificationError
 	switch {
 	case errors.Is(err, errAuthorityChanged):
 		return model.Errorf(model.CodeUnauthorized,
-			"the certificate of %s is not the expected one: %v", c.options.displayAddress(), err).
-			Advise("Nothing was sent. If the cluster was reinstalled or has a new certificate, log in with the " +
-				"line that '`berth status`' on a server shows; otherwise this may be an attack")
+			"unexpected certificate from %s: %v", c.options.displayAddress(), err).
+			Advise("Nothing was sent. If the cluster was reinstalled or has a new certificate, use the login " +
+				"command that '`berth status`' prints on a server. Otherwise, someone may be intercepting the connection")
 	case errors.As(err, &unverified) && isOutsideValidity(unverified.Err):
 		return model.Errorf(model.CodeUnauthorized,
-			"the certificate of %s isn't valid now: %v", c.options.displayAddress(), unverified.Err).
-			Advise("If the clock of this machine is right, an administrator must renew the certificate " +
-				"('`berth status`' on a server names the file)")
+			"certificate for %s is expired or not yet valid: %v", c.options.displayAddress(), unverified.Err).
+			Advise("If this machine's clock is correct, ask an admin to renew the certificate " +
+				"('`berth status`' on a server shows its path)")
 	case errors.As(err, &unverified) && errors.As(unverified.Err, new(x509.HostnameError)):
 		return model.Errorf(model.CodeUnauthorized,
-			"the certificate of %s can't be verified: %v", c.options.displayAddress(), unverified.Err).
-			Advise("log in with a name that the certificate has, as in the line that '`berth status`' on a server shows")
+			"can't verify the certificate for %s: %v", c.options.displayAddress(), unverified.Err).
+			Advise("Use a hostname that's on the certificate. '`berth status`' on a server prints the right login command")
 	case errors.As(err, &unverified):
 		return model.Errorf(model.CodeUnauthorized,
-			"the certificate of %s can't be verified: %v", c.options.displayAddress(), unverified.Err).
-			Advise("log in with the line that '`berth status`' on a server shows, or name the certificate's "+
-				"authority: `berth login %s --ca-file FILE`", c.options.displayAddress())
+			"can't verify the certificate for %s: %v", c.options.displayAddress(), unverified.Err).
+			Advise("Use the login command that '`berth status`' prints on a server, or specify "+
+				"the CA: `berth login %s --ca-file FILE`", c.options.displayAddress())
 	case c.options.Addr != "":
-		hint = "check the address, and that berthd runs there"
+		hint = "Check the address, and that berthd is running there"
 	case !CanRunDaemon && (c.options.Socket == DefaultSocket || c.options.Socket == DefaultAPISocket):
-		return model.Errorf(model.CodeUnavailable, "you aren't logged in to a cluster").Advise("run `berth login ADDRESS`")
+		return model.Errorf(model.CodeUnavailable, "not logged in to a cluster").Advise("To log in: `berth login ADDRESS`")
 	case errors.Is(err, os.ErrPermission):
 		return model.Errorf(model.CodeDenied,
-			"you may not use berthd's control socket %s, which gives the rights of root: %s", c.options.displayAddress(),
-			model.LoginAdvice(userName()))
+			"permission denied on berthd's control socket %s, which grants root access", c.options.displayAddress()).
+			Advise("%s", model.LoginAdvice(userName()))
 	case errors.Is(err, os.ErrNotExist):
-		hint = "the socket doesn't exist. If berthd should run here, check systemctl status berthd. For a remote cluster, run berth login ADDRESS"
+		hint = "If berthd should be running here, check systemctl status berthd. For a remote cluster, run berth login ADDRESS"
 	case errors.Is(err, syscall.ECONNREFUSED):
-		hint = "berthd isn't running; check systemctl status berthd"
+		hint = "Is berthd running? Check with systemctl status berthd"
 	}
-	return model.Errorf(model.CodeUnavailable, "can't reach berthd at %s: %v: %s", c.options.displayAddress(), err, hint)
+	return model.Errorf(model.CodeUnavailable, "can't reach berthd at %s: %v", c.options.displayAddress(), err).Advise("%s", hint)
 }
 
 // isOutsideValidity reports whether a certificate was refused because of its period of validity.
@@ -111,7 +111,7 @@ func decodeProblem(res *http.Response) error {
 		return foreignResponseError(res)
 	}
 	if p.Code == model.CodeInternal && p.RequestID != "" {
-		p.Detail += " (request " + p.RequestID + " in berthd's log)"
+		p.Detail += " (request ID " + p.RequestID + ")"
 	}
 	p.Message = p.Detail
 	e := &model.Error{Code: p.Code, Text: p.Text, Fields: p.Fields}
@@ -123,12 +123,12 @@ func decodeProblem(res *http.Response) error {
 
 // foreignResponseError explains an unsuccessful response that another program has sent, such as a reverse proxy.
 func foreignResponseError(res *http.Response) error {
-	code, advice := model.CodeInternal, "check the address"
+	code, advice := model.CodeInternal, "Check the address"
 	switch res.StatusCode {
 	case http.StatusBadGateway, http.StatusServiceUnavailable, http.StatusGatewayTimeout:
-		code, advice = model.CodeUnavailable, "a proxy gets no answer from berthd: try again, or ask an operator whether berthd runs"
+		code, advice = model.CodeUnavailable, "A proxy can't reach berthd. Try again, or ask an operator whether berthd is running"
 	case http.StatusRequestEntityTooLarge:
-		advice = "a proxy limits the size of uploads: ask an operator to remove the limit"
+		advice = "A proxy is limiting the upload size. Ask an operator to remove the limit"
 	}
-	return model.Errorf(code, "the response (%s) isn't from berthd: %s", res.Status, advice)
+	return model.Errorf(code, "got a response that isn't from berthd (%s)", res.Status).Advise("%s", advice)
 }

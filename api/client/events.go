@@ -60,7 +60,7 @@ const (
 	reconnectPause = 500 * time.Millisecond
 )
 
-var errReaderStopped = errors.New("the caller has stopped reading events")
+var errReaderStopped = errors.New("caller stopped reading events")
 
 // streamEvents reads one connection to its end. opened reports whether the daemon accepted the
 // request.
@@ -88,7 +88,7 @@ func readEvents(r io.Reader, handle func(model.Event) bool) error {
 		}
 		var e model.Event
 		if err := json.Unmarshal(data, &e); err != nil {
-			return fmt.Errorf("read an event: %w", err)
+			return fmt.Errorf("decode event: %w", err)
 		}
 		if !handle(e) {
 			return errReaderStopped

@@ -48,7 +48,7 @@ func (c *Client) WaitDrained(ctx context.Context, ref string, timeout time.Durat
 			progress(n)
 		}
 		if time.Until(deadline) <= 0 {
-			return n, model.Errorf(model.CodeUnavailable, "node %s still has runs after %s: %s", n.Name, words.Duration(timeout), n.RunsMessage)
+			return n, model.Errorf(model.CodeUnavailable, "node %s still has active runs after %s: %s", n.Name, words.Duration(timeout), n.RunsMessage)
 		}
 	}
 }

@@ -74,11 +74,10 @@ func requestObject[T any](ctx context.Context, c *Client, r request) (*T, error)
 	}
 	if err := json.NewDecoder(io.LimitReader(res.Body, maxResponseBytes)).Decode(answer); err != nil {
 		if mismatch, ok := errors.AsType[*json.UnmarshalTypeError](err); ok {
-			return nil, model.Errorf(model.CodeConflict, "berthd's answer to %s %s has another form of %q than this client knows: "+
-				"compare the versions with `berth version`, and install the client of the same release as berthd",
-				r.method, r.path, mismatch.Field)
+			return nil, model.Errorf(model.CodeConflict, "unexpected type for field %q in the response to %s %s", mismatch.Field, r.method, r.path).
+				Advise("Install the client version that matches berthd. To compare them: `berth version`")
 		}
-		return nil, fmt.Errorf("read the answer to %s %s: %w", r.method, r.path, err)
+		return nil, fmt.Errorf("read response to %s %s: %w", r.method, r.path, err)
 	}
 	if reader, ok := any(answer).(interface{ readHeader(http.Header) }); ok {
 		reader.readHeader(res.Header)
@@ -120,7 +119,7 @@ func (c *Client) do(ctx context.Context, r request) error {
 func (c *Client) send(ctx context.Context, r request) (*http.Response, error) {
 	body, err := json.Marshal(r.body)
 	if err != nil {
-		return nil, fmt.Errorf("encode the body of %s %s: %w", r.method, r.path, err)
+		return nil, fmt.Errorf("encode request body for %s %s: %w", r.method, r.path, err)
 	}
 	header := c.buildHeader(ctx, r)
 	for attempt := 1; ; attempt++ {
@@ -222,5 +221,5 @@ func (c *Client) interruptedError(ctx context.Context, err error) error {
 	case ctx.Err() != nil:
 		return ctx.Err()
 	}
-	return model.Errorf(model.CodeUnavailable, "the connection to berthd at %s was interrupted: %v", c.options.displayAddress(), err)
+	return model.Errorf(model.CodeUnavailable, "lost connection to berthd at %s: %v", c.options.displayAddress(), err)
 }

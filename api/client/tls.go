@@ -25,11 +25,11 @@ func (o Options) tlsConfig() (*tls.Config, error) {
 	if o.CAFile != "" {
 		text, err := os.ReadFile(o.CAFile)
 		if err != nil {
-			return nil, fmt.Errorf("read the authorities for %s: %w", o.Addr, err)
+			return nil, fmt.Errorf("read CA file for %s: %w", o.Addr, err)
 		}
 		config.RootCAs = x509.NewCertPool()
 		if !config.RootCAs.AppendCertsFromPEM(text) {
-			return nil, model.Errorf(model.CodeInvalid, "%s has no certificate in PEM format", o.CAFile)
+			return nil, model.Errorf(model.CodeInvalid, "no PEM certificates found in %s", o.CAFile)
 		}
 	}
 	if o.CAHash != "" {
@@ -45,7 +45,7 @@ func (o Options) tlsConfig() (*tls.Config, error) {
 }
 
 // errAuthorityChanged means a new cluster at the same address, or an attack.
-var errAuthorityChanged = errors.New("it was signed by another authority than the expected one")
+var errAuthorityChanged = errors.New("signed by a different CA than expected")
 
 // verifyPinned verifies that the authority with the given hash has signed the server's certificate.
 // The certificate must be valid for name, or must be the certificate of a cluster's server.

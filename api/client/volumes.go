@@ -46,7 +46,7 @@ func (c *Client) WaitMoved(ctx context.Context, v *model.Volume, progress func(*
 	if hasFailed := model.CodeOf(err) == model.CodeNotFound || err == nil && last.Node != v.Incoming.Node; !hasFailed {
 		return last, err
 	}
-	why := "the volume of instance " + v.Name + " hasn't arrived"
+	why := "failed to move the volume for instance " + v.Name
 	for e, err := range All(ctx, c.Events, ListOptions{Object: v.ID}) { // a failed restore leaves no volume that could have the cause
 		if err == nil && e.Type == "volume.move_failed" {
 			why = e.Message
@@ -65,11 +65,11 @@ func (c *Client) WaitForBackup(ctx context.Context, open *model.Backup) (*model.
 	if err != nil {
 		return nil, err
 	}
-	why := "the backup was canceled, for example by a move of the volume"
+	why := "canceled, possibly because the volume was moved"
 	if f := v.BackupFailure; f != nil && !f.At.Before(open.CreatedAt) {
 		why = f.Message
 	}
-	return nil, model.Errorf(model.CodeConflict, "the volume of instance %s has no new backup: %s", v.Name, why)
+	return nil, model.Errorf(model.CodeConflict, "backup of volume %s failed: %s", v.Name, why)
 }
 
 // WaitVolumesMoved waits until a drain has moved all volumes and backups that can leave a node. The result has the other volumes.
@@ -78,7 +78,7 @@ func (c *Client) WaitVolumesMoved(ctx context.Context, node string, progress fun
 		return !n.DrainsVolumes || n.BackupsLeft == 0 && !slices.ContainsFunc(n.Volumes, func(v model.NodeVolume) bool { return !v.IsStuck })
 	})
 	if err == nil && !n.DrainsVolumes {
-		err = model.Errorf(model.CodeConflict, "the drain of node %s was canceled, so its volumes stay", n.Name)
+		err = model.Errorf(model.CodeConflict, "drain of node %s was canceled, so its volumes won't be moved", n.Name)
 	}
 	return n, err
 }

@@ -61,7 +61,7 @@ func (c *Client) Wait(ctx context.Context, ref, phase string, timeout time.Durat
 		}
 		last, ref = inst, inst.ID
 		if time.Until(deadline) <= 0 {
-			return inst, model.Errorf(model.CodeUnavailable, "instance %s is not %s after %s: it %s",
+			return inst, model.Errorf(model.CodeUnavailable, "timed out after %[3]s waiting for %[1]s to be %[2]s: it %[4]s",
 				inst.Name, phase, words.Duration(timeout), inst.DescribeStatus(inst.LatestRun))
 		}
 	}

@@ -23,17 +23,17 @@ func (f *findings) checkBudgets(v *api.View) {
 	costs := v.CachedCosts()
 	if leases := costs.LeaseGauges(); leases.Overdue > 0 && leases.OverdueLeft < minLeaseLeft {
 		f.add(aboutCluster(model.SeverityWarning, codeLeaseOverdue, "berth events"),
-			message.New("runs whose lease isn't renewed: %d; the first ends in %s",
-				leases.Overdue, words.Duration(max(leases.OverdueLeft, 0))).
-				Advise("Either a budget is used up, or a node is unreachable"))
+			message.New("budget renewal is overdue for %s; the first will be stopped in %s",
+				words.Count(leases.Overdue, "run"), words.Duration(max(leases.OverdueLeft, 0))).
+				Advise("Check for an exhausted budget or an unreachable node"))
 	}
 	checkBudgets := func(workspace, owner string, about model.StatusWarning) {
 		for _, b := range costs.Gauges(workspace) {
 			if used := b.Spent + b.Reserved; b.Limit > 0 && used >= b.Limit/100*nearlyAllPercent {
 				about.Reason = b.Budget
-				f.add(about, message.New("%s has spent or reserved %s of a budget of %s (%s)",
+				f.add(about, message.New("%s has spent or reserved %s of its %s budget (%s)",
 					owner, words.Money(used), words.Money(b.Limit), words.Reason(b.Budget)).
-					Advise("at the limit, its runs end"))
+					Advise("Runs are stopped when the limit is reached"))
 			}
 		}
 	}
@@ -49,7 +49,7 @@ func (f *findings) checkBudgets(v *api.View) {
 		for _, code := range slices.Sorted(maps.Keys(denials)) {
 			if denials[code] > maxDenials && code != model.CodeKillSwitch && code != model.CodeCostTooHigh { // both have their own warnings
 				about.Severity, about.Code, about.Reason = model.SeverityInfo, "starts_denied", string(code)
-				f.add(about, message.New("%d starts of workspace %s were denied or delayed today (%s)",
+				f.add(about, message.New("%d starts were denied or delayed in workspace %s today (%s)",
 					denials[code], w.Slug, words.Reason(string(code))).
 					Advise("To see the limit: `%s`", about.More))
 			}

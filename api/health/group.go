@@ -106,7 +106,7 @@ func Group(warnings []model.StatusWarning) []model.StatusWarning {
 			if len(w.Nodes) > 0 {
 				noun, w.Nodes = "node", all
 			}
-			w.Text = w.Prefix("%d %ss (%s), for example: ", len(all), noun, namesText(all))
+			w.Text = w.Prefix("%d %ss (%s), e.g. ", len(all), noun, namesText(all))
 		}
 		grouped = append(grouped, w)
 	}
@@ -117,5 +117,5 @@ func namesText(names []string) string {
 	if len(names) <= maxGroupNames {
 		return strings.Join(names, ", ")
 	}
-	return fmt.Sprintf("%s and %d more, see berth status --all", strings.Join(names[:maxGroupNames], ", "), len(names)-maxGroupNames)
+	return fmt.Sprintf("%s and %d more; see berth status --all", strings.Join(names[:maxGroupNames], ", "), len(names)-maxGroupNames)
 }

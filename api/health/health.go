@@ -39,11 +39,11 @@ func Check(ctx context.Context, v *api.View, server api.ClusterStatus) []model.S
 	var all, ofServers findings
 	if server.Leader == "" {
 		all.add(aboutCluster(model.SeverityError, codeNoLeader, ""),
-			message.New("changes have waited for %s: %s", words.Duration(server.Age), server.LeaderProblem))
+			message.New("changes have been blocked for %s: %s", words.Duration(server.Age), server.LeaderProblem))
 	}
 	if v.Cluster().KillSwitch {
 		about := aboutCluster(model.SeverityWarning, "kill_switch", "berth admin cluster kill-switch off")
-		all.add(about, message.New("the kill switch of the cluster is on, so no run starts").
+		all.add(about, message.New("the cluster kill switch is on, so no runs can start").
 			Advise("To turn it off: `%s`", about.More))
 	}
 	if !v.IsClusterAdmin() {

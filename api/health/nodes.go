@@ -48,8 +48,8 @@ func (f *findings) askHosts(ctx context.Context, v *api.View, hasLeader bool) {
 			f.addHostWarnings(n, answers[i])
 		case n.Reachable && (hasLeader || !isServer): // the warning no_leader names the silent servers
 			f.add(aboutNode(n, model.SeverityWarning, codeNodeSilent, ""),
-				message.New("node %s doesn't answer this server, so its problems are unknown", n.Name).
-					Advise("check berthd there (systemctl status berthd), and the network between both nodes"))
+				message.New("node %s isn't responding to this server, so its health is unknown", n.Name).
+					Advise("Check berthd on that node (systemctl status berthd) and the network between the two"))
 		}
 	}
 	f.mergeSnapshotWarnings(servers)
@@ -82,13 +82,13 @@ func limitToLine(text string) string {
 func (f *findings) checkStorage(v *api.View, n *model.Node) {
 	if lost := state.StorageOn(v, n.ID).Lost.Count; lost > 0 {
 		f.add(aboutNode(n, model.SeverityError, "volumes_lost", ""),
-			message.New("node %s has lost %s, whose instances don't start", n.Name, words.Count(lost, "volume")).
-				Advise("check that the file system of its data directory is mounted. To see the volumes: `berth volume ls`"))
+			message.New("node %s lost %s; affected instances can't start", n.Name, words.Count(lost, "volume")).
+				Advise("Check that the node's data directory is mounted. To list volumes: `berth volume ls`"))
 	}
 	if used, all := state.UsedCapacity(v.View, n.ID).StorageMiB, n.Facts.StorageMiB; used*100 > all*nearlyAllPercent {
 		f.add(aboutNode(n, model.SeverityWarning, "storage_assigned", ""),
-			message.New("node %s has assigned %s of its %s of storage, so new volumes may not fit",
+			message.New("node %s has allocated %s of its %s of storage, so new volumes may not fit",
 				n.Name, words.Size(used), words.Size(all)).
-				Advise("remove detached volumes. To see the volumes: `berth volume ls`"))
+				Advise("Delete detached volumes to free space. To list volumes: `berth volume ls`"))
 	}
 }

@@ -55,12 +55,12 @@ func (f *findings) checkRuns(v *api.View) {
 	}
 	if unpaid > time.Second {
 		f.add(aboutCluster(model.SeverityWarning, "time_unpaid", "berth get "+lateRun.ID),
-			message.New("in the last hour, runs have lived %s beyond their paid time", words.Duration(unpaid)).
-				Advise("check the guard and the load of their nodes"))
+			message.New("runs overran their budgeted time by %s in the last hour", words.Duration(unpaid)).
+				Advise("Check berth-guard and the load on their nodes"))
 	}
 	if waiting > 0 {
 		f.add(aboutCluster(model.SeverityInfo, "runs_pending_long", "berth queue"),
-			message.New("runs that have waited for more than an hour: %d", waiting).Advise("To see why: `berth queue`"))
+			message.New("%s queued for over an hour", words.Count(waiting, "run")).Advise("To see why: `berth queue`"))
 	}
 }
 
@@ -87,9 +87,9 @@ func (f *findings) checkStarts(v *api.View, n *model.Node, failures []*model.Run
 		} else if len(runs) < minStartFailures {
 			continue
 		}
-		f.add(about, message.New("starts fail on node %s (%s), %d in the last half hour, the latest at %s: %s",
+		f.add(about, message.New("runs are failing to start on node %s (%s): %d in the last 30m, most recently at %s: %s",
 			n.Name, reason, len(runs), words.Time(failedAt(latest)), latest.Message).
-			Advise("Run sudo berth admin doctor there; to keep runs away: `berth admin node cordon %s`", n.Name))
+			Advise("Run sudo berth admin doctor on that node. To stop scheduling on it: `berth admin node cordon %s`", n.Name))
 	}
 }
 
@@ -102,9 +102,9 @@ func (f *findings) checkReleases(v *api.View, n *model.Node) {
 			if d.State == gpu.Releasing && hasEndedLongAgo {
 				about := aboutNode(n, model.SeverityWarning, codeDeviceReleasing, "")
 				about.More = "berth admin device get " + d.UUID
-				f.add(about, message.New("%s isn't free, though its run ended at %s",
+				f.add(about, message.New("%s still hasn't been released, although its run finished at %s",
 					d.NameOn(n.Name), words.Time(run.Times.Ended)).
-					Advise("check containerd there"))
+					Advise("Check containerd on that node"))
 				return
 			}
 		}

@@ -25,7 +25,7 @@ func (f *findings) checkServers(ctx context.Context, v *api.View) {
 	servers, err := v.Service.Cluster.Servers(ctx)
 	if err != nil {
 		f.add(aboutCluster(model.SeverityWarning, "leader_silent", serversCommand),
-			message.New("the leader doesn't tell this server how the servers are: %v", err))
+			message.New("can't get server status from the leader: %v", err))
 		return
 	}
 	voters, healthy := 0, 0
@@ -43,9 +43,9 @@ func (f *findings) checkServers(ctx context.Context, v *api.View) {
 	}
 	if healthy < voters && healthy == voters/2+1 {
 		f.add(aboutCluster(model.SeverityError, "no_spare_voter", serversCommand),
-			message.New("only %d of %d voting servers work: if another server stops, the cluster has no leader",
+			message.New("only %d of %d voting servers are healthy; one more failure will lose quorum",
 				healthy, voters).
-				Advise("Repair the missing servers first"))
+				Advise("Bring the unhealthy servers back first"))
 	}
 }
 
@@ -55,7 +55,7 @@ func (f *findings) checkServer(n *model.Node, s *model.Server) {
 		w.More = serversCommand
 		return w
 	}
-	const advice = "Check its disk, its network and its log (journalctl -u berthd -e)"
+	const advice = "Check its disk, network and logs (journalctl -u berthd -e)"
 	switch offset := time.Duration(s.ClockOffsetMS) * time.Millisecond; {
 	case !s.Healthy && !n.Reachable && s.IsSilent: // the warning node_unreachable says the same
 	case !s.Healthy:
@@ -63,12 +63,12 @@ func (f *findings) checkServer(n *model.Node, s *model.Server) {
 			message.New("server %s is behind the leader: %s", n.Name, s.Message).Advise("%s", advice))
 	case s.MissingEntries > maxMissingEntries:
 		f.add(about(model.SeverityWarning, "server_behind"),
-			message.New("server %s is %d log entries behind the leader, so its answers are old", n.Name, s.MissingEntries).
+			message.New("server %s is %d log entries behind the leader, so its responses are stale", n.Name, s.MissingEntries).
 				Advise("%s", advice))
 	case offset.Abs() > maxClockOffset:
 		f.add(about(model.SeverityWarning, "server_clock"),
-			message.New("the clock of server %s differs from the leader's by %s", n.Name, words.Duration(offset)).
-				Advise("check chronyc tracking or timedatectl on both nodes"))
+			message.New("clock skew between server %s and the leader is %s", n.Name, words.Duration(offset)).
+				Advise("Check chronyc tracking or timedatectl on both nodes"))
 	}
 }
 
@@ -87,12 +87,12 @@ func (f *findings) mergeSnapshotWarnings(servers int) {
 	switch off, unsafe := counts[model.WarningSnapshotsOff], counts[model.WarningSnapshotsUnsafe]; {
 	case off >= servers:
 		f.add(aboutCluster(model.SeverityWarning, model.WarningSnapshotsOff, ""),
-			message.New("no server writes snapshots, so a mistake or a damaged state can't be undone").
-				Advise("set snapshots.every in berthd.toml of a server"))
+			message.New("snapshots are disabled on all servers, so you can't recover from mistakes or corrupted state").
+				Advise("Set snapshots.every in berthd.toml on a server"))
 	case off+unsafe >= servers:
 		f.add(aboutCluster(model.SeverityInfo, model.WarningSnapshotsUnsafe, ""),
-			message.New("no server keeps its snapshots apart from its data").
-				Advise("The cluster survives the loss of one disk, but not of all servers: on one server, set "+
-					"snapshots.dir to a mount of another machine, and keep a copy of secret.key"))
+			message.New("snapshots are only stored alongside the servers' data").
+				Advise("They won't survive losing all servers. On one server, point "+
+					"snapshots.dir at a network mount, and keep a copy of secret.key"))
 	}
 }

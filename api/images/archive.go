@@ -33,7 +33,7 @@ func storeArchive(ctx context.Context, node *model.Node, agent model.NodeService
 			return has.Reference == image.Name && has.Digest == image.Target.Digest.String()
 		})
 		if at < 0 {
-			return nil, model.Errorf(model.CodeInternal, "node %s reports a successful import without image %s of the archive: check the node", node.Name, image.Name)
+			return nil, model.Errorf(model.CodeInternal, "node %s reported a successful import, but image %s is missing", node.Name, image.Name)
 		}
 		images[i] = stored[at]
 	}

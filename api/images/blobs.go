@@ -52,7 +52,7 @@ func (l *blobLister) list(ctx context.Context, document digest.Digest, isOptiona
 		return nil, model.Errorf(model.CodeInvalid, "manifest %s: %v", document, err)
 	}
 	if l.count += len(content.Manifests) + len(content.Layers) + 1; l.count > maxBlobs {
-		return nil, model.Errorf(model.CodeInvalid, "the image has more than %d blobs", maxBlobs)
+		return nil, model.Errorf(model.CodeInvalid, "image has too many blobs (max %d)", maxBlobs)
 	}
 	blobs := []model.ImageBlob{{Digest: document.String(), Bytes: int64(len(text))}}
 	for _, manifest := range content.Manifests {
@@ -74,7 +74,7 @@ func (l *blobLister) list(ctx context.Context, document digest.Digest, isOptiona
 		blobs = append(blobs, model.ImageBlob{Digest: part.Digest.String(), Bytes: part.Size})
 	}
 	if len(blobs) == 1 {
-		return nil, model.Errorf(model.CodeNotFound, "the node has no complete manifest of index %s", document)
+		return nil, model.Errorf(model.CodeNotFound, "the node has no complete manifest for index %s", document)
 	}
 	return blobs, nil
 }
@@ -85,7 +85,7 @@ func (l *blobLister) readDocument(ctx context.Context, document digest.Digest) (
 		return nil, err
 	}
 	if document.Validate() != nil || document.Algorithm().FromBytes(text) != document {
-		return nil, model.Errorf(model.CodeInternal, "the node sends wrong data for manifest %.80q", document)
+		return nil, model.Errorf(model.CodeInternal, "the node returned corrupt data for manifest %.80q", document)
 	}
 	return text, imagearchive.CheckElements(document.String(), text)
 }

@@ -15,25 +15,25 @@ import (
 type imageInput struct {
 	api.Scope
 	api.ReadOptions
-	Reference string `path:"reference" doc:"such as python:3.12; a slash is written as %2F"`
-	Owner     string `query:"owner" doc:"user to whom the image belongs; absent: the caller, then the workspace, then the cluster"`
-	Node      string `query:"node" doc:"id or name of the node; absent: the first node that has the image"`
+	Reference string `path:"reference" doc:"image reference, e.g. python:3.12; encode slashes as %2F"`
+	Owner     string `query:"owner" doc:"image owner (default: try the caller, then the workspace, then the cluster)"`
+	Node      string `query:"node" doc:"node ID or name (default: the first node that has the image)"`
 }
 
 // Register adds all operations.
 func Register(r *api.Router) {
-	api.AddRoute(r, "GET /images", "list-images", "List the images on the nodes", listImages)
+	api.AddRoute(r, "GET /images", "list-images", "List images on all nodes", listImages)
 	api.AddObject(r, "GET /images/{reference}", "get-image", "Get an image on a node", getImage)
 	api.AddRoute(r, "POST /images", "import-image",
-		"Import the images of an archive on a node. Images of members count only in their workspace",
+		"Import images from an archive to a node. Images imported by members are only available in their workspace",
 		api.Once(importImage), api.ReturnCreated,
-		api.TakeStream("what docker save or podman save writes, or another tar archive with an OCI image layout; "+
+		api.TakeStream("output of docker save or podman save, or any tar archive with an OCI image layout; "+
 			"may be compressed with gzip, zstd or xz", api.TarType, api.BinaryType))
 	api.AddRoute(r, "POST /images/pull", "pull-image", "Pull an image to some or all nodes", pullImage,
-		api.ReturnContent("one NodePullEvent per line; the last line of each node contains the image or the error",
+		api.ReturnContent("one NodePullEvent per line; each node's last line contains the image or an error",
 			api.NDJSON, api.SchemaOf[model.NodePullEvent](r)))
 	api.AddObject(r, "POST /images/publish", "publish-image",
-		"Let all members of the workspace use an image of the caller, under a name such as anna.berth/env", publishImage, api.ReturnCreated)
+		"Publish one of your images to the workspace. It gets a name like anna.berth/env", publishImage, api.ReturnCreated)
 	api.AddRoute(r, "DELETE /images", "remove-image", "Remove an image from a node", removeImage)
 	registerRegistries(r)
 	registerWithdrawals(r)
@@ -82,8 +82,8 @@ func getImage(_ context.Context, v *api.View, in *imageInput) (*model.ImageOnNod
 			return named[i], nil
 		}
 	}
-	return nil, model.Errorf(model.CodeNotFound, "there is no image %q", in.Reference).
-		Advise("`berth image ls` shows the images, and whose they are")
+	return nil, model.Errorf(model.CodeNotFound, "image %q not found", in.Reference).
+		Advise("To list images and their owners: `berth image ls`")
 }
 
 func imageKey(i *model.ImageOnNode) string {

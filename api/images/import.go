@@ -14,8 +14,8 @@ import (
 
 type importInput struct {
 	api.Scope
-	Node string `query:"node" doc:"id or name of the node; absent: the node that receives the request"`
-	Name string `query:"name" doc:"name of the image; absent: the name in the archive"`
+	Node string `query:"node" doc:"node ID or name (default: the node that receives the request)"`
+	Name string `query:"name" doc:"image name (default: the name in the archive)"`
 	api.RawConnection
 }
 
@@ -134,8 +134,8 @@ func awaitImages(ctx context.Context, v *api.View, node string, images []model.N
 		}
 		if err := latest.Wait(ctx, state.TopicNodes); err != nil {
 			return model.Errorf(model.CodeUnavailable,
-				"the image is imported, but its node hasn't reported it within %s", words.Duration(imageReportTimeout)).
-				Advise("`berth image ls` shows it once it has")
+				"image was imported, but the node didn't report it within %s", words.Duration(imageReportTimeout)).
+				Advise("It should appear shortly in `berth image ls`")
 		}
 	}
 }

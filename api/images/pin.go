@@ -49,8 +49,8 @@ func resolve(ctx context.Context, v *api.View, scopes []oci.Scope, image string,
 		return digest, err
 	}
 	if digests := digestsOnServers(v, reference, false /* pulled */); len(digests) > 1 {
-		return "", newImageError("image %s is ambiguous, because the servers have different images of this name (%s): "+
-			"import the right one with berth image import FILE",
+		return "", newImageError("image %s is ambiguous: servers have different images with this name (%s). "+
+			"To import the right one: berth image import FILE",
 			image, strings.Join(digests, ", "))
 	}
 	source, err := Source(v, image)
@@ -180,7 +180,7 @@ func suggestImages(v *api.View, scopes []oci.Scope, missing oci.Reference) strin
 				continue
 			}
 			if reference == missing {
-				return fmt.Sprintf(". Node %s has an image of this name, which counts only after berth image import FILE", n.Name)
+				return fmt.Sprintf(". Node %s has an image with this name, but you need to import it first: berth image import FILE", n.Name)
 			}
 			names = append(names, name)
 		}
@@ -247,5 +247,5 @@ func CheckKept(v *api.View, inst *model.Instance) error {
 		return nil
 	}
 	return model.Errorf(model.CodeConflict, "can't start %s: its version of image %s was replaced and deleted", inst.Name, inst.Spec.Image).
-		Advise("to use the current version: `%s`", inst.UpdateCommand())
+		Advise("To use the current version: `%s`", inst.UpdateCommand())
 }

@@ -28,15 +28,17 @@ func publishImage(ctx context.Context, v *api.View, in *publishInput) (*model.Im
 	}
 	node, own := findNamedImage(v, oci.Scope{Workspace: w.ID, Owner: v.Caller.User}.StoredName(reference.String()))
 	if stored := (oci.Scope{Workspace: w.ID, Owner: v.Caller.User}).StoredName(reference.String()); node == nil && v.ImageName(stored) != nil {
-		return nil, model.Errorf(model.CodeConflict, "no node has image %s", in.Body.Reference).Advise("`berth image pull %s` gets it from its backup", in.Body.Reference)
+		return nil, model.Errorf(model.CodeConflict, "image %s isn't on any node", in.Body.Reference).
+			Advise("To restore it from its backup: `berth image pull %s`", in.Body.Reference)
 	}
 	if node == nil {
-		return nil, model.Errorf(model.CodeNotFound, "you have no image %s of your own in workspace %s", in.Body.Reference, w.Slug).
-			Advise("`berth image ls` shows the images, and whose they are")
+		return nil, model.Errorf(model.CodeNotFound, "you don't own an image named %s in workspace %s", in.Body.Reference, w.Slug).
+			Advise("To list images and their owners: `berth image ls`")
 	}
 	scope, published := oci.Scope{Workspace: w.ID}, reference.PublishedBy(v.Caller.User)
 	if !v.CanManage(w.ID) && !v.IsPublisherOf(v.Caller.User, w.ID, published.String()) { // the node must not replace the image
-		return nil, model.Errorf(model.CodeConflict, "someone else has published image %s: save your image under another name", published)
+		return nil, model.Errorf(model.CodeConflict, "image %s was already published by someone else", published).
+			Advise("Save your image under a different name")
 	}
 	agent, err := v.Service.Cluster.Node(node.ID)
 	if err != nil {
@@ -64,7 +66,7 @@ func checkForSecrets(ctx context.Context, v *api.View, agent model.NodeService, 
 		return api.SearchError("image "+name, err)
 	} else if len(found) > 0 {
 		return model.Errorf(model.CodeConflict, "can't publish image %s: found %s", name, api.DescribeFindings(found)).
-			Advise("Build it again from its base image, and remove the value before the save. To publish it anyway, add --allow-secrets")
+			Advise("Rebuild it from its base image and remove the secret before saving. To publish it anyway, add --allow-secrets")
 	}
 	return nil
 }

@@ -55,8 +55,8 @@ func pullImage(ctx context.Context, v *api.View, in *pullInput) (*huma.StreamRes
 	isImported := v.IsImportedImage(source.Digest, owner.Workspace, owner.Owner)
 	if isImported && !v.CanCopyImage(owner, &model.RunSpec{Image: source.Reference, ImageDigest: source.Digest}) {
 		return nil, model.Errorf(model.CodeConflict,
-			"image %s was imported, and no node that has the image can be reached: start the node, or import the image again",
-			source.Reference)
+			"imported image %s isn't on any reachable node", source.Reference).
+			Advise("Start a node that has it, or import it again")
 	}
 	source.Scope = v.ImportScope(source.Digest, owner)
 	return v.Stream(ctx, &in.RawConnection, api.NDJSON, "", true, func(ctx context.Context, d *stream.Response) error {
@@ -94,7 +94,7 @@ func chooseNodes(v *api.View, refs []string) (nodes []*model.Node, err error) {
 		nodes = slices.Collect(api.Filter(v.Nodes(), func(n *model.Node) bool { return n.Ready && n.Reachable && !n.Cordoned && !n.Draining && !n.NoRuns }))
 	}
 	if len(nodes) == 0 {
-		return nil, model.Errorf(model.CodeConflict, "no node accepts runs now").Advise("`berth admin node ls` shows why")
+		return nil, model.Errorf(model.CodeConflict, "no schedulable nodes").Advise("To see why: `berth admin node ls`")
 	}
 	slices.SortStableFunc(nodes, func(a, b *model.Node) int { return strings.Compare(string(a.Role), string(b.Role)) }) // "server" < "worker"
 	return nodes, nil

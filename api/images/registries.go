@@ -9,12 +9,12 @@ import (
 )
 
 type registryInput struct {
-	Host string `path:"host" doc:"such as ghcr.io or registry.lab:5000"`
+	Host string `path:"host" doc:"registry host, e.g. ghcr.io or registry.lab:5000"`
 	api.ReadOptions
 }
 
 type setRegistryInput struct {
-	Host string `path:"host" doc:"such as ghcr.io or registry.lab:5000"`
+	Host string `path:"host" doc:"registry host, e.g. ghcr.io or registry.lab:5000"`
 	Body model.SetRegistryLoginRequest
 }
 
@@ -23,28 +23,28 @@ type removeRegistryInput struct {
 }
 
 func registerRegistries(r *api.Router) {
-	api.AddRoute(r, "GET /registries", "list-registries", "List the logins to image registries in order of host", listRegistries)
-	api.AddObject(r, "GET /registries/{host}", "get-registry", "Get the login to an image registry, without its password", getRegistry)
-	api.AddObject(r, "PUT /registries/{host}", "set-registry", "Store the login to an image registry", setRegistry, api.Conditional)
-	api.AddRoute(r, "DELETE /registries/{host}", "delete-registry", "Delete the login to an image registry", removeRegistry, api.Conditional)
+	api.AddRoute(r, "GET /registries", "list-registries", "List registry credentials, sorted by host", listRegistries)
+	api.AddObject(r, "GET /registries/{host}", "get-registry", "Get registry credentials, without the password", getRegistry)
+	api.AddObject(r, "PUT /registries/{host}", "set-registry", "Set registry credentials", setRegistry, api.Conditional)
+	api.AddRoute(r, "DELETE /registries/{host}", "delete-registry", "Delete registry credentials", removeRegistry, api.Conditional)
 }
 
 func listRegistries(_ context.Context, v *api.View, in *api.Paging) (*api.PageResponse[model.Registry], error) {
-	if err := v.RequireClusterAdmin("see the logins to registries"); err != nil {
+	if err := v.RequireClusterAdmin("view registry credentials"); err != nil {
 		return nil, err
 	}
 	return api.Paginate(v, "registries", in, v.Registries(), func(login *model.Registry) string { return login.Host })
 }
 
 func getRegistry(_ context.Context, v *api.View, in *registryInput) (*model.Registry, error) {
-	if err := v.RequireClusterAdmin("see the logins to registries"); err != nil {
+	if err := v.RequireClusterAdmin("view registry credentials"); err != nil {
 		return nil, err
 	}
 	if login := v.Registry(in.Host); login != nil {
 		return login, nil
 	}
-	return nil, model.Errorf(model.CodeNotFound, "there is no login to registry %q", in.Host).
-		Advise("`berth admin registry ls` shows them")
+	return nil, model.Errorf(model.CodeNotFound, "no credentials found for registry %q", in.Host).
+		Advise("To list registries: `berth admin registry ls`")
 }
 
 // setRegistry seals the password. No response and no log entry contains the password in clear.

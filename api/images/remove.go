@@ -16,9 +16,9 @@ import (
 
 type removeImageInput struct {
 	api.Scope
-	Reference string `query:"reference" required:"true" doc:"such as python:3.12"`
-	Owner     string `query:"owner" doc:"user to whom the image belongs; absent: the caller, then the workspace"`
-	Node      string `query:"node" doc:"id or name of the node; absent: all nodes, and for an image of the cluster the node that receives the request"`
+	Reference string `query:"reference" required:"true" doc:"image reference, e.g. python:3.12"`
+	Owner     string `query:"owner" doc:"image owner (default: try the caller, then the workspace)"`
+	Node      string `query:"node" doc:"node ID or name (default: all nodes; for a cluster-wide image, the node that receives the request)"`
 }
 
 // removeImage removes an image from nodes. If no other node has an image of this name, removeImage also deletes the

@@ -56,7 +56,7 @@ func Save(ctx context.Context, v *api.View, c Container, r model.SaveImageReques
 		}
 		// The digest of a saved image is new. With a known digest, a worker could give the name the image of another user.
 		if isKnownDigest(v, saved.Image.Digest) {
-			return saved.Image, model.Errorf(model.CodeInternal, "node %s reports an existing image as the saved image: check the node", c.Node.Name)
+			return saved.Image, model.Errorf(model.CodeInternal, "node %s returned an existing image instead of the newly saved one", c.Node.Name)
 		}
 		if notice := describeOmissions(&saved, c.Spec.DataDir()); notice != "" {
 			api.RequestOf(ctx).ResponseHeader.Set(model.NoticeHeader, notice)
@@ -71,7 +71,7 @@ func parseNewName(name string) (oci.Reference, error) {
 	case err != nil:
 		return reference, model.InvalidField("reference", "%v", err)
 	case reference.Digest() != "":
-		return reference, model.InvalidField("reference", "the name can't have a digest: use a name such as env:1")
+		return reference, model.InvalidField("reference", "can't include a digest (use a name like env:1)")
 	}
 	return reference, nil
 }
@@ -153,7 +153,7 @@ func describeNamedImage(v *api.View, stored string) (*model.ImageOnNode, error) 
 	node, image := findNamedImage(v, stored)
 	_, image.Reference = oci.CutScope(stored)
 	if node == nil {
-		return nil, model.Errorf(model.CodeNotFound, "image %s has been removed meanwhile", image.Reference)
+		return nil, model.Errorf(model.CodeNotFound, "image %s was just removed", image.Reference)
 	}
 	name := v.ImageName(stored)
 	return &model.ImageOnNode{Node: node.ID, NodeName: node.Name, Workspace: name.Workspace, Owner: name.Owner, NodeImage: image}, nil
@@ -163,14 +163,14 @@ func describeNamedImage(v *api.View, stored string) (*model.ImageOnNode, error) 
 func describeOmissions(saved *model.SavedImage, dataDir string) string {
 	var notes []string
 	if len(saved.Packages) > 0 {
-		notes = append(notes, fmt.Sprintf("the packages in %s aren't in the image, because they are in the data directory: "+
-			"install them outside of %s, and save again", listPaths(dataDir, saved.Packages), dataDir))
+		notes = append(notes, fmt.Sprintf("packages in %s weren't saved because they're in the data directory "+
+			"(install them outside %s and save again)", listPaths(dataDir, saved.Packages), dataDir))
 	}
 	if len(saved.Logins) > 0 {
-		notes = append(notes, "files that may contain logins were left out: "+listPaths("/", saved.Logins))
+		notes = append(notes, "skipped files that may contain credentials: "+listPaths("/", saved.Logins))
 	}
 	if len(saved.Secrets) > 0 {
-		notes = append(notes, "the image works for you, but can't be given to others: found "+api.DescribeFindings(saved.Secrets))
+		notes = append(notes, "you can use the image, but can't publish it: found "+api.DescribeFindings(saved.Secrets))
 	}
 	return words.Sanitize(strings.Join(notes, "; "))
 }

@@ -41,7 +41,7 @@ func importScope(v *api.View, workspaceRef string) (oci.Scope, error) {
 
 func checkNotArchived(w *model.Workspace) error {
 	if w.IsArchived() {
-		return model.Errorf(model.CodeWorkspaceArchived, "workspace %s is archived: nothing can start in it", w.Slug)
+		return model.Errorf(model.CodeWorkspaceArchived, "workspace %s is archived", w.Slug)
 	}
 	return nil
 }
@@ -65,9 +65,9 @@ func checkOtherWorkspaces(v *api.View, n *model.Node, workspace string) error {
 		return nil
 	}
 	return model.Errorf(model.CodeConflict,
-		"node %s has images of %d other workspaces that %s has created, and more aren't allowed",
+		"node %s already has images from %d other workspaces created by %s, which is the limit",
 		n.Name, len(others), creator).
-		Advise("remove the images of one (`berth image rm IMAGE`), or ask a cluster admin to import the image")
+		Advise("Remove one workspace's images with `berth image rm IMAGE`, or ask a cluster admin to import the image")
 }
 
 // removalScope returns the scope of the image that the caller wants to remove. With an owner, it is the image of this user.
@@ -103,8 +103,8 @@ func removalScope(v *api.View, n *model.Node, nodes []*model.Node, in *removeIma
 	if in.Node != "" {
 		reference += " on node " + n.Name
 	}
-	return oci.Scope{}, model.Errorf(model.CodeNotFound, "workspace %s has no image %s", w.Slug, reference).
-		Advise("`berth image ls` shows the images, and whose they are")
+	return oci.Scope{}, model.Errorf(model.CodeNotFound, "image %[2]s not found in workspace %[1]s", w.Slug, reference).
+		Advise("To list images and their owners: `berth image ls`")
 }
 
 // findInScope returns those of the nodes that have an image of a scope, and the name under which they store the image;

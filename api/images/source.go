@@ -27,7 +27,7 @@ func Source(v *api.View, image string) (model.ImageSource, error) {
 	}
 	password, err := v.Service.Cluster.Open(registry.Password)
 	if err != nil {
-		return source, fmt.Errorf("the password for registry %s: %w", registry.Host, err)
+		return source, fmt.Errorf("read password for registry %s: %w", registry.Host, err)
 	}
 	source.Login = &model.RegistryLogin{Host: registry.Host, Username: registry.Username, Password: password}
 	return source, nil
@@ -41,19 +41,19 @@ const resolveTimeout = 20 * time.Second
 func resolveDigest(ctx context.Context, v *api.View, source model.ImageSource) (string, error) {
 	agent, err := v.ServerAgent()
 	if err != nil {
-		return "", model.Errorf(model.CodeOf(err), "image %s is on no node, and its registry can't be asked: %s",
+		return "", model.Errorf(model.CodeOf(err), "image %s isn't on any node, and the registry lookup failed: %s",
 			source.Reference, api.ProblemOf(err).Detail).
-			Advise("import the image (`berth image import FILE`), or try again later")
+			Advise("Try again later, or import it: `berth image import FILE`")
 	}
 	ctx, cancel := context.WithTimeout(ctx, resolveTimeout)
 	defer cancel()
 	digest, err := agent.ResolveImage(ctx, source)
 	switch {
 	case err == nil && digest == "":
-		return "", model.Errorf(model.CodeNotFound, "image %s: the registry gives no digest", source.Reference)
+		return "", model.Errorf(model.CodeNotFound, "registry returned no digest for image %s", source.Reference)
 	case errors.Is(err, context.DeadlineExceeded):
-		return "", model.Errorf(model.CodeUnavailable, "image %s: the registry doesn't answer within %s; check the network",
-			source.Reference, words.Duration(resolveTimeout))
+		return "", model.Errorf(model.CodeUnavailable, "can't resolve image %s: registry timed out after %s",
+			source.Reference, words.Duration(resolveTimeout)).Advise("Check the network connection to the registry")
 	case err == nil:
 		v.Service.Tags.Put(source.Reference, digest)
 	}

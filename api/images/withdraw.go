@@ -9,7 +9,7 @@ import (
 )
 
 type withdrawInput struct {
-	Digest string `path:"digest" doc:"sha256: and 64 hexadecimal digits"`
+	Digest string `path:"digest" doc:"image digest (sha256: followed by 64 hex digits)"`
 	Body   model.WithdrawImageRequest
 }
 
@@ -23,15 +23,15 @@ type reinstateInput struct {
 }
 
 func registerWithdrawals(r *api.Router) {
-	api.AddRoute(r, "GET /withdrawn-images", "list-withdrawn-images", "List the withdrawn images in order of digest", listWithdrawn)
-	api.AddObject(r, "GET /withdrawn-images/{digest}", "get-withdrawn-image", "Get the withdrawal of an image", getWithdrawn)
+	api.AddRoute(r, "GET /withdrawn-images", "list-withdrawn-images", "List withdrawn images, sorted by digest", listWithdrawn)
+	api.AddObject(r, "GET /withdrawn-images/{digest}", "get-withdrawn-image", "Get a withdrawn image", getWithdrawn)
 	api.AddObject(r, "PUT /withdrawn-images/{digest}", "withdraw-image",
-		"Withdraw an image: no new run uses it, nodes delete it, and its users are told. Running containers continue", withdrawImage)
-	api.AddRoute(r, "DELETE /withdrawn-images/{digest}", "reinstate-image", "Allow a withdrawn image again", reinstateImage)
+		"Withdraw an image. New runs can't use it, nodes delete it, and its users are notified. Running containers aren't affected", withdrawImage)
+	api.AddRoute(r, "DELETE /withdrawn-images/{digest}", "reinstate-image", "Reinstate a withdrawn image", reinstateImage)
 }
 
 func listWithdrawn(_ context.Context, v *api.View, in *api.Paging) (*api.PageResponse[model.WithdrawnImage], error) {
-	if err := v.RequireClusterAdmin("see the withdrawn images"); err != nil {
+	if err := v.RequireClusterAdmin("view withdrawn images"); err != nil {
 		return nil, err
 	}
 	all := func(yield func(*model.WithdrawnImage) bool) {
@@ -45,7 +45,7 @@ func listWithdrawn(_ context.Context, v *api.View, in *api.Paging) (*api.PageRes
 }
 
 func getWithdrawn(_ context.Context, v *api.View, in *withdrawnInput) (*model.WithdrawnImage, error) {
-	if err := v.RequireClusterAdmin("see the withdrawn images"); err != nil {
+	if err := v.RequireClusterAdmin("view withdrawn images"); err != nil {
 		return nil, err
 	}
 	if w := v.WithdrawnImage(in.Digest); w != nil {

@@ -51,7 +51,7 @@ func addArrayProgress(v *api.View, inst *model.Instance) {
 	if next := nextTask(v, inst); next != nil && next.Reason != model.ReasonWaitingForPlacement {
 		shown := *next
 		addWaitMessage(v, &shown)
-		inst.Cause = next.Name + " waits: " + shown.Message
+		inst.Cause = next.Name + ": " + shown.Message
 		inst.Message += "; " + inst.Cause
 		if inst.Status == model.StatusPending {
 			inst.Reason = next.Reason

@@ -13,9 +13,9 @@ import (
 
 type auditInput struct {
 	api.Paging
-	Actor  string `query:"actor" doc:"only changes by this user"`
-	Object string `query:"object" doc:"only changes of the object with this id"`
-	Action string `query:"action" doc:"only this action, such as delete_instance"`
+	Actor  string `query:"actor" doc:"filter by the user who made the change"`
+	Object string `query:"object" doc:"filter by object ID"`
+	Action string `query:"action" doc:"filter by action, e.g. delete_instance"`
 }
 
 type auditRecordInput struct {
@@ -24,9 +24,9 @@ type auditRecordInput struct {
 }
 
 func registerAudit(r *api.Router) {
-	api.AddRoute(r, "GET /audit", "list-audit-records", "List changes and refused changes, latest first. "+
-		"Cluster admins see all of them, other callers those of workspaces that they manage", listAudit)
-	api.AddObject(r, "GET /audit/{number}", "get-audit-record", "Get a record of the audit log", getAuditRecord)
+	api.AddRoute(r, "GET /audit", "list-audit-records", "List audit records, newest first. "+
+		"Includes denied changes. Cluster admins see all records; others see only the workspaces they manage", listAudit)
+	api.AddObject(r, "GET /audit/{number}", "get-audit-record", "Get an audit record", getAuditRecord)
 }
 
 func listAudit(_ context.Context, v *api.View, in *auditInput) (*api.PageResponse[model.AuditRecord], error) {
@@ -61,7 +61,7 @@ func getAuditRecord(_ context.Context, v *api.View, in *auditRecordInput) (*mode
 		}
 		break
 	}
-	return nil, model.Errorf(model.CodeNotFound, "there is no audit record %d: berth admin audit shows them", in.Number)
+	return nil, model.Errorf(model.CodeNotFound, "audit record %d not found", in.Number).Advise("To list records: `berth admin audit`")
 }
 
 // auditVisibility returns a function that reports whether the caller may see a record.

@@ -20,7 +20,8 @@ type BackupTarget struct {
 func (t BackupTarget) Find(v *api.View) (*model.Backup, error) {
 	c, err := api.Find(v, func() *model.Backup { return visibleBackup(v, t.ID) })
 	if c == nil {
-		return nil, cmp.Or[error](err, model.Errorf(model.CodeNotFound, "there is no backup %q", t.ID).Advise("`berth volume backups NAME` shows them"))
+		return nil, cmp.Or[error](err, model.Errorf(model.CodeNotFound, "backup %q not found", t.ID).
+			Advise("To list backups: `berth volume backups NAME`"))
 	}
 	return presentBackup(v, c), v.CheckOwner(v.Volume(c.Subject.ID))
 }
@@ -37,7 +38,7 @@ type listBackupsInput struct {
 
 type chooseBackupInput struct {
 	VolumeTarget
-	When string `path:"when" doc:"latest, the id of a backup, or a time such as 2026-01-31T12:00:00Z"`
+	When string `path:"when" doc:"latest, a backup ID, or a time such as 2026-01-31T12:00:00Z"`
 	api.ReadOptions
 }
 
@@ -47,15 +48,15 @@ type restoreVolumeInput struct {
 }
 
 func registerBackups(r *api.Router) {
-	api.AddObject(r, "POST /volumes/{id}/backups", "backup-volume", "Begin a backup of a volume, unless one is being written", backUpVolume, api.ReturnCreated)
-	api.AddRoute(r, "GET /volumes/{id}/backups", "list-backups", "List the backups of a volume, or of all volumes of an instance, oldest first", listBackups)
-	api.AddObject(r, "GET /volumes/{id}/backups/{when}", "choose-backup", "Get the newest usable backup up to a time", chooseBackup)
-	api.AddObject(r, "GET /backups/{id}", "get-backup", "Get a backup of a volume", getBackup)
-	api.AddRoute(r, "DELETE /backups/{id}", "delete-backup", "Delete a backup of a volume", removeBackup)
+	api.AddObject(r, "POST /volumes/{id}/backups", "backup-volume", "Start a volume backup, unless one is in progress", backUpVolume, api.ReturnCreated)
+	api.AddRoute(r, "GET /volumes/{id}/backups", "list-backups", "List backups for a volume or an instance, oldest first", listBackups)
+	api.AddObject(r, "GET /volumes/{id}/backups/{when}", "choose-backup", "Get the newest usable backup as of a given time", chooseBackup)
+	api.AddObject(r, "GET /backups/{id}", "get-backup", "Get a backup", getBackup)
+	api.AddRoute(r, "DELETE /backups/{id}", "delete-backup", "Delete a backup", removeBackup)
 	api.AddObject(r, "POST /backups/{id}/show", "show-backup",
-		"Restore a backup into a read-only volume for a day. After its arrival, the routes for files take the id of this volume", api.WithTarget(showBackup))
+		"Open a backup as a read-only volume for one day. Once it's restored, pass the volume's ID to the file endpoints", api.WithTarget(showBackup))
 	api.AddObject(r, "POST /instances/{id}/restore", "restore-volume",
-		"Let the next run of an instance start from a backup. The present volume is detached and kept", restoreVolume)
+		"Restore an instance from a backup on its next start. The current volume is detached and kept", restoreVolume)
 }
 
 func presentBackup(v *api.View, c *model.Backup) *model.Backup {

@@ -19,7 +19,7 @@ func prepareBucket(ctx context.Context, v *api.View, in *model.UpdateClusterRequ
 		return nil, nil
 	}
 	// The state checks the caller too, but only after this server would have connected to the caller's address.
-	if err := v.RequireClusterAdmin("choose the bucket of the cluster"); err != nil {
+	if err := v.RequireClusterAdmin("set the cluster's backup bucket"); err != nil {
 		return nil, err
 	}
 	old := cmp.Or(v.Cluster().Bucket, &model.Bucket{})
@@ -27,13 +27,13 @@ func prepareBucket(ctx context.Context, v *api.View, in *model.UpdateClusterRequ
 	isSame := b == model.BucketRequest{URL: old.URL} // also if the client sends back what it has read
 	switch {
 	case b.URL == "" && in.TakesOverBucket:
-		return nil, model.Errorf(model.CodeConflict, "there is no bucket to take over").Advise("name one with --bucket")
+		return nil, model.Errorf(model.CodeConflict, "no bucket to take over").Advise("Specify one with --bucket")
 	case b.URL == "":
 		return &model.Bucket{}, nil
 	case isSame && !in.TakesOverBucket:
 		return nil, nil
 	case v.IsDemo:
-		return nil, model.Errorf(model.CodeConflict, "the simulated nodes of the demo have no volumes to back up: start berthd without --demo")
+		return nil, model.Errorf(model.CodeConflict, "backups aren't available in demo mode").Advise("Start berthd without --demo")
 	case isSame:
 		secret, err := v.Service.Cluster.Open(old.SecretKey)
 		if err != nil {
@@ -63,11 +63,11 @@ func testBucket(ctx context.Context, c *model.Cluster, b model.BucketRequest, ta
 	switch {
 	case err != nil, stored.ID == "", stored.ID == claim.ID:
 	case stored.Cluster != c.ID:
-		return none, model.Errorf(model.CodeConflict, "bucket %s belongs to another cluster: nothing was changed", b.URL).
-			Advise("use another bucket or prefix. To restore that cluster, run berthd restore")
+		return none, model.Errorf(model.CodeConflict, "bucket %s belongs to another cluster", b.URL).
+			Advise("Use a different bucket or prefix, or restore that cluster with berthd restore")
 	case !takesOver:
-		return none, model.Errorf(model.CodeConflict, "bucket %s belongs to another copy of this cluster: nothing was changed", b.URL).
-			Advise("if this copy replaces the other one, add --take-over")
+		return none, model.Errorf(model.CodeConflict, "bucket %s belongs to another copy of this cluster", b.URL).
+			Advise("If this copy replaces the other one, add --take-over")
 	default:
 		claim.ID, claim.Replaces = rand.Text(), stored.ID
 	}
@@ -75,7 +75,7 @@ func testBucket(ctx context.Context, c *model.Cluster, b model.BucketRequest, ta
 		err = backupstore.Probe(ctx, bucket)
 	}
 	if err != nil { // not CodeUnavailable, after which clients repeat the request
-		return none, model.Errorf(model.CodeConflict, "nothing was changed, because the test of the bucket has failed: %v", err)
+		return none, model.Errorf(model.CodeConflict, "bucket test failed, so nothing was changed: %v", err)
 	}
 	return claim, nil
 }

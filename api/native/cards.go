@@ -15,14 +15,14 @@ import (
 
 type listCardsInput struct {
 	api.Paging
-	Serial string `query:"serial" doc:"only the GPUs of the board with this serial number"`
+	Serial string `query:"serial" doc:"filter by board serial number"`
 }
 
-const seeCards = "see the history of GPUs"
+const seeCards = "view GPU history"
 
 func registerCards(r *api.Router) {
-	api.AddRoute(r, "GET /cards", "list-cards", "List the histories of all GPUs that are or were in the cluster, in order of UUID", listCards)
-	api.AddObject(r, "GET /cards/{uuid}", "get-card", "Get the history of a GPU that is or was in the cluster", getCard)
+	api.AddRoute(r, "GET /cards", "list-cards", "List the history of all current and former GPUs, sorted by UUID", listCards)
+	api.AddObject(r, "GET /cards/{uuid}", "get-card", "Get the history of a current or former GPU", getCard)
 }
 
 func listCards(_ context.Context, v *api.View, in *listCardsInput) (*api.PageResponse[gpu.Card], error) {
@@ -42,8 +42,8 @@ func getCard(_ context.Context, v *api.View, in *deviceInput) (*gpu.Card, error)
 	}
 	d, err := in.Find(v)
 	if err != nil && model.ErrorOf(err).Code == model.CodeNotFound {
-		return nil, model.Errorf(model.CodeNotFound, "there is no history of a GPU %.80q", in.Ref).
-			Advise("`berth admin device cards` lists all cards")
+		return nil, model.Errorf(model.CodeNotFound, "no history found for GPU %.80q", in.Ref).
+			Advise("To list cards: `berth admin device cards`")
 	} else if err != nil {
 		return nil, err
 	}
@@ -51,6 +51,6 @@ func getCard(_ context.Context, v *api.View, in *deviceInput) (*gpu.Card, error)
 		return card, nil
 	}
 	node := v.Node(d.Node).Name
-	return nil, model.Errorf(model.CodeNotFound, "%s has no history, which begins when a GPU is accepted", d.NameOn(node)).
-		Advise("`berth admin node get %s` shows what waits", node)
+	return nil, model.Errorf(model.CodeNotFound, "%s has no history because it hasn't been accepted yet", d.NameOn(node)).
+		Advise("To see pending hardware: `berth admin node get %s`", node)
 }

@@ -15,13 +15,13 @@ type updateClusterInput struct {
 }
 
 func registerCluster(r *api.Router) {
-	api.AddObject(r, "GET /cluster", "get-cluster", "Get the cluster with its limits", getCluster)
+	api.AddObject(r, "GET /cluster", "get-cluster", "Get the cluster's settings and limits", getCluster)
 	api.AddObject(r, "PATCH /cluster", "update-cluster",
-		"Change the cluster's name, its limits or the defaults of new workspaces. Null removes a limit", updateCluster, api.Conditional)
+		"Update the cluster's name, limits or workspace defaults. Set a limit to null to remove it", updateCluster, api.Conditional)
 	api.AddRoute(r, "GET /cluster/servers", "list-servers",
-		"List the servers in order of name, with their roles in Raft, and why a server has no vote", listServers)
-	api.AddObject(r, "GET /cluster/servers/{id}", "get-server", "Get a server with its role in Raft", getServer)
-	api.AddObject(r, "POST /cluster/clock/reset", "reset-clock", "Set the cluster's time back to the time of the leader's clock", resetClock)
+		"List servers with their Raft roles and voting status, sorted by name", listServers)
+	api.AddObject(r, "GET /cluster/servers/{id}", "get-server", "Get a server and its Raft role", getServer)
+	api.AddObject(r, "POST /cluster/clock/reset", "reset-clock", "Reset cluster time to the leader's clock", resetClock)
 }
 
 func getCluster(_ context.Context, v *api.View, _ *api.ReadOptions) (*model.Cluster, error) {
@@ -69,8 +69,8 @@ func getServer(ctx context.Context, v *api.View, in *nodeInput) (*model.Server, 
 	if i := slices.IndexFunc(all, func(s model.Server) bool { return s.Node == model.CanonicalID(in.ID) || s.Name == in.ID }); i >= 0 {
 		return &all[i], nil
 	}
-	return nil, model.Errorf(model.CodeNotFound, "there is no server %q", in.ID).
-		Advise("`berth admin cluster status` shows them")
+	return nil, model.Errorf(model.CodeNotFound, "server %q not found", in.ID).
+		Advise("To list servers: `berth admin cluster status`")
 }
 
 func resetClock(ctx context.Context, v *api.View, _ *struct{}) (*model.ClockReset, error) {

@@ -14,12 +14,12 @@ import (
 
 type listDevicesInput struct {
 	api.NodePaging
-	State string `query:"state" enum:"free,reserved,held,releasing,stuck,unavailable" doc:"only GPUs in this state"`
+	State string `query:"state" enum:"free,reserved,held,releasing,stuck,unavailable" doc:"filter by state"`
 }
 
 // DeviceTarget is a GPU in the path of a request.
 type DeviceTarget struct {
-	Ref string `path:"uuid" doc:"UUID, or the name or id of the node and the index or PCI address, such as gpu-1/3 or gpu-1/0000:3b:00.0; the slash may be escaped or not"`
+	Ref string `path:"uuid" doc:"GPU UUID, NODE/INDEX or NODE/PCI_ADDRESS, e.g. gpu-1/3 or gpu-1/0000:3b:00.0; escaping the slash is optional"`
 }
 
 // Find returns the GPU.
@@ -37,7 +37,7 @@ func (t DeviceTarget) Find(v *api.View) (*gpu.Device, error) {
 	if d, err := api.Find(v, lookUp); d != nil || err != nil {
 		return d, err
 	}
-	return nil, model.Errorf(model.CodeNotFound, "there is no GPU %.100q: name a GPU as NODE/INDEX or by its UUID; %s shows them", t.Ref, listCommand)
+	return nil, model.Errorf(model.CodeNotFound, "GPU %.100q not found", t.Ref).Advise("Use NODE/INDEX or a UUID. To list GPUs: `%s`", listCommand)
 }
 
 type deviceInput struct {
@@ -46,17 +46,17 @@ type deviceInput struct {
 }
 
 func registerDevices(r *api.Router) {
-	api.AddRoute(r, "GET /devices", "list-devices", "List the GPUs in order of UUID", listDevices)
+	api.AddRoute(r, "GET /devices", "list-devices", "List GPUs, sorted by UUID", listDevices)
 	api.AddObject(r, "GET /devices/{uuid}", "get-device", "Get a GPU", api.WithTarget(getDevice))
-	api.AddObject(r, "POST /devices/{uuid}/clear", "clear-device", "End the faults of a GPU that the driver has reported as events", api.WithTarget(clearDevice))
+	api.AddObject(r, "POST /devices/{uuid}/clear", "clear-device", "Clear GPU faults raised by driver events", api.WithTarget(clearDevice))
 	api.AddObject(r, "POST /devices/{uuid}/drain", "drain-device",
-		"Drain a GPU with its MIG slices: no run starts there, and existing runs are stopped at a deadline", api.WithTarget(drainDevice))
-	api.AddObject(r, "POST /devices/{uuid}/enable", "enable-device", "End the caller's drain of a GPU. Drains of others stay", api.WithTarget(enableDevice))
+		"Drain a GPU and its MIG slices. No new runs start on it, and existing runs are stopped at the deadline", api.WithTarget(drainDevice))
+	api.AddObject(r, "POST /devices/{uuid}/enable", "enable-device", "Remove your drain from a GPU. Drains set by others remain", api.WithTarget(enableDevice))
 	api.AddObject(r, "POST /devices/{uuid}/repair", "repair-device",
-		"Reset a GPU after its runs or reboot its node, and test the GPU. repair_order shows the progress", api.WithTarget(repairDevice))
+		"Repair a GPU. Resets it after its runs finish (or reboots its node), then runs a health check. Progress is reported in repair_order", api.WithTarget(repairDevice))
 	api.AddObject(r, "POST /devices/{uuid}/cancel-repair", "cancel-device-repair",
-		"Cancel the repair of a GPU, or use the GPU although its repair has failed", api.WithTarget(cancelRepair))
-	api.AddRoute(r, "DELETE /devices/{uuid}", "forget-device", "Remove a GPU that was taken out of its node from the list", forgetDevice)
+		"Cancel a GPU repair, or return a GPU to service after a failed repair", api.WithTarget(cancelRepair))
+	api.AddRoute(r, "DELETE /devices/{uuid}", "forget-device", "Forget a GPU that was physically removed from its node", forgetDevice)
 }
 
 func listDevices(_ context.Context, v *api.View, in *listDevicesInput) (*api.PageResponse[gpu.Device], error) {

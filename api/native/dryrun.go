@@ -15,12 +15,12 @@ import (
 // run exists only in memory: nothing is proposed.
 
 type dryRunInput struct {
-	WorkspaceHeader string `header:"X-Berth-Workspace" doc:"the workspace whose budgets would pay"`
+	WorkspaceHeader string `header:"X-Berth-Workspace" doc:"workspace that would be charged"`
 	Body            model.PlacementDryRunRequest
 }
 
 func registerDryRun(r *api.Router) {
-	api.AddObject(r, "POST /placements:dry-run", "dry-run-placement", "Check whether runs would be placed now", dryRun)
+	api.AddObject(r, "POST /placements:dry-run", "dry-run-placement", "Check whether runs could be scheduled now", dryRun)
 }
 
 func dryRun(_ context.Context, v *api.View, in *dryRunInput) (*model.Placements, error) {
@@ -177,7 +177,7 @@ func summarizePlacements(answers []model.Placement, count int) *model.Placements
 	case out.Fits:
 		out.Placement = model.Placement{Fits: true, Message: fmt.Sprintf("all %d fit now", count), Price: sumPrices(answers)}
 	case out.Fitted > 0:
-		out.Message = fmt.Sprintf("%d of %d fit now; the next: %s", out.Fitted, count, out.Message)
+		out.Message = fmt.Sprintf("%d of %d fit now. Next run: %s", out.Fitted, count, out.Message)
 	}
 	return out
 }

@@ -29,12 +29,12 @@ type accessResponse struct {
 type accessInput struct {
 	InstanceTarget
 	api.ReadOptions
-	HideSecrets bool `query:"hide_secrets" doc:"leave out the values of the secrets, also in URLs"`
+	HideSecrets bool `query:"hide_secrets" doc:"omit secret values, including those in URLs"`
 }
 
 func registerEndpoints(r *api.Router) {
 	api.AddRoute(r, "GET /instances/{id}/access", "get-instance-access",
-		"Get the URLs and commands that lead into an instance, with their secrets",
+		"Get the URLs, commands and secrets for connecting to an instance",
 		api.WithTarget(withFirstRank(getAccess)), api.ReturnsContents)
 }
 
@@ -136,7 +136,7 @@ func openSecrets(v *api.View, inst *model.Instance) (map[string]string, error) {
 	for name := range open {
 		secret, err := v.Service.Cluster.Open(inst.Secrets[name])
 		if err != nil {
-			return nil, fmt.Errorf("secret %s of instance %s: %w", name, inst.Name, err)
+			return nil, fmt.Errorf("read secret %s for instance %s: %w", name, inst.Name, err)
 		}
 		open[name] = secret.Reveal()
 		v.MarkSecret()

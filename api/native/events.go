@@ -22,22 +22,22 @@ import (
 
 type listEventsInput struct {
 	api.Paging
-	After  string `query:"after" doc:"id of the last known event"`
-	Object string `query:"object" doc:"only events about the object with this id"`
+	After  string `query:"after" doc:"return events after this event ID"`
+	Object string `query:"object" doc:"filter by object ID"`
 }
 
 type streamEventsInput struct {
-	After       string `query:"after" doc:"id of the last known event; now: only new events; absent: all stored events, then new ones"`
-	LastEventID string `header:"Last-Event-ID" doc:"the same; browsers send this header when they reconnect"`
-	Object      string `query:"object" doc:"only events about the object with this id"`
+	After       string `query:"after" doc:"event ID to resume after, or now for new events only; by default, all stored events are sent first"`
+	LastEventID string `header:"Last-Event-ID" doc:"event ID to resume after; sent by browsers when they reconnect"`
+	Object      string `query:"object" doc:"filter by object ID"`
 }
 
 func registerEvents(r *api.Router) {
-	api.AddRoute(r, "GET /events", "list-events", "List the stored events, oldest first. With Accept: text/event-stream, the response is a stream", listEvents)
-	api.AddObject(r, "GET /events/{id}", "get-event", "Get a stored event", getEvent)
+	api.AddRoute(r, "GET /events", "list-events", "List events, oldest first. Send Accept: text/event-stream to stream them", listEvents)
+	api.AddObject(r, "GET /events/{id}", "get-event", "Get an event", getEvent)
 	api.AddRoute(r, "GET /events/stream", "stream-events", "Stream events as they happen (server-sent events)", streamEvents,
-		api.ReturnContent("the data of each event is an Event; Last-Event-ID resumes the stream. "+
-			"The type stream.gap says that events after this id were deleted", "text/event-stream",
+		api.ReturnContent("Each message's data is an Event. Send Last-Event-ID to resume. "+
+			"A stream.gap event means that some events after that ID were deleted", "text/event-stream",
 			&huma.Schema{Type: "string"}))
 }
 
@@ -65,8 +65,8 @@ func getEvent(_ context.Context, v *api.View, in *getByIDInput) (*model.Event, e
 			return e, nil
 		}
 	}
-	return nil, model.Errorf(model.CodeNotFound, "there is no event %q", in.ID).
-		Advise("`berth events` shows the stored events")
+	return nil, model.Errorf(model.CodeNotFound, "event %q not found", in.ID).
+		Advise("To list events: `berth events`")
 }
 
 // eventKey returns a text that sorts events by time.
@@ -112,12 +112,12 @@ func streamEvents(ctx context.Context, v *api.View, in *streamEventsInput) (*hum
 		w := c.BodyWriter().(http.ResponseWriter) // humago's BodyWriter is the http.ResponseWriter
 		s := &eventStream{w: w, control: http.NewResponseController(w)}
 		if err := sendEvents(ctx, v, s, after, model.CanonicalID(in.Object)); err != nil && ctx.Err() == nil {
-			v.Log.Debug("an event stream ended", "request_id", api.RequestOf(ctx).ID, "error", err)
+			v.Log.Debug("event stream closed", "request_id", api.RequestOf(ctx).ID, "error", err)
 		}
 	}}, nil
 }
 
-const gapMessage = "events may be missing here, because the cluster keeps only the latest 10,000: the export on each server has all events"
+const gapMessage = "some events may be missing: only the latest 10,000 are kept. The event export on each server has the full history"
 
 // sendEvents sends events until ctx ends or a write fails.
 func sendEvents(ctx context.Context, v *api.View, s *eventStream, after, object string) error {

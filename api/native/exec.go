@@ -26,7 +26,7 @@ type ContainerTarget struct {
 
 type execInput struct {
 	ContainerTarget
-	Terminal int `query:"terminal" minimum:"0" maximum:"4" doc:"number of one of your kept terminals in this container; 0: the process ends with the connection"`
+	Terminal int `query:"terminal" minimum:"0" maximum:"4" doc:"persistent terminal number; with 0, the process is terminated on disconnect"`
 }
 
 type forwardInput struct {
@@ -35,23 +35,24 @@ type forwardInput struct {
 }
 
 func registerExec(r *api.Router) {
-	api.AddRoute(r, "GET /instances/{id}/exec", "exec-in-instance", "Run a process in an instance's container (websocket)", exec, returnWebSocket(r, execFrames))
+	api.AddRoute(r, "GET /instances/{id}/exec", "exec-in-instance", "Run a command in an instance (WebSocket)", exec, returnWebSocket(r, execFrames))
 	api.AddRoute(r, "GET /instances/{id}/forward", "forward-port",
-		"Connect to a port of an instance's container (websocket)", forward, returnWebSocket(r, forwardFrames))
+		"Connect to a port in an instance (WebSocket)", forward, returnWebSocket(r, forwardFrames))
 }
 
 const (
-	frames = "Each binary message is a frame: one byte with the channel, then the content. " +
-		"A sender may send 512 KiB per channel before the receiver acknowledges them by a frame on channel 6: " +
-		"the channel, then the number of bytes as a big-endian uint32. "
-	execFrames = frames + "The first message is text: an ExecSpec as JSON. Channels: 0 stdin, 1 stdout, 2 stderr, 3 a new terminal size as JSON, " +
-		"4 the end of stdin, 5 the result as JSON: {code}, or {error} with code and message. " +
-		"When the client disconnects, the process and its children end, except programs that ignore SIGHUP. " +
-		"With ?terminal, the process runs in a kept terminal and goes on without a client. " +
-		"The command starts only if you have no terminal with this number; an ExecSpec without a command ends the terminal. " +
-		"The output begins with up to 1 MiB of earlier output, and has marks of the form ESC ] 7180 ; TEXT BEL: " +
-		"replayed after the earlier output, moved when another client takes the terminal, ended;CODE when the process has ended."
-	forwardFrames = frames + "Channels: 0 data in both directions, 4 the end of the sender's data, 5 the end of both directions."
+	frames = "Each binary message is a frame: one channel byte followed by the payload. " +
+		"Up to 512 KiB per channel may be unacknowledged. The receiver acknowledges data with a frame on channel 6 " +
+		"that contains the channel byte and the byte count as a big-endian uint32. "
+	execFrames = frames + "The first message is a text message with a JSON ExecSpec. " +
+		"Channels: 0 stdin, 1 stdout, 2 stderr, 3 terminal resize (JSON), " +
+		"4 end of stdin, 5 result (JSON: {code}, or {error} with code and message). " +
+		"When the client disconnects, the process and its children are terminated unless they ignore SIGHUP. " +
+		"With ?terminal, the process runs in a persistent terminal and survives disconnects. " +
+		"The command starts only if you don't already have a terminal with that number; an ExecSpec without a command closes the terminal. " +
+		"The output starts with up to 1 MiB of scrollback and contains markers of the form ESC ] 7180 ; TEXT BEL, where TEXT is " +
+		"replayed (end of scrollback), moved (another client attached) or ended;CODE (the process exited)."
+	forwardFrames = frames + "Channels: 0 data (both directions), 4 end of the sender's data, 5 close both directions."
 )
 
 // returnWebSocket describes an operation that upgrades to a websocket.
@@ -62,7 +63,7 @@ func returnWebSocket(r *api.Router, description string) func(*huma.Operation) {
 	return func(op *huma.Operation) {
 		op.DefaultStatus = http.StatusSwitchingProtocols
 		op.Description = description
-		op.Responses["101"] = &huma.Response{Description: "a websocket (RFC 6455)"}
+		op.Responses["101"] = &huma.Response{Description: "WebSocket connection (RFC 6455)"}
 	}
 }
 
@@ -84,7 +85,7 @@ func serveStream(ctx context.Context, v *api.View, in *ContainerTarget, to strea
 	w, r := in.HTTP()
 	if !strings.EqualFold(r.Header.Get("Upgrade"), "websocket") {
 		return nil, api.NewProblem(http.StatusUpgradeRequired, model.CodeMalformed,
-			"this path needs a websocket: use berth exec INSTANCE or berth port-forward INSTANCE PORT", nil)
+			"this endpoint requires a WebSocket. Use berth exec or berth port-forward", nil)
 	}
 	if err := access.CheckOrigin(r); err != nil {
 		return nil, err

@@ -13,7 +13,7 @@ import (
 
 func registerExplain(r *api.Router) {
 	api.AddObject(r, "GET /instances/{id}/explain", "explain-instance",
-		"Explain the status of an instance, and where its pending run would be placed", api.WithTarget(explainInstance))
+		"Explain an instance's status and where its pending run would be scheduled", api.WithTarget(explainInstance))
 }
 
 // explainInstance says why an instance has its status. For a waiting run, the answer also has the
@@ -86,10 +86,10 @@ func describeGangNetwork(v *api.View, run *model.Run) *model.GangNetwork {
 	}
 	network.Summary = fmt.Sprintf("VXLAN over UDP between %d nodes", len(hosts))
 	if isOnOneHost {
-		network.Summary = "within one node: no packet between the jobs passes a network card"
+		network.Summary = "single node (traffic between ranks stays local)"
 	}
 	if run.RDMA != "" {
-		network.Summary += "; programs can also use RDMA over " + string(run.RDMA)
+		network.Summary += "; RDMA is also available over " + string(run.RDMA)
 	}
 	return network
 }

@@ -41,12 +41,12 @@ func addIdleGPUs(ctx context.Context, v *api.View, why *model.Explanation) {
 // describeIdleGPUs says what keeps a run with idle GPUs from being stopped; empty: the GPUs are in use.
 func describeIdleGPUs(run *model.Run, r *model.RunSample, now time.Time) string {
 	if _, isKnown := r.Values[model.RunGPUUtilization]; !isKnown && r.Idle == nil && run.Spec.IdleTimeout > 0 {
-		return "the utilization of its GPUs is unknown, so they count as used, and the idle timeout doesn't stop it"
+		return "GPU utilization is unknown, so the idle timeout doesn't apply"
 	}
 	if r.Idle == nil || now.Sub(r.Idle.GPUsIdleSince) < time.Minute {
 		return ""
 	}
-	return fmt.Sprintf("its GPUs have been idle for %s; %s", words.RoughDuration(now.Sub(r.Idle.GPUsIdleSince)), describeIdleStop(run, r.Idle))
+	return fmt.Sprintf("GPUs idle for %s; %s", words.RoughDuration(now.Sub(r.Idle.GPUsIdleSince)), describeIdleStop(run, r.Idle))
 }
 
 func describeIdleStop(run *model.Run, idle *model.IdleSample) string {
@@ -57,15 +57,15 @@ func describeIdleStop(run *model.Run, idle *model.IdleSample) string {
 	}
 	switch {
 	case run.Spec.IdleTimeout == 0:
-		return "it isn't stopped, because it has no idle timeout"
+		return "no idle timeout is set"
 	case idle.Use == model.UseOfCores:
-		return "it isn't stopped while its cores are busy"
+		return "won't be stopped while its CPUs are busy"
 	case idle.Use == model.UseOfConnections:
-		return "it isn't stopped while its connections have traffic, such as keys in a shell or requests of an open page"
+		return "won't be stopped while it has network activity, such as a shell or web app in use"
 	case run.IsIdleInBusyGang:
-		return "it isn't stopped while another job of its gang is in use"
+		return "won't be stopped while another rank in its gang is active"
 	case !run.KeptUntil.Before(stop):
-		return "it isn't stopped before " + words.Time(run.KeptUntil) + ", because somebody has asked to keep it"
+		return "kept running on request until " + words.Time(run.KeptUntil)
 	}
-	return "unless it is used again, its idle timeout stops it at about " + words.Time(stop)
+	return "will be stopped around " + words.Time(stop) + " if it stays idle"
 }

@@ -26,20 +26,20 @@ type filesInput struct {
 
 const (
 	filesPath = "/instances/{id}/files"
-	filesOf   = "The instance may be stopped, and the id may be that of a detached volume"
+	filesOf   = "Also works for stopped instances and detached volume IDs"
 )
 
 func registerFiles(r *api.Router) {
 	api.AddRoute(r, "GET "+filesPath, "copy-from-instance",
-		"Get a file or directory of an instance as a tar archive. "+filesOf,
+		"Download a file or directory from an instance as a tar archive. "+filesOf,
 		copyFrom, api.ReturnStream(api.TarType, api.Binary()))
-	api.AddRoute(r, "PUT "+filesPath, "copy-to-instance", "Unpack a tar archive into a directory of an instance. "+filesOf, copyTo,
-		api.TakeStream("a tar archive, streamed", api.TarType, api.BinaryType),
+	api.AddRoute(r, "PUT "+filesPath, "copy-to-instance", "Extract a tar archive into a directory in an instance. "+filesOf, copyTo,
+		api.TakeStream("streamed tar archive", api.TarType, api.BinaryType),
 		func(op *huma.Operation) { op.DefaultStatus = http.StatusNoContent })
 	api.AddRoute(r, "GET "+filesPath+"/list", "list-files",
-		"Describe a file or directory of an instance, and the files in the directory. "+filesOf, listFiles)
+		"List a directory or get file details in an instance. "+filesOf, listFiles)
 	api.AddRoute(r, "GET "+filesPath+"/content", "get-file",
-		"Get the content of a single file of an instance. "+filesOf,
+		"Download a single file from an instance. "+filesOf,
 		getFile, api.ReturnStream(api.BinaryType, api.Binary()))
 }
 
@@ -72,7 +72,7 @@ func (f *instanceFiles) writeArchive(ctx context.Context, name string, w io.Writ
 		err = f.agent.CopyFrom(ctx, id, name, w)
 	}
 	if name == "" && model.CodeOf(err) == model.CodeNotFound {
-		return model.Errorf(model.CodeConflict, "the results can't be read: %s", model.ErrorOf(err).Message)
+		return model.Errorf(model.CodeConflict, "can't read results: %s", model.ErrorOf(err).Message)
 	}
 	return err
 }
@@ -86,7 +86,7 @@ func copyTo(ctx context.Context, v *api.View, in *filesInput) (*struct{}, error)
 		return nil, err
 	}
 	if volume := v.Volume(files.objectID); volume != nil && volume.ShowsBackup != "" {
-		return nil, model.Errorf(model.CodeConflict, "volume %s shows a backup of instance %s, which can only be read", volume.ID, volume.Name)
+		return nil, model.Errorf(model.CodeConflict, "volume %s is a read-only backup of instance %s", volume.ID, volume.Name)
 	}
 	ctx, cancel, err := v.Enter(ctx, files.objectID, state.EnterToWrite)
 	if err != nil {
@@ -150,7 +150,7 @@ func sendFile(ctx context.Context, pack outputWriter, name string, d *stream.Res
 	}()
 	file, err := archive.OpenSingle(packed)
 	if errors.Is(err, archive.ErrNotRegular) {
-		return model.InvalidField("path", "%s isn't a file that can be read: get a directory as an archive, as berth cp INSTANCE:PATH DIRECTORY does", name)
+		return model.InvalidField("path", "%s isn't a regular file", name).Advise("To copy a directory: `berth cp INSTANCE:PATH DIRECTORY`")
 	}
 	if err != nil {
 		return err

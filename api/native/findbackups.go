@@ -44,8 +44,8 @@ func findOwnVolumes(v *api.View, ref, workspaceRef string) ([]*model.Volume, *mo
 	}
 	switch w := v.VisibleWorkspace(workspaceRef); {
 	case err == nil && inst.HasJobs():
-		return nil, nil, model.Errorf(model.CodeConflict, "each job of %s has its own volume", inst.Name).
-			Advise("name a job; `berth ps -a --array %s` shows them", inst.Name)
+		return nil, nil, model.Errorf(model.CodeConflict, "each job in %s has its own volume", inst.Name).
+			Advise("Specify a job. To list them: `berth ps -a --array %s`", inst.Name)
 	case err == nil:
 		return volumesOf(v, inst), inst, nil
 	case w != nil:
@@ -57,8 +57,8 @@ func findOwnVolumes(v *api.View, ref, workspaceRef string) ([]*model.Volume, *mo
 	}
 	if w := v.VisibleWorkspace(workspaceRef); inst == nil && w != nil {
 		if others := v.VolumesNamed(w.ID, ref, model.CanonicalID(ref)); len(others) > 0 && v.CheckOwner(others[0]) == nil {
-			err = model.Errorf(model.CodeNotFound, "you have no instance or job %q, and that of a colleague belongs or belonged to %s", ref, others[0].Owner).
-				Advise("write the owner too, as in `berth volume backups %s`", model.ShellWord(model.OwnedRef(others[0].Owner, others[0].Name)))
+			err = model.Errorf(model.CodeNotFound, "you have no instance or job %q, but %s has or had one", ref, others[0].Owner).
+				Advise("Include the owner: `berth volume backups %s`", model.ShellWord(model.OwnedRef(others[0].Owner, others[0].Name)))
 		}
 	}
 	return nil, nil, err
@@ -94,12 +94,12 @@ func findBackup(v *api.View, ref, workspaceRef, when string) (*model.Backup, err
 	case when == model.LatestBackup:
 		all = preferBackups(preferBackups(all, isOfPresent), func(c *model.Backup) bool { return !c.IsUnreachable })
 	case err == nil:
-		all, wanted = slices.DeleteFunc(all, func(c *model.Backup) bool { return c.CreatedAt.After(until) }), wanted+" up to "+words.Time(until)
+		all, wanted = slices.DeleteFunc(all, func(c *model.Backup) bool { return c.CreatedAt.After(until) }), wanted+" as of "+words.Time(until)
 	default:
-		all, wanted = nil, "backup with this id"
+		all, wanted = nil, "backup with that ID"
 	}
 	if all = preferBackups(all, isOfPresent); len(all) == 0 {
-		return nil, model.Errorf(model.CodeNotFound, "%s has no %s", ref, wanted).Advise("`berth volume backups %s` shows all backups", ref)
+		return nil, model.Errorf(model.CodeNotFound, "%s has no %s", ref, wanted).Advise("To list backups: `berth volume backups %s`", ref)
 	}
 	return all[len(all)-1], nil
 }

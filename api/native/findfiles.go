@@ -88,21 +88,20 @@ func findFilesOnDisk(v *api.View, inst *model.Instance) (*instanceFiles, error) 
 	case volume != nil && (volume.MayHaveData() || volume.Incoming != nil):
 		return findStoredFiles(v, volume, cmp.Or(lastRunOn(v, volume), &model.Run{Kind: inst.Kind, Spec: inst.Spec}))
 	case inst.FromBackup != "":
-		return nil, model.Errorf(model.CodeConflict, "instance %s gets its files from a backup when it starts", inst.Name).
-			Advise("`berth start %s --wait`", inst.Name)
+		return nil, model.Errorf(model.CodeConflict, "instance %s has no files until it's restored from its backup", inst.Name).
+			Advise("To restore and start it: `berth start %s --wait`", inst.Name)
 	case inst.JobArray != nil:
 		return nil, inst.NoContainerError("berth ls %s:")
 	case inst.Status == model.StatusPending:
-		return nil, model.Errorf(model.CodeConflict, "instance %s has no files yet, since it waits", inst.Name).
-			Advise("`berth get %s` says for what", inst.Name)
+		return nil, model.Errorf(model.CodeConflict, "instance %s is pending and has no files yet", inst.Name).
+			Advise("To see why: `berth get %s`", inst.Name)
 	case inst.Array != "":
-		return nil, model.Errorf(model.CodeConflict, "%s has kept no files except for its results, if any", inst.Name).
-			Advise("`berth job results %s` gets them", inst.Name)
+		return nil, model.Errorf(model.CodeConflict, "%s keeps no files other than its results", inst.Name).
+			Advise("To download them: `berth job results %s`", inst.Name)
 	}
 	return nil, model.Errorf(model.CodeConflict,
-		"instance %s has no files, it is %s", inst.Name, strings.ToLower(string(inst.Status))).
-		Advise("only the volume of a template with a data directory is kept when a run ends. "+
-			"`berth start %s` starts it", inst.Name)
+		"instance %s has no files (status: %s)", inst.Name, strings.ToLower(string(inst.Status))).
+		Advise("Files outlive a run only if the template has a data directory. To start it: `berth start %s`", inst.Name)
 }
 
 // findDetachedFiles finds the files of a volume without an instance, such as a volume that shows a backup.
@@ -149,12 +148,12 @@ func lastRunOn(v *api.View, volume *model.Volume) (last *model.Run) {
 func findStoredFiles(v *api.View, volume *model.Volume, last *model.Run) (*instanceFiles, error) {
 	switch {
 	case volume.IsLost():
-		return nil, model.Errorf(model.CodeConflict, "the volume of instance %s is lost: %s%s", volume.Name, volume.Message, offerBackup(v, volume))
+		return nil, model.Errorf(model.CodeConflict, "the volume for %s was lost: %s%s", volume.Name, volume.Message, offerBackup(v, volume))
 	case volume.Incoming != nil:
-		return nil, model.Errorf(model.CodeConflict, "the files of instance %s can't be opened while %s: try again when the volume has arrived",
-			volume.Name, presentVolume(v, volume).Message)
+		return nil, model.Errorf(model.CodeConflict, "can't open files in %s: %s", volume.Name, presentVolume(v, volume).Message).
+			Advise("Try again when the transfer finishes")
 	case volume.Purging:
-		return nil, model.Errorf(model.CodeConflict, "the volume of instance %s is being deleted", volume.Name)
+		return nil, model.Errorf(model.CodeConflict, "the volume for %s is being deleted", volume.Name)
 	}
 	agent, err := v.Service.Cluster.Node(volume.Node)
 	if offer := offerBackup(v, volume); err != nil && offer != "" {
@@ -169,10 +168,14 @@ func findStoredFiles(v *api.View, volume *model.Volume, last *model.Run) (*insta
 // offerBackup returns the end of an error about a volume that is out of reach; empty: the volume has no backup.
 func offerBackup(v *api.View, volume *model.Volume) (offer string) {
 	if v.SavedResults(volume) != nil {
-		offer = "; its results have a backup (berth job results " + volume.Name + ")"
+		offer = ". To download the backed-up results: berth job results " + volume.Name
 	}
 	if c := state.LastBackup(v.View, volume.ID); c != nil {
-		offer += "; its backup of " + words.Time(c.CreatedAt) + " can be read (berth ls " + volume.ID + "@latest)"
+		browse := "browse the backup from " + words.Time(c.CreatedAt) + ": berth ls " + volume.ID + "@latest"
+		if offer != "" {
+			return offer + " (or " + browse + ")"
+		}
+		offer = ". To " + browse
 	}
 	return offer
 }

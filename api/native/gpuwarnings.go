@@ -37,11 +37,11 @@ func warnAboutDevices(s *model.Overview, n *model.Node, devices iter.Seq[*gpu.De
 		gpus := slices.DeleteFunc(affected[reason], func(d *gpu.Device) bool { return reasonOf[d.Parent] == reason })
 		first, about := gpus[0], model.StatusWarning{Severity: model.SeverityError, Code: "device_unusable", Reason: reason}
 		if p := first.ShownProblem(); p.Severity == gpu.SingleGPUOnly {
-			warnAboutGPUs(s, about, n, gpus, p.Prefix(" can be used only by runs with one GPU (%s): ", words.Reason(reason)))
+			warnAboutGPUs(s, about, n, gpus, p.Prefix(" limited to single-GPU runs (%s): ", words.Reason(reason)))
 			continue
 		}
 		since := words.Time(cmp.Or(first.FaultySince, first.Since))
-		warnAboutGPUs(s, about, n, gpus, first.Problem().Prefix(" can't be used since %s (%s): ", since, words.Reason(reason)))
+		warnAboutGPUs(s, about, n, gpus, first.Problem().Prefix(" unusable since %s (%s): ", since, words.Reason(reason)))
 	}
 }
 
@@ -83,9 +83,9 @@ func warnAboutGPUs(s *model.Overview, about model.StatusWarning, n *model.Node, 
 	about.Kind, about.ID, about.Name, about.Nodes = "device", gpus[0].UUID, subject, []string{n.Name}
 	about.More = "berth admin device get " + gpus[0].UUID
 	if more := len(gpus) - 1; more > 0 {
-		subject = fmt.Sprintf("%s and %d more GPUs there", subject, more)
+		subject = fmt.Sprintf("%s and %s", subject, words.Count(more, "other GPU"))
 		about.More = "berth admin device ls --node " + n.Name
-		text = text.Advise("all GPUs: %s", about.More)
+		text = text.Advise("To list them: %s", about.More)
 		text.Command = about.More // not the command for the first GPU
 	}
 	warn(s, about, text.Prefix("%s", subject))
@@ -98,9 +98,9 @@ func warnAboutEvictions(v *api.View, to *model.Overview) {
 		return
 	}
 	about := model.StatusWarning{Severity: model.SeverityWarning, Code: "evictions_wait", Kind: "cluster", More: "berth admin device ls"}
-	warn(to, about, message.New("runs that wait to leave their broken GPUs: %d; the next may leave at %s, because %s",
-		plan.Waiting, words.Time(plan.Next), state.EvictionLimitMessage).
-		Advise("If the GPUs work, check the driver: `%s`", about.More))
+	warn(to, about, message.New("%s waiting to be evicted from faulty GPUs (next at %s): %s",
+		words.Count(plan.Waiting, "run"), words.Time(plan.Next), state.EvictionLimitMessage).
+		Advise("If the GPUs are healthy, check the driver. To list GPUs: `%s`", about.More))
 }
 
 // warnAboutGuarantees adds a warning if the reachable nodes have fewer working GPUs than are guaranteed to all
@@ -114,7 +114,7 @@ func warnAboutGuarantees(v *api.View, to *model.Overview) {
 	}
 	if guaranteed > working {
 		about := model.StatusWarning{Severity: model.SeverityWarning, Code: "guarantees_exceed_gpus", Kind: "cluster", More: "berth admin device ls"}
-		warn(to, about, message.New("GPUs that are guaranteed to workspaces: %d; GPUs that work: %d", guaranteed, working).
-			Advise("So runs may wait within their guarantee. To see the GPUs: `%s`", about.More))
+		warn(to, about, message.New("workspace guarantees (%s) exceed the number of healthy GPUs (%d)", words.Count(guaranteed, "GPU"), working).
+			Advise("Even guaranteed runs may have to wait. To list GPUs: `%s`", about.More))
 	}
 }

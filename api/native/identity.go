@@ -11,9 +11,9 @@ import (
 const maxIdentityWorkspaces = 1000
 
 func registerIdentity(r *api.Router) {
-	api.AddObject(r, "GET /me", "get-me", "Get the caller's name, and the caller's role in each workspace", getIdentity)
+	api.AddObject(r, "GET /me", "get-me", "Get your username and your role in each workspace", getIdentity)
 	api.AddObject(r, "POST /login-codes", "create-login-code",
-		"Create a one-time code, which signs a browser in with your rights", api.Once(createLoginCode), api.ReturnCreated)
+		"Create a one-time code that logs a browser in as you", api.Once(createLoginCode), api.ReturnCreated)
 }
 
 func getIdentity(_ context.Context, v *api.View, _ *api.ReadOptions) (*model.Identity, error) {

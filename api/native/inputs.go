@@ -88,11 +88,11 @@ func addResults(ctx context.Context, v *api.View, bundle *archive.Bundle, folder
 		switch {
 		case errors.Is(c.err, errNoFiles), errors.Is(c.err, errNoDisk):
 		case c.isExpendable: // the job has finished without this volume, so its dependents can run without it too
-			bundle.Skip(path.Join(folder, c.folder), "the volume of this earlier attempt is out of reach")
+			bundle.Skip(path.Join(folder, c.folder), "this earlier attempt's volume is unavailable")
 		case c.err != nil:
 			return c.err
 		case !state.IsOpenTo(v, v.Caller.User, v.Volume(c.files.volume)):
-			return model.Errorf(model.CodeDenied, "the volume of %s belongs to another job or user now", c.title)
+			return model.Errorf(model.CodeDenied, "the volume for %s now belongs to another job or user", c.title)
 		default:
 			write := c.files.write
 			if volume := v.Volume(c.files.volume); volume.Owner != v.Caller.User {
@@ -109,6 +109,6 @@ func addResults(ctx context.Context, v *api.View, bundle *archive.Bundle, folder
 // explainMissingInput adds to an error which results a run lacks, and what its owner can do.
 func explainMissingInput(v *api.View, run *model.Run, job *model.Instance, err error) error {
 	cause, name := model.ErrorOf(err), v.Instance(cmp.Or(run.Array, run.Instance)).Name
-	return model.Errorf(cause.Code, "the results of %s can't be read: %s", job.Name, cause.Message).
-		Advise("When `berth job results %s` works, run `berth start %s`; to start without inputs: `berth set %s --after none`", job.Name, name, name)
+	return model.Errorf(cause.Code, "can't read results from %s: %s", job.Name, cause.Message).
+		Advise("Once `berth job results %s` works, run `berth start %s` (or drop the inputs with `berth set %s --after none`)", job.Name, name, name)
 }

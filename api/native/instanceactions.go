@@ -12,8 +12,8 @@ import (
 
 type startInput struct {
 	InstanceTarget
-	FreshVolume bool `query:"fresh_volume" doc:"start with a new volume, which is empty but for the upload of a job; the present volume is detached and follows its storage policy"`
-	FreshRoot   bool `query:"fresh_root" doc:"start with the files of the image; changes outside of the data directory are set aside"`
+	FreshVolume bool `query:"fresh_volume" doc:"start with a new volume that is empty except for the job's upload; the current volume is detached and its storage policy applies"`
+	FreshRoot   bool `query:"fresh_root" doc:"reset the root filesystem (keeps the data directory)"`
 	PullOption
 }
 
@@ -24,7 +24,7 @@ type restartInput struct {
 
 // PullOption is part of the requests that start an instance.
 type PullOption struct {
-	Pull bool `query:"pull" doc:"update to the image that the image name means now; keeps the data and home directories, and sets other changes aside"`
+	Pull bool `query:"pull" doc:"pull the latest version of the image and reset the root filesystem (keeps the data and home directories)"`
 }
 
 type keepInput struct {
@@ -35,11 +35,11 @@ type keepInput struct {
 func registerInstanceActions(r *api.Router) {
 	api.AddObject(r, "POST /instances/{id}/start", "start-instance", "Start a stopped or failed instance", startInstance, api.Conditional)
 	api.AddObject(r, "POST /instances/{id}/stop", "stop-instance", "Stop an instance", onInstance(StopCommand), api.Conditional)
-	api.AddObject(r, "POST /instances/{id}/restart", "restart-instance", "Stop an instance and start it again", restartInstance, api.Conditional)
+	api.AddObject(r, "POST /instances/{id}/restart", "restart-instance", "Restart an instance", restartInstance, api.Conditional)
 	api.AddObject(r, "POST /instances/{id}/keep", "keep-instance",
-		"Postpone the idle stop and the automatic deletion of an instance, a job, an array or a gang", keepInstance, api.Conditional)
+		"Postpone the idle timeout and automatic deletion of an instance, job, array or gang", keepInstance, api.Conditional)
 	api.AddObject(r, "DELETE /instances/{id}", "delete-instance",
-		"Delete an instance. Its id stays valid until its container is gone", onInstance(DeleteCommand), api.Conditional)
+		"Delete an instance. Its ID remains valid until its container is removed", onInstance(DeleteCommand), api.Conditional)
 }
 
 // A CommandBuilder returns the command that changes an instance. It is called after the check of permissions.
@@ -86,7 +86,7 @@ func ChangeInstance(ctx context.Context, v *api.View, id string, command Command
 	return changeInstance(ctx, v, &InstanceTarget{Target: api.Target{ID: id}},
 		func(ctx context.Context, v *api.View, inst *model.Instance) (state.Command, error) {
 			if inst.ID != model.CanonicalID(id) || inst.IsGang() {
-				return nil, model.Errorf(model.CodeNotFound, "there is no instance with the id %q", id)
+				return nil, model.Errorf(model.CodeNotFound, "instance with ID %q not found", id)
 			}
 			return command(ctx, v, inst)
 		})
@@ -170,8 +170,8 @@ func replayedInstance(ctx context.Context, v *api.View, lastKnown *model.Instanc
 		lastKnown.ID, lastKnown.Run = old.Object, old.Run
 		inst = asDeleted(lastKnown)
 	case !v.CanSee(inst.Workspace):
-		return nil, model.Errorf(model.CodeNotFound, "there is no instance %q", old.Object).
-			Advise("`berth ps -a` shows them")
+		return nil, model.Errorf(model.CodeNotFound, "instance %q not found", old.Object).
+			Advise("To list instances: `berth ps -a`")
 	}
 	return PresentInstance(v, inst), nil
 }
@@ -180,7 +180,7 @@ func replayedInstance(ctx context.Context, v *api.View, lastKnown *model.Instanc
 func asDeleted(inst *model.Instance) *model.Instance {
 	n := *inst
 	n.Desired, n.Status, n.Access = model.DesiredDeleted, model.StatusDeleted, nil
-	n.Reason, n.Message = "deleted", "nothing is left to remove"
+	n.Reason, n.Message = "deleted", "cleanup complete"
 	n.Kind = cmp.Or(n.Kind, model.KindInteractive) // the kind of a deleted instance may be unknown, but answers must have a kind
 	return &n
 }

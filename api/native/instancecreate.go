@@ -14,12 +14,12 @@ import (
 )
 
 type createInstanceInput struct {
-	WorkspaceHeader string `header:"X-Berth-Workspace" doc:"id or slug, when the body has no workspace"`
+	WorkspaceHeader string `header:"X-Berth-Workspace" doc:"workspace ID or slug, used if the body doesn't specify one"`
 	Body            model.CreateInstanceRequest
 }
 
 func registerInstanceCreate(r *api.Router) {
-	api.AddObject(r, "POST /instances", "create-instance", "Create an instance and start it", createInstance, api.ReturnCreated)
+	api.AddObject(r, "POST /instances", "create-instance", "Create and start an instance", createInstance, api.ReturnCreated)
 }
 
 func createInstance(ctx context.Context, v *api.View, in *createInstanceInput) (*model.Instance, error) {
@@ -35,7 +35,7 @@ func CreateInstance(ctx context.Context, v *api.View, workspaceRef string, b *mo
 		return answer, err
 	}
 	if b.HasLauncher && b.Ranks == 0 {
-		return nil, model.InvalidField("launcher", "only a gang has a launcher: set the size of the gang, or leave out launcher")
+		return nil, model.InvalidField("launcher", "only applies to gangs; set the gang size or omit the launcher")
 	}
 	w, err := v.FindWorkspace(cmp.Or(b.Workspace, workspaceRef))
 	if err != nil {
@@ -135,7 +135,7 @@ func chooseImage(ctx context.Context, v *api.View, w *model.Workspace, image, fr
 	}
 	digest, err := images.PinLike(ctx, v, w.ID, v.Caller.User, &earlier)
 	if header := api.RequestOf(ctx).ResponseHeader; err == nil && digest != earlier.ImageDigest && header != nil {
-		header.Set(model.NoticeHeader, "using the current "+image+": the version that the volume was last used with isn't available")
+		header.Set(model.NoticeHeader, "using the current "+image+" because the version last used with this volume is unavailable")
 	}
 	return digest, err
 }

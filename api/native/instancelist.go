@@ -18,17 +18,17 @@ import (
 type listInstancesInput struct {
 	api.Scope
 	api.Paging
-	Status     string `query:"status" enum:"PENDING,RUNNING,STOPPED,FAILED,DELETED,SUCCEEDED,CANCELLED" doc:"only instances with this status; a stopped job has also SUCCEEDED or CANCELLED"`
-	Name       string `query:"name" doc:"only the instance with this name"`
-	Search     string `query:"search" doc:"only instances whose name contains this text; max_ended then takes the job with this name and the last names in the alphabet"`
-	Kind       string `query:"kind" enum:"interactive,job" doc:"only this kind"`
-	Mine       bool   `query:"mine" doc:"only instances of the caller"`
-	Owner      string `query:"owner" doc:"only instances of this user"`
-	Current    bool   `query:"current" doc:"only instances that run or wait, and failed instances that aren't jobs"`
-	MaxWaiting int    `query:"max_waiting" minimum:"0" doc:"of the jobs that wait for a node, only this number of the newest; 0: all"`
-	MaxEnded   int    `query:"max_ended" minimum:"0" maximum:"5000" doc:"of the ended jobs, only this number of the newest; 0: all"`
-	Array      string `query:"array" doc:"id or name of an array or a gang: only its jobs, all of them; *: also the jobs of all arrays that are in the queue or on nodes; absent: arrays, but no jobs"`
-	WholeGangs bool   `query:"whole_gangs" doc:"one row for each gang with a matching job, instead of these jobs. Limits and totals still count jobs, so a gang can be on two pages"`
+	Status     string `query:"status" enum:"PENDING,RUNNING,STOPPED,FAILED,DELETED,SUCCEEDED,CANCELLED" doc:"filter by status; stopped jobs also match SUCCEEDED or CANCELLED"`
+	Name       string `query:"name" doc:"filter by exact name"`
+	Search     string `query:"search" doc:"filter by name substring; max_ended then keeps the exact match and the names that sort last"`
+	Kind       string `query:"kind" enum:"interactive,job" doc:"filter by kind"`
+	Mine       bool   `query:"mine" doc:"only your own instances"`
+	Owner      string `query:"owner" doc:"filter by owner"`
+	Current    bool   `query:"current" doc:"only running and pending instances, plus failed instances that aren't jobs"`
+	MaxWaiting int    `query:"max_waiting" minimum:"0" doc:"maximum number of queued jobs to return, keeping the newest (0 for all)"`
+	MaxEnded   int    `query:"max_ended" minimum:"0" maximum:"5000" doc:"maximum number of finished jobs to return, keeping the newest (0 for all)"`
+	Array      string `query:"array" doc:"array or gang (ID or name) whose jobs to list, or * to include the queued and active jobs of all arrays; by default, arrays are listed without their jobs"`
+	WholeGangs bool   `query:"whole_gangs" doc:"return one row per gang instead of one per rank. Limits and totals still count ranks, so a gang can appear on two pages"`
 }
 
 // allArrays is the query array=*, which also lists those members of all arrays that are in the queue or on nodes.
@@ -52,7 +52,7 @@ func readInstancePage(v *api.View, in *listInstancesInput) (*api.PageResponse[mo
 			return nil, err
 		}
 		if !array.HasJobs() {
-			return nil, model.InvalidField("array", "%s is no array or gang, so it has no jobs", array.Name)
+			return nil, model.InvalidField("array", "%s isn't an array or a gang", array.Name)
 		}
 		key := func(m *model.Instance) string { return taskKey(m.Name) }
 		return api.Paginate(v, listName, &in.Paging, api.Filter(state.JobsOf(v, array), matches), key, present)

@@ -29,10 +29,10 @@ type instanceInput struct {
 }
 
 func registerInstances(r *api.Router) {
-	api.AddRoute(r, "GET /instances", "list-instances", "List the instances of a workspace (* for all workspaces), oldest first", listInstances)
+	api.AddRoute(r, "GET /instances", "list-instances", "List instances in a workspace (* for all), oldest first", listInstances)
 	api.AddObject(r, "GET /instance-counts", "get-instance-counts",
-		"Count the instances of a workspace (* for all workspaces) by owner, kind and status", getInstanceCounts)
-	api.AddObject(r, "GET /instances/{id}", "get-instance", "Get an instance, an array or a whole gang", api.WithTarget(getInstance))
+		"Count instances in a workspace (* for all) by owner, kind and status", getInstanceCounts)
+	api.AddObject(r, "GET /instances/{id}", "get-instance", "Get an instance, array or gang", api.WithTarget(getInstance))
 }
 
 func getInstance(_ context.Context, v *api.View, inst *model.Instance, _ *instanceInput) (*model.Instance, error) {

@@ -18,8 +18,8 @@ type updateInstanceInput struct {
 }
 
 func registerInstanceUpdate(r *api.Router) {
-	api.AddObject(r, "PATCH /instances/{id}", "update-instance", "Change an instance, or all jobs of its gang. "+
-		"A waiting run gets all changes; next_start lists the changes that an active run doesn't get", updateInstance, api.Conditional)
+	api.AddObject(r, "PATCH /instances/{id}", "update-instance", "Update an instance, or all ranks in its gang. "+
+		"All changes apply to a pending run. For an active run, next_start lists those that take effect on the next start", updateInstance, api.Conditional)
 }
 
 func updateInstance(ctx context.Context, v *api.View, in *updateInstanceInput) (*model.Instance, error) {
@@ -92,7 +92,7 @@ func checkNoNull(body []byte) error {
 	for _, field := range model.InstanceFields {
 		if value, isSent := sent[field.Name]; isSent && !slices.Contains(removable, field.Name) {
 			if path := findNull(field.Name, value); path != "" {
-				return model.InvalidField(path, "can't be removed with null: send a value, or leave the field out")
+				return model.InvalidField(path, "can't be null; send a value or omit the field")
 			}
 		}
 	}

@@ -32,7 +32,7 @@ func PresentInstance(v *api.View, inst *model.Instance) *model.Instance {
 	addArrayProgress(v, &out)
 	if r := out.Remedy; r != nil && out.Reason == inst.Reason {
 		out.Cause = out.Message
-		out.Message += "; to start it again with " + r.Amount + ": " + r.Command
+		out.Message += ". To restart it with " + r.Amount + ": " + r.Command
 	}
 	return &out
 }
@@ -118,7 +118,7 @@ func addNodeProblem(v *api.View, inst *model.Instance) {
 	if where := v.UnreachableMessage(inst); where != "" {
 		inst.Reason, inst.Message = model.ReasonNodeUnreachable, where
 		if v.CheckOwner(inst) == nil {
-			inst.Message += "; " + v.AdviseWithoutNode(inst)
+			inst.Message += ". " + v.AdviseWithoutNode(inst)
 		}
 		return
 	}

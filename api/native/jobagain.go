@@ -22,10 +22,10 @@ type againInput struct {
 }
 
 func registerJobAgain(r *api.Router) {
-	api.AddObject(r, "GET /instances/{id}/source", "get-job-source", "Get the image, the command and the code of a job or an array", api.WithTarget(getSource))
+	api.AddObject(r, "GET /instances/{id}/source", "get-job-source", "Get the image, command and code for a job or array", api.WithTarget(getSource))
 	api.AddObject(r, "POST /instances/{id}/again", "submit-job-again",
-		"Submit a new job with the image, the code and the settings of a job or an array. "+
-			"The existing job stays as it is", submitAgain, api.ReturnCreated)
+		"Resubmit a job or array with the same image, code and settings. "+
+			"The original is unchanged", submitAgain, api.ReturnCreated)
 }
 
 // submitAgain creates a new job as a copy of an existing job, with the changes in the request. If the job is a gang,
@@ -39,7 +39,7 @@ func submitAgain(ctx context.Context, v *api.View, in *againInput) (*model.Insta
 		return nil, err
 	}
 	if job.Array != "" && in.Body.JobArray != nil {
-		return nil, model.InvalidField("job_array", "%s is one job, whose command has its values already: name its array instead", job.Name)
+		return nil, model.InvalidField("job_array", "%s is a single task with its values already filled in; specify its array instead", job.Name)
 	}
 	job = originalOf(v, job)
 	if err := checkRepeatable(ctx, v, job); err != nil {
@@ -87,21 +87,20 @@ func checkRepeatable(ctx context.Context, v *api.View, job *model.Instance) erro
 	code := job.Spec.Upload
 	switch {
 	case job.Kind != model.KindJob:
-		return model.Errorf(model.CodeConflict, "%s is no job", job.Name).
-			Advise("`berth restart %s` starts it again", job.Name)
+		return model.Errorf(model.CodeConflict, "%s isn't a job", job.Name).
+			Advise("To restart it: `berth restart %s`", job.Name)
 	case job.Owner != v.Caller.User && len(job.Secrets)+len(job.Spec.Secrets)+len(keys) > 0:
-		return model.Errorf(model.CodeDenied, "%s has secrets or SSH keys of %s, so only %[2]s can submit it again", job.Name, job.Owner)
+		return model.Errorf(model.CodeDenied, "only %s can resubmit %s because it uses their secrets or SSH keys", job.Owner, job.Name)
 	case code == nil:
 		return nil
 	case code.ID == "":
-		return model.Errorf(model.CodeConflict, "the code of %s was uploaded by its previous owner", job.Name).
-			Advise("`berth start %s` runs the job with the files on its volume", job.Name)
+		return model.Errorf(model.CodeConflict, "can't resubmit %s: its code was uploaded by the previous owner", job.Name).
+			Advise("To rerun it with the files on its volume: `berth start %s`", job.Name)
 	}
 	err := transfer.CheckUpload(ctx, v.Service.Cluster, code)
 	if model.CodeOf(err) == model.CodeNotFound {
-		return model.Errorf(model.CodeConflict, "the server doesn't have the uploaded code of %s any more", job.Name).
-			Advise("submit a new job from your folder, or run this job with the files on its volume: "+
-				"`berth start %s`", job.Name)
+		return model.Errorf(model.CodeConflict, "the uploaded code for %s is no longer available", job.Name).
+			Advise("Submit a new job from your directory, or rerun this one with the files on its volume: `berth start %s`", job.Name)
 	}
 	return err
 }

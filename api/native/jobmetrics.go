@@ -19,12 +19,12 @@ import (
 type metricsInput struct {
 	InstanceTarget
 	api.Paging
-	Curve string `query:"curve" maxLength:"256" doc:"name of the metric whose curves are wanted; * (not for arrays): all curves, and the files"`
+	Curve string `query:"curve" maxLength:"256" doc:"metric to return curves for, or * for all curves and files (not supported for arrays)"`
 }
 
 func registerJobMetrics(r *api.Router) {
 	api.AddRoute(r, "GET /instances/{id}/metrics", "list-metrics",
-		"List what a single job, or each job of an array, has written to $BERTH_RESULTS/metrics.json. Jobs that haven't started are left out",
+		"List the metrics that a job or each array task wrote to $BERTH_RESULTS/metrics.json. Jobs that haven't started are omitted",
 		api.WithTarget(listMetrics), api.ReturnsContents)
 }
 
@@ -36,7 +36,7 @@ func listMetrics(ctx context.Context, v *api.View, inst *model.Instance, in *met
 	jobs := slices.Values([]*model.Instance{inst})
 	if inst.HasJobs() {
 		if in.Curve == jobmetrics.Everything && !inst.IsGang() {
-			return nil, model.InvalidField("curve", "%s is an array: name one metric, or ask for one job", inst.Name)
+			return nil, model.InvalidField("curve", "%s is an array; specify a single metric or a single job", inst.Name)
 		}
 		jobs = state.JobsOf(v, inst)
 	}
@@ -85,7 +85,7 @@ func fetchMetricsFromNodes(ctx context.Context, v *api.View, reports []*jobmetri
 	for _, report := range reports {
 		run := v.Run(report.Run)
 		if checkOutputRetained(run) != nil {
-			report.Problem = "the metrics were deleted with the log, at the end of the retention"
+			report.Problem = "metrics expired and were deleted along with the logs"
 			continue
 		}
 		if byNode[run.Node] == nil {
@@ -95,10 +95,10 @@ func fetchMetricsFromNodes(ctx context.Context, v *api.View, reports []*jobmetri
 	}
 	var requests sync.WaitGroup
 	for id, ofNode := range byNode {
-		problem := "the node with the results was removed from the cluster"
+		problem := "the node that stored the results was removed from the cluster"
 		node := v.Node(id)
 		if node != nil {
-			problem = "node " + node.Name + " doesn't answer: the metrics return with the node"
+			problem = "node " + node.Name + " isn't responding; metrics are unavailable until it's back"
 		}
 		agent, err := v.Service.Cluster.Node(id)
 		requests.Go(func() {

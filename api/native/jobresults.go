@@ -29,8 +29,8 @@ type jobResultsInput struct {
 }
 
 func registerJobResults(r *api.Router) {
-	api.AddRoute(r, "GET /instances/{id}/results", "get-job-results", "Get the results of a job as a tar archive. "+
-		"For an array or a gang: the results of all jobs, with a table of their values and metrics",
+	api.AddRoute(r, "GET /instances/{id}/results", "get-job-results", "Download a job's results as a tar archive. "+
+		"For an array or gang, includes every job's results and a table of their parameters and metrics",
 		api.WithTarget(getJobResults), api.ReturnStream(api.TarType, api.Binary()))
 }
 
@@ -123,7 +123,7 @@ func getSingleJobResults(ctx context.Context, v *api.View, job *model.Instance, 
 	latest := newResultCopy(v, job.Name, "", run)
 	switch {
 	case len(copies) == 0 && run == "":
-		return nil, model.Errorf(model.CodeConflict, "%s has no results, because it hasn't started yet", job.Name)
+		return nil, model.Errorf(model.CodeConflict, "%s has no results: it hasn't started yet", job.Name)
 	case len(copies) == 0 && (latest.err != nil || !latest.files.isOutdated):
 		return getRunResults(ctx, v, &runResultsInput{ID: run, RawConnection: in.RawConnection})
 	}

@@ -11,11 +11,11 @@ import (
 type createJoinTokenInput struct{ Body model.CreateJoinTokenRequest }
 
 func registerJoinTokens(r *api.Router) {
-	api.AddObject(r, "POST /cluster/tokens", "create-join-token", "Create a token with which nodes join the cluster", createJoinToken, api.ReturnCreated)
-	api.AddRoute(r, "GET /cluster/tokens", "list-join-tokens", "List the join tokens in order of id, also expired ones, without their secrets", listTokens)
+	api.AddObject(r, "POST /cluster/tokens", "create-join-token", "Create a join token for adding nodes to the cluster", createJoinToken, api.ReturnCreated)
+	api.AddRoute(r, "GET /cluster/tokens", "list-join-tokens", "List join tokens, sorted by ID. Includes expired tokens and omits secrets", listTokens)
 	api.AddObject(r, "GET /cluster/tokens/{id}", "get-join-token", "Get a join token without its secret", getToken)
 	api.AddRoute(r, "DELETE /cluster/tokens/{id}", "revoke-join-token",
-		"Revoke a join token. Nodes that have joined with the token stay", revokeToken, api.Conditional)
+		"Revoke a join token. Nodes that already joined with it aren't affected", revokeToken, api.Conditional)
 }
 
 func createJoinToken(ctx context.Context, v *api.View, in *createJoinTokenInput) (*model.IssuedJoinToken, error) {
@@ -25,21 +25,21 @@ func createJoinToken(ctx context.Context, v *api.View, in *createJoinTokenInput)
 }
 
 func listTokens(_ context.Context, v *api.View, in *api.Paging) (*api.PageResponse[model.JoinToken], error) {
-	if err := v.RequireClusterAdmin("see join tokens"); err != nil {
+	if err := v.RequireClusterAdmin("view join tokens"); err != nil {
 		return nil, err
 	}
 	return api.Paginate(v, "tokens", in, v.Tokens(), func(j *model.JoinToken) string { return j.ID })
 }
 
 func getToken(_ context.Context, v *api.View, in *getByIDInput) (*model.JoinToken, error) {
-	if err := v.RequireClusterAdmin("see join tokens"); err != nil {
+	if err := v.RequireClusterAdmin("view join tokens"); err != nil {
 		return nil, err
 	}
 	if token := v.Token(in.ID); token != nil {
 		return token, nil
 	}
-	return nil, model.Errorf(model.CodeNotFound, "there is no join token %q", in.ID).
-		Advise("`berth admin cluster token ls` shows them")
+	return nil, model.Errorf(model.CodeNotFound, "join token %q not found", in.ID).
+		Advise("To list tokens: `berth admin cluster token ls`")
 }
 
 func revokeToken(ctx context.Context, v *api.View, in *idInput) (*struct{}, error) {

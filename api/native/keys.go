@@ -14,24 +14,24 @@ import (
 )
 
 type createKeyInput struct {
-	WorkspaceHeader string `header:"X-Berth-Workspace" doc:"id or slug, when the body has no workspace"`
+	WorkspaceHeader string `header:"X-Berth-Workspace" doc:"workspace ID or slug, used if the body doesn't specify one"`
 	Body            model.CreateKeyRequest
 }
 
 type revokeKeyInput struct {
 	ID         string `path:"id"`
-	KeepIssued bool   `query:"keep_issued" doc:"the credentials that were issued with the key stay valid"`
+	KeepIssued bool   `query:"keep_issued" doc:"don't revoke credentials that were issued with this key"`
 }
 
 func registerKeys(r *api.Router) {
 	api.AddObject(r, "POST /keys", "create-key", "Create an API key. Only this response contains the secret. "+
-		"If the key gets limits from the caller's credential, the header X-Berth-Notice says so", createKey, api.ReturnCreated)
-	api.AddRoute(r, "GET /keys", "list-keys", "List the API keys that you may revoke, in order of id, also expired ones", listKeys)
-	api.AddObject(r, "GET /keys/{id}", "get-key", "Get an API key that you may revoke, without its secret", getKey)
-	api.AddObject(r, "POST /keys/{id}/rotate", "rotate-key", "Replace the secret of an API key. The old secret stops working at once", rotateKey, api.Conditional)
+		"The X-Berth-Notice header reports any restrictions inherited from your credentials", createKey, api.ReturnCreated)
+	api.AddRoute(r, "GET /keys", "list-keys", "List the API keys you can revoke, sorted by ID. Includes expired keys", listKeys)
+	api.AddObject(r, "GET /keys/{id}", "get-key", "Get an API key you can revoke, without its secret", getKey)
+	api.AddObject(r, "POST /keys/{id}/rotate", "rotate-key", "Rotate an API key's secret. The old secret stops working immediately", rotateKey, api.Conditional)
 	api.AddRoute(r, "DELETE /keys/{id}", "revoke-key",
-		"Revoke an API key, and the API keys, SSH keys and join tokens that were issued with it. "+
-			"The key of the request stays, unless the path names it", revokeKey, api.Conditional)
+		"Revoke an API key and all API keys, SSH keys and join tokens issued with it. "+
+			"The key that authenticates this request is revoked only if it's the one in the path", revokeKey, api.Conditional)
 }
 
 func createKey(ctx context.Context, v *api.View, in *createKeyInput) (*model.IssuedKey, error) {
@@ -55,7 +55,7 @@ func CreateKey(ctx context.Context, v *api.View, b *model.CreateKeyRequest) (*mo
 		}
 		cmd.Workspace = w.ID
 	} else if b.Workspace != "" {
-		return nil, model.InvalidField("workspace", "a key of kind %s has no workspace", b.Kind)
+		return nil, model.InvalidField("workspace", "can't be set for %s keys", b.Kind)
 	}
 	return issueKey(ctx, v, cmd, secret)
 }
@@ -84,8 +84,8 @@ func issueKey(ctx context.Context, v *api.View, cmd state.Command, secret string
 	}
 	k := v.Key(res.Object)
 	if k == nil || k.Hash != model.HashKey(secret) {
-		return nil, model.Errorf(model.CodeConflict,
-			"API key %s was rotated after this request, so the secret of this request is invalid: rotate the key again", res.Object)
+		return nil, model.Errorf(model.CodeConflict, "API key %s was rotated again, so this secret is no longer valid", res.Object).
+			Advise("Rotate the key once more to get a new secret")
 	}
 	return &model.IssuedKey{Key: *k, Secret: model.FormatKey(k.ID, secret)}, nil
 }
@@ -98,7 +98,7 @@ func getKey(_ context.Context, v *api.View, in *getByIDInput) (*model.Key, error
 	if k := v.Key(in.ID); k != nil && canSeeKey(v, k) {
 		return k, nil
 	}
-	return nil, model.Errorf(model.CodeNotFound, "there is no API key %q", in.ID).Advise("`berth key ls` shows them")
+	return nil, model.Errorf(model.CodeNotFound, "API key %q not found", in.ID).Advise("To list keys: `berth key ls`")
 }
 
 // VisibleKeys returns the API keys that the caller may revoke, in order of id, also expired ones.
@@ -124,7 +124,7 @@ func canSeeKey(v *api.View, k *model.Key) bool {
 // checkKeyScope refuses the API key of a workspace if the URL names another workspace (api.WorkspacePrefix).
 func checkKeyScope(v *api.View, id string) error {
 	if k := v.Key(id); k != nil && !v.IsInScope(k.Workspace) {
-		return model.Errorf(model.CodeNotFound, "there is no API key %.40q in the workspace of this address", id)
+		return model.Errorf(model.CodeNotFound, "API key %.40q not found in this workspace", id)
 	}
 	return nil
 }
@@ -143,8 +143,8 @@ func CallerKey(v *api.View) (*model.Key, error) {
 	if k := v.Key(v.Caller.Key); k != nil {
 		return k, nil
 	}
-	return nil, model.Errorf(model.CodeNotFound, "the request has no API key").
-		Advise("create one with `berth key create`")
+	return nil, model.Errorf(model.CodeNotFound, "request wasn't authenticated with an API key").
+		Advise("To create one: `berth key create`")
 }
 
 // RotateCallerKey replaces the secret of the request's API key. The old secret is invalid at once.

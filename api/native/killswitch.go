@@ -19,14 +19,14 @@ type clusterKillSwitchInput struct{ Body model.SetKillSwitchRequest }
 
 func registerKillSwitches(r *api.Router) {
 	api.AddObject(r, "GET /workspaces/{id}/kill-switch", "get-kill-switch",
-		"Get a workspace's kill switch, and the runs that the switch would stop now", api.WithTarget(getKillSwitch))
+		"Get a workspace's kill switch and the runs it would stop", api.WithTarget(getKillSwitch))
 	api.AddObject(r, "POST /workspaces/{id}/kill-switch", "set-kill-switch",
-		"Turn a workspace's kill switch on or off. While the switch is on, all runs are stopped and no run starts",
+		"Turn a workspace's kill switch on or off. Turning it on stops all runs and blocks new ones",
 		api.WithTarget(setKillSwitch))
 	api.AddObject(r, "GET /cluster/kill-switch", "get-cluster-kill-switch",
-		"Get the cluster's kill switch, and the runs that the switch would stop now", getClusterKillSwitch)
+		"Get the cluster's kill switch and the runs it would stop", getClusterKillSwitch)
 	api.AddObject(r, "POST /cluster/kill-switch", "set-cluster-kill-switch",
-		"Turn the cluster's kill switch on or off. While the switch is on, all runs of all workspaces are stopped and no run starts",
+		"Turn the cluster's kill switch on or off. Turning it on stops all runs in every workspace and blocks new ones",
 		setClusterKillSwitch)
 }
 

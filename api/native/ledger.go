@@ -20,7 +20,7 @@ type ledgerInput struct {
 
 func registerLedger(r *api.Router) {
 	api.AddRoute(r, "GET /ledger", "export-ledger",
-		"Export the cost of each run on each day, as one JSON object per line. Entries that aren't final may still rise", exportLedger,
+		"Export daily costs per run as newline-delimited JSON. Entries that aren't final may still increase", exportLedger,
 		api.ReturnStream(api.NDJSON, api.SchemaOf[model.LedgerEntry](r)), api.ReturnsMetadata)
 }
 
@@ -42,7 +42,7 @@ func exportLedger(ctx context.Context, v *api.View, in *ledgerInput) (*huma.Stre
 				continue
 			}
 			if err := rows.Encode(e); err != nil {
-				return fmt.Errorf("write the ledger: %w", err)
+				return fmt.Errorf("write ledger: %w", err)
 			}
 		}
 		return out.Flush()

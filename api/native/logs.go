@@ -17,18 +17,18 @@ import (
 
 type logsInput struct {
 	ContainerTarget
-	Run      string `query:"run" doc:"id of a run of the instance; absent: the latest run"`
-	Previous bool   `query:"previous" doc:"the run before the latest one"`
+	Run      string `query:"run" doc:"run ID (default: the latest run)"`
+	Previous bool   `query:"previous" doc:"return the previous run's logs"`
 	LogRange
-	LineNumbers bool `query:"line_numbers" doc:"begin each line with its number in the stored output, before the time"`
+	LineNumbers bool `query:"line_numbers" doc:"prefix each line with its line number in the stored log, before any timestamp"`
 }
 
 // LogRange selects a part of a run's output.
 type LogRange struct {
-	Follow     bool   `query:"follow" doc:"stream new output until the run ends"`
-	Tail       int    `query:"tail" default:"-1" minimum:"-1" doc:"number of lines from the end; -1: all lines"`
-	Since      string `query:"since" doc:"only newer lines: a time such as 2026-01-31T12:00:00Z, or a duration before now such as 10m"`
-	Timestamps bool   `query:"timestamps" doc:"begin each line with its time in UTC"`
+	Follow     bool   `query:"follow" doc:"stream new output until the run exits"`
+	Tail       int    `query:"tail" default:"-1" minimum:"-1" doc:"number of lines to show from the end (-1 for all)"`
+	Since      string `query:"since" doc:"only lines since a timestamp (e.g. 2026-01-31T12:00:00Z) or relative time (e.g. 10m)"`
+	Timestamps bool   `query:"timestamps" doc:"prefix each line with a UTC timestamp"`
 }
 
 func (r *LogRange) spec(now time.Time) (model.LogSpec, error) {
@@ -41,7 +41,7 @@ func (r *LogRange) spec(now time.Time) (model.LogSpec, error) {
 		at, err = now.Add(-age), nil
 	}
 	if err != nil {
-		return spec, model.InvalidField("since", "%q is neither a duration such as 10m nor a time such as 2026-01-31T12:00:00Z", r.Since)
+		return spec, model.InvalidField("since", "must be a duration like 10m or a timestamp like 2026-01-31T12:00:00Z (got %q)", r.Since)
 	}
 	spec.Since = at.UTC()
 	return spec, nil
@@ -54,12 +54,12 @@ func previousRun(v *api.View, inst *model.Instance) (*model.Run, error) {
 			return previous, nil
 		}
 	}
-	return nil, model.Errorf(model.CodeConflict, "instance %s has no run before the latest one", inst.Name)
+	return nil, model.Errorf(model.CodeConflict, "instance %s has no previous run", inst.Name)
 }
 
 func registerLogs(r *api.Router) {
 	api.AddRoute(r, "GET /instances/{id}/logs", "get-instance-logs",
-		"Get the output of an instance's run, until the retention time is over",
+		"Get an instance's logs. Logs are available until their retention period ends",
 		api.WithTarget(getLogs), api.ReturnStream("text/plain; charset=utf-8", &huma.Schema{Type: "string"}))
 }
 
@@ -124,17 +124,17 @@ func findRunWithLogs(v *api.View, inst *model.Instance, in *logsInput) (run *mod
 	switch {
 	case in.Run != "" && (run == nil || run.Instance != inst.ID):
 		return nil, model.Errorf(model.CodeNotFound, "instance %s has no run %q", inst.Name, in.Run).
-			Advise("`berth get %s -o wide` shows them", inst.Name)
+			Advise("To list its runs: `berth get %s -o wide`", inst.Name)
 	case run == nil && inst.Array != "":
-		return nil, model.Errorf(model.CodeConflict, "job %s has no output: %s", inst.Name, inst.Message)
+		return nil, model.Errorf(model.CodeConflict, "job %s has no logs: %s", inst.Name, inst.Message)
 	case run == nil:
-		return nil, model.Errorf(model.CodeConflict, "instance %s was never started: it has written nothing", inst.Name)
+		return nil, model.Errorf(model.CodeConflict, "instance %s has no logs: it was never started", inst.Name)
 	case run.Node == "" && run.Replaces != "":
 		return nil, model.Errorf(model.CodeConflict,
-			"run %d of instance %s has no container, it is %s: %s", run.Attempt, inst.Name, run.Phase, run.Message).
-			Advise("`berth logs %s --previous` shows the output of the run before", inst.Name)
+			"run %d of %s has no logs (%s): %s", run.Attempt, inst.Name, run.Phase, run.Message).
+			Advise("To see the previous run's logs: `berth logs %s --previous`", inst.Name)
 	case run.Node == "":
-		return nil, model.Errorf(model.CodeConflict, "run %d of instance %s has no container, it is %s: %s", run.Attempt, inst.Name, run.Phase, run.Message)
+		return nil, model.Errorf(model.CodeConflict, "run %d of %s has no logs (%s): %s", run.Attempt, inst.Name, run.Phase, run.Message)
 	}
 	return run, checkOutputRetained(run)
 }
@@ -164,5 +164,5 @@ func checkOutputRetained(run *model.Run) error {
 	if run.Log != model.LogDeleting && run.Log != model.LogDeleted {
 		return nil
 	}
-	return model.Errorf(model.CodeConflict, "the output of the run was deleted on %s, at the end of its retention", words.Time(run.LogExpiresAt))
+	return model.Errorf(model.CodeConflict, "logs for this run expired on %s", words.Time(run.LogExpiresAt))
 }

@@ -12,7 +12,7 @@ import (
 // MemberTarget is a user of a workspace in the path of a request.
 type MemberTarget struct {
 	api.WorkspaceTarget
-	User string `path:"user" minLength:"1" doc:"name of the user"`
+	User string `path:"user" minLength:"1" doc:"username"`
 }
 
 type memberInput struct {
@@ -32,14 +32,14 @@ type changeMemberInput struct {
 
 func registerMembers(r *api.Router) {
 	api.AddRoute(r, "GET /workspaces/{id}/members", "list-members",
-		"List the members of a workspace and blocked users, in order of name", api.WithTarget(listMembers))
+		"List workspace members and blocked users, sorted by name", api.WithTarget(listMembers))
 	api.AddObject(r, "POST /workspaces/{id}/members", "add-member", "Add a user to a workspace", api.WithTarget(addMember), api.ReturnCreated)
-	api.AddObject(r, "GET /workspaces/{id}/members/{user}", "get-member", "Get a member of a workspace, or a blocked user", api.WithTarget(getMember))
-	api.AddObject(r, "PATCH /workspaces/{id}/members/{user}", "update-member", "Change the role of a member", api.WithTarget(changeMember))
+	api.AddObject(r, "GET /workspaces/{id}/members/{user}", "get-member", "Get a workspace member or blocked user", api.WithTarget(getMember))
+	api.AddObject(r, "PATCH /workspaces/{id}/members/{user}", "update-member", "Change a member's role", api.WithTarget(changeMember))
 	api.AddRoute(r, "DELETE /workspaces/{id}/members/{user}", "remove-member",
-		"End the access and the runs of a user in a workspace. The header X-Berth-Notice lists what has ended", api.WithTarget(removeMember))
+		"Remove a user from a workspace and stop their runs. The X-Berth-Notice header lists what was revoked or stopped", api.WithTarget(removeMember))
 	api.AddObject(r, "POST /workspaces/{id}/members/{user}/block", "block-user",
-		"Block a user in a workspace: the user can't start new runs. Running instances continue", setBlocked(true))
+		"Block a user from starting runs in a workspace. Running instances aren't affected", setBlocked(true))
 	api.AddObject(r, "POST /workspaces/{id}/members/{user}/unblock", "unblock-user", "Allow a blocked user to start runs again", setBlocked(false))
 }
 
@@ -51,8 +51,8 @@ func getMember(_ context.Context, v *api.View, w *model.Workspace, in *memberInp
 	if m := v.Member(w.ID, in.User); m != nil {
 		return m, nil
 	}
-	return nil, model.Errorf(model.CodeNotFound, "%q is no member of workspace %s", in.User, w.Slug).
-		Advise("`berth member ls` shows the members")
+	return nil, model.Errorf(model.CodeNotFound, "%q isn't a member of workspace %s", in.User, w.Slug).
+		Advise("To list members: `berth member ls`")
 }
 
 func addMember(ctx context.Context, v *api.View, w *model.Workspace, in *addMemberInput) (*model.Member, error) {
@@ -63,7 +63,7 @@ func addMember(ctx context.Context, v *api.View, w *model.Workspace, in *addMemb
 
 func changeMember(ctx context.Context, v *api.View, w *model.Workspace, in *changeMemberInput) (*model.Member, error) {
 	if m := v.Member(w.ID, in.User); m != nil {
-		if err := api.RefuseChanges(ctx, m, "add or remove the member, or use the operations block and unblock", "workspace", "user", "blocked"); err != nil {
+		if err := api.RefuseChanges(ctx, m, "add, remove, block or unblock the member instead", "workspace", "user", "blocked"); err != nil {
 			return nil, err
 		}
 	}

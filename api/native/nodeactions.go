@@ -36,36 +36,36 @@ type restoreNodeInput struct {
 
 type removeNodeInput struct {
 	NodeTarget
-	LoseVolumes bool `query:"lose_volumes" doc:"remove the node even if volumes with data are there; the data is lost"`
+	LoseVolumes bool `query:"lose_volumes" doc:"remove the node even if it still stores volumes, losing their data"`
 }
 
 type orphanInput struct {
 	NodeTarget
-	Container string `path:"container" doc:"id from the node's list of orphans"`
+	Container string `path:"container" doc:"container ID from the node's orphan list"`
 }
 
 func registerNodeActions(r *api.Router) {
 	api.AddObject(r, "POST /nodes/{id}/update", "update-node",
-		"Change the labels of a node, or keep all runs off the node. Existing runs continue", updateNode, api.Conditional)
-	api.AddObject(r, "POST /nodes/{id}/accept", "accept-node", "Let runs use the new or changed hardware of a worker", acceptNode, api.Conditional)
-	api.AddObject(r, "POST /nodes/{id}/cordon", "cordon-node", "Exclude a node from new runs. Existing runs continue",
+		"Update a node's labels or whether it accepts runs. Existing runs continue", updateNode, api.Conditional)
+	api.AddObject(r, "POST /nodes/{id}/accept", "accept-node", "Accept a worker's new or changed hardware so that runs can use it", acceptNode, api.Conditional)
+	api.AddObject(r, "POST /nodes/{id}/cordon", "cordon-node", "Mark a node as unschedulable. Existing runs continue",
 		onNode(func(node string) state.Command { return &state.CordonNode{Node: node, On: true} }), api.Conditional)
-	api.AddObject(r, "POST /nodes/{id}/uncordon", "uncordon-node", "Allow new runs on a cordoned or fenced node again",
+	api.AddObject(r, "POST /nodes/{id}/uncordon", "uncordon-node", "Mark a cordoned or fenced node as schedulable",
 		onNode(func(node string) state.Command { return &state.CordonNode{Node: node} }), api.Conditional)
 	api.AddObject(r, "POST /nodes/{id}/drain", "drain-node",
-		"Drain a node: no run starts there, and existing runs are stopped at a deadline", drainNode, api.Conditional)
+		"Drain a node. No new runs start on it, and existing runs are stopped at the deadline", drainNode, api.Conditional)
 	api.AddObject(r, "POST /nodes/{id}/undrain", "undrain-node", "Cancel a drain",
 		onNode(func(node string) state.Command { return &state.DrainNode{Node: node, Off: true} }), api.Conditional)
-	api.AddObject(r, "POST /nodes/{id}/fence", "fence-node", "Confirm that an unreachable node is powered off. Its runs are lost and may start on other nodes",
+	api.AddObject(r, "POST /nodes/{id}/fence", "fence-node", "Confirm that an unreachable node is powered off. Its runs are marked lost and can restart on other nodes",
 		onNode(func(node string) state.Command { return &state.FenceNode{Node: node} }), api.Conditional)
 	api.AddRoute(r, "POST /nodes/{id}/restore", "restore-node",
-		"Declare an unreachable or removed node lost. It is fenced, and its instances continue from their backups", restoreNode)
-	api.AddObject(r, "POST /nodes/{id}/reset-key", "reset-node-key", "Refuse the key of a node, and let it join again as the same node with a new key",
+		"Declare an unreachable or removed node lost. Fences the node and restores its instances from backups", restoreNode)
+	api.AddObject(r, "POST /nodes/{id}/reset-key", "reset-node-key", "Revoke a node's key so that it can rejoin as the same node with a new one",
 		onNode(func(node string) state.Command { return &state.ResetNodeKey{Node: node} }), api.Conditional)
 	api.AddObject(r, "POST /nodes/{id}/role", "set-node-role",
-		"Make a worker a server, or a server a worker. The node has next_role until the change is complete", setNodeRole, api.Conditional)
-	api.AddRoute(r, "DELETE /nodes/{id}", "remove-node", "Remove an empty node from the cluster. Its id can't be used again", removeNode, api.Conditional)
-	api.AddObject(r, "POST /nodes/{id}/orphans/{container}/reap", "reap-orphan", "Stop a quarantined container of a node", reapOrphan, api.Conditional)
+		"Promote a worker to server, or demote a server to worker. next_role is set until the change completes", setNodeRole, api.Conditional)
+	api.AddRoute(r, "DELETE /nodes/{id}", "remove-node", "Remove an empty node from the cluster. Its ID can't be reused", removeNode, api.Conditional)
+	api.AddObject(r, "POST /nodes/{id}/orphans/{container}/reap", "reap-orphan", "Stop a quarantined container on a node", reapOrphan, api.Conditional)
 	api.AddObject(r, "POST /nodes/{id}/orphans/{container}/adopt", "adopt-orphan",
 		"Adopt a quarantined container as its instance's run", adoptOrphan, api.Conditional)
 }

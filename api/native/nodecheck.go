@@ -19,14 +19,14 @@ type networkCheckInput struct {
 }
 
 func registerNodeHealthCheck(r *api.Router) {
-	api.AddObject(r, "POST /nodes/{id}/check", "check-node", "Test the free GPUs of a node in a container, and wait for the results", checkNodeHealth)
+	api.AddObject(r, "POST /nodes/{id}/check", "check-node", "Run a health check on a node's free GPUs and wait for the results", checkNodeHealth)
 	api.AddObject(r, "POST /nodes/{id}/check-network", "check-network",
-		"Measure the path that the packets of gangs take between two nodes, and wait for the results", checkNetwork)
+		"Check the gang network between two nodes and wait for the results", checkNetwork)
 }
 
 // checkNodeHealth tests the free GPUs of a node. The test ends with the request.
 func checkNodeHealth(ctx context.Context, v *api.View, in *healthCheckInput) (*model.NodeHealthCheck, error) {
-	if err := v.RequireClusterAdmin("test GPUs"); err != nil {
+	if err := v.RequireClusterAdmin("run GPU health checks"); err != nil {
 		return nil, err
 	}
 	n, err := v.FindNode(in.ID)
@@ -45,7 +45,7 @@ func checkNodeHealth(ctx context.Context, v *api.View, in *healthCheckInput) (*m
 
 // checkNetwork measures the path between two nodes. The test ends with the request.
 func checkNetwork(ctx context.Context, v *api.View, in *networkCheckInput) (*model.NetworkCheck, error) {
-	if err := v.RequireClusterAdmin("test the path between nodes"); err != nil {
+	if err := v.RequireClusterAdmin("run network checks"); err != nil {
 		return nil, err
 	}
 	var nodes [2]*model.Node

@@ -20,7 +20,7 @@ type nodeInput struct {
 }
 
 func registerNodes(r *api.Router) {
-	api.AddRoute(r, "GET /nodes", "list-nodes", "List the nodes in order of id", listNodes)
+	api.AddRoute(r, "GET /nodes", "list-nodes", "List nodes, sorted by ID", listNodes)
 	api.AddObject(r, "GET /nodes/{id}", "get-node", "Get a node", api.WithTarget(getNode))
 }
 

@@ -21,27 +21,27 @@ type addTargetInput struct {
 }
 
 type targetInput struct {
-	Target string `path:"id" doc:"id, or name of a target of the caller"`
+	Target string `path:"id" doc:"target ID, or the name of one of your targets"`
 }
 
 type getTargetInput struct {
-	Target string `path:"id" doc:"id, or name of a target of the caller"`
+	Target string `path:"id" doc:"target ID, or the name of one of your targets"`
 	api.ReadOptions
 }
 
 func registerNotifications(r *api.Router) {
 	api.AddRoute(r, "GET /notification-targets", "list-notification-targets",
-		"List the caller's notification targets without their URLs, the oldest first. Cluster admins see the targets of all users",
+		"List your notification targets, oldest first. URLs are omitted. Cluster admins see all users' targets",
 		listTargets)
 	api.AddObject(r, "POST /notification-targets", "add-notification-target",
-		"Add a chat, a mailbox or a webhook that gets the caller's notifications, for as long as the caller's credential is valid. "+
-			"Only this response contains the signing secret of a webhook", addTarget, api.ReturnCreated)
+		"Add a chat, email or webhook target for your notifications. It expires with the credentials used to add it. "+
+			"A webhook's signing secret is returned only in this response", addTarget, api.ReturnCreated)
 	api.AddObject(r, "GET /notification-targets/{id}", "get-notification-target", "Get a notification target without its URL", getTarget)
 	api.AddObject(r, "POST /notification-targets/{id}/test", "test-notification-target",
-		"Let the leader send a test message. Read the target until pending_test is absent: then last_error has the result",
+		"Send a test notification. Poll the target until pending_test is cleared, then check last_error",
 		testTarget, api.Conditional)
 	api.AddRoute(r, "DELETE /notification-targets/{id}", "remove-notification-target",
-		"Remove a notification target, with the notifications that wait for it", removeTarget, api.Conditional)
+		"Remove a notification target and its pending notifications", removeTarget, api.Conditional)
 }
 
 // visibleTargets returns the targets (chats, mailboxes and webhooks that get notifications) that the caller may see.
@@ -71,8 +71,8 @@ func findTarget(v *api.View, ref string) (*model.NotificationTarget, error) {
 		if strings.ContainsAny(ref, ":@") { // ref may be the secret URL of a target, so the error must not repeat it
 			ref = "…"
 		}
-		err = model.Errorf(model.CodeNotFound, "you have no notification target %.40q", ref).
-			Advise("`berth notify ls` shows your targets")
+		err = model.Errorf(model.CodeNotFound, "notification target %.40q not found", ref).
+			Advise("To list your targets: `berth notify ls`")
 	}
 	return found, err
 }
@@ -106,7 +106,7 @@ func addTarget(ctx context.Context, v *api.View, in *addTargetInput) (*model.Add
 		return nil, err
 	}
 	if name := in.Body.Name; name != "" && model.ValidateLabel("name", name, model.MaxSlug) != nil {
-		return nil, model.InvalidField("name", "must be a word of at most %d characters, with a-z, 0-9 and inner hyphens", model.MaxSlug)
+		return nil, model.InvalidField("name", "must be up to %d lowercase letters, digits and hyphens, and can't start or end with a hyphen", model.MaxSlug)
 	}
 	res, secret, err := v.SecretProposer(ctx)(&state.AddTarget{Name: in.Body.Name, On: in.Body.On, Destination: to}, secret)
 	if err != nil {
@@ -143,12 +143,12 @@ func warnAboutTargets(v *api.View, s *model.Overview) {
 		case t.User != v.Caller.User:
 		case t.HasExpired(v.Now()):
 			warn(s, about,
-				message.New("your notification target %s has expired with the credential that added the target", t.Name).
-					Advise("add its URL again with `berth notify add`"))
+				message.New("notification target %s expired along with the credentials used to add it", t.Name).
+					Advise("To add it again: `berth notify add`"))
 		case t.LastError != "":
-			warn(s, about, message.New("your notification target %s fails since %s: %s",
+			warn(s, about, message.New("notification target %s has been failing since %s: %s",
 				t.Name, words.Time(t.FailingSince), t.LastError).
-				Advise("To try again: `berth notify test %s`", t.Name))
+				Advise("To test it: `berth notify test %s`", t.Name))
 		}
 	}
 }

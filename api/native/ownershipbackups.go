@@ -56,5 +56,5 @@ func refreshBackup(ctx context.Context, v *api.View, id string) error {
 	if failure := state.BackupFailure(view, model.VolumeSubject(id)); failure != nil {
 		return model.Errorf(model.CodeConflict, "%s", failure.Message)
 	}
-	return model.Errorf(model.CodeConflict, "the volume is still in use")
+	return model.Errorf(model.CodeConflict, "volume is still in use")
 }

@@ -74,7 +74,7 @@ func searchInstance(ctx context.Context, v *api.View, inst *model.Instance, vari
 		return secretsFound(inst.Name, found)
 	}
 	if inst.FromBackup != "" && v.Volume(inst.Volume) == nil {
-		return api.SearchError(inst.Name, model.Errorf(model.CodeConflict, "its files are still in a backup"))
+		return api.SearchError(inst.Name, model.Errorf(model.CodeConflict, "its files haven't been restored from backup yet"))
 	}
 	return searchVolumes(ctx, v, inst.Name, givenVolumes(v, inst), search)
 }
@@ -134,7 +134,7 @@ func checkVolumeForSecrets(ctx context.Context, v *api.View, volume *model.Volum
 	if err := v.TryCommands(v.NewRequestCaller(), v.Now(), give); err != nil {
 		return err
 	}
-	what, last := "the volume of "+volume.Name, &model.Instance{Workspace: volume.Workspace, Owner: volume.Owner, Spec: runOfDetached(v, volume).Spec}
+	what, last := "the volume for "+volume.Name, &model.Instance{Workspace: volume.Workspace, Owner: volume.Owner, Spec: runOfDetached(v, volume).Spec}
 	if err := checkSecretsExist(v, what, last); err != nil {
 		return err
 	}
@@ -195,6 +195,6 @@ func pathInContainer(name, dataDir string) string {
 }
 
 func secretsFound(what string, found []secretscan.Finding) error {
-	return model.Errorf(model.CodeConflict, "can't give %s away: found %s", what, api.DescribeFindings(found)).
-		Advise("Remove the value there first. To give it away anyway, add --allow-secrets")
+	return model.Errorf(model.CodeConflict, "can't transfer %s: found %s", what, api.DescribeFindings(found)).
+		Advise("Remove the secret first, or add --allow-secrets to transfer it anyway")
 }

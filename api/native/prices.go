@@ -14,21 +14,21 @@ type setPriceInput struct{ Body model.Price }
 
 type priceInput struct {
 	Resource string `path:"resource" enum:"gpu,cpu,memory"`
-	GPUType  string `query:"gpu_type" doc:"as in the price"`
-	Node     string `query:"node" doc:"id or name of the node; absent: the price for all nodes"`
+	GPUType  string `query:"gpu_type" doc:"GPU type the price applies to"`
+	Node     string `query:"node" doc:"node ID or name; omit for the cluster-wide price"`
 	api.ReadOptions
 }
 
 type removePriceInput struct {
 	Resource string `query:"resource" required:"true" enum:"gpu,cpu,memory"`
-	GPUType  string `query:"gpu_type" doc:"as in the price"`
-	Node     string `query:"node" doc:"id or name of the node; absent: the price for all nodes"`
+	GPUType  string `query:"gpu_type" doc:"GPU type the price applies to"`
+	Node     string `query:"node" doc:"node ID or name; omit for the cluster-wide price"`
 }
 
 func registerPrices(r *api.Router) {
 	api.AddObject(r, "GET /prices", "list-prices", "List all prices", listPrices)
 	api.AddObject(r, "GET /prices/{resource}", "get-price", "Get a price", getPrice)
-	api.AddObject(r, "PUT /prices", "set-price", "Set the hourly price of a resource, for runs that are placed from now on", setPrice)
+	api.AddObject(r, "PUT /prices", "set-price", "Set a resource's hourly price. Applies to runs scheduled from now on", setPrice)
 	api.AddRoute(r, "DELETE /prices", "delete-price", "Remove a price", removePrice)
 }
 
@@ -44,8 +44,8 @@ func getPrice(_ context.Context, v *api.View, in *priceInput) (*model.Price, err
 			return &p, nil
 		}
 	}
-	return nil, model.Errorf(model.CodeNotFound, "there is no price for %s", want.Label()).
-		Advise("`berth admin price ls` lists all prices")
+	return nil, model.Errorf(model.CodeNotFound, "no price set for %s", want.Label()).
+		Advise("To list prices: `berth admin price ls`")
 }
 
 // nodeOfPrice returns the id of a node. An unknown ref stays as it is, since the node may have been removed from the cluster.

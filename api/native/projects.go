@@ -12,7 +12,7 @@ import (
 // ProjectTarget is a project in the path of a request.
 type ProjectTarget struct {
 	api.Target
-	Project string `path:"project" doc:"id or title"`
+	Project string `path:"project" doc:"project ID or title"`
 }
 
 // Find returns the project.
@@ -41,12 +41,12 @@ type updateProjectInput struct {
 
 func registerProjects(r *api.Router) {
 	const one = "/workspaces/{id}/projects/{project}"
-	api.AddRoute(r, "GET /workspaces/{id}/projects", "list-projects", "List the projects of a workspace in order of creation", api.WithTarget(listProjects))
+	api.AddRoute(r, "GET /workspaces/{id}/projects", "list-projects", "List projects in a workspace, oldest first", api.WithTarget(listProjects))
 	api.AddObject(r, "POST /workspaces/{id}/projects", "create-project", "Create a project", api.WithTarget(createProject), api.ReturnCreated)
 	api.AddObject(r, "GET "+one, "get-project", "Get a project", api.WithTarget(getProject))
-	api.AddObject(r, "PATCH "+one, "update-project", "Change a project", api.WithTarget(updateProject), api.Conditional)
-	api.AddRoute(r, "DELETE "+one, "delete-project", "Delete a project without instances", deleteProject, api.Conditional)
-	api.AddObject(r, "GET "+one+"/stats", "get-project-stats", "Count the runs of a project by phase", api.WithTarget(projectStats))
+	api.AddObject(r, "PATCH "+one, "update-project", "Update a project", api.WithTarget(updateProject), api.Conditional)
+	api.AddRoute(r, "DELETE "+one, "delete-project", "Delete a project that has no instances", deleteProject, api.Conditional)
+	api.AddObject(r, "GET "+one+"/stats", "get-project-stats", "Count a project's runs by phase", api.WithTarget(projectStats))
 }
 
 // FindProject finds a project of a workspace by its id or title. Several projects may have
@@ -67,11 +67,11 @@ func FindProject(v *api.View, w *model.Workspace, ref string) (*model.Project, e
 	case err != nil:
 		return nil, err
 	case len(named) > 1:
-		return nil, model.Errorf(model.CodeConflict, "several projects of workspace %s are called %q", w.Slug, ref).
-			Advise("name the one by its id (`berth project ls -o wide`)")
+		return nil, model.Errorf(model.CodeConflict, "workspace %s has multiple projects named %q", w.Slug, ref).
+			Advise("Specify the project by ID. To list IDs: `berth project ls -o wide`")
 	case p == nil:
-		return nil, model.Errorf(model.CodeNotFound, "there is no project %q in workspace %s", ref, w.Slug).
-			Advise("`berth project ls` shows them")
+		return nil, model.Errorf(model.CodeNotFound, "project %q not found in workspace %s", ref, w.Slug).
+			Advise("To list projects: `berth project ls`")
 	}
 	return p, nil
 }
@@ -114,7 +114,7 @@ func getProject(_ context.Context, _ *api.View, p *model.Project, _ *projectInpu
 }
 
 func updateProject(ctx context.Context, v *api.View, p *model.Project, in *updateProjectInput) (*model.Project, error) {
-	if err := api.RefuseChanges(ctx, p, "a project keeps its id and its workspace", "id", "workspace"); err != nil {
+	if err := api.RefuseChanges(ctx, p, "a project's ID and workspace are permanent", "id", "workspace"); err != nil {
 		return nil, err
 	}
 	b := &in.Body

@@ -12,7 +12,7 @@ import (
 
 func registerQueue(r *api.Router) {
 	api.AddRoute(r, "GET /queue", "list-queue",
-		"List the waiting runs of the caller's workspaces in the order of the queue, with their expected starts", listQueue)
+		"List queued runs in your workspaces, in queue order, with estimated start times", listQueue)
 }
 
 // acquirePlanner takes the lock for forecasts, which simulate the scheduler and are slow if the queue is long. A
@@ -33,8 +33,8 @@ func acquirePlanner(ctx context.Context, v *api.View) (release func(), err error
 
 type queueInput struct {
 	api.Paging
-	Others     bool `query:"others" doc:"also the runs of workspaces that you may not see, without names"`
-	WholeGangs bool `query:"whole_gangs" doc:"the entries of the jobs of a gang have the instance and the name of the whole gang"`
+	Others     bool `query:"others" doc:"include anonymized runs from workspaces you can't access"`
+	WholeGangs bool `query:"whole_gangs" doc:"report each rank under its gang's instance ID and name"`
 }
 
 // maxCountedRows is the number of pending runs up to which a list with the runs of others has an exact total. Above it, the

@@ -17,7 +17,7 @@ import (
 
 // ReservationTarget is a reservation in the path of a request.
 type ReservationTarget struct {
-	ID string `path:"id" doc:"id or name"`
+	ID string `path:"id" doc:"reservation ID or name"`
 }
 
 type reservationInput struct {
@@ -26,7 +26,7 @@ type reservationInput struct {
 }
 
 type createReservationInput struct {
-	WorkspaceHeader string `header:"X-Berth-Workspace" doc:"id or slug, when the body has no workspace"`
+	WorkspaceHeader string `header:"X-Berth-Workspace" doc:"workspace ID or slug, used if the body doesn't specify one"`
 	Body            model.CreateReservationRequest
 }
 
@@ -36,16 +36,16 @@ type updateReservationInput struct {
 }
 
 func registerReservations(r *api.Router) {
-	api.AddRoute(r, "GET /reservations", "list-reservations", "List the reservations that haven't ended, in order of creation", listReservations)
+	api.AddRoute(r, "GET /reservations", "list-reservations", "List current and upcoming reservations, oldest first", listReservations)
 	api.AddObject(r, "POST /reservations", "create-reservation",
-		"Reserve GPUs for a user or a workspace. Runs of others that are in the way get a warning, and are stopped at the start",
+		"Reserve GPUs for a user or workspace. Blocking runs are warned, then stopped when the reservation starts",
 		createReservation, api.ReturnCreated)
-	api.AddObject(r, "GET /reservations/{id}", "get-reservation", "Get a reservation, with the runs that are in its way", api.WithTarget(getReservation))
+	api.AddObject(r, "GET /reservations/{id}", "get-reservation", "Get a reservation and the runs blocking it", api.WithTarget(getReservation))
 	api.AddObject(r, "PATCH /reservations/{id}", "update-reservation",
-		"Change the period, the number of GPUs or the holder of a reservation. It keeps its GPUs where it can",
+		"Update a reservation's period, GPU count or holder. It keeps the same GPUs where possible",
 		api.WithTarget(updateReservation), api.Conditional)
 	api.AddRoute(r, "DELETE /reservations/{id}", "delete-reservation",
-		"Cancel or end a reservation. The runs of its holder go on", deleteReservation, api.Conditional)
+		"Cancel or end a reservation. The holder's runs continue", deleteReservation, api.Conditional)
 }
 
 // Find returns the reservation. All users see all reservations, because a reservation can delay any run.
@@ -54,8 +54,8 @@ func (t ReservationTarget) Find(v *api.View) (*model.Reservation, error) {
 	if r != nil || err != nil {
 		return r, err
 	}
-	return nil, model.Errorf(model.CodeNotFound, "there is no reservation %q, or it has ended", t.ID).
-		Advise("`berth admin reservation ls` shows them")
+	return nil, model.Errorf(model.CodeNotFound, "reservation %q not found or already ended", t.ID).
+		Advise("To list reservations: `berth admin reservation ls`")
 }
 
 func listReservations(_ context.Context, v *api.View, in *api.Paging) (*api.PageResponse[model.Reservation], error) {
@@ -98,12 +98,11 @@ func warnAboutReservations(v *api.View, s *model.Overview) {
 			Kind: "reservation", ID: r.ID, Name: r.Name, More: "berth admin reservation get " + r.Name}
 		switch problem := cmp.Or(r.Problem, presentReservation(v, r).Note); {
 		case problem != "":
-			warn(s, about, message.New("reservation %s, %s: %s", r.Name, r.Period(), problem))
+			warn(s, about, message.New("reservation %s (%s): %s", r.Name, r.Period(), problem))
 		case r.IsActive:
 			about.Severity = model.SeverityInfo
-			warn(s, about, message.New("reservation %s keeps %d of the GPUs for its holder until %s",
-				r.Name, r.GPUCount, words.Time(r.Until)).
-				Advise("`%s`", about.More))
+			warn(s, about, message.New("reservation %s is holding %s until %s", r.Name, words.Count(r.GPUCount, "GPU"), words.Time(r.Until)).
+				Advise("For details: `%s`", about.More))
 		}
 	}
 }
@@ -138,7 +137,7 @@ func createReservation(ctx context.Context, v *api.View, in *createReservationIn
 func newCreateReservation(v *api.View, in *createReservationInput) (*state.CreateReservation, error) {
 	b := &in.Body
 	if b.Until.IsZero() == (b.DurationSeconds == 0) {
-		return nil, model.InvalidField("until", "a reservation needs either until or duration_seconds")
+		return nil, model.InvalidField("until", "set either until or duration_seconds")
 	}
 	from, fromErr := model.StoredTime("from", b.From)
 	until, untilErr := model.StoredTime("until", b.Until)
@@ -198,7 +197,7 @@ func tryReservation(v *api.View, cmd state.Command, id string) (*model.Reservati
 }
 
 func updateReservation(ctx context.Context, v *api.View, r *model.Reservation, in *updateReservationInput) (*model.Reservation, error) {
-	if err := api.RefuseChanges(ctx, r, "make a new reservation", "id", "name", "gpu_type", "node"); err != nil {
+	if err := api.RefuseChanges(ctx, r, "create a new reservation", "id", "name", "gpu_type", "node"); err != nil {
 		return nil, err
 	}
 	cmd, err := newUpdateReservation(v, r.ID, &in.Body)

@@ -23,7 +23,7 @@ type runResultsInput struct {
 
 func registerRunResults(r *api.Router) {
 	api.AddRoute(r, "GET /runs/{id}/results", "get-run-results",
-		"Get the files in $BERTH_RESULTS on the volume of a run as a tar archive. The run may have ended, and its instance may be deleted",
+		"Download a run's $BERTH_RESULTS directory as a tar archive. Also works for finished runs and deleted instances",
 		getRunResults, api.ReturnStream(api.TarType, api.Binary()))
 }
 
@@ -46,8 +46,8 @@ type results struct {
 
 // Errors for a run without a volume.
 var (
-	errNoFiles = model.Errorf(model.CodeNotFound, "the run has no results: it has written no file to $BERTH_RESULTS, or the results were deleted")
-	errNoDisk  = model.Errorf(model.CodeNotFound, "the run has no results: it has no volume, or its volume was deleted")
+	errNoFiles = model.Errorf(model.CodeNotFound, "no results: the run wrote nothing to $BERTH_RESULTS, or its results were deleted")
+	errNoDisk  = model.Errorf(model.CodeNotFound, "no results: the run has no volume, or its volume was deleted")
 )
 
 // findResults finds the directory $BERTH_RESULTS on the volume of a run, which all attempts share. The permission is
@@ -118,7 +118,8 @@ func findResultsOnNode(v *api.View, volume *model.Volume, last *model.Run) (*ins
 	case !last.Phase.IsActive(), volume.Incoming != nil:
 		return findStoredFiles(v, volume, last)
 	case last.Phase.CanBecome(model.PhaseRunning):
-		return nil, model.Errorf(model.CodeConflict, "attempt %d is %s, and has the volume with the results: try again when it runs", last.Attempt, last.Phase)
+		return nil, model.Errorf(model.CodeConflict, "the results volume is in use by attempt %d, which is %s", last.Attempt, last.Phase).
+			Advise("Try again once it's running")
 	}
 	agent, err := v.Service.Cluster.Node(last.Node)
 	return &instanceFiles{objectID: volume.ID, agent: agent, run: last}, err

@@ -16,7 +16,7 @@ type pruneInput struct {
 }
 
 func registerRetention(r *api.Router) {
-	api.AddRoute(r, "POST /workspaces/{id}/prune", "prune-jobs", "Delete ended jobs with their volumes, logs and results", api.WithTarget(pruneJobs))
+	api.AddRoute(r, "POST /workspaces/{id}/prune", "prune-jobs", "Delete finished jobs and their volumes, logs and results", api.WithTarget(pruneJobs))
 }
 
 // pruneJobs deletes jobs that have ended no later than the time EndedBy.
@@ -53,7 +53,7 @@ func warnAboutStorage(v *api.View, s *model.Overview, n *model.Node) {
 		about := model.StatusWarning{Severity: model.SeverityWarning, Code: "storage_nearly_full", Kind: "node", ID: n.ID, Name: n.Name,
 			More: "berth job prune --older-than 30d --dry-run"}
 		warn(s, about,
-			message.New("node %s has only %s of storage left for new runs; ended jobs and stopped instances take %s",
+			message.New("node %s has only %s of storage left for new runs; finished jobs and stopped instances are using %s",
 				n.Name, words.Size(n.Free.StorageMiB), words.Size(idleMiB)).
 				Advise("To find old jobs: `%s`", about.More))
 	}

@@ -14,12 +14,12 @@ import (
 type listRunsInput struct {
 	api.Scope
 	api.Paging
-	Instance string `query:"instance" doc:"id"`
-	Volume   string `query:"volume" doc:"id"`
-	Phase    string `query:"phase" enum:"pending,assigned,pulling,starting,running,stopping,succeeded,failed,stopped,lost" doc:"only runs in this phase"`
-	Node     string `query:"node" doc:"id or name of the node"`
-	Kind     string `query:"kind" enum:"interactive,job,external" doc:"only this kind"`
-	Latest   bool   `query:"latest" doc:"only the latest run of each existing instance, and external runs"`
+	Instance string `query:"instance" doc:"filter by instance ID"`
+	Volume   string `query:"volume" doc:"filter by volume ID"`
+	Phase    string `query:"phase" enum:"pending,assigned,pulling,starting,running,stopping,succeeded,failed,stopped,lost" doc:"filter by phase"`
+	Node     string `query:"node" doc:"node ID or name"`
+	Kind     string `query:"kind" enum:"interactive,job,external" doc:"filter by kind"`
+	Latest   bool   `query:"latest" doc:"only each existing instance's latest run, plus external runs"`
 }
 
 type instanceRunsInput struct {
@@ -33,9 +33,9 @@ type runInput struct {
 }
 
 func registerRuns(r *api.Router) {
-	api.AddRoute(r, "GET /runs", "list-runs", "List the runs of a workspace (* for all workspaces), oldest first", listRuns)
+	api.AddRoute(r, "GET /runs", "list-runs", "List runs in a workspace (* for all), oldest first", listRuns)
 	api.AddObject(r, "GET /runs/{id}", "get-run", "Get a run", getRun)
-	api.AddRoute(r, "GET /instances/{id}/runs", "list-instance-runs", "List the runs of an instance, oldest first", api.WithTarget(listInstanceRuns))
+	api.AddRoute(r, "GET /instances/{id}/runs", "list-instance-runs", "List an instance's runs, oldest first", api.WithTarget(listInstanceRuns))
 }
 
 func listRuns(_ context.Context, v *api.View, in *listRunsInput) (*api.PageResponse[model.Run], error) {

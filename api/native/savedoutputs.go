@@ -41,7 +41,7 @@ func readSavedOutput(ctx context.Context, v *api.View, c *model.Backup, read fun
 	if err == nil || ctx.Err() != nil {
 		return err
 	}
-	return model.Errorf(model.CodeConflict, "neither the job's node nor the backup can be read: %s", model.ErrorOf(err).Message)
+	return model.Errorf(model.CodeConflict, "can't read from the job's node or its backup: %s", model.ErrorOf(err).Message)
 }
 
 // withFallback returns a writer that reads the backup if the node is unreachable, or fails before its first byte.
@@ -78,7 +78,7 @@ func findLog(v *api.View, run *model.Run, spec model.LogSpec) (outputWriter, err
 	}
 	switch {
 	case c == nil && v.Node(run.Node) == nil:
-		return nil, model.Errorf(model.CodeNotFound, "the output of the run has no backup, and its node was removed from the cluster")
+		return nil, model.Errorf(model.CodeNotFound, "logs unavailable: the run's node was removed and they weren't backed up")
 	case c == nil:
 		return fromNode, err
 	case err != nil:
@@ -92,7 +92,7 @@ func savedResults(v *api.View, c *model.Backup) outputWriter {
 	return func(ctx context.Context, w io.Writer) error {
 		err := readSavedOutput(ctx, v, c, func(saved *backupstore.Output) error { return saved.Load(ctx, w) })
 		if err == nil && c.IsOutdated {
-			return model.Errorf(model.CodeConflict, "these are the results of %s, from a backup: the node with newer results can't be read",
+			return model.Errorf(model.CodeConflict, "these results are from the %s backup: the node with newer results is unavailable",
 				words.Time(c.CreatedAt))
 		}
 		return err
@@ -122,7 +122,7 @@ func findInSavedResults(v *api.View, in *filesInput) (*model.Volume, outputWrite
 		loading.Go(func() { writer.CloseWithError(savedResults(v, saved)(ctx, writer)) })
 		err := archive.Subtree(w, all, strings.TrimPrefix(name, path.Dir(runtime.ResultsPath)+"/"))
 		if errors.Is(err, fs.ErrNotExist) {
-			return model.Errorf(model.CodeNotFound, "the backup of the results has no %s", name)
+			return model.Errorf(model.CodeNotFound, "%s not found in the results backup", name)
 		}
 		return err
 	}

@@ -16,7 +16,7 @@ type saveImageInput struct {
 
 func registerSaveImage(r *api.Router) {
 	api.AddObject(r, "POST /instances/{id}/image", "save-image",
-		"Save what is installed in an instance as an image of the caller. The instance may be stopped, or be a job that has ended",
+		"Save an instance's root filesystem as an image that you own. Also works for stopped instances and finished jobs",
 		saveImage, api.ReturnCreated)
 }
 
@@ -32,7 +32,7 @@ func saveImage(ctx context.Context, v *api.View, in *saveImageInput) (*model.Ima
 	container := images.Container{Instance: inst, Node: v.Node(files.run.Node), Agent: files.agent, Spec: &files.run.Spec, Open: files.open}
 	if files.disk != nil {
 		if inst.Array != "" {
-			return nil, model.Errorf(model.CodeConflict, "%s has ended, and only single jobs keep what they have installed: save a single job", inst.Name)
+			return nil, model.Errorf(model.CodeConflict, "can't save %s as an image: only standalone jobs keep their root filesystem after exiting", inst.Name)
 		}
 		container.Node = v.Node(v.Volume(files.objectID).Node)
 	}

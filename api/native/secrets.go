@@ -19,23 +19,23 @@ type secretInput struct {
 	api.WorkspaceTarget
 	api.ReadOptions
 	Name   string `path:"name"`
-	Shared bool   `query:"shared" doc:"the secret of the workspace; absent: the caller's secret if there is one, as for containers"`
+	Shared bool   `query:"shared" doc:"get the workspace secret; by default, your own secret takes precedence, as it does in containers"`
 }
 
 type removeSecretInput struct {
 	api.WorkspaceTarget
 	Name   string `path:"name"`
-	Shared bool   `query:"shared" doc:"delete the secret of the workspace instead of the caller's secret"`
+	Shared bool   `query:"shared" doc:"delete the workspace secret instead of your own"`
 }
 
 func registerSecrets(r *api.Router) {
 	api.AddRoute(r, "GET /workspaces/{id}/secrets", "list-secrets",
-		"List the secrets of a workspace, then those of the caller, without their values", api.WithTarget(listSecrets))
+		"List workspace secrets followed by your own, without values", api.WithTarget(listSecrets))
 	api.AddObject(r, "GET /workspaces/{id}/secrets/{name}", "get-secret", "Get a secret without its value", api.WithTarget(getSecret))
 	api.AddObject(r, "PUT /workspaces/{id}/secrets/{name}", "set-secret",
-		"Create or replace a secret. Containers get the value at their next start", api.WithTarget(setSecret), api.Conditional)
+		"Create or replace a secret. Containers get the new value on their next start", api.WithTarget(setSecret), api.Conditional)
 	api.AddRoute(r, "DELETE /workspaces/{id}/secrets/{name}", "delete-secret",
-		"Delete a secret. Instances that need it can't start any more", api.WithTarget(removeSecret), api.Conditional)
+		"Delete a secret. Instances that use it can no longer start", api.WithTarget(removeSecret), api.Conditional)
 }
 
 func listSecrets(_ context.Context, v *api.View, w *model.Workspace, in *workspaceListInput) (*api.PageResponse[model.NamedSecret], error) {
@@ -53,8 +53,8 @@ func getSecret(_ context.Context, v *api.View, w *model.Workspace, in *secretInp
 	if s := cmp.Or(findSecret(v, w, in.Name, in.Shared), findSecret(v, w, in.Name, true)); s != nil {
 		return s, nil
 	}
-	return nil, model.Errorf(model.CodeNotFound, "there is no secret %q in workspace %s", in.Name, w.Slug).
-		Advise("`berth secret ls` shows them")
+	return nil, model.Errorf(model.CodeNotFound, "secret %q not found in workspace %s", in.Name, w.Slug).
+		Advise("To list secrets: `berth secret ls`")
 }
 
 // findSecret returns a secret of the workspace or of the caller, or nil.

@@ -12,12 +12,12 @@ import (
 
 type shareInput struct {
 	Name string `path:"name"`
-	Node string `query:"node" doc:"id or name of the node; absent: the first node that has the share"`
+	Node string `query:"node" doc:"node ID or name (default: the first node that has the share)"`
 	api.ReadOptions
 }
 
 func registerShares(r *api.Router) {
-	api.AddRoute(r, "GET /shares", "list-shares", "List the shares on the nodes that the caller's workspaces may use", listShares)
+	api.AddRoute(r, "GET /shares", "list-shares", "List the shares available to your workspaces on each node", listShares)
 	api.AddObject(r, "GET /shares/{name}", "get-share", "Get a share on a node", getShare)
 }
 
@@ -31,7 +31,7 @@ func getShare(_ context.Context, v *api.View, in *shareInput) (*model.ShareOnNod
 			return s, nil
 		}
 	}
-	return nil, model.Errorf(model.CodeNotFound, "there is no share %q", in.Name).Advise("`berth share ls` shows them")
+	return nil, model.Errorf(model.CodeNotFound, "share %q not found", in.Name).Advise("To list shares: `berth share ls`")
 }
 
 func listShares(_ context.Context, v *api.View, in *api.NodePaging) (*api.PageResponse[model.ShareOnNode], error) {
@@ -70,7 +70,7 @@ func warnAboutShares(v *api.View, s *model.Overview) {
 		if share.Problem != "" {
 			about := model.StatusWarning{Severity: model.SeverityError, Code: "share_unavailable", Reason: share.Name, Nodes: []string{share.NodeName},
 				Kind: "share", ID: share.Name, Name: share.Name, More: "berth share ls"}
-			warn(s, about, message.New("share %s of node %s is unavailable: %s", share.Name, share.NodeName, share.Problem))
+			warn(s, about, message.New("share %s is unavailable on node %s: %s", share.Name, share.NodeName, share.Problem))
 		}
 	}
 }

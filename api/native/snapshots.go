@@ -13,19 +13,19 @@ import (
 )
 
 type restoreInput struct {
-	DryRun bool `query:"dry_run" doc:"check the snapshot and report the changes, without restoring"`
+	DryRun bool `query:"dry_run" doc:"validate the snapshot and report what would change without restoring it"`
 	api.RawConnection
 }
 
 func registerSnapshots(r *api.Router) {
 	api.AddRoute(r, "GET /cluster/snapshot", "save-snapshot",
-		"Get the whole state of the cluster as a file", saveSnapshot, api.ReturnStream(api.BinaryType, api.Binary()))
-	api.AddObject(r, "POST /cluster/snapshot", "restore-snapshot", "Replace the state of the cluster by a snapshot",
-		api.Once(restoreSnapshot), api.TakeStream("a snapshot from GET, streamed", api.BinaryType))
+		"Download a snapshot of the cluster state", saveSnapshot, api.ReturnStream(api.BinaryType, api.Binary()))
+	api.AddObject(r, "POST /cluster/snapshot", "restore-snapshot", "Restore the cluster state from a snapshot",
+		api.Once(restoreSnapshot), api.TakeStream("streamed snapshot, as returned by GET", api.BinaryType))
 }
 
 func saveSnapshot(ctx context.Context, v *api.View, in *api.RawConnection) (*huma.StreamResponse, error) {
-	if err := v.RequireClusterAdmin("save the cluster's state"); err != nil {
+	if err := v.RequireClusterAdmin("save cluster snapshots"); err != nil {
 		return nil, err
 	}
 	latest, err := v.Service.Cluster.Consistent(ctx)
@@ -53,7 +53,7 @@ func restoreSnapshot(ctx context.Context, v *api.View, in *restoreInput) (result
 	case in.DryRun:
 		result, err = snapshots.PlanRestore(ctx, v.Service.Cluster, body)
 	default:
-		v.Log.Warn("the cluster is being restored from a snapshot", "by", v.Caller.User)
+		v.Log.Warn("restoring cluster from snapshot", "by", v.Caller.User)
 		result, err = snapshots.Restore(ctx, v.Service.Cluster, v.NewRequestCaller(), body)
 		v.Refresh()
 	}

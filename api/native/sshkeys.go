@@ -22,22 +22,22 @@ type addSSHKeyInput struct {
 type sshKeyInput struct {
 	api.WorkspaceTarget
 	api.ReadOptions
-	Key string `path:"key" doc:"id or name"`
+	Key string `path:"key" doc:"SSH key ID or name"`
 }
 
 type removeSSHKeyInput struct {
 	api.WorkspaceTarget
-	Key string `path:"key" doc:"id or name"`
+	Key string `path:"key" doc:"SSH key ID or name"`
 }
 
 func registerSSHKeys(r *api.Router) {
 	api.AddRoute(r, "GET /workspaces/{id}/ssh-keys", "list-ssh-keys",
-		"List the SSH keys of the caller in a workspace, the oldest first", api.WithTarget(listSSHKeys))
+		"List your SSH keys in a workspace, oldest first", api.WithTarget(listSSHKeys))
 	api.AddObject(r, "POST /workspaces/{id}/ssh-keys", "add-ssh-key",
-		"Store an SSH key. It opens the caller's instances in the workspace, also running ones, "+
-			"for as long and from the same addresses as the caller's credential", api.WithTarget(addSSHKey), api.ReturnCreated)
-	api.AddObject(r, "GET /workspaces/{id}/ssh-keys/{key}", "get-ssh-key", "Get an SSH key of the caller", api.WithTarget(getSSHKey))
-	api.AddRoute(r, "DELETE /workspaces/{id}/ssh-keys/{key}", "remove-ssh-key", "Delete an SSH key, and end its connections through the SSH gateway", removeSSHKey)
+		"Add an SSH key. It grants access to your instances in the workspace, including running ones, "+
+			"and inherits the expiration and address restrictions of your credentials", api.WithTarget(addSSHKey), api.ReturnCreated)
+	api.AddObject(r, "GET /workspaces/{id}/ssh-keys/{key}", "get-ssh-key", "Get one of your SSH keys", api.WithTarget(getSSHKey))
+	api.AddRoute(r, "DELETE /workspaces/{id}/ssh-keys/{key}", "remove-ssh-key", "Delete an SSH key and close its SSH gateway connections", removeSSHKey)
 }
 
 func listSSHKeys(_ context.Context, v *api.View, w *model.Workspace, in *workspaceListInput) (*api.PageResponse[model.SSHKey], error) {
@@ -50,8 +50,8 @@ func getSSHKey(_ context.Context, v *api.View, w *model.Workspace, in *sshKeyInp
 			return k, nil
 		}
 	}
-	return nil, model.Errorf(model.CodeNotFound, "you have no SSH key %q in workspace %s", in.Key, w.Slug).
-		Advise("`berth ssh-key ls` shows your keys")
+	return nil, model.Errorf(model.CodeNotFound, "SSH key %q not found in workspace %s", in.Key, w.Slug).
+		Advise("To list your keys: `berth ssh-key ls`")
 }
 
 func addSSHKey(ctx context.Context, v *api.View, w *model.Workspace, in *addSSHKeyInput) (*model.SSHKey, error) {
@@ -101,14 +101,14 @@ func parsePublicKey(line string) (key, comment string, err error) {
 	parsed, comment, options, rest, err := ssh.ParseAuthorizedKey([]byte(line))
 	switch {
 	case err != nil:
-		return "", "", model.InvalidField("public_key", "is not an OpenSSH public key (ssh-ed25519 AAAA… name), as in a .pub file")
+		return "", "", model.InvalidField("public_key", "must be an OpenSSH public key, as found in a .pub file (ssh-ed25519 AAAA… name)")
 	case len(options) > 0:
-		return "", "", model.InvalidField("public_key", "has the option %.40q: options have no effect, leave them out", options[0])
+		return "", "", model.InvalidField("public_key", "key options aren't supported (got %.40q)", options[0])
 	case len(bytes.TrimSpace(rest)) > 0:
-		return "", "", model.InvalidField("public_key", "has several lines: add one key at a time")
+		return "", "", model.InvalidField("public_key", "must be a single key on one line")
 	}
 	if _, isCertificate := parsed.(*ssh.Certificate); isCertificate {
-		return "", "", model.InvalidField("public_key", "is a certificate: add the key itself")
+		return "", "", model.InvalidField("public_key", "must be a public key, not a certificate")
 	}
 	return strings.TrimSpace(string(ssh.MarshalAuthorizedKey(parsed))), comment, nil
 }

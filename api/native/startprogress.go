@@ -60,20 +60,16 @@ func addMissingRanks(v *api.View, inst *model.Instance) {
 	if len(missing) == 0 {
 		return
 	}
-	ready, verb := run.Size-len(missing), "are"
-	if ready == 1 {
-		verb = "is"
-	}
-	inst.Reason, inst.Message = model.ReasonWaitingForGang, fmt.Sprintf("%d of %d jobs %s ready", ready, run.Size, verb)
+	inst.Reason, inst.Message = model.ReasonWaitingForGang, fmt.Sprintf("%d of %d ranks ready", run.Size-len(missing), run.Size)
 	if run.GangWait == model.GangAwaitsPings && !slices.ContainsFunc(missing, func(m *model.Run) bool { return !isPinging(v, m) }) {
-		inst.Message = fmt.Sprintf("all %d jobs are ready, and check that they reach each other", run.Size)
+		inst.Message = fmt.Sprintf("all %d ranks ready; checking connectivity", run.Size)
 		return
 	}
 	for _, m := range missing[:min(len(missing), maxNamedRanks)] {
 		inst.Message += "; " + run.Ranks[m.Rank].Name + " " + describeMissingRank(v, m)
 	}
 	if more := len(missing) - maxNamedRanks; more > 0 {
-		inst.Message += fmt.Sprintf("; and %d more", more)
+		inst.Message += fmt.Sprintf(" (+%d more)", more)
 	}
 }
 
@@ -86,21 +82,21 @@ func isPinging(v *api.View, rank *model.Run) bool {
 func describeMissingRank(v *api.View, run *model.Run) string {
 	switch node, volume := v.Node(run.Node), v.Volume(run.Volume); {
 	case !node.Reachable:
-		return "is on node " + node.Name + ", which is unreachable"
+		return "is on unreachable node " + node.Name
 	case !node.Ready:
 		return "is on node " + node.Name + ", which isn't ready"
 	case isPinging(v, run):
-		return "pings the other jobs"
+		return "is checking connectivity"
 	case volume != nil && volume.Incoming != nil:
-		return fmt.Sprintf("waits for its volume (%d %%)", presentVolume(v, volume).Incoming.Percent())
+		return fmt.Sprintf("is waiting for its volume (%d%%)", presentVolume(v, volume).Incoming.Percent())
 	case run.Phase == model.PhaseAssigned:
-		return "waits for node " + node.Name
+		return "is waiting for node " + node.Name
 	}
 	if p, isPulling := askPullProgress(v, run.Node, run.ID); isPulling {
-		return fmt.Sprintf("pulls its image (%d %%)", pullPercent(p))
+		return fmt.Sprintf("is pulling its image (%d%%)", pullPercent(p))
 	}
 	if run.Reason == model.ReasonPulling { // the reason stays until the container is created
-		return "is being prepared"
+		return "is creating its container"
 	}
 	return "isn't ready (" + words.Reason(run.Reason) + ")"
 }
@@ -119,10 +115,10 @@ func pullPercent(p oci.PullProgress) int {
 func progressText(p oci.PullProgress) string {
 	switch {
 	case p.Unpacking:
-		return fmt.Sprintf("%d %% of %s, unpacking", pullPercent(p), p.Reference)
+		return fmt.Sprintf("%d%% of %s (unpacking)", pullPercent(p), p.Reference)
 	case p.TotalBytes <= 0:
-		return fmt.Sprintf("%d %% of %s, its size isn't known yet", pullPercent(p), p.Reference)
+		return fmt.Sprintf("%d%% of %s (size not known yet)", pullPercent(p), p.Reference)
 	}
-	return fmt.Sprintf("%d %% of %s, %s of %s, %d of %d layers",
+	return fmt.Sprintf("%d%% of %s (%s of %s, %d/%d layers)",
 		pullPercent(p), p.Reference, words.Bytes(min(p.DoneBytes, p.TotalBytes)), words.Bytes(p.TotalBytes), p.LayersDone, p.Layers)
 }

@@ -21,12 +21,12 @@ import (
 const clockWarning = time.Minute
 
 func registerStatus(r *api.Router) {
-	api.AddObject(r, "GET /status", "get-status", "Get the numbers of the cluster and warnings for the operator", getStatus)
+	api.AddObject(r, "GET /status", "get-status", "Get cluster totals and operator warnings", getStatus)
 }
 
 type statusInput struct {
 	api.ReadOptions
-	All bool `query:"all" doc:"one warning for each object, also if many objects have the same problem"`
+	All bool `query:"all" doc:"return one warning per object instead of grouping identical problems"`
 }
 
 func getStatus(ctx context.Context, v *api.View, in *statusInput) (*model.Overview, error) {
@@ -39,10 +39,9 @@ func getStatus(ctx context.Context, v *api.View, in *statusInput) (*model.Overvi
 	}
 	if ahead := v.At().Sub(v.Now()); ahead > clockWarning {
 		about := model.StatusWarning{Severity: model.SeverityError, Code: "clock_ahead", Kind: "cluster", More: "berth admin cluster clock reset"}
-		warn(s, about, message.New("the cluster's time is %s, %s ahead of this server's clock, and stands still "+
-			"until the clock has caught up",
+		warn(s, about, message.New("cluster time (%s) is %s ahead of this server's clock and is frozen until the clock catches up",
 			words.ExactTime(v.At()), words.Duration(ahead)).
-			Advise("If the clock is right: `%s`", about.More))
+			Advise("If the server's clock is correct, run `%s`", about.More))
 	}
 	if text := v.DescribeUpgrade(); text != "" {
 		warn(s, model.StatusWarning{Severity: model.SeverityInfo, Code: "upgrade_unfinished", Kind: "cluster"},

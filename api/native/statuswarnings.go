@@ -32,27 +32,27 @@ func warnAboutNode(s *model.Overview, n *model.Node) {
 	case !n.Reachable:
 		warn(s, aboutNode(n, model.SeverityError, "node_unreachable", ""),
 			message.New("node %s is unreachable: %s", n.Name, n.RunsMessage).
-				Advise("Is the node on, does its network work, and does berthd run there (systemctl status berthd)? If "+
-					"the servers have new addresses, run berthd connect ADDRESS there"))
+				Advise("Check the node's power and network, and run systemctl status berthd on it. "+
+					"If the server addresses changed, run berthd connect ADDRESS on the node"))
 	case !n.Ready:
 		warn(s, aboutNode(n, model.SeverityError, "node_not_ready", n.Reason),
 			n.Prefix("node %s is not ready (%s): ", n.Name, words.Reason(n.Reason)))
 	}
 	if n.CordonReason != "" {
 		warn(s, aboutNode(n, model.SeverityError, "node_suspended", ""),
-			message.New("node %s takes no new runs", n.Name).Advise("%s", n.CordonReason))
+			message.New("node %s was cordoned automatically: %s", n.Name, n.CordonReason))
 	}
 	if n.NextRole != "" {
 		warn(s, aboutNode(n, model.SeverityInfo, "role_changing", ""),
-			message.New("node %s is still a %s, and becomes a %s", n.Name, n.Role, n.NextRole).
-				Advise("If that takes minutes, see `berth admin cluster status` and the log of berthd there"))
+			message.New("node %s is changing from %s to %s", n.Name, n.Role, n.NextRole).
+				Advise("If this takes more than a few minutes, check `berth admin cluster status` and the node's berthd log"))
 	}
 	if n.Waiting != nil {
 		accept := aboutNode(n, model.SeverityWarning, model.WarningHardwareWaiting, "")
 		accept.More = "berth admin node accept " + n.Name
 		warn(s, accept,
-			message.New("node %s reports new or changed hardware, which gets no runs until a cluster admin accepts it", n.Name).
-				Advise("`%s`", accept.More))
+			message.New("node %s has new or changed hardware that can't be used until a cluster admin accepts it", n.Name).
+				Advise("To accept it: `%s`", accept.More))
 	}
 	warnAboutHost(s, n)
 }
@@ -75,7 +75,7 @@ func warnAboutHost(s *model.Overview, n *model.Node) {
 	}
 	if n.Facts.GPUSource == "simulated" {
 		warn(s, aboutNode(n, model.SeverityInfo, "gpus_simulated", ""),
-			message.New("node %s: its GPUs are SIMULATED, there is no hardware behind them", n.Name))
+			message.New("node %s has SIMULATED GPUs, not real hardware", n.Name))
 	}
 	if problem := n.Facts.GPUMessage; problem != "" && n.Facts.GPUSource != "none" { // a host without GPUs needs no warning
 		warn(s, aboutNode(n, model.SeverityWarning, "gpu_driver", ""), message.New("node %s: %s", n.Name, problem))
@@ -83,8 +83,8 @@ func warnAboutHost(s *model.Overview, n *model.Node) {
 	if len(n.Orphans) > 0 {
 		orphans := aboutNode(n, model.SeverityWarning, "quarantined_containers", "")
 		orphans.More = "berth admin node orphans " + n.Name
-		warn(s, orphans, message.New("node %s has %d quarantined containers", n.Name, len(n.Orphans)).
-			Advise("`berth admin node orphans %s` shows them", n.Name))
+		warn(s, orphans, message.New("node %s has %s", n.Name, words.Count(len(n.Orphans), "quarantined container")).
+			Advise("For details: `berth admin node orphans %s`", n.Name))
 	}
 }
 
@@ -99,9 +99,9 @@ func warnAboutNewServer(v *api.View, s *model.Overview, n *model.Node) {
 	}
 	about := model.StatusWarning{Severity: model.SeverityInfo, Code: "server_joined",
 		Reason: n.JoinedFrom, Kind: "node", ID: n.ID, Name: n.Name, More: "berth admin cluster token ls"}
-	warn(s, about, message.New("node %s joined from %s on %s, and as a server has the keys for all secrets",
+	warn(s, about, message.New("server %s joined from %s on %s and can decrypt all secrets",
 		n.Name, n.JoinedFrom, words.Time(n.CreatedAt)).
-		Advise("If you don't know this node, a join token was stolen: `%s`", about.More))
+		Advise("If you don't recognize it, a join token was stolen. To list tokens: `%s`", about.More))
 }
 
 // warnAboutWorkspace adds warnings about the kill switch, and about limits without an effect.
@@ -110,16 +110,15 @@ func warnAboutWorkspace(v *api.View, s *model.Overview, w *model.Workspace) {
 	if w.KillSwitch && !w.IsArchived() {
 		killSwitch := about
 		killSwitch.Code, killSwitch.More = "kill_switch", "berth workspace kill-switch off "+w.Slug
-		warn(s, killSwitch, message.New("the kill switch of workspace %s is on, so no run starts there", w.Slug).
+		warn(s, killSwitch, message.New("kill switch is on in workspace %s, so no runs can start", w.Slug).
 			Advise("To turn it off: `%s`", killSwitch.More))
 	}
 	if n := v.Costs(v.Now()).Denials(w.ID, model.DayOf(v.Now()))[model.CodeCostTooHigh]; n > 0 && v.CanManage(w.ID) {
 		refused := about
 		refused.Code, refused.More = "costs_refused", "berth events"
 		warn(s, refused,
-			message.New("workspace %s: costs of external runs that were refused today, because they were too high: %d",
-				w.Slug, n).
-				Advise("To see who has reported them: `%s`", refused.More))
+			message.New("workspace %s: rejected %s from external runs today as too high", w.Slug, words.Count(n, "cost report")).
+				Advise("To see the sender: `%s`", refused.More))
 	}
 	warnAboutExpiry(v, s, w)
 	warnAboutSpace(v, s, w)
@@ -139,7 +138,7 @@ func warnAboutPrices(v *api.View, s *model.Overview) {
 			More: fmt.Sprintf("berth admin price set gpu %s AMOUNT", model.ShellWord(name))}
 		warn(s, about,
 			message.New("GPU type %s has no price, so workspaces with a budget or a spending limit can't use it", name).
-				Advise("`%s`", about.More))
+				Advise("To set a price: `%s`", about.More))
 	}
 }
 

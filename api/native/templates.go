@@ -31,10 +31,10 @@ type deleteTemplateInput struct {
 func registerTemplates(r *api.Router) {
 	api.AddObject(r, "POST /templates", "create-template", "Create a template", createTemplate, api.ReturnCreated)
 	api.AddObject(r, "PUT /templates/{name}", "set-template", "Create or replace a template", putTemplate, api.Conditional)
-	api.AddRoute(r, "GET /templates", "list-templates", "List the templates in order of name", listTemplates)
+	api.AddRoute(r, "GET /templates", "list-templates", "List templates, sorted by name", listTemplates)
 	api.AddObject(r, "GET /templates/{name}", "get-template", "Get a template", getTemplate)
 	api.AddRoute(r, "DELETE /templates/{name}", "delete-template",
-		"Delete a template. Instances that were created from the template stay", deleteTemplate, api.Conditional)
+		"Delete a template. Instances created from it aren't affected", deleteTemplate, api.Conditional)
 }
 
 // createTemplate accepts an existing name only when the template is the same, so that clients
@@ -47,7 +47,8 @@ func createTemplate(ctx context.Context, v *api.View, in *createTemplateInput) (
 	}
 	t.Kind = cmp.Or(t.Kind, model.KindInteractive)
 	if existing := v.Template(t.Name); replay == nil && existing != nil && !sameTemplate(*existing, *t) {
-		return nil, model.Errorf(model.CodeExists, "template %q exists: choose another name, or replace it (--replace; in the API: PUT)", existing.Name)
+		return nil, model.Errorf(model.CodeExists, "template %q already exists", existing.Name).
+			Advise("Choose another name, or overwrite it with --replace (PUT in the API)")
 	}
 	return writeTemplate(ctx, v, t)
 }
@@ -66,7 +67,7 @@ func putTemplate(ctx context.Context, v *api.View, in *putTemplateInput) (*model
 	t := &in.Body
 	t.Name = cmp.Or(t.Name, in.Name)
 	if t.Name != in.Name {
-		return nil, model.InvalidField("name", "is %q in the body and %q in the path", t.Name, in.Name)
+		return nil, model.InvalidField("name", "%q in the body doesn't match %q in the path", t.Name, in.Name)
 	}
 	return writeTemplate(ctx, v, t)
 }
@@ -90,8 +91,8 @@ func getTemplate(_ context.Context, v *api.View, in *templateInput) (*model.Temp
 	if t := v.Template(in.Name); t != nil {
 		return t, nil
 	}
-	return nil, model.Errorf(model.CodeNotFound, "there is no template %q", in.Name).
-		Advise("`berth template ls` shows them")
+	return nil, model.Errorf(model.CodeNotFound, "template %q not found", in.Name).
+		Advise("To list templates: `berth template ls`")
 }
 
 func deleteTemplate(ctx context.Context, v *api.View, in *deleteTemplateInput) (*struct{}, error) {
@@ -105,5 +106,5 @@ func findTemplate(v *api.View, field, name string) (*model.Template, error) {
 	if t != nil || err != nil {
 		return t, err
 	}
-	return nil, model.InvalidField(field, "there is no template %q: berth template ls shows them", name)
+	return nil, model.InvalidField(field, "template %q not found", name).Advise("To list templates: `berth template ls`")
 }

@@ -13,17 +13,17 @@ import (
 
 type timelineInput struct {
 	api.ReadOptions
-	WorkspaceHeader string    `header:"X-Berth-Workspace" doc:"id or slug, for the name of an instance"`
-	From            time.Time `query:"from" doc:"start of the period; default: 24 hours before its end"`
-	To              time.Time `query:"to" doc:"end of the period, which may be in the future; default: now"`
-	Step            int64     `query:"step" minimum:"1" maximum:"31622400" doc:"seconds for each value of the load; default: about 200 steps"`
-	Node            string    `query:"node" doc:"id or name of the node"`
-	Instance        string    `query:"instance" doc:"id or name of an instance or an array: only its runs, and the GPUs of these runs"`
+	WorkspaceHeader string    `header:"X-Berth-Workspace" doc:"workspace ID or slug, used to resolve the instance name"`
+	From            time.Time `query:"from" doc:"start of the period (default: 24h before the end)"`
+	To              time.Time `query:"to" doc:"end of the period, which can be in the future (default: now)"`
+	Step            int64     `query:"step" minimum:"1" maximum:"31622400" doc:"seconds per utilization sample (default: about 200 samples per period)"`
+	Node            string    `query:"node" doc:"node ID or name"`
+	Instance        string    `query:"instance" doc:"only the runs and GPUs of this instance or array (ID or name)"`
 }
 
 func registerTimeline(r *api.Router) {
-	api.AddObject(r, "GET /timeline", "get-timeline", "Get the runs, the load, the idle times, the outages and the reservations of the GPUs in a period. "+
-		"The history has the last 5 weeks, with the load of each minute for 2 days, and then of each quarter of an hour", getTimeline)
+	api.AddObject(r, "GET /timeline", "get-timeline", "Get a timeline of GPU runs, utilization, idle time, outages and reservations. "+
+		"History covers 5 weeks, at 1-minute resolution for the last 2 days and 15-minute resolution before that", getTimeline)
 }
 
 func getTimeline(ctx context.Context, v *api.View, in *timelineInput) (*timeline.Timeline, error) {

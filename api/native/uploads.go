@@ -20,8 +20,8 @@ const gzipMagic = "\x1f\x8b"
 
 func registerUploads(r *api.Router) {
 	api.AddObject(r, "POST /uploads", "create-upload",
-		"Store the files for a new instance. They are deleted after an hour if no instance is created with them", api.Once(storeUpload),
-		api.ReturnCreated, api.TakeStream("a tar archive compressed with gzip, with at most 1 GiB", api.BinaryType))
+		"Upload files for a new instance. Unused uploads are deleted after an hour", api.Once(storeUpload),
+		api.ReturnCreated, api.TakeStream("gzipped tar archive (max 1 GiB)", api.BinaryType))
 }
 
 // storeUpload stores an archive on this host, or on another server if this host has no agent.
@@ -42,7 +42,7 @@ func storeUpload(ctx context.Context, v *api.View, in *uploadInput) (*model.Uplo
 	body := in.Upload()
 	start := make([]byte, len(gzipMagic))
 	if _, err := io.ReadFull(body, start); err != nil || string(start) != gzipMagic {
-		return nil, model.Errorf(model.CodeInvalid, "the uploaded files must be a tar archive compressed with gzip")
+		return nil, model.Errorf(model.CodeInvalid, "upload must be a gzipped tar archive")
 	}
 	stored, err := agent.StoreUpload(ctx, model.UploaderID(v.LimitOwner(w.ID), w.ID, v.Caller.User),
 		io.MultiReader(strings.NewReader(gzipMagic), body))
@@ -56,7 +56,7 @@ func storeUpload(ctx context.Context, v *api.View, in *uploadInput) (*model.Uplo
 // have uploaded the files.
 func addUpload(ctx context.Context, v *api.View, spec *model.RunSpec, w *model.Workspace, b *model.CreateInstanceRequest) error {
 	if b.Upload != nil && !strings.HasPrefix(b.Upload.ID, model.UploaderID(v.LimitOwner(w.ID), w.ID, v.Caller.User)) {
-		return model.InvalidField("upload.id", "you have uploaded no such files in workspace %s", w.Slug)
+		return model.InvalidField("upload.id", "not one of your uploads in workspace %s", w.Slug)
 	}
 	spec.Upload = b.Upload
 	if err := spec.SetWorkDir(b.WorkDir); err != nil || b.Upload == nil {
@@ -75,9 +75,8 @@ func checkCodeExists(ctx context.Context, v *api.View, job *model.Instance) erro
 	}
 	err := transfer.CheckUpload(ctx, v.Service.Cluster, job.Code)
 	if model.CodeOf(err) == model.CodeNotFound {
-		return model.Errorf(model.CodeConflict,
-			"no server has the uploaded files of %s any more, so the job can't start on a new volume: submit a new job from your folder",
-			job.Name)
+		return model.Errorf(model.CodeConflict, "can't start %s on a new volume: its uploaded files are no longer available", job.Name).
+			Advise("Submit a new job from your directory")
 	}
 	return err
 }

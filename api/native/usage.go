@@ -13,14 +13,14 @@ import (
 // DateRange selects a workspace and a range of UTC days.
 type DateRange struct {
 	api.Scope
-	Since string `query:"since" doc:"first day, a UTC date such as 2026-01-31"`
-	Until string `query:"until" doc:"last day, a UTC date"`
+	Since string `query:"since" doc:"first day to include (UTC), e.g. 2026-01-31"`
+	Until string `query:"until" doc:"last day to include (UTC)"`
 }
 
 type usageInput struct {
 	DateRange
 	api.ReadOptions
-	By []string `query:"by" enum:"workspace,user,project,day,hour,gpu_type,model" doc:"group the sums by these fields; absent: one sum. By hour, only runs count that history has kept"`
+	By []string `query:"by" enum:"workspace,user,project,day,hour,gpu_type,model" doc:"fields to group by; omit for a single total. Grouping by hour includes only runs that are still in the history"`
 }
 
 type scopeInput struct {
@@ -29,10 +29,10 @@ type scopeInput struct {
 }
 
 func registerUsage(r *api.Router) {
-	api.AddObject(r, "GET /workspaces/{id}/usage", "get-workspace-usage", "Get the usage of each limit of a workspace", api.WithTarget(getWorkspaceUsage))
-	api.AddObject(r, "GET /usage", "get-usage", "Sum up the costs of a workspace or of all workspaces, with the time of active runs until now", getUsage)
-	api.AddObject(r, "GET /spending", "get-spending", "Get the costs of today and of this month, with forecasts and budgets", getSpending)
-	api.AddObject(r, "GET /usage/fair", "get-fair-share", "Get whose turn is next in the queue, and why", getFairShare)
+	api.AddObject(r, "GET /workspaces/{id}/usage", "get-workspace-usage", "Get a workspace's usage against its limits", api.WithTarget(getWorkspaceUsage))
+	api.AddObject(r, "GET /usage", "get-usage", "Get total costs for one or all workspaces, including active runs so far", getUsage)
+	api.AddObject(r, "GET /spending", "get-spending", "Get today's and this month's spend, with forecasts and budgets", getSpending)
+	api.AddObject(r, "GET /usage/fair", "get-fair-share", "Get fair share scores and who is next in the queue", getFairShare)
 }
 
 func getWorkspaceUsage(_ context.Context, v *api.View, w *model.Workspace, _ *workspaceInput) (*model.WorkspaceUsage, error) {
@@ -47,7 +47,7 @@ func getUsage(_ context.Context, v *api.View, in *usageInput) (*model.UsageRepor
 	report := &model.UsageReport{By: []string{}, Items: []model.UsageRow{}, Since: api.NilIfZero(q.Since), Until: api.NilIfZero(q.Until)}
 	for _, by := range in.By {
 		if slices.Contains(report.By, by) {
-			return nil, model.InvalidField("by", "%s is named twice", by)
+			return nil, model.InvalidField("by", "%s is listed twice", by)
 		}
 		report.By = append(report.By, by)
 	}
@@ -100,7 +100,7 @@ func usageQuery(v *api.View, in *DateRange) (q model.UsageQuery, err error) {
 		return q, err
 	}
 	if q.Since != 0 && q.Until != 0 && q.Until < q.Since {
-		return q, model.InvalidField("until", "%s is before since, %s", q.Until, q.Since)
+		return q, model.InvalidField("until", "%s is before the start date (%s)", q.Until, q.Since)
 	}
 	// v.Chosen is set if the URL limits the request to one workspace.
 	ref, seesAll := in.Ref(), v.IsClusterAdmin() && v.Chosen == ""

@@ -12,20 +12,20 @@ import (
 )
 
 type userInput struct {
-	User string `path:"user" doc:"name of the user"`
+	User string `path:"user" doc:"username"`
 	api.ReadOptions
 }
 
 type removeUserInput struct {
-	User       string `path:"user" doc:"name of the user"`
-	KeepIssued bool   `query:"keep_issued" doc:"the API keys that the user has issued for other users and for programs stay valid"`
+	User       string `path:"user" doc:"username"`
+	KeepIssued bool   `query:"keep_issued" doc:"don't revoke API keys that the user issued for other users or for automation"`
 }
 
 func registerUsers(r *api.Router) {
-	api.AddRoute(r, "GET /users", "list-users", "List the users with memberships or API keys in the workspaces that you see, in order of name", listUsers)
-	api.AddObject(r, "GET /users/{user}", "get-user", "Get a user with the memberships in the workspaces that you see", getUser)
+	api.AddRoute(r, "GET /users", "list-users", "List users with a membership or API key in workspaces you can access, sorted by name", listUsers)
+	api.AddObject(r, "GET /users/{user}", "get-user", "Get a user and their memberships in workspaces you can access", getUser)
 	api.AddRoute(r, "DELETE /users/{user}", "remove-user",
-		"End all access and all runs of a user. Files are kept. The header X-Berth-Notice lists what has ended", removeUser)
+		"Revoke a user's access and stop all their runs. Files are kept. The X-Berth-Notice header lists what was revoked or stopped", removeUser)
 }
 
 func listUsers(_ context.Context, v *api.View, in *api.Paging) (*api.PageResponse[model.User], error) {
@@ -38,8 +38,8 @@ func getUser(_ context.Context, v *api.View, in *userInput) (*model.User, error)
 			return u, nil
 		}
 	}
-	return nil, model.Errorf(model.CodeNotFound, "there is no user %q", in.User).
-		Advise("`berth member ls` shows the members of a workspace")
+	return nil, model.Errorf(model.CodeNotFound, "user %q not found", in.User).
+		Advise("To list workspace members: `berth member ls`")
 }
 
 func removeUser(ctx context.Context, v *api.View, in *removeUserInput) (*struct{}, error) {

@@ -16,11 +16,11 @@ import (
 // A sample is a current measurement of a GPU or a run, such as its utilization. Only the nodes have samples.
 
 func registerMetrics(r *api.Router) {
-	api.AddObject(r, "GET /runs/metrics", "list-run-metrics", "List what the running instances of a workspace (* for all workspaces) use now", listRunSamples)
+	api.AddObject(r, "GET /runs/metrics", "list-run-metrics", "List current resource usage for running instances in a workspace (* for all)", listRunSamples)
 	api.AddObject(r, "GET /instances/{id}/utilization", "get-instance-utilization",
-		"Get what the current run of an instance has used in the last hour", api.WithTarget(withFirstRank(getInstanceUtilization)))
-	api.AddRoute(r, "GET /devices/metrics", "list-device-metrics", "List what the GPUs measure now, in order of UUID", listDeviceMetrics)
-	api.AddObject(r, "GET /devices/{uuid}/metrics", "get-device-metrics", "Get what a GPU has measured in the last hour", api.WithTarget(getDeviceMetrics))
+		"Get the current run's resource usage over the last hour", api.WithTarget(withFirstRank(getInstanceUtilization)))
+	api.AddRoute(r, "GET /devices/metrics", "list-device-metrics", "List current GPU metrics, sorted by UUID", listDeviceMetrics)
+	api.AddObject(r, "GET /devices/{uuid}/metrics", "get-device-metrics", "Get a GPU's metrics for the last hour", api.WithTarget(getDeviceMetrics))
 }
 
 // sampleTimeout limits the wait for a node, whose GPU driver may hang.
@@ -74,7 +74,7 @@ func askNodes[T any](ctx context.Context, v *api.View, nodes []string, timeout t
 			mu.Lock()
 			defer mu.Unlock()
 			if err != nil {
-				v.Log.Debug("a node doesn't report its readings", "node", node, "error", err)
+				v.Log.Debug("failed to get node metrics", "node", node, "error", err)
 				unavailable, failure = append(unavailable, node), err
 			}
 			for _, r := range samples {

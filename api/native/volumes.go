@@ -16,13 +16,13 @@ import (
 type listVolumesInput struct {
 	api.Scope
 	api.Paging
-	Instance string `query:"instance" doc:"only the volumes of the instance with this id, which may be a job of an array"`
-	Detached bool   `query:"detached" doc:"only volumes without an instance"`
+	Instance string `query:"instance" doc:"filter by instance or array task ID"`
+	Detached bool   `query:"detached" doc:"only volumes that aren't attached to an instance"`
 }
 
 // VolumeTarget is a volume in the path of a request.
 type VolumeTarget struct {
-	ID string `path:"id" doc:"id, or name of the instance"`
+	ID string `path:"id" doc:"volume ID or instance name"`
 	api.Scope
 }
 
@@ -44,7 +44,7 @@ type keepVolumeInput struct {
 
 type removeVolumeInput struct {
 	VolumeTarget
-	Purge bool `query:"purge" doc:"delete the backups now too; only for cluster admins"`
+	Purge bool `query:"purge" doc:"also delete the backups immediately (cluster admins only)"`
 }
 
 type moveVolumeInput struct {
@@ -53,14 +53,14 @@ type moveVolumeInput struct {
 }
 
 func registerVolumes(r *api.Router) {
-	api.AddRoute(r, "GET /volumes", "list-volumes", "List the volumes of a workspace (* for all workspaces), oldest first", listVolumes)
+	api.AddRoute(r, "GET /volumes", "list-volumes", "List volumes in a workspace (* for all), oldest first", listVolumes)
 	api.AddObject(r, "GET /volumes/{id}", "get-volume", "Get a volume", getVolume)
 	api.AddObject(r, "POST /volumes/{id}/keep", "keep-volume",
 		"Postpone the automatic deletion of a detached volume", api.WithTarget(keepVolume), api.Conditional)
 	api.AddObject(r, "POST /volumes/{id}/move", "move-volume",
-		"Begin to move a volume that no run uses. The volume has an arrival until the move has ended", moveVolume, api.Conditional)
+		"Start moving an unused volume to another node. The volume reports progress until the move finishes", moveVolume, api.Conditional)
 	api.AddRoute(r, "DELETE /volumes/{id}", "delete-volume",
-		"Delete a detached volume. Its backups stay for a week, and so does its id", removeVolume, api.Conditional)
+		"Delete a detached volume. Its backups and ID are kept for a week", removeVolume, api.Conditional)
 }
 
 func listVolumes(_ context.Context, v *api.View, in *listVolumesInput) (*api.PageResponse[model.Volume], error) {
@@ -123,7 +123,7 @@ func moveVolume(ctx context.Context, v *api.View, in *moveVolumeInput) (*model.V
 	}
 	// Without a move in the answer, clients take the move for complete.
 	if now := v.Volume(volume.ID); now != nil && now.Incoming == nil && now.MoveFailure != nil && now.MoveFailure != volume.MoveFailure {
-		return nil, model.Errorf(model.CodeConflict, "the volume of instance %s can't move: %s", now.Name, now.MoveFailure.Message)
+		return nil, model.Errorf(model.CodeConflict, "can't move the volume for %s: %s", now.Name, now.MoveFailure.Message)
 	}
 	return describeVolume(v, volume.ID, "")
 }
@@ -211,11 +211,10 @@ func findVolume(v *api.View, ref, workspaceRef string, prefersDetached bool) (*m
 		return detached[0], nil
 	case len(detached) > 1:
 		return nil, model.Errorf(model.CodeConflict, "%d deleted instances were named %s", len(detached), ref).
-			Advise("name the volume of one by its id, such as %s (`berth volume ls` shows them)",
-				detached[len(detached)-1].ID)
+			Advise("Specify the volume by ID, e.g. %s. To list volumes: `berth volume ls`", detached[len(detached)-1].ID)
 	}
-	return nil, model.Errorf(model.CodeNotFound, "there is no volume %q in workspace %s", ref, w.Slug).
-		Advise("`berth volume ls` shows them")
+	return nil, model.Errorf(model.CodeNotFound, "volume %q not found in workspace %s", ref, w.Slug).
+		Advise("To list volumes: `berth volume ls`")
 }
 
 // volumesOfOneOwner returns the volumes of the instances with an id or a name. A name follows the rules of
@@ -230,8 +229,8 @@ func volumesOfOneOwner(v *api.View, w *model.Workspace, ref string) ([]*model.Vo
 	if v.MayOmitOwner() && !slices.ContainsFunc(all, func(x *model.Volume) bool { return x.Owner != all[0].Owner }) {
 		return all, nil
 	}
-	return nil, model.Errorf(model.CodeNotFound, "you have no volume %q", name).
-		Advise("for that of a colleague, write the owner too, as in %s", model.OwnedRef(all[0].Owner, name))
+	return nil, model.Errorf(model.CodeNotFound, "you don't have a volume named %q", name).
+		Advise("For someone else's volume, include the owner, e.g. %s", model.OwnedRef(all[0].Owner, name))
 }
 
 // findVolumeToAttach returns the id of the volume or the backup that a new instance should use; empty: none.

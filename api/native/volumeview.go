@@ -49,11 +49,11 @@ func askReceivedMiB(v *api.View, a *model.Move) int64 {
 }
 
 func describeMove(v *api.View, volume *model.Volume) string {
-	a, action := volume.Incoming, "is restored on"
+	a, action := volume.Incoming, "restoring volume on"
 	if volume.IsMoving() {
-		action = "moves from node " + nodeName(v, volume.Node) + " to"
+		action = "moving volume from " + nodeName(v, volume.Node) + " to"
 	}
-	return fmt.Sprintf("its volume %s node %s, %d %% of %s", action, nodeName(v, a.Node), a.Percent(), words.Size(a.DataMiB))
+	return fmt.Sprintf("%s %s (%d%% of %s)", action, nodeName(v, a.Node), a.Percent(), words.Size(a.DataMiB))
 }
 
 func nodeName(v *api.View, id string) string { return cmp.Or(v.Node(id), &model.Node{Name: id}).Name }
@@ -116,12 +116,12 @@ func warnAboutBackups(v *api.View, s *model.Overview, w *model.Workspace, allLat
 		return
 	}
 	about := model.StatusWarning{Severity: model.SeverityWarning, Code: "backup_late", Kind: "workspace", ID: w.ID, Name: w.Slug, More: "berth volume ls -A"}
-	count, place := words.Count(len(names), "late backup"), "workspace "+w.Slug
+	count, place := words.Count(len(names), "overdue backup"), "workspace "+w.Slug
 	if len(allLate) == state.MaxLateBackups {
 		count = "at least " + count
 	}
 	if w.ID == "" {
 		about.Kind, about.More, place = "cluster", "berth image ls", "the cluster"
 	}
-	warn(s, about, message.New("%s has %s; %s", place, count, example))
+	warn(s, about, message.New("%s has %s (e.g. %s)", place, count, example))
 }

@@ -13,23 +13,23 @@ import (
 
 type waitInput struct {
 	InstanceTarget
-	Phase   string `query:"phase" enum:"running,stopped,deleted" default:"running" doc:"state to wait for; after the timeout, the answer has the instance as it is"`
-	Timeout string `query:"timeout" default:"60s" doc:"such as 60s; at most 10m"`
-	After   uint64 `query:"after" doc:"modify_index of the known version; the response comes as soon as the instance changes"`
+	Phase   string `query:"phase" enum:"running,stopped,deleted" default:"running" doc:"state to wait for; on timeout, the instance is returned in its current state"`
+	Timeout string `query:"timeout" default:"60s" doc:"how long to wait, e.g. 60s (max 10m)"`
+	After   uint64 `query:"after" doc:"last seen modify_index; returns as soon as the instance changes"`
 }
 
 const maxWait = 10 * time.Minute
 
 func registerWait(r *api.Router) {
 	api.AddObject(r, "GET /instances/{id}/wait", "wait-for-instance", "Wait until an instance is running, stopped or deleted", api.WithTarget(waitForInstance))
-	api.AddObject(r, "GET /nodes/{id}/wait", "wait-for-node", "Wait until a drained node has no runs, or until its runs change", waitForNode)
+	api.AddObject(r, "GET /nodes/{id}/wait", "wait-for-node", "Wait until a draining node is empty or its runs change", waitForNode)
 }
 
 // limitWait returns the context of a long poll, which ends after a timeout such as 60s.
 func limitWait(ctx context.Context, v *api.View, timeout string) (context.Context, context.CancelFunc, error) {
 	d, err := time.ParseDuration(timeout)
 	if err != nil || d < 0 || d > maxWait {
-		return nil, nil, model.InvalidField("timeout", "%q is not a time from 0s to %s, such as 60s", timeout, maxWait)
+		return nil, nil, model.InvalidField("timeout", "%q isn't a duration between 0s and %s", timeout, maxWait)
 	}
 	ctx, stop := v.WithShutdown(ctx)
 	ctx, cancel := context.WithTimeout(ctx, d)
@@ -82,7 +82,7 @@ func checkPhase(inst *model.Instance, phase string) (bool, error) {
 			return true, nil
 		}
 		if inst.Status == model.StatusStopped {
-			return false, unreachablePhase(inst, "start it first")
+			return false, unreachablePhase(inst).Advise("To start it: `berth start %s`", inst.Name)
 		}
 	}
 	if inst.Reason == model.ReasonDependencyFailed {
@@ -90,20 +90,20 @@ func checkPhase(inst *model.Instance, phase string) (bool, error) {
 	}
 	switch inst.Status {
 	case model.StatusFailed:
-		return false, unreachablePhase(inst, "berth get "+inst.Name+" says more")
+		return false, unreachablePhase(inst).Advise("For details: `berth get %s`", inst.Name)
 	case model.StatusDeleted:
-		return false, unreachablePhase(inst, "it can't start again")
+		return false, unreachablePhase(inst)
 	}
 	return false, nil
 }
 
-func unreachablePhase(inst *model.Instance, hint string) error {
-	return model.Errorf(model.CodeConflict, "instance %s %s; %s", inst.Name, inst.DescribeStatus(nil), hint)
+func unreachablePhase(inst *model.Instance) *model.Error {
+	return model.Errorf(model.CodeConflict, "instance %s %s", inst.Name, inst.DescribeStatus(nil))
 }
 
 type waitNodeInput struct {
 	NodeTarget
-	Timeout string `query:"timeout" default:"60s" doc:"such as 60s; at most 10m"`
+	Timeout string `query:"timeout" default:"60s" doc:"how long to wait, e.g. 60s (max 10m)"`
 }
 
 // waitForNode is a long poll for a drained node. It returns when the node has no runs, when the
@@ -126,8 +126,8 @@ func waitForNode(ctx context.Context, v *api.View, in *waitNodeInput) (*model.No
 		case len(now.Runs) == 0, !reflect.DeepEqual(now.Runs, first.Runs):
 			return now, nil
 		case !now.Draining:
-			return nil, model.Errorf(model.CodeConflict, "node %s isn't drained, so its runs continue", now.Name).
-				Advise("to drain it, run `berth admin node drain %s`", now.Name)
+			return nil, model.Errorf(model.CodeConflict, "node %s isn't draining", now.Name).
+				Advise("To drain it: `berth admin node drain %s`", now.Name)
 		}
 		if v.Wait(ctx, state.TopicRuns, state.TopicNodes) != nil {
 			return now, nil

@@ -31,13 +31,13 @@ type updateWorkspaceInput struct {
 
 func registerWorkspaces(r *api.Router) {
 	api.AddObject(r, "POST /workspaces", "create-workspace", "Create a workspace", createWorkspace, api.ReturnCreated)
-	api.AddRoute(r, "GET /workspaces", "list-workspaces", "List the workspaces in order of creation, also archived ones", listWorkspaces)
+	api.AddRoute(r, "GET /workspaces", "list-workspaces", "List workspaces, including archived ones, oldest first", listWorkspaces)
 	api.AddObject(r, "GET /workspaces/{id}", "get-workspace", "Get a workspace", api.WithTarget(getWorkspace))
-	api.AddObject(r, "PATCH /workspaces/{id}", "update-workspace", "Change a workspace. Null removes a limit", api.WithTarget(updateWorkspace), api.Conditional)
+	api.AddObject(r, "PATCH /workspaces/{id}", "update-workspace", "Update a workspace. Set a limit to null to remove it", api.WithTarget(updateWorkspace), api.Conditional)
 	api.AddObject(r, "POST /workspaces/{id}/archive", "archive-workspace",
-		"Archive a workspace for good. Its runs are stopped", api.WithTarget(archiveWorkspace), api.Conditional)
+		"Permanently archive a workspace and stop its runs", api.WithTarget(archiveWorkspace), api.Conditional)
 	api.AddRoute(r, "DELETE /workspaces/{id}", "delete-workspace",
-		"Archive a workspace and remove it from lists. Its ledger stays", deleteWorkspace, api.Conditional)
+		"Archive a workspace and hide it from lists. Its cost history is kept", deleteWorkspace, api.Conditional)
 }
 
 func createWorkspace(ctx context.Context, v *api.View, in *createWorkspaceInput) (*model.Workspace, error) {
@@ -62,7 +62,7 @@ func getWorkspace(_ context.Context, v *api.View, w *model.Workspace, _ *workspa
 }
 
 func updateWorkspace(ctx context.Context, v *api.View, w *model.Workspace, in *updateWorkspaceInput) (*model.Workspace, error) {
-	if err := api.RefuseChanges(ctx, w, "the body describes another workspace", "id"); err != nil {
+	if err := api.RefuseChanges(ctx, w, "the body refers to a different workspace", "id"); err != nil {
 		return nil, err
 	}
 	b := &in.Body
@@ -89,9 +89,8 @@ func archiveWorkspace(ctx context.Context, v *api.View, w *model.Workspace, _ *a
 func ChangeWorkspace(ctx context.Context, v *api.View, cmd state.Command) (*model.Workspace, error) {
 	// v.Chosen is set if the URL begins with /w/WORKSPACE. Such a request sees no other workspace.
 	if _, isNew := cmd.(*state.CreateWorkspace); isNew && v.Chosen != "" {
-		return nil, model.Errorf(model.CodeDenied,
-			"this address is only for workspace %s: to create a workspace, use the address without %sWORKSPACE",
-			v.Workspace(v.Chosen).Slug, api.WorkspacePrefix)
+		return nil, model.Errorf(model.CodeDenied, "can't create a workspace through a URL scoped to workspace %s", v.Workspace(v.Chosen).Slug).
+			Advise("Use the URL without %sWORKSPACE", api.WorkspacePrefix)
 	}
 	res, err := v.Propose(ctx, cmd)
 	if err != nil {

@@ -62,21 +62,24 @@ func Run(ctx context.Context, nodes [2]*model.Node, agentOf func(node string) (m
 // gangAddresses returns an error if the path between the nodes can't be tested.
 func gangAddresses(nodes [2]*model.Node) (hosts [2]netip.Addr, err error) {
 	if nodes[0].ID == nodes[1].ID {
-		return hosts, model.InvalidField("with", "both ends are node %s: name two different nodes", nodes[0].Name)
+		return hosts, model.InvalidField("with", "must be a different node than %s", nodes[0].Name)
 	}
 	for rank, n := range nodes {
 		if !n.Reachable {
-			return hosts, model.Errorf(model.CodeUnavailable, "node %s is unreachable: is it on, and does berthd run there?", n.Name)
+			return hosts, model.Errorf(model.CodeUnavailable, "node %s is unreachable", n.Name).
+				Advise("Check that it's powered on and berthd is running")
 		}
 		var ok bool
 		if hosts[rank], ok = model.ParseGangAddress(n.Facts.GangAddress); !ok {
 			return hosts, model.Errorf(model.CodeConflict,
-				"node %s has no gang address that other nodes can reach (it reports %q): set gang_address in [network] of berthd.toml there", n.Name, n.Facts.GangAddress)
+				"node %s has no gang address that other nodes can reach (got %q)", n.Name, n.Facts.GangAddress).
+				Advise("Set network.gang_address in that node's berthd.toml")
 		}
 	}
 	if hosts[0] == hosts[1] {
 		return hosts, model.Errorf(model.CodeConflict,
-			"nodes %s and %s both have the gang address %s: set gang_address in [network] of berthd.toml there", nodes[0].Name, nodes[1].Name, hosts[0])
+			"nodes %s and %s have the same gang address (%s)", nodes[0].Name, nodes[1].Name, hosts[0]).
+			Advise("Set network.gang_address in each node's berthd.toml")
 	}
 	return hosts, nil
 }
@@ -92,8 +95,9 @@ func measure(ctx context.Context, ends [2]*end) error {
 	a, b := ends[0], ends[1]
 	if a.opened.GangPort != b.opened.GangPort {
 		return model.Errorf(model.CodeConflict,
-			"node %s uses UDP port %d for gangs, and node %s port %d: set the same gang_port in [network] of berthd.toml on all nodes",
-			a.node.Name, a.opened.GangPort, b.node.Name, b.opened.GangPort)
+			"gang port mismatch: node %s uses UDP port %d, but node %s uses %d",
+			a.node.Name, a.opened.GangPort, b.node.Name, b.opened.GangPort).
+			Advise("Set the same network.gang_port in berthd.toml on all nodes")
 	}
 	// TCP uses the smaller MTU of both ends.
 	a.request.PacketBytes = max(min(a.opened.PacketBytes, b.opened.PacketBytes), minPacketBytes)
@@ -143,13 +147,13 @@ func describe(from, to *end) model.PathDirection {
 	}
 	switch {
 	case !to.closed.HasReceived:
-		d.Failure = fmt.Sprintf("no packet arrives: open UDP port %d from %s to %s in the firewalls of both nodes and between them",
+		d.Failure = fmt.Sprintf("no packets received. Allow UDP port %d from %s to %s in all firewalls on and between the nodes",
 			d.Port, from.node.Facts.GangAddress, to.node.Facts.GangAddress)
 	case from.probed.RoundTrip == 0:
-		d.Failure = "packets arrive, but the answers of " + d.To + " don't"
+		d.Failure = "packets reach " + d.To + ", but its replies are lost"
 	case !from.probed.HasFullEcho:
-		d.Failure = fmt.Sprintf("small packets arrive, but full-size packets don't, so trainings hang: "+
-			"allow an MTU of %d on all switches and routers between the nodes, or lower the MTU of both interfaces",
+		d.Failure = fmt.Sprintf("full-size packets are dropped, so training jobs will hang. "+
+			"Allow an MTU of %d on all switches and routers between the nodes, or lower the MTU on both interfaces",
 			min(d.FromInterface.MTU, d.ToInterface.MTU))
 	default:
 		d.Failure = from.sendFailure

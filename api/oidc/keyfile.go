@@ -47,7 +47,7 @@ func (f *fileKeys) current() (*oidc.StaticKeySet, error) {
 		f.loaded, f.modifiedAt = next, info.ModTime()
 	}
 	if f.loaded == nil {
-		return nil, fmt.Errorf("keys of tokens: %w", err)
+		return nil, fmt.Errorf("load token signing keys: %w", err)
 	}
 	return f.loaded, nil
 }
@@ -59,7 +59,7 @@ func readKeys(path string) (*oidc.StaticKeySet, error) {
 	}
 	var set jose.JSONWebKeySet
 	if err := json.Unmarshal(text, &set); err != nil {
-		return nil, fmt.Errorf("%s is no JSON web key set (RFC 7517): %w", path, err)
+		return nil, fmt.Errorf("%s isn't a valid JSON Web Key Set (RFC 7517): %w", path, err)
 	}
 	keys := &oidc.StaticKeySet{}
 	for _, k := range set.Keys {
@@ -68,7 +68,7 @@ func readKeys(path string) (*oidc.StaticKeySet, error) {
 		}
 	}
 	if len(keys.PublicKeys) == 0 {
-		return nil, fmt.Errorf("%s has no public key for signatures", path)
+		return nil, fmt.Errorf("no public signing keys found in %s", path)
 	}
 	return keys, nil
 }

@@ -53,7 +53,7 @@ func (l *Login) secret() (string, error) {
 	}
 	text, err := os.ReadFile(l.config.SecretFile)
 	if err != nil {
-		return "", fmt.Errorf("read the client's secret for the identity provider: %w", err)
+		return "", fmt.Errorf("read OIDC client secret: %w", err)
 	}
 	return strings.TrimSpace(string(text)), nil
 }
@@ -84,7 +84,7 @@ func (l *Login) FinishLogin(ctx context.Context, f access.LoginFlow, code string
 	}
 	tokens, err := client.Exchange(oidc.ClientContext(ctx, l.verifier.http), code, oauth2.VerifierOption(f.Verifier))
 	if err != nil {
-		return access.TokenClaims{}, model.Errorf(model.CodeUnauthorized, "%s doesn't accept the sign-in: %v", l.Host(), err)
+		return access.TokenClaims{}, model.Errorf(model.CodeUnauthorized, "%s rejected the sign-in: %v", l.Host(), err)
 	}
 	text, _ := tokens.Extra("id_token").(string) // an empty text is refused below
 	t, err := l.verifier.verify(ctx, text, l.config.ClientID)
@@ -92,7 +92,7 @@ func (l *Login) FinishLogin(ctx context.Context, f access.LoginFlow, code string
 	case err != nil:
 		return access.TokenClaims{}, err
 	case t.Nonce != f.Nonce:
-		return access.TokenClaims{}, tokenError("it belongs to another sign-in")
+		return access.TokenClaims{}, tokenError("nonce doesn't match this sign-in")
 	}
 	return l.verifier.identityOf(t)
 }

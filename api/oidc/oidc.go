@@ -57,9 +57,9 @@ var algorithms = []string{oidc.RS256, oidc.RS384, oidc.RS512, oidc.ES256, oidc.E
 func New(c Config) (*Verifier, error) {
 	switch {
 	case c.Issuer == "" && c.JWKSFile == "":
-		return nil, errors.New("tokens need an issuer, or a file with keys")
+		return nil, errors.New("token authentication requires an issuer or a JWKS file")
 	case c.Audience == "":
-		return nil, errors.New("tokens need an audience: otherwise tokens for other programs of the issuer would be accepted")
+		return nil, errors.New("token authentication requires an audience, so that tokens issued for other apps are rejected")
 	}
 	c.UserClaim = cmp.Or(c.UserClaim, "sub")
 	v := &Verifier{c: c, http: &http.Client{Timeout: fetchTimeout}}
@@ -103,7 +103,7 @@ func (v *Verifier) discover(ctx context.Context) (*oidc.Provider, error) {
 }
 
 func issuerError(issuer string, err error) error {
-	return model.Errorf(model.CodeUnavailable, "the identity provider %s gives no valid answer, so sign-ins and tokens can't be verified now: %v", issuer, err)
+	return model.Errorf(model.CodeUnavailable, "can't verify sign-ins or tokens: no valid response from identity provider %s: %v", issuer, err)
 }
 
 // Verify returns the user of a token. An invalid token gives CodeUnauthorized, an unreachable
@@ -126,28 +126,28 @@ func (v *Verifier) verify(ctx context.Context, token, audience string) (*oidc.ID
 	var expired *oidc.TokenExpiredError
 	switch {
 	case errors.As(err, &expired):
-		return nil, tokenError("it expired at %s", words.ExactTime(expired.Expiry))
+		return nil, tokenError("expired at %s", words.ExactTime(expired.Expiry))
 	case err != nil && strings.Contains(err.Error(), "fetching keys"): // go-oidc 3.21 has no error type for this; see TestIssuerWithoutKeys
 		return nil, issuerError(v.c.Issuer, err)
 	case err != nil:
 		return nil, tokenError("%s", strings.TrimPrefix(err.Error(), "oidc: "))
 	case v.c.Issuer != "" && t.Issuer != v.c.Issuer:
-		return nil, tokenError("its issuer is %q, but auth.issuer is %q", t.Issuer, v.c.Issuer)
+		return nil, tokenError("issuer %q doesn't match auth.issuer (%q)", t.Issuer, v.c.Issuer)
 	case !slices.Contains(t.Audience, audience):
-		return nil, tokenError("its audience is %q, not %q", t.Audience, audience)
+		return nil, tokenError("audience is %q, expected %q", t.Audience, audience)
 	}
 	return t, nil
 }
 
 func tokenError(format string, args ...any) error {
-	return model.Errorf(model.CodeUnauthorized, "the token is invalid: "+format, args...)
+	return model.Errorf(model.CodeUnauthorized, "invalid token: "+format, args...)
 }
 
 // identityOf reads the user and the user's rights from a verified token.
 func (v *Verifier) identityOf(t *oidc.IDToken) (access.TokenClaims, error) {
 	var claims map[string]any
 	if err := t.Claims(&claims); err != nil {
-		return access.TokenClaims{}, tokenError("its claims can't be read: %v", err)
+		return access.TokenClaims{}, tokenError("can't parse claims: %v", err)
 	}
 	user, err := v.userOf(claims)
 	if err != nil {
@@ -165,7 +165,7 @@ func (v *Verifier) identityOf(t *oidc.IDToken) (access.TokenClaims, error) {
 	// A token without this claim would give access to all workspaces of the user.
 	named := claimStrings(claims[v.c.WorkspaceClaim])
 	if len(named) != 1 || named[0] == "" {
-		return access.TokenClaims{}, tokenError("the claim %s (auth.workspace_claim), which names the workspace, is missing", v.c.WorkspaceClaim)
+		return access.TokenClaims{}, tokenError("missing workspace claim %s (auth.workspace_claim)", v.c.WorkspaceClaim)
 	}
 	identity.Workspace = named[0]
 	for _, role := range []model.Role{model.RoleOwner, model.RoleAdmin, model.RoleMember} {
@@ -186,23 +186,23 @@ func (v *Verifier) userOf(claims map[string]any) (string, error) {
 	claim := v.c.UserClaim
 	names := claimStrings(claims[claim])
 	if len(names) != 1 || names[0] == "" {
-		return "", tokenError("the claim %s (auth.user_claim), which names the user, is missing", claim)
+		return "", tokenError("missing user claim %s (auth.user_claim)", claim)
 	}
 	user := userPrefix + names[0]
 	if strings.HasSuffix(claim, "email") { // also claims such as https://lab.example/email
 		if claims[claim+"_verified"] != true { // anyone can enter an unverified address
-			return "", tokenError("the provider hasn't checked the address %.80q: the claim %s_verified must be true. "+
-				"Confirm the address at the provider", names[0], claim)
+			return "", tokenError("email address %.80q isn't verified (%s_verified must be true). "+
+				"Verify it with your identity provider", names[0], claim)
 		}
 		user = names[0]
 		if strings.Index(user, "@") < 1 {
-			return "", tokenError("%.80q in the claim %s is no e-mail address", user, claim)
+			return "", tokenError("%.80q in claim %s isn't an email address", user, claim)
 		}
 	}
 	// The JSON decoder turns all invalid characters into unicode.ReplacementChar, so two users could get the same name.
 	isHidden := func(c rune) bool { return !unicode.IsPrint(c) || c == unicode.ReplacementChar }
 	if model.ValidateUser(user) != nil || strings.ContainsFunc(user, isHidden) || strings.TrimSpace(names[0]) != names[0] {
-		return "", tokenError("%+.80q in the claim %s can't be the name of a user: it is too long, or has invisible characters", names[0], claim)
+		return "", tokenError("username %+.80q in claim %s is too long or contains invisible characters", names[0], claim)
 	}
 	return user, nil
 }

@@ -11,19 +11,19 @@ import (
 	"github.com/danielgtaylor/huma/v2"
 )
 
-const description = `berth hands out GPU workspaces on your own machines.
+const description = `berth runs GPU instances and jobs on your own machines.
 
-- **Compatibility.** Later versions may add operations, properties and values of enums. Clients must ignore unknown properties.
-- **Answers** always have the required properties. An optional property is absent if it has no value. Lists are never null.
-- **Changes.** You can edit the answer of GET and send it with PATCH or PUT to the same path. The server ignores read-only properties, except that it refuses another value for a property that identifies the object or that another operation changes. Unknown properties are errors. PATCH keeps absent properties. With the ETag of the answer in If-Match, the server refuses the change if the object has changed since.
-- **Pages.** A list with next_cursor has pages. Send next_cursor as the parameter cursor, until next_cursor is empty.
-- **Workspace.** The parameter workspace or the header X-Berth-Workspace selects a workspace. Without both, requests use the workspace of the API key, or else the default workspace, or else the caller's only workspace.
-- **Units** are part of the names, such as _mib, _seconds and _micro_usd. Times in answers are in UTC.
-- **Errors** are problems (RFC 9457). Decide by the property code.`
+- **Compatibility.** Later versions may add operations, properties and enum values. Clients must ignore unknown properties.
+- **Responses** always include required properties. Optional properties are omitted when they have no value. Lists are never null.
+- **Updates.** You can edit a GET response and send it back to the same path with PATCH or PUT. PATCH leaves omitted properties unchanged. Unknown properties are rejected. Read-only properties are ignored, unless you change one that identifies the object or has its own operation. To guard against concurrent changes, send the ETag in If-Match.
+- **Pagination.** Pass next_cursor as the cursor parameter until next_cursor is empty.
+- **Workspaces.** Select one with the workspace parameter or the X-Berth-Workspace header. Otherwise, requests use the API key's workspace, then the default workspace, then the caller's only workspace.
+- **Units** are part of property names, e.g. _mib, _seconds and _micro_usd. Timestamps in responses are in UTC.
+- **Errors** are RFC 9457 problem details. Use the code property to tell them apart.`
 
 var securitySchemes = map[string]*huma.SecurityScheme{
-	"bearer": {Type: "http", Scheme: "bearer", Description: "an API key (berth key create), or a token of the identity provider"},
-	"apiKey": {Type: "apiKey", In: "header", Name: "X-Api-Key", Description: "an API key, for clients that can't send the header Authorization"},
+	"bearer": {Type: "http", Scheme: "bearer", Description: "API key (berth key create) or identity provider token"},
+	"apiKey": {Type: "apiKey", In: "header", Name: "X-Api-Key", Description: "API key, for clients that can't send an Authorization header"},
 }
 
 // Publish returns the document for clients. registered stays unchanged, because huma validates requests with its schemas.
@@ -32,7 +32,7 @@ func Publish(registered *huma.OpenAPI) *huma.OpenAPI {
 	doc := &huma.OpenAPI{
 		OpenAPI: registered.OpenAPI,
 		Info:    &huma.Info{Title: registered.Info.Title, Version: registered.Info.Version, Description: description},
-		Servers: []*huma.Server{{URL: "/", Description: "the server that has sent this document"}},
+		Servers: []*huma.Server{{URL: "/", Description: "this server"}},
 		Components: &huma.Components{
 			Schemas: schemas.published, SecuritySchemes: securitySchemes, Responses: registered.Components.Responses,
 		},

@@ -195,11 +195,11 @@ func (s *schemaSet) convertObject(ref string, d direction) *huma.Schema {
 
 // commonDescriptions describe properties that many objects have. The tag doc of a field takes precedence.
 var commonDescriptions = map[string]string{
-	"workspace": "id of the workspace", "project": "id of the project", "instance": "id of the instance", "run": "id of the run",
-	"node": "id of the node", "volume": "id of the volume", "user": "name of the user",
-	"modify_index": "version of the object, which increases with each change; also the ETag",
-	"reason":       "the cause as a word for programs; later versions add words",
-	"message":      "a text for people",
+	"workspace": "workspace ID", "project": "project ID", "instance": "instance ID", "run": "run ID",
+	"node": "node ID", "volume": "volume ID", "user": "username",
+	"modify_index": "object version, which increases with every change; also used as the ETag",
+	"reason":       "machine-readable reason; later versions may add values",
+	"message":      "human-readable message",
 }
 
 // readOnlyProperty returns a read-only copy of a property of an answer, for the schema of a request (see AcceptAnswers).
@@ -211,7 +211,7 @@ func (s *schemaSet) readOnlyProperty(answer *huma.Schema, name string) *huma.Sch
 			return &p
 		}
 	}
-	panic("openapi: no answer has the read-only property " + name)
+	panic("openapi: no response has read-only property " + name)
 }
 
 func (s *schemaSet) convertField(from *huma.Schema, f reflect.StructField, d direction) *huma.Schema {

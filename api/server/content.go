@@ -81,7 +81,7 @@ func (a *API) prepareBody(w http.ResponseWriter, r *http.Request, pattern string
 	if coding := r.Header.Get("Content-Encoding"); coding != "" && !slices.Contains(codings, coding) {
 		w.Header().Set("Accept-Encoding", strings.Join(codings, ", "))
 		return api.NewProblem(http.StatusUnsupportedMediaType, model.CodeMalformed,
-			fmt.Sprintf("the body of this request can't have the Content-Encoding %.40q: send the body without a Content-Encoding", coding), nil)
+			fmt.Sprintf("unsupported Content-Encoding %.40q. Send the body uncompressed", coding), nil)
 	}
 	if !isStreamed {
 		if req.Body, err = readBody(w, r); err != nil {
@@ -114,11 +114,11 @@ func readBody(w http.ResponseWriter, r *http.Request) ([]byte, error) {
 	switch {
 	case errors.As(err, &tooLarge):
 		return nil, api.NewProblem(http.StatusRequestEntityTooLarge, model.CodeMalformed,
-			fmt.Sprintf("the body is larger than %s", words.Bytes(limit)), nil)
+			fmt.Sprintf("request body too large (max %s)", words.Bytes(limit)), nil)
 	case err != nil:
-		return nil, model.Errorf(model.CodeMalformed, "the body can't be read: %v", err)
+		return nil, model.Errorf(model.CodeMalformed, "can't read request body: %v", err)
 	case !model.IsWithinJSONDepth(body):
-		return nil, model.Errorf(model.CodeMalformed, "the body has more than %d levels of nested objects and lists", model.MaxJSONDepth)
+		return nil, model.Errorf(model.CodeMalformed, "request body is nested too deeply (max %d levels)", model.MaxJSONDepth)
 	}
 	return body, nil
 }

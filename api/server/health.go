@@ -40,17 +40,17 @@ func (a *API) registerHealth(mux *http.ServeMux, checkReady func(context.Context
 func (a *API) checkReady(ctx context.Context) error {
 	v := a.Cluster.Current(ctx)
 	if a.Cluster.Status().Leader == "" {
-		return model.Errorf(model.CodeUnavailable, "no leader is known")
+		return model.Errorf(model.CodeUnavailable, "no cluster leader")
 	}
 	if v.Cluster() == nil {
-		return model.Errorf(model.CodeUnavailable, "the cluster isn't initialised yet")
+		return model.Errorf(model.CodeUnavailable, "the cluster isn't initialized yet")
 	}
 	n := v.Node(a.NodeID)
 	switch {
 	case n == nil:
 		return model.Errorf(model.CodeUnavailable, "this node's agent hasn't reported yet")
 	case !n.Ready:
-		return model.Errorf(model.CodeUnavailable, "this node takes no work (%s): %s", n.Reason, n.Message)
+		return model.Errorf(model.CodeUnavailable, "this node isn't ready (%s): %s", n.Reason, n.Message)
 	}
 	return nil
 }

@@ -87,7 +87,7 @@ func (a *API) withWebApps(next http.Handler) http.Handler {
 		}
 		req := &api.Request{ID: requestID(r), Method: r.Method, Path: r.URL.EscapedPath()}
 		w.Header().Set("X-Request-Id", req.ID)
-		recorder := &statusRecorder{ResponseWriter: w, done: a.Observe("page of an instance", r.Method, true)}
+		recorder := &statusRecorder{ResponseWriter: w, done: a.Observe("web app", r.Method, true)}
 		defer recorder.reportDone()
 		a.Streams.Add(1)
 		defer a.Streams.Done()
@@ -123,10 +123,10 @@ func (a *API) finishRequest(w *statusRecorder, r *http.Request, start time.Time)
 		if err, ok := p.(error); ok && errors.Is(err, http.ErrAbortHandler) {
 			panic(p)
 		}
-		logRequest(slog.LevelError, "a handler panicked", "panic", p, "stack", string(debug.Stack()))
+		logRequest(slog.LevelError, "handler panicked", "panic", p, "stack", string(debug.Stack()))
 		if w.status == 0 {
 			api.WriteError(w, r, api.NewProblem(http.StatusInternalServerError, model.CodeInternal,
-				"internal error in berthd: its log says more", nil))
+				"internal error. See the berthd log for details", nil))
 		}
 		return
 	}

@@ -56,7 +56,7 @@ func New(c api.Config) (*API, error) {
 	}
 	a.registerHealth(mux, a.checkReady)
 	s.Gate.Register(mux)
-	routes := a.withRequest(mux, "there is no such path: GET /openapi.json lists them")
+	routes := a.withRequest(mux, "path not found. For all paths, see GET /openapi.json")
 	a.handler = a.withProxy(a.withWebApps(withWorkspacePrefix(withDeviceNames(routes))))
 	return a, nil
 }

@@ -43,7 +43,7 @@ func (l sshLogin) storedKey(v state.View, c sshClient) *model.SSHKey {
 // mayEnter returns an error if the user may not enter an instance from this client.
 func (l sshLogin) mayEnter(v state.View, c sshClient, inst *model.Instance) error {
 	if k := l.storedKey(v, c); k == nil || !k.Admits(c.ip, c.now) {
-		return model.Errorf(model.CodeDenied, "the SSH key isn't valid any more")
+		return model.Errorf(model.CodeDenied, "this SSH key is no longer valid")
 	}
 	if inst.Owner == l.user { // cluster admins own instances without being members of the workspace
 		return nil
@@ -63,7 +63,7 @@ func (a *API) FindSSHUser(ctx context.Context, client, publicKey, loginName stri
 	if user := userOfSSHKey(a.Cluster.Current(ctx), a.newSSHClient(client, publicKey), loginName); user != "" {
 		return user, nil
 	}
-	return "", model.Errorf(model.CodeUnauthorized, "nobody has stored this SSH key, or the key has expired or is for other clients")
+	return "", model.Errorf(model.CodeUnauthorized, "SSH key is unknown, expired or not allowed from this address")
 }
 
 // userOfSSHKey returns the user of the key who may enter the instance that loginName names. If there is no such
@@ -115,7 +115,7 @@ func (a *API) ServeSSH(ctx context.Context, client, publicKey, loginName string,
 	}()
 	code, err := agent.Exec(ctx, run.ID, process.ExecSpec{SSH: true}, streams)
 	if err == nil && code != 0 {
-		err = model.Errorf(model.CodeInternal, "the SSH server in the container of %s has ended with exit code %d", inst.Name, code)
+		err = model.Errorf(model.CodeInternal, "SSH server in %s exited with code %d", inst.Name, code)
 	}
 	return err
 }
@@ -151,13 +151,14 @@ func findSSHInstance(v state.View, c sshClient, loginName string) (found sshLogi
 	switch {
 	case len(names) > 1 || needsWorkspace:
 		return found, nil, model.Errorf(model.CodeInvalid,
-			"%s isn't unique, because your SSH key is stored in several workspaces or by several users: log in as %s",
-			loginName, strings.Join(names, " or "))
+			"%s is ambiguous: your SSH key is registered in multiple workspaces or to multiple users", loginName).
+			Advise("Log in as %s", strings.Join(names, " or "))
 	case inst != nil:
 		return found, inst, nil
 	case err != nil:
 		return found, nil, err
 	}
 	return found, nil, model.Errorf(model.CodeNotFound,
-		"you have no instance %q in the workspaces in which your SSH key is stored: log in as INSTANCE, INSTANCE.WORKSPACE or OWNER/INSTANCE", loginName)
+		"instance %q not found in any workspace that has your SSH key", loginName).
+		Advise("Log in as INSTANCE, INSTANCE.WORKSPACE or OWNER/INSTANCE")
 }

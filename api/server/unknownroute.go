@@ -14,13 +14,13 @@ func unknownRouteProblem(mux *http.ServeMux, w http.ResponseWriter, r *http.Requ
 	mux.ServeHTTP(probe, r)
 	if probe.status != http.StatusMethodNotAllowed {
 		if d := api.RequestOf(r.Context()).Dialect; d != nil {
-			unknownPath = cmp.Or(d.UnknownPath, "there is no such path: GET "+d.DocumentPath()+" lists them")
+			unknownPath = cmp.Or(d.UnknownPath, "path not found. For all paths, see GET "+d.DocumentPath())
 		}
 		return api.NewProblem(http.StatusNotFound, model.CodeNotFound, r.URL.Path+": "+unknownPath, nil)
 	}
 	allow := probe.header.Get("Allow")
 	w.Header().Set("Allow", allow)
-	return api.NewProblem(probe.status, model.CodeMalformed, r.Method+" isn't possible on "+r.URL.Path+", only "+allow, nil)
+	return api.NewProblem(probe.status, model.CodeMalformed, "method "+r.Method+" not allowed on "+r.URL.Path+" (allowed: "+allow+")", nil)
 }
 
 // headerRecorder discards the body of a response.

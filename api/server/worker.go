@@ -35,8 +35,8 @@ func (a *API) serveWorker() {
 		}
 		writeJSON(w, openapi.ForClients(a.WorkerStatus()))
 	})
-	own := withWorkspacePrefix(a.withRequest(mux, "this node is a worker, whose control socket only serves berth status: "+
-		"set an API key (BERTH_TOKEN), and the worker forwards requests to a server; or run berth on a server"))
+	own := withWorkspacePrefix(a.withRequest(mux, "a worker's control socket only serves berth status. "+
+		"Set BERTH_TOKEN to have requests forwarded to a server, or run the command on a server"))
 	servers := a.proxyToServer()
 	a.handler = a.withProxy(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if needsServer := !localPaths[r.URL.Path] && access.HasCredential(r); needsServer || a.Gate.IsWebApp(r) || access.IsSignIn(r.URL.Path) {
@@ -51,7 +51,7 @@ func (a *API) serveWorker() {
 var localPaths = map[string]bool{"/livez": true, "/readyz": true, "/version": true, "/metrics": true}
 
 // errNotAPI means that a response has no request id, which every response of the API has.
-var errNotAPI = errors.New("the server has no API yet, or runs an older version")
+var errNotAPI = errors.New("the server's API isn't ready, or the server runs an older version")
 
 // maxForwarded is the largest number of requests that a worker forwards at a time. The session
 // with a server allows twice as many streams, so that the worker's own requests never wait.
@@ -71,7 +71,8 @@ func (a *API) proxyToServer() http.Handler {
 		default:
 			w.Header().Set("X-Request-Id", req.ID)
 			api.WriteError(w, r.WithContext(ctx), model.Errorf(model.CodeTooManyRequests,
-				"this worker forwards %d requests to servers already: end some (event streams, logs, port-forwards), or use the address of a server", maxForwarded))
+				"this worker is forwarding too many requests (max %d)", maxForwarded).
+				Advise("Close some event streams, logs or port forwards, or connect to a server directly"))
 			return
 		}
 		// Anonymous and authenticated connections have separate limits. A worker can't check keys, so it counts the
@@ -83,11 +84,11 @@ func (a *API) proxyToServer() http.Handler {
 		r = r.WithContext(ctx)
 		fail := func(w http.ResponseWriter, r *http.Request, err error) {
 			w.Header().Set("X-Request-Id", req.ID)
-			api.WriteError(w, r, model.Errorf(model.CodeUnavailable, "this worker can't pass the request on to a server: %v", err))
+			api.WriteError(w, r, model.Errorf(model.CodeUnavailable, "can't forward the request to a server: %v", err))
 		}
 		transport := a.ServerTransport()
 		if transport == nil {
-			fail(w, r, errors.New("no server can be reached"))
+			fail(w, r, errors.New("no server is reachable"))
 			return
 		}
 		// Without full duplex, Go reads a whole upload before the client sees an early error.

@@ -61,7 +61,7 @@ const (
 func New(c Config) (*Gateway, error) {
 	host, err := ssh.NewSignerFromKey(c.HostKey)
 	if err != nil {
-		return nil, fmt.Errorf("host key of the SSH gateway: %w", err)
+		return nil, fmt.Errorf("load SSH gateway host key: %w", err)
 	}
 	return &Gateway{cfg: c, host: host}, nil
 }
@@ -91,7 +91,7 @@ func (g *Gateway) Serve(ctx context.Context, listener net.Listener) error {
 		case errors.Is(err, net.ErrClosed):
 			return fmt.Errorf("serve %s: %w", listener.Addr(), err)
 		case err != nil: // a temporary error, such as too many open files
-			g.cfg.Log.Warn("can't accept an SSH connection", "error", err)
+			g.cfg.Log.Warn("failed to accept SSH connection", "error", err)
 			time.Sleep(acceptPause)
 			continue
 		}
@@ -112,7 +112,7 @@ func (g *Gateway) serveClient(ctx context.Context, conn *connlimit.Conn) {
 	defer func() { _ = conn.Close() }()
 	client, err := newPeer(ssh.NewServerConn(conn, g.serverConfig(ctx)))
 	if err != nil {
-		g.cfg.Log.Debug("an SSH client wasn't admitted", "client", conn.RemoteAddr(), "error", err)
+		g.cfg.Log.Debug("SSH client rejected", "client", conn.RemoteAddr(), "error", err)
 		return
 	}
 	identity := client.Conn.(*ssh.ServerConn).Permissions.Extensions
@@ -121,15 +121,15 @@ func (g *Gateway) serveClient(ctx context.Context, conn *connlimit.Conn) {
 	if err == nil {
 		defer func() { _ = instance.Close() }()
 		if !conn.SetClient("the user " + user) {
-			err = model.Errorf(model.CodeTooManyRequests, "you have too many SSH connections: close some")
+			err = model.Errorf(model.CodeTooManyRequests, "too many SSH connections").Advise("Close some and try again")
 		}
 	}
 	if err != nil {
-		g.cfg.Log.Info("an SSH client can't be connected", "client", conn.RemoteAddr(), "user", user, "login", client.User(), "error", err)
+		g.cfg.Log.Info("failed to connect SSH client", "client", conn.RemoteAddr(), "user", user, "login", client.User(), "error", err)
 		client.refuse(err)
 		return
 	}
-	g.cfg.Log.Info("an SSH client is connected", "client", conn.RemoteAddr(), "user", user, "login", client.User())
+	g.cfg.Log.Info("SSH client connected", "client", conn.RemoteAddr(), "user", user, "login", client.User())
 	open, _ := g.channels.LoadOrStore(user, make(chan struct{}, maxChannels))
 	join(client, instance, open.(chan struct{}))
 }
@@ -157,14 +157,14 @@ func (g *Gateway) serverConfig(ctx context.Context) *ssh.ServerConfig {
 // which clients try after all keys. It then answers with "partial success", and offers only a method that always fails,
 // so that the client doesn't repeat keyboard-interactive.
 func explainRefusal(_ ssh.ConnMetadata, show ssh.KeyboardInteractiveChallenge) (*ssh.Permissions, error) {
-	const advice = "berth doesn't know your SSH key, or the key has expired or is for other addresses. " +
-		"Store the public key on a node where you are logged in to berth: berth ssh-key add FILE.pub"
+	const advice = "Your SSH key is unknown to berth, expired, or not allowed from this address. " +
+		"To add it, run this where you're logged in to berth: berth ssh-key add FILE.pub"
 	if _, err := show("", advice, nil, nil); err != nil {
 		return nil, err
 	}
 	return nil, &ssh.PartialSuccessError{Next: ssh.ServerAuthCallbacks{
 		PublicKeyCallback: func(ssh.ConnMetadata, ssh.PublicKey) (*ssh.Permissions, error) {
-			return nil, errors.New("no key is stored")
+			return nil, errors.New("unknown SSH key")
 		},
 	}}
 }

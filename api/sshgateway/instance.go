@@ -29,7 +29,7 @@ func (g *Gateway) connect(ctx context.Context, client, publicKey, loginName stri
 	_, _ = rand.Read(seed) // never fails
 	host, err := ssh.NewSignerFromKey(ed25519.NewKeyFromSeed(seed))
 	if err != nil {
-		return nil, fmt.Errorf("host key of the instance: %w", err)
+		return nil, fmt.Errorf("load instance host key: %w", err)
 	}
 	own, server := net.Pipe()
 	ctx, cancel := context.WithCancel(ctx)
@@ -53,8 +53,8 @@ func (g *Gateway) connect(ctx context.Context, client, publicKey, loginName stri
 	}
 	if !timer.Stop() {
 		err = model.Errorf(model.CodeUnavailable,
-			"the SSH server in the container of %s hasn't answered for %s: try again, or restart the instance",
-			loginName, words.Duration(connectTimeout))
+			"SSH server in %s didn't respond within %s", loginName, words.Duration(connectTimeout)).
+			Advise("Try again, or restart the instance")
 	}
 	return nil, err
 }

@@ -62,7 +62,7 @@ func joinAllChannels(from, to *peer, open chan struct{}) {
 				joinChannels(offer, to)
 			})
 		default:
-			_ = offer.Reject(ssh.ResourceShortage, fmt.Sprintf("you have %d open SSH channels, the most that the gateway allows", cap(open)))
+			_ = offer.Reject(ssh.ResourceShortage, fmt.Sprintf("SSH channel limit reached (%d)", cap(open)))
 		}
 	}
 }

@@ -1,10 +1,10 @@
-# marimo in the browser. exalsius' command line deploys marimo from a template with this name and this variable.
+# marimo in the browser. The exalsius CLI expects this template name and variable name.
 #   berth template create -f marimo.yaml
 #   berth up nb -t marimo-workspace-template
 name: marimo-workspace-template
 description: marimo in the browser; files live in /workspace
 image: ghcr.io/marimo-team/marimo:latest
-command: # the password isn't an argument of marimo, because all users of the node can read the arguments of programs
+command: # keeps the password off marimo's command line, which other users on the node can see
   - sh
   - -c
   - |
@@ -14,10 +14,10 @@ command: # the password isn't an argument of marimo, because all users of the no
 env:
   - {name: TOKEN_PASSWORD, value: "${tokenPassword}"}
 variables:
-  - {name: tokenPassword, type: secret, description: opens the page, generate: true}
+  - {name: tokenPassword, type: secret, description: marimo access password, generate: true}
 ports:
   - {name: notebook, number: "8080", protocol: HTTP, path: "/?access_token=${tokenPassword}"}
-probe: {port: "8080", http_path: /health, timeout_seconds: 300} # running means: the page answers
+probe: {port: "8080", http_path: /health, timeout_seconds: 300} # the instance counts as running once this responds
 volume_path: /workspace # kept for 45 days after berth rm
 resources:
   gpu_count: 1

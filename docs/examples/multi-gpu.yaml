@@ -1,8 +1,8 @@
-# A training on several GPUs: torchrun starts one process for each GPU. With --gang, on several nodes.
+# Multi-GPU training with torchrun, one process per GPU. Add --gang to train on multiple nodes.
 #   berth template create -f multi-gpu.yaml
 #   berth run -d train -t multi-gpu --gpus 4 --upload . -- train.py --epochs 10
 name: multi-gpu
-description: torchrun with one process for each GPU
+description: torchrun with one process per GPU
 kind: job
 image: pytorch/pytorch:latest
 entrypoint: [""]
@@ -12,7 +12,7 @@ command:
   - exec torchrun --nproc-per-node="$BERTH_GPU_COUNT" ${command}
 variables:
   - {name: command, type: string, description: Python file and its arguments, default: train.py}
-volume_path: /workspace # kept between attempts: save checkpoints here
+volume_path: /workspace # persists across restarts, so save checkpoints here
 stop_grace_seconds: 120 # time to save a checkpoint after SIGTERM
 resources:
   gpu_count: 2

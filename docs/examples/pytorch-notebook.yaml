@@ -9,10 +9,10 @@ env:
   - {name: JUPYTER_TOKEN, value: "${token}"}
 variables:
   - {name: app, type: string, default: lab, options: [lab, notebook]}
-  - {name: token, type: secret, description: guards the page, generate: true}
+  - {name: token, type: secret, description: Jupyter access token, generate: true}
 ports:
   - {name: notebook, number: "8888", protocol: HTTP, path: "/?token=${token}"}
-probe: {port: "8888", http_path: /api, timeout_seconds: 300} # running means: the page answers
+probe: {port: "8888", http_path: /api, timeout_seconds: 300} # the instance counts as running once this responds
 volume_path: /home/jovyan # kept for 45 days after berth rm
 resources:
   gpu_count: 1

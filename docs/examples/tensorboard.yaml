@@ -1,9 +1,9 @@
-# A training with TensorBoard beside it, which shows what the training writes to /workspace/runs.
+# A training job with TensorBoard running alongside it. Write your logs to /workspace/runs.
 #   berth template create -f tensorboard.yaml
 #   berth run -d train -t tensorboard --upload . -- python train.py
 #   berth port-forward train 6006:tensorboard     # then open http://localhost:6006
 name: tensorboard
-description: A training with TensorBoard, which reads /workspace/runs
+description: Training job with TensorBoard for logs in /workspace/runs
 kind: job
 image: pytorch/pytorch:latest
 entrypoint: [""]
@@ -15,9 +15,9 @@ command:
     tensorboard --logdir /workspace/runs --host 0.0.0.0 --port 6006 &
     exec ${command}
 env:
-  - {name: PIP_BREAK_SYSTEM_PACKAGES, value: "1"} # some images forbid pip install without it
+  - {name: PIP_BREAK_SYSTEM_PACKAGES, value: "1"} # some images block pip install without it
 variables:
-  - {name: command, type: string, description: the training, default: python train.py}
+  - {name: command, type: string, description: training command, default: python train.py}
 ports:
   - {name: tensorboard, number: "6006", protocol: HTTP}
 volume_path: /workspace

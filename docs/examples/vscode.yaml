@@ -1,4 +1,4 @@
-# A development machine for VS Code (Remote-SSH), PyCharm, rsync and scp.
+# A dev box for VS Code (Remote-SSH), PyCharm, rsync and scp.
 #   berth template create -f vscode.yaml
 #   berth up dev -t vscode
 #   berth ssh-config      # once; then connect to dev.berth

@@ -29,11 +29,11 @@ type Request struct {
 // Summary describes the results of a run.
 type Summary struct {
 	Run     string       `json:"run"`
-	Metrics []Metric     `json:"metrics,omitempty" doc:"in the order of the file"`
+	Metrics []Metric     `json:"metrics,omitempty" doc:"metrics, in file order"`
 	Problem string       `json:"problem,omitempty" doc:"why metrics are missing or incomplete"`
-	Files   []ResultFile `json:"files,omitempty" doc:"some of the entries of $BERTH_RESULTS; only with curve=*"`
+	Files   []ResultFile `json:"files,omitempty" doc:"partial listing of $BERTH_RESULTS; returned only with curve=*"`
 	// FileCount stops at a limit, because a directory can have millions of entries.
-	FileCount int `json:"file_count,omitempty" doc:"number of entries in $BERTH_RESULTS, counted up to 1000"`
+	FileCount int `json:"file_count,omitempty" doc:"number of entries in $BERTH_RESULTS (capped at 1000)"`
 }
 
 // ResultFile is an entry of the directory $BERTH_RESULTS.
@@ -45,17 +45,17 @@ type ResultFile struct {
 
 // Metric has the last value of a key.
 type Metric struct {
-	Name  string   `json:"name" doc:"the keys of nested objects are joined with dots"`
-	Value *float64 `json:"value,omitempty" doc:"absent if the last value is no finite number"`
-	Text  string   `json:"text,omitempty" doc:"instead of value: NaN, Infinity, -Infinity, true, false, or a text"`
-	Curve *Curve   `json:"curve,omitempty" doc:"absent if the metric has only one value, or if the request doesn't ask for the curve"`
+	Name  string   `json:"name" doc:"metric name; nested keys are joined with dots"`
+	Value *float64 `json:"value,omitempty" doc:"last value; omitted if it isn't a finite number"`
+	Text  string   `json:"text,omitempty" doc:"last value if it isn't a finite number: NaN, Infinity, -Infinity, true, false or a string"`
+	Curve *Curve   `json:"curve,omitempty" doc:"value history; omitted if not requested or if the metric has only one value"`
 }
 
 // Curve has at most MaxPoints values of a metric, including the first and the last value.
 type Curve struct {
-	Axis   string     `json:"axis,omitempty" doc:"the key that steps come from, such as step or epoch; absent: steps count the values"`
-	Steps  []float64  `json:"steps" doc:"ascending"`
-	Values []*float64 `json:"values" doc:"one for each step; null: NaN or infinite"`
+	Axis   string     `json:"axis,omitempty" doc:"key used for steps, e.g. step or epoch; if omitted, values are numbered sequentially"`
+	Steps  []float64  `json:"steps" doc:"step values, ascending"`
+	Values []*float64 `json:"values" doc:"one value per step; null for NaN or infinity"`
 }
 
 // Report is the summary of the latest run of a job, or of a task of an array.
@@ -63,8 +63,8 @@ type Report struct {
 	Instance string `json:"instance"`
 	Name     string `json:"name"`
 	Summary
-	IsHostSilent bool `json:"node_silent,omitempty" doc:"the node with the metrics doesn't answer: ask again later"`
-	IsMissing    bool `json:"missing,omitempty" doc:"the run may have metrics that can't be read, so a comparison of runs is incomplete"`
+	IsHostSilent bool `json:"node_silent,omitempty" doc:"whether the node that stores the metrics isn't responding; if so, retry later"`
+	IsMissing    bool `json:"missing,omitempty" doc:"whether the run may have unreadable metrics, which makes comparisons incomplete"`
 }
 
 // IsEmpty reports whether the run has left nothing.

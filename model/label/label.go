@@ -36,16 +36,16 @@ var (
 func ValidateKey(key string) error {
 	switch {
 	case key == Node:
-		return fmt.Errorf("the key %s always has the name of the node: choose another key", Node)
+		return fmt.Errorf("label key %q is reserved for the node name", Node)
 	case !keyPattern.MatchString(key):
-		return fmt.Errorf("%.70q is no key of a label: use 1 to 63 lower-case letters and digits, with . _ - / between them", key)
+		return fmt.Errorf("invalid label key %.70q: use 1 to 63 lowercase letters and digits, optionally separated by . _ - or /", key)
 	}
 	return nil
 }
 
 func validateValue(key, value string) error {
 	if !valuePattern.MatchString(value) {
-		return fmt.Errorf("%.70q is no value for %s: use 1 to 63 letters and digits, with . _ - between them", value, key)
+		return fmt.Errorf("invalid value %.70q for label %s: use 1 to 63 letters and digits, optionally separated by . _ or -", value, key)
 	}
 	return nil
 }
@@ -53,7 +53,7 @@ func validateValue(key, value string) error {
 // ValidatePool checks the name of a pool, or Open.
 func ValidatePool(name string) error {
 	if lower := strings.ToLower(name); lower != name && valuePattern.MatchString(name) {
-		return fmt.Errorf("the name of a pool has no capitals: use %s", lower)
+		return fmt.Errorf("pool names must be lowercase (did you mean %s?)", lower)
 	}
 	return validateValue(Pool, name)
 }
@@ -61,7 +61,7 @@ func ValidatePool(name string) error {
 // Validate checks the labels of a node.
 func Validate(labels map[string]string) error {
 	if len(labels) > MaxLabels {
-		return fmt.Errorf("%d labels; at most %d", len(labels), MaxLabels)
+		return fmt.Errorf("too many labels (%d, max %d)", len(labels), MaxLabels)
 	}
 	for _, key := range slices.Sorted(maps.Keys(labels)) {
 		if err := ValidateKey(key); err != nil {
@@ -75,8 +75,8 @@ func Validate(labels map[string]string) error {
 	case "":
 		return nil
 	case Open:
-		return fmt.Errorf("no pool can have the name %s, which stands for the nodes that all workspaces may use: "+
-			"choose another name, or remove the label %s", Open, Pool)
+		return fmt.Errorf("pool name %q is reserved for nodes that every workspace can use. "+
+			"Choose a different name, or remove the %s label", Open, Pool)
 	default:
 		return ValidatePool(pool)
 	}
@@ -109,7 +109,7 @@ func Parse(text string) (s Selector, err error) {
 		return nil, nil
 	}
 	if len(text) > MaxSelector {
-		return nil, fmt.Errorf("%d bytes; at most %d", len(text), MaxSelector)
+		return nil, fmt.Errorf("too long (%d bytes, max %d)", len(text), MaxSelector)
 	}
 	key, isNegated := Node, false
 	for word := range strings.SplitSeq(text, ",") {
@@ -120,7 +120,7 @@ func Parse(text string) (s Selector, err error) {
 		}
 		value = strings.TrimSpace(value)
 		if key == "" || value == "" || strings.ContainsFunc(key+value, isInvalidCharacter) {
-			return nil, fmt.Errorf("%.70q is none of KEY=VALUE, KEY!=VALUE and the name of a node, as in pool=teaching or gpu-1,gpu-2", word)
+			return nil, fmt.Errorf("invalid selector %.70q: expected KEY=VALUE, KEY!=VALUE or node names, e.g. pool=teaching or gpu-1,gpu-2", word)
 		}
 		at := slices.IndexFunc(s, func(t Term) bool { return t.Key == strings.ToLower(key) && t.IsNegated == isNegated })
 		if at < 0 {

@@ -22,17 +22,17 @@ const (
 type File struct {
 	Name       string    `json:"name"`
 	Type       Type      `json:"type" enum:"file,directory,link,other"`
-	Size       *int64    `json:"size_bytes,omitempty" doc:"only of files"`
-	Mode       string    `json:"mode" doc:"permissions in octal digits, such as 0644"`
+	Size       *int64    `json:"size_bytes,omitempty" doc:"size in bytes (files only)"`
+	Mode       string    `json:"mode" doc:"octal permissions, e.g. 0644"`
 	ModifiedAt time.Time `json:"modified_at"`
-	Target     string    `json:"target,omitempty" doc:"only of links: the path that the link contains"`
-	TargetType Type      `json:"target_type,omitempty" enum:"file,directory,other" doc:"only of links: the type of the file to which the link leads; absent: the link leads nowhere"`
+	Target     string    `json:"target,omitempty" doc:"link target (symlinks only)"`
+	TargetType Type      `json:"target_type,omitempty" enum:"file,directory,other" doc:"type of the link target (symlinks only); omitted for a broken link"`
 }
 
 // Listing describes a file or directory and, for a directory, the files in the directory.
 type Listing struct {
 	File
 	Path      string `json:"path"`
-	Entries   []File `json:"entries,omitzero" doc:"in order of name; absent for a file"`
-	Truncated bool   `json:"truncated,omitempty" doc:"the directory has more files than the entries"`
+	Entries   []File `json:"entries,omitzero" doc:"directory entries, sorted by name; omitted for a file"`
+	Truncated bool   `json:"truncated,omitempty" doc:"whether the listing is incomplete"`
 }

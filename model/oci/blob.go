@@ -49,7 +49,7 @@ func (p BlobPart) MarshalBinary() ([]byte, error) {
 func (p *BlobPart) UnmarshalBinary(encoded []byte) error {
 	header, data, found := bytes.Cut(encoded, []byte{'\n'})
 	if !found {
-		return errors.New("the part of a blob has no header")
+		return errors.New("blob part is missing its header")
 	}
 	if err := json.Unmarshal(header, p); err != nil {
 		return err

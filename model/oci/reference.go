@@ -29,7 +29,7 @@ type Reference struct {
 // ignored if there is a digest too.
 func ParseReference(text string) (Reference, error) {
 	if len(text) > MaxReference {
-		return Reference{}, newReferenceError(text, fmt.Sprintf("it is longer than %d characters", MaxReference))
+		return Reference{}, newReferenceError(text, fmt.Sprintf("too long (max %d characters)", MaxReference))
 	}
 	named, err := reference.ParseNormalizedNamed(text)
 	if err != nil {
@@ -37,7 +37,7 @@ func ParseReference(text string) (Reference, error) {
 	}
 	host := strings.ToLower(reference.Domain(named))
 	if host != "localhost" && !strings.ContainsAny(host, ".:") {
-		return Reference{}, newReferenceError(text, "names of repositories are in lower case, and a registry has a dot or a port")
+		return Reference{}, newReferenceError(text, "repository names must be lowercase, and a registry host must include a dot or port")
 	}
 	r := Reference{registry: canonicalRegistry(host), repository: reference.Path(named)}
 	if r.registry == DefaultRegistry && !strings.Contains(r.repository, "/") {
@@ -54,7 +54,7 @@ func ParseReference(text string) (Reference, error) {
 }
 
 func newReferenceError(text, reason string) error {
-	return fmt.Errorf("%.100q isn't a valid image reference, such as busybox:1 or ghcr.io/lab/train:1: %.200s", text, reason)
+	return fmt.Errorf("invalid image reference %.100q: %.200s", text, reason)
 }
 
 // ParseRegistry parses the host of a registry as it is written in references, such as ghcr.io or
@@ -64,7 +64,7 @@ func ParseRegistry(host string) (string, error) {
 	if registry := canonicalRegistry(host); err == nil && parsed.registry == registry {
 		return registry, nil
 	}
-	return "", fmt.Errorf("%.80q is not a registry's host, such as ghcr.io or registry.lab:5000", host)
+	return "", fmt.Errorf("invalid registry %.80q: expected a host, e.g. ghcr.io or registry.lab:5000", host)
 }
 
 // canonicalRegistry returns the name of a registry in lower case, and DefaultRegistry for all hosts
@@ -94,10 +94,10 @@ func (r Reference) Digest() string { return r.digest }
 // says that the digest is invalid, or that the reference has another digest.
 func (r Reference) WithDigest(text string) (Reference, error) {
 	if !IsDigest(text) {
-		return Reference{}, newReferenceError(r.repository+"@"+text, "its digest isn't sha256 and 64 hexadecimal digits")
+		return Reference{}, newReferenceError(r.repository+"@"+text, "digest must be sha256 with 64 hex digits")
 	}
 	if r.digest != "" && r.digest != text {
-		return Reference{}, newReferenceError(r.String(), fmt.Sprintf("its digest differs from the required digest %s", text))
+		return Reference{}, newReferenceError(r.String(), fmt.Sprintf("digest doesn't match the required digest %s", text))
 	}
 	r.tag, r.digest = "", text
 	return r, nil

@@ -9,7 +9,7 @@ type ExecSpec struct {
 	SSH      bool         `json:"ssh,omitempty"` // serve SSH to one client on the standard streams, instead of a command
 	Env      []EnvVar     `json:"env,omitempty"` // overrides the environment of the container
 	Dir      string       `json:"dir,omitempty"` // working directory; empty means that of the container
-	User     string       `json:"user,omitempty" doc:"USER or USER:GROUP, each a name in the container or a number; default: the user of the image"`
+	User     string       `json:"user,omitempty" doc:"USER or USER:GROUP, as names in the container or numeric IDs (default: the image's user)"`
 	Terminal bool         `json:"terminal,omitempty"`
 	Size     TerminalSize `json:"size,omitzero"`
 }

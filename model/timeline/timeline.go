@@ -21,71 +21,71 @@ const UnknownLoad = 255
 
 // Timeline has the runs, the load and the outages of GPUs in a period.
 type Timeline struct {
-	From        time.Time   `json:"from" doc:"start of the first step: the requested time, rounded down to a multiple of the step"`
+	From        time.Time   `json:"from" doc:"start of the first step: the requested time, rounded down to a step boundary"`
 	To          time.Time   `json:"to"`
 	Now         time.Time   `json:"now"`
-	StepSeconds int64       `json:"step_seconds" doc:"whole minutes; longer than requested if the answer would have too many steps"`
-	OmittedRuns int         `json:"omitted_runs,omitempty" doc:"number of short runs that are left out, because the period has too many runs"`
-	Hosts       []NodeLanes `json:"nodes" doc:"nodes with GPUs, by name"`
+	StepSeconds int64       `json:"step_seconds" doc:"step length, in whole minutes; increased if the response would have too many steps"`
+	OmittedRuns int         `json:"omitted_runs,omitempty" doc:"number of short runs omitted because the period has too many runs"`
+	Hosts       []NodeLanes `json:"nodes" doc:"GPU nodes, sorted by name"`
 }
 
 // NodeLanes is the part of a timeline on one host. The times in the lists aren't cut at the ends of the period.
 type NodeLanes struct {
 	ID           string            `json:"id"`
 	Name         string            `json:"name"`
-	IsRemoved    bool              `json:"removed,omitempty" doc:"the node has left the cluster"`
-	Lanes        []Lane            `json:"lanes" doc:"by index"`
-	Runs         []LaneRun         `json:"runs" doc:"by start"`
-	Outages      []Outage          `json:"outages" doc:"by start"`
-	Reservations []LaneReservation `json:"reservations" doc:"all reservations that haven't ended, also those after the period: they say until when a GPU is free"`
+	IsRemoved    bool              `json:"removed,omitempty" doc:"whether the node was removed from the cluster"`
+	Lanes        []Lane            `json:"lanes" doc:"one lane per GPU, sorted by index"`
+	Runs         []LaneRun         `json:"runs" doc:"runs, sorted by start time"`
+	Outages      []Outage          `json:"outages" doc:"outages, sorted by start time"`
+	Reservations []LaneReservation `json:"reservations" doc:"all current and future reservations, including those after the period, to show how long a GPU stays free"`
 }
 
 // Lane is a GPU. MIG slices are on the lane of their GPU.
 type Lane struct {
 	Index   int    `json:"index"`
-	UUID    string `json:"uuid,omitempty" doc:"absent: the node has no GPU with this index any more"`
+	UUID    string `json:"uuid,omitempty" doc:"GPU UUID; omitted if the node no longer has a GPU at this index"`
 	Type    string `json:"type"`
-	Rate    int64  `json:"rate_micro_usd_per_hour" doc:"present price of the GPU"`
-	IsFree  bool   `json:"free,omitempty" doc:"a run could get the whole GPU now"`
-	LoadNow *int   `json:"load_now,omitempty" doc:"percent; absent: unknown"`
-	Load    []byte `json:"load" doc:"a byte for each step: the mean utilization in percent, or 255 for unknown; steps after the last byte are unknown"`
+	Rate    int64  `json:"rate_micro_usd_per_hour" doc:"current hourly GPU price"`
+	IsFree  bool   `json:"free,omitempty" doc:"whether the whole GPU is available now"`
+	LoadNow *int   `json:"load_now,omitempty" doc:"current utilization in percent, if known"`
+	Load    []byte `json:"load" doc:"mean utilization in percent, one byte per step; 255 and missing trailing bytes mean unknown"`
 }
 
 // LaneRun is a run on its GPUs.
 type LaneRun struct {
-	GPUs          []int     `json:"gpus" doc:"indexes, ascending"`
-	From          time.Time `json:"from" doc:"when the run got the GPUs"`
-	Until         time.Time `json:"until,omitzero" doc:"absent: the run hasn't ended"`
-	EndsBy        time.Time `json:"ends_by,omitzero" doc:"latest end of a run that hasn't ended; absent: unknown"`
-	FractionMilli int       `json:"fraction_milli,omitempty" doc:"thousandths of the GPU, for a GPU fraction or a MIG slice; absent: whole GPUs"`
-	Slice         string    `json:"slice,omitempty" doc:"MIG profile, such as 1g.10gb"`
-	Count         int       `json:"count,omitempty" doc:"number of consecutive runs of one owner, each shorter than a step, for which this item stands; absent: 1"`
-	IsHidden      bool      `json:"hidden,omitempty" doc:"the run is in a workspace that you may not see, so names, ids and money are absent"`
+	GPUs          []int     `json:"gpus" doc:"GPU indexes, ascending"`
+	From          time.Time `json:"from" doc:"when the GPUs were allocated"`
+	Until         time.Time `json:"until,omitzero" doc:"when the run ended; omitted if it's still active"`
+	EndsBy        time.Time `json:"ends_by,omitzero" doc:"latest end time for an active run, if known"`
+	FractionMilli int       `json:"fraction_milli,omitempty" doc:"size of the GPU fraction or MIG slice, in thousandths; omitted for whole GPUs"`
+	Slice         string    `json:"slice,omitempty" doc:"MIG profile, e.g. 1g.10gb"`
+	Count         int       `json:"count,omitempty" doc:"number of consecutive runs by one owner, each shorter than a step, merged into this item (default: 1)"`
+	IsHidden      bool      `json:"hidden,omitempty" doc:"whether the run is in a workspace you can't see; if so, names, IDs and costs are omitted"`
 
-	Run           string        `json:"run,omitempty" doc:"id"`
-	Instance      string        `json:"instance,omitempty" doc:"id; absent: the instance is deleted"`
-	Name          string        `json:"name,omitempty" doc:"of the instance"`
+	Run           string        `json:"run,omitempty" doc:"run ID"`
+	Instance      string        `json:"instance,omitempty" doc:"instance ID; omitted if the instance was deleted"`
+	Name          string        `json:"name,omitempty" doc:"instance name"`
 	Owner         string        `json:"owner,omitempty"`
-	Workspace     string        `json:"workspace,omitempty" doc:"id"`
+	Workspace     string        `json:"workspace,omitempty" doc:"workspace ID"`
 	WorkspaceSlug string        `json:"workspace_slug,omitempty"`
-	Project       string        `json:"project,omitempty" doc:"title"`
+	Project       string        `json:"project,omitempty" doc:"project title"`
 	Kind          model.RunKind `json:"kind,omitempty"`
-	Array         string        `json:"array,omitempty" doc:"name of the array that the job belongs to"`
-	ArrayID       string        `json:"array_id,omitempty" doc:"absent: the job is in no array, or the array is deleted"`
+	Array         string        `json:"array,omitempty" doc:"name of the task's array"`
+	ArrayID       string        `json:"array_id,omitempty" doc:"array ID; omitted if the job isn't in an array or the array was deleted"`
 	Phase         model.Phase   `json:"phase,omitempty"`
 	Rate          int64         `json:"rate_micro_usd_per_hour,omitempty"`
-	Cost          int64         `json:"cost_micro_usd,omitempty" doc:"of the whole run, until now"`
-	IdleCost      int64         `json:"idle_micro_usd,omitempty" doc:"of the whole run; for a run that hasn't ended, also the idle time that isn't charged yet"`
-	Idle          []IdleSpan    `json:"idle,omitempty" doc:"the idle spans in the period, by start"`
+	Cost          int64         `json:"cost_micro_usd,omitempty" doc:"total cost of the run so far"`
+	IdleCost      int64         `json:"idle_micro_usd,omitempty" doc:"total idle cost of the run, including idle time not yet charged"`
+	Idle          []IdleSpan    `json:"idle,omitempty" doc:"idle spans in the period, sorted by start time"`
 }
 
 // IdleSpan is a time in which a run held GPUs without using them.
 type IdleSpan struct {
 	GPUs  []int     `json:"gpus"`
 	From  time.Time `json:"from"`
-	Until time.Time `json:"until,omitzero" doc:"absent: the GPUs are idle now"`
-	Rate  int64     `json:"rate_micro_usd_per_hour,omitempty" doc:"the part of the run's price for these GPUs"`
-	Cost  int64     `json:"cost_micro_usd,omitempty" doc:"as in the ledger, the first minute counts as a pause of the work, and not as idle time"`
+	Until time.Time `json:"until,omitzero" doc:"when the span ended; omitted if the GPUs are still idle"`
+	Rate  int64     `json:"rate_micro_usd_per_hour,omitempty" doc:"portion of the run's hourly price for these GPUs"`
+	Cost  int64     `json:"cost_micro_usd,omitempty" doc:"cost of the span; as in the ledger, the first minute doesn't count as idle"`
 }
 
 // OutageKind says why GPUs take no runs.
@@ -103,19 +103,19 @@ type Outage struct {
 	Kind    OutageKind `json:"kind"`
 	GPUs    []int      `json:"gpus"`
 	From    time.Time  `json:"from"`
-	Until   time.Time  `json:"until,omitzero" doc:"absent: the outage goes on"`
-	Cause   string     `json:"cause" doc:"in a few words, such as: a double-bit memory error"`
-	Advice  string     `json:"advice,omitempty" doc:"the whole message, with what to do"`
+	Until   time.Time  `json:"until,omitzero" doc:"when the outage ended; omitted if it's ongoing"`
+	Cause   string     `json:"cause" doc:"short description, e.g. a double-bit memory error"`
+	Advice  string     `json:"advice,omitempty" doc:"full message, including what to do"`
 	Command string     `json:"command,omitempty" doc:"the first command in the advice"`
-	Cost    int64      `json:"cost_micro_usd,omitempty" doc:"price of the GPUs for this time; nobody pays this amount"`
+	Cost    int64      `json:"cost_micro_usd,omitempty" doc:"value of the lost GPU time; not charged to anyone"`
 }
 
 // LaneReservation is the part of a reservation on one host.
 type LaneReservation struct {
 	ID        string    `json:"id"`
 	Name      string    `json:"name"`
-	User      string    `json:"user,omitempty" doc:"absent: the whole workspace, or you may not see the workspace"`
-	Workspace string    `json:"workspace,omitempty" doc:"id; absent: you may not see the workspace"`
+	User      string    `json:"user,omitempty" doc:"user who holds the reservation; omitted if it's for the whole workspace or you can't see the workspace"`
+	Workspace string    `json:"workspace,omitempty" doc:"workspace ID; omitted if you can't see the workspace"`
 	GPUs      []int     `json:"gpus"`
 	From      time.Time `json:"from"`
 	Until     time.Time `json:"until"`

@@ -324,8 +324,8 @@ groups:
           runbook: berth admin runbook node-not-ready
           summary: "Runs are failing to start ({{ $labels.reason }})"
           description: >-
-            Run `berth status` to see the affected nodes and the latest error. The runbook explains each reason,
-            such as network_failed, under "Health checks".
+            Run `berth status` to see the affected nodes and the latest error. The runbook explains reasons
+            such as network_failed under "Common causes".
 
       - alert: BerthReportsFail
         expr: >-

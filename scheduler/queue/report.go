@@ -12,8 +12,8 @@ import (
 )
 
 // rule explains the scores to users.
-var rule = fmt.Sprintf("The lowest score goes first. The score is the recent GPU time, which counts half after %.0f days, "+
-	"plus %.0f hours for each GPU in use now, or for an equal part of the cluster's cores or memory.", halfLife.Hours()/24, heldWeight.Hours())
+var rule = fmt.Sprintf("The lowest score goes first. A score is recent GPU time (with a half-life of %.0f days), "+
+	"plus %.0f hours for each GPU in use now or the equivalent in CPUs or memory.", halfLife.Hours()/24, heldWeight.Hours())
 
 // Report returns the scores and the turns of the users, from the computation that sorts the queue. The report names only
 // the users of the workspaces for which includes returns true. Users take turns: in each turn, one run of the user gets
@@ -39,11 +39,11 @@ func Report(view state.View, now time.Time, includes func(workspace string) bool
 	for i, u := range inTurn {
 		rows[u].Why = f.explainTurn(inTurn, i)
 	}
-	report := &model.FairShare{At: now, Summary: "No run is in the queue.", Rule: rule, Items: []model.FairShareUser{}}
+	report := &model.FairShare{At: now, Summary: "The queue is empty.", Rule: rule, Items: []model.FairShareUser{}}
 	if len(inTurn) > 0 {
-		report.Summary = "The next turn is in another workspace."
+		report.Summary = "The next run is in another workspace."
 		if next := rows[inTurn[0]]; includes(next.Workspace) {
-			report.Summary = fmt.Sprintf("Next is %s with %s: %s.", next.User, next.NextName, next.Why)
+			report.Summary = fmt.Sprintf("Next up: %s's %s (%s).", next.User, next.NextName, next.Why)
 		}
 	}
 	for _, row := range slices.SortedFunc(maps.Values(rows), compareRows) {
@@ -66,7 +66,7 @@ func (f *fairShare) newRow(u *user, waiting int) *model.FairShareUser {
 		row.GroupScoreMS = score
 	}
 	if waiting > 0 {
-		row.Why = "the waiting runs aren't in the queue: berth ps shows their reasons"
+		row.Why = "pending runs aren't queued yet (see berth ps)"
 	}
 	return row
 }
@@ -84,7 +84,7 @@ func compareRows(a, b *model.FairShareUser) int {
 func (f *fairShare) explainTurn(inTurn []*user, i int) string {
 	switch {
 	case len(inTurn) == 1:
-		return "no other user waits"
+		return "no one else is waiting"
 	case i == 0:
 		before, _ := f.explainOrder(inTurn[0], inTurn[1])
 		return before
@@ -103,19 +103,19 @@ func (f *fairShare) explainOrder(a, b *user) (before, behind string) {
 	}
 	switch {
 	case x.run.IsReclaiming() && !x.run.Guaranteed:
-		return "other runs make room for the run", "behind a run for which others make room"
+		return "preempting other runs", "behind a run that is preempting others"
 	case x.run.Guaranteed, x.run.Priority == y.run.Priority && f.ranks[x.run] > f.ranks[y.run]:
-		return "within the guaranteed GPUs of the workspace", "behind a run within guaranteed GPUs"
+		return "within the workspace's GPU guarantee", "behind a run with guaranteed GPUs"
 	case x.run.Priority != y.run.Priority:
 		return "higher priority", "lower priority"
 	case !x.run.OverdueSince.IsZero():
-		return "the run is overdue", "behind an overdue run"
+		return "overdue", "behind an overdue run"
 	case claimOf(x.run) != claimOf(y.run):
-		return "a place is reserved for the run", "behind a run with a reserved place"
+		return "resources are reserved for it", "behind a run with reserved resources"
 	case x.score == y.score:
-		return "equal score, older run", "equal score, younger run"
+		return "same score, older run", "same score, newer run"
 	case x.score > y.score:
-		return "the group has the turn", "behind a user of the same group"
+		return "this group's turn", "behind a user in the same group"
 	}
 	before, behind = "lowest score", "higher score"
 	if x.score != a.first.score {

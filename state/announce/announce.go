@@ -86,53 +86,53 @@ var rules = map[string]rule{
 	"run.gpu_faulty":        ofInstance(withMessage("has a faulty GPU", model.NotifyProblem)),
 	"run.volume_replaced":   ofInstance(withMessage("has a new volume", model.NotifyProblem)),
 	"run.stop_requested":    ofInstance(runIsStopped),
-	"run.pressure":          ofInstance(withMessage("lacks resources", model.NotifyProblem)),
+	"run.pressure":          ofInstance(withMessage("is under resource pressure", model.NotifyProblem)),
 	"instance.ends_soon":    ofInstance(withMessage("will be deleted", model.NotifyEndsSoon)),
 	"instance.expires_soon": ofInstance(withMessage("will be deleted", model.NotifyEndsSoon)),
 	"instance.deleted":      ofInstance(instanceDeleted),
-	"instance.in_the_way":   ofInstance(withMessage("is in the way", model.NotifyInTheWay)),
+	"instance.in_the_way":   ofInstance(withMessage("is blocking a queued run", model.NotifyInTheWay)),
 	"instance.never_starts": ofInstance(withMessage("can't start", model.NotifyFailed, model.NotifyEnded)),
 	"array.ended":           ofInstance(arrayEnded),
 	"volume.purge_soon":     ofVolume("will be deleted", model.NotifyEndsSoon),
 	"volume.returned":       ofVolume("is back", model.NotifyProblem),
-	"volume.lost":           ofVolume("is lost", model.NotifyProblem),
+	"volume.lost":           ofVolume("was lost", model.NotifyProblem),
 
-	"instance.image_withdrawn": ofInstance(withMessage("needs another image", model.NotifyProblem)),
+	"instance.image_withdrawn": ofInstance(withMessage("needs a different image", model.NotifyProblem)),
 
-	"instance.transferred": ofInstance(withMessage("is yours now", model.NotifyTransferred)),
-	"volume.transferred":   ofVolume("is yours now", model.NotifyTransferred),
+	"instance.transferred": ofInstance(withMessage("was transferred to you", model.NotifyTransferred)),
+	"volume.transferred":   ofVolume("was transferred to you", model.NotifyTransferred),
 
-	"reservation.created":    ofReservation("was made for you"),
-	"reservation.changed":    ofReservation("was changed"),
-	"reservation.started":    ofReservation("has begun"),
-	"reservation.moved":      ofReservation("has other GPUs"),
-	"reservation.incomplete": ofReservation("lacks GPUs"),
-	"reservation.withdrawn":  ofReservation("isn't yours any more"),
+	"reservation.created":    ofReservation("was created for you"),
+	"reservation.changed":    ofReservation("was updated"),
+	"reservation.started":    ofReservation("started"),
+	"reservation.moved":      ofReservation("moved to different GPUs"),
+	"reservation.incomplete": ofReservation("is short on GPUs"),
+	"reservation.withdrawn":  ofReservation("was reassigned"),
 	"reservation.deleted":    ofReservation("was deleted"),
 
 	"node.unreachable":      ofNode("is unreachable", model.NotifyHosts),
 	"node.reachable":        ofNode("is reachable again", model.NotifyHosts),
 	"node.not_ready":        nodeNotReady,
 	"node.ready":            ofNode("is ready", model.NotifyHosts, model.NotifyDisks),
-	"node.disk_low":         ofNode("has a nearly full disk", model.NotifyDisks),
-	"node.disk_freed":       ofNode("has disk space again", model.NotifyDisks),
-	"node.rebooting":        ofNode("is rebooted to repair a GPU", model.NotifyHosts),
-	"node.rebooted":         ofNode("was rebooted", model.NotifyHosts),
-	"node.role_changed":     ofNode("has another role", model.NotifyHosts),
-	"node.joined":           ofNode("has joined the cluster", model.NotifyHosts),
+	"node.disk_low":         ofNode("is low on disk space", model.NotifyDisks),
+	"node.disk_freed":       ofNode("is no longer low on disk space", model.NotifyDisks),
+	"node.rebooting":        ofNode("is rebooting to repair a GPU", model.NotifyHosts),
+	"node.rebooted":         ofNode("rebooted", model.NotifyHosts),
+	"node.role_changed":     ofNode("changed roles", model.NotifyHosts),
+	"node.joined":           ofNode("joined the cluster", model.NotifyHosts),
 	"node.hardware_waiting": ofNode("has new hardware", model.NotifyHosts, model.NotifyGPUs),
-	"node.faster_interface": ofNode("has a faster network than gangs use", model.NotifyHosts),
+	"node.faster_interface": ofNode("has a faster network interface available for gangs", model.NotifyHosts),
 	"node.cordoned":         nodeCordoned,
 	"device.unhealthy":      ofNode("has a faulty GPU", model.NotifyGPUs),
-	"device.healthy":        ofNode("has a GPU that works again", model.NotifyGPUs),
+	"device.healthy":        ofNode("has a GPU that recovered", model.NotifyGPUs),
 	"device.notice":         ofNode("has a GPU that needs attention", model.NotifyGPUs),
 	"device.drained":        ofNode("has a drained GPU", model.NotifyGPUs),
-	"device.enabled":        ofNode("has a GPU whose drain has ended", model.NotifyGPUs),
+	"device.enabled":        ofNode("has a GPU back in service", model.NotifyGPUs),
 	"device.repaired":       ofNode("has a repaired GPU", model.NotifyGPUs),
-	"device.repair_failed":  ofNode("has a GPU whose repair has failed", model.NotifyGPUs),
-	"device.missing":        ofNode("has lost a GPU", model.NotifyGPUs),
+	"device.repair_failed":  ofNode("failed to repair a GPU", model.NotifyGPUs),
+	"device.missing":        ofNode("is missing a GPU", model.NotifyGPUs),
 	"device.stuck":          ofNode("can't release a GPU", model.NotifyGPUs),
-	"device.conflict":       ofNode("lists a GPU of another node", model.NotifyGPUs),
+	"device.conflict":       ofNode("reports a GPU that belongs to another node", model.NotifyGPUs),
 }
 
 // HasRule reports whether events of a type can be notifications.
@@ -228,7 +228,7 @@ func ofVolume(title string, kinds ...model.NotificationKind) rule {
 		if v == nil || v.Owner == "" || v.Array != "" {
 			return nil
 		}
-		return &model.Notification{Kinds: kinds, User: v.Owner, Title: "the volume of instance " + v.Name + " " + title, Text: e.Message}
+		return &model.Notification{Kinds: kinds, User: v.Owner, Title: "volume " + v.Name + " " + title, Text: e.Message}
 	}
 }
 
@@ -264,7 +264,7 @@ func ofNode(title string, kinds ...model.NotificationKind) rule {
 
 func nodeNotReady(in entry, e *model.Event) *model.Notification {
 	if e.Reason == model.ReasonDiskFull {
-		return ofNode("has a full disk", model.NotifyDisks, model.NotifyHosts)(in, e)
+		return ofNode("is out of disk space", model.NotifyDisks, model.NotifyHosts)(in, e)
 	}
 	return ofNode("isn't ready", model.NotifyHosts)(in, e)
 }
@@ -273,7 +273,7 @@ func nodeCordoned(in entry, e *model.Event) *model.Notification {
 	if e.Reason == "" { // an operator has cordoned the node
 		return nil
 	}
-	return ofNode("takes no new runs", model.NotifyHosts)(in, e)
+	return ofNode("was cordoned", model.NotifyHosts)(in, e)
 }
 
 // hasEvent reports whether the entry has an event of a type about a run.

@@ -21,8 +21,8 @@ func runStarted(in entry, e *model.Event, _ *model.Instance) *model.Notification
 	if waited < minWait || run.Rank > 0 || run.Restarts > 0 {
 		return nil
 	}
-	return &model.Notification{Kinds: []model.NotificationKind{model.NotifyStarted}, Title: "has started",
-		Text: fmt.Sprintf("It has waited for %s.", words.Duration(waited))}
+	return &model.Notification{Kinds: []model.NotificationKind{model.NotifyStarted}, Title: "started",
+		Text: fmt.Sprintf("Waited %s in the queue.", words.Duration(waited))}
 }
 
 // causeKinds returns the kinds of notification that belong to the reason of a warning or of an end.
@@ -46,19 +46,19 @@ func runWaitsForBudget(in entry, e *model.Event) *model.Notification {
 	if !isOfBudget(e.Reason) || model.Code(e.Reason) == model.CodeArrayBudget || inst == nil || inst.Owner == "" {
 		return nil
 	}
-	return &model.Notification{Kinds: []model.NotificationKind{model.NotifyBudget}, User: inst.Owner, Title: "your work waits for a budget",
-		Text: subjectOf(inst) + " waits: " + e.Message}
+	return &model.Notification{Kinds: []model.NotificationKind{model.NotifyBudget}, User: inst.Owner, Title: "your runs are waiting for budget",
+		Text: subjectOf(inst) + ": " + e.Message}
 }
 
 // describeTask announces only the events of an array's task on which the owner must act before the array ends.
 func describeTask(in entry, e *model.Event, job *model.Instance) *model.Notification {
 	switch {
 	case e.Type == "run.ends_soon" && isOfBudget(e.Reason):
-		return &model.Notification{Kinds: []model.NotificationKind{model.NotifyBudget, model.NotifyEndsSoon}, Title: "runs out of budget",
-			Text: "job " + job.Name + ": " + e.Message}
+		return &model.Notification{Kinds: []model.NotificationKind{model.NotifyBudget, model.NotifyEndsSoon}, Title: "is running out of budget",
+			Text: "task " + job.Name + ": " + e.Message}
 	case e.Type == "run.ends_soon", e.Type == "run.stop_requested" && runIsStopped(in, e, job) != nil:
 		return &model.Notification{Kinds: append(causeKinds(e.Reason), model.NotifyEndsSoon),
-			Title: "has jobs that end soon (" + words.Reason(e.Reason) + ")", Text: "job " + job.Name + ": " + e.Message}
+			Title: "has tasks that will stop soon (" + words.Reason(e.Reason) + ")", Text: "task " + job.Name + ": " + e.Message}
 	}
 	return nil
 }
@@ -74,7 +74,7 @@ func runEndsSoon(in entry, e *model.Event, inst *model.Instance) *model.Notifica
 			return nil // an earlier entry has announced the end of the gang
 		}
 	}
-	return &model.Notification{Kinds: append(causeKinds(e.Reason), model.NotifyEndsSoon), Title: "ends soon", Text: e.Message}
+	return &model.Notification{Kinds: append(causeKinds(e.Reason), model.NotifyEndsSoon), Title: "will stop soon", Text: e.Message}
 }
 
 // runIsStopped tells the owner that a run is being stopped. There is no notification if a warning has already announced
@@ -86,8 +86,8 @@ func runIsStopped(in entry, e *model.Event, inst *model.Instance) *model.Notific
 	if followsOtherEnd || isEndWanted(inst, run) || w != nil && !w.EndsAt.After(killAt) {
 		return nil
 	}
-	return &model.Notification{Kinds: append(causeKinds(e.Reason), model.NotifyEndsSoon), Title: "is being stopped",
-		Text: "it ends by " + words.ExactTime(killAt) + ": " + e.Message}
+	return &model.Notification{Kinds: append(causeKinds(e.Reason), model.NotifyEndsSoon), Title: "is stopping",
+		Text: "will stop by " + words.ExactTime(killAt) + ": " + e.Message}
 }
 
 // gangRuns returns the runs that were started together with a run, including the run.
@@ -117,26 +117,26 @@ func runEnded(in entry, e *model.Event, inst *model.Instance) *model.Notificatio
 	n := &model.Notification{Kinds: append(causeKinds(cmp.Or(run.StopReason, run.Reason)), model.NotifyEnded)}
 	switch run.Phase {
 	case model.PhaseSucceeded:
-		n.Title, n.Text = "has succeeded", "exit code 0"
+		n.Title, n.Text = "succeeded", "exit code 0"
 	case model.PhaseStopped:
 		n.Title, n.Text = "was stopped", cmp.Or(run.StopMessage, run.Message)
 	case model.PhaseLost:
-		n.Title, n.Text = "is lost", run.Message
+		n.Title, n.Text = "was lost", run.Message
 	default:
-		n.Title, n.Text = "has failed", describeFailure(run)
+		n.Title, n.Text = "failed", describeFailure(run)
 	}
 	if run.Phase == model.PhaseFailed || run.Phase == model.PhaseLost {
 		n.Kinds = slices.Insert(n.Kinds, 0, model.NotifyFailed)
 	}
 	n.Text += "."
 	if !run.Times.Running.IsZero() {
-		n.Text += fmt.Sprintf(" It ran for %s.", words.Duration(run.Times.Ended.Sub(run.Times.Running)))
+		n.Text += fmt.Sprintf(" Ran for %s.", words.Duration(run.Times.Ended.Sub(run.Times.Running)))
 	}
 	if startsAgain {
-		n.Text += " It starts again."
+		n.Text += " It will restart."
 	}
 	if name := in.Instance(run.Instance).Name; run.ExitCode != nil {
-		n.Text += " Output: berth logs " + name
+		n.Text += " Logs: berth logs " + name
 	} else {
 		n.Text += " Details: berth get " + name
 	}
@@ -156,7 +156,7 @@ func isEndWanted(inst *model.Instance, run *model.Run) bool {
 func describeFailure(run *model.Run) string {
 	switch {
 	case run.OOM:
-		return "out of memory: its limit is " + words.Size(run.Resources.MemoryMiB)
+		return "out of memory (limit " + words.Size(run.Resources.MemoryMiB) + ")"
 	case run.Reason == model.ReasonExited && run.ExitCode != nil:
 		return fmt.Sprintf("exit code %d", *run.ExitCode)
 	}
@@ -164,7 +164,7 @@ func describeFailure(run *model.Run) string {
 }
 
 func arrayEnded(_ entry, e *model.Event, inst *model.Instance) *model.Notification {
-	n := &model.Notification{Kinds: append(causeKinds(inst.Reason), model.NotifyEnded), Title: "has " + e.Reason, Text: inst.Message}
+	n := &model.Notification{Kinds: append(causeKinds(inst.Reason), model.NotifyEnded), Title: e.Reason, Text: inst.Message}
 	switch e.Reason {
 	case "failed":
 		n.Kinds = slices.Insert(n.Kinds, 0, model.NotifyFailed)
@@ -172,7 +172,7 @@ func arrayEnded(_ entry, e *model.Event, inst *model.Instance) *model.Notificati
 		if a := inst.JobArray; a.StopReason == model.ReasonStopRequested && a.StoppedBy == inst.Owner {
 			return nil
 		}
-		n.Title = "was cancelled"
+		n.Title = "was canceled"
 	}
 	return n
 }

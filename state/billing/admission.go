@@ -50,16 +50,17 @@ func (b *Books) CheckPeriod(workspace, user string, q Quote, from, until time.Ti
 	if short == nil {
 		return nil
 	}
-	return model.Errorf(short.code, "at %s an hour, %s is used up at about %s; %s", words.Money(q.Rate), short.title(scope.workspace),
-		words.Time(from.Add(millis(short.affordableUntil(b, s)))), short.adviseRaise(scope.workspace))
+	return short.adviseRaise(model.Errorf(short.code, "at %s/hour, %s would run out around %s", words.Money(q.Rate),
+		short.title(scope.workspace), words.Time(from.Add(millis(short.affordableUntil(b, s))))), scope.workspace)
 }
 
 func missingPrice(q Quote, budgets []budget, w *model.Workspace) *model.Error {
-	remedy := "ask a cluster admin to set a price: berth admin price set gpu " + model.ShellWord(q.UnpricedType) + " USD-PER-HOUR"
+	err := model.Errorf(model.CodeMissingPrice, "can't enforce %s: GPU type %s has no price", budgets[0].title(w), q.UnpricedType)
 	if array := budgets[0].array; array != nil { // no other budget applies
-		remedy += "; or run without a budget: berth set " + array.Name + " --budget " + model.NoLimit
+		return err.Advise("Ask a cluster admin to set one (`berth admin price set gpu %s USD-PER-HOUR`), "+
+			"or run without a budget: `berth set %s --budget %s`", model.ShellWord(q.UnpricedType), array.Name, model.NoLimit)
 	}
-	return model.Errorf(model.CodeMissingPrice, "GPU type %s has no price, but %s applies: %s", q.UnpricedType, budgets[0].title(w), remedy)
+	return err.Advise("Ask a cluster admin to set one: `berth admin price set gpu %s USD-PER-HOUR`", model.ShellWord(q.UnpricedType))
 }
 
 // denial says why a budget doesn't pay for the shortest grant at a rate, and what to do. The
@@ -67,9 +68,9 @@ func missingPrice(q Quote, budgets []budget, w *model.Workspace) *model.Error {
 func (l *budget) denial(b *Books, w *model.Workspace, rate, minGrantMS int64) *model.Error {
 	needs := ""
 	if rate > 0 {
-		needs = fmt.Sprintf(", and the run needs at least %s (%s an hour)", words.Money(model.Cost(rate, minGrantMS)), words.Money(rate))
+		needs = fmt.Sprintf("needs at least %s (%s/hour)", words.Money(model.Cost(rate, minGrantMS)), words.Money(rate))
 	}
-	return l.denialOf(b, w, "run", needs, l.committedNow(b) > 0)
+	return l.adviseRaise(l.denialOf(b, w, needs, l.committedNow(b) > 0), w)
 }
 
 // stepDenial says why a budget doesn't pay for a step with an estimated cost, and what to do. A step is a paid call, such
@@ -77,55 +78,80 @@ func (l *budget) denial(b *Books, w *model.Workspace, rate, minGrantMS int64) *m
 func (l *budget) stepDenial(b *Books, w *model.Workspace, estimate int64) *model.Error {
 	needs := ""
 	if estimate > 0 {
-		needs = ", and the step needs about " + words.Money(estimate)
+		needs = "this step needs about " + words.Money(estimate)
 	}
-	return l.denialOf(b, w, "step", needs, l.committedNow(b) > 0)
+	return l.adviseRaise(l.denialOf(b, w, needs, l.committedNow(b) > 0), w)
 }
 
 func (l *budget) committedNow(b *Books) int64 { return l.committedSum(b, model.DayOf(b.at)).Amount }
 
-func (l *budget) denialOf(b *Books, w *model.Workspace, what, needs string, waitsForJobs bool) *model.Error {
+// denialOf returns the error for a budget that is too low. needs is a clause, or empty if the cost is unknown. The message
+// is stored, so it has the time of the reset and no countdown.
+func (l *budget) denialOf(b *Books, w *model.Workspace, needs string, waitsForJobs bool) *model.Error {
 	day := model.DayOf(b.at)
-	spent, reserved := l.used(b, day)
-	reserved += l.committedNow(b)
-	return model.Errorf(l.code, "%s can't pay for this %s: of %s, %s are spent and %s are reserved for active runs%s%s; %s", l.title(w), what,
-		words.ExactMoney(l.limit), words.Money(spent), words.Money(reserved), needs, l.explainHalf(b, day), l.remedy(w, day, waitsForJobs))
+	cause := l.describeBalance(b, w, day)
+	if needs != "" {
+		cause = needs + ", but " + cause
+	}
+	if _, next := l.period.around(day); l.period != forever {
+		cause += " (resets at " + words.Time(next.Start()) + ")"
+	}
+	err := model.Errorf(l.code, "insufficient budget: %s", cause).Advise("%s", l.explainHalf(b))
+	_, reserved := l.used(b, day)
+	if reserved += l.committedNow(b); reserved > 0 {
+		err = err.Advise("Active runs have reserved %s of the %s limit", words.Money(reserved), words.ExactMoney(l.limit))
+	}
+	if waitsForJobs {
+		err = err.Advise("Budget may free up as running jobs finish")
+	}
+	return err
+}
+
+// describeBalance returns a clause such as "workspace demo has $7.99 left today".
+func (l *budget) describeBalance(b *Books, w *model.Workspace, day model.Day) string {
+	left, when := words.Money(max(0, l.left(b, day))), "today"
+	if l.period == monthly {
+		when = "this month"
+	}
+	switch {
+	case l.isHalved(b):
+		return fmt.Sprintf("external runs have %s left under %s", left, l.title(w))
+	case l.array != nil:
+		return fmt.Sprintf("array %s has %s left", l.array.Name, left)
+	case l.period == forever:
+		return fmt.Sprintf("workspace %s has %s left under its spending limit", w.Slug, left)
+	case l.level == UserLevel:
+		return fmt.Sprintf("user %s has %s left in %s %s", l.user, left, w.Slug, when)
+	case l.level == ClusterLevel:
+		return fmt.Sprintf("the cluster has %s left %s", left, when)
+	}
+	return fmt.Sprintf("workspace %s has %s left %s", w.Slug, left, when)
 }
 
 func (l *budget) title(w *model.Workspace) string {
-	name := "the " + string(l.period) + " budget of "
+	name := "the " + string(l.period) + " budget for "
 	switch {
 	case l.array != nil:
-		return "the budget of array " + l.array.Name
+		return "the budget for array " + l.array.Name
 	case l.period == forever:
-		return "the spending limit of workspace " + w.Slug
+		return "the spending limit for workspace " + w.Slug
 	case l.level == UserLevel:
 		return name + "user " + l.user + " in workspace " + w.Slug
 	case l.level == ClusterLevel:
-		return name + "the whole cluster"
+		return name + "the cluster"
 	}
 	return name + "workspace " + w.Slug
 }
 
-func (l *budget) remedy(w *model.Workspace, day model.Day, waitsForJobs bool) string {
-	wait := ""
-	if waitsForJobs {
-		wait = "wait for the end of running jobs (berth ps), or "
-	} else if _, next := l.period.around(day); l.period != forever {
-		wait = "wait until " + words.Time(next.Start()) + ", or "
-	}
-	return wait + l.adviseRaise(w)
-}
-
-func (l *budget) adviseRaise(w *model.Workspace) string {
-	flag := " --" + l.flag + " AMOUNT"
+// adviseRaise adds the command that raises the budget to an error.
+func (l *budget) adviseRaise(err *model.Error, w *model.Workspace) *model.Error {
 	switch {
 	case l.array != nil:
-		return "raise the budget: berth set " + l.array.Name + " --budget AMOUNT"
+		return err.Advise("To raise the budget: `berth set %s --budget AMOUNT`", l.array.Name)
 	case l.period == forever:
-		return "ask a cluster admin to raise the limit: berth workspace set " + w.Slug + flag
+		return err.Advise("Ask a cluster admin to raise the limit: `berth workspace set %s --%s AMOUNT`", w.Slug, l.flag)
 	case l.level == ClusterLevel:
-		return "ask a cluster admin to raise the budget: berth admin cluster set" + flag
+		return err.Advise("Ask a cluster admin to raise the budget: `berth admin cluster set --%s AMOUNT`", l.flag)
 	}
-	return "raise the budget: berth workspace set " + w.Slug + flag
+	return err.Advise("To raise the budget: `berth workspace set %s --%s AMOUNT`", w.Slug, l.flag)
 }

@@ -1,7 +1,6 @@
 package billing
 
 import (
-	"berth/internal/words"
 	"berth/model"
 )
 
@@ -65,14 +64,14 @@ func (b *Books) MaxCost(s *Step) int64 {
 	return most
 }
 
-// explainHalf returns the text that a denial gets if the claim may use only half of the rest of the budget.
-func (l *budget) explainHalf(b *Books, day model.Day) string {
+// explainHalf returns the advice that a denial gets if the claim may use only half of the rest of the budget.
+func (l *budget) explainHalf(b *Books) string {
 	if !l.isHalved(b) {
 		return ""
 	}
-	whose := "all external runs together"
+	whose := "External runs"
 	if l.level == WorkspaceLevel && l.period != forever {
-		whose = "external runs of " + b.claim.User
+		whose = "External runs by " + b.claim.User
 	}
-	return "; " + whose + " get at most half of what the others leave, so " + words.Money(max(0, l.left(b, day))) + " more"
+	return whose + " can use at most half of the available budget"
 }

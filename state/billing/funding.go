@@ -213,12 +213,12 @@ func (f *funding) findDenial(length int64, matches func(*budget) bool) *model.Er
 	}
 	w := f.state.Workspace(f.run.Workspace)
 	if f.run.Kind != model.KindJob {
-		return l.denialOf(f.Books, w, "run", ", and a job that is being restarted needs the rest", true)
+		return l.adviseRaise(l.denialOf(f.Books, w, "", true).Advise("The remainder is set aside for a job that's restarting"), w)
 	}
-	needs := fmt.Sprintf(", and the job may need %s for %s", words.Money(model.Cost(f.rate, length)), words.Duration(millis(length)))
+	needs := fmt.Sprintf("needs up to %s to run for %s", words.Money(model.Cost(f.rate, length)), words.Duration(millis(length)))
+	err := l.denialOf(f.Books, w, needs, f.hasOtherJobs(l))
 	if rate := l.activeRates(f.Books).OpenRate; rate > 0 {
-		needs += ", while other runs go on at " + words.Money(rate) + " an hour"
+		err = err.Advise("Other runs are spending %s/hour", words.Money(rate))
 	}
-	needs += "; if it needs less time, say so with --max-duration"
-	return l.denialOf(f.Books, w, "job to its end", needs, f.hasOtherJobs(l))
+	return l.adviseRaise(err.Advise("If the job needs less time, set a shorter --max-duration"), w)
 }

@@ -51,7 +51,7 @@ func (m *Meter) ExplainBrokenTime() string {
 	if m.Unused.BrokenMS == 0 {
 		return ""
 	}
-	return cmp.Or(m.BrokenReason, "a GPU of the run was broken")
+	return cmp.Or(m.BrokenReason, "a GPU failed")
 }
 
 // chargeTimes charges a run for a lifetime, and adds the unused time that is new to the ledger.

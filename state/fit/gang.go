@@ -65,13 +65,13 @@ func FindGangConflict(hosts []GangHost, now time.Time) *GangConflict {
 func checkGangPath(a, b *GangHost, now time.Time) string {
 	switch until := a.failedUntil(b); {
 	case !a.HasAddress():
-		return fmt.Sprintf("its gang needs several nodes, but node %s has no address for gangs: a cluster admin must set [network] gang_address there", a.Name)
+		return fmt.Sprintf("node %s has no address for multi-node jobs. Ask a cluster admin to set [network] gang_address on it", a.Name)
 	case a.Address == b.Address:
-		return fmt.Sprintf("its gang needs several nodes, but %s and %s have the same address for gangs, %s: "+
-			"a cluster admin must set [network] gang_address there", a.Name, b.Name, a.Address)
+		return fmt.Sprintf("nodes %s and %s have the same gang address (%s). "+
+			"Ask a cluster admin to give each its own [network] gang_address", a.Name, b.Name, a.Address)
 	case until.After(now) && b.failedUntil(a).After(now):
-		return fmt.Sprintf("%s (%s) and %s (%s) couldn't exchange the packets of a gang, so gangs avoid this pair of nodes until %s: "+
-			"a cluster admin can open the UDP port of [network] gang_port between them, and end the wait with berth admin node uncordon %[1]s",
+		return fmt.Sprintf("network check failed between %s (%s) and %s (%s); gangs will avoid this pair until %s. "+
+			"Ask a cluster admin to open the UDP port in [network] gang_port between them, then run berth admin node uncordon %[1]s",
 			a.Name, a.Address, b.Name, b.Address, words.Time(until))
 	}
 	return ""

@@ -75,19 +75,19 @@ func hasItem(list, item string) bool {
 	return false
 }
 
-// Describe says why the rule keeps a run off a node, in words that begin with "is"; empty: the run may use the node.
+// Describe says why the rule keeps a run off a node, in words that follow the node's name; empty: the run may use the node.
 func (r NodeRule) Describe(n NodeSettings) string {
 	switch problems := r.Check(n); {
 	case problems&NodeWithoutRuns != 0:
-		return "is set to take no runs"
+		return "has runs disabled"
 	case problems&NotSelected != 0:
-		return "is not selected by --on " + r.selector
+		return "doesn't match --on " + r.selector
 	case problems == 0:
 		return ""
 	case r.pools == "":
-		return "is in the pool " + n.Labels[label.Pool] + ", which is only for other workspaces"
+		return "is in pool " + n.Labels[label.Pool] + ", which is restricted to other workspaces"
 	}
-	return "is outside the pools of the workspace (" + r.pools + ")"
+	return "isn't in the workspace's pools (" + r.pools + ")"
 }
 
 // Limits names the parts of the rule that keep a run off some of the nodes, such as "--on rack=3".
@@ -101,12 +101,12 @@ func (r NodeRule) Limits(nodes []NodeSettings) string {
 		parts = append(parts, "--on "+r.selector)
 	}
 	if problems&PoolForbidden != 0 && r.pools != "" {
-		parts = append(parts, "pools of the workspace: "+r.pools)
+		parts = append(parts, "workspace pools: "+r.pools)
 	} else if problems&PoolForbidden != 0 {
-		parts = append(parts, "pools of other workspaces: "+r.closed)
+		parts = append(parts, "restricted pools: "+r.closed)
 	}
 	if problems&NodeWithoutRuns != 0 {
-		parts = append(parts, "some nodes take no runs")
+		parts = append(parts, "runs disabled on some nodes")
 	}
 	return strings.Join(parts, "; ")
 }
@@ -117,28 +117,28 @@ func (r NodeRule) ExplainNoNode(nodes []NodeSettings) string {
 	taking := slices.DeleteFunc(slices.Clone(selected), func(n NodeSettings) bool { return n.NoRuns })
 	which := "node"
 	if r.selector != "" {
-		which = "node that matches --on " + r.selector
+		which = "node matching --on " + r.selector
 	}
 	switch {
 	case len(selected) == 0:
 		return fmt.Sprintf("no node matches --on %s; %s", r.selector, r.describeValues(nodes))
 	case len(taking) == 0:
-		return fmt.Sprintf("each %s is set to take no runs: a cluster admin can add a node, or run berth admin node set NODE --runs on", which)
+		return fmt.Sprintf("runs are disabled on every %s. Ask a cluster admin to add a node or run berth admin node set NODE --runs on", which)
 	case r.pools == "":
-		return fmt.Sprintf("each %s is in a pool that is only for other workspaces (%s): "+
-			"a cluster admin can allow a pool with berth workspace set WORKSPACE --pools %s,POOL",
+		return fmt.Sprintf("every %s is in a pool restricted to other workspaces (%s). "+
+			"Ask a cluster admin for access: berth workspace set WORKSPACE --pools %s,POOL",
 			which, listValues(label.Pool, taking), label.Open)
 	}
-	return fmt.Sprintf("no %s is in the pools of the workspace (%s); %s. A cluster admin can change the pools with berth workspace set WORKSPACE --pools POOL",
+	return fmt.Sprintf("no %s is in the workspace's pools (%s); %s. Ask a cluster admin for access: berth workspace set WORKSPACE --pools POOL",
 		which, r.pools, DescribePools(nodes))
 }
 
 // DescribePools returns a clause with the pools that have nodes.
 func DescribePools(nodes []NodeSettings) string {
 	if pools := listValues(label.Pool, nodes); pools != "" {
-		return "the pools of the nodes are " + pools
+		return "existing pools: " + pools
 	}
-	return "no node is in a pool"
+	return "no nodes are in a pool"
 }
 
 // describeValues lists the values that the nodes have for the keys of the selector.
@@ -146,15 +146,15 @@ func (r NodeRule) describeValues(nodes []NodeSettings) string {
 	selector, _ := label.Parse(r.selector) // the selector is valid
 	var parts []string
 	for _, t := range selector {
-		part := fmt.Sprintf("the values of %s are %s", t.Key, listValues(t.Key, nodes))
+		part := fmt.Sprintf("known values for %s: %s", t.Key, listValues(t.Key, nodes))
 		if listValues(t.Key, nodes) == "" {
-			part = fmt.Sprintf("no node has the label %s (%s)", t.Key, describeKeys(nodes))
+			part = fmt.Sprintf("label %s isn't set on any node (%s)", t.Key, describeKeys(nodes))
 		}
 		if !slices.Contains(parts, part) {
 			parts = append(parts, part)
 		}
 	}
-	return strings.Join(parts, "; ") + ": berth admin node ls shows the labels"
+	return strings.Join(parts, "; ") + ". To list node labels: berth admin node ls"
 }
 
 func describeKeys(nodes []NodeSettings) string {
@@ -163,7 +163,7 @@ func describeKeys(nodes []NodeSettings) string {
 		maps.Copy(keys, n.Labels)
 	}
 	if len(keys) == 0 {
-		return "no node has labels"
+		return "no nodes have labels"
 	}
 	return "existing labels: " + joinFirst(slices.Sorted(maps.Keys(keys)))
 }

@@ -28,7 +28,7 @@ func appendKey(b []byte, parts []any) []byte {
 			b = binary.BigEndian.AppendUint64(b, p)
 		default:
 			// The message doesn't contain p: that would make all parts of all keys escape to the heap.
-			panic("memdb: only text, bytes and uint64 can be part of a key")
+			panic("memdb: key parts must be strings, bytes or uint64")
 		}
 	}
 	return b

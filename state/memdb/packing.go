@@ -55,7 +55,7 @@ func (t *Table[T]) loadCold(c *coldRow[T]) *T {
 	}
 	decoded := &decodedRow[T]{of: c}
 	if err := Unmarshal(c.packed.encoded(), &decoded.row); err != nil {
-		panic(fmt.Errorf("memdb: decode a packed row: %w", err))
+		panic(fmt.Errorf("memdb: decode packed row: %w", err))
 	}
 	t.latestDecoded.Store(decoded)
 	return &decoded.row
@@ -65,7 +65,7 @@ func (t *Table[T]) loadCold(c *coldRow[T]) *T {
 func (p packedRow) encoded() []byte {
 	data, err := p.decompress()
 	if err != nil {
-		panic(fmt.Errorf("memdb: decompress a packed row: %w", err))
+		panic(fmt.Errorf("memdb: decompress packed row: %w", err))
 	}
 	return data
 }

@@ -26,7 +26,7 @@ type section struct {
 	Rows  uint64 `cbor:"2,keyasint"`
 }
 
-var errDamaged = errors.New("its checksum doesn't hold: the snapshot is damaged, use another")
+var errDamaged = errors.New("snapshot is corrupt (checksum mismatch). Use a different snapshot")
 
 // WriteSnapshot writes all tables, as txn sees them, to a file: the magic text, the cluster version, for each table a
 // section and its rows, an empty section, and the SHA-256 of all these bytes. Empty tables are left out, so that an older
@@ -83,7 +83,7 @@ func (s *Schema) ReadSnapshot(r io.Reader, txn ReadWriter) error {
 	return in.verify(dec.Buffered())
 }
 
-var errNoSnapshot = errors.New("it does not begin like a snapshot")
+var errNoSnapshot = errors.New("invalid snapshot header")
 
 // ReadSnapshotUntil is ReadSnapshot for the tables up to last. It reads only the beginning of the file, so it doesn't
 // verify the checksum.
@@ -100,7 +100,7 @@ func (s *Schema) readTables(in io.Reader, txn ReadWriter, last string) (*cbor.De
 	}
 	version, err := binary.ReadUvarint(byteReader{in})
 	if err != nil {
-		return nil, fmt.Errorf("cluster version: %w", err)
+		return nil, fmt.Errorf("read cluster version: %w", err)
 	}
 	if version > gate.Version {
 		return nil, &gate.NewerDataError{Data: "the snapshot", Version: version}
@@ -127,7 +127,7 @@ func (r byteReader) ReadByte() (byte, error) {
 func (s *Schema) readTable(dec *cbor.Decoder, txn ReadWriter) (string, error) {
 	var header section
 	if err := dec.Decode(&header); err != nil {
-		return "", fmt.Errorf("section: %w", err)
+		return "", fmt.Errorf("read section header: %w", err)
 	}
 	if header == (section{}) {
 		return "", nil
@@ -197,7 +197,7 @@ func (c *checksumReader) verify(ahead io.Reader) error {
 	case err != nil:
 		return err
 	case n > 0:
-		return fmt.Errorf("%d bytes follow its end: %w", n, errDamaged)
+		return fmt.Errorf("trailing data (%d bytes): %w", n, errDamaged)
 	case !bytes.Equal(c.sum.Sum(nil), stored):
 		return errDamaged
 	}

@@ -32,11 +32,11 @@ func (d disks) placeProblem(dir, dataDir string) string {
 	case own == nil || data == nil:
 		return ""
 	case own.FSType == "tmpfs" || own.FSType == "ramfs":
-		return fmt.Sprintf("the snapshots in %s are in memory (%s), so a reboot deletes them", dir, own.FSType)
+		return fmt.Sprintf("snapshots in %s are stored in memory (%s) and won't survive a reboot", dir, own.FSType)
 	}
 	dataDisks := d.disksOfMount(data, 0)
 	if slices.ContainsFunc(d.disksOfMount(own, 0), func(disk string) bool { return slices.Contains(dataDisks, disk) }) {
-		return fmt.Sprintf("the snapshots in %s are on the same disk as the data that they protect", dir)
+		return fmt.Sprintf("snapshots in %s are on the same disk as the data directory", dir)
 	}
 	return ""
 }

@@ -64,20 +64,21 @@ func checkFile(ctx context.Context, c Target, file io.Reader, to io.Writer) (*mo
 		return nil, err
 	}
 	if present.Cluster() == nil {
-		return nil, model.Errorf(model.CodeUnavailable, "the cluster isn't initialised yet: try again in a moment")
+		return nil, model.Errorf(model.CodeUnavailable, "the cluster is still initializing").Advise("Try again in a moment")
 	}
 	h := &r.Header
 	if h.Version > gate.Version {
-		return nil, model.Errorf(model.CodeInvalid, "nothing was changed: %v on all nodes",
+		return nil, model.Errorf(model.CodeInvalid, "nothing was restored: %v on all nodes",
 			&gate.NewerDataError{Data: "the snapshot", Release: h.Release, Version: h.Version})
 	}
 	if err := present.CheckRestorable(&model.Cluster{ID: h.Cluster, Name: h.Name, Version: h.Version}); err != nil {
 		return nil, err
 	}
 	if missing, path := c.Missing(h.Keys); len(missing) > 0 {
-		return nil, model.Errorf(model.CodeConflict, "nothing was changed: secrets in the snapshot are sealed with key %s, which %s doesn't have; "+
-			"stop berthd, copy secret.key there from a server of cluster %s (%s) or from a backup of its data directory, and start berthd again",
-			strings.Join(missing, ", "), path, h.Name, h.Cluster)
+		return nil, model.Errorf(model.CodeConflict, "nothing was restored: the snapshot's secrets are encrypted with key %s, which isn't in %s",
+			strings.Join(missing, ", "), path).
+			Advise("Stop berthd, copy secret.key from a server in cluster %s (%s) or from a backup of its data directory, then start berthd",
+				h.Name, h.Cluster)
 	}
 	saved := state.New()
 	if err := saved.Restore(io.TeeReader(r, to)); err != nil {
@@ -141,7 +142,7 @@ func (s *partSender) discard() error {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(s.ctx), discardTimeout)
 	defer cancel()
 	if err := s.propose(ctx, &state.LoadSnapshot{Restore: s.id}); err != nil {
-		return fmt.Errorf("can't delete the parts of the snapshot that were loaded; the next leader will: %w", err)
+		return fmt.Errorf("can't discard the uploaded snapshot (the next leader will): %w", err)
 	}
 	return nil
 }

@@ -101,14 +101,14 @@ func (s *Schedule) RunOnce(now time.Time) (wait time.Duration) {
 	path, err := s.writeFile(now)
 	if err != nil {
 		s.lastErr.Store(&err)
-		s.log.Error("can't write the scheduled snapshot; retrying", "dir", s.config.Dir, "after", retryInterval, "error", err)
+		s.log.Error("failed to write scheduled snapshot; will retry", "dir", s.config.Dir, "after", retryInterval, "error", err)
 		return min(retryInterval, s.config.Interval)
 	}
 	s.lastErr.Store(nil)
 	s.latestUnix.Store(now.Unix())
 	s.log.Info("snapshot written", "path", path)
 	if err := s.prune(now); err != nil {
-		s.log.Warn("can't remove old snapshots", "dir", s.config.Dir, "error", err)
+		s.log.Warn("failed to remove old snapshots", "dir", s.config.Dir, "error", err)
 	}
 	return s.config.Interval
 }
@@ -188,10 +188,9 @@ func (s *Schedule) Warnings() []string {
 	if err == nil {
 		return nil
 	}
-	since := "there is no snapshot yet"
+	since := "no snapshots yet"
 	if !latest.IsZero() {
-		since = "the latest snapshot is of " + words.Time(latest)
+		since = "last snapshot at " + words.Time(latest)
 	}
-	return []string{fmt.Sprintf("can't write the scheduled snapshot of the state, %s: %v. "+
-		"snapshots.dir must be writable, and its disk must have free space", since, err)}
+	return []string{fmt.Sprintf("scheduled snapshot failed (%s): %v. Check that snapshots.dir is writable and has free space", since, err)}
 }

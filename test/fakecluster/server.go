@@ -70,7 +70,7 @@ func Start(socket, refused string, c Config) (*Server, error) {
 	}
 	admin := access.WithPrincipal(context.Background(), access.Principal{User: "root", Role: model.RoleClusterAdmin})
 	nobody := access.WithAuthError(context.Background(), model.Errorf(model.CodeDenied,
-		"user mallory may not use this socket: %s", model.LoginAdvice("mallory")))
+		"user mallory isn't allowed to use this socket").Advise("%s", model.LoginAdvice("mallory")))
 	return s, errors.Join(s.serve(admin, socket), s.serve(nobody, refused))
 }
 

@@ -21,9 +21,9 @@ const (
 // Dialect returns the routes and the error format.
 func Dialect() *api.Dialect {
 	return &api.Dialect{
-		Name: "boltz", Title: "Boltz workspaces, API keys and usage, as berth has them", Paths: []string{basePath},
-		UnknownPath: "berth has no predictions, designs, screens and share links, only the workspaces, API keys and usage of this API: " +
-			"GET /openapi/boltz.json lists the paths",
+		Name: "boltz", Title: "berth: Boltz-compatible API for workspaces, API keys and usage", Paths: []string{basePath},
+		UnknownPath: "berth only supports this API's workspaces, API keys and usage, not predictions, designs, screens or share links. " +
+			"For all paths, see GET /openapi/boltz.json",
 		Register: register, ErrorResponse: errorResponse,
 		FieldNames: strings.NewReplacer("limits.spending_limit_micro_usd", "limit.amount"),
 	}
@@ -32,20 +32,20 @@ func Dialect() *api.Dialect {
 func register(r *api.Router) {
 	r.OpenAPI().Components.Schemas.RegisterTypeAlias(reflect.TypeFor[model.Optional[Spending]](), reflect.TypeFor[nullable[Spending]]())
 	api.AddRoute(r, "POST "+workspacesPath, "create-workspace", "Create a workspace", createWorkspace)
-	api.AddRoute(r, "GET "+workspacesPath, "list-workspaces", "List workspaces, archived ones too", listWorkspaces)
+	api.AddRoute(r, "GET "+workspacesPath, "list-workspaces", "List workspaces, including archived ones", listWorkspaces)
 	api.AddRoute(r, "GET "+workspacesPath+"/{id}", "get-workspace", "Get a workspace", api.WithTarget(getWorkspace))
 	api.AddRoute(r, "POST "+workspacesPath+"/{id}", "update-workspace", "Update a workspace", api.WithTarget(updateWorkspace))
 	api.AddRoute(r, "POST "+workspacesPath+"/{id}/archive", "archive-workspace",
-		"Archive a workspace for good and end its API keys", api.WithTarget(archiveWorkspace))
+		"Permanently archive a workspace and revoke its API keys", api.WithTarget(archiveWorkspace))
 	api.AddRoute(r, "GET "+workspacesPath+"/{id}/spending-limit", "get-spending-limit",
-		"Get a workspace's spending limit; null: it has none", api.WithTarget(getLimit))
+		"Get a workspace's spending limit (null if none is set)", api.WithTarget(getLimit))
 	api.AddRoute(r, "PUT "+workspacesPath+"/{id}/spending-limit", "set-spending-limit", "Set a workspace's spending limit", api.WithTarget(setLimit))
-	api.AddRoute(r, "POST "+keysPath, "create-api-key", "Create an API key of a workspace. Only this response contains the key", createKey)
-	api.AddRoute(r, "GET "+keysPath, "list-api-keys", "List the API keys of workspaces and of cluster admins, also expired and revoked ones", listKeys)
+	api.AddRoute(r, "POST "+keysPath, "create-api-key", "Create a workspace API key. The key is only returned in this response", createKey)
+	api.AddRoute(r, "GET "+keysPath, "list-api-keys", "List workspace and admin API keys, including expired and revoked ones", listKeys)
 	api.AddRoute(r, "POST "+keysPath+"/{id}/revoke", "revoke-api-key", "Revoke an API key", revokeKey)
-	api.AddRoute(r, "GET "+basePath+"/admin/usage", "list-usage", "Sum up the ledger by hour or day", listUsage)
-	api.AddRoute(r, "GET "+basePath+"/auth/me", "get-caller", "Get whose credentials the request has", getCaller)
-	api.AddRoute(r, "GET "+basePath+"/cli/version", "get-cli-version", "Get whether a version of Boltz's command line can be used. Every version can", getVersion)
+	api.AddRoute(r, "GET "+basePath+"/admin/usage", "list-usage", "Get usage by hour or day", listUsage)
+	api.AddRoute(r, "GET "+basePath+"/auth/me", "get-caller", "Get the authenticated caller", getCaller)
+	api.AddRoute(r, "GET "+basePath+"/cli/version", "get-cli-version", "Check whether a Boltz CLI version is supported. All versions are supported", getVersion)
 }
 
 // Error is the body of every error response.

@@ -13,17 +13,17 @@ import (
 // a user has the second group.
 type Caller struct {
 	Type     string `json:"principal_type" enum:"api_key,user"`
-	Selected string `json:"selected_organization_id" doc:"id of the cluster"`
+	Selected string `json:"selected_organization_id" doc:"cluster ID"`
 
 	Key              string                 `json:"api_key_id,omitempty"`
 	KeyType          string                 `json:"key_type,omitempty" enum:"admin,workspace"`
-	Mode             string                 `json:"mode,omitempty" enum:"live,test" doc:"test: the key can only read"`
-	Organization     string                 `json:"organization_id,omitempty" doc:"id of the cluster"`
-	OrganizationName string                 `json:"organization_name,omitempty" doc:"name of the cluster"`
-	Workspace        model.Optional[string] `json:"workspace_id,omitzero" doc:"null: all workspaces"`
+	Mode             string                 `json:"mode,omitempty" enum:"live,test" doc:"key mode; test keys are read-only"`
+	Organization     string                 `json:"organization_id,omitempty" doc:"cluster ID"`
+	OrganizationName string                 `json:"organization_name,omitempty" doc:"cluster name"`
+	Workspace        model.Optional[string] `json:"workspace_id,omitzero" doc:"workspace ID; null for all workspaces"`
 
 	User        string       `json:"user_id,omitempty"`
-	Active      string       `json:"active_organization_id,omitempty" doc:"id of the cluster"`
+	Active      string       `json:"active_organization_id,omitempty" doc:"cluster ID"`
 	Memberships []Membership `json:"organization_memberships,omitempty"`
 }
 
@@ -56,7 +56,7 @@ func getCaller(_ context.Context, v *api.View, _ *struct{}) (*api.Response[Calle
 }
 
 type versionInput struct {
-	Current  string `query:"current" doc:"version of the command line"`
+	Current  string `query:"current" doc:"current CLI version"`
 	Platform string `query:"platform"`
 }
 
@@ -67,7 +67,7 @@ type Version struct {
 	UpdateAvailable bool              `json:"update_available"`
 	UpdateRequired  bool              `json:"update_required"`
 	Message         *string           `json:"message"`
-	Install         map[string]string `json:"install" doc:"commands by platform"`
+	Install         map[string]string `json:"install" doc:"install commands by platform"`
 }
 
 // getVersion returns the caller's version as the latest version, because berth doesn't know which versions

@@ -16,14 +16,14 @@ type Key struct {
 	ID         string     `json:"id"`
 	Name       string     `json:"name"`
 	Type       string     `json:"key_type" enum:"admin,workspace"`
-	Workspace  *string    `json:"workspace_id" doc:"null: all workspaces"`
+	Workspace  *string    `json:"workspace_id" doc:"workspace ID; null for all workspaces"`
 	Prefix     string     `json:"key_prefix" doc:"first characters of the key"`
-	AllowedIPs []string   `json:"allowed_ips" doc:"clients that may use the key; empty: all"`
-	LiveMode   bool       `json:"livemode" doc:"false: the key can only read"`
+	AllowedIPs []string   `json:"allowed_ips" doc:"IP addresses allowed to use the key; empty allows all"`
+	LiveMode   bool       `json:"livemode" doc:"false for read-only keys"`
 	IsActive   bool       `json:"is_active"`
 	CreatedAt  time.Time  `json:"created_at"`
-	ExpiresAt  *time.Time `json:"expires_at" doc:"null: never"`
-	LastUsedAt *time.Time `json:"last_used_at" doc:"precise to ten minutes"`
+	ExpiresAt  *time.Time `json:"expires_at" doc:"expiration time; null if the key never expires"`
+	LastUsedAt *time.Time `json:"last_used_at" doc:"when the key was last used, accurate to 10 minutes"`
 }
 
 // IssuedKey is a new API key together with its secret.
@@ -35,16 +35,16 @@ type IssuedKey struct {
 type createKeyInput struct {
 	Body struct {
 		Name       string   `json:"name" required:"true" minLength:"1"`
-		Workspace  string   `json:"workspace_id,omitempty" doc:"absent: the default workspace"`
-		AllowedIPs []string `json:"allowed_ips,omitempty" doc:"IP addresses of the clients that may use the key; absent or empty: all"`
-		Days       *int64   `json:"expires_in_days,omitempty" minimum:"1" maximum:"3650" doc:"absent: the key doesn't expire"`
-		Mode       string   `json:"mode,omitempty" enum:"live,test" doc:"test: the key can only read"`
+		Workspace  string   `json:"workspace_id,omitempty" doc:"workspace ID (default: the default workspace)"`
+		AllowedIPs []string `json:"allowed_ips,omitempty" doc:"IP addresses allowed to use the key (default: all)"`
+		Days       *int64   `json:"expires_in_days,omitempty" minimum:"1" maximum:"3650" doc:"days until the key expires (default: never)"`
+		Mode       string   `json:"mode,omitempty" enum:"live,test" doc:"key mode; test keys are read-only"`
 	}
 }
 
 type listKeysInput struct {
 	Cursor
-	Workspace string `query:"workspace_id" doc:"absent: all workspaces"`
+	Workspace string `query:"workspace_id" doc:"filter by workspace ID"`
 }
 
 // isBoltzKey reports whether Boltz's API knows keys of this kind: keys of one workspace and keys of
@@ -93,7 +93,7 @@ func listKeys(_ context.Context, v *api.View, in *listKeysInput) (*pageResponse[
 func revokeKey(ctx context.Context, v *api.View, in *api.Target) (*api.Response[*Key], error) {
 	id := strings.ToLower(in.ID)
 	if k := v.Key(id); k != nil && (!isBoltzKey(k) || !v.IsInScope(k.Workspace)) {
-		return nil, model.Errorf(model.CodeNotFound, "there is no API key %.40q of a workspace or a cluster admin", id)
+		return nil, model.Errorf(model.CodeNotFound, "workspace or admin API key %.40q not found", id)
 	}
 	if _, err := v.Propose(ctx, &state.RevokeKey{ID: id}); err != nil {
 		return nil, err

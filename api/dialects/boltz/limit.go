@@ -38,7 +38,7 @@ func milliUSD(micro int64) Money {
 // Limit is the maximum spending of a workspace.
 type Limit struct {
 	Type  string `json:"type" required:"true" enum:"lifetime"`
-	Limit Money  `json:"limit" required:"true" doc:"an amount above 9007199254740 blocks nothing; 4503599627370496 or more is stored as 9007199254740991"`
+	Limit Money  `json:"limit" required:"true" doc:"spending limit; amounts above 9007199254740 aren't enforced, and 4503599627370496 or more is stored as 9007199254740991"`
 }
 
 // command returns the command that gives a workspace the limit.
@@ -60,7 +60,7 @@ func (l *Limit) command(workspaceID string) *state.UpdateWorkspace {
 type Spending struct {
 	Type    string `json:"type" enum:"lifetime"`
 	Limit   Money  `json:"limit"`
-	Accrued Money  `json:"accrued_usage" doc:"spent since the limit was set"`
+	Accrued Money  `json:"accrued_usage" doc:"amount spent since the limit was set"`
 }
 
 type spendingResponse = api.Response[model.Optional[Spending]]

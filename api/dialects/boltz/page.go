@@ -5,16 +5,16 @@ import "iter"
 // Cursor selects a page of a list.
 type Cursor struct {
 	Limit  int    `query:"limit" minimum:"1" maximum:"100" default:"100"`
-	After  string `query:"after_id" doc:"last_id of a page: the one that follows it"`
-	Before string `query:"before_id" doc:"first_id of a page: the one before it"`
+	After  string `query:"after_id" doc:"return the page after this last_id"`
+	Before string `query:"before_id" doc:"return the page before this first_id"`
 }
 
 // Page is one page of a list.
 type Page[T any] struct {
 	Data    []T     `json:"data"`
-	FirstID *string `json:"first_id" doc:"null: the page is empty"`
-	LastID  *string `json:"last_id" doc:"null: the page is empty"`
-	HasMore bool    `json:"has_more" doc:"in the direction of the paging"`
+	FirstID *string `json:"first_id" doc:"ID of the first item; null if the page is empty"`
+	LastID  *string `json:"last_id" doc:"ID of the last item; null if the page is empty"`
+	HasMore bool    `json:"has_more" doc:"whether there are more items in the paging direction"`
 }
 
 type pageResponse[T any] struct{ Body Page[T] }

@@ -15,9 +15,9 @@ import (
 type Usage struct {
 	Start     time.Time `json:"start_time"`
 	End       time.Time `json:"end_time"`
-	Quantity  int64     `json:"quantity" doc:"time of runs in seconds, rounded up"`
+	Quantity  int64     `json:"quantity" doc:"total run time in seconds, rounded up"`
 	Runs      int64     `json:"num_requests" doc:"number of runs"`
-	Workspace string    `json:"workspace_id,omitempty" doc:"only when grouped by workspace_id"`
+	Workspace string    `json:"workspace_id,omitempty" doc:"workspace ID; only present when grouped by workspace_id"`
 
 	ms int64 // sum of the run times, in milliseconds
 }
@@ -25,18 +25,18 @@ type Usage struct {
 type usageInput struct {
 	StartingAt   string   `query:"starting_at" required:"true" format:"date-time"`
 	EndingAt     string   `query:"ending_at" required:"true" format:"date-time"`
-	Window       string   `query:"window_size" required:"true" enum:"HOUR,DAY" doc:"HOUR: at most 31 days, as far back as the cluster keeps runs; DAY: at most 365 days"`
-	GroupBy      []string `query:"group_by[],explode" enum:"workspace_id,application" doc:"runs of berth belong to no application"`
-	Workspaces   []string `query:"workspace_ids[],explode" doc:"absent: all workspaces"`
-	Applications []string `query:"applications[],explode" enum:"structure_and_binding,small_molecule_design,small_molecule_library_screen,protein_design,protein_redesign,protein_library_screen,adme" doc:"runs of berth belong to none of these, so the result is empty"`
+	Window       string   `query:"window_size" required:"true" enum:"HOUR,DAY" doc:"bucket size: HOUR (up to 31 days, limited by run retention) or DAY (up to 365 days)"`
+	GroupBy      []string `query:"group_by[],explode" enum:"workspace_id,application" doc:"fields to group by; berth runs have no application"`
+	Workspaces   []string `query:"workspace_ids[],explode" doc:"filter by workspace IDs"`
+	Applications []string `query:"applications[],explode" enum:"structure_and_binding,small_molecule_design,small_molecule_library_screen,protein_design,protein_redesign,protein_library_screen,adme" doc:"filter by application; berth runs have none, so the result is always empty"`
 	Limit        int      `query:"limit" minimum:"1" maximum:"1000" default:"100"`
-	Page         string   `query:"page" doc:"next_page of the page before"`
+	Page         string   `query:"page" doc:"next_page from the previous response"`
 }
 
 type usageResponse struct {
 	Body struct {
 		Data     []*Usage `json:"data"`
-		NextPage *string  `json:"next_page" doc:"null: this is the last page"`
+		NextPage *string  `json:"next_page" doc:"token for the next page; null on the last page"`
 		HasMore  bool     `json:"has_more"`
 	}
 }
@@ -56,13 +56,13 @@ type timeRange struct{ start, end time.Time }
 
 func (in *usageInput) timeRange() (r timeRange, err error) {
 	if r.start, err = time.Parse(time.RFC3339, in.StartingAt); err != nil || r.start.Unix() < 0 {
-		return r, model.InvalidField("starting_at", "%.40q isn't a time since 1970 with its zone, such as 2026-04-08T18:56:46Z", in.StartingAt)
+		return r, model.InvalidField("starting_at", "invalid timestamp %.40q (must be 1970 or later and include a time zone, e.g. 2026-04-08T18:56:46Z)", in.StartingAt)
 	}
 	if r.end, err = time.Parse(time.RFC3339, in.EndingAt); err != nil || !r.end.After(r.start) {
-		return r, model.InvalidField("ending_at", "%.40q isn't a time after starting_at with its zone, such as 2026-04-08T18:56:46Z", in.EndingAt)
+		return r, model.InvalidField("ending_at", "invalid timestamp %.40q (must be after starting_at and include a time zone, e.g. 2026-04-08T18:56:46Z)", in.EndingAt)
 	}
 	if days := windows[in.Window].maxDays; r.end.Sub(r.start) > time.Duration(days)*24*time.Hour {
-		return r, model.InvalidField("ending_at", "is more than %d days after starting_at, the most for window_size %s", days, in.Window)
+		return r, model.InvalidField("ending_at", "must be within %d days of starting_at for window_size %s", days, in.Window)
 	}
 	return r, nil
 }
@@ -70,7 +70,7 @@ func (in *usageInput) timeRange() (r timeRange, err error) {
 func (in *usageInput) validatePage() error {
 	start, _, _ := strings.Cut(in.Page, "/")
 	if _, err := time.Parse(time.RFC3339, start); in.Page != "" && err != nil {
-		return model.InvalidField("page", "%.40q isn't the next_page of a page", in.Page)
+		return model.InvalidField("page", "invalid page token %.40q", in.Page)
 	}
 	return nil
 }

@@ -30,15 +30,15 @@ type workspaceResponse = api.Response[*Workspace]
 type createBoltzInput struct {
 	Body struct {
 		Name          *string          `json:"name,omitempty"`
-		Retention     *model.Retention `json:"data_retention,omitempty" doc:"absent: 7 days"`
-		SpendingLimit *Limit           `json:"spending_limit,omitempty" doc:"absent: none"`
+		Retention     *model.Retention `json:"data_retention,omitempty" doc:"data retention period (default: 7 days)"`
+		SpendingLimit *Limit           `json:"spending_limit,omitempty" doc:"spending limit (default: none)"`
 	}
 }
 
 type updateBoltzInput struct {
 	api.WorkspaceTarget
 	Body struct {
-		Name      model.Optional[string] `json:"name,omitzero" doc:"null takes the name away"`
+		Name      model.Optional[string] `json:"name,omitzero" doc:"workspace name; null clears it"`
 		Retention *model.Retention       `json:"data_retention,omitempty"`
 	}
 }
@@ -103,7 +103,7 @@ func changeWorkspace(ctx context.Context, v *api.View, cmd state.Command) (*work
 
 type listInput struct {
 	Cursor
-	Name string `query:"name" doc:"what the name begins with, in any case"`
+	Name string `query:"name" doc:"filter by name prefix (case-insensitive)"`
 }
 
 func listWorkspaces(_ context.Context, v *api.View, in *listInput) (*pageResponse[*Workspace], error) {
@@ -129,7 +129,7 @@ func parseID(field, text string) (string, error) {
 	}
 	id, err := uuid.Parse(text)
 	if err != nil {
-		return "", model.InvalidField(field, "%.40q isn't the id of a workspace", text)
+		return "", model.InvalidField(field, "invalid workspace ID %.40q", text)
 	}
 	return id.String(), nil
 }

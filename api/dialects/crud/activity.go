@@ -15,12 +15,12 @@ import (
 type Activity struct {
 	ID         string          `json:"id"`
 	Workspace  string          `json:"workspace_id"`
-	EntityType string          `json:"entity_type" doc:"kind of the object, such as project"`
+	EntityType string          `json:"entity_type" doc:"object type, e.g. project"`
 	EntityID   string          `json:"entity_id"`
-	Issue      *string         `json:"issue_id" doc:"null: berth has no issues"`
-	ActorType  *string         `json:"actor_type" doc:"member; null: the actor isn't a member of the workspace"`
+	Issue      *string         `json:"issue_id" doc:"always null; berth has no issues"`
+	ActorType  *string         `json:"actor_type" doc:"member, or null if the actor isn't a workspace member"`
 	ActorID    string          `json:"actor_id"`
-	Action     string          `json:"action" doc:"such as created"`
+	Action     string          `json:"action" doc:"action taken, e.g. created"`
 	Details    ActivityDetails `json:"details"`
 	CreatedAt  time.Time       `json:"created_at"`
 }

@@ -18,34 +18,34 @@ const basePath = "/api/v1/workspaces"
 // Dialect returns the routes and the error format.
 func Dialect() *api.Dialect {
 	return &api.Dialect{
-		Name: "crud", Title: "Workspaces with members and projects, as berth has them", Paths: []string{"/api/v1"},
+		Name: "crud", Title: "berth: workspaces, members and projects API", Paths: []string{"/api/v1"},
 		Register: register, ErrorResponse: errorResponse, PlainSchemas: []string{"MemberChange", "ProjectStats"},
 	}
 }
 
 func register(r *api.Router) {
-	addRoute(r, "GET /api/v1/auth/me", "get_me", "You, as the user of the API key", getUser)
+	addRoute(r, "GET /api/v1/auth/me", "get_me", "Get the current user", getUser)
 
 	const one, members, projects = basePath + "/{workspace_id}", basePath + "/{workspace_id}/members", basePath + "/{workspace_id}/projects"
-	addRoute(r, "POST "+basePath+"/", "create_workspace", "Make a workspace: you become its owner", createWorkspace, api.ReturnCreated)
-	addRoute(r, "GET "+basePath+"/", "list_workspaces", "Workspaces that you are in, in order of creation", listWorkspaces)
-	addRoute(r, "GET "+one, "get_workspace", "One workspace", api.WithTarget(getWorkspace))
-	addRoute(r, "PATCH "+one, "update_workspace", "Change a workspace: what is absent or null stays", api.WithTarget(updateWorkspace))
-	addRoute(r, "DELETE "+one, "delete_workspace", "Delete a workspace in which nothing runs", deleteWorkspace)
+	addRoute(r, "POST "+basePath+"/", "create_workspace", "Create a workspace that you own", createWorkspace, api.ReturnCreated)
+	addRoute(r, "GET "+basePath+"/", "list_workspaces", "List your workspaces, oldest first", listWorkspaces)
+	addRoute(r, "GET "+one, "get_workspace", "Get a workspace", api.WithTarget(getWorkspace))
+	addRoute(r, "PATCH "+one, "update_workspace", "Update a workspace. Omitted and null fields are left unchanged", api.WithTarget(updateWorkspace))
+	addRoute(r, "DELETE "+one, "delete_workspace", "Delete a workspace that has nothing running", deleteWorkspace)
 
-	addRoute(r, "GET "+one+"/activity", "list_activity", "What has happened in a workspace, latest first", api.WithTarget(listActivity))
+	addRoute(r, "GET "+one+"/activity", "list_activity", "List workspace activity, newest first", api.WithTarget(listActivity))
 
-	addRoute(r, "POST "+members, "add_member", "Let a user into a workspace", api.WithTarget(addMember), api.ReturnCreated)
-	addRoute(r, "GET "+members, "list_members", "All members of a workspace", api.WithTarget(listMembers))
-	addRoute(r, "PATCH "+members+"/{user_id}", "update_member_role", "Give a member another role", api.WithTarget(changeMember))
-	addRoute(r, "DELETE "+members+"/{user_id}", "remove_member", "Take a member out of a workspace", api.WithTarget(removeMember))
+	addRoute(r, "POST "+members, "add_member", "Add a workspace member", api.WithTarget(addMember), api.ReturnCreated)
+	addRoute(r, "GET "+members, "list_members", "List workspace members", api.WithTarget(listMembers))
+	addRoute(r, "PATCH "+members+"/{user_id}", "update_member_role", "Change a member's role", api.WithTarget(changeMember))
+	addRoute(r, "DELETE "+members+"/{user_id}", "remove_member", "Remove a workspace member", api.WithTarget(removeMember))
 
-	addRoute(r, "POST "+projects+"/", "create_project", "Make a project", api.WithTarget(createProject), api.ReturnCreated)
-	addRoute(r, "GET "+projects+"/", "list_projects", "Projects of a workspace, in order of creation", api.WithTarget(listProjects))
-	addRoute(r, "GET "+projects+"/{project_id}", "get_project", "One project", api.WithTarget(getProject))
-	addRoute(r, "PATCH "+projects+"/{project_id}", "update_project", "Change a project: what is absent or null stays", api.WithTarget(updateProject))
-	addRoute(r, "DELETE "+projects+"/{project_id}", "delete_project", "Delete a project that no instance is in", api.WithTarget(deleteProject))
-	addRoute(r, "GET "+projects+"/{project_id}/stats", "get_project_stats", "How many runs a project has, by status", api.WithTarget(projectStats))
+	addRoute(r, "POST "+projects+"/", "create_project", "Create a project", api.WithTarget(createProject), api.ReturnCreated)
+	addRoute(r, "GET "+projects+"/", "list_projects", "List projects, oldest first", api.WithTarget(listProjects))
+	addRoute(r, "GET "+projects+"/{project_id}", "get_project", "Get a project", api.WithTarget(getProject))
+	addRoute(r, "PATCH "+projects+"/{project_id}", "update_project", "Update a project. Omitted and null fields are left unchanged", api.WithTarget(updateProject))
+	addRoute(r, "DELETE "+projects+"/{project_id}", "delete_project", "Delete a project that has no instances", api.WithTarget(deleteProject))
+	addRoute(r, "GET "+projects+"/{project_id}/stats", "get_project_stats", "Get a project's run counts by status", api.WithTarget(projectStats))
 }
 
 // addRoute registers an operation with and without a slash at the end of its path.
@@ -75,8 +75,8 @@ func (t WorkspaceTarget) Find(v *api.View) (*model.Workspace, error) {
 
 // Paging selects a part of a list.
 type Paging struct {
-	Limit  int `query:"limit" minimum:"1" maximum:"100" doc:"absent: 10 with an offset, otherwise 50"`
-	Offset int `query:"offset" minimum:"0" doc:"absent: 0"`
+	Limit  int `query:"limit" minimum:"1" maximum:"100" doc:"page size (default: 50, or 10 if offset is set)"`
+	Offset int `query:"offset" minimum:"0" doc:"number of items to skip (default: 0)"`
 }
 
 // Resolve implements huma.Resolver and sets the default of the limit. PraisonAI documents the default 10,

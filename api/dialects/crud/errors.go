@@ -30,8 +30,8 @@ type Invalid struct {
 // Issue is one error in a request, in the form of FastAPI. This package imitates the API of PraisonAI, whose client
 // expects that form.
 type Issue struct {
-	Type  string   `json:"type" doc:"which rule is broken, such as missing"`
-	Loc   []string `json:"loc" doc:"where: body or query, then the field"`
+	Type  string   `json:"type" doc:"validation error type, e.g. missing"`
+	Loc   []string `json:"loc" doc:"error location: body or query, followed by the field"`
 	Msg   string   `json:"msg"`
 	Input any      `json:"input"`
 }
@@ -55,7 +55,7 @@ func asNotMember(err error) error {
 	if model.CodeOf(err) != model.CodeNotFound {
 		return err
 	}
-	e := model.Errorf(model.CodeNotFound, "you are in no workspace of this id")
+	e := model.Errorf(model.CodeNotFound, "you aren't a member of a workspace with this ID")
 	e.Fields = map[string]string{workspaceField: e.Message}
 	return e
 }

@@ -15,7 +15,7 @@ import (
 
 // Member is a member of a workspace in responses.
 type Member struct {
-	ID        string     `json:"id" doc:"of the membership; paths take the user's"`
+	ID        string     `json:"id" doc:"membership ID; paths use the user ID instead"`
 	Workspace string     `json:"workspace_id"`
 	User      string     `json:"user_id"`
 	Role      model.Role `json:"role"`

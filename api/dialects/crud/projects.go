@@ -44,9 +44,9 @@ type createProjectInput struct {
 		Title       string   `json:"title" required:"true"`
 		Description *string  `json:"description,omitempty" nullable:"true"`
 		Icon        *string  `json:"icon,omitempty" nullable:"true"`
-		Status      *string  `json:"status,omitempty" nullable:"true" doc:"absent: active"`
-		LeadType    *string  `json:"lead_type,omitempty" nullable:"true" doc:"such as member or agent; stored only"`
-		LeadID      *string  `json:"lead_id,omitempty" nullable:"true" doc:"stored only"`
+		Status      *string  `json:"status,omitempty" nullable:"true" doc:"project status (default: active)"`
+		LeadType    *string  `json:"lead_type,omitempty" nullable:"true" doc:"lead type, e.g. member or agent; stored but not used"`
+		LeadID      *string  `json:"lead_id,omitempty" nullable:"true" doc:"lead ID; stored but not used"`
 		Settings    settings `json:"settings,omitempty"`
 	}
 }
@@ -60,7 +60,7 @@ type updateProjectInput struct {
 		Status      *string  `json:"status,omitempty" nullable:"true"`
 		LeadType    *string  `json:"lead_type,omitempty" nullable:"true"`
 		LeadID      *string  `json:"lead_id,omitempty" nullable:"true"`
-		Settings    settings `json:"settings,omitempty" doc:"replaced whole"`
+		Settings    settings `json:"settings,omitempty" doc:"replaces all existing settings"`
 	}
 }
 
@@ -112,7 +112,7 @@ func deleteProject(ctx context.Context, v *api.View, w *model.Workspace, in *Pro
 // ProjectStats counts the runs of a project.
 type ProjectStats struct {
 	Total    int            `json:"total"`
-	ByStatus map[string]int `json:"by_status" doc:"by phase"`
+	ByStatus map[string]int `json:"by_status" doc:"run counts by phase"`
 }
 
 func projectStats(_ context.Context, v *api.View, w *model.Workspace, in *ProjectTarget) (*api.Response[ProjectStats], error) {

@@ -10,11 +10,11 @@ import (
 
 // User is a user in responses. berth knows only the names of users.
 type User struct {
-	ID        string    `json:"id" doc:"as in members"`
+	ID        string    `json:"id" doc:"user ID, as shown in member lists"`
 	Name      string    `json:"name"`
-	Email     string    `json:"email" doc:"the name, if it is an address; otherwise empty"`
-	AvatarURL *string   `json:"avatar_url" doc:"null"`
-	CreatedAt time.Time `json:"created_at" doc:"time of the first membership, or else of the cluster"`
+	Email     string    `json:"email" doc:"the username if it's an email address, otherwise empty"`
+	AvatarURL *string   `json:"avatar_url" doc:"always null"`
+	CreatedAt time.Time `json:"created_at" doc:"when the user first joined a workspace, or else when the cluster was created"`
 }
 
 func getUser(_ context.Context, v *api.View, _ *struct{}) (*api.Response[User], error) {

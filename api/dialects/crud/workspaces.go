@@ -35,7 +35,7 @@ func workspaceOf(w *model.Workspace) Workspace {
 type createInput struct {
 	Body struct {
 		Name        string   `json:"name" required:"true"`
-		Slug        *string  `json:"slug,omitempty" nullable:"true" doc:"a-z, 0-9, hyphens and underscores; a suffix is added to a slug that is taken; absent: made of the name"`
+		Slug        *string  `json:"slug,omitempty" nullable:"true" doc:"lowercase letters, digits, hyphens and underscores; a suffix is added if it's taken (default: derived from the name)"`
 		Description *string  `json:"description,omitempty" nullable:"true"`
 		Settings    settings `json:"settings,omitempty"`
 	}
@@ -47,7 +47,7 @@ type updateInput struct {
 		Name        *string  `json:"name,omitempty" nullable:"true"`
 		Slug        *string  `json:"slug,omitempty" nullable:"true"`
 		Description *string  `json:"description,omitempty" nullable:"true"`
-		Settings    settings `json:"settings,omitempty" doc:"replaced whole"`
+		Settings    settings `json:"settings,omitempty" doc:"replaces all existing settings"`
 	}
 }
 

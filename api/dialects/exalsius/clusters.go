@@ -15,7 +15,7 @@ import (
 // have different names in the versions of the API, so responses contain these fields under both names.
 
 type clustersInput struct {
-	Status string `query:"cluster_status" doc:"only clusters of this status"`
+	Status string `query:"cluster_status" doc:"filter by cluster status"`
 }
 
 type clusterInput struct {
@@ -34,10 +34,10 @@ func (in clusterInput) Find(v *api.View) (*model.Cluster, error) {
 type Cluster struct {
 	ID        string    `json:"id" format:"uuid"`
 	Name      string    `json:"name"`
-	Type      string    `json:"cluster_type" doc:"REMOTE: of hosts that one has"`
-	Status    string    `json:"cluster_status" doc:"READY"`
+	Type      string    `json:"cluster_type" doc:"always REMOTE (self-managed nodes)"`
+	Status    string    `json:"cluster_status" doc:"always READY"`
 	CreatedAt time.Time `json:"created_at"`
-	UpdatedAt time.Time `json:"updated_at" doc:"when the latest host joined"`
+	UpdatedAt time.Time `json:"updated_at" doc:"when the most recent node joined"`
 	nodeIDs
 }
 
@@ -154,5 +154,5 @@ func getClusterResources(_ context.Context, v *api.View, _ *model.Cluster, _ *cl
 func isCluster(v *api.View, id string) bool { return strings.EqualFold(id, v.Cluster().ID) }
 
 func noCluster(id string) error {
-	return model.Errorf(model.CodeNotFound, "there is no cluster with the id %q: GET /v1/clusters shows the one there is", id)
+	return model.Errorf(model.CodeNotFound, "cluster %q not found. To get the cluster ID: GET /v1/clusters", id)
 }

@@ -12,14 +12,14 @@ import (
 // New is the body of a request that creates a "workspace" of the product exalsius, which is an instance in berth. In this
 // file, "ours" in a doc tag marks a field that berth adds to the published API.
 type New struct {
-	Name          string   `json:"name" required:"true" doc:"a DNS label of at most 60 characters"`
+	Name          string   `json:"name" required:"true" doc:"DNS label (max 60 characters)"`
 	ClusterID     string   `json:"cluster_id" required:"true" format:"uuid"`
 	Template      Template `json:"template" required:"true"`
-	Resources     Hardware `json:"resources" required:"true" doc:"what is absent comes from the template"`
-	Namespace     string   `json:"namespace,omitempty" doc:"ignored: there are none here"`
+	Resources     Hardware `json:"resources" required:"true" doc:"omitted values default to the template's"`
+	Namespace     string   `json:"namespace,omitempty" doc:"ignored; berth has no namespaces"`
 	Description   string   `json:"description,omitempty"`
-	ToBeDeletedAt string   `json:"to_be_deleted_at,omitempty" doc:"RFC 3339; without a zone it is UTC"`
-	StoragePolicy string   `json:"storage_policy,omitempty" doc:"ours: what becomes of the volume: retain, delete or retain:<days>"`
+	ToBeDeletedAt string   `json:"to_be_deleted_at,omitempty" doc:"RFC 3339 timestamp; UTC if no time zone is given"`
+	StoragePolicy string   `json:"storage_policy,omitempty" doc:"berth extension: what happens to the volume on deletion (retain, delete or retain:<days>)"`
 }
 
 const workspaceHeader = "X-Berth-Workspace"
@@ -31,7 +31,7 @@ type createInput struct {
 
 func createWorkspace(ctx context.Context, v *api.View, in *createInput) (*named, error) {
 	if !isCluster(v, in.Body.ClusterID) {
-		return nil, model.InvalidField("cluster_id", "there is no cluster %q: GET /v1/clusters shows the one there is", in.Body.ClusterID)
+		return nil, model.InvalidField("cluster_id", "cluster %q not found. To get the cluster ID: GET /v1/clusters", in.Body.ClusterID)
 	}
 	if _, err := in.Find(v); model.CodeOf(err) == model.CodeNotFound {
 		// The published document has no 404 for this operation.
@@ -74,10 +74,10 @@ func (b *New) request() (*model.CreateInstanceRequest, error) {
 	}
 	// The native API takes 0 for the part of the host that the GPUs bring, which this client wouldn't expect to pay for.
 	if cores := b.Resources.CPUCores; cores != nil && *cores == 0 {
-		return nil, model.InvalidField("resources.cpu_cores", "must be at least 1, or absent")
+		return nil, model.InvalidField("resources.cpu_cores", "must be at least 1 if set")
 	}
 	if memory := b.Resources.MemoryGB; memory != nil && *memory == 0 {
-		return nil, model.InvalidField("resources.memory_gb", "must be at least 1, or absent")
+		return nil, model.InvalidField("resources.memory_gb", "must be at least 1 if set")
 	}
 	for name, value := range b.Template.Variables {
 		if value == nil {
@@ -98,7 +98,7 @@ func (b *New) request() (*model.CreateInstanceRequest, error) {
 		at, err = model.ParseTime("to_be_deleted_at", b.ToBeDeletedAt+"Z")
 	}
 	if err != nil {
-		return nil, model.InvalidField("to_be_deleted_at", "%.60q is no time such as 2026-01-31T12:00:00Z", b.ToBeDeletedAt)
+		return nil, model.InvalidField("to_be_deleted_at", "invalid timestamp %.60q (expected e.g. 2026-01-31T12:00:00Z)", b.ToBeDeletedAt)
 	}
 	n.ToBeDeletedAt = at.UTC()
 	return n, nil
@@ -115,5 +115,5 @@ func variableText(name string, value any) (string, error) {
 	case float64:
 		return api.FormatNumber(v), nil
 	}
-	return "", model.InvalidField("template.variables."+name, "must be a text, a number or a truth value")
+	return "", model.InvalidField("template.variables."+name, "must be a string, number or boolean")
 }

@@ -18,7 +18,7 @@ import (
 // Dialect returns the routes and the error format.
 func Dialect() *api.Dialect {
 	return &api.Dialect{
-		Name: "exalsius", Title: "berth, as exalsius has it",
+		Name: "exalsius", Title: "berth: exalsius-compatible API",
 		Paths:    []string{"/v1"},
 		Streams:  []string{logsPath},
 		Register: register, ErrorResponse: errorResponse,
@@ -40,23 +40,23 @@ func register(r *api.Router) {
 		op.Responses["default"] = &huma.Response{Description: "Error",
 			Content: map[string]*huma.MediaType{problemType: {Schema: api.SchemaOf[Problem](r)}}}
 	}
-	api.AddRoute(r, "POST /v1/workspaces", "createWorkspace", "Create a workspace, and start it", createWorkspace, api.ReturnCreated, errors)
+	api.AddRoute(r, "POST /v1/workspaces", "createWorkspace", "Create and start a workspace", createWorkspace, api.ReturnCreated, errors)
 	api.AddRoute(r, "GET /v1/workspaces", "listWorkspaces", "List all workspaces, oldest first", listWorkspaces, errors)
 	api.AddRoute(r, "GET "+workspacePath, "describeWorkspace", "Get details of a single workspace", api.WithTarget(getWorkspace), errors)
 	api.AddRoute(r, "DELETE "+workspacePath, "deleteWorkspace", "Delete a workspace", commandHandler(native.FinalDeleteCommand), errors)
 	api.AddRoute(r, "POST "+workspacePath+"/start", "startWorkspace", "Start a workspace", commandHandler(native.StartCommand), errors)
 	api.AddRoute(r, "POST "+workspacePath+"/stop", "stopWorkspace", "Stop a workspace", commandHandler(native.StopCommand), errors)
-	api.AddRoute(r, "GET "+logsPath, "getWorkspaceLogs", "What a workspace writes, as it comes", api.WithTarget(getLogs), errors,
+	api.AddRoute(r, "GET "+logsPath, "getWorkspaceLogs", "Stream workspace logs", api.WithTarget(getLogs), errors,
 		api.ReturnContent("one JSON object per line", api.NDJSON, api.SchemaOf[Line](r)))
 	api.AddRoute(r, "GET /v1/management/workspace-templates", "listWorkspaceTemplates", "List all workspace templates", listTemplates, errors)
 	api.AddRoute(r, "GET "+sshKeysPath, "listSshKeys", "List your SSH keys", listSSHKeys, errors)
-	api.AddRoute(r, "POST "+sshKeysPath, "addSshKey", "Add an SSH key, which opens your workspaces", api.WithTarget(addSSHKey), api.ReturnCreated, errors)
+	api.AddRoute(r, "POST "+sshKeysPath, "addSshKey", "Add an SSH key for your workspaces", api.WithTarget(addSSHKey), api.ReturnCreated, errors)
 	api.AddRoute(r, "DELETE /v1/management/ssh-key/{ssh_key_id}", "deleteSshKey", "Delete an SSH key", deleteSSHKey, errors)
-	api.AddRoute(r, "GET /v1/clusters", "listClusters", "List all clusters: there is one", listClusters, errors)
+	api.AddRoute(r, "GET /v1/clusters", "listClusters", "List clusters (always exactly one)", listClusters, errors)
 	api.AddRoute(r, "GET /v1/cluster/{cluster_id}", "describeCluster", "Get details of the cluster", api.WithTarget(getCluster), errors)
-	api.AddRoute(r, "GET /v1/cluster/{cluster_id}/nodes", "getNodes", "The nodes of the cluster", api.WithTarget(getClusterNodes), errors)
+	api.AddRoute(r, "GET /v1/cluster/{cluster_id}/nodes", "getNodes", "List the cluster's nodes", api.WithTarget(getClusterNodes), errors)
 	api.AddRoute(r, "GET /v1/cluster/{cluster_id}/resources", "getClusterResources",
-		"What is free and in use on each node", api.WithTarget(getClusterResources), errors)
+		"Get available and used resources for each node", api.WithTarget(getClusterResources), errors)
 	api.AddRoute(r, "GET "+nodesPath, "listNodes", "List all nodes", listNodes, errors)
 	api.AddRoute(r, "GET /v1/node/{node_id}", "describeNode", "Get details of a node", getNode, errors)
 }
@@ -64,10 +64,10 @@ func register(r *api.Router) {
 // Problem is a problem document (RFC 9457) inside a field called detail.
 type Problem struct {
 	Detail struct {
-		Type     string `json:"type" format:"uri-reference" doc:"its last part says what it is: the code, where it is one of admission's"`
+		Type     string `json:"type" format:"uri-reference" doc:"error type; the last segment is the error code for admission errors"`
 		Title    string `json:"title"`
 		Status   int    `json:"status" format:"int32"`
-		Detail   string `json:"detail" doc:"what happened, where, and what to do"`
+		Detail   string `json:"detail" doc:"error message, including any advice"`
 		Instance string `json:"instance" format:"uri-reference"`
 	} `json:"detail"`
 }

@@ -13,9 +13,9 @@ import (
 // Hardware is an amount of hardware that is requested, free or in use. 1 GB is 1024 MiB.
 type Hardware struct {
 	GPUCount  *int32  `json:"gpu_count,omitempty" minimum:"0" maximum:"64"`
-	GPUVendor *string `json:"gpu_vendor,omitempty" doc:"in any case"`
-	GPUType   *string `json:"gpu_type,omitempty" doc:"one, or several with | between them"`
-	GPUMemory *int32  `json:"gpu_memory,omitempty" minimum:"0" maximum:"16384" doc:"of each GPU at least, in GB"`
+	GPUVendor *string `json:"gpu_vendor,omitempty" doc:"GPU vendor (case-insensitive)"`
+	GPUType   *string `json:"gpu_type,omitempty" doc:"GPU type; separate alternatives with |"`
+	GPUMemory *int32  `json:"gpu_memory,omitempty" minimum:"0" maximum:"16384" doc:"minimum memory per GPU in GB"`
 	CPUCores  *int32  `json:"cpu_cores,omitempty" minimum:"0" maximum:"1024"`
 	MemoryGB  *int32  `json:"memory_gb,omitempty" minimum:"0" maximum:"16384"`
 	StorageGB *int32  `json:"storage_gb,omitempty" minimum:"0" maximum:"1048576"`

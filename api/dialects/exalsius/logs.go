@@ -20,13 +20,13 @@ import (
 type logsInput struct {
 	Target
 	api.RawConnection
-	Follow bool `query:"follow" default:"true" doc:"ours: false ends with what is kept so far"`
-	Tail   int  `query:"tail" default:"-1" minimum:"-1" doc:"ours: lines from the end to begin with; -1: all that is kept"`
+	Follow bool `query:"follow" default:"true" doc:"berth extension: set to false to return existing logs without streaming"`
+	Tail   int  `query:"tail" default:"-1" minimum:"-1" doc:"berth extension: number of recent lines to start with (-1 for all)"`
 }
 
 // Line is one line of output.
 type Line struct {
-	Pod       string    `json:"pod_name" doc:"name of the workspace"`
+	Pod       string    `json:"pod_name" doc:"workspace name"`
 	Namespace string    `json:"pod_namespace"`
 	Timestamp time.Time `json:"timestamp" doc:"when the line was written"`
 	Message   string    `json:"log_message"`

@@ -18,16 +18,16 @@ import (
 // because exalsius logs in to its nodes. berth logs in to no node, so Username is empty and SSHKey is a UUID of zeros.
 type Node struct {
 	ID         string    `json:"id" format:"uuid"`
-	Type       string    `json:"node_type" doc:"SELF_MANAGED"`
+	Type       string    `json:"node_type" doc:"always SELF_MANAGED"`
 	Hostname   string    `json:"hostname"`
-	Status     string    `json:"node_status" enum:"DEPLOYED,FAILED" doc:"FAILED: it takes no work now"`
+	Status     string    `json:"node_status" enum:"DEPLOYED,FAILED" doc:"FAILED means the node isn't accepting work"`
 	Warning    string    `json:"warning_message,omitempty"`
 	ImportTime time.Time `json:"import_time"`
 	// Price is a json.Number, since a float64 can't represent all amounts.
-	Price    json.Number `json:"price_per_hour" doc:"USD for all GPUs, cores and memory of the node"`
+	Price    json.Number `json:"price_per_hour" doc:"hourly price in USD for all of the node's GPUs, CPUs and memory"`
 	Endpoint string      `json:"endpoint"`
-	Username string      `json:"username" doc:"empty"`
-	SSHKey   string      `json:"ssh_key_id" format:"uuid" doc:"zeros"`
+	Username string      `json:"username" doc:"always empty"`
+	SSHKey   string      `json:"ssh_key_id" format:"uuid" doc:"always the nil UUID"`
 	Hardware             // early versions of the API have these fields here
 	Nested   Hardware    `json:"hardware"`
 	Software Software    `json:"software"`
@@ -36,7 +36,7 @@ type Node struct {
 
 // Software is what is installed on a node.
 type Software struct {
-	NVIDIA string `json:"nvidia,omitempty" doc:"version of the driver"`
+	NVIDIA string `json:"nvidia,omitempty" doc:"NVIDIA driver version"`
 }
 
 // System is the operating system of a node.
@@ -45,9 +45,9 @@ type System struct {
 }
 
 type nodesInput struct {
-	Type      string `query:"node_type" enum:"CLOUD,SELF_MANAGED" doc:"only nodes of this type; all are SELF_MANAGED"`
-	Provider  string `query:"provider" doc:"only nodes of this cloud provider: there are none"`
-	SortField string `query:"sort_field" enum:"CREATED_AT,HOSTNAME" doc:"default: by id"`
+	Type      string `query:"node_type" enum:"CLOUD,SELF_MANAGED" doc:"filter by node type; all nodes are SELF_MANAGED"`
+	Provider  string `query:"provider" doc:"filter by cloud provider; never matches, since all nodes are self-managed"`
+	SortField string `query:"sort_field" enum:"CREATED_AT,HOSTNAME" doc:"field to sort by (default: ID)"`
 	OrderBy   string `query:"order_by" enum:"ASC,DESC" default:"ASC"`
 }
 
@@ -91,7 +91,7 @@ func (in *nodesInput) sort(all []Node) {
 func getNode(_ context.Context, v *api.View, in *nodeInput) (*api.Response[Node], error) {
 	n := v.Node(in.ID)
 	if n == nil {
-		return nil, model.Errorf(model.CodeNotFound, "there is no node with the id %q: GET /v1/nodes lists them", in.ID)
+		return nil, model.Errorf(model.CodeNotFound, "node %q not found. To list nodes: GET /v1/nodes", in.ID)
 	}
 	return &api.Response[Node]{Body: nodeOf(v, n)}, nil
 }

@@ -20,7 +20,7 @@ import (
 type SSHKey struct {
 	ID    string `json:"id" format:"uuid"`
 	Name  string `json:"name"`
-	Scope string `json:"scope" enum:"private" doc:"a key opens only the workspaces of its owner"`
+	Scope string `json:"scope" enum:"private" doc:"always private; a key only grants access to its owner's workspaces"`
 }
 
 type sshKeys struct {
@@ -34,8 +34,8 @@ type sshKeys struct {
 // logs in to its nodes with the key. berth stores only the public key, which opens the caller's workspaces.
 type newSSHKey struct {
 	Name       string `json:"name" required:"true"`
-	PrivateKey string `json:"private_key_b64" required:"true" doc:"private key in Base64, of which only the public key is stored; the public key will do as well"`
-	Scope      string `json:"scope,omitempty" enum:"private" doc:"berth has no keys for a whole organization"`
+	PrivateKey string `json:"private_key_b64" required:"true" doc:"Base64-encoded private or public key; only the public key is stored"`
+	Scope      string `json:"scope,omitempty" enum:"private" doc:"must be private; organization-wide keys aren't supported"`
 }
 
 type addSSHKeyInput struct {
@@ -89,7 +89,7 @@ func addSSHKey(ctx context.Context, v *api.View, w *model.Workspace, in *addSSHK
 func publicKeyOf(encoded string) (string, error) {
 	text, err := base64.StdEncoding.DecodeString(strings.Join(strings.Fields(encoded), ""))
 	if err != nil {
-		return "", model.InvalidField("private_key_b64", "is not Base64")
+		return "", model.InvalidField("private_key_b64", "must be Base64-encoded")
 	}
 	if _, _, _, _, err := ssh.ParseAuthorizedKey(text); err == nil {
 		return string(text), nil
@@ -100,7 +100,7 @@ func publicKeyOf(encoded string) (string, error) {
 	}
 	if err != nil {
 		return "", model.InvalidField("private_key_b64",
-			"is neither a private nor a public SSH key; of a private key with a passphrase in an old format, send the public key")
+			"must be a private or public SSH key (for a passphrase-protected key in a legacy format, send the public key)")
 	}
 	return string(ssh.MarshalAuthorizedKey(signer.PublicKey())), nil
 }
@@ -121,7 +121,7 @@ func deleteSSHKey(ctx context.Context, v *api.View, in *deleteSSHKeyInput) (*str
 	}
 	err = native.RemoveSSHKey(ctx, v, workspace, in.ID)
 	if model.CodeOf(err) == model.CodeNotFound {
-		err = model.Errorf(model.CodeNotFound, "you have no SSH key with the id %q: GET /v1/management/ssh-keys lists them", in.ID)
+		err = model.Errorf(model.CodeNotFound, "SSH key %q not found. To list your keys: GET /v1/management/ssh-keys", in.ID)
 	}
 	return nil, err
 }

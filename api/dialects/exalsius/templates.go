@@ -11,7 +11,7 @@ import (
 type Template struct {
 	Name        string         `json:"name" required:"true"`
 	Description string         `json:"description,omitempty"`
-	Variables   map[string]any `json:"variables" required:"false" doc:"texts, numbers and truth values"`
+	Variables   map[string]any `json:"variables" required:"false" doc:"template variables (strings, numbers or booleans)"`
 }
 
 // alias is a second name of a built-in template, with other names for its variables. The exalsius command
@@ -28,7 +28,7 @@ type alias struct {
 var aliases = map[string]alias{
 	"jupyter-notebook-template": {template: "jupyter-notebook", variables: map[string]string{"notebookPassword": "token"}},
 	"vscode-devcontainer-template": {template: "ssh-dev", variables: map[string]string{"sshPublicKey": "public_key"},
-		unsupported: map[string]string{"sshPassword": "the SSH server accepts keys only: leave the password empty, and set sshPublicKey"}},
+		unsupported: map[string]string{"sshPassword": "password login isn't supported. Leave the password empty and set sshPublicKey"}},
 }
 
 type templates struct {

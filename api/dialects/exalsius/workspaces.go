@@ -19,7 +19,7 @@ import (
 type listInput struct {
 	Caller
 	api.WorkspaceChoice
-	ClusterID string `query:"cluster_id" doc:"only what is in this cluster"`
+	ClusterID string `query:"cluster_id" doc:"filter by cluster ID"`
 }
 
 type getInput struct {
@@ -113,7 +113,7 @@ func getWorkspace(ctx context.Context, v *api.View, inst *model.Instance, in *ge
 }
 
 func noWorkspace(id string) error {
-	return model.Errorf(model.CodeNotFound, "there is no workspace with the id %q: GET /v1/workspaces lists them", id)
+	return model.Errorf(model.CodeNotFound, "workspace %q not found. To list workspaces: GET /v1/workspaces", id)
 }
 
 // withExalsiusTerms replaces native error messages about instances, because exalsius calls instances workspaces.
@@ -123,7 +123,7 @@ func withExalsiusTerms(err error, id string) error {
 		return noWorkspace(id)
 	case model.CodeDenied:
 		return model.Errorf(model.CodeDenied, "workspace %s belongs to another user: "+
-			"only its owner, and owners and admins of its organization (owner_org), may change it and read its logs", id)
+			"only its owner and its organization's owners and admins can change it or read its logs", id)
 	}
 	return err
 }

@@ -18,18 +18,18 @@ type Workspace struct {
 	Name          string       `json:"name"`
 	ClusterID     string       `json:"cluster_id" format:"uuid"`
 	Status        model.Status `json:"workspace_status" enum:"PENDING,RUNNING,STOPPED,DELETED,FAILED"`
-	Reason        string       `json:"status_reason,omitempty" doc:"ours: such as waiting_for_gpu"`
-	Message       string       `json:"status_message,omitempty" doc:"ours: why it is as it is"`
+	Reason        string       `json:"status_reason,omitempty" doc:"berth extension: machine-readable status reason, e.g. waiting_for_gpu"`
+	Message       string       `json:"status_message,omitempty" doc:"berth extension: human-readable status message"`
 	Template      Template     `json:"template"`
 	Owner         string       `json:"owner,omitempty"`
-	OwnerName     string       `json:"owner_username,omitempty" doc:"since 1.46"`
-	OwnerOrg      string       `json:"owner_org_id,omitempty" doc:"since 1.46: berth's workspace"`
-	OwnerOrgName  string       `json:"owner_org_name,omitempty" doc:"since 1.46"`
-	OwnerTeams    []string     `json:"owner_teams" doc:"since 1.46; empty"`
+	OwnerName     string       `json:"owner_username,omitempty" doc:"owner's username (since 1.46)"`
+	OwnerOrg      string       `json:"owner_org_id,omitempty" doc:"berth workspace ID (since 1.46)"`
+	OwnerOrgName  string       `json:"owner_org_name,omitempty" doc:"berth workspace name (since 1.46)"`
+	OwnerTeams    []string     `json:"owner_teams" doc:"always empty (since 1.46)"`
 	Description   string       `json:"description,omitempty"`
-	Access        []Access     `json:"access_information,omitempty" doc:"only while it is RUNNING"`
+	Access        []Access     `json:"access_information,omitempty" doc:"connection details; only present while RUNNING"`
 	Resources     Hardware     `json:"resources"`
-	StoragePolicy string       `json:"storage_policy" doc:"ours: what becomes of the volume once this is deleted"`
+	StoragePolicy string       `json:"storage_policy" doc:"berth extension: what happens to the volume when the workspace is deleted"`
 	CreatedAt     time.Time    `json:"created_at"`
 	ToBeDeletedAt time.Time    `json:"to_be_deleted_at,omitzero"`
 }
@@ -38,8 +38,8 @@ type Workspace struct {
 // ExternalIP.
 type Access struct {
 	Type        string   `json:"access_type" enum:"NODE_PORT"`
-	Description string   `json:"access_description,omitempty" doc:"the page's URL or the command, with the token that it takes; not in lists"`
-	Protocol    string   `json:"access_protocol" enum:"HTTP,HTTPS,SSH,TCP" doc:"SSH and TCP only for clients of version 1.34.4 or later: earlier clients reject them"`
+	Description string   `json:"access_description,omitempty" doc:"URL or command, including any token; omitted in lists"`
+	Protocol    string   `json:"access_protocol" enum:"HTTP,HTTPS,SSH,TCP" doc:"SSH and TCP are only returned to clients 1.34.4 or later, since older clients reject them"`
 	PortName    string   `json:"port_name,omitempty"`
 	PortNumber  int      `json:"port_number"`
 	ExternalIP  string   `json:"external_ip"`
@@ -49,8 +49,8 @@ type Access struct {
 // Caller has the request parameters that tell for which API version a client was made. The clients of exalsius send the
 // version in their User-Agent.
 type Caller struct {
-	API    string `query:"api" doc:"version such as 1.46; absent: 1.23"`
-	Header string `header:"X-Exalsius-Api" doc:"the same"`
+	API    string `query:"api" doc:"API version, e.g. 1.46 (default: 1.23)"`
+	Header string `header:"X-Exalsius-Api" doc:"API version; alternative to the api parameter"`
 	Agent  string `header:"User-Agent"`
 }
 

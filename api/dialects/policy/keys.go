@@ -12,7 +12,7 @@ import (
 type apiKey struct {
 	ID        string    `json:"id"`
 	Prefix    string    `json:"prefix" doc:"the part of the key after berth_, up to the next _"`
-	Secret    *string   `json:"key" doc:"only in the response that has created the secret"`
+	Secret    *string   `json:"key" doc:"full API key; only returned when it's created"`
 	Label     *string   `json:"label"`
 	Active    bool      `json:"is_active"`
 	CreatedAt time.Time `json:"created_at"`

@@ -12,7 +12,7 @@ import (
 // Dialect returns the routes and the error format.
 func Dialect() *api.Dialect {
 	return &api.Dialect{
-		Name: "policy", Title: "Workspace policy, as berth has it",
+		Name: "policy", Title: "berth: workspace policy API",
 		Paths:    []string{"/v1/workspace/{$}", "/v1/workspace{$}", "/v1/workspace/kill-switch", "/v1/usage", "/v1/runs", "/v1/model-pricing", "/v1/api-keys"},
 		Register: register, ErrorResponse: errorResponse, PlainSchemas: []string{"KillSwitchChange"},
 		FieldNames: strings.NewReplacer("_budget_micro_usd", "_budget_usd", "user_daily_budget:",
@@ -24,25 +24,25 @@ func Dialect() *api.Dialect {
 func register(r *api.Router) {
 	describeUSD(r.OpenAPI().Components.Schemas)
 	api.AddRoute(r, "GET /v1/workspace/", "get-workspace", "Get the key's workspace", api.WithTarget(getWorkspace))
-	api.AddRoute(r, "PATCH /v1/workspace/", "update-workspace", "Change what is named; a budget of null is unlimited", api.WithTarget(updateWorkspace))
+	api.AddRoute(r, "PATCH /v1/workspace/", "update-workspace", "Update the workspace. A null budget means unlimited", api.WithTarget(updateWorkspace))
 	api.AddRoute(r, "POST /v1/workspace/kill-switch", "set-kill-switch",
-		"Stop all runs and let none start, or let them start again", api.WithTarget(setKillSwitch))
-	api.AddRoute(r, "GET /v1/usage/summary", "get-usage-summary", "What was spent, and how many runs there were", api.WithTarget(getUsage))
+		"Turn the kill switch on or off. While it's on, all runs are stopped and none can start", api.WithTarget(setKillSwitch))
+	api.AddRoute(r, "GET /v1/usage/summary", "get-usage-summary", "Get a summary of spend and run counts", api.WithTarget(getUsage))
 	api.AddRoute(r, "POST /v1/runs/", "start-run",
-		"Ask for permission to run a program. A denial is a response, not an error", api.WithTarget(startRun), api.ReturnCreated)
-	api.AddRoute(r, "GET /v1/runs/", "list-runs", "List the runs of this API, the latest first", listRuns)
-	api.AddRoute(r, "GET /v1/runs/{id}", "get-run", "Get a run. The request renews the run's lease of a day", api.WithTarget(getRun))
-	api.AddRoute(r, "POST /v1/runs/{id}/end", "end-run", "Report the end of a run", api.WithTarget(endRun))
+		"Request permission to start a run. A denial is a normal response, not an error", api.WithTarget(startRun), api.ReturnCreated)
+	api.AddRoute(r, "GET /v1/runs/", "list-runs", "List runs created through this API, newest first", listRuns)
+	api.AddRoute(r, "GET /v1/runs/{id}", "get-run", "Get a run. This also keeps the run alive for another day", api.WithTarget(getRun))
+	api.AddRoute(r, "POST /v1/runs/{id}/end", "end-run", "Mark a run as finished", api.WithTarget(endRun))
 	api.AddRoute(r, "POST /v1/runs/{id}/steps", "start-step",
-		"Ask for permission for a step, such as a call of a language model. A denial is a response, not an error",
+		"Request permission for a step, such as an LLM call. A denial is a normal response, not an error",
 		api.WithTarget(startStep), api.ReturnCreated)
-	api.AddRoute(r, "PATCH /v1/runs/{id}/steps/{step_id}", "end-step", "Report the end of a step and what the step has used", api.WithTarget(endStep))
-	api.AddRoute(r, "GET /v1/model-pricing/", "list-model-pricing", "List the prices of language models", listPrices)
+	api.AddRoute(r, "PATCH /v1/runs/{id}/steps/{step_id}", "end-step", "Mark a step as finished and report its usage", api.WithTarget(endStep))
+	api.AddRoute(r, "GET /v1/model-pricing/", "list-model-pricing", "List model prices", listPrices)
 	api.AddRoute(r, "PUT /v1/model-pricing/{model}", "set-model-pricing",
-		"Set the price of a language model, or remove it with is_active false. Only for cluster admins", setPrice)
-	api.AddRoute(r, "GET /v1/api-keys/", "get-api-key", "Get the API key of the caller, without its secret", getKey)
+		"Set a model's price. Set is_active to false to remove it. Requires cluster admin rights", setPrice)
+	api.AddRoute(r, "GET /v1/api-keys/", "get-api-key", "Get the caller's API key, without its secret", getKey)
 	api.AddRoute(r, "POST /v1/api-keys/regenerate", "regenerate-api-key",
-		"Replace the secret of the caller's API key. The old secret stops working at once", regenerateKey)
+		"Regenerate the caller's API key. The old secret stops working immediately", regenerateKey)
 }
 
 // Error is the body of every error response.

@@ -25,7 +25,7 @@ type setPriceInput struct {
 	Body  struct {
 		Input  json.Number `json:"input_cost_per_token" required:"true" minimum:"0"`
 		Output json.Number `json:"output_cost_per_token" required:"true" minimum:"0"`
-		Active *bool       `json:"is_active,omitempty" doc:"false: remove the price; absent: true"`
+		Active *bool       `json:"is_active,omitempty" doc:"set to false to remove the price (default: true)"`
 	}
 }
 
@@ -50,7 +50,7 @@ func setPrice(ctx context.Context, v *api.View, in *setPriceInput) (*api.Respons
 	}{"input_cost_per_token": {in.Body.Input, &p.Input}, "output_cost_per_token": {in.Body.Output, &p.Output}} {
 		scaled, ok := scale(amount.sent, tokenPriceDecimals, model.MaxTokenPrice)
 		if !ok {
-			return nil, model.InvalidField(field, "%.40s is above %s USD, the highest price of a token",
+			return nil, model.InvalidField(field, "%.40s exceeds the maximum token price of %s USD",
 				amount.sent, formatScaled(model.MaxTokenPrice, tokenPriceDecimals))
 		}
 		*amount.to = scaled

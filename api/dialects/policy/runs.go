@@ -27,8 +27,8 @@ const codeRunEnded model.Code = "RUN_ALREADY_ENDED"
 type startPolicyInput struct {
 	api.WorkspaceChoice
 	Body struct {
-		User     string        `json:"user_id,omitempty" doc:"user of the run; absent: the key's user"`
-		Metadata ignoredObject `json:"metadata,omitempty" doc:"isn't stored"`
+		User     string        `json:"user_id,omitempty" doc:"user to attribute the run to (default: the key's user)"`
+		Metadata ignoredObject `json:"metadata,omitempty" doc:"accepted but not stored"`
 	}
 }
 
@@ -54,7 +54,7 @@ type runAnswer struct {
 // Decision says whether a run or a step may start or continue.
 type Decision struct {
 	Outcome string      `json:"outcome" enum:"ALLOW,DENY"`
-	Reason  *model.Code `json:"reason" doc:"of a denial: the first rule that failed, such as KILL_SWITCH_ACTIVE"`
+	Reason  *model.Code `json:"reason" doc:"first rule that denied the request, e.g. KILL_SWITCH_ACTIVE"`
 }
 
 type runDetails struct {
@@ -77,7 +77,7 @@ type RunTarget struct {
 func (t RunTarget) Find(v *api.View) (*model.Run, error) {
 	run, err := v.FindRun(t.ID)
 	if err == nil && run.Kind != model.KindExternal {
-		err = model.Errorf(model.CodeNotFound, "run %s is no run of this API: it has a container", t.ID)
+		err = model.Errorf(model.CodeNotFound, "run %s is a container run, not one created through this API", t.ID)
 	}
 	return run, err
 }
@@ -106,7 +106,7 @@ type listRunsInput struct {
 }
 
 type runList struct {
-	Total int `header:"X-Total-Count" doc:"number of runs in the whole list"`
+	Total int `header:"X-Total-Count" doc:"total number of runs across all pages"`
 	Body  []runDetails
 }
 

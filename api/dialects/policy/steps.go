@@ -17,11 +17,11 @@ type startStepInput struct {
 	RunTarget
 	Body struct {
 		Type     string        `json:"type" required:"true" enum:"INPUT,MODEL_CALL,TOOL_CALL,OUTPUT,REASONING,SYSTEM"`
-		Sequence int           `json:"sequence" required:"true" doc:"isn't stored"`
+		Sequence int           `json:"sequence" required:"true" doc:"step number; not stored"`
 		Model    *string       `json:"model,omitempty" maxLength:"255"`
 		Tool     *string       `json:"tool_name,omitempty" maxLength:"255"`
-		Input    ignoredObject `json:"input_data,omitempty" doc:"isn't stored"`
-		Estimate *json.Number  `json:"estimated_cost_usd,omitempty" minimum:"0" maximum:"100000" doc:"is reserved in the budgets until the step ends, at most for an hour. Without an estimate, a step is denied only when a budget is exhausted"`
+		Input    ignoredObject `json:"input_data,omitempty" doc:"accepted but not stored"`
+		Estimate *json.Number  `json:"estimated_cost_usd,omitempty" minimum:"0" maximum:"100000" doc:"amount to reserve against budgets until the step finishes (up to 1h). Without an estimate, a step is only denied when a budget is exhausted"`
 	}
 }
 
@@ -40,10 +40,10 @@ type endStepInput struct {
 	RunTarget
 	Step string `path:"step_id"`
 	Body struct {
-		Status           *string      `json:"status,omitempty" doc:"COMPLETED or FAILED; isn't stored"`
+		Status           *string      `json:"status,omitempty" doc:"COMPLETED or FAILED; not stored"`
 		PromptTokens     *int64       `json:"prompt_tokens,omitempty" minimum:"0" maximum:"50000000"`
 		CompletionTokens *int64       `json:"completion_tokens,omitempty" minimum:"0" maximum:"50000000"`
-		Cost             *json.Number `json:"cost_usd,omitempty" minimum:"0" maximum:"100000" doc:"absent: the price of the tokens. Only owners and admins may report costs that are far above the estimate"`
+		Cost             *json.Number `json:"cost_usd,omitempty" minimum:"0" maximum:"100000" doc:"step cost (default: calculated from token prices). Only owners and admins can report a cost far above the estimate"`
 	}
 }
 
@@ -54,7 +54,7 @@ type endStepAnswer struct {
 		Status           string              `json:"status"`
 		PromptTokens     *int64              `json:"prompt_tokens"`
 		CompletionTokens *int64              `json:"completion_tokens"`
-		Cost             model.Optional[usd] `json:"cost_usd" doc:"null: the model has no price, or the tokens are unknown"`
+		Cost             model.Optional[usd] `json:"cost_usd" doc:"step cost; null if the model has no price or token counts are unknown"`
 	}
 }
 

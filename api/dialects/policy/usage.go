@@ -12,13 +12,13 @@ import (
 
 type usageAnswer struct {
 	Body struct {
-		Today     sum        `json:"today" doc:"since midnight UTC"`
-		Week      sum        `json:"last_7_days" doc:"today and the six days before"`
-		Month     sum        `json:"last_30_days" doc:"today and the 29 days before"`
-		ByModel   []modelSum `json:"by_model" doc:"models and tools that steps called in the last 30 days, by name"`
-		ByUser    []userSum  `json:"by_user" doc:"of the last 30 days"`
-		Runs      int64      `json:"monthly_run_count" doc:"since the first of the month, UTC"`
-		RunsLimit *int64     `json:"monthly_run_limit" doc:"null: unlimited"`
+		Today     sum        `json:"today" doc:"spend since midnight UTC"`
+		Week      sum        `json:"last_7_days" doc:"spend for today and the previous 6 days"`
+		Month     sum        `json:"last_30_days" doc:"spend for today and the previous 29 days"`
+		ByModel   []modelSum `json:"by_model" doc:"usage by model or tool over the last 30 days, sorted by name"`
+		ByUser    []userSum  `json:"by_user" doc:"usage by user over the last 30 days"`
+		Runs      int64      `json:"monthly_run_count" doc:"number of runs this calendar month (UTC)"`
+		RunsLimit *int64     `json:"monthly_run_limit" doc:"monthly run limit; null if unlimited"`
 	}
 }
 

@@ -56,7 +56,7 @@ func microUSD(field string, n *json.Number) (*int64, error) {
 	}
 	micro, ok := scale(*n, usdDecimals, model.MaxMoney)
 	if !ok {
-		return nil, model.InvalidField(field, "%.40s is above %s, the highest amount; null means unlimited", *n, words.ExactMoney(model.MaxMoney))
+		return nil, model.InvalidField(field, "%.40s exceeds the maximum of %s (use null for unlimited)", *n, words.ExactMoney(model.MaxMoney))
 	}
 	return &micro, nil
 }

@@ -16,12 +16,12 @@ import (
 type answer struct {
 	Body struct {
 		ID                string              `json:"id"`
-		Name              string              `json:"name" doc:"the slug of one without a name"`
+		Name              string              `json:"name" doc:"workspace name, or its slug if it has no name"`
 		Slug              string              `json:"slug"`
 		KillSwitch        bool                `json:"kill_switch"`
-		DailyBudget       model.Optional[usd] `json:"daily_budget_usd" doc:"null: unlimited"`
-		UserDailyBudget   model.Optional[usd] `json:"user_daily_budget_usd" doc:"null: unlimited"`
-		MaxConcurrentRuns int64               `json:"max_concurrent_runs" doc:"2147483647: unlimited"`
+		DailyBudget       model.Optional[usd] `json:"daily_budget_usd" doc:"daily budget; null if unlimited"`
+		UserDailyBudget   model.Optional[usd] `json:"user_daily_budget_usd" doc:"daily budget per user; null if unlimited"`
+		MaxConcurrentRuns int64               `json:"max_concurrent_runs" doc:"concurrent run limit; 2147483647 if unlimited"`
 	}
 }
 
@@ -39,10 +39,10 @@ func getWorkspace(_ context.Context, _ *api.View, w *model.Workspace, _ *api.Wor
 type updatePolicyInput struct {
 	api.WorkspaceChoice
 	Body struct {
-		Name              *string                     `json:"name,omitempty" doc:"null: as it is"`
-		DailyBudget       model.Optional[json.Number] `json:"daily_budget_usd,omitzero" minimum:"0" doc:"rounded to six decimals; null: unlimited"`
-		UserDailyBudget   model.Optional[json.Number] `json:"user_daily_budget_usd,omitzero" minimum:"0" doc:"rounded to six decimals; null: unlimited"`
-		MaxConcurrentRuns *int64                      `json:"max_concurrent_runs,omitempty" minimum:"1" maximum:"2147483647" doc:"null: as it is"`
+		Name              *string                     `json:"name,omitempty" doc:"workspace name; null leaves it unchanged"`
+		DailyBudget       model.Optional[json.Number] `json:"daily_budget_usd,omitzero" minimum:"0" doc:"daily budget, rounded to six decimal places; null for unlimited"`
+		UserDailyBudget   model.Optional[json.Number] `json:"user_daily_budget_usd,omitzero" minimum:"0" doc:"daily budget per user, rounded to six decimal places; null for unlimited"`
+		MaxConcurrentRuns *int64                      `json:"max_concurrent_runs,omitempty" minimum:"1" maximum:"2147483647" doc:"concurrent run limit; null leaves it unchanged"`
 	}
 }
 

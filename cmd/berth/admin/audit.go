@@ -23,10 +23,11 @@ func AuditCommand(a *cli.App) *cobra.Command {
 	c := &cobra.Command{
 		Use:   "audit",
 		Short: "Show who changed what, and which requests were denied",
-		Long: `Shows the latest audit records, oldest first. There is a record for each change that a
-user has requested, including denied requests. The records form a hash chain: --verify
-checks the chain, and with --file also the records that history.audit_export has
-written, and finds changed, missing and inserted records.`,
+		Long: `Show the latest audit records, oldest first. Every change that a user requests is
+recorded, including denied requests.
+
+Records form a hash chain. Use --verify to detect modified, missing or inserted records.
+Add --file to also verify the records exported by history.audit_export.`,
 		Example: `  berth admin audit --actor anna
   berth admin audit --action delete_instance --last 0
   berth admin audit --verify --file /var/lib/berth/audit.jsonl`,
@@ -44,12 +45,12 @@ written, and finds changed, missing and inserted records.`,
 			return output.PrintList(a.Printer, auditView(cli.NewNameResolver(c.Context(), cl)), records)
 		}),
 	}
-	c.Flags().IntVarP(&last, "last", "n", 50, "number of records (0: all)")
-	c.Flags().StringVar(&o.Actor, "actor", "", "only records of this user")
-	c.Flags().StringVar(&o.Action, "action", "", "only records of this action, such as delete_instance")
-	c.Flags().StringVar(&o.Object, "object", "", "only records about the object with this id")
-	c.Flags().BoolVar(&verify, "verify", false, "check that no record was changed, removed or inserted")
-	c.Flags().StringVar(&file, "file", "", "file with older records, written by history.audit_export")
+	c.Flags().IntVarP(&last, "last", "n", 50, "number of records to show (0 for all)")
+	c.Flags().StringVar(&o.Actor, "actor", "", "filter by user")
+	c.Flags().StringVar(&o.Action, "action", "", "filter by action, e.g. delete_instance")
+	c.Flags().StringVar(&o.Object, "object", "", "filter by object ID")
+	c.Flags().BoolVar(&verify, "verify", false, "check the audit log for tampering")
+	c.Flags().StringVar(&file, "file", "", "also verify this file of exported records (history.audit_export)")
 	return c
 }
 
@@ -76,7 +77,7 @@ func latestAudit(ctx context.Context, cl *client.Client, o client.ListOptions, l
 func auditView(n *cli.NameResolver) output.View[model.AuditRecord] {
 	return output.View[model.AuditRecord]{
 		Columns: []output.Column[model.AuditRecord]{
-			{Title: "NO", Cell: func(r *model.AuditRecord) string { return strconv.FormatUint(r.Number, 10) }},
+			{Title: "SEQ", Cell: func(r *model.AuditRecord) string { return strconv.FormatUint(r.Number, 10) }},
 			{Title: "TIME", Wide: true, Cell: func(r *model.AuditRecord) string { return words.ExactTime(r.At) }},
 			{Title: "AGE", Cell: func(r *model.AuditRecord) string { return output.Age(r.At) }},
 			{Title: "ACTOR", IsVerbatim: true, Cell: func(r *model.AuditRecord) string { return r.Actor }},
@@ -95,5 +96,5 @@ func auditResult(r *model.AuditRecord) string {
 	if r.Count == 0 {
 		return r.Result
 	}
-	return fmt.Sprintf("%s, the %dth similar request of the day", r.Result, r.Count)
+	return fmt.Sprintf("%s (%d similar requests that day)", r.Result, r.Count)
 }

@@ -14,7 +14,9 @@ import (
 
 	"berth/api/client"
 	"berth/cmd/berth/cli"
+	"berth/internal/words"
 	"berth/model"
+	"berth/model/message"
 )
 
 // verifyAudit is berth admin audit --verify. Audit records form a hash chain, so a changed, missing or inserted record is found.
@@ -40,10 +42,10 @@ func verifyAudit(ctx context.Context, a *cli.App, cl *client.Client, file string
 	}
 	count, latest := chain.Verified()
 	if latest > latestInCluster { // the cluster never deletes its latest record
-		return fmt.Errorf("%s has audit records up to number %d, the cluster only up to %d: "+
-			"records were added to the file, or removed from the cluster", file, latest, latestInCluster)
+		return message.Errorf("%s ends at audit record %d, but the cluster's log ends at %d", file, latest, latestInCluster).
+			Advise("Records were either added to the file or removed from the cluster")
 	}
-	a.PrintLine("%d records up to number %d are unchanged", count, latest)
+	a.PrintLine("verified %s (through record %d)", words.Count(int64(count), "audit record"), latest)
 	return nil
 }
 
@@ -51,7 +53,7 @@ func verifyAudit(ctx context.Context, a *cli.App, cl *client.Client, file string
 func eachAuditLine(file string, next func(*model.AuditRecord) error) error {
 	f, err := os.Open(file) // #nosec G304 -- the caller names it
 	if err != nil {
-		return fmt.Errorf("read the exported audit: %w", err)
+		return fmt.Errorf("read audit export: %w", err)
 	}
 	defer f.Close()
 	lines := bufio.NewReader(f)
@@ -69,7 +71,7 @@ func eachAuditLine(file string, next func(*model.AuditRecord) error) error {
 		case io.EOF:
 			return nil
 		default:
-			return fmt.Errorf("read the exported audit: %w", readErr)
+			return fmt.Errorf("read audit export: %w", readErr)
 		}
 	}
 }
@@ -84,7 +86,7 @@ func parseAuditLine(line []byte) (*model.AuditRecord, error) {
 	}
 	r := &model.AuditRecord{}
 	if err := json.Unmarshal(line, r); err != nil {
-		return nil, fmt.Errorf("the line is no audit record: %w", err)
+		return nil, fmt.Errorf("invalid audit record: %w", err)
 	}
 	// Unmarshal ignores unknown fields and the case of names, so other programs could see values that no hash covers.
 	text, err := json.Marshal(r)
@@ -93,7 +95,7 @@ func parseAuditLine(line []byte) (*model.AuditRecord, error) {
 	}
 	for name, value := range fields {
 		if !reflect.DeepEqual(value, known[name]) {
-			return nil, fmt.Errorf("audit record %d was changed after it was written: berth hasn't written the field %.40q in this form", r.Number, name)
+			return nil, fmt.Errorf("audit record %d was modified: unexpected field or value %.40q", r.Number, name)
 		}
 	}
 	return r, nil

@@ -33,14 +33,15 @@ func deviceDrainCommand(a *cli.App) *cobra.Command {
 	c := &cobra.Command{
 		Use:     "drain GPU...",
 		Aliases: []string{"disable"},
-		Short:   "Take GPUs out of use",
-		Long: `Keeps new runs off a GPU and its MIG slices, and stops its runs after the deadline.
-Until then, runs can end by themselves. Stopped runs start again on another GPU if their
-restart policy is on-loss, on-failure or always. The drain stays through reboots until
-its end, or until berth admin device enable.
+		Short:   "Take GPUs out of service",
+		Long: `Take a GPU and its MIG slices out of service. New runs go elsewhere, and runs still
+active at the deadline are stopped. To undo: berth admin device enable
 
-A GPU has one drain for each user and --source. If you repeat the command, you change your
-drain; the same --deadline doesn't postpone the stop. All users can read the reason.`,
+Stopped runs restart on another GPU if their restart policy is on-loss, on-failure or always.
+A drain survives reboots, and all users can see its reason.
+
+A GPU has one drain per user and --source, so draining it again updates your drain.
+Repeating the same --deadline doesn't extend it.`,
 		Example: `  berth admin device drain gpu-1/3 --reason "fan rattles"
   berth admin device drain gpu-1/3 --for 2h --now --wait
   berth admin device drain gpu-1/3 --until "Mon 9:00" --deadline 8h`,
@@ -51,10 +52,10 @@ drain; the same --deadline doesn't postpone the stop. All users can read the rea
 			return drainDevices(c.Context(), a, cl, args, f)
 		}),
 	}
-	c.Flags().StringVar(&f.request.Reason, "reason", "", "why the GPU is taken out of use")
-	c.Flags().StringVar(&f.request.Source, "source", "", "`name` of the program or the check that drains the GPU")
-	c.Flags().Var(quantity.DurationFlag(&f.length), "for", "time after which the drain ends, such as 2h or 3d (default: no end)")
-	c.Flags().StringVar(&f.until, "until", "", "the `time` at which the drain ends, such as 18:00 or \"Mon 9:00\"")
+	c.Flags().StringVar(&f.request.Reason, "reason", "", "reason for the drain (visible to all users)")
+	c.Flags().StringVar(&f.request.Source, "source", "", "`name` of the tool or check that requested the drain")
+	c.Flags().Var(quantity.DurationFlag(&f.length), "for", "end the drain after this long, e.g. 2h or 3d (default: never)")
+	c.Flags().StringVar(&f.until, "until", "", "end the drain at this `time`, e.g. 18:00 or \"Mon 9:00\"")
 	f.addTo(c, "GPU")
 	return c
 }
@@ -68,7 +69,8 @@ func (f *deviceDrainFlags) completeRequest(now time.Time) (err error) {
 		}
 	case f.length == nil: // the drain has no end
 	case *f.length < time.Second || *f.length > model.MaxDrainDuration:
-		return cli.Usagef("--for must be between 1 s and %s: leave it out for a drain without an end", words.Duration(model.MaxDrainDuration))
+		return cli.Usagef("--for must be between 1s and %s", words.Duration(model.MaxDrainDuration)).
+			Advise("Omit it to drain the GPU indefinitely")
 	default:
 		f.request.DurationSeconds = int64(f.length.Seconds())
 	}
@@ -93,12 +95,12 @@ func drainDevices(ctx context.Context, a *cli.App, cl *client.Client, refs []str
 			now, runs, err = awaitEmptyGPU(waitCtx, a, cl, now, runs)
 		}
 		if ctx.Err() != nil {
-			return fmt.Errorf("interrupted: the drain of %s continues in the background", d.Name)
+			return fmt.Errorf("interrupted: %s is still draining in the background", d.Name)
 		}
 		if err != nil {
 			return err
 		}
-		return a.PrintResult(now, now.UUID, "%s is %s; %s", now.Name, cmp.Or(drainSummary(now), "not drained any more"), describeRunsLeft(now, runs))
+		return a.PrintResult(now, now.UUID, "%s %s (%s)", now.Name, cmp.Or(drainSummary(now), "is no longer drained"), describeRunsLeft(now, runs))
 	}))
 }
 
@@ -124,12 +126,12 @@ func awaitEmptyGPU(ctx context.Context, a *cli.App, cl *client.Client, d *gpu.De
 	defer tick.Stop()
 	for runs > 0 {
 		if !d.IsDrained() {
-			return nil, 0, model.Errorf(model.CodeConflict, "the drain of %s has ended, so its runs go on", d.Name)
+			return nil, 0, model.Errorf(model.CodeConflict, "drain of %s ended before its runs stopped", d.Name)
 		}
 		p.Show(d.Name + ": " + describeRunsLeft(d, runs))
 		select {
 		case <-ctx.Done():
-			return nil, 0, model.Errorf(model.CodeUnavailable, "%s isn't empty at the end of --timeout: %s", d.Name, describeRunsLeft(d, runs))
+			return nil, 0, model.Errorf(model.CodeUnavailable, "timed out waiting for %s to drain: %s", d.Name, describeRunsLeft(d, runs))
 		case <-tick.C:
 		}
 		now, count, err := countRunsOn(ctx, cl, d)
@@ -145,13 +147,13 @@ func awaitEmptyGPU(ctx context.Context, a *cli.App, cl *client.Client, d *gpu.De
 func describeRunsLeft(d *gpu.Device, runs int) string {
 	switch {
 	case runs == 0:
-		return "nothing runs there"
+		return "no active runs"
 	case slices.ContainsFunc(d.Drains, func(drain gpu.Drain) bool { return drain.DeadlinePassed }):
-		return "still to stop there: " + words.Count(runs, "run")
+		return "stopping " + words.Count(runs, "run")
 	case d.DrainDeadline().IsZero():
-		return words.Count(runs, "run") + " may go on there"
+		return words.Count(runs, "run") + " still active"
 	}
-	return words.Count(runs, "run") + " may go on there until " + words.Time(d.DrainDeadline())
+	return words.Count(runs, "run") + " can continue until " + words.Time(d.DrainDeadline())
 }
 
 func deviceEnableCommand(a *cli.App) *cobra.Command {
@@ -159,10 +161,12 @@ func deviceEnableCommand(a *cli.App) *cobra.Command {
 	c := &cobra.Command{
 		Use:     "enable GPU...",
 		Aliases: []string{"undrain"},
-		Short:   "Use drained GPUs again",
-		Long: `Ends your drain of a GPU. The drains of other users and programs stay, unless you add
---all. Faults of the GPU stay too. After the last drain, the node tests the GPU before
-the next run starts there, unless its configuration has [gpu] health_check = false.`,
+		Short:   "Return drained GPUs to service",
+		Long: `Return a GPU to service by removing your drain. Add --all to also remove drains set by
+other users and tools.
+
+This doesn't clear faults. Once the last drain is removed, the node runs a health check
+before using the GPU, unless its config has [gpu] health_check = false.`,
 		Example: `  berth admin device enable gpu-1/3
   berth admin device enable gpu-1/3 --all`,
 		RunE: a.WithClient(func(c *cobra.Command, cl *client.Client, args []string) error {
@@ -172,29 +176,29 @@ the next run starts there, unless its configuration has [gpu] health_check = fal
 				case err != nil:
 					return err
 				case d.IsDrained():
-					return model.Errorf(model.CodeConflict, "%s is still %s: %s", d.Name, d.DescribeDrains(), enableAdvice(d))
+					return stillDrainedError(d)
 				case d.Reason != "" && d.Reason != gpu.ReasonUnusable:
-					return a.PrintResult(d, d.UUID, "%s isn't drained any more, but takes no runs yet: %s", d.Name, d.Message)
+					return printOutcome(a, d, d.UUID, d.Text.Prefix("%s enabled, but still unavailable: ", d.Name))
 				}
-				return a.PrintResult(d, d.UUID, "%s isn't drained any more", d.Name)
+				return a.PrintResult(d, d.UUID, "%s enabled", d.Name)
 			})
 		}),
 	}
-	c.Flags().StringVar(&request.Source, "source", "", "end your drain with this source `name`")
-	c.Flags().BoolVar(&request.All, "all", false, "also end the drains of other users and programs")
+	c.Flags().StringVar(&request.Source, "source", "", "remove the drain you created with this source `name`")
+	c.Flags().BoolVar(&request.All, "all", false, "also remove drains set by other users and tools")
 	return c
 }
 
-// enableAdvice says how the remaining drains of a GPU end.
-func enableAdvice(d *gpu.Device) string {
+// stillDrainedError says who else has drained a GPU, and how to remove those drains.
+func stillDrainedError(d *gpu.Device) error {
+	err := model.Errorf(model.CodeConflict, "%s is still %s", d.Name, d.DescribeDrains())
 	if repaired := d.RepairDrain(); repaired != "" {
-		return "berth admin device get " + repaired + " shows the repair that keeps runs away"
+		return err.Advise("To check on the repair: `berth admin device get %s`", repaired)
 	}
-	advice := "a cluster admin ends the drains of others with berth admin device enable " + d.Name + " --all"
 	if i := slices.IndexFunc(d.Drains, func(drain gpu.Drain) bool { return drain.Source != "" }); i >= 0 {
-		return fmt.Sprintf("%s needs --source %q to end that drain, and %s", d.Drains[i].By, d.Drains[i].Source, advice)
+		err = err.Advise("User %s can remove their drain with --source %q", d.Drains[i].By, d.Drains[i].Source)
 	}
-	return advice
+	return err.Advise("To remove all drains (cluster admins): `berth admin device enable %s --all`", d.Name)
 }
 
 // drainSummary returns the owners, ends and reasons of a device's drains; empty: the device isn't drained.
@@ -213,7 +217,7 @@ func drainSummary(d *gpu.Device) string {
 
 func drainRows(d *gpu.Device) [][]string {
 	return output.Map(d.Drains, func(drain gpu.Drain) []string {
-		end, runs := "no end", ""
+		end, runs := "indefinitely", ""
 		if !drain.Until.IsZero() {
 			end = "until " + words.Time(drain.Until)
 		}

@@ -16,20 +16,22 @@ import (
 )
 
 // warrantySteps is what NVIDIA's RMA process (docs.nvidia.com/deploy/rma-process) needs besides the history of a card.
-const warrantySteps = `Send the report to the seller of the card or the node. For NVIDIA's RMA process, add:
-  - the file that nvidia-bug-report.sh writes on the node, best right after the fault and before a reboot.
-    It has the kernel log and names of processes: read it before you send it
-  - fieldiag.log of NVIDIA's Field Diagnostic, which the seller provides; its result decides about the return
-  - what you have ruled out: power cables, cooling, the seat of the card, and whether the fault follows the card to another slot`
+const warrantySteps = `Send the report to your GPU or server vendor. For an NVIDIA RMA, also include:
+  - The output of nvidia-bug-report.sh, ideally captured right after the fault and before a reboot.
+    It contains the kernel log and process names, so review it first.
+  - fieldiag.log from NVIDIA Field Diagnostic, which your vendor provides. It determines RMA eligibility.
+  - What you've ruled out: power cables, cooling, card seating, and whether the fault follows the card to another slot.`
 
 func cardExportCommand(a *cli.App) *cobra.Command {
 	return &cobra.Command{
 		Use:   "export GPU",
-		Short: "Write the history of a card as a report for the warranty",
-		Long: `Writes a report for the vendor of a card: serial number, part number, VBIOS, driver, and
-each fault with its Xid, time and slot. The report names nodes, but no users, workspaces or
-runs, and has no texts of operators. GPU is NODE/INDEX, a UUID or a serial number. With
--o csv, each entry is a row. Only for cluster admins.
+		Short: "Export a GPU's fault history for a warranty claim",
+		Long: `Export a fault report to send to your vendor (cluster admins only). GPU can be NODE/INDEX,
+a UUID or a serial number.
+
+The report has the serial number, part number, VBIOS and driver version, plus each fault's
+Xid, time and slot. It includes node names, but no users, workspaces, runs or operator notes.
+With -o csv, each history entry is one row.
 
 ` + warrantySteps,
 		Example: `  berth admin device export gpu-1/3 > report.txt
@@ -64,11 +66,11 @@ func reduceForVendor(c *gpu.Card) {
 }
 
 func writeWarrantyReport(a *cli.App, cards []gpu.Card) {
-	a.PrintLine("GPU fault report of %s", words.Time(time.Now()))
+	a.PrintLine("GPU fault report, generated %s", words.Time(time.Now()))
 	for i := range cards {
 		c := &cards[i]
 		a.PrintLine("")
-		a.WriteSections(append(cardFacts(c), output.Section{Label: "Complaint", Text: c.Replace}, cardEntries(c)))
+		a.WriteSections(append(cardFacts(c), output.Section{Label: "Problem", Text: c.Replace}, cardEntries(c)))
 	}
 	if cards[0].Vendor == "NVIDIA" {
 		for line := range strings.SplitSeq(warrantySteps, "\n") {

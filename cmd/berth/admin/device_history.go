@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"slices"
 	"strconv"
-	"strings"
 
 	"github.com/spf13/cobra"
 
@@ -24,9 +23,9 @@ import (
 func cardListCommand(a *cli.App) *cobra.Command {
 	return cli.ListCommand(a, cobra.Command{
 		Use:   "cards",
-		Short: "List all cards with serial number and faults, also cards that have left",
-		Long: `Lists each GPU that is or was in a node of the cluster. FAULTS counts all faults in the
-history of a card, and RECENT those of the last 30 days. Only for cluster admins.`,
+		Short: "List physical cards with serial numbers and fault counts",
+		Long: `List every card the cluster has seen, including removed ones (cluster admins only).
+FAULTS is the card's total fault count. RECENT covers the last 30 days.`,
 		Example: `  berth admin device cards`,
 	}, cardsByPlace, cardView)
 }
@@ -48,7 +47,7 @@ func cardView(*cli.NameResolver) output.View[gpu.Card] {
 			{Title: "MODEL", Cell: func(c *gpu.Card) string { return c.Model }},
 			{Title: "PART", Wide: true, Cell: func(c *gpu.Card) string { return c.Board.PartNumber }},
 			{Title: "VBIOS", Wide: true, Cell: func(c *gpu.Card) string { return c.Board.Firmware }},
-			{Title: "PLACE", Cell: cardPlace},
+			{Title: "LOCATION", Cell: cardPlace},
 			{Title: "FAULTS", Cell: func(c *gpu.Card) string { return strconv.Itoa(c.Faults) }},
 			{Title: "RECENT", Cell: func(c *gpu.Card) string { return strconv.Itoa(c.RecentFaults) }},
 			{Title: "REPLACE", Cell: func(c *gpu.Card) string { return c.Replace }},
@@ -60,7 +59,7 @@ func cardPlace(c *gpu.Card) string {
 	if c.LeftAt.IsZero() {
 		return slotName(&c.Place)
 	}
-	return "left " + slotName(&c.Place) + " " + output.Ago(c.LeftAt)
+	return "removed from " + slotName(&c.Place) + " " + output.Ago(c.LeftAt)
 }
 
 func slotName(p *gpu.CardPlace) string { return p.Host + "/" + strconv.Itoa(p.Index) }
@@ -70,7 +69,7 @@ func slotName(p *gpu.CardPlace) string { return p.Host + "/" + strconv.Itoa(p.In
 // in place of that GPU.
 func findCards(ctx context.Context, cl *client.Client, ref string) ([]gpu.Card, error) {
 	if ref == "" {
-		return nil, cli.Usagef("the GPU is empty: name it as NODE/INDEX, or by its UUID or serial number")
+		return nil, cli.Usagef("GPU name can't be empty").Advise("Use NODE/INDEX, a UUID or a serial number")
 	}
 	card, getErr := cl.Cards.Get(ctx, ref)
 	if getErr == nil {
@@ -89,13 +88,14 @@ func findCards(ctx context.Context, cl *client.Client, ref string) ([]gpu.Card, 
 func cardHistoryCommand(a *cli.App) *cobra.Command {
 	return &cobra.Command{
 		Use:   "history GPU",
-		Short: "Show the faults and repairs of a card",
-		Long: `Shows what has happened to a card in all nodes, also after the card has left. GPU is
-NODE/INDEX, a UUID or a serial number. A serial number stands for all GPUs of its board,
-so -o json prints a list. Only for cluster admins.
+		Short: "Show a card's fault and repair history",
+		Long: `Show a card's faults and repairs on every node it's been in (cluster admins only).
+GPU can be NODE/INDEX, a UUID or a serial number. Removed cards keep their history.
 
-A fault that returns within an hour is one entry, unless the card was repaired or cleared,
-or its node was rebooted. After 3 faults in 30 days, the card should be replaced.`,
+A serial number matches every GPU on the board, so -o json prints a list.
+
+A fault that recurs within an hour counts once, unless there was a repair, clear or reboot
+in between. Replace a card after 3 faults in 30 days.`,
 		Example: `  berth admin device history gpu-1/3
   berth admin device history 1324021012345`,
 		RunE: a.WithClient(func(c *cobra.Command, cl *client.Client, args []string) error {
@@ -110,8 +110,8 @@ or its node was rebooted. After 3 faults in 30 days, the card should be replaced
 				if i > 0 {
 					a.PrintLine("")
 				}
-				advice := output.Map(found[i].Notices(), func(n gpu.Notice) string { return n.Message })
-				a.WriteSections(append(cardFacts(&found[i]), output.Section{Label: "Advice", Text: strings.Join(advice, "")}, cardEntries(&found[i])))
+				warning := output.Section{Label: "Warning", Rows: noticeRows(found[i].Notices())}
+				a.WriteSections(append(cardFacts(&found[i]), warning, cardEntries(&found[i])))
 			}
 			return nil
 		}),
@@ -125,14 +125,14 @@ func cardFacts(c *gpu.Card) []output.Section {
 	}
 	return []output.Section{
 		{Label: "Model", Text: name},
-		{Label: "Serial number", Text: cmp.Or(c.Board.Serial, "unknown: see the label of the card")},
+		{Label: "Serial number", Text: cmp.Or(c.Board.Serial, "unknown (check the label on the card)")},
 		{Label: "Part number", Text: c.Board.PartNumber},
 		{Label: "VBIOS", Text: c.Board.Firmware},
 		{Label: "UUID", Text: c.UUID},
-		{Label: "Place", Text: cardPlace(c)},
+		{Label: "Location", Text: cardPlace(c)},
 		{Label: "PCI", Text: c.Place.PCIBusID},
 		{Label: "Driver", Text: c.Place.DriverVersion},
-		{Label: "Faults", Text: fmt.Sprintf("%d, %d in the last %d days", c.Faults, c.RecentFaults, gpu.FaultWindowDays)},
+		{Label: "Faults", Text: fmt.Sprintf("%d total, %d in the last %d days", c.Faults, c.RecentFaults, gpu.FaultWindowDays)},
 	}
 }
 
@@ -158,14 +158,14 @@ func entryLines(e *gpu.CardEntry) []string {
 	case e.Kind != gpu.CardFault:
 		return []string{cmp.Or(e.Note, string(e.Repair))}
 	}
-	course := "no end seen"
+	course := "no recovery recorded"
 	if !e.EndedAt.IsZero() {
-		course = "ended " + words.Time(e.EndedAt)
+		course = "resolved " + words.Time(e.EndedAt)
 	}
 	if e.Returns > 0 {
-		course = "returned " + words.Count(e.Returns, "time") + ", " + course
+		course = "recurred " + words.Count(e.Returns, "time") + ", " + course
 	}
-	lines := append(output.Map(e.Findings, gpu.Notice.Brief), course+"; "+where)
+	lines := append(output.Map(e.Findings, gpu.Notice.Brief), course+" ("+where+")")
 	if e.NotCounted != "" {
 		lines = append(lines, "not counted: "+e.NotCounted)
 	}

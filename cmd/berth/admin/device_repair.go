@@ -14,6 +14,7 @@ import (
 	"berth/gpu"
 	"berth/internal/words"
 	"berth/model"
+	"berth/model/message"
 )
 
 // deviceRepairFlags are the flags of device repair.
@@ -27,21 +28,23 @@ func deviceRepairCommand(a *cli.App) *cobra.Command {
 	f := &deviceRepairFlags{}
 	c := &cobra.Command{
 		Use:   "repair GPU",
-		Short: "Reset a GPU or reboot its node, test the GPU, and use it again",
-		Long: `Keeps new runs off a GPU, waits until its runs have ended, resets the GPU, and tests it.
-Runs on the other GPUs go on, except that GPUs before Ampere are reset together with
-all GPUs that NVLinks connect to them. A reset removes the MIG slices of the GPU.
+		Short: "Reset a faulty GPU and return it to service",
+		Long: `Drain a GPU, wait for its runs to finish, reset it and run a health check. Add --reboot
+to reboot the node if a reset isn't enough.
 
-Services that have the GPU open, such as the persistence daemon or an exporter, are
-stopped only if you agree, and are started again after the reset.
+Runs on other GPUs continue, but pre-Ampere GPUs are reset together with their NVLink peers.
+A reset removes the GPU's MIG slices.
 
-With --reboot, the node is drained and rebooted once if the fault needs a reboot, or if
-the reset doesn't help. --now and --deadline then apply to all runs of the node. A server
-is rebooted only when the other servers have a quorum.
+Services that have the GPU open, such as nvidia-persistenced or an exporter, are stopped only
+with your approval. They restart after the reset.
 
-The repair goes on if this command is interrupted, and berth admin device get shows it. The
-exit code is 0 if the GPU is repaired. After a failure, the GPU gets no runs until another
-repair succeeds, or until --cancel.`,
+With --reboot, the node is drained and rebooted at most once. --now and --deadline then apply
+to all of its runs. A server reboots only if the other servers have a quorum.
+
+The repair continues if you interrupt this command. To check on it: berth admin device get
+
+The exit code is 0 if the repair succeeds. If it fails, the GPU stays out of service until
+another repair succeeds or you use --cancel.`,
 		Example: `  berth admin device repair gpu-1/3
   berth admin device repair gpu-1/3 --now --stop nvidia-persistenced,nvidia-dcgm
   berth admin device repair gpu-1/3 --reboot --deadline 8h --stop all --detach
@@ -57,15 +60,15 @@ repair succeeds, or until --cancel.`,
 			if err != nil {
 				return err
 			}
-			return a.PrintResult(d, d.UUID, "the repair of %s is canceled%s", d.Name, describeRemainingProblem(d))
+			return printOutcome(a, d, d.UUID, withRemainingProblem(d, "repair of "+d.Name+" canceled"))
 		}),
 	}
 	c.Flags().BoolVar(&f.request.Reboot, "reboot", false, "drain and reboot the node if a reset doesn't help")
-	c.Flags().StringSliceVar(&f.request.StopServices, "stop", nil, "systemd `services` that may be stopped during the reset, or all")
-	c.Flags().DurationVar(&f.deadline, "deadline", 0, "time after which the runs in the way are stopped (default: wait for their end)")
-	c.Flags().BoolVar(&f.now, "now", false, "stop the runs in the way now")
-	c.Flags().BoolVar(&f.detach, "detach", false, "order the repair, and don't wait for its end")
-	c.Flags().BoolVar(&f.cancel, "cancel", false, "cancel the repair, or use the GPU although its repair has failed")
+	c.Flags().StringSliceVar(&f.request.StopServices, "stop", nil, "systemd `services` that can be stopped for the reset, or \"all\"")
+	c.Flags().DurationVar(&f.deadline, "deadline", 0, "stop blocking runs after this long (default: let them finish)")
+	c.Flags().BoolVar(&f.now, "now", false, "stop blocking runs immediately")
+	c.Flags().BoolVar(&f.detach, "detach", false, "start the repair and return without waiting")
+	c.Flags().BoolVar(&f.cancel, "cancel", false, "cancel the repair, or return the GPU to service after a failed one")
 	return c
 }
 
@@ -99,26 +102,26 @@ func repairDevice(ctx context.Context, a *cli.App, cl *client.Client, ref string
 		return err
 	}
 	if d.RepairOrder == nil {
-		return fmt.Errorf("%s has left the cluster", d.Name)
+		return fmt.Errorf("%s is no longer in the cluster", d.Name)
 	}
 	if f.detach {
-		return a.PrintResult(d, d.UUID, "%s is being repaired: %s", d.Name, d.RepairOrder.Message)
+		return a.PrintResult(d, d.UUID, "repairing %s: %s", d.Name, d.RepairOrder.Message)
 	}
 	if d, err = followRepair(ctx, a, cl, d); err != nil {
 		return err
 	}
 	switch o := d.RepairOrder; {
 	case o.Step == gpu.RepairSucceeded:
-		return a.PrintResult(d, d.UUID, "%s is repaired: %s%s", d.Name, o.Message, describeRemainingProblem(d))
+		return printOutcome(a, d, d.UUID, withRemainingProblem(d, d.Name+" repaired: "+o.Message))
 	case o.Step == gpu.RepairCanceled:
-		return fmt.Errorf("the repair of %s was %s", d.Name, o.Message)
+		return fmt.Errorf("repair of %s didn't finish: %s", d.Name, o.Message)
 	case len(o.NeededServices) > 0 && a.IsInteractive():
-		if a.Confirm("Stop %s during the reset, and start them again?", strings.Join(o.NeededServices, ", ")) == nil {
+		if a.Confirm("Stop %s for the reset and restart afterward?", strings.Join(o.NeededServices, ", ")) == nil {
 			f.request.StopServices = slices.Concat(o.StopServices, o.NeededServices)
 			return repairDevice(ctx, a, cl, d.UUID, f)
 		}
 	}
-	return fmt.Errorf("the repair of %s has failed, and the GPU gets no runs: %s", d.Name, d.RepairOrder.Message)
+	return message.Errorf("failed to repair %s: %s", d.Name, d.RepairOrder.Message).Advise("The GPU remains out of service")
 }
 
 // warnOfOnlyServer says what a reboot means if the host of a GPU is the only server.
@@ -130,7 +133,7 @@ func warnOfOnlyServer(ctx context.Context, a *cli.App, cl *client.Client, ref st
 	all, err := cli.ListAll(ctx, cl.Nodes, client.ListOptions{})
 	servers := slices.DeleteFunc(all, func(n model.Node) bool { return n.Role != model.NodeServer })
 	if len(servers) == 1 && servers[0].ID == d.Node {
-		a.PrintNote("%s is the only server: during its reboot, the cluster doesn't answer, and starts no runs", servers[0].Name)
+		a.PrintNote("WARNING: %s is the only server, so the cluster will be unavailable while it reboots", servers[0].Name)
 	}
 	return err
 }
@@ -140,15 +143,16 @@ func warnOfOnlyServer(ctx context.Context, a *cli.App, cl *client.Client, ref st
 func followRepair(ctx context.Context, a *cli.App, cl *client.Client, d *gpu.Device) (*gpu.Device, error) {
 	tick := time.NewTicker(time.Second / 2)
 	defer tick.Stop()
-	shown, message := "", d.RepairOrder.Message
+	shown, status := "", d.RepairOrder.Message
 	for d.RepairOrder.IsActive() {
-		if message != shown {
-			a.PrintNote("%s: %s", d.Name, message)
-			shown = message
+		if status != shown {
+			a.PrintNote("%s: %s", d.Name, status)
+			shown = status
 		}
 		select {
 		case <-ctx.Done():
-			return nil, fmt.Errorf("interrupted: the repair of %s goes on, and berth admin device get %[1]s shows it", d.Name)
+			return nil, message.Errorf("interrupted: repair of %s continues in the background", d.Name).
+				Advise("To check on it: `berth admin device get %s`", d.Name)
 		case <-tick.C:
 		}
 		now, err := cl.Devices.Get(ctx, d.UUID)
@@ -156,20 +160,20 @@ func followRepair(ctx context.Context, a *cli.App, cl *client.Client, d *gpu.Dev
 		case err != nil && slices.Contains([]model.Code{model.CodeNotFound, model.CodeUnauthorized, model.CodeDenied}, model.ErrorOf(err).Code):
 			return nil, err
 		case err != nil:
-			message = "the cluster doesn't answer, and the repair goes on"
+			status = "cluster isn't responding (repair continues)"
 		case now.RepairOrder != nil && !now.RepairOrder.Since.Before(d.RepairOrder.Since): // another server may lag behind
-			d, message = now, now.RepairOrder.Message
+			d, status = now, now.RepairOrder.Message
 		}
 	}
 	return d, nil
 }
 
-// describeRemainingProblem returns why a GPU takes no runs after the end of its repair; empty: the GPU takes runs.
-func describeRemainingProblem(d *gpu.Device) string {
+// withRemainingProblem returns the outcome of a repair, and why the GPU is still unavailable if it is.
+func withRemainingProblem(d *gpu.Device, outcome string) message.Text {
 	if d.State != gpu.Unavailable || d.Reason == gpu.ReasonUnusable {
-		return ""
+		return message.Plain(outcome)
 	}
-	return "; it takes no runs yet: " + d.Message
+	return d.Text.Prefix("%s. Still unavailable: ", outcome)
 }
 
 // repairText returns the latest repair of a GPU; empty: there was none.
@@ -178,5 +182,5 @@ func repairText(d *gpu.Device) string {
 	if o == nil {
 		return ""
 	}
-	return fmt.Sprintf("%s (%s, ordered by %s): %s", o.Step, words.Time(o.Since), o.By, o.Message)
+	return fmt.Sprintf("%s (%s, requested by %s): %s", o.Step, words.Time(o.Since), o.By, o.Message)
 }

@@ -26,7 +26,7 @@ func deviceView(n *cli.NameResolver) output.View[gpu.Device] {
 			{Title: "MEMORY", Wide: true, Cell: func(d *gpu.Device) string { return words.Size(d.MemoryMiB) }},
 			{Title: "STATE", Cell: func(d *gpu.Device) string { return string(d.State) }},
 			{Title: "HEALTH", Cell: deviceHealth},
-			{Title: "HELD BY", Cell: func(d *gpu.Device) string { return withTolerated(cmp.Or(holderText(n, d), reservationText(d)), d) }},
+			{Title: "USED BY", Cell: func(d *gpu.Device) string { return withTolerated(cmp.Or(holderText(n, d), reservationText(d)), d) }},
 			{Title: "SOURCE", Cell: deviceSource},
 			{Title: "PCI", Wide: true, Cell: func(d *gpu.Device) string { return d.PCIBusID }},
 			{Title: "REASON", Wide: true, Cell: func(d *gpu.Device) string { return words.Reason(d.ShownProblem().Reason) }},
@@ -50,24 +50,24 @@ func deviceDetail(n *cli.NameResolver, d *gpu.Device) []output.Section {
 		{Label: "State", Text: string(d.State)},
 		{Label: "Health", Text: deviceHealth(d)},
 		{Label: "Reason", Text: words.Reason(d.ShownProblem().Reason)},
-		{Label: "Message", Text: d.ShownProblem().Message},
+		messageSection("Message", d.ShownProblem().Text),
 		{Label: "Drains", Rows: drainRows(d)},
-		{Label: "Notices", Rows: output.Map(d.Notices, func(notice gpu.Notice) []string { return []string{notice.Message} })},
+		{Label: "Notices", Rows: noticeRows(d.Notices)},
 		{Label: "Since", Text: output.Time(d.Since)},
-		{Label: "Kept for", Text: reservationText(d)},
+		{Label: "Reserved for", Text: reservationText(d)},
 		{Label: "Blocked by", Text: d.Blocked},
 		{Label: "Repair", Text: repairText(d)},
-		{Label: "Verified", Text: checkedText(d)},
-		{Label: "Held by", Rows: output.Map(d.Holders, func(h gpu.Holder) []string {
+		{Label: "Health check", Text: checkedText(d)},
+		{Label: "Used by", Rows: output.Map(d.Holders, func(h gpu.Holder) []string {
 			return []string{n.HolderName(h.Run), words.Percent(int64(h.Milli)), holderState(h), h.Run}
 		})},
-		{Label: "Tolerated", Text: strings.Join(d.Tolerated, ", ")},
-		{Label: "Readings", Rows: metricRows(n, d)},
+		{Label: "Host processes", Text: strings.Join(d.Tolerated, ", ")},
+		{Label: "Metrics", Rows: metricRows(n, d)},
 		{Label: "Index", Text: n.DeviceIndex(d)},
-		{Label: "Minor", Text: strconv.FormatInt(d.Minor, 10)},
+		{Label: "Minor number", Text: strconv.FormatInt(d.Minor, 10)},
 		{Label: "PCI", Text: d.PCIBusID},
 		{Label: "NUMA node", Text: strconv.Itoa(d.NUMANode)},
-		{Label: "Slice of", Text: d.Parent},
+		{Label: "Parent GPU", Text: d.Parent},
 	}
 }
 
@@ -104,7 +104,7 @@ func deviceMessages(d *gpu.Device) (messages []string) {
 		messages = append(messages, problem.Message)
 	}
 	if d.IsDrained() && problem.Reason != gpu.ReasonDrained {
-		messages = append(messages, "the GPU is "+d.DescribeDrains())
+		messages = append(messages, d.DescribeDrains())
 	}
 	return append(messages, output.Map(d.Notices, func(notice gpu.Notice) string { return notice.Message })...)
 }
@@ -138,7 +138,7 @@ func holderText(n *cli.NameResolver, d *gpu.Device) string {
 	}
 	return strings.Join(output.Map(d.Holders, func(h gpu.Holder) string {
 		if h.Milli < gpu.MilliPerDevice {
-			return fmt.Sprintf("%s (%d/%d)", n.HolderName(h.Run), h.Milli, gpu.MilliPerDevice)
+			return fmt.Sprintf("%s (%s)", n.HolderName(h.Run), words.Percent(int64(h.Milli)))
 		}
 		return n.HolderName(h.Run)
 	}), ", ")
@@ -153,7 +153,7 @@ func withTolerated(holders string, d *gpu.Device) string {
 	if len(d.Tolerated) > 1 {
 		names += ", …"
 	}
-	return strings.TrimSpace(holders + " (node: " + names + ")")
+	return strings.TrimSpace(holders + " (host: " + names + ")")
 }
 
 // reservationText names the present or next reservation of a device; empty: no reservation.

@@ -25,35 +25,35 @@ func DoctorCommand(a *cli.App) *cobra.Command {
 	c := &cobra.Command{
 		Use:   "doctor",
 		Short: "Check whether this machine meets berth's requirements",
-		Long: `Checks this machine: kernel, cgroups, containerd and runc with their known
-vulnerabilities, firewall, subnet, NVIDIA driver, the health of the GPUs, disks, memory,
-clock, the systemd unit, the control socket, and berthd and its guard if they run. The
-command changes nothing, except that it writes and deletes 40 KiB in the data directory
-to measure the disk, and creates missing device nodes of the driver.
+		Long: `Check this machine for problems and suggest fixes. Run it as root; berthd doesn't need to
+be running. The exit code is 1 if any check fails.
 
-Run it as root. Other users can't see the firewall, containerd's socket, the data
-directory and berthd's mounts, so these checks are skipped for them. berthd doesn't
-have to run.
+The checks cover the kernel, cgroups, containerd and runc (including known vulnerabilities),
+firewall, subnet, NVIDIA driver, GPU health, disks, memory, clock, systemd unit, control
+socket, berthd and berth-guard. Without root, the firewall, containerd socket, data directory
+and mount checks are skipped.
 
-The status of a check is ok, warn (berth works with a restriction) or fail (fix this
-first). The exit code is 1 if a check failed.`,
+Each check reports ok, warn (berth works, with limitations) or fail (fix this first).
+
+The command makes only two changes. It writes a temporary 40 KiB file to the data directory
+to measure disk speed, and it creates missing NVIDIA device nodes.`,
 		Example: `  sudo berth admin doctor
   sudo berth admin doctor --data-dir /srv/berth --subnet 10.200.0.0/16
   berth admin doctor -o json | jq -r '.[] | select(.status == "fail") | .message'`,
 	}
 	f := c.Flags()
-	f.StringVar(&o.DataDir, "data-dir", "/var/lib/berth", "data_dir in berthd.toml")
-	f.StringVar(&runDir, "run-dir", "/run/berth", "run_dir in berthd.toml")
-	f.StringVar(&subnet, "subnet", "", "network.subnet in berthd.toml, if set")
-	f.StringVar(&o.Bridge, "bridge", "berth0", "network.bridge in berthd.toml")
+	f.StringVar(&o.DataDir, "data-dir", "/var/lib/berth", "data directory (data_dir in berthd.toml)")
+	f.StringVar(&runDir, "run-dir", "/run/berth", "runtime directory (run_dir in berthd.toml)")
+	f.StringVar(&subnet, "subnet", "", "container subnet (network.subnet in berthd.toml)")
+	f.StringVar(&o.Bridge, "bridge", "berth0", "bridge name (network.bridge in berthd.toml)")
 	c.RunE = func(c *cobra.Command, _ []string) error {
 		if a.Addr != "" {
-			return cli.Usagef("berth admin doctor checks the machine on which it runs: run it there, without --addr")
+			return cli.Usagef("doctor can only check this machine").Advise("Run it on the node itself, without --addr")
 		}
 		var err error
 		o.Subnet, err = netip.ParsePrefix(subnet)
 		if subnet != "" && (err != nil || !o.Subnet.Addr().Is4()) {
-			return cli.Usagef("--subnet %q isn't an IPv4 network such as 10.89.0.0/16", subnet)
+			return cli.Usagef("invalid --subnet %q: must be an IPv4 CIDR, e.g. 10.89.0.0/16", subnet)
 		}
 		o.Socket = cmp.Or(a.Socket, os.Getenv("BERTH_SOCKET"), client.DefaultSocket)
 		o.Programs, o.Berthd = runtime.ProgramDir(), berthdBesideSelf()
@@ -62,7 +62,7 @@ first). The exit code is 1 if a check failed.`,
 		o.Guard = doctor.AskGuard(runDir)
 		checks := doctor.Check(c.Context(), doctor.ThisHost(), o)
 		if err := c.Context().Err(); err != nil {
-			return fmt.Errorf("the checks were interrupted: %w", err)
+			return fmt.Errorf("checks interrupted: %w", err)
 		}
 		return showChecks(a, checks)
 	}
@@ -164,7 +164,7 @@ func showChecks(a *cli.App, checks []model.Check) error {
 	}
 	if a.IsForPeople() {
 		a.PrintLine("")
-		a.WriteSections([]output.Section{{Label: "What to do", Rows: advice}})
+		a.WriteSections([]output.Section{{Label: "Suggested fixes", Rows: advice}})
 		a.PrintLine("%d checks: %s", len(checks), countsText(counts, []string{"ok", "warn", "fail"}))
 	}
 	if len(failed) > 0 {

@@ -13,7 +13,7 @@ func DoctorCommand(*cli.App) *cobra.Command {
 	return &cobra.Command{
 		Use: "doctor", Hidden: true,
 		RunE: func(*cobra.Command, []string) error {
-			return cli.Usagef("berth admin doctor checks the Linux machine on which it runs: run it on a node of the cluster")
+			return cli.Usagef("doctor only runs on Linux").Advise("Run it on a cluster node")
 		},
 	}
 }

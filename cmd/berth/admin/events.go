@@ -34,12 +34,12 @@ func eventView(n *cli.NameResolver) output.View[model.Event] {
 			{Title: "TIME", Wide: true, Cell: func(e *model.Event) string { return words.MilliTime(e.At) }},
 			{Title: "AGE", Cell: func(e *model.Event) string { return output.Age(e.At) }},
 			{Title: "TYPE", Cell: func(e *model.Event) string { return e.Type }},
-			{Title: "ABOUT", Cell: func(e *model.Event) string { return eventSubject(n, e) }},
+			{Title: "OBJECT", Cell: func(e *model.Event) string { return eventSubject(n, e) }},
 			{Title: "REASON", Cell: func(e *model.Event) string { return words.Reason(e.Reason) }},
 			{Title: "MESSAGE", HasAdvice: true, Cell: func(e *model.Event) string { return n.InWorkspace(e.Workspace, e.Message) }},
 			{Title: "NODE", Wide: true, Cell: func(e *model.Event) string { return n.Node(e.Node) }},
 			{Title: "BY", Wide: true, Cell: func(e *model.Event) string { return e.Principal }},
-			{Title: "OBJECT", Wide: true, Cell: func(e *model.Event) string { return e.Object }},
+			{Title: "OBJECT ID", Wide: true, Cell: func(e *model.Event) string { return e.Object }},
 			{Title: "ID", Wide: true, Cell: func(e *model.Event) string { return e.ID }},
 		},
 	}
@@ -53,11 +53,12 @@ func EventsCommand(a *cli.App) *cobra.Command {
 	c := &cobra.Command{
 		Use:     "events",
 		Aliases: []string{"event"},
-		Short:   "Show the latest events, or follow new ones",
-		Long: `Shows the latest events of the cluster, oldest first. With --follow the command keeps
-running and shows new events; after a broken connection, or with --after, it continues
-where it stopped. If the cluster has deleted events since, an event stream.gap says so.
-With -o json, --follow prints one line for each event.`,
+		Short:   "Show recent events",
+		Long: `Show recent cluster events, oldest first. Add --follow to stream new ones.
+
+The stream resumes where it left off after a lost connection, or from the ID in --after.
+If events were deleted in the meantime, you get a stream.gap event. With -o json, --follow
+prints one event per line.`,
 		Example: `  berth events -f
   berth events --instance demo --last 0
   berth events -f -o json | jq -r .message`,
@@ -88,12 +89,12 @@ With -o json, --follow prints one line for each event.`,
 			return followEvents(c.Context(), a, cl, client.EventFilter{After: after, Object: object}, last, timeout)
 		}),
 	}
-	c.Flags().BoolVarP(&follow, "follow", "f", false, "keep running and show new events")
-	c.Flags().DurationVar(&timeout, "timeout", 0, "stop --follow after this time (0: never)")
-	c.Flags().IntVarP(&last, "last", "n", 50, "number of past events (0: all)")
-	c.Flags().StringVar(&after, "after", "", "with --follow: begin after the event with this id (see -o wide), instead of --last")
-	c.Flags().StringVar(&instance, "instance", "", "only events of this instance")
-	c.Flags().StringVar(&object, "object", "", "only events of the object with this id: a run, a node, a workspace, …")
+	c.Flags().BoolVarP(&follow, "follow", "f", false, "stream new events")
+	c.Flags().DurationVar(&timeout, "timeout", 0, "stop following after this long (default: never)")
+	c.Flags().IntVarP(&last, "last", "n", 50, "number of past events to show (0 for all)")
+	c.Flags().StringVar(&after, "after", "", "with --follow, resume after this event ID (see -o wide)")
+	c.Flags().StringVar(&instance, "instance", "", "filter by instance")
+	c.Flags().StringVar(&object, "object", "", "filter by object ID, e.g. a run, node or workspace ID")
 	return c
 }
 

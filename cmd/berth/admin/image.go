@@ -11,7 +11,7 @@ import (
 )
 
 func ImageCommand(a *cli.App) *cobra.Command {
-	c := a.Group("image", "Manage container images on nodes", []string{"images", "img"}, imageReferences,
+	c := a.Group("image", "Manage container images", []string{"images", "img"}, imageReferences,
 		imageListCommand(a), imagePullCommand(a), imageImportCommand(a), imagePublishCommand(a), imageRemoveCommand(a))
 	c.AddCommand(imageSaveCommand(a)) // its first argument is an instance
 	c.AddCommand(imageWithdrawCommand(a), imageWithdrawnCommand(a), imageReinstateCommand(a))
@@ -39,7 +39,7 @@ func imageView(n *cli.NameResolver) output.View[model.ImageOnNode] {
 			{Title: "NODE", Cell: func(i *model.ImageOnNode) string { return i.NodeName }},
 			{Title: "SIZE", Cell: func(i *model.ImageOnNode) string { return words.Bytes(i.Size) }},
 			{Title: "DIGEST", Cell: func(i *model.ImageOnNode) string { return shortDigest(i.Digest) }},
-			{Title: "WHOLE DIGEST", Wide: true, Cell: func(i *model.ImageOnNode) string { return i.Digest }},
+			{Title: "FULL DIGEST", Wide: true, Cell: func(i *model.ImageOnNode) string { return i.Digest }},
 		},
 	}
 }
@@ -47,11 +47,11 @@ func imageView(n *cli.NameResolver) output.View[model.ImageOnNode] {
 func imageListCommand(a *cli.App) *cobra.Command {
 	var o client.ListOptions
 	c := cli.ListCommand(a, cobra.Command{
-		Short: "List images, with a row for each node that has the image",
+		Short: "List the images on each node",
 		Example: `  berth image ls
   berth image ls --node gpu-1`,
 	}, cli.Images.Where(&o), imageView)
-	c.Flags().StringVar(&o.Node, "node", "", "only images on this node")
+	c.Flags().StringVar(&o.Node, "node", "", "filter by node")
 	return c
 }
 
@@ -59,7 +59,7 @@ func imageRemoveCommand(a *cli.App) *cobra.Command {
 	var node, owner string
 	c := &cobra.Command{
 		Use:     "rm REFERENCE...",
-		Short:   "Remove images; running containers aren't affected",
+		Short:   "Remove images (running containers aren't affected)",
 		Example: `  berth image rm demo:latest --node gpu-1`,
 		RunE: a.WithClient(func(c *cobra.Command, cl *client.Client, args []string) error {
 			return a.ForEach(c.Context(), args, "image %s removed", func(reference string) error {
@@ -67,8 +67,8 @@ func imageRemoveCommand(a *cli.App) *cobra.Command {
 			})
 		}),
 	}
-	c.Flags().StringVar(&node, "node", "", "node with the image (default: all nodes; for an image of the cluster, the daemon's node)")
-	c.Flags().StringVar(&owner, "owner", "", "user to whom the image belongs (default: you, then the workspace)")
+	c.Flags().StringVar(&node, "node", "", "node to remove from (default: all, or the connected node for cluster-wide images)")
+	c.Flags().StringVar(&owner, "owner", "", "image owner (default: you, then the workspace)")
 	return c
 }
 

@@ -15,6 +15,7 @@ import (
 	"berth/cmd/berth/output"
 	"berth/internal/words"
 	"berth/model"
+	"berth/model/message"
 )
 
 func imageImportCommand(a *cli.App) *cobra.Command {
@@ -22,14 +23,16 @@ func imageImportCommand(a *cli.App) *cobra.Command {
 	var nodes []string
 	c := &cobra.Command{
 		Use:   "import FILE",
-		Short: "Import an image archive to one or more nodes",
-		Long: `Imports the images of an archive to a node, or to several nodes one after another.
-docker save, podman save and skopeo write such archives, which may be compressed with
-gzip, zstd or xz. The file - is standard input, which works for one node only. Use this
-for nodes that can't reach a registry.
+		Short: "Import images from a tar archive",
+		Long: `Import images from an archive created by docker save, podman save or skopeo. Use this for
+nodes that can't reach a registry.
 
-Everybody can use the images of a cluster admin. Images of an admin of a workspace
-count only in this workspace, and images of a member only in the member's instances.`,
+The archive can be compressed with gzip, zstd or xz. Use - to read from stdin (one node only).
+
+Who can use an image depends on who imports it:
+  cluster admin    everyone
+  workspace admin  everyone in the workspace
+  member           only that member`,
 		Example: `  docker save demo | berth image import -
   berth image import demo.tar.zst
   berth image import demo.tar --name demo:latest --node gpu-1
@@ -37,7 +40,7 @@ count only in this workspace, and images of a member only in the member's instan
   skopeo copy docker://debian:12 oci-archive:/dev/stdout | berth image import - --name debian:12`,
 		RunE: a.WithClient(func(c *cobra.Command, cl *client.Client, args []string) error {
 			if args[0] == "-" && len(nodes) > 0 {
-				return cli.Usagef("standard input can be imported to one node only: write the archive to a file, or use --node")
+				return cli.Usagef("can't use --nodes when reading from stdin").Advise("Save the archive to a file first, or use --node")
 			}
 			if len(nodes) == 0 {
 				nodes = []string{o.Node}
@@ -45,10 +48,10 @@ count only in this workspace, and images of a member only in the member's instan
 			return importToNodes(c.Context(), a, cl, args[0], nodes, o)
 		}),
 	}
-	c.Flags().StringVar(&o.Node, "node", "", "target node (default: the daemon's node)")
-	c.Flags().StringSliceVar(&nodes, "nodes", nil, "target nodes, separated by commas, or all")
+	c.Flags().StringVar(&o.Node, "node", "", "node to import to (default: the node you're connected to)")
+	c.Flags().StringSliceVar(&nodes, "nodes", nil, "comma-separated nodes to import to, or \"all\"")
 	c.MarkFlagsMutuallyExclusive("node", "nodes")
-	c.Flags().StringVar(&o.Name, "name", "", "reference of the image (default: the reference in the archive)")
+	c.Flags().StringVar(&o.Name, "name", "", "image name and tag (default: from the archive)")
 	return c
 }
 
@@ -93,11 +96,11 @@ func openArchive(a *cli.App, file string) (io.ReadCloser, int64, error) {
 	}
 	f, err := os.Open(file)
 	if err != nil {
-		return nil, 0, fmt.Errorf("read the archive: %w", err)
+		return nil, 0, fmt.Errorf("read archive: %w", err)
 	}
 	info, err := f.Stat()
 	if err == nil && info.IsDir() {
-		err = fmt.Errorf("%s is a directory: give a file that docker save or podman save has written", file)
+		err = message.Errorf("%s is a directory", file).Advise("Use an archive created by docker save or podman save")
 	}
 	if err != nil {
 		f.Close()
@@ -123,7 +126,7 @@ func sendArchive(ctx context.Context, a *cli.App, cl *client.Client, file string
 		case sent < next && sent != size:
 			return
 		case size > 0:
-			p.Show(fmt.Sprintf("sent %s of %s (%d %%)", words.Bytes(sent), words.Bytes(size), 100*sent/size))
+			p.Show(fmt.Sprintf("sent %s of %s (%d%%)", words.Bytes(sent), words.Bytes(size), 100*sent/size))
 		default:
 			p.Show("sent " + words.Bytes(sent))
 		}

@@ -21,9 +21,10 @@ func imagePullCommand(a *cli.App) *cobra.Command {
 	c := &cobra.Command{
 		Use:   "pull REFERENCE",
 		Short: "Pull an image to nodes ahead of time",
-		Long: `Pulls an image to all nodes that accept runs, so that instances and jobs start without
-waiting for it. Nodes share the download, so the registry sends the image about once. An
-imported image comes from the node that has it. An interrupted pull resumes.
+		Long: `Pull an image ahead of time, so instances and jobs don't have to wait for it.
+
+Nodes share the download, so the registry serves the image about once. Imported images are
+copied from a node that has them. An interrupted pull resumes where it left off.
 
 An image pulled by a cluster admin is protected from cleanup until its first use, for up
 to 7 days.`,
@@ -33,7 +34,7 @@ to 7 days.`,
 			return pullImage(c.Context(), a, cl, model.PullImageRequest{Reference: args[0], Nodes: nodes})
 		}),
 	}
-	c.Flags().StringSliceVar(&nodes, "node", nil, "pull only to this node; repeatable (default: all nodes that accept runs)")
+	c.Flags().StringSliceVar(&nodes, "node", nil, "node to pull to (repeatable; default: all schedulable nodes)")
 	return c
 }
 
@@ -49,9 +50,9 @@ func pullImage(ctx context.Context, a *cli.App, cl *client.Client, r model.PullI
 		switch percent, detail := progress.describe(); {
 		case e.Progress == nil:
 		case p.IsLive:
-			p.Show(fmt.Sprintf("%s %d %% %s, %s", output.Bar(int(percent)), percent, r.Reference, detail))
+			p.Show(fmt.Sprintf("%s %d%% %s, %s", output.Bar(int(percent)), percent, r.Reference, detail))
 		case percent/10 != tenth:
-			p.Show(fmt.Sprintf("%s %d %%, %s", r.Reference, percent, detail))
+			p.Show(fmt.Sprintf("%s %d%%, %s", r.Reference, percent, detail))
 			tenth = percent / 10
 		}
 	})

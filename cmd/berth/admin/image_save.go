@@ -12,19 +12,19 @@ import (
 func imageSaveCommand(a *cli.App) *cobra.Command {
 	return &cobra.Command{
 		Use:        "save INSTANCE IMAGE",
-		Short:      "Save what is installed in an instance as an image of your own",
+		Short:      "Save an instance as an image",
 		SuggestFor: []string{"commit", "build", "create"},
-		Long: `Saves an instance as an image that your instances and jobs can use on every node.
-The instance may run, be stopped, or be a job that has ended.
+		Long: `Save an instance's root filesystem as an image that you can use on any node. This works for
+running or stopped instances and for finished jobs.
 
-The image has neither the data directory nor /tmp, variables, secrets or well-known
-files with logins, such as ~/.ssh. An earlier image of yours with this name is replaced.`,
+The image excludes the data directory, /tmp, environment variables, secrets and well-known
+credential files such as ~/.ssh. If you already have an image with this name, it's replaced.`,
 		Example: `  berth image save dev env
   berth image save dev env:2`,
 		RunE: a.WithClient(func(c *cobra.Command, cl *client.Client, args []string) error {
 			p := output.NewProgress(a.Stderr)
 			if notify := cl.OnNotice; p.IsLive {
-				p.Show("saving " + args[0] + "; a large image takes minutes")
+				p.Show("saving " + args[0] + " (large images can take a few minutes)")
 				cl.OnNotice = func(text string) {
 					p.Clear()
 					notify(text)
@@ -44,22 +44,22 @@ func imagePublishCommand(a *cli.App) *cobra.Command {
 	var allowSecrets bool
 	c := &cobra.Command{
 		Use:        "publish IMAGE",
-		Short:      "Let all members of the workspace use an image of yours",
+		Short:      "Publish one of your images to the workspace",
 		SuggestFor: []string{"share", "push"},
-		Long: `Publishes an image that you have saved or imported to the workspace. Its name there begins
-with yours: anna's image env becomes anna.berth/env. You keep your own image, and a later
-save changes only that one, until you publish it again.
+		Long: `Publish an image you saved or imported, so everyone in the workspace can use it. The
+published name starts with your username: anna's image env becomes anna.berth/env.
 
-The command fails if it finds one of your secrets in the image.`,
+You keep your own image. If you save it again, publish again to update the published one.
+Publishing fails if the image contains one of your secrets.`,
 		Example: `  berth image publish env`,
 		RunE: a.WithClient(func(c *cobra.Command, cl *client.Client, args []string) error {
 			image, err := cl.PublishImage(c.Context(), model.PublishImageRequest{Reference: args[0], AllowSecrets: allowSecrets})
 			if err != nil {
 				return err
 			}
-			return printStored(a, []importedImage{{NodeImage: image.NodeImage}}, "can be used by the whole workspace")
+			return printStored(a, []importedImage{{NodeImage: image.NodeImage}}, "published to the workspace")
 		}),
 	}
-	c.Flags().BoolVar(&allowSecrets, "allow-secrets", false, "don't check the image for secrets")
+	c.Flags().BoolVar(&allowSecrets, "allow-secrets", false, "skip scanning the image for secrets")
 	return c
 }

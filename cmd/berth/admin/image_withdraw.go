@@ -15,20 +15,20 @@ func imageWithdrawCommand(a *cli.App) *cobra.Command {
 	var request model.WithdrawImageRequest
 	c := &cobra.Command{
 		Use:   "withdraw DIGEST --reason TEXT",
-		Short: "Block an image in the whole cluster (cluster admins)",
-		Long: `Blocks an image that has a vulnerability or contains a secret. Queued jobs with it are
-canceled, and nodes delete it. Its users are notified, keep their files, and continue
-with berth start NAME --pull.
+		Short: "Block an image cluster-wide (cluster admins)",
+		Long: `Block an image that has a vulnerability or contains a secret. Nodes delete it, and queued
+jobs that use it are canceled. To find the digest: berth image ls -o wide
 
-Running containers continue, but don't restart. The command lists them, so that you can
-stop them. berth image ls -o wide shows the digests.`,
+Running containers continue but won't restart. The command lists them so you can stop them.
+
+Affected users are notified and keep their files. To resume, they run: berth start NAME --pull`,
 		Example:           `  berth image withdraw sha256:4f1c… --reason CVE-2026-1234`,
 		ValidArgsFunction: cobra.NoFileCompletions,
 		RunE: a.WithClient(func(c *cobra.Command, cl *client.Client, args []string) error {
 			if request.Message == "" {
-				return cli.Usagef("%s needs --reason TEXT", c.CommandPath())
+				return cli.Usagef("--reason is required")
 			}
-			if err := a.ConfirmOnTerminal("Withdraw %s? A saved or imported image is deleted for good.", shortDigest(args[0])); err != nil {
+			if err := a.ConfirmOnTerminal("Withdraw %s? Saved and imported images are permanently deleted.", shortDigest(args[0])); err != nil {
 				return err
 			}
 			w, err := cl.WithdrawnImages.Put(c.Context(), args[0], request)
@@ -37,12 +37,12 @@ stop them. berth image ls -o wide shows the digests.`,
 			}
 			text := "image " + shortDigest(w.Digest) + " withdrawn"
 			if len(w.InUseBy) > 0 {
-				text += "; still running: " + strings.Join(w.InUseBy, ", ")
+				text += " (still in use by " + strings.Join(w.InUseBy, ", ") + ")"
 			}
 			return a.PrintResult(w, w.Digest, "%s", text)
 		}),
 	}
-	c.Flags().StringVar(&request.Message, "reason", "", "why; shown to the image's users")
+	c.Flags().StringVar(&request.Message, "reason", "", "reason shown to the image's users (required)")
 	a.WithYesFlag(c)
 	return c
 }
@@ -54,7 +54,7 @@ func withdrawnView(*cli.NameResolver) output.View[model.WithdrawnImage] {
 			{Title: "BY", Cell: func(w *model.WithdrawnImage) string { return w.User }},
 			{Title: "AGE", Cell: func(w *model.WithdrawnImage) string { return output.Age(w.CreatedAt) }},
 			{Title: "REASON", Cell: func(w *model.WithdrawnImage) string { return w.Message }},
-			{Title: "STILL RUNNING", Cell: func(w *model.WithdrawnImage) string { return strings.Join(w.InUseBy, ", ") }},
+			{Title: "IN USE BY", Cell: func(w *model.WithdrawnImage) string { return strings.Join(w.InUseBy, ", ") }},
 		},
 	}
 }
@@ -71,7 +71,7 @@ func imageWithdrawnCommand(a *cli.App) *cobra.Command {
 func imageReinstateCommand(a *cli.App) *cobra.Command {
 	return &cobra.Command{
 		Use:               "reinstate DIGEST...",
-		Short:             "Allow withdrawn images again (cluster admins)",
+		Short:             "Unblock withdrawn images (cluster admins)",
 		Example:           `  berth image reinstate sha256:4f1c…`,
 		ValidArgsFunction: cobra.NoFileCompletions,
 		RunE: a.WithClient(func(c *cobra.Command, cl *client.Client, args []string) error {

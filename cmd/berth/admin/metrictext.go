@@ -13,7 +13,7 @@ import (
 func metricText(q gpu.Quantity, value float64) string {
 	switch q {
 	case gpu.Utilization, gpu.MemoryUtilization, gpu.FanSpeed, model.RunGPUUtilization:
-		return fmt.Sprintf("%.0f %%", 100*value)
+		return fmt.Sprintf("%.0f%%", 100*value)
 	case gpu.MemoryUsed, gpu.MemoryFree, gpu.MemoryTotal:
 		return words.Bytes(int64(value))
 	case gpu.PCIeTX, gpu.PCIeRX:

@@ -11,7 +11,7 @@ import (
 )
 
 func NodeCommand(a *cli.App) *cobra.Command {
-	return a.Group("node", "Manage the nodes of the cluster", []string{"nodes", "host", "hosts"},
+	return a.Group("node", "Manage nodes", []string{"nodes", "host", "hosts"},
 		cli.NodeNames, nodeListCommand(a), nodeGetCommand(a), nodeSetCommand(a),
 		nodeAcceptCommand(a), nodeCordonCommand(a), nodeUncordonCommand(a), nodeDrainCommand(a),
 		nodeUndrainCommand(a), nodeCheckCommand(a), nodeFenceCommand(a), nodeRestoreCommand(a), nodeResetKeyCommand(a),
@@ -22,16 +22,16 @@ func nodeListCommand(a *cli.App) *cobra.Command {
 	var text string
 	var selector label.Selector
 	c := cli.ListCommand(a, cobra.Command{
-		Short: "List nodes with status, free and total capacity, labels, and holders of GPUs",
+		Short: "List nodes with their status and capacity",
 		Example: `  berth admin node ls
   berth admin node ls -o wide
   berth admin node ls --label pool=teaching -o name`,
 	}, cli.Nodes.All().Only(func(n *model.Node) bool { return selector.Matches(n.Name, n.Labels) }), nodeView)
 	c.Flags().FuncP("label", "l",
-		"only the nodes that match a `selector` in the form of --on, such as pool=teaching; can be repeated", func(more string) (err error) {
+		"filter by label `selector`, e.g. pool=teaching (repeatable)", func(more string) (err error) {
 			switch more {
 			case "": // an unset variable in a script must not select all nodes
-				return errors.New("the selector is empty: give one such as pool=teaching, or any")
+				return errors.New(`selector can't be empty (use "any" to match all nodes)`)
 			case "any":
 				return nil
 			}
@@ -45,7 +45,7 @@ func nodeListCommand(a *cli.App) *cobra.Command {
 func nodeGetCommand(a *cli.App) *cobra.Command {
 	return cli.GetCommand(a, cobra.Command{
 		Use:   "get NAME",
-		Short: "Show one node with capacity, GPUs, runs, images and versions",
+		Short: "Show details of a node",
 		Example: `  berth admin node get gpu-1
   berth admin node get gpu-1 -o json`,
 	}, cli.Nodes.Get, nodeView)

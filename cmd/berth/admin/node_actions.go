@@ -2,13 +2,14 @@ package admin
 
 import (
 	"context"
-	"fmt"
 
 	"github.com/spf13/cobra"
 
 	"berth/api/client"
 	"berth/cmd/berth/cli"
+	"berth/internal/words"
 	"berth/model"
+	"berth/model/message"
 )
 
 // nodeAction changes one node. ref is the name or id of the node.
@@ -22,7 +23,7 @@ func plainAction(name string) nodeAction {
 }
 
 // nodeActionCommand makes a command that calls do for each node in its arguments, and prints message(node) each time.
-func nodeActionCommand(a *cli.App, c cobra.Command, do nodeAction, message func(*model.Node) string) *cobra.Command {
+func nodeActionCommand(a *cli.App, c cobra.Command, do nodeAction, outcome func(*model.Node) message.Text) *cobra.Command {
 	c.Use += " NODE..."
 	c.RunE = a.WithClient(func(c *cobra.Command, cl *client.Client, args []string) error {
 		return cli.ForEach(c.Context(), args, func(ref string) error {
@@ -30,32 +31,34 @@ func nodeActionCommand(a *cli.App, c cobra.Command, do nodeAction, message func(
 			if err != nil {
 				return err
 			}
-			return a.PrintResult(n, n.Name, "%s", message(n))
+			return printOutcome(a, n, n.Name, outcome(n))
 		})
 	})
 	return &c
 }
 
 // nodeMessage returns a sentence about a node, followed by the server's message about the node's runs, if there is one.
-func nodeMessage(n *model.Node, text string) string {
+func nodeMessage(n *model.Node, text string) message.Text {
 	if n.RunsMessage == "" {
-		return "node " + n.Name + " " + text
+		return message.New("node %s %s", n.Name, text)
 	}
-	return "node " + n.Name + " " + text + ": " + n.RunsMessage
+	return message.New("node %s %s: %s", n.Name, text, n.RunsMessage)
 }
 
 func nodeAcceptCommand(a *cli.App) *cobra.Command {
 	var waiting *model.WaitingHardware // set by the action for each node, and read by its message
 	return a.WithYesFlag(nodeActionCommand(a, cobra.Command{
 		Use:   "accept",
-		Short: "Let runs use the new or changed hardware of workers",
-		Long: `Shows the hardware of a new worker, or the changes since the last acceptance, and
-lets runs use it: GPUs, MIG slices, more cores, memory or storage, shares, GPU sharing.
-Until then, the worker gets only runs that fit on its accepted hardware.
+		Short: "Accept new or changed hardware on workers",
+		Long: `Review a worker's new or changed hardware and make it schedulable. Until you do, the
+worker only gets runs that fit the hardware you've already accepted.
 
-A run brings its secrets to its node, and an intruder on a worker can invent hardware to
-attract runs. So accept only changes that you know of. To accept all changes without
-this command, run berth admin cluster set --auto-accept always.`,
+This covers GPUs, MIG slices, GPU sharing, shares, and added CPUs, memory or storage.
+
+Only accept changes you expect. A compromised worker could report fake hardware to attract
+runs and steal their secrets.
+
+To accept all changes automatically: berth admin cluster set --auto-accept always`,
 		Example: `  berth admin node accept gpu-2`,
 	}, func(ctx context.Context, cl *client.Client, ref string) (*model.Node, error) {
 		n, err := cl.Nodes.Get(ctx, ref)
@@ -72,16 +75,16 @@ this command, run berth admin cluster set --auto-accept always.`,
 			for _, item := range waiting.Items {
 				a.PrintNote("  %s", item)
 			}
-			if err := a.ConfirmOnTerminal("Does node %s really have this hardware?", n.Name); err != nil {
+			if err := a.ConfirmOnTerminal("Accept this hardware for node %s?", n.Name); err != nil {
 				return nil, err
 			}
 		}
 		return cl.Nodes.DoWith(ctx, n.ID, "accept", model.AcceptNodeRequest{Index: waiting.Index})
-	}, func(n *model.Node) string {
+	}, func(n *model.Node) message.Text {
 		if waiting == nil {
-			return "node " + n.Name + " has no hardware that waits for acceptance"
+			return message.New("node %s has no new hardware to accept", n.Name)
 		}
-		return "the hardware of node " + n.Name + " is accepted"
+		return message.New("accepted hardware on node %s", n.Name)
 	}))
 }
 
@@ -89,14 +92,15 @@ func nodeFenceCommand(a *cli.App) *cobra.Command {
 	var lost int // number of runs; set by the action for each node, and read by its message
 	return a.WithYesFlag(nodeActionCommand(a, cobra.Command{
 		Use:   "fence",
-		Short: "Declare unreachable nodes switched off, so that their runs can start elsewhere",
-		Long: `Declares that an unreachable node is switched off. The cluster can't distinguish a
-node that is off from a broken network, behind which the runs would go on. The runs of
-the node end as lost, their GPUs are free, and they start again elsewhere if their
-restart policy allows that. An instance whose volume is on the node waits, until its
-owner goes on from a backup (berth volume restore). A reachable node can't be fenced.
+		Short: "Mark unreachable nodes as powered off so their runs can restart",
+		Long: `Mark an unreachable node as powered off, so its runs can restart elsewhere. Make sure it
+really is off. If it's only disconnected, the same run could execute twice.
 
-Only fence a node that is really off. Otherwise the same run can execute twice.`,
+The node's runs are marked lost and their GPUs are released. They restart on other nodes if
+their restart policy allows it. An instance whose volume is on the node waits until its
+owner restores a backup (berth volume restore).
+
+You can't fence a reachable node.`,
 		Example: `  berth admin node fence gpu-2`,
 	}, func(ctx context.Context, cl *client.Client, ref string) (*model.Node, error) {
 		n, err := cl.Nodes.Get(ctx, ref)
@@ -105,13 +109,15 @@ Only fence a node that is really off. Otherwise the same run can execute twice.`
 		}
 		lost = len(n.Runs)
 		if !n.Reachable { // a reachable node needs no question: the server refuses the request below
-			if err := a.ConfirmOnTerminal("Is node %s really switched off? Its runs (%d) end as lost and may start elsewhere.", n.Name, lost); err != nil {
+			const question = "Is node %s really powered off? %s will be marked lost and may restart elsewhere."
+			if err := a.ConfirmOnTerminal(question, n.Name, words.Count(lost, "run")); err != nil {
 				return nil, err
 			}
 		}
 		return cl.Nodes.Do(ctx, n.ID, "fence")
-	}, func(n *model.Node) string {
-		return fmt.Sprintf("node %s is %s. Lost runs: %d", n.Name, n.RunsMessage, lost)
+	}, func(n *model.Node) message.Text {
+		return message.New("node %s fenced (%s lost)", n.Name, words.Count(lost, "run")).
+			Advise("It stays unschedulable until it reboots or you run `berth admin node uncordon %s`", n.Name)
 	}))
 }
 
@@ -119,44 +125,47 @@ func nodeRestoreCommand(a *cli.App) *cobra.Command {
 	var request model.RestoreNodeRequest
 	c := &cobra.Command{
 		Use:   "restore NODE...",
-		Short: "Continue the instances of dead nodes from their backups",
-		Long: `Declares that a node and its disk are lost. The node is fenced, its runs restart by their
-restart policy, and each instance continues from its last backup at its next start.
+		Short: "Restore a dead node's instances from backups",
+		Long: `Mark a node and its disk as lost, and restore its instances from backups. The node is
+fenced, and its runs follow their restart policy. Each instance resumes from its latest
+backup the next time it starts.
 
-The node is removed after seven days, or when a new node joins with its name. If it comes
-back before that, the owners are offered their old volumes.
+The node is removed after 7 days, or when a new node joins with the same name. If it comes
+back before then, owners can recover their old volumes.
 
-Servers don't mount disks from workers, because an intruder on a worker could attack their
-kernel that way. If the node has simply died and no other worker has room, add --trust-backups.`,
+Servers don't mount volumes from workers, because a compromised worker could use one to attack
+a server's kernel. If the node simply died and no other worker has room, add --trust-backups.`,
 		Example: `  berth admin node restore gpu-2 --trust-backups`,
 		RunE: a.WithClient(func(c *cobra.Command, cl *client.Client, args []string) error {
 			return cli.ForEach(c.Context(), args, func(ref string) error {
-				if err := a.ConfirmOnTerminal("Is node %s really off? Its instances lose what they wrote since their last backup.", ref); err != nil {
+				const question = "Is node %s really powered off? Its instances will lose all changes since their last backup."
+				if err := a.ConfirmOnTerminal(question, ref); err != nil {
 					return err
 				}
 				if err := cl.RestoreNode(c.Context(), ref, request); err != nil {
 					return err
 				}
-				a.PrintLine("node %s is lost: its instances continue from their backups", ref)
+				a.PrintLine("node %s marked lost; its instances will resume from their backups", ref)
 				return nil
 			})
 		}),
 	}
-	c.Flags().BoolVar(&request.TrustBackups, "trust-backups", false, "let servers mount the existing backups of this worker's volumes")
+	c.Flags().BoolVar(&request.TrustBackups, "trust-backups", false, "allow servers to mount this worker's existing volume backups")
 	return a.WithYesFlag(c)
 }
 
 func nodeResetKeyCommand(a *cli.App) *cobra.Command {
 	return nodeActionCommand(a, cobra.Command{
 		Use:   "reset-key",
-		Short: "Let nodes that have lost node.pem join again as the same nodes, with their volumes",
-		Long: `Refuses the present keys of nodes, and lets them join again as the same nodes. Use
-it if a node has lost the file node.pem, or if somebody else may have read it. Then create
-a join token (berth admin cluster token create) and run berthd join on the node. The node keeps
-its volumes, and its containers go on.
+		Short: "Revoke a node's key so it can rejoin with a new one",
+		Long: `Revoke a node's key so it can rejoin under the same identity. Use this if node.pem was lost
+or exposed. The node keeps its volumes, and its containers keep running.
 
-Until then, any machine with a join token and the id of the node could join in its place.`,
+Next, create a join token and run berthd join on the node. Until you do, any machine with a
+join token and the node's ID could take its place.`,
 		Example: `  berth admin node reset-key gpu-2
   berth admin cluster token create`,
-	}, plainAction("reset-key"), func(n *model.Node) string { return "node " + n.Name + " can join again with a new key (berthd join)" })
+	}, plainAction("reset-key"), func(n *model.Node) message.Text {
+		return message.New("key reset for node %s", n.Name).Advise("To rejoin, run berthd join on the node with a new join token")
+	})
 }

@@ -16,6 +16,7 @@ import (
 	"berth/gpu"
 	"berth/internal/words"
 	"berth/model"
+	"berth/model/message"
 )
 
 func nodeCheckCommand(a *cli.App) *cobra.Command {
@@ -23,32 +24,32 @@ func nodeCheckCommand(a *cli.App) *cobra.Command {
 	var with string
 	c := &cobra.Command{
 		Use:   "check [NODE...]",
-		Short: "Test the free GPUs of nodes, or the network between nodes",
-		Long: `Tests the free GPUs of the given nodes, or of all nodes, in a container like that of a
-run. The driver compiles a small program, which computes on each GPU. The command checks
-the results, and measures copies between node and GPU and between the GPUs. With --load,
-the GPUs compute for that time without a pause, and each result is checked.
+		Short: "Run GPU health checks or network checks",
+		Long: `Run a health check on the free GPUs of the given nodes (default: all nodes). Add --with to
+check the network between nodes instead. The exit code is 1 if a check fails or can't run.
 
-GPUs in use are skipped. No run starts on a GPU during its test, or after a failed test:
-repair the GPU and test it again. Nodes also run the test by themselves, without a load.
-The exit code is 1 if a GPU has failed or a node couldn't test its GPUs.
+The health check runs a small computation on each GPU in a container and verifies the result.
+It also measures host-to-GPU and GPU-to-GPU bandwidth. Add --load for a sustained stress test.
+Nodes also run this check automatically, without the load.
 
-With --with, the command tests no GPUs, but the path that the packets of gangs take between
-that node and each of the given nodes, or all other nodes: whether full-size packets get
-through, the round-trip time, and the bandwidth. The test fills the link for 2 seconds in
-each direction. The exit code is 1 if gangs can't use a path.`,
+GPUs in use are skipped. A GPU is unschedulable during its check. If it fails, it stays
+unschedulable until it passes.
+
+The network check tests the path that gangs use between the --with node and each of the others.
+It tests full-size packets, round-trip time and bandwidth, saturating the link for 2 seconds
+in each direction.`,
 		Example: `  berth admin node check gpu-1
   berth admin node check --load 60s
   berth admin node check gpu-1 --with gpu-2`,
 		RunE: a.WithClient(func(c *cobra.Command, cl *client.Client, nodes []string) (err error) {
 			if c.Flags().Changed("with") {
 				if with == "" || load != 0 {
-					return cli.Usagef("--with needs the name of a node, and can't be used with --load, which is for GPUs")
+					return cli.Usagef("--with requires a node name and can't be combined with --load")
 				}
 				return checkNetworks(c.Context(), a, cl, nodes, with)
 			}
 			if load < 0 || load > model.MaxHealthCheckLoad*time.Second {
-				return cli.Usagef("--load %s is outside 0s to %s", load, model.MaxHealthCheckLoad*time.Second)
+				return cli.Usagef("--load must be between 0s and %s (got %s)", words.Seconds(model.MaxHealthCheckLoad), load)
 			}
 			if len(nodes) == 0 {
 				if nodes, err = reachableNodes(c.Context(), cl); err != nil {
@@ -58,8 +59,8 @@ each direction. The exit code is 1 if gangs can't use a path.`,
 			return checkNodes(c.Context(), a, cl, nodes, load)
 		}),
 	}
-	c.Flags().DurationVar(&load, "load", 0, "how long the GPUs compute without a pause, such as 60s")
-	c.Flags().StringVar(&with, "with", "", "measure the network path to this `node` instead of testing GPUs")
+	c.Flags().DurationVar(&load, "load", 0, "stress test the GPUs for this long, e.g. 60s")
+	c.Flags().StringVar(&with, "with", "", "check the network path to this `node` instead of GPUs")
 	a.CompleteFlag(c, "with", a.Complete(reachableNodes))
 	return c
 }
@@ -70,7 +71,7 @@ var reachableNodes = cli.Nodes.All().Only(func(n *model.Node) bool { return n.Re
 // checkNodes tests the nodes at the same time, and prints the results of all GPUs in one table.
 func checkNodes(ctx context.Context, a *cli.App, cl *client.Client, nodes []string, load time.Duration) error {
 	progress := output.NewProgress(a.Stderr)
-	progress.Show("testing the GPUs of " + strings.Join(nodes, ", "))
+	progress.Show("checking GPUs on " + strings.Join(nodes, ", "))
 	results, errs := make([]*model.NodeHealthCheck, len(nodes)), make([]error, len(nodes))
 	var tests sync.WaitGroup
 	for i, node := range nodes {
@@ -97,10 +98,11 @@ func checkNodes(ctx context.Context, a *cli.App, cl *client.Client, nodes []stri
 		return err
 	}
 	if failed := counts["failed"]; failed > 0 {
-		errs = append(errs, fmt.Errorf("%d of %s failed the test: no run starts there until a test succeeds", failed, words.Count(len(gpus), "GPU")))
+		errs = append(errs, message.Errorf("%d of %s failed the health check", failed, words.Count(len(gpus), "GPU")).
+			Advise("Failed GPUs are unschedulable until they pass"))
 	}
 	if untested := counts["untested"]; untested > 0 {
-		errs = append(errs, fmt.Errorf("%d of %s couldn't be tested, which keeps no run away", untested, words.Count(len(gpus), "GPU")))
+		errs = append(errs, fmt.Errorf("couldn't test %d of %s; scheduling isn't affected", untested, words.Count(len(gpus), "GPU")))
 	}
 	return errors.Join(errs...)
 }
@@ -122,7 +124,7 @@ func healthCheckView() output.View[model.DeviceHealthCheck] {
 			{Title: "RESULT", Cell: func(d *model.DeviceHealthCheck) string { return healthCheckResult(d.Result) }},
 			speed("TO GPU", func(v *gpu.HealthCheck) int64 { return v.ToDevice }),
 			speed("FROM GPU", func(v *gpu.HealthCheck) int64 { return v.FromDevice }),
-			speed("TO NEXT GPU", func(v *gpu.HealthCheck) int64 { return v.ToPeer }),
+			speed("TO PEER", func(v *gpu.HealthCheck) int64 { return v.ToPeer }),
 			{Title: "MESSAGE", HasAdvice: true, Cell: healthCheckMessage},
 		},
 	}
@@ -151,10 +153,10 @@ func healthCheckMessage(d *model.DeviceHealthCheck) string {
 	}
 	var parts []string
 	if v.LoadSeconds > 0 {
-		parts = append(parts, "computed for "+words.Seconds(int64(v.LoadSeconds)))
+		parts = append(parts, "under load for "+words.Seconds(int64(v.LoadSeconds)))
 	}
 	if v.Temperature > 0 {
-		parts = append(parts, fmt.Sprintf("at most %d °C", v.Temperature))
+		parts = append(parts, fmt.Sprintf("peak %d °C", v.Temperature))
 	}
 	if v.Note != "" {
 		parts = append(parts, v.Note)

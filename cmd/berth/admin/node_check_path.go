@@ -11,6 +11,7 @@ import (
 	"berth/cmd/berth/output"
 	"berth/internal/words"
 	"berth/model"
+	"berth/model/message"
 )
 
 // checkNetworks is berth admin node check --with. It measures the network paths between the node "with" and the given nodes, or
@@ -26,14 +27,15 @@ func checkNetworks(ctx context.Context, a *cli.App, cl *client.Client, nodes []s
 		}
 		nodes = slices.DeleteFunc(nodes, func(name string) bool { return name == peer.Name })
 		if len(nodes) == 0 {
-			return fmt.Errorf("a path needs two nodes, and no node other than %s is reachable: berth admin node ls lists the nodes", peer.Name)
+			return message.Errorf("network check needs two nodes, but no node other than %s is reachable", peer.Name).
+				Advise("To list nodes: `berth admin node ls`")
 		}
 	}
 	var directions []model.PathDirection
 	var errs []error
 	progress := output.NewProgress(a.Stderr)
 	for _, node := range nodes {
-		progress.Show("measuring the path between " + node + " and " + peer.Name)
+		progress.Show("checking the network between " + node + " and " + peer.Name)
 		result, err := cl.CheckNetwork(ctx, node, peer.ID)
 		if err != nil {
 			if !slices.ContainsFunc(errs, func(earlier error) bool { return earlier.Error() == err.Error() }) {
@@ -43,7 +45,7 @@ func checkNetworks(ctx context.Context, a *cli.App, cl *client.Client, nodes []s
 		}
 		directions = append(directions, result.Directions...)
 		if slices.ContainsFunc(result.Directions, func(d model.PathDirection) bool { return d.Failure != "" }) {
-			errs = append(errs, fmt.Errorf("gangs can't use the path between %s and %s", result.Directions[0].From, peer.Name))
+			errs = append(errs, fmt.Errorf("network check failed: gangs can't run across %s and %s", result.Directions[0].From, peer.Name))
 		}
 	}
 	progress.Clear()
@@ -82,7 +84,7 @@ func pathView() output.View[model.PathDirection] {
 				if d.Failure != "" {
 					return d.Failure
 				}
-				return fmt.Sprintf("full-size packets get through UDP port %d", d.Port)
+				return fmt.Sprintf("full-size packets delivered on UDP port %d", d.Port)
 			}},
 		},
 	}

@@ -12,26 +12,28 @@ import (
 	"berth/cmd/berth/cli"
 	"berth/cmd/berth/output"
 	"berth/model"
+	"berth/model/message"
 )
 
 func nodeCordonCommand(a *cli.App) *cobra.Command {
 	return nodeActionCommand(a, cobra.Command{
 		Use:   "cordon",
-		Short: "Exclude nodes from placement; current runs go on",
+		Short: "Mark nodes as unschedulable (active runs continue)",
 		Example: `  berth admin node cordon gpu-1
   berth admin node uncordon gpu-1`,
-	}, plainAction("cordon"), func(n *model.Node) string { return nodeMessage(n, "is cordoned") })
+	}, plainAction("cordon"), func(n *model.Node) message.Text { return nodeMessage(n, "cordoned") })
 }
 
 func nodeUncordonCommand(a *cli.App) *cobra.Command {
 	return nodeActionCommand(a, cobra.Command{
 		Use:   "uncordon",
-		Short: "Allow placement on cordoned or fenced nodes again",
-		Long: `Allows placement on nodes again. A fenced node returns by itself after a reboot.
-Uncordon it before a reboot only if you are sure that no container of the earlier runs
-is left.`,
+		Short: "Mark cordoned or fenced nodes as schedulable",
+		Long: `Mark nodes as schedulable again.
+
+A fenced node becomes schedulable automatically after it reboots. Only uncordon it sooner if
+you're sure that none of its old containers are still running.`,
 		Example: `  berth admin node uncordon gpu-1`,
-	}, plainAction("uncordon"), func(n *model.Node) string { return nodeMessage(n, "takes new runs again") })
+	}, plainAction("uncordon"), func(n *model.Node) message.Text { return nodeMessage(n, "uncordoned") })
 }
 
 // drainFlags are the flags that node drain and device drain share.
@@ -43,10 +45,10 @@ type drainFlags struct {
 
 // addTo adds the flags to a command that drains an object, such as "node".
 func (f *drainFlags) addTo(c *cobra.Command, object string) {
-	c.Flags().DurationVar(&f.deadline, "deadline", model.DefaultDrainTimeout, "time after which the remaining runs are stopped")
-	c.Flags().BoolVar(&f.now, "now", false, "stop all runs now")
-	c.Flags().BoolVar(&f.wait, "wait", false, "wait until the "+object+" has no runs, and show the progress on standard error")
-	c.Flags().DurationVar(&f.timeout, "timeout", 0, "timeout of --wait (0: 10 minutes after the deadline)")
+	c.Flags().DurationVar(&f.deadline, "deadline", model.DefaultDrainTimeout, "stop remaining runs after this long")
+	c.Flags().BoolVar(&f.now, "now", false, "stop all runs immediately")
+	c.Flags().BoolVar(&f.wait, "wait", false, "wait until the "+object+" is drained")
+	c.Flags().DurationVar(&f.timeout, "timeout", 0, "how long to wait with --wait (default: the deadline plus 10m)")
 }
 
 // timeForRuns returns the time until the remaining runs are stopped.
@@ -65,21 +67,22 @@ func nodeDrainCommand(a *cli.App) *cobra.Command {
 	f := &drainFlags{}
 	c := nodeActionCommand(a, cobra.Command{
 		Use:   "drain",
-		Short: "Empty nodes for maintenance or removal",
-		Long: `Excludes a node from placement and stops its runs after the deadline. Until then, runs
-can end by themselves. Stopped runs start again on another node if their restart
-policy is on-loss, on-failure or always. berth admin node get shows beforehand what a drain
-does to each run, and berth admin node undrain cancels the drain.
+		Short: "Drain nodes for maintenance or removal",
+		Long: `Drain a node for maintenance or removal. New runs go elsewhere, and runs still active at
+the deadline are stopped. To undo: berth admin node undrain
 
-Volumes stay, unless their instances start on other nodes. --volumes moves all of them,
-also detached ones, and the backups that the node keeps. --wait then also waits for the
-moves, by default without a timeout, and fails if a volume can't move.`,
+Stopped runs restart on another node if their restart policy is on-loss, on-failure or always.
+To preview what happens to each run: berth admin node get
+
+A volume stays on the node until its instance starts elsewhere. Add --volumes to move all
+volumes, including detached ones, and any backups stored on the node. --wait then also waits
+for the moves (with no default timeout) and fails if a volume can't be moved.`,
 		Example: `  berth admin node drain gpu-1
   berth admin node drain gpu-1 --deadline 8h
   berth admin node drain gpu-1 --now --volumes --wait`,
 	}, func(ctx context.Context, cl *client.Client, ref string) (*model.Node, error) {
 		return drainNode(ctx, a, cl, ref, f)
-	}, func(n *model.Node) string { return nodeMessage(n, "is drained") + leftVolumesText(n) })
+	}, drainOutcome)
 	c.Flags().BoolVar(&f.volumes, "volumes", false, "also move all volumes to other nodes")
 	f.addTo(c, "node")
 	c.PreRunE = func(c *cobra.Command, _ []string) error { return cli.RejectBoth(c, "now", "deadline") }
@@ -103,7 +106,7 @@ func drainNode(ctx context.Context, a *cli.App, cl *client.Client, ref string, f
 		n, err = waitForVolumes(limited, cl, n, p)
 	}
 	if ctx.Err() != nil {
-		return nil, fmt.Errorf("interrupted: the drain of %s continues in the background", ref)
+		return nil, fmt.Errorf("interrupted: node %s is still draining in the background", ref)
 	}
 	return n, err
 }
@@ -111,12 +114,13 @@ func drainNode(ctx context.Context, a *cli.App, cl *client.Client, ref string, f
 func nodeUndrainCommand(a *cli.App) *cobra.Command {
 	return nodeActionCommand(a, cobra.Command{
 		Use:     "undrain",
-		Short:   "Cancel the drain of nodes",
+		Short:   "Cancel node drains",
 		Example: `  berth admin node undrain gpu-1`,
-	}, plainAction("undrain"), func(n *model.Node) string {
+	}, plainAction("undrain"), func(n *model.Node) message.Text {
 		if n.Cordoned {
-			return "node " + n.Name + " is no longer drained but still cordoned: to change that, run berth admin node uncordon " + n.Name
+			return message.New("node %s is no longer draining, but is still cordoned", n.Name).
+				Advise("To make it schedulable: `berth admin node uncordon %s`", n.Name)
 		}
-		return nodeMessage(n, "takes new runs again")
+		return nodeMessage(n, "is schedulable again")
 	})
 }

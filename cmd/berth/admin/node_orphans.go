@@ -41,11 +41,15 @@ func nodeOrphansCommand(a *cli.App) *cobra.Command {
 	var node string
 	c := cli.ListCommand(a, cobra.Command{
 		Use:   "orphans [NODE]",
-		Short: "List quarantined containers: running, but without a run in this cluster",
-		Long: `Lists running containers that belong to no run of this cluster. Reasons: unknown_run,
-other_cluster, earlier_incarnation (from before a restore), not_ours. They keep
-running, and their GPUs aren't allocated, until you end them (berth admin node reap) or
-attach them to their instances again (berth admin node adopt).`,
+		Short: "List quarantined containers that don't belong to a run",
+		Long: `List running containers that don't belong to any run in this cluster. They keep running,
+and their GPUs stay unavailable, until you reap or adopt them.
+
+Reasons: unknown_run, other_cluster, earlier_incarnation (started before a snapshot restore)
+and not_ours.
+
+To remove one: berth admin node reap
+To reattach one to its instance: berth admin node adopt`,
 		Example: `  berth admin node orphans
   berth admin node reap gpu-1 01980000-0000-7000-800d-000000000007`,
 	}, orphansOf(&node), orphanView)
@@ -77,8 +81,10 @@ func nodeReapCommand(a *cli.App) *cobra.Command {
 	return orphanActionCommand(a, cobra.Command{
 		Use:   "reap NODE CONTAINER...",
 		Short: "Stop and remove quarantined containers",
-		Long: `Stops containers that berth admin node orphans lists, with SIGTERM and their grace time.
-Their volumes stay. Their GPUs are free when the node has confirmed the end.`,
+		Long: `Stop and remove containers listed by berth admin node orphans. Their volumes are kept.
+
+Each container gets SIGTERM and its usual grace period. Its GPUs are released once the node
+confirms that it exited.`,
 		Example: `  berth admin node reap gpu-1 01980000-0000-7000-800d-000000000007`,
 	}, "reap", "is being removed")
 }
@@ -86,14 +92,14 @@ Their volumes stay. Their GPUs are free when the node has confirmed the end.`,
 func nodeAdoptCommand(a *cli.App) *cobra.Command {
 	return orphanActionCommand(a, cobra.Command{
 		Use:   "adopt NODE CONTAINER...",
-		Short: "Attach quarantined containers to their instances again",
-		Long: `After a restore from a snapshot, containers that were started after the snapshot are
-quarantined. If the snapshot has the container's instance, this command makes the
-container the instance's current run. The container keeps its processes, GPUs and
-data, and counts against limits and budgets from now on. The settings of the instance
-remain those of the snapshot.`,
+		Short: "Reattach quarantined containers to their instances",
+		Long: `Make a quarantined container its instance's current run. Use this after a snapshot restore,
+for containers that started after the snapshot was taken. The instance must be in the snapshot.
+
+The container keeps its processes, GPUs and data, and starts counting toward limits and
+budgets. The instance keeps its settings from the snapshot.`,
 		Example: `  berth admin node adopt gpu-1 01980000-0000-7000-800d-000000000007`,
-	}, "adopt", "is the run of its instance again")
+	}, "adopt", "was reattached to its instance")
 }
 
 // orphanActionCommand makes a command that carries out an action on quarantined containers of a node. done

@@ -17,14 +17,16 @@ func nodeRemoveCommand(a *cli.App) *cobra.Command {
 	c := &cobra.Command{
 		Use:     "remove NODE",
 		Aliases: []string{"rm", "delete"},
-		Short:   "Remove a drained or fenced node from the cluster for good",
-		Long: `Removes a node from the cluster. Drain the node first, or fence it if it is
-gone. The machine can join again as a new node, after berthd clear --move-files.
+		Short:   "Permanently remove a drained or fenced node",
+		Long: `Permanently remove a node from the cluster. Drain it first, or fence it if it's dead.
 
-berth admin node drain --volumes moves the volumes to other nodes. If instances still have
-volumes on the node, the command needs --lose-volumes, names the volumes, and only their
-backups elsewhere are left. That is only for a node that is gone for good: if only
-berthd or its files are broken, run berthd rejoin on the node, and the volumes stay.`,
+To move its volumes to other nodes: berth admin node drain --volumes
+
+If instances still have volumes on the node, you must add --lose-volumes. Only their backups
+will remain. If just berthd or its files are broken, run berthd rejoin on the node instead,
+which keeps the volumes.
+
+To reuse the machine as a new node, first run berthd clear --move-files on it.`,
 		Example: `  berth admin node drain gpu-2 --now --volumes --wait
   berth admin node remove gpu-2`,
 		RunE: a.WithClient(func(c *cobra.Command, cl *client.Client, args []string) error {
@@ -35,7 +37,7 @@ berthd or its files are broken, run berthd rejoin on the node, and the volumes s
 					return err
 				}
 			}
-			if err := a.ConfirmOnTerminal("Remove node %s from the cluster for good%s?", args[0], lost); err != nil {
+			if err := a.ConfirmOnTerminal("Permanently remove node %s%s?", args[0], lost); err != nil {
 				return err
 			}
 			if err := cl.RemoveNode(c.Context(), args[0], loseVolumes); err != nil {
@@ -45,7 +47,7 @@ berthd or its files are broken, run berthd rejoin on the node, and the volumes s
 			return nil
 		}),
 	}
-	c.Flags().BoolVar(&loseVolumes, "lose-volumes", false, "remove the node and lose the data of all volumes there, because the node is gone for good")
+	c.Flags().BoolVar(&loseVolumes, "lose-volumes", false, "remove the node even if it has volumes (their data is lost)")
 	return a.WithYesFlag(c)
 }
 
@@ -68,5 +70,5 @@ func describeVolumesOn(ctx context.Context, cl *client.Client, ref string) (stri
 	if len(lost) == 0 {
 		return "", nil
 	}
-	return ", with the data of " + strings.Join(lost, ", "), nil
+	return ", along with the data in " + strings.Join(lost, ", "), nil
 }

@@ -24,13 +24,14 @@ func changeRole(ctx context.Context, a *cli.App, cl *client.Client, ref, role st
 	if err != nil || n.NextRole == "" {
 		return n, err
 	}
-	a.PrintNote("waiting until node %s is a %s; its containers go on", n.Name, role)
+	a.PrintNote("waiting for node %s to become a %s (its containers keep running)", n.Name, role)
 	deadline := time.Now().Add(roleTimeout)
 	tick := time.Tick(roleInterval)
 	for time.Now().Before(deadline) {
 		select {
 		case <-ctx.Done():
-			a.PrintNote("the change goes on; to cancel the change, run berth admin node set %s --role %s", n.Name, n.Role)
+			a.PrintNote("role change continues in the background")
+			a.PrintNote("To cancel it: berth admin node set %s --role %s", n.Name, n.Role)
 			return nil, ctx.Err()
 		case <-tick:
 		}
@@ -47,16 +48,16 @@ func changeRole(ctx context.Context, a *cli.App, cl *client.Client, ref, role st
 				return nil, err
 			}
 		case present.RoleProblem != "":
-			return nil, fmt.Errorf("node %s stays a worker, because it can't be a server: %s", n.Name, present.RoleProblem)
+			return nil, fmt.Errorf("can't promote node %s to server: %s", n.Name, present.RoleProblem)
 		case present.Role != role && present.NextRole == "":
-			return nil, fmt.Errorf("node %s stays a %s, because somebody has canceled the change", n.Name, present.Role)
+			return nil, fmt.Errorf("role change was canceled: node %s is still a %s", n.Name, present.Role)
 		case present.Role == role && (role == model.NodeWorker || isAnsweringServer(ctx, cl, n.ID)):
 			return present, nil
 		}
 	}
 	return nil, model.Errorf(model.CodeUnavailable,
-		"node %s isn't working as a %s after %s, and the change goes on: see berth admin cluster status, and the log of berthd on the node",
-		n.Name, role, words.Duration(roleTimeout))
+		"timed out after %s waiting for node %s to become a %s", words.Duration(roleTimeout), n.Name, role).
+		Advise("The change is still in progress. Check the node's berthd log and `berth admin cluster status`")
 }
 
 // isAnsweringServer reports whether the leader has heard from a node as a server.

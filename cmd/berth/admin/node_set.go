@@ -13,6 +13,7 @@ import (
 	"berth/cmd/berth/quantity"
 	"berth/model"
 	"berth/model/label"
+	"berth/model/message"
 )
 
 func nodeSetCommand(a *cli.App) *cobra.Command {
@@ -20,19 +21,18 @@ func nodeSetCommand(a *cli.App) *cobra.Command {
 	var runs, role string
 	c := nodeActionCommand(a, cobra.Command{
 		Use:   "set",
-		Short: "Change the labels, the pool or the role of nodes, or keep all runs off them",
-		Long: `Changes the settings of nodes whose flags are given. Runs choose nodes by their labels
-with --on. The label pool puts a node into a pool. All workspaces may use a pool until
-berth workspace set --pools gives the pool to some of them.
+		Short: "Change a node's labels, pool or role",
+		Long: `Change a node's labels, pool or role, or turn scheduling off. Active runs aren't affected.
 
---runs off is for a server that only manages the cluster: it gets no runs, and its
-hardware doesn't count as free.
+Runs select nodes by label with --on. The "pool" label puts a node in a pool. A pool is open
+to all workspaces until you assign it with berth workspace set --pools.
 
---role makes a worker a server, or a server a worker, and waits for that. The node keeps
-its volumes. A server gets the keys for all secrets of the cluster.
+Use --runs off for a dedicated server. It gets no runs, and its hardware isn't counted as free.
 
-Current runs go on after each change; berth admin node drain ends them. An instance whose
-volume is on a node that it may no longer use moves at its next start.`,
+--role promotes a worker to server or demotes a server, and waits until that's done. The node
+keeps its volumes. Servers can decrypt every secret in the cluster.
+
+If an instance can no longer use the node that has its volume, it moves on its next start.`,
 		Example: `  berth admin node set gpu-3 gpu-4 --label pool=teaching --label rack=b
   berth admin node set gpu-3 --remove-label pool
   berth admin node set server-1 --runs off
@@ -47,8 +47,8 @@ volume is on a node that it may no longer use moves at its next start.`,
 			}
 		}
 		return changeRole(ctx, a, cl, ref, role)
-	}, func(n *model.Node) string {
-		return describeNodeSettings(n, change, role != "")
+	}, func(n *model.Node) message.Text {
+		return message.Plain(describeNodeSettings(n, change, role != ""))
 	})
 	c.PreRunE = func(c *cobra.Command, _ []string) error {
 		if runs != "" {
@@ -59,22 +59,24 @@ volume is on a node that it may no longer use moves at its next start.`,
 		}
 		return cli.RequireChange(c, change)
 	}
-	c.Flags().Var(quantity.WordFlag(&role, model.NodeServer, model.NodeWorker), "role", "server or worker; the present role cancels a change")
+	c.Flags().Var(quantity.WordFlag(&role, model.NodeServer, model.NodeWorker), "role",
+		"server or worker (use the current role to cancel a pending change)")
 	addNodeSettingFlags(c, &change.SetLabels, &runs)
-	c.Flags().StringSliceVar(&change.RemoveLabels, "remove-label", nil, "`key` of a label to remove; can be repeated")
+	c.Flags().StringSliceVar(&change.RemoveLabels, "remove-label", nil, "remove the label with this `key` (repeatable)")
 	return c
 }
 
 // addNodeSettingFlags adds the flags --label and --runs.
 func addNodeSettingFlags(c *cobra.Command, labels *map[string]string, runs *string) {
-	c.Flags().Func("label", "label as `KEY=VALUE`, such as pool=teaching; can be repeated", func(text string) error {
+	c.Flags().Func("label", "set a `KEY=VALUE` label, e.g. pool=teaching (repeatable)", func(text string) error {
 		for pair := range strings.SplitSeq(text, ",") {
 			key, value, _ := strings.Cut(pair, "=")
 			if value == "" {
-				return fmt.Errorf("%q must be KEY=VALUE, as in pool=teaching; berth admin node set NODE --remove-label KEY removes a label", pair)
+				return message.Errorf("label %q must be KEY=VALUE, e.g. pool=teaching", pair).
+					Advise("To remove a label: `berth admin node set NODE --remove-label KEY`")
 			}
 			if old, exists := (*labels)[key]; exists && old != value {
-				return fmt.Errorf("a node has one value for %s: choose %s or %s", key, old, value)
+				return fmt.Errorf("conflicting values for label %s: %s and %s", key, old, value)
 			}
 			if *labels == nil {
 				*labels = map[string]string{}
@@ -83,26 +85,26 @@ func addNodeSettingFlags(c *cobra.Command, labels *map[string]string, runs *stri
 		}
 		return label.Validate(*labels)
 	})
-	c.Flags().Var(quantity.WordFlag(runs, "on", "off"), "runs", "off: the node gets no runs, such as a server that only manages the cluster; on: it gets runs")
+	c.Flags().Var(quantity.WordFlag(runs, "on", "off"), "runs", "schedule runs on the node: on, or off for a dedicated server")
 }
 
 // describeNodeSettings returns a sentence with the settings of a node that a command has changed.
 func describeNodeSettings(n *model.Node, change model.UpdateNodeRequest, showsRole bool) string {
 	var parts []string
 	if showsRole {
-		parts = append(parts, "is a "+n.Role)
+		parts = append(parts, "role "+n.Role)
 	}
 	if change.SetLabels != nil || change.RemoveLabels != nil {
-		text := "has no labels"
+		text := "no labels"
 		if len(n.Labels) > 0 {
-			text = "has the labels " + label.Format(n.Labels)
+			text = "labels " + label.Format(n.Labels)
 		}
 		parts = append(parts, text)
 	}
 	if n.NoRuns {
-		parts = append(parts, "takes no runs")
+		parts = append(parts, "runs off")
 	} else if change.NoRuns != nil {
-		parts = append(parts, "takes runs")
+		parts = append(parts, "runs on")
 	}
-	return "node " + n.Name + " " + strings.Join(parts, ", and ")
+	return "node " + n.Name + " updated (" + strings.Join(parts, ", ") + ")"
 }

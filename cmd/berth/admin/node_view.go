@@ -15,6 +15,7 @@ import (
 	"berth/internal/words"
 	"berth/model"
 	"berth/model/label"
+	"berth/model/message"
 )
 
 func nodeView(n *cli.NameResolver) output.View[model.Node] {
@@ -26,7 +27,7 @@ func nodeView(n *cli.NameResolver) output.View[model.Node] {
 			{Title: "ROLE", Wide: true, Cell: func(w *model.Node) string { return w.Role }},
 			{Title: "GPUS", Cell: func(w *model.Node) string { return inventoryText(n.NodeDevices(w.ID)) }},
 			{Title: "FREE GPUS", Cell: func(w *model.Node) string { return strconv.Itoa(freeDevices(n.NodeDevices(w.ID))) }},
-			{Title: "HELD BY", Wide: true, Cell: func(w *model.Node) string { return strings.Join(holderNames(n, n.NodeDevices(w.ID)), ", ") }},
+			{Title: "USED BY", Wide: true, Cell: func(w *model.Node) string { return strings.Join(holderNames(n, n.NodeDevices(w.ID)), ", ") }},
 			{Title: "FREE CPUS", Cell: func(w *model.Node) string {
 				return words.Milli(w.Free.CPUMilli) + "/" + words.Milli(w.Facts.CPUMilli)
 			}},
@@ -65,11 +66,11 @@ func nodeStatus(w *model.Node) string {
 	case w.Draining && len(w.Runs) == 0:
 		status += ", drained"
 	case w.Draining && w.DrainDeadline.IsZero():
-		status += fmt.Sprintf(", draining for a repair (runs: %d)", len(w.Runs))
+		status += fmt.Sprintf(", draining for repair (%s)", words.Count(len(w.Runs), "run"))
 	case w.Draining && !w.DrainDeadlinePassed:
-		status += fmt.Sprintf(", draining (runs: %d, for %s)", len(w.Runs), words.RoughDuration(time.Until(w.DrainDeadline)))
+		status += fmt.Sprintf(", draining (%s, %s left)", words.Count(len(w.Runs), "run"), words.RoughDuration(time.Until(w.DrainDeadline)))
 	case w.Draining:
-		status += fmt.Sprintf(", draining (runs: %d, stopping)", len(w.Runs))
+		status += fmt.Sprintf(", draining (stopping %s)", words.Count(len(w.Runs), "run"))
 	case w.Cordoned:
 		status += ", cordoned"
 	}
@@ -84,10 +85,11 @@ func nodeStatus(w *model.Node) string {
 
 // waitingHardwareSection lists the new or changed hardware of a node that a cluster admin has yet to accept.
 func waitingHardwareSection(w *model.Node) output.Section {
-	s := output.Section{Label: "Not accepted"}
+	s := output.Section{Label: "New hardware"}
 	if w.Waiting != nil {
-		s.Text = "new or changed hardware gets no runs until a cluster admin accepts it: berth admin node accept " + w.Name
+		s.Text = "unschedulable until a cluster admin accepts it"
 		s.Rows = output.Map(w.Waiting.Items, func(item string) []string { return []string{item} })
+		s.Rows = append(s.Rows, []string{"To accept it: berth admin node accept " + w.Name})
 	}
 	return s
 }
@@ -102,9 +104,9 @@ func nodeRunCells(r model.NodeRun) []string {
 }
 
 var afterDrainTexts = map[model.AfterStop]string{
-	model.AfterStopMoves: "a drain moves it to another node",
-	model.AfterStopWaits: "after a drain, it waits for this node",
-	model.AfterStopNone:  "a drain ends it",
+	model.AfterStopMoves: "if drained: moves to another node",
+	model.AfterStopWaits: "if drained: waits for this node",
+	model.AfterStopNone:  "if drained: won't restart",
 }
 
 func nodeDetail(n *cli.NameResolver, w *model.Node) []output.Section {
@@ -118,35 +120,35 @@ func nodeDetail(n *cli.NameResolver, w *model.Node) []output.Section {
 		{Label: "Name", Text: w.Name},
 		{Label: "ID", Text: w.ID},
 		{Label: "Role", Text: w.Role},
-		{Label: "Next role", Text: w.NextRole},
+		{Label: "Pending role", Text: w.NextRole},
 		{Label: "Role problem", Text: w.RoleProblem},
-		{Label: "Server until", Text: output.Time(w.DemotedAt)},
+		{Label: "Demoted", Text: output.Time(w.DemotedAt)},
 		{Label: "Labels", Text: label.Format(w.Labels)},
 		{Label: "Status", Text: nodeStatus(w)},
 		{Label: "Reason", Text: words.Reason(w.Reason)},
-		{Label: "Message", Text: w.Message},
+		messageSection("Message", w.Text),
 		{Label: "Cordoned", Text: w.CordonReason},
 		waitingHardwareSection(w),
 		{Label: "Since", Text: output.Time(w.Since)},
-		{Label: "Outlook", Text: w.RunsMessage},
-		{Label: "Volumes left", Rows: output.Map(w.Volumes, nodeVolumeCells)},
+		{Label: "Run status", Text: w.RunsMessage},
+		{Label: "Remaining volumes", Rows: output.Map(w.Volumes, nodeVolumeCells)},
 		{Label: "Address", Text: w.Address},
 		{Label: "Joined from", Text: w.JoinedFrom},
 		{Label: "Capacity", Text: fmt.Sprintf("%s, %s memory, %s storage", words.Cores(f.CPUMilli), words.Size(f.MemoryMiB), words.Size(f.StorageMiB))},
 		{Label: "Free", Text: freeText(w)},
-		{Label: "Each GPU brings", Text: oneGPUText(w.OneGPU)},
+		{Label: "Per GPU", Text: oneGPUText(w.OneGPU)},
 		{Label: "Capacity note", Text: f.CapacityNote},
 		{Label: "Runtime", Text: f.Runtime},
 		{Label: "Weak isolation", Text: f.Weakness},
 		{Label: "RDMA", Text: rdmaText(f.RDMA)},
-		{Label: "DNS", Text: f.DNSProblem.Message},
+		messageSection("DNS", f.DNSProblem),
 		{Label: "Disk", Text: f.DiskProblem},
-		{Label: "Gang network", Text: cmp.Or(f.GangNetworkProblem().Message, f.GangInterface.String(), f.GangAddress)},
+		messageSection("Gang network", cmp.Or(f.GangNetworkProblem(), message.Plain(cmp.Or(f.GangInterface.String(), f.GangAddress)))),
 		{Label: "GPU source", Text: gpuSourceText(f)},
 		{Label: "GPUs", Text: whyNoGPUs, Rows: output.Map(devices, func(d gpu.Device) []string {
 			row := []string{n.DeviceIndex(&d), d.UUID, d.Type, string(d.State), deviceHealth(&d), holderText(n, &d), problemCause(&d)}
 			if checked := checkedText(&d); checked != "" {
-				row = append(row, "verified: "+checked)
+				row = append(row, "health check: "+checked)
 			}
 			return row
 		})},
@@ -168,7 +170,7 @@ func nodeDetail(n *cli.NameResolver, w *model.Node) []output.Section {
 func gpuSourceText(f *model.NodeFacts) string {
 	switch {
 	case f.GPUSource == "simulated":
-		return "SIMULATED: there is no hardware behind these GPUs"
+		return "SIMULATED (no real hardware)"
 	case f.CUDAVersion != "":
 		return fmt.Sprintf("driver %s, CUDA %s", f.DriverVersion, f.CUDAVersion)
 	case f.DriverVersion != "":
@@ -209,7 +211,7 @@ func rdmaText(f model.RDMAFacts) string {
 	if f.Link == "" {
 		return f.Problem
 	}
-	return fmt.Sprintf("%s (%s), for the gangs of trusted workspaces", f.Link, f.Devices)
+	return fmt.Sprintf("%s (%s), available to gangs in trusted workspaces", f.Link, f.Devices)
 }
 
 func freeText(n *model.Node) string {
@@ -219,7 +221,7 @@ func freeText(n *model.Node) string {
 	if n.OneGPU == nil {
 		return text(n.Free)
 	}
-	return text(n.Free) + "; for runs without GPUs: " + text(n.FreeWithoutGPUs)
+	return text(n.Free) + " (for CPU-only runs: " + text(n.FreeWithoutGPUs) + ")"
 }
 
 func oneGPUText(r *model.Resources) string {

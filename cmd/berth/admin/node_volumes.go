@@ -11,26 +11,31 @@ import (
 	"berth/cmd/berth/output"
 	"berth/internal/words"
 	"berth/model"
+	"berth/model/message"
 )
 
 // maxNamedVolumes is how many volumes of a node a message names.
 const maxNamedVolumes = 10
 
-// leftVolumesText returns the end of a sentence about a drained node; empty: the node has no volumes.
-func leftVolumesText(n *model.Node) string {
+// drainOutcome returns the state of a node's drain, and names the volumes that are still on the node.
+func drainOutcome(n *model.Node) message.Text {
+	text := nodeMessage(n, "is draining")
+	if len(n.Runs) == 0 {
+		text = nodeMessage(n, "drained")
+	}
 	names := output.Map(n.Volumes, func(v model.NodeVolume) string {
-		return fmt.Sprintf("%s of %s (%s)", v.Name, v.Owner, words.Size(v.DataMiB))
+		return fmt.Sprintf("%s (%s, %s)", v.Name, v.Owner, words.Size(v.DataMiB))
 	})
 	if more := len(names) - maxNamedVolumes; more > 0 {
 		names = append(names[:maxNamedVolumes], fmt.Sprintf("and %d more", more))
 	}
 	switch {
 	case len(names) == 0:
-		return ""
+		return text
 	case n.DrainsVolumes:
-		return "; volumes to move: " + strings.Join(names, ", ") + "; to see the progress: berth admin node get " + n.Name
+		return text.Advise("Moving volumes: %s. To check progress: `berth admin node get %s`", strings.Join(names, ", "), n.Name)
 	}
-	return "; volumes that stay there: " + strings.Join(names, ", ") + "; to move them: berth admin node drain " + n.Name + " --volumes"
+	return text.Advise("Remaining volumes: %s. To move them: `berth admin node drain %s --volumes`", strings.Join(names, ", "), n.Name)
 }
 
 func nodeVolumeCells(v model.NodeVolume) []string {
@@ -43,21 +48,22 @@ func waitForVolumes(ctx context.Context, cl *client.Client, node *model.Node, p 
 		example := ""
 		for _, v := range n.Volumes {
 			if !v.IsStuck && v.Message != "" {
-				example = cmp.Or(example, "; "+v.Name+": "+v.Message)
+				example = cmp.Or(example, " ("+v.Name+": "+v.Message+")")
 			}
 		}
 		if n.BackupsLeft > 0 {
-			example += fmt.Sprintf("; backups to make: %d", n.BackupsLeft)
+			example += ", " + words.Count(n.BackupsLeft, "backup") + " pending"
 		}
 		p.Show(n.Name + ": " + words.Count(len(n.Volumes), "volume") + " left" + example)
 	})
 	if ctx.Err() != nil {
-		return nil, model.Errorf(model.CodeUnavailable, "node %s still has volumes or backups, which move in the background (berth admin node get %[1]s)", node.Name)
+		return nil, model.Errorf(model.CodeUnavailable, "node %s is still moving volumes or backups in the background", node.Name).
+			Advise("To check progress: `berth admin node get %s`", node.Name)
 	} else if err != nil {
 		return nil, err
 	}
 	return n, errors.Join(append(output.Map(n.Volumes, func(v model.NodeVolume) error {
-		return model.Errorf(model.CodeConflict, "the volume of instance %s of %s stays on node %s: %s", v.Name, v.Owner, n.Name, v.Message)
+		return model.Errorf(model.CodeConflict, "can't move volume %s (owner %s) off node %s: %s", v.Name, v.Owner, n.Name, v.Message)
 	}), output.Map(n.Stuck, func(what string) error {
 		return model.Errorf(model.CodeConflict, "node %s has the only copy of %s", n.Name, what)
 	})...)...)

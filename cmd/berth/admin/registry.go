@@ -12,7 +12,7 @@ import (
 )
 
 func RegistryCommand(a *cli.App) *cobra.Command {
-	return a.Group("registry", "Manage logins to image registries", []string{"registries"}, registryHosts,
+	return a.Group("registry", "Manage registry credentials", []string{"registries"}, registryHosts,
 		registryListCommand(a), registryLoginCommand(a), registryLogoutCommand(a))
 }
 
@@ -28,7 +28,7 @@ func registryView(*cli.NameResolver) output.View[model.Registry] {
 
 func registryListCommand(a *cli.App) *cobra.Command {
 	return cli.ListCommand(a, cobra.Command{
-		Short:   "List registries with a saved login",
+		Short:   "List registries with saved credentials",
 		Example: `  berth admin registry ls`,
 	}, cli.Registries.All(), registryView)
 }
@@ -38,18 +38,18 @@ func registryLoginCommand(a *cli.App) *cobra.Command {
 	var fromStdin bool
 	c := &cobra.Command{
 		Use:   "login HOST -u USER --password-stdin",
-		Short: "Save a registry login for all nodes",
-		Long: `Saves a user name with a password or token for a registry, encrypted in the cluster's
-state. All nodes use this login for their pulls. The login isn't tested.
+		Short: "Save registry credentials for all nodes",
+		Long: `Save a username and a password or token that all nodes use to pull images. The credentials
+are stored encrypted and aren't validated.
 
-The password is read from standard input or from the terminal, not from a flag,
-because other users can see command lines.`,
+Enter the password at the prompt or pass it on stdin. There's no password flag, because other
+users can see command lines.`,
 		Example: `  berth admin registry login ghcr.io -u alice --password-stdin <token.txt
   berth admin registry login registry.lab:5000 -u alice`,
 		ValidArgsFunction: cobra.NoFileCompletions,
 		RunE: a.WithClient(func(c *cobra.Command, cl *client.Client, args []string) error {
 			if user == "" {
-				return cli.Usagef("%s needs -u USER", c.CommandPath())
+				return cli.Usagef("--username is required")
 			}
 			password, err := readPassword(a, args[0], user, fromStdin)
 			if err != nil {
@@ -59,11 +59,11 @@ because other users can see command lines.`,
 			if err != nil {
 				return err
 			}
-			return a.PrintResult(r, r.Host, "login to %s saved for user %s", r.Host, r.Username)
+			return a.PrintResult(r, r.Host, "credentials for %s saved (user %s)", r.Host, r.Username)
 		}),
 	}
-	c.Flags().StringVarP(&user, "username", "u", "", "user name at the registry")
-	c.Flags().BoolVar(&fromStdin, "password-stdin", false, "read the password or token from standard input")
+	c.Flags().StringVarP(&user, "username", "u", "", "registry username")
+	c.Flags().BoolVar(&fromStdin, "password-stdin", false, "read the password or token from stdin")
 	return c
 }
 
@@ -74,11 +74,11 @@ func readPassword(a *cli.App, host, user string, fromStdin bool) (string, error)
 	case fromStdin:
 		file = "-"
 	case !a.IsInteractive():
-		return "", cli.Usagef("a password is required: pass it on standard input with --password-stdin")
+		return "", cli.Usagef("password is required").Advise("Pass it on stdin with --password-stdin")
 	}
-	password, err := a.ReadSecret(fmt.Sprintf("Password of %s at %s: ", user, host), file)
+	password, err := a.ReadSecret(fmt.Sprintf("Password for %s at %s: ", user, host), file)
 	if err == nil && password == "" {
-		err = cli.Usagef("the password is empty")
+		err = cli.Usagef("password can't be empty")
 	}
 	return password, err
 }
@@ -87,9 +87,9 @@ func registryLogoutCommand(a *cli.App) *cobra.Command {
 	return cli.DeleteCommand(a, cobra.Command{
 		Use:     "logout HOST...",
 		Aliases: []string{"rm"},
-		Short:   "Delete registry logins",
+		Short:   "Remove registry credentials",
 		Example: `  berth admin registry logout ghcr.io`,
-	}, cli.Registries, "login to %s deleted")
+	}, cli.Registries, "credentials for %s removed")
 }
 
 var registryHosts = cli.Registries.All().Names(func(r *model.Registry) string { return r.Host })

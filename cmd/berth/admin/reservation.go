@@ -22,23 +22,24 @@ func ReservationCommand(a *cli.App) *cobra.Command {
 		slices.SortStableFunc(all, func(x, y model.Reservation) int { return x.From.Compare(y.From) })
 		return all, err
 	}
-	return a.Group("reservation", "Reserve GPUs for a user or a workspace", []string{"reservations"},
+	return a.Group("reservation", "Manage GPU reservations", []string{"reservations"},
 		cli.Reservations.All().Names(func(r *model.Reservation) string { return r.Name }),
 		cli.ListCommand(a, cobra.Command{
-			Short:   "List the reservations that haven't ended, the earliest first",
+			Short:   "List active and upcoming reservations",
 			Example: `  berth admin reservation ls`,
 		}, byStart, reservationView),
 		cli.GetCommand(a, cobra.Command{
 			Use:     "get NAME",
-			Short:   "Show one reservation, its GPUs, and the runs in its way",
+			Short:   "Show a reservation's GPUs and blocking runs",
 			Example: `  berth admin reservation get lab-1`,
 		}, cli.Reservations.Get, reservationView),
 		reservationCreateCommand(a), reservationSetCommand(a),
 		cli.DeleteCommand(a, cobra.Command{
 			Use:   "rm NAME...",
-			Short: "Cancel or end reservations",
-			Long: `Gives the GPUs of reservations back to everybody. The runs of the holder go on. The user of
-a reservation, owners and admins of its workspace, and cluster admins may delete it.`,
+			Short: "Cancel reservations",
+			Long: `Cancel reservations and release their GPUs. The holder's active runs continue.
+
+You must be the holder, an owner or admin of the holder's workspace, or a cluster admin.`,
 			Example: `  berth admin reservation rm lab-1`,
 		}, cli.Reservations, "reservation %s deleted"))
 }
@@ -64,7 +65,7 @@ func reservedText(n *cli.NameResolver, r *model.Reservation) string {
 }
 
 func reservationStatus(r *model.Reservation) string {
-	status := "planned"
+	status := "upcoming"
 	if r.IsActive {
 		status = "active"
 	}
@@ -80,10 +81,10 @@ func reservationView(n *cli.NameResolver) output.View[model.Reservation] {
 		Columns: []output.Column[model.Reservation]{
 			{Title: "NAME", Cell: func(r *model.Reservation) string { return r.Name }},
 			{Title: "STATUS", Cell: reservationStatus},
-			{Title: "FOR", Cell: func(r *model.Reservation) string { return cmp.Or(r.User, reservedForText(n, r)) }},
+			{Title: "HOLDER", Cell: func(r *model.Reservation) string { return cmp.Or(r.User, reservedForText(n, r)) }},
 			{Title: "GPUS", Cell: func(r *model.Reservation) string { return reservedText(n, r) }},
-			{Title: "FROM", Cell: func(r *model.Reservation) string { return output.Relative(r.From) }},
-			{Title: "UNTIL", Cell: func(r *model.Reservation) string { return output.Relative(r.Until) }},
+			{Title: "STARTS", Cell: func(r *model.Reservation) string { return output.Relative(r.From) }},
+			{Title: "ENDS", Cell: func(r *model.Reservation) string { return output.Relative(r.Until) }},
 			{Title: "STARTS AT", Wide: true, Cell: func(r *model.Reservation) string { return words.Time(r.From) }},
 			{Title: "ENDS AT", Wide: true, Cell: func(r *model.Reservation) string { return words.Time(r.Until) }},
 			{Title: "WORKSPACE", Wide: true, Cell: func(r *model.Reservation) string { return n.Workspace(r.Workspace) }},
@@ -100,9 +101,9 @@ func reservationDetail(n *cli.NameResolver, r *model.Reservation) []output.Secti
 		{Label: "Status", Text: reservationStatus(r)},
 		{Label: "Problem", Text: r.Problem},
 		{Label: "Note", Text: r.Note},
-		{Label: "For", Text: reservedForText(n, r)},
-		{Label: "From", Text: output.Time(r.From)},
-		{Label: "Until", Text: output.Time(r.Until)},
+		{Label: "Holder", Text: reservedForText(n, r)},
+		{Label: "Starts", Text: output.Time(r.From)},
+		{Label: "Ends", Text: output.Time(r.Until)},
 		{Label: "Reserved", Rows: output.Map(r.Hosts, func(h model.ReservedHost) []string {
 			var indexes []string
 			for _, d := range n.NodeDevices(h.Node) {
@@ -112,10 +113,10 @@ func reservationDetail(n *cli.NameResolver, r *model.Reservation) []output.Secti
 			}
 			return []string{n.Node(h.Node), "GPU " + strings.Join(indexes, ", "), words.Cores(h.CPUMilli), words.Size(h.MemoryMiB) + " memory"}
 		})},
-		{Label: "In the way", Rows: output.Map(r.InTheWay, func(run model.RunInTheWay) []string {
+		{Label: "Blocking runs", Rows: output.Map(r.InTheWay, func(run model.RunInTheWay) []string {
 			return []string{run.Name, run.User, n.Workspace(run.Workspace), "stops " + output.Remaining(run.EndsAt)}
 		})},
-		{Label: "Made by", Text: r.CreatedBy},
+		{Label: "Created by", Text: r.CreatedBy},
 		{Label: "Created", Text: output.Time(r.CreatedAt)},
 	}
 }

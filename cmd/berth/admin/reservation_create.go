@@ -31,9 +31,9 @@ type periodFlags struct {
 }
 
 func (f *periodFlags) addTo(c *cobra.Command, defaultStart string) {
-	c.Flags().StringVar(&f.from, "from", defaultStart, "the `time` of the start")
-	c.Flags().StringVar(&f.until, "until", "", "the `time` of the end")
-	c.Flags().Var(quantity.DurationFlag(&f.length), "for", "length of the period, such as 4h or 2d")
+	c.Flags().StringVar(&f.from, "from", defaultStart, "start `time`, e.g. \"Thu 9:00\"")
+	c.Flags().StringVar(&f.until, "until", "", "end `time`, e.g. 18:00")
+	c.Flags().Var(quantity.DurationFlag(&f.length), "for", "reservation length, e.g. 4h or 2d")
 }
 
 // parse returns the start, and the end or the length in seconds. Without --from, the start is the given one.
@@ -50,7 +50,7 @@ func (f *periodFlags) parse(now, start time.Time) (from, until time.Time, second
 		}
 	case f.length == nil:
 	case *f.length < time.Second || *f.length > model.MaxReservationPeriod:
-		err = cli.Usagef("--for: a reservation lasts at least a second, and at most %s", words.Duration(model.MaxReservationPeriod))
+		err = cli.Usagef("--for must be between 1s and %s", words.Duration(model.MaxReservationPeriod))
 	default:
 		seconds = int64(f.length.Seconds())
 	}
@@ -61,19 +61,21 @@ func reservationCreateCommand(a *cli.App) *cobra.Command {
 	var flags reserveFlags
 	c := &cobra.Command{
 		Use:   "create GPUS",
-		Short: "Reserve GPUs for a person or a workspace, for a period",
-		Long: `Reserves GPUs, with their part of the cores and memory of the node. Only cluster admins may
-reserve. GPUS is a number, or a number and a type, such as 8xH100. The GPUs are on one
-node if possible, and are chosen so that little work has to stop.
+		Short: "Reserve GPUs for a user or workspace",
+		Long: `Reserve GPUs, plus a proportional amount of CPU and memory (cluster admins only). GPUS is
+a count with an optional type, e.g. 8 or 8xH100.
 
-Runs of others use these GPUs until the reservation begins. Runs that are in the way get a
-warning, are stopped at the start, and go back to the queue. A job with --max-duration starts
-there only if it ends in time, or gets 12 hours. The holder starts runs as usual, and they go
-on after the end.
+berth picks GPUs on a single node if it can, and interrupts as little work as possible.
 
-Times are in your time zone (TZ): now, +2h, 9:00, "tomorrow 9:00", "Thu 9:00",
-"2026-12-31 9:00", also with UTC or an offset at the end. A weekday or a time of day means
-the next such time; for --until, the next after the start.`,
+Others can use the GPUs until the reservation starts. Blocking runs get a warning, then are
+stopped and requeued. A job with --max-duration starts on these GPUs only if it can finish in
+time or run for at least 12 hours.
+
+The holder starts runs as usual. They keep running after the reservation ends.
+
+Times are local (TZ) unless you append UTC or an offset. Examples: now, +2h, 9:00,
+"tomorrow 9:00", "Thu 9:00", "2026-12-31 9:00". A weekday or time of day means its next
+occurrence. For --until, that's the next one after the start.`,
 		Example: `  berth admin reservation create 8xH100 --from "Thu 9:00" --for 4h --for-user anna
   berth admin reservation create 12 --from "2027-01-11 14:00" --until 16:00 --for-workspace course --name lab-1
   berth admin reservation create 2 --from now --for 30m --for-user anna --dry-run`,
@@ -90,11 +92,11 @@ the next such time; for --until, the next after the start.`,
 	}
 	f, r := c.Flags(), &flags.request
 	flags.addTo(c, "now")
-	f.StringVar(&r.User, "for-user", "", "the `user` who gets the GPUs (default: you, or all members of --for-workspace)")
-	f.StringVar(&r.Workspace, "for-workspace", "", "the `workspace` whose runs get the GPUs")
-	f.StringVar(&r.Name, "name", "", "name of the reservation, which all users see (default res-NUMBER)")
-	f.StringVar(&r.Node, "node", "", "reserve the GPUs of this node")
-	f.BoolVar(&r.DryRun, "dry-run", false, "show the GPUs and the runs in the way, and reserve nothing")
+	f.StringVar(&r.User, "for-user", "", "`user` to reserve for (default: you, or everyone in --for-workspace)")
+	f.StringVar(&r.Workspace, "for-workspace", "", "`workspace` to reserve for")
+	f.StringVar(&r.Name, "name", "", "reservation name, visible to all users (default: res-NUMBER)")
+	f.StringVar(&r.Node, "node", "", "reserve GPUs on this node")
+	f.BoolVar(&r.DryRun, "dry-run", false, "preview the GPUs and blocking runs without reserving anything")
 	return a.WithYesFlag(c)
 }
 
@@ -103,7 +105,7 @@ var gpusPattern = regexp.MustCompile(`^(\d{1,6})(?: ?[xX×*] ?(\S.*))?$`)
 func (f *reserveFlags) setGPUs(text string) (err error) {
 	m := gpusPattern.FindStringSubmatch(text)
 	if m == nil {
-		return cli.Usagef("%q is not a number of GPUs such as 8 or 8xH100; berth admin reservation ls shows the reservations", text)
+		return cli.Usagef("invalid GPU count %q", text).Advise("Use a number with an optional type, e.g. 8 or 8xH100")
 	}
 	f.request.GPUType = m[2]
 	f.request.GPUCount, err = strconv.Atoi(m[1])
@@ -114,7 +116,7 @@ func (f *reserveFlags) setGPUs(text string) (err error) {
 func (f *reserveFlags) setPeriod(now time.Time) error {
 	from, until, seconds, err := f.parse(now, now)
 	if err == nil && until.IsZero() && seconds == 0 {
-		return cli.Usagef("a reservation needs an end: add a length such as --for 4h, or a time such as --until 18:00")
+		return cli.Usagef("reservation needs an end time").Advise("Add --for or --until, e.g. --for 4h or --until 18:00")
 	}
 	if !from.Equal(now) {
 		f.request.From = from.Truncate(time.Second)
@@ -141,13 +143,13 @@ func reserve(a *cli.App, n *cli.NameResolver, isDryRun bool, send func(isDryRun 
 	}
 	head := "reservation " + r.Name
 	if isDryRun {
-		head = "dry run, nothing was reserved"
+		head = "dry run (nothing reserved)"
 	}
 	if err := a.PrintResult(r, r.Name, "%s: %s for %s", head, reservedText(n, r), reservedForText(n, r)); err != nil || !a.IsForPeople() {
 		return err
 	}
-	a.PrintLine("from  %s, %s", localMoment(r.From), output.Remaining(r.From))
-	a.PrintLine("until %s, after %s", localMoment(r.Until), words.Duration(r.Until.Sub(r.From)))
+	a.PrintLine("Starts: %s (%s)", localMoment(r.From), output.Remaining(r.From))
+	a.PrintLine("Ends:   %s (after %s)", localMoment(r.Until), words.Duration(r.Until.Sub(r.From)))
 	for _, line := range describeRunsInTheWay(n, r) {
 		a.PrintLine("%s", line)
 	}
@@ -155,14 +157,14 @@ func reserve(a *cli.App, n *cli.NameResolver, isDryRun bool, send func(isDryRun 
 		a.PrintLine("%s", r.Note)
 	}
 	if !r.IsActive {
-		a.PrintLine("until the start, others go on using these GPUs; runs that are still there then are stopped, and go back to the queue")
+		a.PrintLine("Others can use these GPUs until the reservation starts. Their runs are then stopped and requeued.")
 	}
 	return nil
 }
 
 func describeRunsInTheWay(n *cli.NameResolver, r *model.Reservation) []string {
 	return output.Map(r.InTheWay, func(run model.RunInTheWay) string {
-		return fmt.Sprintf("in the way: %s of %s in workspace %s is stopped by %s, and goes back to the queue",
+		return fmt.Sprintf("blocking run %s (%s, workspace %s) will be stopped and requeued by %s",
 			run.Name, run.User, n.Workspace(run.Workspace), words.Time(run.EndsAt))
 	})
 }

@@ -17,13 +17,14 @@ func reservationSetCommand(a *cli.App) *cobra.Command {
 	var period periodFlags
 	c := &cobra.Command{
 		Use:   "set NAME",
-		Short: "Change the period, the number of GPUs or the holder of a reservation",
-		Long: `Changes a reservation, also an active one. Only cluster admins may change it. The
-reservation keeps its GPUs where it can, and stays as it is if the change is refused.
+		Short: "Change a reservation's time, GPU count or holder",
+		Long: `Change an upcoming or active reservation (cluster admins only). It keeps the same GPUs
+where possible. If the change is rejected, the reservation stays as it was.
 
---from alone moves the whole period. --for counts from the start. --for-workspace without
---for-user gives the GPUs to all members. Times are written as for
-berth admin reservation create.`,
+--from by itself shifts both the start and the end. --for is measured from the start.
+--for-workspace without --for-user reserves the GPUs for all members.
+
+For time formats, see berth admin reservation create --help-all`,
 		Example: `  berth admin reservation set lab-1 --until 18:00
   berth admin reservation set thesis --gpus 4 --for-user bob`,
 		RunE: a.WithClient(func(c *cobra.Command, cl *client.Client, args []string) error {
@@ -49,9 +50,9 @@ berth admin reservation create.`,
 	period.addTo(c, "")
 	f := c.Flags()
 	f.Var(quantity.NumberFlag(&change.GPUCount, ""), "gpus", "number of GPUs")
-	f.Var(quantity.TextFlag(&change.User), "for-user", "the `user` who gets the GPUs")
-	f.StringVar(&change.Workspace, "for-workspace", "", "the `workspace` whose runs get the GPUs")
-	f.BoolVar(&change.DryRun, "dry-run", false, "show the GPUs and the runs in the way, and change nothing")
+	f.Var(quantity.TextFlag(&change.User), "for-user", "`user` to reserve for")
+	f.StringVar(&change.Workspace, "for-workspace", "", "`workspace` to reserve for")
+	f.BoolVar(&change.DryRun, "dry-run", false, "preview the GPUs and blocking runs without changing anything")
 	return a.WithYesFlag(c)
 }
 

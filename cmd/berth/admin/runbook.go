@@ -17,9 +17,11 @@ import (
 func RunbookCommand(a *cli.App) *cobra.Command {
 	return &cobra.Command{
 		Use:   "runbook [NAME]",
-		Short: "Show what to do in an emergency",
-		Long: `Prints the runbook that berth status or an alert has named, or lists all runbooks. The
-command needs no berthd. The links of a runbook start at /usr/share/doc/berth/runbooks.`,
+		Short: "Show troubleshooting runbooks",
+		Long: `Print the runbook named in an alert or in berth status, or list all runbooks. This works
+even when berthd is down.
+
+Links in runbooks are relative to /usr/share/doc/berth/runbooks.`,
 		Example: `  berth admin runbook
   berth admin runbook node-unreachable`,
 		ValidArgsFunction: cobra.FixedCompletions(output.Map(runbooks.All(), func(r runbooks.Runbook) string { return r.Name }), cobra.ShellCompDirectiveNoFileComp),
@@ -29,7 +31,7 @@ command needs no berthd. The links of a runbook start at /usr/share/doc/berth/ru
 			}
 			r, isKnown := runbooks.Find(args[0])
 			if !isKnown {
-				return model.Errorf(model.CodeNotFound, "there is no runbook %.40q", args[0]).Advise("`berth admin runbook` lists them")
+				return model.Errorf(model.CodeNotFound, "runbook %.40q not found", args[0]).Advise("To list runbooks: `berth admin runbook`")
 			}
 			if a.IsMachineReadable() {
 				return a.WriteDocument(r)
@@ -43,7 +45,7 @@ command needs no berthd. The links of a runbook start at /usr/share/doc/berth/ru
 var runbookView = output.View[runbooks.Runbook]{
 	Columns: []output.Column[runbooks.Runbook]{
 		{Title: "NAME", Cell: func(r *runbooks.Runbook) string { return r.Name }},
-		{Title: "FOR", Cell: func(r *runbooks.Runbook) string { return r.Title }},
+		{Title: "TITLE", Cell: func(r *runbooks.Runbook) string { return r.Title }},
 	},
 	Name: func(r *runbooks.Runbook) string { return r.Name },
 }

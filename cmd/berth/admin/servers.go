@@ -16,11 +16,11 @@ func ClusterStatusCommand(a *cli.App) *cobra.Command {
 	return &cobra.Command{
 		Use:     "status",
 		Aliases: []string{"servers"},
-		Short:   "List the servers with role, health and lag",
-		Long: `Lists the servers that hold the cluster's state, as the leader sees them. An odd
-number of servers are voters. The others are candidates: they have a full copy of the
-state but don't vote. A write is confirmed when a majority of the voters has stored
-it.`,
+		Short:   "List servers with their role, health and lag",
+		Long: `List the servers that store the cluster state, as seen by the leader.
+
+An odd number of servers are voters, and a write commits once a majority of them store it.
+The rest are candidates, which replicate the state but don't vote.`,
 		Example: "  berth admin cluster status\n  berth admin cluster status -o wide",
 		RunE: a.WithClient(func(c *cobra.Command, cl *client.Client, _ []string) error {
 			all, err := cl.Servers(c.Context())
@@ -49,8 +49,8 @@ func serverView() output.View[model.Server] {
 			{Title: "ADDRESS", Cell: func(s *model.Server) string { return s.Address }},
 			{Title: "TERM", Cell: func(s *model.Server) string { return fmt.Sprint(s.Term) }},
 			{Title: "INDEX", Cell: func(s *model.Server) string { return fmt.Sprint(s.Index) }},
-			{Title: "BEHIND", Cell: func(s *model.Server) string { return fmt.Sprint(s.MissingEntries) }},
-			{Title: "CLOCK", Cell: func(s *model.Server) string { return fmt.Sprintf("%+d ms", s.ClockOffsetMS) }},
+			{Title: "LAG", Cell: func(s *model.Server) string { return fmt.Sprint(s.MissingEntries) }},
+			{Title: "CLOCK SKEW", Cell: func(s *model.Server) string { return fmt.Sprintf("%+dms", s.ClockOffsetMS) }},
 			{Title: "CERTIFICATE EXPIRES", Wide: true, Cell: func(s *model.Server) string { return output.Time(s.CertificateExpiresAt) }},
 			{Title: "VERSION", Cell: func(s *model.Server) string { return s.Version }},
 			{Title: "MESSAGE", HasAdvice: true, Cell: func(s *model.Server) string { return s.Message }},
@@ -78,7 +78,7 @@ func printUpgrade(ctx context.Context, a *cli.App, cl *client.Client) {
 	}
 	for _, warning := range s.Warnings {
 		if warning.Code == "upgrade_unfinished" {
-			a.PrintLine("%s", warningText(&warning))
+			printWarning(a, &warning)
 		}
 	}
 }

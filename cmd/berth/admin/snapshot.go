@@ -21,21 +21,23 @@ import (
 )
 
 func SnapshotCommand(a *cli.App) *cobra.Command {
-	return a.Group("snapshot", "Save and restore the cluster's state", nil, nil, snapshotSaveCommand(a), snapshotInspectCommand(a), snapshotRestoreCommand(a))
+	return a.Group("snapshot", "Back up and restore the cluster state", nil, nil,
+		snapshotSaveCommand(a), snapshotInspectCommand(a), snapshotRestoreCommand(a))
 }
 
 func snapshotSaveCommand(a *cli.App) *cobra.Command {
 	return &cobra.Command{
 		Use:   "save [FILE]",
-		Short: "Save the cluster's state to a file",
-		Long: `Saves the whole state of the cluster to a file that only you can read: workspaces,
-instances, runs, costs. The data of volumes and images aren't included. Also keep
-copies of secret.key and node-id from the data directory of a server, in another place:
-without the first, secrets can't be decrypted, and without both, the other nodes of the
-cluster don't connect to a server that was restored on a new disk.
+		Short: "Save the cluster state to a file",
+		Long: `Save the cluster state (workspaces, instances, runs and costs) to a file that only you can
+read. Volume data and images aren't included. Back up secret.key and node-id from a server's
+data directory separately.
 
-The default file name has the cluster's name and the time. An existing file is
-replaced when the new one is complete. The file - is standard output.`,
+You need secret.key to decrypt secrets. You need both files for other nodes to reconnect to a
+server restored on a new disk.
+
+The default filename is the cluster name plus a timestamp. Use - to write to stdout. An
+existing file is replaced only after the new one is complete.`,
 		Example: `  berth admin cluster snapshot save
   berth admin cluster snapshot save /mnt/backup/berth.snapshot`,
 		RunE: a.WithClient(func(c *cobra.Command, cl *client.Client, args []string) error {
@@ -76,28 +78,27 @@ func snapshotFile(cluster string, at time.Time) string {
 func verifyWritten(w io.Writer) (head model.SnapshotHeader, err error) {
 	f, ok := w.(*os.File)
 	if !ok {
-		return head, errors.New("the file can't be read again")
+		return head, errors.New("can't verify snapshot: output isn't a file")
 	}
 	if _, err := f.Seek(0, io.SeekStart); err != nil {
-		return head, fmt.Errorf("read %s again: %w", f.Name(), err)
+		return head, fmt.Errorf("rewind %s: %w", f.Name(), err)
 	}
 	return snapshotfile.Verify(f)
 }
 
 func printSaved(a *cli.App, file string, head *model.SnapshotHeader) error {
-	err := a.PrintResult(head, file, "%s: cluster %s at index %d, %s", file, head.Name, head.Index, contentsText(&head.Contents))
+	err := a.PrintResult(head, file, "saved %s (cluster %s, index %d): %s", file, head.Name, head.Index, contentsText(&head.Contents))
 	if a.IsForPeople() && len(head.Keys) > 0 {
-		a.PrintLine("to decrypt its secrets, key %s is required: also keep a copy of secret.key", strings.Join(head.Keys, ", "))
+		a.PrintLine("Back up secret.key too: decrypting the snapshot's secrets requires key %s", strings.Join(head.Keys, ", "))
 	}
 	if a.IsForPeople() && head.Contents.Nodes > 1 {
-		a.PrintLine("after a restore on a new disk, other nodes only connect to a server with its old secret.key and node-id: " +
-			"also keep copies of these files of its data directory")
+		a.PrintLine("Keep the server's node-id and secret.key: other nodes won't reconnect to a server restored without them")
 	}
 	return err
 }
 
 func contentsText(c *model.StateCounts) string {
-	return strings.Join([]string{words.Count(c.Workspaces, "workspace"), words.Count(c.Instances, "instance"), words.Count(c.LiveRuns, "live run"),
+	return strings.Join([]string{words.Count(c.Workspaces, "workspace"), words.Count(c.Instances, "instance"), words.Count(c.LiveRuns, "unfinished run"),
 		words.Count(c.Nodes, "node"), words.Count(c.Volumes, "volume"), words.Money(c.SpentMicroUSD) + " spent"}, ", ")
 }
 
@@ -105,8 +106,8 @@ func snapshotInspectCommand(a *cli.App) *cobra.Command {
 	return &cobra.Command{
 		Use:   "inspect FILE",
 		Short: "Verify a snapshot and show its contents",
-		Long: `Verifies the checksums of a snapshot and shows its contents. This works without a
-daemon. The exit code is 1 if the file is damaged.`,
+		Long: `Verify a snapshot's checksums and summarize its contents. This works without berthd.
+The exit code is 1 if the file is corrupt.`,
 		Example: `  berth admin cluster snapshot inspect /var/lib/berth/snapshots/berth-20260131T000000Z.snapshot`,
 		RunE: func(_ *cobra.Command, args []string) error {
 			f, err := openSnapshot(args[0])
@@ -126,30 +127,30 @@ daemon. The exit code is 1 if the file is damaged.`,
 func openSnapshot(file string) (*os.File, error) {
 	f, err := os.Open(file)
 	if err != nil {
-		return nil, fmt.Errorf("read the snapshot: %w", err)
+		return nil, fmt.Errorf("read snapshot: %w", err)
 	}
 	if info, err := f.Stat(); err == nil && info.IsDir() {
 		f.Close()
-		return nil, fmt.Errorf("%s is a directory: name a snapshot file", file)
+		return nil, fmt.Errorf("%s is a directory, not a snapshot file", file)
 	}
 	return f, nil
 }
 
 func snapshotDetail(h *model.SnapshotHeader) []output.Section {
-	keys := "none: there are no secrets"
+	keys := "none (no secrets)"
 	if len(h.Keys) > 0 {
 		keys = strings.Join(h.Keys, ", ") + " in secret.key"
 	}
 	return []output.Section{
-		{Label: "File", Text: "complete, checksums are valid"},
+		{Label: "Integrity", Text: "ok (checksums match)"},
 		{Label: "Cluster", Text: fmt.Sprintf("%s (%s)", h.Name, h.Cluster)},
 		{Label: "Taken", Text: output.Time(h.TakenAt)},
-		{Label: "Index", Text: fmt.Sprintf("%d, term %d, incarnation %d", h.Index, h.Term, h.Incarnation)},
+		{Label: "Index", Text: fmt.Sprintf("%d (term %d, incarnation %d)", h.Index, h.Term, h.Incarnation)},
 		{Label: "Required key", Text: keys},
 		{Label: "Size", Text: words.Bytes(h.Bytes)},
 		{Label: "Workspaces", Text: fmt.Sprint(h.Contents.Workspaces)},
 		{Label: "Instances", Text: fmt.Sprint(h.Contents.Instances)},
-		{Label: "Live runs", Text: fmt.Sprint(h.Contents.LiveRuns)},
+		{Label: "Unfinished runs", Text: fmt.Sprint(h.Contents.LiveRuns)},
 		{Label: "Nodes", Text: fmt.Sprint(h.Contents.Nodes)},
 		{Label: "Volumes", Text: fmt.Sprint(h.Contents.Volumes)},
 		{Label: "Total spent", Text: words.Money(h.Contents.SpentMicroUSD)},

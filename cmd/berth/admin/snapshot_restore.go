@@ -17,18 +17,16 @@ func snapshotRestoreCommand(a *cli.App) *cobra.Command {
 	var dryRun bool
 	c := &cobra.Command{
 		Use:   "restore FILE",
-		Short: "Replace the cluster's state by a snapshot",
-		Long: `Restores the cluster's state from a snapshot. Later changes are lost, and objects that
-were deleted later return. The command first shows the differences and asks for
-confirmation.
+		Short: "Restore the cluster state from a snapshot",
+		Long: `Restore the cluster state from a snapshot. All changes since the snapshot are undone,
+including deletions. You'll see what will change before you confirm.
 
-Containers keep running. A container whose run is in the snapshot belongs to this run
-again. All others are quarantined, and their GPUs aren't allocated until you end the
-containers (berth admin node orphans). The data of volumes isn't changed.
+Volume data isn't touched, and containers keep running. Containers whose runs are in the
+snapshot are reattached. The rest are quarantined, and their GPUs stay unavailable until you
+reap or adopt them. To list them: berth admin node orphans
 
-An empty cluster accepts any snapshot and takes over the snapshot's identity. Other
-clusters accept only their own snapshots. secret.key must contain the keys that
-decrypt the snapshot's secrets.`,
+An empty cluster accepts any snapshot and takes on its identity. Other clusters accept only
+their own snapshots. secret.key must contain the keys for the snapshot's secrets.`,
 		Example: `  berth admin cluster snapshot restore berth.snapshot --dry-run
   berth admin cluster snapshot restore berth.snapshot --yes`,
 		RunE: a.WithClient(func(c *cobra.Command, cl *client.Client, args []string) error {
@@ -51,7 +49,7 @@ decrypt the snapshot's secrets.`,
 			return printRestoration(a, done)
 		}),
 	}
-	c.Flags().BoolVar(&dryRun, "dry-run", false, "only show the differences")
+	c.Flags().BoolVar(&dryRun, "dry-run", false, "show what would change without restoring")
 	return a.WithYesFlag(c)
 }
 
@@ -78,26 +76,26 @@ func printRestoration(a *cli.App, r *model.RestoreResult) error {
 func restorationText(r *model.RestoreResult) []string {
 	h := r.Snapshot
 	lines := []string{fmt.Sprintf("cluster %s will be restored to %s (index %d): %s", h.Name, words.ExactTime(h.TakenAt), h.Index, contentsText(&h.Contents)),
-		fmt.Sprintf("current state at index %d: %s", r.Index, contentsText(&r.Replaced))}
+		fmt.Sprintf("current state (index %d): %s", r.Index, contentsText(&r.Replaced))}
 	if r.Applied {
-		lines = []string{fmt.Sprintf("cluster %s was restored to %s (index %d), incarnation %d: %s",
+		lines = []string{fmt.Sprintf("cluster %s restored to %s (index %d, incarnation %d): %s",
 			h.Name, words.ExactTime(h.TakenAt), h.Index, r.Incarnation, contentsText(&h.Contents))}
 	}
 	add := func(label string, names []string, what, more string) {
 		if len(names) > 0 {
-			lines = append(lines, fmt.Sprintf("%s: %s%s: %s", label, words.Count(len(names), what), more, joinLimited(names)))
+			lines = append(lines, fmt.Sprintf("%s %s%s: %s", words.Count(len(names), what), label, more, joinLimited(names)))
 		}
 	}
 	add("lost", r.LostWorkspaces, "workspace", "")
 	add("lost", r.LostInstances, "instance", "")
-	add("moved", r.LostVolumes, "volume", ` (to a new workspace "restored")`)
-	add("detached", r.DetachedVolumes, "volume", " (berth volume ls)")
-	add("restored", r.RestoredInstances, "instance", " that was deleted")
+	add("moved", r.LostVolumes, "volume", ` to new workspace "restored"`)
+	add("detached", r.DetachedVolumes, "volume", " (see berth volume ls)")
+	add("restored", r.RestoredInstances, "deleted instance", "")
 	var left []string
 	for _, q := range r.Quarantined {
 		left = append(left, cmp.Or(q.Name, q.Run)+" on "+cmp.Or(q.NodeName, q.Node))
 	}
-	add("quarantined", left, "container", " (still running, GPUs not allocated)")
+	add("quarantined", left, "container", " (still running, GPUs unavailable)")
 	return lines
 }
 

@@ -25,14 +25,14 @@ func StatusCommand(a *cli.App) *cobra.Command {
 	var isAll bool
 	command := &cobra.Command{
 		Use:   "status",
-		Short: "Show an overview of the cluster: nodes, GPUs, runs, warnings",
-		Long: `Shows the state of the cluster as seen by one server: the leader, the nodes, the GPUs
-by state, the runs by phase, and all known problems with what to do, the worst first.
-Cluster admins also see what berth admin doctor finds on each node, and the state of the
-servers. The command works while the cluster has no leader.
+		Short: "Show cluster status and warnings",
+		Long: `Show an overview of nodes, GPUs and runs, followed by any problems and how to fix them.
+This works even when the cluster has no leader.
 
-A problem of three or more nodes takes one line, and the table of nodes is left out
-in a cluster with more than ten nodes. --all shows everything.`,
+Cluster admins also see server health and each node's doctor findings.
+
+Problems that affect 3 or more nodes are grouped, and the node table is hidden in clusters
+with more than 10 nodes. Use --all to see everything.`,
 		Example: `  berth status
   berth status --all
   berth status -o json | jq .devices`,
@@ -59,28 +59,29 @@ in a cluster with more than ten nodes. --all shows everything.`,
 				}
 			}
 			for _, warning := range s.Warnings {
-				a.PrintLine("%s", warningText(&warning))
+				printWarning(a, &warning)
 			}
 			if commands := runbookCommands(s.Warnings); commands != "" {
-				a.PrintLine("Step by step: %s", commands)
+				a.PrintLine("For troubleshooting steps: %s", commands)
 			}
 			return nil
 		}),
 	}
-	command.Flags().BoolVar(&isAll, "all", false, "one line for each node and each problem")
+	command.Flags().BoolVar(&isAll, "all", false, "list every node and problem individually")
 	return command
 }
 
 var severityLabels = map[model.Severity]string{model.SeverityError: "ERROR", model.SeverityInfo: "NOTE"}
 
-// warningText returns the line of a warning. w.More is a command that shows details; it is added unless the message
-// suggests the same command.
-func warningText(w *model.StatusWarning) string {
-	text := cmp.Or(severityLabels[w.Severity], "WARNING") + ": " + w.Message
-	if w.More != "" && w.Severity != model.SeverityInfo && w.More != w.Command {
-		text += " (more: " + w.More + ")"
+// printWarning prints a warning, with its advice and the command for details indented below it.
+func printWarning(a *cli.App, w *model.StatusWarning) {
+	a.PrintLine("%s: %s", cmp.Or(severityLabels[w.Severity], "WARNING"), w.Brief())
+	if w.Advice != "" {
+		a.PrintLine("  %s", w.Advice)
 	}
-	return text
+	if w.More != "" && w.Severity != model.SeverityInfo && w.More != w.Command {
+		a.PrintLine("  See also: %s", w.More)
+	}
 }
 
 // maxListedNodes is the size of the largest cluster whose status has a table of the nodes.
@@ -88,19 +89,19 @@ const maxListedNodes = 10
 
 func nodeCountsText(n model.NodeCounts) string {
 	counts := map[string]int{"ready": n.Ready, "not ready": n.Total - n.Ready - n.Unreachable, "unreachable": n.Unreachable}
-	text := fmt.Sprintf("%d: %s", n.Total, countsText(counts, []string{"ready"}))
+	text := fmt.Sprintf("%d (%s)", n.Total, countsText(counts, []string{"ready"}))
 	if n.Cordoned > 0 {
-		text += fmt.Sprintf("; %d closed for new runs", n.Cordoned)
+		text += fmt.Sprintf(", %d unschedulable", n.Cordoned)
 	}
-	return text + "; berth admin node ls shows them"
+	return text + ". To list them: berth admin node ls"
 }
 
 // showWorker shows the status of a worker, which doesn't know the cluster's state.
 func showWorker(a *cli.App, s *model.Overview) {
 	a.WriteSections([]output.Section{
-		{Label: "Node", Text: fmt.Sprintf("a worker (berthd %s)", s.Version)},
+		{Label: "Node", Text: fmt.Sprintf("worker (berthd %s)", s.Version)},
 		{Label: "Runs on this node", Text: fmt.Sprint(s.Runs["here"])},
-		{Label: "More", Text: "run 'berth status' on a server, or here with an API key (BERTH_TOKEN)"},
+		{Label: "Cluster status", Text: "run 'berth status' on a server, or set BERTH_TOKEN to an API key"},
 	})
 }
 
@@ -121,12 +122,12 @@ func showStatus(ctx context.Context, a *cli.App, cl *client.Client, s *model.Ove
 	}
 	a.WriteSections([]output.Section{
 		{Label: "Cluster", Text: clusterText(s)},
-		{Label: "Leader", Text: cmp.Or(n.Node(s.Leader), "NONE: nothing can be changed until one is elected")},
+		{Label: "Leader", Text: cmp.Or(n.Node(s.Leader), "NONE (read-only until a leader is elected)")},
 		{Label: "Server", Text: fmt.Sprintf("%s (berthd %s, index %d)", n.Node(s.Server), s.Version, s.Index)},
 		{Label: "Versions", Text: versionsText(nodes)},
 		{Label: "Remote login", Text: cli.RemoteLogin(s)},
 		{Label: "SSH", Text: sshGatewayText(s.SSH)},
-		{Label: "You", Text: s.User},
+		{Label: "User", Text: s.User},
 		{Label: "Nodes", Text: nodeCounts},
 		{Label: "GPUs", Text: deviceCounts(devices)},
 		{Label: "Idle GPUs", Text: idleDevicesText(ctx, cl)},
@@ -142,7 +143,7 @@ func showStatus(ctx context.Context, a *cli.App, cl *client.Client, s *model.Ove
 		}
 	}
 	for _, e := range s.EndingSoon {
-		a.PrintLine("ENDS SOON: %s %s", cmp.Or(e.Name, e.Run), n.InWorkspace(e.Workspace, n.WithOwner(e.Owner, e.Name, output.Ending(e.EndsAt, e.Message))))
+		a.PrintLine("ENDING SOON: %s %s", cmp.Or(e.Name, e.Run), n.InWorkspace(e.Workspace, n.WithOwner(e.Owner, e.Name, output.Ending(e.EndsAt, e.Message))))
 	}
 	return nil
 }
@@ -155,14 +156,14 @@ func backupsText(s *model.Overview) string {
 	case total == 0:
 		return ""
 	case s.Nodes.Total == 1 && s.Cluster.Bucket == nil:
-		return "none, because backups of volumes need a second node or a bucket (berth admin cluster set --bucket URL)"
+		return "none (add a second node, or a bucket with berth admin cluster set --bucket URL)"
 	}
-	text := fmt.Sprintf("of %d of %s", total-c.Missing, words.Count(total, "volume"))
+	text := fmt.Sprintf("%d of %s backed up", total-c.Missing, words.Count(total, "volume"))
 	if c.Changed > 0 {
-		text += "; the oldest that may lack files is from " + output.Ago(c.OldestAt)
+		text += ", oldest outdated backup taken " + output.Ago(c.OldestAt)
 	}
 	if s.Cluster.Interval() == 0 {
-		text += "; automatic backups are off"
+		text += " (automatic backups are off)"
 	}
 	return text
 }
@@ -172,13 +173,13 @@ func versionsText(nodes []model.Node) string {
 	counts := map[string]int{}
 	for i := range nodes {
 		if version := nodes[i].Facts.Version; version != "" {
-			counts["with berthd "+version]++
+			counts["on berthd "+version]++
 		}
 	}
 	if len(counts) < 2 {
 		return ""
 	}
-	return countsText(counts, nil) + "; berth admin node ls -o wide shows which"
+	return countsText(counts, nil) + " (see berth admin node ls -o wide)"
 }
 
 // sshGatewayText returns "" for a server without an SSH gateway.
@@ -191,11 +192,11 @@ func sshGatewayText(g *model.SSHGateway) string {
 
 func clusterText(s *model.Overview) string {
 	if s.Cluster == nil {
-		return "not initialised yet"
+		return "not initialized"
 	}
 	text := fmt.Sprintf("%s (%s)", s.Cluster.Name, s.Cluster.ID)
 	if s.Cluster.KillSwitch {
-		text += ", KILL SWITCH ON: nothing starts"
+		text += ", KILL SWITCH ON (no runs can start)"
 	}
 	return text
 }
@@ -220,12 +221,12 @@ func deviceCounts(devices []gpu.Device) string {
 	if total == 0 {
 		return "none"
 	}
-	text := fmt.Sprintf("%d: %s", total, countsText(counts, []string{"free", "reserved", "held", "releasing", "stuck", "unavailable"}))
+	text := fmt.Sprintf("%d (%s)", total, countsText(counts, []string{"free", "reserved", "held", "releasing", "stuck", "unavailable"}))
 	if bad > 0 {
-		text += fmt.Sprintf("; %d unhealthy or missing", bad)
+		text += fmt.Sprintf(", %d unhealthy or missing", bad)
 	}
 	if simulated > 0 {
-		text += fmt.Sprintf("; %d SIMULATED", simulated)
+		text += fmt.Sprintf(", %d SIMULATED", simulated)
 	}
 	return text
 }
@@ -258,9 +259,9 @@ func idleDevicesText(ctx context.Context, cl *client.Client) string {
 	case count == 0:
 		return ""
 	case rate == 0:
-		return fmt.Sprintf("%d held without use: berth top shows them", count)
+		return fmt.Sprintf("%d allocated but idle (see berth top)", count)
 	}
-	return fmt.Sprintf("%d held without use, %s/h: berth top shows them", count, words.Money(rate))
+	return fmt.Sprintf("%d allocated but idle, costing %s/h (see berth top)", count, words.Money(rate))
 }
 
 var (

@@ -19,7 +19,7 @@ import (
 )
 
 func TokenCommand(a *cli.App) *cobra.Command {
-	return a.Group("token", "Manage tokens for nodes that join the cluster",
+	return a.Group("token", "Manage join tokens for new nodes",
 		[]string{"tokens"}, tokenIDs, tokenCreateCommand(a), tokenListCommand(a), tokenRevokeCommand(a))
 }
 
@@ -54,9 +54,9 @@ func joinedHosts(n *cli.NameResolver, j *model.JoinToken) (hosts []string) {
 
 func tokenListCommand(a *cli.App) *cobra.Command {
 	return cli.ListCommand(a, cobra.Command{
-		Short: "List join tokens, and the nodes that have joined with them",
-		Long: `Lists join tokens, also expired and revoked ones, and the nodes that have joined with each
-token. The address of a node is the one that the server saw during the join.`,
+		Short: "List join tokens",
+		Long: `List join tokens, including expired and revoked ones. USED BY shows the nodes that joined
+with each token and the addresses they connected from.`,
 		Example: `  berth admin cluster token ls`,
 	}, cli.Tokens.All(), tokenView)
 }
@@ -65,7 +65,7 @@ func tokenRevokeCommand(a *cli.App) *cobra.Command {
 	return &cobra.Command{
 		Use:     "revoke ID...",
 		Aliases: []string{"rm", "delete"},
-		Short:   "Revoke join tokens; nodes that have joined stay",
+		Short:   "Revoke join tokens (nodes that already joined aren't affected)",
 		Example: `  berth admin cluster token revoke 01980000-0000-7000-8000-00000000000b`,
 		RunE: a.WithClient(func(c *cobra.Command, cl *client.Client, args []string) error {
 			for i, text := range args {
@@ -87,15 +87,16 @@ func tokenCreateCommand(a *cli.App) *cobra.Command {
 	c := &cobra.Command{
 		Use:   "create",
 		Short: "Create a join token and print the join command",
-		Long: `Creates a join token. On a terminal, the command prints the lines to paste as root on the
-new node, where berth must be installed, and in scripts the token alone. The first token
-opens this node's port for other nodes (tls_listen, 7181 by default). A worker runs
-instances. A server also stores the cluster's state; with three servers the cluster
-survives the loss of one.
+		Long: `Create a token for adding a node. In a terminal, this prints a command to run as root on
+the new node, which must have berth installed. In scripts, it prints only the token.
 
-The token is secret and shown only once: whoever has it can add a node, and a server can
-read all secrets of the cluster. Don't put it into the arguments of a command, which all
-users of a node can read: berthd join reads it from standard input.`,
+Workers run instances and jobs. Servers also store the cluster state. With three servers, the
+cluster survives losing one. Creating the first token opens this node's cluster port
+(tls_listen, default 7181).
+
+The token is shown only once. Keep it secret: anyone who has it can add a node, and servers can
+read every secret in the cluster. Pass it to berthd join on stdin, because other users can see
+command lines.`,
 		Example: `  berth admin cluster token create
   berth admin cluster token create --role server --uses 2 --runs off
   berth admin cluster token create --uses 20 --label pool=teaching
@@ -113,9 +114,9 @@ users of a node can read: berthd join reads it from standard input.`,
 			return nil
 		}),
 	}
-	c.Flags().StringVar(&token.Role, "role", model.NodeWorker, "role of the new node: worker or server")
-	c.Flags().IntVar(&token.Uses, "uses", model.DefaultJoinTokenUses, "number of nodes that can join with the token")
-	c.Flags().Var(quantity.DurationFlag(&lasts), "ttl", "validity of the token, such as 30m or 7d (default: "+words.Seconds(int64(lasts.Seconds()))+")")
+	c.Flags().StringVar(&token.Role, "role", model.NodeWorker, "role for the new node: worker or server")
+	c.Flags().IntVar(&token.Uses, "uses", model.DefaultJoinTokenUses, "number of nodes that can join with this token")
+	c.Flags().Var(quantity.DurationFlag(&lasts), "ttl", "token lifetime, e.g. 30m or 7d (default: "+words.Seconds(int64(lasts.Seconds()))+")")
 	addNodeSettingFlags(c, &token.Labels, &runs)
 	return c
 }
@@ -123,14 +124,14 @@ users of a node can read: berthd join reads it from standard input.`,
 // printJoinLines prints the lines to paste into the shell of the new host. A here-document passes the token, because
 // all users of a host can read command lines. "sudo NAME=TOKEN berthd" would show the token too.
 func printJoinLines(a *cli.App, made *model.IssuedJoinToken) {
-	a.PrintLine("Paste these lines as root on the new %s (valid until %s):", made.Role, words.Time(made.ExpiresAt))
+	a.PrintLine("Run this as root on the new %s (valid until %s):", made.Role, words.Time(made.ExpiresAt))
 	for _, line := range []string{"", "berthd join " + made.Address + " <<END", made.Token, "END", ""} {
 		a.PrintLine("%s", line)
 	}
 	if made.Role == model.NodeWorker {
-		a.PrintLine("Then run berth status here: it shows the command that accepts the hardware of the worker.")
+		a.PrintLine("Then run berth status here to get the command for accepting the worker's hardware.")
 	}
-	a.PrintLine("berth admin cluster token ls shows which nodes have joined with the token, and from where.")
+	a.PrintLine("To see which nodes joined with this token: berth admin cluster token ls")
 }
 
 var tokenIDs = cli.Tokens.All().Only(func(j *model.JoinToken) bool { return j.Status(time.Now()) == "valid" }).

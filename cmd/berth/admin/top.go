@@ -26,14 +26,14 @@ func TopCommand(a *cli.App) *cobra.Command {
 	var once, instances bool
 	c := &cobra.Command{
 		Use:   "top",
-		Short: "Show how busy each GPU is, and who uses it",
-		Long: `Shows the load, memory, power and temperature of each GPU, the instances that hold the
-GPU with their owners, and for how long they have left it idle. You don't see the names
-in workspaces of which you aren't a member. On a terminal the values change in place
-until Ctrl-C. A dash means that a value can't be measured or that the node doesn't answer.
-berth ui shows who had which GPU when.`,
+		Short: "Show live GPU utilization",
+		Long: `Show each GPU's utilization, memory, power, temperature and idle time, and who's using it.
+In a terminal, the display refreshes until you press Ctrl-C.
+
+A dash means the metric is unavailable or the node isn't responding. Names from workspaces
+you don't belong to are hidden. For usage history, open the web UI: berth ui`,
 		Example: `  berth top
-  berth top --instances     # CPU, memory and GPUs of each running instance
+  berth top --instances     # CPU, memory and GPU usage per instance
   berth top --once -o json`,
 		RunE: a.WithClient(func(c *cobra.Command, cl *client.Client, _ []string) error {
 			if instances {
@@ -42,8 +42,8 @@ berth ui shows who had which GPU when.`,
 			return cli.ShowLive(c.Context(), a, cl, once, topInterval, fetchGPULoad, gpuLoadView)
 		}),
 	}
-	c.Flags().BoolVar(&once, "once", false, "print the values once, also on a terminal")
-	c.Flags().BoolVar(&instances, "instances", false, "show the running instances of the workspace instead of the GPUs")
+	c.Flags().BoolVar(&once, "once", false, "print once and exit")
+	c.Flags().BoolVar(&instances, "instances", false, "show the workspace's running instances instead of GPUs")
 	return c
 }
 
@@ -87,13 +87,13 @@ func gpuLoadView(n *cli.NameResolver) output.View[gpuLoad] {
 			{Title: "NODE", Cell: func(l *gpuLoad) string { return n.Node(l.Node) }},
 			{Title: "GPU", Cell: func(l *gpuLoad) string { return strconv.Itoa(l.Index) }},
 			{Title: "TYPE", Cell: func(l *gpuLoad) string { return l.Type }},
-			{Title: "LOAD", Cell: func(l *gpuLoad) string { return l.Values.text(gpu.Utilization) }},
+			{Title: "UTIL", Cell: func(l *gpuLoad) string { return l.Values.text(gpu.Utilization) }},
 			{Title: "MEMORY", Cell: func(l *gpuLoad) string { return l.Values.gpuMemory(gpu.MemoryUsed, float64(l.MemoryMiB<<20)) }},
 			{Title: "POWER", Cell: func(l *gpuLoad) string { return l.Values.text(gpu.Power) }},
 			{Title: "TEMP", Cell: func(l *gpuLoad) string { return l.Values.text(gpu.Temperature) }},
 			{Title: "IDLE", Cell: func(l *gpuLoad) string { return output.Age(l.IdleSince) }},
 			{Title: "OWNER", Cell: func(l *gpuLoad) string { return strings.Join(l.Owners, ", ") }},
-			{Title: "HELD BY", Cell: func(l *gpuLoad) string {
+			{Title: "USED BY", Cell: func(l *gpuLoad) string {
 				return cmp.Or(holderText(n, &l.Device), string(l.State)) + pressureText(n, l.Holders) + findingsText(&l.Device)
 			}},
 			{Title: "UUID", Wide: true, Cell: func(l *gpuLoad) string { return l.UUID }},
@@ -155,11 +155,11 @@ func instanceLoadView(*cli.NameResolver) output.View[instanceLoad] {
 			{Title: "CPUS", Cell: (*instanceLoad).cores},
 			{Title: "MEMORY", Cell: (*instanceLoad).memory},
 			{Title: "GPUS", Cell: func(l *instanceLoad) string { return strconv.Itoa(l.ResourcesInUse().GPUCount) }},
-			{Title: "LOAD", Cell: func(l *instanceLoad) string { return l.Values.text(model.RunGPUUtilization) }},
+			{Title: "GPU UTIL", Cell: func(l *instanceLoad) string { return l.Values.text(model.RunGPUUtilization) }},
 			{Title: "GPU MEMORY", Cell: func(l *instanceLoad) string {
 				return l.Values.gpuMemory(model.RunGPUMemoryUsed, l.Values[model.RunGPUMemoryTotal])
 			}},
-			{Title: "SHORTAGE", Cell: func(l *instanceLoad) string { return words.Reason(l.ResourcePressure()) }},
+			{Title: "PRESSURE", Cell: func(l *instanceLoad) string { return words.Reason(l.ResourcePressure()) }},
 			{Title: "ID", Wide: true, Cell: func(l *instanceLoad) string { return l.ID }},
 		},
 	}

@@ -1,7 +1,6 @@
 package cli
 
 import (
-	"errors"
 	"fmt"
 	"slices"
 	"strings"
@@ -50,21 +49,21 @@ func ParseAccess(text string) (Access, error) {
 	a := Access{What: what, Port: port, Who: who}
 	switch {
 	case !hasWho || accessForms[what] == "" || hasPort != (what == AccessPort) || hasPort && port == "":
-		return a, fmt.Errorf("%q is invalid: use %s, %s or %s", text, accessForms[AccessWeb], accessForms[AccessResults], accessForms[AccessPort])
+		return a, fmt.Errorf("invalid value %q (expected %s, %s or %s)", text, accessForms[AccessWeb], accessForms[AccessResults], accessForms[AccessPort])
 	case strings.Contains(who, "=") || strings.Contains(port, ","):
-		return a, fmt.Errorf("%q has more than one grant: list each one separately", text)
+		return a, fmt.Errorf("%q has more than one grant (specify each one separately)", text)
 	case who == WhoOwner, who == WhoMembers && what != AccessPort, who == WhoPublic && what != AccessResults:
 		return a, nil
 	case what != AccessWeb || who == "":
-		return a, fmt.Errorf("%q is invalid: use %s", text, accessForms[what])
+		return a, fmt.Errorf("invalid value %q (expected %s)", text, accessForms[what])
 	}
 	a.Who = WhoOwner
 	for name := range strings.SplitSeq(who, ",") {
 		if name = strings.TrimSpace(name); slices.Contains(accessGroups, name) {
-			return a, fmt.Errorf("%s can't be part of a list of users (for a user with that name, write %s%[1]s)", name, userPrefix)
+			return a, fmt.Errorf("can't use %s in a list of users (for a user with that name, write %s%[1]s)", name, userPrefix)
 		}
 		if name = strings.TrimPrefix(name, userPrefix); name == "" {
-			return a, errors.New("empty user name: use " + accessForms[what])
+			return a, fmt.Errorf("empty username (expected %s)", accessForms[what])
 		}
 		a.Users = append(a.Users, name)
 	}

@@ -32,7 +32,7 @@ func SetScope(root *cobra.Command, scope Scope, paths ...string) {
 	for _, path := range paths {
 		c, rest := FindCommand(root, strings.Fields(path))
 		if len(rest) > 0 {
-			panic("there is no command " + path)
+			panic("unknown command " + path)
 		}
 		if c.Annotations == nil {
 			c.Annotations = map[string]string{}

@@ -59,7 +59,7 @@ func (a *App) client() (*client.Client, error) {
 		o.Socket, o.Addr = os.Getenv("BERTH_SOCKET"), os.Getenv("BERTH_ADDR")
 	}
 	if o.Socket != "" && o.Addr != "" {
-		return nil, Usagef("both a socket (%s) and an address (%s) are set: use only --socket or --addr", o.Socket, o.Addr)
+		return nil, Usagef("both a socket (%s) and an address (%s) are set", o.Socket, o.Addr).Advise("Use either --socket or --addr")
 	}
 	if o.Socket == "" && o.Addr == "" {
 		known, err := loadLogins()
@@ -118,10 +118,11 @@ func (a *App) WithClient(do func(*cobra.Command, *client.Client, []string) error
 // all users of a host can read command lines.
 func (a *App) AddConnectionFlags(root *cobra.Command) {
 	f := root.PersistentFlags()
-	f.StringVar(&a.Socket, "socket", "", "path of berthd's socket (BERTH_SOCKET; default "+client.DefaultSocket+", with an API key "+client.DefaultAPISocket+")")
-	f.StringVar(&a.Addr, "addr", "", "address of berthd, such as http://127.0.0.1:7180 (BERTH_ADDR)")
-	f.StringVar(&a.context, "context", "", "saved login to use, see berth context ls (BERTH_CONTEXT)")
-	f.StringVarP(&a.workspace, "workspace", "w", "", "slug or id of the workspace (BERTH_WORKSPACE; default: the default workspace)")
+	f.StringVar(&a.Socket, "socket", "",
+		"berthd socket path (env: BERTH_SOCKET; default: "+client.DefaultSocket+", or "+client.DefaultAPISocket+" with an API key)")
+	f.StringVar(&a.Addr, "addr", "", "berthd address, e.g. http://127.0.0.1:7180 (env: BERTH_ADDR)")
+	f.StringVar(&a.context, "context", "", "saved login to use (env: BERTH_CONTEXT)")
+	f.StringVarP(&a.workspace, "workspace", "w", "", "workspace slug or ID (env: BERTH_WORKSPACE)")
 	a.CompleteFlag(root, "context", contextNames)
 	a.CompleteFlag(root, "workspace", a.Complete(WorkspaceNames))
 }
@@ -129,7 +130,7 @@ func (a *App) AddConnectionFlags(root *cobra.Command) {
 func (a *App) addOutputFlags(root *cobra.Command) {
 	f := root.PersistentFlags()
 	f.StringVarP(&a.Format, "output", "o", "table", "output format: "+strings.Join(outputFormats, ", "))
-	f.BoolVar(&a.NoHeaders, "no-headers", false, "print tables without headings")
+	f.BoolVar(&a.NoHeaders, "no-headers", false, "don't print table headers")
 	a.CompleteFlag(root, "output", cobra.FixedCompletions(outputFormats, cobra.ShellCompDirectiveNoFileComp))
 }
 
@@ -139,7 +140,8 @@ func (a *App) checkOutputFormat(c *cobra.Command) error {
 		possible = strings.Fields(own)
 	}
 	if !slices.Contains(possible, a.Format) {
-		return Usagef("-o %s isn't supported here: use one of %s", a.Format, withHint(strings.Join(possible, ", "), "; ", slurmValueHint(c, "output", a.Format)))
+		err := Usagef("unsupported output format %q (expected one of: %s)", a.Format, strings.Join(possible, ", "))
+		return withHint(err, slurmValueHint(c, "output", a.Format))
 	}
 	return nil
 }
@@ -163,7 +165,7 @@ func WorkspaceRef(ctx context.Context, cl *client.Client, args []string) (string
 			return workspaces[i].Slug, nil
 		}
 	}
-	return "", model.Errorf(model.CodeNotFound, "you have no access to the default workspace: name a workspace with --workspace")
+	return "", model.Errorf(model.CodeNotFound, "you don't have access to the default workspace").Advise("Choose one with --workspace")
 }
 
 // WithWorkspace is WithClient for commands about one workspace. The function gets the workspace of

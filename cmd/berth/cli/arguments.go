@@ -27,9 +27,9 @@ func Args(names ...string) cobra.PositionalArgs {
 		}
 		switch {
 		case len(args) < minArgs:
-			return Usagef("%s needs %s: see %s --help", c.CommandPath(), strings.Join(names[len(args):minArgs], " and "), c.CommandPath())
+			return withUsage(c, Usagef("%s requires %s", c.CommandPath(), strings.Join(names[len(args):minArgs], " and ")))
 		case len(args) > maxArgs:
-			return Usagef("%s has an extra argument %q: see %s --help", c.CommandPath(), args[maxArgs], c.CommandPath())
+			return withUsage(c, Usagef("unexpected argument %q", args[maxArgs]))
 		}
 		return nil
 	}
@@ -46,7 +46,7 @@ func RejectBoth(c *cobra.Command, x, y string) error {
 // RequireChange returns an error if the flags of a command have left a request empty.
 func RequireChange(c *cobra.Command, request any) error {
 	if reflect.ValueOf(request).IsZero() {
-		return Usagef("%s needs something to change: see %s --help", c.CommandPath(), c.CommandPath())
+		return withUsage(c, Usagef("no changes specified"))
 	}
 	return nil
 }
@@ -60,7 +60,7 @@ func (a *App) ReadRequest(file string, v any) error {
 	}
 	text, err := read()
 	if err != nil {
-		return fmt.Errorf("read the request: %w", err)
+		return fmt.Errorf("read request: %w", err)
 	}
 	if a.request, err = input.Read(name, text, v); err != nil {
 		return Usagef("%v", err)

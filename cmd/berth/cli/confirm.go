@@ -28,7 +28,7 @@ func (a *App) ConfirmOnTerminal(format string, args ...any) error {
 // ConfirmEffects shows the effects of a command and asks a question. Without a terminal, the error asks for --yes.
 func (a *App) ConfirmEffects(effects []string, format string, args ...any) error {
 	if !a.IsInteractive() {
-		return Usagef("%s; nothing was changed, because this needs a confirmation: add --yes", strings.Join(effects, "; "))
+		return Usagef("confirmation required: %s", strings.Join(effects, "; ")).Advise("Nothing was changed. To confirm, add --yes")
 	}
 	for _, line := range effects {
 		a.PrintNote("%s", line)

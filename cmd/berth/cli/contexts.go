@@ -11,7 +11,7 @@ import (
 
 // ContextCommand makes the commands for contexts. As in kubectl, a context is a named login to a cluster.
 func ContextCommand(a *App) *cobra.Command {
-	return a.Group("context", "Manage saved logins to clusters", []string{"contexts"}, nil, contextListCommand(a), contextUseCommand(a))
+	return a.Group("context", "Manage saved cluster logins", []string{"contexts"}, nil, contextListCommand(a), contextUseCommand(a))
 }
 
 // contextRow is a context without its API key, as berth context ls shows it.
@@ -23,7 +23,7 @@ type contextRow struct {
 }
 
 func (c *savedLogins) rows() []contextRow {
-	rows := []contextRow{{Name: localContext, Current: c.Current == "", Address: "this node's berthd"}}
+	rows := []contextRow{{Name: localContext, Current: c.Current == "", Address: "berthd on this node"}}
 	for _, name := range slices.Sorted(maps.Keys(c.Logins)) {
 		login := c.Logins[name]
 		rows = append(rows, contextRow{name, c.Current == name, login.endpoint(), login.Workspace})
@@ -58,9 +58,9 @@ func contextListCommand(a *App) *cobra.Command {
 
 func contextUseCommand(a *App) *cobra.Command {
 	return &cobra.Command{
-		Use: "use NAME", Short: "Choose the cluster for the next commands",
-		Long: `Chooses the cluster for all following commands. Flags and environment variables
-override this choice. The context local stands for this node's berthd.`,
+		Use: "use NAME", Short: "Switch to another saved login",
+		Long: `Set the context that later commands use. Flags and environment variables override it.
+The built-in context "local" connects to berthd on this node.`,
 		Example: `  berth context use lab
   berth context use local`,
 		ValidArgsFunction: contextNames,
@@ -79,7 +79,7 @@ override this choice. The context local stands for this node's berthd.`,
 			if err := c.save(); err != nil {
 				return err
 			}
-			a.PrintLine("berth now uses context %s", args[0])
+			a.PrintLine("Switched to context %s", args[0])
 			return nil
 		},
 	}

@@ -44,7 +44,7 @@ func (e *UsageError) Advise(format string, args ...any) *UsageError {
 type ProcessExitError struct{ Code int }
 
 func (e *ProcessExitError) Error() string {
-	return fmt.Sprintf("the process ended with exit code %d", e.Code)
+	return fmt.Sprintf("process exited with code %d", e.Code)
 }
 
 // exitCode returns the exit code for an error.
@@ -109,7 +109,7 @@ func printFields(w io.Writer, e *model.Error, text string, request *input.Docume
 			fmt.Fprintf(w, "  %s: %s\n", words.Sanitize(field), value)
 		}
 		if place := request.Place(field); place != "" {
-			fmt.Fprintf(w, "  %s is in %s\n", words.Sanitize(field), words.Sanitize(place))
+			fmt.Fprintf(w, "  %s is set on %s\n", words.Sanitize(field), words.Sanitize(place))
 		}
 	}
 }

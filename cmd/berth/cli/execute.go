@@ -56,7 +56,7 @@ func ExecuteContext(ctx context.Context, newRoot func(*App) *cobra.Command, args
 		err = explainOlderDaemon(root.ExecuteContextC(context.WithValue(ctx, rootKey{}, root)))
 	}
 	if err == nil && out.writeErr != nil {
-		err = fmt.Errorf("write the output: %w", out.writeErr)
+		err = fmt.Errorf("write output: %w", out.writeErr)
 	}
 	if err != nil {
 		var text strings.Builder

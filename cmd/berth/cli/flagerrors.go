@@ -11,14 +11,9 @@ import (
 	"github.com/spf13/pflag"
 )
 
-// flagError returns the error for an invalid flag of a command.
+// flagError returns the error for an invalid flag, with a hint if the flag or its value comes from another tool.
 func flagError(c *cobra.Command, err error) error {
-	return Usagef("%s: see %s --help", flagErrorText(c, err), c.CommandPath())
-}
-
-// flagErrorText returns the message for an invalid flag, with a hint for flags of other programs and with
-// the form of valid values.
-func flagErrorText(c *cobra.Command, err error) string {
+	text, hint := err.Error(), ""
 	var unknown *pflag.NotExistError
 	var invalid *pflag.InvalidValueError
 	switch {
@@ -27,24 +22,32 @@ func flagErrorText(c *cobra.Command, err error) string {
 		if unknown.GetSpecifiedShortnames() != "" {
 			hyphens = "-"
 		}
-		return withHint(err.Error(), ": ", cmp.Or(CommandHints[strings.TrimPrefix(c.CommandPath(), "berth ")+" --"+name], unknownFlagHint(c, hyphens, name)))
+		hint = cmp.Or(CommandHints[strings.TrimPrefix(c.CommandPath(), "berth ")+" --"+name], unknownFlagHint(c, hyphens, name))
 	case errors.As(err, &invalid):
 		cause, name := errors.Unwrap(invalid), invalid.GetFlag().Name
-		text := fmt.Sprintf("--%s: %v", name, cause)
+		text = fmt.Sprintf("--%s: %v", name, cause)
 		if wanted := flagValues[invalid.GetFlag().Value.Type()]; wanted != "" && isParseError(cause) {
-			text = fmt.Sprintf("--%s %q is invalid: use %s", name, invalid.GetValue(), wanted)
+			text = fmt.Sprintf("--%s: invalid value %q (expected %s)", name, invalid.GetValue(), wanted)
 		}
-		return withHint(text, "; ", cmp.Or(dockerValueHint(name, invalid.GetValue()), slurmValueHint(c, name, invalid.GetValue())))
+		hint = cmp.Or(dockerValueHint(name, invalid.GetValue()), slurmValueHint(c, name, invalid.GetValue()))
 	}
-	return err.Error()
+	if hint == "" {
+		return withUsage(c, Usagef("%s", text))
+	}
+	return withHint(Usagef("%s", text), hint)
 }
 
-// withHint appends a hint to a message, unless the hint is empty.
-func withHint(message, separator, hint string) string {
+// withUsage points to the command's help.
+func withUsage(c *cobra.Command, err *UsageError) *UsageError {
+	return err.Advise("Run `%s --help` for usage", c.CommandPath())
+}
+
+// withHint capitalizes a hint, if there is one, and adds it as advice.
+func withHint(err *UsageError, hint string) *UsageError {
 	if hint == "" {
-		return message
+		return err
 	}
-	return message + separator + hint
+	return err.Advise("%s%s", strings.ToUpper(hint[:1]), hint[1:])
 }
 
 // isParseError reports whether an error comes from the standard library, whose messages name
@@ -56,5 +59,5 @@ func isParseError(err error) bool {
 
 // flagValues describes the values of flags by the type that pflag gives them.
 var flagValues = map[string]string{
-	"int": "a whole number", "duration": "a duration such as 90s, 30m or 2h", "bool": "true or false", "float64": "a number",
+	"int": "an integer", "duration": "a duration like 90s, 30m or 2h", "bool": "true or false", "float64": "a number",
 }

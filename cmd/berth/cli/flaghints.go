@@ -30,15 +30,15 @@ func (all FlagHints) find(name string) string {
 const MountHint = "use --upload DIR to copy files in, or --share NAME:/PATH to mount a node's shared directory"
 
 const (
-	workdirHint = "the command starts in the directory from --upload DIR, or else in the image's working directory"
+	workdirHint = "the command starts in the --upload directory if there is one, otherwise in the image's working directory"
 	retryFlags  = "retries retry max-restarts max-retries backoff-limit"
 )
 
 // credentialFlags apply to all commands.
 var credentialFlags = FlagHints{
-	{"token", "all users of this machine can read a key on the command line: " +
-		"set BERTH_TOKEN, or log in with berth login, and replace this key (berth key rotate ID)"},
-	{"password", "all users of this machine can read a password on the command line: pass it on standard input or type it when asked, and replace this one"},
+	{"token", "set BERTH_TOKEN or use berth login instead. " +
+		"Other users on this machine can see command lines, so rotate this key: berth key rotate ID"},
+	{"password", "enter the password at the prompt or pipe it to stdin. Other users on this machine can see command lines, so change it"},
 }
 
 // RemovedFlags apply to the commands with --access.
@@ -63,12 +63,12 @@ var ContainerFlags = FlagHints{
 
 	{"v volumes mount volumes-from", MountHint},
 	{"workdir", workdirHint},
-	{"u user group-add userns", "the image decides the user"},
-	{"ipc", "not needed; /dev/shm gets half of the memory, or set --shm-size"},
+	{"u user group-add userns", "containers run as the image's user"},
+	{"ipc", "not needed; /dev/shm defaults to half of --memory (change it with --shm-size)"},
 	{"net network network-alias link", "each instance has its own network; expose ports with --ports"},
 	{"P publish-all expose", "list the ports with --ports 8080"},
 	{"add-host dns dns-search", "DNS can't be configured per container"},
-	{"hostname", "the hostname is the name of the instance or job"},
+	{"hostname", "the hostname is always the instance or job name"},
 	{"runtime", "not needed; request GPUs with --gpus 1"},
 	{"device", "host devices can't be passed through; request GPUs with --gpus 1"},
 	{"ulimit", "use --open-files for nofile and --pids-limit for nproc; other limits can't be set"},
@@ -81,7 +81,7 @@ var ContainerFlags = FlagHints{
 	{"tmpfs storage-opt disk-size", "use --storage 100GiB for disk space, or --shm-size for /dev/shm"},
 	{"platform", "the image must match the node's architecture"},
 	{"stop-timeout stop-signal grace-period", "use --stop-grace 2m to set the time between SIGTERM and SIGKILL"},
-	{"log-driver log-opt", "output is always kept; read it with berth logs NAME"},
+	{"log-driver log-opt", "output is always saved; view it with berth logs NAME"},
 
 	{"accelerators instance-type", "use --gpus 2 --gpu-type A100"},
 	{"cloud infra region zone node node-selector", "use --on pool=NAME or --on NODE to choose nodes"},
@@ -93,29 +93,29 @@ var ContainerFlags = FlagHints{
 	{"namespace", "use --workspace NAME"},
 	{"requests limits", "use --gpus, --cpus and --memory"},
 	{"replicas completions parallelism", "use berth run --array 0-99%10 for 100 tasks, 10 at a time"},
-	{"image-pull-policy", "images are pinned at creation; berth start --pull gets the latest"},
+	{"image-pull-policy", "images are pinned at creation; to get the latest, use berth start --pull"},
 }
 
 // LaunchFlags apply to the commands with --detach.
 var LaunchFlags = FlagHints{
-	{"i interactive tty stdin", "for a shell, use berth up NAME --image IMAGE, and then berth shell NAME"},
+	{"i interactive tty stdin", "for a shell, run berth up NAME --image IMAGE, then berth shell NAME"},
 	{"again", "use " + againHint},
-	{"rm down", "a job that has ended holds no GPU and doesn't block its name; --lifetime deletes it after a time"},
-	{"wait", "the command waits unless you add -d"},
-	{"logs attach", "berth run shows the output unless you add -d"},
+	{"rm down", "finished jobs release their GPUs and their name; to delete them automatically, use --lifetime"},
+	{"wait", "not needed; the command waits unless you pass -d"},
+	{"logs attach", "not needed; output is streamed unless you pass -d"},
 	{"detach-run async", "use --detach"},
 	{"command", "put the command after --"},
 }
 
 // execFlags apply to the commands that enter a container.
-var execFlags = FlagHints{{"u user", "the image decides the user"}, {"privileged", "containers are never privileged"}}
+var execFlags = FlagHints{{"u user", "commands run as the image's user"}, {"privileged", "containers are never privileged"}}
 
 // unknownFlagHint returns the hint for a flag that c doesn't have, or an empty string. hyphens is - or --.
 func unknownFlagHint(c *cobra.Command, hyphens, name string) string {
 	has := func(flag string) bool { return c.Flags().Lookup(flag) != nil }
 	hint := cmp.Or(credentialFlags.find(name), slurmHintFor(c, hyphens+name))
 	if name == "help-all" {
-		return "the regular help lists all flags"
+		return "use --help, which lists all of this command's flags"
 	}
 	if has("access") {
 		hint = cmp.Or(hint, RemovedFlags.find(name))
@@ -129,7 +129,7 @@ func unknownFlagHint(c *cobra.Command, hyphens, name string) string {
 	if !has("detach") {
 		return hint
 	}
-	const ofProgram = "if it is a flag of your program, put -- before it"
+	const ofProgram = "to pass the flag to your own command, put -- before the command"
 	switch hint = cmp.Or(hint, LaunchFlags.find(name)); {
 	case hint == "" && c.Flags().NArg() > 0:
 		return ofProgram
@@ -141,13 +141,13 @@ func unknownFlagHint(c *cobra.Command, hyphens, name string) string {
 
 // removedSettings has the hints whose syntax differs in berth.yaml.
 var removedSettings = FlagHints{
-	{"page", "write access: {web: members}"},
-	{"visitors", "write access: {web: [bob, carl]}"},
-	{"readers", "write access: {results: members}"},
-	{"ports-without-login", `write access: {"port:8080": public}`},
-	{retryFlags, "write restart: on-failure:3"},
-	{"failover-after", "write restart: on-unreachable:15m"},
-	{"on-fault", "write restart: on-gpu-fault"},
+	{"page", "use access: {web: members}"},
+	{"visitors", "use access: {web: [bob, carl]}"},
+	{"readers", "use access: {results: members}"},
+	{"ports-without-login", `use access: {"port:8080": public}`},
+	{retryFlags, "use restart: on-failure:3"},
+	{"failover-after", "use restart: on-unreachable:15m"},
+	{"on-fault", "use restart: on-gpu-fault"},
 }
 
 // SettingHint returns what to write instead of a key that berth.yaml doesn't have, or an empty string.
@@ -162,7 +162,7 @@ func dockerValueHint(flag, value string) string {
 	case flag == "gpus" && (value == "all" || strings.Contains(value, "device=")):
 		return "GPUs are assigned automatically, so ask for a count: --gpus 1"
 	case flag == "restart" && value == "unless-stopped":
-		return "--restart always restarts an instance until you stop it"
+		return "use --restart always, which restarts an instance until you stop it"
 	}
 	return ""
 }
@@ -176,9 +176,9 @@ func checkWorkspaceFlag(c *cobra.Command) error {
 	const problem = "-w is short for --workspace, not a working directory"
 	switch {
 	case c.Flags().Lookup("workdir") != nil:
-		return Usagef("%s: use --workdir %s", problem, LocalQuote(f.Value.String()))
+		return Usagef(problem).Advise("Use --workdir %s", LocalQuote(f.Value.String()))
 	case c.Flags().Lookup("upload") != nil:
-		return Usagef("%s: %s", problem, workdirHint)
+		return withHint(Usagef(problem), workdirHint)
 	}
 	return nil
 }

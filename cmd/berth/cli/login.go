@@ -26,23 +26,19 @@ func LoginCommand(a *App) *cobra.Command {
 	var login savedLogin
 	c := &cobra.Command{
 		Use:   "login [ADDRESS]",
-		Short: "Log in with an API key, on this node or to a remote cluster",
-		Long: `Checks an API key and saves it, so that the following commands use it. The key is read
-from BERTH_TOKEN, from the terminal, or from standard input, not from an argument,
-because all users of a node can see command lines. An administrator creates the key with
-berth member add YOU --key.
+		Short: "Log in to a cluster with an API key",
+		Long: `Log in to the cluster at ADDRESS, or to this node's cluster if you omit it. The API key
+is read from BERTH_TOKEN, a prompt or stdin. To get a key, ask an admin to run:
+berth member add YOU --key
 
-Without ADDRESS, the cluster is that of this node. You need neither root nor the group
-berth.
+You don't need to be root or in the berth group. Remote logins require tls.api in
+berthd.toml on the server.
 
-For a remote cluster, an operator opens the API to other nodes with tls.api in
-berthd.toml. If the server's certificate is signed by the cluster's own authority,
-berth shows the authority's fingerprint and asks for confirmation. Compare the
-fingerprint with the one that berth status shows on a server, or set it with
---ca-hash. The key is sent only after that, and later connections accept only the
-same authority.
+If the server uses the cluster's own CA, berth asks you to confirm the CA fingerprint
+before it sends your key. Compare it with the output of berth status on a server, or
+pass it with --ca-hash. Later connections trust only that CA.
 
-Logins are saved in ~/.config/berth/config.toml, which only you can read.`,
+Logins are saved in ~/.config/berth/config.toml, readable only by you.`,
 		Example: `  berth login
   berth login gpu.lab
   berth login https://gpu.example.com
@@ -53,7 +49,7 @@ Logins are saved in ~/.config/berth/config.toml, which only you can read.`,
 			case len(args) > 0:
 				login.Address, err = parseClusterAddress(args[0])
 			case socket == "" && !client.CanRunDaemon:
-				err = Usagef("berthd runs only on Linux, so name the cluster: berth login ADDRESS")
+				err = Usagef("a cluster address is required because berthd runs only on Linux").Advise("To log in: `berth login ADDRESS`")
 			default:
 				login.Socket, err = filepath.Abs(cmp.Or(socket, client.DefaultAPISocket))
 			}
@@ -63,9 +59,9 @@ Logins are saved in ~/.config/berth/config.toml, which only you can read.`,
 			return logIn(c.Context(), a, name, login)
 		},
 	}
-	c.Flags().StringVar(&name, "name", "", "name of the context (default: the cluster's name)")
-	c.Flags().StringVar(&login.CAHash, "ca-hash", "", "SHA-256 fingerprint of the authority that must have signed the server's certificate")
-	c.Flags().StringVar(&login.CAFile, "ca-file", "", "PEM file of the authorities to trust for this cluster")
+	c.Flags().StringVar(&name, "name", "", "context name (default: the cluster name)")
+	c.Flags().StringVar(&login.CAHash, "ca-hash", "", "expected SHA-256 fingerprint of the server's CA")
+	c.Flags().StringVar(&login.CAFile, "ca-file", "", "PEM file with CA certificates to trust for this cluster")
 	c.MarkFlagsMutuallyExclusive("ca-hash", "ca-file")
 	return c
 }
@@ -99,11 +95,11 @@ func parseClusterAddress(typed string) (string, error) {
 	}
 	u, err := url.Parse(typed)
 	if err != nil || u.Hostname() == "" || strings.Trim(u.Path, "/") != "" {
-		return "", Usagef("%q isn't the address of a cluster: use an address such as gpu.lab or 10.0.0.1:%s", typed, apiPort)
+		return "", Usagef("invalid cluster address %q (expected e.g. gpu.lab or 10.0.0.1:%s)", typed, apiPort)
 	}
 	if u.Scheme != "https" { // also for a loopback address, where any user can listen while berthd is stopped
-		return "", Usagef("%s would send your API key unencrypted, to whoever answers there: "+
-			"use https://, or berth login without an address on a node of the cluster", typed)
+		return "", Usagef("refusing to send your API key unencrypted to %s", typed).
+			Advise("Use https://, or omit the address if you're on a cluster node")
 	}
 	if u.Port() == "" && !hasScheme {
 		u.Host = net.JoinHostPort(u.Hostname(), apiPort)
@@ -129,7 +125,7 @@ func logIn(ctx context.Context, a *App, name string, login savedLogin) error {
 	login.Workspace = a.workspace
 	name = cmp.Or(name, status.Cluster.Name)
 	if name == localContext {
-		return Usagef("the context name %s is reserved for this node's berthd: choose another with --name", localContext)
+		return Usagef("context name %q is reserved for berthd on this node", localContext).Advise("Choose another with --name")
 	}
 	if known.Logins == nil {
 		known.Logins = map[string]savedLogin{}
@@ -139,10 +135,11 @@ func logIn(ctx context.Context, a *App, name string, login savedLogin) error {
 	if err := known.save(); err != nil {
 		return err
 	}
-	a.PrintLine("logged in to cluster %s at %s (context %s)", status.Cluster.Name, login.endpoint(), name)
+	a.PrintLine("Logged in to cluster %s at %s (context %s)", status.Cluster.Name, login.endpoint(), name)
 	for _, variable := range []string{"BERTH_SOCKET", "BERTH_ADDR"} {
 		if os.Getenv(variable) != "" {
-			a.PrintNote("%s is set, so other commands don't use this login: %s", variable, unsetCommand(variable))
+			a.PrintNote("%s is set and overrides this login", variable)
+			a.PrintNote("To clear it: %s", unsetCommand(variable))
 		}
 	}
 	return nil
@@ -181,10 +178,10 @@ func authenticate(ctx context.Context, a *App, login *savedLogin) (*model.Overvi
 // confirmAuthority asks the user to confirm the fingerprint of the cluster's own certificate authority.
 func confirmAuthority(a *App, address, hash string) error {
 	if !a.IsInteractive() {
-		return Usagef("the certificate of %s is signed by the cluster's own authority (fingerprint %s), which must be confirmed: "+
-			"if 'berth status' on a server shows the same fingerprint, add --ca-hash %s", address, hash, hash)
+		return Usagef("%s uses the cluster's own CA, which isn't trusted yet (fingerprint %s)", address, hash).
+			Advise("If 'berth status' on a server shows the same fingerprint, add --ca-hash %s", hash)
 	}
-	return a.Confirm("The certificate of %s is signed by the cluster's own authority (fingerprint %s). "+
+	return a.Confirm("%s uses the cluster's own CA (fingerprint %s). "+
 		"Does 'berth status' on a server show the same fingerprint?", address, hash)
 }
 
@@ -196,7 +193,8 @@ func readAPIKey(a *App, address string) (string, error) {
 	key, err := a.ReadSecret("API key for "+address+": ", "")
 	key = strings.Trim(key, " \uFEFF") // in a pipe, cmd.exe adds a blank, and PowerShell may add a byte order mark
 	if err == nil && key == "" {
-		err = Usagef("an API key is required: an administrator creates it with berth member add YOU --key; pass it in BERTH_TOKEN or on standard input")
+		err = Usagef("an API key is required (set BERTH_TOKEN or pipe it to stdin)").
+			Advise("To get one, ask an admin to run: `berth member add YOU --key`")
 	}
 	return key, err
 }

@@ -35,11 +35,11 @@ func explainOlderDaemon(c *cobra.Command, err error) error {
 	case len(unknown.Fields) == 0:
 		what = "this command"
 	default: // a wrong value and a field of a file may be typing errors
-		unknown.Err.Message += fmt.Sprintf(" (this berthd has version %s, and this berth has version %s: a newer berthd may know more)", unknown.Version, own)
+		unknown.Err.Message += fmt.Sprintf(" (berthd is version %s and this client is %s; you may need to upgrade berthd)", unknown.Version, own)
 		return err
 	}
-	return model.Errorf(model.CodeConflict, "this berthd has version %s, and %s needs a newer one: upgrade berthd to %s, the version of this berth",
-		unknown.Version, what, own)
+	return model.Errorf(model.CodeConflict, "berthd %s doesn't support %s", unknown.Version, what).
+		Advise("Upgrade berthd to %s to match this client", own)
 }
 
 // flagOfField returns the flag on the command line whose name is most similar to the last part of a field's path, such as

@@ -60,18 +60,18 @@ func loadLogins() (*savedLogins, error) {
 		return c, nil
 	}
 	if err != nil {
-		return nil, fmt.Errorf("read the saved logins: %w", err)
+		return nil, fmt.Errorf("read saved logins: %w", err)
 	}
 	if open := platform.FindExposure(c.path, info); open != nil {
-		return nil, Usagef("other users can read your API keys in %s (%s): %s; "+
-			"if other people use this machine, replace the keys with berth key rotate ID", c.path, open.Cause, open.Remedy)
+		return nil, Usagef("API keys in %s are readable by other users (%s)", c.path, open.Cause).
+			Advise("To fix it: %s. If you share this machine, also rotate the keys: `berth key rotate ID`", open.Remedy)
 	}
 	text, err := os.ReadFile(c.path)
 	if err == nil {
 		err = toml.Unmarshal(text, c)
 	}
 	if err != nil {
-		return nil, fmt.Errorf("read the saved logins in %s: %w", c.path, err)
+		return nil, fmt.Errorf("read saved logins from %s: %w", c.path, err)
 	}
 	return c, nil
 }
@@ -79,14 +79,14 @@ func loadLogins() (*savedLogins, error) {
 // save replaces the configuration file atomically.
 func (c *savedLogins) save() error {
 	if c.path == "" {
-		return errors.New("logins can't be saved: set HOME or XDG_CONFIG_HOME")
+		return errors.New("can't save login: neither HOME nor XDG_CONFIG_HOME is set")
 	}
 	text, err := toml.Marshal(c)
 	if err == nil {
 		err = output.WritePrivate(c.path, text)
 	}
 	if err != nil {
-		return fmt.Errorf("save the login: %w", err)
+		return fmt.Errorf("save login: %w", err)
 	}
 	return nil
 }
@@ -100,7 +100,8 @@ func (c *savedLogins) clientOptions(named string) (client.Options, error) {
 	}
 	k, ok := c.Logins[name]
 	if !ok {
-		return client.Options{}, Usagef("context %q doesn't exist: see berth context ls, or create one with berth login ADDRESS", name)
+		return client.Options{}, Usagef("context %q not found", name).
+			Advise("List contexts with `berth context ls`, or add one with `berth login ADDRESS`")
 	}
 	return k.options(), nil
 }

@@ -28,13 +28,12 @@ func UICommand(a *App) *cobra.Command {
 	var noOpen bool
 	c := &cobra.Command{
 		Use:   "ui [INSTANCE]",
-		Short: "Open the web page, or the page of an instance, signed in as you",
-		Long: `Prints the address of the web page, or of an instance's page such as a notebook, and opens
-the address in a browser, if this machine has a desktop. The address has a code that signs
-you in once, within a minute.
+		Short: "Open the web UI or an instance's web app in your browser",
+		Long: `Open the web UI, or an instance's web app (e.g. a notebook), in your browser. The URL
+signs you in automatically. It works once and expires after a minute.
 
-On a machine without a browser, berth ui also prints the ssh command that makes the page
-available on your own computer.`,
+On a machine without a browser, berth ui prints the URL and an ssh command that
+forwards it to your own computer.`,
 		Example: `  berth ui
   berth ui nb`,
 		RunE: a.WithClient(func(c *cobra.Command, cl *client.Client, args []string) error {
@@ -51,8 +50,8 @@ available on your own computer.`,
 			}
 			base := cmp.Or(cl.Address(), code.URL)
 			if base == "" {
-				return model.Errorf(model.CodeConflict, "berthd has no address for browsers: "+
-					"set http_listen = \"127.0.0.1:7180\" in berthd.toml, or log in to the address of a server (berth login ADDRESS)")
+				return model.Errorf(model.CodeConflict, "berthd isn't listening for HTTP connections").
+					Advise("Set http_listen = \"127.0.0.1:7180\" in berthd.toml, or log in to a server: `berth login ADDRESS`")
 			}
 			page := strings.TrimRight(base, "/") + path + "#code=" + code.Code
 			a.PrintLine("%s", page)
@@ -60,12 +59,12 @@ available on your own computer.`,
 				return nil
 			}
 			if command := tunnelCommand(base); command != "" {
-				a.PrintNote("from another computer, first run there: %s", command)
+				a.PrintNote("To open it from another computer, run this there first: %s", command)
 			}
 			return nil
 		}),
 	}
-	c.Flags().BoolVar(&noOpen, "no-open", false, "only print the address")
+	c.Flags().BoolVar(&noOpen, "no-open", false, "print the URL without opening a browser")
 	return c
 }
 
@@ -83,10 +82,11 @@ func openingPath(ctx context.Context, cl *client.Client, instance string) (strin
 		}
 	}
 	if access.Status != model.StatusRunning {
-		return "", model.Errorf(model.CodeConflict, "%s is %s: its page can only be opened while it runs", access.Name, strings.ToLower(string(access.Status)))
+		return "", model.Errorf(model.CodeConflict, "can't open %s: it isn't running (status: %s)",
+			access.Name, strings.ToLower(string(access.Status)))
 	}
-	return "", model.Errorf(model.CodeConflict,
-		"%s has no page with an address here: berth get %s shows how to reach its ports", access.Name, access.Name)
+	return "", model.Errorf(model.CodeConflict, "%s has no web app URL", access.Name).
+		Advise("To see how to reach its ports: `berth get %s`", access.Name)
 }
 
 func hasDesktop() bool {

@@ -47,11 +47,11 @@ var CommandHints = map[string]string{
 	"nodes": "berth admin node ls", "cordon": "berth admin node cordon NODE", "uncordon": "berth admin node uncordon NODE",
 	"drain": "berth admin node drain NODE", "auth": "berth login, berth logout or berth whoami", "config": "berth context ls",
 
-	"set --owner": "use " + transferHint, "set --lifetime": "to postpone the deletion, use " + keepHint,
+	"set --owner": "use " + transferHint, "set --lifetime": "to postpone deletion, use " + keepHint,
 }
 
 const (
-	againHint    = "berth start NAME to repeat a job with its files, or berth run --like NAME for a new job with its code"
+	againHint    = "berth start NAME to rerun a job with its files, or berth run --like NAME for a new job with the same code"
 	buildHint    = "setup: in berth.yaml (see berth up --help), or berth image save NAME IMAGE"
 	copyHint     = "berth cp PATH NAME: to copy files into an instance, or berth run --upload . for a job"
 	fileHint     = "a berth.yaml file in your project (see berth up --help)"
@@ -83,7 +83,7 @@ func checkCommandExists(root *cobra.Command, args []string) error {
 	if len(rest) == 0 || !c.HasSubCommands() || strings.HasPrefix(rest[0], cobra.ShellCompRequestCmd) {
 		return nil
 	}
-	return Usagef("%s has no command %q: %s", c.CommandPath(), rest[0], suggestCommand(c, rest))
+	return Usagef("unknown command %q for %q", rest[0], c.CommandPath()).Advise("%s", suggestCommand(c, rest))
 }
 
 // withoutFlags returns the positional arguments before "--". Like cobra, it assumes that an unknown flag takes a value.
@@ -115,11 +115,11 @@ func suggestCommand(group *cobra.Command, words []string) string {
 		hint = cmp.Or(hint, SlurmCommands[words[0]], findElsewhere(group, words[0]))
 	}
 	if hint != "" {
-		return "use " + hint
+		return "Use " + hint
 	}
 	group.SuggestionsMinimumDistance = 2
 	if near := group.SuggestionsFor(words[0]); len(near) > 0 {
-		return "did you mean " + strings.Join(near, " or ") + "?"
+		return "Did you mean " + strings.Join(near, " or ") + "?"
 	}
 	var names []string
 	for _, sub := range group.Commands() {
@@ -127,7 +127,7 @@ func suggestCommand(group *cobra.Command, words []string) string {
 			names = append(names, sub.Name())
 		}
 	}
-	return "it has " + strings.Join(names, ", ")
+	return "Available commands: " + strings.Join(names, ", ")
 }
 
 // findElsewhere returns the path of the command with a name in berth or berth admin, or "".

@@ -21,8 +21,8 @@ type WatchFlags struct {
 // AddWatchFlags adds the flags for ShowList and ShowObject.
 func AddWatchFlags(c *cobra.Command) *WatchFlags {
 	w := &WatchFlags{}
-	c.Flags().BoolVar(&w.Enabled, "watch", false, "keep running and show changes")
-	c.Flags().DurationVar(&w.timeout, "timeout", 0, "stop --watch after this time (0: never)")
+	c.Flags().BoolVar(&w.Enabled, "watch", false, "watch for changes")
+	c.Flags().DurationVar(&w.timeout, "timeout", 0, "stop watching after this long (0 for no limit)")
 	return w
 }
 

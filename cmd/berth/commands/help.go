@@ -47,5 +47,5 @@ func writeOverview(w io.Writer, root *cobra.Command, sections []section) {
 		}
 		fmt.Fprintln(w)
 	}
-	fmt.Fprintln(w, "\nAdd --help to any command. berth basics explains logins and exit codes.")
+	fmt.Fprintln(w, "\nAdd --help to any command for usage. For logins and exit codes: berth basics")
 }

@@ -21,20 +21,30 @@ func NewRoot(a *cli.App, version string) *cobra.Command {
 		Use:     "berth",
 		Version: version,
 		Short:   "GPU workspaces on your own machines",
-		Long: `berth talks to berthd, the daemon on each node, and through it to the cluster.
+		Long: `berth talks to the cluster through berthd, which runs on every node.
 
-The flags --socket, --addr and --context name the daemon; without them, BERTH_SOCKET,
-BERTH_ADDR and BERTH_CONTEXT do. The default is the current login (berth context ls), or
-else this node's daemon at ` + client.DefaultSocket + `. BERTH_WORKSPACE sets the
-default of --workspace, and BERTH_TOKEN replaces the API key of the login.
+It connects to the first of these that's set:
+  1. --socket, --addr or --context
+  2. BERTH_SOCKET, BERTH_ADDR or BERTH_CONTEXT
+  3. your current login (see berth context ls)
+  4. berthd on this node, at ` + client.DefaultSocket + `
 
-Exit codes: 0 success, 1 error, 2 invalid command line or value, 3 not found,
-4 permission denied, 5 conflict or limit reached, 6 berthd or the cluster is unavailable.`,
+A workspace is a team's space, with its own members, limits and budget. Choose one with
+--workspace or BERTH_WORKSPACE. BERTH_TOKEN overrides your login's API key.
+
+Exit codes:
+  0  success
+  1  error
+  2  invalid usage or value
+  3  not found
+  4  permission denied
+  5  conflict or limit reached
+  6  berthd or the cluster is unavailable`,
 	}
 	a.AddConnectionFlags(root)
 	everyDay, inside := workload.VerbCommands(a)
 	sections := []section{
-		{"Every day", append(everyDay, admin.TopCommand(a), cli.UICommand(a))},
+		{"Common commands", append(everyDay, admin.TopCommand(a), cli.UICommand(a))},
 		{"Work", workload.ManagingCommands(a)},
 		{"Inside", inside},
 		{"Data", []*cobra.Command{admin.ImageCommand(a), workload.TemplateCommand(a), workload.VolumeCommand(a),
@@ -48,7 +58,7 @@ Exit codes: 0 success, 1 error, 2 invalid command line or value, 3 not found,
 	for _, s := range sections {
 		root.AddCommand(s.commands...)
 	}
-	root.AddCommand(&cobra.Command{Use: "basics", Short: "How the cluster is found, and the exit codes", Long: root.Long})
+	root.AddCommand(&cobra.Command{Use: "basics", Short: "Connection settings and exit codes", Long: root.Long})
 	setHelp(root, sections)
 	// When a message suggests a command, berth adds the flags that select the daemon and the workspace. Commands with
 	// ScopeHost get neither, and commands with ScopeCluster get only the flags for the daemon.
@@ -84,15 +94,15 @@ type versionReport struct {
 func versionCommand(a *cli.App, version string) *cobra.Command {
 	return &cobra.Command{
 		Use:   "version",
-		Short: "Show the versions of berth and berthd",
-		Long: `Shows the version of this program and of the daemon. If the daemon doesn't answer, the
-command prints a note to standard error and succeeds.`,
+		Short: "Show the berth and berthd versions",
+		Long: `Show the client and berthd versions. If berthd is unreachable, the command prints a
+warning to stderr and still exits 0.`,
 		Example: `  berth version -o json`,
 		RunE: a.WithClient(func(c *cobra.Command, cl *client.Client, _ []string) error {
 			v := versionReport{Client: version, Go: goruntime.Version()}
 			var err error
 			if v.Daemon, err = cl.Version(c.Context()); err != nil {
-				a.PrintNote("the daemon's version is unknown: %s", cli.ErrorText(err))
+				a.PrintNote("can't get the berthd version: %s", cli.ErrorText(err))
 			}
 			if a.IsMachineReadable() {
 				return a.WriteDocument(v)
@@ -109,9 +119,9 @@ command prints a note to standard error and succeeds.`,
 func completionCommand() *cobra.Command {
 	return &cobra.Command{
 		Use:   "completion bash|zsh|fish|powershell",
-		Short: "Print a completion script for a shell",
-		Long: `Prints a script that completes commands, flags and names with the tab key. The names
-of instances, workspaces, templates and nodes come from the daemon.`,
+		Short: "Generate a shell completion script",
+		Long: `Generate a script for tab completion of commands, flags, and the names of instances,
+workspaces, templates and nodes.`,
 		Example: `  berth completion bash >/etc/bash_completion.d/berth
   source <(berth completion zsh)
   berth completion fish >~/.config/fish/completions/berth.fish`,
@@ -127,7 +137,7 @@ of instances, workspaces, templates and nodes come from the daemon.`,
 			case "powershell":
 				return root.GenPowerShellCompletionWithDesc(out)
 			}
-			return cli.Usagef("there is no completion for shell %q: use bash, zsh, fish or powershell", args[0])
+			return cli.Usagef("unsupported shell %q (expected bash, zsh, fish or powershell)", args[0])
 		},
 	}
 }
@@ -135,7 +145,7 @@ of instances, workspaces, templates and nodes come from the daemon.`,
 // manCommand writes the manual pages that the Debian package contains.
 func manCommand() *cobra.Command {
 	return &cobra.Command{
-		Use: "man DIR", Short: "Write the manual pages to a directory", Hidden: true,
+		Use: "man DIR", Short: "Write man pages to a directory", Hidden: true,
 		RunE: func(c *cobra.Command, args []string) error {
 			root := c.Root()
 			root.DisableAutoGenTag = true // no date: the same source gives the same pages

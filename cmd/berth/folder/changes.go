@@ -101,7 +101,7 @@ func (f *Folder) SaveUpload(instance string, u *Upload) error {
 		err = output.WritePrivate(f.uploadFile(instance), text)
 	}
 	if err != nil {
-		return fmt.Errorf("remember the uploaded files: %w", err)
+		return fmt.Errorf("save list of uploaded files: %w", err)
 	}
 	return nil
 }

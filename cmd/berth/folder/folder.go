@@ -9,13 +9,13 @@ import (
 	"crypto/sha256"
 	"encoding/base32"
 	"errors"
-	"fmt"
 	"os"
 	"path/filepath"
 	"strings"
 
 	"berth/cmd/berth/output"
 	"berth/internal/platform"
+	"berth/model/message"
 )
 
 // Folder is a folder of this machine, as its user sees it.
@@ -47,7 +47,7 @@ func Find(dir string) (*Folder, error) {
 	// people copy that directory to their other machines.
 	seed, err := output.ReadOrCreate(filepath.Join(state, "folder_seed"), rand.Text)
 	if err != nil {
-		return nil, fmt.Errorf("remember which instance belongs to %s: %w: set XDG_STATE_HOME to a directory in which you can write", path, err)
+		return nil, message.Errorf("can't save local state for %s: %w", path, err).Advise("Set XDG_STATE_HOME to a writable directory")
 	}
 	machine, _ := os.Hostname() // error ignored: the path alone then names the folder
 	name := machine + ":" + path
@@ -72,7 +72,7 @@ func stateDir() (string, error) {
 	}
 	home, err := os.UserHomeDir()
 	if err != nil {
-		return "", errors.New("berth can't remember which instance belongs to this directory: set HOME or XDG_STATE_HOME")
+		return "", errors.New("can't save local state: neither HOME nor XDG_STATE_HOME is set")
 	}
 	return filepath.Join(home, ".local", "state", "berth"), nil
 }

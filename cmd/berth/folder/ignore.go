@@ -101,7 +101,7 @@ func (r *ignoreRules) addRules(m *gitignore.Matcher, file, scope string) {
 	}
 	text, err := os.ReadFile(file)
 	if slices.Contains(text, 0) { // > and >> of Windows PowerShell write UTF-16
-		err = fmt.Errorf("%s isn't in UTF-8: save the file in this encoding", file)
+		err = fmt.Errorf("%s must be UTF-8 encoded", file)
 	}
 	r.err = cmp.Or(r.err, err)
 	m.AddPatterns([]byte(r.fold(string(text))), r.key(scope))
@@ -122,7 +122,7 @@ func (r *ignoreRules) isIgnored(file string, isDir bool) bool {
 	if !isIncluded && r.isIgnoredByGit(repo, file, isDir) && !r.isInIncludedDir(file, repo) {
 		if repo.indexErr != nil {
 			r.warnings = append(r.warnings,
-				fmt.Sprintf("files that .gitignore names are left out even if they are committed, because git can't list the files of %s: %v",
+				fmt.Sprintf("skipping all files that match .gitignore, even committed ones, because git can't list the files in %s: %v",
 					repo.root, repo.indexErr))
 			repo.indexErr = nil
 		}

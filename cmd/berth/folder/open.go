@@ -18,7 +18,7 @@ import (
 // parent directory must belong to the user.
 
 // ErrOutside is the error for a file or directory that isn't inside of the folder.
-var ErrOutside = errors.New("outside of the directory")
+var ErrOutside = errors.New("outside the directory")
 
 // OpenFile opens a regular file for reading that must be inside of the folder, also if a part of the path is a link.
 func (f *Folder) OpenFile(path string) (*os.File, error) { return openInside(f, path, openRegular) }
@@ -71,7 +71,7 @@ func (f *Folder) IsOnOtherDrive(path string) bool {
 }
 
 // ErrOtherOwner is the error for a file that another user could have written.
-var ErrOtherOwner = errors.New("belongs to another user")
+var ErrOtherOwner = errors.New("is owned by another user")
 
 // ReadOwnFile returns the content of a file. The file and its folder must belong to the user or to root. If root uses
 // sudo, they may also belong to the user before sudo. Git has the same rule for repositories (safe.directory).

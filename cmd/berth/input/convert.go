@@ -45,12 +45,12 @@ func (d *Document) convert(n *yaml.Node, t reflect.Type, field string) (any, err
 	case t == anyJSONType || t.Kind() == reflect.Interface:
 		var value any
 		if err := n.Decode(&value); err != nil {
-			return nil, d.errorf(n, field, "can't be written as JSON")
+			return nil, d.errorf(n, field, "can't be converted to JSON")
 		}
 		return value, nil
 	case reflect.PointerTo(t).Implements(textType):
 		if err := reflect.New(t).Interface().(encoding.TextUnmarshaler).UnmarshalText([]byte(n.Value)); err != nil {
-			return nil, d.errorf(n, field, "must be a time such as 2026-01-31T12:00:00Z, not %s", kindText(n))
+			return nil, d.errorf(n, field, "expected a timestamp like 2026-01-31T12:00:00Z, got %s", kindText(n))
 		}
 		return n.Value, nil
 	case t == variableList && n.Kind == yaml.MappingNode:
@@ -76,7 +76,7 @@ func (d *Document) convert(n *yaml.Node, t reflect.Type, field string) (any, err
 func (d *Document) resolve(n *yaml.Node, field string) (*yaml.Node, error) {
 	d.nodes++
 	if d.nodes > maxNodes {
-		return nil, d.errorf(n, field, "the file has more than %d values", maxNodes)
+		return nil, d.errorf(n, field, "file is too large (max %d values)", maxNodes)
 	}
 	if n.Kind == yaml.AliasNode {
 		return n.Alias, nil
@@ -88,7 +88,7 @@ func (d *Document) resolve(n *yaml.Node, field string) (*yaml.Node, error) {
 // all keys are allowed, and the parameter value is the type of all their values.
 func (d *Document) object(n *yaml.Node, field string, fields map[string]reflect.Type, value reflect.Type) (any, error) {
 	if n.Kind != yaml.MappingNode {
-		return nil, d.errorf(n, field, "must have keys and values, such as name: demo, not %s", kindText(n))
+		return nil, d.errorf(n, field, "expected a mapping (key: value), got %s", kindText(n))
 	}
 	result, seen := map[string]any{}, map[string]int{}
 	for i := 0; i+1 < len(n.Content); i += 2 {
@@ -105,7 +105,7 @@ func (d *Document) object(n *yaml.Node, field string, fields map[string]reflect.
 			}
 		}
 		if line := seen[key.Value]; line != 0 {
-			return nil, d.errorf(key, field, "%s is there twice, also in line %d", key.Value, line)
+			return nil, d.errorf(key, field, "duplicate key %s (first set on line %d)", key.Value, line)
 		}
 		seen[key.Value] = key.Line
 		converted, err := d.convert(n.Content[i+1], t, strings.TrimPrefix(field+"."+key.Value, "."))
@@ -125,7 +125,7 @@ func (d *Document) merge(result map[string]any, n *yaml.Node, field string, fiel
 		return err
 	}
 	if len(result) > 0 || n.Kind != yaml.MappingNode {
-		return d.errorf(n, field, "<< must be the first key, and stand for keys and values")
+		return d.errorf(n, field, "<< must be the first key and refer to a mapping")
 	}
 	converted, err := d.object(n, field, fields, value)
 	if err != nil {
@@ -137,16 +137,16 @@ func (d *Document) merge(result map[string]any, n *yaml.Node, field string, fiel
 
 func (d *Document) unknownKey(key *yaml.Node, field string, fields map[string]reflect.Type) error {
 	known := slices.Sorted(maps.Keys(fields))
-	hint := "it can have " + strings.Join(known, ", ")
+	hint := "valid keys: " + strings.Join(known, ", ")
 	if near := model.Nearest(key.Value, known); near != "" {
 		hint = "did you mean " + near + "?"
 	}
-	return d.errorf(key, field, "there is no key %q: %s", key.Value, hint)
+	return d.errorf(key, field, "unknown key %q (%s)", key.Value, hint)
 }
 
 func (d *Document) list(n *yaml.Node, item reflect.Type, field string) (any, error) {
 	if n.Kind != yaml.SequenceNode {
-		return nil, d.errorf(n, field, "must be a list, such as [one, two], not %s", kindText(n))
+		return nil, d.errorf(n, field, "expected a list like [one, two], got %s", kindText(n))
 	}
 	items := []any{}
 	for i, c := range n.Content {
@@ -191,7 +191,7 @@ func keysOf(n *yaml.Node) (keys []string) {
 // text returns a scalar as it is written: 3.10 stays 3.10, and yes stays yes.
 func (d *Document) text(n *yaml.Node, field string) (any, error) {
 	if n.Kind != yaml.ScalarNode {
-		return nil, d.errorf(n, field, "must be a text, not %s", kindText(n))
+		return nil, d.errorf(n, field, "expected a string, got %s", kindText(n))
 	}
 	return n.Value, nil
 }
@@ -205,7 +205,7 @@ func (d *Document) boolean(n *yaml.Node, field string) (any, error) {
 			return false, nil
 		}
 	}
-	return nil, d.errorf(n, field, "must be true or false, not %s", kindText(n))
+	return nil, d.errorf(n, field, "expected true or false, got %s", kindText(n))
 }
 
 func (d *Document) number(n *yaml.Node, t reflect.Type, field string) (any, error) {
@@ -214,14 +214,14 @@ func (d *Document) number(n *yaml.Node, t reflect.Type, field string) (any, erro
 			return value, nil
 		}
 	}
-	return nil, d.errorf(n, field, "must be a whole number, not %s", kindText(n))
+	return nil, d.errorf(n, field, "expected an integer, got %s", kindText(n))
 }
 
 // kindText names a value for errors.
 func kindText(n *yaml.Node) string {
 	switch n.Kind {
 	case yaml.MappingNode:
-		return "keys and values"
+		return "a mapping"
 	case yaml.SequenceNode:
 		return "a list"
 	}

@@ -52,7 +52,7 @@ func (d *Document) parse(text []byte) error {
 	var document yaml.Node
 	err := decoder.Decode(&document)
 	if errors.Is(err, io.EOF) || err == nil && document.Content[0].Tag == "!!null" {
-		return fmt.Errorf("%s: the file is empty", d.name)
+		return fmt.Errorf("%s: file is empty", d.name)
 	}
 	if err != nil {
 		return d.syntaxError(text, err)
@@ -60,7 +60,7 @@ func (d *Document) parse(text []byte) error {
 	d.root = document.Content[0]
 	switch err := decoder.Decode(new(yaml.Node)); {
 	case err == nil:
-		return fmt.Errorf("%s: the file has several documents: use one file for each", d.name)
+		return fmt.Errorf("%s: only one YAML document per file is supported", d.name)
 	case !errors.Is(err, io.EOF):
 		return d.syntaxError(text, err)
 	}
@@ -74,14 +74,14 @@ var syntaxMessage = regexp.MustCompile(`^yaml: (?:line (\d+): )?(.*)`)
 func (d *Document) syntaxError(text []byte, err error) error {
 	for i, line := range strings.Split(string(text), "\n") {
 		if indent := line[:len(line)-len(strings.TrimLeft(line, " \t"))]; strings.Contains(indent, "\t") {
-			return fmt.Errorf("%s:%d: the line begins with a tab: YAML allows only blanks there", d.name, i+1)
+			return fmt.Errorf("%s:%d: YAML must be indented with spaces, not tabs", d.name, i+1)
 		}
 	}
 	m := syntaxMessage.FindStringSubmatch(err.Error())
 	if m == nil || m[1] == "" {
-		return fmt.Errorf("%s isn't valid YAML: %w", d.name, err)
+		return fmt.Errorf("%s: invalid YAML: %w", d.name, err)
 	}
-	return fmt.Errorf("%s:%s: this isn't valid YAML: %s", d.name, m[1], m[2])
+	return fmt.Errorf("%s:%s: invalid YAML: %s", d.name, m[1], m[2])
 }
 
 // errorf returns an error about a node.

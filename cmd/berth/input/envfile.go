@@ -50,9 +50,9 @@ func ReadEnvFile(name string, file io.Reader) (*EnvFile, error) {
 	case err != nil:
 		return nil, fmt.Errorf("%s: %w", name, err)
 	case len(content) > maxEnvFile:
-		return nil, fmt.Errorf("%s is larger than %s: check that this is the right file", name, words.Bytes(maxEnvFile))
+		return nil, fmt.Errorf("%s is too large for an env file (max %s)", name, words.Bytes(maxEnvFile))
 	case !utf8.Valid(content):
-		return nil, fmt.Errorf("%s isn't in UTF-8: save the file in this encoding", name)
+		return nil, fmt.Errorf("%s must be UTF-8 encoded", name)
 	}
 	logrus.SetOutput(io.Discard) // the parser logs unset variables without their places; the result has the places
 	lines := strings.Split(strings.ReplaceAll(strings.TrimPrefix(string(content), "\uFEFF"), "\r\n", "\n"), "\n")
@@ -90,11 +90,11 @@ func (p *envParser) readStatement(place string, lines []string) (count int, err 
 		case err != nil && strings.Contains(err.Error(), "unterminated quoted value"):
 			continue
 		case err != nil && strings.Contains(err.Error(), "Invalid template"): // the error has the value
-			return 0, errors.New("the value has ${ without the name of a variable and }: " + dollarAdvice)
+			return 0, errors.New("invalid ${...} reference in value. " + dollarAdvice)
 		case err != nil:
 			return 0, errors.New(lineNumber.ReplaceAllString(err.Error(), ""))
 		case p.inserted > maxEnvFile:
-			return 0, fmt.Errorf("the references to other variables insert more than %s", words.Bytes(maxEnvFile))
+			return 0, fmt.Errorf("variable references expand to more than %s", words.Bytes(maxEnvFile))
 		}
 		for _, name := range slices.Sorted(maps.Keys(values)) {
 			p.earlier[name] = values[name]
@@ -103,10 +103,10 @@ func (p *envParser) readStatement(place string, lines []string) (count int, err 
 		p.addWarnings(place, text, values)
 		return i + 1, nil
 	}
-	return 0, errors.New("the quote that ends the value is missing")
+	return 0, errors.New("missing closing quote")
 }
 
-const dollarAdvice = "to keep each $, as in a password, put the value in single quotes"
+const dollarAdvice = "To keep a literal $, put the value in single quotes"
 
 // withDefault matches the references that expect a variable to be unset, such as ${NAME:-default}.
 var withDefault = regexp.MustCompile(`\$\{(\w+):?[-+]`)
@@ -125,11 +125,11 @@ func (p *envParser) addWarnings(place, text string, values map[string]string) {
 	}
 	switch {
 	case len(unset) > 0 && len(values) == 0:
-		warn("%s has no value on this machine, so the container doesn't get it", unset[0])
+		warn("%s isn't set on this machine, so it won't be passed to the container", unset[0])
 	case len(unset) > 0:
-		warn("the value of %s loses a $ and the word after the $, because no variable has this name: %s", names, dollarAdvice)
+		warn("%s refers to an unset $variable, which expands to nothing. %s", names, dollarAdvice)
 	case strings.Contains(result, "$") && strings.Count(result, "$$") < strings.Count(text, "$$"):
-		warn("$$ in the value of %s becomes one $: %s", names, dollarAdvice)
+		warn("$$ in %s is read as a single $. %s", names, dollarAdvice)
 	}
 }
 

@@ -36,10 +36,10 @@ func (s Setting) IsList() bool { return s.value.Kind == yaml.SequenceNode }
 // Settings returns the keys of an object. The keys that "<<: *other" brings come first, unless the object has them too.
 func (s Setting) Settings() ([]Setting, error) {
 	if s.in.nodes += len(s.value.Content); s.in.nodes > maxNodes {
-		return nil, s.in.errorf(s.value, s.Name, "the file is too large, or its aliases contain each other")
+		return nil, s.in.errorf(s.value, s.Name, "file is too large or has circular aliases")
 	}
 	if !s.IsObject() {
-		return nil, s.in.errorf(s.value, s.Name, "here must be settings, such as gpus: 1")
+		return nil, s.in.errorf(s.value, s.Name, "expected a mapping of settings, e.g. gpus: 1")
 	}
 	var own, merged []Setting
 	for pair := range slices.Chunk(s.value.Content, 2) {
@@ -49,7 +49,7 @@ func (s Setting) Settings() ([]Setting, error) {
 		case pair[0].Tag == "!!merge":
 			merged, err = key.Settings()
 		case slices.ContainsFunc(own, key.hasSameName):
-			err = s.in.errorf(pair[0], key.Name, "is there twice: leave one out")
+			err = s.in.errorf(pair[0], key.Name, "duplicate key")
 		default:
 			own = append(own, key)
 		}
@@ -77,7 +77,7 @@ func (s Setting) Values() (texts []string, err error) {
 	for i, item := range s.value.Content {
 		switch item = resolveAlias(item); {
 		case item.Kind != yaml.ScalarNode:
-			return nil, s.in.errorf(item, s.Name, "here must be a simple value, such as a text or a number; put a text with braces in quotes")
+			return nil, s.in.errorf(item, s.Name, "expected a string or a number (quote strings that contain braces)")
 		case s.IsList():
 			texts = append(texts, item.Value)
 		case i%2 == 1: // in a mapping, keys and values alternate

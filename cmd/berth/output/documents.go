@@ -56,14 +56,14 @@ func marshalYAML(v any) ([]byte, error) {
 	}
 	var doc yaml.Node // JSON is YAML in another style
 	if err := yaml.Unmarshal(escapeControls(text), &doc); err != nil {
-		return nil, fmt.Errorf("write as YAML: %w", err)
+		return nil, fmt.Errorf("encode YAML: %w", err)
 	}
 	useBlockStyle(&doc)
 	var b bytes.Buffer
 	enc := yaml.NewEncoder(&b)
 	enc.SetIndent(2)
 	if err := enc.Encode(&doc); err != nil {
-		return nil, fmt.Errorf("write as YAML: %w", err)
+		return nil, fmt.Errorf("encode YAML: %w", err)
 	}
 	err = enc.Close()
 	return escapeControls(b.Bytes()), err

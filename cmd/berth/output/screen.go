@@ -34,7 +34,7 @@ func (s *Screen) Show(text string) {
 	_, height := TerminalSize(s.p.Stdout)
 	if most := max(height, 3) - 1; len(lines) > most {
 		hidden := len(lines) - most + 1
-		lines = append(lines[:most-1], fmt.Sprintf("%d more: a larger window or --once shows them", hidden))
+		lines = append(lines[:most-1], fmt.Sprintf("%d more (enlarge the window or use --once)", hidden))
 	}
 	before := clearToEnd
 	if s.lines > 0 {

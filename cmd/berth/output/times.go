@@ -53,4 +53,4 @@ func Time(at time.Time) string {
 func ExpectedTime(at time.Time) string { return words.Time(at) + " (" + Remaining(at) + ")" }
 
 // Ending says when a run or an instance ends, and why.
-func Ending(at time.Time, why string) string { return "ends at " + ExpectedTime(at) + ": " + why }
+func Ending(at time.Time, why string) string { return "will stop at " + ExpectedTime(at) + ": " + why }

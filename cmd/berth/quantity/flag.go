@@ -80,7 +80,7 @@ func parseWord[T ~string](text string, words []string) (T, error) {
 	case len(words) == 0:
 		return T(text), nil
 	}
-	return "", fmt.Errorf("%q is invalid: use one of %s", text, strings.Join(words, ", "))
+	return "", fmt.Errorf("invalid value %q (expected one of: %s)", text, strings.Join(words, ", "))
 }
 
 // WordFlag is TextFlag for a text that isn't a pointer.
@@ -140,7 +140,7 @@ func refuseZero(parse func(string) (int64, error)) func(string) (int64, error) {
 	return func(text string) (int64, error) {
 		n, err := parse(text)
 		if err == nil && n == 0 {
-			err = errors.New(`0 isn't allowed: "none" removes the limit`)
+			err = errors.New(`must be greater than 0 (use "none" for no limit)`)
 		}
 		return n, err
 	}

@@ -35,7 +35,7 @@ func ParseMoment(text string, now, after time.Time) (time.Time, error) {
 	if at, ok := words.ParseInZone(text, now.Location()); ok {
 		return at, nil
 	}
-	invalid := fmt.Errorf(`%q is not a time: use a value such as now, +2h, 9:00, "tomorrow 9:00", "Thu 9:00" or "2026-12-31 9:00"`, text)
+	invalid := fmt.Errorf(`invalid time %q (expected e.g. now, +2h, 9:00, "tomorrow 9:00", "Thu 9:00" or "2026-12-31 9:00")`, text)
 	m := momentText.FindStringSubmatch(lower)
 	if m == nil || m[1]+m[2]+m[3] == "" {
 		return time.Time{}, invalid
@@ -117,7 +117,7 @@ func unambiguousInZone(wall time.Time, zone *time.Location) (time.Time, error) {
 		}
 	}
 	if matches != 1 {
-		return at, fmt.Errorf("the clocks of your time zone skip or repeat %s: write the time with its offset, such as %s",
+		return at, fmt.Errorf("%s is skipped or repeated by a clock change in your time zone (add a UTC offset, e.g. %s)",
 			wall.Format("2006-01-02 15:04"), at.Format(time.RFC3339))
 	}
 	return at, nil

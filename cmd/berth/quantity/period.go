@@ -24,7 +24,7 @@ func ParsePeriod(text string, now time.Time) (first, last time.Time, err error) 
 	end := first.Add(time.Second)
 	switch {
 	case err != nil && first.IsZero():
-		err = fmt.Errorf("%q is not a time: use a value such as today, yesterday, tuesday, 2026-12-29, 2026-12-29T14:30, or an age such as 3h", text)
+		err = fmt.Errorf("invalid time %q (expected e.g. today, yesterday, tuesday, 2026-12-29, 2026-12-29T14:30, or 3h for three hours ago)", text)
 	case m != nil && m[3] == "":
 		end = first.AddDate(0, 0, 1)
 	case strings.Count(text, ":") < 2:

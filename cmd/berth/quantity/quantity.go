@@ -31,7 +31,7 @@ func parseSize(text string) (mib int64, err error) {
 	number, err := strconv.ParseFloat(text[:unitAt], 64)
 	per, known := mibPer[strings.ToUpper(strings.TrimSpace(text[unitAt:]))]
 	if err != nil || !known {
-		return 0, fmt.Errorf("%q is not a size: use a number with MiB, GiB or TiB, such as 512MiB", text)
+		return 0, fmt.Errorf("invalid size %q (expected a number with MiB, GiB or TiB, e.g. 512MiB)", text)
 	}
 	size := math.Ceil(number * float64(per))
 	if size > model.MaxStorageMiB {
@@ -64,14 +64,14 @@ func parseCores(text string) (milli int64, err error) {
 }
 
 func notCores(text string) error {
-	return fmt.Errorf("%q is not a number of cores: use a value such as 2 or 1.5, with at most three decimals", text)
+	return fmt.Errorf("invalid CPU count %q (expected e.g. 2 or 1.5, with up to three decimal places)", text)
 }
 
 // parseGPUFraction reads a fraction of one GPU such as "25%", and returns thousandths of a GPU.
 func parseGPUFraction(text string) (milli int64, err error) {
 	percent, err := strconv.Atoi(strings.TrimSuffix(text, "%"))
 	if err != nil || !strings.HasSuffix(text, "%") || percent < 1 || percent > 100 {
-		return 0, fmt.Errorf("%q is not a fraction of a GPU: use 1%% to 100%%, such as 25%%", text)
+		return 0, fmt.Errorf("invalid GPU fraction %q (expected 1%% to 100%%)", text)
 	}
 	return int64(10 * percent), nil
 }
@@ -79,7 +79,7 @@ func parseGPUFraction(text string) (milli int64, err error) {
 func parseCount(text string) (int64, error) {
 	n, err := strconv.ParseInt(text, 10, 64)
 	if err != nil || n < 0 {
-		return 0, errors.New("must be a whole number or none")
+		return 0, errors.New(`must be a whole number or "none"`)
 	}
 	return n, nil
 }

@@ -19,7 +19,7 @@ import (
 func ClusterGetCommand(a *cli.App) *cobra.Command {
 	return &cobra.Command{
 		Use:     "get",
-		Short:   "Show the cluster's settings, its limits and the defaults of new workspaces",
+		Short:   "Show cluster settings, limits and workspace defaults",
 		Example: `  berth admin cluster get -o json`,
 		RunE: a.WithClient(func(c *cobra.Command, cl *client.Client, _ []string) error {
 			cluster, err := cl.Cluster(c.Context())
@@ -34,17 +34,17 @@ func ClusterGetCommand(a *cli.App) *cobra.Command {
 func clusterDetail(c *model.Cluster) []output.Section {
 	killSwitch := "off"
 	if c.KillSwitch {
-		killSwitch = "ON: no run can start"
+		killSwitch = "ON (no runs can start)"
 	}
 	version := strconv.FormatUint(c.Version, 10)
 	if c.HoldsVersion {
-		version += ", held until berth admin cluster set --hold-version=false"
+		version += " (held; to release: berth admin cluster set --hold-version=false)"
 	}
 	sections := []output.Section{{Label: "Name", Text: c.Name}, {Label: "ID", Text: c.ID},
 		{Label: "Cluster version", Text: version}, {Label: "Kill switch", Text: killSwitch},
 		{Label: "Auto-accept", Text: string(c.AutoAccept)}, {Label: "Server addresses", Text: strings.Join(c.ServerAddresses, ", ")}}
 	if c.RequiresLogin {
-		sections = append(sections, output.Section{Label: "Login", Text: "required for all pages and ports"})
+		sections = append(sections, output.Section{Label: "Login", Text: "required for all web apps and ports"})
 	}
 	sections = append(sections, backupSections(&c.BackupSettings)...)
 	for _, l := range model.Limits {
@@ -53,9 +53,10 @@ func clusterDetail(c *model.Cluster) []output.Section {
 		}
 	}
 	defaults := append([][]string{{"Plan", cmp.Or(string(c.Defaults.Plan), string(model.PlanScale))}}, limitRows(&c.Defaults.LimitTable)...)
-	sections = append(sections, output.Section{Label: "Created", Text: output.Time(c.CreatedAt)}, output.Section{Label: "New workspaces", Rows: defaults})
+	sections = append(sections, output.Section{Label: "Created", Text: output.Time(c.CreatedAt)},
+		output.Section{Label: "Workspace defaults", Rows: defaults})
 	if ceilings := limitRows(&c.Defaults.Ceilings); len(ceilings) > 0 {
-		sections = append(sections, output.Section{Label: "Ceilings of new workspaces", Rows: ceilings})
+		sections = append(sections, output.Section{Label: "Default ceilings", Rows: ceilings})
 	}
 	return sections
 }
@@ -65,11 +66,22 @@ func ClusterSetCommand(a *cli.App) *cobra.Command {
 	var holdsVersion, requiresLogin bool
 	c := &cobra.Command{
 		Use:   "set",
-		Short: "Change the cluster's settings, its limits or the defaults of new workspaces",
-		Long: `Changes the settings whose flags are given. Budgets are in USD; none removes a limit.
-The limits apply to all workspaces together. The defaults apply to workspaces created
-later. Their owners can't raise or remove a default limit, unless --default-ceiling-…
-is higher, or a cluster admin changes the workspace.`,
+		Short: "Change cluster settings, limits or workspace defaults",
+		Long: `Change cluster settings. Limits apply to all workspaces combined. Budgets are in USD. Use
+"none" to remove a limit.
+
+The --default-* flags apply only to new workspaces. Owners can't raise a default limit unless
+the matching --default-ceiling-* is higher. Cluster admins can always change it.
+
+--auto-accept controls whether worker hardware needs berth admin node accept:
+  never    always review it (the default)
+  joining  accept the hardware a worker has when it joins
+  always   also accept later changes
+
+--hold-version keeps new features off after all nodes are upgraded, so you can still roll back.
+Use --hold-version=false to finish the upgrade.
+
+--bucket reads its credentials from AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY.`,
 		Example: `  berth admin cluster set --daily-budget 500 --max-concurrent-runs 40
   berth admin cluster set --default-plan pro --default-daily-budget 50
   berth admin cluster set --server-addresses berth.lab.example
@@ -90,33 +102,33 @@ is higher, or a cluster admin changes the workspace.`,
 				return err
 			}
 			if change.Bucket != nil && cluster.Bucket != nil && !cluster.IsKeySaved {
-				a.PrintNote("%s", keepKeyNote)
+				a.PrintNote("WARNING: backups can't be restored without the cluster key")
+				a.PrintNote("Run berthd save-key FILE on a server and store the file outside the cluster")
 			}
 			return a.PrintResult(cluster, cluster.Name, "cluster %s updated", cluster.Name)
 		}),
 	}
 	f := c.Flags()
-	f.Var(quantity.TextFlag(&change.Name), "name", "new name")
-	addLimitFlags(f, "", "all workspaces together: ", &change.LimitTable, func(l *model.Limit) bool { return l.IsForCluster })
-	f.Var(quantity.TextFlag(&change.Creation, "admin", "anyone"), "workspace-creation", "who may create workspaces: admin (cluster admins) or anyone")
+	f.Var(quantity.TextFlag(&change.Name), "name", "new cluster name")
+	addLimitFlags(f, "", "cluster-wide: ", &change.LimitTable, func(l *model.Limit) bool { return l.IsForCluster })
+	f.Var(quantity.TextFlag(&change.Creation, "admin", "anyone"), "workspace-creation", "who can create workspaces: admin (cluster admins) or anyone")
 	f.Var(quantity.TextFlag(&change.AutoAccept, "joining", "always", "never"), "auto-accept",
-		"which hardware of workers gets runs without berth admin node accept: never (as in a new cluster), joining (what a worker has at its join) or always")
+		"when to accept worker hardware automatically: never, joining or always")
 	addBackupFlags(f, &change)
 	f.BoolVar(&requiresLogin, "require-login", false,
-		"forbid public pages and published ports, also for SSH; --require-login=false allows them again")
+		"disallow public web apps and published ports, including SSH ports")
 	f.BoolVar(&holdsVersion, "hold-version", false,
-		"keep the cluster version after an upgrade of all nodes: new features stay off, and a rollback stays possible; --hold-version=false ends the hold")
+		"keep new features off after an upgrade so you can roll back")
 	f.Func("server-addresses",
-		"DNS names or IP addresses at which nodes search for servers whose addresses have changed: `NAME[:PORT],...` or none",
+		"addresses nodes use to find servers that moved: `NAME[:PORT],...` or none",
 		func(text string) error {
 			addresses, err := parseServerAddresses(text)
 			change.ServerAddresses = new(append(*cmp.Or(change.ServerAddresses, &[]string{}), addresses...))
 			return err
 		})
-	f.Var(quantity.TextFlag(&change.Defaults.Plan, planNames...), "default-plan", "plan of new workspaces")
-	addLimitFlags(f, "default-", "new workspaces: ", &change.Defaults.LimitTable, func(l *model.Limit) bool { return !l.IsGrant })
-	addLimitFlags(f, "default-ceiling-",
-		"highest value that the owners of new workspaces may set: ", &change.Defaults.Ceilings.LimitTable, (*model.Limit).HasCeiling)
+	f.Var(quantity.TextFlag(&change.Defaults.Plan, planNames...), "default-plan", "plan for new workspaces")
+	addLimitFlags(f, "default-", "for new workspaces: ", &change.Defaults.LimitTable, func(l *model.Limit) bool { return !l.IsGrant })
+	addCeilingFlags(f, "default-ceiling-", "owners of new workspaces", &change.Defaults.Ceilings.LimitTable)
 	return c
 }
 
@@ -127,7 +139,7 @@ func parseServerAddresses(text string) ([]string, error) {
 	case text == "none":
 		return nil, nil
 	case len(addresses) == 0 || slices.Contains(addresses, "none"):
-		return nil, errors.New("give addresses, or only the word none to remove all addresses")
+		return nil, errors.New(`expected a list of addresses, or "none" to remove them all`)
 	}
 	return addresses, nil
 }

@@ -19,7 +19,7 @@ import (
 )
 
 func KeyCommand(a *cli.App) *cobra.Command {
-	return a.Group("key", "Manage API keys for programs and remote users", []string{"keys"},
+	return a.Group("key", "Manage API keys", []string{"keys"},
 		keyIDs, keyCreateCommand(a), keyListCommand(a), keyRotateCommand(a), keyRevokeCommand(a))
 }
 
@@ -35,7 +35,7 @@ func keyView(n *cli.NameResolver) output.View[model.Key] {
 			{Title: "EXPIRES AT", Wide: true, Cell: func(k *model.Key) string { return words.Time(k.ExpiresAt) }},
 			{Title: "LAST USED", Cell: func(k *model.Key) string { return cmp.Or(output.Ago(k.LastUsedAt), "never") }},
 			{Title: "NAME", IsVerbatim: true, Cell: func(k *model.Key) string { return k.Name }},
-			{Title: "LIMITS", Wide: true, Cell: keyLimits},
+			{Title: "RESTRICTIONS", Wide: true, Cell: keyLimits},
 			{Title: "CREATED BY", Wide: true, Cell: func(k *model.Key) string { return k.CreatedBy }},
 			{Title: "ISSUED WITH", Wide: true, Cell: func(k *model.Key) string { return strings.Join(k.IssuedWith, ",") }},
 			{Title: "AGE", Wide: true, Cell: func(k *model.Key) string { return output.Age(k.CreatedAt) }},
@@ -73,13 +73,13 @@ func keyCreateCommand(a *cli.App) *cobra.Command {
 	c := &cobra.Command{
 		Use:   "create [NAME]",
 		Short: "Create an API key and print its secret",
-		Long: `Creates an API key. By default the key is valid for one workspace (--workspace), with
-the permissions of its user there. On a terminal, the command prints the line with which
-the user logs in, and in scripts the secret alone. The secret is shown only once,
-because the cluster stores only a hash.
+		Long: `Create an API key. By default, it has its user's permissions in one workspace. The secret
+is shown only once.
 
-The new key is never valid longer, or for more addresses, than the key or token with
-which you create it, and it ends when your key is revoked.`,
+In a terminal, this prints a login command. In scripts, it prints only the secret.
+
+The new key can't outlive the key or token you create it with, or allow more IP addresses.
+Revoking your key also revokes this one.`,
 		Example: `  berth key create ci --workspace research --ttl 30d
   berth key create --user anna --workspace research
   berth key create deploy --service --workspace research --allowed-ips 192.0.2.7,10.1.0.0/16
@@ -101,17 +101,17 @@ which you create it, and it ends when your key is revoked.`,
 			return showKey(c.Context(), a, cl, made, cl.DefaultWorkspace())
 		}),
 	}
-	c.Flags().BoolVar(kinds[model.KeyAdmin], "admin", false, "valid for the whole cluster, as cluster admin")
-	c.Flags().BoolVar(kinds[model.KeyUser], "all", false, "valid for all workspaces of the user")
-	c.Flags().BoolVar(kinds[model.KeyMetrics], "metrics", false, "valid only for reading /metrics")
-	c.Flags().BoolVar(kinds[model.KeyDrain], "drain", false, "for a monitoring program: valid only for listing, draining and enabling GPUs")
+	c.Flags().BoolVar(kinds[model.KeyAdmin], "admin", false, "grant cluster admin access")
+	c.Flags().BoolVar(kinds[model.KeyUser], "all", false, "grant access to all of the user's workspaces")
+	c.Flags().BoolVar(kinds[model.KeyMetrics], "metrics", false, "only allow reading /metrics")
+	c.Flags().BoolVar(kinds[model.KeyDrain], "drain", false, "only allow listing, draining and enabling GPUs (for monitoring tools)")
 	c.MarkFlagsMutuallyExclusive("admin", "all", "metrics", "drain")
-	c.Flags().StringVar(&key.User, "user", "", "user of the key (default: you; with --drain a new user)")
-	c.Flags().Var(quantity.DurationFlag(&lasts), "ttl", "validity, such as 8h or 30d (default: until revoked)")
-	c.Flags().BoolVar(&key.Service, "service", false, "for a program: the workspace gets a new member, as whom the key acts")
-	c.Flags().BoolVar(&key.ReadOnly, "read-only", false, "the key only reads metadata: lists, states, costs and events")
-	c.Flags().BoolVar(&key.ReadContents, "read-contents", false, "like --read-only, but also logs, files, commands and snapshots, which can contain secrets")
-	c.Flags().StringSliceVar(&key.AllowedIPs, "allowed-ips", nil, "IP addresses and networks of the clients that may use the key (default: all)")
+	c.Flags().StringVar(&key.User, "user", "", "user the key belongs to (default: you, or a new user with --drain)")
+	c.Flags().Var(quantity.DurationFlag(&lasts), "ttl", "key lifetime, e.g. 8h or 30d (default: until revoked)")
+	c.Flags().BoolVar(&key.Service, "service", false, "create a service account in the workspace for this key")
+	c.Flags().BoolVar(&key.ReadOnly, "read-only", false, "only allow reading metadata: lists, status, costs and events")
+	c.Flags().BoolVar(&key.ReadContents, "read-contents", false, "like --read-only, plus logs, files, commands and snapshots (may expose secrets)")
+	c.Flags().StringSliceVar(&key.AllowedIPs, "allowed-ips", nil, "IP addresses or CIDRs allowed to use the key (default: all)")
 	return c
 }
 
@@ -141,13 +141,13 @@ func printLogin(ctx context.Context, a *cli.App, cl *client.Client, made *model.
 	}
 	remote := cli.RemoteLogin(status)
 	if cl.Address() == "" {
-		a.PrintLine("On this node, %s logs in with:", made.User)
+		a.PrintLine("To log in as %s on this node:", made.User)
 		a.PrintLine("  BERTH_TOKEN=%s berth login%s", made.Secret, name)
 	} else if remote == "" {
 		remote = "berth login " + cl.Address()
 	}
 	if remote != "" {
-		a.PrintLine("On other nodes, %s logs in with:", made.User)
+		a.PrintLine("To log in as %s from another machine:", made.User)
 		a.PrintLine("  BERTH_TOKEN=%s %s%s", made.Secret, remote, name)
 		a.PrintLine("On Windows:")
 		a.PrintLine("  echo %s | %s%s", made.Secret, remote, name)
@@ -158,9 +158,11 @@ func printLogin(ctx context.Context, a *cli.App, cl *client.Client, made *model.
 func keyRotateCommand(a *cli.App) *cobra.Command {
 	return &cobra.Command{
 		Use:   "rotate ID",
-		Short: "Replace the secret of an API key; the old secret becomes invalid",
-		Long: `Replaces the secret of an API key. The API keys, SSH keys and join tokens that were issued
-with the old secret stay valid. So after a theft, use berth key revoke instead.`,
+		Short: "Replace an API key's secret",
+		Long: `Replace an API key's secret. The old secret stops working.
+
+API keys, SSH keys and join tokens issued with the old secret stay valid. If the key was
+stolen, use berth key revoke instead.`,
 		Example: `  berth key rotate k3tq7mzpw2ab`,
 		RunE: a.WithClient(func(c *cobra.Command, cl *client.Client, args []string) error {
 			made, err := cl.RotateKey(c.Context(), args[0])
@@ -177,11 +179,14 @@ func keyRevokeCommand(a *cli.App) *cobra.Command {
 	c := &cobra.Command{
 		Use:     "revoke ID...",
 		Aliases: []string{"rm", "delete"},
-		Short:   "Revoke API keys, and what was issued with them",
-		Long: `Revokes API keys. The API keys, SSH keys and join tokens that were created or rotated with
-these keys end too, so that a thief keeps nothing. berth key ls -o wide shows with which key
-a key was issued. The key with which you are logged in stays valid, unless you name it.
-On a terminal, the command asks before it ends the keys of other users.`,
+		Short:   "Revoke API keys and everything issued with them",
+		Long: `Revoke API keys, along with any API keys, SSH keys and join tokens they created or rotated.
+If the key wasn't compromised, add --keep-issued to keep those.
+
+The key you're logged in with stays valid unless you name it. In a terminal, you're asked to
+confirm before other users' keys are revoked.
+
+To see which key issued which: berth key ls -o wide`,
 		Example: `  berth key revoke k3tq7mzpw2ab
   berth key revoke k3tq7mzpw2ab --keep-issued`,
 		RunE: a.WithClient(func(c *cobra.Command, cl *client.Client, args []string) error {
@@ -195,7 +200,7 @@ On a terminal, the command asks before it ends the keys of other users.`,
 			})
 		}),
 	}
-	c.Flags().BoolVar(&keepIssued, "keep-issued", false, "the key wasn't stolen: what was issued with the key stays valid")
+	c.Flags().BoolVar(&keepIssued, "keep-issued", false, "don't revoke keys and tokens issued with this key")
 	return a.WithYesFlag(c)
 }
 
@@ -224,12 +229,12 @@ func confirmRevocation(ctx context.Context, a *cli.App, cl *client.Client, ids [
 		}
 		slices.Sort(users)
 		if len(users) > 0 {
-			effects = append(effects, "API key "+first.ID+" has issued keys of "+strings.Join(users, ", ")+
-				", which end too; if the key wasn't stolen, keep them: berth key revoke "+first.ID+" --keep-issued")
+			effects = append(effects, "API key "+first.ID+" issued keys for "+strings.Join(users, ", ")+", which will also be revoked",
+				"To keep them: berth key revoke "+first.ID+" --keep-issued")
 		}
 	}
 	if len(effects) == 0 {
 		return nil
 	}
-	return a.ConfirmEffects(effects, "Revoke the keys of these users too?")
+	return a.ConfirmEffects(effects, "Revoke these users' keys too?")
 }

@@ -21,7 +21,7 @@ func workspaceKillSwitchCommand(a *cli.App) *cobra.Command {
 }
 
 func ClusterKillSwitchCommand(a *cli.App) *cobra.Command {
-	return killSwitchCommand(a, "cluster", "the cluster, in all workspaces", `  berth admin cluster kill-switch on --yes
+	return killSwitchCommand(a, "cluster", "the cluster", `  berth admin cluster kill-switch on --yes
   berth admin cluster kill-switch off`)
 }
 
@@ -29,12 +29,13 @@ func ClusterKillSwitchCommand(a *cli.App) *cobra.Command {
 func killSwitchCommand(a *cli.App, scope, scopeText, example string) *cobra.Command {
 	c := &cobra.Command{
 		Use:   "kill-switch on|off",
-		Short: "Stop all runs in " + scopeText + " and prevent new ones",
-		Long: `on stops all runs in ` + scopeText + `, each with its grace period,
-and prevents new runs until the switch is off. Pending jobs stay in the queue. Runs on
-an unreachable node stop when the node reconnects. off doesn't restart stopped runs.
+		Short: "Stop all runs in " + scopeText + " and block new ones",
+		Long: `Turn the kill switch on to stop all runs in ` + scopeText + ` and block new ones. Queued jobs
+stay queued. Turning it off doesn't restart stopped runs.
 
-on shows the affected runs and asks for confirmation; without a terminal it needs --yes.`,
+Runs get their usual grace period. Runs on unreachable nodes stop when the node reconnects.
+
+You'll see the affected runs before you confirm. In scripts, add --yes.`,
 		Example: example,
 	}
 	if scope == "workspace" {
@@ -42,7 +43,7 @@ on shows the affected runs and asks for confirmation; without a terminal it need
 	}
 	c.RunE = a.WithClient(func(c *cobra.Command, cl *client.Client, args []string) error {
 		if args[0] != "on" && args[0] != "off" {
-			return cli.Usagef("%s needs on or off, not %q", c.CommandPath(), args[0])
+			return cli.Usagef(`invalid argument %q: must be "on" or "off"`, args[0])
 		}
 		get, set := cl.ClusterKillSwitch, cl.SetClusterKillSwitch
 		if scope == "workspace" {
@@ -58,7 +59,7 @@ on shows the affected runs and asks for confirmation; without a terminal it need
 			preview, err := get(c.Context())
 			if err == nil {
 				effect := fmt.Sprintf("%s %s: %s", scope, preview.Name, stoppedRunsText(preview, "will be stopped"))
-				err = a.ConfirmEffects([]string{effect}, "Turn the kill switch of %s %s on?", scope, preview.Name)
+				err = a.ConfirmEffects([]string{effect}, "Turn on the kill switch for %s %s?", scope, preview.Name)
 			}
 			if err != nil {
 				return err
@@ -68,11 +69,11 @@ on shows the affected runs and asks for confirmation; without a terminal it need
 		if err != nil {
 			return err
 		}
-		state := "off: pending jobs can start, stopped runs aren't restarted"
+		state := "queued jobs can start, but stopped runs won't restart"
 		if done.Active {
-			state = "on: " + stoppedRunsText(done, "stopping")
+			state = stoppedRunsText(done, "stopping")
 		}
-		return a.PrintResult(done, done.Name, "the kill switch of %s %s is %s", scope, done.Name, state)
+		return a.PrintResult(done, done.Name, "kill switch %s for %s %s: %s", args[0], scope, done.Name, state)
 	})
 	return a.WithYesFlag(c)
 }
@@ -84,13 +85,13 @@ func stoppedRunsText(k *model.KillSwitch, how string) string {
 		parts = append(parts, countedRunsText(k.Runs, how))
 	}
 	if len(k.Unreachable) > 0 {
-		parts = append(parts, countedRunsText(k.Unreachable, "on unreachable nodes, stopped when the nodes reconnect"))
+		parts = append(parts, countedRunsText(k.Unreachable, "on unreachable nodes will stop on reconnect"))
 	}
-	return cmp.Or(strings.Join(parts, "; "), "no runs")
+	return cmp.Or(strings.Join(parts, "; "), "no active runs")
 }
 
 func countedRunsText(runs []model.StoppedRun, how string) string {
-	return fmt.Sprintf("%s %s: %s", words.Count(len(runs), "run"), how, strings.Join(output.Map(runs, stoppedRunText), ", "))
+	return fmt.Sprintf("%s %s (%s)", words.Count(len(runs), "run"), how, strings.Join(output.Map(runs, stoppedRunText), ", "))
 }
 
 // stoppedRunText returns a run with its user and its host.
@@ -99,5 +100,5 @@ func stoppedRunText(r model.StoppedRun) string {
 	if host := cmp.Or(r.NodeName, r.Node); host != "" {
 		about += " on " + host
 	}
-	return fmt.Sprintf("%s (%s)", cmp.Or(r.Name, r.Run), about)
+	return fmt.Sprintf("%s by %s", cmp.Or(r.Name, r.Run), about)
 }

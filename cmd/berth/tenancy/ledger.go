@@ -19,7 +19,7 @@ import (
 )
 
 func LedgerCommand(a *cli.App) *cobra.Command {
-	return a.Group("ledger", "Export the costs of each run", nil, nil, ledgerExportCommand(a))
+	return a.Group("ledger", "Export per-run costs", nil, nil, ledgerExportCommand(a))
 }
 
 func ledgerExportCommand(a *cli.App) *cobra.Command {
@@ -27,13 +27,14 @@ func ledgerExportCommand(a *cli.App) *cobra.Command {
 	var file string
 	c := &cobra.Command{
 		Use:   "export",
-		Short: "Export the ledger: one row for each run and UTC day",
-		Long: `Exports the ledger at one point in time: one line of JSON for each row, or CSV with
--o csv. The rows are those of the workspace given by --workspace. Without the flag,
-cluster admins get all workspaces, other users their default workspace. Amounts are in
-millionths of a USD. Rows that aren't final belong to running runs and still grow. The
-total is printed at the end, on standard error if the rows go to standard output.
---file replaces the file only after a complete export.`,
+		Short: "Export costs with one row per run and day",
+		Long: `Export a consistent view of the cost ledger as JSON Lines, or as CSV with -o csv. There's
+one row per run and UTC day. Amounts are in millionths of a US dollar.
+
+Without --workspace, cluster admins get all workspaces and other users get their default one.
+Rows for active runs aren't final and will keep growing.
+
+The total is printed last, on stderr if the rows go to stdout.`,
 		Example: `  berth admin ledger export --since 2026-01-01 --until 2026-01-31 -o csv --file january.csv
   berth admin ledger export --workspace vision | jq .amount_micro_usd`,
 		Annotations: map[string]string{cli.OutputsAnnotation: "json csv"},
@@ -56,7 +57,7 @@ total is printed at the end, on standard error if the rows go to standard output
 		}),
 	}
 	days.addTo(c)
-	c.Flags().StringVar(&file, "file", "", "write to this file, which is replaced when the export is complete")
+	c.Flags().StringVar(&file, "file", "", "write to this file (replaced only if the export completes)")
 	return c
 }
 
@@ -72,7 +73,7 @@ type ledgerExporter struct {
 func (e *ledgerExporter) summary() string {
 	text := words.Count(e.rows, "row") + ", " + words.Money(e.amount)
 	if e.unfinished > 0 {
-		text += fmt.Sprintf("; %d of them not final", e.unfinished)
+		text += fmt.Sprintf(" (%s not final)", words.Count(e.unfinished, "row"))
 	}
 	return text
 }

@@ -14,7 +14,7 @@ import (
 )
 
 func MemberCommand(a *cli.App) *cobra.Command {
-	return a.Group("member", "Manage the members of a workspace and their roles", []string{"members"}, memberNames,
+	return a.Group("member", "Manage workspace members and roles", []string{"members"}, memberNames,
 		memberListCommand(a), memberAddCommand(a), memberSetCommand(a), memberRemoveCommand(a))
 }
 
@@ -38,9 +38,9 @@ var memberNames = cli.Members.All().Names(func(m *model.Member) string { return 
 
 func memberListCommand(a *cli.App) *cobra.Command {
 	return cli.ListCommand(a, cobra.Command{
-		Short: "List the members of a workspace",
-		Long: `Lists the members of a workspace. A user without a role isn't a member, but blocked
-from the workspace (berth workspace block).`,
+		Short: "List workspace members",
+		Long: `List workspace members. Users without a role aren't members; they're listed because
+they're blocked.`,
 		Example: `  berth member ls
   berth member ls -w vision`,
 	}, cli.Members.All(), memberView)
@@ -57,10 +57,10 @@ func addRoleFlag(c *cobra.Command, help string) (roleOf func(args []string) (mod
 			return role, nil
 		}
 		if role != "" {
-			return "", cli.Usagef("the role is set twice: %s and --role %s", args[1], role)
+			return "", cli.Usagef("role specified twice: %s and --role %s", args[1], role)
 		}
 		if err := value.Set(args[1]); err != nil {
-			return "", cli.Usagef("the role %v", err)
+			return "", cli.Usagef("role: %v", err)
 		}
 		return role, nil
 	}
@@ -71,17 +71,19 @@ func memberAddCommand(a *cli.App) *cobra.Command {
 	c := &cobra.Command{
 		Use:   "add USER [ROLE]",
 		Short: "Add a user to a workspace",
-		Long: `Adds a user to a workspace. A member may start instances. An admin also manages
-members and limits. An owner also appoints admins and owners. USER is a login name or
-the user of an API key. ROLE is the same as --role.
+		Long: `Add a user to a workspace. USER is a login name or an API key's user. Cluster admins can
+add --key to create an API key and print a login command for them.
 
-Only cluster admins add new users. Owners and admins of the workspace add users whom
-the cluster has already.
+Roles (pass as ROLE or --role):
+  member  can run instances and jobs
+  admin   can also manage members and limits
+  owner   can also appoint admins and owners
 
-With --key, which is for cluster admins, the user also gets an API key for all workspaces
-of the user, and the command prints the line with which the user logs in. This also works
-for a user who is a member already. A new member whose name has a valid key is refused,
-so that two people don't share a name: add the same person without --key.`,
+Workspace owners and admins can add existing users. Only cluster admins can add new ones.
+
+The key from --key covers all of the user's workspaces. It also works for existing members.
+To keep two people from sharing a name, --key is rejected for a new member whose name already
+has a valid key. If it's the same person, add them without --key.`,
 		Example: `  berth member add anna --key
   berth member add olga --role owner -w vision`,
 		ValidArgsFunction: cobra.NoFileCompletions,
@@ -103,7 +105,7 @@ so that two people don't share a name: add the same person without --key.`,
 		}
 		return a.PrintResult(m, m.User, "%s added to workspace %s with role %s", m.User, ref, m.Role)
 	})
-	c.Flags().BoolVar(&withKey, "key", false, "also create an API key, and show how to log in with it")
+	c.Flags().BoolVar(&withKey, "key", false, "also create an API key and print a login command")
 	return c
 }
 
@@ -111,7 +113,7 @@ so that two people don't share a name: add the same person without --key.`,
 func createLogin(ctx context.Context, a *cli.App, cl *client.Client, workspace, user string) error {
 	made, err := cl.CreateKey(ctx, model.CreateKeyRequest{Kind: model.KeyUser, Name: "login", User: user})
 	if model.CodeOf(err) == model.CodeDenied {
-		return model.Errorf(model.CodeDenied, "%s is a member of workspace %s, but only a cluster admin may create a key for %[1]s",
+		return model.Errorf(model.CodeDenied, "%s is a member of workspace %s, but creating their key requires cluster admin rights",
 			user, workspace)
 	}
 	if err != nil {
@@ -127,8 +129,8 @@ func createLogin(ctx context.Context, a *cli.App, cl *client.Client, workspace, 
 func memberSetCommand(a *cli.App) *cobra.Command {
 	c := &cobra.Command{
 		Use:     "set USER [ROLE]",
-		Short:   "Change the role of a member",
-		Long:    `Changes the role of a member. ROLE is the same as --role.`,
+		Short:   "Change a member's role",
+		Long:    `Change a member's role. Pass owner, admin or member as ROLE or --role.`,
 		Example: `  berth member set anna --role admin -w vision`,
 	}
 	roleOf := addRoleFlag(c, "")
@@ -150,10 +152,13 @@ func memberRemoveCommand(a *cli.App) *cobra.Command {
 	return &cobra.Command{
 		Use:   "rm USER...",
 		Short: "Remove users from a workspace",
-		Long: `Removes users from a workspace, and lists what has ended: their runs, keys, secrets and
-connections there, and the service keys that they have issued, with the runs of these keys.
-With the last workspace, their other keys and notification targets end too. Their instances
-and files are kept for berth transfer. berth admin user rm removes a user everywhere.`,
+		Long: `Remove users from a workspace. This stops their runs there and removes their keys, secrets
+and connections. Their instances and files are kept, so you can reassign them with berth transfer.
+
+Service keys they issued are revoked too, and those keys' runs are stopped. If this was their
+last workspace, their remaining keys and notification targets are also removed.
+
+To remove a user from all workspaces: berth admin user rm`,
 		Example: `  berth member rm anna -w vision`,
 		RunE: a.WithWorkspace(func(c *cobra.Command, cl *client.Client, ref string, args []string) error {
 			return a.ForEach(c.Context(), args, "%s removed from workspace "+ref, func(user string) error {

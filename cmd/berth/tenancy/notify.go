@@ -19,7 +19,7 @@ import (
 
 func NotifyCommand(a *cli.App) *cobra.Command {
 	names := cli.Targets.All().Names(func(t *model.NotificationTarget) string { return t.Name })
-	return a.Group("notify", "Get messages about your work by chat, e-mail or webhook", []string{"notifications"}, names,
+	return a.Group("notify", "Get notifications by chat, email or webhook", []string{"notifications"}, names,
 		notifyListCommand(a), notifyAddCommand(a), notifyTestCommand(a), notifyRemoveCommand(a))
 }
 
@@ -59,7 +59,7 @@ func joinKinds(kinds []model.NotificationKind) string {
 func targetStatus(t *model.NotificationTarget) string {
 	switch {
 	case t.HasExpired(time.Now()):
-		return "expired with its credential: add the URL again"
+		return "expired with its login (add the URL again to renew)"
 	case t.LastError != "" && t.Dropped > 0:
 		return fmt.Sprintf("failing for %s, %d dropped: %s", output.Age(t.FailingSince), t.Dropped, t.LastError)
 	case t.LastError != "":
@@ -72,30 +72,30 @@ func targetStatus(t *model.NotificationTarget) string {
 
 func notifyListCommand(a *cli.App) *cobra.Command {
 	return cli.ListCommand(a, cobra.Command{
-		Short: "List your notification targets with their last errors; cluster admins see all targets",
+		Short: "List your notification targets (cluster admins see everyone's)",
 		Example: `  berth notify ls
   berth notify ls -o wide`,
 	}, cli.Targets.All(), targetView)
 }
 
 func notifyAddHelp() string {
-	text := `Adds a target that gets messages about your instances and jobs. The URL is one of:
+	text := `Get notified about your instances and jobs by email (mailto:ADDRESS), chat or webhook.
+Most URLs contain secrets, so omit the argument to enter the URL at a prompt or on stdin.
 
-  mailto:anna@example.org                  through the mail server of the cluster
-  https://hooks.slack.com/services/…       as Slack shows it, or slack://…
-  https://discord.com/api/webhooks/…       as Discord shows it, or discord://…
-  ntfy://ntfy.sh/TOPIC                     also teams, telegram, mattermost, matrix, zulip,
-                                           rocketchat, googlechat and gotify, as in shoutrrr
+Supported URLs:
+
+  mailto:anna@example.org                  email via the cluster's mail server
+  https://hooks.slack.com/services/…       Slack webhook (or slack://…)
+  https://discord.com/api/webhooks/…       Discord webhook (or discord://…)
+  ntfy://ntfy.sh/TOPIC                     Shoutrrr-style URL; also teams, telegram, mattermost,
+                                           matrix, zulip, rocketchat, googlechat and gotify
   smtp://USER:PASSWORD@HOST:587?from=ADDRESS&to=ADDRESS
-  https://example.org/hook                 a signed webhook, as in Standard Webhooks
+  https://example.org/hook                 signed webhook (Standard Webhooks)
 
-Most URLs are secrets, and other users can see command lines. Without the argument, the
-URL is typed on the terminal, or read from standard input. berth stores the URL encrypted.
+URLs are stored encrypted. A target expires with the API key or login you used to add it.
+To renew a target or change --on, add the same URL again.
 
-The target ends with the API key or the sign-in with which you add the target. To renew a
-target, or to change --on, add the same URL again.
-
-Kinds for --on:
+Notification types for --on:
 `
 	for _, info := range model.NotificationKinds {
 		text += fmt.Sprintf("\n  %-12s %s", info.Kind, info.Help)
@@ -112,14 +112,14 @@ func notifyAddCommand(a *cli.App) *cobra.Command {
 	c := &cobra.Command{
 		Use:     "add [URL]",
 		Aliases: []string{"create"},
-		Short:   "Add a chat, a mailbox or a webhook that gets your notifications",
+		Short:   "Add a chat, email or webhook notification target",
 		Long:    notifyAddHelp(),
 		Example: `  berth notify add mailto:anna@example.org
   berth notify add --on ended,failed,ends-soon,budget,idle
   berth notify add --name operators --on nodes,gpus,disks <slack-url.txt`,
 		Args: func(c *cobra.Command, args []string) error {
 			if len(args) > 1 { // the usual error would quote the argument, which may be a secret
-				return cli.Usagef("%s takes one URL: put the URL in quotes, and separate the kinds of --on by commas", c.CommandPath())
+				return cli.Usagef("too many arguments: expected one URL").Advise("Quote the URL, and separate --on values with commas")
 			}
 			return nil
 		},
@@ -144,22 +144,23 @@ func notifyAddCommand(a *cli.App) *cobra.Command {
 			return printAddedTarget(a, t, isArgument)
 		}),
 	}
-	c.Flags().StringSliceVar(&on, "on", nil, "kinds of notifications, separated by commas (default: all that you may get)")
-	c.Flags().StringVar(&request.Name, "name", "", "name of the target (default: its service)")
+	c.Flags().StringSliceVar(&on, "on", nil, "comma-separated notification types (default: all available to you)")
+	c.Flags().StringVar(&request.Name, "name", "", "target name (default: the service name)")
 	return c
 }
 
 func printAddedTarget(a *cli.App, t *model.AddedTarget, wasArgument bool) error {
-	if err := a.PrintResult(t, t.Name, "notification target %s (%s) gets: %s", t.Name, t.Address, joinKinds(t.On)); err != nil {
+	if err := a.PrintResult(t, t.Name, "notification target %s (%s) subscribed to: %s", t.Name, t.Address, joinKinds(t.On)); err != nil {
 		return err
 	}
 	if t.Secret != "" && a.IsForPeople() {
-		a.PrintLine("signing secret, shown only now: %s", t.Secret)
+		a.PrintLine("Signing secret (shown only once): %s", t.Secret)
 	}
 	if wasArgument && t.Service != "mailto" {
-		a.PrintNote("other users of this machine can see command lines, and your shell's history has the URL: without the argument, berth asks for the URL")
+		a.PrintNote("WARNING: a URL on the command line is visible to other users and saved in your shell history")
+		a.PrintNote("Next time, omit it and enter it at the prompt")
 	}
-	a.PrintNote("to try the target: berth notify test %s", t.Name)
+	a.PrintNote("To send a test message: berth notify test %s", t.Name)
 	return nil
 }
 
@@ -167,7 +168,7 @@ func printAddedTarget(a *cli.App, t *model.AddedTarget, wasArgument bool) error 
 func refuseURLs(names string) cobra.PositionalArgs {
 	return cobra.MatchAll(cli.Args(names), func(c *cobra.Command, args []string) error {
 		if strings.ContainsAny(strings.Join(args, ""), ":@") {
-			return cli.Usagef("%s takes names of targets, not URLs: berth notify ls shows the names", c.CommandPath())
+			return cli.Usagef("expected a target name, not a URL").Advise("To list targets: `berth notify ls`")
 		}
 		return nil
 	})
@@ -176,7 +177,7 @@ func refuseURLs(names string) cobra.PositionalArgs {
 func notifyRemoveCommand(a *cli.App) *cobra.Command {
 	return cli.DeleteCommand(a, cobra.Command{
 		Use:     "rm NAME...",
-		Short:   "Remove notification targets, with the notifications that wait for them",
+		Short:   "Remove notification targets and their queued messages",
 		Example: `  berth notify rm slack`,
 		Args:    refuseURLs("NAME..."),
 	}, cli.Targets, "notification target %s removed")
@@ -185,9 +186,9 @@ func notifyRemoveCommand(a *cli.App) *cobra.Command {
 func notifyTestCommand(a *cli.App) *cobra.Command {
 	return &cobra.Command{
 		Use:   "test [NAME...]",
-		Short: "Send a test message, and show whether the target has accepted the message",
-		Long: `Sends a test message to the named targets, or to all your targets. The leader of the cluster
-sends the message in the same way as a notification. The exit code is 1 if a target fails.`,
+		Short: "Send a test notification",
+		Long: `Send a test notification to the given targets (default: all of yours). It's sent by the
+cluster leader, like a real one. The exit code is 1 if any delivery fails.`,
 		Example: `  berth notify test
   berth notify test slack`,
 		Args: refuseURLs("[NAME...]"),
@@ -202,7 +203,7 @@ sends the message in the same way as a notification. The exit code is 1 if a tar
 				if err != nil {
 					return err
 				}
-				return a.PrintResult(t, t.Name, "notification target %s (%s) has accepted the test message", t.Name, t.Address)
+				return a.PrintResult(t, t.Name, "test message delivered to %s (%s)", t.Name, t.Address)
 			})
 		}),
 	}
@@ -221,7 +222,7 @@ func ownTargets(ctx context.Context, cl *client.Client) (ids []string, err error
 		}
 	}
 	if err == nil && len(ids) == 0 {
-		err = model.Errorf(model.CodeNotFound, "you have no notification target: add one with berth notify add")
+		err = model.Errorf(model.CodeNotFound, "you have no notification targets").Advise("To add one: `berth notify add`")
 	}
 	return ids, err
 }
@@ -237,7 +238,8 @@ func testTarget(ctx context.Context, cl *client.Client, ref string) (*model.Noti
 	start := time.Now()
 	for err == nil && t.PendingTest != 0 {
 		if time.Since(start) > testTimeout {
-			return nil, model.Errorf(model.CodeUnavailable, "the test of notification target %s has no result yet: berth notify ls shows the result later", t.Name)
+			return nil, model.Errorf(model.CodeUnavailable, "timed out waiting for the test message to reach %s", t.Name).
+				Advise("To check the result later: `berth notify ls`")
 		}
 		select {
 		case <-time.After(testPollInterval):
@@ -247,7 +249,7 @@ func testTarget(ctx context.Context, cl *client.Client, ref string) (*model.Noti
 		t, err = cl.Targets.Get(ctx, t.ID)
 	}
 	if err == nil && t.LastError != "" {
-		return nil, fmt.Errorf("notification target %s (%s) didn't get the test message: %s", t.Name, t.Address, t.LastError)
+		return nil, fmt.Errorf("failed to deliver test message to %s (%s): %s", t.Name, t.Address, t.LastError)
 	}
 	return t, err
 }

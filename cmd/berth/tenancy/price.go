@@ -17,7 +17,7 @@ import (
 )
 
 func PriceCommand(a *cli.App) *cobra.Command {
-	return a.Group("price", "Manage prices of GPUs, cores and memory", []string{"prices"}, nil,
+	return a.Group("price", "Manage GPU, CPU and memory prices", []string{"prices"}, nil,
 		priceListCommand(a), priceSetCommand(a), priceRemoveCommand(a))
 }
 
@@ -40,11 +40,14 @@ func priceListCommand(a *cli.App) *cobra.Command {
 	return &cobra.Command{
 		Use:     "ls",
 		Aliases: []string{"list"},
-		Short:   "List the price book",
-		Long: `Lists the prices per hour of GPUs by type, of a CPU core, and of a GiB of memory. The
-longest matching GPU type applies; * matches all types. A price with a node applies
-only to this node. A resource without a price is free, but a GPU without a price can't
-be started in a workspace with a budget or spending limit.`,
+		Short:   "List prices",
+		Long: `List hourly prices per GPU, per CPU and per GiB of memory.
+
+The longest matching GPU type wins, and * matches any type. A price with a node applies only
+to that node.
+
+Resources without a price are free. However, workspaces with a budget or spending limit can't
+use GPUs that have no price.`,
 		Example: `  berth admin price ls`,
 		RunE: a.WithClient(func(c *cobra.Command, cl *client.Client, _ []string) error {
 			book, err := readPriceBook(c.Context(), a, cl)
@@ -63,10 +66,8 @@ func readPriceBook(ctx context.Context, a *cli.App, cl *client.Client) (*model.P
 		return nil, err
 	}
 	for _, gpuType := range book.Unpriced {
-		a.PrintNote(
-			"WARNING: GPU type %s has no price, so workspaces with a budget or spending limit can't use it: "+
-				"set one with berth admin price set gpu %s AMOUNT",
-			gpuType, model.ShellWord(gpuType))
+		a.PrintNote("WARNING: GPU type %s has no price, so workspaces with a budget or spending limit can't use it", gpuType)
+		a.PrintNote("To set one: berth admin price set gpu %s AMOUNT", model.ShellWord(gpuType))
 	}
 	return book, nil
 }
@@ -79,9 +80,9 @@ func printUnusedWarning(ctx context.Context, a *cli.App, cl *client.Client, gpuT
 	}
 	has := "the cluster has no GPUs"
 	if len(types) > 0 {
-		has = "the cluster has " + strings.Join(types, ", ")
+		has = "available: " + strings.Join(types, ", ")
 	}
-	a.PrintNote("WARNING: this price applies to no GPU yet, because none is called %s: %s", gpuType, has)
+	a.PrintNote("WARNING: no GPUs match type %s, so this price has no effect (%s)", gpuType, has)
 	return nil
 }
 
@@ -91,14 +92,14 @@ func parsePriceArgs(c *cobra.Command, args []string, more int) (p model.Price, r
 	p.Resource, rest = args[0], args[1:]
 	switch {
 	case p.Resource != "gpu" && p.Resource != "cpu" && p.Resource != "memory":
-		return p, nil, cli.Usagef("%q isn't a priced resource: use gpu, cpu or memory", p.Resource)
+		return p, nil, cli.Usagef("invalid resource %q: must be gpu, cpu or memory", p.Resource)
 	case p.Resource == "gpu" && len(rest) == more:
-		return p, nil, cli.Usagef("%s gpu needs a GPU type, such as a100 or '*'", c.CommandPath())
+		return p, nil, cli.Usagef("missing GPU type, e.g. a100 or '*'")
 	case p.Resource == "gpu":
 		p.GPUType, rest = rest[0], rest[1:]
 	}
 	if len(rest) > more {
-		return p, nil, cli.Usagef("%s has an extra argument %q: see %s --help", c.CommandPath(), rest[more], c.CommandPath())
+		return p, nil, cli.Usagef("unexpected argument %q", rest[more]).Advise("Run `%s --help` for usage", c.CommandPath())
 	}
 	return p, rest, nil
 }
@@ -107,12 +108,12 @@ func priceSetCommand(a *cli.App) *cobra.Command {
 	var node string
 	c := &cobra.Command{
 		Use:   "set gpu TYPE|cpu|memory AMOUNT",
-		Short: "Set the price per hour of a resource in USD",
-		Long: `Sets the price per hour of a GPU type, of a CPU core, or of a GiB of memory. The price
-applies to runs that are placed later; current runs keep their rate. A GPU type is
-written as people write it: a100, 'A100 80GB', 'RTX 4090', rtx4090 or 4090. '*' matches
-all types. The longest match applies, and the price of a node overrides the general
-price.`,
+		Short: "Set a resource's hourly price in USD",
+		Long: `Set the hourly price per GPU, per CPU or per GiB of memory. Active runs keep their
+current rate.
+
+GPU type matching is flexible: a100, 'A100 80GB', 'RTX 4090', rtx4090 and 4090 all work. Use '*'
+for any type. The longest match wins, and a node's price overrides the cluster-wide price.`,
 		Example: `  berth admin price set gpu a100 2.50
   berth admin price set gpu 'RTX 4090' 0.40
   berth admin price set gpu '*' 1
@@ -143,7 +144,7 @@ price.`,
 				}
 			}
 			n := cli.NewNameResolver(c.Context(), cl)
-			return a.PrintResult(set, priceName(set), "an hour of %s costs %s%s", priceName(set), words.ExactMoney(set.Amount), nodeSuffix(n, set))
+			return a.PrintResult(set, priceName(set), "price for %s%s set to %s/h", priceName(set), nodeSuffix(n, set), words.ExactMoney(set.Amount))
 		}),
 	}
 	addNodeFlag(c, &node)
@@ -158,7 +159,7 @@ func nodeSuffix(n *cli.NameResolver, p *model.Price) string {
 }
 
 func addNodeFlag(c *cobra.Command, node *string) {
-	c.Flags().StringVar(node, "node", "", "name or id of the node to which the price applies (default: all nodes)")
+	c.Flags().StringVar(node, "node", "", "node the price applies to (default: all nodes)")
 }
 
 func priceRemoveCommand(a *cli.App) *cobra.Command {
@@ -182,7 +183,7 @@ func priceRemoveCommand(a *cli.App) *cobra.Command {
 			if _, err := readPriceBook(c.Context(), a, cl); err != nil {
 				return err
 			}
-			a.PrintLine("price of %s%s removed", priceName(&p), nodeSuffix(cli.NewNameResolver(c.Context(), cl), &p))
+			a.PrintLine("price for %s%s removed", priceName(&p), nodeSuffix(cli.NewNameResolver(c.Context(), cl), &p))
 			return nil
 		}),
 	}

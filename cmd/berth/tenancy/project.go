@@ -18,7 +18,7 @@ import (
 )
 
 func ProjectCommand(a *cli.App) *cobra.Command {
-	return a.Group("project", "Manage projects: groups of instances in a workspace", []string{"projects"}, cli.ProjectTitles,
+	return a.Group("project", "Group instances and jobs into projects", []string{"projects"}, cli.ProjectTitles,
 		projectListCommand(a), projectGetCommand(a), projectCreateCommand(a), projectSetCommand(a), projectRemoveCommand(a))
 }
 
@@ -37,7 +37,7 @@ func projectView(*cli.NameResolver) output.View[model.Project] {
 
 func projectListCommand(a *cli.App) *cobra.Command {
 	return cli.ListCommand(a, cobra.Command{
-		Short: "List the projects of a workspace",
+		Short: "List projects",
 		Example: `  berth project ls
   berth project ls -w vision -o wide`,
 	}, cli.Projects.All(), projectView)
@@ -68,9 +68,9 @@ func projectDetail(p *projectWithStats) []output.Section {
 func projectGetCommand(a *cli.App) *cobra.Command {
 	return cli.GetCommand(a, cobra.Command{
 		Use:   "get TITLE",
-		Short: "Show one project and the number of its runs",
-		Long: `Shows one project, by title or id, and the number of its runs by phase. Runs that were
-removed from the history aren't counted.`,
+		Short: "Show a project and its run counts",
+		Long: `Show a project and its run counts by phase. You can refer to it by title or ID. Runs that
+have aged out of the history aren't counted.`,
 		Example: `  berth project get speech -w vision`,
 	}, func(ctx context.Context, cl *client.Client, project string) (*projectWithStats, error) {
 		ref, err := cli.WorkspaceRef(ctx, cl, nil)
@@ -94,27 +94,28 @@ removed from the history aren't counted.`,
 // addProjectFlags adds the flags that project create and project set share.
 func addProjectFlags(c *cobra.Command, description, icon **string, settings *json.RawMessage) {
 	f := c.Flags()
-	f.Var(quantity.TextFlag(description), "description", "description")
-	f.Var(quantity.TextFlag(icon), "icon", "icon, such as an emoji")
-	f.Func("settings", "any JSON `object`, which replaces the current settings", func(text string) error {
+	f.Var(quantity.TextFlag(description), "description", "project description")
+	f.Var(quantity.TextFlag(icon), "icon", "project icon, e.g. an emoji")
+	f.Func("settings", "custom settings as a JSON `object` (replaces existing settings)", func(text string) error {
 		*settings = json.RawMessage(text)
 		if !json.Valid(*settings) {
-			return errors.New("isn't valid JSON")
+			return errors.New("invalid JSON")
 		}
 		return nil
 	})
 }
 
-const statusFlagHelp = "status, as any text (default " + model.ProjectActive + ")"
+const statusFlagHelp = "free-form project status (default: " + model.ProjectActive + ")"
 
 func projectCreateCommand(a *cli.App) *cobra.Command {
 	var r model.CreateProjectRequest
 	c := &cobra.Command{
 		Use:   "create TITLE",
 		Short: "Create a project",
-		Long: `Creates a project. To add an instance to a project, use berth up
---project. berth usage --by project shows the costs of each project.`,
-		Example:           `  berth project create speech --description "all that listens" -w vision`,
+		Long: `Create a project to group related instances and jobs.
+To add an instance to it: berth up --project TITLE
+To see costs per project: berth usage --by project`,
+		Example:           `  berth project create speech --description "Speech recognition models" -w vision`,
 		ValidArgsFunction: cobra.NoFileCompletions,
 		RunE: a.WithWorkspace(func(c *cobra.Command, cl *client.Client, ref string, args []string) error {
 			r.Title = args[0]
@@ -133,10 +134,9 @@ func projectCreateCommand(a *cli.App) *cobra.Command {
 func projectSetCommand(a *cli.App) *cobra.Command {
 	var change model.UpdateProjectRequest
 	c := &cobra.Command{
-		Use:   "set TITLE",
-		Short: "Change a project",
-		Long: `Changes the settings of a project whose flags are given. The project is named by title
-or id.`,
+		Use:     "set TITLE",
+		Short:   "Change a project",
+		Long:    `Change a project's settings. You can refer to it by title or ID.`,
 		Example: `  berth project set speech --title voice --status completed`,
 		RunE: a.WithWorkspace(func(c *cobra.Command, cl *client.Client, ref string, args []string) error {
 			if err := cli.RequireChange(c, change); err != nil {
@@ -157,10 +157,9 @@ or id.`,
 
 func projectRemoveCommand(a *cli.App) *cobra.Command {
 	return cli.DeleteCommand(a, cobra.Command{
-		Use:   "rm TITLE...",
-		Short: "Delete projects without instances",
-		Long: `Deletes projects without instances. Costs of earlier runs stay in the ledger under the
-project's id.`,
+		Use:     "rm TITLE...",
+		Short:   "Delete empty projects",
+		Long:    `Delete projects that have no instances. Past costs stay in the ledger under the project ID.`,
 		Example: `  berth project rm speech`,
 	}, cli.Projects, "project %s deleted")
 }

@@ -13,7 +13,7 @@ import (
 )
 
 func SecretCommand(a *cli.App) *cobra.Command {
-	return a.Group("secret", "Manage secrets that instances get as environment variables", []string{"secrets"}, cli.SecretNames,
+	return a.Group("secret", "Manage secrets for instances and jobs", []string{"secrets"}, cli.SecretNames,
 		secretListCommand(a), secretSetCommand(a), secretRemoveCommand(a))
 }
 
@@ -22,8 +22,8 @@ func secretView(*cli.NameResolver) output.View[model.NamedSecret] {
 		ID: func(s *model.NamedSecret) string { return s.Owner + " " + s.Name },
 		Columns: []output.Column[model.NamedSecret]{
 			{Title: "NAME", Cell: func(s *model.NamedSecret) string { return s.Name }},
-			{Title: "FOR", Cell: usersText},
-			{Title: "CHANGED", Cell: func(s *model.NamedSecret) string { return output.Age(s.UpdatedAt) }},
+			{Title: "AVAILABLE TO", Cell: usersText},
+			{Title: "UPDATED", Cell: func(s *model.NamedSecret) string { return output.Ago(s.UpdatedAt) }},
 		},
 	}
 }
@@ -33,13 +33,13 @@ func usersText(s *model.NamedSecret) string { return cmp.Or(s.Owner, "all member
 
 func secretListCommand(a *cli.App) *cobra.Command {
 	return cli.ListCommand(a, cobra.Command{
-		Short: "List your secrets and those of the workspace, without their values",
+		Short: "List your secrets and shared secrets (names only)",
 		Example: `  berth secret ls
   berth secret ls -w vision`,
 	}, cli.Secrets.All(), secretView)
 }
 
-const sharedFlagHelp = "the secret of the workspace, for all members; only admins and owners may change it"
+const sharedFlagHelp = "use the workspace-wide secret (admins and owners only)"
 
 func secretSetCommand(a *cli.App) *cobra.Command {
 	var file string
@@ -48,26 +48,25 @@ func secretSetCommand(a *cli.App) *cobra.Command {
 		Use:     "set NAME",
 		Aliases: []string{"create"},
 		Short:   "Create or replace a secret",
-		Long: `Stores a secret, encrypted, in the workspace. Nobody can read the value again, but
-instances that are created with --secret NAME get it as an environment variable.
-Running instances get a new value at their next start.
+		Long: `Store an encrypted secret. Instances and jobs created with --secret NAME get it as an
+environment variable. Enter the value at the prompt, pipe it to stdin or use --from-file.
 
-The value is typed on the terminal, or read from standard input or --from-file, not
-from an argument, because other users can see command lines. Line breaks at the end
-aren't part of the value.
+You can't read a secret back. Running instances get the new value on their next start.
 
-By default only your own instances can get the secret. With --shared, the instances of
-all members can.`,
+The value can't be an argument, because other users can see command lines. Trailing newlines
+are removed.
+
+Secrets are private by default. Add --shared to make one available to all workspace members.`,
 		Example: `  berth secret set HF_TOKEN
   berth secret set WANDB_API_KEY <key.txt
   berth secret set S3_KEY --from-file s3.key --shared
   berth up nb -t jupyter-notebook --secret HF_TOKEN`,
 		RunE: a.WithWorkspace(func(c *cobra.Command, cl *client.Client, ref string, args []string) error {
 			if name, _, hasValue := strings.Cut(args[0], "="); hasValue {
-				return cli.Usagef("other users can see a value on the command line: "+
-					"run %s %s, which asks for the value, and replace this one if it was real", c.CommandPath(), name)
+				return cli.Usagef("don't pass secret values on the command line, where other users can see them").
+					Advise("If that value was real, rotate it. To enter it at a prompt: `%s %s`", c.CommandPath(), name)
 			}
-			value, err := a.ReadSecret("Value of "+args[0]+": ", file)
+			value, err := a.ReadSecret("Value for "+args[0]+": ", file)
 			if err != nil {
 				return err
 			}
@@ -78,7 +77,7 @@ all members can.`,
 			return a.PrintResult(s, s.Name, "secret %s saved for %s in workspace %s", s.Name, usersText(s), ref)
 		}),
 	}
-	c.Flags().StringVar(&file, "from-file", "", "read the value from this file (-: standard input)")
+	c.Flags().StringVar(&file, "from-file", "", "read the value from this file (- for stdin)")
 	c.Flags().BoolVar(&shared, "shared", false, sharedFlagHelp)
 	return c
 }
@@ -88,8 +87,8 @@ func secretRemoveCommand(a *cli.App) *cobra.Command {
 	c := &cobra.Command{
 		Use:   "rm NAME...",
 		Short: "Delete secrets",
-		Long: `Deletes secrets. Running instances keep the value until they end. An instance that needs
-a deleted secret can't start again until there is a secret with this name.`,
+		Long: `Delete secrets. Running instances keep the value until they stop. An instance that uses a
+deleted secret can't start until you recreate it.`,
 		Example: `  berth secret rm HF_TOKEN
   berth secret rm S3_KEY --shared`,
 		RunE: a.WithWorkspace(func(c *cobra.Command, cl *client.Client, ref string, args []string) error {

@@ -14,7 +14,7 @@ import (
 )
 
 func SSHKeyCommand(a *cli.App) *cobra.Command {
-	return a.Group("ssh-key", "Manage the SSH keys that open your instances", []string{"ssh-keys"}, sshKeyNames,
+	return a.Group("ssh-key", "Manage SSH keys for your instances", []string{"ssh-keys"}, sshKeyNames,
 		sshKeyListCommand(a), sshKeyAddCommand(a), sshKeyRemoveCommand(a))
 }
 
@@ -27,7 +27,7 @@ func sshKeyView(*cli.NameResolver) output.View[model.SSHKey] {
 			{Title: "EXPIRES", Cell: func(k *model.SSHKey) string { return cmp.Or(output.Relative(k.ExpiresAt), "never") }},
 			{Title: "EXPIRES AT", Wide: true, Cell: func(k *model.SSHKey) string { return words.Time(k.ExpiresAt) }},
 			{Title: "AGE", Cell: func(k *model.SSHKey) string { return output.Age(k.CreatedAt) }},
-			{Title: "CLIENTS", Wide: true, Cell: func(k *model.SSHKey) string { return cmp.Or(strings.Join(k.AllowedIPs, ","), "all") }},
+			{Title: "ALLOWED IPS", Wide: true, Cell: func(k *model.SSHKey) string { return cmp.Or(strings.Join(k.AllowedIPs, ","), "all") }},
 			{Title: "ISSUED WITH", Wide: true, Cell: func(k *model.SSHKey) string { return strings.Join(k.IssuedWith, ",") }},
 		},
 	}
@@ -47,13 +47,16 @@ func sshKeyAddCommand(a *cli.App) *cobra.Command {
 	var name string
 	c := &cobra.Command{
 		Use:   "add FILE",
-		Short: "Store a public SSH key from a file (-: standard input)",
-		Long: `Stores a public SSH key in the workspace. The key opens your instances there, also running
-ones, for computers without berth: through the SSH gateway if the operator has opened it
-(see berth status), and through an SSH server in the instance, as in the template ssh-dev.
+		Short: "Add an SSH public key",
+		Long: `Add an SSH public key, so you can connect to your instances from machines without berth.
+Use - to read the key from stdin.
 
-The SSH key expires with your API key or token, works from the same addresses, and is
-deleted when your API key is revoked. To renew an SSH key, add it again with a newer login.`,
+The key works for all your instances in the workspace, including running ones. Connect through
+the SSH gateway, if it's enabled (see berth status), or through an SSH server in the instance,
+like the one in the ssh-dev template.
+
+The SSH key inherits the expiration and IP restrictions of your API key or token. It's deleted
+if that API key is revoked. To renew it, log in again and re-add it.`,
 		Example: `  berth ssh-key add ~/.ssh/id_ed25519.pub
   berth ssh-key add key.pub --name laptop`,
 		RunE: a.WithWorkspace(func(c *cobra.Command, cl *client.Client, ref string, args []string) error {
@@ -62,29 +65,29 @@ deleted when your API key is revoked. To renew an SSH key, add it again with a n
 			case err != nil:
 				return err
 			case strings.Contains(text, "PRIVATE KEY-----"):
-				return cli.Usagef("%s is a private key, which must stay on your machine: add the .pub file beside it", args[0])
+				return cli.Usagef("%s is a private key", args[0]).Advise("Add the matching .pub file instead")
 			}
 			k, err := cl.SSHKeys(ref).Create(c.Context(), model.AddSSHKeyRequest{Name: name, PublicKey: text})
 			if err != nil {
 				return err
 			}
-			if err := a.PrintResult(k, k.Name, "SSH key %s opens your instances in workspace %s", k.Name, ref); err != nil {
+			if err := a.PrintResult(k, k.Name, "SSH key %s added to workspace %s", k.Name, ref); err != nil {
 				return err
 			}
 			if s, err := cl.Status(c.Context()); err == nil && s.SSH != nil {
-				a.PrintNote("  %s", cli.SSHCommand(s.SSH))
+				a.PrintNote("To connect: %s", cli.SSHCommand(s.SSH))
 			}
 			return nil
 		}),
 	}
-	c.Flags().StringVar(&name, "name", "", "name of the key (default: its comment)")
+	c.Flags().StringVar(&name, "name", "", "key name (default: the key's comment)")
 	return c
 }
 
 func sshKeyRemoveCommand(a *cli.App) *cobra.Command {
 	return cli.DeleteCommand(a, cobra.Command{
 		Use:     "rm NAME...",
-		Short:   "Delete SSH keys, and end their connections through the SSH gateway",
+		Short:   "Delete SSH keys and close their gateway connections",
 		Example: `  berth ssh-key rm laptop`,
 	}, cli.SSHKeys, "SSH key %s deleted")
 }

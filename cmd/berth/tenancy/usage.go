@@ -17,25 +17,27 @@ import (
 	"berth/model"
 )
 
-const usageHelp = `Shows the costs of runs in the workspace given by --workspace. Without the flag, cluster
-admins see the costs of all workspaces, other users those of their default workspace.
---by groups the costs. --since and --until are inclusive UTC days. TIME is the running
-time of the runs; GPU TIME is this time multiplied by the number of GPUs. Sums by hour
-are only available while the cluster keeps the runs (history.keep_days). Active runs
-count until now.
+const usageHelp = `Show what runs have cost so far, with a forecast for today and this month. Use --by to
+group costs, or --fair to see fair share standings.
 
-Below the table is the forecast for today and for this month: the active runs go on until
-their ends, the waiting runs start as the queue expects, and a later day costs at least the
-mean of the last 14 days.
+Without --workspace, cluster admins see all workspaces and other users see their default one.
+--since and --until are inclusive UTC days. Hourly totals are available only for runs that are
+still in the history (history.keep_days).
 
-IDLE GPU TIME is the part of the GPU TIME in which the GPUs were idle, and SPENT IDLE is
-its cost. FREE GPU TIME isn't charged, because a GPU of the run was broken.
+Columns:
+  TIME               total run time, including active runs
+  GPU TIME           run time multiplied by the number of GPUs
+  IDLE GPU TIME      GPU time spent idle
+  IDLE COST          cost of that idle time
+  UNBILLED GPU TIME  GPU time not charged because of a GPU fault
 
-With -o csv, amounts are in USD and in millionths of a USD, and times in milliseconds.
+With -o csv, amounts are in both dollars and millionths of a dollar. Times are in milliseconds.
 
---fair shows whose turn is next in the queue, and why. POSITION is the place of the user's
-next run in the queue of the whole cluster. Users whom no cluster admin has added count
-together against other workspaces, with their GROUP SCORE.`
+The forecast assumes that active runs use their full time and queued runs start as estimated.
+Each future day costs at least the 14-day average.
+
+With --fair, POSITION is where the user's next run is in the cluster-wide queue. Users who
+weren't added by a cluster admin compete with other workspaces as one group (GROUP SCORE).`
 
 func UsageCommand(a *cli.App) *cobra.Command {
 	var days daysFlags
@@ -44,7 +46,7 @@ func UsageCommand(a *cli.App) *cobra.Command {
 	dimensions := output.Map(model.UsageDimensions, func(d string) string { return strings.ReplaceAll(d, "_", "-") })
 	c := &cobra.Command{
 		Use:   "usage",
-		Short: "Show costs by workspace, user, project, day, hour, GPU type or model, or whose turn is next",
+		Short: "Show costs, GPU time and fair share",
 		Long:  usageHelp,
 		Example: `  berth usage --by workspace,user --since 30d
   berth usage --by day,gpu-type --since 2026-01-01 --until 2026-01-31 -o csv
@@ -53,14 +55,14 @@ func UsageCommand(a *cli.App) *cobra.Command {
 		RunE: a.WithClient(func(c *cobra.Command, cl *client.Client, _ []string) error {
 			if isFair {
 				if len(by) > 0 || days != (daysFlags{}) {
-					return cli.Usagef("--fair always shows the present turns of users: leave out --by, --since and --until")
+					return cli.Usagef("--fair can't be combined with --by, --since or --until")
 				}
 				return showFairShare(c.Context(), a, cl)
 			}
 			q := days.query(time.Now())
 			for _, d := range by {
 				if !slices.Contains(dimensions, d) {
-					return cli.Usagef("--by %s is invalid: use %s", d, strings.Join(dimensions, ", "))
+					return cli.Usagef("invalid --by %q: must be one of %s", d, strings.Join(dimensions, ", "))
 				}
 				q.By = append(q.By, strings.ReplaceAll(d, "-", "_"))
 			}
@@ -77,7 +79,7 @@ func UsageCommand(a *cli.App) *cobra.Command {
 	}
 	days.addTo(c)
 	c.Flags().StringSliceVar(&by, "by", nil, "group by "+strings.Join(dimensions, ", "))
-	c.Flags().BoolVar(&isFair, "fair", false, "show whose turn is next in the queue, and why")
+	c.Flags().BoolVar(&isFair, "fair", false, "show fair share standings: who's next in the queue and why")
 	a.CompleteFlag(c, "by", cobra.FixedCompletions(dimensions, cobra.ShellCompDirectiveNoFileComp))
 	return c
 }
@@ -116,19 +118,19 @@ func showForecast(ctx context.Context, a *cli.App, cl *client.Client) error {
 	}
 	a.PrintLine("")
 	a.PrintLine("%s", forecastText("Today", "by midnight UTC", &s.Day))
-	a.PrintLine("%s", forecastText(s.Month.From.Month().String(), "at its end", &s.Month))
+	a.PrintLine("%s", forecastText(s.Month.From.Month().String(), "by month end", &s.Month))
 	return nil
 }
 
 func forecastText(period, end string, p *model.SpendingPeriod) string {
-	text := fmt.Sprintf("%s has cost %s so far, and will cost about %s %s.", period, words.Money(p.Spent), words.Money(p.Forecast), end)
+	text := fmt.Sprintf("%s: %s spent, %s forecast %s", period, words.Money(p.Spent), words.Money(p.Forecast), end)
 	switch {
 	case p.Limit == nil:
 		return text
 	case p.UsedUpAt.IsZero():
-		return text + " The budget is " + words.ExactMoney(*p.Limit) + "."
+		return text + " (budget " + words.ExactMoney(*p.Limit) + ")"
 	}
-	return text + " The budget of " + words.ExactMoney(*p.Limit) + " lasts until about " + words.Time(p.UsedUpAt) + "."
+	return text + " (" + words.ExactMoney(*p.Limit) + " budget runs out around " + words.Time(p.UsedUpAt) + ")"
 }
 
 // dimensionCells maps a dimension of --by to its cell.
@@ -171,10 +173,11 @@ func unusedColumns(total *model.UsageRow) (columns []output.Column[model.UsageRo
 	if total.IdleGPUMS > 0 {
 		columns = append(columns,
 			output.Column[model.UsageRow]{Title: "IDLE GPU TIME", Cell: func(r *model.UsageRow) string { return words.Hours(r.IdleGPUMS) }},
-			output.Column[model.UsageRow]{Title: "SPENT IDLE", Cell: func(r *model.UsageRow) string { return words.Money(r.IdleSpent) }})
+			output.Column[model.UsageRow]{Title: "IDLE COST", Cell: func(r *model.UsageRow) string { return words.Money(r.IdleSpent) }})
 	}
 	if total.BrokenGPUMS > 0 {
-		columns = append(columns, output.Column[model.UsageRow]{Title: "FREE GPU TIME", Cell: func(r *model.UsageRow) string { return words.Hours(r.BrokenGPUMS) }})
+		columns = append(columns,
+			output.Column[model.UsageRow]{Title: "UNBILLED GPU TIME", Cell: func(r *model.UsageRow) string { return words.Hours(r.BrokenGPUMS) }})
 	}
 	return columns
 }
@@ -212,8 +215,8 @@ func writeUsageCSV(a *cli.App, n *cli.NameResolver, report *model.UsageReport) e
 type daysFlags struct{ since, until string }
 
 func (d *daysFlags) addTo(c *cobra.Command) {
-	c.Flags().StringVar(&d.since, "since", "", "first UTC day, as a date such as 2026-01-01 or a number of days ago such as 7d")
-	c.Flags().StringVar(&d.until, "until", "", "last UTC day, in the same format")
+	c.Flags().StringVar(&d.since, "since", "", "first UTC day to include, e.g. 2026-01-01 or 7d (days ago)")
+	c.Flags().StringVar(&d.until, "until", "", "last UTC day to include, e.g. 2026-01-31 or 1d (days ago)")
 }
 
 // query returns the flags as a query. The daemon rejects invalid dates.

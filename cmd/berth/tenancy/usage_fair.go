@@ -56,10 +56,10 @@ func fairShareColumns(n *cli.NameResolver, rows []model.FairShareUser) (columns 
 		add("WORKSPACE", func(r *model.FairShareUser) string { return n.Workspace(r.Workspace) })
 	}
 	add("RECENT GPU TIME", func(r *model.FairShareUser) string { return words.Hours(r.RecentGPUMS) })
-	add("GPUS NOW", func(r *model.FairShareUser) string {
+	add("GPUS IN USE", func(r *model.FairShareUser) string {
 		gpus := func(milli int64) string { return strconv.FormatFloat(float64(milli)/1000, 'f', -1, 64) }
 		if r.CountsAsMilli > 0 {
-			return gpus(r.HeldGPUMilli) + " (cores or memory count as " + gpus(r.CountsAsMilli) + ")"
+			return gpus(r.HeldGPUMilli) + " (counts as " + gpus(r.CountsAsMilli) + " due to CPU or memory)"
 		}
 		return gpus(r.HeldGPUMilli)
 	})
@@ -67,7 +67,7 @@ func fairShareColumns(n *cli.NameResolver, rows []model.FairShareUser) (columns 
 	if slices.ContainsFunc(rows, func(r model.FairShareUser) bool { return r.GroupScoreMS > 0 }) {
 		add("GROUP SCORE", func(r *model.FairShareUser) string { return words.Hours(max(r.GroupScoreMS, r.ScoreMS)) })
 	}
-	add("WAITING", func(r *model.FairShareUser) string { return strconv.Itoa(r.Waiting) })
+	add("QUEUED", func(r *model.FairShareUser) string { return strconv.Itoa(r.Waiting) })
 	add("NEXT", func(r *model.FairShareUser) string { return r.NextName })
 	start := func(r *model.FairShareUser) string {
 		if e := n.QueueEntry(r.NextInstance); e != nil && !e.StartsAt.IsZero() {

@@ -13,7 +13,7 @@ import (
 )
 
 func UserCommand(a *cli.App) *cobra.Command {
-	return a.Group("user", "List and remove the users of the cluster", []string{"users"}, userNames, userListCommand(a), userRemoveCommand(a))
+	return a.Group("user", "List and remove users", []string{"users"}, userNames, userListCommand(a), userRemoveCommand(a))
 }
 
 var userNames = cli.Users.All().Names(func(u *model.User) string { return u.Name })
@@ -22,21 +22,22 @@ func userRemoveCommand(a *cli.App) *cobra.Command {
 	keepIssued := false
 	c := &cobra.Command{
 		Use:   "rm USER...",
-		Short: "End all access of users, and keep their files",
-		Long: `Removes users from all workspaces, and lists what has ended: their runs, API keys, SSH keys,
-sessions, connections, secrets, notification targets, reservations and join tokens. The API
-keys that they have issued for others end too, because they have seen the secrets. Their
-instances and files are kept for berth transfer. A later user with the same name gets
-none of this.
+		Short: "Remove users from the cluster (keeps their files)",
+		Long: `Remove users from all workspaces, stop their runs and revoke their access. Their instances
+and files are kept, so you can reassign them with berth transfer. You should also disable them
+in your identity provider and remove them from the "berth" group on each node.
 
-Also block the person at your identity provider, and take the person out of the group berth
-on the nodes.`,
+This removes their API keys, SSH keys, sessions, connections, secrets, notification targets,
+reservations and join tokens. API keys they issued for others are revoked too, because they've
+seen those secrets.
+
+A future user with the same name inherits nothing.`,
 		Example: `  berth admin user rm anna
   berth admin user rm olga --keep-issued`,
 		RunE: a.WithClient(func(c *cobra.Command, cl *client.Client, args []string) error {
-			question := "End the access and the runs of %s, and the keys that they have issued for others (--keep-issued spares these)?"
+			question := "Remove %s, stop their runs and revoke keys they issued for others (use --keep-issued to keep those)?"
 			if keepIssued {
-				question = "End the access and the runs of %s?"
+				question = "Remove %s and stop their runs?"
 			}
 			if err := a.ConfirmOnTerminal(question, strings.Join(args, ", ")); err != nil {
 				return err
@@ -46,7 +47,7 @@ on the nodes.`,
 			})
 		}),
 	}
-	c.Flags().BoolVar(&keepIssued, "keep-issued", false, "the API keys that the users have issued for colleagues and programs stay valid")
+	c.Flags().BoolVar(&keepIssued, "keep-issued", false, "don't revoke API keys they issued for other users and services")
 	return a.WithYesFlag(c)
 }
 
@@ -75,7 +76,7 @@ func membershipText(m model.Member) string {
 
 func userListCommand(a *cli.App) *cobra.Command {
 	return cli.ListCommand(a, cobra.Command{
-		Short: "List users with their workspaces and the number of their API keys",
+		Short: "List users with their workspaces and API key counts",
 		Example: `  berth admin user ls
   berth admin user ls -o json`,
 	}, cli.Users.All(), userView)

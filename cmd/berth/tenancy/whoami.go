@@ -12,7 +12,7 @@ import (
 func WhoamiCommand(a *cli.App) *cobra.Command {
 	return &cobra.Command{
 		Use:   "whoami",
-		Short: "Show as whom you are logged in, and your role in each workspace",
+		Short: "Show the current user and their workspace roles",
 		Example: `  berth whoami
   berth whoami -o json | jq .workspaces`,
 		RunE: a.WithClient(func(c *cobra.Command, cl *client.Client, _ []string) error {
@@ -26,24 +26,24 @@ func WhoamiCommand(a *cli.App) *cobra.Command {
 }
 
 func identityDetail(me *model.Identity) []output.Section {
-	rights, more := "those of the roles below", ""
+	rights, more := "per workspace role", ""
 	if me.ClusterAdmin {
 		rights = "cluster admin"
 	}
 	if me.ReadOnly {
-		rights += ", read only"
+		rights += ", read-only"
 	}
 	// Contents are data such as logs and files. Without this right, the caller reads only metadata.
 	if !me.ReadContents {
-		rights += ", no contents"
+		rights += ", metadata only"
 	}
 	if me.HasMore {
-		more = "berth workspace ls shows all workspaces"
+		more = "run berth workspace ls to see all workspaces"
 	}
 	return []output.Section{
 		{Label: "User", Text: me.User},
-		{Label: "Rights", Text: rights},
+		{Label: "Permissions", Text: rights},
 		{Label: "Workspaces", Rows: output.Map(me.Workspaces, func(w model.WorkspaceRole) []string { return []string{w.Slug, string(w.Role)} })},
-		{Label: "More", Text: more},
+		{Label: "Note", Text: more},
 	}
 }

@@ -20,9 +20,13 @@ import (
 )
 
 func WorkspaceCommand(a *cli.App) *cobra.Command {
-	return a.Group("workspace", "Manage workspaces: tenants with their own instances and limits", []string{"workspaces", "ws"}, cli.WorkspaceNames,
-		workspaceListCommand(a), workspaceGetCommand(a), workspaceCreateCommand(a), workspaceSetCommand(a), workspaceUsageCommand(a), workspaceKillSwitchCommand(a),
-		workspaceBlockCommand(a), workspaceUnblockCommand(a), workspaceArchiveCommand(a), workspaceRemoveCommand(a))
+	c := a.Group("workspace", "Manage workspaces (team spaces with members, limits and a budget)", []string{"workspaces", "ws"},
+		cli.WorkspaceNames, workspaceListCommand(a), workspaceGetCommand(a), workspaceCreateCommand(a), workspaceSetCommand(a),
+		workspaceUsageCommand(a), workspaceKillSwitchCommand(a), workspaceBlockCommand(a), workspaceUnblockCommand(a),
+		workspaceArchiveCommand(a), workspaceRemoveCommand(a))
+	c.Long = `A workspace is a team's space, with its own members, limits and budget. It holds the team's
+instances (notebooks, dev boxes, services) and jobs. Use -w to pick one for any command.`
+	return c
 }
 
 // parsePools splits a list of node pools. It refuses "none" and "any", with which other flags return to their defaults.
@@ -30,7 +34,7 @@ func WorkspaceCommand(a *cli.App) *cobra.Command {
 func parsePools(text string) ([]string, error) {
 	pools := strings.Fields(strings.ReplaceAll(text, ",", " "))
 	if len(pools) == 0 || text == "none" || text == "any" {
-		return nil, fmt.Errorf("give the names of pools, or %s to return to the default", label.Open)
+		return nil, fmt.Errorf("expected pool names, or %q to restore the default", label.Open)
 	}
 	return pools, nil
 }
@@ -39,7 +43,7 @@ func workspaceListCommand(a *cli.App) *cobra.Command {
 	var archived bool
 	c := cli.ListCommand(a, cobra.Command{
 		Short: "List workspaces",
-		Long:  `Lists workspaces. --all includes archived workspaces, but not deleted ones.`,
+		Long:  `List workspaces. Add --all to include archived ones.`,
 		Example: `  berth workspace ls
   berth workspace ls --all`,
 	}, cli.Workspaces.All().Only(func(w *model.Workspace) bool { return archived || !w.IsArchived() }), workspaceView)
@@ -50,7 +54,7 @@ func workspaceListCommand(a *cli.App) *cobra.Command {
 func workspaceGetCommand(a *cli.App) *cobra.Command {
 	return cli.GetCommand(a, cobra.Command{
 		Use:     "get [SLUG]",
-		Short:   "Show one workspace and its limits",
+		Short:   "Show a workspace's settings and limits",
 		Example: `  berth workspace get default -o json`,
 	}, func(ctx context.Context, cl *client.Client, slug string) (*model.Workspace, error) {
 		ref, err := cli.WorkspaceRef(ctx, cl, strings.Fields(slug))
@@ -67,9 +71,11 @@ func workspaceCreateCommand(a *cli.App) *cobra.Command {
 	c := &cobra.Command{
 		Use:   "create [NAME]",
 		Short: "Create a workspace",
-		Long: `Creates a workspace. Its slug, which other commands use, is derived from the name
-unless --slug is given. -f reads the request from a YAML or JSON file with the keys of
-the API; flags override the file.`,
+		Long: `Create a workspace: a team's space with its own members, limits and budget. Other commands
+refer to it by its slug, which is derived from the name unless you set --slug.
+
+Use -f to read the settings from a YAML or JSON file with API field names. Flags override
+the file.`,
 		Example: `  berth workspace create "Speech team"
   berth workspace create --slug vision --retention 36h --daily-budget 100`,
 		ValidArgsFunction: cobra.NoFileCompletions,
@@ -94,10 +100,10 @@ the API; flags override the file.`,
 		}),
 	}
 	f := c.Flags()
-	f.StringVarP(&file, "file", "f", "", "read the request from this file (-: standard input)")
-	f.StringVar(&r.Slug, "slug", "", "slug, of a-z, 0-9, hyphens and underscores")
-	f.Var(quantity.TextFlag(&r.Description), "description", "description")
-	f.Var(quantity.WordFlag(&r.Plan, planNames...), "plan", strings.Join(planNames, ", "))
+	f.StringVarP(&file, "file", "f", "", "read settings from a YAML or JSON file (- for stdin)")
+	f.StringVar(&r.Slug, "slug", "", "short name: lowercase letters, digits, hyphens and underscores")
+	f.Var(quantity.TextFlag(&r.Description), "description", "workspace description")
+	f.Var(quantity.WordFlag(&r.Plan, planNames...), "plan", "workspace plan: "+strings.Join(planNames, ", "))
 	addWorkspaceFlags(c, &r.WorkspaceLimitsChange, &r.Retention, &r.IsDefault)
 	return c
 }
@@ -105,13 +111,13 @@ the API; flags override the file.`,
 // addWorkspaceFlags adds the flags that workspace create and workspace set share.
 func addWorkspaceFlags(c *cobra.Command, limits *model.WorkspaceLimitsChange, retention **model.Retention, isDefault **bool) {
 	f := c.Flags()
-	f.Func("retention", "how `long` ended jobs are kept with their files, logs and results, such as 90d or 36h", func(text string) (err error) {
+	f.Func("retention", "keep finished jobs and their data for this `duration`, e.g. 90d or 36h", func(text string) (err error) {
 		*retention, err = parseRetention(text)
 		return err
 	})
 	f.VarPF(quantity.BoolFlag(isDefault), "default", "", "make this the default workspace").NoOptDefVal = "true"
 	addLimitFlags(f, "", "", &limits.LimitTable, nil)
-	addLimitFlags(f, "ceiling-", "highest value that the workspace's owners may set: ", &limits.Ceilings.LimitTable, (*model.Limit).HasCeiling)
+	addCeilingFlags(f, "ceiling-", "workspace owners", &limits.Ceilings.LimitTable)
 }
 
 func parseRetention(text string) (*model.Retention, error) {
@@ -119,7 +125,7 @@ func parseRetention(text string) (*model.Retention, error) {
 	number, unit := strings.TrimRight(text, "hd"), strings.TrimLeft(text, "0123456789")
 	value, err := strconv.Atoi(number)
 	if err != nil || units[unit] == "" {
-		return nil, fmt.Errorf("%q is invalid: use a number of days or hours, such as 7d or 36h", text)
+		return nil, fmt.Errorf("invalid retention %q: must be days or hours, e.g. 7d or 36h", text)
 	}
 	return &model.Retention{Unit: model.RetentionUnit(units[unit]), Value: value}, nil
 }
@@ -128,11 +134,20 @@ func workspaceSetCommand(a *cli.App) *cobra.Command {
 	var change model.UpdateWorkspaceRequest
 	c := &cobra.Command{
 		Use:   "set SLUG",
-		Short: "Change a workspace's name, slug, plan, limits, pools or retention",
-		Long: `Changes the settings of a workspace whose flags are given. Budgets are in USD; none
-removes a budget. A lower limit doesn't stop current runs, but prevents new ones. A
-spending limit can't be lower than the amount already spent and reserved. Waiting runs
-get a new --max-duration and --idle-timeout at once, active runs only the idle timeout.`,
+		Short: "Change a workspace's settings and limits",
+		Long: `Change a workspace's settings and limits. Budgets are in USD. Use "none" to remove one.
+Lowering a limit blocks new runs but doesn't stop active ones.
+
+The spending limit can't be less than what's already spent and reserved.
+
+A new --idle-timeout applies immediately to all runs. A new --max-duration applies to queued
+runs, but not to active ones. Members can override --idle-default, up to --idle-timeout.
+
+--pools restricts the workspace to those pools, and closes them to workspaces that don't list
+them. The default, "open", means all nodes that aren't in a closed pool.
+
+--on-fault applies to runs without on-gpu-fault in their --restart policy. With "node", each
+node's own setting decides.`,
 		Example: `  berth workspace set vision --max-concurrent-runs 20
   berth workspace set vision --daily-budget 100 --user-daily-budget 12.50
   berth workspace set vision --spending-limit none
@@ -156,30 +171,29 @@ get a new --max-duration and --idle-timeout at once, active runs only the idle t
 	f := c.Flags()
 	f.Func("name", "new `name`", func(text string) error { return setName(&text) })
 	f.BoolFunc("no-name", "remove the name", func(string) error { return setName(nil) })
-	f.Var(quantity.TextFlag(&change.Slug), "slug", "new slug; other workspaces can then use the old one")
+	f.Var(quantity.TextFlag(&change.Slug), "slug", "new slug (frees the old one for other workspaces)")
 	f.BoolFunc("confirm-slug",
-		"let a slug that a user has chosen count in tokens of the identity provider and for shares (cluster admins)",
+		"trust a user-chosen slug for SSO tokens and shares (cluster admins)",
 		func(text string) error {
 			isConfirmed, err := strconv.ParseBool(text)
 			change.SlugUnconfirmed = new(!isConfirmed)
 			return err
 		})
 	f.Var(quantity.TextFlag(&change.Description), "description", "new description")
-	f.Var(quantity.TextFlag(&change.Plan, planNames...), "plan", strings.Join(planNames, ", "))
+	f.Var(quantity.TextFlag(&change.Plan, planNames...), "plan", "workspace plan: "+strings.Join(planNames, ", "))
 	f.Var(quantity.NumberFlag(&change.DefaultIdleTimeout, "seconds", model.NoLimit), "idle-default",
-		"idle timeout of new interactive instances; members may choose another, up to the limit --idle-timeout (0: never)")
+		"default idle timeout for new interactive instances (0 to disable)")
 	f.Var(quantity.TextFlag(&change.OnFault, "node", "observe", "exclude", "evict"), "on-fault",
-		"what a fault of a GPU means for runs without on-gpu-fault in their --restart: observe, exclude, evict, or node (the node decides)")
-	f.Func("access", "default access to the results, metrics and logs of new jobs: `results=owner|members`", func(text string) error {
+		"default response to a GPU fault: observe, exclude, evict or node")
+	f.Func("access", "default access to new jobs' results, metrics and logs: `results=owner|members`", func(text string) error {
 		grant, err := cli.ParseAccess(text)
 		if err != nil || grant.What != cli.AccessResults {
-			return fmt.Errorf("%q is invalid for a workspace: use results=owner|members", text)
+			return fmt.Errorf("invalid workspace access %q: must be results=owner or results=members", text)
 		}
 		change.DefaultResultsAccess = &grant.Who
 		return nil
 	})
-	f.Func("pools", "start runs only in these `pools` of nodes, and close the pools to workspaces that don't name them; "+
-		"open: the nodes in no closed pool, the default (cluster admins)", func(text string) error {
+	f.Func("pools", "node `pools` to assign to this workspace, or \"open\" (cluster admins)", func(text string) error {
 		pools, err := parsePools(text)
 		change.Pools = new(append(*cmp.Or(change.Pools, new([]string)), pools...))
 		return err

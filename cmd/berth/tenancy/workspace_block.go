@@ -10,19 +10,19 @@ import (
 func workspaceBlockCommand(a *cli.App) *cobra.Command {
 	return blockUserCommand(a, cobra.Command{
 		Use:   "block USER",
-		Short: "Prevent a user from starting anything in a workspace",
-		Long: `Prevents a user from starting anything in a workspace. Current runs continue: stop
-them, or turn on the kill switch.`,
+		Short: "Block a user from starting runs in a workspace",
+		Long: `Block a user from starting instances and jobs in a workspace. Their active runs continue
+until you stop them.`,
 		Example: `  berth workspace block mallory -w vision`,
-	}, "block", "%s is blocked from starting anything in workspace %s; current runs continue")
+	}, "block", "%s blocked in workspace %s (active runs continue)")
 }
 
 func workspaceUnblockCommand(a *cli.App) *cobra.Command {
 	return blockUserCommand(a, cobra.Command{
 		Use:     "unblock USER",
-		Short:   "Allow a blocked user to start instances again",
+		Short:   "Unblock a user",
 		Example: `  berth workspace unblock mallory -w vision`,
-	}, "unblock", "%s may start instances in workspace %s again")
+	}, "unblock", "%s unblocked in workspace %s")
 }
 
 func blockUserCommand(a *cli.App, c cobra.Command, action, done string) *cobra.Command {

@@ -17,10 +17,9 @@ import (
 func workspaceArchiveCommand(a *cli.App) *cobra.Command {
 	return a.WithYesFlag(&cobra.Command{
 		Use:   "archive SLUG",
-		Short: "Archive a workspace for good and stop its runs",
-		Long: `Archives a workspace: pending runs are cancelled, current runs are stopped, and
-nothing can start again. This can't be undone, so the command shows the affected runs
-and asks for confirmation; without a terminal it needs --yes.`,
+		Short: "Permanently archive a workspace and stop its runs",
+		Long: `Archive a workspace. Active runs are stopped, queued runs are canceled, and nothing new can
+start. This can't be undone, so you're asked to confirm. In scripts, add --yes.`,
 		Example: `  berth workspace archive vision --yes`,
 		RunE: a.WithClient(func(c *cobra.Command, cl *client.Client, args []string) error {
 			if err := confirmWorkspaceEnd(c.Context(), a, cl, "Archive", args[0]); err != nil {
@@ -38,11 +37,12 @@ and asks for confirmation; without a terminal it needs --yes.`,
 func workspaceRemoveCommand(a *cli.App) *cobra.Command {
 	return a.WithYesFlag(&cobra.Command{
 		Use:   "rm SLUG",
-		Short: "Delete a workspace with its instances",
-		Long: `Deletes a workspace with its instances and projects. Volumes stay as long as their
-storage policy says. The costs of the workspace stay in the ledger, under its id. This can't be
-undone, so the command shows the affected runs and asks for confirmation; without a
-terminal it needs --yes.`,
+		Short: "Delete a workspace and its instances",
+		Long: `Delete a workspace, including its instances and projects. This can't be undone, so you're
+asked to confirm. In scripts, add --yes.
+
+Volumes are kept according to their storage policy. Costs stay in the ledger under the
+workspace ID.`,
 		Example: `  berth workspace rm vision --yes`,
 		RunE: a.WithClient(func(c *cobra.Command, cl *client.Client, args []string) error {
 			if err := confirmWorkspaceEnd(c.Context(), a, cl, "Delete", args[0]); err != nil {
@@ -70,9 +70,10 @@ func confirmWorkspaceEnd(ctx context.Context, a *cli.App, cl *client.Client, ver
 	if err != nil {
 		return err
 	}
-	what := fmt.Sprintf("%s workspace %s for good? That %s.", verb, w.Slug, stops)
+	what := fmt.Sprintf("%s workspace %s permanently? This %s.", verb, w.Slug, stops)
 	if !a.IsInteractive() {
-		return cli.Usagef("%s Nothing was changed, because this needs a confirmation: add --yes", what)
+		return cli.Usagef("confirmation required to permanently %s workspace %s: this %s", strings.ToLower(verb), w.Slug, stops).
+			Advise("Add --yes to confirm")
 	}
 	return a.Confirm("%s", what)
 }
@@ -97,7 +98,7 @@ func affectedRunsText(ctx context.Context, cl *client.Client, id string) (string
 		parts = append(parts, "stops "+words.Count(stopped, "run"))
 	}
 	if cancelled > 0 {
-		parts = append(parts, fmt.Sprintf("cancels %s in the queue", words.Count(cancelled, "run")))
+		parts = append(parts, "cancels "+words.Count(cancelled, "queued run"))
 	}
-	return cmp.Or(strings.Join(parts, " and "), "stops nothing"), nil
+	return cmp.Or(strings.Join(parts, " and "), "doesn't affect any runs"), nil
 }

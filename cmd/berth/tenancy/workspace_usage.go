@@ -20,11 +20,12 @@ import (
 func workspaceUsageCommand(a *cli.App) *cobra.Command {
 	return &cobra.Command{
 		Use:   "usage [WORKSPACE]",
-		Short: "Show how much of each limit a workspace has used",
-		Long: `Shows for each budget the amounts spent, reserved for current runs and left, and when
-the budget is reset. Also shows the concurrent runs, the runs of the month, and which
-limits have denied starts today. Days and months are in UTC. A reserved amount that
-wasn't spent is released when the run ends.`,
+		Short: "Show a workspace's usage against its limits",
+		Long: `Show how much of each budget is spent, reserved and left, and when it resets. Also shows
+run counts and which limits blocked runs today.
+
+Days and months are in UTC. Active runs reserve part of the budget, and whatever they don't
+spend is released when they finish.`,
 		Example: `  berth workspace usage
   berth workspace usage vision -o json`,
 		RunE: a.WithClient(func(c *cobra.Command, cl *client.Client, args []string) error {
@@ -51,7 +52,7 @@ wasn't spent is released when the run ends.`,
 func usageDetail(n *cli.NameResolver, u *model.WorkspaceUsage) []output.Section {
 	killSwitch := ""
 	if u.KillSwitch != "" {
-		killSwitch = "ON for the " + u.KillSwitch + ": no run can start"
+		killSwitch = "ON for the " + u.KillSwitch + " (no runs can start)"
 	}
 	return []output.Section{
 		{Label: "Workspace", Text: u.Slug},
@@ -81,7 +82,7 @@ func concurrencyText(c *model.ConcurrencyUsage) string {
 		text += fmt.Sprintf(" of %d", *c.Limit)
 	}
 	if c.Waiting > 0 {
-		text += fmt.Sprintf(", %d waiting", c.Waiting)
+		text += fmt.Sprintf(", %d queued", c.Waiting)
 	}
 	return text
 }
@@ -95,9 +96,9 @@ func resetText(now, at time.Time) string {
 }
 
 var budgetNames = map[string]string{
-	"workspace_daily": "daily budget", "user_daily": "user daily budget",
+	"workspace_daily": "daily budget", "user_daily": "per-user daily budget",
 	"workspace_monthly": "monthly budget", "spending_limit": "spending limit",
-	"cluster_daily": "cluster's daily budget", "cluster_monthly": "cluster's monthly budget",
+	"cluster_daily": "cluster daily budget", "cluster_monthly": "cluster monthly budget",
 }
 
 func budgetRows(u *model.WorkspaceUsage) [][]string {

@@ -55,7 +55,7 @@ func workspaceDetail(w *model.Workspace) []output.Section {
 		{Label: "Status", Text: workspaceStatus(w)},
 	}, limitSections(w), []output.Section{
 		{Label: "Data retention", Text: fmt.Sprintf("%d %s", w.Retention.Value, w.Retention.Unit)},
-		{Label: "Idle default", Text: idleDefaultText(w)},
+		{Label: "Default idle timeout", Text: idleDefaultText(w)},
 		{Label: "Job access", Text: strings.Join(cli.AccessGrants(model.WebOwner, nil, w.DefaultResultsAccess, nil), " ")},
 		{Label: "Pools", Text: poolsText(w)},
 		{Label: "On GPU fault", Text: string(w.OnFault)},
@@ -75,7 +75,7 @@ func idleDefaultText(w *model.Workspace) string {
 	}
 	text := words.Seconds(seconds)
 	if seconds != w.DefaultIdleTimeout {
-		text += ", because of the limit"
+		text += " (capped by the limit)"
 	}
 	return text
 }
@@ -83,7 +83,7 @@ func idleDefaultText(w *model.Workspace) string {
 // slugText returns the slug of a workspace, with a note if a user has chosen the slug.
 func slugText(w *model.Workspace) string {
 	if w.SlugUnconfirmed {
-		return w.Slug + " (chosen by a user: it doesn't count for the identity provider and for shares)"
+		return w.Slug + " (unconfirmed: not trusted for SSO or shares)"
 	}
 	return w.Slug
 }

@@ -34,7 +34,7 @@ func accessLines(ctx context.Context, cl *client.Client, inst *model.Instance) (
 	case inst.Desired != model.DesiredRunning || inst.Kind == model.KindJob:
 		return nil
 	case inst.Status == model.StatusPending:
-		return []string{fmt.Sprintf("when it runs: berth exec %s for a shell, berth get %s for its addresses", inst.Name, inst.Name)}
+		return []string{"To open a shell once it's running: berth exec " + inst.Name, "To see its URLs: berth get " + inst.Name}
 	case inst.Status != model.StatusRunning:
 		return nil
 	}
@@ -50,10 +50,10 @@ func accessLines(ctx context.Context, cl *client.Client, inst *model.Instance) (
 		}
 	}
 	if len(webApps) > 0 {
-		lines = append(lines, "berth ui "+inst.Name)
+		lines = append(lines, "To open it in a browser: berth ui "+inst.Name)
 	}
 	if len(webApps) == 0 || len(directEndpoints(access)) > 0 { // a caller who sees only pages may open no shell
-		lines = append(lines, "berth exec "+inst.Name)
+		lines = append(lines, "To open a shell: berth exec "+inst.Name)
 	}
 	if advice := portForwardAdvice(ctx, cl, access); advice != "" {
 		lines = append(lines, advice)
@@ -88,7 +88,7 @@ func portForwardAdvice(ctx context.Context, cl *client.Client, access *model.Ins
 			names = append(names, model.ShellWord(w.Name))
 		}
 	}
-	return fmt.Sprintf("This address works only on the instance's node. From here, use: berth port-forward %s %s",
+	return fmt.Sprintf("This address only works on the instance's node. To connect from here: berth port-forward %s %s",
 		access.Name, cmp.Or(strings.Join(names, " "), "PORT"))
 }
 

@@ -25,21 +25,21 @@ type arrayFlags struct {
 	budget  model.Optional[int64]
 }
 
-const arrayHelp = `--sweep and --array create an array: many similar jobs, NAME_0, NAME_1, ….
---sweep makes a job for each combination of values, which can be ranges: 1..5,
-0..1:0.25, 1e-5..1e-2:x10. --array takes indexes as in Slurm: 0-99, 1,3,7 or 0-20:5, and
-%10 at the end lets at most 10 jobs run at a time. {index} and the names of the sweep,
-such as {lr}, are replaced in the command and the environment.`
+const arrayHelp = `--sweep and --array create an array of similar tasks named NAME_0, NAME_1 and so on.
+--sweep runs one task per combination of values, and accepts ranges: 1..5, 0..1:0.25 or
+1e-5..1e-2:x10. Write \, for a literal comma. --array takes Slurm-style indexes: 0-99,
+1,3,7 or 0-20:5. Append %10 to run at most 10 tasks at a time. Use {index} or a sweep
+parameter like {lr} as a placeholder in the command and environment.`
 
 func (f *arrayFlags) addFlags(c *cobra.Command) {
-	c.Flags().Var(quantity.TextFlag(&f.indexes), "array", "create an array with a job for each index, such as 0-99%10")
+	c.Flags().Var(quantity.TextFlag(&f.indexes), "array", "run one task per index, e.g. 0-99%10")
 	c.Flags().Var(quantity.ListFlag(&f.sweep, parseSweep), "sweep",
-		`create an array with a job for each value, such as lr=0.1,0.01 or seed=1..5 (\, is a comma in a value); can be repeated`)
+		"run one task per value, e.g. lr=0.1,0.01 or seed=1..5 (repeatable)")
 	addBudgetFlag(c, &f.budget)
 }
 
 func addBudgetFlag(c *cobra.Command, budget *model.Optional[int64]) {
-	c.Flags().Var(quantity.MoneyLimitFlag(budget), "budget", "of an array: the most that all jobs together may cost, in USD")
+	c.Flags().Var(quantity.MoneyLimitFlag(budget), "budget", "maximum total cost of an array, in USD")
 }
 
 // mergeInto adds the flags to a request.
@@ -79,7 +79,7 @@ func checkArray(spec *model.ArraySpec) error {
 	}
 	if err != nil {
 		fieldsToFlags := strings.NewReplacer("job_array.indexes", "--array", "job_array.sweep", "--sweep", "job_array", "the array")
-		return cli.Usagef("%s", fieldsToFlags.Replace(cli.ErrorText(err)))
+		return &cli.UsageError{Text: message.Of(err).Map(fieldsToFlags.Replace)}
 	}
 	return nil
 }
@@ -89,15 +89,14 @@ func arrayPriceText(i *model.Instance) string {
 	if i.JobArray == nil {
 		return ""
 	}
-	p, tasks := i.JobArray.Price, words.Count(i.JobArray.Counts.Total, "job")
+	p, tasks := i.JobArray.Price, words.Count(i.JobArray.Counts.Total, "task")
 	switch {
 	case p == nil && i.Budget == nil:
 		return ""
 	case p == nil && i.Resources.GPUCount > 0:
-		return "its resources have no price, and a GPU without a price starts no job under a budget: " +
-			"berth admin price ls shows the prices, and berth set " + i.Name + " --budget none removes the budget"
+		return "tasks can't start: the array has a budget, but its GPUs have no price. To remove the budget: berth set " + i.Name + " --budget none"
 	case p == nil:
-		return "its resources have no price, so the budget can't end it: berth admin price ls shows the prices"
+		return "the budget has no effect because these resources have no price. To list prices: berth admin price ls"
 	}
 	text := fmt.Sprintf("%s at up to %s/h each: ", tasks, words.Money(p.TaskRate))
 	if p.MaxCost > 0 {
@@ -106,24 +105,24 @@ func arrayPriceText(i *model.Instance) string {
 		text += words.Money(p.HourOfAll) + " if each runs for an hour"
 	}
 	if i.Budget != nil {
-		return text + "; the array ends at its budget of " + words.ExactMoney(*i.Budget)
+		return text + " (budget: " + words.ExactMoney(*i.Budget) + ")"
 	}
-	return text + "; --budget sets a sum at which the array ends"
+	return text + " (use --budget to cap the total)"
 }
 
 // printArrayPlan prints the answer to a dry run. Most tasks wait anyway, so only an array that can never run is an error.
 func printArrayPlan(a *cli.App, n *cli.NameResolver, inst *model.Instance) error {
 	p := inst.Plan.Placement
 	p.Price = nil // the price of the array replaces the price of one run
-	if err := a.PrintResult(inst, inst.Name, "%s: %s; the first %s",
-		inst.Name, words.Count(inst.JobArray.Counts.Total, "job"), placementText(n, &p)); err != nil {
+	if err := a.PrintResult(inst, inst.Name, "%s (%s): the first task %s",
+		inst.Name, words.Count(inst.JobArray.Counts.Total, "task"), placementText(n, &p)); err != nil {
 		return err
 	}
 	if price := arrayPriceText(inst); price != "" && a.IsForPeople() {
 		a.PrintLine("  %s", price)
 	}
 	if p.Impossible {
-		return model.Errorf(model.CodeConflict, "%s can never be placed", inst.Name)
+		return model.Errorf(model.CodeConflict, "%s doesn't fit on any node", inst.Name)
 	}
 	return nil
 }
@@ -149,7 +148,7 @@ func arraySections(n *cli.NameResolver, i *model.Instance) []output.Section {
 		return []output.Section{{Label: "Values", IsVerbatim: true, Text: valuesText(i)}}
 	}
 	return []output.Section{
-		{Label: "Jobs", Text: n.About(i, fmt.Sprintf("%d: berth ps -a --array %s", a.Counts.Total, i.Name))},
+		{Label: "Tasks", Text: n.About(i, fmt.Sprintf("%d (to list them: berth ps -a --array %s)", a.Counts.Total, i.Name))},
 		{Label: "Indexes", Text: a.Indexes},
 		{Label: "Sweep", IsVerbatim: true, Rows: output.Map(a.Sweep, func(p model.SweepParameter) []string { return []string{p.Name, strings.Join(p.Values, ",")} })},
 		{Label: "Price", Text: arrayPriceText(i)},
@@ -161,7 +160,7 @@ func arraySections(n *cli.NameResolver, i *model.Instance) []output.Section {
 // tasks, or says why there is no exit code.
 func arrayExitError(j *model.Instance) error {
 	a := j.JobArray
-	text := fmt.Sprintf("array %s has ended: %s", j.Name, j.Message)
+	text := fmt.Sprintf("array %s finished: %s", j.Name, j.Message)
 	switch {
 	case a.Counts.Succeeded == a.Counts.Total:
 		return nil

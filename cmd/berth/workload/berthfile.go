@@ -13,6 +13,7 @@ import (
 	"berth/cmd/berth/input"
 	"berth/cmd/berth/output"
 	"berth/model"
+	"berth/model/message"
 )
 
 const (
@@ -72,7 +73,7 @@ func readBerthFile(typedPath string) (*berthFile, error) {
 		err = f.apply(&f.shared, &requestFlags{})
 	}
 	if err != nil {
-		return nil, cli.Usagef("%v", err)
+		return nil, &cli.UsageError{Text: message.Of(err)}
 	}
 	return f, nil
 }
@@ -80,13 +81,13 @@ func readBerthFile(typedPath string) (*berthFile, error) {
 func (f *berthFile) readTasks(all input.Setting) error {
 	settings, err := all.Settings()
 	if !all.IsObject() {
-		return errors.New(all.Place + ": tasks: here must be names with commands, such as train: python train.py")
+		return errors.New(all.Place + `: tasks must map names to commands, e.g. "train: python train.py"`)
 	} else if err != nil {
 		return err
 	}
 	for _, s := range settings {
 		if model.Slugify(s.Name) == "" {
-			return errors.New(s.Place + ": the name of a task needs letters from a to z, or digits")
+			return errors.New(s.Place + ": task name must contain a letter (a-z) or digit")
 		}
 		t, err := f.readTask(s, taskLevel)
 		if err != nil {
@@ -106,7 +107,7 @@ func (f *berthFile) readTask(s input.Setting, at level) (t *task, err error) {
 		}
 		i := slices.IndexFunc(t.settings, func(s input.Setting) bool { return s.Name == commandKey })
 		if i < 0 {
-			return nil, errors.New(s.Place + ": " + s.Name + " needs a line such as command: python train.py")
+			return nil, errors.New(s.Place + ": " + s.Name + ` needs a command, e.g. "command: python train.py"`)
 		}
 		command, t.settings = t.settings[i], slices.Delete(slices.Clone(t.settings), i, i+1)
 	}
@@ -114,7 +115,7 @@ func (f *berthFile) readTask(s input.Setting, at level) (t *task, err error) {
 		return nil, err
 	}
 	if command.IsObject() || strings.TrimSpace(strings.Join(t.command, "")) == "" {
-		return nil, errors.New(command.Place + ": " + s.Name + ": here must be a command, such as python train.py")
+		return nil, errors.New(command.Place + ": " + s.Name + `: expected a command, e.g. "python train.py"`)
 	}
 	if at == setupLevel || !command.IsList() {
 		t.command = []string{stopAtFirstError(strings.Join(t.command, "\n"))}
@@ -181,8 +182,8 @@ func readFound(file string, isAbove bool) ([]byte, error) {
 	}
 	text, err := folder.ReadOwnFile(file)
 	if errors.Is(err, folder.ErrOtherOwner) {
-		return nil, cli.Usagef("%v, so the settings in %s aren't used. If you trust this user, name the file: -f %s. To use no file: -f %s",
-			err, file, cli.LocalQuote(file), noFile)
+		return nil, cli.Usagef("can't use %s: %v", file, err).
+			Advise("If you trust its owner, pass -f %s. To ignore the file, pass -f %s", cli.LocalQuote(file), noFile)
 	}
 	return text, err
 }

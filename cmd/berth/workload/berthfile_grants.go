@@ -28,9 +28,9 @@ func (g grant) entry(name string) string { return g.kind + ": " + name }
 
 const (
 	grantOfFiles   = "files"
-	grantOfSetup   = "the commands of the set-up"
-	grantOfTask    = "the command of the task"
-	grantOfEnvFile = "variables of env-file"
+	grantOfSetup   = "setup commands"
+	grantOfTask    = "task command"
+	grantOfEnvFile = "env-file variables"
 
 	// maxGrantText is the longest list of names in a question, in bytes.
 	maxGrantText = 800
@@ -65,7 +65,8 @@ func (n *createFlags) obtainGrants(ctx context.Context, a *cli.App, cl *client.C
 	switch {
 	case n.trust:
 	case !a.IsInteractive():
-		return false, cli.Usagef("nobody has agreed to this yet, so nothing was sent or created: if you trust %s, add --trust", n.file.folder.Path)
+		return false, cli.Usagef("%s needs your approval; nothing was uploaded or created", filepath.Base(n.file.path)).
+			Advise("If you trust %s, add --trust", n.file.folder.Path)
 	default:
 		if err := a.Confirm("%s", question); err != nil {
 			return false, err
@@ -78,11 +79,11 @@ func (n *createFlags) obtainGrants(ctx context.Context, a *cli.App, cl *client.C
 }
 
 func (n *createFlags) showGrants(a *cli.App, image string, fresh []grant, isChange bool) error {
-	verb := "gets"
+	request := "requests the following"
 	if isChange {
-		verb = "now also gets"
+		request = "now also requests the following"
 	}
-	a.PrintNote("Because of %s, the image %s %s:", filepath.Base(n.file.path), image, verb)
+	a.PrintNote("%s %s for image %s:", filepath.Base(n.file.path), request, image)
 	for _, g := range fresh {
 		text := strings.Join(g.names, ", ")
 		switch {
@@ -100,7 +101,8 @@ func (n *createFlags) showGrants(a *cli.App, image string, fresh []grant, isChan
 		case g.kind == grantOfEnvFile:
 			text = summarizeNames(g.names)
 		case len(text) > maxGrantText: // would move the other lines out of the window
-			return cli.Usagef("%s asks for too many %s to show them: remove some, or name them on the command line", n.file.path, g.kind)
+			return cli.Usagef("%s requests too much to review (%s)", n.file.path, g.kind).
+				Advise("Remove some entries, or pass them as flags")
 		}
 		a.PrintNote("  %s: %s", g.kind, text)
 	}
@@ -112,7 +114,7 @@ func (n *createFlags) grantsOfDisk(ctx context.Context, cl *client.Client, old *
 	if run, err := cl.Runs.Get(ctx, old.Run); n.file == nil || err == nil && (run.Spec.Image == image || strings.HasPrefix(run.Spec.Image, n.setupImage(image))) {
 		return nil
 	}
-	return []grant{{"files on the volume of", []string{old.Name}}}
+	return []grant{{"files on the existing volume", []string{old.Name}}}
 }
 
 // grantsOfFile returns what berth.yaml gives to the image, and to other people. Settings from the command line
@@ -138,10 +140,10 @@ func (n *createFlags) grantsOfFile(t *model.Template) (grants []grant) {
 		dir, err := filepath.Rel(n.file.folder.Path, n.fromFile.upload.dir)
 		add(grantOfFiles, cmp.Or(dir, fmt.Sprint(err)))
 	}
-	add("targets of links into", n.upload.followedByFile...)
+	add("symlink targets in", n.upload.followedByFile...)
 	env := &n.fromFile.env
 	add(grantOfEnvFile, without(env.ofFiles, env.ofHost)...)
-	const ofHost = "variables of this machine"
+	const ofHost = "local environment variables"
 	add(ofHost, env.ofHost...)
 	// A template variable without "=value" takes its value from the environment of this machine.
 	add(ofHost, slices.DeleteFunc(slices.Clone(n.fromFile.variables), func(text string) bool { return strings.Contains(text, "=") })...)
@@ -149,11 +151,11 @@ func (n *createFlags) grantsOfFile(t *model.Template) (grants []grant) {
 	add("secrets", without(output.Map(file.Secrets, secretName), output.Map(typed.Secrets, secretName))...)
 	add("shares", without(output.Map(file.Shares, shareName), output.Map(typed.Shares, shareName))...)
 	if typed.After == nil {
-		add("results of the jobs", output.Map(file.After, func(d model.Dependency) string { return d.Job })...)
+		add("job results", output.Map(file.After, func(d model.Dependency) string { return d.Job })...)
 	}
 	choices, isOnlyTemplate := n.choicesOfProgram()
 	if n.givesTypedValuables() {
-		add("what you have typed, although the file chooses", choices...)
+		add("code that can read the secrets and data you passed", choices...)
 	}
 	// The file's program would get what was meant for the program of the template.
 	if n.file.setup != nil || n.fromFile.command != nil || !isOnlyTemplate {
@@ -168,17 +170,17 @@ func (n *createFlags) grantsOfFile(t *model.Template) (grants []grant) {
 func (n *createFlags) addAccessAndTimes(t *model.Template, add func(kind string, names ...string)) {
 	file, typed := &n.fromFile.request, &n.typed
 	access := n.fromFile.access.below(n.access)
-	add("access for others", access.grants()...)
-	add("SSH keys that can log in", publicKeys(t, file.Template.Variables)...)
+	add("access for other people", access.grants()...)
+	add("authorized SSH keys", publicKeys(t, file.Template.Variables)...)
 	if p := file.Priority; p != nil && *p > 0 && typed.Priority == nil { // only a cluster admin has this right, and the runs of others may stop
-		add("priority over the runs of others", strconv.Itoa(*p))
+		add("raised priority", strconv.Itoa(*p))
 	}
-	add("ports open to everybody in the network", n.openPorts(t)...)
+	add("ports open to anyone on the network", n.openPorts(t)...)
 	if n.fromFile.lifetime != nil && n.lifetime == nil {
-		add("a lifetime, after which the instance is deleted", words.Seconds(int64(n.fromFile.lifetime.Seconds())))
+		add("automatic deletion after", words.Seconds(int64(n.fromFile.lifetime.Seconds())))
 	}
 	if file.StoragePolicy != "" && typed.StoragePolicy == "" {
-		add("a storage-policy for its files after the deletion", file.StoragePolicy)
+		add("storage policy", file.StoragePolicy)
 	}
 }
 
@@ -263,10 +265,10 @@ func (n *createFlags) costsOfJob(a *cli.App, planned *model.Instance) []grant {
 		parts = append(parts, "an array of "+strconv.Itoa(planned.JobArray.Counts.Total))
 	}
 	if p := planned.RestartPolicy; file.request.RestartPolicy.Mode != "" && p.ShouldRestart(model.PhaseFailed) {
-		parts = append(parts, "restarts "+planned.DescribeRestart())
+		parts = append(parts, "restart policy "+planned.DescribeRestart())
 	}
 	if len(parts) == 0 || a.Yes || !a.IsInteractive() {
 		return nil
 	}
-	return []grant{{"jobs with", []string{strings.Join(parts, " and ")}}}
+	return []grant{{"job resources", []string{strings.Join(parts, " and ")}}}
 }

@@ -9,10 +9,10 @@ type schema = map[string]any
 // berthFileSchema returns the JSON schema of berth.yaml, with which editors complete and check the file.
 func berthFileSchema() schema {
 	root := sharedLevel.schema(schema{
-		setupKey: setupLevel.commandSchema("commands that install programs; they run once, without a GPU, and the result is kept as an image"),
+		setupKey: setupLevel.commandSchema("commands that install dependencies; they run once, without a GPU, and the result is saved as an image"),
 		tasksKey: schema{
-			"description": "jobs that berth run NAME starts", "type": "object",
-			"additionalProperties": taskLevel.commandSchema("a line for a shell, or a list with a program and its arguments"),
+			"description": "named jobs to start with berth run NAME", "type": "object",
+			"additionalProperties": taskLevel.commandSchema("a shell command, or a list of the executable and its arguments"),
 		},
 	})
 	root["$schema"], root["title"] = "http://json-schema.org/draft-07/schema#", berthFileName

@@ -14,6 +14,7 @@ import (
 	"berth/cmd/berth/input"
 	"berth/cmd/berth/output"
 	"berth/model"
+	"berth/model/message"
 )
 
 // The settings of berth.yaml have the names of flags, and the flags parse their values.
@@ -53,7 +54,7 @@ func (f *berthFile) apply(t *task, r *requestFlags) error {
 	for _, s := range t.settings {
 		flag := flags.Lookup(cli.FlagName(s.Name))
 		if flag == nil {
-			return fmt.Errorf("%s: there is no setting %q here: %s", s.Place, s.Name, t.level.hintFor(s.Name))
+			return message.Errorf("%s: unknown setting %q", s.Place, s.Name).Advise("%s", t.level.hintFor(s.Name))
 		}
 		if flag.Name == "sweep" && s.IsObject() {
 			if err := r.array.readSweep(s); err != nil {
@@ -69,17 +70,17 @@ func (f *berthFile) apply(t *task, r *requestFlags) error {
 // hintFor says what to write in place of an unknown setting.
 func (at level) hintFor(name string) string {
 	if at == sharedLevel && (name == commandKey || taskLevel.flags(&requestFlags{}).Lookup(name) != nil) {
-		return "it belongs to a task, below a line tasks: and a name"
+		return `This setting belongs in a task, under "tasks:"`
 	}
 	if hint := cli.SettingHint(name); hint != "" {
-		return hint
+		return "Hint: " + hint
 	}
 	names := []string{commandKey}
 	if at == sharedLevel {
 		names = []string{setupKey, tasksKey}
 	}
 	at.flags(&requestFlags{}).VisitAll(func(f *pflag.Flag) { names = append(names, f.Name) })
-	return "it can be " + strings.Join(names, ", ")
+	return "Valid settings: " + strings.Join(names, ", ")
 }
 
 func (f *berthFile) setFlag(flag *pflag.Flag, s input.Setting) error {
@@ -93,7 +94,7 @@ func (f *berthFile) setFlag(flag *pflag.Flag, s input.Setting) error {
 	if slices.Contains([]string{"upload", "env-file", "follow-links"}, flag.Name) {
 		values = output.Map(values, func(path string) string { return absolutePath(f.folder.Path, path) })
 		if slices.ContainsFunc(values, f.folder.IsOnOtherDrive) {
-			return fmt.Errorf("%s: %s names another drive or a server: name a path inside of %s", s.Place, s.Name, f.folder.Path)
+			return message.Errorf("%s: %s points to another drive or server", s.Place, s.Name).Advise("Use a path inside %s", f.folder.Path)
 		}
 	}
 	if !isList(flag) {

@@ -20,6 +20,7 @@ import (
 	"berth/cmd/berth/output"
 	"berth/internal/platform"
 	"berth/model"
+	"berth/model/message"
 	"berth/runtime/archive"
 )
 
@@ -27,31 +28,30 @@ func copyCommand(a *cli.App) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "cp SOURCE... DESTINATION",
 		Short: "Copy files to, from and between instances",
-		Long: `Copies files and directories between this machine and an instance, or between two
-instances. INSTANCE:PATH is a path in an instance or a job, all other paths are local.
-A path that doesn't begin with / is below the start directory: the uploaded directory,
-or else the data directory (/home/jovyan in notebooks, otherwise usually /workspace).
-Write ./ before a local path with a colon. If the destination is a directory, the copy
-is placed inside; otherwise the destination is the new name. On Windows, one letter
-before the colon is a drive: for an instance with such a name, write its id.
+		Long: `Copy files and directories between this machine and an instance, or between instances.
+Write INSTANCE:PATH for a path in an instance or job. Relative paths start in the uploaded
+directory or, without one, the data directory (usually /workspace, or /home/jovyan in
+notebooks). If the destination is a directory, files are copied into it.
 
-The instance may be stopped, and the job may have ended, if it has a volume: berth then
-opens the volume on its node, which needs no GPU and costs nothing. A start of the
-instance ends such a copy. The id of a detached volume can stand for INSTANCE.
+You can also copy to and from a stopped instance or finished job that has a volume. This
+is free and needs no GPU, but starting the instance interrupts the copy. For a detached
+volume, use its ID as INSTANCE.
 
-NAME@WHEN:PATH reads from a backup of the volume, which is first restored as a
-whole, and stays open for a day.
+NAME@WHEN:PATH reads from a backup. The whole backup is restored first and kept for a day.
 ` + whenHelp + `
 
-Existing files are replaced, each when its copy is complete. A copy follows no link that
-it finds at its destination. From an instance, only files, directories and links within
-the copy are copied: for a complete backup, use berth cp nb:/home/jovyan - >backup.tar.
-After a burst, an instance starts only two commands per second, and a copy into it
-counts as two: name many files in one command, or copy a directory.
+Use - as the local path to stream a tar archive to stdout, or from stdin into PATH.
+Archives from a container aren't sanitized, so don't extract them as root.
 
-The local path - is a tar archive on standard output or standard input, which is
-unpacked into the directory PATH. Files in the container are owned by the container's
-user. An archive from a container is passed on as it is: don't unpack it as root.`,
+Good to know:
+  - Existing files are overwritten, each only once it's fully copied.
+  - Files copied into a container belong to the container's user.
+  - Symlinks at the destination are never followed.
+  - Downloads skip special files and links that point outside the copied directory.
+    To get everything: berth cp nb:/home/jovyan - >backup.tar
+  - Uploads are limited to about one per second, so copy many files in one command.
+  - Prefix a local path with ./ if it contains a colon.
+  - On Windows, C:PATH means a drive. Use the ID for an instance with a one-letter name.`,
 		Example: `  berth cp data.csv nb:
   berth cp train.py model.py nb:/workspace
   berth cp nb:/home/jovyan/results results-today
@@ -75,7 +75,7 @@ user. An archive from a container is passed on as it is: don't unpack it as root
 			return copyAll(c.Context(), a, cl, sources, to)
 		}),
 	}
-	cmd.Flags().BoolP("recursive", "r", true, "has no effect: directories are always copied with their content")
+	cmd.Flags().BoolP("recursive", "r", true, "ignored (directories are always copied recursively)")
 	return cmd
 }
 
@@ -113,22 +113,23 @@ func parseCopyPaths(args []string) (sources []copyPath, to copyPath, err error) 
 		switch {
 		case p.instance != "" && strings.HasPrefix(p.path, "~"):
 			return nil, to,
-				cli.Usagef("%s: ~ has no meaning here: %s: is the start directory of the instance, and %s:/root/ an absolute path",
-					p, p.instance, p.instance)
+				cli.Usagef("%s: ~ isn't supported in instance paths", p).
+					Advise("Use a relative path, or an absolute one like %s:/root/", p.instance)
 		case p.path == "-" && len(paths) > 2:
-			return nil, to, cli.Usagef("- is a whole archive: copy nothing else in the same command")
+			return nil, to, cli.Usagef("can't combine - (a tar archive) with multiple sources")
 		}
 	}
 	sources, to = paths[:len(paths)-1], paths[len(paths)-1]
 	if namesBackup(to.instance) {
-		return nil, to, cli.Usagef("%s is a backup, which is read-only", to.instance)
+		return nil, to, cli.Usagef("can't copy to %s: backups are read-only", to.instance)
 	}
 	for _, from := range sources {
 		switch {
 		case from.instance == "" && to.instance == "":
-			return nil, to, cli.Usagef("%q and %q are both on this machine: write INSTANCE:PATH for a path in an instance", from.path, to.path)
+			return nil, to, cli.Usagef("%q and %q are both local paths", from.path, to.path).
+				Advise("Use INSTANCE:PATH for a path in an instance")
 		case (from.instance == "") != (sources[0].instance == ""):
-			return nil, to, cli.Usagef("only one of %s and %s is on this machine: copy them in two commands", sources[0], from)
+			return nil, to, cli.Usagef("can't mix local and remote sources (%s and %s)", sources[0], from).Advise("Copy them separately")
 		}
 	}
 	if sources[0].instance == "" {
@@ -250,7 +251,7 @@ func localDestination(to, base string) (dir, name string, err error) {
 	case err == nil && info.IsDir():
 		return to, strings.TrimPrefix(base, "/"), nil
 	case err == nil && !info.Mode().IsRegular():
-		return "", "", fmt.Errorf("%s is neither a file nor a directory: for standard output, use -", to)
+		return "", "", message.Errorf("%s isn't a regular file or directory", to).Advise("To write to stdout, use -")
 	case strings.HasSuffix(filepath.ToSlash(to), "/"), base == "/":
 		return "", "", fmt.Errorf("%s isn't a directory", to)
 	case err == nil:
@@ -300,7 +301,7 @@ func copyToInstance(ctx context.Context, a *cli.App, cl *client.Client, sources 
 func copyBetween(ctx context.Context, a *cli.App, cl *client.Client, from, to copyPath) error {
 	base := path.Base(path.Clean(from.path))
 	if base == "/" {
-		return cli.Usagef("%s is a whole file system: name a directory in it", from)
+		return cli.Usagef("can't copy the entire filesystem (%s)", from).Advise("Specify a subdirectory")
 	}
 	dir, name, err := remoteDestination(ctx, cl, to, base)
 	if err != nil {

@@ -34,17 +34,17 @@ func (n *createFlags) addFlags(a *cli.App, c *cobra.Command) {
 	addAfterFlag(c, &n.request.After)
 	f := c.Flags()
 	// berth.yaml can't have a volume: a file from somebody else could give its image the data of another instance.
-	f.StringVar(&n.request.Volume, "volume", "", "use the volume of this deleted instance (name or id, see berth volume ls), or a backup (NAME@WHEN)")
-	f.StringVarP(&n.typedFile, "file", "f", "", "file with the settings, or "+noFile+" (default: the nearest "+berthFileName+")")
-	f.BoolVar(&n.dryRun, "dry-run", false, "create nothing, only check the request and show its place and its price")
-	f.BoolVarP(&n.detach, "detach", "d", false, "don't wait")
-	f.DurationVar(&n.timeout, "timeout", 0, "how long to wait (default: 5 minutes for an instance, no end for a job)")
-	f.BoolVarP(&a.Yes, "yes", "y", false, "don't ask for confirmation of the price and the place")
-	f.BoolVar(&n.trust, "trust", false, "let the image have what "+berthFileName+" gives it, such as files and secrets, without a question")
+	f.StringVar(&n.request.Volume, "volume", "", "reuse a deleted instance's volume (name or ID) or a backup (NAME@WHEN)")
+	f.StringVarP(&n.typedFile, "file", "f", "", `settings file, or "`+noFile+`" (default: the nearest `+berthFileName+")")
+	f.BoolVar(&n.dryRun, "dry-run", false, "show the placement and price without creating anything")
+	f.BoolVarP(&n.detach, "detach", "d", false, "return immediately instead of waiting")
+	f.DurationVar(&n.timeout, "timeout", 0, "how long to wait (default: 5m for instances, no limit for jobs)")
+	f.BoolVarP(&a.Yes, "yes", "y", false, "don't ask to confirm the placement and price")
+	f.BoolVar(&n.trust, "trust", false, "approve the files, secrets and other access that "+berthFileName+" requests")
 }
 
 func nameTwiceError(argument, flag string) error {
-	return cli.Usagef("the name is set twice: %s and --name %s", argument, flag)
+	return cli.Usagef("name specified twice: %s and --name %s", argument, flag)
 }
 
 // readFile reads berth.yaml if there is one, and keeps the typed request apart.
@@ -86,7 +86,7 @@ func (n *createFlags) buildRequest(a *cli.App, kind model.RunKind, of *task) err
 // completeRequest adds what needs the daemon to the request: the id of a backup, and the command.
 func (n *createFlags) completeRequest(ctx context.Context, a *cli.App, cl *client.Client, command []string) (err error) {
 	if strings.Contains(n.request.Volume, ":/") { // docker run --volume
-		return cli.Usagef("--volume can't mount a directory: %s", cli.MountHint)
+		return cli.Usagef("--volume can't mount a directory").Advise("Instead, %s", cli.MountHint)
 	}
 	if namesBackup(n.request.Volume) {
 		if n.request.Volume, err = takeBackup(ctx, a, cl, n.request.Volume); err != nil {
@@ -122,7 +122,7 @@ func (n *createFlags) printPlan(ctx context.Context, a *cli.App, cl *client.Clie
 	if s, err := n.findSetup(ctx, cl, &inst.Plan.Spec); err != nil {
 		return err
 	} else if s != nil && !s.isSaved {
-		a.PrintNote("The set-up of %s would run first, as the job %s", berthFileName, s.job)
+		a.PrintNote("The setup in %s would run first, as job %s", berthFileName, s.job)
 	}
 	return printPlacementPlan(ctx, a, cl, inst)
 }
@@ -137,7 +137,7 @@ func printPlacementPlan(ctx context.Context, a *cli.App, cl *client.Client, inst
 		return err
 	}
 	if !p.Fits {
-		return model.Errorf(model.CodeConflict, "%s can't be placed now", inst.Name)
+		return model.Errorf(model.CodeConflict, "%s can't be scheduled right now", inst.Name)
 	}
 	return nil
 }

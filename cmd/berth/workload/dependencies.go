@@ -22,12 +22,11 @@ func addAfterFlag(c *cobra.Command, after *[]model.Dependency) {
 			return nil, err
 		}
 		if hasNone && len(*after)+len(more) > 0 {
-			return nil, errors.New(model.NoDependencies + " can't be combined with jobs")
+			return nil, errors.New(`can't combine "` + model.NoDependencies + `" with job names`)
 		}
 		return more, nil
 	}), "after",
-		"start after this job has succeeded (JOB or JOB:ok), or has ended in any way (JOB:any), with its results in $BERTH_INPUTS/JOB; "+
-			"can be repeated; "+model.NoDependencies+": wait for no job")
+		"wait for JOB to succeed, or JOB:any to finish; "+model.NoDependencies+" to clear (repeatable)")
 }
 
 // dependencyRows returns a row for each dependency, with its condition, its state and its inputs.
@@ -40,7 +39,7 @@ func dependencyRows(after []model.Dependency) [][]string {
 		if d.Input != "" {
 			state += ", results in $BERTH_INPUTS/" + d.Input
 		} else if d.IsClosed {
-			state += ", no inputs: its results are closed"
+			state += ", no access to its results"
 		}
 		return []string{d.Job + ":" + string(d.Condition), state}
 	})

@@ -24,7 +24,7 @@ type execFlags struct {
 }
 
 func (e *execFlags) addUserFlag(c *cobra.Command) {
-	c.Flags().StringVarP(&e.user, "user", "u", "", "USER or USER:GROUP, each a name in the container or a number (default: the user of the image)")
+	c.Flags().StringVarP(&e.user, "user", "u", "", "run as USER[:GROUP], by name or ID (default: the image's user)")
 }
 
 func execCommand(a *cli.App) *cobra.Command {
@@ -32,17 +32,13 @@ func execCommand(a *cli.App) *cobra.Command {
 	c := &cobra.Command{
 		Use:   "exec [-i] [-t] INSTANCE [--] [COMMAND [ARGUMENT...]]",
 		Short: "Run a command in a running instance",
-		Long: `Runs a command in the container of a running instance, with the container's user and
-environment, and exits with the command's exit code. -i connects standard input, -t
-allocates a terminal. The default command is a shell, on a terminal with -it: bash if
-the image has it, else sh. A single argument with blanks is a line for this shell.
-The name of a gang stands for its rank 0, as in shell, ssh, cp and port-forward.
+		Long: `Run a command in a running instance and exit with its exit code. Without a command, open
+a shell (bash if the image has it, otherwise sh). A single quoted argument runs in that shell.
 
-The command and its programs end when berth exec ends or loses its connection, except
-programs under nohup, setsid or tmux.
+Put berth's flags before the instance name. Everything after the name is the command.
+For a gang, the command runs on rank 0, as with shell, ssh, cp and port-forward.
 
-Flags of berth must be before the instance's name. Everything after the name is the
-command.`,
+The command stops when you disconnect. To keep it running, use nohup, setsid or tmux.`,
 		Example: `  berth exec nb
   berth exec nb -- nvidia-smi
   berth exec -it nb bash
@@ -59,8 +55,8 @@ command.`,
 	}
 	f := c.Flags()
 	f.SetInterspersed(false)
-	f.BoolVarP(&e.sendStdin, "stdin", "i", false, "connect standard input")
-	f.BoolVarP(&e.allocateTTY, "tty", "t", false, "allocate a terminal")
+	f.BoolVarP(&e.sendStdin, "stdin", "i", false, "pass stdin to the command")
+	f.BoolVarP(&e.allocateTTY, "tty", "t", false, "allocate a TTY")
 	e.env.addFlags(c)
 	e.addUserFlag(c)
 	f.StringVar(&e.dir, "dir", "", "working directory (default: the container's)")
@@ -73,15 +69,15 @@ func splitInstanceAndCommand(c *cobra.Command, args []string) (instance string, 
 		args = args[1:]
 	}
 	if len(args) == 0 {
-		return "", nil, cli.Usagef("%s needs INSTANCE: see %s --help", c.CommandPath(), c.CommandPath())
+		return "", nil, cli.Usagef("missing INSTANCE").Advise("Run `%s --help` for usage", c.CommandPath())
 	}
 	instance, command = args[0], args[1:]
 	switch {
 	case len(command) > 0 && command[0] == "--":
 		command = command[1:]
 	case len(command) > 0 && strings.HasPrefix(command[0], "-"):
-		return "", nil, cli.Usagef("%s: flag %q is after the instance's name: put flags of berth before the name, or -- before the command",
-			c.CommandPath(), command[0])
+		return "", nil, cli.Usagef("unexpected flag %q after the instance name", command[0]).
+			Advise("Put berth's flags before the name, or -- before the command")
 	}
 	return instance, command, nil
 }
@@ -135,7 +131,7 @@ func noteEndOfInstance(ctx context.Context, a *cli.App, cl *client.Client, ref s
 func execOnTerminal(ctx context.Context, a *cli.App, cl *client.Client, instance string,
 	spec process.ExecSpec, streams process.ExecStreams) (int, error) {
 	if !a.IsInteractive() {
-		return 0, cli.Usagef("this requires a terminal on standard input: in a script, use berth exec -i NAME -- COMMAND")
+		return 0, cli.Usagef("stdin isn't a terminal").Advise("In scripts, use `berth exec -i NAME -- COMMAND`")
 	}
 	keys, restore, err := prompt.MakeRaw(a.Stdin, a.Stdout)
 	if err != nil {

@@ -75,7 +75,7 @@ func parseSecret(text string) ([]model.SecretRef, error) {
 func parseShare(text string) ([]model.ShareMount, error) {
 	var m model.ShareMount
 	if errors.Join(m.UnmarshalText([]byte(text)), m.Validate()) != nil {
-		return nil, fmt.Errorf("%q must be NAME or NAME:/TARGET, as in imagenet:/data: see berth share ls", text)
+		return nil, fmt.Errorf("expected NAME or NAME:/TARGET, e.g. imagenet:/data (got %q)", text)
 	}
 	return []model.ShareMount{m}, nil
 }

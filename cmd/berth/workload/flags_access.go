@@ -2,7 +2,6 @@ package workload
 
 import (
 	"cmp"
-	"fmt"
 	"slices"
 	"strings"
 
@@ -11,12 +10,13 @@ import (
 	"berth/cmd/berth/cli"
 	"berth/cmd/berth/quantity"
 	"berth/model"
+	"berth/model/message"
 )
 
 const accessKey = "access"
 
-const accessUsage = "grant access as `WHAT=WHO`, repeatable: web=members|public|USER,... (open the web app), " +
-	"results=members (read results, metrics and job logs), port:PORT=public (reach the port without a login); WHAT=owner revokes it"
+const accessUsage = "grant access as `WHAT=WHO`: web=members|public|USER,... (web app), " +
+	"results=members (results, metrics and job logs) or port:PORT=public (no login); WHAT=owner revokes it (repeatable)"
 
 // accessFlag holds the values of --access. Each one replaces the grant for its subject and leaves the others alone.
 type accessFlag []cli.Access
@@ -35,7 +35,7 @@ func (f *accessFlag) parse(text string) ([]cli.Access, error) {
 	}
 	if f.has(a) {
 		subject, _, _ := strings.Cut(text, "=")
-		return nil, fmt.Errorf("%s is set twice: keep one value (separate users with commas)", subject)
+		return nil, message.Errorf("%s specified twice", subject).Advise("To list several users, separate them with commas")
 	}
 	return []cli.Access{a}, nil
 }
@@ -75,7 +75,7 @@ func (f *accessFlag) applyToChange(change *model.UpdateInstanceRequest) error {
 		case cli.AccessResults:
 			change.ResultsAccess = model.ResultsAccess(a.Who)
 		default:
-			return cli.Usagef("can't change port access after creation: use berth up --recreate, which keeps the files")
+			return cli.Usagef("can't change port access after creation").Advise("To recreate the instance and keep its files: `berth up --recreate`")
 		}
 	}
 	return nil
@@ -91,18 +91,20 @@ func withPortAccess(ports []model.Port, a cli.Access) ([]model.Port, error) {
 	at := slices.IndexFunc(ports, func(p model.Port) bool { return p.Name == port.Name || p.Number == a.Port })
 	switch isDefinition := strings.ContainsAny(a.Port, ":/"); {
 	case at < 0 && port.Number == "" && !port.Publish:
-		return nil, cli.Usagef("can't close port %s by name: to override a template's port, use --access port:%[1]s:NUMBER=owner", a.Port)
+		return nil, cli.Usagef("can't close port %s by name", a.Port).
+			Advise("To override a template's port, use --access port:%s:NUMBER=owner", a.Port)
 	case at < 0 && (port.Publish || isDefinition):
 		ports = append(ports, port)
 	case at < 0:
-		return nil, cli.Usagef("no port %s to close: to override a template's port, use --access port:NAME:%[1]s=owner", a.Port)
+		return nil, cli.Usagef("can't close port %s: no such port", a.Port).
+			Advise("To override a template's port, use --access port:NAME:%s=owner", a.Port)
 	case isDefinition:
 		ports[at] = port
 	default:
 		ports[at].Publish = port.Publish
 	}
 	if at >= 0 && !port.Publish && ports[at].Protocol == "SSH" {
-		return nil, cli.Usagef("can't close port %s: SSH ports are always open, and require a key", a.Port)
+		return nil, cli.Usagef("can't close port %s: SSH ports are always open and require a key", a.Port)
 	}
 	return slices.DeleteFunc(ports, func(p model.Port) bool { return p.Number == "" && !p.Publish }), nil
 }

@@ -13,6 +13,7 @@ import (
 	"berth/cmd/berth/input"
 	"berth/cmd/berth/output"
 	"berth/model"
+	"berth/model/message"
 	"berth/model/process"
 )
 
@@ -30,8 +31,8 @@ type envFlags struct {
 
 func (e *envFlags) addFlags(c *cobra.Command) {
 	f := c.Flags()
-	f.StringArrayVarP(&e.variables, "env", "e", nil, "environment variable as NAME=VALUE, or NAME for its value on this machine; can be repeated")
-	f.StringArrayVar(&e.files, "env-file", nil, "file with environment variables, such as .env, in the format of Docker Compose; can be repeated")
+	f.StringArrayVarP(&e.variables, "env", "e", nil, "set an environment variable: NAME=VALUE, or NAME for its local value (repeatable)")
+	f.StringArrayVar(&e.files, "env-file", nil, "read environment variables from a .env file (repeatable)")
 }
 
 // read returns the variables of all flags. Later flags override earlier flags, and --env overrides
@@ -57,12 +58,12 @@ func (e *envFlags) read(a *cli.App) (env []process.EnvVar, err error) {
 			return nil, err
 		}
 		if hasValue && secretVariable.MatchString(text) {
-			a.PrintNote("all users of this machine can read %s on the command line: "+
-				"use -e %s, which takes the value from your environment, or a secret (berth secret set %s)", name, name, name)
+			a.PrintNote("warning: %s is on the command line, where other users of this machine can see it", name)
+			a.PrintNote("Use -e %s to read it from your environment, or store it as a secret: berth secret set %[1]s", name)
 		}
 		if !hasValue {
 			if value, hasValue = os.LookupEnv(name); !hasValue {
-				a.PrintNote("--env: %s has no value on this machine, so the container doesn't get it", name)
+				a.PrintNote("warning: skipping --env %s: not set in your environment", name)
 				continue
 			}
 			e.ofHost = append(e.ofHost, name)
@@ -85,13 +86,13 @@ func (e *envFlags) readFile(a *cli.App, name string) (*input.EnvFile, error) {
 	defer opened.Close()
 	file, err := input.ReadEnvFile(name, opened)
 	if err != nil {
-		return nil, cli.Usagef("%v", err)
+		return nil, &cli.UsageError{Text: message.Of(err)}
 	}
 	for _, warning := range file.Warnings {
 		a.PrintNote("%s", warning)
 	}
 	if len(file.OfHost) > 0 && e.confinedTo == nil { // berth up shows the names when it asks for confirmation
-		a.PrintNote("%s uses variables of this machine: %s", name, strings.Join(file.OfHost, ", "))
+		a.PrintNote("%s uses local environment variables: %s", name, strings.Join(file.OfHost, ", "))
 	}
 	return file, nil
 }

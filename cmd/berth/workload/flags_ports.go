@@ -6,6 +6,7 @@ import (
 	"strings"
 
 	"berth/model"
+	"berth/model/message"
 )
 
 // parsePortList reads the value of --ports, such as 8080,db:5432/tcp.
@@ -38,10 +39,10 @@ func parsePort(text string) (model.Port, error) {
 	port := model.Port{Name: name, Number: number, Protocol: strings.ToUpper(cmp.Or(protocol, "http"))}
 	switch {
 	case hasName && isPortNumber(name):
-		return port, fmt.Errorf("%s: berth chooses the port of the node, so only the port of the container is needed: --ports %s. "+
-			"berth port-forward INSTANCE %s:%s gives it a port on your machine", text, number, name, number)
+		return port, message.Errorf("%s: can't choose the node's port, which is assigned automatically", text).
+			Advise("Use --ports %s. To reach it on a local port: `berth port-forward INSTANCE %s:%[1]s`", number, name)
 	case !isPortNumber(number) || name == "":
-		return port, fmt.Errorf("%q must be NUMBER or NAME:NUMBER, as in 8080, web:8080 or db:5432/tcp", text)
+		return port, fmt.Errorf("expected NUMBER or NAME:NUMBER, e.g. 8080, web:8080 or db:5432/tcp (got %q)", text)
 	}
 	return port, nil
 }

@@ -26,28 +26,28 @@ type requestFlags struct {
 // addFlags adds the flags that instances and jobs share.
 func (r *requestFlags) addFlags(c *cobra.Command) {
 	f := c.Flags()
-	f.StringVar(&r.request.Name, "name", "", "name of the instance or the job")
-	f.StringVarP(&r.request.Template.Name, "template", "t", "", "template (see berth template ls)")
+	f.StringVar(&r.request.Name, "name", "", "instance or job name")
+	f.StringVarP(&r.request.Template.Name, "template", "t", "", "template to use (see berth template ls)")
 	r.variables.addFlags(c)
 	addOptionFlags(c, &r.request)
 	addRestartFlag(c, &r.request.Spec, &r.request.PolicyRequest)
 	r.env.addFlags(c)
 	r.access.addFlag(c)
-	f.StringVar(&r.request.Project, "project", "", "title or id of the project (see berth project ls)")
-	f.StringVar(&r.request.Description, "description", "", "description")
-	f.Var(quantity.DurationFlag(&r.lifetime), "lifetime", "delete the instance after this time, such as 8h or 7d (see berth keep)")
+	f.StringVar(&r.request.Project, "project", "", "project title or ID (see berth project ls)")
+	f.StringVar(&r.request.Description, "description", "", "free-form description")
+	f.Var(quantity.DurationFlag(&r.lifetime), "lifetime", "delete the instance after this long, e.g. 8h or 7d")
 	r.upload.addFlags(c)
 }
 
 // addJobFlags adds the flags that only jobs have.
 func (r *requestFlags) addJobFlags(c *cobra.Command) {
-	c.Flags().Func("gang", "train on several nodes: the `number` of jobs, NAME-0, NAME-1, …, that start and end together", func(text string) (err error) {
+	c.Flags().Func("gang", "`number` of ranks in a multi-node job; they start and stop together", func(text string) (err error) {
 		if r.request.Ranks, err = strconv.Atoi(text); err != nil || r.request.Ranks < model.MinGangSize || r.request.Ranks > model.MaxGangSize {
-			return fmt.Errorf("%q is invalid: a gang has %d to %d jobs", text, model.MinGangSize, model.MaxGangSize)
+			return fmt.Errorf("must be between %d and %d (got %q)", model.MinGangSize, model.MaxGangSize, text)
 		}
 		return nil
 	})
-	c.Flags().BoolVar(&r.request.HasLauncher, "launcher", false, "with --gang: run the command only in NAME-0, which reaches the other jobs by ssh")
+	c.Flags().BoolVar(&r.request.HasLauncher, "launcher", false, "with --gang, run the command only on rank 0, which can SSH to the others")
 	r.array.addFlags(c)
 }
 
@@ -55,7 +55,7 @@ func (r *requestFlags) addJobFlags(c *cobra.Command) {
 func (r *requestFlags) complete(a *cli.App) (err error) {
 	if r.lifetime != nil {
 		if *r.lifetime == 0 {
-			return cli.Usagef("--lifetime 0s would delete the instance at once: omit the flag for an unlimited lifetime")
+			return cli.Usagef("--lifetime 0s would delete the instance immediately").Advise("For an unlimited lifetime, omit the flag")
 		}
 		r.request.ToBeDeletedAt = time.Now().Add(*r.lifetime).UTC().Truncate(time.Second)
 	}

@@ -12,9 +12,9 @@ import (
 	"berth/model"
 )
 
-const restartHelp = "`when` to start again: never, on-loss (reboot or drain of the node), on-failure or always, with :N at most N times, " +
-	"as in on-failure:3. After commas: on-unreachable:15m leaves a node that is unreachable for this time, and on-gpu-fault leaves " +
-	"a broken GPU; :never turns each off. Default: on-loss; for jobs never; for gangs on-unreachable:15m"
+const restartHelp = "`when` to restart: never, on-loss (node reboot or drain), on-failure or always; :N limits the restarts, " +
+	"e.g. on-failure:3. Add ,on-unreachable:15m or ,on-gpu-fault to move off a bad node or GPU (:never to disable). " +
+	"Defaults to on-loss for instances, never for jobs and on-unreachable:15m for gangs"
 
 // noFaultPolicy removes the fault policy of the template or the instance, so that the workspace or the node decides.
 const noFaultPolicy model.FaultPolicy = "node"
@@ -27,7 +27,7 @@ func addRestartFlag(c *cobra.Command, spec *model.Spec, policies *model.PolicyRe
 		policies.RestartPolicy = model.RestartRequest{}
 		for part := range strings.SplitSeq(text, ",") {
 			if advice := setRestartPart(strings.TrimSpace(part), spec, policies); advice != "" {
-				return fmt.Errorf("%q is invalid: %s", part, advice)
+				return fmt.Errorf("invalid policy %q: %s", part, advice)
 			}
 		}
 		if policies.RestartPolicy.Mode == "" {
@@ -55,21 +55,21 @@ func setRestartPart(part string, spec *model.Spec, policies *model.PolicyRequest
 	switch mode := model.RestartMode(word); {
 	case word == model.RestartOnUnreachable:
 		if quantity.NumberFlag(&policies.FailoverAfter, "seconds", "never").Set(value) != nil {
-			return "use a time, as in on-unreachable:15m, or on-unreachable:never"
+			return "expected a duration or never, e.g. on-unreachable:15m"
 		}
 	case word == model.RestartOnGPUFault:
 		policy, isKnown := map[string]model.FaultPolicy{"": model.FaultEvict, "never": model.FaultExclude, "observe": model.FaultObserve}[value]
 		if spec.OnFault = policy; !isKnown {
-			return "use on-gpu-fault, or on-gpu-fault:never"
+			return "expected on-gpu-fault or on-gpu-fault:never"
 		}
 	case !slices.Contains([]model.RestartMode{model.RestartNever, model.RestartOnLoss, model.RestartOnFailure, model.RestartAlways}, mode):
-		return "use never, on-loss, on-failure or always, such as on-failure:3, or on-unreachable:TIME, or on-gpu-fault"
+		return "expected never, on-loss, on-failure, always, on-unreachable:DURATION or on-gpu-fault"
 	case policies.RestartPolicy.Mode != "" && policies.RestartPolicy.Mode != mode:
-		return "name only one of never, on-loss, on-failure and always; each includes those before it"
+		return "choose only one of never, on-loss, on-failure and always"
 	default:
 		limit, err := strconv.Atoi(value)
 		if hasValue && (err != nil || limit < 1 || mode == model.RestartNever) {
-			return "the number of restarts is 1 or more, as in on-failure:3; for no restart, use never"
+			return "expected a restart limit of at least 1 (e.g. on-failure:3), or just never"
 		}
 		policies.RestartPolicy = model.RestartRequest{Mode: mode, MaxRestarts: &limit}
 	}

@@ -18,7 +18,7 @@ type variableFlags []string
 
 func (v *variableFlags) addFlags(c *cobra.Command) {
 	c.Flags().StringArrayVar((*[]string)(v), "var", nil,
-		"variable of the template as name=value, or name for the value of the environment variable or of the terminal, as secrets need it; can be repeated")
+		"set a template variable: NAME=VALUE, or NAME to read it from the environment or a prompt (repeatable)")
 }
 
 // mergeInto adds the variables to a request. The value of a variable without = comes from the environment, or else
@@ -27,16 +27,16 @@ func (v *variableFlags) mergeInto(a *cli.App, r *model.CreateInstanceRequest) (e
 	for _, text := range *v {
 		name, value, hasValue := strings.Cut(text, "=")
 		if name == "" {
-			return cli.Usagef("--var %q must be name=value, or name", text)
+			return cli.Usagef("invalid --var %q: expected NAME=VALUE or NAME", text)
 		}
 		if !hasValue {
 			value, hasValue = os.LookupEnv(name)
 		}
 		if !hasValue && !a.IsInteractive() {
-			return cli.Usagef("--var %s has no value: use %s=VALUE, or for a secret the environment variable %s", name, name, name)
+			return cli.Usagef("--var %s has no value", name).Advise("Use --var %s=VALUE or, for a secret, set the environment variable %[1]s", name)
 		}
 		if !hasValue {
-			if value, err = a.ReadSecret("Value of "+name+": ", ""); err != nil {
+			if value, err = a.ReadSecret("Value for "+name+": ", ""); err != nil {
 				return err
 			}
 		}
@@ -66,9 +66,8 @@ func (v *variableFlags) refuseSecrets(ctx context.Context, cl *client.Client, te
 		name, _, hasValue := strings.Cut(text, "=")
 		isSecret := func(variable model.Variable) bool { return variable.Name == name && variable.Type == model.VarSecret }
 		if hasValue && slices.ContainsFunc(t.Variables, isSecret) {
-			return cli.Usagef("all users of this machine can read the secret %s on the command line: "+
-				"use --var %s, which takes the value from the environment variable %s or asks for it, and replace this value if it was real",
-				name, name, name)
+			return cli.Usagef("can't pass secret %s on the command line: other users of this machine can see it", name).
+				Advise("Use --var %s to read it from $%[1]s or a prompt. If the value was real, rotate it", name)
 		}
 	}
 	return nil

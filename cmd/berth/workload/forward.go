@@ -19,6 +19,7 @@ import (
 	"berth/cmd/berth/cli"
 	"berth/cmd/berth/output"
 	"berth/model"
+	"berth/model/message"
 )
 
 func portForwardCommand(a *cli.App) *cobra.Command {
@@ -26,10 +27,11 @@ func portForwardCommand(a *cli.App) *cobra.Command {
 	c := &cobra.Command{
 		Use:   "port-forward INSTANCE [LOCAL:]PORT...",
 		Short: "Forward local ports to an instance",
-		Long: `Forwards local ports to ports of an instance until ^C. The connections go through
-berthd, so the port doesn't have to be published and the instance's node doesn't have
-to be reachable from here. PORT is a number or the name of a port in the template.
-LOCAL is the same number by default; 0 chooses a free port.`,
+		Long: `Forward local ports to an instance until you press Ctrl-C. Traffic goes through berthd, so
+you don't need a published port or direct access to the node.
+
+PORT is a number or a port name from the template. LOCAL defaults to the same number.
+Use 0 to pick a free local port.`,
 		Example: `  berth port-forward nb 8888
   berth port-forward nb 0:notebook 6006
   berth port-forward nb 9000:8888 --address 0.0.0.0`,
@@ -55,7 +57,7 @@ func forwardPorts(ctx context.Context, a *cli.App, cl *client.Client, ref string
 		return err
 	}
 	if inst.Status != model.StatusRunning {
-		return model.Errorf(model.CodeConflict, "%s: ports can only be forwarded to a running instance", stateText(inst))
+		return model.Errorf(model.CodeConflict, "can't forward ports: %s", stateText(inst))
 	}
 	run, err := cl.Runs.Get(ctx, inst.Run)
 	if err != nil {
@@ -74,7 +76,7 @@ func forwardPorts(ctx context.Context, a *cli.App, cl *client.Client, ref string
 		}
 		l, err := net.Listen("tcp", net.JoinHostPort(address, strconv.Itoa(local)))
 		if err != nil {
-			return fmt.Errorf("%w: choose another local port, such as 0:%d", err, remote)
+			return message.Errorf("%w", err).Advise("Choose another local port, or use 0:%d to pick a free one", remote)
 		}
 		all = append(all, &portForward{instance: inst.ID, remote: remote, listener: l})
 	}
@@ -103,15 +105,15 @@ func parsePortMapping(text string, named []model.Port) (local, remote int, err e
 	remote, err = strconv.Atoi(there)
 	if err != nil || remote < 1 || remote > 65535 {
 		names := output.Map(named, func(p model.Port) string { return p.Name })
-		return 0, 0, cli.Usagef("%q is not a port: use a number from 1 to 65535, or one of the instance's ports (%s)",
-			there, cmp.Or(strings.Join(names, ", "), "none has a name"))
+		return 0, 0, cli.Usagef("invalid port %q: expected a number from 1 to 65535 or a port name", there).
+			Advise("Named ports: %s", cmp.Or(strings.Join(names, ", "), "none"))
 	}
 	if !both {
 		return remote, remote, nil
 	}
 	local, err = strconv.Atoi(here)
 	if err != nil || local < 0 || local > 65535 {
-		return 0, 0, cli.Usagef("%q is not a local port: use a number from 0 to 65535, where 0 chooses a free port", here)
+		return 0, 0, cli.Usagef("invalid local port %q: expected a number from 1 to 65535, or 0 for any free port", here)
 	}
 	return local, remote, nil
 }

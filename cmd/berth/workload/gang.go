@@ -14,9 +14,9 @@ import (
 	"berth/model"
 )
 
-const gangHelp = `--gang trains on several nodes, with a gang: the jobs NAME-0, NAME-1, … start together,
-and stop together when one fails. torchrun and accelerate find the other jobs without
-flags. With --launcher, only NAME-0 runs the command, such as mpirun or deepspeed.`
+const gangHelp = `--gang runs a multi-node job. Its ranks (NAME-0, NAME-1 and so on) start together, and all
+stop if one fails. torchrun and accelerate find the other ranks automatically. For mpirun
+or deepspeed, add --launcher to run the command only on rank 0.`
 
 // wholeJob returns the whole gang for a rank of a gang. An instance without a gang is returned unchanged.
 func wholeJob(ctx context.Context, cl *client.Client, inst *model.Instance) (*model.Instance, error) {
@@ -29,9 +29,9 @@ func wholeJob(ctx context.Context, cl *client.Client, inst *model.Instance) (*mo
 // printGangLines names the ranks of a gang that was just submitted, and the next commands.
 func printGangLines(a *cli.App, gang *model.Instance) {
 	if ranks := gang.GangRanks; gang.IsGang() && a.IsForPeople() {
-		a.PrintLine("  a gang of %d jobs, %s to %s, which start and end together", len(ranks), ranks[0].Name, ranks[len(ranks)-1].Name)
-		a.PrintLine("  output of all jobs: berth logs -f %s", gang.Name)
-		a.PrintLine("  nodes and costs: berth get %s", gang.Name)
+		a.PrintLine("  gang of %d ranks (%s to %s)", len(ranks), ranks[0].Name, ranks[len(ranks)-1].Name)
+		a.PrintLine("  To follow the logs: berth logs -f %s", gang.Name)
+		a.PrintLine("  To see nodes and costs: berth get %s", gang.Name)
 	}
 }
 
@@ -41,11 +41,11 @@ func gangText(i *model.Instance) string {
 	case i.Group == "":
 		return ""
 	case !i.IsGang():
-		return fmt.Sprintf("rank %d of %d (from 0), which start and end together: berth get %s", i.Rank, i.Size, i.JobName())
+		return fmt.Sprintf("rank %d of %d (to see all ranks: berth get %s)", i.Rank, i.Size, i.JobName())
 	case len(i.GangRanks) < i.Size:
-		return fmt.Sprintf("%d of %d jobs are left, so the gang can't start again", len(i.GangRanks), i.Size)
+		return fmt.Sprintf("can't restart with only %d of %d ranks left", len(i.GangRanks), i.Size)
 	}
-	return fmt.Sprintf("%d jobs, which start and end together; each has the resources below", i.Size)
+	return fmt.Sprintf("%d ranks (resources are per rank)", i.Size)
 }
 
 // gangSections describe the ranks and the latest attempt of a whole gang.
@@ -58,7 +58,7 @@ func gangSections(n *cli.NameResolver, gang *model.Instance) []output.Section {
 		}
 	}
 	sections := []output.Section{
-		{Label: "Jobs", Rows: rows},
+		{Label: "Ranks", Rows: rows},
 		{Label: "Attempt", Text: strconv.Itoa(gang.Attempts)},
 		{Label: "Exit code", Text: latestRunText(gang, exitText)},
 		{Label: "Rate", Text: priceText(gang.Price)},

@@ -3,7 +3,6 @@ package workload
 import (
 	"cmp"
 	"context"
-	"fmt"
 	"io"
 	"slices"
 
@@ -30,7 +29,8 @@ func printGangLogs(ctx context.Context, a *cli.App, cl *client.Client, gang *mod
 	} else if at := slices.IndexFunc(runs, func(r model.Run) bool { return r.ID == o.Run }); at >= 0 {
 		attempt = runs[at].Attempt
 	} else if o.Run != "" {
-		return model.Errorf(model.CodeNotFound, "gang %s has no started run %q: berth get %[1]s -o wide shows the runs", gang.Name, o.Run)
+		return model.Errorf(model.CodeNotFound, "run %q not found in gang %s, or it never started", o.Run, gang.Name).
+			Advise("To list runs: `berth get %s -o wide`", gang.Name)
 	}
 	if !slices.ContainsFunc(runs, func(r model.Run) bool { return r.Attempt == attempt }) {
 		return noGangOutputError(gang, attempt, isLive)
@@ -49,16 +49,16 @@ func printGangLogs(ctx context.Context, a *cli.App, cl *client.Client, gang *mod
 // noGangOutputError says why an attempt of a gang has no output.
 func noGangOutputError(gang *model.Instance, attempt int, isLive bool) error {
 	if attempt < gang.Attempts {
-		return model.Errorf(model.CodeConflict, "gang %s has no output from before its latest attempt", gang.Name)
+		return model.Errorf(model.CodeConflict, "gang %s has no logs from a previous attempt", gang.Name)
 	}
-	text := fmt.Sprintf("gang %s has no output, it %s", gang.Name, gang.DescribeStatus(gang.LatestRun))
+	err := model.Errorf(model.CodeConflict, "no logs: gang %s", stateText(gang))
 	if isLive {
-		text += "; berth logs -f " + gang.Name + " waits for the output"
+		err = err.Advise("To wait for output: `berth logs -f %s`", gang.Name)
 	}
 	if attempt > 1 {
-		text += "; berth logs " + gang.Name + " --previous shows the output of the attempt before"
+		err = err.Advise("To see the previous attempt: `berth logs %s --previous`", gang.Name)
 	}
-	return model.Errorf(model.CodeConflict, "%s", text)
+	return err
 }
 
 // followGang writes the output of a gang from its latest attempt on, until the gang has ended in any way.

@@ -21,10 +21,10 @@ func getCommand(a *cli.App) *cobra.Command {
 	var showSecrets bool
 	c := &cobra.Command{
 		Use:   "get NAME",
-		Short: "Show the status, URLs and runs of an instance or a job",
-		Long: `Shows an instance or a job: its status, URLs, resources, cost and recent runs. If it's
-pending, you also see its position in the queue, its expected start, what's blocking it,
-and what would help. Pass a run ID instead of a name to see that run.
+		Short: "Show the status, URLs and runs of an instance or job",
+		Long: `Show the status, URLs, resources, cost and recent runs of an instance or job. If it's
+pending, you also see its queue position, expected start and what's blocking it. Pass a
+run ID instead of a name to see that run.
 
 Tokens and generated passwords are hidden unless you add --show-secrets. Anyone who has
 them can use the instance's published ports.`,
@@ -58,7 +58,7 @@ them can use the instance's published ports.`,
 			return instanceDetail(cli.NewNameResolver(ctx, cl), r, a.Format == "wide")
 		})
 	})
-	c.Flags().BoolVar(&showSecrets, "show-secrets", false, "show tokens and generated passwords, also in URLs")
+	c.Flags().BoolVar(&showSecrets, "show-secrets", false, "show tokens and generated passwords, including those in URLs")
 	return c
 }
 
@@ -89,7 +89,7 @@ func newInstanceReport(ctx context.Context, a *cli.App, cl *client.Client, inst 
 	r := &instanceReport{Instance: inst}
 	note := func(part string, err error) {
 		if code := model.CodeOf(err); err != nil && code != model.CodeDenied && code != model.CodeNotFound {
-			a.PrintNote("couldn't get the %s of %s: %s", part, inst.Name, cli.ErrorText(err))
+			a.PrintNote("warning: can't get %s for %s: %s", part, inst.Name, cli.ErrorText(err))
 		}
 	}
 	err := r.addEndpoints(ctx, cl, showSecrets)
@@ -137,7 +137,7 @@ func (r *instanceReport) explanationSections(n *cli.NameResolver) []output.Secti
 		sections = append(sections, output.Section{Label: "Placement", Text: n.About(r.Instance, placementText(n, p))})
 	}
 	if r.Borrowed && r.HasJobs() { // a single run says so in runSections
-		sections = append(sections, output.Section{Label: "Guarantee", Text: "none, " + borrowedText})
+		sections = append(sections, output.Section{Label: "Guarantee", Text: borrowedGuarantee})
 	}
 	return sections
 }

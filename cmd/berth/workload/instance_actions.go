@@ -2,8 +2,6 @@ package workload
 
 import (
 	"context"
-	"fmt"
-	"strings"
 
 	"github.com/spf13/cobra"
 
@@ -67,9 +65,11 @@ func instanceActionCommand(a *cli.App, c cobra.Command, act instanceAction) *cob
 func instanceStopCommand(a *cli.App) *cobra.Command {
 	return instanceActionCommand(a, cobra.Command{
 		Use:   "stop NAME...",
-		Short: "Stop instances and keep their volumes, or cancel jobs",
-		Long: `Stops instances: their processes get SIGTERM and, after the template's grace period,
-SIGKILL. Volumes are kept for the next start. A job leaves the queue and isn't retried.`,
+		Short: "Stop instances or cancel jobs",
+		Long: `Stop instances or cancel jobs. Volumes are kept for the next start.
+
+Processes get SIGTERM, then SIGKILL after the template's grace period. A canceled job
+leaves the queue and isn't retried.`,
 		Example: `  berth stop demo --wait`,
 	}, instanceAction{apply: (*client.Client).StopInstance, targetPhase: "stopped", confirmVerb: "Stop"})
 }
@@ -85,8 +85,8 @@ func instanceRestartCommand(a *cli.App) *cobra.Command {
 	c := instanceActionCommand(a, cobra.Command{
 		Use:   "restart NAME...",
 		Short: "Restart instances",
-		Long: `Stops instances, and starts a new run of each when its container has ended. The new run
-keeps the node and the GPUs, unless it needs more GPUs or doesn't fit there.`,
+		Long: `Stop instances and start them again. An instance keeps its node and GPUs, unless it now
+needs more GPUs or no longer fits there.`,
 		Example: `  berth restart demo --wait`,
 	}, instanceAction{apply: restart, targetPhase: "running", confirmVerb: "Restart"})
 	c.Flags().BoolVar(&pull, "pull", false, pullUsage)
@@ -112,17 +112,17 @@ func confirmAction(ctx context.Context, a *cli.App, cl *client.Client, refs []st
 		if isOwn && !losesWork {
 			continue
 		}
-		state := "is " + strings.ToLower(inst.JobStatus())
-		if inst.JobArray != nil && act.targetPhase == "deleted" {
-			state += ", and the results of its jobs are deleted with it"
-		}
+		name, question := inst.Name, act.confirmVerb+" it?"
 		if inst.IsGang() {
-			state += fmt.Sprintf(", with %s", words.Count(len(inst.GangRanks), "job"))
+			name += " (" + words.Count(len(inst.GangRanks), "rank") + ")"
+		}
+		if inst.JobArray != nil && act.targetPhase == "deleted" {
+			question = "Delete it and the results of all its tasks?"
 		}
 		if !isOwn {
-			state = "belongs to " + inst.Owner + " and " + state
+			name += " belongs to " + inst.Owner + " and"
 		}
-		if err := a.Confirm("%s %s. %s %s?", inst.Name, state, act.confirmVerb, inst.Name); err != nil {
+		if err := a.Confirm("%s %s. %s", name, statusPhrase(inst), question); err != nil {
 			return err
 		}
 	}

@@ -2,7 +2,6 @@ package workload
 
 import (
 	"context"
-	"fmt"
 	"slices"
 
 	"github.com/spf13/cobra"
@@ -10,18 +9,21 @@ import (
 	"berth/api/client"
 	"berth/cmd/berth/cli"
 	"berth/model"
+	"berth/model/message"
 )
 
 func instanceRemoveCommand(a *cli.App) *cobra.Command {
 	return instanceActionCommand(a, cobra.Command{
 		Use:   "rm NAME...",
 		Short: "Delete instances or jobs",
-		Long: `Deletes instances and their containers. Volumes are kept or deleted by their storage
-policy; the command says until when, and how to use them again. The files of an array
-are deleted at once, whatever its storage policy. On a terminal the command asks before
-it deletes a running instance or an array; in a script, an array needs --yes.
+		Long: `Delete instances or jobs. Each volume is kept or deleted according to its storage policy.
+If it's kept, you're told for how long and how to reuse it. An array's files are always
+deleted immediately.
 
-The backups of deleted files stay for up to seven days (berth volume backups).`,
+In a terminal, you're asked before a running instance or an array is deleted. In scripts,
+deleting an array requires --yes.
+
+Backups of deleted volumes are kept for up to 7 days (see berth volume backups).`,
 		Example: `  berth rm demo
   berth rm demo --yes --wait`,
 	}, instanceAction{apply: deleteInstance(a), targetPhase: "deleted", confirmVerb: "Delete"})
@@ -36,36 +38,36 @@ func deleteInstance(a *cli.App) actionFunc {
 		}
 		// On a terminal, confirmAction has asked. Other deletions keep the files, so scripts need --yes only here.
 		if before.JobArray != nil && !a.Yes && !a.IsInteractive() {
-			return nil, a.ConfirmEffects([]string{"the results of all jobs of " + before.Name + " would be deleted"}, "Delete?")
+			return nil, a.ConfirmEffects([]string{"This deletes the results of all tasks in " + before.Name}, "Delete?")
 		}
 		inst, err := cl.DeleteInstance(ctx, ref)
 		if err != nil {
 			return inst, err
 		}
 		if inst.JobArray != nil {
-			a.PrintNote("The results of the jobs of %s are deleted too", inst.Name)
+			a.PrintNote("Also deleting the results of all tasks in %s", inst.Name)
 		}
 		if before.IsGang() {
 			noteKeptFilesOfGang(ctx, a, cl, before)
 		} else if before.Volume != "" {
-			if text := keptFilesText(ctx, cl, before.Volume); text != "" {
-				a.PrintNote("%s", text)
+			for _, line := range keptFilesText(ctx, cl, before.Volume) {
+				a.PrintNote("%s", line)
 			}
 		}
 		return inst, nil
 	}
 }
 
-// keptFilesText says until when the volume of a deleted instance is kept, and how a new instance can use the
-// volume. The text is empty if the volume is deleted too, or was never created.
-func keptFilesText(ctx context.Context, cl *client.Client, id string) string {
+// keptFilesText returns lines that say how long a deleted instance's volume is kept and how to reuse it. It returns
+// nil if the volume is deleted too, or was never created.
+func keptFilesText(ctx context.Context, cl *client.Client, id string) []string {
 	volumes, err := listDetached(ctx, cl)
 	at := slices.IndexFunc(volumes, func(v model.Volume) bool { return v.ID == id })
 	if err != nil || at < 0 || !volumes[at].MayHaveData() {
-		return ""
+		return nil
 	}
-	return fmt.Sprintf("The files of %s are kept %s. To use them again, create an instance with --volume %s; berth volume ls shows them",
-		volumes[at].Name, volumeRetentionText(&volumes[at]), volumeNames(volumes)[at])
+	return message.New("Keeping volume %s %s", volumes[at].Name, volumeRetentionText(&volumes[at])).
+		Advise("To reuse it, create an instance with --volume %s", volumeNames(volumes)[at]).Lines()
 }
 
 // noteKeptFilesOfGang says until when the volumes of a deleted gang are kept, if a volume has data.
@@ -75,6 +77,7 @@ func noteKeptFilesOfGang(ctx context.Context, a *cli.App, cl *client.Client, gan
 		return v.MayHaveData() && slices.ContainsFunc(gang.GangRanks, func(m model.RankSummary) bool { return m.ID == v.Instance })
 	})
 	if at >= 0 {
-		a.PrintNote("The files of the jobs of %s are kept %s; berth volume ls shows them", gang.Name, volumeRetentionText(&volumes[at]))
+		a.PrintNote("Keeping the volumes of %s %s", gang.Name, volumeRetentionText(&volumes[at]))
+		a.PrintNote("To list them: berth volume ls")
 	}
 }

@@ -23,19 +23,20 @@ func instanceSetCommand(a *cli.App) *cobra.Command {
 	var flags changeFlags
 	c := &cobra.Command{
 		Use:   "set NAME [flags]",
-		Short: "Change the resources, the time limits or other settings of an instance or a job",
-		Long: `Changes settings of an instance or a job, and says when each change applies. All files
-stay. The jobs of a gang or an array change together.
+		Short: "Change the resources or settings of an instance or job",
+		Long: `Change the resources, time limits or other settings of an instance or job. Your files are
+kept, and the output shows when each change takes effect.
 
-A run that still waits gets all changes, and keeps its place in the queue. An active run
-gets the time limits, the priority, --preemptible, the name, --access and the policies at
-once, and the resources, the environment and the other settings at the next start. A
-run that got its GPUs only because it ends early gets no longer --max-duration while the
-run that it has passed still waits. An instance with a volume stays on the node of the
-volume, so this node must have the new resources.
+A queued run gets all changes and keeps its position. For an active run, the name, time
+limits, priority, policies, --preemptible and --access change immediately. Resources,
+environment variables and everything else change at the next start.
 
-The image, the command, the ports and the shares can't be changed: berth up --recreate
-replaces the instance and keeps the files. berth keep postpones the deletion.`,
+Limitations:
+  - Changes apply to all ranks of a gang or tasks of an array.
+  - An instance stays on its volume's node, so that node must have the new resources.
+  - A backfilled run can't extend --max-duration while the run it overtook is queued.
+  - To change the image, command, ports or shares, use berth up --recreate.
+  - To postpone deletion, use berth keep.`,
 		Example: `  berth set nb --gpus 2 --cpus 8 --memory 32GiB --storage 200GiB --idle-timeout 2h
   berth set train --max-duration 12h
   berth set sweep --max-parallel 4
@@ -47,7 +48,7 @@ replaces the instance and keeps the files. berth keep postpones the deletion.`,
 				return err
 			}
 			if reflect.ValueOf(*change).IsZero() {
-				return cli.Usagef("nothing to change: berth set --help lists the flags")
+				return cli.Usagef("nothing to change").Advise("Run `berth set --help` for usage")
 			}
 			inst, err := cl.Instances.Update(c.Context(), args[0], change, 0)
 			if err != nil {
@@ -74,9 +75,9 @@ type changeFlags struct {
 
 func (s *changeFlags) addFlags(c *cobra.Command) {
 	f, change := c.Flags(), &s.change
-	f.Var(quantity.TextFlag(&change.Name), "name", "new name; the addresses of the instance's pages change with the name")
-	f.Var(quantity.TextFlag(&s.description), "description", "description")
-	f.Var(quantity.TextFlag(&s.project), "project", "title or id of the project, or an empty text for none")
+	f.Var(quantity.TextFlag(&change.Name), "name", "new name (also changes web app URLs)")
+	f.Var(quantity.TextFlag(&s.description), "description", "free-form description")
+	f.Var(quantity.TextFlag(&s.project), "project", `project title or ID ("" to clear)`)
 	addMaxParallelFlag(c, &change.MaxParallel)
 	s.access.addFlag(c)
 	addAfterFlag(c, &s.after)
@@ -104,7 +105,7 @@ func (s *changeFlags) request(a *cli.App) (_ *model.UpdateInstanceRequest, err e
 
 func addMaxParallelFlag(c *cobra.Command, tasks **int) {
 	c.Flags().Var(quantity.CountLimitFlag(tasks), "max-parallel",
-		"how many jobs of an array may run at a time, as %N of --array; none: no limit; no running job is stopped")
+		"maximum array tasks to run at a time, or none (doesn't stop running tasks)")
 }
 
 // addChangeableFlags adds a flag for each option that can change in an existing instance.
@@ -122,23 +123,27 @@ func addChangeableFlags(c *cobra.Command, change *model.UpdateInstanceRequest) {
 
 // printChange says which of the typed flags apply now, and what waits for the next start.
 func printChange(a *cli.App, c *cobra.Command, n *cli.NameResolver, inst *model.Instance) error {
-	text, run := inst.Name+" changed", inst.LatestRun
+	text, run := inst.Name+" updated", inst.LatestRun
 	if inst.IsGang() {
-		text += fmt.Sprintf(", with all %d jobs", len(inst.GangRanks))
+		text += fmt.Sprintf(" (all %d ranks)", len(inst.GangRanks))
 	} else if inst.Size > 0 {
-		text += fmt.Sprintf(", with all %d jobs of its gang", inst.Size)
+		text += fmt.Sprintf(" (all %d ranks in its gang)", inst.Size)
 	}
+	var details []string
 	if c.Flags().Changed("max-parallel") {
-		text += "; " + maxParallelText(inst.JobArray)
+		details = append(details, maxParallelText(inst.JobArray))
 	}
 	if inst.JobArray != nil && !inst.JobArray.HasEnded() {
-		text += "; jobs that wait have the new settings, and jobs that run get only the time limits and the priority"
+		details = append(details, "queued tasks get all changes; running tasks get only time limits and priority")
 	}
 	if run != nil && run.Phase == model.PhasePending {
-		text += "; its waiting run has the new settings, and keeps its place in the queue"
+		details = append(details, "the queued run uses the new settings and keeps its position")
 	}
 	if err := a.PrintResult(inst, inst.Name, "%s", text); err != nil || !a.IsForPeople() {
 		return err
+	}
+	for _, line := range details {
+		a.PrintLine("  %s", line)
 	}
 	if run == nil || !run.Phase.IsActive() {
 		return nil
@@ -151,19 +156,19 @@ func printChange(a *cli.App, c *cobra.Command, n *cli.NameResolver, inst *model.
 		}
 	})
 	if len(now) > 0 {
-		a.PrintLine("  now: %s", strings.Join(now, ", "))
+		a.PrintLine("  applied now: %s", strings.Join(now, ", "))
 	}
 	if later := nextStartText(inst); later != "" {
-		a.PrintLine("  at the next start: %s", n.About(inst, later))
+		a.PrintLine("  at next start: %s", n.About(inst, later))
 	}
 	return nil
 }
 
 func maxParallelText(a *model.Array) string {
 	if n := a.MaxParallel(); n > 0 {
-		return fmt.Sprintf("a job starts only while fewer than %d run", n)
+		return "runs up to " + words.Count(n, "task") + " at a time"
 	}
-	return "any number of jobs may run at a time"
+	return "no limit on parallel tasks"
 }
 
 // nextStartText returns the settings that the active run of an instance doesn't have, and how to start the instance again.
@@ -172,7 +177,7 @@ func nextStartText(i *model.Instance) string {
 		return ""
 	}
 	restart := "berth restart " + i.JobName()
-	return strings.Join(output.Map(i.NextStart, changeText), ", ") + "; to end its programs and start it again with its files: " + restart
+	return strings.Join(output.Map(i.NextStart, changeText), ", ") + " (to apply now: " + restart + ")"
 }
 
 // changeText describes a change, such as "idle-timeout 1h → 2h" or "env LR".

@@ -3,6 +3,7 @@ package workload
 import (
 	"context"
 	"reflect"
+	"strings"
 
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
@@ -12,7 +13,7 @@ import (
 	"berth/model"
 )
 
-const pullUsage = "update to the current version of the image (keeps the data and home directories)"
+const pullUsage = "pull the latest version of the image (keeps the data and home directories)"
 
 func instanceStartCommand(a *cli.App) *cobra.Command {
 	var options client.StartOptions
@@ -29,29 +30,29 @@ func instanceStartCommand(a *cli.App) *cobra.Command {
 	}
 	c := &cobra.Command{
 		Use:   "start NAME...",
-		Short: "Start a stopped instance, or repeat a job, with its files",
-		Long: `Starts instances and jobs that have stopped or failed, with the files on their volumes. A
-job runs its command again; of an array, the failed and cancelled jobs do. All flags
-of berth set work here too, and change the settings first.
+		Short: "Start a stopped instance or rerun a job",
+		Long: `Start stopped or failed instances and jobs with their existing files. A job runs its
+command again, and an array reruns its failed and canceled tasks. To change settings
+first, add any flag from berth set.
 
-If no GPU is free, the run waits in the queue; berth get shows why. If another node
-lets it start much sooner, its volume moves there; --wait shows the progress.
+If no GPU is free, the run is queued (see berth get). If it can start much sooner on
+another node, its volume moves there. Add --wait to see the progress.
 
---fresh-volume starts with an empty volume. A job gets its uploaded files again. The old
-volume is detached; berth volume ls shows it until its storage policy deletes it. If the
-volume is lost or its node is unreachable, see berth volume restore first.
+--fresh-volume starts with an empty volume, and a job gets its uploaded files again. The
+old volume is detached and kept according to its storage policy. If the volume is lost or
+its node is unreachable, try berth volume restore first.
 
-An instance keeps the image that it was created with. --pull updates it, and keeps the data
-and home directories. --fresh-root resets the root filesystem, for example after a broken
-upgrade of packages, and keeps only the data directory. Both move all other changes to
-/.berth/previous. Jobs and gangs always start with the files of the image.`,
+An instance keeps the image it was created with. --pull updates the image and keeps the
+data and home directories. --fresh-root resets the root filesystem, e.g. after a broken
+package upgrade, and keeps only the data directory. Both move your other changes to
+/.berth/previous. Jobs always start with a fresh root filesystem.`,
 		Example: `  berth start nb --wait
   berth start train --memory 64GiB`,
 	}
 	flags.addFlags(c)
 	c.Flags().VisitAll(func(f *pflag.Flag) { f.Hidden = true })
-	c.Flags().BoolVar(&options.FreshVolume, "fresh-volume", false, "start with an empty volume; the old volume is detached")
-	c.Flags().BoolVar(&options.FreshRoot, "fresh-root", false, "start with the image's files; the data directory stays")
+	c.Flags().BoolVar(&options.FreshVolume, "fresh-volume", false, "start with an empty volume (detaches the old one)")
+	c.Flags().BoolVar(&options.FreshRoot, "fresh-root", false, "reset the root filesystem (keeps the data directory)")
 	c.Flags().BoolVar(&options.Pull, "pull", false, pullUsage)
 	return instanceActionCommand(a, *c, instanceAction{apply: start, targetPhase: "running"})
 }
@@ -63,8 +64,8 @@ func changeBeforeStart(ctx context.Context, cl *client.Client, ref string, chang
 		return "", err
 	}
 	if inst.JobArray == nil && inst.Desired == model.DesiredRunning && (inst.Status == model.StatusPending || inst.Status == model.StatusRunning) {
-		return "", model.Errorf(model.CodeConflict, "%s hasn't ended, it %s; berth set %s changes its settings, and berth restart %[3]s starts it again",
-			inst.Name, inst.DescribeStatus(inst.LatestRun), ref)
+		return "", model.Errorf(model.CodeConflict, "%s is already %s", inst.Name, strings.ToLower(string(inst.Status))).
+			Advise("To change its settings: `berth set %s`", ref).Advise("To restart it: `berth restart %s`", ref)
 	}
 	_, err = cl.Instances.Update(ctx, inst.ID, change, 0)
 	return inst.ID, err

@@ -16,11 +16,11 @@ func printState(ctx context.Context, a *cli.App, cl *client.Client, inst *model.
 	if err := a.PrintResult(inst, inst.Name, "%s", n.About(inst, stateText(inst))); err != nil || !a.IsForPeople() {
 		return err
 	}
-	if price := priceText(inst.Price); price != "" && inst.Desired == model.DesiredRunning {
-		a.PrintLine("  %s", price)
+	if inst.Desired == model.DesiredRunning {
+		printPrice(a, inst.Price)
 	}
 	if changes := nextStartText(inst); changes != "" && inst.Desired == model.DesiredRunning && inst.NextRun == "" {
-		a.PrintLine("  at the next start: %s", n.About(inst, changes))
+		a.PrintLine("  at next start: %s", n.About(inst, changes))
 	}
 	printQueueLines(ctx, a, cl, inst)
 	for _, line := range accessLines(ctx, cl, inst) {
@@ -31,6 +31,13 @@ func printState(ctx context.Context, a *cli.App, cl *client.Client, inst *model.
 
 // stateText returns the status and the message of an instance as a sentence, such as "nb is running".
 func stateText(i *model.Instance) string { return i.Name + " " + i.DescribeStatus(i.LatestRun) }
+
+// statusPhrase returns the status without its message, such as "is running".
+func statusPhrase(i *model.Instance) string {
+	bare := *i
+	bare.Message = ""
+	return bare.DescribeStatus(i.LatestRun)
+}
 
 // schedulerTimeout is how long a command waits for the scheduler, which normally needs a hundredth of a second.
 const schedulerTimeout = 2 * time.Second

@@ -33,7 +33,7 @@ func (l *listFlags) detailColumns() []output.Column[model.Instance] {
 		{Title: "TEMPLATE", Wide: true, Cell: func(i *model.Instance) string { return i.Template.Name }},
 		{Title: "ACCESS", Wide: isJobList, Cell: accessText},
 		{Title: "STARTED", Wide: true, Cell: ofRun(func(r *model.RunSummary) string { return output.Ago(r.StartedAt) })},
-		{Title: "ENDED", Wide: true, Cell: ofRun(func(r *model.RunSummary) string { return output.Ago(r.EndedAt) })},
+		{Title: "FINISHED", Wide: true, Cell: ofRun(func(r *model.RunSummary) string { return output.Ago(r.EndedAt) })},
 		{Title: "AGE", Wide: l.Current, Cell: func(i *model.Instance) string { return output.Age(i.CreatedAt) }},
 		{Title: "ENDS", Wide: isJobList && !l.Current, Cell: endText},
 		{Title: "KEPT UNTIL", Wide: true, Cell: keptUntilCell},
@@ -72,13 +72,13 @@ func reasonText(i *model.Instance) string {
 		return arrayReasonText(i)
 	}
 	if run := i.LatestRun; run != nil && run.PullPercent != nil {
-		return fmt.Sprintf("%s %d %%", words.Reason(i.Reason), *run.PullPercent)
+		return fmt.Sprintf("%s %d%%", words.Reason(i.Reason), *run.PullPercent)
 	}
 	if jobs := awaitedJobsText(i); jobs != "" {
 		return words.Reason(i.Reason) + " " + jobs
 	}
 	if i.InTheWay != "" && i.Reason == string(model.PhaseRunning) { // other runs wait for this one
-		return "in the way"
+		return "blocking others"
 	}
 	return words.Reason(i.Reason)
 }
@@ -98,21 +98,23 @@ func accessText(i *model.Instance) string {
 // stopped for a waiting run.
 func gpusCell(i *model.Instance) string {
 	if i.Borrowed {
-		return gpusText(i.ResourcesInUse()) + " (lent)"
+		return gpusText(i.ResourcesInUse()) + " (borrowed)"
 	}
 	return gpusText(i.ResourcesInUse())
 }
 
-const borrowedText = "the GPUs are lent: the run may be stopped, after a warning, " +
-	"for the guaranteed GPUs of another workspace or for a waiting run that it has passed"
+const (
+	borrowedText      = "uses borrowed GPUs, so it may be preempted after a warning"
+	borrowedGuarantee = "none (borrowed GPUs): may be preempted, after a warning, by another workspace's guarantee or a run it overtook"
+)
 
 // guaranteeText says whether another workspace can take the GPUs of a run; empty: no guarantee concerns the run.
 func guaranteeText(run *model.Run) string {
 	switch {
 	case run.Borrowed:
-		return "none, " + borrowedText
+		return borrowedGuarantee
 	case run.Guaranteed && !run.Phase.IsTerminal():
-		return "within the guaranteed GPUs of the workspace"
+		return "covered by the workspace's guaranteed GPUs"
 	}
 	return ""
 }
@@ -144,11 +146,11 @@ func instanceDetail(n *cli.NameResolver, r *instanceReport, isWide bool) []outpu
 		{Label: "Status", Text: i.JobStatus()},
 		{Label: "Reason", Text: words.Reason(i.Reason)},
 		{Label: "Message", Text: n.About(i, i.Message)},
-		{Label: "Others wait", Text: n.About(i, i.InTheWay)},
+		{Label: "Blocking", Text: n.About(i, i.InTheWay)},
 		{Label: "Since", Text: output.Time(i.Since)},
 		{Label: "Desired state", Text: string(i.Desired)},
 		{Label: "Gang", Text: n.About(i, gangText(i))},
-		{Label: "After", Rows: dependencyRows(i.After)},
+		{Label: "Depends on", Rows: dependencyRows(i.After)},
 	}
 	request := []output.Section{
 		{Label: "Template", Text: i.Template.Name},
@@ -158,12 +160,12 @@ func instanceDetail(n *cli.NameResolver, r *instanceReport, isWide bool) []outpu
 		{Label: "At next start", Text: n.About(i, nextStartText(i))},
 		{Label: "Idle timeout", Text: idleTimeoutText(i)},
 		{Label: "Storage policy", Text: i.StoragePolicy},
-		{Label: "Restart", Text: i.DescribeRestart()},
+		{Label: "Restart policy", Text: i.DescribeRestart()},
 		{Label: "Priority", Text: priorityText(i)},
 	}
 	lifetime := []output.Section{
-		{Label: "To be deleted", Text: output.Time(i.ToBeDeletedAt)},
-		{Label: "Kept", Text: jobRetentionText(i)},
+		{Label: "Expires", Text: output.Time(i.ToBeDeletedAt)},
+		{Label: "Retention", Text: jobRetentionText(i)},
 		{Label: "Created", Text: output.Time(i.CreatedAt)},
 	}
 	runs := runSections
@@ -179,7 +181,7 @@ func imageUpdateText(image *model.PinnedImage) string {
 	if image == nil || image.Command == "" {
 		return ""
 	}
-	return image.Notice + "; to update: " + image.Command
+	return image.Notice + ". To update: " + image.Command
 }
 
 // runSections describe the latest run of an instance.
@@ -193,7 +195,7 @@ func runSections(n *cli.NameResolver, i *model.Instance) []output.Section {
 	}
 	cost := costText(run)
 	if cost != "" && i.Attempts > 1 {
-		cost += fmt.Sprintf("; all %d attempts: %s", i.Attempts, totalCostText(i))
+		cost += fmt.Sprintf(" (%s across all %d attempts)", totalCostText(i), i.Attempts)
 	}
 	sections := []output.Section{
 		{Label: "Run", Text: run.ID + fmt.Sprintf(" (attempt %d, %s)", run.Attempt, run.Phase)},
@@ -209,7 +211,7 @@ func runSections(n *cli.NameResolver, i *model.Instance) []output.Section {
 		{Label: "Exit code", Text: exitText(run.Summary())},
 		{Label: "Rate", Text: cmp.Or(priceText(i.Price), rateText(run))},
 		{Label: "Cost", Text: cost},
-		{Label: "Pending until", Text: output.Time(run.ExpiresAt)},
+		{Label: "Queue deadline", Text: output.Time(run.ExpiresAt)},
 		{Label: "Max duration", Text: maxDurationText(run)},
 	}
 	if i.Kind == model.KindJob {
@@ -230,11 +232,11 @@ func sizeText(r *model.Resources) string {
 	cores, memory := words.Cores(r.CPUMilli), words.Size(r.MemoryMiB)+" memory"
 	switch {
 	case r.CPUMilli == 0 && r.MemoryMiB == 0:
-		return "the cores and memory that come with each GPU"
+		return "default CPUs and memory per GPU"
 	case r.CPUMilli == 0:
-		cores = "the cores that come with each GPU"
+		cores = "default CPUs per GPU"
 	case r.MemoryMiB == 0:
-		memory = "the memory that comes with each GPU"
+		memory = "default memory per GPU"
 	}
 	return cores + ", " + memory
 }
@@ -246,7 +248,7 @@ func resourcesText(r *model.Resources) string {
 	}
 	text := fmt.Sprintf("%s %s, %s, %s storage", gpusText(r), gpus, sizeText(r.Known()), words.Size(r.StorageMiB))
 	if r.GPUMemoryMiB > 0 {
-		text += ", " + gpus + " of at least " + words.Size(r.GPUMemoryMiB)
+		text += ", at least " + words.Size(r.GPUMemoryMiB) + " GPU memory"
 	}
 	if r.NodeSelector != "" {
 		text += ", on " + r.NodeSelector
@@ -258,7 +260,7 @@ func resourcesText(r *model.Resources) string {
 func priorityText(i *model.Instance) string {
 	switch {
 	case i.Preemptible:
-		return fmt.Sprintf("%d, preemptible: it makes way for a higher one", i.Priority)
+		return fmt.Sprintf("%d (preemptible)", i.Priority)
 	case i.Priority != 0:
 		return strconv.Itoa(i.Priority)
 	}

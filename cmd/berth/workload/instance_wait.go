@@ -3,7 +3,6 @@ package workload
 import (
 	"cmp"
 	"context"
-	"fmt"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -13,6 +12,7 @@ import (
 	"berth/cmd/berth/output"
 	"berth/cmd/berth/quantity"
 	"berth/model"
+	"berth/model/message"
 )
 
 func waitCommand(a *cli.App) *cobra.Command {
@@ -20,13 +20,12 @@ func waitCommand(a *cli.App) *cobra.Command {
 	var w jobWaitFlags
 	c := &cobra.Command{
 		Use:   "wait NAME",
-		Short: "Wait until a job has ended, or until an instance runs",
-		Long: `Waits until a job has ended, including its retries. The exit code is then the same as that
-of berth run. A gang has ended when all jobs have, and its exit code is that of the
-job that has ended the gang.
+		Short: "Wait for a job to finish or an instance to start",
+		Long: `Wait for a job to finish, including retries, and exit with the same code as berth run.
+A gang finishes when all its ranks do. Its exit code comes from the rank that ended it.
 
-For an instance, and with --for, the command waits for a state. The exit code is 5 if the
-instance can't reach this state, for example because it has failed, and 6 after the timeout.`,
+For an instance, or with --for, wait for a state instead. The exit code is 5 if that state
+can't be reached (e.g. the instance failed) and 6 on timeout.`,
 		Example: `  berth wait train --logs --timeout 1h
   berth wait nb --for stopped`,
 		RunE: a.WithClient(func(c *cobra.Command, cl *client.Client, args []string) error {
@@ -40,7 +39,7 @@ instance can't reach this state, for example because it has failed, and 6 after 
 				}
 			}
 			if w.logs {
-				return cli.Usagef("--logs shows the output of a job until its end: use berth logs -f %s", args[0])
+				return cli.Usagef("--logs only works when waiting for a job to finish").Advise("To follow the logs: `berth logs -f %s`", args[0])
 			}
 			if !c.Flags().Changed("timeout") {
 				w.timeout = defaultWait
@@ -48,9 +47,9 @@ instance can't reach this state, for example because it has failed, and 6 after 
 			return waitForState(c.Context(), a, cl, args[0], cmp.Or(phase, "running"), w.timeout)
 		}),
 	}
-	c.Flags().Var(quantity.WordFlag(&phase, "running", "stopped", "deleted"), "for", "state to wait for: running, stopped, deleted")
-	c.Flags().DurationVar(&w.timeout, "timeout", 0, "how long to wait (default: 5 minutes for a state, no end for a job)")
-	c.Flags().BoolVarP(&w.logs, "logs", "f", false, "show the job's output")
+	c.Flags().Var(quantity.WordFlag(&phase, "running", "stopped", "deleted"), "for", "state to wait for: running, stopped or deleted")
+	c.Flags().DurationVar(&w.timeout, "timeout", 0, "how long to wait (default: 5m for a state, no limit for a job)")
+	c.Flags().BoolVarP(&w.logs, "logs", "f", false, "stream the job's logs")
 	return c
 }
 
@@ -78,8 +77,8 @@ type waitFlags struct {
 const defaultWait = 5 * time.Minute
 
 func (w *waitFlags) addFlags(c *cobra.Command, end string) {
-	c.Flags().BoolVar(&w.enabled, "wait", false, "wait until the instance is "+end+", and show the progress on standard error")
-	c.Flags().DurationVar(&w.timeout, "timeout", defaultWait, "timeout of --wait; the default is extended while the volume moves")
+	c.Flags().BoolVar(&w.enabled, "wait", false, "wait until the instance is "+end)
+	c.Flags().DurationVar(&w.timeout, "timeout", defaultWait, "how long to --wait; the default is extended while a volume is moving")
 }
 
 // waitForInstance waits until an instance reaches a phase, and shows the progress on standard
@@ -89,7 +88,7 @@ func waitForInstance(ctx context.Context, a *cli.App, cl *client.Client, ref, ph
 	defer p.Clear()
 	inst, err := waitBeyondMove(ctx, cl, ref, phase, timeout, followProgress(ctx, a, cl, p))
 	if ctx.Err() != nil {
-		return nil, fmt.Errorf("interrupted: the operation on %s continues in the background", ref)
+		return nil, message.Errorf("interrupted").Advise("The operation continues in the background. To check on it: `berth ps`")
 	}
 	if model.CodeOf(err) == model.CodeConflict {
 		p.Clear()

@@ -5,6 +5,7 @@ import (
 	"berth/cmd/berth/output"
 	"berth/internal/words"
 	"berth/model"
+	"berth/model/message"
 )
 
 // berth ends a run or an instance by itself for reasons such as its max duration, its lifetime, a budget or idle GPUs.
@@ -14,8 +15,8 @@ import (
 func warningSections(warnings []model.Warning, complete func(text string) string) []output.Section {
 	var sections []output.Section
 	for _, w := range warnings {
-		sections = append(sections, output.Section{Label: "Warning", Text: complete(output.Ending(w.EndsAt, w.Message))},
-			output.Section{Label: "Fix", Text: complete(w.Fix.String())})
+		sections = append(sections, output.Section{Label: "Warning", Text: complete(output.Ending(w.EndsAt, w.Brief()))},
+			output.Section{Label: "Hint", Text: complete(w.Advice)}, output.Section{Label: "Fix", Text: complete(w.Fix.String())})
 	}
 	return sections
 }
@@ -24,12 +25,14 @@ func warningSections(warnings []model.Warning, complete func(text string) string
 // resources that the instance holds.
 func warningNotes(n *cli.NameResolver, i *model.Instance) (notes []string) {
 	for _, w := range i.Warnings {
-		text := i.Name + " " + output.Ending(w.EndsAt, w.Message)
+		text := message.Plain(i.Name+" "+output.Ending(w.EndsAt, w.Brief())).Advise("%s", w.Advice)
 		if w.Command == "" { // some messages have a command of their own
-			text += "; to keep it running: " + w.Fix.String()
+			text = text.Advise("To keep it running: %s", w.Fix)
 		}
 		if w.Fix.Command != "" {
-			notes = append(notes, n.About(i, text))
+			for _, line := range text.Lines() {
+				notes = append(notes, n.About(i, line))
+			}
 		}
 	}
 	if i.InTheWay != "" {
@@ -41,7 +44,8 @@ func warningNotes(n *cli.NameResolver, i *model.Instance) (notes []string) {
 // termLines say when a run that has just got its place must make room for other work.
 func termLines(i *model.Instance) (lines []string) {
 	if w := model.Warnings(i.Warnings).Of(model.ReasonReserved); w != nil {
-		lines = append(lines, "it "+output.Ending(w.EndsAt, w.Message))
+		lines = append(lines, output.Ending(w.EndsAt, w.Brief()))
+		lines = append(lines, w.Lines()[1:]...)
 	}
 	if i.Borrowed {
 		lines = append(lines, borrowedText)
@@ -58,7 +62,7 @@ func endText(i *model.Instance) string {
 	case i.EndsReason == model.ReasonLifetime && len(i.Warnings) == 0:
 		return output.Remaining(i.EndsAt)
 	}
-	return output.Remaining(i.EndsAt) + ": " + words.Reason(i.EndsReason)
+	return output.Remaining(i.EndsAt) + " (" + words.Reason(i.EndsReason) + ")"
 }
 
 // runEndText returns when a run ends by itself, and why.
@@ -73,7 +77,7 @@ func runEndText(r *model.Run) string {
 	case r.Phase.IsTerminal():
 		return ""
 	case !end.IsZero():
-		return output.Remaining(end) + ": " + words.Reason(reason)
+		return output.Remaining(end) + " (" + words.Reason(reason) + ")"
 	case !r.ExpiresAt.IsZero():
 		return output.Remaining(r.ExpiresAt)
 	}
@@ -87,7 +91,7 @@ func maxDurationText(r *model.Run) string {
 	}
 	text := words.Seconds(r.Spec.MaxDuration)
 	if end := r.LatestEnd(); !end.IsZero() && !r.Phase.IsTerminal() {
-		text += ", over at " + output.Time(end)
+		text += ", ends at " + output.Time(end)
 	}
 	return text
 }

@@ -11,7 +11,7 @@ import (
 )
 
 func jobCommand(a *cli.App) *cobra.Command {
-	return a.Group("job", "Get the results and metrics of jobs, or prune old jobs", []string{"jobs"}, jobNames,
+	return a.Group("job", "Get job results and metrics, or prune old jobs", []string{"jobs"}, jobNames,
 		jobResultsCommand(a), jobMetricsCommand(a), jobPruneCommand(a))
 }
 
@@ -19,7 +19,7 @@ func jobCommand(a *cli.App) *cobra.Command {
 func findJob(ctx context.Context, cl *client.Client, ref string) (*model.Instance, error) {
 	inst, err := cl.Instances.Get(ctx, ref)
 	if err == nil && inst.Kind != model.KindJob {
-		return nil, model.Errorf(model.CodeConflict, "%s is an interactive instance, not a job: berth ps -a shows the jobs", inst.Name)
+		return nil, model.Errorf(model.CodeConflict, "%s is an instance, not a job", inst.Name).Advise("To list jobs: `berth ps -a --kind job`")
 	}
 	return inst, err
 }

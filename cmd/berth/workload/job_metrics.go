@@ -17,11 +17,12 @@ import (
 func jobMetricsCommand(a *cli.App) *cobra.Command {
 	return &cobra.Command{
 		Use:   "metrics NAME",
-		Short: "Show what a job or an array has written to $BERTH_RESULTS/metrics.json",
-		Long: `Shows the last value of each key in the file $BERTH_RESULTS/metrics.json or
-metrics.jsonl of a single job, or of each job of an array. The job may be running or ended.
-The file has one JSON object, or one object on each line. The web page also draws the
-curves.`,
+		Short: "Show the metrics reported by a job or array",
+		Long: `Show the latest value of each metric for a job, or for every task in an array. This works
+while the job is running and after it finishes. The web UI also plots the values.
+
+To report metrics, write to $BERTH_RESULTS/metrics.json or metrics.jsonl. The file holds
+a single JSON object, or one object per line.`,
 		Example: `  berth job metrics train
   berth job metrics grid -o json | jq '.[].metrics'`,
 		RunE: a.WithClient(func(c *cobra.Command, cl *client.Client, args []string) error {
@@ -49,7 +50,8 @@ curves.`,
 				}
 			}
 			if len(names) == 0 && !hasProblem && a.IsForPeople() {
-				a.PrintNote(`%s has no metrics: a job gets them by writing lines such as {"step": 1, "loss": 0.3} to $BERTH_RESULTS/metrics.json`, args[0])
+				a.PrintNote("No metrics for %s", args[0])
+				a.PrintNote(`To report metrics, write lines like {"step": 1, "loss": 0.3} to $BERTH_RESULTS/metrics.json`)
 			}
 			return err
 		}),

@@ -60,7 +60,7 @@ func startedRuns(ctx context.Context, cl *client.Client, job *model.Instance) ([
 func (o *jobOutput) show(ctx context.Context) {
 	runs, err := startedRuns(ctx, o.cl, o.job)
 	if err != nil {
-		o.warn(ctx, "the job's output", err)
+		o.warn(ctx, "logs", err)
 		return
 	}
 	for i := range runs {
@@ -81,19 +81,19 @@ func (o *jobOutput) follow(ctx context.Context, r *model.Run) {
 		options.Tail, options.Since = o.firstRange.Tail, o.firstRange.Since
 	}
 	if o.lines == nil {
-		o.warn(ctx, "the job's output", o.cl.FollowLogs(ctx, o.job.ID, options, o.a.Stdout))
+		o.warn(ctx, "logs", o.cl.FollowLogs(ctx, o.job.ID, options, o.a.Stdout))
 		return
 	}
 	if o.attempt != 0 && o.attempt < r.Attempt {
 		o.followers.Wait()
-		o.a.PrintNote("%s: attempt %d begins", o.job.Name, r.Attempt)
+		o.a.PrintNote("%s: starting attempt %d", o.job.Name, r.Attempt)
 	}
 	o.attempt = max(o.attempt, r.Attempt)
 	options.Timestamps = true // a LineSplitter expects them
 	o.followers.Go(func() {
 		w := output.NewLineSplitter(r.Rank, o.lines.Print)
 		err := o.cl.FollowLogs(ctx, r.Instance, options, w)
-		o.warn(ctx, fmt.Sprintf("the output of rank %d", r.Rank), cmp.Or(w.Close(), err))
+		o.warn(ctx, fmt.Sprintf("logs for rank %d", r.Rank), cmp.Or(w.Close(), err))
 	})
 }
 
@@ -114,6 +114,6 @@ func (o *jobOutput) close() {
 // warn reports an error that hides output. The wait for the job continues.
 func (o *jobOutput) warn(ctx context.Context, what string, err error) {
 	if err != nil && ctx.Err() == nil {
-		o.a.PrintNote("%s can't be shown: %s", what, cli.ErrorText(err))
+		o.a.PrintNote("warning: can't stream %s: %s", what, cli.ErrorText(err))
 	}
 }

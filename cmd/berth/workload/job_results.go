@@ -20,20 +20,17 @@ func jobResultsCommand(a *cli.App) *cobra.Command {
 	run := ""
 	c := &cobra.Command{
 		Use:   "results NAME [DIRECTORY]",
-		Short: "Get the files that a job has left in $BERTH_RESULTS",
-		Long: `Copies the files that a job has left in $BERTH_RESULTS into a local directory, by default
-NAME-results, and says until when berth keeps them. The job may be running, ended or
-deleted; a deleted job has results as long as its volume is kept. Existing files are
-replaced.
+		Short: "Download a job's results",
+		Long: `Download the files a job wrote to $BERTH_RESULTS. They go to DIRECTORY (default:
+NAME-results) and overwrite existing files. This works for running and finished jobs, and
+for deleted jobs whose volume still exists.
 
-All attempts of a job share the directory. If the job got a new volume, for example after
-the loss of its node, the results on an earlier volume are copied to a folder attempt-N,
-or volume-ID if the job was handed over.
+All attempts share one results directory. If the job got a new volume, e.g. after losing
+its node, earlier results go to the subdirectory attempt-N (volume-ID after a transfer).
 
-For an array or a gang, the directory gets a folder for each job with results, named
-by the job's number, and the file jobs.csv with the status, the values and the
-metrics of all jobs. The results of an array are deleted with the array. Of a deleted
-gang, name a job, such as train-0.`,
+For an array or gang, you get a numbered subdirectory per task or rank, plus jobs.csv with
+each one's status, values and metrics. An array's results are deleted with the array. For
+a deleted gang, specify a rank, e.g. train-0.`,
 		Example: `  berth job results train
   berth job results train out/monday
   berth job results train - | tar tv`,
@@ -55,7 +52,7 @@ gang, name a job, such as train-0.`,
 			return err
 		}),
 	}
-	c.Flags().StringVar(&run, "run", "", "only the volume that the attempt with this id has used (see berth get NAME -o wide)")
+	c.Flags().StringVar(&run, "run", "", "download only from the volume used by this run ID (see berth get NAME -o wide)")
 	return c
 }
 
@@ -96,7 +93,7 @@ func findRunsWithResults(ctx context.Context, cl *client.Client, job, id string)
 		}
 	}
 	if len(runs) == 0 {
-		return nil, model.Errorf(model.CodeConflict, "job %s has no results, because it hasn't started yet", job)
+		return nil, model.Errorf(model.CodeConflict, "no results: job %s hasn't started yet", job)
 	}
 	slices.SortStableFunc(runs, func(a, b model.Run) int { return cmp.Compare(b.Attempt, a.Attempt) })
 	return slices.CompactFunc(runs, func(a, b model.Run) bool { return a.Volume == b.Volume }), nil
@@ -121,7 +118,8 @@ func fetchResults(ctx context.Context, a *cli.App, cl *client.Client, job string
 	for _, run := range runs[1:] {
 		folder := model.ResultsFolder(run.Volume, run.Attempt)
 		if to == "-" {
-			a.PrintNote("the job had another volume (%s). To get its results too: berth job results %s", folder, job)
+			a.PrintNote("Skipping results from an earlier volume (%s)", folder)
+			a.PrintNote("To include them, download to a directory: berth job results %s", job)
 			continue
 		}
 		err := os.MkdirAll(to, 0o777) // #nosec G301 -- the umask applies
@@ -132,7 +130,7 @@ func fetchResults(ctx context.Context, a *cli.App, cl *client.Client, job string
 		if err == nil && model.CodeOf(latestErr) == model.CodeNotFound {
 			latestErr = nil // only an earlier disk has results
 		} else if err != nil && !isEmptyDiskOfTask {
-			a.PrintNote("the results on an earlier volume of %s (%s) are missing: %s", job, folder, cli.ErrorText(err))
+			a.PrintNote("warning: can't download earlier results for %s (%s): %s", job, folder, cli.ErrorText(err))
 		}
 	}
 	return latestErr
@@ -160,5 +158,5 @@ func noteEndOfResults(ctx context.Context, a *cli.App, cl *client.Client, run *m
 	if job, err := cl.Instances.Get(ctx, cmp.Or(volume.Array, volume.Instance)); err == nil && (volume.Job != "" || !volume.Detached) {
 		text = cmp.Or(jobRetentionText(job), text)
 	}
-	a.PrintNote("berth keeps the results %s", text)
+	a.PrintNote("Results are kept %s", text)
 }

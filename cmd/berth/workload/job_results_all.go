@@ -19,7 +19,8 @@ import (
 // and writes the table of the jobs. A job whose results can't be copied doesn't stop the copies of the other jobs.
 func fetchResultsOfJobs(ctx context.Context, a *cli.App, cl *client.Client, array *model.Instance, to string) error {
 	if to == "-" {
-		return cli.Usagef("the results of %s are many archives: name a directory, or one job (berth ps -a --array %[1]s shows the jobs)", array.Name)
+		return cli.Usagef("can't write the results of %s to stdout: each task or rank has its own archive", array.Name).
+			Advise("Specify a directory, or pick one from `berth ps -a --array %s`", array.Name)
 	}
 	jobs, err := cli.ListAll(ctx, cl.Instances, client.ListOptions{Array: array.ID})
 	if err != nil {
@@ -44,10 +45,14 @@ func fetchResultsOfJobs(ctx context.Context, a *cli.App, cl *client.Client, arra
 			copied++
 		}
 	}
-	a.PrintNote("%s has the results of %d of %d jobs, and %s with the status and the values of each job", to, copied, len(jobs), model.TaskTableName)
-	a.PrintNote("berth keeps the results %s", jobRetentionText(array))
+	noun := "task"
+	if array.IsGang() {
+		noun = "rank"
+	}
+	a.PrintNote("Downloaded results for %d of %s to %s (summary in %s)", copied, words.Count(len(jobs), noun), to, model.TaskTableName)
+	a.PrintNote("Results are kept %s", jobRetentionText(array))
 	if failed > 0 {
-		return fmt.Errorf("the results of %s weren't copied: see above", words.Count(failed, "job"))
+		return fmt.Errorf("failed to download results for %s", words.Count(failed, noun))
 	}
 	return ctx.Err()
 }

@@ -29,7 +29,7 @@ func jobRetentionText(j *model.Instance) string {
 	if j.KeptUntil.After(time.Now()) {
 		return "at least until " + output.Time(j.KeptUntil)
 	}
-	return "for the workspace's retention after the end of the job"
+	return "for the workspace's retention period after the job finishes"
 }
 
 func keptUntilCell(j *model.Instance) string {
@@ -53,21 +53,22 @@ func jobPruneCommand(a *cli.App) *cobra.Command {
 	var f pruneFlags
 	c := &cobra.Command{
 		Use:   "prune",
-		Short: "Delete many ended jobs with their files, by age and status",
-		Long: `Deletes your ended jobs, gangs and arrays now, with their volumes, logs and results. Jobs
-that berth keep has marked stay, and so do the costs in the ledger. A volume with a
---storage-policy, or one that was attached with --volume, follows its storage policy.
-Backups stay for up to seven days. The command lists the jobs and asks first;
-scripts need --yes.`,
+		Short: "Delete finished jobs and their files",
+		Long: `Delete your finished jobs, gangs and arrays, along with their volumes, logs and results.
+The jobs are listed for confirmation first. In scripts, pass --yes.
+
+Jobs protected with berth keep are skipped. Volumes that have a --storage-policy or were
+attached with --volume follow their own storage policy. Costs stay in the ledger, and
+backups are kept for up to 7 days.`,
 		Example: `  berth job prune --older-than 30d
   berth job prune --status FAILED --dry-run`,
 		RunE: a.WithClient(func(c *cobra.Command, cl *client.Client, _ []string) error { return f.pruneJobs(c.Context(), a, cl) }),
 	}
-	c.Flags().Var(quantity.DurationFlag(&f.olderThan), "older-than", "only jobs that ended at least this long ago, such as 30d")
+	c.Flags().Var(quantity.DurationFlag(&f.olderThan), "older-than", "only jobs that finished at least this long ago, e.g. 30d")
 	c.Flags().Var(quantity.WordFlag(&f.status, model.JobSucceeded, model.JobCancelled, string(model.StatusFailed)), "status",
-		"only with this status: SUCCEEDED, CANCELLED, FAILED")
-	c.Flags().StringVar(&f.owner, "user", "", "the jobs of this user, for owners and admins of the workspace; * for all users")
-	c.Flags().BoolVar(&f.isDryRun, "dry-run", false, "delete nothing, and list the jobs")
+		"only jobs with this status: SUCCEEDED, CANCELLED or FAILED")
+	c.Flags().StringVar(&f.owner, "user", "", "prune this user's jobs, or * for everyone's (workspace owners and admins only)")
+	c.Flags().BoolVar(&f.isDryRun, "dry-run", false, "list the jobs without deleting them")
 	return a.WithYesFlag(c)
 }
 
@@ -77,10 +78,13 @@ func (f *pruneFlags) pruneJobs(ctx context.Context, a *cli.App, cl *client.Clien
 		return err
 	}
 	for _, j := range jobs {
-		a.PrintLine("%s of %s: %s, ended %s", j.Name, j.Owner, j.JobStatus(), output.Ago(j.EndedAt))
+		a.PrintLine("%s (%s): %s %s", j.Name, j.Owner, j.JobStatus(), output.Ago(j.EndedAt))
 	}
 	count := words.Count(len(jobs), "job")
-	effect := count + " would be deleted, with volumes, logs and results"
+	effect := count + " would be deleted, including volumes, logs and results"
+	if len(jobs) == 0 {
+		effect = "No jobs to prune"
+	}
 	if f.isDryRun || len(jobs) == 0 {
 		a.PrintNote("%s", effect)
 		return nil
@@ -96,7 +100,7 @@ func (f *pruneFlags) pruneJobs(ctx context.Context, a *cli.App, cl *client.Clien
 		// With EndedBy, the server refuses the request if a job has run again since it was listed.
 		request := model.PruneRequest{Jobs: output.Map(part, func(j model.Instance) string { return j.ID }), EndedBy: latest.EndedAt}
 		if err := cl.PruneJobs(ctx, latest.Workspace, request); err != nil {
-			return fmt.Errorf("%d of %s deleted: %w", deleted, count, err)
+			return fmt.Errorf("deleted only %d of %s: %w", deleted, count, err)
 		}
 		deleted += len(part)
 	}

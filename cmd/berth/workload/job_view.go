@@ -44,7 +44,7 @@ func retriesText(j *model.Instance) string {
 	case !j.RestartPolicy.ShouldRestart(model.PhaseFailed):
 		return "none"
 	case j.RestartPolicy.MaxRestarts == 0:
-		return "without end"
+		return "unlimited"
 	}
 	return fmt.Sprintf("%d of %d", retriesLeft(j), j.RestartPolicy.MaxRestarts)
 }
@@ -63,7 +63,7 @@ func jobSections(j *model.Instance, r *model.Run) []output.Section {
 		{Label: "Restarts left", Text: retriesText(j)},
 		{Label: "Not before", Text: notBeforeText(r)},
 		{Label: "Started", Text: output.Time(r.Times.Running)},
-		{Label: "Ended", Text: output.Time(r.Times.Ended)},
+		{Label: "Finished", Text: output.Time(r.Times.Ended)},
 	}
 }
 

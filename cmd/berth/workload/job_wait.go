@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"errors"
-	"fmt"
 	"time"
 
 	"berth/api/client"
@@ -28,9 +27,9 @@ const maxJobWait = 10 * 365 * 24 * time.Hour
 // error.
 func waitForJob(ctx context.Context, a *cli.App, cl *client.Client, job *model.Instance, w jobWaitFlags) error {
 	if w.logs && job.JobArray != nil {
-		return cli.Usagef("--logs can't show all jobs of an array: name one job (berth ps -a --array %s shows the jobs)", job.Name)
+		return cli.Usagef("--logs doesn't work for a whole array").Advise("Pick one task from `berth ps -a --array %s`", job.Name)
 	}
-	again := "berth wait " + job.Name
+	const advice = "The job continues in the background. To keep waiting: `berth wait %s`"
 	waiting, cancel := cli.WithTimeout(ctx, w.timeout)
 	defer cancel()
 	out := newJobOutput(a, cl, job)
@@ -53,11 +52,11 @@ func waitForJob(ctx context.Context, a *cli.App, cl *client.Client, job *model.I
 	p.Clear()
 	switch {
 	case ctx.Err() != nil:
-		return fmt.Errorf("interrupted: the job continues in the background (%s)", again)
+		return message.Errorf("interrupted").Advise(advice, job.Name)
 	case waiting.Err() != nil:
-		return model.Errorf(model.CodeUnavailable, "the job hasn't ended after %s: it continues in the background (%s)", words.Duration(w.timeout), again)
+		return model.Errorf(model.CodeUnavailable, "timed out after %s", words.Duration(w.timeout)).Advise(advice, job.Name)
 	case model.CodeOf(err) == model.CodeUnavailable:
-		return fmt.Errorf("%w. The job continues in the background (%s)", err, again)
+		return message.Errorf("%w", err).Advise(advice, job.Name)
 	case err != nil && model.CodeOf(err) != model.CodeConflict: // a conflict means that the job has failed, which printJobEnd reports
 		return err
 	}
@@ -105,7 +104,7 @@ func jobExitError(j *model.Instance) error {
 	case isArrayTask && (r == nil || j.Desired == model.DesiredStopped && r.Phase != model.PhaseStopped):
 		return model.Errorf(model.CodeConflict, "%s", stateText(j))
 	case r == nil:
-		return model.Errorf(model.CodeConflict, "job %s was never started: start it with berth start %s", j.Name, j.Name)
+		return model.Errorf(model.CodeConflict, "job %s was never started", j.Name).Advise("To start it: `berth start %s`", j.Name)
 	}
 	text := "job " + stateText(j)
 	switch {

@@ -22,19 +22,17 @@ func keepCommand(a *cli.App) *cobra.Command {
 	c := &cobra.Command{
 		Use:   "keep NAME... [--for DURATION | --until TIME | --undo]",
 		Short: "Postpone the automatic stop or deletion of instances, jobs or volumes",
-		Long: `Prevents an automatic stop or deletion before a given time. This covers
-an instance's idle timeout and lifetime, a job's retention, and the retention of a deleted
-instance's volume. It only postpones: anything that's already due later stays as it is.
+		Long: `Postpone an automatic stop or deletion: an instance's idle timeout or lifetime, or the
+retention of a job or detached volume. This never makes anything happen sooner.
 
-Without a flag, it's kept until you delete it, and an idle stop is postponed by 4 hours.
-Idle stops are postponed only for the current run, and within the workspace's limit. To
-change a max duration, use berth set.
+Without flags, NAME is kept until you delete it, and its idle stop is postponed by 4h.
+Idle stops can only be postponed for the current run, up to the workspace's limit. To
+change the max duration, use berth set.
 
---undo restores the default retention and idle timeout, and you still get a warning
-first. It doesn't restore an earlier lifetime.
+--undo restores the default retention and idle timeout, but not an earlier lifetime. You
+still get a warning before anything is stopped or deleted.
 
-If an instance and a deleted instance's volume share a name, the name means the instance.
-Use the volume's ID to select the volume.`,
+If an instance and a detached volume have the same name, use the ID to select the volume.`,
 		Example: `  berth keep nb --for 4h
   berth keep nb --until "Fri 18:00"
   berth keep train
@@ -70,14 +68,15 @@ func keep(ctx context.Context, a *cli.App, cl *client.Client, ref string, r mode
 		if err != nil {
 			return err
 		}
-		return a.PrintResult(v, v.ID, "volume %s is kept %s", v.Name, volumeRetentionText(v))
+		return a.PrintResult(v, v.ID, "volume %s will be kept %s", v.Name, volumeRetentionText(v))
 	}
 	inst, err := cl.Instances.Keep(ctx, found.instance.ID, r)
 	if err != nil {
 		return err
 	}
 	if v := found.namesake; v != nil && !v.PurgeAt.IsZero() && !r.Undo {
-		a.PrintNote("note: the volume of an earlier %s will be deleted %s; to keep it too: berth keep %s", v.Name, output.Remaining(v.PurgeAt), v.ID)
+		a.PrintNote("note: a detached volume also named %s will be deleted %s", v.Name, output.Remaining(v.PurgeAt))
+		a.PrintNote("To keep it too: berth keep %s", v.ID)
 	}
 	if !a.IsForPeople() {
 		return a.PrintResult(inst, inst.Name, "")
@@ -104,14 +103,14 @@ func keptLines(n *cli.NameResolver, i *model.Instance, r model.KeepRequest) (lin
 	switch {
 	case i.Array != "": // a task is deleted with its array
 	case i.Kind == model.KindJob:
-		lines = append(lines, "is kept "+jobRetentionText(i))
+		lines = append(lines, "will be kept "+jobRetentionText(i))
 	case !i.ToBeDeletedAt.IsZero():
-		lines = append(lines, "is kept until "+output.Time(i.ToBeDeletedAt))
+		lines = append(lines, "will be kept until "+output.Time(i.ToBeDeletedAt))
 	case len(lines) == 0 || r.Until.IsZero():
-		lines = append(lines, "is kept until you delete it")
+		lines = append(lines, "will be kept until you delete it")
 	}
 	if end := run.LatestEnd(); !end.IsZero() && !r.Undo && (r.Until.IsZero() || end.Before(r.Until)) {
-		lines = append(lines, "still reaches its max duration "+output.Remaining(end)+"; to change it: berth set "+i.Name+" --max-duration DURATION")
+		lines = append(lines, "still reaches its max duration "+output.Remaining(end)+" (to extend it: berth set "+i.Name+" --max-duration DURATION)")
 	}
 	return lines
 }

@@ -16,13 +16,12 @@ func logsCommand(a *cli.App) *cobra.Command {
 	var tail int
 	c := &cobra.Command{
 		Use:   "logs INSTANCE",
-		Short: "Show the output of an instance or a job",
-		Long: `Shows the output of an instance's latest run, of the run before (--previous), or of the
-run given by --run. The output of an ended run is available as long as its node keeps
-it. -f follows the output until the run ends.
+		Short: "Show the logs of an instance or job",
+		Long: `Show the logs of an instance or job. You get the latest run unless you pass --previous
+or --run. Logs of finished runs are available as long as their node keeps them.
 
-For a gang, the command shows the lines of all jobs, each after the job's rank. -f
-then also waits for the start, and follows the gang through its restarts.`,
+For a gang, each line is prefixed with its rank. -f waits for the gang to start and
+follows it across restarts.`,
 		Example: `  berth logs nb
   berth logs -f --tail 20 nb
   berth logs nb --since 10m --timestamps
@@ -30,7 +29,7 @@ then also waits for the start, and follows the gang through its restarts.`,
 		RunE: a.WithClient(func(c *cobra.Command, cl *client.Client, args []string) error {
 			if c.Flags().Changed("tail") {
 				if tail < 0 {
-					return cli.Usagef("--tail %d is invalid: use 0 or more lines", tail)
+					return cli.Usagef("--tail must be 0 or more (got %d)", tail)
 				}
 				o.Tail = &tail
 			}
@@ -48,12 +47,12 @@ then also waits for the start, and follows the gang through its restarts.`,
 		}),
 	}
 	f := c.Flags()
-	f.BoolVarP(&o.Follow, "follow", "f", false, "follow the output until the run ends")
-	f.IntVar(&tail, "tail", 0, "number of lines from the end (default: all)")
-	f.StringVar(&o.Since, "since", "", "only lines that are newer: a duration such as 10m, or a time such as 2026-01-31T12:00:00Z")
-	f.BoolVarP(&o.Timestamps, "timestamps", "t", false, "begin each line with its time in UTC")
-	f.BoolVarP(&o.Previous, "previous", "p", false, "output of the run before the latest one, for example before a restart")
-	f.StringVar(&o.Run, "run", "", "id of an earlier run (see berth get NAME -o wide)")
+	f.BoolVarP(&o.Follow, "follow", "f", false, "stream the logs until the run ends")
+	f.IntVar(&tail, "tail", 0, "number of lines to show from the end (default: all)")
+	f.StringVar(&o.Since, "since", "", "show logs since a duration or timestamp, e.g. 10m or 2026-01-31T12:00:00Z")
+	f.BoolVarP(&o.Timestamps, "timestamps", "t", false, "show timestamps (UTC)")
+	f.BoolVarP(&o.Previous, "previous", "p", false, "show logs from the previous run")
+	f.StringVar(&o.Run, "run", "", "show logs from this run ID (see berth get NAME -o wide)")
 	return c
 }
 

@@ -7,6 +7,7 @@ import (
 
 	"berth/api/client"
 	"berth/cmd/berth/cli"
+	"berth/internal/words"
 	"berth/model"
 )
 
@@ -20,9 +21,12 @@ func mayCutList(a *cli.App, c *cobra.Command) bool {
 	return a.IsForPeople() && !isWatched
 }
 
-func noteOmitted(a *cli.App, c *cobra.Command, count int, format string) {
+func noteOmitted(a *cli.App, c *cobra.Command, count int, noun, advice string) {
 	if count > 0 {
-		c.PostRun = func(*cobra.Command, []string) { a.PrintNote(format, count) }
+		c.PostRun = func(*cobra.Command, []string) {
+			a.PrintNote("%s not shown", words.Count(count, noun))
+			a.PrintNote("%s", advice)
+		}
 	}
 }
 
@@ -46,11 +50,11 @@ func (l *listFlags) fetchTable(ctx context.Context, a *cli.App, c *cobra.Command
 		return nil, err
 	}
 	l.isCut = waiting.Total > shown
-	advice := "berth ps --mine shows yours, and berth ps --status PENDING all"
+	advice := "To list them all: berth ps --status PENDING (add --mine for just yours)"
 	if l.Mine {
-		advice = "berth ps --mine --status PENDING shows all"
+		advice = "To list them all: berth ps --mine --status PENDING"
 	}
-	noteOmitted(a, c, waiting.Total-shown, "%d older jobs wait too: "+advice)
+	noteOmitted(a, c, waiting.Total-shown, "older pending job", advice)
 	return items, nil
 }
 
@@ -60,6 +64,6 @@ func fetchQueueTable(ctx context.Context, a *cli.App, c *cobra.Command, cl *clie
 	if err != nil {
 		return nil, err
 	}
-	noteOmitted(a, c, page.Total-len(page.Items), "%d more runs wait: berth get NAME shows the position of one, and berth queue -a all")
+	noteOmitted(a, c, page.Total-len(page.Items), "more queued run", "To list them all: berth queue -a")
 	return page.Items, nil
 }

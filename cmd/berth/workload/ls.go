@@ -13,11 +13,11 @@ import (
 func listFilesCommand(a *cli.App) *cobra.Command {
 	return &cobra.Command{
 		Use:   "ls INSTANCE:PATH",
-		Short: "List the files of an instance",
-		Long: `Lists a directory of an instance or a job. A path that doesn't begin with / is below
-the start directory, as for berth cp; without a path, the command lists that directory.
-The instance may be stopped if it has a volume. A directory with very many files is listed
-only in part. berth ps lists instances.
+		Short: "List files in an instance",
+		Long: `List a directory in an instance or job. Paths work as in berth cp. The instance can be
+stopped if it has a volume. Very large directories are truncated.
+
+To list instances, use berth ps.
 
 ` + whenHelp,
 		Example: `  berth ls nb:
@@ -25,7 +25,7 @@ only in part. berth ps lists instances.
   berth ls nb:/workspace -o name`,
 		Args: func(_ *cobra.Command, args []string) error {
 			if len(args) != 1 {
-				return cli.Usagef("this command lists the files of one instance, such as berth ls nb:/workspace; to list instances, use berth ps")
+				return cli.Usagef("expected one INSTANCE:PATH, e.g. nb:/workspace").Advise("To list instances: `berth ps`")
 			}
 			return nil
 		},
@@ -51,7 +51,7 @@ only in part. berth ps lists instances.
 				files = []listing.File{l.File}
 			}
 			if l.Truncated {
-				a.PrintNote("%s has more files: only %d are listed", at, len(files))
+				a.PrintNote("Showing only %d of the files in %s", len(files), at)
 			}
 			return output.PrintList(a.Printer, fileView(), files)
 		}),

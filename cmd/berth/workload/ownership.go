@@ -14,10 +14,10 @@ func transferCommand(a *cli.App) *cobra.Command {
 	var r model.TransferOwnershipRequest
 	c := &cobra.Command{
 		Use:   "transfer NAME... --to USER",
-		Short: "Transfer a stopped instance, a job or a volume to another member",
-		Long: `Transfers a stopped instance or job, or the volume of a deleted one, to another member of
-the workspace. You lose access, and past costs stay with you. Workspace owners and admins
-can transfer anyone's work. An array or a gang is transferred as a whole. A volume's
+		Short: "Transfer a stopped instance, job or volume to another member",
+		Long: `Transfer a stopped instance, a stopped job or a detached volume to another workspace
+member. You lose access, but past costs stay with you. Workspace owners and admins can
+transfer anyone's work. Arrays and gangs include all their tasks or ranks. A volume's
 retention period restarts.
 
 The new owner gets the files, image, command and resources, but not your environment
@@ -30,12 +30,12 @@ of your stored secrets. Delete any other credentials first.`,
 		ValidArgsFunction: a.Complete(instanceAndVolumeNames),
 		RunE: a.WithClient(func(c *cobra.Command, cl *client.Client, args []string) error {
 			if r.To == "" {
-				return cli.Usagef("--to USER is required").Advise("To list the members: `berth member ls`")
+				return cli.Usagef("--to USER is required").Advise("To list members: `berth member ls`")
 			}
 			return cli.ForEach(c.Context(), args, func(ref string) error { return transferOwnership(c.Context(), a, cl, ref, r) })
 		}),
 	}
-	c.Flags().StringVar(&r.To, "to", "", "the new owner, a `member` of the workspace")
+	c.Flags().StringVar(&r.To, "to", "", "workspace `member` to transfer to")
 	c.Flags().BoolVar(&r.AllowSecrets, "allow-secrets", false, "don't check the files for the owner's secrets")
 	return a.WithYesFlag(c)
 }
@@ -46,7 +46,7 @@ func transferOwnership(ctx context.Context, a *cli.App, cl *client.Client, ref s
 		return err
 	}
 	if found.namesake != nil { // a transfer can't be undone, so don't guess
-		return model.Errorf(model.CodeConflict, "%s is both an instance and the volume of a deleted one", ref).
+		return model.Errorf(model.CodeConflict, "%s matches both an instance and a detached volume", ref).
 			Advise("Use an ID: %s for the instance, or %s for the volume", found.instance.ID, found.namesake.ID)
 	}
 	if err := a.ConfirmOnTerminal("Transfer %s to %s with all its files, including any credentials in them?", ref, r.To); err != nil {

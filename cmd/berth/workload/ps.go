@@ -22,7 +22,7 @@ type listFlags struct {
 
 // addAllWorkspacesFlag adds the flag -A.
 func (l *listFlags) addAllWorkspacesFlag(c *cobra.Command) {
-	isSet := c.Flags().BoolP("all-workspaces", "A", false, "of all workspaces")
+	isSet := c.Flags().BoolP("all-workspaces", "A", false, "list across all workspaces")
 	c.PreRun = func(*cobra.Command, []string) {
 		if *isSet {
 			l.Workspace = "*"
@@ -49,13 +49,12 @@ func psCommand(a *cli.App) *cobra.Command {
 	var all, runs bool
 	c := &cobra.Command{
 		Use:   "ps",
-		Short: "List instances and jobs that run, wait or need attention",
-		Long: `Lists the running, pending and failed instances of a workspace, and its running and
-pending jobs. The table shows the newest 100 pending jobs; --status PENDING and -o json
-show them all.
+		Short: "List instances and jobs",
+		Long: `List running and pending instances and jobs, plus failed instances. The table shows only
+the 100 newest pending jobs. Use --status PENDING or -o json to see them all.
 
--a adds stopped instances and completed jobs, with exit codes and the cost of all
-attempts. An array is one row; --array lists its tasks with their metrics.
+-a adds stopped instances and finished jobs, with exit codes and total costs. An array
+appears as one row. Use --array to list its tasks and their metrics.
 
 --runs lists every attempt instead, including those of deleted instances and external
 runs (work that a client reports from outside the cluster).`,
@@ -85,11 +84,12 @@ runs (work that a client reports from outside the cluster).`,
 	statuses := []string{"PENDING", "RUNNING", "STOPPED", "FAILED", "SUCCEEDED", "CANCELLED", "DELETED"}
 	l.addAllWorkspacesFlag(c)
 	f := c.Flags()
-	f.BoolVarP(&all, "all", "a", false, "also stopped instances and ended jobs")
-	f.BoolVar(&l.Mine, "mine", false, "only your own")
-	f.StringVar(&l.Array, "array", "", "list the jobs of the array or gang with this name")
-	f.Var(quantity.WordFlag(&l.status, statuses...), "status", "only with this status: "+strings.Join(statuses, ", "))
-	f.Var(quantity.WordFlag(&l.Kind, "interactive", "job", "external"), "kind", "only this kind: interactive, job or external (implies --runs)")
+	f.BoolVarP(&all, "all", "a", false, "include stopped instances and finished jobs")
+	f.BoolVar(&l.Mine, "mine", false, "show only your own instances and jobs")
+	f.StringVar(&l.Array, "array", "", "list the tasks of this array, or the ranks of this gang")
+	f.Var(quantity.WordFlag(&l.status, statuses...), "status", "filter by status: "+strings.Join(statuses, ", "))
+	f.Var(quantity.WordFlag(&l.Kind, "interactive", "job", "external"), "kind",
+		"filter by kind: interactive, job or external (external implies --runs)")
 	f.BoolVar(&runs, "runs", false, "list all runs instead of instances and jobs")
 	return c
 }

@@ -24,18 +24,17 @@ func queueCommand(a *cli.App) *cobra.Command {
 	}
 	c = cli.ListCommand(a, cobra.Command{
 		Use:   "queue",
-		Short: "List the waiting runs in order, with their expected starts",
-		Long: `Lists the waiting runs of all your workspaces in the order in which they get places.
-Runs of other workspaces are left out, but count for the positions. A run without a
-position waits for something else first, such as a limit.
+		Short: "List queued runs and their expected start times",
+		Long: `List the queued runs in all your workspaces, in scheduling order. Positions also count
+runs in other workspaces, which aren't shown. A run without a position is waiting for
+something else, such as a workspace limit.
 
-An expected start assumes that each run uses its whole max duration, and that no new run
-goes first. berth get NAME shows who is in the way of a run, and what would make it start
-sooner.`,
+Expected start times assume that every run uses its full max duration and that no new run
+jumps ahead. To see what's blocking a run and how to start it sooner, use berth get NAME.`,
 		Example: `  berth queue
   berth queue -o wide`,
 	}, fetch, queueView)
-	c.Flags().BoolVarP(&all, "all", "a", false, "all runs; without this flag, a table has the first 100")
+	c.Flags().BoolVarP(&all, "all", "a", false, "show all queued runs, not just the first 100")
 	return c
 }
 
@@ -49,7 +48,7 @@ func queueView(n *cli.NameResolver) output.View[model.QueueEntry] {
 			{Title: "WORKSPACE", Wide: true, Cell: func(e *model.QueueEntry) string { return n.Workspace(e.Workspace) }},
 			{Title: "USER", Cell: func(e *model.QueueEntry) string { return e.User }},
 			{Title: "GPUS", Cell: func(e *model.QueueEntry) string { return gpusText(&e.Resources) }},
-			{Title: "WAITED", Cell: func(e *model.QueueEntry) string { return output.Age(e.Since) }},
+			{Title: "WAITING", Cell: func(e *model.QueueEntry) string { return output.Age(e.Since) }},
 			{Title: "REASON", Cell: func(e *model.QueueEntry) string { return words.Reason(e.Reason) }},
 			{Title: "START", Cell: startCell},
 			{Title: "STARTS AT", Wide: true, Cell: func(e *model.QueueEntry) string { return words.Time(e.StartsAt) }},
@@ -75,7 +74,7 @@ func startCell(e *model.QueueEntry) string {
 // expectedStartText returns the expected start of a run, or why the start is unknown.
 func expectedStartText(e *model.QueueEntry) string {
 	if e.StartsAt.IsZero() {
-		return "unknown, because " + e.UnknownBecause
+		return "unknown (" + e.UnknownBecause + ")"
 	}
-	return output.Remaining(e.StartsAt) + ", " + e.Why
+	return output.Remaining(e.StartsAt) + " (" + e.Why + ")"
 }

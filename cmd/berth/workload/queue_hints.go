@@ -22,16 +22,16 @@ func queueSections(n *cli.NameResolver, e *model.QueueEntry) []output.Section {
 		return nil
 	}
 	return []output.Section{
-		{Label: "Position", Text: positionText(e) + " in the queue"},
+		{Label: "Queue position", Text: positionText(e)},
 		{Label: "Expected start", Text: expectedStartText(e)},
-		{Label: "In the way", Rows: output.Map(e.InTheWay, blockerCells)},
-		{Label: "To start sooner", Rows: output.Map(adviceLines(n, e), func(line string) []string { return []string{line} })},
+		{Label: "Blocked by", Rows: output.Map(e.InTheWay, blockerCells)},
+		{Label: "Suggestions", Rows: output.Map(adviceLines(n, e), func(line string) []string { return []string{line} })},
 	}
 }
 
 // blockerCells describes a run that must end before the waiting run can start.
 func blockerCells(b model.Blocker) []string {
-	who, end := "a run of another workspace", "no known end"
+	who, end := "a run in another workspace", "no end time"
 	if b.Name != "" {
 		who = b.Name + " (" + b.Owner + ")"
 	}
@@ -52,7 +52,7 @@ func adviceLines(n *cli.NameResolver, e *model.QueueEntry) (lines []string) {
 		if !advice.StartsAt.IsZero() {
 			when = output.Remaining(advice.StartsAt)
 		}
-		text := fmt.Sprintf("with %s it would start %s: berth set %s %[1]s", advice.Flags, when, name)
+		text := fmt.Sprintf("To start %s: berth set %s %s", when, name, advice.Flags)
 		lines = append(lines, n.InWorkspace(e.Workspace, n.WithOwner(e.User, name, text)))
 	}
 	return lines
@@ -77,9 +77,9 @@ func queueLines(ctx context.Context, cl *client.Client, i *model.Instance) []str
 		return nil // error ignored: the lines are only an addition
 	}
 	e := why.Queue
-	start := fmt.Sprintf("position %d in the queue; expected start: %s", e.Position, expectedStartText(e))
+	start := fmt.Sprintf("queue position %d, expected start %s", e.Position, expectedStartText(e))
 	if e.MaxRate > 0 && e.Array == "" { // an array has its own line with the price
-		start += "; it will cost at most " + words.Money(e.MaxRate) + "/h"
+		start += ", up to " + words.Money(e.MaxRate) + "/h"
 	}
 	return append([]string{start}, adviceLines(cli.NewNameResolver(ctx, cl), e)...)
 }
@@ -109,9 +109,9 @@ func (w *waitNotes) next(i *model.Instance) []string {
 	}
 	w.count++
 	if w.count > maxWaitNotes {
-		return []string{"berth queue shows the expected starts of all waiting runs"}
+		return []string{"To see all expected start times: berth queue"}
 	}
-	return []string{fmt.Sprintf("%s: position %d in the queue; expected start: %s", e.Name, e.Position, startCell(e))}
+	return []string{fmt.Sprintf("%s: queue position %d, expected start %s", e.Name, e.Position, startCell(e))}
 }
 
 // isQueued reports whether the scheduler has tried to place the run of an instance, and the run still waits. A run has

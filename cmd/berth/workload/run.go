@@ -26,33 +26,32 @@ type runFlags struct {
 // defaultJobTemplate is the template of a job without --template.
 const defaultJobTemplate = "job"
 
-const runHelp = `Starts a job: a command that runs to its end, as soon as GPUs are free. berth shows the
-output and exits with the job's exit code. After ^C, and with -d, the job goes on alone.
-NAME is a task of berth.yaml, or a name for the job.
+const runHelp = `Run a command as a job as soon as GPUs are free. berth streams the logs and exits with the
+job's exit code. With -d, or if you press Ctrl-C, the job continues in the background.
+NAME is a task from berth.yaml or a name for the job.
 
-If an ended job of yours has the name, that job is renamed to NAME-v1 and keeps its
-results. The settings of berth.yaml
-apply to every job that starts in its directory, and flags override them. After the name
-of a task, words such as -- --epochs 3 are added to its command.
+Settings in berth.yaml apply to every job started from its directory, and flags override
+them. Extra arguments after a task name, like -- --epochs 3, are appended to its command.
+If you reuse a finished job's name, that job is renamed to NAME-v1 and keeps its results.
 
-A command in quotes is a line for a shell. An image's entrypoint gets the command as
-arguments, as with docker run.
+A quoted command runs in a shell. As with docker run, the command is passed as arguments
+to the image's entrypoint, if it has one.
 
 ` + arrayHelp + `
 
 ` + gangHelp + `
 
---after JOB waits until JOB has succeeded, and JOB:any until it has ended in any way. What
-JOB has written to $BERTH_RESULTS is then in $BERTH_INPUTS/JOB.
+--after JOB waits for JOB to succeed. With JOB:any, it only has to finish. The files that
+JOB wrote to $BERTH_RESULTS appear in $BERTH_INPUTS/JOB.
 
-Without an exit code of the job, the code is 5 if the job was refused, cancelled or
-never started, 6 if its node was lost or after --timeout, and otherwise 1.`
+If the job has no exit code, berth exits with 5 (rejected, canceled or never started),
+6 (node lost or --timeout reached) or 1 (anything else).`
 
 func runCommand(a *cli.App) *cobra.Command {
 	r := &runFlags{}
 	c := &cobra.Command{
 		Use:   "run [NAME] [-- COMMAND [ARGUMENT...]]",
-		Short: "Start a job: a command, or a task of berth.yaml",
+		Short: "Run a command or a berth.yaml task as a job",
 		Long:  runHelp,
 		Example: `  berth run --gpus 1 --image pytorch/pytorch -- nvidia-smi
   berth run train
@@ -77,7 +76,7 @@ func runCommand(a *cli.App) *cobra.Command {
 	}
 	r.addFlags(a, c)
 	r.addJobFlags(c)
-	c.Flags().StringVar(&r.like, "like", "", "take the image, the uploaded code and the settings from this job or array")
+	c.Flags().StringVar(&r.like, "like", "", "reuse the image, uploaded code and settings of this job or array")
 	return c
 }
 
@@ -97,14 +96,15 @@ func checkJobName(names, command []string) error {
 	if slices.ContainsFunc(names, func(name string) bool {
 		return strings.HasPrefix(name, "afterok:") || strings.HasPrefix(name, "afterany:")
 	}) {
-		return cli.Usagef("-d means --detach: %s", cli.SlurmHint("--dependency"))
+		return cli.Usagef("-d means --detach, not --dependency").Advise("Hint: %s", cli.SlurmHint("--dependency"))
 	}
 	rest := strings.Join(output.Map(slices.Concat(names[1:], command), cli.LocalQuote), " ")
 	switch {
 	case strings.ContainsAny(names[0], ":/"):
-		return cli.Usagef("the argument is a name, and no image: use berth run --image %s -- %s", cli.LocalQuote(names[0]), cmp.Or(rest, "COMMAND"))
+		return cli.Usagef("expected a job name, but %s looks like an image", names[0]).
+			Advise("To run an image: `berth run --image %s -- %s`", cli.LocalQuote(names[0]), cmp.Or(rest, "COMMAND"))
 	case len(names) > 1:
-		return cli.Usagef("berth run takes one NAME: put -- before the job's command, and name an image with --image")
+		return cli.Usagef("too many arguments: expected one NAME").Advise("Put -- before the command, and use --image for the image")
 	}
 	return nil
 }
@@ -124,7 +124,7 @@ func (r *runFlags) run(ctx context.Context, a *cli.App, cl *client.Client, name 
 		r.request.LocalFolder = model.LocalFolder{ID: r.file.folder.ID, Path: r.file.folder.Name}
 	}
 	if r.file != nil && of == nil {
-		a.PrintNote("with the settings of %s; -f %s leaves them out", r.file.path, noFile)
+		a.PrintNote("Using settings from %s (pass -f %s to ignore them)", r.file.path, noFile)
 	}
 	if of != nil {
 		name, command = model.Slugify(of.name), r.commandOfTask(of, command)
@@ -178,10 +178,11 @@ func (r *runFlags) chooseTemplate(name string, command []string) error {
 	case len(command)+len(request.Entrypoint)+len(r.variables) > 0 || r.typed.Image != "" || hasOwnTemplate:
 		request.Template.Name = cmp.Or(request.Template.Name, defaultJobTemplate)
 	case len(r.file.taskNames()) > 0:
-		return cli.Usagef("berth run needs a command after --, or a task of %s: %s", r.file.path, strings.Join(r.file.taskNames(), ", "))
+		return cli.Usagef("missing task name or command after --").
+			Advise("Tasks in %s: %s", r.file.path, strings.Join(r.file.taskNames(), ", "))
 	default:
-		return cli.Usagef("berth run needs a command after --, or a task of a %s. To repeat a job that has ended: berth start %s",
-			berthFileName, cmp.Or(name, "NAME"))
+		return cli.Usagef("missing command").
+			Advise("Add one after --, or define a task in %s. To rerun a finished job: `berth start %s`", berthFileName, cmp.Or(name, "NAME"))
 	}
 	return nil
 }
@@ -189,7 +190,7 @@ func (r *runFlags) chooseTemplate(name string, command []string) error {
 // mergeGroups adds the array of the task and of the flags to the request, and checks the array and the gang.
 func (r *runFlags) mergeGroups() error {
 	if r.request.HasLauncher && r.request.Ranks == 0 {
-		return cli.Usagef("--launcher needs --gang N: only a gang has a launcher")
+		return cli.Usagef("--launcher requires --gang")
 	}
 	r.fromFile.array.mergeInto(&r.request)
 	r.array.mergeInto(&r.request)
@@ -203,7 +204,7 @@ func (r *runFlags) checkTemplate(ctx context.Context, cl *client.Client, command
 	}
 	t, err := cl.Templates.Get(ctx, r.request.Template.Name)
 	if err == nil && t.Kind != model.KindJob {
-		return cli.Usagef("template %s is for interactive instances: use berth up, or add a command after --", t.Name)
+		return cli.Usagef("template %s is for instances, not jobs", t.Name).Advise("Add a command after --, or use `berth up`")
 	}
 	return err
 }
@@ -221,8 +222,8 @@ func (r *runFlags) checkAwaitedTasks(ctx context.Context, cl *client.Client) err
 			return err
 		}
 		if job == nil || r.typed.After == nil && job.LocalFolder.ID != r.file.folder.ID {
-			return model.Errorf(model.CodeConflict, "%s waits for the task %s, which hasn't run from this directory: start it first with berth run -d %[2]s",
-				r.request.Name, d.Job)
+			return model.Errorf(model.CodeConflict, "%s depends on task %s, which hasn't been run from this directory", r.request.Name, d.Job).
+				Advise("Start it first: `berth run -d %s`", d.Job)
 		}
 	}
 	return nil
@@ -280,8 +281,10 @@ func (r *runFlags) follow(ctx context.Context, a *cli.App, cl *client.Client, jo
 		job = awaitScheduler(ctx, cl, job)
 	}
 	err = a.PrintResult(job, job.Name, "%s", stateText(job))
-	if price := cmp.Or(arrayPriceText(job), priceText(job.Price)); price != "" && a.IsForPeople() {
+	if price := arrayPriceText(job); price != "" && a.IsForPeople() {
 		a.PrintLine("  %s", price)
+	} else if a.IsForPeople() {
+		printPrice(a, job.Price)
 	}
 	printQueueLines(ctx, a, cl, job)
 	printGangLines(a, job)

@@ -1,12 +1,11 @@
 package workload
 
 import (
-	"fmt"
-
 	"berth/cmd/berth/cli"
 	"berth/cmd/berth/output"
 	"berth/internal/words"
 	"berth/model"
+	"berth/model/message"
 )
 
 // rateText returns the price of an hour of a run, or "" if the run is free.
@@ -18,18 +17,31 @@ func rateText(r *model.Run) string {
 }
 
 // priceText returns the price of an hour and until when the budget lasts at this price, or "" for a free run.
-func priceText(p *model.RunPrice) string {
+func priceText(p *model.RunPrice) string { return priceMessage(p).Message }
+
+// priceMessage is priceText with the advice kept separate.
+func priceMessage(p *model.RunPrice) message.Text {
 	if p == nil {
-		return ""
+		return message.Text{}
 	}
 	text := words.Money(p.Rate) + "/h"
 	if p.Note != "" {
-		text += "; " + p.Note
+		text += " (" + p.Note + ")"
 	}
-	if !p.PaidUntil.IsZero() {
-		text += fmt.Sprintf("; %s ends this run at about %s; to keep it running: %s", p.Budget, output.ExpectedTime(p.PaidUntil), p.Fix)
+	if p.PaidUntil.IsZero() {
+		return message.Plain(text)
 	}
-	return text
+	return message.New("%s; %s runs out around %s", text, p.Budget, output.ExpectedTime(p.PaidUntil)).Advise("To keep running: %s", p.Fix)
+}
+
+// printPrice prints the price, if there is one, indented under a status line.
+func printPrice(a *cli.App, p *model.RunPrice) {
+	if p == nil {
+		return
+	}
+	for _, line := range priceMessage(p).Lines() {
+		a.PrintLine("  %s", line)
+	}
 }
 
 func hasBudgetEnd(inst *model.Instance) bool {
@@ -39,7 +51,9 @@ func hasBudgetEnd(inst *model.Instance) bool {
 // notePrice prints the price of the run of an instance, unless the run is free.
 func notePrice(a *cli.App, inst *model.Instance) {
 	if inst.Price != nil {
-		a.PrintNote("%s: %s", inst.Name, priceText(inst.Price))
+		for _, line := range priceMessage(inst.Price).Prefix("%s: ", inst.Name).Lines() {
+			a.PrintNote("%s", line)
+		}
 	}
 }
 
@@ -65,12 +79,12 @@ func moneySections(r *model.Run) []output.Section {
 	}
 	sections = append(sections, unusedSections(r)...)
 	if !r.PaidUntil.IsZero() && !r.Phase.IsTerminal() {
-		sections = append(sections, output.Section{Label: "Paid until", Text: output.Time(r.PaidUntil) + ", renewed while the budgets allow it; after that, the run ends"})
+		sections = append(sections, output.Section{Label: "Paid until", Text: output.Time(r.PaidUntil) + ", renewed as long as the budget allows"})
 	}
-	end := "Pending until"
+	end := "Queue deadline"
 	// An external run runs outside of berth, and ends at ExpiresAt unless its client renews it.
 	if r.Kind == model.KindExternal {
-		end = "Lease ends"
+		end = "Expires"
 	}
 	if !r.Phase.IsTerminal() {
 		sections = append(sections, output.Section{Label: end, Text: output.Time(r.ExpiresAt)})
@@ -84,15 +98,15 @@ func unusedSections(r *model.Run) (sections []output.Section) {
 		sections = append(sections, output.Section{Label: "Not charged", Text: words.Millis(r.Unused.BrokenMS) + ": " + r.BrokenReason})
 	}
 	if r.Unused.StartupMS > 0 {
-		text := words.Millis(r.Unused.StartupMS) + " before the start of the process are charged"
+		text := words.Millis(r.Unused.StartupMS) + " charged before the process started"
 		sections = append(sections, output.Section{Label: "Slow start", Text: text})
 	}
 	if r.Unused.IdleMS > 0 {
 		text := words.Millis(r.Unused.IdleMS)
 		if r.Rate > 0 {
-			text += ", which cost " + words.Money(model.Cost(r.Rate, r.Unused.IdleMS))
+			text += " (cost " + words.Money(model.Cost(r.Rate, r.Unused.IdleMS)) + ")"
 		}
-		sections = append(sections, output.Section{Label: "GPUs idle", Text: text})
+		sections = append(sections, output.Section{Label: "GPU idle time", Text: text})
 	}
 	return sections
 }

@@ -17,7 +17,7 @@ func failureSections(n *cli.NameResolver, r *model.Run, name string) []output.Se
 	}
 	return []output.Section{
 		{Label: "Last output", IsVerbatim: true, Rows: output.Map(lines, func(line string) []string { return []string{line} })},
-		{Label: "All output", Text: n.InWorkspace(r.Workspace, "berth logs "+name)},
+		{Label: "Full logs", Text: n.InWorkspace(r.Workspace, "berth logs "+name)},
 	}
 }
 
@@ -29,7 +29,7 @@ func printLastOutput(ctx context.Context, a *cli.App, cl *client.Client, ref str
 	if len(lines) == 0 {
 		return
 	}
-	a.PrintNote("The last output of %s; berth logs %s shows all:", inst.Name, inst.Name)
+	a.PrintNote("Last output from %s (full logs: berth logs %s):", inst.Name, inst.Name)
 	for _, line := range lines {
 		a.Console.PrintNote("  %s", line) // as the program has written the line
 	}

@@ -26,7 +26,8 @@ func (r *runFlags) runLike(a *cli.App, c *cobra.Command, cl *client.Client, name
 		}
 	})
 	if len(others) > 0 {
-		return cli.Usagef("--like can change only the command, the resources and the values of an array: leave out %s", strings.Join(others, " and "))
+		return cli.Usagef("can't combine --like with %s", strings.Join(others, " or ")).
+			Advise("With --like, you can only change the command, resources and array values")
 	}
 	old, err := findJob(c.Context(), cl, r.like)
 	if err != nil {
@@ -40,7 +41,8 @@ func (r *runFlags) runLike(a *cli.App, c *cobra.Command, cl *client.Client, name
 	request.JobArray = r.array.applyTo(spec)
 	for _, p := range r.array.sweep {
 		if len(command) == 0 && !slices.ContainsFunc(spec.Sweep, func(o model.SweepParameter) bool { return o.Name == p.Name }) {
-			a.PrintNote("%s has no parameter %s: unless its program reads $%s, jobs do the same work", old.Name, p.Name, model.SweepVariable(p.Name))
+			a.PrintNote("warning: %s has no parameter %s, so tasks will repeat the same work unless they read $%s",
+				old.Name, p.Name, model.SweepVariable(p.Name))
 		}
 	}
 	job, err := cl.Instances.DoWith(c.Context(), old.ID, "again", request)

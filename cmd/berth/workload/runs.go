@@ -68,7 +68,7 @@ func runDetail(n *cli.NameResolver, r *model.Run) []output.Section {
 		return n.InWorkspace(r.Workspace, n.WithOwner(r.User, n.Instance(r.Instance), text))
 	})
 	return slices.Concat(about, warnings, moneySections(r), logSections(r),
-		[]output.Section{{Label: "Times", Rows: timeRows(&r.Times)}})
+		[]output.Section{{Label: "Timeline", Rows: timeRows(&r.Times)}})
 }
 
 func imageText(s *model.RunSpec) string {
@@ -95,7 +95,7 @@ func timeRows(t *model.RunTimes) [][]string {
 		at   time.Time
 	}{
 		{"created", t.Created}, {"assigned", t.Assigned}, {"pulling", t.Pulling}, {"starting", t.Starting},
-		{"running", t.Running}, {"stopping", t.Stopping}, {"ended", t.Ended},
+		{"running", t.Running}, {"stopping", t.Stopping}, {"finished", t.Ended},
 	} {
 		if !phase.at.IsZero() {
 			rows = append(rows, []string{phase.name, words.MilliTime(phase.at)})
@@ -122,13 +122,13 @@ func logSections(r *model.Run) []output.Section {
 	text := ""
 	switch {
 	case r.Log == model.LogKept && r.LogExpiresAt.IsZero():
-		text = "kept as long as its job"
+		text = "kept as long as the job"
 	case r.Log == model.LogKept:
 		text = "kept until " + output.Time(r.LogExpiresAt)
 	case r.Log != "":
-		text = "deleted: its retention ended at " + words.ExactTime(r.LogExpiresAt)
+		text = "expired at " + words.ExactTime(r.LogExpiresAt)
 	}
-	return []output.Section{{Label: "Log", Text: text}}
+	return []output.Section{{Label: "Logs", Text: text}}
 }
 
 // containerLimitsText returns the limits of a run's container.

@@ -53,8 +53,8 @@ func noteSlurmVariables(a *cli.App, source, text string, isArray bool) {
 		}
 	}
 	if len(names) > 0 {
-		a.PrintNote("%s uses variables of Slurm that are empty in this job: %s. With --array, %s and %s are set; docs/getting-started/slurm.md has the others",
-			source, strings.Join(names, ", "), model.SlurmIndexVariable, model.SlurmSizeVariable)
+		a.PrintNote("warning: %s uses Slurm variables that won't be set: %s", source, strings.Join(names, ", "))
+		a.PrintNote("--array sets %s and %s. For the rest, see docs/getting-started/slurm.md", model.SlurmIndexVariable, model.SlurmSizeVariable)
 	}
 }
 
@@ -82,7 +82,7 @@ func noteSbatchOptions(a *cli.App, source, text string) {
 		}
 	}
 	if len(options) > 0 {
-		a.PrintNote("the #SBATCH lines of %s have no effect: only the flags of this command count", source)
+		a.PrintNote("warning: #SBATCH lines in %s are ignored; use flags instead", source)
 	}
 	for _, option := range options {
 		if hint := cli.SlurmHint(option); hint != "" {
@@ -98,5 +98,5 @@ func refuseScriptAsName(args, command []string) error {
 	if len(args) == 0 || len(command) > 0 || !strings.ContainsAny(args[0], "./") || readScriptHead(args[0]) == "" {
 		return nil
 	}
-	return cli.Usagef("%s is a file, but the argument is the name of the job. To run a script of this directory, use %s", args[0], cli.SlurmCommands["sbatch"])
+	return cli.Usagef("expected a job name, but %s is a file", args[0]).Advise("To run a local script: `%s`", cli.SlurmCommands["sbatch"])
 }

@@ -13,6 +13,7 @@ import (
 	"berth/api/client"
 	"berth/cmd/berth/cli"
 	"berth/model"
+	"berth/model/message"
 	"berth/model/process"
 )
 
@@ -105,21 +106,22 @@ func (n *createFlags) useSetup(ctx context.Context, a *cli.App, cl *client.Clien
 
 // runSetup shows the output of the setup, and saves its image. The job of a failed setup stays, with its log.
 func (n *createFlags) runSetup(ctx context.Context, a *cli.App, cl *client.Client, s *setup, base *model.RunSpec) error {
-	a.PrintNote("The set-up of %s runs now, on %s. A change of one of these repeats it: %s",
-		berthFileName, base.Image, summarizeNames(append([]string{"that image", "its commands"}, s.files...)))
+	a.PrintNote("Running the setup in %s with image %s", berthFileName, base.Image)
+	a.PrintNote("It reruns when any of these change: %s", summarizeNames(append([]string{"the image", "the setup commands"}, s.files...)))
 	job, err := n.startSetup(ctx, a, cl, s, base)
 	if err != nil {
-		return fmt.Errorf("start the set-up: %w", err)
+		return fmt.Errorf("start setup: %w", err)
 	}
 	if err := waitForJob(ctx, a.WithOutputAsNotes(), cl, job, jobWaitFlags{logs: true}); ctx.Err() != nil {
-		return fmt.Errorf("interrupted: %s isn't created. Its set-up goes on, and the same command continues with it", n.request.Name)
+		return message.Errorf("interrupted before %s was created", n.request.Name).
+			Advise("Setup continues in the background. Run the same command again to resume")
 	} else if err != nil {
 		return s.failure(n.request.Name, err)
 	}
 	if _, err := cl.SaveImage(ctx, job.ID, model.SaveImageRequest{Reference: s.image, Source: s.source}); err != nil {
-		return fmt.Errorf("save the image of the set-up: %w", err)
+		return fmt.Errorf("save setup image: %w", err)
 	}
-	a.PrintNote("The set-up is saved as the image %s", s.image)
+	a.PrintNote("Setup saved as image %s", s.image)
 	_, err = cl.DeleteInstance(ctx, job.ID)
 	return err
 }
@@ -128,16 +130,16 @@ func (s *setup) failure(instance string, cause error) error {
 	if exit, ok := errors.AsType[*cli.ProcessExitError](cause); ok {
 		cause = fmt.Errorf("exit code %d", exit.Code)
 	}
-	advice := fmt.Sprintf("berth logs %s shows its output again. Below setup:, %s can have its command: and %s",
-		s.job, berthFileName, strings.Join(setupSettings, ":, ")+":")
+	err := message.Errorf("can't create %s: setup failed (%s)", instance, cli.ErrorText(cause)).
+		Advise("If it needs more resources, set %s under setup in %s", strings.Join(setupSettings, ", "), berthFileName)
 	if s.digest != "" {
-		advice += ". To use the last good set-up, add --image " + s.image
+		err = err.Advise("To use the last successful setup, add --image %s", s.image)
 	}
-	return fmt.Errorf("%s isn't created, because the set-up has failed (%s). %s", instance, cli.ErrorText(cause), advice)
+	return err.Advise("To see the logs: `berth logs %s`", s.job)
 }
 
 // setupDescription begins the description of the job of a setup. The source follows.
-const setupDescription = "set-up of " + berthFileName + " "
+const setupDescription = berthFileName + " setup "
 
 // startSetup returns the job of the setup. It continues with the job of an interrupted command, and deletes a job that
 // has failed or is out of date.

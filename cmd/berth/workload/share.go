@@ -14,7 +14,7 @@ import (
 
 // ShareCommand makes the commands for shares: directories of a node, such as datasets, that many instances can mount.
 func ShareCommand(a *cli.App) *cobra.Command {
-	return a.Group("share", "Show the shared data of the nodes", []string{"shares"}, nil, shareListCommand(a))
+	return a.Group("share", "List shared directories, such as datasets", []string{"shares"}, nil, shareListCommand(a))
 }
 
 func shareView(*cli.NameResolver) output.View[model.ShareOnNode] {
@@ -39,9 +39,9 @@ func shareAccess(s *model.ShareOnNode) string {
 	case s.Problem != "":
 		return "unavailable"
 	case s.ReadOnly:
-		return "read"
+		return "read-only"
 	}
-	return "read, write"
+	return "read-write"
 }
 
 func sizeOrNothing(mib int64) string {
@@ -54,14 +54,15 @@ func sizeOrNothing(mib int64) string {
 func shareListCommand(a *cli.App) *cobra.Command {
 	var o client.ListOptions
 	c := cli.ListCommand(a, cobra.Command{
-		Short: "List shares, with a row for each node that has the share",
-		Long: `Lists the directories that the operators of the nodes share with your workspaces, such
-as datasets. An instance or a job uses them with --share NAME, and finds the files in
-/shares/NAME. -o wide also shows notes and, to cluster admins, paths and workspaces.`,
+		Short: "List shared directories on each node",
+		Long: `List the directories, such as datasets, that are shared with your workspaces. Pass
+--share NAME to berth up or berth run to mount one at /shares/NAME.
+
+-o wide adds notes. Cluster admins also see paths and workspaces.`,
 		Example: `  berth share ls
   berth run train --share imagenet -- python train.py /shares/imagenet`,
 	}, cli.Shares.Where(&o), shareView)
-	c.Flags().StringVar(&o.Node, "node", "", "only shares of this node")
+	c.Flags().StringVar(&o.Node, "node", "", "show only shares on this node")
 	return c
 }
 

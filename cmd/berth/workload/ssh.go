@@ -24,13 +24,12 @@ func sshCommand(a *cli.App) *cobra.Command {
 	start := false
 	c := &cobra.Command{
 		Use:   "ssh [flags] INSTANCE [COMMAND [ARGUMENT...]]",
-		Short: "Connect to a running instance with OpenSSH's client",
-		Long: `Runs ssh, which connects to a running instance of any image. No key and no open port
-are needed: the connection goes through berthd, with your login. A command runs without
-a terminal, as with ssh.
+		Short: "Connect to a running instance over SSH",
+		Long: `Connect to a running instance with your local ssh client. This works with any image and
+needs no SSH key or open port, because it goes through berthd with your login. As with
+ssh, a command runs without a TTY unless you pass -t.
 
-berth ssh-config makes the same connection available to ssh, scp, rsync and editors by
-name: ssh nb.berth.`,
+To use plain ssh, scp, rsync or an editor instead, run berth ssh-config.`,
 		Example: `  berth ssh nb
   berth ssh nb nvidia-smi
   berth ssh -A -L 8080:localhost:8080 nb`,
@@ -38,15 +37,15 @@ name: ssh nb.berth.`,
 	}
 	f := c.Flags()
 	f.SetInterspersed(false)
-	f.BoolVar(&start, "start", false, "start a stopped instance")
+	f.BoolVar(&start, "start", false, "start the instance if it's stopped")
 	sshArgs := addSSHFlags(f)
 	c.RunE = func(c *cobra.Command, args []string) error {
 		if len(args) == 0 {
-			return cli.Usagef("berth ssh needs INSTANCE: berth ps shows them")
+			return cli.Usagef("missing INSTANCE").Advise("To list instances: `berth ps`")
 		}
 		program, err := exec.LookPath("ssh")
 		if err != nil {
-			return cli.Usagef("this machine has no ssh: install OpenSSH's client, or use berth shell %s", args[0])
+			return cli.Usagef("ssh not found in PATH").Advise("Install the OpenSSH client, or use `berth shell %s`", args[0])
 		}
 		options, err := sshOptions(a, start)
 		if err != nil {
@@ -72,13 +71,13 @@ name: ssh nb.berth.`,
 // the user has set, as arguments for ssh.
 func addSSHFlags(f *pflag.FlagSet) func() []string {
 	own := pflag.NewFlagSet("ssh", pflag.ContinueOnError)
-	own.BoolP("forward-agent", "A", false, "let programs of the instance use your SSH agent, for example for git push")
-	own.BoolP("no-command", "N", false, "only forward ports")
-	own.BoolP("no-terminal", "T", false, "no terminal")
-	own.BoolP("terminal", "t", false, "a terminal also for a command")
-	own.StringArrayP("local-forward", "L", nil, "forward a local port: PORT:HOST:PORT")
-	own.StringArrayP("remote-forward", "R", nil, "forward a port of the instance to this machine: PORT:HOST:PORT")
-	own.StringArrayP("dynamic-forward", "D", nil, "run a SOCKS proxy into the instance on a local port")
+	own.BoolP("forward-agent", "A", false, "forward your SSH agent, e.g. for git push")
+	own.BoolP("no-command", "N", false, "don't run a command, just forward ports")
+	own.BoolP("no-terminal", "T", false, "don't allocate a TTY")
+	own.BoolP("terminal", "t", false, "allocate a TTY, even when running a command")
+	own.StringArrayP("local-forward", "L", nil, "forward a local port to the instance (PORT:HOST:PORT)")
+	own.StringArrayP("remote-forward", "R", nil, "forward an instance port to this machine (PORT:HOST:PORT)")
+	own.StringArrayP("dynamic-forward", "D", nil, "open a SOCKS proxy to the instance on this local port")
 	f.AddFlagSet(own)
 	return func() (args []string) {
 		own.VisitAll(func(flag *pflag.Flag) {
@@ -98,7 +97,7 @@ func sshProxyCommand(a *cli.App) *cobra.Command {
 	start := false
 	c := &cobra.Command{
 		Use:    "ssh-proxy HOST",
-		Short:  "Connect standard input and output with SSH in an instance (for ssh's option ProxyCommand)",
+		Short:  "Proxy an SSH connection over stdin and stdout (for ProxyCommand)",
 		Hidden: true,
 		RunE: func(c *cobra.Command, args []string) error {
 			host := strings.Trim(args[0], "'") // the ssh of Windows uses no shell, which would remove the quotes
@@ -115,7 +114,7 @@ func sshProxyCommand(a *cli.App) *cobra.Command {
 			})(c, args)
 		},
 	}
-	c.Flags().BoolVar(&start, "start", false, "start a stopped instance")
+	c.Flags().BoolVar(&start, "start", false, "start the instance if it's stopped")
 	return c
 }
 

@@ -4,7 +4,6 @@ import (
 	"crypto/ed25519"
 	"crypto/rand"
 	"encoding/hex"
-	"errors"
 	"fmt"
 	"path/filepath"
 
@@ -12,6 +11,7 @@ import (
 
 	"berth/cmd/berth/cli"
 	"berth/cmd/berth/output"
+	"berth/model/message"
 )
 
 // sshHostSeed returns the Ed25519 seed of the SSH host key, in hexadecimal digits. The client sends the seed to the SSH
@@ -19,7 +19,7 @@ import (
 func sshHostSeed() (string, error) {
 	file, err := sshFile("ssh_host_key")
 	if err != nil {
-		return "", fmt.Errorf("the host key of instances can't be saved: %w", err)
+		return "", fmt.Errorf("save SSH host key: %w", err)
 	}
 	text, err := output.ReadOrCreate(file, func() string {
 		seed := make([]byte, ed25519.SeedSize)
@@ -27,7 +27,7 @@ func sshHostSeed() (string, error) {
 		return hex.EncodeToString(seed)
 	})
 	if err != nil {
-		return "", fmt.Errorf("create the host key of instances: %w", err)
+		return "", fmt.Errorf("create SSH host key: %w", err)
 	}
 	return text, nil
 }
@@ -41,7 +41,7 @@ func writeKnownHosts() (file string, err error) {
 	}
 	seed, err := hex.DecodeString(text)
 	if err != nil || len(seed) != ed25519.SeedSize {
-		return "", errors.New("the file ssh_host_key in the directory of your logins is damaged: delete the file")
+		return "", message.Errorf("ssh_host_key in berth's config directory is corrupt").Advise("Delete the file and try again")
 	}
 	key, err := ssh.NewPublicKey(ed25519.NewKeyFromSeed(seed).Public())
 	if err != nil {

@@ -17,7 +17,7 @@ func parseSweep(text string) ([]model.SweepParameter, error) {
 	name, list, _ := strings.Cut(text, "=")
 	values := splitValues(list)
 	if values[len(values)-1] == "" {
-		return nil, errors.New("must be a name and values, such as lr=0.1,0.01 or seed=1..5; an empty value can't be the last")
+		return nil, errors.New("expected NAME=VALUES with no trailing comma, e.g. lr=0.1,0.01 or seed=1..5")
 	}
 	return []model.SweepParameter{{Name: name, Values: values}}, nil
 }
@@ -49,7 +49,7 @@ func (f *arrayFlags) readSweep(all input.Setting) error {
 	for _, s := range settings {
 		p := model.SweepParameter{Name: s.Name, Values: s.Items()}
 		if s.IsObject() {
-			return fmt.Errorf("%s: %s: write a list such as [0.1, 0.01], or a range such as 1..5", s.Place, s.Name)
+			return fmt.Errorf("%s: %s: expected a list like [0.1, 0.01] or a range like 1..5", s.Place, s.Name)
 		} else if !s.IsList() {
 			text, _ := s.Values() // a single value has no error
 			p.Values = splitValues(text[0])
@@ -70,7 +70,8 @@ func noteUnusedValues(a *cli.App, r *model.CreateInstanceRequest, command []stri
 			return strings.Contains(text, "{"+p.Name+"}") && !strings.Contains(text, "${"+p.Name+"}") || strings.Contains(text, model.SweepVariable(p.Name))
 		}
 		if !slices.ContainsFunc(command, uses) && !slices.ContainsFunc(r.Env, func(v process.EnvVar) bool { return uses(v.Value) }) {
-			a.PrintNote("the command has no {%s}, so the program must read $%s; otherwise its jobs do the same work", p.Name, model.SweepVariable(p.Name))
+			a.PrintNote("warning: the command doesn't use {%s}, so tasks will repeat the same work unless they read $%s",
+				p.Name, model.SweepVariable(p.Name))
 		}
 	}
 }

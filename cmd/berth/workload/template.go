@@ -17,7 +17,7 @@ import (
 )
 
 func TemplateCommand(a *cli.App) *cobra.Command {
-	return a.Group("template", "Manage templates of instances", []string{"templates", "tmpl"}, templateNames,
+	return a.Group("template", "Manage instance and job templates", []string{"templates", "tmpl"}, templateNames,
 		templateListCommand(a), templateGetCommand(a), templateCreateCommand(a), templateRemoveCommand(a))
 }
 
@@ -30,7 +30,7 @@ func templateView(*cli.NameResolver) output.View[model.Template] {
 			{Title: "VARIABLES", Cell: func(t *model.Template) string {
 				return strings.Join(output.Map(t.Variables, variableText), " ")
 			}},
-			{Title: "BUILT IN", Wide: true, Cell: func(t *model.Template) string { return output.YesOrNothing(t.BuiltIn) }},
+			{Title: "BUILT-IN", Wide: true, Cell: func(t *model.Template) string { return output.YesOrNothing(t.BuiltIn) }},
 			{Title: "AGE", Cell: func(t *model.Template) string { return output.Age(t.CreatedAt) }},
 			{Title: "DESCRIPTION", Wide: true, Cell: func(t *model.Template) string { return t.Description }},
 		},
@@ -52,9 +52,9 @@ func initText(hasBerthInit *bool) string {
 	case hasBerthInit == nil:
 		return ""
 	case *hasBerthInit:
-		return "berth's"
+		return "provided by berth"
 	}
-	return "the image's"
+	return "provided by the image"
 }
 
 func templateDetail(t *model.Template) []output.Section {
@@ -76,9 +76,9 @@ func templateDetail(t *model.Template) []output.Section {
 		{Label: "Shares", Text: strings.Join(output.Map(t.Shares, func(m model.ShareMount) string { return m.Name + ":" + m.Target }), " ")},
 		{Label: "Resources", Text: resourcesText(&full)},
 		{Label: "Stoppable", Text: strconv.FormatBool(spec.Stoppable)},
-		{Label: "Stop grace", Text: words.Seconds(spec.StopGrace)},
+		{Label: "Grace period", Text: words.Seconds(spec.StopGrace)},
 		{Label: "Storage policy", Text: t.StoragePolicy},
-		{Label: "Built in", Text: output.YesOrNothing(t.BuiltIn)},
+		{Label: "Built-in", Text: output.YesOrNothing(t.BuiltIn)},
 		{Label: "Created", Text: output.Time(t.CreatedAt)},
 		{Label: "Updated", Text: output.Time(t.UpdatedAt)},
 	}
@@ -86,7 +86,7 @@ func templateDetail(t *model.Template) []output.Section {
 
 func templateListCommand(a *cli.App) *cobra.Command {
 	return cli.ListCommand(a, cobra.Command{
-		Short:   "List templates; a star marks required variables",
+		Short:   "List templates (* marks required variables)",
 		Example: `  berth template ls`,
 	}, cli.Templates.All(), templateView)
 }
@@ -94,7 +94,7 @@ func templateListCommand(a *cli.App) *cobra.Command {
 func templateGetCommand(a *cli.App) *cobra.Command {
 	return cli.GetCommand(a, cobra.Command{
 		Use:   "get NAME",
-		Short: "Show one template with its variables",
+		Short: "Show a template and its variables",
 		Example: `  berth template get demo
   berth template get demo -o yaml >mine.yaml`,
 	}, cli.Templates.Get, templateView)
@@ -106,13 +106,15 @@ func templateCreateCommand(a *cli.App) *cobra.Command {
 	c := &cobra.Command{
 		Use:   "create -f FILE",
 		Short: "Create a template from a file",
-		Long: `Creates a template from a YAML or JSON file with the keys of the API; - is standard
-input. Defaults: kind interactive, stoppable true, stop_grace_seconds 30. ${name} in
-image, command, env and ports stands for the value of a variable, and $${name} for the
-text ${name}. Existing instances aren't changed.
+		Long: `Create a template from a YAML or JSON file that uses the API's field names. By default,
+kind is interactive, stoppable is true and stop_grace_seconds is 30. Replacing a template
+doesn't affect existing instances.
 
-A secret may stand in env and in the paths of ports. The command gets it as an environment
-variable: don't put it into the arguments of a program, which all users of a node can read.`,
+Use ${name} to insert a variable in image, command, env or ports. Write $${name} for a
+literal ${name}.
+
+Secrets are allowed in env and in port paths. Have the command read them from the
+environment, because anyone on the node can see a process's arguments.`,
 		Example: `  berth template create -f - <<EOF
   name: shell
   image: debian:12
@@ -122,13 +124,13 @@ variable: don't put it into the arguments of a program, which all users of a nod
   EOF`,
 		RunE: a.WithClient(func(c *cobra.Command, cl *client.Client, _ []string) error {
 			if file == "" {
-				return cli.Usagef("%s needs -f FILE: see %s --help", c.CommandPath(), c.CommandPath())
+				return cli.Usagef("-f FILE is required").Advise("Run `%s --help` for usage", c.CommandPath())
 			}
 			var t model.Template
 			if err := a.ReadRequest(file, &t); err != nil {
 				return err
 			}
-			word, write := "written", cl.PutTemplate
+			word, write := "saved", cl.PutTemplate
 			if !replace {
 				word, write = "created", func(ctx context.Context, t model.Template) (*model.Template, error) {
 					return cl.Templates.Create(ctx, t)
@@ -139,13 +141,13 @@ variable: don't put it into the arguments of a program, which all users of a nod
 				return err
 			}
 			if name := secretArgument(made); name != "" {
-				a.PrintNote("all users of the nodes can read the arguments of programs, and the command seems to have $%s there: "+
-					"let the program read the secret from its environment, a file or standard input", name)
+				a.PrintNote("warning: the command appears to pass secret $%s as an argument, which anyone on the node can see", name)
+				a.PrintNote("Read it from the environment, a file or stdin instead")
 			}
 			return a.PrintResult(made, made.Name, "template %s %s", made.Name, word)
 		}),
 	}
-	c.Flags().StringVarP(&file, "file", "f", "", "file to read (-: standard input)")
+	c.Flags().StringVarP(&file, "file", "f", "", "template file, or - for stdin")
 	c.Flags().BoolVar(&replace, "replace", false, "replace an existing template")
 	return c
 }
@@ -170,7 +172,7 @@ func secretArgument(t *model.Template) string {
 func templateRemoveCommand(a *cli.App) *cobra.Command {
 	return cli.DeleteCommand(a, cobra.Command{
 		Use:     "rm NAME...",
-		Short:   "Delete templates; existing instances aren't changed",
+		Short:   "Delete templates (existing instances aren't affected)",
 		Example: `  berth template rm shell`,
 	}, cli.Templates, "template %s deleted")
 }

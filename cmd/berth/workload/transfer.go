@@ -50,7 +50,7 @@ func (t *transfer) addNote(note string, isFileIncomplete bool) {
 
 // skip notes an entry of an archive that isn't copied.
 func (t *transfer) skip(entry *tar.Header, reason string) {
-	t.addNote(fmt.Sprintf("%.200q wasn't copied: %s", entry.Name, reason), entry.Typeflag == tar.TypeReg)
+	t.addNote(fmt.Sprintf("skipped %.200q: %s", entry.Name, reason), entry.Typeflag == tar.TypeReg)
 }
 
 // pack writes an archive of local files.
@@ -76,9 +76,9 @@ func (t *transfer) finish(err error, destination string) error {
 	if err != nil {
 		return err
 	}
-	t.a.PrintLine("%s (%s) copied to %s", words.Count(t.done.Files, "file"), words.Bytes(t.done.Bytes), destination)
+	t.a.PrintLine("Copied %s (%s) to %s", words.Count(t.done.Files, "file"), words.Bytes(t.done.Bytes), destination)
 	if t.isFileIncomplete {
-		return errors.New("some files weren't copied, or not completely: see above")
+		return errors.New("some files were skipped or only partially copied")
 	}
 	return nil
 }

@@ -9,6 +9,7 @@ import (
 	"berth/cmd/berth/cli"
 	"berth/internal/words"
 	"berth/model"
+	"berth/model/message"
 )
 
 // With --recreate, berth up deletes the old instance and gives its volume to the new one. Checks, the user's confirmation,
@@ -39,8 +40,8 @@ func (u *upFlags) create(ctx context.Context, a *cli.App, cl *client.Client, old
 	}
 	inst, err := u.createWithFreeName(ctx, a, cl)
 	if err != nil && old != nil && u.request.Volume != "" {
-		return fmt.Errorf("%w. The files of %s are kept in the volume %s: when the cause is removed, %s uses them",
-			err, u.request.Name, u.request.Volume, u.upLine(u.typed.Name, "--volume", u.request.Volume))
+		return message.Errorf("%w", err).Advise("Your files are safe in volume %s. Fix the problem, then run `%s`",
+			u.request.Volume, u.upLine(u.typed.Name, "--volume", u.request.Volume))
 	}
 	if err != nil {
 		return err
@@ -68,8 +69,8 @@ func (u *upFlags) takeOver(ctx context.Context, cl *client.Client, old *model.In
 	}
 	u.request.Name, u.request.Volume = old.Name, volumeToKeep(ctx, cl, old)
 	if old.StoragePolicy == "delete" {
-		return cli.Usagef("%s can't be replaced: its storage policy is delete, so its files would be lost. Save them, then run berth rm %s and %s",
-			old.Name, old.Name, u.upLine(u.typed.Name))
+		return cli.Usagef(`can't recreate %s: its storage policy is "delete", so its files would be lost`, old.Name).
+			Advise("Save the files, then run `berth rm %s` and `%s`", old.Name, u.upLine(u.typed.Name))
 	}
 	return nil
 }
@@ -78,7 +79,7 @@ func (u *upFlags) takeOver(ctx context.Context, cl *client.Client, old *model.In
 func (u *upFlags) prepare(ctx context.Context, a *cli.App, cl *client.Client, old, planned *model.Instance) error {
 	plan := planned.Plan
 	if err := refuseImpossible(planned); err != nil && old != nil {
-		return fmt.Errorf("%s stays as it is: %w", old.Name, err)
+		return fmt.Errorf("%s left unchanged: %w", old.Name, err)
 	} else if err != nil && !u.noStart {
 		return err
 	}
@@ -109,10 +110,10 @@ func (u *upFlags) confirm(ctx context.Context, a *cli.App, cl *client.Client, ol
 	question := "Create %s?"
 	var others []grant
 	if old != nil {
-		question = "Replace the container of %s? Its files stay."
+		question = "Recreate %s? Its files will be kept."
 		others = u.grantsOfDisk(ctx, cl, old, image)
 		if u.upload.dir != "" && !u.upload.isFromFile() {
-			question = "Replace the container of %s, and its files by those of the uploaded directory? Files with other names stay."
+			question = "Recreate %s? Uploaded files will overwrite those with the same name."
 		}
 	}
 	question = fmt.Sprintf(question, u.request.Name)
@@ -133,7 +134,7 @@ func (u *upFlags) createWithFreeName(ctx context.Context, a *cli.App, cl *client
 		if inst, err := u.findInstance(ctx, cl); err != nil {
 			return nil, err
 		} else if inst != nil {
-			a.PrintNote("Another berth up has created %s for this directory meanwhile", inst.Name)
+			a.PrintNote("%s was just created for this directory by another command", inst.Name)
 			return inst, nil
 		}
 		if attempt > 0 {
@@ -183,7 +184,7 @@ func (u *upFlags) keepVolumeSize(ctx context.Context, a *cli.App, cl *client.Cli
 	if wanted, _ := changes[at].Wants.(float64); int64(wanted) >= v.SizeMiB { // encoding/json decodes numbers as float64
 		return changes, nil
 	}
-	a.PrintNote("The volume of %s keeps its size of %s, because a volume can't shrink", v.Name, words.Size(v.SizeMiB))
+	a.PrintNote("Keeping volume %s at %s because volumes can't shrink", v.Name, words.Size(v.SizeMiB))
 	u.request.Resources.StorageMiB = &v.SizeMiB
 	return slices.Delete(changes, at, at+1), nil
 }

@@ -9,6 +9,7 @@ import (
 	"berth/api/client"
 	"berth/cmd/berth/cli"
 	"berth/model"
+	"berth/model/message"
 )
 
 // With a berth.yaml, berth up names an instance after its local folder. The name may be taken by an instance of the
@@ -24,10 +25,11 @@ func (u *upFlags) setWantedName() error {
 	switch u.name = u.typed.Name; {
 	case u.name != "":
 	case u.file == nil:
-		return cli.Usagef("berth up needs a NAME, or a file %s in this directory or above: see berth up --help", berthFileName)
+		return cli.Usagef("missing NAME, and no %s found in this directory or its parents", berthFileName).
+			Advise("Run `berth up --help` for usage")
 	case u.folderName() == "":
-		return cli.Usagef("the directory %s can't give the instance its name, which needs letters from a to z or digits: "+
-			"add a line such as name: lab to %s, or use berth up NAME", filepath.Base(u.file.folder.Path), berthFileName)
+		return cli.Usagef("can't name the instance after directory %s: names need a letter (a-z) or digit", filepath.Base(u.file.folder.Path)).
+			Advise("Set a name in %s, or use `berth up NAME`", berthFileName)
 	default:
 		u.name = u.folderName()
 	}
@@ -94,19 +96,22 @@ func (u *upFlags) pickFreeName(ctx context.Context, a *cli.App, cl *client.Clien
 	}
 	holder, advice := "a job", ""
 	if taken != nil && taken.Kind == model.KindInteractive {
-		holder = cmp.Or(taken.LocalFolder.Path, "an instance without a "+berthFileName)
-		advice = ". To continue with its files in this directory: " + u.upLine(taken.Name, "--recreate")
+		holder = "an instance created without a " + berthFileName
+		if dir := taken.LocalFolder.Path; dir != "" {
+			holder = "the instance for directory " + dir
+		}
+		advice = "To use its files with this directory: " + u.upLine(taken.Name, "--recreate")
 	}
 	switch {
 	case u.typed.Name == "":
 	case taken.Kind != model.KindInteractive: // the server renames an ended job
 		return nil, nil
 	case u.recreate:
-		a.PrintNote("%s has belonged to %s", taken.Name, holder)
+		a.PrintNote("Taking over %s, %s", taken.Name, holder)
 		return taken, nil
 	default:
-		return nil, model.Errorf(model.CodeExists, "the name %s belongs to %s: choose another name, or start it as it is with berth start %[1]s%[3]s",
-			taken.Name, holder, advice)
+		return nil, model.Errorf(model.CodeExists, "name %s is taken by %s", taken.Name, holder).
+			Advise("Choose another name, or start it unchanged with `berth start %s`", taken.Name).Advise("%s", advice)
 	}
 	for n := 2; n == 2 || taken != nil; n++ {
 		suffix := "-" + strconv.Itoa(n)
@@ -115,6 +120,8 @@ func (u *upFlags) pickFreeName(ctx context.Context, a *cli.App, cl *client.Clien
 			return nil, err
 		}
 	}
-	a.PrintNote("The instance of this directory gets the name %s, because %s belongs to %s%s", u.request.Name, u.name, holder, advice)
+	for _, line := range message.New("Using the name %s because %s is taken by %s", u.request.Name, u.name, holder).Advise("%s", advice).Lines() {
+		a.PrintNote("%s", line)
+	}
 	return nil, nil
 }

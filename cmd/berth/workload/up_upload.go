@@ -33,8 +33,8 @@ func (u *upFlags) sendFiles(ctx context.Context, a *cli.App, cl *client.Client, 
 		hasRunOnVolume := r.Volume == old.Volume && !r.Times.Running.IsZero()
 		if hasRunOnVolume && path.Base(r.Spec.WorkDir) == dirName {
 			u.request.WorkDir = dirName
-			a.PrintNote("%s stays as it is on the volume of %s. To replace its files by those of this machine: %s",
-				r.Spec.WorkDir, old.Name, u.upLine(u.typed.Name, "--recreate", "--upload", u.upload.dir))
+			a.PrintNote("Keeping the existing %s in %s", r.Spec.WorkDir, old.Name)
+			a.PrintNote("To overwrite it with your local files: %s", u.upLine(u.typed.Name, "--recreate", "--upload", u.upload.dir))
 			return nil
 		}
 	}
@@ -65,8 +65,8 @@ func (u *upFlags) noteChangedFiles(a *cli.App, inst *model.Instance) {
 	for _, dir := range without(last.Followed, u.upload.followedByFile) {
 		flags = append(flags, "--follow-links", dir)
 	}
-	a.PrintNote("The code has changed since its upload to %s (%s). To upload it again, which replaces the container and the instance's versions of the files: %s",
-		inst.Name, summarizeNames(changed), u.upLine(u.typed.Name, flags...))
+	a.PrintNote("Local files changed since the last upload to %s: %s", inst.Name, summarizeNames(changed))
+	a.PrintNote("To recreate the container and overwrite its copies: %s", u.upLine(u.typed.Name, flags...))
 }
 
 // uploadKey names an instance among the instances of a folder. The key stays when --recreate replaces the instance.

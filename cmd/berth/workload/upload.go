@@ -38,9 +38,9 @@ type uploadFlags struct {
 }
 
 func (u *uploadFlags) addFlags(c *cobra.Command) {
-	c.Flags().StringVar(&u.dir, "upload", "", "copy this directory, such as ., to the volume before the first start, and start the command in it")
+	c.Flags().StringVar(&u.dir, "upload", "", "upload this local directory and use it as the working directory")
 	c.Flags().StringArrayVar(&u.followed, "follow-links", nil,
-		"with --upload, copy the targets of the links that lead into this directory, such as .dvc/cache; can be repeated")
+		"with --upload, follow symlinks into this directory, e.g. .dvc/cache (repeatable)")
 	cli.Must(c.MarkFlagDirname("upload"))
 	cli.Must(c.MarkFlagDirname("follow-links"))
 }
@@ -78,8 +78,8 @@ func (u *uploadFlags) send(ctx context.Context, a *cli.App, cl *client.Client, r
 		return fmt.Errorf("--upload %s: %w", u.dir, err)
 	}
 	r.WorkDir = source.Name
-	a.PrintNote("%s (%s, compressed %s) uploaded from %s", words.Count(t.done.Files, "file"), words.Bytes(t.done.Bytes),
-		words.Bytes(r.Upload.Size), u.dir)
+	a.PrintNote("Uploaded %s from %s (%s, %s compressed)", words.Count(t.done.Files, "file"), u.dir,
+		words.Bytes(t.done.Bytes), words.Bytes(r.Upload.Size))
 	return nil
 }
 
@@ -99,7 +99,7 @@ func (u *uploadFlags) selectFiles() (files *folder.Selection, followed []string,
 	}
 	if files = folder.Select(*source, followed); files.Err != nil {
 		source.Root.Close()
-		return nil, nil, fmt.Errorf("nothing was uploaded, because it isn't known which files to leave out: %w", files.Err)
+		return nil, nil, fmt.Errorf("upload aborted: can't tell which files to ignore: %w", files.Err)
 	}
 	return files, followed, nil
 }
@@ -114,9 +114,8 @@ func checkFollowed(root *folder.Folder, dirs []string) (resolved []string, err e
 			return nil, err
 		}
 		if !root.Contains(dir) {
-			return nil, cli.Usagef("%s can follow only links into its own directory, and %s is outside of %s. "+
-				"If you want to upload the files, name the directory on the command line: --follow-links DIRECTORY",
-				berthFileName, dir, root.Path)
+			return nil, cli.Usagef("%s can't follow links into %s, which is outside %s", berthFileName, dir, root.Path).
+				Advise("To upload those files anyway, pass --follow-links DIRECTORY")
 		}
 		resolved = append(resolved, dir)
 	}
@@ -139,10 +138,10 @@ func (u *uploadFlags) open() (*archive.Source, error) {
 		return nil, fmt.Errorf("--upload: %w", err)
 	}
 	if info, err := os.Stat(dir); err != nil || !info.IsDir() {
-		return nil, cli.Usagef("--upload %s isn't a directory", u.dir)
+		return nil, cli.Usagef("can't upload %s: not a directory", u.dir)
 	}
 	if dir == filepath.Dir(dir) {
-		return nil, cli.Usagef("--upload %s is the whole file system of this machine", u.dir)
+		return nil, cli.Usagef("can't upload the entire filesystem (%s)", u.dir)
 	}
 	open := os.OpenRoot
 	if u.confinedTo != nil {
@@ -150,7 +149,8 @@ func (u *uploadFlags) open() (*archive.Source, error) {
 	}
 	root, err := open(dir)
 	if errors.Is(err, folder.ErrOutside) {
-		return nil, cli.Usagef("%s can upload only what is in its own directory: %v. If you want to upload it, name it: --upload DIRECTORY", berthFileName, err)
+		return nil, cli.Usagef("%s can only upload from its own directory: %v", berthFileName, err).
+			Advise("To upload it anyway, pass --upload DIRECTORY")
 	}
 	if err != nil {
 		return nil, fmt.Errorf("--upload: %w", err)

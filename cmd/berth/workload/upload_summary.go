@@ -46,7 +46,8 @@ func (u *uploadFlags) summarize() (string, error) {
 			top = append(top, e.Name)
 		}
 	}
-	return fmt.Sprintf("%d (%s) of %s: %s", done.Files, words.Bytes(done.Bytes), source.Path, summarizeNames(slices.Concat(private, hidden, top))), nil
+	return fmt.Sprintf("%d (%s) from %s: %s", done.Files, words.Bytes(done.Bytes), source.Path,
+		summarizeNames(slices.Concat(private, hidden, top))), nil
 }
 
 // summarizeNames returns the first names, and shortens long names, so that a list can't move other lines out of the window.
@@ -73,14 +74,15 @@ const maxShownName = 60
 // deadLinksText says which links won't work in the instance, and how to copy their targets. If the targets may contain
 // secrets, as in ~/.ssh, the text doesn't suggest --follow-links, because people copy suggestions without checking.
 func deadLinksText(d folder.DeadLinks) string {
-	text := fmt.Sprintf("the link %s leads to %s, which isn't uploaded", summarizeNames(d.Names[:1]), d.Place)
+	text := fmt.Sprintf("symlink %s points to %s, which isn't uploaded", summarizeNames(d.Names[:1]), d.Place)
 	if len(d.Names) > 1 {
-		text = fmt.Sprintf("%s and %s lead to %s, which isn't uploaded", summarizeNames(d.Names[:1]), words.Count(len(d.Names)-1, "other link"), d.Place)
+		text = fmt.Sprintf("%s and %s point to %s, which isn't uploaded",
+			summarizeNames(d.Names[:1]), words.Count(len(d.Names)-1, "other symlink"), d.Place)
 	}
 	if mayHaveSecrets(d.Place) {
-		return text + " and may have secrets"
+		return text + " and may contain secrets"
 	}
-	return text + ": to copy the files, add --follow-links " + cli.LocalQuote(d.Place)
+	return text + ". To include it, add --follow-links " + cli.LocalQuote(d.Place)
 }
 
 // mayHaveSecrets reports whether a path without links contains the home directory, is among the hidden files of the home

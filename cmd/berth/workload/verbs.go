@@ -32,8 +32,8 @@ func shellCommand(a *cli.App) *cobra.Command {
 	c := &cobra.Command{
 		Use:   "shell INSTANCE",
 		Short: "Open a shell in a running instance",
-		Long: `Opens a shell on this terminal in a running instance, with any image: bash if the image
-has it, else sh. berth exec runs a single command, and berth ssh connects editors.`,
+		Long: `Open a shell in a running instance: bash if the image has it, otherwise sh.
+To run a single command, use berth exec. To connect an editor, see berth ssh-config.`,
 		Example: `  berth shell nb
   berth exec nb -- nvidia-smi`,
 		RunE: a.WithClient(func(c *cobra.Command, cl *client.Client, args []string) error {

@@ -16,7 +16,7 @@ import (
 )
 
 func VolumeCommand(a *cli.App) *cobra.Command {
-	return a.Group("volume", "Manage volumes and their backups, also of deleted instances", []string{"volumes", "vol"}, allVolumeNames,
+	return a.Group("volume", "Manage volumes and their backups", []string{"volumes", "vol"}, allVolumeNames,
 		volumeListCommand(a), volumeGetCommand(a), volumeMoveCommand(a), volumeBackupCommand(a), volumeBackupsCommand(a), volumeRestoreCommand(a),
 		volumeRemoveCommand(a), volumePruneCommand(a))
 }
@@ -34,7 +34,7 @@ func (l *listFlags) volumeView(n *cli.NameResolver) output.View[model.Volume] {
 			{Title: "ON DISK", Cell: spaceOnDisk},
 			{Title: "STATE", Cell: volumeState},
 			{Title: "POLICY", Cell: func(v *model.Volume) string { return v.Policy }},
-			{Title: "DELETION", Cell: volumeEnd},
+			{Title: "EXPIRES", Cell: volumeEnd},
 			{Title: "AGE", Cell: func(v *model.Volume) string { return output.Age(v.CreatedAt) }},
 			{Title: "LAST BACKUP", Cell: lastBackupCell},
 			{Title: "ID", Wide: true, Cell: func(v *model.Volume) string { return v.ID }},
@@ -55,7 +55,7 @@ func (l *listFlags) volumeView(n *cli.NameResolver) output.View[model.Volume] {
 				{Label: "Last backup", Text: lastBackupText(v)},
 				{Label: "Failed move", Text: failureText(v.MoveFailure)},
 				{Label: "Storage policy", Text: v.Policy},
-				{Label: "To be deleted", Text: output.Time(v.PurgeAt)},
+				{Label: "Expires", Text: output.Time(v.PurgeAt)},
 				{Label: "Created", Text: output.Time(v.CreatedAt)},
 				{Label: "Updated", Text: output.Time(v.UpdatedAt)},
 			}
@@ -81,11 +81,11 @@ func volumeState(v *model.Volume) string {
 	case v.Purging:
 		return "purging"
 	case v.IsMoving():
-		return fmt.Sprintf("moving %d %%", v.Incoming.Percent())
+		return fmt.Sprintf("moving %d%%", v.Incoming.Percent())
 	case v.Incoming != nil:
-		return fmt.Sprintf("restoring %d %%", v.Incoming.Percent())
+		return fmt.Sprintf("restoring %d%%", v.Incoming.Percent())
 	case v.ShowsBackup != "":
-		return "opened backup"
+		return "backup view"
 	case v.Detached:
 		return "detached"
 	case !v.OnDisk:
@@ -96,7 +96,7 @@ func volumeState(v *model.Volume) string {
 
 func lastBackupCell(v *model.Volume) string {
 	if v.BackupProblem != "" {
-		return cmp.Or(output.Ago(v.LastBackupAt), "none") + " (late)"
+		return cmp.Or(output.Ago(v.LastBackupAt), "none") + " (overdue)"
 	}
 	return output.Ago(v.LastBackupAt)
 }
@@ -104,15 +104,15 @@ func lastBackupCell(v *model.Volume) string {
 func lastBackupText(v *model.Volume) string {
 	text := cmp.Or(output.Time(v.LastBackupAt), "none")
 	if v.IsBackupCurrent {
-		text += ", with all files"
+		text += ", up to date"
 	} else if !v.ResultsBackupAt.IsZero() {
-		text = "of the results " + output.Time(v.ResultsBackupAt) + "; of the whole volume: " + text
+		text += "; results backed up " + output.Time(v.ResultsBackupAt)
 	}
 	switch {
 	case v.BackupProblem != "":
-		text += "; the next backup is late: " + v.BackupProblem
+		text += "; next backup is overdue: " + v.BackupProblem
 	case v.BackupFailure != nil:
-		text += "; a backup has failed at " + failureText(v.BackupFailure)
+		text += "; last attempt failed at " + failureText(v.BackupFailure)
 	}
 	return text
 }
@@ -134,7 +134,7 @@ func volumeSections(n *cli.NameResolver, i *model.Instance) []output.Section {
 	if err != nil || !v.MayHaveData() {
 		return sections
 	}
-	return append(sections, output.Section{Label: "Volume state", Text: volumeState(v) + ", on " + n.Node(v.Node)},
+	return append(sections, output.Section{Label: "Volume state", Text: volumeState(v) + " (on " + n.Node(v.Node) + ")"},
 		output.Section{Label: "Last backup", Text: lastBackupText(v)}, output.Section{Label: "Failed move", Text: failureText(v.MoveFailure)})
 }
 
@@ -156,18 +156,22 @@ func volumeEnd(v *model.Volume) string {
 func volumeListCommand(a *cli.App) *cobra.Command {
 	var l listFlags
 	c := cli.ListCommand(a, cobra.Command{
-		Short: "List the volumes of a workspace",
-		Long: `Lists the volumes of a workspace. A volume has the name of its instance. Other commands
-take this name or the id; if several deleted instances had the same name, they need the
-id (berth volume ls -o wide). SIZE is the size that the instance asked for. ON DISK
-is the space that the volume takes from its node: the whole size while a run uses the
-volume, otherwise only the space for its files.
+		Short: "List volumes",
+		Long: `List the volumes in a workspace. Each volume is named after its instance. If several have
+the same name, refer to them by ID (see -o wide).
 
-States: attached (used by an instance); detached (its instance was deleted; the volume
-is deleted at the time shown, unless you keep it with berth keep or use it with
-berth up --volume); lost (its node no longer has the data); deleted (only its backups
-are left, until the time shown); moving;
-restoring; opened backup (berth cp or berth ls has read a backup; deleted after a day).`,
+SIZE is the requested size. ON DISK is the space taken on the node: the full size while
+the volume is in use, otherwise just the size of its files.
+
+States:
+  attached     belongs to an instance
+  detached     its instance was deleted; expires unless you keep it (berth keep) or
+               reuse it (berth up --volume)
+  moving       being moved to another node
+  restoring    being restored from a backup
+  backup view  a backup opened by berth cp or berth ls; expires after a day
+  lost         its node no longer has the data
+  deleted      only its backups remain, until they expire`,
 		Example: `  berth volume ls
   berth volume ls -A -o wide`,
 	}, cli.Volumes.Where(&l.ListOptions), l.volumeView)
@@ -178,7 +182,7 @@ restoring; opened backup (berth cp or berth ls has read a backup; deleted after 
 func volumeGetCommand(a *cli.App) *cobra.Command {
 	return cli.GetCommand(a, cobra.Command{
 		Use:     "get NAME",
-		Short:   "Show one volume",
+		Short:   "Show details of a volume",
 		Example: `  berth volume get nb`,
 	}, cli.Volumes.Get, new(listFlags).volumeView)
 }
@@ -187,13 +191,13 @@ func volumeRemoveCommand(a *cli.App) *cobra.Command {
 	var purge bool
 	c := &cobra.Command{
 		Use:   "rm NAME[@WHEN]...",
-		Short: "Delete detached volumes with their data, or single backups",
-		Long: `Deletes detached volumes with their data. Their backups stay for seven days, or for the
-workspace's retention if that's shorter. On a terminal the command asks for confirmation.
-To delete the volume of an existing instance, delete the instance first.
+		Short: "Delete detached volumes or individual backups",
+		Long: `Delete detached volumes and their data. To delete an attached volume, delete its instance
+first. Backups are kept for 7 days, or for the workspace's retention period if shorter.
 
-NAME@WHEN deletes one backup. WHEN is its id, or a day or a time with only this backup.
-Only a cluster admin can delete the newest backup, or the one that undoes the last day.`,
+NAME@WHEN deletes a single backup. WHEN is a backup ID, or a date or time that matches
+exactly one backup. Only cluster admins can delete the latest backup, or the one needed
+to roll back the last 24 hours.`,
 		Example: `  berth volume rm nb --yes
   berth volume rm nb@2026-12-29T14:30`,
 		ValidArgsFunction: a.Complete(detachedVolumeNames),
@@ -206,29 +210,31 @@ Only a cluster admin can delete the newest backup, or the one that undoes the la
 			})
 		}),
 	}
-	c.Flags().BoolVar(&purge, "purge", false, "delete the backups now too (cluster admins only)")
+	c.Flags().BoolVar(&purge, "purge", false, "also delete the backups immediately (cluster admins only)")
 	return a.WithYesFlag(c)
 }
 
 func removeVolume(ctx context.Context, a *cli.App, cl *client.Client, ref string, purge bool) error {
-	if err := a.ConfirmOnTerminal("Delete volume %s with all its data?", ref); err != nil {
+	if err := a.ConfirmOnTerminal("Delete volume %s and all its data?", ref); err != nil {
 		return err
 	}
 	if err := cl.Volumes.DeleteWith(ctx, ref, map[string]any{"purge": purge}); err != nil {
 		return err
 	}
-	a.PrintLine("volume %s is being deleted", ref)
+	a.PrintLine("Deleting volume %s", ref)
 	return nil
 }
 
 func volumePruneCommand(a *cli.App) *cobra.Command {
 	return a.WithYesFlag(&cobra.Command{
 		Use:   "prune",
-		Short: "Delete all detached volumes of a workspace with their data",
-		Long: `Deletes all detached volumes of a workspace with their data: the volumes of
-deleted instances and jobs, and those that a restore has set aside, except while their
-node is away. Attached volumes stay, and so do volumes of other users, unless
-you are an owner or admin of the workspace. Backups stay for up to seven days.`,
+		Short: "Delete all detached volumes",
+		Long: `Delete your detached volumes in this workspace, along with their data. These are left over
+from deleted instances and jobs, or from restores. If you're a workspace owner or admin,
+this deletes everyone's detached volumes.
+
+Volumes that are waiting for their node to come back are skipped. Backups are kept for
+up to 7 days.`,
 		Example: `  berth volume prune`,
 		RunE: a.WithClient(func(c *cobra.Command, cl *client.Client, _ []string) error {
 			// Nobody has seen the newest files of a volume that waits for its node.
@@ -238,11 +244,11 @@ you are an owner or admin of the workspace. Backups stay for up to seven days.`,
 			}
 			ids := output.Map(volumes, func(v model.Volume) string { return v.ID })
 			if len(ids) == 0 {
-				a.PrintLine("there are no detached volumes")
+				a.PrintLine("No detached volumes")
 				return nil
 			}
 			if !a.Yes {
-				if err := a.Confirm("Delete %s of deleted instances with all data?", words.Count(len(ids), "volume")); err != nil {
+				if err := a.Confirm("Delete %s, including all data?", words.Count(len(ids), "detached volume")); err != nil {
 					return err
 				}
 			}
@@ -256,9 +262,9 @@ you are an owner or admin of the workspace. Backups stay for up to seven days.`,
 					return err
 				}
 			}
-			a.PrintLine("deleting %s", words.Count(len(ids)-others, "volume"))
+			a.PrintLine("Deleting %s", words.Count(len(ids)-others, "volume"))
 			if others > 0 {
-				a.PrintLine("%s of other users stay: only their owners, and owners and admins of the workspace, may delete them", words.Count(others, "volume"))
+				a.PrintLine("Skipped %s owned by other users (requires workspace owner or admin rights)", words.Count(others, "volume"))
 			}
 			return nil
 		}),
@@ -301,7 +307,7 @@ func volumeRetentionText(v *model.Volume) string {
 	case v.Policy == model.PolicyWithJob:
 		return "as long as the job"
 	case v.AwaitsNode && v.Policy != "retain":
-		return "until the node is back, and then by the storage policy " + v.Policy
+		return "until its node is back (then storage policy " + v.Policy + " applies)"
 	case v.PurgeAt.IsZero():
 		return "indefinitely"
 	}

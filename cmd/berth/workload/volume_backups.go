@@ -3,7 +3,6 @@ package workload
 import (
 	"cmp"
 	"context"
-	"fmt"
 	"strings"
 
 	"github.com/spf13/cobra"
@@ -13,28 +12,31 @@ import (
 	"berth/cmd/berth/output"
 	"berth/internal/words"
 	"berth/model"
+	"berth/model/message"
 )
 
 func volumeBackupCommand(a *cli.App) *cobra.Command {
 	return &cobra.Command{
 		Use:   "backup NAME",
-		Short: "Make a backup of a volume now",
-		Long: `Backs up a volume to another node or to the bucket of the cluster, and waits until the backup
-is complete. The instance may be running, and then pauses for a moment. By default, berth
-makes such a backup daily and after each stop.`,
+		Short: "Back up a volume now",
+		Long: `Back up a volume to another node or the cluster's bucket, and wait for it to finish.
+A running instance pauses briefly. By default, volumes are also backed up daily and after
+every stop.`,
 		Example: `  berth volume backup nb`,
 		RunE: a.WithClient(func(c *cobra.Command, cl *client.Client, args []string) error {
 			made, err := cl.BackUpVolume(c.Context(), args[0])
 			if err != nil {
 				return err
 			}
-			a.PrintNote("%s: its volume is backed up to %s", args[0], storeText(cli.NewNameResolver(c.Context(), cl), made))
+			a.PrintNote("Backing up %s to %s", args[0], storeText(cli.NewNameResolver(c.Context(), cl), made))
 			if made, err = cl.WaitForBackup(c.Context(), made); c.Context().Err() != nil {
-				return fmt.Errorf("interrupted: the backup continues in the background (berth volume backups %s)", args[0])
+				return message.Errorf("interrupted").
+					Advise("The backup continues in the background. To check on it: `berth volume backups %s`", args[0])
 			} else if err != nil {
 				return err
 			}
-			return a.PrintResult(made, made.ID, "%s has a backup of %s, with %s of new data", args[0], words.ExactTime(made.CreatedAt), words.Size(made.StoredMiB))
+			return a.PrintResult(made, made.ID, "Backed up %s as of %s (%s of new data)",
+				args[0], words.ExactTime(made.CreatedAt), words.Size(made.StoredMiB))
 		}),
 	}
 }
@@ -42,10 +44,10 @@ makes such a backup daily and after each stop.`,
 func volumeBackupsCommand(a *cli.App) *cobra.Command {
 	return &cobra.Command{
 		Use:   "backups NAME",
-		Short: "List the backups of the volumes of an instance",
-		Long: `Lists the backups of an instance's volume and of its earlier volumes, oldest first. The
-instance may be deleted. A backup is kept for up to 7 days after the next one, and the
-newest backup as long as its volume.
+		Short: "List an instance's backups",
+		Long: `List the backups of an instance's current and earlier volumes, oldest first. This also
+works for deleted instances. The latest backup is kept as long as its volume. Older ones
+are kept for up to 7 days after they're superseded.
 
 ` + whenHelp,
 		Example: `  berth volume backups nb
@@ -70,7 +72,7 @@ func backupView(n *cli.NameResolver) output.View[model.Backup] {
 			{Title: "AGE", Cell: func(c *model.Backup) string { return output.Age(c.CreatedAt) }},
 			{Title: "DATA", Cell: func(c *model.Backup) string { return words.Size(c.DataMiB) }},
 			{Title: "STORED", Wide: true, Cell: func(c *model.Backup) string { return words.Size(c.StoredMiB) }},
-			{Title: "STORE", Cell: func(c *model.Backup) string { return storeText(n, c) }},
+			{Title: "LOCATION", Cell: func(c *model.Backup) string { return storeText(n, c) }},
 			{Title: "STATE", Cell: backupState},
 			{Title: "ID", Wide: true, Cell: func(c *model.Backup) string { return c.ID }},
 			{Title: "VOLUME", Wide: true, Cell: func(c *model.Backup) string { return c.Subject.ID }},
@@ -87,13 +89,13 @@ func storeText(n *cli.NameResolver, c *model.Backup) string {
 func backupState(c *model.Backup) string {
 	switch {
 	case c.Phase == model.BackupOpen:
-		return "being written"
+		return "in progress"
 	case c.Problem != "":
 		return "damaged"
 	case c.IsUnreachable:
 		return "unreachable"
 	case c.IsOfDetached:
-		return "of an earlier volume"
+		return "from earlier volume"
 	}
 	return "complete"
 }
@@ -102,11 +104,12 @@ func volumeRestoreCommand(a *cli.App) *cobra.Command {
 	w := waitFlags{timeout: defaultWait}
 	c := &cobra.Command{
 		Use:   "restore NAME[@WHEN]",
-		Short: "Let an instance go on from a backup of its volume",
-		Long: `Gives the next run of an instance a new volume with the files of a backup, by default the
-latest. The instance must be stopped, unless its node is unreachable. Nothing is
-overwritten: the present volume is detached and kept, and berth cp VOLUME-ID:PATH . gets
-its files.
+		Short: "Restore an instance's volume from a backup",
+		Long: `Restore a backup (the latest by default) to a new volume, which the instance uses from its
+next start. The instance must be stopped, unless its node is unreachable.
+
+Nothing is overwritten. The current volume is detached and kept, and you can still copy
+files from it with berth cp.
 
 ` + whenHelp,
 		Example: `  berth volume restore nb --start
@@ -121,10 +124,14 @@ its files.
 			case inst.Status == model.StatusPending:
 				return printState(c.Context(), a, cl, inst)
 			}
-			return a.PrintResult(inst, inst.Name, "%s gets the files at its next start: berth start %s", inst.Name, inst.Name)
+			if err := a.PrintResult(inst, inst.Name, "%s will be restored at its next start", inst.Name); err != nil || !a.IsForPeople() {
+				return err
+			}
+			a.PrintLine("To start it: berth start %s", inst.Name)
+			return nil
 		}),
 	}
-	c.Flags().BoolVar(&w.enabled, "start", false, "also start the instance, and wait until it is running")
+	c.Flags().BoolVar(&w.enabled, "start", false, "start the instance and wait until it's running")
 	return c
 }
 
@@ -141,8 +148,8 @@ func restoreVolume(ctx context.Context, cl *client.Client, ref string) (*model.I
 	}
 	inst, err := cl.RestoreVolume(ctx, instance, from.ID)
 	if model.CodeOf(err) == model.CodeNotFound {
-		err = model.Errorf(model.CodeNotFound, "the instance of this backup was deleted").
-			Advise("`berth up NAME --template TEMPLATE --volume %s@%s` starts a new one from the backup", name, from.ID)
+		err = model.Errorf(model.CodeNotFound, "can't restore %s: the instance was deleted", name).
+			Advise("To create a new one from the backup: `berth up NAME --template TEMPLATE --volume %s@%s`", name, from.ID)
 	}
 	return inst, err
 }

@@ -2,7 +2,6 @@ package workload
 
 import (
 	"context"
-	"fmt"
 	"strings"
 
 	"github.com/spf13/cobra"
@@ -11,17 +10,18 @@ import (
 	"berth/cmd/berth/cli"
 	"berth/cmd/berth/output"
 	"berth/model"
+	"berth/model/message"
 )
 
 func volumeMoveCommand(a *cli.App) *cobra.Command {
 	return &cobra.Command{
 		Use:   "move NAME [NODE]",
-		Short: "Move the volume of a stopped instance to another node",
-		Long: `Moves a volume that no run uses, with all files and installed packages, and waits for
-its arrival. Without NODE, it goes to a suitable node with the most free storage.
-The volume stays on its node until the move is complete: name that node to cancel.
+		Short: "Move a stopped instance's volume to another node",
+		Long: `Move a volume, including installed packages, to another node and wait for it to finish.
+The volume must not be in use. NODE defaults to the eligible node with the most free
+storage. To cancel a move in progress, pass the volume's current node.
 
-berth start moves a volume by itself if the instance then starts much sooner.`,
+berth start moves a volume automatically if the instance can start much sooner elsewhere.`,
 		Example: `  berth volume move nb
   berth volume move nb gpu-3`,
 		ValidArgsFunction: func(c *cobra.Command, args []string, start string) ([]cobra.Completion, cobra.ShellCompDirective) {
@@ -38,7 +38,7 @@ berth start moves a volume by itself if the instance then starts much sooner.`,
 			if err != nil {
 				return err
 			}
-			return a.PrintResult(v, v.ID, "the volume of %s is on node %s", v.Name, cli.NewNameResolver(c.Context(), cl).Node(v.Node))
+			return a.PrintResult(v, v.ID, "volume %s is on node %s", v.Name, cli.NewNameResolver(c.Context(), cl).Node(v.Node))
 		}),
 	}
 }
@@ -55,7 +55,8 @@ func waitForVolume(ctx context.Context, a *cli.App, cl *client.Client, v *model.
 		p.Show(v.Name + ": " + bar + v.Message)
 	})
 	if ctx.Err() != nil {
-		return nil, fmt.Errorf("interrupted: the transfer continues in the background (berth volume get %s)", v.ID)
+		return nil, message.Errorf("interrupted").
+			Advise("The data is still being copied in the background. To check on it: `berth volume get %s`", v.ID)
 	}
 	return moved, err
 }

@@ -16,8 +16,8 @@ import (
 	"berth/model"
 )
 
-const whenHelp = `NAME@WHEN is the newest backup up to a time in your time zone: latest, today, yesterday,
-tuesday, 2026-12-29, 2026-12-29T14:30, or an age such as 3h. WHEN can also be a backup's id.`
+const whenHelp = `NAME@WHEN selects the latest backup as of WHEN, in your time zone: latest, today, yesterday,
+tuesday, 2026-12-29, 2026-12-29T14:30 or an age like 3h. WHEN can also be a backup ID.`
 
 // namesBackup reports whether a text has the form NAME@WHEN.
 func namesBackup(ref string) bool { return strings.Index(ref, "@") > 0 }
@@ -43,7 +43,7 @@ func takeBackup(ctx context.Context, a *cli.App, cl *client.Client, ref string) 
 	if err != nil {
 		return "", err
 	}
-	a.PrintNote("%s is the backup of %s", ref, output.Time(c.CreatedAt))
+	a.PrintNote("%s: using the backup from %s", ref, output.Time(c.CreatedAt))
 	return c.ID, nil
 }
 
@@ -74,7 +74,8 @@ func removeBackup(ctx context.Context, a *cli.App, cl *client.Client, ref string
 		return c.ID != model.CanonicalID(when) && (invalid != nil || c.CreatedAt.Before(first) || c.CreatedAt.After(last))
 	})
 	if len(all) != 1 {
-		return cli.Usagef("%s isn't the id, the day or the time of exactly one backup, so nothing is deleted: berth volume backups %s -o wide shows them", ref, name)
+		return cli.Usagef("%s must match exactly one backup (found %d)", ref, len(all)).
+			Advise("To list backups and their IDs: `berth volume backups %s -o wide`", name)
 	}
 	at := words.ExactTime(all[0].CreatedAt)
 	if err := a.ConfirmOnTerminal("Delete the backup of %s from %s?", name, at); err != nil {
@@ -83,7 +84,7 @@ func removeBackup(ctx context.Context, a *cli.App, cl *client.Client, ref string
 	if err := cl.Backups.Delete(ctx, all[0].ID); err != nil {
 		return err
 	}
-	a.PrintLine("the backup of %s from %s is being deleted", name, at)
+	a.PrintLine("Deleting the backup of %s from %s", name, at)
 	return nil
 }
 

@@ -238,7 +238,11 @@ func (h *Host) start(view state.View, run *model.Run, r *model.Report) container
 func (h *Host) findEnd(view state.View, run *model.Run, c *container) *model.RunReport {
 	age := c.ageAt(h.Now())
 	exit := func(phase model.Phase, code int) *model.RunReport {
-		return &model.RunReport{Phase: phase, Reason: model.ReasonExited, ExitCode: &code, Message: fmt.Sprintf("exit code %d after %s", code, words.Duration(age))}
+		text := fmt.Sprintf("exit code %d after %s", code, words.Duration(age))
+		if code == 1 {
+			text += ": application error"
+		}
+		return &model.RunReport{Phase: phase, Reason: model.ReasonExited, ExitCode: &code, Message: text}
 	}
 	if run.Phase.IsTerminal() || run.Desired == model.RunDesiredStopped {
 		return &model.RunReport{Phase: model.PhaseStopped, Reason: cmp.Or(run.StopReason, "stopped"), Message: cmp.Or(run.StopMessage, "stopped")}
@@ -254,9 +258,9 @@ func (h *Host) findEnd(view state.View, run *model.Run, c *container) *model.Run
 		return exit(model.PhaseSucceeded, 0)
 	case run.Spec.MaxDuration > 0 && age >= maxDuration(run):
 		return &model.RunReport{Phase: model.PhaseFailed, Reason: model.ReasonMaxDuration,
-			Message: "exceeded max duration of " + words.Seconds(run.Spec.MaxDuration)}
+			Message: "reached max duration (" + words.Seconds(run.Spec.MaxDuration) + ")"}
 	case lease.IsDeadline && lease.End.BootID == bootID && lease.End.BoottimeMS <= h.stamp().BoottimeMS:
-		return &model.RunReport{Phase: model.PhaseStopped, Reason: model.ReasonLeaseExpired, Message: "ran out of paid time"}
+		return &model.RunReport{Phase: model.PhaseStopped, Reason: model.ReasonLeaseExpired, Message: "time ran out and wasn't renewed"}
 	}
 	return nil
 }
