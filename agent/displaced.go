@@ -23,7 +23,7 @@ func stepDisplaced(in input) action {
 	switch {
 	case !a.Phase.IsTerminal() && !p.endSent:
 		return action{do: doReportEnd, end: newEndReport(a, model.PhaseFailed, reasonDisplaced,
-			"a container for this run from before the cluster restore is still on the node. For details: berth admin node orphans")}
+			"this run's old container (from before the cluster restore) is still on the node. For details: berth admin node orphans")}
 	case a.Phase.IsTerminal() && a.Unreleased && !p.release.isDone:
 		return action{do: doReleaseUnstarted}
 	}

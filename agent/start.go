@@ -130,7 +130,7 @@ func (w *worker) handleCreateError(in input, err error) {
 		w.reportDelay(in, reasonRuntimeInsecure, "waiting for the node's container runtime to be updated: "+err.Error())
 		w.retryLater("create", err)
 	case errors.Is(err, tenantfiles.ErrIncomplete):
-		w.reportDelay(in, reasonDeleting, "cleaning up or changing ownership of many files from an earlier run")
+		w.reportDelay(in, reasonDeleting, "preparing the volume (deleting or changing ownership of files from an earlier run)")
 		w.retryLater("create", err)
 	case runtime.IsUnavailable(err):
 		w.isContainerStale = true

@@ -51,7 +51,7 @@ func (p *PanicLog) Warning() string {
 	if time.Since(at) > panicWarningTime {
 		return ""
 	}
-	return fmt.Sprintf("%s failed at %s due to a bug in berthd; other work continues. "+
+	return fmt.Sprintf("%s failed at %s due to a bug in berthd, which is still running. "+
 		"Please report it with the stack trace: journalctl -u berthd -g 'recovered from panic'", p.latest, words.Time(at))
 }
 

@@ -57,7 +57,7 @@ func (a *autopilotLoop) describeServer(s *autopilot.Server, all []autopilot.Serv
 	case s.DivergedAt > 0:
 		out.Message = fmt.Sprintf("stopped: state diverged from the majority at index %d. On that node, run: berthd rejoin", s.DivergedAt)
 	case s.IsLeaving:
-		out.Message = "becoming a worker once the other servers have quorum without it and any replacement is a voter"
+		out.Message = "demotion pending: waiting for quorum among the other servers and for any replacement to become a voter"
 	case s.SilentFor > 0:
 		out.IsSilent = true
 		out.Message = "no response for " + words.Duration(s.SilentFor)

@@ -21,7 +21,7 @@ type Card struct {
 	LeftAt       time.Time   `json:"left_at,omitzero" doc:"when the card was removed from its node; absent if it's still installed"`
 	Faults       int         `json:"faults" doc:"total number of faults counted against the card"`
 	RecentFaults int         `json:"recent_faults" doc:"number of faults counted in the last 30 days"`
-	Replace      string      `json:"replace,omitempty" doc:"why the card should be replaced, if it should"`
+	Replace      string      `json:"replace,omitempty" doc:"reason to replace the card, if any"`
 	Entries      []CardEntry `json:"entries" doc:"card history, oldest first"`
 	// ReviewAt is the time at which Replace changes without a new entry; zero: never.
 	ReviewAt time.Time `json:"-"`
@@ -125,6 +125,6 @@ func (c *Card) Notices() []Notice {
 	if c.Replace == "" {
 		return nil
 	}
-	return []Notice{{Reason: ReasonReplace, Text: message.New("card needs replacing (%s)", c.Replace).
+	return []Notice{{Reason: ReasonReplace, Text: message.New("card should be replaced (%s)", c.Replace).
 		Advise("To export a report for a warranty claim: `berth admin device export %s`", c.UUID)}}
 }

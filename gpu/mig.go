@@ -59,7 +59,7 @@ type SliceOrder struct {
 	Start   int       `json:"start" cbor:"2,keyasint" doc:"starting memory slice"`
 	Remove  []string  `json:"remove,omitempty" cbor:"3,keyasint,omitempty" doc:"UUIDs of unused slices to remove first"`
 	Epoch   Epoch     `json:"epoch" cbor:"4,keyasint" doc:"Raft log position of the request"`
-	Failed  time.Time `json:"failed_at,omitzero" cbor:"5,keyasint,omitzero" doc:"when the node rejected the request, if it did"`
+	Failed  time.Time `json:"failed_at,omitzero" cbor:"5,keyasint,omitzero" doc:"when the request failed; omitted unless the node rejected it"`
 	Message string    `json:"message,omitempty" cbor:"6,keyasint,omitempty" doc:"why the request failed"`
 	Ordered time.Time `json:"ordered_at" cbor:"7,keyasint"`
 }

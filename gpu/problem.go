@@ -36,7 +36,7 @@ func (d *Device) Problem() Fault {
 	case d.RepairDrain() != "":
 		return d.repairProblem()
 	case d.IsDrained():
-		return Fault{Reason: ReasonDrained, Text: message.New("GPU is %s", d.DescribeDrains()).
+		return Fault{Reason: ReasonDrained, Text: message.New("GPU has been %s", d.DescribeDrains()).
 			Advise("A cluster admin can re-enable it: `berth admin device enable %s --all`", cmp.Or(d.Parent, d.UUID))}
 	case d.Unaccepted:
 		return Fault{Reason: ReasonUnaccepted, Text: message.New("new or changed GPU hasn't been accepted yet").

@@ -35,10 +35,10 @@ func (f RunFailures) AreSuspicious() bool { return len(f) >= suspiciousFailures 
 const ReasonRunsFail = "runs_fail"
 
 // RunsFailCause is the cause in the messages for ReasonRunsFail.
-const RunsFailCause = "several runs failed on it shortly after starting but worked elsewhere"
+const RunsFailCause = "several runs failed here shortly after starting but worked elsewhere"
 
 // RunsFailText returns a message for ReasonRunsFail. The command lets runs start again after the repair.
 func RunsFailText(repair, command string) message.Text {
 	return message.New(RunsFailCause).
-		Advise("Check the logs of a failed run, %s, then run `%s`", repair, command)
+		Advise("Check a failed run's logs, %s, and then run `%s`", repair, command)
 }

@@ -13,7 +13,7 @@ var (
 	runsLeased = gauge("runs_leased",
 		"Number of active runs with a lease, by whether they stop when it expires. Leader only.", "hard")
 	leasesOverdue = gauge("leases_overdue",
-		"Number of hard leases more than half elapsed (renewal is due at one quarter). Leader only.")
+		"Number of hard leases that are overdue for renewal (more than half elapsed). Leader only.")
 	leaseMinRemaining = gauge("lease_min_remaining_seconds",
 		"Seconds until the next overdue lease expires. Absent if none are overdue. Leader only.")
 	runWarnings = gauge("run_warnings", "Number of active runs that will be stopped soon, by reason. Leader only.", "reason")

@@ -60,7 +60,7 @@ func newRunCounters() *runCounters {
 		expiredLeases: register.NewCounter(counterOpts("leases_expired_total",
 			"Total number of runs stopped because their lease expired")),
 		unpaidTime: register.NewCounter(counterOpts("unpaid_seconds_total",
-			"Total time finished runs ran past what they had paid for")),
+			"Total time that finished runs ran past their paid time")),
 		registry: registry,
 	}
 	for _, k := range kinds {

@@ -56,7 +56,7 @@ func (c *AuditVerifier) Verify(r *AuditRecord) error {
 	digest := sha256.Sum256([]byte(r.ChainHash(r.Hash))) // covers all fields
 	switch {
 	case r.Number == 0:
-		return fmt.Errorf("audit record has no number: it was inserted or modified")
+		return fmt.Errorf("audit record has no sequence number: it was inserted or modified")
 	case c.first == nil && r.Number == 1 && r.Hash != r.ChainHash(""):
 		return fmt.Errorf("audit record 1 was modified after it was written")
 	case c.first == nil:

@@ -20,7 +20,7 @@ type NodeVolume struct {
 	Owner   string `json:"owner"`
 	DataMiB int64  `json:"data_mib"`
 	Message string `json:"message,omitempty" doc:"move progress, or why the volume isn't moving"`
-	IsStuck bool   `json:"is_stuck,omitempty" doc:"whether the drain is unable to move the volume"`
+	IsStuck bool   `json:"is_stuck,omitempty" doc:"whether the volume can't be moved"`
 }
 
 // Time that runs get before a draining node stops them.

@@ -50,7 +50,7 @@ type Node struct {
 	// The API fills these fields in answers.
 	Runs            []NodeRun     `json:"runs,omitempty" cbor:"-" doc:"runs whose containers or GPUs haven't been released yet"`
 	RunsMessage     string        `json:"runs_message,omitempty" cbor:"-" doc:"what happens to the runs on a drained, unreachable or fenced node"`
-	BackupsLeft     int           `json:"backups_left,omitempty" cbor:"-" doc:"backups a volume drain still has to make before the node can be removed safely (capped at 1000)"`
+	BackupsLeft     int           `json:"backups_left,omitempty" cbor:"-" doc:"number of backups still needed before the node can be removed safely (capped at 1000)"`
 	Stuck           []string      `json:"stuck,omitempty" cbor:"-" doc:"data a volume drain can't back up and that would be lost with the node, with reasons (max 20 entries)"`
 	Volumes         []NodeVolume  `json:"volumes,omitempty" cbor:"-" doc:"volumes that still have data on a drained node; visible only to cluster admins"`
 	Free            FreeCapacity  `json:"free" cbor:"-" doc:"capacity available to new runs"`

@@ -28,8 +28,8 @@ type NodeFacts struct {
 	CUDAVersion    string       `json:"cuda_version,omitempty" cbor:"14,keyasint,omitempty"`
 	PublishAddress string       `json:"publish_address,omitempty" cbor:"15,keyasint,omitempty"`
 	Sharing        string       `json:"gpu_sharing,omitempty" cbor:"16,keyasint,omitempty" enum:"timeslice" doc:"GPU sharing mode; omitted if sharing is off"`
-	Weakness       string       `json:"weakness,omitempty" cbor:"17,keyasint,omitempty" doc:"why container isolation is weakened on this node, if it is" max:"message"`
-	DNSProblem     message.Text `json:"dns_problem,omitzero" cbor:"30,keyasint,omitzero" doc:"why DNS resolution is failing in the node's containers, if it is"`
+	Weakness       string       `json:"weakness,omitempty" cbor:"17,keyasint,omitempty" doc:"why container isolation is weakened on this node; omitted if it isn't" max:"message"`
+	DNSProblem     message.Text `json:"dns_problem,omitzero" cbor:"30,keyasint,omitzero" doc:"why DNS resolution is failing in the node's containers; omitted if it works"`
 	LogProblem     string       `json:"log_problem,omitempty" cbor:"600,keyasint,omitempty" doc:"set if log storage for finished runs is nearly full" max:"message"`
 	DiskProblem    string       `json:"disk_problem,omitempty" cbor:"220,keyasint,omitempty" doc:"set if the data directory's disk is nearly full" max:"message"`
 	// GPUHostPercent is [gpu] node_percent.

@@ -48,7 +48,7 @@ type NotificationKindInfo struct {
 var NotificationKinds = []NotificationKindInfo{
 	{NotifyEnded, false, "a run, gang or array finished (unless you stopped it)"},
 	{NotifyFailed, false, "a run failed or was lost, or a job can never start"},
-	{NotifyEndsSoon, false, "a run is about to be stopped, or an instance or volume deleted"},
+	{NotifyEndsSoon, false, "a run will be stopped soon, or an instance or volume will be deleted soon"},
 	{NotifyBudget, false, "a run was or will be stopped because a budget ran out"},
 	{NotifyIdle, false, "a run was or will be stopped because its GPUs are idle"},
 	{NotifyStarted, false, "a queued run started"},

@@ -39,13 +39,13 @@ type Placement struct {
 	Fits       bool               `json:"fits"`
 	Node       string             `json:"node,omitempty" doc:"node ID"`
 	Devices    []DeviceAllocation `json:"devices,omitempty"`
-	Resources  *Resources         `json:"resources,omitempty" doc:"resources the run gets at this or the expected placement; omitted if no placement is known or the request specifies all amounts"`
+	Resources  *Resources         `json:"resources,omitempty" doc:"resources allocated at the current or expected placement; omitted if no placement is known or the request specifies all amounts"`
 	Reason     string             `json:"reason,omitempty" doc:"why the run doesn't fit, e.g. waiting_for_gpu; empty if it fits"`
 	Message    string             `json:"message"`
 	Impossible bool               `json:"impossible,omitempty" doc:"whether no node in the cluster could ever fit the run"`
 	Expected   *ExpectedPlace     `json:"expected,omitempty" doc:"likely future placement; omitted if unknown or if the run fits now"`
 	Denied     string             `json:"denied,omitempty" doc:"why the run can't start even though it fits: a dependency, limit, budget or kill switch. Omitted if nothing blocks it or if count is more than 1"`
-	Price      *RunPrice          `json:"price,omitempty" doc:"price at this or the expected placement; omitted if free or if no placement is known"`
+	Price      *RunPrice          `json:"price,omitempty" doc:"price at the current or expected placement; omitted if free or if no placement is known"`
 }
 
 // Explanation explains the status of an instance.

@@ -17,7 +17,7 @@ type QueueEntry struct {
 	Resources Resources `json:"resources"`
 	Since     time.Time `json:"since" doc:"when the run started waiting"`
 	Reason    string    `json:"reason" doc:"why the run is waiting, e.g. waiting_for_gpu"`
-	MaxRate   int64     `json:"max_rate_micro_usd_per_hour,omitempty" doc:"highest hourly price the run or its gang could be placed at; omitted in lists"`
+	MaxRate   int64     `json:"max_rate_micro_usd_per_hour,omitempty" doc:"maximum hourly price for the run or its gang, across possible placements; omitted in lists"`
 
 	StartsAt       time.Time `json:"starts_at,omitzero" doc:"expected start, assuming all runs use their full duration and no new run goes first; omitted if unknown"`
 	UnknownBecause string    `json:"unknown_because,omitempty" doc:"why the start time is unknown, e.g. a blocking run has no time limit"`

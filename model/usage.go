@@ -108,7 +108,7 @@ type UsageRow struct {
 	// Idle and broken GPUs:
 	IdleGPUMS   int64 `json:"idle_gpu_ms,omitempty" doc:"portion of gpu_ms when the GPUs were idle"`
 	IdleSpent   int64 `json:"idle_micro_usd,omitempty" doc:"portion of spent_micro_usd spent on idle GPUs, including their runs' CPUs and memory"`
-	BrokenGPUMS int64 `json:"broken_gpu_ms,omitempty" doc:"GPU time not charged because a GPU was broken; omitted in hourly reports"`
+	BrokenGPUMS int64 `json:"broken_gpu_ms,omitempty" doc:"GPU time not charged because of a GPU fault; omitted in hourly reports"`
 	// Tokens of the steps of external runs:
 	PromptTokens     int64 `json:"prompt_tokens,omitempty"`
 	CompletionTokens int64 `json:"completion_tokens,omitempty"`
@@ -139,7 +139,7 @@ type UsageReport struct {
 // UnusedTime has the parts of a run's time in which GPUs of the run did no work, in milliseconds.
 type UnusedTime struct {
 	// BrokenMS is the time in which a GPU of the run was broken. This time isn't charged.
-	BrokenMS int64 `json:"broken_ms,omitempty" cbor:"1,keyasint,omitempty" doc:"time not charged because a GPU was broken"`
+	BrokenMS int64 `json:"broken_ms,omitempty" cbor:"1,keyasint,omitempty" doc:"time not charged because of a GPU fault"`
 	// IdleMS is the time in which all GPUs worked and were idle. While a part of the GPUs is idle, this part of
 	// the time counts: an hour with one of four GPUs idle adds 15 minutes.
 	IdleMS int64 `json:"idle_ms,omitempty" cbor:"2,keyasint,omitempty" doc:"charged time when the GPUs were idle, prorated if only some were"`

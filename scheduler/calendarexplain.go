@@ -48,13 +48,13 @@ func (r *round) explainOwnReservation(request *Request) *Reason {
 		return nil
 	}
 	return &Reason{Code: CodeWaitingForReservation, Message: fmt.Sprintf(
-		"waiting for free GPUs, or for its reservation %s to start at %s", first.Name, words.Time(first.From))}
+		"waiting for free GPUs, or for reservation %s to start at %s", first.Name, words.Time(first.From))}
 }
 
 // withConfinement adds to the reason of a waiting run that it may use only the GPUs of its reservation.
 func withConfinement(request *Request, d Decision) Decision {
 	if request.calendarInput.isConfined && d.Reason != nil && slices.Contains(resourceWaits, d.Reason.Code) {
-		const summary = "waiting for its reserved GPUs: a concurrency limit prevents it from using others"
+		const summary = "waiting for reserved GPUs: using others would exceed a concurrency limit"
 		reason := *d.Reason
 		reason.Message, reason.Summary = summary+"; "+reason.Message+". To see the limits: berth workspace get", summary
 		d.Reason = &reason

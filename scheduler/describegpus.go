@@ -102,8 +102,8 @@ func (c candidate) describeDrains() string {
 	case 0:
 		return ""
 	case 1:
-		return fmt.Sprintf(" (%s/%d is %s)", c.host.node.Name, drained[0].Index, drained[0].DescribeDrains())
+		return fmt.Sprintf(" (%s/%d has been %s)", c.host.node.Name, drained[0].Index, drained[0].DescribeDrains())
 	}
-	return fmt.Sprintf(" (%s/%d is %s, plus %s)",
+	return fmt.Sprintf(" (%s/%d has been %s, plus %s)",
 		c.host.node.Name, drained[0].Index, drained[0].DescribeDrains(), words.Count(len(drained)-1, "more drained GPU"))
 }

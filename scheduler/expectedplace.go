@@ -82,7 +82,7 @@ func (o *outlook) describeEnd(ended *endedRun) string {
 	if array := view.Instance(ended.run.Array); name == "" {
 		name = "a run in another workspace"
 	} else if array != nil {
-		name = "a job in " + array.Name
+		name = "a task in " + array.Name
 	}
 	if ended.isStopped {
 		return fmt.Sprintf("when %s is stopped on %s", name, view.Node(ended.run.Node).Name)

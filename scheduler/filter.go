@@ -94,7 +94,7 @@ var kindFilter = &filter{
 	describe: func(c candidate) string {
 		switch {
 		case !c.host.node.HasReportedDevices:
-			return "has not reported any GPUs yet"
+			return "has no GPU inventory yet"
 		case c.matching == 0 && c.missing > 0:
 			return fmt.Sprintf("has %s that the driver no longer detects", kindText(c.demand, 0))
 		case c.matching == 0 && c.unusableReason != "":

@@ -79,7 +79,7 @@ func (r *round) explainGangPlaces(code Code, reservedPlaces []*reservedPlace, si
 	if more := len(names) - maxNames; more > 0 {
 		names = append(names[:maxNames], fmt.Sprintf("%d more", more))
 	}
-	text, end := fmt.Sprintf("waiting for all %d ranks to fit: reserved %s", size, strings.Join(names, ", ")), ""
+	text, end := fmt.Sprintf("waiting for resources for %d ranks: capacity reserved on %s", size, strings.Join(names, ", ")), ""
 	switch e := reservedPlaces[0].earliest; {
 	case e.byPreemption:
 		end = " (preempting lower-priority runs)"

@@ -245,7 +245,7 @@ func (o *outlook) describeEndless(blockers []*allocation) string {
 	case isEnding(first):
 		return who + comma + " is taking too long to stop"
 	case first.IsEndPostponed:
-		return who + comma + " was already extended and may be again"
+		return who + comma + " has been extended and may be extended again"
 	}
 	return who + comma + " has no time limit"
 }

@@ -41,7 +41,7 @@ func (p *reclaimPlan) reason(node string, c claim) *Reason {
 		whose = "runs that overtook it"
 	}
 	return &Reason{Code: CodeWaitingForBorrowedGPUs, Message: fmt.Sprintf(
-		"waiting for %s: %s %s (%s warning, then a grace period)", node, action, whose, words.Duration(model.ReclaimWarningTime))}
+		"waiting for node %s: %s %s (%s warning, then a grace period)", node, action, whose, words.Duration(model.ReclaimWarningTime))}
 }
 
 // planReclaim returns a plan for each rank; nil: a rank has none. The victims of a later rank may leave room for

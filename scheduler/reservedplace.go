@@ -163,7 +163,7 @@ func (res *reservedPlace) reasonForOthers(now time.Time, delay time.Duration) *R
 	text := fmt.Sprintf("waiting in line: %s is reserved for a run ahead in the queue", res.unreserved.node.Name)
 	reason := &Reason{Code: CodeWaitingForTurn, Message: text, Summary: text}
 	if start := res.earliest.start; start.IsZero() {
-		reason.Message += ". It could start there now with a --max-duration"
+		reason.Message += ". Setting --max-duration would let it start there now"
 	} else if start = start.Add(-delay); start.After(now) {
 		reason.Message += ". It could start there now with a --max-duration that ends before " + words.Time(start)
 	}

@@ -64,7 +64,7 @@ func explainReservedRoom(options []sliceOption) *Reason {
 		o := &options[i]
 		used := o.layout.InUse()
 		for range mig.PossiblePlacements(&used, o.profile.Name) {
-			return &Reason{Code: CodeWaitingForTurn, Message: fmt.Sprintf("waiting in line: the room for a %s slice on %s is reserved for a run ahead in the queue",
+			return &Reason{Code: CodeWaitingForTurn, Message: fmt.Sprintf("waiting in line: space for a %s slice on %s is reserved for an earlier run",
 				o.profile.Name, o.host.deviceName(o.gpu))}
 		}
 	}

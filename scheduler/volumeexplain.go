@@ -45,7 +45,7 @@ func (c candidate) describeHome() string {
 		return "is " + closed
 	}
 	if c.demand.request.volume.hasFreeHost {
-		return "is busy for now"
+		return "is busy"
 	}
 	return ""
 }

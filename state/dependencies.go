@@ -322,7 +322,7 @@ func (t dependencyRules) update(inst *model.Instance) {
 	}
 	// A gang gets only one event, from the rank with rank 0.
 	if reason == model.ReasonDependencyFailed && inst.Reason != reason && inst.Rank == 0 {
-		t.addEventOf("instance.never_starts", inst, reason, "instance "+inst.Name+": "+message)
+		t.addEventOf("instance.never_starts", inst, reason, message)
 	}
 }
 

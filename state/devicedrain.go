@@ -84,7 +84,7 @@ func (t deviceRules) drain(d *gpu.Device, drain gpu.Drain) {
 	}
 	t.putDrained(&n)
 	if isNews {
-		t.addEventOf("device.drained", &n, gpu.ReasonDrained, t.name(&n)+" drained "+drain.Describe())
+		t.addEventOf("device.drained", &n, gpu.ReasonDrained, t.name(&n)+" has been drained "+drain.Describe())
 		t.cards.addNote(&n, gpu.CardDrained, "drained "+drain.Describe(), "")
 	}
 	t.enforceDeadlines(&n)
@@ -178,7 +178,7 @@ func (t deviceRules) enforceDeadlines(d *gpu.Device) {
 		}
 		drain.DeadlinePassed = true
 		for _, run := range active {
-			t.runs.stop(runs.Get(t, "id", run.ID), model.ReasonGPUDrained, t.name(d)+" drained "+drain.Describe())
+			t.runs.stop(runs.Get(t, "id", run.ID), model.ReasonGPUDrained, t.name(d)+" has been drained "+drain.Describe())
 		}
 		active = nil
 	}

@@ -73,7 +73,7 @@ func (c *CancelRepair) apply(t *entryTx) error {
 	case !o.IsActive() && !o.HasFailed():
 		return model.Errorf(model.CodeConflict, "%s isn't being repaired", t.devices.name(d))
 	case t.at.Before(o.CancelableAt()) && nodes.Get(t, "id", d.Node).Reachable:
-		return model.Errorf(model.CodeConflict, "can't cancel the repair of %s during the %s step", t.devices.name(d), o.Step).
+		return model.Errorf(model.CodeConflict, "can't cancel the repair of %s at this step (%s)", t.devices.name(d), o.Step).
 			Advise("Try again when the step finishes, or after %s if it hangs", words.Time(o.CancelableAt()))
 	}
 	t.devices.endRepair(d, *d.RepairOrder, gpu.RepairCanceled, "canceled by "+t.env.Principal)

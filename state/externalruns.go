@@ -133,7 +133,7 @@ func (t *entryTx) checkExternalRuns(run *model.Run, w *model.Workspace) *model.E
 	if limit := w.Limits.MaxConcurrentRuns; claim.HalfOfWorkspace && limit != nil {
 		own, left := CountRuns(t, RunScope{w.ID, run.User}, RunsActive).External, *limit-runCountOf(t, w.ID, RunsActive)-runCountOf(t, w.ID, RunsWaiting)
 		if own >= left {
-			return halfError(model.CodeConcurrency, "user "+run.User, own, left, "Finish an external run")
+			return halfError(model.CodeConcurrency, "user "+run.User, own, left, "Wait for one of your external runs to finish")
 		}
 	}
 	if limit := monthlyLimit(w); claim.HalfOfWorkspace && limit != nil {

@@ -40,7 +40,7 @@ func (t placer) tryPlaceGang(ranks []Placement, place placeFunc) (reason, messag
 	for i := range ranks {
 		s, run := &ranks[i].Suggestion, t.pendingRun(&ranks[i])
 		if run == nil || s.Node == "" || len(s.Preempt) > 0 { // a run that is named twice isn't pending any more
-			return model.ReasonWaitingForGang, fmt.Sprintf("waiting for resources for all %d ranks", first.Size)
+			return model.ReasonWaitingForGang, fmt.Sprintf("waiting for resources for %d ranks", first.Size)
 		}
 		request := newAdmissionRequest(t, run, s, t.at)
 		laterRate -= request.quote.Rate
@@ -50,6 +50,9 @@ func (t placer) tryPlaceGang(ranks []Placement, place placeFunc) (reason, messag
 			reason, message = string(denial.Code), denial.Message
 		} else {
 			reason, message = place(run, s, request.quote)
+		}
+		if reason != "" && i == 0 {
+			return reason, message
 		}
 		if reason != "" {
 			return reason, fmt.Sprintf("only %d of %d ranks fit: %s", i, run.Size, message)

@@ -83,7 +83,7 @@ func describeOveruse(in memdb.Reader, run *model.Run, d *gpu.Device, usedMiB int
 	fraction, name := run.Devices[0], instances.Get(in, "id", cmp.Or(run.Array, run.Instance)).Name
 	used, allowed := words.Sizes(usedMiB, fraction.FractionMiB(&d.Info))
 	return message.New("using %s of GPU memory, but a %s GPU fraction allows only %s", used, words.Percent(int64(fraction.Milli)), allowed).
-		Advise("Request more (`berth set %s --gpu-fraction %d%%`)", name, min(100, (usedMiB*100+d.MemoryMiB-1)/d.MemoryMiB)).
+		Advise("Request a larger fraction (`berth set %s --gpu-fraction %d%%`)", name, min(100, (usedMiB*100+d.MemoryMiB-1)/d.MemoryMiB)).
 		Advise("Or cap memory use with torch.cuda.set_per_process_memory_fraction(%s) for PyTorch, "+
 			"XLA_PYTHON_CLIENT_MEM_FRACTION=%[1]s for JAX, TF_FORCE_GPU_ALLOW_GROWTH=true for TensorFlow", words.Milli(int64(fraction.Milli)))
 }

@@ -264,7 +264,7 @@ func (t instanceRules) checkChangeAtPriority(old, n *model.Instance) error {
 		return nil
 	}
 	return t.deniedError(fmt.Sprintf(
-		"only cluster admins can change the resources, time limits or preemptibility of %s unless its priority (%d) is reset to 0",
+		"%s has elevated priority (%d), so only cluster admins can change its resources, time limits or preemptibility",
 		old.Name, old.Priority))
 }
 

@@ -29,7 +29,7 @@ func (t keyRules) confine(what string, b *model.Restrictions) error {
 		limits = append(limits, "from "+shortList(own.AllowedIPs))
 	}
 	if len(limits) > 0 {
-		t.result.Notice = what + " is only valid " + strings.Join(limits, " and ") + ", the same as " + t.callerCredential()
+		t.result.Notice = what + " is only valid " + strings.Join(limits, " and ") + ", matching the restrictions on " + t.callerCredential()
 	}
 	b.IssuedWith, b.IssuedBy = own.IssuedWith, t.peopleBehindCaller()
 	return t.checkRestrictions(what, b)

@@ -79,7 +79,7 @@ func (t nodeRules) checkRemoval(n *model.Node, loseVolumes bool) error {
 		"If only berthd is broken, run berthd rejoin on the node instead. " +
 		"If the node is gone for good, use `berth admin node remove %[1]s --lose-volumes` (backups on other nodes are kept)"
 	if left := t.volumes.describeOn(n.ID); len(left) > 0 {
-		return model.Errorf(model.CodeConflict, "removing node %s would lose the data on %s: %s",
+		return model.Errorf(model.CodeConflict, "removing node %s would lose the data in %s: %s",
 			n.Name, words.Count(len(left), "volume"), shortList(left)).Advise(advice, n.Name)
 	}
 	if lost := describeOnlyCopies(t, n.ID, t.at); len(lost) > 0 {

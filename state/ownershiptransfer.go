@@ -271,7 +271,7 @@ func (t *entryTx) checkSpaceOfNewOwner(row any) error {
 			Advise("Ask %s to delete some", s.user)
 	}
 	if sum, limit := spaceOf(t, s, ""); sum.Bytes > limit.bytes/2 && !roleOf(t, t.env.Caller, s.workspace).IsManager() {
-		return model.Errorf(model.CodeConflict, "members can't make transfers while the workspace has this many %s", limit.what).
+		return model.Errorf(model.CodeConflict, "the workspace has too many %s for members to transfer ownership", limit.what).
 			Advise("Ask a workspace owner or admin to run the command")
 	}
 	return nil

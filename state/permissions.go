@@ -58,8 +58,8 @@ func checkOwner(in memdb.Reader, by Caller, x model.Owned) error {
 		return nil
 	}
 	return model.Errorf(model.CodeDenied,
-		"%s belongs to %s; only its owner and workspace owners and admins can access it (you are %s)",
-		o.Object, cmp.Or(o.Owner, "no one"), by.Principal)
+		"%s belongs to %s; only its owner or a workspace owner or admin can access it (you are %s)",
+		o.Object, cmp.Or(o.Owner, "the workspace"), by.Principal)
 }
 
 // isOfFormerUser reports whether an object is a run of a user who was removed since. A run keeps the name of its user

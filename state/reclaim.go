@@ -83,7 +83,7 @@ func (t placer) checkReclaim(ranks []Placement) (victims []*model.Run, reason, m
 	for i := range ranks {
 		run, s := *runs.Get(t, "id", ranks[i].Run), &ranks[i].Suggestion
 		if len(ranks) != max(1, run.Size) || slices.ContainsFunc(planned, func(r *model.Run) bool { return r.ID == run.ID }) {
-			return nil, "waiting_for_gang", fmt.Sprintf("waiting for room for all %d ranks", run.Size)
+			return nil, "waiting_for_gang", fmt.Sprintf("waiting for resources for %d ranks", run.Size)
 		}
 		if s.ForTurn != ranks[0].Suggestion.ForTurn {
 			return nil, refused, "can't preempt: the gang's ranks have conflicting reasons for preemption"

@@ -152,7 +152,11 @@ func (t calendarRules) explainShortfall(r *model.Reservation, free int) error {
 			others = append(others, fmt.Sprintf("%s has %d %s", other.Name, n, other.Period()))
 		}
 	}
-	text := fmt.Sprintf("can't reserve %s %s: only %d available", countedGPUs(r.GPUCount, r.GPUType), r.Period(), free)
+	available := "none"
+	if free > 0 {
+		available = fmt.Sprint("only ", free)
+	}
+	text := fmt.Sprintf("can't reserve %s %s: %s available", countedGPUs(r.GPUCount, r.GPUType), r.Period(), available)
 	if len(others) > 0 {
 		return model.Errorf(model.CodeConflict, "%s because of other reservations (%s)", text, shortList(others)).
 			Advise("Request fewer GPUs or a different time. To list reservations: `berth admin reservation ls`")
@@ -163,7 +167,7 @@ func (t calendarRules) explainShortfall(r *model.Reservation, free int) error {
 	case existing > free && existing < r.GPUCount && r.Node == "":
 		text += fmt.Sprintf(" (the cluster has %d in total)", existing)
 	case existing > free:
-		text += " (the rest are faulty, drained, dynamic MIG slices, or on nodes this workspace can't use)"
+		text += " (other GPUs are faulty, drained, dynamic MIG slices, or on nodes this workspace can't use)"
 	}
 	return model.Errorf(model.CodeConflict, "%s", text).Advise("To list GPUs: `berth admin device ls`")
 }

@@ -99,7 +99,7 @@ func withLaterReservation(in memdb.Reader, denial *model.Error, run *model.Run, 
 		return denial
 	}
 	return model.Errorf(model.CodeConcurrency,
-		"waiting for reservation %s (starts at %s); the run exceeds a concurrency limit outside it. To see limits: berth workspace get",
+		"waiting for reservation %s (starts at %s): starting sooner would exceed a concurrency limit",
 		first.Name, words.Time(first.From))
 }
 

@@ -147,7 +147,7 @@ func (t runRules) tick(r *model.Run) {
 	case !r.Phase.IsTerminal() && r.ExpiresAt.After(t.at):
 		t.setStepsExpiry(r, t.books().ExpireSteps(r.ID)) // the cost of a step wasn't reported in time
 	case !r.Phase.IsTerminal():
-		t.end(r, model.PhaseLost, model.ReasonLeaseExpired, "the run expired because it wasn't renewed in time")
+		t.end(r, model.PhaseLost, model.ReasonLeaseExpired, "expired: not renewed in time")
 	case r.Kind == model.KindExternal:
 		runs.Delete(t, r) // a denied run is part of no count and no total
 	default:

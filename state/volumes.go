@@ -130,7 +130,7 @@ func whyVolumeIsUnusable(in memdb.Reader, v *model.Volume, run *model.Run) (reas
 	case user != nil && IsOutOfReach(in, v):
 		return reasonVolume, fmt.Sprintf("volume is on unreachable node %s. Wait for the node, or %s", node, AdviseRestore(in, v))
 	case user != nil:
-		return reasonVolume, fmt.Sprintf("waiting for the previous run (%s) to release the volume on node %s", user.Phase, node)
+		return reasonVolume, fmt.Sprintf("waiting for the previous run (still %s) to release the volume on node %s", user.Phase, node)
 	case orphan != nil:
 		return reasonVolume, fmt.Sprintf("volume is in use by a quarantined container. "+
 			"Wait for it to exit, or ask a cluster admin to run berth admin node reap %s %s", node, orphan.Container)
@@ -243,7 +243,7 @@ func (t volumeRules) attach(v *model.Volume, run *model.Run) {
 // is written by the caller.
 func (t volumeRules) replace(old *model.Volume, run *model.Run) {
 	inst := *instances.Get(t, "id", run.Instance)
-	why := cmp.Or(whyVolumeIsLeft(t, run), "has no room for it while the gang moves")
+	why := cmp.Or(whyVolumeIsLeft(t, run), "has no room for this rank of the gang")
 	message := fmt.Sprintf("%s got a new volume on node %s because node %s %s. ", inst.Name, nodeName(t, run.Node), nodeName(t, old.Node), why)
 	if inst.Spec.Upload != nil || jobUploadOf(&inst) != nil {
 		message += "Uploaded files will be unpacked again. "

@@ -40,7 +40,7 @@ const (
 // begun or changed for the third time, it is held.
 var findingHold = flap.Rule{FirstHold: 5 * time.Minute, FreeEpisodes: 2}
 
-const flapNote = "This is intermittent and will clear once it's been gone for "
+const flapNote = "This problem is intermittent and will clear if it doesn't recur for "
 
 // bootMoment converts a time on the boot clock for package flap, which only compares times.
 func bootMoment(now time.Duration) time.Time { return time.Unix(0, 0).Add(now) }

@@ -235,7 +235,7 @@ func (r *repairer) runTest(ctx context.Context, own, all []string) (result gpu.R
 		case v.Failure != "":
 			return gpu.RepairResult{Failure: "health check failed: " + v.Failure, MayNeedReboot: true}, true
 		case m.host.Checkpoint.Health(uuid).HealthCheck != gpu.Fault{}:
-			return gpu.RepairResult{Failure: "copies to another GPU failed earlier and can't be retested while that GPU is busy or faulty"}, true
+			return gpu.RepairResult{Failure: "can't retest failed peer-to-peer copies while the other GPU is busy or faulty"}, true
 		}
 	}
 	return gpu.RepairResult{}, true

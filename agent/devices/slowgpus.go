@@ -67,7 +67,7 @@ func (t *tester) describeSlowness(uuid string, results map[string]gpu.HealthChec
 			expected, than = usual, "the speed of other GPUs of this type"
 		}
 		if ratio := float64(speed) / float64(expected); speed > 0 && ratio < slowRatio {
-			work, advice := "computing", "Check its cooling, clocks and power limit"
+			work, advice := "running", "Check its cooling, clocks and power limit"
 			if i > 0 {
 				work, advice = "transferring data", "Check that it's seated properly and its PCIe link is at full width"
 			}

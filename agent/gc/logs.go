@@ -108,7 +108,7 @@ func (c *Collector) LogProblem() string {
 	if !c.areLogsNearlyFull.Load() {
 		return ""
 	}
-	return "log storage is almost full, so old logs will soon be deleted early. " +
+	return "log storage is almost full, so old logs will be deleted before they expire. " +
 		"Raise logs.max_mib, free up disk space or delete old jobs: berth job prune --older-than 30d"
 }
 

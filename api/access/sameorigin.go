@@ -14,7 +14,7 @@ import (
 // own web UI. The headers Sec-Fetch-Site and Origin separate them: no page can change these headers.
 
 var errCrossOrigin = model.Errorf(model.CodeDenied, "cross-origin requests can't use your session").
-	Advise("Use the web UI directly, or send an API key. Behind a reverse proxy? %s", proxyAdvice)
+	Advise("Use the web UI directly, or send an API key. Is berth behind a reverse proxy? %s", proxyAdvice)
 
 // isSameOrigin reports whether the request was caused by a page of this origin, or by a person who has typed
 // the address. Without the headers Sec-Fetch-Site and Origin, the result is false.

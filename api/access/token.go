@@ -57,7 +57,7 @@ func (g *Gate) callerOfClaims(ctx context.Context, claims TokenClaims) (Principa
 	}
 	if claims.Workspace != w.ID && w.SlugUnconfirmed {
 		return Principal{}, model.Errorf(model.CodeDenied,
-			"this token is for workspace %s, but a user picked that slug, so it may not be your team's workspace", w.Slug).
+			"this token is for workspace %s, but a cluster admin hasn't confirmed that the slug belongs to your team", w.Slug).
 			Advise("Ask a cluster admin to check its owners, then change the slug or confirm it: "+
 				"`berth workspace set %s --confirm-slug`", w.Slug)
 	}

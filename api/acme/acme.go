@@ -246,7 +246,7 @@ func (m *Manager) Warning(now time.Time) string {
 			effect = fmt.Sprintf("the certificate for %s %s at %s", name, verb, words.Time(c.Leaf.NotAfter))
 		}
 		if err := failures[name]; err != nil {
-			return fmt.Sprintf("%s; the order from %s failed (%v). It will be retried automatically. To retry now: systemctl reload berthd",
+			return fmt.Sprintf("%s; the certificate request to %s failed (%v). berthd will retry automatically. To retry now: systemctl reload berthd",
 				effect, m.cfg.Directory, err)
 		}
 		if certificates[name] == nil {

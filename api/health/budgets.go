@@ -49,7 +49,7 @@ func (f *findings) checkBudgets(v *api.View) {
 		for _, code := range slices.Sorted(maps.Keys(denials)) {
 			if denials[code] > maxDenials && code != model.CodeKillSwitch && code != model.CodeCostTooHigh { // both have their own warnings
 				about.Severity, about.Code, about.Reason = model.SeverityInfo, "starts_denied", string(code)
-				f.add(about, message.New("%d starts were denied or delayed in workspace %s today (%s)",
+				f.add(about, message.New("%d start requests were denied or delayed in workspace %s today (%s)",
 					denials[code], w.Slug, words.Reason(string(code))).
 					Advise("To see the limit: `%s`", about.More))
 			}

@@ -49,7 +49,7 @@ func (f *findings) askHosts(ctx context.Context, v *api.View, hasLeader bool) {
 		case n.Reachable && (hasLeader || !isServer): // the warning no_leader names the silent servers
 			f.add(aboutNode(n, model.SeverityWarning, codeNodeSilent, ""),
 				message.New("node %s isn't responding to this server, so its health is unknown", n.Name).
-					Advise("Check berthd on that node (systemctl status berthd) and the network between the two"))
+					Advise("Check berthd on that node (systemctl status berthd) and its connection to this server"))
 		}
 	}
 	f.mergeSnapshotWarnings(servers)

@@ -43,7 +43,7 @@ func (f *findings) checkServers(ctx context.Context, v *api.View) {
 	}
 	if healthy < voters && healthy == voters/2+1 {
 		f.add(aboutCluster(model.SeverityError, "no_spare_voter", serversCommand),
-			message.New("only %d of %d voting servers are healthy; one more failure will lose quorum",
+			message.New("only %d of %d voting servers are healthy; if one more fails, the cluster loses quorum",
 				healthy, voters).
 				Advise("Bring the unhealthy servers back first"))
 	}

@@ -65,7 +65,7 @@ func checkOtherWorkspaces(v *api.View, n *model.Node, workspace string) error {
 		return nil
 	}
 	return model.Errorf(model.CodeConflict,
-		"node %s already has images from %d other workspaces created by %s, which is the limit",
+		"limit reached: node %s already has images from %d other workspaces created by %s",
 		n.Name, len(others), creator).
 		Advise("Remove one workspace's images with `berth image rm IMAGE`, or ask a cluster admin to import the image")
 }

@@ -117,7 +117,7 @@ func streamEvents(ctx context.Context, v *api.View, in *streamEventsInput) (*hum
 	}}, nil
 }
 
-const gapMessage = "some events may be missing: only the latest 10,000 are kept. The event export on each server has the full history"
+const gapMessage = "some events may be missing: only the latest 10,000 are kept. For the full history, see history.events_dir on a server"
 
 // sendEvents sends events until ctx ends or a write fails.
 func sendEvents(ctx context.Context, v *api.View, s *eventStream, after, object string) error {

@@ -65,7 +65,7 @@ func describeIdleStop(run *model.Run, idle *model.IdleSample) string {
 	case run.IsIdleInBusyGang:
 		return "won't be stopped while another rank in its gang is active"
 	case !run.KeptUntil.Before(stop):
-		return "kept running on request until " + words.Time(run.KeptUntil)
+		return "idle stop postponed until " + words.Time(run.KeptUntil)
 	}
 	return "will be stopped around " + words.Time(stop) + " if it stays idle"
 }

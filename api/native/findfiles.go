@@ -96,12 +96,12 @@ func findFilesOnDisk(v *api.View, inst *model.Instance) (*instanceFiles, error) 
 		return nil, model.Errorf(model.CodeConflict, "instance %s is pending and has no files yet", inst.Name).
 			Advise("To see why: `berth get %s`", inst.Name)
 	case inst.Array != "":
-		return nil, model.Errorf(model.CodeConflict, "%s keeps no files other than its results", inst.Name).
+		return nil, model.Errorf(model.CodeConflict, "only the results of %s are kept, not its other files", inst.Name).
 			Advise("To download them: `berth job results %s`", inst.Name)
 	}
 	return nil, model.Errorf(model.CodeConflict,
 		"instance %s has no files (status: %s)", inst.Name, strings.ToLower(string(inst.Status))).
-		Advise("Files outlive a run only if the template has a data directory. To start it: `berth start %s`", inst.Name)
+		Advise("Files persist between runs only if the template has a data directory. To start it: `berth start %s`", inst.Name)
 }
 
 // findDetachedFiles finds the files of a volume without an instance, such as a volume that shows a backup.

@@ -13,7 +13,7 @@ const maxIdentityWorkspaces = 1000
 func registerIdentity(r *api.Router) {
 	api.AddObject(r, "GET /me", "get-me", "Get your username and your role in each workspace", getIdentity)
 	api.AddObject(r, "POST /login-codes", "create-login-code",
-		"Create a one-time code that logs a browser in as you", api.Once(createLoginCode), api.ReturnCreated)
+		"Create a one-time code for signing in to the web UI", api.Once(createLoginCode), api.ReturnCreated)
 }
 
 func getIdentity(_ context.Context, v *api.View, _ *api.ReadOptions) (*model.Identity, error) {

@@ -39,7 +39,7 @@ func submitAgain(ctx context.Context, v *api.View, in *againInput) (*model.Insta
 		return nil, err
 	}
 	if job.Array != "" && in.Body.JobArray != nil {
-		return nil, model.InvalidField("job_array", "%s is a single task with its values already filled in; specify its array instead", job.Name)
+		return nil, model.InvalidField("job_array", "%s is a task in an array; specify the array instead", job.Name)
 	}
 	job = originalOf(v, job)
 	if err := checkRepeatable(ctx, v, job); err != nil {

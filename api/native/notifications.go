@@ -143,7 +143,7 @@ func warnAboutTargets(v *api.View, s *model.Overview) {
 		case t.User != v.Caller.User:
 		case t.HasExpired(v.Now()):
 			warn(s, about,
-				message.New("notification target %s expired along with the credentials used to add it", t.Name).
+				message.New("notification target %s expired because the credentials used to add it are no longer valid", t.Name).
 					Advise("To add it again: `berth notify add`"))
 		case t.LastError != "":
 			warn(s, about, message.New("notification target %s has been failing since %s: %s",

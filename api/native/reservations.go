@@ -101,7 +101,7 @@ func warnAboutReservations(v *api.View, s *model.Overview) {
 			warn(s, about, message.New("reservation %s (%s): %s", r.Name, r.Period(), problem))
 		case r.IsActive:
 			about.Severity = model.SeverityInfo
-			warn(s, about, message.New("reservation %s is holding %s until %s", r.Name, words.Count(r.GPUCount, "GPU"), words.Time(r.Until)).
+			warn(s, about, message.New("reservation %s has %s reserved until %s", r.Name, words.Count(r.GPUCount, "GPU"), words.Time(r.Until)).
 				Advise("For details: `%s`", about.More))
 		}
 	}

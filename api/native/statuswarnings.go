@@ -36,7 +36,7 @@ func warnAboutNode(s *model.Overview, n *model.Node) {
 					"If the server addresses changed, run berthd connect ADDRESS on the node"))
 	case !n.Ready:
 		warn(s, aboutNode(n, model.SeverityError, "node_not_ready", n.Reason),
-			n.Prefix("node %s is not ready (%s): ", n.Name, words.Reason(n.Reason)))
+			n.Prefix("node %s isn't ready (%s): ", n.Name, words.Reason(n.Reason)))
 	}
 	if n.CordonReason != "" {
 		warn(s, aboutNode(n, model.SeverityError, "node_suspended", ""),
@@ -101,7 +101,7 @@ func warnAboutNewServer(v *api.View, s *model.Overview, n *model.Node) {
 		Reason: n.JoinedFrom, Kind: "node", ID: n.ID, Name: n.Name, More: "berth admin cluster token ls"}
 	warn(s, about, message.New("server %s joined from %s on %s and can decrypt all secrets",
 		n.Name, n.JoinedFrom, words.Time(n.CreatedAt)).
-		Advise("If you don't recognize it, a join token was stolen. To list tokens: `%s`", about.More))
+		Advise("If you don't recognize it, a join token may have been stolen. To list tokens: `%s`", about.More))
 }
 
 // warnAboutWorkspace adds warnings about the kill switch, and about limits without an effect.

@@ -60,7 +60,7 @@ func registerVolumes(r *api.Router) {
 	api.AddObject(r, "POST /volumes/{id}/move", "move-volume",
 		"Start moving an unused volume to another node. The volume reports progress until the move finishes", moveVolume, api.Conditional)
 	api.AddRoute(r, "DELETE /volumes/{id}", "delete-volume",
-		"Delete a detached volume. Its backups and ID are kept for a week", removeVolume, api.Conditional)
+		"Delete a detached volume. Its backups and ID are kept for up to 7 days", removeVolume, api.Conditional)
 }
 
 func listVolumes(_ context.Context, v *api.View, in *listVolumesInput) (*api.PageResponse[model.Volume], error) {

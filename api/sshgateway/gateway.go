@@ -157,7 +157,7 @@ func (g *Gateway) serverConfig(ctx context.Context) *ssh.ServerConfig {
 // which clients try after all keys. It then answers with "partial success", and offers only a method that always fails,
 // so that the client doesn't repeat keyboard-interactive.
 func explainRefusal(_ ssh.ConnMetadata, show ssh.KeyboardInteractiveChallenge) (*ssh.Permissions, error) {
-	const advice = "Your SSH key is unknown to berth, expired, or not allowed from this address. " +
+	const advice = "Your SSH key isn't registered with berth, has expired, or isn't allowed from this address. " +
 		"To add it, run this where you're logged in to berth: berth ssh-key add FILE.pub"
 	if _, err := show("", advice, nil, nil); err != nil {
 		return nil, err

@@ -57,7 +57,7 @@ func (s *Server) whyNotStart(view state.View, run *model.Run, sent model.BootTim
 	// The lease is the time that the run may live without contact to the cluster. Its end is a time on the node's boot
 	// clock, so the node can't enforce an end from another boot.
 	case lease != nil && lease.End.BootID != sent.BootID:
-		return "run time hasn't been approved since the node booted"
+		return "run's deadline hasn't been renewed since the node booted"
 	}
 	return ""
 }

@@ -33,7 +33,8 @@ func wantPage(t *testing.T, name, text string) {
 
 func TestReferenceOfCommands(t *testing.T) {
 	var page strings.Builder
-	page.WriteString("# Commands\n\nGenerated from the client. Add `--help` to a command for its flags and examples.\n\n")
+	page.WriteString("# CLI commands\n\nThis page lists every `berth` command, followed by its subcommands. " +
+		"For flags and examples, run `berth COMMAND --help`. For unfamiliar terms, see the [glossary](glossary.md).\n\n")
 	var list func(*cobra.Command)
 	list = func(c *cobra.Command) {
 		var actions []string
@@ -58,8 +59,10 @@ func TestReferenceOfCommands(t *testing.T) {
 
 func TestReferenceOfOptions(t *testing.T) {
 	var page strings.Builder
-	page.WriteString("# Options of instances and jobs\n\nGenerated from the flags of `berth run`. `berth up` has those that apply to " +
-		"instances. The options that describe the work are also the keys of [berth.yaml](../users/berth-yaml.md), without the dashes.\n\n")
+	page.WriteString("# Instance and job options\n\nThese are the flags for `berth run`, which starts a job. " +
+		"`berth up`, which starts an instance such as a notebook, accepts the ones that aren't specific to jobs.\n\n" +
+		"You can also set the flags that describe a job or instance in [berth.yaml](../users/berth-yaml.md). " +
+		"Use the flag name without the leading `--` as the key.\n\n")
 	run, _ := cli.FindCommand(newRootCommand(&cli.App{}), []string{"run"})
 	run.LocalFlags().VisitAll(func(f *pflag.Flag) {
 		if _, help := pflag.UnquoteUsage(f); !f.Hidden && f.Name != "help-all" {

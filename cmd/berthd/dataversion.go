@@ -80,6 +80,6 @@ func forgetDataVersion(dir string) error {
 // onClusterVersion saves the cluster version that the agent has learned from the servers.
 func (p *components) onClusterVersion(clusterVersion uint64) {
 	if err := recordDataVersion(p.config.DataDir, clusterVersion); err != nil { // for example a full disk
-		p.log.Warn("failed to save the cluster version; an older berthd could start here and fail later", "error", err)
+		p.log.Warn("failed to save the cluster version; an unsupported downgrade won't be caught at startup", "error", err)
 	}
 }

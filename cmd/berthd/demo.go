@@ -19,7 +19,7 @@ var demoFlags = []string{"demo", "http-listen", "log-level", "log-format"}
 
 // withDemo adds the flag --demo to the command that runs the daemon.
 func withDemo(cmd *cobra.Command) *cobra.Command {
-	isDemo := cmd.Flags().Bool("demo", false, "run a demo lab with three simulated nodes (no root, containers or files)")
+	isDemo := cmd.Flags().Bool("demo", false, "run a demo lab with three simulated nodes (doesn't need root or GPUs)")
 	runDaemon := cmd.RunE
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		if *isDemo {

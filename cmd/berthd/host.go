@@ -78,7 +78,7 @@ func offeredSizes(c config.Config, host config.Sizes) (offered config.Sizes, not
 		}
 		*s.to = s.set
 		if s.set > s.has {
-			excess = append(excess, words.Field(s.name)+" "+words.Amount(s.name, s.set)+" instead of "+words.Amount(s.name, s.has))
+			excess = append(excess, words.Field(s.name)+" "+words.Amount(s.name, s.set)+" (actual: "+words.Amount(s.name, s.has)+")")
 		}
 	}
 	if c.Node.StorageMiB == 0 {

@@ -64,7 +64,7 @@ even if the token was already used or has expired.`,
 		}
 		fmt.Fprintf(cmd.OutOrStdout(), "Joined cluster %s as a %s\n", joined.Cluster, joined.Role)
 		if joined.Role == trust.Worker {
-			fmt.Fprintln(cmd.OutOrStdout(), "Runs are scheduled here once its hardware is accepted. To see how, run berth status on a server")
+			fmt.Fprintln(cmd.OutOrStdout(), "This node won't get runs until you accept its hardware\nFor the command, run berth status on a server")
 		}
 		if joined.MovedTo != "" {
 			fmt.Fprintf(cmd.OutOrStdout(), "Moved the old cluster's data to %s (safe to delete)\n", joined.MovedTo)

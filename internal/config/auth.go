@@ -20,7 +20,7 @@ type Auth struct {
 	ClientSecretFile string   `toml:"client_secret_file" help:"file with the OIDC client secret (empty for a public client)"`
 	Scopes           []string `toml:"scopes" help:"scopes to request for web UI sign-in"`
 
-	UserClaim      string `toml:"user_claim" help:"claim to use as the username, prefixed with oidc: in berth; with email, the verified address is the username"`
+	UserClaim      string `toml:"user_claim" help:"claim to use as the username; berth adds the prefix oidc: unless the claim is email (must be verified)"`
 	WorkspaceClaim string `toml:"workspace_claim" help:"claim with the ID or slug of the one workspace a token can use (default: all of the user's workspaces)"`
 	RoleClaim      string `toml:"role_claim" help:"claim with the user's workspace role (owner, admin or member); overrides the role set in berth"`
 	AdminRole      string `toml:"admin_role" help:"role_claim value that grants cluster admin rights (default: tokens never grant them)"`

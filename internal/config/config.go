@@ -19,7 +19,7 @@ import (
 type Config struct {
 	Name           string     `toml:"name" help:"node name (default: the host name)"`
 	DataDir        string     `toml:"data_dir" help:"directory for the Raft log, state, keys and container logs"`
-	RunDir         string     `toml:"run_dir" hidden:"true" help:"directory for runtime files that needn't survive a reboot (CDI specs, network namespaces, pipes)"`
+	RunDir         string     `toml:"run_dir" hidden:"true" help:"directory for temporary runtime files (CDI specs, network namespaces, pipes)"`
 	Socket         string     `toml:"socket" help:"control socket path"`
 	HTTPListen     string     `toml:"http_listen" help:"loopback address for the API (API key required), /livez, /readyz, /version and /metrics (empty to disable)"`
 	TLSListen      string     `toml:"tls_listen" help:"listen address for cluster traffic; opens once you create a join token, join a cluster or set tls.api (empty to disable)"`

@@ -12,7 +12,7 @@ type Images struct {
 	MaxGiB            int64    `toml:"max_gib" reload:"true" help:"max unpacked size per image in GiB"`
 	WorkspaceGiB      int64    `toml:"workspace_gib" reload:"true" help:"per-workspace quota for imported images on this node, in GiB (0 to disable imports by members)"`
 	MemberGiB         int64    `toml:"member_gib" reload:"true" help:"per-member quota within workspace_gib, in GiB"`
-	Keep              []string `toml:"keep" reload:"true" help:"images to never remove, e.g. ghcr.io/lab/*"`
+	Keep              []string `toml:"keep" reload:"true" help:"images to protect from cleanup, e.g. ghcr.io/lab/*"`
 }
 
 func (i *Images) validate() error {

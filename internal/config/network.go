@@ -22,7 +22,7 @@ type Network struct {
 	GangPort       int64    `toml:"gang_port" help:"UDP port for gang traffic (must match on all nodes)"`
 	DNS            []string `toml:"dns" reload:"true" help:"DNS servers for containers, used if the node's resolv.conf only has a local stub"`
 	Deny           []string `toml:"deny" reload:"true" help:"additional networks to block for containers, notifications and users' image pulls"`
-	Allow          []string `toml:"allow" reload:"true" help:"otherwise blocked networks that containers can reach, e.g. part of deny, a Docker or libvirt network, or a VPN"`
+	Allow          []string `toml:"allow" reload:"true" help:"networks to unblock for containers, e.g. part of network.deny, a Docker or libvirt network, or a VPN"`
 }
 
 func (c *Config) validateNetwork() error {

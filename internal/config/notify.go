@@ -16,7 +16,7 @@ import (
 
 // Notify configures the delivery of notifications. The leader delivers, so all servers need the same settings.
 type Notify struct {
-	Allow            []string `toml:"allow" reload:"true" help:"private, loopback or link-local networks that any user's notifications can reach, e.g. 10.1.2.3/32 (default: public addresses only)"`
+	Allow            []string `toml:"allow" reload:"true" help:"private, loopback or link-local networks that notifications can be sent to, e.g. 10.1.2.3/32 (default: public addresses only)"`
 	SMTP             string   `toml:"smtp" reload:"true" help:"SMTP server for mailto: targets, as smtp://USER@HOST:587 or smtps://USER@HOST; omit USER@ to skip authentication"`
 	SMTPPasswordFile string   `toml:"smtp_password_file" reload:"true" help:"file with the SMTP password"`
 	MailFrom         string   `toml:"mail_from" reload:"true" help:"sender address for email, e.g. berth@example.org"`

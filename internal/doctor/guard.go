@@ -58,8 +58,8 @@ func (e *checker) checkGuard(ctx context.Context) {
 		e.warn("guard", guardLog, "berth-guard (pid %d) failed to stop a run on time: %s", g.Pid, g.Error)
 	case len(g.MissingProtection) > 0:
 		e.warn("guard", "run it with the packaged berth-guard.service unit",
-			"berth-guard (pid %d) isn't fully protected: %s", g.Pid, strings.Join(g.MissingProtection, "; "))
+			"berth-guard (pid %d) isn't fully hardened: %s", g.Pid, strings.Join(g.MissingProtection, "; "))
 	default:
-		e.ok("guard", "berth-guard (pid %d) is running and protected", g.Pid)
+		e.ok("guard", "berth-guard (pid %d) is running and hardened", g.Pid)
 	}
 }

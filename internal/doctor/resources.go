@@ -101,7 +101,7 @@ func (e *checker) checkDataFilesystem(kind string) {
 	case slices.Contains(networkTypes, kind):
 		e.warn("disk-data-type", local, "%s is on %s, but the Raft log and volumes need a local disk", e.DataDir, kind)
 	case kind == "overlay":
-		e.warn("disk-data-type", local, "%s is on overlay, so its data will be lost if berthd's container is removed", e.DataDir)
+		e.warn("disk-data-type", local, "%s is on overlayfs, so its data will be lost if berthd's container is removed", e.DataDir)
 	case slices.Contains(memoryTypes, kind):
 		e.warn("disk-data-type", local, "%s is on %s, so cluster state will be lost on reboot", e.DataDir, kind)
 	case slices.Contains(unreservedTypes, kind):

@@ -80,7 +80,7 @@ func (e *checker) checkUnitMounts(p map[string]string) {
 	}
 	slices.Sort(set)
 	if len(set) == 0 {
-		e.ok("unit-mounts", "berthd.service doesn't hide volumes from containerd")
+		e.ok("unit-mounts", "berthd.service doesn't use a private mount namespace")
 		return
 	}
 	where := p["FragmentPath"] + " " + p["DropInPaths"]

@@ -24,7 +24,7 @@ func (e *NewerDataError) Error() string {
 	}
 	detail := fmt.Sprintf("cluster version %d", e.Version)
 	if e.Version == 0 {
-		detail = fmt.Sprintf("not corrupt: %v", e.Cause)
+		detail = fmt.Sprintf("intact but in an unknown format: %v", e.Cause)
 	}
 	return fmt.Sprintf("%s was written by %s (%s), but this berthd only supports up to cluster version %d. Install %s",
 		e.Data, writer, detail, Version, wanted)

@@ -64,7 +64,7 @@ type Report struct {
 	Name     string `json:"name"`
 	Summary
 	IsHostSilent bool `json:"node_silent,omitempty" doc:"whether the node that stores the metrics isn't responding; if so, retry later"`
-	IsMissing    bool `json:"missing,omitempty" doc:"whether the run may have unreadable metrics, which makes comparisons incomplete"`
+	IsMissing    bool `json:"missing,omitempty" doc:"whether the run's metrics couldn't be read, so comparisons may be incomplete"`
 }
 
 // IsEmpty reports whether the run has left nothing.

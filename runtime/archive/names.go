@@ -69,7 +69,7 @@ func (c *nameChecker) check(name string) error {
 		err = c.list(known)
 	}
 	if err == nil && !known.names[base] {
-		return refusal(fmt.Sprintf("%.200q conflicts with a differently spelled name on this filesystem. Rename one of them", base))
+		return refusal(fmt.Sprintf("%.200q collides with another name on this filesystem (e.g. differing only in case). Rename one of them", base))
 	}
 	return err
 }

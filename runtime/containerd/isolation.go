@@ -87,7 +87,7 @@ func raiseKernelLimits(dir string) error {
 // openIDTable returns the table of ids for user namespaces. If containers get no user namespaces,
 // the table is nil and weakness says why.
 func openIDTable(cfg Config) (table *idTable, weakness string, err error) {
-	const consequence = "user namespaces are disabled, so container root is host root: "
+	const consequence = "user namespaces are disabled, so root in a container is root on the host: "
 	wanted := cfg.UserNamespaces
 	switch wanted {
 	case UserNamespacesOff:
@@ -111,7 +111,7 @@ func openIDTable(cfg Config) (table *idTable, weakness string, err error) {
 // is empty if the host can.
 func missingUserNamespaces() string {
 	if most, err := os.ReadFile("/proc/sys/user/max_user_namespaces"); err != nil || strings.TrimSpace(string(most)) == "0" {
-		return "the kernel doesn't allow any (sysctl user.max_user_namespaces)"
+		return "the kernel doesn't allow user namespaces (see sysctl user.max_user_namespaces)"
 	}
 	if supported, err := overlayutils.SupportsIDMappedMounts(); err != nil || !supported {
 		return "the kernel doesn't support ID-mapped overlayfs mounts (requires Linux 5.19 or later)"

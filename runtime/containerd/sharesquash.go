@@ -54,7 +54,7 @@ func (r *Runtime) checkSquash(dir *os.File, mayUseCache bool) error {
 	}
 	r.squashedShares.Delete(dir.Name())
 	if errors.Is(err, errOtherOwner) || errors.Is(err, os.ErrPermission) {
-		return message.Errorf("containers can't write to the share: its filesystem doesn't support ID mapping or squash users to the directory owner").
+		return message.Errorf("containers can't write to the share: its filesystem supports neither ID mapping nor squashing to the directory owner").
 			Advise("Export it with rw,all_squash,anonuid=%d,anongid=%d, or set read_only = true", stat.Uid, stat.Gid)
 	}
 	return fmt.Errorf("can't create test directory: %w", err)

@@ -160,7 +160,7 @@ func describeFailure(run *model.Run) string {
 	case run.Reason == model.ReasonExited && run.ExitCode != nil:
 		return fmt.Sprintf("exit code %d", *run.ExitCode)
 	}
-	return "reason: " + words.Reason(run.Reason)
+	return words.Reason(run.Reason)
 }
 
 func arrayEnded(_ entry, e *model.Event, inst *model.Instance) *model.Notification {

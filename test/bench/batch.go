@@ -54,12 +54,12 @@ func (h *host) measureBatch(ctx context.Context) ([]result, error) {
 		}
 		slices.Sort(rates)
 		slices.Sort(worked)
-		name := fmt.Sprintf("batch placements, 3 voters, %d workers, of %d waiting jobs", workers, waitingJobs)
+		name := fmt.Sprintf("batch placements, 3 voters, %d workers, %d queued jobs", workers, waitingJobs)
 		return []result{
 			newResult(name, rates[fills/2], "/s").beside(1e6 / measureReference()).ratioAtLeast(1),
-			newResult("… the slowest of the times it was done", rates[0], "/s"),
-			newResult("… processor time of the three for one", worked[fills/2], "µs"),
-			newResult("… jobs submitted before, clients: 64", float64(waitingJobs)/submitted.Seconds(), "/s"),
+			newResult("… slowest round", rates[0], "/s"),
+			newResult("… CPU time per placement, all 3 servers", worked[fills/2], "µs"),
+			newResult("… job submission rate, clients: 64", float64(waitingJobs)/submitted.Seconds(), "/s"),
 		}, nil
 	})
 }

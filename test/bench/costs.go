@@ -50,11 +50,11 @@ func measureMoney(ctx context.Context) ([]result, error) {
 	}
 	reference := measureReference() / 1000
 	return []result{
-		newResult("Apply of a start among 10 000 runs, median", 1000*median(without), "µs"),
-		newResult("the same under four budgets and prices", 1000*median(with), "µs").beside(1000 * median(without)),
-		newResult("renewal of 10 000 leases, 1 000 an entry", median(renewals), "ms").beside(reference).ratioAtMost(200),
-		newResult("usage of a workspace with 100 000 ended runs", median(usage), "ms").beside(reference).ratioAtMost(50),
-		newResult("the same by user and day", median(query), "ms").beside(reference).ratioAtMost(50),
+		newResult("apply a start command with 10,000 runs, median", 1000*median(without), "µs"),
+		newResult("… with prices and four budgets, vs. without", 1000*median(with), "µs").beside(1000 * median(without)),
+		newResult("renew 10,000 leases, 1,000 per log entry", median(renewals), "ms").beside(reference).ratioAtMost(200),
+		newResult("workspace usage query over 100,000 finished runs", median(usage), "ms").beside(reference).ratioAtMost(50),
+		newResult("… grouped by user and day", median(query), "ms").beside(reference).ratioAtMost(50),
 	}, nil
 }
 

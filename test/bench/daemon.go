@@ -32,7 +32,7 @@ func (h *host) measureFirstLeader(ctx context.Context) ([]result, error) {
 		}
 		times = append(times, took)
 	}
-	return []result{newResult("first leader: exec until /readyz", median(times)/1000, "s").atMost(1)}, nil
+	return []result{newResult("berthd startup: time until /readyz succeeds", median(times)/1000, "s").atMost(1)}, nil
 }
 
 // measureIdle measures the memory and the processor time of an idle berthd, first with
@@ -54,11 +54,11 @@ func (h *host) measureIdle(ctx context.Context) ([]result, error) {
 	}
 	return []result{
 		newResult("idle berthd: memory", simulated.mib, "MiB").atMost(60),
-		newResult("… without program files, which the kernel can drop", simulated.privateMiB, "MiB"),
+		newResult("… excluding reclaimable executable pages", simulated.privateMiB, "MiB"),
 		newResult("idle berthd: CPU", simulated.percent, "% of a core").atMost(0.5),
-		newResult("idle berthd + NVML child: memory", driver.mib, "MiB").atMost(60),
-		newResult("… both without program files", driver.privateMiB, "MiB"),
-		newResult("idle berthd + NVML child: CPU", driver.percent, "% of a core").atMost(0.5),
+		newResult("idle berthd + NVML helper: memory", driver.mib, "MiB").atMost(60),
+		newResult("… both, excluding executable pages", driver.privateMiB, "MiB"),
+		newResult("idle berthd + NVML helper: CPU", driver.percent, "% of a core").atMost(0.5),
 	}, nil
 }
 

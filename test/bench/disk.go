@@ -53,7 +53,7 @@ func (h *host) measureDisk(ctx context.Context) ([]result, error) {
 		return nil, err
 	}
 	var results []result
-	for i, name := range []string{"root file system", "data directory"} {
+	for i, name := range []string{"root filesystem", "data directory"} {
 		own, host := times[i+1], times[0]
 		results = append(results,
 			newResult(fmt.Sprintf("disk: write %d MiB to the %s", largeFileMiB, name), median(own.large), "ms").beside(median(host.large)),

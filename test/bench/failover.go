@@ -44,8 +44,8 @@ func (h *host) measureFailover(ctx context.Context) (results []result, err error
 		times = append(times, took)
 	}
 	return []result{
-		newResult("failover: leader lost until the next acknowledged write, median of 20", median(times)/1000, "s").atMost(0.6),
-		newResult("… the longest", slices.Max(times).Seconds(), "s").atMost(1),
+		newResult("failover: leader loss to next acknowledged write, median of 20", median(times)/1000, "s").atMost(0.6),
+		newResult("… max", slices.Max(times).Seconds(), "s").atMost(1),
 	}, nil
 }
 
@@ -111,8 +111,8 @@ func (h *host) measureAssignments(ctx context.Context) (results []result, err er
 			return nil, err
 		}
 		results = append(results,
-			newResult("assignment: placed until a worker of the "+server+" has it, median", median(times), "ms"),
-			newResult("… 99 % within, beside a write of bare Raft", quantile(times, 0.99), "ms").beside(1000/bare).ratioAtMost(4))
+			newResult("placement reaches a worker via the "+server+", median", median(times), "ms"),
+			newResult("… p99, vs. a bare Raft write", quantile(times, 0.99), "ms").beside(1000/bare).ratioAtMost(4))
 	}
 	return results, nil
 }

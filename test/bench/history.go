@@ -32,7 +32,7 @@ const (
 type historySize struct{ waiting, ended int }
 
 func (s historySize) String() string {
-	return fmt.Sprintf("%d waiting and %d ended jobs", s.waiting, s.ended)
+	return fmt.Sprintf("%d queued and %d finished jobs", s.waiting, s.ended)
 }
 
 var (
@@ -45,9 +45,9 @@ var labCommands = []labCommand{
 	{name: "berth ps", line: "ps"},
 	{name: "berth queue", line: "queue"},
 	{name: "berth status", line: "status"},
-	{name: "a start", line: "run -d NAME --image " + imageName + " --cpus 0.1 --memory 64MiB --storage 64MiB -- true"},
-	{name: "the page's first screen", requests: []string{"me", "status", "timeline", "queue?others=true&limit=200", "reservations", "nodes?limit=500"}},
-	{name: "the page's list of jobs", requests: []string{"me", "instances?workspace=*&kind=job&max_waiting=100&max_ended=100&limit=500",
+	{name: "berth run", line: "run -d NAME --image " + imageName + " --cpus 0.1 --memory 64MiB --storage 64MiB -- true"},
+	{name: "web UI home page", requests: []string{"me", "status", "timeline", "queue?others=true&limit=200", "reservations", "nodes?limit=500"}},
+	{name: "web UI job list", requests: []string{"me", "instances?workspace=*&kind=job&max_waiting=100&max_ended=100&limit=500",
 		"instance-counts?workspace=*", "runs/metrics?workspace=*", "queue?limit=100", "devices?limit=500"}},
 }
 
@@ -58,9 +58,9 @@ type labCommand struct {
 }
 
 // row returns the name of the command's result, as a format for a historySize.
-func (c labCommand) row() string { return "processor time of " + c.name + " with %s" }
+func (c labCommand) row() string { return "CPU time: " + c.name + " with %s" }
 
-const memoryRow = "a server with %s: RSS"
+const memoryRow = "server RSS with %s"
 
 // lab is a server whose GPUs are all busy, with a growing queue and history.
 type lab struct {
@@ -115,7 +115,7 @@ func (l *lab) measureAt(ctx context.Context, size historySize) (results []result
 	before := processorTime()
 	goruntime.GC()
 	return append(results, newResult(fmt.Sprintf(memoryRow, size), mib, "MiB").atMost(400),
-		newResult("… processor time of a garbage collection", 1000*(processorTime()-before).Seconds(), "ms")), err
+		newResult("… CPU time per garbage collection", 1000*(processorTime()-before).Seconds(), "ms")), err
 }
 
 // measureCommand returns the processor time of a client and of this process, until the scheduler is idle again.

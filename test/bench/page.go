@@ -17,7 +17,7 @@ const (
 )
 
 // figuresBegin is the beginning of the part of the page that a run replaces.
-const figuresBegin = "\nThese figures are from "
+const figuresBegin = "\nThese results are from "
 
 // writePage replaces the figures and the plot of the page by those of one whole run.
 func writePage(ctx context.Context, results []result) error {
@@ -33,7 +33,7 @@ func writePage(ctx context.Context, results []result) error {
 	if err != nil {
 		return fmt.Errorf("name the commit: %w", err)
 	}
-	origin := fmt.Sprintf("one run of commit %s on %s, with %d cores (%s)",
+	origin := fmt.Sprintf("a single run of commit %s on %s, with %d CPUs (%s)",
 		strings.TrimSpace(string(commit)), time.Now().Format(time.DateOnly), goruntime.NumCPU(), goruntime.GOARCH)
 	if err := os.WriteFile(pagePlotFile, plot, 0o644); err != nil {
 		return err
@@ -45,7 +45,7 @@ func writePage(ctx context.Context, results []result) error {
 func replaceFigures(old, origin string, results []result) string {
 	introduction, _, _ := strings.Cut(old, figuresBegin)
 	var page strings.Builder
-	fmt.Fprintf(&page, "%s%s%s.\n\n| what | value | baseline | ratio | goal | met |\n|---|---|---|---|---|---|\n", introduction, figuresBegin, origin)
+	fmt.Fprintf(&page, "%s%s%s.\n\n| Benchmark | Result | Baseline | Ratio | Goal | Met |\n|---|---|---|---|---|---|\n", introduction, figuresBegin, origin)
 	for _, r := range results {
 		met := ""
 		if r.Met != nil {

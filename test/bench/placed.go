@@ -220,8 +220,8 @@ func (f *fleet) measure(ctx context.Context, clients int, bare float64) ([]resul
 	}
 	return []result{
 		rate,
-		newResult("… the last of 1000 placed, to their median", spread[burstRounds/2], "×").atMost(3),
-		newResult("… a request, median", median(took), "ms"),
+		newResult("… time to place the last of 1000, relative to the median", spread[burstRounds/2], "×").atMost(3),
+		newResult("… request latency, median", median(took), "ms"),
 	}, nil
 }
 
@@ -263,8 +263,8 @@ func (h *host) measurePlacements(ctx context.Context) ([]result, error) {
 		}
 		now, peak, err := residentMiB()
 		return []result{
-			newResult("a server after 18000 placements: RSS", now, "MiB").atMost(250),
-			newResult("… at most until then", peak, "MiB"),
+			newResult("server RSS after 18000 placements", now, "MiB").atMost(250),
+			newResult("… peak", peak, "MiB"),
 		}, err
 	})
 }

@@ -45,7 +45,7 @@ func writePlot(results []result) error {
 	}
 	return os.WriteFile(plotFile, []byte(`<svg xmlns="http://www.w3.org/2000/svg" width="880" height="310" font-family="sans-serif" font-size="12">`+"\n"+
 		`<rect width="880" height="310" fill="white"/>`+"\n"+
-		drawPanel(60, "Processor time of client and server, ms", times)+drawPanel(560, "Memory of the server, MiB", []curve{memory})+"</svg>\n"), 0o644)
+		drawPanel(60, "Client and server CPU time (ms)", times)+drawPanel(560, "Server memory (MiB)", []curve{memory})+"</svg>\n"), 0o644)
 }
 
 func drawPanel(left int, title string, curves []curve) string {
@@ -66,7 +66,7 @@ func drawPanel(left int, title string, curves []curve) string {
 			left, yOf(value), panelWidth, left-8, value)
 	}
 	for i, size := range historySizes {
-		fmt.Fprintf(&svg, `<text text-anchor="middle"><tspan x="%d" y="%d">%d waiting</tspan><tspan x="%[1]d" dy="16">%[4]d ended</tspan></text>`+"\n",
+		fmt.Fprintf(&svg, `<text text-anchor="middle"><tspan x="%d" y="%d">%d queued</tspan><tspan x="%[1]d" dy="16">%[4]d finished</tspan></text>`+"\n",
 			xOf(i), panelTop+panelHeight+22, size.waiting, size.ended)
 	}
 	for n, c := range curves {

@@ -74,9 +74,9 @@ func (h *host) measurePulls(ctx context.Context) ([]result, error) {
 		return nil, err
 	}
 	return []result{
-		newResult("pull of 1.3 GiB in 27 000 files, beside containerd with parallel unpacking", median(through), "ms").beside(median(alone)).ratioAtMost(1.2),
-		newResult("the same over 0.5 Gbit/s, beside the bare download", median(limited), "ms").beside(median(download)).ratioAtMost(1.2),
-		newResult("the same with zstd, beside gzip", median(zstd), "ms").beside(median(through)),
+		newResult("image pull (1.3 GiB, 27,000 files), vs. containerd with parallel unpacking", median(through), "ms").beside(median(alone)).ratioAtMost(1.2),
+		newResult("… at 0.5 Gbit/s, vs. download only", median(limited), "ms").beside(median(download)).ratioAtMost(1.2),
+		newResult("… with zstd, vs. gzip", median(zstd), "ms").beside(median(through)),
 		disk,
 	}, h.restartWith(ctx, "")
 }
@@ -113,7 +113,7 @@ func (h *host) measureImageDisk(ctx context.Context, reference string) (result, 
 		}
 		return err
 	}) // layers that stay count in the result
-	return newResult("disk for the image, beside its unpacked files", files+layers, "MiB").beside(files).ratioAtMost(1.1),
+	return newResult("image disk usage, vs. its unpacked size", files+layers, "MiB").beside(files).ratioAtMost(1.1),
 		h.client.RemoveImage(ctx, image.Reference, "", "")
 }
 

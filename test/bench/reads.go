@@ -31,14 +31,14 @@ func (h *host) measureReads(ctx context.Context) ([]result, error) {
 	if err != nil {
 		return nil, err
 	}
-	one, err := h.reads(ctx, "reads of an instance", "/instances/"+inst.ID)
+	one, err := h.reads(ctx, "API: get an instance", "/instances/"+inst.ID)
 	if err != nil {
 		return nil, err
 	}
 	if err := h.makeWorkspaces(ctx); err != nil {
 		return nil, err
 	}
-	page, err := h.reads(ctx, "reads of a page of 100 of 10 000 workspaces", "/workspaces?limit=100")
+	page, err := h.reads(ctx, "API: list 100 of 10,000 workspaces", "/workspaces?limit=100")
 	return append(one, page...), err
 }
 

@@ -64,10 +64,10 @@ func (h *host) measureStarts(ctx context.Context) ([]result, error) {
 	}
 	base := median(baseline)
 	return []result{
-		newResult("start: request until its process runs", median(running), "ms").beside(base).ratioAtMost(1.15),
-		newResult("start: … beside one without network and volume", median(running), "ms").beside(median(bare)),
-		newResult("start: request until shown as RUNNING", median(shown), "ms").beside(base).ratioAtMost(1.2),
-		newResult("start: its process runs until shown as RUNNING", median(after), "ms").beside(base).ratioAtMost(0.2),
+		newResult("start: request to process launch", median(running), "ms").beside(base).ratioAtMost(1.15),
+		newResult("… vs. a container with no network or volume", median(running), "ms").beside(median(bare)),
+		newResult("start: request to RUNNING status", median(shown), "ms").beside(base).ratioAtMost(1.2),
+		newResult("start: process launch to RUNNING status", median(after), "ms").beside(base).ratioAtMost(0.2),
 	}, nil
 }
 

@@ -64,7 +64,7 @@ func (h *host) measureDelayedForwarding(ctx context.Context) (results []result, 
 	if err != nil {
 		return nil, err
 	}
-	return []result{newResult("forwarded port: 128 MiB, round trip of 50 ms", speed.forwarded, "MB/s").beside(speed.direct).ratioAtLeast(0.8)}, nil
+	return []result{newResult("forwarded port: 128 MiB at 50 ms RTT", speed.forwarded, "MB/s").beside(speed.direct).ratioAtLeast(0.8)}, nil
 }
 
 // farClient returns a client that connects through the delayed network.

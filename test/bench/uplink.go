@@ -53,9 +53,9 @@ func measureUplink(ctx context.Context) (results []result, err error) {
 	}
 	once := time.Duration(registry.Size) * time.Second / uplinkRate
 	return []result{
-		newResult(fmt.Sprintf("%d nodes start an image at once: sent by the registry", uplinkHosts),
+		newResult(fmt.Sprintf("%d nodes pull the same image: registry traffic", uplinkHosts),
 			float64(registry.Sent())/(1<<20), "MiB").beside(float64(registry.Size) / (1 << 20)).ratioAtMost(1.5),
-		newResult("until the last of them is running, beside one download", float64(took.Milliseconds()), "ms").beside(float64(once.Milliseconds())),
+		newResult("… time until all are running, vs. one download", float64(took.Milliseconds()), "ms").beside(float64(once.Milliseconds())),
 	}, nil
 }
 

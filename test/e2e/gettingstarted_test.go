@@ -63,15 +63,15 @@ berth rm base --yes --wait`)
 	wantText(t, anna.follow("try", strings.Replace(codeOf(t, "docs/getting-started/try.md", "sh"), "build/jupyter.tar", archive, 1)), "Python 3", "trained\n")
 
 	anna.write("readme/berth.yaml", smallSizes+"image: jupyter\n")
-	wantText(t, anna.follow("readme", codeOf(t, "README.md", "sh")), "rank 0 has finished", "1 file")
+	wantText(t, anna.follow("readme", codeOf(t, "README.md", "sh")), "rank 0 finished", "1 file")
 
 	anna.write("train/berth.yaml", smallSizes+codeOf(t, project, "yaml"))
 	anna.write("train/requirements.txt", "notebook\n")
 	own, colleague, _ := strings.Cut(codeOf(t, project, "sh"), "berth job metrics anna/")
 	out := anna.follow("train", own)
-	wantText(t, out, "Requirement already satisfied: notebook", "jobs.csv", "rank 1 has finished")
+	wantText(t, out, "Requirement already satisfied: notebook", "jobs.csv", "rank 1 finished")
 	equal(t, "the number of set-ups", strings.Count(out, "Requirement already satisfied: notebook"), 1)
 	colleague, cleanUp, _ := strings.Cut(colleague, "berth rm")
-	wantText(t, bob.follow("train", "berth job metrics anna/"+colleague), "lr=0.03", "0.135", "rank 0 has finished")
+	wantText(t, bob.follow("train", "berth job metrics anna/"+colleague), "lr=0.03", "0.135", "rank 0 finished")
 	anna.follow("train", "berth rm"+cleanUp)
 }

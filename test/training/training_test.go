@@ -41,7 +41,7 @@ func testLostHost(l *lab) {
 	pipe := l.blockCheckpoint("train/epoch-3.partial")
 	l.submit("train", examples, l.guideCode("--share scratch"), "--restart", "on-unreachable:30s", "--stop-grace", "5s")
 	l.waitForOutput("train-0", "epoch 2 saved")
-	l.wantText(l.waitForOutput("train-1", "rank 3 of 4"), "rank 3 of 4 on train-1 begins with epoch 1")
+	l.wantText(l.waitForOutput("train-1", "rank 3 of 4"), "rank 3 of 4 on train-1 starting at epoch 1")
 	l.waitForWriter(pipe)
 	lost := l.hostOf("train-0")
 	if lost == l.server() {
@@ -54,7 +54,7 @@ func testLostHost(l *lab) {
 
 	first, second := l.waitForSuccess("train-0"), l.waitForSuccess("train-1")
 	for rank, out := range []string{first, first, second, second} {
-		l.wantText(out, fmt.Sprintf("rank %d of 4 on train-%d begins with epoch 3", rank, rank/2))
+		l.wantText(out, fmt.Sprintf("rank %d of 4 on train-%d starting at epoch 3", rank, rank/2))
 	}
 	if a, b := l.hostOf("train-0"), l.hostOf("train-1"); a == b || a == lost || b == lost {
 		l.Errorf("after the loss of %s, the members ran on %s and %s", lost.Name, a.Name, b.Name)

@@ -1,5 +1,6 @@
 // Requests to the API of the server that has sent this page.
 import createClient from "openapi-fetch";
+import { withAdvice } from "./format";
 import type { Problem } from "./model";
 import type { paths } from "./native.gen";
 import { sessionEnded } from "./session";
@@ -75,13 +76,13 @@ export async function* linesOf(body: ReadableStream<Uint8Array<ArrayBuffer>> | u
 
 function unreachable(cause: unknown) {
   if (cause instanceof DOMException && cause.name === "AbortError") return cause;
-  return new ApiError("The server doesn't answer. Check the network, and berthd on the node.", "unreachable");
+  return new ApiError("Can't reach the server.\nCheck your connection and that berthd is running.", "unreachable");
 }
 
 function problemError(status: number, body: unknown) {
   const problem = (body ?? {}) as Partial<Problem>;
   if (status === 401) sessionEnded(problem.detail);
-  const message = problem.detail || `The server answered with status ${status}.`;
+  const message = withAdvice({ ...problem, message: problem.detail }) || `Request failed (HTTP ${status})`;
   return new ApiError(message, problem.code ?? "", problem.fields, problem.command);
 }
 
@@ -119,7 +120,7 @@ export function upload(path: string, body: Blob, onProgress: (fraction: number) 
     request.upload.onprogress = ({ loaded, total }) => onProgress(total ? loaded / total : 0);
     request.onload = () => (request.status < 300 ? resolve() : reject(problemError(request.status, parseProblem(request.responseText))));
     request.onerror = () => reject(unreachable(undefined));
-    request.onabort = () => reject(new ApiError("The upload was stopped.", "canceled"));
+    request.onabort = () => reject(new ApiError("Upload canceled", "canceled"));
     signal.addEventListener("abort", () => request.abort());
     request.send(body);
   });

@@ -74,7 +74,7 @@ export function runOver(socket: WebSocket, spec: Spec, { onOutput, onEnd }: Hand
     if (frame[0] === channel.stdout || frame[0] === channel.stderr) {
       unread += content.length;
       if (unread > 2 * windowSize) {
-        end({ problem: "The node has sent more output than the page can show." });
+        end({ problem: "Disconnected: too much output to display" });
         socket.close();
         return;
       }
@@ -85,7 +85,7 @@ export function runOver(socket: WebSocket, spec: Spec, { onOutput, onEnd }: Hand
     } else if (frame[0] === channel.acknowledgement) input.grant(new DataView(data).getUint32(2));
     else if (frame[0] === channel.ended) end(resultOf(content));
   };
-  socket.onclose = () => end({ problem: "The connection to the instance broke.", isTemporary: true });
+  socket.onclose = () => end({ problem: "Lost connection to the instance", isTemporary: true });
   return {
     write: input.add,
     resize: (size) => send(channel.resize, encode(size)),

@@ -32,8 +32,8 @@ export function roughMoney(micro: number | null | undefined): string {
   return dollars(Number(micro.toPrecision(3)), 0);
 }
 
-/** Formats a price, such as "$2.80 an hour". */
-export const hourly = (micro: number | null | undefined) => (isKnown(micro) ? `${money(micro)} an hour` : unknown);
+/** Formats a price, such as "$2.80/h". */
+export const hourly = (micro: number | null | undefined) => (isKnown(micro) ? `${money(micro)}/h` : unknown);
 
 /** Formats a size in MiB, such as "1.5 GiB". */
 export const size = (mib: number | null | undefined) => (isKnown(mib) ? bytes(mib * 2 ** 20) : unknown);
@@ -67,7 +67,7 @@ export const percent = (fraction: number | null | undefined) => (isKnown(fractio
 export const cores = (milli: number | null | undefined) => (isKnown(milli) ? short(milli / 1000) : unknown);
 
 /** The cores and the memory of a run. 0 means that the run gets the amount at its start: its GPUs' part of the host. */
-export const runCores = (milli: number | undefined) => `${milli ? cores(milli) : "auto"} ${milli === 1000 ? "core" : "cores"}`;
+export const runCores = (milli: number | undefined) => `${milli ? cores(milli) : "auto"} ${milli === 1000 ? "CPU" : "CPUs"}`;
 export const runMemory = (mib: number | undefined) => (mib ? size(mib) : "auto memory");
 
 /** Formats a measured value with its unit, such as "250 W". */
@@ -79,8 +79,8 @@ export const short = (value: number) => (value < 10 ? Math.round(value * 10) / 1
 /** Formats a number of things, such as "1 GPU" or "3 GPUs". */
 export const count = (number: number, one: string, many = `${one}s`) => `${number.toLocaleString("en-US")} ${number === 1 ? one : many}`;
 
-/** Joins words, such as "anna, bob and carl". */
-export const listOf = (words: string[]) => new Intl.ListFormat("en-GB").format(words);
+/** Joins words, such as "anna, bob, and carl". */
+export const listOf = (words: string[]) => new Intl.ListFormat("en-US").format(words);
 
 /** Returns the type of a GPU as people say it: "H100" for "NVIDIA H100 80GB HBM3". */
 export const gpuName = (type: string | undefined) =>
@@ -113,15 +113,15 @@ const midnight = (date: Date) => new Date(date).setHours(0, 0, 0, 0);
 /** Formats the time of day, such as "16:05". */
 export const clock = (at: Moment) => formatTime(at, (date) => `${two(date.getHours())}:${two(date.getMinutes())}`);
 
-/** Formats a day, such as "22 Dec". */
-export const day = (at: Moment) => formatTime(at, (date) => `${date.getDate()} ${date.toDateString().slice(4, 7)}`);
+/** Formats a day, such as "Dec 22". */
+export const day = (at: Moment) => formatTime(at, (date) => `${date.toDateString().slice(4, 7)} ${date.getDate()}`);
 
-/** Formats a time as people say it: "16:05" today, "Wed 09:00" within six days, otherwise "22 Dec 09:00". */
+/** Formats a time as people say it: "16:05" today, "Wed 09:00" within six days, otherwise "Dec 22 09:00". */
 export const when = (at: Moment, now = Date.now()) =>
   formatTime(at, (date) => {
     const days = Math.abs(Math.round((midnight(date) - midnight(new Date(now))) / 86_400_000));
     if (days === 0) return clock(date);
-    if (days > 300) return `${day(date)} ${date.getFullYear()}`;
+    if (days > 300) return `${day(date)}, ${date.getFullYear()}`;
     return `${days <= 6 ? date.toDateString().slice(0, 3) : day(date)} ${clock(date)}`;
   });
 
@@ -132,11 +132,15 @@ export function relative(time: string | undefined, now: number): string {
   return at <= now ? `${span(now - at)} ago` : `in ${span(at - now)}`;
 }
 
-/** Formats an exact time, such as "21 Dec 15:04:05". */
+/** Formats an exact time, such as "Dec 21 15:04:05". */
 export const absolute = (at: Moment) => formatTime(at, (date) => `${day(date)} ${clock(date)}:${two(date.getSeconds())}`);
 
 /** Converts the times in a message of the server to the time zone of the browser. */
 export const inLocalTime = (message = "") => message.replace(/(\d{4}-\d\d-\d\d) (\d\d:\d\d(?::\d\d)?) UTC/g, (_, day, time) => absolute(`${day}T${time}Z`));
+
+/** Formats a server message with its advice on a second line. The element needs a `white-space` that keeps line breaks. */
+export const withAdvice = ({ message, cause, advice }: { message?: string; cause?: string; advice?: string }) =>
+  inLocalTime(cause && advice ? `${cause}\n${advice}` : message);
 
 /** Reports whether a line is one call of berth without syntax of a shell. A host can report any line as its advice. */
 export const isPlainCommand = (line = "") => /^berth [\w ./:=-]+$/.test(line);

@@ -44,13 +44,13 @@ test("a drain is told once, also beside a fault and a notice", () => {
 
 test("a GPU is in repair only until the repair ends", () => {
   const order = (step: string) => ({ repair_order: { by: "root", step, message: "the reset is in progress" } }) as Partial<Device>;
-  assert.equal(gpuState(gpu("a", order("resetting"))).text, "being repaired");
-  assert.deepEqual(gpuRemarks(gpu("a", order("resetting"))), ["repair by root: the reset is in progress"]);
+  assert.equal(gpuState(gpu("a", order("resetting"))).text, "repairing");
+  assert.deepEqual(gpuRemarks(gpu("a", order("resetting"))), ["repair requested by root: the reset is in progress"]);
   assert.deepEqual(gpuRemarks(gpu("a", order("succeeded"))), []);
 });
 
 test("a desktop is shown, but not as a warning", () => {
   const device = gpu("desktop", { tolerated: ["Xorg", "firefox"] });
-  assert.equal(gpuTolerated(device), "also used by the node: Xorg, firefox");
+  assert.equal(gpuTolerated(device), "also used by host processes: Xorg, firefox");
   assert.deepEqual(gpuRemarks(device), []);
 });

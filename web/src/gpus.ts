@@ -1,7 +1,7 @@
 // The state of GPUs for people.
 // A drain takes a GPU out of use: new runs avoid the GPU, and the runs that hold the GPU are stopped at a deadline.
 import type { Tone } from "./components/badges";
-import { inLocalTime, when } from "./format";
+import { inLocalTime, when, withAdvice } from "./format";
 import type { Device } from "./model";
 
 interface GpuState {
@@ -13,17 +13,17 @@ interface GpuState {
 
 /** Returns how a GPU is doing, for people. */
 export function gpuState(device: Device): GpuState {
-  if (isInRepair(device)) return { tone: "warn", text: "being repaired", sign: "repair" };
+  if (isInRepair(device)) return { tone: "warn", text: "repairing", sign: "repair" };
   if (device.missing) return { tone: "bad", text: "missing", sign: "✕" };
-  if (device.severity === "single_gpu_only") return { tone: "warn", text: "single GPU only", sign: "!" };
-  if (device.reason === "checking") return { tone: "off", text: "being tested", sign: "…" };
-  if (device.severity === "worn") return { tone: "warn", text: "worn", sign: "!" };
-  if (device.health === "unhealthy") return { tone: "bad", text: "broken", sign: "✕" };
+  if (device.severity === "single_gpu_only") return { tone: "warn", text: "single-GPU runs only", sign: "!" };
+  if (device.reason === "checking") return { tone: "off", text: "running health check", sign: "…" };
+  if (device.severity === "worn") return { tone: "warn", text: "degraded", sign: "!" };
+  if (device.health === "unhealthy") return { tone: "bad", text: "unhealthy", sign: "✕" };
   switch (device.state) {
     case "stuck":
-      return { tone: "bad", text: "stuck: an ended run still holds the GPU", sign: "!" };
+      return { tone: "bad", text: "stuck (not released by a finished run)", sign: "!" };
     case "releasing":
-      return { tone: "warn", text: "being cleaned", sign: "…" };
+      return { tone: "warn", text: "cleaning up", sign: "…" };
     case "held":
       return { tone: "busy", text: "in use", sign: "" };
     case "reserved":
@@ -31,7 +31,7 @@ export function gpuState(device: Device): GpuState {
     case "unavailable":
       if (device.reason === "repair_failed") return { tone: "bad", text: "repair failed", sign: "✕" };
       if (device.drains) return { tone: "off", text: "drained", sign: "drain" };
-      return { tone: "off", text: device.unaccepted ? "not accepted" : "not offered", sign: "" };
+      return { tone: "off", text: device.unaccepted ? "not accepted" : "unavailable", sign: "" };
   }
   return { tone: "good", text: "free", sign: "" };
 }
@@ -48,27 +48,28 @@ function describeDrain(drain: GpuDrain, isHeld: boolean): string {
   const stopsRuns = isHeld && drain.deadline && !drain.deadline_passed && !(Date.parse(drain.until ?? "") <= Date.parse(drain.deadline));
   const until = drain.until ? ` until ${when(drain.until)}` : "";
   const reason = drain.reason ? `: ${drain.reason}` : "";
-  const deadline = stopsRuns ? `. Runs may go on until ${when(drain.deadline)}` : "";
+  const deadline = stopsRuns ? `. Current runs can continue until ${when(drain.deadline)}` : "";
   return `drained by ${owner} since ${when(drain.since)}${until}${reason}${deadline}`;
 }
 
 /** Returns what a person should know besides gpuProblem: a running repair, drains, and notices. isShort leaves advice out. */
 export function gpuRemarks(device: Device, isShort = false): string[] {
   return [
-    ...(isInRepair(device) ? [`repair by ${device.repair_order!.by}: ${inLocalTime(device.repair_order!.message)}`] : []),
+    ...(isInRepair(device) ? [`repair requested by ${device.repair_order!.by}: ${inLocalTime(device.repair_order!.message)}`] : []),
     ...drainsOf(device).map((drain) => describeDrain(drain, !!device.holders?.length)),
-    ...(device.notices ?? []).map(({ message, cause = message }) => inLocalTime(isShort ? cause : message)),
+    ...(device.notices ?? []).map((notice) => (isShort ? inLocalTime(notice.cause ?? notice.message) : withAdvice(notice))),
   ];
 }
 
 /** Names the processes of the host that use a GPU beside runs, such as a desktop. Empty: there are none. */
-export const gpuTolerated = ({ tolerated }: Device): string => (tolerated?.length ? `also used by the node: ${tolerated.join(", ")}` : "");
+export const gpuTolerated = ({ tolerated }: Device): string =>
+  tolerated?.length ? `also used by host processes: ${tolerated.join(", ")}` : "";
 
 /** Returns what is wrong with a GPU, and what an operator can do. Empty: nothing is wrong. */
 export const gpuProblem = (device: Device): string =>
   device.reason === "drained" && (isInRepair(device) || drainsOf(device).length > 0)
     ? "" // gpuRemarks has the text
-    : inLocalTime(device.message || device.holders?.find((holder) => holder.stuck)?.message || device.unusable);
+    : withAdvice(device.message ? device : (device.holders?.find(({ stuck }) => stuck) ?? {})) || inLocalTime(device.unusable);
 
 /** Returns the part of gpuProblem before the advice, for lists. */
 export const gpuCause = (device: Device): string =>

@@ -33,7 +33,7 @@ export function showNotification({ notification, id, instance, array }: Event) {
   if (readPermission() !== "granted") return;
   shownAt = [...shownAt.filter((at) => at > Date.now() - periodMs), Date.now()];
   const more = shownAt.length - burst - 1;
-  const title = more > 0 ? `${notification.title}, and ${more} more` : notification.title;
+  const title = more > 0 ? `${notification.title} (+${more} more)` : notification.title;
   try {
     // Tabs that use the same tag show one notification together.
     const shown = new Notification(title, { body: notification.text, tag: more < 0 ? `berth ${id}` : "berth" });

@@ -1,5 +1,6 @@
 // The user who is signed in. The cookie of the session is invisible to scripts.
 import { signal } from "@preact/signals";
+import { withAdvice } from "./format";
 
 interface Session {
   user: string; // empty: nobody is signed in
@@ -29,7 +30,7 @@ export async function loadSession() {
     session.value = { ...signedOut, ...(await readSession()), problem };
     return;
   }
-  session.value = (await readSession()) ?? { ...signedOut, problem: "The server doesn't answer. Reload the page to try again." };
+  session.value = (await readSession()) ?? { ...signedOut, problem: "Can't reach the server. Reload to try again." };
   if (session.value.user) continueToWebApp();
 }
 
@@ -59,9 +60,9 @@ export async function signIn(credential: { key: string } | { code: string }): Pr
     headers: { "Content-Type": "application/json" },
     body: JSON.stringify(credential),
   }).catch(() => undefined);
-  if (!response) return "The server doesn't answer.";
+  if (!response) return "Can't reach the server.";
   const body = await response.json().catch(() => ({}));
-  if (!response.ok) return body.detail || `The server answered with status ${response.status}.`;
+  if (!response.ok) return withAdvice({ ...body, message: body.detail }) || `Sign-in failed (HTTP ${response.status})`;
   session.value = body;
   continueToWebApp();
 }
@@ -89,5 +90,5 @@ export async function signOut() {
  */
 export function sessionEnded(problem = "") {
   const old = session.value;
-  if (old?.user) session.value = { ...signedOut, provider: old.provider, problem: problem || "Your session has ended." };
+  if (old?.user) session.value = { ...signedOut, provider: old.provider, problem: problem || "Your session expired. Sign in again." };
 }

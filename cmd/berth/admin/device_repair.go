@@ -116,7 +116,7 @@ func repairDevice(ctx context.Context, a *cli.App, cl *client.Client, ref string
 	case o.Step == gpu.RepairCanceled:
 		return fmt.Errorf("repair of %s didn't finish: %s", d.Name, o.Message)
 	case len(o.NeededServices) > 0 && a.IsInteractive():
-		if a.Confirm("Stop %s for the reset and restart afterward?", strings.Join(o.NeededServices, ", ")) == nil {
+		if a.Confirm("Temporarily stop %s to reset the GPU?", strings.Join(o.NeededServices, ", ")) == nil {
 			f.request.StopServices = slices.Concat(o.StopServices, o.NeededServices)
 			return repairDevice(ctx, a, cl, d.UUID, f)
 		}

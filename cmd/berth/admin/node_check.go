@@ -102,7 +102,7 @@ func checkNodes(ctx context.Context, a *cli.App, cl *client.Client, nodes []stri
 			Advise("Failed GPUs are unschedulable until they pass"))
 	}
 	if untested := counts["untested"]; untested > 0 {
-		errs = append(errs, fmt.Errorf("couldn't test %d of %s; scheduling isn't affected", untested, words.Count(len(gpus), "GPU")))
+		errs = append(errs, fmt.Errorf("couldn't check %d of %s; scheduling isn't affected", untested, words.Count(len(gpus), "GPU")))
 	}
 	return errors.Join(errs...)
 }

@@ -160,7 +160,7 @@ func backupsText(s *model.Overview) string {
 	}
 	text := fmt.Sprintf("%d of %s backed up", total-c.Missing, words.Count(total, "volume"))
 	if c.Changed > 0 {
-		text += ", oldest outdated backup taken " + output.Ago(c.OldestAt)
+		text += ", oldest stale backup taken " + output.Ago(c.OldestAt)
 	}
 	if s.Cluster.Interval() == 0 {
 		text += " (automatic backups are off)"

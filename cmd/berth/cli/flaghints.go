@@ -100,7 +100,7 @@ var ContainerFlags = FlagHints{
 var LaunchFlags = FlagHints{
 	{"i interactive tty stdin", "for a shell, run berth up NAME --image IMAGE, then berth shell NAME"},
 	{"again", "use " + againHint},
-	{"rm down", "finished jobs release their GPUs and their name; to delete them automatically, use --lifetime"},
+	{"rm down", "GPUs are released when a job finishes; to delete the job automatically, use --lifetime"},
 	{"wait", "not needed; the command waits unless you pass -d"},
 	{"logs attach", "not needed; output is streamed unless you pass -d"},
 	{"detach-run async", "use --detach"},

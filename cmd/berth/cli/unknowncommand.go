@@ -17,7 +17,7 @@ var CommandHints = map[string]string{
 	"instance": "berth ps, berth get NAME, berth keep NAME or berth transfer NAME --to USER", "instance access": urlHint,
 	"instance keep": keepHint, "instance extend": keepHint, "job keep": keepHint, "volume keep": keepHint,
 	"instance give": transferHint, "volume give": transferHint, "job ls": jobsHint, "job list": jobsHint,
-	"instance ask": "berth get NAME to see who owns it; owners who block the queue are notified automatically",
+	"instance ask": "berth get NAME to see who owns it; owners of blocking runs are notified automatically",
 	"image give":   "berth image publish IMAGE", "image prefetch": pullHint, "admin reserve": reserveHint,
 	"admin node verify": "berth admin node check", "context rm": logoutHint, "context delete": logoutHint,
 

@@ -20,7 +20,7 @@ func NewRoot(a *cli.App, version string) *cobra.Command {
 	root := &cobra.Command{
 		Use:     "berth",
 		Version: version,
-		Short:   "GPU workspaces on your own machines",
+		Short:   "Run GPU instances and jobs on your own machines",
 		Long: `berth talks to the cluster through berthd, which runs on every node.
 
 It connects to the first of these that's set:

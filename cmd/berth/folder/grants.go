@@ -49,7 +49,7 @@ func (f *Folder) Grant(image string, things []string) error {
 	g.Images[image] = slices.Compact(all)
 	text, _ := json.Marshal(g) // texts and lists always have a JSON form
 	if err := output.WritePrivate(f.grantsFile(), append(text, '\n')); err != nil {
-		return fmt.Errorf("save your answer: %w", err)
+		return fmt.Errorf("save approval: %w", err)
 	}
 	return nil
 }

@@ -31,7 +31,7 @@ func backupSections(s *model.BackupSettings) []output.Section {
 
 func addBackupFlags(f *pflag.FlagSet, change *model.UpdateClusterRequest) {
 	f.Var(quantity.NumberFlag(&change.BackupIntervalSeconds, "seconds", "off"), "backup-interval",
-		"how often to back up volumes in use, e.g. 6h, or off")
+		"how often to back up in-use volumes, e.g. 6h, or off")
 	f.VarPF(quantity.BoolFlag(&change.TrustsWorkerDisks), "trust-worker-volumes", "",
 		"let servers mount worker volumes (a compromised worker could attack them)").NoOptDefVal = "true"
 	f.BoolVar(&change.TakesOverBucket, "take-over", false, "take over the bucket after a restore (the old cluster stops backing up)")

@@ -186,7 +186,7 @@ If the key wasn't compromised, add --keep-issued to keep those.
 The key you're logged in with stays valid unless you name it. In a terminal, you're asked to
 confirm before other users' keys are revoked.
 
-To see which key issued which: berth key ls -o wide`,
+To see each key's issuer: berth key ls -o wide`,
 		Example: `  berth key revoke k3tq7mzpw2ab
   berth key revoke k3tq7mzpw2ab --keep-issued`,
 		RunE: a.WithClient(func(c *cobra.Command, cl *client.Client, args []string) error {

@@ -59,7 +59,7 @@ func joinKinds(kinds []model.NotificationKind) string {
 func targetStatus(t *model.NotificationTarget) string {
 	switch {
 	case t.HasExpired(time.Now()):
-		return "expired with its login (add the URL again to renew)"
+		return "expired (add the URL again to renew it)"
 	case t.LastError != "" && t.Dropped > 0:
 		return fmt.Sprintf("failing for %s, %d dropped: %s", output.Age(t.FailingSince), t.Dropped, t.LastError)
 	case t.LastError != "":

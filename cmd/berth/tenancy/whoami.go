@@ -26,7 +26,7 @@ func WhoamiCommand(a *cli.App) *cobra.Command {
 }
 
 func identityDetail(me *model.Identity) []output.Section {
-	rights, more := "per workspace role", ""
+	rights, more := "based on workspace role", ""
 	if me.ClusterAdmin {
 		rights = "cluster admin"
 	}

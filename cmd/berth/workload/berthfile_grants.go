@@ -140,7 +140,7 @@ func (n *createFlags) grantsOfFile(t *model.Template) (grants []grant) {
 		dir, err := filepath.Rel(n.file.folder.Path, n.fromFile.upload.dir)
 		add(grantOfFiles, cmp.Or(dir, fmt.Sprint(err)))
 	}
-	add("symlink targets in", n.upload.followedByFile...)
+	add("files symlinked from", n.upload.followedByFile...)
 	env := &n.fromFile.env
 	add(grantOfEnvFile, without(env.ofFiles, env.ofHost)...)
 	const ofHost = "local environment variables"
@@ -170,7 +170,7 @@ func (n *createFlags) grantsOfFile(t *model.Template) (grants []grant) {
 func (n *createFlags) addAccessAndTimes(t *model.Template, add func(kind string, names ...string)) {
 	file, typed := &n.fromFile.request, &n.typed
 	access := n.fromFile.access.below(n.access)
-	add("access for other people", access.grants()...)
+	add("access for other users", access.grants()...)
 	add("authorized SSH keys", publicKeys(t, file.Template.Variables)...)
 	if p := file.Priority; p != nil && *p > 0 && typed.Priority == nil { // only a cluster admin has this right, and the runs of others may stop
 		add("raised priority", strconv.Itoa(*p))

@@ -39,7 +39,7 @@ func (n *createFlags) addFlags(a *cli.App, c *cobra.Command) {
 	f.BoolVar(&n.dryRun, "dry-run", false, "show the placement and price without creating anything")
 	f.BoolVarP(&n.detach, "detach", "d", false, "return immediately instead of waiting")
 	f.DurationVar(&n.timeout, "timeout", 0, "how long to wait (default: 5m for instances, no limit for jobs)")
-	f.BoolVarP(&a.Yes, "yes", "y", false, "don't ask to confirm the placement and price")
+	f.BoolVarP(&a.Yes, "yes", "y", false, "skip the placement and price confirmation")
 	f.BoolVar(&n.trust, "trust", false, "approve the files, secrets and other access that "+berthFileName+" requests")
 }
 

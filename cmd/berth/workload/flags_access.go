@@ -91,12 +91,12 @@ func withPortAccess(ports []model.Port, a cli.Access) ([]model.Port, error) {
 	at := slices.IndexFunc(ports, func(p model.Port) bool { return p.Name == port.Name || p.Number == a.Port })
 	switch isDefinition := strings.ContainsAny(a.Port, ":/"); {
 	case at < 0 && port.Number == "" && !port.Publish:
-		return nil, cli.Usagef("can't close port %s by name", a.Port).
+		return nil, cli.Usagef("can't make port %s private: port number required", a.Port).
 			Advise("To override a template's port, use --access port:%s:NUMBER=owner", a.Port)
 	case at < 0 && (port.Publish || isDefinition):
 		ports = append(ports, port)
 	case at < 0:
-		return nil, cli.Usagef("can't close port %s: no such port", a.Port).
+		return nil, cli.Usagef("can't make port %s private: no such port", a.Port).
 			Advise("To override a template's port, use --access port:NAME:%s=owner", a.Port)
 	case isDefinition:
 		ports[at] = port
@@ -104,7 +104,7 @@ func withPortAccess(ports []model.Port, a cli.Access) ([]model.Port, error) {
 		ports[at].Publish = port.Publish
 	}
 	if at >= 0 && !port.Publish && ports[at].Protocol == "SSH" {
-		return nil, cli.Usagef("can't close port %s: SSH ports are always open and require a key", a.Port)
+		return nil, cli.Usagef("can't make port %s private: SSH ports are always published and require a key", a.Port)
 	}
 	return slices.DeleteFunc(ports, func(p model.Port) bool { return p.Number == "" && !p.Publish }), nil
 }

@@ -69,7 +69,7 @@ func setRestartPart(part string, spec *model.Spec, policies *model.PolicyRequest
 	default:
 		limit, err := strconv.Atoi(value)
 		if hasValue && (err != nil || limit < 1 || mode == model.RestartNever) {
-			return "expected a restart limit of at least 1 (e.g. on-failure:3), or just never"
+			return "expected a restart limit of at least 1, e.g. on-failure:3 (\"never\" takes no limit)"
 		}
 		policies.RestartPolicy = model.RestartRequest{Mode: mode, MaxRestarts: &limit}
 	}

@@ -105,7 +105,7 @@ func gpusCell(i *model.Instance) string {
 
 const (
 	borrowedText      = "uses borrowed GPUs, so it may be preempted after a warning"
-	borrowedGuarantee = "none (borrowed GPUs): may be preempted, after a warning, by another workspace's guarantee or a run it overtook"
+	borrowedGuarantee = "none (borrowed GPUs); may be preempted with a warning if another workspace or an overtaken run needs them"
 )
 
 // guaranteeText says whether another workspace can take the GPUs of a run; empty: no guarantee concerns the run.

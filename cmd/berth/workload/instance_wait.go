@@ -78,7 +78,7 @@ const defaultWait = 5 * time.Minute
 
 func (w *waitFlags) addFlags(c *cobra.Command, end string) {
 	c.Flags().BoolVar(&w.enabled, "wait", false, "wait until the instance is "+end)
-	c.Flags().DurationVar(&w.timeout, "timeout", defaultWait, "how long to --wait; the default is extended while a volume is moving")
+	c.Flags().DurationVar(&w.timeout, "timeout", defaultWait, "timeout for --wait; the default is extended while a volume is moving")
 }
 
 // waitForInstance waits until an instance reaches a phase, and shows the progress on standard

@@ -61,7 +61,7 @@ func totalCostText(i *model.Instance) string {
 func jobSections(j *model.Instance, r *model.Run) []output.Section {
 	return []output.Section{
 		{Label: "Restarts left", Text: retriesText(j)},
-		{Label: "Not before", Text: notBeforeText(r)},
+		{Label: "Earliest start", Text: notBeforeText(r)},
 		{Label: "Started", Text: output.Time(r.Times.Running)},
 		{Label: "Finished", Text: output.Time(r.Times.Ended)},
 	}

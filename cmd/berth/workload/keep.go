@@ -110,7 +110,7 @@ func keptLines(n *cli.NameResolver, i *model.Instance, r model.KeepRequest) (lin
 		lines = append(lines, "will be kept until you delete it")
 	}
 	if end := run.LatestEnd(); !end.IsZero() && !r.Undo && (r.Until.IsZero() || end.Before(r.Until)) {
-		lines = append(lines, "still reaches its max duration "+output.Remaining(end)+" (to extend it: berth set "+i.Name+" --max-duration DURATION)")
+		lines = append(lines, "will still reach its max duration "+output.Remaining(end)+" (to extend it: berth set "+i.Name+" --max-duration DURATION)")
 	}
 	return lines
 }

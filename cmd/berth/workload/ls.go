@@ -51,7 +51,7 @@ To list instances, use berth ps.
 				files = []listing.File{l.File}
 			}
 			if l.Truncated {
-				a.PrintNote("Showing only %d of the files in %s", len(files), at)
+				a.PrintNote("Showing only %d entries in %s (list truncated)", len(files), at)
 			}
 			return output.PrintList(a.Printer, fileView(), files)
 		}),

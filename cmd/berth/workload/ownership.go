@@ -49,7 +49,7 @@ func transferOwnership(ctx context.Context, a *cli.App, cl *client.Client, ref s
 		return model.Errorf(model.CodeConflict, "%s matches both an instance and a detached volume", ref).
 			Advise("Use an ID: %s for the instance, or %s for the volume", found.instance.ID, found.namesake.ID)
 	}
-	if err := a.ConfirmOnTerminal("Transfer %s to %s with all its files, including any credentials in them?", ref, r.To); err != nil {
+	if err := a.ConfirmOnTerminal("Transfer %s to %s, including all files and any credentials they contain?", ref, r.To); err != nil {
 		return err
 	}
 	if found.volume != nil {

@@ -77,7 +77,7 @@ runs (work that a client reports from outside the cluster).`,
 			return cli.ShowList(c.Context(), a, cl, w, l.withMetrics(fetch), l.instanceView)
 		}
 		if l.Mine || l.Array != "" {
-			return cli.Usagef("--mine and --array don't apply to runs")
+			return cli.Usagef("--mine and --array can't be used when listing runs")
 		}
 		return cli.ShowList(c.Context(), a, cl, w, l.fetchRuns, runView)
 	})

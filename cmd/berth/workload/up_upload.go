@@ -66,7 +66,7 @@ func (u *upFlags) noteChangedFiles(a *cli.App, inst *model.Instance) {
 		flags = append(flags, "--follow-links", dir)
 	}
 	a.PrintNote("Local files changed since the last upload to %s: %s", inst.Name, summarizeNames(changed))
-	a.PrintNote("To recreate the container and overwrite its copies: %s", u.upLine(u.typed.Name, flags...))
+	a.PrintNote("To recreate the instance and upload them again: %s", u.upLine(u.typed.Name, flags...))
 }
 
 // uploadKey names an instance among the instances of a folder. The key stays when --recreate replaces the instance.

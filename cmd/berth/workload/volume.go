@@ -146,7 +146,7 @@ func volumeEnd(v *model.Volume) string {
 	case v.Purging:
 		return "now"
 	case v.Policy == model.PolicyWithJob:
-		return "with its job"
+		return "with the job"
 	case v.PurgeAt.IsZero():
 		return ""
 	}

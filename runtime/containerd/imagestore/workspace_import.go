@@ -118,7 +118,7 @@ func (s *Store) unpackForWorkspace(ctx context.Context, found []images.Image, sc
 		return nil, err
 	} else if len(kept) > 0 {
 		errFull = message.Errorf("%w", errFull).
-			Advise("The previous version of the image still counts until its jobs finish and its instances are deleted")
+			Advise("The image's previous version counts toward the limit while jobs or instances still use it")
 	}
 	space, err := s.newWorkspaceDiskSpace(ctx)
 	if err != nil {

@@ -26,7 +26,7 @@ const maxErrorText = 300
 // Advice for errors of registries.
 const (
 	adviceImport   = "import the image from a file: berth image import FILE"
-	adviceSettings = " in this host's [[registry]] section of berthd.toml"
+	adviceSettings = " in the matching [[registry]] section of berthd.toml"
 )
 
 // explainError returns the cause of a failed request to the endpoint. The text of the libraries isn't

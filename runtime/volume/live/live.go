@@ -21,7 +21,7 @@ const maxSends = 3
 
 var (
 	errInterrupted = fmt.Errorf("backup interrupted by an unmount, a resize or a newer backup: %w", runtime.ErrUnavailable)
-	errUnsupported = errors.New("this node can only back up volumes of stopped instances")
+	errUnsupported = errors.New("this node can only back up a volume while its instance is stopped")
 	errTooBusy     = errors.New("volume is changing too fast to back up. Try again when there are fewer writes, or stop the instance")
 	errMissed      = errors.New("couldn't track all writes to the volume. Stop the instance to back it up")
 )

@@ -31,7 +31,7 @@ export function Connect({ instance, kind }: { instance: Instance; kind?: "primar
 function SharedWebApps({ instance, kind }: { instance: Instance; kind?: "primary" }) {
   if (instance.status !== "RUNNING" || !mayVisit(instance)) return null;
   return (
-    <Menu text="Open" kind={kind} label={`Open a page of ${instance.name}`}>
+    <Menu text="Open" kind={kind} label={`Open ${instance.name}`}>
       {() => <WebApps instance={instance} />}
     </Menu>
   );
@@ -50,7 +50,7 @@ function WebApps({ instance }: { instance: Instance }) {
           </p>
         </>
       ))}
-      {pages?.length === 0 && <small>{instance.name} has no page with an address here.</small>}
+      {pages?.length === 0 && <small>No web app URL available</small>}
       <Failure error={error.value} />
     </>
   );
@@ -74,7 +74,7 @@ function Connections({ instance }: { instance: Instance }) {
         <Command text={`ssh ${host}`} />
       </p>
       <small>
-        ssh and VS Code need this command once, on your computer: <Command text="berth ssh-config" />
+        To set up SSH and VS Code, run this once on your machine: <Command text="berth ssh-config" />
       </small>
     </>
   );
@@ -112,7 +112,7 @@ export function EndpointLink({ instance, endpoint }: { instance: Instance; endpo
   if (!isReachable(host)) {
     return (
       <small>
-        {name || `Port ${port}`} can be opened after this command, on your computer:{" "}
+        To reach {name || `port ${port}`}, run this on your machine:{" "}
         <Command text={berth("port-forward", instance, quote(name || String(port)))} />
       </small>
     );

@@ -6,7 +6,7 @@ import { ApiError } from "../api";
 import { isStale } from "../live";
 import { Failure } from "./placeholders";
 
-const noConnection = "This needs a connection to berth. Try again when the connection is back.";
+const noConnection = "Not connected to berth. Try again after it reconnects.";
 
 interface ActionProps {
   run: () => Promise<unknown>;

@@ -12,7 +12,6 @@ import { Command } from "./copy";
 import { Menu } from "./menu";
 import { deletionTime, filesAfterDeletion, Lifetime } from "./retention";
 import { Settings } from "./settings";
-import { resourcesInUse } from "./status";
 import { stopWithUndo } from "./stop";
 
 interface LifecycleProps {
@@ -45,21 +44,16 @@ const isStarted = ({ desired, status }: Instance) => desired === "running" && (s
 function StartOrStop({ instance, onChange, isPrimary }: LifecycleProps & { isPrimary?: boolean }) {
   const counts = instance.job_array?.counts;
   const notSucceeded = counts ? counts.failed + counts.cancelled : 0;
-  const holdsGpus = instance.kind !== "job" && instance.status === "RUNNING" && resourcesInUse(instance).gpu_count;
   const startIt = () => start(instance).then(onChange);
   return (
     <>
-      {isStarted(instance) && (
-        <Action run={() => stopWithUndo([instance]).then(onChange)}>
-          {holdsGpus ? `Give ${holdsGpus === 1 ? "GPU" : "GPUs"} back` : "Stop"}
-        </Action>
-      )}
+      {isStarted(instance) && <Action run={() => stopWithUndo([instance]).then(onChange)}>Stop</Action>}
       {!isStarted(instance) && !counts && (
         <Action kind={isPrimary && instance.status !== "RUNNING" ? "primary" : "plain"} run={startIt}>
           Start
         </Action>
       )}
-      {notSucceeded > 0 && <Action run={startIt}>Repeat {notSucceeded} unfinished</Action>}
+      {notSucceeded > 0 && <Action run={startIt}>Retry {notSucceeded} unfinished</Action>}
     </>
   );
 }
@@ -91,7 +85,7 @@ export function GiveMore({ instance, onChange }: LifecycleProps) {
   if (!isRunning)
     return (
       <Action kind="primary" run={run}>
-        Start again with {remedy.amount}
+        Start with {remedy.amount}
       </Action>
     );
   return (
@@ -101,7 +95,7 @@ export function GiveMore({ instance, onChange }: LifecycleProps) {
       command={about(instance, remedy.command)}
       run={run}
     >
-      The programs of {instance.name} are stopped. All files stay.
+      This stops all processes in {instance.name}. Files are kept.
     </Confirm>
   );
 }
@@ -126,7 +120,7 @@ export function MoreActions({ instance, onChange, hasStop, extra }: MoreActionsP
           <>
             {isStarted(instance) && instance.status === "RUNNING" && !instance.job_array && item("restart", "Restart")}
             {item("settings", "Edit")}
-            {item("lifetime", deletionTime(instance) ? "Delete later" : "Delete automatically")}
+            {item("lifetime", deletionTime(instance) ? "Extend expiration" : "Set expiration")}
             {item("remove", "Delete")}
           </>
         )}
@@ -170,7 +164,7 @@ function Question({ instance, verb, run, onClose }: QuestionProps) {
         )}
         {status === "RUNNING" && (
           <p>
-            {name} is running: its programs are stopped.{verb === "restart" && " All files stay."}
+            This stops all processes in {name}.{verb === "restart" && " Files are kept."}
           </p>
         )}
         {verb === "remove" && <p>{filesAfterDeletion(instance)}</p>}

@@ -2,12 +2,12 @@
 import { askForNotifications, permission } from "../notifications";
 
 const answers = {
-  granted: "This browser tells you of starts and ends while a tab of berth is open.",
-  denied: "This browser blocks notifications from berth.",
-  unavailable: "The title of this tab tells you of starts and ends.",
+  granted: "Notifications are on while berth is open in a tab.",
+  denied: "Notifications are blocked in this browser.",
+  unavailable: "Watch this tab's title for status updates.",
 };
 
-export function NotifyMe({ text = "Tell me when it ends" }: { text?: string }) {
+export function NotifyMe({ text = "Notify me when it finishes" }: { text?: string }) {
   const answer = permission();
   if (answer !== "default") return <small>{answers[answer]}</small>;
   return (

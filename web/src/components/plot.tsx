@@ -60,7 +60,7 @@ export function Plot({ label, times, series, format, max, isBinary }: PlotProps)
   useEffect(() => plot.current?.setData(data), [times]);
 
   const now = series.map(({ label, values }) => `${label} ${format(values.at(-1))}`);
-  return <div class="plot" ref={box} role="img" aria-label={`${label} during the last hour. Now: ${now.join(", ")}`} />;
+  return <div class="plot" ref={box} role="img" aria-label={`${label} over the last hour. Current: ${now.join(", ")}`} />;
 }
 
 function optionsOf(element: HTMLElement, { series, format, max, isBinary }: Omit<PlotProps, "label" | "times">): uPlot.Options {

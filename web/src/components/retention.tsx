@@ -1,7 +1,7 @@
 // When an instance is deleted automatically: at a time that the user has set (lifetime), or some time after the end of a job (retention).
 // The storage policy says how long the files stay after that, such as "retain:45" for 45 days.
 import { berth } from "../commands";
-import { when } from "../format";
+import { count, when } from "../format";
 import { mayChange } from "../me";
 import type { Instance } from "../model";
 import { Action, Dialog } from "./controls";
@@ -25,7 +25,7 @@ export function Retention({ instance, onChange }: RetentionProps) {
   const isSoon = !!expires_at && Date.parse(expires_at) - Date.now() < 7 * day * 3_600_000;
   return (
     <p class={isSoon ? "warn" : "soft"}>
-      Its files, logs and results are kept until {expires_at ? when(expires_at) : "it is deleted"}.{" "}
+      Files, logs, and results are kept until {expires_at ? when(expires_at) : "you delete it"}.{" "}
       {mayChange(instance) && !instance.array && (
         <Action small run={() => update(instance, { keep: !keep }).then(onChange)}>
           {keep ? "Let it expire" : "Keep forever"}
@@ -44,7 +44,7 @@ const extensions: [string, number][] = [
 export function Lifetime({ instance, onClose, onChange }: RetentionProps & { onClose: () => void }) {
   const end = deletionTime(instance);
   const isJob = instance.kind === "job";
-  const never = isJob && !instance.keep ? "is deleted some time after its end" : "is never deleted automatically";
+  const never = isJob && !instance.keep ? "expires when the workspace's retention period ends" : "never expires";
   const set = (hours: number | undefined) => async () => {
     const from = end ? Date.parse(end) : Date.now();
     const to_be_deleted_at = hours ? new Date(from + hours * 3_600_000).toISOString() : null;
@@ -53,16 +53,16 @@ export function Lifetime({ instance, onClose, onChange }: RetentionProps & { onC
     onClose();
   };
   return (
-    <Dialog title={`Lifetime of ${instance.name}`} onClose={onClose}>
+    <Dialog title={`Expiration for ${instance.name}`} onClose={onClose}>
       <div class="content">
-        <p>{end ? `${instance.name} is deleted at ${when(end)}. Delete it later by:` : `${instance.name} ${never}. Delete it in:`}</p>
+        <p>{end ? `${instance.name} will be deleted at ${when(end)}. Extend by:` : `${instance.name} ${never}. Delete it in:`}</p>
         <div class="choices">
           {extensions.map(([text, hours]) => (
             <Action key={text} run={set(hours)}>
               {text}
             </Action>
           ))}
-          {(end || (isJob && !instance.keep)) && <Action run={set(undefined)}>Never delete</Action>}
+          {(end || (isJob && !instance.keep)) && <Action run={set(undefined)}>Keep forever</Action>}
         </div>
         <Command text={berth("keep", instance, "--for 7d")} />
       </div>
@@ -75,15 +75,15 @@ export const defaultStoragePolicy = "retain:45";
 
 /** Says what happens to the files of an instance after its deletion. */
 export function filesAfterDeletion({ volume, job_array, gang_jobs, kind, expires_at, storage_policy }: Instance): string {
-  if (job_array) return "The results of all jobs are deleted too.";
-  if (!volume && !gang_jobs) return "The instance has no files.";
-  const holders = gang_jobs ? "all jobs" : "the instance";
+  if (job_array) return "This also deletes the results of every job.";
+  if (!volume && !gang_jobs) return "This instance has no files.";
+  const files = gang_jobs ? "Files from all ranks" : "Its files";
   const [policy, days] = (storage_policy ?? defaultStoragePolicy).split(":");
-  if (policy === "delete") return `All files of ${holders} are deleted too.`;
+  if (policy === "delete") return `${files} are deleted too.`;
   const limit =
     kind === "job" && !storage_policy
-      ? `, but at most until ${expires_at ? when(expires_at) : "the end of the workspace's retention"}`
+      ? ` (or until ${expires_at ? when(expires_at) : "the job's retention period ends"}, if sooner)`
       : "";
-  const end = days ? `for ${days} days${limit}` : "until you delete them";
-  return `The files of ${holders} are kept ${end}. A new instance can use them: berth volume ls shows their name.`;
+  const end = days ? `for ${count(Number(days), "day")}${limit}` : "until you delete them";
+  return `${files} are kept ${end} and can be attached to a new instance. To find them: berth volume ls`;
 }

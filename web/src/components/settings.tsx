@@ -24,15 +24,15 @@ export async function update({ id, workspace, modify_index }: Instance, body: co
 /** The inputs for resources. A typed number times scale is the value of the field; unit follows the number on the command line. */
 const amounts = [
   { flag: "gpus", label: "GPUs", field: "gpu_count", scale: 1, unit: "" },
-  { flag: "cpus", label: "CPU cores (0: auto)", field: "cpu_milli", scale: 1000, unit: "" },
-  { flag: "memory", label: "Memory in GiB (0: auto)", field: "memory_mib", scale: 1024, unit: "GiB" },
-  { flag: "storage", label: "Volume in GiB", field: "storage_mib", scale: 1024, unit: "GiB" },
+  { flag: "cpus", label: "CPUs (0 for auto)", field: "cpu_milli", scale: 1000, unit: "" },
+  { flag: "memory", label: "Memory (GiB, 0 for auto)", field: "memory_mib", scale: 1024, unit: "GiB" },
+  { flag: "storage", label: "Storage (GiB)", field: "storage_mib", scale: 1024, unit: "GiB" },
 ] as const;
 
 /** The inputs for time limits, in hours. An active run gets these limits at once. */
 const limits = [
-  { flag: "max-duration", label: "Time limit in hours (0: none)", field: "max_duration_seconds" },
-  { flag: "idle-timeout", label: "Stop after hours with idle GPUs (0: never)", field: "idle_timeout_seconds" },
+  { flag: "max-duration", label: "Time limit (hours, 0 for none)", field: "max_duration_seconds" },
+  { flag: "idle-timeout", label: "GPU idle timeout (hours, 0 to disable)", field: "idle_timeout_seconds" },
 ] as const;
 
 export function Settings({ instance, onClose, onChange }: { instance: Instance; onClose: () => void; onChange?: () => void }) {
@@ -55,7 +55,7 @@ export function Settings({ instance, onClose, onChange }: { instance: Instance; 
     const resources = Object.fromEntries(resized.map(({ flag, field, scale }) => [field, Math.round(Number(typed.value[flag]) * scale)]));
     const seconds = Object.fromEntries(timed.map(({ flag, field }) => [field, Math.round(Number(typed.value[flag]) * 3600)]));
     const notice = await update(instance, { name, description, resources, ...seconds });
-    if (notice) toast(`Saved, but ${notice}`);
+    if (notice) toast("Changes saved", { detail: notice });
     onChange?.();
     onClose();
   };
@@ -75,8 +75,8 @@ export function Settings({ instance, onClose, onChange }: { instance: Instance; 
         ))}
         <p>
           {isWaiting
-            ? "The waiting run gets all changes, and keeps its place in the queue."
-            : "The settings above apply at once, the resources from the next start. All files stay."}
+            ? "Changes apply to the queued run, which keeps its place in the queue."
+            : "The settings above apply immediately. Resource changes apply on the next start. Files are kept."}
         </p>
         {amounts.map(({ flag, label, field, scale }) => (
           <Field key={flag} label={label}>

@@ -14,15 +14,16 @@ export function statusOf({ kind, status, run, reason, job_array, array }: Instan
 export const isBudget = (reason: string) => /BUDGET|SPENDING/.test(reason);
 
 const endReasons: Record<string, string> = {
-  lifetime: "deletion",
+  lifetime: "expiration",
   max_duration: "time limit",
-  start_timeout: "start time limit",
-  gpus_reclaimed: "lent GPUs",
-  over_gpu_fraction: "GPU fraction",
+  start_timeout: "start timeout",
+  gpus_reclaimed: "preemption",
+  over_gpu_fraction: "GPU memory limit",
 };
 
 /** What it means for a run that its GPUs are lent. */
-export const borrowedText = "On lent GPUs: may be stopped, after a warning, for the guaranteed GPUs of another workspace or for a waiting run that it has passed.";
+export const borrowedText =
+  "Running on borrowed GPUs. It can be preempted, with a warning, if another workspace or an earlier queued run needs them.";
 
 /** Returns in a few words why an instance ends at the time that is known. */
 export function endReason({ ends_reason = "" }: Instance): string {
@@ -31,10 +32,10 @@ export function endReason({ ends_reason = "" }: Instance): string {
 
 const looks: Record<string, [StateKind, string]> = {
   RUNNING: ["running", "Running"],
-  PENDING: ["waiting", "Waiting"],
+  PENDING: ["waiting", "Pending"],
   SUCCEEDED: ["done", "Succeeded"],
   FAILED: ["failed", "Failed"],
-  CANCELLED: ["stopped", "Cancelled"],
+  CANCELLED: ["stopped", "Canceled"],
   STOPPED: ["stopped", "Stopped"],
   DELETED: ["stopped", "Deleted"],
 };
@@ -64,7 +65,7 @@ export function Fix({ instance, fix }: { instance?: Instance; fix: { command: st
   if (!fix) return null;
   return (
     <>
-      To keep it running: {fix.ask && `ask ${fix.ask} to run `}
+      To keep it running{fix.ask && `, ask ${fix.ask} to run`}:{" "}
       <Command text={instance ? about(instance, fix.command) : fix.command} />
     </>
   );

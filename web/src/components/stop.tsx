@@ -31,22 +31,22 @@ export async function stopWithUndo(instances: Instance[]) {
   );
   const stopped = instances.filter((_, at) => answers[at].status === "fulfilled");
   if (stopped.length > 0)
-    toast(`Stopped ${nameOf(stopped)}. All files stay.`, { detail: whatUndoDoes(stopped), undo: () => startAgain(stopped) });
+    toast(`Stopped ${nameOf(stopped)}. Files are kept.`, { detail: whatUndoDoes(stopped), undo: () => startAgain(stopped) });
   for (const answer of answers) if (answer.status === "rejected") throw answer.reason;
 }
 
 async function startAgain(instances: Instance[]) {
   await Promise.all(instances.map((instance) => bodyOf(api.POST("/berth/v1/instances/{id}/start", paramsOf(instance)))));
-  toast(`${nameOf(instances)} ${instances.length === 1 ? "starts" : "start"} again.`);
+  toast(`Restarting ${nameOf(instances)}`);
 }
 
 /** Undo is a new start: the processes and the place in the queue don't come back, and the GPUs may be taken. */
 function whatUndoDoes(instances: Instance[]): string {
   if (instances.some(({ job_array }) => job_array))
-    return "Undo starts each run that hasn't succeeded again, with its files, when GPUs are free.";
-  if (instances.every(({ status }) => status === "PENDING")) return "Undo joins the queue again, as a new run.";
-  if (instances.some(({ kind }) => kind === "job")) return "Undo runs the command again from its beginning, when GPUs are free.";
-  return "Undo starts again with these files, when GPUs are free. What was only in memory is lost.";
+    return "Undo requeues every job that didn't succeed.";
+  if (instances.every(({ status }) => status === "PENDING")) return "Undo requeues it as a new run.";
+  if (instances.some(({ kind }) => kind === "job")) return "Undo reruns the command from the beginning once resources are available.";
+  return "Undo restarts it once resources are available. In-memory state is lost.";
 }
 
 /** The question before a stop. The frame shows this component once. */
@@ -61,8 +61,8 @@ function Question({ instances, answer }: NonNullable<typeof question.value>) {
     <Dialog title={`Stop ${nameOf(instances)}?`} onClose={() => answer(false)}>
       <div class="content">
         <p>
-          {nameOf(others)} {others.length === 1 ? "belongs" : "belong"} to {listOf([...new Set(others.map(({ owner }) => owner))])}. The
-          programs are stopped. All files stay.
+          {nameOf(others)} {others.length === 1 ? "belongs" : "belong"} to {listOf([...new Set(others.map(({ owner }) => owner))])}. This
+          stops all running processes. Files are kept.
         </p>
         <footer>
           <button type="button" class="danger" onClick={() => answer(true)}>

@@ -15,7 +15,7 @@ export function Elapsed({ since }: { since: string | undefined }) {
   const start = Date.parse(since ?? "");
   if (!Number.isFinite(start)) return <>–</>;
   return (
-    <time dateTime={since} title={`since ${absolute(since)}`}>
+    <time dateTime={since} title={`Since ${absolute(since)}`}>
       {span(now.value - start)}
     </time>
   );

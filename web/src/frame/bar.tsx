@@ -60,21 +60,21 @@ export function Bar({ current, onFind }: { current?: Screen; onFind: () => void 
         <Mark />
         berth
       </a>
-      <nav aria-label="Screens">
+      <nav aria-label="Main">
         {listed().map((screen) => (
           <Link key={screen.path} screen={screen} current={current} />
         ))}
       </nav>
       <div class="end">
         {session.value?.is_demo && (
-          <span class="demo" title="All people, runs and costs are made up, and the nodes are simulated. No program runs.">
+          <span class="demo" title="Users, runs, and costs are sample data. Nodes are simulated, so nothing actually runs.">
             <b>Demo</b>
-            <span> with made-up people and nodes</span>
+            <span> with sample data</span>
           </span>
         )}
-        <button type="button" class="find" title="Find anything" aria-keyshortcuts="Control+K Meta+K" onClick={onFind}>
+        <button type="button" class="find" title="Search" aria-keyshortcuts="Control+K Meta+K" onClick={onFind}>
           <Icon path="M14 9A5 5 0 1 1 4 9a5 5 0 0 1 10 0zM13 13l4 4" size={16} />
-          <span>Find anything</span>
+          <span>Search</span>
           <kbd data-keys={/Mac/.test(navigator.userAgent) ? "⌘ K" : "Ctrl K"} />
         </button>
         {!session.value?.read_only && (
@@ -89,7 +89,7 @@ export function Bar({ current, onFind }: { current?: Screen; onFind: () => void 
 }
 
 const themes = [
-  ["system", "Automatic"],
+  ["system", "System"],
   ["light", "Light"],
   ["dark", "Dark"],
 ] as const;
@@ -97,16 +97,16 @@ const themes = [
 function OwnMenu() {
   const user = session.value?.user ?? "";
   return (
-    <Menu text={<Avatar user={user} large />} kind="self" label={`Menu of ${user}`}>
+    <Menu text={<Avatar user={user} large />} kind="self" label={`Account menu for ${user}`}>
       {() => (
         <>
           <p class="two-lines">
             <b>{user}</b>
             <small>
-              {[me.value?.cluster_admin && "Admin of the cluster", me.value?.read_only && "This key only reads"].filter(Boolean).join(". ")}
+              {[me.value?.cluster_admin && "Cluster admin", me.value?.read_only && "Read-only key"].filter(Boolean).join(" · ")}
             </small>
           </p>
-          <Segments label="Colours of the page" options={themes} value={theme.value} onChange={chooseTheme} />
+          <Segments label="Theme" options={themes} value={theme.value} onChange={chooseTheme} />
           <hr />
           <button type="button" onClick={signOut}>
             Sign out
@@ -126,7 +126,7 @@ export function TabBar({ current }: { current?: Screen }) {
     </>
   );
   return (
-    <nav class="tabbar" aria-label="Screens">
+    <nav class="tabbar" aria-label="Main">
       {listed().map((screen) => screen.icon && <Link key={screen.path} screen={screen} current={current} icon={screen.icon} />)}
       <Menu text={more} kind={current && rest.includes(current) ? "current" : undefined}>
         {() => rest.map((screen) => <Link key={screen.path} screen={screen} current={current} />)}

@@ -6,7 +6,7 @@ import { Avatar } from "../components/badges";
 import { Problem } from "../components/placeholders";
 import { Status } from "../components/status";
 import { readRecentInstances, recentJobs, searchedName, useDevices, useNodes, withOlder } from "../data";
-import { gpuName } from "../format";
+import { count, gpuName } from "../format";
 import { nodesOf, ranksOf } from "../gangs";
 import { sumOf } from "../lists";
 import { useResource } from "../live";
@@ -61,18 +61,18 @@ export function Find({ onClose }: { onClose: () => void }) {
     <dialog
       ref={dialog}
       class="finder"
-      aria-label="Find anything"
+      aria-label="Search"
       onClose={onClose}
       onClick={({ target }) => target === dialog.current && dialog.current?.close()}
     >
       <input
         type="text"
         role="combobox"
-        aria-label="Find anything"
+        aria-label="Search"
         aria-expanded="true"
         aria-controls="found"
         aria-activedescendant={shown.length ? `found-${at}` : undefined}
-        placeholder="Instances, jobs, nodes, people…"
+        placeholder="Search instances, jobs, nodes, and users…"
         autocomplete="off"
         autocapitalize="off"
         spellcheck={false}
@@ -107,10 +107,10 @@ export function Find({ onClose }: { onClose: () => void }) {
 }
 
 function advice(text: string, found: number, isLoading: boolean): string {
-  if (found === 0) return isLoading ? "Searching…" : `Nothing matches “${text}”.`;
+  if (found === 0) return isLoading ? "Searching…" : `No results for “${text}”`;
   return text && found > mostShown
-    ? `${found - mostShown} more match. Add a word, such as an owner.`
-    : "Arrow keys choose, Enter opens, Esc closes.";
+    ? `${count(found - mostShown, "more result")}. Keep typing to narrow the list.`
+    : "↑↓ to navigate, Enter to open, Esc to close";
 }
 
 function screenEntries(): Entry[] {
@@ -119,7 +119,7 @@ function screenEntries(): Entry[] {
   const parts = [
     ["New job", "create?kind=job", "submit", isWriter],
     ["API keys", "people?tab=keys", "token", true],
-    ["Your SSH keys", "people?tab=ssh", "", true],
+    ["SSH keys", "people?tab=ssh", "", true],
     ["Audit log", "people?tab=audit", "", openWorkspaces().some(({ role }) => role !== "member")],
   ] as const;
   return [
@@ -132,7 +132,7 @@ function instanceEntry(instance: Instance): Entry {
   const { id, name, kind, owner, job_array, status, description, template } = instance;
   const noun = job_array ? "Sweep" : instance.gang_jobs ? "Gang" : kind === "job" ? "Job" : "Instance";
   const workspace = openWorkspaces().length > 1 && findWorkspace(instance.workspace)?.slug;
-  const what = `${isMe(owner) ? `Your ${noun.toLowerCase()}` : `${noun} of ${owner}`}${workspace ? ` in ${workspace}` : ""}`;
+  const what = `${isMe(owner) ? `Your ${noun.toLowerCase()}` : `${owner}'s ${noun.toLowerCase()}`}${workspace ? ` in ${workspace}` : ""}`;
   const words = [what, owner, description, template?.name, ...nodesOf(instance), ...ranksOf(instance).map(({ name }) => name)].join(" ");
   const isSuggested = isMe(owner) && (status === "RUNNING" || status === "PENDING");
   return {

@@ -8,8 +8,7 @@ export function StaleNotice() {
   if (!isStale.value) return null;
   return (
     <p class="notice" role="status">
-      <b>No connection to berth since {when(staleSince.value)}.</b> Runs go on. This page shows what was known then, and tries again every
-      few seconds.
+      <b>Disconnected from berth since {when(staleSince.value)}.</b> Runs aren't affected, but this page may be out of date. Reconnecting…
     </p>
   );
 }
@@ -20,7 +19,7 @@ export function RefusedCode() {
   if (!problem) return null;
   const stay = () => (session.value = { ...session.value!, problem: undefined });
   return (
-    <Dialog title={`This browser is signed in as ${user}`} onClose={stay}>
+    <Dialog title={`Already signed in as ${user}`} onClose={stay}>
       <div class="content">
         <p class="reason">{problem}</p>
         <footer>

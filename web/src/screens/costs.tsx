@@ -1,4 +1,4 @@
-// Money: what a day, a month or a year costs, who spends it, and the limits and prices.
+// Costs: what a day, a month or a year costs, who spends it, and the limits and prices.
 import { useSignal } from "@preact/signals";
 import { Action, Segments } from "../components/controls";
 import { Problem } from "../components/placeholders";
@@ -20,7 +20,7 @@ import { chosenWorkspace, NoWorkspace, WorkspaceChoice } from "./workspaces";
 
 export function Costs() {
   if (!me.value) return null;
-  return openWorkspaces().length ? <Content /> : <NoWorkspace title="Money" />;
+  return openWorkspaces().length ? <Content /> : <NoWorkspace title="Costs" />;
 }
 
 const units: Unit[] = ["day", "month", "year"];

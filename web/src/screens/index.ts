@@ -27,7 +27,7 @@ export const screens: Screen[] = [
   { path: "instances", title: "Instances", view: Instances, key: "i", icon: "M4 4h12v9H4zM7 17h6M10 13v4" },
   { path: "jobs", title: "Jobs", view: Jobs, key: "j", icon: "M4 4h5v5H4zM11 4h5v5h-5zM4 11h5v5H4zM11 11h5v5h-5z" },
   { path: "nodes", title: "Nodes", view: Nodes },
-  { path: "costs", title: "Money", view: Costs, key: "m", icon: "M3 16V9M8 16V5M13 16v-6M18 16V3" },
-  { path: "people", title: "People", view: People },
+  { path: "costs", title: "Costs", view: Costs, key: "c", icon: "M3 16V9M8 16V5M13 16v-6M18 16V3" },
+  { path: "people", title: "Team", view: People },
   { path: "create", title: "New run", view: Create, key: "n", isHidden: true },
 ];

@@ -41,7 +41,7 @@ function NodeList() {
       >
         {mayManageCluster() && (
           <button type="button" class="primary" onClick={() => (isAdding.value = true)}>
-            Add a node
+            Add node
           </button>
         )}
       </Head>
@@ -51,7 +51,7 @@ function NodeList() {
           <Search label="Search nodes" />
         </div>
       )}
-      {!!all?.length && list?.length === 0 && <Empty>No node matches the search.</Empty>}
+      {!!all?.length && list?.length === 0 && <Empty>No matching nodes</Empty>}
       <ul class="node-rows">
         {isLoading && (
           <li class="node-row">
@@ -73,10 +73,10 @@ function titleOf(all: Node[]): string {
   const nodes = all.every((node) => node.no_runs) ? all : all.filter((node) => !node.no_runs); // a server without runs is no fault
   const ready = nodes.filter((node) => nodeState(node).isReady).length;
   if (nodes.length === 0) return "No nodes yet";
-  if (nodes.length === 1) return ready ? "The node is ready" : "The node takes no new runs";
+  if (nodes.length === 1) return ready ? "1 node ready" : "Node isn't accepting new runs";
   return ready === nodes.length
-    ? `All ${ready} nodes are ready`
-    : `${ready} of ${count(nodes.length, "node")} ${ready === 1 ? "is" : "are"} ready`;
+    ? `All ${ready} nodes ready`
+    : `${ready} of ${count(nodes.length, "node")} ready`;
 }
 
 /**

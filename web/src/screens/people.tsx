@@ -31,7 +31,7 @@ const inWorkspace = (verb: string) => (workspace: OwnWorkspace) => `berth ${verb
 const tabs: Tab[] = [
   { name: "members", title: "Members", view: Members, command: inWorkspace("member ls") },
   { name: "keys", title: "API keys", view: Keys, command: () => "berth key ls" },
-  { name: "ssh", title: "Your SSH keys", view: SshKeys, command: inWorkspace("ssh-key ls") },
+  { name: "ssh", title: "SSH keys", view: SshKeys, command: inWorkspace("ssh-key ls") },
   {
     name: "audit",
     title: "Audit log",
@@ -43,9 +43,9 @@ const tabs: Tab[] = [
 
 export function People() {
   const workspaces = openWorkspaces();
-  if (!me.value) return <Head title="People" sentence={<Skeleton width={280} />} />;
+  if (!me.value) return <Head title="Team" sentence={<Skeleton width={280} />} />;
   const workspace = chosenWorkspace() ?? workspaces.find((candidate) => candidate.default) ?? workspaces[0];
-  return workspace ? <Workspace workspace={workspace} /> : <NoWorkspace title="People" />;
+  return workspace ? <Workspace workspace={workspace} /> : <NoWorkspace title="Team" />;
 }
 
 function Workspace({ workspace }: { workspace: OwnWorkspace }) {
@@ -65,12 +65,12 @@ function Workspace({ workspace }: { workspace: OwnWorkspace }) {
         )}
         {mayManage(workspace.id) && (
           <button type="button" class="primary" onClick={() => (dialog.value = "person")}>
-            Add a person
+            Add member
           </button>
         )}
       </Head>
       <div class="tabs people-tabs">
-        <nav aria-label="Parts of this screen">
+        <nav aria-label="Team sections">
           {shown.map((tab) => (
             <a
               key={tab.name}

@@ -22,7 +22,7 @@ export function SignIn() {
       <EmptyBar />
       <main class="signin">
         <h1>Sign in to berth</h1>
-        <p class="lede">See who has which GPU, what it costs, and when your turn comes.</p>
+        <p class="lede">See who's using which GPU, what it costs, and when your job will start.</p>
         {problem && (
           <p class="failure reason" role="alert">
             {problem}
@@ -34,7 +34,7 @@ export function SignIn() {
           </a>
         )}
         <form onSubmit={submit}>
-          <Field label="API key" hint="begins with berth_" problem={refusal.value}>
+          <Field label="API key" hint="Starts with berth_" problem={refusal.value}>
             <input
               type="password"
               name="key"
@@ -49,10 +49,10 @@ export function SignIn() {
           </button>
         </form>
         <p class="soft">
-          Or type <Command text="berth ui" /> in a terminal: the command prints an address that signs you in.
+          Or run <Command text="berth ui" /> in a terminal to get a sign-in link.
         </p>
         <p class="soft">
-          No API key? An administrator creates one with <code>berth member add NAME --key</code>.
+          Need an API key? Ask an admin to run <code>berth member add NAME --key</code>.
         </p>
       </main>
     </>

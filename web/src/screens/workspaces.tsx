@@ -34,9 +34,12 @@ export function WorkspaceChoice({ workspace, hasAll }: WorkspaceChoiceProps) {
 }
 
 /** Returns the slug of a workspace for its id. The user may not see the workspace any longer. */
-export const workspaceName = (id: string | undefined) => findWorkspace(id)?.slug ?? "a former workspace";
+export const workspaceName = (id: string | undefined) => findWorkspace(id)?.slug ?? "unknown workspace";
 
 /** What a screen shows to a user without workspaces. */
 export const NoWorkspace = ({ title }: { title: string }) => (
-  <Head title={title} sentence="You aren't a member of a workspace yet. Ask an administrator to add you." />
+  <Head
+    title={title}
+    sentence="You're not in a workspace yet. A workspace is where a team shares instances, jobs, and a budget. Ask an admin to add you."
+  />
 );

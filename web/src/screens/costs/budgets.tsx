@@ -31,7 +31,7 @@ export function Budgets({ spending }: { spending: Resource<Spending> }) {
   return (
     <Section title="Limits" class="costs-limits">
       {!budgets && !spending.error.value && <Skeleton width="100%" />}
-      {budgets?.length === 0 && <p class="empty">No budget limits the costs.</p>}
+      {budgets?.length === 0 && <p class="empty">No budgets set</p>}
       <ul>
         {budgets?.map((budget) => (
           <Budget key={`${budget.budget} ${budget.workspace} ${budget.user}`} budget={budget} at={spending.value.value!.at} />
@@ -42,7 +42,7 @@ export function Budgets({ spending }: { spending: Resource<Spending> }) {
         {mayManageCluster() && <ClusterRules refresh={refresh} />}
       </ul>
       {!chosen && (openWorkspaces().length > mostWorkspaces || all !== budgets) && (
-        <p class="empty">Choose a workspace at the top to see all its limits.</p>
+        <p class="empty">Select a workspace above to see all of its limits.</p>
       )}
       {edited.value && <WorkspaceLimits key="limits" id={edited.value} onClose={() => (edited.value = undefined)} onSaved={refresh} />}
     </Section>
@@ -58,28 +58,28 @@ function titleOf({ budget, day, user, workspace }: BudgetForecast): string {
     ? "Today"
     : budget?.endsWith("monthly")
       ? utcDate(Date.parse(day ?? ""), { month: "long" })
-      : "In total";
-  if (!workspace) return `${period}, whole cluster`;
-  return `${period}, ${user ? youOr(user) : "everybody"}${chosenWorkspace() ? "" : ` in ${workspaceName(workspace)}`}`;
+      : "Total";
+  if (!workspace) return `${period}, cluster-wide`;
+  return `${period}, ${user ? youOr(user) : "all members"}${chosenWorkspace() ? "" : ` in ${workspaceName(workspace)}`}`;
 }
 
 function Forecast({ budget }: { budget: BudgetForecast }) {
   const { budget: kind, used_up_at: usedUpAt, resets_at: resetsAt } = budget;
-  const again = resetsAt ? `; starts again at ${when(resetsAt)}` : "";
-  if (budget.spent_micro_usd >= (budget.limit_micro_usd ?? 0)) return <small class="bad">used up{again}</small>;
+  const again = resetsAt ? ` (resets ${when(resetsAt)})` : "";
+  if (budget.spent_micro_usd >= (budget.limit_micro_usd ?? 0)) return <small class="bad">exhausted{again}</small>;
   if (usedUpAt)
     return (
       <small class="warn">
-        used up at about {when(usedUpAt)}
+        runs out around {when(usedUpAt)}
         {again}
       </small>
     );
-  const end = kind?.endsWith("daily") ? `by ${endOfDay(resetsAt)}` : "at the end of the month";
+  const end = kind?.endsWith("daily") ? `by ${endOfDay(resetsAt)}` : "by month end";
   return (
     <small>
       {budget.forecast_micro_usd > budget.spent_micro_usd
         ? `about ${roughMoney(budget.forecast_micro_usd)} ${end}`
-        : `nothing more is expected ${end.replace(/^at/, "by")}`}
+        : `no more spend expected ${end}`}
     </small>
   );
 }
@@ -123,8 +123,8 @@ const Rules = ({
 );
 
 const ChangeButton = ({ of, onClick }: { of: string; onClick: () => void }) => (
-  <button type="button" class="small" aria-label={`Change the limits of ${of}`} onClick={onClick}>
-    Change
+  <button type="button" class="small" aria-label={`Edit limits for ${of}`} onClick={onClick}>
+    Edit
   </button>
 );
 
@@ -139,10 +139,10 @@ function WorkspaceRules({ usage, refresh, onEdit }: { usage: WorkspaceUsage; ref
   return (
     <Rules
       name={`Workspace ${usage.slug}`}
-      note={limit ? `${active} of at most ${count(limit, "run")} at a time` : `${count(active, "run")} now`}
+      note={limit ? `${active} of ${count(limit, "concurrent run")}` : `${count(active, "active run")}`}
       buttons={buttons}
     >
-      {usage.kill_switch && <p class="bad">The kill switch of the {usage.kill_switch} is on: no run starts.</p>}
+      {usage.kill_switch && <p class="bad">The {usage.kill_switch} kill switch is on. New runs can't start.</p>}
       {usage.warnings?.map((warning) => (
         <p key={warning} class="warn reason">
           {warning}
@@ -165,7 +165,7 @@ function ClusterRules({ refresh }: { refresh: () => Promise<void> }) {
     </>
   );
   return (
-    <Rules name="Whole cluster" note="all workspaces together" buttons={buttons}>
+    <Rules name="Cluster" note="across all workspaces" buttons={buttons}>
       {isEditing.value && <ClusterLimits cluster={cluster} onClose={() => (isEditing.value = false)} onSaved={refreshAll} />}
     </Rules>
   );

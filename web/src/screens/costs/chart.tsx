@@ -87,8 +87,8 @@ export function Chart({ period, present, groups, outlook, rate, pointed }: Chart
     hovered.value = at >= 0 && at < (layers[0]?.steps.length ?? 0) ? at : undefined;
   };
   const ofLimit = limit === undefined ? "" : ` of ${limitText(limit)}`;
-  const atEnd = outlook ? `, about ${roughMoney(forecast)} at the end` : "";
-  const label = `Costs of ${nameOf(period, present)}: ${money(total)}${ofLimit}${atEnd}. The table below has the parts.`;
+  const atEnd = outlook ? `, forecast ${roughMoney(forecast)}` : "";
+  const label = `Costs for ${nameOf(period, present)}: ${money(total)}${ofLimit}${atEnd}. See the table below for a breakdown.`;
   return (
     <div class="costs-chart fades" ref={ref}>
       <svg
@@ -140,7 +140,7 @@ export function Chart({ period, present, groups, outlook, rate, pointed }: Chart
           style={x(end) < 180 ? { top: `${y(total) - 46}px`, left: 0 } : { top: `${y(total) - 28}px`, right: `${width - x(end) + 8}px` }}
         >
           {present < period.until ? <LiveAmount micro={total} perHour={rate} /> : money(total)}{" "}
-          {present < period.until ? "so far" : "in all"}
+          {present < period.until ? "so far" : "total"}
         </b>
       )}
       <Legend
@@ -168,7 +168,7 @@ const BudgetLine = ({ y, limit }: { y?: number; limit: number }) => (
     {y !== undefined && <line x2="100%" y1={y} y2={y} stroke="var(--ink)" stroke-width="1.2" />}
     <text class="strong" y={y === undefined ? 12 : y > bottom - 20 ? y - 6 : y + 14}>
       Budget {limitText(limit)}
-      {y === undefined && ", far above"}
+      {y === undefined && " (off the chart)"}
     </text>
   </>
 );

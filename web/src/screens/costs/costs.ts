@@ -64,9 +64,9 @@ export function useCosts(
   const groups = sumRows(rows, (row) => row[by] ?? "", period, stepsUntil(period, present)).map((sums, rank): Group => {
     const { id } = sums;
     if (by === "user") return { ...sums, name: id, colour: (use?: Use) => colour(id, use) };
-    if (!id) return { ...sums, name: by === "project" ? "Without a project" : "Without a GPU", colour: (use?: Use) => colour("", use) };
+    if (!id) return { ...sums, name: by === "project" ? "No project" : "No GPU", colour: (use?: Use) => colour("", use) };
     const name =
-      by === "project" ? (titles.value.value!.get(id) ?? "A deleted project") : by === "workspace" ? workspaceName(id) : gpuName(id);
+      by === "project" ? (titles.value.value!.get(id) ?? "Deleted project") : by === "workspace" ? workspaceName(id) : gpuName(id);
     return { ...sums, name, colour: (use?: Use) => (by === "project" ? projectColour(name, use) : colourOf(rank, use)) };
   });
   return { groups, sources };

@@ -22,7 +22,7 @@ export function headline({ period, present, outlook, groups, hasFailed }: Facts)
   const name = nameOf(period, present);
   const isPresent = present < period.until;
   if (!groups || (isPresent && period.unit !== "year" && !outlook && !hasFailed)) {
-    return hasFailed ? { title: "Money" } : { title: <span class="soft">{name}</span>, sentence: <Skeleton width={420} /> };
+    return hasFailed ? { title: "Costs" } : { title: <span class="soft">{name}</span>, sentence: <Skeleton width={420} /> };
   }
   const cost = sumOf(groups, (group) => group.cost);
   const idleCost = sumOf(groups, (group) => group.idleCost);
@@ -38,32 +38,32 @@ export function headline({ period, present, outlook, groups, hasFailed }: Facts)
         <Comparison outlook={outlook} isDay={period.unit === "day"} /> {idle}
       </>
     );
-    return { title: `${name} ends at about ${roughMoney(outlook.forecast_micro_usd)}`, sentence };
+    return { title: `${name}: on track for about ${roughMoney(outlook.forecast_micro_usd)}`, sentence };
   }
-  const amount = cost ? money(cost) : "nothing";
-  const rest = cost ? "No GPU was held idle." : groups.length ? "The runs had no price." : "No run was charged.";
-  return { title: isPresent ? `${name} has cost ${amount} so far` : `${name} cost ${amount}`, sentence: idle || rest };
+  const amount = cost ? money(cost) : "no spend";
+  const rest = cost ? "No spend on idle GPUs." : groups.length ? "All runs were free." : "No billable runs.";
+  return { title: isPresent ? `${name}: ${amount} so far` : `${name}: ${amount}`, sentence: idle || rest };
 }
 
 /** Compares the forecast with the budget. */
 function Comparison({ outlook, isDay }: { outlook: SpendingPeriod; isDay: boolean }) {
   const { limit_micro_usd: limit, used_up_at: usedUpAt, spent_micro_usd: spent, forecast_micro_usd: forecast } = outlook;
   if (typeof limit !== "number")
-    return <>There is no budget for the {isDay ? `day, which ends at ${endOfDay(outlook.until)}` : "month"}.</>;
-  const budget = `budget of ${limitText(limit)}`;
-  if (spent >= limit) return <b class="warn">The {budget} is used up: runs that cost money must wait.</b>;
+    return <>{isDay ? `No daily budget set. The billing day ends at ${endOfDay(outlook.until)}.` : "No monthly budget set."}</>;
+  const budget = `${limitText(limit)} budget`;
+  if (spent >= limit) return <b class="warn">The {budget} is exhausted. Billable runs can't start.</b>;
   const rest = limit - (forecast < 10e6 ? forecast : Number(forecast.toPrecision(3))); // fits the rounded amount of the title
-  if (!usedUpAt && rest <= 0) return <>That is the whole {budget}.</>;
+  if (!usedUpAt && rest <= 0) return <>That's the entire {budget}.</>;
   if (!usedUpAt) {
     return (
       <>
-        That is <b>{limitText(rest)} less</b> than the {budget}.
+        That's <b>{limitText(rest)} under</b> the {budget}.
       </>
     );
   }
   return (
     <>
-      The {budget} lasts until about <b class="warn">{when(usedUpAt)}</b>. Then runs are stopped.
+      The {budget} runs out around <b class="warn">{when(usedUpAt)}</b>, and runs will be stopped.
     </>
   );
 }

@@ -35,7 +35,7 @@ export function KillSwitchButton(props: SwitchProps) {
   if (props.isOn)
     return (
       <Action small run={() => turn(props.workspace, false).then(props.refresh)}>
-        Turn the kill switch off
+        Turn off kill switch
       </Action>
     );
   return (
@@ -43,7 +43,7 @@ export function KillSwitchButton(props: SwitchProps) {
       <button
         type="button"
         class="small danger"
-        aria-label={`Kill switch of ${props.workspace ? `workspace ${props.name}` : "the cluster"}`}
+        aria-label={`Kill switch for ${props.workspace ? `workspace ${props.name}` : "the cluster"}`}
         onClick={() => (isOpen.value = true)}
       >
         Kill switch…
@@ -67,8 +67,8 @@ function KillSwitchDialog({ workspace, name, refresh, onClose }: SwitchProps & {
     <Dialog title={`Stop everything in ${scope}`} onClose={onClose}>
       <div class="content">
         <p>
-          The kill switch stops all runs in {scope}, and no run starts while the switch is on. Files on the volumes of the instances are kept.
-          Stopped runs don't start again by themselves when the switch is off.
+          This stops every run in {scope} and blocks new ones until you turn the kill switch off. Files are kept. Stopped runs won't
+          restart automatically.
         </p>
         <Failure error={preview.error.value} />
         {preview.value.value && <Stopped preview={preview.value.value} />}
@@ -89,10 +89,10 @@ function KillSwitchDialog({ workspace, name, refresh, onClose }: SwitchProps & {
 function Stopped({ preview }: { preview: KillSwitch }) {
   const later = preview.unreachable ?? [];
   const runs = [...(preview.runs ?? []), ...later];
-  if (!runs.length) return <p class="empty">Nothing runs now.</p>;
+  if (!runs.length) return <p class="empty">No active runs</p>;
   return (
     <div class="costs-stopped" tabIndex={0}>
-      <table aria-label="Runs that are stopped">
+      <table aria-label="Runs that will be stopped">
         <thead>
           <tr>
             <th>Instance</th>
@@ -104,12 +104,12 @@ function Stopped({ preview }: { preview: KillSwitch }) {
         <tbody>
           {runs.map((run) => (
             <tr key={run.run}>
-              <td>{run.name || "a run outside of berth"}</td>
+              <td>{run.name || "external run"}</td>
               <td>{run.user}</td>
               <td>{workspaceName(run.workspace)}</td>
               <td>
                 {run.node_name || "–"}
-                {later.includes(run) && " (stops when the node is reachable again)"}
+                {later.includes(run) && " (stops when the node reconnects)"}
               </td>
             </tr>
           ))}

@@ -32,22 +32,23 @@ type Values = Record<string, unknown>;
 
 function textOf({ name, isMoney, isTime }: Limit, values: Values) {
   const value = values[name] as number | undefined;
-  if (isTime && value) return value % 900 ? `${+(value / 60).toFixed(2)} min` : String(value / 3600);
+  if (isTime && value) return value % 900 ? `${+(value / 60).toFixed(2)}m` : String(value / 3600);
   return isMoney ? amountText(value) : String(value ?? "");
 }
 
-const labelOf = ({ title, isMoney, isTime }: Limit) => title + (isMoney ? ", in USD" : isTime ? ", in hours" : "");
+const labelOf = ({ title, isMoney, isTime }: Limit) => title + (isMoney ? " (USD)" : isTime ? " (hours)" : "");
 
 /** Returns what somebody has typed as the value of a limit; null removes the limit. */
 function parseLimit({ title, isMoney, isTime }: Limit, text: string): number | null {
   if (!text.trim()) return null;
   if (isTime) {
-    const [, number, minutes] = /^(\d{1,6}(?:\.\d+)?) ?(min)?$/.exec(text.trim()) ?? [];
-    if (!number) throw new ApiError(`${title}: "${text}" is no number of hours, and no time such as 20 min.`, "invalid");
+    const [, number, minutes] = /^(\d{1,6}(?:\.\d+)?) ?(m|min)?$/.exec(text.trim()) ?? [];
+    if (!number) throw new ApiError(`${title}: enter hours or minutes, e.g. 2 or 20m (got "${text}")`, "invalid");
     return Math.round(Number(number) * (minutes ? 60 : 3600));
   }
   const value = isMoney ? parseAmount(text) : /^\d{1,9}$/.test(text.trim()) ? Number(text) : undefined;
-  if (value === undefined) throw new ApiError(`${title}: "${text}" is no ${isMoney ? "amount such as 12.50" : "whole number"}.`, "invalid");
+  if (value === undefined)
+    throw new ApiError(`${title}: enter ${isMoney ? "an amount, e.g. 12.50" : "a whole number"} (got "${text}")`, "invalid");
   return value;
 }
 
@@ -66,7 +67,7 @@ export function WorkspaceLimits({ id, onClose, onSaved }: LimitsProps & { id: st
     await onSaved();
   };
   return (
-    <Dialog title={`Limits of ${current?.slug ?? "the workspace"}`} onClose={onClose}>
+    <Dialog title={`Limits for ${current?.slug ?? "this workspace"}`} onClose={onClose}>
       <Failure error={workspace.error.value} />
       {current && (
         <Form
@@ -88,7 +89,7 @@ export function ClusterLimits({ cluster, onClose, onSaved }: LimitsProps & { clu
     await onSaved();
   };
   return (
-    <Dialog title="Limits of the cluster" onClose={onClose}>
+    <Dialog title="Cluster limits" onClose={onClose}>
       <Form limits={clusterLimits} values={cluster.limits} command="berth admin cluster set" save={save} onClose={onClose} />
     </Dialog>
   );
@@ -108,7 +109,7 @@ function Form({ limits, values, command, save, onClose }: FormProps) {
   const changed = limits.filter(({ name }) => name in typed.value);
   const options = changed.map(({ name, flag, isTime }) => {
     const text = typed.value[name].trim();
-    return `--${flag} ${quote((isTime ? text.replace(/\d$/, "$&h").replace(/ ?min$/, "m") : text) || "none")}`;
+    return `--${flag} ${quote((isTime ? text.replace(/\d$/, "$&h").replace(/ ?m(in)?$/, "m") : text) || "none")}`;
   });
   const submit = async () => {
     await save(Object.fromEntries(changed.map((limit) => [limit.name, parseLimit(limit, typed.value[limit.name])])));
@@ -117,8 +118,8 @@ function Form({ limits, values, command, save, onClose }: FormProps) {
   return (
     <div class="content costs-form">
       <p>
-        When a budget is used up, the runs that it pays for are stopped. Their files stay. A time limit stops a run after a warning. The
-        other limits stop nothing: new runs wait.
+        When a budget runs out, the runs it covers are stopped (files are kept). Time limits stop a run after a warning. Other limits
+        only affect new runs, which wait in the queue.
       </p>
       {limits
         .filter((limit) => !limit.isForAdmins || me.value?.cluster_admin)

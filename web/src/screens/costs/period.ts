@@ -32,7 +32,7 @@ export const stepsUntil = ({ from, until, step }: Period, at: number) =>
 
 /** Formats a date of UTC. */
 export const utcDate = (at: number, options: Intl.DateTimeFormatOptions) =>
-  new Date(at).toLocaleDateString("en-GB", { ...options, timeZone: "UTC" });
+  new Date(at).toLocaleDateString("en-US", { ...options, timeZone: "UTC" });
 
 /** Returns the name of a period, such as "Today", "21 December", "December", "December 2025" or "2026". */
 export function nameOf({ unit, from, until }: Period, present: number): string {

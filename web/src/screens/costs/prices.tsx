@@ -20,16 +20,16 @@ export function Prices() {
   const { items, unpriced_gpu_types: unpriced } = book.value.value ?? {};
   const add = mayEdit && (
     <button type="button" class="small" onClick={() => (edited.value = { resource: "gpu" })}>
-      Add a price
+      Add price
     </button>
   );
   return (
     <Section title="Prices" end={add} class="costs-prices">
       <Problem of={book} />
-      {items?.length === 0 && <p class="empty">Nothing has a price, so runs cost nothing and budgets have no effect.</p>}
+      {items?.length === 0 && <p class="empty">No prices set. Runs are free and budgets have no effect.</p>}
       {!!items?.length && !!unpriced?.length && (
         <p class="warn">
-          {listOf(unpriced)} {unpriced.length === 1 ? "has" : "have"} no price. Where a budget applies, runs can't use these GPUs.
+          No price set for {listOf(unpriced)}. Runs subject to a budget can't use these GPUs.
         </p>
       )}
       {!!items?.length && <PriceTable prices={items as Price[]} onEdit={mayEdit ? (price) => (edited.value = price) : undefined} />}
@@ -38,25 +38,25 @@ export function Prices() {
   );
 }
 
-const titles: Record<Price["resource"], string> = { gpu: "GPU", cpu: "CPU core", memory: "GiB of memory" };
+const titles: Record<Price["resource"], string> = { gpu: "GPU", cpu: "CPU", memory: "Memory (per GiB)" };
 
 function PriceTable({ prices, onEdit }: { prices: Price[]; onEdit?: (price: Price) => void }) {
   return (
     <table aria-label="Prices">
       <tbody>
         {prices.map((price) => {
-          const title = [titles[price.resource], price.gpu_type === "*" ? "of any other type" : price.gpu_type].filter(Boolean).join(" ");
+          const title = [titles[price.resource], price.gpu_type === "*" ? "(all other types)" : price.gpu_type].filter(Boolean).join(" ");
           return (
             <tr key={`${title} ${price.node}`}>
               <td class="text">
                 {title}
                 {price.node && <OnNode id={price.node} />}
               </td>
-              <td class="right">{exactMoney(price.amount_micro_usd_per_hour)} an hour</td>
+              <td class="right">{exactMoney(price.amount_micro_usd_per_hour)}/h</td>
               {onEdit && (
                 <td class="right">
-                  <button type="button" class="small" aria-label={`Change the price of ${title}`} onClick={() => onEdit(price)}>
-                    Change
+                  <button type="button" class="small" aria-label={`Edit price for ${title}`} onClick={() => onEdit(price)}>
+                    Edit
                   </button>
                 </td>
               )}
@@ -92,7 +92,7 @@ function PriceDialog({ price, onClose, refresh }: PriceDialogProps) {
   };
   const save = async () => {
     const micro = parseAmount(amount.value);
-    if (micro === undefined) throw new ApiError("The price must be an amount in USD, such as 2.50.", "invalid");
+    if (micro === undefined) throw new ApiError("Enter a price in USD, e.g. 2.50", "invalid");
     const body = {
       resource: resource.value,
       gpu_type: resource.value === "gpu" ? type.value.trim() : undefined,
@@ -110,7 +110,7 @@ function PriceDialog({ price, onClose, refresh }: PriceDialogProps) {
   };
   const what = resource.value === "gpu" ? `gpu ${quote(type.value.trim() || "a100")}` : resource.value;
   return (
-    <Dialog title={isNew ? "Add a price" : "Change a price"} onClose={onClose}>
+    <Dialog title={isNew ? "Add price" : "Edit price"} onClose={onClose}>
       <div class="content">
         {isNew && (
           <Field label="Resource">
@@ -124,11 +124,11 @@ function PriceDialog({ price, onClose, refresh }: PriceDialogProps) {
           </Field>
         )}
         {resource.value === "gpu" && (
-          <Field label="GPU type" hint="Such as a100, RTX 4090, or * for all types without a price.">
+          <Field label="GPU type" hint="For example, a100 or RTX 4090. Use * for all other types.">
             <input value={type} disabled={!isNew} onInput={(event) => (type.value = event.currentTarget.value)} />
           </Field>
         )}
-        <Field label="Price per hour, in USD" hint="The price applies to runs that start later. Current runs keep their price.">
+        <Field label="Hourly price (USD)" hint="Applies to new runs. Active runs keep their current price.">
           <input inputMode="decimal" value={amount} onInput={(event) => (amount.value = event.currentTarget.value)} />
         </Field>
         <footer>

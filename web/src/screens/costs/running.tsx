@@ -35,7 +35,7 @@ export function ActiveRuns({ scope }: { scope: string }) {
   return (
     <>
       {idle.length > 0 && (
-        <Section title="Held, but idle now" end={<small>{hourly(sumOf(idle, ({ rate }) => rate))}</small>} class="costs-idle">
+        <Section title="Idle GPUs" end={<small>{hourly(sumOf(idle, ({ rate }) => rate))}</small>} class="costs-idle">
           <ShortList
             items={idle.toSorted((a, b) => +isMe(b.instance.owner) - +isMe(a.instance.owner))}
             row={(run) => <IdleRow key={run.instance.id} {...run} />}
@@ -45,7 +45,7 @@ export function ActiveRuns({ scope }: { scope: string }) {
       <Section title="Running now" end={!!running?.length && <small>{hourly(sumOf(running, rateOf))}</small>} class="costs-running">
         <Problem of={instances} />
         {!running && !instances.error.value && <Skeleton width="100%" />}
-        {running?.length === 0 && <p class="empty">Nothing runs now.</p>}
+        {running?.length === 0 && <p class="empty">No active runs</p>}
         {!!running?.length && <ShortList items={running} row={(instance) => <RunningRow key={instance.id} instance={instance} />} />}
       </Section>
     </>
@@ -62,7 +62,7 @@ function ShortList<T>({ items, row }: { items: T[]; row: (item: T) => ComponentC
       <ul>{items.slice(0, showsAll.value ? undefined : firstRows).map(row)}</ul>
       {items.length > firstRows && (
         <button type="button" class="small costs-more" onClick={() => (showsAll.value = !showsAll.value)}>
-          {showsAll.value ? `Show only ${firstRows}` : `Show all ${items.length}`}
+          {showsAll.value ? `Show less` : `Show all ${items.length}`}
         </button>
       )}
     </>
@@ -70,9 +70,9 @@ function ShortList<T>({ items, row }: { items: T[]; row: (item: T) => ComponentC
 }
 
 const Name = ({ instance }: { instance: Instance }) => (
-  <a href={instanceHref(instance)} title={`${instance.name} of ${instance.owner}`}>
+  <a href={instanceHref(instance)} title={`${instance.name} (${instance.owner})`}>
     <b>{instance.name}</b>
-    <span class="hidden-text"> of {instance.owner}</span>
+    <span class="hidden-text"> ({instance.owner})</span>
   </a>
 );
 
@@ -92,7 +92,7 @@ function IdleRow({ instance, gpus, since, cost, rate }: IdleRun) {
       </b>
       {isMe(instance.owner) && mayChange(instance) && (
         <Action small run={() => stopWithUndo([instance])}>
-          Give it back
+          Stop
         </Action>
       )}
     </li>
@@ -110,7 +110,7 @@ function RunningRow({ instance }: { instance: Instance }) {
       <span class="soft hide">
         {instance.job_array ? count(instance.job_array.counts.running, "job") : gpus ? count(gpus, "GPU") : "no GPU"}
       </span>
-      <span class="soft right">{rateOf(instance) ? hourly(rateOf(instance)) : "not charged"}</span>
+      <span class="soft right">{rateOf(instance) ? hourly(rateOf(instance)) : "free"}</span>
       <b class="right fades">
         <LiveAmount micro={instance.cost_micro_usd} perHour={rateOf(instance)} />
       </b>

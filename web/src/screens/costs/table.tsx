@@ -12,7 +12,7 @@ import { type Period, utcDate } from "./period";
 import type { Group } from "./sums";
 
 const names: Record<Dimension, [one: string, many: string]> = {
-  user: ["Person", "People"],
+  user: ["User", "Users"],
   project: ["Project", "Projects"],
   workspace: ["Workspace", "Workspaces"],
   gpu_type: ["GPU type", "GPU types"],
@@ -49,7 +49,7 @@ export function CostTable({ scope, period, present, by, groups, hasFailed, onPoi
   const sorted = groups?.toSorted((a, b) => orders[order](b) - orders[order](a));
   const choice = (
     <Segments
-      label="Costs by"
+      label="Group by"
       options={dimensionsOf(scope).map((name) => [name, names[name][1]] as const)}
       value={by}
       onChange={(name) => setQuery({ by: name === "user" ? "" : name })}
@@ -65,20 +65,20 @@ export function CostTable({ scope, period, present, by, groups, hasFailed, onPoi
   );
   return (
     <Section title={names[by][1]} note={rangeText(period, present)} end={choice} class="costs-table">
-      {sorted?.length === 0 && <p class="empty">Nobody has used a GPU or spent money in this time.</p>}
+      {sorted?.length === 0 && <p class="empty">No usage in this period</p>}
       {(sorted ? sorted.length > 0 : !hasFailed) && (
         <table aria-label={`Costs by ${names[by][0]}`} onPointerLeave={() => onPoint(undefined)}>
           <thead>
             <tr>
               <th>{names[by][0]}</th>
-              <th class="steps-of hide" title="Each row has its own scale">
-                each {{ day: "hour", month: "day", year: "month" }[period.unit]}
+              <th class="steps-of hide" title="Each row is scaled separately">
+                By {{ day: "hour", month: "day", year: "month" }[period.unit]}
               </th>
               {heading("time", "GPU time", "time hide")}
-              {heading("idle", "idle", "idle")}
-              {heading("cost", "cost", "cost")}
+              {heading("idle", "Idle", "idle")}
+              {heading("cost", "Cost", "cost")}
               <th class="share">
-                <span class="hidden-text">Compared with the highest cost</span>
+                <span class="hidden-text">Relative cost</span>
               </th>
             </tr>
           </thead>
@@ -99,7 +99,7 @@ export function CostTable({ scope, period, present, by, groups, hasFailed, onPoi
       )}
       {sorted && sorted.length > firstRows && (
         <button type="button" class="small costs-more" onClick={() => (showsAll.value = !showsAll.value)}>
-          {showsAll.value ? `Show only ${firstRows}` : `Show all ${sorted.length}`}
+          {showsAll.value ? `Show less` : `Show all ${sorted.length}`}
         </button>
       )}
     </Section>
@@ -112,7 +112,7 @@ function rangeText({ unit, from, until }: Period, present: number): string {
   const date = (at: number) => utcDate(at, { day: "numeric", month: "long" });
   if (unit === "day") return `${date(from)}, from ${clock(from)}`;
   if (date(from) === date(last)) return date(from);
-  return `${unit === "month" ? 1 : date(from)} to ${date(last)}`;
+  return `${date(from)} – ${unit === "month" ? new Date(last).getUTCDate() : date(last)}`;
 }
 
 function Row({
@@ -143,7 +143,7 @@ function Row({
       <td class="right hide">{gpuTime(group.gpuMs)}</td>
       <td
         class={(idle ?? 0) > highIdleRatio ? "right warn" : "right"}
-        title={group.idleCost ? `Idle GPUs have cost ${money(group.idleCost)}` : undefined}
+        title={group.idleCost ? `${money(group.idleCost)} spent on idle GPUs` : undefined}
       >
         {percent(idle)}
       </td>

@@ -29,14 +29,14 @@ export function CostToday() {
       </span>
       <BudgetBar spent={day?.spent_micro_usd ?? 0} forecast={day?.forecast_micro_usd ?? 0} limit={day?.limit_micro_usd} />
       <small class="ends soft">
-        {!day && <span>{error.value ? "The costs couldn't be read." : <Skeleton width={140} />}</span>}
-        {day?.used_up_at && <span class="warn">used up at about {clock(day.used_up_at)}</span>}
+        {!day && <span>{error.value ? "Couldn't load costs" : <Skeleton width={140} />}</span>}
+        {day?.used_up_at && <span class="warn">runs out around {clock(day.used_up_at)}</span>}
         {day && !day.used_up_at && (
           <span>
-            {day.forecast_micro_usd ? `about ${roughMoney(day.forecast_micro_usd)} by ${endOfDay(day.until)}` : "nothing costs money now"}
+            {day.forecast_micro_usd ? `about ${roughMoney(day.forecast_micro_usd)} by ${endOfDay(day.until)}` : "no current spend"}
           </span>
         )}
-        {day && <span>{hasLimit ? `limit ${limitText(day.limit_micro_usd!)}` : "no limit"}</span>}
+        {day && <span>{hasLimit ? `${limitText(day.limit_micro_usd!)} budget` : "no budget"}</span>}
       </small>
     </a>
   );

@@ -132,13 +132,13 @@ const threeRestarts = { restart_policy: { mode: "on-failure", max_restarts: 3 } 
 
 /** The values of --restart that the form offers. */
 export const restarts: Record<string, { label: string; request: Partial<CreateInstanceRequest> }> = {
-  never: { label: "never", request: { restart_policy: { mode: "never", max_restarts: 0 }, on_fault: "node" } },
-  "on-failure:3": { label: "after a failure, up to 3 times", request: threeRestarts },
+  never: { label: "Never", request: { restart_policy: { mode: "never", max_restarts: 0 }, on_fault: "node" } },
+  "on-failure:3": { label: "On failure (up to 3 times)", request: threeRestarts },
   "on-failure:3,on-unreachable:15m,on-gpu-fault": {
-    label: "also elsewhere, if its node or GPU fails",
+    label: "On failure, with node and GPU failover",
     request: { ...threeRestarts, failover_after_seconds: 900, on_fault: "evict" },
   },
-  always: { label: "after each end", request: { restart_policy: { mode: "always", max_restarts: 0 } } },
+  always: { label: "Always", request: { restart_policy: { mode: "always", max_restarts: 0 } } },
 };
 
 /** Returns the request that creates the instance at the given time in ms. */

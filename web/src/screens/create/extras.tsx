@@ -3,6 +3,7 @@ import type { ComponentChildren } from "preact";
 import { useLayoutEffect, useRef } from "preact/hooks";
 import { api, listAll } from "../../api";
 import { Field } from "../../components/controls";
+import { day } from "../../format";
 import { useResource } from "../../live";
 import { openWorkspaces } from "../../me";
 import type { NamedSecret, ShareOnNode, Variable as TemplateVariable, Volume } from "../../model";
@@ -10,9 +11,9 @@ import { allOptions, linesOf, restarts, variablesOf } from "./draft";
 import { Choice, type FormProps, Lines, OptionInput } from "./input";
 
 const webAccess: [string, string][] = [
-  ["", "you and the admins"],
-  ["members", "all members of the workspace"],
-  ["public", "everybody, without a login"],
+  ["", "You and workspace admins"],
+  ["members", "All workspace members"],
+  ["public", "Public (no sign-in)"],
 ];
 
 /** The flags of the options that have an input of their own. */
@@ -38,7 +39,7 @@ export function Extras(form: FormProps) {
   return (
     <>
       <Fold
-        title="More options: environment, secrets, shared data, files"
+        title="Environment, secrets, and storage"
         isUsed={["env", "secret", "share", "volume", "restart", "access web"].some((flag) => draft.flags[flag])}
         problem={problem("env", "secrets", "shares", "volume", "restart_policy", "web_access", "template.variables")}
       >
@@ -46,8 +47,8 @@ export function Extras(form: FormProps) {
           {optional.map((variable) => (
             <Variable key={variable.name} form={form} variable={variable} />
           ))}
-          <Choice form={form} name="restart" label="Start again" options={[["", "default"], ...restartChoices]} />
-          {!isJob && <Choice form={form} name="access web" label="Who may open the page" options={webAccess} />}
+          <Choice form={form} name="restart" label="Restart policy" options={[["", "Default"], ...restartChoices]} />
+          {!isJob && <Choice form={form} name="access web" label="Web app access" options={webAccess} />}
           <Volumes {...form} />
         </fieldset>
         <Lines
@@ -55,27 +56,27 @@ export function Extras(form: FormProps) {
           name="env"
           label="Environment variables"
           placeholder={"WANDB_MODE=offline\nHF_HOME=/workspace/hf"}
-          hint="one NAME=VALUE a line"
+          hint="One NAME=VALUE per line"
         />
         <Checks
           form={form}
           name="secret"
           label="Secrets"
           all={secrets}
-          hint="Each secret becomes an environment variable."
-          none={<code>berth secret set NAME</code>}
+          hint="Secrets are exposed as environment variables."
+          none={<>No secrets yet. To add one: <code>berth secret set NAME</code></>}
         />
         <Checks
           form={form}
           name="share"
-          label="Shared data"
+          label="Shared directories"
           all={shares}
-          hint="The files are in /shares/NAME."
-          none="the operators of the nodes can share directories, such as datasets."
+          hint="Mounted at /shares/NAME."
+          none="No shared directories yet. An operator can add them for datasets and other common files."
         />
       </Fold>
       <Fold
-        title="All other options"
+        title="Advanced options"
         isUsed={others.some(({ flag }) => draft.flags[flag])}
         problem={problem(...others.map(({ path }) => path))}
       >
@@ -167,7 +168,7 @@ function Checks({ form, name, label, all = [], hint, none }: ChecksProps) {
           {item}
         </label>
       ))}
-      <small>{names.length ? hint : <>There is none yet: {none}</>}</small>
+      <small>{names.length ? hint : none}</small>
       {problem && <em role="alert">{problem}</em>}
     </fieldset>
   );
@@ -184,7 +185,7 @@ function Volumes(form: FormProps) {
   if (!detached.length && !form.draft.flags.volume) return null;
   const options = detached.map(({ id, instance_name, updated_at }): [string, string] => [
     id,
-    `files of ${instance_name}, deleted ${updated_at.slice(0, 10)}`,
+    `${instance_name} (deleted ${day(updated_at)})`,
   ]);
-  return <Choice form={form} name="volume" label="Files of a deleted instance" options={[["", "none"], ...options]} />;
+  return <Choice form={form} name="volume" label="Volume from a deleted instance" options={[["", "None"], ...options]} />;
 }

@@ -80,17 +80,17 @@ function Form({ kind }: { kind: Draft["kind"] }) {
   const unanswered = isComplete(entered, template) ? (
     <Skeleton width={200} height={24} />
   ) : (
-    <p class="soft">The start and the price show here when the form is complete.</p>
+    <p class="soft">Complete the form to see the start time and price.</p>
   );
   const isReadOnly = session.value?.read_only;
   return (
     <>
       <Head
         title="New run"
-        sentence={isReadOnly ? "Your key only reads, so it can't start a run." : <Outlook kind={kind} answer={placement.answer} />}
+        sentence={isReadOnly ? "You can't start runs with a read-only key." : <Outlook kind={kind} answer={placement.answer} />}
       >
         <Segments
-          label="Kind of the run"
+          label="Run type"
           options={kinds}
           value={kind}
           onChange={(next) => setQuery({ kind: next === "job" ? next : "", template: "" })}
@@ -104,14 +104,14 @@ function Form({ kind }: { kind: Draft["kind"] }) {
           <Resources {...form} devices={devices.value.value ?? []} />
           <Extras {...form} />
         </div>
-        <aside aria-label="What will happen">
-          <h2>What will happen</h2>
+        <aside aria-label="Summary">
+          <h2>Summary</h2>
           <div aria-live="polite">{placement.answer ? <Answer answer={placement.answer} /> : !placement.error && unanswered}</div>
           {!isReadOnly && <Failure error={error.value ?? placement.error} />}
           <button class="primary" disabled={isBusy.value || !isLoaded || isReadOnly} aria-busy={isBusy.value}>
             {kind === "job" ? (sweepOf(entered).length ? "Submit sweep" : "Submit job") : "Create instance"}
           </button>
-          <small>The same as a command:</small>
+          <small>CLI equivalent:</small>
           <Command text={commandLine(entered, template)} />
         </aside>
       </form>
@@ -155,14 +155,20 @@ function Basics(form: FormProps) {
   const limit = template?.max_duration_seconds;
   return (
     <fieldset>
-      <Text form={form} name="name" label="Name" required placeholder={isJob ? "train" : "nb"} hint="small letters, digits and hyphens" />
+      <Text form={form} name="name" label="Name" required placeholder={isJob ? "train" : "nb"} hint="Lowercase letters, digits, and hyphens" />
       {workspaces.length > 1 && (
-        <Choice form={form} name="workspace" label="Workspace" options={workspaces.map(({ slug }) => [slug, slug])} />
+        <Choice
+          form={form}
+          name="workspace"
+          label="Workspace"
+          hint="Determines which team's limits and budget apply"
+          options={workspaces.map(({ slug }) => [slug, slug])}
+        />
       )}
       {isJob ? (
-        <Choice form={form} name="max-duration" label="Time limit" options={[["", limit ? span(limit * 1000) : "none"], ...spans]} />
+        <Choice form={form} name="max-duration" label="Time limit" options={[["", limit ? span(limit * 1000) : "None"], ...spans]} />
       ) : (
-        <Choice form={form} name="lifetime" label="Delete after" path={["to_be_deleted_at"]} options={[["", "never"], ...spans]} />
+        <Choice form={form} name="lifetime" label="Delete after" path={["to_be_deleted_at"]} options={[["", "Never"], ...spans]} />
       )}
       <Image {...form} />
       {isJob && (
@@ -186,7 +192,7 @@ function Basics(form: FormProps) {
             path={["job_array"]}
             rows={2}
             placeholder={"lr = 0.1, 0.01\nseed = 1..3"}
-            hint="Optional: one parameter a line. Each combination of values is a job, in whose command the value replaces {lr}."
+            hint="Optional. One parameter per line. Each combination runs as its own job. Use {lr} in the command to insert the value."
           />
         </div>
       )}

@@ -79,17 +79,17 @@ export function Lines(props: InputProps & { required?: boolean; rows?: number })
 export function OptionInput({ form, option }: { form: FormProps; option: Option }) {
   const { flag, type, unit, hint } = option;
   const words = flag.replaceAll("-", " ").replace("gpu", "GPU");
-  const label = words[0].toUpperCase() + words.slice(1) + (unit === "MiB" ? " in GiB" : "");
+  const label = words[0].toUpperCase() + words.slice(1) + (unit === "MiB" ? " (GiB)" : "");
   const props = { form, name: flag, label, hint };
   if (option.words || type === "boolean") {
     return (
       <Choice
         {...props}
-        options={[["", "default"], ...(option.words ?? ["true", "false"]).map((word): [string, string] => [word, word])]}
+        options={[["", "Default"], ...(option.words ?? ["true", "false"]).map((word): [string, string] => [word, word])]}
       />
     );
   }
   if (type === "array") return <Lines {...props} />;
-  if (unit === "seconds") return <Text {...props} pattern={spanPattern} placeholder="such as 90m, 8h or 7d" />;
+  if (unit === "seconds") return <Text {...props} pattern={spanPattern} placeholder="e.g. 90m, 8h, 7d" />;
   return type === "integer" ? <NumberInput {...props} step={unit ? "any" : "1"} min="" /> : <Text {...props} />;
 }

@@ -5,7 +5,7 @@ import { api, bodyOf } from "../../api";
 import { State } from "../../components/badges";
 import { Fix } from "../../components/status";
 import { useNodes } from "../../data";
-import { count, hourly, inLocalTime, money, runCores, size, when } from "../../format";
+import { count, hourly, inLocalTime, money, runCores, size, when, withAdvice } from "../../format";
 import { useResource } from "../../live";
 import type { CreateInstanceRequest, Placement, Template } from "../../model";
 import { type Draft, isComplete, requestOf } from "./draft";
@@ -15,14 +15,14 @@ type Plan = Placement & { runs?: number };
 
 /** The sentence at the top of the form. */
 export function Outlook({ kind, answer }: { kind: Draft["kind"]; answer: Plan | undefined }) {
-  if (!answer) return <>{kind === "job" ? "A job runs a command to its end." : "An instance keeps its files when it stops."}</>;
+  if (!answer) return <>{kind === "job" ? "A job runs a command to completion." : "An instance keeps its files when you stop it."}</>;
   const { fits, impossible, denied, price, expected, runs = 1 } = answer;
   const subject = runs > 1 ? `The first of ${count(runs, "job")}` : kind === "job" ? "This job" : "This instance";
   const rate = price?.rate_micro_usd_per_hour;
   if (denied || impossible)
     return (
       <>
-        {subject} <b>can't start</b> as it is.
+        {subject} <b>can't start</b> with these settings.
       </>
     );
   const start = fits ? (
@@ -31,17 +31,18 @@ export function Outlook({ kind, answer }: { kind: Draft["kind"]; answer: Plan | 
     </>
   ) : expected?.starts_by ? (
     <>
-      start at about <b>{when(expected.starts_by)}</b>
+      start around <b>{when(expected.starts_by)}</b>
     </>
   ) : (
-    <b>wait</b>
+    <b>be queued</b>
   );
   return (
     <>
-      {subject} would {start}
+      {subject} will {start}
       {!!rate && (
         <>
-          , for <b>{hourly(rate)}</b>
+          {" "}
+          and cost <b>{hourly(rate)}</b>
         </>
       )}
       .
@@ -51,30 +52,30 @@ export function Outlook({ kind, answer }: { kind: Draft["kind"]; answer: Plan | 
 
 export function Answer({ answer }: { answer: Plan }) {
   const nodes = useNodes().value.value;
-  const { fits, impossible, message, node, price, denied, resources, runs = 1 } = answer;
+  const { fits, impossible, node, price, denied, resources, runs = 1 } = answer;
   const name = nodes?.find(({ id }) => id === node)?.name;
   const rate = price?.rate_micro_usd_per_hour;
   return (
     <>
       {!!rate && (
         <p class="price">
-          {money(rate)} <span class="unit">an hour{runs > 1 && ` for each of ${count(runs, "job")}`}</span>
+          {money(rate)} <span class="unit">per hour{runs > 1 && ` for each of ${count(runs, "job")}`}</span>
         </p>
       )}
       {fits && !rate && <p class="price">No charge</p>}
       {denied && <State kind="failed">Can't start now</State>}
       {denied && <p class="reason">{inLocalTime(denied)}</p>}
-      {fits && !denied && <State kind="running">Would start now{name && ` on ${name}`}</State>}
-      {!fits && <State kind={impossible ? "failed" : "waiting"}>{impossible ? "Can't start" : "Would wait"}</State>}
-      {!fits && <p class="reason">{inLocalTime(message)}</p>}
+      {fits && !denied && <State kind="running">Starts now{name && ` on ${name}`}</State>}
+      {!fits && <State kind={impossible ? "failed" : "waiting"}>{impossible ? "Can't start" : "Will be queued"}</State>}
+      {!fits && <p class="reason">{withAdvice(answer)}</p>}
       {resources && (
         <p class="soft">
-          {runs > 1 ? "Each job" : "It"} gets {runCores(resources.cpu_milli)} and {size(resources.memory_mib)} of memory.
+          {runCores(resources.cpu_milli)}, {size(resources.memory_mib)} memory{runs > 1 && " per job"}
         </p>
       )}
       {price?.paid_until && (
         <p class="soft">
-          Ends at about {when(price.paid_until)}, when {price.budget} is used up. <Fix fix={price.fix} />
+          Stops around {when(price.paid_until)}, when {price.budget} runs out. <Fix fix={price.fix} />
         </p>
       )}
       {price?.note && <p class="warn reason">{price.note}</p>}

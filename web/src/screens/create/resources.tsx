@@ -20,9 +20,9 @@ export function Resources({ devices, ...form }: FormProps & { devices: Device[] 
       <legend>Resources</legend>
       <Choice form={gpus} name="gpus" label="GPUs" path={["resources.gpu_count", "resources.gpu_fraction"]} options={counts(devices, nodes, gpu_count)} />
       {devices.length > 0 && <Choice form={form} name="gpu-type" label="GPU type" options={types(devices)} />}
-      <NumberInput form={form} name="cpus" label="CPU cores" step="any" placeholder={cpu_milli ? cores(cpu_milli) : "auto"} />
-      <NumberInput form={form} name="memory" label="Memory in GiB" step="any" placeholder={memory_mib ? String(memory_mib / gib) : "auto"} />
-      <NumberInput form={form} name="storage" label="Volume in GiB" step="any" placeholder={String((storage_mib || 10 * gib) / gib)} />
+      <NumberInput form={form} name="cpus" label="CPUs" step="any" placeholder={cpu_milli ? cores(cpu_milli) : "auto"} />
+      <NumberInput form={form} name="memory" label="Memory (GiB)" step="any" placeholder={memory_mib ? String(memory_mib / gib) : "auto"} />
+      <NumberInput form={form} name="storage" label="Storage (GiB)" step="any" placeholder={String((storage_mib || 10 * gib) / gib)} />
     </fieldset>
   );
 }
@@ -37,8 +37,8 @@ function counts(devices: Device[], nodes: Node[], standard = 0): [string, string
   const numbers = [...new Set([0, 1, 2, 3, 4, 6, 8, 12, 16, standard])].filter((count) => count <= most).sort((a, b) => a - b);
   const fractions = nodes.some(({ facts }) => facts.gpu_sharing) ? [10, 25, 50] : [];
   return [
-    ...numbers.map((count): [string, string] => [count === standard ? "" : String(count), String(count || "none")]),
-    ...fractions.map((fraction): [string, string] => [`${fraction}%`, `${fraction} % of a GPU`]),
+    ...numbers.map((count): [string, string] => [count === standard ? "" : String(count), String(count || "None")]),
+    ...fractions.map((fraction): [string, string] => [`${fraction}%`, `${fraction}% of a GPU`]),
   ];
 }
 
@@ -47,7 +47,7 @@ function types(devices: Device[]): [string, string][] {
   const byType = groupBy(devices, ({ type = "" }) => type);
   const options = [...byType].map(([type, all]): [string, string] => {
     const free = all.filter(({ state }) => state === "free").length;
-    return [type, `${type}, ${size(all[0].memory_mib)}: ${free} of ${all.length} free`];
+    return [type, `${type}, ${size(all[0].memory_mib)} (${free} of ${all.length} free)`];
   });
-  return [["", "any"], ...options.sort()];
+  return [["", "Any"], ...options.sort()];
 }

@@ -49,12 +49,12 @@ function Connect({ instance, details: { endpoints, run } }: AsideProps) {
             Open in VS Code
           </a>
           <a class="button" href={tabAddress({ tab: "terminal" })}>
-            Open a terminal
+            Open terminal
           </a>
         </div>
         {endpoints.map((endpoint) => endpoint !== inHead && <EndpointLink key={`${endpoint.name} ${endpoint.port}`} instance={instance} endpoint={endpoint} />)}
         <small>
-          ssh and VS Code need <code>berth ssh-config</code> once.
+          Run <code>berth ssh-config</code> once to set up SSH and VS Code.
         </small>
       </div>
     </Section>
@@ -72,14 +72,14 @@ function Now({ instance, metrics: { times, values, gpus } }: { instance: Instanc
   const { cpu_milli = 0, memory_mib = 0 } = resourcesInUse(instance);
   const length = (times.at(-1)! - times[0]) * 1000;
   return (
-    <Section title="Now" note={length >= 60_000 && `and the last ${length > 58 * 60_000 ? "hour" : span(length)}`} class="fades">
-      <Gauge name="GPU load" values={ofGpus("utilization")} whole={gpus?.length} format={(part, whole) => percent(part / whole)} />
+    <Section title="Utilization" note={length >= 60_000 && `last ${length > 58 * 60_000 ? "hour" : span(length)}`} class="fades">
+      <Gauge name="GPU" values={ofGpus("utilization")} whole={gpus?.length} format={(part, whole) => percent(part / whole)} />
       <Gauge name="GPU memory" values={ofGpus("memory_used")} whole={ofGpus("memory_total").at(-1)} format={partOf} />
       <Gauge
         name="CPU"
         values={sumOf([values.cpu])}
         whole={cpu_milli / 1000}
-        format={(part, whole) => `${short(part)} of ${short(whole)} ${whole === 1 ? "core" : "cores"}`}
+        format={(part, whole) => `${short(part)} of ${short(whole)} ${whole === 1 ? "CPU" : "CPUs"}`}
       />
       <Gauge name="Memory" values={sumOf([values.memory_used])} whole={memory_mib * 2 ** 20} format={partOf} />
     </Section>
@@ -124,27 +124,27 @@ function About({ instance, details }: AsideProps) {
   const { cpu_milli, memory_mib, storage_mib, gpu_count } = resourcesInUse(instance);
   const spec = details.run?.spec;
   return (
-    <Section title="About">
+    <Section title="Details">
       <dl class="facts">
         <Fact title="Owner">
           <Person user={instance.owner} />
         </Fact>
-        <Fact title="Note">{instance.description}</Fact>
-        <Fact title="Visitors">
-          {access === "public" ? "everybody, without a login" : access === "members" ? "the whole workspace" : listOf(visitors ?? [])}
+        <Fact title="Description">{instance.description}</Fact>
+        <Fact title="Web access">
+          {access === "public" ? "Public (no sign-in)" : access === "members" ? "All workspace members" : listOf(visitors ?? [])}
         </Fact>
         <Fact title="Workspace">{openWorkspaces().length > 1 && findWorkspace(instance.workspace)?.slug}</Fact>
         <Fact title="Part of">{array && <a href={href(`jobs/${array}`)}>{instance.name.replace(/_\d+$/, "")}</a>}</Fact>
         <Fact title={gpu_count ? (gpu_count > 1 ? "GPUs" : "GPU") : "Node"}>
           {!!(gpu_count || run?.node) && <Place instance={instance} details={details} />}
         </Fact>
-        <Fact title="Size">{`${runCores(cpu_milli)}, ${runMemory(memory_mib)}, ${size(storage_mib)} volume`}</Fact>
+        <Fact title="Resources">{`${runCores(cpu_milli)}, ${runMemory(memory_mib)}, ${size(storage_mib)} storage`}</Fact>
         <Fact title="Started">{run?.started_at && when(run.started_at)}</Fact>
-        <Fact title="After">{!!instance.after?.length && <Dependencies instance={instance} />}</Fact>
+        <Fact title="Depends on">{!!instance.after?.length && <Dependencies instance={instance} />}</Fact>
         <Fact title="Image">{instance.kind !== "job" && spec?.image && <code>{spec.image.replace(/^docker\.io\/(library\/)?/, "")}</code>}</Fact>
-        <Fact title="Files">{instance.volume && [spec?.volume_path, describeStorage(instance)].filter(Boolean).join(", ")}</Fact>
+        <Fact title="Volume">{instance.volume && [spec?.volume_path, describeStorage(instance)].filter(Boolean).join(", ")}</Fact>
         {instance.volume && <VolumeFacts id={instance.volume} instance={instance} />}
-        <Fact title="Id">
+        <Fact title="ID">
           <Copy text={instance.id} label={`…${instance.id.slice(-6)}`} />
         </Fact>
       </dl>
@@ -160,21 +160,21 @@ function VolumeFacts({ id, instance }: { id: string; instance: Instance }) {
   const { incoming, message, last_backup_at, is_backup_current, results_backup_at, backup_problem } = volume;
   return (
     <>
-      <Fact title="Transfer">{incoming && instance.reason !== "volume_incoming" && sentence(message, instance)}</Fact>
+      <Fact title="Volume move">{incoming && instance.reason !== "volume_incoming" && sentence(message, instance)}</Fact>
       <Fact title="Last backup">
-        {results_backup_at && !is_backup_current && `of the results ${relative(results_backup_at, now.value)}; of the whole volume: `}
-        {last_backup_at ? relative(last_backup_at, now.value) : "none"}
-        {is_backup_current && ", with all files"}
-        {backup_problem && <div class="warn">The next backup is late: {clause(backup_problem, instance)}</div>}
+        {results_backup_at && !is_backup_current && `results: ${relative(results_backup_at, now.value)}, full volume: `}
+        {last_backup_at ? relative(last_backup_at, now.value) : "never"}
+        {is_backup_current && " (up to date)"}
+        {backup_problem && <div class="warn">Backup overdue: {clause(backup_problem, instance)}</div>}
       </Fact>
     </>
   );
 }
 
 function describeStorage({ kind, array, storage_policy }: Instance): string {
-  if (array || (kind === "job" && !storage_policy)) return "kept as long as the job";
+  if (array || (kind === "job" && !storage_policy)) return "kept until the job is deleted";
   const [policy, days] = (storage_policy ?? defaultStoragePolicy).split(":");
-  return policy === "delete" ? "deleted with the instance" : days ? `kept for ${count(Number(days), "day")} after a deletion` : "kept also after a deletion";
+  return policy === "delete" ? "deleted with the instance" : days ? `kept for ${count(Number(days), "day")} after deletion` : "kept after deletion";
 }
 
 /** The GPUs and the host of the latest run, or the GPUs that the instance needs. */
@@ -192,8 +192,8 @@ function Place({ instance, details: { lanes } }: AsideProps) {
           : type;
   return (
     <>
-      {gpu_count > 0 && `${amount}${!node && gpu_memory_mib ? ` with ${size(gpu_memory_mib)} or more` : ""}${node ? ", " : ""}`}
-      {node && <a href={href(`nodes/${node}`)}>{lanes ? `GPU ${lanes.gpus.join(", ")} of ${node_name}` : (node_name ?? "a removed node")}</a>}
+      {gpu_count > 0 && `${amount}${!node && gpu_memory_mib ? ` with at least ${size(gpu_memory_mib)}` : ""}${node ? ", " : ""}`}
+      {node && <a href={href(`nodes/${node}`)}>{lanes ? `GPU ${lanes.gpus.join(", ")} on ${node_name}` : (node_name ?? "removed node")}</a>}
     </>
   );
 }
@@ -206,7 +206,7 @@ function Dependencies({ instance }: { instance: Instance }) {
         <div key={id}>
           {deleted ? job : <a href={instanceHref({ id, kind: "job" })}>{job}</a>}{" "}
           <span class={state === "failed" ? "warn" : "soft"}>
-            ({condition === "any" ? "must end" : "must succeed"}; {state}
+            ({condition === "any" ? "must finish" : "must succeed"}, {state}
             {deleted && ", deleted"})
           </span>
         </div>

@@ -11,9 +11,12 @@ export const useEvents = ({ id }: Instance) =>
     changedBy: (event) => event.instance === id,
   });
 
+/** Returns a server message as it is, but in local time and with commands that can be pasted. */
+export const phrase = (message: string | undefined, { workspace }: Instance) => withWorkspace(workspace, inLocalTime(message));
+
 /** Returns a message of the server as the end of a sentence. A message with a command gets no full stop, because people copy the command. */
-export function clause(message: string | undefined, { workspace }: Instance): string {
-  const text = withWorkspace(workspace, inLocalTime(message));
+export function clause(message: string | undefined, instance: Instance): string {
+  const text = phrase(message, instance);
   return !text || /\bberth [a-z-]|[.!?]$/.test(text) ? text : `${text}.`;
 }
 
@@ -27,10 +30,10 @@ export const sentence = (message: string | undefined, instance: Instance, user?:
 export const isStoppedByUser = (reason: string, { array }: Instance) => reason === "stop_requested" && !array;
 
 export function describeEvent({ type, principal, message = "" }: Event, instance: Instance): string {
-  if (type === "instance.created") return `It was created from template ${instance.template.name}.`;
-  if (type === "run.stop_requested") return `It is asked to stop: ${clause(message, instance)}`;
-  if (type === "run.stopped") return "It has stopped.";
-  if (type === "run.succeeded") return "It has ended without an error.";
-  if (type === "run.failed") return `It has failed: ${clause(message, instance)}`;
-  return sentence(message || type.replace(/[._]/g, " "), instance, principal);
+  if (type === "instance.created") return `Created from template ${instance.template.name}`;
+  if (type === "run.stop_requested") return `Stopping (${phrase(message, instance)})`;
+  if (type === "run.stopped") return "Stopped";
+  if (type === "run.succeeded") return "Finished successfully";
+  if (type === "run.failed") return `Failed: ${phrase(message, instance)}`;
+  return sentence(message || type.replace(/[._]/g, " "), instance, principal).replace(/\.$/, "");
 }

@@ -26,17 +26,17 @@ export function Figures({ instance, details }: { instance: Instance; details: De
   const rate = run?.node ? sumOf(latestRuns(instance), (one) => one.rate_micro_usd_per_hour) : undefined;
   return (
     <div class="figures fades">
-      <Figure title="Cost so far" unit={instance.attempts > 1 && `in ${count(instance.attempts, "run")}`}>
+      <Figure title="Cost so far" unit={instance.attempts > 1 && `across ${count(instance.attempts, "run")}`}>
         <LiveAmount key={instance.id} micro={instance.cost_micro_usd} perHour={instance.cost_rate_micro_usd_per_hour} />
       </Figure>
       {rate !== undefined && (
-        <Figure title={run?.ended_at ? "Last price" : "Price"} unit={rate > 0 && "an hour"}>
+        <Figure title={run?.ended_at ? "Last price" : "Price"} unit={rate > 0 && "per hour"}>
           {rate ? money(rate) : "Free"}
         </Figure>
       )}
       {details.queue?.position && (
-        <Figure title="In the queue" unit={`since ${when(details.queue.since)}`}>
-          No. {details.queue.position}
+        <Figure title="Queue position" unit={`since ${when(details.queue.since)}`}>
+          #{details.queue.position}
         </Figure>
       )}
       <NextMoment instance={instance} details={details} />
@@ -47,14 +47,14 @@ export function Figures({ instance, details }: { instance: Instance; details: De
 
 const conditions: Record<End["cause"], string> = {
   idle: "if still idle",
-  "time limit": "at its time limit",
-  deletion: "by its deletion",
-  budget: "when the budget is used up",
+  "time limit": "at the time limit",
+  deletion: "when it expires",
+  budget: "when the budget runs out",
   start: "if it hasn't started",
-  "other work": "for other work",
+  "other work": "to free up its GPUs",
   drain: "for maintenance",
-  "GPU fraction": "if it stays above its GPU fraction",
-  "lost node": "if its node stays unreachable",
+  "GPU fraction": "if still over its GPU memory limit",
+  "lost node": "if the node is still unreachable",
 };
 
 const distance = (at: number) => (at - now.value < 1000 ? "any moment now" : `in ${span(at - now.value)}`);
@@ -65,8 +65,8 @@ function NextMoment({ instance, details: { queue, end } }: { instance: Instance;
   if (phase === "pending") {
     const start = queue?.starts_at && Math.max(now.value, Date.parse(queue.starts_at));
     return (
-      <Figure title={start ? "Starts at about" : "Starts"} unit={!!start && distance(start)}>
-        {start ? when(start) : "Not known"}
+      <Figure title={start ? "Estimated start" : "Starts"} unit={!!start && distance(start)}>
+        {start ? when(start) : "Unknown"}
       </Figure>
     );
   }
@@ -80,13 +80,13 @@ function NextMoment({ instance, details: { queue, end } }: { instance: Instance;
   if (!isLive(instance)) return null;
   return (
     <Figure
-      title={end?.isForecast ? "Ends at about" : "Ends"}
+      title={end?.isForecast ? "Estimated end" : "Ends"}
       unit={
         end
           ? `${distance(end.at)}, ${conditions[end.cause]}`
           : instance.kind === "job"
-            ? "when its command ends"
-            : "it runs until it is stopped"
+            ? "runs until the command exits"
+            : "runs until stopped"
       }
     >
       {end ? when(end.at) : "Not set"}
@@ -97,7 +97,7 @@ function NextMoment({ instance, details: { queue, end } }: { instance: Instance;
 function titleOf({ budget, user = "" }: BudgetUsage): string {
   const period = budget.endsWith("daily") ? " today" : budget.endsWith("monthly") ? " this month" : "";
   if (user) return `${isMe(user) ? "Your" : `${user}'s`} budget${period}`;
-  return `Budget of the ${budget.startsWith("cluster") ? "cluster" : "workspace"}${period}`;
+  return `${budget.startsWith("cluster") ? "Cluster" : "Workspace"} budget${period}`;
 }
 
 /** The budget with the least money left, or else what the owner has spent today. */
@@ -124,7 +124,7 @@ function Budget({ instance: { workspace, owner } }: { instance: Instance }) {
   }
   const today = own.find(({ budget }) => budget === "user_daily");
   return (
-    <Figure title={`${isMe(owner) ? "Your" : `${owner}'s`} spending today`}>
+    <Figure title={`${isMe(owner) ? "Your" : `${owner}'s`} spend today`}>
       <LiveAmount key={today?.day} micro={today?.spent_micro_usd ?? 0} perHour={rate(owner)} />
     </Figure>
   );

@@ -35,7 +35,7 @@ export function Files({ instance, isShown }: TabProps) {
     readStartDirectory(instance).then(open, () => open("/"));
     return () => void (isLeft = true);
   }, [path, isShown]);
-  if (!instance.run && !instance.volume) return <Empty>{instance.name} was never started, so it has no files yet.</Empty>;
+  if (!instance.run && !instance.volume) return <Empty>No files yet. Start {instance.name} to create its volume.</Empty>;
   return path ? <Folder instance={instance} path={path} isShown={isShown} /> : null;
 }
 
@@ -55,7 +55,7 @@ function Folder({ instance, path, isShown }: TabProps & { path: string }) {
             Refresh
           </button>
           <a class="button small" href={fileAddress(instance.id, "", path)} download={`${path.split("/").at(-1) || instance.name}.tar`}>
-            Download folder
+            Download directory
           </a>
         </div>
       </div>
@@ -70,13 +70,13 @@ function Folder({ instance, path, isShown }: TabProps & { path: string }) {
         />
       )}
       {list && !list.entries && <File instance={instance.id} file={list} />}
-      {list?.entries?.length === 0 && <Empty>This folder is empty.</Empty>}
+      {list?.entries?.length === 0 && <Empty>This directory is empty</Empty>}
       {!!list?.entries?.length && (
         <div class="files">
           <Table label={`Files in ${path}`} rows={inOrder(list.entries)} columns={columnsOf(instance.id, path)} idOf={({ name }) => name} />
         </div>
       )}
-      {list?.truncated && <p class="soft">The folder has more files. They are in its download.</p>}
+      {list?.truncated && <p class="soft">Some files aren't shown. Download the directory to get them all.</p>}
     </>
   );
 }
@@ -97,7 +97,7 @@ const columnsOf = (instance: string, folder: string): Column<FileEntry>[] => [
     cell: ({ type, size_bytes }) => (type === "file" ? bytes(size_bytes) : ""),
     align: "right",
   },
-  { title: "Changed", sort: ({ modified_at }) => modified_at, cell: ({ modified_at }) => when(modified_at), align: "right", priority: 2 },
+  { title: "Modified", sort: ({ modified_at }) => modified_at, cell: ({ modified_at }) => when(modified_at), align: "right", priority: 2 },
   { title: "Mode", cell: ({ mode }) => <code>{mode}</code>, align: "right", priority: 3 },
 ];
 
@@ -131,7 +131,7 @@ function Name({ instance, path, entry }: { instance: string; path: string; entry
 
 const File = ({ instance, file }: { instance: string; file: Listing }) => (
   <p>
-    {file.name}, {bytes(file.size_bytes)}, changed {when(file.modified_at)}{" "}
+    {file.name}, {bytes(file.size_bytes)}, modified {when(file.modified_at)}{" "}
     <a class="button" href={fileAddress(instance, "/content", file.path)} download={file.name}>
       Download
     </a>
@@ -142,7 +142,7 @@ const File = ({ instance, file }: { instance: string; file: Listing }) => (
 function Path({ path }: { path: string }) {
   const names = path.split("/").filter(Boolean);
   return (
-    <nav class="path" aria-label="Folder">
+    <nav class="path" aria-label="Path">
       <a href={folderAddress("/")}>/</a>
       {names.map((name, at) => (
         <a

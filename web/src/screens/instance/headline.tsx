@@ -12,7 +12,7 @@ import type { Instance, QueueEntry } from "../../model";
 import { isMe } from "../../people";
 import { type Details, isLive, isNotebook } from "./details";
 import type { End } from "./end";
-import { clause, isStoppedByUser } from "./events";
+import { clause, isStoppedByUser, phrase, sentence } from "./events";
 import { Keep } from "./keep-running";
 
 interface HeadlineProps {
@@ -48,10 +48,10 @@ export function Headline({ instance, details, onChange }: HeadlineProps & { onCh
       {describe(instance, details)} {end && (runs || end.cause === "deletion" || end.cause === "start") && describeEnd(end)}{" "}
       {canKeep && (
         <button type="button" class="link" onClick={() => (isKeeping.value = true)}>
-          Keep it until…
+          Keep running…
         </button>
       )}{" "}
-      {isAwaited && <NotifyMe text={instance.kind === "job" ? undefined : "Tell me when it starts"} />}
+      {isAwaited && <NotifyMe text={instance.kind === "job" ? undefined : "Notify me when it starts"} />}
       {isKeeping.value && <Keep instance={instance} details={details} onChange={onChange} onClose={() => (isKeeping.value = false)} />}
     </>
   );
@@ -67,17 +67,17 @@ function describe(instance: Instance, { idleSince, queue, run: full }: Details):
   if (!run)
     return instance.attempts || reason !== "never_started"
       ? `${it}: ${why}`
-      : `${it} hasn't been started yet, and costs nothing until then.`;
+      : `${it} hasn't been started. It costs nothing until it runs.`;
   if (reason === "node_unreachable")
     return (
       <>
-        {it} is out of reach: {why}
+        {it} is unreachable: {why}
       </>
     );
   if (run.phase === "lost")
     return (
       <>
-        {it} was lost with its node at {at(run.ended_at)}: {why}
+        {it} lost its node at {at(run.ended_at)}: {why}
       </>
     );
   if (run.phase === "failed")
@@ -89,7 +89,7 @@ function describe(instance: Instance, { idleSince, queue, run: full }: Details):
   if (run.phase === "succeeded")
     return (
       <>
-        {it} ended at {at(run.ended_at)} without an error.
+        {it} finished successfully at {at(run.ended_at)}.
       </>
     );
   if (run.phase === "stopped") {
@@ -97,7 +97,7 @@ function describe(instance: Instance, { idleSince, queue, run: full }: Details):
     const files = instance.volume ? " Its files are kept." : "";
     return isStoppedByUser(reason, instance) ? (
       <>
-        {it} was {cause} at {at(run.ended_at)}.{files}
+        {it} stopped at {at(run.ended_at)} ({cause}).{files}
       </>
     ) : (
       <>
@@ -105,54 +105,55 @@ function describe(instance: Instance, { idleSince, queue, run: full }: Details):
       </>
     );
   }
-  if (reason === "restarting") return `${it} starts again as soon as its programs have ended.`;
+  if (reason === "restarting") return `${it} is restarting.`;
   if (!isLive(instance) || run.phase === "stopping") return `${it} is stopping. Its files are kept.`;
   if (reason === "dependency_failed") return `${it} can't start: ${why}`;
-  if (reason === "volume_incoming") return `${it} waits for its files: ${why}`;
-  if (run.phase === "pending") return queue?.position ? describeWait(it, queue, instance) : `${it} waits: ${why}`;
+  if (reason === "volume_incoming") return `${it} is waiting for its volume: ${why}`;
+  if (run.phase === "pending" && queue?.position) return describeWait(it, queue, instance);
+  if (run.phase === "pending") return `${it} is pending. ${sentence(instance.cause ?? instance.message, instance)}`;
   if (status === "PENDING")
     return (
       <>
-        {it} is starting on {host}: {run.pull_percent === undefined ? why : `it has ${percent(run.pull_percent / 100)} of its image.`}
+        {it} is starting on {host}: {run.pull_percent === undefined ? why : `pulling image (${percent(run.pull_percent / 100)}).`}
       </>
     );
   if (idleSince)
     return (
       <>
-        {it} holds {gpus === 1 ? "a GPU" : count(gpus, "GPU")} that nobody has used since {at(idleSince)}.
+        {it} hasn't used its {gpus === 1 ? "GPU" : count(gpus, "GPU")} since {at(idleSince)}.
       </>
     );
   return (
     <>
       {it} has been running on {host} since {at(run.started_at)}
-      {gpus > 0 && `, with ${count(countRunGpus(instance), "GPU")}`}.
+      {gpus > 0 && ` with ${count(countRunGpus(instance), "GPU")}`}.
     </>
   );
 }
 
 function describeWait(it: string, queue: QueueEntry, instance: Instance) {
-  const place = queue.position === 1 ? <b>next</b> : <b>number {queue.position}</b>;
+  const place = queue.position === 1 ? <b>next</b> : <b>#{queue.position}</b>;
   if (!queue.starts_at)
     return (
       <>
-        {it} is {place} in the queue. Its start isn't known, because {clause(queue.unknown_because, instance)}
+        {it} is {place} in the queue. No estimated start: {clause(queue.unknown_because, instance)}
       </>
     );
-  const start = Date.parse(queue.starts_at) <= now.value ? "any moment now" : <>at about {at(queue.starts_at)}</>;
+  const start = Date.parse(queue.starts_at) <= now.value ? "any moment now" : <>around {at(queue.starts_at)}</>;
   return (
     <>
-      {it} is {place} in the queue. It starts {start}
-      {queue.why ? `, ${clause(queue.why, instance)}` : "."}
+      {it} is {place} in the queue. It should start {start}
+      {queue.why && ` (${phrase(queue.why, instance)})`}.
     </>
   );
 }
 
 function describeEnd({ at, cause, isForecast }: End): string {
-  const time = `${isForecast ? "about " : ""}${when(at)}`;
-  if (cause === "deletion") return `It is deleted at ${time}.`;
-  if (cause === "start") return `It gives up at ${time}.`;
-  if (cause === "GPU fraction") return `It stops at ${time} unless it uses less GPU memory.`;
-  if (cause === "lost node") return `It stops at ${time} unless its node is back.`;
-  if (cause === "drain") return `It stops at ${time} for maintenance.`;
-  return `${cause === "time limit" ? "It reaches its time limit" : "It stops"} at ${time} and keeps its files.`;
+  const time = `${isForecast ? "around" : "at"} ${when(at)}`;
+  if (cause === "deletion") return `It will be deleted ${time}.`;
+  if (cause === "start") return `It will time out ${time} if it hasn't started by then.`;
+  if (cause === "GPU fraction") return `It will be stopped ${time} unless it uses less GPU memory.`;
+  if (cause === "lost node") return `It will be stopped ${time} unless its node reconnects.`;
+  if (cause === "drain") return `It will be stopped ${time} for maintenance.`;
+  return `${cause === "time limit" ? "It reaches its time limit" : "It will be stopped"} ${time}. Files are kept.`;
 }

@@ -23,7 +23,7 @@ export function History({ instance }: TabProps) {
       <Section title="Runs">
         <Problem of={runs} />
         {runs.value.value?.length === 0 && (
-          <Empty>{instance.run ? "The runs are older than berth remembers." : `${instance.name} was never started.`}</Empty>
+          <Empty>{instance.run ? "Run history has expired" : "No runs yet"}</Empty>
         )}
         <ol>
           {runs.value.value
@@ -34,9 +34,9 @@ export function History({ instance }: TabProps) {
             ))}
         </ol>
       </Section>
-      <Section title="What happened">
+      <Section title="Events">
         <Problem of={events} />
-        {events.value.value?.length === 0 && <Empty>Nothing has happened lately.</Empty>}
+        {events.value.value?.length === 0 && <Empty>No recent events</Empty>}
         <ol>
           {events.value.value
             ?.slice(-shown)
@@ -62,7 +62,7 @@ function RunRow({ run, instance }: { run: Run; instance: Instance }) {
     <li>
       <State kind={kinds[run.phase] ?? "waiting"}>Run {run.attempt}</State>
       <p>
-        {describeRun(run, instance)} {mayReadLog(instance) && run.node && <a href={tabAddress({ tab: "logs", run: run.id })}>Its log</a>}
+        {describeRun(run, instance)} {mayReadLog(instance) && run.node && <a href={tabAddress({ tab: "logs", run: run.id })}>View logs</a>}
       </p>
       <span>{run.cost_micro_usd ? money(run.cost_micro_usd) : ""}</span>
     </li>
@@ -73,12 +73,12 @@ function describeRun({ times, phase, reason, message, stop_message }: Run, insta
   const why = clause(stop_message || message, instance);
   if (!times?.running)
     return times?.ended
-      ? `It ended at ${when(times.ended)}, before its start: ${why}`
-      : `It has been waiting since ${when(times?.created)}.`;
+      ? `Ended at ${when(times.ended)} without starting: ${why}`
+      : `Pending since ${when(times?.created)}.`;
   const length = span((times.ended ? Date.parse(times.ended) : now.value) - Date.parse(times.running));
-  if (!times.ended) return `It has been running for ${length}, since ${when(times.running)}.`;
-  const ran = `It ran for ${length} from ${when(times.running)}`;
-  if (phase === "succeeded") return `${ran}, and ended without an error.`;
-  if (phase === "stopped") return isStoppedByUser(reason, instance) ? `${ran}, and was ${why}` : `${ran}, and was stopped: ${why}`;
-  return `${ran}, and ${phase === "lost" ? "was lost" : "failed"}: ${why}`;
+  if (!times.ended) return `Running since ${when(times.running)} (${length}).`;
+  const ran = `Started ${when(times.running)}`;
+  if (phase === "succeeded") return `${ran}, succeeded after ${length}.`;
+  if (phase === "stopped" && isStoppedByUser(reason, instance)) return `${ran}, stopped after ${length} (${stop_message || message}).`;
+  return `${ran}, ${phase === "lost" || phase === "stopped" ? phase : "failed"} after ${length}: ${why}`;
 }

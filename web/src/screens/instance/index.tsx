@@ -48,15 +48,15 @@ export function InstanceScreen({ id }: { id: string }) {
       return (
         <Head
           crumb={crumb}
-          title="Nothing is here"
-          sentence="This instance was deleted or handed over, or it is in a workspace of which you aren't a member."
+          title="Not found"
+          sentence="This instance was deleted or transferred, or you don't have access to its workspace."
         />
       );
     return (
       <Head
         crumb={crumb}
         title={instance.name}
-        sentence={`${instance.name} is deleted or was handed over. ${filesAfterDeletion(instance)}`}
+        sentence={`${instance.name} was deleted or transferred. ${filesAfterDeletion(instance)}`}
       />
     );
   }
@@ -67,7 +67,7 @@ export function InstanceScreen({ id }: { id: string }) {
     <>
       <Head
         crumb={crumb}
-        title={hasFailed ? "This instance can't be shown now" : <Skeleton width={160} />}
+        title={hasFailed ? "Couldn't load this instance" : <Skeleton width={160} />}
         sentence={!hasFailed && <Skeleton width={520} />}
       />
       <div class="life">{hasFailed ? <Problem of={resource} /> : <Skeleton width="100%" height={196} />}</div>
@@ -84,7 +84,7 @@ function Loaded({ instance, resource }: { instance: Instance; resource: Resource
   const share = (look: string, close?: () => void) =>
     canShare && (
       <button type="button" class={look} onClick={() => (close?.(), (isSharing.value = true))}>
-        Invite
+        Share
       </button>
     );
   return (
@@ -97,7 +97,7 @@ function Loaded({ instance, resource }: { instance: Instance; resource: Resource
       >
         {page && (
           <a class="button primary" href={addressOf(page)} target="_blank" rel="noreferrer">
-            Open {isNotebook(instance) ? "notebook" : "its page"}
+            Open {isNotebook(instance) ? "notebook" : "web app"}
           </a>
         )}
         <AgainButton job={instance} kind={page || instance.remedy ? undefined : "primary"} />
@@ -114,7 +114,7 @@ function Loaded({ instance, resource }: { instance: Instance; resource: Resource
       <div class="split">
         <div>
           {instance.kind === "job" && mayReadResults(instance) && <JobResults key={instance.id} job={instance} />}
-          {container && container !== instance && <p class="small soft block">The tabs below show the member {container.name}.</p>}
+          {container && container !== instance && <p class="small soft block">The tabs below show {container.name} only.</p>}
           {container && <Tabs instance={container} />}
         </div>
         <Aside instance={instance} details={details} />

@@ -55,8 +55,8 @@ export function Keep({ instance, details: { run, end }, onChange, onClose }: Kee
       notice ||= (await request).response.headers.get("X-Berth-Notice") ?? "";
     }
     onChange();
-    if (notice) throw new ApiError(`Saved, but ${notice}`, "conflict");
-    toast(`${instance.name} is kept until ${when(until)}.`);
+    if (notice) throw new ApiError(`Saved with a warning: ${notice}`, "conflict");
+    toast(`Keeping ${instance.name} running until ${when(until)}`);
     onClose();
   };
   const rate = run?.rate_micro_usd_per_hour ?? 0;
@@ -81,21 +81,21 @@ export function Keep({ instance, details: { run, end }, onChange, onClose }: Kee
         </Field>
         {!problem && (
           <div class="stack">
-            {isIdleAllowed && <p>Until then it isn't stopped for idle GPUs.</p>}
-            {change.max_duration_seconds && <p>Its time limit becomes {span(change.max_duration_seconds * 1000)}, also for later runs.</p>}
-            {change.to_be_deleted_at && <p>It is deleted at that time, instead of {when(instance.to_be_deleted_at)}.</p>}
-            {!isIdleAllowed && !hasChange && <p>Its limits allow that already.</p>}
-            {unavoidableEnd && <p class="warn">A budget, its node or other work still ends it at about {when(unavoidableEnd)}.</p>}
+            {isIdleAllowed && <p>The idle timeout is paused until then.</p>}
+            {change.max_duration_seconds && <p>The time limit increases to {span(change.max_duration_seconds * 1000)} for this and future runs.</p>}
+            {change.to_be_deleted_at && <p>It will be deleted at that time instead of {when(instance.to_be_deleted_at)}.</p>}
+            {!isIdleAllowed && !hasChange && <p>No change needed. It can already run until then.</p>}
+            {unavoidableEnd && <p class="warn">It will still stop around {when(unavoidableEnd)} due to a budget, node issue, or preemption.</p>}
             {rate > 0 && (
               <p>
-                The {span(until - now.value)} until then cost about <b>{money((rate * (until - now.value)) / hour)}</b>.
+                Running for another {span(until - now.value)} costs about <b>{money((rate * (until - now.value)) / hour)}</b>.
               </p>
             )}
           </div>
         )}
         <footer>
           <Action kind="primary" disabled={!!problem || !(isIdleAllowed || hasChange)} run={keep}>
-            Keep it
+            Keep running
           </Action>
         </footer>
       </div>

@@ -20,7 +20,7 @@ const prefix = /^(?:(\d+) )?(\d{4}-\d\d-\d\dT[\d:.]+Z) ?/;
 export function parseLine(line: string, levelBefore: Level = "info"): Line {
   const [start = "", number, time = ""] = prefix.exec(line) ?? [];
   const whole = line.slice(start.length);
-  const text = whole.length > maxLength ? `${whole.slice(0, maxLength)}… (cut; the download has all)` : whole;
+  const text = whole.length > maxLength ? `${whole.slice(0, maxLength)}… (truncated; download for the full line)` : whole;
   return { number: number ? Number(number) : undefined, time, text, level: levelOf(plainText(text.slice(0, 400)), levelBefore) };
 }
 

@@ -22,8 +22,8 @@ export function LogSearch({ search, matches, position, onStep }: SearchProps) {
     <>
       <input
         type="search"
-        aria-label="Search the log"
-        placeholder="Search the log"
+        aria-label="Search logs"
+        placeholder="Search logs"
         value={search}
         onInput={(event) => setQuery({ find: event.currentTarget.value })}
         onKeyDown={keyDown}
@@ -31,7 +31,7 @@ export function LogSearch({ search, matches, position, onStep }: SearchProps) {
       {search && (
         <>
           <small role="status">
-            {matches ? `${position < 0 ? "" : `${position + 1} of `}${count(matches, "match", "matches")}` : "No match"}
+            {matches ? `${position < 0 ? "" : `${position + 1} of `}${count(matches, "match", "matches")}` : "No matches"}
           </small>
           <button type="button" class="small icon" aria-label="Previous match" onClick={() => onStep(-1)} disabled={!matches}>
             ↑

@@ -27,7 +27,7 @@ export function Logs({ instance, isShown }: TabProps) {
   const read = useTabQuery(isShown);
   const chosen = read("run");
   const run = chosen || instance.run;
-  if (!run) return <Empty>{instance.name} was never started. Its output appears here after the start.</Empty>;
+  if (!run) return <Empty>No logs yet. Output will appear here once {instance.name} starts.</Empty>;
   return <RunLog key={chosen} instance={instance} run={run} search={read("find")} level={read("level")} isShown={isShown} />;
 }
 
@@ -73,9 +73,9 @@ function RunLog({ instance, run, search, level, isShown }: RunLogProps) {
       </div>
       <Failure error={error} />
       <div class="log-frame">
-        <div class="log" ref={view.box} tabIndex={0} role="region" aria-label={`Log of ${instance.name}`}>
+        <div class="log" ref={view.box} tabIndex={0} role="region" aria-label={`Logs for ${instance.name}`}>
           <div>
-            {isCut && <p>Earlier lines are in the download. The search and the filter see only the lines here.</p>}
+            {isCut && <p>Download the log to see earlier lines. Search and filters only cover the lines shown.</p>}
             <LogLines
               blocks={blocks.value}
               notes={level ? [] : notes}
@@ -84,16 +84,16 @@ function RunLog({ instance, run, search, level, isShown }: RunLogProps) {
               current={current.value}
             />
             {!first && !error && (
-              <p>{isActive ? "Output appears here as soon as the program writes some." : "The run has written no output."}</p>
+              <p>{isActive ? "Waiting for output…" : "This run produced no output"}</p>
             )}
             {first && (level === "warning" || level === "error") && !counts[level] && (
-              <p>No line looks like {level === "error" ? "an error" : "a warning"}.</p>
+              <p>No {level}s found</p>
             )}
           </div>
         </div>
         {!view.isAtEnd.value && (
           <button type="button" class="newest" onClick={view.toEnd}>
-            ↓ Newest output
+            ↓ Jump to latest
           </button>
         )}
       </div>
@@ -127,7 +127,7 @@ function useOutput(instance: Instance, run: string, add: (lines: Line[]) => void
   if (!isLatest || !phasesWithoutContainer.includes(instance.latest_run?.phase ?? "")) started.current = run;
   useEffect(() => {
     if (!started.current) return;
-    if (earlier.current) add([{ time: "", level: "info", text: `\x1b[2m── ${instance.name} has started again ──` }]);
+    if (earlier.current) add([{ time: "", level: "info", text: `\x1b[2m── ${instance.name} restarted ──` }]);
     earlier.current = started.current;
     return followLog({
       instance: instance.id,

@@ -22,8 +22,8 @@ export function Metrics({ instance }: TabProps) {
     return (
       <Empty>
         {instance.status === "RUNNING"
-          ? "The first values arrive in a few seconds."
-          : `${instance.name} isn't running. Values appear here while an instance runs.`}
+          ? "Collecting metrics…"
+          : `Metrics are available while ${instance.name} is running.`}
       </Empty>
     );
   const { times, values } = hour;
@@ -34,10 +34,10 @@ export function Metrics({ instance }: TabProps) {
     <>
       <Problem of={samples} />
       <div class="measurements">
-        <Quantity title="GPU load" times={times} series={ofGpus("utilization")} format={percent} max={1} />
+        <Quantity title="GPU utilization" times={times} series={ofGpus("utilization")} format={percent} max={1} />
         <Quantity title="GPU memory" times={times} series={ofGpus("memory_used")} format={bytes} max={largest(gpus[0]?.values?.memory_total)} isBinary />
         <Quantity
-          title="CPU cores in use"
+          title="CPU usage"
           times={times}
           series={named("CPU", values.cpu)}
           format={(count) => cores(count && count * 1000)}

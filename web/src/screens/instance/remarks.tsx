@@ -37,12 +37,12 @@ export function Remarks({ instance, queue, onChange }: RemarksProps) {
       )}
       {told.map(({ reason, message, command, ends_at, fix }) => (
         <p key={reason} class="warn">
-          It ends at {when(ends_at)}: {clause(message, instance)} {!command && <Fix instance={instance} fix={fix} />}
+          Stops at {when(ends_at)}: {clause(message, instance)} {!command && <Fix instance={instance} fix={fix} />}
         </p>
       ))}
       {price?.paid_until && !told.some(({ reason }) => isBudget(reason)) && (
         <p>
-          At about {when(price.paid_until)}, {price.budget} is used up. <Fix instance={instance} fix={price.fix} />
+          At this rate, {price.budget} runs out around {when(price.paid_until)}. <Fix instance={instance} fix={price.fix} />
         </p>
       )}
       {price?.note && <p>{sentence(price.note, instance)}</p>}
@@ -66,15 +66,15 @@ function Obstacles({ instance, queue }: { instance: Instance; queue: QueueEntry 
   const runs =
     queue.in_the_way?.map(
       ({ name, owner, holds, node, ends_by }) =>
-        `${name ? `${name} of ${owner}` : "a run of another workspace"} (${holds} on ${node}, ${ends_by ? `until ${when(ends_by)}` : "no known end"})`,
+        `${name ? `${owner}'s ${name}` : "a run in another workspace"} (${holds} on ${node}, ${ends_by ? `until ${when(ends_by)}` : "no end time"})`,
     ) ?? [];
   return (
     <>
-      {runs.length > 0 && <p>It waits for {listOf(runs.length > 4 ? [...runs.slice(0, 3), `${runs.length - 3} more runs`] : runs)}.</p>}
+      {runs.length > 0 && <p>Blocked by {listOf(runs.length > 4 ? [...runs.slice(0, 3), `${runs.length - 3} more runs`] : runs)}.</p>}
       {mayChange(instance) &&
         queue.advice?.map(({ flags, starts_at }) => (
           <p key={flags}>
-            With this change it would start {starts_at ? `at about ${when(starts_at)}` : "now"}:{" "}
+            To start {starts_at ? `around ${when(starts_at)}` : "now"}:{" "}
             <Command text={berth("set", changed, flags)} />
           </p>
         ))}
@@ -106,9 +106,9 @@ function NextStart({ instance }: { instance: Instance }) {
   });
   return (
     <p role="status">
-      At the next start: {changes.join(", ")}.{" "}
+      Pending changes: {changes.join(", ")}.{" "}
       {mayChange(instance) &&
-        (instance.group ? "A restart of the whole gang applies the changes." : "Restart applies the changes, and keeps the files.")}
+        (instance.group ? "Restart the gang to apply them." : "Restart to apply them. Files are kept.")}
     </p>
   );
 }

@@ -76,17 +76,17 @@ function Band({ instance, details, run, width }: RunChartProps & { run: Run; wid
   const wait = (placed ?? last) - created;
   const parts = [
     ...(wait >= 60_000 || !placed
-      ? [{ from: created, until: created + wait, texts: [`${placed || ended ? "waited" : "waiting for"} ${span(wait)}`, span(wait)] }]
+      ? [{ from: created, until: created + wait, texts: [`${placed || ended ? "queued" : "queued for"} ${span(wait)}`, span(wait)] }]
       : []),
     ...spans.map((part) => ({ ...part, texts: labelsOf(part, gpus, run) })),
   ];
-  const nextWord = details.end?.cause === "deletion" ? "is deleted" : "stops";
+  const nextWord = details.end?.cause === "deletion" ? "expires" : "stops";
   return (
     <svg
       width={width}
       height={height}
       role="img"
-      aria-label={`The run since ${when(created)}: ${parts
+      aria-label={`Run timeline since ${when(created)}: ${parts
         .slice(-10)
         .map(({ texts }) => texts[0])
         .join("; ")}`}
@@ -123,7 +123,7 @@ function Band({ instance, details, run, width }: RunChartProps & { run: Run; wid
             </text>
           ),
       )}
-      {expected && <Mark x={x(Math.max(last, expected))} width={width} word="starts at about" at={expected} />}
+      {expected && <Mark x={x(Math.max(last, expected))} width={width} word="est. start" at={expected} />}
       {placed && next && next > last && (
         <Mark x={next < to ? x(next) : x(last)} width={width} word={next < to ? nextWord : "until"} at={next} />
       )}
@@ -139,9 +139,9 @@ function Band({ instance, details, run, width }: RunChartProps & { run: Run; wid
 /** Returns the texts for a span, the longest first. */
 function labelsOf({ from, until, idleGpus, isBroken, cost }: Span, gpus: number, run: Run): string[] {
   const length = span(until - from);
-  if (isBroken) return [`broken ${length}, not charged`, "broken", "✕"];
+  if (isBroken) return [`GPU fault ${length}, not billed`, "fault", "✕"];
   const idleWord = idleGpus < gpus ? `${idleGpus} of ${gpus} GPUs idle` : "idle";
-  const busyWord = gpus ? "used" : "ran";
+  const busyWord = gpus ? "active" : "ran";
   const word = idleGpus ? idleWord : run.times?.running ? busyWord : "starting for";
   return cost > 0 ? [`${word} ${length}, ${money(cost)}`, money(cost)] : [`${word} ${length}`, length];
 }

@@ -35,18 +35,18 @@ export function Share({ instance, details, onChange, onClose }: ShareProps) {
   const others = members.value.value?.filter(({ user, role }) => role && user !== instance.owner) ?? [];
   const hasWebApps = !details.run || !!details.run.spec?.ports?.some(({ protocol }) => protocol?.startsWith("HTTP"));
   return (
-    <Dialog title={`Invite to ${instance.name}`} onClose={onClose}>
+    <Dialog title={`Share ${instance.name}`} onClose={onClose}>
       <div class="content share">
         <Problem of={members} />
-        {members.value.value && !others.length && <p>Nobody else is in this workspace yet. An admin adds colleagues under People.</p>}
+        {members.value.value && !others.length && <p>No one else is in this workspace yet. Admins can add members on the Team page.</p>}
         {hasWebApps ? (
           <Visitors instance={instance} details={details} others={others} onChange={onChange} />
         ) : (
-          <Section title="Show it to a colleague">
+          <Section title="Share a link">
             <div class="stack">
               <p class="soft">
-                {instance.name} serves no web page. At this address, members of the workspace see its state, cost and load, but not its log
-                or files.
+                {instance.name} doesn't serve a web app. With this link, workspace members can see its status, cost, and utilization, but
+                not its logs or files.
               </p>
               <CopyLine text={location.origin + instanceHref(instance)} />
             </div>
@@ -61,7 +61,7 @@ export function Share({ instance, details, onChange, onClose }: ShareProps) {
 function UserChoice({ label, users, chosen }: { label: string; users: string[]; chosen: { value: string } }) {
   return (
     <select aria-label={label} value={chosen.value} onChange={(event) => (chosen.value = event.currentTarget.value)}>
-      <option value="">Choose a colleague</option>
+      <option value="">Select a member</option>
       {users.map((user) => (
         <option key={user}>{user}</option>
       ))}
@@ -72,7 +72,7 @@ function UserChoice({ label, users, chosen }: { label: string; users: string[]; 
 function Visitors({ instance, details, others, onChange }: Omit<ShareProps, "onClose"> & { others: Member[] }) {
   const chosen = useSignal("");
   const visitors = instance.web_users ?? [];
-  const thing = isNotebook(instance) ? "the notebook" : "its page";
+  const thing = isNotebook(instance) ? "Notebook" : "Web app";
   // The list is read again, so that a change in another window isn't undone.
   const change = (edit: (visitors: string[]) => Parameters<typeof update>[1]) => async () => {
     const present = (await readInstance(instance.id)) ?? instance;
@@ -82,26 +82,26 @@ function Visitors({ instance, details, others, onChange }: Omit<ShareProps, "onC
   };
   const candidates = others.map(({ user }) => user).filter((user) => !visitors.includes(user));
   const isOpen = instance.web_access === "members" || instance.web_access === "public";
-  const everybody = `Everybody in ${findWorkspace(instance.workspace)?.slug ?? "the workspace"}`;
+  const everybody = `Everyone in ${findWorkspace(instance.workspace)?.slug ?? "the workspace"}`;
   return (
-    <Section title={`Who may open ${thing}`}>
+    <Section title={`${thing} access`}>
       <ul>
         <li>
-          <Person user={instance.owner} /> <span class="soft">and the admins of the workspace</span>
+          <Person user={instance.owner} /> <span class="soft">and workspace admins</span>
         </li>
         {visitors.map((user) => (
           <li key={user}>
             <Person user={user} />
             <Action small run={change((present) => ({ web_users: present.filter((other) => other !== user) }))}>
-              Take back
+              Revoke
             </Action>
           </li>
         ))}
         {isOpen && (
           <li>
-            <span>{instance.web_access === "public" ? "Everybody who has the address, without a login" : everybody}</span>
+            <span>{instance.web_access === "public" ? "Anyone with the URL (no sign-in)" : everybody}</span>
             <Action small run={change(() => ({ web_access: "owner" }))}>
-              Take back
+              Revoke
             </Action>
           </li>
         )}
@@ -109,16 +109,16 @@ function Visitors({ instance, details, others, onChange }: Omit<ShareProps, "onC
       <div class="stack">
         {!isOpen && others.length > 0 && (
           <div class="buttons">
-            <UserChoice label="Colleague who may open it" users={candidates} chosen={chosen} />
+            <UserChoice label="Member to share with" users={candidates} chosen={chosen} />
             <Action kind="primary" disabled={!chosen.value} run={change((present) => ({ web_users: [...present, chosen.value] }))}>
-              Let in
+              Grant access
             </Action>
-            <Action run={change(() => ({ web_access: "members" }))}>Let the whole workspace in</Action>
+            <Action run={change(() => ({ web_access: "members" }))}>Share with workspace</Action>
           </div>
         )}
         <p class="soft">
-          Whoever opens a notebook can run programs in it, and read its files and secrets. Taking back closes the page at once, but undoes
-          nothing.
+          Anyone with access to a notebook can run code in it and read its files and secrets. Revoking access takes effect immediately,
+          but doesn't undo their changes.
         </p>
         <Addresses instance={instance} details={details} />
       </div>
@@ -128,18 +128,18 @@ function Visitors({ instance, details, others, onChange }: Omit<ShareProps, "onC
 
 function Addresses({ instance, details }: Pick<ShareProps, "instance" | "details">) {
   const pages = details.endpoints.flatMap(({ web_app_url }) => web_app_url || []);
-  if (instance.status !== "RUNNING") return <p>The address to send appears here while {instance.name} runs.</p>;
-  if (!pages.length) return <p>Pages have no addresses for other computers yet. An operator can give berth a domain for them.</p>;
+  if (instance.status !== "RUNNING") return <p>The URL will appear here once {instance.name} is running.</p>;
+  if (!pages.length) return <p>Web apps aren't reachable from other machines yet. Ask an operator to set up a domain for them.</p>;
   const { hostname, port } = new URL(pages[0]);
   return (
     <>
-      <p>Send this address. Your colleague signs in with their own key.</p>
+      <p>Share this URL. Teammates sign in with their own key.</p>
       {pages.map((page) => (
         <CopyLine key={page} text={page} />
       ))}
       {isLoopback(hostname) && (
         <small>
-          On another computer, the address works while this command runs there, with the node of berthd as HOST:{" "}
+          To open this URL on another machine, first run this on that machine (HOST is the node running berthd):{" "}
           <Command text={`ssh -N -L ${port}:127.0.0.1:${port} HOST`} />
         </small>
       )}
@@ -155,7 +155,7 @@ async function stopAndTransfer(instance: Instance, to: string) {
   const deadline = Date.now() + ((instance.stop_grace_seconds ?? 0) + 180) * 1000;
   while (!hasEnded(await readInstance(instance.id)) && Date.now() < deadline) await new Promise((resolve) => setTimeout(resolve, 500));
   const given = await bodyOf(api.POST("/berth/v1/instances/{id}/transfer", { params, body: { to } }));
-  toast(`${instance.name} belongs to ${to} now.`);
+  toast(`Transferred ${instance.name} to ${to}`);
   if (location.pathname.match(`/(${instance.id}|${instance.name})$`))
     navigate(`${instance.kind === "job" ? "jobs" : "instances"}/${given.id}`, { replace: true });
 }
@@ -164,20 +164,20 @@ function TransferOwnership({ instance, users }: { instance: Instance; users: str
   const to = useSignal("");
   const runs = !!instance.latest_run && !instance.latest_run.ended_at;
   return (
-    <Section title="Or hand it over" class="rule">
+    <Section title="Transfer ownership" class="rule">
       <div class="stack">
         <div class="buttons">
           <UserChoice label="New owner" users={users} chosen={to} />
           {to.value && (
             <Action kind="danger" run={() => stopAndTransfer(instance, to.value)}>
-              {runs ? "Stop and hand over" : "Hand over"} to {to.value}
+              {runs ? "Stop and transfer" : "Transfer"} to {to.value}
             </Action>
           )}
         </div>
         <p class="soft">
-          {to.value || "The new owner"} gets {instance.name} stopped, with all files, also logins that are saved in them, and pays from the
-          next start. Secrets, logs and the cost so far stay with {isMe(instance.owner) ? "you" : instance.owner}. Only the new owner or an
-          admin can hand it back.
+          This stops {instance.name} and transfers it with all its files, including any saved credentials.{" "}
+          {to.value || "The new owner"} pays for future runs. Secrets, logs, and past costs stay with{" "}
+          {isMe(instance.owner) ? "you" : instance.owner}. Only the new owner or an admin can transfer it back.
         </p>
       </div>
     </Section>

@@ -107,10 +107,10 @@ function keepConnected(terminal: Terminal, instance: string, number: number, onS
   };
   const onEnd = (end: End) => {
     if (mark === "moved") stop("moved");
-    else if (mark.startsWith("ended;")) stop({ ended: `The shell has ended with exit code ${Number(mark.slice("ended;".length))}.` });
+    else if (mark.startsWith("ended;")) stop({ ended: `Shell exited with code ${Number(mark.slice("ended;".length))}.` });
     else if ("problem" in end && !end.isTemporary) stop({ ended: sentence(end.problem) });
     else if ("code" in end && end.code !== 0 && !mark)
-      stop({ ended: "The terminal can't be opened." }); // the output says why
+      stop({ ended: "Couldn't open the terminal." }); // the output says why
     else {
       disconnect();
       timer = setTimeout(connect, Math.min(250 * 2 ** failures++, longestPause));
@@ -155,7 +155,7 @@ function keepConnected(terminal: Terminal, instance: string, number: number, onS
     write: (bytes: Uint8Array) => mark === "replayed" && process?.write(bytes),
     end() {
       disconnect();
-      const onEnd = (end: End) => ("problem" in end ? connect() : stop({ ended: "The shell has ended." }));
+      const onEnd = (end: End) => ("problem" in end ? connect() : stop({ ended: "Shell closed." }));
       process = openTerminal(instance, number, { command: [] }, { onOutput: (_, done) => done(), onEnd });
     },
     close() {

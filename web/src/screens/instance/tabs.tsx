@@ -27,7 +27,7 @@ interface Tab {
 const tabs: Tab[] = [
   {
     name: "logs",
-    title: "Log",
+    title: "Logs",
     view: Logs,
     command: (instance) => berth("logs", instance, "-f"),
     isHidden: (instance) => !mayReadLog(instance),
@@ -42,7 +42,7 @@ const tabs: Tab[] = [
     staysOpen: true,
   },
   { name: "files", title: "Files", view: Files, command: copyCommand, isHidden: (instance) => !mayRead(instance), staysOpen: true },
-  { name: "metrics", title: "Measurements", view: Metrics, command: ({ resources }) => (resources.gpu_count ? "berth top" : undefined) },
+  { name: "metrics", title: "Metrics", view: Metrics, command: ({ resources }) => (resources.gpu_count ? "berth top" : undefined) },
   { name: "history", title: "History", view: History, command: (instance) => berth("get", instance) },
 ];
 
@@ -56,7 +56,7 @@ export function Tabs({ instance }: { instance: Instance }) {
   addresses.current.set(current, tabAddress({ ...Object.fromEntries(url.value.searchParams), tab: current.name }));
   return (
     <div>
-      <nav class="tabs" aria-label={`Parts of ${instance.name}`}>
+      <nav class="tabs" aria-label={`${instance.name} sections`}>
         {shown.map((tab) => (
           <a
             key={tab.name}
@@ -76,7 +76,7 @@ export function Tabs({ instance }: { instance: Instance }) {
         ))}
       {command && (
         <p class="same-command small soft hide">
-          In your terminal: <Command text={command} />
+          CLI equivalent: <Command text={command} />
         </p>
       )}
     </div>

@@ -29,7 +29,7 @@ export function Terminal({ instance }: TabProps) {
     number.value = chosen;
     sessionStorage.setItem(storageKey, String(chosen));
   };
-  if (!wasRunning.current) return <Empty>{instance.name} isn't running. The terminal opens after the start.</Empty>;
+  if (!wasRunning.current) return <Empty>The terminal is available while {instance.name} is running.</Empty>;
   return <Emulator instance={instance} isRunning={isRunning} number={number.value} onNumber={choose} />;
 }
 
@@ -55,7 +55,7 @@ function Emulator({ instance, isRunning, number, onNumber }: EmulatorProps) {
           onInput: () => (hasControl.value = false),
         });
       },
-      () => (state.value = { ended: "The terminal can't be loaded. Check the network, and load the page again." }),
+      () => (state.value = { ended: "Couldn't load the terminal. Check your connection and reload." }),
     );
     return () => {
       isGone = true;
@@ -72,14 +72,14 @@ function Emulator({ instance, isRunning, number, onNumber }: EmulatorProps) {
   return (
     <div class="terminal-frame" data-state={kind}>
       <div class="terminal-bar">
-        <Segments label="Your shells in this instance" options={numbers} value={number} onChange={onNumber} />
+        <Segments label="Shell sessions" options={numbers} value={number} onChange={onNumber} />
         <span role="status">{!isRunning && kind !== "open" ? `${instance.name} isn't running.` : textOf(state.value)}</span>
         <button
           type="button"
           disabled={isOver ? !isRunning : kind !== "open"}
           onClick={() => (isOver ? shell.current?.connect() : shell.current?.end())}
         >
-          {kind === "moved" ? "Show it here" : kind === "ended" ? "Open a new shell" : "End the shell"}
+          {kind === "moved" ? "Use here" : kind === "ended" ? "New shell" : "Close shell"}
         </button>
       </div>
       <div class="terminal-screen">
@@ -93,13 +93,13 @@ function Emulator({ instance, isRunning, number, onNumber }: EmulatorProps) {
 
 const texts = {
   connecting: "Connecting…",
-  open: "The shell goes on when you close this page.",
-  lost: "The connection is lost. The shell goes on, and comes back by itself.",
-  moved: "Another window shows this shell now.",
+  open: "Your shell keeps running if you close this page.",
+  lost: "Connection lost. Your shell is still running. Reconnecting…",
+  moved: "This shell is open in another window.",
 };
 const textOf = (state: ShellState) => (typeof state === "string" ? texts[state] : state.ended);
 
-const keysForCopies = /Mac/.test(navigator.platform) ? "Copy: ⌘C. Paste: ⌘V." : "Copy: select text, then Ctrl+C. Paste: Ctrl+Shift+V.";
+const keysForCopies = /Mac/.test(navigator.platform) ? "⌘C to copy, ⌘V to paste" : "Ctrl+C to copy a selection, Ctrl+Shift+V to paste";
 
 interface KeysProps {
   onKey: (sequence: string) => void;
@@ -111,7 +111,7 @@ interface KeysProps {
 const Keys = ({ onKey, hasControl, onControl }: KeysProps) => (
   <div class="terminal-keys">
     {keys.map(([name, sequence]) => (
-      <button key={name} type="button" aria-label={`Key ${name}`} onClick={() => onKey(sequence)}>
+      <button key={name} type="button" aria-label={`${name} key`} onClick={() => onKey(sequence)}>
         {name}
       </button>
     ))}

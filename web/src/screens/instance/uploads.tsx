@@ -3,7 +3,7 @@ import { useSignal } from "@preact/signals";
 import { useEffect, useRef } from "preact/hooks";
 import { type ApiError, upload } from "../../api";
 import { Failure } from "../../components/placeholders";
-import { bytes, percent } from "../../format";
+import { bytes, count, percent } from "../../format";
 import type { FileEntry } from "../../model";
 import { fromDrop, fromInput } from "./chosen-files";
 import { type Entry, tar } from "./tar";
@@ -38,8 +38,8 @@ export function Uploads({ address, folder, isShown, existing, onEnd }: UploadsPr
       ) : names.length ? (
         <>
           <span role="alert">
-            {folder} already has {names.slice(0, 5).join(", ")}
-            {names.length > 5 && ` and ${names.length - 5} more`}. Files with the same name are replaced.
+            {folder} already contains {names.slice(0, 5).join(", ")}
+            {names.length > 5 && ` and ${names.length - 5} more`}. Replace existing files?
           </span>
           <button type="button" class="danger" onClick={replace}>
             Replace
@@ -51,8 +51,8 @@ export function Uploads({ address, folder, isShown, existing, onEnd }: UploadsPr
       ) : (
         <>
           <FileButton text="Upload files" onChoose={choose} />
-          <FileButton text="Upload a folder" isFolder onChoose={choose} />
-          <span class="soft hint">or drop files and folders anywhere on the page</span>
+          <FileButton text="Upload directory" isFolder onChoose={choose} />
+          <span class="soft hint">or drag and drop anywhere on this page</span>
         </>
       )}
       <Failure error={error} />
@@ -68,12 +68,12 @@ interface ProgressProps {
 
 const Progress = ({ fraction, text, stop }: ProgressProps) => (
   <>
-    <progress value={fraction} aria-label="Upload" />
+    <progress value={fraction} aria-label="Upload progress" />
     <span>
       Uploading {text}: {percent(fraction)}
     </span>
     <button type="button" onClick={stop}>
-      Stop
+      Cancel
     </button>
   </>
 );
@@ -86,7 +86,7 @@ function useUpload(address: string, folder: string, onEnd: () => void) {
   const send = async (entries: Entry[]) => {
     const archive = tar(entries);
     const control = new AbortController();
-    const text = `${describe(entries)} to ${folder}, ${bytes(archive.size)}`;
+    const text = `${describe(entries)} (${bytes(archive.size)}) to ${folder}`;
     const show = (fraction: number) => (progress.value = { fraction, text, stop: () => control.abort() });
     show(0);
     try {
@@ -104,7 +104,7 @@ function useUpload(address: string, folder: string, onEnd: () => void) {
   return { progress: progress.value, error: error.value, start };
 }
 
-const describe = (entries: Entry[]) => (entries.length === 1 ? entries[0].path : `${entries.filter(({ file }) => file).length} files`);
+const describe = (entries: Entry[]) => (entries.length === 1 ? entries[0].path : count(entries.filter(({ file }) => file).length, "file"));
 
 /** Returns the names in the folder that the upload would change. */
 function replaced(entries: Entry[], existing: FileEntry[]): string[] {

@@ -45,12 +45,12 @@ export function StatusCell({ instance, activity }: CellProps & { activity?: Acti
   const { warnings, status, since, borrowed, job_array, latest_run: run } = instance;
   const readable = (text: string | undefined) => inLocalTime(about(instance, text));
   const warning = readable(warnings?.[0]?.message ?? instance.in_the_way);
-  const loaded = instance.reason === "volume_incoming" ? "the volume has arrived" : "the image is loaded";
-  const pulled = run?.pull_percent !== undefined ? `${percent(run.pull_percent / 100)} of ${loaded}` : "";
+  const loaded = instance.reason === "volume_incoming" ? "moving volume" : "pulling image";
+  const pulled = run?.pull_percent !== undefined ? `${loaded} (${percent(run.pull_percent / 100)})` : "";
   const start = status === "PENDING" && activity?.starts.value?.get(instance.id);
   const idleSince = status === "RUNNING" && activity && idleSinceOf(instance, activity);
   const isPlain = !job_array && ["running", "exited", "stop_requested"].includes(instance.reason) && lookOf(instance)[0] !== "failed";
-  const reason = warning || pulled || (start ? `starts at about ${when(start)}` : "") || (isPlain ? "" : readable(instance.message));
+  const reason = warning || pulled || (start ? `starts around ${when(start)}` : "") || (isPlain ? "" : readable(instance.message));
   return (
     <span class="two-lines">
       <span>
@@ -58,7 +58,7 @@ export function StatusCell({ instance, activity }: CellProps & { activity?: Acti
         {job_array && <Progress instance={instance} />}
       </span>
       <small class={warning && "warn"} title={warning || (borrowed && !reason ? borrowedText : readable(instance.message))}>
-        {borrowed && !warning && "on lent GPUs, "}
+        {borrowed && !warning && "borrowed GPUs, "}
         {reason ||
           (status === "RUNNING" ? (
             <>
@@ -96,12 +96,12 @@ export function GpuCell({ instance, activity }: ActivityProps) {
   const { gpu_utilization: load, gpu_memory_used: used, gpu_memory_total: total } = sampleOf(instance, activity);
   const type = activity.gpus.value.get(instance.run)?.type || gpu_type;
   const whole = type ? `${gpu_count} × ${gpuName(type)}` : count(gpu_count, "GPU");
-  const text = gpu_fraction && gpu_fraction < 1000 ? `${percent(gpu_fraction / 1000)} of one ${gpuName(type)}` : whole;
+  const text = gpu_fraction && gpu_fraction < 1000 ? `${percent(gpu_fraction / 1000)} of 1 ${gpuName(type)}` : whole;
   return (
     <span class="two-lines">
-      <span class={instance.status === "RUNNING" ? "" : "soft"}>{instance.job_array || instance.gang_jobs ? `${text} for each job` : text}</span>
+      <span class={instance.status === "RUNNING" ? "" : "soft"}>{instance.job_array || instance.gang_jobs ? `${text} per job` : text}</span>
       {instance.status === "RUNNING" && load !== undefined && (
-        <small title="Load and memory of the GPUs">
+        <small title="GPU utilization and memory">
           <Meter fraction={load} colour={colour(instance.owner, "edge")}>
             {percent(load)}
             {!!total && `, ${partOf(used, total)}`}

@@ -65,10 +65,10 @@ export function Filters({ counts, found, shown, noun }: FiltersProps) {
       )}
       {(owners.length > 1 || query("owner")) && (
         <select aria-label="Owner" value={query("owner")} onChange={(event) => setQuery({ owner: event.currentTarget.value })}>
-          <option value="">Everybody</option>
+          <option value="">All owners</option>
           {owners.map((owner) => (
             <option key={owner} value={owner}>
-              {isMe(owner) ? "Only mine" : owner}
+              {isMe(owner) ? "Mine" : owner}
             </option>
           ))}
         </select>

@@ -24,26 +24,26 @@ const texts = {
     title: "Instances",
     create: "New instance",
     noun: "instance",
-    what: "An instance is a notebook, a shell or a desktop that keeps its files.",
+    what: "An instance is a notebook, shell, or desktop with persistent storage.",
   },
   job: {
     title: "Jobs",
     create: "New job",
     noun: "job",
-    what: "A job waits until GPUs are free, runs a command to its end, and keeps the results.",
+    what: "A job runs a command to completion and saves the results. It's queued until resources are available.",
   },
 };
 
 const beginnings = {
   interactive: [
-    ["Open a notebook", "Jupyter with a GPU, in your browser.", "berth up nb -t jupyter-notebook --gpus 1"],
-    ["Get a shell", "Any image, with a terminal.", "berth up dev --gpus 1 && berth shell dev"],
+    ["Open a notebook", "Run Jupyter on a GPU from your browser.", "berth up nb -t jupyter-notebook --gpus 1"],
+    ["Get a shell", "Open a terminal in any container image.", "berth up dev --gpus 1 && berth shell dev"],
   ],
   job: [
-    ["Run a command", "The output and the results stay.", "berth run check --gpus 1 --image debian:12 -- nvidia-smi"],
+    ["Run a command", "Logs and results are saved.", "berth run check --gpus 1 --image debian:12 -- nvidia-smi"],
     [
-      "Try many parameters",
-      "One run for each value, side by side.",
+      "Run a sweep",
+      "Run one job per value and compare the results.",
       "berth run lr --sweep lr=0.1,0.01 --image debian:12 -- echo {lr}",
     ],
   ],
@@ -74,7 +74,7 @@ export function List({ kind }: { kind: Kind }) {
       <Problem of={resource} />
       {unread > 0 && (
         <p class="small soft" role="note">
-          {count(unread, `older ${noun}`)} {unread === 1 ? "isn’t" : "aren’t"} in this list. A search finds them by their names.{" "}
+          {count(unread, `older ${noun}`)} {unread === 1 ? "isn't" : "aren't"} shown. Search by name to find older {noun}s.{" "}
           {readMore && (
             <button type="button" class="link" onClick={readMore}>
               Show more
@@ -85,9 +85,9 @@ export function List({ kind }: { kind: Kind }) {
       {rows.length > 0 && <Table label={title} rows={rows} columns={columns} idOf={({ id }) => id} />}
       {rows.length === 0 && !!all?.length && (
         <Empty>
-          Nothing matches the filters.{" "}
+          No matching {noun}s.{" "}
           <button type="button" class="link" onClick={clearFilters}>
-            Show all {noun}s
+            Clear filters
           </button>
         </Empty>
       )}
@@ -133,7 +133,7 @@ const columnsOf = (activity: Activity, hasActions: boolean): Column<Instance>[] 
     sort: ({ resources, gang_jobs }) => (resources.gpu_count ?? 0) * (gang_jobs?.length ?? 1),
     cell: (instance) => <GpuCell instance={instance} activity={activity} />,
   },
-  { title: "Cores, memory", priority: 3, width: "128px", cell: (instance) => <CpuCell instance={instance} activity={activity} /> },
+  { title: "CPU / memory", priority: 3, width: "128px", cell: (instance) => <CpuCell instance={instance} activity={activity} /> },
   {
     title: "Ends",
     priority: 3,

@@ -17,9 +17,8 @@ export function titleOf(counts: Count[], noun: string, workspace: string | undef
   const place = workspace ? ` in ${workspace}` : "";
   if (counts.length === 0) return `No ${noun}s${place} yet`;
   const [running, waiting] = [sumOf(counts, "RUNNING"), sumOf(counts, "PENDING")];
-  const waits = waiting === 1 ? "waits" : "wait";
-  if (running === 0) return waiting ? `${count(waiting, noun)} ${waits}${place}` : `No ${noun} runs${place}`;
-  return `${count(running, noun)} ${running === 1 ? "runs" : "run"}${place}${waiting ? `, ${waiting} ${waits}` : ""}`;
+  if (running === 0) return waiting ? `${count(waiting, noun)} pending${place}` : `No running ${noun}s${place}`;
+  return `${count(running, noun)} running${place}${waiting ? `, ${waiting} pending` : ""}`;
 }
 
 const Name = ({ of }: { of: Instance }) => (
@@ -43,20 +42,20 @@ export function OwnWork({ all, noun, activity }: { all: Instance[]; noun: string
   const price = rate > 0 && (
     <>
       {" "}
-      for <b>{hourly(rate)}</b>
+      at <b>{hourly(rate)}</b>
     </>
   );
   return (
     <>
-      {running.length === 0 && !next && `None of your ${noun}s runs. `}
+      {running.length === 0 && !next && `You have no running ${noun}s. `}
       {running.length === 1 && (
         <>
-          Your {noun} <Name of={running[0]} /> runs{price}.{" "}
+          Your {noun} <Name of={running[0]} /> is running{price}.{" "}
         </>
       )}
       {running.length > 1 && (
         <>
-          <b>{running.length}</b> of your {noun}s run{price}.{" "}
+          You have <b>{running.length}</b> {noun}s running{price}.{" "}
         </>
       )}
       {idle && (
@@ -67,11 +66,11 @@ export function OwnWork({ all, noun, activity }: { all: Instance[]; noun: string
       {next &&
         (startOf(next) ? (
           <>
-            Your {noun} <Name of={next} /> starts at about <b>{when(startOf(next))}</b>.{" "}
+            Your {noun} <Name of={next} /> should start around <b>{when(startOf(next))}</b>.{" "}
           </>
         ) : (
           <>
-            Your {noun} <Name of={next} /> waits.{" "}
+            Your {noun} <Name of={next} /> is pending.{" "}
           </>
         ))}
       {failed && (
@@ -80,7 +79,7 @@ export function OwnWork({ all, noun, activity }: { all: Instance[]; noun: string
         </>
       )}
       {(next || (noun === "job" && running.length > 0)) && (
-        <NotifyMe text={noun === "job" ? "Tell me when my jobs end" : "Tell me when it starts"} />
+        <NotifyMe text={noun === "job" ? "Notify me when my jobs finish" : "Notify me when it starts"} />
       )}
     </>
   );

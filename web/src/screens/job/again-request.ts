@@ -1,4 +1,4 @@
-// Converts between a job and the texts of the form "Again with…", which submits a changed copy of the job.
+// Converts between a job and the texts of the form "Rerun…", which submits a changed copy of the job.
 import { quote, refOf, workspaceOption } from "../../commands";
 import { flagSize, withDecimalPoint } from "../../format";
 import type { Instance } from "../../model";
@@ -9,9 +9,9 @@ export type AgainRequest = components["schemas"]["AgainRequest"];
 
 /** The resources that the form can change, with the factor from the unit of the form to the unit of the API. */
 export const amounts = [
-  { field: "cpu_milli", label: "Cores", factor: 1000, zero: "auto", flag: (value: number) => `--cpus ${value / 1000 || "auto"}` },
-  { field: "memory_mib", label: "Memory in GiB", factor: 1024, zero: "auto", flag: (value: number) => `--memory ${value ? flagSize(value) : "auto"}` },
-  { field: "storage_mib", label: "Volume in GiB", factor: 1024, zero: "0", flag: (value: number) => `--storage ${flagSize(value)}` },
+  { field: "cpu_milli", label: "CPUs", factor: 1000, zero: "auto", flag: (value: number) => `--cpus ${value / 1000 || "auto"}` },
+  { field: "memory_mib", label: "Memory (GiB)", factor: 1024, zero: "auto", flag: (value: number) => `--memory ${value ? flagSize(value) : "auto"}` },
+  { field: "storage_mib", label: "Storage (GiB)", factor: 1024, zero: "0", flag: (value: number) => `--storage ${flagSize(value)}` },
 ] as const;
 
 /** Returns the texts of the form, by the names of its inputs. */
@@ -34,7 +34,7 @@ export function requestOf(job: Instance, command: string[], changed: Record<stri
   let mistake = "";
   const numberOf = (label: string, text: string, factor: number) => {
     const value = Math.round(Number(withDecimalPoint(text)) * factor);
-    if (!(value > 0) || !Number.isSafeInteger(value)) mistake ||= `${label} must be a number above 0.`;
+    if (!(value > 0) || !Number.isSafeInteger(value)) mistake ||= `${label} must be a number greater than 0.`;
     return value || 0;
   };
   if (changed.name?.trim()) {
@@ -61,11 +61,11 @@ export function requestOf(job: Instance, command: string[], changed: Record<stri
     flags.push(flag(value));
   }
   if (changed.budget !== undefined) {
-    request.budget_micro_usd = changed.budget.trim() ? numberOf("The budget", changed.budget, 1e6) : null;
+    request.budget_micro_usd = changed.budget.trim() ? numberOf("Budget", changed.budget, 1e6) : null;
     flags.push(`--budget ${request.budget_micro_usd ? request.budget_micro_usd / 1e6 : "none"}`);
   }
   if (changed.command !== undefined) {
-    if (!changed.command.trim()) mistake ||= "The command can't be empty.";
+    if (!changed.command.trim()) mistake ||= "Enter a command.";
     request.command = commandOf(changed.command, command);
   }
   const isShellLine = request.command?.[0] === "/.berth/helper" && lineOf(request.command) === changed.command;

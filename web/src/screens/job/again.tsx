@@ -1,4 +1,4 @@
-// "Again with…": a new job with the code of an existing job, and with another command, other values or other resources.
+// "Rerun…": a new job with the code of an existing job, and with another command, other values or other resources.
 import { useSignal } from "@preact/signals";
 import type { ComponentChildren } from "preact";
 import { useEffect, useId } from "preact/hooks";
@@ -6,7 +6,7 @@ import { api, ApiError, bodyOf } from "../../api";
 import { Action, Dialog, Segments } from "../../components/controls";
 import { CopyLine } from "../../components/copy";
 import { Failure, Problem, Skeleton } from "../../components/placeholders";
-import { count, hourly, inLocalTime, roughMoney, span, when } from "../../format";
+import { count, hourly, inLocalTime, roughMoney, span, when, withAdvice } from "../../format";
 import { mayChange } from "../../me";
 import type { Instance } from "../../model";
 import { navigate } from "../../router";
@@ -25,7 +25,7 @@ export function AgainButton({ job, usualTime, kind }: AgainProps & { kind?: "pri
   return (
     <>
       <button type="button" class={kind} onClick={() => (isOpen.value = true)}>
-        Again with…
+        Rerun…
       </button>
       {isOpen.value && <AgainDialog job={job} usualTime={usualTime ?? timeOfSuccess(job)} onClose={() => (isOpen.value = false)} />}
     </>
@@ -38,7 +38,7 @@ const timeOfSuccess = ({ latest_run: run }: Instance) =>
 function AgainDialog({ onClose, ...props }: AgainProps & { onClose: () => void }) {
   const source = useSource(props.job);
   return (
-    <Dialog title={`${props.job.name} again, with…`} onClose={onClose}>
+    <Dialog title={`Rerun ${props.job.name}`} onClose={onClose}>
       {source.value.value ? (
         <Form {...props} command={source.value.value.command ?? []} hasCode={!!source.value.value.code} onClose={onClose} />
       ) : (
@@ -107,12 +107,12 @@ function Form({ job, usualTime, command, hasCode, onClose }: AgainProps & { comm
     .sort((a, b) => a - b)
     .map((gpus) => [String(gpus), gpus || "None"] as const);
   const runs = plan?.job_array?.counts.total;
-  const ofEach = job.job_array ? " for each job" : "";
+  const ofEach = job.job_array ? " per job" : "";
   return (
     <form class="again" onSubmit={(event) => event.preventDefault()}>
       <div class="fields">
         {job.job_array?.sweep?.map(({ name }) => row(`sweep.${name}`, name))}
-        {job.job_array && row("indexes", "Indexes", <input {...bind("indexes")} placeholder="such as 0-4, to repeat each job" />)}
+        {job.job_array && row("indexes", "Indexes", <input {...bind("indexes")} placeholder="e.g. 0-4 to repeat each job 5 times" />)}
         {row(
           "command",
           "Command",
@@ -120,13 +120,13 @@ function Form({ job, usualTime, command, hasCode, onClose }: AgainProps & { comm
             {...bind("command")}
             class="mono"
             rows={Math.min(8, 1 + Math.ceil(texts.command.length / 50))}
-            placeholder="the command of the image"
+            placeholder="Image default"
           />,
         )}
         <span class="soft">GPUs{ofEach}</span>
         <Segments label={`GPUs${ofEach}`} options={gpuCounts} value={texts.gpus} onChange={(gpus) => set("gpus", gpus)} />
         {amounts.map(({ field, label }) => row(field, label, <input {...bind(field)} class="short" inputMode="decimal" />))}
-        {job.job_array && row("budget", "Budget in $", <input {...bind("budget")} class="short" inputMode="decimal" placeholder="none" />)}
+        {job.job_array && row("budget", "Budget (USD)", <input {...bind("budget")} class="short" inputMode="decimal" placeholder="none" />)}
         {row("name", "Name", <input {...bind("name")} placeholder={plan?.name} />)}
       </div>
       <div class="outcome" aria-live="polite">
@@ -138,7 +138,7 @@ function Form({ job, usualTime, command, hasCode, onClose }: AgainProps & { comm
           <Skeleton width="70%" />
         )}
         <small>
-          With the same {hasCode ? "code, image" : "image"} and settings, on an empty volume. {job.name} keeps its results.
+          Uses the same {hasCode ? "code, image," : "image"} and settings with a fresh volume. Results from {job.name} are kept.
         </small>
       </div>
       <footer>
@@ -153,11 +153,11 @@ function Form({ job, usualTime, command, hasCode, onClose }: AgainProps & { comm
 
 /** What the new job costs, and when the job starts. */
 function Outcome({ plan, usualTime }: { plan: Instance; usualTime: number | undefined }) {
-  const { fits, denied, impossible, expected, message, price } = plan.plan!.placement;
+  const { fits, denied, impossible, expected, price } = plan.plan!.placement;
   const runs = plan.job_array?.counts.total ?? 1;
   const rate = plan.job_array?.price?.job_rate_micro_usd_per_hour ?? price?.rate_micro_usd_per_hour;
   const first = runs > 1 ? "The first job" : "It";
-  if (impossible) return <p class="bad">No node can run this job: {message}.</p>;
+  if (impossible) return <p class="bad reason">{withAdvice(plan.plan!.placement)}</p>;
   return (
     <p>
       <b>
@@ -168,14 +168,14 @@ function Outcome({ plan, usualTime }: { plan: Instance; usualTime: number | unde
             ? `, about ${roughMoney((runs * rate * usualTime) / 3_600_000)}`
             : ` at ${hourly(rate)}${runs > 1 ? " each" : ""}`}
       </b>
-      {rate && usualTime ? ` if ${runs > 1 ? "each" : "it"} takes ${span(usualTime)} again` : ""}.{" "}
+      {rate && usualTime ? ` if ${runs > 1 ? "each" : "it"} takes ${span(usualTime)}, as it did last time` : ""}.{" "}
       {denied
-        ? `${first} has to wait: ${inLocalTime(denied)}.`
+        ? `${first} can't start yet: ${inLocalTime(denied)}.`
         : fits
-          ? `${first} starts now.`
+          ? `${first} will start now.`
           : expected?.starts_by
-            ? `${first} starts at about ${when(expected.starts_by)}.`
-            : `${first} waits in the queue.`}
+            ? `${first} should start around ${when(expected.starts_by)}.`
+            : `${first} will be queued.`}
     </p>
   );
 }

@@ -34,8 +34,8 @@ export function GangRanks({ job }: { job: Instance }) {
   return (
     <Section
       title={`Gang ${job.gang_jobs ? job.name : job.name.replace(/-\d+$/, "")}`}
-      note={`${job.size} jobs start and end together`}
-      end={!job.gang_jobs && <a href={instanceHref({ id: array, kind: "job" })}>Whole gang</a>}
+      note={`${job.size} ranks, scheduled together`}
+      end={!job.gang_jobs && <a href={instanceHref({ id: array, kind: "job" })}>View gang</a>}
     >
       <Problem of={resource} />
       <dl class="facts">

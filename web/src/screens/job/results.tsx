@@ -44,13 +44,13 @@ export function JobResults({ job }: { job: Instance }) {
   return (
     <Section title="Results" class="job-results" end={end}>
       <Problem of={resource} />
-      {hasOnlyDisk && <p class="soft">The volume may have results of earlier runs. They are listed here after the next start.</p>}
+      {hasOnlyDisk && <p class="soft">Any results from earlier runs will be listed here after the next start.</p>}
       {!reports && !resource.error.value && <Skeleton width="60%" />}
       {report?.problem && <p class="warn">{asSentence(report.problem)}</p>}
       {report && !metrics.length && !report.problem && (
         <p class="soft">
-          {isLive(job) ? "No metrics yet" : "No metrics"}. Lines such as <code>{`{"step": 100, "loss": 0.31}`}</code> in{" "}
-          <code>$BERTH_RESULTS/metrics.json</code> become curves here.
+          {isLive(job) ? "No metrics yet" : "No metrics"}. Write lines like <code>{`{"step": 100, "loss": 0.31}`}</code> to{" "}
+          <code>$BERTH_RESULTS/metrics.json</code> to chart them here.
         </p>
       )}
       {withCurves.length > 0 && (
@@ -73,7 +73,7 @@ export function JobResults({ job }: { job: Instance }) {
         </dl>
       )}
       {files.length > 0 && (
-        <ul class="result-files" aria-label="Files of the results">
+        <ul class="result-files" aria-label="Result files">
           {files.map(({ name, size_bytes, directory }) => (
             <li key={name}>
               <code>{directory ? `${name}/` : name}</code> {!directory && <small>{bytes(size_bytes)}</small>}
@@ -106,7 +106,7 @@ function MetricWithCurve({ metric, ink }: { metric: Metric; ink: string }) {
         </small>
       </figcaption>
       <Chart
-        label={`Curve of ${metric.name}`}
+        label={`${metric.name} chart`}
         lines={[{ id: metric.name, curve, colour: ink, weight: 1.6, dotAt: at }]}
         scale={scaleOf([curve.values])}
         height={130}

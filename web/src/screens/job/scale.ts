@@ -46,6 +46,6 @@ export function formatTick(value: number): string {
   const size = Math.abs(value);
   const rounded = (part: number) => Number(part.toPrecision(6));
   if (size >= 1e12 || (size > 0 && size < 1e-3)) return rounded(value).toExponential().replace("e+", "e");
-  const [unit, letter] = size >= 1e9 ? [1e9, " G"] : size >= 1e6 ? [1e6, " M"] : size >= 1e4 ? [1e3, " k"] : [1, ""];
+  const [unit, letter] = size >= 1e9 ? [1e9, "B"] : size >= 1e6 ? [1e6, "M"] : size >= 1e4 ? [1e3, "k"] : [1, ""];
   return rounded(value / unit) + letter;
 }

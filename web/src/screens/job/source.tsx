@@ -14,7 +14,7 @@ export function WhatRuns({ job, before, after }: { job: Instance; before?: Compo
   const command = [...(source?.entrypoint ?? []), ...(source?.command ?? [])];
   const values = Object.entries(job.values ?? {}); // of a task of an array
   return (
-    <Section title="What runs" class="what-runs">
+    <Section title="Configuration" class="what-runs">
       <Problem of={resource} />
       {command.length > 0 && (
         <pre class="code" tabIndex={0}>
@@ -23,14 +23,14 @@ export function WhatRuns({ job, before, after }: { job: Instance; before?: Compo
       )}
       <dl class="facts">
         {before}
-        {values.length > 0 && <dt>Values</dt>}
-        {values.length > 0 && <dd>{values.map(([name, value]) => `${name} ${value}`).join(", ")}</dd>}
+        {values.length > 0 && <dt>Parameters</dt>}
+        {values.length > 0 && <dd>{values.map(([name, value]) => `${name}=${value}`).join(", ")}</dd>}
         <dt>Image</dt>
         <dd class="mono">{source?.image.replace(/^docker\.io\/(library\/)?/, "") ?? <Skeleton width={140} />}</dd>
         {source?.code && (
           <>
             <dt>Code</dt>
-            <dd>{source.code.id ? `${bytes(source.code.size_bytes)}, uploaded` : "uploaded by the previous owner"}</dd>
+            <dd>{source.code.id ? `Uploaded (${bytes(source.code.size_bytes)})` : "Uploaded by the previous owner"}</dd>
           </>
         )}
         {after}

@@ -17,7 +17,7 @@ export function NodeActions({ node }: { node: Node }) {
   return (
     <>
       {!node.reachable && !node.fenced_at && <Fence node={node} />}
-      {node.draining && <Action run={() => bodyOf(api.POST("/berth/v1/nodes/{id}/undrain", params))}>Cancel the drain</Action>}
+      {node.draining && <Action run={() => bodyOf(api.POST("/berth/v1/nodes/{id}/undrain", params))}>Cancel drain</Action>}
       {isClosed && !node.draining && <Action run={() => bodyOf(api.POST("/berth/v1/nodes/{id}/uncordon", params))}>Uncordon</Action>}
       {!isClosed && !node.draining && <Action run={() => bodyOf(api.POST("/berth/v1/nodes/{id}/cordon", params))}>Cordon</Action>}
       {!node.draining && (
@@ -39,8 +39,8 @@ function Fence({ node: { id, name } }: { node: Node }) {
       command={`berth admin node fence ${quote(name)}`}
       run={() => bodyOf(api.POST("/berth/v1/nodes/{id}/fence", { params: { path: { id } } }))}
     >
-      Fence a node only if it is really switched off: the cluster can't tell a node that is off from a broken network. The runs of the node
-      end as lost, and start on other nodes if their restart policy allows that. If the node still works, the same run can execute twice.
+      Only fence a node if you're sure it's powered off. berth can't tell a dead node from a network failure. Its runs are marked lost and
+      restart on other nodes if their restart policy allows. If the node is still up, the same run could execute twice.
     </Confirm>
   );
 }
@@ -52,7 +52,8 @@ function Remove({ node: { id, name } }: { node: Node }) {
   };
   return (
     <Confirm text="Remove…" title={`Remove ${name}?`} command={`berth admin node remove ${quote(name)}`} run={remove}>
-      The node leaves the cluster for good. It can join again as a new node (berthd clear --move-files on the node, then berthd join).
+      This permanently removes the node from the cluster. To add it back as a new node, run <code>berthd clear --move-files</code> on it,
+      then <code>berthd join</code>.
     </Confirm>
   );
 }

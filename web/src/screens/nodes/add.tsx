@@ -22,7 +22,7 @@ export function AddNode({ onClose }: { onClose: () => void }) {
     )) as IssuedJoinToken;
   };
   return (
-    <Dialog title="Add a node" onClose={onClose}>
+    <Dialog title="Add node" onClose={onClose}>
       {token.value ? (
         <Join token={token.value} />
       ) : (
@@ -33,7 +33,7 @@ export function AddNode({ onClose }: { onClose: () => void }) {
               <option value="server">Server</option>
             </select>
           </Field>
-          <Field label="Number of nodes" hint="All of them join with the same command.">
+          <Field label="Number of nodes" hint="They all use the same join command.">
             <input
               type="number"
               min="1"
@@ -44,7 +44,7 @@ export function AddNode({ onClose }: { onClose: () => void }) {
           </Field>
           <footer>
             <Action kind="primary" run={create}>
-              Create the command
+              Generate join command
             </Action>
           </footer>
         </div>
@@ -54,9 +54,9 @@ export function AddNode({ onClose }: { onClose: () => void }) {
 }
 
 const roleHints: Record<Role, string> = {
-  worker: "Runs instances. The node needs no open port: it connects to the servers.",
+  worker: "Runs workloads. Connects out to the servers, so it doesn't need any open ports.",
   server:
-    "Runs instances and stores the state of the cluster, with the keys for all secrets. Use one server or three; the others must reach its port 7181.",
+    "Runs workloads and stores cluster state, including the keys to all secrets. Use 1 or 3 servers. Other nodes must reach it on port 7181.",
 };
 
 function Join({ token }: { token: IssuedJoinToken }) {
@@ -64,19 +64,18 @@ function Join({ token }: { token: IssuedJoinToken }) {
     <div class="content">
       <ol class="steps">
         <li>
-          Install berth on the new node, in a directory with the files of a release:
+          On the new node, install berth from the release directory:
           <Command text="sh install.sh" />
         </li>
         <li>
-          Paste these lines there as root:
+          Run this on the node as root:
           <Command text={`berthd join ${token.address} <<END\n${token.token}\nEND`} />
           <small>
-            The token in the lines expires <Time at={token.expires_at} />. The page shows it only once: everybody who has the token can add
-            a node
-            {token.role === "server" && ", and a server can read all secrets of the cluster"}.
+            This token expires <Time at={token.expires_at} /> and won't be shown again. Anyone who has it can add a node
+            {token.role === "server" && " and read all cluster secrets"}.
           </small>
         </li>
-        {token.role === "worker" && <li>Open the new node here, and accept its hardware. Until then, the node gets no runs.</li>}
+        {token.role === "worker" && <li>Open the node's page and accept its hardware so runs can be scheduled on it.</li>}
       </ol>
       <Arrivals token={token} />
     </div>
@@ -93,11 +92,11 @@ function Arrivals({ token }: { token: IssuedJoinToken }) {
     <div role="status">
       {hosts.map(({ node, name, from }) => (
         <p key={node} class="good">
-          ✓ <a href={href(`nodes/${node}`)}>{name}</a> has joined the cluster from {from}.
+          ✓ <a href={href(`nodes/${node}`)}>{name}</a> joined from {from}.
         </p>
       ))}
       {hosts.length < (token.uses_left ?? 1) && (
-        <p class="soft">Waiting for the node… This window shows when the node has joined. You can also close the window.</p>
+        <p class="soft">Waiting for the node to join… You can safely close this dialog.</p>
       )}
     </div>
   );

@@ -10,7 +10,7 @@ const mib = 1024 * 1024;
 export function Capacity({ node }: { node: Node }) {
   const { facts, free } = node;
   const rows: [string, number | undefined, number | undefined, (value: number | undefined) => string][] = [
-    ["Cores", free.cpu_milli, facts.cpu_milli, cores],
+    ["CPUs", free.cpu_milli, facts.cpu_milli, cores],
     ["Memory", free.memory_mib, facts.memory_mib, size],
     ["Disk", free.storage_mib, facts.storage_mib, size],
   ];

@@ -11,7 +11,7 @@ export function holdersOf(device: Device, node: Node) {
   return (device.holders ?? []).map((holder) => {
     const run = node.runs?.find((candidate) => candidate.run && candidate.run === holder.run);
     return {
-      name: run?.instance_name || (run?.user ? "an external run" : "another workspace"),
+      name: run?.instance_name || (run?.user ? "external run" : "another workspace"),
       user: run?.user,
       to: run && runHref(run),
       milli: holder.milli ?? 1000,
@@ -41,14 +41,14 @@ export function Gpus({ devices, samples, node }: GpusProps) {
 
 function Gpu({ device, index, sample, node }: { device: Device; index: string; sample: Sample | undefined; node: Node }) {
   const state = gpuState(device);
-  const { tone, text, sign } = state.tone === "good" && !nodeState(node).isReady ? { tone: "off", text: "closed", sign: "" } : state;
+  const { tone, text, sign } = state.tone === "good" && !nodeState(node).isReady ? { tone: "off", text: "unavailable", sign: "" } : state;
   const load = sample?.values.utilization;
   const holders = holdersOf(device, node);
   const user = holders[0]?.user;
   const label = [
     `GPU ${index}: ${text}`,
-    holders.map(({ name, user }) => (user ? `${name} of ${user}` : name)).join(", "),
-    holders.length > 0 && load !== undefined && `load ${percent(load)}`,
+    holders.map(({ name, user }) => (user ? `${name} (${user})` : name)).join(", "),
+    holders.length > 0 && load !== undefined && `${percent(load)} utilization`,
     gpuProblem(device),
     ...gpuRemarks(device, true),
   ]

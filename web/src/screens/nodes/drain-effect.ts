@@ -5,17 +5,17 @@ import type { Node } from "../../model";
 export type NodeRun = NonNullable<Node["runs"]>[number];
 
 const afterStop: Record<string, string> = {
-  moves: " and starts again on another node",
-  waits: " and waits until this node accepts runs again",
-  stays_stopped: " and stays stopped",
+  moves: " and restarts on another node",
+  waits: " and waits for this node to return",
+  stays_stopped: " and won't restart",
 };
 
 /** Says what a drain with a deadline does to a run. Both times are in ms; Infinity: no deadline. */
 export function consequence(run: NodeRun, deadline: number, now: number): string {
   const end = Date.parse(run.ends_at ?? "");
-  if (end <= deadline) return `Ends by itself in ${span(end - now)}.`;
-  if (deadline === Infinity) return "Goes on, and has no known end.";
+  if (end <= deadline) return `Finishes on its own in ${span(end - now)}.`;
+  if (deadline === Infinity) return "Keeps running (no end time).";
   const stop = deadline <= now ? "Stops now" : "Stops at the deadline";
-  const files = run.has_volume === undefined ? "" : run.has_volume ? " The files are kept." : " The files are lost.";
+  const files = run.has_volume === undefined ? "" : run.has_volume ? " Files are kept." : " Files will be lost.";
   return `${stop}${afterStop[run.after_stop ?? ""] ?? ""}.${files}`;
 }

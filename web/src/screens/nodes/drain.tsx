@@ -20,10 +20,10 @@ export function Deadline({ seconds, mayWait }: { seconds: Signal<number>; mayWai
   return (
     <Field label="Deadline">
       <select value={seconds} onChange={(event) => (seconds.value = Number(event.currentTarget.value))}>
-        {mayWait && <option value={Infinity}>none: wait for the end of the runs</option>}
+        {mayWait && <option value={Infinity}>None (wait for runs to finish)</option>}
         {deadlines.map((choice) => (
           <option key={choice} value={choice}>
-            {choice ? `in ${span(choice * 1000)}` : "now"}
+            {choice ? `In ${span(choice * 1000)}` : "Now"}
           </option>
         ))}
       </select>
@@ -41,12 +41,12 @@ export function Drain({ node, onClose }: { node: Node; onClose: () => void }) {
   return (
     <Dialog title={`Drain ${node.name}`} onClose={onClose}>
       <div class="content">
-        <p>New runs don't start on this node any longer. Runs that are still there at the deadline are stopped.</p>
+        <p>No new runs will be scheduled on this node. Any runs still active at the deadline will be stopped.</p>
         <Deadline seconds={seconds} />
         {runs.length ? (
           <Affected runs={runs} deadline={now.value + seconds.value * 1000} />
         ) : (
-          <Empty>Nothing runs on this node, so that the drain stops no run.</Empty>
+          <Empty>No active runs on this node</Empty>
         )}
         <footer>
           <Command text={`berth admin node drain ${quote(node.name)} ${deadlineFlag(seconds.value)}`} />
@@ -67,7 +67,7 @@ export function Affected({ runs, deadline }: { runs: NodeRun[]; deadline: number
           <tr>
             <th>Instance</th>
             <th>Owner</th>
-            <th>What happens</th>
+            <th>Impact</th>
           </tr>
         </thead>
         <tbody>

@@ -33,9 +33,8 @@ export function GpuDetails({ device, index, refresh }: { device: Device; index: 
       <CancelRepair device={device} />
       {mayManageCluster() && !device.parent && <GpuDrainActions device={device} refresh={refresh} />}
       {device.can_clear && mayManageCluster() && (
-        <Confirm text="Clear the fault…" title="Clear the fault?" command={`berth admin device clear ${uuid}`} run={clear}>
-          New runs can use the GPU again. Clear the fault after a reset or a repair, if the driver hasn't reported by itself that the GPU
-          works.
+        <Confirm text="Clear fault…" title="Clear fault?" command={`berth admin device clear ${uuid}`} run={clear}>
+          This makes the GPU schedulable again. Use it after a reset or repair if the GPU wasn't marked healthy automatically.
         </Confirm>
       )}
       <LastHour uuid={uuid} />
@@ -46,7 +45,7 @@ export function GpuDetails({ device, index, refresh }: { device: Device; index: 
         </dd>
         <dt>PCI address</dt>
         <dd>{device.pci_bus_id || "–"}</dd>
-        <dt>For nvidia-smi</dt>
+        <dt>Device ID</dt>
         <dd>
           <Copy text={uuid} label="UUID" />
         </dd>
@@ -62,10 +61,10 @@ function LastHour({ uuid }: { uuid: string }) {
   const { times, values = {} } = history.value.value ?? {};
   if (history.error.value && !times) return <Problem of={history} />;
   if (!history.value.value) return null;
-  if (!times?.length) return <Empty>The node has no measurements of this GPU yet.</Empty>;
+  if (!times?.length) return <Empty>No metrics for this GPU yet</Empty>;
   const total = values.memory_total?.findLast((value) => value !== null) ?? undefined;
   const plots = [
-    { title: "Load", name: "utilization", format: percent, max: 1 },
+    { title: "Utilization", name: "utilization", format: percent, max: 1 },
     { title: "Memory", name: "memory_used", format: bytes, max: total, isBinary: true },
     { title: "Power", name: "power", format: (value: number | null | undefined) => withUnit(value, "W") },
     { title: "Temperature", name: "temperature", format: (value: number | null | undefined) => withUnit(value, "°C") },

@@ -23,11 +23,12 @@ export function GpuDrainActions({ device, refresh }: Props) {
   return (
     <div class="tools plain">
       <button type="button" onClick={() => (isOpen.value = true)}>
-        Drain this GPU…
+        Drain GPU…
       </button>
       {owners.length > 0 && (
         <Confirm text="Enable…" title={`Enable ${device.name}?`} command={`berth admin device enable ${quote(device.name)} --all`} run={enable}>
-          This ends each drain by {listOf(owners)}. New runs can use the GPU again, unless it has a fault or fails the node's test.
+          This cancels all drains on this GPU (set by {listOf(owners)}). The GPU becomes schedulable again unless it has a fault or fails its health
+          check.
         </Confirm>
       )}
       {isOpen.value && <DrainDialog device={device} refresh={refresh} onClose={() => (isOpen.value = false)} />}
@@ -49,21 +50,21 @@ function DrainDialog({ device, refresh, onClose }: Props & { onClose: () => void
   };
   const flags = [deadlineFlag(deadline.value), hours.value && `--for ${hours.value}h`, reason.value && `--reason ${quote(reason.value)}`];
   return (
-    <Dialog title={`Take ${device.name} out of use`} onClose={onClose}>
+    <Dialog title={`Drain ${device.name}`} onClose={onClose}>
       <div class="content">
         <p>
-          New runs don't start on this GPU any longer. Runs that are still there at the deadline are stopped, and start on another GPU if
-          their restart policy allows that.
+          No new runs will be scheduled on this GPU. Any runs still active at the deadline will be stopped, then restarted on another GPU
+          if their restart policy allows.
         </p>
-        <Field label="Reason" hint="All users can read the reason.">
+        <Field label="Reason" hint="Visible to all users.">
           <input value={reason} maxLength={200} onInput={(event) => (reason.value = event.currentTarget.value)} />
         </Field>
         <Deadline seconds={deadline} />
-        <Field label="End of the drain">
+        <Field label="Re-enable">
           <select value={hours} onChange={(event) => (hours.value = Number(event.currentTarget.value))}>
             {hoursOfDrains.map((choice) => (
               <option key={choice} value={choice}>
-                {choice ? `in ${span(choice * 3_600_000)}` : "when the GPU is enabled"}
+                {choice ? `In ${span(choice * 3_600_000)}` : "Manually"}
               </option>
             ))}
           </select>

@@ -24,7 +24,7 @@ export function GpuTable({ devices, samples, node }: GpuTableProps) {
           <tr>
             <th>GPU</th>
             <th>Used by</th>
-            <th>Load</th>
+            <th>Utilization</th>
             <th class="p2">Memory</th>
             <th class="p2 right">Power</th>
             <th class="p3 right">Temperature</th>

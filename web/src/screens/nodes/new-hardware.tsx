@@ -12,16 +12,15 @@ export function WaitingHardware({ node: { id, name, waiting_hardware: waiting } 
     <Confirm
       key={waiting.index}
       text="Accept…"
-      title={`Accept the hardware of ${name}?`}
+      title={`Accept hardware on ${name}?`}
       command={`berth admin node accept ${quote(name)}`}
       run={() => bodyOf(api.POST("/berth/v1/nodes/{id}/accept", { params: { path: { id } }, body: { index: waiting.index } }))}
     >
-      Accept only changes that you know of. A run brings its secrets to its node, and an intruder on a node can invent hardware to attract
-      runs.
+      Only accept changes you expect. A compromised node could report fake hardware to attract runs and steal their secrets.
     </Confirm>
   );
   return (
-    <Section title="Hardware that isn't accepted" end={accept}>
+    <Section title="Hardware pending approval" end={accept}>
       <ul class="node-lines">
         {waiting.items.map((item) => (
           <li key={item}>{item}</li>

@@ -29,7 +29,7 @@ export function NodeScreen({ id }: { id: string }) {
   const samples = useDeviceMetrics(id);
   const host = node.value.value;
   if (node.error.value?.code === "not_found")
-    return <Head crumb={crumb} title="Node not found" sentence="The cluster has no such node. The node may have been removed." />;
+    return <Head crumb={crumb} title="Node not found" sentence="It may have been removed from the cluster." />;
   if (!host) {
     return (
       <>
@@ -91,14 +91,14 @@ function Title({ node, devices }: { node: Node; devices: Device[] | undefined })
   );
 }
 
-const phaseWords: Record<string, string> = { running: "runs", pulling: "loads its image", stopping: "stops" };
+const phaseWords: Record<string, string> = { running: "running", pulling: "pulling image", stopping: "stopping" };
 const startPhases = ["pending", "assigned", "starting"];
 
 function Runs({ node }: { node: Node }) {
   const runs = node.runs ?? [];
   return (
     <Section title="Runs">
-      {runs.length === 0 && <Empty>Nothing runs on this node.</Empty>}
+      {runs.length === 0 && <Empty>No active runs</Empty>}
       <ul class="node-lines">
         {runs.map((run, at) => (
           <li key={run.run || at}>
@@ -109,11 +109,11 @@ function Runs({ node }: { node: Node }) {
                   <b>{run.instance_name}</b>
                 </a>
               ) : (
-                <span class="soft">{run.user ? "an external run" : "a run of another workspace"}</span>
+                <span class="soft">{run.user ? "external run" : "run in another workspace"}</span>
               )}
-              {run.user && <span class="soft"> of {run.user}</span>}
+              {run.user && <span class="soft"> ({run.user})</span>}
             </span>
-            <span class="soft">{phaseWords[run.phase ?? ""] ?? (startPhases.includes(run.phase ?? "") ? "starts" : "has ended")}</span>
+            <span class="soft">{phaseWords[run.phase ?? ""] ?? (startPhases.includes(run.phase ?? "") ? "starting" : "finished")}</span>
           </li>
         ))}
       </ul>
@@ -130,7 +130,7 @@ function Software({ node }: { node: Node }) {
       .join(", "),
     "GPU driver": facts.driver_version && `${facts.driver_version}, CUDA ${facts.cuda_version}`,
     Kernel: facts.kernel,
-    Containers: facts.runtime,
+    Runtime: facts.runtime,
     Architecture: facts.arch,
     berth: facts.version,
   };
@@ -143,7 +143,7 @@ function Software({ node }: { node: Node }) {
             <dd>{value || "–"}</dd>
           </Fragment>
         ))}
-        <dt>{node.reachable ? "Answers for" : "Silent for"}</dt>
+        <dt>{node.reachable ? "Online for" : "Offline for"}</dt>
         <dd>
           <Elapsed since={node.since} />
         </dd>
@@ -155,8 +155,8 @@ function Software({ node }: { node: Node }) {
 function Images({ node }: { node: Node }) {
   const images = node.images ?? [];
   return (
-    <Section title="Images" note="Runs start faster from images that the node has.">
-      {images.length === 0 && <Empty>No images yet. The node pulls an image when an instance needs the image.</Empty>}
+    <Section title="Images" note="Cached images start faster.">
+      {images.length === 0 && <Empty>No cached images. Images are pulled on first use.</Empty>}
       <ul class="node-lines">
         {images.map((image) => (
           <li key={image.reference}>

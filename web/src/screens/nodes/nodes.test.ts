@@ -10,14 +10,14 @@ import { nodeState } from "./state";
 test("a drain says what happens to each run", () => {
   const now = Date.parse("2027-01-01T12:00:00Z");
   const deadline = now + 3_600_000;
-  assert.equal(consequence({ ends_at: "2027-01-01T12:20:00Z" }, deadline, now), "Ends by itself in 20m.");
+  assert.equal(consequence({ ends_at: "2027-01-01T12:20:00Z" }, deadline, now), "Finishes on its own in 20m.");
   assert.equal(
     consequence({ ends_at: "2027-01-01T13:20:00Z", after_stop: "moves", has_volume: false }, deadline, now),
-    "Stops at the deadline and starts again on another node. The files are lost.",
+    "Stops at the deadline and restarts on another node. Files will be lost.",
   );
   assert.equal(
     consequence({ after_stop: "waits", has_volume: true }, now, now),
-    "Stops now and waits until this node accepts runs again. The files are kept.",
+    "Stops now and waits for this node to return. Files are kept.",
   );
 });
 
@@ -25,12 +25,12 @@ test("the state of a host names the most serious problem", () => {
   const node = { id: "1", name: "gpu-1", facts: {}, free: {}, role: "worker", reachable: true, ready: true } as Node;
   assert.equal(nodeState(node).text, "Ready");
   assert.equal(nodeState({ ...node, waiting_hardware: { index: 7 } }).text, "New hardware");
-  assert.equal(nodeState({ ...node, no_runs: true }).text, "Runs off");
+  assert.equal(nodeState({ ...node, no_runs: true }).text, "Runs disabled");
   assert.equal(nodeState({ ...node, cordoned: true }).text, "Cordoned");
   assert.equal(nodeState({ ...node, cordoned: true, ready: false, message: "the disk is full" }).text, "Not ready");
   assert.equal(nodeState({ ...node, cordoned: true, draining: true }).text, "Drained");
   const silent = nodeState({ ...node, reachable: false, message: "no heartbeat", runs_message: "one run goes on" });
-  assert.deepEqual([silent.text, silent.message, silent.isReady], ["Unreachable", "no heartbeat; one run goes on", false]);
+  assert.deepEqual([silent.text, silent.message, silent.isReady], ["Unreachable", "no heartbeat\none run goes on", false]);
 });
 
 test("a repair is offered for a broken GPU, but not twice", () => {

@@ -12,15 +12,15 @@ export function Orphans({ node }: { node: Node }) {
   if (!orphans.length) return null;
   return (
     <Section title="Quarantined containers">
-      <p>These containers run on this node, but the cluster has no run for them. They keep their GPUs until somebody decides.</p>
+      <p>These containers don't belong to any known run. Their GPUs stay allocated until an admin adopts or kills them.</p>
       <ul class="list">
         {orphans.map((orphan, at) => (
           <li key={orphan.container || at}>
             <p>
-              <code>{orphan.container || "a container"}</code> {orphan.container && <Copy text={orphan.container} />} {orphan.reason}
+              <code>{orphan.container || "container"}</code> {orphan.container && <Copy text={orphan.container} />} {orphan.reason}
             </p>
             {orphan.reaping ? (
-              <p class="soft">The container is being killed.</p>
+              <p class="soft">Killing container…</p>
             ) : (
               orphan.container && <Decision node={node.id} container={orphan.container} />
             )}
@@ -36,13 +36,13 @@ function Decision({ node, container }: { node: string; container: string }) {
   const params = { params: { path: { id: node, container } } };
   return (
     <span class="buttons">
-      <Action run={() => bodyOf(api.POST("/berth/v1/nodes/{id}/orphans/{container}/adopt", params))}>Attach to its instance</Action>
+      <Action run={() => bodyOf(api.POST("/berth/v1/nodes/{id}/orphans/{container}/adopt", params))}>Adopt</Action>
       <Confirm
         text="Kill"
-        title="Kill the container?"
+        title="Kill container?"
         run={() => bodyOf(api.POST("/berth/v1/nodes/{id}/orphans/{container}/reap", params))}
       >
-        The processes of the container end, and the container is removed.
+        This kills all processes in the container and removes it.
       </Confirm>
     </span>
   );

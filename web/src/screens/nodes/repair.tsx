@@ -84,7 +84,7 @@ function RepairForm({ device, devices, node, isOnlyServer, onClose }: FormProps)
   const repair = async () => {
     const body = { reboot, deadline_seconds: deadline, stop_services: services };
     await bodyOf(api.POST("/berth/v1/devices/{uuid}/repair", { ...paramsOf(device), body }));
-    toast(`The repair of ${device.name} has begun.`);
+    toast(`Started repairing ${device.name}`);
     onClose();
   };
   const flags = [reboot && "--reboot", deadline !== undefined && deadlineFlag(deadline), services.length && `--stop ${quote(services.join())}`];
@@ -92,19 +92,19 @@ function RepairForm({ device, devices, node, isOnlyServer, onClose }: FormProps)
     <>
       <p>
         {needsReboot(device)
-          ? `Only a reboot repairs this fault. berth waits until no run is on ${node.name}, reboots the node, and tests the GPU.`
-          : "The repair waits until no run uses the GPU, resets the GPU, and tests it. A reset removes the MIG slices of the GPU."}
-        {services.length > 0 && ` During the reset, berth stops ${listOf(services)}.`}
-        {reboot && isOnlyServer && ` ${node.name} is the only server: during its reboot, the cluster doesn't answer.`}
+          ? `This fault requires a reboot. Once ${node.name} has no active runs, berth will reboot it and run a GPU health check.`
+          : "Once the GPU is free, berth will reset it and run a health check. Resetting removes any MIG slices."}
+        {services.length > 0 && ` ${listOf(services)} will be stopped during the reset.`}
+        {reboot && isOnlyServer && ` ${node.name} is the only server, so the cluster will be unavailable while it reboots.`}
       </p>
       {!needsReboot(device) && (
         <label class="check">
           <input type="checkbox" checked={reboot} onChange={() => (allowsReboot.value = !reboot)} />
-          Reboot the node if the reset doesn't help
+          Reboot the node if a reset doesn't fix it
         </label>
       )}
-      {reboot && !needsReboot(device) && <p class="soft">The runs on the other GPUs are in the way only if the node is rebooted.</p>}
-      {runs.length === 0 && <Empty>No run is in the way, so the repair stops no run.</Empty>}
+      {reboot && !needsReboot(device) && <p class="soft">Runs on other GPUs are only affected if the node reboots.</p>}
+      {runs.length === 0 && <Empty>No runs are affected</Empty>}
       {runs.length > 0 && <Deadline seconds={seconds} mayWait />}
       {runs.length > 0 && <Affected runs={runs} deadline={now.value + seconds.value * 1000} />}
       <footer>
@@ -122,12 +122,12 @@ export function CancelRepair({ device }: { device: Device }) {
   if (!mayManageCluster() || !(isInRepair(device) || device.repair_order?.step === "failed")) return null;
   return (
     <Confirm
-      text="Cancel the repair…"
-      title="Cancel the repair?"
+      text="Cancel repair…"
+      title="Cancel repair?"
       command={`berth admin device repair ${quote(device.name ?? device.uuid)} --cancel`}
       run={() => bodyOf(api.POST("/berth/v1/devices/{uuid}/cancel-repair", paramsOf(device)))}
     >
-      New runs can use the GPU again, unless it still has a fault.
+      The GPU becomes schedulable again unless it still has a fault.
     </Confirm>
   );
 }

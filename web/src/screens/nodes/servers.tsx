@@ -2,6 +2,7 @@
 import { api, bodyOf } from "../../api";
 import { Badge } from "../../components/badges";
 import { Section } from "../../components/sections";
+import { count } from "../../format";
 import { useResource } from "../../live";
 import type { Server } from "../../model";
 import { href } from "../../router";
@@ -19,8 +20,8 @@ export function Servers() {
               <th>Name</th>
               <th>Role</th>
               <th>Health</th>
-              <th class="p2 right">Changes behind</th>
-              <th class="p2 right">Clock differs by</th>
+              <th class="p2 right">Lag (entries)</th>
+              <th class="p2 right">Clock skew</th>
               <th class="p2 right">Version</th>
             </tr>
           </thead>
@@ -30,12 +31,12 @@ export function Servers() {
                 <td class="text">
                   <a href={href(`nodes/${server.node}`)}>{server.name}</a>
                 </td>
-                <td>{server.leader ? "leader" : server.voter ? "voter" : "no vote yet"}</td>
+                <td>{server.leader ? "leader" : server.voter ? "voter" : "non-voter"}</td>
                 <td class="text">
-                  <Badge tone={server.healthy ? "good" : "bad"}>{server.healthy ? "healthy" : "not healthy"}</Badge> {server.message}
+                  <Badge tone={server.healthy ? "good" : "bad"}>{server.healthy ? "healthy" : "unhealthy"}</Badge> {server.message}
                 </td>
                 <td class="p2 right">{server.missing_entries}</td>
-                <td class="p2 right">{server.clock_offset_ms} ms</td>
+                <td class="p2 right">{server.clock_offset_ms}ms</td>
                 <td class="p2 right">{server.version}</td>
               </tr>
             ))}
@@ -50,7 +51,7 @@ function Majority({ servers }: { servers: Server[] }) {
   const voters = servers.filter((server) => server.voter);
   const spare = voters.filter((server) => server.healthy).length - (Math.floor(voters.length / 2) + 1);
   if (voters.length === 1)
-    return <span>The cluster depends on this one server. With three servers, the cluster continues after the loss of one server.</span>;
-  if (spare < 1) return <span class="bad">If one more server fails, the cluster can't confirm changes until a server is back.</span>;
-  return <span>The cluster continues after the loss of {spare === 1 ? "one server" : `${spare} servers`}.</span>;
+    return <span>This server is a single point of failure. Use three servers for high availability.</span>;
+  if (spare < 1) return <span class="bad">If one more server fails, the cluster will lose quorum and stop accepting changes.</span>;
+  return <span>The cluster can tolerate {count(spare, "server failure")}.</span>;
 }

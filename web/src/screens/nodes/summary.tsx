@@ -27,7 +27,7 @@ export function FreeGpus({ nodes, devices }: { nodes: Node[]; devices: Device[] 
   return (
     <>
       {all.length === 0 ? (
-        "There are no GPUs. "
+        "No GPUs found. "
       ) : (
         <>
           <b>
@@ -38,22 +38,22 @@ export function FreeGpus({ nodes, devices }: { nodes: Node[]; devices: Device[] 
       )}
       {broken.length > 1 && (
         <>
-          <b>{broken.length} GPUs</b> are broken.{" "}
+          <b>{broken.length} GPUs</b> are unhealthy.{" "}
         </>
       )}
       {broken.length === 1 && host && (
         <>
           <a href={href(`nodes/${host.id}?gpu=${broken[0].uuid}`)}>
             <b>
-              GPU {gpuIndex(broken[0], devices)} of {host.name}
+              GPU {gpuIndex(broken[0], devices)} on {host.name}
             </b>
           </a>{" "}
-          is broken.{" "}
+          is unhealthy.{" "}
         </>
       )}
       {silent.length > 0 && (
         <>
-          <b>{silent.length > 3 ? `${silent.length} nodes` : listOf(silent)}</b> {silent.length === 1 ? "doesn't" : "don't"} answer.
+          <b>{silent.length > 3 ? `${silent.length} nodes` : listOf(silent)}</b> {silent.length === 1 ? "is" : "are"} unreachable.
         </>
       )}
     </>

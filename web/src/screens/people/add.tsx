@@ -29,7 +29,7 @@ export function AddPerson({ workspace, onClose }: AddPersonProps) {
   };
   if (issued.value) {
     return (
-      <Dialog title={`${name} is a member of ${workspace.slug}`} onClose={onClose}>
+      <Dialog title={`Added ${name} to ${workspace.slug}`} onClose={onClose}>
         <div class="content">
           <LoginLines issued={issued.value} workspace={workspace.slug} />
         </div>
@@ -38,12 +38,12 @@ export function AddPerson({ workspace, onClose }: AddPersonProps) {
   }
   const options = [role.value === "member" ? "" : `--role ${role.value}`, needsKey.value ? "--key" : "", workspaceOption(workspace.id)];
   return (
-    <Dialog title={`Add a person to ${workspace.slug}`} onClose={onClose}>
+    <Dialog title={`Add member to ${workspace.slug}`} onClose={onClose}>
       <div class="content">
-        <Field label="User" hint="The login name on the node, or the name at the identity provider.">
+        <Field label="Username" hint="Their username on the node or with your identity provider.">
           <input value={user} autocomplete="off" spellcheck={false} onInput={(event) => (user.value = event.currentTarget.value)} />
         </Field>
-        <Field label="Role" hint={`A person with this role ${roleHints[role.value]}.`}>
+        <Field label="Role" hint={roleHints[role.value]}>
           <select value={role} onChange={(event) => (role.value = event.currentTarget.value as Role)}>
             {roles.map((choice) => (
               <option key={choice}>{choice}</option>
@@ -53,13 +53,13 @@ export function AddPerson({ workspace, onClose }: AddPersonProps) {
         {mayIssueKey && (
           <label class="check">
             <input type="checkbox" checked={needsKey} onChange={(event) => (needsKey.value = event.currentTarget.checked)} /> Create an API
-            key, and show how to log in with the key
+            key and show login instructions
           </label>
         )}
         <footer>
           <Command text={["berth member add", quote(name || "NAME"), ...options].filter(Boolean).join(" ")} />
           <Action kind="primary" disabled={!name} run={add}>
-            Add {name || "the person"}
+            Add {name || "member"}
           </Action>
         </footer>
       </div>

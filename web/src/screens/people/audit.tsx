@@ -16,9 +16,9 @@ import { href, instanceHref, query, setQuery } from "../../router";
 import { workspaceName } from "../workspaces";
 
 const filters = [
-  { name: "actor", label: "Person" },
-  { name: "action", label: "Action, such as create key" },
-  { name: "object", label: "Id of an object" },
+  { name: "actor", label: "User" },
+  { name: "action", label: "Action, e.g. create key" },
+  { name: "object", label: "Object ID" },
 ];
 
 export function Audit() {
@@ -60,11 +60,11 @@ function Changes({ filter }: { filter: { actor?: string; action?: string; object
   return (
     <>
       <Failure error={error.value} />
-      {records.value?.length === 0 && <Empty>No changes match the filters.</Empty>}
+      {records.value?.length === 0 && <Empty>No matching entries</Empty>}
       {!!records.value?.length && <Records records={records.value} known={known} />}
       {cursor.value && (
         <div>
-          <Action run={readMore}>Show older changes</Action>
+          <Action run={readMore}>Load more</Action>
         </div>
       )}
     </>
@@ -73,11 +73,11 @@ function Changes({ filter }: { filter: { actor?: string; action?: string; object
 
 const Records = ({ records, known }: { records: AuditRecord[]; known: Known }) => (
   <div class="scroll">
-    <table aria-label="Changes">
+    <table aria-label="Audit log">
       <thead>
         <tr>
           <th>Time</th>
-          <th>Person</th>
+          <th>User</th>
           <th>Action</th>
           <th>Result</th>
           <th class="p2">Object</th>
@@ -96,10 +96,10 @@ const Records = ({ records, known }: { records: AuditRecord[]; known: Known }) =
             <td class="text">{record.action.replaceAll("_", " ")}</td>
             <td class="text">
               {record.result === "ok" ? (
-                <span class="soft">done</span>
+                <span class="soft">success</span>
               ) : (
                 <>
-                  <Badge tone="bad">refused</Badge> <small>{record.result.toLowerCase().replaceAll("_", " ")}</small>
+                  <Badge tone="bad">rejected</Badge> <small>{record.result.toLowerCase().replaceAll("_", " ")}</small>
                 </>
               )}
             </td>
@@ -122,7 +122,7 @@ function useKnown(): Known {
   const nodes = useNodes().value.value ?? [];
   const keys = useResource(() => listAll<Key>((page) => api.GET("/berth/v1/keys", { params: { query: page } })), []).value.value ?? [];
   return new Map<string, { name: string; to: string }>([
-    ...keys.map(({ id, name, user }) => [id, { name: `key ${name ?? ""} of ${user}`, to: href("people?tab=keys") }] as const),
+    ...keys.map(({ id, name, user }) => [id, { name: `key ${name ?? ""} (${user})`, to: href("people?tab=keys") }] as const),
     ...instances.flatMap((instance) =>
       [instance, ...ranksOf(instance)].map(({ id, name }) => [id, { name, to: instanceHref({ id, kind: instance.kind }) }] as const),
     ),
@@ -143,9 +143,9 @@ function Target({ record: { target, action }, known }: { record: AuditRecord; kn
         class="soft"
         href={href(action.endsWith("_instance") ? `instances/${target}` : `people?tab=audit&object=${encodeURIComponent(target)}`)}
       >
-        {action.endsWith("_instance") ? "the instance" : "its changes"}
+        {action.endsWith("_instance") ? "View instance" : "View history"}
       </a>{" "}
-      <Copy text={target} label="id" />
+      <Copy text={target} label="ID" />
     </>
   );
 }

@@ -28,21 +28,21 @@ export function Keys({ workspace }: { workspace: OwnWorkspace }) {
   return (
     <>
       <div class="toolbar">
-        <p class="soft">With an API key, a person logs in from another node, and a program uses the API.</p>
+        <p class="soft">Use API keys to log in from other machines or call the API from scripts.</p>
         <div class="rest">
           {!me.value?.read_only && (
             <button type="button" onClick={() => (isCreating.value = true)}>
-              Create a key
+              Create key
             </button>
           )}
         </div>
       </div>
       <Problem of={keys} />
-      {valid?.length === 0 && <Empty>No API keys are valid.</Empty>}
+      {valid?.length === 0 && <Empty>No active API keys</Empty>}
       {!!valid?.length && <KeyTable keys={valid} refresh={keys.refresh} onRotated={show} />}
       {isCreating.value && <CreateKey workspace={workspace} onClose={() => (isCreating.value = false)} onCreated={show} />}
       {issued.value && (
-        <Dialog title="The new API key" onClose={() => (issued.value = undefined)}>
+        <Dialog title="Your new API key" onClose={() => (issued.value = undefined)}>
           <div class="content">
             <LoginLines issued={issued.value} workspace={workspace.slug} />
           </div>
@@ -64,9 +64,9 @@ const KeyTable = ({ keys, refresh, onRotated }: KeyTableProps) => (
       <thead>
         <tr>
           <th>Name</th>
-          <th>Person</th>
-          <th class="p2">Valid for</th>
-          <th class="p3">Limits</th>
+          <th>User</th>
+          <th class="p2">Scope</th>
+          <th class="p3">Restrictions</th>
           <th class="p2">Last used</th>
           <th class="p2">Expires</th>
           <th>
@@ -84,14 +84,14 @@ const KeyTable = ({ keys, refresh, onRotated }: KeyTableProps) => (
 );
 
 const scopes: Partial<Record<Key["kind"], string>> = {
-  admin: "the whole cluster",
-  user: "all workspaces of the user",
-  metrics: "reading /metrics",
+  admin: "entire cluster",
+  user: "user's workspaces",
+  metrics: "/metrics only",
 };
 
 function KeyRow({ apiKey: key, refresh, onRotated }: Omit<KeyTableProps, "keys"> & { apiKey: Key }) {
   const params = { params: { path: { id: key.id } } };
-  const limits = [key.read_only && (key.read_contents ? "reads contents" : "read-only"), ...(key.allowed_ips ?? [])]
+  const limits = [key.read_only && (key.read_contents ? "read-only (with logs and files)" : "read-only"), ...(key.allowed_ips ?? [])]
     .filter(Boolean)
     .join(", ");
   const mayChange =
@@ -104,7 +104,7 @@ function KeyRow({ apiKey: key, refresh, onRotated }: Omit<KeyTableProps, "keys">
   return (
     <tr>
       <td class="text">
-        {key.name || "without a name"} <Copy text={key.id} label="id" />
+        {key.name || "unnamed"} <Copy text={key.id} label="ID" />
       </td>
       <td class="text">
         <Person user={key.user} />
@@ -116,22 +116,22 @@ function KeyRow({ apiKey: key, refresh, onRotated }: Omit<KeyTableProps, "keys">
       <td class="right">
         {mayChange && (
           <span class="buttons">
-            <Confirm text="New secret" title="Replace the secret?" command={`berth key rotate ${key.id}`} run={rotate}>
-              The current secret of the key {key.name} of {key.user} becomes invalid at once. You get a new secret. What was issued with the
-              old secret stays valid, so revoke a stolen key instead.
+            <Confirm text="Rotate" title="Rotate key?" command={`berth key rotate ${key.id}`} run={rotate}>
+              This replaces the secret for {key.user}'s key {key.name}. The old secret stops working immediately, but credentials issued
+              with it stay valid. If the key was compromised, revoke it instead.
             </Confirm>
             <Confirm
               text="Revoke"
-              title="Revoke the key?"
+              title="Revoke key?"
               command={`berth key revoke ${key.id}${keepsIssued.value ? " --keep-issued" : ""}`}
               run={revoke}
             >
-              Whoever uses the key {key.name} of {key.user} is refused at once. A revoked key never becomes valid again. The API keys, SSH
-              keys and join tokens that were issued with this key end too, also those of other users.
+              {key.user}'s key {key.name} stops working immediately. This can't be undone. Any API keys, SSH keys, and join tokens issued
+              with it are also revoked, including those of other users.
               <br />
               <label class="check">
                 <input type="checkbox" checked={keepsIssued} onChange={(event) => (keepsIssued.value = event.currentTarget.checked)} /> Keep
-                them: the key wasn't stolen
+                issued credentials (this key wasn't compromised)
               </label>
             </Confirm>
           </span>
@@ -142,11 +142,11 @@ function KeyRow({ apiKey: key, refresh, onRotated }: Omit<KeyTableProps, "keys">
 }
 
 const validities: [string, number][] = [
-  ["never", 0],
-  ["in 7 days", 7],
-  ["in 30 days", 30],
-  ["in 90 days", 90],
-  ["in a year", 365],
+  ["Never", 0],
+  ["In 7 days", 7],
+  ["In 30 days", 30],
+  ["In 90 days", 90],
+  ["In 1 year", 365],
 ];
 
 interface CreateKeyProps {
@@ -175,19 +175,19 @@ function CreateKey({ workspace, onClose, onCreated }: CreateKeyProps) {
     await onCreated((await bodyOf(api.POST("/berth/v1/keys", { body }))) as IssuedKey);
   };
   return (
-    <Dialog title="Create an API key" onClose={onClose}>
+    <Dialog title="Create API key" onClose={onClose}>
       <div class="content">
-        <Field label="Purpose" hint="Such as laptop or nightly build. The name helps to revoke the right key later.">
+        <Field label="Name" hint="What's this key for? For example, laptop or nightly build.">
           <input value={name} onInput={(event) => (name.value = event.currentTarget.value)} />
         </Field>
-        <Field label="The key acts as">
+        <Field label="Scope">
           <select value={scope} onChange={(event) => (scope.value = event.currentTarget.value as typeof scope.value)}>
-            <option value="user">you, in all your workspaces</option>
-            <option value="workspace">you, in workspace {workspace.slug} only</option>
-            {mayManage(workspace.id) && <option value="service">a program with its own user, in workspace {workspace.slug}</option>}
+            <option value="user">Personal, all your workspaces</option>
+            <option value="workspace">Personal, {workspace.slug} only</option>
+            {mayManage(workspace.id) && <option value="service">Service account in {workspace.slug}</option>}
           </select>
         </Field>
-        <Field label="Expires" hint="At the latest when your own key or sign-in ends.">
+        <Field label="Expires" hint="A key can't outlive the key or session that created it.">
           <select value={days} onChange={(event) => (days.value = Number(event.currentTarget.value))}>
             {validities.map(([title, value]) => (
               <option key={value} value={value}>
@@ -197,18 +197,18 @@ function CreateKey({ workspace, onClose, onCreated }: CreateKeyProps) {
           </select>
         </Field>
         <label class="check">
-          <input type="checkbox" checked={isReadOnly} onChange={(event) => (isReadOnly.value = event.currentTarget.checked)} /> The key can
-          only read lists, states and costs
+          <input type="checkbox" checked={isReadOnly} onChange={(event) => (isReadOnly.value = event.currentTarget.checked)} /> Read-only
+          (lists, status, and costs)
         </label>
         {isReadOnly.value && (
           <label class="check">
             <input type="checkbox" checked={readsContents} onChange={(event) => (readsContents.value = event.currentTarget.checked)} /> Also
-            logs and files, which can contain secrets
+            allow reading logs and files, which may contain secrets
           </label>
         )}
         <footer>
           <Action kind="primary" run={create}>
-            Create
+            Create key
           </Action>
         </footer>
       </div>

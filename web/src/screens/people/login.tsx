@@ -19,22 +19,22 @@ export function LoginLines({ issued, workspace }: { issued: IssuedKey; workspace
   // The user of a key for all workspaces may be in several workspaces.
   const choice = issued.kind === "user" && !findWorkspace(workspace)?.default ? ` -w ${quote(workspace)}` : "";
   const name = issued.kind === "workspace" ? ` --name ${quote(workspace)}` : choice;
-  if (issued.kind === "metrics") return <Line title="The key for reading /metrics:" text={issued.key} />;
-  if (issued.kind === "drain") return <Line title="The key for draining and enabling GPUs:" text={issued.key} />;
+  if (issued.kind === "metrics") return <Line title="Key for scraping /metrics:" text={issued.key} />;
+  if (issued.kind === "drain") return <Line title="Key for draining and enabling GPUs:" text={issued.key} />;
   return (
     <>
-      <Line title={`On this node, ${issued.user} logs in with:`} text={`BERTH_TOKEN=${issued.key} berth login${name}`} />
-      {remote && <Line title={`On other nodes, ${issued.user} logs in with:`} text={`BERTH_TOKEN=${issued.key} ${remote}${name}`} />}
-      {remote && <Line title="On Windows:" text={`echo ${issued.key} | ${remote}${name}`} />}
-      <Line title={`In a browser, ${issued.user} opens ${location.origin}/ui/ and signs in with the key:`} text={issued.key} />
+      <Line title={`To log in as ${issued.user} on this node:`} text={`BERTH_TOKEN=${issued.key} berth login${name}`} />
+      {remote && <Line title="From another machine:" text={`BERTH_TOKEN=${issued.key} ${remote}${name}`} />}
+      {remote && <Line title="From Windows:" text={`echo ${issued.key} | ${remote}${name}`} />}
+      <Line title={`Or open ${location.origin}/ui/ and sign in with this key:`} text={issued.key} />
       {issued.expires_at && (
         <p>
-          The key expires <Time at={issued.expires_at} />. A key never lasts longer than the key or sign-in with which it was created.
+          This key expires <Time at={issued.expires_at} />. A key can't outlive the key or session that created it.
         </p>
       )}
-      {issued.allowed_ips && <p>The key works only for clients at {issued.allowed_ips.join(", ")}.</p>}
+      {issued.allowed_ips && <p>This key only works from {issued.allowed_ips.join(", ")}.</p>}
       <p class="warn">
-        This is the only time that the key is shown. Send the line over a private channel: whoever has the key acts as {issued.user}.
+        Copy this key now. You won't see it again. Anyone who has it can act as {issued.user}, so share it securely.
       </p>
     </>
   );

@@ -19,9 +19,9 @@ export type Role = Exclude<OwnWorkspace["role"], "cluster_admin">;
 
 /** What a member with a role does. */
 export const roleHints: Record<Role, string> = {
-  member: "starts instances, and changes only own instances",
-  admin: "also manages members, limits and the instances of all members",
-  owner: "also appoints admins and owners, and can delete the workspace",
+  member: "Can create and manage their own instances and jobs.",
+  admin: "Can also manage members, limits, and everyone's instances.",
+  owner: "Can do everything an admin can, plus assign roles and delete the workspace.",
 };
 
 const maxRows = 200;
@@ -33,14 +33,14 @@ export function Members({ team: { members, activity } }: { team: Team }) {
   return (
     <>
       <Problem of={members.error.value ? members : activity} />
-      {list?.length === 0 && <Empty>This workspace has no members yet. Cluster administrators can use the workspace too.</Empty>}
+      {list?.length === 0 && <Empty>No members yet. Cluster admins always have access.</Empty>}
       {!!list && list.length > 10 && <Search label="Search members" />}
       {!!list?.length && (
         <div class="scroll">
           <table aria-label="Members">
             <thead>
               <tr>
-                <th>Person</th>
+                <th>User</th>
                 <th>Role</th>
                 <th class="p2">Running now</th>
                 <th class="p2 right">
@@ -58,8 +58,8 @@ export function Members({ team: { members, activity } }: { team: Team }) {
               ))}
             </tbody>
           </table>
-          {found.length > maxRows && <p class="soft">and {found.length - maxRows} more: search for their names</p>}
-          {found.length === 0 && <Empty>No member matches the search.</Empty>}
+          {found.length > maxRows && <p class="soft">{found.length - maxRows} more not shown. Search by name to find them.</p>}
+          {found.length === 0 && <Empty>No matching members</Empty>}
         </div>
       )}
     </>
@@ -105,7 +105,7 @@ function RoleOf({ member, refresh }: { member: Member; refresh: () => Promise<vo
   const problem = useSignal<Error | undefined>(undefined);
   const mayAppoint =
     !me.value?.read_only && member.user !== me.value?.user && ["owner", "cluster_admin"].includes(roleIn(member.workspace) ?? "");
-  if (!mayAppoint || !member.role) return <>{member.role || "no member"}</>;
+  if (!mayAppoint || !member.role) return <>{member.role || "not a member"}</>;
   const change = async (select: HTMLSelectElement) => {
     problem.value = undefined;
     const params = { path: { id: member.workspace, user: member.user } };
@@ -119,7 +119,7 @@ function RoleOf({ member, refresh }: { member: Member; refresh: () => Promise<vo
   };
   return (
     <>
-      <select aria-label={`Role of ${member.user}`} value={member.role} onChange={(event) => change(event.currentTarget)}>
+      <select aria-label={`Role for ${member.user}`} value={member.role} onChange={(event) => change(event.currentTarget)}>
         {Object.entries(roleHints).map(([role, hint]) => (
           <option key={role} value={role} title={hint}>
             {role}
@@ -150,8 +150,8 @@ function MemberActions({ member, refresh }: { member: Member; refresh: () => Pro
                 command={`berth member rm ${quote(user)} ${workspaceOption(workspace)}`.trim()}
                 run={() => remove().then(close)}
               >
-                All runs, keys and secrets of {user} in this workspace end, also the service keys that {user} has issued. The files are kept
-                for a hand-over.
+                This stops {user}'s runs in this workspace and removes their keys and secrets, including service keys they issued. Their
+                files are kept so you can transfer them.
               </Confirm>
             )}
           </>

@@ -20,8 +20,8 @@ export function NewWorkspace({ onClose }: { onClose: () => void }) {
     <Dialog title="New workspace" onClose={onClose}>
       <div class="content">
         <p>
-          A workspace belongs to a team. Its members see each other's instances, and nothing of other workspaces. Limits and budgets apply
-          to each workspace.
+          A workspace is a team's space, with its own members, limits, and budget. Members can see each other's instances and jobs, but
+          not those in other workspaces.
         </p>
         <Field label="Name">
           <input value={name} onInput={(event) => (name.value = event.currentTarget.value)} />
@@ -29,7 +29,7 @@ export function NewWorkspace({ onClose }: { onClose: () => void }) {
         <footer>
           <Command text={`berth workspace create ${quote(text || "NAME")}`} />
           <Action kind="primary" disabled={!text} run={create}>
-            Create
+            Create workspace
           </Action>
         </footer>
       </div>

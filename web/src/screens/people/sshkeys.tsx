@@ -26,7 +26,7 @@ export function SshKeys({ workspace: { id, slug } }: { workspace: OwnWorkspace }
   return (
     <div class="ssh-keys">
       <Problem of={keys} />
-      {list?.length === 0 && <Empty>You have no SSH keys in workspace {slug}.</Empty>}
+      {list?.length === 0 && <Empty>You haven't added any SSH keys to {slug}</Empty>}
       <ul class="list">
         {list?.map((key) => (
           <li key={key.id}>
@@ -39,14 +39,14 @@ export function SshKeys({ workspace: { id, slug } }: { workspace: OwnWorkspace }
                     , {Date.parse(key.expires_at) <= now.value ? "expired" : "expires"} <Time at={key.expires_at} />
                   </>
                 )}
-                {key.allowed_ips && `, for clients at ${key.allowed_ips.join(", ")}`}
+                {key.allowed_ips && `, only from ${key.allowed_ips.join(", ")}`}
               </small>
               <br />
               <code>{key.public_key}</code>
             </div>
             {!me.value?.read_only && (
-              <Confirm text="Delete" title="Delete the SSH key?" run={() => remove(key.id)}>
-                The key {key.name} no longer opens your instances in workspace {slug}.
+              <Confirm text="Delete" title="Delete SSH key?" run={() => remove(key.id)}>
+                You'll no longer be able to use {key.name} to connect to your instances in {slug}.
               </Confirm>
             )}
           </li>
@@ -55,8 +55,8 @@ export function SshKeys({ workspace: { id, slug } }: { workspace: OwnWorkspace }
       {!me.value?.read_only && (
         <>
           <Field
-            label="Add a public key"
-            hint="One line, such as the content of ~/.ssh/id_ed25519.pub. The key expires with your own API key or sign-in: to renew the key, add it again."
+            label="Public key"
+            hint="Paste a public key, e.g. ~/.ssh/id_ed25519.pub. It expires with your API key or session. Add it again to renew it."
           >
             <textarea
               rows={3}
@@ -68,7 +68,7 @@ export function SshKeys({ workspace: { id, slug } }: { workspace: OwnWorkspace }
           </Field>
           <div>
             <Action disabled={!text.value.trim()} run={add}>
-              Add the key
+              Add SSH key
             </Action>
           </div>
         </>

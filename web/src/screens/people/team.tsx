@@ -36,9 +36,9 @@ export type Team = ReturnType<typeof useTeam>;
 
 export function teamTitle({ members }: Team, workspace: OwnWorkspace): string {
   const number = members.value.value?.filter(({ role }) => role).length;
-  if (number === undefined) return "People";
-  const place = workspace.default && openWorkspaces().length === 1 ? "here" : `in ${workspace.slug}`;
-  return number === 0 ? `No members ${place} yet` : `${count(number, "person works", "people work")} ${place}`;
+  if (number === undefined) return "Team";
+  const place = workspace.default && openWorkspaces().length === 1 ? "" : ` in ${workspace.slug}`;
+  return number === 0 ? `No members${place} yet` : `${count(number, "member")}${place}`;
 }
 
 export function TeamSentence({ team: { activity } }: { team: Team }) {
@@ -49,16 +49,16 @@ export function TeamSentence({ team: { activity } }: { team: Team }) {
   return (
     <>
       {active === 0 ? (
-        "Nobody has a run now. "
+        "No active runs. "
       ) : (
         <>
-          <b>{count(active, "person", "people")}</b> {active === 1 ? "has" : "have"} runs now.{" "}
+          <b>{count(active, "user")}</b> {active === 1 ? "has" : "have"} active runs.{" "}
         </>
       )}
       {top && (
         <>
           {isMe(top[0]) ? (
-            "You have"
+            "You've"
           ) : (
             <>
               <b>{top[0]}</b> has

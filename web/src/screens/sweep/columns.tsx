@@ -57,23 +57,23 @@ export function columnsOf(view: SweepView, metrics: string[]): Column[] {
     })),
     ...(goal.name ? [metric(goal.name, true)] : []),
     ...(runs.some(({ curve }) => curve)
-      ? [{ key: "curve", title: "curve", cell: curveDrawer(view), isUsual: true, isMinor: parameters.length > 1, class: "curve" }]
+      ? [{ key: "curve", title: "Trend", cell: curveDrawer(view), isUsual: true, isMinor: parameters.length > 1, class: "curve" }]
       : []),
     ...others.map((name) => metric(name, usualOthers.includes(name))),
-    { key: "state", title: "state", cell: stateText, sort: ({ state }) => state, isUsual: !goal.name, class: "left" },
+    { key: "state", title: "Status", cell: stateText, sort: ({ state }) => state, isUsual: !goal.name, class: "left" },
     {
       key: "node",
-      title: "node",
+      title: "Node",
       cell: ({ task }) => task.latest_run?.node_name ?? "–",
       sort: ({ task }) => task.latest_run?.node_name,
       isUsual: !goal.name,
       isMinor: true,
       class: "left",
     },
-    { key: "time", title: "time", cell: ({ time }) => span(time ?? NaN), sort: ({ time }) => time, isUsual: true, isMinor: true },
+    { key: "time", title: "Duration", cell: ({ time }) => span(time ?? NaN), sort: ({ time }) => time, isUsual: true, isMinor: true },
     {
       key: "cost",
-      title: "cost",
+      title: "Cost",
       cell: costOf,
       sort: ({ task }) => task.cost_micro_usd,
       isUsual: runs.some(({ task }) => task.cost_micro_usd || task.latest_run?.rate_micro_usd_per_hour),

@@ -48,12 +48,12 @@ export function Curves({ view }: { view: SweepView }) {
   const note = marked
     ? `${describe(marked, parameters)} → ${formatMetric(marked.metrics.get(goal.name))}`
     : shown.length < total
-      ? `${shown.length} of ${total} jobs, from the best to the worst`
+      ? `Showing ${shown.length} of ${total} jobs, sampled from best to worst`
       : "";
   return (
     <Section title={title} note={note} end={<Direction view={view} />} class="sweep-curves">
       <Chart
-        label={`${title}; the table below has the values`}
+        label={`${title}. See the table below for values.`}
         lines={lines}
         scale={scale}
         height={240}
@@ -73,12 +73,12 @@ function Direction({ view: { goal } }: { view: SweepView }) {
     <select
       class="bare small soft"
       name="better"
-      aria-label="Which values are better"
+      aria-label="Metric goal"
       value={goal.isLowerBetter ? "lower" : "higher"}
       onChange={({ currentTarget }) => setQuery({ better: currentTarget.value, sort: "" })}
     >
-      <option value="lower">lower is better</option>
-      <option value="higher">higher is better</option>
+      <option value="lower">Lower is better</option>
+      <option value="higher">Higher is better</option>
     </select>
   );
 }

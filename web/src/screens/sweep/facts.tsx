@@ -4,7 +4,6 @@ import { Person } from "../../components/badges";
 import { rateOf } from "../../data";
 import { count, gpuName, money, percent, roughMoney, runCores, runMemory, when } from "../../format";
 import type { Instance } from "../../model";
-import { titleOf } from "../job/metrics";
 import { WhatRuns } from "../job/source";
 import { forecastOf, type SweepRun } from "./runs";
 
@@ -26,9 +25,9 @@ export function Facts({ array, runs }: { array: Instance; runs: SweepRun[] }) {
       <dd>
         <Person user={array.owner} />
       </dd>
-      {fixed.length > 0 && <dt>All jobs</dt>}
-      {fixed.length > 0 && <dd>{fixed.map(({ name, values }) => `${titleOf(name)} ${values[0]}`).join(", ")}</dd>}
-      <dt>Each job</dt>
+      {fixed.length > 0 && <dt>Constants</dt>}
+      {fixed.length > 0 && <dd>{fixed.map(({ name, values }) => `${name}=${values[0]}`).join(", ")}</dd>}
+      <dt>Per job</dt>
       <dd>
         {gpus}
         {runCores(cpu_milli)}, {runMemory(memory_mib)}
@@ -44,7 +43,7 @@ export function Facts({ array, runs }: { array: Instance; runs: SweepRun[] }) {
         <b>
           <LiveAmount micro={array.cost_micro_usd} perHour={rate} />
         </b>
-        {!!forecast?.cost && `, about ${roughMoney(Math.min(array.budget_micro_usd ?? Infinity, array.cost_micro_usd + forecast.cost))} at the end`}
+        {!!forecast?.cost && `, about ${roughMoney(Math.min(array.budget_micro_usd ?? Infinity, array.cost_micro_usd + forecast.cost))} when finished`}
       </dd>
       {!!array.budget_micro_usd && <dt>Budget</dt>}
       {!!array.budget_micro_usd && <dd>{money(array.budget_micro_usd)}</dd>}

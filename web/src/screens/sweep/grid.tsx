@@ -58,7 +58,7 @@ export function Grid({ view, layout: { cells, axes } }: { view: SweepView; layou
       class={`sweep-grid fades${hasText ? "" : " dense"}`}
       style={style}
       role="group"
-      aria-label="Jobs; the arrow keys move between them"
+      aria-label="Jobs. Use the arrow keys to navigate."
       onKeyDown={move}
     >
       {cells.map((runs, at) => (
@@ -117,12 +117,12 @@ function Cell({ view, runs, hasText, hasCaption, isTabStop, progressOf }: CellPr
   const kind = hasDiverged(metric) ? "failed" : run.kind;
   const isShaded = run.merit !== undefined && kind !== "running" && kind !== "failed";
   const words = {
-    waiting: run.state === "Waiting" ? "waits" : run.state.toLowerCase(),
+    waiting: run.state.toLowerCase(),
     done: "✓ succeeded",
     failed: "✕ failed",
-    stopped: "cancelled",
-    running: "runs",
-    idle: "runs",
+    stopped: "canceled",
+    running: "running",
+    idle: "running",
   };
   const text =
     kind === "failed"
@@ -137,7 +137,7 @@ function Cell({ view, runs, hasText, hasCaption, isTabStop, progressOf }: CellPr
     describe(run, view.parameters),
     run.state.toLowerCase(),
     metric && `${titleOf(metric.name)} ${formatMetric(metric)}`,
-    runs.length > 1 && `the best of ${count(runs.length, "job")}`,
+    runs.length > 1 && `best of ${count(runs.length, "job")}`,
   ]
     .filter(Boolean)
     .join("; ");
@@ -161,8 +161,8 @@ function Cell({ view, runs, hasText, hasCaption, isTabStop, progressOf }: CellPr
 
 /** Says what the columns and the rows are. With more than two parameters, the user chooses. */
 export function Axes({ view: { parameters }, layout: { cells, axes } }: { view: SweepView; layout: Layout }) {
-  const grouped = cells[0]?.length > 1 ? `; best of ${cells[0].length} in each cell` : "";
-  if (!axes) return <>{(parameters.length === 1 ? `by ${titleOf(parameters[0].name)}` : "by number") + grouped}</>;
+  const grouped = cells[0]?.length > 1 ? ` (best of ${cells[0].length} per cell)` : "";
+  if (!axes) return <>{(parameters.length === 1 ? `by ${titleOf(parameters[0].name)}` : "by job number") + grouped}</>;
   const choices = axesOf(parameters);
   const choice = (axis: "x" | "y", other: "x" | "y", label: string) =>
     choices.length === 2 ? (
@@ -185,7 +185,7 @@ export function Axes({ view: { parameters }, layout: { cells, axes } }: { view: 
     );
   return (
     <>
-      columns: {choice("x", "y", "Parameter of the columns")}, rows: {choice("y", "x", "Parameter of the rows")}
+      columns: {choice("x", "y", "Column parameter")}, rows: {choice("y", "x", "Row parameter")}
       {grouped}
     </>
   );

@@ -20,14 +20,14 @@ export function Sentence({ array, view: { runs, best, goal, parameters } }: { ar
   const shown = parameters.slice(0, 4);
   const cause = causeOf(array);
   const ended = listOf(
-    [failed && `${failed} failed`, cancelled && `${cancelled} ${cancelled === 1 ? "was" : "were"} cancelled`].filter(
+    [failed && `${failed} failed`, cancelled && `${cancelled} canceled`].filter(
       (text) => text !== 0,
     ) as string[],
   );
   const progress =
     succeeded === total
-      ? `${total === 1 ? "The job has" : `All ${count(total, "job")} have`} succeeded`
-      : `${succeeded} of ${count(total, "job")} ${succeeded === 1 ? "has" : "have"} succeeded${ended && `; ${ended}`}`;
+      ? `${total === 1 ? "The job" : `All ${count(total, "job")}`} succeeded`
+      : `${succeeded} of ${count(total, "job")} succeeded${ended && `, ${ended}`}`;
   return (
     <>
       {best && (
@@ -42,10 +42,10 @@ export function Sentence({ array, view: { runs, best, goal, parameters } }: { ar
         </>
       )}
       {(!best || !isLive(array) || (!waiting && !forecast)) && `${progress}. `}
-      {waiting > 0 && `${count(waiting, "job")} ${waiting === 1 ? "waits" : "wait"}${forecast ? "; all" : ". "}`}
+      {waiting > 0 && `${count(waiting, "job")} pending. `}
       {forecast && (
         <>
-          {waiting ? "" : "All"} end at about <b>{when(now.value + forecast.time)}</b>.{" "}
+          Expected to finish around <b>{when(now.value + forecast.time)}</b>.{" "}
         </>
       )}
       {cause && `${sentence(cause, array)} `}

@@ -120,8 +120,9 @@ function NoMetrics({ array }: { array: Instance }) {
       <Section title="Results">
         <p class="soft">
           {me.value?.read_contents
-            ? `Only ${array.owner} and the admins of the workspace see the parameters and the results. To open them to the workspace, ${array.owner} runs: berth set ${array.name} --access results=members`
-            : "This key reads no contents, so it doesn't show the command, the parameters and the results."}
+            ? `Only ${array.owner} and workspace admins can see parameters and results. ` +
+              `To share them, ${array.owner} can run: berth set ${array.name} --access results=members`
+            : "Your key doesn't have access to commands, parameters, or results."}
         </p>
       </Section>
     );
@@ -129,7 +130,7 @@ function NoMetrics({ array }: { array: Instance }) {
   return (
     <Section title={isLive(array) ? "No metrics yet" : "No metrics"} class="sweep-hint">
       <p class="soft">
-        What a job writes to <code>$BERTH_RESULTS/metrics.json</code> becomes the colours of the grid, curves and columns. In Python:
+        Write metrics to <code>$BERTH_RESULTS/metrics.json</code> to see them in the grid, charts, and table. In Python:
       </p>
       <pre class="code">{example}</pre>
     </Section>

@@ -1,6 +1,7 @@
 // The runs of a sweep with their parameters and results: which run is the best, and when all runs end.
 // A sweep is an array of jobs, its tasks, with one job for each combination of parameter values.
 import type { StateKind } from "../../components/badges";
+import { count } from "../../format";
 import type { Instance } from "../../model";
 import { byImportance, isNumeric, type Metric, type MetricCurve, type Report } from "../job/metrics";
 
@@ -128,6 +129,6 @@ export function forecastOf(runs: SweepRun[]): { time: number; cost: number } | u
 /** Returns the words before the best value. They say so if another run may be better. */
 export function titleOfBest(runs: Pick<SweepRun, "isMissing">[], isLive: boolean): string {
   const missing = runs.filter((run) => run.isMissing).length;
-  if (missing) return `Best without ${missing === 1 ? "the job" : `the ${missing} jobs`} whose metrics can't be read`;
+  if (missing) return `Best (excluding ${count(missing, "job")} with unreadable metrics)`;
   return isLive ? "Best so far" : "Best";
 }

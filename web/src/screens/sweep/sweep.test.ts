@@ -91,5 +91,5 @@ test("an edited command keeps its meaning", () => {
 
 test("no job is called the best while the metrics of another job are missing", () => {
   assert.equal(titleOfBest([{}, {}], false), "Best");
-  assert.equal(titleOfBest([{}, { isMissing: true }], false), "Best without the job whose metrics can't be read");
+  assert.equal(titleOfBest([{}, { isMissing: true }], false), "Best (excluding 1 job with unreadable metrics)");
 });

@@ -15,9 +15,9 @@ const rowsAtFirst = 30;
 const filters = [
   ["done", "Succeeded"],
   ["running", "Running"],
-  ["waiting", "Waiting"],
+  ["waiting", "Pending"],
   ["failed", "Failed"],
-  ["stopped", "Cancelled"],
+  ["stopped", "Canceled"],
 ] as const;
 
 export function RunsTable({ view, metrics }: { view: SweepView; metrics: string[] }) {
@@ -48,14 +48,14 @@ export function RunsTable({ view, metrics }: { view: SweepView; metrics: string[
       {(runs.length > 12 || query("q")) && (
         <input
           type="search"
-          aria-label="Filter the jobs"
-          placeholder={view.parameters[0] ? `${view.parameters[0].name}=${view.parameters[0].values[0]}` : "Number"}
+          aria-label="Filter jobs"
+          placeholder={view.parameters[0] ? `${view.parameters[0].name}=${view.parameters[0].values[0]}` : "Job number"}
           value={query("q")}
           onInput={({ currentTarget }) => setQuery({ q: currentTarget.value })}
         />
       )}
       <Segments
-        label="Jobs shown"
+        label="Status"
         options={[["", `All ${runs.length}`], ...options]}
         value={query("show")}
         onChange={(show) => setQuery({ show })}
@@ -90,7 +90,7 @@ export function RunsTable({ view, metrics }: { view: SweepView; metrics: string[
           </tbody>
         </table>
       </div>
-      {!found.length && <p class="empty">No job matches the filter.</p>}
+      {!found.length && <p class="empty">No matching jobs</p>}
       {found.length > rows.length && (
         <p class="more">
           <button type="button" class="small" onClick={() => setQuery({ rows: String(rows.length + 200) })}>

@@ -3,7 +3,7 @@ import { useSignal } from "@preact/signals";
 import type { ComponentChildren } from "preact";
 import { Dialog } from "../../components/controls";
 import { CopyLine } from "../../components/copy";
-import { inLocalTime, isPlainCommand } from "../../format";
+import { isPlainCommand, withAdvice } from "../../format";
 import { sumOf } from "../../lists";
 
 export function AttentionItem({
@@ -41,12 +41,13 @@ export function DialogButton({ text, title, children }: { text: string; title: s
   );
 }
 
-export function Advice({ message, command, more }: { message: string; command?: string; more?: string }) {
+export function Advice({ command, more, ...parts }: { message: string; cause?: string; advice?: string; command?: string; more?: string }) {
+  const whole = withAdvice(parts);
   const line = isPlainCommand(command) ? command : more;
-  const text = command && line === command && message.endsWith(command) ? message.slice(0, -command.length).trimEnd() || message : message; // not twice
+  const text = command && line === command && whole.endsWith(command) ? whole.slice(0, -command.length).trimEnd() || whole : whole; // not twice
   return (
     <>
-      <p>{capitalize(inLocalTime(text))}</p>
+      <p class="reason">{capitalize(text)}</p>
       {line && <CopyLine text={line} />}
     </>
   );

@@ -47,7 +47,7 @@ function EndingSoon({ status, runs, now }: { status: Overview | undefined; runs:
     </>
   );
   const details = (
-    <DialogButton text="Why" title="What ends soon">
+    <DialogButton text="Details" title="Ending soon">
       <ul class="advice">
         {ending.map((one) => (
           <li key={one.instance ?? one.run}>
@@ -59,7 +59,7 @@ function EndingSoon({ status, runs, now }: { status: Overview | undefined; runs:
     </DialogButton>
   );
   return (
-    <AttentionItem sign={<State kind="stopped" label="Ends soon" />} action={details}>
+    <AttentionItem sign={<State kind="stopped" label="Ending soon" />} action={details}>
       {ending.length === 1 ? (
         ends(ending[0])
       ) : (

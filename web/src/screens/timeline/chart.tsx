@@ -68,7 +68,7 @@ export function Chart({ hosts, timeline, span, now, isFoldable, only, colouring,
           <Axis layout={layout} now={now} dragRange={handlers.dragRange}>
             {isFoldable && timeline && (
               <button type="button" class="fold-all" onClick={() => setQuery({ open: open ? "" : "*" })}>
-                {open ? "Fold all" : "Open all"}
+                {open ? "Collapse all" : "Expand all"}
               </button>
             )}
           </Axis>

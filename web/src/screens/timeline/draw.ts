@@ -255,7 +255,7 @@ class Painter {
     const labelEnd = this.label(row, block, isInFuture ? future : past, runName(block.run), block);
     if (block.run.until) return;
     const style: TextStyle = { ink: inks.soft, align: "right" };
-    const text = block.to < Infinity ? `until ${when(block.to, this.scene.now)}` : "no end set";
+    const text = block.to < Infinity ? `until ${when(block.to, this.scene.now)}` : "no end time";
     pen.write(pen.choose([text], future.right - Math.max(future.left, labelEnd) - 13, style), future.right - 7, middleOf(box), style);
   }
 
@@ -303,7 +303,7 @@ class Painter {
     pen.fill(framed, inks.surface, radius);
     pen.inside(framed, radius, () => pen.fill({ ...framed, right: framed.left + 4 }, load));
     pen.frame(framed, isMe(owner) ? inks.accent : edge, isMe(owner) ? 1.5 : 1);
-    const start = `about ${when(block.from, this.scene.now)}`;
+    const start = `around ${when(block.from, this.scene.now)}`;
     const name = entry.hidden ? anotherWorkspace : block.count > 1 ? entry.array! : entry.name;
     if (this.writeLines(framed, name, owner ? [`${youOr(owner)}, ${start}`, start] : [start])) return;
     const style: TextStyle = { ink: inks.soft, size: 10, align: "center" };

@@ -4,7 +4,7 @@ import { api, bodyOf } from "../../api";
 import { withWorkspace } from "../../commands";
 import { Dialog } from "../../components/controls";
 import { Skeleton, Problem } from "../../components/placeholders";
-import { inLocalTime, short } from "../../format";
+import { count, inLocalTime, short } from "../../format";
 import { eventsOf, useResource } from "../../live";
 import { openWorkspaces } from "../../me";
 import type { FairShareUser } from "../../model";
@@ -12,17 +12,17 @@ import { href } from "../../router";
 
 const shown = 20;
 
-const hours = (ms = 0) => `${short(ms / 3_600_000)} h`;
+const hours = (ms = 0) => `${short(ms / 3_600_000)}h`;
 
 export function Turns() {
   const isOpen = useSignal(false);
   return (
     <>
       <button type="button" class="quiet" onClick={() => (isOpen.value = true)}>
-        Whose turn is next
+        Fair share
       </button>
       {isOpen.value && (
-        <Dialog title="Whose turn is next" onClose={() => (isOpen.value = false)}>
+        <Dialog title="Fair share" onClose={() => (isOpen.value = false)}>
           <Report />
         </Dialog>
       )}
@@ -49,10 +49,10 @@ function Report() {
               <th>Position</th>
               <th>User</th>
               <th class="right hide">Recent GPU time</th>
-              <th class="right hide">GPUs now</th>
+              <th class="right hide">GPUs in use</th>
               <th class="right">Score</th>
-              <th class="right hide">Waiting</th>
-              <th>Next run, and why</th>
+              <th class="right hide">Queued</th>
+              <th>Next run</th>
             </tr>
           </thead>
           <tbody>
@@ -63,7 +63,7 @@ function Report() {
         </table>
       )}
       <p class="small soft">
-        {rows.length > shown && `${rows.length - shown} more users follow. `}
+        {rows.length > shown && `${count(rows.length - shown, "more user")} not shown. `}
         {report?.rule}
       </p>
     </div>
@@ -81,7 +81,7 @@ function Turn({ row, hasWorkspace }: { row: FairShareUser; hasWorkspace: boolean
       <td class="right hide">{hours(row.recent_gpu_ms)}</td>
       <td class="right hide">
         {short((row.held_gpu_milli ?? 0) / 1000)}
-        {row.counts_as_gpu_milli && <small> (cores or memory count as {short(row.counts_as_gpu_milli / 1000)})</small>}
+        {row.counts_as_gpu_milli && <small> (counted as {short(row.counts_as_gpu_milli / 1000)} due to CPU or memory use)</small>}
       </td>
       <td class="right">
         {hours(row.score_ms)}

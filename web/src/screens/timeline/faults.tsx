@@ -24,7 +24,7 @@ export function Faults({ faults, status, now }: { faults: Fault[]; status: Overv
   if (faults.length + others.length === 0) return null;
   const isError = faults.some(({ outage }) => outage.kind !== "maintenance") || others.some(({ severity }) => severity === "error");
   const details = (
-    <DialogButton text="What to do" title="What to do">
+    <DialogButton text="Details" title="Cluster issues">
       <ul class="advice">
         {faults.map((fault, at) => {
           // The warning about a broken GPU only repeats the advice, but a host can have other warnings too.
@@ -33,7 +33,7 @@ export function Faults({ faults, status, now }: { faults: Fault[]; status: Overv
             <li key={at}>
               <p>
                 {faultSentence(fault, now)}{" "}
-                <a href={faultHref(fault.host, fault.outage)}>Open the {fault.outage.kind === "broken" ? "GPU" : "node"}</a>
+                <a href={faultHref(fault.host, fault.outage)}>View {fault.outage.kind === "broken" ? "GPU" : "node"}</a>
               </p>
               {warnings.length
                 ? warnings.map((warning) => <Advice key={warning.message} {...warning} />)
@@ -50,7 +50,8 @@ export function Faults({ faults, status, now }: { faults: Fault[]; status: Overv
       </ul>
       {!me.value?.cluster_admin && faults.length > 0 && (
         <p>
-          {faults.some(({ outage }) => outage.kind !== "broken") && "Only a cluster admin can mend nodes. "}New runs get other GPUs meanwhile.
+          {faults.some(({ outage }) => outage.kind !== "broken") && "Ask a cluster admin to fix the node. "}
+          New runs will use other GPUs in the meantime.
         </p>
       )}
     </DialogButton>
@@ -75,15 +76,15 @@ function faultSentence({ host, outage: { kind, gpus, from, cause } }: Fault, now
     return (
       <>
         <b>
-          {gpuList(gpus)} of {host.name}
+          {gpuList(gpus)} on {host.name}
         </b>{" "}
-        broke {time.includes(" ") ? "on" : "at"} {time}
+        failed {time.includes(" ") ? "on" : "at"} {time}
         {end}
       </>
     );
   return (
     <>
-      <b>{host.name}</b> has been {kind === "down" ? "down" : "closed for new runs"} since {time}
+      <b>{host.name}</b> has been {kind === "down" ? "down" : "in maintenance"} since {time}
       {end}
     </>
   );
@@ -96,9 +97,9 @@ function faultSummary(faults: Fault[], now: number) {
     found.length > 0 && (found.length === 1 ? `${found[0].host.name} is ${state}` : `${found.length} nodes are ${state}`);
   const broken = countGpus(ofKind("broken").map(({ outage }) => outage));
   const [first, ...rest] = [
-    broken > 0 && `${count(broken, "GPU")} ${broken === 1 ? "is" : "are"} broken`,
+    broken > 0 && `${count(broken, "GPU")} ${broken === 1 ? "is" : "are"} unhealthy`,
     hosts(ofKind("down"), "down"),
-    hosts(ofKind("maintenance"), "closed"),
+    hosts(ofKind("maintenance"), "in maintenance"),
   ].filter(Boolean);
   return (
     <>

@@ -9,25 +9,25 @@ export function FirstSteps({ hasGpus }: { hasGpus: boolean }) {
     <ul class="starts">
       <li>
         <h2>Open a notebook</h2>
-        <p>Jupyter{hasGpus && " with a GPU"}, in your browser.</p>
+        <p>Run Jupyter{hasGpus && " on a GPU"} from your browser.</p>
         <a class="button" href={href("create?template=jupyter-notebook")}>
           New notebook
         </a>
       </li>
       <li>
         <h2>Run a command</h2>
-        <p>A job waits for room, and keeps its results.</p>
+        <p>Jobs queue until there's capacity, and their results are saved.</p>
         <CopyLine text={`berth run hello --image python:3 --gpus ${hasGpus ? 1 : 0} -- python -V`} />
       </li>
       {mayManageCluster() && (
         <li>
-          <h2>Add people and nodes</h2>
-          <p>Each needs one command.</p>
+          <h2>Grow your cluster</h2>
+          <p>Add nodes, or add teammates to a workspace to share its limits and budget.</p>
           <a class="button" href={href("people")}>
-            Invite somebody
+            Add member
           </a>{" "}
           <a class="button" href={href("nodes")}>
-            Add a node
+            Add node
           </a>
         </li>
       )}

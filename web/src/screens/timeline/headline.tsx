@@ -26,26 +26,26 @@ export function Headline({ hosts, hasFailed, queue, freeSlices, isNew, now }: Pr
     return (
       <div class="headline">
         <h1>{hasFailed ? "Timeline" : <Skeleton width={220} />}</h1>
-        <p>{hasFailed ? "The use of the GPUs can't be read." : <Skeleton width={300} />}</p>
+        <p>{hasFailed ? "Couldn't load GPU usage." : <Skeleton width={300} />}</p>
       </div>
     );
   }
   return (
     <div class="headline">
       <h1>{titleOf(hosts, freeSlices)}</h1>
-      <p>{isNew ? "Nothing has run here yet." : (ownSentence(hosts, queue, now) ?? clusterSentence(hosts, queue, now))}</p>
+      <p>{isNew ? "No runs yet." : (ownSentence(hosts, queue, now) ?? clusterSentence(hosts, queue, now))}</p>
     </div>
   );
 }
 
 function titleOf(hosts: Host[], slices: number): string {
   const [free, all] = [hosts.reduce((sum, host) => sum + host.free, 0), countLanes(hosts)];
-  if (all === 0) return "No node has a GPU";
+  if (all === 0) return "No GPUs in this cluster";
   if (slices > 0)
-    return `${free ? `${count(free, "GPU")} and ` : ""}${count(slices, "GPU slice")} ${free + slices === 1 ? "is" : "are"} free`;
-  if (free === 0) return "No GPU is free";
-  if (free === all) return all === 1 ? "The GPU is free" : `All ${all} GPUs are free`;
-  return `${isLarge(hosts) ? `${free} of ${all} GPUs` : count(free, "GPU")} ${free === 1 ? "is" : "are"} free`;
+    return `${free ? `${count(free, "GPU")} and ` : ""}${count(slices, "GPU slice")} free`;
+  if (free === 0) return "No free GPUs";
+  if (free === all) return all === 1 ? "1 GPU free" : `All ${all} GPUs free`;
+  return `${isLarge(hosts) ? `${free} of ${all} GPUs` : count(free, "GPU")} free`;
 }
 
 export const Name = ({ to, children }: { to: string | undefined; children: ComponentChildren }) =>
@@ -72,13 +72,13 @@ function ownSentence(hosts: Host[], queue: QueueEntry[], now: number) {
   if (!next && !name)
     return (
       <>
-        Your <b>{running.length} runs</b> have {gpus}.
+        Your <b>{running.length} runs</b> are using {gpus}.
       </>
     );
   if (!next)
     return (
       <>
-        Your run {name} has {gpus}
+        Your run {name} is using {gpus}
         {run.ends_by && (
           <>
             {" "}
@@ -89,20 +89,20 @@ function ownSentence(hosts: Host[], queue: QueueEntry[], now: number) {
       </>
     );
   const start = !next.starts_at ? (
-    "waits, with no known start"
+    "is queued (no estimated start)"
   ) : Date.parse(next.starts_at) <= now ? (
     "is about to start"
   ) : (
     <>
-      starts at about <b>{when(next.starts_at, now)}</b>
+      should start around <b>{when(next.starts_at, now)}</b>
     </>
   );
   const more = waiting.length - 1;
   return (
     <>
       Your run <Name to={entryHref(next)}>{next.name}</Name> {start}
-      {more > 0 && `, and ${more} more ${more === 1 ? "waits" : "wait"}`}
-      {run && (name ? <>; {name} is running</> : `; ${running.length} of your runs have ${gpus}`)}.
+      {more > 0 && `, with ${more} more queued`}
+      {run && (name ? <>. {name} is running</> : `. Your ${running.length} active runs are using ${gpus}`)}.
     </>
   );
 }
@@ -111,7 +111,7 @@ function clusterSentence(hosts: Host[], queue: QueueEntry[], now: number) {
   if (hosts.length === 0)
     return (
       <>
-        Runs without GPUs are under <a href={href("instances")}>Instances</a> and <a href={href("jobs")}>Jobs</a>.
+        CPU-only runs are listed under <a href={href("instances")}>Instances</a> and <a href={href("jobs")}>Jobs</a>.
       </>
     );
   const freeUntil = ({ blocks }: Host) => Math.min(...blocks.filter(({ kind }) => kind === "free").map(({ to }) => to));
@@ -123,17 +123,17 @@ function clusterSentence(hosts: Host[], queue: QueueEntry[], now: number) {
   const waits = waiting > 0 && (
     <>
       <b>
+        {queue.length >= mostWaiting && "At least "}
         {count(waiting, "run")}
-        {queue.length >= mostWaiting && " or more"}
       </b>{" "}
-      {waiting === 1 ? "waits" : "wait"}.
+      {waiting === 1 ? "is" : "are"} queued.
     </>
   );
-  if (running.length === 0) return waits || "Nothing runs on the GPUs, and nothing waits.";
+  if (running.length === 0) return waits || "No GPU runs are active or queued.";
   if (whole)
     return (
       <>
-        <b>{whole.name}</b> is free as a whole
+        <b>{whole.name}</b> is completely free
         {freeUntil(whole) < Infinity && (
           <>
             {" "}
@@ -146,12 +146,12 @@ function clusterSentence(hosts: Host[], queue: QueueEntry[], now: number) {
   if (!waits && ends.length > 0 && !hosts.some(({ free }) => free))
     return (
       <>
-        The next run ends by <b>{when(Math.min(...ends), now)}</b>, and nothing waits.
+        The next run to finish will end by <b>{when(Math.min(...ends), now)}</b>. The queue is empty.
       </>
     );
   return (
     <>
-      {count(running.length, "run")} {running.length === 1 ? "has" : "have"} GPUs. {waits || "Nothing waits."}
+      {count(running.length, "run")} {running.length === 1 ? "is" : "are"} using GPUs. {waits || "The queue is empty."}
     </>
   );
 }

@@ -26,7 +26,7 @@ export function OwnIdle({ idle, now }: { idle: IdleRun[]; now: number }) {
   ));
   if (idle.length <= 2) return <>{items}</>;
   const details = (
-    <DialogButton text="Give back…" title="Your idle runs">
+    <DialogButton text="Review…" title="Your idle runs">
       <ul class="slips">{items}</ul>
     </DialogButton>
   );
@@ -50,7 +50,7 @@ export function OthersIdle({ idle, now }: { idle: IdleRun[]; now: number }) {
         </>
       ) : (
         <>
-          <b>{count(countGpus(spans), "GPU")} idle</b> in {idle.length} runs{rate > 0 && `: ${hourly(rate)}`}.
+          <b>{count(countGpus(spans), "GPU")} idle</b> in {idle.length} runs{rate > 0 && `, costing ${hourly(rate)}`}.
         </>
       )}
     </AttentionItem>
@@ -66,7 +66,7 @@ function IdleCost({ idle, now }: { idle: IdleRun[]; now: number }) {
   return (
     <>
       {" "}
-      That has cost{" "}
+      Idle cost so far:{" "}
       <b>
         <LiveAmount
           key={spans.map(({ from }) => from).join()}
@@ -84,13 +84,13 @@ function IdleSince({ idle: { run, spans }, now }: { idle: IdleRun; now: number }
   const name = (
     <>
       <Name to={runHref(run)}>{run.name}</Name>
-      {!isMe(run.owner) && ` of ${run.owner}`}
+      {!isMe(run.owner) && ` (${run.owner})`}
     </>
   );
   const [gpus, since] = [countGpus(spans), when(Math.max(...spans.map(({ from }) => Date.parse(from))), now)];
   return gpus < run.gpus.length ? (
     <>
-      {name} has left {gpus} of its {run.gpus.length} GPUs idle since {since}.
+      {name} hasn't used {gpus} of its {run.gpus.length} GPUs since {since}.
     </>
   ) : (
     <>
@@ -108,7 +108,7 @@ function giveBack({ run, spans }: IdleRun) {
   };
   return (
     <Action key={run.run} small run={stop}>
-      Give it back
+      Stop
     </Action>
   );
 }

@@ -80,7 +80,7 @@ export function Home() {
         </Tools>
       )}
       <Problem of={resource} />
-      {isFiltered && shownNodes.length === 0 && <p class="soft block">No node has a free GPU.</p>}
+      {isFiltered && shownNodes.length === 0 && <p class="soft block">No nodes with free GPUs</p>}
       {isTable || shownNodes.length === 0 ? (
         <>
           {timeline && shownNodes.length > 0 && (
@@ -147,12 +147,12 @@ function Buttons({ isTable, onReserve }: { isTable: boolean; onReserve: (() => v
   return (
     <>
       {onReserve && (
-        <button type="button" class="small" title="You can also drag over free time" onClick={onReserve}>
+        <button type="button" class="small" title="You can also drag across a free slot on the timeline" onClick={onReserve}>
           Reserve…
         </button>
       )}
       <button type="button" class="small" onClick={() => setQuery({ view: isTable ? "" : "table" })}>
-        {isTable ? "Show as picture" : "Show as table"}
+        {isTable ? "Chart view" : "Table view"}
       </button>
     </>
   );
@@ -170,13 +170,13 @@ function Notes({ hosts, omitted }: { hosts: Host[]; omitted: number | undefined 
   return (
     <p class="small soft notes">
       {!!omitted &&
-        `This time has too many runs to show: the ${omitted.toLocaleString("en-US")} shortest are left out. Zoom in to see them. `}
+        `Too many runs in this range. Zoom in to see ${count(omitted, "shorter run")}. `}
       {plain.length > 0 && hosts.length > 0 && (
         <>
           <a href={href("nodes")}>{named(plain)}</a> {plain.length === 1 ? "has" : "have"} no GPUs.{" "}
         </>
       )}
-      {simulated.length > 0 && `The GPUs of ${named(simulated)} are simulated: there is no hardware behind them.`}
+      {simulated.length > 0 && `GPUs on ${named(simulated)} are simulated.`}
     </p>
   );
 }

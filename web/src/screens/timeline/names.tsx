@@ -52,7 +52,7 @@ function NodeName({ row: { host, top, bottom }, isNarrow }: { row: Row; isNarrow
         </a>
       )}
       <small title={hardwareOf(host)}>{hardwareOf(host)}</small>
-      {!isNarrow && lines >= 4 && !!rate && otherRates.length === 0 && <small title="The price of one GPU">{hourly(rate)}</small>}
+      {!isNarrow && lines >= 4 && !!rate && otherRates.length === 0 && <small title="Price per GPU">{hourly(rate)}</small>}
       {(isNarrow || lines >= 3) && (
         <small class={host.free ? "good" : undefined}>{host.isRemoved ? "removed" : `${host.free || "none"} free`}</small>
       )}
@@ -67,7 +67,7 @@ function LaneNames({ row: { host, bar, pitch }, hasLoad }: { row: Row; hasLoad: 
       {host.lanes.map(({ index, load_now: load }, at) => (
         <span key={index} class="lane-name" aria-hidden="true" style={{ top: `${at * pitch}px`, lineHeight: `${bar}px` }}>
           <span>{index}</span>
-          {hasLoad && held.has(index) && load !== undefined && <span>{load} %</span>}
+          {hasLoad && held.has(index) && load !== undefined && <span>{load}%</span>}
         </span>
       ))}
     </>

@@ -159,7 +159,7 @@ export function Pointer({
         class="surface"
         role="application"
         tabIndex={0}
-        aria-label="GPUs over time. Arrow keys go from run to run, and Enter opens a run. Show as table has the same as text."
+        aria-label="GPU timeline. Use the arrow keys to move between runs and Enter to open one. For a text version, switch to table view."
         onPointerDown={press}
         onPointerMove={move}
         onPointerUp={release}

@@ -17,7 +17,7 @@ function holderOf({ user, workspace }: Reservation) {
 
 function gpusOf(reservation: Reservation, hosts: Host[]) {
   const parts = (reservation.nodes ?? []).map(
-    ({ node, gpus }) => `${count(gpus?.length ?? 0, "GPU")} of ${hosts.find(({ id }) => id === node)?.name ?? "a node"}`,
+    ({ node, gpus }) => `${count(gpus?.length ?? 0, "GPU")} on ${hosts.find(({ id }) => id === node)?.name ?? "a node"}`,
   );
   return parts.length ? listOf(parts) : "no GPUs";
 }
@@ -32,7 +32,7 @@ interface Props {
 export function Reservations({ reservations, hosts, now, onOpen }: Props & { reservations: Reservation[]; onOpen: (id: string) => void }) {
   if (reservations.length === 0) return null;
   return (
-    <Section title="Reserved" class="beside reserved">
+    <Section title="Reservations" class="beside reserved">
       <ul>
         {reservations
           .toSorted((a, b) => Date.parse(a.from) - Date.parse(b.from))
@@ -47,8 +47,8 @@ export function Reservations({ reservations, hosts, now, onOpen }: Props & { res
                 <span class="soft">
                   {gpusOf(reservation, hosts)}, {periodOf(reservation, now)}
                 </span>
-                {reservation.problem && <span class="bad"> Too few GPUs work.</span>}
-                {!!reservation.in_the_way?.length && <span class="warn"> Stops {count(reservation.in_the_way.length, "run")}.</span>}
+                {reservation.problem && <span class="bad"> Not enough healthy GPUs.</span>}
+                {!!reservation.in_the_way?.length && <span class="warn"> Will preempt {count(reservation.in_the_way.length, "run")}.</span>}
               </p>
             </li>
           ))}
@@ -69,7 +69,7 @@ export function ReservationDialog({
   const mayDelete = !!workspace && (mayManage(workspace) || (isMe(user) && !me.value?.read_only));
   const remove = async () => {
     await bodyOf(api.DELETE("/berth/v1/reservations/{id}", { params: { path: { id } } }));
-    toast(`Deleted the reservation ${name}.`);
+    toast(`Deleted reservation ${name}`);
     onClose();
     await onDeleted();
   };
@@ -77,7 +77,7 @@ export function ReservationDialog({
     <Dialog title={`Reservation ${name}`} onClose={onClose}>
       <div class="content">
         <dl class="facts">
-          <dt>For</dt>
+          <dt>Reserved for</dt>
           <dd>{holderOf(reservation)}</dd>
           <dt>GPUs</dt>
           <dd>{gpusOf(reservation, hosts)}</dd>
@@ -85,14 +85,14 @@ export function ReservationDialog({
           <dd>{periodOf(reservation, now)}</dd>
           {creator && (
             <>
-              <dt>Made by</dt>
+              <dt>Created by</dt>
               <dd>{youOr(creator)}</dd>
             </>
           )}
           {!!inTheWay?.length && (
             <>
-              <dt>Stops</dt>
-              <dd>{listOf(inTheWay.map((run) => `${run.instance_name} of ${run.user}`))}</dd>
+              <dt>Will preempt</dt>
+              <dd>{listOf(inTheWay.map((run) => `${run.instance_name} (${run.user})`))}</dd>
             </>
           )}
           {(problem || note) && (
@@ -103,16 +103,19 @@ export function ReservationDialog({
           )}
         </dl>
         {isAsking.value && (
-          <p role="alert">Delete {name}? Everybody can then use its GPUs, and only a cluster admin can reserve them again. Runs go on.</p>
+          <p role="alert">
+            Delete {name}? Its GPUs become available to everyone, and only a cluster admin can reserve them again. Active runs aren't
+            affected.
+          </p>
         )}
         {mayDelete && (
           <footer>
             <button type="button" onClick={() => (isAsking.value = !isAsking.value)}>
-              {isAsking.value ? "Keep" : "Delete…"}
+              {isAsking.value ? "Cancel" : "Delete…"}
             </button>
             {isAsking.value && (
               <Action kind="danger" run={remove}>
-                Delete the reservation
+                Delete reservation
               </Action>
             )}
           </footer>

@@ -75,12 +75,12 @@ function Summary({ wish }: { wish: Wish }) {
   return (
     <div>
       <b>
-        {count(wish.gpus, "GPU")} of {wish.host.name}
+        {count(wish.gpus, "GPU")} on {wish.host.name}
       </b>
       <p class="soft">
         {when(wish.from)} to {when(wish.to)}
       </p>
-      {price > 0 && <p class="soft">{money(price)} if used all the time</p>}
+      {price > 0 && <p class="soft">{money(price)} if fully used</p>}
     </div>
   );
 }
@@ -94,11 +94,11 @@ function Outcome({ wish, holder, onReserved }: { wish: Wish; holder: Holder; onR
   if (command && !me.value?.cluster_admin) {
     return (
       <div class="stack">
-        <p>Only a cluster admin can reserve GPUs. Send this command to an admin:</p>
+        <p>Only cluster admins can reserve GPUs. Ask one to run:</p>
         <CopyLine text={command} />
         {!request.from && (
           <p>
-            To use free GPUs at once, you need no reservation: <a href={href("create")}>start a run</a>.
+            You don't need a reservation to use free GPUs now. Just <a href={href("create")}>start a run</a>.
           </p>
         )}
       </div>
@@ -106,14 +106,14 @@ function Outcome({ wish, holder, onReserved }: { wish: Wish; holder: Holder; onR
   }
   const reserve = async () => {
     const { name } = await send(requestOf(wish, holder));
-    toast(`Reserved ${count(wish.gpus, "GPU")} of ${wish.host.name} as ${name}.`);
+    toast(`Reserved ${count(wish.gpus, "GPU")} on ${wish.host.name} (${name})`);
     await onReserved();
   };
-  const stopped = result?.in_the_way?.map((run) => `${run.instance_name} of ${run.user}`) ?? [];
+  const stopped = result?.in_the_way?.map((run) => `${run.instance_name} (${run.user})`) ?? [];
   return (
     <div class="stack outcome">
       <Failure error={error} />
-      {stopped.length > 0 && <p class="warn">The reservation stops {listOf(stopped)} when it begins.</p>}
+      {stopped.length > 0 && <p class="warn">This reservation will preempt {listOf(stopped)} when it starts.</p>}
       {result?.note && <p class="warn">Note: {result.note}</p>}
       {me.value?.cluster_admin && (
         <Action kind="primary" disabled={!result} run={reserve}>
@@ -141,7 +141,7 @@ export function QuickReserve({
       {isFinished && <Outcome wish={wish} holder={ownHolder()} onReserved={onReserved} />}
       {isFinished && (
         <button type="button" onClick={onChange}>
-          {me.value?.cluster_admin ? "Change times or holder…" : "Change…"}
+          {me.value?.cluster_admin ? "More options…" : "Edit…"}
         </button>
       )}
     </div>
@@ -184,9 +184,9 @@ export function ReserveDialog({
   const gpuProblem =
     Number.isInteger(wish.gpus) && wish.gpus >= 1 && wish.gpus <= host.lanes.length
       ? undefined
-      : `${host.name} has ${count(host.lanes.length, "GPU")}: choose from 1 to ${host.lanes.length}.`;
-  const fromProblem = Number.isFinite(wish.from) ? undefined : "Choose a day and a time.";
-  const toProblem = wish.to > (wish.from || 0) ? undefined : "Choose an end after the start.";
+      : `Enter a number from 1 to ${host.lanes.length}.`;
+  const fromProblem = Number.isFinite(wish.from) ? undefined : "Enter a date and time.";
+  const toProblem = wish.to > (wish.from || 0) ? undefined : "End time must be after the start time.";
   return (
     <Dialog title="Reserve GPUs" onClose={onClose}>
       <div class="content">
@@ -209,8 +209,8 @@ export function ReserveDialog({
           <Field label="Until" problem={toProblem}>
             <input type="datetime-local" {...bind("to")} />
           </Field>
-          <Field label="For">
-            <input type="text" placeholder="everybody in the workspace" autocapitalize="none" {...bind("user")} />
+          <Field label="Reserve for">
+            <input type="text" placeholder="Everyone in the workspace" autocapitalize="none" {...bind("user")} />
           </Field>
           <Field label="Workspace">
             <select {...bind("workspace")}>
@@ -219,16 +219,16 @@ export function ReserveDialog({
               ))}
             </select>
           </Field>
-          <Field label="Name" hint="Everybody sees the name.">
-            <input type="text" placeholder="such as thesis" autocapitalize="none" {...bind("name")} />
+          <Field label="Name" hint="Visible to all users.">
+            <input type="text" placeholder="e.g. thesis" autocapitalize="none" {...bind("name")} />
           </Field>
         </div>
         {!(gpuProblem || fromProblem || toProblem) && (
           <div class="stack">
             <Summary wish={wish} />
             <p class="small soft">
-              Reserved GPUs cost nothing while no run uses them. From now on, other people's runs get these GPUs only if the runs end in
-              time.
+              You only pay for reserved GPUs while you use them. Other users' runs can start on them only if they'll finish before the
+              reservation begins.
             </p>
             <Outcome
               wish={wish}

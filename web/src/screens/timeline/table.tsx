@@ -56,18 +56,18 @@ export function BlockTable({
     );
   };
   return (
-    <div class="scroll block-table" tabIndex={0} role="group" aria-label="GPUs over time">
+    <div class="scroll block-table" tabIndex={0} role="group" aria-label="GPU timeline">
       <table>
         <caption class="soft small">
           From {when(span.from, now)} to {when(span.to, now)}
-          {rows.length === 0 && ", the GPUs had no runs"}
+          {rows.length === 0 && " (no runs)"}
         </caption>
         <thead>
           <tr>
-            <th>What</th>
-            <th>Who</th>
-            <th>Where</th>
-            <th>When</th>
+            <th>Name</th>
+            <th>User</th>
+            <th>GPUs</th>
+            <th>Time</th>
             <th class="right">Cost</th>
             <th>Notes</th>
           </tr>
@@ -90,7 +90,7 @@ export function BlockTable({
       </table>
       {rows.length > most.value && (
         <button type="button" class="small" onClick={() => (most.value += pageSize)}>
-          Show more of the {rows.length} rows
+          Show more ({rows.length} total)
         </button>
       )}
     </div>

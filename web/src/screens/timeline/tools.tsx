@@ -11,10 +11,10 @@ import type { Colouring } from "./colouring";
 import { day, hour, moved, overlaps, type Range, type Span, spanOf, zoomed } from "./span";
 
 const presets = [
-  [12 * hour, "12 h"],
-  [2 * day, "2 days"],
-  [7 * day, "Week"],
-  [30 * day, "Month"],
+  [12 * hour, "12h"],
+  [2 * day, "2d"],
+  [7 * day, "7d"],
+  [30 * day, "30d"],
 ] as const;
 
 interface Props {
@@ -40,12 +40,12 @@ export function Tools({ range, setRange, now, hosts, isFoldable, colouring, chil
   return (
     <div class="tools">
       <Segments<number>
-        label="Time shown"
+        label="Time range"
         options={presets}
         value={range.from === undefined ? range.length : 0}
         onChange={(length) => setRange({ length })}
       />
-      <div class="time-steps" role="group" aria-label="Move in time">
+      <div class="time-steps" role="group" aria-label="Pan and zoom">
         {step("Earlier", "M7.5 2.5L4 6l3.5 3.5", moved(range, -range.length / 2, now))}
         {step("Zoom out (-)", "M2.5 6h7", zoomed(range, 1))}
         {step("Zoom in (+)", "M2.5 6h7M6 2.5v7", zoomed(range, -1))}
@@ -53,18 +53,18 @@ export function Tools({ range, setRange, now, hosts, isFoldable, colouring, chil
       </div>
       {range.from !== undefined && (
         <button type="button" class="link small" onClick={() => setRange({ length: range.length })}>
-          Back to now
+          Jump to now
         </button>
       )}
       {isFoldable && (
         <Segments
-          label="Nodes shown"
+          label="Filter nodes"
           options={[
             ["", `All ${count(hosts.length, "node")}`],
             ["free", "With free GPUs"],
           ]}
           value={query("nodes")}
-          onChange={(value) => setQuery({ hosts: value })}
+          onChange={(value) => setQuery({ nodes: value })}
         />
       )}
       <OwnerFilter hosts={hosts} span={spanOf(range, now)} colouring={colouring} />
@@ -89,7 +89,7 @@ function OwnerFilter({ hosts, span, colouring: { isByProject, keyOf, colourOf } 
   if (keys.size < 2 && !only) return null;
   const user = session.value?.user;
   return (
-    <div class="crew" role="group" aria-label={isByProject ? "Show one project" : "Show one person"}>
+    <div class="crew" role="group" aria-label={isByProject ? "Filter by project" : "Filter by user"}>
       {[...keys]
         .sort((a, b) => Number(b === user) - Number(a === user) || a.localeCompare(b))
         .map((key) => (
@@ -119,7 +119,7 @@ const Legend = () => (
     {["load", "idle", "expected", "reserved"].map((kind) => (
       <span key={kind}>
         <i class={`swatch ${kind}`} />
-        {kind}
+        {kind === "load" ? "utilization" : kind}
       </span>
     ))}
   </div>

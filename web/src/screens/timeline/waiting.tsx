@@ -36,10 +36,10 @@ function linesOf(queue: QueueEntry[], isComplete: boolean) {
 const nameOf = (line: Line) =>
   line.hidden ? <span class="soft">{anotherWorkspace}</span> : <Name to={entryHref(line)}>{line.runs > 1 ? line.array : line.name}</Name>;
 const startOf = ({ starts_at: start }: Line, now: number) =>
-  !start ? "no known start" : Date.parse(start) <= now ? "now" : `about ${when(start, now)}`;
+  !start ? "no estimate" : Date.parse(start) <= now ? "now" : `around ${when(start, now)}`;
 
 function whyOf({ workspace, why, runs }: Line) {
-  return [inLocalTime(withWorkspace(workspace, why)), runs > 1 && `${count(runs - 1, "more run")} after that`].filter(Boolean).join("; ");
+  return [inLocalTime(withWorkspace(workspace, why)), runs > 1 && `${count(runs - 1, "more run")} queued`].filter(Boolean).join("; ");
 }
 
 function More({ runs, queue }: { runs: number; queue: QueueEntry[] }) {
@@ -47,7 +47,7 @@ function More({ runs, queue }: { runs: number; queue: QueueEntry[] }) {
   if (runs === 0)
     return isCut ? (
       <p class="small soft">
-        These are the first {mostWaiting} runs. <code>berth queue -a</code> lists all.
+        Showing the first {mostWaiting} runs. To list them all: <code>berth queue -a</code>
       </p>
     ) : null;
   return (
@@ -62,7 +62,7 @@ export function WaitingList({ queue, now, isComplete }: { queue: QueueEntry[]; n
   if (queue.length === 0) return null;
   const { shown, more } = linesOf(queue, isComplete);
   return (
-    <Section title="Waiting" end={<Turns />} class="beside waiting-list">
+    <Section title="Queue" end={<Turns />} class="beside waiting-list">
       <ol>
         {shown.map((line, at) => (
           <li key={line.run || at}>
@@ -92,7 +92,7 @@ export function Waiting({ queue, layout, now, isByProject }: { queue: QueueEntry
   const labelEnd = Math.max(labelWidth, Math.min(nowX, ...shown.map(({ since }) => xOf(layout, Date.parse(since)))) - 14);
   const only = isByProject ? "" : query("only");
   return (
-    <Section title="Waiting" note="in this order" end={<Turns />} class="beside waiting-lines">
+    <Section title="Queue" end={<Turns />} class="beside waiting-lines">
       <ol>
         {shown.map((line, at) => {
           const since = clamp(xOf(layout, Date.parse(line.since)), labelEnd + 14, nowX);
@@ -115,7 +115,7 @@ export function Waiting({ queue, layout, now, isByProject }: { queue: QueueEntry
               </span>
               <i
                 class={end === start ? "wait ends fades" : "wait fades"}
-                title={`has waited for ${span(now - Date.parse(line.since))}`}
+                title={`Queued for ${span(now - Date.parse(line.since))}`}
                 style={{ marginLeft: `${since - labelEnd}px`, width: `${end - since}px` }}
               />
               <p title={whyOf(line)}>

@@ -12,7 +12,7 @@ export const anotherWorkspace = "another workspace";
 export function gpuList(gpus: number[]): string {
   if (gpus.length === 1) return `GPU ${gpus[0]}`;
   const last = gpus[gpus.length - 1];
-  return `GPUs ${gpus.length > 2 && last - gpus[0] === gpus.length - 1 ? `${gpus[0]} to ${last}` : listOf(gpus.map(String))}`;
+  return `GPUs ${gpus.length > 2 && last - gpus[0] === gpus.length - 1 ? `${gpus[0]}–${last}` : listOf(gpus.map(String))}`;
 }
 
 export const lanesIn = ({ lanes }: Host, { first, last }: Area) => lanes.slice(first, last + 1);
@@ -30,7 +30,7 @@ export function needsOf({ ranks, resources: { gpu_count = 0, gpu_type: type } }:
   return type ? `${gpus}\u00a0×\u00a0${gpuName(type)}` : count(gpus, "GPU");
 }
 
-const outageNames: Record<string, string> = { broken: "Broken", down: "Down", maintenance: "Maintenance" };
+const outageNames: Record<string, string> = { broken: "Unhealthy", down: "Down", maintenance: "Maintenance" };
 export const outageName = ({ kind, cause }: Outage) => (cause ? `${outageNames[kind]}: ${inLocalTime(cause)}` : outageNames[kind]);
 
 export const runName = (run: LaneRun) =>
@@ -59,7 +59,7 @@ export interface Description {
 export function describe(block: Block, now: number): Description {
   const { host, from, to } = block;
   const at = (time: number) => when(time, now);
-  const placeOf = (gpus: number[]) => `${gpuList(gpus)} of ${host.name}`;
+  const placeOf = (gpus: number[]) => `${gpuList(gpus)} on ${host.name}`;
   const plain = { user: "", cost: "", notes: [] };
   switch (block.kind) {
     case "run":
@@ -67,14 +67,14 @@ export function describe(block: Block, now: number): Description {
     case "expected": {
       const { entry } = block;
       const name = entry.hidden ? anotherWorkspace : block.count > 1 ? `${entry.array}, ${block.count} runs` : entry.name;
-      const time = `expected at about ${at(from)}${to < Infinity ? `, until about ${at(to)}` : ""}`;
+      const time = `expected to start around ${at(from)}${to < Infinity ? ` and end around ${at(to)}` : ""}`;
       return {
         ...plain,
         name,
         user: entry.user && youOr(entry.user),
         place: placeOf(entry.gpus ?? []),
         time,
-        notes: entry.starts_at && entry.why ? [`Start: ${inLocalTime(entry.why)}`] : [],
+        notes: entry.starts_at && entry.why ? [`Reason: ${inLocalTime(entry.why)}`] : [],
       };
     }
     case "reserved": {
@@ -83,7 +83,7 @@ export function describe(block: Block, now: number): Description {
     }
     case "outage": {
       const { outage } = block;
-      const notes = outage.cost_micro_usd ? [`The lost time is worth ${money(outage.cost_micro_usd)}. Nobody pays for this time.`] : [];
+      const notes = outage.cost_micro_usd ? [`${money(outage.cost_micro_usd)} of GPU time lost (not billed)`] : [];
       return {
         ...plain,
         name: outageName(outage),
@@ -98,13 +98,13 @@ export function describe(block: Block, now: number): Description {
         ...plain,
         name,
         place: placeOf(lanesIn(host, block).map(({ index }) => index)),
-        time: to < Infinity ? `until ${at(to)}` : "nothing is planned",
+        time: to < Infinity ? `until ${at(to)}` : "nothing scheduled",
       };
     }
   }
 }
 
-const endings: Record<string, string> = { failed: "The run has failed", lost: "The run was lost with its node" };
+const endings: Record<string, string> = { failed: "Failed", lost: "Node lost" };
 
 function describeRun({ run, from, to }: RunBlock, place: string, now: number): Description {
   const idleSpans = run.idle ?? [];
@@ -114,10 +114,10 @@ function describeRun({ run, from, to }: RunBlock, place: string, now: number): D
   const notes = [
     idleTime > 0 &&
       `Idle ${idleNow && idleSpans.length === 1 ? `since ${when(idleNow.from, now)}` : `for ${span(idleTime)}`}${idleCost ? `: ${money(idleCost)}` : ""}`,
-    run.slice ? `MIG slice ${run.slice}` : run.fraction_milli && `${Math.round(run.fraction_milli / 10)} % of the GPU`,
-    (run.count ?? 1) > 1 && `${run.count} short runs in a row: zoom in to see each run`,
+    run.slice ? `MIG slice ${run.slice}` : run.fraction_milli && `${Math.round(run.fraction_milli / 10)}% of the GPU`,
+    (run.count ?? 1) > 1 && `${run.count} short runs (zoom in to see each one)`,
     endings[run.phase ?? ""],
-    !run.hidden && !runHref(run) && (run.count ?? 1) === 1 && "The instance is deleted",
+    !run.hidden && !runHref(run) && (run.count ?? 1) === 1 && "Instance deleted",
   ];
   return {
     name: runName(run),
@@ -125,7 +125,7 @@ function describeRun({ run, from, to }: RunBlock, place: string, now: number): D
     place,
     time: run.until
       ? `${when(from, now)} to ${when(to, now)}`
-      : `since ${when(from, now)}, ${to < Infinity ? `until ${when(to, now)} at the latest` : "no end is set"}`,
+      : `since ${when(from, now)}, ${to < Infinity ? `until ${when(to, now)} at the latest` : "no end time"}`,
     cost: run.cost_micro_usd ? money(run.cost_micro_usd) : "",
     notes: notes.filter((note): note is string => !!note),
   };
