@@ -306,11 +306,11 @@ func (c *fakeCluster) programErrors() (list []string) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	for _, e := range c.errors {
-		if !strings.HasPrefix(e.Message, "your program") {
+		if !strings.Contains(e.Message, "your process") {
 			c.broken = append(c.broken, fmt.Sprintf("a message for nobody: %+v", e))
 		}
 		shared := ""
-		if strings.Contains(e.Message, "other runs share the GPU") {
+		if strings.Contains(e.Message, "the GPU is shared") {
 			shared = " shared"
 		}
 		list = append(list, e.Run+" "+e.Reason+shared)

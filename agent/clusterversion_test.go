@@ -38,7 +38,7 @@ func TestAgentIsTooOld(t *testing.T) {
 		d := h.startRun(t, nil)
 		version.Add(1)
 		h.cluster.place("run-2", nil)
-		if err := <-d.done; err == nil || !strings.Contains(err.Error(), "install a newer berthd") {
+		if err := <-d.done; err == nil || !strings.Contains(err.Error(), "Install the same berthd version as the other servers") {
 			t.Errorf("Run: %v", err)
 		}
 		h.pid(t, "run-1")

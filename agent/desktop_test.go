@@ -114,7 +114,7 @@ func TestResetEndsNoDesktop(t *testing.T) {
 		h.gpus.SetProcesses(gpu.Process{UUID: uuid(1), PID: 7, IsGraphics: true})
 		advance(time.Minute)
 		result := r.order(gpu.RepairResetting, "boot-1", "all")
-		if calls := r.takeCalls(""); calls != "" || result == nil || !result.MayNeedReboot || !strings.Contains(result.Failure, "end the desktop") {
+		if calls := r.takeCalls(""); calls != "" || result == nil || !result.MayNeedReboot || !strings.Contains(result.Failure, "systemctl stop display-manager") {
 			t.Errorf("calls %q, result %+v", calls, result)
 		}
 		d.stop(t)

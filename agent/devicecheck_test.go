@@ -26,13 +26,13 @@ func TestGPUsAreCheckedBeforeAStart(t *testing.T) {
 	}{
 		"idle":            {func(*host) {}, ""},
 		"a little memory": {func(h *host) { h.gpus.SetSamples(memoryOf(uuid(0), 3+64)) }, ""},
-		"leftover":        {func(h *host) { h.gpus.SetSamples(memoryOf(uuid(0), 3+65)) }, "68 MiB of the memory of GPU 0 (" + uuid(0) + ") are in use"},
+		"leftover":        {func(h *host) { h.gpus.SetSamples(memoryOf(uuid(0), 3+65)) }, "68 MiB of memory is in use on GPU 0 (" + uuid(0) + ")"},
 		"another GPU": {func(h *host) {
 			h.gpus.SetProcesses(processOn(uuid(1), 7))
 			h.gpus.SetSamples(memoryOf(uuid(1), 40960))
 		}, ""},
 		"unknown memory": {func(h *host) { h.gpus.SetSamples() }, ""},
-		"stranger":       {func(h *host) { h.gpus.SetProcesses(processOn(uuid(0), 7)) }, "process 7 (python) uses GPU 0 (" + uuid(0) + ")"},
+		"stranger":       {func(h *host) { h.gpus.SetProcesses(processOn(uuid(0), 7)) }, "process 7 (python) is using GPU 0 (" + uuid(0) + ")"},
 		"tolerated": {func(h *host) {
 			h.gpus.SetProcesses(gpu.Process{UUID: uuid(0), PID: 8, UsedMiB: 500})
 			h.gpus.SetSamples(memoryOf(uuid(0), 503))
@@ -70,7 +70,7 @@ func TestGPUsAreCheckedBeforeAStart(t *testing.T) {
 				case test.say == "" && (r.Phase != model.PhaseRunning || len(health) > 0):
 					t.Errorf("%s (%s), health %+v", r.Phase, r.message, health)
 				case test.say != "" && (r.reason != model.ReasonGPUNotReady || len(h.createdSpecs()) > 0 || r.held[uuid(0)] ||
-					len(health) == 0 || !strings.Contains(health[0].Message, test.say) || !strings.Contains(r.message, "GPU 0 of alpha")):
+					len(health) == 0 || !strings.Contains(health[0].Message, test.say) || !strings.Contains(r.message, "GPU 0 on alpha")):
 					t.Errorf("%s (%s), health %+v", r.Phase, r.message, health)
 				}
 				h.gpus.Hang(false)
@@ -126,7 +126,7 @@ func TestMemoryThatARunLeaves(t *testing.T) {
 					t.Errorf("held %v, stuck %v: %s", r.held, r.stuck, r.stuckBy)
 				}
 				if test.isHeld {
-					if !strings.Contains(r.stuckBy, "B of the memory of GPU 0 ("+uuid(0)+") are in use") || !strings.Contains(r.stuckBy, "3 MiB are normal") {
+					if !strings.Contains(r.stuckBy, "B of memory is in use on GPU 0 ("+uuid(0)+")") || !strings.Contains(r.stuckBy, "idle usage is 3 MiB") {
 						t.Errorf("message: %s", r.stuckBy)
 					}
 					test.solve(h)

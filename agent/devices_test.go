@@ -23,7 +23,7 @@ func TestDriverStarts(t *testing.T) {
 		d := h.startDaemon("")
 		advance(time.Minute)
 		if ready := c.nodeReports().ready; ready == nil || ready.Ready || ready.Reason != "gpu_starting" ||
-			!strings.Contains(ready.Message, "initialising the GPUs") || d.Stats().Reports > 3 {
+			!strings.Contains(ready.Message, "initializing GPUs") || d.Stats().Reports > 3 {
 			t.Errorf("readiness: %+v, %d reports", ready, d.Stats().Reports)
 		}
 		h.gpus.Set(inventory)
@@ -80,7 +80,7 @@ func TestADeviceIsReleasedWhenNothingUsesIt(t *testing.T) {
 			t.Errorf("at first: %s, held %v, stuck %v", r.Phase, r.held, r.stuck)
 		}
 		advance(retry.MaxBackoff)
-		if r := c.runState("run-1"); !r.stuck[uuid(0)] || !strings.HasPrefix(r.stuckBy, "the run has ended, but the GPU driver still shows process 7 (python)") {
+		if r := c.runState("run-1"); !r.stuck[uuid(0)] || !strings.HasPrefix(r.stuckBy, "run finished, but the GPU driver still shows process 7 (python)") {
 			t.Errorf("then: stuck %v: %s", r.stuck, r.stuckBy)
 		}
 		h.cgroups(7, "")

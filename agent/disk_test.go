@@ -45,7 +45,7 @@ func TestFullDiskFreezesContainers(t *testing.T) {
 		check(1024, false)
 		check(1023, false, "run-1", "run-2", "run-3")
 		err := hostRuns{d.Agent}.CheckRunning(t.Context(), "run-1")
-		if model.CodeOf(err) != model.CodeUnavailable || !strings.Contains(err.Error(), "disk of node alpha is full") {
+		if model.CodeOf(err) != model.CodeUnavailable || !strings.Contains(err.Error(), "node alpha is out of disk space") {
 			t.Errorf("CheckRunning of a frozen container: %v", err)
 		}
 		advance(40 * time.Second) // of 60, the last 30 are the grace

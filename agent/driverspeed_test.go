@@ -86,7 +86,7 @@ func TestLeftMemoryWithoutAnswer(t *testing.T) {
 				advance(time.Second)
 				isLate.Store(true)
 				advance(time.Minute)
-				if r := c.runState("run-1"); !r.stuck[uuid(0)] || !strings.Contains(r.stuckBy, "40 GiB of the memory") {
+				if r := c.runState("run-1"); !r.stuck[uuid(0)] || !strings.Contains(r.stuckBy, "40 GiB of memory") {
 					t.Errorf("held %v, stuck %v: %s", r.held, r.stuck, r.stuckBy)
 				}
 				h.gpus.SetSamples(memoryOf(uuid(0), 3))

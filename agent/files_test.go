@@ -112,7 +112,7 @@ func TestSlowFileContainer(t *testing.T) {
 		}
 		advance(time.Minute)
 		err := d.CopyFrom(t.Context(), filecontainer.ID("v0"), "/short", io.Discard)
-		if model.CodeOf(err) != model.CodeConflict || !strings.Contains(err.Error(), "repeat the copy") {
+		if model.CodeOf(err) != model.CodeConflict || !strings.Contains(err.Error(), "Try again") {
 			t.Errorf("a request after the end of the container: %v", err)
 		}
 		d.stop(t)
@@ -139,7 +139,7 @@ func TestAStartEndsBackups(t *testing.T) {
 		if phase := h.cluster.runState("run-2").Phase; phase != model.PhaseRunning {
 			t.Errorf("the next run is %s", phase)
 		}
-		if err := <-ended; model.CodeOf(err) != model.CodeConflict || !strings.Contains(err.Error(), "its instance starts") {
+		if err := <-ended; model.CodeOf(err) != model.CodeConflict || !strings.Contains(err.Error(), "instance is starting") {
 			t.Errorf("the copy ended with %v", err)
 		}
 		h.cluster.stop("run-2", "stop_requested")

@@ -98,7 +98,8 @@ func TestWaitingRankGivesUp(t *testing.T) {
 		"no answer": {func(h *host) {
 			h.networks.SetUnreachable(1)
 			h.cluster.setGangWait("run-1", model.GangAwaitsPings)
-		}, model.ReasonGangUnreachable, "train-0 gets no answer from train-1: node alpha (10.0.0.1) can't reach node beta (10.0.0.2) at UDP port 7182; ", []int{1}},
+		}, model.ReasonGangUnreachable,
+			"train-0 can't reach train-1: no response from node beta (10.0.0.2) on UDP port 7182 when pinged from node alpha (10.0.0.1)", []int{1}},
 		"no CUDA any more": {func(h *host) {
 			inventory, _ := h.gpus.Inventory(h.t.Context())
 			inventory.Faults = map[string]gpu.Fault{uuid(0): {Reason: "cuda_unavailable", Text: message.New("/dev/nvidia-uvm is missing")}}

@@ -85,7 +85,7 @@ func TestNeighboursOfARunAboveItsFraction(t *testing.T) {
 		}
 		c.place("run-3", quarterOfGPU, uuid(0))
 		advance(time.Second)
-		if r := c.runState("run-3"); r.reason != model.ReasonGPUNotReady || !strings.Contains(r.message, "more GPU memory than its fraction") {
+		if r := c.runState("run-3"); r.reason != model.ReasonGPUNotReady || !strings.Contains(r.message, "more memory than its fraction") {
 			t.Errorf("the new run is %s: %s", r.Phase, r.message)
 		}
 		d.stop(t)

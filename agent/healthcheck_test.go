@@ -46,7 +46,7 @@ func TestCheckGPUHealth(t *testing.T) {
 		}
 		d := h.startRun(t, nil)
 		results, err := d.CheckGPUHealth(t.Context(), model.HealthCheckRequest{})
-		if err != nil || len(results) != 2 || results[0].Skipped != "run run-1 uses the GPU" ||
+		if err != nil || len(results) != 2 || results[0].Skipped != "in use by run run-1" ||
 			results[1].Result == nil || results[1].Result.Failure != "it computes nonsense" {
 			t.Fatalf("results %+v, %v", results, err)
 		}

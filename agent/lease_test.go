@@ -400,7 +400,7 @@ func TestARunLastsAsLongAsItMay(t *testing.T) {
 				advance(time.Hour)
 				c.checkPhase(t, "run-1", model.PhaseFailed, "max_duration")
 				c.checkLifetime(t, "run-1", test.lives)
-				if r := c.runState("run-1"); !strings.Contains(r.message, "max duration of 10m") {
+				if r := c.runState("run-1"); !strings.Contains(r.message, "max duration (10m)") {
 					t.Errorf("message: %s", r.message)
 				}
 				d.stop(t)
@@ -567,7 +567,7 @@ func TestFailingHeartbeats(t *testing.T) {
 		d := h.startRun(t, nil)
 		c.configure(func() { c.refusesHeartbeats = true })
 		advance(4 * time.Minute)
-		if n := strings.Count(log.String(), "the heartbeats of this node fail"); n != 1 {
+		if n := strings.Count(log.String(), "heartbeat failed"); n != 1 {
 			t.Errorf("told %d times", n)
 		}
 		c.configure(func() { c.refusesHeartbeats = false })

@@ -70,7 +70,7 @@ func TestWarningsInTheNotice(t *testing.T) {
 		c.stop("run-1", "kill_switch")
 		waitIdle()
 		want := notice{Warnings: soon, Stopping: &stopNotice{
-			Reason: "kill_switch", Message: "sent SIGTERM; SIGKILL follows in 30s", KillAt: time.Now().UTC().Add(30 * time.Second),
+			Reason: "kill_switch", Message: "sent SIGTERM, will send SIGKILL in 30s", KillAt: time.Now().UTC().Add(30 * time.Second),
 		}}
 		if diff := cmp.Diff(want, h.notice("run-1")); diff != "" {
 			t.Error(diff)

@@ -427,7 +427,7 @@ func TestPullsAreTriedAgain(t *testing.T) {
 			digest := h.Offer(runtimetest.Remote{Reference: reference})
 			repeat(map[bool]int{false: 5, true: 1000}[test.lasts], func() { h.FailNext("Pull", test.err) })
 			d := h.startRun(t, func(a *model.Assignment) { a.Spec.Image, a.Spec.ImageDigest = reference, digest })
-			if r := c.runState("run-1"); r.Phase != model.PhasePulling || r.reason != test.reason || !strings.Contains(r.message, "tried again") {
+			if r := c.runState("run-1"); r.Phase != model.PhasePulling || r.reason != test.reason || !strings.Contains(r.message, "retrying") {
 				t.Errorf("at first: %s (%s: %s)", r.Phase, r.reason, r.message)
 			}
 			advance(startTimeout + retry.MaxBackoff)

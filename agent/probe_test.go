@@ -19,7 +19,7 @@ func TestARunIsStartingUntilItIsReady(t *testing.T) {
 		c := h.cluster
 		d := h.startRun(t, withEverything)
 		r := c.runState("run-1")
-		if r.Phase != model.PhaseStarting || r.reason != "waiting_for_probe" || !strings.Contains(r.message, "port 8888 answers GET /api") {
+		if r.Phase != model.PhaseStarting || r.reason != "waiting_for_probe" || !strings.Contains(r.message, "port 8888 to respond to GET /api") {
 			t.Errorf("%s (%s: %s)", r.Phase, r.reason, r.message)
 		}
 		h.networks.Serve("run-1", 8888, answerStatus(503))
@@ -29,7 +29,7 @@ func TestARunIsStartingUntilItIsReady(t *testing.T) {
 		}
 		h.networks.Serve("run-1", 8888, answerStatus(302)) // to the login page
 		advance(20 * time.Millisecond)
-		if r := c.runState("run-1"); r.Phase != model.PhaseRunning || r.message != "its container is ready" {
+		if r := c.runState("run-1"); r.Phase != model.PhaseRunning || r.message != model.MessageReady {
 			t.Errorf("%s (%s: %s)", r.Phase, r.reason, r.message)
 		}
 		d.stop(t)

@@ -60,7 +60,7 @@ func TestRDMADevices(t *testing.T) {
 				t.Errorf("the network of run %s is %+v", run, spec)
 			}
 		}
-		for run, cause := range map[string]string{"distrusted": "no longer names", "other-kind": "no InfiniBand port", "down": "the cable is missing"} {
+		for run, cause := range map[string]string{"distrusted": "no longer listed", "other-kind": "no active InfiniBand port", "down": "the cable is missing"} {
 			c.checkPhase(t, run, model.PhaseStopped, model.ReasonHostNotReady)
 			if message := c.runState(run).message; !strings.Contains(message, cause) {
 				t.Errorf("run %s has ended with %q, want %q", run, message, cause)

@@ -106,20 +106,20 @@ func TestResetStopsOnlyAllowedServices(t *testing.T) {
 	for _, test := range []struct{ cgroup, dependent, allowed, failing, calls, failure string }{
 		{dcgm, "", "dcgm.service", "", "stop dcgm.service, reset, start dcgm.service", ""},
 		{dcgm, "exporter.service", "all", "", "stop dcgm.service exporter.service, reset, start dcgm.service exporter.service", ""},
-		{dcgm, "", "all", "reset", "stop dcgm.service, reset, start dcgm.service", "the reset has failed: refused"},
+		{dcgm, "", "all", "reset", "stop dcgm.service, reset, start dcgm.service", "reset failed: refused"},
 		{dcgm, "", "all", "stop", "stop dcgm.service, start dcgm.service", "refused"},
-		{dcgm, "", "other.service", "", "", "a reset needs a stop of dcgm.service"},
-		{dcgm, "exporter.service", "dcgm.service", "", "", "a reset needs a stop of dcgm.service, exporter.service"},
-		{dcgm, "own.service", "all", "", "", "would stop own.service too"},
-		{dcgm, "containerd.service", "all", "", "", "would stop containerd.service too"},
-		{dcgm, "multi-user.target", "all", "", "", "would stop multi-user.target too"},
-		{"/system.slice/own.service", "", "all", "", "", "process 7, which berth has started"},
+		{dcgm, "", "other.service", "", "", "requires stopping dcgm.service"},
+		{dcgm, "exporter.service", "dcgm.service", "", "", "requires stopping dcgm.service, exporter.service"},
+		{dcgm, "own.service", "all", "", "", "would also stop own.service"},
+		{dcgm, "containerd.service", "all", "", "", "would also stop containerd.service"},
+		{dcgm, "multi-user.target", "all", "", "", "would also stop multi-user.target"},
+		{"/system.slice/own.service", "", "all", "", "", "process 7 (started by berth)"},
 		{"/berth/run-1", "", "all", "", "reset", ""}, // the run has another GPU
-		{"/berth/run-2", "", "all", "", "", "process 7, which berth has started"},
+		{"/berth/run-2", "", "all", "", "", "process 7 (started by berth)"},
 		{"/system.slice/cron.service", "", "all", "", "", "isn't the main process of cron.service"},
 		{"/system.slice/cron.service", "", "cron.service", "", "stop cron.service, reset, start cron.service", ""},
-		{"/system.slice/dbus.service", "", "all", "", "", "is no service that a repair may stop"},
-		{dcgm, "nvidia-fabricmanager.service", "all", "", "", "would stop nvidia-fabricmanager.service too"},
+		{"/system.slice/dbus.service", "", "all", "", "", "isn't a service that berth can stop"},
+		{dcgm, "nvidia-fabricmanager.service", "all", "", "", "would also stop nvidia-fabricmanager.service"},
 		{"/user.slice/session-1.scope", "", "all", "", "", "process 7 (holder) has the GPU open"},
 	} {
 		inSynctest(t, func(t *testing.T, h *host) {
@@ -179,7 +179,7 @@ func TestRebootOnlyInTheOrderedBoot(t *testing.T) {
 			t.Errorf("an order for an earlier boot: %+v, calls %q", result, calls)
 		}
 		if result, calls := r.order(gpu.RepairRebooting, "boot-1"), r.takeCalls(""); result == nil ||
-			result.Failure != "the node can't be rebooted: refused" || calls != "reboot" {
+			result.Failure != "can't reboot the node: refused" || calls != "reboot" {
 			t.Errorf("a refused reboot: %+v, calls %q", result, calls)
 		}
 		if result, calls := r.order(gpu.RepairRebooting, "boot-1"), r.takeCalls(""); result != nil || calls != "reboot" {
@@ -201,11 +201,11 @@ func TestRepairEndsWithATest(t *testing.T) {
 			step          gpu.RepairStep
 			failing, want string
 		}{
-			{gpu.RepairTesting, "", ": the GPU still has a fault"},
-			{gpu.RepairResetting, "reset", "reset: the reset has failed"},
-			{gpu.RepairTesting, "", ": the GPU still has a fault"},
+			{gpu.RepairTesting, "", ": GPU is still faulty"},
+			{gpu.RepairResetting, "reset", "reset: reset failed"},
+			{gpu.RepairTesting, "", ": GPU is still faulty"},
 			{gpu.RepairResetting, "", "reset: ."},
-			{gpu.RepairTesting, "test", "test: berth's test has failed: it computes nonsense."},
+			{gpu.RepairTesting, "test", "test: health check failed: it computes nonsense."},
 			{gpu.RepairTesting, "", "test: ."},
 		} {
 			r.takeCalls(step.failing)

@@ -56,7 +56,7 @@ func TestOpenRequestsAreLimited(t *testing.T) {
 				waitIdle()
 				bounded, cancelBounded := context.WithTimeout(t.Context(), time.Second)
 				defer cancelBounded()
-				if err := test.open(bounded, d); model.CodeOf(err) != model.CodeTooManyRequests || !strings.Contains(err.Error(), "which is the maximum") {
+				if err := test.open(bounded, d); model.CodeOf(err) != model.CodeTooManyRequests || !strings.Contains(err.Error(), " per run)") {
 					t.Errorf("one request too many: %v", err)
 				}
 				cancel()

@@ -31,9 +31,9 @@ func TestLogTellsTheStoryOfARun(t *testing.T) {
 				test.end(h)
 				advance(time.Minute)
 				d.stop(t)
-				lines := regexp.MustCompile(`msg="run (started|ended)".*`).FindAllString(log.String(), -1)
+				lines := regexp.MustCompile(`msg="run (started|finished)".*`).FindAllString(log.String(), -1)
 				if len(lines) != 2 || lines[0] != `msg="run started"`+names+"image="+testImage+" gpus="+uuid(0) ||
-					!strings.HasPrefix(lines[1], `msg="run ended"`+names+test.want) {
+					!strings.HasPrefix(lines[1], `msg="run finished"`+names+test.want) {
 					t.Errorf("the log is\n%s", &log)
 				}
 			})

@@ -14,7 +14,7 @@ import (
 	"berth/runtime"
 )
 
-// measure measures GPUs and runs until ctx ends, and reports idle runs, shortages, and runs above their GPU fraction.
+// measure measures GPUs and runs until ctx ends, and reports idle runs, resource pressure, and runs above their GPU fraction.
 func (a *Agent) measure(ctx context.Context) {
 	var watching sync.WaitGroup
 	defer watching.Wait()

@@ -64,7 +64,7 @@ func TestCallsToAStartingAgent(t *testing.T) {
 
 		h.cluster.configure(func() { h.cluster.deaf = true })
 		d = h.startDaemon("")
-		if err := exec(); model.CodeOf(err) != model.CodeUnavailable || !strings.Contains(err.Error(), "the cluster's assignments") {
+		if err := exec(); model.CodeOf(err) != model.CodeUnavailable || !strings.Contains(err.Error(), "waiting for the cluster") {
 			t.Errorf("without a cluster: %v", err)
 		}
 		h.cluster.applyEntry(func() { h.cluster.deaf = false })
@@ -118,16 +118,16 @@ func TestServiceErrors(t *testing.T) {
 			says   string
 		}{
 			{"no such run", nil, func() error { return exec("run-9", "sh") }, model.CodeNotFound, "alpha"},
-			{"not running yet", nil, func() error { return exec("run-2", "sh") }, model.CodeConflict, "wait until its container is running"},
+			{"not running yet", nil, func() error { return exec("run-2", "sh") }, model.CodeConflict, "once it's running"},
 			{"no command", nil, func() error { return exec("run-1") }, model.CodeInvalid, "command"},
 			{"unknown command", nil, func() error { return exec("run-1", "nonesuch") }, model.CodeInvalid, "nonesuch"},
 			{"ended meanwhile", func() { h.FailNext("Exec", runtime.ErrNotRunning) },
-				func() error { return exec("run-1", "sh") }, model.CodeConflict, "start its instance again"},
+				func() error { return exec("run-1", "sh") }, model.CodeConflict, "Start the instance again"},
 			{"runtime away", quoting("Exec", runtime.ErrUnavailable), func() error { return exec("run-1", "sh") }, model.CodeUnavailable, "berth admin node ls"},
 			{"other failure", quoting("Exec", errors.New("odd")), func() error { return exec("run-1", "sh") }, model.CodeInternal, "odd"},
 			{"nothing listens", nil, func() error { _, err := d.Dial(t.Context(), "run-1", 1234); return err }, model.CodeUnavailable, "port 1234"},
 			{"dial of no run", nil, func() error { _, err := d.Dial(t.Context(), "run-9", 1234); return err }, model.CodeNotFound, "run-9"},
-			{"logs of no run", nil, func() error { return d.Logs(t.Context(), "run-9", model.LogSpec{}, io.Discard) }, model.CodeNotFound, "has no output of this run"},
+			{"logs of no run", nil, func() error { return d.Logs(t.Context(), "run-9", model.LogSpec{}, io.Discard) }, model.CodeNotFound, "no logs for this run"},
 			{"logs of a path", nil, func() error { return d.Logs(t.Context(), "../agent.json", model.LogSpec{}, io.Discard) }, model.CodeNotFound, ""},
 			{"copy without the helper", nil, func() error { return d.CopyFrom(t.Context(), "run-1", "/x", io.Discard) }, model.CodeInvalid, "helper"},
 		} {

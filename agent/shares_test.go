@@ -43,10 +43,10 @@ func TestSharesOfTheHost(t *testing.T) {
 				t.Errorf("the reported shares are %+v, want %s with the problem %q", c.nodeReports().shares, name, problem)
 			}
 		}
-		check("data", "it isn't checked yet")
+		check("data", "not checked yet")
 		advance(5 * time.Second)
 		check("data", "")
-		check("nfs", "its file system doesn't answer")
+		check("nfs", "filesystem isn't responding")
 		c.place("run-1", needs("data"))
 		c.place("run-2", needs("nfs"))
 		waitIdle()
@@ -56,7 +56,7 @@ func TestSharesOfTheHost(t *testing.T) {
 			t.Errorf("the containers are %+v, want one with the mount %+v", specs, want)
 		}
 		if run := c.runState("run-2"); run.reason != reasonNoShare ||
-			!strings.Contains(run.message, "share nfs can't be used on node alpha: its file system doesn't answer") {
+			!strings.Contains(run.message, "share nfs is unavailable on node alpha: filesystem isn't responding") {
 			t.Errorf("the run without its share is %+v", run)
 		}
 
@@ -68,7 +68,7 @@ func TestSharesOfTheHost(t *testing.T) {
 		advance(retry.MaxBackoff)
 		check("nfs", "")
 		c.checkPhase(t, "run-2", model.PhaseRunning, reasonRunning)
-		if note := c.nodeReports().shares[1].Note; !strings.Contains(note, "nfs4 can't map owners") || !strings.HasSuffix(note, "because bpf is off") {
+		if note := c.nodeReports().shares[1].Note; !strings.Contains(note, "nfs4 doesn't support ID mapping") || !strings.HasSuffix(note, "because bpf is off") {
 			t.Errorf("the note is %q", note)
 		}
 

@@ -85,7 +85,7 @@ func TestAHeldSliceIsNotRemoved(t *testing.T) {
 		advance(time.Second)
 		h.cluster.orderSlice(uuid(0), gpu.SliceOrder{Profile: "7g.80gb", Remove: []string{slice}})
 		advance(time.Second)
-		if got, profiles := sliceableReport(h.cluster); !strings.Contains(got.Error, "still holds "+slice) || profiles != "1g.10gb" {
+		if got, profiles := sliceableReport(h.cluster); !strings.Contains(got.Error, slice+" is still in use") || profiles != "1g.10gb" {
 			t.Errorf("reported %+v with %s", got, profiles)
 		}
 		d.stop(t)

@@ -473,25 +473,25 @@ func TestEndMessages(t *testing.T) {
 		{runtime.Exit{Known: true}, model.RunReport{Phase: model.PhaseSucceeded, Reason: "exited",
 			Message: "exit code 0 after 1.5s", ExitCode: code(0), LivedMS: 1500}},
 		{runtime.Exit{Known: true, Code: 1, OOM: true}, model.RunReport{Phase: model.PhaseFailed, Reason: "child_oom_killed",
-			Message: "it exceeded its memory limit of 512 MiB: one of its processes was killed, and its main process " +
-				"ended with exit code 1 after 1.5s; give it more memory", ExitCode: code(1), OOM: true, LivedMS: 1500}},
+			Message: "out of memory (limit 512 MiB): a child process was killed, then the run " +
+				"exited with code 1 after 1.5s. Request more with --memory", ExitCode: code(1), OOM: true, LivedMS: 1500}},
 		{runtime.Exit{Known: true, OOM: true}, model.RunReport{Phase: model.PhaseSucceeded, Reason: "exited",
-			Message:  "exit code 0 after 1.5s; one of its processes was killed because the run exceeded its memory limit of 512 MiB",
+			Message:  "exit code 0 after 1.5s; a child process ran out of memory (limit 512 MiB)",
 			ExitCode: code(0), OOM: true, LivedMS: 1500}},
 		{runtime.Exit{Known: true, Code: 137, OOM: true}, model.RunReport{Phase: model.PhaseFailed, Reason: "oom_killed",
-			Message: "it exceeded its memory limit of 512 MiB after 1.5s; give it more memory", ExitCode: code(137), OOM: true, LivedMS: 1500}},
+			Message: "out of memory (limit 512 MiB) after 1.5s. Request more with --memory", ExitCode: code(137), OOM: true, LivedMS: 1500}},
 		{runtime.Exit{Known: true, Code: 1, PidsExceeded: true}, model.RunReport{Phase: model.PhaseFailed, Reason: "pids_limit_reached",
-			Message: "it reached its limit of 4096 processes and threads, and ended with exit code 1 after 1.5s; " +
-				"allow more with --pids-limit, or start fewer", ExitCode: code(1), LivedMS: 1500}},
+			Message: "hit the process and thread limit (4096) and exited with code 1 after 1.5s. " +
+				"Raise it with --pids-limit", ExitCode: code(1), LivedMS: 1500}},
 		{runtime.Exit{Known: true, PidsExceeded: true}, model.RunReport{Phase: model.PhaseSucceeded, Reason: "exited",
-			Message: "exit code 0 after 1.5s; it reached its limit of 4096 processes and threads", ExitCode: code(0), LivedMS: 1500}},
+			Message: "exit code 0 after 1.5s; hit the process and thread limit (4096)", ExitCode: code(0), LivedMS: 1500}},
 		{runtime.Exit{Known: true, Code: 139}, model.RunReport{Phase: model.PhaseFailed, Reason: "exited",
 			Message: "exit code 139 after 1.5s: segmentation fault (SIGSEGV)", ExitCode: code(139), LivedMS: 1500}},
 		{runtime.Exit{Known: true, Code: 129}, model.RunReport{Phase: model.PhaseFailed, Reason: "exited",
-			Message: "exit code 129 after 1.5s: ended by SIGHUP", ExitCode: code(129), LivedMS: 1500}},
+			Message: "exit code 129 after 1.5s: killed by SIGHUP", ExitCode: code(129), LivedMS: 1500}},
 		{runtime.Exit{Known: true, Code: 135}, model.RunReport{Phase: model.PhaseFailed, Reason: "exited",
-			Message: "exit code 135 after 1.5s: bus error (SIGBUS), which is usual when /dev/shm is full; /dev/shm had 256 MiB: " +
-				"set a larger size with --shm-size", ExitCode: code(135), LivedMS: 1500}},
+			Message: "exit code 135 after 1.5s: bus error (SIGBUS), often caused by a full /dev/shm. " +
+				"Try a larger --shm-size (currently 256 MiB)", ExitCode: code(135), LivedMS: 1500}},
 	} {
 		test.want.Run, test.want.Epoch = "run-1", epochAt(20)
 		got := step(input{assignment: wanted(model.PhaseRunning), container: exited(test.exit), now: tableNow,

@@ -157,7 +157,7 @@ func TestFailedWriteEndsRun(t *testing.T) {
 		}
 		_, err := c.Propose(context.Background(), createWorkspace("ws-1"), admin)
 		wantCode(t, err, model.CodeUnavailable)
-		if !strings.Contains(err.Error(), "request id") {
+		if !strings.Contains(err.Error(), "request ID") {
 			t.Errorf("the answer doesn't say how to retry: %v", err)
 		}
 		if err := <-c.ended; err == nil || !strings.Contains(err.Error(), "database not open") {

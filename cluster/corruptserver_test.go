@@ -43,12 +43,12 @@ func TestCorruptServerDoesNotVote(t *testing.T) {
 			cfg := cfgB
 			cfg.Store = state.New()
 			_, err := Open(cfg)
-			if err == nil || !strings.Contains(err.Error(), why) || !strings.Contains(err.Error(), "run berthd rejoin") ||
+			if err == nil || !strings.Contains(err.Error(), why) || !strings.Contains(err.Error(), "Run berthd rejoin") ||
 				strings.Contains(err.Error(), restoreAdvice) {
 				t.Errorf("want a refusal with %q and the way back, got %v", why, err)
 			}
 		}
-		refuses("wrong checksum")
+		refuses("checksum mismatch")
 		if err := os.Rename(filepath.Join(cfgB.Dir, "raft"), filepath.Join(cfgB.Dir, "raft-old")); err != nil {
 			t.Fatal(err)
 		}
@@ -102,7 +102,7 @@ func TestFailedWriteEndsOneOfThree(t *testing.T) {
 			}
 			rest := without(all, failing)
 			rest[0].propose(createWorkspace("ws-1"), admin)
-			if err := <-failing.ended; err == nil || !strings.Contains(err.Error(), "database not open") || !strings.Contains(err.Error(), "check the disk") {
+			if err := <-failing.ended; err == nil || !strings.Contains(err.Error(), "database not open") || !strings.Contains(err.Error(), "Check the disk") {
 				t.Errorf("Run of the server that can't write ended with %v", err)
 			}
 			if view, err := rest[1].Consistent(context.Background()); err != nil || view.Workspace("ws-1") == nil {

@@ -13,13 +13,13 @@ func TestExplainNoLeader(t *testing.T) {
 		silent          string
 		want            string
 	}{
-		{3, 3, "", "takes some seconds"},
-		{3, 2, "gpu-2", "takes some seconds"},
-		{3, 1, "gpu-2 and gpu-3", "2 of its 3 voters must reach each other, and this server reaches 1, itself included: start berthd on gpu-2 and gpu-3"},
+		{3, 3, "", "a few seconds"},
+		{3, 2, "gpu-2", "a few seconds"},
+		{3, 1, "gpu-2 and gpu-3", "1 of 3 voters reachable, including this server (quorum is 2). Start berthd on gpu-2 and gpu-3"},
 		{5, 2, "gpu-2 and gpu-3 and gpu-4", "3 of its 5 voters"},
 	} {
 		got := voterContact{voters: test.voters, reached: test.reached}.explain(test.silent, connectAdvice)
-		if !strings.Contains(got, test.want) || strings.Contains(got, "berthd recover") == strings.Contains(got, "some seconds") {
+		if !strings.Contains(got, test.want) || strings.Contains(got, "berthd recover") == strings.Contains(got, "a few seconds") {
 			t.Errorf("%+v: %s", test, got)
 		}
 	}

@@ -171,7 +171,7 @@ func (w *recoveredWorld) await(what string, succeeds func() bool) {
 }
 
 func isStoppedForGood(err error) bool {
-	return err != nil && strings.Contains(err.Error(), "stopped for good") && strings.Contains(err.Error(), "run berthd rejoin")
+	return err != nil && strings.Contains(err.Error(), "server disabled") && strings.Contains(err.Error(), "berthd rejoin")
 }
 
 // startAgain starts a server, and reports whether it runs. An old server may refuse to start.

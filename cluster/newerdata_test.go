@@ -19,7 +19,7 @@ func TestNewerSnapshotEndsServer(t *testing.T) {
 		f := &fsm{store: state.New(), fatal: newFatalError()}
 		err := new(savedJoinState).withAdvice(raftstore.Untrusted(f.Restore(io.NopCloser(bytes.NewReader(snapshot)))))
 		text := err.Error()
-		if strings.Contains(text, "has cluster version 99") == isDamaged || strings.Contains(text, "is damaged") != isDamaged ||
+		if strings.Contains(text, "cluster version 99") == isDamaged || strings.Contains(text, "is corrupt") != isDamaged ||
 			strings.Contains(text, restoreAdvice) != isDamaged || (f.fatal.Get() == nil) != isDamaged {
 			t.Errorf("damaged: %t: %v; fatal: %v", isDamaged, err, f.fatal.Get())
 		}

@@ -23,15 +23,15 @@ func TestCheckPeer(t *testing.T) {
 		want            string // in the error
 	}{
 		{"worker", trust.Worker, key, true, ""},
-		{"worker", trust.Worker, otherKey, true, "uses another key"},
-		{"worker", trust.Worker, otherKey, false, "uses another key"},
-		{"worker", trust.Server, key, true, "now has the role worker"},
+		{"worker", trust.Worker, otherKey, true, "doesn't match the one it joined with"},
+		{"worker", trust.Worker, otherKey, false, "doesn't match the one it joined with"},
+		{"worker", trust.Server, key, true, "is now a worker"},
 		{"server", trust.Server, otherKey, true, ""},
-		{"server", trust.Worker, key, true, "now has the role server"},
+		{"server", trust.Worker, key, true, "is now a server"},
 		{"unknown", trust.Server, key, false, ""},
-		{"unknown", trust.Server, key, true, "isn't in this cluster"},
-		{"unknown", trust.Worker, key, false, "doesn't know its cluster yet"},
-		{"unknown", trust.Worker, key, true, "isn't in this cluster"},
+		{"unknown", trust.Server, key, true, "removed from this cluster"},
+		{"unknown", trust.Worker, key, false, "still starting"},
+		{"unknown", trust.Worker, key, true, "removed from this cluster"},
 	} {
 		c := &Cluster{lifecycle: newLifecycle(), fsm: &fsm{store: store.Store}}
 		if test.isReady {

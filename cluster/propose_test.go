@@ -66,7 +66,7 @@ func TestNoLeader(t *testing.T) {
 		defer cancel()
 		_, err = c.Propose(ctx, initCluster(), system)
 		wantCode(t, err, model.CodeUnavailable)
-		if !strings.Contains(err.Error(), "nothing was done") {
+		if !strings.Contains(err.Error(), "not processed") {
 			t.Errorf("the answer doesn't say that nothing was done: %v", err)
 		}
 	})
@@ -95,7 +95,7 @@ func TestUnknownOutcomeCanBeRetried(t *testing.T) {
 		cancel()
 		err := <-failed
 		wantCode(t, err, model.CodeUnavailable)
-		if !strings.Contains(err.Error(), "safe to retry with the same request id request-1") {
+		if !strings.Contains(err.Error(), "safe to retry with the same request ID (request-1)") {
 			t.Errorf("the answer doesn't say how to retry: %v", err)
 		}
 		close(proceed)
@@ -186,7 +186,7 @@ func TestNewerCommandIsRefused(t *testing.T) {
 		c := start(t, Config{Dir: t.TempDir()})
 		c.propose(initCluster(), system)
 		_, err := c.Propose(t.Context(), &futureCommand{}, admin)
-		if model.CodeOf(err) != model.CodeConflict || !strings.Contains(err.Error(), "needs cluster version 99") {
+		if model.CodeOf(err) != model.CodeConflict || !strings.Contains(err.Error(), "requires cluster version 99") {
 			t.Errorf("got %v", err)
 		}
 	})

@@ -67,7 +67,7 @@ func TestWorkerLeavesOldServers(t *testing.T) {
 		w.updateJoinState(nodeapi.ClusterInfo{Servers: append(w.joinState.get().Servers, nodeapi.ServerAddress{Node: "recovered", Address: address})})
 		eventually(t, "the old server is refused", func() bool {
 			err := w.mesh.dialError(old.cfg.NodeID)
-			return w.mesh.client(old.cfg.NodeID) == nil && err != nil && strings.Contains(err.Error(), "from before the latest berthd recover")
+			return w.mesh.client(old.cfg.NodeID) == nil && err != nil && strings.Contains(err.Error(), "from before the cluster was recovered")
 		})
 		again, err := OpenWorker(dir, slog.New(slog.DiscardHandler))
 		if err != nil {
@@ -119,7 +119,7 @@ func TestTwoClustersFromOne(t *testing.T) {
 		}
 		for _, c := range old {
 			eventually(t, c.cfg.Name+" explains why it refuses the restored server", func() bool {
-				return strings.Contains(c.refusals.get(fresh.NodeID), "decide which data to keep")
+				return strings.Contains(c.refusals.get(fresh.NodeID), "Decide which data to keep")
 			})
 		}
 	})
@@ -131,7 +131,7 @@ func TestRecoveryWhileOthersRun(t *testing.T) {
 		all := startThree(t)
 		all[0].stop()
 		r := openRecovery(t, all[0].cfg.Dir, all[0].cfg.NodeID)
-		if err := r.CheckOthersStopped(t.Context()); err == nil || !strings.Contains(err.Error(), "still runs on host-2 ("+all[1].Address()+") and host-3 (") {
+		if err := r.CheckOthersStopped(t.Context()); err == nil || !strings.Contains(err.Error(), "still running on host-2 ("+all[1].Address()+") and host-3 (") {
 			t.Errorf("while two servers run: %v", err)
 		}
 		all[1].stop()
@@ -163,7 +163,7 @@ func TestForgedRecovery(t *testing.T) {
 		conn := tls.Client(raw, &tls.Config{InsecureSkipVerify: true, NextProtos: []string{"berth-raft"}, Certificates: []tls.Certificate{
 			{Certificate: [][]byte{forged.Certificate().Raw, forged.Authority().Raw}, PrivateKey: forged.Key()}}})
 		defer conn.Close()
-		if answer, err := io.ReadAll(conn); err != nil || !strings.Contains(string(answer), "isn't from this cluster's authority") {
+		if answer, err := io.ReadAll(conn); err != nil || !strings.Contains(string(answer), "isn't signed by this cluster's CA") {
 			t.Errorf("the server answers %q, %v", answer, err)
 		}
 		if err := c.fatal.Get(); err != nil {

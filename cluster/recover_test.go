@@ -124,7 +124,7 @@ func TestInterruptedRecovery(t *testing.T) {
 func TestNothingToRecover(t *testing.T) {
 	onMemnet(t, func(t *testing.T) {
 		log := slog.New(slog.DiscardHandler)
-		if _, err := OpenRecovery(t.TempDir(), "", log); err == nil || !strings.Contains(err.Error(), "there is no cluster in") {
+		if _, err := OpenRecovery(t.TempDir(), "", log); err == nil || !strings.Contains(err.Error(), "no cluster found in") {
 			t.Errorf("an empty directory: %v", err)
 		}
 		dir := t.TempDir()
@@ -133,7 +133,7 @@ func TestNothingToRecover(t *testing.T) {
 		}
 		c := start(t, Config{Dir: dir, NodeID: "01980000-0000-7000-8000-00000000000a"})
 		c.propose(initCluster(), system)
-		if _, err := OpenRecovery(dir, "", log); err == nil || !strings.Contains(err.Error(), "another process has it open") {
+		if _, err := OpenRecovery(dir, "", log); err == nil || !strings.Contains(err.Error(), "locked by another process") {
 			t.Errorf("while it runs: %v", err)
 		}
 		c.stop()

@@ -123,7 +123,7 @@ func TestRejoin(t *testing.T) {
 				t.Fatal(err)
 			}
 			if _, err := os.Stat(filepath.Join(cfg.Dir, nodeIDFile)); err == nil {
-				if _, err := Open(cfg); err == nil || !strings.Contains(err.Error(), "run berthd rejoin") {
+				if _, err := Open(cfg); err == nil || !strings.Contains(err.Error(), "berthd rejoin") {
 					t.Fatalf("%s: the server starts, or doesn't say how to go on: %v", name, err)
 				}
 			}
@@ -163,7 +163,7 @@ func TestServerWithoutJoinStateFile(t *testing.T) {
 			if err == nil {
 				t.Fatal("the server runs, although no leader can reach it")
 			}
-			_, address, found := strings.Cut(err.Error(), "run berthd rejoin ")
+			_, address, found := strings.Cut(err.Error(), "berthd rejoin ")
 			if !found {
 				t.Fatal(err)
 			}
@@ -208,7 +208,7 @@ func TestRejoinedServerHasNoOldVote(t *testing.T) {
 			}, &out)
 			return out.Granted, err
 		}
-		if granted, err := ask(old); err == nil || granted || !strings.Contains(err.Error(), "is for Raft server") {
+		if granted, err := ask(old); err == nil || granted || !strings.Contains(err.Error(), "wrong Raft server") {
 			t.Errorf("the vote of the lost log was given again: %v, %v", granted, err)
 		}
 		if granted, err := ask(again.raftID); err != nil || !granted {
@@ -250,7 +250,7 @@ func TestInterruptedRejoin(t *testing.T) {
 				}
 			}
 			cfg.Store = state.New()
-			if _, err := Open(cfg); err == nil || !strings.Contains(err.Error(), "run berthd rejoin") {
+			if _, err := Open(cfg); err == nil || !strings.Contains(err.Error(), "berthd rejoin") {
 				t.Fatalf("after %d of %d steps, the server starts: %v", done, len(steps), err)
 			}
 		}
@@ -281,7 +281,7 @@ func TestRejoinNeedsMajority(t *testing.T) {
 			ctx, cancel := context.WithTimeout(t.Context(), testTimeout)
 			defer cancel()
 			_, err := Rejoin(ctx, j)
-			if err == nil || !strings.Contains(err.Error(), "start berthd on "+cfgA.Listen) || !strings.Contains(err.Error(), "berthd recover on "+cfgC.Name) {
+			if err == nil || !strings.Contains(err.Error(), "Start berthd on "+cfgA.Listen) || !strings.Contains(err.Error(), "berthd recover on "+cfgC.Name) {
 				t.Errorf("without a majority: %v", err)
 			}
 		}
@@ -362,7 +362,7 @@ func TestWhoMayRejoin(t *testing.T) {
 		all := startThree(t)
 		c := all[0]
 		if _, err := Rejoin(t.Context(), rejoinConfig(all[1].restartConfig())); model.CodeOf(err) != model.CodeConflict ||
-			!strings.Contains(err.Error(), "stop berthd first") {
+			!strings.Contains(err.Error(), "Stop berthd first") {
 			t.Errorf("a running server rejoins: %v", err)
 		}
 		i, dir := c.invite(trust.Worker, 1), t.TempDir()
@@ -372,7 +372,7 @@ func TestWhoMayRejoin(t *testing.T) {
 		if err := errors.Join(CheckJoinStateKept(dir), CheckJoinStateKept(c.cfg.Dir), os.Remove(filepath.Join(dir, joinStateFile))); err != nil {
 			t.Fatal(err)
 		}
-		if err := CheckJoinStateKept(dir); err == nil || !strings.Contains(err.Error(), "run berthd rejoin ADDRESS") {
+		if err := CheckJoinStateKept(dir); err == nil || !strings.Contains(err.Error(), "berthd rejoin ADDRESS") {
 			t.Errorf("a worker without its addresses would create a cluster: %v", err)
 		}
 		if _, err := Rejoin(t.Context(), JoinConfig{Dir: dir}); err == nil || !strings.Contains(err.Error(), "berthd rejoin ADDRESS") {

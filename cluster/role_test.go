@@ -77,7 +77,7 @@ func TestRolesSwap(t *testing.T) {
 		}
 		oldCertificate.Admit = admitServers
 		if err := tryHandshake(t.Context(), second.Address(), oldCertificate); !errors.Is(err, link.ErrRefused) ||
-			!strings.Contains(err.Error(), "now has the role worker") {
+			!strings.Contains(err.Error(), "is now a worker") {
 			t.Errorf("Raft with the certificate of the former server: %v", err)
 		}
 		eventually(t, "berthd connect", func() bool {

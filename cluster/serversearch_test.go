@@ -143,7 +143,7 @@ func TestServersFoundByName(t *testing.T) {
 		all = moveServers(t, all, addresses...)
 		eventually(t, "the worker says where it has searched", func() bool {
 			text := fmt.Sprint(w.ConnectionError())
-			return strings.Contains(text, name+" = "+addresses[3]+" (not of this cluster)") && strings.Contains(text, "berthd connect")
+			return strings.Contains(text, name+" = "+addresses[3]+" (different cluster)") && strings.Contains(text, "berthd connect")
 		})
 		testNames.Store(name, ips)
 		w.waitForAddresses(t, all...)

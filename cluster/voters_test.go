@@ -128,7 +128,7 @@ func TestLeaderCutOff(t *testing.T) {
 		}
 		if err := <-answered; err == nil {
 			t.Error("a leader without a quorum acknowledged a write")
-		} else if !strings.Contains(err.Error(), "safe to retry with the same request id request-1") {
+		} else if !strings.Contains(err.Error(), "safe to retry with the same request ID (request-1)") {
 			t.Errorf("a write that a lost leader had: %v", err)
 		}
 		if res := next.propose(createWorkspace("ws-2"), by); res.Object != "ws-2" {

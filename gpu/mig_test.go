@@ -6,7 +6,7 @@ import "testing"
 func TestSelectKeepsOtherSliceableGPUs(t *testing.T) {
 	i := Inventory{Message: "first", Devices: []Info{{UUID: "a"}, {UUID: "b"}}, Sliceable: []SliceableGPU{{UUID: "a"}, {UUID: "b"}}}
 	i.Select(nil, []string{"b", "c", "c"})
-	if len(i.Sliceable) != 1 || i.Sliceable[0].UUID != "a" || i.Message != "first; [gpu] include or exclude has c, which doesn't exist on this node" {
+	if len(i.Sliceable) != 1 || i.Sliceable[0].UUID != "a" || i.Message != "first; ignoring unknown GPUs in [gpu] include or exclude: c" {
 		t.Errorf("%+v, %q", i.Sliceable, i.Message)
 	}
 }

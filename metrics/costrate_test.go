@@ -83,7 +83,7 @@ func TestPanelOfCostPerHour(t *testing.T) {
 			input = append(input, object{"series": name, "values": strings.Join(values, " ")})
 		}
 	})
-	for _, query := range queriesOfPanel(t, "Money spent per hour") {
+	for _, query := range queriesOfPanel(t, "Spend per hour") {
 		for second := 5; second < 60; second += 15 {
 			checks = append(checks, object{"expr": fmt.Sprintf("clamp_min(abs(sum(%s) - 36), 1)", query),
 				"eval_time": fmt.Sprintf("63m%ds", second), "exp_samples": []object{{"labels": "{}", "value": 1}}})

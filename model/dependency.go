@@ -16,7 +16,7 @@ type Dependency struct {
 	// NeedsResults says that the dependent could read the results of the job when it got the dependency. From then on, the
 	// dependent doesn't start without these results.
 	NeedsResults bool `json:"-" cbor:"5,keyasint,omitempty"`
-	// AreResultsLost says that the job, or a rank of its gang, had a disk when it was deleted or handed over.
+	// AreResultsLost says that the job, or a rank of its gang, had a disk when it was deleted or transferred.
 	AreResultsLost bool `json:"-" cbor:"6,keyasint,omitempty"`
 	// The API fills these fields in answers:
 	State     DependencyState `json:"state,omitempty" cbor:"-" doc:"dependency state; failed means the condition can't be met without user action. Ignored in requests"`

@@ -1,6 +1,10 @@
 package model
 
-import "strings"
+import (
+	"strings"
+
+	"berth/model/message"
+)
 
 // Status is the current state of an instance, derived from its desired state and its latest
 // run.
@@ -29,6 +33,9 @@ const (
 	MessageRunning = "container is running"
 	MessageReady   = "container is ready"
 )
+
+// Text returns the instance's message with its parts.
+func (i *Instance) Text() message.Text { return message.Split(i.Message, i.Advice) }
 
 // DescribeStatus returns the status and the message as the rest of a sentence that begins with the name of the instance,
 // such as "is running" or "failed: exit code 3". run is the latest run, and may be nil.

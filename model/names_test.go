@@ -68,7 +68,7 @@ func TestNamesLikeIDs(t *testing.T) {
 		ValidateLabel("name", id, MaxInstanceName), (&Project{Title: id, Status: ProjectActive}).Validate(),
 		(&Project{Title: strings.ToUpper("abcdef00" + id[8:]), Status: ProjectActive}).Validate(),
 	} {
-		if err == nil || !strings.Contains(err.Error(), "has the form of an id") {
+		if err == nil || !strings.Contains(err.Error(), "looks like an ID") {
 			t.Errorf("a name like an id: %v", err)
 		}
 	}

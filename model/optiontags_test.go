@@ -122,7 +122,7 @@ func TestEveryOptionArrives(t *testing.T) {
 	values := map[string]any{
 		"Image": "demo:2", "Command": []string{"a"}, "Entrypoint": []string{"b"},
 		"Env": []process.EnvVar{{Name: "A", Value: "1"}}, "Secrets": []SecretRef{{Name: "B"}},
-		"Ports": []Port{{Name: "web", Number: "80", Protocol: "HTTP"}}, "Page": WebPublic, "Probe": &Probe{Port: "80"}, "VolumePath": "/data",
+		"Ports": []Port{{Name: "web", Number: "80", Protocol: "HTTP"}}, "WebAccess": WebPublic, "Probe": &Probe{Port: "80"}, "VolumePath": "/data",
 		"Shares": []ShareMount{{"a", "/a"}}, "Init": new(false), "OnFault": FaultEvict, "Stoppable": new(false),
 	}
 	for i, o := range layerTypes[reflect.TypeFor[Spec]()] {

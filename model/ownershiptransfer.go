@@ -13,7 +13,7 @@ type TransferOwnershipRequest struct {
 }
 
 // RenderForNewOwner returns the variables, the environment and the secrets that an instance of the template has after a
-// hand-over. The public keys of the old owner are left out, and the environment is that of the template alone.
+// transfer. The public keys of the old owner are left out, and the environment is that of the template alone.
 // oldSecrets has the secret variables of the old instance. The new owner doesn't get their values. They are replaced by
 // random values, not emptied, because an empty password may let everybody in. A plain variable that was added to the
 // template later gets its default.

@@ -2,7 +2,7 @@ package model
 
 import "slices"
 
-// Reasons of a run whose container has used up a resource. While the run continues, such a reason is called a shortage.
+// Reasons of a run whose container has used up a resource. While the run continues, such a reason is called resource pressure.
 // The node of the run sets and clears the reason.
 const (
 	ReasonChildOOM    = "child_oom_killed" // a process was killed for lack of memory, but not the main process

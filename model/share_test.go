@@ -32,10 +32,10 @@ func TestSharesOfATemplate(t *testing.T) {
 		shares []ShareMount
 		says   string
 	}{
-		{[]ShareMount{{"a", "/shares/a"}, {"b", "/dataset"}}, ""}, {many[:MaxShares], ""}, {many, "at most 32"},
-		{[]ShareMount{{"a", "/data"}}, "the data directory is at /data"}, {[]ShareMount{{"a", "/data/x"}}, "the data directory"},
-		{[]ShareMount{{"a", "/shares"}, {"b", "/shares/b"}}, "share a is at /shares"},
-		{[]ShareMount{{"a", "/x/y"}, {"b", "/x"}}, "share a is at /x/y: choose another target, as in b:/TARGET"},
+		{[]ShareMount{{"a", "/shares/a"}, {"b", "/dataset"}}, ""}, {many[:MaxShares], ""}, {many, "max 32"},
+		{[]ShareMount{{"a", "/data"}}, "the data directory at /data"}, {[]ShareMount{{"a", "/data/x"}}, "the data directory"},
+		{[]ShareMount{{"a", "/shares"}, {"b", "/shares/b"}}, "share a at /shares"},
+		{[]ShareMount{{"a", "/x/y"}, {"b", "/x"}}, "share a at /x/y. Choose a different target with b:/TARGET"},
 	} {
 		template := Template{Name: "t", Kind: KindJob, Spec: Spec{Image: "demo", VolumePath: "/data", Shares: test.shares}}
 		err := template.Validate()

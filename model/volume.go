@@ -34,7 +34,7 @@ type Volume struct {
 	// Owner is the owner of the current or last instance.
 	Owner string `json:"owner,omitempty" cbor:"19,keyasint,omitempty" doc:"user who can attach, keep and delete the volume, in addition to workspace owners and admins"`
 	// Job is the id of the job or array that the volume was created for, and with which the volume expires. It is empty
-	// for the volume of an interactive instance, and after a user has attached, kept or handed over the volume.
+	// for the volume of an interactive instance, and after a user has attached, kept or transferred the volume.
 	Job       string `json:"job,omitempty" cbor:"600,keyasint,omitempty" doc:"ID of the job or array the volume is deleted with"`
 	Array     string `json:"array,omitempty" cbor:"180,keyasint,omitempty" doc:"ID of the instance's array; array volumes are omitted from lists"`
 	TrimIndex uint64 `json:"-" cbor:"602,keyasint,omitempty"` // of the node's open order to free space (TrimOrder); 0: none

@@ -43,7 +43,7 @@ func wantOutput(t *testing.T, cmd *exec.Cmd, ok bool, want string) {
 }
 
 func TestUnusableGo(t *testing.T) {
-	for script, want := range map[string]string{"exit 1": "go doesn't work", "echo": "go doesn't work", "echo go1.9.9": "Go is 1.9.9"} {
+	for script, want := range map[string]string{"exit 1": "go doesn't work", "echo": "go doesn't work", "echo go1.9.9": "found Go 1.9.9"} {
 		dir := newCheckout(t, map[string]string{"bin/go": script}, "packaging/prepare.sh")
 		wantOutput(t, exec.Command("bash", dir+"/packaging/prepare.sh", "build"), false, want)
 	}

@@ -207,7 +207,7 @@ func TestInstallScript(t *testing.T) {
 				}
 			}
 			s.record(host.query, "echo "+host.installed+"1.2.0")
-			install("berth 1.2.0 is installed already", true)
+			install("berth 1.2.0 is already installed", true)
 			s.wantCalls(host.installer)
 			s.record(host.query, "echo "+host.installed+"1.1.0")
 			install("installed berth 1.2.0", true)
@@ -216,7 +216,7 @@ func TestInstallScript(t *testing.T) {
 			install("no space", false)
 			s.wantCalls(`remove berth`, host.installer)
 			s.write("/release/"+host.file, "damaged")
-			install("doesn't have the checksum", false)
+			install("checksum mismatch", false)
 			s.wantCalls(host.installer)
 		})
 	}

@@ -67,7 +67,7 @@ type ResourcePressure struct {
 // DiskPressure says why programs can't write to the disk of a container.
 type DiskPressure int
 
-// The shortages of a disk.
+// The kinds of disk pressure.
 const (
 	DiskHasSpace    DiskPressure = iota
 	DiskFull                     // nearly no bytes are free

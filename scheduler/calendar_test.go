@@ -138,7 +138,7 @@ func TestLoopFollowsReservations(t *testing.T) {
 		}()
 		for _, advice := range []string{"3h", "2h", "90m"} {
 			synctest.Wait()
-			if run := r.View().Run("waits"); !strings.Contains(run.Message, "--max-duration "+advice+" ") {
+			if run := r.View().Run("waits"); !strings.HasSuffix(run.Message, "--max-duration "+advice) {
 				t.Errorf("want the advice %s: %s", advice, run.Message)
 			}
 			time.Sleep(time.Hour)

@@ -30,7 +30,7 @@ func (c candidate) describeGPUs() string {
 	free := len(c.freeDevices)
 	if free == 0 && c.offersNewSlice {
 		if !c.canMakeSlices() {
-			return fmt.Sprintf("waiting for a %s slice: the GPUs on %s are unavailable", kindText(d, 1), h.node.Name)
+			return fmt.Sprintf("waiting for a %s slice: the GPUs on %s are unavailable (see berth admin device ls)", kindText(d, 1), h.node.Name)
 		}
 		return fmt.Sprintf("waiting for a %s slice: %s has none free and no room to create one", kindText(d, 1), h.node.Name)
 	}

@@ -21,7 +21,7 @@ func TestClosestHost(t *testing.T) {
 // A message names neither runs nor owners that the reader may not see.
 func TestHiddenHolders(t *testing.T) {
 	all := holders{{run: "a", amount: 1000}, {run: "b", amount: 500}}
-	for n, want := range []string{"", "1 run of another workspace (1 GPU)", "2 runs of other workspaces (1.5 GPUs)"} {
+	for n, want := range []string{"", "1 run in another workspace (1 GPU)", "2 runs in other workspaces (1.5 GPUs)"} {
 		if got := describeHolders(statetest.New().View(), all[:n], gpuFilter, nil); got != want {
 			t.Errorf("%q, want %q", got, want)
 		}

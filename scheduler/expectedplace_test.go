@@ -37,9 +37,9 @@ func TestExpectedPlaces(t *testing.T) {
 	l.start("carl/last", 1, 1)
 	l.expectPlaces(
 		`: 8 GPUs of "n1", until 3h0m0s, `,
-		`next: 8 GPUs of "n1", until 6h0m0s, when a run of another workspace ends on n1`,
-		`endless: 8 GPUs of "n1", no end, when next ends on n1`,
-		`last: 0 GPUs of "", no end, endless (carl), which starts first, has no end`)
+		`next: 8 GPUs of "n1", until 6h0m0s, when a run in another workspace finishes on n1`,
+		`endless: 8 GPUs of "n1", no end, when next finishes on n1`,
+		`last: 0 GPUs of "", no end, endless (carl), which starts first, has no time limit`)
 }
 
 // Two runs end at the same time. Each waiting run names the run whose GPUs it gets.
@@ -61,14 +61,14 @@ func TestWhyOfOtherStarts(t *testing.T) {
 	l := newLab(t, 1)
 	l.start("anna/spare", 1, 8, func(c *state.CreateInstance) { c.Priority, c.Preemptible = -1, true })
 	l.start("bob/big", 1, 8)
-	l.expectPlaces(`big: 8 GPUs of "n1", no end, when spare ends on n1`)
+	l.expectPlaces(`big: 8 GPUs of "n1", no end, when spare finishes on n1`)
 
 	l = newLab(t, 1)
 	l.workspace("other", 1000)
 	l.setLimit("lab", "guaranteed-gpus=4")
 	l.start("anna/borrows", 1, 8, inWorkspace("other"))
 	l.start("bob/within", 1, 4)
-	l.expectPlaces(`within: 4 GPUs of "n1", no end, when other runs have made room on n1`)
+	l.expectPlaces(`within: 4 GPUs of "n1", no end, after runs on n1 are preempted`)
 
 	l = newLab(t, 1)
 	l.admin(&state.SetMember{Workspace: "lab", User: "bob", Role: model.RoleMember, New: true})
@@ -76,5 +76,5 @@ func TestWhyOfOtherStarts(t *testing.T) {
 	l.admin(&state.CreateReservation{ID: "res", Name: "course", Workspace: "lab",
 		User: "bob", GPUCount: 8, From: l.now.Add(10 * time.Hour), Until: l.now.Add(14 * time.Hour)})
 	l.start("carl/long", 1, 1, maxDuration(12*time.Hour))
-	l.expectPlaces(`long: 1 GPUs of "n1", until 26h0m0s, when the reservation course ends`)
+	l.expectPlaces(`long: 1 GPUs of "n1", until 26h0m0s, when reservation course ends`)
 }

@@ -230,7 +230,7 @@ func TestRetryGoesElsewhere(t *testing.T) {
 			if test.want != model.ReasonWaitingForOtherPlace {
 				return
 			}
-			if message := r.View().Instance("job").Message; !strings.Contains(message, "berth start job starts") {
+			if message := r.View().Instance("job").Message; !strings.Contains(message, "To retry now: berth start job") {
 				t.Errorf("the message lacks the command with the name of the instance: %s", message)
 			}
 			now = now.Add(model.MaxRestartDelay - model.MinRestartDelay - time.Second)

@@ -114,7 +114,7 @@ func TestSweepOf200AndSingleJobOfColleague(t *testing.T) {
 	s.settle()
 	s.enqueue("lab/ben", 1, job(1))
 	s.settle()
-	if got := s.fairShare().Summary; got != "Next is ben with ben-1: lowest score." {
+	if got := s.fairShare().Summary; got != "Next up: ben's ben-1 (lowest score)." {
 		t.Errorf("the report says %q", got)
 	}
 	s.finish("anna-1", time.Minute, 0)
@@ -129,7 +129,7 @@ func TestPeopleWithoutUseAlternate(t *testing.T) {
 	s.enqueue("lab/ben", 3, job(1))
 	s.enqueue("lab/cleo", 2, job(2))
 	s.wantOrder("anna ben cleo anna ben anna ben cleo anna")
-	if anna, ben := s.rowOf("anna").Why, s.rowOf("ben").Why; anna != "equal score, older run" || ben != "equal score, younger run" {
+	if anna, ben := s.rowOf("anna").Why, s.rowOf("ben").Why; anna != "same score, older run" || ben != "same score, newer run" {
 		t.Errorf("the reasons are %q and %q", anna, ben)
 	}
 }

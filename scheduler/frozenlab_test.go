@@ -171,7 +171,7 @@ func TestFrozenLab(t *testing.T) {
 	if idle := l.stream(48*time.Hour, 8*time.Hour, never); idle > 0 {
 		t.Errorf("%.1f GPU hours were idle while jobs waited", idle)
 	}
-	want := []string{"nb is in the way of big (bob), which has waited for 8 GPUs since 2026-01-01 12:00 UTC"}
+	want := []string{"nb is blocking big (bob), which has been waiting for 8 GPUs since 2026-01-01 12:00 UTC"}
 	if got := l.notices("anna/nb"); !slices.Equal(got, want) {
 		t.Errorf("anna was told %q", got)
 	}
@@ -225,12 +225,12 @@ func TestSiblingsOfTheFrozenLab(t *testing.T) {
 			l.node("n2", 8)
 			l.start("anna/nb", 1, 1, notebook)
 			l.start("bob/big", 2, 8)
-		}, told: "8 GPUs for each of 2 jobs"},
+		}, told: "8 GPUs per rank (2 ranks)"},
 		"a gang wants to pass": {freeze: func(l *lab) { l.start("anna/nb", 1, 1, notebook); l.start("bob/big", 1, 8) }, ranks: 2, told: "8 GPUs"},
 		"cores": {freeze: func(l *lab) {
 			l.start("anna/nb", 1, 0, notebook, cores(8))
 			l.start("bob/big", 1, 8, cores(64))
-		}, told: "64 cores"},
+		}, told: "64 CPUs"},
 		"memory": {freeze: func(l *lab) {
 			l.start("anna/nb", 1, 0, notebook, memory(1000))
 			l.start("bob/big", 1, 0, memory(640_000))
@@ -273,7 +273,7 @@ func TestSiblingsOfTheFrozenLab(t *testing.T) {
 			l.pass(3 * time.Minute)
 			l.expectRunning(true, "dora/unlimited")
 			l.expectRunning(false, "bob/big")
-			if got := l.notices("anna/nb"); len(got) != 1 || !strings.Contains(got[0], "(bob), which has waited for "+c.told+" since") {
+			if got := l.notices("anna/nb"); len(got) != 1 || !strings.Contains(got[0], "(bob), which has been waiting for "+c.told+" since") {
 				t.Errorf("anna was told %q", got)
 			}
 		})
@@ -455,7 +455,7 @@ func TestNoticeFollowsTheWaitingRun(t *testing.T) {
 		return state.InTheWayMessage(l.View(), l.runOf("anna/nb"), func(string) bool { return true })
 	}
 	l.remove("bob/big")
-	if got := inTheWay(); !strings.HasPrefix(got, "nb is in the way of quiet (carl)") {
+	if got := inTheWay(); !strings.HasPrefix(got, "nb is blocking quiet (carl)") {
 		t.Errorf("after bob has given up: %q", got)
 	}
 	l.remove("carl/quiet")
@@ -513,7 +513,7 @@ func TestNoticeHidesOtherWorkspaces(t *testing.T) {
 	l.workspace("other", 1000)
 	l.start("anna/nb", 1, 1, notebook)
 	l.start("bob/secret", 1, 8, func(c *state.CreateInstance) { c.Workspace = "other" })
-	want := []string{"nb is in the way of a run of another workspace, which has waited for 8 GPUs since 2026-01-01 12:00 UTC"}
+	want := []string{"nb is blocking a run in another workspace, which has been waiting for 8 GPUs since 2026-01-01 12:00 UTC"}
 	if got := l.notices("anna/nb"); !slices.Equal(got, want) {
 		t.Errorf("anna was told %q", got)
 	}

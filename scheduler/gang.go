@@ -43,7 +43,7 @@ func (r *round) placeOrReserveGang(request *Request) []Decision {
 	if failure.reason == nil {
 		failure = r.placeGang(ranks, decisions)
 	}
-	// To reclaim is to stop runs whose GPUs are only lent.
+	// To reclaim is to stop runs whose GPUs are only borrowed.
 	reclaiming := r.reclaimForGang(ranks, failure)
 	switch {
 	case reclaiming != nil && !reclaiming[0].HasReservedPlace: // a limit prevents the start

@@ -116,16 +116,16 @@ func TestReasons(t *testing.T) {
 		code    Code
 		message string
 	}{
-		{"no nodes", nil, Request{}, CodeWaitingForNode, "no node is registered yet"},
+		{"no nodes", nil, Request{}, CodeWaitingForNode, "waiting for a node: none has joined the cluster yet"},
 		{"busy and draining", []NodeInfo{full("a", h100), full("b", h100), closedNode(fit.NodeDraining)},
 			Request{Resources: gpus(4, "h100")}, CodeWaitingForGPU,
-			"d is draining; 2 nodes have at most 1 free H100, and the run needs 4"},
+			"d is draining; 2 nodes have at most 1 free H100 (needs 4)"},
 		{"all closed", []NodeInfo{closedNode(fit.NodeCordoned)}, Request{Resources: gpus(1, "h100")}, CodeWaitingForNode,
 			"d is cordoned"},
 		{"not ready", []NodeInfo{withChange(closedNode(fit.NodeNotReady), func(n *NodeInfo) { n.Reason = "containerd_down" })}, Request{Resources: gpus(1, "h100")},
 			CodeWaitingForNode, "d is not ready (containerd down)"},
 		{"kind on a busy node only", []NodeInfo{newTestNode("a", t4, 2), full("b", h100)}, Request{Resources: gpus(2, "h100")},
-			CodeWaitingForGPU, "a has no H100; b has only 1 free H100, and the run needs 2"},
+			CodeWaitingForGPU, "a has no H100; b has only 1 free H100 (needs 2)"},
 		{"share", []NodeInfo{withHolder(newTestNode("a", t4, 1), 600, 0)}, Request{Resources: model.Resources{GPUFraction: 500}},
 			CodeWaitingForGPU, "a has no GPU with 50% free"},
 		{"kind absent", []NodeInfo{newTestNode("a", a100, 8), newTestNode("b", t4, 2), newTestNode("c", t4, 2)}, Request{Resources: gpus(1, "h100")},
@@ -140,9 +140,9 @@ func TestReasons(t *testing.T) {
 		{"kind on a closed node waits", []NodeInfo{newTestNode("a", t4, 1), closedNode(fit.NodeUnreachable)}, Request{Resources: gpus(1, "h100")},
 			CodeWaitingForNode, "d is unreachable; a has no H100"},
 		{"kind unknown while a node is silent", []NodeInfo{newTestNode("a", t4, 1), silent}, Request{Resources: gpus(1, "h100")},
-			CodeWaitingForGPU, "a has no H100; s has reported no GPUs yet"},
+			CodeWaitingForGPU, "s has no GPU inventory yet; a has no H100"},
 		{"missing devices may come back", []NodeInfo{withChange(newTestNode("a", t4, 1), func(n *NodeInfo) { n.Devices[0].Missing = true })},
-			Request{Resources: gpus(1, "t4")}, CodeWaitingForGPU, "a has T4 that the driver doesn't list at the moment"},
+			Request{Resources: gpus(1, "t4")}, CodeWaitingForGPU, "a has T4 that the driver no longer detects"},
 		{"broken devices do", []NodeInfo{withChange(newTestNode("a", t4, 1), func(n *NodeInfo) { n.Devices[0].Health = gpu.Unhealthy })},
 			Request{Resources: gpus(1, "t4")}, CodeWaitingForGPU, "a has no free T4"},
 		{"a profile that no GPU was cut into", []NodeInfo{withChange(newTestNode("a", a100, 3), func(n *NodeInfo) {
@@ -150,66 +150,66 @@ func TestReasons(t *testing.T) {
 			n.Devices[1].Parent, n.Devices[1].Type = n.Devices[0].UUID, "A100-SXM4-80GB-MIG-3G.40GB"
 			n.Devices[2].Parent, n.Devices[2].Type = n.Devices[0].UUID, "A100-SXM4-80GB-MIG-3G.40GB"
 		})}, Request{Resources: gpus(1, "a100-sxm4-80gb-mig-1g.10gb")}, CodeKindAbsent,
-			"no node has A100-SXM4-80GB-MIG-1G.10GB: no GPU has a MIG slice of this profile; " +
-				"the cluster has 2 × A100-SXM4-80GB-MIG-3G.40GB on 1 node, 1 × A100-SXM4-80GB that can't be used (MIG is enabled)"},
+			"no node has A100-SXM4-80GB-MIG-1G.10GB (no MIG slice with this profile exists); " +
+				"the cluster has 2 × A100-SXM4-80GB-MIG-3G.40GB on 1 node, 1 × A100-SXM4-80GB (unusable: MIG is enabled)"},
 		{"a slice that is left out", []NodeInfo{withChange(newTestNode("a", a100, 2), func(n *NodeInfo) {
 			n.Devices[0].Unusable = "MIG is enabled"
 			n.Devices[1].Parent, n.Devices[1].Type, n.Devices[1].Unusable = n.Devices[0].UUID, "A100-MIG-3G.40GB", "left out by [gpu] exclude"
 		})}, Request{Resources: gpus(1, "a100-mig-3g.40gb")}, CodeKindAbsent,
-			"no node has A100-MIG-3G.40GB; the cluster has 1 × A100-MIG-3G.40GB that can't be used (left out by [gpu] exclude), " +
-				"1 × A100-SXM4-80GB that can't be used (MIG is enabled)"},
+			"no node has A100-MIG-3G.40GB; the cluster has 1 × A100-MIG-3G.40GB (unusable: left out by [gpu] exclude), " +
+				"1 × A100-SXM4-80GB (unusable: MIG is enabled)"},
 		{"count over any node", []NodeInfo{newTestNode("a", a100, 8), newTestNode("b", a100, 4)}, Request{Resources: gpus(12, "a100")},
-			CodeCountImpossible, "no node has 12 A100, the most on one node is 8; the cluster has 12 × A100-SXM4-80GB on 2 nodes"},
+			CodeCountImpossible, "no node has 12 A100 (max 8 per node); the cluster has 12 × A100-SXM4-80GB on 2 nodes"},
 		{"some nodes too small", []NodeInfo{full("a", a100), newTestNode("b", a100, 1)}, Request{Resources: gpus(2, "a100")},
-			CodeWaitingForGPU, "b has only 1 A100; a has only 1 free A100, and the run needs 2"},
+			CodeWaitingForGPU, "b has only 1 A100; a has only 1 free A100 (needs 2)"},
 		{"cores over any node", []NodeInfo{newTestNode("a", a100, 1)}, Request{Resources: model.Resources{CPUMilli: 64500}},
-			CodeResourcesImpossible, "no node offers 64.5 cores; the most is 64 cores"},
+			CodeResourcesImpossible, "no node has 64.5 CPUs (max 64 CPUs)"},
 		{"cores of a node that has reported nothing yet", []NodeInfo{withChange(newTestNode("a", "", 0), func(n *NodeInfo) {
 			n.HasReportedDevices, n.Total = false, fit.Capacity{}
-		})}, Request{Resources: model.Resources{CPUMilli: 1000}}, CodeWaitingForCPU, "a has no cores free, and the run needs 1 core"},
+		})}, Request{Resources: model.Resources{CPUMilli: 1000}}, CodeWaitingForCPU, "a has no CPUs free (needs 1 CPU)"},
 		{"memory over the nodes with the GPU",
 			[]NodeInfo{newTestNode("a", a100, 1), withChange(newTestNode("b", "", 0), func(n *NodeInfo) { n.Total.MemoryMiB *= 4 })},
 			Request{Resources: model.Resources{GPUCount: 1, MemoryMiB: 600000}},
-			CodeResourcesImpossible, "no node with 1 GPU offers 585.9 GiB of memory; the most is 512 GiB"},
+			CodeResourcesImpossible, "no node with 1 GPU has 585.9 GiB of memory (max 512 GiB)"},
 		{"storage over any node", []NodeInfo{newTestNode("a", a100, 1)}, Request{Resources: model.Resources{StorageMiB: 2000000}},
-			CodeResourcesImpossible, "no node offers 1.9 TiB of storage; the most is 1 TiB"},
+			CodeResourcesImpossible, "no node has 1.9 TiB of storage (max 1 TiB)"},
 		{"cores taken", []NodeInfo{withChange(newTestNode("a", a100, 1), func(n *NodeInfo) { n.Used.CPUMilli = 62500 })},
-			Request{Resources: model.Resources{CPUMilli: 2000}}, CodeWaitingForCPU, "a has only 1.5 cores free, and the run needs 2 cores"},
+			Request{Resources: model.Resources{CPUMilli: 2000}}, CodeWaitingForCPU, "a has only 1.5 CPUs free (needs 2 CPUs)"},
 		{"memory taken", []NodeInfo{withChange(newTestNode("a", a100, 1), func(n *NodeInfo) { n.Used.MemoryMiB = 524000 })},
-			Request{Resources: model.Resources{MemoryMiB: 1024}}, CodeWaitingForMemory, "a has only 288 MiB of memory free, and the run needs 1 GiB"},
+			Request{Resources: model.Resources{MemoryMiB: 1024}}, CodeWaitingForMemory, "a has only 288 MiB of memory free (needs 1 GiB)"},
 		{"storage taken", []NodeInfo{withChange(newTestNode("a", a100, 1), func(n *NodeInfo) { n.Used.StorageMiB = 1048000 })},
-			Request{Resources: model.Resources{StorageMiB: 1024}}, CodeWaitingForStorage, "a has only 576 MiB of storage free, and the run needs 1 GiB"},
+			Request{Resources: model.Resources{StorageMiB: 1024}}, CodeWaitingForStorage, "a has only 576 MiB of storage free (needs 1 GiB)"},
 		{"detached volumes", []NodeInfo{withChange(newTestNode("a", a100, 1), func(n *NodeInfo) { n.Used.StorageMiB, n.DetachedVolumesMiB = 1048000, 4000 })},
 			Request{Resources: model.Resources{StorageMiB: 1024}}, CodeWaitingForStorage,
-			"a has only 576 MiB of storage free, and the run needs 1 GiB; detached volumes have 3.9 GiB of storage, removing them makes room"},
+			"a has only 576 MiB of storage free (needs 1 GiB); detached volumes use 3.9 GiB (delete them to free space)"},
 		{"volume that grows too far", []NodeInfo{withChange(newTestNode("a", a100, 1), func(n *NodeInfo) { n.Used.StorageMiB = 1048000 })},
 			Request{Resources: model.Resources{StorageMiB: 1025}, Node: "a", ExistingVolumeMiB: 448}, CodeWaitingForStorage,
-			"a has only 1 GiB of storage free, and the run needs 1.001 GiB"},
+			"a has only 1 GiB of storage free (needs 1.001 GiB)"},
 		{"no sharing", []NodeInfo{withChange(newTestNode("a", t4, 1), func(n *NodeInfo) { n.AllowsSharing = false }), newTestNode("b", a100, 1)},
 			Request{Resources: model.Resources{GPUCount: 1, GPUType: "t4", GPUFraction: 500}}, CodeSharingOff,
-			"no node with T4 allows sharing: ask for whole GPUs, or set [gpu] sharing on a node"},
+			"GPU sharing is disabled on all nodes with T4. Request whole GPUs, or enable [gpu] sharing on a node"},
 		{"no sharing here", []NodeInfo{withChange(newTestNode("a", t4, 1), func(n *NodeInfo) { n.AllowsSharing = false }), full("b", t4)},
 			Request{Resources: model.Resources{GPUCount: 4, GPUFraction: 500}}, CodeWaitingForGPU,
-			"a has only 1 GPU; b has only 1 GPU with 50% free, and the run needs 4"},
+			"a has only 1 GPU; b has only 1 GPU with 50% free (needs 4)"},
 		{"sharing unknown while a node is silent", []NodeInfo{silent}, Request{Resources: model.Resources{GPUCount: 1, GPUFraction: 500}},
-			CodeWaitingForGPU, "s has reported no GPUs yet"},
+			CodeWaitingForGPU, "s has no GPU inventory yet"},
 		{"unusable", []NodeInfo{withChange(newTestNode("a", t4, 2), func(n *NodeInfo) { n.Devices[0].Unusable = "left out by [gpu] exclude" })},
 			Request{Resources: gpus(2, "t4")}, CodeCountImpossible,
-			"no node has 2 T4, the most on one node is 1; the cluster has 1 × T4 on 1 node, 1 × T4 that can't be used (left out by [gpu] exclude)"},
+			"no node has 2 T4 (max 1 per node); the cluster has 1 × T4 on 1 node, 1 × T4 (unusable: left out by [gpu] exclude)"},
 		{"all unusable", []NodeInfo{full("b", h100), withChange(newTestNode("a", h100, 1), func(n *NodeInfo) { n.Devices[0].Unusable = "MIG is on" })},
 			Request{Resources: gpus(2, "h100")}, CodeWaitingForGPU,
-			"a has H100 that can't be used (MIG is on); b has only 1 free H100, and the run needs 2"},
+			"a has only unusable H100 (MIG is on); b has only 1 free H100 (needs 2)"},
 		{"volume on a busy node", []NodeInfo{full("a", h100), newTestNode("b", h100, 8)}, Request{Resources: gpus(2, "h100"), Node: "a"},
-			CodeWaitingForGPU, "b is not the node of the volume; a has only 1 free H100, and the run needs 2"},
+			CodeWaitingForGPU, "b has no access to the volume; a has only 1 free H100 (needs 2)"},
 		{"volume on a node that is gone", []NodeInfo{newTestNode("b", h100, 8)}, Request{Node: "a"},
-			CodeWaitingForVolume, "its volume is on node a, which is not in the cluster: no other node can take it now"},
+			CodeWaitingForVolume, "waiting for node a, which stores its volume but is no longer in the cluster. No other node can take the volume right now"},
 		{"volume on a node that takes no runs",
 			[]NodeInfo{withChange(newTestNode("a", h100, 8), func(n *NodeInfo) { n.Status = fit.NodeDraining }), newTestNode("b", h100, 8)},
 			Request{Resources: gpus(2, "h100"), Node: "a"}, CodeWaitingForVolume,
-			"its volume is on node a, which is draining: no other node can take it now"},
+			"waiting for node a, which stores its volume but is draining. No other node can take the volume right now"},
 		{"volume where it can never run", []NodeInfo{newTestNode("a", t4, 8), newTestNode("b", h100, 8)}, Request{Resources: gpus(2, "h100"), Node: "a"},
 			CodeWaitingForVolume,
-			"its volume is on node a, which has no H100: no other node can take it now"},
+			"waiting for node a, which stores its volume but has no H100. No other node can take the volume right now"},
 	} {
 		got := placeAll(clusterInfo{Nodes: test.nodes}, []Request{test.request})[0]
 		if got.Reason == nil {
@@ -429,12 +429,12 @@ func TestMissingText(t *testing.T) {
 		code Code
 		want string
 	}{
-		{freeResources{1, 1999, 1023}, CodeWaitingForGPU, "2 GPUs are free there (now 1)"},
-		{freeResources{2, 1999, 1023}, CodeWaitingForCPU, "2 cores are free there (now 1.999 cores)"},
-		{freeResources{2, 2000, 1023}, CodeWaitingForMemory, "1 GiB of memory is free there (now 1023 MiB of memory)"},
-		{freeResources{2, 2000, 1024}, CodeWaitingForStorage, "512 MiB of storage is free there"},
+		{freeResources{1, 1999, 1023}, CodeWaitingForGPU, "2 GPUs; 1 free now"},
+		{freeResources{2, 1999, 1023}, CodeWaitingForCPU, "2 CPUs; 1.999 CPUs free now"},
+		{freeResources{2, 2000, 1023}, CodeWaitingForMemory, "1 GiB of memory; 1023 MiB free now"},
+		{freeResources{2, 2000, 1024}, CodeWaitingForStorage, "512 MiB of storage"},
 	} {
-		d := demand{request: &Request{Resources: model.Resources{GPUCount: 2, CPUMilli: 2000, MemoryMiB: 1024, StorageMiB: 512}}, count: 2}
+		d := demand{request: &Request{Resources: model.Resources{GPUCount: 2, CPUMilli: 2000, MemoryMiB: 1024, StorageMiB: 512}}, count: 2, milli: 1000}
 		if code, needed, now := d.missing(fit.CapacityOf(&d.request.Resources), &c.free); code != c.code || needed+now != c.want {
 			t.Errorf("%+v: %s %q, want %s %q", c.free, code, needed+now, c.code, c.want)
 		}

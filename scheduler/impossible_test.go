@@ -27,7 +27,7 @@ func TestNumberOfPlacesInAMessage(t *testing.T) {
 		}
 		places["0"] = slices.Clone(names)
 		text := sharesText(names, places)
-		if strings.Contains(text, "7 and ") != hasMore || strings.Contains(text, "berth share ls shows") != hasMore {
+		if strings.Contains(text, "7 and ") != hasMore || strings.Contains(text, "berth share ls") != hasMore {
 			t.Errorf("%d: %s", n, text)
 		}
 	}

@@ -37,7 +37,7 @@ type keptRoom struct {
 	start     time.Time // when the limit allows the run at the latest; zero: unknown
 }
 
-// waitForRoom tries to keep room for a run that a shortage holds back: a GPU limit has some room, but too little for
+// waitForRoom tries to keep room for a run that a shortfall holds back: a GPU limit has some room, but too little for
 // this run. waitForRoom returns the limit that denies the run.
 //
 // The result is nil if the limit allows the single run, even if the whole gang exceeds the limit: placeRank finds the
@@ -80,7 +80,7 @@ func (r *limitRooms) keepRoom(run *model.Run, request *Request, shortfall *state
 	}
 }
 
-// findLimitBlockers returns the runs whose end makes up for a shortage; nil: too few runs are expected to end soon.
+// findLimitBlockers returns the runs whose end makes up for a shortfall; nil: too few runs are expected to end soon.
 // The user's own runs don't count. Otherwise a user could keep the whole limit idle at the price of one small run.
 func (r *limitRooms) findLimitBlockers(request *Request, shortfall *state.GPUShortfall) []*allocation {
 	var all []*allocation

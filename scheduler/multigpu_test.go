@@ -25,9 +25,9 @@ func TestGPUsThatWorkOnlyAlone(t *testing.T) {
 	}{
 		"one GPU":      {node(1, 1, ""), Request{Resources: gpus(1, "")}, "GPU-a-00"},
 		"another pair": {node(4, 2, ""), Request{Resources: gpus(2, "")}, "GPU-a-02 GPU-a-03"},
-		"no pair":      {node(2, 1, ""), Request{Resources: gpus(2, "")}, "waiting_for_gpu a has 1 of 2 GPUs with a fault that allows only runs with one GPU"},
+		"no pair":      {node(2, 1, ""), Request{Resources: gpus(2, "")}, "waiting_for_gpu a has 1 of 2 GPUs limited to single-GPU runs"},
 		"busy pair":    {withHolder(node(3, 1, ""), 1000, 2), Request{Resources: gpus(2, "")}, "waiting_for_gpu a has only 1 free GPU"},
-		"gang member":  {node(1, 1, ""), Request{Resources: gpus(1, ""), IsGangRank: true}, "it waits for a repair"},
+		"gang member":  {node(1, 1, ""), Request{Resources: gpus(1, ""), IsGangRank: true}, "waiting for a GPU repair"},
 		"observe":      {node(2, 2, model.FaultObserve), Request{Resources: gpus(2, "")}, "GPU-a-00 GPU-a-01"},
 	} {
 		decision, got := placeAll(clusterInfo{Nodes: []NodeInfo{c.node}}, []Request{c.request})[0], ""
@@ -46,7 +46,7 @@ func TestGPUsThatWorkOnlyAlone(t *testing.T) {
 func TestRunWaitsForATestedGPU(t *testing.T) {
 	node := withChange(newTestNode("a", t4, 2), func(n *NodeInfo) { n.Devices[0].Reason = gpu.ReasonChecking })
 	h, d := newHost(&node), newDemand(&Request{Resources: gpus(2, "")})
-	if text := d.candidateOn(&h).describeGPUs(); d.fitsOn(&h) || !strings.HasSuffix(text, "needs 2 (1 more after a test of the GPUs)") {
+	if text := d.candidateOn(&h).describeGPUs(); d.fitsOn(&h) || !strings.HasSuffix(text, "has 1 of 2 free (1 in a health check)") {
 		t.Errorf("the run fits, or waits because %s", text)
 	}
 	if idle := h.withoutRuns(d); !d.fitsOn(&idle) {

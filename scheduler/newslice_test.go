@@ -38,7 +38,7 @@ func TestRunsWaitForTheGPUOfANewSlice(t *testing.T) {
 		change func(*gpu.Device)
 		want   string // part of the description
 	}{
-		{func(d *gpu.Device) { d.Health, d.Severity = gpu.Unhealthy, gpu.Broken }, "its GPUs can't be used now: berth admin device ls"},
+		{func(d *gpu.Device) { d.Health, d.Severity = gpu.Unhealthy, gpu.Broken }, "the GPUs on a are unavailable (see berth admin device ls)"},
 		{func(d *gpu.Device) { d.Missing = true }, ""},
 	} {
 		host := withChange(newTestNode("a", "A100-SXM4-80GB", 1), func(n *NodeInfo) {

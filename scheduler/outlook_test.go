@@ -60,7 +60,7 @@ func TestExpectedStartsCountTheRunsAhead(t *testing.T) {
 	l.start("carl/pair", 2, 4, maxDuration(3*time.Hour))
 	l.start("carl/endless", 1, 8)
 	l.start("carl/last", 1, 1)
-	l.expectQueue("2 pair-0: in 3h0m0s", "3 pair-1: in 3h0m0s", "4 endless: in 6h0m0s", "5 last: endless (carl), which starts first, has no end")
+	l.expectQueue("2 pair-0: in 3h0m0s", "3 pair-1: in 3h0m0s", "4 endless: in 6h0m0s", "5 last: endless (carl), which starts first, has no time limit")
 	want := []model.Blocker{{Name: "first", Owner: "anna", Node: "n1", Holds: "8 GPUs", EndsBy: l.now.Add(time.Hour), Run: l.runOf("anna/first").ID}}
 	if got := l.entry("carl/pair").InTheWay; !slices.Equal(got, want) {
 		t.Errorf("in the way: %+v", got)
@@ -73,19 +73,19 @@ func TestQueueOfTheFrozenLab(t *testing.T) {
 	l.start("anna/nb", 1, 1, notebook)
 	l.start("bob/big", 1, 8)
 	l.start("carl/small", 1, 1)
-	l.expectQueue("1 big: nb (anna) and 1 other run have no end", "2 small: in 3m0s")
-	if got := l.entry("carl/small").InTheWay; len(got) != 1 || got[0].Name != "big" || got[0].Holds != "a reserved place" {
+	l.expectQueue("1 big: nb (anna) and 1 other run have no known end time", "2 small: in 3m0s")
+	if got := l.entry("carl/small").InTheWay; len(got) != 1 || got[0].Name != "big" || got[0].Holds != "reserved resources" {
 		t.Errorf("in the way: %+v", got)
 	}
 	l.remove("carl/small")
-	l.expectQueue("1 big: nb (anna) has no end")
+	l.expectQueue("1 big: nb (anna) has no time limit")
 	l.deleteAt("anna/nb", l.now.Add(500*time.Hour))
 	l.expectQueue("1 big: in 500h0m0s")
 	l.deleteAt("anna/nb", l.now.Add(501*time.Hour))
-	l.expectQueue("1 big: the end of nb (anna) was postponed before")
+	l.expectQueue("1 big: nb (anna) has been extended and may be extended again")
 	l.admin(&state.UpdateWorkspace{ID: "lab", Limits: model.LimitChanges{DailyBudget: model.Some(int64(0))}})
 	l.settle()
-	l.expectQueue("0 big: it isn't in the queue yet: " + l.runOf("bob/big").Message)
+	l.expectQueue("0 big: not queued yet: " + l.runOf("bob/big").Message)
 }
 
 func TestQueueHidesOtherWorkspaces(t *testing.T) {
@@ -93,7 +93,7 @@ func TestQueueHidesOtherWorkspaces(t *testing.T) {
 	l.workspace("other", 1000)
 	l.start("anna/secret", 1, 1, notebook, inWorkspace("other"))
 	l.start("bob/big", 1, 8)
-	l.expectQueue("1 big: a run of another workspace has no end")
+	l.expectQueue("1 big: a run in another workspace has no time limit")
 	if got := l.entry("bob/big").InTheWay; !slices.Equal(got, []model.Blocker{{Node: "n1", Holds: "1 GPU", Run: l.runOf("anna/secret").ID}}) {
 		t.Errorf("in the way: %+v", got)
 	}
@@ -118,7 +118,7 @@ func TestReadersShareASimulation(t *testing.T) {
 	}
 	first, forAll := read(l.now, "nobody")
 	second, forBob := read(l.now, "anna")
-	if first != second || forAll != "secret (anna) has no end" || forBob != "a run of another workspace has no end" {
+	if first != second || forAll != "secret (anna) has no time limit" || forBob != "a run in another workspace has no time limit" {
 		t.Errorf("shared: %t, %q, %q", first == second, forAll, forBob)
 	}
 	if later, _ := read(l.now.Add(time.Second), "anna"); later == first {
@@ -148,7 +148,7 @@ func TestNoPreemptionDuringATestOfGPUs(t *testing.T) {
 		setFreeGPUs(gpu.Unhealthy, gpu.ReasonChecking)
 		l.start("bob/next", 1, 4)
 		l.expectRunning(false, "bob/next")
-		if message := l.runOf("bob/next").Message; !strings.HasSuffix(message, "GPUs there are being tested") {
+		if message := l.runOf("bob/next").Message; !strings.HasSuffix(message, "(GPU health check in progress)") {
 			t.Errorf("the run waits because %s", message)
 		}
 		setFreeGPUs(gpu.Healthy, "")
@@ -177,7 +177,7 @@ func TestExpectedStartAfterADrain(t *testing.T) {
 	}
 	l.admin(&state.DrainDevice{UUID: uuid, Until: l.now.Add(3 * time.Hour)})
 	l.start("anna/all", 1, 8)
-	if e := l.entry("anna/all"); !e.StartsAt.Equal(l.now.Add(3*time.Hour)) || !strings.HasPrefix(e.Why, "when the drain of GPU ") {
+	if e := l.entry("anna/all"); !e.StartsAt.Equal(l.now.Add(3*time.Hour)) || !strings.HasPrefix(e.Why, "when the drain on GPU ") {
 		t.Errorf("with an end: %+v", e)
 	}
 	l.admin(&state.DrainDevice{UUID: uuid, Source: "dcgm", Reason: "Xid 48"})
@@ -298,7 +298,7 @@ func TestAdviceIsTrue(t *testing.T) {
 			var got []string
 			all := l.entry("carl/mine").Advice
 			// The message of a run that waits for a reservation has the only advice for a max duration.
-			if hint := regexp.MustCompile(`with (--max-duration \w+) it would start now`).FindStringSubmatch(l.runOf("carl/mine").Message); hint != nil {
+			if hint := regexp.MustCompile(`would start now with (--max-duration \w+)`).FindStringSubmatch(l.runOf("carl/mine").Message); hint != nil {
 				all = append(all, model.Advice{Flags: hint[1]})
 			}
 			for _, advice := range all {
@@ -354,7 +354,7 @@ func TestLongQueueHasPositions(t *testing.T) {
 		l.admin(c)
 	}
 	l.settle()
-	if got := l.queue(); got[399] != "400 job-407: in 50h0m0s" || got[400] != "401 job-408: too many runs start or end before it" {
+	if got := l.queue(); got[399] != "400 job-407: in 50h0m0s" || got[400] != "401 job-408: too many runs ahead to estimate" {
 		t.Errorf("the queue ends with %q", got[399:])
 	}
 }

@@ -7,7 +7,7 @@ import (
 	"berth/state"
 )
 
-// GPUs are lent in two cases: a run uses them beyond the guarantee of its workspace, or has passed a waiting run that is
+// GPUs are borrowed in two cases: a run uses them beyond the guarantee of its workspace, or has overtaken a queued run that is
 // overdue (model/overtaking.go).
 //
 // A run with a claim to borrowed GPUs that fits nowhere reclaims them: the runs in its way, the victims, are warned and then

@@ -147,7 +147,7 @@ func TestStorageInView(t *testing.T) {
 	if d := r.dryRun(scheduler.NewPlanner(), large); d.Reason == nil || d.Reason.Code != scheduler.CodeWaitingForStorage {
 		t.Errorf("a MiB more than the rest of the disk: %+v", d)
 	}
-	const detached = "; detached volumes have 1000 MiB of storage"
+	const detached = "; detached volumes use 1000 MiB"
 	if d := r.dryRun(scheduler.NewPlanner(), large); d.Reason == nil || !strings.Contains(d.Reason.Message, detached) {
 		t.Errorf("the reason %+v lacks %q", d.Reason, detached)
 	}

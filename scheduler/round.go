@@ -176,7 +176,7 @@ func (r *round) place(request *Request) Decision {
 }
 
 // findPlace tries, in this order: free resources, reserved resources (backfill), a new MIG slice, borrowed GPUs, and a new
-// reserved place. reclaim.go says which GPUs are lent.
+// reserved place. reclaim.go says which GPUs are borrowed.
 func (r *round) findPlace(request *Request) Decision {
 	if reason := r.limitRooms.checkKept(request); reason != nil {
 		return Decision{Run: request.Run, Reason: reason}

@@ -27,20 +27,20 @@ func TestPlacementByShares(t *testing.T) {
 		{"one node has it", []NodeInfo{withShares("a"), withShares("b", imagenet)}, "", []string{"imagenet"}, "b", "", ""},
 		{"one node has both", []NodeInfo{withShares("a", imagenet), withShares("b", imagenet, faces)}, "vision", []string{"faces", "imagenet"}, "b", "", ""},
 		{"no node has it", []NodeInfo{withShares("a", imagenet), withShares("b", imagenet, faces)}, "", []string{"coco"}, "", CodeShareAbsent,
-			"no node has the share coco for this workspace; imagenet is on a, b"},
+			"share coco isn't available to this workspace on any node; imagenet is on a, b"},
 		{"there are none", []NodeInfo{withShares("a")}, "", []string{"coco"}, "", CodeShareAbsent,
-			"no node has the share coco for this workspace; there are no shares for it"},
+			"share coco isn't available to this workspace on any node; the workspace has no shares"},
 		{"for another workspace", []NodeInfo{withShares("a", faces)}, "audio", []string{"faces"}, "", CodeShareAbsent,
-			"no node has the share faces for this workspace; there are no shares for it"},
+			"share faces isn't available to this workspace on any node; the workspace has no shares"},
 		{"for a slug that a user has chosen", []NodeInfo{withShares("a", model.Share{Name: "faces", Workspaces: []string{"chosen"}})},
 			"chosen", []string{"faces"}, "", CodeShareAbsent,
-			"no node has the share faces for this workspace; there are no shares for it. A user has chosen the slug chosen, " +
-				"so shares for this slug count only after a cluster admin has checked the owners: berth workspace set chosen --confirm-slug"},
+			"share faces isn't available to this workspace on any node; the workspace has no shares. To use shares granted to the slug chosen, " +
+				"a cluster admin must verify the workspace's owners and run: berth workspace set chosen --confirm-slug"},
 		{"apart", []NodeInfo{withShares("a", imagenet), withShares("b", faces)}, "vision", []string{"imagenet", "faces"}, "", CodeShareAbsent,
-			"no node has all shares of the run; faces is on b; imagenet is on a"},
+			"no single node has all the requested shares; faces is on b; imagenet is on a"},
 		{"unavailable", []NodeInfo{withShares("a"), withShares("b", broken)}, "", []string{"imagenet"}, "", CodeWaitingForShare,
-			"a has no share imagenet; b has the share imagenet, which is unavailable (nothing is mounted)"},
-		{"unknown while a node is silent", []NodeInfo{silent}, "", []string{"imagenet"}, "", CodeWaitingForShare, "s has no share imagenet"},
+			"a is missing share imagenet; b is unable to access share imagenet (nothing is mounted)"},
+		{"unknown while a node is silent", []NodeInfo{silent}, "", []string{"imagenet"}, "", CodeWaitingForShare, "s is missing share imagenet"},
 	} {
 		var mounts []model.ShareMount
 		for _, name := range test.needs {

@@ -207,7 +207,7 @@ func (s *scene) command(line string) string {
 		s.admin(&state.UpdateWorkspace{ID: words[1], Limits: model.LimitChanges{DailyBudget: model.Some(cents)}})
 	case "pass":
 		s.now = s.now.Add(span(words[1]))
-		if _, sweeps := args["tick"]; sweeps {
+		if _, ticks := args["tick"]; ticks {
 			s.must(model.RoleSystem, "system", &state.Tick{})
 		}
 		s.settle()

@@ -44,7 +44,7 @@ const overdueRetryDelay = time.Second
 const recheckInterval = 20 * time.Second
 
 // timeUntilDue returns when a waiting run may get a place without any change: when a reserved place may have ended, at
-// the next delayed restart, when a run must give back GPUs that are guaranteed to another workspace ("lent" GPUs), after
+// the next delayed restart, when a run must give back GPUs that are guaranteed to another workspace (borrowed GPUs), after
 // a late or failed order for a MIG slice, after a failed move, or at the end of the UTC day, when budgets start again.
 func timeUntilDue(view state.View, now time.Time) (d time.Duration, ok bool) {
 	consider := func(left time.Duration) {

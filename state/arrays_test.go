@@ -70,10 +70,10 @@ func TestArrayRunsFailedTasksAgain(t *testing.T) {
 	w.end(2, "failed exit=3")
 	w.want("stop s_6 by=bob", "denied")
 	w.want("stop s_6 by=ann", "] ok")
-	w.want("delete s_4 by=ann", "is a job of array s")
-	w.want("restart s run=x by=ann", "berth start s runs the failed")
+	w.want("delete s_4 by=ann", "specify the whole array (s)")
+	w.want("restart s run=x by=ann", "canceled tasks: berth start s")
 	w.start(4, 0)
-	if out := w.end(4, "failed exit=2"); !strings.Contains(out, "array.ended s: array s has ended: 1 of 4 succeeded, 2 failed, 1 cancelled") {
+	if out := w.end(4, "failed exit=2"); !strings.Contains(out, "array.ended s: array s finished: 1 of 4 succeeded, 2 failed, 1 canceled") {
 		t.Fatal(out)
 	}
 	w.wantStates("sffc", model.StatusFailed, model.ReasonTasksFailed)
@@ -83,16 +83,16 @@ func TestArrayRunsFailedTasksAgain(t *testing.T) {
 	}
 	w.want("restore")
 	w.want("start s_4 by=bob", "denied")
-	w.want("start s_4 by=ann", "run 2 of instance s_4")
+	w.want("start s_4 by=ann", "run 2 of s_4")
 	w.wantStates("sfqc", model.StatusPending, model.ReasonWaitingForPlacement)
-	w.want("start s by=ann", "run 2 of instance s_2")
+	w.want("start s by=ann", "run 2 of s_2")
 	w.wantStates("sqqw", model.StatusPending, model.ReasonWaitingForPlacement)
 	for _, number := range []int{2, 4, 6} {
 		w.start(number, 0)
 		w.end(number, "succeeded exit=0")
 	}
 	w.wantStates("ssss", model.StatusStopped, model.ReasonExited)
-	w.want("start s by=ann", "all 4 jobs of array s have succeeded")
+	w.want("start s by=ann", "all tasks in array s already succeeded")
 }
 
 func TestOneEntryCancelsOrDeletesArray(t *testing.T) {
@@ -106,14 +106,14 @@ func TestOneEntryCancelsOrDeletesArray(t *testing.T) {
 	w.want("stop s by=ann", "run.stop_requested")
 	w.wantStates("qccccccccccc", model.StatusRunning, "stopping")
 	w.want("start s by=ann", "still stopping")
-	if out := w.end(0, "stopped"); !strings.Contains(out, "0 of 12 succeeded, 12 cancelled; stopped by ann (cancelled)") {
+	if out := w.end(0, "stopped"); !strings.Contains(out, "0 of 12 succeeded, 12 canceled; stop requested by ann (cancelled)") {
 		t.Fatal(out)
 	}
 	w.want("start s by=ann")
 	w.start(1, 0)
 	w.want("delete s by=ann")
 	w.want("create t name=s kind=job run=r by=bob array=0-1", "] ok t")
-	if out := w.want(fmt.Sprintf("report n1 run=%s:stopped", w.store.View().Instance("s_1").Run)); !strings.Contains(out, "instance s is gone") {
+	if out := w.want(fmt.Sprintf("report n1 run=%s:stopped", w.store.View().Instance("s_1").Run)); !strings.Contains(out, "instance.gone s:") {
 		t.Fatal(out)
 	}
 }
@@ -149,7 +149,7 @@ func TestArrayBudget(t *testing.T) {
 	w := newArrayWorld(t, "\nprice gpu:A100=3.60", "array=0-3 most=600 budget=1.25")
 	w.start(0, 0) // each task reserves 10 minutes
 	w.start(1, 1)
-	w.want("place <2>@n1/GPU-2", "the budget of array s can't pay for this run")
+	w.want("place <2>@n1/GPU-2", "but array s has")
 	w.want("create other kind=job gpus=1 run=o1 by=ann on=n1/GPU-3", "run.assigned")
 	w.want("clock 30m")
 	w.end(0, "succeeded exit=0 lived=4m")
@@ -161,7 +161,7 @@ func TestArrayBudget(t *testing.T) {
 		t.Fatal("the budget was lowered below the reserved money")
 	}
 	w.want("clock 2h")
-	if out := w.end(2, "stopped reason=lease_expired lived=61m"); !strings.Contains(out, "its budget pays for no more, $1.20 are spent") {
+	if out := w.end(2, "stopped reason=lease_expired lived=61m"); !strings.Contains(out, "budget exhausted ($1.20 spent)") {
 		t.Fatal(out)
 	}
 	w.wantStates("ssfc", model.StatusFailed, string(model.CodeArrayBudget))
@@ -193,7 +193,7 @@ func TestArrayBudgetIsShared(t *testing.T) {
 func TestArrayTaskWaitsForWholePortion(t *testing.T) {
 	w := newArrayWorld(t, "\nprice gpu:A100=3.60", "array=0-1 budget=0.72")
 	w.start(0, 0)
-	w.want("place <1>@n1/GPU-1", "the run needs at least $0.60")
+	w.want("place <1>@n1/GPU-1", "needs at least $0.60")
 	w.want("clock 10m")
 	w.end(0, "succeeded exit=0 lived=5m")
 	w.start(1, 1)
@@ -205,7 +205,7 @@ func TestArraysLeaveSpaceToOthers(t *testing.T) {
 	w.want("stop s by=ann")
 	used, _ := spaceOf(w.store.View(), spaceUse{workspace: "w0", kind: spaceObjects}, "")
 	setSpaceLimit(t, spaceObjects, used.Bytes+ArrayWindow*rowSpace)
-	w.want("start s by=ann", "instance s_7")
+	w.want("start s by=ann", "of s_7 created")
 	w.want("create other kind=job gpus=1 run=o1 by=bob", "] ok other")
 }
 

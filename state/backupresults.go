@@ -117,7 +117,7 @@ func (t *entryTx) outdateResults(volume string) {
 	}
 }
 
-// withdrawResults hides the outdated results of a volume that is handed over, because they may have files that the previous owner
+// withdrawResults hides the outdated results of a volume that is transferred, because they may have files that the previous owner
 // has deleted.
 func (t *entryTx) withdrawResults(v *model.Volume) {
 	for b := range backupsOf(t, ResultsOf(v.ID)) {

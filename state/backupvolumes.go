@@ -191,7 +191,7 @@ func (t volumeRules) requireBackup(id string) (*model.Backup, *model.Volume, err
 	return nil, nil, model.Errorf(model.CodeNotFound, "backup %.40q not found", id)
 }
 
-// withdrawBackups hides the backups of a volume that is handed over, because they may have files that the previous owner has
+// withdrawBackups hides the backups of a volume that is transferred, because they may have files that the previous owner has
 // deleted, such as tokens. A backup that equals the volume stays.
 func (t volumeRules) withdrawBackups(v *model.Volume) {
 	t.cancelOpenBackup(v.Subject())

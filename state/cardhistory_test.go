@@ -198,7 +198,7 @@ func TestReportsAboutCards(t *testing.T) {
 		{Device: "GPU-1", Health: gpu.Healthy, Notices: []gpu.Notice{{Reason: gpu.ReasonReplace}, {Reason: "slow"}}},
 	}}}, Caller{Role: model.RoleNode, Principal: "n1"})
 	v := w.store.View()
-	want := gpu.Notice{Reason: gpu.ReasonHealthCheckFailed, Text: message.New("berth's test has failed, a wrong sum")}
+	want := gpu.Notice{Reason: gpu.ReasonHealthCheckFailed, Text: message.New("health check failed: a wrong sum")}
 	if c := CardOf(v, "GPU-0", v.At()); c.Faults != 1 || !slices.Contains(c.Entries[1].Findings, want) {
 		t.Errorf("after a failed test: %+v", c)
 	}

@@ -112,7 +112,7 @@ type GPUShortfall struct {
 	MissingMilli int64
 }
 
-// FindGPUShortfall returns the shortage that holds back a run with its whole gang. The result is nil if no limit holds
+// FindGPUShortfall returns the shortfall that holds back a run with its whole gang. The result is nil if no limit holds
 // the run back, if the limit has no room at all, or if the end of other users' runs with GPUs wouldn't help.
 func FindGPUShortfall(in memdb.Reader, run *model.Run) (shortfall *GPUShortfall) {
 	var needs RunTotals

@@ -113,7 +113,7 @@ func TestExpiryOfAnArrayLeavesNoBackup(t *testing.T) {
 
 func TestTaskKeepsLastBackups(t *testing.T) {
 	w, good := stoppedWithBackup(t)
-	const denied = "only a cluster admin"
+	const denied = "denied: only cluster admins"
 	w.want("RemoveBackup by=ann ID="+good, denied)
 	var wiped []string
 	for range recentBackups + 1 {
@@ -121,13 +121,13 @@ func TestTaskKeepsLastBackups(t *testing.T) {
 	}
 	w.applyDueBackups(anyKind)
 	w.setPolicy("delete")
-	w.want("delete nb by=ann", "the last backup of nb stays until")
+	w.want("delete nb by=ann", "the last backup of nb is kept until")
 	w.want("RemoveBackup by=ann ID="+good, denied)
 	w.want("RemoveBackup by=ann ID="+wiped[recentBackups], denied)
 	w.want("RemoveBackup by=ann ID="+wiped[1], "] ok")
-	w.want("RemoveVolume ID=v Purge=true by=ann", denied)
+	w.want("RemoveVolume ID=v Purge=true by=ann", "denied: purging backups requires cluster admin")
 	w.want("ShowBackup by=ann ID="+good, "] ok")
-	w.want("RemoveVolume ID=v Purge=true", "the backup that it shows was removed")
+	w.want("RemoveVolume ID=v Purge=true", "its source backup was deleted")
 	w.wantBackups("0s", false)
 }
 
@@ -159,5 +159,5 @@ func TestDeletionDoesntOfferTheGiversBackup(t *testing.T) {
 	w.want("EndBackup Head=s DataMiB=100 StoredMiB=1 by=system ID=" + openBackupOf(w.store.View(), model.VolumeSubject("v")).ID)
 	newest := LastBackup(w.store.View(), "v").ID
 	w.play("delete given by=bob\nreport n1 volume=v:gone\nRemoveBackup ID=" + newest)
-	w.want("ShowBackup by=bob ID="+id, "there is no backup")
+	w.want("ShowBackup by=bob ID="+id, "not_found: backup")
 }

@@ -113,8 +113,8 @@ func BindDependencies(in memdb.Reader, inst *model.Instance, requested []model.D
 	}
 	all, failed := judgeDependencies(in, inst)
 	if failed == nil {
-		_, message = explainWait(all, inst.Owner)
-		return message, nil
+		_, why := explainWait(all, inst.Owner)
+		return why.Message, nil
 	}
 	refusal := model.Errorf(model.CodeConflict, "can't create %s: dependency %s %s",
 		inst.JobName(), failed.Job, cmp.Or(failed.problem, "can never start"))
@@ -136,9 +136,9 @@ func (t dependencyRules) bind(inst *model.Instance, requested []model.Dependency
 
 // checkStart refuses the start of an instance that has a failed dependency, or would exceed model.MaxAwaitingInstances.
 func (t dependencyRules) checkStart(inst *model.Instance) error {
-	switch reason, message := explainDependencies(t, inst); reason {
+	switch reason, why := explainDependencies(t, inst); reason {
 	case model.ReasonDependencyFailed:
-		return model.Errorf(model.CodeConflict, "can't start %s: %s", inst.JobName(), message)
+		return model.Errorf(model.CodeConflict, "can't start %s: %s", inst.JobName(), why.Brief()).Advise("%s", why.Advice)
 	case model.ReasonWaitingForDependency:
 		return t.checkAwaitingInstances(inst)
 	}
@@ -160,15 +160,16 @@ func (t dependencyRules) holdArray(inst *model.Instance) error {
 	if inst.AwaitsDependencies() || memdb.First(storedTasks(t, inst.ID)) != nil {
 		return nil
 	}
-	inst.JobArray.WaitReason, inst.JobArray.WaitMessage = explainDependencies(t, inst)
+	reason, why := explainDependencies(t, inst)
+	inst.JobArray.WaitReason, inst.JobArray.WaitMessage = reason, why.Message
 	return t.checkStart(inst)
 }
 
 // hold keeps a new run out of the queue while a dependency of its instance isn't met. The caller writes the run.
 func (t dependencyRules) hold(inst *model.Instance, run *model.Run) {
-	if reason, message := explainDependencies(t, inst); reason != "" {
+	if reason, why := explainDependencies(t, inst); reason != "" {
 		// update sets the reason of a failed dependency, together with the event.
-		run.AwaitsDependencies, run.Reason, run.Message = true, model.ReasonWaitingForDependency, message
+		run.AwaitsDependencies, run.Reason, run.Message, run.Advice = true, model.ReasonWaitingForDependency, why.Message, why.Advice
 	}
 }
 
@@ -307,22 +308,22 @@ func (t dependencyRules) update(inst *model.Instance) {
 	if !inst.AwaitsDependencies() && (run == nil || !run.AwaitsDependencies) {
 		return
 	}
-	reason, message := explainDependencies(t, inst)
+	reason, why := explainDependencies(t, inst)
 	switch {
-	case reason == inst.Reason && message == inst.Message:
+	case reason == inst.Reason && why.Message == inst.Message:
 	case inst.JobArray != nil:
 		n := *inst
 		n.JobArray = inst.JobArray.Clone()
-		n.JobArray.WaitReason, n.JobArray.WaitMessage = reason, message
+		n.JobArray.WaitReason, n.JobArray.WaitMessage = reason, why.Message
 		t.instances.put(&n)
 	case reason == "":
 		t.release(run)
 	default:
-		t.runs.setWaiting(run, reason, message)
+		t.runs.setWaitingReason(run, reason, why, false)
 	}
 	// A gang gets only one event, from the rank with rank 0.
 	if reason == model.ReasonDependencyFailed && inst.Reason != reason && inst.Rank == 0 {
-		t.addEventOf("instance.never_starts", inst, reason, message)
+		t.addEventOf("instance.never_starts", inst, reason, why.Message)
 	}
 }
 

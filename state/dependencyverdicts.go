@@ -7,6 +7,7 @@ import (
 
 	"berth/internal/words"
 	"berth/model"
+	"berth/model/message"
 	"berth/state/memdb"
 )
 
@@ -118,13 +119,13 @@ func judgeDependencies(in memdb.Reader, dependent *model.Instance) (all []verdic
 // explainDependencies returns why a dependent can't start; the reason is empty if all dependencies are met. The message
 // of a failed dependency names both the waiting and the failed job. So if C waits for B, and B for the failed job A, C
 // can show the message of B.
-func explainDependencies(in memdb.Reader, dependent *model.Instance) (reason, message string) {
+func explainDependencies(in memdb.Reader, dependent *model.Instance) (reason string, why message.Text) {
 	all, failed := judgeDependencies(in, dependent)
 	switch {
 	case failed == nil:
 		return explainWait(all, dependent.Owner)
 	case failed.problem == "":
-		return model.ReasonDependencyFailed, failed.job.Message
+		return model.ReasonDependencyFailed, message.Split(failed.job.Message, cmp.Or(runs.Get(in, "id", failed.job.Run), &model.Run{}).Advice)
 	}
 	name := dependent.JobName()
 	set := func(jobs string) string { return "berth set " + dependent.Name + " --after " + jobs }
@@ -132,8 +133,8 @@ func explainDependencies(in memdb.Reader, dependent *model.Instance) (reason, me
 	if failed.command != "" {
 		remedy = failed.remedy(dependent.Owner)
 	}
-	return model.ReasonDependencyFailed, fmt.Sprintf("%s depends on %s, which %s. To unblock it, %s (or drop the dependency: %s)",
-		name, failed.Job, failed.problem, remedy, set(model.NoDependencies))
+	return model.ReasonDependencyFailed, message.New("%s depends on %s, which %s", name, failed.Job, failed.problem).
+		Advise("To unblock it, %s (or drop the dependency: %s)", remedy, set(model.NoDependencies))
 }
 
 // maxNamedJobs is the number of jobs that a message names.
@@ -155,7 +156,7 @@ func listDependencies(all []verdict) string {
 }
 
 // explainWait says which dependencies aren't met yet; the reason is empty if all are met.
-func explainWait(all []verdict, owner string) (reason, message string) {
+func explainWait(all []verdict, owner string) (reason string, why message.Text) {
 	var ends []string
 	hint := ""
 	for _, v := range all {
@@ -168,11 +169,11 @@ func explainWait(all []verdict, owner string) (reason, message string) {
 		}
 		ends = append(ends, end)
 		if v.problem != "" {
-			hint = fmt.Sprintf(". Job %s %s, so %s", v.Job, v.problem, v.remedy(owner))
+			hint = fmt.Sprintf("Job %s %s, so %s", v.Job, v.problem, v.remedy(owner))
 		}
 	}
 	if len(ends) == 0 {
-		return "", ""
+		return "", message.Text{}
 	}
 	if len(ends) > maxNamedJobs {
 		ends = append(ends[:maxNamedJobs-1], fmt.Sprintf("%d more jobs", len(ends)-maxNamedJobs+1))
@@ -181,7 +182,7 @@ func explainWait(all []verdict, owner string) (reason, message string) {
 	if len(ends) > 1 {
 		list = strings.Join(ends[:len(ends)-1], ", ") + " and " + list
 	}
-	return model.ReasonWaitingForDependency, "waiting for " + list + hint
+	return model.ReasonWaitingForDependency, message.Plain("waiting for "+list).Advise("%s", hint)
 }
 
 // DescribeDependencies returns the dependencies of an instance with their present states, and with the present names of their jobs.

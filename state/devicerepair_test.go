@@ -167,7 +167,7 @@ func TestRepairRefusesBadServiceNames(t *testing.T) {
 		w := newWorld(t)
 		w.play("init\nreport n1 facts ready gpus=GPU-0")
 		out := w.propose(&RepairDevice{UUID: "GPU-0", StopServices: []string{name}}, Caller{Principal: "root", Role: model.RoleClusterAdmin})
-		if isRefused := strings.Contains(out, "neither the name of a service"); isRefused != want {
+		if isRefused := strings.Contains(out, "must be a service name"); isRefused != want {
 			t.Errorf("%s: %s", name, out)
 		}
 	}
@@ -178,7 +178,7 @@ func TestAdviceGetsTheNameOfTheNode(t *testing.T) {
 	w.play("init\nreport n1 facts ready gpus=GPU-0")
 	health := model.DeviceHealth{Device: "GPU-0", Health: gpu.Unhealthy, Text: advice, Notices: []gpu.Notice{{Reason: "r", Text: advice}}}
 	w.propose(&Report{model.Report{Node: "n1", Stamp: w.boots["n1"], Health: []model.DeviceHealth{health}}}, Caller{Principal: "n1", Role: model.RoleNode})
-	if d := w.store.View().Device("GPU-0"); d.Message != "lost: berth admin device repair host-n1/0" || len(d.Notices) != 1 || d.Notices[0].Message != d.Message {
+	if d := w.store.View().Device("GPU-0"); d.Message != "lost. berth admin device repair host-n1/0" || len(d.Notices) != 1 || d.Notices[0].Message != d.Message {
 		t.Errorf("message %q, notices %v", d.Message, d.Notices)
 	}
 }

@@ -411,17 +411,17 @@ func TestUnreadableEntry(t *testing.T) {
 		want  string
 	}{
 		"unknown command": {envelope(999, m{}),
-			"apply index 7: the log entry is from a newer berthd and is intact (unknown command type 999), but this version reads up to cluster version"},
-		"newer frame":       {newer, "(unknown frame version 2), but this version reads up to"},
-		"damaged":           {damaged, "the log is damaged"},
-		"short":             {[]byte{1, 2}, "log entry of 2 bytes is shorter than its frame"},
-		"unknown field":     {envelope(int(typeOf(&RaiseVersion{})), m{1: 2, 9: 1}), "is intact (*state.RaiseVersion: cbor: found unknown field"},
-		"wrong kind":        {envelope(int(typeOf(&RaiseVersion{})), m{1: "two"}), "is intact (*state.RaiseVersion: cbor: cannot unmarshal"},
-		"unknown envelope":  {encodeFrame(must(memdb.Marshal(m{1: 2, 99: 1}))), "is intact (envelope: cbor: found unknown field"},
-		"duplicate key":     {encodeFrame([]byte{0xa2, 1, 2, 1, 2}), "is intact (envelope: cbor: found duplicate map key"},
-		"duplicate in body": {encodeFrame([]byte{0xa4, 1, 2, 2, 0, 6, 0x60, 8, 0xa2, 1, 2, 1, 3}), "is intact (*state.RaiseVersion: cbor: found duplicate map key"},
-		"more follows":      {encodeFrame(append(must(memdb.Marshal(m{1: 2})), 0)), "is intact (envelope: cbor: 1 bytes of extraneous data"},
-		"not a map":         {encodeFrame([]byte{0x01}), "is intact (envelope"},
+			"apply index 7: the log entry was written by a newer berthd (intact but in an unknown format: unknown command type 999)"},
+		"newer frame":       {newer, "unknown frame version 2), but this berthd only supports up to"},
+		"damaged":           {damaged, "log entry is corrupt"},
+		"short":             {[]byte{1, 2}, "log entry is truncated (2 bytes)"},
+		"unknown field":     {envelope(int(typeOf(&RaiseVersion{})), m{1: 2, 9: 1}), "intact but in an unknown format: *state.RaiseVersion: cbor: found unknown field"},
+		"wrong kind":        {envelope(int(typeOf(&RaiseVersion{})), m{1: "two"}), "intact but in an unknown format: *state.RaiseVersion: cbor: cannot unmarshal"},
+		"unknown envelope":  {encodeFrame(must(memdb.Marshal(m{1: 2, 99: 1}))), "intact but in an unknown format: envelope: cbor: found unknown field"},
+		"duplicate key":     {encodeFrame([]byte{0xa2, 1, 2, 1, 2}), "intact but in an unknown format: envelope: cbor: found duplicate map key"},
+		"duplicate in body": {encodeFrame([]byte{0xa4, 1, 2, 2, 0, 6, 0x60, 8, 0xa2, 1, 2, 1, 3}), "intact but in an unknown format: *state.RaiseVersion: cbor: found duplicate map key"},
+		"more follows":      {encodeFrame(append(must(memdb.Marshal(m{1: 2})), 0)), "intact but in an unknown format: envelope: cbor: 1 bytes of extraneous data"},
+		"not a map":         {encodeFrame([]byte{0x01}), "intact but in an unknown format: envelope"},
 	} {
 		s := New()
 		if _, err := s.Apply(7, c.entry); err == nil || !strings.Contains(err.Error(), c.want) {

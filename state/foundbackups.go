@@ -46,7 +46,7 @@ func (c *AdoptBackup) apply(t *entryTx) error {
 		return nil
 	}
 	switch source := FindSource(t, b.Subject, t.at); {
-	// After a hand-over that the snapshot lacks, the backup has another person's files.
+	// After a transfer that the snapshot lacks, the backup has another person's files.
 	case source != nil && c.Volume != nil && !isSamePerson(source.Owner, c.Volume.Owner):
 	case source != nil, b.Subject.Kind == model.SubjectLog && cmp.Or(runs.Get(t, "id", b.Subject.ID), &model.Run{}).Phase.IsActive():
 		backups.Put(t, &b)

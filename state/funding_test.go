@@ -309,7 +309,7 @@ func TestJobDoesNotWaitForNextMonth(t *testing.T) {
 
 func TestNotebookWaitsForCommittedMoney(t *testing.T) {
 	w := newFundingWorld(t, "update w0 monthly-budget=60\ncreate a run=a kind=job most=86400 on=n1")
-	w.want("create nb run=n", "run.waiting", "wait for the end of running jobs")
+	w.want("create nb run=n", "run.waiting", "as running jobs finish")
 	w.play("report n1 run=a:succeeded lived=1m\nplace n@n1")
 	w.want("money n", "n assigned")
 }
@@ -356,9 +356,9 @@ func TestCommitmentGrowsWithTheJob(t *testing.T) {
 }
 
 func TestWarningsNameTheTimeOfSIGTERM(t *testing.T) {
-	const text = "SIGTERM comes up to 3m earlier"
+	const text = "SIGTERM is sent up to 3m earlier"
 	w := newFundingWorld(t, "update w0 daily=3\ncreate a run=a kind=job most=480 grace=180 on=n1\ncreate nb run=n grace=180 on=n1")
 	w.play("report n1 run=a:running\nclock 270s")
-	w.want("sweep", "max duration", text)
+	w.want("tick", "max duration", text)
 	w.want("renew n1 t=1800 n:30m", "daily budget", text)
 }

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"berth/model"
+	"berth/model/message"
 	"berth/state/fit"
 	"berth/state/memdb"
 )
@@ -70,7 +71,7 @@ const vnisPerIncarnation = 1024
 
 // checkGangPaths returns why the suggested nodes can't exchange the packets of a gang; empty: no conflict between the
 // nodes is known.
-func (t placer) checkGangPaths(ranks []Placement) (reason, message string) {
+func (t placer) checkGangPaths(ranks []Placement) (reason string, why message.Text) {
 	var hosts []fit.GangHost
 	for i := range ranks {
 		if node := nodes.Get(t, "id", ranks[i].Suggestion.Node); node != nil {
@@ -78,9 +79,9 @@ func (t placer) checkGangPaths(ranks []Placement) (reason, message string) {
 		}
 	}
 	if conflict := fit.FindGangConflict(hosts, t.at); conflict != nil {
-		return model.ReasonGangUnreachable, conflict.Message
+		return model.ReasonGangUnreachable, message.Plain(conflict.Message)
 	}
-	return "", ""
+	return "", message.Text{}
 }
 
 // noteFailedPaths keeps gangs off the pairs of nodes whose ranks couldn't reach each other. A report only affects

@@ -1,22 +1,22 @@
 package state
 
 import (
-	"fmt"
 	"time"
 
 	"berth/model"
+	"berth/model/message"
 	"berth/state/billing"
 )
 
 // placeGang places all ranks of a gang. If one rank can't be placed, none is, and the runs
 // of all ranks wait with the reason.
 func (t placer) placeGang(ranks []Placement) {
-	reason, message := t.checkGangPaths(ranks)
+	reason, why := t.checkGangPaths(ranks)
 	if reason == "" {
-		reason, message = t.withSavepoint(func() (string, string) { return t.tryPlaceGang(ranks, t.place) })
+		reason, why = t.withSavepoint(func() (string, message.Text) { return t.tryPlaceGang(ranks, t.place) })
 	}
 	for i := 0; i < len(ranks) && reason != ""; i++ {
-		t.runs.setWaiting(runs.Get(t, "id", ranks[i].Run), reason, message)
+		t.runs.setWaitingReason(runs.Get(t, "id", ranks[i].Run), reason, why, false)
 	}
 	if reason == "" {
 		t.connectGang(ranks)
@@ -28,10 +28,10 @@ type placeFunc func(run *model.Run, s *Suggestion, q billing.Quote) (reason, mes
 
 // tryPlaceGang places one rank after another. It returns the reason at the first that can't
 // be placed; the caller must roll back the others.
-func (t placer) tryPlaceGang(ranks []Placement, place placeFunc) (reason, message string) {
+func (t placer) tryPlaceGang(ranks []Placement, place placeFunc) (reason string, why message.Text) {
 	first := runs.Get(t, "id", ranks[0].Run)
 	if len(ranks) != first.Size {
-		return model.ReasonWaitingForGang, fmt.Sprintf("waiting for resources: only %d of %d ranks fit", len(ranks), first.Size)
+		return model.ReasonWaitingForGang, message.New("waiting for resources: only %d of %d ranks fit", len(ranks), first.Size)
 	}
 	laterRate := int64(0) // price per hour of the ranks that aren't placed yet
 	for i := range ranks {
@@ -40,25 +40,25 @@ func (t placer) tryPlaceGang(ranks []Placement, place placeFunc) (reason, messag
 	for i := range ranks {
 		s, run := &ranks[i].Suggestion, t.pendingRun(&ranks[i])
 		if run == nil || s.Node == "" || len(s.Preempt) > 0 { // a run that is named twice isn't pending any more
-			return model.ReasonWaitingForGang, fmt.Sprintf("waiting for resources for %d ranks", first.Size)
+			return model.ReasonWaitingForGang, message.New("waiting for resources for %d ranks", first.Size)
 		}
 		request := newAdmissionRequest(t, run, s, t.at)
 		laterRate -= request.quote.Rate
 		// The budgets must be able to pay for this rank and for all later ranks together.
 		request.quote.OtherRanksRate = laterRate
 		if denial := t.admit(request); denial != nil {
-			reason, message = string(denial.Code), denial.Message
+			reason, why = string(denial.Code), denial.Text
 		} else {
-			reason, message = place(run, s, request.quote)
+			reason, why.Message = place(run, s, request.quote)
 		}
 		if reason != "" && i == 0 {
-			return reason, message
+			return reason, why
 		}
 		if reason != "" {
-			return reason, fmt.Sprintf("only %d of %d ranks fit: %s", i, run.Size, message)
+			return reason, why.Prefix("only %d of %d ranks fit: ", i, run.Size)
 		}
 	}
-	return "", ""
+	return "", message.Text{}
 }
 
 // leadingGangSize returns how many of the first placements belong to one gang, if at least one of them has a node. It
@@ -84,13 +84,15 @@ func (t placer) leadingGangSize(placements []Placement) (n int) {
 // place the gang. With ignoresDevices the devices needn't be free yet, and only limits are checked.
 func (v View) GangRefusal(ranks []Placement, now time.Time, ignoresDevices bool) (reason, message string) {
 	t := v.forkAt(now)
-	if reason, message = t.placer.checkGangPaths(ranks); reason != "" {
-		return reason, message
-	}
+	place := t.placer.place
 	if ignoresDevices {
-		return t.placer.tryPlaceGang(ranks, t.placer.assignWithoutDevices)
+		place = t.placer.assignWithoutDevices
 	}
-	return t.placer.tryPlaceGang(ranks, t.placer.place)
+	reason, why := t.placer.checkGangPaths(ranks)
+	if reason == "" {
+		reason, why = t.placer.tryPlaceGang(ranks, place)
+	}
+	return reason, why.Message
 }
 
 // assignWithoutDevices is a placeFunc that counts and charges a run, but reserves no devices.

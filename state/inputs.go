@@ -69,7 +69,7 @@ func (v View) InputsOf(run *model.Run) (inputs []Input, owner string, err error)
 				Advise("To wait for the new results: `berth start %s`", dependent.Name)
 		default:
 			_, why := explainDependencies(v, dependent)
-			return nil, "", model.Errorf(model.CodeDenied, "%s", why)
+			return nil, "", model.Errorf(model.CodeDenied, "%s", why.Brief()).Advise("%s", why.Advice)
 		}
 	}
 	return inputs, dependent.Owner, nil
@@ -103,7 +103,7 @@ func (t dependencyRules) noteClosedJobs(dependent *model.Instance) {
 	}
 }
 
-// loseResults marks the dependencies on a job that is being deleted or handed over, if the job has a disk.
+// loseResults marks the dependencies on a job that is being deleted or transferred, if the job has a disk.
 func (t dependencyRules) loseResults(job *model.Instance) {
 	id := dependencyID(job)
 	if memdb.First(dependencyLinks.Scan(t, "id", id)) == nil || !slices.ContainsFunc(t.view().VolumesOf(job.Workspace, job.ID), (*model.Volume).MayHaveData) {

@@ -167,7 +167,7 @@ func (t volumeRules) resume(run *model.Run) {
 	ranks, lostNode := gangRanks(t, job), nodeName(t, instanceVolume(t, run).Node)
 	for i, from := range findSetOfIdleGang(t, job) {
 		inst, old := *instances.Get(t, "id", ranks[i].ID), volumes.Get(t, "id", ranks[i].Volume)
-		if old.Job == "" { // it was handed over, and may have a person's work
+		if old.Job == "" { // it was transferred, and may have a person's work
 			t.setAside(&inst)
 		} else {
 			t.keepWithJob(old)

@@ -33,9 +33,9 @@ func TestJobResumesFromItsBackup(t *testing.T) {
 		w.finishBackups(savedData, "v")
 		saved := LastBackup(w.store.View(), "v").ID
 		w.play(loss)
-		w.want("place "+w.run().ID+"@n3", "resumes from its backup")
+		w.want("place "+w.run().ID+"@n3", "about to resume from backup")
 		w.want("tick", "instance.restored")
-		w.want("place "+w.run().ID+"@n3", "the restore of")
+		w.want("place "+w.run().ID+"@n3", "restore of volume")
 		expectEqual(t, "restored backup", w.volume().Incoming.Backup, saved)
 
 		// The second node is lost before the new volume has a backup.

@@ -15,7 +15,7 @@ import (
 
 // An ended job is deleted with its disks, logs and results after the retention time of its workspace. The job's "clock"
 // (model.Expiry) has the times of the end, of the warning and of the deletion. No command sets the clock: after each
-// command, updateAll derives it from the status of the whole job, gang or array. The leader's command Sweep then warns
+// command, updateAll derives it from the status of the whole job, gang or array. The leader's command Tick then warns
 // and deletes.
 
 // noteInstance notes a written or deleted job for updateAll, if the write can change a clock.

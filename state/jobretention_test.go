@@ -38,7 +38,7 @@ func TestLongSweepKeepsItsFirstResults(t *testing.T) {
 	w.end(1, "failed exit=1")
 	w.tickAfter(83, 0, "instance.expires_soon", "berth keep s")
 	w.tickAfter(6, 0)
-	w.tickAfter(1, 2, "instance s is gone")
+	w.tickAfter(1, 2, "instance.gone s")
 }
 
 func TestOneWarningForManyJobs(t *testing.T) {
@@ -48,29 +48,29 @@ func TestOneWarningForManyJobs(t *testing.T) {
 		w.want("clock 24h")
 	}
 	w.endJob("d", "by=bob")
-	w.tickAfter(80, 0, "jobs a, b, c are deleted from 2026-04-01")
-	if out := w.tickAfter(3, 0, "job d is deleted"); strings.Count(out, "expires_soon") != 1 {
+	w.tickAfter(80, 0, "jobs a, b, c will be deleted starting 2026-04-01")
+	if out := w.tickAfter(3, 0, "job d and its files"); strings.Count(out, "expires_soon") != 1 {
 		t.Errorf("ann is warned again:\n%s", out)
 	}
 	w.want("UpdateInstance ID=a Keep=true by=bob", "denied")
 	w.want("UpdateInstance ID=a Keep=true by=ann", "] ok")
 	w.want("start b run=again by=ann", "] ok")
-	w.tickAfter(400, 2, "instance c is gone", "instance d is gone")
+	w.tickAfter(400, 2, "instance.gone c", "instance.gone d")
 	w.want("UpdateInstance ID=a Keep=false by=ann", "] ok")
-	w.tickAfter(30, 2, "job a is deleted on") // a late warning leaves the whole week
+	w.tickAfter(30, 2, "job a and its files") // a late warning leaves the whole week
 	w.tickAfter(6, 2)
-	w.tickAfter(1, 3, "instance a is gone")
+	w.tickAfter(1, 3, "instance.gone a")
 }
 
 func TestGangIsOneJobInAWarning(t *testing.T) {
 	w := newArrayWorld(t, "", "array=0")
 	w.endJob("a", "")
 	w.play("gang train kind=job members=3 gpus=0\nstop train-0\nstop train-1\nstop train-2")
-	w.tickAfter(83, 0, "jobs a, train are deleted")
+	w.tickAfter(83, 0, "jobs a, train will be deleted")
 	for _, line := range []string{"tick", "delete train-0"} {
 		w.want(line)
 		warnings := slices.Collect(maps.Values(maps.Collect(w.store.View().ExpiringJobs("w0"))))
-		if len(warnings) != 1 || !strings.HasPrefix(warnings[0], "jobs a, train are deleted") {
+		if len(warnings) != 1 || !strings.HasPrefix(warnings[0], "jobs a, train will be deleted") {
 			t.Errorf("after %s, the warnings are %q", line, warnings)
 		}
 	}
@@ -82,10 +82,10 @@ func TestNewRetentionAppliesToEndedJobs(t *testing.T) {
 	w.want("update w0 keep-days=365")
 	w.tickAfter(100, 0)
 	res := w.apply(&UpdateWorkspace{ID: "w0", Retention: &model.Retention{Unit: model.RetentionHours, Value: 1}}, rootCaller)
-	if !strings.Contains(res.Notice, "1 ended job will be deleted earlier") {
+	if !strings.Contains(res.Notice, "1 finished job will now be deleted sooner") {
 		t.Errorf("the result is %+v", res)
 	}
-	w.tickAfter(0, 0, "job a is deleted on")
+	w.tickAfter(0, 0, "job a and its files")
 	w.want("clock 23h")
 	w.tickAfter(0, 0)
 	w.tickAfter(1, 1)
@@ -95,10 +95,10 @@ func TestNewRetentionAppliesToEndedJobs(t *testing.T) {
 func TestWarningIsRepeatedAfterRecovery(t *testing.T) {
 	w := newArrayWorld(t, "", "array=0")
 	w.endJob("a", "by=ann")
-	w.tickAfter(83, 0, "job a is deleted on")
+	w.tickAfter(83, 0, "job a and its files")
 	w.want("clock 1000h")
 	w.want("RaiseIncarnation by=system", "] ok")
-	w.tickAfter(0, 0, "job a is deleted on")
+	w.tickAfter(0, 0, "job a and its files")
 }
 
 func TestPruneSparesWhatUsersHaveChosen(t *testing.T) {
@@ -128,7 +128,7 @@ func TestPruneSparesJobThatHasRunAgain(t *testing.T) {
 	w.endJob("a", "by=ann")
 	prune := &PruneJobs{Workspace: "w0", Jobs: []string{"a"}, EndedBy: w.store.View().Instance("a").EndedAt}
 	w.play("clock 1m\nstart a run=again on=n1\nreport n1 run=again:succeeded exit=0")
-	if err := w.apply(prune, annCaller).Err; err == nil || !strings.Contains(err.Message, "has run again") {
+	if err := w.apply(prune, annCaller).Err; err == nil || !strings.Contains(err.Message, "was rerun") {
 		t.Errorf("the error is %v", err)
 	}
 }
@@ -153,7 +153,7 @@ func TestOldTrimReportDeletesNothing(t *testing.T) {
 func TestDeletedJobDoesNotOutlastTheRetention(t *testing.T) {
 	w := newArrayWorld(t, "\nupdate w0 keep-days=7", "array=0")
 	w.endJob("a", "by=ann")
-	w.want("delete a by=ann", "is kept until 2026-01-08 00:00 UTC (retention of the job)")
+	w.want("delete a by=ann", "kept until 2026-01-08 00:00 UTC (job retention)")
 	w.tickAfter(6, 0, "volume.purge_soon")
 	w.tickAfter(1, 1)
 }

@@ -94,7 +94,7 @@ func TestHandOverLeavesABackupForTheLossOfTheHost(t *testing.T) {
 		w.want("TransferInstance ID=nb To=bob NewID=given by=ann")
 		w.wantDue("0s", "backup")
 		w.want("unreachable n1")
-		w.want("RestoreVolume Instance=given by=bob Backup="+id, "there is no backup")
+		w.want("RestoreVolume Instance=given by=bob Backup="+id, "not_found: backup")
 		w.want(loss)
 		w.want("RestoreVolume Instance=given by=bob Backup="+id, "] ok")
 	}
@@ -125,7 +125,7 @@ func TestVolumeThatReservesAWholeNodeStopsNoBackup(t *testing.T) {
 	id := w.backUp("StoredMiB=1111")
 	expectEqual(t, "usable", w.store.View().Backup(id).IsUsable(), true)
 	w.wantStorage(1000, 10000)
-	w.want("BackUpVolume ID=v", "no other node has room") // the reserve is used up
+	w.want("BackUpVolume ID=v", "no other node has space") // the reserve is used up
 }
 
 // Each person gets three quarters of what the others have left, for all kinds together.
@@ -148,5 +148,5 @@ func TestWriteToAStoppedVolumeOutdatesItsBackup(t *testing.T) {
 	w, id := stoppedWithBackup(t)
 	w.want("OutdateBackups by=system Volume=v")
 	w.want("TransferInstance ID=nb To=bob NewID=given by=ann", "] ok")
-	w.want("ShowBackup by=bob ID="+id, "there is no backup")
+	w.want("ShowBackup by=bob ID="+id, "not_found: backup")
 }

@@ -114,7 +114,7 @@ func (t volumeRules) continueFromBackup(run *model.Run) {
 }
 
 // BackupToContinueFrom returns the backup with the latest files of a volume, or nil. Until a restored volume has a backup, the one that it came from counts,
-// unless the volume was handed over.
+// unless the volume was transferred.
 func BackupToContinueFrom(in memdb.Reader, v *model.Volume) *model.Backup {
 	isAvailable := func(b *model.Backup) bool { return b.IsUsable() && !isNodeLost(in, b.Target) }
 	if own := newestBackup(in, v.Subject(), isAvailable); own != nil {

@@ -92,7 +92,7 @@ func (p paths) noteDependencies(after View, old, r *model.Run) {
 	hasFailed := r.Reason == model.ReasonDependencyFailed
 	p.count(r.Phase == model.PhasePending && !r.AwaitsDependencies, "dependencies met")
 	p.count(hasFailed && old.Reason != r.Reason, "dependency failed")
-	p.count(hasFailed && !strings.Contains(r.Message, "because "+after.Instance(r.Instance).JobName()+" waits"), "dependency failed up a chain")
+	p.count(hasFailed && !strings.HasPrefix(r.Message, after.Instance(r.Instance).JobName()+" depends on"), "dependency failed up a chain")
 	p.count(old.Reason == model.ReasonDependencyFailed && r.Reason == model.ReasonWaitingForDependency, "failed dependency started again")
 }
 
@@ -203,16 +203,16 @@ func TestLimitsOfDependencies(t *testing.T) {
 		all = append(all, model.Dependency{Job: fmt.Sprint("j", n)})
 	}
 	last := fmt.Sprint("j", model.MaxAwaitingInstances)
-	if err := submit(len(all), all[0]); err == nil || !strings.Contains(err.Message, "1000 jobs that wait for other jobs") {
+	if err := submit(len(all), all[0]); err == nil || !strings.Contains(err.Message, "1000 jobs waiting on dependencies") {
 		t.Errorf("one waiting run too many: %v", err)
 	}
-	if err := apply(&UpdateInstance{ID: last, After: new(all[:model.MaxDependencies+1])}); err == nil || !strings.Contains(err.Message, "at most 64") {
+	if err := apply(&UpdateInstance{ID: last, After: new(all[:model.MaxDependencies+1])}); err == nil || !strings.Contains(err.Message, "max 64") {
 		t.Errorf("one dependency too many: %v", err)
 	}
 	if err := apply(&UpdateInstance{ID: last, After: new(all[model.MaxAwaitingInstances-model.MaxDependencies : model.MaxAwaitingInstances])}); err != nil {
 		t.Errorf("the largest number of dependencies: %v", err)
 	}
-	if err := apply(&StopInstance{ID: "j0"}); err != nil || !strings.Contains(w.store.View().Instance(last).Message, "j1 waits for j0, which was cancelled") {
+	if err := apply(&StopInstance{ID: "j0"}); err != nil || !strings.Contains(w.store.View().Instance(last).Message, "j1 depends on j0, which was canceled") {
 		t.Errorf("the end of the chain says %q (%v)", w.store.View().Instance(last).Message, err)
 	}
 	if n := len(w.store.View().NodeOrders("n1").Uploads); n != len(all) {

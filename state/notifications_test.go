@@ -49,7 +49,7 @@ func TestArrayHasOneNotification(t *testing.T) {
 	for i, run := range slices.Collect(w.store.View().PendingRuns()) {
 		w.play(fmt.Sprintf("clock 1m\nplace %s@n1\nreport n1 run=%[1]s:running\nreport n1 run=%[1]s:%s", run.ID, []string{"failed", "succeeded", "succeeded"}[i]))
 	}
-	if got := showQueue(w.store.View(), "all"); !strings.Contains(got, "[failed ended] array sweep has failed: ") || !strings.HasSuffix(got, "\n1 queued\n") {
+	if got := showQueue(w.store.View(), "all"); !strings.Contains(got, "[failed ended] array sweep failed: ") || !strings.HasSuffix(got, "\n1 queued\n") {
 		t.Error(got)
 	}
 }
@@ -66,7 +66,7 @@ func TestNearlyFullDiskIsAnnouncedOnce(t *testing.T) {
 	for q := range w.store.View().QueueOf("operator") {
 		got = append(got, q.Event.Notification.Title)
 	}
-	expectEqual(t, "titles", strings.Join(got, "; "), "node host-n1 has a nearly full disk; node host-n1 has disk space again")
+	expectEqual(t, "titles", strings.Join(got, "; "), "node host-n1 is low on disk space; node host-n1 is no longer low on disk space")
 }
 
 func TestFasterInterfaceIsAnnouncedOnce(t *testing.T) {
@@ -83,8 +83,8 @@ func TestFasterInterfaceIsAnnouncedOnce(t *testing.T) {
 	for q := range w.store.View().QueueOf("operator") {
 		got = append(got, q.Event.Notification.Text)
 	}
-	expectEqual(t, "messages", strings.Join(got, "\n"), "gangs use eth0 (10.0.0.5, 1 Gbit/s, MTU 1500), but ib0 (10.1.0.5, 100 Gbit/s, MTU 4092) is faster; "+
-		`if the other nodes are in that network too, set gang_address = "10.1.0.5" in [network] of berthd.toml on host-n1, `+
+	expectEqual(t, "messages", strings.Join(got, "\n"), "gang traffic uses eth0 (10.0.0.5, 1 Gbit/s, MTU 1500), but ib0 (10.1.0.5, 100 Gbit/s, MTU 4092) is faster. "+
+		`If the other nodes are also on that network, set gang_address = "10.1.0.5" under [network] in berthd.toml on host-n1 `+
 		`and restart berthd. Details: berth admin node get host-n1`)
 }
 
@@ -102,7 +102,7 @@ func (w arrayWorld) wantTitles(want ...string) {
 
 // A budget that halts a sweep causes one warning and one notice of the wait, however many runs the budget hits.
 func TestBudgetOfWorkspaceIsAnnouncedOnceForManyRuns(t *testing.T) {
-	const warning, wait = "array s runs out of budget", "your work waits for a budget"
+	const warning, wait = "array s is running out of budget", "your runs are waiting for budget"
 	w := newArrayWorld(t, "\nprice gpu:A100=3.60\nupdate w0 daily=50\nnotify all kind=budget by=ann", "array=0-3")
 	w.start(0, 0)
 	w.start(1, 1)
@@ -125,7 +125,7 @@ func TestOwnStopOfArrayIsNotAnnounced(t *testing.T) {
 	w.want("start s by=ann")
 	w.wantTitles()
 	w.want("stop s", "array.ended")
-	w.wantTitles("array s was cancelled")
+	w.wantTitles("array s was canceled")
 }
 
 func TestRunsInTheWayAreAnnounced(t *testing.T) {
@@ -143,7 +143,7 @@ func TestRunsInTheWayAreAnnounced(t *testing.T) {
 		}
 	}
 	wait("first")
-	w.wantTitles("instance nb is in the way")
+	w.wantTitles("instance nb is blocking a queued run")
 	wait("second")
-	w.wantTitles("instance nb is in the way")
+	w.wantTitles("instance nb is blocking a queued run")
 }

@@ -12,11 +12,11 @@ import (
 	"berth/model/process"
 )
 
-// TransferInstance hands a stopped instance with its volume over to another member of the workspace. The receiver gets a new
+// TransferInstance transfers a stopped instance with its volume to another member of the workspace. The new owner gets a new
 // instance, and the old instance is deleted. So the runs, logs and costs of the old instance, and the logins to its web
-// pages (such as Jupyter), aren't handed over. The new instance is stopped. It has no secrets or SSH keys of the old
-// owner and no published ports, and only its owner may open its pages and read its results. An array or a gang is handed over with all its
-// members.
+// apps (such as Jupyter), aren't transferred. The new instance is stopped. It has no secrets or SSH keys of the old
+// owner and no published ports, and only its owner may open its web apps and read its results. An array or a gang is
+// transferred with all its tasks or ranks.
 type TransferInstance struct {
 	ID    string `cbor:"1,keyasint"`
 	To    string `cbor:"2,keyasint"`
@@ -61,7 +61,7 @@ func (c *TransferInstance) apply(t *entryTx) error {
 	return t.checkSpaceOfNewOwner(n)
 }
 
-// replace deletes an instance, and writes the instance of the receiver, which gets the volumes.
+// replace deletes an instance, and writes the instance of the new owner, which gets the volumes.
 func (c *TransferInstance) replace(t *entryTx, old, n *model.Instance) error {
 	if err := cmp.Or(t.instances.checkTransferable(old, c.To), n.Validate()); err != nil {
 		return err
@@ -71,7 +71,7 @@ func (c *TransferInstance) replace(t *entryTx, old, n *model.Instance) error {
 	withoutVolume := *old
 	withoutVolume.Volume = ""
 	t.instances.delete(&withoutVolume, "transferred to "+c.To+" by "+t.env.Principal)
-	// A colleague can't make a job of the receiver give up its name.
+	// A colleague can't make a job of the new owner give up its name.
 	if taken := cmp.Or(instanceOf(t, n.Workspace, c.To, n.JobName()), instanceOf(t, n.Workspace, c.To, n.Name)); taken != nil && taken.Group != c.NewID {
 		return model.Errorf(model.CodeExists, "%s already has an instance named %s", c.To, taken.Name).
 			Advise("Rename one of them first, e.g. `berth set %s --name NAME`", old.JobName())
@@ -87,7 +87,7 @@ func (c *TransferInstance) replace(t *entryTx, old, n *model.Instance) error {
 	return nil
 }
 
-// followOwnershipTransfer makes the instances that depend on a job (--after) depend on the receiver's new job. Nothing changes if
+// followOwnershipTransfer makes the instances that depend on a job (--after) depend on the new owner's new job. Nothing changes if
 // the old job has succeeded. A dependent that is waiting now also keeps the old job, if the end of that job meets its
 // condition.
 func (t dependencyRules) followOwnershipTransfer(job *model.Instance, newID string) {
@@ -105,7 +105,7 @@ func (t dependencyRules) followOwnershipTransfer(job *model.Instance, newID stri
 	}
 }
 
-// transferLeftBehind hands over the volumes that a job has left on other nodes, and the volumes of the tasks of an array.
+// transferLeftBehind transfers the volumes that a job has left on other nodes, and the volumes of the tasks of an array.
 func (t volumeRules) transferLeftBehind(old, n *model.Instance) {
 	for v := range volumes.Scan(t, "job", old.ID) {
 		if v.Detached && !v.Purging {
@@ -120,7 +120,7 @@ func (t volumeRules) transferLeftBehind(old, n *model.Instance) {
 	}
 }
 
-// newInstance returns the instance of the receiver. Fields that aren't named here aren't handed over.
+// newInstance returns the instance of the new owner. Fields that aren't named here aren't transferred.
 func (c *TransferInstance) newInstance(t *entryTx, old *model.Instance, id string) *model.Instance {
 	n := &model.Instance{
 		ID: id, Workspace: old.Workspace, Project: old.Project, Name: old.Name, Description: old.Description, Owner: c.To,
@@ -138,7 +138,7 @@ func (c *TransferInstance) newInstance(t *entryTx, old *model.Instance, id strin
 	if old.Code != nil { // drop the uploaded archive: it may have files that the previous owner has deleted from the volume
 		n.Code, n.Spec.Upload = &model.Upload{}, nil
 	}
-	// A priority above 0 isn't handed over, because only a cluster admin may grant it.
+	// A priority above 0 isn't transferred, because only a cluster admin may grant it.
 	n.Template.Variables, n.Priority = c.Variables, min(old.Priority, 0)
 	n.Spec.Env, n.Spec.Secrets, n.Spec.WebAccess, n.ResultsAccess = c.Env, nil, model.WebOwner, model.ResultsOwner
 	if old.Group != "" {
@@ -162,7 +162,7 @@ func (c *TransferInstance) newInstance(t *entryTx, old *model.Instance, id strin
 	return n
 }
 
-// describeLeftBehind tells the previous owner which settings the receiver doesn't get. Empty: the receiver gets all settings.
+// describeLeftBehind tells the previous owner which settings the new owner doesn't get. Empty: the new owner gets all settings.
 func describeLeftBehind(old, n *model.Instance) string {
 	var names []string
 	for _, c := range old.ChangesTo(n) {
@@ -179,7 +179,7 @@ func describeLeftBehind(old, n *model.Instance) string {
 	return "these settings weren't transferred from " + old.Owner + " to " + n.Owner + ": " + shortList(names)
 }
 
-// checkTransferable refuses the hand-over of an instance that is in use, or that the receiver could never start.
+// checkTransferable refuses the transfer of an instance that is in use, or that the new owner could never start.
 func (t instanceRules) checkTransferable(inst *model.Instance, to string) error {
 	digest := inst.Spec.ImageDigest
 	isPrivate := t.view().ImportScope(digest, oci.Scope{Workspace: inst.Workspace, Owner: inst.Owner}).Owner != ""
@@ -261,9 +261,9 @@ func (t *entryTx) checkNewOwner(x model.Owned, user string) error {
 	return nil
 }
 
-// checkSpaceOfNewOwner refuses a hand-over after which the receiver uses more than half of the receiver's space in the
-// state. Nobody asks the receiver, so hand-overs must leave room for the receiver's own work. A member could fill the
-// whole workspace through several receivers, so hand-overs by members also end at half of the workspace's space.
+// checkSpaceOfNewOwner refuses a transfer after which the new owner uses more than half of their space in the
+// state. Nobody asks the new owner, so transfers must leave room for their own work. A member could fill the
+// whole workspace through several new owners, so transfers by members also end at half of the workspace's space.
 func (t *entryTx) checkSpaceOfNewOwner(row any) error {
 	s := spaceUseOf(row)
 	if sum, limit := spaceOf(t, s, s.user); sum.Bytes > limit.bytes/2 {

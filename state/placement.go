@@ -9,6 +9,7 @@ import (
 	"berth/gpu"
 	"berth/internal/words"
 	"berth/model"
+	"berth/model/message"
 	"berth/state/billing"
 	"berth/state/fit"
 	"berth/state/memdb"
@@ -48,7 +49,7 @@ type Suggestion struct {
 	IsBackfill bool `cbor:"210,keyasint,omitempty"`
 	// Blockers has the ids of the active runs in the way of a run that waits. Their owners are told.
 	Blockers []string `cbor:"150,keyasint,omitempty"`
-	// Reclaims says that the run waits for GPUs that are guaranteed to its workspace, but lent to other workspaces.
+	// Reclaims says that the run waits for GPUs that are guaranteed to its workspace, but borrowed by other workspaces.
 	// Preempt then has runs on borrowed GPUs; the list is empty if the runs in the way are being stopped already.
 	Reclaims bool `cbor:"160,keyasint,omitempty"`
 	// ForTurn changes Reclaims: the run needs no guarantee, and Preempt has runs that yield to it (model.Run.YieldsTo).
@@ -91,7 +92,7 @@ func (t placer) applyNext(placements []Placement) (count int) {
 func (t placer) admitAndApply(run *model.Run, s *Suggestion) {
 	request := newAdmissionRequest(t, run, s, t.at)
 	if denial := t.admit(request); denial != nil {
-		t.runs.setWaiting(run, string(denial.Code), denial.Message)
+		t.runs.setWaitingReason(run, string(denial.Code), denial.Text, false)
 		t.setBlockers(run.ID, nil)
 		return
 	}
@@ -126,8 +127,8 @@ func (t placer) apply(run *model.Run, s *Suggestion, q billing.Quote) {
 	case len(s.Preempt) > 0:
 		t.preempt(run, s)
 	case s.Slice != nil:
-		reason, message := t.devices.orderSlice(run, s)
-		t.runs.setWaitingReason(run, cmp.Or(reason, s.Reason), cmp.Or(message, s.Message), s.PlaceReserved && reason == "")
+		reason, why := t.devices.orderSlice(run, s)
+		t.runs.setWaitingReason(run, cmp.Or(reason, s.Reason), message.Plain(cmp.Or(why, s.Message)), s.PlaceReserved && reason == "")
 	case s.Node != "":
 		if reason, message := t.place(run, s, q); reason != "" {
 			t.runs.setWaiting(run, reason, message)
@@ -135,7 +136,7 @@ func (t placer) apply(run *model.Run, s *Suggestion, q billing.Quote) {
 	case s.FailsRun(run):
 		t.runs.end(run, model.PhaseFailed, s.Reason, s.Message)
 	default:
-		t.runs.setWaitingReason(run, s.Reason, s.Message, s.PlaceReserved)
+		t.runs.setWaitingReason(run, s.Reason, message.Plain(s.Message), s.PlaceReserved)
 	}
 }
 

@@ -1,13 +1,16 @@
 package state
 
-import "berth/model"
+import (
+	"berth/model"
+	"berth/model/message"
+)
 
 // preempt stops the runs that the scheduler suggests to stop for a new run, if they are on the suggested node and the new
 // run may preempt them. The desired state of their instances stays "running", so instances.afterRunEnded puts them back
 // into the queue.
 func (t placer) preempt(run *model.Run, s *Suggestion) {
 	hasStopped := t.stopPreemptible(run, s)
-	t.runs.setWaitingReason(run, s.Reason, s.Message, s.PlaceReserved)
+	t.runs.setWaitingReason(run, s.Reason, message.Plain(s.Message), s.PlaceReserved)
 	if n := *runs.Get(t, "id", run.ID); hasStopped && n.PlaceReserved && !n.HasPreempted {
 		n.HasPreempted = true
 		t.runs.put(&n)

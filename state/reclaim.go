@@ -24,16 +24,16 @@ import (
 // victim is warned or stopped.
 func (t placer) reclaim(ranks []Placement) {
 	t.runs.applyGuarantees() // earlier placements of the entry count
-	victims, reason, message := t.checkReclaim(ranks)
+	victims, reason, why := t.checkReclaim(ranks)
 	waiting, forTurn := runs.Get(t, "id", ranks[0].Run), ranks[0].Suggestion.ForTurn
 	for i := range ranks {
 		t.setBlockers(ranks[i].Run, nil)
 		run := runs.Get(t, "id", ranks[i].Run)
 		if reason != "" {
-			t.runs.setWaiting(run, reason, message)
+			t.runs.setWaiting(run, reason, why)
 			continue
 		}
-		t.runs.setWaitingReason(run, model.ReasonWaitingForBorrowedGPUs, ranks[i].Suggestion.Message, true)
+		t.runs.setWaitingReason(run, model.ReasonWaitingForBorrowedGPUs, message.Plain(ranks[i].Suggestion.Message), true)
 		t.runs.setGuaranteed(runs.Get(t, "id", run.ID), !forTurn)
 	}
 	switch end, areWarned := ReclaimEnd(victims, t.at); {

@@ -21,7 +21,7 @@ func TestRestartLoopLeavesSpace(t *testing.T) {
 	for ; latest[0].Phase == model.PhasePending && latest[0].Attempt < 60; latest = w.store.View().Gang("g-0") {
 		w.play(fmt.Sprintf("clock 5m\nplace %s@n1 %s@n1\nreport n1 run=%[1]s:failed run=%[2]s:failed", latest[0].ID, latest[1].ID))
 	}
-	if n := latest[0].Attempt; n < 20 || !strings.Contains(latest[0].Message+latest[1].Message, "fill most of their space") {
+	if n := latest[0].Attempt; n < 20 || !strings.Contains(latest[0].Message+latest[1].Message, "quota is nearly exhausted") {
 		t.Errorf("run %d is %s: %s", n, latest[0].Phase, latest[0].Message)
 	}
 	w.want("create b kind=job run=b by=bob", "] ok b")

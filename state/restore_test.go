@@ -63,6 +63,6 @@ func TestRestoreShowsTheVolumeOfAHandedOverArray(t *testing.T) {
 	w.end(0, "succeeded exit=0")
 	w.want("save")
 	w.want("TransferInstance ID=s To=bob NewID=given", "] ok")
-	w.want("restore-saved", "belongs to bob")
+	w.want("restore-saved", "changed owner to bob")
 	expectEqual(t, "the array that hides the volume", volumes.Last(w.store.View()).Array, "")
 }

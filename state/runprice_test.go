@@ -15,10 +15,10 @@ func TestNotesOnPrices(t *testing.T) {
 		run.Rate = rate
 		return tx.view().Costs(tx.at).limitGap(&run)
 	}
-	expectEqual(t, "free run", note(0), "started before the price was set: free until the next start")
+	expectEqual(t, "free run", note(0), "started before pricing was set up; not billed until restarted")
 	expectEqual(t, "present price", note(10), "")
 	billing.Prices.Put(tx, &model.Price{Resource: "gpu", GPUType: "*", Amount: 1})
-	expectEqual(t, "free GPUs", note(10), "started before the price of the GPUs was set: they are free until the next start")
+	expectEqual(t, "free GPUs", note(10), "started before the GPU price was set; GPUs aren't billed until the next restart")
 
 	changeRow(tx, workspaces, "w0", func(w *model.Workspace) { w.Limits.DailyBudget = new(int64(5)) })
 	for seconds, isBudgetFirst := range map[int64]bool{0: true, 60: false, 24 * 3600: true} {

@@ -85,7 +85,7 @@ func (t runRules) findFailureCause(run *model.Run, r *model.RunReport) (reason, 
 	if message = blameNeighbour(run, r, t.at); message != "" {
 		return model.ReasonGPUMemoryTaken, message
 	}
-	if run.ResourcePressure() != "" && r.Reason == model.ReasonExited { // the shortage may be gone at the exit, if the program has deleted its files
+	if run.ResourcePressure() != "" && r.Reason == model.ReasonExited { // the pressure may be gone at the exit, if the program has deleted its files
 		return r.Reason, explainFailure(run, r.Message+"; before that, "+run.Message, t.at)
 	}
 	return r.Reason, explainFailure(run, r.Message, t.at)

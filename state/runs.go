@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"berth/model"
+	"berth/model/message"
 	"berth/state/billing"
 	"berth/state/memdb"
 )
@@ -118,18 +119,18 @@ func (t runRules) start(inst *model.Instance, id string) error {
 	t.add(inst, run, fmt.Sprintf("run %d of %s created", run.Attempt, inst.Name))
 	t.result.Run = run.ID
 	if denial != nil && !run.AwaitsDependencies {
-		t.setWaiting(run, string(denial.Code), t.describeFirstWait(run, denial))
+		t.setWaitingReason(run, string(denial.Code), t.describeFirstWait(run, denial), false)
 	}
 	return nil
 }
 
 // describeFirstWait returns the message of a new run that waits after a denial. If the user's arrays make room, the user
 // needs no advice.
-func (t runRules) describeFirstWait(run *model.Run, denial *model.Error) string {
+func (t runRules) describeFirstWait(run *model.Run, denial *model.Error) message.Text {
 	if denial.Code != model.CodeConcurrency || run.Kind != model.KindInteractive || memdb.First(ownSweepOf(t, run)) == nil {
-		return denial.Message
+		return denial.Text
 	}
-	return "concurrency limit reached; waiting for the owner's array tasks to be preempted and requeued"
+	return message.Plain("concurrency limit reached; waiting for the owner's array tasks to be preempted and requeued")
 }
 
 // waitsAfterDenial reports whether a new run that admission denies goes into the queue. Otherwise its start is refused. A
@@ -191,20 +192,20 @@ func (t runRules) add(inst *model.Instance, run *model.Run, message string) {
 }
 
 // setWaiting leaves a run pending, with the reason.
-func (t runRules) setWaiting(run *model.Run, reason, message string) {
-	t.setWaitingReason(run, reason, message, false)
+func (t runRules) setWaiting(run *model.Run, reason, why string) {
+	t.setWaitingReason(run, reason, message.Plain(why), false)
 }
 
-func (t runRules) setWaitingReason(run *model.Run, reason, message string, placeReserved bool) {
-	if run.Reason == reason && run.Message == message && run.PlaceReserved == placeReserved {
+func (t runRules) setWaitingReason(run *model.Run, reason string, why message.Text, placeReserved bool) {
+	if run.Reason == reason && run.Message == why.Message && run.PlaceReserved == placeReserved {
 		return
 	}
 	n := *run
-	n.Reason, n.Message, n.PlaceReserved = reason, message, placeReserved
+	n.Reason, n.Message, n.Advice, n.PlaceReserved = reason, why.Message, why.Advice, placeReserved
 	n.HasPreempted = run.HasPreempted && run.PlaceReserved && placeReserved // a new place begins without it
 	t.updateStartTimeout(&n, run.Reason)
 	t.put(&n)
-	t.addEventOf("run.waiting", &n, reason, message)
+	t.addEventOf("run.waiting", &n, reason, why.Message)
 }
 
 // updateStartTimeout sets when an interactive run fails because a limit prevents its start. The

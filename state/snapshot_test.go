@@ -131,9 +131,9 @@ func TestDamagedSnapshot(t *testing.T) {
 	if !bytes.Equal(snapshotOf(t, w.store), good) {
 		t.Error("a refused snapshot changed the state")
 	}
-	for name, want := range map[string]string{"newer version": "has cluster version 99, but this version reads up to",
-		"more follows": "damaged, use another", "more, sealed": "4 bytes follow its end",
-		"unknown table": `from a newer berthd and is intact (unknown table "novelties")`, "not a snapshot": "does not begin like a snapshot"} {
+	for name, want := range map[string]string{"newer version": "(cluster version 99), but this berthd only supports",
+		"more follows": "snapshot is corrupt", "more, sealed": "trailing data (4 bytes)",
+		"unknown table": `a newer berthd (intact but in an unknown format: unknown table "novelties")`, "not a snapshot": "invalid snapshot header"} {
 		if err := New().Restore(bytes.NewReader(cases[name])); !strings.Contains(err.Error(), want) {
 			t.Errorf("%s: %v, want %q", name, err, want)
 		}

@@ -102,7 +102,7 @@ func newCrowdedWorld(t *testing.T) (w *world, fill func(by Caller, workspace str
 func TestObjectsOfAWorkspaceAreLimited(t *testing.T) {
 	w, fill := newCrowdedWorld(t)
 	n, refusal := fill(annCaller, "w0")
-	if refusal == nil || refusal.Code != model.CodeConflict || !strings.Contains(refusal.Message, "64 MiB") || !strings.Contains(refusal.Message, "delete some") {
+	if refusal == nil || refusal.Code != model.CodeConflict || !strings.Contains(refusal.Message, "64 MiB") || !strings.Contains(refusal.Message, "Delete some") {
 		t.Fatalf("after %d instances: %v", n, refusal)
 	}
 	if spent := n * 250 << 10; spent > 64<<20 || spent < 60<<20 {
@@ -157,7 +157,7 @@ func TestWorkspacesOfAUserAreLimited(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	if n, refusal := fill(annCaller, "mine0"); refusal == nil || !strings.Contains(refusal.Message, "user ann") {
+	if n, refusal := fill(annCaller, "mine0"); refusal == nil || !strings.Contains(refusal.Message, "workspaces created by ann") {
 		t.Errorf("%d instances, then %v", n, refusal)
 	}
 	if n, _ := fill(annCaller, "mine1"); n != 0 {
@@ -244,8 +244,8 @@ func TestStoredResultsCountWithTheirTexts(t *testing.T) {
 }
 
 func TestStoredErrorsCountWithTheirParts(t *testing.T) {
-	r := Result{Err: model.Errorf(model.CodeConflict, "cause").Advise("run `berth ps`")}
-	expectEqual(t, "size", r.textSize(), len("cause: run berth ps"+"cause"+"run berth ps"+"berth ps"))
+	r := Result{Err: model.Errorf(model.CodeConflict, "cause").Advise("Run `berth ps`")}
+	expectEqual(t, "size", r.textSize(), len("cause. Run berth ps"+"cause"+"Run berth ps"+"berth ps"))
 }
 
 // setSpaceLimit changes a limit until the end of the test.

@@ -296,7 +296,7 @@ func TestPlaceReturnsAfterItsTest(t *testing.T) {
 					t.Errorf("%s has returned after the report %s", place, report)
 				}
 			}
-			if out := p.play("report n1 checked=GPU-0" + ordered); p.suspended() != "" || !strings.Contains(out, "has passed berth's test") {
+			if out := p.play("report n1 checked=GPU-0" + ordered); p.suspended() != "" || !strings.Contains(out, "passed a health check") {
 				t.Errorf("no new runs on %q after %s", p.suspended(), out)
 			}
 		}

@@ -10,6 +10,7 @@ import (
 
 	"berth/gpu"
 	"berth/model"
+	"berth/model/message"
 	"berth/state/billing"
 	"berth/state/memdb"
 )
@@ -166,15 +167,15 @@ func withRules(t *entryTx) *entryTx {
 }
 
 // withSavepoint calls a function, and rolls back its writes if it returns a reason.
-func (t *entryTx) withSavepoint(do func() (reason, message string)) (reason, message string) {
+func (t *entryTx) withSavepoint(do func() (string, message.Text)) (reason string, why message.Text) {
 	t.flushBooks() // changes from before the savepoint must survive the rollback
 	savepoint, events, nodes, enders := t.Savepoint(), len(t.events), len(t.changedNodes), len(t.gangEndingRuns)
-	if reason, message = do(); reason != "" {
+	if reason, why = do(); reason != "" {
 		t.RollbackTo(savepoint)
 		t.openBooks = nil
 		t.events, t.changedNodes, t.gangEndingRuns = t.events[:events], t.changedNodes[:nodes], t.gangEndingRuns[:enders]
 	}
-	return reason, message
+	return reason, why
 }
 
 // derivedID returns an id for a run that the entry creates without a request, such as a

@@ -115,7 +115,7 @@ func TestFailedMoveLeavesTheSource(t *testing.T) {
 	w.endMove(`Error="the disk is full"`, "the disk is full", "run.pending")
 	expectEqual(t, "restarts", w.run().Restarts, 0)
 	expectEqual(t, "orders", fmt.Sprint(w.store.View().NodeOrders("n2").PurgeVolumes), "["+file+"]")
-	w.want("place "+w.run().ID+"@n2", "it waits for that node")
+	w.want("place "+w.run().ID+"@n2", "waiting for node host-n1, which has the volume")
 	w.want("clock 10m")
 	w.want("place "+w.run().ID+"@n2", "volume.move_started")
 	w.want("EndMove Volume=v by=system File=" + file) // too late
@@ -126,13 +126,13 @@ func TestFailedMoveLeavesTheSource(t *testing.T) {
 
 func TestMoveIsRefused(t *testing.T) {
 	for _, c := range []struct{ cause, message string }{
-		{"start nb run=r2 on=n1", "a run uses it"},
+		{"start nb run=r2 on=n1", "it's in use (to stop"},
 		{"unreachable n1", "is unreachable"},
-		{"report n1 volume=v:gone", "isn't on node"},
-		{"cordon n2", "takes no new work"},
+		{"report n1 volume=v:gone", "missing from node"},
+		{"cordon n2", "is unschedulable"},
 		{"set-node n2 runs=off", "node host-n2"},
 		{"create big storage=9950 run=b on=n2", "has 50 MiB of free storage"},
-		{"MoveVolume ID=v Node=n3", "on its way"},
+		{"MoveVolume ID=v Node=n3", "already moving"},
 		{"recover", "hasn't reported"},
 	} {
 		w := newTransferWorld(t, "")
@@ -153,7 +153,7 @@ func TestServersRefuseDisksOfWorkers(t *testing.T) {
 	w.want("cordon n1")
 	w.want("ShowBackup ID="+id, "--trust-worker-volumes")
 	w.apply(&UpdateCluster{TrustsWorkerDisks: new(true)}, boundaryAdmin)
-	w.want("place r2@n2 c@n2", "the move of", "the restore of")
+	w.want("place r2@n2 c@n2", "move of volume", "restore of volume")
 }
 
 func TestDrainMovesTwoVolumesAtATime(t *testing.T) {
@@ -211,17 +211,17 @@ func TestScheduleOfBackups(t *testing.T) {
 func TestBackupNeedsRoomAndAnIntactBase(t *testing.T) {
 	w := newTransferWorld(t, "")
 	w.backUp("StoredMiB=1501")
-	expectEqual(t, "failure", BackupFailure(w.store.View(), w.volume().Subject()).Message, "node host-n2 has room for only 1.5 GiB of further backups")
+	expectEqual(t, "failure", BackupFailure(w.store.View(), w.volume().Subject()).Message, "node host-n2 has only 1.5 GiB left for backups")
 	id := w.backUp("")
 	w.want("BackUpVolume ID=v")
-	w.want("RemoveBackup ID="+id, "is needed")
-	w.want("MarkBackupDamaged Problem=changed by=system ID="+id, "is damaged: changed")
+	w.want("RemoveBackup ID="+id, "is in use")
+	w.want("MarkBackupDamaged Problem=changed by=system ID="+id, "is corrupt (changed)")
 	w.apply(w.wantDue("10m", "backup")[0], Caller{Role: model.RoleSystem})
 	expectEqual(t, "base", openBackupOf(w.store.View(), model.VolumeSubject("v")).Base, "")
 	for range maxBackups - 3 {
 		w.backUp("StoredMiB=1")
 	}
-	w.want("BackUpVolume ID=v", "it has 32 backups")
+	w.want("BackUpVolume ID=v", "backup limit reached (32)")
 }
 
 func TestOwnerLeavesADeadHost(t *testing.T) {
@@ -229,15 +229,15 @@ func TestOwnerLeavesADeadHost(t *testing.T) {
 		w := newTransferWorld(t, kind)
 		id := w.backUp("")
 		restore := "RestoreVolume Instance=nb by=ann Backup=" + id
-		w.want(restore, "stop the instance first")
+		w.want(restore, "berth stop nb")
 		w.want("unreachable n1")
-		w.want(restore, "lacks what was written since", "run.lost", "run.pending")
-		w.want("RemoveBackup ID="+id, "is needed")
-		w.want("place "+w.run().ID+"@n3", "the restore of")
+		w.want(restore, "later changes aren't included", "run.lost", "run.pending")
+		w.want("RemoveBackup ID="+id, "is in use")
+		w.want("place "+w.run().ID+"@n3", "restore of volume")
 		w.endMove("Error=refused", "run.failed")
 		w.want("start nb run=r3")
-		w.want("place "+w.run().ID+"@n3", "the restore of")
-		w.endMove("", "is complete")
+		w.want("place "+w.run().ID+"@n3", "restore of volume")
+		w.endMove("", "volume.moved")
 		expectEqual(t, "backup to start from", w.store.View().Instance("nb").FromBackup, "")
 		w.tickAfter(60, 0)
 		w.want("reachable n1", "volume.returned", "--volume v")
@@ -266,9 +266,9 @@ func TestBackupsOutliveTheirHost(t *testing.T) {
 	w.wantDue("240h", "")
 	clone := "create clone home=/home run=c on=n3 volume=" + id
 	w.want(clone+" storage=1000 by=bob", "denied")
-	w.want(clone+" storage=1000", "only instances of ann")
+	w.want(clone+" storage=1000", "ann's instances")
 	w.want(clone+" storage=999 by=ann", "can't shrink")
-	w.want(clone+" storage=1000 by=ann", "the restore of")
+	w.want(clone+" storage=1000 by=ann", "restore of volume")
 	w.want("RemoveVolume ID=v Purge=true")
 	w.wantDue("0s", "")
 	w.endMove("")
@@ -282,9 +282,9 @@ func TestReceiverGetsNoDeletedFilesOfTheGiver(t *testing.T) {
 	clean := w.backUp("")
 	w.want("create clone home=/home storage=1000 by=ann volume=" + withToken) // keeps the backup from being deleted
 	w.want("TransferInstance ID=nb To=bob NewID=given by=ann", "] ok")
-	w.want("ShowBackup by=bob ID="+withToken, "there is no backup")
+	w.want("ShowBackup by=bob ID="+withToken, "not_found: backup")
 	w.want("ShowBackup by=ann ID="+clean, "denied")
-	w.want("ShowBackup by=bob ID="+clean, "the restore of")
+	w.want("ShowBackup by=bob ID="+clean, "restore of volume")
 	w.want("ShowBackup by=bob ID="+clean, "] ok")
 	expectEqual(t, "arrivals", countRows(w.store.View().IncomingVolumes()), 1)
 	w.wantDue("0s", "")
@@ -330,7 +330,7 @@ func TestFailoverWaitsForTheNextMove(t *testing.T) {
 	w.play("DrainNode Node=n1\nclock 2h\ntick\nreport n1 run=v:stopped volume=v:idle/100")
 	for failures := range 3 {
 		if failures > 0 {
-			w.want("place "+w.run().ID+"@n3", "it waits for that node")
+			w.want("place "+w.run().ID+"@n3", "waiting for node host-n1, which has the volume")
 			expectEqual(t, "the scheduler avoids", cmp.Or(w.store.View().FailedPlaces(w.run()), &FailedPlaces{Nodes: []string{""}}).Nodes[0], "n2")
 		}
 		w.want("clock 1h")
@@ -344,7 +344,7 @@ func TestNextMoveTriesAnotherNode(t *testing.T) {
 	w := newTransferWorld(t, "")
 	w.stop()
 	for _, target := range []string{"n2", "n3"} {
-		w.want("MoveVolume ID=v by=ann", "to node host-"+target)
+		w.want("MoveVolume ID=v by=ann", "to host-"+target)
 		w.endMove("Error=e")
 	}
 }

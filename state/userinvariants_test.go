@@ -79,7 +79,7 @@ func usersIn(v reflect.Value, field string) (users []string) {
 		for i := range v.Len() {
 			users = append(users, usersIn(v.Index(i), field)...)
 		}
-	case v.Kind() == reflect.String && (strings.HasSuffix(field, "User") || strings.HasSuffix(field, "Owner") || field == "Visitors"):
+	case v.Kind() == reflect.String && (strings.HasSuffix(field, "User") || strings.HasSuffix(field, "Owner") || field == "WebUsers"):
 		return []string{v.String()}
 	}
 	return users

@@ -38,7 +38,7 @@ func TestRaiseVersion(t *testing.T) {
 	raise, admin := &RaiseVersion{To: Version + 1, Release: "v7.0.0"}, Caller{Role: model.RoleClusterAdmin, Principal: "root"}
 	wantObstacle := func(want string) {
 		t.Helper()
-		wantText(t, w.apply(raise, systemCaller).Err, "yet: "+want)
+		wantText(t, w.apply(raise, systemCaller).Err, "yet. First, "+want)
 		wantText(t, w.store.View().DescribeUpgrade(), want)
 	}
 	w.reportVersion("n1", Version)
@@ -51,7 +51,7 @@ func TestRaiseVersion(t *testing.T) {
 	wantObstacle("start or remove " + w.store.View().Node("n2").Name)
 	w.play("reachable n2\nsave")
 	w.apply(&UpdateCluster{HoldsVersion: new(true), ServerAddresses: &[]string{"new.lab"}}, admin)
-	wantObstacle("end the hold")
+	wantObstacle("release the version hold")
 	w.play("restore-saved")
 	expectEqual(t, "hold after a restore", w.store.View().Cluster().HoldsVersion, true)
 	expectEqual(t, "server addresses after a restore", len(w.store.View().Cluster().ServerAddresses), 1)
@@ -59,8 +59,8 @@ func TestRaiseVersion(t *testing.T) {
 	w.reportVersion("n1", Version+1)
 	w.reportVersion("n2", Version+1)
 	_, err := w.store.Apply(w.index+1, must(Encode(raise, systemCaller, time.Unix(0, 0))))
-	wantText(t, err, fmt.Sprintf("the Raft log is from berthd v7.0.0 and has cluster version %d, "+
-		"but this version reads up to cluster version %d: install berthd v7.0.0 or newer", Version+1, Version))
+	wantText(t, err, fmt.Sprintf("the Raft log was written by berthd v7.0.0 (cluster version %d), "+
+		"but this berthd only supports up to cluster version %d. Install berthd v7.0.0 or later", Version+1, Version))
 	expectEqual(t, "version", w.store.View().Cluster().Version, Version)
 }
 
@@ -77,7 +77,7 @@ func TestRestoreRaisesNoVersion(t *testing.T) {
 	w.play("init")
 	saved := *w.store.View().Cluster()
 	saved.Version++
-	wantText(t, w.store.View().CheckRestorable(&saved), fmt.Sprintf("the snapshot has cluster version %d, and this cluster has version %d", Version+1, Version))
+	wantText(t, w.store.View().CheckRestorable(&saved), fmt.Sprintf("the snapshot requires cluster version %d, but this cluster is at version %d", Version+1, Version))
 }
 
 // The restore of a snapshot from before an upgrade doesn't lower the cluster version.
@@ -97,7 +97,7 @@ func TestRestoreLowersNoVersion(t *testing.T) {
 // TestNewerFirstEntry requires that a server ends at the first entry of a cluster that a newer berthd has created.
 func TestNewerFirstEntry(t *testing.T) {
 	_, err := New().Apply(1, must(Encode(&InitCluster{ID: "c", Workspace: "w", Version: Version + 1}, systemCaller, sampleTime)))
-	wantText(t, err, "install a newer berthd")
+	wantText(t, err, "Install the same berthd version")
 }
 
 // futureFields is a known command and a known row, with fields of a later version.
@@ -118,7 +118,7 @@ func TestFitToVersion(t *testing.T) {
 	w.play("init")
 	w.reportVersion("n1", Version)
 	view, user, node := w.store.View(), Caller{Role: model.RoleClusterAdmin}, Caller{Role: model.RoleNode}
-	refusal := fmt.Sprintf(" needs cluster version 99, and the cluster has version %d. First upgrade berthd on %s", Version, view.Node("n1").Name)
+	refusal := fmt.Sprintf(" requires cluster version 99, but this cluster is at version %d. First, upgrade berthd on %s", Version, view.Node("n1").Name)
 	for name, c := range map[string]struct {
 		cmd     Command
 		by      Caller

@@ -26,7 +26,7 @@ const masterPort = "29500"
 // without slots.
 func slotsOf(a *model.Assignment) int { return max(1, len(a.Devices)) }
 
-// GangFiles returns the contents of the files in NoticeDir that list the members of the run's gang, by name. A run
+// GangFiles returns the contents of the files in NoticeDir that list the ranks of the run's gang, by name. A run
 // without a gang has no such files.
 func GangFiles(a *model.Assignment) map[string]string {
 	if a.Gang == nil {
@@ -43,8 +43,8 @@ func GangFiles(a *model.Assignment) map[string]string {
 // frameworkEnv returns the variables with which training frameworks find the other ranks of a gang. Variables of the
 // user override these variables.
 //
-// NCCL_HOSTID must not be among the variables: DeepSpeed, Horovod and MPICH would copy its value from the member that
-// starts the processes to all members. NCCL tells members on one host apart by their host names.
+// NCCL_HOSTID must not be among the variables: DeepSpeed, Horovod and MPICH would copy its value from the rank that
+// starts the processes to all ranks. NCCL tells ranks on one host apart by their host names.
 func frameworkEnv(a *model.Assignment) map[string]string {
 	rank, master := strconv.Itoa(a.Gang.Rank), a.Gang.Ranks[0].Name
 	hostFile, hydraHostFile := path.Join(NoticeDir, hostFileName), path.Join(NoticeDir, hydraHostFileName)
@@ -95,8 +95,8 @@ func gangEnv(a *model.Assignment) map[string]string {
 	}
 }
 
-// setGangCommand lets berth-helper set up SSH between the members before the command starts. In a gang with a launcher,
-// only member 0 runs the command, such as mpirun. The other members run neither the command nor the entrypoint of the
+// setGangCommand lets berth-helper set up SSH between the ranks before the command starts. In a gang with a launcher,
+// only rank 0 runs the command, such as mpirun. The other ranks run neither the command nor the entrypoint of the
 // image.
 func setGangCommand(spec *runtime.Spec, a *model.Assignment) {
 	spec.Prelude = []string{"gang", "--port", sshPortOf(a)}
@@ -111,7 +111,7 @@ func setGangCommand(spec *runtime.Spec, a *model.Assignment) {
 }
 
 // sshPortOf returns the port for SSH between the ranks of a gang: 22, or the next number that isn't a port of the run.
-// So an SSH server of the image can keep its port, and no published port leads to the server for the members.
+// So an SSH server of the image can keep its port, and no published port leads to the server for the ranks.
 func sshPortOf(a *model.Assignment) string {
 	for port := 22; ; port++ {
 		number := strconv.Itoa(port)
@@ -121,7 +121,7 @@ func sshPortOf(a *model.Assignment) string {
 	}
 }
 
-// roceEnv returns the variables for a member with RoCE devices. Variables of the user override these variables.
+// roceEnv returns the variables for a rank with RoCE devices. Variables of the user override these variables.
 func roceEnv(r *Resources) map[string]string {
 	if r.Network.RoCERange == "" {
 		return nil

@@ -85,7 +85,7 @@ func TestGangCommands(t *testing.T) {
 		{rank: 1, want: "gang --port 22 entry train"},
 		{rank: 1, ports: []model.Port{{Number: "23"}, {Number: "22"}}, want: "gang --port 24 entry train"},
 		{rank: 0, hasLauncher: true, want: "gang --port 22 --launcher entry train"},
-		{rank: 1, hasLauncher: true, want: "gang --port 22 /.berth/helper pause this job serves SSH until the command in train-0 has ended"},
+		{rank: 1, hasLauncher: true, want: "gang --port 22 /.berth/helper pause serving SSH until the command in train-0 exits"},
 	} {
 		a := gangRank(c.rank, 1)
 		a.Gang.HasLauncher, a.Spec.Ports, a.Spec.Entrypoint, a.Spec.Command = c.hasLauncher, c.ports, []string{"entry"}, []string{"train"}

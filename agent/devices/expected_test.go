@@ -245,7 +245,7 @@ func TestLinksThatAreStarting(t *testing.T) {
 }
 
 func TestSettingsAreLearnt(t *testing.T) {
-	const lowered = "0: the power limit is 300 W, but was 400 W"
+	const lowered = "0: power limit is 300 W, but used to be 400 W"
 	h := newLearningHost(t, 0, 0, 0)
 	h.expect(2, "")
 	h.set(gpu.PowerLimit, 300)
@@ -258,21 +258,21 @@ func TestSettingsAreLearnt(t *testing.T) {
 	h.set(gpu.PowerLimit, 500)
 	h.expect(11, "")
 	h.set(gpu.PowerLimit, 400)
-	h.expect(2, "0: the power limit is 400 W, but was 500 W")
+	h.expect(2, "0: power limit is 400 W, but used to be 500 W")
 	h.set(gpu.PowerLimit, 500)
 	h.expect(2, "")
 
 	h.set(gpu.ECCMode, 0)
 	h.set(gpu.PCIeWidth, 8)
-	h.expect(2, "0: ECC is off, but was on") // a link that is narrower than its slot has another notice
+	h.expect(2, "0: ECC is off, but used to be on") // a link that is narrower than its slot has another notice
 	h.set(gpu.PCIeWidth, 16)
-	h.expect(1, "0: ECC is off, but was on")
+	h.expect(1, "0: ECC is off, but used to be on")
 	h.set(gpu.PCIeMaxWidth, 8)
-	h.expect(2, "0: ECC is off, but was on; 0: the width of the PCIe link is x8, but was x16")
+	h.expect(2, "0: ECC is off, but used to be on; 0: PCIe link width is x8, but used to be x16")
 
 	h = newLearningHost(t, 0, 0, 0, 0)
 	h.set(gpu.PowerLimit, 250)
-	h.expect(2, "0: the power limit is 250 W, but on other GPUs of the same model 400 W")
+	h.expect(2, "0: power limit is 250 W, but other GPUs of this model report 400 W")
 	h = newLearningHost(t, 0, 0, 0, 0)
 	h.set(gpu.PowerLimit, 700)
 	h.expect(2, "")
@@ -287,7 +287,7 @@ func TestSettingsOfHealthyHosts(t *testing.T) {
 		server.expect(3, "")
 	}
 	server.set(gpu.PowerLimit, 200)
-	server.expect(2, "0: the power limit is 200 W, but was 250 W")
+	server.expect(2, "0: power limit is 200 W, but used to be 250 W")
 
 	workstation := newLearningHost(t, 0, 0, 0)
 	workstation.inventory.Devices[0].Type = "RTX-A6000"
@@ -315,13 +315,13 @@ func TestJumpingValues(t *testing.T) {
 			changes, last = changes+1, found
 		}
 	}
-	if changes > 16 || !strings.Contains(last, "3 of 4 work") || !strings.Contains(last, "but was 400 W") {
+	if changes > 16 || !strings.Contains(last, "3 of 4 NVLinks") || !strings.Contains(last, "but used to be 400 W") {
 		t.Errorf("the findings changed %d times, and are: %s", changes, last)
 	}
 }
 
 func TestErrorsOnLinks(t *testing.T) {
-	const told = "0: the NVLinks had errors in the last hour, which can slow down runs with several GPUs"
+	const told = "0: NVLink errors in the last hour may slow down multi-GPU runs"
 	h := newLearningHost(t, 0, 4, 4)
 	for i := range 8 { // old errors, a value that jumps, and few wrong checksums
 		h.set(gpu.NVLinkRecoveries, 5)

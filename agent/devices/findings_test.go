@@ -187,7 +187,7 @@ func TestClearEndsAFindingThatComesAndGoes(t *testing.T) {
 			h.read(values{})
 			h.read(values{gpu.RemapPending: 1})
 		}
-		if got := h.read(values{}); !strings.Contains(got.Message, "comes and goes") {
+		if got := h.read(values{}); !strings.Contains(got.Message, "intermittent") {
 			t.Errorf("%+v", got)
 		}
 		h.updateHealth(h.uuid, func(h *checkpoint.DeviceHealth) { h.Clear(gpu.Epoch{Index: 1}) })

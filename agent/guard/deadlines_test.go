@@ -277,7 +277,7 @@ func TestRestart(t *testing.T) {
 			t.Errorf("stored: %v", left)
 		}
 		s := Status{}
-		if b.fillStatus(&s); !strings.Contains(s.LastError, "damaged") {
+		if b.fillStatus(&s); !strings.Contains(s.LastError, "is corrupted") {
 			t.Errorf("status: %+v", s)
 		}
 		time.Sleep(time.Minute)
@@ -312,7 +312,7 @@ func TestHung(t *testing.T) {
 		time.Sleep(5 * time.Second)
 		synctest.Wait()
 		b.checkCalls("1500 notice /hung ; 1700 term hung; 2500 kill other")
-		if e := b.entry("hung"); e.Killed != 2000 || e.Emptied != 0 || !strings.Contains(e.Error, "may hang") {
+		if e := b.entry("hung"); e.Killed != 2000 || e.Emptied != 0 || !strings.Contains(e.Error, "may be hung") {
 			t.Errorf("%+v", e)
 		}
 		close(b.host.hangs)

@@ -73,7 +73,7 @@ func TestRun(t *testing.T) {
 			if spec := recorder.spec; !spec.OwnCores || !slices.Equal(spec.NUMANodes, []int{3}) {
 				t.Errorf("the container isn't near its GPU: %+v", spec)
 			}
-			if _, err := v.Run(t.Context(), []string{"GPU-1"}, nil, 0); err == nil || !strings.Contains(err.Error(), "another test") {
+			if _, err := v.Run(t.Context(), []string{"GPU-1"}, nil, 0); err == nil || !strings.Contains(err.Error(), "already running") {
 				t.Errorf("a second test: %v", err)
 			}
 			if err := os.WriteFile(v.cfg.LogPath, crilog.Append(nil, time.Now(), crilog.Stdout, []byte(output)), 0o600); err != nil {

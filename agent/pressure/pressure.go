@@ -20,7 +20,7 @@ import (
 const (
 	// Interval is the time between two measurements.
 	Interval = 2 * time.Second
-	// ShownFor is how long the shortage is reported after the kernel has killed or refused a process.
+	// ShownFor is how long the pressure is reported after the kernel has killed or refused a process.
 	ShownFor = time.Hour
 	// MaxPause limits the pause after a report about a run, during which further changes aren't reported. The pause
 	// doubles with each report, because each report is an entry in the Raft log, and a program can cause changes without
@@ -61,7 +61,7 @@ func Watch(ctx context.Context, cfg Config) {
 type runState struct {
 	isMeasured         bool
 	oomKills, refusals counter
-	message            string        // of the latest report; empty: no shortage
+	message            string        // of the latest report; empty: no pressure
 	pause, nextReport  time.Duration // length and end of the pause after the latest report
 }
 
@@ -83,7 +83,7 @@ func (c *counter) set(value int64, when string, now time.Duration) bool {
 // update returns the report that follows from a measurement; nil: the cluster is up to date, or the report must wait.
 func (s *runState) update(a *model.Assignment, measured runtime.ResourcePressure, now time.Duration) *model.RunReport {
 	reason, message := s.describe(a, measured, now)
-	if !s.isMeasured && reason == a.ResourcePressure { // an earlier daemon has reported the shortage, with the right time
+	if !s.isMeasured && reason == a.ResourcePressure { // an earlier daemon has reported the pressure, with the right time
 		s.message = message
 	}
 	s.isMeasured = true
@@ -100,8 +100,8 @@ func (s *runState) update(a *model.Assignment, measured runtime.ResourcePressure
 	}
 }
 
-// describe returns the most urgent shortage of a run, and a message with all shortages. Both are empty without a
-// shortage.
+// describe returns the reason for a run's most urgent resource pressure, and a message that covers all of it. Both are empty
+// without pressure.
 func (s *runState) describe(a *model.Assignment, measured runtime.ResourcePressure, now time.Duration) (reason, message string) {
 	var parts []string
 	add := func(partReason, text string) { reason, parts = cmp.Or(reason, partReason), append(parts, text) }

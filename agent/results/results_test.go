@@ -31,12 +31,12 @@ func TestHostileFiles(t *testing.T) {
 		problem string
 		create  func(path string) error
 	}{
-		{"is a link", func(path string) error { return os.Symlink(secret, path) }},
-		{"is a link", func(path string) error { return os.Symlink(strings.Repeat("../", 20)+secret, path) }},
-		{"is a link", func(path string) error { return os.Symlink("metrics.json", path) }},
+		{"is a symlink", func(path string) error { return os.Symlink(secret, path) }},
+		{"is a symlink", func(path string) error { return os.Symlink(strings.Repeat("../", 20)+secret, path) }},
+		{"is a symlink", func(path string) error { return os.Symlink("metrics.json", path) }},
 		{"isn't a regular file", func(path string) error { return unix.Mkfifo(path, 0o600) }},
 		{"isn't a regular file", func(path string) error { return os.Mkdir(path, 0o700) }},
-		{"more than 16 MiB", func(path string) error { return errors.Join(os.WriteFile(path, nil, 0o600), os.Truncate(path, 1<<36)) }},
+		{"larger than 16 MiB", func(path string) error { return errors.Join(os.WriteFile(path, nil, 0o600), os.Truncate(path, 1<<36)) }},
 	} {
 		s, dir, get := newStore(t)
 		if err := test.create(filepath.Join(dir, "metrics.json")); err != nil {

@@ -49,7 +49,7 @@ func TestWhatATokenIssues(t *testing.T) {
 				t.Errorf("%s %s has the notice %q", c.path, c.body, notice)
 			}
 		}
-		wantProblem(t, program.send("POST", api.BasePath+"/keys/"+r.key(`{"kind":"admin"}`).ID+"/rotate", ""), 403, model.CodeDenied, "valid longer")
+		wantProblem(t, program.send("POST", api.BasePath+"/keys/"+r.key(`{"kind":"admin"}`).ID+"/rotate", ""), 403, model.CodeDenied, "can't outlive")
 		code := newCode()
 		r.now = func() time.Time { return start.Add(tokenTime) }
 		wantProblem(t, webApp.signIn(`{"code":"`+code.Code+`"}`), 401, model.CodeUnauthorized, "expired")

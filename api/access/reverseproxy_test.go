@@ -33,7 +33,7 @@ func TestOnlyTheProxyNamesClients(t *testing.T) {
 	ask := func(ctx context.Context, base string, header ...string) testResponse {
 		return apitest.Request(ctx, r.api.Handler(), "GET", base+"/berth/v1/nodes", "", append(header, "X-Api-Key", key)...)
 	}
-	wantProblem(t, ask(t.Context(), proxied, secretHeader, "", "X-Forwarded-For", "198.51.100.7"), 403, model.CodeDenied, "no section [proxy]")
+	wantProblem(t, ask(t.Context(), proxied, secretHeader, "", "X-Forwarded-For", "198.51.100.7"), 403, model.CodeDenied, "no [proxy] section")
 	r.restart(withProxy)
 	for _, client := range []string{"198.51.100.7", "192.0.2.1, 198.51.100.7", "198.51.100.7:4711", "::ffff:198.51.100.7"} {
 		if a := ask(t.Context(), proxied, secretHeader, "secret", "X-Forwarded-For", client); a.Status != 200 {
@@ -45,22 +45,22 @@ func TestOnlyTheProxyNamesClients(t *testing.T) {
 		ctx                        context.Context
 		base, secret, client, want string
 	}{
-		{t.Context(), proxied, "secret", "198.51.100.7, 192.0.2.1", "clients at 192.0.2.1"},
-		{t.Context(), proxied, "secret", "", "doesn't end with the IP address"},
-		{t.Context(), proxied, "secre", "198.51.100.7", "differs from the secret"},
-		{t.Context(), proxied, "", "198.51.100.7", "differs from the secret"},
-		{t.Context(), "http://localhost", "secret", "198.51.100.7", "the header Host"},
-		{t.Context(), "http://evilgpu.example.com", "secret", "198.51.100.7", "the header Host"},
+		{t.Context(), proxied, "secret", "198.51.100.7, 192.0.2.1", "allowed from 192.0.2.1"},
+		{t.Context(), proxied, "secret", "", "doesn't end with the client's IP address"},
+		{t.Context(), proxied, "secre", "198.51.100.7", "doesn't match the secret"},
+		{t.Context(), proxied, "", "198.51.100.7", "doesn't match the secret"},
+		{t.Context(), "http://localhost", "secret", "198.51.100.7", "Host header"},
+		{t.Context(), "http://evilgpu.example.com", "secret", "198.51.100.7", "Host header"},
 		{root, proxied, "secret", "198.51.100.7", "control socket"},
 	} {
 		wantProblem(t, ask(c.ctx, c.base, secretHeader, c.secret, "X-Forwarded-For", c.client), 403, model.CodeDenied, c.want)
 	}
 	for _, name := range []string{"X-Forwarded-For", "X-Real-IP", "Forwarded", "X-Forwarded-Proto", "X-Forwarded-Host"} {
 		for _, ctx := range []context.Context{t.Context(), root} {
-			wantProblem(t, apitest.Request(ctx, r.api.Handler(), "GET", "/metrics", "", name, "198.51.100.7"), 403, model.CodeDenied, "doesn't send the header")
+			wantProblem(t, apitest.Request(ctx, r.api.Handler(), "GET", "/metrics", "", name, "198.51.100.7"), 403, model.CodeDenied, "didn't send the")
 		}
 	}
-	wantProblem(t, apitest.Request(t.Context(), r.api.Handler(), "GET", proxied+"/metrics", ""), 401, model.CodeUnauthorized, "needs an API key")
+	wantProblem(t, apitest.Request(t.Context(), r.api.Handler(), "GET", proxied+"/metrics", ""), 401, model.CodeUnauthorized, "requires an API key")
 
 	old, w := httptest.NewRequestWithContext(t.Context(), "GET", proxied+"/livez", nil), httptest.NewRecorder()
 	old.ProtoMinor, old.Header = 0, http.Header{secretHeader: {"secret"}, "X-Forwarded-For": {"192.0.2.1"}}

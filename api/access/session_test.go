@@ -153,8 +153,8 @@ func TestOtherOriginsCantUseTheSession(t *testing.T) {
 	}
 	// DNS rebinding: the name of another site points to 127.0.0.1.
 	b.url = "http://evil.example:7180"
-	wantProblem(t, b.send("GET", api.BasePath+"/workspaces", ""), 403, model.CodeDenied, "another origin")
-	wantProblem(t, b.signIn(`{"code":"x"}`), 403, model.CodeDenied, "another origin")
+	wantProblem(t, b.send("GET", api.BasePath+"/workspaces", ""), 403, model.CodeDenied, "cross-origin")
+	wantProblem(t, b.signIn(`{"code":"x"}`), 403, model.CodeDenied, "cross-origin")
 	b.url = ""
 	wantProblem(t, b.send("POST", "/ui/session", `{"code":"x"}`, "Sec-Fetch-Site", "same-site"), 403, model.CodeDenied)
 	wantProblem(t, b.send("DELETE", "/ui/session", "", "Sec-Fetch-Site", "same-site"), 403, model.CodeDenied)
@@ -192,7 +192,7 @@ func TestCookiesOfTheTLSPort(t *testing.T) {
 	}
 	decode[webApp[model.Workspace]](t, secure.send("GET", api.BasePath+"/workspaces", ""), 200)
 	secure.cookie = "__Host-" + plain.cookie
-	wantProblem(t, secure.send("GET", api.BasePath+"/workspaces", ""), 401, model.CodeUnauthorized, "sign in again")
+	wantProblem(t, secure.send("GET", api.BasePath+"/workspaces", ""), 401, model.CodeUnauthorized, "Sign in again")
 }
 
 func TestLoginCode(t *testing.T) {
@@ -206,7 +206,7 @@ func TestLoginCode(t *testing.T) {
 		t.Errorf("signed in: %+v", info)
 	}
 	decode[webApp[model.Workspace]](t, b.send("GET", api.BasePath+"/workspaces", ""), 200)
-	wantProblem(t, b.signIn(`{"code":"`+c.Code+`"}`), 401, model.CodeUnauthorized, "has been used")
+	wantProblem(t, b.signIn(`{"code":"`+c.Code+`"}`), 401, model.CodeUnauthorized, "already used")
 
 	// A link of another site can't replace the session by that of an attacker.
 	ann := &browser{rig: r}
@@ -217,7 +217,7 @@ func TestLoginCode(t *testing.T) {
 	_, cookie, _ := strings.Cut(b.cookie, "=")
 	wantProblem(t, b.signIn(`{"code":"`+cookie+`"}`), 401, model.CodeUnauthorized, "invalid")
 	b.cookie = "berth_session=" + b.code().Code
-	wantProblem(t, b.send("GET", api.BasePath+"/workspaces", ""), 401, model.CodeUnauthorized, "sign in again")
+	wantProblem(t, b.send("GET", api.BasePath+"/workspaces", ""), 401, model.CodeUnauthorized, "Sign in again")
 
 	late := b.code()
 	now = late.ExpiresAt
@@ -225,11 +225,11 @@ func TestLoginCode(t *testing.T) {
 	early := b.code()
 	now = now.Add(time.Second)
 	r.restart()
-	wantProblem(t, b.signIn(`{"code":"`+early.Code+`"}`), 401, model.CodeUnauthorized, "last restart")
+	wantProblem(t, b.signIn(`{"code":"`+early.Code+`"}`), 401, model.CodeUnauthorized, "restarted")
 	for _, bad := range []string{``, `{}`, `{"key":"a","code":"b"}`, `{"token":"a"}`} {
 		wantProblem(t, b.signIn(bad), 400, model.CodeMalformed, "body")
 	}
-	wantProblem(t, b.signIn(`{"code":"`+strings.Repeat("a", access.MaxSignInBody)+`"}`), 413, model.CodeMalformed, "larger than 16 KiB")
+	wantProblem(t, b.signIn(`{"code":"`+strings.Repeat("a", access.MaxSignInBody)+`"}`), 413, model.CodeMalformed, "max 16 KiB")
 }
 
 // A code has the rights of the API key that has created it, with all limits of the key.
@@ -242,7 +242,7 @@ func TestLimitedKeysInABrowser(t *testing.T) {
 		t.Errorf("signed in: %+v", info)
 	}
 	wantProblem(t, b.send("POST", api.BasePath+"/instances", `{"name":"nb"}`), 403, model.CodeDenied, "can only read")
-	wantProblem(t, b.signIn(`{"key":"`+r.key(`{"kind":"admin","allowed_ips":["10.0.0.1"]}`).Secret+`"}`), 403, model.CodeDenied, "isn't valid for clients at")
+	wantProblem(t, b.signIn(`{"key":"`+r.key(`{"kind":"admin","allowed_ips":["10.0.0.1"]}`).Secret+`"}`), 403, model.CodeDenied, "isn't allowed from")
 	metrics := r.key(`{"kind":"metrics"}`).Secret
 	wantProblem(t, b.signIn(`{"key":"`+metrics+`"}`), 403, model.CodeDenied, "/metrics")
 	wantProblem(t, apitest.Request(t.Context(), r.api.Handler(), "POST", api.BasePath+"/login-codes",

@@ -176,7 +176,7 @@ func TestWebAppCookiesAreSeparate(t *testing.T) {
 	if a := webApp.send("GET", login, ""); a.Status != http.StatusFound {
 		t.Errorf("a fresh code: %d %s", a.Status, a.Body)
 	}
-	wantProblem(t, webApp.send("GET", login, ""), 401, model.CodeUnauthorized, "has been used: open the address of the page again")
+	wantProblem(t, webApp.send("GET", login, ""), 401, model.CodeUnauthorized, "already used. Open the web app's URL again")
 }
 
 // The host names of berth and of a page can lead a browser to two servers.
@@ -337,7 +337,7 @@ func TestWebAppRightsEnd(t *testing.T) {
 func TestPortsOfWebApps(t *testing.T) {
 	p := newWebAppRig(t, `,"web_access":"public"`)
 	for host, want := range map[string]string{"8443--nb": "page /x", "secure--nb--default": "page /x",
-		"6006--nb": "nothing listens at port 6006", "22--nb": "needs a login", "ssh--nb--default": "needs a login"} {
+		"6006--nb": "nothing listens at port 6006", "22--nb": "requires a login", "ssh--nb--default": "requires a login"} {
 		b := &browser{rig: p.rig, url: "http://" + host + ".localhost:7180"}
 		if a := b.send("GET", "/x", ""); !strings.Contains(string(a.Body), want) {
 			t.Errorf("%s: %d %s, want %q", host, a.Status, a.Body, want)

@@ -150,11 +150,11 @@ func TestOutageAndRenewal(t *testing.T) {
 	a := newAuthority(t, shortValidity)
 	a.IsDown.Store(true)
 	m := a.openAtPort80(a.config("gpu.example.org"))
-	wantWarning(t, m, time.Now(), "no certificate for gpu.example.org yet", "waits for")
+	wantWarning(t, m, time.Now(), "gpu.example.org until it has a certificate", "waiting for")
 	if m.renewAll(t.Context()) {
 		t.Fatal("the order succeeded without the authority")
 	}
-	wantWarning(t, m, time.Now(), "no certificate for gpu.example.org yet", a.Directory, "failed")
+	wantWarning(t, m, time.Now(), "gpu.example.org until it has a certificate", a.Directory, "failed")
 
 	a.IsDown.Store(false)
 	a.renew(m)

@@ -180,7 +180,7 @@ func TestProblems(t *testing.T) {
 		t.Errorf("%v", err)
 	}
 	c = daemon(func(w http.ResponseWriter, _ *http.Request) { writeProblem(w, 500, model.CodeInternal, "a fault") }).client(t, Options{})
-	if _, err := c.Status(t.Context()); err == nil || !strings.Contains(err.Error(), "request req-1") {
+	if _, err := c.Status(t.Context()); err == nil || !strings.Contains(err.Error(), "request ID req-1") {
 		t.Errorf("an internal error doesn't name its request: %v", err)
 	}
 	for status, code := range map[int]model.Code{404: model.CodeInternal, 413: model.CodeInternal, 502: model.CodeUnavailable, 504: model.CodeUnavailable} {
@@ -296,23 +296,23 @@ func TestUnreachable(t *testing.T) {
 			t.Errorf("a made-up address in %v", err)
 		}
 	}
-	expect(model.CodeUnavailable, "the socket doesn't exist", "systemctl status berthd")
+	expect(model.CodeUnavailable, "no such file", "berth login", "systemctl status berthd")
 	l, err := net.ListenUnix("unix", &net.UnixAddr{Name: socket})
 	if err != nil {
 		t.Fatal(err)
 	}
 	l.SetUnlinkOnClose(false)
 	l.Close()
-	expect(model.CodeUnavailable, "berthd isn't running", "systemctl status berthd")
+	expect(model.CodeUnavailable, "Is berthd running?", "systemctl status berthd")
 	// The tests run as root, who may open every socket: use a made-up error of the kernel.
 	denied := &url.Error{Op: "Get", URL: "http://berthd/", Err: &net.OpError{Op: "dial", Err: os.NewSyscallError("connect", syscall.EACCES)}}
-	if err := c.connectionError(t.Context(), denied); model.CodeOf(err) != model.CodeDenied || !strings.Contains(err.Error(), "--key\"; then run berth login") {
+	if err := c.connectionError(t.Context(), denied); model.CodeOf(err) != model.CodeDenied || !strings.Contains(err.Error(), "--key\", then run berth login") {
 		t.Error(err)
 	}
 	if c, err = New(Options{Addr: "http://127.0.0.1:1"}); err != nil {
 		t.Fatal(err)
 	}
-	expect(model.CodeUnavailable, "check the address")
+	expect(model.CodeUnavailable, "Check the address")
 	for _, bad := range []string{"host:1", "ftp://host", "http://", "::"} {
 		if _, err := New(Options{Addr: bad}); model.CodeOf(err) != model.CodeInvalid {
 			t.Errorf("address %q: %v", bad, err)

@@ -118,7 +118,7 @@ type ListOptions struct {
 	Latest     bool   // runs: only the latest run of each existing instance
 	Detached   bool   // volumes: only those without an instance
 	Others     bool   // queue: also the runs of workspaces that the caller may not see
-	Node       string // runs, devices, readings, images, shares: id or name
+	Node       string // runs, devices, metrics, images, shares: id or name
 	State      string // devices
 	Serial     string // cards
 	Object     string // events, audit: id of the changed object

@@ -184,7 +184,7 @@ func TestUpgradeRefused(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if _, err := down.Forward(t.Context(), "nb", 80); model.CodeOf(err) != model.CodeUnavailable || !strings.Contains(err.Error(), "the socket doesn't exist") {
+	if _, err := down.Forward(t.Context(), "nb", 80); model.CodeOf(err) != model.CodeUnavailable || !strings.Contains(err.Error(), "no such file") {
 		t.Errorf("%v", err)
 	}
 }

@@ -179,15 +179,15 @@ func TestExalsiusRefusals(t *testing.T) {
 	}
 	for _, c := range []struct{ body, says string }{
 		{body("CLUSTER", unknownID), "GET /v1/clusters"},
-		{body("demo", "nope"), `no template "nope"`},
-		{body(`{}`, `{"prot":"1"}`), "no such variable"},
+		{body("demo", "nope"), `template "nope" not found`},
+		{body(`{}`, `{"prot":"1"}`), "not defined by template"},
 		{body(`{}`, `{"port":[1]}`), "template.variables.port"},
 		{body("one", "Not A Label"), "name"},
 		{body(`"resources":{}`, `"resources":{"cpu_cores":-1}`), "resources.cpu_cores"},
 		{body(`"resources":{}`, `"resources":{"cpu_cores":1e300}`), "resources.cpu_cores"},
 		{body(`"resources":{}`, `"resources":{"memory_gb":0}`), "resources.memory_gb"},
 		{body(`"resources":{}`, `"resources":{},"to_be_deleted_at":"tomorrow"`), "to_be_deleted_at"},
-		{body(`"resources":{}`, `"resources":{},"to_be_deleted_at":"2020-01-01T00:00:00"`), "has passed"},
+		{body(`"resources":{}`, `"resources":{},"to_be_deleted_at":"2020-01-01T00:00:00"`), "is in the past"},
 		{body(`"resources":{}`, `"resources":{},"storage_policy":"burn"`), "storage_policy"},
 	} {
 		if text := exalsiusRefused(t, r.exalsius("POST", "/v1/workspaces", c.body), 400, "bad-request"); !strings.Contains(text, c.says) {
@@ -233,7 +233,7 @@ func TestExalsiusGPULimit(t *testing.T) {
 	r.request("PATCH", "/berth/v1/workspaces/default", `{"limits":{"user_gpus":0}}`)
 	ask := strings.NewReplacer("CLUSTER", r.View().Cluster().ID, "one", "two", `"resources":{}`, `"resources":{"gpu_count":1}`).Replace(exalsiusBody)
 	if text := exalsiusRefused(t, r.exalsius("POST", "/v1/workspaces", ask), 409,
-		"MAX_CONCURRENT_RUNS_EXCEEDED"); !strings.Contains(text, "may have 0 GPUs at a time") {
+		"MAX_CONCURRENT_RUNS_EXCEEDED"); !strings.Contains(text, "limited to 0 at a time") {
 		t.Errorf("denied with %q", text)
 	}
 }

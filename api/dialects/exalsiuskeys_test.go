@@ -85,8 +85,8 @@ func TestExalsiusSSHKeys(t *testing.T) {
 	}
 	r := newRig(t)
 	for says, body := range map[string]string{
-		"is not Base64":  `{"name":"a","private_key_b64":"-"}`,
-		"neither a priv": sshKeyBody("-----BEGIN PRIVATE KEY-----"),
+		"Base64-encoded": `{"name":"a","private_key_b64":"-"}`,
+		"private or pub": sshKeyBody("-----BEGIN PRIVATE KEY-----"),
 		"scope":          `{"name":"a","private_key_b64":"","scope":"org"}`,
 	} {
 		if text := exalsiusRefused(t, r.exalsius("POST", "/v1/management/ssh-keys", body), 422, "bad-request"); !strings.Contains(text, says) {

@@ -30,7 +30,7 @@ func TestExalsiusFollowsPools(t *testing.T) {
 	}
 	inst := r.instance("one")
 	r.As(model.RoleSystem, "system", &state.PlaceRuns{Placements: []state.Placement{{Run: inst.Run, Suggestion: state.Suggestion{Node: apitest.NodeID}}}})
-	if answer := r.exalsius("GET", "/v1/workspace/"+inst.ID, ""); !strings.Contains(string(answer.Body), "only for other workspaces") {
+	if answer := r.exalsius("GET", "/v1/workspace/"+inst.ID, ""); !strings.Contains(string(answer.Body), "restricted to other workspaces") {
 		t.Errorf("a run on a closed pool: %s", answer.Body)
 	}
 }

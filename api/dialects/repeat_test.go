@@ -95,8 +95,8 @@ func TestNoRouteIgnoresIfMatch(t *testing.T) {
 		if with, without := outsider("If-Match", `"999999"`), outsider(); with != without {
 			t.Errorf("%s: a stranger gets %d with If-Match, and %d without", route, with, without)
 		}
-		_, tag, _ := strings.Cut(decode[api.Problem](t, stale, stale.Status).Detail, "its ETag is ")
-		tag, _, _ = strings.Cut(tag, " ")
+		_, tag, _ := strings.Cut(decode[api.Problem](t, stale, stale.Status).Detail, "current ETag is ")
+		tag, _, _ = strings.Cut(tag, ")")
 		if stale.Status != 412 { // the request fails without If-Match too
 			if a := w.send(method, path, body); a.Status != stale.Status {
 				t.Errorf("%s: %d with If-Match, %d without", route, stale.Status, a.Status)
@@ -166,7 +166,7 @@ func TestRepeatedSecrets(t *testing.T) {
 			t.Errorf("%s: first %v, then %v", path, first, again)
 		}
 		if a := r.request("POST", path, `{}`, "Idempotency-Key", "k", "Authorization", "Bearer "+weaker.Secret); a.Status != 422 ||
-			!bytes.Contains(a.Body, []byte("another credential")) {
+			!bytes.Contains(a.Body, []byte("different credentials")) {
 			t.Errorf("%s with another credential of the same user: %d %s", path, a.Status, a.Body)
 		}
 	}

@@ -81,7 +81,7 @@ func TestWorkspaceInTheAddress(t *testing.T) {
 			r.want(r.send(who, "GET "+path, ""), path, 200, "RED_"+kind, "BLUE_"+kind)
 			r.want(r.send(who, "GET /w/red"+path, ""), "/w/red"+path, 200, "RED_"+kind, "!BLUE_"+kind)
 			r.want(r.send(who, "GET /w/BLUE_ID"+path, ""), "/w/ID"+path, 200, "!RED_"+kind, "BLUE_"+kind)
-			r.want(r.send(who, "GET /w/pink"+path, ""), "/w/pink"+path, 404, `there is no workspace \"pink\"`)
+			r.want(r.send(who, "GET /w/pink"+path, ""), "/w/pink"+path, 404, `workspace \"pink\" not found`)
 		}
 		for request, status := range map[string]int{
 			"GET /v1/workspace/BLUE_INSTANCE": 404, "DELETE /v1/workspace/BLUE_INSTANCE": 404,
@@ -94,8 +94,8 @@ func TestWorkspaceInTheAddress(t *testing.T) {
 		}
 		r.want(r.send(who, "GET /w/red/v1/workspace/", ""), "the workspace", 200, `"slug":"red"`)
 		r.want(r.send(who, "GET /w/blue/berth/v1/instances/in-blue", ""), "a name", 200, "BLUE_INSTANCE")
-		r.want(r.send(who, "GET /w/red/v1/workspace/", "", "X-Berth-Workspace", "blue"), "another header", 404, "only for workspace red")
-		r.want(r.send(who, "POST /w/red/api/v1/workspaces/", `{"name":"new"}`), "a new workspace", 403, "only for workspace red")
+		r.want(r.send(who, "GET /w/red/v1/workspace/", "", "X-Berth-Workspace", "blue"), "another header", 404, "scoped to workspace red")
+		r.want(r.send(who, "POST /w/red/api/v1/workspaces/", `{"name":"new"}`), "a new workspace", 403, "scoped to workspace red")
 	}
 	r.want(r.send(adminPrincipal, "GET /w/red/v1/workspace/BLUE_INSTANCE", ""), "the path in a problem", 404, `"instance":"/w/red/v1/workspace/BLUE_INSTANCE"`)
 	for path, want := range map[string]string{
@@ -112,7 +112,7 @@ func TestMemberOfTwoWorkspaces(t *testing.T) {
 	owner, bound := memberPrincipal("owner"), memberPrincipal("owner")
 	bound.Workspace = r.expand("RED_ID")
 	r.request("POST", "workspaces/blue/members", `{"user":"solo"}`)
-	const choose = "several workspaces (red, blue), so choose one: add -w red to the command of berth; in other clients, put /w/red after"
+	const choose = "multiple workspaces (red, blue). Choose one with -w red, or in other clients, append /w/red to"
 	for _, c := range []struct {
 		who           access.Principal
 		request, body string

@@ -46,8 +46,8 @@ func TestImportOnWorker(t *testing.T) {
 	}{
 		"the truth":      {[]model.NodeImage{right}, ""},
 		"one more":       {[]model.NodeImage{other, right}, ""},
-		"another digest": {[]model.NodeImage{{Reference: "lab/train:1", Digest: apitest.Digest}}, "check the node"},
-		"nothing":        {nil, "check the node"},
+		"another digest": {[]model.NodeImage{{Reference: "lab/train:1", Digest: apitest.Digest}}, "is missing"},
+		"nothing":        {nil, "is missing"},
 	} {
 		agent := importingAgent{images: test.says}
 		images, err := storeArchive(t.Context(), worker, agent, bytes.NewReader(archive.Bytes()), "")

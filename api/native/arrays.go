@@ -51,8 +51,8 @@ func addArrayProgress(v *api.View, inst *model.Instance) {
 	if next := nextTask(v, inst); next != nil && next.Reason != model.ReasonWaitingForPlacement {
 		shown := *next
 		addWaitMessage(v, &shown)
-		inst.Cause = next.Name + ": " + shown.Message
-		inst.Message += "; " + inst.Cause
+		inst.Cause, inst.Advice = next.Name+": "+shown.Text().Brief(), shown.Advice
+		inst.Message += "; " + next.Name + ": " + shown.Message
 		if inst.Status == model.StatusPending {
 			inst.Reason = next.Reason
 		}

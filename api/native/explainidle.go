@@ -30,7 +30,7 @@ func addIdleGPUs(ctx context.Context, v *api.View, why *model.Explanation) {
 			nodes = append(nodes, run.Node)
 		}
 	}
-	// The error is ignored, because the explanation is useful without the readings.
+	// The error is ignored, because the explanation is useful without the samples.
 	_, _ = askNodes(ctx, v, nodes, runSamplesTimeout, model.NodeService.RunSamples, func(node string, r model.RunSample) {
 		if text := texts[r.Run]; text != nil && v.Run(r.Run).Node == node {
 			*text = describeIdleGPUs(v.Run(r.Run), &r, v.Now())

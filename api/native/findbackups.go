@@ -84,7 +84,7 @@ func findBackup(v *api.View, ref, workspaceRef, when string) (*model.Backup, err
 		}
 	}
 	all = slices.DeleteFunc(all, func(c *model.Backup) bool { return !c.IsUsable() })
-	if inst != nil { // the name alone isn't enough: a colleague can hand over a volume with any name and any programs
+	if inst != nil { // the name alone isn't enough: a colleague can transfer a volume with any name and any programs
 		all, ref = slices.DeleteFunc(all, func(c *model.Backup) bool { return v.Volume(c.Subject.ID).Instance != inst.ID }), inst.Name
 	}
 	// A volume that the instance has left gets a last backup afterwards, which isn't the state of the instance at that time.

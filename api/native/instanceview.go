@@ -7,6 +7,7 @@ import (
 
 	"berth/api"
 	"berth/model"
+	"berth/model/message"
 	"berth/state"
 )
 
@@ -31,10 +32,13 @@ func PresentInstance(v *api.View, inst *model.Instance) *model.Instance {
 	addNodeProblem(v, &out)
 	addArrayProgress(v, &out)
 	if r := out.Remedy; r != nil && out.Reason == inst.Reason {
-		out.Cause = out.Message
-		out.Message += ". To restart it with " + r.Amount + ": " + r.Command
+		setMessage(&out, message.Plain(out.Message).Advise("To restart it with %s: %s", r.Amount, r.Command))
 	}
 	return &out
+}
+
+func setMessage(inst *model.Instance, text message.Text) {
+	inst.Message, inst.Cause, inst.Advice = text.Message, text.Cause, text.Advice
 }
 
 // addLatestRun adds the latest run, the cost of all runs and the earliest known end to an instance.
@@ -116,10 +120,11 @@ func addGPUFault(v *api.View, inst *model.Instance) {
 // addNodeProblem replaces the message of an instance whose node is unreachable or has a full disk.
 func addNodeProblem(v *api.View, inst *model.Instance) {
 	if where := v.UnreachableMessage(inst); where != "" {
-		inst.Reason, inst.Message = model.ReasonNodeUnreachable, where
+		text := message.Plain(where)
 		if v.CheckOwner(inst) == nil {
-			inst.Message += ". " + v.AdviseWithoutNode(inst)
+			text = text.Advise("%s", v.AdviseWithoutNode(inst))
 		}
+		inst.Reason, inst.Message, inst.Advice = model.ReasonNodeUnreachable, text.Message, text.Advice
 		return
 	}
 	run := v.Run(inst.Run)
@@ -148,12 +153,13 @@ func presentWithPrice(v *api.View, inst *model.Instance) *model.Instance {
 // addWaitMessage replaces the message of a pending instance by one that names the runs that use the missing resources.
 func addWaitMessage(v *api.View, inst *model.Instance) {
 	run := v.Run(inst.Run)
-	if inst.Status != model.StatusPending || v.DescribeWait == nil || run == nil {
+	if inst.Status != model.StatusPending || run == nil {
 		return
 	}
-	if message := v.DescribeWait(v.View, run, runNamer(v)); message != "" {
-		inst.Message = message
+	if v.DescribeWait != nil {
+		inst.Message = cmp.Or(v.DescribeWait(v.View, run, runNamer(v)), inst.Message)
 	}
+	setMessage(inst, message.Split(inst.Message, run.Advice))
 }
 
 // nameOfRun returns the name and the owner of a run's instance, or "" if the caller may not see the

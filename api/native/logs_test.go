@@ -24,7 +24,7 @@ func TestKeptOutput(t *testing.T) {
 	run.Log = model.LogDeleted
 	err := checkOutputRetained(run)
 	if model.CodeOf(err) != model.CodeConflict ||
-		err.Error() != "conflict: the output of the run was deleted on 2026-01-09 03:00 UTC, at the end of its retention" {
+		err.Error() != "conflict: logs for this run expired on 2026-01-09 03:00 UTC" {
 		t.Error(err)
 	}
 }

@@ -12,8 +12,8 @@ import (
 // maxIdleWait is how long a node may need to report that a volume is unmounted.
 const maxIdleWait = 30 * time.Second
 
-// refreshBackups precedes a hand-over, and replaces the outdated backups of some volumes. If the node of a volume is lost
-// before the next backup, the receiver gets the last one, which may have secrets that the previous owner has deleted since.
+// refreshBackups precedes a transfer, and replaces the outdated backups of some volumes. If the node of a volume is lost
+// before the next backup, the new owner gets the last one, which may have secrets that the previous owner has deleted since.
 func refreshBackups(ctx context.Context, v *api.View, volumes []*model.Volume) error {
 	for _, volume := range volumes {
 		if isBackupOutdated(v.View, volume.ID) {

@@ -22,7 +22,7 @@ import (
 // generatedValue matches the values of rand.Text.
 var generatedValue = regexp.MustCompile(`(?i)^[A-Z2-7]{26}$`)
 
-// checkInstanceForSecrets refuses a hand-over that would give the receiver a secret of the old owner.
+// checkInstanceForSecrets refuses a transfer that would give the new owner a secret of the old owner.
 func checkInstanceForSecrets(ctx context.Context, v *api.View, inst *model.Instance, give state.TransferInstance) error {
 	give.NewID = api.NewID()
 	if err := v.TryCommands(v.NewRequestCaller(), v.Now(), &give); err != nil { // the rest can take minutes
@@ -52,7 +52,7 @@ func searchInstance(ctx context.Context, v *api.View, inst *model.Instance, vari
 	if err != nil {
 		return err
 	}
-	for name := range inst.Secrets { // a notebook's token is in its files, and is worthless once the hand-over has replaced it
+	for name := range inst.Secrets { // a notebook's token is in its files, and is worthless once the transfer has replaced it
 		if isGenerated(v, inst, name) {
 			values[name] = slices.DeleteFunc(values[name], generatedValue.MatchString)
 		}
@@ -109,7 +109,7 @@ func (r *chunkReader) Read(p []byte) (n int, err error) {
 	return n, nil
 }
 
-// givenSettings returns the free texts that the receiver of an instance gets.
+// givenSettings returns the free texts that the new owner of an instance gets.
 func givenSettings(inst *model.Instance, variables map[string]string) string {
 	texts := slices.Concat(inst.Spec.Entrypoint, inst.Spec.Command, []string{inst.Description}, slices.Collect(maps.Values(variables)))
 	if inst.JobArray != nil {

@@ -72,20 +72,20 @@ func TestFailuresAreExplained(t *testing.T) {
 		want   string // part of the error, or of the failures of both directions
 		steps  string // of node a
 	}{
-		"same node":          {func(a, b *fakeNode) { b.row = a.row }, "both ends are node a", ""},
+		"same node":          {func(a, b *fakeNode) { b.row = a.row }, "different node than a", ""},
 		"node is down":       {func(_, b *fakeNode) { b.row.Reachable = false }, "node b is unreachable", ""},
 		"no address":         {func(_, b *fakeNode) { b.row.Facts.GangAddress = "" }, "node b has no gang address", ""},
 		"multicast address":  {func(_, b *fakeNode) { b.row.Facts.GangAddress = "224.0.0.1" }, "node b has no gang address", ""},
-		"same address":       {func(_, b *fakeNode) { b.row.Facts.GangAddress = "10.0.0.1" }, "both have the gang address 10.0.0.1", ""},
-		"different ports":    {func(_, b *fakeNode) { b.answer.GangPort = 7000 }, "set the same gang_port", "open close"},
+		"same address":       {func(_, b *fakeNode) { b.row.Facts.GangAddress = "10.0.0.1" }, "same gang address (10.0.0.1)", ""},
+		"different ports":    {func(_, b *fakeNode) { b.answer.GangPort = 7000 }, "same network.gang_port", "open close"},
 		"a node can't open":  {func(_, b *fakeNode) { b.failingStep = model.PathStepOpen }, "node b: broken", "open close"},
 		"a node can't close": {func(_, b *fakeNode) { b.failingStep = model.PathStepClose }, "node b: broken", all},
 		"TCP fails one way":  {func(_, b *fakeNode) { b.failingStep = model.PathStepSend }, "[] [node b: broken]", all},
 		"large packets are lost": {func(a, _ *fakeNode) { a.answer.HasFullEcho = false },
-			"[small packets arrive, but full-size packets don't, so trainings hang: allow an MTU of 4000 ", noData},
+			"[full-size packets are dropped, so training jobs will hang. Allow an MTU of 4000 ", noData},
 		"port is blocked one way": {func(a, b *fakeNode) {
 			a.answer.RoundTrip, a.answer.HasFullEcho, b.answer.RoundTrip, b.answer.HasFullEcho, b.answer.HasReceived = 0, false, 0, false, false
-		}, "open UDP port 7182 from 10.0.0.1 to 10.0.0.2 in the firewalls of both nodes and between them] [packets arrive, but the answers of a don't]", noData},
+		}, "UDP port 7182 from 10.0.0.1 to 10.0.0.2 in all firewalls on and between the nodes] [packets reach a, but its replies are lost]", noData},
 	} {
 		a, b := newNodes()
 		test.change(a, b)

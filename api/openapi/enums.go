@@ -345,7 +345,7 @@ var enums = map[string][]string{
 		"terminal",
 		"ssh",
 		"port",
-		"page",
+		"web_app",
 		"list_files",
 		"read_files",
 		"write_files",

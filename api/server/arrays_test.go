@@ -88,10 +88,10 @@ func TestMetricsOfAnArray(t *testing.T) {
 			t.Errorf("report %d is %+v", i, report)
 		}
 	}
-	wantProblem(t, r.request("GET", "instances/s/metrics?curve=*", ""), 422, model.CodeInvalid, "name one metric")
+	wantProblem(t, r.request("GET", "instances/s/metrics?curve=*", ""), 422, model.CodeInvalid, "a single metric")
 	agent.metrics = func(jobmetrics.Request) ([]jobmetrics.Summary, error) { return nil, errors.New("no answer") }
 	for _, report := range decode[api.Page[jobmetrics.Report]](t, r.request("GET", "instances/s/metrics", ""), 200).Items {
-		if !strings.Contains(report.Problem, "doesn't answer") {
+		if !strings.Contains(report.Problem, "isn't responding") {
 			t.Errorf("the report of a silent node is %+v", report)
 		}
 	}
@@ -133,7 +133,7 @@ func TestJobAgain(t *testing.T) {
 	wantProblem(t, r.request("POST", "instances/train/again", "{}"), 403, model.CodeDenied, "only anna can")
 
 	given := r.As(model.RoleMember, "anna", &state.TransferInstance{ID: job.ID, To: "eve"}).Object
-	wantProblem(t, r.request("POST", "instances/"+given+"/again", "{}"), 409, model.CodeConflict, "uploaded by its previous owner")
+	wantProblem(t, r.request("POST", "instances/"+given+"/again", "{}"), 409, model.CodeConflict, "uploaded by the previous owner")
 }
 
 // TestWhatAgainLeavesBehind checks the settings that belong to the old job, or to the rights with which it was submitted.
@@ -170,7 +170,7 @@ func TestWhatAgainLeavesBehind(t *testing.T) {
 		t.Error("the new gang has no launcher")
 	}
 	wantProblem(t, r.request("POST", "instances", `{"name":"alone","template":{"name":"job"},"launcher":true}`),
-		422, model.CodeInvalid, "only a gang has a launcher")
+		422, model.CodeInvalid, "only applies to gangs")
 	for rank := range 2 {
 		task, env := r.View().InstanceByName(first.Workspace, fmt.Sprint("gang-again-", rank)), map[string]string{}
 		for _, v := range task.Spec.Env {
@@ -183,7 +183,7 @@ func TestWhatAgainLeavesBehind(t *testing.T) {
 
 	submit("grid", `"job_array":{"indexes":"0-1"}`)
 	again("grid", `{"job_array":{"indexes":"5-6"}}`)
-	wantProblem(t, r.requestAs(anna, "POST", "instances/grid_1/again", `{"job_array":{"indexes":"5-6"}}`), 422, model.CodeInvalid, "name its array")
+	wantProblem(t, r.requestAs(anna, "POST", "instances/grid_1/again", `{"job_array":{"indexes":"5-6"}}`), 422, model.CodeInvalid, "specify the array")
 	wantProblem(t, r.requestAs(anna, "PATCH", "instances/grid", `{"web_users":["eve"]}`), 422, model.CodeInvalid, "is an array")
 
 	stolen := r.key(`{"name":"stolen","user":"anna"}`)

@@ -86,7 +86,7 @@ func TestOnlyOwnersUseBackups(t *testing.T) {
 	for user, want := range map[string]int{"bob": 403, "adam": 403, "vera": 422} {
 		decode[api.Problem](t, r.requestAs(as(user), "POST", "instances", `{"name":"x","template":{"name":"kept"},"volume":"`+c.ID+`"}`), want)
 	}
-	wantProblem(t, r.requestAs(as("eve"), "PUT", files, "", "Content-Type", api.TarType), 409, model.CodeConflict, "can only be read")
+	wantProblem(t, r.requestAs(as("eve"), "PUT", files, "", "Content-Type", api.TarType), 409, model.CodeConflict, "read-only backup")
 	if a := r.requestAs(as("adam"), "GET", files, ""); a.Status != 200 || len(agent.opened) != 1 || agent.opened[0].ImageDigest != digest {
 		t.Errorf("%d %s, after opening %+v", a.Status, a.Body, agent.opened)
 	}
@@ -108,7 +108,7 @@ func TestWhichBackupANameMeans(t *testing.T) {
 	}
 	ofBob := r.completeBackup(r.stoppedNotebook("bob").Volume)
 	r.request("DELETE", "instances/nb", "")
-	wantProblem(t, r.requestAs(as("adam"), "GET", "volumes/nb/backups", ""), 404, model.CodeNotFound, "belonged to bob")
+	wantProblem(t, r.requestAs(as("adam"), "GET", "volumes/nb/backups", ""), 404, model.CodeNotFound, "user bob has one")
 	nb := r.stoppedNotebook("eve")
 	want("bob", "latest", ofBob)
 	wantProblem(t, r.requestAs(as("adam"), "GET", "volumes/nb/backups/"+ofBob.ID, ""), 404, model.CodeNotFound)

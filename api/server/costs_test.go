@@ -115,7 +115,7 @@ func TestLimits(t *testing.T) {
 		t.Errorf("basic: %+v", w)
 	}
 	wantProblem(t, r.request("PATCH", "workspaces/default", `{"description":"x","limits":{"user_daily_budget_micro_usd":1}}`), 403, model.CodeDenied, "plan pro")
-	wantProblem(t, r.request("PATCH", "workspaces/default", `{"description":"x","kill_switch":true}`), 403, model.CodeDenied, "plan scale")
+	wantProblem(t, r.request("PATCH", "workspaces/default", `{"description":"x","kill_switch":true}`), 403, model.CodeDenied, "scale plan")
 	if w = patch(`{}`); w.Description != nil {
 		t.Errorf("half done: %+v", w)
 	}
@@ -346,7 +346,7 @@ func TestPriceOfAnInstance(t *testing.T) {
 	r.request("PATCH", "workspaces/default", `{"limits":{"daily_budget_micro_usd":10000000}}`)
 	check := func(what string, p *model.RunPrice) {
 		t.Helper()
-		if p == nil || p.Rate != 2_500_000 || p.PaidUntil.Sub(r.At).Round(time.Minute) != 4*time.Hour || p.Budget != "the daily budget of workspace default" {
+		if p == nil || p.Rate != 2_500_000 || p.PaidUntil.Sub(r.At).Round(time.Minute) != 4*time.Hour || p.Budget != "the daily budget for workspace default" {
 			t.Errorf("%s: %+v at %s", what, p, r.At)
 		}
 	}

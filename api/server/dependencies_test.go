@@ -17,7 +17,7 @@ func TestDependenciesInPatches(t *testing.T) {
 		return r.request("POST", "instances", `{"name":"`+name+`","template":{"name":"batch"},"after":[`+after+`]}`)
 	}
 	old := decode[model.Instance](t, submit("first", ""), 201)
-	wantProblem(t, submit("second", `{}`), 422, model.CodeInvalid, `there is no job ""`)
+	wantProblem(t, submit("second", `{}`), 422, model.CodeInvalid, `job "" not found`)
 	decode[model.Instance](t, submit("second", `{"job":"`+old.ID+`"}`), 201)
 	r.request("DELETE", "instances/first", "")
 	next := decode[model.Instance](t, submit("first", ""), 201)

@@ -64,7 +64,7 @@ func TestEnteringIsAudited(t *testing.T) {
 	enter("adam", "exec terminal read_files write_files read_files ssh")
 	r.now = func() time.Time { return time.Now().Add(10 * time.Minute) }
 	enter("adam", "exec terminal port read_files write_files read_files list_files logs tokens ssh")
-	if a := r.requestAs(as("eve"), "GET", "events", ""); !strings.Contains(string(a.Body), "adam has entered instance nb") {
+	if a := r.requestAs(as("eve"), "GET", "events", ""); !strings.Contains(string(a.Body), "adam accessed instance nb") {
 		t.Errorf("the owner doesn't see who has entered: %s", a.Body)
 	}
 	reader := r.key(`{"kind":"admin","read_contents":true}`)

@@ -145,7 +145,7 @@ func TestExecRefusals(t *testing.T) {
 		says string
 	}{
 		{process.ExecSpec{Command: []string{"nope"}}, model.CodeInvalid, "no program"},
-		{[]int{1}, model.CodeMalformed, "can't be read"},
+		{[]int{1}, model.CodeMalformed, "invalid ExecSpec"},
 	} {
 		p := s.exec(t, "/instances/one/exec", c.spec)
 		end := p.ended(t)
@@ -154,7 +154,7 @@ func TestExecRefusals(t *testing.T) {
 		}
 	}
 	r.SetPhase(inst.Run, model.PhaseFailed, "exit_1")
-	wantProblem(t, r.request("GET", "instances/one/exec", "", upgrade...), 409, model.CodeConflict, "has failed", "berth start one")
+	wantProblem(t, r.request("GET", "instances/one/exec", "", upgrade...), 409, model.CodeConflict, "one failed", "berth start one")
 }
 
 // A page of another website must not use the rights of the browser's user.

@@ -36,7 +36,7 @@ func testLogs(t *testing.T) {
 	}
 	wantProblem(t, r.request("GET", "instances/none/logs", ""), 404, model.CodeNotFound)
 	inst := r.instance("one")
-	wantProblem(t, r.request("GET", "instances/one/logs", ""), 409, model.CodeConflict, "has no container, it is pending")
+	wantProblem(t, r.request("GET", "instances/one/logs", ""), 409, model.CodeConflict, "has no logs (pending)")
 	r.Place(inst.Run)
 	r.SetPhase(inst.Run, model.PhaseFailed, "exit_1")
 	second := decode[model.Instance](t, r.request("POST", "instances/one/start", ""), 200)
@@ -64,8 +64,8 @@ func testLogs(t *testing.T) {
 		t.Error(diff)
 	}
 	wantProblem(t, r.request("GET", "instances/one/logs", ""), 409, model.CodeConflict, "berth logs one --previous")
-	wantProblem(t, r.request("GET", "instances/two/logs?previous=true", ""), 409, model.CodeConflict, "no run before")
-	wantProblem(t, r.request("GET", "instances/one/logs?previous=true&since=lunch", ""), 422, model.CodeInvalid, "neither a duration")
+	wantProblem(t, r.request("GET", "instances/two/logs?previous=true", ""), 409, model.CodeConflict, "no previous run")
+	wantProblem(t, r.request("GET", "instances/one/logs?previous=true&since=lunch", ""), 422, model.CodeInvalid, "must be a duration")
 	wantProblem(t, r.request("GET", "instances/two/logs?run="+inst.Run, ""), 404, model.CodeNotFound, "instance two has no run")
 	wantProblem(t, r.request("GET", "instances/one/logs?tail=-2", ""), 422, model.CodeInvalid, "tail")
 	stopped := decode[model.Instance](t, r.request("POST", "instances", `{"name":"never","template":{"name":"demo"},"start":false}`), 201)

@@ -147,7 +147,7 @@ func TestGangWithRDMA(t *testing.T) {
 	}
 	r.As(model.RoleSystem, "leader", place)
 	got := decode[model.Explanation](t, r.request("GET", "instances/train/explain", ""), 200).Network
-	if got == nil || !strings.HasSuffix(got.Summary, "RDMA over InfiniBand") {
+	if got == nil || !strings.HasSuffix(got.Summary, "RDMA is also available over InfiniBand") {
 		t.Errorf("the network is %+v", got)
 	}
 	if node := string(r.request("GET", "nodes/"+nodeID, "").Body); !strings.Contains(node, "InfiniBand") || strings.Contains(node, "other-tenant") {

@@ -43,11 +43,11 @@ func TestGPUFaultIsShown(t *testing.T) {
 	check("running")
 	r.Report(model.Report{Health: []model.DeviceHealth{
 		{Device: gpuUUID, Health: gpu.Unhealthy, Reason: gpu.ReasonLost, Severity: gpu.Broken, Text: message.New("reset it")}}})
-	check(model.ReasonGPUFaulty + "its GPU 0 of host1")
-	check("is lost since ")
-	check("the run goes on there; berth restart nb starts it again on another GPU")
+	check(model.ReasonGPUFaulty + "GPU 0 of host1")
+	check("was lost at ")
+	check("won't be moved. To move to another GPU: berth restart nb")
 	canMove = false
-	check("the run goes on there, because no other place could hold it")
+	check("won't be moved because it doesn't fit")
 	r.Report(model.Report{Health: []model.DeviceHealth{{Device: gpuUUID, Health: gpu.Healthy}}})
 	check("running")
 }
@@ -75,7 +75,7 @@ func TestWaitingEvictionsAreShown(t *testing.T) {
 	r.Report(model.Report{Health: health})
 	r.As(model.RoleSystem, "leader", &state.EvictRuns{Runs: runs})
 	for _, w := range decode[model.Overview](t, r.request("GET", "status", ""), 200).Warnings {
-		if strings.HasPrefix(w.Message, "runs that wait to leave their broken GPUs: 1;") {
+		if strings.HasPrefix(w.Message, "1 run waiting to be evicted") {
 			return
 		}
 	}
@@ -104,8 +104,8 @@ func TestGPUsWithTheSameFaultShareAWarning(t *testing.T) {
 			got = append(got, subject+" | "+w.More)
 		}
 	}
-	want := []string{"GPU 1 of host1 (T4) and 1 more GPUs there can't be used | berth admin device ls --node host1",
-		"GPU 3 of host1 (T4) can't be used | berth admin device get GPU-3"}
+	want := []string{"GPU 1 of host1 (T4) and 1 other GPU unusable | berth admin device ls --node host1",
+		"GPU 3 of host1 (T4) unusable | berth admin device get GPU-3"}
 	if diff := cmp.Diff(want, got); diff != "" {
 		t.Error(diff)
 	}
@@ -131,7 +131,7 @@ func TestDrainByAProgram(t *testing.T) {
 	wantProblem(t, post("host1/0/drain", `{"reason":"two\nlines"}`), 422, model.CodeInvalid, "control character")
 	wantProblem(t, post("host1/0/clear", ``), 403, model.CodeDenied, "can only list, drain and enable")
 	if got := decode[model.Instance](t, r.request("GET", "instances/nb", ""), 200); got.Reason != model.ReasonGPUDrained ||
-		!strings.Contains(got.Message, "the run is stopped at") {
+		!strings.Contains(got.Message, "will be stopped at") {
 		t.Errorf("the user reads %s: %s", got.Reason, got.Message)
 	}
 	decode[gpu.Device](t, r.request("POST", "devices/host1/0/drain", `{"reason":"fan"}`), 200)

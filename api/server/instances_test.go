@@ -97,7 +97,7 @@ func TestCreateInstance(t *testing.T) {
 		t.Errorf("%d instances were stored", n)
 	}
 	r.instance("a")
-	wantProblem(t, r.request("POST", "instances", `{"name":"a","template":{"name":"demo"}}`), 409, model.CodeExists, "you have an instance a already")
+	wantProblem(t, r.request("POST", "instances", `{"name":"a","template":{"name":"demo"}}`), 409, model.CodeExists, "instance a already exists")
 	stopped := decode[model.Instance](t, r.request("POST", "instances", `{"name":"b","template":{"name":"demo"},"start":false}`), 201)
 	if stopped.Status != model.StatusStopped || stopped.Run != "" {
 		t.Errorf("start: false made %+v", stopped)
@@ -108,14 +108,14 @@ func TestImageOnNoNode(t *testing.T) {
 	r := newRig(t)
 	r.request("POST", "templates", `{"name":"other","image":"lost:v1","kind":"interactive"}`)
 	p := wantProblem(t, r.request("POST", "instances", `{"name":"a","template":{"name":"other"}}`), 422, model.CodeInvalid,
-		"image lost:v1 is on no node", "berth image import FILE")
+		"image lost:v1 isn't on any node", "berth image import FILE")
 	if p.Fields["template.image"] == "" || strings.Contains(p.Detail, "mean") {
 		t.Errorf("%s, fields %v", p.Detail, p.Fields)
 	}
 	wantProblem(t, r.request("POST", "instances", `{"name":"a","template":{"name":"demo"},"image":"localhost/demo:2"}`),
 		422, model.CodeInvalid, ". Did you mean docker.io/library/demo:latest?")
 	r.joinWorker(model.NodeImage{Reference: "lost:v1", Digest: digest})
-	wantProblem(t, r.request("POST", "instances", `{"name":"a","template":{"name":"other"}}`), 422, model.CodeInvalid, "counts only after berth image import")
+	wantProblem(t, r.request("POST", "instances", `{"name":"a","template":{"name":"other"}}`), 422, model.CodeInvalid, "import it first: berth image import")
 }
 
 func TestPullFindsTheImageAgain(t *testing.T) {

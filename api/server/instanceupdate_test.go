@@ -48,9 +48,9 @@ func TestUpdateInstance(t *testing.T) {
 		`{"image":"other"}`: "image: can't be changed",
 		`{"env":[{"name":"BERTH_SSH_KEY","value":"ssh-ed25519 A"}]}`: "is reserved", `{"owner":"bob"}`: "owner: can't be changed",
 		`{"status":"RUNNING"}`: "start, stop or delete", `{"colour":"red"}`: "colour", `{"resources":{"gpus":1}}`: "resources.gpus",
-		`{"priority":null}`: "priority", `{"resources":{"gpu_count":null}}`: "resources.gpu_count", `{"name":"A B"}`: "name", `{"project":"none"}`: "no project",
+		`{"priority":null}`: "priority", `{"resources":{"gpu_count":null}}`: "resources.gpu_count", `{"name":"A B"}`: "name", `{"project":"none"}`: "not found in workspace",
 		`{"resources":{"storage_mib":99}}`: "can't shrink", `{"resources":{"memory_mib":1}}`: "memory_mib",
-		`{"idle_timeout_seconds":600}`: "only an instance with GPUs",
+		`{"idle_timeout_seconds":600}`: "without GPUs",
 	} {
 		wantProblem(t, patch(body), 422, model.CodeInvalid, says)
 	}
@@ -77,7 +77,7 @@ func TestUpdateInstance(t *testing.T) {
 	r.request("POST", "instances/two/stop", "")
 	decode[model.Instance](t, r.request("PATCH", "instances/two", `{"priority":5,"preemptible":true,"max_duration_seconds":3600}`), 200)
 	for _, body := range []string{`{"resources":{"cpu_milli":4000}}`, `{"preemptible":false}`, `{"max_duration_seconds":0}`, `{"idle_timeout_seconds":0}`} {
-		wantProblem(t, patch(body), 403, model.CodeDenied, "has the priority 5", "also set the priority to 0")
+		wantProblem(t, patch(body), 403, model.CodeDenied, "elevated priority (5)", "also set the priority to 0")
 	}
 	decode[model.Instance](t, patch(`{"description":"d"}`), 200)
 	decode[model.Instance](t, patch(`{"priority":0,"resources":{"gpu_fraction":250}}`), 200)
@@ -127,7 +127,7 @@ func TestChangeOfAnActiveRun(t *testing.T) {
 		!strings.Contains(fmt.Sprint(w), "berth set nb --max-duration 2h") {
 		t.Fatalf("warnings %+v", w)
 	}
-	keeps(`{"max_duration_seconds":1800}`, 3600, "the shorter time is over")
+	keeps(`{"max_duration_seconds":1800}`, 3600, "without a grace period")
 
 	got := decode[model.Instance](t, patch(`{"max_duration_seconds":7200,"idle_timeout_seconds":0,"priority":-1,"preemptible":true,
 		"resources":{"memory_mib":1024},"env":[{"name":"PRIVATE","value":"1"}]}`), 200)
@@ -155,14 +155,14 @@ func TestChangeOfAnActiveRun(t *testing.T) {
 	keeps(`{"max_duration_seconds":18000}`, 7200, "overlap reservation course")
 	r.As(model.RoleClusterAdmin, admin, &state.DeleteReservation{ID: reservation.Object})
 	r.request("PATCH", "workspaces/default", `{"limits":{"user_gpus":0}}`)
-	keeps(`{"max_duration_seconds":0}`, 7200, "limit on runs or GPUs")
+	keeps(`{"max_duration_seconds":0}`, 7200, "run or GPU limit")
 	r.request("PATCH", "workspaces/default", `{"limits":{"user_gpus":1}}`)
 	keeps(`{"description":"another setting"}`, 7200, "")
-	wantProblem(t, patch(`{"resources":{"gpu_count":2}}`), 409, model.CodeConcurrency, "it can never start under this limit")
+	wantProblem(t, patch(`{"resources":{"gpu_count":2}}`), 409, model.CodeConcurrency, "is limited to 1 at a time")
 	r.request("PATCH", "workspaces/default", `{"limits":{"user_gpus":null}}`)
 	r.As(model.RoleClusterAdmin, admin, &state.BlockUser{Workspace: run.Workspace, User: "anna", Blocked: true})
 	keeps(`{"max_duration_seconds":7201}`, 7200, "user blocked")
-	wantProblem(t, r.request("PATCH", "instances/nb", `{"secrets":[{"name":"OF_ANNA"}]}`), 403, model.CodeDenied, "only anna may choose the secrets")
+	wantProblem(t, r.request("PATCH", "instances/nb", `{"secrets":[{"name":"OF_ANNA"}]}`), 403, model.CodeDenied, "only anna can change the secrets")
 }
 
 // An admin grants a priority for a certain time. A member can't give the priority back to keep the place for longer.
@@ -175,7 +175,7 @@ func TestChangeAfterAPriority(t *testing.T) {
 	r.As(model.RoleSystem, "leader", &state.PlaceRuns{Placements: []state.Placement{{Run: id, Revision: 1,
 		Suggestion: state.Suggestion{Node: nodeID, Devices: []model.DeviceAllocation{{UUID: gpuUUID, Milli: 1000}}}}}})
 	a := r.requestAs(anna, "PATCH", "instances/nb", `{"priority":0,"max_duration_seconds":0}`)
-	if run := r.View().Run(id); run.Spec.MaxDuration != 3600 || !strings.Contains(a.Header.Get(model.NoticeHeader), "by a priority") {
+	if run := r.View().Run(id); run.Spec.MaxDuration != 3600 || !strings.Contains(a.Header.Get(model.NoticeHeader), "its priority only covers") {
 		t.Errorf("the run has %d s; notice %q", run.Spec.MaxDuration, a.Header.Get(model.NoticeHeader))
 	}
 	r.requestAs(eve, "POST", "instances/passed/stop", "")
@@ -264,7 +264,7 @@ func TestChangeOfAWaitingRun(t *testing.T) {
 	if patch(`{"resources":{"memory_mib":256}}`); !r.View().Run(id).PlaceReserved {
 		t.Error("a smaller run has lost its reserved place")
 	}
-	wantProblem(t, patch(`{"resources":{"gpu_count":3}}`), 409, model.CodeConcurrency, "0 of 2 GPUs")
+	wantProblem(t, patch(`{"resources":{"gpu_count":3}}`), 409, model.CodeConcurrency, "using 0 of 2")
 	got := decode[model.Instance](t, patch(`{"resources":{"gpu_count":2}}`), 200)
 	waiting := state.CountRuns(r.View(), state.RunScope{}, state.RunsWaiting)
 	if run := r.View().Run(id); got.Run != id || got.NextStart != nil || run.Resources.GPUCount != 2 || run.PlaceReserved || waiting.Resources.GPUMilli != 2000 {
@@ -296,7 +296,7 @@ func TestTransferInstance(t *testing.T) {
 
 	a := r.requestAs(anna, "POST", "instances/nb/transfer", `{"to":"eve"}`)
 	got := decode[model.Instance](t, a, 200)
-	if notice := a.Header.Get(model.NoticeHeader); !strings.Contains(notice, "eve doesn't get") || strings.Contains(notice, "canary") {
+	if notice := a.Header.Get(model.NoticeHeader); !strings.Contains(notice, "weren't transferred from anna to eve") || strings.Contains(notice, "canary") {
 		t.Errorf("notice %q", notice)
 	}
 	stored := r.View().Instance(got.ID)

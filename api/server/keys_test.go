@@ -51,7 +51,7 @@ func TestAPIKeys(t *testing.T) {
 		wantProblem(t, ask(bad), 401, model.CodeUnauthorized, "no")
 	}
 	// A credential in the request counts more than the identity of the connection.
-	wantProblem(t, r.request("GET", "workspaces", "", "Authorization", "Bearer berth_x_y"), 401, model.CodeUnauthorized, "no such")
+	wantProblem(t, r.request("GET", "workspaces", "", "Authorization", "Bearer berth_x_y"), 401, model.CodeUnauthorized, "unknown API key")
 
 	again := decode[model.IssuedKey](t, r.request("POST", "keys/"+root.ID+"/rotate", ""), 200)
 	wantProblem(t, ask(root.Secret), 401, model.CodeUnauthorized, "no such")
@@ -149,7 +149,7 @@ func TestKeyOfClients(t *testing.T) {
 		"the control socket": ask(r.api.Handler(), k.Secret, "@"),
 		"over a worker":      ask(forwarded, k.Secret, "192.0.2.1:1234", "X-Forwarded-For", "198.51.100.1"),
 	} {
-		if a.Status != http.StatusForbidden || !strings.Contains(string(a.Body), "isn't valid for clients at") {
+		if a.Status != http.StatusForbidden || !strings.Contains(string(a.Body), "isn't allowed from") {
 			t.Errorf("%s: %d %s", name, a.Status, a.Body)
 		}
 	}

@@ -38,14 +38,14 @@ func TestBadLifetimes(t *testing.T) {
 	inst := r.instance("one")
 	of := func(fields string) string { return `{"name":"x","template":{"name":"demo"},` + fields + `}` }
 	for name, c := range map[string]struct{ method, path, body, field, says string }{
-		"negative":   {"POST", "instances", of(`"max_duration_seconds":-1`), "max_duration_seconds", "too small; the least is 0"},
+		"negative":   {"POST", "instances", of(`"max_duration_seconds":-1`), "max_duration_seconds", "must be at least 0"},
 		"31 days":    {"POST", "instances", of(`"max_duration_seconds":2678400`), "max_duration_seconds", "to 30 days"},
 		"fraction":   {"POST", "instances", of(`"max_duration_seconds":1.5`), "max_duration_seconds", "integer"},
-		"template":   {"POST", "templates", `{"name":"t","image":"demo","max_duration_seconds":-5}`, "max_duration_seconds", "too small; the least is 0"},
-		"retries":    {"POST", "instances", of(`"restart_policy":{"max_restarts":-1}`), "restart_policy.max_restarts", "too small; the least is 0"},
+		"template":   {"POST", "templates", `{"name":"t","image":"demo","max_duration_seconds":-5}`, "max_duration_seconds", "must be at least 0"},
+		"retries":    {"POST", "instances", of(`"restart_policy":{"max_restarts":-1}`), "restart_policy.max_restarts", "must be at least 0"},
 		"no time":    {"POST", "instances", of(`"to_be_deleted_at":"tomorrow"`), "to_be_deleted_at", "date-time"},
 		"no zone":    {"PATCH", "instances/" + inst.ID, `{"to_be_deleted_at":"2030-01-02T15:04:05"}`, "to_be_deleted_at", "date-time"},
-		"year 10000": {"PATCH", "instances/" + inst.ID, `{"to_be_deleted_at":"9999-12-31T23:00:00-01:00"}`, "to_be_deleted_at", "years 1 to 9999"},
+		"year 10000": {"PATCH", "instances/" + inst.ID, `{"to_be_deleted_at":"9999-12-31T23:00:00-01:00"}`, "to_be_deleted_at", "between 1 and 9999"},
 		"kind":       {"GET", "instances?kind=external", "", "query.kind", "interactive, job"},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -101,7 +101,7 @@ func TestExtend(t *testing.T) {
 	if len(ending) != 1 || ending[0].Name != "one" || ending[0].Reason != "lifetime" || ending[0].Run != inst.Run {
 		t.Errorf("ending %+v", ending)
 	}
-	wantProblem(t, r.request("PATCH", "instances/one", `{"to_be_deleted_at":"2026-01-02T03:04:00Z"}`), 422, model.CodeInvalid, "has passed")
+	wantProblem(t, r.request("PATCH", "instances/one", `{"to_be_deleted_at":"2026-01-02T03:04:00Z"}`), 422, model.CodeInvalid, "is in the past")
 	later := decode[model.Instance](t, r.request("PATCH", "instances/one", `{"to_be_deleted_at":"2026-01-03T03:30:00Z"}`), 200)
 	if later.ToBeDeletedAt.Day() != 3 || later.Warnings != nil {
 		t.Errorf("extended %+v", later)
@@ -113,7 +113,7 @@ func TestExtend(t *testing.T) {
 	eve := access.Principal{User: "eve", Role: model.RoleMember}
 	wantProblem(t, r.requestAs(eve, "PATCH", "instances/"+inst.ID, `{"to_be_deleted_at":null}`), 404, model.CodeNotFound)
 	wantProblem(t, r.request("POST", "instances", `{"name":"two","template":{"name":"demo"},"to_be_deleted_at":"2025-01-02T03:04:05Z"}`),
-		422, model.CodeInvalid, "has passed")
+		422, model.CodeInvalid, "is in the past")
 }
 
 // When the budget can't extend a run's lease, the instance and the run contain a warning.
@@ -163,7 +163,7 @@ func TestOutputAfterRetention(t *testing.T) {
 		if got := decode[model.Run](t, r.request("GET", "runs/"+inst.Run, ""), 200).Log; got != want {
 			t.Errorf("results %s, want %s", got, want)
 		}
-		wantProblem(t, r.request("GET", "instances/one/logs", ""), 409, model.CodeConflict, "was deleted on 2026-04-02 03:04 UTC, at the end of its retention")
+		wantProblem(t, r.request("GET", "instances/one/logs", ""), 409, model.CodeConflict, "expired on 2026-04-02 03:04 UTC")
 		r.Report(model.Report{Expired: []string{inst.Run}})
 	}
 }

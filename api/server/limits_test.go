@@ -69,7 +69,7 @@ func TestBadLimits(t *testing.T) {
 		{"GET", "usage?since=2026-01-31T00:00:00Z", "", "since", "UTC date"},
 		{"GET", "usage?since=2026-01-31%2B02:00", "", "since", "UTC date"},
 		{"GET", "usage?until=2026-02-30", "", "until", "UTC date"},
-		{"GET", "usage?since=2026-02-01&until=2026-01-31", "", "until", "before since"},
+		{"GET", "usage?since=2026-02-01&until=2026-01-31", "", "until", "before the start date"},
 		{"GET", "usage?by=colour", "", "query.by", "workspace"},
 		{"GET", "usage?by=user,user", "", "by", "twice"},
 		{"GET", "usage?to=2026-01-31", "", "query.to", "unknown"},

@@ -66,10 +66,10 @@ func TestCursorsAreOurs(t *testing.T) {
 		"made up": base64.RawURLEncoding.EncodeToString([]byte("0123456789abcdef0198")),
 	} {
 		t.Run(name, func(t *testing.T) {
-			wantProblem(t, r.request("GET", "instances?cursor="+bad, ""), 400, model.CodeMalformed, "list again")
+			wantProblem(t, r.request("GET", "instances?cursor="+bad, ""), 400, model.CodeMalformed, "without a cursor")
 		})
 	}
-	wantProblem(t, r.request("GET", "runs?cursor="+cursor, ""), 400, model.CodeMalformed, "for this list")
+	wantProblem(t, r.request("GET", "runs?cursor="+cursor, ""), 400, model.CodeMalformed, "different list")
 	r.api = newAPI(t, r.Cluster, func(*api.Config) {}) // another server, or the same server after a restart
 	// Deleting a row between two pages doesn't shift the second page.
 	r.request("DELETE", "instances/a", "")

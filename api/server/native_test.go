@@ -96,7 +96,7 @@ func TestHealth(t *testing.T) {
 func TestPanic(t *testing.T) {
 	r := newRig(t)
 	r.api.DryRun = func(state.View, *model.Run, int, []string) []model.Placement { panic("boom") }
-	wantProblem(t, r.request("POST", "placements:dry-run", `{}`), 500, model.CodeInternal, "its log says more")
+	wantProblem(t, r.request("POST", "placements:dry-run", `{}`), 500, model.CodeInternal, "berthd log")
 	decode[model.Overview](t, r.request("GET", "status", ""), 200)
 }
 

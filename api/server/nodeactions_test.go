@@ -35,12 +35,12 @@ func TestNodeOrders(t *testing.T) {
 		t.Errorf("drained for %s: %+v", patience, n)
 	}
 	wantProblem(t, order("drain", `{"deadline_seconds":-1}`), 422, model.CodeInvalid, "deadline_seconds")
-	wantProblem(t, order("fence", ""), 409, model.CodeConflict, "switch it off first")
+	wantProblem(t, order("fence", ""), 409, model.CodeConflict, "power it off")
 	if n = decode[model.Node](t, order("undrain", ""), 200); n.Draining {
 		t.Errorf("undrained: %+v", n)
 	}
-	wantProblem(t, r.request("GET", "nodes/host1/wait?timeout=0s", ""), 409, model.CodeConflict, "isn't drained")
-	wantProblem(t, r.request("GET", "nodes/host1/wait?timeout=1h", ""), 422, model.CodeInvalid, "to 10m0s")
+	wantProblem(t, r.request("GET", "nodes/host1/wait?timeout=0s", ""), 409, model.CodeConflict, "isn't draining")
+	wantProblem(t, r.request("GET", "nodes/host1/wait?timeout=1h", ""), 422, model.CodeInvalid, "between 0s and 10m")
 	wantProblem(t, r.request("POST", "nodes/host1/orphans/stray/reap", ""), 404, model.CodeNotFound, "berth admin node orphans host1")
 	wantProblem(t, r.request("POST", "nodes/host9/cordon", ""), 404, model.CodeNotFound, "berth admin node ls")
 }
@@ -55,7 +55,7 @@ func TestRemoveNodeAgain(t *testing.T) {
 		}
 	}
 	wantProblem(t, r.request("DELETE", "nodes/host2", ""), 404, model.CodeNotFound)
-	wantProblem(t, r.request("DELETE", "nodes/host1", ""), 409, model.CodeConflict, "last server")
+	wantProblem(t, r.request("DELETE", "nodes/host1", ""), 409, model.CodeConflict, "only server")
 }
 
 // The response comes as soon as the runs on the node change.

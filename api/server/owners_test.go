@@ -48,7 +48,7 @@ func TestOtherMembers(t *testing.T) {
 		method, path, _ := strings.Cut(request, " ")
 		body := map[string]string{"PATCH instances/anna%2Fnb": `{"to_be_deleted_at":null}`}[request]
 		a := r.requestAs(eve, method, path, body, "Upgrade", "websocket")
-		wantProblem(t, a, 403, model.CodeDenied, "belongs to anna", "owners and admins of the workspace", "you are eve")
+		wantProblem(t, a, 403, model.CodeDenied, "belongs to anna", "workspace owner or admin", "you are eve")
 	}
 	for _, path := range []string{"instances", "instances/anna%2Fnb", "instances/anna%2Fnb/runs", "runs", "runs/" + inst.Run, "instances/anna%2Fnb/explain", "events"} {
 		a := r.requestAs(eve, "GET", path, "")

@@ -36,7 +36,7 @@ func TestExplainAndDryRun(t *testing.T) {
 	for body, want := range map[string]model.Placements{
 		`{"template":"demo","count":2}`: {Placement: model.Placement{Fits: true, Message: "all 2 fit now"}, Count: 2, Fitted: 2, Places: []model.Place{place, place}},
 		`{"template":"demo","count":3}`: {Placement: model.Placement{Reason: "waiting_for_gpu",
-			Message: "2 of 3 fit now; the next: host1 has no free GPU", Expected: &model.ExpectedPlace{Place: place}},
+			Message: "2 of 3 fit now. Next run: host1 has no free GPU", Expected: &model.ExpectedPlace{Place: place}},
 			Count: 3, Fitted: 2, Places: []model.Place{place, place}},
 		`{"template":"demo","excluded_nodes":["host1"]}`: {Placement: model.Placement{Reason: "waiting_for_gpu",
 			Message: "host1 has no free GPU", Expected: &model.ExpectedPlace{Place: place}}, Count: 1, Places: []model.Place{}},
@@ -49,5 +49,5 @@ func TestExplainAndDryRun(t *testing.T) {
 	wantProblem(t, dry(`{"count":0}`), 422, model.CodeInvalid, "count")
 	wantProblem(t, dry(`{"count":1001}`), 422, model.CodeInvalid, "count")
 	wantProblem(t, dry(`{"template":"nope"}`), 422, model.CodeInvalid, "berth template ls")
-	wantProblem(t, dry(`{"resources":{"cpu_milli":1}}`), 422, model.CodeInvalid, "cpu_milli", "CPU: 0.001 cores is outside 0.01 cores to ")
+	wantProblem(t, dry(`{"resources":{"cpu_milli":1}}`), 422, model.CodeInvalid, "cpu_milli", "CPU: must be between 0.01 CPUs and ", "(got 0.001 CPUs)")
 }

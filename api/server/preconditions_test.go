@@ -15,7 +15,7 @@ func TestIfMatch(t *testing.T) {
 	}
 	changed := patch(tag)
 	decode[model.Workspace](t, changed, 200)
-	wantProblem(t, patch(tag), 412, model.CodeVersionMismatch, "read it again")
+	wantProblem(t, patch(tag), 412, model.CodeVersionMismatch, "Fetch it again")
 	decode[model.Workspace](t, patch(changed.Header.Get("ETag")), 200)
 	decode[model.Workspace](t, patch("*"), 200)
 	for _, other := range []string{`"x"`, `"0"`, `""`, `"1", "2"`, `W/"1"`, `"1-gzip"`, strings.Repeat(`"1",`, 64)} {

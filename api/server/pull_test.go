@@ -140,7 +140,7 @@ func TestPullToNodes(t *testing.T) {
 		lost := "sha256:" + strings.Repeat("3", 64)
 		r.As(model.RoleClusterAdmin, admin, &state.SetImageNames{Images: []state.NamedImage{{Reference: "lost:1", Digest: lost}}})
 		agent.resolve = func(model.ImageSource) (string, error) { return lost, nil }
-		wantProblem(t, r.request("POST", "images/pull", `{"reference":"lost:1"}`), 409, model.CodeConflict, "no node that has the image")
+		wantProblem(t, r.request("POST", "images/pull", `{"reference":"lost:1"}`), 409, model.CodeConflict, "isn't on any reachable node")
 		r.request("POST", "nodes/host1/cordon", "")
 		agent.resolve = func(model.ImageSource) (string, error) { return newer, nil }
 		wantProblem(t, r.request("POST", "images/pull", body), 409, model.CodeConflict, "accepts runs")
@@ -185,7 +185,7 @@ func TestPinByRegistry(t *testing.T) {
 		answer, failure = "", err
 		says := "it can't be reached"
 		if err == nil {
-			says = "image registry.lab:5000/train:v1: the registry gives no digest"
+			says = "no digest for image registry.lab:5000/train:v1"
 		}
 		p := wantProblem(t, r.request("POST", "instances", `{"name":"x","template":{"name":"far"}}`), 422, model.CodeInvalid, says)
 		if p.Fields["template.image"] == "" {
@@ -208,7 +208,7 @@ func TestPullProgressShows(t *testing.T) {
 	}{
 		{oci.PullProgress{Reference: "demo", DoneBytes: 43 << 20, TotalBytes: 100 << 20, Layers: 5, LayersDone: 2},
 			"43% of demo, 43 MiB of 100 MiB, 2 of 5 layers", 43},
-		{oci.PullProgress{Reference: "demo"}, "0% of demo, its size isn't known yet", 0},
+		{oci.PullProgress{Reference: "demo"}, "0% of demo (size not known yet)", 0},
 		{oci.PullProgress{Reference: "demo", DoneBytes: 5, TotalBytes: 5, Unpacking: true}, "100% of demo, unpacking", 100},
 	} {
 		agent.pulling = map[string]oci.PullProgress{inst.Run: c.p}

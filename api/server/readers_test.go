@@ -79,7 +79,7 @@ func TestReadersGetResultsAndNothingElse(t *testing.T) {
 		}
 		return count
 	}
-	wantProblem(t, r.requestAs(r.eve, "GET", "runs/"+run+"/results", ""), 403, model.CodeDenied, "anna runs berth set s --access results=members")
+	wantProblem(t, r.requestAs(r.eve, "GET", "runs/"+run+"/results", ""), 403, model.CodeDenied, "ask anna to run berth set s --access results=members")
 	wantProblem(t, r.requestAs(r.eve, "PATCH", "instances/anna%2Fs", `{"results_access":"members"}`), 403, model.CodeDenied)
 	r.want(403, r.eve, opened...)
 
@@ -145,7 +145,7 @@ func TestReadersGetNoSecretsFromLogs(t *testing.T) {
 		r.want(200, r.eve, name+"/results")
 	}
 	r.mustRequestAs(r.anna, "PUT", "workspaces/default/secrets/HF", `{"value":"another"}`)
-	wantProblem(t, r.requestAs(r.eve, "GET", "instances/anna%2Fjob/logs", ""), 403, model.CodeDenied, "can't hide")
+	wantProblem(t, r.requestAs(r.eve, "GET", "instances/anna%2Fjob/logs", ""), 403, model.CodeDenied, "can't redact")
 }
 
 func TestReadersGetNoSecretsFromResults(t *testing.T) {

@@ -112,7 +112,7 @@ func TestRemovalOfAClusterAdmin(t *testing.T) {
 		r.wantKeys(401, own)
 		r.wantKeys(statusOfIssued, hidden, second)
 		r.wantKeys(200, unrelated)
-		if r.View().Token(token.ID).RevokedAt.IsZero() || !strings.Contains(notice, "own has no owner") {
+		if r.View().Token(token.ID).RevokedAt.IsZero() || !strings.Contains(notice, "own no longer has an owner") {
 			t.Errorf("want the join token and the ownership ended: %s", notice)
 		}
 	}

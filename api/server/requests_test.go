@@ -56,7 +56,7 @@ func TestUnknownPathsAndMethods(t *testing.T) {
 		wantProblem(t, r.request("GET", path, ""), 404, model.CodeNotFound, path)
 	}
 	a := r.request("PUT", "workspaces", `{}`)
-	wantProblem(t, a, 405, model.CodeMalformed, "only GET, HEAD, POST")
+	wantProblem(t, a, 405, model.CodeMalformed, "allowed: GET, HEAD, POST")
 	if a.Header.Get("Allow") != "GET, HEAD, POST" {
 		t.Errorf("Allow %q", a.Header.Get("Allow"))
 	}
@@ -71,7 +71,7 @@ func TestBodiesAreBounded(t *testing.T) {
 	if len(fits) != api.MaxBody {
 		t.Fatalf("%d bytes", len(fits))
 	}
-	wantProblem(t, r.request("POST", "workspaces", fits), 422, model.CodeInvalid, "at most 4096")
+	wantProblem(t, r.request("POST", "workspaces", fits), 422, model.CodeInvalid, "max 4096")
 }
 
 func TestNoLeader(t *testing.T) {

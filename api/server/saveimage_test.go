@@ -34,5 +34,5 @@ func TestSaveImage(t *testing.T) {
 		}
 	}
 	agent.images = []model.NodeImage{{Digest: apitest.Digest}}
-	wantProblem(t, r.requestAs(as("eve"), "POST", "instances/dev/image", `{"reference":"env"}`), 500, model.CodeInternal, "check the node")
+	wantProblem(t, r.requestAs(as("eve"), "POST", "instances/dev/image", `{"reference":"env"}`), 500, model.CodeInternal, "returned an existing image")
 }

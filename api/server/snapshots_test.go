@@ -26,16 +26,16 @@ func TestSnapshots(t *testing.T) {
 	if plan.Applied || len(plan.LostInstances) != 1 || r.View().Cluster().Incarnation != 1 {
 		t.Errorf("the plan: %+v", plan)
 	}
-	wantProblem(t, r.request("POST", "cluster/snapshot", string(file.Body[:500])), 422, model.CodeInvalid, "the file ends after")
+	wantProblem(t, r.request("POST", "cluster/snapshot", string(file.Body[:500])), 422, model.CodeInvalid, "truncated after")
 	for _, ask := range []string{"GET cluster/snapshot", "POST cluster/snapshot", "POST cluster/snapshot?dry_run=true", "POST cluster/clock/reset"} {
 		method, path, _ := strings.Cut(ask, " ")
 		wantProblem(t, r.requestAs(access.Principal{User: "bob", Role: model.RoleMember}, method, path, string(file.Body)),
-			403, model.CodeDenied, "only a cluster admin may")
+			403, model.CodeDenied, "only a cluster admin can")
 	}
 	r.now = func() time.Time { return r.At }
 	for _, limit := range []string{`"ttl_seconds":3600`, `"allowed_ips":["192.0.2.0/24","127.0.0.1"]`} {
 		limited := r.key(`{"kind":"admin",` + limit + `}`)
-		wantProblem(t, r.request("POST", "cluster/snapshot", string(file.Body), "X-Api-Key", limited.Secret), 403, model.CodeDenied, "without limits")
+		wantProblem(t, r.request("POST", "cluster/snapshot", string(file.Body), "X-Api-Key", limited.Secret), 403, model.CodeDenied, "expiration or IP restriction")
 	}
 	key := r.key(`{"kind":"admin","user":"olga"}`)
 	done := decode[model.RestoreResult](t, r.request("POST", "cluster/snapshot", string(file.Body), "X-Api-Key", key.Secret), 200)

@@ -111,7 +111,7 @@ func TestStatusOfFiftyHosts(t *testing.T) {
 	}
 	got := f.want("error node_unreachable 12", "error node_check 1", "warning node_check 38", "warning reports_fail 38")
 	const start = "12 nodes (gpu-10, gpu-11, gpu-12, gpu-13, gpu-14, gpu-15, gpu-16, " +
-		"gpu-17 and 4 more, see berth status --all), for example: node gpu-10 is unreachable"
+		"gpu-17 and 4 more; see berth status --all), e.g. node gpu-10 is unreachable"
 	if !strings.HasPrefix(got[0].Message, start) || got[1].Message != "node gpu-40: no guard" {
 		t.Errorf("%+v", got)
 	}
@@ -302,9 +302,9 @@ func TestStatus(t *testing.T) {
 		Warnings: []model.StatusWarning{
 			{Severity: model.SeverityError, Code: "device_unusable", Reason: "xid_79", Nodes: []string{"host1"},
 				Kind: "device", ID: gpuUUID, Name: "GPU 0 of host1 (A100-SXM4-80GB)", More: "berth admin device get " + gpuUUID,
-				Text: message.Plain("GPU 0 of host1 (A100-SXM4-80GB) can't be used since " + since + " (xid 79): fell off the bus")},
+				Text: message.Plain("GPU 0 of host1 (A100-SXM4-80GB) unusable since " + since + " (xid 79): fell off the bus")},
 			{Severity: model.SeverityInfo, Code: "gpus_simulated", Nodes: []string{"host1"}, Kind: "node", ID: nodeID, Name: "host1", More: "berth admin node get host1",
-				Text: message.New("node host1: its GPUs are SIMULATED, there is no hardware behind them")},
+				Text: message.New("node host1 has SIMULATED GPUs, not real hardware")},
 		},
 		LongestWaiting: &model.WaitingRun{Run: waiting.Run, Instance: waiting.ID, Name: "two", Workspace: waiting.Workspace, User: admin,
 			Since: waiting.CreatedAt, Reason: waiting.Reason, Message: waiting.Message},
@@ -319,14 +319,14 @@ func TestStatus(t *testing.T) {
 	facts.GPUMessage, facts.DNSProblem = "[gpu] exclude names GPU-x", message.New("no DNS server")
 	r.Report(model.Report{Facts: &facts})
 	s = decode[model.Overview](t, r.request("GET", "status", ""), 200)
-	for i, want := range []string{"no DNS server", "[gpu] exclude names GPU-x", "its GPUs are SIMULATED, there is no hardware behind them"} {
-		if got := s.Warnings[i+1].Message; got != "node host1: "+want {
+	for i, want := range []string{": no DNS server", ": [gpu] exclude names GPU-x", " has SIMULATED GPUs, not real hardware"} {
+		if got := s.Warnings[i+1].Message; got != "node host1"+want {
 			t.Errorf("warning %q, want %q", got, want)
 		}
 	}
 	r.Report(model.Report{Ready: &model.Readiness{Reason: "runtime_unavailable", Text: message.New("containerd is gone")}})
 	s = decode[model.Overview](t, r.request("GET", "status", ""), 200)
-	if s.Nodes.Ready != 0 || !strings.Contains(fmt.Sprint(s.Warnings), "host1 is not ready (runtime unavailable): containerd is gone") {
+	if s.Nodes.Ready != 0 || !strings.Contains(fmt.Sprint(s.Warnings), "host1 isn't ready (runtime unavailable): containerd is gone") {
 		t.Errorf("status %+v", s)
 	}
 }

@@ -24,10 +24,10 @@ func TestFilesWithoutARun(t *testing.T) {
 	}
 	r.putTemplate(model.Template{Name: "kept", Spec: model.Spec{Image: "demo", VolumePath: "/data"}, Kind: model.KindInteractive})
 	inst := decode[model.Instance](t, r.request("POST", "instances", `{"name":"one","template":{"name":"kept"}}`), 201)
-	wantProblem(t, r.request("GET", "instances/one/files?path=/data", ""), 409, model.CodeConflict, "instance one has no files yet, since it waits")
+	wantProblem(t, r.request("GET", "instances/one/files?path=/data", ""), 409, model.CodeConflict, "instance one is pending and has no files")
 	r.Place(inst.Run)
 	wantProblem(t, r.request("GET", "instances/one/files?path=/data", ""), 409, model.CodeConflict, "has no container yet")
-	wantProblem(t, r.request("GET", "runs/"+inst.Run+"/results", ""), 409, model.CodeConflict, "try again when it runs")
+	wantProblem(t, r.request("GET", "runs/"+inst.Run+"/results", ""), 409, model.CodeConflict, "once it's running")
 	r.SetPhase(inst.Run, model.PhaseRunning, "running")
 	get := func(path string) {
 		t.Helper()
@@ -61,7 +61,7 @@ func TestFilesWithoutARun(t *testing.T) {
 
 	plain := r.running("plain")
 	r.SetPhase(plain.Run, model.PhaseFailed, "exit_1")
-	wantProblem(t, r.request("GET", "instances/plain/files?path=/", ""), 409, model.CodeConflict, "only the volume of a template with a data directory is kept")
+	wantProblem(t, r.request("GET", "instances/plain/files?path=/", ""), 409, model.CodeConflict, "only if the template has a data directory")
 	wantProblem(t, r.request("GET", "runs/"+plain.Run+"/results", ""), 404, model.CodeNotFound, "has no results")
 }
 

@@ -184,7 +184,7 @@ func TestEventList(t *testing.T) {
 		t.Errorf("pages gave %v", ids)
 	}
 	for _, path := range []string{"events?after=x", "events/stream?after=x"} {
-		wantProblem(t, r.request("GET", path, ""), 422, model.CodeInvalid, "event's id")
+		wantProblem(t, r.request("GET", path, ""), 422, model.CodeInvalid, "event ID")
 	}
 }
 
@@ -223,7 +223,7 @@ func TestWait(t *testing.T) {
 		{"nothing happens", "?timeout=30s", func(*rig, model.Instance) {}, 30 * time.Second, 200, `"PENDING"`},
 		{"the default timeout", "", func(*rig, model.Instance) {}, time.Minute, 200, `"PENDING"`},
 		{"progress", "?after=1&timeout=30s", func(*rig, model.Instance) {}, 0, 200, `"PENDING"`},
-		{"stopped instead", "", func(r *rig, _ model.Instance) { r.request("POST", "instances/one/stop", "") }, time.Second, 409, "start it first"},
+		{"stopped instead", "", func(r *rig, _ model.Instance) { r.request("POST", "instances/one/stop", "") }, time.Second, 409, "berth start one"},
 		{"stopped", "?phase=stopped", func(r *rig, _ model.Instance) { r.request("POST", "instances/one/stop", "") }, time.Second, 200, `"STOPPED"`},
 		{"deleted", "?phase=deleted", func(r *rig, _ model.Instance) { r.request("DELETE", "instances/one", "") }, time.Second, 200, `"DELETED"`},
 		{"deleted instead", "", func(r *rig, _ model.Instance) { r.request("DELETE", "instances/one", "") }, time.Second, 404, "was deleted"},

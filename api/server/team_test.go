@@ -40,7 +40,7 @@ func TestMembers(t *testing.T) {
 	if m := decode[model.Member](t, r.requestAs(memberPrincipal("admin"), "POST", members, `{"user":"eve"}`), 201); m.Role != model.RoleMember {
 		t.Errorf("without a role: %+v", m)
 	}
-	wantProblem(t, r.requestAs(memberPrincipal("admin"), "PATCH", members+"/eve", `{"role":"admin"}`), 403, model.CodeDenied, "only owners")
+	wantProblem(t, r.requestAs(memberPrincipal("admin"), "PATCH", members+"/eve", `{"role":"admin"}`), 403, model.CodeDenied, "only workspace owners")
 	if m := decode[model.Member](t, r.requestAs(memberPrincipal("owner"), "PATCH", members+"/eve", `{"role":"admin"}`), 200); m.Role != model.RoleAdmin {
 		t.Errorf("another role: %+v", m)
 	}

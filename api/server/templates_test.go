@@ -34,7 +34,7 @@ func TestTemplates(t *testing.T) {
 	wantProblem(t, r.request("PUT", "templates/mine", `{"image":"demo","kind":"service"}`), 422, model.CodeInvalid, "kind")
 	wantProblem(t, r.request("PUT", "templates/mine", `{"image":"demo","imgae":"demo"}`), 422, model.CodeInvalid, "imgae: unexpected property")
 	wantProblem(t, r.request("PUT", "templates/mine", body[:8]+`"other`+body[13:]), 422, model.CodeInvalid, "in the path")
-	wantProblem(t, r.request("PUT", "templates/demo", `{"image":"demo","kind":"job"}`), 409, model.CodeConflict, "is built in")
+	wantProblem(t, r.request("PUT", "templates/demo", `{"image":"demo","kind":"job"}`), 409, model.CodeConflict, "built-in")
 	wantProblem(t, r.request("POST", "templates", `{"name":"x","image":"demo","kind":"job","command":["${y}"]}`), 422, model.CodeInvalid, "${y}")
 	got := decode[model.Template](t, r.request("GET", "templates/mine", ""), 200)
 	if diff := cmp.Diff(put, got); diff != "" {

@@ -71,7 +71,7 @@ func TestOneForecast(t *testing.T) {
 	entry := *decode[api.Page[model.QueueEntry]](t, r.request("GET", "queue", ""), 200).Items[0]
 	end := decode[timeline.Timeline](t, r.request("GET", "timeline", ""), 200).Hosts[0].Runs[0].EndsBy
 	if !entry.StartsAt.Equal(end) || !entry.EndsAt.Equal(end.Add(10*time.Minute)) ||
-		entry.Why != "when secret ends on host1" || entry.Node != nodeID || !cmp.Equal(entry.GPUs, []int{0}) {
+		entry.Why != "when secret finishes on host1" || entry.Node != nodeID || !cmp.Equal(entry.GPUs, []int{0}) {
 		t.Errorf("the run before ends at %s: %+v", end, entry)
 	}
 	explained := decode[model.Explanation](t, r.request("GET", "instances/next/explain", ""), 200).Queue

@@ -24,7 +24,7 @@ func TestUploadsBelongToTheirUser(t *testing.T) {
 	body := func(workDir string) string {
 		return fmt.Sprintf(`{"name":"nb","template":{"name":"demo"},"work_dir":%q,"upload":{"id":%q,"size_bytes":9,"node":%q}}`, workDir, stored.ID, stored.Node)
 	}
-	wantProblem(t, r.requestAs(eve, "POST", "instances", body("train")), 422, model.CodeInvalid, "you have uploaded no such files")
+	wantProblem(t, r.requestAs(eve, "POST", "instances", body("train")), 422, model.CodeInvalid, "not one of your uploads")
 	invented := strings.ReplaceAll(body("train"), stored.ID, model.UploaderID("workspace default", r.View().DefaultWorkspace().ID, "anna")+strings.Repeat("f", 64))
 	wantProblem(t, r.requestAs(anna, "POST", "instances", invented), 404, model.CodeNotFound, "the uploaded files no longer exist")
 	for _, dir := range []string{"/etc", "..", "a/../../b", strings.Repeat("x", model.MaxText)} {
@@ -51,7 +51,7 @@ func TestFreshVolumeNeedsTheCode(t *testing.T) {
 	r.Place(job.Run)
 	r.SetPhase(job.Run, model.PhaseRunning, "running")
 	r.SetPhase(job.Run, model.PhaseFailed, model.ReasonExited)
-	wantProblem(t, r.request("POST", "instances/train/start?fresh_volume=true", ""), 409, model.CodeConflict, "no server has the uploaded files of train")
+	wantProblem(t, r.request("POST", "instances/train/start?fresh_volume=true", ""), 409, model.CodeConflict, "train on a new volume: its uploaded files are no longer available")
 	if r.View().Instance(job.Object).Volume == "" {
 		t.Error("the job has lost its volume")
 	}

@@ -22,7 +22,7 @@ func (r *rig) detached(name string) model.Volume {
 	}
 	v := volumes.Items[len(volumes.Items)-1]
 	r.Report(model.Report{Volumes: []model.VolumeReport{{ID: v.ID, OnDisk: true}}})
-	wantProblem(r.T, r.request("DELETE", "volumes/"+v.ID, ""), 409, model.CodeConflict, "belongs to instance "+name)
+	wantProblem(r.T, r.request("DELETE", "volumes/"+v.ID, ""), 409, model.CodeConflict, "attached to instance "+name)
 	wantProblem(r.T, r.request("POST", "volumes/"+v.ID+"/keep", `{}`), 409, model.CodeConflict)
 	r.request("DELETE", "instances/"+name, "")
 	r.SetPhase(inst.Run, model.PhaseStopped, "stop_requested")

@@ -16,7 +16,7 @@ func TestWorkspaces(t *testing.T) {
 	}
 	wantProblem(t, r.request("POST", "workspaces", `{"slug":"team-a"}`), 409, model.CodeExists)
 	wantProblem(t, r.request("POST", "workspaces", `{"plan":"gold"}`), 422, model.CodeInvalid, "plan")
-	wantProblem(t, r.request("POST", "workspaces", `{"data_retention":{"unit":"days","value":3651}}`), 422, model.CodeInvalid, "1 to 3650 days")
+	wantProblem(t, r.request("POST", "workspaces", `{"data_retention":{"unit":"days","value":3651}}`), 422, model.CodeInvalid, "between 1 and 3650 days")
 
 	patch := func(body string, header ...string) testResponse {
 		return r.request("PATCH", "workspaces/team-a", body, header...)

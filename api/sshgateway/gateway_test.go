@@ -266,7 +266,7 @@ func TestChannelsAreLimited(t *testing.T) {
 			t.Fatalf("channel %d: %v", i+1, err)
 		}
 	}
-	if _, _, err := clients[0].OpenChannel("session", nil); err == nil || !strings.Contains(err.Error(), "256 open SSH channels") {
+	if _, _, err := clients[0].OpenChannel("session", nil); err == nil || !strings.Contains(err.Error(), "channel limit reached (256)") {
 		t.Errorf("one more channel: %v", err)
 	}
 }
@@ -336,7 +336,7 @@ func TestSilentInstance(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		listener := make(pipeListener)
 		client := startOn(t, listener, listener.dial).login("silent")
-		if _, _, err := client.OpenChannel("direct-tcpip", nil); err == nil || !strings.Contains(err.Error(), "silent hasn't answered for 20s") {
+		if _, _, err := client.OpenChannel("direct-tcpip", nil); err == nil || !strings.Contains(err.Error(), "silent didn't respond within 20s") {
 			t.Errorf("a forwarded port: %v", err)
 		}
 	})

@@ -240,10 +240,10 @@ func TestRealGapIsTold(t *testing.T) {
 	s := newServer(t, t.TempDir()).add(1, 5).add(20, 22)
 	s.addPeer("a", newServer(t, t.TempDir()).add(10, 22).settle(noon))
 	s.settle(noon).settle(noon.Add(gapTimeout)).want("1-5 gap:6-9 10-22")
-	if !strings.Contains(s.logged.String(), `level=ERROR msg="4 events are missing`) {
+	if !strings.Contains(s.logged.String(), `level=ERROR msg="4 events missing`) {
 		t.Errorf("log: %s", &s.logged)
 	}
-	if now, later := s.Problem(noon), s.Problem(noon.Add(2*gapWarningTime)); !strings.Contains(now, "lacks the events 6 to 9") || later != "" {
+	if now, later := s.Problem(noon), s.Problem(noon.Add(2*gapWarningTime)); !strings.Contains(now, "missing events 6-9") || later != "" {
 		t.Errorf("problems: %q, later %q", now, later)
 	}
 	alone := newServer(t, t.TempDir()).add(1, 5).add(20, 22).settle(noon)

@@ -195,6 +195,6 @@ func TestRecorder(t *testing.T) {
 		l.record(time.Minute, other)
 		l.history = Open(l.dir, discard)
 		same(t, [][]byte{{50, 50, unknown, unknown, 50}, {}, {50, 50, 0, 0, 50}}, loads())
-		l.expect("hangs [0 1 2 3] 2m0s-4m0s down: the node doesn't answer 480000", "z [0] 2m0s-4m0s nb", "  idle [0] 2m0s-4m0s 60000")
+		l.expect("hangs [0 1 2 3] 2m0s-4m0s down: node unreachable 480000", "z [0] 2m0s-4m0s nb", "  idle [0] 2m0s-4m0s 60000")
 	})
 }

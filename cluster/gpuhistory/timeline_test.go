@@ -197,7 +197,7 @@ func TestOutages(t *testing.T) {
 	l.pass(time.Second)
 	l.do(system, &state.SetReachable{Node: "b"})
 	l.pass(time.Minute)
-	l.expect("a [3] 1m0s- broken: a double-bit memory error 120000", "b [0 1 2 3] 2m0s- down: the node doesn't answer 240000")
+	l.expect("a [3] 1m0s- broken: a double-bit memory error 120000", "b [0 1 2 3] 2m0s- down: node unreachable 240000")
 	if hosts := l.ask(timeline.Query{}).Hosts; hosts[0].Lanes[3].IsFree || hosts[1].Lanes[0].IsFree || !hosts[0].Lanes[2].IsFree {
 		t.Errorf("free GPUs: %+v", hosts)
 	}
@@ -212,8 +212,8 @@ func TestOutages(t *testing.T) {
 	l.pass(time.Minute)
 	l.admin(&state.CordonNode{Node: "a"})
 	l.restart()
-	l.expect("a [3] 1m0s-4m0s broken: a double-bit memory error 180000", "a [0 1 2 3] 5m0s-6m0s maintenance: the node takes no new runs 240000",
-		"b [0 1 2 3] 2m0s-3m0s down: the node doesn't answer 240000")
+	l.expect("a [3] 1m0s-4m0s broken: a double-bit memory error 180000", "a [0 1 2 3] 5m0s-6m0s maintenance: node cordoned 240000",
+		"b [0 1 2 3] 2m0s-3m0s down: node unreachable 240000")
 }
 
 // After a boot without GPU 1, the driver gives the index 1 to another GPU.
@@ -222,7 +222,7 @@ func TestMissingGPUKeepsALane(t *testing.T) {
 	gpus := gpusOf("a", 4)
 	gpus[2].Index, gpus[3].Index = 1, 2
 	l.report("a", model.Report{Devices: &gpu.Inventory{Source: "simulated", Devices: []gpu.Info{gpus[0], gpus[2], gpus[3]}}})
-	l.expect("a [3] 0s- broken: the driver doesn't list the GPU any more 0")
+	l.expect("a [3] 0s- broken: no longer detected by the driver 0")
 }
 
 func TestShortRunsAreJoined(t *testing.T) {

@@ -66,17 +66,17 @@ func TestWhoMayConnect(t *testing.T) {
 		{"a server", session, server, "s1", c.node(trust.Server, "s9", 0), nil, "", ""},
 		{"a server's Raft", raft, server, "", c.node(trust.Server, "s9", 0), nil, "", ""},
 		{"a server's Raft to a known id", raft, newLog, "s5.new@", c.node(trust.Server, "s9", 0), nil, "", ""},
-		{"a server's Raft to an old id", raft, newLog, "s5@", c.node(trust.Server, "s9", 0), ErrRefused, model.CodeConflict, "is for Raft server s5, this is s5.new"},
-		{"a worker's Raft", raft, server, "", c.node(trust.Worker, "w2", 0), ErrRefused, model.CodeDenied, "only servers may"},
-		{"a server that was off, Raft", raft, server, "", c.node(trust.Server, "s9", 25*time.Hour), ErrRefused, model.CodeUnauthorized, "has expired"},
-		{"another server than expected", session, server, "s2", c.node(trust.Worker, "w2", 0), ErrWrongNode, "", "it is server s1"},
-		{"a worker that says it is a server", session, worker, "", c.node(trust.Worker, "w2", 0), ErrWrongNode, "", "it is worker w1"},
+		{"a server's Raft to an old id", raft, newLog, "s5@", c.node(trust.Server, "s9", 0), ErrRefused, model.CodeConflict, "is for s5, but this is s5.new"},
+		{"a worker's Raft", raft, server, "", c.node(trust.Worker, "w2", 0), ErrRefused, model.CodeDenied, "only servers are allowed"},
+		{"a server that was off, Raft", raft, server, "", c.node(trust.Server, "s9", 25*time.Hour), ErrRefused, model.CodeUnauthorized, "certificate expired"},
+		{"another server than expected", session, server, "s2", c.node(trust.Worker, "w2", 0), ErrWrongNode, "", "(server s1)"},
+		{"a worker that says it is a server", session, worker, "", c.node(trust.Worker, "w2", 0), ErrWrongNode, "", "(worker w1)"},
 		{"a removed node", session, strict, "", knowsAll(c.node(trust.Worker, "gone", 0)), ErrRefused, model.CodeDenied, "it was removed"},
 		{"a removed server's Raft", raft, strict, "", knowsAll(c.node(trust.Server, "gone", 0)), ErrRefused, model.CodeDenied, "it was removed"},
 		{"to a removed server", session, gone, "", c.node(trust.Server, "s9", 0), ErrNotInCluster, "", "server gone: it was removed"},
 		{"to a server whose certificate is over", session, over, "", c.node(trust.Worker, "w2", 0), trust.ErrExpired, "", "server s3"},
-		{"to a server whose clock is ahead", session, early, "", c.node(trust.Worker, "w2", 0), trust.ErrNotYetValid, "", "check the clock"},
-		{"from a node whose clock is ahead", session, server, "", c.node(trust.Worker, "w2", -3*time.Hour), ErrRefused, model.CodeUnauthorized, "check the clock"},
+		{"to a server whose clock is ahead", session, early, "", c.node(trust.Worker, "w2", 0), trust.ErrNotYetValid, "", "Check the clocks"},
+		{"from a node whose clock is ahead", session, server, "", c.node(trust.Worker, "w2", -3*time.Hour), ErrRefused, model.CodeUnauthorized, "Check the clocks"},
 		{"to another cluster", session, other, "", c.node(trust.Worker, "w2", 0), trust.ErrUnknownAuthority, "", ""},
 	}
 	for _, test := range cases {
@@ -110,9 +110,9 @@ func TestInvalidClientsAreRefused(t *testing.T) {
 		want      string
 	}{
 		"a forged certificate": {[]string{protocolNode}, &tls.Config{Certificates: []tls.Certificate{certificateOf(forged)}},
-			"isn't from this cluster's authority"},
+			"isn't signed by this cluster's CA"},
 		"a forged certificate to Raft": {[]string{protocolRaft}, &tls.Config{Certificates: []tls.Certificate{certificateOf(forged)}},
-			"isn't from this cluster's authority"},
+			"isn't signed by this cluster's CA"},
 		"no certificate":               {[]string{protocolNode}, &tls.Config{}, "certificate required"},
 		"a join without a certificate": {[]string{protocolJoin}, &tls.Config{}, "certificate required"},
 		"a join with the certificate of another node": {[]string{protocolJoin}, &tls.Config{Certificates: []tls.Certificate{

@@ -65,8 +65,8 @@ func TestInvalidAnswers(t *testing.T) {
 	p, _ := c.listen(c.node(trust.Server, "s1", 0), nil, mux)
 	ours := c.dial(p.Addr(), "", c.node(trust.Worker, "w1", 0))
 	for path, want := range map[string]string{
-		"/new":   "internal_error: the other node doesn't support /new: update berthd there",
-		"/html":  "internal_error: the answer to /html (502 Bad Gateway) doesn't come from berthd",
+		"/new":   "internal_error: remote node doesn't support /new. Upgrade berthd on that node",
+		"/html":  "internal_error: unexpected response from /html (502 Bad Gateway): the remote end isn't berthd",
 		"/plain": "internal_error: no model.Error",
 	} {
 		if err := Call(t.Context(), ours.Client(), path, echo{}, nil); err == nil || err.Error() != want {

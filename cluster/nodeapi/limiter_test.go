@@ -64,7 +64,7 @@ func TestGoAheadOfAnotherNode(t *testing.T) {
 	c.start(testNode, createInstance("inst-0", nil), admin)
 	c.report("run-inst-0", model.PhaseFailed, model.DeviceRelease{Device: "GPU-0", Run: "run-inst-0", Epoch: gpu.Epoch{}})
 	answer, err := c.server("node-2").GoAhead(t.Context(), "run-inst-0", model.BootTimestamp{BootID: "boot-1"})
-	if err != nil || answer.Start || answer.Reason != "the run isn't on this node" {
+	if err != nil || answer.Start || answer.Reason != "run isn't assigned to this node" {
 		t.Errorf("%+v, %v", answer, err)
 	}
 }

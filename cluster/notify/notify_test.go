@@ -177,7 +177,7 @@ func TestTargetThatIsDownForDays(t *testing.T) {
 		}
 		l.answer("hook", nil)
 		l.wait(maxRetryDelay)
-		l.expectTitles("hook", append([]string{"2 notifications were dropped"}, deleted(3, model.MaxQueuedNotifications+2)...)...)
+		l.expectTitles("hook", append([]string{"2 notifications dropped"}, deleted(3, model.MaxQueuedNotifications+2)...)...)
 		if target := l.View().Target("hook"); target.LastError != "" || target.Queued+target.Dropped != 0 {
 			t.Errorf("after the delivery: %+v", target)
 		}

@@ -67,10 +67,10 @@ func TestMove(t *testing.T) {
 		"target is busy":   {failing("list", errBusy, forever), 130 * time.Second, "node b: it is busy"},
 		"target is full":   {failing("receive", errors.New("no space"), forever), time.Second, "node b: no space"},
 		"source fails":     {failing("send", errors.New("bad \x1bsector"), forever), time.Second, "node a: bad ?sector"},
-		"source hangs":     {hanging("a", "send", forever), 121 * time.Second, "the transfer from node a to node b has stood still"},
-		"target hangs":     {hanging("b", "receive", forever), 121 * time.Second, "has stood still"},
-		"check never ends": {hanging("b", "answer", forever), 6 * time.Minute, "has stood still"},
-		"endless stream":   {pretendProgress, 61 * time.Minute, "hasn't ended within"},
+		"source hangs":     {hanging("a", "send", forever), 121 * time.Second, "transfer from node a to node b stalled"},
+		"target hangs":     {hanging("b", "receive", forever), 121 * time.Second, "stalled"},
+		"check never ends": {hanging("b", "answer", forever), 6 * time.Minute, "stalled"},
+		"endless stream":   {pretendProgress, 61 * time.Minute, "timed out after"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			runLab(t, c.fault, func(l *lab) {

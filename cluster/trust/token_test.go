@@ -38,14 +38,14 @@ func TestTokenErrors(t *testing.T) {
 	changed[30] ^= 1 // another letter or digit, or an invalid character
 	cases := []struct{ name, text, want string }{
 		{"nothing", " \n", "empty"},
-		{"another program's", "K10c1e7ff64b0b9::server:1f2e3d", "isn't a join token"},
-		{"its beginning missing", text[8:], "isn't a join token"},
-		{"another role", strings.Replace(text, "server", "admin", 1), "isn't a join token"},
-		{"one character short", text[:len(text)-1], "cut off"},
-		{"half", text[:60], "cut off"},
-		{"one wrong character", string(changed), "typing error"},
-		{"the role changed", strings.Replace(text, "server", "worker", 1), "typing error"},
-		{"twice", text + text, "typing error"},
+		{"another program's", "K10c1e7ff64b0b9::server:1f2e3d", "not a join token"},
+		{"its beginning missing", text[8:], "not a join token"},
+		{"another role", strings.Replace(text, "server", "admin", 1), "not a join token"},
+		{"one character short", text[:len(text)-1], "truncated"},
+		{"half", text[:60], "truncated"},
+		{"one wrong character", string(changed), "typo"},
+		{"the role changed", strings.Replace(text, "server", "worker", 1), "typo"},
+		{"twice", text + text, "typo"},
 	}
 	for _, c := range cases {
 		t.Run(c.name, func(t *testing.T) {

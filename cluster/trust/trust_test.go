@@ -165,7 +165,7 @@ func TestVerifyCertificate(t *testing.T) {
 			if named := p != (Peer{}); named != (c.want == nil || c.want == ErrExpired) {
 				t.Errorf("the peer is %+v with error %v", p, err)
 			}
-			if c.want == ErrNotYetValid && !strings.Contains(err.Error(), "check the clock") {
+			if c.want == ErrNotYetValid && !strings.Contains(err.Error(), "Check the clocks") {
 				t.Errorf("%q doesn't say what to do", err)
 			}
 		})

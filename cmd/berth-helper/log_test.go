@@ -173,7 +173,7 @@ func TestLogOnFullDisk(t *testing.T) {
 	l.end(t)
 	before, rest, found := bytes.Cut(content, []byte("berth: "))
 	var missing int
-	if n, _ := fmt.Sscanf(string(rest), "%d bytes of output are missing here: ", &missing); !found || n != 1 ||
+	if n, _ := fmt.Sscanf(string(rest), "dropped %d bytes of output: ", &missing); !found || n != 1 ||
 		!bytes.Contains(rest, []byte("no space left on device\n")) || bytes.Count(content, []byte("berth: ")) != 1 {
 		t.Fatalf("after %d bytes the log has %.200q", len(before), rest)
 	}

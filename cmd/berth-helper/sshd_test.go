@@ -60,7 +60,7 @@ type testServer struct {
 // storedKeys returns the path of the file with the stored keys.
 func (s *testServer) storedKeys() string { return filepath.Join(s.home, "authorized_keys") }
 
-var listens = regexp.MustCompile(`listens on .*:(\d+), its host key is (\S+)`)
+var listens = regexp.MustCompile(`listening on .*:(\d+) \(host key (\S+)\)`)
 
 func startSSHD(t *testing.T, dir, keys string) *testServer {
 	t.Helper()
@@ -234,7 +234,7 @@ func TestSSHKeyExpires(t *testing.T) {
 		Auth: []ssh.AuthMethod{ssh.PublicKeys(key)}, HostKeyCallback: func(string, net.Addr, ssh.PublicKey) error { return nil },
 		BannerCallback: func(text string) error { banner += text; return nil },
 	})
-	if err == nil || !strings.Contains(banner, "has expired on") || !strings.Contains(banner, "berth ssh-key add") {
+	if err == nil || !strings.Contains(banner, "expired at") || !strings.Contains(banner, "berth ssh-key add") {
 		t.Errorf("login with an expired key: %v, banner %q", err, banner)
 	}
 }
@@ -251,8 +251,8 @@ func TestSSHDRefuses(t *testing.T) {
 		"a comment":       {"# none", "0", t.TempDir(), "BERTH_SSH_KEY", 1},
 		"no public key":   {"ssh-rsa nonsense", "0", t.TempDir(), "BERTH_SSH_KEY", 1},
 		"options":         {`command="ls" ` + good, "0", t.TempDir(), `command="ls"`, 1},
-		"a bad port":      {good, "x", t.TempDir(), `"x" is not a port`, 2},
-		"broken host key": {good, "0", broken, "delete the file", 1},
+		"a bad port":      {good, "x", t.TempDir(), `invalid port "x"`, 2},
+		"broken host key": {good, "0", broken, "Delete the file", 1},
 		"no directory":    {good, "0", "/proc/none", "host key", 1},
 	} {
 		t.Run(name, func(t *testing.T) {

@@ -129,7 +129,7 @@ func TestTarOutOfFile(t *testing.T) {
 	if code != 0 || err != nil || header.Name != "one" {
 		t.Errorf("code %d, %v, entry %+v", code, err, header)
 	}
-	for missing, want := range map[string]string{file + "/x": "not a directory", "/no/such/file": "/no/such/file doesn't exist\n"} {
+	for missing, want := range map[string]string{file + "/x": "not a directory", "/no/such/file": "/no/such/file: no such file or directory\n"} {
 		if _, stderr, code := runTarOutCommand(t, missing); code != 1 || !strings.Contains(stderr, want) {
 			t.Errorf("tar-out %s: code %d, %q; want code 1 and %q", missing, code, stderr, want)
 		}

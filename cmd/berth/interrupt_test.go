@@ -33,7 +33,7 @@ func TestInterruptAtAPrompt(t *testing.T) {
 	}
 	for prompt, args := range map[string][]string{
 		"Delete demo? [y/N] ": {"rm", "demo"},
-		"Value of TOKEN: ":    {"secret", "set", "TOKEN"},
+		"Value for TOKEN: ":    {"secret", "set", "TOKEN"},
 	} {
 		master, terminal := pseudoTerminal(t, 24, 80)
 		code := make(chan int, 1)

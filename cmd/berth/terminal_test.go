@@ -102,7 +102,7 @@ func TestOnATerminal(t *testing.T) {
 		t.Errorf("a list shows\n%q", got)
 	}
 	if got := runOnTerminal(t, "key", "create", "--user", "root",
-		"--all"); !strings.HasPrefix(got, "On this node, root logs in with:\n  BERTH_TOKEN=berth_") ||
+		"--all"); !strings.HasPrefix(got, "To log in as root on this node:\n  BERTH_TOKEN=berth_") ||
 		!strings.HasSuffix(got, " berth login\n") {
 		t.Errorf("a new API key shows\n%q", got)
 	}
@@ -195,7 +195,7 @@ func TestScreen(t *testing.T) {
 	const start, wrap = "\r\x1b[J\x1b[?7lN\n", "\x1b[?7h\n"
 	want := start + "1\n2" + wrap +
 		"\x1b[3A" + start + strings.Repeat("0\n", 21) + "0" + wrap +
-		"\x1b[23A" + start + strings.Repeat("0\n", 21) + "2 more: a larger window or --once shows them" + wrap
+		"\x1b[23A" + start + strings.Repeat("0\n", 21) + "2 more (enlarge the window or use --once)" + wrap
 	if got := end(); got != want {
 		t.Errorf("the terminal got\n%q, want\n%q", got, want)
 	}

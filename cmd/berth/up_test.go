@@ -26,12 +26,12 @@ type upTest struct {
 // up takes another name, unless the instance belongs to the same directory.
 func TestUpNameTakenMeanwhile(t *testing.T) {
 	t.Run("another instance", func(t *testing.T) {
-		upTest{question: "Create train?", note: "gets the name train-2", instance: "train-2", meanwhile: func(*fakecluster.Server, string) {
+		upTest{question: "Create train?", note: "Using the name train-2", instance: "train-2", meanwhile: func(*fakecluster.Server, string) {
 			runOnTerminal(t, "up", "-d", "train", "-t", "demo")
 		}}.run(t)
 	})
 	t.Run("up in another terminal", func(t *testing.T) {
-		upTest{question: "Create train?", note: "Another berth up has created train for this directory",
+		upTest{question: "Create train?", note: "train was just created for this directory",
 			instance: "train", meanwhile: func(_ *fakecluster.Server, file string) {
 				upWithoutWaiting(t, file)
 			}}.run(t)
@@ -52,7 +52,7 @@ func TestUpDeletedMeanwhile(t *testing.T) {
 	}
 	var volume string
 	upTest{
-		flags: []string{"--recreate"}, question: "Replace the container of train?", note: "train is starting", instance: "train",
+		flags: []string{"--recreate"}, question: "Recreate train?", note: "train is starting", instance: "train",
 		before: func(s *fakecluster.Server, file string) {
 			upWithoutWaiting(t, file)
 			if err := s.ReportPhase(t.Context(), "train", model.PhaseRunning, "ready", ""); err != nil {
@@ -132,7 +132,7 @@ func (u upTest) run(t *testing.T) {
 	if err := server.ReportPhase(ctx, u.instance, model.PhaseRunning, "ready", ""); err != nil {
 		t.Fatal(err)
 	}
-	readUntil("stop: berth stop")
+	readUntil("berth stop "+u.instance)
 	if got := <-code; got != 0 {
 		t.Errorf("exit code %d:\n%s", got, shown.String())
 	}

@@ -71,14 +71,14 @@ func TestExtractBackup(t *testing.T) {
 
 	valueOf(keyring.Open("other.key"))
 	t.Setenv("AWS_ACCESS_KEY_ID", "")
-	runBackups(t, "extract store c1 bad --key-file other.key", 1, "the key of another cluster")
-	runBackups(t, "ls store --key-file bad", 1, "with --key-file")
+	runBackups(t, "extract store c1 bad --key-file other.key", 1, "other.key belongs to another cluster")
+	runBackups(t, "ls store --key-file bad", 1, "Use --key-file")
 	runBackups(t, "ls bad", 1, "no such file")
 	runBackups(t, "ls https://s3.example.com/lab", 1, "set AWS_ACCESS_KEY_ID")
-	runBackups(t, "extract store c2 bad", 1, "no readable backup")
+	runBackups(t, "extract store c2 bad", 1, "not found or unreadable")
 	chunk := "store/" + findObject("volumes/v1/chunks/c1/*")
 	os.Truncate(chunk, 40)
-	runBackups(t, "extract store c1 bad", 1, "was changed")
+	runBackups(t, "extract store c1 bad", 1, "was modified")
 	os.Remove(chunk)
 	runBackups(t, "extract store c1 bad", 1, "is missing")
 	if _, err := os.Stat("bad"); err == nil {
@@ -93,7 +93,7 @@ func TestExtractOutput(t *testing.T) {
 		Send: func(w io.Writer) error { _, err := io.WriteString(w, "loss"); return err },
 	}))
 	runBackups(t, "ls store", 0, "lab train anna 4 B of log")
-	runBackups(t, "extract store c2 train.log", 0, "the log of job train")
+	runBackups(t, "extract store c2 train.log", 0, "log of job train")
 	if got := string(valueOf(os.ReadFile("train.log"))); got != "loss" {
 		t.Errorf("the log is %q", got)
 	}
@@ -106,14 +106,14 @@ func TestExtractSnapshot(t *testing.T) {
 		valueOf(0, backupstore.OpenSnapshots(store, keys).Save(t.Context(), &model.Cluster{ID: cluster}, "", model.SnapshotHeader{Cluster: cluster, Index: index},
 			func(w io.Writer) error { _, err := fmt.Fprint(w, cluster, index); return err }))
 	}
-	runBackups(t, "snapshot store newest", 1, "has no snapshots")
+	runBackups(t, "snapshot store newest", 1, "no snapshots found")
 	save("lab", 9)
 	save("lab", 10)
 	runBackups(t, "snapshot store newest", 0, "snapshot restore newest")
 	first := valueOf(backupstore.FindSnapshots(t.Context(), store, keys)).Items[0].ID
 	save("empty", 11)
 	runBackups(t, "ls store", 0, first)
-	runBackups(t, "snapshot store chosen", 1, "several clusters")
+	runBackups(t, "snapshot store chosen", 1, "multiple clusters")
 	runBackups(t, "snapshot store chosen --snapshot x", 1, "no snapshot")
 	runBackups(t, "snapshot store chosen --snapshot "+first, 0, "")
 	if got := fmt.Sprintf("%s %s", valueOf(os.ReadFile("newest")), valueOf(os.ReadFile("chosen"))); got != "lab10 lab9" {

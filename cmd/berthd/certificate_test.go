@@ -41,7 +41,7 @@ func TestCertificateWarnings(t *testing.T) {
 	check(end.Add(-1), " expires at ")
 	check(end, " expired at ")
 	writeTestFile(t, cert, "no certificate")
-	check(now, "can't use the present files of the certificate "+cert)
+	check(now, "previous certificate because "+cert+" failed to load")
 }
 
 // TestLoginAddress checks that the address for berth login has a name of the certificate.

@@ -30,7 +30,7 @@ func (p *components) newHealthChecker() (*healthcheck.Checker, error) {
 	}), nil
 }
 
-// healthCheckCommand prints a gpu.Verification for each GPU as JSON; it isn't for users.
+// healthCheckCommand prints a gpu.HealthCheck for each GPU as JSON; it isn't for users.
 func healthCheckCommand() *cobra.Command {
 	var load time.Duration
 	cmd := &cobra.Command{

@@ -17,7 +17,7 @@ func TestNewerDataIsRefused(t *testing.T) {
 	if err := os.WriteFile(filepath.Join(dir, dataVersionFile), []byte(newer), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	want := fmt.Sprintf("is from berthd v7.0.0 and has cluster version %d, but this version reads up to cluster version %d: install berthd v7.0.0 or newer",
+	want := fmt.Sprintf("by berthd v7.0.0 (cluster version %d), but this berthd only supports up to cluster version %d. Install berthd v7.0.0 or later",
 		gate.Version+1, gate.Version)
 	for _, command := range []string{"run", "recover", "rejoin"} {
 		var out strings.Builder
@@ -46,7 +46,7 @@ func TestDataVersion(t *testing.T) {
 	if err := os.Truncate(path, 9); err != nil {
 		t.Fatal(err)
 	}
-	if _, err := lockDataDir(dir); err == nil || !strings.Contains(err.Error(), "version.json is damaged") {
+	if _, err := lockDataDir(dir); err == nil || !strings.Contains(err.Error(), "version.json is corrupt") {
 		t.Errorf("a damaged file: %v", err)
 	}
 }

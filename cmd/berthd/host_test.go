@@ -15,7 +15,7 @@ func TestOffer(t *testing.T) {
 		t.Fatalf("the host's less the reserve: %+v %q %v", got, note, err)
 	}
 	c.Node = config.Sizes{CPUMilli: 8000, MemoryMiB: 100}
-	if _, _, err := offeredSizes(c, host); err == nil || !strings.Contains(err.Error(), "CPU 8 cores instead of 2 cores") {
+	if _, _, err := offeredSizes(c, host); err == nil || !strings.Contains(err.Error(), "8 CPUs (actual: 2 CPUs)") {
 		t.Fatalf("more than the host has, without simulated GPUs: %v", err)
 	}
 	c.Node = config.Sizes{CPUMilli: 2000}
@@ -28,7 +28,7 @@ func TestOffer(t *testing.T) {
 	}
 	c.Node, c.SimulateGPUs = config.Sizes{CPUMilli: 8000, MemoryMiB: 100}, "T4:1"
 	got, note, err = offeredSizes(c, host)
-	if err != nil || got.CPUMilli != 8000 || got.MemoryMiB != 100 || !strings.Contains(note, "CPU 8 cores instead of 2 cores") {
+	if err != nil || got.CPUMilli != 8000 || got.MemoryMiB != 100 || !strings.Contains(note, "8 CPUs (actual: 2 CPUs)") {
 		t.Fatalf("more than the host has, with simulated GPUs: %+v %q %v", got, note, err)
 	}
 }

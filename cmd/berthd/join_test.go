@@ -35,7 +35,7 @@ func TestDescribeContents(t *testing.T) {
 	check("")
 	s.MustPropose(t, &state.CreateInstance{ID: "i", Workspace: "ws", Name: "i", Kind: model.KindJob, Spec: model.RunSpec{Image: "demo"},
 		Resources: model.Resources{CPUMilli: 100, MemoryMiB: 100}}, statetest.Admin("root"), now)
-	check("1 instances and 0 volumes")
+	check("1 instance and 0 volumes")
 	report("n2")
 	check("1 other nodes")
 }

@@ -88,10 +88,10 @@ func TestRecover(t *testing.T) {
 		code  int
 		want  string
 	}{
-		{"", nil, 1, "not confirmed, nothing was changed"},
-		{"n\n", nil, 1, "not confirmed, nothing was changed"},
-		{"y\n", nil, 0, "  - the data of the other servers becomes useless"},
-		{"", []string{"--yes"}, 1, "there is nothing to recover"},
+		{"", nil, 1, "aborted; nothing was changed"},
+		{"n\n", nil, 1, "aborted; nothing was changed"},
+		{"y\n", nil, 0, "the other servers can't use their data"},
+		{"", []string{"--yes"}, 1, "nothing to recover"},
 	} {
 		code, out := runRecover(t, step.stdin, dir, step.args...)
 		if code != step.code || !strings.Contains(out, step.want) {
@@ -102,7 +102,7 @@ func TestRecover(t *testing.T) {
 }
 
 func TestRecoverRefuses(t *testing.T) {
-	if code, out := runRecover(t, "", t.TempDir(), "--yes"); code == 0 || !strings.Contains(out, "there is no cluster in") {
+	if code, out := runRecover(t, "", t.TempDir(), "--yes"); code == 0 || !strings.Contains(out, "no cluster found in") {
 		t.Errorf("an empty directory: %d %s", code, out)
 	}
 	dir := newServerDir(t, otherNode)
@@ -110,14 +110,14 @@ func TestRecoverRefuses(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if code, out := runRecover(t, "", dir, "--yes"); code == 0 || !strings.Contains(out, "stop berthd first") {
+	if code, out := runRecover(t, "", dir, "--yes"); code == 0 || !strings.Contains(out, "berthd must be stopped first") {
 		t.Errorf("while berthd runs: %d %s", code, out)
 	}
 	unlock()
 	if err := os.Truncate(filepath.Join(dir, "raft", "raft.db"), 4200); err != nil {
 		t.Fatal(err)
 	}
-	if code, out := runRecover(t, "", dir, "--yes"); code == 0 || !strings.Contains(out, "is damaged and wasn't changed") {
+	if code, out := runRecover(t, "", dir, "--yes"); code == 0 || !strings.Contains(out, "is corrupt (left untouched)") {
 		t.Errorf("a damaged log: %d %s", code, out)
 	}
 }

@@ -70,7 +70,7 @@ func TestReloadAppliesOnlyMarkedKeys(t *testing.T) {
 	}
 	const keys = "name, network.port_range"
 	if log, warning := r.log.String(), r.live.restartWarning(); !strings.Contains(log, `changed="log_level, share"`) ||
-		!strings.Contains(log, `keys="`+keys+`"`) || !strings.Contains(warning, "of "+keys+" takes") {
+		!strings.Contains(log, `keys="`+keys+`"`) || !strings.Contains(warning, "changes to "+keys+" require a restart") {
 		t.Errorf("log: %s\nwarning: %s", log, warning)
 	}
 	if c = r.reload("name = 'a'"); r.live.restartWarning() != "" || c.LogLevel != "info" || len(c.Shares) != 0 {

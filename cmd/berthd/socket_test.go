@@ -38,7 +38,7 @@ func TestSockets(t *testing.T) {
 	if info, err := os.Stat(public.Addr().String()); err != nil || info.Mode().Perm() != 0o666 {
 		t.Errorf("the API socket: %v, %v", info, err)
 	}
-	if _, err := listenAPISocket(path); err == nil || !strings.Contains(err.Error(), "another process answers") {
+	if _, err := listenAPISocket(path); err == nil || !strings.Contains(err.Error(), "in use by another process") {
 		t.Errorf("a second daemon: %v", err)
 	}
 }

@@ -48,15 +48,15 @@ func TestGPUs(t *testing.T) {
 		failures   map[string][]string // GPU → parts of its failure
 	}{
 		{"sound", "", []string{a, b, slice}, nil},
-		{"wrong results", "cuLaunchKernel@GPU-b=wrong", []string{a, b}, map[string][]string{b: {"computed a wrong value", "replace the GPU"}}},
-		{"crash", "cuModuleLoadData@GPU-b=crash", []string{a, b}, map[string][]string{b: {"ended the test while compiling a kernel", "SIGABRT"}}},
-		{"unavailable in the default mode", "cuDevicePrimaryCtxRetain=46", []string{a}, map[string][]string{a: {"create a context"}}},
+		{"wrong results", "cuLaunchKernel@GPU-b=wrong", []string{a, b}, map[string][]string{b: {"computed a wrong value", "Replace the GPU"}}},
+		{"crash", "cuModuleLoadData@GPU-b=crash", []string{a, b}, map[string][]string{b: {"crashed while compiling a kernel", "SIGABRT"}}},
+		{"unavailable in the default mode", "cuDevicePrimaryCtxRetain=46", []string{a}, map[string][]string{a: {"create a CUDA context"}}},
 		{"a short kernel hangs beside a display", "cuCtxSynchronize=702", []string{a}, map[string][]string{a: {"run a kernel"}}},
-		{"no uvm", "cuInit=999", []string{a}, map[string][]string{a: {"initialise CUDA", "CUDA_ERROR_UNKNOWN", "nvidia-modprobe"}}},
+		{"no uvm", "cuInit=999", []string{a}, map[string][]string{a: {"initialize CUDA", "CUDA_ERROR_UNKNOWN", "nvidia-modprobe"}}},
 		{"no fabric manager", "cuInit=802", []string{a}, map[string][]string{a: {"nvidia-fabricmanager"}}},
 		{"foreign GPU visible", "cuDeviceGetCount=wrong", []string{a}, map[string][]string{a: {"shows 2 GPUs"}}},
 		{"memory error in the compiler", "cuModuleLoadData=214", []string{a}, map[string][]string{a: {"uncorrectable"}}},
-		{"damaged copies between GPUs", "cuMemcpyPeer=wrong", []string{a, b}, map[string][]string{a: {"between GPUs has changed"}, b: {"between GPUs has changed"}}},
+		{"damaged copies between GPUs", "cuMemcpyPeer=wrong", []string{a, b}, map[string][]string{a: {"copy corrupted data"}, b: {"copy corrupted data"}}},
 		{"one GPU fails with each peer", "cuMemcpyPeer@GPU-b=719", []string{a, b, "GPU-d"}, map[string][]string{b: {"copy to another GPU", "error 719"}}},
 	} {
 		t.Run(test.name, func(t *testing.T) {
@@ -82,16 +82,16 @@ func TestInconclusiveFailures(t *testing.T) {
 		"cuModuleLoadData=218":  "compile a kernel",
 		"cuModuleLoadData=221":  "libnvidia-ptxjitcompiler",
 		"cuModuleLoadData=223":  "compile a kernel",
-		"cuMemAlloc_v2=2":       "too little memory",
-		"cuInit=2":              "too little memory",
-		"cuModuleLoadData=2":    "too little memory",
-		"cuLaunchKernel=2":      "too little memory",
-		"cuMemAllocHost_v2=801": "lock memory of the node",
-		"cuMemAllocHost_v2=304": "lock memory of the node",
-		"cuInit=kill":           "killed while starting CUDA",
+		"cuMemAlloc_v2=2":       "which processes are using GPU memory",
+		"cuInit=2":              "which processes are using GPU memory",
+		"cuModuleLoadData=2":    "which processes are using GPU memory",
+		"cuLaunchKernel=2":      "which processes are using GPU memory",
+		"cuMemAllocHost_v2=801": "allocate pinned host memory",
+		"cuMemAllocHost_v2=304": "allocate pinned host memory",
+		"cuInit=kill":           "killed while initializing CUDA",
 
-		"cuDevicePrimaryCtxRetain=2":                               "too little memory",
-		"cuDevicePrimaryCtxRetain=46 cuDeviceGetAttribute=limited": "exclusively",
+		"cuDevicePrimaryCtxRetain=2":                               "which processes are using GPU memory",
+		"cuDevicePrimaryCtxRetain=46 cuDeviceGetAttribute=limited": "compute mode is exclusive",
 	} {
 		t.Setenv("STUB_CUDA", stub)
 		if r := Run(t.Context(), Config{GPUs: []string{"GPU-a"}, Command: []string{os.Args[0]}})["GPU-a"]; !r.IsInconclusive || !strings.Contains(r.Failure, want) {
@@ -101,7 +101,7 @@ func TestInconclusiveFailures(t *testing.T) {
 	t.Setenv("STUB_CUDA", "cuMemcpyPeer=kill")
 	c, results := Config{GPUs: []string{"GPU-a", "GPU-b"}, Command: []string{os.Args[0]}}, map[string]gpu.HealthCheck{}
 	c.addPeers(t.Context(), results)
-	if r := results["GPU-a"]; r.Failure != "" || !strings.Contains(r.Note, "weren't tested") {
+	if r := results["GPU-a"]; r.Failure != "" || !strings.Contains(r.Note, "couldn't test GPU-to-GPU copies") {
 		t.Errorf("after a killed test of copies: %+v", r)
 	}
 }
@@ -182,9 +182,9 @@ func TestResultsOfPairs(t *testing.T) {
 	useStub(t)
 	for _, test := range []struct{ gpus, stub, peers, failure string }{ // peers of a: working, failed, staged
 		{"ab", "cuCtxEnablePeerAccess=217", "[b] [] [b]", ""},
-		{"abc", "cuMemcpyPeer@a+b=wrong cuCtxEnablePeerAccess@a+c=217", "[c] [b] [c]", "changed the data"},
+		{"abc", "cuMemcpyPeer@a+b=wrong cuCtxEnablePeerAccess@a+c=217", "[c] [b] [c]", "corrupted data"},
 		{"abcd", "cuMemcpyPeer@a=719 cuMemcpyPeer@b=719", "[] [b c d] []", "719"},
-		{"ab", "cuMemcpyPeer=hang cuCtxEnablePeerAccess=217", "[] [b] [b]", "while copying (5"},
+		{"ab", "cuMemcpyPeer=hang cuCtxEnablePeerAccess=217", "[] [b] [b]", "while copying (timed out after 5"},
 	} {
 		t.Setenv("STUB_CUDA", test.stub)
 		c, results := Config{GPUs: strings.Split(test.gpus, ""), Command: []string{os.Args[0]}}, map[string]gpu.HealthCheck{}
@@ -198,7 +198,7 @@ func TestResultsOfPairs(t *testing.T) {
 // A process that exits closes its output first, and may then hang in the driver.
 func TestHangAfterTheResult(t *testing.T) {
 	c := Config{Command: []string{"sh", "-c", "echo {}; exec sleep 600 >&-"}, timeout: time.Second}
-	if _, err := c.runChild(t.Context(), "GPU-a", "one", 0); err == nil || !strings.Contains(err.Error(), "doesn't answer") {
+	if _, err := c.runChild(t.Context(), "GPU-a", "one", 0); err == nil || !strings.Contains(err.Error(), "stopped responding") {
 		t.Errorf("error %v", err)
 	}
 }
@@ -229,7 +229,7 @@ func TestHangingGPU(t *testing.T) {
 	useStub(t)
 	t.Setenv("STUB_CUDA", "cuInit=hang")
 	c := Config{Command: []string{os.Args[0]}, timeout: time.Second}
-	if _, err := c.runChild(t.Context(), "GPU-a", "one", 0); err == nil || !strings.Contains(err.Error(), "doesn't answer while starting") {
+	if _, err := c.runChild(t.Context(), "GPU-a", "one", 0); err == nil || !strings.Contains(err.Error(), "stopped responding while starting") {
 		t.Errorf("error %v", err)
 	}
 }
@@ -237,7 +237,7 @@ func TestHangingGPU(t *testing.T) {
 func TestMissingLibrary(t *testing.T) {
 	t.Setenv("CUDA_TEST_PROGRAM", "child")
 	r := Run(t.Context(), Config{GPUs: []string{"GPU-a"}, Command: []string{os.Args[0]}})["GPU-a"]
-	if !r.IsInconclusive || !strings.Contains(r.Failure, "libcuda.so.1: cannot open") || !strings.Contains(r.Failure, "install") {
+	if !r.IsInconclusive || !strings.Contains(r.Failure, "libcuda.so.1: cannot open") || !strings.Contains(r.Failure, "Install") {
 		t.Errorf("failure %q", r.Failure)
 	}
 }

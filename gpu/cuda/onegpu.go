@@ -16,7 +16,7 @@ const (
 	warmUpTime    = 300 * time.Millisecond // of the measurement of the kernel, because an idle GPU has low clocks
 )
 
-// result is what the test of one GPU has measured; see gpu.Verification for the units.
+// result is what the test of one GPU has measured; see gpu.HealthCheck for the units.
 type result struct {
 	ToDevice   int64 `json:"to_device,omitempty"`
 	FromDevice int64 `json:"from_device,omitempty"`

@@ -28,13 +28,13 @@ func TestCUDAProblems(t *testing.T) {
 				s.do(os.Remove(file + "1"))
 				s.do(os.Symlink(name+".so.550.90.07", file+"1"))
 			}
-		}, "libraries have version 550.90.07, but its loaded kernel module has version 550.54.15, so CUDA can't work: reboot the node"},
+		}, "library version 550.90.07 doesn't match kernel module version 550.54.15. Reboot the node"},
 		{"no module nvidia-uvm", func(s *stubDriver) { s.remove("dev/nvidia-uvm") }, "modprobe nvidia-uvm"},
 		{"nodes are forbidden", func(s *stubDriver) {
 			s.remove("dev/nvidia-uvm")
 			s.write(s.root+"/proc/devices", "507 nvidia-uvm\n")
 			s.write(s.root+"/proc/driver/nvidia/params", "ModifyDeviceFiles: 0\n")
-		}, "ModifyDeviceFiles=0 forbids that"},
+		}, "ModifyDeviceFiles=0 disables"},
 	} {
 		t.Run(test.name, func(t *testing.T) {
 			s := newStub(t, "new")

@@ -161,7 +161,7 @@ func TestSlices(t *testing.T) {
 	s.control("mig@0=0")
 	d := s.open()
 	devices := inventoryOf(t, d).Devices
-	if len(devices) != 2 || !strings.Contains(devices[0].Unusable, "MIG is enabled without instances") || devices[1].Unusable != "" {
+	if len(devices) != 2 || !strings.Contains(devices[0].Unusable, "no slices exist") || devices[1].Unusable != "" {
 		t.Fatalf("without instances: %+v", devices)
 	}
 	s.control("mig@0=2")
@@ -277,8 +277,8 @@ func TestLostAndRenumbered(t *testing.T) {
 // the GPU is probed.
 func TestOneGPUFails(t *testing.T) {
 	for _, test := range []struct{ control, want string }{
-		{"hang@1=nvmlDeviceGetHandleByIndex_v2", `no answer to`},
-		{"hang@1=nvmlDeviceGetUtilizationRates", `no answer to "samples" within 1s`},
+		{"hang@1=nvmlDeviceGetHandleByIndex_v2", `no response to`},
+		{"hang@1=nvmlDeviceGetUtilizationRates", `no response to "samples" within 1s`},
 		{"crash@1=nvmlDeviceGetUtilizationRates", "SIGSEGV: segmentation violation"},
 		{"exit@1=nvmlDeviceGetMemoryInfo", "the library gives up"},
 		{"exit@1=nvmlDeviceRegisterEvents", "the library gives up"},
@@ -345,12 +345,12 @@ func TestOneGPUFails(t *testing.T) {
 func TestDriverFails(t *testing.T) {
 	const broken = gpu.ReasonDriverUnresponsive
 	for _, test := range []struct{ control, reason, want string }{
-		{"hang=nvmlInit_v2", broken, `no answer to "hello" within 1s: look for "NVRM" in the kernel log`},
+		{"hang=nvmlInit_v2", broken, `no response to "hello" within 1s. Check the kernel log for "NVRM"`},
 		{"exit=nvmlInit_v2", broken, "the library gives up"},
 		{"exit=nvmlDeviceGetCount_v2", broken, "the library gives up"},
-		{"fail=nvmlDeviceGetCount_v2", broken, "count the GPUs: Unknown Error"},
+		{"fail=nvmlDeviceGetCount_v2", broken, "count GPUs: Unknown Error"},
 		// Running programs go on with the old library, so their time is charged.
-		{"init=18", "driver_failed", "version mismatch: the driver was upgraded while its old kernel module is loaded; reboot the node"},
+		{"init=18", "driver_failed", "version mismatch: the driver was upgraded, but the old kernel module is still loaded. Reboot the node"},
 	} {
 		t.Run(test.control, func(t *testing.T) {
 			s := newStub(t, "new")
@@ -430,14 +430,14 @@ func TestMissingLibrary(t *testing.T) {
 		t.Helper()
 		eventually(t, want, func() bool { return strings.Contains(inventoryOf(t, d).Message, want) })
 	}
-	complains("load the driver's library")
+	complains("load NVML library")
 	s.write(s.cfg.LibraryPath, "no library")
 	complains("file too short")
 	fakeDriver(t, s.root)
 	if err := os.Rename(filepath.Join(s.root, "usr/lib/x86_64-linux-gnu/libnvidia-ml.so."+fakeVersion), s.cfg.LibraryPath); err != nil {
 		t.Fatal(err)
 	}
-	complains("isn't a supported version of NVML")
+	complains("unsupported NVML version")
 }
 
 // A driver that is loaded or replaced while berthd runs is detected.
@@ -447,7 +447,7 @@ func TestDriverLoadedLater(t *testing.T) {
 	s.root = t.TempDir()
 	s.cfg.Root = s.root
 	d := s.open()
-	if got := inventoryOf(t, d); got.Source != "none" || !strings.Contains(got.Message, "no NVIDIA driver is loaded") {
+	if got := inventoryOf(t, d); got.Source != "none" || !strings.Contains(got.Message, "NVIDIA driver isn't loaded") {
 		t.Fatalf("%+v", got)
 	}
 	if samples, err := d.Samples(t.Context()); err != nil || samples != nil || d.Status().Restarts != 0 {
@@ -501,7 +501,7 @@ func TestIncludeAndExclude(t *testing.T) {
 		{"a slice only", []string{migUUID(100)}, nil, []string{migEnabledMessage, "", "not in [gpu] include"}, ""},
 		{"both", []string{gpuUUID(1)}, []string{gpuUUID(1)}, []string{migEnabledMessage, "not in [gpu] include", "excluded by [gpu] exclude"}, ""},
 		{"absent", []string{ghost}, nil, []string{migEnabledMessage, "not in [gpu] include", "not in [gpu] include"},
-			"[gpu] include or exclude has " + ghost + ", which doesn't exist on this node"},
+			"ignoring unknown GPUs in [gpu] include or exclude: " + ghost},
 	} {
 		s := newStub(t, "new")
 		s.control("mig@0=1")
@@ -577,7 +577,7 @@ func TestChildEndsWithItsInput(t *testing.T) {
 	}
 	cmd = exec.Command(s.cfg.Command[0], s.cfg.Command[1:]...)
 	cmd.Stdin = strings.NewReader("no message")
-	if out, err := cmd.CombinedOutput(); err == nil || !strings.Contains(string(out), "read a request") {
+	if out, err := cmd.CombinedOutput(); err == nil || !strings.Contains(string(out), "read request") {
 		t.Errorf("%v: %s", err, out)
 	}
 }

@@ -17,18 +17,18 @@ import (
 
 // impossibleDescriptions has lines for the stub that make the description of GPU 1 impossible, and what the fault says.
 var impossibleDescriptions = map[string]string{
-	"memory_bytes@1=18446744073709551615": "an impossible memory size",
-	"memory_bytes@1=0":                    "an impossible memory size",
+	"memory_bytes@1=18446744073709551615": "an invalid memory size",
+	"memory_bytes@1=0":                    "an invalid memory size",
 	"uuid@1=":                             "an invalid UUID",
 	"uuid@1=GPU-\xff\xfe":                 "an invalid UUID",
 	"uuid@1=GPU-1; reboot":                "an invalid UUID",
-	"card@1=0":                            "a UUID that another device has",
-	"card@1=2":                            "a UUID that another device has",
-	"card@1=77":                           "another UUID or device node than before",
+	"card@1=0":                            "a duplicate UUID",
+	"card@1=2":                            "a duplicate UUID",
+	"card@1=77":                           "a changed UUID or minor number",
 	"model@1=":                            "an invalid name",
 	"model@1=NVIDIA \x1b[2J":              "an invalid name",
-	"minor@1=255":                         "an impossible number of its device node",
-	"minor@1=2":                           "an impossible number of its device node",
+	"minor@1=255":                         "an invalid minor number",
+	"minor@1=2":                           "an invalid minor number",
 }
 
 // The list stays the same, and only the GPU with the impossible value has a fault.
@@ -43,7 +43,7 @@ func TestImpossibleDescription(t *testing.T) {
 		s.control("gpus=3", line)
 		got := inventoryOf(t, d)
 		fault := got.Faults[gpuUUID(1)]
-		if len(got.Faults) != 1 || fault.Reason != "impossible_value" || !strings.Contains(fault.Message, "GPU 1 with "+cause) {
+		if len(got.Faults) != 1 || fault.Reason != "impossible_value" || !strings.Contains(fault.Message, cause+" for GPU 1") {
 			t.Errorf("%q: %+v", line, got.Faults)
 		}
 		got.Faults = nil
@@ -66,7 +66,7 @@ func TestImpossibleFromTheStart(t *testing.T) {
 	s.control("gpus=3", "count=-1", "memory_bytes@1=-1", "uuid@2=")
 	got := inventoryOf(t, s.open())
 	if len(got.Devices) != 2 || got.Devices[1].MemoryMiB != 0 || len(got.Faults) != 1 || got.Faults[gpuUUID(1)].Reason != "impossible_value" ||
-		!strings.HasPrefix(got.Message, "the driver describes GPU 2 with an invalid UUID") {
+		!strings.HasPrefix(got.Message, "driver reports an invalid UUID for GPU 2") {
 		t.Errorf("%+v", got)
 	}
 	s.control("gpus=3")

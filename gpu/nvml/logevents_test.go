@@ -178,7 +178,7 @@ func TestEventsOfTheKernelLog(t *testing.T) {
 	}
 	expect("without a log", "")
 	expect("after a berthd that couldn't read the log", "", slices.Repeat([]string{xid48}, 20)...)
-	for _, text := range []string{"00000000:99:00.0", "log can't be read"} {
+	for _, text := range []string{"00000000:99:00.0", "can't read the kernel log"} {
 		if strings.Count(warnings.String(), text) != 1 {
 			t.Errorf("not one warning with %q:\n%s", text, &warnings)
 		}

@@ -64,8 +64,8 @@ func TestSliceableGPUs(t *testing.T) {
 		want     []string
 		unusable string
 	}{
-		{"on demand", func(*Config) {}, []string{gpuUUID(0)}, "slices are made"},
-		{"by hand", func(c *Config) { c.MakeSlices = false }, nil, "its MIG devices are offered"},
+		{"on demand", func(*Config) {}, []string{gpuUUID(0)}, "created on demand"},
+		{"by hand", func(c *Config) { c.MakeSlices = false }, nil, "Use its MIG devices"},
 		{"an excluded GPU", func(c *Config) { c.Exclude = []string{gpuUUID(0)} }, nil, "excluded"},
 		{"a GPU that isn't included", func(c *Config) { c.Include = []string{gpuUUID(1)} }, nil, "not in"},
 	} {

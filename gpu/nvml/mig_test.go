@@ -9,7 +9,7 @@ import (
 
 // No run gets a GPU whose MIG mode is about to change.
 func TestChangeOfTheMIGMode(t *testing.T) {
-	for modes, want := range map[[2]int]string{{0, 0}: "", {0, 1}: "its MIG mode changes", {1, 0}: "its MIG mode changes", {1, 1}: "MIG is enabled"} {
+	for modes, want := range map[[2]int]string{{0, 0}: "", {0, 1}: "MIG mode change is pending", {1, 0}: "MIG mode change is pending", {1, 1}: "MIG is enabled"} {
 		d := &device{Device: fakeGPU{current: modes[0], pending: modes[1]}}
 		serverWith("nvmlDeviceGetMigMode").migDevicesOf(d)
 		if got := d.info.Unusable; !strings.HasPrefix(got, want) || (got == "") != (want == "") {

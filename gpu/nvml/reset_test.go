@@ -67,7 +67,7 @@ func TestReset(t *testing.T) {
 	}
 
 	s.installSMI("echo Unknown Error; exit 255")
-	if err := d.Reset(t.Context(), []gpu.Info{lost}); err == nil || !strings.Contains(err.Error(), `exit status 255 and "Unknown Error"`) {
+	if err := d.Reset(t.Context(), []gpu.Info{lost}); err == nil || !strings.Contains(err.Error(), `(exit status 255): "Unknown Error"`) {
 		t.Errorf("a refused reset: %v", err)
 	}
 	if _, err := d.Processes(t.Context()); err != nil {

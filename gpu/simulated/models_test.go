@@ -28,9 +28,9 @@ func TestParse(t *testing.T) {
 
 func TestParseSaysWhatIsWrong(t *testing.T) {
 	for input, want := range map[string]string{
-		"":                   "want MODEL:COUNT",
-		"A100-SXM4-80GB":     "want MODEL:COUNT",
-		":8":                 "want MODEL:COUNT",
+		"":                   "expected MODEL:COUNT",
+		"A100-SXM4-80GB":     "expected MODEL:COUNT",
+		":8":                 "expected MODEL:COUNT",
 		"A101:8":             `no model "A101"; known are A100-SXM4-80GB, `,
 		"T4:0":               "from 1 to 64",
 		"T4:65":              "from 1 to 64",

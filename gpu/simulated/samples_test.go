@@ -59,7 +59,7 @@ func TestSimulatedDevicesCanBeLeftOut(t *testing.T) {
 	s := New("node-1", simulation(t, "T4:2"))
 	s.Select(nil, []string{inventoryOf(t, s).Devices[0].UUID, "GPU-x"})
 	got := inventoryOf(t, s)
-	if got.Devices[0].Unusable == "" || got.Devices[1].Unusable != "" || got.Message != "[gpu] include or exclude has GPU-x, which doesn't exist on this node" {
+	if got.Devices[0].Unusable == "" || got.Devices[1].Unusable != "" || got.Message != "ignoring unknown GPUs in [gpu] include or exclude: GPU-x" {
 		t.Errorf("%+v", got)
 	}
 	if got.Devices[0].Capability != "7.5" {

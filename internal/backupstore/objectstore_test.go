@@ -63,7 +63,7 @@ func testObjectStore(t *testing.T, store model.ObjectStore) {
 		t.Error("a canceled listing looks complete")
 	}
 	cancel()
-	wantError(t, store.Put(ctx, "a/f", append(largest, 0)), model.CodeInvalid, "limit")
+	wantError(t, store.Put(ctx, "a/f", append(largest, 0)), model.CodeInvalid, "too large")
 	for _, name := range []string{"", "..", "../x", "/x", "a//d", "a/", "a/./d", "a b", strings.Repeat("a/", 200) + "a"} {
 		_, err := store.Get(ctx, name)
 		for _, err := range []error{err, store.Put(ctx, name, nil), store.Delete(ctx, name), store.List(ctx, name, nil)} {
@@ -118,9 +118,9 @@ func TestRealBucket(t *testing.T) {
 	if names := slices.Compact(namesIn(t, bucket, "many")); len(names) != moreThanOnePage {
 		t.Errorf("the listing has %d objects", len(names))
 	}
-	wantError(t, Probe(ctx, must(OpenBucket(url, seaweed.AccessKey, "wrong-of-the-test"))), model.CodeConflict, "check the access key")
+	wantError(t, Probe(ctx, must(OpenBucket(url, seaweed.AccessKey, "wrong-of-the-test"))), model.CodeConflict, "Check the access key")
 	_, err := open(url+"x").Get(ctx, "a")
-	wantError(t, err, model.CodeConflict, "no such bucket")
+	wantError(t, err, model.CodeConflict, "bucket not found")
 	stop()
 	_, err = bucket.Get(ctx, "a")
 	for _, err := range []error{err, Probe(ctx, bucket), bucket.List(ctx, "a", nil), bucket.Delete(ctx, "a")} {

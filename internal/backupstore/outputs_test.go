@@ -47,7 +47,7 @@ func TestLoadLog(t *testing.T) {
 }
 
 func TestFailedOutputLeavesNothing(t *testing.T) {
-	for want, from := range map[string]io.Reader{"has room for only": rand.Reader, "can't be backed up": bytes.NewReader(make([]byte, 10*chunks.Size))} {
+	for want, from := range map[string]io.Reader{"store has only": rand.Reader, "too large": bytes.NewReader(make([]byte, 10*chunks.Size))} {
 		objects := newMemoryStore()
 		_, err := OpenOutputs(objects, testKeys("k")).Save(t.Context(), outputRequest(model.SubjectResults, from))
 		if err == nil || !strings.Contains(err.Error(), want) {

@@ -41,7 +41,7 @@ func TestStoreLearnsNothing(t *testing.T) {
 	if OpenVolume(store, testKeys("k"), "other").idOf(sum) == v.idOf(sum) {
 		t.Error("equal chunks of two volumes have equal names")
 	}
-	wantError(t, OpenVolume(store, testKeys("wrong"), "v").Check(t.Context(), ref), model.CodeInternal, "another secret.key")
+	wantError(t, OpenVolume(store, testKeys("wrong"), "v").Check(t.Context(), ref), model.CodeInternal, "different secret.key")
 }
 
 func TestDamageIsNoticed(t *testing.T) {
@@ -127,7 +127,7 @@ func TestDeleteBesideSave(t *testing.T) {
 	for _, deleted := range []string{"4", "2"} {
 		store.duringSave(func() { v.remove(deleted) })
 		_, err := v.Save(t.Context(), disk("ac").request("4", base))
-		wantError(t, err, model.CodeInternal, "lost a part")
+		wantError(t, err, model.CodeInternal, "lost part")
 	}
 }
 
@@ -179,12 +179,12 @@ func TestHostileSender(t *testing.T) {
 	}
 	random := rand.NewChaCha8([32]byte{})
 	for want, send := range map[string]func(io.Writer) error{
-		"unexpected EOF":  func(io.Writer) error { return nil },
-		"its own error":   func(io.Writer) error { return errors.New("its own error") },
-		"at most 1":       repeat(2, func() []byte { return nil }),
-		"has no end":      repeat(1, func() []byte { return make([]byte, 4000) }),
-		"read the volume": repeat(1, func() []byte { return []byte(strings.Repeat(strings.Repeat("\xff", 8)+string(make([]byte, 32)), 100)) }), // keep-alives
-		"room for only 1 MiB": repeat(1, func() []byte {
+		"unexpected EOF": func(io.Writer) error { return nil },
+		"its own error":  func(io.Writer) error { return errors.New("its own error") },
+		"(max 1)":        repeat(2, func() []byte { return nil }),
+		"has no end":     repeat(1, func() []byte { return make([]byte, 4000) }),
+		"read volume":    repeat(1, func() []byte { return []byte(strings.Repeat(strings.Repeat("\xff", 8)+string(make([]byte, 32)), 100)) }), // keep-alives
+		"only 1 MiB left": repeat(1, func() []byte {
 			record := make([]byte, 40+chunks.Size)
 			random.Read(record[40:])
 			*(*chunks.Sum)(record[8:]) = chunks.SumOf(record[40:])

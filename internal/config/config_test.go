@@ -47,12 +47,12 @@ func TestConfigSaysWhatIsWrong(t *testing.T) {
 		{"unknown key", "name = \"a\"\ndata_dri = \"/x\"\n", nil, []string{"data_dri", "line 2", "berthd.toml"}},
 		{"unknown key in a table", "[node]\ncpus = 4\n", nil, []string{"node.cpus", "line 2"}},
 		{"bad TOML", "name = \n", nil, []string{"line 1", "berthd.toml"}},
-		{"wrong type", "[node]\ncpu_milli = \"many\"\n", nil, []string{"line 2", "berthd.toml", "node.cpu_milli must be a whole number"}},
+		{"wrong type", "[node]\ncpu_milli = \"many\"\n", nil, []string{"line 2", "berthd.toml", "node.cpu_milli must be an integer"}},
 		{"a text for a list", "[acme]\nnames = 'gpu.lab'\n", nil, []string{"line 2", "acme.names must be a list"}},
-		{"a number for a text", "snapshots.every = 0\n", nil, []string{"snapshots.every must be a text in quotes"}},
-		{"images that overflow", "images.workspace_gib = 9999999999\n", nil, []string{"workspace_gib", "at most"}},
+		{"a number for a text", "snapshots.every = 0\n", nil, []string{"snapshots.every must be a quoted string"}},
+		{"images that overflow", "images.workspace_gib = 9999999999\n", nil, []string{"workspace_gib", "can't exceed"}},
 		{"logs that overflow", "logs.max_mib = 9999999999999\n", nil, []string{"logs.max_mib"}},
-		{"bad number", "", map[string]string{"node-cpu-milli": "many"}, []string{"--node-cpu-milli", "whole number"}},
+		{"bad number", "", map[string]string{"node-cpu-milli": "many"}, []string{"--node-cpu-milli", "must be an integer"}},
 		{"open HTTP", "http_listen = \"0.0.0.0:7180\"\n", nil, []string{"0.0.0.0:7180", "loopback"}},
 		{"half a certificate", "[tls]\napi = true\ncertificate = \"/c.pem\"\n", nil, []string{"tls.certificate", "tls.key"}},
 		{"a certificate for nobody", "[tls]\ncertificate = \"/c.pem\"\nkey = \"/k.pem\"\n", nil, []string{"tls.api = true"}},
@@ -70,7 +70,7 @@ func TestConfigSaysWhatIsWrong(t *testing.T) {
 		{"a domain without a certificate", "[tls]\napi = true\ndomain = \"gpu.lab\"\n", nil, []string{"tls.domain", "tls.certificate"}},
 		{"a domain without a dot", "[tls]\napi = true\ncertificate = \"/c.pem\"\nkey = \"/k.pem\"\ndomain = \"gpu\"\n", nil, []string{"tls.domain"}},
 		{"ACME for nobody", "[acme]\nnames = ['gpu.lab']\n", nil, []string{"acme.names", "tls.api = true"}},
-		{"ACME without names", "[acme]\nemail = 'a@gpu.lab'\n", nil, []string{"[acme] needs names"}},
+		{"ACME without names", "[acme]\nemail = 'a@gpu.lab'\n", nil, []string{"[acme] requires names"}},
 		{"ACME for a URL", "tls.api = true\n[acme]\nnames = ['https://gpu.lab']\n", nil, []string{"acme.names", "host name"}},
 		{"ACME and a certificate", "tls = {api = true, certificate = '/c', key = '/k'}\n[acme]\nnames = ['gpu.lab']\n",
 			nil, []string{"tls.certificate", "acme.names"}},
@@ -86,30 +86,30 @@ func TestConfigSaysWhatIsWrong(t *testing.T) {
 		{"port range", "[network]\nport_range = \"80-90\"\n", nil, []string{"network.port_range", "30000-32767"}},
 		{"publish address", "[network]\npublish_address = \"here\"\n", nil, []string{"network.publish_address", "here"}},
 		{"huge subnet", "[network]\nsubnet = \"10.0.0.0/7\"\n", nil, []string{"network.subnet", "/8"}},
-		{"bridge of digits", "[network]\nbridge = \"0\"\n", nil, []string{"network.bridge", "a letter first"}},
+		{"bridge of digits", "[network]\nbridge = \"0\"\n", nil, []string{"network.bridge", "start with a letter"}},
 		{"allow", "[network]\nallow = [\"10.0.0.1\"]\n", nil, []string{"network.allow", "10.0.0.1"}},
 		{"deny", "[network]\ndeny = [\"10.0.0.1\"]\n", nil, []string{"network.deny", "10.0.0.1"}},
 		{"dns", "[network]\ndns = [\"one\"]\n", nil, []string{"network.dns", "one"}},
 		{"bridge", "[network]\nbridge = \"a-bridge-of-a-long-name\"\n", nil, []string{"network.bridge"}},
 		{"image size", "[images]\nmax_gib = 0\n", nil, []string{"images.max_gib"}},
-		{"logs", "[logs]\nmax_mib = 0\n", nil, []string{"logs.max_mib 0"}},
-		{"history", "[history]\nkeep_days = 0\n", nil, []string{"history.keep_days 0"}},
+		{"logs", "[logs]\nmax_mib = 0\n", nil, []string{"logs.max_mib", "(got 0)"}},
+		{"history", "[history]\nkeep_days = 0\n", nil, []string{"history.keep_days", "(got 0)"}},
 		{"snapshots", "[snapshots]\nevery = \"daily\"\n", nil, []string{"snapshots.every", "daily", "24h"}},
-		{"snapshots too often", "[snapshots]\nevery = \"5s\"\n", nil, []string{"snapshots.every", "at least one minute"}},
-		{"no snapshot kept", "[snapshots]\nkeep = 0\n", nil, []string{"snapshots.keep 0"}},
+		{"snapshots too often", "[snapshots]\nevery = \"5s\"\n", nil, []string{"snapshots.every", "at least 1m"}},
+		{"no snapshot kept", "[snapshots]\nkeep = 0\n", nil, []string{"snapshots.keep", "(got 0)"}},
 		{"snapshots' place", "[snapshots]\ndir = \"backup\"\n", nil, []string{"snapshots.dir", "absolute path"}},
-		{"export", "[history]\nexport = \"ledger.jsonl\"\n", nil, []string{"history.export", "ledger.jsonl", "absolute path"}},
+		{"export", "[history]\nexport = \"ledger.jsonl\"\n", nil, []string{"history.export", "ledger.jsonl", "absolute file path"}},
 		{"sharing", "[gpu]\nsharing = \"fair\"\n", nil, []string{"gpu.sharing", "timeslice"}},
 		{"sharing by MPS", "[gpu]\nsharing = \"mps\"\n", nil, []string{"gpu.sharing", "isn't supported", "timeslice"}},
 		{"tolerated path", "[gpu]\ntolerate = [\"/usr/bin/Xorg\"]\n", nil, []string{"gpu.tolerate", "Xorg", "ps -e"}},
-		{"no UUID", "[gpu]\nexclude = [\"0\"]\n", nil, []string{"[gpu]", "\"0\"", "nvidia-smi -L"}},
+		{"no UUID", "[gpu]\nexclude = [\"0\"]\n", nil, []string{"gpu.exclude", "\"0\"", "nvidia-smi -L"}},
 		{"metrics address", "[metrics]\nlisten = \"here\"\n", nil, []string{"metrics.listen"}},
 		{"metrics key", "[metrics]\nlisten = \"0.0.0.0:7182\"\ntls_cert = \"a\"\n", nil, []string{"metrics.tls_key"}},
 		{"metrics for nobody", "[metrics]\nbearer_file = \"/a\"\n", nil, []string{"metrics.listen", "bearer_file"}},
-		{"registry twice", "[[registry]]\nhost = \"a.lab\"\n[[registry]]\nhost = \"A.lab\"\n", nil, []string{"[[registry]]", "that no other [[registry]] has"}},
-		{"mirror", "[[registry]]\nhost = \"a.lab\"\nmirrors = [\"b\"]\n", nil, []string{"mirror \"b\""}},
-		{"share without a name", "[[share]]\npath = \"/srv/a\"\n", nil, []string{"[[share]]", "such as imagenet"}},
-		{"share twice", "[[share]]\nname = \"a\"\npath = \"/srv/a\"\n[[share]]\nname = \"a\"\npath = \"/srv/b\"\n", nil, []string{"that no other [[share]] has"}},
+		{"registry twice", "[[registry]]\nhost = \"a.lab\"\n[[registry]]\nhost = \"A.lab\"\n", nil, []string{"[[registry]]", "unique"}},
+		{"mirror", "[[registry]]\nhost = \"a.lab\"\nmirrors = [\"b\"]\n", nil, []string{"mirror", "\"b\""}},
+		{"share without a name", "[[share]]\npath = \"/srv/a\"\n", nil, []string{"[[share]]", "name must be", "lowercase letters"}},
+		{"share twice", "[[share]]\nname = \"a\"\npath = \"/srv/a\"\n[[share]]\nname = \"a\"\npath = \"/srv/b\"\n", nil, []string{"[[share]] name must be unique"}},
 		{"share of a relative path", "[[share]]\nname = \"a\"\npath = \"srv\"\n", nil, []string{"[[share]] a", "\"srv\"", "/srv/imagenet"}},
 		{"writable models", "[[share]]\nname = 'a'\npath = '/srv/a'\nread_only = false\nhub_cache = true\n", nil, []string{"must be read-only"}},
 		{"share of the whole host", "[[share]]\nname = \"a\"\npath = \"/\"\n", nil, []string{"[[share]] a"}},
@@ -128,6 +128,26 @@ func TestConfigSaysWhatIsWrong(t *testing.T) {
 				}
 			}
 		})
+	}
+}
+
+// A former key is rejected, and the advice names a key that works in its place.
+func TestRenamedKeysGetAHint(t *testing.T) {
+	for file, want := range map[string]string{
+		"[gpu]\nverify = false\n":                  "Rename gpu.verify to gpu.health_check.",
+		"[proxy]\npages = false\n":                 "Rename proxy.pages to proxy.web_apps.",
+		"gpu.verify = false\nproxy.pages = true\n": "Rename gpu.verify to gpu.health_check and proxy.pages to proxy.web_apps.",
+		"[node]\nverify = false\n":                 "",
+	} {
+		_, err := load(t, file, nil, nil)
+		if err == nil || !strings.Contains(err.Error(), want) || strings.Contains(err.Error(), "Rename") != (want != "") {
+			t.Errorf("%q: got %v, want an error with the hint %q", file, err, want)
+		}
+	}
+	for _, key := range renamedKeys {
+		if _, err := load(t, key+" = false\n", nil, nil); err != nil {
+			t.Errorf("%s: %v", key, err)
+		}
 	}
 }
 

@@ -191,8 +191,8 @@ func TestClose(t *testing.T) {
 
 func TestSourceOf(t *testing.T) {
 	for remote, want := range map[string]string{
-		"192.0.2.1:80": "the address 192.0.2.1", "[::ffff:192.0.2.1]:80": "the address ::ffff:192.0.2.1",
-		"[2001:db8:1:2:3::4]:80": "the network 2001:db8:1:2::/64", "@": "the address ",
+		"192.0.2.1:80": "address 192.0.2.1", "[::ffff:192.0.2.1]:80": "address ::ffff:192.0.2.1",
+		"[2001:db8:1:2:3::4]:80": "network 2001:db8:1:2::/64", "@": "address ",
 	} {
 		if got := NameOfAddress(remote); got != want {
 			t.Errorf("%s: %q, want %q", remote, got, want)

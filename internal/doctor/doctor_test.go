@@ -103,58 +103,58 @@ func TestJudgements(t *testing.T) {
 		want   map[string]want
 	}{
 		"old kernel": {file("/proc/sys/kernel/osrelease", "4.19.0-27-amd64"),
-			map[string]want{"kernel": {fail, "older than 5.4"}, "disk-backups": {warn, "stopped"}, "kernel-features": {warn, "unknown whether"}}},
+			map[string]want{"kernel": {fail, "minimum 5.4"}, "disk-backups": {warn, "stopped"}, "kernel-features": {warn, "can't check for"}}},
 		"untested kernel": {func(m *machine) {
 			m.remove("/lib/modules", "/boot")
 			m.files["/proc/sys/kernel/osrelease"] = "5.4.0-216-generic"
-		}, map[string]want{"kernel": {warn, "older than 5.10"}, "disk-backups": {warn, "stopped"}, "kernel-features": {warn, "loop, bridge, veth, nf_tables"}}},
+		}, map[string]want{"kernel": {warn, "untested (5.10"}, "disk-backups": {warn, "stopped"}, "kernel-features": {warn, "loop, bridge, veth, nf_tables"}}},
 		"unknown kernel": {without("/proc/sys/kernel"),
-			map[string]want{"kernel": {warn, "unknown"}, "disk-backups": {warn, "stopped"}, "kernel-features": {warn, "unknown whether"}}},
+			map[string]want{"kernel": {warn, "can't parse kernel version"}, "disk-backups": {warn, "stopped"}, "kernel-features": {warn, "can't check for"}}},
 		"no veth": {func(m *machine) {
 			m.files["/lib/modules/"+kernelOf+"/modules.dep"] = "a/loop.ko:\nb/nf-tables.ko.zst: c.ko\n"
 			m.files["/boot/config-"+kernelOf] = "x\nCONFIG_CGROUP_BPF=y\n# CONFIG_VETH is not set"
-		}, map[string]want{"kernel-features": {fail, "no veth (the network"}}},
+		}, map[string]want{"kernel-features": {fail, "missing veth (container networking"}}},
 		"no loop devices": {without("/dev/loop-control"), map[string]want{"loop-devices": {fail, "modprobe loop"}}},
-		"no BTF":          {without("/sys/kernel/btf/vmlinux"), map[string]want{"disk-backups": {warn, "only when their instances are stopped"}}},
-		"v2 no memory":    {file("/sys/fs/cgroup/cgroup.controllers", "cpu pids"), map[string]want{"cgroups": {fail, "v2 without memory:"}}},
+		"no BTF":          {without("/sys/kernel/btf/vmlinux"), map[string]want{"disk-backups": {warn, "only backed up while their instance is stopped"}}},
+		"v2 no memory":    {file("/sys/fs/cgroup/cgroup.controllers", "cpu pids"), map[string]want{"cgroups": {fail, "v2 is missing memory\n"}}},
 		"v2 no BPF":       {file("/boot/config-"+kernelOf, "x\nCONFIG_NET=y"), map[string]want{"cgroups": {fail, "CONFIG_CGROUP_BPF"}}},
 		"v1":              {v1(v1All, "cpu", "cpuacct", "memory", "pids", "devices", "freezer"), map[string]want{"cgroups": {ok, "v1 with"}}},
 		"v1 memory is off": {v1(strings.Replace(v1All, "memory 4 1 1", "memory 4 1 0", 1), "cpu", "cpuacct", "memory",
-			"pids", "devices"), map[string]want{"cgroups": {fail, "without memory, freezer (not mounted):"}}},
+			"pids", "devices"), map[string]want{"cgroups": {fail, "missing memory, freezer (not mounted)\n"}}},
 		"SELinux": {file("/sys/fs/selinux/enforce", "1"), map[string]want{"security-module": {warn, "setenforce 0"}}},
 		"permissive": {func(m *machine) {
 			m.remove("/sys/module/apparmor")
 			m.files["/sys/fs/selinux/enforce"] = "0"
 		}, map[string]want{"security-module": {ok, "permissive"}}},
-		"few files": {file("/proc/7/limits", "Max open files 1024 4096 files"), map[string]want{"open-files": {warn, "berthd may open 4096 files"}}},
+		"few files": {file("/proc/7/limits", "Max open files 1024 4096 files"), map[string]want{"open-files": {warn, "limit for berthd is 4096"}}},
 		"stale lock": {func(m *machine) {
 			m.files["/proc/7/comm"], m.files["/proc/self/limits"] = "bash", "Max open files 1024 524288 files"
 			m.links["/proc/7/ns/mnt"] = "mnt:[2]"
-		}, map[string]want{"open-files": {ok, "a process of this user"}, "mount-namespace": {}}},
+		}, map[string]want{"open-files": {ok, "the current user"}, "mount-namespace": {}}},
 
 		"no containerd at all": {without("/usr/lib/berth", "/var/lib/berth/containerd.json"),
-			map[string]want{"containerd": {fail, "reinstall the package berth"},
+			map[string]want{"containerd": {fail, "reinstall the berth package"},
 				"containerd-version": {}, "containerd-cves": {}, "runc": {fail, "reinstall"}, "runc-cves": {}}},
 		"none runs": {without("/var/lib/berth/containerd.json"), map[string]want{"containerd": {ok, "berthd will start /usr/lib/berth/containerd"}}},
 		"the chosen one is down": {func(m *machine) { m.useHostContainerd(); m.hello[hostContainerd] = refused },
-			map[string]want{"containerd": {fail, "this node's containers"}}},
+			map[string]want{"containerd": {fail, "external containerd isn't responding"}}},
 		"our own is down": {func(m *machine) { m.hello[ownContainerd] = refused }, map[string]want{"containerd": {warn, "/var/lib/berth/containerd/containerd.log"}}},
 		"old containerd": {func(m *machine) {
 			m.useHostContainerd()
 			m.answers["containerd --version"] = "containerd github.com/containerd/containerd 1.6.20 abc"
-		}, map[string]want{"containerd-version": {fail, "needs 2.0.0"}, "containerd-cves": {}}},
+		}, map[string]want{"containerd-version": {fail, "requires 2.0.0"}, "containerd-cves": {}}},
 		"broken containerd": {answer("containerd --version", "!exec format error"),
 			map[string]want{"containerd-version": {fail, "exec format error"}, "containerd-cves": {}}},
-		"chatty containerd": {answer("containerd --version", "hello"), map[string]want{"containerd-version": {warn, `prints "hello"`}, "containerd-cves": {}}},
+		"chatty containerd": {answer("containerd --version", "hello"), map[string]want{"containerd-version": {warn, `--version: "hello"`}, "containerd-cves": {}}},
 		"containerd's holes": {answer("containerd --version", "containerd github.com/containerd/containerd/v2 v2.1.4 abc"),
 			map[string]want{"containerd-cves": {warn,
-				"CVE-2024-25621 (its directories are open to other users of the node; fixed in 1.7.29, 2.0.7, 2.1.5, 2.2.0)"}}},
+				"CVE-2024-25621 (containerd's directories are accessible to other local users; fixed in 1.7.29, 2.0.7, 2.1.5, 2.2.0)"}}},
 		"no runc":      {without("/usr/lib/berth/runc"), map[string]want{"runc": {fail, "make build"}, "runc-cves": {}}},
 		"runc's holes": {answer("runc --version", "runc version 1.1.11"), map[string]want{"runc-cves": {warn, "CVE-2024-21626"}}},
 		"Debian's runc, mended": {func(m *machine) {
 			m.answers["runc --version"] = "runc version 1.1.13+ds1"
 			m.debian("runc", "1.1.13+ds1-1", debianTeam, "* CVE-2024-45310\n* CVE-2025-31133, CVE-2025-52565 CVE-2025-52881\n * Fix CVE-2026-41579")
-		}, map[string]want{"runc-cves": {ok, "package runc 1.1.13+ds1-1 has no known vulnerabilities (5 fixed"}}},
+		}, map[string]want{"runc-cves": {ok, "package runc 1.1.13+ds1-1 has no known vulnerabilities (its changelog lists 5 as patched"}}},
 		"Debian's runc, one left": {func(m *machine) {
 			m.answers["runc --version"] = "runc version 1.1.13+ds1"
 			m.debian("runc", "1.1.13+ds1-1", debianTeam, "CVE-2024-45310 CVE-2025-31133 CVE-2025-52565 CVE-2026-41579")
@@ -166,21 +166,21 @@ func TestJudgements(t *testing.T) {
 		"Docker's runc isn't backported": {func(m *machine) {
 			m.answers["runc --version"] = "runc version 1.3.3"
 			m.debian("runc", "1.3.3-1", "Containerd team <help@containerd.io>", "CVE-2026-41579")
-		}, map[string]want{"runc-cves": {warn, "install a version with the fixes"}}},
+		}, map[string]want{"runc-cves": {warn, "upgrade to a patched version"}}},
 		"no toolkit": {without("/usr/bin/nvidia-ctk"), map[string]want{"nvidia-toolkit": {}, "nvidia-toolkit-cves": {}}},
 		"toolkit's holes": {answer("nvidia-ctk --version", "NVIDIA Container Toolkit CLI version 1.17.4"),
 			map[string]want{"nvidia-toolkit-cves": {warn, "CVE-2025-23266"}}},
-		"no e2fsck": {without("/usr/bin/e2fsck", "/usr/bin/resize2fs"), map[string]want{"e2fsprogs": {fail, "e2fsck, resize2fs isn't"}}},
+		"no e2fsck": {without("/usr/bin/e2fsck", "/usr/bin/resize2fs"), map[string]want{"e2fsprogs": {fail, "missing e2fsck, resize2fs"}}},
 
 		"no nft":         {without("/usr/bin/nft"), map[string]want{"firewall": {fail, "apt install nftables"}}},
 		"nft is refused": {answer("nft -c", "!Could not process rule: No such file or directory"), map[string]want{"firewall": {fail, "Could not process rule"}}},
 		"no nft_connlimit": {answer("nft --check", "!Could not process rule: No such file or directory"),
-			map[string]want{"firewall": {warn, "can't count connections"}}},
-		"iptables fails":    {answer("iptables -w", "!can't initialize iptables table"), map[string]want{"firewall": {fail, "iptables doesn't work"}}},
-		"forwarding is off": {file("/proc/sys/net/ipv4/ip_forward", "0"), map[string]want{"forwarding": {ok, "berthd turns it on"}}},
+			map[string]want{"firewall": {warn, "doesn't support connection limits"}}},
+		"iptables fails":    {answer("iptables -w", "!can't initialize iptables table"), map[string]want{"firewall": {fail, "iptables failed"}}},
+		"forwarding is off": {file("/proc/sys/net/ipv4/ip_forward", "0"), map[string]want{"forwarding": {ok, "berthd will enable it"}}},
 		"subnet is taken": {file("/proc/net/route", "Iface\ntun0\t0000590A\t00000000\t0001\t0\t0\t0\t00FFFFFF\t0\t0\t0"),
 			map[string]want{"subnet": {fail, "route to 10.89.0.0/24 on tun0"}}},
-		"berthd chooses": {func(m *machine) { m.options.Subnet = netip.Prefix{} }, map[string]want{"subnet": {ok, "berthd chooses"}}},
+		"berthd chooses": {func(m *machine) { m.options.Subnet = netip.Prefix{} }, map[string]want{"subnet": {ok, "berthd picks"}}},
 		"another subnet": {func(m *machine) {
 			m.options.Subnet = netip.MustParsePrefix("192.0.2.128/25")
 		}, map[string]want{"subnet": {fail, "192.0.2.0/24 on eth0"}}},
@@ -189,7 +189,7 @@ func TestJudgements(t *testing.T) {
 			map[string]want{"nvidia-driver": {ok, "no NVIDIA GPU"}, "nvidia-devices": {}, "nvidia-libcuda": {},
 				"nvidia-libnvidia-ml": {}, "nvidia-persistence": {}, "nvidia-kernel-log": {}, "nvidia-health": {}}},
 		"GPU without driver": {func(m *machine) { m.remove("/proc/driver/nvidia"); pci(m) },
-			map[string]want{"nvidia-driver": {warn, "1 NVIDIA GPUs have no driver"}, "nvidia-devices": {},
+			map[string]want{"nvidia-driver": {warn, "1 NVIDIA GPU, but no driver"}, "nvidia-devices": {},
 				"nvidia-libcuda": {}, "nvidia-libnvidia-ml": {}, "nvidia-persistence": {}, "nvidia-kernel-log": {}, "nvidia-health": {}}},
 		"nouveau": {func(m *machine) { m.remove("/proc/driver/nvidia"); pci(m); m.files["/sys/module/nouveau/refcnt"] = "1" },
 			map[string]want{"nvidia-driver": {warn, "nouveau"}, "nvidia-devices": {}, "nvidia-libcuda": {},
@@ -198,23 +198,23 @@ func TestJudgements(t *testing.T) {
 		"upgraded under it": {func(m *machine) {
 			m.remove(library + "libcuda.so.5")
 			m.files[library+"libcuda.so.550.54.14"] = ""
-		}, map[string]want{"nvidia-libcuda": {fail, "reboot required: the loaded driver is 535.129.03, but libcuda has version 550.54.14"}}},
+		}, map[string]want{"nvidia-libcuda": {fail, "reboot required: driver 535.129.03 is loaded, but libcuda is version 550.54.14"}}},
 		"no libnvidia-ml": {without(library + "libnvidia-ml"), map[string]want{"nvidia-libnvidia-ml": {fail, "libnvidia-ml1"}}},
 		"no link":         {without(library + "libcuda.so.1"), map[string]want{"nvidia-libcuda": {fail, "ldconfig"}}},
-		"link only":       {without(library + "libcuda.so.5"), map[string]want{"nvidia-libcuda": {warn, "the version of libcuda.so.1 is unknown"}}},
+		"link only":       {without(library + "libcuda.so.5"), map[string]want{"nvidia-libcuda": {warn, "can't determine the version of libcuda.so.1"}}},
 		"no kernel log":   {without("/dev/kmsg"), map[string]want{"nvidia-kernel-log": {warn, "/dev/kmsg doesn't exist"}}},
-		"no CAP_SYSLOG":   {file("/proc/7/status", "CapEff:\t0000000000200000\n"), map[string]want{"nvidia-kernel-log": {warn, "lacks CAP_SYSLOG"}}},
+		"no CAP_SYSLOG":   {file("/proc/7/status", "CapEff:\t0000000000200000\n"), map[string]want{"nvidia-kernel-log": {warn, "without CAP_SYSLOG"}}},
 		"a log for everybody": {func(m *machine) {
 			m.files["/proc/7/status"], m.files["/proc/sys/kernel/dmesg_restrict"] = "CapEff:\t0\n", "0\n"
 		}, nil},
 		"fault of a GPU": {answer("berthd check-gpus", `[{"name":"nvidia-health","status":"fail","message":"GPU 1: no fabric"}]`),
 			map[string]want{"nvidia-health": {fail, "no fabric"}}},
-		"the driver hangs":  {answer("berthd check-gpus", "!berthd doesn't end"), map[string]want{"nvidia-health": {warn, "is unknown: berthd doesn't end"}}},
-		"no program berthd": {without("/usr/bin/berthd"), map[string]want{"nvidia-health": {warn, "requires the program berthd"}}},
+		"the driver hangs":  {answer("berthd check-gpus", "!berthd doesn't end"), map[string]want{"nvidia-health": {warn, "can't check GPU health: berthd doesn't end"}}},
+		"no program berthd": {without("/usr/bin/berthd"), map[string]want{"nvidia-health": {warn, "requires berthd"}}},
 		"no nvidia-uvm":     {without("/dev/nvidia-uvm"), map[string]want{"nvidia-devices": {warn, "nvidia-modprobe -c 0 -u"}}},
-		"no node of a GPU":  {without("/dev/nvidia1"), map[string]want{"nvidia-devices": {fail, "missing: /dev/nvidia1"}}},
-		"a file as a node":  {file("/dev/nvidiactl", "text"), map[string]want{"nvidia-devices": {fail, "missing: /dev/nvidiactl"}}},
-		"an outdated node":  {file("/proc/devices", "235 nvidia-uvm"), map[string]want{"nvidia-devices": {fail, "507, but the loaded module has 235"}}},
+		"no node of a GPU":  {without("/dev/nvidia1"), map[string]want{"nvidia-devices": {fail, "missing device nodes: /dev/nvidia1"}}},
+		"a file as a node":  {file("/dev/nvidiactl", "text"), map[string]want{"nvidia-devices": {fail, "missing device nodes: /dev/nvidiactl"}}},
+		"an outdated node":  {file("/proc/devices", "235 nvidia-uvm"), map[string]want{"nvidia-devices": {fail, "507, but the loaded module uses 235"}}},
 		"no persistence mode": {func(m *machine) {
 			m.remove("/run/nvidia-persistenced")
 			m.files["/usr/bin/nvidia-smi"] = ""
@@ -236,24 +236,24 @@ func TestJudgements(t *testing.T) {
 		"few inodes": {disk("/var/lib/berth/containerd/root", func(fs *Filesystem) { fs.FreeInodes = 50 }),
 			map[string]want{"disk-images": {warn, "950 of 1000 inodes"}}},
 		"no inodes": {disk("/var/lib/berth/containerd/root", func(fs *Filesystem) { fs.FreeInodes = 0 }),
-			map[string]want{"disk-images": {fail, "no inodes left"}}},
+			map[string]want{"disk-images": {fail, "out of inodes"}}},
 		"no limit of inodes": {disk("/var/lib/berth/containerd/root", func(fs *Filesystem) { fs.Inodes, fs.FreeInodes = 0, 0 }), nil},
 		"Raft on NFS":        {disk("/var/lib/berth", func(fs *Filesystem) { fs.Type = "nfs" }), map[string]want{"disk-data-type": {warn, "local disk"}}},
 		"Raft on overlay": {disk("/var/lib/berth", func(fs *Filesystem) { fs.Type = "overlay" }),
-			map[string]want{"disk-data-type": {warn, "lost with the container"}}},
-		"Raft on tmpfs": {disk("/var/lib/berth", func(fs *Filesystem) { fs.Type = "tmpfs" }), map[string]want{"disk-data-type": {warn, "lost at a reboot"}}},
+			map[string]want{"disk-data-type": {warn, "lost if berthd's container is removed"}}},
+		"Raft on tmpfs": {disk("/var/lib/berth", func(fs *Filesystem) { fs.Type = "tmpfs" }), map[string]want{"disk-data-type": {warn, "lost on reboot"}}},
 		"Raft on Btrfs": {disk("/var/lib/berth", func(fs *Filesystem) { fs.Type = "btrfs" }), map[string]want{"disk-data-type": {ok, "can't reserve space"}}},
 		"images on overlay": {disk("/var/lib/berth/containerd/root", func(fs *Filesystem) { fs.Type = "overlay" }),
-			map[string]want{"disk-images-type": {fail, "doesn't support the layers"}}},
+			map[string]want{"disk-images-type": {fail, "doesn't support container layers"}}},
 		"slow disk":         {func(m *machine) { m.fsync = 21 * time.Millisecond }, map[string]want{"fsync": {warn, "21ms"}}},
 		"little memory":     {file("/proc/meminfo", "MemTotal: 1000000 kB\nMemAvailable: 900000 kB"), map[string]want{"memory": {warn, "976.6 MiB of memory"}}},
 		"memory is used up": {file("/proc/meminfo", "MemTotal: 131072000 kB\nMemAvailable: 1000000 kB"), map[string]want{"memory": {warn, "976.6 MiB of 125 GiB"}}},
-		"no meminfo":        {without("/proc/meminfo"), map[string]want{"memory": {warn, "unknown"}}},
-		"clock runs free":   {func(m *machine) { m.clock = Clock{MaxError: maxClockError + 1} }, map[string]want{"clock": {warn, "isn't synchronised"}}},
+		"no meminfo":        {without("/proc/meminfo"), map[string]want{"memory": {warn, "can't determine"}}},
+		"clock runs free":   {func(m *machine) { m.clock = Clock{MaxError: maxClockError + 1} }, map[string]want{"clock": {warn, "isn't synchronized"}}},
 
-		"no systemd":         {without("/run/systemd"), map[string]want{"unit": {ok, "doesn't run systemd"}, "unit-mounts": {}}},
-		"no unit":            {answer("systemctl show", "LoadState=not-found"), map[string]want{"unit": {warn, "no berthd.service"}, "unit-mounts": {}}},
-		"unit failed":        {unit("ActiveState=failed\nResult=exit-code"), map[string]want{"unit": {fail, "has failed (exit-code)"}}},
+		"no systemd":         {without("/run/systemd"), map[string]want{"unit": {ok, "systemd isn't running"}, "unit-mounts": {}}},
+		"no unit":            {answer("systemctl show", "LoadState=not-found"), map[string]want{"unit": {warn, "berthd.service isn't loaded"}, "unit-mounts": {}}},
+		"unit failed":        {unit("ActiveState=failed\nResult=exit-code"), map[string]want{"unit": {fail, "failed (exit-code)"}}},
 		"unit starts":        {unit("ActiveState=activating\nSubState=start"), nil},
 		"unit is stopped":    {unit("ActiveState=inactive"), map[string]want{"unit": {warn, "inactive"}}},
 		"unit isn't enabled": {unit("UnitFileState=disabled"), map[string]want{"unit": {warn, "systemctl enable berthd"}}},
@@ -264,17 +264,17 @@ func TestJudgements(t *testing.T) {
 			map[string]want{"unit-mounts": {fail, "berthd.service /etc/x.conf, then systemctl daemon-reload"}}},
 		"kills its control group":  {unit("KillMode=control-group"), map[string]want{"unit-kill-mode": {fail, "KillMode is control-group"}}},
 		"own mounts":               {func(m *machine) { m.links["/proc/7/ns/mnt"] = "mnt:[2]" }, map[string]want{"mount-namespace": {fail, "pid 7"}}},
-		"mounts unknown":           {func(m *machine) { delete(m.links, "/proc/7/ns/mnt") }, map[string]want{"mount-namespace": {warn, "unknown"}}},
-		"socket for everyone":      {socket(0o666, 777), map[string]want{"control-socket": {fail, "every user of this node can get root access"}}},
-		"socket of another group":  {socket(0o660, 778), map[string]want{"control-socket": {warn, "group lab, not berth"}}},
+		"mounts unknown":           {func(m *machine) { delete(m.links, "/proc/7/ns/mnt") }, map[string]want{"mount-namespace": {warn, "can't determine"}}},
+		"socket for everyone":      {socket(0o666, 777), map[string]want{"control-socket": {fail, "any user on this node can get root access"}}},
+		"socket of another group":  {socket(0o660, 778), map[string]want{"control-socket": {warn, "group lab instead of berth"}}},
 		"socket of a nameless one": {socket(0o660, 9999), map[string]want{"control-socket": {warn, "group 9999"}}},
-		"socket of the group":      {nil, map[string]want{"control-socket": {ok, "its members: alice, bob"}}},
-		"socket for root":          {socket(0o600, 0), map[string]want{"control-socket": {ok, "only to its owner"}}},
+		"socket of the group":      {nil, map[string]want{"control-socket": {ok, "members: alice, bob"}}},
+		"socket for root":          {socket(0o600, 0), map[string]want{"control-socket": {ok, "only accessible to its owner"}}},
 		"a file in its place": {func(m *machine) {
 			m.sockets = nil
 			m.files["/run/berth/berth.sock"] = ""
 		}, map[string]want{"control-socket": {fail, "isn't a socket"}}},
-		"berthd doesn't run":    {func(m *machine) { m.sockets = nil }, map[string]want{"berthd": {warn, "doesn't run here"}, "control-socket": {}}},
+		"berthd doesn't run":    {func(m *machine) { m.sockets = nil }, map[string]want{"berthd": {warn, "isn't running"}, "control-socket": {}}},
 		"berthd doesn't answer": {daemon(Daemon{}, refused), map[string]want{"berthd": {fail, "connection refused"}}},
 		"data from before a recovery": {func(m *machine) {
 			m.files["/var/lib/berth/cluster.json"] = `{"successor":{"reason":"it stopped for good: run berthd rejoin"}}`
@@ -285,22 +285,22 @@ func TestJudgements(t *testing.T) {
 			daemon(Daemon{}, refused)(m)
 		}, map[string]want{"berthd": {fail, "can't start: it stopped for good: run berthd rejoin"}}},
 		"node isn't ready": {daemon(Daemon{Version: "1.0", Node: "host1", Reason: "runtime_unavailable",
-			Message: "containerd is down"}, nil), map[string]want{"berthd": {fail, "runtime unavailable: containerd is down"}}},
+			Message: "containerd is down"}, nil), map[string]want{"berthd": {fail, "(runtime unavailable): containerd is down"}}},
 		"no DNS": {daemon(Daemon{Version: "1.0", Node: "host1", Ready: true,
 			DNSProblem: message.New("names aren't resolved").Advise("set dns")}, nil), map[string]want{"dns": {warn, "names aren't resolved"}}},
 		"a faster interface": {
 			daemon(Daemon{Version: "1.0", IsWorker: true, GangNetworkProblem: message.New("ib0 is faster").Advise("set gang_address")}, nil),
 			map[string]want{"gang-network": {warn, "ib0 is faster"}}},
-		"a worker": {daemon(Daemon{Version: "1.0", IsWorker: true}, nil), map[string]want{"berthd": {ok, "this worker is connected"}}},
+		"a worker": {daemon(Daemon{Version: "1.0", IsWorker: true}, nil), map[string]want{"berthd": {ok, "connected to a server"}}},
 		"a worker without servers": {daemon(Daemon{Version: "1.0", IsWorker: true, Message: "no server can be reached"}, nil),
 			map[string]want{"berthd": {fail, "no server can be reached"}}},
-		"node isn't known": {daemon(Daemon{Version: "1.0"}, nil), map[string]want{"berthd": {warn, "isn't in the cluster yet"}}},
+		"node isn't known": {daemon(Daemon{Version: "1.0"}, nil), map[string]want{"berthd": {warn, "hasn't registered"}}},
 		"a share isn't mounted": {daemon(Daemon{Version: "1.0", Node: "host1", Ready: true,
 			Shares: []model.Share{{Name: "nfs", Path: "/mnt/nfs", Problem: "its directory is empty"}}}, nil),
 			map[string]want{"share-nfs": {warn, "share nfs (/mnt/nfs): its directory is empty"}}},
-		"no guard":            {guard(Guard{}, errors.New("refused")), map[string]want{"guard": {fail, "doesn't answer"}}},
+		"no guard":            {guard(Guard{}, errors.New("refused")), map[string]want{"guard": {fail, "isn't responding"}}},
 		"a guard in the open": {guard(Guard{MissingProtection: []string{"no lock"}}, nil), map[string]want{"guard": {warn, "no lock"}}},
-		"damaged deadlines":   {guard(Guard{Damaged: 2}, nil), map[string]want{"guard": {warn, "can't read 2 stored"}}},
+		"damaged deadlines":   {guard(Guard{Damaged: 2}, nil), map[string]want{"guard": {warn, "can't read 2 saved"}}},
 		"a guard with errors": {guard(Guard{Error: "disk full"}, nil), map[string]want{"guard": {warn, "disk full"}}},
 	}
 	for name, c := range cases {

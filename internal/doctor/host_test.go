@@ -81,7 +81,7 @@ func TestRunProgram(t *testing.T) {
 	}
 	ctx, cancel := context.WithTimeout(t.Context(), 50*time.Millisecond)
 	defer cancel()
-	if _, err := runProgram(ctx, "/bin/sleep", "60"); err == nil || !strings.Contains(err.Error(), "doesn't end") {
+	if _, err := runProgram(ctx, "/bin/sleep", "60"); err == nil || !strings.Contains(err.Error(), "timed out") {
 		t.Errorf("%v", err)
 	}
 }
@@ -95,9 +95,9 @@ func TestPingGRPC(t *testing.T) {
 		"serves": {func(c net.Conn) {
 			_, _ = c.Write([]byte("\x00\x00\x06\x04\x00\x00\x00\x00\x00\x00\x05\x00\x00\x40\x00"))
 		}, ""},
-		"another kind": {func(c net.Conn) { _, _ = c.Write([]byte("HTTP/1.1 400 Bad Request\r\n\r\n")) }, "doesn't use gRPC"},
-		"hangs up":     {func(net.Conn) {}, "doesn't answer"},
-		"hangs":        {func(c net.Conn) { _, _ = io.Copy(io.Discard, c) }, "doesn't answer"},
+		"another kind": {func(c net.Conn) { _, _ = c.Write([]byte("HTTP/1.1 400 Bad Request\r\n\r\n")) }, "not a gRPC server"},
+		"hangs up":     {func(net.Conn) {}, "isn't responding"},
+		"hangs":        {func(c net.Conn) { _, _ = io.Copy(io.Discard, c) }, "isn't responding"},
 	}
 	for name, c := range cases {
 		t.Run(name, func(t *testing.T) {

@@ -10,8 +10,8 @@ func TestNotifyTerminals(t *testing.T) {
 	dir := t.TempDir()
 	terminal, notice := filepath.Join(dir, "0"), filepath.Join(dir, "notice.json")
 	for text, want := range map[string]string{
-		`{"stopping":{"message":"stopped by anna\u001b[2J"}}`: "\r\nberth: the container stops: stopped by anna [2J\r\n",
-		`{"warnings":[]}`: "\r\nberth: the container stops\r\n",
+		`{"stopping":{"message":"stopped by anna\u001b[2J"}}`: "\r\nberth: container is stopping: stopped by anna [2J\r\n",
+		`{"warnings":[]}`: "\r\nberth: container is stopping\r\n",
 	} {
 		if err := os.WriteFile(notice, []byte(text), 0o600); err != nil {
 			t.Fatal(err)

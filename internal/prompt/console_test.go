@@ -21,7 +21,7 @@ func TestReadSecret(t *testing.T) {
 		{stdin: "typed\n", want: "typed"},
 		{file: "-", stdin: " two\nlines\n\n", want: " two\nlines"},
 		{stdin: longest, want: longest},
-		{stdin: longest + "x", err: "longer than 64 KiB"},
+		{stdin: longest + "x", err: "too large (max 64 KiB)"},
 		{file: file + "x", err: "no such file"},
 	} {
 		console := Console{Stdin: strings.NewReader(c.stdin), Stderr: io.Discard}

@@ -308,7 +308,7 @@ func TestTextMessageIsInvalid(t *testing.T) {
 	}
 	_, _, _ = client.Read(t.Context())
 	waitFor(t, "the end", server.Done())
-	if err := server.Err(); err == nil || !strings.Contains(err.Error(), "isn't a frame") {
+	if err := server.Err(); err == nil || !strings.Contains(err.Error(), "invalid frame") {
 		t.Errorf("ended with %v", err)
 	}
 	server.Close()

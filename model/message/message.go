@@ -27,6 +27,15 @@ func New(format string, args ...any) Text { return Plain(fmt.Sprintf(format, arg
 // Plain is New without a format.
 func Plain(text string) Text { return Text{Message: text} }
 
+// Split restores the parts of a message that was stored together with its advice. It ignores advice that the message
+// doesn't end in, so whoever replaces the message needn't clear the advice.
+func Split(message, advice string) Text {
+	if cause, ok := strings.CutSuffix(message, separator+advice); ok && advice != "" {
+		return Text{Message: message, Cause: cause, Advice: advice}
+	}
+	return Plain(message)
+}
+
 // Brief returns the message without its advice.
 func (t Text) Brief() string { return cmp.Or(t.Cause, t.Message) }
 

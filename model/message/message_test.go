@@ -17,6 +17,8 @@ func TestParts(t *testing.T) {
 			New("NODE").AdviseFromTable("`berth get NODE`").Fill("NODE", "n1"),
 			Text{"NODE. berth get n1", "NODE", "berth get n1", "berth get n1"},
 		},
+		"split":              {Split("a. b. c", "c"), Text{"a. b. c", "a. b", "c", ""}},
+		"outdated advice":    {Split("a. b", "c"), Text{Message: "a. b"}},
 		"no command to fill": {New("NODE").Fill("NODE", "n1"), Text{Message: "NODE"}},
 	} {
 		if test.got != test.want {

@@ -109,7 +109,7 @@ func TestImageNotUnpackedBounds(t *testing.T) {
 func TestCommandCannotRun(t *testing.T) {
 	f := newFixture(t, ociarchive.Options{})
 	output := f.output(runtime.Spec{ID: "nocommand", Image: demoImage, Entrypoint: []string{"/bin/nothing"}})
-	if !strings.Contains(output, `cannot run "/bin/nothing"`) {
+	if !strings.Contains(output, `can't run "/bin/nothing"`) {
 		t.Errorf("the log says %q", output)
 	}
 }

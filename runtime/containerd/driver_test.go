@@ -83,7 +83,7 @@ func TestHostileLdconfig(t *testing.T) {
 		spec := f.gpuSpec(describe + ` | diff - /etc/ld.so.cache && echo isolated; stat -c owner=%u /etc/ld.so.cache; grep CapPrm /proc/self/status`)
 		spec.Init = &hasInit
 		output := f.output(spec)
-		for _, want := range []string{"ldconfig has failed", "isolated\n", "owner=0\n", "CapPrm:\t0000000000000000\n"} {
+		for _, want := range []string{"ldconfig failed", "isolated\n", "owner=0\n", "CapPrm:\t0000000000000000\n"} {
 			if !strings.Contains(output, want) {
 				t.Errorf("init %t: the output lacks %q:\n%s", hasInit, want, output)
 			}

@@ -64,7 +64,7 @@ func TestSSHDev(t *testing.T) {
 	f.start(spec)
 	runtimetest.Eventually(t, "it listens", func() bool {
 		log, _ := crilog.ReadFile(spec.LogPath)
-		return bytes.Contains(log, []byte("listens on"))
+		return bytes.Contains(log, []byte("listening on"))
 	})
 	ours, theirs := net.Pipe()
 	bridged := make(chan struct{})

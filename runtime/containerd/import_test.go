@@ -134,7 +134,11 @@ func TestImportBoundsDocuments(t *testing.T) {
 		"large configuration":            imageArchive(t, `{"os":"linux"}`+long, "", layer, diffID),
 		"configuration of many elements": imageArchive(t, `{"history":[`+elements+`]}`, "", layer, diffID),
 	} {
-		t.Run(name, func(t *testing.T) { wantImportError(t, r, archive, runtime.ErrInvalid, "any image needs") })
+		want := "is too large"
+		if strings.HasSuffix(name, "many elements") {
+			want = "too many elements"
+		}
+		t.Run(name, func(t *testing.T) { wantImportError(t, r, archive, runtime.ErrInvalid, want) })
 	}
 }
 
@@ -156,11 +160,11 @@ func TestImportBoundsDisk(t *testing.T) {
 	t.Run("more than one may take", func(t *testing.T) {
 		limited := shared.openWith(t, func(c *Config) { c.MaxImport = 64 * mib })
 		limited.Statfs = fillingDisk()
-		wantImportError(t, limited, imageArchive(t, "", "", layer, diffID), runtime.ErrInvalid, "its layers take more than")
+		wantImportError(t, limited, imageArchive(t, "", "", layer, diffID), runtime.ErrInvalid, "unpacked image exceeds")
 	})
 	t.Run("more than the image says", func(t *testing.T) {
 		lie := fmt.Sprintf(`,"layers":[{"mediaType":%q,"digest":%q,"size":1}]`, ocispec.MediaTypeImageLayerGzip, digest.FromBytes(layer))
-		wantImportError(t, r, imageArchive(t, "", lie, layer, diffID), runtime.ErrInvalid, "the image says 1")
+		wantImportError(t, r, imageArchive(t, "", lie, layer, diffID), runtime.ErrInvalid, "the image declares 1")
 	})
 	t.Run("more than there is", func(t *testing.T) {
 		var calls atomic.Int32
@@ -171,7 +175,7 @@ func TestImportBoundsDisk(t *testing.T) {
 			}
 			return err
 		}
-		wantImportError(t, r, imageArchive(t, "", "", layer, diffID), runtime.ErrNoSpace, "remove images")
+		wantImportError(t, r, imageArchive(t, "", "", layer, diffID), runtime.ErrNoSpace, "berth image rm")
 	})
 	t.Run("more files than the disk has inodes", func(t *testing.T) {
 		r.Statfs = func(path string, stat *unix.Statfs_t) error {
@@ -247,7 +251,7 @@ func TestImportForWorkspace(t *testing.T) {
 		t.Errorf("the same version, which an instance needs: %v", err)
 	}
 	_, err = importNote(oci.Scope{Workspace: "w1", Owner: "eve"}, "new", own.Digest)
-	if !errors.Is(err, runtime.ErrNoSpace) || !strings.Contains(err.Error(), "old version") {
+	if !errors.Is(err, runtime.ErrNoSpace) || !strings.Contains(err.Error(), "previous version") {
 		t.Errorf("a new version, while an instance needs the old one: %v", err)
 	}
 	if again, err := importNote(oci.Scope{Workspace: "w1", Owner: "eve"}, "new"); err != nil || again.Digest == own.Digest {

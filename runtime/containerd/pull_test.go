@@ -93,20 +93,20 @@ func TestPullBounds(t *testing.T) {
 		defer func() { r.Statfs = unix.Statfs }()
 		bomb, diffID := zeroLayer(t, 512*mib)
 		server.push(t, "bad", "bomb", imageOf(t, "amd64", testLayer{bomb, diffID}))
-		wantPullError(t, r, imageSource(server.host, "bad:bomb"), runtime.ErrInvalid, "unpacked, its layers take more than")
+		wantPullError(t, r, imageSource(server.host, "bad:bomb"), runtime.ErrInvalid, "unpacked image exceeds")
 	})
 	t.Run("large manifest", func(t *testing.T) {
 		image := imageOf(t, "amd64", layer)
 		image.manifest = append(image.manifest, strings.Repeat(" ", imagearchive.MaxDocument)...)
 		server.push(t, "bad", "manifest", image)
-		wantPullError(t, r, imageSource(server.host, "bad:manifest"), runtime.ErrInvalid, "any image needs")
+		wantPullError(t, r, imageSource(server.host, "bad:manifest"), runtime.ErrInvalid, "is too large")
 	})
 	t.Run("manifest of many elements", func(t *testing.T) {
 		image := imageOf(t, "amd64", layer)
 		many := `,"more":[` + strings.Repeat("{},", 20_000) + "{}]}"
 		image.manifest = []byte(strings.TrimSuffix(string(image.manifest), "}") + many)
 		server.push(t, "bad", "elements", image)
-		wantPullError(t, r, imageSource(server.host, "bad:elements"), runtime.ErrInvalid, "any image needs")
+		wantPullError(t, r, imageSource(server.host, "bad:elements"), runtime.ErrInvalid, "too many elements")
 	})
 	t.Run("large configuration", func(t *testing.T) {
 		image := imageOf(t, "amd64", layer)
@@ -114,7 +114,7 @@ func TestPullBounds(t *testing.T) {
 		image.manifest = []byte(strings.Replace(string(image.manifest), fmt.Sprintf(`"size":%d`, len(config)), `"size":2000000`, 1))
 		server.push(t, "bad", "config", image)
 		server.setIntercept(nil)
-		wantPullError(t, r, imageSource(server.host, "bad:config"), runtime.ErrInvalid, "any image needs")
+		wantPullError(t, r, imageSource(server.host, "bad:config"), runtime.ErrInvalid, "is too large")
 		if asked := server.requestsFor(http.MethodGet, digest.FromBytes(config).String()); len(asked) > 0 {
 			t.Error("the configuration was asked for")
 		}
@@ -137,7 +137,7 @@ func TestPullBounds(t *testing.T) {
 		image.manifest = []byte(strings.Replace(string(image.manifest), fmt.Sprintf(`"size":%d`, len(layer.content)), `"size":100000000`, 1))
 		server.push(t, "bad", "claim", image)
 		server.setIntercept(nil)
-		wantPullError(t, r, imageSource(server.host, "bad:claim"), runtime.ErrInvalid, "one image may take")
+		wantPullError(t, r, imageSource(server.host, "bad:claim"), runtime.ErrInvalid, "exceeds the size limit")
 		if asked := server.requestsFor(http.MethodGet, digest.FromBytes(layer.content).String()); len(asked) > 0 {
 			t.Errorf("the layer was asked for")
 		}
@@ -146,18 +146,18 @@ func TestPullBounds(t *testing.T) {
 		image := imageOf(t, "amd64", layer)
 		image.manifest = []byte(strings.Replace(string(image.manifest), fmt.Sprintf(`"size":%d`, len(layer.content)), `"size":1000`, 1))
 		server.push(t, "bad", "longer", image)
-		wantPullError(t, r, imageSource(server.host, "bad:longer"), runtime.ErrInvalid, "serves something else")
+		wantPullError(t, r, imageSource(server.host, "bad:longer"), runtime.ErrInvalid, "returned the wrong content")
 	})
 	t.Run("layer shorter than it should be", func(t *testing.T) {
 		image := imageOf(t, "amd64", layer)
 		image.manifest = []byte(strings.Replace(string(image.manifest), fmt.Sprintf(`"size":%d`, len(layer.content)), `"size":1000000`, 1))
 		server.push(t, "bad", "shorter", image)
-		wantPullError(t, r, imageSource(server.host, "bad:shorter"), runtime.ErrInvalid, "serves something else")
+		wantPullError(t, r, imageSource(server.host, "bad:shorter"), runtime.ErrInvalid, "returned the wrong content")
 	})
 	t.Run("layer that isn't one", func(t *testing.T) {
 		broken := []byte("this is no tar file, and isn't compressed")
 		server.push(t, "bad", "nonsense", imageOf(t, "amd64", testLayer{broken, digest.FromBytes(broken)}))
-		wantPullError(t, r, imageSource(server.host, "bad:nonsense"), runtime.ErrInvalid, "can't be unpacked")
+		wantPullError(t, r, imageSource(server.host, "bad:nonsense"), runtime.ErrInvalid, "can't unpack layers")
 	})
 	t.Run("disk full", func(t *testing.T) {
 		server.push(t, "good", "1", imageOf(t, "amd64", layer))
@@ -166,7 +166,7 @@ func TestPullBounds(t *testing.T) {
 			stat.Bavail = 1
 			return err
 		}
-		wantPullError(t, r, imageSource(server.host, "good:1"), runtime.ErrNoSpace, "remove images")
+		wantPullError(t, r, imageSource(server.host, "good:1"), runtime.ErrNoSpace, "berth image rm")
 		r.Statfs = unix.Statfs
 	})
 	t.Run("disk that others fill", func(t *testing.T) {
@@ -197,7 +197,7 @@ func TestPullBounds(t *testing.T) {
 			return true
 		})
 		defer server.setIntercept(nil)
-		wantPullError(t, r, imageSource(server.host, "good:1"), runtime.ErrInvalid, "serves something else")
+		wantPullError(t, r, imageSource(server.host, "good:1"), runtime.ErrInvalid, "returned the wrong content")
 	})
 }
 
@@ -210,7 +210,7 @@ func TestPullPlatforms(t *testing.T) {
 		"arm64": imageOf(t, "arm64", theirs), "s390x": imageOf(t, "s390x", fileLayer(t, "s390x", 10)),
 	}
 	server.push(t, "lab/many", "others", indexOf(t, children))
-	wantPullError(t, r, imageSource(server.host, "lab/many:others"), runtime.ErrPlatform, "linux/arm64", "linux/s390x", "this node has linux/amd64")
+	wantPullError(t, r, imageSource(server.host, "lab/many:others"), runtime.ErrPlatform, "linux/arm64", "linux/s390x", "this node is linux/amd64")
 
 	children["amd64"] = imageOf(t, "amd64", ours)
 	index := indexOf(t, children)
@@ -391,10 +391,10 @@ func TestSlowUnpacking(t *testing.T) {
 	r.UnpackTimeout = time.Nanosecond
 	layer, diffID := zeroLayer(t, mib)
 	server.push(t, "lab/slow", "1", imageOf(t, "amd64", testLayer{layer, diffID}))
-	wantPullError(t, r, imageSource(server.host, "lab/slow:1"), runtime.ErrInvalid, "can't be unpacked within")
+	wantPullError(t, r, imageSource(server.host, "lab/slow:1"), runtime.ErrInvalid, "unpacking timed out")
 	name := oci.Scope{Workspace: "w1"}.StoredName("slow:1")
 	if _, err := r.Import(t.Context(), imageArchive(t, "", "", layer, diffID), name); !errors.Is(err, runtime.ErrInvalid) ||
-		!strings.Contains(err.Error(), "can't be unpacked within") {
+		!strings.Contains(err.Error(), "unpacking timed out") {
 		t.Errorf("Import: %v", err)
 	}
 }

@@ -157,7 +157,7 @@ func TestRegistryToken(t *testing.T) {
 			c.Registries = []registry.Config{server.config(), {Host: strings.TrimPrefix(endless.URL, "http://"), PlainHTTP: true}}
 		})
 		server.setIntercept(wants(endless.URL))
-		wantResolve(t, r, login, runtime.ErrInvalid, "more bytes")
+		wantResolve(t, r, login, runtime.ErrInvalid, "oversized response")
 	})
 }
 
@@ -335,7 +335,7 @@ func TestRegistryMirrors(t *testing.T) {
 		mustPull(t, r)
 		wantNoLeftovers(t, r)
 		own.Close()
-		wantResolve(t, r, source, runtime.ErrRegistry, "nothing listens", "(mirror "+first.host)
+		wantResolve(t, r, source, runtime.ErrRegistry, "connection refused", "(mirror "+first.host)
 	})
 }
 

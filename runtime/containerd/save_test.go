@@ -283,7 +283,7 @@ func TestSaveOfChangingFiles(t *testing.T) {
 	if err := os.WriteFile(hanging, []byte("#!/bin/sh\nexec /bin/sleep 6000"), 0o700); err != nil {
 		t.Fatal(err)
 	}
-	if report, err := layerdiff.Write(t.Context(), hanging, request, time.Millisecond, io.Discard); err != nil || !strings.Contains(report.Error, "no progress") {
+	if report, err := layerdiff.Write(t.Context(), hanging, request, time.Millisecond, io.Discard); err != nil || !strings.Contains(report.Error, "read stalled") {
 		t.Errorf("a process that hangs: %+v, %v", report, err)
 	}
 }

@@ -113,9 +113,9 @@ func TestRefusedShares(t *testing.T) {
 		readOnly bool
 		says     string
 	}{
-		{at("missing"), true, "doesn't exist"}, {at("file"), true, "isn't a directory"}, {at("link"), true, "symbolic link"}, {at("link/ssl"), true, "symbolic link"},
-		{at("empty"), true, "is its file system mounted?"}, {at("closed"), true, "chmod o+rx"}, {at("of-root"), false, "belongs to root"},
-		{plain, false, "fill the disk of the node"}, {plain, true, ""}, {"/proc/self", true, "symbolic link"},
+		{at("missing"), true, "doesn't exist"}, {at("file"), true, "isn't a directory"}, {at("link"), true, "symlink"}, {at("link/ssl"), true, "symlink"},
+		{at("empty"), true, "filesystem is mounted"}, {at("closed"), true, "chmod o+rx"}, {at("of-root"), false, "owned by root"},
+		{plain, false, "fill the node's disk"}, {plain, true, ""}, {"/proc/self", true, "symlink"},
 	} {
 		_, err := r.CheckShare(test.dir, test.readOnly)
 		if (err == nil) != (test.says == "") || err != nil && !strings.Contains(err.Error(), test.says) {
@@ -127,7 +127,7 @@ func TestRefusedShares(t *testing.T) {
 	}
 	f := newFixture(t, ociarchive.Options{})
 	for _, spec := range []runtime.Spec{withShare("bad", "true", at("link"), true), withShare("bad", "true", at("of-root"), false)} {
-		if _, err := f.Create(t.Context(), spec); err == nil || !strings.Contains(err.Error(), "share for /shares/data") {
+		if _, err := f.Create(t.Context(), spec); err == nil || !strings.Contains(err.Error(), "share at /shares/data") {
 			t.Errorf("a container with %s: %v", spec.Mounts[0].Source, err)
 		}
 	}

@@ -116,7 +116,7 @@ func checkSocketsWithoutFilter(f *fixture, dir string) {
 	_, checkErr := f.CheckShare(dir, false)
 	_, createErr := f.Create(t.Context(), withShare("refused", "true", dir, false))
 	for _, err := range []error{checkErr, createErr} {
-		if err == nil || !strings.Contains(err.Error(), `through the socket "host.`) {
+		if err == nil || !strings.Contains(err.Error(), `through socket "host.`) {
 			t.Errorf("a writable share with a socket of the host: %v", err)
 		}
 	}
@@ -126,7 +126,7 @@ func checkSocketsWithoutFilter(f *fixture, dir string) {
 	}
 	t.Chdir(inner)
 	makeSpecialFiles(t, ".")
-	if _, err := f.CheckShare(inner, false); err == nil || !strings.Contains(err.Error(), `through the socket "host.`) {
+	if _, err := f.CheckShare(inner, false); err == nil || !strings.Contains(err.Error(), `through socket "host.`) {
 		t.Errorf("a writable share with a socket that was bound to a relative path: %v", err)
 	}
 	secret := filepath.Join(dir, "secret")

@@ -167,7 +167,7 @@ func TestSocketInSquashedShare(t *testing.T) {
 	}
 	r := shared.open(t)
 	r.socketFilter = func() (*socketfilter.Filter, error) { return nil, errors.New("too old") }
-	if _, err := r.CheckShare(dir, false); err == nil || !strings.Contains(err.Error(), `through the socket "host.`) {
+	if _, err := r.CheckShare(dir, false); err == nil || !strings.Contains(err.Error(), `through socket "host.`) {
 		t.Errorf("a writable share with a socket of the host: %v", err)
 	}
 }

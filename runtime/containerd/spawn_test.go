@@ -211,7 +211,7 @@ func TestSpawn(t *testing.T) {
 		t.Errorf("its environment: %v; want it without what is the service manager's", err)
 	}
 	cfg.Programs = writeProgram(t, "containerd", "exit 1")
-	if _, err := Spawn(t.Context(), cfg); err == nil || !strings.Contains(err.Error(), "it ended") {
+	if _, err := Spawn(t.Context(), cfg); err == nil || !strings.Contains(err.Error(), "process exited") {
 		t.Errorf("Spawn of what ends at once: %v", err)
 	}
 }

@@ -43,39 +43,39 @@ func TestExplain(t *testing.T) {
 		{[]string{"./good.sh"}, 127, ""},
 		{[]string{"./missing"}, 127, ""},
 		{[]string{"/bin/true"}, 126, ""},
-		{[]string{"./crlf.sh"}, 126, "crlf.sh has Windows line ends"},
-		{[]string{"/entry", "./crlf.sh"}, 127, "Windows line ends"},
-		{[]string{"bash", "-x", "crlf.sh"}, 0, "Windows line ends"},
-		{[]string{"./crlf.py"}, 127, "Windows line ends"},
+		{[]string{"./crlf.sh"}, 126, "crlf.sh has Windows (CRLF) line endings"},
+		{[]string{"/entry", "./crlf.sh"}, 127, "Windows (CRLF) line endings"},
+		{[]string{"bash", "-x", "crlf.sh"}, 0, "Windows (CRLF) line endings"},
+		{[]string{"./crlf.py"}, 127, "Windows (CRLF) line endings"},
 		{[]string{"python3", "./crlf.py"}, 1, ""},
 		{[]string{"./body.py"}, 1, ""},
-		{line(`source venv/bin/activate && cd sub && A=1 exec "./in.sh" 3`), 2, "sub/in.sh has Windows line ends"},
-		{line(". ./crlf.sh; true"), 0, "Windows line ends"},
+		{line(`source venv/bin/activate && cd sub && A=1 exec "./in.sh" 3`), 2, "sub/in.sh has Windows (CRLF) line endings"},
+		{line(". ./crlf.sh; true"), 0, "Windows (CRLF) line endings"},
 		{line("cat crlf.sh; false"), 1, ""},
 		{[]string{"python3", "./no-x.sh"}, 255, ""},
 		{line(`python3 -c 'open("sub/in.sh")'`), 1, ""},
 		{line(`python3 -c "print(\"a\"); open('sub/in.sh')"`), 1, ""},
 		{line("python3 train.py \\\n  sub/in.sh"), 1, ""},
 		{line("python3 - <<END\nopen('sub/in.sh')\nEND"), 1, ""},
-		{line(`"./it's.sh"`), 127, "Windows line ends"},
-		{line(`bash -c 'cd sub; ./in.sh'`), 127, "sub/in.sh has Windows line ends"},
+		{line(`"./it's.sh"`), 127, "Windows (CRLF) line endings"},
+		{line(`bash -c 'cd sub; ./in.sh'`), 127, "sub/in.sh has Windows (CRLF) line endings"},
 		{line("./no-x.sh"), 126, "chmod +x no-x.sh"},
 		{line("./no-x.sh || true"), 0, ""},
 		{line("sh no-x.sh"), 1, ""},
 		{[]string{"good.sh"}, 127, "write ./good.sh"},
-		{[]string{"./plain.sh"}, 126, "doesn't begin with #!"},
+		{[]string{"./plain.sh"}, 126, "doesn't start with a shebang"},
 		{line("./plain.sh"), 1, ""},
-		{[]string{"./env.py"}, 127, "interpreter python0, which the image doesn't have"},
+		{[]string{"./env.py"}, 127, "interpreter python0, which isn't in the image"},
 		{[]string{"./path.py"}, 126, "interpreter /opt/python0,"},
-		{[]string{"./mac"}, 126, "no program for Linux"},
-		{[]string{"./foreign"}, 126, "a program for ppc64le"},
-		{[]string{"./musl"}, 126, "needs the loader /lib"},
+		{[]string{"./mac"}, 126, "isn't a Linux executable"},
+		{[]string{"./foreign"}, 126, "built for ppc64le"},
+		{[]string{"./musl"}, 126, "loader /lib"},
 	} {
 		if got := Explain(test.command, test.code); !strings.Contains(got, test.want) || test.want == "" && got != "" {
 			t.Errorf("%q with exit code %d: %q, want %q", test.command, test.code, got, test.want)
 		}
 	}
-	_, advice, _ := strings.Cut(Explain([]string{"./it's.sh"}, 126), "convert the file with ")
+	_, advice, _ := strings.Cut(Explain([]string{"./it's.sh"}, 126), "To convert it: ")
 	if output, err := exec.Command("sh", "-c", advice).CombinedOutput(); err != nil || advice == "" || Explain([]string{"./it's.sh"}, 126) != "" {
 		t.Errorf("the advice %q doesn't help: %s, %v", advice, output, err)
 	}

@@ -61,14 +61,14 @@ func TestArchiveBounds(t *testing.T) {
 	}{
 		{name: "good", headers: append(files(zeros), tar.Header{Typeflag: tar.TypeDir, Name: "./blobs/"}), index: index, stored: 1},
 		{name: "padded", headers: files(zeros), index: index, after: 64 << 10, stored: 1},
-		{name: "goes on", headers: files(zeros), index: index, after: 2 * (1 << 20), want: "after its end mark", stored: 1},
+		{name: "goes on", headers: files(zeros), index: index, after: 2 * (1 << 20), want: "trailing data", stored: 1},
 		{name: "many entries", headers: files(many...), index: index, want: "entries", stored: maxEntries - 2},
 		{name: "link", headers: append(files(), tar.Header{Typeflag: tar.TypeLink, Name: zeros, Linkname: "x"}), index: index, want: "only links between layers"},
 		{name: "other file", headers: files("blobs/sha256/0"), index: index, want: "isn't part of an image"},
 		{name: "long name", headers: files(strings.Repeat("n", 4000)), index: index, want: "docker export"},
-		{name: "large index", headers: files(), index: index + strings.Repeat(" ", MaxDocument), want: "any image needs"},
+		{name: "large index", headers: files(), index: index + strings.Repeat(" ", MaxDocument), want: "is too large"},
 		{name: "index of many elements", headers: files(), index: `{"manifests":[` + strings.Repeat("{},", maxElements+1) + `{}]}`, want: "elements"},
-		{name: "large manifest.json", headers: files("manifest.json"), index: index, other: strings.Repeat(" ", MaxDocument+1), want: "any image needs"},
+		{name: "large manifest.json", headers: files("manifest.json"), index: index, other: strings.Repeat(" ", MaxDocument+1), want: "is too large"},
 		{name: "two indexes", headers: files("./index.json"), index: index, want: "twice"},
 		{name: "more than may be", headers: files(zeros), index: index, other: strings.Repeat(" ", 4*(1<<20)), want: "one import may take"},
 	} {
@@ -114,12 +114,12 @@ func TestArchiveNames(t *testing.T) {
 		{entry("a:1") + "," + entry("b:1"), "", ""},
 		{entry("a:1"), "b:1", ""},
 		{entry("a@" + sum), "", ""},
-		{entry("a") + "," + entry("docker.io/library/a:latest"), "", "more than one image"},
+		{entry("a") + "," + entry("docker.io/library/a:latest"), "", "multiple images named"},
 		{entry("a:1") + "," + entry("b:1"), "c:1", ""}, // the same image twice
-		{entry("a:1") + "," + strings.Replace(entry("b:1"), sum, "sha256:"+strings.Repeat("0", 64), 1), "c:1", "leave out the name"},
-		{entry("Evil/x:1"), "", "can't be the name"},
-		{entry(""), "", "without a name"},
-		{entry("a"), "a@sha256:" + strings.Repeat("0", 64), "not that of its name"},
+		{entry("a:1") + "," + strings.Replace(entry("b:1"), sum, "sha256:"+strings.Repeat("0", 64), 1), "c:1", "Omit --name"},
+		{entry("Evil/x:1"), "", "bad image name"},
+		{entry(""), "", "unnamed image"},
+		{entry("a"), "a@sha256:" + strings.Repeat("0", 64), "doesn't match the digest in its name"},
 		{"", "", "0 images"},
 	} {
 		content := map[string]string{"oci-layout": `{"imageLayoutVersion":"1.0.0"}`, "index.json": `{"manifests":[` + test.manifests + `]}`}

@@ -238,7 +238,7 @@ func TestRepairGoesOn(t *testing.T) {
 	plain := attach(t, n, "plain")
 	defer openUDP(t, "", at("0.0.0.0", DefaultGangPort)).Close()
 	mustRun(t, "ip", "link", "del", "btest0")
-	if _, err := n.Repair(t.Context()); strings.Count(fmt.Sprint(err), "uses the UDP port") != 2 {
+	if _, err := n.Repair(t.Context()); strings.Count(fmt.Sprint(err), "gang UDP port") != 2 {
 		t.Fatalf("Repair: %v, want an error for each member", err)
 	}
 	reaches(t, "", at(plain.Address, 80), "plain")
@@ -291,11 +291,11 @@ func TestGangRepair(t *testing.T) {
 	for _, test := range []struct{ ns, harm, want string }{
 		{"", "nft flush ruleset", "nftables table"},
 		{"", "iptables -F INPUT", "iptables chain BERTH-IN-btest0"},
-		{"", "ip link set btest0 down", "interface of vni1"},
-		{"", "ip link del btest0", "interface of vni1"},
-		{first.NetNS, "ip link del eth0", "interface of vni1"},
-		{first.NetNS, "ip link set eth0 down", "interface of vni1"},
-		{first.NetNS, "ip link del member2", "interface of vni"},
+		{"", "ip link set btest0 down", "interface for vni1"},
+		{"", "ip link del btest0", "interface for vni1"},
+		{first.NetNS, "ip link del eth0", "interface for vni1"},
+		{first.NetNS, "ip link set eth0 down", "interface for vni1"},
+		{first.NetNS, "ip link del member2", "interface for vni"},
 	} {
 		shell(t, test.ns, test.harm)
 		if missing, err := n.Repair(t.Context()); err != nil || !strings.Contains(strings.Join(missing, "\n"), test.want) {
@@ -341,29 +341,29 @@ func TestGangRefused(t *testing.T) {
 		}
 	}
 	for text, change := range map[string]func(*runtime.GangSpec){
-		"rank 2":          func(g *runtime.GangSpec) { g.Rank = 2 },
-		"at most 126":     func(g *runtime.GangSpec) { g.Ranks = newGang("big", 1, slices.Repeat([]string{thisHost}, 127)...) },
-		"want a host":     func(g *runtime.GangSpec) { g.Ranks[1].Name = "a\n10.0.0.1 pypi.org" },
-		"VNI 0":           func(g *runtime.GangSpec) { g.Ranks[1].VNI = 0 },
-		"VNI 1 of":        func(g *runtime.GangSpec) { g.Ranks[1].VNI = 1 },
-		"VNI 16777216":    func(g *runtime.GangSpec) { g.Ranks[1].VNI = 1 << 24 },
-		"127.0.0.1: set":  func(g *runtime.GangSpec) { g.Ranks[1].Host = mustAddr("127.0.0.1") },
-		"224.0.0.1: set":  func(g *runtime.GangSpec) { g.Ranks[1].Host = mustAddr("224.0.0.1") },
-		"10.89.0.2: set":  func(g *runtime.GangSpec) { g.Ranks[1].Host = mustAddr("10.89.0.2") },
-		"fd00::1: set":    func(g *runtime.GangSpec) { g.Ranks[1].Host = mustAddr("fd00::1") },
-		"invalid IP: set": func(g *runtime.GangSpec) { g.Ranks[1] = runtime.GangRank{Name: "a", VNI: 2} },
+		"rank 2":              func(g *runtime.GangSpec) { g.Rank = 2 },
+		"max size 126":        func(g *runtime.GangSpec) { g.Ranks = newGang("big", 1, slices.Repeat([]string{thisHost}, 127)...) },
+		"must be a host name": func(g *runtime.GangSpec) { g.Ranks[1].Name = "a\n10.0.0.1 pypi.org" },
+		"VNI 0":               func(g *runtime.GangSpec) { g.Ranks[1].VNI = 0 },
+		"VNI 1 for":           func(g *runtime.GangSpec) { g.Ranks[1].VNI = 1 },
+		"VNI 16777216":        func(g *runtime.GangSpec) { g.Ranks[1].VNI = 1 << 24 },
+		"127.0.0.1, which":    func(g *runtime.GangSpec) { g.Ranks[1].Host = mustAddr("127.0.0.1") },
+		"224.0.0.1: set":      func(g *runtime.GangSpec) { g.Ranks[1].Host = mustAddr("224.0.0.1") },
+		"10.89.0.2: set":      func(g *runtime.GangSpec) { g.Ranks[1].Host = mustAddr("10.89.0.2") },
+		"fd00::1: set":        func(g *runtime.GangSpec) { g.Ranks[1].Host = mustAddr("fd00::1") },
+		"invalid IP: set":     func(g *runtime.GangSpec) { g.Ranks[1] = runtime.GangRank{Name: "a", VNI: 2} },
 	} {
 		spec := rankSpec(newGang("train", 1, thisHost, otherHost), 0)
 		change(spec.Gang)
 		wantError(spec, runtime.ErrInvalid, text)
 	}
 	ranks := newGang("train", 1, thisHost, otherHost)
-	wantError(rankSpec(ranks, 1), runtime.ErrUnavailable, "this node has no address "+otherHost)
+	wantError(rankSpec(ranks, 1), runtime.ErrUnavailable, otherHost+" isn't assigned to this node")
 	squatter, err := net.ListenPacket("udp4", at("0.0.0.0", DefaultGangPort))
 	if err != nil {
 		t.Fatal(err)
 	}
-	wantError(rankSpec(ranks, 0), runtime.ErrUnavailable, "uses the UDP port 7182")
+	wantError(rankSpec(ranks, 0), runtime.ErrUnavailable, "UDP port 7182 is used")
 	squatter.Close()
 	shell(t, "", "ip link add foreign type vxlan id 1 dstport 7182")
 	wantError(rankSpec(ranks, 0), runtime.ErrUnavailable, "its own network.gang_port")
@@ -377,7 +377,7 @@ func TestGangRefused(t *testing.T) {
 	}
 	twin := rankSpec(ranks, 63)
 	twin.ID = "twin"
-	wantError(twin, runtime.ErrUnavailable, "vni64 still has the VNI 64")
+	wantError(twin, runtime.ErrUnavailable, "vni64 is still using VNI 64")
 }
 
 func TestGangMTU(t *testing.T) {

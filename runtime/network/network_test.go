@@ -129,9 +129,9 @@ func TestResolvConf(t *testing.T) {
 		{"on this node", "nameserver " + uplinkAddress + "\n", "", []string{"8.8.8.8"}, "nameserver 8.8.8.8\n", 1},
 		{"metadata service", "nameserver " + metadata + "\n", "", []string{"8.8.8.8"}, "nameserver " + metadata + "\n", 1},
 		{"denied", "nameserver " + deniedServer + "\n", "nameserver " + deniedServer + "\n", nil,
-			"# This node names no DNS server that containers can reach; see network.dns of berthd.\n", 0},
+			"# No DNS server on this node is reachable from containers. See network.dns in berthd.toml.\n", 0},
 		{"IPv6 only", "nameserver 2001:db8::1\n", "", nil,
-			"# This node names no DNS server that containers can reach; see network.dns of berthd.\n", 0},
+			"# No DNS server on this node is reachable from containers. See network.dns in berthd.toml.\n", 0},
 	} {
 		t.Run(test.name, func(t *testing.T) {
 			n := newNetworks(t, func(c *Config) { c.DNS = test.dns })
@@ -219,7 +219,7 @@ func TestCheck(t *testing.T) {
 		t.Cleanup(func() { mustRun(t, "iptables", "-P", "FORWARD", "ACCEPT") })
 		warnings, err := n.Check(t.Context())
 		found := strings.Join(warnings, "\n")
-		if err != nil || !strings.Contains(found, "forwarded of nftables table inet site") || strings.Contains(found, "FORWARD") {
+		if err != nil || !strings.Contains(found, "chain forwarded in table inet site") || strings.Contains(found, "FORWARD") {
 			t.Errorf("Check: %q, %v", warnings, err)
 		}
 	})

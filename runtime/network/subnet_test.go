@@ -99,7 +99,7 @@ func TestOverlapAppearsLater(t *testing.T) {
 	if _, err := n.Repair(t.Context()); err != nil {
 		t.Fatal(err)
 	}
-	if got := n.SubnetProblem(); !strings.Contains(got, "10.89.0.0/24, which this node reaches by vpn0: berthd changes to 10.189.0.0/16") {
+	if got := n.SubnetProblem(); !strings.Contains(got, "10.89.0.0/24 (reached via vpn0). berthd will switch to 10.189.0.0/16") {
 		t.Errorf("problem: %q", got)
 	}
 	b := attach(t, n, "b")
@@ -117,9 +117,9 @@ func TestOverlapAppearsLater(t *testing.T) {
 
 func TestSubnetOfOperatorStays(t *testing.T) {
 	for route, want := range map[string]string{
-		"10.89.0.0/24":        "overlaps with 10.89.0.0/24, which this node reaches by vpn0: set network.subnet",
-		"10.0.0.0/8 table 52": "overlaps with 10.0.0.0/8, which this node reaches by vpn0 (routing table 52): set network.subnet",
-		"default table 52":    "vpn0 (routing table 52): exclude 10.89.0.0/24 from this VPN",
+		"10.89.0.0/24":        "overlaps 10.89.0.0/24 (reached via vpn0). Set network.subnet",
+		"10.0.0.0/8 table 52": "overlaps 10.0.0.0/8 (reached via vpn0, routing table 52). Set network.subnet",
+		"default table 52":    "vpn0, routing table 52: runtime unavailable. Exclude 10.89.0.0/24 from the VPN",
 		"10.0.0.0/8 table 53": "", // no rule leads to this table
 	} {
 		t.Run(route, func(t *testing.T) {
@@ -136,12 +136,12 @@ func TestSubnetOfOperatorStays(t *testing.T) {
 }
 
 func TestOverlapWithGangsIsTold(t *testing.T) {
-	if got := newNetworks(t, func(c *Config) { c.Subnet = "198.18.0.0/16" }).GangSubnetProblem(); !strings.HasPrefix(got, "no gang can start") {
+	if got := newNetworks(t, func(c *Config) { c.Subnet = "198.18.0.0/16" }).GangSubnetProblem(); !strings.HasPrefix(got, "gangs can't start") {
 		t.Errorf("with the subnet of gangs: %q", got)
 	}
 	addVPN(t, "198.18.0.0/16 table 52")
 	if got := newChoosing(t, func(*Config) {}).GangSubnetProblem(); !strings.Contains(got,
-		"198.18.0.0/25, overlaps with 198.18.0.0/16, which this node reaches by vpn0") {
+		"198.18.0.0/25 overlaps 198.18.0.0/16 (reached via vpn0") {
 		t.Errorf("with a route: %q", got)
 	}
 }

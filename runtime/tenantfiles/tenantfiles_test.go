@@ -76,7 +76,7 @@ func TestReadFile(t *testing.T) {
 		}
 	}
 	for name, says := range map[string]string{
-		"/huge": "more than 8 bytes", "/dir": "isn't a regular file", "/pipe": "isn't a regular file", "/link-to-pipe": "isn't a regular file",
+		"/huge": "max 8 bytes", "/dir": "isn't a regular file", "/pipe": "isn't a regular file", "/link-to-pipe": "isn't a regular file",
 		"/top": "isn't a regular file", "/loop": "too many levels",
 	} {
 		if got, err := ReadFile(root, name, 8); err == nil || errors.Is(err, fs.ErrNotExist) || !strings.Contains(err.Error(), says) {

@@ -65,15 +65,15 @@ func TestHostileFileSystemIsRefused(t *testing.T) {
 		"feature verity":                       "features",
 		"ssv journal_dev 0x801":                "journal",
 		"ssv journal_uuid " + uuid:             "journal",
-		"ssv errors 3":                         "reaction to errors",
+		"ssv errors 3":                         "error behavior",
 		"ssv mount_opts errors=panic":          "mount options",
 		"ssv default_mount_opts 1":             "mount options",
 		"ssv volume_name rootfs":               "label",
 		"ssv uuid " + uuid:                     "UUID",
-		"ssv blocks_count 2049":                "larger than its file",
+		"ssv blocks_count 2049":                "larger than its image file",
 		"jo; jw -b 0 " + dir + "/blocks; jc":   "mount options", // the journal replaces the superblock
 		"mkdir data; mkdir root; ln root data": "e2fsck",
-		"rm .berth-volume":                     "isn't a volume",
+		"rm .berth-volume":                     "isn't a berth volume",
 		"mkdir data; ln .berth-volume data/x":  "is a link", // with a link count of 1
 	} {
 		forge(attack)
@@ -130,7 +130,7 @@ func TestNameThatExistsTwiceIsRefused(t *testing.T) {
 	sum := crc32.Checksum(slices.Concat(image[1128:1144], []byte{2, 0, 0, 0, 0, 0, 0, 0}, block[:4084]), crc32.MakeTable(crc32.Castagnoli))
 	binary.LittleEndian.PutUint32(block[4092:], ^sum)
 	must(t, os.WriteFile(f.image("vol"), image, 0o600))
-	wantRefusal(t, "data twice", f.sendTo(f, "vol"), "two entries with the same name")
+	wantRefusal(t, "data twice", f.sendTo(f, "vol"), "duplicate entries")
 }
 
 // plantTool replaces a program, as a disk could that exploits one of its bugs. The program reports what it can reach,

@@ -93,7 +93,7 @@ func TestWithoutTools(t *testing.T) {
 	err := f.tryMount("vol")
 	if err == nil || errors.Is(err, runtime.ErrCorrupt) {
 		t.Errorf("Mount without mkfs.ext4: %v", err)
-	} else if want := "volume vol: create: mkfs.ext4 isn't on this node: install the package e2fsprogs"; err.Error() != want {
+	} else if want := "volume vol: create: mkfs.ext4 isn't installed on this node (install the e2fsprogs package)"; err.Error() != want {
 		t.Errorf("Mount without mkfs.ext4: %v, want %s", err, want)
 	}
 	f.mustMount("old", 16)

@@ -9,7 +9,7 @@ import (
 	"berth/state/memdb"
 )
 
-// An array is one job with many members, and can have one budget for all of them. Each active member reserves money in
+// An array is one job with many tasks, and can have one budget for all of them. Each active task reserves money in
 // advance for some run time (a grant), and ends when the budget pays for no further grant.
 
 // ArrayAccount is the money of all tasks of an array, in micro-USD. An account exists without a budget as well, for a
@@ -59,12 +59,12 @@ func (b *Books) budgetsOf(workspace, user, array string) []budget {
 	return append(slices.Clip(budgets), budget{budgetKind: arrayKind, limit: *inst.Budget, workspace: workspace, array: inst})
 }
 
-// minPortionMS is the shortest time to which limitToPortion cuts a grant. A member ends if no leader renews its grant, so the
+// minPortionMS is the shortest time to which limitToPortion cuts a grant. A task ends if no leader renews its grant, so the
 // grant must outlast a restart of the servers.
 const minPortionMS = int64(10 * time.Minute / time.Millisecond)
 
-// limitToPortion returns the end of a grant, shortened to the member's share of the array's unspent money. Otherwise the
-// first members would reserve the whole budget, and GPUs would stay idle. lifetime is the present age of the run, and end
+// limitToPortion returns the end of a grant, shortened to the task's portion of the array's unspent money. Otherwise the
+// first tasks would reserve the whole budget, and GPUs would stay idle. lifetime is the present age of the run, and end
 // is the age at which the grant would end, both in ms. For a run outside of an array with a budget, the result is end.
 func (b *Books) limitToPortion(m *Meter, lifetime, end int64) int64 {
 	if m.Array == "" || m.Rate == 0 {
@@ -82,7 +82,7 @@ func (b *Books) limitToPortion(m *Meter, lifetime, end int64) int64 {
 }
 
 // firstGrantMS returns the time that a budget must pay for a start. While tasks of an array have reserved money, the
-// next member needs minPortionMS or its max duration: with less, its grant could end
+// next task needs minPortionMS or its max duration: with less, its grant could end
 // although most of the budget is unspent.
 func (l *budget) firstGrantMS(b *Books, minGrantMS int64) int64 {
 	if l.array == nil || b.openArrayAccount(l.array.ID).Reserved == 0 {

@@ -83,7 +83,7 @@ func TestSnapshotFails(t *testing.T) {
 	if left := s.RunOnce(now); left != retryInterval {
 		t.Errorf("it is tried again in %s", left)
 	}
-	if w := s.Warnings(); len(w) != 1 || !strings.Contains(w[0], "there is no snapshot yet") {
+	if w := s.Warnings(); len(w) != 1 || !strings.Contains(w[0], "no snapshots yet") {
 		t.Errorf("warnings: %q", w)
 	}
 	if err := os.Remove(dir); err != nil {

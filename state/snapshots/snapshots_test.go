@@ -136,10 +136,10 @@ func TestRestoreBrokenOff(t *testing.T) {
 		keys    string
 		want    string
 	}{
-		"of another cluster": {cluster: other, file: bytes.NewReader(file), want: "which isn't empty: restore it into a new cluster"},
-		"without the key":    {file: bytes.NewReader(file), keys: "k2", want: "sealed with key k1, which /data/secret.key doesn't have"},
-		"cut off":            {file: bytes.NewReader(file[:len(file)-1]), want: "the file ends after"},
-		"longer":             {file: io.MultiReader(bytes.NewReader(file), strings.NewReader("x")), want: "more data than the header says"},
+		"of another cluster": {cluster: other, file: bytes.NewReader(file), want: "into non-empty cluster"},
+		"without the key":    {file: bytes.NewReader(file), keys: "k2", want: "key k1, which isn't in /data/secret.key"},
+		"cut off":            {file: bytes.NewReader(file[:len(file)-1]), want: "truncated after"},
+		"longer":             {file: io.MultiReader(bytes.NewReader(file), strings.NewReader("x")), want: "trailing data"},
 		"sender gone":        {file: io.MultiReader(bytes.NewReader(file[:len(file)-1]), iotest.ErrReader(io.ErrUnexpectedEOF)), want: "unexpected EOF"},
 		"leader gone": {file: bytes.NewReader(file), want: "no leader", refuse: func(cmd state.Command) error {
 			if _, commits := cmd.(*state.RestoreSnapshot); commits {
@@ -204,14 +204,14 @@ func TestDamagedFile(t *testing.T) {
 	}
 	const negative = snapshotfile.FileType + "1\n" + `{"bytes":-1}` + "\n"
 	for name, test := range map[string]struct{ file, want string }{
-		"empty":         {"", "the file is empty"},
-		"foreign":       {"PK\x03\x04 some archive", "not a snapshot of berth"},
-		"newer":         {snapshotfile.FileType + "2\n{}\n", "use a newer berth"},
-		"cut off":       {string(file[:len(file)-7]), "bytes of the state"},
-		"endless":       {snapshotfile.FileType + "1\n" + strings.Repeat("x", snapshotfile.MaxHeaderLine), "the header has no end"},
-		"negative size": {fmt.Sprintf("%s%x\n", negative, sha256.Sum256([]byte(negative))), "the state is damaged"},
-		"head":          {string(file[:90]), "within the header"},
-		"longer":        {string(file) + "x", "more data than the header says"},
+		"empty":         {"", "file is empty"},
+		"foreign":       {"PK\x03\x04 some archive", "not a berth snapshot"},
+		"newer":         {snapshotfile.FileType + "2\n{}\n", "Upgrade berth"},
+		"cut off":       {string(file[:len(file)-7]), "truncated after"},
+		"endless":       {snapshotfile.FileType + "1\n" + strings.Repeat("x", snapshotfile.MaxHeaderLine), "header is too long"},
+		"negative size": {fmt.Sprintf("%s%x\n", negative, sha256.Sum256([]byte(negative))), "file: checksum mismatch"},
+		"head":          {string(file[:90]), "header is truncated"},
+		"longer":        {string(file) + "x", "trailing data"},
 	} {
 		if _, err := snapshotfile.Verify(strings.NewReader(test.file)); err == nil || !strings.Contains(err.Error(), test.want) {
 			t.Errorf("%s: %v, want %q", name, err, test.want)

@@ -24,7 +24,7 @@ func TestNewerSnapshot(t *testing.T) {
 	file := append(fmt.Appendf(header, "%x\n", sha256.Sum256(header)), lines[3]...)
 	before := c.store.View().Index()
 	_, err := Restore(t.Context(), c, admin, bytes.NewReader(file))
-	want := fmt.Sprintf("the snapshot is from berthd v0.%d.0 and has cluster version 99, but this version reads up to cluster version %d",
+	want := fmt.Sprintf("the snapshot was written by berthd v0.%d.0 (cluster version 99), but this berthd only supports up to cluster version %d",
 		state.Version, state.Version)
 	if err == nil || !strings.Contains(err.Error(), want) || c.store.View().Index() != before {
 		t.Errorf("%v; index %d after %d", err, c.store.View().Index(), before)

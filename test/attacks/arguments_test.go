@@ -97,7 +97,7 @@ func TestJoinLines(t *testing.T) {
 	shell := exec.CommandContext(t.Context(), "sh")
 	shell.Stdin = strings.NewReader(text[from : to+len("\nEND\n")])
 	shell.Env = append(os.Environ(), "PATH="+filepath.Dir(daemon.Binary("berthd"))+":"+os.Getenv("PATH"), "BERTH_DATA_DIR="+t.TempDir(), "BERTH_NAME=host-2")
-	if out, err := shell.CombinedOutput(); err != nil || !strings.Contains(string(out), "This machine is now a worker") {
+	if out, err := shell.CombinedOutput(); err != nil || !strings.Contains(string(out), "Joined cluster berth as a worker") {
 		t.Errorf("the shell says %s: %v", out, err)
 	}
 	if said := d.Run("admin", "cluster", "token", "ls"); !strings.Contains(said, "host-2 from 127.0.0.1") {

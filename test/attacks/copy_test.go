@@ -122,7 +122,7 @@ func keyOfNeighbour(t *testing.T, d *daemon.Daemon) {
 	// The last line that the administrator sees is what the neighbour runs.
 	lines := strings.Split(strings.TrimSpace(d.Run("member", "add", "nobody", "--key")), "\n")
 	for _, step := range []struct{ line, want string }{
-		{lines[len(lines)-1] + " --socket " + socket, "logged in to cluster"},
+		{lines[len(lines)-1] + " --socket " + socket, "Logged in to cluster"},
 		{"stat -c %a .config/berth/config.toml", "600"},
 		{"berth status", "Cluster"},
 		{"berth up mine --template shell --image " + daemon.ImageName + " --cpus 0.5 --memory 128MiB --storage 64MiB", "mine is running"},

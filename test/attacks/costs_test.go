@@ -32,10 +32,10 @@ func TestReportedCosts(t *testing.T) {
 	} else if step, err := ann.StartStep(t.Context(), run.ID, 1); err != nil || step.Decision.Outcome != "ALLOW" {
 		t.Errorf("a step of a colleague: %+v, %v", step, err)
 	}
-	if events := d.Run("events", "--last", "0"); !strings.Contains(events, "user eve has reported that a step") {
+	if events := d.Run("events", "--last", "0"); !strings.Contains(events, "rejected cost report from eve") {
 		t.Errorf("no event names the member:\n%s", events)
 	}
-	if status := d.Run("status"); !strings.Contains(status, "costs of external runs that were refused today") {
+	if status := d.Run("status"); !strings.Contains(status, "from external runs today as too high") {
 		t.Errorf("berth status doesn't warn:\n%s", status)
 	}
 

@@ -37,7 +37,7 @@ func TestEndlessOutput(t *testing.T) {
 	d.Eventually("the log explains the limit", func(ctx context.Context) error {
 		var out bytes.Buffer
 		err := d.Client.Logs(ctx, "loud", client.LogOptions{}, &out)
-		if err == nil && !strings.Contains(out.String(), "berth: the output exceeds 1 MiB per second") {
+		if err == nil && !strings.Contains(out.String(), "berth: output exceeds 1 MiB/s") {
 			err = fmt.Errorf("the log has %d bytes", out.Len())
 		}
 		return err
@@ -172,7 +172,7 @@ func TestFullHostDisk(t *testing.T) {
 		}
 		return nil
 	})
-	if events := d.Run("events", "--last", "0"); !strings.Contains(events, "disk of the volumes") {
+	if events := d.Run("events", "--last", "0"); !strings.Contains(events, "volume disk") {
 		t.Errorf("no event tells of the full disk:\n%s", events)
 	}
 	if err := os.Remove(filler); err != nil {

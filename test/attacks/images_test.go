@@ -249,7 +249,7 @@ func lieAsWorker(t *testing.T, d *daemon.Daemon, bob *client.Client) {
 	d.WaitFor("honest", "running")
 	d.Eventually("the import is refused", func(ctx context.Context) error {
 		_, err := d.Client.ImportImage(ctx, bytes.NewReader(daemon.Archive()), client.ImportOptions{Node: "rogue"}, nil)
-		if err == nil || !strings.Contains(err.Error(), "check the node") {
+		if err == nil || !strings.Contains(err.Error(), "reported a successful import, but") {
 			return fmt.Errorf("the import gives %w", err)
 		}
 		return nil

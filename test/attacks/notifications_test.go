@@ -114,28 +114,28 @@ func TestNotifications(t *testing.T) {
 		return string(out)
 	}
 
-	added := berth("anna", "", "other users of this machine can see", "notify", "add", web.URL+"/"+hidden, "--on", "ended,failed,ends-soon,budget,idle")
+	added := berth("anna", "", "visible to other users", "notify", "add", web.URL+"/"+hidden, "--on", "ended,failed,ends-soon,budget,idle")
 	_, signingSecret, _ := strings.Cut(added, "whsec_")
 	signingSecret, _, _ = strings.Cut(signingSecret, "\n")
 	berth("anna", "", "mailto (anna@lab.org)", "notify", "add", "mailto:anna@lab.org")
 	berth("anna", "smtp://"+smtp+"?from=me@lab.org&to=own@lab.org&x="+hidden+"\n", "smtp (own@lab.org)", "notify", "add")
-	berth("anna", "", "smtp (own@lab.org) has accepted the test message\n<nil>", "notify", "test")
-	berth("anna", web.URL+"/down-"+hidden, "gets: ended", "notify", "add", "--name", "down")
-	berth("anna", "", "status 503 Service Unavailable\nexit status 1", "notify", "test", "down")
-	berth("anna", "", "status 503", "notify", "ls")
-	berth("anna", "", "your notification target down fails", "status")
+	berth("anna", "", "delivered to smtp (own@lab.org)\n<nil>", "notify", "test")
+	berth("anna", web.URL+"/down-"+hidden, "subscribed to: ended", "notify", "add", "--name", "down")
+	berth("anna", "", "returned 503 Service Unavailable\nexit status 1", "notify", "test", "down")
+	berth("anna", "", "returned 503", "notify", "ls")
+	berth("anna", "", "notification target down has been failing", "status")
 
-	berth("eve", "", "private or local", "notify", "add", "http://169.254.169.254/"+hidden)
-	berth("eve", "", "only cluster admins", "notify", "add", "mailto:eve@lab.org", "--on", "nodes")
-	berth("eve", "", "names of targets", "notify", "rm", web.URL+"/"+hidden)
-	berth("eve", "", "no notification target", "notify", "rm", daemon.RunJSON[[]model.NotificationTarget](d, "notify", "ls")[0].ID)
-	berth("eve", "", "gets: ended", "notify", "add", "mailto:eve@lab.org")
+	berth("eve", "", "private, local", "notify", "add", "http://169.254.169.254/"+hidden)
+	berth("eve", "", "require cluster admin", "notify", "add", "mailto:eve@lab.org", "--on", "nodes")
+	berth("eve", "", "expected a target name", "notify", "rm", web.URL+"/"+hidden)
+	berth("eve", "", "not found", "notify", "rm", daemon.RunJSON[[]model.NotificationTarget](d, "notify", "ls")[0].ID)
+	berth("eve", "", "subscribed to: ended", "notify", "add", "mailto:eve@lab.org")
 
 	job := []string{"run", "-d", "--image", daemon.ImageName, "--cpus", "0.2", "--memory", "64MiB", "--storage", "64MiB", "-e", "A=ostrich"}
 	berth("anna", "", "<nil>", append(job, "train", "--", "/bin/sh", "-c", "echo ostrich; exit 3")...)
 	berth("anna", "", "<nil>", append(job, "typo", "--", "/ostrich")...)
 	d.Eventually("the notifications arrive", func(context.Context) error {
-		for _, want := range []string{"job train has failed", "exit code 3", "berth logs train", "job typo has failed"} {
+		for _, want := range []string{"job train failed", "exit code 3", "berth logs train", "job typo failed"} {
 			if !strings.Contains(hook.text(), want) || strings.Count(mails(), want) < 2 {
 				return fmt.Errorf("%q is missing in:\n%s\n%s", want, hook.text(), mails())
 			}

@@ -131,7 +131,7 @@ func TestAdminEndsNoWorkspace(t *testing.T) {
 	}
 	_, archiveErr := adam.Workspaces.Do(ctx, "team", "archive")
 	for _, err := range []error{archiveErr, adam.Workspaces.Delete(ctx, "team")} {
-		if model.CodeOf(err) != model.CodeDenied || !strings.Contains(err.Error(), "only owners of the workspace") {
+		if model.CodeOf(err) != model.CodeDenied || !strings.Contains(err.Error(), "only a workspace owner") {
 			t.Errorf("an admin ends a workspace: %v", err)
 		}
 	}

@@ -346,6 +346,15 @@ func (d *Daemon) RunFailing(args ...string) string {
 	if !errors.As(err, &exit) || exit.ExitCode() != 1 {
 		d.T.Fatalf("berthd ended with %v, not with exit code 1:\n%s", err, out)
 	}
-	lines := strings.Split(strings.TrimSpace(string(out)), "\n")
-	return lines[len(lines)-1]
+	return FinalError(string(out))
+}
+
+// FinalError returns the error and advice that berthd printed on exit, without the log lines before them.
+func FinalError(output string) string {
+	const prefix = "\nberthd: "
+	at := strings.LastIndex("\n"+output, prefix)
+	if at < 0 {
+		return ""
+	}
+	return strings.TrimSpace(output[at:])
 }

@@ -19,9 +19,9 @@ lab=$!
 trap 'kill $lab 2>/dev/null || true' EXIT
 said=""
 while read -r -u $output line && [[ $line != "export BERTH_ADDR="* ]]; do said+=$line$'\n'; done
-[[ -n $line ]] || { printf '%sdemo: FAILED: the made-up lab has not started\n' "$said" >&2; exit 1; }
+[[ -n $line ]] || { printf '%sdemo: FAILED: the demo lab didn't start\n' "$said" >&2; exit 1; }
 eval "$line"
-printf '\n== a made-up lab with three simulated hosts\n   $ berth admin node ls; berth queue\n'
+printf '\n== a demo lab with three simulated nodes\n   $ berth admin node ls; berth queue\n'
 { bin/berth admin node ls && bin/berth queue; } | sed 's/^/   /'
 tell_left_out
-echo "demo: to see the web page of the made-up lab, run: bin/berthd run --demo"
+echo "demo: to see the demo lab in the web UI, run: bin/berthd run --demo"

@@ -56,7 +56,7 @@ func TestSocketPathHoldsAFile(t *testing.T) {
 	if err := os.WriteFile(d.Socket(), []byte("precious"), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	wantText(t, d.RunFailing(), d.Socket(), "another file")
+	wantText(t, d.RunFailing(), d.Socket(), "isn't a socket")
 	if raw, _ := os.ReadFile(d.Socket()); string(raw) != "precious" {
 		t.Error("the file is gone")
 	}
@@ -76,7 +76,7 @@ func TestNoContainerd(t *testing.T) {
 	if err == nil {
 		t.Fatalf("berthd ran without containerd:\n%s", out)
 	}
-	wantText(t, string(out), "containerd is missing", "make build")
+	wantText(t, string(out), "can't find containerd", "make build")
 }
 
 // TestTornRaftLog checks that berthd refuses a damaged Raft log and doesn't change the file, so
@@ -122,14 +122,14 @@ func TestSimulationLimits(t *testing.T) {
 	t.Parallel()
 	d := newDaemon(t)
 	wantText(t, d.RunFailing("--simulate-gpus", "B9000:2"), "B9000", "A100-SXM4-80GB")
-	wantText(t, d.RunFailing("--simulate-gpus", "", "--node-cpu-milli", "9000000"), "9000 cores", "simulate_gpus")
+	wantText(t, d.RunFailing("--simulate-gpus", "", "--node-cpu-milli", "9000000"), "9000 CPUs", "simulate_gpus")
 	d.Args = []string{"--node-cpu-milli", "9000000"}
 	d.Up()
 	s, err := d.Client.Status(t.Context())
 	if err != nil {
 		t.Fatal(err)
 	}
-	wantText(t, fmt.Sprint(s.Warnings), "9000 cores")
+	wantText(t, fmt.Sprint(s.Warnings), "9000 CPUs")
 }
 
 func TestBadImages(t *testing.T) {
@@ -192,7 +192,7 @@ func TestBadInstances(t *testing.T) {
 	}{
 		{"unknown template", "none", nil, []string{"none"}},
 		{"missing variable", "asks", nil, []string{"port", "required"}},
-		{"wrong variable", "asks", map[string]string{"port": "many"}, []string{"port", "many", "whole number"}},
+		{"wrong variable", "asks", map[string]string{"port": "many"}, []string{"port", "many", "integer"}},
 		{"unknown variable", "asks", map[string]string{"port": "1", "colour": "red"}, []string{"colour", "port"}},
 		{"image missing", "absent", nil, []string{"nowhere:1", "berth image import"}},
 	} {

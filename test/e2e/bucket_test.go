@@ -52,7 +52,7 @@ func TestBucketAndKeyBringLabBack(t *testing.T) {
 	spare.Up()
 	anna.daemon = spare
 	anna.checkNotebook()
-	spare.awaitBerthOutput("makes no backups", "status")
+	spare.awaitBerthOutput("backups are paused", "status")
 	anna.inLab("rm", "lab", "tune", "queued", "--yes")
 	spare.Signal(syscall.SIGTERM)
 	equal(t, "the bucket after the rehearsal", list(), before)

@@ -231,7 +231,7 @@ func checkMetrics(t *testing.T, d *daemon) {
 	}
 	d.Eventually("the GPU reports metrics", func(context.Context) error {
 		said := d.Run("admin", "device", "get", uuid)
-		for _, want := range []string{"Readings", "temperature", "power", "utilization", "box"} {
+		for _, want := range []string{"Metrics", "temperature", "power", "utilization", "box"} {
 			if !strings.Contains(said, want) {
 				return fmt.Errorf("no %q in:\n%s", want, said)
 			}
@@ -357,7 +357,7 @@ func TestPullFromRegistry(t *testing.T) {
 	r = d.RunWithInput(labPassword, "admin", "registry", "login", l.host, "--username", "ada", "--password-stdin")
 	equal(t, "the exit code of the login", r.Code, 0)
 	r = d.RunWithInput("", "image", "pull", reference)
-	wantText(t, r.Stderr, reference+" ", " %, ", "of 2 layers")
+	wantText(t, r.Stderr, reference+" ", "%, ", "of 2 layers")
 	wantText(t, r.Stdout, "pulled", digest)
 	wantText(t, d.Run("image", "ls"), reference)
 	// The start of an instance pulls a missing image.

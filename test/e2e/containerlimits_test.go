@@ -10,5 +10,5 @@ func (d *daemon) checkContainerLimits() {
 	if r.Code == 0 {
 		d.T.Error("100 processes have started, want at most 64")
 	}
-	wantText(d.T, r.Stderr, "forks has failed: it reached its limit of 64 processes and threads")
+	wantText(d.T, r.Stderr, "forks failed: hit the process and thread limit (64)")
 }

@@ -14,6 +14,7 @@ import (
 
 	"berth/api/client"
 	"berth/model"
+	testdaemon "berth/test/daemon"
 	"berth/test/image/ociarchive"
 	"berth/test/tier"
 )
@@ -140,8 +141,7 @@ func TestFullDiskOfRaft(t *testing.T) {
 	if d.Cmd.ProcessState.Success() {
 		t.Errorf("berthd ended with %s", d.Cmd.ProcessState)
 	}
-	lines := strings.Split(strings.TrimSpace(d.Log()), "\n")
-	wantText(t, lines[len(lines)-1], "no space left on device", d.Data(), "Raft log", "start berthd again")
+	wantText(t, testdaemon.FinalError(d.Log()), "no space left on device", d.Data(), "Raft log", "restart berthd")
 	if pid(t, run) != before {
 		t.Error("the container ended with the daemon")
 	}
@@ -203,7 +203,7 @@ func fullOfImages(t *testing.T) {
 	if model.CodeOf(err) != model.CodeConflict {
 		t.Errorf("import: %v", err)
 	}
-	wantText(t, fmt.Sprint(err), "no space", own, "B free", "berth image rm")
+	wantText(t, fmt.Sprint(err), "not enough disk space", own, "B free", "berth image rm")
 
 	large, _ := l.push("team/large", "1", demo(t, "amd64", fileLayer(t, "opt/noise", noise)))
 	_, err = d.Client.PullImage(t.Context(), model.PullImageRequest{Reference: large}, nil)
@@ -236,5 +236,5 @@ func bomb(t *testing.T) {
 	if err := d.fromLab("bomb", large); err != nil {
 		t.Fatal(err)
 	}
-	wantText(t, d.WaitStatus("bomb", model.StatusFailed, "image_invalid").Message, large, "unpacked", "1073741824 bytes")
+	wantText(t, d.WaitStatus("bomb", model.StatusFailed, "image_invalid").Message, large, "unpacked", "(1 GiB)")
 }

@@ -26,7 +26,7 @@ func TestEnvironment(t *testing.T) {
 
 	d.Run("secret", "rm", "HF_TOKEN")
 	out, _ := d.Berth("start", "show")
-	wantText(t, out, "needs the secret HF_TOKEN")
+	wantText(t, out, "needs secret HF_TOKEN")
 }
 
 // secret stores the secret HF_TOKEN.

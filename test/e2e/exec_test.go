@@ -32,7 +32,7 @@ func TestExec(t *testing.T) {
 	if model.CodeOf(err) != model.CodeInvalid {
 		t.Errorf("a missing command: %v", err)
 	} else {
-		wantText(t, err.Error(), "/bin/none", "can't be started in the container")
+		wantText(t, err.Error(), "/bin/none", "can't start the command")
 	}
 
 	// When the client is killed, berthd kills the client's process in the container, and no

@@ -64,7 +64,7 @@ func TestSSHBetweenRanks(t *testing.T) {
 	d.Run("wait", "train-1")
 	other := testdaemon.RunJSON[model.Instance](d.Daemon, "get", "train-1")
 	equal(t, "the end of the other member", other.JobStatus()+" "+other.Reason, "SUCCEEDED launcher_ended")
-	equal(t, "the output of the other member", d.Run("logs", "train-1"), "berth: this job serves SSH until the command in train-0 has ended\n")
+	equal(t, "the output of the other member", d.Run("logs", "train-1"), "berth: serving SSH until the command in train-0 exits\n")
 
 	// Port 22 stays free for a server of the image. A command that is PID 1 gets no capabilities either.
 	plain := model.Template{Name: "plain", Kind: model.KindJob}

@@ -67,8 +67,8 @@ func TestSavedImage(t *testing.T) {
 	if err != nil {
 		t.Fatal(said)
 	}
-	wantText(t, said, "the packages in /workspace/venv aren't in the image")
-	wantText(t, said, "were left out: /root/.netrc")
+	wantText(t, said, "packages in /workspace/venv weren't saved")
+	wantText(t, said, "credentials: /root/.netrc")
 	const show = `cat /bin/tool; ls -A /bin/yes /root /workspace 2>/dev/null; echo "[$TOKEN]"; echo job >>/bin/tool`
 	d.submitSmall("first", "env", "--detach=false", "--", show)
 	equal(t, "the first job", d.Run("logs", "first"), "tool\n/root:\n\n/workspace:\n[]\n")

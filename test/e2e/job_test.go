@@ -31,12 +31,12 @@ func TestJob(t *testing.T) {
 	r := d.submitJob("good", "echo kept >$BERTH_RESULTS/out && cat $BERTH_RESULTS/out", "--gpus", "1")
 	equal(t, "exit code of a job that succeeds", r.Code, 0)
 	equal(t, "its output", r.Stdout, "kept\n")
-	wantText(t, r.Stderr, "good has succeeded: exit code 0")
+	wantText(t, r.Stderr, "good succeeded: exit code 0")
 
 	r = d.submitJob("bad", "echo attempt; exit 7", "--restart", "on-failure:1")
 	equal(t, "exit code of a job that fails", r.Code, 7)
 	equal(t, "output of its attempts", r.Stdout, "attempt\nattempt\n")
-	wantText(t, r.Stderr, "restart 1 of 1", "bad has failed: exit code 7")
+	wantText(t, r.Stderr, "restart 1 of 1", "bad failed: exit code 7")
 	equal(t, "its attempts", testdaemon.RunJSON[model.Instance](d.Daemon, "get", "bad").Attempts, 2)
 
 	d.checkLogs()
@@ -76,7 +76,7 @@ func TestJobOfAMaxDuration(t *testing.T) {
 		t.Error("the job that exceeded its maximum duration has succeeded")
 	}
 	equal(t, "its output", r.Stdout, "begun\n")
-	wantText(t, r.Stderr, "long has failed", "max duration of 3s")
+	wantText(t, r.Stderr, "long failed", "max duration (3s)")
 	equal(t, "its attempts", testdaemon.RunJSON[model.Instance](d.Daemon, "get", "long").Attempts, 1)
 }
 

@@ -58,9 +58,9 @@ func checkKeyOfInstance(t *testing.T, d *daemon) {
 	}
 	d.Eventually("the SSH key opens the instance", login)
 	d.Run("key", "revoke", key.ID)
-	expectRefusal("your SSH key has expired")
+	expectRefusal("your SSH key expired")
 	storeKey("24h", "192.0.2.7")
-	client := expectRefusal(`isn't valid for a client at ([0-9.]+)`)[1]
+	client := expectRefusal(`can't be used from ([0-9.]+)`)[1]
 	key = storeKey("48h", string(client))
 	d.Eventually("the stored SSH key opens the instance", login)
 	d.Run("key", "revoke", key.ID)

@@ -220,14 +220,14 @@ func TestTheNinthWaits(t *testing.T) {
 	d.Up()
 	d.Prepare()
 	asked := d.RunWithInput("", "admin", "placement", "dry-run", "-t", "demo", "--gpus", "1", "--storage", "16MiB", "--count", "9")
-	if asked.Code != 5 || !strings.Contains(asked.Stdout, "8 of 9 fit now; the next: ") || !strings.Contains(asked.Stdout, " has no free GPU") {
+	if asked.Code != 5 || !strings.Contains(asked.Stdout, "8 of 9 fit now. Next run: ") || !strings.Contains(asked.Stdout, " has no free GPU") {
 		t.Errorf("a dry run with nine GPUs: exit code %d\n%s%s", asked.Code, asked.Stdout, asked.Stderr)
 	}
 	for i := range 8 {
 		d.Create(fmt.Sprintf("box-%d", i), "demo")
 	}
 	ninth := d.RunWithInput("", "up", "-d", "box-8", "-t", "demo", "--gpus", "1", "--storage", "16MiB")
-	if !strings.Contains(ninth.Stdout, "box-8 is waiting") {
+	if !strings.Contains(ninth.Stdout, "box-8 is pending") {
 		t.Fatalf("the ninth: exit code %d\n%s%s", ninth.Code, ninth.Stdout, ninth.Stderr)
 	}
 	d.WaitFor("box-0", "running")

@@ -35,7 +35,7 @@ func TestOutOfMemory(t *testing.T) {
 	d.CreateInstance("child", "child", nil)
 	d.CreateInstance("survivor", "survivor", nil)
 
-	wantText(t, d.WaitStatus("child", model.StatusFailed, "child_oom_killed").Message, "memory limit of 128 MiB", "exit code 3", "more memory")
+	wantText(t, d.WaitStatus("child", model.StatusFailed, "child_oom_killed").Message, "limit 128 MiB", "code 3", "--memory")
 	run := d.waitForEnd("survivor")
 	if run.Phase != model.PhaseSucceeded || !run.OOM {
 		t.Errorf("the run continues after the OOM kill of a child process: phase %s, OOM %t: %s", run.Phase, run.OOM, run.Message)
@@ -43,7 +43,7 @@ func TestOutOfMemory(t *testing.T) {
 	wantText(t, run.Message, "128 MiB")
 
 	given := d.WaitStatus("main", model.StatusFailed, "oom_killed")
-	wantText(t, given.Message, "memory limit of 128 MiB", "more memory", "which is its limit")
+	wantText(t, given.Message, "limit 128 MiB", "--memory", "restart limit reached (1)")
 	if given.Attempts != 2 {
 		t.Errorf("the instance had %d runs, want 2", given.Attempts)
 	}

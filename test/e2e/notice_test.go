@@ -100,5 +100,5 @@ func TestNotice(t *testing.T) {
 	warned, stopping := d.notices(run.ID)
 	warned.warns(t, model.ReasonMaxDuration, run.LatestEnd())
 	stopping.stops(t, model.ReasonMaxDuration, run.LatestEnd())
-	wantText(t, d.Run("events", "--last", "0"), "run.ends_soon", "its max duration of 16s ends then")
+	wantText(t, d.Run("events", "--last", "0"), "run.ends_soon", "max duration is 16s")
 }

@@ -85,9 +85,9 @@ func TestPastedCommands(t *testing.T) {
 	d.Run("workspace", "create", "vision")
 	anna, ben := &person{d, t.TempDir(), ""}, &person{d, t.TempDir(), ""}
 	for name, p := range map[string]*person{"anna": anna, "ben": ben} {
-		p.write("train/berth.yaml", cloned+"ports: 8080\npage: members\n")
+		p.write("train/berth.yaml", cloned+"ports: 8080\naccess: {web: members}\n")
 		d.Run("member", "add", name, "-w", "vision")
-		_, remote, _ := strings.Cut(d.Run("member", "add", name, "--key", "-w", "speech"), "On other nodes")
+		_, remote, _ := strings.Cut(d.Run("member", "add", name, "--key", "-w", "speech"), "from another machine")
 		wantText(t, remote, "berth login gpu.lab:")
 		p.pasteAll(strings.ReplaceAll(remote, "gpu.lab:", "localhost:"), 2) // the test has no DNS server
 		p.typeLine("berth ps", false)
@@ -97,8 +97,8 @@ func TestPastedCommands(t *testing.T) {
 	anna.write("sets/cats", "cats")
 	anna.write(".ssh/id", "private")
 	out := anna.typeLine("ln -s ../sets/cats; ln -s ../.ssh/id; berth up -w vision --trust --gpus 1", false)
-	wantText(t, out, "the link cats leads to ", "/.ssh/id, which isn't uploaded and may have secrets\n")
-	_, followLinks, _ := strings.Cut(out, "to copy the files, add ")
+	wantText(t, out, "symlink cats points to ", "/.ssh/id, which isn't uploaded and may contain secrets\n")
+	_, followLinks, _ := strings.Cut(out, "To include it, add ")
 	followLinks, _, _ = strings.Cut(followLinks, "\n")
 
 	// The colleague finds the page and its owner.
@@ -113,11 +113,11 @@ func TestPastedCommands(t *testing.T) {
 	anna.typeLine("berth wait -w vision train --for stopped", false)
 	anna.pasteAll(anna.typeLine("berth exec -w vision train true", true), 1)
 	anna.write("train/code", "second")
-	changed, _, _ := strings.Cut(anna.typeLine("berth up -w vision --gpus 1 "+followLinks, false), "\n")
-	wantText(t, changed, "The code has changed since its upload to train (code)")
-	anna.pasteAll(changed, 1)
+	changed := anna.typeLine("berth up -w vision --gpus 1 "+followLinks, false)
+	wantText(t, changed, "changed since the last upload to train: code\n")
+	anna.pasteAll(strings.Join(linesWith(changed, "--upload"), ""), 1)
 	equal(t, "the uploaded files", anna.typeLine("berth exec -w vision train sh -c 'cat code cats; test ! -e id'", false), "secondcats")
-	if out := anna.typeLine("berth up -w vision --gpus 1", false); strings.Contains(out, "has changed") || strings.Contains(out, "other settings") {
+	if out := anna.typeLine("berth up -w vision --gpus 1", false); strings.Contains(out, "files changed") || strings.Contains(out, "unapplied changes") {
 		t.Errorf("after the suggested command, the instance still differs:\n%s", out)
 	}
 
@@ -127,9 +127,10 @@ func TestPastedCommands(t *testing.T) {
 	}
 	create := "berth up train --no-start -f none -w vision --image " + testdaemon.ImageName
 	ben.typeLine(create, false) // names are personal
-	differs, _, _ := strings.Cut(anna.typeLine(create, false), "\n")
-	anna.pasteAll(differs, 1)
-	if out := anna.typeLine(create, false); strings.Contains(out, "other settings") {
+	differs := anna.typeLine(create, false)
+	wantText(t, differs, "unapplied changes")
+	anna.pasteAll(strings.Join(linesWith(differs, "--recreate"), ""), 1)
+	if out := anna.typeLine(create, false); strings.Contains(out, "unapplied changes") {
 		t.Errorf("after the suggested command, the instance still differs:\n%s", out)
 	}
 }

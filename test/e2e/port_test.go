@@ -82,7 +82,7 @@ func TestPublishedPort(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	wantText(t, inst.Message, "page", fmt.Sprint(moved), "another program")
+	wantText(t, inst.Message, "page", fmt.Sprint(moved), "another process")
 }
 
 // TestWorkspacesAreApart checks that a container reaches neither containers of another

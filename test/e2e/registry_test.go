@@ -313,12 +313,12 @@ func TestRegistry(t *testing.T) {
 	away, _ := l.push("team/away", "1", demo(t, "amd64", noise))
 	l.down.Store(true)
 	err = d.fromLab("away", away)
-	wantText(t, fmt.Sprint(err), l.host, "can't be reached")
+	wantText(t, fmt.Sprint(err), l.host, "is unreachable")
 	l.resolves.Store(true)
 	if err := d.fromLab("away", away); err != nil {
 		t.Fatal(err)
 	}
-	wantText(t, d.WaitStatus("away", model.StatusPending, "registry_unavailable").Message, l.host, away, "tried again")
+	wantText(t, d.WaitStatus("away", model.StatusPending, "registry_unavailable").Message, l.host, away, "retrying")
 	l.down.Store(false)
 	d.WaitFor("away", "running")
 	d.wantNoBlob(noise)
@@ -370,8 +370,8 @@ func (d *daemon) badImages(l *lab) {
 		reference, reason string
 		words             []string
 	}{
-		"foreign": {foreign, "wrong_platform", []string{"processor architecture", "arm64", "amd64"}},
-		"damaged": {damaged, "image_invalid", []string{l.host, "something else", "sha256:"}},
+		"foreign": {foreign, "wrong_platform", []string{"is built for", "arm64", "amd64"}},
+		"damaged": {damaged, "image_invalid", []string{l.host, "wrong content", "sha256:"}},
 	} {
 		err := d.fromLab(name, want.reference)
 		message := ""

@@ -91,7 +91,7 @@ func TestReload(t *testing.T) {
 		cmd.Args = slices.Delete(cmd.Args, at, at+2)
 	}
 	d.startWithHangUp("logs.max_mib = 77")
-	d.waitForText(d.Log, `msg="the configuration is reloaded" changed=logs.max_mib`)
+	d.waitForText(d.Log, `msg="config reloaded" changed=logs.max_mib`)
 	d.Prepare()
 	d.Create("before", "demo")
 	run := d.WaitFor("before", "running").Run
@@ -114,7 +114,7 @@ path = %q
 `, backups, dataset)
 	d.writeFile("berthd.toml", good+"[[registry]]\nhost = 'registry.lab'\nca_file = '/nowhere'")
 	d.hangUp()
-	d.waitForText(d.printed("status"), "refused its changed configuration", "/nowhere")
+	d.waitForText(d.printed("status"), "config reload failed", "/nowhere")
 	wantText(t, addTarget(), "notify.allow")
 	if strings.Contains(d.Log(), "level=DEBUG") {
 		t.Error("the level of the log is changed by a refused file")
@@ -122,7 +122,7 @@ path = %q
 
 	d.writeFile("berthd.toml", good)
 	d.hangUp()
-	d.waitForText(d.printed("status"), "the change of name takes effect only after a restart")
+	d.waitForText(d.printed("status"), "changes to name require a restart")
 	d.waitForText(d.printed("share", "ls"), "imagenet")
 	d.waitForText(d.Log, "level=DEBUG", `msg="snapshot written" component=snapshots path=`+backups)
 	d.Run("notify", "add", "http://127.0.0.1:9/hook")
@@ -135,7 +135,7 @@ path = %q
 		}
 		return nil
 	})
-	if status := d.printed("status")(); strings.Contains(status, "refused its changed") {
+	if status := d.printed("status")(); strings.Contains(status, "config reload failed") {
 		t.Errorf("the warning about the earlier file stays:\n%s", status)
 	}
 	equal(t, "the run after the reloads", d.WaitFor("before", "running").Run, run)
@@ -164,7 +164,8 @@ func TestACME(t *testing.T) {
 
 	authority.IsDown.Store(true)
 	d.Up()
-	d.waitForText(d.printed("status"), "no certificate for "+name, "the order at "+authority.Directory+" failed", "berth login "+port443+" --ca-hash")
+	d.waitForText(d.printed("status"), name+" until it has a certificate", "request to "+authority.Directory+" failed",
+		"berth login "+port443+" --ca-hash")
 	authority.IsDown.Store(false)
 	d.Eventually("a browser accepts the certificate", func(ctx context.Context) error {
 		d.hangUp() // ends the pause after a failed order

@@ -30,7 +30,7 @@ func TestHabits(t *testing.T) {
 		t.Fatal(err)
 	}
 	r := d.submitJob("save", `echo >>/workspace/base && touch ~/x && echo $BASH $HOME $PYTHONUNBUFFERED && ./train.sh`, "--image", "me:1", "--upload", project)
-	wantText(t, r.Stdout, "/bin/bash /workspace 1\n", "berth: train.sh has Windows line ends")
+	wantText(t, r.Stdout, "/bin/bash /workspace 1\n", "berth: train.sh has Windows (CRLF) line endings")
 	equal(t, "the start directory of an ended job", d.Run("ls", "save:", "-o", "name"), "train.sh\n")
 
 	d.Run("up", "nb", "-t", "shell", "--image", "me:1", "--gpus", "1",
@@ -42,7 +42,7 @@ func TestHabits(t *testing.T) {
 	d.checkPressure()
 
 	d.importResearchImage("typo:1", "nobody-has-this-name")
-	wantText(t, d.submitJob("typo", "true", "--image", "typo:1").Stderr, "typo has failed: ", "nobody-has-this-name")
+	wantText(t, d.submitJob("typo", "true", "--image", "typo:1").Stderr, "typo failed: ", "nobody-has-this-name")
 	equal(t, "the volume of a job that has never started", testdaemon.RunJSON[model.Instance](d.Daemon, "get", "typo").Volume, "")
 }
 
@@ -74,11 +74,11 @@ func (d *daemon) importResearchImage(name, user string) {
 func (d *daemon) checkScripts() {
 	d.T.Helper()
 	equal(d.T, "the shell of exec", d.Run("exec", "nb", "--", "echo $BASH $PWD"), "/bin/bash /workspace\n")
-	wantText(d.T, d.RunWithInput("", "exec", "nb", "./train.sh").Stderr, "train.sh has Windows line ends")
+	wantText(d.T, d.RunWithInput("", "exec", "nb", "./train.sh").Stderr, "train.sh has Windows (CRLF) line endings")
 	d.Execute("nb", "echo true >plain.sh")
 	wantText(d.T, d.RunWithInput("", "exec", "nb", "./plain.sh").Stderr, "chmod +x plain.sh")
 	said, _ := d.newSSHUser().command("ssh", "nb.berth", "echo $BASH $PWD; ./train.sh").CombinedOutput() // the script fails
-	wantText(d.T, string(said), "/bin/bash /workspace\n", "berth: train.sh has Windows line ends")
+	wantText(d.T, string(said), "/bin/bash /workspace\n", "berth: train.sh has Windows (CRLF) line endings")
 }
 
 func (d *daemon) checkExecUser() {
@@ -89,7 +89,7 @@ func (d *daemon) checkExecUser() {
 		equal(d.T, "ids and HOME of "+user, strings.TrimSpace(got), want)
 	}
 	wantText(d.T, d.RunWithInput("", "exec", "-u", "none", "nb", "id").Stderr, "unable to find user none")
-	wantText(d.T, d.RunWithInput("", "exec", "-u", "65536", "nb", "id").Stderr, "ids 0 to 65535")
+	wantText(d.T, d.RunWithInput("", "exec", "-u", "65536", "nb", "id").Stderr, "0-65535")
 }
 
 // checkPressure checks that the status of a running instance names the exhausted resource, and that the reason of a
@@ -101,11 +101,11 @@ func (d *daemon) checkPressure() {
 	wantText(d.T, d.Run("ps"), "child out of memory")
 	wantText(d.T, d.Run("top", "--instances"), "child out of memory")
 	wantText(d.T, d.Run("top"), "[child out of memory]")
-	wantText(d.T, d.Run("get", "nb"), "memory limit of 128 MiB")
+	wantText(d.T, d.Run("get", "nb"), "limit 128 MiB")
 	d.Inside("nb", "cat /dev/zero >/dev/shm/fill")
 	d.WaitStatus("nb", model.StatusRunning, "shm_full")
 	d.Inside("nb", "i=0; while true >file$i; do i=$((i+1)); done")
-	wantText(d.T, d.WaitStatus("nb", model.StatusRunning, "storage_full").Message, "no free inodes")
+	wantText(d.T, d.WaitStatus("nb", model.StatusRunning, "storage_full").Message, "out of inodes")
 	r := d.submitJob("full", "yes >model", "--image", "me:1", "--storage", "16MiB")
-	wantText(d.T, r.Stderr, "full has failed", "its volume of 16 MiB is full")
+	wantText(d.T, r.Stderr, "full failed", "16 MiB volume is full")
 }

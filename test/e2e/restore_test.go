@@ -30,7 +30,7 @@ func TestRestoreASnapshot(t *testing.T) {
 	d.WaitFor("stopped", "running")
 	d.Run("stop", "stopped", "--wait")
 	file := filepath.Join(d.Dir, "state.snapshot")
-	if out := d.Run("admin", "cluster", "snapshot", "save", file); !strings.Contains(out, "2 instances, 1 live run") {
+	if out := d.Run("admin", "cluster", "snapshot", "save", file); !strings.Contains(out, "2 instances, 1 unfinished run") {
 		t.Errorf("save: %s", out)
 	}
 	if info, err := os.Stat(file); err != nil || info.Mode().Perm() != 0o600 {
@@ -79,7 +79,7 @@ func TestRestoreASnapshot(t *testing.T) {
 	}
 	node := d.Run("admin", "node", "ls", "-o", "name")
 	if out := d.RunWithInput("", "admin", "node", "adopt", strings.TrimSpace(node), later.Run); out.Code != 5 ||
-		!strings.Contains(out.Stderr, "the cluster doesn't know its instance") {
+		!strings.Contains(out.Stderr, "its instance no longer exists") {
 		t.Errorf("the adoption of an unknown instance's container: %+v", out)
 	}
 	d.Run("admin", "node", "adopt", strings.TrimSpace(node), started.Run)
@@ -93,7 +93,7 @@ func TestRestoreASnapshot(t *testing.T) {
 	}
 	// The GPU of the quarantined container can't be allocated; the other GPUs can.
 	if out := d.RunWithInput("", "up", "-d", "all", "-t", "demo", "--gpus", "7", "--cpus", "0.5",
-		"--memory", "128MiB", "--storage", "64MiB"); out.Code != 0 || !strings.Contains(out.Stdout, "all is waiting") {
+		"--memory", "128MiB", "--storage", "64MiB"); out.Code != 0 || !strings.Contains(out.Stdout, "all is pending") {
 		t.Errorf("a request for 7 of 8 GPUs, with 1 allocated and 1 in quarantine: %+v", out)
 	}
 	d.Run("rm", "all", "--yes")

@@ -50,7 +50,7 @@ func TestResultsAreDeleted(t *testing.T) {
 	first := testdaemon.RunJSON[model.Instance](d.Daemon, "get", "train").Run
 	const missing = "cat: can't open '/etc/written': No such file or directory\n"
 	equal(t, "what it found", r.Stdout, missing)
-	wantText(t, d.Run("get", first), "kept as long as its job")
+	wantText(t, d.Run("get", first), "kept as long as the job")
 
 	d.startDelayed("40m")
 	second, said := d.restart("train")
@@ -99,7 +99,7 @@ func (d *daemon) resultsGone(run string) {
 	if d.hasOutput(run) {
 		d.T.Errorf("the output of run %s is still there", run)
 	}
-	wantText(d.T, d.Run("get", run), "deleted: its retention ended at")
+	wantText(d.T, d.Run("get", run), "expired at 2")
 }
 
 // TestJobResults checks that a user gets what a job has left in $BERTH_RESULTS: while the job runs, after
@@ -126,10 +126,10 @@ func TestJobResults(t *testing.T) {
 	fetch("running")
 	d.Run("stop", "train", "--wait")
 	r := fetch("ended")
-	wantText(t, r.Stdout, "1 file (8 B) copied to "+filepath.Join(dir, "ended"))
-	wantText(t, r.Stderr, "berth keeps the results until 2")
+	wantText(t, r.Stdout, "Copied 1 file (8 B) to "+filepath.Join(dir, "ended"))
+	wantText(t, r.Stderr, "Results are kept until 2")
 	d.checkInputs()
-	wantText(t, d.RunWithInput("", "rm", "train", "--yes", "--wait").Stderr, "The files of train are kept until 2", "--volume train")
+	wantText(t, d.RunWithInput("", "rm", "train", "--yes", "--wait").Stderr, "Keeping volume train until 2", "--volume train")
 	fetch("deleted")
 	equal(t, "the exit code for an unknown job", d.RunWithInput("", "job", "results", "none").Code, 3)
 }
@@ -143,7 +143,7 @@ func (d *daemon) checkInputs() {
 	r = d.submitJob("report", `cd $BERTH_INPUTS; cat train/deep/model; wc -c <links/big; ls links; cut -d: -f1 skipped.txt; touch x 2>/dev/null || echo read-only`,
 		"--after", "train:any,links")
 	equal(d.T, "what the dependent found", r.Stdout, "weights\n30000000\nbig\n\"links/soft\"\nread-only\n")
-	wantText(d.T, d.submitJob("small", "true", "--after", "links", "--storage", "24MiB").Stderr, "start it again with --storage 1GiB")
+	wantText(d.T, d.submitJob("small", "true", "--after", "links", "--storage", "24MiB").Stderr, "again with --storage 1GiB")
 }
 
 // TestImageIsImportedAgain checks that a waiting job keeps the image with which it was submitted, that the old image is
@@ -168,7 +168,7 @@ func TestImageIsImportedAgain(t *testing.T) {
 		d.Run("run", "-d", version, "--array", "0", "--image", "train:1", "--cpus", "0.5", "--memory", "128MiB", "--storage", "64MiB",
 			"--", "umask 077; cp /version $BERTH_RESULTS")
 	}
-	wantText(t, d.RunWithInput("", "image", "rm", "train:1").Stderr, "is in use by new (owner root)")
+	wantText(t, d.RunWithInput("", "image", "rm", "train:1").Stderr, "is in use by new (owned by root)")
 	d.Run("workspace", "kill-switch", "off", "default")
 	wantResult := func(job, version string) {
 		t.Helper()

@@ -96,9 +96,9 @@ func TestShares(t *testing.T) {
 	if err != nil || len(list.Items) != 3 || list.Items[0].Name != "imagenet" || list.Items[0].Path != "" {
 		t.Errorf("anna sees the shares %+v, %v", list, err)
 	}
-	wantText(t, d.Run("status"), "share nfs of node ", "is unavailable: its directory doesn't exist")
+	wantText(t, d.Run("status"), "share nfs is unavailable on node ", "directory doesn't exist")
 	out, err := d.Berth("up", "-d", "never", "-t", "lab", "--share", "faces")
-	if err == nil && !strings.Contains(d.Run("get", "never"), "no node has the share faces for this workspace") {
+	if err == nil && !strings.Contains(d.Run("get", "never"), "share faces isn't available to this workspace") {
 		t.Errorf("an instance with the share of another workspace: %s", out)
 	}
 }

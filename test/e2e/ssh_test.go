@@ -90,7 +90,7 @@ func TestSSHToAnyInstance(t *testing.T) {
 	if code := u.codeOf("ssh", "box.berth", "exit 7"); code != 7 {
 		t.Errorf("exit 7 gives the code %d", code)
 	}
-	if said, err := u.command("ssh", "none.berth", "true").CombinedOutput(); err == nil || !strings.Contains(string(said), `no instance or job "none"`) {
+	if said, err := u.command("ssh", "none.berth", "true").CombinedOutput(); err == nil || !strings.Contains(string(said), `"none" not found`) {
 		t.Errorf("an unknown instance: %s, %v", said, err)
 	}
 	u.copyFiles()

@@ -79,7 +79,7 @@ func TestSSHGateway(t *testing.T) {
 		!strings.Contains(u.run("", "ssh-keygen", "-l", "-f", filepath.Join(u.home, "known")), status.SSH.HostKey) {
 		t.Errorf("the status has another host key than the gateway: %+v, %v", status.SSH, err)
 	}
-	u.refused(`you have no instance "none"`, "none@x")
+	u.refused(`instance "none" not found`, "none@x")
 	anna := d.newGatewayUser(gateway)
 	anna.storeKey(d.As("anna", model.RoleMember))
 	anna.refused("OWNER/INSTANCE", "box.berth")

@@ -75,7 +75,7 @@ func TestWorkIsSaved(t *testing.T) {
 	equal(t, "the exit code of the cancelled job", *testdaemon.RunJSON[model.Run](d.Daemon, "get", cancelled.Run).ExitCode, 5)
 	r := <-entered
 	equal(t, "the output of berth exec", r.Stdout, "working\nsaving\nsaved\n")
-	wantText(t, r.Stderr, "stopped by")
+	wantText(t, r.Stderr, "requested by root")
 	d.checkSaved(limited)
 
 	preempted := d.submitSmall("preempted", images.NoHome, "--gpus", "8", "--preemptible", "--", line)

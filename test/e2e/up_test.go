@@ -123,7 +123,7 @@ func TestSetupAndTasks(t *testing.T) {
 	run := func(installed string, runsSetup bool) {
 		t.Helper()
 		r := anna.berth("lab", "run", "train", "--trust")
-		if r.Code != 0 || r.Stdout != installed || strings.Contains(r.Stderr, "set-up of") != runsSetup {
+		if r.Code != 0 || r.Stdout != installed || strings.Contains(r.Stderr, "Running the setup") != runsSetup {
 			t.Fatalf("berth run with %q: %+v", installed, r)
 		}
 	}
@@ -156,11 +156,11 @@ func TestClonedProject(t *testing.T) {
 	}
 	r := anna.berth("clone", "up", "--yes")
 	equal(t, "the exit code without an agreement", r.Code, 2)
-	wantText(t, r.Stderr, "files: 2 (", "AWS_SECRET_ACCESS_KEY", "nothing was sent")
+	wantText(t, r.Stderr, "files: 2 (", "AWS_SECRET_ACCESS_KEY", "nothing was uploaded")
 	anna.write("clone/berth.yaml", strings.Replace(cloned, "upload: .", "upload: data", 1))
 	r = anna.berth("clone/sub", "up", "--trust")
 	equal(t, "the exit code for a link to the outside", r.Code, 2)
-	wantText(t, r.Stderr, ".ssh is outside of the directory")
+	wantText(t, r.Stderr, ".ssh is outside the directory")
 	equal(t, "the instances", anna.berth("", "ps", "-o", "name").Stdout, "")
 
 	anna.write("clone/berth.yaml", cloned)
@@ -188,9 +188,9 @@ func TestProjectFileOfAnotherUser(t *testing.T) {
 	for _, command := range []string{"up", "run"} {
 		r := root.berth("shared/dir", command)
 		equal(t, "the exit code of "+command, r.Code, 2)
-		wantText(t, r.Stderr, file+" belongs to another user (uid 12345)", "name the file: -f "+file)
+		wantText(t, r.Stderr, file+" is owned by another user (uid 12345)", "pass -f "+file)
 	}
-	if r := root.berth("shared/dir", "up", "--dry-run", "-f", file); strings.Contains(r.Stderr, "belongs to") {
+	if r := root.berth("shared/dir", "up", "--dry-run", "-f", file); strings.Contains(r.Stderr, "owned by another user") {
 		t.Errorf("a file that a person has named is refused: %s", r.Stderr)
 	}
 }

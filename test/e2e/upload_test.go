@@ -30,13 +30,13 @@ func TestUpload(t *testing.T) {
 	d.CreateInstance("first", "demo", func(r *model.CreateInstanceRequest) { *r.Resources.GPUCount = 8 })
 	r := d.RunWithInput("", "run", "-d", "gang", "--gang", "2", "--restart", "on-failure:1", "--upload", dir, "--gpus", "1",
 		"--var", "image="+testdaemon.ImageName, "--cpus", "0.5", "--memory", "128MiB", "--storage", "64MiB", "--", "sh train.sh")
-	wantText(t, r.Stdout, "is waiting")
-	wantText(t, r.Stderr, "3 files (", "uploaded from "+dir)
+	wantText(t, r.Stdout, "is pending")
+	wantText(t, r.Stderr, "Uploaded 3 files from "+dir)
 	next := func(name, after, line string) string {
 		return d.Run("run", "-d", name, "--after", after, "--upload", dir,
 			"--image", testdaemon.ImageName, "--cpus", "0.5", "--memory", "128MiB", "--storage", "64MiB", "--", line)
 	}
-	wantText(t, next("flaky", "gang", "[ -e second ] || { touch second; exit 4; }"), "it waits until gang has succeeded")
+	wantText(t, next("flaky", "gang", "[ -e second ] || { touch second; exit 4; }"), "waiting for gang to succeed")
 	next("last", "afterok:flaky", "cat lib/step")
 	if err := os.RemoveAll(dir); err != nil {
 		t.Fatal(err)
@@ -49,7 +49,7 @@ func TestUpload(t *testing.T) {
 
 	r = d.RunWithInput("", "wait", "last")
 	equal(t, "the exit code of a job that can never start", r.Code, 5)
-	wantText(t, r.Stderr, "last waits for flaky, which has failed with exit code 4: run berth start flaky")
+	wantText(t, r.Stderr, "last depends on flaky, which failed with exit code 4", "run berth start flaky")
 	d.Run("start", "flaky")
 	equal(t, "the output of the last job of the chain", d.Run("wait", "last", "--logs"), "step\n")
 }

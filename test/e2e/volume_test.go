@@ -96,7 +96,7 @@ func TestDiskOfAnInstance(t *testing.T) {
 	d.StopInstance("box")
 	d.Run("start", "box", "--fresh-root", "--wait")
 	equal(t, "after a fresh start", d.Execute("box", "ls /etc/tool /tmp/fill 2>/dev/null; cat /data/file"), "data")
-	wantText(t, d.Run("events", "--last", "0"), "set aside")
+	wantText(t, d.Run("events", "--last", "0"), "reset are in /.berth/previous")
 }
 
 // TestVolumePolicies checks that the deletion of an instance keeps or deletes its volume as the
@@ -193,7 +193,7 @@ func TestVolumeLargerThanTheDisk(t *testing.T) {
 	if model.CodeOf(err) != model.CodeResourcesImpossible {
 		t.Fatalf("an instance with a volume larger than the disk: %v", err)
 	}
-	wantText(t, err.Error(), "1 PiB", "storage", "the most is")
+	wantText(t, err.Error(), "1 PiB", "storage", "(max ")
 	// The configuration now claims a larger disk than the host has.
 	d.Signal(15)
 	d.Args = []string{"--node-storage-mib", fmt.Sprint(huge), "--gpu-node-percent", "0"}
@@ -207,7 +207,7 @@ func TestVolumeLargerThanTheDisk(t *testing.T) {
 	})
 	d.CreateInstance("lied", "lab", larger)
 	waiting := d.WaitStatus("lied", model.StatusPending, "no_space")
-	wantText(t, waiting.Message, "no space", "1 PiB", "the disk of", "B: ")
+	wantText(t, waiting.Message, "no space", "1 PiB", "the disk at", "B: ")
 	left, err := os.ReadDir(filepath.Join(d.Data(), "volumes", "images"))
 	// After a failed start, the agent tests the host with a volume of its own, which exists for a moment.
 	left = slices.DeleteFunc(left, func(file os.DirEntry) bool { return strings.Contains(file.Name(), "start-test") })

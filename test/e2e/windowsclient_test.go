@@ -38,11 +38,11 @@ func TestWindowsClient(t *testing.T) {
 	l.checkExec()
 	l.checkSSH()
 	l.finish(l.command("chmod", "644", "../"+laptopProfile+"/.config/berth/config.toml"), "", 0) // Wine shows the mode as an access list
-	wantText(t, l.run(2, "ps"), "other users can read your API keys", "Everyone has access")
+	wantText(t, l.run(2, "ps"), "readable by other users", "Everyone has access")
 }
 
 func (l *laptop) checkLogin(address string) {
-	wantText(l.T, l.run(6, "ps"), "you aren't logged in", "berth login ADDRESS")
+	wantText(l.T, l.run(6, "ps"), "not logged in", "berth login ADDRESS")
 	wantText(l.T, l.run(2, "login"), "berth login ADDRESS")
 	shown := l.converse([]string{"login", address}, "[y/N]", "y\r", "API", l.key+"\r")
 	equal(l.T, "whether the console shows the key", strings.Contains(shown, "berth_"), false)
@@ -60,7 +60,7 @@ func (l *laptop) checkJob() {
 	equal(l.T, "the upload", l.read("Results/files"), "644 ./.gitignore\n644 ./berth.yaml\n755 ./run.sh\n644 ./src/.berthignore\n644 ./src/deep/data\n")
 	equal(l.T, "the data after both ways", l.read("Results/data"), "a\r\nb\x1a")
 	wantText(l.T, l.run(0, "get", "train"), " JST")
-	wantText(l.T, l.run(2, "run", "-d", "all", "--image", testdaemon.ImageName, "--upload", `C:\`, "--", "true"), "whole file system")
+	wantText(l.T, l.run(2, "run", "-d", "all", "--image", testdaemon.ImageName, "--upload", `C:\`, "--", "true"), "entire filesystem")
 }
 
 func (l *laptop) checkUp() {
@@ -68,9 +68,9 @@ func (l *laptop) checkUp() {
 	l.write("My Project/src/new.py", "new")
 	below := l.client("up", "--trust")
 	below.Dir += "/src"
-	wantText(l.T, l.finish(below, "", 0), "(src/new.py)", `--upload "C:\My Project"`)
+	wantText(l.T, l.finish(below, "", 0), ": src/new.py", `--upload "C:\My Project"`)
 	l.write("clone/.berthignore", "\xff\xfea\x00")
-	for upload, want := range map[string]string{`..\users`: "only what is in its own directory", `\\server\share`: "another drive", ".": "isn't in UTF-8"} {
+	for upload, want := range map[string]string{`..\users`: "only upload from its own directory", `\\server\share`: "another drive", ".": "must be UTF-8"} {
 		l.write("clone/berth.yaml", strings.Replace(cloned, "upload: .", "upload: "+upload, 1))
 		out, _ := l.client("up", "--trust", "-f", `C:\clone\berth.yaml`).CombinedOutput()
 		wantText(l.T, string(out), "error: ", want)
@@ -89,7 +89,7 @@ func (l *laptop) checkCopies() {
 func (l *laptop) checkHostileNames() {
 	l.write("out/.git/config", "mine")
 	l.run(0, "exec", "nb", `mkdir -p out/.GIT; cd out; ln -s A link; for f in A a A. A:s aux.py '..\up' .GIT/config z; do echo "$f" >"$f"; done`)
-	wantText(l.T, l.run(1, "cp", "nb:out", `C:\`), `takes "a" for an existing name`, `doesn't allow the name "A:s"`, "have no links", "2 files")
+	wantText(l.T, l.run(1, "cp", "nb:out", `C:\`), `"a" collides with another name`, `name "A:s" isn't allowed`, "can't create symlink", "2 files")
 	l.run(1, "cp", "nb:out/a", `C:\out`)
 	equal(l.T, "the files", l.read("out/A")+l.read("out/z")+l.read("out/.git/config"), "A\nz\nmine")
 }

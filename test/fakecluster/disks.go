@@ -9,7 +9,7 @@ import (
 	"berth/state"
 )
 
-// disks moves and stores no data. A backup is complete at once. An arrival advances by a quarter with each question about its
+// disks moves and stores no data. A backup is complete at once. A move advances by a quarter with each question about its
 // progress, so that a client sees the same steps in each test.
 type disks struct {
 	model.DiskService

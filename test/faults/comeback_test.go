@@ -154,7 +154,7 @@ func (tr *faultTest) awaitEnd(old, recovered *hosts.Host) {
 			tr.Fatalf("%s goes on with its old data", old.Name)
 		}
 	}
-	if advice := fmt.Sprintf("on %s, run berthd rejoin %s:7181", old.Name, recovered.Address()); !strings.Contains(lastLines(old.Log(), 3), advice) {
+	if advice := fmt.Sprintf("On %s, run: berthd rejoin %s:7181", old.Name, recovered.Address()); !strings.Contains(lastLines(old.Log(), 3), advice) {
 		tr.Errorf("%s ended without %q", old.Name, advice)
 	}
 }
@@ -168,7 +168,7 @@ func (tr *faultTest) checkStatus(recovered *hosts.Host, gone []*hosts.Host) {
 	}
 	tr.Log(out)
 	for _, h := range gone {
-		if !strings.Contains(out, "on "+h.Name+", run berthd rejoin") {
+		if !strings.Contains(out, "On "+h.Name+", run: berthd rejoin") {
 			tr.Errorf("berth admin cluster status doesn't say what to do with %s:\n%s", h.Name, out)
 		}
 	}

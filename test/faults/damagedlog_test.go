@@ -18,7 +18,7 @@ import (
 )
 
 // advisedCommand is the command of berthd that an error message tells an operator to run.
-var advisedCommand = regexp.MustCompile(`run berthd ([a-z]+)`)
+var advisedCommand = regexp.MustCompile(`[Rr]un berthd ([a-z]+)`)
 
 // The Raft log of a server is damaged while an instance with a volume runs there. berthd refuses to start and names a
 // command. After exactly that command, the server votes again, and the container has never stopped.
@@ -129,7 +129,7 @@ func TestRemovedHostJoinsAgain(t *testing.T) {
 		t.Errorf("the refusal doesn't say what would be lost, and how to keep it: %v", err)
 	}
 	if out, err := first.Berth(ctx, "admin", "node", "remove", removed.Name, "--yes", "--lose-volumes"); err != nil ||
-		!strings.HasSuffix(out, "removed, with the data of lab (16 MiB)") {
+		!strings.HasSuffix(out, "removed, along with the data in lab (16 MiB)") {
 		t.Errorf("%q, %v", out, err)
 	}
 	out, err := removed.Berthd(ctx, "clear", "--move-files")

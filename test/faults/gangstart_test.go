@@ -51,7 +51,7 @@ func TestGangStartsTogether(t *testing.T) {
 	release := registry.HoldBlobs()
 	defer release()
 	submit("pull")
-	const waiting = `^waiting_for_gang: 1 of 2 jobs is ready; pull-\d pulls its image \(\d+ %\)$`
+	const waiting = `^waiting_for_gang: 1 of 2 ranks ready; pull-\d is pulling its image \(\d+%\)$`
 	tr.awaitWaitingGang("pull", waiting)
 	first.Kill() // the leader, and the agent of the ready rank
 	tr.must(nil, first.Start())
@@ -63,11 +63,11 @@ func TestGangStartsTogether(t *testing.T) {
 	nft := func(rules string) { tr.must(second.NetworkCommand(t.Context(), "nft", rules).Output()) }
 	nft("table ip closed { chain input { type filter hook input priority -10; udp dport 7182 drop; }; }")
 	submit("blocked")
-	tr.awaitWaitingGang("blocked", `^gang_unreachable: .* gangs avoid this pair of nodes until `)
+	tr.awaitWaitingGang("blocked", `^gang_unreachable: .* avoiding this pair until `)
 	for _, rank := range []string{"blocked-0", "blocked-1"} {
 		run, err := first.Client().Runs.Get(t.Context(), tr.latestRun(rank).Replaces)
 		tr.must(nil, err)
-		if !strings.Contains(run.Message, "at UDP port 7182") || !strings.Contains(run.Message, second.Address()) || run.Cost != 0 || !run.Times.Starting.IsZero() {
+		if !strings.Contains(run.Message, "UDP port 7182") || !strings.Contains(run.Message, second.Address()) || run.Cost != 0 || !run.Times.Starting.IsZero() {
 			t.Errorf("the first run of %s: %+v", rank, run)
 		}
 	}

@@ -38,7 +38,7 @@ func TestHostsChange(t *testing.T) {
 		tr.must(nil, h.Start())
 	}
 	tr.eventually(func(ctx context.Context) error {
-		if out, _ := tr.worker.Berth(ctx, "status"); !strings.Contains(out, "No server answers at 10.78.0.1:7181") ||
+		if out, _ := tr.worker.Berth(ctx, "status"); !strings.Contains(out, "No response from 10.78.0.1:7181") ||
 			!strings.Contains(out, "berthd connect ADDRESS") {
 			return fmt.Errorf("the stranded worker says: %s", out)
 		}
@@ -52,7 +52,7 @@ func TestHostsChange(t *testing.T) {
 	tr.setRole(all[0], model.NodeServer, tr.worker)
 	tr.setRole(tr.worker, model.NodeWorker, all[:servers]...)
 	tr.awaitLab(all[servers:], before)
-	if _, err := tr.worker.Berth(ctx, "admin", "node", "set", tr.worker.Name, "--role", "worker"); err == nil || !strings.Contains(err.Error(), "last server") {
+	if _, err := tr.worker.Berth(ctx, "admin", "node", "set", tr.worker.Name, "--role", "worker"); err == nil || !strings.Contains(err.Error(), "only server") {
 		t.Errorf("the demotion of the last server: %v", err)
 	}
 	tr.setRole(tr.worker, model.NodeServer, all[0])
@@ -92,10 +92,11 @@ func (tr *faultTest) setRole(on *hosts.Host, role string, nodes ...*hosts.Host) 
 	for _, h := range nodes {
 		for {
 			out, err := on.Berth(tr.Context(), "admin", "node", "set", h.Name, "--role", role)
-			if err != nil && strings.Contains(err.Error(), "reachable") { // a node that starts again misses heartbeats
+			// A node that restarts misses heartbeats.
+			if err != nil && (strings.Contains(err.Error(), "reachable") || strings.Contains(err.Error(), "would lose quorum")) {
 				continue
 			}
-			if err != nil || !strings.Contains(out, "node "+h.Name+" is a "+role) {
+			if err != nil || !strings.Contains(out, "node "+h.Name+" updated (role "+role) {
 				tr.Fatalf("%s as a %s: %q, %v", h.Name, role, out, err)
 			}
 			break

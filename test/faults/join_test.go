@@ -43,7 +43,7 @@ func TestJoinTwice(t *testing.T) {
 	tr.must(nil, os.MkdirAll(filepath.Dir(oldEvents), 0o700))
 	tr.must(nil, os.WriteFile(oldEvents, []byte(`{"seq":1,"type":"node.ready"}`+"\n"), 0o600))
 	tr.must(nil, os.WriteFile(oldVersion, []byte(`{"cluster_version": 1}`), 0o600))
-	join(worker, server, first, true, "now a worker")
+	join(worker, server, first, true, "Joined cluster berth as a worker")
 	if _, err := os.Stat(oldVersion); err == nil {
 		t.Error("the host keeps the cluster version of its old cluster, which can prevent a rollback")
 	}
@@ -52,19 +52,19 @@ func TestJoinTwice(t *testing.T) {
 	}
 	tr.must(nil, worker.Start())
 	for _, file := range []string{first, second} { // used up, and unused
-		join(worker, server, file, true, "already a worker of cluster berth, as node host-2")
+		join(worker, server, file, true, "Already joined cluster berth as worker host-2")
 	}
 	if out, err := server.Berth(ctx, "admin", "cluster", "token", "ls"); err != nil || strings.Count(out, "used up") != 1 {
 		t.Errorf("the second token is used: %s, %v", out, err)
 	}
 	forServer := newToken(server, model.NodeServer)
-	join(server, server, forServer, true, "already a server")
+	join(server, server, forServer, true, "Already joined")
 	join(worker, server, forServer, false, "the token is for a server")
-	join(worker, outsider, newToken(outsider, model.NodeWorker), false, "the token is from another cluster")
+	join(worker, outsider, newToken(outsider, model.NodeWorker), false, "the token is for a different cluster")
 
 	tr.must(nil, outsider.Stop())
-	join(worker, outsider, first, true, "already a worker of the cluster of this token") // no server answers
+	join(worker, outsider, first, true, "Already joined this token's cluster as a worker") // no server answers
 	tr.must(nil, worker.Stop())
 	tr.must(server.Berth(ctx, "admin", "node", "remove", worker.Name, "--yes"))
-	join(worker, server, second, false, "it was removed")
+	join(worker, server, second, false, "was removed from this cluster")
 }

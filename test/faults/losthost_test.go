@@ -72,7 +72,7 @@ func TestJobsSurviveLostHost(t *testing.T) {
 		t.Errorf("the second runs print %q, want %q", outputs, want)
 	}
 	events, err := survivor.Berth(t.Context(), "events", "--last", "0", "-o", "json")
-	if want := "single gets a new volume on node"; err != nil || !strings.Contains(events, want) {
+	if want := "single got a new volume on node"; err != nil || !strings.Contains(events, want) {
 		t.Errorf("no event says %q: %s, %v", want, events, err)
 	}
 }

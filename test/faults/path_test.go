@@ -29,12 +29,12 @@ func TestPathBetweenHosts(t *testing.T) {
 	}
 
 	tr.dropArriving(worker, "udp dport 7182")
-	tr.wantPathFailure("no packet arrives: open UDP port 7182 from "+server.Address()+" to "+worker.Address(),
-		"packets arrive, but the answers of "+server.Name+" don't")
+	tr.wantPathFailure("no packets received. Allow UDP port 7182 from "+server.Address()+" to "+worker.Address(),
+		"packets reach "+server.Name+", but its replies are lost")
 	tr.crashDuringPathTest(worker)
 
 	tr.dropArriving(worker, "udp dport 7182 ip length 1500")
-	tr.wantPathFailure("small packets arrive, but full-size packets don't")
+	tr.wantPathFailure("full-size packets are dropped")
 
 	tr.dropArriving(worker, "udp dport 9")
 	var out string
@@ -78,7 +78,7 @@ func (tr *faultTest) wantPathFailure(messages ...string) {
 	want := regexp.MustCompile(rows)
 	tr.must(nil, hosts.Eventually(tr.Context(), func(context.Context) error {
 		out, err := first.Berth(tr.Context(), "admin", "node", "check", first.Name, "--with", second.Name)
-		if err == nil || !strings.Contains(err.Error(), "gangs can't use the path") || !want.MatchString(out) {
+		if err == nil || !strings.Contains(err.Error(), "gangs can't run across") || !want.MatchString(out) {
 			return errors.Join(fmt.Errorf("want an error and %s, got:\n%s", want, out), err)
 		}
 		return nil

@@ -21,11 +21,11 @@ func TestLostMajority(t *testing.T) {
 	ctx, left, gone := tr.Context(), tr.rack.Hosts[0], tr.rack.Hosts[1:servers]
 	tr.must(nil, os.Chmod(tr.worker.Socket(), 0o666)) //nolint:gosec // a mistake that berth admin doctor finds
 	openSocket := "ERROR: node " + tr.worker.Name + ": " + tr.worker.Socket() + " has mode 0666"
-	tr.awaitStatus(gone[0], openSocket, "WARNING: the cluster's key hasn't been saved") // the worker has snapshots
+	tr.awaitStatus(gone[0], openSocket, "WARNING: the cluster key hasn't been saved") // the worker has snapshots
 	for _, h := range gone {
 		h.Kill()
 	}
-	tr.awaitStatus(left, "ERROR: changes have waited for ", "start berthd on ", openSocket)
+	tr.awaitStatus(left, "ERROR: changes have been blocked for ", "Start berthd on ", openSocket)
 	impatient, cancel := context.WithTimeout(ctx, attempt)
 	defer cancel()
 	if _, err := left.Client().Workspaces.Create(impatient, model.CreateWorkspaceRequest{Slug: "too-few"}); err == nil {

@@ -35,7 +35,7 @@ func TestUISurvivesLeaderFailure(t *testing.T) {
 		t.Fatal(err)
 	}
 	page := &url.URL{Scheme: "http", Host: address, Path: "/ui/costs", Fragment: "code=" + code.Code}
-	if err := b.Do(browser.Open(page), browser.Click(`button[aria-label="Change the limits of workspace default"]`),
+	if err := b.Do(browser.Open(page), browser.Click(`button[aria-label="Edit limits for workspace default"]`),
 		browser.Fill(`dialog input`, "12.5")); err != nil {
 		t.Fatal(err)
 	}

@@ -182,7 +182,7 @@ func (tr *upgradeTest) checkFeaturesOff(h *hosts.Host, obstacle string) {
 			if err == nil {
 				tr.Fatalf("berth %q works on %s before the end of the upgrade", feature, h.Name)
 			}
-			if text := err.Error(); !strings.Contains(text, "needs cluster version") || !strings.Contains(strings.TrimPrefix(text, h.Name), obstacle) {
+			if text := err.Error(); !strings.Contains(text, "requires cluster version") || !strings.Contains(strings.TrimPrefix(text, h.Name), obstacle) {
 				return fmt.Errorf("want a refusal that names %q: %w", obstacle, err)
 			}
 			return nil
@@ -216,7 +216,7 @@ func (tr *upgradeTest) checkRollbackRefused(h *hosts.Host) {
 		}
 		return nil
 	}))
-	if log := h.Log()[before:]; !strings.Contains(log, fmt.Sprintf("reads up to cluster version %d", tr.old.clusterVersion)) {
+	if log := h.Log()[before:]; !strings.Contains(log, fmt.Sprintf("supports up to cluster version %d", tr.old.clusterVersion)) {
 		tr.Errorf("berthd on %s doesn't say why it has ended:\n%s", h.Name, lastLines(log, 10))
 	}
 	tr.install(tr.next, h)

@@ -135,7 +135,7 @@ func TestTargetFillsUpDuringAMove(t *testing.T) {
 	v.berth("stop nb --wait")
 	ended := v.beginHalf(target, "volume", "move", "nb", target.Name)
 	v.must(nil, syscall.Mount("small", disk, "tmpfs", syscall.MS_REMOUNT, fmt.Sprintf("size=%dm", slowMiB)))
-	if err := <-ended; err == nil || !strings.Contains(err.Error(), "node host-3 has no space") {
+	if err := <-ended; err == nil || !strings.Contains(err.Error(), "not enough disk space for the volume on node host-3") {
 		t.Errorf("the move has ended with %v", err)
 	}
 	v.awaitImages(target, 0)

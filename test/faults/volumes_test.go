@@ -172,7 +172,7 @@ func TestNotebookOutlivesItsHost(t *testing.T) {
 	v.berth("volume restore nb --start")
 	v.wantFiles("nb", backedUp)
 	v.must(nil, lost.Start())
-	v.await("is back with the old volume.*"+old, "events", "--last", "0", "-o", "json")
+	v.await("is back; the old volume.*"+old, "events", "--last", "0", "-o", "json")
 	v.berth("up newer --template lab --volume", old)
 	v.wantFiles("newer", v.sums)
 	v.wantFiles("nb", backedUp)
@@ -185,7 +185,7 @@ func TestJobOutlivesItsHost(t *testing.T) {
 	v.must(v.server.Berth(v.Context(), "run", "train", "--image", "demo:latest", "--on", lost.Name, "--storage", "128MiB", "--", "sh", "-c",
 		`cd $BERTH_RESULTS; head -c 3000000 /dev/urandom >model.pt; echo '{"loss":0.125}' >metrics.json; md5sum model.pt`))
 	log, results := v.berth("logs train --timestamps"), v.berth("job results train -")
-	v.await("of the results", "get", "train")
+	v.await("results backed up", "get", "train")
 	v.awaitBackups(v.server, model.SubjectLog, "train", 1)
 	v.awaitBackups(v.server, model.SubjectResults, "train", 1)
 	lost.Kill()

@@ -74,7 +74,7 @@ func TestOperatorChangesWorker(t *testing.T) {
 	c.must(worker.Driver().Control(h100, "card@1=77", "mig@0=0", "memory@1=163840", "memory_bytes@0=18446744073709551615"))
 	c.must(worker.Driver().SendXid(t.Context(), 0, 154))
 	c.eventually("true", func() string {
-		return fmt.Sprint(strings.Contains(c.berth("admin", "device", "ls"), "impossible memory size"))
+		return fmt.Sprint(strings.Contains(c.berth("admin", "device", "ls"), "invalid memory size"))
 	})
 	if got := waiting(); got != "" {
 		t.Errorf("after a jump of the memory size, this hardware waits: %s", got)

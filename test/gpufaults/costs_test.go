@@ -13,11 +13,11 @@ func testFreeTime(c *testCluster, healthy []string) {
 	c.create("paid")
 	c.waitStatus("paid", model.StatusRunning)
 	d := c.gpuOf("paid")
-	name := fmt.Sprintf("GPU %d of ", d.Index)
+	name := fmt.Sprintf("GPU %d on ", d.Index)
 	c.must(c.first().Driver().Control(append(healthy, fmt.Sprintf("recovery_action@%d=2", d.Index))...))
 	c.eventually("true", func() string {
 		text := c.berth("get", "paid")
-		return fmt.Sprint(strings.Contains(text, "$3,600.00/h; not charged: its ") && strings.Contains(text, name))
+		return fmt.Sprint(strings.Contains(text, "$3,600.00/h (not charged: "+name))
 	})
 	c.berth("stop", "paid")
 	c.waitStatus("paid", model.StatusStopped)

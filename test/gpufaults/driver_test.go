@@ -53,7 +53,7 @@ func (c *testCluster) nodes(name string) string {
 
 // otherNotices matches the notices about a card that earlier parts of a test have broken several times, and about a driver
 // that has answered late because the machine is busy.
-var otherNotices = regexp.MustCompile(`(; )?(\d+ faults in 30 days, replace the card|the GPU driver answers slowly[^;\n]*)`)
+var otherNotices = regexp.MustCompile(`(; )?(card should be replaced \(\d+ faults in 30 days\)|GPU driver is responding slowly[^;\n]*)`)
 
 // list returns a line for each device of the first host, without the columns of the host and the source, and without otherNotices.
 func (c *testCluster) list() string {
@@ -103,8 +103,8 @@ func testMIG(c *testCluster) {
 1 A100-SXM4-80GB free healthy - -`, c.list)
 	c.start("sliced", "mig-1g.10gb")
 	c.control("gpus=2", "mig@0=0")
-	c.eventually(`0 A100-SXM4-80GB unavailable healthy - MIG is enabled without instances
-0:1 A100-SXM4-80GB-MIG-1G.10GB held missing sliced the MIG device was destroyed
+	c.eventually(`0 A100-SXM4-80GB unavailable healthy - MIG is enabled, but no slices exist
+0:1 A100-SXM4-80GB-MIG-1G.10GB held missing sliced MIG device was destroyed
 1 A100-SXM4-80GB free healthy - -`, c.list)
 	c.delete("sliced")
 	c.control("gpus=2")
@@ -181,9 +181,9 @@ func (c *testCluster) checkCards() {
 	c.Helper()
 	for serial, wanted := range map[string][]string{
 		"1320000000000": {uuid(0), "692-2G506-0210-002", "92.00.36.00.10", c.first().Name + "/1",
-			"the driver has lost GPU 0", "(Xid 79)", "driver 550.54.15", "faults in 30 days"},
-		"1320000000002": {uuid(2), "left " + c.first().Name + "/2"}, // replaced
-		"1320000000003": {uuid(3), "left " + c.first().Name + "/3"}, // forgotten
+			"driver lost contact with GPU 0", "(Xid 79)", "driver 550.54.15", "faults in 30 days"},
+		"1320000000002": {uuid(2), "removed from " + c.first().Name + "/2"}, // replaced
+		"1320000000003": {uuid(3), "removed from " + c.first().Name + "/3"}, // forgotten
 	} {
 		report := c.berth("admin", "device", "export", serial)
 		c.Log(report)

@@ -37,7 +37,7 @@ func testEviction(c *testCluster) {
 	if ended.Reason != model.ReasonGPUFailed || ended.Phase != model.PhaseStopped {
 		c.Errorf("the first run is %s (%s): %s", ended.Phase, ended.Reason, ended.Message)
 	}
-	want := fmt.Sprintf("its %s is lost since", kept.NameOn(c.first().Name))
+	want := fmt.Sprintf("%s was lost at", kept.NameOn(c.first().Name))
 	if text := c.berth("get", "nb"); !strings.Contains(strings.Join(strings.Fields(text), " "), want) || c.instance("nb").Reason != model.ReasonGPUFaulty {
 		c.Errorf("get lacks %q:\n%s", want, text)
 	}

@@ -56,7 +56,7 @@ func TestWorkstation(t *testing.T) {
 	})
 	c.runJob("second", 2, "true")
 	c.checkNoAlarm()
-	if list := c.berth("admin", "device", "ls"); !strings.Contains(list, "(node: Xorg, …)") {
+	if list := c.berth("admin", "device", "ls"); !strings.Contains(list, "(host: Xorg, …)") {
 		t.Errorf("admin device ls:\n%s", list)
 	}
 }

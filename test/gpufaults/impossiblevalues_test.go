@@ -21,7 +21,7 @@ func testImpossibleValue(c *testCluster) {
 	c.eventually("healthy", func() string { return c.health(0) })
 	c.control("gpus=2", "memory_bytes@0=18446744073709551615")
 	c.eventually("unhealthy  impossible_value", func() string { return c.health(0) })
-	if text := strings.Join(strings.Fields(c.berth("status")), " "); !strings.Contains(text, "an impossible memory size") {
+	if text := strings.Join(strings.Fields(c.berth("status")), " "); !strings.Contains(text, "an invalid memory size") {
 		c.Errorf("status:\n%s", text)
 	}
 	c.start("beside", "")
@@ -53,10 +53,10 @@ func testDriverHangs(c *testCluster) {
 		want string
 		args []string
 	}{
-		{"doesn't answer since", []string{"get", "hung"}},
-		{"because no other place could hold it", []string{"get", "train"}}, // or else the job would be evicted
-		{"not charged: the driver of its GPU", []string{"get", "hung"}},
-		{"the GPU driver has stopped working", []string{"events"}},
+		{"unresponsive since", []string{"get", "hung"}},
+		{"because it doesn't fit anywhere else", []string{"get", "train"}}, // or else the job would be evicted
+		{"not charged: the driver for GPU", []string{"get", "hung"}},
+		{"GPU driver failed", []string{"events"}},
 	} {
 		if text := strings.Join(strings.Fields(c.berth(shown.args...)), " "); !strings.Contains(text, shown.want) {
 			c.Errorf("%s lacks %q:\n%s", shown.args, shown.want, text)
@@ -71,7 +71,7 @@ func testDriverHangs(c *testCluster) {
 	c.must(err)
 	c.Logf("charged for %d ms, free for %d ms", run.ChargedMS, run.Unused.BrokenMS)
 	// The fault comes after two calls have hung for 30 s each. A busy machine only makes the free time longer.
-	if run.Unused.BrokenMS < 55_000 || !strings.HasPrefix(run.BrokenReason, "the driver of GPU") {
+	if run.Unused.BrokenMS < 55_000 || !strings.HasPrefix(run.BrokenReason, "the driver for GPU") {
 		c.Errorf("the run was free for %d ms: %s", run.Unused.BrokenMS, run.BrokenReason)
 	}
 }

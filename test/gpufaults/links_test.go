@@ -39,16 +39,16 @@ func TestLinksAndExpectedState(t *testing.T) {
 		t.Errorf("the run with two GPUs has GPU %d", d.Index)
 	}
 	create("second")
-	shows("2 with a fault that allows only runs with one GPU", "get", "second")
-	shows("can be used only by runs with one GPU (NVLink down): all NVLinks are down", "status")
+	shows("2 limited to single-GPU runs", "get", "second")
+	shows("limited to single-GPU runs (NVLink down): all NVLinks are down", "status")
 
 	// A link goes down under a run. The second of two readings confirms the lower power limit.
 	changed := append(firstPairDown, "nvlinks_up@2=3", "power_limit@3=300")
 	c.control(changed...)
-	shows("doesn't work well together with other GPUs (NVLink down)", "get", "first")
-	shows("NVLinks are down, 3 of 4 work", "events", "--last", "0")
+	shows("affects multi-GPU runs (NVLink down)", "get", "first")
+	shows("only 3 of 4 NVLinks are up", "events", "--last", "0")
 	c.control(changed...)
-	shows("the power limit is 300 W, but was 400 W", "status")
+	shows("power limit is 300 W, but used to be 400 W", "status")
 
 	c.create("alone")
 	c.waitStatus("alone", model.StatusRunning)

@@ -55,6 +55,6 @@ func TestPortsOfServerAndWorker(t *testing.T) {
 	}
 	c.eventually("true", func() string {
 		status := strings.Join(strings.Fields(c.berth("status")), " ")
-		return fmt.Sprint(strings.Contains(status, "network 10.189.0.0/16 overlaps with 10.189.7.0/24"))
+		return fmt.Sprint(strings.Contains(status, "subnet 10.189.0.0/16 overlaps 10.189.7.0/24"))
 	})
 }

@@ -38,7 +38,7 @@ func TestRealLibraries(t *testing.T) {
 			grep libGLX_nvidia /usr/share/vulkan/icd.d/nvidia_icd.json
 			/usr/bin/nvidia-smi | grep "couldn't communicate with the NVIDIA driver"`)
 	}
-	if out, err := c.first().Berth(t.Context(), "admin", "node", "check", c.first().Name); !strings.Contains(out, "initialise CUDA (CUDA_ERROR") {
+	if out, err := c.first().Berth(t.Context(), "admin", "node", "check", c.first().Name); !strings.Contains(out, "initialize CUDA (CUDA_ERROR") {
 		t.Errorf("the test of the GPUs doesn't reach the real cuInit: %v\n%s", err, out)
 	}
 }

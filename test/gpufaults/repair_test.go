@@ -31,7 +31,7 @@ func TestRepair(t *testing.T) {
 		t.Errorf("the advice doesn't name the command: %s", message)
 	}
 	c.must(driver.InstallRepairPrograms(""))
-	if out := c.berth("admin", "device", "repair", name); !strings.Contains(out, "is repaired: it has passed berth's test after the reset") {
+	if out := c.berth("admin", "device", "repair", name); !strings.Contains(out, "repaired: health check passed after the reset") {
 		t.Errorf("output: %s", out)
 	}
 	if d := device(); d.State != gpu.Free || d.HealthCheck == nil {
@@ -43,7 +43,7 @@ func TestRepair(t *testing.T) {
 
 	breakGPU()
 	c.must(driver.InstallRepairPrograms("echo Unknown Error; exit 255"))
-	if _, err := host.Berth(c.Context(), "admin", "device", "repair", name); err == nil || !strings.Contains(err.Error(), "a reboot of the node may help") {
+	if _, err := host.Berth(c.Context(), "admin", "device", "repair", name); err == nil || !strings.Contains(err.Error(), "Rebooting the node may help") {
 		t.Fatalf("a refused reset: %v", err)
 	}
 
@@ -55,7 +55,7 @@ func TestRepair(t *testing.T) {
 	c.must(command.Start())
 	c.eventually("1", func() string { return fmt.Sprint(driver.Reboots()) })
 	c.must(host.Reboot(c.Context()))
-	if err := command.Wait(); err != nil || !strings.Contains(output.String(), "it has passed berth's test after the reboot") {
+	if err := command.Wait(); err != nil || !strings.Contains(output.String(), "health check passed after the reboot") {
 		t.Fatalf("%v: %s", err, &output)
 	}
 	t.Log(&output)

@@ -67,7 +67,7 @@ func testProgramError(c *testCluster) {
 		c.must(c.first().Driver().SendXid(c.Context(), d.Index, 31))
 	}
 	c.eventually("true", func() string {
-		return fmt.Sprint(strings.Contains(c.berth("get", "bad"), "your program read a bad address on the GPU (Xid 31)"))
+		return fmt.Sprint(strings.Contains(c.berth("get", "bad"), "invalid GPU memory address (Xid 31)"))
 	})
 	if n := strings.Count(c.berth("events"), "Xid 31"); n != 1 {
 		c.Errorf("%d events:\n%s", n, c.berth("events"))
@@ -87,14 +87,14 @@ func testForeignProcessAtStart(c *testCluster, healthy []string) {
 	c.must(c.first().Driver().Control(append(healthy, fmt.Sprintf("compute_process=%d,500", process.Process.Pid))...))
 	c.create("waits")
 	c.eventually("PENDING unhealthy  held_by_other", func() string { return fmt.Sprint(c.instance("waits").Status, " ", c.health(0)) })
-	if text := c.berth("admin", "device", "get", uuid(0)); !strings.Contains(text, "(sleep) uses GPU 0") {
+	if text := c.berth("admin", "device", "get", uuid(0)); !strings.Contains(text, "(sleep) is using GPU 0") {
 		c.Errorf("admin device get:\n%s", text)
 	}
 	c.control(healthy...)
 	c.waitStatus("waits", model.StatusRunning)
 	c.must(c.first().Driver().Control(append(healthy, fmt.Sprintf("compute_process=%d,500", process.Process.Pid))...))
 	c.eventually("true", func() string {
-		return fmt.Sprint(strings.Contains(c.berth("get", "waits"), "a process that no run has started also uses its GPU"))
+		return fmt.Sprint(strings.Contains(c.berth("get", "waits"), "a process outside berth has been using GPU"))
 	})
 	c.control(healthy...)
 	c.eventually("healthy", func() string { return c.health(c.gpuOf("waits").Index) })
@@ -103,9 +103,9 @@ func testForeignProcessAtStart(c *testCluster, healthy []string) {
 
 // wasDriverLate reports whether the first host's berthd has logged a late or missing answer of the driver since its start.
 func (c *testCluster) wasDriverLate() bool {
-	logs := strings.Split(c.first().Log(), `msg="berthd runs"`)
+	logs := strings.Split(c.first().Log(), `msg="berthd started"`)
 	latest := logs[len(logs)-1]
-	return strings.Contains(latest, "the GPU driver answers slowly") || strings.Contains(latest, "the memory of the GPUs can't be read")
+	return strings.Contains(latest, "GPU driver is responding slowly") || strings.Contains(latest, "failed to read GPU memory usage")
 }
 
 // testMemoryLeft ends a run whose memory isn't freed. The GPU is stuck. On an overloaded host the driver may answer too late for
@@ -128,7 +128,7 @@ func testMemoryLeft(c *testCluster, healthy []string) {
 		}
 		return got
 	})
-	if text := c.berth("admin", "device", "get", d.UUID); !strings.Contains(text, "40 GiB of the memory of GPU") {
+	if text := c.berth("admin", "device", "get", d.UUID); !strings.Contains(text, "40 GiB of memory is in use on GPU") {
 		c.Errorf("admin device get:\n%s", text)
 	}
 	c.must(c.first().Driver().Control(healthy...))

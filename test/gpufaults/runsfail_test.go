@@ -68,7 +68,7 @@ func TestProgramsFailOnOneGPU(t *testing.T) {
 	}
 	for _, command := range [][]string{{"status"}, {"events", "--object", uuid(0)}, {"admin", "device", "get", uuid(0)}} {
 		if text := strings.Join(strings.Fields(c.berth(command...)), " "); !strings.Contains(text,
-			"several runs failed there soon after their start, and worked elsewhere") {
+			gpu.RunsFailCause) {
 			t.Errorf("berth %v:\n%s", command, text)
 		}
 	}
@@ -97,8 +97,8 @@ func TestHostWithoutContainerNetwork(t *testing.T) {
 		return fmt.Sprintf("%v %s", n.Reachable && n.Ready, n.Reason)
 	}
 	c.eventually("false network_failed", node)
-	if text := strings.Join(strings.Fields(c.berth("admin", "node", "get", other.Name)), " "); !strings.Contains(text,
-		"docker9: set network.subnet to one that nothing uses") {
+	if text := strings.Join(strings.Fields(c.berth("admin", "node", "get", other.Name)), " "); !strings.Contains(text, "docker9") ||
+		!strings.Contains(text, "Set network.subnet to an unused range") {
 		t.Errorf("admin node get:\n%s", text)
 	}
 	for i := range 2 { // as many as the first host has GPUs

@@ -55,7 +55,7 @@ func TestBrokenGPUFailsItsTest(t *testing.T) {
 		t.Errorf("%d jobs have needed %d runs, and have used %d retries", jobs, runs, restarts)
 	}
 	for _, command := range [][]string{{"status"}, {"events", "--object", uuid(0)}, {"admin", "device", "ls"}} {
-		if text := strings.Join(strings.Fields(c.berth(command...)), " "); !strings.Contains(text, "berth's test has failed, can't initialise CUDA") {
+		if text := strings.Join(strings.Fields(c.berth(command...)), " "); !strings.Contains(text, "health check failed: can't initialize CUDA") {
 			t.Errorf("berth %v:\n%s", command, text)
 		}
 	}
@@ -63,7 +63,7 @@ func TestBrokenGPUFailsItsTest(t *testing.T) {
 	c.must(c.first().Driver().BreakCUDA(t.Context(), ""))
 	c.berth("admin", "device", "clear", uuid(0))
 	c.eventually("healthy", func() string { return c.health(0) })
-	if events := c.berth("events", "--object", uuid(0)); !strings.Contains(events, "works again") {
+	if events := c.berth("events", "--object", uuid(0)); !strings.Contains(events, "is healthy again") {
 		t.Errorf("events:\n%s", events)
 	}
 	c.within("slow GPU and failing pairs", checkSlowGPUAndPairs)
@@ -96,7 +96,7 @@ func checkSlowGPUAndPairs(c *testCluster) {
 		}
 		return got
 	})
-	const slow = "the GPU computes at about"
+	const slow = "GPU is running at about"
 	c.eventually(slow, func() string {
 		status := strings.Join(strings.Fields(c.berth("status")), " ")
 		if strings.Contains(fmt.Sprint(c.devices(c.first())[uuid(1)].Notices), slow) && strings.Contains(status, slow) {
@@ -114,7 +114,7 @@ func checkTestAfterDrain(c *testCluster) {
 	c.must(c.first().Driver().BreakCUDA(c.Context(), "cuInit@"+uuid(3)+"=802"))
 	c.berth("admin", "device", "enable", uuid(3))
 	c.eventually("true", func() string {
-		return fmt.Sprint(strings.Contains(c.berth("events", "--object", uuid(3)), "berth's test has failed"))
+		return fmt.Sprint(strings.Contains(c.berth("events", "--object", uuid(3)), "health check failed"))
 	})
 }
 
@@ -130,7 +130,8 @@ func TestPCIeCardsBehindACS(t *testing.T) {
 		c.berth("wait", name)
 	}
 	findings := func() string {
-		return fmt.Sprint(strings.Count(strings.Join(strings.Fields(c.berth("status")), " "), "copies between"))
+		status := strings.Join(strings.Fields(c.berth("status")), " ")
+		return fmt.Sprint(strings.Count(status, "peer-to-peer copies fail") + strings.Count(status, "copies between"))
 	}
 	runJob("first", "1")
 	c.eventually("1", findings)
@@ -155,7 +156,7 @@ func TestPCIeCardsBehindACS(t *testing.T) {
 func checkLackOfMemory(c *testCluster) {
 	c.must(c.first().Driver().BreakCUDA(c.Context(), "cuDevicePrimaryCtxRetain=2"))
 	out, err := c.first().Berth(c.Context(), "admin", "node", "check")
-	if text := fmt.Sprint(out, err); !strings.Contains(text, "4 of 4 GPUs couldn't be tested") || strings.Contains(text, "failed the test") {
+	if text := fmt.Sprint(out, err); !strings.Contains(text, "couldn't check 4 of 4 GPUs") || strings.Contains(text, "failed the health check") {
 		c.Errorf("berth admin node check: %s", text)
 	}
 	c.eventually("healthy", func() string { return c.health(0) })

@@ -35,7 +35,7 @@ func TestHostOnWhichNoProgramCanStart(t *testing.T) {
 	}
 	c.eventually("told", func() string { // on a busy machine, doctor gives up on the driver
 		out, _ := c.first().Berth(c.Context(), "admin", "doctor", "-o", "json") // the exit code says that a check has failed
-		if !strings.Contains(out, "GPU 0, 1: the fabric manager hasn't set up") || !strings.Contains(out, "systemctl enable --now nvidia-fabricmanager") {
+		if !strings.Contains(out, "GPU 0, 1: Fabric Manager isn't ready") || !strings.Contains(out, "systemctl enable --now nvidia-fabricmanager") {
 			return out
 		}
 		return "told"

@@ -24,7 +24,7 @@ func TestSlicesOnDemand(t *testing.T) {
 	// The slice is in use, so the next run waits. When the first run has ended, its slice is replaced.
 	whole := c.createOnSlice("whole", "a100-sxm4-80gb-mig-7g.80gb")
 	c.eventually("pending", func() string { return c.phase(whole) })
-	if out := c.berth("get", "whole"); !strings.Contains(out, "no GPU there has room for another") {
+	if out := c.berth("get", "whole"); !strings.Contains(out, "no room to create one") {
 		t.Errorf("get says: %s", out)
 	}
 	c.berth("stop", "small")
@@ -38,7 +38,7 @@ func TestSlicesOnDemand(t *testing.T) {
 	c.control("gpus=1", "mig=0", "fail=nvmlDeviceCreateGpuInstanceWithPlacement")
 	c.createOnSlice("unlucky", "mig-3g.40gb")
 	c.eventually("true", func() string {
-		return fmt.Sprint(strings.Contains(c.berth("get", "unlucky"), "no 3g.40gb slice could be made on GPU 0 of "))
+		return fmt.Sprint(strings.Contains(c.berth("get", "unlucky"), "failed to create a 3g.40gb slice on GPU 0 on "))
 	})
 	c.control("gpus=1", "mig=0")
 

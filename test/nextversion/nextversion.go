@@ -32,7 +32,7 @@ var insertions = []insertion{
 	{"state/cluster.go", "type UpdateCluster struct {", gatedField("Motto")},
 	{"state/cluster.go", "*cmp.Or(c.HoldsVersion, &n.HoldsVersion)", "; n.Motto = cmp.Or(c.Motto, n.Motto)"},
 	{"api/native/cluster.go", "change.HoldsVersion = b.HoldsVersion", "; change.Motto = b.Motto"},
-	{"cmd/berth/tenancy/cluster.go", `ends the hold")`, `; f.StringVar(&change.Motto, "motto", "", "motto of the cluster")`},
+	{"cmd/berth/tenancy/cluster.go", `so you can roll back")`, `; f.StringVar(&change.Motto, "motto", "", "motto of the cluster")`},
 
 	{"api/server/server.go", "native.Register(r)", "; registerGreet(r)"},
 	{"cmd/berth/commands/root.go", "admin.ClusterStatusCommand(a),", "greetCommand(a),"},

@@ -27,5 +27,5 @@ expect bin/berth Linux x86_64 --client
 
 cp build/release/{SHA256SUMS,*.zip} "$work/"
 truncate --size=+1 "$work"/*.zip
-[[ $(install_on MINGW64_NT-10.0 x86_64 "$work" 2>&1) == *"doesn't have the checksum"* ]]
+[[ $(install_on MINGW64_NT-10.0 x86_64 "$work" 2>&1) == *"checksum mismatch"* ]]
 echo "packages: ok: install.sh refuses a damaged client"

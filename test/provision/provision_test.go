@@ -41,7 +41,7 @@ print(sorted(" ".join([n["name"], n["role"], n["facts"]["version"]]) for n in js
 	wantNodes("['gpu-1 server dev', 'gpu-2 server dev', 'gpu-3 worker dev']")
 	first.run("berth admin node set gpu-3 --role server") // the inventory still has a worker
 	play(fmt.Sprintf(`{"berth_release": %q, "berth_config": "log_format = 'json'"}`, newer), "--limit", worker.name)
-	worker.waitFor(`"msg":"berthd runs"`, "cat /run/units.log")
+	worker.waitFor(`"msg":"berthd started"`, "cat /run/units.log")
 	checkReload(worker)
 	checkRestartWithWrongFile(first, worker)
 	if status := first.run("berth status"); strings.Contains(status, "adjtimex") {
@@ -50,7 +50,7 @@ print(sorted(" ".join([n["name"], n["role"], n["facts"]["version"]]) for n in js
 
 	runCloudInit(first, machines[3], newer)
 	wantNodes("'gpu-3 worker dev', 'gpu-4 worker dev']")
-	machines[3].waitFor(`"msg":"berthd runs"`, "test ! -e /run/berth-token && cat /run/units.log")
+	machines[3].waitFor(`"msg":"berthd started"`, "test ! -e /run/berth-token && cat /run/units.log")
 }
 
 // checkReload checks that systemctl reload applies a correct file and fails for a wrong file, and that berthd runs on.
@@ -71,8 +71,8 @@ func checkReload(m *machine) {
 func checkRestartWithWrongFile(first, server *machine) {
 	server.run("echo nonsense >>/etc/berth/berthd.toml && : >/run/units.log")
 	first.run("berth admin node set " + server.name + " --role worker")
-	server.waitFor(`"msg":"berthd runs"`, "cat /run/units.log")
-	server.waitFor("continues with the earlier one", "berth status || true")
+	server.waitFor(`"msg":"berthd started"`, "cat /run/units.log")
+	server.waitFor("using the previous config", "berth status || true")
 	server.run("sed -i '$d' /etc/berth/berthd.toml && systemctl reload berthd")
 }
 

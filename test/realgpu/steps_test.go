@@ -283,7 +283,7 @@ func (h *host) checkUnsoundGPU() (string, error) {
 	if out := h.berth("admin", "node", "check", h.Name); !strings.Contains(out, "1 of 2 GPUs failed") || !strings.Contains(out, "computed a wrong value") {
 		return "", fmt.Errorf("berth admin node check says: %s", out)
 	}
-	if out := h.berth("admin", "placement", "dry-run", "--gpus", "2"); !strings.Contains(out, "can't be placed now") {
+	if out := h.berth("admin", "placement", "dry-run", "--gpus", "2"); !strings.Contains(out, "can't be scheduled right now") {
 		return "", fmt.Errorf("berth would start a run on both GPUs: %s", out)
 	}
 	if err := h.Driver().BreakCUDA(h.t.Context(), ""); err != nil {

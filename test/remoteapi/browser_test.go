@@ -127,15 +127,15 @@ func TestLoginAtTheProvider(t *testing.T) {
 // A callback counts only in the browser that has started the sign-in, and only with its own token.
 func TestForgedCallbacks(t *testing.T) {
 	p, b := startWithLogin(t)
-	if _, status, text := b.get("/ui/oidc/callback?code=code-1&state=x"); status != 401 || !strings.Contains(text, "wasn't started in this browser") {
+	if _, status, text := b.get("/ui/oidc/callback?code=code-1&state=x"); status != 401 || !strings.Contains(text, "started in another browser") {
 		t.Errorf("a callback without a sign-in: %d %s", status, text)
 	}
 	p.nonceSuffix = "x"
-	if _, status, text := b.get("/ui/oidc/login"); status != 401 || !strings.Contains(text, "another sign-in") {
+	if _, status, text := b.get("/ui/oidc/login"); status != 401 || !strings.Contains(text, "nonce doesn't match") {
 		t.Errorf("a token with another nonce: %d %s", status, text)
 	}
 	p.nonceSuffix = ""
-	if _, status, text := b.get("/ui/oidc/callback?code=code-1&state=x"); status != 401 || !strings.Contains(text, "wasn't started in this browser") {
+	if _, status, text := b.get("/ui/oidc/callback?code=code-1&state=x"); status != 401 || !strings.Contains(text, "started in another browser") {
 		t.Errorf("a callback with another state: %d %s", status, text)
 	}
 	if _, _, text := b.get("/ui/session"); !strings.Contains(text, `"user":""`) {

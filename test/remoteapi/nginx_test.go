@@ -158,7 +158,7 @@ func TestBehindNginx(t *testing.T) {
 
 func (n *behindNginx) testSignIn(t *testing.T) {
 	v := n.newVisitor(t)
-	v.want(403, "another origin", "POST", "/ui/session", `{"key":"`+n.key+`"}`, "Sec-Fetch-Site", "same-site")
+	v.want(403, "cross-origin", "POST", "/ui/session", `{"key":"`+n.key+`"}`, "Sec-Fetch-Site", "same-site")
 	if text := v.want(200, "__Host-berth_session=", "POST", "/ui/session", `{"key":"`+n.key+`"}`); !strings.Contains(text, "Secure") {
 		t.Errorf("the cookie may be sent without TLS: %s", text)
 	}
@@ -184,7 +184,7 @@ func (n *behindNginx) testWebApps(t *testing.T) {
 		t.Fatalf("the page is at %q", page)
 	}
 	v := n.newVisitor(t)
-	v.want(401, "needs a login", "GET", page, "")
+	v.want(401, "requires a login", "GET", page, "")
 	v.want(200, "", "POST", "/ui/session", `{"key":"`+n.key+`"}`)
 	text := v.want(200, "instance /lab", "GET", page+"/lab", "", "Accept", "text/html", "X-Forwarded-For", "192.0.2.1")
 	if strings.Contains(text, n.proxy.Secret) || strings.Contains(text, "berth_") ||
@@ -204,11 +204,11 @@ func (n *behindNginx) testUnauthenticatedClients(t *testing.T) {
 		return must[*model.IssuedKey](t)(n.admin.CreateKey(t.Context(), model.CreateKeyRequest{Kind: model.KeyAdmin, AllowedIPs: []string{ip}})).Secret
 	}
 	v := n.newVisitor(t)
-	v.want(401, "needs an API key", "GET", "/metrics", "")
-	v.want(401, "needs an API key", "GET", "/w/default/metrics", "")
+	v.want(401, "requires an API key", "GET", "/metrics", "")
+	v.want(401, "requires an API key", "GET", "/w/default/metrics", "")
 	v.want(401, "no credentials", "GET", "/berth/v1/nodes", "")
 	v.want(200, "host1", "GET", "/berth/v1/nodes", "", "X-Api-Key", keyFor(visitorIP))
-	v.want(403, "clients at "+visitorIP, "GET", "/berth/v1/nodes", "", "X-Api-Key", keyFor("127.0.0.1"), "X-Forwarded-For", "127.0.0.1")
+	v.want(403, "allowed from "+visitorIP, "GET", "/berth/v1/nodes", "", "X-Api-Key", keyFor("127.0.0.1"), "X-Forwarded-For", "127.0.0.1")
 	v.want(200, `"name":"nb"`, "GET", "/w/default//v1/workspaces", "", "X-Api-Key", n.key)
 }
 

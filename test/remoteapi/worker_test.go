@@ -106,7 +106,7 @@ func TestWorkerPassesOn(t *testing.T) {
 		return (&net.Dialer{}).DialContext(ctx, "unix", socket)
 	}}}
 	if res, text, err := get(ctx, program, "http://worker/berth/v1/nodes", "berth_x_y"); err != nil ||
-		res.StatusCode != http.StatusServiceUnavailable || !strings.Contains(text, "no server can be reached") {
+		res.StatusCode != http.StatusServiceUnavailable || !strings.Contains(text, "no server is reachable") {
 		t.Errorf("without a server: %v %s", err, text)
 	}
 }
@@ -172,7 +172,7 @@ func TestBrowserOnAWorker(t *testing.T) {
 		{"GET", "http://127.0.0.1/ui/session", "", `"user":""`},
 		{"POST", "http://127.0.0.1/ui/session", `{"key":"` + createKey(t, admin, model.KeyAdmin) + `"}`, `"role":"cluster_admin"`},
 		{"GET", "http://127.0.0.1/berth/v1/nodes", "", "host1"},
-		{"GET", "http://nb.localhost/", "", "needs a login"},
+		{"GET", "http://nb.localhost/", "", "requires a login"},
 	} {
 		req, err := http.NewRequestWithContext(t.Context(), step.method, step.address, strings.NewReader(step.body))
 		if err != nil {

@@ -56,7 +56,7 @@ func TestStalledPullIsChargedAndEnds(t *testing.T) {
 		time.Sleep(11 * time.Minute)
 		submit(server.User, "next", "--gang", "2", "--gpus", "2", "--", "sleep", "infinity")
 		server.AwaitRunning("next-0", 1)
-		mallory.Await("too long for a max duration of 30s", "get", "hog")
+		mallory.Await("startup timed out .*max duration is 30s", "get", "hog")
 		for _, name := range []string{"hog-0", "hog-1"} {
 			run, err := mallory.LatestRun(t.Context(), name)
 			r.Must(err)
@@ -78,11 +78,11 @@ func TestSweepStartsWhatCanFinish(t *testing.T) {
 		submit(anna, "sweep", "--array", "0-7", "--gpus", "1", "--max-duration", "2h", "--", "sleep", "30")
 		submit(anna, "short", "--gpus", "1", "--max-duration", "1h", waits, "--", "sleep", "5")
 		anna.Await("3 running, 5 waiting", "get", "sweep")
-		anna.Await(`can't pay for this job to its end: .* may need \$5.12 for 2h`, "get", "sweep_3")
+		anna.Await(`needs up to \$5.12 to run for 2h`, "get", "sweep_3")
 		anna.Berth("wait", "sweep") // members that end early give their money back
 
 		submit(anna, "unknown", "--array", "0-7", "--gpus", "1", "--", "sleep", "5")
-		anna.Await(`may need \$10.24 for 4h.* say so with --max-duration`, "get", "unknown_1")
+		anna.Await(`needs up to \$10.24 to run for 4h.* shorter --max-duration`, "get", "unknown_1")
 		anna.Berth("wait", "unknown")
 	})
 }

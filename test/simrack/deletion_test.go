@@ -34,7 +34,7 @@ func TestBackupOutlivesDeletion(t *testing.T) {
 		settle()
 		anna.Await(`nb .* deleted `, "volume", "ls")
 		for _, args := range [][]string{{"nb", "--purge"}, {"nb@today"}} {
-			if _, err := anna.TryBerth(t.Context(), append([]string{"volume", "rm"}, args...)...); !strings.Contains(fmt.Sprint(err), "only a cluster admin") {
+			if _, err := anna.TryBerth(t.Context(), append([]string{"volume", "rm"}, args...)...); !strings.Contains(fmt.Sprint(err), "cluster admin") {
 				t.Errorf("berth volume rm %q: %v", args, err)
 			}
 		}

@@ -55,7 +55,7 @@ func TestRehearsalLeavesBucketAlone(t *testing.T) {
 		rehearsed := *real
 		rehearsed.User = real.At(spare)
 		rehearsed.awaitRun(spare)
-		spare.Await("makes no backups.*"+model.TakeOverCommand, "status")
+		spare.Await("backups are paused.*"+model.TakeOverCommand, "status")
 		wantRefusal(t, rehearsed.User, "owns the bucket", "volume", "backup", "nb")
 		wantRefusal(t, spare.User, "--take-over", "admin", "cluster", "set", "--bucket", BucketURL)
 
@@ -84,13 +84,13 @@ func TestSnapshotFileDoesNotOwnBucket(t *testing.T) {
 		lab.Berth("admin", "cluster", "snapshot", "save", file)
 		lab.Berth("admin", "cluster", "snapshot", "restore", file, "--yes")
 		time.Sleep(time.Minute)
-		wantOutput(t, lab.User, "status", "makes no backups", false)
+		wantOutput(t, lab.User, "status", "backups are paused", false)
 
 		r.Must(exec.Command("cp", filepath.Join(lab.Dir, "secret.key"), spare.Dir).Run())
 		before := r.Bucket.Objects()
 		spare.Start()
-		spare.Await("was restored", "admin", "cluster", "snapshot", "restore", file, "--yes")
-		spare.Await("makes no backups", "status")
+		spare.Await("restored to", "admin", "cluster", "snapshot", "restore", file, "--yes")
+		spare.Await("backups are paused", "status")
 		time.Sleep(time.Minute)
 		wantSameBucket(r, before)
 	})
@@ -109,14 +109,14 @@ func TestFormerOwnerStops(t *testing.T) {
 
 		before := r.Bucket.Objects()
 		r.Must(lab.Client().Backups.Delete(t.Context(), backup)) // before it knows
-		lab.Await("makes no backups", "status")
+		lab.Await("backups are paused", "status")
 		wantRefusal(t, n.User, "owns the bucket", "volume", "backup", "nb")
 		wantSameBucket(r, before)
 
 		lab.Berth("admin", "cluster", "set", "--take-over")
 		n.backUp()
 		spare.Start()
-		spare.Await("makes no backups", "status")
+		spare.Await("backups are paused", "status")
 	})
 }
 
@@ -133,7 +133,7 @@ func TestForeignBucketIsRefused(t *testing.T) {
 		wantRefusal(t, other.User, "belongs to another cluster", "admin", "cluster", "set", "--bucket", BucketURL)
 		wantRefusal(t, other.User, "belongs to another cluster", "admin", "cluster", "set", "--bucket", BucketURL, "--take-over")
 		wantOutput(t, other.User, "admin cluster get", BucketURL, false)
-		wantError(t, r.AddHost().TryRestore(BucketURL, recovery.Options{Key: other.Key()}), "key of another cluster")
+		wantError(t, r.AddHost().TryRestore(BucketURL, recovery.Options{Key: other.Key()}), "key is for a different cluster")
 		wantSameBucket(r, before)
 		other.Berth("admin", "cluster", "set", "--bucket", BucketURL+"/other")
 	})
@@ -267,7 +267,7 @@ func TestTwoMachinesLoseServer(t *testing.T) {
 		onWorker.work()
 		o := recovery.Options{Key: server.Key()}
 		worker.Stop()
-		wantError(t, worker.TryRestore(worker.BackupsDir(), o), "still runs")
+		wantError(t, worker.TryRestore(worker.BackupsDir(), o), "still running")
 
 		r.PowerOff(server)
 		worker.Restore(worker.BackupsDir(), o)
@@ -288,7 +288,7 @@ func TestTwoMachinesLoseWorker(t *testing.T) {
 			Run(t, twoNodes, func(t *testing.T, r *Rack) {
 				server, worker := r.Hosts[0], r.Hosts[1]
 				_, n := newPair(r)
-				wantRefusal(t, server.User, "is reachable", "admin", "node", "restore", worker.Name, "--yes")
+				wantRefusal(t, server.User, "is still reachable", "admin", "node", "restore", worker.Name, "--yes")
 				r.PowerOff(worker)
 				server.Await("host-2 is unreachable", "status")
 				if isRemoved {

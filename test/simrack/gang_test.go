@@ -42,7 +42,7 @@ func TestGangStartsTogether(t *testing.T) {
 
 		release := second.Containers.Block("Unpack")
 		submitGang("pull")
-		first.Await(`1 of 2 jobs is ready; pull-\d pulls its image`, "ps", "-a", "-o", "json")
+		first.Await(`1 of 2 ranks ready; pull-\d is pulling its image`, "ps", "-a", "-o", "json")
 		r.Kill(first) // the leader, and the agent of the ready rank
 		first.Start()
 		wantStartAfter("pull", release)
@@ -50,7 +50,7 @@ func TestGangStartsTogether(t *testing.T) {
 		first.Networks.SetUnreachable(0, 1)
 		second.Networks.SetUnreachable(0, 1)
 		submitGang("blocked")
-		first.Await("gangs avoid this pair of nodes until ", "ps", "-a", "-o", "json")
+		first.Await("avoiding this pair until ", "ps", "-a", "-o", "json")
 		wantStartAfter("blocked", func() {
 			first.Networks.SetUnreachable()
 			second.Networks.SetUnreachable()

@@ -19,8 +19,8 @@ func TestGPUsBringTheirPartOfTheHost(t *testing.T) {
 		r.Hosts[0].Berth("admin", "price", "set", "gpu", "a100", "2")
 		r.Hosts[0].Berth("admin", "price", "set", "cpu", "0.10")
 		anna := r.Hosts[0].AddMember("anna")
-		anna.Await(`Each GPU brings:? 12 cores, 48 GiB memory`, "admin", "node", "get", r.Hosts[0].Name)
-		anna.Await(`it gets 24 cores, 96 GiB memory.*\$6.40/h`, "run", "plan", "--dry-run", "--image", Image, "--gpus", "2", "--", "true")
+		anna.Await(`Per GPU:? 12 CPUs, 48 GiB memory`, "admin", "node", "get", r.Hosts[0].Name)
+		anna.Await(`24 CPUs, 96 GiB memory.*\$6.40/h`, "run", "plan", "--dry-run", "--image", Image, "--gpus", "2", "--", "true")
 
 		anna.Berth("up", "-d", "box", "-t", "shell", "--image", Image)
 		wantSize(t, anna, "box", 1, 1, 2)
@@ -40,7 +40,7 @@ func TestGPUsBringTheirPartOfTheHost(t *testing.T) {
 		if !strings.Contains(text, "$12.80/h") {
 			t.Errorf("want the price of both members of a gang that would wait: %s", text)
 		}
-		anna.Await(`it will cost at most \$12.80/h`, "run", "-d", "ddp", "--image", Image, "--gang", "2", "--gpus", "2", "--", "train")
+		anna.Await(`up to \$12.80/h`, "run", "-d", "ddp", "--image", Image, "--gang", "2", "--gpus", "2", "--", "train")
 		anna.Berth("stop", "box")
 		wantSize(t, anna, "ddp-1", 1, 24, 96)
 	})
@@ -52,14 +52,14 @@ func TestWorkWithoutGPUsBlocksNoGPU(t *testing.T) {
 		owner.Await("fits", "admin", "placement", "dry-run", "--gpus", "4", "-o", "json")
 		for _, flag := range []string{"--cpus=16.001", "--memory=65GiB", "--storage=3687GiB"} {
 			if text, err := guest.TryBerth(t.Context(), "run", "-d", "huge", "--image", Image, flag, "--", "true"); err == nil ||
-				!strings.Contains(text, "the rest belongs to the GPUs") {
+				!strings.Contains(text, "set aside for GPU runs") {
 				t.Errorf("%s: %v, %s", flag, err, text)
 			}
 		}
 		submit(guest, "first", "--cpus", "12", "--max-duration", "10m", "--", "work")
 		guest.AwaitRunning("first", 1)
 		submit(guest, "second", "--cpus", "16", "--", "work")
-		guest.Await("has only 4 cores free for runs without GPUs", "get", "second")
+		guest.Await("4 CPUs free for CPU-only runs", "get", "second")
 		submit(guest, "small", "--", "work")
 		guest.Await("reserved", "get", "small")
 
@@ -87,7 +87,7 @@ func TestRestartBesideLargeRun(t *testing.T) {
 		anna.AwaitRunning("box", 2)
 
 		submit(anna, "next", "--gpus", "1", "--", "train")
-		anna.Await("only 6 cores free, and the run needs 12 cores.* berth set next --cpus 6", "get", "next")
+		anna.Await("needs 12 CPUs, but \\S+ has 6 CPUs free.* berth set next --cpus 6", "get", "next")
 	})
 }
 

@@ -60,7 +60,7 @@ func TestRepair(t *testing.T) {
 		file := startLab(r, h)
 		free := h.GPUs[1-slices.Index(h.GPUs, h.Containers.Started()[0].Devices[0])]
 		breakGPU(h, free)
-		if out := h.Berth("admin", "device", "repair", free); !strings.Contains(out, "it has passed berth's test after the reset") {
+		if out := h.Berth("admin", "device", "repair", free); !strings.Contains(out, "passed after the reset") {
 			t.Error(out)
 		}
 		checkLabUndisturbed(h, file)
@@ -68,7 +68,7 @@ func TestRepair(t *testing.T) {
 		breakGPU(h, free)
 		h.Driver.OnReset(func(context.Context, []gpu.Info) error { return errors.New("unknown error") })
 		_, err := h.TryBerth(t.Context(), "admin", "device", "repair", free)
-		wantError(t, err, "a reboot of the node may help")
+		wantError(t, err, "Rebooting the node may help")
 
 		repaired := make(chan string, 1)
 		go func() {
@@ -82,7 +82,7 @@ func TestRepair(t *testing.T) {
 		})
 		r.PowerOff(h)
 		h.Start()
-		if out := <-repaired; !strings.Contains(out, "it has passed berth's test after the reboot") || h.RequestedReboots() != 1 {
+		if out := <-repaired; !strings.Contains(out, "passed after the reboot") || h.RequestedReboots() != 1 {
 			t.Errorf("after %d reboots: %s", h.RequestedReboots(), out)
 		}
 	})
@@ -105,7 +105,7 @@ func TestProgramsFailOnOneGPU(t *testing.T) {
 		h := r.Hosts[0]
 		bad = h.GPUs[0]
 		people := []*User{h.AddMember("anna"), h.AddMember("ben"), h.AddMember("carla"), h.AddMember("dora")}
-		const jobs, warning = 14, "several runs failed there soon after their start, and worked elsewhere"
+		const jobs, warning = 14, gpu.RunsFailCause
 		countSuccesses := func(program string) (n int) {
 			for i := range jobs {
 				submit(people[i%len(people)], fmt.Sprint(program, i), "--gpus", "1", "--restart", "on-failure:2", "--", program, "5")

@@ -85,14 +85,14 @@ func TestNoJobStartsWithoutItsInputs(t *testing.T) {
 		r.Must(os.Truncate(big, 33<<20))
 		anna.Berth("cp", big, "prep:"+runtime.ResultsPath)
 		submit(anna, "small", "--after", "prep", "--storage", "16MiB", "--", "collect")
-		anna.Await(`don't fit on its volume of 16 MiB: start it again with --storage \dGiB`, "get", "small")
+		anna.Await(`don't fit on the 16 MiB volume.* with --storage \dGiB`, "get", "small")
 		r.Must(os.Truncate(big, 0))
 		anna.Berth("cp", big, "prep:"+runtime.ResultsPath)
 
 		// The host is away for a moment.
 		r.Kill(worker)
 		submit(anna, "patient", "--after", "prep", "--on", root.Name, "--", "collect")
-		anna.Await("the results of prep can't be read.*--after none.*tried again", "get", "patient")
+		anna.Await("can't read results from prep.*--after none.*(?i:retry)", "get", "patient")
 		worker.Start()
 		wantInputs(anna, "patient", "prep/model.pt")
 
@@ -102,7 +102,7 @@ func TestNoJobStartsWithoutItsInputs(t *testing.T) {
 		root.Berth("admin", "node", "cordon", worker.Name)
 		anna.Berth("start", "prep")
 		root.Berth("admin", "node", "uncordon", root.Name)
-		anna.Await("FAILED.*prep was started again", "get", "patient")
+		anna.Await("FAILED.*prep was restarted", "get", "patient")
 	})
 }
 
@@ -110,7 +110,7 @@ func TestInputsOfAColleague(t *testing.T) {
 	Run(t, Config{Servers: 1, Programs: pipeline}, func(t *testing.T, r *Rack) {
 		root, anna, bob := r.Hosts[0], r.Hosts[0].AddMember("anna"), r.Hosts[0].AddMember("bob")
 		submit(anna, "prep", waits, "--", "score", "0.5")
-		if out := bob.Berth("run", "-d", "blind", "--image", Image, "--after", "anna/prep", "--", "collect"); !strings.Contains(out, "gets no results of prep") {
+		if out := bob.Berth("run", "-d", "blind", "--image", Image, "--after", "anna/prep", "--", "collect"); !strings.Contains(out, "won't get the results of prep") {
 			t.Errorf("bob isn't told: %s", out)
 		}
 		wantInputs(bob, "blind", "no inputs")
@@ -121,17 +121,17 @@ func TestInputsOfAColleague(t *testing.T) {
 
 		submit(anna, "slow", "--", "sleep", "infinity")
 		submit(bob, "late", "--after", "anna/prep,anna/slow", "--", "collect")
-		bob.Await(`results in \$BERTH_INPUTS/prep .* no inputs`, "get", "late")
+		bob.Await(`results in \$BERTH_INPUTS/prep .* no access to its results`, "get", "late")
 		restore := saveSnapshot(t, root)
 		anna.Berth("set", "prep", "--access", "results=owner")
 		restore()
 		bob.Await("can never start.*ask anna to run berth set prep --access results=members", "get", "late")
 		anna.Berth("set", "prep", "--access", "results=members")
-		bob.Await("it waits until slow has succeeded", "get", "late")
-		if out := anna.Berth("rm", "prep", "--yes"); !strings.Contains(out, "late needs the results of prep") {
+		bob.Await("waiting for slow to succeed", "get", "late")
+		if out := anna.Berth("rm", "prep", "--yes"); !strings.Contains(out, "late can no longer start: it needs the results of prep") {
 			t.Errorf("anna isn't told: %s", out)
 		}
-		bob.Await("can never start.*deleted or handed over with its results", "get", "late")
+		bob.Await("can never start.*deleted or transferred along with its results", "get", "late")
 	})
 }
 

@@ -22,13 +22,13 @@ func TestListsOfALongQueue(t *testing.T) {
 			count int // of the lines about jobs named waits-N
 			has   []string
 		}{
-			{"ps", 100, []string{"runs ", "notebook ", "waits-101 ", "3 older jobs wait too"}},
-			{"ps -A", 100, []string{"runs ", "3 older jobs wait too"}},
+			{"ps", 100, []string{"runs ", "notebook ", "waits-101 ", "3 older pending jobs not shown"}},
+			{"ps -A", 100, []string{"runs ", "3 older pending jobs not shown"}},
 			{"ps --mine", 0, []string{"oldest "}},
 			{"ps --status PENDING", 102, []string{"oldest "}},
 			{"ps -o name", 102, []string{"runs", "oldest"}},
 			{"ps --runs", 102, []string{"oldest "}}, // the names of older jobs need further requests
-			{"queue", 98, []string{"4 more runs wait"}},
+			{"queue", 98, []string{"4 more queued runs not shown"}},
 			{"queue -a", 102, nil},
 			{"queue -o name", 102, nil},
 		} {

@@ -111,6 +111,6 @@ func TestJobsSurviveLostHost(t *testing.T) {
 		if counts["[code]"] != 7 || counts["[code written]"] != 1 { // the surviving member has kept its volume
 			t.Errorf("the files at the start of the containers: %v", counts)
 		}
-		survivor.Await("single gets a new volume on node", "events", "--last", "0", "-o", "json")
+		survivor.Await("single got a new volume on node", "events", "--last", "0", "-o", "json")
 	})
 }

@@ -150,7 +150,7 @@ func TestIncompleteOutputsSaySo(t *testing.T) {
 	Run(t, Config{Servers: 1, Workers: 1, Programs: scoring}, func(t *testing.T, r *Rack) {
 		root, worker, dir := r.Hosts[0], r.Hosts[1], t.TempDir()
 		submit(root.User, "train", "--on", worker.Name, "--", "score", "0.5")
-		root.Await("of the results", "get", "train")
+		root.Await("results backed up", "get", "train")
 		root.Berth("start", "train", "--wait")
 		r.PowerOff(worker)
 		root.Await(`"reachable": false`, "admin", "node", "get", worker.Name, "-o", "json")
@@ -165,7 +165,7 @@ func TestIncompleteOutputsSaySo(t *testing.T) {
 		for _, object := range keptOutputs(root) {
 			r.Must(os.Truncate(object, 40))
 		}
-		if out, err := root.TryBerth(t.Context(), "logs", "train", "--previous"); err == nil || !strings.Contains(fmt.Sprint(out, err), "damaged") {
+		if out, err := root.TryBerth(t.Context(), "logs", "train", "--previous"); err == nil || !strings.Contains(fmt.Sprint(out, err), "corrupt") {
 			t.Errorf("%v: %s", err, out)
 		}
 	})
@@ -178,7 +178,7 @@ func TestLostResultsWithoutABackupAreNamed(t *testing.T) {
 		runSweep(root.User)
 		time.Sleep(15 * time.Second)
 		loseForGood(r, r.Hosts[1])
-		if out, err := root.TryBerth(t.Context(), "job", "results", "sweep", t.TempDir()); !strings.Contains(fmt.Sprint(out, err), "2 jobs weren't copied") {
+		if out, err := root.TryBerth(t.Context(), "job", "results", "sweep", t.TempDir()); !strings.Contains(fmt.Sprint(out, err), "failed to download results for 2 ") {
 			t.Errorf("%v: %s", err, out)
 		}
 	})
@@ -189,7 +189,7 @@ func TestChangedResultsAreBackedUpAgain(t *testing.T) {
 	Run(t, Config{Servers: 1, Workers: 1, Programs: scoring}, func(t *testing.T, r *Rack) {
 		worker, anna, bob, file := r.Hosts[1], r.Hosts[0].AddMember("anna"), r.Hosts[0].AddMember("bob"), t.TempDir()+"/model.pt"
 		submit(anna, "train", "--on", worker.Name, "--", "score", "0.5")
-		anna.Await("of the results", "get", "train")
+		anna.Await("results backed up", "get", "train")
 		run, err := anna.LatestRun(t.Context(), "train")
 		r.Must(errors.Join(err, os.WriteFile(file, []byte("cleaned"), 0o600)))
 		wasReserved := worker.Volumes.IsReserved(run.Volume)

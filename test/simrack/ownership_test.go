@@ -28,9 +28,9 @@ func followAdvice(t *testing.T, u *User, args ...string) (output string) {
 
 // The receiver of an array or a gang continues from the checkpoints, without the variables and secrets of the old owner.
 func TestTasksAreHandedOver(t *testing.T) {
-	for _, c := range []struct{ flags, member, variable, setting string }{
-		{"--array=0-1 --budget=5 --max-duration=1h", "job_", "BERTH_ARRAY_INDEX=1", `"budget_micro_usd": 49\d{5}`},
-		{"--gang=2", "job-", "RANK=1", `"size": 2`},
+	for _, c := range []struct{ flags, group, member, variable, setting string }{
+		{"--array=0-1 --budget=5 --max-duration=1h", "array task", "job_", "BERTH_ARRAY_INDEX=1", `"budget_micro_usd": 49\d{5}`},
+		{"--gang=2", "part of a gang", "job-", "RANK=1", `"size": 2`},
 	} {
 		t.Run(c.member, func(t *testing.T) {
 			Run(t, Config{Servers: 1, Programs: resumable}, func(t *testing.T, r *Rack) {
@@ -45,8 +45,8 @@ func TestTasksAreHandedOver(t *testing.T) {
 				wantRefusal(t, bob, "berth stop job --wait", "transfer", "job", "--to", "anna")
 				host.Berth("admin", "user", "rm", "bob")
 				time.Sleep(time.Minute)
-				wantRefusal(t, host.User, "is a job of", "transfer", c.member+"1", "--to", "anna")
-				if text := followAdvice(t, host.User, "start", "job"); !strings.Contains(text, "settings of former:bob: env TOKEN") {
+				wantRefusal(t, host.User, c.group, "transfer", c.member+"1", "--to", "anna")
+				if text := followAdvice(t, host.User, "start", "job"); !strings.Contains(text, "from former:bob to anna: env TOKEN") {
 					t.Errorf("the variable isn't named: %s", text)
 				}
 				time.Sleep(time.Minute)
@@ -84,8 +84,8 @@ func TestDependenciesAreHandedOver(t *testing.T) {
 		time.Sleep(30 * time.Second)
 		host.Berth("transfer", "early", "done", "first", "late", "--to", "anna")
 		anna.Berth("start", "first", "early", "late")
-		anna.Await("waits until first has succeeded", "get", "early")
-		anna.Await("waits until first has ended", "get", "late")
+		anna.Await("waiting for first to succeed", "get", "early")
+		anna.Await("waiting for first to finish", "get", "late")
 		anna.Berth("wait", "early")
 	})
 }
@@ -125,7 +125,7 @@ func TestArrayWithSecretInItsUploadIsNotHandedOver(t *testing.T) {
 		anna.Berth("secret", "set", "TOKEN", "--from-file", file)
 		submit(anna, "s", "--array", "0-1", "--upload", dir, "--", "sleep", "1")
 		anna.Berth("wait", "s")
-		if said, _ := anna.TryBerth(t.Context(), "transfer", "s", "--to", "bob"); !strings.Contains(said, "/login. Remove the value") {
+		if said, _ := anna.TryBerth(t.Context(), "transfer", "s", "--to", "bob"); !strings.Contains(said, "/login. Remove the secret") {
 			t.Error(said)
 		}
 		anna.Berth("secret", "rm", "TOKEN")

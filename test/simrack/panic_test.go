@@ -20,10 +20,10 @@ func TestPanicRefusesRequest(t *testing.T) {
 		follower := Without(r.Hosts, r.Leader())[0]
 		anna := follower.AddMember("anna")
 		text, err := anna.TryBerth(t.Context(), "run", "-d", "poison", "--image", Image, "--", "train", "long")
-		if err == nil || !strings.Contains(text, "a bug in berthd") {
+		if err == nil || !strings.Contains(text, "internal error in berthd") {
 			t.Fatalf("%v: %s", err, text)
 		}
-		follower.Await(`"rule_failed".*create_instance has failed`, "status", "-o", "json")
+		follower.Await(`"rule_failed".*create_instance failed`, "status", "-o", "json")
 		follower.Await(`create_instance.*rule_failed`, "admin", "audit", "-o", "json")
 
 		r.Kill(r.Hosts...)

@@ -138,7 +138,7 @@ func TestWithdrawnImage(t *testing.T) {
 
 		wantRefusal(t, anna, "admin", "image", "withdraw", bad, "--reason", "spite")
 		wantRefusal(t, root.User, "full digest", "image", "withdraw", bad[:19], "--reason", "CVE-1")
-		root.Await("still running: \\S*anna/service$", "image", "withdraw", bad, "--reason", "CVE-1")
+		root.Await("still in use by \\S*anna/service\\)$", "image", "withdraw", bad, "--reason", "CVE-1")
 		anna.Await("withdrawn .*CVE-1.* berth start box --pull", "get", "box")
 		for _, command := range []string{"start box", "start box --pull", "restart service", "start single", "start gang", "start sweep", "start sweep_3",
 			"up new --no-start --image " + tag, "run --like single", "image pull " + tag, "image save service env"} {

@@ -60,7 +60,7 @@ func wantError(t *testing.T, err error, texts ...string) {
 func awaitRefusal(t *testing.T, recovered *Host, old ...*Host) {
 	t.Helper()
 	for _, h := range old {
-		wantError(t, h.AwaitEnd(), fmt.Sprintf("on %s, run berthd rejoin %s", h.Name, recovered.Address()))
+		wantError(t, h.AwaitEnd(), fmt.Sprintf("On %s, run: berthd rejoin %s", h.Name, recovered.Address()))
 	}
 }
 
@@ -72,7 +72,7 @@ func TestLostMajority(t *testing.T) {
 		left, gone := r.Hosts[0], r.Servers()[1:]
 		file := startLab(r, r.Workers()[0])
 		r.PowerOff(gone...)
-		left.Await("ERROR: changes have waited for .*start berthd on ", "status")
+		left.Await("ERROR: changes have been blocked for .*Start berthd on ", "status")
 		_, err := left.TryBerth(t.Context(), "workspace", "create", "too-few")
 		wantError(t, err, "exit code 6")
 
@@ -120,8 +120,8 @@ func TestLostServersComeBack(t *testing.T) {
 			if all := left.Berth("workspace", "ls"); !strings.Contains(all, "after-recovery") || strings.Contains(all, "lost") {
 				t.Errorf("the workspaces after order %d:\n%s", i, all)
 			}
-			left.Await("on host-2, run berthd rejoin", "admin", "cluster", "status")
-			left.Await("on host-3, run berthd rejoin", "admin", "cluster", "status")
+			left.Await("On host-2, run: berthd rejoin", "admin", "cluster", "status")
+			left.Await("On host-3, run: berthd rejoin", "admin", "cluster", "status")
 		}
 
 		for _, h := range []*Host{a, b} {
@@ -151,7 +151,7 @@ func TestDamagedLogKeepsVolumes(t *testing.T) {
 		r.Must(err)
 		r.Must(os.WriteFile(path, bytes.ReplaceAll(log, []byte("/data"), []byte("/date")), 0o600))
 		damaged.Start()
-		wantError(t, damaged.AwaitEnd(), "run berthd rejoin")
+		wantError(t, damaged.AwaitEnd(), "berthd rejoin")
 
 		r.Must(damaged.Rejoin(""))
 		damaged.Start()

@@ -37,7 +37,7 @@ func TestRestartKeepsPlace(t *testing.T) {
 		}
 
 		anna.Berth("set", "nb", "--gpus", "2")
-		if text := anna.Berth("restart", "nb"); !strings.Contains(text, "it needs more GPUs than it has") {
+		if text := anna.Berth("restart", "nb"); !strings.Contains(text, "needs more GPUs") {
 			t.Errorf("berth restart prints %q", text)
 		}
 		bob.AwaitRunning("waits", 1)

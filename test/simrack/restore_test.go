@@ -37,7 +37,7 @@ func TestRestoreKeepsNewDisks(t *testing.T) {
 					r.Must(os.RemoveAll(filepath.Join(server.Dir, "raft")))
 					server.Start()
 				}
-				server.Await("was restored", "admin", "cluster", "snapshot", "restore", file, "--yes")
+				server.Await("restored to", "admin", "cluster", "snapshot", "restore", file, "--yes")
 				anna.Await(run.Volume+`.*"detached": true.*"owner": "anna"`, "volume", "ls", "-o", "json")
 				if !isStateLost {
 					anna.Await(`"job": "`+run.Instance, "volume", "ls", "-o", "json") // so the disk counts as history

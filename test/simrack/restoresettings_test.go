@@ -91,7 +91,7 @@ func TestRestoreReopensNothing(t *testing.T) {
 		wantOutput(t, root.User, "secret ls", "GONE", true)
 		wantRefusal(t, fay, "belongs to", "stop", "root/nb")
 		wantRefusal(t, bob, "blocked", "up", "-d", "own", "--image", Image, "--", "sleep", "1")
-		wantRefusal(t, fay, "forbids pages", "up", "-d", "open", "--image", Image, "-p", "80", "--access", "web=public", "--", "sleep", "1")
+		wantRefusal(t, fay, "public web apps are disabled", "up", "-d", "open", "--image", Image, "-p", "80", "--access", "web=public", "--", "sleep", "1")
 		submit(fay, "reader", "--secret", "TOKEN", waits, "--", "sleep", "1")
 		if all := root.Containers.Started(); !strings.Contains(strings.Join(all[len(all)-1].Env, " "), "TOKEN=replaced") {
 			t.Error("the job lacks the new value of the secret")

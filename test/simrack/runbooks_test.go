@@ -74,7 +74,7 @@ var emergencies = map[string]emergency{
 	}, true, await("Status: RUNNING .*Node: host-1", "get", "nb")},
 	"node-not-ready": {twoNodes, func(r *drill) []string {
 		r.beforeLine["systemctl restart berthd"] = r.Hosts[1].Containers.Block("List") // containerd hangs until the operator repairs it
-		r.Hosts[0].Await("host-2 is not ready", "status")
+		r.Hosts[0].Await("host-2 isn't ready", "status")
 		submit(r.Hosts[0].User, "train", "--on", "host-2", "--", "sleep", "3600")
 		return nil
 	}, true, await("Status: RUNNING .*Node: host-2", "get", "train")},

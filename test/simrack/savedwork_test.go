@@ -105,14 +105,14 @@ func TestEndedJobsExpireAfterAWarning(t *testing.T) {
 			anna.Berth("wait", name)
 		}
 		anna.Await("Kept: until 2000-03-31", "get", "old")
-		anna.Await("^0 jobs", "job", "prune", "--older-than", "1d", "--yes")
+		anna.Await("^No jobs", "job", "prune", "--older-than", "1d", "--yes")
 		if _, err := anna.TryBerth(t.Context(), "job", "prune"); err == nil {
 			t.Fatal("jobs were deleted without a confirmation")
 		}
-		anna.Await("^broken of anna: FAILED, ended .* ago 1 job deleted$", "job", "prune", "--status", "FAILED", "--yes")
+		anna.Await("^broken \\(anna\\): FAILED .* ago 1 job deleted$", "job", "prune", "--status", "FAILED", "--yes")
 
 		skipDays(r, 84)
-		anna.Await("jobs old, paper are deleted from", "status")
+		anna.Await("jobs old, paper will be deleted starting", "status")
 		anna.Await("kept until you delete", "keep", "paper")
 		r.Within(time.Minute, func(context.Context) error {
 			if len(messages) == 0 || !strings.Contains(<-messages, "berth keep") {
@@ -121,7 +121,7 @@ func TestEndedJobsExpireAfterAWarning(t *testing.T) {
 			return nil
 		})
 		skipDays(r, 7)
-		anna.Await("AGE paper anna SUCCEEDED .* 91 days$", "ps", "-a", "--kind", "job")
+		anna.Await("AGE paper anna SUCCEEDED .* 91d$", "ps", "-a", "--kind", "job")
 		time.Sleep(time.Minute)
 		if disks, err := host.Volumes.List(t.Context()); len(disks) != 1 {
 			t.Errorf("the host has the disks %+v (%v)", disks, err)

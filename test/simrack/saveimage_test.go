@@ -35,17 +35,17 @@ func TestSavedImageReachesHostsAndColleagues(t *testing.T) {
 		}
 
 		wantRefusal(t, bob, "env", "run", "-d", "early", "--image", "env", "--", "sleep", "1")
-		wantRefusal(t, bob, "you have no image env", "image", "publish", "env")
+		wantRefusal(t, bob, "you don't own an image named", "image", "publish", "env")
 		anna.Berth("image", "publish", "env")
 		wantRefusal(t, bob, "env", "run", "-d", "early", "--image", "env", "--", "sleep", "1")
 		time.Sleep(time.Minute) // the file container of the save ends
 		anna.Berth("image", "rm", "env")
 		runOn(bob, worker, "of-bob", "anna.berth/env")
-		wantRefusal(t, bob, "only this user", "image", "rm", "anna.berth/env")
+		wantRefusal(t, bob, "only its owner", "image", "rm", "anna.berth/env")
 		wantImages("anna.berth/env:", 2)
 		anna.Berth("image", "rm", "anna.berth/env")
 		wantImages("env:latest", 0)
-		wantRefusal(t, bob, "can't get image", "image", "save", "of-bob", "env")
+		wantRefusal(t, bob, "can't pull image", "image", "save", "of-bob", "env")
 	})
 }
 

@@ -36,13 +36,13 @@ func TestOwnerHearsOfStopFirst(t *testing.T) {
 		}
 
 		h.Berth("admin", "node", "drain", h.Name, "--deadline", "1h")
-		wantTitles("array sweep has jobs that end soon (node drained)", "gang train ends soon", "job single ends soon")
-		anna.Await("ends at .* is drained", "get", "single")
+		wantTitles("array sweep has tasks that will stop soon (node drained)", "gang train will stop soon", "job single will stop soon")
+		anna.Await("will stop at .* is draining", "get", "single")
 		h.Berth("admin", "node", "undrain", h.Name)
 		if run, _ := anna.AwaitRunning("single", 1); len(run.Warnings) > 0 {
 			t.Errorf("after the end of the drain: %+v", run.Warnings)
 		}
 		h.Berth("workspace", "kill-switch", "on", "--yes")
-		wantTitles("array sweep has jobs that end soon (kill switch)", "gang train is being stopped", "job single is being stopped")
+		wantTitles("array sweep has tasks that will stop soon (kill switch)", "gang train is stopping", "job single is stopping")
 	})
 }

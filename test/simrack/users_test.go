@@ -37,7 +37,7 @@ func TestRemovedMemberIsGone(t *testing.T) {
 		started, sent := len(root.Containers.Started()), messages.Load()
 
 		list := root.Berth("member", "rm", "bob")
-		for _, part := range []string{"6 running or waiting instances", "1 API key", "1 notification target", "1 volume of former:bob"} {
+		for _, part := range []string{"6 running or queued instances", "1 API key", "1 notification target", "1 volume owned by former:bob"} {
 			if !strings.Contains(list, part) {
 				t.Errorf("the list lacks %q: %s", part, list)
 			}
@@ -84,7 +84,7 @@ func TestNameReturnsInAnotherWorkspace(t *testing.T) {
 		anna.Berth("notify", "add", "https://chat.example.org/anna")
 		root.Berth("admin", "cluster", "snapshot", "save", snapshot)
 		sent := messages.Load()
-		if list := root.Berth("member", "rm", "anna"); !strings.Contains(list, "1 public page (nb)") {
+		if list := root.Berth("member", "rm", "anna"); !strings.Contains(list, "1 public web app (nb)") {
 			t.Errorf("the list lacks the page: %s", list)
 		}
 		root.Berth("admin", "cluster", "snapshot", "restore", snapshot, "--yes")
@@ -127,9 +127,9 @@ func TestRequireLogin(t *testing.T) {
 		if text := root.Berth("admin", "cluster", "set", "--require-login"); !strings.Contains(text, "default/nb") {
 			t.Errorf("the open ports aren't named: %s", text)
 		}
-		wantRefusal(t, bob, "forbids ports", create("second", "--access port:6006=public")...)
-		wantRefusal(t, bob, "forbids pages", create("second", "-p 8888 --access web=public")...)
-		wantRefusal(t, bob, "forbids pages", "set", "nb", "--access", "web=public")
+		wantRefusal(t, bob, "public ports are disabled", create("second", "--access port:6006=public")...)
+		wantRefusal(t, bob, "public web apps are disabled", create("second", "-p 8888 --access web=public")...)
+		wantRefusal(t, bob, "public web apps are disabled", "set", "nb", "--access", "web=public")
 		bob.Berth("restart", "nb")
 		wantPublished(2, 0)
 	})

@@ -129,7 +129,7 @@ systemctl restart berthd`
 	if _, err := h.sh(ctx, hang); err != nil {
 		return err
 	}
-	if err := h.eventually(ctx, gangTimeout, "its file system doesn't answer", "berth share ls -o json"); err != nil {
+	if err := h.eventually(ctx, gangTimeout, "filesystem isn't responding", "berth share ls -o json"); err != nil {
 		return err
 	}
 	const stop = `berth exec box -- true

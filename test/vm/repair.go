@@ -100,7 +100,7 @@ if berth admin device repair berth-vm/1 2>&1; then exit 1; fi
 	if err := h.expect(ctx, "--stop holder.service,exporter.service", "%s", refused); err != nil {
 		return err
 	}
-	if err := h.expect(ctx, "has passed berth's test after the reset", "berth admin device repair berth-vm/1 --stop holder,exporter"); err != nil {
+	if err := h.expect(ctx, "health check passed after the reset", "berth admin device repair berth-vm/1 --stop holder,exporter"); err != nil {
 		return err
 	}
 	if err := h.expect(ctx, "active active 1",
@@ -122,5 +122,5 @@ func (h *hostTest) rebootForRepair(ctx context.Context) error {
 	if err := errors.Join(h.waitForShutdown(ctx), h.boot(ctx)); err != nil {
 		return err
 	}
-	return h.eventually(ctx, 6*minute, "has passed berth's test after the reboot", "berth admin device get %s", gpu0)
+	return h.eventually(ctx, 6*minute, "health check passed after the reboot", "berth admin device get %s", gpu0)
 }

@@ -197,8 +197,8 @@ timeout 60 bash -c "while losetup -j $image | grep -q .; do sleep 0.3; done"
 debugfs -w -R 'ssv state 2' $image
 berth start hurt --wait --timeout 60s
 berth rm hurt --yes --wait --timeout 60s
-journalctl -u berthd | grep -o 'repaired a volume'`
-	return h.expect(ctx, "repaired a volume", script)
+journalctl -u berthd | grep -o 'repaired volume'`
+	return h.expect(ctx, "repaired volume", script)
 }
 
 func watchdog(ctx context.Context, h *hostTest) error {

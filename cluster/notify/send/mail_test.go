@@ -77,9 +77,9 @@ func TestMailWithEncryptionAndLogin(t *testing.T) {
 		"smtps://anna:right@example.com:" + fromStart: "<nil>",
 		"smtp://anna:wrong@example.com:" + startTLS:   "code 535",
 		"smtp://example.com:" + startTLS:              "code 530",
-		"smtp://anna:right@other.org:" + startTLS:     "the certificate",
-		"smtps://anna:right@other.org:" + fromStart:   "the certificate",
-		"smtp://anna:right@example.com:" + plain:      "the password isn't sent",
+		"smtp://anna:right@other.org:" + startTLS:     "server certificate",
+		"smtps://anna:right@other.org:" + fromStart:   "server certificate",
+		"smtp://anna:right@example.com:" + plain:      "won't send the mail password",
 	} {
 		err := s.Send(t.Context(), model.NewSecret(address+"?from=a@lab.org&to=b@lab.org"),
 			model.Secret{}, Message{ID: "id", Title: "x\r\nBcc: c@lab.org", Text: "text"})

@@ -110,10 +110,10 @@ func TestRedirectsAndAnswers(t *testing.T) {
 		"http://" + host + "/moved" + secret:                             "use the final URL",
 		"mattermost://" + host + "/moved" + secret + "?disabletls=yes":   "use the final URL",
 		"http://" + host + "/refused" + secret:                           "status 403",
-		"ntfy://" + host + "/nonsense" + secret + "?scheme=http":         "isn't that of the service",
-		"https://" + host + "/" + secret:                                 "isn't that of the service",
+		"ntfy://" + host + "/nonsense" + secret + "?scheme=http":         "unexpected response",
+		"https://" + host + "/" + secret:                                 "unexpected response",
 		"mattermost://" + host + "/" + secret + "?disabletls=yes":        "",
-		"http://127.0.0.2" + strings.TrimPrefix(host, "127.0.0.1") + "/": "private or local",
+		"http://127.0.0.2" + strings.TrimPrefix(host, "127.0.0.1") + "/": "private, local",
 	} {
 		var got string
 		if err := sendTo(t, &Sender{Allowed: loopback}, address); err != nil {

@@ -54,18 +54,18 @@ func TestVerifyAudit(t *testing.T) {
 	}
 	join := func(lines ...string) string { return strings.Join(lines, "\n") }
 	for export, want := range map[string]string{
-		join(lines[0], lines[1], lines[0], lines[1], "\x00\x00", ""):              "3 records up to number 3 are unchanged",
-		join(lines[0], lines[1], strings.Replace(lines[0], "anna", "mallory", 1)): "audit.jsonl:3: there are two different audit records with the number 1",
-		join(lines[0], lines[1], forge(2)):                                        "two different audit records with the number 2",
-		join(lines[0], forge(2)):                                                  "two different audit records with the number 2",
-		join(lines[1], lines[0]):                                                  "record 1 comes after record 2",
-		join(lines[0], lines[1], lines[2], forge(4)):                              "the cluster only up to 3",
-		join(lines[0], `{"actor":"mallory"}`):                                     "has no number",
-		join(lines[0], `{"number":"1","actor":"mallory"}`):                        "no audit record",
-		join(lines[0], forge(2)+" x"):                                             "no audit record",
-		strings.Replace(lines[0], `"actor"`, `"actor":"mallory","ACTOR"`, 1):      "was changed",
-		lines[0] + "\n{\"cut\n" + lines[1]:                                        "3 records up to number 3 are unchanged",
-		strings.Replace(lines[0], "anna", "mallory", 1):                           "was changed",
+		join(lines[0], lines[1], lines[0], lines[1], "\x00\x00", ""):              "verified 3 audit records (through record 3)",
+		join(lines[0], lines[1], strings.Replace(lines[0], "anna", "mallory", 1)): "audit.jsonl:3: two different audit records are numbered 1",
+		join(lines[0], lines[1], forge(2)):                                        "two different audit records are numbered 2",
+		join(lines[0], forge(2)):                                                  "two different audit records are numbered 2",
+		join(lines[1], lines[0]):                                                  "record 1 follows record 2",
+		join(lines[0], lines[1], lines[2], forge(4)):                              "the cluster's log ends at 3",
+		join(lines[0], `{"actor":"mallory"}`):                                     "no sequence number",
+		join(lines[0], `{"number":"1","actor":"mallory"}`):                        "invalid audit record",
+		join(lines[0], forge(2)+" x"):                                             "invalid audit record",
+		strings.Replace(lines[0], `"actor"`, `"actor":"mallory","ACTOR"`, 1):      "was modified",
+		lines[0] + "\n{\"cut\n" + lines[1]:                                        "verified 3 audit records (through record 3)",
+		strings.Replace(lines[0], "anna", "mallory", 1):                           "was modified",
 	} {
 		file := filepath.Join(t.TempDir(), "audit.jsonl")
 		if err := os.WriteFile(file, []byte(export), 0o600); err != nil {
@@ -91,7 +91,7 @@ func TestLostVolumes(t *testing.T) {
 		model.Volume{Name: "lost", Node: "n1", OnDisk: true, SizeMiB: 1},
 		model.Volume{Name: "planned", Node: "n1"},
 		model.Volume{Name: "elsewhere", Node: "n2", OnDisk: true})})
-	for node, want := range map[string]string{"full": ", with the data of lost (1 MiB)", "empty": ""} {
+	for node, want := range map[string]string{"full": ", along with the data in lost (1 MiB)", "empty": ""} {
 		if got, err := describeVolumesOn(t.Context(), cl, node); err != nil || got != want {
 			t.Errorf("%s: %q, %v", node, got, err)
 		}

@@ -22,12 +22,12 @@ func TestExplainOlderDaemon(t *testing.T) {
 	}
 	const unexpected, badValue = "unexpected property", "bad value"
 	for _, test := range []struct{ daemon, field, rule, want string }{
-		{"v1", "spec.idle_timeout_seconds", unexpected, "this berthd has version v1, and --idle-timeout needs a newer one: upgrade berthd to v2"},
-		{"v1", "labels", unexpected, "and --label needs"},
-		{"v1", "query.idle", "unknown query parameter", "and --idle needs"},
-		{"v1", "", "", "and this command needs"},
-		{"v1", "role", badValue, "refused (this berthd has version v1, and this berth has version v2"},
-		{"v1", "spec.typo", unexpected, "refused (this berthd has version v1"},
+		{"v1", "spec.idle_timeout_seconds", unexpected, "berthd v1 doesn't support --idle-timeout. Upgrade berthd to v2"},
+		{"v1", "labels", unexpected, "support --label."},
+		{"v1", "query.idle", "unknown query parameter", "support --idle."},
+		{"v1", "", "", "support this command."},
+		{"v1", "role", badValue, "refused (berthd is version v1 and this client is v2"},
+		{"v1", "spec.typo", unexpected, "refused (berthd is version v1"},
 		{"v2", "spec.typo", unexpected, "refused."},
 		{"v2", "", "", "refused."},
 	} {

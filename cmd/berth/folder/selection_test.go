@@ -132,7 +132,7 @@ func TestSubmodulesAndWorktrees(t *testing.T) {
 
 	t.Setenv("PATH", "")
 	s := selectAll(filepath.Join(top, "tree"))
-	if len(s.Warnings) != 1 || !strings.Contains(s.Warnings[0], "left out even if they are committed") {
+	if len(s.Warnings) != 1 || !strings.Contains(s.Warnings[0], "even committed ones") {
 		t.Errorf("without git, the warnings are %q", s.Warnings)
 	}
 }

@@ -17,6 +17,7 @@ type Progress struct {
 	IsLive bool   // w is a terminal
 	last   string // the line that is shown
 	reason string // of the last ShowState
+	advice string // the latest advice that was printed
 }
 
 // clearLine is the ANSI code that moves the cursor to the start of the line, and erases the line.
@@ -65,6 +66,18 @@ func (p *Progress) ShowState(reason, text string) {
 	}
 	p.last = text
 	fmt.Fprintf(p.w, clearLine+"%s\n", strings.Join(wrap(text, width-1), "\n"))
+}
+
+// ShowWithAdvice is Show for a status that comes with advice. New advice is printed below its status, and both stay on
+// the screen.
+func (p *Progress) ShowWithAdvice(text, advice string) {
+	if advice == p.advice {
+		p.Show(text)
+		return
+	}
+	p.Clear()
+	p.last, p.advice = words.Sanitize(text), advice
+	fmt.Fprintf(p.w, "%s\n  %s\n", p.last, words.Sanitize(advice))
 }
 
 // wordOrCommand matches a suggested berth command up to the next ; or ), or else one word.

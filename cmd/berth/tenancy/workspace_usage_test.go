@@ -35,13 +35,13 @@ func TestUsageForPeople(t *testing.T) {
 	n := cli.NewNameResolver(t.Context(), &client.Client{})
 	p.WriteSections(usageDetail(n, u))
 	for _, want := range []string{
-		"Kill switch:      ON for the cluster: no run can start",
+		"Kill switch:      ON for the cluster (no runs can start)",
 		"Runs this month:  7, resets in 30 days, at 2026-01-31 00:00 UTC",
-		"Concurrent runs:  1 of 10, 2 waiting",
+		"Concurrent runs:  1 of 10, 2 queued",
 		"  daily budget    -     $5.00  $4.00  $0.50     $0.00  in 12h, at 2026-01-02 00:00 UTC",
 		"  spending limit  -     none   $4.00  $0.00     none   never",
 		"  nb    alice  interactive  running  -     ", "  $1.00     2026-01-01 13:00:00 UTC",
-		"  limit on runs or GPUs  3",
+		"  run or GPU limit  3",
 	} {
 		if !strings.Contains(out.String(), output.InLocalTime(want)) {
 			t.Errorf("no %q in\n%s", want, out.String())

@@ -13,9 +13,10 @@ import (
 func printState(ctx context.Context, a *cli.App, cl *client.Client, inst *model.Instance) error {
 	inst = awaitScheduler(ctx, cl, inst)
 	n := cli.NewNameResolver(ctx, cl)
-	if err := a.PrintResult(inst, inst.Name, "%s", n.About(inst, stateText(inst))); err != nil || !a.IsForPeople() {
+	if err := a.PrintResult(inst, inst.Name, "%s", n.About(inst, briefStateText(inst))); err != nil || !a.IsForPeople() {
 		return err
 	}
+	printAdvice(a, n, inst)
 	if inst.Desired == model.DesiredRunning {
 		printPrice(a, inst.Price)
 	}
@@ -31,6 +32,19 @@ func printState(ctx context.Context, a *cli.App, cl *client.Client, inst *model.
 
 // stateText returns the status and the message of an instance as a sentence, such as "nb is running".
 func stateText(i *model.Instance) string { return i.Name + " " + i.DescribeStatus(i.LatestRun) }
+
+// briefStateText is stateText without the advice, which belongs on a line of its own.
+func briefStateText(i *model.Instance) string {
+	brief := *i
+	brief.Message = i.Text().Brief()
+	return stateText(&brief)
+}
+
+func printAdvice(a *cli.App, n *cli.NameResolver, i *model.Instance) {
+	if advice := i.Text().Advice; advice != "" && a.IsForPeople() {
+		a.PrintLine("  %s", n.About(i, advice))
+	}
+}
 
 // statusPhrase returns the status without its message, such as "is running".
 func statusPhrase(i *model.Instance) string {

@@ -94,7 +94,7 @@ func accessText(i *model.Instance) string {
 	return fmt.Sprintf("%s +%d", accessURL(i.Access[0]), len(i.Access)-1)
 }
 
-// gpusCell returns the GPUs of an instance for a list, such as "2×A100" or "2×A100 (lent)". A run on borrowed GPUs may be
+// gpusCell returns the GPUs of an instance for a list, such as "2×A100" or "2×A100 (borrowed)". A run on borrowed GPUs may be
 // stopped for a waiting run.
 func gpusCell(i *model.Instance) string {
 	if i.Borrowed {
@@ -145,7 +145,8 @@ func instanceDetail(n *cli.NameResolver, r *instanceReport, isWide bool) []outpu
 		{Label: "Directory", IsVerbatim: true, Text: i.LocalFolder.Path},
 		{Label: "Status", Text: i.JobStatus()},
 		{Label: "Reason", Text: words.Reason(i.Reason)},
-		{Label: "Message", Text: n.About(i, i.Message)},
+		{Label: "Message", Text: n.About(i, i.Text().Brief())},
+		{Label: "Hint", Text: n.About(i, i.Text().Advice)},
 		{Label: "Blocking", Text: n.About(i, i.InTheWay)},
 		{Label: "Since", Text: output.Time(i.Since)},
 		{Label: "Desired state", Text: string(i.Desired)},

@@ -150,5 +150,9 @@ func showProgress(a *cli.App, p *output.Progress, i *model.Instance) {
 		p.Show(i.Name + ": " + output.Bar(*run.PullPercent) + " " + i.Message)
 		return
 	}
+	if advice := i.Text().Advice; advice != "" {
+		p.ShowWithAdvice(a.Sprintf("%s", briefStateText(i)), a.Sprintf("%s", advice))
+		return
+	}
 	p.ShowState(i.Reason, a.Sprintf("%s", stateText(i)))
 }

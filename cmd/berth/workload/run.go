@@ -280,7 +280,8 @@ func (r *runFlags) follow(ctx context.Context, a *cli.App, cl *client.Client, jo
 	if a.IsForPeople() && job.JobArray == nil { // only a placed run has a price
 		job = awaitScheduler(ctx, cl, job)
 	}
-	err = a.PrintResult(job, job.Name, "%s", stateText(job))
+	err = a.PrintResult(job, job.Name, "%s", briefStateText(job))
+	printAdvice(a, cli.NewNameResolver(ctx, cl), job)
 	if price := arrayPriceText(job); price != "" && a.IsForPeople() {
 		a.PrintLine("  %s", price)
 	} else if a.IsForPeople() {

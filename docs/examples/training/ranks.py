@@ -1,4 +1,4 @@
-"""An MPI program: rank 0 prints the node of each rank.
+"""MPI example: rank 0 prints every rank's hostname.
 
     berth run -d ranks --gang 2 --gpus 2 --launcher --upload . --image IMAGE -- mpirun python3 ranks.py
 """

@@ -1,4 +1,4 @@
-"""A training on several nodes that goes on after the loss of a node. Nothing in it is special to berth.
+"""Multi-node training that resumes after a node failure. Nothing here is specific to berth.
 
     berth run -d train --gang 2 --gpus 2 --share scratch --upload . --image pytorch/pytorch -- torchrun train.py
 """
@@ -10,11 +10,11 @@ import torch.distributed as dist
 from torch import nn
 
 parser = argparse.ArgumentParser()
-parser.add_argument("--checkpoints", default="/shares/scratch/train", help="the same directory for all jobs")
+parser.add_argument("--checkpoints", default="/shares/scratch/train", help="checkpoint directory shared by all ranks")
 parser.add_argument("--epochs", type=int, default=6)
 args = parser.parse_args()
 
-# torchrun has set the variables that tell each process its rank and the address of rank 0.
+# torchrun passes each process its rank and rank 0's address in environment variables.
 device = torch.device("cpu")
 if torch.cuda.is_available():
     device = torch.device("cuda", int(os.environ["LOCAL_RANK"]))
@@ -26,7 +26,7 @@ torch.manual_seed(0)
 net = nn.Sequential(nn.Linear(32, 256), nn.Tanh(), nn.Linear(256, 1)).to(device)
 optimizer = torch.optim.SGD(net.parameters(), lr=0.001, momentum=0.9)
 
-# Every process loads the checkpoint, so all go on with the same epoch.
+# Every process loads the checkpoint, so they all resume from the same epoch.
 latest, first = os.path.join(args.checkpoints, "latest.pt"), 1
 if os.path.exists(latest):
     saved = torch.load(latest, map_location=device)
@@ -34,10 +34,10 @@ if os.path.exists(latest):
     optimizer.load_state_dict(saved["optimizer"])
     first = saved["epoch"] + 1
 model = nn.parallel.DistributedDataParallel(net)
-print(f"rank {rank} of {size} on {os.uname().nodename} begins with epoch {first}\n", end="")
+print(f"rank {rank} of {size} on {os.uname().nodename} starting at epoch {first}\n", end="")
 
 for epoch in range(first, args.epochs + 1):
-    # The data depend only on the epoch and the rank, as with DistributedSampler.set_epoch.
+    # The data depends only on the epoch and the rank, as with DistributedSampler.set_epoch.
     data = torch.Generator().manual_seed(epoch * size + rank)
     for _ in range(10):
         x = torch.randn(64, 32, generator=data).to(device)
@@ -48,7 +48,7 @@ for epoch in range(first, args.epochs + 1):
     total = loss.detach()
     dist.all_reduce(total)
 
-    # The file gets its name only when it is complete: the node may fail while rank 0 writes.
+    # Write to a temporary file and rename it, so a node failure can't leave a partial checkpoint.
     if rank == 0:
         os.makedirs(args.checkpoints, exist_ok=True)
         partial = os.path.join(args.checkpoints, f"epoch-{epoch}.partial")

@@ -18,7 +18,7 @@ func TestJudgeEvent(t *testing.T) {
 		{gpu.Event{Kind: gpu.EventDoubleBitECC}, "ecc_double_bit", "berth admin device repair NODE/3", gpu.Broken},
 		{gpu.Event{Kind: gpu.EventSingleBitECC}, "", "", ""},
 		{gpu.Event{UUID: "GPU-7", Kind: gpu.EventError, Code: 48}, "xid_48",
-			"a double-bit memory error (Xid 48): reset the GPU with berth admin device repair NODE/3", gpu.Broken},
+			"double-bit ECC error (Xid 48). To reset the GPU: berth admin device repair NODE/3", gpu.Broken},
 		{gpu.Event{Kind: gpu.EventError, Code: 63}, "", "", ""},
 		{gpu.Event{Kind: gpu.EventError, Code: 64}, "xid_64", "replace the GPU", gpu.Broken},
 		{gpu.Event{Kind: gpu.EventError, Code: 74}, "xid_74", "nvidia-smi nvlink", gpu.Worn},

@@ -31,7 +31,7 @@ func TestVerdictsOfXids(t *testing.T) {
 				t.Errorf("Xid %d: %q, want %q", code, got, want)
 			}
 			if text := e.Notice.Message; text != "" &&
-				(strings.Contains(text, "INDEX") || !strings.Contains(text, fmt.Sprintf("(Xid %d): ", code)) || !e.IsHardwareError()) {
+				(strings.Contains(text, "INDEX") || !strings.Contains(text, fmt.Sprintf("(Xid %d). ", code)) || !e.IsHardwareError()) {
 				t.Errorf("%+v", e)
 			}
 			if mayBeHardware := code == 13 || code == 31 || code == 45; (e.IfRepeated != gpu.Notice{}) != mayBeHardware {

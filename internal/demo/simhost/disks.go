@@ -14,7 +14,7 @@ const MoveTime = 8 * time.Second
 // DataMiB returns the made-up amount of data on a volume of a size.
 func DataMiB(sizeMiB int64) int64 { return max(1, sizeMiB/3) }
 
-// disks only reports the progress of arrivals, because the demo transfers no data.
+// disks only reports the progress of incoming volumes, because the demo transfers no data.
 type disks struct {
 	model.DiskService
 	host *Host

@@ -23,7 +23,7 @@ func TestSilentSender(t *testing.T) {
 			}
 		}()
 		content, err := io.ReadAll(archive)
-		if string(content) != "partpartpart" || err == nil || !strings.Contains(err.Error(), "sent nothing for 2m") {
+		if string(content) != "partpartpart" || err == nil || !strings.Contains(err.Error(), "no data received for 2m") {
 			t.Errorf("%q, %v", content, err)
 		}
 	})

@@ -60,12 +60,12 @@ func TestRegistryConfig(t *testing.T) {
 		t.Fatal(err)
 	}
 	for want, configured := range map[string][]Config{
-		"not a registry's host": {{Host: "https://ghcr.io"}},
-		"configured twice":      {{Host: "ghcr.io"}, {Host: "GHCR.io"}},
-		"each mirror must be":   {{Host: "docker.io", Mirrors: []string{"mirror.lab:5000"}}},
-		"without a login":       {{Host: "docker.io", Mirrors: []string{"https://ada:secret@mirror.lab"}}},
-		"read its ca_file":      {{Host: "docker.io", CAFile: missing}},
-		"holds no certificate":  {{Host: "docker.io", CAFile: empty}},
+		"invalid registry":          {{Host: "https://ghcr.io"}},
+		"configured more than once": {{Host: "ghcr.io"}, {Host: "GHCR.io"}},
+		"mirror must be a URL":      {{Host: "docker.io", Mirrors: []string{"mirror.lab:5000"}}},
+		"without credentials":       {{Host: "docker.io", Mirrors: []string{"https://ada:secret@mirror.lab"}}},
+		"read ca_file":              {{Host: "docker.io", CAFile: missing}},
+		"no PEM certificates":       {{Host: "docker.io", CAFile: empty}},
 	} {
 		_, err := New(configured, nil, runtime.DenyList{})
 		if err == nil || !strings.Contains(err.Error(), want) || strings.Contains(err.Error(), "secret") {

@@ -125,5 +125,5 @@ test('usage', async () => {
 
 test('predictions are missing', async () => {
   await assert.rejects(client.predictions.adme.list(), (/** @type {unknown} */ e) =>
-    e instanceof Boltz.NotFoundError && /berth has no predictions/.test(e.message));
+    e instanceof Boltz.NotFoundError && /not predictions/.test(e.message));
 });

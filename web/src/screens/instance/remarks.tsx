@@ -30,6 +30,7 @@ export function Remarks({ instance, queue, onChange }: RemarksProps) {
   return (
     <div class="remarks">
       {hasProblem && <p class="warn">{sentence(instance.cause ?? instance.message, instance)}</p>}
+      {instance.status === "PENDING" && instance.advice && <p class="soft">{about(instance, instance.advice)}</p>}
       {remedy && mayChange(instance) && (
         <div class="buttons">
           <GiveMore instance={instance} onChange={onChange} /> <Command text={about(instance, remedy.command)} />
