@@ -40,7 +40,7 @@ func TestGPUsAreCheckedBeforeAStart(t *testing.T) {
 		"beside tolerated": {func(h *host) {
 			h.gpus.SetProcesses(gpu.Process{UUID: uuid(0), PID: 8, UsedMiB: 500})
 			h.gpus.SetSamples(memoryOf(uuid(0), 1503))
-		}, "1003 MiB of the memory"},
+		}, "1003 MiB of memory"},
 		"no CUDA": {func(h *host) {
 			inventory, _ := h.gpus.Inventory(h.t.Context())
 			inventory.Faults = map[string]gpu.Fault{uuid(0): {Reason: "cuda_unavailable", Text: message.New("/dev/nvidia-uvm is missing")}}

@@ -81,7 +81,7 @@ func TestCorruption(t *testing.T) {
 			err := openIntact(t, what, dir, want, term)
 			if err != nil {
 				refused[filepath.Base(path)]++
-				if !strings.Contains(err.Error(), restoreAdvice) && !strings.Contains(err.Error(), "Check the disk") {
+				if !strings.Contains(err.Error(), shownRestoreAdvice) && !strings.Contains(err.Error(), "Check the disk") {
 					t.Errorf("%s: the refusal doesn't say what to do: %v", what, err)
 				}
 			}

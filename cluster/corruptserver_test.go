@@ -44,7 +44,7 @@ func TestCorruptServerDoesNotVote(t *testing.T) {
 			cfg.Store = state.New()
 			_, err := Open(cfg)
 			if err == nil || !strings.Contains(err.Error(), why) || !strings.Contains(err.Error(), "Run berthd rejoin") ||
-				strings.Contains(err.Error(), restoreAdvice) {
+				strings.Contains(err.Error(), shownRestoreAdvice) {
 				t.Errorf("want a refusal with %q and the way back, got %v", why, err)
 			}
 		}
@@ -52,7 +52,7 @@ func TestCorruptServerDoesNotVote(t *testing.T) {
 		if err := os.Rename(filepath.Join(cfgB.Dir, "raft"), filepath.Join(cfgB.Dir, "raft-old")); err != nil {
 			t.Fatal(err)
 		}
-		refuses("is gone")
+		refuses("is missing")
 
 		ctx, cancel := context.WithTimeout(context.Background(), time.Second)
 		defer cancel()

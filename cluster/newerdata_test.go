@@ -20,7 +20,7 @@ func TestNewerSnapshotEndsServer(t *testing.T) {
 		err := new(savedJoinState).withAdvice(raftstore.Untrusted(f.Restore(io.NopCloser(bytes.NewReader(snapshot)))))
 		text := err.Error()
 		if strings.Contains(text, "cluster version 99") == isDamaged || strings.Contains(text, "is corrupt") != isDamaged ||
-			strings.Contains(text, restoreAdvice) != isDamaged || (f.fatal.Get() == nil) != isDamaged {
+			strings.Contains(text, shownRestoreAdvice) != isDamaged || (f.fatal.Get() == nil) != isDamaged {
 			t.Errorf("damaged: %t: %v; fatal: %v", isDamaged, err, f.fatal.Get())
 		}
 	}

@@ -66,7 +66,7 @@ func TestNoLeader(t *testing.T) {
 		defer cancel()
 		_, err = c.Propose(ctx, initCluster(), system)
 		wantCode(t, err, model.CodeUnavailable)
-		if !strings.Contains(err.Error(), "not processed") {
+		if !strings.Contains(err.Error(), "before it reached the leader") {
 			t.Errorf("the answer doesn't say that nothing was done: %v", err)
 		}
 	})

@@ -153,7 +153,7 @@ func TestNothingToRecover(t *testing.T) {
 		if err := os.WriteFile(path, raw, 0o600); err != nil {
 			t.Fatal(err)
 		}
-		if _, err := OpenRecovery(dir, "", log); err == nil || !strings.Contains(err.Error(), "nothing was changed") {
+		if _, err := OpenRecovery(dir, "", log); err == nil || !strings.Contains(err.Error(), "Nothing was changed") {
 			t.Errorf("a damaged log: %v", err)
 		}
 	})

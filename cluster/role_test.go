@@ -184,9 +184,9 @@ func TestFailedPromotionGivesNoKeys(t *testing.T) {
 			t.Fatal(err)
 		}
 		for problem, request := range map[string]joinRequest{
-			"no DNS name":     {Address: "no address", Version: state.Version, Now: c.cfg.Now()},
-			"a newer berthd":  {Address: "127.0.0.1:1", Version: state.Version - 1, Now: c.cfg.Now()},
-			"the wrong clock": {Address: "127.0.0.1:1", Version: state.Version, Now: c.cfg.Now().AddDate(0, 0, 1)},
+			"a DNS name": {Address: "no address", Version: state.Version, Now: c.cfg.Now()},
+			"too old":    {Address: "127.0.0.1:1", Version: state.Version - 1, Now: c.cfg.Now()},
+			"clock skew": {Address: "127.0.0.1:1", Version: state.Version, Now: c.cfg.Now().AddDate(0, 0, 1)},
 		} {
 			c.propose(&state.SetNodeRole{Node: own.Peer().Node, Role: trust.Server}, admin)
 			var answer joinAnswer

@@ -263,7 +263,7 @@ func TestFiftyJoinsAtOnce(t *testing.T) {
 			})
 		}
 		joins.Wait()
-		if errs = slices.DeleteFunc(errs, func(err error) bool { return err == nil }); len(errs) != 1 || !strings.Contains(errs[0].Error(), "used up") {
+		if errs = slices.DeleteFunc(errs, func(err error) bool { return err == nil }); len(errs) != 1 || !strings.Contains(errs[0].Error(), "no uses left") {
 			t.Errorf("want one host too many for the token: %v", errors.Join(errs...))
 		}
 	})

@@ -13,8 +13,8 @@ var (
 	volumesByBackup = gauge("volumes_by_backup",
 		"Number of volumes by backup status: current, changed (used since the last backup) or missing. Leader only.", "backup")
 	backupsLate = gauge("backups_late",
-		"Number of backups that are a full interval overdue or failed three times, capped at 1000. Always 0 on a "+
-			"single node with no bucket. Leader only.")
+		"Number of backups that are overdue by a full backup interval or have failed three times, capped at 1000. "+
+			"Always 0 in a single-node cluster with no S3 bucket. Leader only.")
 	volumesOldestBackup = gauge("volumes_oldest_backup_timestamp_seconds",
 		"Unix time of the oldest backup among volumes changed since their last backup, or 0 if none. Leader only.")
 )

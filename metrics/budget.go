@@ -34,7 +34,7 @@ var (
 	admissionDenials = counter("admission_denials_total",
 		"Total number of starts denied or delayed, by the limit reached. Leader only.", "workspace", "code")
 	killSwitch = gauge("kill_switch",
-		"Whether the kill switch is on. Workspaces are only listed while theirs is on. Leader only.", "scope", "workspace")
+		"Whether the kill switch is on. Absent for workspaces whose switch is off. Leader only.", "scope", "workspace")
 )
 
 const microUSD = 1e6

@@ -12,7 +12,7 @@ import (
 )
 
 var (
-	deviceInfo = gauge("device_info", "Device node, type, model and location, with a constant value of 1.",
+	deviceInfo = gauge("device_info", "The device's node, type, model and PCI address, with a constant value of 1.",
 		"node", "node_name", "device", "index", "type", "model", "pci_bus_id", "parent")
 	deviceState   = gauge("device_state", "Device state (1 for the current state, 0 for all others).", "device", "state")
 	deviceHealthy = gauge("device_healthy",

@@ -19,7 +19,7 @@ var (
 	historyOldest    = gauge("history_oldest_run_timestamp_seconds",
 		"Unix time when the oldest retained run finished, or 0 if none. Leader only.")
 	historyFailed = gauge("history_failed",
-		"Whether the last run history export failed. Finished runs are kept until it succeeds. Leader only.")
+		"Whether the last run history export failed. Finished runs aren't deleted until an export succeeds. Leader only.")
 )
 
 func sendHistory(ch chan<- prometheus.Metric, view state.View, h History) {

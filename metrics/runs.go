@@ -56,7 +56,8 @@ func newRunCounters() *runCounters {
 		pullTime:    histogram("run_pull_seconds", "Image pull duration for runs that needed a pull", startBuckets),
 		startTime:   histogram("run_start_seconds", "Time from scheduling until the run is running", startBuckets),
 		deniedRenewals: register.NewCounterVec(
-			counterOpts("lease_renewals_denied_total", "Total number of runs denied a lease renewal, by exhausted budget"), []string{"code"}),
+			counterOpts("lease_renewals_denied_total", "Total number of runs denied a lease renewal, by the budget that ran out"),
+			[]string{"code"}),
 		expiredLeases: register.NewCounter(counterOpts("leases_expired_total",
 			"Total number of runs stopped because their lease expired")),
 		unpaidTime: register.NewCounter(counterOpts("unpaid_seconds_total",

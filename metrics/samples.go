@@ -15,7 +15,7 @@ func (m *Metrics) collectDevices(ch chan<- prometheus.Metric) {
 
 // The families with several series for each device.
 var (
-	deviceMemory      = deviceFamily(gauge, "memory_bytes", "Device memory in bytes, by use.", "use")
+	deviceMemory      = deviceFamily(gauge, "memory_bytes", "Used and free device memory in bytes.", "use")
 	deviceTemperature = deviceFamily(gauge, "temperature_celsius", "Device temperature in degrees Celsius, by sensor.", "sensor")
 	deviceClock       = deviceFamily(gauge, "clock_hertz", "Clock frequency in hertz.", "clock")
 	deviceECCErrors   = deviceFamily(counter, "ecc_errors_total",

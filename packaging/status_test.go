@@ -80,7 +80,7 @@ func agentFailures(t *testing.T) map[string]bool {
 		values[m[1]] = m[2]
 	}
 	reasons := map[string]bool{}
-	use := regexp.MustCompile(`(?:PhaseFailed, |[{ \t]reason: +|\bf\.reason(?:, f\.\w+)? = (?:.*?, )??)(?:\w+\.)?([rR]eason[A-Z]\w+)|Failure\{Reason: (?:"(\w+)"|model\.(\w+))`)
+	use := regexp.MustCompile(`(?:PhaseFailed, |[{ \t]reason: +|\bf\.reason(?:, f\.\w+)* = (?:.*?, )??)(?:\w+\.)?([rR]eason[A-Z]\w+)|Failure\{Reason: (?:"(\w+)"|model\.(\w+))`)
 	for _, m := range use.FindAllStringSubmatch(source, -1) {
 		reasons[values[m[1]+m[3]]+m[2]] = true
 	}

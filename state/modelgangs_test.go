@@ -75,7 +75,7 @@ func (p paths) noteGang(old, r *model.Run) {
 	p.count(old == nil && r.Restarts > 0, "gang started again")
 	if old != nil {
 		p.count(old.Phase == model.PhasePending && r.Phase == model.PhaseAssigned, "gang placed")
-		p.count(r.Phase == model.PhasePending && strings.Contains(r.Message, "start together") && r.Message != old.Message, "gang kept whole")
+		p.count(r.Phase == model.PhasePending && strings.Contains(r.Message, " ranks fit") && r.Message != old.Message, "gang kept whole")
 		p.count(r.StopReason == model.ReasonGangRankEnded && old.StopReason == "", "gang stopped for a member")
 		p.count(r.StopReason == model.ReasonLauncherEnded && old.StopReason == "", "gang stopped for its launcher")
 	}

@@ -168,7 +168,7 @@ func (p paths) noteMeter(before View, old, m *billing.Meter, cmd Command) {
 	if m.DenialCode != "" && m.DenialCode != old.DenialCode {
 		kind := map[model.Code]string{model.CodeWorkspaceBudget: billing.WorkspaceDaily, model.CodeUserBudget: billing.UserDaily,
 			model.CodeSpendingLimit: billing.SpendingLimit, model.CodeMonthlyBudget: "monthly"}[m.DenialCode]
-		if strings.Contains(m.DenialMessage, "the cluster has") {
+		if strings.Contains(m.DenialMessage, "the cluster has") && strings.Contains(m.DenialMessage, "left today") {
 			kind = billing.ClusterDaily
 		}
 		p.count(true, "denied renewal: "+kind)

@@ -82,7 +82,7 @@ func (h *learningHost) sample(times int) string {
 	for _, d := range h.inventory.Devices {
 		report := h.m.host.Checkpoint.Health(d.UUID).Report(d.UUID)
 		for _, n := range append(report.Notices, gpu.Notice{Text: report.Text}) {
-			if cause, _, _ := strings.Cut(n.Message, ": "); cause != "" {
+			if cause := n.Brief(); cause != "" {
 				found = append(found, d.UUID+": "+cause)
 			}
 		}
@@ -100,10 +100,10 @@ func (h *learningHost) expect(times int, want string) {
 func TestLinksOfNewGPUs(t *testing.T) {
 	newLearningHost(t, 0, 0, 0).expect(1, "")         // no bridges
 	newLearningHost(t, 0, 12, 12, 0, 0).expect(1, "") // one pair has a bridge
-	newLearningHost(t, 0, 12, 12, 8).expect(1, "2: NVLinks are down, 8 of 12 work")
+	newLearningHost(t, 0, 12, 12, 8).expect(1, "2: only 8 of 12 NVLinks are up")
 	newLearningHost(t, 1, 4, 0).expect(1, "1: all NVLinks are down")
 	newLearningHost(t, 1, 0, 0).expect(1, "0: all NVLinks are down; 1: all NVLinks are down")
-	newLearningHost(t, 18, 17, 17).expect(1, "0: NVLinks are down, 17 of 18 work; 1: NVLinks are down, 17 of 18 work")
+	newLearningHost(t, 18, 17, 17).expect(1, "0: only 17 of 18 NVLinks are up; 1: only 17 of 18 NVLinks are up")
 
 	h := newLearningHost(t, 1, 4, 4, 5, 5) // half a board with eight V100
 	for uuid, links := range h.inventory.NVLinks {
@@ -112,7 +112,7 @@ func TestLinksOfNewGPUs(t *testing.T) {
 	}
 	h.expect(1, "")
 	h.setLinks(3)
-	h.expect(1, "0: NVLinks are down, 3 of 4 work")
+	h.expect(1, "0: only 3 of 4 NVLinks are up")
 }
 
 // An operator who ends a finding of the samples hasn't seen the milder fault of the links.
@@ -122,7 +122,7 @@ func TestClearAcceptsNoHiddenLinkFault(t *testing.T) {
 	h.m.updateHealth("0", func(d *checkpoint.DeviceHealth) { d.Sample = testFaults['s'] })
 	h.clear("0")
 	h.m.updateHealth("0", func(d *checkpoint.DeviceHealth) { d.Sample = gpu.Fault{} })
-	h.expect(1, "0: NVLinks are down, 3 of 4 work")
+	h.expect(1, "0: only 3 of 4 NVLinks are up")
 }
 
 func TestResetEndsTheHoldOfALinkFault(t *testing.T) {
@@ -204,7 +204,7 @@ func TestLinksAreRemembered(t *testing.T) {
 	h.setLinks(4) // the bridge is back
 	h.expect(11, "")
 	h.setLinks(3)
-	h.expect(1, "0: NVLinks are down, 3 of 4 work")
+	h.expect(1, "0: only 3 of 4 NVLinks are up")
 	h.setLinks(4)
 	h.clear("0") // accepts nothing, because the link works again
 	h.expect(1, "")

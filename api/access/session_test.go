@@ -241,7 +241,7 @@ func TestLimitedKeysInABrowser(t *testing.T) {
 	if info.Workspace != key.Workspace || !info.ReadOnly {
 		t.Errorf("signed in: %+v", info)
 	}
-	wantProblem(t, b.send("POST", api.BasePath+"/instances", `{"name":"nb"}`), 403, model.CodeDenied, "can only read")
+	wantProblem(t, b.send("POST", api.BasePath+"/instances", `{"name":"nb"}`), 403, model.CodeDenied, "read-only")
 	wantProblem(t, b.signIn(`{"key":"`+r.key(`{"kind":"admin","allowed_ips":["10.0.0.1"]}`).Secret+`"}`), 403, model.CodeDenied, "isn't allowed from")
 	metrics := r.key(`{"kind":"metrics"}`).Secret
 	wantProblem(t, b.signIn(`{"key":"`+metrics+`"}`), 403, model.CodeDenied, "/metrics")

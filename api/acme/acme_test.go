@@ -248,7 +248,7 @@ func TestStopDuringAnOrder(t *testing.T) {
 	if err := m.Run(ctx); err != nil {
 		t.Error(err)
 	}
-	wantWarning(t, m, time.Now(), "waits for")
+	wantWarning(t, m, time.Now(), "waiting for")
 }
 
 func TestChallengeRepeatsNoMarkup(t *testing.T) {

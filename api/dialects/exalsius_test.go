@@ -337,7 +337,7 @@ func TestExalsiusStopOfAJob(t *testing.T) {
 	job.Name, job.Stoppable = "job", new(false)
 	r.putTemplate(job)
 	id := decode[model.Instance](t, r.request("POST", "instances", `{"name":"one","template":{"name":"job"}}`), 201).ID
-	if text := exalsiusRefused(t, r.exalsius("POST", "/v1/workspace/"+id+"/stop", ""), 409, "conflict"); !strings.Contains(text, "delete the instance") {
+	if text := exalsiusRefused(t, r.exalsius("POST", "/v1/workspace/"+id+"/stop", ""), 409, "conflict"); !strings.Contains(text, "berth rm one") {
 		t.Error(text)
 	}
 }

@@ -85,7 +85,7 @@ func serveStream(ctx context.Context, v *api.View, in *ContainerTarget, to strea
 	w, r := in.HTTP()
 	if !strings.EqualFold(r.Header.Get("Upgrade"), "websocket") {
 		return nil, api.NewProblem(http.StatusUpgradeRequired, model.CodeMalformed,
-			"this endpoint requires a WebSocket. Use berth exec or berth port-forward", nil)
+			"this endpoint requires a WebSocket. Use berth exec NAME or berth port-forward NAME PORT", nil)
 	}
 	if err := access.CheckOrigin(r); err != nil {
 		return nil, err

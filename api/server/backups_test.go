@@ -143,7 +143,7 @@ func TestFilesOfAMovingVolume(t *testing.T) {
 		for _, node := range []string{"host2", "host1"} {
 			move(node)
 			for _, path := range paths {
-				wantProblem(t, r.request("GET", path, ""), 409, model.CodeConflict, "to node "+node, "try again")
+				wantProblem(t, r.request("GET", path, ""), 409, model.CodeConflict, " to "+node, "Try again")
 			}
 			file = r.View().Volume(nb.Volume).Incoming.File
 			r.As(model.RoleSystem, "leader", &state.EndMove{Volume: nb.Volume, File: file})

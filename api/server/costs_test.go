@@ -114,7 +114,7 @@ func TestLimits(t *testing.T) {
 	if w = patch(`{"plan":"basic"}`); w.Plan != model.PlanBasic || w.Limits.UserDailyBudget != nil || *w.Limits.MaxConcurrentRuns != 3 {
 		t.Errorf("basic: %+v", w)
 	}
-	wantProblem(t, r.request("PATCH", "workspaces/default", `{"description":"x","limits":{"user_daily_budget_micro_usd":1}}`), 403, model.CodeDenied, "plan pro")
+	wantProblem(t, r.request("PATCH", "workspaces/default", `{"description":"x","limits":{"user_daily_budget_micro_usd":1}}`), 403, model.CodeDenied, "pro plan")
 	wantProblem(t, r.request("PATCH", "workspaces/default", `{"description":"x","kill_switch":true}`), 403, model.CodeDenied, "scale plan")
 	if w = patch(`{}`); w.Description != nil {
 		t.Errorf("half done: %+v", w)
@@ -138,7 +138,7 @@ func TestNewWorkspaceBeginsWithLimits(t *testing.T) {
 	if old := decode[model.Workspace](t, r.request("GET", "workspaces/default", ""), 200); old.IsDefault {
 		t.Error("two default workspaces")
 	}
-	wantProblem(t, r.request("POST", "workspaces", `{"slug":"c","plan":"basic","limits":{"max_concurrent_runs":9}}`), 403, model.CodeDenied, "plan pro")
+	wantProblem(t, r.request("POST", "workspaces", `{"slug":"c","plan":"basic","limits":{"max_concurrent_runs":9}}`), 403, model.CodeDenied, "pro plan")
 	wantProblem(t, r.request("GET", "workspaces/c", ""), 404, model.CodeNotFound)
 }
 

@@ -46,7 +46,7 @@ func TestGetFile(t *testing.T) {
 	if a := r.request("GET", "instances/one/files/content?path=/empty", ""); a.Status != 200 || len(a.Body) != 0 || a.Header.Get("Content-Length") != "0" {
 		t.Errorf("an empty file: %d %v", a.Status, a.Header)
 	}
-	wantProblem(t, r.request("GET", "instances/one/files/content?path=/", ""), 422, model.CodeInvalid, "isn't a file")
+	wantProblem(t, r.request("GET", "instances/one/files/content?path=/", ""), 422, model.CodeInvalid, "isn't a regular file")
 	agent.copyFrom = func(string, io.Writer) error { return model.Errorf(model.CodeNotFound, "no such file") }
 	wantProblem(t, r.request("GET", "instances/one/files/content?path=/nope", ""), 404, model.CodeNotFound, "no such file")
 }

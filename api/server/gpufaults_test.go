@@ -43,9 +43,9 @@ func TestGPUFaultIsShown(t *testing.T) {
 	check("running")
 	r.Report(model.Report{Health: []model.DeviceHealth{
 		{Device: gpuUUID, Health: gpu.Unhealthy, Reason: gpu.ReasonLost, Severity: gpu.Broken, Text: message.New("reset it")}}})
-	check(model.ReasonGPUFaulty + "GPU 0 of host1")
+	check(model.ReasonGPUFaulty + "GPU 0 on host1")
 	check("was lost at ")
-	check("won't be moved. To move to another GPU: berth restart nb")
+	check("UTC. To move to another GPU: berth restart nb")
 	canMove = false
 	check("won't be moved because it doesn't fit")
 	r.Report(model.Report{Health: []model.DeviceHealth{{Device: gpuUUID, Health: gpu.Healthy}}})
@@ -104,8 +104,8 @@ func TestGPUsWithTheSameFaultShareAWarning(t *testing.T) {
 			got = append(got, subject+" | "+w.More)
 		}
 	}
-	want := []string{"GPU 1 of host1 (T4) and 1 other GPU unusable | berth admin device ls --node host1",
-		"GPU 3 of host1 (T4) unusable | berth admin device get GPU-3"}
+	want := []string{"GPU 1 on host1 (T4) and 1 other GPU unusable | berth admin device ls --node host1",
+		"GPU 3 on host1 (T4) unusable | berth admin device get GPU-3"}
 	if diff := cmp.Diff(want, got); diff != "" {
 		t.Error(diff)
 	}
@@ -135,7 +135,7 @@ func TestDrainByAProgram(t *testing.T) {
 		t.Errorf("the user reads %s: %s", got.Reason, got.Message)
 	}
 	decode[gpu.Device](t, r.request("POST", "devices/host1/0/drain", `{"reason":"fan"}`), 200)
-	wantProblem(t, post("host1/0/enable", `{"all":true}`), 403, model.CodeDenied, "only a cluster admin")
+	wantProblem(t, post("host1/0/enable", `{"all":true}`), 403, model.CodeDenied, "cluster admin")
 	if d := decode[gpu.Device](t, post("host1/0/enable", `{}`), 200); len(d.Drains) != 1 || d.Drains[0].Reason != "fan" {
 		t.Errorf("the drains are %+v", d.Drains)
 	}

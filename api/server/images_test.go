@@ -275,7 +275,7 @@ func TestImportWaitsForTheReport(t *testing.T) {
 			go func() { done <- r.request("POST", "images", "x", "Content-Type", api.TarType) }()
 			synctest.Wait()
 			if late {
-				wantProblem(t, <-done, 503, model.CodeUnavailable, "hasn't reported")
+				wantProblem(t, <-done, 503, model.CodeUnavailable, "didn't report")
 				return
 			}
 			report()

@@ -48,13 +48,13 @@ func TestAPIKeys(t *testing.T) {
 	wantProblem(t, r.requestWithoutPrincipal("GET", api.BasePath+"/workspaces", ""), 401, model.CodeUnauthorized, "API key")
 	wantProblem(t, r.requestWithoutPrincipal("GET", api.BasePath+"/workspaces", "", "Authorization", "Basic "+root.Secret), 401, model.CodeUnauthorized, "berth_")
 	for _, bad := range []string{"berth_", "berth_x", "berth_x_y", root.Secret[:len(root.Secret)-1], root.Secret + "0", "eyJhbGciOi"} {
-		wantProblem(t, ask(bad), 401, model.CodeUnauthorized, "no")
+		wantProblem(t, ask(bad), 401, model.CodeUnauthorized, "API key")
 	}
 	// A credential in the request counts more than the identity of the connection.
 	wantProblem(t, r.request("GET", "workspaces", "", "Authorization", "Bearer berth_x_y"), 401, model.CodeUnauthorized, "unknown API key")
 
 	again := decode[model.IssuedKey](t, r.request("POST", "keys/"+root.ID+"/rotate", ""), 200)
-	wantProblem(t, ask(root.Secret), 401, model.CodeUnauthorized, "no such")
+	wantProblem(t, ask(root.Secret), 401, model.CodeUnauthorized, "unknown API key")
 	decode[api.Page[model.Workspace]](t, ask(again.Secret), 200)
 	if a := r.request("DELETE", "keys/"+root.ID, ""); a.Status != http.StatusNoContent {
 		t.Errorf("revoke: %d %s", a.Status, a.Body)
@@ -108,9 +108,9 @@ func TestReadOnlyKey(t *testing.T) {
 	for _, route := range []string{"POST instances/" + inst.ID + "/stop", "DELETE keys/" + k.ID,
 		"PUT instances/" + inst.ID + "/files?path=/x", "POST placements:dry-run"} {
 		method, path, _ := strings.Cut(route, " ")
-		wantProblem(t, ask(method, path, `{}`), 403, model.CodeDenied, "can only read")
+		wantProblem(t, ask(method, path, `{}`), 403, model.CodeDenied, "read-only")
 	}
-	wantProblem(t, ask("GET", "instances/"+inst.ID+"/exec", "", "Upgrade", "websocket"), 403, model.CodeDenied, "can only read")
+	wantProblem(t, ask("GET", "instances/"+inst.ID+"/exec", "", "Upgrade", "websocket"), 403, model.CodeDenied, "read-only")
 }
 
 // TestKeyOfClients checks that a key with allowed_ips is refused for clients with other addresses. Only a worker

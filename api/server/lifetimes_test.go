@@ -39,7 +39,7 @@ func TestBadLifetimes(t *testing.T) {
 	of := func(fields string) string { return `{"name":"x","template":{"name":"demo"},` + fields + `}` }
 	for name, c := range map[string]struct{ method, path, body, field, says string }{
 		"negative":   {"POST", "instances", of(`"max_duration_seconds":-1`), "max_duration_seconds", "must be at least 0"},
-		"31 days":    {"POST", "instances", of(`"max_duration_seconds":2678400`), "max_duration_seconds", "to 30 days"},
+		"31 days":    {"POST", "instances", of(`"max_duration_seconds":2678400`), "max_duration_seconds", "and 30d"},
 		"fraction":   {"POST", "instances", of(`"max_duration_seconds":1.5`), "max_duration_seconds", "integer"},
 		"template":   {"POST", "templates", `{"name":"t","image":"demo","max_duration_seconds":-5}`, "max_duration_seconds", "must be at least 0"},
 		"retries":    {"POST", "instances", of(`"restart_policy":{"max_restarts":-1}`), "restart_policy.max_restarts", "must be at least 0"},

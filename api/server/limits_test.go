@@ -24,12 +24,12 @@ func TestBadLimits(t *testing.T) {
 	wasWorkspace, wasCluster, was := ws(), cluster(), len(decode[api.Page[model.Workspace]](t, r.request("GET", "workspaces", ""), 200).Items)
 	const money = "limits.daily_budget_micro_usd"
 	for _, k := range []struct{ method, path, body, field, rule string }{
-		{"PATCH", "workspaces/default", `{"description":"d","limits":{"daily_budget_micro_usd":-1}}`, money, ">= 0, not -1"},
-		{"PATCH", "workspaces/default", `{"description":"d","limits":{"daily_budget_micro_usd":1.5}}`, money, "integer, not 1.5"},
+		{"PATCH", "workspaces/default", `{"description":"d","limits":{"daily_budget_micro_usd":-1}}`, money, ">= 0, got -1"},
+		{"PATCH", "workspaces/default", `{"description":"d","limits":{"daily_budget_micro_usd":1.5}}`, money, "integer, got 1.5"},
 		{"PATCH", "workspaces/default", `{"description":"d","limits":{"daily_budget_micro_usd":9007199254740992}}`, money,
-			"<= 9007199254740991, not 9007199254740992"},
+			"<= 9007199254740991, got 9007199254740992"},
 		{"PATCH", "workspaces/default", `{"description":"d","limits":{"daily_budget_micro_usd":9223372036854775808}}`, money,
-			"<= 9007199254740991, not 9223372036854775808"},
+			"<= 9007199254740991, got 9223372036854775808"},
 		{"PATCH", "workspaces/default", `{"description":"d","limits":{"daily_budget_micro_usd":1e400}}`, "", ""},
 		{"PATCH", "workspaces/default", `{"description":"d","limits":{"daily_budget_micro_usd":"12"}}`, money, "integer"},
 		{"PATCH", "workspaces/default", `{"description":"d","limits":{"daily_budget_micro_usd":true}}`, money, "integer"},

@@ -19,7 +19,7 @@ func TestAnswersHaveThePartsOfMessages(t *testing.T) {
 	r.Report(model.Report{Health: []model.DeviceHealth{health}})
 	const command = "berth admin device repair host1/0 --reboot"
 	d := decode[gpu.Device](t, r.request("GET", "devices/"+gpuUUID, ""), 200)
-	if d.Message != d.Cause+": "+d.Advice || d.Command != command || !d.CanClear {
+	if d.Message != d.Cause+". "+d.Advice || d.Command != command || !d.CanClear {
 		t.Errorf("the GPU: %+v", d)
 	}
 	warnings := decode[model.Overview](t, r.request("GET", "status", ""), 200).Warnings
@@ -28,7 +28,7 @@ func TestAnswersHaveThePartsOfMessages(t *testing.T) {
 		t.Errorf("the status: %+v", warnings)
 	}
 	p := decode[api.Problem](t, r.request("GET", "nodes/nowhere", ""), 404)
-	if p.Detail != p.Cause+": "+p.Advice || p.Command != "berth admin node ls" {
+	if p.Detail != p.Cause+". "+p.Advice || p.Command != "berth admin node ls" {
 		t.Errorf("the error: %+v", p)
 	}
 }

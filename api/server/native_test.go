@@ -86,7 +86,7 @@ func TestHealth(t *testing.T) {
 	r.Report(model.Report{Ready: &model.Readiness{Reason: "runtime_unavailable", Text: message.New("containerd is gone")}})
 	wantProblem(t, get(r.api.Handler(), "/readyz"), 503, model.CodeUnavailable, "containerd is gone")
 	r.Leader = ""
-	wantProblem(t, get(r.api.Handler(), "/readyz"), 503, model.CodeUnavailable, "no leader")
+	wantProblem(t, get(r.api.Handler(), "/readyz"), 503, model.CodeUnavailable, "no cluster leader")
 	if a := get(r.api.Handler(), "/livez"); a.Status != 200 {
 		t.Errorf("livez without a leader: %d", a.Status)
 	}

@@ -52,8 +52,9 @@ func testPullImage(t *testing.T) {
 	agent := r.withAgent()
 	half := oci.PullProgress{Reference: "ghcr.io/a/b:1", DoneBytes: 5, TotalBytes: 10, Layers: 2, LayersDone: 1}
 	var got []model.ImageSource
-	agent.images[0].Reference = half.Reference
-	agent.resolve = func(model.ImageSource) (string, error) { return digest, nil }
+	newer := "sha256:" + strings.Repeat("2", 64) // a node doesn't pull what was imported on it
+	agent.images[0] = model.NodeImage{Reference: half.Reference, Digest: newer, Pulled: true}
+	agent.resolve = func(model.ImageSource) (string, error) { return newer, nil }
 	agent.pull = func(_ context.Context, source model.ImageSource, progress func(oci.PullProgress)) (model.NodeImage, error) {
 		got = append(got, source)
 		progress(half)
@@ -143,7 +144,7 @@ func TestPullToNodes(t *testing.T) {
 		wantProblem(t, r.request("POST", "images/pull", `{"reference":"lost:1"}`), 409, model.CodeConflict, "isn't on any reachable node")
 		r.request("POST", "nodes/host1/cordon", "")
 		agent.resolve = func(model.ImageSource) (string, error) { return newer, nil }
-		wantProblem(t, r.request("POST", "images/pull", body), 409, model.CodeConflict, "accepts runs")
+		wantProblem(t, r.request("POST", "images/pull", body), 409, model.CodeConflict, "no schedulable nodes")
 	})
 }
 
@@ -207,9 +208,9 @@ func TestPullProgressShows(t *testing.T) {
 		percent int
 	}{
 		{oci.PullProgress{Reference: "demo", DoneBytes: 43 << 20, TotalBytes: 100 << 20, Layers: 5, LayersDone: 2},
-			"43% of demo, 43 MiB of 100 MiB, 2 of 5 layers", 43},
+			"43% of demo (43 MiB of 100 MiB, 2/5 layers)", 43},
 		{oci.PullProgress{Reference: "demo"}, "0% of demo (size not known yet)", 0},
-		{oci.PullProgress{Reference: "demo", DoneBytes: 5, TotalBytes: 5, Unpacking: true}, "100% of demo, unpacking", 100},
+		{oci.PullProgress{Reference: "demo", DoneBytes: 5, TotalBytes: 5, Unpacking: true}, "100% of demo (unpacking)", 100},
 	} {
 		agent.pulling = map[string]oci.PullProgress{inst.Run: c.p}
 		got := decode[model.Instance](t, r.request("GET", "instances/one", ""), 200)

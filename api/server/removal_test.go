@@ -29,7 +29,7 @@ func (r *rig) wantKeys(status int, keys ...model.IssuedKey) {
 func TestNamesCantBeTaken(t *testing.T) {
 	r, workspace := newTeamRig(t)
 	adam := as("adam")
-	wantProblem(t, r.requestAs(adam, "POST", "workspaces/default/members", `{"user":"anna"}`), 404, model.CodeNotFound, "only cluster admins")
+	wantProblem(t, r.requestAs(adam, "POST", "workspaces/default/members", `{"user":"anna"}`), 404, model.CodeNotFound, "Only cluster admins")
 	wantProblem(t, r.request("POST", "workspaces/default/members", `{"user":"former:eve"}`), 422, model.CodeInvalid)
 	wantProblem(t, r.requestAs(adam, "POST", "keys", `{"user":"eve"}`), 403, model.CodeDenied)
 	wantProblem(t, r.requestAs(adam, "POST", "keys/"+r.keyBy(as("eve"), `{}`).ID+"/rotate", ""), 403, model.CodeDenied)
@@ -88,7 +88,7 @@ func TestRemovalFromOneWorkspace(t *testing.T) {
 	if v := r.View(); v.InstanceByName(workspace, "ci").Status == model.StatusPending || v.InstanceByName(other, "nb").Status != model.StatusPending {
 		t.Error("want the work of the service key stopped, and the work in the other workspace waiting")
 	}
-	if notice := r.request("POST", "workspaces/default/members", `{"user":"adam"}`).Header.Get(model.NoticeHeader); !strings.Contains(notice, "existing user") {
+	if notice := r.request("POST", "workspaces/default/members", `{"user":"adam"}`).Header.Get(model.NoticeHeader); !strings.Contains(notice, "already exists") {
 		t.Errorf("the notice doesn't say that the name is in use: %s", notice)
 	}
 	if a := r.requestAs(adam, "GET", "runs/"+own.Run, ""); a.Status != 200 || strings.Contains(string(a.Body), "hunter2") {

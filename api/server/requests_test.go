@@ -46,7 +46,7 @@ func TestRefusal(t *testing.T) {
 			"GET", "http://berthd"+api.BasePath+path, nil)
 		w := httptest.NewRecorder()
 		r.api.Handler().ServeHTTP(w, req)
-		wantProblem(t, apitest.Recorded(w), 403, model.CodeDenied, "run berth login")
+		wantProblem(t, apitest.Recorded(w), 403, model.CodeDenied, "berth login")
 	}
 }
 

@@ -58,7 +58,7 @@ func TestRunSamples(t *testing.T) {
 
 	zoe := access.Principal{User: "zoe", Role: model.RoleMember}
 	wantProblem(t, r.requestAs(zoe, "GET", "runs/metrics?workspace=default", ""), 404, model.CodeNotFound)
-	wantProblem(t, r.requestAs(zoe, "GET", "instances/"+one.ID+"/readings", ""), 404, model.CodeNotFound)
+	wantProblem(t, r.requestAs(zoe, "GET", "instances/"+one.ID+"/utilization", ""), 404, model.CodeNotFound)
 	if got := decode[model.RunMetrics](t, r.requestAs(zoe, "GET", "runs/metrics?workspace=*", ""), 200); len(got.Items) != 0 {
 		t.Errorf("a user without workspaces sees %+v", got.Items)
 	}

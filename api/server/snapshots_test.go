@@ -30,7 +30,7 @@ func TestSnapshots(t *testing.T) {
 	for _, ask := range []string{"GET cluster/snapshot", "POST cluster/snapshot", "POST cluster/snapshot?dry_run=true", "POST cluster/clock/reset"} {
 		method, path, _ := strings.Cut(ask, " ")
 		wantProblem(t, r.requestAs(access.Principal{User: "bob", Role: model.RoleMember}, method, path, string(file.Body)),
-			403, model.CodeDenied, "only a cluster admin can")
+			403, model.CodeDenied, "cluster admin")
 	}
 	r.now = func() time.Time { return r.At }
 	for _, limit := range []string{`"ttl_seconds":3600`, `"allowed_ips":["192.0.2.0/24","127.0.0.1"]`} {

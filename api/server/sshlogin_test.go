@@ -84,8 +84,8 @@ func TestSSHLogins(t *testing.T) {
 	check(annasKey, "eve/train", "belongs to eve")
 	check("ssh-ed25519 AAAA", "nb", "not found in any workspace")
 	r.storeKey(eve, "default", annasKey) // so that anna enters an instance of eve by mistake
-	check(annasKey, "box", "log in as box.default")
-	check(annasKey, "lab", "log in as lab.team")
+	check(annasKey, "box", "Log in as box.default")
+	check(annasKey, "lab", "Log in as lab.team")
 	check(annasKey, "lab.team", "lab of anna in team")
 }
 

@@ -62,7 +62,7 @@ func TestFilesWithoutARun(t *testing.T) {
 	plain := r.running("plain")
 	r.SetPhase(plain.Run, model.PhaseFailed, "exit_1")
 	wantProblem(t, r.request("GET", "instances/plain/files?path=/", ""), 409, model.CodeConflict, "only if the template has a data directory")
-	wantProblem(t, r.request("GET", "runs/"+plain.Run+"/results", ""), 404, model.CodeNotFound, "has no results")
+	wantProblem(t, r.request("GET", "runs/"+plain.Run+"/results", ""), 404, model.CodeNotFound, "no results")
 }
 
 // TestFilesOfAStoppingInstance checks that a copy waits for the end of a container that stops, and then uses the disk.

@@ -219,7 +219,7 @@ func TestWait(t *testing.T) {
 		{"failed", "", func(r *rig, i model.Instance) {
 			r.Place(i.Run)
 			r.SetPhase(i.Run, model.PhaseFailed, "exit_1")
-		}, time.Second, 409, "has failed: said the node"},
+		}, time.Second, 409, "one failed: said the node"},
 		{"nothing happens", "?timeout=30s", func(*rig, model.Instance) {}, 30 * time.Second, 200, `"PENDING"`},
 		{"the default timeout", "", func(*rig, model.Instance) {}, time.Minute, 200, `"PENDING"`},
 		{"progress", "?after=1&timeout=30s", func(*rig, model.Instance) {}, 0, 200, `"PENDING"`},

@@ -44,7 +44,7 @@ func TestMembers(t *testing.T) {
 	if m := decode[model.Member](t, r.requestAs(memberPrincipal("owner"), "PATCH", members+"/eve", `{"role":"admin"}`), 200); m.Role != model.RoleAdmin {
 		t.Errorf("another role: %+v", m)
 	}
-	wantProblem(t, r.requestAs(memberPrincipal("owner"), "DELETE", members+"/owner", ""), 403, model.CodeDenied, "their own")
+	wantProblem(t, r.requestAs(memberPrincipal("owner"), "DELETE", members+"/owner", ""), 403, model.CodeDenied, "your membership")
 	if a := r.requestAs(memberPrincipal("owner"), "DELETE", members+"/eve", ""); a.Status != 204 || len(a.Body) != 0 {
 		t.Errorf("removed: %d %s", a.Status, a.Body)
 	}

@@ -57,8 +57,8 @@ func TestTimelineHidesOtherWorkspaces(t *testing.T) {
 		t.Errorf("the runs of an instance: %+v", got)
 	}
 	wantProblem(t, r.request("GET", "timeline?node=none", ""), 404, model.CodeNotFound, "berth admin node ls")
-	for query, want := range map[string]string{"from=yesterday": "from", "step=0": "step", "step=1m": "step", "from=2030-01-01T00:00:00Z": "in the future",
-		"from=2026-01-02T00:00:00Z&to=2026-01-01T00:00:00Z": "after the start"} {
+	for query, want := range map[string]string{"from=yesterday": "from", "step=0": "step", "step=1m": "step", "from=2030-01-01T00:00:00Z": "in the past",
+		"from=2026-01-02T00:00:00Z&to=2026-01-01T00:00:00Z": "after start time"} {
 		wantProblem(t, r.request("GET", "timeline?"+query, ""), 422, model.CodeInvalid, want)
 	}
 }

@@ -26,7 +26,7 @@ func TestUploadsBelongToTheirUser(t *testing.T) {
 	}
 	wantProblem(t, r.requestAs(eve, "POST", "instances", body("train")), 422, model.CodeInvalid, "not one of your uploads")
 	invented := strings.ReplaceAll(body("train"), stored.ID, model.UploaderID("workspace default", r.View().DefaultWorkspace().ID, "anna")+strings.Repeat("f", 64))
-	wantProblem(t, r.requestAs(anna, "POST", "instances", invented), 404, model.CodeNotFound, "the uploaded files no longer exist")
+	wantProblem(t, r.requestAs(anna, "POST", "instances", invented), 404, model.CodeNotFound, "uploaded files no longer exist")
 	for _, dir := range []string{"/etc", "..", "a/../../b", strings.Repeat("x", model.MaxText)} {
 		wantProblem(t, r.requestAs(anna, "POST", "instances", body(dir)), 422, model.CodeInvalid, "work_dir")
 	}

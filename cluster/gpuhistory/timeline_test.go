@@ -222,7 +222,7 @@ func TestMissingGPUKeepsALane(t *testing.T) {
 	gpus := gpusOf("a", 4)
 	gpus[2].Index, gpus[3].Index = 1, 2
 	l.report("a", model.Report{Devices: &gpu.Inventory{Source: "simulated", Devices: []gpu.Info{gpus[0], gpus[2], gpus[3]}}})
-	l.expect("a [3] 0s- broken: no longer detected by the driver 0")
+	l.expect("a [3] 0s- broken: driver no longer lists the GPU 0")
 }
 
 func TestShortRunsAreJoined(t *testing.T) {
@@ -245,9 +245,9 @@ func TestPeriods(t *testing.T) {
 	l.measure("a", 10*time.Minute, map[string]float64{uuid("a", 0): 1})
 	year := func(y int) time.Time { return time.Date(y, 1, 1, 0, 0, 1, 0, time.UTC) }
 	for want, q := range map[string]timeline.Query{
-		"must be after the start": {From: start, To: start},
-		"is in the future":        {From: l.now.Add(time.Second)},
-		"before 1970":             {From: year(1900), To: year(1960)},
+		"must be after start time": {From: start, To: start},
+		"must be in the past":      {From: l.now.Add(time.Second)},
+		"after 1970":               {From: year(1900), To: year(1960)},
 	} {
 		if _, err := l.history.Timeline(l.View(), l.now, q, seesAll); err == nil ||
 			model.ErrorOf(err).Code != model.CodeInvalid || !strings.Contains(err.Error(), want) {

@@ -78,7 +78,7 @@ func TestRequestLimits(t *testing.T) {
 		pathGoAhead: MaxQuestionBytes, pathHeartbeat: maxHeartbeatBytes, pathReport: maxReportBytes} {
 		w := httptest.NewRecorder()
 		mux.ServeHTTP(w, httptest.NewRequest(http.MethodPost, path, strings.NewReader(strings.Repeat(" ", most+1))))
-		if want := fmt.Sprintf("more than %d bytes", most); !strings.Contains(w.Body.String(), want) {
+		if want := fmt.Sprintf("exceeds %d bytes", most); !strings.Contains(w.Body.String(), want) {
 			t.Errorf("%s: one byte more than %d gives %s", path, most, w.Body)
 		}
 	}

@@ -522,7 +522,7 @@ func TestAssignmentsOfLeases(t *testing.T) {
 		t.Fatalf("before its node was heard: %+v, lease %+v", a, a.Lease)
 	}
 	stamp := model.BootTimestamp{BootID: "boot-1", BoottimeMS: 100_000}
-	if answer, err := s.GoAhead(t.Context(), a.Run, stamp); err != nil || answer.Start || !strings.Contains(answer.Reason, "granted") {
+	if answer, err := s.GoAhead(t.Context(), a.Run, stamp); err != nil || answer.Start || !strings.Contains(answer.Reason, "hasn't been renewed") {
 		t.Errorf("a start before the time is granted: %+v, %v", answer, err)
 	}
 	c.propose(&state.RenewLeases{Node: testNode, Stamp: stamp, Runs: []model.RunLifetime{{Run: a.Run}}}, system)

@@ -200,7 +200,7 @@ func TestTestEndsThePause(t *testing.T) {
 			}
 			l.answer("chat", nil)
 		}
-		l.expectTitles("chat", "this is a test", "job i1 was deleted")
+		l.expectTitles("chat", "test notification", "job i1 was deleted")
 	})
 }
 

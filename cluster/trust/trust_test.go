@@ -201,7 +201,7 @@ func TestIdentityFile(t *testing.T) {
 	if err := os.Chmod(path, 0o640); err != nil {
 		t.Fatal(err)
 	}
-	if _, err := LoadIdentity(path); err == nil || !strings.Contains(err.Error(), "other users can read") {
+	if _, err := LoadIdentity(path); err == nil || !strings.Contains(err.Error(), "accessible to other users") {
 		t.Errorf("a file that other users can read: %v", err)
 	}
 	if err := os.WriteFile(path, nil, 0o600); err != nil {

@@ -24,8 +24,12 @@ import (
 
 // sentences are the words after the name berth that begin no command, but continue a sentence.
 var sentences = strings.Fields(
-	"and as asks at before belong can chooses client connects counts doesn does hands has hasn idp in is isn itself keeps metrics must needs now on " +
-		"package reads sets shows stores talks then to uses with works")
+	"adds and as asks at before behind belong block can chooses client connects containerd containers counts demo didn does doesn exits extension " +
+		"group hands has hasn idp in installed is isn itself keeps manages metrics must needs now on only package picks protocol reads requires " +
+		"secret.key service sets shows stores streams talks then to uses with works")
+
+// phrases continue a sentence after the name berth, although their first word is, or could be taken for, a command.
+var phrases = regexp.MustCompile(`^(runs (have|GPU)|workspace name|snapshot \(starts) `)
 
 // textKind says how complete the commands in a text must be.
 type textKind int
@@ -175,6 +179,9 @@ var (
 
 // checkCommandLine returns what is wrong with a command line that may continue as a sentence.
 func checkCommandLine(root *cobra.Command, line string, kind textKind) error {
+	if phrases.MatchString(line) {
+		return nil
+	}
 	var words []string
 	for _, word := range shellWord.FindAllString(line, -1) {
 		text := word
@@ -225,7 +232,8 @@ func checkArguments(c *cobra.Command, words []string, kind textKind) error {
 	}
 	err := flags.ParseAll(words, func(*pflag.Flag, string) error { return nil })
 	switch {
-	case kind == help && (err == nil || strings.Contains(err.Error(), "needs an argument")), slices.Contains(words, "--help"):
+	case kind == help && (err == nil || strings.Contains(err.Error(), "needs an argument")), slices.Contains(words, "--help"),
+		slices.Contains(words, "--help-all"):
 		return nil
 	case err != nil:
 		return err

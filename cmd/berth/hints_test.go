@@ -20,7 +20,7 @@ func TestCommandHints(t *testing.T) {
 		t.Helper()
 		before := len(readFile(t, out.Name()))
 		code := cli.ExecuteContext(t.Context(), newRootCommand, strings.Fields(line), nil, out, out)
-		if text := readFile(t, out.Name())[before:]; code != 2 || !strings.Contains(text, hint) {
+		if text := readFile(t, out.Name())[before:]; code != 2 || !hasHint(text, hint) {
 			t.Errorf("berth %s exits with %d and prints %q; want 2 and %q", line, code, text, hint)
 		}
 	}

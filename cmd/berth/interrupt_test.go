@@ -32,8 +32,8 @@ func TestInterruptAtAPrompt(t *testing.T) {
 		t.Fatal(err)
 	}
 	for prompt, args := range map[string][]string{
-		"Delete demo? [y/N] ": {"rm", "demo"},
-		"Value for TOKEN: ":    {"secret", "set", "TOKEN"},
+		"Delete it? [y/N] ": {"rm", "demo"},
+		"Value for TOKEN: ": {"secret", "set", "TOKEN"},
 	} {
 		master, terminal := pseudoTerminal(t, 24, 80)
 		code := make(chan int, 1)

@@ -38,12 +38,17 @@ func tableRows(page, heading string) (rows [][2]string) {
 	return rows
 }
 
+// hasHint reports whether an error has a hint, which is capitalized at the start of a line.
+func hasHint(text, hint string) bool {
+	return strings.Contains(text, hint) || strings.Contains(text, "\n"+strings.ToUpper(hint[:1])+hint[1:])
+}
+
 // wantHint runs berth with an invalid command line, and requires a hint in the error.
 func wantHint(t *testing.T, hint string, args ...string) {
 	t.Helper()
 	cmd := exec.CommandContext(t.Context(), "berth", args...)
 	cmd.Env = []string{"HOME=" + t.TempDir()}
-	if out, _ := cmd.CombinedOutput(); cmd.ProcessState.ExitCode() != 2 || !strings.Contains(string(out), hint) {
+	if out, _ := cmd.CombinedOutput(); cmd.ProcessState.ExitCode() != 2 || !hasHint(string(out), hint) {
 		t.Errorf("berth %v ends with %d and prints %q; want 2 and the hint %q", args, cmd.ProcessState.ExitCode(), out, hint)
 	}
 }

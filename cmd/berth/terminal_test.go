@@ -124,7 +124,7 @@ func TestPullsOnATerminal(t *testing.T) {
 	defer server.Close()
 	t.Setenv("BERTH_SOCKET", filepath.Join(dir, "s"))
 	if got := runOnTerminal(t, "image", "pull", "registry.test/a"); !strings.Contains(got,
-		"\r\x1b[K[##########----------] 50% registry.t…\r\x1b[Kimage registry.test/a pulled") {
+		"\r\x1b[K[##########----------] 50% registry.te…\r\x1b[Kimage registry.test/a pulled") {
 		t.Errorf("a pull shows\n%q", got)
 	}
 	runOnTerminal(t, "up", "-d", "nb", "-t", "demo")
@@ -149,7 +149,7 @@ func TestPullsOnATerminal(t *testing.T) {
 	if got := <-code; got != 0 {
 		t.Errorf("exit code %d", got)
 	}
-	if got := end(); !strings.HasPrefix(got, "\r\x1b[Knb: [########------------] 43% of dem…\r\x1b[Knb is running") {
+	if got := end(); !strings.HasPrefix(got, "\r\x1b[Knb: [########------------] 43% of demo…\r\x1b[Knb is running") {
 		t.Errorf("a wait shows\n%q", got)
 	}
 }

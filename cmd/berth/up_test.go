@@ -132,7 +132,7 @@ func (u upTest) run(t *testing.T) {
 	if err := server.ReportPhase(ctx, u.instance, model.PhaseRunning, "ready", ""); err != nil {
 		t.Fatal(err)
 	}
-	readUntil("berth stop "+u.instance)
+	readUntil("berth stop " + u.instance)
 	if got := <-code; got != 0 {
 		t.Errorf("exit code %d:\n%s", got, shown.String())
 	}

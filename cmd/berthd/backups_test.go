@@ -74,7 +74,7 @@ func TestExtractBackup(t *testing.T) {
 	runBackups(t, "extract store c1 bad --key-file other.key", 1, "other.key belongs to another cluster")
 	runBackups(t, "ls store --key-file bad", 1, "Use --key-file")
 	runBackups(t, "ls bad", 1, "no such file")
-	runBackups(t, "ls https://s3.example.com/lab", 1, "set AWS_ACCESS_KEY_ID")
+	runBackups(t, "ls https://s3.example.com/lab", 1, "Set AWS_ACCESS_KEY_ID")
 	runBackups(t, "extract store c2 bad", 1, "not found or unreadable")
 	chunk := "store/" + findObject("volumes/v1/chunks/c1/*")
 	os.Truncate(chunk, 40)
@@ -114,7 +114,7 @@ func TestExtractSnapshot(t *testing.T) {
 	save("empty", 11)
 	runBackups(t, "ls store", 0, first)
 	runBackups(t, "snapshot store chosen", 1, "multiple clusters")
-	runBackups(t, "snapshot store chosen --snapshot x", 1, "no snapshot")
+	runBackups(t, "snapshot store chosen --snapshot x", 1, `snapshot "x" not found`)
 	runBackups(t, "snapshot store chosen --snapshot "+first, 0, "")
 	if got := fmt.Sprintf("%s %s", valueOf(os.ReadFile("newest")), valueOf(os.ReadFile("chosen"))); got != "lab10 lab9" {
 		t.Errorf("the files have %s", got)

@@ -8,8 +8,8 @@ import (
 
 func TestDemoRefusesSettingsOfAnInstallation(t *testing.T) {
 	for flag, want := range map[string]string{
-		"--data-dir=/var/lib/berth":       "leave out --data-dir or --demo",
-		"--config=/etc/berth/berthd.toml": "leave out --config or --demo",
+		"--data-dir=/var/lib/berth":       "--data-dir can't be used with --demo",
+		"--config=/etc/berth/berthd.toml": "--config can't be used with --demo",
 		"--http-listen=0.0.0.0:7190":      "must be a loopback address",
 	} {
 		var out bytes.Buffer

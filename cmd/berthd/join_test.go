@@ -37,7 +37,7 @@ func TestDescribeContents(t *testing.T) {
 		Resources: model.Resources{CPUMilli: 100, MemoryMiB: 100}}, statetest.Admin("root"), now)
 	check("1 instance and 0 volumes")
 	report("n2")
-	check("1 other nodes")
+	check("1 other node")
 }
 
 // A unit that is still starting has a process, although systemctl is-active ends with exit code 3.
@@ -89,7 +89,7 @@ func TestTokenOnTheCommandLine(t *testing.T) {
 		var stderr strings.Builder
 		os.Args = append([]string{"berthd", "join", "--data-dir", t.TempDir()}, args...)
 		code := run(t.Context(), os.Args[1:], io.Discard, &stderr)
-		if said := stderr.String(); code == 0 || !strings.Contains(said, "berth admin cluster token revoke "+token.ID+"`") || strings.Contains(said, token.Secret) {
+		if said := stderr.String(); code == 0 || !strings.Contains(said, "berth admin cluster token revoke "+token.ID+" ") || strings.Contains(said, token.Secret) {
 			t.Errorf("berthd join %q ends with %d: %s", args, code, said)
 		}
 	}

@@ -6,6 +6,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"regexp"
 	"slices"
 	"strings"
 	"testing"
@@ -54,8 +55,8 @@ func TestGPUs(t *testing.T) {
 		{"a short kernel hangs beside a display", "cuCtxSynchronize=702", []string{a}, map[string][]string{a: {"run a kernel"}}},
 		{"no uvm", "cuInit=999", []string{a}, map[string][]string{a: {"initialize CUDA", "CUDA_ERROR_UNKNOWN", "nvidia-modprobe"}}},
 		{"no fabric manager", "cuInit=802", []string{a}, map[string][]string{a: {"nvidia-fabricmanager"}}},
-		{"foreign GPU visible", "cuDeviceGetCount=wrong", []string{a}, map[string][]string{a: {"shows 2 GPUs"}}},
-		{"memory error in the compiler", "cuModuleLoadData=214", []string{a}, map[string][]string{a: {"uncorrectable"}}},
+		{"foreign GPU visible", "cuDeviceGetCount=wrong", []string{a}, map[string][]string{a: {"sees 2 GPUs"}}},
+		{"memory error in the compiler", "cuModuleLoadData=214", []string{a}, map[string][]string{a: {"error 214", "Replace the GPU"}}},
 		{"damaged copies between GPUs", "cuMemcpyPeer=wrong", []string{a, b}, map[string][]string{a: {"copy corrupted data"}, b: {"copy corrupted data"}}},
 		{"one GPU fails with each peer", "cuMemcpyPeer@GPU-b=719", []string{a, b, "GPU-d"}, map[string][]string{b: {"copy to another GPU", "error 719"}}},
 	} {
@@ -229,7 +230,8 @@ func TestHangingGPU(t *testing.T) {
 	useStub(t)
 	t.Setenv("STUB_CUDA", "cuInit=hang")
 	c := Config{Command: []string{os.Args[0]}, timeout: time.Second}
-	if _, err := c.runChild(t.Context(), "GPU-a", "one", 0); err == nil || !strings.Contains(err.Error(), "stopped responding while starting") {
+	hangs := regexp.MustCompile(`stopped responding while (starting|initializing CUDA)`) // a slow child may not reach cuInit
+	if _, err := c.runChild(t.Context(), "GPU-a", "one", 0); err == nil || !hangs.MatchString(err.Error()) {
 		t.Errorf("error %v", err)
 	}
 }

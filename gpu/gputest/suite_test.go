@@ -53,14 +53,14 @@ func TestProblemsFindsEachBreach(t *testing.T) {
 		{"parent", func(i *gpu.Inventory) { i.Devices[0].Parent = "GPU-x" }},
 		{"parent", func(i *gpu.Inventory) { i.Devices[0].Parent = i.Devices[0].UUID }},
 		{"no source", func(i *gpu.Inventory) { i.Source = "" }},
-		{"from no source", func(i *gpu.Inventory) { i.Source = "none" }},
+		{"devices but no source", func(i *gpu.Inventory) { i.Source = "none" }},
 		{"no driver version", func(i *gpu.Inventory) { i.DriverVersion = "" }},
-		{"no message", func(i *gpu.Inventory) { i.Devices, i.Links = []gpu.Info{}, nil }},
-		{"null", func(i *gpu.Inventory) { i.Devices, i.Links, i.Message = nil, nil, "none here" }},
+		{"no explanatory message", func(i *gpu.Inventory) { i.Devices, i.Links = []gpu.Info{}, nil }},
+		{"list is nil", func(i *gpu.Inventory) { i.Devices, i.Links, i.Message = nil, nil, "none here" }},
 		{"smaller UUID", func(i *gpu.Inventory) { i.Links[0].A, i.Links[0].B = i.Links[0].B, i.Links[0].A }},
-		{"first is no device", func(i *gpu.Inventory) { i.Links[0].A = "A" }},
-		{"second is no device", func(i *gpu.Inventory) { i.Links[0].B = "Z" }},
-		{"given twice", func(i *gpu.Inventory) { i.Links = append(i.Links, i.Links[0]) }},
+		{"first device isn't on", func(i *gpu.Inventory) { i.Links[0].A = "A" }},
+		{"second device isn't on", func(i *gpu.Inventory) { i.Links[0].B = "Z" }},
+		{"duplicate entry", func(i *gpu.Inventory) { i.Links = append(i.Links, i.Links[0]) }},
 		{"-1 NVLinks", func(i *gpu.Inventory) { i.Links[0].NVLink = -1 }},
 		{`PCIe "near"`, func(i *gpu.Inventory) { i.Links[0].PCIe = "near" }},
 	} {
@@ -140,22 +140,22 @@ func TestSampleProblemsFindsEachBreach(t *testing.T) {
 		want  string
 		spoil func(*gpu.Sample)
 	}{
-		{"no device", func(r *gpu.Sample) { r.UUID = "GPU-x" }},
-		{"measured at", func(r *gpu.Sample) { r.At = now.Add(time.Hour) }},
-		{"measured at", func(r *gpu.Sample) { r.At = time.Time{} }},
-		{"left out", func(r *gpu.Sample) { r.Values = nil }},
+		{"isn't on this node", func(r *gpu.Sample) { r.UUID = "GPU-x" }},
+		{"timestamp", func(r *gpu.Sample) { r.At = now.Add(time.Hour) }},
+		{"timestamp", func(r *gpu.Sample) { r.At = time.Time{} }},
+		{"should be omitted", func(r *gpu.Sample) { r.Values = nil }},
 		{"temperature is -1", func(r *gpu.Sample) { r.Values[gpu.Temperature] = -1 }},
 		{"power is NaN", func(r *gpu.Sample) { r.Values[gpu.Power] = math.NaN() }},
 		{"at most 1", func(r *gpu.Sample) { r.Values[gpu.Utilization] = 75 }},
-		{"neither 0 nor 1", func(r *gpu.Sample) { r.Values[gpu.RemapFailed] = 2 }},
-		{"used and free", func(r *gpu.Sample) { r.Values[gpu.MemoryUsed] = 200 }},
+		{"want 0 or 1", func(r *gpu.Sample) { r.Values[gpu.RemapFailed] = 2 }},
+		{"used plus free", func(r *gpu.Sample) { r.Values[gpu.MemoryUsed] = 200 }},
 	} {
 		r := gpu.Sample{UUID: uuid, At: now, Values: map[gpu.Quantity]float64{gpu.MemoryTotal: 100, gpu.MemoryUsed: 40, gpu.MemoryFree: 50}}
 		if problems := SampleProblems(inventory, []gpu.Sample{r}, now); len(problems) > 0 {
 			t.Fatalf("a good reading has problems: %q", problems)
 		}
-		if problems := strings.Join(SampleProblems(inventory, []gpu.Sample{r, r}, now), "\n"); !strings.Contains(problems, "twice") {
-			t.Errorf("twice isn't found: %q", problems)
+		if problems := strings.Join(SampleProblems(inventory, []gpu.Sample{r, r}, now), "\n"); !strings.Contains(problems, "duplicate entry") {
+			t.Errorf("the duplicate isn't found: %q", problems)
 		}
 		test.spoil(&r)
 		if problems := strings.Join(SampleProblems(inventory, []gpu.Sample{r}, now), "\n"); !strings.Contains(problems, test.want) {
@@ -171,11 +171,11 @@ func TestMemoryProblemsFindsEachBreach(t *testing.T) {
 	}
 	good := gpu.MemoryUse{UUID: inventory.Devices[0].UUID, UsedMiB: 40960}
 	for want, list := range map[string][]gpu.MemoryUse{
-		"":                          {good},
-		"no device":                 {{UUID: "GPU-x"}},
-		"-1 MiB of 40960":           {{UUID: good.UUID, UsedMiB: -1}},
-		"40961 MiB of 40960":        {{UUID: good.UUID, UsedMiB: 40961}},
-		good.UUID + ": given twice": {good, good},
+		"":                              {good},
+		"isn't on this node":            {{UUID: "GPU-x"}},
+		"-1 of 40960 MiB":               {{UUID: good.UUID, UsedMiB: -1}},
+		"40961 of 40960 MiB":            {{UUID: good.UUID, UsedMiB: 40961}},
+		good.UUID + ": duplicate entry": {good, good},
 	} {
 		problems := strings.Join(MemoryProblems(inventory, list), "\n")
 		if want == "" && problems != "" || !strings.Contains(problems, want) {
@@ -191,11 +191,11 @@ func TestProcessProblemsFindsEachBreach(t *testing.T) {
 	}
 	good := gpu.Process{UUID: inventory.Devices[0].UUID, PID: 7}
 	for want, list := range map[string][]gpu.Process{
-		"":                                    {good},
-		"no device":                           {{UUID: "GPU-x", PID: 7}},
-		"no process":                          {{UUID: good.UUID}},
-		"-1 MiB":                              {{UUID: good.UUID, PID: 7, UsedMiB: -1}},
-		"7 on " + good.UUID + ": given twice": {good, good},
+		"":                   {good},
+		"isn't on this node": {{UUID: "GPU-x", PID: 7}},
+		"invalid PID":        {{UUID: good.UUID}},
+		"-1 MiB":             {{UUID: good.UUID, PID: 7, UsedMiB: -1}},
+		"7 on " + good.UUID + ": duplicate entry": {good, good},
 	} {
 		problems := strings.Join(ProcessProblems(inventory, list), "\n")
 		if want == "" && problems != "" || !strings.Contains(problems, want) {

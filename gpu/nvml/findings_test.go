@@ -63,7 +63,7 @@ func TestFindingsOfTheDriver(t *testing.T) {
 		{"throttle=136", "worn hardware_slowdown", "power brake"},
 		{"throttle=104", "worn hardware_slowdown +too_hot", "hardware thermal slowdown"},
 		{"throttle=32", "+too_hot", "fans"},
-		{"pcie_width=8", "+pcie_narrow", "8 of 16 lanes"},
+		{"pcie_width=8", "+pcie_narrow", "x8 instead of x16"},
 		{"pcie_width=8 pcie_max_width=8", "", ""},
 		{"model=T4 pcie_width=8", "", ""},
 		{"model=RTX-3090 throttle=36 temperature=90", "", ""},

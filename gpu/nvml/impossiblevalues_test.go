@@ -143,7 +143,7 @@ func TestAnyAnswerIsAccepted(t *testing.T) {
 		}
 		for _, problem := range gputest.SampleProblems(inventory, samples, time.Now()) {
 			// A value may be from the sample before, and a GPU with a wrong UUID has samples too.
-			if !strings.Contains(problem, "used and free") && !strings.Contains(problem, "no device") {
+			if !strings.Contains(problem, "used plus free") && !strings.Contains(problem, "isn't on this node") {
 				problems = append(problems, problem)
 			}
 		}

@@ -31,14 +31,14 @@ func TestParseSaysWhatIsWrong(t *testing.T) {
 		"":                   "expected MODEL:COUNT",
 		"A100-SXM4-80GB":     "expected MODEL:COUNT",
 		":8":                 "expected MODEL:COUNT",
-		"A101:8":             `no model "A101"; known are A100-SXM4-80GB, `,
-		"T4:0":               "from 1 to 64",
-		"T4:65":              "from 1 to 64",
-		"T4:-1":              "from 1 to 64",
-		"T4:":                "from 1 to 64",
-		"T4:8:2":             `not "8:2"`,
-		"T4:2,L4:2":          `not "2,L4:2"`,
-		"T4:999999999999999": "from 1 to 64",
+		"A101:8":             `unknown model "A101" (available: A100-SXM4-80GB, `,
+		"T4:0":               "between 1 and 64",
+		"T4:65":              "between 1 and 64",
+		"T4:-1":              "between 1 and 64",
+		"T4:":                "between 1 and 64",
+		"T4:8:2":             `got "8:2"`,
+		"T4:2,L4:2":          `got "2,L4:2"`,
+		"T4:999999999999999": "between 1 and 64",
 	} {
 		got, err := Parse(input)
 		if err == nil {

@@ -157,7 +157,7 @@ func TestFaultyBucket(t *testing.T) {
 			b, ctx := must(OpenBucket("https://s3.example.com/lab", seaweed.AccessKey, seaweed.SecretKey)), t.Context()
 			_, err := b.Get(ctx, "a")
 			for _, err := range []error{err, Probe(ctx, b), b.List(ctx, "a", nil), b.Delete(ctx, "a")} {
-				wantError(t, err, code, "bucket https://s3.example.com/lab: its server")
+				wantError(t, err, code, "bucket https://s3.example.com/lab: ")
 			}
 		})
 	}

@@ -140,7 +140,7 @@ func TestRenamedKeysGetAHint(t *testing.T) {
 		"[node]\nverify = false\n":                 "",
 	} {
 		_, err := load(t, file, nil, nil)
-		if err == nil || !strings.Contains(err.Error(), want) || strings.Contains(err.Error(), "Rename") != (want != "") {
+		if err == nil || !strings.Contains(err.Error(), want) || strings.Contains(err.Error(), "Rename ") != (want != "") {
 			t.Errorf("%q: got %v, want an error with the hint %q", file, err, want)
 		}
 	}

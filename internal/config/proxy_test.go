@@ -45,7 +45,7 @@ func TestProxySecret(t *testing.T) {
 		if err := os.Chmod(c.SecretFile, 0o644); err != nil {
 			t.Fatal(err)
 		}
-		if _, err := c.Load(); err == nil || !strings.Contains(err.Error(), "other users can read") {
+		if _, err := c.Load(); err == nil || !strings.Contains(err.Error(), "accessible to other users") {
 			t.Errorf("a secret that all users can read: %v", err)
 		}
 	}

@@ -62,7 +62,7 @@ func TestExplain(t *testing.T) {
 		{line("./no-x.sh"), 126, "chmod +x no-x.sh"},
 		{line("./no-x.sh || true"), 0, ""},
 		{line("sh no-x.sh"), 1, ""},
-		{[]string{"good.sh"}, 127, "write ./good.sh"},
+		{[]string{"good.sh"}, 127, "Use ./good.sh"},
 		{[]string{"./plain.sh"}, 126, "doesn't start with a shebang"},
 		{line("./plain.sh"), 1, ""},
 		{[]string{"./env.py"}, 127, "interpreter python0, which isn't in the image"},

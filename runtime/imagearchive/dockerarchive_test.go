@@ -145,7 +145,7 @@ func TestCompressedArchive(t *testing.T) {
 		want    string // part of the error; empty: none
 	}{
 		"plain": {plain, ""}, "gzip": {zipped.Bytes(), ""}, "zstd": {small.Bytes(), ""}, "xz": {packed, ""},
-		"truncated zstd": {small.Bytes()[:small.Len()-5], "complete"}, "truncated xz": {packed[:len(packed)/2], "complete"},
+		"truncated zstd": {small.Bytes()[:small.Len()-5], "archive is truncated"}, "truncated xz": {packed[:len(packed)/2], "archive is truncated"},
 		"zstd with a large window": {large.Bytes(), "window size exceeded"}, "xz with a large window": {withLargeWindow(packed), "dictionary size exceeds max"},
 	} {
 		images, err := new(Archive).Read(bytes.NewReader(test.archive), "")

@@ -348,10 +348,10 @@ func TestGangRefused(t *testing.T) {
 		"VNI 1 for":           func(g *runtime.GangSpec) { g.Ranks[1].VNI = 1 },
 		"VNI 16777216":        func(g *runtime.GangSpec) { g.Ranks[1].VNI = 1 << 24 },
 		"127.0.0.1, which":    func(g *runtime.GangSpec) { g.Ranks[1].Host = mustAddr("127.0.0.1") },
-		"224.0.0.1: set":      func(g *runtime.GangSpec) { g.Ranks[1].Host = mustAddr("224.0.0.1") },
-		"10.89.0.2: set":      func(g *runtime.GangSpec) { g.Ranks[1].Host = mustAddr("10.89.0.2") },
-		"fd00::1: set":        func(g *runtime.GangSpec) { g.Ranks[1].Host = mustAddr("fd00::1") },
-		"invalid IP: set":     func(g *runtime.GangSpec) { g.Ranks[1] = runtime.GangRank{Name: "a", VNI: 2} },
+		"224.0.0.1, which":    func(g *runtime.GangSpec) { g.Ranks[1].Host = mustAddr("224.0.0.1") },
+		"10.89.0.2, which":    func(g *runtime.GangSpec) { g.Ranks[1].Host = mustAddr("10.89.0.2") },
+		"fd00::1, which":      func(g *runtime.GangSpec) { g.Ranks[1].Host = mustAddr("fd00::1") },
+		"invalid IP, which":   func(g *runtime.GangSpec) { g.Ranks[1] = runtime.GangRank{Name: "a", VNI: 2} },
 	} {
 		spec := rankSpec(newGang("train", 1, thisHost, otherHost), 0)
 		change(spec.Gang)

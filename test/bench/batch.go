@@ -57,7 +57,7 @@ func (h *host) measureBatch(ctx context.Context) ([]result, error) {
 		name := fmt.Sprintf("batch placements, 3 voters, %d workers, %d queued jobs", workers, waitingJobs)
 		return []result{
 			newResult(name, rates[fills/2], "/s").beside(1e6 / measureReference()).ratioAtLeast(1),
-			newResult("… slowest round", rates[0], "/s"),
+			newResult("… slowest repetition", rates[0], "/s"),
 			newResult("… CPU time per placement, all 3 servers", worked[fills/2], "µs"),
 			newResult("… job submission rate, clients: 64", float64(waitingJobs)/submitted.Seconds(), "/s"),
 		}, nil

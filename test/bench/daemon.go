@@ -57,7 +57,7 @@ func (h *host) measureIdle(ctx context.Context) ([]result, error) {
 		newResult("… excluding reclaimable executable pages", simulated.privateMiB, "MiB"),
 		newResult("idle berthd: CPU", simulated.percent, "% of a core").atMost(0.5),
 		newResult("idle berthd + NVML helper: memory", driver.mib, "MiB").atMost(60),
-		newResult("… both, excluding executable pages", driver.privateMiB, "MiB"),
+		newResult("… both processes, excluding reclaimable executable pages", driver.privateMiB, "MiB"),
 		newResult("idle berthd + NVML helper: CPU", driver.percent, "% of a core").atMost(0.5),
 	}, nil
 }

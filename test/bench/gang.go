@@ -80,7 +80,7 @@ func (g *gang) measureStart(ctx context.Context) ([]result, error) {
 		return nil, err
 	}
 	apart := g.ranks[0].started.Sub(g.ranks[1].started).Abs()
-	return []result{newResult("gang: start skew when one node must pull the image, vs. total startup time", apart.Seconds(), "s").
+	return []result{newResult("gang: gap between rank starts if one node must pull the image, vs. total startup time", apart.Seconds(), "s").
 		beside(g.lastStart().Sub(began).Seconds()).atMost(2)}, nil
 }
 

@@ -176,8 +176,8 @@ func (h *host) measureCreates(ctx context.Context) ([]result, error) {
 		return nil, err
 	}
 	return []result{
-		newResult("create: acknowledged, p50", median(acknowledged), "ms").beside(1000 / bare).ratioAtMost(12),
-		newResult("create: placed, p50", median(placed), "ms").beside(1000 / bare).ratioAtMost(25),
+		newResult("create an instance: request to response, median", median(acknowledged), "ms").beside(1000 / bare).ratioAtMost(12),
+		newResult("create an instance: request to placement, median", median(placed), "ms").beside(1000 / bare).ratioAtMost(25),
 	}, nil
 }
 

@@ -182,7 +182,7 @@ func (b *volumeBench) measurePause(ctx context.Context) result {
 	if longest == 0 {
 		b.err = cmp.Or(b.err, errors.New("the log of the source names no pause"))
 	}
-	return newResult("volume: longest container pause", longest.Seconds(), "s").atMost(0.5)
+	return newResult("volume: longest container pause during a backup", longest.Seconds(), "s").atMost(0.5)
 }
 
 // measureMove also times API requests to the workers, which take the same sessions to the server as heartbeats.
@@ -205,7 +205,7 @@ func (b *volumeBench) measureMove(ctx context.Context) []result {
 	}, func() { move = b.berth(ctx, "volume move nb "+b.target.Name) })
 	b.err = cmp.Or(b.err, err)
 	return []result{newResult("volume: move at 1 Gbit/s, vs. rsync -S --fsync", move, "s").beside(rsync).ratioAtMost(1.2),
-		newResult("volume: max worker round trip during the move", delay, "s").atMost(model.HeartbeatInterval.Seconds())}
+		newResult("volume: slowest API request through a worker during the move", delay, "s").atMost(model.HeartbeatInterval.Seconds())}
 }
 
 // timeRsync sends the image to an rsync daemon on the target, without encryption.

@@ -206,7 +206,7 @@ func (n *behindNginx) testUnauthenticatedClients(t *testing.T) {
 	v := n.newVisitor(t)
 	v.want(401, "requires an API key", "GET", "/metrics", "")
 	v.want(401, "requires an API key", "GET", "/w/default/metrics", "")
-	v.want(401, "no credentials", "GET", "/berth/v1/nodes", "")
+	v.want(401, "authentication required", "GET", "/berth/v1/nodes", "")
 	v.want(200, "host1", "GET", "/berth/v1/nodes", "", "X-Api-Key", keyFor(visitorIP))
 	v.want(403, "allowed from "+visitorIP, "GET", "/berth/v1/nodes", "", "X-Api-Key", keyFor("127.0.0.1"), "X-Forwarded-For", "127.0.0.1")
 	v.want(200, `"name":"nb"`, "GET", "/w/default//v1/workspaces", "", "X-Api-Key", n.key)

@@ -59,7 +59,7 @@ func TestWorkWithoutGPUsBlocksNoGPU(t *testing.T) {
 		submit(guest, "first", "--cpus", "12", "--max-duration", "10m", "--", "work")
 		guest.AwaitRunning("first", 1)
 		submit(guest, "second", "--cpus", "16", "--", "work")
-		guest.Await("4 CPUs free for CPU-only runs", "get", "second")
+		guest.Await("4 CPUs free now", "get", "second")
 		submit(guest, "small", "--", "work")
 		guest.Await("reserved", "get", "small")
 

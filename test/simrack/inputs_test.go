@@ -125,13 +125,13 @@ func TestInputsOfAColleague(t *testing.T) {
 		restore := saveSnapshot(t, root)
 		anna.Berth("set", "prep", "--access", "results=owner")
 		restore()
-		bob.Await("can never start.*ask anna to run berth set prep --access results=members", "get", "late")
+		bob.Await("dependency failed.*ask anna to run berth set prep --access results=members", "get", "late")
 		anna.Berth("set", "prep", "--access", "results=members")
 		bob.Await("waiting for slow to succeed", "get", "late")
 		if out := anna.Berth("rm", "prep", "--yes"); !strings.Contains(out, "late can no longer start: it needs the results of prep") {
 			t.Errorf("anna isn't told: %s", out)
 		}
-		bob.Await("can never start.*deleted or transferred along with its results", "get", "late")
+		bob.Await("dependency failed.*deleted or transferred along with its results", "get", "late")
 	})
 }
 

@@ -125,7 +125,7 @@ func TestArrayWithSecretInItsUploadIsNotHandedOver(t *testing.T) {
 		anna.Berth("secret", "set", "TOKEN", "--from-file", file)
 		submit(anna, "s", "--array", "0-1", "--upload", dir, "--", "sleep", "1")
 		anna.Berth("wait", "s")
-		if said, _ := anna.TryBerth(t.Context(), "transfer", "s", "--to", "bob"); !strings.Contains(said, "/login. Remove the secret") {
+		if said, _ := anna.TryBerth(t.Context(), "transfer", "s", "--to", "bob"); !strings.Contains(said, "/login\nRemove the secret") {
 			t.Error(said)
 		}
 		anna.Berth("secret", "rm", "TOKEN")

@@ -33,8 +33,8 @@ func TestRestoreBringsNoEarlierEnd(t *testing.T) {
 		submit(root.User, "train", "--gpus", "1", "--max-duration", "20s", "--stop-grace", "3s", "--idle-timeout", "1h", "--lifetime", "2h",
 			"--storage-policy", "delete", "--", "sleep", "900")
 		run, _ := root.AwaitRunning("train", 1)
-		root.Berth("run", "-d", "paper", "--no-start", "--", "sleep", "1")
-		root.Berth("run", "-d", "draft", "--no-start", "--", "sleep", "1")
+		submit(root.User, "paper", waits, "--", "sleep", "1")
+		submit(root.User, "draft", waits, "--", "sleep", "1")
 		root.Berth("admin", "node", "drain", root.Name, "--deadline", "20s")
 		restore := saveSnapshot(t, root)
 		root.Berth("admin", "node", "undrain", root.Name)

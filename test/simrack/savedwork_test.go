@@ -60,7 +60,7 @@ func TestTasksContinueFromTheirCheckpoints(t *testing.T) {
 			anna.AwaitRunning(name+"_0", 1)
 			anna.AwaitRunning(name+"_1", 1)
 			stop()
-			anna.Await("Kept: until", "get", name)
+			anna.Await("Retention: until", "get", name)
 			time.Sleep(5 * time.Second) // the node trims the volumes
 			anna.Berth("start", name)
 			anna.Berth("wait", name)
@@ -104,7 +104,7 @@ func TestEndedJobsExpireAfterAWarning(t *testing.T) {
 			submit(anna, name, "--", "sleep", "5")
 			anna.Berth("wait", name)
 		}
-		anna.Await("Kept: until 2000-03-31", "get", "old")
+		anna.Await("Retention: until 2000-03-31", "get", "old")
 		anna.Await("^No jobs", "job", "prune", "--older-than", "1d", "--yes")
 		if _, err := anna.TryBerth(t.Context(), "job", "prune"); err == nil {
 			t.Fatal("jobs were deleted without a confirmation")
@@ -137,7 +137,7 @@ func TestResultsAreHandedOver(t *testing.T) {
 		submit(bob, "train", "--", "train")
 		bob.AwaitRunning("train", 1)
 		host.Berth("admin", "user", "rm", "bob")
-		host.Await("Kept: until you delete", "get", "train")
+		host.Await("Retention: until you delete", "get", "train")
 		host.Berth("transfer", "train", "--to", "anna")
 		wantResults(t, anna, "train", "best.pt")
 		skipDays(r, 100)
@@ -174,7 +174,7 @@ func TestUploadDoesNotReplaceSavedFiles(t *testing.T) {
 				r.PowerOff(worker)
 				r.Net.Heal()
 				worker.Start()
-				server.Await("Kept: until", "get", "train")
+				server.Await("Retention: until", "get", "train")
 				time.Sleep(5 * time.Second)
 				wantResults(t, server.User, "train", result)
 				server.Berth("start", "train")
@@ -240,7 +240,7 @@ func TestResultsOfEarlierDisks(t *testing.T) {
 
 		server.Berth("admin", "user", "rm", "bob")
 		time.Sleep(5 * time.Second)
-		server.Await("Kept: until you delete", "get", "sweep")
+		server.Await("Retention: until you delete", "get", "sweep")
 		wantResults(t, server.User, "sweep", "0/best.pt", "0/attempt-1/best.pt")
 		server.Await("saved", "cp", "sweep_0:/workspace/checkpoint", "-")
 		server.Berth("transfer", "train", "--to", "anna")

@@ -34,7 +34,7 @@ func TestAddPerson(t *testing.T) {
 	d.Up()
 	p := newPage(t, d)
 	p.signIn(d.As("olga", model.RoleClusterAdmin), "people")
-	p.do("the form", browser.ClickText("Add a person"), field("User", "paul"), browser.ClickText("Add paul"), browser.SeeText("BERTH_TOKEN="))
+	p.do("the form", browser.ClickText("Add member"), field("Username", "paul"), browser.ClickText("Add paul"), browser.SeeText("BERTH_TOKEN="))
 	line, err := p.b.Text(`document.querySelector('dialog code').innerText`)
 	if err != nil {
 		t.Fatal(err)
@@ -55,7 +55,7 @@ func TestAddPerson(t *testing.T) {
 	q := newPage(t, d)
 	q.signIn(paul, "people")
 	q.do("the members", browser.SeeText("(you)"),
-		browser.WaitFor(`!document.body.innerText.match(/Add a person|Audit log/) && !document.querySelector("main td button")`))
+		browser.WaitFor(`!document.body.innerText.match(/Add member|Audit log/) && !document.querySelector("main td button")`))
 }
 
 // A shell runs the lines that the page shows for a new host, and the page says from where the host has joined.
@@ -66,7 +66,7 @@ func TestAddHost(t *testing.T) {
 	d.Up()
 	p := newPage(t, d)
 	p.signIn(d.Client, "nodes")
-	p.do("the lines", browser.ClickText("Add a node"), browser.ClickText("Create the command"), browser.SeeText("berthd join"))
+	p.do("the lines", browser.ClickText("Add node"), browser.ClickText("Generate join command"), browser.SeeText("berthd join"))
 	lines, err := p.b.Text(`[...document.querySelectorAll('dialog code')].at(-1).innerText`)
 	if err != nil {
 		t.Fatal(err)
@@ -77,12 +77,12 @@ func TestAddHost(t *testing.T) {
 	if out, err := shell.CombinedOutput(); err != nil || !strings.Contains(lines, "<<END\nberth-worker-") {
 		t.Errorf("%s\n%s: %v", lines, out, err)
 	}
-	p.do("the new node", browser.SeeText("host-2 has joined the cluster from 127.0.0.1"))
+	p.do("the new node", browser.SeeText("host-2 joined from 127.0.0.1"))
 
 	p.signIn(d.Client, "nodes/"+reportNewGPU(t, d, dir))
 	p.do("the new GPU", browser.SeeText("NVIDIA H100 with 79.6 GiB (GPU-new)"), browser.SeeText("not accepted"))
-	p.do("the acceptance", browser.ClickText("Accept…"), browser.ClickText("Accept the hardware of host-2"),
-		browser.WaitFor(`!document.body.innerText.match(/not accepted|isn't accepted/)`))
+	p.do("the acceptance", browser.ClickText("Accept…"), browser.ClickText("Accept hardware on host-2"),
+		browser.WaitFor(`!document.body.innerText.match(/not accepted|pending approval/)`))
 }
 
 // reportNewGPU reports as the worker with this data directory: first no GPU, then one. It returns the id of the node.
@@ -127,19 +127,19 @@ func TestDrain(t *testing.T) {
 		return &nodes.Items[0]
 	}
 	name := node().Name
-	p.do("the drain of a GPU", browser.ClickText(name), browser.ClickText("GPU 0"), browser.ClickText("Drain this GPU…"), field("Reason", "fan rattles"),
+	p.do("the drain of a GPU", browser.ClickText(name), browser.ClickText("GPU 0"), browser.ClickText("Drain GPU…"), field("Reason", "fan rattles"),
 		browser.ClickText("Drain "+name+"/0"), browser.SeeText(": fan rattles"))
 	if gpu0, err := d.Client.Devices.Get(t.Context(), name+"/0"); err != nil || !gpu0.IsDrained() {
 		t.Errorf("the GPU isn't drained: %+v, %v", gpu0, err)
 	}
 	p.do("the end of the GPU's drain", browser.ClickText("Enable…"),
 		browser.Click("dialog footer button.danger"), browser.WaitFor(`!document.body.innerText.includes("fan rattles")`))
-	p.do("the preview", browser.ClickText("Drain…"), browser.SeeText("Stops at the deadline and starts again on another node. The files are lost."))
+	p.do("the preview", browser.ClickText("Drain…"), browser.SeeText("Stops at the deadline and restarts on another node. Files will be lost."))
 	p.do("the drain", browser.ClickText("Drain "+name), browser.SeeText("Draining"))
 	if !node().Draining {
 		t.Error("the host isn't drained")
 	}
-	p.do("the end of the drain", browser.ClickText("Cancel the drain"), browser.SeeText("Ready"))
+	p.do("the end of the drain", browser.ClickText("Cancel drain"), browser.SeeText("Ready"))
 	if node().Draining {
 		t.Error("the host is still drained")
 	}
@@ -155,11 +155,11 @@ func TestKillSwitch(t *testing.T) {
 	d.WaitFor("nb", "running")
 	p := newPage(t, d)
 	p.signIn(d.As("olga", model.RoleOwner), "costs")
-	p.do("a budget", browser.ClickText("Change"), field("Daily budget, in USD", "12.5"), browser.ClickText("Save"), browser.SeeText("$0.00 of $12.50"))
-	p.do("the runs that are stopped", browser.ClickText("Kill switch…"), browser.See(`table[aria-label="Runs that are stopped"]`),
+	p.do("a budget", browser.ClickText("Edit"), field("Daily budget (USD)", "12.5"), browser.ClickText("Save"), browser.SeeText("$0.00 of $12.50"))
+	p.do("the runs that are stopped", browser.ClickText("Kill switch…"), browser.See(`table[aria-label="Runs that will be stopped"]`),
 		browser.WaitFor(`document.querySelector('dialog button.danger').disabled`))
 	p.do("the switch", field("Type default to confirm", "default"),
-		browser.ClickText("Stop everything"), browser.SeeText("The kill switch of the workspace is on"))
+		browser.ClickText("Stop everything"), browser.SeeText("The workspace kill switch is on"))
 	d.WaitStatus("nb", model.StatusStopped, model.ReasonKillSwitch)
-	p.do("the switch is off", browser.ClickText("Turn the kill switch off"), browser.SeeText("Kill switch…"))
+	p.do("the switch is off", browser.ClickText("Turn off kill switch"), browser.SeeText("Kill switch…"))
 }

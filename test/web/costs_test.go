@@ -42,22 +42,23 @@ func TestCosts(t *testing.T) {
 	p := newPage(t, d)
 	p.signIn(bob, "people")
 	p.do("the forecast and the person", browser.See(`a[href="/ui/costs"]`),
-		openCostsWithIdleGPUs, browser.SeeText(" ends at about $"), browser.See(".costs-chart polygon"),
-		browser.WaitFor(`document.querySelector('.costs-table tbody')?.innerText.includes('mary') === true`), browser.SeeText("$3,600 an hour"))
+		openCostsWithIdleGPUs, browser.SeeText(": on track for about $"), browser.See(".costs-chart polygon"),
+		browser.WaitFor(`document.querySelector('.costs-table tbody')?.innerText.includes('mary') === true`), browser.SeeText("$3,600/h"))
 	const amount = `Number(document.querySelector('.costs-running .amount')?.innerText.replace(/[$,]/g, ''))`
 	p.do("the cost grows without news from the server", browser.WaitFor(amount+` > 0`), browser.Script(`window.isFrozen = true; window.amounts = new Set()`),
 		browser.WaitFor(`window.amounts.add(`+amount+`).size > 5`), browser.Script(`window.isFrozen = false`))
-	p.do("a monthly budget", browser.ClickText("Change"), field("Monthly budget, in USD", "9000000"), browser.ClickText("Save"),
-		browser.SeeText("less than the budget of $9,000,000"), browser.SeeText(", everybody"))
-	p.do("the projects", browser.ClickText("Projects"), browser.SeeText("Without a project"))
-	p.do("the year", browser.ClickText("Year"), browser.WaitFor(`/^\d{4} has cost .* so far$/.test(document.querySelector('h1').innerText)`))
-	p.do("the year before", browser.Click(`button[aria-label="Previous year"]`), browser.WaitFor(`/^\d{4} cost /.test(document.querySelector('h1').innerText)`))
+	p.do("a monthly budget", browser.ClickText("Edit"), field("Monthly budget (USD)", "9000000"), browser.ClickText("Save"),
+		browser.SeeText("under the $9,000,000 budget"), browser.SeeText(", all members"))
+	p.do("the projects", browser.ClickText("Projects"), browser.SeeText("No project"))
+	p.do("the year", browser.ClickText("Year"), browser.WaitFor(`/^\d{4}: .* so far$/.test(document.querySelector('h1').innerText)`))
+	p.do("the year before", browser.Click(`button[aria-label="Previous year"]`),
+		browser.WaitFor(`/^\d{4}: (?!.* so far$)/.test(document.querySelector('h1').innerText)`))
 	p.do("the file", browser.Script(`URL.createObjectURL = (file) => (file.text().then((text) => (window.csv = text)), 'blob:none')`),
 		browser.Click(".head .action button"), browser.WaitFor(`window.csv?.startsWith('run,instance,workspace,user,') === true`))
 
 	p = newPage(t, d)
 	p.signIn(mary, "people")
 	p.do("the owner gives the GPU back", browser.See(`a[href="/ui/costs"]`), openCostsWithIdleGPUs,
-		browser.ClickText("Give it back"), browser.SeeText("Nothing runs now."))
+		browser.ClickText("Stop"), browser.SeeText("No active runs"))
 	d.WaitFor("nb", "stopped")
 }

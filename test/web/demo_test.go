@@ -54,14 +54,14 @@ func TestDemo(t *testing.T) {
 	checkDemoAccess(t, demo, berthd.Process.Pid)
 	useDemoClient(t, demo)
 	p := newPage(t, nil)
-	p.do("the printed address signs in", browser.Open(demo.SignIn), browser.See(`button[aria-label="Menu of tern"]`), browser.SeeText("made-up people"))
+	p.do("the printed address signs in", browser.Open(demo.SignIn), browser.See(`button[aria-label="Account menu for tern"]`), browser.SeeText("sample data"))
 	checkDemoScreens(p, demo)
 	pressDemoButtons(p, demo)
 	visitGang(p, demo)
 	member := *demo.SignIn
 	member.RawQuery = "as=grebe"
-	p.do("the lab as a member", browser.Open(&member), browser.See(`button[aria-label="Menu of grebe"]`), browser.SeeText("figures has been idle since"))
-	p.do("whom to ask for a repair", browser.ClickText("What to do"), browser.SeeText("Ask a cluster admin to repair it."),
+	p.do("the lab as a member", browser.Open(&member), browser.See(`button[aria-label="Account menu for grebe"]`), browser.SeeText("figures has been idle since"))
+	p.do("whom to ask for a repair", browser.ClickText("Details"), browser.SeeText("Ask a cluster admin to repair it."),
 		browser.WaitFor(`!document.body.innerText.includes("Repair…")`))
 	repairGPU(p, demo)
 }
@@ -69,12 +69,14 @@ func TestDemo(t *testing.T) {
 // repairGPU looks at the offer on each screen that shows the broken GPU, and repairs the GPU.
 func repairGPU(p *page, demo *lab.Lab) {
 	const offer = `button[aria-label="Repair h100-b/7…"]`
-	p.do("the offers", browser.Open(demo.SignIn), browser.ClickText("What to do"), browser.See("dialog "+offer),
+	p.do("the offers", browser.Open(demo.SignIn), browser.ClickText("Details"), browser.See("dialog "+offer),
 		browser.Click(`dialog [aria-label="Close"]`), browser.ClickText("Nodes"), browser.See(".node-row "+offer), browser.ClickText("h100-b"))
-	p.do("what the repair stops", browser.Click("td "+offer), browser.SeeText("the repair stops no run"),
+	p.do("what the repair stops", browser.Click("td "+offer), browser.SeeText("No runs are affected"),
 		browser.Click(`dialog input[type="checkbox"]`), setValue("dialog select", "0"), browser.SeeText("Stops now"),
-		browser.SeeText("berth admin device repair h100-b/7 --reboot --now"), browser.Click(`dialog input[type="checkbox"]`), browser.SeeText("the repair stops no run"))
-	p.do("the repair", browser.ClickText("Repair h100-b/7"), browser.SeeText("has begun"), browser.WaitFor(`!document.body.innerText.match(/broken|being repaired/)`))
+		browser.SeeText("berth admin device repair h100-b/7 --reboot --now"),
+		browser.Click(`dialog input[type="checkbox"]`), browser.SeeText("No runs are affected"))
+	p.do("the repair", browser.ClickText("Repair h100-b/7"), browser.SeeText("Started repairing"),
+		browser.WaitFor(`!document.body.innerText.match(/unhealthy|(?<!Started )repairing/)`))
 	if d, err := demo.Client.Devices.Get(p.t.Context(), "h100-b/7"); err != nil || d.RepairOrder == nil || d.RepairOrder.MayReboot || !d.RepairOrder.Deadline.IsZero() {
 		p.t.Errorf("want a repair without a reboot and a deadline, got %+v: %v", d, err)
 	}
@@ -126,13 +128,13 @@ func useDemoClient(t *testing.T, demo *lab.Lab) {
 	for _, c := range []struct{ args, want string }{
 		{"ps", "lr-sweep"},
 		{"queue", "pretrain-13b"},
-		{"status", "GPU 7 of h100-b"},
+		{"status", "GPU 7 on h100-b"},
 		{"admin reservation ls", "gpu-course"},
 		{"logs curlew/pretrain-7b --tail 20", "loss"},
 		{"exec scratch nvidia-smi", "H100"},
 		{"job results curlew/pretrain-7b " + dir, ""},
 		{"job metrics plover/lr-sweep", "2.1"},
-		{"run --image python:3.12 -- touch " + dir + "/touched", "no program runs"},
+		{"run --image python:3.12 -- touch " + dir + "/touched", "output is simulated"},
 	} {
 		berth := exec.Command(daemon.Binary("berth"), strings.Fields(c.args)...)
 		berth.Env = append([]string{"HOME=" + t.TempDir()}, demo.Env...)
@@ -171,8 +173,8 @@ func pressDemoButtons(p *page, demo *lab.Lab) {
 			p.t.Fatalf("%s isn't %s: %v: %+v", name, phase, err, inst)
 		}
 	}
-	p.do("give the idle notebook back", open(""), browser.SeeText("scratch has been idle since"), browser.SeeText("GPU 7 of h100-b"),
-		browser.ClickText("Give it back"))
+	p.do("give the idle notebook back", open(""), browser.SeeText("scratch has been idle since"), browser.SeeText("GPU 7 on h100-b"),
+		browser.ClickText("Stop"))
 	wait("scratch", "stopped")
 	p.do("reserve a GPU", open(""), browser.ClickText("Reserve…"), browser.ClickText("Reserve"),
 		browser.WaitFor(`document.querySelectorAll('section.reserved li').length === 2`))
@@ -197,15 +199,15 @@ func visitGang(p *page, demo *lab.Lab) {
 	isAt := func(name string) browser.Step {
 		return browser.WaitFor(fmt.Sprintf(`document.querySelector(".instance-aside [aria-current]")?.innerText === %q`, name))
 	}
-	p.do("one row of costs", browser.ClickText("Money"), rowsOf(".costs-running", "ddp", 1))
+	p.do("one row of costs", browser.ClickText("Costs"), rowsOf(".costs-running", "ddp", 1))
 	p.do("one result of Find", browser.Type("/"), hasFocus(".finder input"), browser.Type("ddp-2"), browser.SeeText("Your gang"),
 		browser.WaitFor(`document.querySelectorAll("#found li").length === 1`), browser.Type(kb.Escape))
 	p.do("one row, and the first", browser.ClickText("Jobs"), browser.SeeText("gang of 3 jobs"), rowsOf("table", "ddp", 1), isFirstRow("ddp"))
-	p.do("the whole gang", browser.ClickText("ddp"), browser.SeeText("The tabs below show the member ddp-0."), browser.See(".log-line"))
+	p.do("the whole gang", browser.ClickText("ddp"), browser.SeeText("The tabs below show ddp-0 only."), browser.See(".log-line"))
 	p.do("a member of a gang", browser.ClickText("ddp-1"), browser.SeeText("Gang ddp"), isAt("ddp-1"))
 	p.do("another member", browser.ClickText("ddp-2"), isAt("ddp-2"))
 	p.do("one stop", browser.ClickText("Jobs"), browser.Click(`button[aria-label="More actions for ddp"]`), browser.ClickText("Stop"), browser.SeeText("Stopped ddp."),
-		setValue(`input[type="search"]`, "ddp"), browser.WaitFor(`document.querySelector("tbody")?.innerText.includes("Cancelled")`), rowsOf("table", "ddp", 1))
-	p.do("one deletion", browser.Click(`button[aria-label="More actions for ddp"]`), browser.ClickText("Delete"), browser.SeeText("The files of all jobs"),
+		setValue(`input[type="search"]`, "ddp"), browser.WaitFor(`document.querySelector("tbody")?.innerText.includes("Canceled")`), rowsOf("table", "ddp", 1))
+	p.do("one deletion", browser.Click(`button[aria-label="More actions for ddp"]`), browser.ClickText("Delete"), browser.SeeText("Files from all ranks"),
 		browser.ClickText("Delete ddp"), rowsOf("table", "ddp", 0))
 }

@@ -23,7 +23,7 @@ func TestFrame(t *testing.T) {
 	nb := d.WaitFor("nb", "running")
 	p := newPage(t, d)
 	p.signIn(d.Client, "instances")
-	p.do("the sentences", browser.SeeText("1 instance runs"), browser.SeeText("Your instance nb runs"))
+	p.do("the sentences", browser.SeeText("1 instance running"), browser.SeeText("Your instance nb is running"))
 	p.useKeys(nb)
 	p.undoStop()
 	p.goBack()
@@ -44,13 +44,13 @@ func (p *page) useKeys(nb *model.Instance) {
 	p.do("j", browser.Type("j"), showsScreen("jobs", "No jobs yet"))
 	p.do("/ without a search field", browser.Type("/"), hasFocus(".finder input"), browser.Type("anna jobs"), browser.SeeText("anna All jobs"), browser.Type("\r"),
 		browser.WaitFor(`location.search === "?owner=anna" && !document.querySelector("dialog")`))
-	p.do("i", browser.Type("i"), showsScreen("instances", "1 instance runs"))
+	p.do("i", browser.Type("i"), showsScreen("instances", "1 instance running"))
 	p.do("keys in the search field are text", browser.Type("/"), hasFocus(`input[type="search"]`),
-		browser.Type("tim"), showsScreen("instances", "Nothing matches the filters"))
+		browser.Type("tim"), showsScreen("instances", "No matching instances"))
 	p.do("Ctrl K", chromedp.KeyEvent("k", chromedp.KeyModifiers(chromedp.ModifierCtrl)), hasFocus(".finder input"), browser.Type("nb"),
 		browser.WaitFor(`document.querySelector('.finder [aria-selected="true"] b')?.innerText === "nb"`), browser.Type("\r"),
 		browser.WaitFor(fmt.Sprintf(`location.pathname === "/ui/instances/%s" && !document.querySelector("dialog")`, nb.ID)))
-	p.do("n", browser.Script(`document.activeElement.blur()`), browser.Type("n"), showsScreen("create", "What will happen"), hasFocus(`input[name="name"]`))
+	p.do("n", browser.Script(`document.activeElement.blur()`), browser.Type("n"), showsScreen("create", "Summary"), hasFocus(`input[name="name"]`))
 }
 
 // undoStop stops nb in the list. Undo starts a new run, which has the files of the stopped run.
@@ -58,10 +58,10 @@ func (p *page) undoStop() {
 	p.t.Helper()
 	p.d.Execute("nb", "echo kept > /data/notes")
 	p.do("the stop", browser.Open(p.address("instances")), browser.SeeText("Running"),
-		chooseIn(`button[aria-label="More actions for nb"]`, "Give GPU back"),
-		browser.SeeText("Stopped nb. All files stay."), browser.SeeText("What was only in memory is lost."))
+		chooseIn(`button[aria-label="More actions for nb"]`, "Stop"),
+		browser.SeeText("Stopped nb. Files are kept."), browser.SeeText("In-memory state is lost."))
 	p.d.WaitStatus("nb", model.StatusStopped, "stop_requested")
-	p.do("Undo", browser.ClickText("Undo"), browser.SeeText("nb starts again."))
+	p.do("Undo", browser.ClickText("Undo"), browser.SeeText("Restarting nb"))
 	p.d.WaitFor("nb", "running")
 	if notes := p.d.Execute("nb", "cat /data/notes"); notes != "kept" {
 		p.t.Errorf("after Undo, the file has %q", notes)
@@ -91,8 +91,8 @@ func (p *page) goBack() {
 // changeUser opens anna's address from "berth ui" in the browser of the admin.
 func (p *page) changeUser() {
 	p.t.Helper()
-	p.do("the dark theme", browser.Open(p.address("people")), browser.Click(`button[aria-label^="Menu of"]`), browser.ClickText("Dark"),
-		browser.Open(p.address("people?tab=members")), browser.SeeText("1 person works here"),
+	p.do("the dark theme", browser.Open(p.address("people")), browser.Click(`button[aria-label^="Account menu for"]`), browser.ClickText("Dark"),
+		browser.Open(p.address("people?tab=members")), browser.SeeText("1 member"),
 		browser.WaitFor(`getComputedStyle(document.documentElement).colorScheme === "dark"`))
 	p.do("the first member has the first colour", browser.WaitFor(`/ 75\)$/.test(document.querySelector('.who[title="anna"]')?.style.getPropertyValue("--c"))`))
 	key, err := p.d.Client.CreateKey(p.t.Context(), model.CreateKeyRequest{Kind: model.KeyUser, User: "anna"})
@@ -105,8 +105,8 @@ func (p *page) changeUser() {
 		p.t.Fatal(err)
 	}
 	p.do("the address of another user", browser.Script(fmt.Sprintf(`location.hash = "code=%s"`, code.Code)),
-		browser.SeeText("This browser is signed in as"), browser.SeeText("code signs in anna"))
+		browser.SeeText("Already signed in as"), browser.SeeText("code is for anna"))
 	p.do("the sign-out", browser.ClickText("Sign out"), browser.SeeText("Sign in to berth"))
 	p.signIn(anna, "nodes")
-	p.do("the other user", browser.See(`button[aria-label="Menu of anna"]`))
+	p.do("the other user", browser.See(`button[aria-label="Account menu for anna"]`))
 }

@@ -23,15 +23,15 @@ func TestBorrowedGPUs(t *testing.T) {
 
 	p := newPage(t, d)
 	p.signIn(d.Client, "instances")
-	p.do("the list", browser.SeeText("on lent GPUs"))
-	p.do("the instance", browser.ClickText("nb"), browser.SeeText("On lent GPUs: may be stopped"))
+	p.do("the list", browser.SeeText("borrowed GPUs, "))
+	p.do("the instance", browser.ClickText("nb"), browser.SeeText("borrowed GPUs. It can be preempted"))
 
 	d.Run("up", "-d", "paper", "-w", "vision", "-t", "demo", "--gpus", "8", "--cpus", "0.2", "--memory", "64MiB", "--storage", "64MiB")
-	p.do("the warning", browser.SeeText("another workspace needs its guaranteed GPUs; its files are kept"))
+	p.do("the warning", browser.SeeText("another workspace's guarantee; files are kept"))
 	d.Kill()
 	d.Up()
 	stopped := d.WaitStatus("nb", model.StatusStopped, model.ReasonReclaimed)
-	if !strings.Contains(stopped.Message, "berth start nb starts it again") {
+	if !strings.Contains(stopped.Message, "berth start nb") {
 		t.Errorf("the message of the notebook: %s", stopped.Message)
 	}
 	d.Run("wait", "paper", "--for", "running", "-w", "vision")

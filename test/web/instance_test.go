@@ -38,7 +38,7 @@ func TestOutput(t *testing.T) {
 	p.do("the download", browser.Script(
 		`fetch(document.querySelector(".log-tools a[download]").href).then((answer) => answer.text()).then((text) => { window.log = text })`),
 		browser.WaitFor(`window.log.endsWith("slow disk\nValueError: bad batch\n")`))
-	p.do("a restart", choose("Restart"), browser.ClickText("Restart nb"), browser.SeeText("nb has started again"),
+	p.do("a restart", choose("Restart"), browser.ClickText("Restart nb"), browser.SeeText("nb restarted"),
 		browser.WaitFor(`document.querySelector('.log').innerText.match(/loss/g).length === 2`))
 }
 
@@ -66,7 +66,7 @@ func TestFiles(t *testing.T) {
 		t.Errorf("uploaded %q", content)
 	}
 	p.do("the same name again", chromedp.SetUploadFiles(`input[aria-label="Upload files"]`, []string{file}),
-		browser.SeeText("Files with the same name are replaced"), browser.ClickText("Cancel"))
+		browser.SeeText("Replace existing files?"), browser.ClickText("Cancel"))
 
 	d.StopInstance("nb")
 	p.do("the download", browser.SeeText("Stopped"), browser.ClickText("Refresh"), browser.WaitFor(`(() => {
@@ -87,12 +87,12 @@ func TestInstanceOfAnotherUser(t *testing.T) {
 	p := newPage(t, d)
 	p.signIn(d.As("mary", model.RoleMember), "instances/"+inst.ID)
 	p.do("the screen", browser.SeeText("Running"), browser.ClickText("History"), browser.SeeText("Run 1"),
-		browser.WaitFor(`!document.body.innerText.match(/Stop|Share|•••|Connect|Terminal|Log|Its log/) && document.querySelectorAll(".tabs a").length === 2`))
+		browser.WaitFor(`!document.body.innerText.match(/Stop|Share|•••|Connect|Terminal|Log|View logs/) && document.querySelectorAll(".tabs a").length === 2`))
 
 	d.CreateInstance("shared", "demo", func(r *model.CreateInstanceRequest) {
 		r.WebAccess, r.Ports = model.WebMembers, []model.Port{{Name: "web", Number: "8080", Protocol: "HTTP"}}
 	})
-	p.do("a page for members", browser.Open(p.address("instances/"+d.WaitFor("shared", "running").ID)), browser.SeeText("Open its page"),
+	p.do("a page for members", browser.Open(p.address("instances/"+d.WaitFor("shared", "running").ID)), browser.SeeText("Open web app"),
 		browser.See(`a[href="/ui/open?app=shared"]`))
 
 	// A read-only key of an owner of the workspace sees as little as another member. The page creates the key
@@ -100,18 +100,18 @@ func TestInstanceOfAnotherUser(t *testing.T) {
 	d.Key("olga", model.RoleOwner)
 	q := newPage(t, d)
 	q.signIn(d.WithKey(daemon.RunJSON[model.IssuedKey](d, "key", "create", "--all", "--user", "olga", "--ttl", "24h").Secret), "people")
-	q.do("a revocation can keep what the key has issued", browser.ClickText("API keys"), browser.ClickText("Revoke"), browser.SeeText("Keep them"),
+	q.do("a revocation can keep what the key has issued", browser.ClickText("API keys"), browser.ClickText("Revoke"), browser.SeeText("Keep issued credentials"),
 		browser.Script(`document.querySelector('dialog input[type=checkbox]').click()`), browser.SeeText("--keep-issued"),
 		browser.WaitFor(`[...document.querySelectorAll("dialog p")].every((p) => p.scrollWidth <= p.clientWidth)`)) // the warning is not cut off
 	q.do("no revocation", browser.Script(`document.querySelector('dialog').close()`), browser.WaitFor(`!document.querySelector('dialog')`))
-	q.do("the form", browser.ClickText("Create a key"), browser.Script(`document.querySelector('dialog input[type=checkbox]').click()`),
-		browser.SeeText("Also logs and files"))
-	q.do("the key", browser.Script(`document.querySelector('dialog footer button').click()`), browser.SeeText("The key expires"))
+	q.do("the form", browser.ClickText("Create key"), browser.Script(`document.querySelector('dialog input[type=checkbox]').click()`),
+		browser.SeeText("Also allow reading logs"))
+	q.do("the key", browser.Script(`document.querySelector('dialog footer button').click()`), browser.SeeText("This key expires"))
 	q.do("the read-only session", browser.Script(
 		`fetch('/ui/session', {method: 'POST', body: JSON.stringify({key: document.querySelector('dialog').innerText.match(/berth_\w+/)[0]})})
 		.then(() => { window.isSignedIn = true })`), browser.WaitFor(`window.isSignedIn`),
 		browser.Open(q.address("instances/"+inst.ID)), browser.SeeText("Running"), browser.ClickText("History"), browser.SeeText("Run 1"),
-		browser.WaitFor(`!document.body.innerText.match(/Stop|Share|•••|Connect|Terminal|Log|Its log/) && document.querySelectorAll(".tabs a").length === 2`))
+		browser.WaitFor(`!document.body.innerText.match(/Stop|Share|•••|Connect|Terminal|Log|View logs/) && document.querySelectorAll(".tabs a").length === 2`))
 }
 
 // A job without enough memory gets more with one click, and finds its files again. A change of the running job says what
@@ -129,8 +129,10 @@ func TestMoreMemory(t *testing.T) {
 	p := newPage(t, d)
 	p.signIn(d.Client, "instances/"+inst.ID)
 	p.do("the advice", browser.SeeText("berth start train --memory 256MiB"))
-	p.do("the button", browser.ClickText("Start again with 256 MiB of memory"), browser.SeeText("done after 2 starts"))
-	p.do("the end by the budget", browser.SeeText("the spending limit of workspace default is used up"), browser.SeeText("workspace set default --spending-limit"))
+	p.do("the button", browser.ClickText("Start with 256 MiB of memory"), browser.SeeText("done after 2 starts"))
+	p.do("the end by the budget",
+		browser.WaitFor(`/the spending limit for workspace default (runs|is projected to run) out/.test(document.body.innerText)`),
+		browser.SeeText("workspace set default --spending-limit"))
 
 	replace := func(name, text string) {
 		input := `input[name="` + name + `"]`
@@ -139,7 +141,7 @@ func TestMoreMemory(t *testing.T) {
 	p.do("the dialog", browser.SeeText("Running"), choose("Edit"))
 	replace("memory", "0.5")
 	replace("max-duration", "8")
-	p.do("the change", browser.ClickText("Save"), browser.SeeText("At the next start: memory 256 MiB → 512 MiB."))
+	p.do("the change", browser.ClickText("Save"), browser.SeeText("Pending changes: memory 256 MiB → 512 MiB."))
 
 	// The receiver of the job finds its files too.
 	bob := d.As("bob", model.RoleMember)

@@ -70,14 +70,14 @@ echo weights-$1-$2 > $BERTH_RESULTS/model.txt
 	p.do("a column", browser.ClickText("Columns"), browser.Click(`input[name="m.step"]`), browser.See(`th button[title="step"]`))
 
 	p.do("the stop", browser.Open(p.address("jobs/grid")), browser.ClickText("Stop"),
-		browser.SeeText("Best: val loss 0.5000"), browser.SeeText("Job 3: metrics.json ends in the middle"))
+		browser.SeeText("Best: val loss 0.5000"), browser.SeeText("Job 3: skipped an incomplete JSON object"))
 	p.do("the download", browser.WaitFor(`(() => {
 		const link = document.querySelector('a[download="grid-results.tar"]');
 		const isComplete = ["grid-results/0/model.txt", "weights-1-5", "weights-2-7", "1,SUCCEEDED,0,1,1,7,2,1.7,71"].every((text) => window.content?.includes(text));
 		if (link && !isComplete && !window.isAsking) window.isAsking = fetch(link.href).then((answer) => answer.text()).then((text) => (window.content = text)).finally(() => (window.isAsking = false));
 		return isComplete;
 	})()`))
-	p.do("the retention", browser.SeeText("results are kept until"), browser.ClickText("Keep forever"), browser.SeeText("kept until it is deleted"),
+	p.do("the retention", browser.SeeText("results are kept until"), browser.ClickText("Keep forever"), browser.SeeText("kept until you delete it"),
 		browser.ClickText("Let it expire"), browser.SeeText("Keep forever"))
 	p.checkAgain(mary, string(rules))
 }
@@ -86,18 +86,18 @@ echo weights-$1-$2 > $BERTH_RESULTS/model.txt
 func (p *page) checkAgain(mary *client.Client, rules string) {
 	q := newPage(p.t, p.d)
 	q.signIn(mary, "jobs/"+daemon.RunJSON[model.Instance](p.d, "get", "grid").ID)
-	q.do("the sweep of a colleague", browser.SeeText("3 of 4 jobs have succeeded; 1 was cancelled"), browser.SeeText(daemon.ImageName),
-		browser.WaitFor(`!document.body.innerText.match(/t\.sh|val loss|Again with|Download/)`))
+	q.do("the sweep of a colleague", browser.SeeText("3 of 4 jobs succeeded, 1 canceled"), browser.SeeText(daemon.ImageName),
+		browser.WaitFor(`!document.body.innerText.match(/t\.sh|val loss|Rerun|Download/)`))
 
-	p.do("again with other values", browser.ClickText("Again with…"), setValue(`input[name="sweep.lr"]`, "3"), setValue(`input[name="sweep.wd"]`, "1"),
+	p.do("again with other values", browser.ClickText("Rerun…"), setValue(`input[name="sweep.lr"]`, "3"), setValue(`input[name="sweep.wd"]`, "1"),
 		browser.SeeText("berth run -d --like grid --sweep lr=3 --sweep wd=1"), browser.ClickText("Start 1 job"), browser.SeeText("Best: val loss 3.100"))
 	p.do("a member is a job", browser.ClickText("job 0"), browser.SeeText("sh t.sh 3 1"), browser.SeeText("model.txt"), browser.See(".metric-curves path"))
 	p.checkAccessibility("the job", rules)
 	for _, lr := range []string{"4", "5"} { // the second job gets its code from a single job, which has unpacked the code already
-		p.do("again with another command", browser.ClickText("Again with…"),
+		p.do("again with another command", browser.ClickText("Rerun…"),
 			setValue(`textarea[name="command"]`, "sh t.sh "+lr+" 1"), browser.SeeText("-- sh t.sh "+lr+" 1"),
 			browser.ClickText("Start"), browser.WaitFor(`document.querySelector(".metric-curves strong")?.innerText === "`+lr+`.100"`),
-			browser.SeeText("without an error"))
+			browser.SeeText("finished successfully"))
 	}
 }
 

@@ -40,16 +40,16 @@ func TestLists(t *testing.T) {
 	p.do("the menu of nb", browser.ClickText("Connect"), browser.SeeText("ssh nb.berth"), browser.See(`a[href="/ui/open?app=nb"]`))
 
 	p.do("the deletion", browser.Click(`button[aria-label="More actions for nb"]`), browser.ClickText("Delete"),
-		browser.SeeText("The files of the instance are kept for "+strings.TrimPrefix(model.DefaultStoragePolicy, "retain:")+" days"),
-		browser.ClickText("Delete nb"), browser.SeeText("Nothing matches the filters"))
+		browser.SeeText("Its files are kept for "+strings.TrimPrefix(model.DefaultStoragePolicy, "retain:")+" days"),
+		browser.ClickText("Delete nb"), browser.SeeText("No matching instances"))
 	d.WaitFor("nb", "deleted")
 
 	d.Run("run", "-d", "first", "--after", "other:any", "--image", daemon.ImageName, "--", "true")
 	d.Run("run", "-d", "second", "--after", "first", "--image", daemon.ImageName, "--", "true")
-	p.do("jobs that wait for others", browser.Open(p.address("jobs")), browser.SeeText("it waits until other has ended"),
-		browser.ClickText("second"), browser.SeeText("(must succeed; waiting)"))
+	p.do("jobs that wait for others", browser.Open(p.address("jobs")), browser.SeeText("waiting for other to finish"),
+		browser.ClickText("second"), browser.SeeText("(must succeed, waiting)"))
 	d.Run("stop", "first")
-	p.do("a job that never starts", browser.SeeText("second waits for first, which was cancelled"), browser.SeeText("(must succeed; failed)"))
+	p.do("a job that never starts", browser.SeeText("second depends on first, which was canceled"), browser.SeeText("(must succeed, failed)"))
 
 	sweep := daemon.NewInstance("sweep", "demo", 8) // waits for the GPU of "other"
 	sweep.Kind, sweep.JobArray = model.KindJob, &model.ArraySpec{Indexes: "0-9", Sweep: []model.SweepParameter{{Name: "lr", Values: []string{"0.1", "0.01"}}}}
@@ -58,11 +58,11 @@ func TestLists(t *testing.T) {
 	}
 	p.do("an array is one row", browser.Open(p.address("jobs")), browser.SeeText("0 of 20 succeeded, 20 waiting"),
 		browser.WaitFor(`document.querySelectorAll('a[title^="sweep"]').length === 1`))
-	p.do("the members", browser.ClickText("sweep"), browser.SeeText("20 jobs wait"), browser.See(`.cell[title^="job 19: lr 0.01, index 9"]`))
+	p.do("the members", browser.ClickText("sweep"), browser.SeeText("20 jobs pending"), browser.See(`.cell[title^="job 19: lr 0.01, index 9"]`))
 	if err := p.b.Screenshot("../../build/web/array.png"); err != nil {
 		t.Error(err)
 	}
-	p.do("one cancel", browser.ClickText("Stop"), browser.SeeText("Repeat 20 unfinished"), browser.WaitFor(`!document.body.innerText.includes("Waiting")`))
+	p.do("one cancel", browser.ClickText("Stop"), browser.SeeText("Retry 20 unfinished"), browser.WaitFor(`!document.body.innerText.includes("Pending")`))
 
 	p.do("the list before a gang", browser.ClickText("Jobs"), browser.SeeText("sweep of 20 jobs"))
 	gang := daemon.NewInstance("ddp", "demo", 4) // waits for the GPU of "other"
@@ -85,23 +85,23 @@ func TestLists(t *testing.T) {
 	p.do("the form for this workspace", browser.ClickText("New instance"),
 		browser.WaitFor(`document.querySelector('select[name="workspace"]')?.value === "my_team"`))
 	team.Path = "/workspace/default"
-	p.do("the form for the default workspace", browser.Open(team), browser.SeeText("1 instance runs in default"), browser.ClickText("New instance"),
+	p.do("the form for the default workspace", browser.Open(team), browser.SeeText("1 instance running in default"), browser.ClickText("New instance"),
 		browser.WaitFor(`document.querySelector('select[name="workspace"]')?.value === "default"`))
 
 	if _, err := mary.Instances.Create(t.Context(), daemon.NewInstance("large", "demo", 8)); err != nil { // waits for the GPU of "other"
 		t.Fatal(err)
 	}
-	q.do("whose turn is next", browser.Open(q.address("")), browser.ClickText("Whose turn is next"),
-		browser.SeeText("Next is mary with large: no other user waits."), browser.SeeText("Recent GPU time"))
+	q.do("whose turn is next", browser.Open(q.address("")), browser.ClickText("Fair share"),
+		browser.SeeText("Next up: mary's large (no one else is waiting)."), browser.SeeText("Recent GPU time"))
 	if err := q.b.Screenshot("../../build/web/turns.png"); err != nil {
 		t.Error(err)
 	}
-	q.do("the queue", browser.Click(`dialog [aria-label="Close"]`), browser.SeeText("no known start other (root) has no end"), browser.ClickText("large"),
-		browser.SeeText("is next in the queue"), browser.SeeText("With this change it would start now"), browser.SeeText("berth set large --gpus 7"))
+	q.do("the queue", browser.Click(`dialog [aria-label="Close"]`), browser.SeeText("no estimate other (root) has no time limit"), browser.ClickText("large"),
+		browser.SeeText("is next in the queue"), browser.SeeText("To start now"), browser.SeeText("berth set large --gpus 7"))
 	if err := q.b.Screenshot("../../build/web/queue.png"); err != nil {
 		t.Error(err)
 	}
-	p.do("the owner in the way", browser.Open(p.address("instances")), browser.SeeText("other is in the way of large (mary), which has waited for 8 GPUs"))
+	p.do("the owner in the way", browser.Open(p.address("instances")), browser.SeeText("other is blocking large (mary), which has been waiting for 8 GPUs"))
 }
 
 // TestRefusedForm checks that the form shows the server's reason and keeps what was entered.
@@ -114,9 +114,9 @@ func TestRefusedForm(t *testing.T) {
 	p := newPage(t, d)
 	p.signIn(d.Client, "create?template=demo")
 	p.do("an invalid name", browser.Fill(`input[name="name"]`, "My Notebook"),
-		browser.ClickText("Create instance"), browser.SeeText(`"My Notebook" may hold a-z, 0-9 and hyphens only`))
+		browser.ClickText("Create instance"), browser.SeeText(`"My Notebook" must contain only lowercase letters`))
 	p.do("a name in use", browser.Script(`document.querySelector('input[name="name"]').select()`), browser.Type("nb"),
-		browser.ClickText("Create instance"), browser.SeeText("have an instance nb already"))
+		browser.ClickText("Create instance"), browser.SeeText("instance nb already exists"))
 	p.do("the name after a reload", browser.Open(p.address("create")),
 		browser.WaitFor(`location.search === "" && document.querySelector('input[name="name"]')?.value === "nb"`))
 }
@@ -149,13 +149,13 @@ func TestLongList(t *testing.T) {
 	}
 	p := newPage(t, d)
 	p.signIn(d.Client, "jobs")
-	p.do("the newest jobs", browser.SeeText("5 older jobs aren’t in this list"), browser.SeeText("Cancelled 105"), browser.SeeText("job-104"))
+	p.do("the newest jobs", browser.SeeText("5 older jobs aren't shown"), browser.SeeText("Canceled 105"), browser.SeeText("job-104"))
 	p.do("the oldest job runs, so it comes first", isFirstRow("holder"))
 	if err := p.b.Screenshot("../../build/web/long-list.png"); err != nil {
 		t.Error(err)
 	}
-	p.do("more", browser.ClickText("Show more"), browser.WaitFor(`!document.body.innerText.includes("in this list")`), browser.SeeText("All 106"))
+	p.do("more", browser.ClickText("Show more"), browser.WaitFor(`!document.body.innerText.includes("shown. Search by name")`), browser.SeeText("All 106"))
 	p.do("a search", browser.Open(p.address("jobs?q=ldest")), isFirstRow("oldest"), browser.SeeText("1 of 106 jobs"))
 	p.do("an owner", browser.Open(p.address("jobs?owner=mary")), isFirstRow("oldest"), browser.SeeText("1 of 106 jobs"))
-	p.do("find", browser.Open(p.address("nodes")), browser.SeeText("GPUs"), browser.Type("/"), hasFocus(".finder input"), browser.Type("oldest"), browser.SeeText("Job of mary"))
+	p.do("find", browser.Open(p.address("nodes")), browser.SeeText("GPUs"), browser.Type("/"), hasFocus(".finder input"), browser.Type("oldest"), browser.SeeText("mary's job"))
 }

@@ -80,22 +80,22 @@ func TestInstanceScreen(t *testing.T) {
 		t.Fatal(err)
 	}
 	q.signIn(bob, "instances/"+large.ID)
-	q.do("the wait", browser.SeeText("Your instance is next in the queue. It starts at about"), browser.SeeText("It waits for nb of anna"))
-	q.do("the deletion asks", choose("Delete"), browser.ClickText("Delete large"), browser.SeeText("large is deleted"))
+	q.do("the wait", browser.SeeText("Your instance is next in the queue. It should start around"), browser.SeeText("Blocked by anna's nb"))
+	q.do("the deletion asks", choose("Delete"), browser.ClickText("Delete large"), browser.SeeText("large was deleted"))
 
-	p.do("keep it", browser.ClickText("Keep it until…"), enter(`input[name="until"]`, `new Date(Date.now() + 3 * 86400000).toISOString().slice(0, 16)`),
-		browser.SeeText("Its time limit becomes"), browser.ClickText("Keep it"), browser.WaitFor(`!document.querySelector("dialog")`))
+	p.do("keep it", browser.ClickText("Keep running…"), enter(`input[name="until"]`, `new Date(Date.now() + 3 * 86400000).toISOString().slice(0, 16)`),
+		browser.SeeText("The time limit increases to"), browser.ClickText("Keep running"), browser.WaitFor(`!document.querySelector("dialog")`))
 	run, err := anna.Runs.Get(t.Context(), nb.Run)
 	if err != nil || run.KeptUntil.Sub(nb.CreatedAt) < 48*time.Hour || run.LatestEnd().Before(run.KeptUntil) {
 		t.Fatalf("the kept run is %+v (%v)", run, err)
 	}
 
 	p.checkVisit(q)
-	p.do("give back", browser.ClickText("Give GPU back"), browser.SeeText("Your notebook was stopped by anna"),
-		browser.ClickText("Undo"), browser.SeeText("in 2 runs"), browser.SeeText("Open notebook"))
+	p.do("give back", browser.ClickText("Stop"), browser.SeeText("Your notebook stopped at"), browser.SeeText("(requested by anna)"),
+		browser.ClickText("Undo"), browser.SeeText("across 2 runs"), browser.SeeText("Open notebook"))
 
-	p.do("hand over", browser.ClickText("Invite"), enter(`select[aria-label="New owner"]`, `"bob"`),
-		browser.ClickText("Stop and hand over to bob"), browser.SeeText("bob's notebook hasn't been started yet"))
+	p.do("hand over", browser.ClickText("Share"), enter(`select[aria-label="New owner"]`, `"bob"`),
+		browser.ClickText("Stop and transfer to bob"), browser.SeeText("bob's notebook hasn't been started"))
 	q.do("the new owner", browser.Open(q.address("instances/nb")), browser.ClickText("Start"), browser.SeeText("Open notebook"))
 }
 
@@ -103,12 +103,12 @@ func TestInstanceScreen(t *testing.T) {
 func (p *page) checkNotebookScreen() {
 	p.t.Helper()
 	const cost = `document.querySelector(".figures .amount").innerText`
-	p.do("the figures", browser.SeeText("Your notebook"), browser.SeeText("and keeps its files"),
-		browser.SeeText("$36.00 an hour"), browser.SeeText("left of $90,000"),
+	p.do("the figures", browser.SeeText("Your notebook"), browser.SeeText("Files are kept."),
+		browser.SeeText("$36.00 per hour"), browser.SeeText("left of $90,000"),
 		browser.SeeText("ssh nb.berth"), browser.SeeText("GPU memory"), browser.See(`a.primary[href="/ui/open?app=nb"]`), browser.See(".life-band path"))
 	p.do("the cost grows", browser.Script(`window.cost = `+cost), browser.WaitFor(cost+` !== window.cost`))
 	p.do("idle", browser.Script(idleTimeline), browser.Script(`document.dispatchEvent(new Event("visibilitychange"))`),
-		browser.SeeText("holds a GPU that nobody has used since"), browser.SeeText("if still idle"),
+		browser.SeeText("hasn't used its GPU since"), browser.SeeText("if still idle"),
 		browser.See(`.life-band svg[aria-label*="idle"][aria-label*="$6.44"]`))
 	rules, err := os.ReadFile("../../web/node_modules/axe-core/axe.min.js")
 	if err != nil {
@@ -125,7 +125,7 @@ func (p *page) checkNotebookScreen() {
 // checkVisit lets the user of another browser into the notebook, and takes that back.
 func (p *page) checkVisit(visitor *page) {
 	p.t.Helper()
-	p.do("the address", browser.ClickText("Invite"), browser.See("dialog .copyline code"))
+	p.do("the address", browser.ClickText("Share"), browser.See("dialog .copyline code"))
 	text, err := p.b.Text(`document.querySelector("dialog .copyline code").textContent`)
 	if err != nil {
 		p.t.Fatal(err)
@@ -134,10 +134,10 @@ func (p *page) checkVisit(visitor *page) {
 	if err != nil || !strings.HasPrefix(address.Host, "nb.") {
 		p.t.Fatalf("the address is %q (%v)", text, err)
 	}
-	visitor.do("not invited", browser.Open(address), browser.SeeText("you may not open it"))
-	p.do("let in", enter(`select[aria-label^="Colleague"]`, `"bob"`), browser.ClickText("Let in"), browser.SeeText("Take back"))
+	visitor.do("not invited", browser.Open(address), browser.SeeText("you don't have access"))
+	p.do("let in", enter(`select[aria-label="Member to share with"]`, `"bob"`), browser.ClickText("Grant access"), browser.SeeText("Revoke"))
 	visitor.do("the visit", browser.Open(address), browser.SeeText("results of anna"))
-	p.do("take back", browser.ClickText("Take back"), browser.WaitFor(`!document.querySelector("dialog").innerText.includes("Take back")`),
+	p.do("take back", browser.ClickText("Revoke"), browser.WaitFor(`!document.querySelector("dialog").innerText.includes("Revoke")`),
 		browser.Click(`dialog button[aria-label="Close"]`), browser.WaitFor(`!document.querySelector("dialog")`))
-	visitor.do("the end of the visit", browser.Script(`location.reload()`), browser.SeeText("you may not open it"))
+	visitor.do("the end of the visit", browser.Script(`location.reload()`), browser.SeeText("you don't have access"))
 }

@@ -34,15 +34,15 @@ func TestNotifications(t *testing.T) {
 	}
 	// The start of a job is a notification only if the host was slow.
 	hasShown := func(titles string) browser.Step {
-		return browser.WaitFor(`shown.filter((text) => !text.includes(" has started")).map((text) => text.split(":")[0]).join() === "` + titles + `"`)
+		return browser.WaitFor(`shown.map((text) => text.split(":")[0]).filter((title) => !title.endsWith(" started")).join() === "` + titles + `"`)
 	}
 	submit(anna, "mine", "sleep 1000", nil)
 	submit(bob, "other", "sleep 1000", nil)
 	d.WaitFor("mine", "running")
 	p := newPage(t, d)
 	p.signIn(anna, "jobs")
-	p.do("the offer", browser.Script(fakeNotifications), browser.ClickText("mine"), browser.SeeText("Tell me when it ends"), browser.WaitFor(`asked === 0`))
-	p.do("the permission", browser.ClickText("Tell me when it ends"), browser.SeeText("This browser tells you"), browser.WaitFor(`asked === 1`))
+	p.do("the offer", browser.Script(fakeNotifications), browser.ClickText("mine"), browser.SeeText("Notify me when it finishes"), browser.WaitFor(`asked === 0`))
+	p.do("the permission", browser.ClickText("Notify me when it finishes"), browser.SeeText("Notifications are on"), browser.WaitFor(`asked === 1`))
 
 	p.do("no network", browser.Script(`window.realFetch = fetch; window.fetch = () => Promise.reject(new TypeError("no network")); undefined`))
 	d.Kill()
@@ -51,9 +51,9 @@ func TestNotifications(t *testing.T) {
 	d.Run("rm", "other", "--yes")
 	d.StopInstance("mine")
 	p.do("the missed end", browser.Script(`Object.defineProperty(document, "hidden", { value: true }); window.fetch = realFetch; undefined`),
-		hasShown("job mine is being stopped,job mine was stopped"),
-		browser.WaitFor(`shown.at(-1).includes("stopped by root") && document.title === "● job mine was stopped"`))
+		hasShown("job mine is stopping,job mine was stopped"),
+		browser.WaitFor(`shown.at(-1).includes("requested by root") && document.title === "● job mine was stopped"`))
 
 	submit(anna, "sweep", "true", &model.ArraySpec{Indexes: "0-1"})
-	p.do("the end of an array", hasShown("job mine is being stopped,job mine was stopped,array sweep has succeeded"))
+	p.do("the end of an array", hasShown("job mine is stopping,job mine was stopped,array sweep succeeded"))
 }

@@ -22,11 +22,11 @@ func TestFromCreateToStop(t *testing.T) {
 	opened := strings.Fields(d.Run("ui", "--no-open"))
 	u := p.address("")
 	u.Fragment = strings.TrimPrefix(opened[0], u.String()+"#")
-	p.do("the timeline", browser.Open(u), browser.SeeText("All 8 GPUs are free"))
+	p.do("the timeline", browser.Open(u), browser.SeeText("All 8 GPUs free"))
 
 	p.do("the form", browser.ClickText("New run"), browser.Click(`input[value="demo"]`),
 		browser.Fill(`input[name="name"]`, "nb"), browser.Fill(`input[name="memory"]`, "0.125"), browser.Fill(`input[name="storage"]`, "0.0625"),
-		browser.SeeText("Would start now"), browser.ClickText("Create instance"))
+		browser.SeeText("Starts now"), browser.ClickText("Create instance"))
 	p.do("its start", browser.SeeText("Running"))
 	if inst := d.WaitFor("nb", "running"); inst.Resources.MemoryMiB != 128 || inst.Resources.GPUCount != 1 {
 		t.Errorf("created with %+v", inst.Resources)
@@ -36,7 +36,7 @@ func TestFromCreateToStop(t *testing.T) {
 		browser.Script(`document.querySelector('.xterm-helper-textarea').focus()`), browser.SeeText("#"),
 		browser.Type("echo $((6*7)) berths\r"), browser.SeeText("42 berths"))
 
-	p.do("the stop", browser.ClickText("Give GPU back"), browser.SeeText("Your instance was stopped by")) // "Stopped" appears before the end of the run
+	p.do("the stop", browser.ClickText("Stop"), browser.SeeText("Your instance stopped at")) // "Stopped" appears before the end of the run
 	d.WaitStatus("nb", model.StatusStopped, "stop_requested")
 
 	replace := func(name, text string) {
@@ -67,9 +67,9 @@ func TestRestartOfBerthd(t *testing.T) {
 
 	d.Kill()
 	d.Wait()
-	p.do("the notice", browser.SeeText("No connection to berth since"))
+	p.do("the notice", browser.SeeText("Disconnected from berth since"))
 	d.Up()
-	p.do("the connection is back", browser.WaitFor(`!document.body.innerText.includes("No connection to berth since")`),
+	p.do("the connection is back", browser.WaitFor(`!document.body.innerText.includes("Disconnected from berth since")`),
 		browser.Type("b"), browser.WaitFor(`document.querySelector('input[type="search"]').value === "nb"`))
 	d.StopInstance("nb")
 	p.do("a later change", browser.SeeText("Stopped"))

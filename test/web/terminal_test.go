@@ -116,13 +116,13 @@ func TestTerminalComesBack(t *testing.T) {
 		browser.Type("echo \"own <$n>\"\r"), browser.SeeText("own <>"), browser.WaitFor(`!document.body.innerText.includes("got <")`))
 	other.b.Close()
 
-	p.do("the end", browser.ClickText("End the shell"), state("ended"))
+	p.do("the end", browser.ClickText("Close shell"), state("ended"))
 	if code, said := d.Inside("nb", "kill -0 $(cat /tmp/shell)"); code == 0 {
 		t.Errorf("the shell still runs: %s", said)
 	}
-	p.do("a new shell", browser.ClickText("Open a new shell"))
+	p.do("a new shell", browser.ClickText("New shell"))
 	enter(`echo "new <$n>"`, "new <>")
-	enter("exit 3", "The shell has ended with exit code 3.")
+	enter("exit 3", "Shell exited with code 3.")
 	d.Eventually("only the holder of the admin's terminal is left", func(context.Context) error {
 		if _, said := d.Inside("nb", `cat /proc/[0-9]*/cmdline 2>/dev/null | tr '\0' '\n' | grep '^terminal'`); strings.TrimSpace(said) != "terminal-holder" {
 			return fmt.Errorf("processes: %s", said)

@@ -80,33 +80,33 @@ func TestTimeline(t *testing.T) {
 	d.Prepare()
 	p := newPage(t, d)
 	p.signIn(d.Client, "")
-	p.do("an empty cluster", browser.SeeText("All 8 GPUs are free"),
-		browser.SeeText("Nothing has run here yet."), browser.SeeText("Open a notebook"), hoverLane(3, 0.7, "8 GPUs free"))
+	p.do("an empty cluster", browser.SeeText("All 8 GPUs free"),
+		browser.SeeText("No runs yet."), browser.SeeText("Open a notebook"), hoverLane(3, 0.7, "8 GPUs free"))
 
 	d.Create("nb", "demo")
 	nb := d.WaitFor("nb", "running")
-	p.do("a run appears", browser.SeeText("7 GPUs are free"), browser.SeeText("Your run nb has 1 GPU."))
+	p.do("a run appears", browser.SeeText("7 GPUs free"), browser.SeeText("Your run nb is using 1 GPU."))
 	p.do("a short history is shown large", browser.WaitFor(`!document.querySelector('.segments [aria-pressed="true"]')`),
 		browser.Type("-"), hasQuery("?range=1h"), browser.Open(p.address(twoDays)))
 	lane := p.laneOf("nb")
 	other := (lane + 4) % 8
-	p.do("the run is drawn", hoverLane(lane, 0.7, "no end is set"), onLanes(fmt.Sprintf(`return ink(at(%d, 0.8)) !== ink(at(%d, 0.8))`, lane, other)))
+	p.do("the run is drawn", hoverLane(lane, 0.7, "no end time"), onLanes(fmt.Sprintf(`return ink(at(%d, 0.8)) !== ink(at(%d, 0.8))`, lane, other)))
 	p.do("a click opens the run", clickLane(lane, 0.7), showsInstance(nb), browser.Script(`history.back()`), hasQuery(twoDays))
 
-	p.do("ranges", browser.ClickText("Week"), hasQuery("?range=7d"),
+	p.do("ranges", browser.ClickText("7d"), hasQuery("?range=7d"),
 		browser.See(`.segments :nth-child(3)[aria-pressed="true"]`), browser.Type("+"), hasQuery("?range=4d"),
-		browser.Open(p.address("?range=1h&from=2026-01-05T10:00Z")), browser.SeeText("7 GPUs are free"), browser.ClickText("Back to now"), hasQuery("?range=1h"),
-		browser.ClickText("2 days"), browser.See(`.segments :nth-child(2)[aria-pressed="true"]`),
+		browser.Open(p.address("?range=1h&from=2026-01-05T10:00Z")), browser.SeeText("7 GPUs free"), browser.ClickText("Jump to now"), hasQuery("?range=1h"),
+		browser.ClickText("2d"), browser.See(`.segments :nth-child(2)[aria-pressed="true"]`),
 		dragLanes(0, 0.125, 0, 0.25), browser.WaitFor(`location.search.startsWith('?range=6h&from=')`), browser.Open(p.address(twoDays)))
 
 	first := 6 - lane/4*4 // two lanes in the other half of the host
 	p.do("a drag reserves these GPUs", browser.SeeText("Reserve…"), hoverLane(first, 0.6, "free"),
-		dragLanes(first, 0.625, first+1, 0.75), browser.SeeText("2 GPUs of"), browser.ClickText("Reserve"),
-		browser.See("section.reserved li"), hoverLane(first+1, 0.7, fmt.Sprintf("GPUs %d and %d of", first, first+1)),
+		dragLanes(first, 0.625, first+1, 0.75), browser.SeeText("2 GPUs on"), browser.ClickText("Reserve"),
+		browser.See("section.reserved li"), hoverLane(first+1, 0.7, fmt.Sprintf("GPUs %d and %d on", first, first+1)),
 		hoverLane(first, 0.7, "reserved from"), hoverLane(first, 0.55, "until"))
 	p.do("a reservation beyond the picture", browser.Open(p.address("?range=1h")), hoverLane(first, 0.7, "until"), browser.Open(p.address(twoDays)))
-	p.do("deleting asks", clickLane(first, 0.7), browser.ClickText("Delete…"), browser.ClickText("Delete the reservation"),
-		browser.WaitFor(`!document.querySelector('section.reserved, dialog')`), hoverLane(first, 0.7, "nothing is planned"))
+	p.do("deleting asks", clickLane(first, 0.7), browser.ClickText("Delete…"), browser.ClickText("Delete reservation"),
+		browser.WaitFor(`!document.querySelector('section.reserved, dialog')`), hoverLane(first, 0.7, "nothing scheduled"))
 
 	mary := d.As("mary", model.RoleMember)
 	large, err := mary.Instances.Create(t.Context(), daemon.NewInstance("large", "demo", 8))
@@ -114,16 +114,16 @@ func TestTimeline(t *testing.T) {
 		t.Fatal(err)
 	}
 	d.Run("set", "nb", "--max-duration", "6h")
-	p.do("the expected run", browser.WaitFor(`/mary\s+large[^]*about/.test(document.querySelector('.waiting-lines')?.innerText)`),
-		hoverLane(other, 0.9, "expected at about"))
+	p.do("the expected run", browser.WaitFor(`/mary\s+large[^]*around/.test(document.querySelector('.waiting-lines')?.innerText)`),
+		hoverLane(other, 0.9, "expected to start around"))
 	p.do("one person", onLanes(fmt.Sprintf(`window.before = ink(at(%d, 0.95)); return true`, other)),
 		browser.Click(`.crew [aria-label="root"]`), hasQuery(twoDays+"&only=root"),
 		onLanes(fmt.Sprintf(`return ink(at(%d, 0.95)) !== before`, other)))
-	p.do("the table", browser.ClickText("Show as table"), hasQuery(twoDays+"&only=root&view=table"),
+	p.do("the table", browser.ClickText("Table view"), hasQuery(twoDays+"&only=root&view=table"),
 		browser.WaitFor(`[...document.querySelectorAll('.block-table td:first-child')].map((cell) => cell.innerText).join() === 'nb'`), browser.Open(p.address(twoDays)))
 	p.do("the keyboard", hoverLane(other, 0.9, "large"), browser.Fill(".surface", kb.ArrowLeft), browser.See(".lanes .ring"),
 		browser.Type(kb.Escape), browser.WaitFor(`!document.querySelector('.lanes .ring, .lanes .tip')`),
-		hoverLane(lane, 0.55, "nb"), browser.Type(kb.ArrowRight), browser.SeeText("expected at about"), browser.Type(kb.Enter), showsInstance(large))
+		hoverLane(lane, 0.55, "nb"), browser.Type(kb.ArrowRight), browser.SeeText("expected to start around"), browser.Type(kb.Enter), showsInstance(large))
 	if err := mary.Instances.Delete(t.Context(), large.ID); err != nil {
 		t.Fatal(err)
 	}
@@ -137,12 +137,12 @@ func TestTimeline(t *testing.T) {
 func (p *page) laneOf(name string) (gpu int) {
 	p.t.Helper()
 	cell := fmt.Sprintf(`[...document.querySelectorAll('.block-table tr')].find((row) => row.cells[0].innerText === %q)?.cells[2].innerText`, name)
-	p.do("the row of "+name, browser.ClickText("Show as table"), browser.WaitFor(cell+` !== undefined`))
+	p.do("the row of "+name, browser.ClickText("Table view"), browser.WaitFor(cell+` !== undefined`))
 	text, err := p.b.Text(cell)
-	if _, scanErr := fmt.Sscanf(text, "GPU %d of", &gpu); err != nil || scanErr != nil {
+	if _, scanErr := fmt.Sscanf(text, "GPU %d on", &gpu); err != nil || scanErr != nil {
 		p.t.Fatalf("the place of %s is %q: %v, %v", name, text, err, scanErr)
 	}
-	p.do("the picture", browser.ClickText("Show as picture"))
+	p.do("the picture", browser.ClickText("Chart view"))
 	return gpu
 }
 
@@ -158,26 +158,26 @@ func checkTimelineOfMember(t *testing.T, d *daemon.Daemon, usedGPU, freeGPU int)
 	p.do("a phone", chromedp.EmulateViewport(390, 844))
 	p.signIn(d.WithKey(key.Secret), "")
 	p.do("the run of another workspace", hoverLane(usedGPU, 0.6, "another workspace"), browser.WaitFor(`!/\bnb\b/.test(document.querySelector('main').innerText)`))
-	p.do("a tap on free time", browser.SeeText("Reserve…"), hoverLane(freeGPU, 0.7, "nothing is planned"), clickLane(freeGPU, 0.7),
-		browser.SeeText("Send this command to an admin"), browser.SeeText("--for-user vera --for-workspace vision"))
+	p.do("a tap on free time", browser.SeeText("Reserve…"), hoverLane(freeGPU, 0.7, "nothing scheduled"), clickLane(freeGPU, 0.7),
+		browser.SeeText("Only cluster admins can reserve GPUs"), browser.SeeText("--for-user vera --for-workspace vision"))
 }
 
 // checkTimelineWithTroubles shows a large cluster, an error, a broken GPU and an idle run. The run is given back.
 func checkTimelineWithTroubles(p *page, usedGPU int) {
-	p.do("400 GPUs", browser.Open(p.address(twoDays)), browser.SeeText("7 GPUs are free"),
+	p.do("400 GPUs", browser.Open(p.address(twoDays)), browser.SeeText("7 GPUs free"),
 		changeTimeline(`timeline.nodes = Array.from({ length: 50 }, (_, at) => ({ ...timeline.nodes[0], id: 'n' + at, name: 'gpu-' + at }))`),
-		browser.SeeText("350 of 400 GPUs are free"), browser.Click(".names li:nth-child(3) .fold"),
+		browser.SeeText("350 of 400 GPUs free"), browser.Click(".names li:nth-child(3) .fold"),
 		hasQuery(twoDays+"&open=gpu-2"), browser.ClickText("Fold all"), browser.ClickText("Open all"),
 		browser.WaitFor(`document.querySelectorAll('.lane-name').length === 400`),
 		onLanes(`document.querySelector('.names li:last-child').scrollIntoView(); `+
 			`return ink(at(399, 0.2)) !== '0,0,0,0' && surface.querySelector('canvas').height <= 2 * innerHeight`))
 	p.do("an error", changeTimeline(`return Response.json({ detail: 'The history is away.' }, { status: 500 })`),
 		browser.SeeText("The history is away."), browser.SeeText("Try again"),
-		browser.SeeText("350 of 400 GPUs are free"), browser.Open(p.address(twoDays)), browser.SeeText("7 GPUs are free"))
+		browser.SeeText("350 of 400 GPUs free"), browser.Open(p.address(twoDays)), browser.SeeText("7 GPUs free"))
 	p.do("a broken GPU and an idle run", changeTimeline(fmt.Sprintf(`const [host] = timeline.nodes;
 		host.outages.push({ kind: 'broken', gpus: [%d], from: timeline.from, cause: 'memory errors', advice: 'replace the GPU' });
 		for (const run of host.runs) run.idle = [{ gpus: run.gpus, from: run.from, until: run.until }]`, 7-usedGPU)),
-		browser.SeeText(": memory errors."), browser.ClickText("What to do"), browser.SeeText("Replace the GPU"), browser.Click(`dialog [aria-label="Close"]`),
-		browser.SeeText("nb has been idle since"), browser.ClickText("Give it back"),
+		browser.SeeText(": memory errors."), browser.ClickText("Details"), browser.SeeText("Replace the GPU"), browser.Click(`dialog [aria-label="Close"]`),
+		browser.SeeText("nb has been idle since"), browser.ClickText("Stop"),
 		browser.SeeText("Undo"), browser.WaitFor(`!document.body.innerText.includes("has been idle")`))
 }

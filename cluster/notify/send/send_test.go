@@ -109,7 +109,7 @@ func TestRedirectsAndAnswers(t *testing.T) {
 	for address, want := range map[string]string{
 		"http://" + host + "/moved" + secret:                             "use the final URL",
 		"mattermost://" + host + "/moved" + secret + "?disabletls=yes":   "use the final URL",
-		"http://" + host + "/refused" + secret:                           "status 403",
+		"http://" + host + "/refused" + secret:                           "returned 403",
 		"ntfy://" + host + "/nonsense" + secret + "?scheme=http":         "unexpected response",
 		"https://" + host + "/" + secret:                                 "unexpected response",
 		"mattermost://" + host + "/" + secret + "?disabletls=yes":        "",

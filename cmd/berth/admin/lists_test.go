@@ -106,7 +106,7 @@ func TestCountsOfDevices(t *testing.T) {
 	devices[1].Parent, devices[1].Type = "0", "slice"
 	devices[2].Missing = true
 	devices[3].Health = gpu.Unhealthy
-	if got := deviceCounts(devices); got != "3: 3 free; 2 unhealthy or missing" {
+	if got := deviceCounts(devices); got != "3 (3 free), 2 unhealthy or missing" {
 		t.Error(got)
 	}
 	if got := inventoryText(devices); got != "1×A100, 1×slice" {

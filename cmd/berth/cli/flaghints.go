@@ -93,7 +93,7 @@ var ContainerFlags = FlagHints{
 	{"namespace", "use --workspace NAME"},
 	{"requests limits", "use --gpus, --cpus and --memory"},
 	{"replicas completions parallelism", "use berth run --array 0-99%10 for 100 tasks, 10 at a time"},
-	{"image-pull-policy", "images are pinned at creation; to get the latest, use berth start --pull"},
+	{"image-pull-policy", "images are pinned at creation; to get the latest, use berth start --pull NAME"},
 }
 
 // LaunchFlags apply to the commands with --detach.

@@ -25,7 +25,8 @@ func TestUsageForPeople(t *testing.T) {
 			{Budget: "spending_limit", Spent: 4_000_000},
 		},
 		Concurrency: model.ConcurrencyUsage{Limit: new(int64(10)), Active: 1, Waiting: 2, Holders: []model.ConcurrencyHolder{
-			{Run: "r1", Name: "nb", User: "alice", Kind: model.KindInteractive, Phase: model.PhaseRunning, Since: at, Rate: 1_000_000, PaidUntil: at.Add(time.Hour)},
+			{Run: "r1", Name: "nb", User: "alice", Kind: model.KindInteractive, Phase: model.PhaseRunning, Since: at, Rate: 1_000_000,
+				PaidUntil: time.Now().Add(3 * time.Hour)},
 		}},
 		MonthlyRuns: model.MonthlyUsage{Month: 202601, Runs: 7, ResetsAt: at.AddDate(0, 1, -1).Truncate(24 * time.Hour)},
 		DeniedToday: map[model.Code]int64{model.CodeConcurrency: 3}, KillSwitch: "cluster",
@@ -36,11 +37,11 @@ func TestUsageForPeople(t *testing.T) {
 	p.WriteSections(usageDetail(n, u))
 	for _, want := range []string{
 		"Kill switch:      ON for the cluster (no runs can start)",
-		"Runs this month:  7, resets in 30 days, at 2026-01-31 00:00 UTC",
+		"Runs this month:  7, resets in 30d",
 		"Concurrent runs:  1 of 10, 2 queued",
-		"  daily budget    -     $5.00  $4.00  $0.50     $0.00  in 12h, at 2026-01-02 00:00 UTC",
+		"  daily budget    -     $5.00  $4.00  $0.50     $0.00  in 12h",
 		"  spending limit  -     none   $4.00  $0.00     none   never",
-		"  nb    alice  interactive  running  -     ", "  $1.00     2026-01-01 13:00:00 UTC",
+		"  nb    alice  interactive  running  -     ", "  $1.00     in 3h",
 		"  run or GPU limit  3",
 	} {
 		if !strings.Contains(out.String(), output.InLocalTime(want)) {
@@ -59,7 +60,7 @@ func TestAffectedRuns(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if got, err := affectedRunsText(t.Context(), cl, "w"); err != nil || got != "stops 2 runs and cancels 1 run in the queue" {
+	if got, err := affectedRunsText(t.Context(), cl, "w"); err != nil || got != "stops 2 runs and cancels 1 queued run" {
 		t.Errorf("%q, %v", got, err)
 	}
 }

@@ -50,7 +50,7 @@ func TestGrantsOfFile(t *testing.T) {
 		{"after=prep", "after=none", ""},
 		{"image=other", "", "secrets: OF_TEMPLATE"},
 		{"image=other", "image=mine", ""},
-		{"var=key=ssh-ed25519 var=text=x", "", "authorized SSH keys: ssh-ed25519"},
+		{"var=key=ssh-ed25519 var=text=x", "", "secrets: OF_TEMPLATE; authorized SSH keys: ssh-ed25519"},
 		{"template=t", "", "ports open to anyone on the network: open"},
 		{"template=t", "template=t", ""},
 	} {

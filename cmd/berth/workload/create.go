@@ -136,6 +136,9 @@ func printPlacementPlan(ctx context.Context, a *cli.App, cl *client.Client, inst
 	if err := a.PrintResult(p, p.Node, "%s: %s", inst.Name, placementText(cli.NewNameResolver(ctx, cl), p)); err != nil {
 		return err
 	}
+	if p.Impossible {
+		return model.Errorf(model.CodeConflict, "%s can never be scheduled", inst.Name)
+	}
 	if !p.Fits {
 		return model.Errorf(model.CodeConflict, "%s can't be scheduled right now", inst.Name)
 	}

@@ -38,7 +38,7 @@ func deleteInstance(a *cli.App) actionFunc {
 		}
 		// On a terminal, confirmAction has asked. Other deletions keep the files, so scripts need --yes only here.
 		if before.JobArray != nil && !a.Yes && !a.IsInteractive() {
-			return nil, a.ConfirmEffects([]string{"This deletes the results of all tasks in " + before.Name}, "Delete?")
+			return nil, a.ConfirmEffects([]string{"this deletes the results of all tasks in " + before.Name}, "Delete?")
 		}
 		inst, err := cl.DeleteInstance(ctx, ref)
 		if err != nil {

@@ -20,9 +20,9 @@ func TestJudgeEvent(t *testing.T) {
 		{gpu.Event{UUID: "GPU-7", Kind: gpu.EventError, Code: 48}, "xid_48",
 			"double-bit ECC error (Xid 48). To reset the GPU: berth admin device repair NODE/3", gpu.Broken},
 		{gpu.Event{Kind: gpu.EventError, Code: 63}, "", "", ""},
-		{gpu.Event{Kind: gpu.EventError, Code: 64}, "xid_64", "replace the GPU", gpu.Broken},
+		{gpu.Event{Kind: gpu.EventError, Code: 64}, "xid_64", "Replace the GPU", gpu.Broken},
 		{gpu.Event{Kind: gpu.EventError, Code: 74}, "xid_74", "nvidia-smi nvlink", gpu.Worn},
-		{gpu.Event{Kind: gpu.EventError, Code: 79}, "xid_79", "GPU 3 has fallen off the bus (Xid 79): reboot the node", gpu.Broken},
+		{gpu.Event{Kind: gpu.EventError, Code: 79}, "xid_79", "GPU 3 has fallen off the bus (Xid 79). Contact your hardware vendor if this happens again. To reboot", gpu.Broken},
 		{gpu.Event{Kind: gpu.EventError, Code: 94}, "", "", ""},
 		{gpu.Event{Kind: gpu.EventError, Code: 151}, "xid_151", "reboot the node", gpu.HostDown},
 		{gpu.Event{Kind: "news"}, "", "", ""},
@@ -93,9 +93,9 @@ func TestFaultsOfSamples(t *testing.T) {
 	}{
 		{"nothing known", nil, "", "", ""},
 		{"rows are fine, no recommendation", map[gpu.Quantity]float64{gpu.RemapFailed: 0, gpu.RemapPending: 0}, "", "", ""},
-		{"row failed", map[gpu.Quantity]float64{gpu.RemapFailed: 1}, "row_remap_failed", "replace the GPU", gpu.Broken},
+		{"row failed", map[gpu.Quantity]float64{gpu.RemapFailed: 1}, "row_remap_failed", "Replace the GPU", gpu.Broken},
 		{"row failed, whatever is recommended", map[gpu.Quantity]float64{gpu.RemapFailed: 1, gpu.RecoveryAction: 0},
-			"row_remap_failed", "replace the GPU", gpu.Broken},
+			"row_remap_failed", "Replace the GPU", gpu.Broken},
 		{"row pending", map[gpu.Quantity]float64{gpu.RemapPending: 1}, "row_remap_pending", "convenient", gpu.Worn},
 		{"row pending, nothing recommended", map[gpu.Quantity]float64{gpu.RemapPending: 1, gpu.RecoveryAction: 0}, "row_remap_pending", "convenient", gpu.Worn},
 		{"nothing recommended", map[gpu.Quantity]float64{gpu.RecoveryAction: 0}, "", "", ""},
@@ -118,7 +118,7 @@ func checkFault(t *testing.T, name string, got gpu.Fault, reason, say string) {
 	if got.Reason != reason || !strings.Contains(got.Message, say) {
 		t.Errorf("%s: %+v; want %q, a message with %q", name, got, reason, say)
 	}
-	if reason != "" && !strings.Contains(got.Message, ": ") || strings.Contains(got.Message, "INDEX") || strings.Contains(got.Message, " it ") {
+	if reason != "" && got.Advice == "" || strings.Contains(got.Message, "INDEX") || strings.Contains(got.Message, " it ") {
 		t.Errorf("%s: message %q has no recommended action, or doesn't name the GPU", name, got.Message)
 	}
 }

@@ -32,7 +32,7 @@ func TestChooseManifest(t *testing.T) {
 			t.Errorf("index %d: entry %d, %v", i, got, err)
 		}
 	}
-	if _, err := choose(other, attestation); !errors.Is(err, runtime.ErrPlatform) || !strings.Contains(err.Error(), "plan9/mips, and") {
+	if _, err := choose(other, attestation); !errors.Is(err, runtime.ErrPlatform) || !strings.Contains(err.Error(), "built for plan9/mips, but") {
 		t.Errorf("no entry for this host: %v", err)
 	}
 }

@@ -29,7 +29,7 @@ type slicesAccepted struct {
 }
 
 func (s slicesAccepted) String() string {
-	return fmt.Sprintf("%.2f %% / %.2f %%", s.Slices, s.Requests)
+	return fmt.Sprintf("%.2f%% / %.2f%%", s.Slices, s.Requests)
 }
 
 var migView = output.View[migResult]{

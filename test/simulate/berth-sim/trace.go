@@ -44,7 +44,7 @@ func percent(p float64) string {
 	if p == 0 {
 		return ""
 	}
-	return fmt.Sprintf("%.2f %%", p)
+	return fmt.Sprintf("%.2f%%", p)
 }
 
 // traceFlags are the flags of commands that read recorded requests.

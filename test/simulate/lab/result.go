@@ -128,10 +128,10 @@ func (l *lab) conclude() *Result {
 		goal = maxIdlePercentOfWeek
 	}
 	if _, idle := r.Percentages(); idle > float64(goal) {
-		l.violate("too many idle GPUs", nil, "%.1f %% of all GPU hours, and the goal is %d %%", idle, goal)
+		l.violate("too many idle GPUs", nil, "%.1f%% of all GPU hours, and the goal is %d%%", idle, goal)
 	}
 	if kept := r.Forecasts.KeptPercent(); kept < minKeptPercent {
-		l.violate("too many late starts", nil, "%.1f %% of the expected starts were kept, and the goal is %d %%", kept, minKeptPercent)
+		l.violate("too many late starts", nil, "%.1f%% of the expected starts were kept, and the goal is %d%%", kept, minKeptPercent)
 	}
 	l.checkGrowth()
 	return r
