@@ -48,7 +48,7 @@ func (a *Agent) pauseFor(volume string) runtime.Pause {
 		if w.containerState == runtime.StateRunning && !w.isStopping && containerspec.VolumeID(a.view.assignments[run]) == volume {
 			return func(ctx context.Context) (func(), error) {
 				if err := a.scheduleThaw(ctx, run); err != nil {
-					a.warn("failed to notify berth-guard of container pause; only berthd can resume it", err, "run", run)
+					a.warn("failed to notify berth-guard of container pause; the container will stay paused if berthd exits", err, "run", run)
 				}
 				return a.disk.Pause(ctx, run)
 			}

@@ -203,7 +203,7 @@ func (w *worker) setGraceDeadline(ctx context.Context, in input) (termed bool) {
 		entry, err = a.guardEntry(ctx, w.run)
 	}
 	if err != nil {
-		a.warn("failed to register grace period with berth-guard; only berthd can kill the run", err, "run", w.run)
+		a.warn("failed to register grace period with berth-guard; it won't be enforced if berthd exits", err, "run", w.run)
 	}
 	return entry != nil && entry.Termed != 0
 }

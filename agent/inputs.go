@@ -128,6 +128,6 @@ func (a *Agent) freeInputs(ctx context.Context, volume string) {
 		}
 	}
 	if err != nil {
-		a.warn("failed to delete inputs from finished run; will retry on the volume's next run", err, "volume", volume)
+		a.warn("failed to delete inputs from finished run; will retry the next time a run uses the volume", err, "volume", volume)
 	}
 }

@@ -73,7 +73,7 @@ func (w *worker) publishProcess() {
 // whose exact end is unknown.
 func (a *Agent) saveLifetimes(runs []model.RunLifetime) {
 	if err := a.checkpoint.SaveLifetimes(runs); err != nil {
-		a.warn("failed to save run lifetimes", err)
+		a.warn("failed to save run durations", err)
 	}
 }
 

@@ -92,7 +92,7 @@ func (w *worker) writeGangFiles(a *model.Assignment) error {
 func (w *worker) writeNotice(text string) {
 	w.progress.noticeText = text
 	if err := replaceNoticeFile(w.agent.noticePath(w.run), text); err != nil {
-		w.agent.warn("failed to write run notice", err, "run", w.run)
+		w.agent.warn("failed to write notice file in run's /run/berth", err, "run", w.run)
 	}
 }
 
@@ -123,6 +123,6 @@ func replaceNoticeFile(path, text string) error {
 
 func (a *Agent) removeNotice(run string) {
 	if err := os.RemoveAll(filepath.Dir(a.noticePath(run))); err != nil {
-		a.warn("failed to remove run notice; will retry", err, "run", run)
+		a.warn("failed to remove run's /run/berth directory; will retry", err, "run", run)
 	}
 }

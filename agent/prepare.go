@@ -86,7 +86,7 @@ func (w *worker) prepareResources(ctx context.Context, in input) error {
 // finishPreparing stores the result of prepareResources.
 func (w *worker) finishPreparing(in input, resources *containerspec.Resources, moved map[string]int, failures ...*failure) {
 	for name, port := range moved {
-		message := fmt.Sprintf("port %s moved to %d because another process on node %s took the old one",
+		message := fmt.Sprintf("port %s moved to %d because another process on node %s is using the previous port",
 			name, port, w.agent.cfg.Facts.Name)
 		w.runLog().Warn("published port is in use by another process; assigned a new one", "port", name, "host_port", port)
 		w.reportDelay(in, reasonPortMoved, message)

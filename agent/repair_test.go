@@ -110,16 +110,16 @@ func TestResetStopsOnlyAllowedServices(t *testing.T) {
 		{dcgm, "", "all", "stop", "stop dcgm.service, start dcgm.service", "refused"},
 		{dcgm, "", "other.service", "", "", "requires stopping dcgm.service"},
 		{dcgm, "exporter.service", "dcgm.service", "", "", "requires stopping dcgm.service, exporter.service"},
-		{dcgm, "own.service", "all", "", "", "would also stop own.service"},
-		{dcgm, "containerd.service", "all", "", "", "would also stop containerd.service"},
-		{dcgm, "multi-user.target", "all", "", "", "would also stop multi-user.target"},
+		{dcgm, "own.service", "all", "", "", "without also stopping own.service"},
+		{dcgm, "containerd.service", "all", "", "", "without also stopping containerd.service"},
+		{dcgm, "multi-user.target", "all", "", "", "without also stopping multi-user.target"},
 		{"/system.slice/own.service", "", "all", "", "", "process 7 (started by berth)"},
 		{"/berth/run-1", "", "all", "", "reset", ""}, // the run has another GPU
 		{"/berth/run-2", "", "all", "", "", "process 7 (started by berth)"},
 		{"/system.slice/cron.service", "", "all", "", "", "isn't the main process of cron.service"},
 		{"/system.slice/cron.service", "", "cron.service", "", "stop cron.service, reset, start cron.service", ""},
 		{"/system.slice/dbus.service", "", "all", "", "", "isn't a service that berth can stop"},
-		{dcgm, "nvidia-fabricmanager.service", "all", "", "", "would also stop nvidia-fabricmanager.service"},
+		{dcgm, "nvidia-fabricmanager.service", "all", "", "", "without also stopping nvidia-fabricmanager.service"},
 		{"/user.slice/session-1.scope", "", "all", "", "", "process 7 (holder) has the GPU open"},
 	} {
 		inSynctest(t, func(t *testing.T, h *host) {

@@ -49,7 +49,7 @@ func describeProblem(r *Router) *huma.Response {
 	for _, status := range slices.Sorted(maps.Keys(codes)) {
 		text += fmt.Sprintf("\n- %d: %s", status, strings.Join(codes[status], ", "))
 	}
-	text += "\n\nThe malformed code can also have a more specific status, such as 413 when the body is too large."
+	text += "\n\nErrors with code `malformed` can also have a more specific status, such as 413 when the body is too large."
 	return &huma.Response{
 		Description: text,
 		Content:     map[string]*huma.MediaType{problemType: {Schema: SchemaOf[Problem](r)}},
@@ -134,7 +134,7 @@ func describeInstanceUpdate(schemas huma.Registry) {
 	s := schemas.Schema(reflect.TypeFor[model.UpdateInstanceRequest](), false, "")
 	for _, field := range model.InstanceFields {
 		if p := s.Properties[field.Name]; field.NeedsStart {
-			p.Description = "applies to a queued run or at the next start: " + p.Description
+			p.Description = "takes effect on the next start (immediately if the run is queued): " + p.Description
 		}
 	}
 	s.Properties["env"].WriteOnly, s.Properties["secrets"].WriteOnly = true, true // only runs show them, in their final form

@@ -37,7 +37,7 @@ type Problem struct {
 // Unknown lets a client tell its user that the daemon may be too old for a request.
 type Unknown struct {
 	Version string   `json:"version" doc:"berthd version"`
-	Fields  []string `json:"fields,omitempty" doc:"unrecognized entries in the problem's fields; omitted if the route itself is unknown"`
+	Fields  []string `json:"fields,omitempty" doc:"request fields that berthd doesn't recognize; omitted if the route itself is unknown"`
 	Values  []string `json:"values,omitempty" doc:"fields that are recognized but have an unrecognized value"`
 }
 

@@ -83,7 +83,7 @@ func (r *readerStreams) open(s readerStream) (end func(), err error) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if n := r.counts[s]; s.isLog && n >= maxReaderLogs || !s.isLog && n >= maxReaderResults {
-		return nil, model.Errorf(model.CodeTooManyRequests, "too many concurrent requests for this output (max %d)", n).Advise("Try again later")
+		return nil, model.Errorf(model.CodeTooManyRequests, "too many concurrent requests for these logs or results (max %d)", n).Advise("Try again later")
 	}
 	if r.counts == nil {
 		r.counts = map[readerStream]int{}

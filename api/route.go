@@ -41,7 +41,7 @@ func (s *Service) newRouter(mux *http.ServeMux, title string, configure func(*hu
 
 // ReadOptions selects how current a response must be.
 type ReadOptions struct {
-	Consistency string `query:"consistency" enum:"default,consistent,stale" doc:"read consistency: consistent makes the leader confirm its leadership first; stale lets any server respond and report the age of its state"`
+	Consistency string `query:"consistency" enum:"default,consistent,stale" doc:"read consistency: 'consistent' makes the leader confirm its leadership first; 'stale' lets any server respond and report the age of its state"`
 }
 
 func (o ReadOptions) readOptions() ReadOptions { return o }

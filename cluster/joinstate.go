@@ -136,7 +136,7 @@ func (s *savedJoinState) withAdvice(err error) error {
 	}
 	return message.Errorf("%w", err).
 		Advise("Run `berthd rejoin` on this node to resync from the other servers (volumes and running containers aren't affected)").
-		Advise("If no other server is left, move raft and %s out of %s, start an empty cluster, "+
+		Advise("If no other server is left, move the raft directory and %s out of %s, start an empty cluster, "+
 			"and restore a snapshot: `berth admin cluster snapshot restore FILE`", joinStateFile, s.dir)
 }
 

@@ -51,8 +51,8 @@ func (p *PanicLog) Warning() string {
 	if time.Since(at) > panicWarningTime {
 		return ""
 	}
-	return fmt.Sprintf("%s failed at %s due to a bug in berthd, which is still running. "+
-		"Please report it with the stack trace: journalctl -u berthd -g 'recovered from panic'", p.latest, words.Time(at))
+	return fmt.Sprintf("%s failed at %s due to a bug, but berthd is still running. "+
+		"Please report the bug and include the stack trace: journalctl -u berthd -g 'recovered from panic'", p.latest, words.Time(at))
 }
 
 // snapshotAfterPanics writes a snapshot after a panic. A log entry that causes a panic is refused, and the snapshot keeps

@@ -121,7 +121,7 @@ func (c *Cluster) checkRaftGroup(peer trust.Peer, group model.RaftGroup) error {
 	return c.refusals.add(peer.Node, func() *model.Error {
 		return model.Errorf(model.CodeConflict, "%s and %s have conflicting data because they were recovered or restored separately",
 			nameOf(c.View(), peer.Node), nameOf(c.View(), c.cfg.NodeID)).
-			Advise("Decide which data to keep, then run `berthd rejoin SERVER` on each server that has the other data")
+			Advise("Decide which data to keep, then run `berthd rejoin SERVER` on each server whose data you want to discard")
 	})
 }
 
@@ -135,7 +135,7 @@ func (c *Cluster) stopReplaced(peer trust.Peer, group model.RaftGroup) error {
 	if c.network.mesh.wasConnected(peer.Node, rebootTime) {
 		return c.refusals.add(peer.Node, func() *model.Error {
 			return model.Errorf(model.CodeConflict,
-				"%s belongs to a cluster created by running berthd recover while this one was still healthy", nameOf(c.View(), peer.Node)).
+				"%s belongs to a cluster created by running berthd recover while the original cluster was still healthy", nameOf(c.View(), peer.Node)).
 				Advise("If that was a mistake, stop the recovered server (or its clone) now, or the other servers will shut down within %s",
 					words.Duration(rebootTime))
 		})

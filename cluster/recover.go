@@ -70,7 +70,7 @@ func OpenRecovery(dir, nodeID string, log *slog.Logger) (_ *Recovery, err error)
 	if err := raftstore.RecoverFaults(r.load); isNewerData(err) {
 		return nil, errors.Join(err, r.Close())
 	} else if err != nil {
-		return nil, errors.Join(message.Errorf("can't read the cluster in %s: %w", dir, err).
+		return nil, errors.Join(message.Errorf("can't read the cluster state in %s: %w", dir, err).
 			Advise("Nothing was changed. Recover on another server, or restore a snapshot into a new cluster"), r.Close())
 	}
 	r.View = r.store.View()
@@ -91,7 +91,7 @@ func (r *Recovery) load() error {
 		return err
 	})
 	if err == nil && r.store.View().Cluster() == nil {
-		return errors.New("no cluster found in the Raft log")
+		return errors.New("no cluster state found in the Raft log")
 	}
 	r.Index, r.Term, r.Voters, r.configuration = h.index, h.term, votersOf(h.configuration), h.configuration
 	return err
@@ -198,5 +198,5 @@ func (r *Recovery) CheckOthersStopped(ctx context.Context) error {
 	return message.Errorf("can't recover: berthd is still running on %s and may have newer data",
 		strings.Join(slices.Sorted(maps.Keys(running)), " and ")).
 		Advise("If you can start a majority of the servers, do that instead").
-		Advise("Otherwise, compare INDEX in `berth admin cluster status`, stop berthd on all other servers, and try again")
+		Advise("Otherwise, find the most up-to-date server (INDEX in `berth admin cluster status`), stop berthd on all servers, and recover on that one")
 }

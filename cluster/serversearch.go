@@ -163,7 +163,7 @@ func Connect(ctx context.Context, dir string, addresses []string) ([]Probe, erro
 	}
 	own, err := trust.LoadIdentity(filepath.Join(dir, identityFile))
 	if errors.Is(err, fs.ErrNotExist) || err == nil && m.IsAlone() {
-		return nil, message.Errorf("the node in %s isn't part of a multi-node cluster", dir).
+		return nil, message.Errorf("this node (data directory %s) isn't part of a multi-node cluster", dir).
 			Advise("To add it to one: `berthd join`")
 	} else if err != nil {
 		return nil, err

@@ -45,7 +45,7 @@ type CardEntry struct {
 	Repair Repair        `json:"repair,omitempty" cbor:"9,keyasint,omitempty" doc:"action taken (repair entries only)"`
 
 	Findings   []Notice  `json:"findings,omitempty" cbor:"5,keyasint,omitempty" doc:"what the driver or health check found, oldest first (faults only)"`
-	EndedAt    time.Time `json:"ended_at,omitzero" cbor:"6,keyasint,omitzero" doc:"when the fault cleared; absent if the card hasn't recovered in this node"`
+	EndedAt    time.Time `json:"ended_at,omitzero" cbor:"6,keyasint,omitzero" doc:"when the fault cleared; absent if it's still active or the card was removed first"`
 	Returns    int       `json:"returns,omitempty" cbor:"7,keyasint,omitempty" doc:"number of times the fault recurred within an hour of clearing on its own"`
 	NotCounted string    `json:"not_counted,omitempty" cbor:"8,keyasint,omitempty" doc:"why the fault doesn't count against the card; absent if it counts"`
 }

@@ -58,7 +58,7 @@ type Device struct {
 	// RunFailures has the latest runs that failed soon after their start. RunsFailSince is the time from which the device
 	// gets no new runs because of such failures; zero: it gets runs.
 	RunFailures   RunFailures `json:"-" cbor:"24,keyasint,omitempty"`
-	RunsFailSince time.Time   `json:"runs_fail_since,omitzero" cbor:"25,keyasint,omitzero" doc:"when the GPU became unschedulable because runs that work elsewhere failed on it"`
+	RunsFailSince time.Time   `json:"runs_fail_since,omitzero" cbor:"25,keyasint,omitzero" doc:"when the GPU was marked unschedulable after repeated run failures that didn't occur on other GPUs"`
 	// Unaccepted is set for a new or changed device of a worker, until a cluster admin accepts the hardware.
 	Unaccepted bool `json:"unaccepted,omitempty" cbor:"50,keyasint,omitempty" doc:"whether the GPU is new or changed, and unschedulable until a cluster admin accepts the node's hardware"`
 	// Drains has the orders of operators and programs to keep runs off the device. A MIG slice has the drains of its GPU.
@@ -66,7 +66,7 @@ type Device struct {
 	// The API fills Name, Reservation and ReservedFrom in answers.
 	Name         string    `json:"name" cbor:"-" doc:"NODE/INDEX, e.g. gpu-1/3 (gpu-1/3:0 for a MIG slice), or the UUID if another GPU now has that index"`
 	Reservation  string    `json:"reservation,omitempty" cbor:"-" doc:"name of the GPU's current or next reservation"`
-	ReservedFrom time.Time `json:"reserved_from,omitzero" cbor:"-" doc:"when that reservation starts"`
+	ReservedFrom time.Time `json:"reserved_from,omitzero" cbor:"-" doc:"start time of the GPU's current or next reservation"`
 }
 
 // MaxTolerated limits Device.Tolerated.

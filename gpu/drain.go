@@ -18,7 +18,7 @@ type Drain struct {
 	Reason   string    `json:"reason,omitempty" cbor:"3,keyasint,omitempty"`
 	Since    time.Time `json:"since" cbor:"4,keyasint"`
 	Until    time.Time `json:"until,omitzero" cbor:"5,keyasint,omitzero" doc:"when the drain expires; absent if it doesn't"`
-	Deadline time.Time `json:"deadline,omitzero" cbor:"6,keyasint,omitzero" doc:"when remaining runs will be stopped; absent if they won't be"`
+	Deadline time.Time `json:"deadline,omitzero" cbor:"6,keyasint,omitzero" doc:"deadline for stopping any runs still on the GPU; absent if there's no deadline"`
 	// DeadlinePassed reports that the runs were stopped.
 	DeadlinePassed bool `json:"deadline_passed,omitempty" cbor:"7,keyasint,omitempty"`
 	// DeadlineSeconds is the time that the owner has given the runs. A repeated request with this time keeps Deadline.

@@ -4,7 +4,7 @@ import "slices"
 
 // Link describes the connection of two devices of a host.
 type Link struct {
-	A      string   `json:"a" cbor:"1,keyasint" doc:"UUID of the GPU that sorts first"`
+	A      string   `json:"a" cbor:"1,keyasint" doc:"UUID of the first GPU in the pair (ordered by UUID)"`
 	B      string   `json:"b" cbor:"2,keyasint"`
 	NVLink int      `json:"nvlink" cbor:"3,keyasint" max:"capacity" doc:"number of NVLinks"`
 	PCIe   PCIeLink `json:"pcie,omitempty" cbor:"4,keyasint" doc:"PCIe path between the two GPUs, if known"`

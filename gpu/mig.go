@@ -11,9 +11,9 @@ type MIGProfile struct {
 	Name      string `json:"name" cbor:"1,keyasint" doc:"profile name, e.g. 3g.40gb"`
 	MemoryMiB int64  `json:"memory_mib" cbor:"2,keyasint" max:"capacity"`
 	Compute   int    `json:"compute_slices" cbor:"3,keyasint" max:"slices" min:"1" doc:"number of compute slices"`
-	Instances int    `json:"max_instances" cbor:"4,keyasint" max:"slices" min:"1" doc:"maximum number of instances per GPU"`
+	Instances int    `json:"max_instances" cbor:"4,keyasint" max:"slices" min:"1" doc:"maximum number of MIG instances with this profile per GPU"`
 	Size      int    `json:"memory_slices" cbor:"5,keyasint" max:"slices" min:"1" doc:"number of memory slices"`
-	Starts    []int  `json:"starts" cbor:"6,keyasint" max:"slices" doc:"memory slice offsets where an instance can start"`
+	Starts    []int  `json:"starts" cbor:"6,keyasint" max:"slices" doc:"memory slice offsets where a MIG instance can be placed"`
 }
 
 // MaxMIGSlices bounds the numbers of slices that a node reports for one GPU. Today's GPUs have at most 8

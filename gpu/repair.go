@@ -40,13 +40,13 @@ type RepairOrder struct {
 	GPUs    []string   `json:"gpus" cbor:"6,keyasint" doc:"UUIDs of the GPU and any others that must be reset with it"`
 	// BootID makes an order harmless after a reboot: the node ignores the orders for other boots.
 	BootID       string    `json:"boot_id,omitzero" cbor:"7,keyasint" api:"-"`
-	Deadline     time.Time `json:"deadline,omitzero" cbor:"8,keyasint,omitzero" doc:"when blocking runs will be stopped; absent if they won't be"`
+	Deadline     time.Time `json:"deadline,omitzero" cbor:"8,keyasint,omitzero" doc:"time at which runs that block the repair will be stopped; omitted if none will be"`
 	MayReboot    bool      `json:"may_reboot,omitempty" cbor:"9,keyasint,omitempty"`
 	HasRebooted  bool      `json:"has_rebooted,omitempty" cbor:"10,keyasint,omitempty"`
 	StopServices []string  `json:"stop_services,omitempty" cbor:"11,keyasint,omitempty" doc:"systemd services that may be stopped during the reset, or 'all'"`
 	// NeededServices is RepairResult.NeededServices of a failed repair.
-	NeededServices []string `json:"needed_services,omitempty" cbor:"12,keyasint,omitempty" doc:"services that must be stopped for a failed reset to succeed"`
-	ResetFailure   string   `json:"reset_failure,omitempty" cbor:"14,keyasint,omitempty" doc:"why the reset failed and a reboot is needed"`
+	NeededServices []string `json:"needed_services,omitempty" cbor:"12,keyasint,omitempty" doc:"services that blocked the reset and must be stopped before retrying"`
+	ResetFailure   string   `json:"reset_failure,omitempty" cbor:"14,keyasint,omitempty" doc:"why the reset failed, making a reboot necessary"`
 	// DrainsHost reports that the repair has reached the step draining. The host takes no runs until the repair ends.
 	DrainsHost bool `json:"drains_node,omitempty" cbor:"13,keyasint,omitempty" api:"-"`
 }
@@ -199,7 +199,7 @@ func (o *RepairOrder) nextAction(uuid string, mayNeedReboot bool) string {
 	command := "berth admin device repair " + uuid
 	switch {
 	case len(o.NeededServices) > 0:
-		return "To let berth stop services during the reset: " + command + " --stop " + strings.Join(o.NeededServices, ",")
+		return "To stop services during the reset: " + command + " --stop " + strings.Join(o.NeededServices, ",")
 	case mayNeedReboot && o.HasRebooted:
 		return "Rebooting didn't help, so power-cycle the node or replace the GPU. To retry: " + command
 	case mayNeedReboot:

@@ -16,7 +16,7 @@ var (
 		"Number of backups that are overdue by a full backup interval or have failed three times, capped at 1000. "+
 			"Always 0 in a single-node cluster with no S3 bucket. Leader only.")
 	volumesOldestBackup = gauge("volumes_oldest_backup_timestamp_seconds",
-		"Unix time of the oldest backup among volumes changed since their last backup, or 0 if none. Leader only.")
+		"Oldest last-backup time (Unix time) of any volume with changes that aren't backed up, or 0 if none. Leader only.")
 )
 
 func sendBackups(ch chan<- prometheus.Metric, view state.View, now time.Time) {

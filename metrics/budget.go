@@ -26,13 +26,13 @@ var (
 	workspaceReserved = gauge("workspace_reserved_usd",
 		"Amount reserved for the workspace's active runs in USD. Absent until funds are first reserved. Leader only.", "workspace")
 	workspaceIdleGPUs = counter("workspace_idle_gpu_seconds_total",
-		"Total billed GPU time the workspace's runs spent idle. Absent if zero. Leader only.", "workspace")
+		"Total idle GPU time billed to the workspace. Absent if zero. Leader only.", "workspace")
 	workspaceIdleSpent = counter("workspace_idle_usd_total",
 		"Total spend on idle GPUs in USD. Absent if there was no idle time. Leader only.", "workspace")
 	monthRuns = gauge("runs_month",
 		"Number of runs counted toward the workspace's monthly limit. Absent if zero. Leader only.", "workspace")
 	admissionDenials = counter("admission_denials_total",
-		"Total number of starts denied or delayed, by the limit reached. Leader only.", "workspace", "code")
+		"Total number of run starts denied or delayed by a limit, labeled by limit. Leader only.", "workspace", "code")
 	killSwitch = gauge("kill_switch",
 		"Whether the kill switch is on. Absent for workspaces whose switch is off. Leader only.", "scope", "workspace")
 )

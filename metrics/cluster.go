@@ -17,7 +17,7 @@ var (
 	nodeFenced = gauge("node_fenced",
 		"1 if an admin has fenced the node and it hasn't rebooted since, otherwise absent. Leader only.", "node")
 	nodeHardwareWaiting = gauge("node_hardware_waiting",
-		"1 if the worker has new or changed hardware waiting for berth admin node accept, otherwise absent. Leader only.", "node")
+		"1 if the worker has new or changed hardware that a cluster admin hasn't accepted yet, otherwise absent. Leader only.", "node")
 	nodeNotReadyInfo   = gauge("node_not_ready_info", "Reason the node isn't ready. Absent for ready nodes. Leader only.", "node", "reason")
 	nodeReachable      = gauge("node_reachable", "Whether the leader is receiving heartbeats from the node. Leader only.", "node", "node_name")
 	deviceCount        = gauge("devices", "Number of devices by type and state. Leader only.", "type", "state")

@@ -16,7 +16,7 @@ var (
 		"node", "node_name", "device", "index", "type", "model", "pci_bus_id", "parent")
 	deviceState   = gauge("device_state", "Device state (1 for the current state, 0 for all others).", "device", "state")
 	deviceHealthy = gauge("device_healthy",
-		"Whether the device is healthy, visible to the driver and not causing runs to fail.", "device")
+		"Whether the device is healthy, is visible to the driver and isn't causing runs to fail.", "device")
 	deviceUnhealthyInfo = gauge("device_unhealthy_info", "Reason the device is unhealthy. Absent for healthy devices.", "device", "reason")
 	deviceNoticeInfo    = gauge("device_notice_info",
 		"Device warning that doesn't affect scheduling, such as a slow GPU. Always 1.", "device", "reason")

@@ -28,7 +28,7 @@ var (
 	nodeMemoryAllocated    = gauge("node_memory_allocated_bytes", "Memory allocated to active runs in bytes.", "node")
 	nodeStorageAllocatable = gauge("node_storage_allocatable_bytes", "Disk space allocatable to runs in bytes.", "node")
 	nodeStorageAllocated   = gauge("node_storage_allocated_bytes",
-		"Disk space allocated to runs and unused volumes in bytes.", "node")
+		"Disk space in bytes allocated to runs and to volumes that aren't in use.", "node")
 	volumeCount = gauge("volumes", "Number of volumes on the node by state (attached, detached or lost).", "node", "state")
 	volumeBytes = gauge("volumes_bytes", "Provisioned volume size on the node in bytes, by state.", "node", "state")
 	imageCount  = gauge("images", "Number of unique images on the node.", "node")

@@ -54,14 +54,14 @@ func newRunCounters() *runCounters {
 			"Total number of runs evicted because of a GPU failure")),
 		pendingTime: histogram("run_pending_seconds", "Time from run creation to scheduling", waitBuckets),
 		pullTime:    histogram("run_pull_seconds", "Image pull duration for runs that needed a pull", startBuckets),
-		startTime:   histogram("run_start_seconds", "Time from scheduling until the run is running", startBuckets),
+		startTime:   histogram("run_start_seconds", "Time from scheduling to run start", startBuckets),
 		deniedRenewals: register.NewCounterVec(
-			counterOpts("lease_renewals_denied_total", "Total number of runs denied a lease renewal, by the budget that ran out"),
+			counterOpts("lease_renewals_denied_total", "Total number of runs denied more prepaid time because a budget ran out, labeled by budget"),
 			[]string{"code"}),
 		expiredLeases: register.NewCounter(counterOpts("leases_expired_total",
-			"Total number of runs stopped because their lease expired")),
+			"Total number of runs stopped because their budget lease (prepaid time) expired")),
 		unpaidTime: register.NewCounter(counterOpts("unpaid_seconds_total",
-			"Total time that finished runs ran past their paid time")),
+			"Total runtime that wasn't prepaid from a budget, counted when each run finishes")),
 		registry: registry,
 	}
 	for _, k := range kinds {

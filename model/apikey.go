@@ -23,7 +23,7 @@ type Key struct {
 	LastUsedAt  time.Time `json:"last_used_at,omitzero" cbor:"12,keyasint,omitzero" doc:"when the key was last used, accurate to 10 minutes"`
 	ModifyIndex uint64    `json:"modify_index" cbor:"13,keyasint"`
 	ReadOnly    bool      `json:"read_only,omitempty" cbor:"15,keyasint,omitempty" doc:"whether the key is read-only; it can read only metadata unless read_contents is set"`
-	Service     bool      `json:"service,omitempty" cbor:"16,keyasint,omitempty" doc:"whether this is a service key, whose user is a workspace member for as long as the key is valid"`
+	Service     bool      `json:"service,omitempty" cbor:"16,keyasint,omitempty" doc:"whether this is a service key, which acts as its own workspace member while it's valid"`
 	Restrictions
 
 	ReadContents bool `json:"read_contents,omitempty" cbor:"18,keyasint,omitempty" doc:"whether the read-only key can also read logs, files, results, commands, environment variables and snapshots"`
@@ -81,7 +81,7 @@ type CreateKeyRequest struct {
 	TTLSeconds int64   `json:"ttl_seconds,omitempty" minimum:"0" doc:"key lifetime; 0 for no expiration. The key can't outlive the caller's credential"`
 
 	AllowedIPs   []string `json:"allowed_ips,omitempty" doc:"IP addresses or CIDR ranges allowed to use the key, e.g. 10.0.0.0/8 (default: same as the caller's credential)"`
-	ReadOnly     bool     `json:"read_only,omitempty" doc:"limit the key to reading metadata such as lists, statuses, costs and events; it can't make changes, open terminals or read contents"`
+	ReadOnly     bool     `json:"read_only,omitempty" doc:"limit the key to reading metadata such as lists, statuses, costs and events; it can't make changes, open terminals or read logs and files"`
 	ReadContents bool     `json:"read_contents,omitempty" doc:"like read_only, but also allow reading logs, files, results, commands, environment variables and snapshots. These may contain secrets that grant shell access"`
 	Service      bool     `json:"service,omitempty" doc:"create a service key, which acts as a new workspace member named key-ID until revoked. Requires the owner or admin role"`
 }
@@ -126,5 +126,5 @@ func LoginAdvice(user string) string {
 type LoginCode struct {
 	Code      string    `json:"code" doc:"code to send to POST /ui/session"`
 	ExpiresAt time.Time `json:"expires_at"`
-	URL       string    `json:"url,omitempty" doc:"web UI URL for browsers on the server's node; omitted if http_listen is empty"`
+	URL       string    `json:"url,omitempty" doc:"web UI URL for a browser running on the server itself; omitted if http_listen is empty"`
 }

@@ -158,7 +158,7 @@ func (c TaskCounts) String() string {
 	for _, part := range []struct {
 		count int
 		word  string
-	}{{c.Failed, "failed"}, {c.Cancelled, "canceled"}, {c.Running, "running"}, {c.Waiting, "waiting"}} {
+	}{{c.Failed, "failed"}, {c.Cancelled, "canceled"}, {c.Running, "running"}, {c.Waiting, "pending"}} {
 		if part.count > 0 {
 			text += fmt.Sprintf(", %d %s", part.count, part.word)
 		}

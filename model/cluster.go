@@ -28,7 +28,7 @@ type Cluster struct {
 	// setting, so ModifyIndex doesn't follow the counter.
 	VNICounter uint64 `json:"-" cbor:"330,keyasint,omitempty"`
 
-	HoldsVersion bool `json:"hold_version,omitempty" cbor:"480,keyasint,omitempty" doc:"whether cluster_version is held after all nodes are upgraded, to allow a rollback"`
+	HoldsVersion bool `json:"hold_version,omitempty" cbor:"480,keyasint,omitempty" doc:"whether cluster_version stays unchanged after all nodes are upgraded, to allow a rollback"`
 
 	RequiresLogin bool `json:"require_login,omitempty" cbor:"640,keyasint,omitempty" doc:"whether all access requires a login, which disables published ports (including SSH) and public web apps"`
 
@@ -46,14 +46,14 @@ const (
 
 // ClockReset is the result of setting the cluster time back to the clock of the leader.
 type ClockReset struct {
-	Reset  bool      `json:"reset" doc:"false if the cluster clock wasn't ahead"`
+	Reset  bool      `json:"reset" doc:"whether the cluster clock was reset; false if it wasn't ahead of the leader's clock"`
 	Before time.Time `json:"before"`
 	Now    time.Time `json:"now"`
 }
 
 // UpdateClusterRequest changes the fields of the cluster that are present.
 type UpdateClusterRequest struct {
-	HoldsVersion  *bool `json:"hold_version,omitempty" doc:"hold cluster_version after all nodes are upgraded, to allow a rollback"`
+	HoldsVersion  *bool `json:"hold_version,omitempty" doc:"keep cluster_version unchanged after all nodes are upgraded, to allow a rollback"`
 	RequiresLogin *bool `json:"require_login,omitempty" doc:"require a login for all access, which disables published ports (including SSH) and public web apps"`
 
 	BackupIntervalSeconds *int64         `json:"backup_interval_seconds,omitempty" doc:"backup interval for volumes in use; 0 to disable automatic backups"`

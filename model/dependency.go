@@ -9,7 +9,7 @@ import (
 // the id of the job, so a later job with the same name doesn't count.
 type Dependency struct {
 	Job       string              `json:"job,omitempty" cbor:"1,keyasint,omitempty" doc:"name of a job, gang or array in the same workspace; requests can also use its ID"`
-	Condition DependencyCondition `json:"condition,omitempty" cbor:"2,keyasint,omitempty" doc:"ok to wait for success (the default), or any to wait for any exit"`
+	Condition DependencyCondition `json:"condition,omitempty" cbor:"2,keyasint,omitempty" doc:"what to wait for: ok (success, the default) or any (any exit)"`
 	ID        string              `json:"id,omitempty" cbor:"3,keyasint,omitempty" doc:"job ID; optional in requests"`
 	// IsLost says that the job, or a rank of its gang, was deleted without having succeeded.
 	IsLost bool `json:"-" cbor:"4,keyasint,omitempty"`

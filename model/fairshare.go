@@ -5,7 +5,7 @@ import "time"
 // FairShare says whose turn is next in the queue, and why. docs/internals/scheduling.md has the rules.
 type FairShare struct {
 	At      time.Time       `json:"at"`
-	Summary string          `json:"summary" doc:"one-sentence summary of who goes next"`
+	Summary string          `json:"summary" doc:"one-sentence summary of whose run is next in the queue"`
 	Rule    string          `json:"rule" doc:"description of how scores are computed"`
 	Items   []FairShareUser `json:"items" doc:"users with queued runs, in queue order, followed by other recently active users, lowest score first"`
 }
@@ -24,6 +24,6 @@ type FairShareUser struct {
 	HeldGPUMilli  int64  `json:"held_gpu_milli" doc:"GPUs allocated to active runs, in thousandths"`
 	CountsAsMilli int64  `json:"counts_as_gpu_milli,omitempty" doc:"GPU equivalent of the allocated CPUs or memory, in thousandths; omitted unless it exceeds held_gpu_milli"`
 	ScoreMS       int64  `json:"score_ms" doc:"recent GPU time plus a charge for currently allocated resources; the lowest score goes first"`
-	GroupScoreMS  int64  `json:"group_score_ms,omitempty" doc:"score used against other workspaces when the user is grouped with other users; omitted if equal to score_ms"`
+	GroupScoreMS  int64  `json:"group_score_ms,omitempty" doc:"combined score of the user's fair share group, which determines its priority relative to other workspaces; omitted if equal to score_ms"`
 	Why           string `json:"why,omitempty" doc:"explanation of the next run's position"`
 }

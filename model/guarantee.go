@@ -20,7 +20,7 @@ const (
 // GuaranteeUsage says how many GPUs of a workspace's active runs are guaranteed, and how many are borrowed.
 type GuaranteeUsage struct {
 	GuaranteedMilli int64 `json:"guaranteed_gpu_milli" doc:"guaranteed GPUs in use by active runs, in thousandths"`
-	BorrowedMilli   int64 `json:"borrowed_gpu_milli" doc:"borrowed GPUs in use by active runs, in thousandths; reclaimed when another workspace needs its guarantee"`
+	BorrowedMilli   int64 `json:"borrowed_gpu_milli" doc:"borrowed GPUs in use by active runs, in thousandths; reclaimed when another workspace needs its guaranteed GPUs"`
 }
 
 // GuaranteedMilli returns the guarantee of a workspace in thousandths of a GPU. w may be nil.

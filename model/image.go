@@ -22,7 +22,7 @@ type ImageOnNode struct {
 	// Everybody may use an image without a workspace.
 	Workspace string `json:"workspace,omitempty" doc:"ID of the workspace the image is restricted to"`
 	Owner     string `json:"owner,omitempty" doc:"user whose instances the image is restricted to"`
-	Source    string `json:"source,omitempty" doc:"source given when the image was saved; omitted for older images with this name and on unreachable nodes"`
+	Source    string `json:"source,omitempty" doc:"what the image was built from, as specified when it was saved; omitted for older versions of the image or if the node is unreachable"`
 	NodeImage
 }
 
@@ -77,7 +77,7 @@ func (n *ImageName) Ownership() Ownership { return Ownership{n.Workspace, n.Owne
 type PinnedImage struct {
 	Digest      string `json:"digest"`
 	IsOutdated  bool   `json:"is_outdated,omitempty" doc:"whether the image name now points to a different image"`
-	IsWithdrawn bool   `json:"is_withdrawn,omitempty" doc:"whether the image was withdrawn; if so, the instance can only start with pull"`
+	IsWithdrawn bool   `json:"is_withdrawn,omitempty" doc:"whether the image was withdrawn; if so, the instance can't start until its image is updated"`
 	Notice      string `json:"notice,omitempty" doc:"human-readable reason to update"`
 	Command     string `json:"command,omitempty" doc:"command to update the image; omitted if no update is needed"`
 }

@@ -12,19 +12,19 @@ import (
 type CreateInstanceRequest struct {
 	Workspace   string         `json:"workspace,omitempty" doc:"workspace ID or slug"` // empty means the workspace of the client, then the default workspace
 	Project     string         `json:"project,omitempty" doc:"project ID or title"`
-	Name        string         `json:"name" required:"true" doc:"DNS label of up to 60 characters, unique among your instances in the workspace. If one of your finished jobs has this name, it's renamed to NAME-v1, NAME-v2, …"`
+	Name        string         `json:"name" required:"true" doc:"DNS label of up to 60 characters, unique among your instances in the workspace. If one of your finished jobs has this name, the old job is renamed to NAME-v1, NAME-v2, …"`
 	Description string         `json:"description,omitempty"`
 	Template    TemplateChoice `json:"template" required:"true"`
 	Spec
 	PolicyRequest
 	Resources     ResourceRequest `json:"resources,omitzero" doc:"requested resources; omitted fields come from the template"`
 	Volume        string          `json:"volume,omitempty" doc:"ID of a detached volume in the workspace to reuse, or of a backup to start from"`
-	Pull          bool            `json:"pull,omitempty" doc:"with volume, use the latest image with this name instead of the one the volume was last used with"`
+	Pull          bool            `json:"pull,omitempty" doc:"when reusing a volume, use the latest version of the image instead of the version last used with that volume"`
 	ToBeDeletedAt time.Time       `json:"to_be_deleted_at,omitzero" doc:"when to delete the instance, e.g. 2026-01-31T12:00:00Z (default: never)"`
 	Kind          RunKind         `json:"kind,omitempty" enum:"interactive,job" doc:"instance kind (default: the template's). If it differs, the template's policies, probe and idle timeout don't apply"`
 	Start         *bool           `json:"start,omitempty" doc:"whether to start the instance (default: true)"`
 	DryRun        bool            `json:"dry_run,omitempty" doc:"don't create anything; return the error the request would get, or a plan showing what would run, where and at what price"`
-	Replaces      string          `json:"replaces,omitempty" doc:"with dry_run, ID of an instance you would delete first; the plan lists the differences, and limits aren't checked"`
+	Replaces      string          `json:"replaces,omitempty" doc:"with dry_run, ID of the instance that this one would replace; the plan lists the differences, and limits aren't checked"`
 	SkipsRegistry bool            `json:"skip_registry,omitempty" doc:"with dry_run, skip the image lookup; useful for forms that validate on every change"`
 	LocalFolder   LocalFolder     `json:"local_folder,omitzero" doc:"directory on the caller's machine to link to the instance; set by berth up"`
 	After         []Dependency    `json:"after,omitempty" doc:"jobs to wait for (max 64). The request is rejected if the instance could never start"`

@@ -8,7 +8,7 @@ const DefaultIdleKeep = 4 * time.Hour
 // KeepRequest postpones the automatic stop or deletion of an instance, a job or a detached volume. It never creates a
 // deletion or brings one forward, except with Undo.
 type KeepRequest struct {
-	Until time.Time `json:"until,omitzero" doc:"time to keep it until, e.g. 2026-01-31T12:00:00Z; if omitted, it's kept until deleted and its idle timeout is suspended for 4 hours"`
+	Until time.Time `json:"until,omitzero" doc:"keep the instance, job or volume until this time, e.g. 2026-01-31T12:00:00Z; if omitted, it's kept until you delete it and any idle timeout is suspended for 4 hours"`
 	Undo  bool      `json:"undo,omitempty" doc:"restore the default retention and idle timeout; can't be combined with until"`
 }
 

@@ -55,7 +55,7 @@ type AddMemberRequest struct {
 	User string `json:"user" required:"true" doc:"login name or API key user"`
 	Role Role   `json:"role,omitempty" enum:"owner,admin,member" doc:"workspace role (default: member)"`
 
-	NewLogin bool `json:"new_login,omitempty" doc:"set if the user will be issued their first API key; rejects names that already have a valid key"`
+	NewLogin bool `json:"new_login,omitempty" doc:"whether the user will be issued their first API key; if true, the request fails if they already have a valid key"`
 }
 
 // UpdateMemberRequest changes the role of a member.

@@ -22,7 +22,7 @@ type PathDirection struct {
 	FromInterface   NetworkInterface `json:"from_interface" doc:"sending node's interface toward the receiver, with its gang address"`
 	ToInterface     NetworkInterface `json:"to_interface" doc:"receiving node's interface toward the sender, with its gang address"`
 	Port            int              `json:"port" doc:"UDP port for gang traffic"`
-	PacketBytes     int              `json:"packet_bytes" doc:"size of a full IP packet between ranks"`
+	PacketBytes     int              `json:"packet_bytes" doc:"max IP packet size between ranks"`
 	BitsPerSecond   int64            `json:"bits_per_second,omitempty" doc:"combined throughput of four TCP connections; omitted if not measured"`
 	RoundTripMicros int64            `json:"round_trip_microseconds,omitempty" doc:"median round-trip time; omitted if the node didn't respond"`
 	Failure         string           `json:"failure,omitempty" doc:"why gangs can't use this path and how to fix it; omitted if the path works"`

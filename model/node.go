@@ -51,7 +51,7 @@ type Node struct {
 	Runs            []NodeRun     `json:"runs,omitempty" cbor:"-" doc:"runs whose containers or GPUs haven't been released yet"`
 	RunsMessage     string        `json:"runs_message,omitempty" cbor:"-" doc:"what happens to the runs on a drained, unreachable or fenced node"`
 	BackupsLeft     int           `json:"backups_left,omitempty" cbor:"-" doc:"number of backups still needed before the node can be removed safely (capped at 1000)"`
-	Stuck           []string      `json:"stuck,omitempty" cbor:"-" doc:"data a volume drain can't back up and that would be lost with the node, with reasons (max 20 entries)"`
+	Stuck           []string      `json:"stuck,omitempty" cbor:"-" doc:"data that the drain can't back up and that would be lost if the node were removed, with reasons (max 20 entries)"`
 	Volumes         []NodeVolume  `json:"volumes,omitempty" cbor:"-" doc:"volumes that still have data on a drained node; visible only to cluster admins"`
 	Free            FreeCapacity  `json:"free" cbor:"-" doc:"capacity available to new runs"`
 	FreeWithoutGPUs FreeCapacity  `json:"free_without_gpus" cbor:"-" doc:"capacity available to new runs without GPUs"`

@@ -108,7 +108,7 @@ type NotificationTarget struct {
 
 	Queued       int       `json:"queued" cbor:"20,keyasint,omitempty" doc:"notifications awaiting delivery"`
 	Dropped      int       `json:"dropped,omitempty" cbor:"21,keyasint,omitempty" doc:"notifications dropped because the queue was full; the next delivery reports this count"`
-	PendingTest  uint64    `json:"pending_test,omitempty" cbor:"22,keyasint,omitempty" doc:"log index of a test in progress; check last_error for the result once it finishes"`
+	PendingTest  uint64    `json:"pending_test,omitempty" cbor:"22,keyasint,omitempty" doc:"Raft log index of the pending test notification; once the test finishes, check last_error for the result"`
 	DeliveredAt  time.Time `json:"delivered_at,omitzero" cbor:"23,keyasint,omitzero" doc:"time of the last delivery"`
 	LastError    string    `json:"last_error,omitempty" cbor:"24,keyasint,omitempty" doc:"why the last delivery failed; omitted if it succeeded"`
 	FailingSince time.Time `json:"failing_since,omitzero" cbor:"25,keyasint,omitzero"`

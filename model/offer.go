@@ -124,7 +124,7 @@ func (r *Report) Parts() (parts ReportParts) {
 // WaitingHardware is the new or changed hardware of a worker, which gets no runs until a cluster admin accepts it.
 type WaitingHardware struct {
 	Items []string `json:"items,omitempty" doc:"human-readable list of GPUs, capacity, shares and settings; visible only to cluster admins"`
-	Index uint64   `json:"index" doc:"changes whenever the items change"`
+	Index uint64   `json:"index" doc:"version number of the list; changes whenever the list does"`
 }
 
 // WaitingHardware returns the offers of the node that wait for acceptance; nil: none.

@@ -39,7 +39,7 @@ type Placement struct {
 	Fits       bool               `json:"fits"`
 	Node       string             `json:"node,omitempty" doc:"node ID"`
 	Devices    []DeviceAllocation `json:"devices,omitempty"`
-	Resources  *Resources         `json:"resources,omitempty" doc:"resources allocated at the current or expected placement; omitted if no placement is known or the request specifies all amounts"`
+	Resources  *Resources         `json:"resources,omitempty" doc:"resources allocated at the current or expected placement; omitted if no placement is known or the request sets all resources explicitly"`
 	Reason     string             `json:"reason,omitempty" doc:"why the run doesn't fit, e.g. waiting_for_gpu; empty if it fits"`
 	Message    string             `json:"message"`
 	Impossible bool               `json:"impossible,omitempty" doc:"whether no node in the cluster could ever fit the run"`

@@ -11,7 +11,7 @@ import (
 // Price is the price of one hour of a resource in micro-USD.
 type Price struct {
 	Resource string `json:"resource" cbor:"1,keyasint" required:"true" enum:"gpu,cpu,memory" doc:"priced unit: gpu (one device), cpu (one CPU) or memory (one GiB)"`
-	GPUType  string `json:"gpu_type,omitempty" cbor:"2,keyasint,omitempty" doc:"GPU type: the full name, its leading words, or * for all"`
+	GPUType  string `json:"gpu_type,omitempty" cbor:"2,keyasint,omitempty" doc:"GPU type: the full name, the first words of the name, or * for all"`
 	Node     string `json:"node,omitempty" cbor:"3,keyasint,omitempty" doc:"ID of the node this price is limited to"`
 	Amount   int64  `json:"amount_micro_usd_per_hour" cbor:"4,keyasint" required:"true" minimum:"0" maximum:"1000000000000"`
 }

@@ -20,13 +20,13 @@ type Reservation struct {
 	User      string         `json:"user,omitempty" cbor:"4,keyasint,omitempty" doc:"user who holds the reservation; omitted for the whole workspace"`
 	GPUCount  int            `json:"gpu_count" cbor:"5,keyasint"`
 	GPUType   string         `json:"gpu_type,omitempty" cbor:"6,keyasint,omitempty" doc:"comma-separated list of acceptable GPU types; omitted for any type"`
-	Node      string         `json:"node,omitempty" cbor:"15,keyasint,omitempty" doc:"ID of the requested node; the reservation moves only after a failure, and no earlier than an hour before it starts"`
+	Node      string         `json:"node,omitempty" cbor:"15,keyasint,omitempty" doc:"ID of the requested node; the reservation moves to another node only if a GPU or the node fails, and no earlier than an hour before the start time"`
 	From      time.Time      `json:"from" cbor:"7,keyasint"`
 	Until     time.Time      `json:"until" cbor:"8,keyasint"`
 	IsActive  bool           `json:"active" cbor:"9,keyasint,omitempty" doc:"whether the reservation has started"`
 	Hosts     []ReservedHost `json:"nodes" cbor:"10,keyasint" doc:"reserved GPUs by node; may change if a GPU or node fails"`
 	// The API fills Note and InTheWay in answers.
-	Note        string        `json:"note,omitempty" cbor:"-" doc:"budget or block that prevents the holder from using the full reservation"`
+	Note        string        `json:"note,omitempty" cbor:"-" doc:"why the holder can't use the full reservation, e.g. insufficient budget"`
 	InTheWay    []RunInTheWay `json:"in_the_way,omitempty" cbor:"-" doc:"runs that will be stopped for the reservation, excluding those in workspaces you can't see"`
 	Problem     string        `json:"problem,omitempty" cbor:"11,keyasint,omitempty" doc:"why fewer GPUs are available than reserved; omitted if all are usable"`
 	CreatedBy   string        `json:"created_by" cbor:"12,keyasint"`

@@ -74,5 +74,5 @@ const MaxPrunedJobs = 500
 // PruneRequest deletes ended jobs now, as the end of their retention would.
 type PruneRequest struct {
 	Jobs    []string  `json:"jobs" doc:"job, gang or array IDs (max 500). Nothing is deleted if any of them is unfinished or has keep set"`
-	EndedBy time.Time `json:"ended_by,omitzero" doc:"nothing is deleted if any job was rerun and finished after this time"`
+	EndedBy time.Time `json:"ended_by,omitzero" doc:"cutoff time; if any of the jobs finished later (e.g. after a rerun), nothing is deleted"`
 }

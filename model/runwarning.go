@@ -19,7 +19,7 @@ type Warning struct {
 // Fix is a command that prevents the end of a run.
 type Fix struct {
 	Command string `json:"command"`
-	Ask     string `json:"ask,omitempty" doc:"who can run the command, e.g. anna or bob; omitted if the caller can"`
+	Ask     string `json:"ask,omitempty" doc:"who to ask to run the command, e.g. anna or bob; omitted if the caller has permission to run it"`
 }
 
 // String returns the fix as a part of a sentence.

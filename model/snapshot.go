@@ -35,7 +35,7 @@ type StateCounts struct {
 type RestoreResult struct {
 	Snapshot    *SnapshotHeader `json:"snapshot"`
 	Applied     bool            `json:"applied"`
-	Incarnation uint64          `json:"incarnation" doc:"cluster incarnation number after the restore"`
+	Incarnation uint64          `json:"incarnation" doc:"cluster generation number after the restore"`
 	Index       uint64          `json:"index" doc:"log index of the replaced state"`
 	ReplacedAt  time.Time       `json:"replaced_at" doc:"cluster time of the replaced state"`
 	Replaced    StateCounts     `json:"replaced" doc:"object counts in the replaced state"`
@@ -44,7 +44,7 @@ type RestoreResult struct {
 	// WORKSPACE/NAME.
 	LostWorkspaces    []string `json:"lost_workspaces"`
 	LostInstances     []string `json:"lost_instances"`
-	LostVolumes       []string `json:"lost_volumes" doc:"volumes from lost workspaces, which are moved to a new workspace named restored"`
+	LostVolumes       []string `json:"lost_volumes" doc:"volumes whose workspace isn't in the snapshot; they're moved to a new workspace named 'restored'"`
 	DetachedVolumes   []string `json:"detached_volumes,omitempty" doc:"volumes created since the snapshot"`
 	RestoredInstances []string `json:"restored_instances"`
 	// Quarantined are containers that keep running but belong to no run of the snapshot.

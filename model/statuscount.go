@@ -6,7 +6,7 @@ type StatusCount struct {
 	Owner     string  `json:"owner"`
 	Kind      RunKind `json:"kind"`
 	Status    string  `json:"status" doc:"instance status; stopped jobs are reported as SUCCEEDED or CANCELLED"` // of runs: the phase
-	Count     int     `json:"count" doc:"number of instances; an array counts once, and a gang once per rank"`
+	Count     int     `json:"count" doc:"number of instances; an array counts as one, and each rank in a gang counts separately"`
 }
 
 // StatusCounts has all counts above 0.

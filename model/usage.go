@@ -15,11 +15,11 @@ type LedgerEntry struct {
 	Kind           RunKind `json:"kind" cbor:"6,keyasint"`
 	GPUType        string  `json:"gpu_type,omitempty" cbor:"7,keyasint,omitempty" doc:"GPU type; omitted for runs without GPUs"`
 	Day            Day     `json:"day" cbor:"8,keyasint"`
-	Generation     uint64  `json:"generation" cbor:"9,keyasint" doc:"spending limit generation; 0 if the workspace had no spending limit"`
+	Generation     uint64  `json:"generation" cbor:"9,keyasint" doc:"counter identifying the spending limit in effect; 0 if the workspace had no spending limit"`
 	Rate           int64   `json:"rate_micro_usd_per_hour" cbor:"10,keyasint"`
 	Amount         int64   `json:"amount_micro_usd" cbor:"11,keyasint"`
 	MS             int64   `json:"charged_ms" cbor:"12,keyasint" doc:"run time charged by this entry"`
-	ChargedThrough int64   `json:"charged_through_ms" cbor:"13,keyasint" doc:"total run time charged through this entry; prevents double charging"`
+	ChargedThrough int64   `json:"charged_through_ms" cbor:"13,keyasint" doc:"cumulative run time charged, including this entry; prevents double charging"`
 	Final          bool    `json:"final" cbor:"14,keyasint" doc:"whether the amount is final"`
 	// Model is the language model or tool that the steps called. Entries with a Model charge no running time.
 	Model            string `json:"model,omitempty" cbor:"15,keyasint,omitempty"`

@@ -4,7 +4,7 @@ import "strings"
 
 // User lists the memberships of a user, as far as the caller may see them.
 type User struct {
-	Name        string   `json:"name" doc:"login name or API key user"`
+	Name        string   `json:"name" doc:"user name, from a login or an API key"`
 	Memberships []Member `json:"memberships"`
 	Keys        int      `json:"keys" doc:"number of valid API keys the user has"`
 }

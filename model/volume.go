@@ -35,7 +35,7 @@ type Volume struct {
 	Owner string `json:"owner,omitempty" cbor:"19,keyasint,omitempty" doc:"user who can attach, keep and delete the volume, in addition to workspace owners and admins"`
 	// Job is the id of the job or array that the volume was created for, and with which the volume expires. It is empty
 	// for the volume of an interactive instance, and after a user has attached, kept or transferred the volume.
-	Job       string `json:"job,omitempty" cbor:"600,keyasint,omitempty" doc:"ID of the job or array the volume is deleted with"`
+	Job       string `json:"job,omitempty" cbor:"600,keyasint,omitempty" doc:"ID of the job or array whose deletion also deletes the volume"`
 	Array     string `json:"array,omitempty" cbor:"180,keyasint,omitempty" doc:"ID of the instance's array; array volumes are omitted from lists"`
 	TrimIndex uint64 `json:"-" cbor:"602,keyasint,omitempty"` // of the node's open order to free space (TrimOrder); 0: none
 	// AwaitsMember is set if an array's member has ended, and gets this volume back if it is started again.

@@ -45,7 +45,7 @@ func (c candidate) describeGPUs() string {
 	remark(len(c.drainedGPUs()), "drained")
 	remark(broken, "unavailable")
 	remark(tested, "in a health check")
-	remark(overused, "with a run over its memory limit")
+	remark(overused, "blocked by a run exceeding its GPU memory limit")
 	remark(c.multiGPUFaults, "limited to single-GPU runs")
 	if len(remarks) > 0 {
 		text += " (" + strings.Join(remarks, ", ") + ")"

@@ -78,7 +78,7 @@ func summaryOf(f *filter, d *demand) string {
 	switch f.code {
 	case CodeWaitingForGPU:
 		if f == multiGPUFilter {
-			return "waiting for a GPU repair: too many GPUs are limited to single-GPU runs by a fault"
+			return "waiting for a GPU repair: too many GPUs have faults that limit them to single-GPU runs"
 		}
 		if d.count == 1 {
 			return "waiting for " + describeGPURequest(d)
@@ -99,7 +99,7 @@ func summaryOf(f *filter, d *demand) string {
 	case CodeWaitingForShare:
 		return "waiting for a share: " + strings.Join(d.request.Shares.Names(), " or ") + " is unavailable on the nodes that fit"
 	case CodeWaitingForReservation:
-		return "blocked by a reservation: the free CPUs or memory are set aside for it"
+		return "waiting for CPUs or memory: the free capacity is set aside for a reservation"
 	}
 	return ""
 }

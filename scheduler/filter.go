@@ -123,7 +123,7 @@ var multiGPUFilter = &filter{
 	available: func(c candidate) int64 { return int64(c.matching - c.multiGPUFaults) },
 	capacity:  kindFilter.capacity,
 	describe: func(c candidate) string {
-		return fmt.Sprintf("has %d of %d %s limited to single-GPU runs by a fault (see berth admin device ls)",
+		return fmt.Sprintf("has %d of %d %s with a fault that prevents multi-GPU runs (see berth admin device ls)",
 			c.multiGPUFaults, c.matching, kindText(c.demand, c.matching))
 	},
 }

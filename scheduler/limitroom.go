@@ -129,7 +129,7 @@ func (r *limitRooms) checkKept(request *Request) *Reason {
 		if isUnderLimit && !isOwnGang && !request.endsBefore(k.start, r.now) {
 			return &Reason{Code: CodeWaitingForTurn,
 				Message: "the rest of the workspace or cluster GPU limit is reserved for a larger run ahead in the queue. " +
-					"A short --max-duration may let it start sooner",
+					"This run may start sooner with a short --max-duration",
 				Summary: "waiting in line: the rest of the GPU limit is reserved for a larger run ahead in the queue"}
 		}
 	}

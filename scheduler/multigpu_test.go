@@ -25,7 +25,7 @@ func TestGPUsThatWorkOnlyAlone(t *testing.T) {
 	}{
 		"one GPU":      {node(1, 1, ""), Request{Resources: gpus(1, "")}, "GPU-a-00"},
 		"another pair": {node(4, 2, ""), Request{Resources: gpus(2, "")}, "GPU-a-02 GPU-a-03"},
-		"no pair":      {node(2, 1, ""), Request{Resources: gpus(2, "")}, "waiting_for_gpu a has 1 of 2 GPUs limited to single-GPU runs"},
+		"no pair":      {node(2, 1, ""), Request{Resources: gpus(2, "")}, "waiting_for_gpu a has 1 of 2 GPUs with a fault that prevents multi-GPU runs"},
 		"busy pair":    {withHolder(node(3, 1, ""), 1000, 2), Request{Resources: gpus(2, "")}, "waiting_for_gpu a has only 1 free GPU"},
 		"gang member":  {node(1, 1, ""), Request{Resources: gpus(1, ""), IsGangRank: true}, "waiting for a GPU repair"},
 		"observe":      {node(2, 2, model.FaultObserve), Request{Resources: gpus(2, "")}, "GPU-a-00 GPU-a-01"},

@@ -163,9 +163,9 @@ func (res *reservedPlace) reasonForOthers(now time.Time, delay time.Duration) *R
 	text := fmt.Sprintf("waiting in line: %s is reserved for a run ahead in the queue", res.unreserved.node.Name)
 	reason := &Reason{Code: CodeWaitingForTurn, Message: text, Summary: text}
 	if start := res.earliest.start; start.IsZero() {
-		reason.Message += ". Setting --max-duration would let it start there now"
+		reason.Message += ". This run could start there now if you set --max-duration"
 	} else if start = start.Add(-delay); start.After(now) {
-		reason.Message += ". It could start there now with a --max-duration that ends before " + words.Time(start)
+		reason.Message += ". This run could start there now if you set --max-duration so that it ends before " + words.Time(start)
 	}
 	return reason
 }
@@ -188,7 +188,7 @@ func (res *reservedPlace) reason(d *demand, now time.Time) *Reason {
 	if start := res.earliest.start; start.After(now) {
 		notes = append(notes, "starts by "+words.Time(start))
 	}
-	text := fmt.Sprintf("waiting for %s on %s, which %s reserved for it", needed, res.unreserved.node.Name, is)
+	text := fmt.Sprintf("waiting for %s on %s, which %s reserved for this run", needed, res.unreserved.node.Name, is)
 	if len(notes) == 0 {
 		return &Reason{Code: code, Message: text + free, Summary: text}
 	}

@@ -258,7 +258,7 @@ func (r *round) checkLimits(request *Request) *Reason {
 	reason, known := r.limitReasons[key]
 	if !known {
 		if r.view.WouldExceedLimits(request.Workspace, request.User, &request.Resources, r.placed) {
-			reason = &Reason{Code: CodeWaitingForTurn, Message: "waiting in line: runs ahead in the queue will reach a concurrent run or GPU limit"}
+			reason = &Reason{Code: CodeWaitingForTurn, Message: "waiting behind earlier runs, which will use up the limit on GPUs or concurrent runs"}
 		}
 		r.limitReasons[key] = reason
 	}

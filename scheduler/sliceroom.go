@@ -44,7 +44,7 @@ func (r *round) reserveSlice(d *demand, options []sliceOption) (decision Decisio
 	// If the user's own runs are in the way, the room is reserved only against the other runs of this user.
 	goesFirst := r.markOwnPlace(d.request.User, res)
 	return Decision{Run: d.request.Run, HasReservedPlace: goesFirst, Reason: &Reason{Code: CodeWaitingForGPU,
-		Message: fmt.Sprintf("waiting for a %s slice: %s is reserved for it, but %s must be freed first",
+		Message: fmt.Sprintf("waiting for a %s slice: %s is reserved for this run, but %s must be freed first",
 			profile.Name, h.deviceName(best.gpu), words.Count(best.inUse, "slice"))}}, true
 }
 

@@ -80,7 +80,7 @@ func (t volumeRules) offerReturned(node *model.Node) {
 			n := *v
 			n.AwaitsNode = false
 			fate := t.setPurgeTime(&n)
-			t.addEventOf("volume.returned", &n, "", fmt.Sprintf("node %s is back; the old volume of %s may have newer files and %s. "+
+			t.addEventOf("volume.returned", &n, "", fmt.Sprintf("node %s is back; the old volume of %s may have newer files. It %s. "+
 				"To open it: berth up NAME --volume %s", node.Name, n.Name, fate, n.ID))
 		}
 	}

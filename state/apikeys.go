@@ -164,7 +164,7 @@ func (c *RotateKey) apply(t *entryTx) error {
 	n.Hash, n.IssuedBy, n.RotatedAt, n.ModifyIndex = c.Hash, t.keys.peopleBehindCaller(), t.at, t.index
 	if own := t.env.Key; own != "" && own != n.ID && !slices.Contains(n.IssuedWith, own) {
 		if len(n.IssuedWith) >= maxIssuers {
-			return model.Errorf(model.CodeConflict, "can't rotate API key %s: too many different keys have rotated it (max %d)", n.ID, maxIssuers).
+			return model.Errorf(model.CodeConflict, "can't rotate API key %s: it has been rotated using too many different API keys (max %d)", n.ID, maxIssuers).
 				Advise("Revoke it and create a new one")
 		}
 		n.IssuedWith = append(slices.Clone(n.IssuedWith), own)
@@ -173,7 +173,7 @@ func (c *RotateKey) apply(t *entryTx) error {
 	t.result.Object = n.ID
 	t.keys.addKeyEvent(&n, "rotated")
 	if t.keys.findIssuers()[n.ID] {
-		t.result.Notice = "credentials issued with the old secret are still valid. If it was leaked, revoke them too: berth key revoke " + n.ID
+		t.result.Notice = "credentials issued with the old secret are still valid. If the secret was leaked, revoke the key and those credentials: berth key revoke " + n.ID
 	}
 	return nil
 }

@@ -225,7 +225,7 @@ func (u *arrayUpdate) addTasks() {
 		}
 		if err := u.addTask(position); err != nil {
 			u.StopReason, u.StopMessage = "job_refused",
-				fmt.Sprintf("can't start the next task: %s. To resume afterward: berth start %s", model.ErrorOf(err).Message, u.inst.Name)
+				fmt.Sprintf("can't start the next task: %s. Fix the problem, then run berth start %s", model.ErrorOf(err).Message, u.inst.Name)
 		}
 	}
 }

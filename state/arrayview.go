@@ -53,7 +53,7 @@ func describeTask(in memdb.Reader, array *model.Instance, l *model.ArrayLayout, 
 
 // deletedRun stands for the run of a task if that run is gone: it was deleted because of its age, or the array was
 // given to another user.
-var deletedRun = model.Run{Reason: "run_deleted", Message: "run details are no longer available (expired or removed in a transfer)"}
+var deletedRun = model.Run{Reason: "run_deleted", Message: "run details are no longer available (they expired or the array changed owners)"}
 
 // JobsOf returns all jobs of an array or a whole gang in the order of their numbers, also the jobs without rows.
 func JobsOf(in memdb.Reader, array *model.Instance) iter.Seq[*model.Instance] {

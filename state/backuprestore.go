@@ -85,7 +85,7 @@ func whyBackupIsUnusable(in memdb.Reader, inst *model.Instance) (reason, message
 	}
 	c := backups.Get(in, "id", inst.FromBackup)
 	if c == nil || !isComplete(c) {
-		return model.ReasonVolumeLost, fmt.Sprintf("the backup to restore no longer exists. Pick another (berth volume backups %s) "+
+		return model.ReasonVolumeLost, fmt.Sprintf("the selected backup no longer exists. Pick another (berth volume backups %s) "+
 			"or start with an empty volume (berth start %[1]s --fresh-volume)", inst.Name)
 	}
 	if target := nodes.Get(in, "id", c.Target); target != nil && !target.Reachable {

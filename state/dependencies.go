@@ -50,7 +50,7 @@ func jobsOf(in memdb.Reader, id string) []*model.Instance {
 func resolveDependencies(in memdb.Reader, dependent *model.Instance, requested []model.Dependency) (all []model.Dependency, err error) {
 	if len(requested) > model.MaxDependencies {
 		return nil, model.InvalidField("after", "too many dependencies (got %d, max %d)", len(requested), model.MaxDependencies).
-			Advise("Depend on an array, or chain the dependencies through intermediate jobs")
+			Advise("Use a single array as the dependency, or chain the dependencies through intermediate jobs")
 	}
 	for _, r := range requested {
 		condition := cmp.Or(r.Condition, model.AfterOK)

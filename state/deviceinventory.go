@@ -59,7 +59,7 @@ func (t deviceRules) addConflictEvent(node *model.Node, uuids []string) {
 	owner := nodeName(t, devices.Get(t, "id", uuids[0]).Node)
 	t.addEvent(model.Event{Type: "device.conflict", Object: uuids[0], Node: node.ID, Reason: "on_another_node",
 		Message: fmt.Sprintf("ignoring GPUs reported by node %s: %s already registered to node %s. "+
-			"If you moved the hardware, boot %s with at least one other GPU (or run berth admin node remove %s), then restart berthd on %s",
+			"If you moved the hardware, boot %s with at least one other GPU installed (or run berth admin node remove %s), then restart berthd on %s",
 			node.Name, shortList(uuids), owner, owner, owner, node.Name)})
 }
 

@@ -104,7 +104,7 @@ func (t deviceRules) check(d *gpu.Device, run *model.Run, milli int) (reason, me
 	case problems&fit.DeviceRemoved != 0:
 		return "waiting_for_gpu", fmt.Sprintf("%s is being removed to make room for another slice", t.name(d))
 	case problems&fit.DeviceMismatch != 0:
-		return "device_mismatch", fmt.Sprintf("%s with %s of memory doesn't match the request", t.name(d), words.Size(d.MemoryMiB))
+		return "device_mismatch", fmt.Sprintf("%s (%s of memory) doesn't match the request", t.name(d), words.Size(d.MemoryMiB))
 	case d.IsOverused():
 		return "waiting_for_gpu", "another run on " + t.name(d) + " is exceeding its GPU memory limit"
 	case problems&fit.DeviceFull != 0 && device.IsExclusive:

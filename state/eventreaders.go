@@ -34,7 +34,7 @@ var readersOf = func() map[string]eventReaders {
 		{readByAll, "price", "removed set"},
 		{readByAll, "template", "deleted installed kept updated"},
 		{readByMembers, "array", "ended"},
-		{readByMembers, "instance", "asked created deleted ends_soon entered expires_soon extended gone in_the_way never_starts transferred updated"},
+		{readByMembers, "instance", "created deleted ends_soon entered expires_soon extended gone in_the_way never_starts transferred updated"},
 		{readByMembers, "instance", "image_withdrawn"},
 		{readByMembers, "member", "added blocked changed removed unblocked"},
 		{readByMembers, "project", "created deleted updated"},

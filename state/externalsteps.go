@@ -40,7 +40,7 @@ func (c *StartStep) apply(t *entryTx) error {
 		return err
 	}
 	if len(m.Steps) >= model.MaxOpenSteps {
-		return model.Errorf(model.CodeConflict, "open step limit reached (%d) for external run %s", len(m.Steps), run.ID).
+		return model.Errorf(model.CodeConflict, "too many open steps (%d) in external run %s", len(m.Steps), run.ID).
 			Advise("Report the cost of finished steps first")
 	}
 	// A quota limits the size of a user's objects in the state. EndStep may add a record of the cost, which the quota

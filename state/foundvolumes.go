@@ -110,7 +110,7 @@ func (t workspaceRules) ensureRestored() *model.Workspace {
 		return nil
 	}
 	workspaces.Put(t, w)
-	t.addEventOf("workspace.created", w, "restored", "workspace "+w.Slug+" created for volumes whose workspace isn't in the snapshot")
+	t.addEventOf("workspace.created", w, "restored", "workspace "+w.Slug+" created to hold volumes from a workspace that's missing from the restored snapshot")
 	return w
 }
 

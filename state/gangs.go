@@ -156,7 +156,7 @@ func FirstRank(in memdb.Reader, inst *model.Instance) *model.Instance {
 func (t instanceRules) startGang(named *model.Instance, run, digest string) error {
 	ranks, live := gangRanks(t, named), false
 	if len(ranks) != named.Size {
-		return model.Errorf(model.CodeConflict, "can't start %s: its gang has only %d of %d ranks left", named.Name, len(ranks), named.Size).
+		return model.Errorf(model.CodeConflict, "can't start %s: only %d of the gang's %d ranks still exist", named.Name, len(ranks), named.Size).
 			Advise("Resubmit the gang")
 	}
 	for _, m := range ranks {

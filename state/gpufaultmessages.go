@@ -35,7 +35,7 @@ func (v View) evictionOutlook(inst *model.Instance, run *model.Run, faulty []*gp
 	case node != nil && node.Facts.OnFault.AcceptsFaults(run.Spec.OnFault):
 		return "The run won't be moved"
 	case !canMove(run):
-		return "The run won't be moved because it doesn't fit anywhere else"
+		return "The run won't be moved because no other GPU can run it"
 	case wantsEviction(v.txn, run):
 		if at := newEvictionLimit(v.txn, now).allowedAt(emptiedGPUs(v.txn, run)); !at.IsZero() {
 			return fmt.Sprintf("The run will restart on another GPU after %s (%s)", words.Time(at), EvictionLimitMessage)

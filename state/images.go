@@ -65,7 +65,7 @@ func (c *SetWorkspaceImageNames) apply(t *entryTx) error {
 			return denial
 		}
 		if image.Digest != "" && c.Owner != "" && c.Owner != t.env.Principal {
-			return t.deniedError("only " + c.Owner + " can import images for their own instances")
+			return t.deniedError("you can't import a private image on behalf of " + c.Owner)
 		}
 		if err := t.setImageName(oci.Scope{Workspace: c.Workspace, Owner: c.Owner}, image); err != nil {
 			return err
@@ -116,9 +116,9 @@ func (t *entryTx) setImageName(scope oci.Scope, image NamedImage) error {
 		Reference: scope.StoredName(name), Digest: image.Digest, User: t.env.Principal, UpdatedAt: t.at, ModifyIndex: t.index,
 		Workspace: scope.Workspace, Owner: scope.Owner, Source: image.Source, Blobs: image.Blobs,
 	})
-	message := fmt.Sprintf("image name %s set to %s by %s", name, image.Digest, t.env.Principal)
+	message := fmt.Sprintf("image %s now points to %s (set by %s)", name, image.Digest, t.env.Principal)
 	if scope.Owner != "" {
-		message = fmt.Sprintf("image name %s set by %s for personal use", shown, t.env.Principal)
+		message = fmt.Sprintf("private image %s saved by %s", shown, t.env.Principal)
 	}
 	t.addEvent(model.Event{Type: "image.named", Object: shown, Workspace: scope.Workspace, Message: message})
 	return nil

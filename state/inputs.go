@@ -97,7 +97,7 @@ func (v View) InputsMiB(run *model.Run) (mib int64) {
 func (t dependencyRules) noteClosedJobs(dependent *model.Instance) {
 	all, _ := judgeDependencies(t, dependent)
 	if at := slices.IndexFunc(all, func(v verdict) bool { return v.IsClosed }); at >= 0 {
-		t.result.Notice = fmt.Sprintf("%s won't get the results of %s unless %s grants access before it starts. "+
+		t.result.Notice = fmt.Sprintf("%s won't get the results of %s unless %s grants access before the run starts. "+
 			"Ask them to run: berth set %[2]s --access results=members",
 			dependent.JobName(), all[at].Job, jobsOf(t, all[at].ID)[0].Owner)
 	}

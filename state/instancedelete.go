@@ -2,6 +2,7 @@ package state
 
 import (
 	"cmp"
+	"fmt"
 	"time"
 
 	"berth/internal/words"
@@ -96,8 +97,9 @@ func (t instanceRules) tick(i *model.Instance) {
 		why = " (postponed from " + words.Time(i.ToBeDeletedAt) + " to give advance notice)"
 	}
 	n.Warning = &model.Warning{Reason: model.ReasonLifetime, EndsAt: n.ToBeDeletedAt,
-		Text: message.New("will be deleted at %s%s", words.Time(n.ToBeDeletedAt), why).
+		Text: message.New("it expires and will be deleted%s", why).
 			Advise("To keep it longer: `berth keep %s --for 1d`", i.Name)}
 	t.put(&n)
-	t.addEventOf("instance.ends_soon", &n, n.Warning.Reason, "instance "+n.Name+" "+n.Warning.Message)
+	t.addEventOf("instance.ends_soon", &n, n.Warning.Reason,
+		fmt.Sprintf("instance %s will be deleted at %s%s. %s", n.Name, words.Time(n.ToBeDeletedAt), why, n.Warning.Advice))
 }

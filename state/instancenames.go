@@ -69,7 +69,7 @@ func ColleagueNameError(name string, named []*model.Instance) *model.Error {
 		refs = append(refs, model.OwnedRef(inst.Owner, name))
 	}
 	return model.Errorf(model.CodeNotFound, "you don't have an instance or job named %q", name).
-		Advise("To refer to another user's, use %s", shortList(refs))
+		Advise("If you meant another user's instance or job, use %s", shortList(refs))
 }
 
 // claimName gives a name to an instance that gets a new name or a new owner, and that the caller writes afterwards.

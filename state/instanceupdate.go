@@ -128,7 +128,7 @@ func (c *UpdateInstance) change(t *entryTx, old *model.Instance) error {
 		n.JobArray.User = n.Owner
 	}
 	if n.HasFailover() && !old.HasFailover() && n.RestartPolicy.Mode == model.RestartNever {
-		t.result.Notice = "the job won't fail over because its restart policy is \"never\". To restart it on another node: berth set " +
+		t.result.Notice = "the job won't fail over because its restart policy is \"never\". To allow failover: berth set " +
 			n.Name + " --restart on-loss"
 	}
 	t.instances.put(n)
@@ -151,7 +151,7 @@ func (t instanceRules) checkNextGPUs(old, n *model.Instance) error {
 		return denial
 	}
 	if denial := t.view().checkLimitsWithout(&next, run); denial != nil {
-		t.result.Notice = "a restart would currently be blocked: " + denial.Message
+		t.result.Notice = "the instance can't restart with these settings right now: " + denial.Message
 	}
 	return nil
 }
@@ -265,7 +265,7 @@ func (t instanceRules) checkChangeAtPriority(old, n *model.Instance) error {
 	}
 	return t.deniedError(fmt.Sprintf(
 		"%s has elevated priority (%d), so only cluster admins can change its resources, time limits or preemptibility",
-		old.Name, old.Priority))
+		old.Name, old.Priority)).Advise("Ask a cluster admin, or also set the priority to 0")
 }
 
 // checkProject refuses a project that isn't in the workspace. An empty id means no project.

@@ -102,7 +102,7 @@ func (t retentionRules) followWorkspace(id string) (notice string) {
 	if earlier == 0 {
 		return ""
 	}
-	return fmt.Sprintf("%s will now be deleted sooner, starting %s", words.Count(earlier, "finished job"), words.Time(first))
+	return fmt.Sprintf("%s will now be deleted sooner (as early as %s)", words.Count(earlier, "finished job"), words.Time(first))
 }
 
 // repeatWarnings forgets all warnings of deletions, after a restore or a recovery. So the warnings are sent again: a user

@@ -57,7 +57,7 @@ func (c *CreateToken) apply(t *entryTx) error {
 		IssuedBy: b.IssuedBy, Labels: c.Labels, NoRuns: c.NoRuns, CreatedBy: t.env.Principal, CreatedAt: t.at, ModifyIndex: t.index}
 	tokens.Put(t, n)
 	t.result.Object = n.ID
-	t.addEventOf("token.created", n, "", fmt.Sprintf("join token %s created by %s (valid for %s until %s)",
+	t.addEventOf("token.created", n, "", fmt.Sprintf("join token %s created by %s (can add %s, expires at %s)",
 		n.ID, n.CreatedBy, words.Count(n.UsesLeft, n.Role), words.Time(n.ExpiresAt)))
 	return nil
 }

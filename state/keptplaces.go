@@ -82,7 +82,7 @@ func (t instanceRules) whyPlaceIsLost(inst *model.Instance, run *model.Run) stri
 	case fit.NodeStatus(node) != 0 || drainedGPUOf(t, run) != nil || len(faultyDevicesOf(t, run)) > 0:
 		return "its node or GPU isn't accepting new runs"
 	case run.Warnings.Of(model.ReasonReclaimed) != nil:
-		return "a queued run needs its borrowed GPUs"
+		return "it's using borrowed GPUs that a queued run needs"
 	case run.FreeHoldMS-billing.Meters.Get(t, run.ID).ChargedMS > maxFreeHold.Milliseconds():
 		return "it was restarted too many times in quick succession"
 	case limit != nil && heldTime(run, t.at) >= time.Duration(*limit)*time.Second:

@@ -82,7 +82,7 @@ func (t keyRules) describeRevocation(first *model.Key, apiKeys, sshKeys, joinTok
 	others := first.Family(memdb.Filter(keys.Scan(t, "id"), func(k *model.Key) bool { return k.ID != t.env.Key }))[1:]
 	if n := memdb.Count(slices.Values(others), func(k *model.Key) bool { return k.Status(t.at) == "valid" }); n > 0 {
 		sentences = append(sentences, fmt.Sprintf(
-			"API key %s issued %s that you don't have permission to revoke. If it was leaked, ask a cluster admin to run berth key revoke %[1]s",
+			"API key %s was used to create %s that you don't have permission to revoke. If you suspect a leak, ask a cluster admin to run berth key revoke %[1]s",
 			first.ID, words.Count(n, "valid key")))
 	}
 	return strings.Join(sentences, ". ")

@@ -23,7 +23,7 @@ func checkKillSwitch(in memdb.Reader, w *model.Workspace) *model.Error {
 // workspaces with PlanScale or higher may turn the switch on; every workspace may turn it off.
 func checkKillSwitchChange(old, w *model.Workspace) error {
 	if w.KillSwitch && !old.KillSwitch && !w.Plan.Includes(model.PlanScale) {
-		return deniedByPlan("kill_switch", "the kill switch requires the scale plan or higher (current plan: %s)", w.Plan)
+		return deniedByPlan("kill_switch", "kill switch requires the scale plan or higher (current plan: %s)", w.Plan)
 	}
 	return nil
 }

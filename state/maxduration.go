@@ -43,7 +43,7 @@ func (v View) MaxDurationBlocker(run *model.Run, seconds int64, by Caller, now t
 	case run.IsBackfill && v.hasOvertaken(run, func(waiting *model.Run) bool { return waiting.PlaceReserved || isLarger(waiting, run) }):
 		return "it was backfilled ahead of a queued run" + later
 	case run.IsPlacedByPriority && !by.isClusterAdmin() && v.hasOvertaken(run, func(*model.Run) bool { return true }):
-		return "it overtook a queued run, and its priority only covers its current max duration" + later
+		return "it started ahead of a queued run because of its priority, so only a cluster admin can extend it" + later
 	}
 	return ""
 }

@@ -132,7 +132,7 @@ func (t workspaceRules) checkRoleChange(w *model.Workspace, user string, was, ro
 		return t.deniedError("only workspace owners can grant or revoke the owner and admin roles")
 	}
 	if role.IsManager() && isServiceUser(t, user) {
-		return model.InvalidField("role", "must be member because %s is a service account", user)
+		return model.InvalidField("role", "must be \"member\" because %s is a service account", user)
 	}
 	if role != model.RoleOwner && t.isLastOwner(w, was) {
 		return model.Errorf(model.CodeConflict, "%s is the last owner of workspace %s", user, w.Slug).Advise("Add another owner first")

@@ -27,7 +27,7 @@ func (c *AcceptNode) apply(t *entryTx) error {
 		return err
 	}
 	if c.IfIndex != 0 && c.IfIndex != n.Offers.WaitingIndex {
-		return model.Errorf(model.CodeConflict, "nothing was accepted: node %s now reports different hardware", n.Name).
+		return model.Errorf(model.CodeConflict, "can't accept hardware on node %s: it has changed since you reviewed it", n.Name).
 			Advise("To review it: `berth admin node get %s`", n.Name)
 	}
 	t.nodes.acceptOffers(n, "by "+t.env.Principal)

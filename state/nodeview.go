@@ -119,7 +119,7 @@ func unreachableOutlook(n *model.Node) string {
 	}
 	var fate []string
 	if ending > 0 {
-		fate = append(fate, fmt.Sprintf("%s will stop by %s (end of paid time)", words.Count(ending, "run"), words.Time(last.EndsAt)))
+		fate = append(fate, fmt.Sprintf("%s will stop by %s (when the time prepaid from the budget runs out)", words.Count(ending, "run"), words.Time(last.EndsAt)))
 	}
 	if lasting > 0 {
 		fate = append(fate, fmt.Sprintf("%s may still be active (if the node is powered off: berth admin node fence %s)",
@@ -155,7 +155,7 @@ func (v View) UnreachableMessage(inst *model.Instance) (message string) {
 	fate := fmt.Sprintf("The instance may still be running. If the node is powered off, "+
 		"a cluster admin can fence it (berth admin node fence %s) so the instance can start elsewhere", n.Name)
 	if m := v.Meter(run.ID); m != nil && m.DeadlineConfirmed && m.Lease.IsDeadline {
-		fate = fmt.Sprintf("The instance will stop by %s, when its paid time runs out", words.Time(m.Lease.PaidUntil))
+		fate = fmt.Sprintf("The instance will stop by %s, when the time prepaid from its budget runs out", words.Time(m.Lease.PaidUntil))
 	}
 	return fmt.Sprintf("node %s has been unreachable since %s. %s", n.Name, words.Time(n.Since), fate)
 }

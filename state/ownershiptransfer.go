@@ -191,7 +191,7 @@ func (t instanceRules) checkTransferable(inst *model.Instance, to string) error 
 		return model.Errorf(model.CodeConflict, "can't transfer instance %s while it's %s", inst.Name, run.Phase).
 			Advise("Stop it first: `berth stop %s --wait`", inst.JobName())
 	case isPrivate && !t.view().IsImportedImage(digest, inst.Workspace, to):
-		return model.Errorf(model.CodeConflict, "image %s is private to %s. Ask %s or a workspace admin to import it first%s",
+		return model.Errorf(model.CodeConflict, "image %s is private to %s. Ask %s to import a copy first, or a workspace admin to import it for everyone%s",
 			inst.Spec.Image, inst.Owner, to, t.adviseOnlyFiles(inst, to))
 	}
 	return nil
@@ -267,11 +267,11 @@ func (t *entryTx) checkNewOwner(x model.Owned, user string) error {
 func (t *entryTx) checkSpaceOfNewOwner(row any) error {
 	s := spaceUseOf(row)
 	if sum, limit := spaceOf(t, s, s.user); sum.Bytes > limit.bytes/2 {
-		return model.Errorf(model.CodeConflict, "%s has too many %s to receive a transfer", s.user, limit.what).
+		return model.Errorf(model.CodeConflict, "can't transfer to %s: they already have too many %s", s.user, limit.what).
 			Advise("Ask %s to delete some", s.user)
 	}
 	if sum, limit := spaceOf(t, s, ""); sum.Bytes > limit.bytes/2 && !roleOf(t, t.env.Caller, s.workspace).IsManager() {
-		return model.Errorf(model.CodeConflict, "the workspace has too many %s for members to transfer ownership", limit.what).
+		return model.Errorf(model.CodeConflict, "members can't transfer ownership while the workspace has too many %s", limit.what).
 			Advise("Ask a workspace owner or admin to run the command")
 	}
 	return nil

@@ -128,6 +128,6 @@ func (t *entryTx) checkPriority(priority int) error {
 	return nil
 }
 
-func (t *entryTx) deniedError(why string) error {
+func (t *entryTx) deniedError(why string) *model.Error {
 	return model.Errorf(model.CodeDenied, "%s (you are %s, role %s)", why, t.env.Principal, t.env.Role)
 }

@@ -236,14 +236,14 @@ func (t placer) checkNode(node *model.Node, run *model.Run, volume *model.Volume
 	case problems&fit.NodeFull != 0:
 		return "waiting_for_node", fmt.Sprintf("node %s is at its run limit (%d)", node.Name, fit.MaxRuns)
 	case problems&fit.CPU != 0:
-		return "waiting_for_cpu", fmt.Sprintf("node %s has %s, but %s would need %s",
+		return "waiting_for_cpu", fmt.Sprintf("node %s has %s, but its %s would need a total of %s",
 			node.Name, words.Cores(f.CPUMilli), users, words.Cores(used.CPUMilli+adds.CPUMilli))
 	case problems&fit.Memory != 0:
 		has, sum := words.Sizes(f.MemoryMiB, used.MemoryMiB+adds.MemoryMiB)
-		return "waiting_for_memory", fmt.Sprintf("node %s has %s of memory, but %s would need %s", node.Name, has, users, sum)
+		return "waiting_for_memory", fmt.Sprintf("node %s has %s of memory, but its %s would need a total of %s", node.Name, has, users, sum)
 	case problems&fit.Storage != 0:
 		has, sum := words.Sizes(f.StorageMiB, used.StorageMiB+adds.StorageMiB)
-		return "waiting_for_storage", fmt.Sprintf("node %s has %s of storage, but volumes and %s would need %s", node.Name, has, users, sum)
+		return "waiting_for_storage", fmt.Sprintf("node %s has %s of storage, but its volumes and %s would need a total of %s", node.Name, has, users, sum)
 	}
 	return "", ""
 }

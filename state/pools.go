@@ -121,8 +121,8 @@ func checkGuaranteeInPools(in memdb.Reader, w *model.Workspace) error {
 		}
 	}
 	if n, total := w.GuaranteedMilli()/gpu.MilliPerDevice, countGPUs(in, own.Allows); n > 0 && others+n > total {
-		return model.InvalidField("guaranteed_gpus", "can't guarantee %d: this workspace's nodes have %s, with %d guaranteed to "+
-			"other workspaces. Use %d or fewer, or add a pool", n, words.Count(int(total), "GPU"), others, max(0, total-others))
+		return model.InvalidField("guaranteed_gpus", "can't guarantee that many GPUs (%d): this workspace's nodes have %s, with %d guaranteed to "+
+			"other workspaces. Use at most %d, or add a pool", n, words.Count(int(total), "GPU"), others, max(0, total-others))
 	}
 	return nil
 }

@@ -86,7 +86,7 @@ func (t placer) checkReclaim(ranks []Placement) (victims []*model.Run, reason, m
 			return nil, "waiting_for_gang", fmt.Sprintf("waiting for resources for %d ranks", run.Size)
 		}
 		if s.ForTurn != ranks[0].Suggestion.ForTurn {
-			return nil, refused, "can't preempt: the gang's ranks have conflicting reasons for preemption"
+			return nil, refused, "can't preempt: the gang's ranks would preempt other runs for different reasons"
 		}
 		if !run.Guaranteed {
 			added += run.Resources.GPUMilli()
@@ -172,9 +172,9 @@ func (t runRules) explainReclaim(victim, waiting *model.Run, forTurn bool) strin
 	const guarantee, requeued = "borrowed GPUs reclaimed for another workspace's guarantee; ", "will be requeued"
 	switch inst := instances.Get(t, "id", victim.Instance); {
 	case forTurn && victim.IsOwnSweepOf(waiting) && !victim.HasOvertaken(waiting):
-		return "preempted by the same user's " + instanceName(t, waiting) + "; " + requeued
+		return "preempted by " + instanceName(t, waiting) + " (same user); " + requeued
 	case forTurn:
-		return "preempted by a queued run that it overtook; " + requeued
+		return "preempted by a run that was ahead of it in the queue; " + requeued
 	case isRequeuedForGuarantee(inst):
 		return guarantee + requeued
 	case inst.Volume != "":

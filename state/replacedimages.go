@@ -58,7 +58,7 @@ func (t *entryTx) removeImageName(name *model.ImageName) error {
 		return nil
 	}
 	if !IsImageBackedUp(t, name) {
-		return model.Errorf(model.CodeConflict, "image %s is needed by a volume backup and hasn't been backed up yet", shown).
+		return model.Errorf(model.CodeConflict, "can't remove image %s until it's backed up: a volume backup depends on it", shown).
 			Advise("To check for overdue backups: `berth status`")
 	}
 	t.keepReplacedImage(name)

@@ -210,7 +210,7 @@ func (t calendarRules) setGPUs(r *model.Reservation, uuids []string) (usable int
 	}
 	if usable < r.GPUCount {
 		r.Problem = fmt.Sprintf(
-			"%d of %s unavailable, with no matching replacement free. For details, see berth admin device ls and berth admin node ls",
+			"%d of %s unavailable, and no matching replacement is free. For details, see berth admin device ls and berth admin node ls",
 			r.GPUCount-usable, words.Count(r.GPUCount, "GPU"))
 	}
 	return usable

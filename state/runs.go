@@ -130,7 +130,7 @@ func (t runRules) describeFirstWait(run *model.Run, denial *model.Error) message
 	if denial.Code != model.CodeConcurrency || run.Kind != model.KindInteractive || memdb.First(ownSweepOf(t, run)) == nil {
 		return denial.Text
 	}
-	return message.Plain("concurrency limit reached; waiting for the owner's array tasks to be preempted and requeued")
+	return message.Plain("concurrency limit reached; waiting for this user's array tasks to be preempted and requeued")
 }
 
 // waitsAfterDenial reports whether a new run that admission denies goes into the queue. Otherwise its start is refused. A

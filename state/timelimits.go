@@ -80,6 +80,6 @@ func maxDurationGap(w *model.Workspace, run *model.Run) string {
 	if run.Kind == model.KindExternal || !isActiveAndNotStopping(run) || model.CapTime(run.Spec.MaxDuration, w.Limits.MaxDuration) == run.Spec.MaxDuration {
 		return ""
 	}
-	return fmt.Sprintf("started before the %s max duration was set, so it won't apply until the next start. To stop a run now: berth stop NAME",
+	return fmt.Sprintf("started before the %s max duration was set, so the limit won't apply until the next start. To stop a run now: berth stop NAME",
 		words.Seconds(*w.Limits.MaxDuration))
 }

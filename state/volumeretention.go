@@ -22,7 +22,7 @@ func (t volumeRules) detach(inst *model.Instance) (fate string) {
 	}
 	if isGone(t, v) {
 		volumes.Delete(t, v)
-		return "was already lost with node " + nodeName(t, v.Node)
+		return "was already lost along with node " + nodeName(t, v.Node)
 	}
 	return t.release(v, inst)
 }

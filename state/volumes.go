@@ -253,7 +253,7 @@ func (t volumeRules) replace(old *model.Volume, run *model.Run) {
 	if removedNodes.Get(t, "id", old.Node) != nil {
 		message += "was lost with the node"
 	} else {
-		message += "will be kept as long as the job. Once the node is available, berth job results " + inst.Name + " will include its results"
+		message += "will be kept until the job is deleted. Once the node is available, berth job results " + inst.Name + " will include its results"
 		if old.Array == "" {
 			message += ", and you can open it with berth up NAME --volume " + old.ID
 		}
@@ -271,7 +271,7 @@ func (t volumeRules) keepWithJob(v *model.Volume) {
 	n := *v
 	n.Detached, n.AwaitsMember, n.Policy = true, false, model.PolicyWithJob
 	t.put(&n)
-	t.addDetachedEvent(&n, "will be kept as long as the job")
+	t.addDetachedEvent(&n, "will be kept until the job is deleted")
 }
 
 // attachDetached gives a new instance a detached volume of its workspace, or lets it start from a backup. The instance's owner

@@ -61,7 +61,7 @@ var placeWarnings = []struct {
 }{
 	{model.ReasonNodeDrained, findNodeDrain, "stop canceled: no longer affected by the node drain"},
 	{model.ReasonGPUDrained, findGPUDrain, "stop canceled: no longer affected by the GPU drain"},
-	{model.ReasonNodeUnreachable, findLeaseEnd, "stop canceled: paid time can be extended again"},
+	{model.ReasonNodeUnreachable, findLeaseEnd, "stop canceled: the run's prepaid time can be extended again"},
 }
 
 func findNodeDrain(in memdb.Reader, run *model.Run) model.Warning {
@@ -90,7 +90,7 @@ func findLeaseEnd(in memdb.Reader, run *model.Run) model.Warning {
 		return model.Warning{}
 	}
 	return model.Warning{EndsAt: m.Lease.PaidUntil,
-		Text: message.New("node %s is unreachable, so the run's paid time can't be extended%s", node.Name, describeGrace(stopGrace(run))).
+		Text: message.New("node %s is unreachable, so the time prepaid from the run's budget can't be extended%s", node.Name, describeGrace(stopGrace(run))).
 			Advise("The run will continue if the node comes back in time")}
 }
 

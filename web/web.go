@@ -37,10 +37,10 @@ func handler(files fs.FS) http.Handler {
 		content, err := fs.ReadFile(files, name)
 		switch {
 		case err != nil && name == "index.html":
-			http.Error(w, "This berthd was built without the web page: make build builds both.", http.StatusNotFound)
+			http.Error(w, "This berthd was built without the web UI. To include it, run: make build", http.StatusNotFound)
 			return
 		case err != nil:
-			http.Error(w, "There is no such file. Reload the page: berthd may have been upgraded.", http.StatusNotFound)
+			http.Error(w, "File not found. berthd may have been upgraded, so try reloading the page.", http.StatusNotFound)
 			return
 		}
 		setCacheHeaders(w.Header(), name)

@@ -22,8 +22,8 @@ func TestHandler(t *testing.T) {
 		{"/ui/instances/0192", "", 200, "page", "no-cache"}, // a screen that the browser opens directly
 		{"/ui/page-1.js", "", 200, "script", "public, max-age=31536000, immutable"},
 		{"/ui/page-1.js", "gzip, br", 200, "compressed", "public, max-age=31536000, immutable"},
-		{"/ui/page-0.js", "", 404, "There is no such file. Reload the page: berthd may have been upgraded.\n", ""},
-		{"/ui/../web.go", "", 404, "There is no such file. Reload the page: berthd may have been upgraded.\n", ""},
+		{"/ui/page-0.js", "", 404, "File not found. berthd may have been upgraded, so try reloading the page.\n", ""},
+		{"/ui/../web.go", "", 404, "File not found. berthd may have been upgraded, so try reloading the page.\n", ""},
 	} {
 		r := httptest.NewRequest(http.MethodGet, test.path, nil)
 		r.Header.Set("Accept-Encoding", test.encoding)
@@ -39,7 +39,7 @@ func TestHandler(t *testing.T) {
 func TestMissingUI(t *testing.T) {
 	w := httptest.NewRecorder()
 	handler(fstest.MapFS{}).ServeHTTP(w, httptest.NewRequest(http.MethodGet, "/ui/", nil))
-	if want := "This berthd was built without the web page: make build builds both.\n"; w.Code != 404 || w.Body.String() != want {
+	if want := "This berthd was built without the web UI. To include it, run: make build\n"; w.Code != 404 || w.Body.String() != want {
 		t.Errorf("%d %q", w.Code, w.Body)
 	}
 }

@@ -134,7 +134,7 @@ func setUntested(h *checkpoint.DeviceHealth, cause string) {
 // whileChecking is the fault of a device that runs can't use before the end of its test.
 var whileChecking = gpu.Fault{Reason: gpu.ReasonChecking,
 	Text: message.New("GPU health check in progress").
-		Advise("Runs can start once it finishes, usually within seconds unless it's a load test")}
+		Advise("Runs can start once the check finishes, usually within seconds (load tests take longer)")}
 
 // backoff is a delay that doubles with each use.
 type backoff struct {

@@ -67,7 +67,7 @@ func (m *Manager) excuseBlockedCopies(results map[string]gpu.HealthCheck) {
 	for uuid, r := range results {
 		others := slices.DeleteFunc(slices.Clone(r.FailedPeers), func(peer string) bool { return m.historyOf(gpuPair{uuid, peer}).IsBlocked })
 		if len(others) == 0 && len(r.FailedPeers) > 0 {
-			r.Failure, r.Note = "", joinNotes(r.Note, "GPU peer-to-peer copies fail on this node, so runs get "+gpu.NoDirectCopiesVariable+"=1")
+			r.Failure, r.Note = "", joinNotes(r.Note, "GPU peer-to-peer copies fail on this node, so runs default to "+gpu.NoDirectCopiesVariable+"=1")
 		}
 		r.FailedPeers = others
 		results[uuid] = r
@@ -156,7 +156,7 @@ func (m *Manager) setBlockedNotice(device string) {
 		if uuid == device {
 			notices = append(notices, gpu.Notice{Reason: gpu.ReasonDirectCopiesBlocked,
 				Text: message.New("GPU peer-to-peer copies fail on this node").
-					Advise("Runs get %s=1, but code that doesn't use NCCL may hang or corrupt data", gpu.NoDirectCopiesVariable).
+					Advise("Runs default to %s=1, but code that doesn't use NCCL may hang or corrupt data", gpu.NoDirectCopiesVariable).
 					Advise("Disable PCIe ACS or the IOMMU in the BIOS. To dismiss this permanently: `berth admin device clear %s`", uuid)})
 		}
 		m.updateHealth(uuid, func(h *checkpoint.DeviceHealth) { h.SetNotices(checkpoint.PeerNotices, notices...) })

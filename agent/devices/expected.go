@@ -51,7 +51,7 @@ var settings = []setting{{
 	property: property{name: "power_limit", tolerance: 0.02, confirmations: 2},
 	quantity: gpu.PowerLimit, reason: "power_limit_lowered", subject: "power limit",
 	format:     func(watts float64) string { return fmt.Sprintf("%.0f W", watts) },
-	advice:     "This slows the GPU down. Check the setting and the power supplies",
+	advice:     "This slows the GPU down. Check the power limit and the power supplies",
 	isIntended: isPowerLimitIntended,
 }, {
 	property: property{name: "ecc_mode", confirmations: 2},

@@ -51,7 +51,7 @@ func (r *repairer) stopOpeners(ctx context.Context, gpus []gpu.Info, order *gpu.
 		return gpu.RepairResult{Failure: err.Error()}
 	}
 	if i := slices.IndexFunc(units, func(unit string) bool { return !r.isStoppable(unit) }); i >= 0 {
-		return gpu.RepairResult{Failure: fmt.Sprintf("GPU is in use by %s, but stopping that would also stop %s. Remove the dependency",
+		return gpu.RepairResult{Failure: fmt.Sprintf("GPU is in use by %s, which can't be stopped without also stopping %s. Remove the systemd dependency",
 			strings.Join(services, ", "), units[i])}
 	}
 	if slices.ContainsFunc(units, func(unit string) bool { return !order.MayStop(unit) }) {

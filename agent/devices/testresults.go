@@ -81,7 +81,7 @@ func (t *tester) faultOf(device string, results map[string]gpu.HealthCheck) gpu.
 		f.Text = f.Advise("To check it again: `berth admin node check %s`", t.m.host.Name)
 	}
 	if slices.ContainsFunc(r.FailedPeers, func(peer string) bool { return slices.Contains(results[peer].FailedPeers, device) }) {
-		f.Text = f.Advise("To use the GPUs together with %s=1: `berth admin device clear %s`", gpu.NoDirectCopiesVariable, device)
+		f.Text = f.Advise("To allow multi-GPU runs anyway (with %s=1): `berth admin device clear %s`", gpu.NoDirectCopiesVariable, device)
 	} else if f.CanClear {
 		f.Text = f.Advise("If this is a false alarm, set health_check = false in [gpu], restart berthd, "+
 			"and run `berth admin device clear %s`", device)

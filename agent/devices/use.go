@@ -170,7 +170,7 @@ func (m *Manager) judgeUse(d *gpu.Info, index int, use deviceUse) (fault gpu.Fau
 		case use.foreign != "":
 			fault = gpu.Fault{Reason: gpu.ReasonHeldByOther,
 				Text: message.New("%s is using %s outside of berth", use.foreign, nameWithUUID(index, d.UUID)).
-					Advise("Stop the process, or add its name to [gpu] tolerate in the node's config")}
+					Advise("Stop the process, or add its name to gpu.tolerate in the node's berthd.toml")}
 		case !use.recordLeftMemory(h, load): // the device is free
 		case h.Foreign.Reason == reasonMemoryInUse: // the first message stays, because the node reports each new text
 			fault = h.Foreign

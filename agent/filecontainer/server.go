@@ -45,7 +45,7 @@ const idPrefix = "files-"
 
 // Errors for the users of a container that must end.
 var (
-	errClosed   = model.Errorf(model.CodeConflict, "volume was closed before the copy started").Advise("Try again")
+	errClosed   = model.Errorf(model.CodeConflict, "volume became unavailable before the copy started").Advise("Try again")
 	errMadeRoom = model.Errorf(model.CodeTooManyRequests, "too many concurrent file copies for stopped instances").Advise("Try again")
 )
 

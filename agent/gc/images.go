@@ -66,7 +66,7 @@ func (c *Collector) findNames(ctx context.Context, digests []string) (names []st
 	}
 	images, err := c.Runtime.Images(ctx)
 	if err != nil {
-		c.warn("failed to list withdrawn images; will retry", err)
+		c.warn("failed to list images for deletion; will retry", err)
 	}
 	for _, image := range images {
 		if slices.Contains(digests, image.Digest) {

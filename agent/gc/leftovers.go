@@ -72,14 +72,14 @@ func (c *Collector) clearStaleDeadlines(ctx context.Context) {
 func (c *Collector) removeStaleNotices() {
 	entries, err := os.ReadDir(c.NoticeDir)
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
-		c.warn("failed to list run notices", err)
+		c.warn("failed to list /run/berth directories for runs", err)
 	}
 	for _, entry := range entries {
 		if c.Runs.IsManaged(entry.Name()) {
 			continue
 		}
 		if err := os.RemoveAll(filepath.Join(c.NoticeDir, entry.Name())); err != nil {
-			c.warn("failed to remove run notice; will retry", err, "run", entry.Name())
+			c.warn("failed to remove run's /run/berth directory; will retry", err, "run", entry.Name())
 		}
 	}
 }

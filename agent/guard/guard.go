@@ -113,7 +113,7 @@ func (d *Deadline) Check() error {
 	case d.BootID == "":
 		return fmt.Errorf("%w: run %s: missing boot ID", ErrInvalid, d.Run)
 	case d.Kill <= 0 || d.Term < 0 || d.Term > d.Kill:
-		return fmt.Errorf("%w: run %s: kill time must be positive and term time between 0 and kill time (got term %d, kill %d)",
+		return fmt.Errorf("%w: run %s: SIGKILL time must be positive, and SIGTERM time must be between 0 and the SIGKILL time (got SIGTERM %d, SIGKILL %d)",
 			ErrInvalid, d.Run, d.Term, d.Kill)
 	case d.Pid < 0 || d.Pid == 1:
 		return fmt.Errorf("%w: run %s: PID %d can't belong to a container", ErrInvalid, d.Run, d.Pid)

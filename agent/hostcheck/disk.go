@@ -101,7 +101,7 @@ func (d *Disk) Run(ctx context.Context) {
 		if err != nil {
 			retry.Warn(d.cfg.Log, "failed to read free space on volume disk", err)
 		} else if before, now := d.update(space); before != now {
-			d.cfg.Log.Warn("volume disk space level changed", "free_mib", space.Free>>20, "accepts_runs", now == diskOK, "containers_frozen", now >= diskFull)
+			d.cfg.Log.Warn("free space on volume disk crossed a threshold", "free_mib", space.Free>>20, "accepts_runs", now == diskOK, "containers_frozen", now >= diskFull)
 			d.cfg.Changed()
 		}
 		d.freezeContainers(ctx)
@@ -164,7 +164,7 @@ func (d *Disk) Readiness() model.Readiness {
 	case diskLow:
 		return model.Readiness{Reason: model.ReasonDiskFull,
 			Text: message.New("volume disk has less than %s free", words.Size(3*mib)).
-				Advise("Free up disk space. Containers will be frozen below %s", words.Size(mib))}
+				Advise("Free up disk space. Containers will be frozen if free space drops below %s", words.Size(mib))}
 	case diskFull, diskExhausted:
 		return model.Readiness{Reason: model.ReasonDiskFull,
 			Text: message.New("volume disk is full; containers are frozen").

@@ -128,7 +128,7 @@ func (s *Shares) check(share model.Share) model.Share {
 			info.Type)
 	}
 	if info.OpenSockets != "" {
-		share.Note = strings.TrimPrefix(share.Note+"; containers can access some host sockets and named pipes in it because "+info.OpenSockets, "; ")
+		share.Note = strings.TrimPrefix(share.Note+"; containers can access some host sockets and named pipes in this share because "+info.OpenSockets, "; ")
 	}
 	share.SizeMiB = info.Total >> 20
 	step := max(1, share.SizeMiB/shareSteps)

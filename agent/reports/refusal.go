@@ -58,7 +58,7 @@ func replaceRefused(report model.Report) []model.Report {
 	if parts := divide(report); len(parts) > 1 {
 		return parts
 	}
-	const refused = "details unavailable (rejected by the cluster). See the node's berthd log"
+	const refused = "details unavailable because the cluster rejected the node's report. See the node's berthd log"
 	var plain model.Report
 	for _, r := range report.Runs {
 		plain.Runs = append(plain.Runs, model.RunReport{Run: r.Run, Epoch: r.Epoch, Phase: r.Phase, Reason: r.Reason, Message: refused,

@@ -70,7 +70,7 @@ func (s *Store) Get(ctx context.Context, request jobmetrics.Request, dirs map[st
 			summary = saved
 			s.Forget(run)
 		} else if !errors.Is(err, fs.ErrNotExist) {
-			summary.Problem = "node can't read its saved metrics, but the file is still in the job's results"
+			summary.Problem = "node can't read the run's saved metrics, but the original metrics file is still in the job's results"
 		}
 		if summary.Run = run; !summary.IsEmpty() {
 			found = append(found, summary)
@@ -168,7 +168,7 @@ func explain(dir, name string, openErr error) string {
 	case err != nil:
 		return ""
 	case info.Mode()&fs.ModeSymlink != 0:
-		return name + " is a symlink, but not a relative link to a file in $BERTH_RESULTS. Write metrics to a regular file"
+		return name + " is a symlink that's absolute or doesn't point to a file in $BERTH_RESULTS. Write metrics to a regular file"
 	case !info.Mode().IsRegular():
 		return name + " isn't a regular file. Write metrics to a file, not a directory or pipe"
 	case errors.Is(openErr, fs.ErrNotExist): // the job has just created the file

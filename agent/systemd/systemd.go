@@ -38,7 +38,7 @@ func (Systemctl) WithDependents(ctx context.Context, units []string) ([]string, 
 			return nil, err
 		}
 		if slices.Contains(strings.Fields(flags), "yes") {
-			return nil, fmt.Errorf("%s has to be stopped, but systemctl wouldn't be able to restart it. Stop it manually", all[i])
+			return nil, fmt.Errorf("can't stop %s automatically because systemctl wouldn't be able to restart it. Stop it manually", all[i])
 		}
 		dependents, err := run(ctx, "show", "--value", "--property=RequiredBy,RequisiteOf,BoundBy,ConsistsOf,PropagatesStopTo", "--", all[i])
 		if err != nil {

@@ -21,7 +21,7 @@ func (g *Gate) limitConnections(r *http.Request) error {
 		return nil
 	}
 	return model.Errorf(model.CodeTooManyRequests,
-		"connection limit reached for user %s or this server", caller.User).Advise("Close some connections, or use another server")
+		"too many connections from user %s, or to this server overall", caller.User).Advise("Close some connections, or use another server")
 }
 
 // limitNames returns the names under which the limiters count a caller. Usually the only name is the user. A caller who

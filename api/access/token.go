@@ -57,8 +57,8 @@ func (g *Gate) callerOfClaims(ctx context.Context, claims TokenClaims) (Principa
 	}
 	if claims.Workspace != w.ID && w.SlugUnconfirmed {
 		return Principal{}, model.Errorf(model.CodeDenied,
-			"this token is for workspace %s, but a cluster admin hasn't confirmed that the slug belongs to your team", w.Slug).
-			Advise("Ask a cluster admin to check its owners, then change the slug or confirm it: "+
+			"this token is for workspace %s, but a cluster admin hasn't confirmed that this workspace belongs to your team", w.Slug).
+			Advise("Ask a cluster admin to check who owns the workspace, then change or confirm its slug: "+
 				"`berth workspace set %s --confirm-slug`", w.Slug)
 	}
 	p.Workspace = w.ID

@@ -55,7 +55,7 @@ func TestBrokenOff(t *testing.T) {
 	defer s.Close()
 	for workspaceName, want := range map[string]*model.Error{
 		"told": {Code: model.CodeNotFound, Text: message.New("the disk is gone — for good")},
-		"cut":  {Code: model.CodeUnavailable, Text: message.New("lost connection")},
+		"cut":  {Code: model.CodeUnavailable, Text: message.New("was interrupted")},
 	} {
 		c, err := New(Options{Addr: s.URL, Workspace: workspaceName})
 		if err != nil {

@@ -45,7 +45,7 @@ func (c *Client) connectionError(ctx context.Context, err error) error {
 	case errors.Is(err, errAuthorityChanged):
 		return model.Errorf(model.CodeUnauthorized,
 			"unexpected certificate from %s: %v", c.options.displayAddress(), err).
-			Advise("Nothing was sent. If the cluster was reinstalled or has a new certificate, use the login " +
+			Advise("No credentials or data were sent. If the cluster was reinstalled or has a new certificate, use the login " +
 				"command that '`berth status`' prints on a server. Otherwise, someone may be intercepting the connection")
 	case errors.As(err, &unverified) && isOutsideValidity(unverified.Err):
 		return model.Errorf(model.CodeUnauthorized,
@@ -55,7 +55,7 @@ func (c *Client) connectionError(ctx context.Context, err error) error {
 	case errors.As(err, &unverified) && errors.As(unverified.Err, new(x509.HostnameError)):
 		return model.Errorf(model.CodeUnauthorized,
 			"can't verify the certificate for %s: %v", c.options.displayAddress(), unverified.Err).
-			Advise("Use a hostname that's on the certificate. '`berth status`' on a server prints the right login command")
+			Advise("Use a hostname that's on the certificate. For the correct login command, run '`berth status`' on a server")
 	case errors.As(err, &unverified):
 		return model.Errorf(model.CodeUnauthorized,
 			"can't verify the certificate for %s: %v", c.options.displayAddress(), unverified.Err).

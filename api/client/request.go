@@ -221,5 +221,5 @@ func (c *Client) interruptedError(ctx context.Context, err error) error {
 	case ctx.Err() != nil:
 		return ctx.Err()
 	}
-	return model.Errorf(model.CodeUnavailable, "lost connection to berthd at %s: %v", c.options.displayAddress(), err)
+	return model.Errorf(model.CodeUnavailable, "request to berthd at %s was interrupted: %v", c.options.displayAddress(), err)
 }

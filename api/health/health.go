@@ -39,7 +39,7 @@ func Check(ctx context.Context, v *api.View, server api.ClusterStatus) []model.S
 	var all, ofServers findings
 	if server.Leader == "" {
 		all.add(aboutCluster(model.SeverityError, codeNoLeader, ""),
-			message.New("changes have been blocked for %s: %s", words.Duration(server.Age), server.LeaderProblem))
+			message.New("the cluster has been read-only for %s: %s", words.Duration(server.Age), server.LeaderProblem))
 	}
 	if v.Cluster().KillSwitch {
 		about := aboutCluster(model.SeverityWarning, "kill_switch", "berth admin cluster kill-switch off")

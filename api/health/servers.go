@@ -45,7 +45,7 @@ func (f *findings) checkServers(ctx context.Context, v *api.View) {
 		f.add(aboutCluster(model.SeverityError, "no_spare_voter", serversCommand),
 			message.New("only %d of %d voting servers are healthy; if one more fails, the cluster loses quorum",
 				healthy, voters).
-				Advise("Bring the unhealthy servers back first"))
+				Advise("Bring the unhealthy servers back online before restarting any others"))
 	}
 }
 
@@ -92,7 +92,7 @@ func (f *findings) mergeSnapshotWarnings(servers int) {
 	case off+unsafe >= servers:
 		f.add(aboutCluster(model.SeverityInfo, model.WarningSnapshotsUnsafe, ""),
 			message.New("snapshots are only stored alongside the servers' data").
-				Advise("They won't survive losing all servers. On one server, point "+
+				Advise("If all servers are lost, the snapshots are too. On one server, point "+
 					"snapshots.dir at a network mount, and keep a copy of secret.key"))
 	}
 }

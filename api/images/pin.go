@@ -246,6 +246,6 @@ func CheckKept(v *api.View, inst *model.Instance) error {
 	if job.EndedAt.IsZero() || current == "" || isAvailable(v, scopes, &inst.Spec) || v.WithdrawnImage(inst.Spec.ImageDigest) != nil {
 		return nil
 	}
-	return model.Errorf(model.CodeConflict, "can't start %s: its version of image %s was replaced and deleted", inst.Name, inst.Spec.Image).
+	return model.Errorf(model.CodeConflict, "can't start %s: the version of image %s that it uses was replaced and no longer exists", inst.Name, inst.Spec.Image).
 		Advise("To use the current version: `%s`", inst.UpdateCommand())
 }

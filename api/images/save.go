@@ -170,7 +170,7 @@ func describeOmissions(saved *model.SavedImage, dataDir string) string {
 		notes = append(notes, "skipped files that may contain credentials: "+listPaths("/", saved.Logins))
 	}
 	if len(saved.Secrets) > 0 {
-		notes = append(notes, "you can use the image, but can't publish it: found "+api.DescribeFindings(saved.Secrets))
+		notes = append(notes, "you can use the image, but can't publish it because it contains "+api.DescribeFindings(saved.Secrets))
 	}
 	return words.Sanitize(strings.Join(notes, "; "))
 }

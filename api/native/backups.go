@@ -54,7 +54,7 @@ func registerBackups(r *api.Router) {
 	api.AddObject(r, "GET /backups/{id}", "get-backup", "Get a backup", getBackup)
 	api.AddRoute(r, "DELETE /backups/{id}", "delete-backup", "Delete a backup", removeBackup)
 	api.AddObject(r, "POST /backups/{id}/show", "show-backup",
-		"Open a backup as a read-only volume for one day. Once it's restored, pass the volume's ID to the file endpoints", api.WithTarget(showBackup))
+		"Open a backup as a read-only volume for one day. Once the volume is ready, pass its ID to the file endpoints", api.WithTarget(showBackup))
 	api.AddObject(r, "POST /instances/{id}/restore", "restore-volume",
 		"Restore an instance from a backup on its next start. The current volume is detached and kept", restoreVolume)
 }

@@ -43,7 +43,7 @@ func getCard(_ context.Context, v *api.View, in *deviceInput) (*gpu.Card, error)
 	d, err := in.Find(v)
 	if err != nil && model.ErrorOf(err).Code == model.CodeNotFound {
 		return nil, model.Errorf(model.CodeNotFound, "no history found for GPU %.80q", in.Ref).
-			Advise("To list cards: `berth admin device cards`")
+			Advise("To list all current and former GPUs: `berth admin device cards`")
 	} else if err != nil {
 		return nil, err
 	}
@@ -51,6 +51,6 @@ func getCard(_ context.Context, v *api.View, in *deviceInput) (*gpu.Card, error)
 		return card, nil
 	}
 	node := v.Node(d.Node).Name
-	return nil, model.Errorf(model.CodeNotFound, "%s has no history because it hasn't been accepted yet", d.NameOn(node)).
+	return nil, model.Errorf(model.CodeNotFound, "%s has no history because a cluster admin hasn't accepted the new hardware yet", d.NameOn(node)).
 		Advise("To see pending hardware: `berth admin node get %s`", node)
 }

@@ -177,7 +177,7 @@ func summarizePlacements(answers []model.Placement, count int) *model.Placements
 	case out.Fits:
 		out.Placement = model.Placement{Fits: true, Message: fmt.Sprintf("all %d fit now", count), Price: sumPrices(answers)}
 	case out.Fitted > 0:
-		out.Message = fmt.Sprintf("%d of %d fit now. Next run: %s", out.Fitted, count, out.Message)
+		out.Message = fmt.Sprintf("%d of %d fit now. The next one doesn't: %s", out.Fitted, count, out.Message)
 	}
 	return out
 }

@@ -27,7 +27,7 @@ type listEventsInput struct {
 }
 
 type streamEventsInput struct {
-	After       string `query:"after" doc:"event ID to resume after, or now for new events only; by default, all stored events are sent first"`
+	After       string `query:"after" doc:"event ID to resume after, or 'now' for new events only; by default, all stored events are sent first"`
 	LastEventID string `header:"Last-Event-ID" doc:"event ID to resume after; sent by browsers when they reconnect"`
 	Object      string `query:"object" doc:"filter by object ID"`
 }
@@ -117,7 +117,7 @@ func streamEvents(ctx context.Context, v *api.View, in *streamEventsInput) (*hum
 	}}, nil
 }
 
-const gapMessage = "some events may be missing: only the latest 10,000 are kept. For the full history, see history.events_dir on a server"
+const gapMessage = "some events may be missing: only the latest 10,000 are kept. The full history is in the history.events_dir directory on each server"
 
 // sendEvents sends events until ctx ends or a write fails.
 func sendEvents(ctx context.Context, v *api.View, s *eventStream, after, object string) error {

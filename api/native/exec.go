@@ -26,7 +26,7 @@ type ContainerTarget struct {
 
 type execInput struct {
 	ContainerTarget
-	Terminal int `query:"terminal" minimum:"0" maximum:"4" doc:"persistent terminal number; with 0, the process is terminated on disconnect"`
+	Terminal int `query:"terminal" minimum:"0" maximum:"4" doc:"number of the persistent terminal to attach to, or 0 to terminate the process on disconnect"`
 }
 
 type forwardInput struct {

@@ -26,7 +26,7 @@ type filesInput struct {
 
 const (
 	filesPath = "/instances/{id}/files"
-	filesOf   = "Also works for stopped instances and detached volume IDs"
+	filesOf   = "Also accepts a stopped instance or the ID of a detached volume"
 )
 
 func registerFiles(r *api.Router) {

@@ -57,7 +57,7 @@ func findOwnVolumes(v *api.View, ref, workspaceRef string) ([]*model.Volume, *mo
 	}
 	if w := v.VisibleWorkspace(workspaceRef); inst == nil && w != nil {
 		if others := v.VolumesNamed(w.ID, ref, model.CanonicalID(ref)); len(others) > 0 && v.CheckOwner(others[0]) == nil {
-			err = model.Errorf(model.CodeNotFound, "instance or job %q not found among yours, but user %s has one with that name (possibly deleted)", ref, others[0].Owner).
+			err = model.Errorf(model.CodeNotFound, "you don't have an instance or job named %q, but user %s does (it may have been deleted)", ref, others[0].Owner).
 				Advise("Include the owner: `berth volume backups %s`", model.ShellWord(model.OwnedRef(others[0].Owner, others[0].Name)))
 		}
 	}

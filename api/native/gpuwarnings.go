@@ -98,7 +98,7 @@ func warnAboutEvictions(v *api.View, to *model.Overview) {
 		return
 	}
 	about := model.StatusWarning{Severity: model.SeverityWarning, Code: "evictions_wait", Kind: "cluster", More: "berth admin device ls"}
-	warn(to, about, message.New("%s waiting to be evicted from faulty GPUs (next at %s): %s",
+	warn(to, about, message.New("%s waiting to be evicted from faulty GPUs (next eviction at %s): %s",
 		words.Count(plan.Waiting, "run"), words.Time(plan.Next), state.EvictionLimitMessage).
 		Advise("If the GPUs are healthy, check the driver. To list GPUs: `%s`", about.More))
 }

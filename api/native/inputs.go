@@ -110,5 +110,5 @@ func addResults(ctx context.Context, v *api.View, bundle *archive.Bundle, folder
 func explainMissingInput(v *api.View, run *model.Run, job *model.Instance, err error) error {
 	cause, name := model.ErrorOf(err), v.Instance(cmp.Or(run.Array, run.Instance)).Name
 	return model.Errorf(cause.Code, "can't read results from %s: %s", job.Name, cause.Message).
-		Advise("Once `berth job results %s` works, run `berth start %s` (or drop the inputs with `berth set %s --after none`)", job.Name, name, name)
+		Advise("Once `berth job results %s` works, run `berth start %s` (or remove the dependencies with `berth set %s --after none`)", job.Name, name, name)
 }

@@ -19,7 +19,7 @@ type updateInstanceInput struct {
 
 func registerInstanceUpdate(r *api.Router) {
 	api.AddObject(r, "PATCH /instances/{id}", "update-instance", "Update an instance, or all ranks in its gang. "+
-		"All changes apply to a pending run. For an active run, next_start lists those that take effect on the next start", updateInstance, api.Conditional)
+		"If the run is pending, all changes apply immediately. If it's active, next_start lists the changes that take effect on the next start", updateInstance, api.Conditional)
 }
 
 func updateInstance(ctx context.Context, v *api.View, in *updateInstanceInput) (*model.Instance, error) {

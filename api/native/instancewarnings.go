@@ -1,7 +1,6 @@
 package native
 
 import (
-	"fmt"
 	"slices"
 
 	"berth/api"
@@ -16,7 +15,7 @@ func instanceWarnings(v *api.View, inst *model.Instance) []model.Warning {
 	var all []model.Warning
 	if inst.Warning != nil {
 		all = append(all, *inst.Warning)
-		all[0].Fix.Command = fmt.Sprintf("berth keep %s --for 4h", inst.Name)
+		all[0].Fix.Command = inst.Warning.Command
 	}
 	if run := v.Run(inst.Run); run != nil {
 		all = append(all, runWarnings(v, run)...)

@@ -19,7 +19,7 @@ import (
 type metricsInput struct {
 	InstanceTarget
 	api.Paging
-	Curve string `query:"curve" maxLength:"256" doc:"metric to return curves for, or * for all curves and files (not supported for arrays)"`
+	Curve string `query:"curve" maxLength:"256" doc:"metric whose history to return, or * for all metric histories and files (* isn't supported for arrays)"`
 }
 
 func registerJobMetrics(r *api.Router) {

@@ -31,7 +31,7 @@ func registerKeys(r *api.Router) {
 	api.AddObject(r, "POST /keys/{id}/rotate", "rotate-key", "Rotate an API key's secret. The old secret stops working immediately", rotateKey, api.Conditional)
 	api.AddRoute(r, "DELETE /keys/{id}", "revoke-key",
 		"Revoke an API key and all API keys, SSH keys and join tokens issued with it. "+
-			"The key that authenticates this request is revoked only if it's the one in the path", revokeKey, api.Conditional)
+			"The key you use for this request stays valid unless you specify it in the path", revokeKey, api.Conditional)
 }
 
 func createKey(ctx context.Context, v *api.View, in *createKeyInput) (*model.IssuedKey, error) {

@@ -60,7 +60,7 @@ func registerNodeActions(r *api.Router) {
 		onNode(func(node string) state.Command { return &state.FenceNode{Node: node} }), api.Conditional)
 	api.AddRoute(r, "POST /nodes/{id}/restore", "restore-node",
 		"Declare an unreachable or removed node lost. Fences the node and restores its instances from backups", restoreNode)
-	api.AddObject(r, "POST /nodes/{id}/reset-key", "reset-node-key", "Revoke a node's key so that it can rejoin as the same node with a new one",
+	api.AddObject(r, "POST /nodes/{id}/reset-key", "reset-node-key", "Revoke a node's key so that the node can rejoin with a new key and keep its identity",
 		onNode(func(node string) state.Command { return &state.ResetNodeKey{Node: node} }), api.Conditional)
 	api.AddObject(r, "POST /nodes/{id}/role", "set-node-role",
 		"Promote a worker to server, or demote a server to worker. next_role is set until the change completes", setNodeRole, api.Conditional)

@@ -38,7 +38,7 @@ type updateReservationInput struct {
 func registerReservations(r *api.Router) {
 	api.AddRoute(r, "GET /reservations", "list-reservations", "List current and upcoming reservations, oldest first", listReservations)
 	api.AddObject(r, "POST /reservations", "create-reservation",
-		"Reserve GPUs for a user or workspace. Blocking runs are warned, then stopped when the reservation starts",
+		"Reserve GPUs for a user or workspace. Runs that block the reservation get a warning and are stopped when it starts",
 		createReservation, api.ReturnCreated)
 	api.AddObject(r, "GET /reservations/{id}", "get-reservation", "Get a reservation and the runs blocking it", api.WithTarget(getReservation))
 	api.AddObject(r, "PATCH /reservations/{id}", "update-reservation",

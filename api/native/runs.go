@@ -19,7 +19,7 @@ type listRunsInput struct {
 	Phase    string `query:"phase" enum:"pending,assigned,pulling,starting,running,stopping,succeeded,failed,stopped,lost" doc:"filter by phase"`
 	Node     string `query:"node" doc:"node ID or name"`
 	Kind     string `query:"kind" enum:"interactive,job,external" doc:"filter by kind"`
-	Latest   bool   `query:"latest" doc:"only each existing instance's latest run, plus external runs"`
+	Latest   bool   `query:"latest" doc:"only the latest run of each existing instance, plus runs reported by external systems"`
 }
 
 type instanceRunsInput struct {

@@ -117,7 +117,7 @@ func warnAboutWorkspace(v *api.View, s *model.Overview, w *model.Workspace) {
 		refused := about
 		refused.Code, refused.More = "costs_refused", "berth events"
 		warn(s, refused,
-			message.New("workspace %s: rejected %s from external runs today as too high", w.Slug, words.Count(n, "cost report")).
+			message.New("workspace %s: rejected %s from external runs today because the cost was too high", w.Slug, words.Count(n, "cost report")).
 				Advise("To see the sender: `%s`", refused.More))
 	}
 	warnAboutExpiry(v, s, w)

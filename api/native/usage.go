@@ -20,7 +20,7 @@ type DateRange struct {
 type usageInput struct {
 	DateRange
 	api.ReadOptions
-	By []string `query:"by" enum:"workspace,user,project,day,hour,gpu_type,model" doc:"fields to group by; omit for a single total. Grouping by hour includes only runs that are still in the history"`
+	By []string `query:"by" enum:"workspace,user,project,day,hour,gpu_type,model" doc:"fields to group by; omit for a single total. Hourly totals leave out runs that have been pruned from the run history"`
 }
 
 type scopeInput struct {

@@ -58,7 +58,7 @@ func registerVolumes(r *api.Router) {
 	api.AddObject(r, "POST /volumes/{id}/keep", "keep-volume",
 		"Postpone the automatic deletion of a detached volume", api.WithTarget(keepVolume), api.Conditional)
 	api.AddObject(r, "POST /volumes/{id}/move", "move-volume",
-		"Start moving an unused volume to another node. The volume reports progress until the move finishes", moveVolume, api.Conditional)
+		"Start moving an unused volume to another node. Poll the volume to track progress", moveVolume, api.Conditional)
 	api.AddRoute(r, "DELETE /volumes/{id}", "delete-volume",
 		"Delete a detached volume. Its backups and ID are kept for up to 7 days", removeVolume, api.Conditional)
 }

@@ -22,7 +22,7 @@ const maxWait = 10 * time.Minute
 
 func registerWait(r *api.Router) {
 	api.AddObject(r, "GET /instances/{id}/wait", "wait-for-instance", "Wait until an instance is running, stopped or deleted", api.WithTarget(waitForInstance))
-	api.AddObject(r, "GET /nodes/{id}/wait", "wait-for-node", "Wait until a draining node is empty or its runs change", waitForNode)
+	api.AddObject(r, "GET /nodes/{id}/wait", "wait-for-node", "Wait until a node finishes draining or its list of runs changes", waitForNode)
 }
 
 // limitWait returns the context of a long poll, which ends after a timeout such as 60s.

@@ -47,7 +47,7 @@ func TestGPUFaultIsShown(t *testing.T) {
 	check("was lost at ")
 	check("UTC. To move to another GPU: berth restart nb")
 	canMove = false
-	check("won't be moved because it doesn't fit")
+	check("won't be moved because no other GPU")
 	r.Report(model.Report{Health: []model.DeviceHealth{{Device: gpuUUID, Health: gpu.Healthy}}})
 	check("running")
 }

@@ -175,7 +175,7 @@ func TestChangeAfterAPriority(t *testing.T) {
 	r.As(model.RoleSystem, "leader", &state.PlaceRuns{Placements: []state.Placement{{Run: id, Revision: 1,
 		Suggestion: state.Suggestion{Node: nodeID, Devices: []model.DeviceAllocation{{UUID: gpuUUID, Milli: 1000}}}}}})
 	a := r.requestAs(anna, "PATCH", "instances/nb", `{"priority":0,"max_duration_seconds":0}`)
-	if run := r.View().Run(id); run.Spec.MaxDuration != 3600 || !strings.Contains(a.Header.Get(model.NoticeHeader), "its priority only covers") {
+	if run := r.View().Run(id); run.Spec.MaxDuration != 3600 || !strings.Contains(a.Header.Get(model.NoticeHeader), "because of its priority") {
 		t.Errorf("the run has %d s; notice %q", run.Spec.MaxDuration, a.Header.Get(model.NoticeHeader))
 	}
 	r.requestAs(eve, "POST", "instances/passed/stop", "")
@@ -382,7 +382,7 @@ func TestTransferLeavesRoom(t *testing.T) {
 		r.request("POST", "workspaces/default/members", `{"user":"`+user+`"}`)
 		last = refusalFor(user)
 	}
-	wantProblem(t, last, 409, model.CodeConflict, "the workspace has too many")
+	wantProblem(t, last, 409, model.CodeConflict, "while the workspace has")
 	r.create(eve, "own", command)
 }
 

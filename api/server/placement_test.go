@@ -36,7 +36,7 @@ func TestExplainAndDryRun(t *testing.T) {
 	for body, want := range map[string]model.Placements{
 		`{"template":"demo","count":2}`: {Placement: model.Placement{Fits: true, Message: "all 2 fit now"}, Count: 2, Fitted: 2, Places: []model.Place{place, place}},
 		`{"template":"demo","count":3}`: {Placement: model.Placement{Reason: "waiting_for_gpu",
-			Message: "2 of 3 fit now. Next run: host1 has no free GPU", Expected: &model.ExpectedPlace{Place: place}},
+			Message: "2 of 3 fit now. The next one doesn't: host1 has no free GPU", Expected: &model.ExpectedPlace{Place: place}},
 			Count: 3, Fitted: 2, Places: []model.Place{place, place}},
 		`{"template":"demo","excluded_nodes":["host1"]}`: {Placement: model.Placement{Reason: "waiting_for_gpu",
 			Message: "host1 has no free GPU", Expected: &model.ExpectedPlace{Place: place}}, Count: 1, Places: []model.Place{}},

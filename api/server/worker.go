@@ -35,7 +35,7 @@ func (a *API) serveWorker() {
 		}
 		writeJSON(w, openapi.ForClients(a.WorkerStatus()))
 	})
-	own := withWorkspacePrefix(a.withRequest(mux, "a worker's control socket only serves berth status. "+
+	own := withWorkspacePrefix(a.withRequest(mux, "a worker's control socket only supports the 'berth status' command. "+
 		"Set BERTH_TOKEN to have requests forwarded to a server, or run the command on a server"))
 	servers := a.proxyToServer()
 	a.handler = a.withProxy(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {

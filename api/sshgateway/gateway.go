@@ -158,7 +158,7 @@ func (g *Gateway) serverConfig(ctx context.Context) *ssh.ServerConfig {
 // so that the client doesn't repeat keyboard-interactive.
 func explainRefusal(_ ssh.ConnMetadata, show ssh.KeyboardInteractiveChallenge) (*ssh.Permissions, error) {
 	const advice = "Your SSH key isn't registered with berth, has expired, or isn't allowed from this address. " +
-		"To add it, run this where you're logged in to berth: berth ssh-key add FILE.pub"
+		"To add it, run this on a machine where you're logged in to berth: berth ssh-key add FILE.pub"
 	if _, err := show("", advice, nil, nil); err != nil {
 		return nil, err
 	}

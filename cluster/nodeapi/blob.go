@@ -115,7 +115,7 @@ func (s *Server) readFrom(ctx context.Context, sources []blobSource, blob oci.Bl
 	if mayComeLater {
 		return oci.BlobPart{}, nil
 	}
-	return oci.BlobPart{}, model.Errorf(model.CodeNotFound, "no other node can serve a blob of image %.80q", blob.Image)
+	return oci.BlobPart{}, model.Errorf(model.CodeNotFound, "no other node has the requested blob for image %.80q", blob.Image)
 }
 
 // isUsableWithoutRegistry reports whether a node may use an image without the permission of a registry: because the

@@ -112,7 +112,7 @@ func withOwnRunDir(c config.Config) (config.Config, error) {
 	case os.SameFile(ownerInfo, info):
 		c.DataDir = owner // processes and the bridge are marked with this spelling of the path
 	case recorded == "":
-		return c, message.Errorf("berthd has never used data directory %s, and %s belongs to the berthd that uses %s", c.DataDir, c.RunDir, owner).
+		return c, message.Errorf("berthd has never used data directory %s, and runtime directory %s belongs to another berthd (data directory %s)", c.DataDir, c.RunDir, owner).
 			Advise("Use --data-dir to choose the right data directory")
 	default: // another berthd has taken over the run directory
 		c.RunDir = filepath.Join(c.DataDir, "unused-run-dir") // a placeholder, so that the other berthd's files stay

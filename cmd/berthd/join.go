@@ -64,7 +64,7 @@ even if the token was already used or has expired.`,
 		}
 		fmt.Fprintf(cmd.OutOrStdout(), "Joined cluster %s as a %s\n", joined.Cluster, joined.Role)
 		if joined.Role == trust.Worker {
-			fmt.Fprintln(cmd.OutOrStdout(), "This node won't get runs until you accept its hardware\nFor the command, run berth status on a server")
+			fmt.Fprintln(cmd.OutOrStdout(), "This node won't get runs until you accept its hardware\nTo see how, run berth status on a server")
 		}
 		if joined.MovedTo != "" {
 			fmt.Fprintf(cmd.OutOrStdout(), "Moved the old cluster's data to %s (safe to delete)\n", joined.MovedTo)
@@ -115,8 +115,8 @@ func reportJoined(cmd *cobra.Command, c config.Config, token string) (isInCluste
 			Advise("To change its role, run `berth admin node set %s --role %s` on a server", cmp.Or(joined.Node, nodeName(c)), parsed.Role)
 	}
 	if joined.Unconfirmed != nil {
-		fmt.Fprintf(cmd.OutOrStdout(), "Already joined this token's cluster as a %s; nothing to do\n", joined.Role)
-		fmt.Fprintf(cmd.ErrOrStderr(), "warning: couldn't confirm that with %s: %v\n", cmd.Flags().Arg(0), joined.Unconfirmed)
+		fmt.Fprintf(cmd.OutOrStdout(), "Already joined the cluster as a %s; nothing to do\n", joined.Role)
+		fmt.Fprintf(cmd.ErrOrStderr(), "warning: couldn't confirm cluster membership with %s: %v\n", cmd.Flags().Arg(0), joined.Unconfirmed)
 		return true, nil
 	}
 	fmt.Fprintf(cmd.OutOrStdout(), "Already joined cluster %s as %s %s; nothing to do\n", joined.Cluster, joined.Role, joined.Node)
@@ -211,7 +211,7 @@ func checkOwnClusterEmpty(ctx context.Context, c config.Config, log *slog.Logger
 			err = message.Errorf("this node's current cluster has %s, which would be lost", contents).Advise("Delete them first")
 		}
 	case <-ctx.Done():
-		err = message.Errorf("can't start this node's current cluster (it may have other servers)").Advise("Use a different data directory")
+		err = message.Errorf("can't check whether this node's current cluster is empty: timed out starting it (it may have other servers)").Advise("Use a different data directory")
 	}
 	cancel()
 	return cmp.Or(<-ended, err)

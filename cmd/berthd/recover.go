@@ -97,7 +97,7 @@ func describeRecovery(r *cluster.Recovery, dir string) []string {
 		"If you continue, this becomes the only server, and:",
 		fmt.Sprintf("  - all changes after index %d are lost, even if they were acknowledged", r.Index),
 		"  - the latest log entries are applied, even if they were never acknowledged",
-		"  - the other servers can't use their data; run berthd rejoin on each one to add it back",
-		"  - containers keep running; those that belong to lost runs are quarantined",
+		"  - the other servers' cluster state becomes invalid; run berthd rejoin on each one to add it back",
+		"  - containers keep running; any that aren't in the recovered state are quarantined",
 	)
 }

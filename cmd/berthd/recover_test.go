@@ -90,7 +90,7 @@ func TestRecover(t *testing.T) {
 	}{
 		{"", nil, 1, "aborted; nothing was changed"},
 		{"n\n", nil, 1, "aborted; nothing was changed"},
-		{"y\n", nil, 0, "the other servers can't use their data"},
+		{"y\n", nil, 0, "cluster state becomes invalid"},
 		{"", []string{"--yes"}, 1, "nothing to recover"},
 	} {
 		code, out := runRecover(t, step.stdin, dir, step.args...)

@@ -50,7 +50,7 @@ afterward.`,
 	yes := f.BoolP("yes", "y", false, "skip the confirmation prompt")
 	f.StringVar(&o.Snapshot, "snapshot", "", "snapshot `ID` (default: the latest)")
 	f.BoolVar(&o.TakeOver, "take-over", false, "take ownership of the bucket (the previous owner stops backing up)")
-	f.BoolVar(&o.TrustBackups, "trust-backups", false, "let servers mount backups from lost workers (unsafe after a breach)")
+	f.BoolVar(&o.TrustBackups, "trust-backups", false, "allow servers to mount volumes backed up from workers (unsafe after a breach)")
 	f.DurationVar(&o.Wait, "wait", recovery.DefaultWait, "how long to wait for the other nodes to connect")
 	return withConfig(cmd, func(cmd *cobra.Command, c config.Config) (err error) {
 		if *keyFile == "" {

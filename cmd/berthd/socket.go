@@ -81,7 +81,7 @@ func makeSocketDir(dir string) error {
 // warnClosedDir logs a warning if users can't reach the sockets in a directory.
 func warnClosedDir(dir string, log *slog.Logger) {
 	if info, err := os.Stat(dir); err == nil && info.Mode().Perm()&0o001 == 0 {
-		log.Warn("socket directory is restricted to root and its group, so local API key users can't connect",
+		log.Warn("socket directory is restricted to root and its group, so other local users can't connect with an API key",
 			"mode", info.Mode().Perm(), "fix", "chmod 0711 "+dir)
 	}
 }

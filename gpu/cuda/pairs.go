@@ -44,7 +44,7 @@ func (c *Config) addPeers(ctx context.Context, results map[string]gpu.HealthChec
 			result.FailedPeers = failedPeers
 			result.Failure = strings.ReplaceAll(pairs[newPair(uuid, result.FailedPeers[0])].err.Error(), "\n", " ")
 		case !hasFailedPair:
-			result.Note = strings.TrimPrefix(result.Note+"; copies work between pairs of GPUs, but not across all of them: "+err.Error(), "; ")
+			result.Note = strings.TrimPrefix(result.Note+"; GPU-to-GPU copies work for each pair, but fail when all GPUs are tested together: "+err.Error(), "; ")
 		}
 		results[uuid] = result
 	}

@@ -46,7 +46,7 @@ func withKernelLogAdvice(cause string) message.Text {
 	return message.Plain(cause).Advise("Check the kernel log for \"NVRM\" and reboot the node if the driver doesn't recover")
 }
 
-const reloadAdvice = "Reboot the node, or stop its runs and berthd and reload the NVIDIA kernel modules"
+const reloadAdvice = "Reboot the node, or reload the NVIDIA kernel modules after stopping berthd and the node's runs"
 
 // initError adds advice to errors that an operator can solve.
 func initError(ret nvml.Return) error {

@@ -24,7 +24,7 @@ type ACME struct {
 	Email      string   `toml:"email" help:"account contact email, if the CA requires one"`
 	EABFile    string   `toml:"eab_file" help:"file with the external account binding key ID and MAC key, separated by a space, if the CA requires one"`
 	HTTPListen string   `toml:"http_listen" help:"listen address for HTTP-01 challenges on port 80 (unused with dns_command)"`
-	DNSCommand string   `toml:"dns_command" help:"executable that manages TXT records for DNS-01 challenges (wildcards, nodes the CA can't reach); called with: present|cleanup NAME VALUE"`
+	DNSCommand string   `toml:"dns_command" help:"executable that manages TXT records for DNS-01 challenges (needed for wildcards, or if the CA can't reach the node); called with: present|cleanup NAME VALUE"`
 }
 
 const letsEncrypt = "https://acme-v02.api.letsencrypt.org/directory"

@@ -40,7 +40,7 @@ func (c *Config) PublicURL() *url.URL {
 // TLS opens the API to other hosts, at tls_listen.
 type TLS struct {
 	API         bool   `toml:"api" help:"serve the API on tls_listen to clients with an API key (servers only)"`
-	Certificate string `toml:"certificate" reload:"true" help:"API certificate chain (PEM), reloaded when the file changes (default: the cluster's own, which only the berth CLI trusts)"`
+	Certificate string `toml:"certificate" reload:"true" help:"API certificate chain (PEM), reloaded when the file changes (default: a cluster-issued certificate that only the berth CLI trusts)"`
 	Key         string `toml:"key" reload:"true" help:"private key for the certificate (PEM)"`
 	Domain      string `toml:"domain" help:"web UI host name, e.g. gpu.lab; web apps are served at NAME.gpu.lab, so DNS and the certificate must cover gpu.lab and *.gpu.lab"`
 }
@@ -86,8 +86,8 @@ func (c *Config) validateAPIAccess() error {
 	case c.TLS.API && c.TLSListen == "":
 		return errors.New("config: tls.api requires tls_listen, e.g. :7181")
 	case c.TLS.Domain != "" && (c.TLS.Certificate == "" && len(c.ACME.Names) == 0 || model.ValidateDomain("tls.domain", c.TLS.Domain) != nil):
-		return message.Errorf("config: tls.domain must be a lowercase host name with a certificate (got %q)", c.TLS.Domain).
-			Advise("For example, gpu.lab needs tls.certificate or acme.names to cover gpu.lab and *.gpu.lab")
+		return message.Errorf("config: tls.domain must be a lowercase host name and requires a certificate (got %q)", c.TLS.Domain).
+			Advise("Set tls.certificate or acme.names to cover the domain and its wildcard, e.g. gpu.lab and *.gpu.lab")
 	case c.TLS.Certificate != "" && !c.TLS.API:
 		return errors.New("config: tls.certificate requires tls.api = true")
 	}

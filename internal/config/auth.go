@@ -20,11 +20,11 @@ type Auth struct {
 	ClientSecretFile string   `toml:"client_secret_file" help:"file with the OIDC client secret (empty for a public client)"`
 	Scopes           []string `toml:"scopes" help:"scopes to request for web UI sign-in"`
 
-	UserClaim      string `toml:"user_claim" help:"claim to use as the username; berth adds the prefix oidc: unless the claim is email (must be verified)"`
+	UserClaim      string `toml:"user_claim" help:"claim to use as the username; the value is prefixed with oidc: unless the claim is email, which requires a verified address"`
 	WorkspaceClaim string `toml:"workspace_claim" help:"claim with the ID or slug of the one workspace a token can use (default: all of the user's workspaces)"`
 	RoleClaim      string `toml:"role_claim" help:"claim with the user's workspace role (owner, admin or member); overrides the role set in berth"`
-	AdminRole      string `toml:"admin_role" help:"role_claim value that grants cluster admin rights (default: tokens never grant them)"`
-	KeyDays        int64  `toml:"key_days" help:"days that API keys, SSH keys and join tokens created by OIDC users can outlive their token or session, even if the provider blocks the user"`
+	AdminRole      string `toml:"admin_role" help:"role_claim value that grants cluster admin rights (default: none)"`
+	KeyDays        int64  `toml:"key_days" help:"how many days an OIDC user's API keys, SSH keys and join tokens can stay valid after the user's token or session expires, even if the provider blocks the user"`
 }
 
 func (a *Auth) validate() error {

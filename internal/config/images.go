@@ -11,7 +11,7 @@ type Images struct {
 	AllowedRegistries []string `toml:"allowed_registries" reload:"true" help:"registries that images can be pulled from (default: all)"`
 	MaxGiB            int64    `toml:"max_gib" reload:"true" help:"max unpacked size per image in GiB"`
 	WorkspaceGiB      int64    `toml:"workspace_gib" reload:"true" help:"per-workspace quota for imported images on this node, in GiB (0 to disable imports by members)"`
-	MemberGiB         int64    `toml:"member_gib" reload:"true" help:"per-member quota within workspace_gib, in GiB"`
+	MemberGiB         int64    `toml:"member_gib" reload:"true" help:"per-member quota for imported images, in GiB (counts toward workspace_gib)"`
 	Keep              []string `toml:"keep" reload:"true" help:"images to protect from cleanup, e.g. ghcr.io/lab/*"`
 }
 

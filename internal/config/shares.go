@@ -41,8 +41,8 @@ func (c *Config) validateShares() error {
 			}
 		}
 		if s.HubCache && !s.isReadOnly() {
-			return message.Errorf("config: [[share]] %s must be read-only to use hub_cache, or any user could modify everyone's models", s.Name).
-				Advise("To populate it, add a second [[share]] with the same path")
+			return message.Errorf("config: [[share]] %s must be read-only to use hub_cache; otherwise any user could modify everyone's models", s.Name).
+				Advise("To populate the cache, add a second, writable [[share]] with the same path")
 		}
 		if len(s.Workspaces) > model.MaxShareWorkspaces {
 			return fmt.Errorf("config: [[share]] %s has %d workspaces (max %d)", s.Name, len(s.Workspaces), model.MaxShareWorkspaces)

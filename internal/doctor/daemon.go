@@ -119,7 +119,7 @@ func (e *checker) checkDaemon(ctx context.Context) {
 		e.warn("berthd", "run '"+d.AcceptCommand+"' on a server",
 			"berthd %s is running, but this node's new or changed hardware is unschedulable until a cluster admin accepts it", d.Version)
 	case d.IsWorker:
-		e.ok("berthd", "berthd %s is running and connected to a server (for node status, run berth admin node ls there)", d.Version)
+		e.ok("berthd", "berthd %s is running and connected to a server (for node status, run berth admin node ls on a server)", d.Version)
 	case d.Node == "":
 		e.warn("berthd", "berth events", "berthd %s is running, but its node hasn't registered with the cluster yet", d.Version)
 	case !d.Ready:

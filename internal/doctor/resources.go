@@ -178,7 +178,7 @@ func (e *checker) checkClock(context.Context) {
 	case e.isInDaemon && e.hasBootedWithin(clockSyncTime):
 	default:
 		e.warn("clock", "apt install chrony (or systemd-timesyncd), then check chronyc tracking or timedatectl",
-			"clock isn't synchronized: log timestamps may be wrong, and a server that's off by 1s can't remain leader")
+			"clock isn't synchronized: log timestamps may be wrong, and a server whose clock is off by 1s can't remain the leader")
 	}
 }
 

@@ -85,5 +85,5 @@ func (e *checker) checkUnitMounts(p map[string]string) {
 	}
 	where := p["FragmentPath"] + " " + p["DropInPaths"]
 	e.fail("unit-mounts", "remove these settings from "+strings.TrimSpace(where)+", then systemctl daemon-reload && systemctl restart berthd",
-		"berthd.service has settings that hide volumes from containerd in a private mount namespace: %s", strings.Join(set, ", "))
+		"berthd.service has settings that create a private mount namespace, which hides volumes from containerd: %s", strings.Join(set, ", "))
 }

@@ -56,7 +56,7 @@ type LaneRun struct {
 	GPUs          []int     `json:"gpus" doc:"GPU indexes, ascending"`
 	From          time.Time `json:"from" doc:"when the GPUs were allocated"`
 	Until         time.Time `json:"until,omitzero" doc:"when the run ended; omitted if it's still active"`
-	EndsBy        time.Time `json:"ends_by,omitzero" doc:"latest end time for an active run, if known"`
+	EndsBy        time.Time `json:"ends_by,omitzero" doc:"time by which an active run will end, if known"`
 	FractionMilli int       `json:"fraction_milli,omitempty" doc:"size of the GPU fraction or MIG slice, in thousandths; omitted for whole GPUs"`
 	Slice         string    `json:"slice,omitempty" doc:"MIG profile, e.g. 1g.10gb"`
 	Count         int       `json:"count,omitempty" doc:"number of consecutive runs by one owner, each shorter than a step, merged into this item (default: 1)"`
@@ -85,7 +85,7 @@ type IdleSpan struct {
 	From  time.Time `json:"from"`
 	Until time.Time `json:"until,omitzero" doc:"when the span ended; omitted if the GPUs are still idle"`
 	Rate  int64     `json:"rate_micro_usd_per_hour,omitempty" doc:"portion of the run's hourly price for these GPUs"`
-	Cost  int64     `json:"cost_micro_usd,omitempty" doc:"cost of the span; as in the ledger, the first minute doesn't count as idle"`
+	Cost  int64     `json:"cost_micro_usd,omitempty" doc:"cost of the idle span, excluding the first minute (as in the usage ledger)"`
 }
 
 // OutageKind says why GPUs take no runs.
@@ -106,7 +106,7 @@ type Outage struct {
 	Until   time.Time  `json:"until,omitzero" doc:"when the outage ended; omitted if it's ongoing"`
 	Cause   string     `json:"cause" doc:"short description, e.g. a double-bit memory error"`
 	Advice  string     `json:"advice,omitempty" doc:"full message, including what to do"`
-	Command string     `json:"command,omitempty" doc:"the first command in the advice"`
+	Command string     `json:"command,omitempty" doc:"first command suggested in the advice field"`
 	Cost    int64      `json:"cost_micro_usd,omitempty" doc:"value of the lost GPU time; not charged to anyone"`
 }
 

@@ -79,7 +79,7 @@ var (
 		{CVEs: []string{"CVE-2026-41579"}, fixed: []string{"v1.3.6", "v1.4.3"}},
 	}
 	Containerd = []Advisory{
-		{CVEs: []string{"CVE-2024-40635"}, Impact: "a large UID in an image runs as root", fixed: []string{"v1.6.38", "v1.7.27", "v2.0.4"}},
+		{CVEs: []string{"CVE-2024-40635"}, Impact: "an image with a very large UID can run as root", fixed: []string{"v1.6.38", "v1.7.27", "v2.0.4"}},
 		{
 			CVEs: []string{"CVE-2024-25621"}, Impact: "containerd's directories are accessible to other local users",
 			fixed: []string{"v1.7.29", "v2.0.7", "v2.1.5", "v2.2.0"},

@@ -36,7 +36,7 @@ func makeChoice(ctx context.Context, choice Choice, dataDir string, log *slog.Lo
 	if choice.Address != "" {
 		if err := checkSocket(choice.Address); err != nil {
 			return nil, message.Errorf("containerd.address %s: %w", choice.Address, err).
-				Advise("Start that containerd, or remove the setting")
+				Advise("Start containerd at that address, or remove the setting")
 		}
 	} else {
 		if err := Clear(ctx, OwnDir(dataDir), choice.CgroupParent); err != nil {

@@ -133,7 +133,7 @@ func (t *idTable) reserve(
 		t.used[id] = first
 		return idMapping{first: first}, true, nil
 	}
-	return idMapping{}, false, message.Errorf("isolation.id_range %s is exhausted (in use by %s here, plus any other berthd on this node)",
+	return idMapping{}, false, message.Errorf("isolation.id_range %s is exhausted (used by %s, and possibly by another berthd on this node)",
 		t.ids, words.Count(len(t.used), "container")).Advise("Configure a larger range")
 }
 

@@ -54,7 +54,7 @@ func (r *Runtime) Save(ctx context.Context, spec runtime.SaveSpec) (runtime.Save
 			return err
 		case report.TooLarge != "":
 			return message.Errorf("%w",
-				limit.Err).Advise("The changed files exceeded the remaining %s at %.200s", words.Bytes(limit.Bytes), report.TooLarge)
+				limit.Err).Advise("The changed files don't fit in the remaining %s (limit reached while adding %.200s)", words.Bytes(limit.Bytes), report.TooLarge)
 		case report.Error != "":
 			return fmt.Errorf("%w: can't read instance files: %s", runtime.ErrInvalid, report.Error)
 		}

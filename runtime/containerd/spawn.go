@@ -273,7 +273,7 @@ func waitUntilServing(ctx context.Context, address string, timeout time.Duration
 	defer c.Close()
 	ok, err := c.IsServing(ctx)
 	if err == nil && !ok {
-		err = errors.New("health check reports not serving")
+		err = errors.New("health check returned NOT_SERVING")
 	}
 	return err
 }

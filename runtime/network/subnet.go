@@ -68,7 +68,7 @@ func (u usedNetwork) String() string {
 		way = link.Attrs().Name
 	}
 	if table := u.route.Table; table != unix.RT_TABLE_MAIN && table != unix.RT_TABLE_LOCAL {
-		way += fmt.Sprintf(" (routing table %d)", table)
+		way += fmt.Sprintf(", routing table %d", table)
 	}
 	return fmt.Sprintf("%s (reached via %s)", u.prefix, way)
 }
@@ -229,7 +229,7 @@ func (n *Networks) GangSubnetProblem() string {
 	}
 	if overlaps := overlapping(used, gangs); len(overlaps) > 0 {
 		return fmt.Sprintf("gang subnet %s overlaps %s, so gang jobs can't reach outside hosts in that range. "+
-			"Move any services they need to other addresses", gangs, overlaps[0])
+			"Move any services those jobs need out of that range", gangs, overlaps[0])
 	}
 	return ""
 }

@@ -13,7 +13,7 @@ import (
 
 // rule explains the scores to users.
 var rule = fmt.Sprintf("The lowest score goes first. A score is recent GPU time (with a half-life of %.0f days), "+
-	"plus %.0f hours for each GPU in use now or the equivalent in CPUs or memory.", halfLife.Hours()/24, heldWeight.Hours())
+	"plus %.0f hours for each GPU (or its equivalent in CPUs or memory) currently in use.", halfLife.Hours()/24, heldWeight.Hours())
 
 // Report returns the scores and the turns of the users, from the computation that sorts the queue. The report names only
 // the users of the workspaces for which includes returns true. Users take turns: in each turn, one run of the user gets
@@ -66,7 +66,7 @@ func (f *fairShare) newRow(u *user, waiting int) *model.FairShareUser {
 		row.GroupScoreMS = score
 	}
 	if waiting > 0 {
-		row.Why = "pending runs aren't queued yet (see berth ps)"
+		row.Why = "pending runs aren't ready to be scheduled (see berth ps)"
 	}
 	return row
 }

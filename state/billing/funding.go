@@ -213,7 +213,7 @@ func (f *funding) findDenial(length int64, matches func(*budget) bool) *model.Er
 	}
 	w := f.state.Workspace(f.run.Workspace)
 	if f.run.Kind != model.KindJob {
-		return l.adviseRaise(l.denialOf(f.Books, w, "", true).Advise("The remainder is set aside for a job that's restarting"), w)
+		return l.adviseRaise(l.denialOf(f.Books, w, "", true).Advise("The remaining budget is set aside for a job that's restarting"), w)
 	}
 	needs := fmt.Sprintf("needs up to %s to run for %s", words.Money(model.Cost(f.rate, length)), words.Duration(millis(length)))
 	err := l.denialOf(f.Books, w, needs, f.hasOtherJobs(l))

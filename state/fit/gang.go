@@ -71,7 +71,7 @@ func checkGangPath(a, b *GangHost, now time.Time) string {
 			"Ask a cluster admin to give each its own [network] gang_address", a.Name, b.Name, a.Address)
 	case until.After(now) && b.failedUntil(a).After(now):
 		return fmt.Sprintf("network check failed between %s (%s) and %s (%s); avoiding this pair until %s. "+
-			"Ask a cluster admin to open the UDP port in [network] gang_port between them, then run berth admin node uncordon %[1]s",
+			"Ask a cluster admin to allow UDP traffic between them on [network] gang_port, then run berth admin node uncordon %[1]s",
 			a.Name, a.Address, b.Name, b.Address, words.Time(until))
 	}
 	return ""

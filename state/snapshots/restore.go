@@ -142,7 +142,7 @@ func (s *partSender) discard() error {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(s.ctx), discardTimeout)
 	defer cancel()
 	if err := s.propose(ctx, &state.LoadSnapshot{Restore: s.id}); err != nil {
-		return fmt.Errorf("can't discard the uploaded snapshot (the next leader will): %w", err)
+		return fmt.Errorf("can't discard the uploaded snapshot (the next leader will clean it up): %w", err)
 	}
 	return nil
 }

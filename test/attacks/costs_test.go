@@ -35,7 +35,7 @@ func TestReportedCosts(t *testing.T) {
 	if events := d.Run("events", "--last", "0"); !strings.Contains(events, "rejected cost report from eve") {
 		t.Errorf("no event names the member:\n%s", events)
 	}
-	if status := d.Run("status"); !strings.Contains(status, "from external runs today as too high") {
+	if status := d.Run("status"); !strings.Contains(status, "from external runs today because the cost was too high") {
 		t.Errorf("berth status doesn't warn:\n%s", status)
 	}
 

@@ -111,7 +111,7 @@ func (h *host) measureAssignments(ctx context.Context) (results []result, err er
 			return nil, err
 		}
 		results = append(results,
-			newResult("placement reaches a worker via the "+server+", median", median(times), "ms"),
+			newResult("placement delivery time to a worker via the "+server+", median", median(times), "ms"),
 			newResult("… p99, vs. a bare Raft write", quantile(times, 0.99), "ms").beside(1000/bare).ratioAtMost(4))
 	}
 	return results, nil

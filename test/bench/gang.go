@@ -102,7 +102,7 @@ func (g *gang) measureLoss(ctx context.Context) ([]result, error) {
 	if err := g.waitForRanks(ctx, 2); err != nil {
 		return nil, err
 	}
-	return []result{newResult("gang: recovery from a power failure, vs. the failover timeout", g.lastStart().Sub(began).Seconds(), "s").
+	return []result{newResult("gang: time to restart after a node loses power, vs. the failover timeout", g.lastStart().Sub(began).Seconds(), "s").
 		beside(gangFailover.Seconds()).atMost(gangFailover.Seconds() + 25)}, nil
 }
 

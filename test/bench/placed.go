@@ -220,7 +220,7 @@ func (f *fleet) measure(ctx context.Context, clients int, bare float64) ([]resul
 	}
 	return []result{
 		rate,
-		newResult("… time to place the last of 1000 runs, relative to the median run", spread[burstRounds/2], "×").atMost(3),
+		newResult("… slowest placement time of 1000 runs, as a multiple of the median", spread[burstRounds/2], "×").atMost(3),
 		newResult("… request latency, median", median(took), "ms"),
 	}, nil
 }

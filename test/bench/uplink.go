@@ -55,7 +55,7 @@ func measureUplink(ctx context.Context) (results []result, err error) {
 	return []result{
 		newResult(fmt.Sprintf("%d nodes pull the same image: registry traffic", uplinkHosts),
 			float64(registry.Sent())/(1<<20), "MiB").beside(float64(registry.Size) / (1 << 20)).ratioAtMost(1.5),
-		newResult("… time until all are running, vs. one download", float64(took.Milliseconds()), "ms").beside(float64(once.Milliseconds())),
+		newResult("… time until all 4 containers are running, vs. one image download", float64(took.Milliseconds()), "ms").beside(float64(once.Milliseconds())),
 	}, nil
 }
 

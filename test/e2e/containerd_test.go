@@ -69,7 +69,7 @@ func (d *daemon) checkClear() {
 	d.Signal(syscall.SIGTERM)
 	mounts := d.Mounts()
 	out, err := clearHost("--data-dir", filepath.Join(d.Dir, "typo"), "--run-dir", runDir)
-	if err == nil || !strings.Contains(out, "belongs to the berthd that uses "+d.Data()) || d.Mounts() != mounts || len(d.Guards()) == 0 {
+	if err == nil || !strings.Contains(out, "belongs to another berthd (data directory "+d.Data()) || d.Mounts() != mounts || len(d.Guards()) == 0 {
 		t.Errorf("with a wrong data directory: %v: %s", err, out)
 	}
 	obstacle := filepath.Join(runDir, "disks", "obstacle")

@@ -220,7 +220,7 @@ func TestTheNinthWaits(t *testing.T) {
 	d.Up()
 	d.Prepare()
 	asked := d.RunWithInput("", "admin", "placement", "dry-run", "-t", "demo", "--gpus", "1", "--storage", "16MiB", "--count", "9")
-	if asked.Code != 5 || !strings.Contains(asked.Stdout, "8 of 9 fit now. Next run: ") || !strings.Contains(asked.Stdout, " has no free GPU") {
+	if asked.Code != 5 || !strings.Contains(asked.Stdout, "8 of 9 fit now. The next one doesn't: ") || !strings.Contains(asked.Stdout, " has no free GPU") {
 		t.Errorf("a dry run with nine GPUs: exit code %d\n%s%s", asked.Code, asked.Stdout, asked.Stderr)
 	}
 	for i := range 8 {

@@ -63,7 +63,7 @@ func TestJoinTwice(t *testing.T) {
 	join(worker, outsider, newToken(outsider, model.NodeWorker), false, "the token is for a different cluster")
 
 	tr.must(nil, outsider.Stop())
-	join(worker, outsider, first, true, "Already joined this token's cluster as a worker") // no server answers
+	join(worker, outsider, first, true, "Already joined the cluster as a worker") // no server answers
 	tr.must(nil, worker.Stop())
 	tr.must(server.Berth(ctx, "admin", "node", "remove", worker.Name, "--yes"))
 	join(worker, server, second, false, "was removed from this cluster")

@@ -25,7 +25,7 @@ func TestLostMajority(t *testing.T) {
 	for _, h := range gone {
 		h.Kill()
 	}
-	tr.awaitStatus(left, "ERROR: changes have been blocked for ", "Start berthd on ", openSocket)
+	tr.awaitStatus(left, "ERROR: the cluster has been read-only for ", "Start berthd on ", openSocket)
 	impatient, cancel := context.WithTimeout(ctx, attempt)
 	defer cancel()
 	if _, err := left.Client().Workspaces.Create(impatient, model.CreateWorkspaceRequest{Slug: "too-few"}); err == nil {

@@ -54,7 +54,7 @@ func testDriverHangs(c *testCluster) {
 		args []string
 	}{
 		{"unresponsive since", []string{"get", "hung"}},
-		{"because it doesn't fit anywhere else", []string{"get", "train"}}, // or else the job would be evicted
+		{"because no other GPU can run it", []string{"get", "train"}}, // or else the job would be evicted
 		{"not charged: the driver for GPU", []string{"get", "hung"}},
 		{"GPU driver failed", []string{"events"}},
 	} {

@@ -77,7 +77,7 @@ func TestSweepStartsWhatCanFinish(t *testing.T) {
 		anna := server.AddMember("anna")
 		submit(anna, "sweep", "--array", "0-7", "--gpus", "1", "--max-duration", "2h", "--", "sleep", "30")
 		submit(anna, "short", "--gpus", "1", "--max-duration", "1h", waits, "--", "sleep", "5")
-		anna.Await("3 running, 5 waiting", "get", "sweep")
+		anna.Await("3 running, 5 pending", "get", "sweep")
 		anna.Await(`needs up to \$5.12 to run for 2h`, "get", "sweep_3")
 		anna.Berth("wait", "sweep") // members that end early give their money back
 

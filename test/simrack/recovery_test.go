@@ -72,7 +72,7 @@ func TestLostMajority(t *testing.T) {
 		left, gone := r.Hosts[0], r.Servers()[1:]
 		file := startLab(r, r.Workers()[0])
 		r.PowerOff(gone...)
-		left.Await("ERROR: changes have been blocked for .*Start berthd on ", "status")
+		left.Await("ERROR: the cluster has been read-only for .*Start berthd on ", "status")
 		_, err := left.TryBerth(t.Context(), "workspace", "create", "too-few")
 		wantError(t, err, "exit code 6")
 

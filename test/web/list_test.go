@@ -56,7 +56,7 @@ func TestLists(t *testing.T) {
 	if _, err := d.Client.Instances.Create(t.Context(), sweep); err != nil {
 		t.Fatal(err)
 	}
-	p.do("an array is one row", browser.Open(p.address("jobs")), browser.SeeText("0 of 20 succeeded, 20 waiting"),
+	p.do("an array is one row", browser.Open(p.address("jobs")), browser.SeeText("0 of 20 succeeded, 20 pending"),
 		browser.WaitFor(`document.querySelectorAll('a[title^="sweep"]').length === 1`))
 	p.do("the members", browser.ClickText("sweep"), browser.SeeText("20 jobs pending"), browser.See(`.cell[title^="job 19: lr 0.01, index 9"]`))
 	if err := p.b.Screenshot("../../build/web/array.png"); err != nil {

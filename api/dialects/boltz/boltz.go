@@ -22,8 +22,8 @@ const (
 func Dialect() *api.Dialect {
 	return &api.Dialect{
 		Name: "boltz", Title: "berth: Boltz-compatible API for workspaces, API keys and usage", Paths: []string{basePath},
-		UnknownPath: "berth only supports this API's workspaces, API keys and usage, not predictions, designs, screens or share links. " +
-			"For all paths, see GET /openapi/boltz.json",
+		UnknownPath: "berth only supports the Boltz workspace, API key and usage endpoints, not predictions, designs, screens or share links. " +
+			"For supported paths, see GET /openapi/boltz.json",
 		Register: register, ErrorResponse: errorResponse,
 		FieldNames: strings.NewReplacer("limits.spending_limit_micro_usd", "limit.amount"),
 	}

@@ -38,7 +38,7 @@ func milliUSD(micro int64) Money {
 // Limit is the maximum spending of a workspace.
 type Limit struct {
 	Type  string `json:"type" required:"true" enum:"lifetime"`
-	Limit Money  `json:"limit" required:"true" doc:"spending limit; amounts above 9007199254740 aren't enforced, and 4503599627370496 or more is stored as 9007199254740991"`
+	Limit Money  `json:"limit" required:"true" doc:"spending limit; amounts above 9007199254740 are treated as unlimited, and amounts of 2^52 or more are returned as 2^53-1"`
 }
 
 // command returns the command that gives a workspace the limit.

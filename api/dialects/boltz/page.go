@@ -5,8 +5,8 @@ import "iter"
 // Cursor selects a page of a list.
 type Cursor struct {
 	Limit  int    `query:"limit" minimum:"1" maximum:"100" default:"100"`
-	After  string `query:"after_id" doc:"return the page after this last_id"`
-	Before string `query:"before_id" doc:"return the page before this first_id"`
+	After  string `query:"after_id" doc:"cursor for the next page; pass last_id from the current page"`
+	Before string `query:"before_id" doc:"cursor for the previous page; pass first_id from the current page"`
 }
 
 // Page is one page of a list.

@@ -26,9 +26,9 @@ type usageInput struct {
 	StartingAt   string   `query:"starting_at" required:"true" format:"date-time"`
 	EndingAt     string   `query:"ending_at" required:"true" format:"date-time"`
 	Window       string   `query:"window_size" required:"true" enum:"HOUR,DAY" doc:"bucket size: HOUR (up to 31 days, limited by run retention) or DAY (up to 365 days)"`
-	GroupBy      []string `query:"group_by[],explode" enum:"workspace_id,application" doc:"fields to group by; berth runs have no application"`
+	GroupBy      []string `query:"group_by[],explode" enum:"workspace_id,application" doc:"fields to group by; berth doesn't track usage by application"`
 	Workspaces   []string `query:"workspace_ids[],explode" doc:"filter by workspace IDs"`
-	Applications []string `query:"applications[],explode" enum:"structure_and_binding,small_molecule_design,small_molecule_library_screen,protein_design,protein_redesign,protein_library_screen,adme" doc:"filter by application; berth runs have none, so the result is always empty"`
+	Applications []string `query:"applications[],explode" enum:"structure_and_binding,small_molecule_design,small_molecule_library_screen,protein_design,protein_redesign,protein_library_screen,adme" doc:"filter by application; never matches, since berth doesn't track usage by application"`
 	Limit        int      `query:"limit" minimum:"1" maximum:"1000" default:"100"`
 	Page         string   `query:"page" doc:"next_page from the previous response"`
 }

@@ -17,8 +17,8 @@ type Activity struct {
 	Workspace  string          `json:"workspace_id"`
 	EntityType string          `json:"entity_type" doc:"object type, e.g. project"`
 	EntityID   string          `json:"entity_id"`
-	Issue      *string         `json:"issue_id" doc:"always null; berth has no issues"`
-	ActorType  *string         `json:"actor_type" doc:"member, or null if the actor isn't a workspace member"`
+	Issue      *string         `json:"issue_id" doc:"always null; berth has no issue tracker"`
+	ActorType  *string         `json:"actor_type" doc:"actor type: member for workspace members, otherwise null"`
 	ActorID    string          `json:"actor_id"`
 	Action     string          `json:"action" doc:"action taken, e.g. created"`
 	Details    ActivityDetails `json:"details"`

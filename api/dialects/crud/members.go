@@ -15,7 +15,7 @@ import (
 
 // Member is a member of a workspace in responses.
 type Member struct {
-	ID        string     `json:"id" doc:"membership ID; paths use the user ID instead"`
+	ID        string     `json:"id" doc:"membership ID; member URLs take the user ID, not this one"`
 	Workspace string     `json:"workspace_id"`
 	User      string     `json:"user_id"`
 	Role      model.Role `json:"role"`

@@ -45,8 +45,8 @@ type createProjectInput struct {
 		Description *string  `json:"description,omitempty" nullable:"true"`
 		Icon        *string  `json:"icon,omitempty" nullable:"true"`
 		Status      *string  `json:"status,omitempty" nullable:"true" doc:"project status (default: active)"`
-		LeadType    *string  `json:"lead_type,omitempty" nullable:"true" doc:"lead type, e.g. member or agent; stored but not used"`
-		LeadID      *string  `json:"lead_id,omitempty" nullable:"true" doc:"lead ID; stored but not used"`
+		LeadType    *string  `json:"lead_type,omitempty" nullable:"true" doc:"type of project lead, e.g. member or agent; stored but not used"`
+		LeadID      *string  `json:"lead_id,omitempty" nullable:"true" doc:"project lead's ID; stored but not used"`
 		Settings    settings `json:"settings,omitempty"`
 	}
 }

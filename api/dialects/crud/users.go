@@ -14,7 +14,7 @@ type User struct {
 	Name      string    `json:"name"`
 	Email     string    `json:"email" doc:"the username if it's an email address, otherwise empty"`
 	AvatarURL *string   `json:"avatar_url" doc:"always null"`
-	CreatedAt time.Time `json:"created_at" doc:"when the user first joined a workspace, or else when the cluster was created"`
+	CreatedAt time.Time `json:"created_at" doc:"when the user first joined a workspace; the cluster's creation time if they aren't in one"`
 }
 
 func getUser(_ context.Context, v *api.View, _ *struct{}) (*api.Response[User], error) {

@@ -15,7 +15,7 @@ type New struct {
 	Name          string   `json:"name" required:"true" doc:"DNS label (max 60 characters)"`
 	ClusterID     string   `json:"cluster_id" required:"true" format:"uuid"`
 	Template      Template `json:"template" required:"true"`
-	Resources     Hardware `json:"resources" required:"true" doc:"omitted values default to the template's"`
+	Resources     Hardware `json:"resources" required:"true" doc:"resources to request; omitted fields use the template's defaults"`
 	Namespace     string   `json:"namespace,omitempty" doc:"ignored; berth has no namespaces"`
 	Description   string   `json:"description,omitempty"`
 	ToBeDeletedAt string   `json:"to_be_deleted_at,omitempty" doc:"RFC 3339 timestamp; UTC if no time zone is given"`

@@ -123,7 +123,7 @@ func withExalsiusTerms(err error, id string) error {
 		return noWorkspace(id)
 	case model.CodeDenied:
 		return model.Errorf(model.CodeDenied, "workspace %s belongs to another user: "+
-			"only its owner and its organization's owners and admins can change it or read its logs", id)
+			"only that user or an organization owner or admin can change it or read its logs", id)
 	}
 	return err
 }

@@ -39,7 +39,7 @@ type Workspace struct {
 type Access struct {
 	Type        string   `json:"access_type" enum:"NODE_PORT"`
 	Description string   `json:"access_description,omitempty" doc:"URL or command, including any token; omitted in lists"`
-	Protocol    string   `json:"access_protocol" enum:"HTTP,HTTPS,SSH,TCP" doc:"SSH and TCP are only returned to clients 1.34.4 or later, since older clients reject them"`
+	Protocol    string   `json:"access_protocol" enum:"HTTP,HTTPS,SSH,TCP" doc:"protocol; SSH and TCP are only returned for client version 1.34.4 or later, since older clients reject them"`
 	PortName    string   `json:"port_name,omitempty"`
 	PortNumber  int      `json:"port_number"`
 	ExternalIP  string   `json:"external_ip"`

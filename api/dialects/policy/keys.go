@@ -11,7 +11,7 @@ import (
 
 type apiKey struct {
 	ID        string    `json:"id"`
-	Prefix    string    `json:"prefix" doc:"the part of the key after berth_, up to the next _"`
+	Prefix    string    `json:"prefix" doc:"key prefix (PREFIX in berth_PREFIX_…)"`
 	Secret    *string   `json:"key" doc:"full API key; only returned when it's created"`
 	Label     *string   `json:"label"`
 	Active    bool      `json:"is_active"`

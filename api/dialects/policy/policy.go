@@ -31,7 +31,7 @@ func register(r *api.Router) {
 	api.AddRoute(r, "POST /v1/runs/", "start-run",
 		"Request permission to start a run. A denial is a normal response, not an error", api.WithTarget(startRun), api.ReturnCreated)
 	api.AddRoute(r, "GET /v1/runs/", "list-runs", "List runs created through this API, newest first", listRuns)
-	api.AddRoute(r, "GET /v1/runs/{id}", "get-run", "Get a run. This also keeps the run alive for another day", api.WithTarget(getRun))
+	api.AddRoute(r, "GET /v1/runs/{id}", "get-run", "Get a run. If it's still active, this also delays its expiration by up to a day", api.WithTarget(getRun))
 	api.AddRoute(r, "POST /v1/runs/{id}/end", "end-run", "Mark a run as finished", api.WithTarget(endRun))
 	api.AddRoute(r, "POST /v1/runs/{id}/steps", "start-step",
 		"Request permission for a step, such as an LLM call. A denial is a normal response, not an error",

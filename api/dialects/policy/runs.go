@@ -77,7 +77,7 @@ type RunTarget struct {
 func (t RunTarget) Find(v *api.View) (*model.Run, error) {
 	run, err := v.FindRun(t.ID)
 	if err == nil && run.Kind != model.KindExternal {
-		err = model.Errorf(model.CodeNotFound, "run %s is a container run, not one created through this API", t.ID)
+		err = model.Errorf(model.CodeNotFound, "run %s wasn't created through this API (it belongs to an instance or job)", t.ID)
 	}
 	return run, err
 }

@@ -67,7 +67,7 @@ recovery. You don't need it after a reboot, a driver reload or berth admin devic
 If the GPU has no other fault, this also accepts an intentional change as the new baseline:
 fewer NVLinks, a lower power limit, ECC turned off, or a narrower PCIe slot.
 
-It also discards a failed health check and accepts a slow GPU as normal. If automatic health
+It also clears a failed health check and accepts the GPU's current speed as normal. If automatic health
 checks are on, the node checks the GPU again before its next run.`,
 		Example: `  berth admin device clear gpu-1/3`,
 		RunE: a.WithClient(func(c *cobra.Command, cl *client.Client, args []string) error {

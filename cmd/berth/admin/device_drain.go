@@ -40,7 +40,7 @@ active at the deadline are stopped. To undo: berth admin device enable
 Stopped runs restart on another GPU if their restart policy is on-loss, on-failure or always.
 A drain survives reboots, and all users can see its reason.
 
-A GPU has one drain per user and --source, so draining it again updates your drain.
+Draining a GPU again with the same user and --source updates the existing drain.
 Repeating the same --deadline doesn't extend it.`,
 		Example: `  berth admin device drain gpu-1/3 --reason "fan rattles"
   berth admin device drain gpu-1/3 --for 2h --now --wait

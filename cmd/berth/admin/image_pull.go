@@ -23,7 +23,7 @@ func imagePullCommand(a *cli.App) *cobra.Command {
 		Short: "Pull an image to nodes ahead of time",
 		Long: `Pull an image ahead of time, so instances and jobs don't have to wait for it.
 
-Nodes share the download, so the registry serves the image about once. Imported images are
+Nodes share the download, so the image is usually fetched from the registry only once. Imported images are
 copied from a node that has them. An interrupted pull resumes where it left off.
 
 An image pulled by a cluster admin is protected from cleanup until its first use, for up

@@ -53,7 +53,7 @@ func nodeAcceptCommand(a *cli.App) *cobra.Command {
 		Long: `Review a worker's new or changed hardware and make it schedulable. Until you do, the
 worker only gets runs that fit the hardware you've already accepted.
 
-This covers GPUs, MIG slices, GPU sharing, shares, and added CPUs, memory or storage.
+This covers GPUs, MIG slices, GPU sharing, shared directories, and added CPUs, memory or storage.
 
 Only accept changes you expect. A compromised worker could report fake hardware to attract
 runs and steal their secrets.
@@ -133,7 +133,7 @@ backup the next time it starts.
 The node is removed after 7 days, or when a new node joins with the same name. If it comes
 back before then, owners can recover their old volumes.
 
-Servers don't mount volumes from workers, because a compromised worker could use one to attack
+Servers don't mount volumes from workers, because a malicious volume could be used to attack
 a server's kernel. If the node simply died and no other worker has room, add --trust-backups.`,
 		Example: `  berth admin node restore gpu-2 --trust-backups`,
 		RunE: a.WithClient(func(c *cobra.Command, cl *client.Client, args []string) error {

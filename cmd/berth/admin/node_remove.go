@@ -23,7 +23,7 @@ func nodeRemoveCommand(a *cli.App) *cobra.Command {
 To move its volumes to other nodes: berth admin node drain --volumes
 
 If instances still have volumes on the node, you must add --lose-volumes. Only their backups
-will remain. If just berthd or its files are broken, run berthd rejoin on the node instead,
+will remain. If the problem is only berthd or its files, run berthd rejoin on the node instead,
 which keeps the volumes.
 
 To reuse the machine as a new node, first run berthd clear --move-files on it.`,

@@ -32,7 +32,7 @@ Use --runs off for a dedicated server. It gets no runs, and its hardware isn't c
 --role promotes a worker to server or demotes a server, and waits until that's done. The node
 keeps its volumes. Servers can decrypt every secret in the cluster.
 
-If an instance can no longer use the node that has its volume, it moves on its next start.`,
+If an instance can no longer use the node, its volume moves elsewhere on the next start.`,
 		Example: `  berth admin node set gpu-3 gpu-4 --label pool=teaching --label rack=b
   berth admin node set gpu-3 --remove-label pool
   berth admin node set server-1 --runs off

@@ -30,7 +30,7 @@ func ReservationCommand(a *cli.App) *cobra.Command {
 		}, byStart, reservationView),
 		cli.GetCommand(a, cobra.Command{
 			Use:     "get NAME",
-			Short:   "Show a reservation's GPUs and blocking runs",
+			Short:   "Show a reservation's GPUs and the runs blocking it",
 			Example: `  berth admin reservation get lab-1`,
 		}, cli.Reservations.Get, reservationView),
 		reservationCreateCommand(a), reservationSetCommand(a),

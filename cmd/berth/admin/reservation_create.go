@@ -67,11 +67,11 @@ a count with an optional type, e.g. 8 or 8xH100.
 
 berth picks GPUs on a single node if it can, and interrupts as little work as possible.
 
-Others can use the GPUs until the reservation starts. Blocking runs get a warning, then are
+Others can use the GPUs until the reservation starts. Runs still on them get a warning, then are
 stopped and requeued. A job with --max-duration starts on these GPUs only if it can finish in
 time or run for at least 12 hours.
 
-The holder starts runs as usual. They keep running after the reservation ends.
+The holder starts runs as usual. Those runs continue after the reservation ends.
 
 Times are local (TZ) unless you append UTC or an offset. Examples: now, +2h, 9:00,
 "tomorrow 9:00", "Thu 9:00", "2026-12-31 9:00". A weekday or time of day means its next
@@ -96,7 +96,7 @@ occurrence. For --until, that's the next one after the start.`,
 	f.StringVar(&r.Workspace, "for-workspace", "", "`workspace` to reserve for")
 	f.StringVar(&r.Name, "name", "", "reservation name, visible to all users (default: res-NUMBER)")
 	f.StringVar(&r.Node, "node", "", "reserve GPUs on this node")
-	f.BoolVar(&r.DryRun, "dry-run", false, "preview the GPUs and blocking runs without reserving anything")
+	f.BoolVar(&r.DryRun, "dry-run", false, "preview the GPUs and conflicting runs without reserving anything")
 	return a.WithYesFlag(c)
 }
 

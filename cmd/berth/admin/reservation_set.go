@@ -52,7 +52,7 @@ For time formats, see berth admin reservation create --help-all`,
 	f.Var(quantity.NumberFlag(&change.GPUCount, ""), "gpus", "number of GPUs")
 	f.Var(quantity.TextFlag(&change.User), "for-user", "`user` to reserve for")
 	f.StringVar(&change.Workspace, "for-workspace", "", "`workspace` to reserve for")
-	f.BoolVar(&change.DryRun, "dry-run", false, "preview the GPUs and blocking runs without changing anything")
+	f.BoolVar(&change.DryRun, "dry-run", false, "preview the GPUs and conflicting runs without changing anything")
 	return a.WithYesFlag(c)
 }
 

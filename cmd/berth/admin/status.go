@@ -29,7 +29,7 @@ func StatusCommand(a *cli.App) *cobra.Command {
 		Long: `Show an overview of nodes, GPUs and runs, followed by any problems and how to fix them.
 This works even when the cluster has no leader.
 
-Cluster admins also see server health and each node's doctor findings.
+Cluster admins also see server health and any problems found by berth admin doctor on each node.
 
 Problems that affect 3 or more nodes are grouped, and the node table is hidden in clusters
 with more than 10 nodes. Use --all to see everything.`,

@@ -129,7 +129,7 @@ func printJoinLines(a *cli.App, made *model.IssuedJoinToken) {
 		a.PrintLine("%s", line)
 	}
 	if made.Role == model.NodeWorker {
-		a.PrintLine("Then run berth status here to get the command for accepting the worker's hardware.")
+		a.PrintLine("Then approve the new worker's hardware. To see how, run berth status on this machine.")
 	}
 	a.PrintLine("To see which nodes joined with this token: berth admin cluster token ls")
 }

@@ -51,7 +51,7 @@ func ParseAccess(text string) (Access, error) {
 	case !hasWho || accessForms[what] == "" || hasPort != (what == AccessPort) || hasPort && port == "":
 		return a, fmt.Errorf("invalid value %q (expected %s, %s or %s)", text, accessForms[AccessWeb], accessForms[AccessResults], accessForms[AccessPort])
 	case strings.Contains(who, "=") || strings.Contains(port, ","):
-		return a, fmt.Errorf("%q has more than one grant (specify each one separately)", text)
+		return a, fmt.Errorf("%q has more than one access rule (specify each one separately)", text)
 	case who == WhoOwner, who == WhoMembers && what != AccessPort, who == WhoPublic && what != AccessResults:
 		return a, nil
 	case what != AccessWeb || who == "":

@@ -38,7 +38,7 @@ const (
 var credentialFlags = FlagHints{
 	{"token", "set BERTH_TOKEN or use berth login instead. " +
 		"Other users on this machine can see command lines, so rotate this key: berth key rotate ID"},
-	{"password", "enter the password at the prompt or pipe it to stdin. Other users on this machine can see command lines, so change it"},
+	{"password", "enter the password at the prompt or pipe it to stdin. Other users on this machine can see command lines, so change this password"},
 }
 
 // RemovedFlags apply to the commands with --access.
@@ -47,7 +47,7 @@ var RemovedFlags = FlagHints{
 	{"visitors", "use --access web=USER,..."},
 	{"readers", "use --access results=members (or owner)"},
 	{"ports-without-login", "use --access port:PORT=public"},
-	{"on-wait", "no longer needed; owners of blocking runs are notified automatically"},
+	{"on-wait", "no longer needed; users whose runs are blocking yours are notified automatically"},
 	{"idle-warn", "no longer needed; owners are warned automatically before --idle-timeout stops an instance"},
 }
 

@@ -55,7 +55,7 @@ func logOut(a *App, name string) error {
 	}
 	a.PrintLine("Logged out of %s (context %s)", login.endpoint(), name)
 	id, _, _ := model.ParseKey(login.Token)
-	a.PrintNote("The API key is still valid. To revoke it, use another login or ask an admin: 'berth key revoke %s'", cmp.Or(id, "ID"))
+	a.PrintNote("The API key is still valid. To revoke it, run this from another login, or ask an admin to run it: 'berth key revoke %s'", cmp.Or(id, "ID"))
 	if _, err := os.Stat(client.DefaultSocket); err == nil && wasCurrent {
 		a.PrintNote("Commands now connect to berthd on this node, using your Unix account.")
 	}

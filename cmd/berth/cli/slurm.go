@@ -26,19 +26,19 @@ type SlurmOption struct {
 
 // SlurmOptions has the most frequent options.
 var SlurmOptions = []SlurmOption{
-	{"--time -t", "use --max-duration 90m for Slurm's 90 or 1:30:00, and --max-duration 36h for 1-12:00:00"},
-	{"--gres --gpus -G --gpus-per-node --gpus-per-task", "use --gpus 2 --gpu-type a100 for Slurm's gpu:a100:2"},
+	{"--time -t", "use --max-duration 90m instead of 90 or 1:30:00, and --max-duration 36h instead of 1-12:00:00"},
+	{"--gres --gpus -G --gpus-per-node --gpus-per-task", "use --gpus 2 --gpu-type a100 instead of gpu:a100:2"},
 	{"--job-name -J", "use --name train, or pass the name as an argument: berth run NAME"},
 	{"--output -o --error -e", "view stdout and stderr with berth logs NAME"},
 	{"--mem --mem-per-cpu --mem-per-gpu", "use --memory 32GiB for the whole job"},
 	{"--cpus-per-task -c --cpus-per-gpu", "use --cpus 8 for the whole job"},
-	{"--partition -p --constraint -C", "use --on pool=teaching for a partition, and --gpu-type A100,H100 or --gpu-memory 40GiB for GPUs"},
+	{"--partition -p --constraint -C", "use --on pool=teaching to choose a node pool (like a partition), and --gpu-type A100,H100 or --gpu-memory 40GiB to choose GPUs"},
 	{"--nodes -N", "use berth run NAME --gang 2; --gpus, --cpus and --memory apply to each rank"},
 	{"--ntasks -n --ntasks-per-node", "the command runs once per rank and starts its own processes (e.g. with torchrun); for mpirun, add --launcher"},
 	{"--account -A", "use --workspace TEAM, and --project TITLE to track costs by project"},
 	{"--mail-type --mail-user", "set up notifications once for all your jobs: berth notify add mailto:anna@example.org --on ended,failed"},
 	{"--array -a", "use berth run NAME --array 0-99%10, with {index} in the command for the task index; to change the %10 later, use berth set NAME --max-parallel 4"},
-	{"--dependency -d", "use --after JOB for Slurm's afterok:JOB, and --after JOB:any for afterany:JOB"},
+	{"--dependency -d", "use --after JOB instead of afterok:JOB, and --after JOB:any instead of afterany:JOB"},
 	{"--qos -q --nice", "use --priority -10 to let other jobs go first, and --preemptible to let them preempt yours"},
 	{"--requeue --no-requeue", "use --restart on-unreachable:15m to requeue after a node failure (the default for gangs), or --restart on-failure:3 after any failure"},
 	{"--export", "jobs don't inherit your environment; pass variables with --env NAME or --env-file FILE"},

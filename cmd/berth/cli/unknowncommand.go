@@ -17,7 +17,7 @@ var CommandHints = map[string]string{
 	"instance": "berth ps, berth get NAME, berth keep NAME or berth transfer NAME --to USER", "instance access": urlHint,
 	"instance keep": keepHint, "instance extend": keepHint, "job keep": keepHint, "volume keep": keepHint,
 	"instance give": transferHint, "volume give": transferHint, "job ls": jobsHint, "job list": jobsHint,
-	"instance ask": "berth get NAME to see who owns it; owners of blocking runs are notified automatically",
+	"instance ask": "berth get NAME to see the owner; users whose runs are blocking yours are notified automatically",
 	"image give":   "berth image publish IMAGE", "image prefetch": pullHint, "admin reserve": reserveHint,
 	"admin node verify": "berth admin node check", "context rm": logoutHint, "context delete": logoutHint,
 
@@ -40,7 +40,7 @@ var CommandHints = map[string]string{
 	"extend": keepHint, "give": transferHint, "handover": transferHint, "hand-over": transferHint, "chown": transferHint,
 	"build": buildHint, "image build": buildHint, "commit": "berth image save NAME IMAGE", "pull": pullHint, "prefetch": pullHint,
 	"import": "berth image import FILE", "load": "berth image import FILE", "rmi": "berth image rm NAME",
-	"push": "berth image import FILE, on a node with the image's archive",
+	"push": "berth image import FILE, where FILE is an archive from docker save",
 	"info": "berth status", "cluster-info": "berth status", "check": "berth admin doctor", "dashboard": "berth ui", "browse": "berth ui",
 	"stats": "berth top", "nvidia-smi": "berth top", "gpus": "berth top", "show-gpus": "berth admin device ls",
 	"cost": "berth usage", "cost-report": "berth usage", "quota": "berth workspace usage", "reserve": reserveHint,
@@ -52,7 +52,7 @@ var CommandHints = map[string]string{
 
 const (
 	againHint    = "berth start NAME to rerun a job with its files, or berth run --like NAME for a new job with the same code"
-	buildHint    = "setup: in berth.yaml (see berth up --help), or berth image save NAME IMAGE"
+	buildHint    = "the setup key in berth.yaml (see berth up --help), or berth image save NAME IMAGE"
 	copyHint     = "berth cp PATH NAME: to copy files into an instance, or berth run --upload . for a job"
 	fileHint     = "a berth.yaml file in your project (see berth up --help)"
 	getHint      = "berth get NAME"

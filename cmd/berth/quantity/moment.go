@@ -117,7 +117,7 @@ func unambiguousInZone(wall time.Time, zone *time.Location) (time.Time, error) {
 		}
 	}
 	if matches != 1 {
-		return at, fmt.Errorf("%s is skipped or repeated by a clock change in your time zone (add a UTC offset, e.g. %s)",
+		return at, fmt.Errorf("%s is ambiguous or doesn't exist because of a daylight saving time change (add a UTC offset, e.g. %s)",
 			wall.Format("2006-01-02 15:04"), at.Format(time.RFC3339))
 	}
 	return at, nil

@@ -120,7 +120,7 @@ Use --hold-version=false to finish the upgrade.
 	f.BoolVar(&holdsVersion, "hold-version", false,
 		"keep new features off after an upgrade so you can roll back")
 	f.Func("server-addresses",
-		"stable server addresses, used if server IPs change: `NAME[:PORT],...` or none",
+		"stable addresses that nodes fall back to if server IPs change: `NAME[:PORT],...` or none",
 		func(text string) error {
 			addresses, err := parseServerAddresses(text)
 			change.ServerAddresses = new(append(*cmp.Or(change.ServerAddresses, &[]string{}), addresses...))

@@ -33,7 +33,7 @@ func addBackupFlags(f *pflag.FlagSet, change *model.UpdateClusterRequest) {
 	f.Var(quantity.NumberFlag(&change.BackupIntervalSeconds, "seconds", "off"), "backup-interval",
 		"how often to back up in-use volumes, e.g. 6h, or off")
 	f.VarPF(quantity.BoolFlag(&change.TrustsWorkerDisks), "trust-worker-volumes", "",
-		"let servers mount worker volumes (a compromised worker could attack them)").NoOptDefVal = "true"
+		"let servers mount worker volumes (unsafe if a worker is compromised)").NoOptDefVal = "true"
 	f.BoolVar(&change.TakesOverBucket, "take-over", false, "take over the bucket after a restore (the old cluster stops backing up)")
 	f.VarPF(quantity.BoolFlag(&change.IsKeySaved), "key-saved", "", "confirm that secret.key is backed up outside the cluster").NoOptDefVal = "true"
 	f.Func("bucket", "S3 bucket `URL` for volume backups, or none",

@@ -78,8 +78,8 @@ is shown only once.
 
 In a terminal, this prints a login command. In scripts, it prints only the secret.
 
-The new key can't outlive the key or token you create it with, or allow more IP addresses.
-Revoking your key also revokes this one.`,
+The new key can't outlive the key or token you create it with, or have looser IP restrictions.
+Revoking your own key also revokes the new one.`,
 		Example: `  berth key create ci --workspace research --ttl 30d
   berth key create --user anna --workspace research
   berth key create deploy --service --workspace research --allowed-ips 192.0.2.7,10.1.0.0/16
@@ -229,7 +229,7 @@ func confirmRevocation(ctx context.Context, a *cli.App, cl *client.Client, ids [
 		}
 		slices.Sort(users)
 		if len(users) > 0 {
-			effects = append(effects, "API key "+first.ID+" issued keys for "+strings.Join(users, ", ")+", which will also be revoked",
+			effects = append(effects, "API key "+first.ID+" issued keys for "+strings.Join(users, ", ")+". Those keys will also be revoked",
 				"To keep them: berth key revoke "+first.ID+" --keep-issued")
 		}
 	}

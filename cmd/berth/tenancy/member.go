@@ -81,7 +81,7 @@ Roles (pass as ROLE or --role):
 
 Workspace owners and admins can add existing users. Only cluster admins can add new ones.
 
-The key from --key covers all of the user's workspaces. It also works for existing members.
+--key also works for existing members. The key covers all of the user's workspaces.
 To keep two people from sharing a name, --key is rejected for a new member whose name already
 has a valid key. If it's the same person, add them without --key.`,
 		Example: `  berth member add anna --key
@@ -155,7 +155,7 @@ func memberRemoveCommand(a *cli.App) *cobra.Command {
 		Long: `Remove users from a workspace. This stops their runs there and removes their keys, secrets
 and connections. Their instances and files are kept, so you can reassign them with berth transfer.
 
-Service keys they issued are revoked too, and those keys' runs are stopped. If this was their
+Service keys they issued are revoked too, and runs started with those keys are stopped. If this was their
 last workspace, their remaining keys and notification targets are also removed.
 
 To remove a user from all workspaces: berth admin user rm`,

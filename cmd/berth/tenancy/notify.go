@@ -158,7 +158,7 @@ func printAddedTarget(a *cli.App, t *model.AddedTarget, wasArgument bool) error 
 	}
 	if wasArgument && t.Service != "mailto" {
 		a.PrintNote("WARNING: a URL on the command line is visible to other users and saved in your shell history")
-		a.PrintNote("Next time, omit it and enter it at the prompt")
+		a.PrintNote("Next time, omit the argument and enter the URL at the prompt")
 	}
 	a.PrintNote("To send a test message: berth notify test %s", t.Name)
 	return nil

@@ -70,7 +70,7 @@ func projectGetCommand(a *cli.App) *cobra.Command {
 		Use:   "get TITLE",
 		Short: "Show a project and its run counts",
 		Long: `Show a project and its run counts by phase. You can refer to it by title or ID. Runs that
-have aged out of the history aren't counted.`,
+are older than the retention period (history.keep_days) aren't counted.`,
 		Example: `  berth project get speech -w vision`,
 	}, func(ctx context.Context, cl *client.Client, project string) (*projectWithStats, error) {
 		ref, err := cli.WorkspaceRef(ctx, cl, nil)

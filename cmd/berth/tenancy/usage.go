@@ -22,7 +22,7 @@ group costs, or --fair to see fair share standings.
 
 Without --workspace, cluster admins see all workspaces and other users see their default one.
 --since and --until are inclusive UTC days. Hourly totals are available only for runs that are
-still in the history (history.keep_days).
+still within the retention period (history.keep_days).
 
 Columns:
   TIME               total run time, including active runs
@@ -34,7 +34,7 @@ Columns:
 With -o csv, amounts are in both dollars and millionths of a dollar. Times are in milliseconds.
 
 The forecast assumes that active runs use their full time and queued runs start as estimated.
-Each future day costs at least the 14-day average.
+Each future day is estimated at no less than the 14-day average.
 
 With --fair, POSITION is where the user's next run is in the cluster-wide queue. Users who
 weren't added by a cluster admin compete with other workspaces as one group (GROUP SCORE).`

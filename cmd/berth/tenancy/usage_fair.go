@@ -59,7 +59,7 @@ func fairShareColumns(n *cli.NameResolver, rows []model.FairShareUser) (columns 
 	add("GPUS IN USE", func(r *model.FairShareUser) string {
 		gpus := func(milli int64) string { return strconv.FormatFloat(float64(milli)/1000, 'f', -1, 64) }
 		if r.CountsAsMilli > 0 {
-			return gpus(r.HeldGPUMilli) + " (counts as " + gpus(r.CountsAsMilli) + " due to CPU or memory)"
+			return gpus(r.HeldGPUMilli) + " (counts as " + gpus(r.CountsAsMilli) + " based on CPU or memory use)"
 		}
 		return gpus(r.HeldGPUMilli)
 	})

@@ -173,7 +173,7 @@ node's own setting decides.`,
 	f.BoolFunc("no-name", "remove the name", func(string) error { return setName(nil) })
 	f.Var(quantity.TextFlag(&change.Slug), "slug", "new slug (frees the old one for other workspaces)")
 	f.BoolFunc("confirm-slug",
-		"trust a user-chosen slug for SSO tokens and shares (cluster admins)",
+		"approve the slug for use in SSO claims and share permissions (cluster admins)",
 		func(text string) error {
 			isConfirmed, err := strconv.ParseBool(text)
 			change.SlugUnconfirmed = new(!isConfirmed)
@@ -184,7 +184,7 @@ node's own setting decides.`,
 	f.Var(quantity.NumberFlag(&change.DefaultIdleTimeout, "seconds", model.NoLimit), "idle-default",
 		"default idle timeout for new interactive instances (0 to disable)")
 	f.Var(quantity.TextFlag(&change.OnFault, "node", "observe", "exclude", "evict"), "on-fault",
-		"default response to a GPU fault: observe, exclude, evict or node")
+		"default response to a GPU fault: observe, exclude, evict or node (use the node's setting)")
 	f.Func("access", "default access to new jobs' results, metrics and logs: `results=owner|members`", func(text string) error {
 		grant, err := cli.ParseAccess(text)
 		if err != nil || grant.What != cli.AccessResults {

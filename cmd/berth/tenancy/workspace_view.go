@@ -83,7 +83,7 @@ func idleDefaultText(w *model.Workspace) string {
 // slugText returns the slug of a workspace, with a note if a user has chosen the slug.
 func slugText(w *model.Workspace) string {
 	if w.SlugUnconfirmed {
-		return w.Slug + " (unconfirmed: not trusted for SSO or shares)"
+		return w.Slug + " (can't be used in SSO tokens or share settings until a cluster admin confirms it)"
 	}
 	return w.Slug
 }

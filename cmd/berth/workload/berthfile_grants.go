@@ -101,7 +101,7 @@ func (n *createFlags) showGrants(a *cli.App, image string, fresh []grant, isChan
 		case g.kind == grantOfEnvFile:
 			text = summarizeNames(g.names)
 		case len(text) > maxGrantText: // would move the other lines out of the window
-			return cli.Usagef("%s requests too much to review (%s)", n.file.path, g.kind).
+			return cli.Usagef("%s lists too many entries to show for approval (%s)", n.file.path, g.kind).
 				Advise("Remove some entries, or pass them as flags")
 		}
 		a.PrintNote("  %s: %s", g.kind, text)

@@ -27,7 +27,7 @@ func setCommand(ctx context.Context, cl *client.Client, r *model.CreateInstanceR
 	}
 	hasVariable := slices.ContainsFunc(t.Variables, func(v model.Variable) bool { return v.Name == model.CommandVariable })
 	if r.Template.Variables[model.CommandVariable] != "" {
-		return cli.Usagef("command specified twice: after -- and in variable %q", model.CommandVariable)
+		return cli.Usagef("command specified twice: after -- and in template variable %q", model.CommandVariable)
 	}
 	if hasVariable {
 		setVariable(r, model.CommandVariable, shellLine(command))

@@ -30,7 +30,7 @@ func copyCommand(a *cli.App) *cobra.Command {
 		Short: "Copy files to, from and between instances",
 		Long: `Copy files and directories between this machine and an instance, or between instances.
 Write INSTANCE:PATH for a path in an instance or job. Relative paths start in the uploaded
-directory or, without one, the data directory (usually /workspace, or /home/jovyan in
+directory, if any, or else the data directory (usually /workspace, or /home/jovyan in
 notebooks). If the destination is a directory, files are copied into it.
 
 You can also copy to and from a stopped instance or finished job that has a volume. This
@@ -44,7 +44,7 @@ Use - as the local path to stream a tar archive to stdout, or from stdin into PA
 Archives from a container aren't sanitized, so don't extract them as root.
 
 Good to know:
-  - Existing files are overwritten, each only once it's fully copied.
+  - An existing file is replaced only after the new one is fully copied.
   - Files copied into a container belong to the container's user.
   - Symlinks at the destination are never followed.
   - Downloads skip special files and links that point outside the copied directory.

@@ -26,7 +26,7 @@ func addAfterFlag(c *cobra.Command, after *[]model.Dependency) {
 		}
 		return more, nil
 	}), "after",
-		"wait for JOB to succeed, or JOB:any to finish; "+model.NoDependencies+" to clear (repeatable)")
+		"wait for JOB to succeed (JOB:any accepts any outcome); "+model.NoDependencies+" to clear (repeatable)")
 }
 
 // dependencyRows returns a row for each dependency, with its condition, its state and its inputs.

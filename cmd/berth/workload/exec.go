@@ -33,7 +33,7 @@ func execCommand(a *cli.App) *cobra.Command {
 		Use:   "exec [-i] [-t] INSTANCE [--] [COMMAND [ARGUMENT...]]",
 		Short: "Run a command in a running instance",
 		Long: `Run a command in a running instance and exit with its exit code. Without a command, open
-a shell (bash if the image has it, otherwise sh). A single quoted argument runs in that shell.
+a shell (bash if the image has it, otherwise sh). A command in quotes runs in that shell.
 
 Put berth's flags before the instance name. Everything after the name is the command.
 For a gang, the command runs on rank 0, as with shell, ssh, cp and port-forward.

@@ -39,7 +39,7 @@ func parsePort(text string) (model.Port, error) {
 	port := model.Port{Name: name, Number: number, Protocol: strings.ToUpper(cmp.Or(protocol, "http"))}
 	switch {
 	case hasName && isPortNumber(name):
-		return port, message.Errorf("%s: can't choose the node's port, which is assigned automatically", text).
+		return port, message.Errorf("%s: can't specify a node port (it's assigned automatically)", text).
 			Advise("Use --ports %s. To reach it on a local port: `berth port-forward INSTANCE %s:%[1]s`", number, name)
 	case !isPortNumber(number) || name == "":
 		return port, fmt.Errorf("expected NUMBER or NAME:NUMBER, e.g. 8080, web:8080 or db:5432/tcp (got %q)", text)

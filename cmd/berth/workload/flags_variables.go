@@ -67,7 +67,7 @@ func (v *variableFlags) refuseSecrets(ctx context.Context, cl *client.Client, te
 		isSecret := func(variable model.Variable) bool { return variable.Name == name && variable.Type == model.VarSecret }
 		if hasValue && slices.ContainsFunc(t.Variables, isSecret) {
 			return cli.Usagef("can't pass secret %s on the command line: other users of this machine can see it", name).
-				Advise("Use --var %s to read it from $%[1]s or a prompt. If the value was real, rotate it", name)
+				Advise("Use --var %s to read it from $%[1]s or a prompt. If you passed a real secret, rotate it", name)
 		}
 	}
 	return nil

@@ -34,7 +34,7 @@ environment variables and everything else change at the next start.
 Limitations:
   - Changes apply to all ranks of a gang or tasks of an array.
   - An instance stays on its volume's node, so that node must have the new resources.
-  - A backfilled run can't extend --max-duration while the run it overtook is queued.
+  - You can't raise a backfilled run's --max-duration while a run it overtook is queued.
   - To change the image, command, ports or shares, use berth up --recreate.
   - To postpone deletion, use berth keep.`,
 		Example: `  berth set nb --gpus 2 --cpus 8 --memory 32GiB --storage 200GiB --idle-timeout 2h
@@ -134,7 +134,7 @@ func printChange(a *cli.App, c *cobra.Command, n *cli.NameResolver, inst *model.
 		details = append(details, maxParallelText(inst.JobArray))
 	}
 	if inst.JobArray != nil && !inst.JobArray.HasEnded() {
-		details = append(details, "queued tasks get all changes; running tasks get only time limits and priority")
+		details = append(details, "all changes apply to queued tasks; only time limit and priority changes apply to running tasks")
 	}
 	if run != nil && run.Phase == model.PhasePending {
 		details = append(details, "the queued run uses the new settings and keeps its position")

@@ -105,7 +105,7 @@ func gpusCell(i *model.Instance) string {
 
 const (
 	borrowedText      = "uses borrowed GPUs, so it may be preempted after a warning"
-	borrowedGuarantee = "none (borrowed GPUs); may be preempted with a warning if another workspace or an overtaken run needs them"
+	borrowedGuarantee = "none (borrowed GPUs); may be preempted with a warning if they're needed by another workspace or a run that was queued ahead of this one"
 )
 
 // guaranteeText says whether another workspace can take the GPUs of a run; empty: no guarantee concerns the run.

@@ -22,7 +22,7 @@ func waitCommand(a *cli.App) *cobra.Command {
 		Use:   "wait NAME",
 		Short: "Wait for a job to finish or an instance to start",
 		Long: `Wait for a job to finish, including retries, and exit with the same code as berth run.
-A gang finishes when all its ranks do. Its exit code comes from the rank that ended it.
+A gang finishes when all its ranks do. If it fails, you get the first failed rank's exit code.
 
 For an instance, or with --for, wait for a state instead. The exit code is 5 if that state
 can't be reached (e.g. the instance failed) and 6 on timeout.`,

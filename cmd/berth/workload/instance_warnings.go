@@ -16,7 +16,10 @@ func warningSections(warnings []model.Warning, complete func(text string) string
 	var sections []output.Section
 	for _, w := range warnings {
 		sections = append(sections, output.Section{Label: "Warning", Text: complete(output.Ending(w.EndsAt, w.Brief()))},
-			output.Section{Label: "Hint", Text: complete(w.Advice)}, output.Section{Label: "Fix", Text: complete(w.Fix.String())})
+			output.Section{Label: "Hint", Text: complete(w.Advice)})
+		if fix := w.Fix.String(); fix != w.Command {
+			sections = append(sections, output.Section{Label: "Fix", Text: complete(fix)})
+		}
 	}
 	return sections
 }

@@ -26,7 +26,7 @@ NAME-results) and overwrite existing files. This works for running and finished 
 for deleted jobs whose volume still exists.
 
 All attempts share one results directory. If the job got a new volume, e.g. after losing
-its node, earlier results go to the subdirectory attempt-N (volume-ID after a transfer).
+its node, earlier results go to the subdirectory attempt-N (volume-ID if N is unknown).
 
 For an array or gang, you get a numbered subdirectory per task or rank, plus jobs.csv with
 each one's status, values and metrics. An array's results are deleted with the array. For

@@ -29,7 +29,7 @@ Without flags, NAME is kept until you delete it, and its idle stop is postponed 
 Idle stops can only be postponed for the current run, up to the workspace's limit. To
 change the max duration, use berth set.
 
---undo restores the default retention and idle timeout, but not an earlier lifetime. You
+--undo restores the default retention and idle timeout, but not the original lifetime. You
 still get a warning before anything is stopped or deleted.
 
 If an instance and a detached volume have the same name, use the ID to select the volume.`,
@@ -96,7 +96,7 @@ func keptLines(n *cli.NameResolver, i *model.Instance, r model.KeepRequest) (lin
 	}
 	switch {
 	case run.KeptUntil.After(time.Now()):
-		lines = append(lines, "won't be stopped for being idle before "+output.Time(run.KeptUntil))
+		lines = append(lines, "is exempt from the idle timeout until "+output.Time(run.KeptUntil))
 	case run.Spec.IdleTimeout > 0:
 		lines = append(lines, "will be stopped if it's idle for "+words.Seconds(run.Spec.IdleTimeout))
 	}

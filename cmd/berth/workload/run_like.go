@@ -27,7 +27,7 @@ func (r *runFlags) runLike(a *cli.App, c *cobra.Command, cl *client.Client, name
 	})
 	if len(others) > 0 {
 		return cli.Usagef("can't combine --like with %s", strings.Join(others, " or ")).
-			Advise("With --like, you can only change the command, resources and array values")
+			Advise("With --like, you can only change the command, resources and array or sweep settings")
 	}
 	old, err := findJob(c.Context(), cl, r.like)
 	if err != nil {

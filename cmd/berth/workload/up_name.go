@@ -100,7 +100,7 @@ func (u *upFlags) pickFreeName(ctx context.Context, a *cli.App, cl *client.Clien
 		if dir := taken.LocalFolder.Path; dir != "" {
 			holder = "the instance for directory " + dir
 		}
-		advice = "To use its files with this directory: " + u.upLine(taken.Name, "--recreate")
+		advice = "To recreate that instance for this directory and keep its files: " + u.upLine(taken.Name, "--recreate")
 	}
 	switch {
 	case u.typed.Name == "":

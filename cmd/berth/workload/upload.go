@@ -150,7 +150,7 @@ func (u *uploadFlags) open() (*archive.Source, error) {
 	root, err := open(dir)
 	if errors.Is(err, folder.ErrOutside) {
 		return nil, cli.Usagef("%s can only upload from its own directory: %v", berthFileName, err).
-			Advise("To upload it anyway, pass --upload DIRECTORY")
+			Advise("To upload another directory, pass --upload DIRECTORY")
 	}
 	if err != nil {
 		return nil, fmt.Errorf("--upload: %w", err)

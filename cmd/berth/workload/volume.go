@@ -197,7 +197,7 @@ first. Backups are kept for 7 days, or for the workspace's retention period if s
 
 NAME@WHEN deletes a single backup. WHEN is a backup ID, or a date or time that matches
 exactly one backup. Only cluster admins can delete the latest backup, or the one needed
-to roll back the last 24 hours.`,
+to restore the volume as it was 24 hours ago.`,
 		Example: `  berth volume rm nb --yes
   berth volume rm nb@2026-12-29T14:30`,
 		ValidArgsFunction: a.Complete(detachedVolumeNames),

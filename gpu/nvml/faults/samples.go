@@ -83,7 +83,7 @@ func memoryFault(v values, index int) gpu.Fault {
 		return newFault(gpu.ReasonRetirementPending, gpu.Worn, index, "memory page retirement is pending", adviceResetLater)
 	case v[gpu.InfoROMCorrupt] == 1:
 		return newFault(gpu.ReasonInfoROMCorrupt, gpu.Worn, index, "InfoROM is corrupted on GPU INDEX",
-			advice{gpu.RepairReset, "Ask your vendor to reflash it if a reset doesn't help. " + adviceReset.text})
+			advice{gpu.RepairReset, "If a GPU reset doesn't help, ask your vendor to reflash the InfoROM. " + adviceReset.text})
 	case v[gpu.RetiredPagesCorrected]+v[gpu.RetiredPagesUncorrected] >= maxRetiredPages:
 		return newFault(gpu.ReasonRetiredPagesLimit, gpu.Worn, index,
 			fmt.Sprintf("GPU INDEX reached NVIDIA's limit of %d retired memory pages", maxRetiredPages), adviceReturnCard)

@@ -65,7 +65,7 @@ var xidNotices = map[uint64]xidNotice{
 	63:  {"faulty memory was marked for remapping", "It will be remapped at the next reset or reboot"},
 	92:  {"high rate of corrected memory errors", doFieldTest},
 	93:  {"InfoROM reached its write limit", doIfItReturns},
-	94:  {"contained memory error terminated a process", doIfItReturns},
+	94:  {"a process was terminated by a contained memory error", doIfItReturns},
 	121: {"corrected errors on the CPU link (C2C)", doIfItReturns},
 	157: {"failed to retire a faulty hardware unit on GPU INDEX", doFieldTest},
 	160: {"memory channel was marked for repair", "It will be repaired at the next reset or reboot"},
