@@ -48,7 +48,7 @@ func (p *preparer) mountDisk(ctx context.Context, image string, resources *conta
 	case errors.Is(err, errVolumeLost):
 		p.agent.reports.Add(model.Report{Volumes: []model.VolumeReport{{ID: id, Deleted: true}}})
 		f.permanent, f.reason = true, model.ReasonVolumeLost
-		f.message = fmt.Sprintf("volume on node %s was lost; berth won't automatically create an empty replacement", node)
+		f.message = fmt.Sprintf("volume on node %s was lost, and won't be replaced with an empty one automatically", node)
 	case errors.Is(err, runtime.ErrNoSpace):
 		f.reason = reasonNoSpace
 		f.message = fmt.Sprintf("not enough disk space on node %s for %s (%s)", node, name, words.Size(disk.SizeMiB))

@@ -44,7 +44,7 @@ func (i *Inventory) GPUOf(uuid string) string {
 // Info describes the hardware of one device.
 type Info struct {
 	UUID      string `json:"uuid" cbor:"1,keyasint" doc:"device UUID, starting with GPU- or MIG-"`
-	Index     int    `json:"index" cbor:"2,keyasint" doc:"index as shown by nvidia-smi; may change after a reboot"`
+	Index     int    `json:"index" cbor:"2,keyasint" doc:"GPU index on its node; may change after a reboot"`
 	Minor     int64  `json:"minor" cbor:"3,keyasint" doc:"device minor number"`
 	Model     string `json:"model" cbor:"4,keyasint" doc:"model name reported by the driver, e.g. NVIDIA A100-SXM4-80GB"`
 	Type      string `json:"type" cbor:"5,keyasint" doc:"GPU type used in requests and prices; ends in -MIG-PROFILE for MIG devices"`

@@ -38,7 +38,7 @@ func (m *Metrics) Trends() (warnings []model.StatusWarning) {
 	}
 	if now.driverRestarts > hour.driverRestarts+maxDriverRestarts {
 		warn("driver_restarts",
-			message.New("NVML helper process crashed or hung %d times in the last hour",
+			message.New("GPU driver helper process crashed or hung %d times in the last hour",
 				now.driverRestarts-hour.driverRestarts).
 				Advise("Check dmesg and run sudo berth admin doctor on the node"))
 	}

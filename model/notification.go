@@ -97,7 +97,7 @@ type NotificationTarget struct {
 	ID        string             `json:"id" cbor:"1,keyasint"`
 	Name      string             `json:"name" cbor:"2,keyasint"`
 	User      string             `json:"user" cbor:"3,keyasint"`
-	Workspace string             `json:"workspace,omitempty" cbor:"4,keyasint,omitempty" doc:"ID of the workspace the target is restricted to, inherited from the credential that added it; omitted for all of the user's workspaces"`
+	Workspace string             `json:"workspace,omitempty" cbor:"4,keyasint,omitempty" doc:"ID of the workspace the target is restricted to, inherited from the credential that added it; omitted if the target covers all of the user's workspaces"`
 	IsAdmin   bool               `json:"cluster_admin,omitempty" cbor:"5,keyasint,omitempty" doc:"whether a cluster admin added the target"`
 	On        []NotificationKind `json:"on" cbor:"6,keyasint"`
 	CreatedAt time.Time          `json:"created_at" cbor:"7,keyasint"`

@@ -17,7 +17,7 @@ type Reservation struct {
 	// A user is the holder only within Workspace, because the admins of any other workspace can issue API keys in the
 	// user's name.
 	Workspace string         `json:"workspace,omitempty" cbor:"3,keyasint" doc:"ID of the holder's workspace; omitted if you can't see it"`
-	User      string         `json:"user,omitempty" cbor:"4,keyasint,omitempty" doc:"user who holds the reservation; omitted for the whole workspace"`
+	User      string         `json:"user,omitempty" cbor:"4,keyasint,omitempty" doc:"user who holds the reservation; omitted if the reservation is for the whole workspace"`
 	GPUCount  int            `json:"gpu_count" cbor:"5,keyasint"`
 	GPUType   string         `json:"gpu_type,omitempty" cbor:"6,keyasint,omitempty" doc:"comma-separated list of acceptable GPU types; omitted for any type"`
 	Node      string         `json:"node,omitempty" cbor:"15,keyasint,omitempty" doc:"ID of the requested node; the reservation moves to another node only if a GPU or the node fails, and no earlier than an hour before the start time"`
@@ -72,7 +72,7 @@ type CreateReservationRequest struct {
 // UpdateReservationRequest changes a reservation. Absent fields stay as they are.
 type UpdateReservationRequest struct {
 	Workspace       string    `json:"workspace,omitempty" doc:"ID or slug of the holder's workspace"`
-	User            *string   `json:"user,omitempty" doc:"user who holds the reservation; empty for the whole workspace"`
+	User            *string   `json:"user,omitempty" doc:"user who holds the reservation; empty to reserve for the whole workspace"`
 	GPUCount        *int      `json:"gpu_count,omitempty"`
 	From            time.Time `json:"from,omitzero" doc:"new start time; the end shifts with it unless until or duration_seconds is set"`
 	StartsNow       bool      `json:"starts_now,omitempty" writeOnly:"true" doc:"start now; alternative to from"`

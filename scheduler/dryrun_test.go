@@ -137,7 +137,7 @@ func TestDryRunReservesNothing(t *testing.T) {
 	r.start("small", 1, nil)
 	runOnce(t, newLoop(r), r)
 	d := scheduler.NewPlanner().DryRun(r.View(), scheduler.Request{Resources: resourcesWithGPUs(2)}, 1, nil)[0]
-	if d.Reason == nil || !strings.Contains(d.Reason.Message, "2 GPUs on host, which would be reserved for it; 1 free now") {
+	if d.Reason == nil || !strings.Contains(d.Reason.Message, "2 GPUs on host, which would be reserved for this run; 1 free now") {
 		t.Errorf("the answer is %+v", d.Reason)
 	}
 }

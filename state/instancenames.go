@@ -179,7 +179,7 @@ func (t instanceRules) nameTakenError(old *model.Instance) error {
 	case old.Owner != t.env.Principal:
 		return model.Errorf(model.CodeExists, "%s already has an instance named %s", old.Owner, old.Name).Advise("Rename one of them")
 	case old.Group != "" && !old.IsGang():
-		return model.Errorf(model.CodeExists, "name %s is taken by a rank in your gang %s", old.Name, old.JobName()).Advise("Choose another name")
+		return model.Errorf(model.CodeExists, "name %s is already used by a rank of your multi-node job %s", old.Name, old.JobName()).Advise("Choose another name")
 	case old.Kind == model.KindJob:
 		return model.Errorf(model.CodeExists, "job %s already exists and hasn't finished (%s)", old.Name, status).
 			Advise("Choose another name, or stop it first: `berth stop %s --wait`", old.Name)

@@ -108,7 +108,7 @@ func TestWhichBackupANameMeans(t *testing.T) {
 	}
 	ofBob := r.completeBackup(r.stoppedNotebook("bob").Volume)
 	r.request("DELETE", "instances/nb", "")
-	wantProblem(t, r.requestAs(as("adam"), "GET", "volumes/nb/backups", ""), 404, model.CodeNotFound, "user bob has one")
+	wantProblem(t, r.requestAs(as("adam"), "GET", "volumes/nb/backups", ""), 404, model.CodeNotFound, "backups bob/nb")
 	nb := r.stoppedNotebook("eve")
 	want("bob", "latest", ofBob)
 	wantProblem(t, r.requestAs(as("adam"), "GET", "volumes/nb/backups/"+ofBob.ID, ""), 404, model.CodeNotFound)

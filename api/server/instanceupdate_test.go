@@ -376,7 +376,7 @@ func TestTransferLeavesRoom(t *testing.T) {
 		t.Fatalf("%s got 40 large instances", user)
 		return testResponse{}
 	}
-	wantProblem(t, refusalFor("eve"), 409, model.CodeConflict, "eve has too many")
+	wantProblem(t, refusalFor("eve"), 409, model.CodeConflict, "eve: they already have too many")
 	var last testResponse
 	for _, user := range []string{"bob", "carl", "dora", "fred"} {
 		r.request("POST", "workspaces/default/members", `{"user":"`+user+`"}`)

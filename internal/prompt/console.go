@@ -12,7 +12,6 @@ import (
 
 	"berth/internal/platform"
 	"berth/internal/words"
-	"berth/model/message"
 )
 
 // Console has the streams through which a person or a script answers a command.
@@ -51,7 +50,7 @@ func (c *Console) ReadSecret(prompt, file string) (string, error) {
 	case err != nil:
 		return "", fmt.Errorf("read secret: %w", err)
 	case len(text) > maxSecret:
-		return "", message.Errorf("secret is too large (max %s)", words.Bytes(maxSecret)).Advise("Check that you passed the right file")
+		return "", fmt.Errorf("secret is too large (max %s): is this the right file?", words.Bytes(maxSecret))
 	}
 	return strings.TrimRight(text, "\r\n"), nil
 }

@@ -110,7 +110,7 @@ func TestWaitingForGPUsLeavesTheRestFree(t *testing.T) {
 		submit(anna, "three", "--gpus", "3", "--", "train")
 		anna.AwaitRunning("three", 1)
 		submit(bob, "four", "--gpus", "4", "--cpus", "52", "--", "train")
-		bob.Await("reserved for it", "get", "four")
+		bob.Await("reserved for this run", "get", "four")
 		submit(carl, "prepare", "--cpus", "12", "--", "work")
 		carl.AwaitRunning("prepare", 1)
 		submit(carl, "more", "--", "work")

@@ -66,7 +66,7 @@ func TestRestartDoesNotExtendBackfill(t *testing.T) {
 		submit(h.User, "first", "--gpus", "1", "--max-duration", "15m", "--", "train", "long")
 		h.AwaitRunning("first", 1)
 		submit(bob, "large", "--gpus", "2", "--", "train", "long")
-		bob.Await("is reserved for it", "get", "large")
+		bob.Await("is reserved for this run", "get", "large")
 		submit(anna, "short", "--gpus", "1", "--max-duration", "3m", "--", "train", "long")
 		anna.AwaitRunning("short", 1)
 		h.Berth("stop", "first", "--wait")

@@ -20,7 +20,7 @@ type Caller struct {
 	Mode             string                 `json:"mode,omitempty" enum:"live,test" doc:"key mode; test keys are read-only"`
 	Organization     string                 `json:"organization_id,omitempty" doc:"cluster ID"`
 	OrganizationName string                 `json:"organization_name,omitempty" doc:"cluster name"`
-	Workspace        model.Optional[string] `json:"workspace_id,omitzero" doc:"workspace ID; null for all workspaces"`
+	Workspace        model.Optional[string] `json:"workspace_id,omitzero" doc:"workspace ID; null if the key covers all workspaces"`
 
 	User        string       `json:"user_id,omitempty"`
 	Active      string       `json:"active_organization_id,omitempty" doc:"cluster ID"`

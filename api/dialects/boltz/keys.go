@@ -16,7 +16,7 @@ type Key struct {
 	ID         string     `json:"id"`
 	Name       string     `json:"name"`
 	Type       string     `json:"key_type" enum:"admin,workspace"`
-	Workspace  *string    `json:"workspace_id" doc:"workspace ID; null for all workspaces"`
+	Workspace  *string    `json:"workspace_id" doc:"workspace ID; null if the key covers all workspaces"`
 	Prefix     string     `json:"key_prefix" doc:"first characters of the key"`
 	AllowedIPs []string   `json:"allowed_ips" doc:"IP addresses allowed to use the key; empty allows all"`
 	LiveMode   bool       `json:"livemode" doc:"false for read-only keys"`

@@ -61,13 +61,7 @@ func clusterDetail(c *model.Cluster) []output.Section {
 	return sections
 }
 
-func ClusterSetCommand(a *cli.App) *cobra.Command {
-	var change model.UpdateClusterRequest
-	var holdsVersion, requiresLogin bool
-	c := &cobra.Command{
-		Use:   "set",
-		Short: "Change cluster settings, limits or workspace defaults",
-		Long: `Change cluster settings. Limits apply to all workspaces combined. Budgets are in USD. Use
+const clusterSetHelp = `Change cluster settings. Limits apply to all workspaces combined. Budgets are in USD. Use
 "none" to remove a limit.
 
 The --default-* flags apply only to new workspaces. Owners can't raise a default limit unless
@@ -81,7 +75,15 @@ the matching --default-ceiling-* is higher. Cluster admins can always change it.
 --hold-version keeps new features off after all nodes are upgraded, so you can still roll back.
 Use --hold-version=false to finish the upgrade.
 
---bucket reads its credentials from AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY.`,
+--bucket reads its credentials from AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY.`
+
+func ClusterSetCommand(a *cli.App) *cobra.Command {
+	var change model.UpdateClusterRequest
+	var holdsVersion, requiresLogin bool
+	c := &cobra.Command{
+		Use:   "set",
+		Short: "Change cluster settings, limits or workspace defaults",
+		Long: clusterSetHelp,
 		Example: `  berth admin cluster set --daily-budget 500 --max-concurrent-runs 40
   berth admin cluster set --default-plan pro --default-daily-budget 50
   berth admin cluster set --server-addresses berth.lab.example

@@ -130,12 +130,7 @@ func parseRetention(text string) (*model.Retention, error) {
 	return &model.Retention{Unit: model.RetentionUnit(units[unit]), Value: value}, nil
 }
 
-func workspaceSetCommand(a *cli.App) *cobra.Command {
-	var change model.UpdateWorkspaceRequest
-	c := &cobra.Command{
-		Use:   "set SLUG",
-		Short: "Change a workspace's settings and limits",
-		Long: `Change a workspace's settings and limits. Budgets are in USD. Use "none" to remove one.
+const workspaceSetHelp = `Change a workspace's settings and limits. Budgets are in USD. Use "none" to remove one.
 Lowering a limit blocks new runs but doesn't stop active ones.
 
 The spending limit can't be less than what's already spent and reserved.
@@ -147,7 +142,14 @@ runs, but not to active ones. Members can override --idle-default, up to --idle-
 them. The default, "open", means all nodes that aren't in a closed pool.
 
 --on-fault applies to runs without on-gpu-fault in their --restart policy. With "node", each
-node's own setting decides.`,
+node's own setting decides.`
+
+func workspaceSetCommand(a *cli.App) *cobra.Command {
+	var change model.UpdateWorkspaceRequest
+	c := &cobra.Command{
+		Use:   "set SLUG",
+		Short: "Change a workspace's settings and limits",
+		Long: workspaceSetHelp,
 		Example: `  berth workspace set vision --max-concurrent-runs 20
   berth workspace set vision --daily-budget 100 --user-daily-budget 12.50
   berth workspace set vision --spending-limit none

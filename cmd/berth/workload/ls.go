@@ -14,8 +14,8 @@ func listFilesCommand(a *cli.App) *cobra.Command {
 	return &cobra.Command{
 		Use:   "ls INSTANCE:PATH",
 		Short: "List files in an instance",
-		Long: `List a directory in an instance or job. Paths work as in berth cp. The instance can be
-stopped if it has a volume. Very large directories are truncated.
+		Long: `List a directory in an instance or job. Paths work as in berth cp. This also works
+on a stopped instance that has a volume. Very large directories are truncated.
 
 To list instances, use berth ps.
 
