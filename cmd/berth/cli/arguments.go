@@ -26,6 +26,10 @@ func Args(names ...string) cobra.PositionalArgs {
 			}
 		}
 		switch {
+		case len(args) < minArgs && c.Name() == "get" && listCommandOf(c.Parent()) != "":
+			return Usagef("%s requires %s", c.CommandPath(), names[0]).Advise("To see what exists: `%s`", listCommandOf(c.Parent()))
+		case len(args) > maxArgs && maxArgs > 0 && c.Parent() == c.Root() && groupOfNoun(c.Root(), args[0]) != nil:
+			return nounError(c, args)
 		case len(args) < minArgs:
 			return withUsage(c, Usagef("%s requires %s", c.CommandPath(), strings.Join(names[len(args):minArgs], " and ")))
 		case len(args) > maxArgs:

@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"os"
@@ -35,15 +36,7 @@ func ExecuteContext(ctx context.Context, newRoot func(*App) *cobra.Command, args
 	root.Args, root.RunE = cobra.ArbitraryArgs, showHelp
 	root.SilenceErrors, root.SilenceUsage = true, true
 	root.CompletionOptions = cobra.CompletionOptions{DisableDefaultCmd: true}
-	root.PersistentPreRunE = func(c *cobra.Command, arguments []string) error {
-		if names := argumentsOf(c); len(names) > 0 && (strings.HasPrefix(names[0], "NAME") || strings.HasPrefix(names[0], "INSTANCE")) {
-			a.arguments = arguments
-		}
-		if err := checkWorkspaceFlag(c); err != nil {
-			return err
-		}
-		return a.checkOutputFormat(c)
-	}
+	root.PersistentPreRunE = a.checkCommandLine
 	root.SetFlagErrorFunc(flagError)
 	a.addOutputFlags(root)
 	root.SetGlobalNormalizationFunc(normalizeFlag)
@@ -64,6 +57,20 @@ func ExecuteContext(ctx context.Context, newRoot func(*App) *cobra.Command, args
 		fmt.Fprint(stderr, a.Sprintf("%s", text.String()))
 	}
 	return exitCode(err)
+}
+
+// checkCommandLine runs before every command.
+func (a *App) checkCommandLine(c *cobra.Command, args []string) error {
+	if c.Name() == cobra.ShellCompRequestCmd {
+		return nil
+	}
+	if names := argumentsOf(c); len(names) > 0 && (strings.HasPrefix(names[0], "NAME") || strings.HasPrefix(names[0], "INSTANCE")) {
+		a.arguments = args
+	}
+	if err := cmp.Or(checkEmptyArguments(c, args), a.checkFlagValues(c), checkWorkspaceFlag(c), a.checkOutputFormat(c)); err != nil {
+		return err
+	}
+	return a.checkNoun(c, args)
 }
 
 // endSignals returns the signals that cancel a command. SIGHUP means that the terminal was closed.

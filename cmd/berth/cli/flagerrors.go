@@ -22,7 +22,8 @@ func flagError(c *cobra.Command, err error) error {
 		if unknown.GetSpecifiedShortnames() != "" {
 			hyphens = "-"
 		}
-		hint = cmp.Or(CommandHints[strings.TrimPrefix(c.CommandPath(), "berth ")+" --"+name], unknownFlagHint(c, hyphens, name))
+		hint = cmp.Or(CommandHints[strings.TrimPrefix(c.CommandPath(), "berth ")+" --"+name], unknownFlagHint(c, hyphens, name),
+			commonFlagHint(c, name))
 	case errors.As(err, &invalid):
 		cause, name := errors.Unwrap(invalid), invalid.GetFlag().Name
 		text = fmt.Sprintf("--%s: %v", name, cause)

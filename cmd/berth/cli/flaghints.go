@@ -139,6 +139,36 @@ func unknownFlagHint(c *cobra.Command, hyphens, name string) string {
 	return hint
 }
 
+// globalFlags are the names that other tools have for berth's global flags.
+var globalFlags = FlagHints{
+	{"q quiet", "use -o name to print only names"},
+	{"json", "use -o json"},
+	{"yaml", "use -o yaml"},
+	{"format", "use -o json, -o yaml, -o wide or -o name"},
+	{"n namespace", "use --workspace NAME (or -w NAME)"},
+}
+
+// commonFlagHint returns the hint for a flag that people try on any command, or an empty string.
+func commonFlagHint(c *cobra.Command, name string) string {
+	has := func(flag string) bool { return c.Flags().Lookup(flag) != nil }
+	switch isForce := name == "force" || name == "f" && (has("yes") || c.Name() == "rm" || c.Name() == "stop"); {
+	case name == "n" && has("tail"):
+		return "use --tail N for the last lines, or --workspace NAME to choose a workspace"
+	case isForce && has("yes"):
+		return "use --yes to skip the confirmation"
+	case isForce:
+		return "omit the flag; this command can't be forced and doesn't ask for confirmation"
+	case (name == "all" || name == "a") && strings.Contains(c.Use, "...") && !strings.Contains(c.Use, "COMMAND"):
+		if c.Parent() == c.Root() {
+			return "pass each name as an argument; to list yours: berth ps --mine -o name"
+		}
+		return "pass each name as an argument"
+	case name == "by" && has("for") && has("until"):
+		return "use --for DURATION or --until TIME"
+	}
+	return globalFlags.find(name)
+}
+
 // removedSettings has the hints whose syntax differs in berth.yaml.
 var removedSettings = FlagHints{
 	{"page", "use access: {web: members}"},

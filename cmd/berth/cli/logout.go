@@ -2,7 +2,11 @@ package cli
 
 import (
 	"cmp"
+	"maps"
 	"os"
+	"path/filepath"
+	"slices"
+	"strings"
 
 	"github.com/spf13/cobra"
 
@@ -14,13 +18,15 @@ func LogoutCommand(a *App) *cobra.Command {
 	return &cobra.Command{
 		Use:   "logout [CONTEXT]",
 		Short: "Remove a saved login from this machine",
-		Long: `Remove the current context (or the one you name) and its API key from this machine.
+		Long: `Remove the current context and its API key from this machine. To remove another one,
+pass its name or --addr.
+
 The key itself stays valid. To revoke it, run berth key revoke before you log out.`,
 		Example: `  berth logout
   berth logout lab`,
 		ValidArgsFunction: contextNames,
 		RunE: func(_ *cobra.Command, args []string) error {
-			err := logOut(a, cmp.Or(append(args, a.context, os.Getenv("BERTH_CONTEXT"))...))
+			err := logOut(a, cmp.Or(args...))
 			if os.Getenv("BERTH_TOKEN") != "" {
 				a.PrintNote("BERTH_TOKEN is set, so commands will still use that key")
 				a.PrintNote("To clear it: %s", unsetCommand("BERTH_TOKEN"))
@@ -30,13 +36,48 @@ The key itself stays valid. To revoke it, run berth key revoke before you log ou
 	}
 }
 
-// logOut removes a saved login; an empty name stands for the current context.
+// chooseLogin returns the context that the argument, the flags or the environment select, in the order of App.client.
+// An address or a socket must belong to exactly one login, or to the named one.
+func (a *App) chooseLogin(known *savedLogins, name string) (string, error) {
+	if name != "" && a.context != "" && name != a.context {
+		return "", Usagef("two contexts specified: %s and %s", name, a.context)
+	}
+	name = cmp.Or(name, a.context)
+	addr, socket := a.Addr, a.Socket
+	if name+addr+socket == "" {
+		addr, socket = os.Getenv("BERTH_ADDR"), os.Getenv("BERTH_SOCKET")
+	}
+	if addr+socket == "" {
+		return cmp.Or(name, os.Getenv("BERTH_CONTEXT"), known.Current, localContext), nil
+	}
+	fullAddr, _ := parseClusterAddress(addr) // errors ignored: an invalid address or path matches no login
+	fullSocket, _ := filepath.Abs(socket)
+	var matches []string
+	for _, other := range slices.Sorted(maps.Keys(known.Logins)) {
+		login := known.Logins[other]
+		if (name == "" || name == other) && (addr == "" || login.endpoint() == fullAddr) && (socket == "" || login.endpoint() == fullSocket) {
+			matches = append(matches, other)
+		}
+	}
+	switch endpoint := cmp.Or(addr, socket); len(matches) {
+	case 0:
+		return "", model.Errorf(model.CodeNotFound, "no matching login for %s", endpoint).Advise("To list your logins: `berth context ls`")
+	case 1:
+		return matches[0], nil
+	default:
+		return "", Usagef("multiple logins for %s: %s", endpoint, strings.Join(matches, ", ")).Advise("Choose one: `berth logout CONTEXT`")
+	}
+}
+
+// logOut removes a saved login. name is the command's argument, if any.
 func logOut(a *App, name string) error {
 	known, err := loadLogins()
 	if err != nil {
 		return err
 	}
-	name = cmp.Or(name, known.Current, localContext)
+	if name, err = a.chooseLogin(known, name); err != nil {
+		return err
+	}
 	login, ok := known.Logins[name]
 	switch {
 	case name == localContext:
@@ -55,7 +96,9 @@ func logOut(a *App, name string) error {
 	}
 	a.PrintLine("Logged out of %s (context %s)", login.endpoint(), name)
 	id, _, _ := model.ParseKey(login.Token)
-	a.PrintNote("The API key is still valid. To revoke it, run this from another login, or ask an admin to run it: 'berth key revoke %s'", cmp.Or(id, "ID"))
+	// a.PrintNote would add the flags that select the removed login to the command.
+	a.Console.PrintNote("The API key is still valid. To revoke it, run this from another login, or ask an admin to: berth key revoke %s",
+		cmp.Or(id, "ID"))
 	if _, err := os.Stat(client.DefaultSocket); err == nil && wasCurrent {
 		a.PrintNote("Commands now connect to berthd on this node, using your Unix account.")
 	}

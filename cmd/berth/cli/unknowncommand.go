@@ -48,6 +48,8 @@ var CommandHints = map[string]string{
 	"drain": "berth admin node drain NODE", "auth": "berth login, berth logout or berth whoami", "config": "berth context ls",
 
 	"set --owner": "use " + transferHint, "set --lifetime": "to postpone deletion, use " + keepHint,
+	"keep --by": "use --for 4h, which counts from now", "keep --never": "to keep it until you delete it, omit the flag: berth keep NAME",
+	"keep --policy": "use --for 30d, or change an instance's storage policy with berth set NAME --storage-policy retain:30",
 }
 
 const (
@@ -70,7 +72,13 @@ const (
 	urlHint      = "berth get NAME, with --show-secrets for tokens"
 )
 
-func showHelp(c *cobra.Command, _ []string) error { return c.Help() }
+// showHelp runs for a group without a subcommand. Someone who types a plural, such as berth images, expects a list.
+func showHelp(c *cobra.Command, _ []string) error {
+	if list := listCommandOf(c); c.HasParent() && strings.HasSuffix(c.CalledAs(), "s") && list != "" {
+		return Usagef("%s requires a subcommand", c.CommandPath()).Advise("To list %s: `%s`", c.CalledAs(), list)
+	}
+	return c.Help()
+}
 
 // checkCommandExists returns an error with a hint if a command line names an unknown command. It runs before cobra, which
 // would report an unknown flag instead, and succeed with --help.

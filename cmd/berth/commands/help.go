@@ -39,7 +39,7 @@ func writeOverview(w io.Writer, root *cobra.Command, sections []section) {
 	}
 	fmt.Fprintln(w)
 	for _, s := range sections[1:] {
-		fmt.Fprintf(w, "%-11s", s.title+":")
+		fmt.Fprintf(w, "%-9s", s.title+":")
 		for _, c := range s.commands {
 			if c.IsAvailableCommand() {
 				fmt.Fprint(w, " ", c.Name())

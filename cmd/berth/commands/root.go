@@ -45,15 +45,15 @@ Exit codes:
 	everyDay, inside := workload.VerbCommands(a)
 	sections := []section{
 		{"Common commands", append(everyDay, admin.TopCommand(a), cli.UICommand(a))},
-		{"Work", workload.ManagingCommands(a)},
-		{"Inside", inside},
+		{"Manage", workload.ManagingCommands(a)},
+		{"Connect", inside},
 		{"Data", []*cobra.Command{admin.ImageCommand(a), workload.TemplateCommand(a), workload.VolumeCommand(a),
 			workload.ShareCommand(a), tenancy.SecretCommand(a)}},
 		{"Team", []*cobra.Command{admin.StatusCommand(a), tenancy.UsageCommand(a), admin.EventsCommand(a),
 			tenancy.WorkspaceCommand(a), tenancy.MemberCommand(a), tenancy.ProjectCommand(a)}},
-		{"You", []*cobra.Command{cli.LoginCommand(a), cli.LogoutCommand(a), tenancy.WhoamiCommand(a), cli.ContextCommand(a),
+		{"Account", []*cobra.Command{cli.LoginCommand(a), cli.LogoutCommand(a), tenancy.WhoamiCommand(a), cli.ContextCommand(a),
 			tenancy.KeyCommand(a), tenancy.SSHKeyCommand(a), tenancy.NotifyCommand(a), completionCommand(), versionCommand(a, version)}},
-		{"Operators", []*cobra.Command{adminCommand(a), manCommand()}},
+		{"Admin", []*cobra.Command{adminCommand(a), manCommand()}},
 	}
 	for _, s := range sections {
 		root.AddCommand(s.commands...)

@@ -10,8 +10,11 @@ import (
 // maxDays keeps a duration within the range of time.Duration.
 const maxDays = 36500
 
-// ParseDuration is time.ParseDuration with days ("7d", "2d12h") and without negative durations.
+// ParseDuration is time.ParseDuration with days ("7d", "2d12h") and without signs.
 func ParseDuration(text string) (time.Duration, error) {
+	if err := RejectPlus(text); err != nil {
+		return 0, err
+	}
 	days, rest, hasDays := strings.Cut(text, "d")
 	if !hasDays {
 		days, rest = "0", text
@@ -25,6 +28,14 @@ func ParseDuration(text string) (time.Duration, error) {
 		return 0, fmt.Errorf("invalid duration %q (expected e.g. 90s, 8h or 7d)", text)
 	}
 	return total, nil
+}
+
+// RejectPlus returns an error for a duration such as +14h, which in Slurm adds to the current value.
+func RejectPlus(text string) error {
+	if strings.HasPrefix(text, "+") {
+		return fmt.Errorf("can't add %s to the current value (pass the total duration, without the +)", text[1:])
+	}
+	return nil
 }
 
 // parseSeconds reads a duration and returns it in seconds, rounded up.

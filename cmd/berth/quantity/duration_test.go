@@ -11,7 +11,7 @@ func TestParseDuration(t *testing.T) {
 			t.Errorf("%s: %v, %v, want %v", text, got, err, want)
 		}
 	}
-	for _, text := range []string{"", "7", "-1ns", "-1d", "36501d", "1.5d", "d", "1d-1h", "1d2", "week"} {
+	for _, text := range []string{"", "7", "-1ns", "+14h", "+1d", "-1d", "36501d", "1.5d", "d", "1d-1h", "1d2", "week"} {
 		if got, err := ParseDuration(text); err == nil {
 			t.Errorf("%q was accepted as %v", text, got)
 		}

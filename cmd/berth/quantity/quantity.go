@@ -20,7 +20,7 @@ var mibPer = map[string]int64{
 	"T": 1 << 20, "TB": 1 << 20, "TI": 1 << 20, "TIB": 1 << 20,
 }
 
-// parseSize reads a size such as "512MiB", "16GB" or "1.5GiB". A number without a unit is in MiB.
+// parseSize reads a size such as "512MiB", "16GB" or "1.5GiB". Only 0 needs no unit.
 // Fractions of a MiB are rounded up.
 func parseSize(text string) (mib int64, err error) {
 	text = strings.TrimSpace(text)
@@ -32,6 +32,9 @@ func parseSize(text string) (mib int64, err error) {
 	per, known := mibPer[strings.ToUpper(strings.TrimSpace(text[unitAt:]))]
 	if err != nil || !known {
 		return 0, fmt.Errorf("invalid size %q (expected a number with MiB, GiB or TiB, e.g. 512MiB)", text)
+	}
+	if unitAt == len(text) && number != 0 {
+		return 0, fmt.Errorf("size %s needs a unit, e.g. %[1]sGiB or %[1]sMiB", text)
 	}
 	size := math.Ceil(number * float64(per))
 	if size > model.MaxStorageMiB {

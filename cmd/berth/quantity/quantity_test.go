@@ -12,14 +12,14 @@ import (
 
 func TestParseSize(t *testing.T) {
 	for text, want := range map[string]int64{
-		"512": 512, "512MiB": 512, "512 mib": 512, "512m": 512, "1GB": 1024, "1GiB": 1024, "16g": 16384, "4Gi": 4096, "256Mi": 256,
+		"512MiB": 512, "512 mib": 512, "512m": 512, "1GB": 1024, "1GiB": 1024, "16g": 16384, "4Gi": 4096, "256Mi": 256,
 		"1.5GiB": 1536, "0.1GiB": 103, "1TiB": 1 << 20, "2TB": 2 << 20, "0": 0, ".5GiB": 512,
 	} {
 		if got, err := parseSize(text); err != nil || got != want {
 			t.Errorf("parseSize(%q) = %d, %v, want %d", text, got, err, want)
 		}
 	}
-	for _, text := range []string{"", "GiB", "-1GiB", "1e3", "1.2.3GiB", "1KiB", "1 000", "0x10", "Inf", "NaN", "99999999TiB", "1GiBs"} {
+	for _, text := range []string{"", "512", "0.5", "GiB", "-1GiB", "1e3", "1.2.3GiB", "1KiB", "1 000", "0x10", "Inf", "NaN", "99999999TiB", "1GiBs"} {
 		if got, err := parseSize(text); err == nil {
 			t.Errorf("parseSize(%q) = %d, want an error", text, got)
 		}
@@ -74,7 +74,7 @@ func TestCoresComeBack(t *testing.T) {
 
 func TestLargestSize(t *testing.T) {
 	for mib, valid := range map[int64]bool{model.MaxStorageMiB: true, model.MaxStorageMiB + 1: false} {
-		if _, err := parseSize(strconv.FormatInt(mib, 10)); (err == nil) != valid {
+		if _, err := parseSize(strconv.FormatInt(mib, 10) + "MiB"); (err == nil) != valid {
 			t.Errorf("%d MiB: %v", mib, err)
 		}
 	}

@@ -96,6 +96,7 @@ func addProjectFlags(c *cobra.Command, description, icon **string, settings *jso
 	f := c.Flags()
 	f.Var(quantity.TextFlag(description), "description", "project description")
 	f.Var(quantity.TextFlag(icon), "icon", "project icon, e.g. an emoji")
+	cli.AllowEmpty(f, "description", "icon")
 	f.Func("settings", "custom settings as a JSON `object` (replaces existing settings)", func(text string) error {
 		*settings = json.RawMessage(text)
 		if !json.Valid(*settings) {

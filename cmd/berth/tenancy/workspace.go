@@ -103,6 +103,7 @@ the file.`,
 	f.StringVarP(&file, "file", "f", "", "read settings from a YAML or JSON file (- for stdin)")
 	f.StringVar(&r.Slug, "slug", "", "short name: lowercase letters, digits, hyphens and underscores")
 	f.Var(quantity.TextFlag(&r.Description), "description", "workspace description")
+	cli.AllowEmpty(f, "description")
 	f.Var(quantity.WordFlag(&r.Plan, planNames...), "plan", "workspace plan: "+strings.Join(planNames, ", "))
 	addWorkspaceFlags(c, &r.WorkspaceLimitsChange, &r.Retention, &r.IsDefault)
 	return c
@@ -182,6 +183,7 @@ func workspaceSetCommand(a *cli.App) *cobra.Command {
 			return err
 		})
 	f.Var(quantity.TextFlag(&change.Description), "description", "new description")
+	cli.AllowEmpty(f, "description")
 	f.Var(quantity.TextFlag(&change.Plan, planNames...), "plan", "workspace plan: "+strings.Join(planNames, ", "))
 	f.Var(quantity.NumberFlag(&change.DefaultIdleTimeout, "seconds", model.NoLimit), "idle-default",
 		"default idle timeout for new interactive instances (0 to disable)")

@@ -9,6 +9,7 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
+	"berth/cmd/berth/cli"
 	"berth/cmd/berth/quantity"
 	"berth/model"
 )
@@ -25,6 +26,9 @@ func addOptionFlags(c *cobra.Command, layer any, except ...string) {
 		f := c.Flags().VarPF(value, o.Flag, shorthands[o.Flag], o.Help)
 		if f.Value.Type() == "bool" {
 			f.NoOptDefVal = "true"
+		}
+		if o.Flag == "entrypoint" {
+			cli.AllowEmpty(c.Flags(), o.Flag)
 		}
 	}
 }

@@ -35,6 +35,7 @@ func (r *requestFlags) addFlags(c *cobra.Command) {
 	r.access.addFlag(c)
 	f.StringVar(&r.request.Project, "project", "", "project title or ID (see berth project ls)")
 	f.StringVar(&r.request.Description, "description", "", "free-form description")
+	cli.AllowEmpty(f, "description")
 	f.Var(quantity.DurationFlag(&r.lifetime), "lifetime", "delete the instance after this long, e.g. 8h or 7d")
 	r.upload.addFlags(c)
 }

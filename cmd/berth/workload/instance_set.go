@@ -78,6 +78,7 @@ func (s *changeFlags) addFlags(c *cobra.Command) {
 	f.Var(quantity.TextFlag(&change.Name), "name", "new name (also changes web app URLs)")
 	f.Var(quantity.TextFlag(&s.description), "description", "free-form description")
 	f.Var(quantity.TextFlag(&s.project), "project", `project title or ID ("" to clear)`)
+	cli.AllowEmpty(f, "description", "project")
 	addMaxParallelFlag(c, &change.MaxParallel)
 	s.access.addFlag(c)
 	addAfterFlag(c, &s.after)

@@ -42,6 +42,10 @@ If an instance and a detached volume have the same name, use the ID to select th
 			if err := cmp.Or(cli.RejectBoth(c, "for", "until"), cli.RejectBoth(c, "for", "undo"), cli.RejectBoth(c, "until", "undo")); err != nil {
 				return err
 			}
+			if span != nil && *span == 0 {
+				return cli.Usagef("--for must be greater than 0").
+					Advise("To keep it until you delete it, omit --for. To restore the defaults, use --undo")
+			}
 			if now := time.Now().Truncate(time.Second); span != nil {
 				r.Until = now.Add(*span)
 			} else if c.Flags().Changed("until") {
