@@ -18,6 +18,7 @@ type Event struct {
 	Array     string    `json:"array,omitempty" cbor:"180,keyasint,omitempty" doc:"ID of the instance's array"`
 
 	InstanceName string `json:"instance_name,omitempty" cbor:"871,keyasint,omitempty" doc:"instance name at the time of the event"`
+	Owner        string `json:"owner,omitempty" cbor:"872,keyasint,omitempty" doc:"owner of the instance or volume at the time of the event"`
 
 	Notification *Notification `json:"notification,omitempty" cbor:"220,keyasint,omitempty" doc:"notification sent for this event, if any"`
 }

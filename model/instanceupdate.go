@@ -20,6 +20,7 @@ type UpdateInstanceRequest struct {
 	Budget        Optional[int64]     `json:"budget_micro_usd,omitzero" change:"always" doc:"for an array, the max total cost of all tasks; null for no budget"`
 	MaxParallel   *int                `json:"max_parallel,omitempty" change:"always" minimum:"0" writeOnly:"true" doc:"for an array, the max concurrent tasks (the number after % in its indexes); 0 for no limit. Running tasks aren't stopped"`
 	WebUsers      *[]string           `json:"web_users,omitempty" change:"always" doc:"replaces the members who can open the web apps; an empty list clears them"`
+	PortAccess    map[string]string   `json:"port_access,omitempty" change:"start" writeOnly:"true" doc:"who can reach existing ports, by port name or number: owner, or public (no login)"`
 	Spec
 	PolicyRequest
 }
@@ -81,6 +82,9 @@ func (i *Instance) ChangedFields(next *Instance) (changed []InstanceField) {
 			differs[o.Name] = (!isUnset(a) || !isUnset(b)) && !reflect.DeepEqual(a.Interface(), b.Interface())
 		}
 	}
+	if differs["ports"] && equalExceptAccess(i.Spec.Ports, next.Spec.Ports) {
+		differs["ports"], differs["port_access"] = false, true
+	}
 	for _, field := range InstanceFields {
 		if differs[field.Name] {
 			changed = append(changed, field)
@@ -114,6 +118,9 @@ func (s *RunSpec) CopyChangeable(from *RunSpec, withStart bool) {
 			target.Field(at).Set(source.Field(at))
 		}
 	}
+	if withStart {
+		s.Ports = from.Ports // they differ at most in Publish
+	}
 }
 
 // WithSettingsOf returns a copy of the run with the present settings of its instance. A pending run gets all settings, an
@@ -144,7 +151,8 @@ func (i *Instance) ChangesSince(run *Run, failoverAfter int) []Change {
 	}
 	started.Resources, started.Project = *run.RequestedResources(), run.Project
 	started.Priority, started.Preemptible, started.FailoverAfter = run.Priority, run.Preemptible, failoverAfter
-	return started.ChangesTo(i)
+	started.Spec.Ports = i.Spec.Ports
+	return append(started.ChangesTo(i), portAccessChanges(&run.Spec, &i.Spec)...)
 }
 
 // ResourcesInUse returns the resources of the active run of an instance from the API, or else the resources of the

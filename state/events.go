@@ -30,7 +30,7 @@ func (t *entryTx) addEvent(e model.Event) {
 	e.At = t.at
 	e.Principal = t.env.Principal
 	if inst := instances.Get(t, "id", e.Instance); inst != nil {
-		e.InstanceName = inst.Name
+		e.InstanceName, e.Owner = inst.Name, inst.Owner
 	}
 	t.events = append(t.events, e)
 }
@@ -44,13 +44,13 @@ func (t *entryTx) addEventOf(kind string, row any, reason, message string) {
 		e.Array = r.Array
 	case *model.Instance:
 		e.Object, e.Workspace, e.Instance, e.Array = r.ID, r.Workspace, r.ID, r.Array
-		e.InstanceName = r.Name
+		e.InstanceName, e.Owner = r.Name, r.Owner
 	case *model.Volume:
 		if r.Array != "" && !r.IsLost() { // users don't manage the volumes of an array's members
 			return
 		}
 		e.Object, e.Workspace, e.Instance, e.Node = r.ID, r.Workspace, r.Instance, r.Node
-		e.InstanceName = r.Name
+		e.InstanceName, e.Owner = r.Name, r.Owner
 	case *model.Node:
 		e.Object, e.Node = r.ID, r.ID
 	case *gpu.Device:

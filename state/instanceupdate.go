@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"fmt"
 	"reflect"
+	"slices"
 	"strings"
 	"time"
 
@@ -224,6 +225,8 @@ func (t instanceRules) checkChangeable(old, n *model.Instance, changed []model.I
 			return model.InvalidField(field.Name, "can't be changed because %s is part of a gang", old.Name).Advise("Submit a new gang instead")
 		case field.Name == "keep" && old.Kind != model.KindJob:
 			return model.InvalidField(field.Name, "only applies to jobs, and %s is an interactive instance", old.Name)
+		case field.Name == "port_access" && t.env.Principal != old.Owner && opensPort(old, n):
+			return t.deniedError("only " + old.Owner + " can make a port of instance " + old.Name + " public")
 		case field.Name == "secrets" && t.env.Principal != old.Owner:
 			return t.deniedError("only " + old.Owner + " can change the secrets for instance " + old.Name)
 		case field.Name == "secrets":
@@ -233,6 +236,10 @@ func (t instanceRules) checkChangeable(old, n *model.Instance, changed []model.I
 		}
 	}
 	return nil
+}
+
+func opensPort(old, n *model.Instance) bool {
+	return slices.ContainsFunc(n.Spec.PublicPorts(), func(name string) bool { return !slices.Contains(old.Spec.PublicPorts(), name) })
 }
 
 // checkUpdate checks the changed fields of an instance by the rules for a new instance.

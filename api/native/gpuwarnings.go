@@ -37,11 +37,11 @@ func warnAboutDevices(s *model.Overview, n *model.Node, devices iter.Seq[*gpu.De
 		gpus := slices.DeleteFunc(affected[reason], func(d *gpu.Device) bool { return reasonOf[d.Parent] == reason })
 		first, about := gpus[0], model.StatusWarning{Severity: model.SeverityError, Code: "device_unusable", Reason: reason}
 		if p := first.ShownProblem(); p.Severity == gpu.SingleGPUOnly {
-			warnAboutGPUs(s, about, n, gpus, p.Prefix(" limited to single-GPU runs (%s): ", words.Reason(reason)))
+			warnAboutGPUs(s, about, n, devices, gpus, p.Prefix(" limited to single-GPU runs (%s): ", words.Reason(reason)))
 			continue
 		}
 		since := words.Time(cmp.Or(first.FaultySince, first.Since))
-		warnAboutGPUs(s, about, n, gpus, first.Problem().Prefix(" unusable since %s (%s): ", since, words.Reason(reason)))
+		warnAboutGPUs(s, about, n, devices, gpus, first.Problem().Prefix(" unusable since %s (%s): ", since, words.Reason(reason)))
 	}
 }
 
@@ -59,7 +59,7 @@ func warnAboutNotices(s *model.Overview, n *model.Node, devices iter.Seq[*gpu.De
 	}
 	for _, notice := range firsts {
 		about := model.StatusWarning{Severity: model.SeverityWarning, Code: "device_notice", Reason: notice.Reason}
-		warnAboutGPUs(s, about, n, affected[notice.Reason], notice.Prefix(": "))
+		warnAboutGPUs(s, about, n, devices, affected[notice.Reason], notice.Prefix(": "))
 	}
 }
 
@@ -73,19 +73,21 @@ func warnAboutDrains(s *model.Overview, n *model.Node, devices iter.Seq[*gpu.Dev
 		}
 	}
 	for _, text := range slices.Sorted(maps.Keys(affected)) {
-		warnAboutGPUs(s, model.StatusWarning{Severity: model.SeverityWarning, Code: "device_drained"}, n, affected[text], message.Plain(": "+text))
+		warnAboutGPUs(s, model.StatusWarning{Severity: model.SeverityWarning, Code: "device_drained"}, n, devices, affected[text],
+			message.Plain(": "+text))
 	}
 }
 
-// warnAboutGPUs adds one warning about GPUs of a node. text follows the names of the GPUs.
-func warnAboutGPUs(s *model.Overview, about model.StatusWarning, n *model.Node, gpus []*gpu.Device, text message.Text) {
+// warnAboutGPUs adds one warning about GPUs of a node. all has the devices of the node, and text follows the names of the GPUs.
+func warnAboutGPUs(s *model.Overview, about model.StatusWarning, n *model.Node, all iter.Seq[*gpu.Device], gpus []*gpu.Device, text message.Text) {
 	subject := gpus[0].NameOn(n.Name)
 	about.Kind, about.ID, about.Name, about.Nodes = "device", gpus[0].UUID, subject, []string{n.Name}
-	about.More = "berth admin device get " + gpus[0].UUID
+	ref := gpus[0].Ref(n.Name, all)
+	about.More, text = "berth admin device get "+ref, gpus[0].WithRef(text, ref)
 	if more := len(gpus) - 1; more > 0 {
 		subject = fmt.Sprintf("%s and %s", subject, words.Count(more, "other GPU"))
 		about.More = "berth admin device ls --node " + n.Name
-		text = text.Advise("To list them: %s", about.More)
+		text = text.UpToCommand()
 		text.Command = about.More // not the command for the first GPU
 	}
 	warn(s, about, text.Prefix("%s", subject))

@@ -42,6 +42,11 @@ func updateCommand(v *api.View, inst *model.Instance, b *model.UpdateInstanceReq
 	if err != nil {
 		return nil, err
 	}
+	ports, err := inst.PortsWithAccess(b.PortAccess)
+	if err != nil {
+		return nil, err
+	}
+	spec.Ports = append(spec.Ports, ports...)
 	cmd := &state.UpdateInstance{ID: inst.ID, Name: b.Name, ToBeDeletedAt: b.ToBeDeletedAt,
 		Resources: b.Resources, Spec: spec, Policies: b.PolicyRequest, After: b.After}
 	cmd.Budget, cmd.WebUsers, cmd.Keep, cmd.MaxParallel = b.Budget, b.WebUsers, b.Keep, b.MaxParallel

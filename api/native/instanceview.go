@@ -23,6 +23,7 @@ func PresentInstance(v *api.View, inst *model.Instance) *model.Instance {
 	out.After = state.DescribeDependencies(v.View, inst)
 	addLatestRun(v, &out)
 	addNextStart(v, &out)
+	addPublicPorts(v, &out)
 	addRemedy(v, &out)
 	addPullProgress(v, &out)
 	addMissingRanks(v, &out)
@@ -87,6 +88,19 @@ func addNextStart(v *api.View, inst *model.Instance) {
 		}
 	}
 	inst.NextStart = slices.Compact(inst.NextStart)
+}
+
+// addPublicPorts adds the ports that are public in the active run or will be public in the next one.
+func addPublicPorts(v *api.View, inst *model.Instance) {
+	names := inst.Spec.PublicPorts()
+	if run := v.Run(inst.Run); run != nil && run.Phase.IsActive() {
+		names = append(names, run.Spec.PublicPorts()...)
+	}
+	if len(names) > 0 && v.CheckOwner(inst) != nil {
+		names = []string{"(hidden)"}
+	}
+	slices.Sort(names)
+	inst.PublicPorts = slices.Compact(names)
 }
 
 // addRemedy adds how to start an instance again after its run has reached a limit, such as the memory limit.

@@ -105,7 +105,7 @@ func TestGPUsWithTheSameFaultShareAWarning(t *testing.T) {
 		}
 	}
 	want := []string{"GPU 1 on host1 (T4) and 1 other GPU unusable | berth admin device ls --node host1",
-		"GPU 3 on host1 (T4) unusable | berth admin device get GPU-3"}
+		"GPU 3 on host1 (T4) unusable | berth admin device get host1/3"}
 	if diff := cmp.Diff(want, got); diff != "" {
 		t.Error(diff)
 	}

@@ -301,7 +301,7 @@ func TestStatus(t *testing.T) {
 		Runs: map[string]int{"pending": 2, "assigned": 1}, Instances: map[string]int{"PENDING": 3}, Workspaces: 1,
 		Warnings: []model.StatusWarning{
 			{Severity: model.SeverityError, Code: "device_unusable", Reason: "xid_79", Nodes: []string{"host1"},
-				Kind: "device", ID: gpuUUID, Name: "GPU 0 on host1 (A100-SXM4-80GB)", More: "berth admin device get " + gpuUUID,
+				Kind: "device", ID: gpuUUID, Name: "GPU 0 on host1 (A100-SXM4-80GB)", More: "berth admin device get host1/0",
 				Text: message.Plain("GPU 0 on host1 (A100-SXM4-80GB) unusable since " + since + " (xid 79): fell off the bus")},
 			{Severity: model.SeverityInfo, Code: "gpus_simulated", Nodes: []string{"host1"}, Kind: "node", ID: nodeID, Name: "host1", More: "berth admin node get host1",
 				Text: message.New("node host1 has SIMULATED GPUs, not real hardware")},

@@ -92,7 +92,27 @@ func (t Text) Lines() []string {
 	if t.Advice == "" {
 		return []string{t.Message}
 	}
-	return []string{t.Cause, t.Advice}
+	return append([]string{t.Cause}, t.AdviceLines()...)
+}
+
+// AdviceLines returns the advice for a terminal. Advice that follows the command starts a new line, so that the command
+// can be pasted.
+func (t Text) AdviceLines() []string {
+	if before, after, ok := strings.Cut(t.Advice, t.Command+separator); ok && t.Command != "" {
+		return []string{before + t.Command, after}
+	}
+	if t.Advice == "" {
+		return nil
+	}
+	return []string{t.Advice}
+}
+
+// UpToCommand returns the message without the advice that follows its command.
+func (t Text) UpToCommand() Text {
+	if lines := t.AdviceLines(); len(lines) > 1 {
+		t.Message, t.Advice = t.Cause+separator+lines[0], lines[0]
+	}
+	return t
 }
 
 // Fill replaces a placeholder in the command, such as NODE, whose value the author of the message didn't know.

@@ -1,6 +1,9 @@
 package message
 
-import "testing"
+import (
+	"slices"
+	"testing"
+)
 
 func TestParts(t *testing.T) {
 	for name, test := range map[string]struct{ got, want Text }{
@@ -24,5 +27,16 @@ func TestParts(t *testing.T) {
 		if test.got != test.want {
 			t.Errorf("%s: got %q, want %q", name, test.got, test.want)
 		}
+	}
+}
+
+func TestCommandEndsItsLine(t *testing.T) {
+	text := New("broken").Advise("Wait. To reset it: `berth reset %s`", "a.b").Advise("Or: `berth clear`")
+	want := []string{"broken", "Wait. To reset it: berth reset a.b", "Or: berth clear"}
+	if got := text.Lines(); !slices.Equal(got, want) {
+		t.Errorf("got %q, want %q", got, want)
+	}
+	if got := text.UpToCommand().Lines(); !slices.Equal(got, want[:2]) {
+		t.Errorf("got %q, want %q", got, want[:2])
 	}
 }

@@ -33,7 +33,7 @@ export function withWorkspace(workspace: string | undefined, message: string | u
 }
 
 /** Matches a command and its first argument. cmd/berth/cli/advice.go has the same pattern, and the same tests. */
-const namedArgument = /\b(berth (?:-w \S+ )?(?:(?:job|volume) )?[a-z-]+ (?:-f |(?:-a )?--array )?)([\w/-]+)/g;
+const namedArgument = /\b(berth (?:-w \S+ )?(?:(?:job|volume) )?[a-z-]+ (?:-f |(?:-a )?--array |NAME --volume )?)([\w/-]+)/g;
 
 /** Adds the owner of a colleague's instance to the commands in a text, also to the names of the jobs of an array or a gang. */
 export const withOwner = ({ name, owner }: Pick<Instance, "name" | "owner">, text: string) =>

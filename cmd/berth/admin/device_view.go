@@ -38,6 +38,11 @@ func deviceView(n *cli.NameResolver) output.View[gpu.Device] {
 }
 
 func deviceDetail(n *cli.NameResolver, d *gpu.Device) []output.Section {
+	ref := d.Ref(n.Node(d.Node), slices.Values(output.Map(n.NodeDevices(d.Node), func(other gpu.Device) *gpu.Device { return &other })))
+	notices := output.Map(d.Notices, func(notice gpu.Notice) gpu.Notice {
+		notice.Text = d.WithRef(notice.Text, ref)
+		return notice
+	})
 	return []output.Section{
 		{Label: "Name", Text: d.Name},
 		{Label: "UUID", Text: d.UUID},
@@ -50,9 +55,9 @@ func deviceDetail(n *cli.NameResolver, d *gpu.Device) []output.Section {
 		{Label: "State", Text: string(d.State)},
 		{Label: "Health", Text: deviceHealth(d)},
 		{Label: "Reason", Text: words.Reason(d.ShownProblem().Reason)},
-		messageSection("Message", d.ShownProblem().Text),
+		messageSection("Message", d.WithRef(d.ShownProblem().Text, ref)),
 		{Label: "Drains", Rows: drainRows(d)},
-		{Label: "Notices", Rows: noticeRows(d.Notices)},
+		{Label: "Notices", Rows: noticeRows(notices)},
 		{Label: "Since", Text: output.Time(d.Since)},
 		{Label: "Reserved for", Text: reservationText(d)},
 		{Label: "Blocked by", Text: d.Blocked},

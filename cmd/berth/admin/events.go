@@ -36,7 +36,7 @@ func eventView(n *cli.NameResolver) output.View[model.Event] {
 			{Title: "TYPE", Cell: func(e *model.Event) string { return e.Type }},
 			{Title: "OBJECT", Cell: func(e *model.Event) string { return eventSubject(n, e) }},
 			{Title: "REASON", Cell: func(e *model.Event) string { return words.Reason(e.Reason) }},
-			{Title: "MESSAGE", HasAdvice: true, Cell: func(e *model.Event) string { return n.InWorkspace(e.Workspace, e.Message) }},
+			{Title: "MESSAGE", HasAdvice: true, Cell: n.EventMessage},
 			{Title: "NODE", Wide: true, Cell: func(e *model.Event) string { return n.Node(e.Node) }},
 			{Title: "BY", Wide: true, Cell: func(e *model.Event) string { return e.Principal }},
 			{Title: "OBJECT ID", Wide: true, Cell: func(e *model.Event) string { return e.Object }},

@@ -76,10 +76,10 @@ var severityLabels = map[model.Severity]string{model.SeverityError: "ERROR", mod
 // printWarning prints a warning, with its advice and the command for details indented below it.
 func printWarning(a *cli.App, w *model.StatusWarning) {
 	a.PrintLine("%s: %s", cmp.Or(severityLabels[w.Severity], "WARNING"), w.Brief())
-	if w.Advice != "" {
-		a.PrintLine("  %s", w.Advice)
+	for _, line := range w.AdviceLines() {
+		a.PrintLine("  %s", line)
 	}
-	if w.More != "" && w.Severity != model.SeverityInfo && w.More != w.Command {
+	if w.More != "" && w.Severity != model.SeverityInfo && (w.More != w.Command || !strings.Contains(w.Advice, w.More)) {
 		a.PrintLine("  See also: %s", w.More)
 	}
 }

@@ -71,7 +71,7 @@ func ParseAccess(text string) (Access, error) {
 }
 
 // AccessGrants returns what is open to others as values of --access.
-func AccessGrants(web model.WebAccess, webUsers []string, results model.ResultsAccess, ports []model.Port) (grants []string) {
+func AccessGrants(web model.WebAccess, webUsers []string, results model.ResultsAccess, publicPorts []string) (grants []string) {
 	if web != model.WebOwner && web != WhoOwner {
 		grants = append(grants, AccessWeb+"="+string(web))
 	}
@@ -86,10 +86,8 @@ func AccessGrants(web model.WebAccess, webUsers []string, results model.ResultsA
 	if results == model.ResultsMembers {
 		grants = append(grants, AccessResults+"="+WhoMembers)
 	}
-	for _, p := range ports {
-		if p.Publish {
-			grants = append(grants, AccessPort+":"+p.Name+"="+WhoPublic)
-		}
+	for _, name := range publicPorts {
+		grants = append(grants, AccessPort+":"+name+"="+WhoPublic)
 	}
 	return grants
 }

@@ -164,6 +164,15 @@ func (n *NameResolver) About(inst *model.Instance, text string) string {
 	return n.InWorkspace(inst.Workspace, n.WithOwner(inst.Owner, inst.JobName(), text))
 }
 
+// EventMessage is About for the message of an event.
+func (n *NameResolver) EventMessage(e *model.Event) string {
+	text := n.WithOwner(e.Owner, e.InstanceName, e.Message)
+	text = n.WithOwner(e.Owner, numberSuffix.ReplaceAllString(e.InstanceName, ""), text) // a rank's gang, or a task's array
+	return n.InWorkspace(e.Workspace, text)
+}
+
+var numberSuffix = regexp.MustCompile(`[-_]\d+$`)
+
 // WithOwner replaces a name by OWNER/NAME in the commands of a text, unless the user is the owner.
 func (n *NameResolver) WithOwner(owner, name, text string) string {
 	if owner == "" || name == "" || !strings.Contains(text, "berth ") || !strings.Contains(text, name) {
@@ -183,7 +192,7 @@ func (n *NameResolver) WithOwner(owner, name, text string) string {
 }
 
 // namedArgument matches a command and its first argument. web/src/commands.ts has the same pattern, and the same tests.
-var namedArgument = regexp.MustCompile(`\b(berth (?:-w \S+ )?(?:(?:job|volume) )?[a-z-]+ (?:-f |(?:-a )?--array )?)([\w/-]+)`)
+var namedArgument = regexp.MustCompile(`\b(berth (?:-w \S+ )?(?:(?:job|volume) )?[a-z-]+ (?:-f |(?:-a )?--array |NAME --volume )?)([\w/-]+)`)
 
 // addOwner replaces a name by OWNER/NAME in the commands of a text, also in the names of the jobs of an array or a gang.
 func addOwner(owner, name, text string) string {

@@ -96,8 +96,8 @@ func printError(w io.Writer, err error, request *input.Document) {
 	if e, ok := errors.AsType[*model.Error](err); ok {
 		printFields(w, e, text.Message, request)
 	}
-	if text.Advice != "" {
-		fmt.Fprintln(w, text.Advice)
+	for _, line := range text.AdviceLines() {
+		fmt.Fprintln(w, line)
 	}
 }
 

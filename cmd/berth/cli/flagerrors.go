@@ -3,17 +3,18 @@ package cli
 import (
 	"cmp"
 	"errors"
-	"fmt"
 	"strconv"
 	"strings"
 
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
+
+	"berth/model/message"
 )
 
 // flagError returns the error for an invalid flag, with a hint if the flag or its value comes from another tool.
 func flagError(c *cobra.Command, err error) error {
-	text, hint := err.Error(), ""
+	text, hint := message.Plain(err.Error()), ""
 	var unknown *pflag.NotExistError
 	var invalid *pflag.InvalidValueError
 	switch {
@@ -26,16 +27,16 @@ func flagError(c *cobra.Command, err error) error {
 			commonFlagHint(c, name))
 	case errors.As(err, &invalid):
 		cause, name := errors.Unwrap(invalid), invalid.GetFlag().Name
-		text = fmt.Sprintf("--%s: %v", name, cause)
+		text = message.Of(cause).Prefix("--%s: ", name)
 		if wanted := flagValues[invalid.GetFlag().Value.Type()]; wanted != "" && isParseError(cause) {
-			text = fmt.Sprintf("--%s: invalid value %q (expected %s)", name, invalid.GetValue(), wanted)
+			text = message.New("--%s: invalid value %q (expected %s)", name, invalid.GetValue(), wanted)
 		}
 		hint = cmp.Or(dockerValueHint(name, invalid.GetValue()), slurmValueHint(c, name, invalid.GetValue()))
 	}
-	if hint == "" {
-		return withUsage(c, Usagef("%s", text))
+	if hint == "" && text.Advice == "" {
+		return withUsage(c, &UsageError{text})
 	}
-	return withHint(Usagef("%s", text), hint)
+	return withHint(&UsageError{text}, hint)
 }
 
 // withUsage points to the command's help.

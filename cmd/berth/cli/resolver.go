@@ -5,6 +5,7 @@ import (
 	"context"
 	"slices"
 	"strconv"
+	"strings"
 
 	"github.com/google/uuid"
 
@@ -25,6 +26,7 @@ type NameResolver struct {
 	projects   map[string]string
 	pressure   map[string]string  // by id of the run; filled together with instances
 	owners     map[string]string  // by id of the latest run of an instance
+	past       map[string]string  // names in the events, by id of an instance, run or volume; nil: not requested yet
 	queue      []model.QueueEntry // nil: not requested yet
 	current    string             // slug or id of the workspace of the call; empty: not requested yet
 	user       string             // of the call; empty: not requested yet
@@ -72,8 +74,8 @@ func (n *NameResolver) Instance(id string) string {
 	return cmp.Or(n.instances[id], id)
 }
 
-// Object returns the name of a node, workspace, instance or project. Any other ID, such as that of a deleted object, is
-// returned as it is.
+// Object returns the name of a node, workspace, instance or project. It also knows the instances, runs and volumes that
+// the stored events mention, which may be deleted. Any other ID is returned as it is.
 func (n *NameResolver) Object(id string) string {
 	if uuid.Validate(id) == nil {
 		for _, find := range []func(string) string{n.Node, n.Workspace, n.Instance, n.Project} {
@@ -81,8 +83,34 @@ func (n *NameResolver) Object(id string) string {
 				return name
 			}
 		}
+		return cmp.Or(n.pastName(id), id)
+	}
+	if array, number, isTask := model.SplitTaskRef(id); isTask && uuid.Validate(array) == nil {
+		return model.TaskRef(n.Object(array), number)
 	}
 	return id
+}
+
+// InstanceOfRun returns the name of a run's instance, which may be deleted.
+func (n *NameResolver) InstanceOfRun(r *model.Run) string {
+	if name := n.Instance(r.Instance); name != r.Instance || name == "" {
+		return name
+	}
+	return strings.TrimSpace(n.pastName(r.Instance) + " (deleted)")
+}
+
+// pastName returns the latest name that the events have for an instance, run or volume; empty: none.
+func (n *NameResolver) pastName(id string) string {
+	if n.past == nil {
+		n.past = map[string]string{}
+		events, _ := ListAll(n.ctx, n.cl.Events, client.ListOptions{})
+		for i := range events {
+			if e := &events[i]; e.InstanceName != "" {
+				n.past[e.Instance], n.past[e.Object] = e.InstanceName, e.InstanceName
+			}
+		}
+	}
+	return n.past[id]
 }
 
 const (

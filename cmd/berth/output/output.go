@@ -82,7 +82,7 @@ func PrintList[T any](p *Printer, view View[T], items []T) error {
 		}
 		return p.WriteDocument(items)
 	}
-	printRows(p, p.NewTable(), view, items)
+	printRows(p, p.NewTable(), view, items, false)
 	return nil
 }
 
@@ -105,12 +105,13 @@ func PrintChanges[T any](p *Printer, t *table, view View[T], items []T) error {
 			}
 		}
 	default:
-		printRows(p, t, view, items)
+		printRows(p, t, view, items, true)
 	}
 	return nil
 }
 
-func printRows[T any](p *Printer, t *table, view View[T], items []T) {
+// printRows writes items. A stream gets more rows later, so its columns don't depend on the items.
+func printRows[T any](p *Printer, t *table, view View[T], items []T, isStream bool) {
 	if p.Format == "name" {
 		for i := range items {
 			p.PrintLine("%s", view.NameOf(&items[i]))
@@ -119,7 +120,9 @@ func printRows[T any](p *Printer, t *table, view View[T], items []T) {
 	}
 	columns := view.Columns
 	if p.Format != "wide" {
-		columns = slices.DeleteFunc(slices.Clone(columns), func(c Column[T]) bool { return c.Wide })
+		columns = slices.DeleteFunc(slices.Clone(columns), func(c Column[T]) bool {
+			return c.Wide || c.IsRare && !isStream && !slices.ContainsFunc(items, func(item T) bool { return c.Cell(&item) != "" })
+		})
 	}
 	writeRows(t, columns, items)
 }

@@ -24,7 +24,7 @@ func ShowList[T any](s *Screen, view View[T], items []T) {
 	var text strings.Builder
 	t := s.p.NewTable()
 	t.w = &text
-	printRows(s.p, t, view, items)
+	printRows(s.p, t, view, items, false)
 	s.Show(text.String())
 }
 

@@ -15,6 +15,8 @@ type Column[T any] struct {
 	Title string
 	Cell  func(*T) string
 	Wide  bool // shown only with -o wide
+	// IsRare means that, without -o wide, a list has the column only if a row has a value.
+	IsRare bool
 	// HasAdvice means that the cells are messages of berth, which may suggest commands.
 	HasAdvice bool
 	// IsVerbatim means that the cells are data of users, such as the names of files, in which times aren't converted.

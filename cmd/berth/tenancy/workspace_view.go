@@ -41,7 +41,7 @@ func workspaceStatus(w *model.Workspace) string {
 	case w.KillSwitch:
 		return "kill switch on"
 	case w.IsDefault:
-		return "default"
+		return "active (default workspace)"
 	}
 	return "active"
 }

@@ -147,9 +147,11 @@ func arraySections(n *cli.NameResolver, i *model.Instance) []output.Section {
 	if a == nil {
 		return []output.Section{{Label: "Values", IsVerbatim: true, Text: valuesText(i)}}
 	}
+	indexes, parallel, _ := strings.Cut(a.Indexes, "%")
 	return []output.Section{
 		{Label: "Tasks", Text: n.About(i, fmt.Sprintf("%d (to list them: berth ps -a --array %s)", a.Counts.Total, i.Name))},
-		{Label: "Indexes", Text: a.Indexes},
+		{Label: "Indexes", Text: indexes},
+		{Label: "Max parallel", Text: parallel},
 		{Label: "Sweep", IsVerbatim: true, Rows: output.Map(a.Sweep, func(p model.SweepParameter) []string { return []string{p.Name, strings.Join(p.Values, ",")} })},
 		{Label: "Price", Text: arrayPriceText(i)},
 		{Label: "Cost", Text: totalCostText(i)},

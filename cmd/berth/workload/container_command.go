@@ -75,5 +75,12 @@ func commandText(s *model.RunSpec) string {
 	if last := len(s.Command) - 1; last >= 0 && len(s.Entrypoint) == 0 && slices.Equal(s.Command[:last], process.ShellCommand("-c")) {
 		return s.Command[last]
 	}
-	return strings.Join(output.Map(slices.Concat(s.Entrypoint, s.Command), cli.ShellQuote), " ")
+	argv := slices.Concat(s.Entrypoint, s.Command)
+	if slices.Equal(s.Entrypoint, []string{""}) { // only clears the image's entrypoint
+		argv = s.Command
+	}
+	if slices.Equal(argv, []string{process.HelperPath, "pause"}) {
+		return "none (runs until stopped)"
+	}
+	return strings.Join(output.Map(argv, cli.ShellQuote), " ")
 }

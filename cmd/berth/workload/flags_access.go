@@ -75,7 +75,14 @@ func (f *accessFlag) applyToChange(change *model.UpdateInstanceRequest) error {
 		case cli.AccessResults:
 			change.ResultsAccess = model.ResultsAccess(a.Who)
 		default:
-			return cli.Usagef("can't change port access after creation").Advise("To recreate the instance and keep its files: `berth up --recreate`")
+			port, err := parsePortReference(a.Port)
+			if err != nil {
+				return err
+			}
+			if change.PortAccess == nil {
+				change.PortAccess = map[string]string{}
+			}
+			change.PortAccess[cmp.Or(port.Number, port.Name)] = a.Who
 		}
 	}
 	return nil
@@ -123,13 +130,20 @@ func (f *accessFlag) grants() (texts []string) {
 }
 
 // grantsText returns the grants of an instance in the syntax of --access.
-func grantsText(n *cli.NameResolver, i *model.Instance) string {
-	var ports []model.Port
-	if i.Run != "" {
-		if run, err := n.Run(i.Run); err == nil { // only runs show their ports
-			ports = run.Spec.Ports
+func grantsText(i *model.Instance) string { return strings.Join(grantsOf(i), " ") }
+
+func grantsOf(i *model.Instance) []string {
+	web := cmp.Or(i.ChangeableOptions, &model.ChangeableOptions{}).WebAccess
+	return cli.AccessGrants(web, i.WebUsers, i.ResultsAccess, i.PublicPorts)
+}
+
+// publicText returns what needs no login, such as "web,port:80".
+func publicText(i *model.Instance) string {
+	var subjects []string
+	for _, grant := range grantsOf(i) {
+		if subject, isPublic := strings.CutSuffix(grant, "="+cli.WhoPublic); isPublic {
+			subjects = append(subjects, subject)
 		}
 	}
-	web := cmp.Or(i.ChangeableOptions, &model.ChangeableOptions{}).WebAccess
-	return strings.Join(cli.AccessGrants(web, i.WebUsers, i.ResultsAccess, ports), " ")
+	return strings.Join(subjects, ",")
 }

@@ -28,19 +28,20 @@ func instanceSetCommand(a *cli.App) *cobra.Command {
 kept, and the output shows when each change takes effect.
 
 A queued run gets all changes and keeps its position. For an active run, the name, time
-limits, priority, policies, --preemptible and --access change immediately. Resources,
-environment variables and everything else change at the next start.
+limits, priority, policies, --preemptible and web and results access change immediately.
+Port access, resources and everything else change at the next start.
 
 Limitations:
   - Changes apply to all ranks of a gang or tasks of an array.
   - An instance stays on its volume's node, so that node must have the new resources.
   - You can't raise a backfilled run's --max-duration while a run it overtook is queued.
-  - To change the image, command, ports or shares, use berth up --recreate.
+  - To add ports, or to change the image, command or shares, use berth up --recreate.
   - To postpone deletion, use berth keep.`,
 		Example: `  berth set nb --gpus 2 --cpus 8 --memory 32GiB --storage 200GiB --idle-timeout 2h
   berth set train --max-duration 12h
   berth set sweep --max-parallel 4
   berth set nb --name paper --access web=bob,carl
+  berth set nb --access port:8000=owner && berth restart nb
   berth set train --access results=members --priority -10 --restart on-failure:3`,
 		RunE: a.WithClient(func(c *cobra.Command, cl *client.Client, args []string) error {
 			change, err := flags.request(a)
@@ -152,6 +153,9 @@ func printChange(a *cli.App, c *cobra.Command, n *cli.NameResolver, inst *model.
 	var now []string
 	a.VisitTypedFlags(c, func(flag *pflag.Flag, value string) {
 		isLater := slices.ContainsFunc(inst.NextStart, func(later model.Change) bool { return later.Flag == flag.Name })
+		if flag.Name == accessKey {
+			isLater = strings.HasPrefix(value, cli.AccessPort+":")
+		}
 		if !isLater && !strings.HasPrefix(flag.Name, "env") { // the values of variables may be secret
 			now = append(now, flag.Name+" "+value)
 		}
@@ -161,6 +165,11 @@ func printChange(a *cli.App, c *cobra.Command, n *cli.NameResolver, inst *model.
 	}
 	if later := nextStartText(inst); later != "" {
 		a.PrintLine("  at next start: %s", n.About(inst, later))
+	}
+	for _, change := range inst.NextStart {
+		if port, ok := change.ClosedPort(); ok {
+			a.PrintLine("%s", n.About(inst, fmt.Sprintf("Port %s stays public until you run: berth restart %s", port, inst.JobName())))
+		}
 	}
 	return nil
 }

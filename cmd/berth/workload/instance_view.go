@@ -31,7 +31,8 @@ func (l *listFlags) detailColumns() []output.Column[model.Instance] {
 		{Title: "CPUS", Wide: true, Cell: func(i *model.Instance) string { return orAuto(i.ResourcesInUse().CPUMilli, words.Milli) }},
 		{Title: "MEMORY", Wide: true, Cell: func(i *model.Instance) string { return orAuto(i.ResourcesInUse().MemoryMiB, words.Size) }},
 		{Title: "TEMPLATE", Wide: true, Cell: func(i *model.Instance) string { return i.Template.Name }},
-		{Title: "ACCESS", Wide: isJobList, Cell: accessText},
+		{Title: "PUBLIC", IsRare: true, Cell: publicText},
+		{Title: "ADDRESS", Wide: isJobList, Cell: addressText},
 		{Title: "STARTED", Wide: true, Cell: ofRun(func(r *model.RunSummary) string { return output.Ago(r.StartedAt) })},
 		{Title: "FINISHED", Wide: true, Cell: ofRun(func(r *model.RunSummary) string { return output.Ago(r.EndedAt) })},
 		{Title: "AGE", Wide: l.Current, Cell: func(i *model.Instance) string { return output.Age(i.CreatedAt) }},
@@ -83,8 +84,8 @@ func reasonText(i *model.Instance) string {
 	return words.Reason(i.Reason)
 }
 
-// accessText returns the first address of an instance, and the number of its other addresses.
-func accessText(i *model.Instance) string {
+// addressText returns the first address of an instance, and the number of its other addresses.
+func addressText(i *model.Instance) string {
 	switch len(i.Access) {
 	case 0:
 		return ""
@@ -141,7 +142,7 @@ func instanceDetail(n *cli.NameResolver, r *instanceReport, isWide bool) []outpu
 		{Label: "Workspace", Text: n.Workspace(i.Workspace)},
 		{Label: "Project", Text: n.Project(i.Project)},
 		{Label: "Owner", Text: i.Owner},
-		{Label: "Access", Text: grantsText(n, i)},
+		{Label: "Access", Text: grantsText(i)},
 		{Label: "Directory", IsVerbatim: true, Text: i.LocalFolder.Path},
 		{Label: "Status", Text: i.JobStatus()},
 		{Label: "Reason", Text: words.Reason(i.Reason)},

@@ -18,7 +18,7 @@ func runView(n *cli.NameResolver) output.View[model.Run] {
 		Columns: []output.Column[model.Run]{
 			// A run has no name: users type the ID in berth get and berth logs --run.
 			{Title: "ID", Cell: func(r *model.Run) string { return r.ID }},
-			{Title: "INSTANCE", Cell: func(r *model.Run) string { return n.Instance(r.Instance) }},
+			{Title: "INSTANCE", Cell: func(r *model.Run) string { return n.InstanceOfRun(r) }},
 			{Title: "ATTEMPT", Cell: func(r *model.Run) string { return strconv.Itoa(r.Attempt) }},
 			{Title: "PHASE", Cell: func(r *model.Run) string { return string(r.Phase) }},
 			{Title: "REASON", Cell: func(r *model.Run) string { return words.Reason(r.Reason) }},
@@ -43,7 +43,7 @@ func runDetail(n *cli.NameResolver, r *model.Run) []output.Section {
 	}
 	about := []output.Section{
 		{Label: "ID", Text: r.ID},
-		{Label: "Instance", Text: n.Instance(r.Instance)},
+		{Label: "Instance", Text: n.InstanceOfRun(r)},
 		{Label: "Attempt", Text: strconv.Itoa(r.Attempt)},
 		{Label: "Workspace", Text: n.Workspace(r.Workspace)},
 		{Label: "User", Text: r.User},
@@ -65,7 +65,7 @@ func runDetail(n *cli.NameResolver, r *model.Run) []output.Section {
 		{Label: "Replaces", Text: r.Replaces},
 	}
 	warnings := warningSections(r.Warnings, func(text string) string {
-		return n.InWorkspace(r.Workspace, n.WithOwner(r.User, n.Instance(r.Instance), text))
+		return n.InWorkspace(r.Workspace, n.WithOwner(r.User, n.InstanceOfRun(r), text))
 	})
 	return slices.Concat(about, warnings, moneySections(r), logSections(r),
 		[]output.Section{{Label: "Timeline", Rows: timeRows(&r.Times)}})

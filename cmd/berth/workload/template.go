@@ -64,7 +64,7 @@ func templateDetail(t *model.Template) []output.Section {
 		{Label: "Description", IsVerbatim: true, Text: t.Description},
 		{Label: "Image", Text: t.Image},
 		{Label: "Entrypoint", Text: strings.Join(t.Entrypoint, " ")},
-		{Label: "Command", IsVerbatim: true, Text: strings.Join(t.Command, " ")},
+		{Label: "Command", IsVerbatim: true, Text: commandText(&model.RunSpec{Command: t.Command})},
 		{Label: "Init", Text: initText(t.Init)},
 		{Label: "Kind", Text: string(t.Kind)},
 		{Label: "Variables", IsVerbatim: true, Rows: output.Map(t.Variables, func(v model.Variable) []string {

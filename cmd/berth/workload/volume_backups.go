@@ -58,18 +58,20 @@ are kept for up to 7 days after they're superseded.
 			if err != nil {
 				return err
 			}
-			return output.PrintList(a.Printer, backupView(cli.NewNameResolver(c.Context(), cl)), all)
+			return output.PrintList(a.Printer, backupView(cli.NewNameResolver(c.Context(), cl), args[0]), all)
 		}),
 	}
 }
 
-func backupView(n *cli.NameResolver) output.View[model.Backup] {
+func backupView(n *cli.NameResolver, name string) output.View[model.Backup] {
 	return output.View[model.Backup]{
 		Name: func(c *model.Backup) string { return c.ID },
 		Columns: []output.Column[model.Backup]{
-			// The time is the name of a backup: users type it in NAME@WHEN.
-			{Title: "TIME", Cell: func(c *model.Backup) string { return words.ExactTime(c.CreatedAt) }},
-			{Title: "AGE", Cell: func(c *model.Backup) string { return output.Age(c.CreatedAt) }},
+			// Users paste this, so it's one word, in the time zone in which WHEN is read.
+			{Title: "NAME@WHEN", IsVerbatim: true, Cell: func(c *model.Backup) string {
+				return name + "@" + c.CreatedAt.Local().Format("2006-01-02T15:04:05")
+			}},
+			{Title: "AGE", Wide: true, Cell: func(c *model.Backup) string { return output.Age(c.CreatedAt) }},
 			{Title: "DATA", Cell: func(c *model.Backup) string { return words.Size(c.DataMiB) }},
 			{Title: "STORED", Wide: true, Cell: func(c *model.Backup) string { return words.Size(c.StoredMiB) }},
 			{Title: "LOCATION", Cell: func(c *model.Backup) string { return storeText(n, c) }},

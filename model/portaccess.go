@@ -1,0 +1,76 @@
+package model
+
+import (
+	"maps"
+	"slices"
+	"strings"
+)
+
+// Whether a port is public is the only thing about the ports of an instance that can change. A node publishes ports when
+// a container starts, so an active run keeps what it has.
+
+// The values of UpdateInstanceRequest.PortAccess.
+const (
+	PortOwner  = "owner"
+	PortPublic = "public"
+)
+
+// PortsWithAccess returns the ports that access names, by name or number, with their new value of Publish.
+func (i *Instance) PortsWithAccess(access map[string]string) (changed []Port, err error) {
+	for _, ref := range slices.Sorted(maps.Keys(access)) {
+		if access[ref] != PortOwner && access[ref] != PortPublic {
+			return nil, InvalidField("port_access", "must be owner or public (got %.40q)", access[ref])
+		}
+		if !slices.ContainsFunc(i.Spec.Ports, func(p Port) bool { return p.Name == ref || p.Number == ref }) {
+			return nil, Errorf(CodeInvalid, "%s has no port %.40q", i.Name, ref).Advise("To see its ports: `berth get %s`", i.Name)
+		}
+	}
+	for _, p := range i.Spec.Ports {
+		closes := access[p.Name] == PortOwner || access[p.Number] == PortOwner
+		if closes && p.Protocol == "SSH" {
+			return nil, Errorf(CodeInvalid, "can't make port %s private: SSH ports are always published and require a key", p.Name)
+		}
+		if closes || access[p.Name] == PortPublic || access[p.Number] == PortPublic {
+			p.Publish = !closes
+			changed = append(changed, p)
+		}
+	}
+	return changed, nil
+}
+
+// PublicPorts returns the names of the ports that need no login.
+func (s *RunSpec) PublicPorts() (names []string) {
+	for _, p := range s.Ports {
+		if p.Publish {
+			names = append(names, p.Name)
+		}
+	}
+	return names
+}
+
+// equalExceptAccess reports whether two lists of ports differ at most in Publish.
+func equalExceptAccess(a, b []Port) bool {
+	return slices.EqualFunc(a, b, func(p, q Port) bool {
+		p.Publish = q.Publish
+		return p == q
+	})
+}
+
+// portAccessChanges returns the ports that become public or private, as values of --access.
+func portAccessChanges(have, want *RunSpec) (all []Change) {
+	public := have.PublicPorts()
+	for _, p := range want.Ports {
+		if was := slices.Contains(public, p.Name); was && !p.Publish {
+			all = append(all, Change{Flag: "access", Item: "port:" + p.Name + "=" + PortOwner})
+		} else if !was && p.Publish {
+			all = append(all, Change{Flag: "access", Item: "port:" + p.Name + "=" + PortPublic})
+		}
+	}
+	return all
+}
+
+// ClosedPort returns the name of the port that a change makes private, if any.
+func (c Change) ClosedPort() (name string, ok bool) {
+	name, ok = strings.CutSuffix(strings.TrimPrefix(c.Item, "port:"), "="+PortOwner)
+	return name, ok && c.Flag == "access"
+}
