@@ -31,7 +31,7 @@ type Place struct {
 // ExpectedPlace is the node and the GPUs that a waiting run will probably get.
 type ExpectedPlace struct {
 	Place
-	StartsBy time.Time `json:"starts_by,omitzero" doc:"latest start time, unless a run ahead in the queue takes the spot; omitted if unknown"`
+	StartsBy time.Time `json:"starts_by,omitzero" doc:"time the run is expected to start by, which can slip if an earlier run takes the same resources; omitted if unknown"`
 }
 
 // Placement is the node that a run would get now, or the reason why no node fits.

@@ -83,7 +83,7 @@ func ClusterSetCommand(a *cli.App) *cobra.Command {
 	c := &cobra.Command{
 		Use:   "set",
 		Short: "Change cluster settings, limits or workspace defaults",
-		Long: clusterSetHelp,
+		Long:  clusterSetHelp,
 		Example: `  berth admin cluster set --daily-budget 500 --max-concurrent-runs 40
   berth admin cluster set --default-plan pro --default-daily-budget 50
   berth admin cluster set --server-addresses berth.lab.example

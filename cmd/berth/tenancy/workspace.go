@@ -150,7 +150,7 @@ func workspaceSetCommand(a *cli.App) *cobra.Command {
 	c := &cobra.Command{
 		Use:   "set SLUG",
 		Short: "Change a workspace's settings and limits",
-		Long: workspaceSetHelp,
+		Long:  workspaceSetHelp,
 		Example: `  berth workspace set vision --max-concurrent-runs 20
   berth workspace set vision --daily-budget 100 --user-daily-budget 12.50
   berth workspace set vision --spending-limit none
