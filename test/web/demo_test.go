@@ -180,7 +180,7 @@ func pressDemoButtons(p *page, demo *lab.Lab) {
 		browser.WaitFor(`document.querySelectorAll('section.reserved li').length === 2`))
 	p.do("a new sweep", open("create?kind=job"), browser.Fill(`input[name="name"]`, "tries"), setValue(`textarea[name="command"]`, "echo {lr} {seed}"),
 		setValue(`textarea[name="sweep"]`, "lr = 0.1, 0.01\nseed = 1, 2, 3"), browser.SeeText("The first of 6 jobs"), browser.SeeText("--gpus 1"),
-		setValue(`select[name="gpus"]`, ""), browser.ClickText("Submit sweep"), browser.See(`.cell[title^="job 5: lr 0.01, seed 3"]`))
+		setValue(`select[name="gpus"]`, ""), browser.ClickText("Submit sweep"), browser.See(`.cell[title^="task 5: lr 0.01, seed 3"]`))
 	p.do("a new run", open("create?template=jupyter-notebook"), browser.Fill(`input[name="name"]`, "visit"), browser.ClickText("Create instance"),
 		browser.WaitFor(`location.pathname.startsWith("/ui/instances/")`))
 	wait("visit", "running")
@@ -202,7 +202,7 @@ func visitGang(p *page, demo *lab.Lab) {
 	p.do("one row of costs", browser.ClickText("Costs"), rowsOf(".costs-running", "ddp", 1))
 	p.do("one result of Find", browser.Type("/"), hasFocus(".finder input"), browser.Type("ddp-2"), browser.SeeText("Your gang"),
 		browser.WaitFor(`document.querySelectorAll("#found li").length === 1`), browser.Type(kb.Escape))
-	p.do("one row, and the first", browser.ClickText("Jobs"), browser.SeeText("gang of 3 jobs"), rowsOf("table", "ddp", 1), isFirstRow("ddp"))
+	p.do("one row, and the first", browser.ClickText("Jobs"), browser.SeeText("gang of 3 ranks"), rowsOf("table", "ddp", 1), isFirstRow("ddp"))
 	p.do("the whole gang", browser.ClickText("ddp"), browser.SeeText("The tabs below show ddp-0 only."), browser.See(".log-line"))
 	p.do("a member of a gang", browser.ClickText("ddp-1"), browser.SeeText("Gang ddp"), isAt("ddp-1"))
 	p.do("another member", browser.ClickText("ddp-2"), isAt("ddp-2"))

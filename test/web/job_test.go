@@ -59,9 +59,9 @@ echo weights-$1-$2 > $BERTH_RESULTS/model.txt
 	d.Execute("grid_3", `printf '{"step": 3, "val_loss": 0.5}\n{"step": 4, "val_l' >> /.berth/results/metrics.json`)
 	p.do("a new value of a running job", browser.SeeText("Best so far: val loss 0.5000 with lr 2 and wd 7"), seeRuns("3 0 1 2"))
 	p.checkAccessibility("the sweep", string(rules))
-	p.do("one run in all three parts", browser.Script(`document.querySelector('.cell[title^="job 2:"]').dispatchEvent(new PointerEvent("pointerenter"))`),
+	p.do("one run in all three parts", browser.Script(`document.querySelector('.cell[title^="task 2:"]').dispatchEvent(new PointerEvent("pointerenter"))`),
 		browser.WaitFor(`document.querySelector("tr.on a")?.innerText.trim() `+
-			`=== "2" && document.querySelector(".sweep-curves").textContent.includes("job 2: lr 2, wd 5")`))
+			`=== "2" && document.querySelector(".sweep-curves").textContent.includes("task 2: lr 2, wd 5")`))
 	p.do("another metric", setValue(`select[name="metric"]`, "accuracy"), browser.SeeText("Best so far: accuracy 72 with"), seeRuns("3 1 2 0"),
 		setValue(`select[name="better"]`, "lower"), browser.SeeText("Best so far: accuracy 51 with"))
 	p.do("order and filter", browser.Click(`th button[title="lr"]`), seeRuns("0 1 2 3"), browser.ClickText("Running 1"), seeRuns("3"))
@@ -70,7 +70,7 @@ echo weights-$1-$2 > $BERTH_RESULTS/model.txt
 	p.do("a column", browser.ClickText("Columns"), browser.Click(`input[name="m.step"]`), browser.See(`th button[title="step"]`))
 
 	p.do("the stop", browser.Open(p.address("jobs/grid")), browser.ClickText("Stop"),
-		browser.SeeText("Best: val loss 0.5000"), browser.SeeText("Job 3: skipped an incomplete JSON object"))
+		browser.SeeText("Best: val loss 0.5000"), browser.SeeText("Task 3: skipped an incomplete JSON object"))
 	p.do("the download", browser.WaitFor(`(() => {
 		const link = document.querySelector('a[download="grid-results.tar"]');
 		const isComplete = ["grid-results/0/model.txt", "weights-1-5", "weights-2-7", "1,SUCCEEDED,0,1,1,7,2,1.7,71"].every((text) => window.content?.includes(text));
@@ -86,12 +86,12 @@ echo weights-$1-$2 > $BERTH_RESULTS/model.txt
 func (p *page) checkAgain(mary *client.Client, rules string) {
 	q := newPage(p.t, p.d)
 	q.signIn(mary, "jobs/"+daemon.RunJSON[model.Instance](p.d, "get", "grid").ID)
-	q.do("the sweep of a colleague", browser.SeeText("3 of 4 jobs succeeded, 1 canceled"), browser.SeeText(daemon.ImageName),
+	q.do("the sweep of a colleague", browser.SeeText("3 of 4 tasks succeeded, 1 canceled"), browser.SeeText(daemon.ImageName),
 		browser.WaitFor(`!document.body.innerText.match(/t\.sh|val loss|Rerun|Download/)`))
 
 	p.do("again with other values", browser.ClickText("Rerun…"), setValue(`input[name="sweep.lr"]`, "3"), setValue(`input[name="sweep.wd"]`, "1"),
-		browser.SeeText("berth run -d --like grid --sweep lr=3 --sweep wd=1"), browser.ClickText("Start 1 job"), browser.SeeText("Best: val loss 3.100"))
-	p.do("a member is a job", browser.ClickText("job 0"), browser.SeeText("sh t.sh 3 1"), browser.SeeText("model.txt"), browser.See(".metric-curves path"))
+		browser.SeeText("berth run -d --like grid --sweep lr=3 --sweep wd=1"), browser.ClickText("Start 1 task"), browser.SeeText("Best: val loss 3.100"))
+	p.do("a task is a job", browser.ClickText("task 0"), browser.SeeText("sh t.sh 3 1"), browser.SeeText("model.txt"), browser.See(".metric-curves path"))
 	p.checkAccessibility("the job", rules)
 	for _, lr := range []string{"4", "5"} { // the second job gets its code from a single job, which has unpacked the code already
 		p.do("again with another command", browser.ClickText("Rerun…"),

@@ -58,19 +58,19 @@ func TestLists(t *testing.T) {
 	}
 	p.do("an array is one row", browser.Open(p.address("jobs")), browser.SeeText("0 of 20 succeeded, 20 pending"),
 		browser.WaitFor(`document.querySelectorAll('a[title^="sweep"]').length === 1`))
-	p.do("the members", browser.ClickText("sweep"), browser.SeeText("20 jobs pending"), browser.See(`.cell[title^="job 19: lr 0.01, index 9"]`))
+	p.do("the tasks", browser.ClickText("sweep"), browser.SeeText("20 tasks pending"), browser.See(`.cell[title^="task 19: lr 0.01, index 9"]`))
 	if err := p.b.Screenshot("../../build/web/array.png"); err != nil {
 		t.Error(err)
 	}
 	p.do("one cancel", browser.ClickText("Stop"), browser.SeeText("Retry 20 unfinished"), browser.WaitFor(`!document.body.innerText.includes("Pending")`))
 
-	p.do("the list before a gang", browser.ClickText("Jobs"), browser.SeeText("sweep of 20 jobs"))
+	p.do("the list before a gang", browser.ClickText("Jobs"), browser.SeeText("sweep of 20 tasks"))
 	gang := daemon.NewInstance("ddp", "demo", 4) // waits for the GPU of "other"
 	gang.Kind, gang.Ranks = model.KindJob, 2
 	if _, err := d.Client.Instances.Create(t.Context(), gang); err != nil {
 		t.Fatal(err)
 	}
-	p.do("a new gang is one row", browser.SeeText("gang of 2 jobs"), rowsOf("table", "ddp", 1), browser.ClickText("Timeline"),
+	p.do("a new gang is one row", browser.SeeText("gang of 2 ranks"), rowsOf("table", "ddp", 1), browser.ClickText("Timeline"),
 		rowsOf(".beside", "ddp", 1), browser.WaitFor(`/ddp\s+(you, )?8 GPUs/.test(document.querySelector(".beside").innerText)`))
 	d.Run("stop", "ddp")
 

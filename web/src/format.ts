@@ -55,7 +55,8 @@ export function bytes(count: number | null | undefined): string {
 }
 
 /** Formats a part of a size in the unit of the whole, both in bytes, such as "3.5 of 16 GiB". */
-export const partOf = (part: number | undefined, whole: number) => `${isKnown(part) ? inUnitOf(whole, part) : unknown} of ${bytes(whole)}`;
+export const partOf = (part: number | undefined, whole: number, separator = " of ") =>
+  `${isKnown(part) ? inUnitOf(whole, part) : unknown}${separator}${bytes(whole)}`;
 
 /** Formats MiB as the value of a flag, such as "13GiB". */
 export const flagSize = (mib: number) => (mib % 1024 ? `${mib}MiB` : `${mib / 1024}GiB`);

@@ -11,6 +11,7 @@ import (
 	"regexp"
 	"strings"
 	"syscall"
+	"time"
 
 	"github.com/chromedp/chromedp"
 
@@ -80,7 +81,7 @@ func (l *Lab) Screens(ctx context.Context) (screens []Screen, err error) {
 		{"job", "jobs/", "curlew/pretrain-7b", "torchrun"},
 		{"sweep", "jobs/", "plover/lr-sweep", "Best"},
 		{"nodes", "nodes", "", "h100-b"},
-		{"costs", "costs", "", "curlew"},
+		{"costs", "costs?at=" + time.Now().AddDate(0, 0, -7).Format(time.DateOnly), "", "curlew"}, // a month with at least a week of data
 		{"people", "people", "", "wigeon"},
 		{"create", "create", "", "Jupyter"},
 	} {

@@ -108,7 +108,7 @@ function RunningRow({ instance }: { instance: Instance }) {
         <Name instance={instance} />
       </span>
       <span class="soft hide">
-        {instance.job_array ? count(instance.job_array.counts.running, "job") : gpus ? count(gpus, "GPU") : "no GPU"}
+        {instance.job_array ? count(instance.job_array.counts.running, "task") : gpus ? count(gpus, "GPU") : "no GPU"}
       </span>
       <span class="soft right">{rateOf(instance) ? hourly(rateOf(instance)) : "free"}</span>
       <b class="right fades">

@@ -25,7 +25,7 @@ interface ActivityProps extends CellProps {
 export function NameCell({ instance }: CellProps) {
   const { name, job_array, gang_jobs, description, template, kind } = instance;
   const workspace = (me.value?.workspaces.length ?? 0) > 1 && findWorkspace(instance.workspace)?.slug;
-  const parts = job_array ? `sweep of ${count(job_array.counts.total, "job")}` : gang_jobs && `gang of ${count(gang_jobs.length, "job")}`;
+  const parts = job_array ? `sweep of ${count(job_array.counts.total, "task")}` : gang_jobs && `gang of ${count(gang_jobs.length, "rank")}`;
   const what = parts || description || (kind !== "job" && template?.name);
   return (
     <span class="listed-name">
@@ -99,12 +99,14 @@ export function GpuCell({ instance, activity }: ActivityProps) {
   const text = gpu_fraction && gpu_fraction < 1000 ? `${percent(gpu_fraction / 1000)} of 1 ${gpuName(type)}` : whole;
   return (
     <span class="two-lines">
-      <span class={instance.status === "RUNNING" ? "" : "soft"}>{instance.job_array || instance.gang_jobs ? `${text} per job` : text}</span>
+      <span class={instance.status === "RUNNING" ? "" : "soft"}>
+        {instance.job_array ? `${text} per task` : instance.gang_jobs ? `${text} per rank` : text}
+      </span>
       {instance.status === "RUNNING" && load !== undefined && (
         <small title="GPU utilization and memory">
           <Meter fraction={load} colour={colour(instance.owner, "edge")}>
             {percent(load)}
-            {!!total && `, ${partOf(used, total)}`}
+            {!!total && `, ${partOf(used, total, "/")}`}
           </Meter>
         </small>
       )}

@@ -107,7 +107,7 @@ function Form({ job, usualTime, command, hasCode, onClose }: AgainProps & { comm
     .sort((a, b) => a - b)
     .map((gpus) => [String(gpus), gpus || "None"] as const);
   const runs = plan?.job_array?.counts.total;
-  const ofEach = job.job_array ? " per job" : "";
+  const ofEach = job.job_array ? " per task" : "";
   return (
     <form class="again" onSubmit={(event) => event.preventDefault()}>
       <div class="fields">
@@ -144,7 +144,7 @@ function Form({ job, usualTime, command, hasCode, onClose }: AgainProps & { comm
       <footer>
         <CopyLine text={line} />
         <Action kind="primary" run={start} disabled={!!mistake}>
-          {runs ? `Start ${count(runs, "job")}` : "Start"}
+          {runs ? `Start ${count(runs, job.job_array ? "task" : "job")}` : "Start"}
         </Action>
       </footer>
     </form>

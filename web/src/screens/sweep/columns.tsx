@@ -1,4 +1,4 @@
-// The columns of the table of a sweep (one job for each combination of parameter values). The goal is the metric by which the runs are
+// The columns of the table of a sweep (one task for each combination of parameter values). The goal is the metric by which the runs are
 // compared.
 import type { ComponentChildren } from "preact";
 import { LiveAmount } from "../../components/amount";
@@ -25,7 +25,7 @@ export interface Column {
 
 export const numberColumn: Column = {
   key: "run",
-  title: "Job",
+  title: "Task",
   cell: () => null,
   sort: ({ number }) => number,
   isUsual: true,

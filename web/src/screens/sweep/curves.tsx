@@ -34,21 +34,21 @@ export function Curves({ view }: { view: SweepView }) {
   const diverged = shown.find((run) => hasDiverged(run.metrics.get(goal.name)));
   const lineOf = (run: SweepRun): Line => {
     const line = { id: run.id, curve: curveOf(run)! };
-    if (run === marked) return { ...line, colour: "var(--accent)", weight: 2.2, label: `job ${run.number}` };
-    if (run === best) return { ...line, colour: "var(--ink)", weight: 2, label: `job ${run.number}` };
+    if (run === marked) return { ...line, colour: "var(--accent)", weight: 2.2, label: `task ${run.number}` };
+    if (run === best) return { ...line, colour: "var(--ink)", weight: 2, label: `task ${run.number}` };
     if (isBad(run, goal.name))
-      return { ...line, colour: "var(--bad)", weight: 1.2, label: run === diverged ? `job ${run.number} diverged` : undefined };
+      return { ...line, colour: "var(--bad)", weight: 1.2, label: run === diverged ? `task ${run.number} diverged` : undefined };
     return run.kind === "running"
       ? { ...line, colour: colour(view.owner, "edge"), weight: 1.4 }
       : { ...line, colour: hasCurves ? "var(--line-strong)" : "var(--soft)", weight: hasCurves ? 1 : 0.5 };
   };
   const layer = (run: SweepRun) => (run === marked ? 3 : run === best ? 2 : run.kind === "done" ? 0 : 1);
   const lines = [...new Set([...shown, ...(marked && curveOf(marked) ? [marked] : [])])].sort((a, b) => layer(a) - layer(b)).map(lineOf);
-  const title = `${titleOf(goal.name)} by ${hasCurves ? titleOf(shown.at(-1)?.curve?.axis ?? "entry").trim() : titleOf(along?.name ?? "job")}`;
+  const title = `${titleOf(goal.name)} by ${hasCurves ? titleOf(shown.at(-1)?.curve?.axis ?? "entry").trim() : titleOf(along?.name ?? "task")}`;
   const note = marked
     ? `${describe(marked, parameters)} → ${formatMetric(marked.metrics.get(goal.name))}`
     : shown.length < total
-      ? `Showing ${shown.length} of ${total} jobs, sampled from best to worst`
+      ? `Showing ${shown.length} of ${total} tasks, sampled from best to worst`
       : "";
   return (
     <Section title={title} note={note} end={<Direction view={view} />} class="sweep-curves">

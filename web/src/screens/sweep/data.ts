@@ -1,4 +1,4 @@
-// Reads the tasks of a sweep and their metrics. A sweep is an array of jobs, its tasks, with one job for each combination of
+// Reads the tasks of a sweep and their metrics. A sweep is an array with one task for each combination of
 // parameter values.
 import { useEffect, useRef } from "preact/hooks";
 import { api, listAll } from "../../api";

@@ -1,4 +1,4 @@
-// The owner, the resources and the cost of a sweep (an array of jobs), beside the table of its runs.
+// The owner, the resources and the cost of a sweep (an array of tasks), beside the table of its runs.
 import { LiveAmount } from "../../components/amount";
 import { Person } from "../../components/badges";
 import { rateOf } from "../../data";
@@ -27,7 +27,7 @@ export function Facts({ array, runs }: { array: Instance; runs: SweepRun[] }) {
       </dd>
       {fixed.length > 0 && <dt>Constants</dt>}
       {fixed.length > 0 && <dd>{fixed.map(({ name, values }) => `${name}=${values[0]}`).join(", ")}</dd>}
-      <dt>Per job</dt>
+      <dt>Per task</dt>
       <dd>
         {gpus}
         {runCores(cpu_milli)}, {runMemory(memory_mib)}

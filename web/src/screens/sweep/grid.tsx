@@ -58,7 +58,7 @@ export function Grid({ view, layout: { cells, axes } }: { view: SweepView; layou
       class={`sweep-grid fades${hasText ? "" : " dense"}`}
       style={style}
       role="group"
-      aria-label="Jobs. Use the arrow keys to navigate."
+      aria-label="Tasks. Use the arrow keys to navigate."
       onKeyDown={move}
     >
       {cells.map((runs, at) => (
@@ -137,7 +137,7 @@ function Cell({ view, runs, hasText, hasCaption, isTabStop, progressOf }: CellPr
     describe(run, view.parameters),
     run.state.toLowerCase(),
     metric && `${titleOf(metric.name)} ${formatMetric(metric)}`,
-    runs.length > 1 && `best of ${count(runs.length, "job")}`,
+    runs.length > 1 && `best of ${count(runs.length, "task")}`,
   ]
     .filter(Boolean)
     .join("; ");
@@ -162,7 +162,7 @@ function Cell({ view, runs, hasText, hasCaption, isTabStop, progressOf }: CellPr
 /** Says what the columns and the rows are. With more than two parameters, the user chooses. */
 export function Axes({ view: { parameters }, layout: { cells, axes } }: { view: SweepView; layout: Layout }) {
   const grouped = cells[0]?.length > 1 ? ` (best of ${cells[0].length} per cell)` : "";
-  if (!axes) return <>{(parameters.length === 1 ? `by ${titleOf(parameters[0].name)}` : "by job number") + grouped}</>;
+  if (!axes) return <>{(parameters.length === 1 ? `by ${titleOf(parameters[0].name)}` : "by task number") + grouped}</>;
   const choices = axesOf(parameters);
   const choice = (axis: "x" | "y", other: "x" | "y", label: string) =>
     choices.length === 2 ? (

@@ -1,4 +1,4 @@
-// The sentences at the top of the screen of a sweep. A sweep is an array of jobs, its tasks, with one job for each combination of
+// The sentences at the top of the screen of a sweep. A sweep is an array with one task for each combination of
 // parameter values.
 import { Fragment } from "preact";
 import { NotifyMe } from "../../components/notify";
@@ -26,8 +26,8 @@ export function Sentence({ array, view: { runs, best, goal, parameters } }: { ar
   );
   const progress =
     succeeded === total
-      ? `${total === 1 ? "The job" : `All ${count(total, "job")}`} succeeded`
-      : `${succeeded} of ${count(total, "job")} succeeded${ended && `, ${ended}`}`;
+      ? `${total === 1 ? "The task" : `All ${count(total, "task")}`} succeeded`
+      : `${succeeded} of ${count(total, "task")} succeeded${ended && `, ${ended}`}`;
   return (
     <>
       {best && (
@@ -38,11 +38,11 @@ export function Sentence({ array, view: { runs, best, goal, parameters } }: { ar
               {at === 0 ? " with" : at === shown.length - 1 ? " and" : ","} {titleOf(name)} <b>{best.values[name]}</b>
             </Fragment>
           ))}{" "}
-          in <a href={instanceHref(best.task)}>job {best.number}</a>.{" "}
+          in <a href={instanceHref(best.task)}>task {best.number}</a>.{" "}
         </>
       )}
       {(!best || !isLive(array) || (!waiting && !forecast)) && `${progress}. `}
-      {waiting > 0 && `${count(waiting, "job")} pending. `}
+      {waiting > 0 && `${count(waiting, "task")} pending. `}
       {forecast && (
         <>
           Expected to finish around <b>{when(now.value + forecast.time)}</b>.{" "}
@@ -69,8 +69,8 @@ export function Problems({ runs }: { runs: SweepRun[] }) {
       {[...causes].slice(0, 3).map(([problem, some]) => (
         <p key={problem} class="warn">
           {some.length > 3
-            ? count(runs.filter((run) => run.problem === problem).length, "job")
-            : `${some.length === 1 ? "Job" : "Jobs"} ${listOf(some.map(({ number }) => String(number)))}`}
+            ? count(runs.filter((run) => run.problem === problem).length, "task")
+            : `${some.length === 1 ? "Task" : "Tasks"} ${listOf(some.map(({ number }) => String(number)))}`}
           : {problem}.
         </p>
       ))}

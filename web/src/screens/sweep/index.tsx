@@ -1,5 +1,5 @@
 // The screen of an array or a sweep: the best run so far, a grid, curves and a table, which all point at the same run.
-// A sweep is an array of jobs, its tasks, with one job for each combination of parameter values.
+// A sweep is an array with one task for each combination of parameter values.
 import { useSignal } from "@preact/signals";
 import { useMemo } from "preact/hooks";
 import { State } from "../../components/badges";
@@ -82,7 +82,7 @@ export function Sweep({ array, resource }: { array: Instance; resource: Resource
         {isRead ? (
           <RunsTable view={view} metrics={namesOf(reports)} />
         ) : (
-          <Section title="Jobs">{<Skeleton width="100%" height={200} />}</Section>
+          <Section title="Tasks">{<Skeleton width="100%" height={200} />}</Section>
         )}
         <aside>
           <Facts array={array} runs={runs} />

@@ -1,4 +1,4 @@
-// Assigns the runs of a sweep (one job for each combination of parameter values) to the cells of a grid.
+// Assigns the runs of a sweep (one task for each combination of parameter values) to the cells of a grid.
 import type { Parameter, SweepRun } from "./runs";
 
 /** The cells of the grid, row by row. Each cell stands for one or more runs. */

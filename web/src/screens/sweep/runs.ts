@@ -1,5 +1,5 @@
 // The runs of a sweep with their parameters and results: which run is the best, and when all runs end.
-// A sweep is an array of jobs, its tasks, with one job for each combination of parameter values.
+// A sweep is an array with one task for each combination of parameter values.
 import type { StateKind } from "../../components/badges";
 import { count } from "../../format";
 import type { Instance } from "../../model";
@@ -129,6 +129,6 @@ export function forecastOf(runs: SweepRun[]): { time: number; cost: number } | u
 /** Returns the words before the best value. They say so if another run may be better. */
 export function titleOfBest(runs: Pick<SweepRun, "isMissing">[], isLive: boolean): string {
   const missing = runs.filter((run) => run.isMissing).length;
-  if (missing) return `Best (excluding ${count(missing, "job")} with unreadable metrics)`;
+  if (missing) return `Best (excluding ${count(missing, "task")} with unreadable metrics)`;
   return isLive ? "Best so far" : "Best";
 }

@@ -33,7 +33,7 @@ test("the metric that decides, and its direction", () => {
   );
 });
 
-test("a failed job isn't the best, and a job that diverges doesn't flatten the others", () => {
+test("a failed task isn't the best, and a task that diverges doesn't flatten the others", () => {
   assert.equal(bestOf([run(0, { kind: "failed", value: 1, merit: 1 }), run(1, { value: 2, merit: 0.5 }), run(2, {})])?.number, 1);
   assert.equal(
     scaleOf([
@@ -46,7 +46,7 @@ test("a failed job isn't the best, and a job that diverges doesn't flatten the o
   );
 });
 
-test("waiting jobs follow the running ones", () => {
+test("waiting tasks follow the running ones", () => {
   const runs = [
     run(0, { time: hour }),
     run(1, { kind: "running", time: hour / 2 }),
@@ -56,7 +56,7 @@ test("waiting jobs follow the running ones", () => {
   assert.deepEqual(forecastOf(runs), { time: 2.5 * hour, cost: 45 });
 });
 
-test("the grid has each job once, whatever the number of parameters", () => {
+test("the grid has each task once, whatever the number of parameters", () => {
   const parameters = ["a", "b", "c"].map((name) => ({ name, values: ["0", "1"] }));
   const runs = Array.from({ length: 8 }, (_, at) => run(at, { values: { a: `${at >> 2}`, b: `${(at >> 1) & 1}`, c: `${at & 1}` } }));
   assert.deepEqual(
@@ -89,7 +89,7 @@ test("an edited command keeps its meaning", () => {
   assert.deepEqual(splitValues(", [64,64], sad :(, 1..5,"), ["", "[64,64]", "sad :(", "1..5"]);
 });
 
-test("no job is called the best while the metrics of another job are missing", () => {
+test("no task is called the best while the metrics of another task are missing", () => {
   assert.equal(titleOfBest([{}, {}], false), "Best");
-  assert.equal(titleOfBest([{}, { isMissing: true }], false), "Best (excluding 1 job with unreadable metrics)");
+  assert.equal(titleOfBest([{}, { isMissing: true }], false), "Best (excluding 1 task with unreadable metrics)");
 });

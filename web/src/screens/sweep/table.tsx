@@ -48,8 +48,8 @@ export function RunsTable({ view, metrics }: { view: SweepView; metrics: string[
       {(runs.length > 12 || query("q")) && (
         <input
           type="search"
-          aria-label="Filter jobs"
-          placeholder={view.parameters[0] ? `${view.parameters[0].name}=${view.parameters[0].values[0]}` : "Job number"}
+          aria-label="Filter tasks"
+          placeholder={view.parameters[0] ? `${view.parameters[0].name}=${view.parameters[0].values[0]}` : "Task number"}
           value={query("q")}
           onInput={({ currentTarget }) => setQuery({ q: currentTarget.value })}
         />
@@ -73,9 +73,9 @@ export function RunsTable({ view, metrics }: { view: SweepView; metrics: string[
     </>
   );
   return (
-    <Section title="Jobs" class="sweep-runs" end={tools}>
+    <Section title="Tasks" class="sweep-runs" end={tools}>
       <div class="scroll">
-        <table aria-label="Jobs">
+        <table aria-label="Tasks">
           <thead>
             <tr>
               {[numberColumn, ...columns].map((column) => (
@@ -90,14 +90,14 @@ export function RunsTable({ view, metrics }: { view: SweepView; metrics: string[
           </tbody>
         </table>
       </div>
-      {!found.length && <p class="empty">No matching jobs</p>}
+      {!found.length && <p class="empty">No matching tasks</p>}
       {found.length > rows.length && (
         <p class="more">
           <button type="button" class="small" onClick={() => setQuery({ rows: String(rows.length + 200) })}>
-            Show {count(Math.min(200, found.length - rows.length), "more job")}
+            Show {count(Math.min(200, found.length - rows.length), "more task")}
           </button>{" "}
           <small>
-            {rows.length} of {count(found.length, "job")}
+            {rows.length} of {count(found.length, "task")}
           </small>
         </p>
       )}

@@ -17,7 +17,7 @@ export interface SweepView {
 
 /** Returns a text such as "run 6: lr 2e-3, weight decay 0". */
 export const describe = (run: SweepRun, parameters: Parameter[]) =>
-  `job ${run.number}${parameters.length ? ": " : ""}${parameters.map(({ name }) => `${titleOf(name)} ${run.values[name]}`).join(", ")}`;
+  `task ${run.number}${parameters.length ? ": " : ""}${parameters.map(({ name }) => `${titleOf(name)} ${run.values[name]}`).join(", ")}`;
 
 /** Returns the handlers with which an element points at a run. */
 export function pointsAt(pointed: SweepView["pointed"], id: string) {
