@@ -76,7 +76,7 @@ func parseTable(table string) (results []result) {
 }
 
 func compareRounds(ours, theirs [][]result) (compared []result) {
-	earlier := map[string]int{} // rows can have equal names, such as "… max"
+	earlier := map[string]int{} // rows can have equal names, such as "… API response time (median)"
 	for _, r := range ours[0] {
 		value, _ := medianOfRow(ours, r, earlier[r.Name])
 		row := newResult(r.Name, value, r.Unit)

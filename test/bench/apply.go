@@ -42,7 +42,7 @@ func measureApply(ctx context.Context) ([]result, error) {
 	if err != nil {
 		return nil, err
 	}
-	return []result{newResult("apply a start command, median", 1000*median(times), "µs").beside(measureReference()).ratioAtMost(0.5)}, nil
+	return []result{newResult("Apply a start command (median)", 1000*median(times), "µs").beside(measureReference()).ratioAtMost(0.5)}, nil
 }
 
 // timeStarts measures a number of starts of the instance "bench" on the free GPU. After each start, an entry that isn't

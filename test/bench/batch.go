@@ -54,12 +54,12 @@ func (h *host) measureBatch(ctx context.Context) ([]result, error) {
 		}
 		slices.Sort(rates)
 		slices.Sort(worked)
-		name := fmt.Sprintf("batch placements, 3 voters, %d workers, %d queued jobs", workers, waitingJobs)
+		name := fmt.Sprintf("Job scheduling throughput (3 servers, %s workers, %s queued jobs)", count(workers), count(waitingJobs))
 		return []result{
 			newResult(name, rates[fills/2], "/s").beside(1e6 / measureReference()).ratioAtLeast(1),
-			newResult("… slowest repetition", rates[0], "/s"),
-			newResult("… CPU time per placement, all 3 servers", worked[fills/2], "µs"),
-			newResult("… job submission rate, clients: 64", float64(waitingJobs)/submitted.Seconds(), "/s"),
+			newResult("… throughput in the slowest round", rates[0], "/s"),
+			newResult("… CPU time per job, summed over the 3 servers", worked[fills/2], "µs"),
+			newResult("… job submission throughput (64 clients)", float64(waitingJobs)/submitted.Seconds(), "/s"),
 		}, nil
 	})
 }

@@ -50,10 +50,10 @@ func measureMoney(ctx context.Context) ([]result, error) {
 	}
 	reference := measureReference() / 1000
 	return []result{
-		newResult("apply a start command with 10,000 runs, median", 1000*median(without), "µs"),
-		newResult("… with prices and four budgets, vs. without", 1000*median(with), "µs").beside(1000 * median(without)),
-		newResult("renew 10,000 leases (1,000 per Raft log entry)", median(renewals), "ms").beside(reference).ratioAtMost(200),
-		newResult("workspace usage query over 100,000 finished runs", median(usage), "ms").beside(reference).ratioAtMost(50),
+		newResult("Apply a start command with 10,000 existing runs (median)", 1000*median(without), "µs"),
+		newResult("… with pricing and four budgets enabled, vs. with both disabled", 1000*median(with), "µs").beside(1000 * median(without)),
+		newResult("Renew 10,000 leases (1,000 per Raft log entry)", median(renewals), "ms").beside(reference).ratioAtMost(200),
+		newResult("Query the usage of a workspace with 100,000 finished runs", median(usage), "ms").beside(reference).ratioAtMost(50),
 		newResult("… grouped by user and day", median(query), "ms").beside(reference).ratioAtMost(50),
 	}, nil
 }

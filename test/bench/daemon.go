@@ -32,7 +32,7 @@ func (h *host) measureFirstLeader(ctx context.Context) ([]result, error) {
 		}
 		times = append(times, took)
 	}
-	return []result{newResult("berthd startup: time until /readyz succeeds", median(times)/1000, "s").atMost(1)}, nil
+	return []result{newResult("Time from starting berthd until `/readyz` succeeds", median(times)/1000, "s").atMost(1)}, nil
 }
 
 // measureIdle measures the memory and the processor time of an idle berthd, first with
@@ -53,12 +53,12 @@ func (h *host) measureIdle(ctx context.Context) ([]result, error) {
 		return nil, fmt.Errorf("berthd and its NVML child process are %d processes, want 2", driver.processes)
 	}
 	return []result{
-		newResult("idle berthd: memory", simulated.mib, "MiB").atMost(60),
-		newResult("… excluding reclaimable executable pages", simulated.privateMiB, "MiB"),
-		newResult("idle berthd: CPU", simulated.percent, "% of a core").atMost(0.5),
-		newResult("idle berthd + NVML helper: memory", driver.mib, "MiB").atMost(60),
-		newResult("… both processes, excluding reclaimable executable pages", driver.privateMiB, "MiB"),
-		newResult("idle berthd + NVML helper: CPU", driver.percent, "% of a core").atMost(0.5),
+		newResult("Idle memory usage of berthd", simulated.mib, "MiB").atMost(60),
+		newResult("… excluding program code that the kernel can page out", simulated.privateMiB, "MiB"),
+		newResult("Idle CPU usage of berthd", simulated.percent, "% of a core").atMost(0.5),
+		newResult("Idle memory usage of berthd and the NVML helper", driver.mib, "MiB").atMost(60),
+		newResult("… both processes, excluding program code that the kernel can page out", driver.privateMiB, "MiB"),
+		newResult("Idle CPU usage of berthd and the NVML helper", driver.percent, "% of a core").atMost(0.5),
 	}, nil
 }
 

@@ -56,9 +56,9 @@ func (h *host) measureDisk(ctx context.Context) ([]result, error) {
 	for i, name := range []string{"root filesystem", "data directory"} {
 		own, host := times[i+1], times[0]
 		results = append(results,
-			newResult(fmt.Sprintf("disk: write %d MiB to the %s", largeFileMiB, name), median(own.large), "ms").beside(median(host.large)),
-			newResult(fmt.Sprintf("disk: write %d small files to the %s", smallFiles, name), median(own.small), "ms").beside(median(host.small)),
-			newResult("disk: write and sync 4 KiB in the "+name, median(own.synced), "ms").beside(median(host.synced)),
+			newResult(fmt.Sprintf("Disk: write %d MiB to the %s", largeFileMiB, name), median(own.large), "ms").beside(median(host.large)),
+			newResult(fmt.Sprintf("Disk: write %s small files to the %s", count(smallFiles), name), median(own.small), "ms").beside(median(host.small)),
+			newResult("Disk: write and sync 4 KiB to the "+name, median(own.synced), "ms").beside(median(host.synced)),
 		)
 	}
 	return results, h.runIsOver(ctx, inst.Run)

@@ -44,8 +44,8 @@ func (h *host) measureFailover(ctx context.Context) (results []result, err error
 		times = append(times, took)
 	}
 	return []result{
-		newResult("failover: leader loss to next acknowledged write, median of 20", median(times)/1000, "s").atMost(0.6),
-		newResult("… max", slices.Max(times).Seconds(), "s").atMost(1),
+		newResult("Time until writes resume after the leader fails (median of 20 failovers)", median(times)/1000, "s").atMost(0.6),
+		newResult("… slowest of the 20 failovers", slices.Max(times).Seconds(), "s").atMost(1),
 	}, nil
 }
 
@@ -111,8 +111,8 @@ func (h *host) measureAssignments(ctx context.Context) (results []result, err er
 			return nil, err
 		}
 		results = append(results,
-			newResult("placement delivery time to a worker via the "+server+", median", median(times), "ms"),
-			newResult("… p99, vs. a bare Raft write", quantile(times, 0.99), "ms").beside(1000/bare).ratioAtMost(4))
+			newResult("Time to notify a worker of a new run when it's connected to a Raft "+server+" (median)", median(times), "ms"),
+			newResult("… 99th percentile, vs. one write with the Raft library alone", quantile(times, 0.99), "ms").beside(1000/bare).ratioAtMost(4))
 	}
 	return results, nil
 }

@@ -80,7 +80,7 @@ func (g *gang) measureStart(ctx context.Context) ([]result, error) {
 		return nil, err
 	}
 	apart := g.ranks[0].started.Sub(g.ranks[1].started).Abs()
-	return []result{newResult("gang: gap between rank starts if one node must pull the image, vs. total startup time", apart.Seconds(), "s").
+	return []result{newResult("Multi-node job: delay between its two containers starting when only one node has the image, vs. total startup time", apart.Seconds(), "s").
 		beside(g.lastStart().Sub(began).Seconds()).atMost(2)}, nil
 }
 
@@ -102,7 +102,7 @@ func (g *gang) measureLoss(ctx context.Context) ([]result, error) {
 	if err := g.waitForRanks(ctx, 2); err != nil {
 		return nil, err
 	}
-	return []result{newResult("gang: time to restart after a node loses power, vs. the failover timeout", g.lastStart().Sub(began).Seconds(), "s").
+	return []result{newResult("Multi-node job: time to restart after a node loses power, vs. the configured failover timeout", g.lastStart().Sub(began).Seconds(), "s").
 		beside(gangFailover.Seconds()).atMost(gangFailover.Seconds() + 25)}, nil
 }
 
@@ -140,11 +140,11 @@ func (g *gang) waitForRanks(ctx context.Context, attempt int) error {
 
 func (g *gang) measureNetwork(ctx context.Context) ([]result, error) {
 	syscall.Sync() // the image was just written
-	throughput, err := g.compare(ctx, "throughput", "gang: single TCP stream between ranks, vs. between nodes", "Gbit/s")
+	throughput, err := g.compare(ctx, "throughput", "Multi-node job: throughput of one TCP stream between containers, vs. directly between hosts", "Gbit/s")
 	if err != nil {
 		return nil, err
 	}
-	allReduce, err := g.compare(ctx, "allreduce", "gang: 25 MiB all-reduce between ranks, vs. between nodes", "ms")
+	allReduce, err := g.compare(ctx, "allreduce", "Multi-node job: 25 MiB all-reduce between containers, vs. directly between hosts", "ms")
 	if err != nil {
 		return nil, err
 	}

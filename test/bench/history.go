@@ -32,7 +32,7 @@ const (
 type historySize struct{ waiting, ended int }
 
 func (s historySize) String() string {
-	return fmt.Sprintf("%d queued and %d finished jobs", s.waiting, s.ended)
+	return fmt.Sprintf("%s queued and %s finished jobs", count(s.waiting), count(s.ended))
 }
 
 var (
@@ -58,9 +58,9 @@ type labCommand struct {
 }
 
 // row returns the name of the command's result, as a format for a historySize.
-func (c labCommand) row() string { return "CPU time: " + c.name + " with %s" }
+func (c labCommand) row() string { return "CPU time: " + c.name + " (%s)" }
 
-const memoryRow = "server RSS with %s"
+const memoryRow = "Server memory (%s)"
 
 // lab is a server whose GPUs are all busy, with a growing queue and history.
 type lab struct {

@@ -72,7 +72,7 @@ func (h *host) measureIdleContainers(ctx context.Context) ([]result, error) {
 			return nil, err
 		}
 	}
-	return []result{newResult("idle container: memory", ours, "MiB").beside(base).atMost(4)}, nil
+	return []result{newResult("Memory overhead per idle container", ours, "MiB").beside(base).atMost(4)}, nil
 }
 
 // startIdle starts idle instances and returns their runs.

@@ -62,7 +62,7 @@ func (h *host) measureManyStarts(ctx context.Context) ([]result, error) {
 		return nil, err
 	}
 	last := slices.Max(times)
-	return []result{newResult(fmt.Sprintf("%d concurrent starts: median start time, vs. the slowest", manyStarts), median(times), "ms").
+	return []result{newResult(fmt.Sprintf("Start %d containers at once: median startup time, vs. the slowest", manyStarts), median(times), "ms").
 		beside(last.Seconds() * 1000).ratioAtMost(0.55)}, nil
 }
 

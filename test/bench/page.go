@@ -51,8 +51,8 @@ func replaceFigures(old, origin string, results []result) string {
 		if r.Met != nil {
 			met = map[bool]string{true: "yes", false: "**no**"}[*r.Met]
 		}
-		cells := []string{r.Name, number(r.Value) + " " + r.Unit, optional(r.Baseline), optional(r.Ratio), r.Goal, met}
-		page.WriteString(strings.ReplaceAll("| "+strings.Join(cells, " | ")+" |\n", " – |", " |"))
+		cells := []string{r.Name, quantity(r.Value, r.Unit), baselineCell(r), ratioCell(r), goalCell(r), met}
+		page.WriteString("| " + strings.Join(cells, " | ") + " |\n")
 	}
 	return page.String()
 }

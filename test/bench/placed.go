@@ -213,15 +213,15 @@ func (f *fleet) measure(ctx context.Context, clients int, bare float64) ([]resul
 	}
 	slices.Sort(rates)
 	slices.Sort(spread)
-	name := fmt.Sprintf("single-GPU starts, 3 voters, %d workers, clients: %d", workers, clients)
+	name := fmt.Sprintf("Throughput of single-GPU starts (3 servers, %s workers, %s)", count(workers), clientCount(clients))
 	rate := newResult(name, rates[burstRounds/2], "/s").beside(bare)
 	if clients == 8 {
 		rate = rate.ratioAtLeast(0.7)
 	}
 	return []result{
 		rate,
-		newResult("… slowest placement time of 1000 runs, as a multiple of the median", spread[burstRounds/2], "×").atMost(3),
-		newResult("… request latency, median", median(took), "ms"),
+		newResult("… longest wait for a node in a burst of 1,000 starts, relative to the median wait", spread[burstRounds/2], "×").atMost(3),
+		newResult("… API response time (median)", median(took), "ms"),
 	}, nil
 }
 
@@ -263,8 +263,8 @@ func (h *host) measurePlacements(ctx context.Context) ([]result, error) {
 		}
 		now, peak, err := residentMiB()
 		return []result{
-			newResult("server RSS after 18000 placements", now, "MiB").atMost(250),
-			newResult("… peak", peak, "MiB"),
+			newResult("Server memory after scheduling 18,000 runs", now, "MiB").atMost(250),
+			newResult("… peak during the test", peak, "MiB"),
 		}, err
 	})
 }

@@ -66,8 +66,8 @@ func drawPanel(left int, title string, curves []curve) string {
 			left, yOf(value), panelWidth, left-8, value)
 	}
 	for i, size := range historySizes {
-		fmt.Fprintf(&svg, `<text text-anchor="middle"><tspan x="%d" y="%d">%d queued</tspan><tspan x="%[1]d" dy="16">%[4]d finished</tspan></text>`+"\n",
-			xOf(i), panelTop+panelHeight+22, size.waiting, size.ended)
+		fmt.Fprintf(&svg, `<text text-anchor="middle"><tspan x="%d" y="%d">%s queued</tspan><tspan x="%[1]d" dy="16">%[4]s finished</tspan></text>`+"\n",
+			xOf(i), panelTop+panelHeight+22, count(size.waiting), count(size.ended))
 	}
 	for n, c := range curves {
 		points, colour := "", lineColours[n%len(lineColours)]

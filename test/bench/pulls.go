@@ -74,9 +74,9 @@ func (h *host) measurePulls(ctx context.Context) ([]result, error) {
 		return nil, err
 	}
 	return []result{
-		newResult("image pull (1.3 GiB, 27,000 files), vs. containerd with parallel unpacking", median(through), "ms").beside(median(alone)).ratioAtMost(1.2),
-		newResult("… at 0.5 Gbit/s, vs. download only", median(limited), "ms").beside(median(download)).ratioAtMost(1.2),
-		newResult("… with zstd, vs. gzip", median(zstd), "ms").beside(median(through)),
+		newResult("Pull an image (1.3 GiB, 27,000 files), vs. containerd with parallel unpacking", median(through), "ms").beside(median(alone)).ratioAtMost(1.2),
+		newResult("… over a 500 Mbit/s link, vs. downloading without unpacking", median(limited), "ms").beside(median(download)).ratioAtMost(1.2),
+		newResult("… with zstd compression, vs. gzip", median(zstd), "ms").beside(median(through)),
 		disk,
 	}, h.restartWith(ctx, "")
 }
@@ -113,7 +113,7 @@ func (h *host) measureImageDisk(ctx context.Context, reference string) (result, 
 		}
 		return err
 	}) // layers that stay count in the result
-	return newResult("image disk usage, vs. its unpacked size", files+layers, "MiB").beside(files).ratioAtMost(1.1),
+	return newResult("Disk space used by an image, vs. its unpacked size", files+layers, "MiB").beside(files).ratioAtMost(1.1),
 		h.client.RemoveImage(ctx, image.Reference, "", "")
 }
 

@@ -31,14 +31,14 @@ func (h *host) measureReads(ctx context.Context) ([]result, error) {
 	if err != nil {
 		return nil, err
 	}
-	one, err := h.reads(ctx, "API: get an instance", "/instances/"+inst.ID)
+	one, err := h.reads(ctx, "get an instance", "/instances/"+inst.ID)
 	if err != nil {
 		return nil, err
 	}
 	if err := h.makeWorkspaces(ctx); err != nil {
 		return nil, err
 	}
-	page, err := h.reads(ctx, "API: list 100 of 10,000 workspaces", "/workspaces?limit=100")
+	page, err := h.reads(ctx, "list 100 of 10,000 workspaces", "/workspaces?limit=100")
 	return append(one, page...), err
 }
 
@@ -67,10 +67,10 @@ func (h *host) reads(ctx context.Context, what, path string) ([]result, error) {
 	if err := errors.Join(err, bareErr); err != nil {
 		return nil, err
 	}
-	name, seconds := fmt.Sprintf("%s, clients: %d", what, readClients), readFor.Seconds()
+	name, seconds := fmt.Sprintf("API throughput: %s (%s)", what, clientCount(readClients)), readFor.Seconds()
 	return []result{
 		newResult(name, float64(len(times))/seconds, "/s").beside(float64(len(baseline)) / seconds).ratioAtLeast(0.4),
-		newResult(name+", p99", quantile(times, 0.99), "ms").beside(quantile(baseline, 0.99)).ratioAtMost(3),
+		newResult("… response time (99th percentile)", quantile(times, 0.99), "ms").beside(quantile(baseline, 0.99)).ratioAtMost(3),
 	}, nil
 }
 

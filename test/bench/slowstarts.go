@@ -33,6 +33,6 @@ func (h *host) measureSlowStarts(ctx context.Context) ([]result, error) {
 			return nil, err
 		}
 	}
-	return []result{newResult("start with 0.01 CPUs, vs. 1 CPU",
+	return []result{newResult("Container startup with 0.01 CPUs, vs. with 1 CPU",
 		median(times["hundredth"]), "ms").beside(median(times["whole"])).ratioAtMost(1.2)}, nil
 }

@@ -64,10 +64,10 @@ func (h *host) measureStarts(ctx context.Context) ([]result, error) {
 	}
 	base := median(baseline)
 	return []result{
-		newResult("start: request to process launch", median(running), "ms").beside(base).ratioAtMost(1.15),
-		newResult("… vs. a container with no network or volume", median(running), "ms").beside(median(bare)),
-		newResult("start: request to RUNNING status", median(shown), "ms").beside(base).ratioAtMost(1.2),
-		newResult("start: process launch to RUNNING status", median(after), "ms").beside(base).ratioAtMost(0.2),
+		newResult("Container startup: time from the request until the process starts", median(running), "ms").beside(base).ratioAtMost(1.15),
+		newResult("… vs. containerd alone with no network or volume", median(running), "ms").beside(median(bare)),
+		newResult("Container startup: time from the request until the status is RUNNING", median(shown), "ms").beside(base).ratioAtMost(1.2),
+		newResult("Container startup: time from process start until the status is RUNNING", median(after), "ms").beside(base).ratioAtMost(0.2),
 	}, nil
 }
 
@@ -176,8 +176,8 @@ func (h *host) measureCreates(ctx context.Context) ([]result, error) {
 		return nil, err
 	}
 	return []result{
-		newResult("create an instance: request to response, median", median(acknowledged), "ms").beside(1000 / bare).ratioAtMost(12),
-		newResult("create an instance: request to placement, median", median(placed), "ms").beside(1000 / bare).ratioAtMost(25),
+		newResult("Create an instance: API response time (median)", median(acknowledged), "ms").beside(1000 / bare).ratioAtMost(12),
+		newResult("Create an instance: time until it's assigned to a node (median)", median(placed), "ms").beside(1000 / bare).ratioAtMost(25),
 	}, nil
 }
 

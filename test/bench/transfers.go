@@ -37,7 +37,7 @@ func (h *host) measureForwarding(ctx context.Context) ([]result, error) {
 	if err != nil {
 		return nil, err
 	}
-	return []result{newResult("forwarded port: 1 GiB", near.forwarded, "MB/s").beside(near.direct).ratioAtLeast(0.3)}, nil
+	return []result{newResult("Port forwarding throughput (1 GiB transfer)", near.forwarded, "MB/s").beside(near.direct).ratioAtLeast(0.3)}, nil
 }
 
 // measureDelayedForwarding does the same with a client that is far away and connects to the TLS port.
@@ -64,7 +64,7 @@ func (h *host) measureDelayedForwarding(ctx context.Context) (results []result, 
 	if err != nil {
 		return nil, err
 	}
-	return []result{newResult("forwarded port: 128 MiB at 50 ms RTT", speed.forwarded, "MB/s").beside(speed.direct).ratioAtLeast(0.8)}, nil
+	return []result{newResult("Port forwarding throughput (128 MiB transfer, 50 ms round trip)", speed.forwarded, "MB/s").beside(speed.direct).ratioAtLeast(0.8)}, nil
 }
 
 // farClient returns a client that connects through the delayed network.
@@ -166,7 +166,7 @@ func (h *host) measureCopies(ctx context.Context) ([]result, error) {
 		}
 	}
 	return []result{
-		newResult(fmt.Sprintf("cp: %d small files into an instance", copiedFiles), median(times[0]), "ms").beside(median(times[1])).ratioAtMost(1.2),
-		newResult(fmt.Sprintf("cp: %d small files out of an instance", copiedFiles), median(times[2]), "ms").beside(median(times[3])).ratioAtMost(1.2),
+		newResult(fmt.Sprintf("Copy %s small files into an instance", count(copiedFiles)), median(times[0]), "ms").beside(median(times[1])).ratioAtMost(1.2),
+		newResult(fmt.Sprintf("Copy %s small files out of an instance", count(copiedFiles)), median(times[2]), "ms").beside(median(times[3])).ratioAtMost(1.2),
 	}, os.RemoveAll(dir)
 }

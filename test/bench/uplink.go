@@ -53,9 +53,9 @@ func measureUplink(ctx context.Context) (results []result, err error) {
 	}
 	once := time.Duration(registry.Size) * time.Second / uplinkRate
 	return []result{
-		newResult(fmt.Sprintf("%d nodes pull the same image: registry traffic", uplinkHosts),
+		newResult(fmt.Sprintf("Registry traffic when %d nodes pull the same image", uplinkHosts),
 			float64(registry.Sent())/(1<<20), "MiB").beside(float64(registry.Size) / (1 << 20)).ratioAtMost(1.5),
-		newResult("… time until all 4 containers are running, vs. one image download", float64(took.Milliseconds()), "ms").beside(float64(once.Milliseconds())),
+		newResult("… time until all 4 containers are running, vs. downloading the image once", float64(took.Milliseconds()), "ms").beside(float64(once.Milliseconds())),
 	}, nil
 }
 

@@ -75,7 +75,7 @@ func measureVolumes(ctx context.Context) (results []result, err error) {
 	if b.err != nil {
 		return nil, b.err
 	}
-	return append(results, newResult("volume: max berthd memory growth", growth, "MiB").atMost(300)), nil
+	return append(results, newResult("Peak increase in berthd memory while backing up and moving a volume", growth, "MiB").atMost(300)), nil
 }
 
 func checkFreeSpace(volumeMiB int) error {
@@ -154,10 +154,10 @@ func (b *volumeBench) measureBackups(ctx context.Context, mib int) []result {
 	compare := func(name string) result {
 		return newResult(name, b.berth(ctx, "volume backup nb"), "s").beside(b.shell(ctx, "restic backup "+dirs[0]))
 	}
-	first := compare("volume: first backup, vs. restic")
+	first := compare("First backup of a volume, vs. restic")
 	b.writeFiles(dirs[0]+"/packages", 200, 16<<10)
 	b.writeFiles(dirs[0]+"/outputs", 1, 16<<20)
-	second := compare("volume: incremental backup (200 edits, 16 MiB), vs. restic")
+	second := compare("Incremental backup of a volume (200 edits, 16 MiB), vs. restic")
 	b.shell(ctx, `rm -r "$OUT"`)
 	return []result{first, second.ratioAtMost(0.5), b.measurePause(ctx)}
 }
@@ -182,7 +182,7 @@ func (b *volumeBench) measurePause(ctx context.Context) result {
 	if longest == 0 {
 		b.err = cmp.Or(b.err, errors.New("the log of the source names no pause"))
 	}
-	return newResult("volume: longest container pause during a backup", longest.Seconds(), "s").atMost(0.5)
+	return newResult("Longest time a container is paused during a backup", longest.Seconds(), "s").atMost(0.5)
 }
 
 // measureMove also times API requests to the workers, which take the same sessions to the server as heartbeats.
@@ -204,8 +204,8 @@ func (b *volumeBench) measureMove(ctx context.Context) []result {
 		return longest
 	}, func() { move = b.berth(ctx, "volume move nb "+b.target.Name) })
 	b.err = cmp.Or(b.err, err)
-	return []result{newResult("volume: move at 1 Gbit/s, vs. rsync -S --fsync", move, "s").beside(rsync).ratioAtMost(1.2),
-		newResult("volume: slowest API request through a worker during the move", delay, "s").atMost(model.HeartbeatInterval.Seconds())}
+	return []result{newResult("Move a volume to another node over a 1 Gbit/s link, vs. `rsync -S --fsync`", move, "s").beside(rsync).ratioAtMost(1.2),
+		newResult("… slowest API response from the source or destination node during the move", delay, "s").atMost(model.HeartbeatInterval.Seconds())}
 }
 
 // timeRsync sends the image to an rsync daemon on the target, without encryption.

@@ -40,7 +40,7 @@ func (h *host) measureWrites(ctx context.Context) (results []result, err error) 
 	if err != nil {
 		return nil, err
 	}
-	results, err = h.compareWrites(ctx, "1 voter", voters{alone}, 1, make([]byte, size))
+	results, err = h.compareWrites(ctx, "1 server", voters{alone}, 1, make([]byte, size))
 	if err != nil {
 		return nil, errors.Join(err, alone.close())
 	}
@@ -51,7 +51,7 @@ func (h *host) measureWrites(ctx context.Context) (results []result, err error) 
 	if err != nil {
 		return nil, err
 	}
-	more, err := h.compareWrites(ctx, "3 voters", three, 3, make([]byte, size))
+	more, err := h.compareWrites(ctx, "3 servers", three, 3, make([]byte, size))
 	return append(results, more...), errors.Join(err, three.close())
 }
 
@@ -81,7 +81,7 @@ func (h *host) compareWrites(ctx context.Context, what string, ours voters, coun
 		}
 		slices.Sort(value)
 		slices.Sort(baseline)
-		name := fmt.Sprintf("acknowledged writes, %s, clients: %d", what, clients)
+		name := fmt.Sprintf("Write throughput (%s, %s)", what, clientCount(clients))
 		results = append(results, newResult(name, value[writeRounds/2], "/s").beside(baseline[writeRounds/2]).ratioAtLeast(0.9))
 	}
 	return results, nil
