@@ -14,10 +14,11 @@ type Agent struct {
 
 var (
 	agentContainers = counter("agent_containers_total",
-		"Total number of containers the agent started, adopted, stopped, killed or reaped.", "action")
-	agentGoAheads = counter("agent_go_aheads_total",
-		"Total number of requests to the leader for permission to start a run.")
-	agentReports = counter("agent_reports_total", "Total number of report batches sent to the cluster.", "result")
+		"Total number of actions the agent has taken on containers, such as starting or killing one.", "action")
+	agentStartRequests = counter("agent_start_requests_total",
+		"Total number of times the agent asked the leader for permission to start a run.")
+	agentReports = counter("agent_reports_total",
+		"Total number of times the agent sent status reports to the cluster, by result (recorded or failed).", "result")
 	agentRuns    = gauge("agent_runs", "Number of runs the agent is managing.")
 	agentOrphans = gauge("agent_quarantined_containers",
 		"Number of containers quarantined because they don't belong to a known run.")
@@ -30,7 +31,7 @@ func (m *Metrics) collectAgent(ch chan<- prometheus.Metric) {
 	agentContainers.send(ch, float64(a.Ends), "ended")
 	agentContainers.send(ch, float64(a.Kills), "killed")
 	agentContainers.send(ch, float64(a.Reaped), "reaped")
-	agentGoAheads.send(ch, float64(a.GoAheads))
+	agentStartRequests.send(ch, float64(a.GoAheads))
 	agentReports.send(ch, float64(a.Reports), "recorded")
 	agentReports.send(ch, float64(a.ReportFailures), "failed")
 	agentRuns.send(ch, float64(a.Runs))

@@ -13,10 +13,11 @@ var (
 	volumesByBackup = gauge("volumes_by_backup",
 		"Number of volumes by backup status: current, changed (used since the last backup) or missing. Leader only.", "backup")
 	backupsLate = gauge("backups_late",
-		"Number of backups that are overdue by a full backup interval or have failed three times, capped at 1000. "+
-			"Always 0 in a single-node cluster with no S3 bucket. Leader only.")
+		"Number of backups that have failed three times or are late by at least one backup interval (max 1000). Always "+
+			"0 in a single-node cluster with no S3 bucket. Leader only.")
 	volumesOldestBackup = gauge("volumes_oldest_backup_timestamp_seconds",
-		"Oldest last-backup time (Unix time) of any volume with changes that aren't backed up, or 0 if none. Leader only.")
+		"Unix time of the last backup of the volume that's furthest behind. 0 if no volume has changed since its last "+
+			"backup. Leader only.")
 )
 
 func sendBackups(ch chan<- prometheus.Metric, view state.View, now time.Time) {

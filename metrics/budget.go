@@ -13,28 +13,31 @@ import (
 // Metrics show money in USD, as floats. All other packages count micro-USD in integers.
 var (
 	budgetLimit    = gauge("budget_limit_usd", "Budget limit in USD, if one is set. Leader only.", "workspace", "budget")
-	budgetSpent    = gauge("budget_spent_usd", "Amount spent against the budget in USD. Leader only.", "workspace", "budget")
+	budgetSpent    = gauge("budget_spent_usd", "Amount of the budget spent, in USD. Leader only.", "workspace", "budget")
 	budgetReserved = gauge("budget_reserved_usd",
-		"Amount of the budget reserved for active runs in USD. Leader only.", "workspace", "budget")
+		"Amount of the budget reserved for active runs but not yet spent, in USD. Leader only.", "workspace", "budget")
 	budgetExhaustedUsers = gauge("budget_exhausted_users",
-		"Number of users who have exhausted their daily budget, if one is set. Leader only.", "workspace")
+		"Number of users who have exhausted their daily budget. Absent if the workspace has no per-user budget. Leader only.", "workspace")
 	workspaceSpent = counter("workspace_spent_usd_total",
-		"Total workspace spend in USD, updated every minute. Absent until funds are first reserved. Leader only.", "workspace")
+		"Total amount the workspace has spent in USD, updated every minute. Absent until the workspace's first charge "+
+			"or lease. Leader only.", "workspace")
 	workspaceCostRate = gauge("workspace_cost_rate_usd_per_hour",
-		"Current hourly cost of the workspace's runs, excluding external run steps. Absent until funds are first "+
-			"reserved. Leader only.", "workspace")
+		"Current hourly cost of the workspace's runs in USD. Excludes LLM and tool calls reported by apps outside the "+
+			"cluster. Absent until the workspace's first charge or lease. Leader only.", "workspace")
 	workspaceReserved = gauge("workspace_reserved_usd",
-		"Amount reserved for the workspace's active runs in USD. Absent until funds are first reserved. Leader only.", "workspace")
+		"Amount reserved for the workspace's active runs but not yet spent, in USD. Absent until the workspace's first "+
+			"charge or lease. Leader only.", "workspace")
 	workspaceIdleGPUs = counter("workspace_idle_gpu_seconds_total",
 		"Total idle GPU time billed to the workspace. Absent if zero. Leader only.", "workspace")
 	workspaceIdleSpent = counter("workspace_idle_usd_total",
-		"Total spend on idle GPUs in USD. Absent if there was no idle time. Leader only.", "workspace")
-	monthRuns = gauge("runs_month",
-		"Number of runs counted toward the workspace's monthly limit. Absent if zero. Leader only.", "workspace")
+		"Total amount spent on idle GPUs, in USD. Absent if there was no idle time. Leader only.", "workspace")
+	workspaceMonthlyRuns = gauge("workspace_monthly_runs",
+		"Number of runs counted toward the workspace's monthly run limit. Absent if zero. Leader only.", "workspace")
 	admissionDenials = counter("admission_denials_total",
-		"Total number of run starts denied or delayed by a limit, labeled by limit. Leader only.", "workspace", "code")
+		"Total number of times a limit prevented or delayed the start of a run. The code label identifies the limit. Leader only.", "workspace", "code")
 	killSwitch = gauge("kill_switch",
-		"Whether the kill switch is on. Absent for workspaces whose switch is off. Leader only.", "scope", "workspace")
+		"Whether the kill switch, which stops all runs in a workspace or the cluster, is on. Absent for workspaces "+
+			"where it's off. Leader only.", "scope", "workspace")
 )
 
 const microUSD = 1e6
@@ -79,7 +82,7 @@ func sendWorkspaceCosts(ch chan<- prometheus.Metric, w *model.Workspace, costs s
 		workspaceIdleSpent.send(ch, usd(a.IdleSpent), w.ID)
 	}
 	if n := costs.MonthlyRuns(w.ID); n != 0 {
-		monthRuns.send(ch, float64(n), w.ID)
+		workspaceMonthlyRuns.send(ch, float64(n), w.ID)
 	}
 	for _, b := range costs.Gauges(w.ID) {
 		sendBudget(ch, w.ID, &b)

@@ -92,9 +92,9 @@ func TestCostsAreWhatTheStateSays(t *testing.T) {
 
 var costFamilies = []string{
 	"berth_budget_limit_usd", "berth_budget_spent_usd", "berth_budget_reserved_usd", "berth_budget_exhausted_users",
-	"berth_workspace_spent_usd_total", "berth_workspace_reserved_usd", "berth_runs_month", "berth_admission_denials_total", "berth_kill_switch",
+	"berth_workspace_spent_usd_total", "berth_workspace_reserved_usd", "berth_workspace_monthly_runs", "berth_admission_denials_total", "berth_kill_switch",
 	"berth_runs_leased", "berth_leases_overdue", "berth_lease_min_remaining_seconds", "berth_run_warnings",
-	"berth_unpaid_seconds_total", "berth_leases_expired_total",
+	"berth_lease_overrun_seconds_total", "berth_leases_expired_total",
 }
 
 // life makes random changes and records what the state deletes.
@@ -246,7 +246,7 @@ func (l *life) recomputed() map[string]float64 {
 			}
 		}
 	}
-	want["berth_unpaid_seconds_total"], want["berth_leases_expired_total"] = l.unpaid, l.expired
+	want["berth_lease_overrun_seconds_total"], want["berth_leases_expired_total"] = l.unpaid, l.expired
 	return want
 }
 
@@ -264,7 +264,7 @@ func (l *life) recomputeWorkspace(want map[string]float64, view state.View, w *m
 		want["berth_workspace_spent_usd_total"+in], want["berth_workspace_reserved_usd"+in] = float64(spent)/1e6, float64(reserved)/1e6
 	}
 	if usage.MonthlyRuns.Runs != 0 {
-		want["berth_runs_month"+in] = float64(usage.MonthlyRuns.Runs)
+		want["berth_workspace_monthly_runs"+in] = float64(usage.MonthlyRuns.Runs)
 	}
 	if w.KillSwitch {
 		want[`berth_kill_switch{scope="workspace",workspace="`+w.ID+`"}`] = 1
@@ -326,7 +326,7 @@ func TestGuard(t *testing.T) {
 		m := metrics.New(c)
 		guard := func() map[string]float64 {
 			synctest.Wait()
-			return seriesOf(series(t, scrape(t, m)), "berth_guard_up", "berth_guard_entries", "berth_guard_last_error")
+			return seriesOf(series(t, scrape(t, m)), "berth_guard_up", "berth_guard_deadlines", "berth_guard_has_errors")
 		}
 		if got := guard(); len(got) != 0 {
 			t.Errorf("before it was asked: %v", got)
@@ -334,7 +334,7 @@ func TestGuard(t *testing.T) {
 		ctx, cancel := context.WithCancel(t.Context())
 		defer cancel()
 		go func() { _ = m.Run(ctx) }()
-		if got := guard(); got["berth_guard_up"] != 1 || got["berth_guard_entries"] != 2 || len(got) != 3 {
+		if got := guard(); got["berth_guard_up"] != 1 || got["berth_guard_deadlines"] != 2 || len(got) != 3 {
 			t.Errorf("it answers: %v", got)
 		}
 		hangs.Store(true)

@@ -16,15 +16,16 @@ var (
 	nodeReady  = gauge("node_ready", "Whether the node is ready, even if cordoned. Leader only.", "node")
 	nodeFenced = gauge("node_fenced",
 		"1 if an admin has fenced the node and it hasn't rebooted since, otherwise absent. Leader only.", "node")
-	nodeHardwareWaiting = gauge("node_hardware_waiting",
-		"1 if the worker has new or changed hardware that a cluster admin hasn't accepted yet, otherwise absent. Leader only.", "node")
+	nodeHardwarePending = gauge("node_hardware_pending_approval",
+		"1 if the worker has new or changed hardware that an admin must approve with 'berth admin node accept', "+
+			"otherwise absent. Leader only.", "node")
 	nodeNotReadyInfo   = gauge("node_not_ready_info", "Reason the node isn't ready. Absent for ready nodes. Leader only.", "node", "reason")
 	nodeReachable      = gauge("node_reachable", "Whether the leader is receiving heartbeats from the node. Leader only.", "node", "node_name")
 	deviceCount        = gauge("devices", "Number of devices by type and state. Leader only.", "type", "state")
 	devicesUnhealthy   = gauge("devices_unhealthy", "Number of unhealthy or missing devices. Leader only.", "type")
 	devicesUnavailable = gauge("devices_unavailable",
-		"Number of devices that are unhealthy, missing, unusable, blocked, not accepted or on an unschedulable "+
-			"node. Leader only.", "type")
+		"Number of devices that can't take new runs, e.g. because they're unhealthy, drained, excluded in the config "+
+			"or on a cordoned node. Leader only.", "type")
 	devicesHeld = gauge("devices_allocated",
 		"Number of devices allocated to runs, including GPU fractions. Leader only.", "type")
 	runsByPhase = gauge("runs",
@@ -86,7 +87,7 @@ func sendNodes(ch chan<- prometheus.Metric, view state.View) map[string]bool {
 			nodeFenced.send(ch, 1, n.ID)
 		}
 		if n.HasWaitingHardware() {
-			nodeHardwareWaiting.send(ch, 1, n.ID)
+			nodeHardwarePending.send(ch, 1, n.ID)
 		}
 		// NodeStatus has a bit for each reason why a node takes no runs.
 		accepting[n.ID] = fit.NodeStatus(n) == 0

@@ -269,8 +269,8 @@ func TestReasonsThatAreWordsOfUsersAreNotShown(t *testing.T) {
 	scrape(t, m)
 	w.create("run-1", "ws-1", suggestNode("node-1", "GPU-a"), 1)
 	w.reportPhases("run-1", "my secret project", model.PhaseFailed)
-	if got := series(t, scrape(t, m)); got[`berth_run_ends_total{phase="failed",reason="other"}`] != 1 {
-		t.Errorf("%v", seriesOf(got, "berth_run_ends_total"))
+	if got := series(t, scrape(t, m)); got[`berth_run_completions_total{phase="failed",reason="other"}`] != 1 {
+		t.Errorf("%v", seriesOf(got, "berth_run_completions_total"))
 	}
 }
 

@@ -19,9 +19,9 @@ var (
 		"Whether the device is healthy, is visible to the driver and isn't causing runs to fail.", "device")
 	deviceUnhealthyInfo = gauge("device_unhealthy_info", "Reason the device is unhealthy. Absent for healthy devices.", "device", "reason")
 	deviceNoticeInfo    = gauge("device_notice_info",
-		"Device warning that doesn't affect scheduling, such as a slow GPU. Always 1.", "device", "reason")
+		"1 for each device warning that doesn't affect scheduling, such as a slow GPU.", "device", "reason")
 	deviceHeldRatio = gauge("device_allocated_ratio", "Fraction of the device allocated to runs (0-1).", "device")
-	deviceDrained   = gauge("device_drained_info", "1 if an admin or tool has drained the device, otherwise absent.", "device")
+	deviceDrained   = gauge("device_drained_info", "1 if the device has been drained (taken out of service), otherwise absent.", "device")
 	deviceBlocked   = gauge("device_blocked",
 		"Whether the device is unschedulable because a quarantined container is using it.", "device")
 )

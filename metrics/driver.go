@@ -14,7 +14,8 @@ var (
 	driverLastSuccess = gauge("nvml_last_success_timestamp_seconds",
 		"Unix time of the last successful GPU driver call, or 0 if none.")
 	driverUnresponsive = gauge("nvml_unresponsive", "Whether the GPU driver failed to respond to the last call.")
-	driverRestarts     = counter("nvml_restarts_total", "Total number of NVML helper process restarts.")
+	driverRestarts     = counter("nvml_restarts_total",
+		"Total number of times berthd restarted the helper process that calls the GPU driver.")
 )
 
 // collectDriver reads the status of earlier calls and doesn't call the driver.
@@ -26,7 +27,7 @@ func (m *Metrics) collectDriver(ch chan<- prometheus.Metric) {
 }
 
 var (
-	deviceRecoveryAction = gauge("device_recovery_action", "NVML recovery action recommended by the driver, or 0 if none.", "device")
+	deviceRecoveryAction = gauge("device_recovery_action", "Code of the recovery action that the GPU driver recommends, or 0 if none.", "device")
 	deviceLastError      = gauge("device_last_xid", "Most recent Xid error code since berthd started. Absent if none.", "device")
 )
 

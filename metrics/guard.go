@@ -19,9 +19,9 @@ type guardStatus struct {
 }
 
 var (
-	guardUp        = gauge("guard_up", "Whether berth-guard, which enforces run deadlines on this node, is responding.")
-	guardEntries   = gauge("guard_entries", "Number of run deadlines berth-guard is tracking.")
-	guardLastError = gauge("guard_last_error", "Whether berth-guard has logged an error since it started.")
+	guardUp        = gauge("guard_up", "Whether berth-guard is responding.")
+	guardDeadlines = gauge("guard_deadlines", "Number of run deadlines that berth-guard is enforcing.")
+	guardHasErrors = gauge("guard_has_errors", "Whether berth-guard has logged an error since it started.")
 )
 
 // readGuard returns no error: a guard that doesn't answer is a valid reading.
@@ -38,7 +38,7 @@ func (m *Metrics) collectGuard(ch chan<- prometheus.Metric) {
 	}
 	guardUp.send(ch, boolValue(g.isUp))
 	if g.isUp {
-		guardEntries.send(ch, float64(g.Entries))
-		guardLastError.send(ch, boolValue(g.HasError))
+		guardDeadlines.send(ch, float64(g.Entries))
+		guardHasErrors.send(ch, boolValue(g.HasError))
 	}
 }

@@ -18,8 +18,8 @@ var (
 	historyRetention = gauge("history_retention_seconds", "How long finished runs are kept, in seconds. Leader only.")
 	historyOldest    = gauge("history_oldest_run_timestamp_seconds",
 		"Unix time when the oldest retained run finished, or 0 if none. Leader only.")
-	historyFailed = gauge("history_failed",
-		"Whether the last run history export failed. Finished runs aren't deleted until an export succeeds. Leader only.")
+	historyFailed = gauge("history_export_failed",
+		"Whether the last export of the run history failed. Finished runs aren't deleted until an export succeeds. Leader only.")
 )
 
 func sendHistory(ch chan<- prometheus.Metric, view state.View, h History) {

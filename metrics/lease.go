@@ -11,11 +11,11 @@ import (
 // soft lease never ends its run.
 var (
 	runsLeased = gauge("runs_leased",
-		"Number of active runs with a budget lease (prepaid time). Runs with a hard lease stop when it expires. Leader only.", "hard")
+		"Number of active runs that have a lease, by whether the lease is hard or soft. Leader only.", "hard")
 	leasesOverdue = gauge("leases_overdue",
-		"Number of hard budget leases (prepaid run time) that are over half used and overdue for renewal. Leader only.")
+		"Number of hard leases that are overdue for renewal. Leader only.")
 	leaseMinRemaining = gauge("lease_min_remaining_seconds",
-		"Shortest time left on any budget lease that's overdue for renewal, in seconds. Absent if none are overdue. Leader only.")
+		"Seconds until the first overdue lease expires. Absent if no leases are overdue. Leader only.")
 	runWarnings = gauge("run_warnings", "Number of active runs that will be stopped soon, by reason. Leader only.", "reason")
 )
 

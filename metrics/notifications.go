@@ -9,7 +9,7 @@ var (
 		"Total number of notification delivery attempts by this server, by result (delivered or failed).", "service", "result")
 	notificationsQueued = gauge("notifications_queued", "Number of notifications waiting to be delivered. Leader only.")
 	targetsFailing      = gauge("notification_targets_failing",
-		"Number of notification targets whose last delivery failed. Leader only.")
+		"Number of notification destinations where the last delivery failed. Leader only.")
 )
 
 // DeliveryCount is the number of attempts to deliver messages to a service, by result.

@@ -27,7 +27,7 @@ var (
 	raftHasLeader    = gauge("raft_has_leader", "Whether this server sees a leader.")
 	raftTerm         = gauge("raft_term", "Current Raft term.")
 	raftTermsLed     = counter("raft_terms_led_total",
-		"Total number of terms this server has led. Sum across servers to count leader changes.")
+		"Total number of Raft terms in which this server was the leader. Sum across servers to count leader changes.")
 	raftCommitIndex   = gauge("raft_commit_index", "Highest committed Raft index known to this server.")
 	raftAppliedIndex  = gauge("raft_applied_index", "Highest applied Raft index.")
 	raftSnapshotIndex = gauge("raft_snapshot_index", "Raft index of the latest snapshot, or 0 if none.")

@@ -13,9 +13,9 @@ var (
 	// runFamilies says which family shows a quantity of a run.
 	runFamilies = map[gpu.Quantity]family{
 		model.RunCPU:            gauge("run_cpu_cores", "Number of CPUs the run is using.", "run"),
-		model.RunMemoryUsed:     gauge("run_memory_bytes", "Run memory usage in bytes, excluding reclaimable page cache.", "run"),
+		model.RunMemoryUsed:     gauge("run_memory_bytes", "Memory used by the run in bytes, excluding reclaimable page cache.", "run"),
 		model.RunGPUUtilization: gauge("run_gpu_utilization_ratio", "Average utilization across the run's GPUs (0-1).", "run"),
-		model.RunGPUMemoryUsed:  gauge("run_gpu_memory_bytes", "Memory used on the run's GPUs in bytes.", "run"),
+		model.RunGPUMemoryUsed:  gauge("run_gpu_memory_bytes", "Memory used on the run's GPUs, in bytes.", "run"),
 	}
 )
 

@@ -48,20 +48,21 @@ func newRunCounters() *runCounters {
 	}
 	c := &runCounters{
 		starts:   register.NewCounterVec(counterOpts("run_starts_total", "Total number of runs started"), []string{"kind"}),
-		ends:     register.NewCounterVec(counterOpts("run_ends_total", "Total number of finished runs by phase and reason"), []string{"phase", "reason"}),
+		ends:     register.NewCounterVec(counterOpts("run_completions_total", "Total number of finished runs by phase and reason"), []string{"phase", "reason"}),
 		restarts: register.NewCounter(counterOpts("run_restarts_total", "Total number of runs created by a restart policy")),
 		evictions: register.NewCounter(counterOpts("run_evictions_total",
 			"Total number of runs evicted because of a GPU failure")),
-		pendingTime: histogram("run_pending_seconds", "Time from run creation to scheduling", waitBuckets),
-		pullTime:    histogram("run_pull_seconds", "Image pull duration for runs that needed a pull", startBuckets),
-		startTime:   histogram("run_start_seconds", "Time from scheduling to run start", startBuckets),
+		pendingTime: histogram("run_pending_seconds", "Time from when a run is created until it's scheduled", waitBuckets),
+		pullTime:    histogram("run_pull_seconds", "Time spent pulling the image, for runs that had to pull one", startBuckets),
+		startTime:   histogram("run_start_seconds", "Time from when a run is scheduled until it starts", startBuckets),
 		deniedRenewals: register.NewCounterVec(
-			counterOpts("lease_renewals_denied_total", "Total number of runs denied more prepaid time because a budget ran out, labeled by budget"),
+			counterOpts("lease_renewals_denied_total",
+				"Total number of lease renewals denied because a budget ran out. The code label identifies the budget"),
 			[]string{"code"}),
 		expiredLeases: register.NewCounter(counterOpts("leases_expired_total",
-			"Total number of runs stopped because their budget lease (prepaid time) expired")),
-		unpaidTime: register.NewCounter(counterOpts("unpaid_seconds_total",
-			"Total runtime that wasn't prepaid from a budget, counted when each run finishes")),
+			"Total number of runs stopped because their lease expired")),
+		unpaidTime: register.NewCounter(counterOpts("lease_overrun_seconds_total",
+			"Total time that runs kept running after their leases expired. Updated when each run finishes")),
 		registry: registry,
 	}
 	for _, k := range kinds {

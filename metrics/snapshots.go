@@ -15,8 +15,8 @@ type Snapshots struct {
 
 var (
 	savedSnapshotTime = gauge("saved_snapshot_timestamp_seconds",
-		"Unix time of this server's last scheduled snapshot, or 0 if none.")
-	savedSnapshotFailed = gauge("saved_snapshot_failed", "Whether the last scheduled snapshot failed.")
+		"Unix time of this server's last scheduled snapshot of the cluster state, or 0 if none.")
+	savedSnapshotFailed = gauge("saved_snapshot_failed", "Whether the last scheduled snapshot of the cluster state failed.")
 )
 
 func (m *Metrics) collectSnapshots(ch chan<- prometheus.Metric) {

@@ -316,7 +316,7 @@ groups:
 
       - alert: BerthStartsFail
         expr: >-
-          sum by (job, reason) (increase(berth_run_ends_total{phase="failed",
+          sum by (job, reason) (increase(berth_run_completions_total{phase="failed",
           reason=~"create_failed|disk_full|guard_unavailable|image_missing|network_failed|no_address|no_port|no_space|node_not_ready|pull_failed|registry_unavailable|share_unavailable|start_failed|unkillable|upload_failed|volume_corrupt|volume_failed"}[30m])) >= 3
         labels: {severity: warning}
         annotations:
@@ -439,7 +439,7 @@ groups:
             in a tight loop can also trigger this alert.
 
       - alert: BerthTimeUnpaid
-        expr: sum by (job) (increase(berth_unpaid_seconds_total[1h])) > 1
+        expr: sum by (job) (increase(berth_lease_overrun_seconds_total[1h])) > 1
         labels: {severity: warning}
         annotations:
           status: time_unpaid
@@ -467,7 +467,7 @@ groups:
 
       - alert: BerthHistoryKept
         expr: >-
-          max by (job) (berth_history_failed) == 1 or
+          max by (job) (berth_history_export_failed) == 1 or
           max by (job) ((time() - (berth_history_oldest_run_timestamp_seconds > 0)) - berth_history_retention_seconds) > 2 * 86400
         for: 1h
         labels: {severity: warning}

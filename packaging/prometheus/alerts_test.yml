@@ -676,7 +676,7 @@ tests:
   - name: BerthStartsFail
     interval: 1m
     input_series:
-      - series: 'berth_run_ends_total{job="berth",instance="h1:7182",phase="failed",reason="create_failed"}'
+      - series: 'berth_run_completions_total{job="berth",instance="h1:7182",phase="failed",reason="create_failed"}'
         values: '0+1x30'
     promql_expr_test:
       - expr: ALERTS{alertstate="firing"}
@@ -687,7 +687,7 @@ tests:
   - name: BerthStartsFail, silent
     interval: 1m
     input_series:
-      - series: 'berth_run_ends_total{job="berth",instance="h1:7182",phase="failed",reason="exited"}'
+      - series: 'berth_run_completions_total{job="berth",instance="h1:7182",phase="failed",reason="exited"}'
         values: '0+1x30'
     promql_expr_test:
       - expr: ALERTS{alertstate="firing"}
@@ -696,7 +696,7 @@ tests:
   - name: BerthStartsFail, network
     interval: 1m
     input_series:
-      - series: 'berth_run_ends_total{job="berth",instance="h1:7182",phase="failed",reason="network_failed"}'
+      - series: 'berth_run_completions_total{job="berth",instance="h1:7182",phase="failed",reason="network_failed"}'
         values: '0+1x30'
     promql_expr_test:
       - expr: ALERTS{alertstate="firing"}
@@ -912,7 +912,7 @@ tests:
   - name: BerthTimeUnpaid
     interval: 1m
     input_series:
-      - series: 'berth_unpaid_seconds_total{job="berth",instance="h1:7182"}'
+      - series: 'berth_lease_overrun_seconds_total{job="berth",instance="h1:7182"}'
         values: '0+0.1x90'
     promql_expr_test:
       - expr: ALERTS{alertstate="firing"}
@@ -923,7 +923,7 @@ tests:
   - name: BerthTimeUnpaid, silent
     interval: 1m
     input_series:
-      - series: 'berth_unpaid_seconds_total{job="berth",instance="h1:7182"}'
+      - series: 'berth_lease_overrun_seconds_total{job="berth",instance="h1:7182"}'
         values: '50+0.01x90'
     promql_expr_test:
       - expr: ALERTS{alertstate="firing"}
@@ -973,7 +973,7 @@ tests:
         values: '1x90'
       - series: 'berth_history_retention_seconds{job="berth",instance="h1:7182"}'
         values: '-172800x90'
-      - series: 'berth_history_failed{job="berth",instance="h1:7182"}'
+      - series: 'berth_history_export_failed{job="berth",instance="h1:7182"}'
         values: '0x90'
     promql_expr_test:
       - expr: ALERTS{alertstate="firing"}
@@ -988,7 +988,7 @@ tests:
         values: '0x90'
       - series: 'berth_history_retention_seconds{job="berth",instance="h1:7182"}'
         values: '-172800x90'
-      - series: 'berth_history_failed{job="berth",instance="h1:7182"}'
+      - series: 'berth_history_export_failed{job="berth",instance="h1:7182"}'
         values: '0x90'
     promql_expr_test:
       - expr: ALERTS{alertstate="firing"}
@@ -1001,7 +1001,7 @@ tests:
         values: '0x90'
       - series: 'berth_history_retention_seconds{job="berth",instance="h1:7182"}'
         values: '-172800x90'
-      - series: 'berth_history_failed{job="berth",instance="h1:7182"}'
+      - series: 'berth_history_export_failed{job="berth",instance="h1:7182"}'
         values: '1x90'
     promql_expr_test:
       - expr: ALERTS{alertstate="firing"}

@@ -66,7 +66,7 @@ func TestRemoteScrape(t *testing.T) {
 	tells("the run is counted", `berth_run_starts_total{kind="interactive"} 1`, `berth_runs{kind="interactive",phase="running"} 1`,
 		`berth_agent_containers_total{action="started"} 1`, `berth_devices_allocated{type="A100-SXM4-80GB"} 1`, "berth_raft_terms_led_total 1",
 		`berth_api_requests_total{code="2xx",method="POST",route="/berth/v1/instances"} 1`, "berth_run_start_seconds_count 1",
-		`berth_runs_leased{hard="false"} 1`, `berth_kill_switch{scope="cluster",workspace=""} 0`, "berth_guard_up 1", "berth_history_failed 0")
+		`berth_runs_leased{hard="false"} 1`, `berth_kill_switch{scope="cluster",workspace=""} 0`, "berth_guard_up 1", "berth_history_export_failed 0")
 	_, body := scrape("Bearer s3cret")
 	check := exec.Command("promtool", "check", "metrics")
 	check.Stdin = strings.NewReader(body)
@@ -78,7 +78,7 @@ func TestRemoteScrape(t *testing.T) {
 	tells("the run is adopted", `berth_run_starts_total{kind="interactive"} 0`, `berth_runs{kind="interactive",phase="running"} 1`,
 		`berth_agent_containers_total{action="adopted"} 1`)
 	d.stopAndCheck("box")
-	tells("its end is counted", `berth_run_ends_total{phase="stopped",reason="stop_requested"} 1`)
+	tells("its end is counted", `berth_run_completions_total{phase="stopped",reason="stop_requested"} 1`)
 }
 
 func linesWith(text, part string) (found []string) {

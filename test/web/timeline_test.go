@@ -167,7 +167,7 @@ func checkTimelineWithTroubles(p *page, usedGPU int) {
 	p.do("400 GPUs", browser.Open(p.address(twoDays)), browser.SeeText("7 GPUs free"),
 		changeTimeline(`timeline.nodes = Array.from({ length: 50 }, (_, at) => ({ ...timeline.nodes[0], id: 'n' + at, name: 'gpu-' + at }))`),
 		browser.SeeText("350 of 400 GPUs free"), browser.Click(".names li:nth-child(3) .fold"),
-		hasQuery(twoDays+"&open=gpu-2"), browser.ClickText("Fold all"), browser.ClickText("Open all"),
+		hasQuery(twoDays+"&open=gpu-2"), browser.ClickText("Collapse all"), browser.ClickText("Expand all"),
 		browser.WaitFor(`document.querySelectorAll('.lane-name').length === 400`),
 		onLanes(`document.querySelector('.names li:last-child').scrollIntoView(); `+
 			`return ink(at(399, 0.2)) !== '0,0,0,0' && surface.querySelector('canvas').height <= 2 * innerHeight`))
