@@ -37,7 +37,7 @@ func (a *Agent) watchAssignments(ctx context.Context) error {
 		view, err := a.cfg.Cluster.Assignments(ctx, a.view.at)
 		if err != nil {
 			failures++
-			a.warn("failed to fetch assignments; containers keep running, will retry", err)
+			a.warn("failed to fetch this node's assigned runs; will retry (containers keep running)", err)
 			retry.Sleep(ctx, retry.Backoff(failures), nil)
 			continue
 		}

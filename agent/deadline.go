@@ -141,7 +141,7 @@ func (in *input) expiryReport() *model.RunReport {
 		return newEndReport(a, model.PhaseFailed, model.ReasonMaxDuration, fmt.Sprintf(
 			"reached max duration (%s)", words.Seconds(a.Spec.MaxDuration)))
 	}
-	message := "reached its deadline before the cluster could extend it"
+	message := "reached its deadline before the cluster could grant more time"
 	if a.Lease != nil && !a.Lease.PaidUntil.IsZero() {
 		message += " (paid until " + words.ExactTime(a.Lease.PaidUntil) + ")"
 	}

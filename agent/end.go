@@ -122,7 +122,7 @@ var exitMeanings = map[int]string{
 	127: "command not found in the image",
 	134: "aborted (SIGABRT)",
 	135: "bus error (SIGBUS), often caused by a full /dev/shm",
-	137: "killed (SIGKILL), but not by the memory limit",
+	137: "killed (SIGKILL), but not for exceeding the memory limit",
 	139: "segmentation fault (SIGSEGV)",
 	143: "terminated (SIGTERM), but not by berth",
 }

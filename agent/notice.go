@@ -92,7 +92,7 @@ func (w *worker) writeGangFiles(a *model.Assignment) error {
 func (w *worker) writeNotice(text string) {
 	w.progress.noticeText = text
 	if err := replaceNoticeFile(w.agent.noticePath(w.run), text); err != nil {
-		w.agent.warn("failed to write notice file in run's /run/berth", err, "run", w.run)
+		w.agent.warn("failed to write notice file to /run/berth in the container", err, "run", w.run)
 	}
 }
 

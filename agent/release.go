@@ -68,7 +68,7 @@ func (a *Agent) reportIdleVolume(ctx context.Context, id string) {
 	}
 	list, err := a.cfg.Volumes.List(ctx)
 	if err != nil {
-		a.warn("failed to read unmounted volume's usage; keeping its full size reserved", err, "volume", id)
+		a.warn("failed to read disk usage of unmounted volume; keeping the full volume size reserved", err, "volume", id)
 		return
 	}
 	for _, v := range list {

@@ -58,7 +58,7 @@ func (s *Scope) Ref() string { return cmp.Or(s.Workspace, s.WorkspaceHeader) }
 // Meta contains the headers that describe the state behind a response.
 type Meta struct {
 	Index uint64 `header:"X-Berth-Index" doc:"Raft log index that the response reflects"`
-	Age   string `header:"X-Berth-Age-Ms" doc:"maximum age of the state in milliseconds (only with consistency=stale)"`
+	Age   string `header:"X-Berth-Age-Ms" doc:"maximum age of the returned data in milliseconds (only with consistency=stale)"`
 	ETag  string `header:"ETag" doc:"object version (its modify_index)"`
 }
 

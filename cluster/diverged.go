@@ -43,7 +43,7 @@ func (a *autopilotLoop) compareStates(ctx context.Context) {
 		} else if client := a.c.network.mesh.client(id); client != nil {
 			err := stopOther(ctx, client, majority)
 			if err != nil {
-				a.c.log.Error("diverged server didn't confirm shutdown; will retry on its next report",
+				a.c.log.Error("server with diverged state didn't confirm shutdown; will retry when it next reports in",
 					"server", id, "index", d.Index, "error", err)
 			}
 			// CodeConflict means that the server refuses to stop. Any other error counts as a stop, because the server

@@ -136,7 +136,7 @@ func (c *Cluster) stopReplaced(peer trust.Peer, group model.RaftGroup) error {
 		return c.refusals.add(peer.Node, func() *model.Error {
 			return model.Errorf(model.CodeConflict,
 				"%s belongs to a cluster created by running berthd recover while the original cluster was still healthy", nameOf(c.View(), peer.Node)).
-				Advise("If that was a mistake, stop the recovered server (or its clone) now, or the other servers will shut down within %s",
+				Advise("If the recovery was a mistake, stop the recovered server (or its clone) now, or the other servers will shut down within %s",
 					words.Duration(rebootTime))
 		})
 	}

@@ -94,8 +94,8 @@ func (w *roleWatcher) ask(ctx context.Context, server string) (*nodeFiles, error
 		// A cluster from an old snapshot, or from a server that was behind, may have missed the promotion of this host.
 		// A worker deletes its log, which may be the only copy of the newer state.
 		if group, err := trust.RaftGroupOf(own.Certificate()); err != nil || group.ID != files.joinState.RaftGroup.ID {
-			return nil, message.Errorf("the server at %s was recovered or restored, and its data lists this node as a worker", server).
-				Advise("To accept that data and delete this node's cluster state: `berthd rejoin %s`", server)
+			return nil, message.Errorf("the server at %s was recovered or restored and now lists this node as a worker", server).
+				Advise("To rejoin as a worker and delete this node's cluster state: `berthd rejoin %s`", server)
 		}
 	}
 	if files.joinState.Role == trust.Server {

@@ -19,7 +19,7 @@ type Card struct {
 	// Place is where the card is, or where the card was last.
 	Place        CardPlace   `json:"place"`
 	LeftAt       time.Time   `json:"left_at,omitzero" doc:"when the card was removed from its node; absent if it's still installed"`
-	Faults       int         `json:"faults" doc:"total number of faults counted against the card"`
+	Faults       int         `json:"faults" doc:"total number of faults attributed to the card"`
 	RecentFaults int         `json:"recent_faults" doc:"number of faults counted in the last 30 days"`
 	Replace      string      `json:"replace,omitempty" doc:"reason to replace the card, if any"`
 	Entries      []CardEntry `json:"entries" doc:"card history, oldest first"`
@@ -41,13 +41,13 @@ type CardEntry struct {
 	Kind   CardEntryKind `json:"kind" cbor:"1,keyasint"`
 	At     time.Time     `json:"at" cbor:"2,keyasint"`
 	Place  CardPlace     `json:"place" cbor:"3,keyasint"`
-	Note   string        `json:"note,omitempty" cbor:"4,keyasint,omitempty" doc:"details for non-fault entries; may include usernames and operator comments"`
+	Note   string        `json:"note,omitempty" cbor:"4,keyasint,omitempty" doc:"details for history entries other than faults; may include usernames and operator comments"`
 	Repair Repair        `json:"repair,omitempty" cbor:"9,keyasint,omitempty" doc:"action taken (repair entries only)"`
 
 	Findings   []Notice  `json:"findings,omitempty" cbor:"5,keyasint,omitempty" doc:"what the driver or health check found, oldest first (faults only)"`
 	EndedAt    time.Time `json:"ended_at,omitzero" cbor:"6,keyasint,omitzero" doc:"when the fault cleared; absent if it's still active or the card was removed first"`
 	Returns    int       `json:"returns,omitempty" cbor:"7,keyasint,omitempty" doc:"number of times the fault recurred within an hour of clearing on its own"`
-	NotCounted string    `json:"not_counted,omitempty" cbor:"8,keyasint,omitempty" doc:"why the fault doesn't count against the card; absent if it counts"`
+	NotCounted string    `json:"not_counted,omitempty" cbor:"8,keyasint,omitempty" doc:"why the fault is excluded from the card's fault count, if it is"`
 }
 
 // IsAboutDrain reports whether the entry is the beginning, a change or the end of a drain.

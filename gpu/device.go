@@ -26,7 +26,7 @@ type Device struct {
 	LeftHost bool `json:"-" cbor:"12,keyasint,omitempty"`
 	// ReplacedBy is the UUID of the GPU that was found at the PCI address of this device when the host booted.
 	// The device is deleted when no run holds the device any more.
-	ReplacedBy string `json:"replaced_by,omitempty" cbor:"18,keyasint,omitempty" doc:"UUID of the GPU now at the same PCI address"`
+	ReplacedBy string `json:"replaced_by,omitempty" cbor:"18,keyasint,omitempty" doc:"UUID of the GPU that replaced this one at the same PCI address"`
 	// Cleared is the position in the Raft log of the latest "berth admin device clear", with which an operator ends the
 	// faults of the device.
 	Cleared Epoch `json:"-" cbor:"13,keyasint,omitzero"`

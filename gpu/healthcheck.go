@@ -26,7 +26,7 @@ type HealthCheck struct {
 	FailedPeers  []string `json:"failed_peers,omitempty" cbor:"403,keyasint,omitempty" max:"gpus" doc:"GPUs that this GPU can't exchange data with"`
 	WorkingPeers []string `json:"working_peers,omitempty" cbor:"404,keyasint,omitempty" max:"gpus" doc:"GPUs that this GPU can exchange data with"`
 	// StagedPeers has the UUIDs of the tested GPUs for which the driver offers no direct copies, as on most consumer cards.
-	StagedPeers []string `json:"staged_peers,omitempty" cbor:"405,keyasint,omitempty" max:"gpus" doc:"GPUs reachable only through host memory"`
+	StagedPeers []string `json:"staged_peers,omitempty" cbor:"405,keyasint,omitempty" max:"gpus" doc:"GPUs that this GPU can reach only through host memory"`
 	// Order is the log position of the latest TestOrder that the node had accepted before the test began.
 	Order Epoch `json:"order,omitzero" cbor:"400,keyasint,omitzero" api:"-"`
 }

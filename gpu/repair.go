@@ -40,13 +40,13 @@ type RepairOrder struct {
 	GPUs    []string   `json:"gpus" cbor:"6,keyasint" doc:"UUIDs of the GPU and any others that must be reset with it"`
 	// BootID makes an order harmless after a reboot: the node ignores the orders for other boots.
 	BootID       string    `json:"boot_id,omitzero" cbor:"7,keyasint" api:"-"`
-	Deadline     time.Time `json:"deadline,omitzero" cbor:"8,keyasint,omitzero" doc:"time at which runs that block the repair will be stopped; omitted if none will be"`
+	Deadline     time.Time `json:"deadline,omitzero" cbor:"8,keyasint,omitzero" doc:"deadline for stopping any runs that are blocking the repair; omitted if there's no deadline"`
 	MayReboot    bool      `json:"may_reboot,omitempty" cbor:"9,keyasint,omitempty"`
 	HasRebooted  bool      `json:"has_rebooted,omitempty" cbor:"10,keyasint,omitempty"`
 	StopServices []string  `json:"stop_services,omitempty" cbor:"11,keyasint,omitempty" doc:"systemd services that may be stopped during the reset, or 'all'"`
 	// NeededServices is RepairResult.NeededServices of a failed repair.
 	NeededServices []string `json:"needed_services,omitempty" cbor:"12,keyasint,omitempty" doc:"services that blocked the reset and must be stopped before retrying"`
-	ResetFailure   string   `json:"reset_failure,omitempty" cbor:"14,keyasint,omitempty" doc:"why the reset failed, making a reboot necessary"`
+	ResetFailure   string   `json:"reset_failure,omitempty" cbor:"14,keyasint,omitempty" doc:"reset error that made a reboot necessary"`
 	// DrainsHost reports that the repair has reached the step draining. The host takes no runs until the repair ends.
 	DrainsHost bool `json:"drains_node,omitempty" cbor:"13,keyasint,omitempty" api:"-"`
 }

@@ -84,7 +84,7 @@ type Sample struct {
 	IdleSince time.Time `json:"idle_since,omitzero"`
 	// IdleRate is what the runs pay for the idle device, in micro-USD per hour. The API sets IdleRate, not the driver,
 	// and only for clients that may see these runs.
-	IdleRate int64 `json:"idle_micro_usd_per_hour,omitempty" doc:"hourly cost of leaving the device idle, including a prorated amount for its runs' CPUs and memory"`
+	IdleRate int64 `json:"idle_micro_usd_per_hour,omitempty" doc:"hourly cost of leaving the device idle, including a prorated share of the CPU and memory cost of the runs on it"`
 }
 
 // ShortestIdleTime is the shortest idle time that isn't a normal pause of the work.

@@ -77,7 +77,7 @@ type Array struct {
 type TaskCounts struct {
 	Total     int `json:"total" cbor:"1,keyasint"`
 	Waiting   int `json:"waiting" cbor:"2,keyasint,omitempty"`
-	Running   int `json:"running" cbor:"3,keyasint,omitempty" doc:"tasks on a node, including those starting or stopping"`
+	Running   int `json:"running" cbor:"3,keyasint,omitempty" doc:"number of running tasks, including those starting or stopping"`
 	Succeeded int `json:"succeeded" cbor:"4,keyasint,omitempty"`
 	Failed    int `json:"failed" cbor:"5,keyasint,omitempty"`
 	Cancelled int `json:"cancelled" cbor:"6,keyasint,omitempty"`

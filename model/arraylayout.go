@@ -97,7 +97,7 @@ func validateSweep(sweep []SweepParameter) error {
 		case p.Name == indexParameter:
 			return InvalidField(field, "{index} is reserved for the task index")
 		case slices.ContainsFunc(sweep[:i], func(o SweepParameter) bool { return SweepVariable(o.Name) == SweepVariable(p.Name) }):
-			return InvalidField(field, "duplicate parameter %s", p.Name).Advise("Put all its values in one list")
+			return InvalidField(field, "duplicate parameter %s", p.Name).Advise("Combine the parameter's values into one list")
 		case len(p.Values) == 0:
 			return InvalidField(field, "parameter %s has no values", p.Name)
 		}

@@ -23,7 +23,7 @@ type AuditRecord struct {
 	Workspace string    `json:"workspace,omitempty" cbor:"9,keyasint,omitempty" doc:"workspace ID"`
 	Result    string    `json:"result" cbor:"10,keyasint" doc:"ok, or the error code if the request was rejected"`
 	RequestID string    `json:"request_id,omitempty" cbor:"11,keyasint,omitempty"`
-	Count     uint64    `json:"count,omitempty" cbor:"13,keyasint,omitempty" doc:"number of similar requests by this actor on this UTC day, including those with no audit record of their own"`
+	Count     uint64    `json:"count,omitempty" cbor:"13,keyasint,omitempty" doc:"number of similar requests by this actor on the same day (UTC), including those that weren't logged individually"`
 	Hash      string    `json:"hash" cbor:"12,keyasint" doc:"SHA-256 over this record and the previous record's hash"`
 }
 

@@ -118,7 +118,7 @@ type BackupCounts struct {
 	Current  int       `json:"current" doc:"volumes with an up-to-date backup"`
 	Changed  int       `json:"changed" doc:"volumes used since their last backup"`
 	Missing  int       `json:"missing" doc:"volumes without a usable backup"`
-	OldestAt time.Time `json:"oldest_at,omitzero" doc:"oldest last-backup time among volumes used since their last backup"`
+	OldestAt time.Time `json:"oldest_at,omitzero" doc:"when the most out-of-date volume was last backed up"`
 }
 
 // BackupSettings are the settings of the cluster for backups and moves of volumes.

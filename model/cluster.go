@@ -12,7 +12,7 @@ type Cluster struct {
 	Version          uint64    `json:"cluster_version" cbor:"4,keyasint" doc:"format and feature version supported by all nodes; older berthd releases can't run in the cluster"`
 	KillSwitch       bool      `json:"kill_switch" cbor:"5,keyasint" doc:"whether the kill switch is on, which blocks new runs in every workspace"`
 	// Limits apply to all workspaces together.
-	Limits      LimitValues       `json:"limits" cbor:"12,keyasint,omitzero" doc:"limits across all workspaces; omitted limits are unlimited"`
+	Limits      LimitValues       `json:"limits" cbor:"12,keyasint,omitzero" doc:"limits for all workspaces combined; an omitted field means no limit"`
 	Defaults    WorkspaceDefaults `json:"new_workspace_defaults" cbor:"7,keyasint"`
 	Creation    CreationPolicy    `json:"workspace_creation,omitempty" cbor:"8,keyasint,omitempty" doc:"who can create workspaces (default: admin)"`
 	AutoAccept  AutoAccept        `json:"auto_accept,omitempty" cbor:"50,keyasint,omitempty" doc:"when to accept worker hardware without a cluster admin's approval (default: never)"`
@@ -59,7 +59,7 @@ type UpdateClusterRequest struct {
 	BackupIntervalSeconds *int64         `json:"backup_interval_seconds,omitempty" doc:"backup interval for volumes in use; 0 to disable automatic backups"`
 	Bucket                *BucketRequest `json:"bucket,omitempty"`
 	TrustsWorkerDisks     *bool          `json:"trust_worker_volumes,omitempty" doc:"let servers mount volumes that come from workers"`
-	TakesOverBucket       bool           `json:"take_over_bucket,omitempty" writeOnly:"true" doc:"take over a bucket owned by another copy of this cluster, which then stops making backups"`
+	TakesOverBucket       bool           `json:"take_over_bucket,omitempty" writeOnly:"true" doc:"take over a bucket owned by another copy of this cluster; that copy stops making backups"`
 	IsKeySaved            *bool          `json:"key_saved,omitempty" doc:"confirm that secret.key is saved outside the cluster"`
 
 	Name                        *string         `json:"name,omitempty"`

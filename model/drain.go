@@ -60,8 +60,8 @@ func (r *DrainDeviceRequest) Validate(now time.Time) error {
 
 // EnableDeviceRequest ends the caller's drain of a GPU.
 type EnableDeviceRequest struct {
-	Source string `json:"source,omitempty" doc:"source given in the drain request"`
-	All    bool   `json:"all,omitempty" doc:"also end drains by other users and sources (cluster admins only)"`
+	Source string `json:"source,omitempty" doc:"source of the drain to remove, as specified when the GPU was drained"`
+	All    bool   `json:"all,omitempty" doc:"also end drains started by other users or tools (cluster admins only)"`
 }
 
 // AfterStop says what follows when a drain of the node stops a run.

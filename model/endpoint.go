@@ -22,7 +22,7 @@ type Endpoint struct {
 	URL       string `json:"url,omitempty" doc:"web app URL on a published port, including its secret"`
 	Path      string `json:"path,omitempty" doc:"web app path, including its secret"`
 	Command   string `json:"command,omitempty" doc:"command to log in, or to reach an unpublished port"`
-	WebAppURL string `json:"web_app_url,omitempty" doc:"web app URL with its own hostname; contains no secret, so visitors must log in"`
+	WebAppURL string `json:"web_app_url,omitempty" doc:"URL on the web app's dedicated hostname; contains no secret, so visitors must log in"`
 }
 
 // AccessInfo describes a published port of a running instance. The field names are those of the API of exalsius, another

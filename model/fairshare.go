@@ -22,8 +22,8 @@ type FairShareUser struct {
 	Waiting       int    `json:"waiting" doc:"number of pending runs, including those blocked by a limit but not those waiting for other jobs"`
 	RecentGPUMS   int64  `json:"recent_gpu_ms" doc:"recent GPU time, with older usage weighted less"`
 	HeldGPUMilli  int64  `json:"held_gpu_milli" doc:"GPUs allocated to active runs, in thousandths"`
-	CountsAsMilli int64  `json:"counts_as_gpu_milli,omitempty" doc:"GPU equivalent of the allocated CPUs or memory, in thousandths; omitted unless it exceeds held_gpu_milli"`
+	CountsAsMilli int64  `json:"counts_as_gpu_milli,omitempty" doc:"allocated CPUs or memory expressed as an equivalent number of GPUs, in thousandths; omitted unless it exceeds held_gpu_milli"`
 	ScoreMS       int64  `json:"score_ms" doc:"recent GPU time plus a charge for currently allocated resources; the lowest score goes first"`
-	GroupScoreMS  int64  `json:"group_score_ms,omitempty" doc:"combined score of the user's fair share group, which determines its priority relative to other workspaces; omitted if equal to score_ms"`
-	Why           string `json:"why,omitempty" doc:"explanation of the next run's position"`
+	GroupScoreMS  int64  `json:"group_score_ms,omitempty" doc:"combined score of the user's fair share group, used to rank the group against other workspaces; omitted if equal to score_ms"`
+	Why           string `json:"why,omitempty" doc:"reason for the queue position of the user's next run"`
 }

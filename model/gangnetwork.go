@@ -16,7 +16,7 @@ type GangNetwork struct {
 type RankAddress struct {
 	Name      string           `json:"name" doc:"the rank's hostname on the gang network"`
 	NodeName  string           `json:"node_name"`
-	Address   string           `json:"address,omitempty" doc:"the node's gang address at placement time; omitted if all ranks are on one node"`
+	Address   string           `json:"address,omitempty" doc:"IP address that the node used for traffic between ranks when the job was scheduled; omitted if all ranks are on one node"`
 	Interface NetworkInterface `json:"interface,omitzero" doc:"node interface with this address, if known"`
 }
 

@@ -17,12 +17,12 @@ type NodeImage struct {
 
 // ImageOnNode is an image together with the node that stores it.
 type ImageOnNode struct {
-	Node     string `json:"node" doc:"node ID; empty if the image exists only as a backup, which the next run restores"`
+	Node     string `json:"node" doc:"node ID; empty if the image exists only as a backup (restored when a run needs it)"`
 	NodeName string `json:"node_name"`
 	// Everybody may use an image without a workspace.
 	Workspace string `json:"workspace,omitempty" doc:"ID of the workspace the image is restricted to"`
 	Owner     string `json:"owner,omitempty" doc:"user whose instances the image is restricted to"`
-	Source    string `json:"source,omitempty" doc:"what the image was built from, as specified when it was saved; omitted for older versions of the image or if the node is unreachable"`
+	Source    string `json:"source,omitempty" doc:"image source, as specified when the image was saved; omitted for older versions of the image or if the node is unreachable"`
 	NodeImage
 }
 

@@ -21,13 +21,13 @@ type CreateInstanceRequest struct {
 	Volume        string          `json:"volume,omitempty" doc:"ID of a detached volume in the workspace to reuse, or of a backup to start from"`
 	Pull          bool            `json:"pull,omitempty" doc:"when reusing a volume, use the latest version of the image instead of the version last used with that volume"`
 	ToBeDeletedAt time.Time       `json:"to_be_deleted_at,omitzero" doc:"when to delete the instance, e.g. 2026-01-31T12:00:00Z (default: never)"`
-	Kind          RunKind         `json:"kind,omitempty" enum:"interactive,job" doc:"instance kind (default: the template's). If it differs, the template's policies, probe and idle timeout don't apply"`
+	Kind          RunKind         `json:"kind,omitempty" enum:"interactive,job" doc:"instance kind (default: the template's). Choosing a different kind ignores the template's policies, probe and idle timeout"`
 	Start         *bool           `json:"start,omitempty" doc:"whether to start the instance (default: true)"`
 	DryRun        bool            `json:"dry_run,omitempty" doc:"don't create anything; return the error the request would get, or a plan showing what would run, where and at what price"`
 	Replaces      string          `json:"replaces,omitempty" doc:"with dry_run, ID of the instance that this one would replace; the plan lists the differences, and limits aren't checked"`
 	SkipsRegistry bool            `json:"skip_registry,omitempty" doc:"with dry_run, skip the image lookup; useful for forms that validate on every change"`
 	LocalFolder   LocalFolder     `json:"local_folder,omitzero" doc:"directory on the caller's machine to link to the instance; set by berth up"`
-	After         []Dependency    `json:"after,omitempty" doc:"jobs to wait for (max 64). The request is rejected if the instance could never start"`
+	After         []Dependency    `json:"after,omitempty" doc:"jobs to wait for (max 64). The request is rejected if a dependency can never be met"`
 	WebUsers      []string        `json:"web_users,omitempty" doc:"workspace members who can open the web apps, in addition to those allowed by web_access"`
 	Ranks         int             `json:"gang_size,omitempty" minimum:"0" maximum:"64" doc:"create a gang with this many ranks (name-0, name-1, …) that start and stop together, and return rank 0; 0 for a single job"`
 	HasLauncher   bool            `json:"launcher,omitempty" doc:"with gang_size, run the command (e.g. mpirun) only on rank 0; the other ranks run an SSH server and exit with rank 0"`

@@ -16,11 +16,11 @@ type UpdateInstanceRequest struct {
 	ToBeDeletedAt Optional[time.Time] `json:"to_be_deleted_at,omitzero" change:"always" doc:"when to delete the instance, e.g. 2026-01-31T12:00:00Z; null for never"`
 	Keep          *bool               `json:"keep,omitempty" change:"always" doc:"exempt the job from the workspace's retention period"`
 	Resources     ResourceRequest     `json:"resources,omitzero" change:"start" doc:"new resources; omitted fields are unchanged. Storage can't be smaller than the current volume"`
-	After         *[]Dependency       `json:"after,omitempty" change:"always" doc:"replaces the jobs to wait for, including for a pending run; an empty list clears them"`
+	After         *[]Dependency       `json:"after,omitempty" change:"always" doc:"new list of jobs to wait for (also applies to a pending run); an empty list removes all dependencies"`
 	Budget        Optional[int64]     `json:"budget_micro_usd,omitzero" change:"always" doc:"for an array, the max total cost of all tasks; null for no budget"`
 	MaxParallel   *int                `json:"max_parallel,omitempty" change:"always" minimum:"0" writeOnly:"true" doc:"for an array, the max concurrent tasks (the number after % in its indexes); 0 for no limit. Running tasks aren't stopped"`
 	WebUsers      *[]string           `json:"web_users,omitempty" change:"always" doc:"replaces the members who can open the web apps; an empty list clears them"`
-	PortAccess    map[string]string   `json:"port_access,omitempty" change:"start" writeOnly:"true" doc:"who can reach existing ports, by port name or number: owner, or public (no login)"`
+	PortAccess    map[string]string   `json:"port_access,omitempty" change:"start" writeOnly:"true" doc:"access level for each existing port, keyed by port name or number: owner or public (no login required)"`
 	Spec
 	PolicyRequest
 }

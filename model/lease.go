@@ -7,7 +7,7 @@ import "time"
 // only known to the cluster: neither nodes nor answers of the API contain them.
 type Lease struct {
 	GrantNumber uint64        `json:"grant_number" cbor:"1,keyasint" doc:"incremented on each renewal"`
-	GrantedMS   int64         `json:"granted_ms" cbor:"2,keyasint" doc:"lease duration, measured from the node heartbeat used to renew it"`
+	GrantedMS   int64         `json:"granted_ms" cbor:"2,keyasint" doc:"lease duration, measured from the node heartbeat that renewed the lease"`
 	End         BootTimestamp `json:"end" cbor:"3,keyasint" doc:"when the lease expires; the boot ID is empty until the lease is granted"`
 	PaidUntil   time.Time     `json:"paid_until" cbor:"4,keyasint" doc:"expiration in cluster time, for display only"`
 	IsDeadline  bool          `json:"is_deadline" cbor:"5,keyasint" doc:"whether the node stops the run when the lease expires"`

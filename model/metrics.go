@@ -30,7 +30,7 @@ type RunSample struct {
 type IdleSample struct {
 	GPUsIdleSince time.Time `json:"gpus_idle_since"`
 	Use           RunUse    `json:"use,omitempty" doc:"activity that keeps the run from being considered idle, if any"`
-	UnusedSince   time.Time `json:"unused_since,omitzero" doc:"when the idle timeout started counting; omitted while the run is in use"`
+	UnusedSince   time.Time `json:"unused_since,omitzero" doc:"when the idle timer started; omitted while the run is in use"`
 }
 
 // RunUse is a use of a run besides that of its GPUs.

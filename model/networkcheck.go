@@ -19,8 +19,8 @@ type NetworkCheck struct {
 type PathDirection struct {
 	From            string           `json:"from" doc:"name of the sending node"`
 	To              string           `json:"to" doc:"name of the receiving node"`
-	FromInterface   NetworkInterface `json:"from_interface" doc:"sending node's interface toward the receiver, with its gang address"`
-	ToInterface     NetworkInterface `json:"to_interface" doc:"receiving node's interface toward the sender, with its gang address"`
+	FromInterface   NetworkInterface `json:"from_interface" doc:"network interface and IP address that the sending node uses to reach the receiver"`
+	ToInterface     NetworkInterface `json:"to_interface" doc:"network interface that the receiving node uses to reach the sender"`
 	Port            int              `json:"port" doc:"UDP port for gang traffic"`
 	PacketBytes     int              `json:"packet_bytes" doc:"max IP packet size between ranks"`
 	BitsPerSecond   int64            `json:"bits_per_second,omitempty" doc:"combined throughput of four TCP connections; omitted if not measured"`

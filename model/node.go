@@ -32,7 +32,7 @@ type Node struct {
 	Ready        bool        `json:"ready" cbor:"10,keyasint" doc:"whether the container runtime is responding and the node accepts runs"`
 	Reason       string      `json:"reason,omitempty" cbor:"11,keyasint,omitempty"`
 	message.Text `cbor:"12,keyasint,omitzero"`
-	Since        time.Time `json:"since" cbor:"13,keyasint" doc:"when ready or reachable last changed"`
+	Since        time.Time `json:"since" cbor:"13,keyasint" doc:"when the node's readiness or reachability last changed"`
 	Cordoned     bool      `json:"cordoned" cbor:"14,keyasint" doc:"whether new runs are blocked from starting on the node"`
 	Draining     bool      `json:"draining" cbor:"15,keyasint" doc:"whether the node is draining: it accepts no new runs, and existing runs are stopped at drain_deadline"`
 	// DrainDeadline is the time at which the remaining runs of a draining node are stopped.
@@ -44,7 +44,7 @@ type Node struct {
 	// FencedAt is the time at which an operator confirmed that no run is left on the host. A
 	// reboot or an uncordon resets the field.
 	FencedAt time.Time `json:"fenced_at,omitzero" cbor:"18,keyasint,omitzero" doc:"when an operator confirmed that nothing is still running on the node"`
-	IsLost   bool      `json:"lost,omitempty" cbor:"710,keyasint,omitempty" doc:"whether the node is fenced and its instances resume from their backups"`
+	IsLost   bool      `json:"lost,omitempty" cbor:"710,keyasint,omitempty" doc:"whether the node was fenced and marked as lost, so its instances resume from backups"`
 	// Runs are the live runs of the node. RunsMessage says what will happen to the runs of a
 	// node that is drained, unreachable or fenced. Free is the CPU, memory and storage that new runs can get.
 	// The API fills these fields in answers.

@@ -148,5 +148,5 @@ func DescribeOffers(offers []Offer) (texts []string) {
 
 // AcceptNodeRequest accepts the waiting hardware of a node.
 type AcceptNodeRequest struct {
-	Index uint64 `json:"index,omitempty" doc:"the node's waiting_hardware.index; the request fails if the hardware has changed since. Omit to accept whatever is pending"`
+	Index uint64 `json:"index,omitempty" doc:"expected value of the node's waiting_hardware.index; the request fails if it doesn't match. Omit to accept any pending hardware"`
 }

@@ -7,7 +7,7 @@ type Overview struct {
 	Cluster    *Cluster         `json:"cluster,omitempty" doc:"cluster details; omitted when a worker responds"`
 	User       string           `json:"user,omitempty" doc:"authenticated user"`
 	Server     string           `json:"server" doc:"ID of the responding node"`
-	Role       string           `json:"role,omitempty" enum:"worker" doc:"set to worker if the responding node has no cluster state and reports only on itself"`
+	Role       string           `json:"role,omitempty" enum:"worker" doc:"the responding node's role; present only for a worker, which has no cluster state and reports only its own status"`
 	Version    string           `json:"version"`
 	Address    string           `json:"address,omitempty" doc:"API address for other nodes, if any"`
 	Authority  string           `json:"authority,omitempty" doc:"CA fingerprint, as shown by berth login; omitted if a custom certificate is used"`
@@ -16,7 +16,7 @@ type Overview struct {
 	Term       uint64           `json:"term"`
 	Index      uint64           `json:"index" doc:"last applied log entry"`
 	Nodes      NodeCounts       `json:"nodes"`
-	Devices    map[string]int   `json:"devices" doc:"device counts by state; unhealthy covers all that are neither healthy nor missing"`
+	Devices    map[string]int   `json:"devices" doc:"device counts by state; any device that isn't healthy or missing counts as unhealthy"`
 	Runs       map[string]int   `json:"runs" doc:"number of runs by phase"`
 	Instances  map[string]int   `json:"instances" doc:"number of instances by status"`
 	Workspaces int              `json:"workspaces"`

@@ -31,7 +31,7 @@ type Place struct {
 // ExpectedPlace is the node and the GPUs that a waiting run will probably get.
 type ExpectedPlace struct {
 	Place
-	StartsBy time.Time `json:"starts_by,omitzero" doc:"time the run is expected to start by, which can slip if an earlier run takes the same resources; omitted if unknown"`
+	StartsBy time.Time `json:"starts_by,omitzero" doc:"latest expected start time, which can slip if a run ahead in the queue takes the same resources; omitted if unknown"`
 }
 
 // Placement is the node that a run would get now, or the reason why no node fits.
@@ -39,7 +39,7 @@ type Placement struct {
 	Fits       bool               `json:"fits"`
 	Node       string             `json:"node,omitempty" doc:"node ID"`
 	Devices    []DeviceAllocation `json:"devices,omitempty"`
-	Resources  *Resources         `json:"resources,omitempty" doc:"resources allocated at the current or expected placement; omitted if no placement is known or the request sets all resources explicitly"`
+	Resources  *Resources         `json:"resources,omitempty" doc:"resources allocated to the run on its current or expected node; omitted if the node is unknown or the request sets all resources explicitly"`
 	Reason     string             `json:"reason,omitempty" doc:"why the run doesn't fit, e.g. waiting_for_gpu; empty if it fits"`
 	Message    string             `json:"message"`
 	Impossible bool               `json:"impossible,omitempty" doc:"whether no node in the cluster could ever fit the run"`
@@ -64,8 +64,8 @@ type Explanation struct {
 	Price     *RunPrice  `json:"price,omitempty" doc:"price of the active run; omitted if free"`
 
 	Queue    *QueueEntry `json:"queue,omitempty" doc:"for a pending run, its queue position, expected start and ways to start sooner"`
-	InTheWay string      `json:"in_the_way,omitempty" doc:"for an active run, who is waiting for its resources"`
-	Idle     string      `json:"idle,omitempty" doc:"for a run with idle GPUs, why it hasn't been stopped"`
+	InTheWay string      `json:"in_the_way,omitempty" doc:"message saying who is waiting for the active run's resources"`
+	Idle     string      `json:"idle,omitempty" doc:"why the run hasn't been stopped even though its GPUs are idle"`
 	Warnings []Warning   `json:"warnings,omitempty" doc:"warnings that the instance or its run will end soon"`
 	Borrowed bool        `json:"borrowed,omitempty" doc:"whether the run can be preempted, after a warning, to make room for another run"`
 

@@ -12,7 +12,7 @@ import (
 type Price struct {
 	Resource string `json:"resource" cbor:"1,keyasint" required:"true" enum:"gpu,cpu,memory" doc:"priced unit: gpu (one device), cpu (one CPU) or memory (one GiB)"`
 	GPUType  string `json:"gpu_type,omitempty" cbor:"2,keyasint,omitempty" doc:"GPU type: the full name, the first words of the name, or * for all"`
-	Node     string `json:"node,omitempty" cbor:"3,keyasint,omitempty" doc:"ID of the node this price is limited to"`
+	Node     string `json:"node,omitempty" cbor:"3,keyasint,omitempty" doc:"node ID, if the price applies to only one node"`
 	Amount   int64  `json:"amount_micro_usd_per_hour" cbor:"4,keyasint" required:"true" minimum:"0" maximum:"1000000000000"`
 }
 
@@ -57,7 +57,7 @@ type PriceBook struct {
 type RunPrice struct {
 	Rate int64 `json:"rate_micro_usd_per_hour"`
 	// PaidUntil is a forecast: it changes when other runs start or end.
-	PaidUntil time.Time `json:"paid_until,omitzero" doc:"estimated time the first budget runs out if active runs continue; omitted if none will"`
+	PaidUntil time.Time `json:"paid_until,omitzero" doc:"when the first budget is projected to run out if active runs continue; omitted if no budget will run out"`
 	Budget    string    `json:"budget,omitempty" doc:"budget that runs out first"`
 	Fix       Fix       `json:"fix,omitzero" doc:"command to raise the budgets"`
 	Note      string    `json:"note,omitempty" doc:"why a configured price or budget doesn't affect this run"`

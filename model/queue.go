@@ -11,17 +11,17 @@ type QueueEntry struct {
 	Run       string    `json:"run"`
 	Instance  string    `json:"instance"`
 	Name      string    `json:"name" doc:"instance name"`
-	Array     string    `json:"array,omitempty" doc:"name of the task's array; any advice applies to the whole array"`
+	Array     string    `json:"array,omitempty" doc:"name of the array the task belongs to; suggested fixes apply to the whole array"`
 	Workspace string    `json:"workspace"`
 	User      string    `json:"user"`
 	Resources Resources `json:"resources"`
 	Since     time.Time `json:"since" doc:"when the run started waiting"`
 	Reason    string    `json:"reason" doc:"why the run is waiting, e.g. waiting_for_gpu"`
-	MaxRate   int64     `json:"max_rate_micro_usd_per_hour,omitempty" doc:"maximum hourly price for the run or its gang, across possible placements; omitted in lists"`
+	MaxRate   int64     `json:"max_rate_micro_usd_per_hour,omitempty" doc:"highest hourly price the run or its gang could be charged, wherever it's scheduled; omitted in lists"`
 
-	StartsAt       time.Time `json:"starts_at,omitzero" doc:"expected start, assuming all runs use their full duration and no new run goes first; omitted if unknown"`
+	StartsAt       time.Time `json:"starts_at,omitzero" doc:"expected start, assuming all runs reach their time limits and no newer run is scheduled ahead of this one; omitted if unknown"`
 	UnknownBecause string    `json:"unknown_because,omitempty" doc:"why the start time is unknown, e.g. a blocking run has no time limit"`
-	Why            string    `json:"why,omitempty" doc:"what the expected start depends on, e.g. another run finishing; same as unknown_because if the start is unknown"`
+	Why            string    `json:"why,omitempty" doc:"what the expected start time depends on, e.g. another run finishing; same as unknown_because if the start time is unknown"`
 	// The expected place and end are absent without an expected start.
 	Node     string    `json:"node,omitempty" doc:"ID of the expected node"`
 	NodeName string    `json:"node_name,omitempty"`
@@ -42,7 +42,7 @@ type Blocker struct {
 	Owner  string    `json:"owner,omitempty"`
 	Node   string    `json:"node" doc:"node name"`
 	Holds  string    `json:"holds" doc:"resources the run is using, e.g. 2 GPUs"`
-	EndsBy time.Time `json:"ends_by,omitzero" doc:"latest end time, if known"`
+	EndsBy time.Time `json:"ends_by,omitzero" doc:"time by which the run will end, if known"`
 	Idle   string    `json:"idle,omitempty" doc:"for a run with idle GPUs, why it hasn't been stopped"`
 	Run    string    `json:"-"`
 }
@@ -50,7 +50,7 @@ type Blocker struct {
 // Advice is a change of a waiting run that makes the run start sooner.
 type Advice struct {
 	Flags    string    `json:"flags" doc:"flags to pass to berth set, e.g. --max-duration 2h"`
-	StartsAt time.Time `json:"starts_at,omitzero" doc:"expected start after the change; omitted if the run would start now"`
+	StartsAt time.Time `json:"starts_at,omitzero" doc:"expected start time with these flags; omitted if the run would start immediately"`
 }
 
 // Notice is the latest message to the owner of a run that is in the way of a waiting run.

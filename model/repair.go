@@ -11,7 +11,7 @@ import (
 type RepairDeviceRequest struct {
 	Reboot          bool     `json:"reboot,omitempty" doc:"drain and reboot the node if a reset doesn't help"`
 	StopServices    []string `json:"stop_services,omitempty" doc:"systemd services that can be stopped during the reset, e.g. dcgm.service, or all"`
-	DeadlineSeconds *int64   `json:"deadline_seconds,omitempty" minimum:"0" maximum:"2592000" doc:"time until blocking runs are stopped; 0 to stop them now (default: never)"`
+	DeadlineSeconds *int64   `json:"deadline_seconds,omitempty" minimum:"0" maximum:"2592000" doc:"how long to wait before stopping runs that block the repair; 0 to stop them now (default: never)"`
 }
 
 // Validate checks the names and the deadline.

@@ -16,10 +16,10 @@ type Resources struct {
 	GPUType      string `json:"gpu_type,omitempty" cbor:"3,keyasint,omitempty" doc:"comma-separated list of acceptable GPU types"`
 	GPUMemoryMiB int64  `json:"gpu_memory_mib,omitempty" cbor:"4,keyasint,omitempty" doc:"minimum memory per GPU"`
 	GPUFraction  int    `json:"gpu_fraction,omitempty" cbor:"5,keyasint,omitempty" doc:"GPU fraction in thousandths; 0 or 1000 for whole GPUs"`
-	CPUMilli     int64  `json:"cpu_milli" cbor:"6,keyasint" required:"false" doc:"CPUs in thousandths; 0 for an amount proportional to the GPUs (at least 1 CPU)"`
+	CPUMilli     int64  `json:"cpu_milli" cbor:"6,keyasint" required:"false" doc:"CPU in millicores; 0 to allocate in proportion to the GPUs requested (at least 1 CPU)"`
 	MemoryMiB    int64  `json:"memory_mib" cbor:"7,keyasint" required:"false" doc:"memory; 0 for an amount proportional to the GPUs (at least 2 GiB)"`
 	StorageMiB   int64  `json:"storage_mib" cbor:"8,keyasint" required:"false" doc:"volume size"`
-	NodeSelector string `json:"node_selector,omitempty" cbor:"530,keyasint,omitempty" doc:"labels or names of eligible nodes, e.g. pool=teaching; omitted for any node the workspace can use"`
+	NodeSelector string `json:"node_selector,omitempty" cbor:"530,keyasint,omitempty" doc:"labels or names of eligible nodes, e.g. pool=teaching; if omitted, any node available to the workspace is eligible"`
 }
 
 // ResourceRequest has the resources that a request sets, with the fields of Resources in the same order. A nil field

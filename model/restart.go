@@ -24,7 +24,7 @@ const (
 type RestartOptions[N any] struct {
 	Mode RestartMode `json:"mode,omitempty" cbor:"1,keyasint,omitempty" enum:"never,on-loss,on-failure,always" doc:"when to restart: never, on-loss (node lost), on-failure or always (default: never for jobs without failover, otherwise on-loss)"`
 	// A run that lived for RestartCountResetAfter resets the count, except for a job.
-	MaxRestarts N `json:"max_restarts,omitempty" cbor:"2,keyasint,omitempty" minimum:"0" most:"1000000" doc:"max restarts (total for jobs, consecutive otherwise); 0 for no limit"`
+	MaxRestarts N `json:"max_restarts,omitempty" cbor:"2,keyasint,omitempty" minimum:"0" most:"1000000" doc:"max restarts (total for jobs, consecutive for other instances); 0 for no limit"`
 }
 
 // RestartPolicy is the policy of an instance. An empty Mode means on-loss for interactive instances and never for jobs.

@@ -18,7 +18,7 @@ type Server struct {
 	Leader               bool      `json:"leader"`
 	Voter                bool      `json:"voter" doc:"whether the server can vote; a nonvoter replicates all data but has no vote yet"`
 	Healthy              bool      `json:"healthy" doc:"whether the server is responding to the leader"`
-	IsSilent             bool      `json:"silent,omitempty" doc:"whether the server is unresponsive with no other known problem"`
+	IsSilent             bool      `json:"silent,omitempty" doc:"whether the server isn't responding and the cause is unknown"`
 	Term                 uint64    `json:"term"`
 	Index                uint64    `json:"index" doc:"index of the server's last log entry"`
 	MissingEntries       uint64    `json:"missing_entries" doc:"number of log entries the server hasn't received yet"`

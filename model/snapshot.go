@@ -37,7 +37,7 @@ type RestoreResult struct {
 	Applied     bool            `json:"applied"`
 	Incarnation uint64          `json:"incarnation" doc:"cluster generation number after the restore"`
 	Index       uint64          `json:"index" doc:"log index of the replaced state"`
-	ReplacedAt  time.Time       `json:"replaced_at" doc:"cluster time of the replaced state"`
+	ReplacedAt  time.Time       `json:"replaced_at" doc:"timestamp of the cluster state that the restore replaces"`
 	Replaced    StateCounts     `json:"replaced" doc:"object counts in the replaced state"`
 	// The Lost fields name objects that exist now but not in the snapshot. RestoredInstances
 	// names instances that were deleted since the snapshot. An instance is named

@@ -15,7 +15,7 @@ type LedgerEntry struct {
 	Kind           RunKind `json:"kind" cbor:"6,keyasint"`
 	GPUType        string  `json:"gpu_type,omitempty" cbor:"7,keyasint,omitempty" doc:"GPU type; omitted for runs without GPUs"`
 	Day            Day     `json:"day" cbor:"8,keyasint"`
-	Generation     uint64  `json:"generation" cbor:"9,keyasint" doc:"counter identifying the spending limit in effect; 0 if the workspace had no spending limit"`
+	Generation     uint64  `json:"generation" cbor:"9,keyasint" doc:"version number of the spending limit in effect at the time; 0 if the workspace had no spending limit"`
 	Rate           int64   `json:"rate_micro_usd_per_hour" cbor:"10,keyasint"`
 	Amount         int64   `json:"amount_micro_usd" cbor:"11,keyasint"`
 	MS             int64   `json:"charged_ms" cbor:"12,keyasint" doc:"run time charged by this entry"`
@@ -40,7 +40,7 @@ type WorkspaceUsage struct {
 	MonthlyRuns MonthlyUsage     `json:"monthly_runs"`
 	Spent       int64            `json:"spent_micro_usd" doc:"total spend since the workspace was created"`
 	Reserved    int64            `json:"reserved_micro_usd" doc:"amount reserved for active runs"`
-	DeniedToday map[Code]int64   `json:"denied_today,omitempty" doc:"starts rejected or delayed since midnight UTC, by error code"`
+	DeniedToday map[Code]int64   `json:"denied_today,omitempty" doc:"number of start requests rejected or delayed since midnight UTC, by error code"`
 	KillSwitch  string           `json:"kill_switch,omitempty" enum:"cluster,workspace" doc:"which kill switch is on"`
 	Warnings    []string         `json:"warnings,omitempty" doc:"configuration warnings, e.g. a budget that has no effect"`
 }
@@ -49,7 +49,7 @@ type WorkspaceUsage struct {
 type ConcurrencyUsage struct {
 	Limit   *int64              `json:"limit" doc:"max concurrent runs; null if unlimited"`
 	Active  int                 `json:"active"`
-	Waiting int                 `json:"waiting" doc:"queued interactive runs, which count toward the limit when starting another run"`
+	Waiting int                 `json:"waiting" doc:"number of queued interactive runs; these count toward the limit when you start a new run"`
 	Holders []ConcurrencyHolder `json:"holders"`
 }
 
@@ -100,7 +100,7 @@ type UsageRow struct {
 	Day       *Day      `json:"day,omitempty"`
 	Hour      time.Time `json:"hour,omitzero" doc:"start of the hour"`
 	GPUType   string    `json:"gpu_type,omitempty"`
-	Model     string    `json:"model,omitempty" doc:"model or tool called by external run steps"`
+	Model     string    `json:"model,omitempty" doc:"model or tool that an external run called"`
 	Spent     int64     `json:"spent_micro_usd"`
 	MS        int64     `json:"charged_ms" doc:"total run time, including free runs"`
 	GPUMS     int64     `json:"gpu_ms" doc:"charged time multiplied by the number of GPUs"`
@@ -142,7 +142,7 @@ type UnusedTime struct {
 	BrokenMS int64 `json:"broken_ms,omitempty" cbor:"1,keyasint,omitempty" doc:"time not charged because of a GPU fault"`
 	// IdleMS is the time in which all GPUs worked and were idle. While a part of the GPUs is idle, this part of
 	// the time counts: an hour with one of four GPUs idle adds 15 minutes.
-	IdleMS int64 `json:"idle_ms,omitempty" cbor:"2,keyasint,omitempty" doc:"charged time when the GPUs were idle, prorated if only some were"`
+	IdleMS int64 `json:"idle_ms,omitempty" cbor:"2,keyasint,omitempty" doc:"billed idle time, prorated by the fraction of GPUs that were idle"`
 	// StartupMS is the part of the start-up after FreeStartupTime. Ledger entries don't list this time separately.
-	StartupMS int64 `json:"startup_ms,omitempty" cbor:"3,keyasint,omitempty" doc:"charged time before the process started"`
+	StartupMS int64 `json:"startup_ms,omitempty" cbor:"3,keyasint,omitempty" doc:"startup time charged to the run"`
 }

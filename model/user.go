@@ -17,7 +17,7 @@ type Identity struct {
 	ReadContents bool            `json:"read_contents" doc:"whether the caller can read contents such as logs and files, not just metadata"`
 	Workspaces   []WorkspaceRole `json:"workspaces" doc:"workspaces visible to the caller, oldest first"`
 	// HasMore reports that the caller sees more workspaces than an Identity lists.
-	HasMore bool `json:"more_workspaces,omitempty" doc:"whether the list was truncated at 1000; list workspaces to get the rest"`
+	HasMore bool `json:"more_workspaces,omitempty" doc:"whether the workspace list was truncated at 1000 entries; use GET /workspaces for the full list"`
 	// Colours has the Member.Colour of each user whom the caller sees.
 	Colours map[string]int `json:"colours,omitempty" doc:"chart color number (1 to 15) for up to 1000 members of these workspaces; stable as long as the user is in a workspace"`
 }

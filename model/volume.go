@@ -30,7 +30,7 @@ type Volume struct {
 	ModifyIndex uint64 `json:"modify_index" cbor:"17,keyasint"`
 	// IdleMiB is the space that the volume occupies on the disk of its node since its latest run
 	// has ended. 0 means that a run may use the volume, or that the node hasn't reported the space.
-	IdleMiB int64 `json:"idle_mib,omitempty" cbor:"18,keyasint,omitempty" doc:"disk space used on the node while the volume is idle; omitted if a run may be using it"`
+	IdleMiB int64 `json:"idle_mib,omitempty" cbor:"18,keyasint,omitempty" doc:"disk space used on the node; omitted if the volume may be in use"`
 	// Owner is the owner of the current or last instance.
 	Owner string `json:"owner,omitempty" cbor:"19,keyasint,omitempty" doc:"user who can attach, keep and delete the volume, in addition to workspace owners and admins"`
 	// Job is the id of the job or array that the volume was created for, and with which the volume expires. It is empty
@@ -46,7 +46,7 @@ type Volume struct {
 	MoveFailure      *TransferFailure `json:"move_failure,omitempty" cbor:"22,keyasint,omitempty"`
 	IdleSince        time.Time        `json:"-" cbor:"24,keyasint,omitzero"` // when the node has reported IdleMiB
 	ShowsBackup      string           `json:"shows_backup,omitempty" cbor:"25,keyasint,omitempty" doc:"for a temporary volume, the ID of the backup it was restored from"`
-	AwaitsNode       bool             `json:"awaits_node,omitempty" cbor:"26,keyasint,omitempty" doc:"whether the instance failed over while this node was unreachable; the storage policy applies once the node is back"`
+	AwaitsNode       bool             `json:"awaits_node,omitempty" cbor:"26,keyasint,omitempty" doc:"whether the instance failed over while the volume's node was unreachable; the storage policy applies once the node is back"`
 	RestoredFrom     string           `json:"-" cbor:"27,keyasint,omitempty"` // id of the backup whose files the volume has got
 	BackupsKeptUntil time.Time        `json:"backups_kept_until,omitzero" cbor:"720,keyasint,omitzero" doc:"time until which backups are kept, even if the volume is deleted first"`
 	// The API fills these fields in answers:
@@ -54,7 +54,7 @@ type Volume struct {
 	LastBackupAt    time.Time        `json:"last_backup_at,omitzero" cbor:"-" doc:"time of the newest usable backup, if any"`
 	IsBackupCurrent bool             `json:"is_backup_current,omitempty" cbor:"-" doc:"whether the volume is unchanged since last_backup_at"`
 	ResultsBackupAt time.Time        `json:"results_backup_at,omitzero" cbor:"-" doc:"when the job's results were backed up; omitted if the latest results have no backup"`
-	BackupProblem   string           `json:"backup_problem,omitempty" cbor:"-" doc:"why the next backup is overdue"`
+	BackupProblem   string           `json:"backup_problem,omitempty" cbor:"-" doc:"why the volume's backup is overdue"`
 	StartDir        string           `json:"start_dir,omitempty" cbor:"-" doc:"for a detached volume, the base directory for relative paths; omitted in lists"`
 }
 

@@ -14,7 +14,7 @@ type WorkspaceLimits struct {
 // next generation, which counts from 0.
 type SpendingLimit struct {
 	Amount     int64  `json:"amount_micro_usd"`
-	Generation uint64 `json:"generation" doc:"incremented each time the limit goes from unset to set"`
+	Generation uint64 `json:"generation" doc:"incremented each time a spending limit is added (not when it's changed)"`
 	Accrued    int64  `json:"accrued_micro_usd"`
 	Reserved   int64  `json:"reserved_micro_usd"`
 }

@@ -54,7 +54,7 @@ func (r *round) explainOwnReservation(request *Request) *Reason {
 // withConfinement adds to the reason of a waiting run that it may use only the GPUs of its reservation.
 func withConfinement(request *Request, d Decision) Decision {
 	if request.calendarInput.isConfined && d.Reason != nil && slices.Contains(resourceWaits, d.Reason.Code) {
-		const summary = "waiting for reserved GPUs: using other GPUs would exceed a concurrency limit"
+		const summary = "waiting for reserved GPUs: using unreserved GPUs would exceed a concurrency limit"
 		reason := *d.Reason
 		reason.Message, reason.Summary = summary+"; "+reason.Message+". To see the limits: berth workspace get", summary
 		d.Reason = &reason

@@ -71,7 +71,7 @@ func (o *outlook) explainStart(run *model.Run) string {
 	case place.after != nil:
 		return o.describeEnd(place.after)
 	case at.After(o.present.now):
-		return "when resources reserved for an earlier run are released"
+		return "when a run ahead in the queue releases its resources"
 	}
 	return "resources are free now"
 }

@@ -93,7 +93,7 @@ func summaryOf(f *filter, d *demand) string {
 	case CodeWaitingForImage:
 		return "waiting for image " + d.request.Image.name + ": no free node has it or can fetch it"
 	case CodeWaitingForTurn:
-		return "waiting in line: the free resources are reserved for runs ahead in the queue"
+		return "waiting in line: available resources are reserved for runs that are ahead in the queue"
 	case CodeWaitingForNode:
 		return "waiting for a node: no suitable node is accepting new runs"
 	case CodeWaitingForShare:

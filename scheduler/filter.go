@@ -68,7 +68,7 @@ var volumeFilter = &filter{
 		if c.demand.request.isBound() {
 			return "has no access to the volume"
 		}
-		return "is not allowed to receive the volume"
+		return "isn't an allowed destination for the volume"
 	},
 }
 

@@ -98,7 +98,7 @@ func (r *round) fillKeptPlace(k *keptPlace, d *demand) Decision {
 		}
 	}
 	if len(chosen) < d.count || !d.fitsOn(&trial) {
-		return Decision{Reason: &Reason{Code: CodeWaitingForTurn, Message: "waiting to be rescheduled: no longer fits where it ran before"}}
+		return Decision{Reason: &Reason{Code: CodeWaitingForTurn, Message: "waiting to be rescheduled: no longer fits on its previous node"}}
 	}
 	added := d.addsTo(h).Minus(k.usage).AtLeastZero()
 	r.changeHost(k.hostIndex, func(h *host) { h.take(added, fit.Capacity{}) })

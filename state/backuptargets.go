@@ -98,7 +98,7 @@ func (t volumeRules) leaveBucket(oldURL, newURL string) error {
 		t.result.Notice = "make sure the backups in " + oldURL + " exist at the new URL; they're the only copy of " + shortList(names)
 	default:
 		return model.Errorf(model.CodeConflict, "the current bucket has the only copy of %s", shortList(names)).
-			Advise("Restore what you need and delete the rest. To delete a volume with its last backup: `berth volume rm NAME --purge`")
+			Advise("Restore the volumes you need and delete the rest. To delete a volume and its last backup: `berth volume rm NAME --purge`")
 	}
 	return nil
 }

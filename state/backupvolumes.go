@@ -161,7 +161,7 @@ func (c *RemoveBackup) apply(t *entryTx) error {
 		return model.Errorf(model.CodeConflict, "backup %s is in use by a restore or another backup", old.ID).Advise("Try again later")
 	}
 	if isLastResort(t, old, t.at) && !t.env.isClusterAdmin() {
-		return t.deniedError("only cluster admins can delete the latest backup of " + v.Name + " or the backup kept for rolling back 24 hours")
+		return t.deniedError("only cluster admins can delete the latest backup of " + v.Name + " or the one kept as a 24-hour restore point")
 	}
 	t.result.Object = old.ID
 	t.deleteBackup(old)

@@ -61,7 +61,7 @@ const maxDrains = 16
 // requireDrainable returns the GPU that a command names, if the caller may drain GPUs.
 func (t deviceRules) requireDrainable(uuid string) (*gpu.Device, error) {
 	if !t.env.isClusterAdmin() && t.env.Role != model.RoleDrainer {
-		return nil, t.deniedError("this requires cluster admin rights or a drain API key")
+		return nil, t.deniedError("this requires cluster admin rights or an API key created with --drain")
 	}
 	return t.requireGPU(uuid, "drain")
 }

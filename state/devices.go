@@ -110,7 +110,7 @@ func (t deviceRules) check(d *gpu.Device, run *model.Run, milli int) (reason, me
 	case problems&fit.DeviceFull != 0 && device.IsExclusive:
 		return "waiting_for_gpu", fmt.Sprintf("%s is in use, and its compute mode allows only one process", t.name(d))
 	case problems&fit.DeviceFull != 0:
-		return "waiting_for_gpu", fmt.Sprintf("needs %s of %s, but %s is already allocated",
+		return "waiting_for_gpu", fmt.Sprintf("needs %s of %s, but %s of that GPU is already allocated",
 			words.Percent(int64(milli)), t.name(d), words.Percent(int64(device.HeldMilli)))
 	case problems&fit.DeviceRelated != 0:
 		return "waiting_for_gpu", fmt.Sprintf("%s is unavailable while its parent GPU or one of its MIG slices is in use", t.name(d))

@@ -150,7 +150,7 @@ func (t *entryTx) checkExternalRuns(run *model.Run, w *model.Workspace) *model.E
 }
 
 func halfError(code model.Code, who string, own, left int64, remedy string) *model.Error {
-	return model.Errorf(code, "external run limit reached: %s has %d active, with only %s left", who, own, words.Count(left, "run slot")).
+	return model.Errorf(code, "external run limit reached: %s already has %d, with only %s left", who, own, words.Count(left, "run slot")).
 		Advise("External runs can use at most half of the available slots. %s, or ask an admin to start this one", remedy)
 }
 

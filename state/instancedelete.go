@@ -97,7 +97,7 @@ func (t instanceRules) tick(i *model.Instance) {
 		why = " (postponed from " + words.Time(i.ToBeDeletedAt) + " to give advance notice)"
 	}
 	n.Warning = &model.Warning{Reason: model.ReasonLifetime, EndsAt: n.ToBeDeletedAt,
-		Text: message.New("it expires and will be deleted%s", why).
+		Text: message.New("it will be deleted when it expires%s", why).
 			Advise("To keep it longer: `berth keep %s --for 1d`", i.Name)}
 	t.put(&n)
 	t.addEventOf("instance.ends_soon", &n, n.Warning.Reason,

@@ -15,7 +15,7 @@ func (c *FenceNode) apply(t *entryTx) error {
 	}
 	if old.Reachable {
 		return model.Errorf(model.CodeConflict, "can't fence node %s: it's still reachable and may have active runs", old.Name).
-			Advise("To stop its runs, use `berth admin node drain %s`. To fence it, power it off and wait until "+
+			Advise("To stop its runs, use `berth admin node drain %s`. Before fencing the node, power it off and wait until "+
 				"`berth admin node ls` shows it as unreachable (about 10s)", old.Name)
 	}
 	if !old.FencedAt.IsZero() {

@@ -94,7 +94,7 @@ func (c *PromoteNode) apply(t *entryTx) error {
 		return err
 	}
 	if old.NextRole != model.NodeServer || old.Key != c.Key {
-		return model.Errorf(model.CodeDenied, "no pending promotion for node %s with this key", old.Name)
+		return model.Errorf(model.CodeDenied, "node %s isn't being promoted to server, or its key doesn't match", old.Name)
 	}
 	problem := c.Problem
 	if _, err := model.NormalizeServerAddresses("address", []string{c.Address}); err != nil && problem == "" {

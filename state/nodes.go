@@ -117,7 +117,7 @@ func (c *SetReachable) apply(t *entryTx) error {
 	e := model.Event{Type: "node.reachable", Object: n.ID, Node: n.ID, Message: "node " + n.Name + " is reachable again"}
 	if !c.Reachable {
 		e.Type, e.Reason = "node.unreachable", model.ReasonNodeUnreachable
-		e.Message = "node " + n.Name + " is unreachable; its runs continue, but any with a budget will stop when their prepaid time is up"
+		e.Message = "node " + n.Name + " is unreachable; its runs continue, but those with a budget will stop unless the node reconnects in time"
 	}
 	t.addEvent(e)
 	if c.Reachable {

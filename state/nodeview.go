@@ -155,14 +155,14 @@ func (v View) UnreachableMessage(inst *model.Instance) (message string) {
 	fate := fmt.Sprintf("The instance may still be running. If the node is powered off, "+
 		"a cluster admin can fence it (berth admin node fence %s) so the instance can start elsewhere", n.Name)
 	if m := v.Meter(run.ID); m != nil && m.DeadlineConfirmed && m.Lease.IsDeadline {
-		fate = fmt.Sprintf("The instance will stop by %s, when the time prepaid from its budget runs out", words.Time(m.Lease.PaidUntil))
+		fate = fmt.Sprintf("The instance will stop by %s, when its reserved budget runs out", words.Time(m.Lease.PaidUntil))
 	}
 	return fmt.Sprintf("node %s has been unreachable since %s. %s", n.Name, words.Time(n.Since), fate)
 }
 
 // AdviseWithoutNode tells the owner of an instance with an UnreachableMessage what to do.
 func (v View) AdviseWithoutNode(inst *model.Instance) string {
-	advice := "Stopping or restarting takes effect once the node has been unreachable for " + words.Duration(abandonAfter)
+	advice := "A stop or restart won't take effect until the node has been unreachable for " + words.Duration(abandonAfter)
 	if volume := v.Volume(inst.Volume); volume != nil && volume.OnDisk && inst.Array == "" && inst.Desired != model.DesiredDeleted {
 		advice += ". The volume is on that node, so wait for it to come back, or " + AdviseRestore(v, volume)
 	}

@@ -191,7 +191,7 @@ func (t instanceRules) checkTransferable(inst *model.Instance, to string) error 
 		return model.Errorf(model.CodeConflict, "can't transfer instance %s while it's %s", inst.Name, run.Phase).
 			Advise("Stop it first: `berth stop %s --wait`", inst.JobName())
 	case isPrivate && !t.view().IsImportedImage(digest, inst.Workspace, to):
-		return model.Errorf(model.CodeConflict, "image %s is private to %s. Ask %s to import a copy first, or a workspace admin to import it for everyone%s",
+		return model.Errorf(model.CodeConflict, "image %s is private to %s. Ask %s to import a copy first, or ask a workspace admin to import it for everyone%s",
 			inst.Spec.Image, inst.Owner, to, t.adviseOnlyFiles(inst, to))
 	}
 	return nil

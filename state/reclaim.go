@@ -86,7 +86,7 @@ func (t placer) checkReclaim(ranks []Placement) (victims []*model.Run, reason, m
 			return nil, "waiting_for_gang", fmt.Sprintf("waiting for resources for %d ranks", run.Size)
 		}
 		if s.ForTurn != ranks[0].Suggestion.ForTurn {
-			return nil, refused, "can't preempt: the gang's ranks would preempt other runs for different reasons"
+			return nil, refused, "can't preempt: all ranks in a gang must have the same reason for preempting other runs"
 		}
 		if !run.Guaranteed {
 			added += run.Resources.GPUMilli()

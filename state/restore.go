@@ -236,7 +236,7 @@ func (t restorer) endRunsEndedInOnce(present View) (some bool) {
 			t.books().Charge(n.ID, current.ChargedMS, current.Unused)
 			t.runs.endAt(&n, current.ChargedMS+current.UnpaidMS, current.Phase, current.Reason, current.Message)
 		case current.Node != "" && current.Epoch != r.Epoch: // its container belongs to a placement that the snapshot doesn't know
-			t.runs.end(r, model.PhaseLost, "restored", "scheduled after the restored snapshot was taken")
+			t.runs.end(r, model.PhaseLost, "restored", "cluster was restored from a snapshot taken before this run was scheduled")
 		default:
 			continue
 		}

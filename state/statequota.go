@@ -53,7 +53,7 @@ var spaceLimits = map[spaceKind]spaceLimit{
 	spaceObjects: {64 << 20, "instances, volumes, images, members, API keys and secrets",
 		"Delete some, or ask a cluster admin for the enterprise plan"},
 	spaceProjects: {16 << 20, "projects", "Delete some, or ask a cluster admin for the enterprise plan"},
-	spaceRuns:     {256 << 20, "queued and active runs", "Wait for some to finish, or ask a cluster admin for the enterprise plan"},
+	spaceRuns:     {256 << 20, "queued and active runs", "Wait for some runs to finish, or ask a cluster admin for the enterprise plan"},
 	spaceHistory: {1 << 30, "finished jobs and runs",
 		"Delete old jobs (their runs are removed within a day): berth job prune --older-than 30d"},
 	spaceRequests: {128 << 20, "requests with an Idempotency-Key in the last 24h", "Send fewer requests, or omit that header"},

@@ -54,7 +54,7 @@ func (t workspaceRules) propagateTimeLimits(w *model.Workspace) (notice string) 
 		notice = "the workspace's max duration now applies to these queued runs: " + shortList(shorter) + "; "
 	}
 	if len(idleSooner) > 0 {
-		notice += "idle timeout shortened for these runs (any that are already idle get a warning now): " + shortList(idleSooner)
+		notice += "idle timeout shortened for these runs (those already idle will get a warning immediately): " + shortList(idleSooner)
 	}
 	return notice
 }

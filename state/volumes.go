@@ -246,14 +246,14 @@ func (t volumeRules) replace(old *model.Volume, run *model.Run) {
 	why := cmp.Or(whyVolumeIsLeft(t, run), "has no room for this rank of the gang")
 	message := fmt.Sprintf("%s got a new volume on node %s because node %s %s. ", inst.Name, nodeName(t, run.Node), nodeName(t, old.Node), why)
 	if inst.Spec.Upload != nil || jobUploadOf(&inst) != nil {
-		message += "Uploaded files will be unpacked again. "
+		message += "Uploaded files will be copied to the new volume. "
 	}
 	message += fmt.Sprintf("Files that earlier runs wrote to %s aren't on the new volume. The old volume (%s) ", run.Spec.VolumePath, old.ID)
 	t.keepWithJob(old)
 	if removedNodes.Get(t, "id", old.Node) != nil {
 		message += "was lost with the node"
 	} else {
-		message += "will be kept until the job is deleted. Once the node is available, berth job results " + inst.Name + " will include its results"
+		message += "will be kept until the job is deleted. Once the node is available, berth job results " + inst.Name + " will include the results on this volume"
 		if old.Array == "" {
 			message += ", and you can open it with berth up NAME --volume " + old.ID
 		}
@@ -423,7 +423,7 @@ func (t volumeRules) requireDetached(id string) (*model.Volume, error) {
 	}
 	if !v.Detached {
 		return nil, model.Errorf(model.CodeConflict, "volume %s is attached to instance %s", v.ID, v.Name).
-			Advise("Its storage policy (%s) takes effect when you delete the instance", v.Policy)
+			Advise("The volume's storage policy (%s) takes effect when you delete the instance", v.Policy)
 	}
 	return v, nil
 }

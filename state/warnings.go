@@ -90,7 +90,7 @@ func findLeaseEnd(in memdb.Reader, run *model.Run) model.Warning {
 		return model.Warning{}
 	}
 	return model.Warning{EndsAt: m.Lease.PaidUntil,
-		Text: message.New("node %s is unreachable, so the time prepaid from the run's budget can't be extended%s", node.Name, describeGrace(stopGrace(run))).
+		Text: message.New("node %s is unreachable, so the run's prepaid time can't be extended%s", node.Name, describeGrace(stopGrace(run))).
 			Advise("The run will continue if the node comes back in time")}
 }
 

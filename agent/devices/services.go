@@ -102,7 +102,7 @@ func (r *repairer) findServices(ctx context.Context, gpus []gpu.Info, order *gpu
 			}
 			if !slices.Contains(pids, main) && !slices.Contains(order.StopServices, service) {
 				return nil, gpu.RepairResult{Failure: fmt.Sprintf("process %d (%s) has the GPU open and isn't the main process of %s. "+
-					"Stop the process, or pass the service to --stop", pid, process.Command, service)}
+					"Stop the process, or stop the service with --stop", pid, process.Command, service)}
 			}
 			services = append(services, service)
 		}

@@ -96,7 +96,7 @@ func LeaveOwnCgroup() error {
 func (p *Protection) RecordCgroup(err error) {
 	text, readErr := os.ReadFile("/proc/self/cgroup")
 	if err = errors.Join(err, readErr); err != nil {
-		p.addMissing("not in its own cgroup in every cgroup hierarchy: %w", err)
+		p.addMissing("failed to move to a dedicated cgroup in one or more hierarchies: %w", err)
 		return
 	}
 	for line := range strings.Lines(string(text)) {

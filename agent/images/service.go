@@ -81,7 +81,7 @@ const maxBlobReads = 4
 func (s *Service) ReadBlob(ctx context.Context, blob oci.Blob, offset int64) (oci.BlobPart, error) {
 	defer s.reads.Add(-1)
 	if s.reads.Add(1) > maxBlobReads {
-		return oci.BlobPart{}, model.Errorf(model.CodeUnavailable, "node %s is busy serving other images", s.store.cfg.Node).
+		return oci.BlobPart{}, model.Errorf(model.CodeUnavailable, "node %s is busy sending images to other nodes", s.store.cfg.Node).
 			Advise("Pull the image from its registry instead")
 	}
 	part, err := s.store.cfg.Runtime.ReadBlob(ctx, blob, offset)

@@ -168,7 +168,7 @@ func explain(dir, name string, openErr error) string {
 	case err != nil:
 		return ""
 	case info.Mode()&fs.ModeSymlink != 0:
-		return name + " is a symlink that's absolute or doesn't point to a file in $BERTH_RESULTS. Write metrics to a regular file"
+		return name + " is a symlink, but not a relative link to a file in $BERTH_RESULTS. Write metrics to a regular file"
 	case !info.Mode().IsRegular():
 		return name + " isn't a regular file. Write metrics to a file, not a directory or pipe"
 	case errors.Is(openErr, fs.ErrNotExist): // the job has just created the file

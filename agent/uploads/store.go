@@ -118,11 +118,11 @@ func (s *Store) copyArchive(w io.Writer, archive io.Reader, group string, quota 
 				Advise("To copy large data: `berth cp DIRECTORY INSTANCE:`")
 		case size > quota:
 			return size, model.Errorf(model.CodeConflict, "upload storage limit reached (%s per user)", words.Bytes(model.MaxUploadsOfUser)).
-				Advise("To free up space, delete some of your unfinished jobs, or instances that never started")
+				Advise("To free up space, delete some of your unfinished jobs or any instances you never started")
 		case together > model.MaxUploadsTogether:
 			return size, model.Errorf(model.CodeConflict,
 				"upload storage limit reached (%s across all workspaces created by the same user)", words.Bytes(model.MaxUploadsTogether)).
-				Advise("To free up space, delete unfinished jobs, or instances that never started")
+				Advise("To free up space, delete unfinished jobs or any instances that never started")
 		case errors.Is(err, io.EOF):
 			return size, nil
 		case err != nil:

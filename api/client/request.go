@@ -75,7 +75,7 @@ func requestObject[T any](ctx context.Context, c *Client, r request) (*T, error)
 	if err := json.NewDecoder(io.LimitReader(res.Body, maxResponseBytes)).Decode(answer); err != nil {
 		if mismatch, ok := errors.AsType[*json.UnmarshalTypeError](err); ok {
 			return nil, model.Errorf(model.CodeConflict, "unexpected type for field %q in the response to %s %s", mismatch.Field, r.method, r.path).
-				Advise("Install the client version that matches berthd. To compare them: `berth version`")
+				Advise("Install the client version that matches berthd. To see both versions: `berth version`")
 		}
 		return nil, fmt.Errorf("read response to %s %s: %w", r.method, r.path, err)
 	}

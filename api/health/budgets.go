@@ -23,7 +23,7 @@ func (f *findings) checkBudgets(v *api.View) {
 	costs := v.CachedCosts()
 	if leases := costs.LeaseGauges(); leases.Overdue > 0 && leases.OverdueLeft < minLeaseLeft {
 		f.add(aboutCluster(model.SeverityWarning, codeLeaseOverdue, "berth events"),
-			message.New("budget renewal is overdue for %s; runs will start being stopped in %s",
+			message.New("couldn't reserve more budget for %s in time; the first will be stopped in %s",
 				words.Count(leases.Overdue, "run"), words.Duration(max(leases.OverdueLeft, 0))).
 				Advise("Check for an exhausted budget or an unreachable node"))
 	}

@@ -55,7 +55,7 @@ func (f *findings) checkRuns(v *api.View) {
 	}
 	if unpaid > time.Second {
 		f.add(aboutCluster(model.SeverityWarning, "time_unpaid", "berth get "+lateRun.ID),
-			message.New("runs overran their budgeted time by %s in the last hour", words.Duration(unpaid)).
+			message.New("runs exceeded their budgeted time by %s in the last hour", words.Duration(unpaid)).
 				Advise("Check berth-guard and the load on their nodes"))
 	}
 	if waiting > 0 {

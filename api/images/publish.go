@@ -29,7 +29,7 @@ func publishImage(ctx context.Context, v *api.View, in *publishInput) (*model.Im
 	node, own := findNamedImage(v, oci.Scope{Workspace: w.ID, Owner: v.Caller.User}.StoredName(reference.String()))
 	if stored := (oci.Scope{Workspace: w.ID, Owner: v.Caller.User}).StoredName(reference.String()); node == nil && v.ImageName(stored) != nil {
 		return nil, model.Errorf(model.CodeConflict, "image %s isn't on any node", in.Body.Reference).
-			Advise("To restore it from its backup: `berth image pull %s`", in.Body.Reference)
+			Advise("To restore the image from backup: `berth image pull %s`", in.Body.Reference)
 	}
 	if node == nil {
 		return nil, model.Errorf(model.CodeNotFound, "you don't own an image named %s in workspace %s", in.Body.Reference, w.Slug).
@@ -66,7 +66,7 @@ func checkForSecrets(ctx context.Context, v *api.View, agent model.NodeService, 
 		return api.SearchError("image "+name, err)
 	} else if len(found) > 0 {
 		return model.Errorf(model.CodeConflict, "can't publish image %s: found %s", name, api.DescribeFindings(found)).
-			Advise("Rebuild it from its base image and remove the secret before saving. To publish it anyway, add --allow-secrets")
+			Advise("Start over from the base image and remove the secret before saving. To publish it anyway, add --allow-secrets")
 	}
 	return nil
 }

@@ -67,7 +67,7 @@ func checkOtherWorkspaces(v *api.View, n *model.Node, workspace string) error {
 	return model.Errorf(model.CodeConflict,
 		"limit reached: node %s already has images from %d other workspaces created by %s",
 		n.Name, len(others), creator).
-		Advise("Remove your images from one of them (`berth image rm IMAGE`), or ask a cluster admin to import this image")
+		Advise("Remove your images from one of those workspaces (`berth image rm IMAGE`), or ask a cluster admin to import this image")
 }
 
 // removalScope returns the scope of the image that the caller wants to remove. With an owner, it is the image of this user.

@@ -67,7 +67,7 @@ func testBucket(ctx context.Context, c *model.Cluster, b model.BucketRequest, ta
 			Advise("Use a different bucket or prefix, or restore that cluster with berthd restore")
 	case !takesOver:
 		return none, model.Errorf(model.CodeConflict, "bucket %s belongs to another copy of this cluster", b.URL).
-			Advise("If this copy replaces the other one, add --take-over")
+			Advise("If this cluster is replacing that copy, add --take-over")
 	default:
 		claim.ID, claim.Replaces = rand.Text(), stored.ID
 	}

@@ -101,7 +101,7 @@ func findFilesOnDisk(v *api.View, inst *model.Instance) (*instanceFiles, error) 
 	}
 	return nil, model.Errorf(model.CodeConflict,
 		"instance %s has no files (status: %s)", inst.Name, strings.ToLower(string(inst.Status))).
-		Advise("Files persist between runs only if the template has a data directory. To start it: `berth start %s`", inst.Name)
+		Advise("Files persist between runs only if the template has a data directory. To start the instance: `berth start %s`", inst.Name)
 }
 
 // findDetachedFiles finds the files of a volume without an instance, such as a volume that shows a backup.

@@ -88,7 +88,7 @@ func addResults(ctx context.Context, v *api.View, bundle *archive.Bundle, folder
 		switch {
 		case errors.Is(c.err, errNoFiles), errors.Is(c.err, errNoDisk):
 		case c.isExpendable: // the job has finished without this volume, so its dependents can run without it too
-			bundle.Skip(path.Join(folder, c.folder), "this earlier attempt's volume is unavailable")
+			bundle.Skip(path.Join(folder, c.folder), "the volume from an earlier attempt is unavailable")
 		case c.err != nil:
 			return c.err
 		case !state.IsOpenTo(v, v.Caller.User, v.Volume(c.files.volume)):
@@ -110,5 +110,5 @@ func addResults(ctx context.Context, v *api.View, bundle *archive.Bundle, folder
 func explainMissingInput(v *api.View, run *model.Run, job *model.Instance, err error) error {
 	cause, name := model.ErrorOf(err), v.Instance(cmp.Or(run.Array, run.Instance)).Name
 	return model.Errorf(cause.Code, "can't read results from %s: %s", job.Name, cause.Message).
-		Advise("Once `berth job results %s` works, run `berth start %s` (or remove the dependencies with `berth set %s --after none`)", job.Name, name, name)
+		Advise("Once `berth job results %s` succeeds, run `berth start %s` (or remove the dependencies with `berth set %s --after none`)", job.Name, name, name)
 }

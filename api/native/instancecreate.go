@@ -135,7 +135,7 @@ func chooseImage(ctx context.Context, v *api.View, w *model.Workspace, image, fr
 	}
 	digest, err := images.PinLike(ctx, v, w.ID, v.Caller.User, &earlier)
 	if header := api.RequestOf(ctx).ResponseHeader; err == nil && digest != earlier.ImageDigest && header != nil {
-		header.Set(model.NoticeHeader, "using the current "+image+" because the version last used with this volume is unavailable")
+		header.Set(model.NoticeHeader, "using the current version of "+image+" because the one last used with this volume is unavailable")
 	}
 	return digest, err
 }

@@ -20,7 +20,7 @@ type listInstancesInput struct {
 	api.Paging
 	Status     string `query:"status" enum:"PENDING,RUNNING,STOPPED,FAILED,DELETED,SUCCEEDED,CANCELLED" doc:"filter by status; stopped jobs also match SUCCEEDED or CANCELLED"`
 	Name       string `query:"name" doc:"filter by exact name"`
-	Search     string `query:"search" doc:"filter by name substring; if max_ended truncates the results, an exact match takes priority, followed by names in reverse alphabetical order"`
+	Search     string `query:"search" doc:"filter by name substring; if max_ended truncates the results, an exact match is kept first, then other matches in reverse alphabetical order"`
 	Kind       string `query:"kind" enum:"interactive,job" doc:"filter by kind"`
 	Mine       bool   `query:"mine" doc:"only your own instances"`
 	Owner      string `query:"owner" doc:"filter by owner"`

@@ -36,7 +36,7 @@ func registerNotifications(r *api.Router) {
 	api.AddObject(r, "POST /notification-targets", "add-notification-target",
 		"Add a chat, email or webhook target for your notifications. It expires with the credentials used to add it. "+
 			"A webhook's signing secret is returned only in this response", addTarget, api.ReturnCreated)
-	api.AddObject(r, "GET /notification-targets/{id}", "get-notification-target", "Get a notification target without its URL", getTarget)
+	api.AddObject(r, "GET /notification-targets/{id}", "get-notification-target", "Get a notification target (the URL is omitted)", getTarget)
 	api.AddObject(r, "POST /notification-targets/{id}/test", "test-notification-target",
 		"Send a test notification. Poll the target until pending_test is cleared, then check last_error",
 		testTarget, api.Conditional)

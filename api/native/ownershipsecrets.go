@@ -41,7 +41,7 @@ func checkInstanceForSecrets(ctx context.Context, v *api.View, inst *model.Insta
 func checkSecretsExist(v *api.View, what string, inst *model.Instance) error {
 	for _, used := range inst.Spec.Secrets {
 		if _, err := v.Secret(inst, used.Name); err != nil {
-			return api.SearchError(what, model.Errorf(model.CodeConflict, "secret %s was deleted, but its value may still be in the files", used.Name))
+			return api.SearchError(what, model.Errorf(model.CodeConflict, "secret %s was deleted, but its value may still be in the instance's files", used.Name))
 		}
 	}
 	return nil

@@ -34,7 +34,7 @@ func acquirePlanner(ctx context.Context, v *api.View) (release func(), err error
 type queueInput struct {
 	api.Paging
 	Others     bool `query:"others" doc:"include anonymized runs from workspaces you can't access"`
-	WholeGangs bool `query:"whole_gangs" doc:"report each rank under its gang's instance ID and name"`
+	WholeGangs bool `query:"whole_gangs" doc:"show the gang's instance ID and name instead of each rank's own"`
 }
 
 // maxCountedRows is the number of pending runs up to which a list with the runs of others has an exact total. Above it, the

@@ -22,7 +22,7 @@ type timelineInput struct {
 }
 
 func registerTimeline(r *api.Router) {
-	api.AddObject(r, "GET /timeline", "get-timeline", "Get a timeline of GPU runs, utilization, idle time, outages and reservations. "+
+	api.AddObject(r, "GET /timeline", "get-timeline", "Get a timeline of runs, GPU utilization, idle time, outages and reservations. "+
 		"History covers 5 weeks, at 1-minute resolution for the last 2 days and 15-minute resolution before that", getTimeline)
 }
 

@@ -76,7 +76,7 @@ func checkCodeExists(ctx context.Context, v *api.View, job *model.Instance) erro
 	err := transfer.CheckUpload(ctx, v.Service.Cluster, job.Code)
 	if model.CodeOf(err) == model.CodeNotFound {
 		return model.Errorf(model.CodeConflict, "can't start %s on a new volume: its uploaded files are no longer available", job.Name).
-			Advise("Submit a new job from your directory")
+			Advise("Submit a new job to upload the files again")
 	}
 	return err
 }

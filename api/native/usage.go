@@ -20,7 +20,7 @@ type DateRange struct {
 type usageInput struct {
 	DateRange
 	api.ReadOptions
-	By []string `query:"by" enum:"workspace,user,project,day,hour,gpu_type,model" doc:"fields to group by; omit for a single total. Hourly totals leave out runs that have been pruned from the run history"`
+	By []string `query:"by" enum:"workspace,user,project,day,hour,gpu_type,model" doc:"fields to group by; omit for a single total. Hourly totals exclude old runs whose records have been deleted"`
 }
 
 type scopeInput struct {

@@ -279,7 +279,8 @@ func TestNodeSuggestsOnlyCommandsAboutItself(t *testing.T) {
 		r.Report(model.Report{Facts: &facts, Ready: &model.Readiness{Reason: "broken", Text: text}, Health: []model.DeviceHealth{{
 			Device: gpuUUID, Health: gpu.Unhealthy, Reason: "xid_79", Text: text, Notices: []gpu.Notice{{Reason: "slow", Text: text}}}}})
 		warnings := decode[model.Overview](t, r.request("GET", "status", ""), 200).Warnings
-		if got := slices.DeleteFunc(warnings, func(w model.StatusWarning) bool { return w.Command != command }); len(got) != want {
+		byIndex := strings.Replace(command, gpuUUID, "host1/0", 1) // warnings about GPUs name them by node and index
+		if got := slices.DeleteFunc(warnings, func(w model.StatusWarning) bool { return w.Command != command && w.Command != byIndex }); len(got) != want {
 			t.Errorf("%d warnings offer %q, want %d", len(got), command, want)
 		}
 	}

@@ -106,7 +106,7 @@ func (s *Server) limitSize(ctx context.Context, out *model.AssignmentView, runs 
 	}
 	for total > maxViewBytes && len(sizes) > 0 {
 		largest := slices.MaxFunc(out.Upsert, func(a, b model.Assignment) int { return cmp.Compare(sizes[a.Run], sizes[b.Run]) })
-		message := fmt.Sprintf("command, environment, secrets and SSH keys are too large (%s): the node's combined limit for all runs was exceeded. "+
+		message := fmt.Sprintf("command, environment, secrets and SSH keys are too large (%s): the total for all runs on this node exceeds the limit. "+
 			"Move large data into files",
 			words.Bytes(sizes[largest.Run]))
 		if err := s.reportFailure(ctx, model.RunReport{Run: largest.Run, Epoch: largest.Epoch, Reason: "assignment_too_large", Message: message}); err != nil {

@@ -14,7 +14,7 @@ func (p *components) openACME(ctx context.Context) error {
 	dir := filepath.Join(p.config.DataDir, "acme")
 	if p.daemon.Server == nil {
 		if err := os.RemoveAll(dir); err != nil {
-			p.log.Warn("failed to delete ACME keys left over from this node's server role", "error", err)
+			p.log.Warn("failed to delete ACME keys left over from when this node was a server", "error", err)
 		}
 		return nil
 	}

@@ -13,7 +13,7 @@ import (
 func connectCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use: "connect ADDRESS...", Short: "Point this node at a server's new address", Args: cobra.MinimumNArgs(1),
-		Long: `Point this node at a server after all the server addresses it knows have changed.
+		Long: `Reconnect this node to the cluster after every server's address has changed.
 ADDRESS is a DNS name or IP address (default port: 7181). The node learns the other
 addresses from that server. berthd and containers keep running, and no data is lost.
 

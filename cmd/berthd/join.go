@@ -211,7 +211,7 @@ func checkOwnClusterEmpty(ctx context.Context, c config.Config, log *slog.Logger
 			err = message.Errorf("this node's current cluster has %s, which would be lost", contents).Advise("Delete them first")
 		}
 	case <-ctx.Done():
-		err = message.Errorf("can't check whether this node's current cluster is empty: timed out starting it (it may have other servers)").Advise("Use a different data directory")
+		err = message.Errorf("can't check whether this node's current cluster is empty: startup timed out (the cluster may have other servers)").Advise("Use a different data directory")
 	}
 	cancel()
 	return cmp.Or(<-ended, err)

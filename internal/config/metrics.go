@@ -14,7 +14,7 @@ type Metrics struct {
 	TLSCert    string `toml:"tls_cert" help:"TLS certificate for the metrics listener (PEM); if empty, plain HTTP is used"`
 	TLSKey     string `toml:"tls_key" help:"private key for the certificate (PEM)"`
 	BearerFile string `toml:"bearer_file" help:"file with the bearer token that scrapers must send (default: no authentication)"`
-	DCGM       string `toml:"dcgm" help:"also export GPU metrics under dcgm-exporter's names: 4.8, 4.9 or both (for nodes without dcgm-exporter)"`
+	DCGM       string `toml:"dcgm" help:"also export GPU metrics under the names used by this dcgm-exporter version: 4.8, 4.9 or both (for nodes without dcgm-exporter)"`
 }
 
 func (m *Metrics) validate() error {

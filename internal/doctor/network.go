@@ -52,7 +52,7 @@ func (e *checker) checkFirewall(ctx context.Context) {
 		return
 	}
 	if _, err := e.Run(ctx, e.findProgram("nft"), "--check", countProbe); err != nil {
-		e.warn("firewall", "install your distribution's full kernel (nft_connlimit)",
+		e.warn("firewall", "install a kernel that includes the nft_connlimit module",
 			"kernel doesn't support connection limits, so one container could fill the node's conntrack table")
 		return
 	}

@@ -82,7 +82,7 @@ func (e *checker) checkDiskSpace(name, dir string) *Filesystem {
 	case fs.Free < minDiskFree:
 		e.fail(name, fixSpace, "%s", free)
 	case fs.Free < diskReserve:
-		e.warn(name, fixSpace, "%s, below berthd's %s reserve, so no storage can be allocated", free, words.Bytes(diskReserve))
+		e.warn(name, fixSpace, "%s, less than the %s that berthd keeps free, so no storage can be allocated", free, words.Bytes(diskReserve))
 	case fs.Inodes > 0 && (fs.Inodes-fs.FreeInodes)*100/fs.Inodes >= maxInodeUse:
 		e.warn(name, "delete files, or recreate the filesystem with more inodes", "%s is using %d of %d inodes", dir, fs.Inodes-fs.FreeInodes, fs.Inodes)
 	case fs.Free < ampleDiskFree && fs.Size > 0 && (fs.Size-min(fs.Free, fs.Size))*100/fs.Size >= imageGCThreshold:

@@ -15,7 +15,7 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-var errTooMany = errors.New("the links would use more than 10% of the free space. Use a larger --storage")
+var errTooMany = errors.New("links to the shared cache would use more than 10% of the free space. Use a larger --storage")
 
 // Dir returns the cache that huggingface_hub uses in the environment of this process.
 func Dir() string {

@@ -34,10 +34,10 @@ type NodeLanes struct {
 	ID           string            `json:"id"`
 	Name         string            `json:"name"`
 	IsRemoved    bool              `json:"removed,omitempty" doc:"whether the node was removed from the cluster"`
-	Lanes        []Lane            `json:"lanes" doc:"one lane per GPU, sorted by index"`
+	Lanes        []Lane            `json:"lanes" doc:"one timeline row per GPU, sorted by GPU index"`
 	Runs         []LaneRun         `json:"runs" doc:"runs, sorted by start time"`
 	Outages      []Outage          `json:"outages" doc:"outages, sorted by start time"`
-	Reservations []LaneReservation `json:"reservations" doc:"all current and future reservations, including those after the period, to show how long a GPU stays free"`
+	Reservations []LaneReservation `json:"reservations" doc:"all current and future reservations, including those that start after the requested period"`
 }
 
 // Lane is a GPU. MIG slices are on the lane of their GPU.
@@ -59,7 +59,7 @@ type LaneRun struct {
 	EndsBy        time.Time `json:"ends_by,omitzero" doc:"time by which an active run will end, if known"`
 	FractionMilli int       `json:"fraction_milli,omitempty" doc:"size of the GPU fraction or MIG slice, in thousandths; omitted for whole GPUs"`
 	Slice         string    `json:"slice,omitempty" doc:"MIG profile, e.g. 1g.10gb"`
-	Count         int       `json:"count,omitempty" doc:"number of consecutive runs by one owner, each shorter than a step, merged into this item (default: 1)"`
+	Count         int       `json:"count,omitempty" doc:"number of short, consecutive runs by the same owner that were merged into this item (default: 1)"`
 	IsHidden      bool      `json:"hidden,omitempty" doc:"whether the run is in a workspace you can't see; if so, names, IDs and costs are omitted"`
 
 	Run           string        `json:"run,omitempty" doc:"run ID"`
@@ -84,8 +84,8 @@ type IdleSpan struct {
 	GPUs  []int     `json:"gpus"`
 	From  time.Time `json:"from"`
 	Until time.Time `json:"until,omitzero" doc:"when the span ended; omitted if the GPUs are still idle"`
-	Rate  int64     `json:"rate_micro_usd_per_hour,omitempty" doc:"portion of the run's hourly price for these GPUs"`
-	Cost  int64     `json:"cost_micro_usd,omitempty" doc:"cost of the idle span, excluding the first minute (as in the usage ledger)"`
+	Rate  int64     `json:"rate_micro_usd_per_hour,omitempty" doc:"these GPUs' portion of the run's hourly price"`
+	Cost  int64     `json:"cost_micro_usd,omitempty" doc:"cost of the idle period, excluding the first minute"`
 }
 
 // OutageKind says why GPUs take no runs.

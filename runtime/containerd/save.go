@@ -40,7 +40,7 @@ func (r *Runtime) Save(ctx context.Context, spec runtime.SaveSpec) (runtime.Save
 	}
 	disk := record.Labels[diskLabel]
 	if disk == "" || readLayerBase(filepath.Join(disk, runtime.DiskRoot)).chain != details.parent {
-		return runtime.Saved{}, fmt.Errorf("%w: volume has no root filesystem changes for this image", runtime.ErrInvalid)
+		return runtime.Saved{}, fmt.Errorf("%w: nothing to save: the volume has no root filesystem changes based on this image", runtime.ErrInvalid)
 	}
 	request := layerdiff.Request{
 		Upper: filepath.Join(disk, runtime.DiskRoot, runtime.LayerUpper), Data: filepath.Join(disk, runtime.DiskData), Home: envValue(oci.Process.Env, "HOME"),

@@ -47,7 +47,7 @@ func (n *Networks) DNSProblem() message.Text {
 	raw, _ := os.ReadFile(n.resolvPaths[0]) // #nosec G304 -- a fixed place
 	cause := "no DNS server is configured on this node"
 	if _, named := pickServers(string(raw), func(netip.Addr) bool { return true }); len(named) > 0 {
-		cause = fmt.Sprintf("containers can't reach this node's DNS servers %s (local, blocked or IPv6 addresses)", named)
+		cause = fmt.Sprintf("containers can't reach this node's DNS servers %s because their addresses are local, blocked or IPv6", named)
 	}
 	return message.New("DNS doesn't work in containers: %s", cause).
 		Advise(`Add a reachable server under [network] in /etc/berth/berthd.toml, e.g. dns = ["192.168.1.1"], then reload berthd`)

@@ -228,8 +228,8 @@ func (n *Networks) GangSubnetProblem() string {
 			n.subnet, gangs)
 	}
 	if overlaps := overlapping(used, gangs); len(overlaps) > 0 {
-		return fmt.Sprintf("gang subnet %s overlaps %s, so gang jobs can't reach outside hosts in that range. "+
-			"Move any services those jobs need out of that range", gangs, overlaps[0])
+		return fmt.Sprintf("gang subnet %s overlaps %s, so gang jobs can't reach external hosts in the overlapping range. "+
+			"If the jobs need any of those hosts, move them to another subnet", gangs, overlaps[0])
 	}
 	return ""
 }

@@ -93,7 +93,7 @@ func listKeys(_ context.Context, v *api.View, in *listKeysInput) (*pageResponse[
 func revokeKey(ctx context.Context, v *api.View, in *api.Target) (*api.Response[*Key], error) {
 	id := strings.ToLower(in.ID)
 	if k := v.Key(id); k != nil && (!isBoltzKey(k) || !v.IsInScope(k.Workspace)) {
-		return nil, model.Errorf(model.CodeNotFound, "workspace or admin API key %.40q not found", id)
+		return nil, model.Errorf(model.CodeNotFound, "API key %.40q not found among workspace and admin keys", id)
 	}
 	if _, err := v.Propose(ctx, &state.RevokeKey{ID: id}); err != nil {
 		return nil, err

@@ -32,7 +32,7 @@ func NewSigningSecret() string {
 func sign(secret model.Secret, id, timestamp string, body []byte) (string, error) {
 	key, err := base64.StdEncoding.DecodeString(strings.TrimPrefix(secret.Reveal(), signingSecretPrefix))
 	if err != nil || len(key) == 0 {
-		return "", failure("signing secret is corrupt. Add the target again")
+		return "", failure("signing secret is corrupt. Add the notification target again")
 	}
 	mac := hmac.New(sha256.New, key)
 	mac.Write([]byte(id + "." + timestamp + "."))

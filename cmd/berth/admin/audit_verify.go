@@ -43,7 +43,7 @@ func verifyAudit(ctx context.Context, a *cli.App, cl *client.Client, file string
 	count, latest := chain.Verified()
 	if latest > latestInCluster { // the cluster never deletes its latest record
 		return message.Errorf("%s ends at audit record %d, but the cluster's log ends at %d", file, latest, latestInCluster).
-			Advise("Either records were added to the file or they were removed from the cluster's log")
+			Advise("Records were either added to the file or removed from the cluster's log")
 	}
 	a.PrintLine("verified %s (through record %d)", words.Count(int64(count), "audit record"), latest)
 	return nil

@@ -65,7 +65,7 @@ another repair succeeds or you use --cancel.`,
 	}
 	c.Flags().BoolVar(&f.request.Reboot, "reboot", false, "drain and reboot the node if a reset doesn't help")
 	c.Flags().StringSliceVar(&f.request.StopServices, "stop", nil, "systemd `services` that can be stopped for the reset, or \"all\"")
-	c.Flags().DurationVar(&f.deadline, "deadline", 0, "stop runs that block the repair after this long (default: let them finish)")
+	c.Flags().DurationVar(&f.deadline, "deadline", 0, "how long to wait before stopping runs that block the repair (default: let them finish)")
 	c.Flags().BoolVar(&f.now, "now", false, "immediately stop runs that block the repair")
 	c.Flags().BoolVar(&f.detach, "detach", false, "start the repair and return without waiting")
 	c.Flags().BoolVar(&f.cancel, "cancel", false, "cancel the repair, or return the GPU to service after a failed one")

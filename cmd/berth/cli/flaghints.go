@@ -38,7 +38,7 @@ const (
 var credentialFlags = FlagHints{
 	{"token", "set BERTH_TOKEN or use berth login instead. " +
 		"Other users on this machine can see command lines, so rotate this key: berth key rotate ID"},
-	{"password", "enter the password at the prompt or pipe it to stdin. Other users on this machine can see command lines, so change this password"},
+	{"password", "enter the password at the prompt or pipe it to stdin. Change this password, since other users on this machine may have seen it on the command line"},
 }
 
 // RemovedFlags apply to the commands with --access.

@@ -10,7 +10,7 @@ import (
 // date are a whole day in the zone of now. With a time of day they are a minute or a second. An age such as "3h" is a moment.
 func ParsePeriod(text string, now time.Time) (first, last time.Time, err error) {
 	if strings.HasPrefix(text, "+") {
-		return first, last, fmt.Errorf("%q is in the future (for a time that long ago, omit the +)", text)
+		return first, last, fmt.Errorf("%q is in the future (omit the + for a time in the past)", text)
 	}
 	if age, err := ParseDuration(text); err == nil {
 		return now.Add(-age), now.Add(-age), nil

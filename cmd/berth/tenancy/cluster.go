@@ -67,7 +67,7 @@ const clusterSetHelp = `Change cluster settings. Limits apply to all workspaces 
 The --default-* flags apply only to new workspaces. Owners can't raise a default limit unless
 the matching --default-ceiling-* is higher. Cluster admins can always change it.
 
---auto-accept controls whether worker hardware needs berth admin node accept:
+--auto-accept controls whether worker hardware needs a cluster admin's approval:
   never    always review it (the default)
   joining  accept the hardware a worker has when it joins
   always   also accept later changes

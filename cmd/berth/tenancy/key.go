@@ -106,7 +106,7 @@ Revoking your own key also revokes the new one.`,
 	c.Flags().BoolVar(kinds[model.KeyMetrics], "metrics", false, "only allow reading /metrics")
 	c.Flags().BoolVar(kinds[model.KeyDrain], "drain", false, "only allow listing, draining and enabling GPUs (for monitoring tools)")
 	c.MarkFlagsMutuallyExclusive("admin", "all", "metrics", "drain")
-	c.Flags().StringVar(&key.User, "user", "", "user the key belongs to (default: you, or a new user with --drain)")
+	c.Flags().StringVar(&key.User, "user", "", "user the key belongs to (default: you; with --drain, a new user)")
 	c.Flags().Var(quantity.DurationFlag(&lasts), "ttl", "key lifetime, e.g. 8h or 30d (default: until revoked)")
 	c.Flags().BoolVar(&key.Service, "service", false, "create a service account in the workspace for this key")
 	c.Flags().BoolVar(&key.ReadOnly, "read-only", false, "only allow reading metadata: lists, status, costs and events")
@@ -181,7 +181,7 @@ func keyRevokeCommand(a *cli.App) *cobra.Command {
 		Aliases: []string{"rm", "delete"},
 		Short:   "Revoke API keys and everything issued with them",
 		Long: `Revoke API keys, along with any API keys, SSH keys and join tokens they created or rotated.
-If the key wasn't compromised, add --keep-issued to keep those.
+If a key wasn't compromised, add --keep-issued to keep the credentials it issued.
 
 The key you're logged in with stays valid unless you name it. In a terminal, you're asked to
 confirm before other users' keys are revoked.

@@ -35,7 +35,7 @@ A future user with the same name inherits nothing.`,
 		Example: `  berth admin user rm anna
   berth admin user rm olga --keep-issued`,
 		RunE: a.WithClient(func(c *cobra.Command, cl *client.Client, args []string) error {
-			question := "Remove %s, stop their runs and revoke keys they issued for others (use --keep-issued to keep those)?"
+			question := "Remove %s, stop their runs and revoke the keys they issued to others (use --keep-issued to keep the keys)?"
 			if keepIssued {
 				question = "Remove %s and stop their runs?"
 			}

@@ -52,7 +52,7 @@ a deleted gang, specify a rank, e.g. train-0.`,
 			return err
 		}),
 	}
-	c.Flags().StringVar(&run, "run", "", "download only from the volume used by this run ID (see berth get NAME -o wide)")
+	c.Flags().StringVar(&run, "run", "", "download results only from the volume used by the run with this ID (see berth get NAME -o wide)")
 	return c
 }
 

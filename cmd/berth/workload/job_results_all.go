@@ -20,7 +20,7 @@ import (
 func fetchResultsOfJobs(ctx context.Context, a *cli.App, cl *client.Client, array *model.Instance, to string) error {
 	if to == "-" {
 		return cli.Usagef("can't write the results of %s to stdout: each task or rank has its own archive", array.Name).
-			Advise("Specify a directory, or pick one from `berth ps -a --array %s`", array.Name)
+			Advise("Specify a directory, or pick a single task or rank from `berth ps -a --array %s`", array.Name)
 	}
 	jobs, err := cli.ListAll(ctx, cl.Instances, client.ListOptions{Array: array.ID})
 	if err != nil {

@@ -44,7 +44,7 @@ func actionFault(v values, index int) gpu.Fault {
 
 var (
 	adviceStartFabric = advice{"",
-		"Start it with systemctl enable --now nvidia-fabricmanager (on NVL72, on the switch trays). " +
+		"Start it with systemctl enable --now nvidia-fabricmanager (run this on the switch trays for NVL72). " +
 			"If that doesn't help, make sure it matches the driver version and check journalctl -u nvidia-fabricmanager"}
 	adviceCheckFabric = advice{gpu.RepairReset, "Check nvidia-smi -q -i INDEX and the Fabric Manager log. " + adviceResetOrReboot.text}
 	adviceReturnCard  = advice{"", "Run nvidia-bug-report.sh and ask your vendor to replace the GPU"}
@@ -98,7 +98,7 @@ func eccModeFault(v values, index int) gpu.Fault {
 		return gpu.Fault{}
 	}
 	return newFault(gpu.ReasonECCModePending, gpu.Worn, index, "ECC mode change on GPU INDEX requires a reboot",
-		advice{gpu.RepairReboot, fmt.Sprintf("Undo it (nvidia-smi -e %.0f -i INDEX) or reboot the node: %s", current, rebootCommand)})
+		advice{gpu.RepairReboot, fmt.Sprintf("Undo the change (nvidia-smi -e %.0f -i INDEX) or reboot the node: %s", current, rebootCommand)})
 }
 
 // fabricProblems has the fields of gpu.FabricHealth (NVML_GPU_FABRIC_HEALTH_MASK_…) by their first bit. A field has two

@@ -39,7 +39,7 @@ var xidFaults = map[uint64]xidFault{
 	143: {gpu.Broken, "GPU INDEX failed to initialize", adviceReset},
 	151: {gpu.HostDown, "encryption key rotation failed", adviceRebootHost},
 	155: {gpu.Broken, "software-defined NVLink error", adviceCheckLinks},
-	156: {gpu.Broken, "faulty hardware unit retired on GPU INDEX", adviceReset},
+	156: {gpu.Broken, "faulty hardware unit was disabled on GPU INDEX", adviceReset},
 	158: {gpu.Broken, "fatal GPU timeout", adviceReset},
 	159: {gpu.Broken, "CPU interconnect (CHI) error on GPU INDEX", adviceReset},
 	167: {gpu.Broken, "fatal PCIe timeout on GPU INDEX", adviceReset},
