@@ -82,7 +82,7 @@ func (c *EndStep) apply(t *entryTx) error {
 	}
 	s := billing.Meters.Get(t, run.ID).FindStep(c.ID)
 	if s == nil {
-		return model.Errorf(model.CodeNotFound, "open step %.40q not found in external run %s", c.ID, run.ID).
+		return model.Errorf(model.CodeNotFound, "step %.40q not found in external run %s, or already reported", c.ID, run.ID).
 			Advise("A step's cost can only be reported once")
 	}
 	used := model.StepUsage{PromptTokens: c.PromptTokens, CompletionTokens: c.CompletionTokens}

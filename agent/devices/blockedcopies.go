@@ -156,7 +156,7 @@ func (m *Manager) setBlockedNotice(device string) {
 		if uuid == device {
 			notices = append(notices, gpu.Notice{Reason: gpu.ReasonDirectCopiesBlocked,
 				Text: message.New("GPU peer-to-peer copies fail on this node").
-					Advise("Runs default to %s=1, but code that doesn't use NCCL may hang or corrupt data", gpu.NoDirectCopiesVariable).
+					Advise("As a workaround, runs get %s=1 by default, but code that doesn't use NCCL may still hang or corrupt data", gpu.NoDirectCopiesVariable).
 					Advise("Disable PCIe ACS or the IOMMU in the BIOS. To dismiss this permanently: `berth admin device clear %s`", uuid)})
 		}
 		m.updateHealth(uuid, func(h *checkpoint.DeviceHealth) { h.SetNotices(checkpoint.PeerNotices, notices...) })

@@ -56,7 +56,8 @@ func EventsCommand(a *cli.App) *cobra.Command {
 		Short:   "Show recent events",
 		Long: `Show recent cluster events, oldest first. Add --follow to stream new ones.
 
-The stream resumes where it left off after a lost connection, or from the ID in --after.
+If the connection drops, the stream resumes where it left off. To start after a specific
+event, pass its ID to --after.
 If events were deleted in the meantime, you get a stream.gap event. With -o json, --follow
 prints one event per line.`,
 		Example: `  berth events -f

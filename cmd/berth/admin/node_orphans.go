@@ -93,7 +93,7 @@ func nodeAdoptCommand(a *cli.App) *cobra.Command {
 	return orphanActionCommand(a, cobra.Command{
 		Use:   "adopt NODE CONTAINER...",
 		Short: "Reattach quarantined containers to their instances",
-		Long: `Make a quarantined container its instance's current run. Use this after a snapshot restore,
+		Long: `Reattach a quarantined container to its instance. Use this after a snapshot restore,
 for containers that started after the snapshot was taken. The instance must be in the snapshot.
 
 The container keeps its processes, GPUs and data, and starts counting toward limits and

@@ -78,7 +78,7 @@ func (s *Store) removeImageName(ctx context.Context, reference string) error {
 		return s.client.WrapError(err, "list containers using image %s", reference)
 	}
 	if len(users) > 0 {
-		return message.Errorf("can't remove image %s: %w by %s, including %s",
+		return message.Errorf("can't remove image %s: %w by %s (e.g. %s)",
 			reference, runtime.ErrInUse, words.Count(len(users), "container"), users[0].ID).Advise("Delete the containers first")
 	}
 	return s.client.WrapError(s.client.ImageService().Delete(ctx, reference), "remove image %s", reference)
