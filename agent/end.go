@@ -63,7 +63,7 @@ func exitReport(in *input, exit runtime.Exit) *model.RunReport {
 	case a.Desired == model.RunDesiredStopped:
 		end = newEndReport(a, model.PhaseStopped, stopReason(a), cmp.Or(a.StopMessage, "stopped"))
 		if exit.Known {
-			end.Message += fmt.Sprintf(" (exit code %d)", exit.Code)
+			end.Message += fmt.Sprintf("; exit code %d", exit.Code)
 		}
 	case in.wasEndedByGuard():
 		end = in.expiryReport()

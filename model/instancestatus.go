@@ -60,7 +60,7 @@ func (i *Instance) DescribeStatus(run *RunSummary) string {
 	if i.Message == "" || i.Message == MessageRunning || i.Message == MessageReady {
 		return text
 	}
-	if i.Reason == ReasonStopRequested && i.JobArray == nil {
+	if (i.Reason == ReasonStopRequested || text == "is stopping") && i.JobArray == nil {
 		return text + " (" + i.Message + ")"
 	}
 	return text + ": " + i.Message

@@ -221,7 +221,7 @@ func TestSaveLimits(t *testing.T) {
 		script, text string
 		class        error
 	}{
-		{"truncate -s 1000G sparse", "at /x/sparse", runtime.ErrNoSpace},
+		{"truncate -s 1000G sparse", "while adding /x/sparse", runtime.ErrNoSpace},
 		{"head -c 4000000 /dev/urandom >random", "member_gib", runtime.ErrNoSpace}, // fits, but not stored and unpacked
 		{"n=$(printf %0200d 0); for i in $(seq 30); do mkdir -p a/$n t; mv t/* a/$n 2>/dev/null || true; rmdir t; mv a t; done", "too deeply", runtime.ErrInvalid},
 	} {

@@ -19,7 +19,7 @@ lab=$!
 trap 'kill $lab 2>/dev/null || true' EXIT
 said=""
 while read -r -u $output line && [[ $line != "export BERTH_ADDR="* ]]; do said+=$line$'\n'; done
-[[ -n $line ]] || { printf '%sdemo: FAILED: the demo lab didn't start\n' "$said" >&2; exit 1; }
+[[ -n $line ]] || { printf '%sdemo: FAILED: the demo lab failed to start\n' "$said" >&2; exit 1; }
 eval "$line"
 printf '\n== a demo lab with three simulated nodes\n   $ berth admin node ls; berth queue\n'
 { bin/berth admin node ls && bin/berth queue; } | sed 's/^/   /'

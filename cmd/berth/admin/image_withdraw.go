@@ -28,7 +28,7 @@ Affected users are notified and keep their files. To resume, they run: berth sta
 			if request.Message == "" {
 				return cli.Usagef("--reason is required")
 			}
-			if err := a.ConfirmOnTerminal("Withdraw %s? Saved and imported images are permanently deleted.", shortDigest(args[0])); err != nil {
+			if err := a.ConfirmOnTerminal("Withdraw %s? If this image was saved or imported, it will be permanently deleted.", shortDigest(args[0])); err != nil {
 				return err
 			}
 			w, err := cl.WithdrawnImages.Put(c.Context(), args[0], request)
