@@ -23,7 +23,7 @@ import (
 // The network namespace of a rank has these interfaces:
 //   - eth0 has the address in the gang. It reaches the ranks on other hosts through VXLAN. Each rank has its own VXLAN
 //     network identifier (VNI).
-//   - memberN is a veth pair to the rank with rank N, if that rank is on the same host (gang_samehost.go).
+//   - rankN is a veth pair to rank N, if that rank is on the same host (gang_samehost.go).
 //   - wan leads to the host's bridge, for all other traffic.
 
 const (

@@ -87,7 +87,7 @@ func attachRank(t *testing.T, n *Networks, spec runtime.NetworkSpec) runtime.Att
 // addRemoteRank creates a rank on the second host, with a server as attachRank has, and returns its namespace.
 func addRemoteRank(t *testing.T, host string, ranks []runtime.GangRank, rank int) string {
 	t.Helper()
-	ns, address := addNamespace(t, "member"), runtime.RankAddress(rank)
+	ns, address := addNamespace(t, "rank"), runtime.RankAddress(rank)
 	shell(t, host, fmt.Sprintf("ip link add gang address %s mtu 8950 netns %s type vxlan id %d dstport %d local %s nolearning",
 		macOf(address), ns, ranks[rank].VNI, DefaultGangPort, ranks[rank].Host))
 	commands := fmt.Sprintf("ip addr add %s/25 dev gang; ip link set gang up", address)
@@ -169,7 +169,7 @@ func wantOneAddress(t *testing.T, a runtime.Attachment) {
 	got := shell(t, a.NetNS,
 		`ip -o addr | awk '{print $2, $4}'; ip route get 8.8.8.8 | grep -o 'src [^ ]*'; ip -o link show up | awk -F '[ @:]+' '{print $2}'; cat `+
 			a.SysFS+"/class/net/eth0/mtu "+a.Hosts)
-	want := "lo 127.0.0.1/8\neth0 198.18.0.1/25\nsrc 198.18.0.1\nlo\neth0\nmember2\nwan\n8950\n" +
+	want := "lo 127.0.0.1/8\neth0 198.18.0.1/25\nsrc 198.18.0.1\nlo\neth0\nrank2\nwan\n8950\n" +
 		"127.0.0.1\tlocalhost\n198.18.0.1\ttrain-0\n198.18.0.2\ttrain-1\n198.18.0.3\ttrain-2\n"
 	if diff := cmp.Diff(want, got); diff != "" {
 		t.Errorf("(-want +got):\n%s", diff)
@@ -182,7 +182,7 @@ func TestGangOnOneHost(t *testing.T) {
 	old, ranks := newGang("train", 1, "127.0.0.1", "127.0.0.1"), newGang("train", 3, "127.0.0.1", "127.0.0.1")
 	stopping := attachRank(t, n, rankSpec(old, 1))
 	first := attachRank(t, n, rankSpec(ranks, 0))
-	if silent, err := n.PingGang(t.Context(), "vni3", 0); !slices.Equal(silent, []int{1}) || err != nil || hasLinks(stopping.NetNS, "member0") {
+	if silent, err := n.PingGang(t.Context(), "vni3", 0); !slices.Equal(silent, []int{1}) || err != nil || hasLinks(stopping.NetNS, "rank0") {
 		t.Errorf("a member of the earlier attempt is connected: PingGang: %v, %v", silent, err)
 	}
 	second := attachRank(t, n, rankSpec(ranks, 1))
@@ -222,7 +222,7 @@ func TestGangsOfTwoDaemons(t *testing.T) {
 			t.Fatal(err)
 		}
 		wantConnected(t, ranks, first.NetNS, second.NetNS)
-		if got := shell(t, first.NetNS, "ip -o link show up | awk -F '[ @:]+' '/LOWER_UP/ {printf \"%s \", $2}'"); got != "lo eth0 idle member1 wan " {
+		if got := shell(t, first.NetNS, "ip -o link show up | awk -F '[ @:]+' '/LOWER_UP/ {printf \"%s \", $2}'"); got != "lo eth0 idle rank1 wan " {
 			t.Errorf("the interfaces with a carrier are %q", got)
 		}
 	}
@@ -252,11 +252,11 @@ func TestGangCrashes(t *testing.T) {
 	other, spec := attachRank(t, n, rankSpec(ranks, 1)), rankSpec(ranks, 0)
 	temporary := "gang" + strings.TrimPrefix(n.linkName(spec.ID), "berth")
 	for name, undo := range map[string]string{
-		"no interface":   "ip link del eth0; ip link del member1; nft flush ruleset",
-		"not renamed":    "ip link del member1; ip link set eth0 down; ip addr flush eth0; ip link set eth0 name " + temporary,
-		"no address":     "ip link del member1; ip addr flush eth0",
-		"no pair":        "ip link del member1",
-		"no route":       "ip route flush dev member1; nsenter --net=" + other.NetNS + " ip route flush dev member0",
+		"no interface":   "ip link del eth0; ip link del rank1; nft flush ruleset",
+		"not renamed":    "ip link del rank1; ip link set eth0 down; ip addr flush eth0; ip link set eth0 name " + temporary,
+		"no address":     "ip link del rank1; ip addr flush eth0",
+		"no pair":        "ip link del rank1",
+		"no route":       "ip route flush dev rank1; nsenter --net=" + other.NetNS + " ip route flush dev rank0",
 		"only no bridge": "true",
 	} {
 		for _, then := range []string{"attach", "repair"} {
@@ -295,7 +295,7 @@ func TestGangRepair(t *testing.T) {
 		{"", "ip link del btest0", "interface for vni1"},
 		{first.NetNS, "ip link del eth0", "interface for vni1"},
 		{first.NetNS, "ip link set eth0 down", "interface for vni1"},
-		{first.NetNS, "ip link del member2", "interface for vni"},
+		{first.NetNS, "ip link del rank2", "interface for vni"},
 	} {
 		shell(t, test.ns, test.harm)
 		if missing, err := n.Repair(t.Context()); err != nil || !strings.Contains(strings.Join(missing, "\n"), test.want) {

@@ -117,9 +117,9 @@ func TestOverlapAppearsLater(t *testing.T) {
 
 func TestSubnetOfOperatorStays(t *testing.T) {
 	for route, want := range map[string]string{
-		"10.89.0.0/24":        "overlaps 10.89.0.0/24 (reached via vpn0). Set network.subnet",
-		"10.0.0.0/8 table 52": "overlaps 10.0.0.0/8 (reached via vpn0, routing table 52). Set network.subnet",
-		"default table 52":    "vpn0, routing table 52: runtime unavailable. Exclude 10.89.0.0/24 from the VPN",
+		"10.89.0.0/24":        "overlaps 10.89.0.0/24 (reached via vpn0): runtime unavailable. Set network.subnet",
+		"10.0.0.0/8 table 52": "overlaps 10.0.0.0/8 (reached via vpn0, routing table 52): runtime unavailable. Set network.subnet",
+		"default table 52":    "vpn0, routing table 52): runtime unavailable. Exclude 10.89.0.0/24 from the VPN",
 		"10.0.0.0/8 table 53": "", // no rule leads to this table
 	} {
 		t.Run(route, func(t *testing.T) {

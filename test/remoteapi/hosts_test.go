@@ -65,7 +65,7 @@ func TestAccessFromOtherHosts(t *testing.T) {
 		}
 		return out
 	}
-	says(worker, "a worker", "status")
+	says(worker, " worker (berthd", "status")
 	if out, err := worker.Berth(ctx, "admin", "node", "ls"); err == nil || !strings.Contains(err.Error(), "BERTH_TOKEN") {
 		t.Errorf("a worker without a key says %s, %v", out, err)
 	}

@@ -236,7 +236,7 @@ func TestJobsAfterRecovery(t *testing.T) {
 				t.Errorf("%s: %+v, %v; want run %d", name, run, err, want)
 			}
 		}
-		root.Await("is lost", "get", "once_0")
+		root.Await("was lost", "get", "once_0")
 		root.Berth("start", "once")
 		root.AwaitRunning("once_0", 2)
 	})

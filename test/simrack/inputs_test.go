@@ -147,7 +147,7 @@ func TestAColleagueReadsASweep(t *testing.T) {
 		}
 		anna.Berth("set", "pair", "--access", "results=members")
 		bob.Await("loss 0.7", "logs", "anna/pair-1")
-		bob.Await("2 of 2 jobs", "job", "results", "anna/pair", t.TempDir())
+		bob.Await("2 of 2 ranks", "job", "results", "anna/pair", t.TempDir())
 		time.Sleep(30 * time.Second)
 		want := readSweep(anna)
 		wantSweep(bob, "from the nodes", want)

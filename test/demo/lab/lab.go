@@ -92,7 +92,8 @@ func (l *Lab) Screens(ctx context.Context) (screens []Screen, err error) {
 			}
 			s.path += inst.ID
 		}
-		address := &url.URL{Scheme: l.SignIn.Scheme, Host: l.SignIn.Host, Path: "/ui/" + s.path}
+		path, query, _ := strings.Cut(s.path, "?")
+		address := &url.URL{Scheme: l.SignIn.Scheme, Host: l.SignIn.Host, Path: "/ui/" + path, RawQuery: query}
 		screens = append(screens, Screen{s.name, chromedp.Steps(browser.Open(address), browser.SeeText(s.text), browser.WaitFor(`!document.querySelector('.bone')`))})
 	}
 	return screens, nil
