@@ -7,7 +7,7 @@ import (
 )
 
 var hostWarning = gauge("node_warning",
-	"1 for each problem this node has detected, such as a failed 'berth admin doctor' check. Run 'berth status' for details.",
+	"1 for each problem this node has detected, such as a failed doctor check. Run 'berth status' for details.",
 	"code", "reason", "severity")
 
 func (m *Metrics) collectWarnings(ch chan<- prometheus.Metric) {

@@ -139,7 +139,7 @@ func TestStoryOfARun(t *testing.T) {
 		t.Errorf("the export quotes the failure of a run:\n%s", text)
 	}
 	for kind, want := range map[string]string{
-		"run.failed":       `"reason":"exited","message":"","workspace_name":"default","instance_name":"train","node_name":"host-n1","user":"anna","exit_code":3}`,
+		"run.failed":       `"reason":"exited","message":"","owner":"anna","workspace_name":"default","instance_name":"train","node_name":"host-n1","user":"anna","exit_code":3}`,
 		"instance.deleted": `"instance_name":"train","user":"anna"}`,
 	} {
 		_, line, _ := strings.Cut(text, `"type":"`+kind+`"`)
