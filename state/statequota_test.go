@@ -9,6 +9,7 @@ import (
 
 	"berth/model"
 	"berth/model/process"
+	"berth/test/tier"
 )
 
 // tableBounds says for each table why users can't make it grow without a limit. A new table needs
@@ -143,6 +144,7 @@ func TestObjectsOfAWorkspaceAreLimited(t *testing.T) {
 
 // Where everybody may create workspaces, all of them together have the space of one.
 func TestWorkspacesOfAUserAreLimited(t *testing.T) {
+	tier.Gate(t)
 	w, fill := newCrowdedWorld(t)
 	anyone := model.CreationByAnyone
 	if res := w.apply(&UpdateCluster{Creation: &anyone}, rootCaller); res.Err != nil {
@@ -173,6 +175,7 @@ func TestWorkspacesOfAUserAreLimited(t *testing.T) {
 
 // A user who deletes workspaces can create others, as often as needed.
 func TestDeletedWorkspacesLeaveSpace(t *testing.T) {
+	tier.Gate(t)
 	w, fill := newCrowdedWorld(t)
 	anyone := model.CreationByAnyone
 	w.apply(&UpdateCluster{Creation: &anyone}, rootCaller)

@@ -20,6 +20,7 @@ import (
 	"berth/model"
 	runprocess "berth/model/process"
 	"berth/state"
+	"berth/test/tier"
 )
 
 // testHistory is a history with a retention of two days. The test moves the clock, which
@@ -276,6 +277,7 @@ func TestHistoryOfTheAudit(t *testing.T) {
 // Runs that use too much of the state are deleted before the retention is over, though not on their
 // first day.
 func TestExcessRuns(t *testing.T) {
+	tier.Gate(t)
 	p := newTestHistory(t, "")
 	env := []runprocess.EnvVar{}
 	for i := range 8 {
@@ -360,6 +362,7 @@ func (c clockedState) Now() time.Time { return c.now }
 
 // Audit records older than a time are deleted, except the latest record.
 func TestExpiredAudits(t *testing.T) {
+	tier.Gate(t)
 	p := newTestHistory(t, "")
 	for len(auditTimes(p)) < maxAuditsPerEntry+2 {
 		p.apply(model.RoleClusterAdmin, "alice", &state.UpdateWorkspace{ID: "ws"})

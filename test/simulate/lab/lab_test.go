@@ -18,6 +18,7 @@ func simulate(t *testing.T, days int) *Result {
 }
 
 func TestWeek(t *testing.T) {
+	tier.Gate(t)
 	r := simulate(t, 7)
 	for _, feature := range []string{"moved disks", "failed attempts", "reservations"} {
 		if r.Seen[feature] == 0 {
