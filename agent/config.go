@@ -10,8 +10,8 @@ import (
 	"berth/agent/guard"
 	"berth/agent/hostcheck"
 	"berth/agent/pathprobe"
+	"berth/internal/message"
 	"berth/model"
-	"berth/model/message"
 	"berth/runtime"
 )
 

@@ -8,9 +8,9 @@ import (
 
 	"berth/agent/devices"
 	"berth/gpu"
+	"berth/internal/message"
 	"berth/internal/retry"
 	"berth/model"
-	"berth/model/message"
 )
 
 // memoryOf returns the sample of a GPU with so many MiB in use.

@@ -6,9 +6,9 @@ import (
 	"fmt"
 
 	"berth/agent/hostcheck"
+	"berth/internal/message"
 	"berth/internal/words"
 	"berth/model"
-	"berth/model/message"
 	"berth/model/redact"
 	"berth/runtime"
 )

@@ -8,8 +8,8 @@ import (
 	"time"
 
 	"berth/gpu"
+	"berth/internal/message"
 	"berth/model"
-	"berth/model/message"
 )
 
 // asRank makes a run rank 0 of a gang whose containers aren't all created yet. Rank 1 is on another node.

@@ -19,8 +19,8 @@ import (
 	"berth/agent/containerspec"
 	"berth/gpu"
 	"berth/gpu/gputest"
+	"berth/internal/message"
 	"berth/model"
-	"berth/model/message"
 	"berth/runtime"
 )
 

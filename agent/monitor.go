@@ -6,9 +6,9 @@ import (
 	"time"
 
 	"berth/gpu"
+	"berth/internal/message"
 	"berth/internal/retry"
 	"berth/model"
-	"berth/model/message"
 	"berth/runtime"
 )
 

@@ -15,8 +15,8 @@ import (
 	"berth/agent/containerspec"
 	"berth/agent/gc"
 	"berth/agent/guard"
+	"berth/internal/message"
 	"berth/model"
-	"berth/model/message"
 )
 
 // notice reads the notice of a run's container.

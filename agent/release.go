@@ -10,8 +10,8 @@ import (
 	"berth/agent/devices"
 	"berth/agent/locks"
 	"berth/gpu"
+	"berth/internal/message"
 	"berth/model"
-	"berth/model/message"
 )
 
 // After its container is gone, a run releases its network, its disk, and last its GPUs. Each action is repeated until it

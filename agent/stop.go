@@ -9,9 +9,9 @@ import (
 
 	"berth/agent/containerspec"
 	"berth/agent/images"
+	"berth/internal/message"
 	"berth/internal/words"
 	"berth/model"
-	"berth/model/message"
 	"berth/runtime"
 )
 

@@ -8,8 +8,8 @@ import (
 	"github.com/danielgtaylor/huma/v2"
 
 	"berth/api/access"
-	"berth/internal/stream"
 	"berth/model"
+	"berth/model/stream"
 	"berth/state"
 )
 

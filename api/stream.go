@@ -11,8 +11,8 @@ import (
 	"github.com/danielgtaylor/huma/v2/adapters/humago"
 
 	"berth/api/access"
-	"berth/internal/stream"
 	"berth/model"
+	"berth/model/stream"
 	"berth/state"
 )
 

@@ -13,7 +13,7 @@ import (
 	"berth/cluster/raftstore"
 	"berth/cluster/trust"
 	"berth/internal/durablefile"
-	"berth/model/message"
+	"berth/internal/message"
 	"berth/state"
 )
 

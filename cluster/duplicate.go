@@ -8,7 +8,7 @@ import (
 	"berth/cluster/link"
 	"berth/cluster/nodeapi"
 	"berth/cluster/trust"
-	"berth/model/message"
+	"berth/internal/message"
 )
 
 // A host that boots from a copy of another host's disk has the same node id and key. To detect such a duplicate, each

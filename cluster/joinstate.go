@@ -16,8 +16,8 @@ import (
 	"berth/cluster/raftstore"
 	"berth/cluster/trust"
 	"berth/internal/durablefile"
+	"berth/internal/message"
 	"berth/model"
-	"berth/model/message"
 )
 
 // JoinState is the content of cluster.json: what a host knows of its cluster before it has a connection. A host

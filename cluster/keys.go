@@ -8,7 +8,7 @@ import (
 	"path/filepath"
 
 	"berth/cluster/keyring"
-	"berth/model/message"
+	"berth/internal/message"
 )
 
 // openKeys reads secret.key. Only a server without other servers creates the file.

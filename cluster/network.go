@@ -11,8 +11,8 @@ import (
 
 	"berth/cluster/link"
 	"berth/cluster/trust"
+	"berth/internal/message"
 	"berth/internal/retry"
-	"berth/model/message"
 )
 
 // network connects a server with all nodes. It holds the server's certificate, the port, the

@@ -15,7 +15,7 @@ import (
 
 	"berth/cluster/raftstore"
 	"berth/internal/durablefile"
-	"berth/model/message"
+	"berth/internal/message"
 )
 
 // LoadNodeID returns the id of this host from the file node-id in the data directory. The

@@ -20,8 +20,8 @@ import (
 	"berth/cluster/link"
 	"berth/cluster/raftstore"
 	"berth/cluster/trust"
+	"berth/internal/message"
 	"berth/model"
-	"berth/model/message"
 	"berth/state"
 )
 

@@ -15,7 +15,7 @@ import (
 	"berth/cluster/link"
 	"berth/cluster/raftstore"
 	"berth/cluster/trust"
-	"berth/model/message"
+	"berth/internal/message"
 	"berth/state"
 )
 

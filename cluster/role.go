@@ -8,9 +8,9 @@ import (
 
 	"berth/cluster/link"
 	"berth/cluster/trust"
+	"berth/internal/message"
 	"berth/internal/retry"
 	"berth/model"
-	"berth/model/message"
 	"berth/state"
 )
 

@@ -14,9 +14,9 @@ import (
 	"berth/cluster/link"
 	"berth/cluster/trust"
 	"berth/internal/durablefile"
+	"berth/internal/message"
 	"berth/internal/retry"
 	"berth/model"
-	"berth/model/message"
 )
 
 // pathAddresses is the request for the addresses at which a server knows servers, itself included.

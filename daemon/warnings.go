@@ -5,9 +5,9 @@ import (
 	"slices"
 	"time"
 
+	"berth/internal/message"
 	"berth/internal/words"
 	"berth/model"
-	"berth/model/message"
 	"berth/state/snapshots"
 )
 

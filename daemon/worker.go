@@ -6,8 +6,8 @@ import (
 	"berth/api/health"
 	"berth/cluster"
 	"berth/cluster/trust"
+	"berth/internal/message"
 	"berth/model"
-	"berth/model/message"
 	"berth/state"
 	"berth/state/snapshots"
 )

@@ -6,7 +6,7 @@ import (
 	"slices"
 	"time"
 
-	"berth/model/message"
+	"berth/internal/message"
 )
 
 // Card is the history of one physical GPU in all hosts. Faults of its MIG devices count as faults of the GPU.

@@ -6,7 +6,7 @@ import (
 	"strings"
 	"time"
 
-	"berth/model/message"
+	"berth/internal/message"
 )
 
 // CardRecord is the part of the history of a card (a physical GPU) that one node has reported. A node changes only its

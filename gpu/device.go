@@ -4,7 +4,7 @@ import (
 	"slices"
 	"time"
 
-	"berth/model/message"
+	"berth/internal/message"
 )
 
 // Device is a device in the state of the cluster.

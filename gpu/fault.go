@@ -3,7 +3,7 @@ package gpu
 import (
 	"slices"
 
-	"berth/model/message"
+	"berth/internal/message"
 )
 
 // Fault is the reason why a device doesn't work, and what to do. The zero value is no

@@ -3,7 +3,7 @@ package gpu
 import (
 	"slices"
 
-	"berth/model/message"
+	"berth/internal/message"
 )
 
 // Notice is a finding about a device that doesn't prevent runs there, such as a PCIe link with too few lanes.

@@ -3,7 +3,7 @@ package gpu
 import (
 	"cmp"
 
-	"berth/model/message"
+	"berth/internal/message"
 )
 
 // Problem returns why no run can start on a device. The zero value means that runs can start.

@@ -5,7 +5,7 @@ import (
 	"strconv"
 	"strings"
 
-	"berth/model/message"
+	"berth/internal/message"
 )
 
 // Ref returns how commands name a device: NODE/INDEX, or the UUID if the index could mean another device. all has the

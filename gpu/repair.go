@@ -8,7 +8,7 @@ import (
 	"strings"
 	"time"
 
-	"berth/model/message"
+	"berth/internal/message"
 )
 
 // ReasonRepairFailed is the reason why no run starts on a GPU whose repair has failed.

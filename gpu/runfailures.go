@@ -3,7 +3,7 @@ package gpu
 import (
 	"time"
 
-	"berth/model/message"
+	"berth/internal/message"
 )
 
 // QuickFailureTime is how long a run must live to count as working. A program that can't use its GPU fails earlier, even

@@ -17,7 +17,7 @@ import (
 	"time"
 
 	"berth/internal/connlimit"
-	"berth/model/message"
+	"berth/internal/message"
 )
 
 // Server serves GET /metrics, and nothing else, to other hosts.

@@ -7,9 +7,9 @@ import (
 	"time"
 
 	"berth/gpu"
+	"berth/internal/message"
 	"berth/internal/words"
 	"berth/model"
-	"berth/model/message"
 )
 
 // Trends returns the problems that show only in the growth of this host's counters. So `berth status` shows the same

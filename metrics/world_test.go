@@ -13,9 +13,9 @@ import (
 
 	"berth/gpu"
 	"berth/gpu/gputest"
+	"berth/internal/message"
 	"berth/metrics"
 	"berth/model"
-	"berth/model/message"
 	"berth/state"
 	"berth/state/statetest"
 )

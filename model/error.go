@@ -7,7 +7,7 @@ import (
 	"slices"
 	"strings"
 
-	"berth/model/message"
+	"berth/internal/message"
 )
 
 // Code identifies a class of errors. Each HTTP API translates codes to its own status numbers;

@@ -3,7 +3,7 @@ package model
 import (
 	"strings"
 
-	"berth/model/message"
+	"berth/internal/message"
 )
 
 // Status is the current state of an instance, derived from its desired state and its latest

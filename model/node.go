@@ -5,8 +5,8 @@ import (
 	"time"
 
 	"berth/gpu"
+	"berth/internal/message"
 	"berth/model/label"
-	"berth/model/message"
 )
 
 // Node is a host of the cluster.

@@ -3,8 +3,8 @@ package model
 import (
 	"fmt"
 
+	"berth/internal/message"
 	"berth/internal/words"
-	"berth/model/message"
 )
 
 // NodeFacts describe a host, as reported by its agent. CPU, memory and storage are the capacity for runs, without the

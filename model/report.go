@@ -2,7 +2,7 @@ package model
 
 import (
 	"berth/gpu"
-	"berth/model/message"
+	"berth/internal/message"
 )
 
 // Report is a batch of changes that an agent has observed since its last report. A nil field

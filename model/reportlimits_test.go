@@ -8,7 +8,7 @@ import (
 	"testing"
 
 	"berth/gpu"
-	"berth/model/message"
+	"berth/internal/message"
 )
 
 // fill sets all texts below v to the same text, all numbers to 1, and gives all lists the same

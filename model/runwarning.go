@@ -4,7 +4,7 @@ import (
 	"slices"
 	"time"
 
-	"berth/model/message"
+	"berth/internal/message"
 )
 
 // Warning announces that an instance or a run will end soon.

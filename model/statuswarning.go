@@ -1,6 +1,6 @@
 package model
 
-import "berth/model/message"
+import "berth/internal/message"
 
 // Severity says how urgent a StatusWarning is.
 type Severity string

@@ -3,7 +3,7 @@ package runtime
 import (
 	"context"
 
-	"berth/model/message"
+	"berth/internal/message"
 	"berth/model/oci"
 )
 

@@ -7,9 +7,9 @@ import (
 	"strings"
 	"time"
 
+	"berth/internal/message"
 	"berth/internal/words"
 	"berth/model"
-	"berth/model/message"
 	"berth/state/billing"
 )
 

@@ -11,8 +11,8 @@ import (
 	"pgregory.net/rapid"
 
 	"berth/gpu"
+	"berth/internal/message"
 	"berth/model"
-	"berth/model/message"
 )
 
 // showCards prints the history of a card, or a line for each card with a serial number; empty: for all cards.

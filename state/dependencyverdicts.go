@@ -5,9 +5,9 @@ import (
 	"fmt"
 	"strings"
 
+	"berth/internal/message"
 	"berth/internal/words"
 	"berth/model"
-	"berth/model/message"
 	"berth/state/memdb"
 )
 

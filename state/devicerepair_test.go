@@ -9,8 +9,8 @@ import (
 	"pgregory.net/rapid"
 
 	"berth/gpu"
+	"berth/internal/message"
 	"berth/model"
-	"berth/model/message"
 )
 
 // repairResults are the results of steps that transcripts and TestModel report.

@@ -4,8 +4,8 @@ import (
 	"fmt"
 	"time"
 
+	"berth/internal/message"
 	"berth/model"
-	"berth/model/message"
 	"berth/state/fit"
 )
 

@@ -4,8 +4,8 @@ import (
 	"slices"
 	"time"
 
+	"berth/internal/message"
 	"berth/model"
-	"berth/model/message"
 	"berth/state/fit"
 	"berth/state/memdb"
 )

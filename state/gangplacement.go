@@ -3,8 +3,8 @@ package state
 import (
 	"time"
 
+	"berth/internal/message"
 	"berth/model"
-	"berth/model/message"
 	"berth/state/billing"
 )
 

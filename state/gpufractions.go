@@ -7,9 +7,9 @@ import (
 	"time"
 
 	"berth/gpu"
+	"berth/internal/message"
 	"berth/internal/words"
 	"berth/model"
-	"berth/model/message"
 	"berth/state/memdb"
 )
 

@@ -5,8 +5,8 @@ import (
 	"strings"
 
 	"berth/gpu"
+	"berth/internal/message"
 	"berth/model"
-	"berth/model/message"
 )
 
 // healthOf returns the changes of health in the line of a report:

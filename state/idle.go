@@ -5,9 +5,9 @@ import (
 	"slices"
 	"time"
 
+	"berth/internal/message"
 	"berth/internal/words"
 	"berth/model"
-	"berth/model/message"
 )
 
 // applyIdle warns the owner of a run that has become idle, or removes the warning when the run is in use again. At the

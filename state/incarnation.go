@@ -4,8 +4,8 @@ import (
 	"errors"
 	"time"
 
+	"berth/internal/message"
 	"berth/model"
-	"berth/model/message"
 )
 
 // The incarnation of a cluster is a number that rises with each restore or recovery, so that nodes recognise older data.

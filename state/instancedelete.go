@@ -5,9 +5,9 @@ import (
 	"fmt"
 	"time"
 
+	"berth/internal/message"
 	"berth/internal/words"
 	"berth/model"
-	"berth/model/message"
 )
 
 // DeleteInstance deletes an instance. The row is deleted when the container is gone.

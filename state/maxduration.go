@@ -6,9 +6,9 @@ import (
 	"slices"
 	"time"
 
+	"berth/internal/message"
 	"berth/internal/words"
 	"berth/model"
-	"berth/model/message"
 	"berth/state/fit"
 	"berth/state/memdb"
 )

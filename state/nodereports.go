@@ -5,8 +5,8 @@ import (
 	"slices"
 	"time"
 
+	"berth/internal/message"
 	"berth/model"
-	"berth/model/message"
 )
 
 // Reports can arrive out of order. Report.Stamp orders them: the boot id of the host, and the time since this boot. A

@@ -1,8 +1,8 @@
 package state
 
 import (
+	"berth/internal/message"
 	"berth/model"
-	"berth/model/message"
 )
 
 // preempt stops the runs that the scheduler suggests to stop for a new run, if they are on the suggested node and the new

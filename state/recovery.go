@@ -3,8 +3,8 @@ package state
 import (
 	"strings"
 
+	"berth/internal/message"
 	"berth/model"
-	"berth/model/message"
 )
 
 // A recovery restores a snapshot on one node after all servers are lost (cluster/recovery). The other nodes get some time

@@ -6,8 +6,8 @@ import (
 	"strings"
 
 	"berth/gpu"
+	"berth/internal/message"
 	"berth/model"
-	"berth/model/message"
 	"berth/state/memdb"
 )
 

@@ -6,8 +6,8 @@ import (
 	"slices"
 	"time"
 
+	"berth/internal/message"
 	"berth/model"
-	"berth/model/message"
 	"berth/state/billing"
 	"berth/state/memdb"
 )

@@ -9,8 +9,8 @@ import (
 	"time"
 
 	"berth/gpu"
+	"berth/internal/message"
 	"berth/model"
-	"berth/model/message"
 	"berth/state/billing"
 	"berth/state/memdb"
 )

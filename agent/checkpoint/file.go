@@ -17,8 +17,8 @@ import (
 
 	"berth/gpu"
 	"berth/internal/durablefile"
+	"berth/internal/message"
 	"berth/model"
-	"berth/model/message"
 )
 
 // File is the checkpoint of one agent (agent.json). Every change is on disk before

@@ -9,9 +9,9 @@ import (
 
 	"berth/agent/checkpoint"
 	"berth/gpu"
+	"berth/internal/message"
 	"berth/internal/retry"
 	"berth/model"
-	"berth/model/message"
 )
 
 // A device is tested automatically before its next run: after a boot, a load of the driver, the end of a fault, a run

@@ -5,7 +5,7 @@ import (
 
 	"berth/agent/checkpoint"
 	"berth/gpu"
-	"berth/model/message"
+	"berth/internal/message"
 )
 
 // On many hosts with sound cards, PCIe ACS or an IOMMU breaks the direct copies between GPUs that the driver offers. Such

@@ -7,7 +7,7 @@ import (
 
 	"berth/agent/checkpoint"
 	"berth/gpu"
-	"berth/model/message"
+	"berth/internal/message"
 )
 
 // expectedState finds GPUs that have become worse than they were, for example by a lower power limit or fewer NVLinks.

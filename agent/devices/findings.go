@@ -8,8 +8,8 @@ import (
 
 	"berth/gpu"
 	"berth/gpu/flap"
+	"berth/internal/message"
 	"berth/internal/words"
-	"berth/model/message"
 )
 
 // findings turns the samples of one GPU into a steady fault and steady notices. The key is the reason. All times are

@@ -10,8 +10,8 @@ import (
 	"berth/agent/checkpoint"
 	"berth/gpu"
 	"berth/gpu/gputest"
+	"berth/internal/message"
 	"berth/model"
-	"berth/model/message"
 )
 
 // The findings of the tests, by a letter.

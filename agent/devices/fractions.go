@@ -7,8 +7,8 @@ import (
 
 	"berth/agent/samples"
 	"berth/gpu"
+	"berth/internal/message"
 	"berth/model"
-	"berth/model/message"
 )
 
 // The driver lets each process on a shared GPU take all its memory. This file measures the memory of the runs with a GPU

@@ -6,8 +6,8 @@ import (
 	"berth/agent/checkpoint"
 	"berth/agent/healthcheck"
 	"berth/gpu"
+	"berth/internal/message"
 	"berth/model"
-	"berth/model/message"
 )
 
 func TestDevicesThatAreNotTested(t *testing.T) {

@@ -5,7 +5,7 @@ import (
 
 	"berth/gpu"
 	"berth/gpu/flap"
-	"berth/model/message"
+	"berth/internal/message"
 )
 
 // linkErrorHold is how long the notice about errors on links stays after the last error.

@@ -7,7 +7,7 @@ import (
 
 	"berth/agent/checkpoint"
 	"berth/gpu"
-	"berth/model/message"
+	"berth/internal/message"
 )
 
 // linkStartTime is how long after a boot or a load of the driver all links of a host may be down, because a service

@@ -10,8 +10,8 @@ import (
 
 	"berth/agent/checkpoint"
 	"berth/gpu"
+	"berth/internal/message"
 	"berth/model"
-	"berth/model/message"
 )
 
 // useTimeout limits CheckUnused.

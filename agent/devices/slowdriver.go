@@ -6,7 +6,7 @@ import (
 
 	"berth/agent/checkpoint"
 	"berth/gpu"
-	"berth/model/message"
+	"berth/internal/message"
 )
 
 // noteSlowDriver gives all GPUs a notice (a message for operators that blocks no run) while the driver is slow.

@@ -9,7 +9,7 @@ import (
 
 	"berth/agent/checkpoint"
 	"berth/gpu"
-	"berth/model/message"
+	"berth/internal/message"
 )
 
 // slowRatio is the share of the expected speed below which a GPU is slow. Equal GPUs differ by about a tenth.

@@ -9,8 +9,8 @@ import (
 
 	"berth/agent/checkpoint"
 	"berth/gpu"
+	"berth/internal/message"
 	"berth/model"
-	"berth/model/message"
 )
 
 // berth's test checks each GPU alone, and then copies data between the GPUs. The other GPU of a copy is called the peer.

@@ -10,8 +10,8 @@ import (
 	"berth/agent/checkpoint"
 	"berth/agent/healthcheck"
 	"berth/gpu"
+	"berth/internal/message"
 	"berth/internal/words"
-	"berth/model/message"
 )
 
 // deviceUse is the use of a device by programs that belong to no run of this agent.

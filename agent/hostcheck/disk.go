@@ -8,10 +8,10 @@ import (
 	"sync"
 	"time"
 
+	"berth/internal/message"
 	"berth/internal/retry"
 	"berth/internal/words"
 	"berth/model"
-	"berth/model/message"
 )
 
 // DiskSpace is the space, in bytes, of the disk that stores the volumes.

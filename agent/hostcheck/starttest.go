@@ -10,8 +10,8 @@ import (
 	"time"
 
 	"berth/agent/containerspec"
+	"berth/internal/message"
 	"berth/model"
-	"berth/model/message"
 	"berth/runtime"
 )
 

@@ -4,8 +4,8 @@ import (
 	"errors"
 	"reflect"
 
+	"berth/internal/message"
 	"berth/model"
-	"berth/model/message"
 )
 
 // The cluster refuses a whole report if one part is invalid, and marks the node as not ready. The queue then sends the

@@ -9,8 +9,8 @@ import (
 	"testing/synctest"
 
 	"berth/gpu"
+	"berth/internal/message"
 	"berth/model"
-	"berth/model/message"
 )
 
 // pickyCluster refuses invalid reports as the cluster does, and is unavailable for each third report.

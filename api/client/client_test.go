@@ -22,8 +22,8 @@ import (
 	"github.com/google/go-cmp/cmp"
 	"go.uber.org/goleak"
 
+	"berth/internal/message"
 	"berth/model"
-	"berth/model/message"
 )
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }

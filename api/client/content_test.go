@@ -11,8 +11,8 @@ import (
 
 	"github.com/google/go-cmp/cmp"
 
+	"berth/internal/message"
 	"berth/model"
-	"berth/model/message"
 	"berth/model/oci"
 )
 

@@ -14,8 +14,8 @@ import (
 	"os/user"
 	"syscall"
 
+	"berth/internal/message"
 	"berth/model"
-	"berth/model/message"
 )
 
 // UnknownError is the answer of a daemon that doesn't know a part of a request, for example because the daemon is

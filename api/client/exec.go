@@ -6,9 +6,9 @@ import (
 
 	"github.com/coder/websocket"
 
-	"berth/internal/stream"
 	"berth/model"
 	"berth/model/process"
+	"berth/model/stream"
 )
 
 // Exec runs a process in a container and returns the exit code. The end of ctx ends the process.

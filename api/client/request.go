@@ -17,8 +17,8 @@ import (
 	"time"
 
 	"berth/internal/retry"
-	"berth/internal/stream"
 	"berth/model"
+	"berth/model/stream"
 )
 
 const (

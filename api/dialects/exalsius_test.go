@@ -15,8 +15,8 @@ import (
 	"berth/api/apitest"
 	"berth/api/dialects/exalsius"
 	"berth/gpu"
+	"berth/internal/message"
 	"berth/model"
-	"berth/model/message"
 	"berth/state"
 )
 

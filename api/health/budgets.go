@@ -6,9 +6,9 @@ import (
 	"time"
 
 	"berth/api"
+	"berth/internal/message"
 	"berth/internal/words"
 	"berth/model"
-	"berth/model/message"
 )
 
 // The limits are those of the alerts in packaging/prometheus/alerts.yml.

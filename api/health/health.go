@@ -8,9 +8,9 @@ import (
 	"time"
 
 	"berth/api"
+	"berth/internal/message"
 	"berth/internal/words"
 	"berth/model"
-	"berth/model/message"
 )
 
 // askTimeout limits the wait for the leader and for the nodes, which answer from their memory.

@@ -8,9 +8,9 @@ import (
 	"sync"
 
 	"berth/api"
+	"berth/internal/message"
 	"berth/internal/words"
 	"berth/model"
-	"berth/model/message"
 	"berth/state"
 )
 

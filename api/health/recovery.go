@@ -2,8 +2,8 @@ package health
 
 import (
 	"berth/api"
+	"berth/internal/message"
 	"berth/model"
-	"berth/model/message"
 )
 
 // checkRecovery finds what would prevent a recovery from the backups.

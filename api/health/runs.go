@@ -7,9 +7,9 @@ import (
 
 	"berth/api"
 	"berth/gpu"
+	"berth/internal/message"
 	"berth/internal/words"
 	"berth/model"
-	"berth/model/message"
 )
 
 // The limits are those of the alerts in packaging/prometheus/alerts.yml.

@@ -6,9 +6,9 @@ import (
 	"time"
 
 	"berth/api"
+	"berth/internal/message"
 	"berth/internal/words"
 	"berth/model"
-	"berth/model/message"
 )
 
 // Beyond these limits, a server is behind the leader, or has a wrong clock. The autopilot, which manages the Raft voters,

@@ -11,9 +11,9 @@ import (
 	"github.com/danielgtaylor/huma/v2"
 
 	"berth/api"
-	"berth/internal/stream"
 	"berth/model"
 	"berth/model/oci"
+	"berth/model/stream"
 )
 
 const (

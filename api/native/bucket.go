@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"berth/api"
-	"berth/internal/backupstore"
+	"berth/backupstore"
 	"berth/model"
 )
 

@@ -11,9 +11,9 @@ import (
 
 	"berth/api"
 	"berth/api/access"
-	"berth/internal/stream"
 	"berth/model"
 	"berth/model/process"
+	"berth/model/stream"
 	"berth/state"
 )
 

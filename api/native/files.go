@@ -12,9 +12,9 @@ import (
 	"github.com/danielgtaylor/huma/v2"
 
 	"berth/api"
-	"berth/internal/stream"
 	"berth/model"
 	"berth/model/listing"
+	"berth/model/stream"
 	"berth/runtime/archive"
 	"berth/state"
 )

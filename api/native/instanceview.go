@@ -6,8 +6,8 @@ import (
 	"slices"
 
 	"berth/api"
+	"berth/internal/message"
 	"berth/model"
-	"berth/model/message"
 	"berth/state"
 )
 

@@ -13,9 +13,9 @@ import (
 	"github.com/danielgtaylor/huma/v2"
 
 	"berth/api"
-	"berth/internal/stream"
 	"berth/model"
 	"berth/model/jobmetrics"
+	"berth/model/stream"
 	"berth/runtime/archive"
 	"berth/state"
 )

@@ -9,8 +9,8 @@ import (
 	"github.com/danielgtaylor/huma/v2"
 
 	"berth/api"
-	"berth/internal/stream"
 	"berth/model"
+	"berth/model/stream"
 )
 
 type ledgerInput struct {

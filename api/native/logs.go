@@ -9,10 +9,10 @@ import (
 	"github.com/danielgtaylor/huma/v2"
 
 	"berth/api"
-	"berth/internal/stream"
 	"berth/internal/words"
 	"berth/model"
 	"berth/model/redact"
+	"berth/model/stream"
 )
 
 type logsInput struct {

@@ -10,9 +10,9 @@ import (
 
 	"berth/api"
 	"berth/cluster/notify/send"
+	"berth/internal/message"
 	"berth/internal/words"
 	"berth/model"
-	"berth/model/message"
 	"berth/state"
 )
 

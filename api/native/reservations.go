@@ -6,9 +6,9 @@ import (
 	"slices"
 
 	"berth/api"
+	"berth/internal/message"
 	"berth/internal/words"
 	"berth/model"
-	"berth/model/message"
 	"berth/state"
 )
 

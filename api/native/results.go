@@ -10,9 +10,9 @@ import (
 	"github.com/danielgtaylor/huma/v2"
 
 	"berth/api"
-	"berth/internal/stream"
 	"berth/model"
 	"berth/model/redact"
+	"berth/model/stream"
 	"berth/state"
 )
 

@@ -4,9 +4,9 @@ import (
 	"context"
 
 	"berth/api"
+	"berth/internal/message"
 	"berth/internal/words"
 	"berth/model"
-	"berth/model/message"
 	"berth/state"
 )
 

@@ -14,7 +14,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"berth/api"
-	"berth/internal/backupstore"
+	"berth/backupstore"
 	"berth/internal/words"
 	"berth/model"
 	"berth/model/jobmetrics"

@@ -6,8 +6,8 @@ import (
 	"strings"
 
 	"berth/api"
+	"berth/internal/message"
 	"berth/model"
-	"berth/model/message"
 )
 
 type shareInput struct {

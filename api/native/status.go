@@ -10,9 +10,9 @@ import (
 	"berth/api"
 	"berth/api/health"
 	"berth/gpu"
+	"berth/internal/message"
 	"berth/internal/words"
 	"berth/model"
-	"berth/model/message"
 	"berth/state"
 )
 

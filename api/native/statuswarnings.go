@@ -5,9 +5,9 @@ import (
 	"time"
 
 	"berth/api"
+	"berth/internal/message"
 	"berth/internal/words"
 	"berth/model"
-	"berth/model/message"
 )
 
 // warn appends a copy of about, with a message, to the warnings of s.

@@ -18,9 +18,9 @@ import (
 
 	"berth/api"
 	"berth/api/access"
-	"berth/internal/stream"
 	"berth/model"
 	"berth/model/process"
+	"berth/model/stream"
 )
 
 // running creates an instance whose run is running.

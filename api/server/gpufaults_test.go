@@ -10,8 +10,8 @@ import (
 	"berth/api"
 	"berth/gpu"
 	"berth/gpu/gputest"
+	"berth/internal/message"
 	"berth/model"
-	"berth/model/message"
 	"berth/state"
 	"berth/state/statetest"
 )

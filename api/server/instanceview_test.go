@@ -5,8 +5,8 @@ import (
 	"testing"
 
 	"berth/api/access"
+	"berth/internal/message"
 	"berth/model"
-	"berth/model/message"
 	"berth/state"
 )
 

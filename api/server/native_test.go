@@ -10,8 +10,8 @@ import (
 
 	"berth/api"
 	"berth/api/apitest"
+	"berth/internal/message"
 	"berth/model"
-	"berth/model/message"
 	"berth/state"
 )
 

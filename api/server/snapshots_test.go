@@ -8,8 +8,8 @@ import (
 
 	"berth/api"
 	"berth/api/access"
-	"berth/internal/snapshotfile"
 	"berth/model"
+	"berth/model/snapshotfile"
 )
 
 // Only cluster admins can save and restore a snapshot.

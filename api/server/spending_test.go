@@ -9,8 +9,8 @@ import (
 	"berth/api"
 	"berth/api/access"
 	"berth/gpu"
+	"berth/internal/message"
 	"berth/model"
-	"berth/model/message"
 	"berth/state"
 )
 

@@ -13,8 +13,8 @@ import (
 	"berth/api"
 	"berth/api/access"
 	"berth/gpu"
+	"berth/internal/message"
 	"berth/model"
-	"berth/model/message"
 	"berth/state"
 	"berth/state/statetest"
 )

@@ -17,8 +17,8 @@ import (
 
 	"berth/cluster/trust"
 	"berth/internal/durablefile"
+	"berth/internal/message"
 	"berth/model"
-	"berth/model/message"
 )
 
 // Keyring holds the keys of a server. A Keyring is immutable.

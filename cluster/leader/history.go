@@ -16,8 +16,8 @@ import (
 	"time"
 
 	"berth/internal/durablefile"
+	"berth/internal/message"
 	"berth/model"
-	"berth/model/message"
 	"berth/state"
 )
 

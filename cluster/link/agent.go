@@ -11,11 +11,11 @@ import (
 
 	"berth/gpu"
 	"berth/internal/secretscan"
-	"berth/internal/stream"
 	"berth/model"
 	"berth/model/jobmetrics"
 	"berth/model/listing"
 	"berth/model/oci"
+	"berth/model/stream"
 )
 
 // Agent returns the agent of the node at the other end of a session. The node must answer with

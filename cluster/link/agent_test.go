@@ -18,11 +18,11 @@ import (
 	"github.com/google/go-cmp/cmp"
 
 	"berth/cluster/trust"
-	"berth/internal/stream"
 	"berth/model"
 	"berth/model/jobmetrics"
 	"berth/model/oci"
 	"berth/model/process"
+	"berth/model/stream"
 )
 
 // An agent behaves the same over a session and in the same process.

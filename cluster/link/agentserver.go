@@ -11,11 +11,11 @@ import (
 
 	"berth/gpu"
 	"berth/internal/secretscan"
-	"berth/internal/stream"
 	"berth/model"
 	"berth/model/jobmetrics"
 	"berth/model/listing"
 	"berth/model/oci"
+	"berth/model/stream"
 )
 
 // ServeAgent answers the requests of Agent on paths below /agent/. The caller must make sure

@@ -11,9 +11,9 @@ import (
 
 	"github.com/coder/websocket"
 
-	"berth/internal/stream"
 	"berth/model"
 	"berth/model/process"
+	"berth/model/stream"
 )
 
 // Processes and forwarded ports in a container on another node use a websocket to that node's agent. With Exec and

@@ -13,8 +13,8 @@ import (
 	"strconv"
 	"strings"
 
-	"berth/internal/stream"
 	"berth/model"
+	"berth/model/stream"
 )
 
 // The answer to pathListObjects has a line "NAME BYTES" for each object.

@@ -7,8 +7,8 @@ import (
 	"net/url"
 	"time"
 
-	"berth/internal/stream"
 	"berth/model"
+	"berth/model/stream"
 )
 
 // disks implements model.DiskService. Lists and streams aren't held in memory. The caller must limit their length,

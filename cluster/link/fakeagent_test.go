@@ -11,11 +11,11 @@ import (
 	"time"
 
 	"berth/gpu"
+	"berth/internal/message"
 	"berth/internal/secretscan"
 	"berth/model"
 	"berth/model/jobmetrics"
 	"berth/model/listing"
-	"berth/model/message"
 	"berth/model/oci"
 	"berth/model/process"
 	"berth/runtime/metricsfile"

@@ -17,7 +17,7 @@ import (
 
 	"berth/cluster/trust"
 	"berth/internal/connlimit"
-	"berth/model/message"
+	"berth/internal/message"
 )
 
 // A host that isn't a member yet can't open a session. It sends single HTTP requests with the ALPN protocol

@@ -13,8 +13,8 @@ import (
 	"go.uber.org/goleak"
 
 	"berth/cluster/trust"
+	"berth/internal/message"
 	"berth/model"
-	"berth/model/message"
 )
 
 func TestMain(m *testing.M) {

@@ -4,8 +4,8 @@ import (
 	"context"
 	"errors"
 
+	"berth/internal/message"
 	"berth/model"
-	"berth/model/message"
 	"berth/state"
 )
 

@@ -11,7 +11,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"berth/internal/durablefile"
-	"berth/model/message"
+	"berth/internal/message"
 )
 
 const (

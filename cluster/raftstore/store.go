@@ -18,7 +18,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"berth/internal/durablefile"
-	"berth/model/message"
+	"berth/internal/message"
 )
 
 const retainedSnapshots = 2

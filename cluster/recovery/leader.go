@@ -9,7 +9,7 @@ import (
 	"log/slog"
 	"time"
 
-	"berth/internal/backupstore"
+	"berth/backupstore"
 	"berth/internal/retry"
 	"berth/model"
 	"berth/state"

@@ -9,8 +9,8 @@ import (
 	"os"
 	"time"
 
+	"berth/backupstore"
 	"berth/cluster"
-	"berth/internal/backupstore"
 	"berth/model"
 	"berth/state"
 	"berth/state/snapshots"

@@ -8,9 +8,9 @@ import (
 	"slices"
 	"strings"
 
-	"berth/internal/backupstore"
+	"berth/backupstore"
+	"berth/internal/message"
 	"berth/model"
-	"berth/model/message"
 )
 
 // Source is a store of backups that is read without a cluster.

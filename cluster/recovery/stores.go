@@ -7,7 +7,7 @@ import (
 	"slices"
 	"time"
 
-	"berth/internal/backupstore"
+	"berth/backupstore"
 	"berth/model"
 	"berth/state"
 )

@@ -9,7 +9,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"berth/internal/backupstore"
+	"berth/backupstore"
 	"berth/internal/retry"
 	"berth/model"
 	"berth/state"

@@ -5,7 +5,7 @@ import (
 	"context"
 	"time"
 
-	"berth/internal/backupstore"
+	"berth/backupstore"
 	"berth/internal/retry"
 	"berth/model"
 	"berth/state"

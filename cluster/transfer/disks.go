@@ -5,7 +5,7 @@ import (
 	"errors"
 	"io"
 
-	"berth/internal/backupstore"
+	"berth/backupstore"
 	"berth/internal/chunks"
 	"berth/model"
 	"berth/state"

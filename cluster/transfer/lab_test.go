@@ -11,7 +11,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"berth/internal/backupstore"
+	"berth/backupstore"
 	"berth/internal/chunks"
 	"berth/model"
 	"berth/state"

@@ -9,7 +9,7 @@ import (
 
 	"github.com/opencontainers/go-digest"
 
-	"berth/internal/backupstore"
+	"berth/backupstore"
 	"berth/internal/retry"
 	"berth/model"
 	"berth/model/jobmetrics"

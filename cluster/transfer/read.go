@@ -5,7 +5,7 @@ import (
 	"slices"
 	"time"
 
-	"berth/internal/backupstore"
+	"berth/backupstore"
 	"berth/model"
 	"berth/model/oci"
 	"berth/state"

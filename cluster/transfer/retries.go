@@ -6,7 +6,7 @@ import (
 	"fmt"
 	"time"
 
-	"berth/internal/backupstore"
+	"berth/backupstore"
 	"berth/internal/chunks"
 	"berth/internal/retry"
 	"berth/internal/words"

@@ -4,7 +4,7 @@ import (
 	"context"
 	"io"
 
-	"berth/internal/backupstore"
+	"berth/backupstore"
 	"berth/model"
 	"berth/state"
 )

@@ -11,7 +11,7 @@ import (
 	"time"
 
 	"berth/internal/durablefile"
-	"berth/model/message"
+	"berth/internal/message"
 )
 
 // Identity is the private key of a node with its certificate. An Identity is immutable; a

@@ -9,8 +9,8 @@ import (
 	"regexp"
 	"time"
 
+	"berth/internal/message"
 	"berth/internal/words"
-	"berth/model/message"
 )
 
 // The roles of nodes.

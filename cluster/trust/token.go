@@ -8,7 +8,7 @@ import (
 	"regexp"
 	"strings"
 
-	"berth/model/message"
+	"berth/internal/message"
 )
 
 // Token is a join token. It also names the authority of the cluster: the joining host checks

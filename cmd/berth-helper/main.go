@@ -22,11 +22,11 @@ import (
 	"slices"
 	"strconv"
 
-	"berth/internal/gangssh"
-	"berth/internal/logwriter"
-	"berth/internal/pid1"
-	"berth/internal/sshd"
-	"berth/internal/terminal"
+	"berth/helper/gangssh"
+	"berth/helper/logwriter"
+	"berth/helper/pid1"
+	"berth/helper/sshd"
+	"berth/helper/terminal"
 	"berth/runtime/containerd/layerdiff"
 	"berth/runtime/diagnose"
 )

@@ -5,7 +5,7 @@ import (
 	"os"
 	"syscall"
 
-	"berth/internal/account"
+	"berth/helper/account"
 	"berth/runtime/diagnose"
 )
 

@@ -20,7 +20,7 @@ import (
 	"golang.org/x/crypto/ssh"
 	"golang.org/x/sys/unix"
 
-	"berth/internal/account"
+	"berth/helper/account"
 	"berth/test/ports"
 )
 

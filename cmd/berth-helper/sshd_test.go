@@ -21,7 +21,7 @@ import (
 	"testing"
 	"time"
 
-	"berth/internal/sshd"
+	"berth/helper/sshd"
 	"berth/test/need"
 
 	"github.com/pkg/sftp"

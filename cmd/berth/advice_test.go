@@ -18,7 +18,7 @@ import (
 	"github.com/spf13/pflag"
 
 	"berth/cmd/berth/cli"
-	"berth/model/message"
+	"berth/internal/message"
 	"berth/test/arguments"
 )
 

@@ -7,7 +7,7 @@ import (
 	"berth/agent"
 	"berth/agent/gc"
 	"berth/daemon"
-	"berth/internal/config"
+	"berth/daemon/config"
 	"berth/runtime/containerd/imagestore"
 	"berth/runtime/network"
 )

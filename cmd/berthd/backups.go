@@ -11,13 +11,13 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"berth/backupstore"
 	"berth/cluster/keyring"
 	"berth/cluster/recovery"
-	"berth/internal/backupstore"
-	"berth/internal/config"
+	"berth/daemon/config"
+	"berth/internal/message"
 	"berth/internal/words"
 	"berth/model"
-	"berth/model/message"
 )
 
 const storeHelp = `STORE is a bucket URL or the volumes/backups directory in a node's data directory.

@@ -20,8 +20,8 @@ import (
 
 	"github.com/klauspost/compress/zstd"
 
+	"berth/backupstore"
 	"berth/cluster/keyring"
-	"berth/internal/backupstore"
 	"berth/internal/chunks"
 	"berth/model"
 )

@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"berth/api/acme"
-	"berth/internal/config"
+	"berth/daemon/config"
 )
 
 // certificates are the certificates for HTTPS clients. Connections between nodes use none of them.

@@ -9,7 +9,7 @@ import (
 	"testing"
 	"time"
 
-	"berth/internal/config"
+	"berth/daemon/config"
 )
 
 // TestCertificateWarnings checks what an operator reads about a certificate that is valid for the next hour.

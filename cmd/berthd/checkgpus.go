@@ -15,9 +15,9 @@ import (
 
 	"berth/gpu"
 	"berth/gpu/nvml"
+	"berth/internal/message"
 	"berth/internal/retry"
 	"berth/model"
-	"berth/model/message"
 )
 
 // checkGPUsCommand prints the checks of the GPUs for `berth admin doctor` as JSON. The command isn't for users.

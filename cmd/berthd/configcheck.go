@@ -10,7 +10,7 @@ import (
 	"berth/api"
 	"berth/cluster"
 	"berth/cluster/trust"
-	"berth/internal/config"
+	"berth/daemon/config"
 )
 
 // findFileProblems reads the files that a configuration names, and returns the errors with which berthd wouldn't start.

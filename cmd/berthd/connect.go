@@ -6,7 +6,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"berth/cluster"
-	"berth/internal/config"
+	"berth/daemon/config"
 )
 
 // connectCommand returns berthd connect, which tells a host where the servers of its cluster are.

@@ -9,8 +9,8 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"berth/internal/config"
-	"berth/model/message"
+	"berth/daemon/config"
+	"berth/internal/message"
 	"berth/runtime/containerd"
 	"berth/runtime/network"
 )

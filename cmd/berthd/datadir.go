@@ -10,9 +10,9 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"berth/internal/config"
+	"berth/daemon/config"
 	"berth/internal/durablefile"
-	"berth/model/message"
+	"berth/internal/message"
 )
 
 const lockFile = "lock" // in the data directory

@@ -10,10 +10,10 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"berth/internal/config"
+	"berth/daemon/config"
 	"berth/internal/durablefile"
 	"berth/internal/gate"
-	"berth/model/message"
+	"berth/internal/message"
 )
 
 const dataVersionFile = "version.json" // in the data directory

@@ -9,9 +9,9 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
-	"berth/internal/config"
-	"berth/internal/demo"
-	"berth/model/message"
+	"berth/daemon/config"
+	"berth/daemon/demo"
+	"berth/internal/message"
 )
 
 // demoFlags are the flags that may be combined with --demo.

@@ -6,7 +6,7 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
-	"berth/internal/config"
+	"berth/daemon/config"
 )
 
 // runFunc is the work of a command that has a configuration.

@@ -14,7 +14,7 @@ import (
 	"berth/gpu"
 	"berth/gpu/nvml"
 	"berth/gpu/simulated"
-	"berth/model/message"
+	"berth/internal/message"
 )
 
 // openGPUs returns the driver of this host's GPUs. Simulated GPUs beside a real driver are refused, because users would

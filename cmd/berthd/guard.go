@@ -7,7 +7,7 @@ import (
 	"path/filepath"
 
 	"berth/agent/guard"
-	"berth/internal/config"
+	"berth/daemon/config"
 )
 
 // guardUnit is the systemd unit of the guard, the process that ends runs at their deadlines even without berthd. The

@@ -3,7 +3,7 @@ package main
 import (
 	"testing"
 
-	"berth/internal/config"
+	"berth/daemon/config"
 )
 
 func TestGuardHasUnit(t *testing.T) {

@@ -10,11 +10,11 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"berth/internal/config"
+	"berth/daemon/config"
 	"berth/internal/gate"
+	"berth/internal/message"
 	"berth/internal/words"
 	"berth/model"
-	"berth/model/message"
 )
 
 // hostFacts returns the facts of the node that don't change while berthd runs.

@@ -4,7 +4,7 @@ import (
 	"strings"
 	"testing"
 
-	"berth/internal/config"
+	"berth/daemon/config"
 )
 
 func TestOffer(t *testing.T) {

@@ -11,7 +11,7 @@ import (
 	"time"
 
 	"berth/cluster"
-	"berth/internal/config"
+	"berth/daemon/config"
 )
 
 const (

@@ -4,7 +4,7 @@ import (
 	"slices"
 	"testing"
 
-	"berth/internal/config"
+	"berth/daemon/config"
 )
 
 // test/attacks.TestGangNetwork checks the default address of a server and of a worker.

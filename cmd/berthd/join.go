@@ -17,10 +17,10 @@ import (
 	"berth/cluster/eventlog"
 	"berth/cluster/trust"
 	"berth/daemon"
-	"berth/internal/config"
+	"berth/daemon/config"
+	"berth/internal/message"
 	"berth/internal/prompt"
 	"berth/internal/words"
-	"berth/model/message"
 	"berth/state"
 )
 

@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"berth/cluster/trust"
-	"berth/internal/config"
+	"berth/daemon/config"
 	"berth/model"
 	"berth/state"
 	"berth/state/statetest"

@@ -6,7 +6,7 @@ import (
 	"path/filepath"
 
 	"berth/daemon"
-	"berth/internal/config"
+	"berth/daemon/config"
 	"berth/metrics"
 )
 

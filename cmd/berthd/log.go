@@ -4,7 +4,7 @@ import (
 	"io"
 	"log/slog"
 
-	"berth/internal/config"
+	"berth/daemon/config"
 )
 
 // newLog returns a log that writes one line for each message, as text (key=value) or as JSON.

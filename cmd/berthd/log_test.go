@@ -4,7 +4,7 @@ import (
 	"strings"
 	"testing"
 
-	"berth/internal/config"
+	"berth/daemon/config"
 )
 
 // An attribute with the key "time" that isn't a time once crashed the daemon.

@@ -13,9 +13,9 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"berth/internal/config"
+	"berth/daemon/config"
 	"berth/internal/heap"
-	"berth/model/message"
+	"berth/internal/message"
 )
 
 var version = "dev" // set by the linker

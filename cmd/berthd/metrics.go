@@ -7,7 +7,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"berth/internal/config"
+	"berth/daemon/config"
 	"berth/metrics"
 )
 

@@ -19,7 +19,7 @@ import (
 	"testing"
 	"time"
 
-	"berth/internal/config"
+	"berth/daemon/config"
 )
 
 // writeCertificate writes a certificate for 127.0.0.1 with a serial number, and its key, and

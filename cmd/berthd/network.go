@@ -7,7 +7,7 @@ import (
 
 	"berth/agent/pathprobe"
 	"berth/cluster"
-	"berth/internal/config"
+	"berth/daemon/config"
 	"berth/model"
 	"berth/runtime/network"
 )

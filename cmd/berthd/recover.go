@@ -9,11 +9,11 @@ import (
 	"github.com/spf13/cobra"
 
 	"berth/cluster"
-	"berth/internal/config"
+	"berth/daemon/config"
+	"berth/internal/message"
 	"berth/internal/prompt"
 	"berth/internal/words"
 	"berth/model"
-	"berth/model/message"
 )
 
 // recoverCommand returns berthd recover, which restores a cluster that has lost the majority of

@@ -5,7 +5,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"berth/internal/config"
+	"berth/daemon/config"
 )
 
 // rejoinCommand returns berthd rejoin, which repairs the membership of a host after damage of berthd's own files.

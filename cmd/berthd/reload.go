@@ -9,7 +9,7 @@ import (
 	"strings"
 	"sync"
 
-	"berth/internal/config"
+	"berth/daemon/config"
 )
 
 // liveConfig is the configuration of a running daemon. A reload changes the keys with the tag reload, all or none.

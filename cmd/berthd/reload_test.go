@@ -16,7 +16,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"berth/internal/config"
+	"berth/daemon/config"
 )
 
 // reloadRig has the configuration of a daemon without components.

@@ -15,11 +15,11 @@ import (
 	"berth/cluster"
 	"berth/cluster/eventlog"
 	"berth/cluster/recovery"
-	"berth/internal/config"
+	"berth/daemon/config"
+	"berth/internal/message"
 	"berth/internal/prompt"
 	"berth/internal/words"
 	"berth/model"
-	"berth/model/message"
 )
 
 // restoreCommand returns berthd restore, which brings back a cluster that has lost all its servers.

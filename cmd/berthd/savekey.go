@@ -7,9 +7,9 @@ import (
 	"github.com/spf13/cobra"
 
 	"berth/api/client"
-	"berth/internal/config"
+	"berth/daemon/config"
+	"berth/internal/message"
 	"berth/model"
-	"berth/model/message"
 )
 
 // saveKeyCommand returns berthd save-key. It reads the key from the disk, because no API key may be enough to get it.

@@ -9,10 +9,10 @@ import (
 
 	systemd "github.com/coreos/go-systemd/v22/daemon"
 
+	"berth/agent/doctor"
 	"berth/cluster"
 	"berth/daemon"
 	"berth/internal/connlimit"
-	"berth/internal/doctor"
 )
 
 // serveWithRestarts runs the daemon, and restarts it after a change of the host's role or address. Without systemd, the

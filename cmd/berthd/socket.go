@@ -14,7 +14,7 @@ import (
 
 	"github.com/coreos/go-systemd/v22/activation"
 
-	"berth/model/message"
+	"berth/internal/message"
 )
 
 // controlGroup is the group whose members may use the control socket, which gives them root's

@@ -10,7 +10,7 @@ import (
 	"strings"
 	"testing"
 
-	"berth/internal/config"
+	"berth/daemon/config"
 	"berth/test/ports"
 )
 

@@ -9,7 +9,7 @@ import (
 
 	"berth/agent"
 	"berth/agent/hostcheck"
-	"berth/internal/config"
+	"berth/daemon/config"
 	"berth/model"
 	"berth/runtime/volume"
 )

@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"berth/agent"
-	"berth/internal/config"
+	"berth/daemon/config"
 )
 
 func TestStorage(t *testing.T) {

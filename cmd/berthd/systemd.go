@@ -13,7 +13,7 @@ import (
 
 	systemd "github.com/coreos/go-systemd/v22/daemon"
 
-	"berth/internal/config"
+	"berth/daemon/config"
 )
 
 // sdNotify sends a state to systemd. Without systemd it does nothing.

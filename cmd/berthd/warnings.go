@@ -6,11 +6,11 @@ import (
 	"sync/atomic"
 	"time"
 
+	"berth/agent/doctor"
 	"berth/daemon"
-	"berth/internal/doctor"
+	"berth/internal/message"
 	"berth/internal/words"
 	"berth/model"
-	"berth/model/message"
 	"berth/runtime"
 )
 

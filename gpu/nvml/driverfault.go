@@ -5,7 +5,7 @@ import (
 	"time"
 
 	"berth/gpu"
-	"berth/model/message"
+	"berth/internal/message"
 )
 
 // berthd calls NVML in a child process. A failure in a call to one GPU is the fault of that GPU alone. This file decides

@@ -14,7 +14,7 @@ import (
 	"github.com/sirupsen/logrus"
 
 	"berth/gpu"
-	"berth/model/message"
+	"berth/internal/message"
 )
 
 // openCLFile names the driver's library for programs that use OpenCL.

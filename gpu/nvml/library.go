@@ -8,7 +8,7 @@ import (
 	"github.com/NVIDIA/go-nvml/pkg/dl"
 	"github.com/NVIDIA/go-nvml/pkg/nvml"
 
-	"berth/model/message"
+	"berth/internal/message"
 )
 
 // defaultLibrary is the soname of NVML.

@@ -5,7 +5,7 @@ import (
 	"slices"
 
 	"berth/gpu"
-	"berth/model/message"
+	"berth/internal/message"
 )
 
 // Methods of the child (the process that calls NVML), with the types of arguments and result.

@@ -11,7 +11,7 @@ import (
 
 	"berth/gpu"
 	"berth/gpu/flap"
-	"berth/model/message"
+	"berth/internal/message"
 )
 
 // Filter remembers, for the devices of a host, the latest values that have passed its checks: the "believed" values. The

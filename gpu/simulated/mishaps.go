@@ -5,7 +5,7 @@ import (
 	"time"
 
 	"berth/gpu"
-	"berth/model/message"
+	"berth/internal/message"
 )
 
 // period is a part of a cycle that repeats.

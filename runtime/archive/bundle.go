@@ -8,7 +8,7 @@ import (
 	"strings"
 	"time"
 
-	"berth/model/message"
+	"berth/internal/message"
 )
 
 // Bundle combines several archives into a tar archive of a single directory.

@@ -13,8 +13,8 @@ import (
 	"strconv"
 	"strings"
 
+	"berth/internal/message"
 	"berth/internal/platform"
-	"berth/model/message"
 )
 
 // Options are the options of Unpack.

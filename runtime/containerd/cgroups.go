@@ -9,7 +9,7 @@ import (
 
 	"github.com/containerd/containerd/v2/core/containers"
 
-	"berth/model/message"
+	"berth/internal/message"
 	"berth/runtime"
 	"berth/runtime/containerd/connection"
 )

@@ -11,7 +11,7 @@ import (
 	"path/filepath"
 
 	"berth/internal/durablefile"
-	"berth/model/message"
+	"berth/internal/message"
 )
 
 // Choice records which containerd, namespace and parent cgroup the berthd of a data directory uses. The choice never

@@ -12,7 +12,7 @@ import (
 	cdispecs "tags.cncf.io/container-device-interface/specs-go"
 
 	"berth/gpu"
-	"berth/model/message"
+	"berth/internal/message"
 	"berth/runtime"
 )
 

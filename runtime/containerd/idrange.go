@@ -16,8 +16,8 @@ import (
 	"github.com/containerd/containerd/v2/core/snapshots"
 	"github.com/opencontainers/runtime-spec/specs-go"
 
+	"berth/internal/message"
 	"berth/internal/words"
-	"berth/model/message"
 )
 
 const (

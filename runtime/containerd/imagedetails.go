@@ -11,7 +11,7 @@ import (
 	ocispec "github.com/opencontainers/image-spec/specs-go/v1"
 	"github.com/opencontainers/runtime-spec/specs-go"
 
-	"berth/model/message"
+	"berth/internal/message"
 	"berth/runtime"
 	"berth/runtime/containerd/imagestore"
 	"berth/runtime/tenantfiles"

@@ -11,7 +11,7 @@ import (
 
 	"github.com/opencontainers/runtime-spec/specs-go"
 
-	"berth/model/message"
+	"berth/internal/message"
 	"berth/runtime"
 	"berth/runtime/containerd/layerdiff"
 	"berth/runtime/tenantfiles"

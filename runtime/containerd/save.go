@@ -11,8 +11,8 @@ import (
 
 	"github.com/opencontainers/runtime-spec/specs-go"
 
+	"berth/internal/message"
 	"berth/internal/words"
-	"berth/model/message"
 	"berth/runtime"
 	"berth/runtime/containerd/imagestore"
 	"berth/runtime/containerd/layerdiff"

@@ -14,7 +14,7 @@ import (
 	"github.com/moby/sys/mountinfo"
 	"golang.org/x/sys/unix"
 
-	"berth/model/message"
+	"berth/internal/message"
 	"berth/runtime"
 )
 

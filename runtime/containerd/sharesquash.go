@@ -10,7 +10,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"berth/model/message"
+	"berth/internal/message"
 )
 
 // A share is a directory of the host that several containers use. Containers must write there as the owner of the share.

@@ -23,7 +23,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"berth/model/message"
+	"berth/internal/message"
 	"berth/runtime/containerd/connection"
 	"berth/runtime/containerd/imagestore"
 )

@@ -12,7 +12,7 @@ import (
 	"github.com/opencontainers/runtime-spec/specs-go/features"
 	"golang.org/x/mod/semver"
 
-	"berth/model/message"
+	"berth/internal/message"
 	"berth/runtime"
 	"berth/runtime/advisory"
 )

@@ -15,7 +15,7 @@ import (
 	"github.com/opencontainers/go-digest"
 	ocispec "github.com/opencontainers/image-spec/specs-go/v1"
 
-	"berth/model/message"
+	"berth/internal/message"
 	"berth/model/oci"
 )
 

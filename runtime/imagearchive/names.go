@@ -7,7 +7,7 @@ import (
 
 	ocispec "github.com/opencontainers/image-spec/specs-go/v1"
 
-	"berth/model/message"
+	"berth/internal/message"
 	"berth/model/oci"
 )
 

@@ -4,7 +4,7 @@ import (
 	"net/netip"
 	"slices"
 
-	"berth/model/message"
+	"berth/internal/message"
 	"berth/runtime"
 )
 

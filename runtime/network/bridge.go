@@ -6,7 +6,7 @@ import (
 
 	"github.com/vishvananda/netlink"
 
-	"berth/model/message"
+	"berth/internal/message"
 	"berth/runtime"
 )
 

@@ -8,7 +8,7 @@ import (
 	"slices"
 	"strings"
 
-	"berth/model/message"
+	"berth/internal/message"
 )
 
 // resolvConf returns the resolv.conf for containers and the servers in it. resolvConf uses the first of these lists

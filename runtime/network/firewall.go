@@ -9,7 +9,7 @@ import (
 	"regexp"
 	"strings"
 
-	"berth/model/message"
+	"berth/internal/message"
 	"berth/runtime"
 )
 

@@ -15,7 +15,7 @@ import (
 	"github.com/vishvananda/netlink/nl"
 	"golang.org/x/sys/unix"
 
-	"berth/model/message"
+	"berth/internal/message"
 	"berth/runtime"
 )
 

@@ -8,7 +8,7 @@ import (
 	"github.com/vishvananda/netlink"
 	"golang.org/x/sys/unix"
 
-	"berth/model/message"
+	"berth/internal/message"
 	"berth/runtime"
 )
 

@@ -14,7 +14,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"berth/internal/durablefile"
-	"berth/model/message"
+	"berth/internal/message"
 	"berth/runtime"
 )
 

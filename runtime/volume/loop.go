@@ -9,7 +9,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"berth/model/message"
+	"berth/internal/message"
 )
 
 // Device numbers of Linux; see Documentation/admin-guide/devices.txt of the kernel.

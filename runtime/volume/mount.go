@@ -9,8 +9,8 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"berth/internal/message"
 	"berth/internal/words"
-	"berth/model/message"
 	"berth/runtime"
 )
 

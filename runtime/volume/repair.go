@@ -9,7 +9,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"berth/model/message"
+	"berth/internal/message"
 	"berth/runtime"
 )
 

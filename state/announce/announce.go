@@ -8,8 +8,8 @@ import (
 	"strings"
 	"time"
 
+	"berth/internal/message"
 	"berth/model"
-	"berth/model/message"
 )
 
 // State is the state after a log entry.

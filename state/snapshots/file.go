@@ -9,8 +9,8 @@ import (
 	"io"
 	"time"
 
-	"berth/internal/snapshotfile"
 	"berth/model"
+	"berth/model/snapshotfile"
 	"berth/state"
 )
 

@@ -11,8 +11,8 @@ import (
 	"time"
 
 	"berth/internal/gate"
-	"berth/internal/snapshotfile"
 	"berth/model"
+	"berth/model/snapshotfile"
 	"berth/state"
 )
 

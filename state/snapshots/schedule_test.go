@@ -11,7 +11,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"berth/internal/snapshotfile"
+	"berth/model/snapshotfile"
 )
 
 func newTestSchedule(c *fakeCluster, dir string) *Schedule {

@@ -14,8 +14,8 @@ import (
 
 	"pgregory.net/rapid"
 
-	"berth/internal/snapshotfile"
 	"berth/model"
+	"berth/model/snapshotfile"
 	"berth/state"
 	"berth/state/statetest"
 )

@@ -13,8 +13,8 @@ import (
 	"berth/cluster"
 	"berth/cluster/trust"
 	"berth/gpu"
+	"berth/internal/message"
 	"berth/model"
-	"berth/model/message"
 	"berth/test/daemon"
 	"berth/test/ports"
 )

@@ -14,8 +14,8 @@ import (
 	"berth/cluster"
 	"berth/cluster/trust"
 	"berth/gpu"
+	"berth/internal/message"
 	"berth/model"
-	"berth/model/message"
 	"berth/state"
 )
 

@@ -3,7 +3,7 @@ package daemon
 import (
 	"bytes"
 
-	"berth/internal/snapshotfile"
+	"berth/model/snapshotfile"
 	"berth/state"
 )
 

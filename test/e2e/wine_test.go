@@ -12,7 +12,7 @@ import (
 
 	"golang.org/x/term"
 
-	"berth/internal/pty"
+	"berth/helper/pty"
 	testdaemon "berth/test/daemon"
 	"berth/test/programs"
 )

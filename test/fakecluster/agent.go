@@ -6,8 +6,8 @@ import (
 	"fmt"
 
 	"berth/gpu"
+	"berth/internal/message"
 	"berth/model"
-	"berth/model/message"
 	"berth/state"
 )
 

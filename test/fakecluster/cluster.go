@@ -15,9 +15,9 @@ import (
 
 	"berth/api"
 	"berth/cluster/leader"
+	"berth/internal/message"
 	"berth/internal/secretscan"
 	"berth/model"
-	"berth/model/message"
 	"berth/scheduler"
 	"berth/state"
 	"berth/state/statetest"

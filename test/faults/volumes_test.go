@@ -13,8 +13,8 @@ import (
 
 	"berth/agent"
 	"berth/api/client"
+	"berth/backupstore"
 	"berth/cluster/keyring"
-	"berth/internal/backupstore"
 	"berth/model"
 	"berth/test/hosts"
 	"berth/test/image/ociarchive"

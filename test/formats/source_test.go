@@ -19,15 +19,15 @@ import (
 // keptFolders have the code that writes files, labels containers, or talks to processes of other versions.
 var keptFolders = []string{
 	"agent", "cluster", "cmd/berth/cli", "cmd/berth-helper", "cmd/berthd", "daemon", "gpu", "model", "runtime", "state/snapshots",
-	"internal/config", "internal/durablefile", "internal/gangssh", "internal/logwriter", "internal/pid1", "internal/snapshotfile",
-	"internal/sshd", "internal/stream", "internal/terminal",
+	"daemon/config", "internal/durablefile", "helper/gangssh", "helper/logwriter", "helper/pid1", "model/snapshotfile",
+	"helper/sshd", "model/stream", "helper/terminal",
 }
 
 // TestKeptFiles requires that the JSON of files and protocols, the keys of berthd.toml, and the names of files, labels and
 // paths between nodes stay as in all releases. Most of these types aren't exported, so the test reads the source.
 func TestKeptFiles(t *testing.T) {
 	now := describeSource(t, os.DirFS("../.."), keptFolders)
-	wantParts(t, now, "json model.Assignment.run", "json cmd/berthd.dataVersion.cluster_version", "toml internal/config.Config.data_dir",
+	wantParts(t, now, "json model.Assignment.run", "json cmd/berthd.dataVersion.cluster_version", "toml daemon/config.Config.data_dir",
 		`constant "dev.berth/run"`, `constant "/node/report"`, `constant "cluster.json"`)
 	store.Check(t, "files", now)
 }

@@ -13,16 +13,14 @@ const module = "berth/"
 // the lines before its own. A package belongs to the folder with the longest name that contains it.
 var layers = [][]string{
 	{"internal", "web", "docs"},
-	{"model/message", "model/process", "model/oci", "model/listing", "model/jobmetrics"},
-	{"gpu"},
+	{"model/process", "model/oci", "model/listing", "model/jobmetrics", "gpu"},
 	{"model", "runtime"},
-	{"internal/backupstore", "internal/snapshotfile", "internal/stream", "packaging"},
+	{"backupstore", "packaging"},
 	{"agent", "state", "api/client"},
-	{"scheduler", "metrics", "internal/doctor", "internal/logwriter", "internal/pid1", "internal/sshd", "internal/terminal"},
-	{"cluster", "internal/gangssh"},
+	{"scheduler", "metrics", "helper"},
+	{"cluster"},
 	{"api"},
 	{"daemon"},
-	{"internal/config", "internal/demo"},
 	{"cmd/berth", "cmd/berth-helper", "cmd/berthd"},
 	{"test"},
 }
@@ -35,7 +33,7 @@ var independent = map[string][]string{
 	"metrics":          {"runtime", "agent"},
 	"cluster":          {"agent"},
 	"api":              {"agent"},
-	"cmd/berth":        {"state", "internal/backupstore"},
+	"cmd/berth":        {"state", "backupstore"},
 	"cmd/berth-helper": {"model", "gpu"}, // the helper runs in each container and must stay small
 }
 
@@ -51,7 +49,7 @@ var adapters = map[string]string{ // import path prefix → package
 	"github.com/NVIDIA/":                  "gpu/nvml",
 	"github.com/hashicorp/raft":           "cluster",
 	"github.com/libp2p/go-yamux":          "cluster/link",
-	"github.com/minio/minio-go":           "internal/backupstore",
+	"github.com/minio/minio-go":           "backupstore",
 	"github.com/nicholas-fedor/shoutrrr":  "cluster/notify/send",
 	"github.com/prometheus/client_golang": "metrics",
 	"github.com/vishvananda/netlink":      "runtime/network",
@@ -106,7 +104,7 @@ func whyForbidden(dir, target string, isTestFile bool) string {
 		return ""
 	case from != to && fromLayer <= toLayer:
 		return "see the layers in test/rules"
-	case slices.Contains(drivers, target) && !isWithin(dir, target) && dir != "cmd/berthd" && dir != "internal/config":
+	case slices.Contains(drivers, target) && !isWithin(dir, target) && dir != "cmd/berthd" && dir != "daemon/config":
 		return "only berthd imports drivers"
 	}
 	return ""

@@ -22,7 +22,7 @@ var (
 			`|\.(exec|test|MatchString|FindString\w*|ReplaceAllString)\([\w.]*` + messageName + `[,)]`)
 	sourceFile = regexp.MustCompile(`\.(go|tsx?)$`)
 	// mayReadMessages matches tests and the exceptions.
-	mayReadMessages = regexp.MustCompile(`test(\.go|\.ts)?$|node_modules$|^(\.git|build)$|^model/message` +
+	mayReadMessages = regexp.MustCompile(`test(\.go|\.ts)?$|node_modules$|^(\.git|build)$|^internal/message` +
 		`|^web/src/format\.ts` + // converts times to the zone of the browser, and decides nothing
 		`|^api/validation\.go|/crud/errors\.go|/exalsius/logs\.go` + // texts of huma and of containers
 		// These files read the errors of third-party libraries and services, which have no types.

@@ -65,7 +65,7 @@ func checkWords(t *tree) (problems []string) {
 var privateFormat = regexp.MustCompile(`%[.\d]*[dfgv] ?([KMGT]i?B|USD)($|[^/])|15:04[:.\d]* (UTC|MST)`)
 
 // hasOwnFormats matches package words, tests, and the imitation of nvidia-smi.
-var hasOwnFormats = regexp.MustCompile(`^(internal/(words|demo/simhost)|test)(/|$)|test$`)
+var hasOwnFormats = regexp.MustCompile(`^(internal/words|daemon/demo/simhost|test)(/|$)|test$`)
 
 // checkFormats finds sizes, amounts and times that are written without package words.
 func checkFormats(t *tree) (problems []string) {

@@ -10,9 +10,9 @@ import (
 	"time"
 
 	"berth/agent"
+	"berth/backupstore"
 	"berth/cluster"
 	"berth/cluster/recovery"
-	"berth/internal/backupstore"
 	"berth/test/membucket"
 )
 

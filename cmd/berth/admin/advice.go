@@ -4,7 +4,7 @@ import (
 	"berth/cmd/berth/cli"
 	"berth/cmd/berth/output"
 	"berth/gpu"
-	"berth/model/message"
+	"berth/internal/message"
 )
 
 // printOutcome is PrintResult for a message whose advice, if any, goes on a second line.

@@ -14,9 +14,9 @@ import (
 
 	"berth/api/client"
 	"berth/cmd/berth/cli"
+	"berth/internal/message"
 	"berth/internal/words"
 	"berth/model"
-	"berth/model/message"
 )
 
 // verifyAudit is berth admin audit --verify. Audit records form a hash chain, so a changed, missing or inserted record is found.

@@ -12,9 +12,9 @@ import (
 	"berth/api/client"
 	"berth/cmd/berth/cli"
 	"berth/gpu"
+	"berth/internal/message"
 	"berth/internal/words"
 	"berth/model"
-	"berth/model/message"
 )
 
 // deviceRepairFlags are the flags of device repair.

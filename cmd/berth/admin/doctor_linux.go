@@ -11,10 +11,10 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"berth/agent/doctor"
 	"berth/api/client"
 	"berth/cmd/berth/cli"
 	"berth/cmd/berth/output"
-	"berth/internal/doctor"
 	"berth/model"
 	"berth/runtime"
 )

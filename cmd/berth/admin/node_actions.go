@@ -7,9 +7,9 @@ import (
 
 	"berth/api/client"
 	"berth/cmd/berth/cli"
+	"berth/internal/message"
 	"berth/internal/words"
 	"berth/model"
-	"berth/model/message"
 )
 
 // nodeAction changes one node. ref is the name or id of the node.

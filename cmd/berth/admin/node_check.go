@@ -14,9 +14,9 @@ import (
 	"berth/cmd/berth/cli"
 	"berth/cmd/berth/output"
 	"berth/gpu"
+	"berth/internal/message"
 	"berth/internal/words"
 	"berth/model"
-	"berth/model/message"
 )
 
 func nodeCheckCommand(a *cli.App) *cobra.Command {

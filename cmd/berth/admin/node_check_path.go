@@ -9,9 +9,9 @@ import (
 	"berth/api/client"
 	"berth/cmd/berth/cli"
 	"berth/cmd/berth/output"
+	"berth/internal/message"
 	"berth/internal/words"
 	"berth/model"
-	"berth/model/message"
 )
 
 // checkNetworks is berth admin node check --with. It measures the network paths between the node "with" and the given nodes, or

@@ -11,9 +11,9 @@ import (
 	"berth/api/client"
 	"berth/cmd/berth/cli"
 	"berth/cmd/berth/quantity"
+	"berth/internal/message"
 	"berth/model"
 	"berth/model/label"
-	"berth/model/message"
 )
 
 func nodeSetCommand(a *cli.App) *cobra.Command {

@@ -12,10 +12,10 @@ import (
 	"berth/cmd/berth/cli"
 	"berth/cmd/berth/output"
 	"berth/gpu"
+	"berth/internal/message"
 	"berth/internal/words"
 	"berth/model"
 	"berth/model/label"
-	"berth/model/message"
 )
 
 func nodeView(n *cli.NameResolver) output.View[model.Node] {

@@ -9,9 +9,9 @@ import (
 
 	"berth/api/client"
 	"berth/cmd/berth/output"
+	"berth/internal/message"
 	"berth/internal/words"
 	"berth/model"
-	"berth/model/message"
 )
 
 // maxNamedVolumes is how many volumes of a node a message names.

@@ -15,9 +15,9 @@ import (
 	"berth/cmd/berth/cli"
 	"berth/cmd/berth/output"
 	"berth/internal/durablefile"
-	"berth/internal/snapshotfile"
 	"berth/internal/words"
 	"berth/model"
+	"berth/model/snapshotfile"
 )
 
 func SnapshotCommand(a *cli.App) *cobra.Command {

@@ -10,9 +10,9 @@ import (
 	"strings"
 
 	"berth/cmd/berth/input"
+	"berth/internal/message"
 	"berth/internal/words"
 	"berth/model"
-	"berth/model/message"
 )
 
 // The exit codes. Scripts depend on the values.

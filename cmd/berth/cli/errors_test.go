@@ -6,8 +6,8 @@ import (
 	"fmt"
 	"testing"
 
+	"berth/internal/message"
 	"berth/model"
-	"berth/model/message"
 
 	"github.com/google/go-cmp/cmp"
 )

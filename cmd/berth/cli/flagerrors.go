@@ -9,7 +9,7 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
-	"berth/model/message"
+	"berth/internal/message"
 )
 
 // flagError returns the error for an invalid flag, with a hint if the flag or its value comes from another tool.

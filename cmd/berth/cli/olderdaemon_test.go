@@ -8,8 +8,8 @@ import (
 	"github.com/spf13/cobra"
 
 	"berth/api/client"
+	"berth/internal/message"
 	"berth/model"
-	"berth/model/message"
 )
 
 func TestExplainOlderDaemon(t *testing.T) {

@@ -14,8 +14,8 @@ import (
 	"strings"
 
 	"berth/cmd/berth/output"
+	"berth/internal/message"
 	"berth/internal/platform"
-	"berth/model/message"
 )
 
 // Folder is a folder of this machine, as its user sees it.

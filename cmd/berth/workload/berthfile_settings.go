@@ -13,8 +13,8 @@ import (
 	"berth/cmd/berth/cli"
 	"berth/cmd/berth/input"
 	"berth/cmd/berth/output"
+	"berth/internal/message"
 	"berth/model"
-	"berth/model/message"
 )
 
 // The settings of berth.yaml have the names of flags, and the flags parse their values.

@@ -18,9 +18,9 @@ import (
 	"berth/api/client"
 	"berth/cmd/berth/cli"
 	"berth/cmd/berth/output"
+	"berth/internal/message"
 	"berth/internal/platform"
 	"berth/model"
-	"berth/model/message"
 	"berth/runtime/archive"
 )
 

@@ -9,8 +9,8 @@ import (
 
 	"berth/cmd/berth/cli"
 	"berth/cmd/berth/quantity"
+	"berth/internal/message"
 	"berth/model"
-	"berth/model/message"
 )
 
 const accessKey = "access"

@@ -12,8 +12,8 @@ import (
 	"berth/cmd/berth/folder"
 	"berth/cmd/berth/input"
 	"berth/cmd/berth/output"
+	"berth/internal/message"
 	"berth/model"
-	"berth/model/message"
 	"berth/model/process"
 )
 

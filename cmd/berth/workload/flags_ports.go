@@ -5,8 +5,8 @@ import (
 	"fmt"
 	"strings"
 
+	"berth/internal/message"
 	"berth/model"
-	"berth/model/message"
 )
 
 // parsePortList reads the value of --ports, such as 8080,db:5432/tcp.

@@ -18,8 +18,8 @@ import (
 	"berth/api/client"
 	"berth/cmd/berth/cli"
 	"berth/cmd/berth/output"
+	"berth/internal/message"
 	"berth/model"
-	"berth/model/message"
 )
 
 func portForwardCommand(a *cli.App) *cobra.Command {

@@ -8,8 +8,8 @@ import (
 
 	"berth/api/client"
 	"berth/cmd/berth/cli"
+	"berth/internal/message"
 	"berth/model"
-	"berth/model/message"
 )
 
 func instanceRemoveCommand(a *cli.App) *cobra.Command {

@@ -11,8 +11,8 @@ import (
 	"berth/cmd/berth/cli"
 	"berth/cmd/berth/output"
 	"berth/cmd/berth/quantity"
+	"berth/internal/message"
 	"berth/model"
-	"berth/model/message"
 )
 
 func waitCommand(a *cli.App) *cobra.Command {

@@ -3,9 +3,9 @@ package workload
 import (
 	"berth/cmd/berth/cli"
 	"berth/cmd/berth/output"
+	"berth/internal/message"
 	"berth/internal/words"
 	"berth/model"
-	"berth/model/message"
 )
 
 // berth ends a run or an instance by itself for reasons such as its max duration, its lifetime, a budget or idle GPUs.

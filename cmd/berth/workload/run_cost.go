@@ -3,9 +3,9 @@ package workload
 import (
 	"berth/cmd/berth/cli"
 	"berth/cmd/berth/output"
+	"berth/internal/message"
 	"berth/internal/words"
 	"berth/model"
-	"berth/model/message"
 )
 
 // rateText returns the price of an hour of a run, or "" if the run is free.

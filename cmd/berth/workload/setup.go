@@ -12,8 +12,8 @@ import (
 
 	"berth/api/client"
 	"berth/cmd/berth/cli"
+	"berth/internal/message"
 	"berth/model"
-	"berth/model/message"
 	"berth/model/process"
 )
 

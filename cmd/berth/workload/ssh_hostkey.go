@@ -11,7 +11,7 @@ import (
 
 	"berth/cmd/berth/cli"
 	"berth/cmd/berth/output"
-	"berth/model/message"
+	"berth/internal/message"
 )
 
 // sshHostSeed returns the Ed25519 seed of the SSH host key, in hexadecimal digits. The client sends the seed to the SSH

@@ -7,9 +7,9 @@ import (
 
 	"berth/api/client"
 	"berth/cmd/berth/cli"
+	"berth/internal/message"
 	"berth/internal/words"
 	"berth/model"
-	"berth/model/message"
 )
 
 // With --recreate, berth up deletes the old instance and gives its volume to the new one. Checks, the user's confirmation,

@@ -8,8 +8,8 @@ import (
 
 	"berth/api/client"
 	"berth/cmd/berth/cli"
+	"berth/internal/message"
 	"berth/model"
-	"berth/model/message"
 )
 
 // With a berth.yaml, berth up names an instance after its local folder. The name may be taken by an instance of the

@@ -9,8 +9,8 @@ import (
 	"berth/api/client"
 	"berth/cmd/berth/cli"
 	"berth/cmd/berth/output"
+	"berth/internal/message"
 	"berth/model"
-	"berth/model/message"
 )
 
 func volumeMoveCommand(a *cli.App) *cobra.Command {

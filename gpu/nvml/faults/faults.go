@@ -7,7 +7,7 @@ import (
 	"strings"
 
 	"berth/gpu"
-	"berth/model/message"
+	"berth/internal/message"
 )
 
 // Lost returns the fault of a GPU that the driver has lost. index is the GPU's index

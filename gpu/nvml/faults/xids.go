@@ -5,7 +5,7 @@ import (
 	"slices"
 
 	"berth/gpu"
-	"berth/model/message"
+	"berth/internal/message"
 )
 
 // xidFault is the fault of a GPU after an Xid error.

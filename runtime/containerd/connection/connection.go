@@ -17,7 +17,7 @@ import (
 	"google.golang.org/grpc/backoff"
 	"google.golang.org/grpc/status"
 
-	"berth/model/message"
+	"berth/internal/message"
 	"berth/runtime"
 )
 

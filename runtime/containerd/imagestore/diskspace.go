@@ -11,8 +11,8 @@ import (
 	"github.com/containerd/containerd/v2/core/snapshots"
 	"golang.org/x/sys/unix"
 
+	"berth/internal/message"
 	"berth/internal/words"
-	"berth/model/message"
 	"berth/runtime"
 	"berth/runtime/containerd/connection"
 )

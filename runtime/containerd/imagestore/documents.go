@@ -11,7 +11,7 @@ import (
 	"github.com/opencontainers/go-digest"
 	ocispec "github.com/opencontainers/image-spec/specs-go/v1"
 
-	"berth/model/message"
+	"berth/internal/message"
 	"berth/runtime"
 	"berth/runtime/imagearchive"
 )

@@ -10,8 +10,8 @@ import (
 	"github.com/containerd/errdefs"
 	"github.com/containerd/platforms"
 
+	"berth/internal/message"
 	"berth/internal/words"
-	"berth/model/message"
 	"berth/runtime"
 )
 

@@ -15,8 +15,8 @@ import (
 	ocispec "github.com/opencontainers/image-spec/specs-go/v1"
 	"golang.org/x/sync/semaphore"
 
+	"berth/internal/message"
 	"berth/internal/words"
-	"berth/model/message"
 	"berth/runtime"
 	"berth/runtime/containerd/connection"
 	"berth/runtime/containerd/registry"

@@ -13,8 +13,8 @@ import (
 	"github.com/opencontainers/image-spec/identity"
 	ocispec "github.com/opencontainers/image-spec/specs-go/v1"
 
+	"berth/internal/message"
 	"berth/internal/words"
-	"berth/model/message"
 	"berth/model/oci"
 	"berth/runtime"
 )

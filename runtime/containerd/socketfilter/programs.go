@@ -10,7 +10,7 @@ import (
 	"github.com/cilium/ebpf/btf"
 	"golang.org/x/sys/unix"
 
-	"berth/internal/btftypes"
+	"berth/runtime/btftypes"
 )
 
 // builder builds BPF programs for the running kernel. The offsets of fields differ between kernel versions.

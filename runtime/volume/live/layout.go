@@ -7,7 +7,7 @@ import (
 
 	"github.com/cilium/ebpf/btf"
 
-	"berth/internal/btftypes"
+	"berth/runtime/btftypes"
 )
 
 // path leads from a struct request of the kernel to a field. It has the offsets of the pointers on the way, and then of the field.

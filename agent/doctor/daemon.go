@@ -1,0 +1,148 @@
+package doctor
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"fmt"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"strconv"
+	"strings"
+	"syscall"
+
+	"berth/internal/message"
+	"berth/internal/words"
+)
+
+// daemonPid returns the process id of berthd from the lock file in the data directory, or 0 if
+// berthd isn't running or can't be seen.
+func (e *checker) daemonPid() int {
+	pid, err := strconv.Atoi(e.read(filepath.Join(e.DataDir, "lock")))
+	if err != nil || e.read(fmt.Sprintf("/proc/%d/comm", pid)) != "berthd" {
+		return 0 // the lock file remains after the end of the daemon
+	}
+	return pid
+}
+
+// checkMountNamespace compares the mount namespace of the running berthd with the host's, however berthd
+// was started.
+func (e *checker) checkMountNamespace(context.Context) {
+	pid := e.daemonPid()
+	if pid == 0 || e.UID != 0 {
+		return // only root can read the namespaces
+	}
+	first, err1 := os.Readlink(e.path("/proc/1/ns/mnt"))
+	own, err2 := os.Readlink(e.path(fmt.Sprintf("/proc/%d/ns/mnt", pid)))
+	switch {
+	case err1 != nil || err2 != nil:
+		e.warn("mount-namespace", "", "can't determine berthd's mount namespace (pid %d)", pid)
+	case first != own:
+		e.fail("mount-namespace", "see the unit-mounts check; without systemd, make sure berthd isn't started with unshare or in a container",
+			"berthd (pid %d) is in its own mount namespace, so containerd can't see its volumes", pid)
+	default:
+		e.ok("mount-namespace", "berthd (pid %d) is in the host mount namespace", pid)
+	}
+}
+
+const socketModeFix = "chown root:berth and chmod 0660 the socket, or restart berthd; under systemd, check berthd.socket"
+
+func (e *checker) checkControlSocket(context.Context) {
+	info, err := os.Lstat(e.path(e.Socket))
+	if err != nil {
+		return // e.checkDaemon reports the missing socket
+	}
+	stat, ok := info.Sys().(*syscall.Stat_t)
+	mode := info.Mode().Perm()
+	switch {
+	case info.Mode().Type() != fs.ModeSocket || !ok:
+		e.fail("control-socket", "move or delete the file", "%s isn't a socket", e.Socket)
+	case mode&0o007 != 0:
+		e.fail("control-socket", socketModeFix, "%s has mode %04o, so any user on this node can get root access", e.Socket, mode)
+	case mode&0o070 == 0:
+		e.ok("control-socket", "%s is only accessible to its owner (mode %04o)", e.Socket, mode)
+	default:
+		name, members := e.socketGroup(stat.Gid)
+		if name == "berth" || stat.Gid == 0 {
+			e.ok("control-socket", "%s gives root access to group %s (members: %s)", e.Socket, name, members)
+		} else {
+			e.warn("control-socket", socketModeFix, "%s gives root access to group %s instead of berth (members: %s)", e.Socket, name, members)
+		}
+	}
+}
+
+// socketGroup returns the name of a group and the names of its members.
+func (e *checker) socketGroup(gid uint32) (name, members string) {
+	for line := range strings.SplitSeq(e.read("/etc/group"), "\n") {
+		if f := strings.Split(line, ":"); len(f) == 4 && f[2] == fmt.Sprint(gid) {
+			return f[0], cmp.Or(strings.ReplaceAll(f[3], ",", ", "), "none")
+		}
+	}
+	return fmt.Sprint(gid), "unknown"
+}
+
+// readStopReason returns why this server has stopped for good, and what to do; empty: the server hasn't stopped.
+func (e *checker) readStopReason() string {
+	var joinState struct {
+		Successor struct {
+			Reason string `json:"reason"`
+		} `json:"successor"`
+	}
+	_ = json.Unmarshal([]byte(e.read(filepath.Join(e.DataDir, "cluster.json"))), &joinState) // error ignored: berthd itself reports a damaged file
+	return joinState.Successor.Reason
+}
+
+func (e *checker) checkDaemon(ctx context.Context) {
+	var d Daemon
+	err := fs.ErrNotExist
+	hasSocket := e.exists(e.Socket)
+	if hasSocket {
+		ctx, cancel := context.WithTimeout(ctx, probeTimeout)
+		defer cancel()
+		d, err = e.Daemon(ctx)
+	}
+	switch {
+	case !hasSocket && e.UID != 0:
+		e.warn("berthd", runAsRoot, "berthd isn't running, or you don't have access to %s", e.Socket)
+	case err != nil && e.UID != 0:
+		e.warn("berthd", runAsRoot, "can't connect to berthd at %s: %v", e.Socket, err)
+	case err != nil && e.readStopReason() != "":
+		e.fail("berthd", "", "berthd can't start: %s", e.readStopReason())
+	case !hasSocket:
+		e.warn("berthd", "systemctl start berthd, or start it manually", "berthd isn't running: %s doesn't exist", e.Socket)
+	case err != nil:
+		e.fail("berthd", "check systemctl status berthd and journalctl -u berthd -e", "berthd isn't responding at %s: %v", e.Socket, err)
+	case d.IsWorker && d.Message != "":
+		e.fail("berthd", "check the log: journalctl -u berthd -e", "berthd %s is running, but %s", d.Version, d.Message)
+	case d.AcceptCommand != "":
+		e.warn("berthd", "run '"+d.AcceptCommand+"' on a server",
+			"berthd %s is running, but this node's new or changed hardware is unschedulable until a cluster admin accepts it", d.Version)
+	case d.IsWorker:
+		e.ok("berthd", "berthd %s is running and connected to a server (for node status, run berth admin node ls on a server)", d.Version)
+	case d.Node == "":
+		e.warn("berthd", "berth events", "berthd %s is running, but its node hasn't registered with the cluster yet", d.Version)
+	case !d.Ready:
+		e.fail("berthd", "berth admin node get "+d.Node, "berthd %s is running, but node %s isn't ready (%s): %s",
+			d.Version, d.Node, words.Reason(d.Reason), d.Message)
+	default:
+		e.ok("berthd", "berthd %s is running and node %s is ready", d.Version, d.Node)
+	}
+	e.warnIfSet("dns", d.DNSProblem)
+	e.warnIfSet("gang-network", d.GangNetworkProblem)
+	for _, s := range d.Shares {
+		switch {
+		case s.Problem != "":
+			e.warn("share-"+s.Name, "fix the share on this node, or remove its [[share]] entry from berthd.toml",
+				"containers can't use share %s (%s): %s", s.Name, s.Path, s.Problem)
+		case s.Note != "":
+			e.ok("share-"+s.Name, "%s: %s", s.Path, s.Note)
+		}
+	}
+}
+
+func (e *checker) warnIfSet(name string, problem message.Text) {
+	if problem.Message != "" {
+		e.warn(name, problem.Advice, "%s", problem.Brief())
+	}
+}

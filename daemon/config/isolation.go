@@ -1,0 +1,55 @@
+package config
+
+import (
+	"errors"
+	"fmt"
+	"io/fs"
+	"slices"
+
+	"github.com/moby/sys/user"
+
+	"berth/internal/message"
+	"berth/runtime/containerd"
+)
+
+// Isolation separates containers from the host.
+type Isolation struct {
+	UserNamespace string `toml:"user_namespace" help:"map container root to an unprivileged host user: require, auto (if the kernel supports it) or off"`
+	IDRange       string `toml:"id_range" help:"host UID and GID range for containers, as FIRST-LAST (65536 per container); must not overlap /etc/subuid"`
+}
+
+// subordinateIDs are the files with the ids that the host gives to its own users for containers.
+var subordinateIDs = []string{"/etc/subuid", "/etc/subgid"}
+
+func (c *Isolation) validate() error {
+	modes := []containerd.UserNamespaces{containerd.UserNamespacesAuto, containerd.UserNamespacesRequire, containerd.UserNamespacesOff}
+	if !slices.Contains(modes, containerd.UserNamespaces(c.UserNamespace)) {
+		return fmt.Errorf("config: isolation.user_namespace must be require, auto or off (got %q)", c.UserNamespace)
+	}
+	ids, err := containerd.ParseIDRange(c.IDRange)
+	if err != nil {
+		return fmt.Errorf("config: isolation.id_range: %w", err)
+	}
+	for _, file := range subordinateIDs {
+		if err := checkOverlap(file, ids); err != nil {
+			return fmt.Errorf("config: isolation.id_range %s: %w", c.IDRange, err)
+		}
+	}
+	return nil
+}
+
+// checkOverlap returns an error if a file such as /etc/subuid gives ids of the range to a user of the
+// host: processes of that user could then act on files and processes of containers. Entries of the
+// user berth are allowed.
+func checkOverlap(path string, ids containerd.IDRange) error {
+	entries, err := user.ParseSubIDFile(path)
+	if errors.Is(err, fs.ErrNotExist) {
+		return nil
+	}
+	for _, e := range entries {
+		if last := e.SubID + e.Count - 1; e.Name != "berth" && e.SubID <= ids.Last && last >= ids.First {
+			return message.Errorf("overlaps %d-%d, which %s assigns to user %s", e.SubID, last, path, e.Name).Advise("Choose an unused range")
+		}
+	}
+	return err
+}

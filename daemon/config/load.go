@@ -1,0 +1,80 @@
+package config
+
+import (
+	"errors"
+	"fmt"
+	"os"
+	"strings"
+
+	"github.com/pelletier/go-toml/v2"
+
+	"berth/internal/message"
+)
+
+const DefaultFile = "/etc/berth/berthd.toml"
+
+// Load applies defaults, file, environment and flags, in this order. A missing file is an
+// error only if the user has named the file. version is that of berthd, for errors.
+func Load(version, path string, named bool, lookup func(string) (string, bool), flags map[string]string) (Config, error) {
+	c := Default()
+	raw, err := os.ReadFile(path) // #nosec G304 -- the operator names it
+	switch {
+	case errors.Is(err, os.ErrNotExist) && !named:
+	case err != nil:
+		return c, fmt.Errorf("config: %w", err)
+	default:
+		if err := readTOML(version, path, raw, &c); err != nil {
+			return c, err
+		}
+	}
+	for _, k := range Keys(&c) {
+		if v, ok := lookup(k.Env()); ok {
+			if err := k.set(v); err != nil {
+				return c, fmt.Errorf("config: invalid %s: %w", k.Env(), err)
+			}
+		}
+		if v, ok := flags[k.Flag()]; ok {
+			if err := k.set(v); err != nil {
+				return c, fmt.Errorf("config: invalid --%s: %w", k.Flag(), err)
+			}
+		}
+	}
+	return c, c.Validate()
+}
+
+// renamedKeys maps former keys to their new names. It's only used for hints: the former keys are rejected.
+var renamedKeys = map[string]string{"gpu.verify": "gpu.health_check", "proxy.pages": "proxy.web_apps"}
+
+// readTOML returns an error for unknown keys, with key and line.
+func readTOML(version, path string, raw []byte, c *Config) error {
+	dec := toml.NewDecoder(strings.NewReader(string(raw))).DisallowUnknownFields()
+	err := dec.Decode(c)
+	var strict *toml.StrictMissingError
+	var bad *toml.DecodeError
+	switch {
+	case errors.As(err, &strict):
+		var unknown, renames []string
+		for i := range strict.Errors {
+			row, _ := strict.Errors[i].Position()
+			key := strings.Join(strict.Errors[i].Key(), ".")
+			unknown = append(unknown, fmt.Sprintf("%q (line %d)", key, row))
+			if name := renamedKeys[key]; name != "" {
+				renames = append(renames, key+" to "+name)
+			}
+		}
+		advice := fmt.Sprintf("To list the keys that version %s supports: berthd config keys", version)
+		if len(renames) > 0 {
+			advice = "Rename " + strings.Join(renames, " and ") + ". " + advice
+		}
+		return message.Errorf("config %s: unknown key %s", path, strings.Join(unknown, ", ")).Advise("%s", advice)
+	case errors.As(err, &bad):
+		row, col := bad.Position()
+		if key := strings.Join(bad.Key(), "."); strings.Contains(bad.Error(), "cannot decode") && describeType(key) != "" {
+			return fmt.Errorf("config %s, line %d: %s must be %s", path, row, key, describeType(key))
+		}
+		return fmt.Errorf("config %s, line %d, column %d: %w", path, row, col, err)
+	case err != nil:
+		return fmt.Errorf("config %s: %w", path, err)
+	}
+	return nil
+}

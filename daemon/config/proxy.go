@@ -1,0 +1,76 @@
+package config
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"net"
+	"net/url"
+	"strings"
+
+	"berth/api/access"
+	"berth/cluster/trust"
+	"berth/internal/message"
+)
+
+// Proxy describes a reverse proxy, through which clients reach the API and the pages.
+type Proxy struct {
+	URL        string `toml:"url" help:"berth's public URL behind a reverse proxy, e.g. https://gpu.example.com (servers only)"`
+	SecretFile string `toml:"secret_file" help:"file with the secret that the proxy sends in the X-Berth-Proxy-Secret header (at least 32 characters)"`
+	WebApps    bool   `toml:"web_apps" help:"serve web apps at NAME.gpu.example.com; DNS, the certificate and the proxy must also cover *.gpu.example.com"`
+}
+
+// minProxySecret is the smallest length of the proxy's secret.
+const minProxySecret = 32
+
+// url returns the address of the proxy as browsers write it in the header Origin; nil: there is no valid address.
+func (p *Proxy) url() *url.URL {
+	u, err := url.Parse(strings.ToLower(p.URL))
+	if err != nil || u.Hostname() == "" || strings.TrimSuffix(u.String(), "/") != "https://"+u.Host {
+		return nil
+	}
+	return &url.URL{Scheme: u.Scheme, Host: strings.TrimSuffix(u.Host, ":443")}
+}
+
+// Address returns the host and the port of the proxy; empty: there is no proxy.
+func (p *Proxy) Address() string {
+	u := p.url()
+	if u == nil {
+		return ""
+	}
+	return net.JoinHostPort(u.Hostname(), cmp.Or(u.Port(), "443"))
+}
+
+func (c *Config) validateProxy() error {
+	switch p, u := &c.Proxy, c.Proxy.url(); {
+	case (p.URL == "") != (p.SecretFile == ""):
+		return errors.New("config: proxy.url and proxy.secret_file must be set together")
+	case p.URL == "":
+	case u == nil || strings.Contains(u.Hostname(), ":"):
+		return fmt.Errorf("config: proxy.url must be https://HOST with no path, e.g. https://gpu.example.com (got %q)", p.URL)
+	case p.WebApps && net.ParseIP(u.Hostname()) != nil:
+		return message.Errorf("config: proxy.url needs a host name to serve web apps (got %q)", p.URL).
+			Advise("Use a host name, or set proxy.web_apps = false")
+	case p.WebApps && c.TLS.Domain != "":
+		return message.Errorf("config: tls.domain and proxy.url can't both serve web apps").
+			Advise("Remove tls.domain, or set proxy.web_apps = false")
+	}
+	return nil
+}
+
+// Load reads the secret. The result is nil if there is no proxy.
+func (p *Proxy) Load() (*access.Proxy, error) {
+	if p.URL == "" {
+		return nil, nil
+	}
+	text, err := trust.ReadKeyFile(p.SecretFile, "rotate the secret in this file and in the proxy")
+	if err != nil {
+		return nil, fmt.Errorf("proxy.secret_file: %w", err)
+	}
+	secret := strings.TrimSpace(string(text))
+	if len(secret) < minProxySecret || strings.ContainsAny(secret, " \t\r\n") {
+		return nil, message.Errorf("proxy.secret_file: %s must contain at least %d characters with no spaces", p.SecretFile, minProxySecret).
+			Advise("To generate a secret: openssl rand -hex 32")
+	}
+	return &access.Proxy{URL: p.url(), Secret: secret}, nil
+}

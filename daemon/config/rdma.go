@@ -1,0 +1,33 @@
+package config
+
+import (
+	"fmt"
+
+	"berth/agent/hostcheck"
+	"berth/internal/message"
+	"berth/model"
+	"berth/runtime/rdma"
+)
+
+// RDMA gives InfiniBand or RoCE devices to the members of gangs.
+type RDMA struct {
+	Workspaces []string `toml:"workspaces" help:"IDs or slugs of workspaces whose gangs can use this node's InfiniBand or RoCE devices; RDMA traffic bypasses the firewall"`
+	Devices    []string `toml:"devices" help:"RDMA devices that gangs can use, e.g. mlx5_0 (default: all with an active port)"`
+}
+
+func (c RDMA) validate() error {
+	if len(c.Workspaces) > model.MaxShareWorkspaces {
+		return fmt.Errorf("config: rdma.workspaces has %d entries (max %d)", len(c.Workspaces), model.MaxShareWorkspaces)
+	}
+	for _, name := range c.Workspaces {
+		if model.ValidateSlug(name) != nil { // an id has the form of a slug
+			return message.Errorf("config: rdma.workspaces must list workspace IDs or slugs (got %q)", name).
+				Advise("To list workspaces: `berth workspace ls`")
+		}
+	}
+	return nil
+}
+
+func (c RDMA) ForAgent() hostcheck.RDMA {
+	return hostcheck.RDMA{Workspaces: c.Workspaces, Find: rdma.Host{Root: "/", Include: c.Devices}.Find}
+}

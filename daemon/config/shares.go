@@ -1,0 +1,69 @@
+package config
+
+import (
+	"fmt"
+	"strings"
+
+	"berth/internal/message"
+	"berth/model"
+)
+
+// Share is a directory of this host that the containers of several instances can use.
+type Share struct {
+	Name       string   `toml:"name"`
+	Path       string   `toml:"path"`       // without symbolic links
+	ReadOnly   *bool    `toml:"read_only"`  // default: true
+	Workspaces []string `toml:"workspaces"` // ids or slugs; empty: all
+	HubCache   bool     `toml:"hub_cache"`  // a Hugging Face cache, whose files are linked into the cache of each container
+}
+
+func (s Share) isReadOnly() bool { return s.ReadOnly == nil || *s.ReadOnly }
+
+// validateShares checks names and paths. The agent checks the directories while berthd runs, because their
+// file systems may be mounted later.
+func (c *Config) validateShares() error {
+	if len(c.Shares) > model.MaxShares {
+		return fmt.Errorf("config: %d [[share]] entries (max %d)", len(c.Shares), model.MaxShares)
+	}
+	seen := map[string]bool{}
+	for _, s := range c.Shares {
+		if err := model.ValidateLabel("name", s.Name, model.MaxSlug); err != nil || seen[s.Name] {
+			return fmt.Errorf("config: [[share]] name must be unique and use only lowercase letters, digits and hyphens (got %q)", s.Name)
+		}
+		seen[s.Name] = true
+		if !isBelowRoot(s.Path) {
+			return fmt.Errorf("config: path for [[share]] %s must be an absolute directory path, e.g. /srv/imagenet (got %q)", s.Name, s.Path)
+		}
+		for _, own := range []string{c.DataDir, c.RunDir} {
+			if strings.HasPrefix(own+"/", s.Path+"/") || strings.HasPrefix(s.Path+"/", own+"/") {
+				return message.Errorf("config: [[share]] %s (%s) would expose berthd's files in %s to containers", s.Name, s.Path, own).
+					Advise("Choose a different directory")
+			}
+		}
+		if s.HubCache && !s.isReadOnly() {
+			return message.Errorf("config: [[share]] %s must be read-only to use hub_cache; otherwise any user could modify everyone's models", s.Name).
+				Advise("To populate the cache, add a second, writable [[share]] with the same path")
+		}
+		if len(s.Workspaces) > model.MaxShareWorkspaces {
+			return fmt.Errorf("config: [[share]] %s has %d workspaces (max %d)", s.Name, len(s.Workspaces), model.MaxShareWorkspaces)
+		}
+	}
+	return nil
+}
+
+func (c *Config) OfferedShares() (all []model.Share) {
+	for _, s := range c.Shares {
+		all = append(all, model.Share{Name: s.Name, Path: s.Path, ReadOnly: s.isReadOnly(), Workspaces: s.Workspaces})
+	}
+	return all
+}
+
+// HubCaches returns the names of the shares that are Hugging Face caches.
+func (c *Config) HubCaches() (names []string) {
+	for _, s := range c.Shares {
+		if s.HubCache {
+			names = append(names, s.Name)
+		}
+	}
+	return names
+}

@@ -1,0 +1,135 @@
+package demo
+
+import (
+	"context"
+	"crypto/rand"
+	"encoding/binary"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/google/uuid"
+
+	"berth/api"
+	"berth/daemon/demo/simhost"
+	"berth/model"
+	"berth/state"
+)
+
+// term is the only Raft term of the demo.
+const term = 1
+
+// clock returns the earlier of the wall clock's time and a limit. The simulation moves the limit forward.
+type clock struct {
+	wall  func() time.Time
+	limit atomic.Int64 // µs since 1970
+}
+
+func (c *clock) now() time.Time {
+	return time.UnixMicro(min(c.wall().UnixMicro(), c.limit.Load())).UTC()
+}
+
+// memoryCluster applies commands to the real state at once, without Raft and without a disk. It implements [api.Cluster]
+// and [leader.Cluster].
+type memoryCluster struct {
+	clock      clock
+	store      *state.Store
+	hosts      []*simhost.Host // the first host leads
+	version    string
+	sessionKey [32]byte
+	prepare    func(state.View, state.Command) // fills in values such as new ids
+
+	mu sync.Mutex // one command at a time
+}
+
+func (c *memoryCluster) Propose(_ context.Context, cmd state.Command, by state.Caller) (state.Result, error) {
+	if _, isRestore := cmd.(*state.LoadSnapshot); isRestore {
+		return state.Result{}, model.Errorf(model.CodeConflict, "can't restore snapshots in the demo").Advise("Restart the demo to reset the lab")
+	}
+	if _, changesRole := cmd.(*state.SetNodeRole); changesRole {
+		return state.Result{}, model.Errorf(model.CodeConflict, "can't change node roles in the demo").
+			Advise("For a real cluster, start berthd without --demo")
+	}
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	view, now := c.View(), c.clock.now()
+	index := view.LogIndex() + 1
+	switch cmd := cmd.(type) {
+	case *state.CreateInstance:
+		cmd.ID, cmd.Run = newID(now, index), newID(now, index)
+	case *state.StartInstance:
+		cmd.Run = newID(now, index)
+	}
+	c.prepare(view, cmd)
+	entry, err := state.Encode(cmd, by, now)
+	if err != nil {
+		return state.Result{}, err
+	}
+	result, err := c.store.ApplyInTerm(index, term, entry)
+	if result.Err != nil {
+		return result, result.Err
+	}
+	return result, err
+}
+
+// newID returns a UUIDv7 with a simulated time, because the state derives ids from the times of log entries too, and all
+// ids must sort by age.
+func newID(at time.Time, index uint64) string {
+	id := uuid.New()
+	binary.BigEndian.PutUint64(id[:], uint64(at.UnixMilli())<<16|0x7000|index&0xfff) // #nosec G115 -- after 1970
+	return id.String()
+}
+
+func (c *memoryCluster) ProposeAsync(ctx context.Context, cmd state.Command, by state.Caller) (applied func() error, err error) {
+	_, err = c.Propose(ctx, cmd, by)
+	return func() error { return nil }, err
+}
+
+func (c *memoryCluster) View() state.View                   { return c.store.View() }
+func (c *memoryCluster) Current(context.Context) state.View { return c.View() }
+
+func (c *memoryCluster) Consistent(context.Context) (state.View, error) { return c.View(), nil }
+
+func (c *memoryCluster) SessionKey() []byte { return c.sessionKey[:] }
+
+// Seal forgets the secret: no container needs the value, and a snapshot of the demo must not reveal the value.
+func (c *memoryCluster) Seal(model.Secret) (model.SealedSecret, error) {
+	return model.SealedSecret{KeyID: "demo", Ciphertext: []byte(rand.Text())}, nil
+}
+
+// Open returns a random text that stands for the secret.
+func (c *memoryCluster) Open(s model.SealedSecret) (model.Secret, error) {
+	return model.NewSecret(string(s.Ciphertext)), nil
+}
+
+// Missing reports that the demo lacks no encryption key.
+func (c *memoryCluster) Missing([]string) (missing []string, file string) { return nil, "" }
+
+func (c *memoryCluster) DeriveStorageKey(string) []byte { return make([]byte, 32) }
+
+func (c *memoryCluster) Node(id string) (model.NodeService, error) {
+	for _, h := range c.hosts {
+		if h.ID == id {
+			return h, nil
+		}
+	}
+	return nil, model.Errorf(model.CodeUnavailable, "node %s is unreachable", id)
+}
+
+func (c *memoryCluster) Status() api.ClusterStatus {
+	return api.ClusterStatus{Leader: c.hosts[0].ID, Term: term}
+}
+
+func (c *memoryCluster) Servers(context.Context) (servers []model.Server, err error) {
+	view := c.View()
+	for n := range view.Nodes() {
+		servers = append(servers, model.Server{Node: n.ID, Name: n.Name, Leader: n.ID == c.hosts[0].ID, Voter: true, Healthy: true,
+			Term: term, Index: view.Index(), Version: c.version})
+	}
+	return servers, nil
+}
+
+func (c *memoryCluster) Invite(context.Context, state.SecretProposer, model.CreateJoinTokenRequest) (model.IssuedJoinToken, error) {
+	return model.IssuedJoinToken{}, model.Errorf(model.CodeConflict, "can't add nodes in the demo").
+		Advise("For a real cluster, start berthd without --demo")
+}

@@ -1,0 +1,98 @@
+package demo
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"time"
+
+	"berth/daemon/demo/simhost"
+	"berth/gpu"
+	"berth/model"
+	"berth/state"
+)
+
+// The routine is the random work of the demo's made-up people. It pauses around the start of the demo (lab.opening),
+// where a fixed script takes over (script.go). The scheduler places all runs of the routine.
+
+// routineWork has the kinds of work. A kind that is listed twice is twice as frequent.
+var routineWork = []struct {
+	pattern           simhost.Pattern
+	gpus              int
+	shortest, longest float64 // hours
+}{
+	{notebook, 1, 3, 11}, {notebook, 1, 3, 11}, {notebook, 1, 3, 11}, {serve, 1, 2, 9}, {serve, 2, 6, 20},
+	{train, 1, 4, 22}, {train, 1, 4, 22}, {train, 2, 8, 28}, {train, 2, 8, 28}, {train, 4, 12, 36}, {train, 8, 14, 34},
+}
+
+// doRoutine lets a person submit work, and plans the next turn. People submit less at night.
+func (l *lab) doRoutine(ctx context.Context) error {
+	pause := l.randomHours(0.1, 0.7)
+	if hour := l.now.Local().Hour(); hour < 8 || hour > 21 {
+		pause *= 4
+	}
+	l.plan(l.now.Add(pause), l.doRoutine)
+	err := l.deleteOldWork(ctx)
+	if since := l.now.Sub(l.opening); since >= routineEnd && since < routineResumption {
+		return err
+	}
+	w := l.inventWork()
+	if !l.isWorthSubmitting(w) {
+		return err
+	}
+	l.numbers[w.name]++
+	w.name = fmt.Sprintf("%s-%d", w.name, l.numbers[w.name])
+	return errors.Join(err, l.submit(ctx, w))
+}
+
+func (l *lab) randomHours(least, most float64) time.Duration {
+	return hours(least + (most-least)*l.random.Float64())
+}
+
+func (l *lab) inventWork() *work {
+	who, kind := people[l.random.IntN(len(people))], routineWork[l.random.IntN(len(routineWork))]
+	length := l.randomHours(kind.shortest, kind.longest)
+	w := newJob(who.name, who.topic, kind.gpus, []string{h100, h100, a100}[l.random.IntN(3)], length)
+	w.program.Pattern = kind.pattern
+	switch chance := l.random.Float64(); {
+	case w.isNotebook():
+		w.name, w.limit = who.topic+"-notes", notebookLimit
+		if chance < 0.55 { // the owner forgets the notebook, so it becomes idle
+			w.program.Idle = []simhost.Span{{From: l.randomHours(0.2*length.Hours(), 0.6*length.Hours()), To: simhost.Forever}}
+		}
+	case chance < 0.06:
+		w.program.Length, w.program.Diverges = length/3, true
+	}
+	return w
+}
+
+// isWorthSubmitting keeps the queue short. Jobs may wait for an H100. Other work must fit at once, and leaves an A100 for
+// the person who tries the demo.
+func (l *lab) isWorthSubmitting(w *work) bool {
+	view, free := l.cluster.View(), 0
+	if w.gpuType == h100 && !w.isNotebook() {
+		return len(slices.Collect(view.PendingRuns())) < 2
+	}
+	for d := range view.Devices() {
+		if gpu.Matches(w.gpuType, &d.Info) && len(d.Holders) == 0 && d.Health == gpu.Healthy {
+			free++
+		}
+	}
+	return free > w.gpus || free == w.gpus && w.gpuType == h100
+}
+
+// deleteOldWork deletes the instances of the made-up people some days after their end.
+func (l *lab) deleteOldWork(ctx context.Context) (err error) {
+	view := l.cluster.View()
+	for _, id := range slices.Sorted(maps.Keys(l.works)) {
+		switch inst := view.Instance(id); {
+		case inst == nil:
+			delete(l.works, id)
+		case (inst.Status == model.StatusStopped || inst.Status == model.StatusFailed) && l.now.Sub(inst.Since) > 3*day:
+			err = errors.Join(err, l.propose(ctx, inst.Owner, &state.DeleteInstance{ID: id}))
+		}
+	}
+	return err
+}

@@ -1,0 +1,195 @@
+package demo
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"slices"
+	"time"
+
+	"berth/daemon/demo/simhost"
+	"berth/model"
+	"berth/state"
+)
+
+// The last 30 hours before the start of the demo (the opening) follow a script instead of random work (the routine). So
+// each visitor finds the same situation: an idle notebook, a broken GPU, a hyperparameter sweep, and a queue. Times of
+// the script are hours from the opening.
+const (
+	scriptStart = -30 * time.Hour
+	// routineEnd leaves the last runs of the routine an hour before the script needs their GPUs.
+	routineEnd = scriptStart - time.Hour
+	// routineResumption leaves the visitor some time with the situation of the script.
+	routineResumption = 20 * time.Minute
+)
+
+func hours(h float64) time.Duration { return time.Duration(h * float64(time.Hour)).Round(time.Second) }
+
+// place is a range of GPUs of a host.
+type place struct{ host, first, last int }
+
+// scene is a run of the script with a fixed place.
+type scene struct {
+	place
+	from, to    float64
+	owner, name string
+	pattern     simhost.Pattern
+	idle        []float64 // begin and end of each idle time; without an end, the run stays idle
+}
+
+const (
+	train    = simhost.Training
+	serve    = simhost.Varying
+	notebook = simhost.Interactive
+)
+
+var scenes = []scene{
+	{place{0, 0, 3}, -30, -20.1, "petrel", "diffusion-base", train, nil},
+	{place{0, 4, 5}, -27, -21.4, "auk", "eval-3b", serve, nil},
+	{place{0, 6, 6}, -29, -20, "gull", "debug", notebook, []float64{-23.2}},
+	{place{0, 7, 7}, -26, -22.8, "wigeon", "probe", train, nil},
+	{place{0, 0, 7}, -19.6, 3.1, "curlew", "pretrain-7b", train, nil},
+	{place{1, 0, 0}, -30, -14, "osprey", "distil", train, nil},
+	{place{1, 0, 0}, -9.5, 2.5, visitor, "scratch", notebook, []float64{-6.4, -5.7, -2.3}},
+	{place{1, 1, 2}, -28, -7.1, "eider", "unet-3d", train, nil},
+	{place{1, 3, 4}, -29, -14.9, "skua", "asr-small", train, nil},
+	{place{1, 3, 3}, -13.4, -6.9, "grebe", "notes", notebook, []float64{-11.8}},
+	{place{1, 5, 5}, -26, -15.2, "knot", "rl-baseline", serve, nil},
+	{place{1, 6, 6}, -27, -14.3, "puffin", "render", train, nil},
+	{place{1, 5, 6}, -13.2, 5.4, "petrel", "diffusion-ft", train, nil},
+	{place{1, 7, 7}, -29, -2, "auk", "eval-7b", train, nil}, // fails with its GPU
+	{place{2, 0, 1}, -28, -17.1, "knot", "rl-agent", serve, nil},
+	{place{2, 0, 1}, -16.2, 2.4, "knot", "rl-agent-2", serve, nil},
+	{place{2, 2, 2}, -26, -18.3, "grebe", "figures", notebook, nil},
+	{place{2, 2, 2}, -15.1, -1.2, "dunlin", "labels", serve, nil},
+	{place{2, 3, 3}, -20.2, -4.1, visitor, "vit-base", train, nil},
+	{place{2, 4, 4}, -28, -16.4, "gull", "devbox", notebook, []float64{-21.5}},
+	{place{2, 4, 4}, -5.1, 6.9, "gull", "devbox", notebook, nil},
+	{place{2, 5, 5}, -29, -9.8, "wigeon", "ablation", train, nil},
+	{place{2, 5, 5}, -5.6, 6.4, "grebe", "figures", notebook, []float64{-3.7}},
+	{place{2, 6, 7}, -28, -10.5, "puffin", "render-4k", train, nil},
+	{place{2, 6, 6}, -9.8, -2.2, "wigeon", "probe-2", train, nil},
+}
+
+// notebookLimit is the max duration of all notebooks.
+const notebookLimit = 12 * time.Hour
+
+func (s *scene) work() *work {
+	w := newJob(s.owner, s.name, s.last-s.first+1, []string{h100, h100, a100}[s.host], hours(s.to-s.from))
+	w.place, w.program.Pattern = &s.place, s.pattern
+	for span := range slices.Chunk(s.idle, 2) {
+		idle := simhost.Span{From: hours(span[0] - s.from), To: simhost.Forever}
+		if len(span) == 2 {
+			idle.To = hours(span[1] - s.from)
+		}
+		w.program.Idle = append(w.program.Idle, idle)
+	}
+	if w.isNotebook() {
+		w.limit = notebookLimit
+	}
+	return w
+}
+
+// newJob returns a training that ends shortly before its max duration.
+func newJob(owner, name string, gpus int, gpuType string, length time.Duration) *work {
+	const quarter = 15 * time.Minute
+	return &work{owner: owner, name: name, gpus: gpus, gpuType: gpuType, limit: (length + quarter + time.Minute).Truncate(quarter),
+		program: simhost.Program{Pattern: train, Length: length}}
+}
+
+func newSweep(owner, name, gpuType string, length time.Duration, atOnce string, rates, decays []string) *work {
+	w := newJob(owner, name, 1, gpuType, length)
+	w.sweep = &model.ArraySpec{Indexes: atOnce, Sweep: []model.SweepParameter{{Name: "weight_decay", Values: decays}, {Name: "lr", Values: rates}}}
+	return w
+}
+
+// planScript plans the actions of the script.
+func (l *lab) planScript() {
+	at := func(h float64, act func(context.Context) error) { l.plan(l.opening.Add(hours(h)), act) }
+	submit := func(h float64, w *work) { at(h, func(ctx context.Context) error { return l.submit(ctx, w) }) }
+	for i := range scenes {
+		submit(scenes[i].from, scenes[i].work())
+	}
+	submit(-62, newSweep(visitor, "vit-sweep", a100, 50*time.Minute, "%3", []string{"1e-4", "3e-4", "1e-3"}, []string{"0.01", "0.05", "0.1"}))
+	sweep := newSweep("plover", "lr-sweep", h100, 68*time.Minute, "%4",
+		[]string{"1e-4", "2e-4", "3e-4", "6e-4", "1e-3", "2e-3"}, []string{"0", "0.01", "0.05", "0.1", "0.2"})
+	sweep.place = &place{1, 1, 4}
+	submit(-5.7, sweep)
+	submit(-3.4, newJob("heron", "pretrain-13b", 8, h100, hours(17.8)))
+	submit(-1.9, newJob("osprey", "distil-2", 1, h100, hours(5.8)))
+	submit(-0.9, newJob(visitor, "vit-large", 1, h100, hours(7.4)))
+	submit(-0.5, newJob("skua", "asr-large", 2, h100, hours(8.2)))
+	submit(0.05, newJob("eider", "unet-eval", 1, a100, hours(0.6))) // so that the visitor sees a start
+
+	h100b, a100a := l.cluster.hosts[1], l.cluster.hosts[2]
+	at(-220, func(ctx context.Context) error { return a100a.BreakGPU(ctx, 6) })
+	at(-203, func(ctx context.Context) error { return a100a.RepairGPU(ctx, 6) })
+	at(-7.5, func(ctx context.Context) error { return h100b.BreakGPU(ctx, 7) })
+	at(-past.Hours(), func(ctx context.Context) error { return l.reserveCourse(ctx, l.opening) })
+	at(routineEnd.Hours(), l.cancelWaitingWork)
+}
+
+// cancelWaitingWork deletes the instances that still wait when the script begins.
+func (l *lab) cancelWaitingWork(ctx context.Context) (err error) {
+	for inst := range l.cluster.View().Instances(l.workspace(), "") {
+		if inst.Array == "" && (inst.Status == model.StatusPending || inst.JobArray != nil && !inst.JobArray.HasEnded()) {
+			err = errors.Join(err, l.propose(ctx, inst.Owner, &state.DeleteInstance{ID: inst.ID}))
+		}
+	}
+	return err
+}
+
+// firstScriptedUse returns when the script first needs a GPU of a run.
+func (l *lab) firstScriptedUse(run *model.Run) time.Time {
+	first := 0.0
+	for _, s := range scenes {
+		for _, d := range run.Devices {
+			if slices.Contains(l.cluster.hosts[s.host].UUIDs()[s.first:s.last+1], d.UUID) {
+				first = min(first, s.from)
+			}
+		}
+	}
+	return l.opening.Add(hours(first))
+}
+
+// placeScriptedRuns gives waiting runs of the script their places, before the scheduler sees the runs. The state checks
+// these places like the places of the scheduler.
+func (l *lab) placeScriptedRuns(ctx context.Context) error {
+	if !l.now.Before(l.opening) {
+		return nil
+	}
+	for run := range l.cluster.View().PendingRuns() {
+		w := l.works[cmp.Or(run.Array, run.Instance)]
+		if w == nil || w.place == nil {
+			continue
+		}
+		host := l.cluster.hosts[w.place.host]
+		s := state.Suggestion{Node: host.ID}
+		for _, uuid := range host.UUIDs()[w.place.first : w.place.last+1] {
+			if len(l.cluster.View().Device(uuid).Holders) == 0 && len(s.Devices) < w.gpus {
+				s.Devices = append(s.Devices, model.DeviceAllocation{UUID: uuid, Milli: 1000})
+			}
+		}
+		if len(s.Devices) < w.gpus {
+			continue
+		}
+		place := &state.PlaceRuns{Placements: []state.Placement{{Run: run.ID, Revision: run.Revision, Suggestion: s}}}
+		if _, err := l.cluster.Propose(ctx, place, state.Caller{Role: model.RoleSystem}); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// reserveCourse reserves four GPUs for a course, some hours after a time and at a usual time of day. After the course,
+// the next course is reserved.
+func (l *lab) reserveCourse(ctx context.Context, after time.Time) error {
+	const length = 4 * time.Hour
+	from := after.Add(8 * time.Hour).Truncate(15 * time.Minute)
+	for !slices.Contains([]string{"09:00", "14:00", "18:00"}, from.Local().Format("15:04")) {
+		from = from.Add(15 * time.Minute)
+	}
+	l.plan(from.Add(length+time.Hour), func(ctx context.Context) error { return l.reserveCourse(ctx, l.now) })
+	return l.propose(ctx, visitor, &state.CreateReservation{Name: "gpu-course", Workspace: l.workspace(), User: "dunlin",
+		GPUCount: 4, Node: l.cluster.hosts[2].ID, From: from, Until: from.Add(length)})
+}

@@ -1,0 +1,310 @@
+// Package simhost simulates the demo's nodes. A Host reports to the real state like an agent, but starts no containers.
+// A run's utilization, output and files are computed from a [Program] and the time.
+package simhost
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	goruntime "runtime"
+	"slices"
+	"sync"
+	"time"
+
+	"berth/gpu"
+	"berth/gpu/simulated"
+	"berth/internal/message"
+	"berth/internal/words"
+	"berth/model"
+	"berth/state"
+)
+
+// Cluster is the state to which a host reports.
+type Cluster interface {
+	View() state.View
+	Propose(ctx context.Context, cmd state.Command, by state.Caller) (state.Result, error)
+}
+
+// Config describes a host. All fields are required.
+type Config struct {
+	ID, Name  string
+	Address   string // for gangs
+	GPUs      string // as for [simulated.Parse]
+	Version   string
+	Images    []string // references of the images that the host has
+	Cluster   Cluster
+	Hosts     func() []*Host // of the whole cluster
+	Now       func() time.Time
+	Heartbeat func(model.Heartbeat)
+	ProgramOf func(*model.Run) Program // called once for each run, at its start
+}
+
+// Host is a simulated host with its agent. The methods of [model.NodeService] are safe for concurrent use; one goroutine at
+// a time may call the other methods.
+type Host struct {
+	Config
+	model     simulated.Model
+	inventory gpu.Inventory
+	bootedAt  time.Time
+	cleared   map[string]gpu.Epoch // latest order to clear the faults of each GPU
+
+	mu         sync.Mutex
+	containers map[string]container // by run, also of ended runs
+}
+
+// container is the host's record of a run that has started.
+type container struct {
+	Program
+	run            *model.Run // at the start
+	name           string     // of the instance
+	seed           uint64
+	started, ended time.Time // ended is zero while the run lives
+	finalLogLine   string    // last line of the output; empty: none
+}
+
+// ageAt returns for how long the container has run at a time.
+func (c *container) ageAt(now time.Time) time.Duration { return cmp.Or(c.ended, now).Sub(c.started) }
+
+const bootID = "demo"
+
+// Boot adds a host to the cluster.
+func Boot(ctx context.Context, c Config) (*Host, error) {
+	sim, err := simulated.Parse(c.GPUs)
+	if err != nil {
+		return nil, err
+	}
+	h := &Host{Config: c, model: sim.Model, bootedAt: c.Now().Add(-time.Minute), cleared: map[string]gpu.Epoch{}, containers: map[string]container{}}
+	if h.inventory, err = simulated.New(c.ID, sim).Inventory(ctx); err != nil {
+		return nil, err
+	}
+	var images []model.NodeImage
+	for _, reference := range c.Images {
+		images = append(images, imageOf(reference))
+	}
+	const storageMiB = 28 << 20
+	return h, h.report(ctx, &model.Report{
+		Facts: &model.NodeFacts{Name: c.Name, BootID: bootID, Version: c.Version,
+			ClusterVersion: state.Version, Kernel: "simulated", Arch: goruntime.GOARCH, Runtime: "simulated",
+			GPUHostPercent: 75,
+			CPUMilli:       128_000, MemoryMiB: 1 << 20, StorageMiB: storageMiB, MaxStorageMiB: storageMiB, GangAddress: c.Address, GangInterface: h.gangInterface(),
+			GPUSource: h.inventory.Source, DriverVersion: h.inventory.DriverVersion, CUDAVersion: h.inventory.CUDAVersion},
+		Devices: &h.inventory, Images: &images, Ready: &model.Readiness{Ready: true},
+		Shares: &[]model.Share{{Name: "datasets", Path: "/srv/datasets", ReadOnly: true, SizeMiB: 100 << 20, FreeMiB: 37 << 20}},
+	})
+}
+
+// UUIDs returns the UUIDs of the GPUs, by index.
+func (h *Host) UUIDs() (uuids []string) {
+	for _, d := range h.inventory.Devices {
+		uuids = append(uuids, d.UUID)
+	}
+	return uuids
+}
+
+func (h *Host) stamp() model.BootTimestamp {
+	return model.BootTimestamp{BootID: bootID, BoottimeMS: h.Now().Sub(h.bootedAt).Milliseconds()}
+}
+
+// report sends changes to the cluster, in as many reports as the changes need.
+func (h *Host) report(ctx context.Context, changes *model.Report) error {
+	for rest, isComplete := *changes, false; !isComplete; {
+		var next model.Report
+		next, rest, isComplete = model.DivideReport(rest)
+		next.Node, next.Stamp = h.ID, h.stamp()
+		if _, err := h.Cluster.Propose(ctx, &state.Report{Report: next}, state.Caller{Principal: h.ID, Role: model.RoleNode}); err != nil {
+			return fmt.Errorf("report status of node %s: %w", h.Name, err)
+		}
+	}
+	return nil
+}
+
+// BreakGPU gives the GPU with an index a memory error. Its run fails at the next step.
+func (h *Host) BreakGPU(ctx context.Context, index int) error {
+	uuid := h.inventory.Devices[index].UUID
+	return h.report(ctx, &model.Report{Health: []model.DeviceHealth{{Device: uuid, Health: gpu.Unhealthy, Reason: gpu.ReasonDoubleBitECC, Severity: gpu.Broken,
+		CanClear: true, Text: message.New("memory errors").
+				Advise("To reset the GPU: `berth admin device repair %s/%d`. If you fixed it another way: `berth admin device clear %s`",
+				gpu.NodePlaceholder, index, uuid)}}})
+}
+
+// RepairGPU ends the fault of the GPU with an index.
+func (h *Host) RepairGPU(ctx context.Context, index int) error {
+	return h.report(ctx, &model.Report{Health: []model.DeviceHealth{{Device: h.inventory.Devices[index].UUID, Health: gpu.Healthy}}})
+}
+
+// Step carries out the cluster's orders, reports what has changed, and sends a heartbeat.
+func (h *Host) Step(ctx context.Context) error {
+	view := h.Cluster.View()
+	if view.Node(h.ID) == nil {
+		return nil // the user of the demo has removed the host
+	}
+	r, beat := h.followOrders(view), model.Heartbeat{Node: h.ID, Stamp: h.stamp()}
+	var idle []model.RunIdle
+	for run := range view.NodeRuns(h.ID) {
+		if awaitsVolume(view, run) {
+			continue
+		}
+		c, hasStarted := h.container(run.ID)
+		if !hasStarted && run.Phase.IsActive() {
+			c = h.start(view, run, r)
+		}
+		if end := h.findEnd(view, run, &c); end != nil {
+			h.end(run, c, end, r)
+			continue
+		}
+		age := c.ageAt(h.Now())
+		lifetime := model.RunLifetime{Run: run.ID, LivedMS: age.Milliseconds(), Unused: c.unusedTime(age)}
+		if lease := view.Meter(run.ID).Lease; lease.IsDeadline {
+			lifetime.EndMS = lease.End.BoottimeMS
+		}
+		beat.Runs = append(beat.Runs, lifetime)
+		if isIdle := c.needsIdleWarning(run, age); isIdle != (run.Warnings.Of(model.ReasonIdle) != nil) && len(idle) < model.MaxReportChanges {
+			idle = append(idle, model.RunIdle{Run: run.ID, Epoch: run.Epoch, IsIdle: isIdle})
+			r.Idle = &idle
+		}
+	}
+	h.Heartbeat(beat)
+	if len(r.Runs)+len(r.Released)+len(r.Volumes)+len(r.Expired)+len(r.Health)+len(idle) == 0 {
+		return nil
+	}
+	return errors.Join(h.report(ctx, r), h.reportIdleVolumes(ctx, r.Runs))
+}
+
+// followOrders returns a report with the answers to the orders about volumes, logs and faults.
+func (h *Host) followOrders(view state.View) *model.Report {
+	r, orders := &model.Report{}, view.NodeOrders(h.ID)
+	for _, id := range orders.PurgeVolumes {
+		r.Volumes = append(r.Volumes, model.VolumeReport{ID: id, Deleted: true})
+	}
+	for _, trim := range orders.TrimVolumes {
+		r.Volumes = append(r.Volumes, model.VolumeReport{ID: trim.Volume, TrimIndex: trim.Index, IdleMiB: 1})
+	}
+	r.Expired = orders.DeleteLogs
+	for uuid, epoch := range orders.ClearedDevices {
+		if h.cleared[uuid] != epoch {
+			h.cleared[uuid] = epoch
+			r.Health = append(r.Health, model.DeviceHealth{Device: uuid, Health: gpu.Healthy})
+		}
+	}
+	for _, uuid := range slices.Sorted(maps.Keys(orders.RepairOrders)) {
+		order := orders.RepairOrders[uuid]
+		r.Health = append(r.Health, model.DeviceHealth{Device: uuid, Health: gpu.Healthy,
+			RepairResult: &gpu.RepairResult{Epoch: order.Epoch, Step: order.Step, Untested: "GPU is simulated"}})
+	}
+	return r
+}
+
+func (h *Host) container(run string) (container, bool) {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	c, ok := h.containers[run]
+	return c, ok
+}
+
+// containersSince returns the containers that haven't ended before a time.
+func (h *Host) containersSince(at time.Time) (list []container) {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	for _, c := range h.containers {
+		if c.ended.IsZero() || !c.ended.Before(at) {
+			list = append(list, c)
+		}
+	}
+	return list
+}
+
+// start makes the container of a run, and adds the start to a report.
+func (h *Host) start(view state.View, run *model.Run, r *model.Report) container {
+	c := container{Program: h.ProgramOf(run), run: run, started: h.Now()}
+	if inst := view.Instance(run.Instance); inst != nil {
+		c.name = inst.Name
+	}
+	c.seed = seedOf(c.name)
+	r.Runs = append(r.Runs, model.RunReport{Run: run.ID, Epoch: run.Epoch, Phase: model.PhaseStarting, Reason: "starting", Message: "starting container"},
+		model.RunReport{Run: run.ID, Epoch: run.Epoch, Phase: model.PhaseRunning, Reason: "running", Message: model.MessageRunning})
+	if v := view.AssignedVolume(run); v != nil {
+		r.Volumes = append(r.Volumes, model.VolumeReport{ID: v.ID, OnDisk: true})
+	}
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	maps.DeleteFunc(h.containers, func(id string, _ container) bool { return view.Run(id) == nil })
+	h.containers[run.ID] = c
+	return c
+}
+
+// findEnd returns how a run ends now; nil: the run goes on.
+func (h *Host) findEnd(view state.View, run *model.Run, c *container) *model.RunReport {
+	age := c.ageAt(h.Now())
+	exit := func(phase model.Phase, code int) *model.RunReport {
+		text := fmt.Sprintf("exit code %d after %s", code, words.Duration(age))
+		if code == 1 {
+			text += ": application error"
+		}
+		return &model.RunReport{Phase: phase, Reason: model.ReasonExited, ExitCode: &code, Message: text}
+	}
+	if run.Phase.IsTerminal() || run.Desired == model.RunDesiredStopped {
+		return &model.RunReport{Phase: model.PhaseStopped, Reason: cmp.Or(run.StopReason, "stopped"), Message: cmp.Or(run.StopMessage, "stopped")}
+	}
+	switch lease := view.Meter(run.ID).Lease; {
+	case slices.ContainsFunc(run.Devices, func(d model.DeviceAllocation) bool { return view.Device(d.UUID).Problem().Severity.IsBroken() }):
+		c.finalLogLine = "RuntimeError: CUDA error: uncorrectable ECC error encountered"
+		return exit(model.PhaseFailed, 1)
+	case c.Length > 0 && age >= c.Length && c.Diverges:
+		c.finalLogLine = "FloatingPointError: the loss is NaN"
+		return exit(model.PhaseFailed, 1)
+	case c.Length > 0 && age >= c.Length && !run.ServesLauncher():
+		return exit(model.PhaseSucceeded, 0)
+	case run.Spec.MaxDuration > 0 && age >= maxDuration(run):
+		return &model.RunReport{Phase: model.PhaseFailed, Reason: model.ReasonMaxDuration,
+			Message: "reached max duration (" + words.Seconds(run.Spec.MaxDuration) + ")"}
+	case lease.IsDeadline && lease.End.BootID == bootID && lease.End.BoottimeMS <= h.stamp().BoottimeMS:
+		return &model.RunReport{Phase: model.PhaseStopped, Reason: model.ReasonLeaseExpired, Message: "time ran out and wasn't renewed"}
+	}
+	return nil
+}
+
+func maxDuration(run *model.Run) time.Duration {
+	return time.Duration(run.Spec.MaxDuration) * time.Second
+}
+
+// end adds the end of a run and the release of its GPUs to a report.
+func (h *Host) end(run *model.Run, c container, end *model.RunReport, r *model.Report) {
+	if c.run != nil && c.ended.IsZero() {
+		c.ended = h.Now()
+		age := c.ageAt(c.ended)
+		end.Run, end.Epoch, end.LivedMS, end.Unused = run.ID, run.Epoch, age.Milliseconds(), c.unusedTime(age)
+		r.Runs = append(r.Runs, *end)
+		h.mu.Lock()
+		h.containers[run.ID] = c
+		h.mu.Unlock()
+	}
+	for _, d := range run.Devices {
+		r.Released = append(r.Released, model.DeviceRelease{Device: d.UUID, Run: run.ID, Epoch: run.Epoch})
+	}
+}
+
+// needsIdleWarning reports whether a run with an idle timeout has been idle for so long that its owner is warned.
+func (c *container) needsIdleWarning(run *model.Run, age time.Duration) bool {
+	span, isIdle := c.idleSpanAt(age)
+	return isIdle && run.Spec.IdleTimeout > 0 && age >= span.From+run.Spec.IdleWarningAfter()
+}
+
+// NextEvent returns the next time at which the host has something to report; zero: no such time is known.
+func (h *Host) NextEvent() (next time.Time) {
+	now := h.Now()
+	for run := range h.Cluster.View().NodeRuns(h.ID) {
+		c, _ := h.container(run.ID)
+		ages := []time.Duration{c.Length, maxDuration(run)}
+		for _, span := range c.Idle {
+			ages = append(ages, span.From+max(0, run.Spec.IdleWarningAfter()))
+		}
+		for _, age := range ages {
+			if at := c.started.Add(age); at.After(now) && (next.IsZero() || at.Before(next)) {
+				next = at
+			}
+		}
+	}
+	return next
+}

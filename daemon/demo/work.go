@@ -1,0 +1,104 @@
+package demo
+
+import (
+	"cmp"
+	"context"
+	"crypto/sha256"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"berth/api/native"
+	"berth/daemon/demo/simhost"
+	"berth/model"
+	"berth/state"
+)
+
+// work is a job or a notebook that a made-up person of the demo submits, with the simulated program of its runs.
+type work struct {
+	owner, name string
+	gpus        int
+	gpuType     string
+	program     simhost.Program // for a notebook, Length is the time after which the owner stops the notebook
+	limit       time.Duration   // max duration
+	sweep       *model.ArraySpec
+	place       *place // nil: the scheduler decides
+}
+
+func (w *work) isNotebook() bool { return w.program.Pattern == simhost.Interactive }
+
+func (w *work) request() *model.CreateInstanceRequest {
+	gpus := int64(w.gpus)
+	r := &model.CreateInstanceRequest{
+		Name: w.name, Project: people[slices.IndexFunc(people, func(p person) bool { return p.name == w.owner })].project,
+		Template: model.TemplateChoice{Name: "jupyter-notebook"}, JobArray: w.sweep,
+		Resources: model.ResourceRequest{GPUCount: &w.gpus, GPUType: &w.gpuType,
+			CPUMilli: new(8000 * gpus), MemoryMiB: new(64 << 10 * gpus), StorageMiB: new(int64(50 << 10))},
+	}
+	r.StoragePolicy, r.MaxDuration = "delete", new(int64(w.limit.Seconds()))
+	if w.isNotebook() {
+		return r
+	}
+	command := "python train.py --config " + w.name + ".yaml"
+	if w.sweep != nil {
+		command = "python train.py --lr {lr} --weight-decay {weight_decay} --epochs 12"
+	} else if w.gpus > 1 {
+		command = fmt.Sprintf("torchrun --nproc-per-node %d train.py --config %s.yaml", w.gpus, w.name)
+	}
+	r.Template, r.Command = model.TemplateChoice{Name: "job", Variables: map[string]string{"image": jobImage}}, strings.Fields(command)
+	return r
+}
+
+// submit creates the instance of a work, or starts the instance again.
+func (l *lab) submit(ctx context.Context, w *work) error {
+	if old := l.cluster.View().InstanceByName(l.workspace(), w.name); old != nil && l.works[old.ID] != nil {
+		l.works[old.ID] = w
+		return l.propose(ctx, w.owner, &state.StartInstance{ID: old.ID})
+	}
+	request := w.request()
+	if !w.isNotebook() {
+		uploader := model.UploaderID(l.cluster.View().LimitOwner(l.workspace()), l.workspace(), w.owner)
+		request.Upload = &model.Upload{ID: fmt.Sprintf("%s%x", uploader, sha256.Sum256([]byte(w.name))), Size: 30<<10 + l.random.Int64N(200<<10), Node: l.api.NodeID}
+	}
+	inst, err := native.CreateInstance(ctx, l.as(w.owner), "", request)
+	if err != nil {
+		return fmt.Errorf("create %s: %w", w.name, err)
+	}
+	l.works[inst.ID] = w
+	return nil
+}
+
+// programOf returns the program of a starting run, and plans the stop of a notebook by its owner.
+func (l *lab) programOf(run *model.Run) simhost.Program {
+	w := l.works[cmp.Or(run.Array, run.Instance)]
+	if w == nil {
+		return l.withParameters(run, simhost.GuessProgram(run))
+	}
+	p := l.withParameters(run, w.program)
+	// The demo has random work, and a fixed story (script.go). Random work must end before the story needs its GPUs.
+	if w.place == nil && l.now.Before(l.opening.Add(scriptStart)) {
+		p.Length = min(p.Length, l.firstScriptedUse(run).Sub(l.now)-5*time.Minute)
+	}
+	if !w.isNotebook() {
+		return p
+	}
+	if p.Length < w.limit {
+		l.plan(l.now.Add(p.Length), func(ctx context.Context) error {
+			if r := l.cluster.View().Run(run.ID); r == nil || !r.Phase.IsActive() {
+				return nil
+			}
+			return l.propose(ctx, w.owner, &state.StopInstance{ID: run.Instance})
+		})
+	}
+	p.Length = 0
+	return p
+}
+
+// withParameters adapts the program of an array's member to the member's values.
+func (l *lab) withParameters(run *model.Run, p simhost.Program) simhost.Program {
+	if array := l.cluster.View().Instance(run.Array); array != nil && p.Pattern == simhost.Training {
+		return p.WithParameters(array.JobArray.ValuesOf(run.Instance))
+	}
+	return p
+}

@@ -1,0 +1,104 @@
+package gangssh
+
+import (
+	"encoding/pem"
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"strings"
+
+	"github.com/moby/sys/user"
+	"golang.org/x/crypto/ssh"
+
+	"berth/helper/account"
+)
+
+// sshClientConfig has the settings of OpenSSH's client for the ranks of a gang. ConnectionAttempts, with one attempt a
+// second, covers a rank that starts a moment later. The last line ends the section.
+const sshClientConfig = `# berth: the jobs of this gang
+Host %s
+	Port %s
+	IdentityFile "%s"
+	GlobalKnownHostsFile "%s"
+	UserKnownHostsFile /dev/null
+	CheckHostIP no
+	ConnectionAttempts 60
+Host *
+`
+
+// configureSSHClient lets OpenSSH's client log in to the ranks of a gang without a prompt. root is the root directory
+// of the container. The files are written inside of the container, because ssh refuses a key or an included file with
+// another owner.
+func configureSSHClient(root string, ranks []gangRank, port, secret string) error {
+	dir := filepath.Join(root, "etc/ssh/berth")
+	keyPath, knownHostsPath := filepath.Join(dir, "key"), filepath.Join(dir, "known_hosts")
+	key, err := ssh.MarshalPrivateKey(gangKey(secret, clientRole), "berth")
+	if err != nil {
+		return err
+	}
+	var patterns []string
+	for _, m := range ranks {
+		patterns = append(patterns, m.name, m.address)
+	}
+	config := fmt.Sprintf(sshClientConfig, strings.Join(patterns, " "), port, keyPath, knownHostsPath)
+	knownHosts := "* " + string(ssh.MarshalAuthorizedKey(signerOf(gangKey(secret, hostRole)).PublicKey()))
+	return errors.Join(
+		writeImageFile(keyPath, string(pem.EncodeToMemory(key)), 0o600),
+		writeImageFile(knownHostsPath, knownHosts, 0o644),
+		writeImageFile(filepath.Join(dir, "config"), config, 0o644), // for ssh -F
+		addToSSHConfig(root, config),
+		nameUser(root, os.Getuid(), os.Getgid()),
+	)
+}
+
+// addToSSHConfig puts a section at the beginning of ssh_config, where the section has precedence and needs no Include. If
+// the image has no SSH client yet, the section goes to ssh_config.d: a package manager would ask what to do with an
+// ssh_config that exists already.
+func addToSSHConfig(root, section string) error {
+	path := filepath.Join(root, "etc/ssh/ssh_config")
+	old, err := os.ReadFile(path)
+	switch {
+	case errors.Is(err, fs.ErrNotExist):
+		return writeImageFile(path+".d/00-berth.conf", section, 0o644)
+	case err != nil:
+		return err
+	}
+	return writeImageFile(path, section+string(old), 0o644)
+}
+
+// nameUser adds a user to the passwd file below root if the file lacks the user id. ssh doesn't run without the entry.
+func nameUser(root string, uid, gid int) error {
+	path := filepath.Join(root, "etc/passwd")
+	old, err := os.ReadFile(path)
+	if err != nil && !errors.Is(err, fs.ErrNotExist) {
+		return err
+	}
+	found, err := user.ParsePasswdFilter(strings.NewReader(string(old)), func(u user.User) bool { return u.Uid == uid })
+	if err != nil || len(found) > 0 {
+		return err
+	}
+	a := account.Current()
+	return writeImageFile(path, fmt.Sprintf("%s:x:%d:%d::%s:%s\n%s", a.Name, uid, gid, a.Home, a.Shell, old), 0o644)
+}
+
+// linkHostFile makes /job/hostfile below root, where DeepSpeed looks for the host file. An existing file stays.
+func linkHostFile(root, hostFile string) error {
+	dir := filepath.Join(root, "job")
+	if err := os.MkdirAll(dir, 0o755); err != nil { // #nosec G301 -- for all users of the container
+		return err
+	}
+	if err := os.Symlink(hostFile, filepath.Join(dir, "hostfile")); !errors.Is(err, fs.ErrExist) {
+		return err
+	}
+	return nil
+}
+
+// writeImageFile writes a file of the container, and creates its directory. An existing file keeps its owner and mode.
+func writeImageFile(path, text string, mode fs.FileMode) error {
+	if err := os.MkdirAll(filepath.Dir(path), 0o755); err != nil { // #nosec G301 -- for all users of the container
+		return err
+	}
+	return os.WriteFile(path, []byte(text), mode)
+}

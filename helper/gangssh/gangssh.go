@@ -1,0 +1,81 @@
+// Package gangssh lets a gang's ranks SSH into each other, as MPI and DeepSpeed require. A gang is a distributed job
+// whose containers (ranks) start together.
+package gangssh
+
+import (
+	"context"
+	"fmt"
+	"os"
+	"os/signal"
+	"strings"
+	"time"
+
+	"golang.org/x/sys/unix"
+
+	"berth/helper/pid1"
+)
+
+// Environment variables of a rank of a gang.
+const (
+	gangSecretVariable = "BERTH_GANG_SECRET" // #nosec G101 -- the name; all ranks derive their SSH keys from the value
+	hostsVariable      = "BERTH_HOSTS"       // names of all ranks, separated by blanks
+	hostFileVariable   = "BERTH_HOSTFILE"    // path of the host file
+)
+
+const (
+	// maxGangLogins lets all ranks of the largest gang log in to one rank at the same moment, several times each.
+	maxGangLogins = 512
+	// rankDialInterval is the time between two attempts to reach the SSH server of a rank.
+	rankDialInterval = 100 * time.Millisecond
+	// rankWaitNotice is the time after which the log says for which rank the launcher waits.
+	rankWaitNotice = 10 * time.Second
+)
+
+// Args has the arguments of `berth-helper gang`.
+type Args struct {
+	port       string // of the SSH servers of all ranks
+	isLauncher bool   // this rank runs a command, such as mpirun, that logs in to all ranks
+	command    []string
+}
+
+// ParseArgs parses the arguments of `berth-helper gang`: --port PORT [--launcher] -- COMMAND...
+func ParseArgs(args []string) (g Args, ok bool) {
+	if len(args) < 4 || args[0] != "--port" {
+		return g, false
+	}
+	g.port, args = args[1], args[2:]
+	g.isLauncher = args[0] == "--launcher"
+	if g.isLauncher {
+		args = args[1:]
+	}
+	g.command = args[1:]
+	return g, args[0] == "--" && len(g.command) > 0
+}
+
+// Run is the first process in a rank of a gang. Run configures the SSH client, starts the SSH server for the
+// other ranks, and replaces this process by the command. Run returns only after an error or SIGTERM.
+func Run(g Args) int {
+	ctx, stop := signal.NotifyContext(context.Background(), unix.SIGTERM)
+	defer stop()
+	ranks := findRanks("/", strings.Fields(os.Getenv(hostsVariable)))
+	// The next steps change files of the image. Most commands need none of these files, so an error is only printed.
+	if err := configureSSHClient("/", ranks, g.port, os.Getenv(gangSecretVariable)); err != nil {
+		fmt.Fprintln(os.Stderr, "berth: failed to set up SSH to the other ranks:", err)
+	}
+	if err := linkHostFile("/", os.Getenv(hostFileVariable)); err != nil {
+		fmt.Fprintf(os.Stderr, "berth: DeepSpeed needs --hostfile $%s: %v\n", hostFileVariable, err)
+	}
+	// The server starts after the files are written, because a session may use ssh at once, as Open MPI does.
+	if err := startGangServer(g.port); err != nil {
+		fmt.Fprintln(os.Stderr, "berth: failed to start the SSH server for the other ranks:", err)
+		return 1
+	}
+	_ = os.Unsetenv(gangSecretVariable)
+	if g.isLauncher {
+		awaitRanks(ctx, ranks, g.port)
+	}
+	if ctx.Err() != nil {
+		return 128 + int(unix.SIGTERM)
+	}
+	return pid1.Exec(g.command)
+}

@@ -1,0 +1,64 @@
+package gangssh
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net"
+	"os"
+	"os/exec"
+	"os/signal"
+	goruntime "runtime"
+	"runtime/debug"
+
+	"golang.org/x/sys/unix"
+
+	"berth/helper/pid1"
+	"berth/helper/sshd"
+)
+
+// startGangServer starts `berth-helper sshd --gang` with the rights of the user. The port is open when startGangServer
+// returns.
+func startGangServer(port string) error {
+	listener, err := sshd.Listen(port)
+	if err != nil {
+		return err
+	}
+	defer listener.Close()
+	socket, err := listener.(*net.TCPListener).File()
+	if err != nil {
+		return err
+	}
+	defer socket.Close()
+	cmd := exec.Command(os.Args[0], "sshd", "--gang") // #nosec G204 -- this program
+	cmd.ExtraFiles, cmd.Stderr, cmd.SysProcAttr = []*os.File{socket}, os.Stderr, &unix.SysProcAttr{Setsid: true}
+	started := make(chan error)
+	go func() {
+		goruntime.LockOSThread() // never unlocked, so that no other goroutine gets the thread without capabilities
+		err := pid1.DropCapabilities()
+		if err == nil {
+			err = cmd.Start()
+		}
+		started <- err
+	}()
+	return <-started
+}
+
+// RunServer serves SSH to the ranks of the gang until SIGTERM. File descriptor 3 is the listening socket.
+func RunServer() error {
+	debug.SetGCPercent(20) // saves memory: the server is idle most of the time
+	ctx, stop := signal.NotifyContext(context.Background(), unix.SIGTERM, unix.SIGINT, unix.SIGHUP)
+	defer stop()
+	secret := os.Getenv(gangSecretVariable)
+	if secret == "" {
+		return fmt.Errorf("%s isn't set", gangSecretVariable)
+	}
+	_ = os.Unsetenv(gangSecretVariable)
+	socket := os.NewFile(3, "socket")
+	listener, err := net.FileListener(socket)
+	if err := errors.Join(err, socket.Close()); err != nil {
+		return err
+	}
+	host, client := signerOf(gangKey(secret, hostRole)), signerOf(gangKey(secret, clientRole))
+	return sshd.ServeKey(ctx, listener, host, client.PublicKey(), maxGangLogins)
+}

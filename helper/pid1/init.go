@@ -1,0 +1,201 @@
+// Package pid1 implements a container's init process. It starts the command, reaps orphans, and stops processes in an
+// order that lets them save their work.
+package pid1
+
+import (
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"os/exec"
+	"os/signal"
+	goruntime "runtime"
+	"slices"
+	"strconv"
+	"syscall"
+	"time"
+
+	"golang.org/x/sys/unix"
+
+	"berth/helper/account"
+	"berth/runtime/diagnose"
+)
+
+// leftoverGrace is the time that the other processes have to end after the command has ended by
+// itself.
+const leftoverGrace = 5 * time.Second
+
+// stopInterval is the time between two checks of the processes of a stopping container. For most
+// changes, SIGCHLD causes an earlier check.
+const stopInterval = 50 * time.Millisecond
+
+// ParseArgs parses the arguments of `berth-helper init`.
+func ParseArgs(args []string) (stop unix.Signal, command []string, ok bool) {
+	stop = unix.SIGTERM
+	if len(args) > 2 && args[0] == "--stop-signal" {
+		number, err := strconv.Atoi(args[1])
+		if err != nil || number < 1 || number > 64 {
+			return 0, nil, false
+		}
+		stop, args = unix.Signal(number), args[2:]
+	}
+	return stop, args[min(1, len(args)):], len(args) > 1 && args[0] == "--"
+}
+
+// Run runs a command, reaps orphaned processes, and returns the exit code of the command, or 128
+// plus the signal that killed the command. Run passes signals on, because the kernel drops
+// signals to a PID 1 without a handler.
+//
+// SIGTERM stops the container: all programs get the stop signal (parameter stop), and Run returns when all
+// processes have ended. See stopPlan for the order.
+func Run(stop unix.Signal, args []string) int {
+	signals := make(chan os.Signal, 64)
+	signal.Notify(signals)
+	child, code := spawn(args)
+	if code == 0 {
+		c := &containerInit{command: child, stop: stop, seesAll: seesOwnProcesses()}
+		code = c.run(signals)
+	}
+	if sentence := diagnose.Explain(args, code); sentence != "" {
+		fmt.Fprintln(os.Stderr, "berth:", sentence)
+	}
+	return code
+}
+
+// containerInit is PID 1 of a container.
+type containerInit struct {
+	command int         // PID
+	stop    unix.Signal // that the command gets instead of SIGTERM
+	seesAll bool        // /proc has the processes of the container; false: init stops only the command
+
+	status        *unix.WaitStatus // of the command; nil: running
+	handlerStatus *unix.WaitStatus // of the last program that handled the signal to stop
+	plan          *stopPlan        // nil: not stopping
+	killAt        time.Time        // end of leftoverGrace; zero: the agent decides when to kill the container
+}
+
+// run handles signals until the container can end, and returns the exit code of the container.
+func (c *containerInit) run(signals <-chan os.Signal) int {
+	var ticks <-chan time.Time // nil while the container doesn't stop
+	for {
+		select {
+		case s := <-signals:
+			c.handle(s.(unix.Signal))
+		case <-ticks:
+		}
+		if c.mustStop() && c.stopProcesses() {
+			return c.exitCode()
+		}
+		if c.plan != nil && ticks == nil {
+			ticks = time.Tick(stopInterval)
+		}
+	}
+}
+
+// handle handles a signal to init.
+func (c *containerInit) handle(s unix.Signal) {
+	switch {
+	case s == unix.SIGCHLD:
+		reap(c.recordEnd)
+	case s == unix.SIGURG, s == unix.SIGPIPE:
+		// These signals are for init: the Go runtime sends SIGURG to its own process, and the
+		// kernel sends SIGPIPE when nobody reads the output of init.
+	case s == unix.SIGTERM && c.seesAll:
+		if c.plan == nil {
+			notifyTerminals(noticePath, terminals)
+			c.plan = newStopPlan()
+		}
+		c.killAt = time.Time{}
+	case c.status == nil:
+		if s == unix.SIGTERM {
+			s = c.stop
+		}
+		_ = unix.Kill(c.command, s) // ESRCH: the command has exited, and SIGCHLD follows
+	}
+}
+
+// recordEnd stores the exit status of a process.
+func (c *containerInit) recordEnd(pid int, status unix.WaitStatus) {
+	if c.plan != nil {
+		if _, handled := c.plan.signaled[pid]; handled {
+			c.handlerStatus = &status
+		}
+	}
+	if pid == c.command {
+		c.status = &status
+	}
+}
+
+// mustStop reports whether all processes must end: init has got SIGTERM, or the command has ended.
+func (c *containerInit) mustStop() bool { return c.plan != nil || c.status != nil }
+
+// stopProcesses sends the signals that are due. The result is true if init can exit: no other process
+// is running, or the time for the end of the other processes is over.
+func (c *containerInit) stopProcesses() (isDone bool) {
+	if !c.seesAll {
+		return true
+	}
+	live := slices.DeleteFunc(readProcesses(c.stop), func(p process) bool { return p.IsZombie })
+	if len(live) == 0 {
+		return !reap(c.recordEnd) // threads of a zombie may still end
+	}
+	if c.plan == nil {
+		c.plan, c.killAt = newStopPlan(), time.Now().Add(leftoverGrace)
+	}
+	for _, order := range c.plan.next(live, time.Now()) {
+		_ = unix.Kill(order.pid, order.signal) // ESRCH: the process has just ended
+	}
+	return !c.killAt.IsZero() && time.Now().After(c.killAt)
+}
+
+// exitCode returns the exit code of the container: the exit code of the command. Exception: the command is a wrapper
+// such as "sh -c train", the program below the wrapper has handled the stop signal, and init has killed the wrapper.
+// Then the result is the exit code of the program.
+func (c *containerInit) exitCode() int {
+	if c.plan != nil && c.handlerStatus != nil {
+		if _, wasTerminated := c.plan.terminated[c.command]; wasTerminated && c.status.Signaled() {
+			return diagnose.ShellCode(*c.handlerStatus)
+		}
+	}
+	return diagnose.ShellCode(*c.status)
+}
+
+func spawn(args []string) (pid, code int) {
+	if os.Getenv("HOME") == "" {
+		_ = os.Setenv("HOME", account.Current().Home) // as images expect
+	}
+	goruntime.LockOSThread() // capabilities are per thread, and LookPath and ForkExec must run with the reduced set
+	defer goruntime.UnlockOSThread()
+	path, err := "", DropCapabilities()
+	if err == nil {
+		path, err = exec.LookPath(args[0])
+	}
+	if err == nil {
+		pid, err = syscall.ForkExec(path, args, &syscall.ProcAttr{Env: os.Environ(), Files: []uintptr{0, 1, 2}})
+	}
+	if err == nil {
+		return pid, 0
+	}
+	if errors.Is(err, exec.ErrNotFound) || (path == "" && errors.Is(err, fs.ErrNotExist)) {
+		fmt.Fprintf(os.Stderr, "berth: can't run %q: %v. Check that the command is spelled correctly and installed in the image\n", args[0], err)
+		return 0, diagnose.ExitNotFound
+	}
+	fmt.Fprintf(os.Stderr, "berth: can't run %q: %v\n", args[0], err)
+	return 0, diagnose.ExitCannotRun
+}
+
+// reap waits for all children that have exited and passes them to record. One SIGCHLD can stand for
+// several children. The result is true if other children are running.
+func reap(record func(pid int, status unix.WaitStatus)) (hasChildren bool) {
+	for {
+		var status unix.WaitStatus
+		pid, err := unix.Wait4(-1, &status, unix.WNOHANG, nil)
+		switch {
+		case errors.Is(err, unix.EINTR):
+		case err != nil || pid == 0:
+			return err == nil
+		default:
+			record(pid, status)
+		}
+	}
+}

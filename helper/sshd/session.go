@@ -1,0 +1,210 @@
+package sshd
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"net"
+	"os"
+	"path/filepath"
+	"regexp"
+	"slices"
+	"sync/atomic"
+
+	"github.com/pkg/sftp"
+	"golang.org/x/crypto/ssh"
+	"golang.org/x/sys/unix"
+
+	"berth/helper/pty"
+)
+
+// session is an SSH session channel with at most one process.
+type session struct {
+	server  *sshServer
+	client  *ssh.ServerConn
+	channel ssh.Channel
+
+	agents   *listeners // has the socket in the container for the client's SSH agent
+	terminal string     // TERM; empty: no terminal requested
+	size     pty.WindowSize
+	env      []string
+	started  bool // a process or SFTP
+
+	process atomic.Pointer[sessionProcess] // nil before the start and for SFTP
+}
+
+// Limits of the environment that a client can set.
+const (
+	maxEnvCount = 256
+	maxEnvValue = 64 << 10
+)
+
+var envNamePattern = regexp.MustCompile(`^[A-Za-z_][A-Za-z0-9_]*$`)
+
+func (s *sshServer) serveSession(ctx context.Context, client *ssh.ServerConn, offer ssh.NewChannel) {
+	channel, requests, err := offer.Accept()
+	if err != nil {
+		return
+	}
+	ctx, cancel := context.WithCancel(ctx)
+	x := &session{server: s, client: client, channel: channel, agents: newListeners(client)}
+	defer x.agents.closeAll()
+	defer cancel()
+	defer func() { _ = channel.Close() }()
+	defer context.AfterFunc(ctx, x.disconnect)()
+	defer x.disconnect()
+	for request := range requests {
+		ok := x.handle(ctx, request)
+		if request.WantReply {
+			_ = request.Reply(ok, nil)
+		}
+		if ok {
+			x.serveStarted(request.Type)
+		}
+	}
+}
+
+// handle executes a request. serveStarted continues after the reply.
+func (x *session) handle(ctx context.Context, request *ssh.Request) bool {
+	switch request.Type {
+	case "env":
+		var variable struct{ Name, Value string }
+		if ssh.Unmarshal(request.Payload, &variable) != nil || !envNamePattern.MatchString(variable.Name) ||
+			len(x.env) == maxEnvCount || len(variable.Value) > maxEnvValue {
+			return false
+		}
+		x.env = append(x.env, variable.Name+"="+variable.Value)
+		return true
+	case "pty-req":
+		var asked struct {
+			Term                         string
+			Columns, Rows, Width, Height uint32
+			Modes                        string
+		}
+		if ssh.Unmarshal(request.Payload, &asked) != nil || x.started {
+			return false
+		}
+		x.terminal = cmp.Or(asked.Term, "dumb")
+		x.size = pty.WindowSize{Columns: asked.Columns, Rows: asked.Rows, Width: asked.Width, Height: asked.Height}
+		return true
+	case "auth-agent-req@openssh.com":
+		return x.forwardAgent(ctx)
+	case "window-change":
+		var size pty.WindowSize
+		return ssh.Unmarshal(request.Payload, &size) == nil && x.resize(size)
+	case "signal":
+		var asked struct{ Name string }
+		return ssh.Unmarshal(request.Payload, &asked) == nil && x.signal(asked.Name)
+	case "shell":
+		return x.start("")
+	case "exec":
+		var asked struct{ Command string }
+		return ssh.Unmarshal(request.Payload, &asked) == nil && asked.Command != "" && x.start(asked.Command)
+	case "subsystem":
+		var asked struct{ Name string }
+		if ssh.Unmarshal(request.Payload, &asked) != nil || asked.Name != "sftp" || x.started {
+			return false
+		}
+		x.started = true
+		return true
+	}
+	return false
+}
+
+func (x *session) start(command string) bool {
+	if x.started {
+		return false
+	}
+	process, err := x.startProcess(command)
+	if err != nil {
+		fmt.Fprintf(x.channel.Stderr(), "berth: %v\n", err)
+		return false
+	}
+	x.process.Store(process)
+	x.started = true
+	return true
+}
+
+// serveStarted serves the started process or SFTP after the client has got its
+// reply.
+func (x *session) serveStarted(request string) {
+	switch request {
+	case "shell", "exec":
+		go x.process.Load().serve(x.channel)
+	case "subsystem":
+		go x.serveSFTP()
+	}
+}
+
+func (x *session) serveSFTP() {
+	defer func() { _ = x.channel.Close() }()
+	// Relative paths begin at the home directory, which is the working directory of this process. Don't use the option
+	// WithServerWorkingDirectory: it would make the targets of new symbolic links absolute.
+	server, err := sftp.NewServer(x.channel)
+	if err != nil {
+		return
+	}
+	defer func() { _ = server.Close() }()
+	code := 0
+	if err := server.Serve(); err != nil {
+		code = 1
+	}
+	sendExitCode(x.channel, code)
+}
+
+func (x *session) resize(size pty.WindowSize) bool {
+	x.size = size
+	p := x.process.Load()
+	return p == nil || p.master == nil || size.Apply(p.master) == nil
+}
+
+// sshSignals are the signals of RFC 4254, section 6.10.
+var sshSignals = []unix.Signal{
+	unix.SIGABRT, unix.SIGALRM, unix.SIGFPE, unix.SIGHUP, unix.SIGILL, unix.SIGINT, unix.SIGKILL,
+	unix.SIGPIPE, unix.SIGQUIT, unix.SIGSEGV, unix.SIGTERM, unix.SIGUSR1, unix.SIGUSR2,
+}
+
+// signal sends a signal, named as in RFC 4254, to the process of the session.
+func (x *session) signal(name string) bool {
+	number, p := unix.SignalNum("SIG"+name), x.process.Load()
+	return slices.Contains(sshSignals, number) && p != nil && p.cmd.Process.Signal(number) == nil
+}
+
+// disconnect separates the process of the session from the client.
+func (x *session) disconnect() {
+	if p := x.process.Load(); p != nil {
+		p.disconnect()
+	}
+}
+
+// environment returns the variables of the account, the connection and the client, in this order.
+// If a name occurs several times, the last value is used.
+func (x *session) environment() []string {
+	env := x.server.account.Environment()
+	host, port, _ := net.SplitHostPort(x.client.RemoteAddr().String()) // the addresses are always those of TCP
+	ownHost, ownPort, _ := net.SplitHostPort(x.client.LocalAddr().String())
+	env = append(env, "SSH_CONNECTION="+host+" "+port+" "+ownHost+" "+ownPort)
+	if x.terminal != "" {
+		env = append(env, "TERM="+x.terminal)
+	}
+	return append(env, x.env...)
+}
+
+// forwardAgent lets the processes of the session use the SSH agent of the client.
+func (x *session) forwardAgent(ctx context.Context) bool {
+	if len(x.agents.open) > 0 { // a session has only one socket
+		return false
+	}
+	dir, err := os.MkdirTemp("", "berth-agent-") // with mode 0700
+	if err != nil {
+		return false
+	}
+	context.AfterFunc(ctx, func() { _ = os.RemoveAll(dir) })
+	socket := filepath.Join(dir, "agent")
+	err = x.agents.listenUnix(ctx, socket, func(net.Conn) (string, []byte) { return "auth-agent@openssh.com", nil })
+	if err != nil {
+		return false
+	}
+	x.env = append(x.env, "SSH_AUTH_SOCK="+socket)
+	return true
+}

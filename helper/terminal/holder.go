@@ -1,0 +1,246 @@
+package terminal
+
+import (
+	"encoding/binary"
+	"fmt"
+	"net"
+	"os"
+	"os/exec"
+	goruntime "runtime"
+	"runtime/debug"
+	"slices"
+	"strconv"
+	"sync"
+	"syscall"
+	"time"
+
+	"golang.org/x/sys/unix"
+
+	"berth/helper/pty"
+	"berth/runtime/diagnose"
+)
+
+const (
+	// stallTimeout is the longest time for which a client that reads nothing delays the programs of a terminal. The
+	// server may need minutes to notice a laptop that was closed.
+	stallTimeout = 10 * time.Second
+	// hangUpGrace is the time that a shell has to end after its terminal was closed.
+	hangUpGrace = 2 * time.Second
+	outputChunk = 32 << 10
+)
+
+// Mark returns a message of the holder to the page. The message is an operating system command (ECMA-48), which other
+// terminal emulators ignore. web/src/screens/instance/shell.ts reads the marks.
+func Mark(text string) []byte { return []byte("\x1b]7180;" + text + "\a") }
+
+// holder is the process in a container that keeps a terminal of the web page alive between connections, as tmux does.
+// It has the pseudoterminal with the shell and the latest output, and shows the terminal to one client at a time.
+type holder struct {
+	shell        *exec.Cmd
+	master       *os.File
+	stallTimeout time.Duration
+	done         chan struct{} // closed when nobody needs the terminal any more
+	finish       func()        // closes done
+	shellEnded   chan struct{} // closed when the shell has ended and its output is read
+
+	mu      sync.Mutex
+	output  scrollback
+	client  net.Conn // nil: no client is attached
+	endMark []byte   // nil: the shell runs
+}
+
+// RunHolder serves a kept terminal on the listening socket with the file descriptor 3.
+func RunHolder(columns, rows string, command []string) error {
+	goruntime.GOMAXPROCS(1) // threads count for the container's limit of processes
+	debug.SetGCPercent(20)
+	socket := os.NewFile(3, "socket")
+	listener, err := net.FileListener(socket)
+	socket.Close() // the shell must not inherit the socket
+	if err != nil {
+		return err
+	}
+	width, _ := strconv.ParseUint(columns, 10, 16)
+	height, _ := strconv.ParseUint(rows, 10, 16)
+	newHolder(command, pty.WindowSize{Columns: uint32(width), Rows: uint32(height)}, stallTimeout).serve(listener.(*net.UnixListener))
+	return nil
+}
+
+// newHolder starts the shell. If the start fails, the terminal shows the error.
+func newHolder(command []string, size pty.WindowSize, stallTimeout time.Duration) *holder {
+	h := &holder{shell: exec.Command(command[0], command[1:]...), stallTimeout: stallTimeout, done: make(chan struct{}), shellEnded: make(chan struct{})}
+	h.finish = sync.OnceFunc(func() { close(h.done) })
+	h.shell.SysProcAttr = &unix.SysProcAttr{Setsid: true}
+	var err error
+	if h.master, err = pty.Start(h.shell, size, ""); err != nil {
+		h.show(fmt.Appendf(nil, "berth: can't start shell: %v\r\n", err))
+		h.recordEnd(1)
+		return h
+	}
+	var output sync.WaitGroup
+	output.Go(func() {
+		for chunk := make([]byte, outputChunk); ; {
+			n, err := h.master.Read(chunk)
+			h.show(chunk[:n])
+			if err != nil {
+				return
+			}
+		}
+	})
+	go func() {
+		_ = h.shell.Wait() // the state of the process has the result
+		// A program in the background may keep the terminal open, so the reader can't wait for the end of the output.
+		_ = h.master.SetReadDeadline(time.Now())
+		output.Wait()
+		h.showRest()
+		h.master.Close()
+		h.recordEnd(diagnose.ShellCode(unix.WaitStatus(h.shell.ProcessState.Sys().(syscall.WaitStatus))))
+	}()
+	return h
+}
+
+// showRest shows the output that is in the buffers of the kernel, without waiting for more.
+func (h *holder) showRest() {
+	_ = pty.WithFD(h.master, func(fd int) error { // fails only after hangUp
+		chunk := make([]byte, outputChunk)
+		for range 64 { // a read returns at most 4 KiB, and the buffers are smaller than 256 KiB
+			n, _ := unix.Read(fd, chunk)
+			if n <= 0 {
+				break
+			}
+			h.show(chunk[:n])
+		}
+		return nil
+	})
+}
+
+// serve accepts clients until a client has seen the end of the shell, or has ended the shell. So the last output of a
+// shell that ends without a client isn't lost.
+func (h *holder) serve(listener *net.UnixListener) {
+	go func() {
+		for {
+			conn, err := listener.AcceptUnix()
+			if err != nil {
+				return
+			}
+			go h.serveClient(conn, listener)
+		}
+	}()
+	<-h.done
+	_ = listener.Close()
+}
+
+func (h *holder) serveClient(conn *net.UnixConn, listener net.Listener) {
+	defer func() { _ = conn.Close() }()
+	if checkPeer(conn) != nil {
+		return
+	}
+	for {
+		kind, content, err := readFrame(conn)
+		switch {
+		case err != nil:
+			h.detach(conn)
+			return
+		case kind == frameAttach:
+			h.attach(conn, content)
+		case kind == frameResize:
+			h.resize(content, 0)
+		case kind == frameInput:
+			_, _ = h.master.Write(content) // fails only after the end of the shell
+		case kind == frameEnd:
+			listener.Close() // the next client starts a new shell
+			h.hangUp()
+			h.finish()
+			return
+		}
+	}
+}
+
+// attach shows the stored output to a client. The earlier client is disconnected, because its connection may be dead.
+func (h *holder) attach(conn net.Conn, size []byte) {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	h.send(Mark("moved"))
+	h.disconnect()
+	h.client = conn
+	h.send(h.output.modeSequences(), h.output.text, Mark("replayed"))
+	if h.output.isCut {
+		h.resize(size, 1) // a change of the size makes a full-screen program draw its whole screen
+	}
+	h.resize(size, 0)
+	h.sendEnd()
+}
+
+func (h *holder) detach(conn net.Conn) {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	if h.client == conn {
+		h.disconnect()
+	}
+}
+
+func (h *holder) resize(size []byte, extraRows uint32) {
+	if len(size) == 4 && h.master != nil {
+		// The call fails only after the end of the shell.
+		_ = pty.WindowSize{Columns: uint32(binary.BigEndian.Uint16(size)), Rows: uint32(binary.BigEndian.Uint16(size[2:])) + extraRows}.Apply(h.master)
+	}
+}
+
+// hangUp closes the terminal, so that the kernel sends SIGHUP, and waits for the end of the shell.
+func (h *holder) hangUp() {
+	_ = h.master.Close() // os.ErrInvalid for nil
+	select {
+	case <-h.shellEnded:
+	case <-time.After(hangUpGrace):
+		_ = h.shell.Process.Kill() // fails only after the end of the shell
+		<-h.shellEnded
+	}
+}
+
+func (h *holder) show(output []byte) {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	h.output.add(output)
+	h.send(output)
+}
+
+func (h *holder) recordEnd(code int) {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	h.endMark = Mark("ended;" + strconv.Itoa(code))
+	h.sendEnd()
+	close(h.shellEnded)
+}
+
+// sendEnd sends endMark, if the shell has ended. The holder finishes when a client has got the mark. The caller holds mu.
+func (h *holder) sendEnd() {
+	if h.endMark == nil {
+		return
+	}
+	h.send(h.endMark)
+	if h.client != nil { // a failed send disconnects the client
+		h.finish()
+	}
+}
+
+// send writes to the client, and disconnects a client that doesn't read. The caller holds mu.
+func (h *holder) send(parts ...[]byte) {
+	for _, part := range parts {
+		for chunk := range slices.Chunk(part, outputChunk) {
+			if h.client == nil {
+				return
+			}
+			_ = h.client.SetWriteDeadline(time.Now().Add(h.stallTimeout)) // the write reports a closed connection
+			if _, err := h.client.Write(chunk); err != nil {
+				h.disconnect()
+			}
+		}
+	}
+}
+
+// disconnect closes the connection of the client. The caller holds mu.
+func (h *holder) disconnect() {
+	if h.client != nil {
+		h.client.Close()
+		h.client = nil
+	}
+}
