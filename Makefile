@@ -37,7 +37,7 @@ export BERTH_SPECS ?= $(realpath ../shared/specs)
 # BERTH_GPU_DUMPS is the directory with outputs of "nvidia-smi -q -x" of healthy hosts, if there is one.
 export BERTH_GPU_DUMPS ?= $(realpath ../shared/gpu/dumps)
 # WHY_NO_CONTAINERS is empty where containers can run.
-WHY_NO_CONTAINERS := $(shell sh test/need/root.sh)
+WHY_NO_CONTAINERS := $(shell sh test/support/need/root.sh)
 RUNNER := build/tools/test-runner
 
 # Each target with a line of help is a command, not a file.
@@ -90,21 +90,21 @@ torture: prepare-full build $(RUNNER) ## run test-full at a larger scale, plus t
 	@$(RUNNER) torture $(AREA)
 
 $(RUNNER):
-	@$(GO) build -o $@ ./test/runner
+	@$(GO) build -o $@ ./test/tools/runner
 
 demo: $(if $(WHY_NO_CONTAINERS),prepare-build web/dist/index.html,prepare-run build) ## run a GPU instance in a real container, kill and restart berthd, then open the demo lab
-	$(if $(WHY_NO_CONTAINERS),$(GO_BUILD) -o bin/ $(PROGRAMS),bash test/demo/demo.sh)
-	@bash test/demo/lab.sh "$(WHY_NO_CONTAINERS)"
+	$(if $(WHY_NO_CONTAINERS),$(GO_BUILD) -o bin/ $(PROGRAMS),bash test/tools/demo/demo.sh)
+	@bash test/tools/demo/lab.sh "$(WHY_NO_CONTAINERS)"
 
 cluster-demo: prepare-run build ## run a simulated four-node cluster through leader and worker failures
-	go run ./test/demo/cluster
+	go run ./test/tools/cluster-demo
 
 # The folder has what the driver answers, for the stub of the driver in the tests.
 gpu-test: prepare-run build ## test berth on this machine's NVIDIA GPUs (output in build/gpu-test)
 	go test ./test/realgpu -run . -count=1 -timeout 1h -v -real -out $(CURDIR)/build/gpu-test
 
 pictures: prepare-full build ## save screenshots of every demo screen to docs/images
-	FONTCONFIG_FILE=$(CURDIR)/test/demo/pictures/fonts.conf go run ./test/demo/pictures
+	FONTCONFIG_FILE=$(CURDIR)/test/tools/pictures/fonts.conf go run ./test/tools/pictures
 
 bench: prepare-bench build ## run benchmarks and update docs/performance.md (options: STEPS="starts idle" AGAINST=COMMIT)
 	go run ./test/bench -against="$(AGAINST)" $(STEPS)
@@ -162,7 +162,7 @@ vm-test: prepare-vm deb ## test the Debian package in a VM with systemd
 	go run ./test/vm
 
 jupyter-image: prepare-image ## build build/jupyter.tar, a Jupyter image made from Debian packages
-	go run ./test/image/jupyter
+	go run ./test/tools/jupyter-image
 
 lint: prepare-build ## run golangci-lint (or go vet and gofmt when offline)
 	@if $(MAKE) --no-print-directory $(GOLANGCI); then $(GOLANGCI) run ./...; \

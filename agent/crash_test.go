@@ -14,7 +14,7 @@ import (
 
 	"berth/model"
 	"berth/runtime"
-	"berth/test/tier"
+	"berth/test/support/tier"
 )
 
 // The daemon crashes at each point of a start and a stop. The next daemon reaches

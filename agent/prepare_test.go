@@ -21,8 +21,8 @@ import (
 	"berth/model/process"
 	"berth/runtime"
 	"berth/runtime/runtimetest"
-	"berth/test/need"
-	"berth/test/tier"
+	"berth/test/support/need"
+	"berth/test/support/tier"
 )
 
 // startPrepared starts an agent with a run that has a volume, a port and a probe

@@ -18,8 +18,8 @@ import (
 	"golang.org/x/sys/unix"
 
 	"berth/model"
-	"berth/test/seaweed"
-	"berth/test/tier"
+	"berth/test/support/seaweed"
+	"berth/test/support/tier"
 )
 
 func check(t *testing.T, err error) {

@@ -12,7 +12,7 @@ import (
 
 	"berth/internal/chunks"
 	"berth/model"
-	"berth/test/tier"
+	"berth/test/support/tier"
 )
 
 func testLifeOfBackups(t *testing.T, store model.ObjectStore) {

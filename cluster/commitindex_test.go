@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"berth/state"
-	"berth/test/tier"
+	"berth/test/support/tier"
 )
 
 // After a write through any server, all servers show the write before Raft itself would have

@@ -14,7 +14,7 @@ import (
 	"testing/synctest"
 
 	"berth/state"
-	"berth/test/tier"
+	"berth/test/support/tier"
 )
 
 // stopped creates a data directory with two snapshots and a log that begins after the older

@@ -11,7 +11,7 @@ import (
 
 	"berth/model"
 	"berth/state"
-	"berth/test/tier"
+	"berth/test/support/tier"
 )
 
 // restartConfig returns the configuration for starting a stopped server again.

@@ -4,7 +4,7 @@ import (
 	"flag"
 	"testing"
 
-	"berth/test/memnet"
+	"berth/test/support/memnet"
 )
 
 var usesTCP = flag.Bool("tcp", false, "use TCP and real time instead of a network in memory and simulated time")

@@ -17,7 +17,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"berth/state"
-	"berth/test/tier"
+	"berth/test/support/tier"
 )
 
 // TestModel runs real servers in simulated time, on a network that fails again and again around

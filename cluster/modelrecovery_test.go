@@ -15,7 +15,7 @@ import (
 
 	"berth/cluster/raftstore"
 	"berth/state"
-	"berth/test/tier"
+	"berth/test/support/tier"
 )
 
 // TestOldServersComeBack kills three servers, recovers one of them, and writes there. Then the servers start in all

@@ -14,7 +14,7 @@ import (
 
 	"berth/cluster/trust"
 	"berth/state"
-	"berth/test/tier"
+	"berth/test/support/tier"
 )
 
 // pausedEnv is the environment variable with the data directory for a child process of the

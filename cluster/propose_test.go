@@ -12,7 +12,7 @@ import (
 
 	"berth/model"
 	"berth/state"
-	"berth/test/tier"
+	"berth/test/support/tier"
 )
 
 func TestRequestHappensOnce(t *testing.T) {

@@ -13,7 +13,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"berth/state"
-	"berth/test/tier"
+	"berth/test/support/tier"
 )
 
 func openRecovery(t *testing.T, dir, id string) *Recovery {

@@ -19,8 +19,8 @@ import (
 	"berth/cluster/trust"
 	"berth/model"
 	"berth/state"
-	"berth/test/need"
-	"berth/test/tier"
+	"berth/test/support/need"
+	"berth/test/support/tier"
 )
 
 // rejoinConfig returns the configuration with which a stopped server rejoins.

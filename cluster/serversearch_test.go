@@ -18,7 +18,7 @@ import (
 	"berth/internal/retry"
 	"berth/model"
 	"berth/state"
-	"berth/test/tier"
+	"berth/test/support/tier"
 )
 
 // testNames has the IP addresses of DNS names in tests.

@@ -16,7 +16,7 @@ import (
 	"berth/cluster/raftstore"
 	"berth/model"
 	"berth/state"
-	"berth/test/tier"
+	"berth/test/support/tier"
 )
 
 // voters starts three servers that are connected in memory.

@@ -15,7 +15,7 @@ import (
 	"berth/metrics"
 	"berth/model"
 	"berth/state"
-	"berth/test/tier"
+	"berth/test/support/tier"
 )
 
 // scrapeChargedRun scrapes a leader every 15 seconds for 65 minutes, while a run costs $36 an hour and is charged once

@@ -19,7 +19,7 @@ import (
 	"berth/metrics"
 	"berth/model"
 	"berth/state"
-	"berth/test/tier"
+	"berth/test/support/tier"
 )
 
 var updateGolden = flag.Bool("rewrite", false, "write the golden scrape anew")

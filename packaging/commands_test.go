@@ -7,8 +7,8 @@ import (
 	"testing"
 	"testing/fstest"
 
-	"berth/test/need"
-	"berth/test/tier"
+	"berth/test/support/need"
+	"berth/test/support/tier"
 )
 
 // These tests run the scripts behind "make demo", "make test" and the gate in a copy, beside stubs of programs.
@@ -62,8 +62,8 @@ func TestInterruptedDemoFails(t *testing.T) {
 		dir := newCheckout(t, map[string]string{
 			"bin/berthd": "[[ $1 != run ]] || exec sleep 60", "bin/berth": `echo '"ready": 1, "state": "free"'`, "bin/berth-helper": "",
 			"bin/go": "kill -" + signal + " $PPID",
-		}, "test/demo/demo.sh")
-		wantOutput(t, exec.Command("env", "--default-signal", "bash", dir+"/test/demo/demo.sh"), false, `demo: FAILED in the step "build and import`)
+		}, "test/tools/demo/demo.sh")
+		wantOutput(t, exec.Command("env", "--default-signal", "bash", dir+"/test/tools/demo/demo.sh"), false, `demo: FAILED in the step "build and import`)
 	}
 }
 
@@ -81,7 +81,7 @@ func TestGateScript(t *testing.T) {
 		{"echo {} >build/test-result.json; [[ $1 != test ]]", "", true, "make test-gate TEST_RESULT=build/test-result.json"},
 	} {
 		dir := newCheckout(t, map[string]string{"bin/make": c.make,
-			"test/need/root.sh": "echo " + c.whyNoContainers, "build/test-result.json": ""}, ".ci/run", "README.md")
+			"test/support/need/root.sh": "echo " + c.whyNoContainers, "build/test-result.json": ""}, ".ci/run", "README.md")
 		wantOutput(t, exec.Command("bash", dir+"/.ci/run"), c.ok, c.want)
 	}
 }

@@ -10,7 +10,7 @@ import (
 	"strings"
 	"testing"
 
-	"berth/test/tier"
+	"berth/test/support/tier"
 
 	"github.com/grafana/grafana-foundation-sdk/go/cog"
 	"github.com/grafana/grafana-foundation-sdk/go/dashboard"

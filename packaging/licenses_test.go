@@ -5,7 +5,7 @@ import (
 	"path/filepath"
 	"testing"
 
-	"berth/test/tier"
+	"berth/test/support/tier"
 )
 
 // TestLicenses checks that the package gets the licences of Go and of linked modules,

@@ -11,7 +11,7 @@ import (
 	"strings"
 	"testing"
 
-	"berth/test/tier"
+	"berth/test/support/tier"
 
 	"go.yaml.in/yaml/v3"
 )

@@ -48,7 +48,7 @@ check_go() {
 check_host() {
 	[[ $(uname -s) == Linux ]] || fail "containers require Linux (found $(uname -s))."
 	local why
-	why=$(sh test/need/root.sh)
+	why=$(sh test/support/need/root.sh)
 	[[ -z $why ]] || fail "make $targets: $why."
 }
 
@@ -107,7 +107,7 @@ missing_packages() {
 	[[ -x /lib/systemd/systemd ]] || echo systemd # rates the unit, and runs only in the namespaces of test/provision
 	missing_browser
 	[[ $purpose == full ]] || return 0
-	[[ -d /usr/share/fonts/opentype/inter ]] || echo fonts-inter # test/demo/pictures/fonts.conf
+	[[ -d /usr/share/fonts/opentype/inter ]] || echo fonts-inter # test/tools/pictures/fonts.conf
 	command -v g++ >/dev/null || echo g++
 	command -v ansible-playbook >/dev/null || echo ansible-core
 	command -v wine >/dev/null || echo wine

@@ -10,9 +10,9 @@ import (
 	"strings"
 	"testing"
 
-	"berth/test/image/ociarchive"
-	"berth/test/need"
-	"berth/test/tier"
+	"berth/test/support/need"
+	"berth/test/support/ociarchive"
+	"berth/test/support/tier"
 )
 
 const configFile = "/etc/berth/berthd.toml"

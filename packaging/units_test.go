@@ -8,8 +8,8 @@ import (
 	"strings"
 	"testing"
 
-	"berth/test/need"
-	"berth/test/tier"
+	"berth/test/support/need"
+	"berth/test/support/tier"
 )
 
 func readFile(t *testing.T, file string) string {

@@ -11,7 +11,7 @@ import (
 	"berth/model"
 	"berth/state"
 	"berth/state/statetest"
-	"berth/test/tier"
+	"berth/test/support/tier"
 )
 
 // jobs describes equal jobs of several people on a host with four GPUs. GPU 0 fails each program at once, although the

@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"berth/model"
-	"berth/test/tier"
+	"berth/test/support/tier"
 )
 
 // A member can't fill the audit log with refused commands, also not with many service keys.

@@ -11,7 +11,7 @@ import (
 
 	"berth/gpu"
 	"berth/model"
-	"berth/test/tier"
+	"berth/test/support/tier"
 )
 
 const (

@@ -17,8 +17,8 @@ import (
 	"berth/gpu"
 	"berth/model"
 	"berth/state/memdb"
-	"berth/test/programs"
-	"berth/test/tier"
+	"berth/test/support/programs"
+	"berth/test/support/tier"
 )
 
 var commandsWanted = flag.Int64("model.commands", 0, "how many commands TestModel sends at least; 0: as many as befits")

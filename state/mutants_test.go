@@ -5,8 +5,8 @@ import (
 	"regexp"
 	"testing"
 
-	"berth/test/mutation"
-	"berth/test/tier"
+	"berth/test/support/mutation"
+	"berth/test/support/tier"
 )
 
 // plantedBugs lists the bugs that TestMutants plants, and the invariants of which TestModel must name one.

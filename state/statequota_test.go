@@ -9,7 +9,7 @@ import (
 
 	"berth/model"
 	"berth/model/process"
-	"berth/test/tier"
+	"berth/test/support/tier"
 )
 
 // tableBounds says for each table why users can't make it grow without a limit. A new table needs

@@ -10,8 +10,8 @@ import (
 	"golang.org/x/sys/unix"
 
 	"berth/model"
-	"berth/test/need"
-	"berth/test/tier"
+	"berth/test/support/need"
+	"berth/test/support/tier"
 )
 
 // TestFullDisk checks that the checkpoint can be written while the disk has no free space, and that the

@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"berth/model"
-	"berth/test/tier"
+	"berth/test/support/tier"
 )
 
 // alarms returns the names of the checks that berth status shows as a warning or an error.

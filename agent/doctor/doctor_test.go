@@ -15,7 +15,7 @@ import (
 
 	"berth/internal/message"
 	"berth/model"
-	"berth/test/tier"
+	"berth/test/support/tier"
 )
 
 const debianTeam = "Debian Go Packaging Team <team+pkg-go@tracker.debian.org>"

@@ -13,8 +13,8 @@ import (
 	"go.uber.org/goleak"
 
 	"berth/model"
-	"berth/test/need"
-	"berth/test/tier"
+	"berth/test/support/need"
+	"berth/test/support/tier"
 )
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }

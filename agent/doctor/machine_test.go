@@ -16,7 +16,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"berth/test/need"
+	"berth/test/support/need"
 )
 
 // machine is a simulated host of files and of programs with fixed output.

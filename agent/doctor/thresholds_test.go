@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"berth/model"
-	"berth/test/tier"
+	"berth/test/support/tier"
 )
 
 // TestBoundaries checks each threshold at the limit and one step beyond.

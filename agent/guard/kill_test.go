@@ -10,7 +10,7 @@ import (
 	"github.com/moby/sys/mountinfo"
 	"golang.org/x/sys/unix"
 
-	"berth/test/tier"
+	"berth/test/support/tier"
 )
 
 // Directories that can't be a run's cgroup are neither accepted nor killed.

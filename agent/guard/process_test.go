@@ -16,9 +16,9 @@ import (
 	"github.com/moby/sys/mountinfo"
 	"golang.org/x/sys/unix"
 
-	"berth/test/hosts"
-	"berth/test/need"
-	"berth/test/tier"
+	"berth/test/support/hosts"
+	"berth/test/support/need"
+	"berth/test/support/tier"
 )
 
 // These tests use real cgroups and processes. They need root.

@@ -5,7 +5,7 @@ import (
 	"testing"
 	"time"
 
-	"berth/test/tier"
+	"berth/test/support/tier"
 
 	"golang.org/x/sys/unix"
 )

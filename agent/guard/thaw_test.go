@@ -8,7 +8,7 @@ import (
 	"testing"
 	"time"
 
-	"berth/test/tier"
+	"berth/test/support/tier"
 )
 
 func TestOnlyTheLatestPauseIsThawed(t *testing.T) {

@@ -16,7 +16,7 @@ import (
 	"testing"
 	"time"
 
-	"berth/test/pebble"
+	"berth/test/support/pebble"
 )
 
 const (

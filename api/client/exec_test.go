@@ -16,7 +16,7 @@ import (
 
 	"berth/model"
 	"berth/model/process"
-	"berth/test/fakecluster"
+	"berth/test/support/fakecluster"
 )
 
 // host starts a server with the running instance nb, and returns a client.

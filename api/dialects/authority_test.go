@@ -18,7 +18,7 @@ import (
 	"berth/api/dialects"
 	"berth/model"
 	"berth/state"
-	"berth/test/tier"
+	"berth/test/support/tier"
 )
 
 // tenants is a cluster with two workspaces. All names in the workspace "ours" contain the

@@ -22,8 +22,8 @@ import (
 	"github.com/getkin/kin-openapi/routers"
 	"github.com/google/uuid"
 
-	"berth/test/published"
-	"berth/test/tier"
+	"berth/test/support/published"
+	"berth/test/support/tier"
 )
 
 // exalsiusDocuments loads the published documents, and none if they aren't available.

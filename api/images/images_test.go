@@ -12,7 +12,7 @@ import (
 	"berth/model"
 	"berth/model/oci"
 	"berth/runtime/imagearchive"
-	"berth/test/image/ociarchive"
+	"berth/test/support/ociarchive"
 )
 
 // importingAgent reports images after each import.

@@ -20,7 +20,7 @@ import (
 	"berth/model"
 	runprocess "berth/model/process"
 	"berth/state"
-	"berth/test/tier"
+	"berth/test/support/tier"
 )
 
 // testHistory is a history with a retention of two days. The test moves the clock, which

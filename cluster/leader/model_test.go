@@ -11,7 +11,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"berth/test/tier"
+	"berth/test/support/tier"
 )
 
 // The model of leases has replicas of the real state behind a simulated log, the real lease

@@ -14,7 +14,7 @@ import (
 	"berth/cluster/trust"
 	"berth/internal/connlimit"
 	"berth/model"
-	"berth/test/tier"
+	"berth/test/support/tier"
 )
 
 func TestWhoMayConnect(t *testing.T) {

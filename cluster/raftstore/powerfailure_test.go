@@ -10,8 +10,8 @@ import (
 	"strings"
 	"testing"
 
-	"berth/test/need"
-	"berth/test/tier"
+	"berth/test/support/need"
+	"berth/test/support/tier"
 
 	"github.com/hashicorp/raft"
 	"golang.org/x/sys/unix"

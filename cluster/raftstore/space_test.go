@@ -7,8 +7,8 @@ import (
 	"path/filepath"
 	"testing"
 
-	"berth/test/need"
-	"berth/test/tier"
+	"berth/test/support/need"
+	"berth/test/support/tier"
 
 	"github.com/hashicorp/go-hclog"
 	"github.com/hashicorp/raft"

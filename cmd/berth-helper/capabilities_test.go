@@ -6,7 +6,7 @@ import (
 	"strings"
 	"testing"
 
-	"berth/test/tier"
+	"berth/test/support/tier"
 
 	"golang.org/x/sys/unix"
 )

@@ -16,10 +16,10 @@ import (
 	"golang.org/x/sys/unix"
 
 	"berth/agent/guard"
-	"berth/test/hosts"
-	"berth/test/need"
-	"berth/test/programs"
-	"berth/test/tier"
+	"berth/test/support/hosts"
+	"berth/test/support/need"
+	"berth/test/support/programs"
+	"berth/test/support/tier"
 )
 
 // testGuard starts guards with the real program, as berthd does. A guard continues when the process

@@ -12,8 +12,8 @@ import (
 	"testing"
 	"time"
 
-	"berth/test/need"
-	"berth/test/tier"
+	"berth/test/support/need"
+	"berth/test/support/tier"
 
 	"golang.org/x/sys/unix"
 )

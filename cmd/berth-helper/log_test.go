@@ -15,8 +15,8 @@ import (
 	"golang.org/x/sys/unix"
 
 	"berth/runtime/crilog"
-	"berth/test/need"
-	"berth/test/tier"
+	"berth/test/support/need"
+	"berth/test/support/tier"
 )
 
 // logger is a running "berth-helper log" with the same file descriptors as from containerd's shim.

@@ -9,7 +9,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"berth/test/need"
+	"berth/test/support/need"
 )
 
 // asHelper is an environment variable. If asHelper is set, the test binary runs as berth-helper.

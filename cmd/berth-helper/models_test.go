@@ -7,7 +7,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"berth/test/tier"
+	"berth/test/support/tier"
 )
 
 // The links belong to the owner of the home directory, are made without the helper's capabilities, and never prevent the start.

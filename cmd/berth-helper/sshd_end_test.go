@@ -21,7 +21,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"berth/helper/account"
-	"berth/test/ports"
+	"berth/test/support/ports"
 )
 
 // lostConnections has what happens to the programs of a session when the connection ends. The results are those of

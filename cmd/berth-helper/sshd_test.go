@@ -22,7 +22,7 @@ import (
 	"time"
 
 	"berth/helper/sshd"
-	"berth/test/need"
+	"berth/test/support/need"
 
 	"github.com/pkg/sftp"
 	"golang.org/x/crypto/ssh"

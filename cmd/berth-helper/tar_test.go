@@ -11,7 +11,7 @@ import (
 	"testing"
 	"time"
 
-	"berth/test/tier"
+	"berth/test/support/tier"
 
 	"github.com/google/go-cmp/cmp"
 	"golang.org/x/sys/unix"

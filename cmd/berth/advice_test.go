@@ -19,7 +19,7 @@ import (
 
 	"berth/cmd/berth/cli"
 	"berth/internal/message"
-	"berth/test/arguments"
+	"berth/test/support/arguments"
 )
 
 // sentences are the words after the name berth that begin no command, but continue a sentence.

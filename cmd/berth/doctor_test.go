@@ -6,9 +6,9 @@ import (
 	"strings"
 	"testing"
 
-	"berth/test/fakecluster"
-	"berth/test/need"
-	"berth/test/tier"
+	"berth/test/support/fakecluster"
+	"berth/test/support/need"
+	"berth/test/support/tier"
 )
 
 // TestDoctorOnATerminal: statuses are coloured on a terminal, but not with NO_COLOR.

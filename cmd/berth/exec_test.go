@@ -13,7 +13,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"berth/model"
-	"berth/test/fakecluster"
+	"berth/test/support/fakecluster"
 )
 
 // terminalUser types at the master side of a pseudo-terminal and reads the screen.

@@ -9,7 +9,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"berth/model"
-	"berth/test/fakecluster"
+	"berth/test/support/fakecluster"
 )
 
 func startServer(t *testing.T) *fakecluster.Server {

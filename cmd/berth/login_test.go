@@ -3,7 +3,7 @@ package main
 import (
 	"github.com/rogpeppe/go-internal/testscript"
 
-	"berth/test/fakecluster"
+	"berth/test/support/fakecluster"
 )
 
 func opensCommand(ts *testscript.TestScript, neg bool, args []string) {

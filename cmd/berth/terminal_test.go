@@ -16,7 +16,7 @@ import (
 	"berth/cmd/berth/output"
 	"berth/model"
 	"berth/model/oci"
-	"berth/test/fakecluster"
+	"berth/test/support/fakecluster"
 )
 
 // pseudoTerminal opens a pseudo-terminal and returns both sides.

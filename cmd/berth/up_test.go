@@ -9,7 +9,7 @@ import (
 	"testing"
 
 	"berth/model"
-	"berth/test/fakecluster"
+	"berth/test/support/fakecluster"
 )
 
 // upTest lets something happen while berth up asks a question.

@@ -4,7 +4,7 @@ import (
 	"io"
 	"testing"
 
-	"berth/test/arguments"
+	"berth/test/support/arguments"
 )
 
 // TestNoSecretArguments requires that secrets come from files, the environment or standard input. The keys of TLS are

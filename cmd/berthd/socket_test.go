@@ -11,7 +11,7 @@ import (
 	"testing"
 
 	"berth/daemon/config"
-	"berth/test/ports"
+	"berth/test/support/ports"
 )
 
 // TestSockets checks who can reach the sockets: everybody the API socket, but only root and the

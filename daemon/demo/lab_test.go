@@ -11,7 +11,7 @@ import (
 	"berth/api/client"
 	"berth/model"
 	"berth/model/timeline"
-	"berth/test/tier"
+	"berth/test/support/tier"
 )
 
 func TestMain(m *testing.M) {

@@ -14,7 +14,7 @@ import (
 
 	"berth/gpu"
 	"berth/gpu/gputest"
-	"berth/test/tier"
+	"berth/test/support/tier"
 )
 
 // TestMain runs the tests, or one of the programs of the package in a process of the tests.

@@ -10,9 +10,9 @@ import (
 	"strings"
 	"testing"
 
-	"berth/test/conda"
-	"berth/test/need"
-	"berth/test/tier"
+	"berth/test/support/conda"
+	"berth/test/support/need"
+	"berth/test/support/tier"
 )
 
 // TestAgainstToolkit holds this package and its stub against NVIDIA's own assembler and header.

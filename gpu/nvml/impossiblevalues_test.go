@@ -12,7 +12,7 @@ import (
 
 	"berth/gpu"
 	"berth/gpu/gputest"
-	"berth/test/gpureport"
+	"berth/test/support/gpureport"
 )
 
 // impossibleDescriptions has lines for the stub that make the description of GPU 1 impossible, and what the fault says.

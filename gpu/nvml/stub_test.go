@@ -15,7 +15,7 @@ import (
 
 	"berth/gpu"
 	"berth/gpu/gputest"
-	"berth/test/tier"
+	"berth/test/support/tier"
 )
 
 // asChild makes the test binary the child of a Driver.

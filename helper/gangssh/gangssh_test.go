@@ -12,7 +12,7 @@ import (
 	"strings"
 	"testing"
 
-	"berth/test/need"
+	"berth/test/support/need"
 
 	"golang.org/x/sys/unix"
 )

@@ -7,9 +7,9 @@ import (
 	"path/filepath"
 	"testing"
 
-	"berth/test/conda"
-	"berth/test/need"
-	"berth/test/tier"
+	"berth/test/support/conda"
+	"berth/test/support/need"
+	"berth/test/support/tier"
 )
 
 func check(t *testing.T, errs ...error) {

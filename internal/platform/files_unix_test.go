@@ -5,7 +5,7 @@ import (
 	"slices"
 	"testing"
 
-	"berth/test/tier"
+	"berth/test/support/tier"
 )
 
 // TestUserBeforeSudo checks that only root trusts the files of the user in SUDO_UID.

@@ -4,8 +4,8 @@ import (
 	"net"
 	"testing"
 
-	"berth/test/need"
-	"berth/test/tier"
+	"berth/test/support/need"
+	"berth/test/support/tier"
 
 	"golang.org/x/sys/unix"
 )

@@ -16,7 +16,7 @@ import (
 	"github.com/opencontainers/runtime-spec/specs-go"
 
 	"berth/runtime"
-	"berth/test/image/ociarchive"
+	"berth/test/support/ociarchive"
 )
 
 // BenchmarkCreateStart compares Create and Start with direct calls of containerd's client, which

@@ -9,8 +9,8 @@ import (
 
 	"berth/runtime"
 	"berth/runtime/runtimetest"
-	"berth/test/hosts"
-	"berth/test/image/ociarchive"
+	"berth/test/support/hosts"
+	"berth/test/support/ociarchive"
 )
 
 // TestSpecCgroupPath checks that a path in a spec is only used if the cgroup belongs to one

@@ -15,7 +15,7 @@ import (
 	"berth/runtime"
 	"berth/runtime/crilog"
 	"berth/runtime/runtimetest"
-	"berth/test/image/ociarchive"
+	"berth/test/support/ociarchive"
 )
 
 func TestLimits(t *testing.T) {

@@ -17,7 +17,7 @@ import (
 	"berth/model/process"
 	"berth/runtime"
 	"berth/runtime/runtimetest"
-	"berth/test/image/ociarchive"
+	"berth/test/support/ociarchive"
 )
 
 func TestImageUser(t *testing.T) {

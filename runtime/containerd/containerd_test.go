@@ -22,10 +22,10 @@ import (
 	"berth/runtime/containerd/cgroup"
 	"berth/runtime/containerd/registry"
 	"berth/runtime/runtimetest"
-	"berth/test/image/ociarchive"
-	"berth/test/need"
-	"berth/test/programs"
-	"berth/test/tier"
+	"berth/test/support/need"
+	"berth/test/support/ociarchive"
+	"berth/test/support/programs"
+	"berth/test/support/tier"
 )
 
 // testTimeout limits what takes moments on an idle host.

@@ -6,7 +6,7 @@ import (
 	"testing"
 
 	"berth/runtime"
-	"berth/test/image/ociarchive"
+	"berth/test/support/ociarchive"
 )
 
 // TestProgramsSeeTheirLimits checks the places where programs look for their cores and their memory, in the first

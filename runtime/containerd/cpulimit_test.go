@@ -9,7 +9,7 @@ import (
 
 	"berth/runtime"
 	"berth/runtime/containerd/cgroup"
-	"berth/test/image/ociarchive"
+	"berth/test/support/ociarchive"
 )
 
 // TestCPULimitAppliesAtStart checks that a container is created without a limit of its processor time, and

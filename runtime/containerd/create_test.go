@@ -17,7 +17,7 @@ import (
 
 	"berth/runtime"
 	"berth/runtime/runtimetest"
-	"berth/test/image/ociarchive"
+	"berth/test/support/ociarchive"
 )
 
 func TestLog(t *testing.T) {

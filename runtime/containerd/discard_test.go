@@ -12,7 +12,7 @@ import (
 	"berth/runtime"
 	"berth/runtime/containerd/imagestore"
 	"berth/runtime/containerd/registry"
-	"berth/test/image/ociarchive"
+	"berth/test/support/ociarchive"
 )
 
 // mustPull pulls an image and returns how many times the registry was asked for the layer.

@@ -17,8 +17,8 @@ import (
 	"berth/model/process"
 	"berth/runtime"
 	"berth/runtime/crilog"
-	"berth/test/image/ociarchive"
-	"berth/test/need"
+	"berth/test/support/need"
+	"berth/test/support/ociarchive"
 )
 
 // newDisk returns the directory of a mounted file system, as Volumes would create it.

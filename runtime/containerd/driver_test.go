@@ -13,7 +13,7 @@ import (
 	"berth/gpu"
 	"berth/model/process"
 	"berth/runtime"
-	"berth/test/image/ociarchive"
+	"berth/test/support/ociarchive"
 )
 
 // gpuSpec returns a container with a GPU, whose library only root of the host can read.

@@ -8,7 +8,7 @@ import (
 	"strconv"
 	"testing"
 
-	"berth/test/image/ociarchive"
+	"berth/test/support/ociarchive"
 )
 
 // TestEmptiedDataDir checks that the next containerd of a data directory ends the containers of the last one, if the

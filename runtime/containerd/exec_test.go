@@ -23,7 +23,7 @@ import (
 	"berth/model/process"
 	"berth/runtime"
 	"berth/runtime/runtimetest"
-	"berth/test/image/ociarchive"
+	"berth/test/support/ociarchive"
 )
 
 func execSpec(args ...string) process.ExecSpec { return process.ExecSpec{Command: args} }

@@ -15,7 +15,7 @@ import (
 
 	"berth/runtime"
 	"berth/runtime/crilog"
-	"berth/test/image/ociarchive"
+	"berth/test/support/ociarchive"
 )
 
 // fixture is a Runtime with an image. At the end of the test, the fixture checks that the

@@ -15,7 +15,7 @@ import (
 	"berth/runtime"
 	"berth/runtime/crilog"
 	"berth/runtime/runtimetest"
-	"berth/test/image/ociarchive"
+	"berth/test/support/ociarchive"
 )
 
 // TestBackups checks that berth-helper copies files into and out of a container as the user of the

@@ -11,7 +11,7 @@ import (
 
 	"berth/model/process"
 	"berth/runtime"
-	"berth/test/image/ociarchive"
+	"berth/test/support/ociarchive"
 )
 
 // useImage replaces the image of the fixture by one with a new layer.

@@ -22,7 +22,7 @@ import (
 	"berth/model/oci"
 	"berth/runtime"
 	"berth/runtime/imagearchive"
-	"berth/test/image/ociarchive"
+	"berth/test/support/ociarchive"
 )
 
 // imageArchive returns an archive with an image that has one layer. An empty config stands for a

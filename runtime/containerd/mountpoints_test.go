@@ -13,7 +13,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"berth/runtime"
-	"berth/test/image/ociarchive"
+	"berth/test/support/ociarchive"
 )
 
 // TestCheckMountPoints checks each link with which an image can move a mount to another place.

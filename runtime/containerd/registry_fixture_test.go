@@ -23,7 +23,7 @@ import (
 	"berth/runtime"
 	"berth/runtime/containerd/registry"
 	"berth/runtime/runtimetest"
-	"berth/test/image/ociarchive"
+	"berth/test/support/ociarchive"
 )
 
 // testRegistry is a registry for tests. intercept is called before the registry handles a request,

@@ -26,7 +26,7 @@ import (
 	"berth/runtime"
 	"berth/runtime/containerd/layerdiff"
 	"berth/runtime/containerd/registry"
-	"berth/test/image/ociarchive"
+	"berth/test/support/ociarchive"
 )
 
 var (

@@ -10,7 +10,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"berth/runtime"
-	"berth/test/image/ociarchive"
+	"berth/test/support/ociarchive"
 )
 
 // ownerOfShare is a user of the host without other rights.

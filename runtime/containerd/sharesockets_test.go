@@ -15,7 +15,7 @@ import (
 	"berth/model/process"
 	"berth/runtime/containerd/socketfilter"
 	"berth/runtime/runtimetest"
-	"berth/test/image/ociarchive"
+	"berth/test/support/ociarchive"
 )
 
 // inside runs a script in a running container and returns its output.

@@ -11,7 +11,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"berth/runtime/containerd/socketfilter"
-	"berth/test/image/ociarchive"
+	"berth/test/support/ociarchive"
 )
 
 // squashAll has the options with which bindfs acts like an NFS export with all_squash: the files of all users belong to

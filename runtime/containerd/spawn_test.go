@@ -19,7 +19,7 @@ import (
 	"berth/runtime/containerd/imagestore"
 	"berth/runtime/crilog"
 	"berth/runtime/runtimetest"
-	"berth/test/image/ociarchive"
+	"berth/test/support/ociarchive"
 )
 
 // TestRestartOfContainerd checks that containers continue during a restart of containerd, and that

@@ -12,7 +12,7 @@ import (
 	"strings"
 	"testing"
 
-	"berth/test/need"
+	"berth/test/support/need"
 
 	"github.com/klauspost/compress/zstd"
 	"github.com/opencontainers/go-digest"

@@ -11,7 +11,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"berth/test/hosts"
+	"berth/test/support/hosts"
 )
 
 // addRedirects adds the rules of another program, such as kube-proxy, that forward UDP port 8080 to an address.

@@ -22,9 +22,9 @@ import (
 	"golang.org/x/sys/unix"
 
 	"berth/runtime"
-	"berth/test/hosts"
-	"berth/test/need"
-	"berth/test/tier"
+	"berth/test/support/hosts"
+	"berth/test/support/need"
+	"berth/test/support/tier"
 )
 
 // The tests run in their own network and mount namespaces, which simulate the host, so the

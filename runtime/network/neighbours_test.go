@@ -13,7 +13,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"berth/runtime"
-	"berth/test/tier"
+	"berth/test/support/tier"
 )
 
 // addNeighbour connects a network namespace to the host as other programs do, with an interface of

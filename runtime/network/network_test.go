@@ -12,7 +12,7 @@ import (
 
 	"berth/runtime"
 	"berth/runtime/runtimetest"
-	"berth/test/tier"
+	"berth/test/support/tier"
 )
 
 func TestNetworks(t *testing.T) {

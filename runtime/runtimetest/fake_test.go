@@ -9,7 +9,7 @@ import (
 
 	"berth/runtime"
 	"berth/runtime/runtimetest"
-	"berth/test/image/ociarchive"
+	"berth/test/support/ociarchive"
 )
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }

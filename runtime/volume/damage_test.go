@@ -12,7 +12,7 @@ import (
 
 	"berth/runtime"
 	"berth/runtime/volume"
-	"berth/test/tier"
+	"berth/test/support/tier"
 )
 
 func writeFile(t *testing.T, path, text string) {

@@ -14,9 +14,9 @@ import (
 	"berth/runtime"
 	"berth/runtime/runtimetest"
 	"berth/runtime/volume"
-	"berth/test/hosts"
-	"berth/test/need"
-	"berth/test/tier"
+	"berth/test/support/hosts"
+	"berth/test/support/need"
+	"berth/test/support/tier"
 )
 
 // The tests have their own mount namespace, so that the containers of other packages' tests get no copies of the mounts.

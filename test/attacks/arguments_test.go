@@ -15,8 +15,8 @@ import (
 
 	"berth/cmd/berth/input"
 	"berth/model"
-	"berth/test/daemon"
-	"berth/test/ports"
+	"berth/test/support/daemon"
+	"berth/test/support/ports"
 )
 
 // TestSecretsInArguments reads the command lines and the environments of commands as the user nobody, after the

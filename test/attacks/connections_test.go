@@ -17,9 +17,9 @@ import (
 	"berth/internal/connlimit"
 	"berth/model"
 	"berth/model/process"
-	"berth/test/daemon"
-	"berth/test/ports"
-	"berth/test/tier"
+	"berth/test/support/daemon"
+	"berth/test/support/ports"
+	"berth/test/support/tier"
 )
 
 // TestUnauthenticatedClients attacks the ports of a daemon without an API key.

@@ -13,7 +13,7 @@ import (
 	"syscall"
 	"testing"
 
-	"berth/test/daemon"
+	"berth/test/support/daemon"
 )
 
 // TestBackups attacks people who copy files out of a container, and people who share a host.

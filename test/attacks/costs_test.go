@@ -9,8 +9,8 @@ import (
 
 	"berth/api/client"
 	"berth/model"
-	"berth/test/daemon"
-	"berth/test/policyapi"
+	"berth/test/support/daemon"
+	"berth/test/support/policyapi"
 )
 
 // TestReportedCosts lets a member report and reserve as much money as possible for external runs, under a

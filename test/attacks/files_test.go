@@ -17,8 +17,8 @@ import (
 	"berth/api/client"
 	"berth/model"
 	"berth/model/process"
-	"berth/test/daemon"
-	"berth/test/image/ociarchive"
+	"berth/test/support/daemon"
+	"berth/test/support/ociarchive"
 )
 
 // TestFiles attacks the host with the files of images and volumes, and with commands in a container.

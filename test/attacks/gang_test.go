@@ -18,8 +18,8 @@ import (
 	"berth/model"
 	"berth/runtime"
 	"berth/runtime/network"
-	"berth/test/daemon"
-	"berth/test/hosts"
+	"berth/test/support/daemon"
+	"berth/test/support/hosts"
 )
 
 // gangLab is a cluster of two hosts with two GPUs each. The gang "train" has three ranks with one GPU each, so two

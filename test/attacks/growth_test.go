@@ -18,7 +18,7 @@ import (
 	"berth/api/client"
 	"berth/model"
 	"berth/model/process"
-	"berth/test/daemon"
+	"berth/test/support/daemon"
 )
 
 const growthMiB = 1 << 20

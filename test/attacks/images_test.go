@@ -25,8 +25,8 @@ import (
 	"berth/cluster"
 	"berth/gpu"
 	"berth/model"
-	"berth/test/daemon"
-	"berth/test/image/ociarchive"
+	"berth/test/support/daemon"
+	"berth/test/support/ociarchive"
 )
 
 // runImage creates an instance of an image as a user does.

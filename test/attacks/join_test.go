@@ -18,8 +18,8 @@ import (
 	"berth/cluster/trust"
 	"berth/model"
 	"berth/state"
-	"berth/test/daemon"
-	"berth/test/ports"
+	"berth/test/support/daemon"
+	"berth/test/support/ports"
 )
 
 // joinHost makes a new data directory a member of the daemon's cluster, as berthd join does.

@@ -10,8 +10,8 @@ import (
 
 	"berth/api/client"
 	"berth/model"
-	"berth/test/daemon"
-	"berth/test/image/ociarchive"
+	"berth/test/support/daemon"
+	"berth/test/support/ociarchive"
 )
 
 // TestKernelCalls checks that root in a container can't use the system calls, device nodes and

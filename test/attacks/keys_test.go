@@ -5,7 +5,7 @@ import (
 
 	"berth/api/client"
 	"berth/model"
-	"berth/test/daemon"
+	"berth/test/support/daemon"
 )
 
 // TestKeysOfMembers checks that a key of a member doesn't permit what needs a cluster admin.

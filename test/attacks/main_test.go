@@ -6,8 +6,8 @@ import (
 	"os"
 	"testing"
 
-	"berth/test/daemon"
-	"berth/test/tier"
+	"berth/test/support/daemon"
+	"berth/test/support/tier"
 )
 
 func TestMain(m *testing.M) {

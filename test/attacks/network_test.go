@@ -18,7 +18,7 @@ import (
 
 	"berth/model"
 	"berth/runtime"
-	"berth/test/daemon"
+	"berth/test/support/daemon"
 )
 
 // Addresses of the simulated networks.

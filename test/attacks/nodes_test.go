@@ -15,8 +15,8 @@ import (
 	"berth/gpu"
 	"berth/internal/message"
 	"berth/model"
-	"berth/test/daemon"
-	"berth/test/ports"
+	"berth/test/support/daemon"
+	"berth/test/support/ports"
 )
 
 // startWorker joins a worker to the daemon's cluster. The test decides what the worker reports.

@@ -19,8 +19,8 @@ import (
 	"testing"
 
 	"berth/model"
-	"berth/test/daemon"
-	"berth/test/ports"
+	"berth/test/support/daemon"
+	"berth/test/support/ports"
 )
 
 // inbox is a web server that accepts and records all requests, except those for paths with "down".

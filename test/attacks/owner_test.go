@@ -12,7 +12,7 @@ import (
 	"berth/api/client"
 	"berth/model"
 	"berth/model/process"
-	"berth/test/daemon"
+	"berth/test/support/daemon"
 )
 
 // waysIn are all ways to the contents of the instance nb.

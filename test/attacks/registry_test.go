@@ -19,7 +19,7 @@ import (
 	"github.com/google/go-containerregistry/pkg/v1/mutate"
 	"github.com/google/go-containerregistry/pkg/v1/partial"
 
-	"berth/test/daemon"
+	"berth/test/support/daemon"
 )
 
 // registryServer is an image registry on this host without TLS.

@@ -8,7 +8,7 @@ import (
 
 	"berth/api/client"
 	"berth/model"
-	"berth/test/daemon"
+	"berth/test/support/daemon"
 )
 
 // TestReservedGPUsReachTheirHolder checks that a member can't keep GPUs from the holder of a reservation, neither with a

@@ -15,8 +15,8 @@ import (
 
 	"berth/model"
 	"berth/runtime"
-	"berth/test/hosts"
-	"berth/test/image/torch"
+	"berth/test/support/hosts"
+	"berth/test/support/torch"
 )
 
 var gangRounds = sized(5, 1) // of each measurement of the network

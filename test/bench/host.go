@@ -20,7 +20,7 @@ import (
 	"berth/api/client"
 	"berth/model"
 	"berth/runtime/containerd"
-	"berth/test/image/ociarchive"
+	"berth/test/support/ociarchive"
 )
 
 const (

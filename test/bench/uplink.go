@@ -9,8 +9,8 @@ import (
 	"time"
 
 	"berth/model"
-	"berth/test/hosts"
-	"berth/test/image/ociarchive"
+	"berth/test/support/hosts"
+	"berth/test/support/ociarchive"
 )
 
 var uplinkImage = sized(32<<20, 1<<20) // bytes

@@ -21,8 +21,8 @@ import (
 	"berth/model"
 	"berth/runtime"
 	"berth/runtime/volume"
-	"berth/test/hosts"
-	"berth/test/image/ociarchive"
+	"berth/test/support/hosts"
+	"berth/test/support/ociarchive"
 )
 
 const (

@@ -12,9 +12,9 @@ import (
 	"berth/api/apitest"
 	"berth/api/client"
 	"berth/model"
-	"berth/test/fakecluster"
-	"berth/test/need"
-	"berth/test/tier"
+	"berth/test/support/fakecluster"
+	"berth/test/support/need"
+	"berth/test/support/tier"
 )
 
 func TestBoltzClients(t *testing.T) {

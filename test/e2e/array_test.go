@@ -9,7 +9,7 @@ import (
 	"testing/fstest"
 
 	"berth/model"
-	testdaemon "berth/test/daemon"
+	testdaemon "berth/test/support/daemon"
 )
 
 // TestArray runs a sweep with uploaded files, one task at a time, through a crash of the daemon. One task fails until

@@ -12,8 +12,8 @@ import (
 
 	"berth/api/client"
 	"berth/model"
-	testdaemon "berth/test/daemon"
-	"berth/test/tier"
+	testdaemon "berth/test/support/daemon"
+	"berth/test/support/tier"
 )
 
 // wantText checks that a message has all of the given texts.

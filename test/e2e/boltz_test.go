@@ -5,8 +5,8 @@ import (
 	"testing"
 
 	"berth/model"
-	testdaemon "berth/test/daemon"
-	"berth/test/tier"
+	testdaemon "berth/test/support/daemon"
+	"berth/test/support/tier"
 )
 
 // TestBoltzClients checks that both official TypeScript clients of Boltz create, list, limit and archive

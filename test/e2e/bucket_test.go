@@ -12,9 +12,9 @@ import (
 	"testing"
 	"time"
 
-	testdaemon "berth/test/daemon"
-	"berth/test/seaweed"
-	"berth/test/tier"
+	testdaemon "berth/test/support/daemon"
+	"berth/test/support/seaweed"
+	"berth/test/support/tier"
 )
 
 const labProject = `image: demo:latest

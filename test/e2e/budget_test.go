@@ -19,8 +19,8 @@ import (
 
 	"berth/internal/words"
 	"berth/model"
-	testdaemon "berth/test/daemon"
-	"berth/test/tier"
+	testdaemon "berth/test/support/daemon"
+	"berth/test/support/tier"
 )
 
 // One GPU costs 1 USD per second in these tests, so that a budget runs out during a test.

@@ -22,7 +22,7 @@ import (
 
 	"berth/gpu"
 	"berth/model"
-	testdaemon "berth/test/daemon"
+	testdaemon "berth/test/support/daemon"
 )
 
 // createByCommand creates an instance of a built-in template with the image of the tests, and

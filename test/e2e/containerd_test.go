@@ -13,7 +13,7 @@ import (
 	"testing"
 
 	"berth/runtime/containerd"
-	testdaemon "berth/test/daemon"
+	testdaemon "berth/test/support/daemon"
 )
 
 // TestOwnContainerdComesBack checks that berthd restarts its own containerd after a crash, that

@@ -14,7 +14,7 @@ import (
 	"berth/api/client"
 	"berth/model"
 	"berth/runtime/containerd"
-	testdaemon "berth/test/daemon"
+	testdaemon "berth/test/support/daemon"
 )
 
 // node waits until the daemon's node is ready, or is not ready for the given reason.

@@ -10,8 +10,8 @@ import (
 	"berth/agent"
 	"berth/api/client"
 	"berth/model"
-	testdaemon "berth/test/daemon"
-	"berth/test/tier"
+	testdaemon "berth/test/support/daemon"
+	"berth/test/support/tier"
 )
 
 // TestCrashMatrix kills the daemon at each named point of a start and of a stop. After a

@@ -14,9 +14,9 @@ import (
 
 	"berth/api/client"
 	"berth/model"
-	testdaemon "berth/test/daemon"
-	"berth/test/image/ociarchive"
-	"berth/test/tier"
+	testdaemon "berth/test/support/daemon"
+	"berth/test/support/ociarchive"
+	"berth/test/support/tier"
 )
 
 // onSmallDisk mounts a new file system of the given size in MiB on a directory, and counts the

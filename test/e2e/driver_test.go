@@ -19,9 +19,9 @@ import (
 	"berth/runtime"
 	"berth/runtime/containerd"
 	"berth/runtime/crilog"
-	testdaemon "berth/test/daemon"
-	"berth/test/image/ociarchive"
-	"berth/test/tier"
+	testdaemon "berth/test/support/daemon"
+	"berth/test/support/ociarchive"
+	"berth/test/support/tier"
 )
 
 const driverVersion = "550.54.15"

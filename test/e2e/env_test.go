@@ -3,7 +3,7 @@ package e2e
 import (
 	"testing"
 
-	testdaemon "berth/test/daemon"
+	testdaemon "berth/test/support/daemon"
 )
 
 // TestEnvironment checks that a container has the variables and secrets of the command line, and

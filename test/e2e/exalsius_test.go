@@ -9,10 +9,10 @@ import (
 	"time"
 
 	"berth/model"
-	testdaemon "berth/test/daemon"
-	"berth/test/ports"
-	"berth/test/published"
-	"berth/test/tier"
+	testdaemon "berth/test/support/daemon"
+	"berth/test/support/ports"
+	"berth/test/support/published"
+	"berth/test/support/tier"
 )
 
 // TestExalsiusClientsAsPublished checks that clients that a code generator made from the published

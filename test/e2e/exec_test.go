@@ -10,8 +10,8 @@ import (
 
 	"berth/model"
 	"berth/model/process"
-	testdaemon "berth/test/daemon"
-	"berth/test/tier"
+	testdaemon "berth/test/support/daemon"
+	"berth/test/support/tier"
 )
 
 // TestExec checks the exit code and the output of commands in a container, and that no process

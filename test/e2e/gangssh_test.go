@@ -9,9 +9,9 @@ import (
 	"testing"
 
 	"berth/model"
-	testdaemon "berth/test/daemon"
-	"berth/test/image/ociarchive"
-	"berth/test/images"
+	testdaemon "berth/test/support/daemon"
+	"berth/test/support/images"
+	"berth/test/support/ociarchive"
 )
 
 // importSSHImage imports a busybox image with the OpenSSH client of this host. The user of the image has no name, and

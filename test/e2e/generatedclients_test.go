@@ -11,8 +11,8 @@ import (
 
 	"berth/api/apitest"
 	"berth/model"
-	testdaemon "berth/test/daemon"
-	"berth/test/tier"
+	testdaemon "berth/test/support/daemon"
+	"berth/test/support/tier"
 )
 
 const clientsDir = "testdata/clients"

@@ -7,7 +7,7 @@ import (
 	"strings"
 	"testing"
 
-	"berth/test/tier"
+	"berth/test/support/tier"
 )
 
 // codeOf returns the blocks of code in a language of a document.

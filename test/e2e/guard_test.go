@@ -13,7 +13,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"berth/agent/guard"
-	"berth/test/tier"
+	"berth/test/support/tier"
 )
 
 // TestGuardOutlivesTheDaemon checks that berthd starts the guard, restarts a killed guard, and

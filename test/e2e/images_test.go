@@ -4,8 +4,8 @@ import (
 	"testing"
 
 	"berth/model"
-	testdaemon "berth/test/daemon"
-	"berth/test/images"
+	testdaemon "berth/test/support/daemon"
+	"berth/test/support/images"
 )
 
 // TestImagesOfUsers runs commands in images with unusual settings. The wanted output is the output of

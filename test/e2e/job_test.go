@@ -5,9 +5,9 @@ import (
 	"testing"
 
 	"berth/model"
-	testdaemon "berth/test/daemon"
-	"berth/test/image/ociarchive"
-	"berth/test/tier"
+	testdaemon "berth/test/support/daemon"
+	"berth/test/support/ociarchive"
+	"berth/test/support/tier"
 )
 
 // submitJob runs a shell command as a job of the built-in template and waits for the end of the

@@ -12,7 +12,7 @@ import (
 	"testing"
 
 	"berth/model"
-	testdaemon "berth/test/daemon"
+	testdaemon "berth/test/support/daemon"
 )
 
 // checkKeyOfInstance checks that an SSH key which an API key has given to an instance opens the instance's SSH port

@@ -12,9 +12,9 @@ import (
 	"time"
 
 	"berth/api/client"
-	testdaemon "berth/test/daemon"
-	"berth/test/ports"
-	"berth/test/tier"
+	testdaemon "berth/test/support/daemon"
+	"berth/test/support/ports"
+	"berth/test/support/tier"
 )
 
 // holds counts the resources of a daemon process and the resources that the host has for the

@@ -14,8 +14,8 @@ import (
 	"berth/gpu"
 	"berth/model"
 	"berth/runtime/crilog"
-	testdaemon "berth/test/daemon"
-	"berth/test/tier"
+	testdaemon "berth/test/support/daemon"
+	"berth/test/support/tier"
 )
 
 // pid returns the ID of a container's first process: the process in the cgroup with the

@@ -5,8 +5,8 @@ import (
 	"os"
 	"testing"
 
-	testdaemon "berth/test/daemon"
-	"berth/test/tier"
+	testdaemon "berth/test/support/daemon"
+	"berth/test/support/tier"
 )
 
 func TestMain(m *testing.M) {

@@ -6,7 +6,7 @@ import (
 	"testing"
 
 	"berth/model"
-	testdaemon "berth/test/daemon"
+	testdaemon "berth/test/support/daemon"
 )
 
 // TestOutOfMemory checks that a run that exceeds its memory limit ends with the reason "out of

@@ -4,7 +4,7 @@ import (
 	"net/http/httptest"
 	"testing"
 
-	"berth/test/membucket"
+	"berth/test/support/membucket"
 )
 
 // startMemoryBucket returns the URL of a bucket for tests that need a backup, and aren't about S3.

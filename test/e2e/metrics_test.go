@@ -11,7 +11,7 @@ import (
 	"strings"
 	"testing"
 
-	"berth/test/ports"
+	"berth/test/support/ports"
 )
 
 // TestRemoteScrape checks that a scrape from another host shows the start of a run, and that

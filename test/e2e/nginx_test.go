@@ -11,7 +11,7 @@ import (
 	"strings"
 	"testing"
 
-	"berth/test/nginx"
+	"berth/test/support/nginx"
 )
 
 // TestClientBehindNginx uses the command line through nginx, at the addresses that berth prints. test/remoteapi has the

@@ -21,9 +21,9 @@ import (
 	"github.com/chromedp/chromedp/kb"
 
 	"berth/model"
-	"berth/test/browser"
-	testdaemon "berth/test/daemon"
-	"berth/test/tier"
+	"berth/test/support/browser"
+	testdaemon "berth/test/support/daemon"
+	"berth/test/support/tier"
 )
 
 // jupyter imports the Jupyter image with the given import options. The first call builds the
@@ -35,7 +35,7 @@ func (d *daemon) jupyter(options ...string) {
 		d.T.Fatal(err)
 	}
 	if _, err := os.Stat(archive); err != nil {
-		build := exec.Command("go", "run", "./test/image/jupyter", "-o", archive)
+		build := exec.Command("go", "run", "./test/tools/jupyter-image", "-o", archive)
 		build.Dir = "../.."
 		if out, err := build.CombinedOutput(); err != nil {
 			d.T.Fatalf("build the image: %v\n%s", err, out)

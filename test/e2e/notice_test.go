@@ -12,7 +12,7 @@ import (
 
 	"berth/model"
 	"berth/runtime/crilog"
-	testdaemon "berth/test/daemon"
+	testdaemon "berth/test/support/daemon"
 )
 
 // readsNotice is a shell script that prints the container's notice file twice: after the

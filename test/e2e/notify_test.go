@@ -14,8 +14,8 @@ import (
 	"testing"
 	"time"
 
-	testdaemon "berth/test/daemon"
-	"berth/test/ports"
+	testdaemon "berth/test/support/daemon"
+	"berth/test/support/ports"
 )
 
 // systemd receives the messages that the daemon sends to its service manager.

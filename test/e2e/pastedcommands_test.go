@@ -15,8 +15,8 @@ import (
 	"testing"
 	"time"
 
-	testdaemon "berth/test/daemon"
-	"berth/test/ports"
+	testdaemon "berth/test/support/daemon"
+	"berth/test/support/ports"
 )
 
 // writeDomainCertificate writes a self-signed certificate for a domain, the names below it and localhost, with its key, to one file.

@@ -10,7 +10,7 @@ import (
 	"strings"
 	"testing"
 
-	"berth/test/tier"
+	"berth/test/support/tier"
 )
 
 // TestInstanceOutlivesItsTag follows an instance while its tag is rebuilt, it is updated, and its image is withdrawn.

@@ -6,8 +6,8 @@ import (
 	"testing"
 
 	"berth/model"
-	testdaemon "berth/test/daemon"
-	"berth/test/policyapi"
+	testdaemon "berth/test/support/daemon"
+	"berth/test/support/policyapi"
 )
 
 // agentSDK sends the requests that Pikarc's SDK sends, in the order of the product's pages.

@@ -12,7 +12,7 @@ import (
 	"time"
 
 	"berth/model"
-	"berth/test/tier"
+	"berth/test/support/tier"
 )
 
 // page requests the web page at an instance's published port, and returns the port.

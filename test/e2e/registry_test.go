@@ -29,7 +29,7 @@ import (
 
 	"berth/model"
 	"berth/model/oci"
-	testdaemon "berth/test/daemon"
+	testdaemon "berth/test/support/daemon"
 )
 
 // lab is an image registry with a password.

@@ -19,8 +19,8 @@ import (
 	"time"
 
 	"berth/model"
-	"berth/test/pebble"
-	"berth/test/ports"
+	"berth/test/support/pebble"
+	"berth/test/support/ports"
 )
 
 func (d *daemon) configFile() string { return filepath.Join(d.Dir, "berthd.toml") }

@@ -9,7 +9,7 @@ import (
 
 	"berth/api/client"
 	"berth/model"
-	"berth/test/tier"
+	"berth/test/support/tier"
 )
 
 // TestRepeatedRequests repeats requests with an Idempotency-Key after a restart of berthd. The join token is the same, and

@@ -14,8 +14,8 @@ import (
 
 	"berth/api/client"
 	"berth/model"
-	testdaemon "berth/test/daemon"
-	"berth/test/image/ociarchive"
+	testdaemon "berth/test/support/daemon"
+	"berth/test/support/ociarchive"
 )
 
 // TestHabits does what people do who know Docker and SSH, with an image like one made FROM pytorch/pytorch with USER

@@ -10,8 +10,8 @@ import (
 
 	"berth/api/client"
 	"berth/model"
-	testdaemon "berth/test/daemon"
-	"berth/test/tier"
+	testdaemon "berth/test/support/daemon"
+	"berth/test/support/tier"
 )
 
 // TestRestoreASnapshot checks that a restore touches no container. A run in the snapshot

@@ -12,8 +12,8 @@ import (
 	"testing"
 
 	"berth/model"
-	testdaemon "berth/test/daemon"
-	"berth/test/image/ociarchive"
+	testdaemon "berth/test/support/daemon"
+	"berth/test/support/ociarchive"
 )
 
 // keeps is a shell script that prints the files in the data directory, the root file system and the results,

@@ -6,7 +6,7 @@ import (
 	"strings"
 	"testing"
 
-	testdaemon "berth/test/daemon"
+	testdaemon "berth/test/support/daemon"
 )
 
 const pipToken = "pypi-AgEIcHlwaS5vcmc7Qx"

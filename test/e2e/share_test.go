@@ -11,7 +11,7 @@ import (
 
 	"berth/api/client"
 	"berth/model"
-	testdaemon "berth/test/daemon"
+	testdaemon "berth/test/support/daemon"
 )
 
 // shareOwner is the user of the host to whom the writable share belongs.

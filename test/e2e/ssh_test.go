@@ -14,8 +14,8 @@ import (
 	"sync"
 	"testing"
 
-	testdaemon "berth/test/daemon"
-	"berth/test/ports"
+	testdaemon "berth/test/support/daemon"
+	"berth/test/support/ports"
 )
 
 // sshUser is a user with an own home directory, in which berth ssh-config has written the configuration.

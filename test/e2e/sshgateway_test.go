@@ -13,7 +13,7 @@ import (
 
 	"berth/api/client"
 	"berth/model"
-	"berth/test/ports"
+	"berth/test/support/ports"
 )
 
 // newGatewayUser returns a user with an SSH key and without berth. The host box.berth is the instance box behind

@@ -13,8 +13,8 @@ import (
 	"berth/api/client"
 	"berth/model"
 	"berth/runtime/crilog"
-	testdaemon "berth/test/daemon"
-	"berth/test/images"
+	testdaemon "berth/test/support/daemon"
+	"berth/test/support/images"
 )
 
 func (d *daemon) importImage(name string) {

@@ -9,7 +9,7 @@ import (
 
 	"berth/api/client"
 	"berth/model"
-	"berth/test/tier"
+	"berth/test/support/tier"
 )
 
 // TestTwelvePeopleUseAllGPUs has the setup of the README: all people are in one workspace, and nobody sets a limit.

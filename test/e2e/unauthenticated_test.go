@@ -9,7 +9,7 @@ import (
 	"testing"
 
 	"berth/model"
-	testdaemon "berth/test/daemon"
+	testdaemon "berth/test/support/daemon"
 )
 
 // unauthenticated is another computer in the network of this host: a network namespace with an address of its own.

@@ -10,7 +10,7 @@ import (
 	"testing"
 
 	"berth/model"
-	testdaemon "berth/test/daemon"
+	testdaemon "berth/test/support/daemon"
 )
 
 // TestProjectFile checks that the files of a project's instance stay when its settings change, also uploaded files that

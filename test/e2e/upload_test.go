@@ -7,7 +7,7 @@ import (
 	"testing"
 
 	"berth/model"
-	testdaemon "berth/test/daemon"
+	testdaemon "berth/test/support/daemon"
 )
 
 // TestUpload checks that jobs run with the uploaded files of their user: after a wait in the queue, in each

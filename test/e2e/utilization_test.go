@@ -10,7 +10,7 @@ import (
 
 	"berth/model"
 	"berth/model/timeline"
-	testdaemon "berth/test/daemon"
+	testdaemon "berth/test/support/daemon"
 )
 
 // TestMetrics checks that the node measures the CPU, the memory and the GPU of a real container.

@@ -12,8 +12,8 @@ import (
 
 	"berth/api/client"
 	"berth/model"
-	testdaemon "berth/test/daemon"
-	"berth/test/tier"
+	testdaemon "berth/test/support/daemon"
+	"berth/test/support/tier"
 )
 
 // images counts the disk image files of volumes in the daemon's directory.

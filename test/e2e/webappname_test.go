@@ -6,7 +6,7 @@ import (
 	"strings"
 	"testing"
 
-	"berth/test/browser"
+	"berth/test/support/browser"
 )
 
 // openByName opens a notebook by its name, without a port and a token: the browser gets the sign-in

@@ -7,10 +7,10 @@ import (
 	"testing"
 
 	"berth/model"
-	testdaemon "berth/test/daemon"
-	"berth/test/need"
-	"berth/test/ports"
-	"berth/test/tier"
+	testdaemon "berth/test/support/daemon"
+	"berth/test/support/need"
+	"berth/test/support/ports"
+	"berth/test/support/tier"
 )
 
 // TestWindowsClient takes the client for Windows through the first day of a user.

@@ -13,8 +13,8 @@ import (
 	"golang.org/x/term"
 
 	"berth/helper/pty"
-	testdaemon "berth/test/daemon"
-	"berth/test/programs"
+	testdaemon "berth/test/support/daemon"
+	"berth/test/support/programs"
 )
 
 // laptop is a person with the client for Windows, under Wine. The home of the person is the drive C.

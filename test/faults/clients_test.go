@@ -8,7 +8,7 @@ import (
 	"sync"
 	"time"
 
-	"berth/test/hosts"
+	"berth/test/support/hosts"
 )
 
 // runUsers starts the clients, and watches the GPUs. stop ends them and waits.

@@ -11,7 +11,7 @@ import (
 	"time"
 
 	"berth/model"
-	"berth/test/hosts"
+	"berth/test/support/hosts"
 )
 
 // TestLostServersComeBack recovers one of three servers and then starts the other two with their old data, as systemd

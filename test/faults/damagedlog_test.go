@@ -13,8 +13,8 @@ import (
 
 	"berth/api/client"
 	"berth/model"
-	"berth/test/hosts"
-	"berth/test/image/ociarchive"
+	"berth/test/support/hosts"
+	"berth/test/support/ociarchive"
 )
 
 // advisedCommand is the command of berthd that an error message tells an operator to run.

@@ -11,7 +11,7 @@ import (
 	"time"
 
 	"berth/model"
-	"berth/test/hosts"
+	"berth/test/support/hosts"
 )
 
 // fault is a kind of failure. inject starts the failure and returns a function that is called

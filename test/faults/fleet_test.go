@@ -20,9 +20,9 @@ import (
 	"berth/api/client"
 	"berth/model"
 	"berth/state"
-	"berth/test/hosts"
-	"berth/test/image/ociarchive"
-	"berth/test/traffic"
+	"berth/test/support/hosts"
+	"berth/test/support/ociarchive"
+	"berth/test/support/traffic"
 )
 
 // The defaults make TestFleet small. "make torture AREA=fleet" runs fifty hosts for an hour.

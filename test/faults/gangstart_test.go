@@ -13,8 +13,8 @@ import (
 	"time"
 
 	"berth/model"
-	"berth/test/hosts"
-	"berth/test/image/ociarchive"
+	"berth/test/support/hosts"
+	"berth/test/support/ociarchive"
 )
 
 // TestGangStartsTogether checks on two hosts that no rank starts or pays while the other host pulls the image, or

@@ -10,7 +10,7 @@ import (
 	"testing"
 
 	"berth/model"
-	"berth/test/hosts"
+	"berth/test/support/hosts"
 )
 
 // Three servers and a worker get other addresses and other roles, while an instance with a volume and a published port

@@ -9,7 +9,7 @@ import (
 
 	"berth/api/client"
 	"berth/model"
-	"berth/test/image/ociarchive"
+	"berth/test/support/ociarchive"
 )
 
 // A cluster admin imports an image on the first host, and an instance with the image runs on the second host. No

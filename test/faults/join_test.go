@@ -7,7 +7,7 @@ import (
 	"testing"
 
 	"berth/model"
-	"berth/test/hosts"
+	"berth/test/support/hosts"
 )
 
 // A repeated berthd join changes nothing, while berthd runs. The command succeeds only on a host that is what the

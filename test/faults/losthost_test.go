@@ -15,8 +15,8 @@ import (
 
 	"berth/api/client"
 	"berth/model"
-	"berth/test/hosts"
-	"berth/test/image/ociarchive"
+	"berth/test/support/hosts"
+	"berth/test/support/ociarchive"
 )
 
 var failover = flag.Duration("failover", 0, "TestJobsSurviveLostHost waits for this failover time, and doesn't fence the node")

@@ -17,11 +17,11 @@ import (
 	"time"
 
 	"berth/api/client"
-	"berth/test/hosts"
-	"berth/test/image/ociarchive"
-	"berth/test/need"
-	"berth/test/tier"
-	"berth/test/traffic"
+	"berth/test/support/hosts"
+	"berth/test/support/need"
+	"berth/test/support/ociarchive"
+	"berth/test/support/tier"
+	"berth/test/support/traffic"
 )
 
 var (

@@ -13,7 +13,7 @@ import (
 
 	"berth/api/client"
 	"berth/model"
-	"berth/test/hosts"
+	"berth/test/support/hosts"
 )
 
 // The leader dies while a webhook holds back its answer to the second notification. The next leader sends this

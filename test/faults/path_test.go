@@ -13,7 +13,7 @@ import (
 	"testing"
 
 	"berth/model"
-	"berth/test/hosts"
+	"berth/test/support/hosts"
 )
 
 // TestPathBetweenHosts runs berth admin node check --with while the firewall of a worker drops packets, and while the worker

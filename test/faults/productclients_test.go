@@ -17,10 +17,10 @@ import (
 
 	"berth/api/client"
 	"berth/model"
-	"berth/test/hosts"
-	"berth/test/need"
-	"berth/test/published"
-	"berth/test/tier"
+	"berth/test/support/hosts"
+	"berth/test/support/need"
+	"berth/test/support/published"
+	"berth/test/support/tier"
 )
 
 // The clients of two products write to one cluster, each through a different server, while the

@@ -8,7 +8,7 @@ import (
 	"testing"
 
 	"berth/model"
-	"berth/test/hosts"
+	"berth/test/support/hosts"
 )
 
 // Two of three servers are lost for good. The third server goes on alone with its complete

@@ -11,7 +11,7 @@ import (
 
 	"berth/cluster/gpuhistory"
 	"berth/model/timeline"
-	"berth/test/hosts"
+	"berth/test/support/hosts"
 )
 
 // The leader and the worker die. The other servers show the worker as down, with its past. The old leader comes back

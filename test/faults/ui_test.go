@@ -7,8 +7,8 @@ import (
 	"testing"
 
 	"berth/model"
-	"berth/test/browser"
-	"berth/test/hosts"
+	"berth/test/support/browser"
+	"berth/test/support/hosts"
 )
 
 // An open web page survives the loss of the leader. The page then shows changes that came later, and what

@@ -13,9 +13,9 @@ import (
 	"testing"
 
 	"berth/state"
-	"berth/test/hosts"
-	"berth/test/nextversion"
 	"berth/test/releases"
+	"berth/test/support/hosts"
+	"berth/test/support/nextversion"
 )
 
 // upgradeTest is a cluster whose hosts change between the latest release and a newer version.

@@ -11,7 +11,7 @@ import (
 	"testing"
 
 	"berth/agent/disktransfer"
-	"berth/test/hosts"
+	"berth/test/support/hosts"
 )
 
 // A slow transfer takes 5 s.

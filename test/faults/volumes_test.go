@@ -16,9 +16,9 @@ import (
 	"berth/backupstore"
 	"berth/cluster/keyring"
 	"berth/model"
-	"berth/test/hosts"
-	"berth/test/image/ociarchive"
-	"berth/test/tier"
+	"berth/test/support/hosts"
+	"berth/test/support/ociarchive"
+	"berth/test/support/tier"
 )
 
 // volumeTest is a cluster whose first host is the only server. All hosts run containers.

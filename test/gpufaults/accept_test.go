@@ -8,7 +8,7 @@ import (
 	"testing"
 
 	"berth/model"
-	"berth/test/hosts"
+	"berth/test/support/hosts"
 )
 
 // TestOperatorChangesWorker follows an honest operator. After each change of a worker, berth says what to type.

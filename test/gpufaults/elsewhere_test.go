@@ -5,8 +5,8 @@ import (
 	"time"
 
 	"berth/model"
-	"berth/test/hosts"
-	"berth/test/tier"
+	"berth/test/support/hosts"
+	"berth/test/support/tier"
 )
 
 // TestJobMovesToAnotherHost takes all GPUs from the host of a job with retries. The job starts again on the other host.

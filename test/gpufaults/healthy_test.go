@@ -12,7 +12,7 @@ import (
 	"berth/api/client"
 	"berth/gpu"
 	"berth/model"
-	"berth/test/need"
+	"berth/test/support/need"
 )
 
 // TestDumpsOfHealthyHosts lets the driver answer as on real hosts. Each host must run a job on all its GPUs without an alarm.

@@ -14,10 +14,10 @@ import (
 	"berth/api/client"
 	"berth/gpu"
 	"berth/model"
-	"berth/test/hosts"
-	"berth/test/image/ociarchive"
-	"berth/test/need"
-	"berth/test/tier"
+	"berth/test/support/hosts"
+	"berth/test/support/need"
+	"berth/test/support/ociarchive"
+	"berth/test/support/tier"
 )
 
 // programs is the folder with the programs of berth.

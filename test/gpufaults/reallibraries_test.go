@@ -12,9 +12,9 @@ import (
 	"testing"
 
 	"berth/api/client"
-	"berth/test/debian"
-	"berth/test/image/ociarchive"
-	"berth/test/need"
+	"berth/test/support/debian"
+	"berth/test/support/need"
+	"berth/test/support/ociarchive"
 )
 
 const driverPackages = `libcuda1 libnvidia-ml1 libnvidia-ptxjitcompiler1 libnvidia-pkcs11-openssl3 libnvidia-nvvm4 libnvidia-encode1 libnvcuvid1

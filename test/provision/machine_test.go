@@ -12,9 +12,9 @@ import (
 	"strings"
 	"testing"
 
-	"berth/test/hosts"
-	"berth/test/need"
-	"berth/test/tier"
+	"berth/test/support/hosts"
+	"berth/test/support/need"
+	"berth/test/support/tier"
 )
 
 // bin is the folder with the newest programs.

@@ -15,10 +15,10 @@ import (
 	"time"
 
 	"berth/api/client"
-	"berth/test/hosts"
-	"berth/test/image/ociarchive"
-	"berth/test/need"
-	"berth/test/programs"
+	"berth/test/support/hosts"
+	"berth/test/support/need"
+	"berth/test/support/ociarchive"
+	"berth/test/support/programs"
 )
 
 var (

@@ -16,7 +16,7 @@ import (
 
 	"berth/gpu"
 	"berth/model"
-	"berth/test/tier"
+	"berth/test/support/tier"
 )
 
 // step is a check of a host with GPUs. It returns details for people.

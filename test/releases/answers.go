@@ -12,7 +12,7 @@ import (
 	"slices"
 	"strings"
 
-	"berth/test/hosts"
+	"berth/test/support/hosts"
 )
 
 // Client is the program berth of some version, connected to the berthd of a host.

@@ -6,8 +6,8 @@ import (
 	"fmt"
 
 	"berth/api/client"
-	"berth/test/hosts"
-	"berth/test/image/ociarchive"
+	"berth/test/support/hosts"
+	"berth/test/support/ociarchive"
 )
 
 // What the data of every release has, in each of the Workspaces: the stopped instance Instance of User, with the

@@ -14,7 +14,7 @@ import (
 	"time"
 
 	"berth/internal/gate"
-	"berth/test/programs"
+	"berth/test/support/programs"
 )
 
 // The files in the folder of a release.

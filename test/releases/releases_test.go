@@ -12,9 +12,9 @@ import (
 	"testing"
 	"time"
 
-	"berth/test/hosts"
-	"berth/test/need"
-	"berth/test/tier"
+	"berth/test/support/hosts"
+	"berth/test/support/need"
+	"berth/test/support/tier"
 )
 
 // bin is the folder with the newest programs.

@@ -16,7 +16,7 @@ import (
 
 	"berth/api"
 	"berth/api/oidc"
-	"berth/test/fakecluster"
+	"berth/test/support/fakecluster"
 )
 
 // addLogin lets people sign in at the provider as anna. The provider checks PKCE, and redirects only to

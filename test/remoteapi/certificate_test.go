@@ -17,7 +17,7 @@ import (
 
 	"berth/api/client"
 	"berth/model"
-	"berth/test/fakecluster"
+	"berth/test/support/fakecluster"
 )
 
 // issueCertificate returns a certificate for an address that is also its own authority.

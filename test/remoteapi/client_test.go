@@ -11,7 +11,7 @@ import (
 
 	"berth/api/client"
 	"berth/model"
-	"berth/test/fakecluster"
+	"berth/test/support/fakecluster"
 )
 
 const demoImage = "docker.io/library/demo:latest"

@@ -7,10 +7,10 @@ import (
 	"time"
 
 	"berth/model"
-	"berth/test/hosts"
-	"berth/test/need"
-	"berth/test/programs"
-	"berth/test/tier"
+	"berth/test/support/hosts"
+	"berth/test/support/need"
+	"berth/test/support/programs"
+	"berth/test/support/tier"
 )
 
 // A user reaches the API of real daemons: directly on a server, through a worker with an API

@@ -25,9 +25,9 @@ import (
 	"berth/api/oidc"
 	"berth/model"
 	"berth/model/process"
-	"berth/test/fakecluster"
-	"berth/test/nginx"
-	"berth/test/tier"
+	"berth/test/support/fakecluster"
+	"berth/test/support/nginx"
+	"berth/test/support/tier"
 )
 
 // behindNginx is a cluster behind a real nginx. Its instance nb runs, and has a page.

@@ -17,8 +17,8 @@ import (
 	"berth/api"
 	"berth/api/client"
 	"berth/model"
-	"berth/test/fakecluster"
-	"berth/test/tier"
+	"berth/test/support/fakecluster"
+	"berth/test/support/tier"
 )
 
 // startServer starts a cluster whose API is open to other hosts. It returns the server, its

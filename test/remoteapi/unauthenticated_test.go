@@ -13,8 +13,8 @@ import (
 	"berth/cluster/link"
 	"berth/internal/connlimit"
 	"berth/model"
-	"berth/test/fakecluster"
-	"berth/test/tier"
+	"berth/test/support/fakecluster"
+	"berth/test/support/tier"
 )
 
 // halfRequests are the beginnings of requests without credentials, by protocol (ALPN).

@@ -21,7 +21,7 @@ import (
 	"berth/model"
 	"berth/model/process"
 	"berth/state"
-	"berth/test/fakecluster"
+	"berth/test/support/fakecluster"
 )
 
 // startWorker serves the API of a worker of s on a socket whose callers are administrators of

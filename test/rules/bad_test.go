@@ -43,8 +43,8 @@ func TestRulesOnTrees(t *testing.T) {
 		{"fake in the daemon", checkImports, files("cmd/berthd/a.go", `package main; import "berth/gpu/gputest"`), "cmd/berthd may not import gpu/gputest"},
 		{"foreign fake in a test", checkImports, files("api/client/a_test.go", `package client; import "berth/state/statetest"`),
 			"api/client may not import state/statetest"},
-		{"test tool in a test", checkImports, files("runtime/containerd/a_test.go", `package containerd; import "berth/test/image"`), ""},
-		{"test tool in the client", checkImports, files("cmd/berth/a.go", `package main; import "berth/test/image"`), "cmd/berth may not import test/image"},
+		{"test tool in a test", checkImports, files("runtime/containerd/a_test.go", `package containerd; import "berth/test/tools/demo-image"`), ""},
+		{"test tool in the client", checkImports, files("cmd/berth/a.go", `package main; import "berth/test/tools/demo-image"`), "cmd/berth may not import test/tools/demo-image"},
 		{"everything in test", checkImports, files("test/cluster/a.go", `package cluster; import ("berth/state"; "berth/agent"; "berth/gpu/gputest")`), ""},
 
 		{"adapter's library in its place", checkAdapters, files("cluster/a.go", `package cluster; import "github.com/hashicorp/raft"`), ""},

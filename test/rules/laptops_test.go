@@ -11,7 +11,7 @@ import (
 	"strings"
 	"testing"
 
-	"berth/test/tier"
+	"berth/test/support/tier"
 )
 
 // TestClientForWindows builds the client as a release does.

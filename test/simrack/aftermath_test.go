@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"berth/runtime"
-	"berth/test/tier"
+	"berth/test/support/tier"
 )
 
 // The tests in this file lose a node soon after something else has happened.

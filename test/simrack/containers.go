@@ -11,7 +11,7 @@ import (
 
 	"berth/runtime"
 	"berth/runtime/runtimetest"
-	"berth/test/tier"
+	"berth/test/support/tier"
 )
 
 // Program is the command of a simulated container, and returns the exit code. ctx ends when the container has ended in

@@ -6,7 +6,7 @@ import (
 
 	"berth/model"
 	"berth/runtime/runtimetest"
-	"berth/test/tier"
+	"berth/test/support/tier"
 )
 
 // A run on a host that loses its power is charged up to the last sign of life that any server knows.

@@ -13,7 +13,7 @@ import (
 	"berth/backupstore"
 	"berth/cluster"
 	"berth/cluster/recovery"
-	"berth/test/membucket"
+	"berth/test/support/membucket"
 )
 
 // BucketURL is a bucket in Rack.Bucket, for berth admin cluster set --bucket. Other buckets and prefixes work too.

@@ -13,7 +13,7 @@ import (
 
 	"berth/cluster/recovery"
 	"berth/model"
-	"berth/test/tier"
+	"berth/test/support/tier"
 )
 
 // backUp stores what the notebook has now.

@@ -7,7 +7,7 @@ import (
 	"path/filepath"
 	"testing/synctest"
 
-	"berth/test/memnet"
+	"berth/test/support/memnet"
 )
 
 // Kill ends berthd on hosts like SIGKILL: from this moment on, nothing reaches the network or stays in the data directory.

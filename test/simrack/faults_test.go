@@ -10,8 +10,8 @@ import (
 	"time"
 
 	"berth/model"
-	"berth/test/tier"
-	"berth/test/traffic"
+	"berth/test/support/tier"
+	"berth/test/support/traffic"
 )
 
 // writeLimit is the time within which a cluster with a majority acknowledges a write after a fault.

@@ -5,7 +5,7 @@ import (
 	"time"
 
 	"berth/runtime/runtimetest"
-	"berth/test/tier"
+	"berth/test/support/tier"
 )
 
 // No rank of a gang starts or pays while the other host pulls the image, or while the hosts can't exchange the packets

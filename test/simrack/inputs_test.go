@@ -12,7 +12,7 @@ import (
 	"time"
 
 	"berth/runtime"
-	"berth/test/tier"
+	"berth/test/support/tier"
 )
 
 // pipeline has the program "collect" beside "score". It writes the paths and contents of its inputs to the result "seen".

@@ -12,7 +12,7 @@ import (
 
 	"berth/model"
 	"berth/runtime"
-	"berth/test/tier"
+	"berth/test/support/tier"
 )
 
 const (

@@ -6,7 +6,7 @@ import (
 
 	"berth/model"
 	"berth/runtime/runtimetest"
-	"berth/test/tier"
+	"berth/test/support/tier"
 )
 
 // berthd is away for ten minutes, from just before the renewal of the leases. Gangs and jobs under a budget go on.

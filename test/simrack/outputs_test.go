@@ -16,7 +16,7 @@ import (
 	"berth/model"
 	"berth/runtime"
 	"berth/runtime/crilog"
-	"berth/test/tier"
+	"berth/test/support/tier"
 )
 
 // scoring has the program "score LOSS". It leaves a log whose last line is incomplete, metrics, and a model.

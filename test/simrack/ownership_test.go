@@ -9,7 +9,7 @@ import (
 	"testing"
 	"time"
 
-	"berth/test/image/ociarchive"
+	"berth/test/support/ociarchive"
 )
 
 // followAdvice runs a command that is refused, and then the commands at the end of the refusal. USER stands for anna.

@@ -13,7 +13,7 @@ import (
 
 	"berth/api/client"
 	"berth/model"
-	"berth/test/tier"
+	"berth/test/support/tier"
 )
 
 // startLab starts the instance lab on a host, and returns the path of a file on its volume. Other hosts get no new runs.

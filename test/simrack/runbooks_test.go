@@ -13,7 +13,7 @@ import (
 	"berth/cluster/recovery"
 	"berth/docs/runbooks"
 	"berth/model"
-	"berth/test/tier"
+	"berth/test/support/tier"
 )
 
 // emergency is the situation in which the commands of a runbook are run.

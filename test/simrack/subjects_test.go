@@ -14,7 +14,7 @@ import (
 	"berth/model"
 	"berth/runtime"
 	"berth/state"
-	"berth/test/tier"
+	"berth/test/support/tier"
 )
 
 // A belonging creates something of one kind on the user's host. check gets it back through another host, as its owner would.

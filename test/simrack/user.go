@@ -18,7 +18,7 @@ import (
 	"berth/cmd/berth/cli"
 	"berth/cmd/berth/commands"
 	"berth/model"
-	"berth/test/policyapi"
+	"berth/test/support/policyapi"
 )
 
 // User sends the requests of one person to one host.

@@ -14,7 +14,7 @@ import (
 
 	"berth/model"
 	"berth/runtime"
-	"berth/test/tier"
+	"berth/test/support/tier"
 )
 
 // notebook is an instance whose file gets new content in each run.

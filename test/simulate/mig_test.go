@@ -5,7 +5,7 @@ import (
 	"strings"
 	"testing"
 
-	"berth/test/tier"
+	"berth/test/support/tier"
 )
 
 func TestBadSlicesAreNamedByTheirPlace(t *testing.T) {

@@ -8,7 +8,7 @@ import (
 	"slices"
 	"strings"
 
-	"berth/test/image/torch"
+	"berth/test/support/torch"
 )
 
 // examples is the directory with the programs that the guide names.

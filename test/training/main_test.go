@@ -10,11 +10,11 @@ import (
 
 	"berth/api/client"
 	"berth/model"
-	"berth/test/conda"
-	"berth/test/hosts"
-	"berth/test/image/torch"
-	"berth/test/need"
-	"berth/test/tier"
+	"berth/test/support/conda"
+	"berth/test/support/hosts"
+	"berth/test/support/need"
+	"berth/test/support/tier"
+	"berth/test/support/torch"
 )
 
 // buildDir keeps the image and the packages between runs.

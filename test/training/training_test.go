@@ -16,7 +16,7 @@ import (
 
 	"berth/api/client"
 	"berth/model"
-	"berth/test/hosts"
+	"berth/test/support/hosts"
 )
 
 // TestTraining has one cluster for its parts, because the import of the image takes long. The last part loses a host.

@@ -74,7 +74,7 @@ func (h *hostTest) checkSameContainer(ctx context.Context) error {
 // archive.
 func demoImage(ctx context.Context, dir string) (string, error) {
 	archive := filepath.Join(dir, "demo.tar")
-	out, err := exec.CommandContext(ctx, "go", "run", "./test/image", "-o", archive, "-name", "demo:latest").CombinedOutput()
+	out, err := exec.CommandContext(ctx, "go", "run", "./test/tools/demo-image", "-o", archive, "-name", "demo:latest").CombinedOutput()
 	if err != nil {
 		return "", fmt.Errorf("create the image: %w: %s", err, out)
 	}

@@ -12,7 +12,7 @@ import (
 )
 
 // installDriver is a script that replaces the simulated GPUs by the stubs of NVIDIA's driver in /opt/stub, also for later
-// boots. test/hosts/driver.sh explains the mounts. The node of GPU 1 has the numbers of /dev/null, so that a process can
+// boots. test/support/hosts/driver.sh explains the mounts. The node of GPU 1 has the numbers of /dev/null, so that a process can
 // open the node without a kernel driver.
 const installDriver = `cd /opt/stub
 mkdir -p procfs proc/nvidia

@@ -16,9 +16,9 @@ import (
 	"berth/cluster"
 	"berth/gpu"
 	"berth/model"
-	"berth/test/browser"
-	"berth/test/daemon"
-	"berth/test/ports"
+	"berth/test/support/browser"
+	"berth/test/support/daemon"
+	"berth/test/support/ports"
 )
 
 // field replaces the text of the input with this label.

@@ -4,8 +4,8 @@ import (
 	"testing"
 
 	"berth/model"
-	"berth/test/browser"
-	"berth/test/daemon"
+	"berth/test/support/browser"
+	"berth/test/support/daemon"
 )
 
 // openCostsWithIdleGPUs opens the screen about money. All GPUs seem to be idle for an hour, and while window.isFrozen

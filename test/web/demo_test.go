@@ -17,9 +17,9 @@ import (
 	"github.com/chromedp/chromedp"
 	"github.com/chromedp/chromedp/kb"
 
-	"berth/test/browser"
-	"berth/test/daemon"
-	"berth/test/demo/lab"
+	"berth/test/support/browser"
+	"berth/test/support/daemon"
+	"berth/test/support/lab"
 )
 
 // nobody is a user without rights.

@@ -7,8 +7,8 @@ import (
 	"github.com/chromedp/chromedp"
 
 	"berth/model"
-	"berth/test/browser"
-	"berth/test/daemon"
+	"berth/test/support/browser"
+	"berth/test/support/daemon"
 )
 
 // TestFrame uses what all screens have: the keys, Find, Undo, Back, the colours, and the menu of the user.

@@ -5,8 +5,8 @@ import (
 	"testing"
 
 	"berth/model"
-	"berth/test/browser"
-	"berth/test/daemon"
+	"berth/test/support/browser"
+	"berth/test/support/daemon"
 )
 
 // TestBorrowedGPUs lets a team take its guaranteed GPUs back from a notebook. berthd is killed during the warning.

@@ -8,8 +8,8 @@ import (
 	"github.com/chromedp/chromedp"
 
 	"berth/model"
-	"berth/test/browser"
-	"berth/test/daemon"
+	"berth/test/support/browser"
+	"berth/test/support/daemon"
 )
 
 // The output of a program is text with colours and never HTML. The output of the next run follows below,

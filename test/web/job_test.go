@@ -9,8 +9,8 @@ import (
 
 	"berth/api/client"
 	"berth/model"
-	"berth/test/browser"
-	"berth/test/daemon"
+	"berth/test/support/browser"
+	"berth/test/support/daemon"
 )
 
 // setValue replaces the value of an input or a select, as a user does.

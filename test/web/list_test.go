@@ -6,8 +6,8 @@ import (
 	"testing"
 
 	"berth/model"
-	"berth/test/browser"
-	"berth/test/daemon"
+	"berth/test/support/browser"
+	"berth/test/support/daemon"
 )
 
 // rowsOf waits until a list has a number of links whose texts begin with a name.

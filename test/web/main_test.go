@@ -9,9 +9,9 @@ import (
 	"testing"
 
 	"berth/api/client"
-	"berth/test/browser"
-	"berth/test/daemon"
-	"berth/test/tier"
+	"berth/test/support/browser"
+	"berth/test/support/daemon"
+	"berth/test/support/tier"
 )
 
 func TestMain(m *testing.M) {

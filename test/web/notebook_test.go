@@ -11,8 +11,8 @@ import (
 	"github.com/chromedp/chromedp"
 
 	"berth/model"
-	"berth/test/browser"
-	"berth/test/daemon"
+	"berth/test/support/browser"
+	"berth/test/support/daemon"
 )
 
 // choose clicks on an item in the menu of an instance's screen.

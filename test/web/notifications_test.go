@@ -5,8 +5,8 @@ import (
 
 	"berth/api/client"
 	"berth/model"
-	"berth/test/browser"
-	"berth/test/daemon"
+	"berth/test/support/browser"
+	"berth/test/support/daemon"
 )
 
 // A browser without a window shows no notifications, so this class takes their place.

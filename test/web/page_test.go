@@ -5,9 +5,9 @@ import (
 	"testing"
 
 	"berth/model"
-	"berth/test/browser"
-	"berth/test/daemon"
-	"berth/test/tier"
+	"berth/test/support/browser"
+	"berth/test/support/daemon"
+	"berth/test/support/tier"
 )
 
 // The first minutes of a researcher: the command line opens the page, and the page creates an

@@ -16,8 +16,8 @@ import (
 
 	"berth/api/client"
 	"berth/model"
-	"berth/test/browser"
-	"berth/test/daemon"
+	"berth/test/support/browser"
+	"berth/test/support/daemon"
 )
 
 var listAll = client.ListOptions{Limit: 500}

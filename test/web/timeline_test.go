@@ -8,8 +8,8 @@ import (
 	"github.com/chromedp/chromedp/kb"
 
 	"berth/model"
-	"berth/test/browser"
-	"berth/test/daemon"
+	"berth/test/support/browser"
+	"berth/test/support/daemon"
 )
 
 // onLanes waits for the lanes, and runs a script in which at(gpu, share) is a point: the middle of a lane of the first

@@ -12,7 +12,7 @@ import (
 	"testing"
 
 	"berth/model"
-	"berth/test/tier"
+	"berth/test/support/tier"
 )
 
 // mailServers runs Debian's aiosmtpd on three ports, and prints the ports: with STARTTLS, with TLS from the start, and

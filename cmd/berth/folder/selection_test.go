@@ -13,7 +13,7 @@ import (
 	"time"
 
 	"berth/runtime/archive"
-	"berth/test/need"
+	"berth/test/support/need"
 )
 
 func writeFiles(t *testing.T, dir string, files map[string]string) {

@@ -11,7 +11,7 @@ import (
 
 	"berth/api/client"
 	"berth/model"
-	"berth/test/memnet"
+	"berth/test/support/memnet"
 )
 
 func TestPathsInBackups(t *testing.T) {

@@ -14,8 +14,8 @@ import (
 	"golang.org/x/sys/unix"
 
 	"berth/gpu/nvml/faults"
-	"berth/test/need"
-	"berth/test/tier"
+	"berth/test/support/need"
+	"berth/test/support/tier"
 )
 
 // testLog is a file in the format of /dev/kmsg.

@@ -16,7 +16,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"berth/internal/chunks"
-	"berth/test/need"
+	"berth/test/support/need"
 )
 
 // rig has a mounted disk, and the image of a receiver.

@@ -18,7 +18,7 @@ import (
 
 	"berth/internal/chunks"
 	"berth/runtime"
-	"berth/test/tier"
+	"berth/test/support/tier"
 )
 
 func TestBackupsUnderHarshWriter(t *testing.T) {

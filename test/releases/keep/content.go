@@ -6,8 +6,8 @@ import (
 	"time"
 
 	"berth/api/client"
-	"berth/test/hosts"
 	"berth/test/releases"
+	"berth/test/support/hosts"
 )
 
 // script runs steps until the first error.

@@ -18,8 +18,8 @@ import (
 	"time"
 
 	"berth/cluster"
-	"berth/test/hosts"
 	"berth/test/releases"
+	"berth/test/support/hosts"
 )
 
 func main() {

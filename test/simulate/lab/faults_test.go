@@ -4,8 +4,8 @@ import (
 	"bytes"
 	"testing"
 
-	"berth/test/mutation"
-	"berth/test/tier"
+	"berth/test/support/mutation"
+	"berth/test/support/tier"
 )
 
 // formerFaults are faults that berth has had, each with the violation that the week must report.

@@ -3,7 +3,7 @@ package lab
 import (
 	"testing"
 
-	"berth/test/tier"
+	"berth/test/support/tier"
 )
 
 func simulate(t *testing.T, days int) *Result {

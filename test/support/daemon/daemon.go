@@ -1,0 +1,360 @@
+package daemon
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"slices"
+	"strings"
+	"sync/atomic"
+	"syscall"
+	"testing"
+	"time"
+
+	"berth/api/client"
+	"berth/model"
+	"berth/test/support/ports"
+)
+
+// daemons counts the daemons that the tests of this process created.
+var daemons atomic.Int32
+
+// Patience is how long tests wait for a state that must come. The time only ends a test that hangs: beside the other
+// tests with the race detector on 2 cores, the import of a large image has taken more than 2 minutes.
+const Patience = 6 * time.Minute
+
+// Daemon is a berthd process with its own data directory and the shared containerd. All host
+// resources have the name of the daemon, so that tests can run in parallel.
+type Daemon struct {
+	T      *testing.T
+	Dir    string
+	Path   string // of the control socket
+	HTTP   string // address of the API with API keys, host:port
+	Args   []string
+	Name   string // of the daemon's resources on the host
+	Bridge string
+	Subnet string
+	Ports  string          // range for published ports, such as 30000-30019
+	Wrap   func(*exec.Cmd) // changes the command that starts the daemon; may be nil
+	Client *client.Client
+	Cmd    *exec.Cmd
+	Ended  chan struct{} // closed when the process has ended
+
+	Before Counts // host resources before the start of the daemon
+
+	gangPort      string
+	cleanUpErrors []string
+	failed        *failedCommands
+}
+
+// New prepares a daemon, but doesn't start the process. The test fails if the daemon leaves
+// resources on the host.
+func New(t *testing.T, args ...string) *Daemon {
+	t.Helper()
+	dir, err := os.MkdirTemp(host.dir, "d")
+	if err != nil {
+		t.Fatal(err)
+	}
+	s := claimSlot(t)
+	d := &Daemon{
+		T: t, Dir: dir, Path: filepath.Join(dir, "berth.sock"), HTTP: ports.Reserve(t), Args: args, Name: s.name(),
+		Bridge: s.bridge(), Subnet: s.subnet(), Ports: s.ports(), gangPort: s.gangPort(), failed: &failedCommands{},
+	}
+	d.Before = d.Leftovers()
+	t.Cleanup(func() {
+		if t.Failed() {
+			// The most useful lines come last, because long outputs are often shown without their beginning.
+			t.Logf("log of berthd:\n%s\nwarnings and errors in it:\n%s\nlast failed commands:\n%s\nerrors of the clean-up: %q",
+				d.Log(), d.warnings(), d.failed, d.cleanUpErrors)
+		}
+	})
+	t.Cleanup(d.CleanUp) // runs first, and can end with Fatal
+	return d
+}
+
+func (d *Daemon) Socket() string { return d.Path }
+func (d *Daemon) Data() string   { return filepath.Join(d.Dir, "data") }
+
+// Cgroups returns the parent cgroup of the daemon's runs.
+func (d *Daemon) Cgroups() string { return CgroupParent() + "/" + d.Name }
+
+func (d *Daemon) Log() string {
+	raw, _ := os.ReadFile(filepath.Join(d.Dir, "log"))
+	return string(raw)
+}
+
+// warnings returns the lines of the log with a warning or an error.
+func (d *Daemon) warnings() string {
+	lines := strings.Split(d.Log(), "\n")
+	return strings.Join(slices.DeleteFunc(lines, func(line string) bool {
+		return strings.Contains(line, "level=DEBUG") || strings.Contains(line, "level=INFO")
+	}), "\n")
+}
+
+// CommandLine returns the arguments of the daemon.
+func (d *Daemon) CommandLine() []string {
+	return append([]string{"run", "--config", "/dev/null", "--data-dir", d.Data(), "--socket", d.Socket(),
+		"--http-listen", d.HTTP, "--containerd-address", host.containerd, "--run-dir", filepath.Join(d.Dir, "run"),
+		"--network-bridge", d.Bridge, "--network-subnet", d.Subnet, "--network-port-range", d.Ports,
+		"--network-gang-port", d.gangPort, "--containerd-cgroup-parent", d.Cgroups(), "--containerd-namespace", d.Name,
+		"--simulate-gpus", "A100-SXM4-80GB:8", "--simulate-steady=true", "--log-level", "debug"}, d.Args...)
+}
+
+// Start starts the daemon and doesn't wait until the node is ready.
+func (d *Daemon) Start(env ...string) {
+	d.T.Helper()
+	var err error
+	if d.Client, err = client.New(client.Options{Socket: d.Socket()}); err != nil {
+		d.T.Fatal(err)
+	}
+	log, err := os.OpenFile(filepath.Join(d.Dir, "log"), os.O_CREATE|os.O_APPEND|os.O_WRONLY, 0o600)
+	if err != nil {
+		d.T.Fatal(err)
+	}
+	defer log.Close()
+	d.Cmd = exec.Command(Binary("berthd"), d.CommandLine()...)
+	d.Cmd.Env = append(os.Environ(), env...)
+	d.Cmd.Stdout, d.Cmd.Stderr = log, log
+	if d.Wrap != nil {
+		d.Wrap(d.Cmd)
+	}
+	if err := d.Cmd.Start(); err != nil {
+		d.T.Fatal(err)
+	}
+	d.Ended = make(chan struct{})
+	go func(cmd *exec.Cmd, ended chan struct{}) {
+		_ = cmd.Wait()
+		close(ended)
+	}(d.Cmd, d.Ended)
+}
+
+// Up starts the daemon and waits until the node is ready.
+func (d *Daemon) Up(env ...string) {
+	d.T.Helper()
+	d.Start(env...)
+	d.WaitReady()
+}
+
+// WaitReady waits until the daemon's node is ready.
+func (d *Daemon) WaitReady() {
+	d.T.Helper()
+	d.Eventually("the daemon is ready", func(ctx context.Context) error {
+		s, err := d.Client.Status(ctx)
+		switch {
+		case err != nil:
+			return err
+		case s.Nodes.Ready != 1:
+			return fmt.Errorf("status %+v", s)
+		}
+		return nil
+	})
+}
+
+// Eventually calls holds until holds returns nil. The test fails at once if the daemon has
+// ended.
+func (d *Daemon) Eventually(what string, holds func(context.Context) error) {
+	d.T.Helper()
+	ctx, cancel := context.WithTimeout(context.Background(), Patience)
+	defer cancel()
+	tick := time.NewTicker(20 * time.Millisecond)
+	defer tick.Stop()
+	var last error
+	for {
+		err := holds(ctx)
+		if err == nil {
+			return
+		}
+		if last == nil || ctx.Err() == nil { // after the timeout, the error only says that the time is over
+			last = err
+		}
+		select {
+		case <-ctx.Done():
+			d.T.Fatalf("%s: not within %s: %v", what, Patience, last)
+		case <-d.Ended:
+			d.T.Fatalf("%s: berthd ended (%v): %v", what, d.Cmd.ProcessState, last)
+		case <-tick.C:
+		}
+	}
+}
+
+func (d *Daemon) Signal(sig syscall.Signal) {
+	d.T.Helper()
+	if err := d.Cmd.Process.Signal(sig); err != nil && !errors.Is(err, os.ErrProcessDone) {
+		d.T.Fatal(err)
+	}
+	d.Wait()
+}
+
+func (d *Daemon) Kill() { d.Signal(syscall.SIGKILL) }
+
+// Wait waits until the daemon process has ended.
+func (d *Daemon) Wait() {
+	d.T.Helper()
+	select {
+	case <-d.Ended:
+	case <-time.After(Patience):
+		_ = d.Cmd.Process.Kill()
+		d.T.Fatal("berthd didn't end")
+	}
+}
+
+// CleanUp deletes all instances and then stops the daemon.
+func (d *Daemon) CleanUp() {
+	if d.Cmd == nil {
+		return
+	}
+	select {
+	case <-d.Ended:
+		d.Up()
+	default:
+	}
+	ctx, cancel := context.WithTimeout(context.Background(), Patience)
+	defer cancel()
+	for inst, err := range client.All(ctx, d.Client.Instances, client.ListOptions{Workspace: "*"}) {
+		if err != nil {
+			d.cleanUpFailed(err)
+			break
+		}
+		if _, err := d.Client.DeleteInstance(ctx, inst.ID); err != nil && model.CodeOf(err) != model.CodeNotFound {
+			d.cleanUpFailed(err)
+		}
+	}
+	d.Eventually("all runs have ended", func(ctx context.Context) error {
+		for run, err := range client.All(ctx, d.Client.Runs, client.ListOptions{Workspace: "*"}) {
+			if err != nil || !run.Phase.IsTerminal() {
+				return fmt.Errorf("run %s is %s (%w)", run.ID, run.Phase, err)
+			}
+		}
+		for node, err := range client.All(ctx, d.Client.Nodes, client.ListOptions{}) {
+			if err != nil || len(node.Runs) > 0 {
+				return fmt.Errorf("a node hasn't released its runs: %+v (%w)", node, err)
+			}
+		}
+		return nil
+	})
+	d.CheckClean()
+	d.Signal(syscall.SIGTERM)
+	d.Client.Close()
+	d.Cmd = nil
+	d.Clear()
+}
+
+func (d *Daemon) cleanUpFailed(err error) {
+	d.T.Helper()
+	d.T.Errorf("clean up: %v", err)
+	d.cleanUpErrors = append(d.cleanUpErrors, err.Error())
+}
+
+// CheckClean waits until the host has no more resources than before the test. Waiting is
+// necessary, because berthd reports the end of a run before the network and the volume are
+// removed.
+func (d *Daemon) CheckClean() {
+	d.T.Helper()
+	deadline := time.Now().Add(Patience)
+	for d.Leftovers().exceeds(d.Before) {
+		if time.Now().After(deadline) {
+			d.T.Errorf("left on the host:\nbefore %+v\nafter  %+v", d.Before, d.Leftovers())
+			return
+		}
+		time.Sleep(50 * time.Millisecond)
+	}
+}
+
+// Clear removes the resources that a host keeps between runs: the bridge, the bridge's packet
+// filter rules, and the guard.
+func (d *Daemon) Clear() {
+	d.T.Helper()
+	args := append([]string{"clear"}, d.CommandLine()[1:]...)
+	if out, err := exec.Command(Binary("berthd"), args...).CombinedOutput(); err != nil {
+		d.T.Errorf("berthd clear: %v\n%s", err, out)
+	}
+	if out, err := exec.Command("ip", "link", "show", d.Bridge).CombinedOutput(); err == nil {
+		d.T.Errorf("berthd clear left the bridge:\n%s", out)
+	}
+	for _, dir := range append(Paths(d.T, "/sys/fs/cgroup"+d.Cgroups()), Paths(d.T, "/sys/fs/cgroup/*"+d.Cgroups())...) {
+		if err := os.Remove(dir); err != nil {
+			d.T.Errorf("a cgroup is left: %v", err)
+		}
+	}
+	if left := d.Guards(); len(left) > 0 {
+		d.T.Errorf("berthd clear left the guard: %v", left)
+	}
+}
+
+// Prepare imports the workload's image and creates the templates of the tests.
+func (d *Daemon) Prepare() {
+	d.T.Helper()
+	ctx := d.T.Context()
+	if _, err := d.Client.ImportImage(ctx, bytes.NewReader(host.archive), client.ImportOptions{}, nil); err != nil {
+		d.T.Fatal(err)
+	}
+	d.Template("demo")
+}
+
+// Template creates a template that runs the workload with the given arguments.
+func (d *Daemon) Template(name string, args ...string) {
+	d.T.Helper()
+	if len(args) > 0 {
+		args = append([]string{"/bin/workload"}, args...)
+	}
+	if _, err := d.Client.PutTemplate(d.T.Context(), model.Template{
+		Name: name, Spec: model.Spec{Image: ImageName, StopGrace: new(int64(1)), Command: args}, Kind: model.KindInteractive,
+	}); err != nil {
+		d.T.Fatal(err)
+	}
+}
+
+// Create creates and starts an instance with one GPU.
+func (d *Daemon) Create(name, template string) *model.Instance {
+	d.T.Helper()
+	inst, err := d.Client.Instances.Create(d.T.Context(), NewInstance(name, template, 1))
+	if err != nil {
+		d.T.Fatal(err)
+	}
+	return inst
+}
+
+func NewInstance(name, template string, gpus int) model.CreateInstanceRequest {
+	cpu, memory, storage := int64(500), int64(128), int64(64)
+	return model.CreateInstanceRequest{
+		Name: name, Template: model.TemplateChoice{Name: template},
+		Resources: model.ResourceRequest{GPUCount: &gpus, CPUMilli: &cpu, MemoryMiB: &memory, StorageMiB: &storage},
+	}
+}
+
+func (d *Daemon) WaitFor(name, phase string) *model.Instance {
+	d.T.Helper()
+	inst, err := d.Client.Wait(d.T.Context(), name, phase, Patience, nil)
+	if err != nil {
+		d.T.Fatalf("%s %s: %v", name, phase, err)
+	}
+	return inst
+}
+
+// RunFailing runs berthd and returns the error output. The test fails if berthd succeeds.
+func (d *Daemon) RunFailing(args ...string) string {
+	d.T.Helper()
+	ctx, cancel := context.WithTimeout(context.Background(), Patience)
+	defer cancel()
+	cmd := exec.CommandContext(ctx, Binary("berthd"), append(d.CommandLine(), args...)...)
+	out, err := cmd.CombinedOutput()
+	var exit *exec.ExitError
+	if !errors.As(err, &exit) || exit.ExitCode() != 1 {
+		d.T.Fatalf("berthd ended with %v, not with exit code 1:\n%s", err, out)
+	}
+	return FinalError(string(out))
+}
+
+// FinalError returns the error and advice that berthd printed on exit, without the log lines before them.
+func FinalError(output string) string {
+	const prefix = "\nberthd: "
+	at := strings.LastIndex("\n"+output, prefix)
+	if at < 0 {
+		return ""
+	}
+	return strings.TrimSpace(output[at:])
+}

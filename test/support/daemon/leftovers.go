@@ -1,0 +1,127 @@
+package daemon
+
+import (
+	"os"
+	"os/exec"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"berth/test/support/hosts"
+)
+
+// Counts has the numbers of host resources that containers use. Equal counts before and after a
+// test mean that the test leaked no resource.
+type Counts struct {
+	containers, tasks, snapshots, mounts, namespaces, loops, links, cgroups, shims int
+}
+
+// exceeds reports whether the host has more of any resource than before. Fewer resources are no leak: a daemon also
+// removes what a killed test has left.
+func (c Counts) exceeds(before Counts) bool {
+	return c.containers > before.containers || c.tasks > before.tasks || c.snapshots > before.snapshots ||
+		c.mounts > before.mounts || c.namespaces > before.namespaces || c.loops > before.loops ||
+		c.links > before.links || c.cgroups > before.cgroups || c.shims > before.shims
+}
+
+// Leftovers counts the host resources of the daemon's containers.
+func (d *Daemon) Leftovers() Counts {
+	d.T.Helper()
+	return Counts{
+		containers: ReadLines(d.T, d.Ctr("containers", "ls", "-q")),
+		tasks:      ReadLines(d.T, d.Ctr("tasks", "ls", "-q")),
+		snapshots:  d.Snapshots(),
+		mounts:     d.Mounts(),
+		namespaces: d.Namespaces(),
+		loops:      len(hosts.LoopFiles(d.Dir)),
+		links:      len(Paths(d.T, "/sys/class/net/"+d.Bridge+"/brif/*")),
+		cgroups:    len(Paths(d.T, "/sys/fs/cgroup"+d.Cgroups()+"/*/cgroup.procs")) + len(Paths(d.T, "/sys/fs/cgroup/*"+d.Cgroups()+"/*/cgroup.procs")),
+		shims:      d.Shims(),
+	}
+}
+
+func (d *Daemon) Ctr(args ...string) *exec.Cmd {
+	return exec.Command("ctr", append([]string{"-a", host.containerd, "-n", d.Name}, args...)...)
+}
+
+func ReadLines(t *testing.T, cmd *exec.Cmd) int {
+	t.Helper()
+	out, err := cmd.Output()
+	if err != nil {
+		t.Fatalf("%v: %v\n%s", cmd.Args, err, out)
+	}
+	return len(strings.Fields(string(out)))
+}
+
+func Paths(t *testing.T, pattern string) []string {
+	t.Helper()
+	all, err := filepath.Glob(pattern)
+	if err != nil {
+		t.Fatal(err)
+	}
+	return all
+}
+
+// Snapshots counts the writable snapshots of containerd. The read-only snapshots belong to
+// images and stay.
+func (d *Daemon) Snapshots() int {
+	d.T.Helper()
+	out, err := d.Ctr("snapshots", "ls").CombinedOutput()
+	if err != nil {
+		d.T.Fatalf("ctr snapshots: %v\n%s", err, out)
+	}
+	return strings.Count(string(out), "Active")
+}
+
+// Mounts counts the mounts below the daemon's directory and the root file systems of the
+// daemon's containers.
+func (d *Daemon) Mounts() (n int) {
+	d.T.Helper()
+	raw, err := os.ReadFile("/proc/self/mountinfo")
+	if err != nil {
+		d.T.Fatal(err)
+	}
+	for line := range strings.Lines(string(raw)) {
+		if strings.Contains(line, d.Dir+"/") || strings.Contains(line, "v2.task/"+d.Name+"/") {
+			n++
+		}
+	}
+	return n
+}
+
+// Namespaces counts the network namespaces of the processes of runs.
+func (d *Daemon) Namespaces() int {
+	d.T.Helper()
+	seen := map[string]bool{}
+	for _, path := range Paths(d.T, "/proc/[0-9]*/ns/net") {
+		groups, _ := os.ReadFile(filepath.Join(filepath.Dir(path), "..", "cgroup"))
+		if ns, err := os.Readlink(path); err == nil && strings.Contains(string(groups), ":"+d.Cgroups()+"/") {
+			seen[ns] = true
+		}
+	}
+	return len(seen)
+}
+
+// Shims counts the running containerd shims of the daemon's containers.
+func (d *Daemon) Shims() (n int) {
+	d.T.Helper()
+	for _, path := range Paths(d.T, "/proc/[0-9]*/cmdline") {
+		raw, _ := os.ReadFile(path) // empty for a zombie
+		if line := string(raw); strings.Contains(line, "containerd-shim") && strings.Contains(line, "-namespace\x00"+d.Name+"\x00") {
+			n++
+		}
+	}
+	return n
+}
+
+// CgroupOf returns the cgroup directory of a run, or "" if the run has no cgroup. With cgroup
+// v1, the directory is in the hierarchy of the controller.
+func CgroupOf(t *testing.T, controller, run string) string {
+	t.Helper()
+	for _, root := range []string{"/sys/fs/cgroup/" + controller, "/sys/fs/cgroup"} {
+		if found := Paths(t, root+CgroupParent()+"/*/"+run); len(found) == 1 {
+			return found[0]
+		}
+	}
+	return ""
+}

@@ -1,0 +1,395 @@
+package hosts
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"slices"
+	"strconv"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"syscall"
+	"time"
+
+	"berth/api/client"
+	"berth/test/support/policyapi"
+)
+
+// Host is one host of a Rack. Its methods may be called by any goroutine.
+type Host struct {
+	Name string
+	// Options are more options of this host's berthd, from its next start on. Set them only while berthd doesn't start.
+	Options []string
+	// Env are more environment variables of this host's programs, as NAME=VALUE. Set them like Options.
+	Env []string
+
+	rack       *Rack
+	number     int
+	serverOnly bool // see Config.ServersOnly
+	dir        string
+	driver     Driver // see Config.WithDriver
+
+	moved atomic.Pointer[string] // IP address after Rack.Renumber; nil: the first address
+
+	mu     sync.Mutex
+	bin    string        // folder of the programs; empty: Config.Bin
+	cmd    *exec.Cmd     // berthd; nil: never started
+	ended  chan struct{} // closed when cmd has ended
+	client *client.Client
+	policy *policyapi.Client
+}
+
+// Address returns the IP address of the host on the switch.
+func (h *Host) Address() string {
+	return *cmp.Or(h.moved.Load(), new("10.78.0."+strconv.Itoa(h.number)))
+}
+
+// Data returns the data directory of the host's berthd.
+func (h *Host) Data() string { return filepath.Join(h.dir, "data") }
+
+// Socket returns the control socket of the host's berthd.
+func (h *Host) Socket() string { return filepath.Join(h.dir, "berth.sock") }
+
+// CgroupParent returns the parent of the cgroups of the host's containers.
+func (h *Host) CgroupParent() string { return "/" + h.rack.name(strconv.Itoa(h.number)) }
+
+func (h *Host) runDir() string    { return filepath.Join(h.dir, "run") }
+func (h *Host) namespace() string { return h.rack.name(strconv.Itoa(h.number)) }
+func (h *Host) port() string      { return "port" + strconv.Itoa(h.number) } // of the switch
+
+// create connects the host to the switch and configures a containerd for the host alone. By
+// default all hosts would share the containerd of this machine.
+func (h *Host) create(ctx context.Context) error {
+	if err := os.MkdirAll(h.Data(), 0o700); err != nil {
+		return err
+	}
+	if h.serverOnly {
+		if err := syscall.Mount(h.rack.name("data"), h.Data(), "tmpfs", 0, "size=256m,mode=700"); err != nil {
+			return fmt.Errorf("mount a disk for %s: %w", h.Name, err)
+		}
+	}
+	choice, err := json.Marshal(map[string]any{
+		"own": !h.serverOnly, "address": filepath.Join(h.Data(), "containerd", "containerd.sock"), "cgroup_parent": h.CgroupParent(),
+		"namespace": h.namespace(), // all containerds of this machine share the state of runc
+	})
+	if err != nil {
+		return err
+	}
+	if err := os.WriteFile(filepath.Join(h.Data(), "containerd.json"), choice, 0o600); err != nil {
+		return err
+	}
+	if h.hasDriver() {
+		if err := h.driver.install(ctx); err != nil {
+			return fmt.Errorf("install the driver of %s: %w", h.Name, err)
+		}
+	}
+	return h.connect(ctx)
+}
+
+func (h *Host) hasDriver() bool { return h.rack.config.WithDriver && !h.serverOnly }
+
+// Driver returns the NVIDIA driver of a host of a Rack with Config.WithDriver.
+func (h *Host) Driver() *Driver { return &h.driver }
+
+// settings returns the options for every command of berthd on the host.
+func (h *Host) settings() []string {
+	settings := []string{"--config", "/dev/null", "--data-dir", h.Data(), "--run-dir", h.runDir(), "--socket", h.Socket(),
+		"--name", h.Name, "--containerd-cgroup-parent", h.CgroupParent(), "--reserve-memory-mib", "0", "--reserve-storage-mib", "0"}
+	if !h.hasDriver() && !h.rack.config.RealGPUs {
+		settings = append(settings, "--simulate-steady=true", "--simulate-gpus", cmp.Or(h.rack.config.GPUs, "A100-SXM4-80GB:2"))
+	}
+	return slices.Concat(settings, h.rack.config.Options, h.Options)
+}
+
+// command returns a berth program on the host.
+func (h *Host) command(ctx context.Context, program string, args ...string) *exec.Cmd {
+	return h.NetworkCommand(ctx, append([]string{filepath.Join(cmp.Or(h.bin, h.rack.config.Bin), program)}, args...)...)
+}
+
+// NetworkCommand returns any program of this machine in the namespaces of the host.
+func (h *Host) NetworkCommand(ctx context.Context, args ...string) *exec.Cmd {
+	enter := []string{"--net=/run/netns/" + h.namespace()}
+	if _, err := os.Stat(h.driver.mountNamespace()); err == nil { // also on a host that another test process has left
+		enter = append(enter, "--mount="+h.driver.mountNamespace())
+	}
+	cmd := exec.CommandContext(ctx, "nsenter", slices.Concat(enter, []string{"--"}, args)...)
+	cmd.Env = slices.Concat(os.Environ(), h.Env, []string{"STUB_DIR=" + h.driver.dir})
+	if h.hasDriver() {
+		cmd.Env = append(cmd.Env, "PATH="+h.driver.bin()+":"+os.Getenv("PATH"))
+	}
+	return cmd
+}
+
+func (h *Host) run(cmd *exec.Cmd) (string, error) {
+	var out, said bytes.Buffer
+	cmd.Stdout, cmd.Stderr = &out, &said
+	if err := cmd.Run(); err != nil {
+		return out.String(), fmt.Errorf("%s: %s: %w: %s", h.Name, filepath.Base(cmd.Args[slices.Index(cmd.Args, "--")+1]), err, strings.TrimSpace(said.String()))
+	}
+	return strings.TrimSpace(out.String()), nil
+}
+
+// Berth runs the command-line client on the host and returns its output.
+func (h *Host) Berth(ctx context.Context, args ...string) (string, error) {
+	return h.BerthWithKey(ctx, "", args...)
+}
+
+// BerthWithKey is like Berth, with the rights of an API key; empty: of root.
+func (h *Host) BerthWithKey(ctx context.Context, key string, args ...string) (string, error) {
+	cmd := h.command(ctx, "berth", args...)
+	cmd.Env = append(cmd.Env, "BERTH_SOCKET="+h.Socket(), "BERTH_TOKEN="+key)
+	return h.run(cmd)
+}
+
+// Join makes the host a member of a cluster. The host's berthd must not run.
+func (h *Host) Join(ctx context.Context, address, token string) (string, error) {
+	cmd := h.berthdCommand(ctx, "join", address)
+	cmd.Stdin = strings.NewReader(token)
+	return h.run(cmd)
+}
+
+// Berthd runs a command of berthd with the host's data directory and returns its output.
+func (h *Host) Berthd(ctx context.Context, command string, args ...string) (string, error) {
+	return h.run(h.berthdCommand(ctx, command, args...))
+}
+
+func (h *Host) berthdCommand(ctx context.Context, command string, args ...string) *exec.Cmd {
+	return h.command(ctx, "berthd", slices.Concat([]string{command}, h.settings(), args)...)
+}
+
+// Install makes the host use the programs in another folder from its next start on.
+func (h *Host) Install(bin string) {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	h.bin = bin
+}
+
+// Client returns a client for the host's berthd.
+func (h *Host) Client() *client.Client {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	if h.client == nil {
+		h.client, _ = client.New(client.Options{Socket: h.Socket()}) // only TCP addresses can cause errors
+	}
+	return h.client
+}
+
+// PolicyClient returns a client for the policy API of the host's berthd.
+func (h *Host) PolicyClient() *policyapi.Client {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	if h.policy == nil {
+		h.policy = policyapi.NewWithSocket(h.Socket())
+	}
+	return h.policy
+}
+
+// ClientWithKey returns a client that sends the secret of an API key to the host's berthd.
+func (h *Host) ClientWithKey(secret string) *client.Client {
+	c, _ := client.New(client.Options{Socket: h.Socket(), Token: secret}) // only TCP addresses can cause errors
+	return c
+}
+
+// serverNiceness puts the servers without containers before the other hosts, which use the same processors.
+const serverNiceness = -10
+
+// Start starts the host's berthd and doesn't wait until it answers. If berthd runs already,
+// Start does nothing.
+func (h *Host) Start() error {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	if h.isRunning() {
+		return nil
+	}
+	log, err := os.OpenFile(h.logFile(), os.O_CREATE|os.O_APPEND|os.O_WRONLY, 0o600)
+	if err != nil {
+		return err
+	}
+	defer log.Close()
+	cmd := h.command(context.Background(), "berthd", append([]string{"run"}, h.settings()...)...)
+	cmd.Stdout, cmd.Stderr = log, log
+	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true} // Ctrl-C in the terminal must not end berthd
+	if err := cmd.Start(); err != nil {
+		return fmt.Errorf("start %s: %w", h.Name, err)
+	}
+	if h.serverOnly { // a real server has its own processors; without the right to raise a priority, the server shares them
+		_ = syscall.Setpriority(syscall.PRIO_PGRP, cmd.Process.Pid, serverNiceness)
+	}
+	ended := make(chan struct{})
+	go func() {
+		_ = cmd.Wait()
+		close(ended)
+	}()
+	h.cmd, h.ended = cmd, ended
+	return nil
+}
+
+func (h *Host) isRunning() bool {
+	if h.cmd == nil {
+		return false
+	}
+	select {
+	case <-h.ended:
+		return false
+	default:
+		return true
+	}
+}
+
+// Runs reports whether the host's berthd runs.
+func (h *Host) Runs() bool {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	return h.isRunning()
+}
+
+// stopTimeout is how long berthd may take to end after SIGTERM.
+const stopTimeout = 2 * time.Minute
+
+// Stop ends the host's berthd with SIGTERM and waits for its end.
+func (h *Host) Stop() error {
+	ended := h.signal(syscall.SIGTERM)
+	select {
+	case <-ended:
+		return nil
+	case <-time.After(stopTimeout):
+		return fmt.Errorf("berthd on %s didn't end within %s", h.Name, stopTimeout)
+	}
+}
+
+// Kill ends the host's berthd with SIGKILL and waits for its end.
+func (h *Host) Kill() { <-h.signal(syscall.SIGKILL) }
+
+// Pause stops the host's berthd with SIGSTOP: connections stay open, and nothing answers.
+func (h *Host) Pause() { h.signal(syscall.SIGSTOP) }
+
+// Resume undoes Pause.
+func (h *Host) Resume() { h.signal(syscall.SIGCONT) }
+
+// Reboot kills all processes of a host with a driver, and starts berthd again with another boot id. Only the data
+// directory and the network remain.
+func (h *Host) Reboot(ctx context.Context) error {
+	h.killWithContainers()
+	if err := errors.Join(killInNamespace(h.namespace()), h.driver.boot(ctx), os.RemoveAll(h.runDir())); err != nil {
+		return fmt.Errorf("reboot %s: %w", h.Name, err)
+	}
+	return h.Start()
+}
+
+// PowerOff takes the host off the switch for good, and then kills its berthd and its containers. As after a power
+// failure, the other hosts get no last packet.
+func (h *Host) PowerOff(ctx context.Context) error {
+	_, err := runCommand(ctx, "", "ip", "-n", h.rack.name("switch"), "link", "set", h.port(), "down")
+	h.killWithContainers()
+	return err
+}
+
+func (h *Host) killWithContainers() {
+	h.Kill()
+	for _, pids := range h.Containers() {
+		for _, pid := range pids {
+			_ = syscall.Kill(pid, syscall.SIGKILL) // fails if the process has just ended
+		}
+	}
+}
+
+// IsPaused reports whether the host's berthd is stopped by Pause.
+func (h *Host) IsPaused() bool {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	if !h.isRunning() {
+		return false
+	}
+	stat, _ := os.ReadFile(fmt.Sprintf("/proc/%d/stat", h.cmd.Process.Pid)) // empty if the process has just ended
+	_, after, _ := strings.Cut(string(stat), ") ")
+	return strings.HasPrefix(after, "T")
+}
+
+// signal sends a signal to the host's berthd and returns a channel that is closed when berthd
+// has ended.
+func (h *Host) signal(s syscall.Signal) <-chan struct{} {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	if !h.isRunning() {
+		over := make(chan struct{})
+		close(over)
+		return over
+	}
+	_ = h.cmd.Process.Signal(s) // fails if berthd has just ended
+	return h.ended
+}
+
+func (h *Host) logFile() string { return filepath.Join(h.dir, "log") }
+
+// Log returns the log of the host's berthd.
+func (h *Host) Log() string {
+	text, _ := os.ReadFile(h.logFile()) // empty before the first start
+	return string(text)
+}
+
+// Containers returns the process ids of the host's containers by run, the first process of each
+// container first. The information comes from the kernel and not from berthd.
+func (h *Host) Containers() map[string][]int {
+	all := map[string][]int{}
+	for _, pattern := range []string{"/sys/fs/cgroup" + h.CgroupParent(), "/sys/fs/cgroup/pids" + h.CgroupParent()} {
+		files, _ := filepath.Glob(pattern + "/*/cgroup.procs") // the pattern is valid
+		for _, file := range files {
+			text, _ := os.ReadFile(file) // empty if the container has just ended
+			for _, pid := range strings.Fields(string(text)) {
+				number, _ := strconv.Atoi(pid) // always a number
+				run := filepath.Base(filepath.Dir(file))
+				if isFirstProcess(number) {
+					all[run] = slices.Insert(all[run], 0, number)
+				} else {
+					all[run] = append(all[run], number)
+				}
+			}
+		}
+	}
+	return all
+}
+
+// isFirstProcess reports whether a process has the id 1 in its own PID namespace. The lowest id on the
+// host may belong to a later process, because the kernel starts again at low ids after the highest.
+func isFirstProcess(pid int) bool {
+	status, _ := os.ReadFile(fmt.Sprintf("/proc/%d/status", pid)) // empty if the process has just ended
+	_, rest, _ := strings.Cut(string(status), "\nNSpid:")
+	ids, _, _ := strings.Cut(rest, "\n")
+	fields := strings.Fields(ids)
+	return len(fields) > 1 && fields[len(fields)-1] == "1"
+}
+
+// clear ends all processes of the host and removes the host.
+func (h *Host) clear(ctx context.Context) error {
+	var errs []error
+	if h.client != nil {
+		h.client.Close()
+	}
+	if h.policy != nil {
+		h.policy.Close()
+	}
+	errs = append(errs, KillProcesses(func(dir string) bool { // finds a berthd of another test process too
+		line, _ := os.ReadFile(filepath.Join(dir, "cmdline"))
+		return strings.Contains(string(line), "berthd\x00run\x00") && strings.Contains(string(line), h.Data()+"\x00")
+	}))
+	if !h.serverOnly {
+		_, err := h.run(h.command(ctx, "berthd", append([]string{"clear"}, h.settings()...)...))
+		errs = append(errs, err)
+	}
+	_ = os.Remove("/run/containerd/runc/" + h.namespace()) // fails if the host has never had a container
+	errs = append(errs, endNamespace(h.namespace()), UnmountBelow(h.dir))
+	for _, pattern := range []string{"/sys/fs/cgroup" + h.CgroupParent(), "/sys/fs/cgroup/*" + h.CgroupParent()} {
+		groups, _ := filepath.Glob(pattern) // the pattern is valid
+		for _, group := range groups {
+			errs = append(errs, os.Remove(group))
+		}
+	}
+	return errors.Join(errs...)
+}

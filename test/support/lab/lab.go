@@ -1,0 +1,100 @@
+// Package lab starts "berthd run --demo" for tests and screenshots.
+package lab
+
+import (
+	"bufio"
+	"bytes"
+	"context"
+	"fmt"
+	"net/url"
+	"os/exec"
+	"regexp"
+	"strings"
+	"syscall"
+	"time"
+
+	"github.com/chromedp/chromedp"
+
+	"berth/api/client"
+	"berth/test/support/browser"
+)
+
+// Lab is a running demo.
+type Lab struct {
+	SignIn *url.URL // the address that the demo has printed
+	Client *client.Client
+	Env    []string // for the client berth, as the demo has printed
+
+	berthd *exec.Cmd
+	stderr bytes.Buffer
+}
+
+var welcome = regexp.MustCompile(`(?s) (http://\S+/demo/\S+).*export (BERTH_ADDR=(\S+) BERTH_TOKEN=(\S+))\n`)
+
+// Start runs a command that starts the demo, and waits until the demo has printed its addresses.
+func Start(berthd *exec.Cmd) (*Lab, error) {
+	l := &Lab{berthd: berthd}
+	berthd.Stderr = &l.stderr
+	stdout, err := berthd.StdoutPipe()
+	if err == nil {
+		err = berthd.Start()
+	}
+	if err != nil {
+		return nil, err
+	}
+	text := ""
+	for lines := bufio.NewScanner(stdout); lines.Scan(); {
+		text += lines.Text() + "\n"
+		if m := welcome.FindStringSubmatch(text); m != nil {
+			if l.SignIn, err = url.Parse(m[1]); err == nil {
+				l.Env = strings.Fields(m[2])
+				l.Client, err = client.New(client.Options{Addr: m[3], Token: m[4]})
+			}
+			return l, err
+		}
+	}
+	return nil, fmt.Errorf("the demo has ended (%v) without an address: %s%s", berthd.Wait(), text, &l.stderr)
+}
+
+// Stop ends the demo as Ctrl-C does. Anything that the demo has logged is an error.
+func (l *Lab) Stop() error {
+	_ = l.berthd.Process.Signal(syscall.SIGINT) // Wait reports a demo that has ended earlier
+	if err := l.berthd.Wait(); err != nil || l.stderr.Len() > 0 {
+		return fmt.Errorf("the demo has ended with error %v and this log: %s", err, &l.stderr)
+	}
+	return nil
+}
+
+// Screen is a screen of the web page.
+type Screen struct {
+	Name string
+	Open browser.Step // opens the screen, and waits until the screen shows its data
+}
+
+// Screens returns all screens.
+func (l *Lab) Screens(ctx context.Context) (screens []Screen, err error) {
+	for _, s := range []struct{ name, path, instance, text string }{
+		{"timeline", "", "", "pretrain-13b"},
+		{"instances", "instances", "", "scratch"},
+		{"instance", "instances/", "scratch", "H100"},
+		{"jobs", "jobs", "", "pretrain-7b"},
+		{"job", "jobs/", "curlew/pretrain-7b", "torchrun"},
+		{"sweep", "jobs/", "plover/lr-sweep", "Best"},
+		{"nodes", "nodes", "", "h100-b"},
+		{"costs", "costs?at=" + time.Now().AddDate(0, 0, -7).Format(time.DateOnly), "", "curlew"}, // a month with at least a week of data
+		{"people", "people", "", "wigeon"},
+		{"create", "create", "", "Jupyter"},
+	} {
+		if s.instance != "" {
+			inst, err := l.Client.Instances.Get(ctx, s.instance)
+			if err != nil {
+				return nil, err
+			}
+			s.path += inst.ID
+		}
+		path, query, _ := strings.Cut(s.path, "?")
+		address := &url.URL{Scheme: l.SignIn.Scheme, Host: l.SignIn.Host, Path: "/ui/" + path, RawQuery: query}
+		screens = append(screens, Screen{s.name, chromedp.Steps(browser.Open(address), browser.SeeText(s.text), browser.WaitFor(`!document.querySelector('.bone')`))})
+	}
+	return screens, nil
+}

@@ -1,0 +1,91 @@
+// Package nextversion builds a fictional next version of berth for upgrade tests. It adds a cluster version, a setting
+// (berth admin cluster set --motto), a command with a table and a route (berth admin cluster greet), and a node fact
+// (color). It uses a go build overlay, so the source tree isn't modified.
+package nextversion
+
+import (
+	"cmp"
+	"encoding/json"
+	"fmt"
+	"os"
+	"path/filepath"
+	"strings"
+
+	"berth/internal/gate"
+	"berth/test/support/programs"
+)
+
+// ClusterVersion is the newest cluster version that the made-up version supports.
+const ClusterVersion = gate.Version + 1
+
+// addedFiles maps folders of the source to the file from testdata that each one gets.
+var addedFiles = map[string]string{"api/client": "client.go", "api/server": "server.go", "cmd/berth/commands": "command.go", "state": "state.go"}
+
+// insertion adds text to a file, after an anchor that the file must have exactly once.
+type insertion struct{ file, anchor, text string }
+
+var insertions = []insertion{
+	{"internal/gate/version.go", "const Version = ", "1 + "},
+
+	{"model/cluster.go", "type Cluster struct {", gatedField("Motto")},
+	{"model/cluster.go", "type UpdateClusterRequest struct {", gatedField("Motto")},
+	{"state/cluster.go", "type UpdateCluster struct {", gatedField("Motto")},
+	{"state/cluster.go", "*cmp.Or(c.HoldsVersion, &n.HoldsVersion)", "; n.Motto = cmp.Or(c.Motto, n.Motto)"},
+	{"api/native/cluster.go", "change.HoldsVersion = b.HoldsVersion", "; change.Motto = b.Motto"},
+	{"cmd/berth/tenancy/cluster.go", `so you can roll back")`, `; f.StringVar(&change.Motto, "motto", "", "motto of the cluster")`},
+
+	{"api/server/server.go", "native.Register(r)", "; registerGreet(r)"},
+	{"cmd/berth/commands/root.go", "admin.ClusterStatusCommand(a),", "greetCommand(a),"},
+
+	{"model/nodefacts.go", "type NodeFacts struct {", gatedField("Color")},
+	{"cmd/berthd/host.go", "ClusterVersion: gate.Version,", `Color: "green",`},
+}
+
+func gatedField(name string) string {
+	tag := fmt.Sprintf(`json:"%s,omitempty" cbor:"489,keyasint,omitempty" since:"%d"`, strings.ToLower(name), ClusterVersion)
+	return name + " string `" + tag + "`"
+}
+
+// Build builds the programs of the made-up version in the existing folder bin, which also gets the files of the overlay.
+func Build(bin string) error {
+	module, err := programs.ModuleDir()
+	if err != nil {
+		return err
+	}
+	overlay, err := writeOverlay(module, bin, insertions)
+	if err != nil {
+		return err
+	}
+	return programs.BuildFrom(module, filepath.Join(module, "build", "tests", "nextversion"), bin, programs.All, "-overlay="+overlay)
+}
+
+// writeOverlay writes the changed files to dir, and returns the file for the flag -overlay.
+func writeOverlay(module, dir string, changes []insertion) (string, error) {
+	replace := map[string]string{}
+	for folder, name := range addedFiles {
+		if _, err := os.Stat(filepath.Join(module, folder)); err != nil {
+			return "", fmt.Errorf("%w: change addedFiles in test/support/nextversion", err)
+		}
+		replace[filepath.Join(module, folder, "nextversion.go")] = filepath.Join(module, "test", "support", "nextversion", "testdata", name)
+	}
+	for _, c := range changes {
+		file := filepath.Join(module, c.file)
+		text, err := os.ReadFile(cmp.Or(replace[file], file))
+		if err != nil {
+			return "", fmt.Errorf("%w: change insertions in test/support/nextversion", err)
+		}
+		if n := strings.Count(string(text), c.anchor); n != 1 {
+			return "", fmt.Errorf("%s has the text %q %d times instead of once: change insertions in test/support/nextversion", c.file, c.anchor, n)
+		}
+		replace[file] = filepath.Join(dir, strings.ReplaceAll(c.file, "/", "-"))
+		if err := os.WriteFile(replace[file], []byte(strings.Replace(string(text), c.anchor, c.anchor+c.text, 1)), 0o600); err != nil {
+			return "", err
+		}
+	}
+	text, err := json.Marshal(map[string]any{"Replace": replace})
+	if err != nil {
+		return "", err
+	}
+	overlay := filepath.Join(dir, "overlay.json")
+	return overlay, os.WriteFile(overlay, text, 0o600)
+}

@@ -1,0 +1,87 @@
+// Package seaweed runs a real S3 server for tests: SeaweedFS from conda-forge.
+package seaweed
+
+import (
+	"fmt"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"strings"
+	"syscall"
+	"testing"
+	"time"
+
+	"github.com/minio/minio-go/v7"
+	"github.com/minio/minio-go/v7/pkg/credentials"
+
+	"berth/internal/retry"
+	"berth/test/support/conda"
+	"berth/test/support/need"
+	"berth/test/support/ports"
+)
+
+// The login of the server.
+const (
+	AccessKey = "access-of-the-test"
+	SecretKey = "secret-of-the-test"
+)
+
+const (
+	bucket     = "lab"
+	identities = `{"identities": [{"name": "test", "actions": ["Admin"], "credentials": [{"accessKey": %q, "secretKey": %q}]}]}`
+)
+
+// Start returns the URL of an empty bucket, and a function that ends the server before the test does. The first call
+// installs the server in buildDir.
+func Start(t *testing.T, buildDir string) (url string, stop func()) {
+	t.Helper()
+	need.Programs(t, conda.Program)
+	prefix, err := conda.Prefix(t.Context(), buildDir, "seaweedfs=4")
+	if err != nil {
+		t.Fatal(err)
+	}
+	address := ports.Reserve(t)
+	var log strings.Builder
+	cmd := exec.Command(filepath.Join(prefix, "bin/weed"), serverArguments(t, address)...)
+	cmd.Dir, cmd.Stdout, cmd.Stderr, cmd.SysProcAttr = t.TempDir(), &log, &log, &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
+	if err := os.WriteFile(filepath.Join(cmd.Dir, "s3.json"), fmt.Appendf(nil, identities, AccessKey, SecretKey), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	if err := cmd.Start(); err != nil {
+		t.Fatal(err)
+	}
+	stop = func() { _, _ = cmd.Process.Kill(), cmd.Wait() }
+	t.Cleanup(stop)
+	if !retry.Poll(t.Context(), 200*time.Millisecond, 3*time.Minute, func() bool { err = createBucket(t, address); return err == nil }) {
+		stop()
+		t.Fatalf("SeaweedFS isn't ready: %v\n%s", err, &log)
+	}
+	return "http://" + address + "/" + bucket, stop
+}
+
+func serverArguments(t *testing.T, address string) []string {
+	portOf := func(address string) string { return strings.TrimPrefix(address, "127.0.0.1:") }
+	args := []string{"-logtostderr", "server", "-dir=.", "-ip=127.0.0.1", "-ip.bind=127.0.0.1", "-master.peers=none", "-master.telemetry=false",
+		"-master.volumeSizeLimitMB=256", "-volume.max=64", "-filer.localSocket=filer.sock",
+		"-s3", "-s3.config=s3.json", "-s3.localSocket=s3.sock", "-s3.port.iceberg=0", "-s3.port=" + portOf(address)}
+	for _, flag := range []string{"master.port", "master.port.grpc", "volume.port", "volume.port.grpc", "filer.port", "filer.port.grpc", "s3.port.grpc"} {
+		port := portOf(ports.Reserve(t))
+		args = append(args, "-"+flag+"="+port)
+		socket := "/tmp/seaweedfs-" + strings.Replace(flag, ".port.", "-", 1) + "-" + port + ".sock" // no flag moves it
+		t.Cleanup(func() { os.RemoveAll(socket) })
+	}
+	return args
+}
+
+// createBucket succeeds once the server can store data.
+func createBucket(t *testing.T, address string) error {
+	client, err := minio.New(address, &minio.Options{Creds: credentials.NewStaticV4(AccessKey, SecretKey, ""), MaxRetries: 1})
+	if err != nil {
+		return err
+	}
+	_ = client.MakeBucket(t.Context(), bucket, minio.MakeBucketOptions{}) // an earlier attempt may have created it
+	if _, err := client.PutObject(t.Context(), bucket, "ready", strings.NewReader("x"), 1, minio.PutObjectOptions{}); err != nil {
+		return err
+	}
+	return client.RemoveObject(t.Context(), bucket, "ready", minio.RemoveObjectOptions{})
+}

@@ -1,0 +1,42 @@
+package torch
+
+import (
+	"context"
+	"errors"
+	"os"
+	"path/filepath"
+	goruntime "runtime"
+	"slices"
+	"strings"
+	"sync"
+
+	"berth/test/support/debian"
+)
+
+// unpackPackages unpacks the packages and their dependencies to root.
+func unpackPackages(ctx context.Context, work, root string) error {
+	debs, err := debian.DownloadWithDependencies(ctx, work, packages)
+	if err != nil {
+		return err
+	}
+	if err := os.Mkdir(root, 0o755); err != nil {
+		return err
+	}
+	debs = slices.DeleteFunc(debs, isUnused)
+	errs, slots := make([]error, len(debs)), make(chan struct{}, goruntime.NumCPU())
+	var all sync.WaitGroup
+	for i, deb := range debs {
+		slots <- struct{}{}
+		all.Go(func() {
+			errs[i] = run(ctx, "dpkg-deb", "--extract", deb, root)
+			<-slots
+		})
+	}
+	all.Wait()
+	return errors.Join(errs...)
+}
+
+func isUnused(deb string) bool {
+	name, _, _ := strings.Cut(filepath.Base(deb), "_")
+	return slices.Contains(unusedPackages, name)
+}

@@ -1,0 +1,163 @@
+// Package traffic generates client load during fault injection, on real or simulated clusters. It checks that no
+// acknowledged write is lost and no limit is exceeded.
+package traffic
+
+import (
+	"context"
+	"fmt"
+	"hash/crc32"
+	"slices"
+	"strconv"
+	"sync"
+	"testing"
+	"time"
+
+	"berth/api/client"
+	"berth/model"
+	"berth/test/support/policyapi"
+	"berth/test/support/tier"
+)
+
+const (
+	clients = 8
+	slots   = 3         // of the workspace "slots"
+	budget  = 2_500_000 // of the workspace "money", in micro-USD a day
+	reserve = 1         // USD, for a step in "money"
+	pause   = 50 * time.Millisecond
+	attempt = 2 * time.Second // timeout of one attempt, before another server is asked
+)
+
+// registers are workspaces whose descriptions are written and read.
+var registers = []string{"register-1", "register-2", "register-3"}
+
+// Server gives access to a server with the rights of root.
+type Server interface {
+	Client() *client.Client
+	PolicyClient() *policyapi.Client
+}
+
+// Traffic is the clients of one test, and all that they were told.
+type Traffic struct {
+	t       testing.TB
+	servers []Server
+	seed    uint64
+	history history
+}
+
+// New creates the workspaces of the clients in a running cluster, and the template "demo" with the image demo:latest.
+// The seed decides the requests.
+func New[S Server](t testing.TB, servers []S, seed uint64) *Traffic {
+	tier.Invariant(t)
+	tr := &Traffic{t: t, seed: seed, history: history{began: time.Now()}}
+	for _, s := range servers {
+		tr.servers = append(tr.servers, s)
+	}
+	if err := createObjects(t.Context(), servers[0].Client()); err != nil {
+		t.Fatal(err)
+	}
+	return tr
+}
+
+func createObjects(ctx context.Context, c *client.Client) error {
+	limits := map[string]model.LimitChanges{
+		"slots": {MaxConcurrentRuns: model.Some(int64(slots))},
+		"money": {MaxConcurrentRuns: model.Some(int64(1000)), DailyBudget: model.Some(int64(budget))},
+	}
+	for _, slug := range append([]string{"probe", "slots", "money"}, registers...) {
+		request := model.CreateWorkspaceRequest{Slug: slug, WorkspaceLimitsChange: model.WorkspaceLimitsChange{LimitTable: limits[slug]}}
+		if _, err := c.Workspaces.Create(ctx, request); err != nil {
+			return err
+		}
+	}
+	_, err := c.PutTemplate(ctx, model.Template{Name: "demo", Spec: model.Spec{Image: "demo:latest", StopGrace: new(int64(1))}, Kind: model.KindInteractive})
+	return err
+}
+
+// Run lets the clients work until ctx ends and each client has completed its operation.
+func (tr *Traffic) Run(ctx context.Context) {
+	var all sync.WaitGroup
+	for i := range clients {
+		all.Go(func() { tr.user(i).work(ctx) })
+	}
+	tr.useGPUs(ctx)
+	all.Wait()
+}
+
+// Check checks after Run that the answers were linearizable, and that nothing is lost. All servers must run.
+func (tr *Traffic) Check() {
+	tr.t.Log(&tr.history)
+	tr.history.check(tr.t)
+	tr.checkNothingLost()
+}
+
+// checkNothingLost checks that every server knows every run of which a client was told.
+func (tr *Traffic) checkNothingLost() {
+	for i, h := range tr.servers {
+		known := map[string]bool{}
+		for run, err := range client.All(tr.t.Context(), h.Client().Runs, client.ListOptions{Workspace: "*", Limit: 500, Consistency: "consistent"}) {
+			if err != nil {
+				tr.t.Fatal(err)
+			}
+			known[run.ID] = true
+		}
+		var lost []string
+		for _, id := range tr.history.runs {
+			if !known[id] {
+				lost = append(lost, id)
+			}
+		}
+		if slices.Sort(lost); len(lost) > 0 {
+			tr.t.Errorf("server %d lacks %d of %d acknowledged runs: %v", i+1, len(lost), len(tr.history.runs), lost[:min(len(lost), 5)])
+		}
+	}
+}
+
+// WaitWrite returns how long it takes until any server acknowledges a new write.
+func (tr *Traffic) WaitWrite() (time.Duration, error) {
+	began := time.Now()
+	ctx, cancel := context.WithTimeout(tr.t.Context(), retryTimeout)
+	defer cancel()
+	done := make(chan struct{}, len(tr.servers))
+	for _, h := range tr.servers {
+		go func() {
+			for text := began.String(); ctx.Err() == nil; time.Sleep(pause / 5) {
+				if _, err := h.Client().Workspaces.Update(ctx, "probe", model.UpdateWorkspaceRequest{Description: &text}, 0); err == nil {
+					done <- struct{}{}
+					return
+				}
+			}
+		}()
+	}
+	select {
+	case <-done:
+		return time.Since(began), nil
+	case <-ctx.Done():
+		return 0, fmt.Errorf("no server takes a write: %w", ctx.Err())
+	}
+}
+
+// ReadEverywhere returns an error unless each server gives a consistent answer.
+func (tr *Traffic) ReadEverywhere(ctx context.Context) error {
+	for i, s := range tr.servers {
+		if _, err := s.Client().Workspaces.List(ctx, client.ListOptions{Consistency: "consistent"}); err != nil {
+			return fmt.Errorf("server %d: %w", i+1, err)
+		}
+	}
+	return nil
+}
+
+// CreateSleeper creates an instance with one GPU that sleeps, and returns the instance's id. The name decides
+// which servers are asked.
+func (tr *Traffic) CreateSleeper(name string, kind model.RunKind, d time.Duration) (string, error) {
+	created, err := retry(tr.user(int(crc32.ChecksumIEEE([]byte(name)))), func(ctx context.Context, h Server) (*model.Instance, error) {
+		return h.Client().Instances.Create(ctx, model.CreateInstanceRequest{
+			Workspace: "default", Name: name, Template: model.TemplateChoice{Name: "demo"}, Kind: kind,
+			Spec:      model.Spec{Command: []string{"sleep", strconv.Itoa(int(d.Seconds()))}},
+			Resources: model.ResourceRequest{GPUCount: new(1), CPUMilli: new(int64(100)), MemoryMiB: new(int64(64)), StorageMiB: new(int64(16))},
+		})
+	})
+	if err != nil {
+		return "", fmt.Errorf("create %s: %w", name, err)
+	}
+	return created.ID, nil
+}

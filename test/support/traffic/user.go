@@ -1,0 +1,270 @@
+package traffic
+
+import (
+	"context"
+	"crypto/rand"
+	"errors"
+	"fmt"
+	mathrand "math/rand/v2"
+	"slices"
+	"time"
+
+	"berth/api/client"
+	"berth/model"
+	"berth/test/support/policyapi"
+)
+
+// user is one client. It completes each operation that it has begun, even after the end of its context: an
+// operation with an unknown outcome proves nothing.
+type user struct {
+	*Traffic
+	number int
+	random *mathrand.Rand
+	writes int
+
+	unanswered int              // attempts of the present operation without an answer
+	doubtful   map[string]int64 // start times of requests for a slot that were denied after an attempt without an answer, by the user of the run
+}
+
+func (tr *Traffic) user(number int) *user {
+	return &user{Traffic: tr, number: number, random: mathrand.New(mathrand.NewPCG(tr.seed, uint64(number)+1)), doubtful: map[string]int64{}}
+}
+
+func (u *user) work(ctx context.Context) {
+	for ctx.Err() == nil {
+		switch u.random.IntN(6) {
+		case 0:
+			u.write()
+		case 1, 2:
+			u.read()
+		case 3, 4:
+			u.useSlot()
+		case 5:
+			u.spend()
+		}
+		time.Sleep(pause)
+	}
+	u.settle()
+}
+
+func (u *user) write() {
+	name := registers[u.random.IntN(len(registers))]
+	u.writes++
+	text := fmt.Sprintf("%d.%d", u.number, u.writes)
+	called := u.history.now()
+	_, err := retry(u, func(ctx context.Context, h Server) (*model.Workspace, error) {
+		return h.Client().Workspaces.Update(ctx, name, model.UpdateWorkspaceRequest{Description: &text}, 0)
+	})
+	if err != nil {
+		u.t.Errorf("write %s: %v", name, err)
+		return
+	}
+	u.history.add(name, u.number, called, write(text), nil)
+}
+
+// read makes only one attempt, because a failed read proves nothing.
+func (u *user) read() {
+	ctx, cancel := context.WithTimeout(context.Background(), attempt)
+	defer cancel()
+	called := u.history.now()
+	page, err := u.anyServer().Client().Workspaces.List(ctx, client.ListOptions{Consistency: "consistent"})
+	if err != nil {
+		u.unexpected("read", err)
+		return
+	}
+	for _, w := range page.Items {
+		if slices.Contains(registers, w.Slug) {
+			u.history.add(w.Slug, u.number, called, nil, model.TextOf(w.Description))
+		}
+	}
+}
+
+func (u *user) useSlot() {
+	u.settle()
+	called, before := u.history.now(), u.unanswered
+	name := fmt.Sprintf("user-%d-at-%d", u.number, called)
+	run, denial := u.start("slots", name)
+	if denial == model.CodeConcurrency {
+		u.history.add("slots", u.number, called, take, false)
+		if u.unanswered > before {
+			u.doubtful[name] = called
+		}
+		return
+	} else if denial != "" {
+		u.t.Errorf("take a slot: %s", denial)
+		return
+	}
+	u.history.add("slots", u.number, called, take, true)
+	time.Sleep(pause)
+	u.free(run)
+}
+
+func (u *user) free(run string) {
+	called := u.history.now()
+	u.end(run)
+	u.history.add("slots", u.number, called, give, nil)
+}
+
+// settle frees slots that were granted late. A denial isn't stored for retries, so an earlier
+// attempt, delayed by a paused server, may succeed after a later attempt was denied.
+func (u *user) settle() {
+	if len(u.doubtful) == 0 {
+		return
+	}
+	ctx, cancel := context.WithTimeout(context.Background(), attempt)
+	defer cancel()
+	page, err := u.anyServer().Client().Runs.List(ctx, client.ListOptions{Workspace: "slots", Phase: string(model.PhaseRunning), Consistency: "consistent"})
+	if err != nil {
+		u.unexpected("list runs", err)
+		return
+	}
+	for _, run := range page.Items {
+		if called, ok := u.doubtful[run.User]; ok {
+			delete(u.doubtful, run.User)
+			u.history.add("slots", u.number, called, take, true)
+			u.history.count("denied, and given later")
+			u.free(run.ID)
+		}
+	}
+	for name, called := range u.doubtful {
+		if u.history.now()-called > int64(retryTimeout) {
+			delete(u.doubtful, name)
+		}
+	}
+}
+
+// spend reserves money for a step of an external run and checks the budget.
+func (u *user) spend() {
+	if run, denial := u.start("money", ""); denial == "" {
+		defer u.end(run)
+		u.useStep(run)
+	} else if denial != model.CodeWorkspaceBudget {
+		u.t.Errorf("start a run that spends money: %s", denial)
+	}
+	ctx, cancel := context.WithTimeout(context.Background(), attempt)
+	defer cancel()
+	usage, err := u.anyServer().Client().WorkspaceUsage(ctx, "money")
+	if err != nil {
+		u.unexpected("read what was spent", err)
+		return
+	}
+	for _, b := range usage.Budgets {
+		if b.Limit != nil && b.Spent+b.Reserved > *b.Limit {
+			u.t.Errorf("budget %s: %d spent and %d reserved of %d", b.Budget, b.Spent, b.Reserved, *b.Limit)
+		}
+	}
+}
+
+// start asks for an external run until a server returns the outcome, which may be a denial.
+func (u *user) start(workspace, name string) (run string, denial model.Code) {
+	key := rand.Text()
+	r, err := retry(u, func(ctx context.Context, h Server) (*policyapi.Response, error) {
+		return h.PolicyClient().StartRun(ctx, name, "Idempotency-Key", key, "X-Berth-Workspace", workspace)
+	})
+	if err != nil {
+		u.t.Errorf("start a run in %s: %v", workspace, err)
+		return "", model.CodeOf(err)
+	}
+	if r.Decision.Outcome == "DENY" {
+		u.history.count(string(r.Decision.Reason))
+		return "", r.Decision.Reason
+	}
+	u.history.admitted(r.ID)
+	return r.ID, ""
+}
+
+// useStep starts and ends a step, unless the budget denies the step.
+func (u *user) useStep(run string) {
+	key := rand.Text()
+	step, err := retry(u, func(ctx context.Context, h Server) (*policyapi.Response, error) {
+		return h.PolicyClient().StartStep(ctx, run, reserve, "Idempotency-Key", key)
+	})
+	switch {
+	case err != nil:
+		u.t.Errorf("start a step of run %s: %v", run, err)
+		return
+	case step.Decision.Outcome == "DENY":
+		u.history.count(string(step.Decision.Reason))
+		return
+	}
+	time.Sleep(pause)
+	key = rand.Text()
+	if _, err := retry(u, func(ctx context.Context, h Server) (*policyapi.Response, error) {
+		return h.PolicyClient().EndStep(ctx, run, step.ID, reserve/1000., "Idempotency-Key", key)
+	}); err != nil {
+		u.t.Errorf("end step %s of run %s: %v", step.ID, run, err)
+	}
+}
+
+func (u *user) end(run string) {
+	if _, err := retry(u, func(ctx context.Context, h Server) (*policyapi.Response, error) {
+		return h.PolicyClient().EndRun(ctx, run)
+	}); err != nil {
+		u.t.Errorf("end run %s: %v", run, err)
+	}
+}
+
+func (u *user) anyServer() Server { return u.servers[u.random.IntN(len(u.servers))] }
+
+// retryTimeout is how long a write is repeated before the test fails.
+const retryTimeout = 2 * time.Minute
+
+// retry sends a write to one server after another until a server returns the outcome. The
+// idempotency key makes sure that the write happens only once.
+func retry[T any](u *user, do func(context.Context, Server) (T, error)) (T, error) {
+	keyed := client.WithIdempotencyKey(context.Background(), rand.Text())
+	for end := time.Now().Add(retryTimeout); ; {
+		ctx, cancel := context.WithTimeout(keyed, attempt)
+		out, err := do(ctx, u.anyServer())
+		cancel()
+		if err == nil || !isUnanswered(err) || time.Now().After(end) {
+			return out, err
+		}
+		u.unanswered++
+		u.history.retry()
+		time.Sleep(pause)
+	}
+}
+
+// isUnanswered reports whether the outcome of a request is unknown after an error.
+func isUnanswered(err error) bool {
+	var said *model.Error
+	return !errors.As(err, &said) || said.Code == model.CodeUnavailable
+}
+
+func (u *user) unexpected(what string, err error) {
+	if !isUnanswered(err) {
+		u.t.Errorf("%s: %v", what, err)
+	}
+}
+
+// useGPUs creates and deletes more instances than there are GPUs.
+func (tr *Traffic) useGPUs(ctx context.Context) {
+	u := tr.user(clients)
+	cpu, memory, storage, gpus := int64(100), int64(64), int64(16), 1
+	var live []string
+	for n := 0; ctx.Err() == nil; n++ {
+		made, err := retry(u, func(ctx context.Context, h Server) (*model.Instance, error) {
+			return h.Client().Instances.Create(ctx, model.CreateInstanceRequest{
+				Name: fmt.Sprintf("gpu-%d", n), Template: model.TemplateChoice{Name: "demo"},
+				Resources: model.ResourceRequest{GPUCount: &gpus, CPUMilli: &cpu, MemoryMiB: &memory, StorageMiB: &storage},
+			})
+		})
+		if err != nil {
+			tr.t.Errorf("create an instance: %v", err)
+			return
+		}
+		if live = append(live, made.ID); len(live) > 3 {
+			if _, err := retry(u, func(ctx context.Context, h Server) (*model.Instance, error) {
+				return h.Client().DeleteInstance(ctx, live[0])
+			}); err != nil {
+				tr.t.Errorf("delete an instance: %v", err)
+			}
+			live = live[1:]
+		}
+		select {
+		case <-ctx.Done():
+		case <-time.After(20 * pause):
+		}
+	}
+}

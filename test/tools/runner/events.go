@@ -1,0 +1,121 @@
+package main
+
+import (
+	"encoding/json"
+	"io/fs"
+	"strings"
+
+	"berth/test/support/need"
+)
+
+// record is what "go test -json" has reported about a test, a subtest, or the package itself.
+type record struct {
+	name   string // empty for the package
+	end    string // pass, fail or skip; empty: it hasn't ended
+	output strings.Builder
+}
+
+// parseEvents returns the record of the package, and the records of the tests in the order of their starts. Lines that
+// aren't events, such as messages of the go command, count as output of the package.
+func parseEvents(events string) (pkg *record, tests []*record) {
+	byName := map[string]*record{"": {}}
+	for line := range strings.Lines(events) {
+		var event struct{ Action, Test, Output string }
+		if json.Unmarshal([]byte(line), &event) != nil {
+			event.Output = line
+		}
+		switch earlier := byName[event.Test]; {
+		case earlier != nil && event.Action == "run" && earlier.end == "pass": // with -count, a test that passes counts once
+			*earlier = record{name: event.Test}
+		case earlier == nil || event.Action == "run":
+			byName[event.Test] = &record{name: event.Test}
+			tests = append(tests, byName[event.Test])
+		}
+		switch r := byName[event.Test]; event.Action {
+		case "pass", "fail", "skip":
+			r.end = event.Action
+		default:
+			if !strings.HasPrefix(event.Output, "=== ") {
+				r.output.WriteString(event.Output)
+			}
+		}
+	}
+	return byName[""], tests
+}
+
+// leftOutReason returns the reason that package need has printed, if any.
+func (r *record) leftOutReason() (reason string, ok bool) {
+	_, rest, ok := strings.Cut(r.output.String(), need.LeftOut)
+	reason, _, _ = strings.Cut(rest, "\n")
+	return reason, ok
+}
+
+// readEvents judges a run of "go test -json" that had to run the given tests, and returns the output of all that hasn't
+// passed. A test has failed also if it hasn't run, or if it was skipped in another way than by package need.
+func readEvents(module fs.FS, pkg string, names []string, e execution) (found result, failedOutput string) {
+	outside, records := parseEvents(e.output)
+	found.CPU = e.cpu
+	var missing []string
+	hasCrashed := false
+	for _, name := range names {
+		t := judgeTest(name, records)
+		if !t.hasStarted {
+			missing = append(missing, name)
+		}
+		found.Passed += t.passed
+		for _, reason := range t.leftOut {
+			found.LeftOut = append(found.LeftOut, problem{Where: pkg, Test: name, Why: []string{reason}})
+		}
+		if t.failedOutput != "" {
+			found.Failed = append(found.Failed,
+				problem{pkg, name, explainTest(module, pkg, t.failedOutput), !t.isIncomplete && !neverByChance.MatchString(t.failedOutput)})
+			failedOutput += t.failedOutput
+			hasCrashed = hasCrashed || t.isIncomplete
+		}
+	}
+	output := outside.output.String()
+	switch reason, isLeftOut := outside.leftOutReason(); {
+	case e.err == nil && isLeftOut && len(records) == 0:
+		for _, name := range names {
+			found.LeftOut = append(found.LeftOut, problem{Where: pkg, Test: name, Why: []string{reason}})
+		}
+	case e.err != nil && (len(found.Failed) == 0 || hasCrashed || crash.MatchString(output)):
+		// The cause comes first: the tests that it has interrupted can be many.
+		found.Failed = append([]problem{{Where: pkg, Why: explainExit(failedOutput+output, e.err)}}, found.Failed...)
+		failedOutput += output
+	case len(missing) > 0:
+		found.Failed = append(found.Failed, problem{Where: pkg, Why: []string{"these tests didn't run: " + strings.Join(missing, ", ")}})
+	}
+	return found, failedOutput
+}
+
+// verdict is the sum of the records of a test and its subtests.
+type verdict struct {
+	hasStarted   bool
+	passed       int
+	leftOut      []string // reasons
+	failedOutput string   // empty: nothing has failed
+	isIncomplete bool     // the test or a subtest was skipped or didn't end
+}
+
+func judgeTest(name string, records []*record) (v verdict) {
+	for _, r := range records {
+		if top, _, _ := strings.Cut(r.name, "/"); top != name {
+			continue
+		}
+		v.hasStarted = true
+		switch reason, isLeftOut := r.leftOutReason(); {
+		case r.end == "pass":
+			v.passed++
+		case r.end == "skip" && isLeftOut:
+			v.leftOut = append(v.leftOut, reason)
+		case r.end == "":
+			v.failedOutput += r.output.String() + r.name + " didn't end\n"
+			v.isIncomplete = true
+		default:
+			v.failedOutput += r.output.String()
+			v.isIncomplete = v.isIncomplete || r.end == "skip"
+		}
+	}
+	return v
+}
