@@ -13,7 +13,7 @@ import (
 	"berth/state"
 )
 
-// A reader is a member who reads the log, the metrics and the results of a colleague's instance (state/readers.go).
+// A reader is a member who reads the log, the metrics and the results of a colleague's instance (state/auth_readers.go).
 
 // CheckReader is CheckOwner for sweep values, metrics and results, which the owner can open to the workspace.
 func (v *View) CheckReader(x model.Owned) error {

@@ -15,7 +15,7 @@ import (
 )
 
 // A cluster admin can make a worker a server, or a server a worker. The role changes in the replicated state first. The
-// host then gets the certificate and the keys for its new role from a server (roleserver.go), closes its Cluster or
+// host then gets the certificate and the keys for its new role from a server (role_server.go), closes its Cluster or
 // Worker, writes the files, and starts again.
 
 // ErrRestart ends Cluster.Run or Worker.Run if the caller must open a new Cluster or Worker, because the host has another

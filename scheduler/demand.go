@@ -71,7 +71,7 @@ type candidate struct {
 	offersNewSlice bool // the node can make a slice of the requested kind when a GPU has room
 }
 
-// candidateOn checks a host, and counts its devices for the demand. The filters (filter.go) judge the result.
+// candidateOn checks a host, and counts its devices for the demand. The filters (host_filter.go) judge the result.
 func (d *demand) candidateOn(h *host) candidate {
 	c := candidate{host: h, demand: d, problems: h.check(d) | d.checkFailures(h)}
 	if d.count == 0 {

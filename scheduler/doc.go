@@ -3,7 +3,7 @@
 //
 // Loop calls Planner.Suggest, which makes one pass over the queue (round.go). Four things hold resources back:
 //   - an admin's GPU reservation for a time window (calendar.go)
-//   - a place reserved for a queued run that doesn't fit anywhere yet (reservedplace.go)
-//   - a place kept for a run that's about to restart (keptplace.go)
-//   - headroom under a GPU limit, kept for a large queued run (limitroom.go)
+//   - a place reserved for a queued run that doesn't fit anywhere yet (hold_reserved_place.go)
+//   - a place kept for a run that's about to restart (hold_kept_place.go)
+//   - headroom under a GPU limit, kept for a large queued run (hold_limit_room.go)
 package scheduler

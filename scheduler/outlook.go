@@ -15,7 +15,7 @@ import (
 )
 
 // berth queue and berth get say when and where each waiting run will probably start. The answers come from a
-// simulation of future rounds (simulation.go). The reader is the user who asks, and may not see the runs of all
+// simulation of future rounds (outlook_simulation.go). The reader is the user who asks, and may not see the runs of all
 // workspaces.
 
 // outlook has the expected starts of the waiting runs, from a simulation.

@@ -8,7 +8,7 @@ import (
 )
 
 // GPUs are borrowed in two cases: a run uses them beyond the guarantee of its workspace, or has overtaken a queued run that is
-// overdue (model/overtaking.go).
+// overdue (model/queue_overtaking.go).
 //
 // A run with a claim to borrowed GPUs that fits nowhere reclaims them: the runs in its way, the victims, are warned and then
 // stopped. Each round (one pass of the scheduler over the queue) chooses the victims again, and prefers the runs that are

@@ -10,7 +10,7 @@ import (
 )
 
 // volumeInput says where the state lets the volume of a run go. In the zero value, a run with Request.Node is bound to
-// that node. volumemove.go decides whether a move is worth its time.
+// that node. volume_move.go decides whether a move is worth its time.
 type volumeInput struct {
 	mayMove       bool
 	transferTime  time.Duration // of the move or the restore that comes before a start on another node than Request.Node

@@ -104,7 +104,7 @@ func TestCommandsOfSlurmPage(t *testing.T) {
 		}
 	}
 	source := readFile(t, "../../agent/containerspec/spec.go") + readFile(t, "../../agent/containerspec/gang.go") +
-		readFile(t, "../../model/gang.go") + readFile(t, "../../model/arraytask.go")
+		readFile(t, "../../model/gang.go") + readFile(t, "../../model/array_task.go")
 	for _, name := range berthVariable.FindAllString(page, -1) {
 		if !strings.Contains(source, `"`+name+`"`) {
 			t.Errorf("containers get no variable %s", name)

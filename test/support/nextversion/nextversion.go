@@ -37,7 +37,7 @@ var insertions = []insertion{
 	{"api/server/server.go", "native.Register(r)", "; registerGreet(r)"},
 	{"cmd/berth/commands/root.go", "admin.ClusterStatusCommand(a),", "greetCommand(a),"},
 
-	{"model/nodefacts.go", "type NodeFacts struct {", gatedField("Color")},
+	{"model/node_facts.go", "type NodeFacts struct {", gatedField("Color")},
 	{"cmd/berthd/host.go", "ClusterVersion: gate.Version,", `Color: "green",`},
 }
 

@@ -9,7 +9,7 @@ import (
 	"berth/state"
 )
 
-// To predict starts, a simulation runs the scheduler into the future (simulation.go). For each simulated start it
+// To predict starts, a simulation runs the scheduler into the future (outlook_simulation.go). For each simulated start it
 // records the place and the cause, from which the entries of the queue get texts such as "when train ends on gpu-1".
 
 // expectedPlace says where a simulation has started a run, and why not earlier.

@@ -41,27 +41,27 @@ var plantedBugs = []struct{ name, invariants string }{
 
 // plantedEdits has a text of a source file, and the text that replaces it while a bug is planted.
 var plantedEdits = []struct{ file, old, new string }{
-	{"devices.go", "	switch {\n	case problems&fit.DeviceUnusable != 0:",
+	{"gpu.go", "	switch {\n	case problems&fit.DeviceUnusable != 0:",
 		`if planted == "free_device" { problems &^= fit.DeviceFull | fit.DeviceRelated }; switch { case problems&fit.DeviceUnusable != 0:`},
-	{"concurrency.go", "held func(RunScope) RunTotals) *model.Error {",
+	{"workspace_limit_concurrency.go", "held func(RunScope) RunTotals) *model.Error {",
 		`held func(RunScope) RunTotals) *model.Error { if planted == "concurrency" { return nil }`},
-	{"runcounts.go", `if from != "" {`, `if from != "" && (planted != "counter" || after.Phase != model.PhaseLost) {`},
-	{"issuedby.go", "k != nil {", `k != nil && planted != "forget_issuers" {`},
-	{"userremoval.go", "if !isLive ||", `if planted == "removed_user_runs" || !isLive ||`},
-	{"snapshot.go", "return schema.WriteSnapshot(w, s.txn, version)", `txn := s.txn
+	{"run_counts.go", `if from != "" {`, `if from != "" && (planted != "counter" || after.Phase != model.PhaseLost) {`},
+	{"auth_issuers.go", "k != nil {", `k != nil && planted != "forget_issuers" {`},
+	{"user_removal.go", "if !isLive ||", `if planted == "removed_user_runs" || !isLive ||`},
+	{"fsm_snapshot.go", "return schema.WriteSnapshot(w, s.txn, version)", `txn := s.txn
 		if planted == "idempotency" {
 			txn = txn.Fork()
 			for o := range outcomes.Scan(txn, "id") { outcomes.Delete(txn, o) }
 		}
 		return schema.WriteSnapshot(w, txn, version)`},
-	{"arrays.go", "u.volumes.returnToTask(m, run)", `if planted != "forget_volume" { u.volumes.returnToTask(m, run) }`},
-	{"reservationcalendar.go", "if c == nil || run.Epoch", `if planted == "ignore_reservation" || c == nil || run.Epoch`},
-	{"evictionlimit.go", "excess <= 0 {", `excess <= 0 || planted == "evict_all" {`},
-	{"reclaim.go", "added > GuaranteeLeft(t, run.Workspace)) {", `added > GuaranteeLeft(t, run.Workspace) && planted != "reclaim_beyond") {`},
-	{"reclaim.go", "s.ForTurn && !v.YieldsTo(run),", `s.ForTurn && !v.YieldsTo(run) && planted != "stop_any_for_turn",`},
-	{"gpufaultrestarts.go", "t.addNextRuns(inst, ended, counts, notBefore",
+	{"array.go", "u.volumes.returnToTask(m, run)", `if planted != "forget_volume" { u.volumes.returnToTask(m, run) }`},
+	{"reservation_calendar.go", "if c == nil || run.Epoch", `if planted == "ignore_reservation" || c == nil || run.Epoch`},
+	{"gpu_eviction_limit.go", "excess <= 0 {", `excess <= 0 || planted == "evict_all" {`},
+	{"queue_reclaim.go", "added > GuaranteeLeft(t, run.Workspace)) {", `added > GuaranteeLeft(t, run.Workspace) && planted != "reclaim_beyond") {`},
+	{"queue_reclaim.go", "s.ForTurn && !v.YieldsTo(run),", `s.ForTurn && !v.YieldsTo(run) && planted != "stop_any_for_turn",`},
+	{"gpu_fault_restart.go", "t.addNextRuns(inst, ended, counts, notBefore",
 		`if planted == "count_gpu_failure" { counts.restarts++ }; t.addNextRuns(inst, ended, counts, notBefore`},
-	{"billing/totals.go", "b.addMoney(m, p.Day, p.Generation, -amount, amount)", `reserved, day := amount, p.Day
+	{"billing/ledger_totals.go", "b.addMoney(m, p.Day, p.Generation, -amount, amount)", `reserved, day := amount, p.Day
 		switch {
 		case planted == "truncate": amount = model.Cost(m.Rate, ms)
 		case planted == "charge_twice" && m.ChargedMS > 0: amount += amount / 1000
@@ -73,15 +73,15 @@ var plantedEdits = []struct{ file, old, new string }{
 	{"billing/meter.go", "early > 0 {", `early > 0 && planted != "day_twice" {`},
 	{"billing/meter.go", "end := lifetime + grant",
 		`if planted == "grace_in_lease" && m.FailoverMS > 0 { grant = min(grant, m.FailoverMS) }; end := lifetime + grant`},
-	{"apply.go", "t.runs.updatePlaceWarnings()", `if planted != "silent_drain" { t.runs.updatePlaceWarnings() }`},
-	{"instances.go", "!t.needsKeptPlace(&n, run)", `!t.needsKeptPlace(&n, run) && planted != "keep_place"`},
+	{"fsm_apply.go", "t.runs.updatePlaceWarnings()", `if planted != "silent_drain" { t.runs.updatePlaceWarnings() }`},
+	{"instance.go", "!t.needsKeptPlace(&n, run)", `!t.needsKeptPlace(&n, run) && planted != "keep_place"`},
 	{"billing/lease.go", "r.span.to, r.deniedBy = max(affordable, m.GrantedMS), deniedBy",
 		`if planted == "renew_past" && m.GrantedMS > 0 { affordable, deniedBy = end, nil }; r.span.to, r.deniedBy = max(affordable, m.GrantedMS), deniedBy`},
-	{"billing/steps.go", "; left <= 0 || estimate > left {", `; (left <= 0 || estimate > left) && planted != "step_past" {`},
-	{"billing/claim.go", "	switch l.level {\n	case UserLevel:", `if planted == "member_takes_all" { return false }; switch l.level { case UserLevel:`},
-	{"billing/funding.go", "f.spanOf(length)) < length", `f.spanOf(length)) < length && planted != "overcommit"`},
-	{"billing/unusedtime.go", "if m.AgeAtAdoptionMS == 0 {", `if m.AgeAtAdoptionMS == 0 && planted != "free_startup" {`},
-	{"billing/unusedtime.go", "lifetime = age - clamped.BrokenMS", `lifetime = age; if planted != "charge_broken" { lifetime -= clamped.BrokenMS }`},
+	{"billing/meter_steps.go", "; left <= 0 || estimate > left {", `; (left <= 0 || estimate > left) && planted != "step_past" {`},
+	{"billing/budget_claim.go", "	switch l.level {\n	case UserLevel:", `if planted == "member_takes_all" { return false }; switch l.level { case UserLevel:`},
+	{"billing/budget_funding.go", "f.spanOf(length)) < length", `f.spanOf(length)) < length && planted != "overcommit"`},
+	{"billing/meter_unused_time.go", "if m.AgeAtAdoptionMS == 0 {", `if m.AgeAtAdoptionMS == 0 && planted != "free_startup" {`},
+	{"billing/meter_unused_time.go", "lifetime = age - clamped.BrokenMS", `lifetime = age; if planted != "charge_broken" { lifetime -= clamped.BrokenMS }`},
 }
 
 // TestMutants requires that TestModel fails with each planted bug, and names a broken invariant.

@@ -14,7 +14,7 @@ import (
 // each program fails at once is always free, and would get most of the work. A failure counts against the place only if
 // the program works elsewhere: a broken image or a bug fails everywhere.
 // So a quick failure is added to the list of its place, and is marked when a comparable run works on another place. A run
-// that works on the place itself clears the list. suspensions.go takes a place out of use because of the marks.
+// that works on the place itself clears the list. gpu_suspension.go takes a place out of use because of the marks.
 
 // runPlace is a device or a node on which runs fail.
 type runPlace struct {

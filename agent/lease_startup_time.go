@@ -11,7 +11,7 @@ import (
 	"berth/model/oci"
 )
 
-// startup measures the time before the start of a run's process, which the cluster charges and limits (model/startup.go).
+// startup measures the time before the start of a run's process, which the cluster charges and limits (model/billing_startup.go).
 type startup struct {
 	isCounting bool
 	elapsed    time.Duration

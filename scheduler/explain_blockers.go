@@ -9,7 +9,7 @@ import (
 )
 
 // A blocker is a run on a host that must end before a waiting run fits there. berth get lists the blockers, and
-// their owners are told who waits. Nothing here stops a run. gap.go says which runs are expected to end soon.
+// their owners are told who waits. Nothing here stops a run. hold_gap.go says which runs are expected to end soon.
 
 // findBlockers returns the runs that must end before a request fits, on the host that is likely to get free first.
 // Resources that are only kept free for waiting runs count as free: lift removes these claims, and impose puts them

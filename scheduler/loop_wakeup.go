@@ -40,7 +40,7 @@ func (l *Loop) waitForChange(ctx context.Context, view state.View, now time.Time
 const overdueRetryDelay = time.Second
 
 // recheckInterval is the longest time between two rounds while runs wait for resources. Reserved places begin and end
-// as time passes (gap.go), and the owners of the runs in the way are reminded.
+// as time passes (hold_gap.go), and the owners of the runs in the way are reminded.
 const recheckInterval = 20 * time.Second
 
 // timeUntilDue returns when a waiting run may get a place without any change: when a reserved place may have ended, at

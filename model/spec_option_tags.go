@@ -9,7 +9,7 @@ import (
 	"berth/internal/words"
 )
 
-// This file, overlay.go, optionchanges.go and instanceupdate.go find the options by reflection, so that no list can
+// This file, spec_option_overlay.go, spec_option_changes.go and instance_update.go find the options by reflection, so that no list can
 // forget a new option.
 
 // Option is a field of a layer, with its tags. A layer is the set of options from one source, such as a template or a

@@ -10,7 +10,7 @@ import (
 	"berth/state/memdb"
 )
 
-// A notification target is a chat, a mailbox or a webhook to which the leader sends events. notifications.go fills its
+// A notification target is a chat, a mailbox or a webhook to which the leader sends events. event_notification.go fills its
 // queue.
 
 // TopicTargets changes with each notification target, and with its queue.

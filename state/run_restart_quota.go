@@ -5,7 +5,7 @@ import (
 	"berth/state/memdb"
 )
 
-// Each restart adds a run to the replicated state, where each user has a quota of bytes ("space", statequota.go). An
+// Each restart adds a run to the replicated state, where each user has a quota of bytes ("space", fsm_quota.go). An
 // automatic restart has no request that the quota could refuse. So earlier runs are shrunk, and a loop of quick restarts
 // ends before it fills the quota.
 

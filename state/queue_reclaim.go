@@ -13,7 +13,7 @@ import (
 )
 
 // A pending run reclaims borrowed GPUs on one of two grounds. Within the guarantee of its workspace, it stops runs that are
-// beyond the guarantees of their workspaces. For its turn, it stops runs that yield to it (overtaking.go).
+// beyond the guarantees of their workspaces. For its turn, it stops runs that yield to it (queue_overtaking.go).
 //
 // A reclaim has two steps. Each step is a suggestion, which the scheduler sends in a log entry. The first suggestion warns
 // the runs that hold the needed resources, the victims. A suggestion after the end of the warning stops the victims. Both

@@ -13,7 +13,7 @@ import (
 )
 
 // The ranks of a gang start together. If only some ranks fit now, the round (one pass over the queue) keeps resources
-// free on several hosts until all fit. gangslots.go finds a slot (a host and an earliest start) for each rank; the
+// free on several hosts until all fit. gang_slots.go finds a slot (a host and an earliest start) for each rank; the
 // slots of one host become one reserved place.
 
 // reserveGang reserves resources for all ranks of a gang. fitting is the number of ranks that fit now. It returns false

@@ -8,7 +8,7 @@ import (
 )
 
 // An instance is what a user creates: a job or an interactive container, with its settings and its volume. Each start of
-// an instance is a run (runs.go). Commands set Instance.Desired, and the status follows from the latest run.
+// an instance is a run (run.go). Commands set Instance.Desired, and the status follows from the latest run.
 
 var instances = &memdb.Table[model.Instance]{Name: "instances", IsCold: (*model.Instance).IsEndedJob, Indexes: []memdb.Index[model.Instance]{
 	{Name: "id", Key: func(i *model.Instance) []byte { return memdb.Key(i.ID) }},

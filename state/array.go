@@ -15,7 +15,7 @@ import (
 // An array is one job with up to 10,000 numbered tasks, as in Slurm. A task is one byte in Array.States, and has a row
 // in the table instances (is "stored") only while it is in the queue or on a node:
 // waiting → stored → succeeded, failed or cancelled.
-// Commands write only the desired state of the array (arraycommands.go). After each command, updateAll removes the rows of
+// Commands write only the desired state of the array (array_commands.go). After each command, updateAll removes the rows of
 // ended tasks, stops tasks, and creates the next tasks.
 
 // An array has at most ArrayWindow new tasks in the queue at a time: this is its window. The entry that places a task

@@ -18,7 +18,7 @@ import (
 	"berth/state"
 )
 
-// Inputs sends the results of the jobs that a run has waited for to the run's node (state/inputs.go). The folder of each job
+// Inputs sends the results of the jobs that a run has waited for to the run's node (state/job_inputs.go). The folder of each job
 // has the layout of a download of its results, and the files come from the same nodes and backups.
 type Inputs struct{ Service *api.Service }
 

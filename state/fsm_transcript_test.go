@@ -20,7 +20,7 @@ var rewrite = flag.Bool("rewrite", false, "write the outputs of transcripts and 
 
 // TestTranscripts executes each file of testdata/transcripts on a new store. A file has blocks
 // between empty lines: text (lines that begin with #), or a command, "----" and its output. The
-// commands are in dsl_test.go. A new block may have several commands, one in each line;
+// commands are in fsm_dsl_test.go. A new block may have several commands, one in each line;
 // -rewrite makes a block of each. The invariants are checked after each entry.
 func TestTranscripts(t *testing.T) {
 	files, err := filepath.Glob("testdata/transcripts/*.txt")

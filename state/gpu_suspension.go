@@ -9,7 +9,7 @@ import (
 	"berth/state/memdb"
 )
 
-// suspensionevidence.go collects the failures. A suspension ends when a GPU passes the test that its node runs after
+// gpu_suspension_evidence.go collects the failures. A suspension ends when a GPU passes the test that its node runs after
 // suspensionTime, when the host reboots, or by the command of an operator.
 
 // A device or a node is suspended if runs fail there that work elsewhere. A suspended place (a device or a node) gets no

@@ -10,7 +10,7 @@ import (
 
 // A volume can outlast its instance: attached → detached → deletion announced (PurgeAnnounced) → deletion ordered from the
 // node (Purging) → row deleted, after the node's confirmation. The storage policy says how long a detached volume stays:
-// delete (not at all), retain (until a user removes it), or retain:DAYS. Its backups can outlast it (deletedbackups.go).
+// delete (not at all), retain (until a user removes it), or retain:DAYS. Its backups can outlast it (backup_retention.go).
 
 // detach detaches the volume of an instance, and returns in words what will happen to the
 // volume. The caller writes inst.

@@ -26,7 +26,7 @@ var commandsWanted = flag.Int64("model.commands", 0, "how many commands TestMode
 // TestModel sends random commands, valid and invalid, to two replicas. Now and then one replica
 // is restored from a snapshot. After each command the invariants must hold and the results must
 // be equal; at the end the bytes must be equal. The commands must have covered all paths of
-// paths_test.go. BERTH_TORTURE=1 makes the test longer, and -short and -race shorter.
+// fsm_model_paths_test.go. BERTH_TORTURE=1 makes the test longer, and -short and -race shorter.
 func TestModel(t *testing.T) {
 	tier.Gate(t)
 	steps, atLeast := "250", int64(105_000)

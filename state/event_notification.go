@@ -11,7 +11,7 @@ import (
 	"berth/state/memdb"
 )
 
-// A target is a chat, a mailbox or a webhook of a user (notificationtargets.go). The entry that causes an event queues it
+// A target is a chat, a mailbox or a webhook of a user (event_notification_target.go). The entry that causes an event queues it
 // for the targets that want it. The leader sends the queue, and stores the result with RecordDelivery.
 
 // QueuedNotification is an event that a target hasn't received yet. The queue has copies of the events, because the

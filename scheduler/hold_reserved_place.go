@@ -15,7 +15,7 @@ import (
 // reservedPlace keeps resources of a host free for a run that fits nowhere now. Otherwise smaller runs would take
 // everything that becomes free, and the run would wait forever. While the place is in force ("imposed"), later runs of
 // the round (one pass over the queue) see the host without these resources. A place is reserved only if the runs in the
-// way end soon. backfill.go says which other runs may use the place. The model.Reservation of an admin is something else
+// way end soon. hold_backfill.go says which other runs may use the place. The model.Reservation of an admin is something else
 // (calendar.go).
 type reservedPlace struct {
 	request    *Request // of the waiting run

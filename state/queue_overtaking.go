@@ -9,8 +9,8 @@ import (
 	"berth/state/memdb"
 )
 
-// The bound on being passed (model/overtaking.go) has two marks. A waiting run gets Run.OverdueSince, and a run that is placed
-// while a larger run is overdue gets Run.OvertookAt. reclaim.go warns and stops such runs.
+// The bound on being passed (model/queue_overtaking.go) has two marks. A waiting run gets Run.OverdueSince, and a run that is placed
+// while a larger run is overdue gets Run.OvertookAt. queue_reclaim.go warns and stops such runs.
 
 // MayBecomeOverdue reports whether a pending run becomes overdue now.
 //

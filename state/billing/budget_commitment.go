@@ -14,7 +14,7 @@ import (
 // period save each admission from reading all active runs.
 
 // Commitment is the time that the budgets keep for a job beyond its lease, so that the job can finish. Other runs can't
-// reserve the money for this time. funding.go decides about commitments.
+// reserve the money for this time. budget_funding.go decides about commitments.
 type Commitment struct {
 	EndMS int64 `cbor:"1,keyasint,omitempty"` // lifetime until which money is kept; 0: the run is open-ended
 	// CommittedSums contains the cost of the lifetime from FromMS to EndMS. StartedAtMS, the Unix time of the run's

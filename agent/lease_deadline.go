@@ -13,7 +13,7 @@ import (
 
 // A run can have two deadlines: the end of its lease, and of its max_duration. The earlier one counts. A deadline has a
 // time for SIGTERM (Term) and for SIGKILL (Kill), in ms on the boot clock; Kill 0 means no deadline. The agent enforces
-// the deadline, and so does the guard, a separate process that outlives berthd. This file only computes; guard.go acts.
+// the deadline, and so does the guard, a separate process that outlives berthd. This file only computes; lease_guard.go acts.
 
 // startSlack is added to max_duration until the start time is known: twice the
 // longest time that a start may take.
