@@ -164,9 +164,9 @@ vm-test: prepare-vm deb ## test the Debian package in a VM with systemd
 jupyter-image: prepare-image ## build build/jupyter.tar, a Jupyter image made from Debian packages
 	go run ./test/tools/jupyter-image
 
-lint: prepare-build ## run golangci-lint (or go vet and gofmt when offline)
+lint: prepare-build ## run golangci-lint (or go vet and gofmt when offline, unless CI is set)
 	@if $(MAKE) --no-print-directory $(GOLANGCI); then $(GOLANGCI) run ./...; \
-	else echo "lint: golangci-lint $(GOLANGCI_VERSION) can't be downloaded"; go vet ./... && test -z "$$(gofmt -l . | tee /dev/stderr)"; fi
+	else echo "lint: golangci-lint $(GOLANGCI_VERSION) can't be downloaded"; test -z "$${CI:-}" && go vet ./... && test -z "$$(gofmt -l . | tee /dev/stderr)"; fi
 
 fmt: ## format the Go code
 	go fmt ./...
