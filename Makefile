@@ -32,10 +32,9 @@ export PATH := $(CURDIR)/bin/runtime:$(CURDIR)/build/tools:$(shell bash packagin
 # BERTH_BUSYBOX is the static busybox for the images of the tests and demos. If /bin/busybox
 # isn't static, packaging/prepare.sh unpacks a static busybox to build/tools.
 export BERTH_BUSYBOX = $(shell if [[ -x build/tools/busybox ]]; then echo $(CURDIR)/build/tools/busybox; else echo /bin/busybox; fi)
-# BERTH_SPECS is the directory with the published API documents of other products, if there is a copy.
-export BERTH_SPECS ?= $(realpath ../shared/specs)
-# BERTH_GPU_DUMPS is the directory with outputs of "nvidia-smi -q -x" of healthy hosts, if there is one.
-export BERTH_GPU_DUMPS ?= $(realpath ../shared/gpu/dumps)
+# Third-party data for some of the slow tests. See docs/internals/testing.md#external-test-data.
+export BERTH_SPECS ?= $(realpath .testdata/specs)
+export BERTH_GPU_DUMPS ?= $(realpath .testdata/gpu-dumps)
 # WHY_NO_CONTAINERS is empty where containers can run.
 WHY_NO_CONTAINERS := $(shell sh test/support/need/root.sh)
 RUNNER := build/tools/test-runner
@@ -109,13 +108,11 @@ pictures: prepare-full build ## save screenshots of every demo screen to docs/im
 bench: prepare-bench build ## run benchmarks and update docs/performance.md (options: STEPS="starts idle" AGAINST=COMMIT)
 	go run ./test/bench -against="$(AGAINST)" $(STEPS)
 
-# TRACES is the directory with the public traces of GPU clusters. scheduler/experiments.md explains where
-# to download the traces.
-TRACES ?= build/traces
+TRACES ?= .testdata/traces
 
 bench-sched: build-tools ## simulate a year in a lab, and compare GPU allocation with published policies on recorded traces
 	@bin/berth-sim year
-	@test -r $(TRACES)/openb_node_list_gpu_node.csv || { echo "there are no traces in $(TRACES): set TRACES to the directory with the traces (scheduler/experiments.md)" >&2; exit 1; }
+	@test -r $(TRACES)/openb_node_list_gpu_node.csv || { echo "no traces in $(TRACES): see docs/internals/testing.md#external-test-data" >&2; exit 1; }
 	@mkdir -p build
 	@bin/berth-sim trace --nodes $(TRACES)/openb_node_list_gpu_node.csv \
 	  $(foreach trace,default cpu250 gpushare40 gpuspec33 multigpu20,--pods $(TRACES)/openb_pod_list_$(trace).csv)

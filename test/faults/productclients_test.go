@@ -28,9 +28,9 @@ import (
 func TestProductClientsSurviveLeaderFailure(t *testing.T) {
 	tier.Full(t, "clients")
 	need.Programs(t, "npm")
-	programs := []string{filepath.Join(buildProductClient(t, "boltz"), "writes.js")}
-	if published.Available() { // the exalsius client is generated from the published document
-		programs = append(programs, filepath.Join(buildProductClient(t, "exalsius"), "built", "writes.js"))
+	programs := []string{
+		filepath.Join(buildProductClient(t, "boltz"), "writes.js"),
+		filepath.Join(buildProductClient(t, "exalsius"), "built", "writes.js"),
 	}
 	tr := newFaultTest(t)
 	tr.prepare()

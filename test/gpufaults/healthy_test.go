@@ -17,8 +17,9 @@ import (
 
 // TestDumpsOfHealthyHosts lets the driver answer as on real hosts. Each host must run a job on all its GPUs without an alarm.
 func TestDumpsOfHealthyHosts(t *testing.T) {
-	files, _ := filepath.Glob(filepath.Join(os.Getenv("BERTH_GPU_DUMPS"), "*.xml"))
-	need.That(t, len(files) > 0, `set BERTH_GPU_DUMPS to a directory with outputs of "nvidia-smi -q -x"`)
+	dir := need.Data(t, "BERTH_GPU_DUMPS")
+	files, _ := filepath.Glob(filepath.Join(dir, "*.xml"))
+	need.That(t, len(files) > 0, "no XML files in "+dir+": see "+need.DataHelp)
 	for _, file := range files {
 		t.Run(filepath.Base(file), func(t *testing.T) {
 			t.Parallel()

@@ -17,6 +17,9 @@ import (
 // LeftOut precedes the reason in the output of a test or a package that is left out.
 const LeftOut = "left out: "
 
+// DataHelp is the page that explains how to download third-party test data.
+const DataHelp = "docs/internals/testing.md#external-test-data"
+
 // UnitVariable is in the environment of the unit tests when test/tools/runner runs them.
 const UnitVariable = "BERTH_UNIT_TESTS"
 
@@ -59,6 +62,13 @@ func Programs[S tier.Subject](s S, names ...string) {
 		_, err := exec.LookPath(name)
 		That(s, err == nil, "the program "+name+" is missing")
 	}
+}
+
+// Data requires third-party test data, and returns its directory from an environment variable.
+func Data(t *testing.T, variable string) string {
+	dir := os.Getenv(variable)
+	That(t, dir != "", variable+" isn't set: see "+DataHelp)
+	return dir
 }
 
 // Containers requires the rights and the programs with which berthd runs containers.

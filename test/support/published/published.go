@@ -1,5 +1,5 @@
-// Package published locates other products' API specs for tests. They aren't in this repository; set BERTH_SPECS to the
-// directory that contains them.
+// Package published locates other products' API specs for tests. They aren't in this repository; see
+// docs/internals/testing.md#external-test-data.
 package published
 
 import (
@@ -17,10 +17,9 @@ func Available() bool { return os.Getenv("BERTH_SPECS") != "" }
 // fails if BERTH_SPECS is set but the document is missing.
 func Path(t *testing.T, name string) string {
 	t.Helper()
-	need.That(t, Available(), "set BERTH_SPECS to the directory with the published document "+name)
-	path := filepath.Join(os.Getenv("BERTH_SPECS"), name)
+	path := filepath.Join(need.Data(t, "BERTH_SPECS"), name)
 	if _, err := os.Stat(path); err != nil {
-		t.Fatalf("published document: %v", err)
+		t.Fatalf("%v: see %s", err, need.DataHelp)
 	}
 	return path
 }

@@ -85,7 +85,10 @@ var areas = []area{
 	{name: "gpus"},
 	{name: "ui", before: []step{jupyterImage}},
 	{name: "training"},
-	{name: "clients", before: []step{jupyterImage}},
+	{name: "clients", before: []step{jupyterImage}, after: []step{
+		// With BERTH_SPECS, which this area requires, these tests also validate their responses against the specs.
+		tests(batch{name: "specs", selects: func(t test) bool { return t.pkg == "api/dialects" && inTiers(unit, gate)(t) }, flags: []string{"-short"}}),
+	}},
 	{name: "random", after: []step{
 		tests(batch{name: "new-seeds", selects: func(t test) bool { return t.isRandom && inTiers(unit, mainPath, gate)(t) }}),
 		tests(batch{name: "simrack", selects: func(t test) bool { return t.pkg == simrack }, flags: []string{"-count=20", "-failfast"}}),
