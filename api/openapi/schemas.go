@@ -25,6 +25,9 @@ type schemaSet struct {
 
 const refPrefix = "#/components/schemas/"
 
+// modulePrefix starts the import path of every berth package.
+var modulePrefix = strings.TrimSuffix(reflect.TypeFor[model.Error]().PkgPath(), "model")
+
 // NewRegistry returns a registry that gives the schemas the names of the document.
 func NewRegistry() huma.Registry { return huma.NewMapRegistry(refPrefix, schemaName) }
 
@@ -88,7 +91,7 @@ func newSchemaSet(doc *huma.OpenAPI) *schemaSet {
 	}
 	// The remaining schemas are those of errors and of the messages of websockets, and huma's unused error types.
 	for name := range s.registered.Map() {
-		if ref := refPrefix + name; !skipped[ref] && strings.HasPrefix(s.registered.TypeFromRef(ref).PkgPath(), "berth/") {
+		if ref := refPrefix + name; !skipped[ref] && strings.HasPrefix(s.registered.TypeFromRef(ref).PkgPath(), modulePrefix) {
 			s.publishObject(ref, inAnswer)
 		}
 	}

@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Copies the licenses of Go, of all Go modules in berth's programs, and of the web UI's libraries
+# Copies the licenses of berth (if any), of Go, of all Go modules in berth's programs, and of the web UI's libraries
 # to DIRECTORY. The script fails if a module or library has no license.
 #
 #   licenses.sh DIRECTORY
@@ -32,6 +32,7 @@ done
 
 rm -rf "$target"
 install -D --mode=644 --target-directory="$target/go" "$goroot/LICENSE" "$goroot/PATENTS"
+[[ ! -e LICENSE ]] || install -D --mode=644 --target-directory="$target/berth" LICENSE
 cd "$cache"
 sed "s|^$cache/||" <<<"$licenses" | xargs cp --parents --no-preserve=all --target-directory="$target"
 

@@ -2,12 +2,14 @@ package rules
 
 import (
 	"fmt"
+	"reflect"
 	"slices"
 	"strconv"
 	"strings"
 )
 
-const module = "berth/"
+// module is the module path, with a trailing slash.
+var module = strings.TrimSuffix(reflect.TypeFor[tree]().PkgPath(), "test/rules")
 
 // layers is the order of the folders, from the bottom to the top. A package may import its own folder and the folders of
 // the lines before its own. A package belongs to the folder with the longest name that contains it.
