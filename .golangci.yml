@@ -62,7 +62,7 @@ linters:
       - linters: [forbidigo]
         path-except: ^state/
       - linters: [forbidigo]
-        path: ^state/backup/
+        path: ^state/snapshots/
       - linters: [forbidigo]
         path: _test\.go$
       - linters: [errcheck, revive]
