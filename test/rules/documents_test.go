@@ -137,3 +137,24 @@ func TestSecurityDocument(t *testing.T) {
 		}
 	}
 }
+
+// TestDirectoriesAreListed keeps the two overviews of the source tree complete.
+func TestDirectoriesAreListed(t *testing.T) {
+	fsys := os.DirFS(root)
+	for _, overview := range []struct{ dir, page, linkPrefix string }{
+		{".", "docs/internals/architecture.md", "../../"},
+		{"test", "test/README.md", ""},
+	} {
+		entries, err := fs.ReadDir(fsys, overview.dir)
+		if err != nil {
+			t.Fatal(err)
+		}
+		text := readMatching(t, fsys, overview.page)
+		for _, entry := range entries {
+			link := "](" + overview.linkPrefix + entry.Name() + ")"
+			if dir := path.Join(overview.dir, entry.Name()); entry.IsDir() && !ignored(dir) && !strings.Contains(text, link) {
+				t.Errorf("%s doesn't list the directory %s", overview.page, dir)
+			}
+		}
+	}
+}
