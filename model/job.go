@@ -53,3 +53,8 @@ type JobSource struct {
 	Command    []string `json:"command,omitempty" doc:"command; visible only to the owner and workspace admins, and omitted if the image's default is used"`
 	Code       *Upload  `json:"code,omitempty" doc:"uploaded files; visible only to the owner and workspace admins"`
 }
+
+// CanHaveResults reports whether an instance is a job whose runs have a volume, and so a directory $BERTH_RESULTS.
+func (i *Instance) CanHaveResults() bool {
+	return i.Kind == KindJob && i.Spec.VolumePath != "" && i.Resources.StorageMiB > 0
+}

@@ -164,3 +164,6 @@ func checkDefaultLimit(l *model.Limit, _ *int64) error {
 	}
 	return nil
 }
+
+// Cluster returns the settings of the cluster; nil before the first entry.
+func (v View) Cluster() *model.Cluster { return clusters.Get(v.txn, "id", "cluster") }

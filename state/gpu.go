@@ -2,6 +2,7 @@ package state
 
 import (
 	"fmt"
+	"iter"
 	"slices"
 	"time"
 
@@ -242,4 +243,14 @@ func (t deviceRules) requireGPU(uuid, action string) (*gpu.Device, error) {
 		return nil, model.InvalidField("uuid", "can't %s a single MIG slice: %s", action, t.name(d)).Advise("Specify its parent GPU, %s", d.Parent)
 	}
 	return d, err
+}
+
+func (v View) Device(uuid string) *gpu.Device { return devices.Get(v.txn, "id", uuid) }
+
+// Devices returns all devices by UUID.
+func (v View) Devices() iter.Seq[*gpu.Device] { return devices.Scan(v.txn, "id") }
+
+// NodeDevices returns the devices of a node.
+func (v View) NodeDevices(node string) iter.Seq[*gpu.Device] {
+	return devices.Scan(v.txn, "node", node)
 }

@@ -3,6 +3,7 @@ package state
 import (
 	"cmp"
 	"fmt"
+	"iter"
 	"slices"
 	"strings"
 
@@ -176,3 +177,8 @@ func countedForm(n int, one, many string) string {
 	}
 	return fmt.Sprintf("%d %s", n, many)
 }
+
+func (v View) Node(id string) *model.Node { return nodes.Get(v.txn, "id", id) }
+
+// Nodes returns all nodes by id.
+func (v View) Nodes() iter.Seq[*model.Node] { return nodes.Scan(v.txn, "id") }

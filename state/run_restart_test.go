@@ -1,10 +1,13 @@
 package state
 
 import (
+	"fmt"
+	"strings"
 	"testing"
 	"time"
 
 	"berth/model"
+	"berth/model/process"
 )
 
 // TestRestartCountBegins requires that a run of exactly RestartCountResetAfter begins a new series of
@@ -17,4 +20,23 @@ func TestRestartCountBegins(t *testing.T) {
 			t.Errorf("after %s the restarts count as a new series: %v, want %v", lasted, !want, want)
 		}
 	}
+}
+
+// A gang with large variables and a broken image restarts without a limit.
+func TestRestartLoopLeavesSpace(t *testing.T) {
+	setSpaceLimit(t, spaceHistory, 1200<<10) // a member's quarter holds four copies of the gang
+	w := arrayWorld{newWorld(t)}
+	w.play("init\nreport n1 facts ready\nmember w0 ann\nmember w0 bob")
+	gang := w.build(parseLine(t, "gang g kind=job members=2 restart=on-failure")).(*CreateGang)
+	gang.Job.Spec.Env = []process.EnvVar{{Name: "LARGE", Value: strings.Repeat("x", 30<<10)}}
+	w.apply(gang, annCaller)
+	latest := w.store.View().Gang("g-0")
+	for ; latest[0].Phase == model.PhasePending && latest[0].Attempt < 60; latest = w.store.View().Gang("g-0") {
+		w.play(fmt.Sprintf("clock 5m\nplace %s@n1 %s@n1\nreport n1 run=%[1]s:failed run=%[2]s:failed", latest[0].ID, latest[1].ID))
+	}
+	if n := latest[0].Attempt; n < 20 || !strings.Contains(latest[0].Message+latest[1].Message, "quota is nearly exhausted") {
+		t.Errorf("run %d is %s: %s", n, latest[0].Phase, latest[0].Message)
+	}
+	w.want("create b kind=job run=b by=bob", "] ok b")
+	w.want("create a kind=job run=a by=ann", "] ok a")
 }

@@ -2,6 +2,7 @@ package state
 
 import (
 	"bytes"
+	"iter"
 	"time"
 
 	"berth/model"
@@ -92,4 +93,11 @@ func SameTemplate(a, b *model.Template) bool {
 		return must(memdb.Marshal(t))
 	}
 	return bytes.Equal(content(*a), content(*b))
+}
+
+func (v View) Template(name string) *model.Template { return templates.Get(v.txn, "id", name) }
+
+// Templates returns the templates from a name on, by name.
+func (v View) Templates(from string) iter.Seq[*model.Template] {
+	return templates.ScanFrom(v.txn, "id", from)
 }

@@ -232,3 +232,7 @@ func (t workspaceRules) checkNewMember(w *model.Workspace, user string, isNewLog
 	}
 	return nil
 }
+
+func (v View) Member(workspaceID, user string) *model.Member {
+	return members.Get(v.txn, "id", workspaceID, user)
+}

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"encoding/json"
 	"fmt"
+	"iter"
 	"slices"
 	"strings"
 
@@ -367,4 +368,20 @@ func (t workspaceRules) deleteObjects(workspaceID string) {
 	secrets.DeleteAll(t, "id", workspaceID)
 	imageNames.DeleteAll(t, "workspace", workspaceID)
 	authorizedKeys.DeleteAll(t, "id", workspaceID)
+}
+
+func (v View) Workspace(id string) *model.Workspace { return workspaces.Get(v.txn, "id", id) }
+
+func (v View) WorkspaceBySlug(slug string) *model.Workspace {
+	return workspaces.Get(v.txn, "slug", slug)
+}
+
+// DefaultWorkspace returns the default workspace; nil before the first entry.
+func (v View) DefaultWorkspace() *model.Workspace {
+	return workspaces.Get(v.txn, "default", "default")
+}
+
+// Workspaces returns the workspaces from an id on, in the order of their creation.
+func (v View) Workspaces(from string) iter.Seq[*model.Workspace] {
+	return workspaces.ScanFrom(v.txn, "id", from)
 }

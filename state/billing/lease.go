@@ -256,3 +256,27 @@ func (b *Books) Leases(heartbeat model.Heartbeat) []LeaseState {
 	})
 	return all
 }
+
+// MinGrantMS returns the shortest grant. If the budgets pay for less time, the start or the renewal is denied.
+func (m *Meter) MinGrantMS() int64 {
+	shortest := model.MinLeaseDuration.Milliseconds()
+	for _, limit := range []int64{m.FailoverMS, m.MaxDurationMS} {
+		if limit > 0 {
+			shortest = min(shortest, limit)
+		}
+	}
+	return shortest
+}
+
+// nextGrantEnd returns the lifetime at which the next grant would end if no budget limited the grant.
+func (m *Meter) nextGrantEnd(lifetime int64) int64 {
+	grant := model.DefaultLeaseDuration.Milliseconds()
+	if m.FailoverMS > 0 {
+		grant = min(grant, m.FailoverMS+m.GraceMS) // the grace time is the last part of a lease
+	}
+	end := lifetime + grant
+	if m.MaxDurationMS > 0 {
+		end = min(end, m.MaxDurationMS)
+	}
+	return max(end, m.GrantedMS)
+}

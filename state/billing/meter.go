@@ -1,7 +1,6 @@
 package billing
 
 import (
-	"slices"
 	"time"
 
 	"berth/model"
@@ -114,145 +113,6 @@ func (m *Meter) EstimateLifetime(from, until time.Time) int64 {
 	return min(m.GrantedMS, m.ChargedMS+max(0, until.UnixMilli()-max(from.UnixMilli(), m.ReportedAtMS)))
 }
 
-// MinGrantMS returns the shortest grant. If the budgets pay for less time, the start or the renewal is denied.
-func (m *Meter) MinGrantMS() int64 {
-	shortest := model.MinLeaseDuration.Milliseconds()
-	for _, limit := range []int64{m.FailoverMS, m.MaxDurationMS} {
-		if limit > 0 {
-			shortest = min(shortest, limit)
-		}
-	}
-	return shortest
-}
-
-// nextGrantEnd returns the lifetime at which the next grant would end if no budget limited the grant.
-func (m *Meter) nextGrantEnd(lifetime int64) int64 {
-	grant := model.DefaultLeaseDuration.Milliseconds()
-	if m.FailoverMS > 0 {
-		grant = min(grant, m.FailoverMS+m.GraceMS) // the grace time is the last part of a lease
-	}
-	end := lifetime + grant
-	if m.MaxDurationMS > 0 {
-		end = min(end, m.MaxDurationMS)
-	}
-	return max(end, m.GrantedMS)
-}
-
-// span is a part of a run's lifetime that is to be reserved.
-type span struct {
-	rate        int64
-	from, to    int64 // ms of the lifetime
-	startedAtMS int64 // when the lifetime began, in ms since 1970
-	committedMS int64 // Commitment.EndMS of the run
-	// sparesOpenEndedRuns is set for the span of a new commitment. That span must leave some money for active runs
-	// without a commitment, such as notebooks, which would otherwise be stopped at once.
-	sparesOpenEndedRuns bool
-}
-
-// spanUntil returns the time from the end of the present grant to a new end. A span never
-// begins on an earlier day than the latest charge or reservation, so that a corrected clock
-// can't reopen a day.
-func (m *Meter) spanUntil(to, lifetime int64, at time.Time) span {
-	s := span{rate: m.Rate, from: m.GrantedMS, to: to, startedAtMS: at.UnixMilli() - lifetime, committedMS: m.Commitment.EndMS}
-	latestDay := m.OpenEntry.Day
-	if n := len(m.Reservations); n > 0 {
-		latestDay = m.Reservations[n-1].Day
-	}
-	if early := latestDay.StartMS() - (s.startedAtMS + s.from); early > 0 {
-		s.startedAtMS += early
-	}
-	return s
-}
-
-// segment returns the UTC day on which the lifetime "from" falls, and the lifetime at which that day or the span ends,
-// whichever is earlier.
-func (s *span) segment(from int64) (day model.Day, end int64) {
-	day = model.DayOfMS(s.startedAtMS + from)
-	return day, min(s.to, (day+1).StartMS()-s.startedAtMS)
-}
-
-// reserve takes the price of a span from all budgets, day by day.
-func (b *Books) reserve(m *Meter, s span) {
-	all := slices.Clone(m.Reservations)
-	generation := b.budgetScope(m.Workspace, m.User).generation()
-	for from := s.from; from < s.to; {
-		day, end := s.segment(from)
-		b.addMoney(m, day, generation, m.Cost(from, end), 0 /* spent */)
-		if n := len(all); n > 0 && all[n-1].Day == day && all[n-1].Generation == generation {
-			all[n-1].EndMS = end
-		} else {
-			all = append(all, ReservedPeriod{Day: day, Generation: generation, EndMS: end})
-		}
-		from = end
-	}
-	m.Reservations, m.GrantedMS = all, max(m.GrantedMS, s.to)
-	b.updateCommitment(m, s.startedAtMS)
-}
-
-// release returns the reserved but uncharged money to the budgets.
-func (b *Books) release(m *Meter) {
-	from := m.ChargedMS
-	for _, p := range m.Reservations {
-		b.addMoney(m, p.Day, p.Generation, -m.Cost(from, p.EndMS), 0)
-		from = p.EndMS
-	}
-	m.Reservations, m.GrantedMS = nil, m.ChargedMS
-}
-
-// chargeReserved charges the lifetime of a run as far as the time is reserved. Each charge
-// goes to the day for which the time was reserved.
-func (b *Books) chargeReserved(m *Meter, lifetime int64) {
-	for to := min(lifetime, m.GrantedMS); m.ChargedMS < to; {
-		p := m.Reservations[0]
-		end := min(to, p.EndMS)
-		b.postCharge(m, p, end-m.ChargedMS)
-		m.ChargedMS = end
-		if end == p.EndMS {
-			m.Reservations = m.Reservations[1:]
-		}
-	}
-}
-
-// chargeLifetime charges a lifetime as far as the time is reserved. If the lease is no deadline
-// and no budget limits the run, time beyond the grant is reserved and charged as well: the run
-// went on because the leader renewed the lease late.
-func (b *Books) chargeLifetime(m *Meter, lifetime int64) {
-	if lifetime > m.GrantedMS && !m.Lease.IsDeadline && !b.isLimited(m) {
-		b.reserve(m, m.spanUntil(lifetime, lifetime, b.at))
-	}
-	b.chargeReserved(m, lifetime)
-}
-
-// Charge charges an active run for a lifetime in ms, and counts the unused time.
-func (b *Books) Charge(run string, lifetime int64, unused model.UnusedTime) {
-	if old := Meters.Get(b.state, run); old != nil && (lifetime > old.ChargedMS || unused.BrokenMS > old.Unused.BrokenMS) {
-		m := *old
-		b.chargeTimes(&m, lifetime, unused)
-		Meters.Put(b.out, &m)
-	}
-}
-
-// Close charges a run that has ended for a lifetime in ms, releases the rest of the
-// reservation and deletes the meter. Close sets the cost of the run, which the caller writes.
-func (b *Books) Close(run *model.Run, lifetime int64) {
-	old := Meters.Get(b.state, run.ID)
-	if old == nil {
-		return
-	}
-	m := *old
-	b.chargeLifetime(&m, lifetime)
-	run.UnpaidMS = max(0, lifetime-m.GrantedMS)
-	b.release(&m)
-	b.countCommitment(&m, -1)
-	for _, s := range m.Steps {
-		b.addMoney(&m, s.Day, s.Generation, -s.Reserved, 0)
-	}
-	run.Cost, run.ChargedMS = b.closeEntries(&m), m.ChargedMS
-	run.Unused, run.BrokenReason = m.UnusedTime(), m.ExplainBrokenTime()
-	run.Warnings = nil
-	Meters.Delete(b.out, run.ID)
-}
-
 // SetMaxDuration changes the max duration of an active run, in seconds. The lease stays as it is: its next renewal
 // asks the budgets for the added time, or is denied again.
 func (b *Books) SetMaxDuration(run string, seconds int64) {
@@ -264,50 +124,6 @@ func (b *Books) SetMaxDuration(run string, seconds int64) {
 	b.extendCommitment(&m, m.MaxDurationMS-m.Commitment.EndMS)
 	b.updateCommitment(&m, m.Commitment.StartedAtMS)
 	Meters.Put(b.out, &m)
-}
-
-// Redate moves the meter of an active run to the present day after the cluster's clock was set
-// back. The budgets of the present day may pay for less time than was reserved; the next
-// renewal reserves the rest, as far as the budgets allow.
-func (b *Books) Redate(old *Meter) {
-	m, today := *old, model.DayOf(b.at)
-	// Lease.GrantedMS is the length of the latest grant.
-	if latest := b.at.Add(millis(m.Lease.GrantedMS)); m.Lease.PaidUntil.After(latest) {
-		m.Lease.PaidUntil = latest
-	}
-	hasFutureDay := m.OpenEntry.Day > today || len(m.Reservations) > 0 && m.Reservations[0].Day > today
-	if m.OpenEntry.Day > today {
-		b.postEntry(&m)
-	}
-	if hasFutureDay {
-		b.reserveAgain(&m)
-	}
-	if hasFutureDay || !m.Lease.PaidUntil.Equal(old.Lease.PaidUntil) {
-		Meters.Put(b.out, &m)
-	}
-}
-
-// Adopt starts the lifetime of a run that takes over a running container. age is the age of the container's process in
-// ms, and isn't charged. The node's guard may still enforce an old deadline of the container.
-func (b *Books) Adopt(run string, age int64) {
-	m := *Meters.Get(b.state, run)
-	m.AgeAtAdoptionMS = max(0, age)
-	m.DeadlineConfirmed, m.MayHaveLaterDeadline, m.Lease.End = false, true, model.BootTimestamp{}
-	Meters.Put(b.out, &m)
-}
-
-// ResetDeadlines makes all leases on nodes begin anew with the next renewal, after a restore.
-// The guards may enforce ends that were granted by log entries which are lost, so no lease
-// expires before a guard has confirmed the new end.
-func (b *Books) ResetDeadlines() {
-	for old := range Meters.All(b.state) {
-		if old.Node != "" {
-			m := *old
-			m.DeadlineConfirmed, m.MayHaveLaterDeadline, m.LeaseIndex = false, true, b.index
-			m.Lease.End = model.BootTimestamp{}
-			Meters.Put(b.out, &m)
-		}
-	}
 }
 
 func millis(n int64) time.Duration { return time.Duration(n) * time.Millisecond }

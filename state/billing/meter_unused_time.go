@@ -103,16 +103,6 @@ func (b *Books) addBroken(m *Meter, brokenMS int64) {
 	}
 }
 
-// reserveAgain reserves the granted time of a run from the present time on, as far as the budgets pay. The
-// next renewal reserves the rest.
-func (b *Books) reserveAgain(m *Meter) {
-	granted := m.GrantedMS
-	b.release(m)
-	s := m.spanUntil(granted, m.ChargedMS, b.at)
-	s.to, _ = b.affordableUntil(b.budgetsOf(m.Workspace, m.User, m.Array), s, 0)
-	b.reserve(m, s)
-}
-
 // isPostponed reports whether broken time has moved the end of the paid time by at least MinGrantMS beyond the end of the
 // lease (the time until which the node may keep the run going). Such a lease gets a later end even if the budgets pay for
 // no more time.
