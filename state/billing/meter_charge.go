@@ -7,20 +7,19 @@ import (
 	"berth/model"
 )
 
-// span is a part of a run's lifetime that is to be reserved.
+// span is an interval of a run's lifetime to reserve, tied to the calendar so that it can be split into days.
 type span struct {
-	rate        int64
-	from, to    int64 // ms of the lifetime
-	startedAtMS int64 // when the lifetime began, in ms since 1970
-	committedMS int64 // Commitment.EndMS of the run
-	// sparesOpenEndedRuns is set for the span of a new commitment. That span must leave some money for active runs
-	// without a commitment, such as notebooks, which would otherwise be stopped at once.
+	rate        int64 // micro-USD per hour
+	from, to    int64 // lifetime in ms
+	startedAtMS int64 // Unix time of lifetime 0, so lifetime x falls on startedAtMS + x
+	committedMS int64 // the run's Commitment.EndMS
+	// sparesOpenEndedRuns is set for a new commitment. It must leave some funds for active runs without one, such as
+	// notebooks, or they'd be stopped immediately.
 	sparesOpenEndedRuns bool
 }
 
-// spanUntil returns the time from the end of the present grant to a new end. A span never
-// begins on an earlier day than the latest charge or reservation, so that a corrected clock
-// can't reopen a day.
+// spanUntil returns the span from GrantedMS to the lifetime to, for a run that has reached lifetime at the time at. It
+// never starts on an earlier day than the last charge or reservation, so setting the clock back can't reopen a day.
 func (m *Meter) spanUntil(to, lifetime int64, at time.Time) span {
 	s := span{rate: m.Rate, from: m.GrantedMS, to: to, startedAtMS: at.UnixMilli() - lifetime, committedMS: m.Commitment.EndMS}
 	latestDay := m.OpenEntry.Day
@@ -40,7 +39,7 @@ func (s *span) segment(from int64) (day model.Day, end int64) {
 	return day, min(s.to, (day+1).StartMS()-s.startedAtMS)
 }
 
-// reserve takes the price of a span from all budgets, day by day.
+// reserve reserves a span's cost in all budgets, day by day, and extends the grant. The caller checks that they cover it.
 func (b *Books) reserve(m *Meter, s span) {
 	all := slices.Clone(m.Reservations)
 	generation := b.budgetScope(m.Workspace, m.User).generation()
@@ -68,8 +67,7 @@ func (b *Books) release(m *Meter) {
 	m.Reservations, m.GrantedMS = nil, m.ChargedMS
 }
 
-// chargeReserved charges the lifetime of a run as far as the time is reserved. Each charge
-// goes to the day for which the time was reserved.
+// chargeReserved charges up to lifetime, but not past the grant. Each charge goes to the day it was reserved for.
 func (b *Books) chargeReserved(m *Meter, lifetime int64) {
 	for to := min(lifetime, m.GrantedMS); m.ChargedMS < to; {
 		p := m.Reservations[0]
@@ -82,9 +80,8 @@ func (b *Books) chargeReserved(m *Meter, lifetime int64) {
 	}
 }
 
-// chargeLifetime charges a lifetime as far as the time is reserved. If the lease is no deadline
-// and no budget limits the run, time beyond the grant is reserved and charged as well: the run
-// went on because the leader renewed the lease late.
+// chargeLifetime charges up to lifetime. A run with no deadline and no budget keeps running when a renewal is late, so
+// its grant is extended first. Other runs are never charged past their grant.
 func (b *Books) chargeLifetime(m *Meter, lifetime int64) {
 	if lifetime > m.GrantedMS && !m.Lease.IsDeadline && !b.isLimited(m) {
 		b.reserve(m, m.spanUntil(lifetime, lifetime, b.at))
@@ -92,17 +89,24 @@ func (b *Books) chargeLifetime(m *Meter, lifetime int64) {
 	b.chargeReserved(m, lifetime)
 }
 
-// Charge charges an active run for a lifetime in ms, and counts the unused time.
+// Charge charges an active run up to lifetime, and records its unused time. Stale reports are ignored.
 func (b *Books) Charge(run string, lifetime int64, unused model.UnusedTime) {
-	if old := Meters.Get(b.state, run); old != nil && (lifetime > old.ChargedMS || unused.BrokenMS > old.Unused.BrokenMS) {
-		m := *old
-		b.chargeTimes(&m, lifetime, unused)
-		Meters.Put(b.out, &m)
+	old := Meters.Get(b.state, run)
+	if old == nil || !old.isBehind(lifetime, unused) {
+		return
 	}
+	m := *old
+	b.chargeTimes(&m, lifetime, unused)
+	Meters.Put(b.out, &m)
 }
 
-// Close charges a run that has ended for a lifetime in ms, releases the rest of the
-// reservation and deletes the meter. Close sets the cost of the run, which the caller writes.
+// isBehind reports whether a node's report has lifetime or broken time that the meter hasn't counted yet.
+func (m *Meter) isBehind(lifetime int64, unused model.UnusedTime) bool {
+	return lifetime > m.ChargedMS || unused.BrokenMS > m.Unused.BrokenMS
+}
+
+// Close charges a finished run up to lifetime, releases what's still reserved and deletes the meter. It sets the final
+// cost and times in run, which the caller must store.
 func (b *Books) Close(run *model.Run, lifetime int64) {
 	old := Meters.Get(b.state, run.ID)
 	if old == nil {
@@ -116,8 +120,10 @@ func (b *Books) Close(run *model.Run, lifetime int64) {
 	for _, s := range m.Steps {
 		b.addMoney(&m, s.Day, s.Generation, -s.Reserved, 0)
 	}
-	run.Cost, run.ChargedMS = b.closeEntries(&m), m.ChargedMS
-	run.Unused, run.BrokenReason = m.UnusedTime(), m.ExplainBrokenTime()
+	run.Cost = b.closeEntries(&m)
+	run.ChargedMS = m.ChargedMS
+	run.Unused = m.UnusedTime()
+	run.BrokenReason = m.ExplainBrokenTime()
 	run.Warnings = nil
 	Meters.Delete(b.out, run.ID)
 }

@@ -2,17 +2,18 @@ package billing
 
 import "berth/model"
 
-// Redate moves the meter of an active run to the present day after the cluster's clock was set
-// back. The budgets of the present day may pay for less time than was reserved; the next
-// renewal reserves the rest, as far as the budgets allow.
+// Redate moves a meter to today after the cluster's clock was set back. Today's budgets may cover less time than was
+// reserved, in which case the next renewal asks for the rest.
 func (b *Books) Redate(old *Meter) {
 	m, today := *old, model.DayOf(b.at)
 	// Lease.GrantedMS is the length of the latest grant.
 	if latest := b.at.Add(millis(m.Lease.GrantedMS)); m.Lease.PaidUntil.After(latest) {
 		m.Lease.PaidUntil = latest
 	}
-	hasFutureDay := m.OpenEntry.Day > today || len(m.Reservations) > 0 && m.Reservations[0].Day > today
-	if m.OpenEntry.Day > today {
+	hasFutureEntry := m.OpenEntry.Day > today
+	hasFutureReservation := len(m.Reservations) > 0 && m.Reservations[0].Day > today
+	hasFutureDay := hasFutureEntry || hasFutureReservation
+	if hasFutureEntry {
 		b.postEntry(&m)
 	}
 	if hasFutureDay {
@@ -28,20 +29,26 @@ func (b *Books) Redate(old *Meter) {
 func (b *Books) Adopt(run string, age int64) {
 	m := *Meters.Get(b.state, run)
 	m.AgeAtAdoptionMS = max(0, age)
-	m.DeadlineConfirmed, m.MayHaveLaterDeadline, m.Lease.End = false, true, model.BootTimestamp{}
+	m.forgetDeadline()
 	Meters.Put(b.out, &m)
 }
 
-// ResetDeadlines makes all leases on nodes begin anew with the next renewal, after a restore.
-// The guards may enforce ends that were granted by log entries which are lost, so no lease
-// expires before a guard has confirmed the new end.
+// ResetDeadlines forgets the deadlines of all runs on nodes. A restore may have dropped the entries that extended them.
 func (b *Books) ResetDeadlines() {
 	for old := range Meters.All(b.state) {
 		if old.Node != "" {
 			m := *old
-			m.DeadlineConfirmed, m.MayHaveLaterDeadline, m.LeaseIndex = false, true, b.index
-			m.Lease.End = model.BootTimestamp{}
+			m.forgetDeadline()
+			m.LeaseIndex = b.index
 			Meters.Put(b.out, &m)
 		}
 	}
+}
+
+// forgetDeadline records that the guard's deadline is unknown. The next renewal sets a new one, and the lease can't
+// expire until the guard has confirmed that.
+func (m *Meter) forgetDeadline() {
+	m.Lease.End = model.BootTimestamp{}
+	m.DeadlineConfirmed = false
+	m.MayHaveLaterDeadline = true
 }

@@ -56,7 +56,7 @@ func (m *Meter) ExplainBrokenTime() string {
 
 // chargeTimes charges a run for a lifetime, and adds the unused time that is new to the ledger.
 func (b *Books) chargeTimes(m *Meter, lifetime int64, unused model.UnusedTime) {
-	if lifetime > m.ChargedMS || unused.BrokenMS > m.Unused.BrokenMS {
+	if m.isBehind(lifetime, unused) {
 		m.ReportedAtMS = b.at.UnixMilli()
 	}
 	m.Unused.IdleMS = max(m.Unused.IdleMS, unused.IdleMS)
