@@ -47,18 +47,18 @@ func (s *Store) unprotectLayers(ctx context.Context) (changed bool, err error) {
 	if err != nil {
 		return false, err
 	}
-	isPulled, isImported := map[digest.Digest]bool{}, map[digest.Digest]bool{} // by manifest or index
+	inPulled, inImported := map[digest.Digest]bool{}, map[digest.Digest]bool{} // by manifest or index
 	for _, image := range stored {
 		for part := range localParts(ctx, store, image, images.IsIndexType) {
-			if image.Labels[labelPulled] != "" {
-				isPulled[part.Digest] = true
+			if isPulled(image) {
+				inPulled[part.Digest] = true
 			} else {
-				isImported[part.Digest] = true
+				inImported[part.Digest] = true
 			}
 		}
 	}
 	for name, manifest := range found {
-		if !isPulled[name] || isImported[name] {
+		if !inPulled[name] || inImported[name] {
 			continue
 		}
 		var labels []string

@@ -49,7 +49,7 @@ func (s *Store) keepReplaced(ctx context.Context, next images.Image) error {
 // findReplaced returns the imported image that a new image will replace, under its oci.ReplacedName; no name: there is none.
 func (s *Store) findReplaced(ctx context.Context, next images.Image) (images.Image, error) {
 	old, err := s.client.ImageService().Get(ctx, next.Name)
-	if err != nil || old.Labels[labelPulled] != "" || old.Target.Digest == next.Target.Digest {
+	if err != nil || isPulled(old) || old.Target.Digest == next.Target.Digest {
 		return images.Image{}, connection.IgnoreNotFound(err)
 	}
 	old.Name = oci.ReplacedName(old.Name, old.Target.Digest.String())
@@ -60,7 +60,7 @@ func (s *Store) findReplaced(ctx context.Context, next images.Image) (images.Ima
 // its registry may drop it. Copies of a workspace's images aren't kept: they count for its limits, and have an original.
 func (s *Store) keepPulled(ctx context.Context, next images.Image) error {
 	old, err := s.client.ImageService().Get(ctx, next.Name)
-	if err != nil || old.Labels[labelPulled] == "" || old.Target.Digest == next.Target.Digest || oci.WorkspaceOf(old.Name) != "" {
+	if err != nil || !isPulled(old) || old.Target.Digest == next.Target.Digest || oci.WorkspaceOf(old.Name) != "" {
 		return connection.IgnoreNotFound(err)
 	}
 	if old.Name, err = oci.DigestName(old.Name, old.Target.Digest.String()); err != nil {
@@ -88,7 +88,7 @@ func (p *pull) namePulledImage(ctx context.Context, image images.Image) (runtime
 	p.namesMu.Lock()
 	defer p.namesMu.Unlock()
 	old, err := p.client.ImageService().Get(ctx, image.Name)
-	wasImported := err == nil && old.Labels[labelPulled] == ""
+	wasImported := err == nil && !isPulled(old)
 	switch {
 	case connection.IgnoreNotFound(err) != nil:
 		return runtime.Image{}, err

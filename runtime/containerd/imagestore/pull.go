@@ -19,6 +19,8 @@ import (
 // labelPulled is the label of images from a registry. Its value is the time of the pull.
 const labelPulled = "berth.dev/pulled"
 
+func isPulled(image images.Image) bool { return image.Labels[labelPulled] != "" }
+
 // labelStays is the label of images that were pulled in advance, and are kept for their first run.
 const labelStays = "berth.dev/stays-until-used"
 

@@ -22,7 +22,7 @@ func (s *Store) CreateSnapshot(ctx context.Context, image images.Image, parent s
 		return mounts, err
 	}
 	err = s.unpackWithLimits(ctx, image)
-	if errors.Is(err, runtime.ErrNotFound) && image.Labels[labelPulled] != "" {
+	if errors.Is(err, runtime.ErrNotFound) && isPulled(image) {
 		return nil, errors.Join(err, s.client.ImageService().Delete(ctx, image.Name))
 	}
 	if err == nil {

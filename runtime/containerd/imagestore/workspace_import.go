@@ -65,7 +65,7 @@ func (s *Store) importForWorkspace(ctx context.Context, scope string, expected [
 	ctx, cancel := context.WithTimeoutCause(ctx, leaseDuration,
 		fmt.Errorf("%w: import timed out after %s", runtime.ErrInvalid, words.Duration(leaseDuration)))
 	defer cancel()
-	left, errFull, err := s.importSpaceLeft(ctx, scope, expected)
+	limit, err := s.importLimit(ctx, scope, expected)
 	if err != nil {
 		return nil, err
 	}
@@ -79,7 +79,7 @@ func (s *Store) importForWorkspace(ctx context.Context, scope string, expected [
 		return nil, err
 	}
 	defer release()
-	found, err := receive(ctx, &importSpace{Limit{left, errFull}, space})
+	found, err := receive(ctx, &importSpace{limit, space})
 	if err != nil {
 		return nil, cmp.Or(context.Cause(ctx), err)
 	}
@@ -113,18 +113,18 @@ func (s *Store) unpackForWorkspace(ctx context.Context, found []images.Image, sc
 	if err != nil {
 		return nil, err
 	}
-	left, errFull, err := s.importSpaceLeft(ctx, scope, slices.Concat(found, kept))
+	limit, err := s.importLimit(ctx, scope, slices.Concat(found, kept))
 	if err != nil {
 		return nil, err
 	} else if len(kept) > 0 {
-		errFull = message.Errorf("%w", errFull).
+		limit.Err = message.Errorf("%w", limit.Err).
 			Advise("The image's previous version counts toward the limit while jobs or instances still use it")
 	}
 	space, err := s.newWorkspaceDiskSpace(ctx)
 	if err != nil {
 		return nil, err
 	}
-	space.max = min(space.max, left)
+	space.max = min(space.max, limit.Bytes)
 	watched, stop := s.watchUnpacking(ctx, space)
 	defer stop()
 	result, err := s.completeImages(watched, found)
@@ -140,8 +140,8 @@ func (s *Store) unpackForWorkspace(ctx context.Context, found []images.Image, sc
 		if image.Labels[labelPublisher] != "" { // the image of the publisher has the space already
 			found[i].Labels[labelPublisher], need = scope, 0
 		}
-		if total += need; total > left {
-			return nil, errFull
+		if total += need; total > limit.Bytes {
+			return nil, limit.Err
 		}
 	}
 	if err := s.makeWorkspaceSpace(ctx, workspace, slices.Concat(found, kept), total); err != nil {

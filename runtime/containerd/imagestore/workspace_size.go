@@ -1,6 +1,7 @@
 package imagestore
 
 import (
+	"cmp"
 	"context"
 	"slices"
 	"strconv"
@@ -13,16 +14,14 @@ import (
 	"berth/model/oci"
 )
 
-// labelSpace is the label of images that belong to a workspace. Its value is the number of
-// bytes that the image needs, stored and unpacked.
+// labelSpace holds the size of a workspace's image in bytes, as measured by spaceOf.
 const labelSpace = "berth.dev/space"
 
-// labelPublisher is the label of an image that a member has given to the workspace. Its value is the scope of the member, for
-// whose limits the image still counts.
+// labelPublisher marks an image that a member has published to the workspace. It holds the member's scope, because the
+// image still counts toward their quota.
 const labelPublisher = "berth.dev/publisher"
 
-// bytesPerFile is how many bytes of a workspace's space each file needs at least, because disks have a limited
-// number of inodes: ext4 has one for 16 KiB.
+// bytesPerFile is the minimum charge per file, so that tiny files can't exhaust the inodes. ext4 has one per 16 KiB.
 const bytesPerFile = 16 << 10
 
 // spaceOf returns the space that an image needs, stored and unpacked. An OCI index can have several images for this
@@ -45,16 +44,23 @@ func (s *Store) spaceOf(ctx context.Context, image images.Image) (int64, error) 
 	return stored + max(usage.Size, usage.Inodes*bytesPerFile), err
 }
 
-// chargedSpace returns the bytes with which an image counts. A given image is free while the publisher has the same image among
-// the stored images.
+// chargedSpace returns the bytes that an image counts toward quotas. A published image is free while the publisher's
+// original is stored, since they share their content.
 func chargedSpace(image images.Image, stored []images.Image) int64 {
 	publisher := image.Labels[labelPublisher]
-	if publisher != "" && slices.ContainsFunc(stored, func(own images.Image) bool {
-		scope, _ := oci.CutScope(own.Name)
-		return scope == publisher && own.Target.Digest == image.Target.Digest && own.Labels[labelPulled] == ""
-	}) {
+	isOriginal := func(other images.Image) bool {
+		scope, _ := oci.CutScope(other.Name)
+		return scope == publisher && other.Target.Digest == image.Target.Digest && !isPulled(other)
+	}
+	if publisher != "" && slices.ContainsFunc(stored, isOriginal) {
 		return 0
 	}
-	need, _ := strconv.ParseInt(image.Labels[labelSpace], 10, 64)
-	return need
+	size, _ := strconv.ParseInt(image.Labels[labelSpace], 10, 64)
+	return size
+}
+
+// chargedScope returns the scope whose quota an image counts toward.
+func chargedScope(image images.Image) string {
+	scope, _ := oci.CutScope(image.Name)
+	return cmp.Or(image.Labels[labelPublisher], scope)
 }
