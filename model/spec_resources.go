@@ -70,14 +70,21 @@ func (r *Resources) Known() *Resources {
 
 // IsWithin reports whether a run with the resources r fits wherever a run with the other resources fits.
 func (r *Resources) IsWithin(other *Resources) bool {
-	isWithin := func(amount, limit, smallestLimit int64) bool {
-		return amount == limit || amount != 0 && amount <= smallestLimit
+	isNoStricter := func(filter, otherFilter string) bool { return filter == "" || filter == otherFilter }
+	// An amount of 0 ("auto") depends on the node, so it's only known to fit within another 0.
+	isNoLarger := func(amount, otherAmount, otherMinimum int64) bool {
+		return amount == otherAmount || amount != 0 && amount <= otherMinimum
 	}
 	r, least := r.Known(), other.AtLeast()
-	return r.GPUCount <= other.GPUCount && r.MilliPerGPU() <= other.MilliPerGPU() && r.GPUMemoryMiB <= other.GPUMemoryMiB &&
-		(r.GPUType == "" || r.GPUType == other.GPUType) && (r.GPUVendor == "" || r.GPUVendor == other.GPUVendor) &&
-		(r.NodeSelector == "" || r.NodeSelector == other.NodeSelector) &&
-		isWithin(r.CPUMilli, other.CPUMilli, least.CPUMilli) && isWithin(r.MemoryMiB, other.MemoryMiB, least.MemoryMiB) && r.StorageMiB <= other.StorageMiB
+	return r.GPUCount <= other.GPUCount &&
+		r.MilliPerGPU() <= other.MilliPerGPU() &&
+		r.GPUMemoryMiB <= other.GPUMemoryMiB &&
+		r.StorageMiB <= other.StorageMiB &&
+		isNoLarger(r.CPUMilli, other.CPUMilli, least.CPUMilli) &&
+		isNoLarger(r.MemoryMiB, other.MemoryMiB, least.MemoryMiB) &&
+		isNoStricter(r.GPUType, other.GPUType) &&
+		isNoStricter(r.GPUVendor, other.GPUVendor) &&
+		isNoStricter(r.NodeSelector, other.NodeSelector)
 }
 
 // Validate checks the bounds of all resources.

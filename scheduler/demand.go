@@ -114,9 +114,14 @@ func (d *demand) fitsOn(h *host) bool { return firstFailedFilter(d.candidateOn(h
 
 // hasRoomOn reports whether the run can have device i of a host now.
 func (d *demand) hasRoomOn(h *host, i int) bool {
-	return h.hasRoom(i, d.milli) && (d.avoids == avoidNothing || !d.haveRunsFailedOnGPU(h, i)) &&
-		(!h.devices[i].isFaulty || h.node.OnFault.AcceptsFaults(d.request.OnFault)) &&
-		!d.hasMultiGPUFault(h, i) && h.calendar.allowsGPU(d, h.node.Devices[i].UUID)
+	switch {
+	case !h.hasRoom(i, d.milli),
+		d.avoids != avoidNothing && d.haveRunsFailedOnGPU(h, i),
+		h.devices[i].isFaulty && !h.node.OnFault.AcceptsFaults(d.request.OnFault),
+		d.hasMultiGPUFault(h, i):
+		return false
+	}
+	return h.calendar.allowsGPU(d, h.node.Devices[i].UUID)
 }
 
 // hasMultiGPUFault reports whether device i of a host takes only runs with one GPU, while the run uses several GPUs.

@@ -185,17 +185,22 @@ func (t keyRules) addKeyEvent(k *model.Key, what string) {
 // require returns a key that the caller may change: the caller's own key, a key of a workspace whose admin the caller
 // is, or any key for cluster admins. For other keys, the error is the same as for an unknown id.
 func (t keyRules) require(id string) (*model.Key, error) {
+	notFound := model.Errorf(model.CodeNotFound, "API key %.40q not found", id).Advise("To list keys: `berth key ls`")
 	k := keys.Get(t, "id", id)
-	isOwn := k != nil && k.User == t.env.Principal && t.env.Role.IsMember() && (t.env.Workspace == "" || k.Workspace == t.env.Workspace)
-	if isOwn || k != nil && t.env.isClusterAdmin() {
+	if k == nil {
+		return nil, notFound
+	}
+	isInScope := t.env.Workspace == "" || k.Workspace == t.env.Workspace
+	isOwn := k.User == t.env.Principal && t.env.Role.IsMember() && isInScope
+	if isOwn || t.env.isClusterAdmin() {
 		return k, nil
 	}
-	if k != nil && k.Workspace != "" {
+	if k.Workspace != "" {
 		if _, err := t.requireWorkspaceAdmin(k.Workspace); err == nil {
 			return k, t.checkRank(k.Workspace, k.User)
 		}
 	}
-	return nil, model.Errorf(model.CodeNotFound, "API key %.40q not found", id).Advise("To list keys: `berth key ls`")
+	return nil, notFound
 }
 
 // prune deletes keys that expired or were revoked longer than keyRetention ago. The issuers of valid credentials stay,

@@ -77,8 +77,13 @@ func (v View) BackedUpVolumes() iter.Seq[*model.Volume] { return volumes.Scan(v,
 
 // CountBackup adds a volume to the counts, unless it is a volume that needs no backup, such as that of an ended job.
 func (v View) CountBackup(counts *model.BackupCounts, volume *model.Volume) {
+	if !volume.OnDisk || volume.Purging || volume.ShowsBackup != "" {
+		return
+	}
+	if volume.Job != "" && (backupSettings(v).Interval() == 0 || runUsingVolume(v, volume) == nil) {
+		return
+	}
 	switch last := LastBackup(v, volume.ID); {
-	case !volume.OnDisk || volume.Purging || volume.ShowsBackup != "" || volume.Job != "" && (backupSettings(v).Interval() == 0 || runUsingVolume(v, volume) == nil):
 	case last == nil:
 		counts.Missing++
 	case !HasChangedSince(volume, last):
@@ -225,7 +230,7 @@ func isLostOrFenced(in memdb.Reader, v *model.Volume) bool {
 func isBackupExpired(in memdb.Reader, c *model.Backup, now time.Time) bool {
 	v := volumes.Get(in, "id", c.Subject.ID)
 	switch {
-	case !isComplete(c) || IsOutOfReach(in, v) && !v.Purging:
+	case !isComplete(c), IsOutOfReach(in, v) && !v.Purging:
 		return false
 	case c.IsWithdrawn:
 		return newestBackup(in, v.Subject(), isComplete) != c
@@ -234,18 +239,33 @@ func isBackupExpired(in memdb.Reader, c *model.Backup, now time.Time) bool {
 	case v.Job != "":
 		return isJobBackupExpired(in, c, v)
 	}
+	return isSuperseded(in, c, v, now)
+}
+
+// isSuperseded reports whether a volume's newer backups make b unnecessary.
+func isSuperseded(in memdb.Reader, b *model.Backup, v *model.Volume, now time.Time) bool {
+	isGoodTarget := func(target string) bool {
+		return target == b.Target || isStoreSafe(in, target, v.Node) && isStoreReachable(in, target)
+	}
 	newer := slices.Collect(memdb.Filter(backupsOf(in, v.Subject()), func(x *model.Backup) bool {
-		return x.Number > c.Number && x.IsUsable() && (x.Target == c.Target || isStoreSafe(in, x.Target, v.Node) && isStoreReachable(in, x.Target))
+		return x.Number > b.Number && x.IsUsable() && isGoodTarget(x.Target)
 	}))
 	if len(newer) == 0 {
 		return false
 	}
+	// Retention counts from the next backup, so the state before a mistake is kept for a week even after a long vacation.
+	if now.Sub(newer[0].CreatedAt) >= model.BackupRetention {
+		return true
+	}
+	// Beyond the most recent backups, keep one per day.
 	const day = 24 * time.Hour
-	isLastOfDay := !newer[0].CreatedAt.Truncate(day).Equal(c.CreatedAt.Truncate(day))
-	isOldest := newestBackup(in, v.Subject(), func(x *model.Backup) bool { return x.Target == c.Target && x.Number < c.Number }) == nil
-	// The time counts from the next backup: the state before a mistake stays for a week, also after a long holiday.
-	return now.Sub(newer[0].CreatedAt) >= model.BackupRetention || len(newer) >= recentBackups && !isLastOfDay && !isLastResort(in, c, now) ||
-		isOldest && isFirstToMakeRoom(in, c)
+	isLastOfDay := !newer[0].CreatedAt.Truncate(day).Equal(b.CreatedAt.Truncate(day))
+	if len(newer) >= recentBackups && !isLastOfDay && !isLastResort(in, b, now) {
+		return true
+	}
+	// When the target needs room, the oldest backup goes first.
+	isOlder := func(x *model.Backup) bool { return x.Target == b.Target && x.Number < b.Number }
+	return newestBackup(in, v.Subject(), isOlder) == nil && isFirstToMakeRoom(in, b)
 }
 
 // IsOutOfReach reports whether a volume is lost, or on an unreachable node.

@@ -86,42 +86,79 @@ func findRisks(in memdb.Reader, now time.Time, subjects iter.Seq[model.Subject],
 
 // assess returns nil if a subject doesn't depend on a node.
 func (p *backupPlanner) assess(s *Source, node string) *Risk {
-	isStoredHere, isStoredElsewhere, isAwaited := p.locate(s.Subject, node)
-	isDue, isOriginalHere := p.isDue(s), s.Node == node && node != "" && !s.isLost
-	next, why := p.findMissing(s)
+	backup := p.locate(s.Subject, node)
+	next, problem := p.findMissing(s)
 	failure, dueAt := BackupFailure(p.in, s.Subject), backupDueAt(p.in, s)
 	isFailing := failure != nil && failure.Count >= failuresUntilLate
-	isMissing := next != nil || why != "" || isFailing && !dueAt.IsZero()
-	if s.Node != node && !isStoredHere && !isAwaited || isStoredElsewhere && !isMissing && !isAwaited {
+	needsRetry := isFailing && !dueAt.IsZero()
+	isMissing := next != nil || problem != "" || needsRetry
+
+	hasDataHere := s.Node == node || backup.isHere
+	isSafeElsewhere := backup.isElsewhere && !isMissing
+	if !backup.isAwaited && (!hasDataHere || isSafeElsewhere) {
 		return nil
 	}
-	r := &Risk{Source: s, Problem: why, IsOnlyCopy: isAwaited || !isStoredElsewhere && (isOriginalHere || isStoredHere && s.isAway)}
+
 	if isMissing && failure != nil {
-		r.Problem = failure.Message
+		problem = failure.Message
 	}
+	isDue := p.isDue(s)
 	isAlmostReadable := isDue && !s.IsReadable() && !s.isAway
-	r.IsPending = failure == nil && (next != nil || isAlmostReadable)
-	isOverdue := isDue && !s.isLost && !dueAt.IsZero() && !p.now.Before(dueAt.Add(backupPatience(p.in)))
-	r.IsLate = r.Problem != "" && (isOverdue || isFailing)
-	return r
+	isPastDeadline := !dueAt.IsZero() && !p.now.Before(dueAt.Add(backupPatience(p.in)))
+	isOverdue := isDue && !s.isLost && isPastDeadline
+	return &Risk{
+		Source:     s,
+		Problem:    problem,
+		IsOnlyCopy: hasOnlyCopy(node, s, backup),
+		IsPending:  failure == nil && (next != nil || isAlmostReadable),
+		IsLate:     problem != "" && (isOverdue || isFailing),
+	}
 }
 
-// locate reports where the newest data of a subject is backed up, and whether an instance is going to start from a backup on
-// the node. Unreachable targets other than the node don't count.
-func (p *backupPlanner) locate(subject model.Subject, node string) (isHere, isElsewhere, isAwaited bool) {
+// hasOnlyCopy reports whether a subject would be lost with a node.
+func hasOnlyCopy(node string, s *Source, backup backupLocation) bool {
+	switch {
+	case backup.isAwaited:
+		return true
+	case backup.isElsewhere:
+		return false
+	case backup.isHere && s.isAway:
+		return true
+	}
+	return node != "" && s.Node == node && !s.isLost // the node has the original
+}
+
+// backupLocation says where a subject's newest data is backed up, as seen from one node.
+type backupLocation struct {
+	isHere      bool
+	isElsewhere bool // on another reachable target, or there's no data to lose
+	isAwaited   bool // an instance is going to start from a backup on the node, of any age
+}
+
+func (p *backupPlanner) locate(subject model.Subject, node string) backupLocation {
+	var found backupLocation
 	var newest *model.Backup
 	for b := range backupsOf(p.in, subject) {
-		isAwaited = isAwaited || b.Target == node && memdb.First(instances.Scan(p.in, "backup", b.ID)) != nil
-		if !isComplete(b) || b.Problem != "" || b.Target != node && b.HasData() && !isStoreReachable(p.in, b.Target) {
+		if b.Target == node && !found.isAwaited {
+			found.isAwaited = memdb.First(instances.Scan(p.in, "backup", b.ID)) != nil
+		}
+		if !isComplete(b) || b.Problem != "" {
 			continue
 		}
-		if newest == nil || !newest.CreatedAt.Equal(b.CreatedAt) {
-			newest, isHere, isElsewhere = b, false, false
+		if b.Target != node && b.HasData() && !isStoreReachable(p.in, b.Target) {
+			continue
 		}
-		isStored := b.Target == node && b.HasData() // a backup without data says that there is nothing to lose
-		isHere, isElsewhere = isHere || isStored, isElsewhere || !isStored
+		if newest == nil || !newest.CreatedAt.Equal(b.CreatedAt) { // replicas of a backup share its time
+			newest = b
+			found.isHere, found.isElsewhere = false, false
+		}
+		if b.Target == node && b.HasData() {
+			found.isHere = true
+		} else {
+			found.isElsewhere = true
+		}
 	}
-	return isHere, isElsewhere, isAwaited
+	return found
 }
 
 // describeOnlyCopies names what would be lost with a node, or with the bucket if node is empty.

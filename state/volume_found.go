@@ -117,14 +117,20 @@ func (t workspaceRules) ensureRestored() *model.Workspace {
 // returnFound attaches a found volume to the instance that it was made for. It returns the instance's row.
 func (t volumeRules) returnFound(inst *model.Instance, node, id string) *model.Instance {
 	v := volumes.Get(t, "id", id)
-	if v == nil || inst.Volume != "" || v.Instance != inst.ID || v.Workspace != inst.Workspace || v.Node != node || v.Purging ||
-		v.Owner != inst.Owner && v.Owner != model.FormerUserPrefix+inst.Owner {
+	if v == nil || v.Node != node || v.Purging || inst.Volume != "" {
+		return inst
+	}
+	hasSameOwner := v.Owner == inst.Owner || v.Owner == model.FormerUserPrefix+inst.Owner
+	if v.Instance != inst.ID || v.Workspace != inst.Workspace || !hasSameOwner {
 		return inst
 	}
 	attached, n := *v, *inst
-	attached.Detached, attached.PurgeAnnounced, attached.PurgeAt, attached.OnDisk = false, false, time.Time{}, true
-	attached.AwaitsNode, attached.ShowsBackup = false, ""
-	attached.Name, attached.Owner, attached.Array, attached.Policy = inst.Name, inst.Owner, inst.Array, storagePolicy(inst)
+	attached.OnDisk = true
+	attached.Detached, attached.AwaitsNode = false, false
+	attached.PurgeAt, attached.PurgeAnnounced = time.Time{}, false
+	attached.ShowsBackup = ""
+	attached.Name, attached.Owner, attached.Array = inst.Name, inst.Owner, inst.Array
+	attached.Policy = storagePolicy(inst)
 	if inst.Kind == model.KindJob {
 		attached.Job = cmp.Or(inst.Array, inst.ID)
 	}

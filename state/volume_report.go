@@ -18,42 +18,29 @@ func (t volumeRules) applyReport(node string, r *model.VolumeReport, late bool) 
 		obsoleteFiles.Delete(t, &obsoleteFile{Node: node, File: r.ID})
 	}
 	v := volumeOfFile(t, r.ID)
-	if v == nil || v.Node != node || v.Incoming != nil && !v.IsMoving() {
+	if v == nil || v.Node != node {
+		return
+	}
+	if v.Incoming != nil && !v.IsMoving() { // being restored from a backup
 		return
 	}
 	n := *v
 	switch {
 	case r.Deleted && v.KeepsBackups() && v.IsLost(): // a repeated report
 	case r.Deleted && v.Purging:
-		if runUsingVolume(t, v) == nil {
-			if v.KeepsBackups() {
-				t.keepOnlyBackups(v)
-			} else {
-				volumes.Delete(t, v)
-			}
-			t.addEventOf("volume.purged", v, "", fmt.Sprintf("volume %s deleted from node %s", v.Name, nodeName(t, node)))
-		}
+		t.finishPurge(v)
 	case r.TrimIndex != 0: // the node has deleted unneeded files from the volume, as ordered
 		t.applyTrim(v, r)
 	case late: // a newer report has described the volume
 	case r.Deleted:
 		t.markLost(&n, r.Message)
 	case r.OnDisk && v.OnDisk && !v.IsLost() && r.IdleMiB != 0: // the node has measured an unused volume
-		if user := runUsingVolume(t, v); user == nil || !user.Phase.IsActive() || v.IsMoving() {
+		if t.isIdle(v) || v.IsMoving() {
 			n.IdleMiB, n.IdleSince = r.IdleMiB, t.at
 			t.put(&n)
 		}
 	case r.OnDisk && (!v.OnDisk || v.IsLost()): // created, or found again
-		n.OnDisk, n.Reason, n.Message = true, "", ""
-		if user := runUsingVolume(t, v); r.IdleMiB != 0 && (user == nil || !user.Phase.IsActive()) {
-			n.IdleMiB, n.IdleSince = r.IdleMiB, t.at // the report of the creation was lost in a crash of the node
-		}
-		t.put(&n)
-		message := "volume " + n.Name + " created on node " + nodeName(t, node)
-		if v.IsLost() {
-			message = "volume " + n.Name + " is back on node " + nodeName(t, node)
-		}
-		t.addEventOf("volume.created", &n, "", message)
+		t.markOnDisk(v, r)
 	case !r.OnDisk && v.Purging && !v.IsLost() && r.Message != v.Message: // the node can't delete the volume yet
 		n.Reason, n.Message = "purge_waits", r.Message
 		t.put(&n)
@@ -71,4 +58,38 @@ func (t volumeRules) markLost(n *model.Volume, why string) {
 	n.Message = cmp.Or(why, "not found on disk")
 	t.put(n)
 	t.addEventOf("volume.lost", n, n.Reason, fmt.Sprintf("volume %s is missing from node %s: %s", n.Name, nodeName(t, n.Node), n.Message))
+}
+
+// finishPurge records that the node has deleted a volume as ordered.
+func (t volumeRules) finishPurge(v *model.Volume) {
+	if runUsingVolume(t, v) != nil {
+		return
+	}
+	if v.KeepsBackups() {
+		t.keepOnlyBackups(v)
+	} else {
+		volumes.Delete(t, v)
+	}
+	t.addEventOf("volume.purged", v, "", fmt.Sprintf("volume %s deleted from node %s", v.Name, nodeName(t, v.Node)))
+}
+
+// markOnDisk records that the node has created a volume, or found a lost one.
+func (t volumeRules) markOnDisk(v *model.Volume, r *model.VolumeReport) {
+	n := *v
+	n.OnDisk, n.Reason, n.Message = true, "", ""
+	if r.IdleMiB != 0 && t.isIdle(v) {
+		n.IdleMiB, n.IdleSince = r.IdleMiB, t.at // the report of the creation was lost in a crash of the node
+	}
+	t.put(&n)
+	message := "volume " + n.Name + " created on node " + nodeName(t, v.Node)
+	if v.IsLost() {
+		message = "volume " + n.Name + " is back on node " + nodeName(t, v.Node)
+	}
+	t.addEventOf("volume.created", &n, "", message)
+}
+
+// isIdle reports whether no active run is using a volume.
+func (t volumeRules) isIdle(v *model.Volume) bool {
+	run := runUsingVolume(t, v)
+	return run == nil || !run.Phase.IsActive()
 }

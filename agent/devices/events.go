@@ -80,15 +80,23 @@ func (m *Manager) isRepairedSinceStart(device string) bool {
 	return m.events.loadsAtStart[device] == m.driverLoadID() && m.host.Checkpoint.Health(device).DriverLoadID == ""
 }
 
+// mayHaveHadDesktop reports whether a desktop may have been using the GPU at the time of an event. Old events arrive
+// before desktops are detected, so for them any workstation card counts.
+func (m *Manager) mayHaveHadDesktop(event gpu.Event) bool {
+	if m.hasDesktop(event.UUID) {
+		return true
+	}
+	d := m.findDevice(event.UUID)
+	return event.IsOld && d != nil && d.IsWorkstationCard()
+}
+
 // storeEventFault stores the fault of an event for the device and, if the device is a GPU, for the MIG devices of
 // the GPU.
 func (m *Manager) storeEventFault(event gpu.Event) {
 	if event.Fault == (gpu.Fault{}) {
 		return
 	}
-	// An old event arrives before the search for a desktop, so the kind of the card stands in.
-	if d := m.findDevice(event.UUID); event.MayBeOfGraphics && m.tester.isAutomatic() &&
-		(m.hasDesktop(event.UUID) || event.IsOld && d != nil && d.IsWorkstationCard()) {
+	if event.MayBeOfGraphics && m.tester.isAutomatic() && m.mayHaveHadDesktop(event) {
 		m.updateHealth(event.UUID, (*checkpoint.DeviceHealth).RequestTest) // the test decides
 		return
 	}

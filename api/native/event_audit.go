@@ -32,7 +32,7 @@ func registerAudit(r *api.Router) {
 func listAudit(_ context.Context, v *api.View, in *auditInput) (*api.PageResponse[model.AuditRecord], error) {
 	object := model.CanonicalID(in.Object)
 	matches := func(rec *model.AuditRecord) bool {
-		return (in.Actor == "" || rec.Actor == in.Actor) && (object == "" || rec.Target == object) && (in.Action == "" || rec.Action == in.Action)
+		return matchesFilter(in.Actor, rec.Actor) && matchesFilter(object, rec.Target) && matchesFilter(in.Action, rec.Action)
 	}
 	list := api.LongList[model.AuditRecord]{Name: "audit",
 		From: func(key string) iter.Seq[*model.AuditRecord] {

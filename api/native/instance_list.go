@@ -93,14 +93,23 @@ func instanceKey(i *model.Instance) string { return rowKey(i.Workspace, i.ID) }
 
 // matches reports whether an instance passes the filters of the query.
 func (in *listInstancesInput) matches(inst *model.Instance, caller string) bool {
-	return in.matchesCount(&model.StatusCount{Owner: inst.Owner, Kind: inst.Kind, Status: inst.JobStatus()}, caller) &&
-		(in.Name == "" || inst.Name == in.Name) && strings.Contains(inst.Name, in.Search) &&
-		(!in.Current || inst.IsCurrent()) && (inst.Array == "" || in.Array != "")
+	if inst.Array != "" && in.Array == "" { // tasks are listed only on request
+		return false
+	}
+	if in.Current && !inst.IsCurrent() {
+		return false
+	}
+	count := model.StatusCount{Owner: inst.Owner, Kind: inst.Kind, Status: inst.JobStatus()}
+	return in.matchesCount(&count, caller) && matchesFilter(in.Name, inst.Name) && strings.Contains(inst.Name, in.Search)
 }
 
+// matchesCount applies the filters that the state keeps counts for, so a total doesn't need to read any instances.
 func (in *listInstancesInput) matchesCount(c *model.StatusCount, caller string) bool {
-	return (in.Status == "" || c.Status == in.Status || string(c.InstanceStatus()) == in.Status) &&
-		(in.Kind == "" || string(c.Kind) == in.Kind) && (in.Owner == "" || c.Owner == in.Owner) && (!in.Mine || c.Owner == caller)
+	if in.Mine && c.Owner != caller {
+		return false
+	}
+	hasStatus := matchesFilter(in.Status, c.Status) || in.Status == string(c.InstanceStatus())
+	return hasStatus && matchesFilter(in.Kind, string(c.Kind)) && matchesFilter(in.Owner, c.Owner)
 }
 
 func (in *listInstancesInput) mayHaveEndedJobs() bool {

@@ -42,3 +42,6 @@ type getByIDInput struct {
 	ID string `path:"id"`
 	api.ReadOptions
 }
+
+// matchesFilter reports whether a value passes a list's filter. An empty filter matches everything.
+func matchesFilter(filter, value string) bool { return filter == "" || filter == value }

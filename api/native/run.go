@@ -52,12 +52,13 @@ func listRuns(_ context.Context, v *api.View, in *listRunsInput) (*api.PageRespo
 		node = n.ID
 	}
 	matchesCount := func(c *model.StatusCount) bool {
-		return (in.Phase == "" || c.Status == in.Phase) && (in.Kind == "" || string(c.Kind) == in.Kind)
+		return matchesFilter(in.Phase, c.Status) && matchesFilter(in.Kind, string(c.Kind))
 	}
 	matches := func(run *model.Run) bool {
 		return matchesCount(&model.StatusCount{Kind: run.Kind, Status: string(run.Phase)}) &&
-			(instance == "" || run.Instance == instance || run.Group != "" && model.GangID(run.Group) == instance) &&
-			(node == "" || run.Node == node) && (!in.Latest || isLatest(v, run))
+			matchesInstance(instance, run) &&
+			matchesFilter(node, run.Node) &&
+			(!in.Latest || isLatest(v, run))
 	}
 	if few, ok := findFewRuns(v, in.Volume, instance); ok {
 		few = slices.DeleteFunc(few, func(run *model.Run) bool {
@@ -72,6 +73,11 @@ func listRuns(_ context.Context, v *api.View, in *listRunsInput) (*api.PageRespo
 		list.Total = sumCounts(workspaces, v.RunCounts, matchesCount)
 	}
 	return list.Page(v, &in.Paging)
+}
+
+// matchesInstance reports whether a run passes a filter by instance ID or gang ID.
+func matchesInstance(filter string, run *model.Run) bool {
+	return matchesFilter(filter, run.Instance) || run.Group != "" && model.GangID(run.Group) == filter
 }
 
 // findFewRuns returns all runs of a volume or of an instance without reading others; ok is false if that isn't possible.

@@ -89,8 +89,13 @@ func (b *query) joinShortRuns(runs []*Run) (joined []*Run) {
 
 // isSameWork reports whether two runs are so similar that the timeline can draw them as one bar.
 func isSameWork(a, b *Run) bool {
-	return a.Workspace == b.Workspace && a.Owner == b.Owner && a.ArrayID == b.ArrayID && a.Array == b.Array && (a.Array != "" || a.Name == b.Name) &&
-		a.FractionMilli == b.FractionMilli && slices.Equal(a.GPUs, b.GPUs)
+	if a.Array == "" && a.Name != b.Name { // only an array's tasks may differ in name
+		return false
+	}
+	hasSameOwner := a.Workspace == b.Workspace && a.Owner == b.Owner
+	hasSameArray := a.ArrayID == b.ArrayID && a.Array == b.Array
+	hasSameGPUs := a.FractionMilli == b.FractionMilli && slices.Equal(a.GPUs, b.GPUs)
+	return hasSameOwner && hasSameArray && hasSameGPUs
 }
 
 func (r *Run) join(next *Run) {

@@ -87,13 +87,19 @@ func (b Booking) Reaches(end, now time.Time) bool {
 // GPUs today and Bob tomorrow, Anna could start no long job. This exception ends when the time left is too short
 // for a warning and the grace time. A run that started then would keep the next holder waiting.
 func (c *Calendar) conflicts(o *Occupant, now time.Time) iter.Seq[Booking] {
-	end := o.End
-	if !o.NeedsUntil.IsZero() && (end.IsZero() || o.NeedsUntil.Before(end)) {
-		end = o.NeedsUntil
+	end := o.End // zero for never
+	endBy := func(at time.Time) {
+		if end.IsZero() || at.Before(end) {
+			end = at
+		}
 	}
+	if !o.NeedsUntil.IsZero() {
+		endBy(o.NeedsUntil)
+	}
+	earliestStop := now.Add(model.ReclaimWarningTime + o.StopGrace)
 	for _, b := range c.Bookings {
-		if b.Covers(now) && b.Covers(now.Add(model.ReclaimWarningTime+o.StopGrace)) && b.IsHeldBy(o) && (end.IsZero() || b.Until.Before(end)) {
-			end = b.Until
+		if b.Covers(now) && b.Covers(earliestStop) && b.IsHeldBy(o) {
+			endBy(b.Until)
 		}
 	}
 	return func(yield func(Booking) bool) {
