@@ -11,7 +11,7 @@ import (
 	"strconv"
 	"strings"
 
-	"berth/model"
+	"berth/internal/spelling"
 )
 
 // csvReader reads a CSV file. Files of spreadsheets may have a byte order mark, and semicolons or tabs
@@ -101,7 +101,7 @@ func (t *csvReader) text(column string) string {
 func (t *csvReader) number(column string) int64 {
 	if _, ok := t.columns[column]; !ok {
 		hint := "it has " + strings.Join(slices.Sorted(maps.Keys(t.columns)), ", ")
-		if near := model.Nearest(column, slices.Sorted(maps.Keys(t.columns))); near != "" {
+		if near := spelling.Nearest(column, slices.Sorted(maps.Keys(t.columns))); near != "" {
 			hint = fmt.Sprintf("rename %q", near)
 		}
 		t.fail(column, fmt.Errorf("the file has no such column: %s", hint))

@@ -12,7 +12,7 @@ import (
 
 	"go.yaml.in/yaml/v3"
 
-	"berth/model"
+	"berth/internal/spelling"
 	"berth/model/process"
 )
 
@@ -138,7 +138,7 @@ func (d *Document) merge(result map[string]any, n *yaml.Node, field string, fiel
 func (d *Document) unknownKey(key *yaml.Node, field string, fields map[string]reflect.Type) error {
 	known := slices.Sorted(maps.Keys(fields))
 	hint := "valid keys: " + strings.Join(known, ", ")
-	if near := model.Nearest(key.Value, known); near != "" {
+	if near := spelling.Nearest(key.Value, known); near != "" {
 		hint = "did you mean " + near + "?"
 	}
 	return d.errorf(key, field, "unknown key %q (%s)", key.Value, hint)

@@ -1,4 +1,5 @@
-package model
+// Package spelling suggests corrections for misspelled names.
+package spelling
 
 import "strings"
 
