@@ -34,7 +34,7 @@ func (w *worker) prepareResources(ctx context.Context, in input) error {
 	a.mu.Unlock()
 	// If a file container (which serves file copies of a stopped instance) holds the volume, end it.
 	other := a.locks.TryLock(w.run, locksOf(assignment)...)
-	if a.files.Close(other, errBackupDisplaced) {
+	if a.files.Close(other, errCopyDisplaced) {
 		w.progress.retryAt = a.cfg.Boottime() + retry.MinBackoff // or earlier, when the volume is unlocked
 		return nil
 	}

@@ -14,10 +14,10 @@ import (
 // Errors for the users of a file container that must end. A file container is a short-lived container through which
 // users copy files from and to the disk of a stopped instance.
 var (
-	errBackupDisplaced = model.Errorf(model.CodeConflict, "copy interrupted: the instance is starting").Advise("Try again once it's running")
-	errDiskDeleted     = model.Errorf(model.CodeConflict, "copy interrupted: the volume is being deleted")
-	errDiskGone        = model.Errorf(model.CodeConflict, "volume just moved to another node or is being deleted").Advise("Try again")
-	errHostDiskFull    = model.Errorf(model.CodeUnavailable, "node's disk is full").Advise("Try again once space has been freed")
+	errCopyDisplaced = model.Errorf(model.CodeConflict, "copy interrupted: the instance is starting").Advise("Try again once it's running")
+	errDiskDeleted   = model.Errorf(model.CodeConflict, "copy interrupted: the volume is being deleted")
+	errDiskGone      = model.Errorf(model.CodeConflict, "volume just moved to another node or is being deleted").Advise("Try again")
+	errHostDiskFull  = model.Errorf(model.CodeUnavailable, "node's disk is full").Advise("Try again once space has been freed")
 )
 
 func (a *Agent) newFileContainers() *filecontainer.Server {
@@ -90,7 +90,7 @@ func (a *Agent) SaveImage(ctx context.Context, order model.SaveOrder) (saved mod
 		saved, err = a.SaveContainer(ctx, order)
 		return err
 	})
-	if errors.Is(err, errBackupDisplaced) || errors.Is(err, errDiskDeleted) {
+	if errors.Is(err, errCopyDisplaced) || errors.Is(err, errDiskDeleted) {
 		err = model.Errorf(model.CodeConflict, "image wasn't saved: the instance was started or deleted during the save")
 	}
 	return saved, err

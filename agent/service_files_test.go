@@ -119,9 +119,9 @@ func TestSlowFileContainer(t *testing.T) {
 	})
 }
 
-// TestAStartEndsBackups checks that neither a copy from a stopped instance nor the file container of a
+// TestAStartEndsCopies checks that neither a copy from a stopped instance nor the file container of a
 // crashed daemon delays the next run.
-func TestAStartEndsBackups(t *testing.T) {
+func TestAStartEndsCopies(t *testing.T) {
 	inSynctest(t, func(t *testing.T, h *host) {
 		blockCopies(h)
 		d := h.endRun1(t)

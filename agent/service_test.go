@@ -143,7 +143,7 @@ func TestServiceErrors(t *testing.T) {
 	})
 }
 
-func TestBackups(t *testing.T) {
+func TestCopies(t *testing.T) {
 	inSynctest(t, func(t *testing.T, h *host) {
 		var got string
 		h.OnExec(runtime.HelperPath, func(_ context.Context, call runtimetest.ExecCall) int {

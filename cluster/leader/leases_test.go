@@ -117,7 +117,7 @@ func (c *testCluster) runPass(term *leaseManager) (proposed []state.Command, lef
 	return c.proposed, left
 }
 
-func TestBackupNode(t *testing.T) {
+func TestRecentStamp(t *testing.T) {
 	c := newTestCluster(t, "n1")
 	k, node := c.newHeartbeats(), c.View().Node("n1")
 	if s := k.recentStamp(node); s != nil {

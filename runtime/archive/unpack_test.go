@@ -234,8 +234,8 @@ func TestBrokenArchive(t *testing.T) {
 	}
 }
 
-// TestKilledBackup checks that a program that is killed during a copy leaves no incomplete file.
-func TestKilledBackup(t *testing.T) {
+// TestKilledCopy checks that a program that is killed during a copy leaves no incomplete file.
+func TestKilledCopy(t *testing.T) {
 	whole := tarOf(t, dir("x/"), file("x/f", strings.Repeat("x", 200000))).Bytes()
 	top := t.TempDir()
 	r, w := io.Pipe()

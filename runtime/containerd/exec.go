@@ -166,7 +166,7 @@ func (e *execution) run(ctx context.Context, streams process.ExecStreams) (int, 
 	defer fail(nil) // ends the goroutines that copy the streams
 	drained := e.pipes.copyOutput(streams, fail)
 	if streams.Stdin != nil {
-		go e.backupInput(ctx, streams.Stdin, fail)
+		go e.copyInput(ctx, streams.Stdin, fail)
 	}
 	if streams.Resize != nil {
 		go e.resize(ctx, streams.Resize)

@@ -13,10 +13,10 @@ import (
 	"berth/internal/retry"
 )
 
-// backupInput copies the input to the process. A blocked Read can't be interrupted, so backupInput may
+// copyInput copies the input to the process. A blocked Read can't be interrupted, so copyInput may
 // continue until the next Read returns. If a Read fails, the whole exec fails, because the process
 // must not mistake a part of the input for the complete input.
-func (e *execution) backupInput(ctx context.Context, input io.Reader, fail func(error)) {
+func (e *execution) copyInput(ctx context.Context, input io.Reader, fail func(error)) {
 	buffer := make([]byte, 64<<10)
 	newline := true // whether the last byte is a newline
 	for {

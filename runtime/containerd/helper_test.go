@@ -18,9 +18,9 @@ import (
 	"berth/test/support/ociarchive"
 )
 
-// TestBackups checks that berth-helper copies files into and out of a container as the user of the
+// TestCopies checks that berth-helper copies files into and out of a container as the user of the
 // image. The tar program of an image can't be trusted.
-func TestBackups(t *testing.T) {
+func TestCopies(t *testing.T) {
 	f := newFixture(t, ociarchive.Options{User: "berth"})
 	f.start(runtime.Spec{ID: "copies", Image: demoImage, Args: []string{runtime.HelperPath, "pause"}})
 	var archive, stderr bytes.Buffer

@@ -343,9 +343,9 @@ func TestBoundsForWorkspaces(t *testing.T) {
 	}
 }
 
-// TestBackupsMakeRoom checks that copies from other hosts prevent no import of a workspace, neither the
+// TestPulledImagesMakeRoom checks that copies from other hosts prevent no import of a workspace, neither the
 // copies of this workspace nor those of many others.
-func TestBackupsMakeRoom(t *testing.T) {
+func TestPulledImagesMakeRoom(t *testing.T) {
 	r := shared.openWith(t, func(c *Config) { c.MaxWorkspaceBytes = 8 * mib })
 	r.MaxAllWorkspaceImages = 6
 	service := r.client.ImageService()

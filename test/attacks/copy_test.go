@@ -16,8 +16,8 @@ import (
 	"berth/test/support/daemon"
 )
 
-// TestBackups attacks people who copy files out of a container, and people who share a host.
-func TestBackups(t *testing.T) {
+// TestCopies attacks people who copy files out of a container, and people who share a host.
+func TestCopies(t *testing.T) {
 	t.Parallel()
 	d := daemon.New(t)
 	d.Up()
