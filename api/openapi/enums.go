@@ -354,7 +354,6 @@ var enums = map[string][]string{
 	},
 	"berth/state.Topic": {
 		"notification_targets",
-		"removed_users",
 		"meta",
 		"workspaces",
 		"instances",
@@ -375,5 +374,6 @@ var enums = map[string][]string{
 		"authorized_keys",
 		"reservations",
 		"audits",
+		"removed_users",
 	},
 }
