@@ -108,11 +108,19 @@ func (j *JoinConfig) address(role string) (string, error) {
 	if role != trust.Server {
 		return "", nil
 	}
-	listen, err := net.ResolveTCPAddr("tcp", j.Listen)
+	return futureAddress(j.Listen, j.Advertise)
+}
+
+// futureAddress returns the address to advertise for a port that opens only after berthd restarts as a server.
+func futureAddress(listen, advertise string) (string, error) {
+	address, err := net.ResolveTCPAddr("tcp", listen)
 	if err != nil {
 		return "", fmt.Errorf("tls_listen: %w", err)
 	}
-	return AdvertiseAddress(j.Advertise, listen)
+	if address.Port == 0 {
+		return "", fmt.Errorf("a new server requires a fixed port in tls_listen, e.g. :7181 (got %q)", listen)
+	}
+	return AdvertiseAddress(advertise, address)
 }
 
 // loadJoiningIdentity loads or creates an identity with this host's key. The key must be on disk before

@@ -17,7 +17,9 @@ type listeners struct {
 	ssh     net.Listener    // the SSH gateway; nil: none
 }
 
-func listen(c config.Config, log *slog.Logger) (_ *listeners, err error) {
+// listen opens berthd's sockets and ports. It replaces port 0 in c with the port that the kernel chose, because berthd
+// advertises these addresses.
+func listen(c *config.Config, log *slog.Logger) (_ *listeners, err error) {
 	l := &listeners{}
 	defer func() {
 		if err != nil {
@@ -39,6 +41,7 @@ func listen(c config.Config, log *slog.Logger) (_ *listeners, err error) {
 			return nil, err
 		}
 		l.public = append(l.public, loopback)
+		c.HTTPListen = withBoundPort(c.HTTPListen, loopback)
 		if other := otherLoopback(c.HTTPListen); other != "" {
 			if loopback, err = listenOrWait("http_listen", other, log); err == nil { // fails on a host without IPv6
 				l.public = append(l.public, loopback)
@@ -49,9 +52,17 @@ func listen(c config.Config, log *slog.Logger) (_ *listeners, err error) {
 		if l.ssh, err = listenOrWait("ssh_listen", c.SSHListen, log); err != nil {
 			return nil, err
 		}
+		c.SSHListen = withBoundPort(c.SSHListen, l.ssh)
 	}
 	l.metrics, err = listenMetrics(c.Metrics, daemon.ComponentLog(log, "metrics"))
 	return l, err
+}
+
+// withBoundPort returns a validated address with the port of its listener.
+func withBoundPort(address string, l net.Listener) string {
+	host, _, _ := net.SplitHostPort(address)
+	_, port, _ := net.SplitHostPort(l.Addr().String())
+	return net.JoinHostPort(host, port)
 }
 
 // otherLoopback returns the IPv6 loopback address with the same port for an address at 127.0.0.1; empty: berthd
@@ -59,7 +70,7 @@ func listen(c config.Config, log *slog.Logger) (_ *listeners, err error) {
 // addresses, and try IPv6 first. On a free IPv6 address, another user of the host could collect the logins of visitors.
 func otherLoopback(address string) string {
 	host, port, err := net.SplitHostPort(address)
-	if err != nil || host != "127.0.0.1" || port == "0" {
+	if err != nil || host != "127.0.0.1" {
 		return ""
 	}
 	return net.JoinHostPort("::1", port)

@@ -48,7 +48,7 @@ func serve(ctx context.Context, live *liveConfig, log *slog.Logger) (err error) 
 	}
 	defer unlock()
 	// Open the listeners first: if that fails, berthd hasn't changed anything else on the host yet.
-	l, err := listen(c, log)
+	l, err := listen(&c, log)
 	if err != nil {
 		return err
 	}

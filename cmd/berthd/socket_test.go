@@ -51,7 +51,7 @@ func TestClosedSocketDir(t *testing.T) {
 			t.Fatal(err)
 		}
 		var log bytes.Buffer
-		l, err := listen(config.Config{Socket: filepath.Join(dir, "berth.sock")}, slog.New(slog.NewTextHandler(&log, nil)))
+		l, err := listen(&config.Config{Socket: filepath.Join(dir, "berth.sock")}, slog.New(slog.NewTextHandler(&log, nil)))
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -66,7 +66,7 @@ func TestClosedSocketDir(t *testing.T) {
 // address, to which browsers send requests for nb.localhost first.
 func TestPortOfBothLoopbackAddresses(t *testing.T) {
 	_, port, _ := net.SplitHostPort(ports.Reserve(t))
-	l, err := listen(config.Config{Socket: filepath.Join(t.TempDir(), "berth.sock"), HTTPListen: "127.0.0.1:" + port}, slog.New(slog.DiscardHandler))
+	l, err := listen(&config.Config{Socket: filepath.Join(t.TempDir(), "berth.sock"), HTTPListen: "127.0.0.1:" + port}, slog.New(slog.DiscardHandler))
 	if err != nil {
 		t.Fatal(err)
 	}

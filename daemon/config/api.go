@@ -88,6 +88,8 @@ func (c *Config) validateAPIAccess() error {
 	case c.TLS.Domain != "" && (c.TLS.Certificate == "" && len(c.ACME.Names) == 0 || model.ValidateDomain("tls.domain", c.TLS.Domain) != nil):
 		return message.Errorf("config: tls.domain must be a lowercase host name and requires a certificate (got %q)", c.TLS.Domain).
 			Advise("Set tls.certificate or acme.names to cover the domain and its wildcard, e.g. gpu.lab and *.gpu.lab")
+	case c.TLS.Domain != "" && c.PublicURL().Port() == "0":
+		return errors.New("config: tls.domain requires a fixed port in tls_listen, e.g. :7181")
 	case c.TLS.Certificate != "" && !c.TLS.API:
 		return errors.New("config: tls.certificate requires tls.api = true")
 	}

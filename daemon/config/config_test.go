@@ -68,6 +68,7 @@ func TestConfigSaysWhatIsWrong(t *testing.T) {
 		{"a sign-in without openid", "[auth]\nissuer = \"https://login.lab\"\naudience = \"berth\"\n" +
 			"client_id = \"berth\"\nscopes = [\"email\"]\n", nil, []string{"auth.scopes", "openid"}},
 		{"a domain without a certificate", "[tls]\napi = true\ndomain = \"gpu.lab\"\n", nil, []string{"tls.domain", "tls.certificate"}},
+		{"a domain on port 0", "tls_listen = ':0'\ntls = {api = true, certificate = '/c.pem', key = '/k.pem', domain = 'gpu.lab'}\n", nil, []string{"fixed port"}},
 		{"a domain without a dot", "[tls]\napi = true\ncertificate = \"/c.pem\"\nkey = \"/k.pem\"\ndomain = \"gpu\"\n", nil, []string{"tls.domain"}},
 		{"ACME for nobody", "[acme]\nnames = ['gpu.lab']\n", nil, []string{"acme.names", "tls.api = true"}},
 		{"ACME without names", "[acme]\nemail = 'a@gpu.lab'\n", nil, []string{"[acme] requires names"}},
