@@ -1,7 +1,10 @@
 package workload
 
 import (
+	"cmp"
 	"context"
+	"math"
+	"slices"
 	"strings"
 
 	"github.com/spf13/cobra"
@@ -15,7 +18,8 @@ import (
 )
 
 func jobMetricsCommand(a *cli.App) *cobra.Command {
-	return &cobra.Command{
+	var order string
+	command := &cobra.Command{
 		Use:   "metrics NAME",
 		Short: "Show the metrics reported by a job or array",
 		Long: `Show the latest value of each metric for a job, or for every task in an array. This works
@@ -24,6 +28,7 @@ while the job is running and after it finishes. The web UI also plots the values
 To report metrics, write to $BERTH_RESULTS/metrics.json or metrics.jsonl. The file holds
 a single JSON object, or one object per line.`,
 		Example: `  berth job metrics train
+  berth job metrics grid --sort val_loss
   berth job metrics grid -o json | jq '.[].metrics'`,
 		RunE: a.WithClient(func(c *cobra.Command, cl *client.Client, args []string) error {
 			reports, err := readMetrics(c.Context(), cl, args[0])
@@ -31,6 +36,9 @@ a single JSON object, or one object per line.`,
 				return err
 			}
 			names := jobmetrics.Names(reports)
+			if err := sortByMetric(reports, order); err != nil {
+				return err
+			}
 			view := output.View[jobmetrics.Report]{
 				Columns: []output.Column[jobmetrics.Report]{{Title: "NAME", Cell: func(r *jobmetrics.Report) string { return r.Name }}}}
 			if values := readSweepValues(c.Context(), cl, args[0]); len(values) > 0 {
@@ -56,6 +64,33 @@ a single JSON object, or one object per line.`,
 			return err
 		}),
 	}
+	command.Flags().StringVar(&order, "sort", "", "sort tasks by `METRIC`, lowest first (-METRIC: highest first)")
+	return command
+}
+
+// sortByMetric implements --sort. Tasks without a finite value come last in both directions.
+func sortByMetric(reports []jobmetrics.Report, order string) error {
+	names := jobmetrics.Names(reports)
+	if order == "" || len(names) == 0 {
+		return nil
+	}
+	name, sign := order, 1.0
+	if rest, isDescending := strings.CutPrefix(order, "-"); isDescending {
+		name, sign = rest, -1
+	}
+	if !slices.Contains(names, name) {
+		return cli.Usagef("--sort: unknown metric %q", name).Advise("Available metrics: %s", words.Sanitize(strings.Join(names, ", ")))
+	}
+	rank := func(r jobmetrics.Report) float64 {
+		for _, m := range r.Metrics {
+			if m.Name == name && m.Value != nil {
+				return sign * *m.Value
+			}
+		}
+		return math.Inf(1)
+	}
+	slices.SortStableFunc(reports, func(a, b jobmetrics.Report) int { return cmp.Compare(rank(a), rank(b)) })
+	return nil
 }
 
 const (
