@@ -77,7 +77,11 @@ func queueLines(ctx context.Context, cl *client.Client, i *model.Instance) []str
 		return nil // error ignored: the lines are only an addition
 	}
 	e := why.Queue
-	start := fmt.Sprintf("queue position %d, expected start %s", e.Position, expectedStartText(e))
+	when := expectedStartText(e)
+	if e.UnknownBecause != "" && e.UnknownBecause == i.Message { // the status above these lines already says why
+		when = startCell(e)
+	}
+	start := fmt.Sprintf("queue position %d, expected start %s", e.Position, when)
 	if e.MaxRate > 0 && e.Array == "" { // an array has its own line with the price
 		start += ", up to " + words.Money(e.MaxRate) + "/h"
 	}
