@@ -91,7 +91,7 @@ torture: prepare-full build $(RUNNER) ## run test-full at a larger scale, plus t
 $(RUNNER):
 	@$(GO) build -o $@ ./test/tools/runner
 
-demo: $(if $(WHY_NO_CONTAINERS),prepare-build web/dist/index.html,prepare-run build) ## run a GPU instance in a real container, kill and restart berthd, then open the demo lab
+demo: $(if $(WHY_NO_CONTAINERS),prepare-build web/dist/index.html,prepare-run build) ## show two users sharing GPUs in real containers, then open the simulated lab
 	$(if $(WHY_NO_CONTAINERS),$(GO_BUILD) -o bin/ $(PROGRAMS),bash test/tools/demo/demo.sh)
 	@bash test/tools/demo/lab.sh "$(WHY_NO_CONTAINERS)"
 

@@ -58,12 +58,11 @@ func TestGoOfTheCallerOfSudo(t *testing.T) {
 func TestInterruptedDemoFails(t *testing.T) {
 	tier.Gate(t)
 	need.Root(t)
-	for _, signal := range []string{"TERM", "HUP", "ALRM", "PIPE"} {
+	for _, signal := range []string{"INT", "TERM", "HUP", "ALRM", "PIPE"} {
 		dir := newCheckout(t, map[string]string{
-			"bin/berthd": "[[ $1 != run ]] || exec sleep 60", "bin/berth": `echo '"ready": 1, "state": "free"'`, "bin/berth-helper": "",
-			"bin/go": "kill -" + signal + " $PPID",
-		}, "test/tools/demo/demo.sh")
-		wantOutput(t, exec.Command("env", "--default-signal", "bash", dir+"/test/tools/demo/demo.sh"), false, `demo: FAILED in the step "build and import`)
+			"bin/berthd": "kill -" + signal + " $PPID; exec sleep 60", "bin/berth": "", "bin/go": "",
+		}, "test/tools/demo/demo.sh", "test/tools/demo/harness.sh", "test/tools/demo/checks.sh", "test/tools/demo/project/fit.awk")
+		wantOutput(t, exec.Command("env", "--default-signal", "bash", dir+"/test/tools/demo/demo.sh"), false, `demo: FAILED in step "Setup"`)
 	}
 }
 

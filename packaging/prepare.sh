@@ -7,7 +7,7 @@
 #
 #   build      Go, a C compiler, because berthd calls the GPU driver's library, and Node.js for the web UI
 #   runtime    + libseccomp for runc
-#   run        + root, git, iptables, nftables, iproute2, e2fsprogs, a static busybox
+#   run        + root, git, curl, jq, iptables, nftables, iproute2, e2fsprogs, a static busybox
 #   test       + ssh, xz
 #   gate       + rsync, bindfs, promtool, nginx, aiosmtpd, systemd, a Chromium (on Ubuntu, install one yourself)
 #   full       + mmdebstrap, a font for pictures, Ansible, cloud-init, Wine, g++, micromamba (install it yourself)
@@ -78,6 +78,8 @@ missing_compiler() {
 missing_packages() {
 	missing_compiler
 	command -v git >/dev/null || echo git
+	command -v curl >/dev/null || echo curl
+	command -v jq >/dev/null || echo jq
 	command -v iptables >/dev/null || echo iptables
 	command -v nft >/dev/null || echo nftables
 	command -v ip >/dev/null || echo iproute2

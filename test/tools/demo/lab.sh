@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
-# Ends "make demo" with the made-up lab, which needs no root. The argument says why the steps with real containers were
-# left out, and is empty if they have run.
+# Ends "make demo" with the simulated lab, which doesn't need root. The argument says why demo.sh was skipped, and is
+# empty if it ran.
 set -euo pipefail
 cd "$(dirname "$0")/../../.."
 readonly why=${1:-}
@@ -21,7 +21,7 @@ said=""
 while read -r -u $output line && [[ $line != "export BERTH_ADDR="* ]]; do said+=$line$'\n'; done
 [[ -n $line ]] || { printf '%sdemo: FAILED: the demo lab failed to start\n' "$said" >&2; exit 1; }
 eval "$line"
-printf '\n== a demo lab with three simulated nodes\n   $ berth admin node ls; berth queue\n'
-{ bin/berth admin node ls && bin/berth queue; } | sed 's/^/   /'
+tables=$(bin/berth admin node ls && bin/berth queue)
+[[ -z $why ]] || printf '\nA lab with three simulated nodes\n$ berth admin node ls; berth queue\n%s\n' "$tables"
 tell_left_out
-echo "demo: to see the demo lab in the web UI, run: bin/berthd run --demo"
+echo "To explore a simulated three-node lab in the web UI: bin/berthd run --demo"
