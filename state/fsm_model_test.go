@@ -17,7 +17,6 @@ import (
 	"berth/gpu"
 	"berth/model"
 	"berth/state/memdb"
-	"berth/test/support/programs"
 	"berth/test/support/tier"
 )
 
@@ -33,7 +32,7 @@ func TestModel(t *testing.T) {
 	switch {
 	case os.Getenv("BERTH_TORTURE") != "":
 		steps, atLeast = "1000", 1_050_000
-	case programs.IsRaceBuild(): // a few commands show a race between the two parallel halves
+	case tier.IsRaceBuild(): // a few commands show a race between the two parallel halves
 		atLeast = 2_500
 	case testing.Short():
 		atLeast = 25_000

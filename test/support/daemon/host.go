@@ -22,6 +22,7 @@ import (
 	"berth/test/support/need"
 	"berth/test/support/ociarchive"
 	"berth/test/support/programs"
+	"berth/test/support/tier"
 )
 
 // ImageName is the name of the workload's image.
@@ -135,7 +136,7 @@ func setUp() error {
 	if err := programs.Build(host.bin, programs.All); err != nil {
 		return err
 	}
-	if programs.IsRaceBuild() {
+	if tier.IsRaceBuild() {
 		if err := programs.Build(host.bin, programs.All[:1], "-race"); err != nil {
 			return err
 		}

@@ -2,9 +2,12 @@ package main
 
 import (
 	"cmp"
+	"context"
+	"errors"
 	"fmt"
 	"maps"
 	"os"
+	"os/exec"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -19,17 +22,23 @@ import (
 type batch struct {
 	name           string
 	selects        func(test) bool
-	flags, env     []string // of "go test"
+	flags, env     []string // of the test binaries
 	packagesAtOnce int      // 0: one
 	isRace         bool
 	isRootless     bool // root gives up its rights, so that a test can't depend on them unnoticed
 }
 
-// runBatch compiles the packages of a batch, and then runs their tests. So no test competes with the compiler, and the
-// processor time of the tests hardly depends on the build cache.
+// fewerCollections trades memory for CPU time in the compiler, the linker and unit tests.
+const fewerCollections = "GOGC=400"
+
+// runBatch builds all packages of a batch before it runs any, so no test competes with the compiler.
 func (r *runner) runBatch(b batch) {
 	names := r.namesByPackage(b)
 	if len(names) == 0 || r.ctx.Err() != nil {
+		return
+	}
+	fmt.Fprintf(r.out, "== tests: %s\n", b.name)
+	if r.dropCached(b, names); len(names) == 0 {
 		return
 	}
 	// Large packages start first, so that no package runs alone at the end.
@@ -38,18 +47,23 @@ func (r *runner) runBatch(b batch) {
 		return len(names[pkg]) + 10*len(scripts)
 	}
 	packages := slices.SortedFunc(maps.Keys(names), func(a, b string) int { return cmp.Or(size(b)-size(a), cmp.Compare(a, b)) })
-	fmt.Fprintf(r.out, "== tests: %s\n", b.name)
-	r.compile(b, packages)
+	fmt.Fprintf(r.out, "building %s\n", countPackages(len(packages)))
+	built := r.build(b, packages)
+	defer os.RemoveAll(built.dir)
 
+	defer r.sampleReference()()
 	var running sync.WaitGroup
 	slots := make(chan struct{}, max(b.packagesAtOnce, 1))
 	for _, pkg := range packages {
+		if built.paths[pkg] == "" {
+			continue
+		}
 		if slots <- struct{}{}; r.ctx.Err() != nil {
 			break
 		}
 		running.Go(func() {
 			defer func() { <-slots }()
-			found := r.runPackage(b, pkg, names[pkg])
+			found := r.runPackage(b, built, pkg, names[pkg])
 			r.mu.Lock()
 			defer r.mu.Unlock()
 			r.add(found)
@@ -68,45 +82,60 @@ func (r *runner) namesByPackage(b batch) map[string][]string {
 	return names
 }
 
-// goCommand returns a call of the go command. Compiler and linker are faster with fewer garbage collections.
-func (b batch) goCommand(verb string, args ...string) []string {
-	return slices.Concat([]string{"env", "GOGC=400"}, b.env, []string{"go", verb, fmt.Sprint("-race=", b.isRace)}, args)
-}
-
-// compile fills the build cache. It ignores errors, because "go test" reports them for each package.
-func (r *runner) compile(b batch, packages []string) {
-	args := b.goCommand("list", "-e", "-test", "-deps", "-export")
-	for _, pkg := range packages {
-		args = append(args, "./"+pkg)
+// dropCached removes the packages that have already passed with the same inputs, and counts their tests.
+func (r *runner) dropCached(b batch, names map[string][]string) {
+	all := len(names)
+	for pkg := range names {
+		if passed, ok := r.cache.lookup(b, pkg); ok {
+			r.Passed += passed
+			r.Cached += passed
+			delete(names, pkg)
+		}
 	}
-	r.printStatus("compiled", fmt.Sprint(len(packages), " packages"), r.runLogged("compile", r.command(args...)))
+	if len(names) < all {
+		fmt.Fprintf(r.out, "cached   %s\n", countPackages(all-len(names)))
+	}
 }
 
 // runPackage runs some tests of a package, and prints a line for the package and the output of what has failed.
-func (r *runner) runPackage(b batch, pkg string, names []string) result {
-	wrapper := "env -u GOGC"
-	if b.name == unit {
-		wrapper = "env" // keeps GOGC, which saves processor time; in other batches, real daemons must run as they do on a host
+func (r *runner) runPackage(b batch, built binaries, pkg string, names []string) result {
+	dir, accessLog := filepath.Join(r.dir, pkg), built.paths[pkg]+".log"
+	args := append([]string{"env", "-u", "GOGC", "PWD=" + dir}, b.env...)
+	if temp, ok := makeMemoryDir(pkg); ok {
+		defer os.RemoveAll(temp)
+		args = append(args, "TMPDIR="+temp)
 	}
-	if dir, ok := makeMemoryDir(pkg); ok {
-		defer os.RemoveAll(dir)
-		wrapper += " TMPDIR=" + dir
-	}
-	if b.isRootless {
-		wrapper += " " + need.UnitVariable + "=1"
+	if b.isRootless { // in other batches, real daemons must run as they do on a host
+		args = append(args, fewerCollections, need.UnitVariable+"=1")
 		if r.canGiveUpRoot() {
-			wrapper += " " + withoutRoot
+			args = append(args, strings.Fields(withoutRoot)...)
 		}
 	}
-	args := b.goCommand("test", "./"+pkg, "-json", "-count=1", "-vet=off", "-timeout=3h", "-exec", wrapper, "-run", "^("+strings.Join(names, "|")+")$")
-	e := r.runLogged(b.name+"-"+pkg, r.command(append(args, b.flags...)...))
+	args = append(args, built.paths[pkg], "-test.v=test2json", "-test.paniconexit0", "-test.timeout=3h", "-test.run=^("+strings.Join(names, "|")+")$")
+	if r.cache != nil {
+		args = append(args, "-test.testlogfile="+accessLog)
+	}
+	cmd := r.command(append(args, b.flags...)...)
+	cmd.Dir = dir
+	e := r.runLogged(b.name+"-"+pkg, cmd)
+	e = r.convertToEvents(built, e)
 	found, failedOutput := readEvents(os.DirFS(r.dir), pkg, names, e)
+	r.cache.store(b, pkg, found, accessLog)
 
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	fmt.Fprint(r.out, failedOutput)
 	r.printStatus(found.status(), pkg, e)
 	return found
+}
+
+// convertToEvents replaces a test binary's output with what "go test -json" would print.
+func (r *runner) convertToEvents(built binaries, e execution) execution {
+	convert := exec.CommandContext(context.WithoutCancel(r.ctx), built.test2json)
+	convert.Stdin = strings.NewReader(e.output)
+	events, err := convert.Output()
+	e.output, e.err = string(events), errors.Join(e.err, err)
+	return e
 }
 
 // withoutRoot starts a program as a user without capabilities, who owns the files of root.

@@ -1,4 +1,4 @@
-// Runner runs the tests of a tier, and prints in its last lines what has failed and why. The Makefile calls it in the
+// Command runner runs the tests of a tier, and prints in its last lines what has failed and why. The Makefile calls it in the
 // root folder of the module. docs/internals/testing.md describes the tiers.
 //
 //	runner unit            the unit tests
@@ -51,9 +51,11 @@ func (r *runner) execute(args []string) (err error) {
 	case command == "unit":
 		r.runUnitTests()
 	case command == "test" && len(args) == 1:
-		r.Reference = measureReferenceDuring(r.runUnitTests) // these use most of the processor time
+		r.runUnitTests()
 		r.runBatch(gateBatch(mainPath))
-		r.addNote("%s", r.describeBudget())
+		if r.Cached == 0 {
+			r.addNote("%s", r.describe(testBudget))
+		}
 		err = r.save(args[0])
 	case command == "gate" && len(args) <= 1:
 		err = r.runGate(cmp.Or(args...))

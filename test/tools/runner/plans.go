@@ -14,14 +14,20 @@ func inTiers(tiers ...string) func(test) bool {
 
 // gateBatch returns the batch for tests of "make test" or the gate: small sizes and fixed seeds.
 func gateBatch(tier string) batch {
-	timeout := "-timeout=6m" // of one package; Go then prints where a test hangs
+	timeout := "-test.timeout=6m" // of one package; Go then prints where a test hangs
 	if tier == gate {
-		timeout = "-timeout=15m"
+		timeout = "-test.timeout=15m"
 	}
-	return batch{name: tier, selects: inTiers(tier), flags: []string{"-short", timeout}, env: []string{"RAPID_SEED=1"}, isRootless: tier == unit}
+	return batch{name: tier, selects: inTiers(tier), flags: []string{"-test.short", timeout}, env: []string{"RAPID_SEED=1"}, isRootless: tier == unit}
 }
 
+// runUnitTests also turns on the cache, which the gate and the areas don't use.
 func (r *runner) runUnitTests() {
+	var err error
+	if r.cache, err = r.openCache(); err != nil {
+		r.cache = nil
+		r.addNote("test cache unavailable: %v", err)
+	}
 	b := gateBatch(unit)
 	b.packagesAtOnce = goruntime.GOMAXPROCS(0) + 1 // some tests wait for sockets and processes
 	r.runBatch(b)
@@ -35,7 +41,7 @@ func isSmallRack(t test) bool { return t.pkg == simrack && t.tier == unit }
 
 var gateSteps = []step{
 	script(`files=$(gofmt -l $(go list -f '{{.Dir}}/*.go' ./...)) && [[ -z $files ]] || ! echo "run make fmt:" $files`),
-	script("GOGC=400 go vet ./..."),
+	script(fewerCollections + " go vet ./..."),
 	tests(batch{name: "simrack-race", selects: isSmallRack, flags: gateBatch(gate).flags, isRace: true}),
 	tests(gateBatch(gate)),
 	script("make cluster-demo"),
@@ -47,10 +53,18 @@ func (r *runner) runGate(testResult string) error {
 		if err := r.load(testResult); err != nil {
 			return err
 		}
-		r.checkBudget()
+		if r.Cached > 0 {
+			return fmt.Errorf("%s includes cached results: remove %s and run make test again", testResult, cacheDir)
+		}
+		r.checkBudget(testBudget)
+		r.usage = usage{}
 	}
 	for i := 0; r.passesGate() && i < len(gateSteps); i++ {
 		gateSteps[i](r)
+	}
+	if len(r.Failed) == 0 {
+		r.addNote("%s", r.describe(gateBudget))
+		r.checkBudget(gateBudget)
 	}
 	return nil
 }
@@ -79,7 +93,7 @@ var jupyterImage = script("make jupyter-image")
 
 var areas = []area{
 	{name: "hosts", after: []step{
-		tests(batch{name: "tcp", selects: func(t test) bool { return t.pkg == "cluster" && inTiers(unit, gate)(t) }, flags: []string{"-short", "-tcp"}}),
+		tests(batch{name: "tcp", selects: func(t test) bool { return t.pkg == "cluster" && inTiers(unit, gate)(t) }, flags: []string{"-test.short", "-tcp"}}),
 		tests(batch{name: "churn", selects: func(t test) bool { return t.name == "TestChurnOfVolumes" }, flags: []string{"-churn=24h"}}),
 	}},
 	{name: "gpus"},
@@ -87,20 +101,20 @@ var areas = []area{
 	{name: "training"},
 	{name: "clients", before: []step{jupyterImage}, after: []step{
 		// With BERTH_SPECS, which this area requires, these tests also validate their responses against the specs.
-		tests(batch{name: "specs", selects: func(t test) bool { return t.pkg == "api/dialects" && inTiers(unit, gate)(t) }, flags: []string{"-short"}}),
+		tests(batch{name: "specs", selects: func(t test) bool { return t.pkg == "api/dialects" && inTiers(unit, gate)(t) }, flags: []string{"-test.short"}}),
 	}},
 	{name: "random", after: []step{
 		tests(batch{name: "new-seeds", selects: func(t test) bool { return t.isRandom && inTiers(unit, mainPath, gate)(t) }}),
-		tests(batch{name: "simrack", selects: func(t test) bool { return t.pkg == simrack }, flags: []string{"-count=20", "-failfast"}}),
+		tests(batch{name: "simrack", selects: func(t test) bool { return t.pkg == simrack }, flags: []string{"-test.count=20", "-test.failfast"}}),
 		(*runner).fuzz,
 	}},
 	{name: "year"},
 	{name: "bench", after: []step{script("BERTH_BENCH_TINY=1 make bench")}},
 	{name: "busy", after: []step{
-		tests(batch{name: "overload", selects: inTiers(unit, mainPath, gate), flags: []string{"-short"}, packagesAtOnce: 7}),
+		tests(batch{name: "overload", selects: inTiers(unit, mainPath, gate), flags: []string{"-test.short"}, packagesAtOnce: 7}),
 	}},
 	{name: "race", before: []step{script("make lint"), jupyterImage}, after: []step{
-		tests(batch{name: "race", selects: isForRaceDetector, flags: []string{"-short"}, isRace: true, packagesAtOnce: 2}),
+		tests(batch{name: "race", selects: isForRaceDetector, flags: []string{"-test.short"}, isRace: true, packagesAtOnce: 2}),
 	}},
 	{name: "package", after: []step{script("make vm-test")}},
 	{name: "release", after: []step{

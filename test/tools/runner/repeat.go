@@ -49,8 +49,10 @@ func (r *runner) passesAgain(p problem) bool {
 	b := gateBatch(r.tests[i].tier)
 	b.name = "repeat-" + p.Test
 	fmt.Fprintf(r.out, "== repeating %s %s\n", p.Where, p.Test)
+	built := r.build(b, []string{p.Where})
+	defer os.RemoveAll(built.dir)
 	for _, names := range [][]string{{p.Test}, r.namesByPackage(b)[p.Where]} {
-		again := r.runPackage(b, p.Where, names)
+		again := r.runPackage(b, built, p.Where, names)
 		if again.refuseLeftOut(); len(again.Failed) > 0 {
 			r.addNewFailures(again.Failed)
 			r.addNote("%s was repeated, and its package failed again", p.Test)

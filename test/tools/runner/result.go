@@ -5,18 +5,17 @@ import (
 	"fmt"
 	"os"
 	"slices"
-	"time"
 )
 
 // result is the outcome of tests and scripts.
 type result struct {
-	Passed    int // tests and subtests
-	Failed    []problem
-	LeftOut   []problem
-	ByChance  []problem     // failed once, and then passed alone
-	CPU       time.Duration // for linking and running the tests
-	Reference time.Duration // processor time of the reference work (budget.go)
-	Notes     []string      // lines for the summary
+	Passed   int // tests and subtests
+	Cached   int // of those passed, the number that didn't have to run
+	Failed   []problem
+	LeftOut  []problem
+	ByChance []problem // failed once, and then passed alone
+	usage
+	Notes []string // lines for the summary
 }
 
 // problem is a test, a package or a script that hasn't passed.

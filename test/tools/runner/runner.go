@@ -21,9 +21,10 @@ const logDir = "build/test-logs"
 // runner runs tests and scripts, and collects their results.
 type runner struct {
 	ctx   context.Context
-	dir   string   // root folder of the module
+	dir   string   // the module's root, absolute and without symlinks
 	env   []string // of all commands
 	tests []test
+	cache *cache
 	began time.Time
 
 	mu  sync.Mutex // guards the fields below while a batch runs
@@ -32,6 +33,13 @@ type runner struct {
 }
 
 func newRunner(ctx context.Context, dir string, out io.Writer) (*runner, error) {
+	dir, err := filepath.Abs(dir)
+	if err == nil {
+		dir, err = filepath.EvalSymlinks(dir)
+	}
+	if err != nil {
+		return nil, err
+	}
 	tests, err := findTests(os.DirFS(dir))
 	if err != nil {
 		return nil, err
@@ -46,6 +54,17 @@ func (r *runner) command(args ...string) *exec.Cmd {
 	cmd.Cancel = func() error { return cmd.Process.Signal(os.Interrupt) } // lets the command clean up
 	cmd.WaitDelay = 20 * time.Second
 	return cmd
+}
+
+// output runs a command and returns its standard output, trimmed.
+func (r *runner) output(args ...string) (string, error) {
+	cmd, stderr := r.command(args...), &strings.Builder{}
+	cmd.Stderr = stderr
+	out, err := cmd.Output()
+	if err != nil {
+		return "", fmt.Errorf("%s: %w: %s", strings.Join(args[:2], " "), err, stderr)
+	}
+	return strings.TrimSpace(string(out)), nil
 }
 
 // execution describes a command that has ended.

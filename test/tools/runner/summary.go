@@ -16,6 +16,9 @@ func (r *runner) printSummary() {
 	if r.ctx.Err() != nil {
 		r.Failed = append(r.Failed, problem{Where: "interrupted", Why: []string{"the remaining tests didn't run"}})
 	}
+	if r.Cached > 0 {
+		r.addNote("%d results came from the cache (to run everything: rm -r %s)", r.Cached, cacheDir)
+	}
 	end := slices.Concat(describeLeftOut(r.LeftOut), r.Notes, []string{
 		fmt.Sprintf("time: %s; the tests used %.0f CPU-s; all output is in %s", time.Since(r.began).Round(time.Second), r.CPU.Seconds(), logDir),
 		fmt.Sprintf("%d passed, %d failed, %d skipped", r.Passed, len(r.Failed), len(r.LeftOut)),

@@ -1,0 +1,87 @@
+package main
+
+import (
+	"fmt"
+	"os"
+	"path"
+	"path/filepath"
+	"slices"
+	"strconv"
+	"strings"
+)
+
+// binaries are the test binaries of a batch.
+type binaries struct {
+	dir       string            // temporary; holds all of them
+	paths     map[string]string // by package; missing if the package doesn't build
+	test2json string            // Go's converter from test output to events
+}
+
+// build compiles and links the tests of packages, and records a failure if any doesn't build. The caller removes the
+// directory.
+func (r *runner) build(b batch, packages []string) binaries {
+	dir, err := os.MkdirTemp(filepath.Join(r.dir, "build"), "test-binaries-")
+	built := binaries{dir: dir, paths: map[string]string{}}
+	if err == nil {
+		built.test2json, err = r.output("go", "tool", "-n", "test2json")
+	}
+	if err != nil {
+		r.Failed = append(r.Failed, problem{Where: "build", Why: []string{err.Error()}})
+		return built
+	}
+	for i, group := range groupByDistinctName(packages) {
+		r.buildGroup(b, group, filepath.Join(dir, strconv.Itoa(i)), built.paths)
+	}
+	return built
+}
+
+// buildGroup uses a single go command, because starting one costs more than the tests of most packages.
+func (r *runner) buildGroup(b batch, packages []string, dir string, paths map[string]string) {
+	args := []string{"env", fewerCollections, "go", "test", "-c", "-vet=off", "-ldflags=-s -w", fmt.Sprint("-race=", b.isRace), "-o", dir + "/"}
+	e, status := r.runLogged("build", r.command(append(args, asPatterns(packages)...)...)), "built"
+	var broken []string
+	for _, pkg := range packages {
+		binary := filepath.Join(dir, path.Base(pkg)+".test")
+		if _, err := os.Stat(binary); err == nil {
+			paths[pkg] = binary
+		} else {
+			broken = append(broken, pkg)
+		}
+	}
+	if len(broken) > 0 {
+		status = "FAIL"
+		fmt.Fprint(r.out, e.output)
+		r.Failed = append(r.Failed, problem{Where: "to build " + strings.Join(broken, ", "), Why: excerpt(e.output)})
+	}
+	r.printStatus(status, countPackages(len(packages)), e)
+}
+
+// groupByDistinctName splits packages so that no two in a group share a base name, as "go test -c" requires.
+func groupByDistinctName(packages []string) (groups [][]string) {
+	seen := map[string]int{}
+	for _, pkg := range packages {
+		i := seen[path.Base(pkg)]
+		seen[path.Base(pkg)]++
+		if i == len(groups) {
+			groups = append(groups, nil)
+		}
+		groups[i] = append(groups[i], pkg)
+	}
+	return groups
+}
+
+// asPatterns turns directories into package arguments for the go command.
+func asPatterns(packages []string) []string {
+	patterns := slices.Clone(packages)
+	for i := range patterns {
+		patterns[i] = "./" + patterns[i]
+	}
+	return patterns
+}
+
+func countPackages(n int) string {
+	if n == 1 {
+		return "1 package"
+	}
+	return fmt.Sprint(n, " packages")
+}

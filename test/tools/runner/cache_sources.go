@@ -1,0 +1,133 @@
+package main
+
+import (
+	"encoding/json"
+	"fmt"
+	"maps"
+	"os"
+	"path"
+	"reflect"
+	"regexp"
+	"slices"
+	"strings"
+)
+
+// buildsProgram matches test code that calls "go build" or "go run", or the go command with computed arguments.
+var buildsProgram = regexp.MustCompile(`"go", ("build"|"run"|\w)`)
+
+// sharedPaths affect every test: they set the versions of libraries and containerd, and how tests are built and run.
+var sharedPaths = []string{"go.mod", "go.sum", "Makefile", "web/package-lock.json", "test/tools/runner"}
+
+// sources has the module's packages by directory.
+type sources struct {
+	root     string
+	packages map[string]listedPackage
+}
+
+// listedPackage is part of the output of "go list". Imports are directories, and files are relative to the package.
+type listedPackage struct {
+	ImportPath, Name                                                      string
+	Module                                                                struct{ Path string }
+	Imports, TestImports, XTestImports                                    []string
+	GoFiles, CgoFiles, IgnoredGoFiles, CFiles, HFiles, SFiles, EmbedFiles []string
+	TestGoFiles, XTestGoFiles                                             []string
+}
+
+func (r *runner) listSources() (sources, error) {
+	// Naming the fields spares go from hashing every library to find out what's stale.
+	listing, err := r.output("go", "list", "-e", "-json="+fieldNames[listedPackage](), "./...")
+	if err != nil {
+		return sources{}, err
+	}
+	all := sources{r.dir, map[string]listedPackage{}}
+	for decoder := json.NewDecoder(strings.NewReader(listing)); decoder.More(); {
+		var p listedPackage
+		if err := decoder.Decode(&p); err != nil {
+			return sources{}, fmt.Errorf("read the output of go list: %w", err)
+		}
+		prefix := p.Module.Path + "/"
+		p.Imports, p.TestImports = ownImports(prefix, p.Imports), ownImports(prefix, append(p.TestImports, p.XTestImports...))
+		all.packages[strings.TrimPrefix(p.ImportPath, prefix)] = p
+	}
+	return all, nil
+}
+
+func fieldNames[T any]() string {
+	var names []string
+	for field := range reflect.TypeFor[T]().Fields() {
+		names = append(names, field.Name)
+	}
+	return strings.Join(names, ",")
+}
+
+func ownImports(prefix string, imports []string) (dirs []string) {
+	for _, imported := range imports {
+		if dir, ok := strings.CutPrefix(imported, prefix); ok {
+			dirs = append(dirs, dir)
+		}
+	}
+	return dirs
+}
+
+// withImports returns packages and everything they import, directly or not.
+func (s sources) withImports(dirs ...string) []string {
+	isUsed := map[string]bool{}
+	var visit func(dirs []string)
+	visit = func(dirs []string) {
+		for _, dir := range dirs {
+			if !isUsed[dir] {
+				isUsed[dir] = true
+				visit(s.packages[dir].Imports)
+			}
+		}
+	}
+	visit(dirs)
+	return slices.Collect(maps.Keys(isUsed))
+}
+
+// paths returns the inputs that are known before a package's tests run: its directory, the paths that its test code
+// names, and the sources of its test binary. If it builds programs, it also depends on the sources of all of them.
+func (s sources) paths(pkg string) []string {
+	used := s.withImports(append([]string{pkg}, s.packages[pkg].TestImports...)...)
+	code := s.readTestCode(pkg, used)
+	paths := slices.Concat([]string{pkg}, sharedPaths, namedPaths(s.root, pkg, code))
+	if buildsProgram.MatchString(code) {
+		for dir, p := range s.packages {
+			if p.Name == "main" {
+				used = append(used, dir)
+			}
+		}
+	}
+	for _, dir := range s.withImports(used...) {
+		p := s.packages[dir]
+		paths = append(paths, inDir(dir, p.GoFiles, p.CgoFiles, p.IgnoredGoFiles, p.CFiles, p.HFiles, p.SFiles, p.EmbedFiles)...)
+	}
+	return paths
+}
+
+// readTestCode returns the source of a package's tests, and of the test helpers among the packages it uses.
+func (s sources) readTestCode(pkg string, used []string) string {
+	files := inDir(pkg, s.packages[pkg].TestGoFiles, s.packages[pkg].XTestGoFiles)
+	for _, dir := range used {
+		if isTestSupport(dir) {
+			files = append(files, inDir(dir, s.packages[dir].GoFiles)...)
+		}
+	}
+	var code strings.Builder
+	for _, file := range files {
+		source, _ := os.ReadFile(path.Join(s.root, file)) // the cache notices a missing file
+		code.Write(source)
+	}
+	return code.String()
+}
+
+func isTestSupport(dir string) bool {
+	return strings.HasPrefix(dir, "test/") || strings.HasSuffix(dir, "test")
+}
+
+func inDir(dir string, names ...[]string) (paths []string) {
+	for _, name := range slices.Concat(names...) {
+		paths = append(paths, path.Join(dir, name))
+	}
+	return paths
+}
