@@ -15,7 +15,13 @@ VERSION := $(shell git describe --tags --always --dirty 2>/dev/null || echo dev)
 TAGS := netgo,osusergo
 export GOFLAGS += -trimpath -buildvcs=false -gcflags=all=-dwarf=false -tags=$(TAGS)
 # Compiler and linker are faster with fewer garbage collections. Programs that they build must not inherit GOGC.
-GO := GOGC=400 go
+export GO_ENV := GOGC=400
+# Go already compiles one package per core. With only two cores, threads within each compiler just add overhead.
+ifeq ($(shell nproc 2>/dev/null),2)
+GO_ENV += GOMAXPROCS=1
+GOFLAGS += -p=2
+endif
+GO := $(GO_ENV) go
 GO_BUILD = $(GO) build -ldflags '-s -w -X main.version=$(VERSION)'
 # With "-z lazy", the dynamic linker looks up an NVML function at the first call. Therefore
 # berthd also starts on hosts without NVML, and only the child process that loads the library
@@ -40,42 +46,52 @@ WHY_NO_CONTAINERS := $(shell sh test/support/need/root.sh)
 RUNNER := build/tools/test-runner
 
 # Each target with a line of help is a command, not a file.
-.PHONY: $(shell sed -n 's/^\([a-z-]*\):.* [\#][\#] .*/\1/p' Makefile) build-arm64 $(RUNNER)
+.PHONY: $(shell sed -n 's/^\([a-z-]*\):.* [\#][\#] .*/\1/p' Makefile) compile build-berth build-runtime build-arm64 $(RUNNER)
 
 # The containerd and runc that berthd starts. go.mod has their versions
 # (docs/internals/upgrading-the-runtime.md). The tags leave out the parts that berth doesn't use.
 PROGRAMS := ./cmd/berthd ./cmd/berth ./cmd/berth-helper
 CONTAINERD := github.com/containerd/containerd/v2/cmd
-RUNTIME := $(CONTAINERD)/containerd $(CONTAINERD)/ctr github.com/opencontainers/runc
-RUNTIME_TAGS := no_cri,no_btrfs,no_devmapper,no_zfs,no_tracing,urfave_cli_no_docs,seccomp
+RUNTIME := $(CONTAINERD)/containerd github.com/opencontainers/runc
+RUNTIME_TAGS := no_cri,no_btrfs,no_devmapper,no_zfs,no_tracing,nri_no_wasm,runc_nocriu,urfave_cli_no_docs,seccomp
 
-# build_programs builds all programs in the directory $(1). $(2) has further flags for the linker of the runtime.
-define build_programs
-$(GO_BUILD) -o $(1)/ $(PROGRAMS)
+# These build into the directory $(1). $(2) has extra linker flags.
+define build_runtime
 $(GO) build -ldflags '-s -w$(2)' -tags $(TAGS),$(RUNTIME_TAGS) -o $(1)/runtime/ $(RUNTIME)
 $(GO) build -ldflags '-s -w' -tags $(TAGS),no_grpc -o $(1)/runtime/ $(CONTAINERD)/containerd-shim-runc-v2
 endef
+build_ctr = $(GO) build -ldflags '-s -w' -tags $(TAGS),$(RUNTIME_TAGS) -o $(1)/runtime/ $(CONTAINERD)/ctr
 
-# The first command compiles the packages of all programs together, while npm downloads packages.
-build: prepare-runtime ## build berthd, berth and berth-helper in bin/, plus containerd and runc in bin/runtime
-	@$(GO) list -e -export -deps -tags $(TAGS),$(RUNTIME_TAGS) $(PROGRAMS) $(RUNTIME) >/dev/null 2>&1 & \
-	$(MAKE) --no-print-directory web/dist/index.html; wait
-	$(call build_programs,bin)
+build: prepare-runtime build-runtime build-berth ## build berthd, berth and berth-helper in bin/, plus containerd, ctr and runc in bin/runtime
+	@$(call build_ctr,bin)
+
+build-berth: compile
+	@$(GO_BUILD) -o bin/ $(PROGRAMS)
+
+build-runtime: COMPILE_TOO := $(RUNTIME)
+build-runtime: compile
+	@$(call build_runtime,bin)
+
+# Compiling all programs together, while npm downloads and builds the web UI, keeps every core busy.
+compile:
+	@$(GO_ENV) bash packaging/compile.sh -tags $(TAGS),$(RUNTIME_TAGS) $(PROGRAMS) $(COMPILE_TOO) & \
+	$(MAKE) --silent web/dist/index.html; wait
 
 # berthd contains the web page. The types and the inputs in web/src/*.gen.* come from the document of the API.
 web/dist/index.html: $(shell find web/src -type f ! -name '*.gen.*') web/build.mjs web/cycles.mjs web/tsconfig.json docs/openapi/native.json web/node_modules/.package-lock.json
-	cd web && npm run --silent build
+	@echo "berth: building the web UI"
+	@cd web && npm run --silent build
 
 web/node_modules/.package-lock.json: web/package-lock.json
-	cd web && npm ci --ignore-scripts --silent
+	@cd web && npm ci --ignore-scripts --silent
 
 build-tools: prepare-build ## build bin/berth-sim, the scheduler simulator
 	$(GO_BUILD) -o bin/berth-sim ./test/simulate/berth-sim
 
-test-unit: prepare-build web/dist/index.html $(RUNNER) ## run the tests that don't need root
+test-unit: prepare-build compile $(RUNNER) ## run the tests that don't need root
 	@$(RUNNER) unit
 
-test: $(if $(WHY_NO_CONTAINERS),prepare-build web/dist/index.html,prepare-test build) $(RUNNER) ## run test-unit plus the main end-to-end tests with real containers
+test: $(if $(WHY_NO_CONTAINERS),prepare-build compile,prepare-test build-runtime) $(RUNNER) ## run test-unit plus the main end-to-end tests with real containers
 	@$(RUNNER) test build/test-result.json
 
 # .ci/run sets TEST_RESULT to the file that "make test" has written.
@@ -91,8 +107,8 @@ torture: prepare-full build $(RUNNER) ## run test-full at a larger scale, plus t
 $(RUNNER):
 	@$(GO) build -o $@ ./test/tools/runner
 
-demo: $(if $(WHY_NO_CONTAINERS),prepare-build web/dist/index.html,prepare-run build) ## show two users sharing GPUs in real containers, then open the simulated lab
-	$(if $(WHY_NO_CONTAINERS),$(GO_BUILD) -o bin/ $(PROGRAMS),bash test/tools/demo/demo.sh)
+demo: $(if $(WHY_NO_CONTAINERS),prepare-build,prepare-run build-runtime) build-berth ## show two users sharing GPUs in real containers, then open the simulated lab
+	@$(if $(WHY_NO_CONTAINERS),,bash test/tools/demo/demo.sh)
 	@bash test/tools/demo/lab.sh "$(WHY_NO_CONTAINERS)"
 
 cluster-demo: prepare-run build ## run a simulated four-node cluster through leader and worker failures
@@ -141,7 +157,9 @@ release: prepare-release build build-arm64 build-darwin-amd64 build-darwin-arm64
 
 build-arm64: GO := GOARCH=arm64 CGO_ENABLED=1 CC=aarch64-linux-gnu-gcc $(GO)
 build-arm64: prepare-release web/dist/index.html
-	$(call build_programs,build/arm64, -extldflags=-L$(CURDIR)/build/tools/arm64)
+	$(GO_BUILD) -o build/arm64/ $(PROGRAMS)
+	$(call build_runtime,build/arm64, -extldflags=-L$(CURDIR)/build/tools/arm64)
+	$(call build_ctr,build/arm64)
 
 # Only the client runs on macOS and Windows. It uses the resolver of the system (no tag netgo), which knows the names behind a VPN.
 build-darwin-%:

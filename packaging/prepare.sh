@@ -235,6 +235,7 @@ main() {
 		local packages
 		mapfile -t packages < <(missing_packages)
 		((${#packages[@]} == 0)) || install_packages "${packages[@]}"
+		check_node
 		is_static /bin/busybox || is_static build/tools/busybox || unpack busybox-static /bin/busybox busybox
 		[[ $purpose == @(gate|full) ]] || return 0
 		command -v promtool >/dev/null || [[ -x build/tools/promtool ]] ||

@@ -35,14 +35,12 @@ func buildStub(ctx context.Context, source, out string, flags []string) error {
 	if err := os.MkdirAll(filepath.Dir(out), 0o755); err != nil {
 		return err
 	}
-	code, err := os.Open(filepath.Join(own, source)) // opened here, not by gcc, so that test caches see it
-	if err != nil {
+	// Looking at the directory also tells the test cache that gcc reads it.
+	if _, err := os.Stat(filepath.Join(own, filepath.Dir(source))); err != nil {
 		return err
 	}
-	defer code.Close()
-	gcc := exec.CommandContext(ctx, "gcc", append([]string{"-shared", "-fPIC", "-w", "-I" + header, "-o", out, "-xc", "-"}, flags...)...)
-	gcc.Stdin = code
-	if text, err := gcc.CombinedOutput(); err != nil {
+	args := append([]string{"-shared", "-fPIC", "-w", "-I" + header, "-o", out, filepath.Join(own, source)}, flags...)
+	if text, err := exec.CommandContext(ctx, "gcc", args...).CombinedOutput(); err != nil {
 		return fmt.Errorf("compile %s: %w\n%s", source, err, text)
 	}
 	return nil

@@ -1,11 +1,19 @@
 package daemon
 
 import (
+	"context"
+	"errors"
 	"os"
 	"os/exec"
 	"path/filepath"
 	"strings"
 	"testing"
+	"time"
+
+	"github.com/containerd/containerd/api/services/tasks/v1"
+	containerd "github.com/containerd/containerd/v2/client"
+	"github.com/containerd/containerd/v2/core/snapshots"
+	"github.com/containerd/containerd/v2/defaults"
 
 	"berth/test/support/hosts"
 )
@@ -27,9 +35,16 @@ func (c Counts) exceeds(before Counts) bool {
 // Leftovers counts the host resources of the daemon's containers.
 func (d *Daemon) Leftovers() Counts {
 	d.T.Helper()
+	client := d.dialContainerd()
+	defer client.Close()
+	containers, containersErr := client.Containers(context.Background())
+	running, tasksErr := client.TaskService().List(context.Background(), &tasks.ListTasksRequest{})
+	if err := errors.Join(containersErr, tasksErr); err != nil {
+		d.T.Fatal(err)
+	}
 	return Counts{
-		containers: ReadLines(d.T, d.Ctr("containers", "ls", "-q")),
-		tasks:      ReadLines(d.T, d.Ctr("tasks", "ls", "-q")),
+		containers: len(containers),
+		tasks:      len(running.Tasks),
 		snapshots:  d.Snapshots(),
 		mounts:     d.Mounts(),
 		namespaces: d.Namespaces(),
@@ -40,6 +55,16 @@ func (d *Daemon) Leftovers() Counts {
 	}
 }
 
+func (d *Daemon) dialContainerd() *containerd.Client {
+	d.T.Helper()
+	client, err := containerd.New(host.containerd, containerd.WithDefaultNamespace(d.Name), containerd.WithTimeout(time.Minute))
+	if err != nil {
+		d.T.Fatal(err)
+	}
+	return client
+}
+
+// Ctr returns a ctr command for the daemon's namespace. "make test" doesn't build ctr, so only slower tiers can use it.
 func (d *Daemon) Ctr(args ...string) *exec.Cmd {
 	return exec.Command("ctr", append([]string{"-a", host.containerd, "-n", d.Name}, args...)...)
 }
@@ -64,13 +89,20 @@ func Paths(t *testing.T, pattern string) []string {
 
 // Snapshots counts the writable snapshots of containerd. The read-only snapshots belong to
 // images and stay.
-func (d *Daemon) Snapshots() int {
+func (d *Daemon) Snapshots() (n int) {
 	d.T.Helper()
-	out, err := d.Ctr("snapshots", "ls").CombinedOutput()
+	client := d.dialContainerd()
+	defer client.Close()
+	err := client.SnapshotService(defaults.DefaultSnapshotter).Walk(context.Background(), func(_ context.Context, info snapshots.Info) error {
+		if info.Kind == snapshots.KindActive {
+			n++
+		}
+		return nil
+	})
 	if err != nil {
-		d.T.Fatalf("ctr snapshots: %v\n%s", err, out)
+		d.T.Fatal(err)
 	}
-	return strings.Count(string(out), "Active")
+	return n
 }
 
 // Mounts counts the mounts below the daemon's directory and the root file systems of the

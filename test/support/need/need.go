@@ -74,5 +74,5 @@ func Data(t *testing.T, variable string) string {
 // Containers requires the rights and the programs with which berthd runs containers.
 func Containers[S tier.Subject](s S) {
 	Root(s)
-	Programs(s, "containerd", "runc", "ctr", "ip", "nft", "nsenter")
+	Programs(s, "containerd", "runc", "ip", "nft", "nsenter")
 }

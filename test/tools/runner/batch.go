@@ -28,9 +28,6 @@ type batch struct {
 	isRootless     bool // root gives up its rights, so that a test can't depend on them unnoticed
 }
 
-// fewerCollections trades memory for CPU time in the compiler, the linker and unit tests.
-const fewerCollections = "GOGC=400"
-
 // runBatch builds all packages of a batch before it runs any, so no test competes with the compiler.
 func (r *runner) runBatch(b batch) {
 	names := r.namesByPackage(b)
@@ -105,8 +102,8 @@ func (r *runner) runPackage(b batch, built binaries, pkg string, names []string)
 		defer os.RemoveAll(temp)
 		args = append(args, "TMPDIR="+temp)
 	}
-	if b.isRootless { // in other batches, real daemons must run as they do on a host
-		args = append(args, fewerCollections, need.UnitVariable+"=1")
+	if b.isRootless { // GOGC saves CPU time; in other batches, real daemons must run as they do on a host
+		args = append(args, "GOGC=400", need.UnitVariable+"=1")
 		if r.canGiveUpRoot() {
 			args = append(args, strings.Fields(withoutRoot)...)
 		}

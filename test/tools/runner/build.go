@@ -37,8 +37,9 @@ func (r *runner) build(b batch, packages []string) binaries {
 
 // buildGroup uses a single go command, because starting one costs more than the tests of most packages.
 func (r *runner) buildGroup(b batch, packages []string, dir string, paths map[string]string) {
-	args := []string{"env", fewerCollections, "go", "test", "-c", "-vet=off", "-ldflags=-s -w", fmt.Sprint("-race=", b.isRace), "-o", dir + "/"}
-	e, status := r.runLogged("build", r.command(append(args, asPatterns(packages)...)...)), "built"
+	args := slices.Concat([]string{"env"}, strings.Fields(os.Getenv("GO_ENV")), // from the Makefile
+		[]string{"go", "test", "-c", "-vet=off", "-ldflags=-s -w", fmt.Sprint("-race=", b.isRace), "-o", dir + "/"}, asPatterns(packages))
+	e, status := r.runLogged("build", r.command(args...)), "built"
 	var broken []string
 	for _, pkg := range packages {
 		binary := filepath.Join(dir, path.Base(pkg)+".test")

@@ -41,7 +41,7 @@ func isSmallRack(t test) bool { return t.pkg == simrack && t.tier == unit }
 
 var gateSteps = []step{
 	script(`files=$(gofmt -l $(go list -f '{{.Dir}}/*.go' ./...)) && [[ -z $files ]] || ! echo "run make fmt:" $files`),
-	script(fewerCollections + " go vet ./..."),
+	script("env $GO_ENV go vet ./..."),
 	tests(batch{name: "simrack-race", selects: isSmallRack, flags: gateBatch(gate).flags, isRace: true}),
 	tests(gateBatch(gate)),
 	script("make cluster-demo"),
