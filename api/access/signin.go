@@ -26,8 +26,8 @@ func IsSignIn(path string) bool {
 	return path == sessionPath || path == openPath || strings.HasPrefix(path, oidcPath)
 }
 
-// sessionInfo tells berth's page who is signed in.
-type sessionInfo struct {
+// SessionInfo tells berth's page who is signed in.
+type SessionInfo struct {
 	User      string     `json:"user"` // empty: nobody
 	Role      model.Role `json:"role"` // cluster_admin or member; empty: nobody
 	Workspace string     `json:"workspace"`
@@ -91,8 +91,8 @@ func (g *Gate) getSession(w http.ResponseWriter, r *http.Request) {
 	writeSession(w, info)
 }
 
-func (g *Gate) describeSession(caller Principal, s session) sessionInfo {
-	info := sessionInfo{User: caller.User, Role: caller.Role, Workspace: caller.Workspace, ReadOnly: caller.ReadOnly, IsDemo: g.config.IsDemo}
+func (g *Gate) describeSession(caller Principal, s session) SessionInfo {
+	info := SessionInfo{User: caller.User, Role: caller.Role, Workspace: caller.Workspace, ReadOnly: caller.ReadOnly, IsDemo: g.config.IsDemo}
 	if g.config.LoginProvider != nil {
 		info.Provider = g.config.LoginProvider.Host()
 	}
@@ -102,7 +102,7 @@ func (g *Gate) describeSession(caller Principal, s session) sessionInfo {
 	return info
 }
 
-func writeSession(w http.ResponseWriter, info sessionInfo) {
+func writeSession(w http.ResponseWriter, info SessionInfo) {
 	w.Header().Set("Cache-Control", "no-store")
 	w.Header().Set("Content-Type", "application/json")
 	_ = json.NewEncoder(w).Encode(info) // fails only when the client is gone

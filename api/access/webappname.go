@@ -163,16 +163,16 @@ func (g *Gate) WebAppURL(ctx context.Context, v state.View, inst *model.Instance
 	if at < 0 || base.Host == "" || inst.Array != "" || inst.JobArray != nil { // array tasks have no valid host names
 		return ""
 	}
-	host := g.webAppLabel(v, inst, &inst.Spec.Ports[at]) + "." + domain
+	host := g.WebAppLabel(v, inst, &inst.Spec.Ports[at]) + "." + domain
 	if base.Port() != "" {
 		host = net.JoinHostPort(host, base.Port())
 	}
 	return (&url.URL{Scheme: base.Scheme, Host: host}).String()
 }
 
-// webAppLabel returns the shortest label that leads to a port. An instance whose name doesn't fit or is reserved has its id
+// WebAppLabel returns the shortest label that leads to a port. An instance whose name doesn't fit or is reserved has its id
 // in the label.
-func (g *Gate) webAppLabel(v state.View, inst *model.Instance, port *model.Port) string {
+func (g *Gate) WebAppLabel(v state.View, inst *model.Instance, port *model.Port) string {
 	parts := []string{inst.Name}
 	if port.Name != webAppPort(inst, "").Name {
 		parts = []string{port.Number, inst.Name}

@@ -95,7 +95,7 @@ func listKeys(_ context.Context, v *api.View, in *api.Paging) (*api.PageResponse
 }
 
 func getKey(_ context.Context, v *api.View, in *getByIDInput) (*model.Key, error) {
-	if k := v.Key(in.ID); k != nil && canSeeKey(v, k) {
+	if k := v.Key(in.ID); k != nil && CanSeeKey(v, k) {
 		return k, nil
 	}
 	return nil, model.Errorf(model.CodeNotFound, "API key %q not found", in.ID).Advise("To list keys: `berth key ls`")
@@ -103,12 +103,12 @@ func getKey(_ context.Context, v *api.View, in *getByIDInput) (*model.Key, error
 
 // VisibleKeys returns the API keys that the caller may revoke, in order of id, also expired ones.
 func VisibleKeys(v *api.View) iter.Seq[*model.Key] {
-	return api.Filter(v.Keys(), func(k *model.Key) bool { return canSeeKey(v, k) })
+	return api.Filter(v.Keys(), func(k *model.Key) bool { return CanSeeKey(v, k) })
 }
 
-// canSeeKey reports whether a key is the caller's own, or of a workspace that the caller manages.
+// CanSeeKey reports whether a key is the caller's own, or of a workspace that the caller manages.
 // Cluster admins see all keys.
-func canSeeKey(v *api.View, k *model.Key) bool {
+func CanSeeKey(v *api.View, k *model.Key) bool {
 	switch {
 	case !v.IsInScope(k.Workspace):
 		return false

@@ -1,4 +1,4 @@
-package native
+package native_test
 
 import (
 	"testing"
@@ -6,6 +6,7 @@ import (
 	"berth/api"
 	"berth/api/access"
 	"berth/api/apitest"
+	"berth/api/native"
 	"berth/model"
 	"berth/state"
 )
@@ -27,7 +28,7 @@ func TestWhoSeesAKey(t *testing.T) {
 		{"boss", "", model.Key{User: "bob"}, false},
 	} {
 		v := &api.View{View: c.View(), Caller: access.Principal{User: test.user, Role: model.RoleMember, Workspace: test.scope}}
-		if got := canSeeKey(v, &test.key); got != test.want {
+		if got := native.CanSeeKey(v, &test.key); got != test.want {
 			t.Errorf("case %d: %t", i, got)
 		}
 	}

@@ -62,7 +62,7 @@ func nodeOfPrice(v *api.View, ref string) string {
 func unpricedGPUTypes(v *api.View, prices []model.Price) []string {
 	types := []string{}
 	for d := range v.Devices() {
-		if !slices.ContainsFunc(prices, func(p model.Price) bool { return isPriceOf(&p, d) }) {
+		if !slices.ContainsFunc(prices, func(p model.Price) bool { return IsPriceOf(&p, d) }) {
 			types = append(types, d.Type)
 		}
 	}
@@ -75,14 +75,15 @@ func unusedGPUTypes(v *api.View, prices []model.Price) []string {
 	types := []string{}
 	devices := slices.Collect(v.Devices())
 	for _, p := range prices {
-		if p.Resource == "gpu" && !slices.ContainsFunc(devices, func(d *gpu.Device) bool { return isPriceOf(&p, d) }) {
+		if p.Resource == "gpu" && !slices.ContainsFunc(devices, func(d *gpu.Device) bool { return IsPriceOf(&p, d) }) {
 			types = append(types, p.GPUType)
 		}
 	}
 	return types
 }
 
-func isPriceOf(p *model.Price, d *gpu.Device) bool {
+// IsPriceOf reports whether a price applies to a GPU.
+func IsPriceOf(p *model.Price, d *gpu.Device) bool {
 	return p.Resource == "gpu" && (p.Node == "" || p.Node == d.Node) && (p.GPUType == "*" || gpu.Matches(p.GPUType, &d.Info))
 }
 
@@ -91,7 +92,7 @@ func setPrice(ctx context.Context, v *api.View, in *setPriceInput) (*model.Price
 	if p.Node != "" {
 		n, err := v.FindNode(p.Node)
 		if err != nil {
-			return nil, asInvalidField("node", err)
+			return nil, AsInvalidField("node", err)
 		}
 		p.Node = n.ID
 	}

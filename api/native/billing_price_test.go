@@ -1,8 +1,9 @@
-package native
+package native_test
 
 import (
 	"testing"
 
+	"berth/api/native"
 	"berth/gpu"
 	"berth/model"
 )
@@ -13,7 +14,7 @@ func TestPriceOfAGPU(t *testing.T) {
 		{Resource: "gpu", GPUType: "*"}: true, {Resource: "gpu", GPUType: "A100", Node: "n1"}: true,
 		{Resource: "cpu", GPUType: "*"}: false, {Resource: "gpu", GPUType: "*", Node: "n2"}: false, {Resource: "gpu", GPUType: "H100"}: false,
 	} {
-		if got := isPriceOf(p, d); got != want {
+		if got := native.IsPriceOf(p, d); got != want {
 			t.Errorf("%+v: %t", p, got)
 		}
 	}

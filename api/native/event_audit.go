@@ -82,7 +82,7 @@ func auditVisibility(v *api.View) func(*model.AuditRecord) bool {
 
 // presentAudit removes the id of an API key that the caller may not see.
 func presentAudit(v *api.View, rec *model.AuditRecord) *model.AuditRecord {
-	if k := v.Key(rec.Key); v.IsClusterAdmin() || k != nil && canSeeKey(v, k) {
+	if k := v.Key(rec.Key); v.IsClusterAdmin() || k != nil && CanSeeKey(v, k) {
 		return rec
 	}
 	shown := *rec

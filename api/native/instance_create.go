@@ -81,7 +81,7 @@ func createCommand(ctx context.Context, v *api.View, w *model.Workspace, b *mode
 	if err != nil {
 		return nil, err
 	}
-	if err := cmp.Or(w.CheckTimeLimits(&b.Spec, chooseResources(v, t, b).GPUCount), chooseIdleTimeout(&spec, w, t, b), addUpload(ctx, v, &spec, w, b)); err != nil {
+	if err := cmp.Or(w.CheckTimeLimits(&b.Spec, chooseResources(v, t, b).GPUCount), ChooseIdleTimeout(&spec, w, t, b), addUpload(ctx, v, &spec, w, b)); err != nil {
 		return nil, err
 	}
 	end, err := model.StoredTime("to_be_deleted_at", b.ToBeDeletedAt)
@@ -159,9 +159,9 @@ func chooseResources(v *api.View, t *model.Template, b *model.CreateInstanceRequ
 	return r.WithDefaults(t.Resources)
 }
 
-// chooseIdleTimeout gives an interactive instance with GPUs the workspace's idle timeout, if neither the request nor
+// ChooseIdleTimeout gives an interactive instance with GPUs the workspace's idle timeout, if neither the request nor
 // the template sets one. An idle timeout for an instance without GPUs is an error.
-func chooseIdleTimeout(spec *model.RunSpec, w *model.Workspace, t *model.Template, b *model.CreateInstanceRequest) error {
+func ChooseIdleTimeout(spec *model.RunSpec, w *model.Workspace, t *model.Template, b *model.CreateInstanceRequest) error {
 	gpus := b.Resources.WithDefaults(t.Resources).GPUCount
 	if b.IdleTimeout == nil && t.IdleTimeout == nil && gpus > 0 && t.Kind == model.KindInteractive && spec.Stoppable {
 		spec.IdleTimeout = w.DefaultIdleTimeout

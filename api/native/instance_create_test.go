@@ -1,4 +1,4 @@
-package native
+package native_test
 
 import (
 	"context"
@@ -9,6 +9,7 @@ import (
 	"berth/api"
 	"berth/api/access"
 	"berth/api/apitest"
+	"berth/api/native"
 	"berth/model"
 	"berth/state"
 )
@@ -30,7 +31,7 @@ func TestObjectsInFields(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	s.ServeNative(mux, Register)
+	s.ServeNative(mux, native.Register)
 	ctx := access.WithPrincipal(t.Context(), access.Principal{User: "root", Role: model.RoleClusterAdmin})
 	for cause, want := range map[error]int{nil: 422, context.Canceled: 503, access.ErrShutdown: 503} {
 		c.err = cause
@@ -44,7 +45,7 @@ func TestObjectsInFields(t *testing.T) {
 			t.Errorf("an excluded node, when the leader answers with %v: %d %s", cause, got.Status, got.Body)
 		}
 	}
-	if err := asInvalidField("project", model.Errorf(model.CodeConflict, "several")); model.CodeOf(err) != model.CodeInvalid {
+	if err := native.AsInvalidField("project", model.Errorf(model.CodeConflict, "several")); model.CodeOf(err) != model.CodeInvalid {
 		t.Errorf("an ambiguous name: %v", err)
 	}
 }
@@ -72,7 +73,7 @@ func TestChooseIdleTimeout(t *testing.T) {
 		spec, request := &model.RunSpec{Stoppable: true}, &model.CreateInstanceRequest{}
 		template := &model.Template{Kind: model.KindInteractive, Resources: model.Resources{GPUCount: 1}}
 		c.change(spec, template, request)
-		err := chooseIdleTimeout(spec, w, template, request)
+		err := native.ChooseIdleTimeout(spec, w, template, request)
 		if (err != nil) != (c.timeout < 0) || err == nil && spec.IdleTimeout != c.timeout {
 			t.Errorf("%s: timeout %d, %v", name, spec.IdleTimeout, err)
 		}

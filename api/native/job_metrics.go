@@ -84,7 +84,7 @@ func fetchMetricsFromNodes(ctx context.Context, v *api.View, reports []*jobmetri
 	byNode := map[string]map[string]*jobmetrics.Report{}
 	for _, report := range reports {
 		run := v.Run(report.Run)
-		if checkOutputRetained(run) != nil {
+		if CheckOutputRetained(run) != nil {
 			report.Problem = "metrics expired and were deleted along with the logs"
 			continue
 		}

@@ -24,9 +24,9 @@ func Register(r *api.Router) {
 	}
 }
 
-// asInvalidField turns the error about a missing or ambiguous object into an error about the field that names the object. Other
+// AsInvalidField turns the error about a missing or ambiguous object into an error about the field that names the object. Other
 // errors stay: if the leader can't be reached, the request isn't invalid, and the client may repeat it.
-func asInvalidField(field string, err error) error {
+func AsInvalidField(field string, err error) error {
 	if e := model.ErrorOf(err); e.Code == model.CodeNotFound || e.Code == model.CodeConflict {
 		return model.InvalidField(field, "%s", e.Message)
 	}

@@ -54,7 +54,7 @@ func dryRun(_ context.Context, v *api.View, in *dryRunInput) (*model.Placements,
 	for _, ref := range in.Body.ExcludedNodes {
 		n, err := v.FindNode(ref)
 		if err != nil {
-			return nil, asInvalidField("excluded_nodes", err)
+			return nil, AsInvalidField("excluded_nodes", err)
 		}
 		excluded = append(excluded, n.ID)
 	}

@@ -153,7 +153,7 @@ func newCreateReservation(v *api.View, in *createReservationInput) (*state.Creat
 	if b.Node != "" {
 		n, err := v.FindNode(b.Node)
 		if err != nil {
-			return nil, asInvalidField("node", err)
+			return nil, AsInvalidField("node", err)
 		}
 		cmd.Node = n.ID
 	}

@@ -31,7 +31,8 @@ type LogRange struct {
 	Timestamps bool   `query:"timestamps" doc:"prefix each line with a UTC timestamp"`
 }
 
-func (r *LogRange) spec(now time.Time) (model.LogSpec, error) {
+// LogSpec validates the range, and resolves a relative start against now.
+func (r *LogRange) LogSpec(now time.Time) (model.LogSpec, error) {
 	spec := model.LogSpec{Follow: r.Follow, Tail: r.Tail, Timestamps: r.Timestamps}
 	if r.Since == "" {
 		return spec, nil
@@ -76,7 +77,7 @@ func getLogs(ctx context.Context, v *api.View, inst *model.Instance, in *logsInp
 	if err != nil {
 		return nil, err
 	}
-	spec, err := in.spec(v.Now())
+	spec, err := in.LogSpec(v.Now())
 	if err != nil {
 		return nil, err
 	}
@@ -136,7 +137,7 @@ func findRunWithLogs(v *api.View, inst *model.Instance, in *logsInput) (run *mod
 	case run.Node == "":
 		return nil, model.Errorf(model.CodeConflict, "run %d of %s has no logs (%s): %s", run.Attempt, inst.Name, run.Phase, run.Message)
 	}
-	return run, checkOutputRetained(run)
+	return run, CheckOutputRetained(run)
 }
 
 // StreamLogs answers a request with the output of a run. The output is written through
@@ -159,8 +160,8 @@ func StreamLogs(ctx context.Context, v *api.View, conn *api.RawConnection, run *
 	})
 }
 
-// checkOutputRetained fails when the output of a run was deleted after its retention time.
-func checkOutputRetained(run *model.Run) error {
+// CheckOutputRetained fails when the output of a run was deleted after its retention time.
+func CheckOutputRetained(run *model.Run) error {
 	if run.Log != model.LogDeleting && run.Log != model.LogDeleted {
 		return nil
 	}

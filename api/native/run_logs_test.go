@@ -1,16 +1,17 @@
-package native
+package native_test
 
 import (
 	"testing"
 	"time"
 
+	"berth/api/native"
 	"berth/model"
 )
 
 func TestSinceBoundary(t *testing.T) {
 	now := time.Unix(1_700_000_000, 0)
 	for since, isValid := range map[string]bool{"0s": true, "-1ns": false, "2026-01-31T12:00:00Z": true, "x": false} {
-		if _, err := (&LogRange{Since: since}).spec(now); (err == nil) != isValid {
+		if _, err := (&native.LogRange{Since: since}).LogSpec(now); (err == nil) != isValid {
 			t.Errorf("since %s: %v", since, err)
 		}
 	}
@@ -18,11 +19,11 @@ func TestSinceBoundary(t *testing.T) {
 
 func TestKeptOutput(t *testing.T) {
 	run := &model.Run{ID: "r", Log: model.LogKept, LogExpiresAt: time.Date(2026, 1, 9, 3, 0, 0, 0, time.UTC)}
-	if err := checkOutputRetained(run); err != nil {
+	if err := native.CheckOutputRetained(run); err != nil {
 		t.Error(err)
 	}
 	run.Log = model.LogDeleted
-	err := checkOutputRetained(run)
+	err := native.CheckOutputRetained(run)
 	if model.CodeOf(err) != model.CodeConflict ||
 		err.Error() != "conflict: logs for this run expired on 2026-01-09 03:00 UTC" {
 		t.Error(err)

@@ -114,7 +114,7 @@ func moveVolume(ctx context.Context, v *api.View, in *moveVolumeInput) (*model.V
 	target := &model.Node{}
 	if in.Body.Node != "" {
 		if target, err = v.FindNode(in.Body.Node); err != nil {
-			return nil, asInvalidField("node", err)
+			return nil, AsInvalidField("node", err)
 		}
 	}
 	awaitUnmount(ctx, v, volume.ID)
@@ -243,7 +243,7 @@ func findVolumeToAttach(v *api.View, w *model.Workspace, ref string) (id string,
 		return c.ID, nil
 	}
 	if err != nil {
-		return "", asInvalidField("volume", err)
+		return "", AsInvalidField("volume", err)
 	}
 	return volume.ID, nil
 }

@@ -83,7 +83,7 @@ func findProjectID(v *api.View, w *model.Workspace, ref string) (string, error) 
 	}
 	p, err := FindProject(v, w, ref)
 	if err != nil {
-		return "", asInvalidField("project", err)
+		return "", AsInvalidField("project", err)
 	}
 	return p.ID, nil
 }

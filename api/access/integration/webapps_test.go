@@ -1,4 +1,4 @@
-package access_test
+package integration
 
 import (
 	"context"
@@ -252,7 +252,7 @@ func TestWebAppsOfANamesake(t *testing.T) {
 	labelOf := func(id string) string {
 		inst := p.View().Instance(id)
 		port := &inst.Spec.Ports[slices.IndexFunc(inst.Spec.Ports, func(p model.Port) bool { return p.HasWebApp() })]
-		return strings.Replace(access.WebAppLabel(p.View(), inst, port), id, "ID", 1)
+		return strings.Replace(new(access.Gate).WebAppLabel(p.View(), inst, port), id, "ID", 1)
 	}
 	older := create("older")
 	first := decode[model.Instance](t, p.rig.request("POST", "instances", `{"name":"web","template":{"name":"notebook"},"start":false}`), 201).ID
@@ -425,7 +425,7 @@ func TestWebAppLabels(t *testing.T) {
 		body := fmt.Sprintf(`{"name":%q,"workspace":%q,"template":{"name":"web"},"start":false}`, test.name, test.workspace)
 		id := decode[model.Instance](t, r.request("POST", "instances", body), 201).ID
 		inst := r.View().Instance(id)
-		if got := strings.Replace(access.WebAppLabel(r.View(), inst, &inst.Spec.Ports[0]), id, "ID", 1); got != test.want {
+		if got := strings.Replace(new(access.Gate).WebAppLabel(r.View(), inst, &inst.Spec.Ports[0]), id, "ID", 1); got != test.want {
 			t.Errorf("%s in %q: %s, want %s", test.name, test.workspace, got, test.want)
 		}
 	}
@@ -444,7 +444,7 @@ func TestWebAppLoginChecksRights(t *testing.T) {
 	if !strings.HasPrefix(login, "http://6006--"+p.nb.ID+".localhost:7180/") {
 		t.Fatalf("the login for the second page is at %s", login)
 	}
-	if inst := p.View().Instance(p.nb.ID); access.WebAppLabel(p.View(), inst, &inst.Spec.Ports[2]) != "6006--nb" {
+	if inst := p.View().Instance(p.nb.ID); new(access.Gate).WebAppLabel(p.View(), inst, &inst.Spec.Ports[2]) != "6006--nb" {
 		t.Error("the second page doesn't have its number in its address")
 	}
 	p.workspaceOf("ann", "second") // so that her key stays valid

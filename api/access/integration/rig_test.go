@@ -1,4 +1,6 @@
-package access_test
+// Package integration tests package access through the whole API. As tests of access itself, they would make Go
+// compile every API package a second time.
+package integration
 
 import (
 	"log/slog"

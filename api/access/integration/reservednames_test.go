@@ -1,4 +1,4 @@
-package access_test
+package integration
 
 import (
 	"fmt"
@@ -38,7 +38,7 @@ func TestReservedWebAppNames(t *testing.T) {
 		if label := c.name + "--" + c.slug; leadsToWebApp(label) || leadsToWebApp("login--"+inst.ID+"--x") {
 			t.Errorf("%s leads to the page", label)
 		}
-		if label := access.WebAppLabel(r.View(), inst, &inst.Spec.Ports[0]); label != inst.ID {
+		if label := new(access.Gate).WebAppLabel(r.View(), inst, &inst.Spec.Ports[0]); label != inst.ID {
 			t.Errorf("berth shows the address %s", label)
 		}
 	}

@@ -1,6 +1,0 @@
-package access
-
-// Names for the tests that use the whole API.
-type SessionInfo = sessionInfo
-
-var WebAppLabel = new(Gate).webAppLabel
