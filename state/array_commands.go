@@ -121,7 +121,7 @@ func (t arrayRules) checkBudgetChange(n *model.Instance) error {
 
 // stopAllOf prevents the start of further tasks in the arrays that a user owns or has started. Active tasks go on.
 func (t arrayRules) stopAllOf(workspace, user string) {
-	for inst := range instances.ScanMentioning(t, []string{user}, "workspace", workspace) {
+	for inst := range memdb.ScanMentioning(instances, t, []string{user}, "workspace", workspace) {
 		if a := inst.JobArray; a != nil && !a.HasEnded() && a.StopReason == "" && (inst.Owner == user || a.User == user) {
 			n := *inst
 			n.JobArray = a.WithStop(reasonUserRemoved, user+" was removed from the workspace, so no more tasks will start", "")

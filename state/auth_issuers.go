@@ -67,7 +67,7 @@ func (r *removal) closeInstances(u *removedUser) {
 			r.count("SSH key", 1)
 		}
 	}
-	for inst := range instances.ScanMentioning(r, []string{string(model.WebPublic)}, "id") {
+	for inst := range memdb.ScanMentioning(instances, r, []string{string(model.WebPublic)}, "id") {
 		r.closeWebApp(inst, u)
 	}
 }

@@ -26,7 +26,7 @@ func (t instanceRules) checkWebUsers(w *model.Workspace, old, n *model.Instance)
 // removeWebUser closes all pages of a workspace to a former member, so that a later member with the same name can't open the pages.
 func (t instanceRules) removeWebUser(workspace, user string) (count int) {
 	isShared := func(inst *model.Instance) bool { return slices.Contains(inst.WebUsers, user) }
-	for _, old := range slices.Collect(memdb.Filter(instances.ScanMentioning(t, []string{user}, "workspace", workspace), isShared)) {
+	for _, old := range slices.Collect(memdb.Filter(memdb.ScanMentioning(instances, t, []string{user}, "workspace", workspace), isShared)) {
 		n := *old
 		n.WebUsers = nil
 		for _, name := range old.WebUsers {

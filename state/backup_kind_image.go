@@ -106,7 +106,7 @@ func (blobKind) all(in memdb.Reader, isWanted func(string) bool) iter.Seq[string
 }
 
 func (blobKind) changed(v, since View) iter.Seq[string] {
-	return mapToIDs(blobLinks.WrittenSince(v, since), linkedBlob)
+	return mapToIDs(memdb.WrittenSince(blobLinks, v, since), linkedBlob)
 }
 
 func (k blobKind) overdue(in memdb.Reader) iter.Seq[string] {

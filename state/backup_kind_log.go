@@ -58,11 +58,11 @@ func (logKind) dueAt(in memdb.Reader, s *Source, last *model.Backup) time.Time {
 }
 
 func (logKind) all(in memdb.Reader, isWanted func(string) bool) iter.Seq[string] {
-	return mapToIDs(runs.ScanByID(in, "held", isWanted), runID)
+	return mapToIDs(memdb.ScanByID(runs, in, "held", isWanted), runID)
 }
 
 func (logKind) changed(v, since View) iter.Seq[string] {
-	return mapToIDs(memdb.Filter(runs.WrittenSince(v, since), func(run *model.Run) bool {
+	return mapToIDs(memdb.Filter(memdb.WrittenSince(runs, v, since), func(run *model.Run) bool {
 		return isLogHeld(run) || memdb.First(backupsOf(v, LogOf(run.ID))) != nil
 	}), runID)
 }

@@ -40,11 +40,11 @@ func (resultsKind) dueAt(in memdb.Reader, s *Source, last *model.Backup) time.Ti
 }
 
 func (resultsKind) all(in memdb.Reader, isWanted func(string) bool) iter.Seq[string] {
-	return withResults(in, volumes.ScanByID(in, "workspace", isWanted))
+	return withResults(in, memdb.ScanByID(volumes, in, "workspace", isWanted))
 }
 
 func (resultsKind) changed(v, since View) iter.Seq[string] {
-	return withResults(v, volumes.WrittenSince(v, since))
+	return withResults(v, memdb.WrittenSince(volumes, v, since))
 }
 
 func (resultsKind) overdue(in memdb.Reader) iter.Seq[string] {

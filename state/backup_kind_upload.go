@@ -96,7 +96,7 @@ func (uploadKind) all(in memdb.Reader, _ func(string) bool) iter.Seq[string] {
 }
 
 func (uploadKind) changed(v, since View) iter.Seq[string] {
-	return mapToIDs(instances.WrittenSince(v, since), neededUploadID)
+	return mapToIDs(memdb.WrittenSince(instances, v, since), neededUploadID)
 }
 
 func (k uploadKind) overdue(in memdb.Reader) iter.Seq[string] { return k.all(in, anyID) }

@@ -58,7 +58,7 @@ func (volumeKind) all(in memdb.Reader, _ func(string) bool) iter.Seq[string] {
 
 // changed has all volumes with regular backups, because time alone makes them due.
 func (k volumeKind) changed(v, since View) iter.Seq[string] {
-	written := memdb.Filter(volumes.WrittenSince(v, since), func(x *model.Volume) bool {
+	written := memdb.Filter(memdb.WrittenSince(volumes, v, since), func(x *model.Volume) bool {
 		return memdb.First(backupsOf(v, model.VolumeSubject(x.ID))) != nil
 	})
 	return slices.Values(slices.AppendSeq(slices.Collect(k.all(v, anyID)), mapToIDs(written, volumeID)))

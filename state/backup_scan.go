@@ -32,7 +32,7 @@ func (s *BackupScan) All(v View, now time.Time) []Command {
 // Changed reads only the subjects that were unsettled at the previous scan, or have changed since. Call All first.
 func (s *BackupScan) Changed(v View, now time.Time) []Command {
 	since := s.scanned
-	return s.scan(v, now, listSubjects(v, backups.WrittenSince(v, since), func(k subjectKind) iter.Seq[string] { return k.changed(v, since) }))
+	return s.scan(v, now, listSubjects(v, memdb.WrittenSince(backups, v, since), func(k subjectKind) iter.Seq[string] { return k.changed(v, since) }))
 }
 
 // HaveTargetsChanged reports whether Changed may miss subjects, such as those on a node that was drained since the latest All.

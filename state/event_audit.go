@@ -141,7 +141,7 @@ func lastAudit(in memdb.Reader) uint64 {
 
 // AuditsBefore returns the audit records below a number, the latest first.
 func (v View) AuditsBefore(number uint64) iter.Seq[*model.AuditRecord] {
-	return audits.ScanBelow(v.txn, "id", number)
+	return memdb.ScanBelow(audits, v.txn, "id", number)
 }
 
 // CountAudits returns the number of audit records without reading them.

@@ -36,7 +36,7 @@ func (v View) NewestInstances(workspaceID, text string) iter.Seq[*model.Instance
 					return
 				}
 			}
-			memdb.Filter(instances.Search(v.txn, "name", text, workspaceID), func(i *model.Instance) bool { return i.Name != text })(yield)
+			memdb.Filter(memdb.Search(instances, v.txn, "name", text, workspaceID), func(i *model.Instance) bool { return i.Name != text })(yield)
 		}
 	}
 	return instances.ScanBackward(v.txn, "workspace", workspaceID)

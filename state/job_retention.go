@@ -167,7 +167,7 @@ func (t retentionRules) warn(first *model.Instance) {
 // these jobs.
 func (v View) ExpiringJobs(workspaceID string) iter.Seq2[*model.Instance, string] {
 	return func(yield func(*model.Instance, string) bool) {
-		for first := range instances.ScanHeads(v, "warned", 1, func(job *model.Instance) []byte { return memdb.Key(job.Workspace, job.Owner) }, workspaceID) {
+		for first := range memdb.ScanHeads(instances, v, "warned", 1, func(job *model.Instance) []byte { return memdb.Key(job.Workspace, job.Owner) }, workspaceID) {
 			names, count := firstExpiringJobs(v, workspaceID, first.Owner)
 			if !yield(first, describeExpiry(names, count, first.ExpiresAt)) {
 				return

@@ -43,7 +43,7 @@ func (v View) CountPendingRunsIn(workspaceID string) int {
 func (v View) FirstPendingRuns(n int) iter.Seq2[*model.Run, bool] {
 	return func(yield func(*model.Run, bool) bool) {
 		for w := range v.Workspaces("") {
-			for run, hasMore := range runs.ScanHeads(v, "live", n, queueGroupKey, w.ID, RunsWaiting) {
+			for run, hasMore := range memdb.ScanHeads(runs, v, "live", n, queueGroupKey, w.ID, RunsWaiting) {
 				if !yield(run, hasMore) {
 					return
 				}

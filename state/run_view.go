@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"berth/model"
+	"berth/state/memdb"
 )
 
 func (v View) Run(id string) *model.Run { return runs.Get(v.txn, "id", id) }
@@ -48,7 +49,7 @@ func (v View) RunsWrittenSince(earlier View) iter.Seq[*model.Run] {
 	if earlier.txn == nil {
 		return v.AllRuns()
 	}
-	return runs.WrittenSince(v, earlier)
+	return memdb.WrittenSince(runs, v, earlier)
 }
 
 // TroubledRuns returns the runs that have ended since a time, and have failed to start or have lived beyond their paid time.

@@ -146,7 +146,7 @@ func (r *removal) leaveWorkspace(w *model.Workspace, user string) {
 	r.reapOrphans(w, user)
 	why := user + " was removed from the workspace"
 	// The task of an array can have a public page without the name of the user who has opened it.
-	for old := range instances.ScanMentioning(r, []string{user, string(model.WebPublic)}, "workspace", w.ID) {
+	for old := range memdb.ScanMentioning(instances, r, []string{user, string(model.WebPublic)}, "workspace", w.ID) {
 		if inst := instances.Get(r, "id", old.ID); inst != nil && inst.Owner == user { // a stop can change other instances
 			r.retireInstance(inst, why)
 		} else if inst != nil {
@@ -161,7 +161,7 @@ func (r *removal) leaveWorkspace(w *model.Workspace, user string) {
 			r.count("external run", 1)
 		}
 	}
-	for old := range volumes.ScanMentioning(r, []string{user}, "workspace", w.ID) {
+	for old := range memdb.ScanMentioning(volumes, r, []string{user}, "workspace", w.ID) {
 		if old.Owner == user {
 			r.keepVolume(*old)
 		}
@@ -175,7 +175,7 @@ func (r *removal) leaveWorkspace(w *model.Workspace, user string) {
 			imageNames.Put(r, &n)
 		}
 	}
-	for old := range backups.ScanMentioning(r, []string{user}, "id") { // a later user with this name gets a quota of their own
+	for old := range memdb.ScanMentioning(backups, r, []string{user}, "id") { // a later user with this name gets a quota of their own
 		if n, s := *old, FindSource(r, old.Subject, r.at); n.Owner == user && (s == nil || s.Workspace == w.ID) {
 			n.Owner = model.FormerUserPrefix + user
 			backups.Put(r, &n)
@@ -204,7 +204,7 @@ const reasonUserRemoved = "user_removed"
 func (r *removal) disownRuns(w *model.Workspace, user string) {
 	former := model.FormerUserPrefix + user
 	// A deleted job is a cold row, although it can have a run of the user that is still stopping.
-	for old := range instances.ScanMentioning(r, []string{user, string(model.StatusDeleted)}, "workspace", w.ID) {
+	for old := range memdb.ScanMentioning(instances, r, []string{user, string(model.StatusDeleted)}, "workspace", w.ID) {
 		if n := *old; n.NextUser == user {
 			n.NextUser = former
 			r.instances.put(&n)

@@ -115,17 +115,17 @@ func (t *Table[T]) encode(stored any) ([]byte, error) {
 
 // ScanMentioning is Scan without the cold rows whose encoding contains none of some texts. It only decompresses those rows,
 // and doesn't decode them. The caller must still check each row. The result doesn't depend on which rows are packed already.
-func (t *Table[T]) ScanMentioning(from Reader, texts []string, index string, prefix ...any) iter.Seq[*T] {
+func ScanMentioning[T any](t *Table[T], from Reader, texts []string, index string, prefix ...any) iter.Seq[*T] {
 	return t.loadAll(func(yield func(any) bool) {
 		for stored := range from.Tables().scan(t.tree(index), withPrefix(Key(prefix...)), nil) {
-			if t.mayMention(stored, texts) && !yield(stored) {
+			if mayMention(t, stored, texts) && !yield(stored) {
 				return
 			}
 		}
 	})
 }
 
-func (t *Table[T]) mayMention(stored any, texts []string) bool {
+func mayMention[T any](t *Table[T], stored any, texts []string) bool {
 	if _, isCold := stored.(*coldRow[T]); !isCold {
 		return true
 	}

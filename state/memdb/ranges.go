@@ -27,12 +27,12 @@ func (t *Table[T]) ScanBackward(from Reader, index string, prefix ...any) iter.S
 }
 
 // ScanBelow returns the rows below a key, the last first.
-func (t *Table[T]) ScanBelow(from Reader, index string, key ...any) iter.Seq[*T] {
+func ScanBelow[T any](t *Table[T], from Reader, index string, key ...any) iter.Seq[*T] {
 	return t.loadAll(from.Tables().scan(t.tree(index), keyRange{until: Key(key...)}.backward(), nil))
 }
 
 // Search is ScanBackward for the rows whose next part of the key contains a text. It reads only the keys of the other rows.
-func (t *Table[T]) Search(from Reader, index, text string, prefix ...any) iter.Seq[*T] {
+func Search[T any](t *Table[T], from Reader, index, text string, prefix ...any) iter.Seq[*T] {
 	r := withPrefix(Key(prefix...)).backward()
 	var key []byte
 	return t.loadAll(from.Tables().scan(t.tree(index), r, func(keys keyList, at int) bool {
@@ -44,7 +44,7 @@ func (t *Table[T]) Search(from Reader, index, text string, prefix ...any) iter.S
 
 // ScanByID returns the rows of an index for whose id isWanted returns true. It reads only the keys of the other rows, which
 // must end with another text and the id.
-func (t *Table[T]) ScanByID(from Reader, index string, isWanted func(id string) bool) iter.Seq[*T] {
+func ScanByID[T any](t *Table[T], from Reader, index string, isWanted func(id string) bool) iter.Seq[*T] {
 	var key []byte
 	return t.loadAll(from.Tables().scan(t.tree(index), keyRange{}, func(keys keyList, at int) bool {
 		key = keys.appendKey(key[:0], at)
@@ -65,7 +65,7 @@ func (t *Table[T]) Count(from Reader, index string, prefix ...any) (rows int) {
 // ScanHeads returns the first n rows of each group among the rows whose key begins with these parts. group returns the
 // beginning of a row's key (see Key), which is equal for the rows of a group. The second value is true for the last
 // returned row of a group with more rows.
-func (t *Table[T]) ScanHeads(from Reader, index string, n int, group func(*T) []byte, prefix ...any) iter.Seq2[*T, bool] {
+func ScanHeads[T any](t *Table[T], from Reader, index string, n int, group func(*T) []byte, prefix ...any) iter.Seq2[*T, bool] {
 	return func(yield func(*T, bool) bool) {
 		txn, at := from.Tables(), t.tree(index)
 		for rest := withPrefix(Key(prefix...)); rest.from != nil; {
@@ -91,7 +91,7 @@ func (t *Table[T]) ScanHeads(from Reader, index string, n int, group func(*T) []
 
 // WrittenSince returns the rows that an earlier committed version doesn't have, by id. It skips the parts of the table
 // that both versions share. Deleted rows aren't among the results.
-func (t *Table[T]) WrittenSince(from, earlier Reader) iter.Seq[*T] {
+func WrittenSince[T any](t *Table[T], from, earlier Reader) iter.Seq[*T] {
 	return t.loadAll(func(yield func(any) bool) {
 		from.Tables().trees[t.first].root.visitMissing(&earlier.Tables().trees[t.first], yield)
 	})

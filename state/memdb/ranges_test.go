@@ -54,7 +54,7 @@ func TestRanges(t *testing.T) {
 		}
 		db.Commit(txn)
 		expectRows(t, "the earlier version", jobs.Scan(earlier, "id"), selectJobs(wantEarlier, func(job) bool { return true }))
-		expectRows(t, "written rows", jobs.WrittenSince(txn, earlier), selectJobs(want, func(j job) bool { return j.Step == step }))
+		expectRows(t, "written rows", WrittenSince(jobs, txn, earlier), selectJobs(want, func(j job) bool { return j.Step == step }))
 		checkRanges(t, jobs, txn, want)
 	}
 }
@@ -73,9 +73,9 @@ func checkRanges(t *testing.T, jobs *Table[job], txn *Txn, want map[string]job) 
 		}
 		slices.Reverse(own)
 		expectRows(t, "backward", jobs.ScanBackward(txn, "user", user), own)
-		expectRows(t, "search", jobs.Search(txn, "user", "1", user), slices.DeleteFunc(own, func(j job) bool { return !strings.Contains(j.ID, "1") }))
+		expectRows(t, "search", Search(jobs, txn, "user", "1", user), slices.DeleteFunc(own, func(j job) bool { return !strings.Contains(j.ID, "1") }))
 	}
-	for j, hasMore := range jobs.ScanHeads(txn, "user", depth, func(j *job) []byte { return Key(j.User) }) {
+	for j, hasMore := range ScanHeads(jobs, txn, "user", depth, func(j *job) []byte { return Key(j.User) }) {
 		heads = append(heads, fmt.Sprint(j.ID, hasMore))
 	}
 	if !slices.Equal(heads, wantHeads) || jobs.Count(txn, "id") != len(want) {
@@ -140,7 +140,7 @@ func TestScanMentioning(t *testing.T) {
 		}
 		db.Commit(txn)
 		got := ""
-		for j := range jobs.ScanMentioning(txn, []string{"ann", "eve"}, "id") {
+		for j := range ScanMentioning(jobs, txn, []string{"ann", "eve"}, "id") {
 			got += strings.Trim(j.ID, ".") + " "
 		}
 		if want := "ann-1 bob-2 eve-1 "; got != want {

@@ -7,6 +7,8 @@ import (
 
 // Table describes a table with rows of type *T. A row is never changed after it was
 // written, since readers use it without a lock: write a changed copy instead.
+//
+// Go compiles every method for every row type, so queries that only a few tables need are functions.
 type Table[T any] struct {
 	Name    string
 	Indexes []Index[T] // the first is the primary key, named "id"
