@@ -16,7 +16,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"berth/agent/guard"
-	"berth/helper/logwriter"
+	"berth/runtime/logwriter"
 )
 
 // The guard is a small process on the host that ends containers at their deadline, also while berthd is down (package

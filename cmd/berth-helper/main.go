@@ -22,13 +22,13 @@ import (
 	"slices"
 	"strconv"
 
-	"berth/helper/gangssh"
-	"berth/helper/logwriter"
-	"berth/helper/pid1"
-	"berth/helper/sshd"
-	"berth/helper/terminal"
+	"berth/guest/gangssh"
+	"berth/guest/pid1"
+	"berth/guest/sshd"
+	"berth/guest/terminal"
 	"berth/runtime/containerd/layerdiff"
 	"berth/runtime/diagnose"
+	"berth/runtime/logwriter"
 )
 
 // version is set by the linker.

@@ -5,7 +5,7 @@ import (
 	"os"
 	"syscall"
 
-	"berth/helper/account"
+	"berth/guest/account"
 	"berth/runtime/diagnose"
 )
 

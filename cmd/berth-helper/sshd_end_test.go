@@ -20,7 +20,7 @@ import (
 	"golang.org/x/crypto/ssh"
 	"golang.org/x/sys/unix"
 
-	"berth/helper/account"
+	"berth/guest/account"
 	"berth/test/support/ports"
 )
 

@@ -21,7 +21,7 @@ import (
 	"testing"
 	"time"
 
-	"berth/helper/sshd"
+	"berth/guest/sshd"
 	"berth/test/support/need"
 
 	"github.com/pkg/sftp"

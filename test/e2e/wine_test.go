@@ -12,7 +12,7 @@ import (
 
 	"golang.org/x/term"
 
-	"berth/helper/pty"
+	"berth/guest/pty"
 	testdaemon "berth/test/support/daemon"
 	"berth/test/support/programs"
 )

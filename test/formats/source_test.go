@@ -19,7 +19,7 @@ import (
 // keptFolders have the code that writes files, labels containers, or talks to processes of other versions.
 var keptFolders = []string{
 	"agent", "cluster", "cmd/berth/cli", "cmd/berth-helper", "cmd/berthd", "daemon", "gpu", "model", "runtime", "state/snapshots",
-	"helper", "internal/durablefile",
+	"guest", "internal/durablefile",
 }
 
 // TestKeptFiles requires that the JSON of files and protocols, the keys of berthd.toml, and the names of files, labels and

@@ -35,8 +35,8 @@ func TestRulesOnTrees(t *testing.T) {
 		{"helper that is no leaf", checkImports, files("internal/a/a.go", `package a; import "berth/gpu"`), "internal/a may not import gpu"},
 		{"driver", checkImports, files("agent/a.go", `package agent; import "berth/gpu/nvml"`), "only berthd imports drivers"},
 		{"indirect import", checkIndependence, files(
-			"api/a.go", `package api; import "berth/helper/pid1"`,
-			"helper/pid1/a.go", `package pid1; import "berth/agent/guard"`), "api → helper/pid1 → agent/guard"},
+			"api/a.go", `package api; import "berth/guest/pid1"`,
+			"guest/pid1/a.go", `package pid1; import "berth/agent/guard"`), "api → guest/pid1 → agent/guard"},
 		{"package at the root", checkImports, files("a.go", `package berth`), ".: the folder is missing"},
 		{"fake in a test", checkImports, files("agent/a_test.go", `package agent; import "berth/gpu/gputest"`), ""},
 		{"own fake in a test", checkImports, files("gpu/a_test.go", `package gpu_test; import ("berth/gpu"; "berth/gpu/gputest")`), ""},

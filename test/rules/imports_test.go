@@ -19,7 +19,7 @@ var layers = [][]string{
 	{"model", "runtime"},
 	{"backupstore", "packaging"},
 	{"agent", "state", "api/client"},
-	{"scheduler", "metrics", "helper"},
+	{"scheduler", "metrics", "guest"},
 	{"cluster"},
 	{"api"},
 	{"daemon"},

@@ -14,11 +14,11 @@ import (
 )
 
 // speaksToPeople matches the folders whose sentences reach the page or the client. The dialects have the texts of other
-// products, and the guard and the checkpoint write only to the log of the daemon.
+// products, the guard and the checkpoint write only to the daemon's log, and the doctor quotes system settings.
 var (
 	speaksToPeople = regexp.MustCompile(
 		`^(model|state|scheduler|agent|api/(native|images|networkcheck|access|client)|runtime/volume|runtime/containerd/imagestore|gpu/cuda|cmd/berth/workload)(/|$)`)
-	speaksToOthers = regexp.MustCompile(`^(agent/(guard|checkpoint)|state/memdb)|test$`)
+	speaksToOthers = regexp.MustCompile(`^(agent/(guard|checkpoint|doctor)|state/memdb)|test$`)
 )
 
 // forbiddenWords has the parts of a sentence that are for programs, each with the remedy.

@@ -8,7 +8,7 @@ import (
 	"slices"
 	"strings"
 
-	"berth/helper/terminal"
+	"berth/guest/terminal"
 	"berth/model"
 	"berth/model/process"
 )

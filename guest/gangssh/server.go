@@ -13,8 +13,8 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"berth/helper/pid1"
-	"berth/helper/sshd"
+	"berth/guest/pid1"
+	"berth/guest/sshd"
 )
 
 // startGangServer starts `berth-helper sshd --gang` with the rights of the user. The port is open when startGangServer

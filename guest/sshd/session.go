@@ -15,7 +15,7 @@ import (
 	"golang.org/x/crypto/ssh"
 	"golang.org/x/sys/unix"
 
-	"berth/helper/pty"
+	"berth/guest/pty"
 )
 
 // session is an SSH session channel with at most one process.

@@ -12,7 +12,7 @@ import (
 	"github.com/moby/sys/user"
 	"golang.org/x/crypto/ssh"
 
-	"berth/helper/account"
+	"berth/guest/account"
 )
 
 // sshClientConfig has the settings of OpenSSH's client for the ranks of a gang. ConnectionAttempts, with one attempt a

@@ -9,7 +9,7 @@ import (
 	"testing"
 	"time"
 
-	"berth/helper/pty"
+	"berth/guest/pty"
 )
 
 // startKeptTerminal serves a script in a kept terminal, and returns the holder and a function that attaches a client.

@@ -12,7 +12,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"berth/helper/hubcache"
+	"berth/guest/hubcache"
 )
 
 // linkTimeout limits the delay of a start by a slow file server.

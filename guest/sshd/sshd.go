@@ -17,7 +17,7 @@ import (
 	"golang.org/x/crypto/ssh"
 	"golang.org/x/sys/unix"
 
-	"berth/helper/account"
+	"berth/guest/account"
 )
 
 const (

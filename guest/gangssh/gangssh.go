@@ -12,7 +12,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"berth/helper/pid1"
+	"berth/guest/pid1"
 )
 
 // Environment variables of a rank of a gang.

@@ -6,7 +6,7 @@ import (
 
 	"golang.org/x/crypto/ssh"
 
-	"berth/helper/pty"
+	"berth/guest/pty"
 )
 
 func TestRequestsOfASession(t *testing.T) {

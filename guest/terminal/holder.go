@@ -16,7 +16,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"berth/helper/pty"
+	"berth/guest/pty"
 	"berth/runtime/diagnose"
 )
 
