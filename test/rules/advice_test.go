@@ -15,22 +15,30 @@ import (
 var deletesVolumes = regexp.MustCompile(`(?i)(delete|remove|clear|empty) (all |the )?(content|files)? ` +
 	`?(of |in )?(its |the |an |a )?(data director|data_dir|\S*/var/lib/berth)|empty data director|rm -rf? \S*/var/lib/berth`)
 
+// findDeletion skips the slow regular expression for the many texts that don't name the directory.
+func findDeletion(text string) string {
+	if lower := strings.ToLower(text); !strings.Contains(lower, "data") && !strings.Contains(lower, "/var/lib/berth") {
+		return ""
+	}
+	return deletesVolumes.FindString(text)
+}
+
 // TestNoAdviceToDeleteVolumes checks all texts of the programs, the web page and the documents. Only a host that is
 // given up may lose its volumes: after damage, berthd rejoin keeps them, and berthd clear --move-files moves them.
 func TestNoAdviceToDeleteVolumes(t *testing.T) {
 	for _, bad := range []string{"delete the content of /var/lib/berth",
 		"start berthd with an empty data directory", "rm -r /var/lib/berth/*", "Clear their data directories"} {
-		if !deletesVolumes.MatchString(strings.Replace(bad, "their ", "the ", 1)) {
+		if findDeletion(strings.Replace(bad, "their ", "the ", 1)) == "" {
 			t.Errorf("the rule doesn't find %q", bad)
 		}
 	}
-	source, err := load(os.DirFS(root))
+	source, err := loadModule()
 	if err != nil {
 		t.Fatal(err)
 	}
 	check := func(place, text string) {
 		// The chapter about the removal of berth itself is the exception.
-		if found := deletesVolumes.FindString(text); found != "" && !strings.Contains(text, "`apt purge berth`") {
+		if found := findDeletion(text); found != "" && !strings.Contains(text, "`apt purge berth`") {
 			t.Errorf("%s: %q loses the volumes of users: advise berthd rejoin or berthd clear --move-files", place, found)
 		}
 	}

@@ -23,6 +23,7 @@ var (
 // checkDocuments reports links, source files and tests that a Markdown file names and that don't exist.
 func checkDocuments(t *testing.T, fsys fs.FS) (problems []string) {
 	paths := allPaths(t, fsys)
+	testCode := map[string]string{} // by package
 	for _, document := range paths {
 		if path.Ext(document) != ".md" {
 			continue
@@ -40,10 +41,14 @@ func checkDocuments(t *testing.T, fsys fs.FS) (problems []string) {
 			return slices.Contains(paths, target) && (m[2] == "" || path.Ext(target) != ".md" || hasAnchor(readMatching(t, fsys, target), m[2]))
 		})
 		check(namedFile, func(m []string) bool {
-			return slices.ContainsFunc(paths, func(p string) bool { return strings.HasSuffix("/"+p, "/"+m[1]) })
+			suffix := "/" + m[1]
+			return slices.ContainsFunc(paths, func(p string) bool { return p == m[1] || strings.HasSuffix(p, suffix) })
 		})
 		check(namedTest, func(m []string) bool {
-			return strings.Contains(readMatching(t, fsys, m[1]+"/*_test.go"), "func "+m[2]+"(")
+			if testCode[m[1]] == "" {
+				testCode[m[1]] = readMatching(t, fsys, m[1]+"/*_test.go")
+			}
+			return strings.Contains(testCode[m[1]], "func "+m[2]+"(")
 		})
 	}
 	return problems

@@ -19,7 +19,7 @@ var rewrite = flag.Bool("rewrite", false, "write the generated files")
 // TestEnums checks that api/openapi knows the constants of each string type that an answer can contain. The OpenAPI
 // document describes these types as enums. Go's reflection has no constants, so the test writes them to a file.
 func TestEnums(t *testing.T) {
-	source, err := load(os.DirFS(root))
+	source, err := loadModule()
 	if err != nil {
 		t.Fatal(err)
 	}

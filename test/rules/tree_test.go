@@ -13,6 +13,7 @@ import (
 	"path"
 	"slices"
 	"strings"
+	"sync"
 	"testing"
 )
 
@@ -98,9 +99,12 @@ func (t *tree) place(node ast.Node) string {
 	return fmt.Sprintf("%s:%d", position.Filename, position.Line)
 }
 
+// loadModule parses the module once for all tests.
+var loadModule = sync.OnceValues(func() (*tree, error) { return load(os.DirFS(root)) })
+
 // TestTree checks the module with every rule that needs no type information.
 func TestTree(t *testing.T) {
-	source, err := load(os.DirFS(root))
+	source, err := loadModule()
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -1,16 +1,17 @@
 package rules
 
 import (
+	"bytes"
 	"io/fs"
 	"os"
-	"regexp"
+	"slices"
 	"strings"
 	"testing"
 	"testing/fstest"
 )
 
 // vendorWords are names of tools, errors and files of NVIDIA.
-var vendorWords = regexp.MustCompile(`nvidia-smi|Xid|/dev/nvidia|NVML`)
+var vendorWords = []string{"nvidia-smi", "Xid", "/dev/nvidia", "NVML"}
 
 // vendorFiles lists the files and folders that may contain vendorWords, with the reasons. gpu/DESIGN.md says where the
 // words of a vendor belong.
@@ -40,8 +41,11 @@ func checkVendorWords(fsys fs.FS, t *tree, exceptions map[string]string) (proble
 		}
 		for _, f := range folder.files {
 			text, err := fs.ReadFile(fsys, f.path)
-			word := vendorWords.Find(text)
-			if f.isTest() || err == nil && word == nil {
+			if err != nil {
+				problems = append(problems, err.Error())
+			}
+			word := slices.IndexFunc(vendorWords, func(word string) bool { return bytes.Contains(text, []byte(word)) })
+			if f.isTest() || word < 0 {
 				continue
 			}
 			isAllowed := false
@@ -52,7 +56,7 @@ func checkVendorWords(fsys fs.FS, t *tree, exceptions map[string]string) (proble
 				}
 			}
 			if !isAllowed {
-				problems = append(problems, f.path+": "+string(word)+" belongs in gpu/nvml: see gpu/DESIGN.md")
+				problems = append(problems, f.path+": "+vendorWords[word]+" belongs in gpu/nvml: see gpu/DESIGN.md")
 			}
 		}
 	}
@@ -63,7 +67,7 @@ func checkVendorWords(fsys fs.FS, t *tree, exceptions map[string]string) (proble
 }
 
 func TestVendorWords(t *testing.T) {
-	source, err := load(os.DirFS(root))
+	source, err := loadModule()
 	if err != nil {
 		t.Fatal(err)
 	}
