@@ -7,6 +7,7 @@ import (
 	"testing"
 
 	"berth/cmd/berth/cli"
+	"berth/cmd/berth/local"
 )
 
 // TestCommandHints types each unknown command that has a hint. TestPrintedCommands checks the commands in the hints.
@@ -19,7 +20,7 @@ func TestCommandHints(t *testing.T) {
 	want := func(line, hint string) {
 		t.Helper()
 		before := len(readFile(t, out.Name()))
-		code := cli.ExecuteContext(t.Context(), newRootCommand, strings.Fields(line), nil, out, out)
+		code := cli.ExecuteContext(t.Context(), local.Env{}, newRootCommand, strings.Fields(line), nil, out, out)
 		if text := readFile(t, out.Name())[before:]; code != 2 || !hasHint(text, hint) {
 			t.Errorf("berth %s exits with %d and prints %q; want 2 and %q", line, code, text, hint)
 		}

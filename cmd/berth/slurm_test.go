@@ -2,12 +2,13 @@ package main
 
 import (
 	"os"
-	"os/exec"
+	"path/filepath"
 	"regexp"
 	"strings"
 	"testing"
 
 	"berth/cmd/berth/cli"
+	"berth/cmd/berth/local"
 )
 
 var (
@@ -46,10 +47,15 @@ func hasHint(text, hint string) bool {
 // wantHint runs berth with an invalid command line, and requires a hint in the error.
 func wantHint(t *testing.T, hint string, args ...string) {
 	t.Helper()
-	cmd := exec.CommandContext(t.Context(), "berth", args...)
-	cmd.Env = []string{"HOME=" + t.TempDir()}
-	if out, _ := cmd.CombinedOutput(); cmd.ProcessState.ExitCode() != 2 || !hasHint(string(out), hint) {
-		t.Errorf("berth %v ends with %d and prints %q; want 2 and the hint %q", args, cmd.ProcessState.ExitCode(), out, hint)
+	home := t.TempDir()
+	out, err := os.Create(filepath.Join(home, "out"))
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer out.Close()
+	code := cli.ExecuteContext(t.Context(), local.Env{Vars: []string{"HOME=" + home}}, newRootCommand, args, nil, out, out)
+	if text := readFile(t, out.Name()); code != 2 || !hasHint(text, hint) {
+		t.Errorf("berth %v ends with %d and prints %q; want 2 and the hint %q", args, code, text, hint)
 	}
 }
 

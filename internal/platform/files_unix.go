@@ -31,17 +31,17 @@ func FindExposure(path string, info fs.FileInfo) *Exposure {
 	return nil
 }
 
-// OtherOwner names the owner of a file, or returns "" for this user, for root, and for the user before sudo.
-func OtherOwner(_ string, info fs.FileInfo) string {
-	if uid := info.Sys().(*syscall.Stat_t).Uid; !slices.Contains(ownUIDs(), uid) {
+// OtherOwner names the owner of a file, or returns "" for this user, for root, and for the user before sudo ($SUDO_UID).
+func OtherOwner(_ string, info fs.FileInfo, sudoUID string) string {
+	if uid := info.Sys().(*syscall.Stat_t).Uid; !slices.Contains(ownUIDs(sudoUID), uid) {
 		return fmt.Sprintf("uid %d", uid)
 	}
 	return ""
 }
 
-func ownUIDs() []uint32 {
+func ownUIDs(sudoUID string) []uint32 {
 	own := []uint32{0, uint32(os.Geteuid())}
-	if uid, err := strconv.ParseUint(os.Getenv("SUDO_UID"), 10, 32); err == nil && os.Geteuid() == 0 {
+	if uid, err := strconv.ParseUint(sudoUID, 10, 32); err == nil && os.Geteuid() == 0 {
 		own = append(own, uint32(uid))
 	}
 	return own

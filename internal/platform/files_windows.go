@@ -77,7 +77,7 @@ func FindExposure(path string, _ fs.FileInfo) *Exposure {
 
 // OtherOwner names the owner of a file, or returns "" for this user, administrators and the system. The owner of a link
 // counts as unknown, because a path stands for both the link and its target.
-func OtherOwner(path string, info fs.FileInfo) string {
+func OtherOwner(path string, info fs.FileInfo, _ string) string {
 	rights, err := windows.GetNamedSecurityInfo(path, windows.SE_FILE_OBJECT, windows.OWNER_SECURITY_INFORMATION)
 	if err == nil && rights != nil && info.Mode().Type() != fs.ModeSymlink {
 		if owner, _, err := rights.Owner(); err == nil && owner != nil {

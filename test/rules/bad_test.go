@@ -54,6 +54,10 @@ func TestRulesOnTrees(t *testing.T) {
 		{"prometheus elsewhere", checkAdapters, files("api/a.go", `package api; import "github.com/prometheus/client_golang/prometheus"`), "only metrics"},
 		{"nvml elsewhere", checkAdapters, files("gpu/a.go", `package gpu; import "github.com/NVIDIA/go-nvml/pkg/nvml"`), "only gpu/nvml"},
 
+		{"variable of the process", checkClientEnv, files("cmd/berth/cli/a.go", `package cli; var get = os.Getenv`), "instead of os.Getenv"},
+		{"unresolved path", checkClientEnv, files("cmd/berth/cli/a.go", `package cli; var f, _ = os.Open(name)`), "Env.Path"},
+		{"resolved path", checkClientEnv, files("cmd/berth/cli/a.go", `package cli; var f, _ = os.Open(env.Path(name))`), ""},
+
 		{"runtime named", checkImportNames, files("agent/a.go", `package agent; import goruntime "runtime"`), ""},
 		{"runtime unnamed", checkImportNames, files("agent/a_test.go", `package agent; import "runtime"`), "as goruntime"},
 		{"our runtime renamed", checkImportNames, files("agent/a.go", `package agent; import rt "berth/runtime"`), "not rt"},

@@ -114,6 +114,7 @@ func TestTree(t *testing.T) {
 		"one formatter":    checkFormats,
 		"independence":     checkIndependence,
 		"adapters":         checkAdapters,
+		"CLI environment":  checkClientEnv,
 		"import names":     checkImportNames,
 		"package comment":  checkPackageComments,
 		"budget":           func(s *tree) []string { return checkBudget(s, longFunctions) },

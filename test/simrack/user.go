@@ -9,7 +9,6 @@ import (
 	"regexp"
 	"slices"
 	"strings"
-	"testing"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -53,14 +52,6 @@ func (u *User) Client() *client.Client { return u.client }
 // PolicyClient returns root's client of the policy API.
 func (h *Host) PolicyClient() *policyapi.Client { return h.policy }
 
-// hideEnvironment keeps the commands of berth away from the settings and the files of the person who runs the test.
-func hideEnvironment(t *testing.T) {
-	t.Setenv("HOME", t.TempDir())
-	for _, name := range []string{"BERTH_CONTEXT", "BERTH_WORKSPACE", "SUDO_COMMAND", "SUDO_UID", "XDG_CONFIG_HOME", "XDG_STATE_HOME"} {
-		t.Setenv(name, "")
-	}
-}
-
 // TryBerth runs a command of berth without input. It returns standard output and standard error together, and an error with
 // the same text if the exit code isn't 0. The command is interrupted after five minutes.
 func (u *User) TryBerth(ctx context.Context, args ...string) (string, error) {
@@ -73,7 +64,7 @@ func (u *User) TryBerth(ctx context.Context, args ...string) (string, error) {
 	}
 	defer input.Close()
 	defer output.Close()
-	code := cli.ExecuteContext(ctx, func(a *cli.App) *cobra.Command {
+	code := cli.ExecuteContext(ctx, u.rack.env, func(a *cli.App) *cobra.Command {
 		a.FixedOptions = &u.options
 		return commands.NewRoot(a, version)
 	}, args, input, output, output)

@@ -14,6 +14,7 @@ import (
 
 	"berth/api/client"
 	"berth/cmd/berth/cli"
+	"berth/cmd/berth/local"
 	"berth/internal/message"
 	"berth/internal/words"
 	"berth/model"
@@ -25,7 +26,7 @@ import (
 func verifyAudit(ctx context.Context, a *cli.App, cl *client.Client, file string) error {
 	var chain model.AuditVerifier
 	if file != "" {
-		if err := eachAuditLine(file, chain.Verify); err != nil {
+		if err := eachAuditLine(a.Env, file, chain.Verify); err != nil {
 			return err
 		}
 	}
@@ -50,8 +51,8 @@ func verifyAudit(ctx context.Context, a *cli.App, cl *client.Client, file string
 }
 
 // eachAuditLine calls next for each record of an exported audit log.
-func eachAuditLine(file string, next func(*model.AuditRecord) error) error {
-	f, err := os.Open(file) // #nosec G304 -- the caller names it
+func eachAuditLine(env local.Env, file string, next func(*model.AuditRecord) error) error {
+	f, err := os.Open(env.Path(file)) // #nosec G304 -- the caller names it
 	if err != nil {
 		return fmt.Errorf("read audit export: %w", err)
 	}

@@ -120,7 +120,7 @@ func countRunsOn(ctx context.Context, cl *client.Client, d *gpu.Device) (now *gp
 
 // awaitEmptyGPU waits until no run holds a drained GPU or its slices.
 func awaitEmptyGPU(ctx context.Context, a *cli.App, cl *client.Client, d *gpu.Device, runs int) (*gpu.Device, int, error) {
-	p := output.NewProgress(a.Stderr)
+	p := a.NewProgress()
 	tick := time.NewTicker(time.Second / 2)
 	defer p.Clear()
 	defer tick.Stop()

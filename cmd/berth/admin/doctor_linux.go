@@ -14,6 +14,7 @@ import (
 	"berth/agent/doctor"
 	"berth/api/client"
 	"berth/cmd/berth/cli"
+	"berth/cmd/berth/local"
 	"berth/cmd/berth/output"
 	"berth/model"
 	"berth/runtime"
@@ -55,9 +56,9 @@ to measure disk speed, and it creates missing NVIDIA device nodes.`,
 		if subnet != "" && (err != nil || !o.Subnet.Addr().Is4()) {
 			return cli.Usagef("invalid --subnet %q: must be an IPv4 CIDR, e.g. 10.89.0.0/16", subnet)
 		}
-		o.Socket = cmp.Or(a.Socket, os.Getenv("BERTH_SOCKET"), client.DefaultSocket)
-		o.Programs, o.Berthd = runtime.ProgramDir(), berthdBesideSelf()
-		o.Daemon = askDaemon(o.Socket)
+		o.Socket = cmp.Or(a.Socket, a.Env.Get("BERTH_SOCKET"), client.DefaultSocket)
+		o.Programs, o.Berthd = runtime.ProgramDir(), berthdBesideSelf(a.Env)
+		o.Daemon = askDaemon(a.Env, o.Socket)
 		// The guard is a separate process that ends runs at their deadlines, even while berthd is down.
 		o.Guard = doctor.AskGuard(runDir)
 		checks := doctor.Check(c.Context(), doctor.ThisHost(), o)
@@ -70,13 +71,13 @@ to measure disk speed, and it creates missing NVIDIA device nodes.`,
 }
 
 // askDaemon returns a function that asks this host's berthd for its status, even if the environment names another one.
-func askDaemon(socket string) func(context.Context) (doctor.Daemon, error) {
+func askDaemon(env local.Env, socket string) func(context.Context) (doctor.Daemon, error) {
 	return func(ctx context.Context) (doctor.Daemon, error) {
 		// First try without an API key: the control socket needs none, and a worker forwards requests with a key to a
 		// server instead of answering for its own host.
 		d, err := describeDaemon(ctx, client.Options{Socket: socket})
-		if model.CodeOf(err) == model.CodeUnauthorized && os.Getenv("BERTH_TOKEN") != "" {
-			return describeDaemon(ctx, client.Options{Socket: socket, Token: os.Getenv("BERTH_TOKEN")})
+		if model.CodeOf(err) == model.CodeUnauthorized && env.Get("BERTH_TOKEN") != "" {
+			return describeDaemon(ctx, client.Options{Socket: socket, Token: env.Get("BERTH_TOKEN")})
 		}
 		return d, err
 	}
@@ -126,10 +127,10 @@ func describeDaemon(ctx context.Context, o client.Options) (d doctor.Daemon, err
 }
 
 // berthdBesideSelf returns the program berthd in the directory of this program, or "".
-func berthdBesideSelf() string {
+func berthdBesideSelf(env local.Env) string {
 	self, err := os.Executable()
 	path := filepath.Join(filepath.Dir(self), "berthd")
-	if _, statErr := os.Stat(path); err != nil || statErr != nil {
+	if _, statErr := os.Stat(env.Path(path)); err != nil || statErr != nil {
 		return ""
 	}
 	return path

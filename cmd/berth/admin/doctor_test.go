@@ -7,6 +7,8 @@ import (
 	"net/http/httptest"
 	"path/filepath"
 	"testing"
+
+	"berth/cmd/berth/local"
 )
 
 // TestDoctorOnWorker checks that berth admin doctor describes the worker on which it runs, and not the server to which
@@ -30,7 +32,7 @@ func TestDoctorOnWorker(t *testing.T) {
 	server.Listener = l
 	server.Start()
 	defer server.Close()
-	d, err := askDaemon(socket)(t.Context())
+	d, err := askDaemon(local.ProcessEnv(), socket)(t.Context())
 	if err != nil || !d.IsWorker || d.Version != "1.0" || d.Message != "no server can be reached" ||
 		d.AcceptCommand != "accept" || d.GangNetworkProblem.Message != "ib0 is faster" {
 		t.Errorf("%+v, %v", d, err)

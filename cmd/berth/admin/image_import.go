@@ -94,7 +94,7 @@ func openArchive(a *cli.App, file string) (io.ReadCloser, int64, error) {
 	if file == "-" {
 		return io.NopCloser(a.Stdin), 0, nil
 	}
-	f, err := os.Open(file)
+	f, err := os.Open(a.Env.Path(file))
 	if err != nil {
 		return nil, 0, fmt.Errorf("read archive: %w", err)
 	}
@@ -115,7 +115,7 @@ func sendArchive(ctx context.Context, a *cli.App, cl *client.Client, file string
 		return nil, err
 	}
 	defer archive.Close()
-	p := output.NewProgress(a.Stderr)
+	p := a.NewProgress()
 	defer p.Clear()
 	if !p.IsLive {
 		return cl.ImportImage(ctx, archive, o, nil)

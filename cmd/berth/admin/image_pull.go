@@ -41,7 +41,7 @@ to 7 days.`,
 // pullImage shows a progress bar on a terminal, and elsewhere a line for each ten percent. It then prints which nodes have
 // the image.
 func pullImage(ctx context.Context, a *cli.App, cl *client.Client, r model.PullImageRequest) error {
-	p, progress, tenth := output.NewProgress(a.Stderr), pullProgress{}, int64(-1)
+	p, progress, tenth := a.NewProgress(), pullProgress{}, int64(-1)
 	var done []importedImage
 	_, err := cl.PullImage(ctx, r, func(e model.NodePullEvent) {
 		if progress[e.Node] = e; e.Image != nil {

@@ -5,7 +5,6 @@ import (
 
 	"berth/api/client"
 	"berth/cmd/berth/cli"
-	"berth/cmd/berth/output"
 	"berth/model"
 )
 
@@ -22,7 +21,7 @@ credential files such as ~/.ssh. If you already have an image with this name, it
 		Example: `  berth image save dev env
   berth image save dev env:2`,
 		RunE: a.WithClient(func(c *cobra.Command, cl *client.Client, args []string) error {
-			p := output.NewProgress(a.Stderr)
+			p := a.NewProgress()
 			if notify := cl.OnNotice; p.IsLive {
 				p.Show("saving " + args[0] + " (large images can take a few minutes)")
 				cl.OnNotice = func(text string) {

@@ -70,7 +70,7 @@ var reachableNodes = cli.Nodes.All().Only(func(n *model.Node) bool { return n.Re
 
 // checkNodes tests the nodes at the same time, and prints the results of all GPUs in one table.
 func checkNodes(ctx context.Context, a *cli.App, cl *client.Client, nodes []string, load time.Duration) error {
-	progress := output.NewProgress(a.Stderr)
+	progress := a.NewProgress()
 	progress.Show("checking GPUs on " + strings.Join(nodes, ", "))
 	results, errs := make([]*model.NodeHealthCheck, len(nodes)), make([]error, len(nodes))
 	var tests sync.WaitGroup

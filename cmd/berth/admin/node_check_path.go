@@ -33,7 +33,7 @@ func checkNetworks(ctx context.Context, a *cli.App, cl *client.Client, nodes []s
 	}
 	var directions []model.PathDirection
 	var errs []error
-	progress := output.NewProgress(a.Stderr)
+	progress := a.NewProgress()
 	for _, node := range nodes {
 		progress.Show("checking the network between " + node + " and " + peer.Name)
 		result, err := cl.CheckNetwork(ctx, node, peer.ID)

@@ -10,7 +10,6 @@ import (
 
 	"berth/api/client"
 	"berth/cmd/berth/cli"
-	"berth/cmd/berth/output"
 	"berth/internal/message"
 	"berth/model"
 )
@@ -97,7 +96,7 @@ func drainNode(ctx context.Context, a *cli.App, cl *client.Client, ref string, f
 	if err != nil || !f.wait {
 		return n, err
 	}
-	p := output.NewProgress(a.Stderr)
+	p := a.NewProgress()
 	defer p.Clear()
 	limited, cancel := cli.WithTimeout(ctx, f.timeout)
 	defer cancel()

@@ -13,6 +13,7 @@ import (
 
 	"berth/api/client"
 	"berth/cmd/berth/cli"
+	"berth/cmd/berth/local"
 	"berth/cmd/berth/output"
 	"berth/internal/durablefile"
 	"berth/internal/words"
@@ -54,7 +55,7 @@ existing file is replaced only after the new one is complete.`,
 				file = snapshotFile(cluster.Name, time.Now())
 			}
 			var head model.SnapshotHeader
-			err := durablefile.WriteFrom(file, func(w io.Writer) (err error) {
+			err := durablefile.WriteFrom(a.Env.Path(file), func(w io.Writer) (err error) {
 				if err = save(w); err == nil {
 					head, err = verifyWritten(w)
 				}
@@ -110,7 +111,7 @@ func snapshotInspectCommand(a *cli.App) *cobra.Command {
 The exit code is 1 if the file is corrupt.`,
 		Example: `  berth admin cluster snapshot inspect /var/lib/berth/snapshots/berth-20260131T000000Z.snapshot`,
 		RunE: func(_ *cobra.Command, args []string) error {
-			f, err := openSnapshot(args[0])
+			f, err := openSnapshot(a.Env, args[0])
 			if err != nil {
 				return err
 			}
@@ -124,8 +125,8 @@ The exit code is 1 if the file is corrupt.`,
 	}
 }
 
-func openSnapshot(file string) (*os.File, error) {
-	f, err := os.Open(file)
+func openSnapshot(env local.Env, file string) (*os.File, error) {
+	f, err := os.Open(env.Path(file))
 	if err != nil {
 		return nil, fmt.Errorf("read snapshot: %w", err)
 	}

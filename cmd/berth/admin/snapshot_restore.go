@@ -9,6 +9,7 @@ import (
 
 	"berth/api/client"
 	"berth/cmd/berth/cli"
+	"berth/cmd/berth/local"
 	"berth/internal/words"
 	"berth/model"
 )
@@ -31,7 +32,7 @@ their own snapshots. secret.key must contain the keys for the snapshot's secrets
   berth admin cluster snapshot restore berth.snapshot --yes`,
 		RunE: a.WithClient(func(c *cobra.Command, cl *client.Client, args []string) error {
 			if dryRun || !a.Yes {
-				plan, err := sendSnapshot(c, cl, args[0], true) // dry run
+				plan, err := sendSnapshot(c, a.Env, cl, args[0], true) // dry run
 				if err != nil {
 					return err
 				}
@@ -42,7 +43,7 @@ their own snapshots. secret.key must contain the keys for the snapshot's secrets
 					return err
 				}
 			}
-			done, err := sendSnapshot(c, cl, args[0], false) // the real restore
+			done, err := sendSnapshot(c, a.Env, cl, args[0], false) // the real restore
 			if err != nil {
 				return err
 			}
@@ -53,8 +54,8 @@ their own snapshots. secret.key must contain the keys for the snapshot's secrets
 	return a.WithYesFlag(c)
 }
 
-func sendSnapshot(c *cobra.Command, cl *client.Client, file string, dryRun bool) (*model.RestoreResult, error) {
-	f, err := openSnapshot(file)
+func sendSnapshot(c *cobra.Command, env local.Env, cl *client.Client, file string, dryRun bool) (*model.RestoreResult, error) {
+	f, err := openSnapshot(env, file)
 	if err != nil {
 		return nil, err
 	}

@@ -2,7 +2,6 @@ package cli
 
 import (
 	"cmp"
-	"os"
 	"path/filepath"
 	"regexp"
 	"strings"
@@ -110,7 +109,7 @@ func (a *App) completeCommands(text string) string {
 			return "berth"
 		}
 		words := []string{"berth"}
-		if program, _, _ := strings.Cut(os.Getenv("SUDO_COMMAND"), " "); filepath.Base(program) == "berth" {
+		if program, _, _ := strings.Cut(a.Env.Get("SUDO_COMMAND"), " "); filepath.Base(program) == "berth" {
 			words = []string{"sudo", "berth"}
 		}
 		add := func(flag, value string) {
@@ -121,11 +120,11 @@ func (a *App) completeCommands(text string) string {
 		add("--socket", a.Socket)
 		add("--addr", a.Addr)
 		add("--context", a.context)
-		if a.Socket+a.Addr+a.context+os.Getenv("BERTH_SOCKET")+os.Getenv("BERTH_ADDR") == "" {
-			add("--context", os.Getenv("BERTH_CONTEXT"))
+		if a.Socket+a.Addr+a.context+a.Env.Get("BERTH_SOCKET")+a.Env.Get("BERTH_ADDR") == "" {
+			add("--context", a.Env.Get("BERTH_CONTEXT"))
 		}
 		if scope == ScopeWorkspace && !hasWorkspace {
-			add("-w", cmp.Or(a.workspace, os.Getenv("BERTH_WORKSPACE")))
+			add("-w", cmp.Or(a.workspace, a.Env.Get("BERTH_WORKSPACE")))
 		}
 		return strings.Join(words, " ")
 	})

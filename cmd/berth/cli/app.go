@@ -13,15 +13,17 @@ import (
 
 	"berth/api/client"
 	"berth/cmd/berth/input"
+	"berth/cmd/berth/local"
 	"berth/cmd/berth/output"
 	"berth/internal/prompt"
 	"berth/model"
 )
 
-// App is the context of a command: the streams, the printer and the global flags.
+// App is the context of a command: the streams, the environment, the printer and the global flags.
 type App struct {
 	*output.Printer
 	prompt.Console
+	Env local.Env
 
 	// StdoutFile is Stdout for other programs. With Stdout, a program would get a pipe in place of the terminal.
 	StdoutFile *os.File
@@ -47,6 +49,17 @@ func (a *App) WithOutputAsNotes() *App {
 	return &notes
 }
 
+// NewProgress returns a progress display on standard error.
+func (a *App) NewProgress() *output.Progress { return output.NewProgress(a.Env, a.Stderr) }
+
+// ReadSecret is Console.ReadSecret for a file that may be relative to the working directory.
+func (a *App) ReadSecret(question, file string) (string, error) {
+	if file != "-" {
+		file = a.Env.Path(file)
+	}
+	return a.Console.ReadSecret(question, file)
+}
+
 // client connects to the daemon that the flags name, or else the environment, or else the current context (a saved
 // login). Any of these flags overrides both BERTH_SOCKET and BERTH_ADDR. The API key of a context is sent only to the
 // address of that context.
@@ -56,24 +69,24 @@ func (a *App) client() (*client.Client, error) {
 	}
 	o := client.Options{Socket: a.Socket, Addr: a.Addr}
 	if o.Socket == "" && o.Addr == "" && a.context == "" {
-		o.Socket, o.Addr = os.Getenv("BERTH_SOCKET"), os.Getenv("BERTH_ADDR")
+		o.Socket, o.Addr = a.Env.Get("BERTH_SOCKET"), a.Env.Get("BERTH_ADDR")
 	}
 	if o.Socket != "" && o.Addr != "" {
 		return nil, Usagef("both a socket (%s) and an address (%s) are set", o.Socket, o.Addr).Advise("Use either --socket or --addr")
 	}
 	if o.Socket == "" && o.Addr == "" {
-		known, err := loadLogins()
+		known, err := loadLogins(a.Env)
 		if err != nil {
 			return nil, err
 		}
-		if o, err = known.clientOptions(cmp.Or(a.context, os.Getenv("BERTH_CONTEXT"))); err != nil {
+		if o, err = known.clientOptions(cmp.Or(a.context, a.Env.Get("BERTH_CONTEXT"))); err != nil {
 			return nil, err
 		}
 	} else if a.context != "" {
 		return nil, Usagef("--context can't be combined with --socket or --addr")
 	}
-	o.Token = cmp.Or(os.Getenv("BERTH_TOKEN"), o.Token)
-	o.Workspace = cmp.Or(os.Getenv("BERTH_WORKSPACE"), o.Workspace)
+	o.Token = cmp.Or(a.Env.Get("BERTH_TOKEN"), o.Token)
+	o.Workspace = cmp.Or(a.Env.Get("BERTH_WORKSPACE"), o.Workspace)
 	return a.newClient(o)
 }
 
@@ -123,7 +136,7 @@ func (a *App) AddConnectionFlags(root *cobra.Command) {
 	f.StringVar(&a.Addr, "addr", "", "berthd address, e.g. http://127.0.0.1:7180 (env: BERTH_ADDR)")
 	f.StringVar(&a.context, "context", "", "saved login to use (env: BERTH_CONTEXT)")
 	f.StringVarP(&a.workspace, "workspace", "w", "", "workspace slug or ID (env: BERTH_WORKSPACE)")
-	a.CompleteFlag(root, "context", contextNames)
+	a.CompleteFlag(root, "context", a.contextNames)
 	a.CompleteFlag(root, "workspace", a.Complete(WorkspaceNames))
 }
 

@@ -58,7 +58,7 @@ func RequireChange(c *cobra.Command, request any) error {
 // ReadRequest reads a file of YAML or JSON into v. The file "-" is standard input. If the daemon refuses
 // a field of the request, the error says where the file has the field.
 func (a *App) ReadRequest(file string, v any) error {
-	name, read := file, func() ([]byte, error) { return os.ReadFile(file) }
+	name, read := file, func() ([]byte, error) { return os.ReadFile(a.Env.Path(file)) }
 	if file == "-" {
 		name, read = "standard input", func() ([]byte, error) { return io.ReadAll(a.Stdin) }
 	}

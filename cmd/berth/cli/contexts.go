@@ -47,7 +47,7 @@ func contextListCommand(a *App) *cobra.Command {
 		Use: "ls", Aliases: []string{"list"}, Short: "List saved logins",
 		Example: `  berth context ls`,
 		RunE: func(*cobra.Command, []string) error {
-			c, err := loadLogins()
+			c, err := loadLogins(a.Env)
 			if err != nil {
 				return err
 			}
@@ -63,9 +63,9 @@ func contextUseCommand(a *App) *cobra.Command {
 The built-in context "local" connects to berthd on this node.`,
 		Example: `  berth context use lab
   berth context use local`,
-		ValidArgsFunction: contextNames,
+		ValidArgsFunction: a.contextNames,
 		RunE: func(_ *cobra.Command, args []string) error {
-			c, err := loadLogins()
+			c, err := loadLogins(a.Env)
 			if err != nil {
 				return err
 			}
@@ -85,8 +85,8 @@ The built-in context "local" connects to berthd on this node.`,
 	}
 }
 
-func contextNames(_ *cobra.Command, args []string, _ string) ([]cobra.Completion, cobra.ShellCompDirective) {
-	c, err := loadLogins()
+func (a *App) contextNames(_ *cobra.Command, args []string, _ string) ([]cobra.Completion, cobra.ShellCompDirective) {
+	c, err := loadLogins(a.Env)
 	if err != nil {
 		return nil, cobra.ShellCompDirectiveError
 	}

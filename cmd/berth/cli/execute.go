@@ -11,6 +11,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"berth/cmd/berth/local"
 	"berth/cmd/berth/output"
 	"berth/internal/prompt"
 )
@@ -22,14 +23,14 @@ func Execute(newRoot func(*App) *cobra.Command, args []string, stdin, stdout, st
 	defer stop()
 	defer prompt.EnableANSI(stdout)()
 	defer prompt.EnableANSI(stderr)()
-	return ExecuteContext(ctx, newRoot, args, stdin, stdout, stderr)
+	return ExecuteContext(ctx, local.ProcessEnv(), newRoot, args, stdin, stdout, stderr)
 }
 
-// ExecuteContext is Execute without signals: the end of ctx cancels the command.
-func ExecuteContext(ctx context.Context, newRoot func(*App) *cobra.Command, args []string, stdin, stdout, stderr *os.File) int {
+// ExecuteContext is like Execute, but runs the command in env and ignores signals. Canceling ctx interrupts the command.
+func ExecuteContext(ctx context.Context, env local.Env, newRoot func(*App) *cobra.Command, args []string, stdin, stdout, stderr *os.File) int {
 	out := &checkedFile{File: stdout}
-	a := &App{Printer: &output.Printer{Stdout: out}, Console: prompt.Console{Stdin: stdin, Stderr: stderr, Interrupted: ctx.Done()}}
-	a.args, a.StdoutFile = args, stdout
+	a := &App{Printer: &output.Printer{Stdout: out, Env: env}, Console: prompt.Console{Stdin: stdin, Stderr: stderr, Interrupted: ctx.Done()}}
+	a.Env, a.args, a.StdoutFile = env, args, stdout
 	root := newRoot(a)
 	a.root = root
 	a.CompleteCommands = a.completeCommands

@@ -5,8 +5,6 @@ import (
 	"context"
 	"net"
 	"net/url"
-	"os"
-	"path/filepath"
 	"strings"
 	"time"
 
@@ -45,13 +43,13 @@ Logins are saved in ~/.config/berth/config.toml, readable only by you.`,
   berth login 10.0.0.1:7181 --ca-hash 3f1c… --name lab <key.txt`,
 		ValidArgsFunction: cobra.NoFileCompletions,
 		RunE: func(c *cobra.Command, args []string) (err error) {
-			switch socket := cmp.Or(a.Socket, os.Getenv("BERTH_SOCKET")); {
+			switch socket := cmp.Or(a.Socket, a.Env.Get("BERTH_SOCKET")); {
 			case len(args) > 0:
 				login.Address, err = parseClusterAddress(args[0])
 			case socket == "" && !client.CanRunDaemon:
 				err = Usagef("a cluster address is required because berthd runs only on Linux").Advise("To log in: `berth login ADDRESS`")
 			default:
-				login.Socket, err = filepath.Abs(cmp.Or(socket, client.DefaultAPISocket))
+				login.Socket, err = a.Env.Abs(cmp.Or(socket, client.DefaultAPISocket))
 			}
 			if err != nil {
 				return err
@@ -109,12 +107,12 @@ func parseClusterAddress(typed string) (string, error) {
 
 // logIn checks the API key with the cluster, and saves address and key as the current context (saved login).
 func logIn(ctx context.Context, a *App, name string, login savedLogin) error {
-	known, err := loadLogins()
+	known, err := loadLogins(a.Env)
 	if err != nil {
 		return err
 	}
 	if login.CAFile != "" {
-		if login.CAFile, err = filepath.Abs(login.CAFile); err != nil {
+		if login.CAFile, err = a.Env.Abs(login.CAFile); err != nil {
 			return err
 		}
 	}
@@ -137,7 +135,7 @@ func logIn(ctx context.Context, a *App, name string, login savedLogin) error {
 	}
 	a.PrintLine("Logged in to cluster %s at %s (context %s)", status.Cluster.Name, login.endpoint(), name)
 	for _, variable := range []string{"BERTH_SOCKET", "BERTH_ADDR"} {
-		if os.Getenv(variable) != "" {
+		if a.Env.Get(variable) != "" {
 			a.PrintNote("%s is set and overrides this login", variable)
 			a.PrintNote("To clear it: %s", unsetCommand(variable))
 		}
@@ -187,7 +185,7 @@ func confirmAuthority(a *App, address, hash string) error {
 
 // readAPIKey returns the API key of BERTH_TOKEN, or else reads the key from the terminal or standard input.
 func readAPIKey(a *App, address string) (string, error) {
-	if token := os.Getenv("BERTH_TOKEN"); token != "" {
+	if token := a.Env.Get("BERTH_TOKEN"); token != "" {
 		return token, nil
 	}
 	key, err := a.ReadSecret("API key for "+address+": ", "")

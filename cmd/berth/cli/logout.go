@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"maps"
 	"os"
-	"path/filepath"
 	"slices"
 	"strings"
 
@@ -24,10 +23,10 @@ pass its name or --addr.
 The key itself stays valid. To revoke it, run berth key revoke before you log out.`,
 		Example: `  berth logout
   berth logout lab`,
-		ValidArgsFunction: contextNames,
+		ValidArgsFunction: a.contextNames,
 		RunE: func(_ *cobra.Command, args []string) error {
 			err := logOut(a, cmp.Or(args...))
-			if os.Getenv("BERTH_TOKEN") != "" {
+			if a.Env.Get("BERTH_TOKEN") != "" {
 				a.PrintNote("BERTH_TOKEN is set, so commands will still use that key")
 				a.PrintNote("To clear it: %s", unsetCommand("BERTH_TOKEN"))
 			}
@@ -45,13 +44,13 @@ func (a *App) chooseLogin(known *savedLogins, name string) (string, error) {
 	name = cmp.Or(name, a.context)
 	addr, socket := a.Addr, a.Socket
 	if name+addr+socket == "" {
-		addr, socket = os.Getenv("BERTH_ADDR"), os.Getenv("BERTH_SOCKET")
+		addr, socket = a.Env.Get("BERTH_ADDR"), a.Env.Get("BERTH_SOCKET")
 	}
 	if addr+socket == "" {
-		return cmp.Or(name, os.Getenv("BERTH_CONTEXT"), known.Current, localContext), nil
+		return cmp.Or(name, a.Env.Get("BERTH_CONTEXT"), known.Current, localContext), nil
 	}
 	fullAddr, _ := parseClusterAddress(addr) // errors ignored: an invalid address or path matches no login
-	fullSocket, _ := filepath.Abs(socket)
+	fullSocket, _ := a.Env.Abs(socket)
 	var matches []string
 	for _, other := range slices.Sorted(maps.Keys(known.Logins)) {
 		login := known.Logins[other]
@@ -71,7 +70,7 @@ func (a *App) chooseLogin(known *savedLogins, name string) (string, error) {
 
 // logOut removes a saved login. name is the command's argument, if any.
 func logOut(a *App, name string) error {
-	known, err := loadLogins()
+	known, err := loadLogins(a.Env)
 	if err != nil {
 		return err
 	}
@@ -99,7 +98,7 @@ func logOut(a *App, name string) error {
 	// a.PrintNote would add the flags that select the removed login to the command.
 	a.Console.PrintNote("The API key is still valid. To revoke it, run this from another login, or ask an admin to: berth key revoke %s",
 		cmp.Or(id, "ID"))
-	if _, err := os.Stat(client.DefaultSocket); err == nil && wasCurrent {
+	if _, err := os.Stat(a.Env.Path(client.DefaultSocket)); err == nil && wasCurrent {
 		a.PrintNote("Commands now connect to berthd on this node, using your Unix account.")
 	}
 	return nil

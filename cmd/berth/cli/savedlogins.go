@@ -11,6 +11,7 @@ import (
 	"github.com/pelletier/go-toml/v2"
 
 	"berth/api/client"
+	"berth/cmd/berth/local"
 	"berth/cmd/berth/output"
 	"berth/internal/platform"
 )
@@ -40,22 +41,22 @@ type savedLogin struct {
 
 // ConfigDir returns the directory with the logins and the SSH files of the user. Unlike os.UserConfigDir, it is the same
 // on all systems.
-func ConfigDir() (string, error) {
-	if dir := os.Getenv("XDG_CONFIG_HOME"); filepath.IsAbs(dir) {
+func ConfigDir(env local.Env) (string, error) {
+	if dir := env.Get("XDG_CONFIG_HOME"); filepath.IsAbs(dir) {
 		return filepath.Join(dir, "berth"), nil
 	}
-	home, err := os.UserHomeDir()
+	home, err := env.HomeDir()
 	return filepath.Join(home, ".config", "berth"), err
 }
 
 // loadLogins reads the configuration file. A missing file means no logins.
-func loadLogins() (*savedLogins, error) {
-	dir, err := ConfigDir()
+func loadLogins(env local.Env) (*savedLogins, error) {
+	dir, err := ConfigDir(env)
 	if err != nil { // no home directory, so there is no file
 		return &savedLogins{}, nil //nolint:nilerr // save reports the missing directory
 	}
 	c := &savedLogins{path: filepath.Join(dir, "config.toml")}
-	info, err := os.Stat(c.path)
+	info, err := os.Stat(env.Path(c.path))
 	if errors.Is(err, fs.ErrNotExist) {
 		return c, nil
 	}
@@ -66,7 +67,7 @@ func loadLogins() (*savedLogins, error) {
 		return nil, Usagef("API keys in %s are readable by other users (%s)", c.path, open.Cause).
 			Advise("To fix it: %s. If you share this machine, also rotate the keys: `berth key rotate ID`", open.Remedy)
 	}
-	text, err := os.ReadFile(c.path)
+	text, err := os.ReadFile(env.Path(c.path))
 	if err == nil {
 		err = toml.Unmarshal(text, c)
 	}

@@ -8,7 +8,6 @@ import (
 	"net"
 	"net/url"
 	"os"
-	"os/exec"
 	"path/filepath"
 	goruntime "runtime"
 	"strings"
@@ -17,6 +16,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"berth/api/client"
+	"berth/cmd/berth/local"
 	"berth/cmd/berth/output"
 	"berth/model"
 )
@@ -55,10 +55,10 @@ forwards it to your own computer.`,
 			}
 			page := strings.TrimRight(base, "/") + path + "#code=" + code.Code
 			a.PrintLine("%s", page)
-			if !noOpen && hasDesktop() && openBrowser(c.Context(), page) == nil {
+			if !noOpen && hasDesktop(a.Env) && openBrowser(c.Context(), a.Env, page) == nil {
 				return nil
 			}
-			if command := tunnelCommand(base); command != "" {
+			if command := tunnelCommand(a.Env, base); command != "" {
 				a.PrintNote("To open it from another computer, run this there first: %s", command)
 			}
 			return nil
@@ -89,15 +89,15 @@ func openingPath(ctx context.Context, cl *client.Client, instance string) (strin
 		Advise("To see how to reach its ports: `berth get %s`", access.Name)
 }
 
-func hasDesktop() bool {
-	hasDisplay := goruntime.GOOS != "linux" || os.Getenv("DISPLAY")+os.Getenv("WAYLAND_DISPLAY") != ""
-	return hasDisplay && os.Getenv("SSH_CONNECTION") == ""
+func hasDesktop(env local.Env) bool {
+	hasDisplay := goruntime.GOOS != "linux" || env.Get("DISPLAY")+env.Get("WAYLAND_DISPLAY") != ""
+	return hasDisplay && env.Get("SSH_CONNECTION") == ""
 }
 
 // openBrowser opens an address. Other users of this host can see command lines, so the browser gets the
 // address in a file that only its owner can read.
-func openBrowser(ctx context.Context, address string) error {
-	dir, err := os.UserCacheDir()
+func openBrowser(ctx context.Context, env local.Env, address string) error {
+	dir, err := env.CacheDir()
 	if err != nil {
 		return err
 	}
@@ -110,11 +110,11 @@ func openBrowser(ctx context.Context, address string) error {
 	defer cancel()
 	switch goruntime.GOOS {
 	case "darwin":
-		return exec.CommandContext(ctx, "open", file).Run()
+		return env.Command(ctx, "open", file).Run()
 	case "windows":
-		return exec.CommandContext(ctx, "rundll32", "url.dll,FileProtocolHandler", file).Run()
+		return env.Command(ctx, "rundll32", "url.dll,FileProtocolHandler", file).Run()
 	}
-	return exec.CommandContext(ctx, "xdg-open", file).Run()
+	return env.Command(ctx, "xdg-open", file).Run()
 }
 
 // IsLoopback reports whether a host name or an IP address leads to the host that uses it.
@@ -122,14 +122,14 @@ func IsLoopback(host string) bool { return host == "localhost" || net.ParseIP(ho
 
 // tunnelCommand returns the ssh command that forwards a loopback address of this host to another
 // computer, or "" for any other address.
-func tunnelCommand(address string) string {
+func tunnelCommand(env local.Env, address string) string {
 	u, err := url.Parse(address)
 	if err != nil || !IsLoopback(u.Hostname()) {
 		return ""
 	}
-	host, _ := os.Hostname()                                                             // empty after an error
-	if connection := strings.Fields(os.Getenv("SSH_CONNECTION")); len(connection) == 4 { // client, its port, this host, its port
+	host, _ := os.Hostname()                                                           // empty after an error
+	if connection := strings.Fields(env.Get("SSH_CONNECTION")); len(connection) == 4 { // client, its port, this host, its port
 		host = connection[2]
 	}
-	return fmt.Sprintf("ssh -N -L %s:%s %s@%s", u.Port(), u.Host, cmp.Or(os.Getenv("USER"), "USER"), cmp.Or(host, "HOST"))
+	return fmt.Sprintf("ssh -N -L %s:%s %s@%s", u.Port(), u.Host, cmp.Or(env.Get("USER"), "USER"), cmp.Or(host, "HOST"))
 }

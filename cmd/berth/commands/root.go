@@ -53,7 +53,7 @@ Exit codes:
 			tenancy.WorkspaceCommand(a), tenancy.MemberCommand(a), tenancy.ProjectCommand(a)}},
 		{"Account", []*cobra.Command{cli.LoginCommand(a), cli.LogoutCommand(a), tenancy.WhoamiCommand(a), cli.ContextCommand(a),
 			tenancy.KeyCommand(a), tenancy.SSHKeyCommand(a), tenancy.NotifyCommand(a), completionCommand(), versionCommand(a, version)}},
-		{"Admin", []*cobra.Command{adminCommand(a), manCommand()}},
+		{"Admin", []*cobra.Command{adminCommand(a), manCommand(a)}},
 	}
 	for _, s := range sections {
 		root.AddCommand(s.commands...)
@@ -143,13 +143,13 @@ workspaces, templates and nodes.`,
 }
 
 // manCommand writes the manual pages that the Debian package contains.
-func manCommand() *cobra.Command {
+func manCommand(a *cli.App) *cobra.Command {
 	return &cobra.Command{
 		Use: "man DIR", Short: "Write man pages to a directory", Hidden: true,
 		RunE: func(c *cobra.Command, args []string) error {
 			root := c.Root()
 			root.DisableAutoGenTag = true // no date: the same source gives the same pages
-			return doc.GenManTree(root, &doc.GenManHeader{Title: "BERTH", Section: "1", Source: "berth", Manual: "berth"}, args[0])
+			return doc.GenManTree(root, &doc.GenManHeader{Title: "BERTH", Section: "1", Source: "berth", Manual: "berth"}, a.Env.Path(args[0]))
 		},
 	}
 }

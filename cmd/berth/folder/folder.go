@@ -13,6 +13,7 @@ import (
 	"path/filepath"
 	"strings"
 
+	"berth/cmd/berth/local"
 	"berth/cmd/berth/output"
 	"berth/internal/message"
 	"berth/internal/platform"
@@ -31,15 +32,15 @@ type Folder struct {
 }
 
 // Find returns the folder at a path. The first call of a user creates a file in the state directory.
-func Find(dir string) (*Folder, error) {
-	path, err := filepath.Abs(dir)
+func Find(env local.Env, dir string) (*Folder, error) {
+	path, err := env.Abs(dir)
 	if err == nil {
 		path, err = platform.ResolveLinks(path)
 	}
 	if err != nil {
 		return nil, err
 	}
-	state, err := stateDir()
+	state, err := stateDir(env)
 	if err != nil {
 		return nil, err
 	}
@@ -52,7 +53,7 @@ func Find(dir string) (*Folder, error) {
 	machine, _ := os.Hostname() // error ignored: the path alone then names the folder
 	name := machine + ":" + path
 	identity := name // includes the host name: another machine may have another folder at the same path
-	if below, isInHome := belowHome(path); isInHome {
+	if below, isInHome := belowHome(env, path); isInHome {
 		identity = filepath.Join("~", below)
 		name = machine + ":" + identity
 	}
@@ -66,11 +67,11 @@ func Find(dir string) (*Folder, error) {
 }
 
 // stateDir returns berth's directory for files that belong to this machine and user.
-func stateDir() (string, error) {
-	if dir := os.Getenv("XDG_STATE_HOME"); filepath.IsAbs(dir) {
+func stateDir(env local.Env) (string, error) {
+	if dir := env.Get("XDG_STATE_HOME"); filepath.IsAbs(dir) {
 		return filepath.Join(dir, "berth"), nil
 	}
-	home, err := os.UserHomeDir()
+	home, err := env.HomeDir()
 	if err != nil {
 		return "", errors.New("can't save local state: neither HOME nor XDG_STATE_HOME is set")
 	}
@@ -78,8 +79,8 @@ func stateDir() (string, error) {
 }
 
 // belowHome returns path relative to the home directory. path must be absolute and without symbolic links.
-func belowHome(path string) (below string, isInHome bool) {
-	home, err := os.UserHomeDir()
+func belowHome(env local.Env, path string) (below string, isInHome bool) {
+	home, err := env.HomeDir()
 	if err == nil {
 		home, err = platform.ResolveLinks(home)
 	}

@@ -6,6 +6,8 @@ import (
 	"slices"
 	"strings"
 	"testing"
+
+	"berth/cmd/berth/local"
 )
 
 // makeFolders creates directories below a new one and returns its path without links.
@@ -25,7 +27,7 @@ func makeFolders(t *testing.T, names ...string) string {
 
 func find(t *testing.T, dir string) *Folder {
 	t.Helper()
-	f, err := Find(dir)
+	f, err := Find(local.ProcessEnv(), dir)
 	if err != nil {
 		t.Fatal(err)
 	}

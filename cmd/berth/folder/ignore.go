@@ -13,6 +13,8 @@ import (
 	"time"
 
 	"github.com/git-pkgs/gitignore"
+
+	"berth/cmd/berth/local"
 )
 
 // ignoreRules decide which files of a directory aren't uploaded. The first rule that applies decides:
@@ -24,6 +26,7 @@ import (
 //
 // All paths are absolute and without symbolic links. If the file system ignores case, the rules do so too, as in git.
 type ignoreRules struct {
+	env          local.Env
 	berthIgnore  *gitignore.Matcher     // rules of all .berthignore files
 	repositories map[string]*repository // by directory; filled by enter
 	ignoresCase  bool
@@ -41,24 +44,24 @@ type repository struct {
 }
 
 // newIgnoreRules returns the rules for the files below dir.
-func newIgnoreRules(dir string) *ignoreRules {
+func newIgnoreRules(env local.Env, dir string) *ignoreRules {
 	dirs := []string{dir} // from the root of the repository down to dir
 	for !isRepository(dirs[0]) {
 		parent := filepath.Dir(dirs[0])
 		if parent == dirs[0] {
-			return readRules(dir)
+			return readRules(env, dir)
 		}
 		dirs = slices.Insert(dirs, 0, parent)
 	}
-	r := readRules(dirs...)
+	r := readRules(env, dirs...)
 	if len(dirs) > 1 && (r.berthIgnore.MatchPath(r.key(dir), true) || r.isIgnoredByGit(r.repositories[dir], dir, true)) {
-		return readRules(dir) // the outer rules ignore dir itself, but the user has asked for dir
+		return readRules(env, dir) // the outer rules ignore dir itself, but the user has asked for dir
 	}
 	return r
 }
 
-func readRules(dirs ...string) *ignoreRules {
-	r := &ignoreRules{berthIgnore: gitignore.New(""), repositories: map[string]*repository{}, ignoresCase: ignoresCase(dirs[0])}
+func readRules(env local.Env, dirs ...string) *ignoreRules {
+	r := &ignoreRules{env: env, berthIgnore: gitignore.New(""), repositories: map[string]*repository{}, ignoresCase: ignoresCase(dirs[0])}
 	for _, dir := range dirs {
 		r.enter(dir)
 	}
@@ -149,23 +152,23 @@ func (r *ignoreRules) isIgnoredByGit(repo *repository, file string, isDir bool) 
 }
 
 // globalIgnoreFile returns the path of the user's rules for all repositories.
-func globalIgnoreFile() string {
-	if file, err := runGit("", "config", "--global", "--includes", "--path", "core.excludesFile"); err == nil {
+func globalIgnoreFile(env local.Env) string {
+	if file, err := runGit(env, "", "config", "--global", "--includes", "--path", "core.excludesFile"); err == nil {
 		return strings.TrimSuffix(file, "\n")
 	}
-	home, _ := os.UserHomeDir() // without a home directory, there is no such file
-	return filepath.Join(cmp.Or(os.Getenv("XDG_CONFIG_HOME"), home+"/.config"), "git", "ignore")
+	home, _ := env.HomeDir() // without a home directory, there is no such file
+	return filepath.Join(cmp.Or(env.Get("XDG_CONFIG_HOME"), home+"/.config"), "git", "ignore")
 }
 
 // openRepository reads the index of a repository, the user's global ignore rules, and info/exclude.
 func (r *ignoreRules) openRepository(root string) *repository {
 	repo := &repository{root: root, matcher: gitignore.New(""), tracked: map[string]bool{}}
-	r.addRules(repo.matcher, globalIgnoreFile(), "")
+	r.addRules(repo.matcher, globalIgnoreFile(r.env), "")
 	if !isRepository(root) {
 		return repo
 	}
 	exclude := filepath.Join(".git", "info", "exclude")
-	if path, err := runGit(root, "rev-parse", "--git-path", "info/exclude"); err == nil { // is elsewhere for worktrees and submodules
+	if path, err := runGit(r.env, root, "rev-parse", "--git-path", "info/exclude"); err == nil { // is elsewhere for worktrees and submodules
 		exclude = strings.TrimSuffix(path, "\n")
 	}
 	if !filepath.IsAbs(exclude) {
@@ -173,7 +176,7 @@ func (r *ignoreRules) openRepository(root string) *repository {
 	}
 	r.addRules(repo.matcher, exclude, "")
 	var names string
-	names, repo.indexErr = runGit(root, "ls-files", "-z", "--cached")
+	names, repo.indexErr = runGit(r.env, root, "ls-files", "-z", "--cached")
 	for name := range strings.SplitSeq(names, "\x00") {
 		for file := filepath.Join(root, name); len(file) > len(root) && !repo.tracked[r.key(file)]; file = filepath.Dir(file) {
 			repo.tracked[r.key(file)] = true
@@ -188,11 +191,11 @@ const gitTimeout = time.Minute
 // runGit returns the output of a git command that only reads. The repository may come from an archive of a stranger, with
 // a configuration that names programs. git would start such a program as a monitor of the file system, as a hook, or to
 // fetch missing objects, so runGit switches these features off.
-func runGit(dir string, args ...string) (string, error) {
+func runGit(env local.Env, dir string, args ...string) (string, error) {
 	ctx, cancel := context.WithTimeout(context.Background(), gitTimeout)
 	defer cancel()
-	git := exec.CommandContext(ctx, "git", append([]string{"--no-pager", "-c", "core.fsmonitor=", "-c", "core.hooksPath=" + os.DevNull}, args...)...)
-	git.Dir = dir
+	git := env.Command(ctx, "git", append([]string{"--no-pager", "-c", "core.fsmonitor=", "-c", "core.hooksPath=" + os.DevNull}, args...)...)
+	git.Dir = cmp.Or(dir, git.Dir)
 	git.Env = slices.DeleteFunc(git.Environ(), func(variable string) bool { // in a hook of git, these variables name another repository
 		return strings.HasPrefix(variable, "GIT_") && !strings.HasPrefix(variable, "GIT_CONFIG")
 	})

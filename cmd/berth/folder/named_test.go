@@ -7,6 +7,7 @@ import (
 	"strings"
 	"testing"
 
+	"berth/cmd/berth/local"
 	"berth/runtime/archive"
 )
 
@@ -29,7 +30,7 @@ func TestNamedFiles(t *testing.T) {
 		t.Fatal(err)
 	}
 	named := func(script string) (string, []string) {
-		return Select(archive.Source{Path: dir, Name: "p"}, nil).NamedFiles(script)
+		return Select(local.ProcessEnv(), archive.Source{Path: dir, Name: "p"}, nil).NamedFiles(script)
 	}
 	for script, want := range map[string]string{
 		". /opt/conda.sh && pip install lib": "lib/setup.py pyproject.toml",

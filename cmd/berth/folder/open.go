@@ -11,6 +11,7 @@ import (
 	"strings"
 	"syscall"
 
+	"berth/cmd/berth/local"
 	"berth/internal/platform"
 )
 
@@ -75,12 +76,12 @@ var ErrOtherOwner = errors.New("is owned by another user")
 
 // ReadOwnFile returns the content of a file. The file and its folder must belong to the user or to root. If root uses
 // sudo, they may also belong to the user before sudo. Git has the same rule for repositories (safe.directory).
-func ReadOwnFile(file string) ([]byte, error) {
+func ReadOwnFile(env local.Env, file string) ([]byte, error) {
 	dir := filepath.Dir(file)
-	if err := checkOwner(dir, func() (os.FileInfo, error) { return os.Stat(dir) }); err != nil {
+	if err := checkOwner(env, dir, func() (os.FileInfo, error) { return os.Stat(dir) }); err != nil {
 		return nil, err
 	}
-	if err := checkOwner(file, func() (os.FileInfo, error) { return os.Lstat(file) }); err != nil { // a link has an owner too
+	if err := checkOwner(env, file, func() (os.FileInfo, error) { return os.Lstat(file) }); err != nil { // a link has an owner too
 		return nil, err
 	}
 	f, err := os.Open(file)
@@ -88,18 +89,18 @@ func ReadOwnFile(file string) ([]byte, error) {
 		return nil, err
 	}
 	defer f.Close()
-	if err := checkOwner(file, f.Stat); err != nil {
+	if err := checkOwner(env, file, f.Stat); err != nil {
 		return nil, err
 	}
 	return io.ReadAll(f)
 }
 
-func checkOwner(path string, stat func() (os.FileInfo, error)) error {
+func checkOwner(env local.Env, path string, stat func() (os.FileInfo, error)) error {
 	info, err := stat()
 	if err != nil {
 		return err
 	}
-	if owner := platform.OtherOwner(path, info); owner != "" {
+	if owner := platform.OtherOwner(path, info, env.Get("SUDO_UID")); owner != "" {
 		return fmt.Errorf("%s %w (%s)", path, ErrOtherOwner, owner)
 	}
 	return nil

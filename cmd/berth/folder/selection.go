@@ -9,6 +9,7 @@ import (
 	"slices"
 	"strings"
 
+	"berth/cmd/berth/local"
 	"berth/internal/platform"
 	"berth/runtime/archive"
 )
@@ -42,9 +43,9 @@ type DeadLinks struct {
 // uploaded file stays a link, and works in the copy even if the link is absolute. Any other link is replaced by a copy
 // of its target only if the target is inside one of the directories in followed: a link in an untrusted repository may
 // lead to ~/.ssh. dir.Path and the paths in followed must be absolute and without links.
-func Select(dir archive.Source, followed []string) *Selection {
+func Select(env local.Env, dir archive.Source, followed []string) *Selection {
 	s := &Selection{archivePaths: map[string]string{}, targets: map[string]string{}}
-	rules := newIgnoreRules(dir.Path)
+	rules := newIgnoreRules(env, dir.Path)
 	s.addSource(dir, rules.isIgnored)
 	s.Warnings, s.Err = rules.warnings, rules.err
 	for i := 0; i < len(s.Entries); i++ { // a followed link adds entries

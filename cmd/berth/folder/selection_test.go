@@ -12,6 +12,7 @@ import (
 	"testing"
 	"time"
 
+	"berth/cmd/berth/local"
 	"berth/runtime/archive"
 	"berth/test/support/need"
 )
@@ -30,7 +31,7 @@ func writeFiles(t *testing.T, dir string, files map[string]string) {
 }
 
 func selectAll(dir string, followed ...string) *Selection {
-	return Select(archive.Source{Path: dir, Name: filepath.Base(dir)}, followed)
+	return Select(local.ProcessEnv(), archive.Source{Path: dir, Name: filepath.Base(dir)}, followed)
 }
 
 // uploaded returns the files of a directory that aren't ignored.

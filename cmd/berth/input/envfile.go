@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"io"
 	"maps"
-	"os"
 	"regexp"
 	"slices"
 	"strings"
@@ -14,6 +13,7 @@ import (
 	"github.com/compose-spec/compose-go/v2/dotenv"
 	"github.com/sirupsen/logrus"
 
+	"berth/cmd/berth/local"
 	"berth/internal/words"
 	"berth/model/process"
 )
@@ -44,7 +44,7 @@ const (
 // ReadEnvFile reads a file as Docker Compose reads .env, with the parser of Compose: quotes, escapes, comments, the word
 // export, and values of several lines. ${NAME}, and a line with only a name, take the value of this machine, or else
 // the value of an earlier line.
-func ReadEnvFile(name string, file io.Reader) (*EnvFile, error) {
+func ReadEnvFile(env local.Env, name string, file io.Reader) (*EnvFile, error) {
 	content, err := io.ReadAll(io.LimitReader(file, maxEnvFile+1))
 	switch {
 	case err != nil:
@@ -56,7 +56,7 @@ func ReadEnvFile(name string, file io.Reader) (*EnvFile, error) {
 	}
 	logrus.SetOutput(io.Discard) // the parser logs unset variables without their places; the result has the places
 	lines := strings.Split(strings.ReplaceAll(strings.TrimPrefix(string(content), "\uFEFF"), "\r\n", "\n"), "\n")
-	p := &envParser{earlier: map[string]string{}}
+	p := &envParser{env: env, earlier: map[string]string{}}
 	for at := 0; at < len(lines); {
 		place := fmt.Sprintf("%s:%d", name, at+1)
 		count, err := p.readStatement(place, lines[at:min(len(lines), at+maxValueLines)])
@@ -71,6 +71,7 @@ func ReadEnvFile(name string, file io.Reader) (*EnvFile, error) {
 // envParser gives the parser of Compose one statement at a time, because this parser returns neither the order nor the
 // lines of the variables.
 type envParser struct {
+	env local.Env
 	EnvFile
 	earlier  map[string]string
 	inserted int      // bytes of the values that lookUp has returned
@@ -135,7 +136,7 @@ func (p *envParser) addWarnings(place, text string, values map[string]string) {
 
 // lookUp returns the value of a variable that the file refers to.
 func (p *envParser) lookUp(name string) (value string, isSet bool) {
-	value, isSet = os.LookupEnv(name)
+	value, isSet = p.env.Lookup(name)
 	if !isSet {
 		value, isSet = p.earlier[name]
 	} else if !slices.Contains(p.OfHost, name) {

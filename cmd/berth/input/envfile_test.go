@@ -4,6 +4,8 @@ import (
 	"fmt"
 	"strings"
 	"testing"
+
+	"berth/cmd/berth/local"
 )
 
 func TestReadEnvFile(t *testing.T) {
@@ -31,7 +33,7 @@ func TestReadEnvFile(t *testing.T) {
 		"A=12345678\n" + strings.Repeat("A=$A$A\n", 64): ".env:18: variable references expand to more than 1 MiB",
 	} {
 		var got []string
-		file, err := ReadEnvFile(".env", strings.NewReader(text))
+		file, err := ReadEnvFile(local.ProcessEnv(), ".env", strings.NewReader(text))
 		if err != nil {
 			got, file = []string{err.Error()}, &EnvFile{}
 		}
@@ -50,7 +52,7 @@ func TestReadEnvFile(t *testing.T) {
 
 // TestGrowthInOneLine checks that a line can't double a value without end.
 func TestGrowthInOneLine(t *testing.T) {
-	file, err := ReadEnvFile(".env", strings.NewReader(`A="x" `+strings.Repeat(`A="$A$A" `, 24)))
+	file, err := ReadEnvFile(local.ProcessEnv(), ".env", strings.NewReader(`A="x" `+strings.Repeat(`A="$A$A" `, 24)))
 	if err != nil || len(file.Variables[0].Value) > 1<<maxUnsetNames {
 		t.Errorf("the value has grown, or the file is refused: %v", err)
 	}

@@ -7,6 +7,7 @@ import (
 	"io"
 	"slices"
 
+	"berth/cmd/berth/local"
 	"berth/internal/words"
 )
 
@@ -49,6 +50,7 @@ type Printer struct {
 	Stdout    io.Writer
 	Format    string // table, wide, json, yaml or name
 	NoHeaders bool
+	Env       local.Env // for TERM and NO_COLOR
 	// CompleteCommands adds global flags, such as the workspace, to the commands that a text suggests; nil: no flags.
 	CompleteCommands func(text string) string
 }
@@ -65,7 +67,7 @@ func (p *Printer) Sprintf(format string, args ...any) string {
 
 // NewTable returns a table for several calls of PrintChanges.
 func (p *Printer) NewTable() *table {
-	return &table{w: p.Stdout, printer: p, header: !p.NoHeaders, colorize: stateColorizer(p.Stdout)}
+	return &table{w: p.Stdout, printer: p, header: !p.NoHeaders, colorize: stateColorizer(p.Env, p.Stdout)}
 }
 
 // IsMachineReadable reports whether the format is JSON or YAML.
@@ -167,7 +169,7 @@ func (p *Printer) WriteSections(sections []Section) {
 			widths = growWidths(widths, [][]string{{s.Label + ":", ""}})
 		}
 	}
-	paint := stateColorizer(p.Stdout)
+	paint := stateColorizer(p.Env, p.Stdout)
 	for _, s := range sections {
 		show := func(text string) string {
 			if !s.IsVerbatim {

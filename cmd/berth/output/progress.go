@@ -7,6 +7,7 @@ import (
 	"strings"
 	"unicode/utf8"
 
+	"berth/cmd/berth/local"
 	"berth/internal/words"
 )
 
@@ -24,8 +25,8 @@ type Progress struct {
 const clearLine = "\r\x1b[K"
 
 // NewProgress returns a progress display on w.
-func NewProgress(w io.Writer) *Progress {
-	return &Progress{w: w, IsLive: supportsANSI(w)}
+func NewProgress(env local.Env, w io.Writer) *Progress {
+	return &Progress{w: w, IsLive: supportsANSI(env, w)}
 }
 
 // Show writes a line unless it equals the previous line.

@@ -6,13 +6,15 @@ import (
 	"testing"
 
 	"github.com/google/go-cmp/cmp"
+
+	"berth/cmd/berth/local"
 )
 
 // TestProgress: a terminal has one line that is rewritten and cut to the width; elsewhere each
 // change is a line.
 func TestProgress(t *testing.T) {
 	var b bytes.Buffer
-	p := NewProgress(&b)
+	p := NewProgress(local.ProcessEnv(), &b)
 	for _, line := range []string{"one", "one", "two\x1b"} {
 		p.Show(line)
 	}

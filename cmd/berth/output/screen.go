@@ -13,7 +13,7 @@ type Screen struct {
 
 // NewScreen returns a Screen, or nil if the printer's output isn't a table on a terminal.
 func NewScreen(p *Printer) *Screen {
-	if !p.IsForPeople() || !supportsANSI(p.Stdout) {
+	if !p.IsForPeople() || !supportsANSI(p.Env, p.Stdout) {
 		return nil
 	}
 	return &Screen{p: p}

@@ -3,10 +3,10 @@ package output
 import (
 	"cmp"
 	"io"
-	"os"
 
 	"golang.org/x/term"
 
+	"berth/cmd/berth/local"
 	"berth/internal/prompt"
 )
 
@@ -21,10 +21,14 @@ func TerminalSize(streams ...any) (width, height int) {
 }
 
 // supportsANSI reports whether the stream is a terminal that can show colours and move the cursor.
-func supportsANSI(stream any) bool { return prompt.IsTerminal(stream) && os.Getenv("TERM") != "dumb" }
+func supportsANSI(env local.Env, stream any) bool {
+	return prompt.IsTerminal(stream) && env.Get("TERM") != "dumb"
+}
 
 // hasColours reports whether the stream is a terminal on which colours aren't switched off (https://no-color.org).
-func hasColours(stream any) bool { return os.Getenv("NO_COLOR") == "" && supportsANSI(stream) }
+func hasColours(env local.Env, stream any) bool {
+	return env.Get("NO_COLOR") == "" && supportsANSI(env, stream)
+}
 
 // ANSI codes of colours.
 const (
@@ -35,8 +39,8 @@ const (
 )
 
 // stateColorizer returns a function that colours states such as RUNNING, or nil if the stream has no colours.
-func stateColorizer(stream io.Writer) func(string) string {
-	if !hasColours(stream) {
+func stateColorizer(env local.Env, stream io.Writer) func(string) string {
+	if !hasColours(env, stream) {
 		return nil
 	}
 	return func(cell string) string {

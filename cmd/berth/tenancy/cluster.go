@@ -96,7 +96,7 @@ func ClusterSetCommand(a *cli.App) *cobra.Command {
 			if c.Flags().Changed("require-login") {
 				change.RequiresLogin = &requiresLogin
 			}
-			if err := cmp.Or(cli.RequireChange(c, change), completeBucket(change.Bucket)); err != nil {
+			if err := cmp.Or(cli.RequireChange(c, change), completeBucket(a.Env, change.Bucket)); err != nil {
 				return err
 			}
 			cluster, err := cl.UpdateCluster(c.Context(), change, 0)

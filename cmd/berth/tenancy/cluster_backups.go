@@ -1,11 +1,10 @@
 package tenancy
 
 import (
-	"os"
-
 	"github.com/spf13/pflag"
 
 	"berth/cmd/berth/cli"
+	"berth/cmd/berth/local"
 	"berth/cmd/berth/output"
 	"berth/cmd/berth/quantity"
 	"berth/internal/words"
@@ -44,7 +43,7 @@ func addBackupFlags(f *pflag.FlagSet, change *model.UpdateClusterRequest) {
 }
 
 // completeBucket checks the value of --bucket, and adds the login. b may be nil.
-func completeBucket(b *model.BucketRequest) error {
+func completeBucket(env local.Env, b *model.BucketRequest) error {
 	if b == nil {
 		return nil
 	}
@@ -55,7 +54,7 @@ func completeBucket(b *model.BucketRequest) error {
 	if _, _, _, err := model.ParseBucketURL(b.URL); err != nil {
 		return err
 	}
-	if b.AccessKey, b.SecretKey = os.Getenv("AWS_ACCESS_KEY_ID"), os.Getenv("AWS_SECRET_ACCESS_KEY"); b.AccessKey == "" || b.SecretKey == "" {
+	if b.AccessKey, b.SecretKey = env.Get("AWS_ACCESS_KEY_ID"), env.Get("AWS_SECRET_ACCESS_KEY"); b.AccessKey == "" || b.SecretKey == "" {
 		return cli.Usagef("--bucket requires AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY to be set").
 			Advise("If you use sudo, add -E to preserve environment variables")
 	}

@@ -39,7 +39,7 @@ The total is printed last, on stderr if the rows go to stdout.`,
   berth admin ledger export --workspace vision | jq .amount_micro_usd`,
 		Annotations: map[string]string{cli.OutputsAnnotation: "json csv"},
 		RunE: a.WithClient(func(c *cobra.Command, cl *client.Client, _ []string) error {
-			e := &ledgerExporter{csv: a.Format == "csv", headers: !a.NoHeaders, progress: output.NewProgress(a.Stderr)}
+			e := &ledgerExporter{csv: a.Format == "csv", headers: !a.NoHeaders, progress: a.NewProgress()}
 			q := days.query(time.Now())
 			if file == "" {
 				if err := e.write(c.Context(), cl, q, a.Stdout); err != nil {
@@ -48,7 +48,7 @@ The total is printed last, on stderr if the rows go to stdout.`,
 				a.PrintNote("%s", e.summary())
 				return nil
 			}
-			err := durablefile.WriteFrom(file, func(w io.Writer) error { return e.write(c.Context(), cl, q, w) })
+			err := durablefile.WriteFrom(a.Env.Path(file), func(w io.Writer) error { return e.write(c.Context(), cl, q, w) })
 			if err != nil {
 				return err
 			}

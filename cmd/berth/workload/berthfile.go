@@ -11,6 +11,7 @@ import (
 	"berth/cmd/berth/cli"
 	"berth/cmd/berth/folder"
 	"berth/cmd/berth/input"
+	"berth/cmd/berth/local"
 	"berth/cmd/berth/output"
 	"berth/internal/message"
 	"berth/model"
@@ -49,13 +50,13 @@ type task struct {
 
 // readBerthFile reads the file that the command line names, or else berth.yaml in the working directory or in the
 // nearest directory above. The result is nil if there is no file.
-func readBerthFile(typedPath string) (*berthFile, error) {
-	path, text, err := findBerthFile(typedPath)
+func readBerthFile(env local.Env, typedPath string) (*berthFile, error) {
+	path, text, err := findBerthFile(env, typedPath)
 	if path == "" || err != nil {
 		return nil, err
 	}
 	f := &berthFile{path: path}
-	if f.folder, err = folder.Find(filepath.Dir(path)); err != nil {
+	if f.folder, err = folder.Find(env, filepath.Dir(path)); err != nil {
 		return nil, err
 	}
 	settings, err := input.ReadSettings(path, text)
@@ -147,22 +148,22 @@ func (f *berthFile) taskNames() []string {
 }
 
 // findBerthFile returns the path and the content of the file for readBerthFile. The path is empty if there is no file.
-func findBerthFile(typedPath string) (path string, text []byte, err error) {
+func findBerthFile(env local.Env, typedPath string) (path string, text []byte, err error) {
 	if typedPath == noFile {
 		return "", nil, nil
 	}
 	if typedPath != "" {
-		text, err = os.ReadFile(typedPath)
+		text, err = os.ReadFile(env.Path(typedPath))
 		return typedPath, text, err
 	}
-	dir, err := os.Getwd()
+	dir, err := env.Abs(".")
 	if err != nil {
 		return "", nil, nil // a deleted directory has no file
 	}
 	for at := dir; ; at = filepath.Dir(at) {
 		path = filepath.Join(at, berthFileName)
-		if _, err := os.Lstat(path); !errors.Is(err, fs.ErrNotExist) && !errors.Is(err, fs.ErrPermission) {
-			text, err = readFound(path, at != dir)
+		if _, err := os.Lstat(env.Path(path)); !errors.Is(err, fs.ErrNotExist) && !errors.Is(err, fs.ErrPermission) {
+			text, err = readFound(env, path, at != dir)
 			return path, text, err
 		}
 		if at == filepath.Dir(at) {
@@ -173,14 +174,14 @@ func findBerthFile(typedPath string) (path string, text []byte, err error) {
 
 // readFound reads a berth.yaml that the search has found. isAbove means that the file is in a parent of the working
 // directory. There, a file of another user is refused: anybody can create files in a parent such as /tmp.
-func readFound(file string, isAbove bool) ([]byte, error) {
-	if info, err := os.Stat(file); err == nil && !info.Mode().IsRegular() { // reading a pipe or /dev/zero has no end
+func readFound(env local.Env, file string, isAbove bool) ([]byte, error) {
+	if info, err := os.Stat(env.Path(file)); err == nil && !info.Mode().IsRegular() { // reading a pipe or /dev/zero has no end
 		return nil, cli.Usagef("%s isn't a regular file", file)
 	}
 	if !isAbove {
-		return os.ReadFile(file)
+		return os.ReadFile(env.Path(file))
 	}
-	text, err := folder.ReadOwnFile(file)
+	text, err := folder.ReadOwnFile(env, file)
 	if errors.Is(err, folder.ErrOtherOwner) {
 		return nil, cli.Usagef("can't use %s: %v", file, err).
 			Advise("If you trust its owner, pass -f %s. To ignore the file, pass -f %s", cli.LocalQuote(file), noFile)

@@ -89,7 +89,7 @@ func (n *createFlags) showGrants(a *cli.App, image string, fresh []grant, isChan
 		switch {
 		case g.kind == grantOfFiles:
 			var err error
-			if text, err = n.upload.summarize(); err != nil {
+			if text, err = n.upload.summarize(a.Env); err != nil {
 				return err
 			}
 		case g.kind == grantOfSetup || g.kind == grantOfTask: // these come first, so a long text moves no other line out of the window

@@ -168,7 +168,7 @@ func (n *createFlags) useFile(a *cli.App, kind model.RunKind, of *task) (err err
 	if n.upload.dir == "" {
 		n.upload.dir, n.upload.confinedTo = from.upload.dir, dir
 	}
-	n.upload.followedByFile, err = checkFollowed(dir, from.upload.followed)
+	n.upload.followedByFile, err = checkFollowed(a.Env, dir, from.upload.followed)
 	return err
 }
 

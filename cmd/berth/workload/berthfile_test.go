@@ -8,6 +8,7 @@ import (
 
 	"berth/cmd/berth/cli"
 	"berth/cmd/berth/folder"
+	"berth/cmd/berth/local"
 	"berth/internal/prompt"
 	"berth/model"
 )
@@ -89,7 +90,7 @@ func TestSummarizeNames(t *testing.T) {
 }
 
 func TestUploadOfFileSystem(t *testing.T) {
-	if _, err := (&uploadFlags{dir: "/"}).nameOnDisk(); err == nil {
+	if _, err := (&uploadFlags{dir: "/"}).nameOnDisk(local.ProcessEnv()); err == nil {
 		t.Error("the whole file system can be uploaded")
 	}
 }

@@ -3,7 +3,7 @@ package workload
 import (
 	"cmp"
 	"context"
-	"path/filepath"
+	"os"
 	"slices"
 	"strings"
 
@@ -50,7 +50,8 @@ func completeCopyPath(a *cli.App) cobra.CompletionFunc {
 		}
 		names, _ := a.Complete(cli.InstanceNames)(c, nil, start)
 		found := output.Map(names, func(n string) string { return n + ":/" })
-		files, _ := filepath.Glob("*") // the pattern is valid
+		entries, _ := os.ReadDir(a.Env.Path(".")) // a shell can't show an error
+		files := output.Map(entries, os.DirEntry.Name)
 		files = slices.DeleteFunc(files, func(file string) bool { return !model.IsPlain(file) })
 		return append(found, files...), cobra.ShellCompDirectiveNoSpace
 	}

@@ -17,6 +17,7 @@ import (
 
 	"berth/api/client"
 	"berth/cmd/berth/cli"
+	"berth/cmd/berth/local"
 	"berth/cmd/berth/output"
 	"berth/internal/message"
 	"berth/internal/platform"
@@ -60,7 +61,7 @@ Good to know:
   berth cp nb:/var/log - | tar tv`,
 		ValidArgsFunction: completeCopyPath(a),
 		RunE: a.WithClient(func(c *cobra.Command, cl *client.Client, args []string) error {
-			sources, to, err := parseCopyPaths(args)
+			sources, to, err := parseCopyPaths(a.Env, args)
 			if err != nil {
 				return err
 			}
@@ -107,8 +108,8 @@ func (p copyPath) String() string {
 	return p.instance + ":" + p.path
 }
 
-func parseCopyPaths(args []string) (sources []copyPath, to copyPath, err error) {
-	paths := output.Map(args, parseCopyPath)
+func parseCopyPaths(env local.Env, args []string) (sources []copyPath, to copyPath, err error) {
+	paths := output.Map(args, func(arg string) copyPath { return parseCopyPath(env, arg) })
 	for _, p := range paths {
 		switch {
 		case p.instance != "" && strings.HasPrefix(p.path, "~"):
@@ -133,7 +134,7 @@ func parseCopyPaths(args []string) (sources []copyPath, to copyPath, err error) 
 		}
 	}
 	if sources[0].instance == "" {
-		sources = expandWildcards(sources)
+		sources = expandWildcards(env, sources)
 	}
 	return sources, to, nil
 }
@@ -141,31 +142,31 @@ func parseCopyPaths(args []string) (sources []copyPath, to copyPath, err error) 
 // pathInBackup matches NAME@WHEN:PATH if WHEN has colons or a dot: a time of day, or an age such as 1.5h.
 var pathInBackup = regexp.MustCompile(`(?is)^([\w-]+@(?:(?:[\w -]*[t ])?\d\d?(?::\d\d){1,2}(?:[+-]\d\d:\d\d| ?[a-z]+)?|\d+\.\d+[hm]))(?::(.*))?$`)
 
-func parseCopyPath(text string) copyPath {
+func parseCopyPath(env local.Env, text string) copyPath {
 	if m := pathInBackup.FindStringSubmatch(text); m != nil && strings.Contains(text, ":") {
 		return copyPath{m[1], filepath.ToSlash(m[2])}
 	}
 	instance, inside, ok := strings.Cut(text, ":")
 	isDrive := platform.IsWindows && len(instance) == 1
-	if !ok || instance == "" || isDrive || strings.ContainsAny(instance, `/.\`) && !isOwnedRef(instance) {
+	if !ok || instance == "" || isDrive || strings.ContainsAny(instance, `/.\`) && !isOwnedRef(env, instance) {
 		return copyPath{path: text}
 	}
 	return copyPath{instance, filepath.ToSlash(inside)}
 }
 
 // isOwnedRef reports whether a text is OWNER/NAME, and no path of this machine.
-func isOwnedRef(text string) bool {
+func isOwnedRef(env local.Env, text string) bool {
 	owner, name := model.SplitOwnedRef(text)
-	_, err := os.Lstat(owner)
+	_, err := os.Lstat(env.Path(owner))
 	return owner != "" && name != "" && err != nil && !strings.ContainsAny(owner, `/\`) && !strings.ContainsAny(name, `.\`)
 }
 
 // expandWildcards replaces local sources such as *.py by their files. The shells of Windows leave that to each program.
-func expandWildcards(sources []copyPath) (expanded []copyPath) {
+func expandWildcards(env local.Env, sources []copyPath) (expanded []copyPath) {
 	for _, from := range sources {
 		var files []string
 		if platform.IsWindows && strings.ContainsAny(from.path, "*?") {
-			files, _ = filepath.Glob(strings.ReplaceAll(from.path, "[", "[[]")) // the pattern is valid
+			files, _ = filepath.Glob(strings.ReplaceAll(env.Path(from.path), "[", "[[]")) // the pattern is valid
 		}
 		if !strings.HasPrefix(filepath.Base(from.path), ".") { // as on Unix, * doesn't send .env and .git
 			files = slices.DeleteFunc(files, func(file string) bool { return strings.HasPrefix(filepath.Base(file), ".") })
@@ -226,7 +227,7 @@ func copyFromInstance(ctx context.Context, a *cli.App, cl *client.Client, from, 
 	if to.path == "-" {
 		return cl.CopyFrom(ctx, from.instance, from.path, a.Stdout)
 	}
-	dir, name, err := localDestination(to.path, path.Base(path.Clean(from.path)))
+	dir, name, err := localDestination(a.Env, to.path, path.Base(path.Clean(from.path)))
 	if err != nil {
 		return err
 	}
@@ -237,7 +238,7 @@ func copyFromInstance(ctx context.Context, a *cli.App, cl *client.Client, from, 
 func unpackHere(a *cli.App, dir, name string, download func(io.Writer) error) error {
 	t := newTransfer(a)
 	err := pipe(download, func(r io.Reader) (err error) {
-		t.done, err = archive.Unpack(io.TeeReader(r, t), dir, archive.Options{Name: name, Skip: t.skip})
+		t.done, err = archive.Unpack(io.TeeReader(r, t), a.Env.Path(dir), archive.Options{Name: name, Skip: t.skip})
 		return err
 	})
 	return t.finish(err, filepath.Join(dir, name))
@@ -245,8 +246,8 @@ func unpackHere(a *cli.App, dir, name string, download func(io.Writer) error) er
 
 // localDestination returns the directory and the name for a copy to this machine. The name is empty
 // for the whole file system of a container. Links in the path that the user has typed are followed.
-func localDestination(to, base string) (dir, name string, err error) {
-	info, err := os.Stat(to)
+func localDestination(env local.Env, to, base string) (dir, name string, err error) {
+	info, err := os.Stat(env.Path(to))
 	switch {
 	case err == nil && info.IsDir():
 		return to, strings.TrimPrefix(base, "/"), nil
@@ -255,13 +256,13 @@ func localDestination(to, base string) (dir, name string, err error) {
 	case strings.HasSuffix(filepath.ToSlash(to), "/"), base == "/":
 		return "", "", fmt.Errorf("%s isn't a directory", to)
 	case err == nil:
-		if to, err = platform.ResolveLinks(to); err != nil {
+		if to, err = platform.ResolveLinks(env.Path(to)); err != nil {
 			return "", "", fmt.Errorf("copy to %s: %w", to, err)
 		}
 	}
 	dir, name = filepath.Split(filepath.Clean(to))
 	dir = cmp.Or(dir, ".")
-	if _, err := os.Stat(dir); err != nil {
+	if _, err := os.Stat(env.Path(dir)); err != nil {
 		return "", "", fmt.Errorf("copy to %s: %w", to, err)
 	}
 	return dir, name, nil
@@ -274,9 +275,9 @@ func copyToInstance(ctx context.Context, a *cli.App, cl *client.Client, sources 
 	}
 	var packed []archive.Source
 	for _, from := range sources {
-		full, err := filepath.Abs(from.path)
+		full, err := a.Env.Abs(from.path)
 		if err == nil {
-			_, err = os.Stat(from.path)
+			_, err = os.Stat(a.Env.Path(from.path))
 		}
 		if err != nil {
 			return fmt.Errorf("copy: %w", err)

@@ -4,6 +4,8 @@ import (
 	"os"
 	"path/filepath"
 	"testing"
+
+	"berth/cmd/berth/local"
 )
 
 func TestCopyPaths(t *testing.T) {
@@ -11,7 +13,7 @@ func TestCopyPaths(t *testing.T) {
 		"nb:/a": {"nb", "/a"}, "nb:": {"nb", ""}, "nb:a:b": {"nb", "a:b"},
 		"./nb:/a": {path: "./nb:/a"}, "/x:/a": {path: "/x:/a"}, "a": {path: "a"}, "-": {path: "-"}, ":/a": {path: ":/a"}, "C:/a": {"C", "/a"},
 	} {
-		if got := parseCopyPath(text); got != want {
+		if got := parseCopyPath(local.ProcessEnv(), text); got != want {
 			t.Errorf("%s: %+v, want %+v", text, got, want)
 		}
 	}
@@ -35,12 +37,12 @@ func TestLocalDestination(t *testing.T) {
 		"dir/file": {"dir/", "file"}, "to-file": {"dir/", "file"},
 		"new/": {}, "none/new": {}, "/dev/null": {},
 	} {
-		dir, name, err := localDestination(to, "results")
+		dir, name, err := localDestination(local.ProcessEnv(), to, "results")
 		if got := [2]string{dir, name}; got != want || (err == nil) != (name != "") {
 			t.Errorf("%s: %q, %v; want %q", to, got, err, want)
 		}
 	}
-	if dir, name, err := localDestination("dir", "/"); dir != "dir" || name != "" || err != nil {
+	if dir, name, err := localDestination(local.ProcessEnv(), "dir", "/"); dir != "dir" || name != "" || err != nil {
 		t.Errorf("the whole file system: %q, %q, %v", dir, name, err)
 	}
 }

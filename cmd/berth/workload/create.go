@@ -10,6 +10,7 @@ import (
 
 	"berth/api/client"
 	"berth/cmd/berth/cli"
+	"berth/cmd/berth/local"
 	"berth/model"
 )
 
@@ -48,9 +49,9 @@ func nameTwiceError(argument, flag string) error {
 }
 
 // readFile reads berth.yaml if there is one, and keeps the typed request apart.
-func (n *createFlags) readFile() (err error) {
+func (n *createFlags) readFile(env local.Env) (err error) {
 	n.typed = n.request
-	n.file, err = readBerthFile(n.typedFile)
+	n.file, err = readBerthFile(env, n.typedFile)
 	return err
 }
 
@@ -119,7 +120,7 @@ func refuseImpossible(planned *model.Instance) error {
 
 // printPlan prints the answer to a dry run, and says whether the setup would run.
 func (n *createFlags) printPlan(ctx context.Context, a *cli.App, cl *client.Client, inst *model.Instance) error {
-	if s, err := n.findSetup(ctx, cl, &inst.Plan.Spec); err != nil {
+	if s, err := n.findSetup(ctx, a.Env, cl, &inst.Plan.Spec); err != nil {
 		return err
 	} else if s != nil && !s.isSaved {
 		a.PrintNote("The setup in %s would run first, as job %s", berthFileName, s.job)

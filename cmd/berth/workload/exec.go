@@ -3,7 +3,6 @@ package workload
 import (
 	"cmp"
 	"context"
-	"os"
 	"strings"
 	"sync"
 
@@ -145,7 +144,7 @@ func execOnTerminal(ctx context.Context, a *cli.App, cl *client.Client, instance
 	sizes, stop := watchTerminalSize(a, spec.Size)
 	defer stop()
 	streams.Resize = sizes
-	spec.Env = append([]process.EnvVar{{Name: "TERM", Value: cmp.Or(os.Getenv("TERM"), "xterm")}}, spec.Env...)
+	spec.Env = append([]process.EnvVar{{Name: "TERM", Value: cmp.Or(a.Env.Get("TERM"), "xterm")}}, spec.Env...)
 	return cl.Exec(ctx, instance, spec, streams)
 }
 

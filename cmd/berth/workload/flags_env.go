@@ -62,7 +62,7 @@ func (e *envFlags) read(a *cli.App) (env []process.EnvVar, err error) {
 			a.PrintNote("Use -e %s to read it from your environment, or store it as a secret: berth secret set %[1]s", name)
 		}
 		if !hasValue {
-			if value, hasValue = os.LookupEnv(name); !hasValue {
+			if value, hasValue = a.Env.Lookup(name); !hasValue {
 				a.PrintNote("warning: skipping --env %s: not set in your environment", name)
 				continue
 			}
@@ -79,12 +79,12 @@ func (e *envFlags) readFile(a *cli.App, name string) (*input.EnvFile, error) {
 	if e.confinedTo != nil {
 		open = e.confinedTo.OpenFile
 	}
-	opened, err := open(name)
+	opened, err := open(a.Env.Path(name))
 	if err != nil {
 		return nil, fmt.Errorf("read --env-file: %w", err)
 	}
 	defer opened.Close()
-	file, err := input.ReadEnvFile(name, opened)
+	file, err := input.ReadEnvFile(a.Env, name, opened)
 	if err != nil {
 		return nil, &cli.UsageError{Text: message.Of(err)}
 	}

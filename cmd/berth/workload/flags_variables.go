@@ -2,7 +2,6 @@ package workload
 
 import (
 	"context"
-	"os"
 	"slices"
 	"strings"
 
@@ -30,7 +29,7 @@ func (v *variableFlags) mergeInto(a *cli.App, r *model.CreateInstanceRequest) (e
 			return cli.Usagef("invalid --var %q: expected NAME=VALUE or NAME", text)
 		}
 		if !hasValue {
-			value, hasValue = os.LookupEnv(name)
+			value, hasValue = a.Env.Lookup(name)
 		}
 		if !hasValue && !a.IsInteractive() {
 			return cli.Usagef("--var %s has no value", name).Advise("Use --var %s=VALUE or, for a secret, set the environment variable %[1]s", name)

@@ -70,7 +70,7 @@ func followGang(ctx context.Context, a *cli.App, cl *client.Client, gang *model.
 	defer out.close()
 	out.firstAttempt, out.firstRange = gang.Attempts, o
 	out.lines.ShowsTimes = o.Timestamps
-	p := output.NewProgress(a.Stderr)
+	p := a.NewProgress()
 	show := followProgress(ctx, a, cl, p)
 	_, err := cl.Wait(ctx, gang.ID, "stopped", maxJobWait, func(i *model.Instance) {
 		if hasOutput(i) {

@@ -84,7 +84,7 @@ func (w *waitFlags) addFlags(c *cobra.Command, end string) {
 // waitForInstance waits until an instance reaches a phase, and shows the progress on standard
 // error.
 func waitForInstance(ctx context.Context, a *cli.App, cl *client.Client, ref, phase string, timeout time.Duration) (*model.Instance, error) {
-	p := output.NewProgress(a.Stderr)
+	p := a.NewProgress()
 	defer p.Clear()
 	inst, err := waitBeyondMove(ctx, cl, ref, phase, timeout, followProgress(ctx, a, cl, p))
 	if ctx.Err() != nil {

@@ -122,7 +122,7 @@ func fetchResults(ctx context.Context, a *cli.App, cl *client.Client, job string
 			a.PrintNote("To include them, download to a directory: berth job results %s", job)
 			continue
 		}
-		err := os.MkdirAll(to, 0o777) // #nosec G301 -- the umask applies
+		err := os.MkdirAll(a.Env.Path(to), 0o777) // #nosec G301 -- the umask applies
 		if err == nil {
 			err = fetchResultsOfDisk(ctx, a, cl, run.ID, filepath.Join(to, folder))
 		}
@@ -142,7 +142,7 @@ func fetchResultsOfDisk(ctx context.Context, a *cli.App, cl *client.Client, run,
 		return download(a.Stdout)
 	}
 	dir, name := filepath.Split(filepath.Clean(to))
-	if info, err := os.Lstat(filepath.Clean(to)); err == nil && info.IsDir() { // also .., a drive, and a name in other capitals
+	if info, err := os.Lstat(a.Env.Path(filepath.Clean(to))); err == nil && info.IsDir() { // also .., a drive, and a name in other capitals
 		dir, name = to, "."
 	}
 	return unpackHere(a, cmp.Or(dir, "."), name, download)

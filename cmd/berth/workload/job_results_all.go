@@ -11,6 +11,7 @@ import (
 
 	"berth/api/client"
 	"berth/cmd/berth/cli"
+	"berth/cmd/berth/local"
 	"berth/internal/words"
 	"berth/model"
 )
@@ -31,7 +32,7 @@ func fetchResultsOfJobs(ctx context.Context, a *cli.App, cl *client.Client, arra
 		return err
 	}
 	// #nosec G301 -- the umask applies
-	if err := cmp.Or(os.MkdirAll(to, 0o777), writeTaskTable(filepath.Join(to, model.TaskTableName), model.TaskTable(jobs, reports))); err != nil {
+	if err := cmp.Or(os.MkdirAll(a.Env.Path(to), 0o777), writeTaskTable(a.Env, filepath.Join(to, model.TaskTableName), model.TaskTable(jobs, reports))); err != nil {
 		return err
 	}
 	copied, failed := 0, 0
@@ -88,8 +89,8 @@ func fetchJobResults(ctx context.Context, a *cli.App, cl *client.Client, m *mode
 	return err == nil, err
 }
 
-func writeTaskTable(path string, rows [][]string) error {
-	file, err := os.Create(path) // #nosec G304 -- the user has named the directory
+func writeTaskTable(env local.Env, path string, rows [][]string) error {
+	file, err := os.Create(env.Path(path)) // #nosec G304 -- the user has named the directory
 	if err != nil {
 		return err
 	}

@@ -8,7 +8,6 @@ import (
 
 	"berth/api/client"
 	"berth/cmd/berth/cli"
-	"berth/cmd/berth/output"
 	"berth/internal/message"
 	"berth/internal/words"
 	"berth/model"
@@ -34,7 +33,7 @@ func waitForJob(ctx context.Context, a *cli.App, cl *client.Client, job *model.I
 	defer cancel()
 	out := newJobOutput(a, cl, job)
 	defer out.close()
-	p := output.NewProgress(a.Stderr)
+	p := a.NewProgress()
 	hasNotedPrice, hasNotedEnd := false, false // the price, and the time at which a budget ends the job, are printed once
 	show := followProgress(waiting, a, cl, p)
 	_, err := cl.Wait(waiting, job.ID, "stopped", maxJobWait, func(i *model.Instance) {

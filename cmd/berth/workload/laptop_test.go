@@ -4,6 +4,7 @@ import (
 	"testing"
 
 	"berth/cmd/berth/cli"
+	"berth/cmd/berth/local"
 	"berth/internal/platform"
 )
 
@@ -11,7 +12,7 @@ func TestArgumentsOnWindows(t *testing.T) {
 	platform.IsWindows = true
 	t.Cleanup(func() { platform.IsWindows = false })
 	for text, instance := range map[string]string{`C:\a`: "", "c:/a": "", "D:": "", `\\?\C:\a`: "", "nb:/a": "nb"} {
-		if got := parseCopyPath(text); got.instance != instance {
+		if got := parseCopyPath(local.ProcessEnv(), text); got.instance != instance {
 			t.Errorf("%s: %+v", text, got)
 		}
 	}
@@ -31,7 +32,7 @@ func TestSecretPlacesInOtherSpelling(t *testing.T) {
 		"/USERS": true, "/users/anna/.pgpass": true, "/Users/Anna/LIBRARY": true, "/Users/Anna/AppData/Local": true, "/x/.GIT": true,
 		"/System/Volumes/Data/Users/Anna": true, "//localhost/c$/Users": true, "/Users/Anna/cats": false,
 	} {
-		if mayHaveSecrets(place) != want {
+		if mayHaveSecrets(local.ProcessEnv(), place) != want {
 			t.Errorf("%s may have secrets: want %t", place, want)
 		}
 	}

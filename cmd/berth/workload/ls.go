@@ -31,7 +31,7 @@ To list instances, use berth ps.
 		},
 		ValidArgsFunction: completeCopyPath(a),
 		RunE: a.WithClient(func(c *cobra.Command, cl *client.Client, args []string) error {
-			at := parseCopyPath(args[0])
+			at := parseCopyPath(a.Env, args[0])
 			if at.instance == "" {
 				at = copyPath{instance: args[0]}
 			}

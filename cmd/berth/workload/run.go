@@ -13,6 +13,7 @@ import (
 
 	"berth/api/client"
 	"berth/cmd/berth/cli"
+	"berth/cmd/berth/local"
 	"berth/cmd/berth/output"
 	"berth/model"
 )
@@ -60,10 +61,10 @@ func runCommand(a *cli.App) *cobra.Command {
   berth run -d ddp --gang 2 --gpus 8 --restart on-failure:3 -- torchrun train.py
   berth run -d eval --after train --memory 32GiB -e SPLIT=test --secret HF_TOKEN -- python eval.py
   berth run -d --like grid --sweep lr=0.02,0.03`,
-		ValidArgsFunction: r.completeTasks,
+		ValidArgsFunction: r.completeTasks(a.Env),
 		RunE: a.WithClient(func(c *cobra.Command, cl *client.Client, args []string) error {
 			names, command := splitCommand(c, args)
-			if err := checkJobName(names, command); err != nil {
+			if err := checkJobName(a.Env, names, command); err != nil {
 				return err
 			}
 			if len(names) > 0 && r.request.Name != "" && r.like != "" {
@@ -80,17 +81,19 @@ func runCommand(a *cli.App) *cobra.Command {
 	return c
 }
 
-func (r *runFlags) completeTasks(_ *cobra.Command, args []string, _ string) ([]cobra.Completion, cobra.ShellCompDirective) {
-	if len(args) > 0 {
-		return nil, cobra.ShellCompDirectiveDefault
+func (r *runFlags) completeTasks(env local.Env) cobra.CompletionFunc {
+	return func(_ *cobra.Command, args []string, _ string) ([]cobra.Completion, cobra.ShellCompDirective) {
+		if len(args) > 0 {
+			return nil, cobra.ShellCompDirectiveDefault
+		}
+		file, _ := readBerthFile(env, r.typedFile) // error ignored: an invalid file has no tasks
+		return file.taskNames(), cobra.ShellCompDirectiveNoFileComp
 	}
-	file, _ := readBerthFile(r.typedFile) // error ignored: an invalid file has no tasks
-	return file.taskNames(), cobra.ShellCompDirectiveNoFileComp
 }
 
 // checkJobName refuses the arguments of docker run and of sbatch in place of a name.
-func checkJobName(names, command []string) error {
-	if err := refuseScriptAsName(names, command); err != nil || len(names) == 0 {
+func checkJobName(env local.Env, names, command []string) error {
+	if err := refuseScriptAsName(env, names, command); err != nil || len(names) == 0 {
 		return err
 	}
 	if slices.ContainsFunc(names, func(name string) bool {
@@ -110,7 +113,7 @@ func checkJobName(names, command []string) error {
 }
 
 func (r *runFlags) run(ctx context.Context, a *cli.App, cl *client.Client, name string, command []string) error {
-	if err := r.readFile(); err != nil {
+	if err := r.readFile(a.Env); err != nil {
 		return err
 	}
 	of := r.file.findTask(name)

@@ -9,6 +9,7 @@ import (
 	"strings"
 
 	"berth/cmd/berth/cli"
+	"berth/cmd/berth/local"
 	"berth/model"
 )
 
@@ -38,7 +39,7 @@ func noteSlurmScripts(a *cli.App, dir string, command []string, isArray bool) {
 	words := strings.Fields(line)
 	for _, word := range words[:min(len(words), maxScriptWords)] {
 		if filepath.IsLocal(word) {
-			note(word, readScriptHead(filepath.Join(dir, word)))
+			note(word, readScriptHead(a.Env, filepath.Join(dir, word)))
 		}
 	}
 }
@@ -59,11 +60,11 @@ func noteSlurmVariables(a *cli.App, source, text string, isArray bool) {
 }
 
 // readScriptHead returns the beginning of a regular file, or "".
-func readScriptHead(path string) string {
-	if info, err := os.Stat(path); err != nil || !info.Mode().IsRegular() { // the opening of a named pipe would block
+func readScriptHead(env local.Env, path string) string {
+	if info, err := os.Stat(env.Path(path)); err != nil || !info.Mode().IsRegular() { // the opening of a named pipe would block
 		return ""
 	}
-	file, err := os.Open(path) // #nosec G304 -- the user has named the file
+	file, err := os.Open(env.Path(path)) // #nosec G304 -- the user has named the file
 	if err != nil {
 		return ""
 	}
@@ -94,8 +95,8 @@ func noteSbatchOptions(a *cli.App, source, text string) {
 }
 
 // refuseScriptAsName refuses a script in place of a job's name, which is a habit from sbatch.
-func refuseScriptAsName(args, command []string) error {
-	if len(args) == 0 || len(command) > 0 || !strings.ContainsAny(args[0], "./") || readScriptHead(args[0]) == "" {
+func refuseScriptAsName(env local.Env, args, command []string) error {
+	if len(args) == 0 || len(command) > 0 || !strings.ContainsAny(args[0], "./") || readScriptHead(env, args[0]) == "" {
 		return nil
 	}
 	return cli.Usagef("expected a job name, but %s is a file", args[0]).Advise("To run a local script: `%s`", cli.SlurmCommands["sbatch"])

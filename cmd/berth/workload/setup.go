@@ -12,6 +12,7 @@ import (
 
 	"berth/api/client"
 	"berth/cmd/berth/cli"
+	"berth/cmd/berth/local"
 	"berth/internal/message"
 	"berth/model"
 	"berth/model/process"
@@ -42,7 +43,7 @@ func (n *createFlags) setupJob() string {
 func (n *createFlags) setupImage(base string) string { return n.setupJob() + ":" + model.Slugify(base) }
 
 // findSetup returns the setup on the image of a spec; nil: there is none, or the image is the result of a setup.
-func (n *createFlags) findSetup(ctx context.Context, cl *client.Client, base *model.RunSpec) (*setup, error) {
+func (n *createFlags) findSetup(ctx context.Context, env local.Env, cl *client.Client, base *model.RunSpec) (*setup, error) {
 	if !n.hasSetup() || strings.HasPrefix(base.Image, n.setupJob()+":") {
 		return nil, nil
 	}
@@ -50,7 +51,7 @@ func (n *createFlags) findSetup(ctx context.Context, cl *client.Client, base *mo
 	if err := n.file.apply(&n.file.shared, &s.shared); err != nil {
 		return nil, err
 	}
-	files, _, err := n.upload.selectFiles()
+	files, _, err := n.upload.selectFiles(env)
 	if err != nil {
 		return nil, err
 	}
@@ -85,7 +86,7 @@ func (s *setup) findImage(ctx context.Context, cl *client.Client) error {
 // useSetup replaces the image of the request by the image of the setup, and runs the setup first if necessary. base is
 // the planned spec of the request.
 func (n *createFlags) useSetup(ctx context.Context, a *cli.App, cl *client.Client, base *model.RunSpec) error {
-	s, err := n.findSetup(ctx, cl, base)
+	s, err := n.findSetup(ctx, a.Env, cl, base)
 	if s == nil || err != nil {
 		return err
 	}

@@ -43,15 +43,14 @@ To use plain ssh, scp, rsync or an editor instead, run berth ssh-config.`,
 		if len(args) == 0 {
 			return cli.Usagef("missing INSTANCE").Advise("To list instances: `berth ps`")
 		}
-		program, err := exec.LookPath("ssh")
-		if err != nil {
+		run := a.Env.Command(c.Context(), "ssh")
+		if run.Err != nil {
 			return cli.Usagef("ssh not found in PATH").Advise("Install the OpenSSH client, or use `berth shell %s`", args[0])
 		}
 		options, err := sshOptions(a, start)
 		if err != nil {
 			return err
 		}
-		run := exec.CommandContext(c.Context(), program)
 		for _, o := range options {
 			run.Args = append(run.Args, "-o", o.name+"="+o.value)
 		}
@@ -131,7 +130,7 @@ func startAfterStop(ctx context.Context, a *cli.App, cl *client.Client, inst *mo
 // connectSSH starts an SSH server in the container of an instance and connects the server with the standard
 // streams.
 func connectSSH(ctx context.Context, a *cli.App, cl *client.Client, name string, start bool) error {
-	seed, err := sshHostSeed()
+	seed, err := sshHostSeed(a.Env)
 	if err != nil {
 		return err
 	}

@@ -13,6 +13,7 @@ import (
 
 	"berth/api/client"
 	"berth/cmd/berth/cli"
+	"berth/cmd/berth/local"
 	"berth/cmd/berth/output"
 	"berth/internal/platform"
 )
@@ -55,7 +56,7 @@ New instances work right away. Rerun this command to add them to your editor's h
 				_, err := io.WriteString(a.Stdout, part)
 				return err
 			}
-			file, err := writeSSHConfig(part)
+			file, err := writeSSHConfig(a.Env, part)
 			if err != nil {
 				return err
 			}
@@ -78,7 +79,7 @@ func sshOptions(a *cli.App, start bool) ([]sshOption, error) {
 	if err != nil {
 		return nil, err
 	}
-	known, err := writeKnownHosts()
+	known, err := writeKnownHosts(a.Env)
 	if err != nil {
 		return nil, err
 	}
@@ -121,8 +122,8 @@ func sshConfigPart(hosts []string, options []sshOption) string {
 
 // writeSSHConfig replaces berth's block in ~/.ssh/config, or puts the block before the rest of the file: ssh
 // uses the first value of each option.
-func writeSSHConfig(part string) (file string, err error) {
-	home, err := os.UserHomeDir()
+func writeSSHConfig(env local.Env, part string) (file string, err error) {
+	home, err := env.HomeDir()
 	if err != nil {
 		return "", err
 	}
@@ -130,7 +131,7 @@ func writeSSHConfig(part string) (file string, err error) {
 	if target, err := platform.ResolveLinks(file); err == nil {
 		file = target // replace the target and keep the symbolic link
 	}
-	old, err := os.ReadFile(file)
+	old, err := os.ReadFile(env.Path(file))
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return "", err
 	}

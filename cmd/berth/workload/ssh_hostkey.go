@@ -10,14 +10,15 @@ import (
 	"golang.org/x/crypto/ssh"
 
 	"berth/cmd/berth/cli"
+	"berth/cmd/berth/local"
 	"berth/cmd/berth/output"
 	"berth/internal/message"
 )
 
 // sshHostSeed returns the Ed25519 seed of the SSH host key, in hexadecimal digits. The client sends the seed to the SSH
 // server in the instance, so all instances have the same host key for this user. The first call creates the seed.
-func sshHostSeed() (string, error) {
-	file, err := sshFile("ssh_host_key")
+func sshHostSeed(env local.Env) (string, error) {
+	file, err := sshFile(env, "ssh_host_key")
 	if err != nil {
 		return "", fmt.Errorf("save SSH host key: %w", err)
 	}
@@ -34,8 +35,8 @@ func sshHostSeed() (string, error) {
 
 // writeKnownHosts writes the file of known hosts for ssh, with the host key of all instances, and returns the
 // path of the file.
-func writeKnownHosts() (file string, err error) {
-	text, err := sshHostSeed()
+func writeKnownHosts(env local.Env) (file string, err error) {
+	text, err := sshHostSeed(env)
 	if err != nil {
 		return "", err
 	}
@@ -47,7 +48,7 @@ func writeKnownHosts() (file string, err error) {
 	if err != nil {
 		return "", err
 	}
-	if file, err = sshFile("ssh_known_hosts"); err != nil {
+	if file, err = sshFile(env, "ssh_known_hosts"); err != nil {
 		return "", err
 	}
 	return file, output.WritePrivate(file, fmt.Appendf(nil, "%s %s", sshHostAlias, ssh.MarshalAuthorizedKey(key)))
@@ -56,7 +57,7 @@ func writeKnownHosts() (file string, err error) {
 // sshHostAlias is the name of all instances in the file of known hosts.
 const sshHostAlias = "berth"
 
-func sshFile(name string) (string, error) {
-	dir, err := cli.ConfigDir()
+func sshFile(env local.Env, name string) (string, error) {
+	dir, err := cli.ConfigDir(env)
 	return filepath.Join(dir, name), err
 }

@@ -28,7 +28,7 @@ type transfer struct {
 const maxCopyNotes = 10
 
 func newTransfer(a *cli.App) *transfer {
-	return &transfer{a: a, progress: output.NewProgress(a.Stderr)}
+	return &transfer{a: a, progress: a.NewProgress()}
 }
 
 func (t *transfer) Write(p []byte) (int, error) {

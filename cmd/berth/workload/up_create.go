@@ -21,7 +21,7 @@ func (u *upFlags) create(ctx context.Context, a *cli.App, cl *client.Client, old
 		return err
 	}
 	if u.dryRun || u.file != nil || old != nil || u.upload.dir != "" {
-		planned, err := u.plan(ctx, cl, old, u.dryRun)
+		planned, err := u.plan(ctx, a.Env, cl, old, u.dryRun)
 		if err != nil {
 			return err
 		}
@@ -93,7 +93,7 @@ func (u *upFlags) prepare(ctx context.Context, a *cli.App, cl *client.Client, ol
 		}
 	}
 	if u.hasSetup() || old != nil {
-		planned, err := u.plan(ctx, cl, old, true /* findsImage */)
+		planned, err := u.plan(ctx, a.Env, cl, old, true /* findsImage */)
 		if err == nil {
 			err = u.useSetup(ctx, a, cl, &planned.Plan.Spec)
 		}

@@ -20,7 +20,7 @@ func (u *upFlags) sendFiles(ctx context.Context, a *cli.App, cl *client.Client, 
 	if old == nil || !u.upload.isFromFile() {
 		return u.upload.send(ctx, a, cl, &u.request)
 	}
-	dirName, err := u.upload.nameOnDisk()
+	dirName, err := u.upload.nameOnDisk(a.Env)
 	if err != nil {
 		return err
 	}
@@ -50,14 +50,14 @@ func (u *upFlags) noteChangedFiles(a *cli.App, inst *model.Instance) {
 	last := u.file.folder.LastUpload(uploadKey(inst))
 	// git pull can replace a directory by a link to ~/.ssh, and the suggested command would follow this link.
 	isReplaced := func(dir string) bool {
-		resolved, err := resolvePath(dir)
+		resolved, err := resolvePath(a.Env, dir)
 		return err != nil || resolved != dir
 	}
 	if last == nil || isReplaced(last.Dir) {
 		return
 	}
 	last.Followed = slices.DeleteFunc(last.Followed, isReplaced)
-	changed := folder.Select(archive.Source{Path: last.Dir, Name: filepath.Base(last.Dir)}, last.Followed).ChangesSince(last.Files)
+	changed := folder.Select(a.Env, archive.Source{Path: last.Dir, Name: filepath.Base(last.Dir)}, last.Followed).ChangesSince(last.Files)
 	if len(changed) == 0 {
 		return
 	}

@@ -16,6 +16,7 @@ import (
 	"berth/api/client"
 	"berth/cmd/berth/cli"
 	"berth/cmd/berth/folder"
+	"berth/cmd/berth/local"
 	"berth/cmd/berth/output"
 	"berth/internal/platform"
 	"berth/internal/words"
@@ -53,7 +54,7 @@ func (u *uploadFlags) send(ctx context.Context, a *cli.App, cl *client.Client, r
 	if u.dir == "" {
 		return nil
 	}
-	files, followed, err := u.selectFiles()
+	files, followed, err := u.selectFiles(a.Env)
 	if err != nil {
 		return err
 	}
@@ -63,7 +64,8 @@ func (u *uploadFlags) send(ctx context.Context, a *cli.App, cl *client.Client, r
 		u.sent = &folder.Upload{Dir: source.Path, Followed: followed, Files: files.Manifest()}
 	}
 	t := newTransfer(a)
-	for _, note := range slices.Concat(files.Warnings, output.Map(files.Dead, deadLinksText)) {
+	deadLinks := output.Map(files.Dead, func(d folder.DeadLinks) string { return deadLinksText(a.Env, d) })
+	for _, note := range slices.Concat(files.Warnings, deadLinks) {
 		t.addNote(note, false /* isFileIncomplete */)
 	}
 	err = pipe(func(w io.Writer) error {
@@ -85,19 +87,19 @@ func (u *uploadFlags) send(ctx context.Context, a *cli.App, cl *client.Client, r
 
 // selectFiles returns the files to upload, and the resolved directories of --follow-links. The caller closes the Root of the
 // first source.
-func (u *uploadFlags) selectFiles() (files *folder.Selection, followed []string, err error) {
+func (u *uploadFlags) selectFiles(env local.Env) (files *folder.Selection, followed []string, err error) {
 	followed = slices.Clone(u.followedByFile)
 	for _, dir := range u.followed {
-		if dir, err = resolvePath(dir); err != nil {
+		if dir, err = resolvePath(env, dir); err != nil {
 			return nil, nil, cli.Usagef("--follow-links: %v", err)
 		}
 		followed = append(followed, dir)
 	}
-	source, err := u.open()
+	source, err := u.open(env)
 	if err != nil {
 		return nil, nil, err
 	}
-	if files = folder.Select(*source, followed); files.Err != nil {
+	if files = folder.Select(env, *source, followed); files.Err != nil {
 		source.Root.Close()
 		return nil, nil, fmt.Errorf("upload aborted: can't tell which files to ignore: %w", files.Err)
 	}
@@ -106,9 +108,9 @@ func (u *uploadFlags) selectFiles() (files *folder.Selection, followed []string,
 
 // checkFollowed resolves the directories in follow-links of berth.yaml, which must be inside of root. Directories that
 // don't exist are dropped: a fresh clone has no cache yet.
-func checkFollowed(root *folder.Folder, dirs []string) (resolved []string, err error) {
+func checkFollowed(env local.Env, root *folder.Folder, dirs []string) (resolved []string, err error) {
 	for _, dir := range dirs {
-		if dir, err = resolvePath(dir); errors.Is(err, fs.ErrNotExist) {
+		if dir, err = resolvePath(env, dir); errors.Is(err, fs.ErrNotExist) {
 			continue
 		} else if err != nil {
 			return nil, err
@@ -123,8 +125,8 @@ func checkFollowed(root *folder.Folder, dirs []string) (resolved []string, err e
 }
 
 // resolvePath returns a path as an absolute path without symbolic links.
-func resolvePath(path string) (string, error) {
-	path, err := filepath.Abs(path)
+func resolvePath(env local.Env, path string) (string, error) {
+	path, err := env.Abs(path)
 	if err != nil {
 		return "", err
 	}
@@ -132,12 +134,12 @@ func resolvePath(path string) (string, error) {
 }
 
 // open opens the directory to upload, with symbolic links in its path resolved. The caller closes the Root of the result.
-func (u *uploadFlags) open() (*archive.Source, error) {
-	dir, err := resolvePath(u.dir)
+func (u *uploadFlags) open(env local.Env) (*archive.Source, error) {
+	dir, err := resolvePath(env, u.dir)
 	if err != nil {
 		return nil, fmt.Errorf("--upload: %w", err)
 	}
-	if info, err := os.Stat(dir); err != nil || !info.IsDir() {
+	if info, err := os.Stat(env.Path(dir)); err != nil || !info.IsDir() {
 		return nil, cli.Usagef("can't upload %s: not a directory", u.dir)
 	}
 	if dir == filepath.Dir(dir) {
@@ -159,8 +161,8 @@ func (u *uploadFlags) open() (*archive.Source, error) {
 }
 
 // nameOnDisk returns the name that the directory gets on the disk of the instance.
-func (u *uploadFlags) nameOnDisk() (string, error) {
-	source, err := u.open()
+func (u *uploadFlags) nameOnDisk(env local.Env) (string, error) {
+	source, err := u.open(env)
 	if err != nil {
 		return "", err
 	}

@@ -2,7 +2,6 @@ package workload
 
 import (
 	"fmt"
-	"os"
 	"path"
 	"path/filepath"
 	"regexp"
@@ -11,6 +10,7 @@ import (
 
 	"berth/cmd/berth/cli"
 	"berth/cmd/berth/folder"
+	"berth/cmd/berth/local"
 	"berth/internal/platform"
 	"berth/internal/words"
 	"berth/runtime/archive"
@@ -21,8 +21,8 @@ import (
 
 // summarize returns the number and size of the files to upload, and some names in this order: files that may have
 // secrets, hidden files, and files at the top level of the directory.
-func (u *uploadFlags) summarize() (string, error) {
-	files, _, err := u.selectFiles()
+func (u *uploadFlags) summarize(env local.Env) (string, error) {
+	files, _, err := u.selectFiles(env)
 	if err != nil {
 		return "", err
 	}
@@ -73,13 +73,13 @@ const maxShownName = 60
 
 // deadLinksText says which links won't work in the instance, and how to copy their targets. If the targets may contain
 // secrets, as in ~/.ssh, the text doesn't suggest --follow-links, because people copy suggestions without checking.
-func deadLinksText(d folder.DeadLinks) string {
+func deadLinksText(env local.Env, d folder.DeadLinks) string {
 	text := fmt.Sprintf("symlink %s points to %s, which isn't uploaded", summarizeNames(d.Names[:1]), d.Place)
 	if len(d.Names) > 1 {
 		text = fmt.Sprintf("%s and %s point to %s, which isn't uploaded",
 			summarizeNames(d.Names[:1]), words.Count(len(d.Names)-1, "other symlink"), d.Place)
 	}
-	if mayHaveSecrets(d.Place) {
+	if mayHaveSecrets(env, d.Place) {
 		return text + " and may contain secrets"
 	}
 	return text + ". To include it, add --follow-links " + cli.LocalQuote(d.Place)
@@ -87,8 +87,8 @@ func deadLinksText(d folder.DeadLinks) string {
 
 // mayHaveSecrets reports whether a path without links contains the home directory, is among the hidden files of the home
 // directory, such as ~/.pgpass, or has a usual name of secrets.
-func mayHaveSecrets(place string) bool {
-	home, _ := os.UserHomeDir()
+func mayHaveSecrets(env local.Env, place string) bool {
+	home, _ := env.HomeDir()
 	if resolved, err := platform.ResolveLinks(home); err == nil {
 		home = resolved
 	}

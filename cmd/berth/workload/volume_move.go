@@ -45,7 +45,7 @@ berth start moves a volume automatically if the instance can start much sooner e
 
 // waitForVolume waits for the move of a volume, and shows the progress on standard error.
 func waitForVolume(ctx context.Context, a *cli.App, cl *client.Client, v *model.Volume) (*model.Volume, error) {
-	p := output.NewProgress(a.Stderr)
+	p := a.NewProgress()
 	defer p.Clear()
 	moved, err := cl.WaitMoved(ctx, v, func(v *model.Volume) {
 		bar := ""

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"berth/api/client"
+	"berth/cmd/berth/local"
 	"berth/model"
 	"berth/test/support/memnet"
 )
@@ -20,7 +21,7 @@ func TestPathsInBackups(t *testing.T) {
 		"nb@tue 9:00:05:": {"nb@tue 9:00:05", ""}, "nb@14:30:01.txt": {"nb@14:30", "01.txt"}, "nb@1.5h:a": {"nb@1.5h", "a"},
 		"nb@2026-12-29T14:30:00+01:00:a": {"nb@2026-12-29T14:30:00+01:00", "a"}, "logo@2x.png": {"", "logo@2x.png"}, "nb:a@1:30": {"nb", "a@1:30"},
 	} {
-		if got := parseCopyPath(text); got != want {
+		if got := parseCopyPath(local.ProcessEnv(), text); got != want {
 			t.Errorf("%s is %#v, want %#v", text, got, want)
 		}
 	}
