@@ -23,10 +23,7 @@ type Runbook struct {
 // codesMark ends the line that lists the codes of a runbook, each in backquotes.
 const codesMark = " <!-- codes -->"
 
-var (
-	codesLine = regexp.MustCompile(`(?m)^.*` + codesMark)
-	code      = regexp.MustCompile("`\\w+`")
-)
+var code = regexp.MustCompile("`\\w+`")
 
 // All returns the runbooks in the order of their names.
 func All() (all []Runbook) {
@@ -35,10 +32,13 @@ func All() (all []Runbook) {
 		text, _ := pages.ReadFile(file)
 		heading, _, _ := strings.Cut(string(text), "\n")
 		r := Runbook{Name: strings.TrimSuffix(file, ".md"), Title: strings.TrimPrefix(heading, "# "), Text: string(text)}
-		for _, quoted := range code.FindAllString(codesLine.FindString(r.Text), -1) {
-			r.Codes = append(r.Codes, strings.Trim(quoted, "`"))
+		if before, after, ok := strings.Cut(r.Text, codesMark); ok {
+			line := before[strings.LastIndex(before, "\n")+1:]
+			for _, quoted := range code.FindAllString(line, -1) {
+				r.Codes = append(r.Codes, strings.Trim(quoted, "`"))
+			}
+			r.Text = before + after
 		}
-		r.Text = strings.Replace(r.Text, codesMark, "", 1)
 		all = append(all, r)
 	}
 	return all

@@ -24,7 +24,9 @@ even when berthd is down.
 Links in runbooks are relative to /usr/share/doc/berth/runbooks.`,
 		Example: `  berth admin runbook
   berth admin runbook node-unreachable`,
-		ValidArgsFunction: cobra.FixedCompletions(output.Map(runbooks.All(), func(r runbooks.Runbook) string { return r.Name }), cobra.ShellCompDirectiveNoFileComp),
+		ValidArgsFunction: func(*cobra.Command, []string, string) ([]cobra.Completion, cobra.ShellCompDirective) {
+			return output.Map(runbooks.All(), func(r runbooks.Runbook) string { return r.Name }), cobra.ShellCompDirectiveNoFileComp
+		},
 		RunE: func(c *cobra.Command, args []string) error {
 			if len(args) == 0 {
 				return output.PrintList(a.Printer, runbookView, runbooks.All())
