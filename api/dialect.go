@@ -8,6 +8,7 @@ import (
 	"reflect"
 	"slices"
 	"strings"
+	"sync"
 
 	"github.com/danielgtaylor/huma/v2"
 
@@ -37,6 +38,9 @@ type Dialect struct {
 	PlainSchemas []string
 	// FieldNames replaces native field names in errors (Problem) by the dialect's names. It may be nil.
 	FieldNames *strings.Replacer
+
+	buildOnce sync.Once
+	routes    *Routes
 }
 
 // DialectOf returns the dialect to which a path belongs, or nil for a path of the native API.
@@ -60,9 +64,14 @@ func matchesPath(path, prefix string) bool {
 	return ok && (rest == "" || rest[0] == '/' || strings.HasSuffix(prefix, "/"))
 }
 
-// ServeDialect registers a dialect and its OpenAPI document.
-func (s *Service) ServeDialect(mux *http.ServeMux, d *Dialect) {
-	r := s.newRouter(mux, d.Title, func(c *huma.Config) {
+// Routes returns the dialect's routes. The first call builds them.
+func (d *Dialect) Routes() *Routes {
+	d.buildOnce.Do(func() { d.routes = d.buildRoutes() })
+	return d.routes
+}
+
+func (d *Dialect) buildRoutes() *Routes {
+	r := newRouter(d.Title, func(c *huma.Config) {
 		c.AllowAdditionalPropertiesByDefault = true // clients of other products send more fields
 		c.Components.Schemas = huma.NewMapRegistry("#/components/schemas/", d.schemaName)
 	})
@@ -76,7 +85,8 @@ func (s *Service) ServeDialect(mux *http.ServeMux, d *Dialect) {
 			paths[path] = item
 		}
 	}
-	serveOpenAPI(mux, d.DocumentPath(), r.OpenAPI)
+	r.routes.documentPath, r.routes.document = d.DocumentPath(), r.OpenAPI
+	return r.routes
 }
 
 // schemaName puts the dialect's name before the names of its Go types, since several

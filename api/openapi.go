@@ -17,9 +17,9 @@ import (
 	"berth/model"
 )
 
-// ServeNative registers the native API and its OpenAPI document.
-func (s *Service) ServeNative(mux *http.ServeMux, register func(*Router)) {
-	r := s.newRouter(mux, "berth", func(c *huma.Config) {
+// NewNativeRoutes builds the native API.
+func NewNativeRoutes(register func(*Router)) *Routes {
+	r := newRouter("berth", func(c *huma.Config) {
 		c.RejectUnknownQueryParameters = true
 		c.Components.Schemas = openapi.NewRegistry()
 		c.Transformers = append(c.Transformers, func(_ huma.Context, _ string, body any) (any, error) { return openapi.ForClients(body), nil })
@@ -32,7 +32,9 @@ func (s *Service) ServeNative(mux *http.ServeMux, register func(*Router)) {
 	describeLimits(schemas)
 	describeInstanceUpdate(schemas)
 	openapi.AcceptAnswers(r.OpenAPI())
-	serveOpenAPI(mux, "/openapi.json", func() *huma.OpenAPI { return openapi.Publish(r.OpenAPI()) })
+	r.routes.documentPath = "/openapi.json"
+	r.routes.document = sync.OnceValue(func() *huma.OpenAPI { return openapi.Publish(r.OpenAPI()) })
+	return r.routes
 }
 
 // problemResponse is the name of the response for errors in the OpenAPI document.

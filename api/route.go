@@ -20,12 +20,12 @@ import (
 // also serves. huma is the HTTP framework.
 type Router struct {
 	huma.API
-	service  *Service
+	routes   *Routes
 	basePath string // of the native API
 }
 
-func (s *Service) newRouter(mux *http.ServeMux, title string, configure func(*huma.Config)) *Router {
-	c := huma.DefaultConfig(title, s.Version)
+func newRouter(title string, configure func(*huma.Config)) *Router {
+	c := huma.DefaultConfig(title, "") // Serve sets the version
 	// Responses have no $schema field, there is no documentation page that loads scripts from
 	// other hosts, and serveOpenAPI serves the document.
 	c.CreateHooks, c.SchemasPath, c.DocsPath, c.OpenAPIPath = nil, "", "", ""
@@ -34,7 +34,8 @@ func (s *Service) newRouter(mux *http.ServeMux, title string, configure func(*hu
 	c.Transformers = []huma.Transformer{transformError}
 	configure(&c)
 	aliasOptionalTypes(c.Components.Schemas)
-	r := &Router{API: humago.New(mux, c), service: s}
+	routes := &Routes{streamedBodies: map[string]bool{}, streamedResponses: map[string]bool{}}
+	r := &Router{API: humago.New(&routes.handlers, c), routes: routes}
 	r.UseMiddleware(ignoreAccept, normalizeQueryTimes)
 	return r
 }
@@ -104,10 +105,10 @@ func AddRoute[I, O any](r *Router, pattern, id, summary string, handle func(cont
 	}
 	// Only TakeStream sets RequestBody this early. huma describes all other bodies in huma.Register.
 	if op.RequestBody != nil {
-		r.service.streamedBodies[op.Method+" "+op.Path] = true
+		r.routes.streamedBodies[op.Method+" "+op.Path] = true
 	}
 	if reflect.TypeFor[O]() == reflect.TypeFor[huma.StreamResponse]() {
-		r.service.streamedResponses[op.Method+" "+op.Path] = true
+		r.routes.streamedResponses[op.Method+" "+op.Path] = true
 	}
 	handle = withPrecondition(&op, handle)
 	if r.basePath != "" && op.Method != http.MethodGet {
@@ -116,10 +117,10 @@ func AddRoute[I, O any](r *Router, pattern, id, summary string, handle func(cont
 	if path, ok := strings.CutSuffix(op.Path, "/"); ok {
 		withoutSlash := r.newOperation(pattern, id, summary, options)
 		withoutSlash.Path, withoutSlash.Hidden = path, true
-		huma.Register(r.API, withoutSlash, withView(r.service, handle))
+		huma.Register(r.API, withoutSlash, withView(handle))
 		op.Path += "{$}"
 	}
-	huma.Register(r.API, op, withView(r.service, handle))
+	huma.Register(r.API, op, withView(handle))
 }
 
 func (r *Router) newOperation(pattern, id, summary string, options []func(*huma.Operation)) huma.Operation {
@@ -141,7 +142,7 @@ func (r *Router) newOperation(pattern, id, summary string, options []func(*huma.
 }
 
 // withView returns a handler for huma, which refuses unknown callers and gives handle the view of the caller.
-func withView[I, O any](s *Service, handle func(context.Context, *View, *I) (*O, error)) func(context.Context, *I) (*O, error) {
+func withView[I, O any](handle func(context.Context, *View, *I) (*O, error)) func(context.Context, *I) (*O, error) {
 	// huma doesn't fill embedded structs with unexported names. An unfilled workspace field
 	// would silently select the default workspace.
 	for f := range reflect.TypeFor[I]().Fields() {
@@ -154,7 +155,7 @@ func withView[I, O any](s *Service, handle func(context.Context, *View, *I) (*O,
 		if reading, ok := any(in).(interface{ readOptions() ReadOptions }); ok {
 			options = reading.readOptions()
 		}
-		v, err := s.view(ctx, options)
+		v, err := ctx.Value(serviceKey{}).(*Service).view(ctx, options)
 		if err != nil {
 			return nil, errorBodyOf(ctx, err)
 		}

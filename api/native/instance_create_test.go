@@ -31,7 +31,7 @@ func TestObjectsInFields(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	s.ServeNative(mux, native.Register)
+	s.Serve(mux, api.NewNativeRoutes(native.Register))
 	ctx := access.WithPrincipal(t.Context(), access.Principal{User: "root", Role: model.RoleClusterAdmin})
 	for cause, want := range map[error]int{nil: 422, context.Canceled: 503, access.ErrShutdown: 503} {
 		c.err = cause

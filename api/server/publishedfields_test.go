@@ -2,9 +2,7 @@ package server
 
 import (
 	"flag"
-	"log/slog"
 	"maps"
-	"net/http"
 	"os"
 	"reflect"
 	"slices"
@@ -14,7 +12,6 @@ import (
 	"github.com/danielgtaylor/huma/v2"
 
 	"berth/api"
-	"berth/api/apitest"
 	"berth/api/images"
 	"berth/api/native"
 	"berth/api/openapi"
@@ -51,18 +48,10 @@ func TestStoredFieldsArePublishedOnPurpose(t *testing.T) {
 	}
 }
 
-// unusedCluster serves to register the routes.
-type unusedCluster struct{ api.Cluster }
-
 // publishedStoredFields returns the properties of responses that have a CBOR key, as SCHEMA.PROPERTY.
 func publishedStoredFields(t *testing.T) (fields []string) {
-	s, err := api.NewService(api.Config{Cluster: unusedCluster{}, NodeID: apitest.NodeID, Version: "1", Log: slog.Default(),
-		Explain: apitest.Explain, DryRun: apitest.DryRun})
-	if err != nil {
-		t.Fatal(err)
-	}
 	var doc *huma.OpenAPI
-	s.ServeNative(http.NewServeMux(), func(r *api.Router) {
+	api.NewNativeRoutes(func(r *api.Router) {
 		native.Register(r)
 		images.Register(r)
 		doc = r.OpenAPI()

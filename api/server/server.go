@@ -7,6 +7,7 @@ import (
 	"log/slog"
 	"net"
 	"net/http"
+	"sync"
 	"time"
 
 	"berth/api"
@@ -23,6 +24,13 @@ type API struct {
 	*api.Service
 	handler http.Handler
 }
+
+var nativeRoutes = sync.OnceValue(func() *api.Routes {
+	return api.NewNativeRoutes(func(r *api.Router) {
+		native.Register(r)
+		images.Register(r)
+	})
+})
 
 // New registers all routes. It starts nothing.
 func New(c api.Config) (*API, error) {
@@ -47,12 +55,9 @@ func New(c api.Config) (*API, error) {
 		return a, nil
 	}
 	mux := http.NewServeMux()
-	s.ServeNative(mux, func(r *api.Router) {
-		native.Register(r)
-		images.Register(r)
-	})
+	s.Serve(mux, nativeRoutes())
 	for _, d := range c.Dialects {
-		s.ServeDialect(mux, d)
+		s.Serve(mux, d.Routes())
 	}
 	a.registerHealth(mux, a.checkReady)
 	s.Gate.Register(mux)

@@ -1,0 +1,50 @@
+package api
+
+import (
+	"context"
+	"maps"
+	"net/http"
+
+	"github.com/danielgtaylor/huma/v2"
+)
+
+// Routes are the handlers and the OpenAPI document of the native API or of a dialect. They take tens of milliseconds to
+// build and belong to no Service, so all servers in a process share them. Handlers must keep their state in the Service.
+type Routes struct {
+	handlers                          handlerList
+	streamedBodies, streamedResponses map[string]bool // as in Service
+	documentPath                      string
+	document                          func() *huma.OpenAPI
+}
+
+// handlerList stands in for a mux to collect the handlers that huma registers.
+type handlerList struct {
+	http.Handler // required by humago.Mux, but never called
+	patterns     []string
+	funcs        []http.HandlerFunc
+}
+
+// HandleFunc implements humago.Mux.
+func (l *handlerList) HandleFunc(pattern string, handle func(http.ResponseWriter, *http.Request)) {
+	l.patterns, l.funcs = append(l.patterns, pattern), append(l.funcs, handle)
+}
+
+// serviceKey is the context key for the Service that received a request.
+type serviceKey struct{}
+
+// Serve adds routes and their OpenAPI document to mux.
+func (s *Service) Serve(mux *http.ServeMux, routes *Routes) {
+	for i, handle := range routes.handlers.funcs {
+		mux.HandleFunc(routes.handlers.patterns[i], func(w http.ResponseWriter, r *http.Request) {
+			handle(w, r.WithContext(context.WithValue(r.Context(), serviceKey{}, s)))
+		})
+	}
+	maps.Copy(s.streamedBodies, routes.streamedBodies)
+	maps.Copy(s.streamedResponses, routes.streamedResponses)
+	serveOpenAPI(mux, routes.documentPath, func() *huma.OpenAPI {
+		doc := *routes.document()
+		doc.Info = new(*doc.Info)
+		doc.Info.Version = s.Version
+		return &doc
+	})
+}
