@@ -10,7 +10,7 @@ import (
 	"berth/state"
 )
 
-// forgetfulLog drops a range of events, as a state does that gets more than state.MaxEvents events.
+// forgetfulLog drops a range of events, as a state does that gets more events than it can store.
 type forgetfulLog struct {
 	*eventlog.Log
 	after, until uint64

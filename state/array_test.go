@@ -204,7 +204,7 @@ func TestArraysLeaveSpaceToOthers(t *testing.T) {
 	w := newArrayWorld(t, "", "array=0-99")
 	w.want("stop s by=ann")
 	used, _ := spaceOf(w.store.View(), spaceUse{workspace: "w0", kind: spaceObjects}, "")
-	setSpaceLimit(t, spaceObjects, used.Bytes+ArrayWindow*rowSpace)
+	w.store.SetTestCapacity(func(c *Capacity) { c.ObjectBytes = used.Bytes + ArrayWindow*rowSpace })
 	w.want("start s by=ann", "of s_7 created")
 	w.want("create other kind=job gpus=1 run=o1 by=bob", "] ok other")
 }

@@ -128,7 +128,7 @@ CreateReservation ID=res-carl Workspace=w1 User=carl GPUCount=1 From=2026-02-02T
 func (w *world) permits(user, text string) bool {
 	saved := *w
 	defer func() { *w = saved }()
-	w.store = restored(w.t, w.store)
+	w.store = forked(w.store)
 	for c := range w.store.View().AllBackups() {
 		text = strings.ReplaceAll(text, "backup-of-"+w.store.View().Volume(c.Subject.ID).Owner, c.ID)
 	}

@@ -230,7 +230,9 @@ func TestBackupNodeOfTheLastOutputsIsDrainedBeforeItsRemoval(t *testing.T) {
 
 func TestDrainCountsLogsThatTheirJobNoLongerHolds(t *testing.T) {
 	w := newOutputWorld(t)
-	for n := range maxHeldLogs {
+	const heldLogs = 5
+	w.store.SetTestCapacity(func(c *Capacity) { c.HeldLogs = heldLogs })
+	for n := range heldLogs {
 		w.play(fmt.Sprintf("start nb run=x%d on=n1\nreport n1 run=x%[1]d:failed exit=1", n))
 	}
 	expectEqual(t, "the first log is held", isLogHeld(w.store.View().Run("v")), false)

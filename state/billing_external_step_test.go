@@ -53,7 +53,7 @@ func TestOpenStepsAreLimited(t *testing.T) {
 func TestStepsNeedSpace(t *testing.T) {
 	w, _ := newCrowdedWorld(t)
 	w.apply(&StartExternal{Run: "e1", Workspace: "w0"}, annCaller)
-	setSpaceLimit(t, spaceHistory, memberDivisor*4*outcomeSpace)
+	w.store.SetTestCapacity(func(c *Capacity) { c.HistoryBytes = memberDivisor * 4 * outcomeSpace })
 	start := func(n int) *model.Error {
 		id := fmt.Sprint("m", n)
 		return w.apply(&StartStep{Run: "e1", ID: id, Model: id}, annCaller).Err

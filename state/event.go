@@ -21,9 +21,6 @@ type eventRow struct {
 
 var events = memdb.NewTable("events", func(e *eventRow) []byte { return memdb.Key(e.Index) })
 
-// MaxEvents is how many events are stored.
-const MaxEvents = 10_000
-
 // addEvent adds an event to the entry.
 func (t *entryTx) addEvent(e model.Event) {
 	e.ID = strconv.FormatUint(t.index, 10) + "." + strconv.Itoa(len(t.events))
@@ -69,8 +66,8 @@ func (t *entryTx) addEventOf(kind string, row any, reason, message string) {
 	t.addEvent(e)
 }
 
-// storeEvents writes the events of the entry, and deletes the oldest rows beyond MaxEvents. Only whole rows are
-// deleted, so slightly fewer than MaxEvents events may remain. storeEvents returns the new row; nil: no events.
+// storeEvents writes the events of the entry, and deletes the oldest rows beyond Capacity.Events. Only whole rows are
+// deleted, so slightly fewer events may remain. storeEvents returns the new row; nil: no events.
 func (t *entryTx) storeEvents() *eventRow {
 	if len(t.events) == 0 {
 		return nil
@@ -81,7 +78,7 @@ func (t *entryTx) storeEvents() *eventRow {
 	}
 	var old []*eventRow
 	for first := range events.ScanFrom(t, "id") {
-		if row.nextSeq()-first.Seq <= MaxEvents {
+		if row.nextSeq()-first.Seq <= capacityOf(t).Events {
 			break
 		}
 		old = append(old, first)

@@ -21,7 +21,9 @@ func TestEventRing(t *testing.T) {
 		}
 	}
 	entry(1, &InitCluster{ID: "c", Workspace: "w"})
-	last := uint64(MaxEvents + 50)
+	const maxEvents = 100
+	s.SetTestCapacity(func(c *Capacity) { c.Events = maxEvents })
+	last := uint64(maxEvents + 50)
 	for i := uint64(2); i <= last; i++ {
 		entry(i, &UpdateWorkspace{ID: "w"})
 	}
@@ -37,7 +39,7 @@ func TestEventRing(t *testing.T) {
 		for e := range seq {
 			ids = append(ids, e.ID)
 		}
-		if len(ids) != MaxEvents || ids[0] != "51.0" || ids[len(ids)-1] != fmt.Sprintf("%d.0", last) {
+		if len(ids) != maxEvents || ids[0] != "51.0" || ids[len(ids)-1] != fmt.Sprintf("%d.0", last) {
 			t.Errorf("%d events are kept, from %s to %s", len(ids), ids[0], ids[len(ids)-1])
 		}
 	}

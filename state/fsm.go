@@ -90,7 +90,9 @@ var savedTables = slices.Concat([]memdb.AnyTable{
 	withdrawnImages,
 })
 
-var schema = memdb.NewSchema(savedTables, derivedTables)
+var unsavedTables = append([]memdb.AnyTable{testCapacity}, derivedTables...)
+
+var schema = memdb.NewSchema(savedTables, unsavedTables)
 
 // exportEvents passes the events of a row, which may be nil, to onEvents. A panic in onEvents is caught: the state keeps
 // the events, and only their export is lost.

@@ -349,3 +349,10 @@ func (w *world) poke(l *line) {
 }
 
 func collect[T any](seq iter.Seq[T]) []T { return slices.Collect(seq) }
+
+// forked returns an independent store with the same rows. It's much cheaper than restored.
+func forked(old *Store) *Store {
+	s := New()
+	s.db.Load().Commit(old.View().txn.Fork())
+	return s
+}

@@ -64,9 +64,16 @@ const checkedWhole = 16
 // names of the invariants.
 func invariants(before, after View, cmd Command) error {
 	whole := after.Index()%checkedWhole == 0 || cmd == nil // nil: a restore has replaced all tables
+	changed := map[string]bool{}
+	isChanged := func(table string) bool {
+		if _, ok := changed[table]; !ok {
+			changed[table] = !unchanged(before, after, table)
+		}
+		return changed[table]
+	}
 	for i := range invariantsAll {
 		x := &invariantsAll[i]
-		if !whole && x.about != nil && !slices.ContainsFunc(x.about, func(name string) bool { return !unchanged(before, after, name) }) {
+		if !whole && x.about != nil && !slices.ContainsFunc(x.about, isChanged) {
 			continue
 		}
 		if err := x.holds(before, after, cmd); err != nil {

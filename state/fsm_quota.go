@@ -49,14 +49,22 @@ type spaceLimit struct {
 	what, advice string
 }
 
-var spaceLimits = map[spaceKind]spaceLimit{
-	spaceObjects: {64 << 20, "instances, volumes, images, members, API keys and secrets",
-		"Delete some, or ask a cluster admin for the enterprise plan"},
-	spaceProjects: {16 << 20, "projects", "Delete some, or ask a cluster admin for the enterprise plan"},
-	spaceRuns:     {256 << 20, "queued and active runs", "Wait for some runs to finish, or ask a cluster admin for the enterprise plan"},
-	spaceHistory: {1 << 30, "finished jobs and runs",
-		"Delete old jobs (their runs are removed within a day): berth job prune --older-than 30d"},
-	spaceRequests: {128 << 20, "requests with an Idempotency-Key in the last 24h", "Send fewer requests, or omit that header"},
+func spaceLimitOf(in memdb.Reader, kind spaceKind) spaceLimit {
+	switch c := capacityOf(in); kind {
+	case spaceObjects:
+		return spaceLimit{c.ObjectBytes, "instances, volumes, images, members, API keys and secrets",
+			"Delete some, or ask a cluster admin for the enterprise plan"}
+	case spaceProjects:
+		return spaceLimit{c.ProjectBytes, "projects", "Delete some, or ask a cluster admin for the enterprise plan"}
+	case spaceRuns:
+		return spaceLimit{c.RunBytes, "queued and active runs", "Wait for some runs to finish, or ask a cluster admin for the enterprise plan"}
+	case spaceHistory:
+		return spaceLimit{c.HistoryBytes, "finished jobs and runs",
+			"Delete old jobs (their runs are removed within a day): berth job prune --older-than 30d"}
+	case spaceRequests:
+		return spaceLimit{c.RequestBytes, "requests with an Idempotency-Key in the last 24h", "Send fewer requests, or omit that header"}
+	}
+	return spaceLimit{}
 }
 
 // enterpriseFactor multiplies the limits of a workspace with the plan enterprise.
@@ -251,7 +259,7 @@ func addToSum(txn *memdb.Txn, sum usedSpace, s spaceUse, sign int64) {
 // spaceOf returns the space that the owner of a row uses, and the limit. With a user it is the
 // space of this user's rows.
 func spaceOf(in memdb.Reader, s spaceUse, user string) (sum usedSpace, limit spaceLimit) {
-	limit = spaceLimits[s.kind]
+	limit = spaceLimitOf(in, s.kind)
 	if w := workspaces.Get(in, "id", s.workspace); w != nil && w.Plan == model.PlanEnterprise {
 		limit.bytes *= enterpriseFactor
 	}
@@ -322,7 +330,7 @@ func (v View) NearlyFullSpaces(workspace string) iter.Seq2[string, string] {
 func (v View) ExcessRuns() iter.Seq[*model.Run] {
 	return func(yield func(*model.Run) bool) {
 		isLarge := func(sum *usedSpace) bool {
-			return sum.Kind == spaceHistory && sum.Bytes > spaceLimits[spaceHistory].bytes/2/memberDivisor
+			return sum.Kind == spaceHistory && sum.Bytes > capacityOf(v).HistoryBytes/2/memberDivisor
 		}
 		if memdb.Count(usedSpaces.Scan(v.txn, "id"), isLarge) == 0 {
 			return

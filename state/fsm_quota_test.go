@@ -9,7 +9,6 @@ import (
 
 	"berth/model"
 	"berth/model/process"
-	"berth/test/support/tier"
 )
 
 // tableBounds says for each table why users can't make it grow without a limit. A new table needs
@@ -23,7 +22,7 @@ var tableBounds = map[string]string{
 	"days": "one row for each row in usage", "accounts": "one row for each workspace", "array_accounts": "one row for each array",
 	"months": "one row for each workspace and month, and for each job with external runs", "denials": "one row for each workspace, day and code",
 	"commitments": "for each active run, at most one row for each budget and day of a month",
-	"events":      "MaxEvents", "audits": "the leader deletes the oldest", "audit_counts": "one row for each class, and user or workspace",
+	"events":      "Capacity.Events", "audits": "the leader deletes the oldest", "audit_counts": "one row for each class, and user or workspace",
 	"templates": "only cluster admins", "registries": "only cluster admins", "withdrawn_images": "only cluster admins",
 	"prices": "only cluster admins", "model_prices": "only cluster admins", "tokens": "only cluster admins",
 	"backups": "maxBackups for each subject and target", "obsolete_files": "the storage of each node",
@@ -47,22 +46,30 @@ func TestAllTablesHaveBounds(t *testing.T) {
 
 // spaceHolds requires that the sums of the used space are those of the rows.
 func spaceHolds(_, v View, _ Command) error {
-	again := v.txn.Fork()
-	for _, sum := range collect(usedSpaces.Scan(again, "id")) {
-		usedSpaces.Delete(again, sum)
+	want := map[usedSpace]usedSpace{}
+	add := func(key usedSpace, bytes int) {
+		sum := cmp.Or(want[key], key)
+		sum.Rows, sum.Bytes = sum.Rows+1, sum.Bytes+int64(bytes)
+		want[key] = sum
 	}
 	for _, table := range savedTables {
-		for row := range table.Rows(again) {
-			updateSpace(again, nil, row)
+		for row := range table.Rows(v.txn) {
+			if s := spaceUseOf(row); s.kind != "" {
+				owner := spaceOwnerOf(v.txn, s)
+				add(usedSpace{Owner: owner, Kind: s.kind}, s.bytes)
+				if s.workspace != "" && s.user != "" {
+					add(usedSpace{Owner: owner, User: s.user, Kind: s.kind}, s.bytes)
+				}
+			}
 		}
 	}
-	have, want := collect(usedSpaces.Scan(v.txn, "id")), collect(usedSpaces.Scan(again, "id"))
+	have := collect(usedSpaces.Scan(v.txn, "id"))
 	if len(have) != len(want) {
 		return fmt.Errorf("%d owners use space, and %d have a sum", len(want), len(have))
 	}
-	for i := range want {
-		if *have[i] != *want[i] {
-			return fmt.Errorf("the used space is %+v, the sum says %+v", *want[i], *have[i])
+	for _, sum := range have {
+		if used := want[usedSpace{Owner: sum.Owner, User: sum.User, Kind: sum.Kind}]; *sum != used {
+			return fmt.Errorf("the used space is %+v, the sum says %+v", used, *sum)
 		}
 	}
 	return nil
@@ -98,15 +105,19 @@ func newCrowdedWorld(t *testing.T) (w *world, fill func(by Caller, workspace str
 	}
 }
 
+// smallObjectQuota has room for a workspace and seven of the instances of newCrowdedWorld.
+func smallObjectQuota(c *Capacity) { c.ObjectBytes = 2 << 20 }
+
 // A member can't fill the memory of the servers with stopped instances. A cluster admin still can
 // add some, and after a deletion the member can, too.
 func TestObjectsOfAWorkspaceAreLimited(t *testing.T) {
 	w, fill := newCrowdedWorld(t)
+	w.store.SetTestCapacity(smallObjectQuota)
 	n, refusal := fill(annCaller, "w0")
-	if refusal == nil || refusal.Code != model.CodeConflict || !strings.Contains(refusal.Message, "64 MiB") || !strings.Contains(refusal.Message, "Delete some") {
+	if refusal == nil || refusal.Code != model.CodeConflict || !strings.Contains(refusal.Message, "2 MiB") || !strings.Contains(refusal.Message, "Delete some") {
 		t.Fatalf("after %d instances: %v", n, refusal)
 	}
-	if spent := n * 250 << 10; spent > 64<<20 || spent < 60<<20 {
+	if spent := n * 250 << 10; spent > 2<<20 || spent < 2<<20-workspaceSpace-256<<10 {
 		t.Errorf("%d instances fit", n)
 	}
 	if err := spaceHolds(View{}, w.store.View(), nil); err != nil {
@@ -129,6 +140,7 @@ func TestObjectsOfAWorkspaceAreLimited(t *testing.T) {
 		t.Errorf("a project, which has a space of its own: %v", res.Err)
 	}
 	w.store = restored(t, w.store)
+	w.store.SetTestCapacity(smallObjectQuota)
 	if n, _ := fill(annCaller, "w0"); n != 0 {
 		t.Errorf("after a restart %d more fit", n)
 	}
@@ -144,8 +156,8 @@ func TestObjectsOfAWorkspaceAreLimited(t *testing.T) {
 
 // Where everybody may create workspaces, all of them together have the space of one.
 func TestWorkspacesOfAUserAreLimited(t *testing.T) {
-	tier.Gate(t)
 	w, fill := newCrowdedWorld(t)
+	w.store.SetTestCapacity(smallObjectQuota)
 	anyone := model.CreationByAnyone
 	if res := w.apply(&UpdateCluster{Creation: &anyone}, rootCaller); res.Err != nil {
 		t.Fatal(res.Err)
@@ -175,8 +187,8 @@ func TestWorkspacesOfAUserAreLimited(t *testing.T) {
 
 // A user who deletes workspaces can create others, as often as needed.
 func TestDeletedWorkspacesLeaveSpace(t *testing.T) {
-	tier.Gate(t)
 	w, fill := newCrowdedWorld(t)
+	w.store.SetTestCapacity(smallObjectQuota)
 	anyone := model.CreationByAnyone
 	w.apply(&UpdateCluster{Creation: &anyone}, rootCaller)
 	for n := range 3 {
@@ -184,7 +196,7 @@ func TestDeletedWorkspacesLeaveSpace(t *testing.T) {
 		if err := w.apply(&CreateWorkspace{ID: id, Slug: id}, annCaller).Err; err != nil {
 			t.Fatal(err)
 		}
-		if n, _ := fill(annCaller, id); n < 200 {
+		if n, _ := fill(annCaller, id); n < 7 {
 			t.Errorf("only %d instances fit into workspace %s", n, id)
 		}
 		w.apply(&CreateProject{ID: id, Workspace: id, Title: id}, annCaller)
@@ -195,7 +207,7 @@ func TestDeletedWorkspacesLeaveSpace(t *testing.T) {
 			t.Errorf("projects or instances of workspace %s are left", id)
 		}
 	}
-	for n := range 300 {
+	for n := range 10 { // more than the quota holds at once
 		id := fmt.Sprint("next", n)
 		if err := cmp.Or(w.apply(&CreateWorkspace{ID: id, Slug: id}, annCaller).Err, w.apply(&DeleteWorkspace{ID: id}, annCaller).Err); err != nil {
 			t.Fatalf("after %d deleted workspaces: %v", n, err)
@@ -205,7 +217,7 @@ func TestDeletedWorkspacesLeaveSpace(t *testing.T) {
 
 func TestRequestsWithAKeyAreLimited(t *testing.T) {
 	w, _ := newCrowdedWorld(t)
-	setSpaceLimit(t, spaceRequests, 2*outcomeSpace)
+	w.store.SetTestCapacity(func(c *Capacity) { c.RequestBytes = 2 * outcomeSpace })
 	create := func(id, idempotencyKey string) *model.Error {
 		by := annCaller
 		if idempotencyKey != "" {
@@ -231,11 +243,11 @@ func TestRequestsWithAKeyAreLimited(t *testing.T) {
 
 // The stored result of a request counts with its texts: an error may quote the request.
 func TestStoredResultsCountWithTheirTexts(t *testing.T) {
-	setSpaceLimit(t, spaceRequests, 4*outcomeSpace)
 	long := strings.Repeat("x", 2*outcomeSpace)
 	for answer, cmd := range map[string]Command{long + long: &StoreAnswer{},
 		"": &CreateInstance{ID: "i1", Workspace: "w0", Name: "one", Kind: model.RunKind(long)}} {
 		w, _ := newCrowdedWorld(t)
+		w.store.SetTestCapacity(func(c *Capacity) { c.RequestBytes = 4 * outcomeSpace })
 		by := annCaller
 		by.IdempotencyKey = &IdempotencyKey{Scope: "first", Answer: answer}
 		w.apply(cmd, by)
@@ -251,21 +263,14 @@ func TestStoredErrorsCountWithTheirParts(t *testing.T) {
 	expectEqual(t, "size", r.textSize(), len("cause. Run berth ps"+"cause"+"Run berth ps"+"berth ps"))
 }
 
-// setSpaceLimit changes a limit until the end of the test.
-func setSpaceLimit(t *testing.T, kind spaceKind, bytes int64) {
-	before := spaceLimits[kind]
-	t.Cleanup(func() { spaceLimits[kind] = before })
-	spaceLimits[kind] = spaceLimit{bytes, before.what, before.advice}
-}
-
 // A member can't stop the others, neither with refused external runs nor with waiting jobs.
 func TestMemberLeavesSpaceToOthers(t *testing.T) {
 	w, _ := newCrowdedWorld(t)
 	bob := Caller{Principal: "bob", Role: model.RoleMember}
 	w.apply(&SetMember{Workspace: "w0", User: "bob", Role: model.RoleMember, New: true}, rootCaller)
 	w.apply(&SetMember{Workspace: "w0", User: "carl", Role: model.RoleMember, New: true}, rootCaller)
-	setSpaceLimit(t, spaceRuns, 40*rowSpace)
-	setSpaceLimit(t, spaceObjects, workspaceSpace+100*rowSpace)
+	w.store.SetTestCapacity(func(c *Capacity) { c.RunBytes = 40 * rowSpace })
+	w.store.SetTestCapacity(func(c *Capacity) { c.ObjectBytes = workspaceSpace + 100*rowSpace })
 	next := 0
 	external := func(by Caller) *model.Error {
 		next++
@@ -301,11 +306,11 @@ func TestRestartNeedsSpace(t *testing.T) {
 	w, _ := newCrowdedWorld(t)
 	w.play("report n1 facts ready\ncreate i1 run=r1 on=n1\nreport n1 run=r1:running")
 	restart := func(run string) *model.Error { return w.apply(&RestartInstance{ID: "i1", Run: run}, annCaller).Err }
-	setSpaceLimit(t, spaceRuns, 1)
+	w.store.SetTestCapacity(func(c *Capacity) { c.RunBytes = 1 })
 	if err := restart("r2"); err == nil || !strings.Contains(err.Message, "runs") {
 		t.Errorf("without space: %v", err)
 	}
-	setSpaceLimit(t, spaceRuns, 1<<20)
+	w.store.SetTestCapacity(func(c *Capacity) { c.RunBytes = 1 << 20 })
 	if err := restart("r2"); err != nil {
 		t.Errorf("with space: %v", err)
 	}
@@ -315,7 +320,7 @@ func TestRestartNeedsSpace(t *testing.T) {
 // space of the workspace.
 func TestRequestsWithForeignNames(t *testing.T) {
 	w, _ := newCrowdedWorld(t)
-	setSpaceLimit(t, spaceRequests, 8*outcomeSpace)
+	w.store.SetTestCapacity(func(c *Capacity) { c.RequestBytes = 8 * outcomeSpace })
 	w.apply(&SetMember{Workspace: "w0", User: "bob", Role: model.RoleMember, New: true}, rootCaller)
 	next := 0
 	create := func(user, workspace string) *model.Error {
@@ -347,7 +352,7 @@ func TestExcessRunsAtTheLimit(t *testing.T) {
 	members.Put(tx, &model.Member{Workspace: "w0", User: "anna", Role: model.RoleMember})
 	ended := tx.at.Add(-minHistory - time.Second)
 	runs.Put(tx, &model.Run{ID: "old", Workspace: "w0", User: "anna", Phase: model.PhaseFailed, Times: model.RunTimes{Ended: ended}})
-	half := spaceLimits[spaceHistory].bytes / 2
+	half := capacityOf(tx).HistoryBytes / 2
 	for _, c := range []struct {
 		all, own int64
 		want     int

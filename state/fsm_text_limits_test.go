@@ -85,7 +85,7 @@ func TestAllTextsAreLimited(t *testing.T) {
 					}
 				})
 				saved := *w
-				w.store = restored(t, w.store)
+				w.store = forked(w.store)
 				res := w.apply(cmd, Caller{Principal: "olga", Role: model.RoleMember, RequestID: "long"})
 				if grown := len(snapshotOf(t, w.store)) - before; grown > most {
 					t.Errorf("%s: a long text adds %d KiB to the state: %.200v", name, grown>>10, res.Err)

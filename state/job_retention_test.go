@@ -161,7 +161,9 @@ func TestDeletedJobDoesNotOutlastTheRetention(t *testing.T) {
 func TestJobHoldsItsLatestLogs(t *testing.T) {
 	w := newArrayWorld(t, "", "array=0")
 	w.endJob("a", "by=ann")
-	for n := range maxHeldLogs {
+	const heldLogs = 5
+	w.store.SetTestCapacity(func(c *Capacity) { c.HeldLogs = heldLogs })
+	for n := range heldLogs {
 		expectEqual(t, "the first log is held", w.store.View().Run("ra").LogExpiresAt.IsZero(), true)
 		w.play(fmt.Sprintf("start a run=x%d on=n1\nreport n1 run=x%[1]d:failed exit=1", n))
 	}
@@ -170,9 +172,9 @@ func TestJobHoldsItsLatestLogs(t *testing.T) {
 
 func TestHistoryRefusesNoColleague(t *testing.T) {
 	w := newArrayWorld(t, "", "array=0")
-	setSpaceLimit(t, spaceObjects, workspaceSpace+20*rowSpace)
-	setSpaceLimit(t, spaceRuns, 20*rowSpace)
-	setSpaceLimit(t, spaceHistory, 100*rowSpace)
+	w.store.SetTestCapacity(func(c *Capacity) { c.ObjectBytes = workspaceSpace + 20*rowSpace })
+	w.store.SetTestCapacity(func(c *Capacity) { c.RunBytes = 20 * rowSpace })
+	w.store.SetTestCapacity(func(c *Capacity) { c.HistoryBytes = 100 * rowSpace })
 	for _, user := range []string{"u1", "u2", "u3", "u4", "u5"} {
 		w.want("member w0 " + user)
 		warning := ""

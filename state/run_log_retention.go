@@ -11,9 +11,6 @@ import (
 // The log of an ended run is on its node. A job holds the logs of its attempts until the job is deleted. All other logs
 // have a time of their own, Run.LogExpiresAt.
 
-// maxHeldLogs is the number of attempts whose logs a job holds, since a job may restart without end.
-const maxHeldLogs = 100
-
 // maxLogOrders limits the logs in one message to a node, since thousands of logs can expire with an array.
 const maxLogOrders = 500
 
@@ -44,7 +41,7 @@ func (t runRules) keepLog(n *model.Run) {
 	job := instances.Get(t, "id", cmp.Or(n.Array, n.Instance))
 	if job == nil || job.Kind != model.KindJob || job.Desired == model.DesiredDeleted {
 		n.LogExpiresAt = t.limitLogTime(n, until)
-	} else if oldest := memdb.First(runs.Scan(t, "held", job.ID, taskOrEmpty(job.ID, n.Instance))); oldest != nil && oldest.Attempt <= n.Attempt-maxHeldLogs {
+	} else if oldest := memdb.First(runs.Scan(t, "held", job.ID, taskOrEmpty(job.ID, n.Instance))); oldest != nil && oldest.Attempt <= n.Attempt-capacityOf(t).HeldLogs {
 		t.releaseLog(oldest, until)
 	}
 }

@@ -24,8 +24,8 @@ func TestRestartCountBegins(t *testing.T) {
 
 // A gang with large variables and a broken image restarts without a limit.
 func TestRestartLoopLeavesSpace(t *testing.T) {
-	setSpaceLimit(t, spaceHistory, 1200<<10) // a member's quarter holds four copies of the gang
 	w := arrayWorld{newWorld(t)}
+	w.store.SetTestCapacity(func(c *Capacity) { c.HistoryBytes = 1200 << 10 }) // a member's quarter holds four copies of the gang
 	w.play("init\nreport n1 facts ready\nmember w0 ann\nmember w0 bob")
 	gang := w.build(parseLine(t, "gang g kind=job members=2 restart=on-failure")).(*CreateGang)
 	gang.Job.Spec.Env = []process.EnvVar{{Name: "LARGE", Value: strings.Repeat("x", 30<<10)}}

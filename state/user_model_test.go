@@ -124,6 +124,9 @@ func secretsHold(_, v View, _ Command) error {
 			return fmt.Errorf("secret %s is in workspace %s, which is deleted", s.Name, s.Workspace)
 		}
 	}
+	if secrets.Count(v.txn, "id") == 0 {
+		return nil
+	}
 	for w := range v.Workspaces("") {
 		for i := range v.Instances(w.ID, "") {
 			for _, name := range secretNames {

@@ -137,10 +137,12 @@ func TestEventStreamResumes(t *testing.T) {
 }
 
 func TestEventStreamTellsOfDeletedEvents(t *testing.T) {
+	const maxEvents = 100
 	r := newRig(t)
+	r.Store.SetTestCapacity(func(c *state.Capacity) { c.Events = maxEvents })
 	first := decode[api.Page[model.Event]](t, r.request("GET", "events", ""), 200).Items[0]
 	for n := range r.View().Nodes() {
-		for i := range state.MaxEvents {
+		for i := range maxEvents {
 			r.As(model.RoleClusterAdmin, admin, &state.CordonNode{Node: n.ID, On: i%2 == 0})
 		}
 		break

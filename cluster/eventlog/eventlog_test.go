@@ -162,14 +162,16 @@ func TestMoreEventsThanTheStateKeeps(t *testing.T) {
 	}
 	before := len(s.queue)
 	s.report("n1")
-	for i := range state.MaxEvents {
+	const maxEvents = 100
+	s.store.SetTestCapacity(func(c *state.Capacity) { c.Events = maxEvents })
+	for i := range maxEvents {
 		s.propose(&state.CordonNode{Node: "n1", On: i%2 == 0}, admin)
 	}
 	sum := sha256.Sum256(saved.Bytes())
 	s.propose(&state.LoadSnapshot{Restore: "x", Data: saved.Bytes()}, state.Caller{Role: model.RoleSystem})
 	s.propose(&state.RestoreSnapshot{Restore: "x", Parts: 1, SHA256: sum[:]}, admin)
 	count := len(s.queue)
-	if before == 0 || count <= state.MaxEvents {
+	if before == 0 || count <= maxEvents {
 		t.Fatalf("%d events from the snapshot, %d in all", before, count)
 	}
 	s.settle(noon).want(fmt.Sprint("1-", count))

@@ -20,7 +20,6 @@ import (
 	"berth/model"
 	runprocess "berth/model/process"
 	"berth/state"
-	"berth/test/support/tier"
 )
 
 // testHistory is a history with a retention of two days. The test moves the clock, which
@@ -277,13 +276,13 @@ func TestHistoryOfTheAudit(t *testing.T) {
 // Runs that use too much of the state are deleted before the retention is over, though not on their
 // first day.
 func TestExcessRuns(t *testing.T) {
-	tier.Gate(t)
 	p := newTestHistory(t, "")
 	env := []runprocess.EnvVar{}
 	for i := range 8 {
 		env = append(env, runprocess.EnvVar{Name: fmt.Sprint("A", i), Value: strings.Repeat("x", 31<<10)})
 	}
-	const runs = 600 // with 250 KiB each
+	p.store.SetTestCapacity(func(c *state.Capacity) { c.HistoryBytes = 32 << 20 }) // a user keeps an eighth
+	const runs = 20                                                                // with 250 KiB each
 	for n := range runs {
 		p.apply(model.RoleClusterAdmin, "alice", &state.CreateInstance{ID: "i", Workspace: "ws", Name: "i", Template: model.TemplateRef{Name: "none"},
 			Kind: model.KindJob, Resources: model.Resources{CPUMilli: 1000, MemoryMiB: 1024}, Spec: model.RunSpec{Image: "demo", Env: env, Stoppable: true}})
@@ -304,7 +303,7 @@ func TestExcessRuns(t *testing.T) {
 	for p.runOnce() == 0 {
 		continue
 	}
-	if n := left(); n == runs || n*250 > 128<<10 || n*250 < 100<<10 {
+	if n := left(); n == runs || n*250 > 4<<10 || n*250 < 3200 {
 		t.Errorf("%d runs are left", n)
 	}
 }
@@ -362,9 +361,8 @@ func (c clockedState) Now() time.Time { return c.now }
 
 // Audit records older than a time are deleted, except the latest record.
 func TestExpiredAudits(t *testing.T) {
-	tier.Gate(t)
 	p := newTestHistory(t, "")
-	for len(auditTimes(p)) < maxAuditsPerEntry+2 {
+	for range maxAuditsPerEntry + 2 - len(auditTimes(p)) {
 		p.apply(model.RoleClusterAdmin, "alice", &state.UpdateWorkspace{ID: "ws"})
 	}
 	times := auditTimes(p)

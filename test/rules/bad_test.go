@@ -58,6 +58,8 @@ func TestRulesOnTrees(t *testing.T) {
 		{"unresolved path", checkClientEnv, files("cmd/berth/cli/a.go", `package cli; var f, _ = os.Open(name)`), "Env.Path"},
 		{"resolved path", checkClientEnv, files("cmd/berth/cli/a.go", `package cli; var f, _ = os.Open(env.Path(name))`), ""},
 
+		{"capacity in the daemon", checkTestCapacity, files("daemon/a.go", `package daemon; func f() { s.SetTestCapacity(nil) }`), "only tests"},
+
 		{"runtime named", checkImportNames, files("agent/a.go", `package agent; import goruntime "runtime"`), ""},
 		{"runtime unnamed", checkImportNames, files("agent/a_test.go", `package agent; import "runtime"`), "as goruntime"},
 		{"our runtime renamed", checkImportNames, files("agent/a.go", `package agent; import rt "berth/runtime"`), "not rt"},

@@ -115,6 +115,7 @@ func TestTree(t *testing.T) {
 		"independence":     checkIndependence,
 		"adapters":         checkAdapters,
 		"CLI environment":  checkClientEnv,
+		"test capacity":    checkTestCapacity,
 		"import names":     checkImportNames,
 		"package comment":  checkPackageComments,
 		"budget":           func(s *tree) []string { return checkBudget(s, longFunctions) },

@@ -25,5 +25,5 @@ func init() {
 	const number = 489
 	commandKinds[number], commandTypes[reflect.TypeFor[*Greet]()], auditActions[number] = forAdmins(&Greet{}), number, "greet"
 	savedTables = append(savedTables, greetings)
-	schema = memdb.NewSchema(savedTables, derivedTables)
+	schema = memdb.NewSchema(savedTables, unsavedTables)
 }

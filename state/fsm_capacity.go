@@ -1,0 +1,37 @@
+package state
+
+import "berth/state/memdb"
+
+// Capacity holds the limits that are too expensive for tests to fill. They aren't configurable, because all servers must
+// agree on them.
+type Capacity struct {
+	Events   uint64 // stored events
+	HeldLogs int    // attempts whose logs a job holds, since a job may restart forever
+
+	// The metadata quotas of an owner, by spaceKind.
+	ObjectBytes, ProjectBytes, RunBytes, HistoryBytes, RequestBytes int64
+}
+
+// testCapacity has a row only after SetTestCapacity. It's a table so that every view and transaction can read it.
+var testCapacity = memdb.NewTable("test_capacity", func(*Capacity) []byte { return memdb.Key(metaKey) })
+
+func capacityOf(in memdb.Reader) Capacity {
+	if c := testCapacity.Get(in, "id", metaKey); c != nil {
+		return *c
+	}
+	return Capacity{
+		Events: 10_000, HeldLogs: 100,
+		ObjectBytes: 64 << 20, ProjectBytes: 16 << 20, RunBytes: 256 << 20, HistoryBytes: 1 << 30, RequestBytes: 128 << 20,
+	}
+}
+
+// SetTestCapacity changes the capacity of this store until it restores a snapshot. Only tests may call it (test/rules
+// checks this), and not concurrently with Apply.
+func (s *Store) SetTestCapacity(change func(*Capacity)) {
+	db := s.db.Load()
+	txn := db.Begin()
+	c := capacityOf(txn)
+	change(&c)
+	testCapacity.Put(txn, &c)
+	db.Commit(txn)
+}
