@@ -38,7 +38,7 @@ const (
 // ledger matches the granted time and the run time. The tests of agent/guard check the exact
 // deadline in simulated time.
 func TestBudgetRunsOut(t *testing.T) {
-	tier.MainPath(t)
+	tier.Gate(t)
 	tier.Invariant(t)
 	for name, c := range map[string]struct {
 		budget string // USD per day, for two GPUs
