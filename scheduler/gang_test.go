@@ -32,7 +32,8 @@ func (r *replica) gangs(n int) {
 
 // One round places all gangs. No gang is divided between two entries.
 func TestEntriesHoldWholeGangs(t *testing.T) {
-	r := newReplica(t, 600)
+	r := newReplica(t, 0)
+	r.join(25, 24)
 	r.gangs(100)
 	runOnce(t, newLoop(r), r)
 	if got := r.assigned(); got != 600 {

@@ -25,7 +25,7 @@ func newReplicaWithJobs(t *testing.T, devices, jobs int) (*replica, *scheduler.L
 }
 
 func (r *replica) assigned() (n int) {
-	for run := range r.View().NodeRuns(node) {
+	for run := range r.View().AllRuns() {
 		if run.Phase == model.PhaseAssigned {
 			n++
 		}
@@ -34,7 +34,8 @@ func (r *replica) assigned() (n int) {
 }
 
 func TestOneRoundPlacesMoreThanOneEntryHolds(t *testing.T) {
-	r, l := newReplicaWithJobs(t, 600, 650) // the CPU is enough for 640 jobs
+	r, l := newReplicaWithJobs(t, 0, 650)
+	r.join(25, 24)
 	runOnce(t, l, r)
 	if got := r.assigned(); got != 600 {
 		t.Errorf("one round placed %d of 600", got)

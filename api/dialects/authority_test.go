@@ -18,16 +18,16 @@ import (
 	"berth/api/dialects"
 	"berth/model"
 	"berth/state"
-	"berth/test/support/tier"
 )
 
 // tenants is a cluster with two workspaces. All names in the workspace "ours" contain the
 // marker. The owner of the workspace "other" must see none of these names.
 type tenants struct {
 	*rig
-	saved []byte            // state that each request starts from
-	ids   map[string]string // ids for the parameters in paths, by noun
-	keys  map[string]string // API keys by caller
+	saved    []byte            // state that each request starts from
+	restored state.View        // right after the last restore
+	ids      map[string]string // ids for the parameters in paths, by noun
+	keys     map[string]string // API keys by caller
 }
 
 const marker = "zebra"
@@ -104,7 +104,10 @@ var drainerRoutes = []string{"/berth/v1/devices GET", "/berth/v1/devices/metrics
 // requestAs restores the saved state and sends a request.
 func (w *tenants) requestAs(caller, method, path, body string) testResponse {
 	w.T.Helper()
-	w.Restore(w.saved)
+	if w.View() != w.restored { // most requests change nothing
+		w.Restore(w.saved)
+		w.restored = w.View()
+	}
 	ctx, cancel := context.WithCancel(w.T.Context())
 	defer cancel()
 	if user := map[string]string{"stranger": "vera", "member": marker + "-bob",
@@ -202,7 +205,6 @@ func operationsOf(t *testing.T, r *rig, document string) (all []string) {
 // testdata/authority.txt. Read each difference in that file before you commit. The checks in
 // the code hold for any table.
 func TestAuthority(t *testing.T) {
-	tier.Gate(t)
 	w := newTenants(t)
 	const file = "testdata/authority.txt"
 	var table strings.Builder

@@ -3,8 +3,8 @@ package stream
 import (
 	"bytes"
 	"context"
-	"crypto/sha256"
 	"errors"
+	"hash/crc32"
 	"io"
 	"math/rand/v2"
 	"net/http"
@@ -93,28 +93,28 @@ func start(f func()) <-chan struct{} {
 func TestBothDirections(t *testing.T) {
 	client, server := pair(t, nil, nil)
 	const size = 100 << 20
-	copyOut := func(to *Session, seed uint64, sum *[32]byte) func() {
+	copyOut := func(to *Session, seed uint64, sum *uint32) func() {
 		return func() {
-			h := sha256.New()
+			h := crc32.NewIEEE()
 			if _, err := io.Copy(to.Writer(Data), io.TeeReader(io.LimitReader(rand.NewChaCha8([32]byte{byte(seed)}), size), h)); err != nil {
 				t.Error(err)
 			}
 			if err := to.CloseWrite(); err != nil {
 				t.Error(err)
 			}
-			copy(sum[:], h.Sum(nil))
+			*sum = h.Sum32()
 		}
 	}
-	copyIn := func(from *Session, sum *[32]byte) func() {
+	copyIn := func(from *Session, sum *uint32) func() {
 		return func() {
-			h := sha256.New()
+			h := crc32.NewIEEE()
 			if n, err := io.Copy(h, from.Reader(Data)); err != nil || n != size {
 				t.Errorf("%d bytes came, %v", n, err)
 			}
-			copy(sum[:], h.Sum(nil))
+			*sum = h.Sum32()
 		}
 	}
-	var out, back, outRead, backRead [32]byte
+	var out, back, outRead, backRead uint32
 	for _, done := range []<-chan struct{}{
 		start(copyOut(client, 1, &out)), start(copyOut(server, 2, &back)), start(copyIn(server, &outRead)), start(copyIn(client, &backRead)),
 	} {

@@ -46,9 +46,16 @@ var leaks = []*regexp.Regexp{
 	regexp.MustCompile(`(?i)^\s*environment:.*(token|key|password|secret)`),
 }
 
+// leakWords spare most lines the slow regexps. Every match of leaks must contain one of them.
+var leakWords = []string{"berth-", "token", "passw", "key", "secret", "authorization"}
+
 // OfText returns the lines of a text that put a secret on a command line.
 func OfText(text string) (found []string) {
 	for line := range strings.Lines(text) {
+		lower := strings.ToLower(line)
+		if !slices.ContainsFunc(leakWords, func(word string) bool { return strings.Contains(lower, word) }) {
+			continue
+		}
 		for _, leak := range leaks {
 			if leak.MatchString(line) {
 				found = append(found, strings.TrimSpace(line))

@@ -6,8 +6,6 @@ import (
 	"path/filepath"
 	"slices"
 	"testing"
-
-	"berth/test/support/tier"
 )
 
 func TestOfText(t *testing.T) {
@@ -34,7 +32,6 @@ func TestOfText(t *testing.T) {
 
 // TestDocuments searches all documents, examples, messages and help texts for command lines with secrets.
 func TestDocuments(t *testing.T) {
-	tier.Gate(t)
 	searched := 0
 	err := filepath.WalkDir("../../..", func(path string, entry fs.DirEntry, err error) error {
 		if err != nil || entry.IsDir() {
