@@ -30,6 +30,6 @@ daemon and no GPUs. berth-sim snapshot writes such files for a real cluster.
 
 Exit codes: 0 done, 1 error, 2 wrong usage or value.`,
 	}
-	root.AddCommand(traceCommand(a), churnCommand(a), yearCommand(a), plotCommand(), migCommand(a), topologyCommand(a), serveCommand(a), snapshotCommand(a))
+	root.AddCommand(traceCommand(a), churnCommand(a), yearCommand(a), plotCommand(), statsCommand(), migCommand(a), topologyCommand(a), serveCommand(a), snapshotCommand(a))
 	return root
 }

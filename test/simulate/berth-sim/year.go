@@ -64,6 +64,21 @@ func saveResult(file string, r *lab.Result) error {
 	return os.WriteFile(file, data, 0o600)
 }
 
+func loadResults(files []string) (results []*lab.Result, err error) {
+	for _, file := range files {
+		data, err := os.ReadFile(file) // #nosec G304 -- the user names the file
+		if err != nil {
+			return nil, err
+		}
+		var r lab.Result
+		if err := json.Unmarshal(data, &r); err != nil {
+			return nil, fmt.Errorf("read %s: %w", file, err)
+		}
+		results = append(results, &r)
+	}
+	return results, nil
+}
+
 func plotCommand() *cobra.Command {
 	return &cobra.Command{
 		Use:     "plot BEFORE AFTER",
@@ -71,17 +86,28 @@ func plotCommand() *cobra.Command {
 		Example: `  berth-sim plot before.json after.json > year.svg`,
 		Args:    cli.Args("BEFORE", "AFTER"),
 		RunE: func(c *cobra.Command, files []string) error {
-			var results [2]lab.Result
-			for i, file := range files {
-				data, err := os.ReadFile(file) // #nosec G304 -- the user names the file
-				if err != nil {
-					return err
-				}
-				if err := json.Unmarshal(data, &results[i]); err != nil {
-					return fmt.Errorf("read %s: %w", file, err)
-				}
+			results, err := loadResults(files)
+			if err != nil {
+				return err
 			}
-			_, err := fmt.Fprint(c.OutOrStdout(), lab.Plot(&results[0], &results[1]))
+			_, err = fmt.Fprint(c.OutOrStdout(), lab.Plot(results[0], results[1]))
+			return err
+		},
+	}
+}
+
+func statsCommand() *cobra.Command {
+	return &cobra.Command{
+		Use:     "stats FILE...",
+		Short:   "Show the waiting times and efficiency of saved results side by side",
+		Example: `  berth-sim stats seed-*.json`,
+		Args:    cli.Args("FILE..."),
+		RunE: func(c *cobra.Command, files []string) error {
+			results, err := loadResults(files)
+			if err != nil {
+				return err
+			}
+			_, err = fmt.Fprint(c.OutOrStdout(), lab.Stats(results))
 			return err
 		},
 	}

@@ -80,6 +80,7 @@ type task struct {
 	needs, done time.Duration
 	failed      int
 	quickStops  int // in a row, each within a tick after the placement
+	loopStops   int // like quickStops, but without the stops for a retry
 	volume      string
 	hasMadeRoom bool
 }

@@ -87,18 +87,24 @@ func (l *lab) checkWarned(run *model.Run, reason string) {
 	}
 }
 
-// checkQuickStop finds work that the cluster places and stops again and again. A stop for a retry doesn't count:
-// the GPU of a failed job is free until its retry arrives. A few quick stops in a row are no such loop: they happen to a
-// preemptible job that fills the gaps of a sweep with short members.
+// checkQuickStop finds work that the cluster places and stops again and again. Three quick stops in a row are a near
+// miss: they can happen to a preemptible job that fills the gaps of a sweep. Eight are a loop, unless they were for
+// retries: the GPU of a failed job is free until its retry arrives.
 func (l *lab) checkQuickStop(c *container) {
+	t := c.task
+	if l.now.Sub(c.run.Times.Assigned) > tick {
+		t.quickStops, t.loopStops = 0, 0
+		return
+	}
+	if t.quickStops++; t.quickStops == 3 {
+		l.result.NearMisses[quickStops]++
+	}
 	for run := range l.View().PendingRuns() {
 		if run.Restarts > 0 && l.now.Sub(run.Times.Created) <= tick && (run.Priority > c.run.Priority || run.Guaranteed) {
 			return
 		}
 	}
-	if c.task.quickStops++; l.now.Sub(c.run.Times.Assigned) > tick {
-		c.task.quickStops = 0
-	} else if c.task.quickStops == 8 {
+	if t.loopStops++; t.loopStops == 8 {
 		l.violate("placed and stopped again and again", c.run, "the eighth stop in a row soon after the placement on %s", c.run.Node)
 	}
 }
@@ -148,11 +154,11 @@ func (l *lab) checkNotebookRefusal(p *person, code model.Code) {
 }
 
 // checkVictims checks the runs that are about to be warned for a guarantee: no other choice may need both fewer GPUs and
-// much less work. It judges only the simple case of one new run that reclaims GPUs on hosts without reservations, while
-// no run with an older right waits.
+// much less work. It judges only the simple case of one new run that reclaims GPUs on hosts without reservations. A better
+// choice is only a near miss if a rival may need that host: a run with an older right, or one that the round places there.
 func (l *lab) checkVictims(placements []state.Placement) {
 	claims := slices.DeleteFunc(slices.Clone(placements), func(p state.Placement) bool { return !p.Suggestion.Reclaims })
-	if len(claims) != 1 || claims[0].Suggestion.ForTurn || l.hasOlderRightWaiting(l.View().Run(claims[0].Run)) {
+	if len(claims) != 1 || claims[0].Suggestion.ForTurn {
 		return
 	}
 	view := l.View()
@@ -165,26 +171,41 @@ func (l *lab) checkVictims(placements []state.Placement) {
 	if run.Attempt > 1 || len(victims) == 0 || slices.ContainsFunc(l.hosts, func(h *host) bool { return slices.ContainsFunc(h.runs, isWarned) }) {
 		return
 	}
-	gpus, work := l.costOfStop(victims)
+	isNearMiss := false
 	for i, h := range l.hosts {
-		if slices.ContainsFunc(placements, func(p state.Placement) bool { return p.Run != run.ID && p.Suggestion.Node == h.name }) {
-			continue // the same round gives GPUs of this host to another run
-		}
-		borrowed := slices.DeleteFunc(slices.Clone(h.runs), func(r *model.Run) bool { return !r.IsReclaimableBy(run.Workspace) })
-		for set := 1; set < 1<<len(borrowed); set++ {
-			var others []*model.Run
-			for bit, r := range borrowed {
-				if set>>bit&1 == 1 {
-					others = append(others, r)
-				}
-			}
-			if g, w := l.costOfStop(others); g < gpus && 2*w <= work &&
-				l.findRoom("", l.now.Add(2*week), func(r *model.Run) bool { return slices.Contains(others, r) })[i] >= run.Resources.GPUCount {
-				l.violate("a guarantee takes too much", run, "it stops runs with %d GPUs, where runs with %d on %s would do", gpus, g, h.name)
-				return
-			}
+		isRival := func(p state.Placement) bool { return p.Run != run.ID && p.Suggestion.Node == h.name }
+		switch {
+		case !l.hasCheaperVictims(i, run, victims):
+		case l.hasOlderRightWaiting(run) || slices.ContainsFunc(placements, isRival):
+			isNearMiss = true
+		default:
+			gpus, _ := l.costOfStop(victims)
+			l.violate("a guarantee takes too much", run, "it stops runs with %d GPUs, where fewer on %s would do", gpus, h.name)
+			return
 		}
 	}
+	if isNearMiss {
+		l.result.NearMisses[costlyVictims]++
+	}
+}
+
+// hasCheaperVictims reports whether a run would fit on a host by stopping fewer GPUs and at most half the work.
+func (l *lab) hasCheaperVictims(host int, run *model.Run, victims []*model.Run) bool {
+	gpus, work := l.costOfStop(victims)
+	borrowed := slices.DeleteFunc(slices.Clone(l.hosts[host].runs), func(r *model.Run) bool { return !r.IsReclaimableBy(run.Workspace) })
+	for set := 1; set < 1<<len(borrowed); set++ {
+		var others []*model.Run
+		for bit, r := range borrowed {
+			if set>>bit&1 == 1 {
+				others = append(others, r)
+			}
+		}
+		if g, w := l.costOfStop(others); g < gpus && 2*w <= work &&
+			l.findRoom("", l.now.Add(2*week), func(r *model.Run) bool { return slices.Contains(others, r) })[host] >= run.Resources.GPUCount {
+			return true
+		}
+	}
+	return false
 }
 
 func (l *lab) costOfStop(runs []*model.Run) (gpus int, work int64) {

@@ -30,14 +30,15 @@ type queueWatch struct {
 
 type waitingRun struct {
 	*model.Run
-	job                *job
-	since, seenAt      time.Time
-	expectedAt         time.Time // zero: nobody has asked, or the start was unknown
-	firstSince         time.Time // from when it is the longest-waiting run of its user
-	heldAt             time.Time // the latest time at which a budget held it back
-	overtakenSince     time.Time // from when only later runs are in its way
-	unservedSince      time.Time // from when it fits on idle GPUs that no promise holds
-	reportedViolations []string
+	job            *job
+	since, seenAt  time.Time
+	expectedAt     time.Time // zero: nobody has asked, or the start was unknown
+	firstSince     time.Time // from when it is the longest-waiting run of its user
+	heldAt         time.Time // the latest time at which a budget held it back
+	overtakenSince time.Time // from when only later runs are in its way
+	wrongedSince   time.Time // like overtakenSince, but only while no run with an older right waits
+	unservedSince  time.Time // from when it fits on idle GPUs that no promise holds
+	reported       []string  // kinds of violations and near misses
 }
 
 func (w *waitingRun) gpus() int { return w.job.gpus * max(1, w.Size) }
@@ -67,6 +68,9 @@ func (l *lab) watchQueue() {
 			w.heldAt = l.now
 		}
 		hasNoReason := w.Reason == "" || w.Message == "" || w.Reason == model.ReasonWaitingForPlacement
+		if hasNoReason && l.now.Sub(w.since) > time.Minute {
+			l.noteNearMissOnce(lateReason, w)
+		}
 		if hasNoReason && l.now.Sub(w.since) > tick {
 			l.violateOnce("a run waits without a reason", w, "since %s", words.Time(w.since))
 		}
@@ -82,7 +86,7 @@ func (l *lab) watchQueue() {
 		l.thisWeek().LongestWaitHours = max(l.thisWeek().LongestWaitHours, l.now.Sub(q.runs[0].since).Hours())
 	}
 	// A forecast is expensive, so a long simulation asks less often.
-	if submitted != nil && l.now.Sub(q.forecastAt) >= min(2*time.Hour, time.Duration(l.Days)*4*time.Minute) {
+	if submitted != nil && l.now.Sub(q.forecastAt) >= min(2*time.Hour, time.Duration(l.Days)*2*time.Minute) {
 		l.askForecast(submitted)
 	}
 }
@@ -177,11 +181,23 @@ func (l *lab) checkOverdueRuns() {
 			return !run.Guaranteed && l.jobOf(run).kind != reservedWork && placedAt.After(w.heldAt) &&
 				(run.Priority <= w.Priority && placedAt.After(overdueAt) && !isSenior || w.Priority > max(0, run.Priority) && placedAt.After(w.since))
 		}
-		if w.Priority <= 0 && !l.now.After(overdueAt) || l.isHeld(w, u) || l.hasOlderRightWaiting(w.Run) || !l.isOvertaken(w, isLater) {
-			w.overtakenSince = time.Time{}
-		} else if w.overtakenSince = cmp.Or(w.overtakenSince, l.now); l.now.Sub(w.overtakenSince) > overdueSlack {
-			l.violateOnce("an overdue run is passed", w, "it waits since %s; since %s only later runs are in its way", words.Time(w.since), words.Time(w.overtakenSince))
-		}
+		l.judgeOvertaking(w, (w.Priority > 0 || l.now.After(overdueAt)) && !l.isHeld(w, u) && l.isOvertaken(w, isLater))
+	}
+}
+
+// judgeOvertaking reports a run that stays overtaken for too long. Behind a run with an older right, that's a near miss.
+func (l *lab) judgeOvertaking(w *waitingRun, isOvertaken bool) {
+	if !isOvertaken {
+		w.overtakenSince, w.wrongedSince = time.Time{}, time.Time{}
+		return
+	}
+	if w.overtakenSince = cmp.Or(w.overtakenSince, l.now); l.now.Sub(w.overtakenSince) > overdueSlack {
+		l.noteNearMissOnce(overtakenInLine, w)
+	}
+	if l.hasOlderRightWaiting(w.Run) {
+		w.wrongedSince = time.Time{}
+	} else if w.wrongedSince = cmp.Or(w.wrongedSince, l.now); l.now.Sub(w.wrongedSince) > overdueSlack {
+		l.violateOnce("an overdue run is passed", w, "it waits since %s; since %s only later runs are in its way", words.Time(w.since), words.Time(w.wrongedSince))
 	}
 }
 

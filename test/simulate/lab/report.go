@@ -20,7 +20,7 @@ func (r *Result) Tables(examples int) string {
 	f, sizes := &r.Forecasts, r.Weeks[len(r.Weeks)-1].Sizes
 	line("days: %d; hosts: %d; jobs: %d; GPU hours used: %.1f%%, idle although a waiting run would have fitted: %.2f%%", r.Days, r.Hosts, r.Jobs, used, idle)
 	line("expected starts: %d kept, %d broken (%.0f%% kept), %d unknown", f.Kept, len(f.Examples), f.KeptPercent(), f.Unknown)
-	line("%d greedy people had %.1f%% of the used GPUs while others waited", greedyPeople, 100*r.GreedyGPUHours/max(1, r.ContestedGPUHours))
+	line("%d greedy people had %.1f%% of the used GPUs while others waited", greedyPeople, r.greedyPercent())
 	line("at the end: snapshot %d MiB, heap %d MiB, disks %d GiB, %d logs", sizes[snapshotSize]>>10, sizes[heapSize]>>10, sizes[diskSize]>>10, sizes[logCount])
 	addTable(line, "IDLE FOR\tGPU HOURS\tOF ALL", r.IdleGPUHours, func(h float64) string { return fmt.Sprintf("%.0f\t%.2f%%", h, r.percentOfCluster(h)) })
 	addTable(line, "WAIT IN HOURS\tRUNS\tMEAN\tP95\tLONGEST", r.Waits, func(w Waits) string {
@@ -30,6 +30,7 @@ func (r *Result) Tables(examples int) string {
 	count := func(n int) string { return fmt.Sprint(n) }
 	addTable(line, "REFUSED\tREQUESTS", r.Refusals, count)
 	addTable(line, "LATER THAN EXPECTED\tRUNS", f.Broken, count)
+	addTable(line, "NEAR MISS\tCASES", r.NearMisses, count)
 	kinds := map[string]int{}
 	var first []Violation
 	for _, v := range r.Violations {

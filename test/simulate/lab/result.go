@@ -9,15 +9,6 @@ import (
 	"berth/model"
 )
 
-// The goals of the whole simulation.
-const (
-	maxIdlePercent = 2 // of the GPU hours of the cluster
-	// The first week has a reservation of all GPUs, which otherwise comes once in two months. Jobs with a max duration wait
-	// for it, so a simulation of less than four weeks has another goal.
-	maxIdlePercentOfWeek = 5
-	minKeptPercent       = 90 // of the expected starts
-)
-
 // Result has the figures of a simulation. Sums of GPU hours cover only the days on which people submit work.
 type Result struct {
 	Config
@@ -31,6 +22,7 @@ type Result struct {
 	Stops             map[string]Stops `json:"stops"`    // that the owner hasn't asked for, by reason
 	Refusals          map[string]int   `json:"refusals"` // by request and code
 	Seen              map[string]int   `json:"seen"`     // how often some features were used
+	NearMisses        map[string]int   `json:"near_misses"`
 	Forecasts         Forecasts        `json:"forecasts"`
 	Weeks             []Week           `json:"weeks"`
 	Violations        []Violation      `json:"violations"`
@@ -66,7 +58,7 @@ type Week struct {
 	Sizes            map[string]int64 `json:"sizes"`              // at the end
 }
 
-// Violation is one case in which berth hasn't kept its word.
+// Violation is one case in which berth hasn't kept its word. No seed may have one.
 type Violation struct {
 	Kind   string    `json:"kind"`
 	At     time.Time `json:"at"`
@@ -80,7 +72,7 @@ func (v Violation) String() string {
 
 func newResult(c Config) Result {
 	return Result{Config: c, IdleGPUHours: map[string]float64{}, Waits: map[string]Waits{}, Stops: map[string]Stops{}, Refusals: map[string]int{},
-		Seen: map[string]int{}, Forecasts: Forecasts{Broken: map[string]int{}}, Weeks: make([]Week, (c.Days+6)/7)}
+		Seen: map[string]int{}, NearMisses: map[string]int{}, Forecasts: Forecasts{Broken: map[string]int{}}, Weeks: make([]Week, (c.Days+6)/7)}
 }
 
 func (l *lab) thisWeek() *Week { return &l.result.Weeks[l.now.Sub(firstDay)/week] }
@@ -102,10 +94,22 @@ func (l *lab) violate(kind string, run *model.Run, format string, args ...any) {
 
 // violateOnce reports a lasting violation once for each waiting run.
 func (l *lab) violateOnce(kind string, w *waitingRun, format string, args ...any) {
-	if !slices.Contains(w.reportedViolations, kind) {
-		w.reportedViolations = append(w.reportedViolations, kind)
+	if w.markReported(kind) {
 		l.violate(kind, w.Run, format, args...)
 	}
+}
+
+func (l *lab) noteNearMissOnce(kind string, w *waitingRun) {
+	if w.markReported(kind) {
+		l.result.NearMisses[kind]++
+	}
+}
+
+func (w *waitingRun) markReported(kind string) (isNew bool) {
+	if isNew = !slices.Contains(w.reported, kind); isNew {
+		w.reported = append(w.reported, kind)
+	}
+	return isNew
 }
 
 // conclude does the checks of the whole simulation.
@@ -123,16 +127,6 @@ func (l *lab) conclude() *Result {
 		inst := l.View().Instance(j.ids[0])
 		l.violate("a job never ends", nil, "%s %s of %s, submitted at %s: %s: %s", j.kind, inst.ID, j.owner.name, words.Time(j.submittedAt), inst.Reason, inst.Message)
 	}
-	goal := maxIdlePercent
-	if l.Days < 28 {
-		goal = maxIdlePercentOfWeek
-	}
-	if _, idle := r.Percentages(); idle > float64(goal) {
-		l.violate("too many idle GPUs", nil, "%.1f%% of all GPU hours, and the goal is %d%%", idle, goal)
-	}
-	if kept := r.Forecasts.KeptPercent(); kept < minKeptPercent {
-		l.violate("too many late starts", nil, "%.1f%% of the expected starts were kept, and the goal is %d%%", kept, minKeptPercent)
-	}
 	l.checkGrowth()
 	return r
 }
@@ -148,6 +142,8 @@ func (r *Result) Percentages() (used, idle float64) {
 func (r *Result) percentOfCluster(gpuHours float64) float64 {
 	return 100 * gpuHours / float64(r.Days*24*r.Hosts*gpusPerHost)
 }
+
+func (r *Result) greedyPercent() float64 { return 100 * r.GreedyGPUHours / max(1, r.ContestedGPUHours) }
 
 // KeptPercent returns which part of the known expected starts was kept or bettered.
 func (f *Forecasts) KeptPercent() float64 {

@@ -1,0 +1,106 @@
+package lab
+
+import (
+	"fmt"
+	"math"
+	"strings"
+	"text/tabwriter"
+)
+
+// Near misses are cases that a correct scheduler has now and then, so only their rate is limited. Each is the strict
+// form of a violation.
+const (
+	quickStops      = "three quick stops in a row"
+	lateReason      = "no reason after a minute"
+	overtakenInLine = "overtaken behind an older right"
+	costlyVictims   = "costly victims with a rival run"
+)
+
+const (
+	idlePercent = "idle GPU hours (%)"
+	latePercent = "late starts (%)"
+)
+
+// metric is a number that depends on luck as well as on the scheduler.
+type metric struct {
+	name  string
+	value func(*Result) float64
+}
+
+var metrics = []metric{
+	{"used GPU hours (%)", func(r *Result) float64 { used, _ := r.Percentages(); return used }},
+	{idlePercent, func(r *Result) float64 { _, idle := r.Percentages(); return idle }},
+	{latePercent, func(r *Result) float64 { return 100 - r.Forecasts.KeptPercent() }},
+	{"unknown starts (%)", func(r *Result) float64 {
+		f := &r.Forecasts
+		return 100 * float64(f.Unknown) / float64(max(1, f.Unknown+f.Kept+len(f.Examples)))
+	}},
+	{"share of greedy users (%)", (*Result).greedyPercent},
+	meanWait("notebook"),
+	meanWait("job with 1 GPU"),
+	meanWait("job with 2 or 4 GPUs"),
+	meanWait("job with 8 GPUs"),
+	meanWait("gang"),
+	meanWait("job with a priority"),
+	meanWait("sweep, first member"),
+	{"longest wait (h)", func(r *Result) (hours float64) {
+		for _, w := range r.Weeks {
+			hours = max(hours, w.LongestWaitHours)
+		}
+		return hours
+	}},
+	{"GPU hours lost to stops (%)", func(r *Result) (percent float64) {
+		for _, s := range r.Stops {
+			percent += r.percentOfCluster(s.LostGPUHours)
+		}
+		return percent
+	}},
+	nearMisses(quickStops),
+	nearMisses(lateReason),
+	nearMisses(overtakenInLine),
+	nearMisses(costlyVictims),
+}
+
+func meanWait(kind string) metric {
+	return metric{"wait: " + kind + " (h)", func(r *Result) float64 { return r.Waits[kind].Mean }}
+}
+
+func nearMisses(kind string) metric {
+	return metric{kind, func(r *Result) float64 { return float64(r.NearMisses[kind]) }}
+}
+
+// summarize returns the mean and the sample standard deviation over the results.
+func (m metric) summarize(results []*Result) (mean, deviation float64) {
+	n, squares := float64(len(results)), 0.0
+	for _, r := range results {
+		mean += m.value(r) / n
+	}
+	for _, r := range results {
+		difference := m.value(r) - mean
+		squares += difference * difference
+	}
+	return mean, math.Sqrt(squares / max(1, n-1))
+}
+
+// Stats returns a table of waiting times and efficiency, with a column for each result, the mean and the standard
+// deviation.
+func Stats(results []*Result) string {
+	var text strings.Builder
+	out := tabwriter.NewWriter(&text, 0, 0, 2, ' ', 0)
+	add := func(format string, args ...any) { _, _ = fmt.Fprintf(out, format, args...) }
+	add("SEED")
+	for _, r := range results {
+		add("\t%d", r.Seed)
+	}
+	add("\tMEAN\tSTDDEV\n")
+	for _, m := range metrics {
+		add("%s", m.name)
+		for _, r := range results {
+			add("\t%.2f", m.value(r))
+		}
+		mean, deviation := m.summarize(results)
+		add("\t%.2f\t%.2f\n", mean, deviation)
+	}
+	_ = out.Flush() // a strings.Builder has no errors
+	return text.String()
+}
