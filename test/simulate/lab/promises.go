@@ -143,9 +143,9 @@ func (l *lab) checkNotebookRefusal(p *person, code model.Code) {
 			others += int64(len(run.Devices))
 		}
 	}
-	for _, w := range l.queue.runs {
-		if w.User == p.name && w.job.isNotebook {
-			others += int64(w.gpus())
+	for run := range l.View().PendingRuns() {
+		if run.User == p.name && l.jobOf(run).isNotebook {
+			others += int64(run.Resources.GPUCount)
 		}
 	}
 	if code == model.CodeConcurrency && sweeps > 0 && others < p.workspace.userGPUs {
