@@ -48,7 +48,8 @@ type Meter struct {
 	FailoverMS    int64 `cbor:"11,keyasint,omitempty"`  // if set, a grant is at most FailoverMS + GraceMS
 	GraceMS       int64 `cbor:"620,keyasint,omitempty"` // longest stop grace period the run has had
 
-	// The lease, which is the granted time on the node's clock. If it's a deadline, the node's guard enforces it.
+	// The lease, which is the granted time on the node's clock. A node's guard stops the run when a lease
+	// with a deadline ends.
 	Lease                model.Lease `cbor:"13,keyasint"`
 	LeaseIndex           uint64      `cbor:"20,keyasint"`           // log index of the last change the node needs to see
 	DeadlineConfirmed    bool        `cbor:"21,keyasint,omitempty"` // the guard is enforcing Lease.End
@@ -66,7 +67,7 @@ type Meter struct {
 	ChargedIdleMS int64            `cbor:"28,keyasint,omitempty"` // the part of Unused.IdleMS that's in the ledger
 	BrokenReason  string           `cbor:"29,keyasint,omitempty"` // describes the last GPU failure
 
-	// Paid calls made by an external run (meter_steps.go).
+	// Paid calls made by an external run, which is a program outside the cluster (meter_steps.go).
 	Steps    []Step `cbor:"25,keyasint,omitempty"` // unfinished steps, oldest first
 	StepCost int64  `cbor:"26,keyasint,omitempty"` // total reported cost, in micro-USD
 }
@@ -84,7 +85,7 @@ type ReservedPeriod struct {
 type OpenEntry struct {
 	Day        model.Day `cbor:"1,keyasint"`
 	Generation uint64    `cbor:"2,keyasint,omitempty"`
-	Amount     int64     `cbor:"3,keyasint,omitempty"`
+	Amount     int64     `cbor:"3,keyasint,omitempty"` // micro-USD
 	MS         int64     `cbor:"4,keyasint,omitempty"`
 	// Unused has the idle part of MS, and the broken time, which isn't part of MS.
 	Unused model.UnusedTime `cbor:"5,keyasint,omitzero"`
@@ -148,8 +149,10 @@ func (b *Books) SetMaxDuration(run string, seconds int64) {
 	if seconds > 0 {
 		m.MaxDurationMS += m.Unused.StartupMS
 	}
-	b.extendCommitment(&m, m.MaxDurationMS-m.Commitment.EndMS)
-	b.updateCommitment(&m, m.Commitment.StartedAtMS)
+	if addedMS := m.MaxDurationMS - m.Commitment.EndMS; addedMS > 0 {
+		b.extendCommitment(&m, addedMS)
+	}
+	b.updateCommitment(&m, m.Commitment.StartedAtMS) // shrinks it if the new limit is shorter
 	Meters.Put(b.out, &m)
 }
 

@@ -166,7 +166,7 @@ func (n *createFlags) grantsOfFile(t *model.Template) (grants []grant) {
 	return grants
 }
 
-// addAccessAndTimes adds the grants for the settings of the file that concern other people, and the deletion.
+// addAccessAndTimes adds a grant for each of the file's settings that affects other users or deletes the instance.
 func (n *createFlags) addAccessAndTimes(t *model.Template, add func(kind string, names ...string)) {
 	file, typed := &n.fromFile.request, &n.typed
 	access := n.fromFile.access.below(n.access)

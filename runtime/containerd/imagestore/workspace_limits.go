@@ -19,6 +19,9 @@ import (
 // an import is first checked against the imported images alone (importLimit), and then evicts pulled images until
 // everything fits (makeWorkspaceSpace).
 //
+// An image counts toward a scope: a workspace, or one member of it. Limit.Err is what an import that exceeds
+// Limit.Bytes fails with.
+//
 // Throughout this file, added holds the incoming images, and stored holds the existing ones that they don't replace.
 
 // Image counts are limited to keep a node's image list short.
