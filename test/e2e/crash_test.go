@@ -96,7 +96,7 @@ func (d *daemon) stopAndCheck(name string) {
 	if run.Phase != model.PhaseStopped {
 		d.T.Errorf("the run ended %s (%s: %s), not stopped", run.Phase, run.Reason, run.Message)
 	}
-	if n := testdaemon.ReadLines(d.T, d.Ctr("containers", "ls", "-q")); n != 0 {
+	if n := d.Containers(); n != 0 {
 		d.T.Errorf("%d containers are left after the stop", n)
 	}
 	d.allFree()

@@ -2,7 +2,6 @@ package daemon
 
 import (
 	"context"
-	"errors"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -37,13 +36,12 @@ func (d *Daemon) Leftovers() Counts {
 	d.T.Helper()
 	client := d.dialContainerd()
 	defer client.Close()
-	containers, containersErr := client.Containers(context.Background())
-	running, tasksErr := client.TaskService().List(context.Background(), &tasks.ListTasksRequest{})
-	if err := errors.Join(containersErr, tasksErr); err != nil {
+	running, err := client.TaskService().List(context.Background(), &tasks.ListTasksRequest{})
+	if err != nil {
 		d.T.Fatal(err)
 	}
 	return Counts{
-		containers: len(containers),
+		containers: d.Containers(),
 		tasks:      len(running.Tasks),
 		snapshots:  d.Snapshots(),
 		mounts:     d.Mounts(),
@@ -53,6 +51,18 @@ func (d *Daemon) Leftovers() Counts {
 		cgroups:    len(Paths(d.T, "/sys/fs/cgroup"+d.Cgroups()+"/*/cgroup.procs")) + len(Paths(d.T, "/sys/fs/cgroup/*"+d.Cgroups()+"/*/cgroup.procs")),
 		shims:      d.Shims(),
 	}
+}
+
+// Containers counts the daemon's containers in containerd.
+func (d *Daemon) Containers() int {
+	d.T.Helper()
+	client := d.dialContainerd()
+	defer client.Close()
+	all, err := client.Containers(context.Background())
+	if err != nil {
+		d.T.Fatal(err)
+	}
+	return len(all)
 }
 
 func (d *Daemon) dialContainerd() *containerd.Client {
