@@ -12,43 +12,20 @@ import (
 )
 
 // Collection has the objects below one path of the API. Not every collection supports every method.
-type Collection[T any] struct{ *endpoint }
-
-// endpoint is the part of a Collection that doesn't depend on its type. Keep as much here as possible: Go compiles
-// Collection's methods for each type, in each package that uses a Client.
-type endpoint struct {
+type Collection[T any] struct {
 	client *Client
-	path   string
+	parts  []string // of the path
 }
 
-func collection[T any](c *Client, parts ...string) Collection[T] {
-	return Collection[T]{&endpoint{c, path(parts...)}}
-}
+func collection[T any](c *Client, parts ...string) Collection[T] { return Collection[T]{c, parts} }
 
 // List returns a page of the objects.
 func (c Collection[T]) List(ctx context.Context, o ListOptions) (*Page[T], error) {
-	page := new(Page[T])
-	return nilOnError(page, c.list(ctx, &o, page))
-}
-
-func (e *endpoint) list(ctx context.Context, o *ListOptions, page any) error {
-	return e.client.requestInto(ctx, request{method: http.MethodGet, path: e.path, query: o.query()}, page)
+	return requestObject[Page[T]](ctx, c.client, request{method: http.MethodGet, path: path(c.parts...), query: o.query()})
 }
 
 func (c Collection[T]) send(ctx context.Context, method string, body any, header http.Header, parts ...string) (*T, error) {
-	object := new(T)
-	return nilOnError(object, c.sendInto(ctx, object, method, body, header, parts))
-}
-
-func (e *endpoint) sendInto(ctx context.Context, object any, method string, body any, header http.Header, parts []string) error {
-	return e.client.requestInto(ctx, request{method: method, path: e.path + path(parts...), header: header, body: body}, object)
-}
-
-func nilOnError[P any](pointer P, err error) (none P, _ error) {
-	if err != nil {
-		return none, err
-	}
-	return pointer, nil
+	return requestObject[T](ctx, c.client, request{method: method, path: path(c.parts...) + path(parts...), header: header, body: body})
 }
 
 // Get returns an object by its id or name.
@@ -94,13 +71,13 @@ func (c Collection[T]) DoWith(ctx context.Context, ref, action string, request a
 }
 
 // Delete removes an object.
-func (e *endpoint) Delete(ctx context.Context, ref string) error {
-	return e.client.do(ctx, request{method: http.MethodDelete, path: e.path + path(ref)})
+func (c Collection[T]) Delete(ctx context.Context, ref string) error {
+	return c.client.do(ctx, request{method: http.MethodDelete, path: path(c.parts...) + path(ref)})
 }
 
 // DeleteWith is Delete with parameters for the query.
-func (e *endpoint) DeleteWith(ctx context.Context, ref string, query map[string]any) error {
-	return e.client.do(ctx, request{method: http.MethodDelete, path: e.path + path(ref), query: query})
+func (c Collection[T]) DeleteWith(ctx context.Context, ref string, query map[string]any) error {
+	return c.client.do(ctx, request{method: http.MethodDelete, path: path(c.parts...) + path(ref), query: query})
 }
 
 // ifMatch returns the If-Match header for a modify index, or nil for 0.

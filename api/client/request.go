@@ -63,30 +63,26 @@ func (p params) String() string {
 
 // requestObject sends a request whose response is one object.
 func requestObject[T any](ctx context.Context, c *Client, r request) (*T, error) {
-	answer := new(T)
-	return nilOnError(answer, c.requestInto(ctx, r, answer))
-}
-
-func (c *Client) requestInto(ctx context.Context, r request, answer any) error {
 	res, err := c.send(ctx, r)
 	if err != nil {
-		return err
+		return nil, err
 	}
 	defer res.Body.Close()
+	answer := new(T)
 	if res.StatusCode == http.StatusNoContent {
-		return nil
+		return answer, nil
 	}
 	if err := json.NewDecoder(io.LimitReader(res.Body, maxResponseBytes)).Decode(answer); err != nil {
 		if mismatch, ok := errors.AsType[*json.UnmarshalTypeError](err); ok {
-			return model.Errorf(model.CodeConflict, "unexpected type for field %q in the response to %s %s", mismatch.Field, r.method, r.path).
+			return nil, model.Errorf(model.CodeConflict, "unexpected type for field %q in the response to %s %s", mismatch.Field, r.method, r.path).
 				Advise("Install the client version that matches berthd. To see both versions: `berth version`")
 		}
-		return fmt.Errorf("read response to %s %s: %w", r.method, r.path, err)
+		return nil, fmt.Errorf("read response to %s %s: %w", r.method, r.path, err)
 	}
-	if reader, ok := answer.(interface{ readHeader(http.Header) }); ok {
+	if reader, ok := any(answer).(interface{ readHeader(http.Header) }); ok {
 		reader.readHeader(res.Header)
 	}
-	return nil
+	return answer, nil
 }
 
 // requestLines sends a request whose response has one object per line, and calls handle until handle returns false.

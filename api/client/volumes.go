@@ -42,7 +42,7 @@ func (c *Client) WaitMoved(ctx context.Context, v *model.Volume, progress func(*
 	if v.Incoming == nil {
 		return v, nil
 	}
-	last, err := poll(ctx, c.Volumes, v.ID, progress, func(x *model.Volume) bool { return x.Incoming == nil || !x.Incoming.Since.Equal(v.Incoming.Since) })
+	last, err := c.Volumes.poll(ctx, v.ID, progress, func(x *model.Volume) bool { return x.Incoming == nil || !x.Incoming.Since.Equal(v.Incoming.Since) })
 	if hasFailed := model.CodeOf(err) == model.CodeNotFound || err == nil && last.Node != v.Incoming.Node; !hasFailed {
 		return last, err
 	}
@@ -57,7 +57,7 @@ func (c *Client) WaitMoved(ctx context.Context, v *model.Volume, progress func(*
 
 // WaitForBackup waits until a backup is complete. The error has CodeConflict if the backup has failed.
 func (c *Client) WaitForBackup(ctx context.Context, open *model.Backup) (*model.Backup, error) {
-	last, err := poll(ctx, c.Backups, open.ID, nil, func(x *model.Backup) bool { return x.Phase != model.BackupOpen })
+	last, err := c.Backups.poll(ctx, open.ID, nil, func(x *model.Backup) bool { return x.Phase != model.BackupOpen })
 	if hasFailed := model.CodeOf(err) == model.CodeNotFound || err == nil && !last.IsUsable(); !hasFailed {
 		return last, err
 	}
@@ -74,7 +74,7 @@ func (c *Client) WaitForBackup(ctx context.Context, open *model.Backup) (*model.
 
 // WaitVolumesMoved waits until a drain has moved all volumes and backups that can leave a node. The result has the other volumes.
 func (c *Client) WaitVolumesMoved(ctx context.Context, node string, progress func(*model.Node)) (*model.Node, error) {
-	n, err := poll(ctx, c.Nodes, node, progress, func(n *model.Node) bool {
+	n, err := c.Nodes.poll(ctx, node, progress, func(n *model.Node) bool {
 		return !n.DrainsVolumes || n.BackupsLeft == 0 && !slices.ContainsFunc(n.Volumes, func(v model.NodeVolume) bool { return !v.IsStuck })
 	})
 	if err == nil && !n.DrainsVolumes {
@@ -84,7 +84,7 @@ func (c *Client) WaitVolumesMoved(ctx context.Context, node string, progress fun
 }
 
 // poll gets an object until isDone accepts it. As Wait does, poll outlasts a restart of the daemon.
-func poll[T any](ctx context.Context, c Collection[T], ref string, progress func(*T), isDone func(*T) bool) (*T, error) {
+func (c Collection[T]) poll(ctx context.Context, ref string, progress func(*T), isDone func(*T) bool) (*T, error) {
 	answered := time.Now()
 	for pause := 10 * time.Millisecond; ; pause = min(pause*3/2, pullPollInterval) {
 		object, err := c.Get(ctx, ref)
