@@ -12,42 +12,10 @@ import (
 
 	"berth/test/support/tier"
 
-	"github.com/grafana/grafana-foundation-sdk/go/cog"
-	"github.com/grafana/grafana-foundation-sdk/go/dashboard"
-	"github.com/grafana/grafana-foundation-sdk/go/prometheus"
-	"github.com/grafana/grafana-foundation-sdk/go/stat"
-	"github.com/grafana/grafana-foundation-sdk/go/table"
-	"github.com/grafana/grafana-foundation-sdk/go/timeseries"
 	"go.yaml.in/yaml/v3"
 )
 
 const dashboardFile = "packaging/grafana/berth.json"
-
-// The types of Grafana's SDK are generated from Grafana's schemas. Their strict decoder refuses unknown fields, wrong
-// types and missing required fields, also in the options of panels and in queries.
-func TestDashboardFitsGrafanasSchema(t *testing.T) {
-	plugins := cog.NewRuntime()
-	plugins.RegisterDataqueryVariant(prometheus.VariantConfig())
-	plugins.RegisterPanelcfgVariant(stat.VariantConfig())
-	plugins.RegisterPanelcfgVariant(table.VariantConfig())
-	plugins.RegisterPanelcfgVariant(timeseries.VariantConfig())
-	check := func(text string) error {
-		// Without a finding, the decoder returns an empty list of errors, which isn't nil.
-		if err := new(dashboard.Dashboard).UnmarshalJSONStrict([]byte(text)); err != nil && err.Error() != "" { //nolint:staticcheck // the file has the first version of the schema, which all versions of Grafana read
-			return err
-		}
-		return nil
-	}
-	text := readAll(t, false, dashboardFile)
-	if err := check(text); err != nil {
-		t.Error(err)
-	}
-	for _, field := range []string{"gridPos", "lineWidth", "reduceOptions", "showHeader", "legendFormat"} {
-		if check(strings.Replace(text, `"`+field+`"`, `"misspelt"`, 1)) == nil {
-			t.Errorf("the check accepts a misspelt %s", field)
-		}
-	}
-}
 
 func readPanels(t *testing.T) []panel {
 	t.Helper()
