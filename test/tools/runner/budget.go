@@ -19,7 +19,7 @@ type budget struct {
 }
 
 var (
-	testBudget = budget{"make test", 54_000, "make a test cheaper, or mark it tier.Gate"}
+	testBudget = budget{"make test", 24_000, "make a test cheaper, or mark it tier.Gate"}
 	gateBudget = budget{"make test-gate", 100_000, "make a test cheaper, or mark it tier.Full"}
 )
 

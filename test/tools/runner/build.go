@@ -21,9 +21,9 @@ type binaries struct {
 // directory.
 func (r *runner) build(b batch, packages []string) binaries {
 	dir, err := os.MkdirTemp(filepath.Join(r.dir, "build"), "test-binaries-")
-	built := binaries{dir: dir, paths: map[string]string{}}
-	if err == nil {
-		built.test2json, err = r.output("go", "tool", "-n", "test2json")
+	built := binaries{dir: dir, paths: map[string]string{}, test2json: filepath.Join(dir, "test2json")}
+	if err == nil { // "go tool" would compile the standard library again, with its own flags
+		_, err = r.output("go", "build", "-ldflags=-s -w", "-o", built.test2json, "cmd/test2json")
 	}
 	if err != nil {
 		r.Failed = append(r.Failed, problem{Where: "build", Why: []string{err.Error()}})
