@@ -12,7 +12,7 @@ import (
 func TestUserBeforeSudo(t *testing.T) {
 	tier.Gate(t)
 	t.Setenv("SUDO_UID", "54321")
-	if own := ownUIDs(); slices.Contains(own, 54321) != (os.Geteuid() == 0) {
+	if own := ownUIDs(os.Getenv("SUDO_UID")); slices.Contains(own, 54321) != (os.Geteuid() == 0) {
 		t.Errorf("uid %d trusts %v", os.Geteuid(), own)
 	}
 }
