@@ -5,7 +5,6 @@ import (
 	"iter"
 	"slices"
 	"strings"
-	"time"
 )
 
 func takeWhile[T any](seq iter.Seq[T], in func(T) bool) iter.Seq[T] {
@@ -40,36 +39,6 @@ func shortListOf(names []string, length int) string {
 	}
 	return fmt.Sprintf("%s and %d more", strings.Join(names[:shortListLength], ", "), length-shortListLength)
 }
-
-// earliestKnown returns the earliest of the times that aren't zero; zero: all are zero.
-func earliestKnown(times ...time.Time) (first time.Time) {
-	for _, at := range times {
-		if !at.IsZero() && (first.IsZero() || at.Before(first)) {
-			first = at
-		}
-	}
-	return first
-}
-
-func earliest(a, b time.Time) time.Time {
-	if a.After(b) {
-		return b
-	}
-	return a
-}
-
-func latestOf(times ...time.Time) time.Time { return slices.MaxFunc(times, time.Time.Compare) }
-
-// longerLimit returns the longer of two time limits; 0 means no limit.
-func longerLimit(a, b int64) int64 {
-	if a == 0 || b == 0 {
-		return 0
-	}
-	return max(a, b)
-}
-
-// isLaterEnd reports whether a is after b; zero means never.
-func isLaterEnd(a, b time.Time) bool { return !b.IsZero() && (a.IsZero() || a.After(b)) }
 
 // idQueue is a queue of ids without duplicates.
 type idQueue struct {
