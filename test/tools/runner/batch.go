@@ -25,6 +25,7 @@ type batch struct {
 	flags, env     []string // of the test binaries
 	packagesAtOnce int      // 0: one
 	isRace         bool
+	hasMinimalEnv  bool
 	isRootless     bool // root gives up its rights, so that a test can't depend on them unnoticed
 }
 
@@ -114,6 +115,9 @@ func (r *runner) runPackage(b batch, built binaries, pkg string, names []string)
 	}
 	cmd := r.command(append(args, b.flags...)...)
 	cmd.Dir = dir
+	if b.hasMinimalEnv {
+		cmd.Env = minimalEnv(cmd.Env)
+	}
 	e := r.runLogged(b.name+"-"+pkg, cmd)
 	e = r.convertToEvents(built, e)
 	found, failedOutput := readEvents(os.DirFS(r.dir), pkg, names, e)

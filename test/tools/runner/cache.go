@@ -7,8 +7,6 @@ import (
 	"net/url"
 	"os"
 	"path/filepath"
-	"regexp"
-	"slices"
 	"strings"
 )
 
@@ -21,7 +19,6 @@ const cacheDir = "build/test-cache"
 // processes read.
 type cache struct {
 	root     string
-	env      []string
 	settings string // inputs of every package that aren't files
 	tree     *tree
 	sources  sources
@@ -29,13 +26,10 @@ type cache struct {
 
 // cacheEntry records a package's last passing run.
 type cacheEntry struct {
-	Inputs   inputs
+	Accessed []string // paths that the tests opened, relative to the module
 	Checksum string
 	Passed   int
 }
-
-// sharedVariable matches the environment variables that the toolchain or a package initializer may read.
-var sharedVariable = regexp.MustCompile(`^(GO|CGO_|CC=|BERTH_|RAPID_|TZ=|PATH=)`)
 
 // openCache reads the source tree as it is before the tests run.
 func (r *runner) openCache() (*cache, error) {
@@ -51,9 +45,21 @@ func (r *runner) openCache() (*cache, error) {
 	if err != nil {
 		return nil, err
 	}
-	variables := slices.DeleteFunc(slices.Sorted(slices.Values(r.env)), func(v string) bool { return !sharedVariable.MatchString(v) })
-	c := &cache{root: r.dir, env: r.env, settings: fmt.Sprintln(toolchain, os.Geteuid(), variables), tree: files, sources: sources}
+	settings := fmt.Sprintln(toolchain, os.Geteuid(), describeEnv(minimalEnv(r.env)))
+	c := &cache{root: r.dir, settings: settings, tree: files, sources: sources}
 	return c, os.MkdirAll(filepath.Join(r.dir, cacheDir), 0o755)
+}
+
+// describeEnv returns the variables, and the checksums of external test data that they point to, such as BERTH_SPECS.
+func describeEnv(env []string) (lines []string) {
+	for _, variable := range env {
+		lines = append(lines, variable)
+		if name, value, _ := strings.Cut(variable, "="); strings.HasPrefix(name, "BERTH_") && filepath.IsAbs(value) {
+			data, err := readTree(value)
+			lines = append(lines, fmt.Sprint(data.checksum([]string{"."}), err))
+		}
+	}
+	return lines
 }
 
 // lookup reports whether a package has passed with the inputs that it has now, and how many tests did.
@@ -66,7 +72,7 @@ func (c *cache) lookup(b batch, pkg string) (passed int, ok bool) {
 	if err != nil || json.Unmarshal(text, &entry) != nil {
 		return 0, false
 	}
-	return entry.Passed, entry.Checksum == c.checksum(pkg, entry.Inputs)
+	return entry.Passed, entry.Checksum == c.checksum(pkg, entry.Accessed)
 }
 
 // store remembers a package if all its tests ran and passed, and otherwise forgets it. accessLog is the file that the
@@ -76,14 +82,14 @@ func (c *cache) store(b batch, pkg string, found result, accessLog string) {
 		return
 	}
 	_ = os.Remove(c.file(b, pkg))
-	in, err := readAccessLog(accessLog, c.root, pkg)
+	accessed, err := readAccessLog(accessLog, c.root, pkg)
 	if err != nil || len(found.Failed) > 0 || len(found.LeftOut) > 0 {
 		return
 	}
-	if c.tree.wasEdited(c.paths(pkg, in)) { // it's unknown which version the tests saw
+	if c.tree.wasEdited(c.paths(pkg, accessed)) { // it's unknown which version the tests saw
 		return
 	}
-	if text, err := json.Marshal(cacheEntry{in, c.checksum(pkg, in), found.Passed}); err == nil {
+	if text, err := json.Marshal(cacheEntry{accessed, c.checksum(pkg, accessed), found.Passed}); err == nil {
 		_ = os.WriteFile(c.file(b, pkg), text, 0o644)
 	}
 }
@@ -92,22 +98,10 @@ func (c *cache) file(b batch, pkg string) string {
 	return filepath.Join(c.root, cacheDir, url.PathEscape(b.name+"/"+pkg)+".json")
 }
 
-func (c *cache) paths(pkg string, in inputs) []string {
-	return append(c.sources.paths(pkg), in.Paths...)
+func (c *cache) paths(pkg string, accessed []string) []string {
+	return append(c.sources.paths(pkg), accessed...)
 }
 
-func (c *cache) checksum(pkg string, in inputs) string {
-	sum := sha256.New()
-	fmt.Fprintln(sum, c.settings)
-	for _, name := range in.Variables {
-		for _, variable := range c.env {
-			if strings.HasPrefix(variable, name+"=") {
-				fmt.Fprintln(sum, variable)
-			}
-		}
-	}
-	for _, f := range c.tree.filesAt(c.paths(pkg, in)) {
-		fmt.Fprintln(sum, f.name, f.info.Mode(), f.checksum)
-	}
-	return fmt.Sprintf("%x", sum.Sum(nil))
+func (c *cache) checksum(pkg string, accessed []string) string {
+	return fmt.Sprintf("%x", sha256.Sum256([]byte(c.settings+c.tree.checksum(c.paths(pkg, accessed)))))
 }

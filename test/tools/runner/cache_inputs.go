@@ -9,28 +9,32 @@ import (
 	"strings"
 )
 
-// inputs are what a package's tests use besides their source code.
-type inputs struct {
-	Paths     []string // relative to the module; a directory stands for everything below it
-	Variables []string // names of environment variables
+// testVariable matches the environment variables that the tests of "make test" get: those of berth, the user's
+// account, the Go and C toolchains, and downloads.
+var testVariable = regexp.MustCompile(`^(BERTH_\w+|RAPID_\w+|PATH|HOME|USER|TMPDIR|TZ|XDG_(CACHE|CONFIG)_HOME|` +
+	`C?GO\w+|CC|PKG_CONFIG\w*|LD_LIBRARY_PATH|SSL_CERT_\w+|(?i:\w+_proxy))=`)
+
+// minimalEnv returns the variables that tests need, sorted. The cache can't tell which variables a child process
+// reads, so tests get only these, and all of them count as inputs.
+func minimalEnv(env []string) []string {
+	return slices.DeleteFunc(slices.Sorted(slices.Values(env)), func(v string) bool { return !testVariable.MatchString(v) })
 }
 
-// readAccessLog returns the files and variables that a test binary used. Package testing writes this log for Go's test
+// readAccessLog returns the paths in the module that a test binary used. Package testing writes this log for Go's test
 // cache, with one line per call: "open PATH", "stat PATH", "chdir PATH" or "getenv NAME".
-func readAccessLog(file, root, pkg string) (in inputs, err error) {
+func readAccessLog(file, root, pkg string) (paths []string, err error) {
 	text, err := os.ReadFile(file)
 	if err != nil {
-		return inputs{}, err
+		return nil, err
 	}
 	lines, ok := strings.CutPrefix(string(text), "# test log\n")
 	if !ok {
-		return inputs{}, errors.New("unknown test log format")
+		return nil, errors.New("unknown test log format")
 	}
 	dir := filepath.Join(root, pkg)
 	for line := range strings.Lines(lines) {
 		call, name, _ := strings.Cut(strings.TrimSuffix(line, "\n"), " ")
 		if call == "getenv" {
-			in.Variables = append(in.Variables, name)
 			continue
 		}
 		if !filepath.IsAbs(name) {
@@ -39,11 +43,10 @@ func readAccessLog(file, root, pkg string) (in inputs, err error) {
 		if call == "chdir" {
 			dir = name
 		}
-		in.Paths = appendIfInModule(in.Paths, root, name)
+		paths = appendIfInModule(paths, root, name)
 	}
-	slices.Sort(in.Paths)
-	slices.Sort(in.Variables)
-	return inputs{slices.Compact(in.Paths), slices.Compact(in.Variables)}, nil
+	slices.Sort(paths)
+	return slices.Compact(paths), nil
 }
 
 // parentPath matches a path that leaves a package for a named place, such as ../../docs/examples.

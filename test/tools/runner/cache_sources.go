@@ -15,6 +15,9 @@ import (
 // buildsProgram matches test code that calls "go build" or "go run", or the go command with computed arguments.
 var buildsProgram = regexp.MustCompile(`"go", ("build"|"run"|\w)`)
 
+// runsScript matches test code that runs a shell script, which may read any file.
+var runsScript = regexp.MustCompile(`exec\.Command.*\.sh\b`)
+
 // sharedPaths affect every test: they set the versions of libraries and containerd, and how tests are built and run.
 var sharedPaths = []string{"go.mod", "go.sum", "Makefile", "web/package-lock.json", "test/tools/runner"}
 
@@ -90,6 +93,9 @@ func (s sources) withImports(dirs ...string) []string {
 func (s sources) paths(pkg string) []string {
 	used := s.withImports(append([]string{pkg}, s.packages[pkg].TestImports...)...)
 	code := s.readTestCode(pkg, used)
+	if runsScript.MatchString(code) {
+		return []string{"."}
+	}
 	paths := slices.Concat([]string{pkg}, sharedPaths, namedPaths(s.root, pkg, code))
 	if buildsProgram.MatchString(code) {
 		for dir, p := range s.packages {

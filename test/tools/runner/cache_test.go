@@ -4,6 +4,7 @@ import (
 	"errors"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 
@@ -50,7 +51,7 @@ func use() {
 	os.ReadFile(up + "/computed.md")
 	os.Stat(up + "/absent.md")
 	os.ReadDir(up + "/listed")
-	os.Getenv("COLOR")
+	if os.Getenv("COLOR") != "" { panic("got a variable that the cache ignores") }
 	exec.Command("sh", "-c", "cat ../child.md testdata/a.txtar").Run()
 	os.Chdir(os.TempDir())
 	os.ReadFile(up + "/unread.md")
@@ -76,6 +77,8 @@ func TestCacheNoticesEachInput(t *testing.T) {
 		{"child.md", "a", true},
 		{"absent.md", "", true},
 		{"listed/new.md", "", true},
+		{"linked/a.md", "a", true},
+		{"../specs/a.json", "a", true},
 		{"go.mod", "module berth\ngo 1.26", true},
 		{"unread.md", "a", false},
 		{"unused/a.go", "package unused", false},
@@ -86,6 +89,11 @@ func TestCacheNoticesEachInput(t *testing.T) {
 			tr.write(f.name, f.text)
 		}
 	}
+	if err := errors.Join(os.Symlink("../../linked", tr.dir+"/x/testdata/link"), os.Symlink(".", tr.dir+"/linked/loop")); err != nil {
+		t.Fatal(err)
+	}
+	env := slices.Clip(append(os.Environ(), "COLOR=red", "BERTH_DATA="+tr.dir+"/../specs"))
+	tr.env = env
 	tr.runCached()
 	for _, f := range files {
 		if tr.write(f.name, f.text+"\n// changed\n"); tr.isCached() == f.isInput {
@@ -95,18 +103,30 @@ func TestCacheNoticesEachInput(t *testing.T) {
 			os.Remove(filepath.Join(tr.dir, f.name))
 		}
 	}
-	for variable, isInput := range map[string]bool{"COLOR=red": true, "BERTH_NEW=1": true, "SHAPE=round": false} {
-		if tr.env = append(os.Environ(), variable); tr.isCached() == isInput {
+	for variable, isInput := range map[string]bool{"TZ=Asia/Tokyo": true, "BERTH_NEW=1": true, "SHAPE=round": false} {
+		if tr.env = append(env, variable); tr.isCached() == isInput {
 			t.Errorf("with %s, cached = %t", variable, isInput)
 		}
 	}
-	tr.env = os.Environ()
+	tr.env = env
 	tr.runCached()
 	tr.wantSummary(true, "1 results came from the cache", "1 passed")
 
 	file := tr.dir + "/build/result.json"
 	if err := errors.Join(tr.save(file), tr.runGate(file)); err == nil || !strings.Contains(err.Error(), "includes cached results") {
 		t.Errorf("the gate accepted a cached result: %v", err)
+	}
+}
+
+func TestCacheAssumesThatScriptsReadEverything(t *testing.T) {
+	tr := newTrial(t, "x", "func TestUse(*testing.T) { use() }")
+	tr.write("x/use_test.go", `package x; import "os/exec"; func use() { exec.Command("sh", "notes.sh").Run() }`)
+	tr.write("x/notes.sh", "cd .. && cat CHANGELOG.md")
+	if tr.runCached(); !tr.isCached() {
+		t.Fatalf("not cached:\n%s", tr.output)
+	}
+	if tr.write("CHANGELOG.md", "new"); tr.isCached() {
+		t.Error("still cached after a change to a file that only the script reads")
 	}
 }
 

@@ -2,17 +2,19 @@ package main
 
 import (
 	"crypto/sha256"
+	"errors"
 	"fmt"
 	"io/fs"
 	"os"
 	"path"
+	"path/filepath"
 	"slices"
 )
 
 // tree is a snapshot of the module's files, without those that are built or downloaded.
 type tree struct {
-	module fs.FS
-	files  []treeFile
+	root  string
+	files []treeFile
 }
 
 type treeFile struct {
@@ -22,20 +24,42 @@ type treeFile struct {
 }
 
 func readTree(root string) (*tree, error) {
-	t := &tree{module: os.DirFS(root)}
-	return t, fs.WalkDir(t.module, ".", func(name string, entry fs.DirEntry, err error) error {
-		switch {
-		case err != nil:
-			return err
-		case entry.IsDir() && (name == ".git" || name == "bin" || name == "build" || entry.Name() == "node_modules"):
-			return fs.SkipDir
-		}
-		if info, err := fs.Stat(t.module, name); err == nil && info.Mode().IsRegular() {
-			content, _ := fs.ReadFile(t.module, name) // a test can't read it either
-			t.files = append(t.files, treeFile{name, info, fmt.Sprintf("%x", sha256.Sum256(content))})
-		}
+	t := &tree{root: root}
+	return t, t.add(".", nil)
+}
+
+// add reads a file or directory. It follows symlinks, except those that lead back to one of its parents.
+func (t *tree) add(name string, parents []fs.FileInfo) error {
+	file := filepath.Join(t.root, name)
+	info, _ := os.Stat(file)
+	if info == nil || isGenerated(name) || slices.ContainsFunc(parents, func(p fs.FileInfo) bool { return os.SameFile(p, info) }) {
 		return nil
-	})
+	}
+	if info.Mode().IsRegular() {
+		content, _ := os.ReadFile(file) // a test can't read it either
+		t.files = append(t.files, treeFile{name, info, fmt.Sprintf("%x", sha256.Sum256(content))})
+	}
+	if !info.IsDir() {
+		return nil
+	}
+	entries, err := os.ReadDir(file)
+	for _, entry := range entries {
+		err = errors.Join(err, t.add(path.Join(name, entry.Name()), append(parents, info)))
+	}
+	return err
+}
+
+func isGenerated(name string) bool {
+	return name == ".git" || name == "bin" || name == "build" || path.Base(name) == "node_modules"
+}
+
+// checksum covers the names, modes and contents of the files at or below paths.
+func (t *tree) checksum(paths []string) string {
+	sum := sha256.New()
+	for _, f := range t.filesAt(paths) {
+		fmt.Fprintln(sum, f.name, f.info.Mode(), f.checksum)
+	}
+	return fmt.Sprintf("%x", sum.Sum(nil))
 }
 
 // filesAt returns the files at or below paths, always in the same order.
@@ -59,7 +83,7 @@ func (t *tree) filesAt(paths []string) (found []treeFile) {
 // wasEdited reports whether a file at or below paths has been written or removed since the snapshot.
 func (t *tree) wasEdited(paths []string) bool {
 	return slices.ContainsFunc(t.filesAt(paths), func(f treeFile) bool {
-		now, err := fs.Stat(t.module, f.name)
+		now, err := os.Stat(filepath.Join(t.root, f.name))
 		return err != nil || !now.ModTime().Equal(f.info.ModTime())
 	})
 }

@@ -18,7 +18,8 @@ func gateBatch(tier string) batch {
 	if tier == gate {
 		timeout = "-test.timeout=15m"
 	}
-	return batch{name: tier, selects: inTiers(tier), flags: []string{"-test.short", timeout}, env: []string{"RAPID_SEED=1"}, isRootless: tier == unit}
+	return batch{name: tier, selects: inTiers(tier), flags: []string{"-test.short", timeout}, env: []string{"RAPID_SEED=1"},
+		isRootless: tier == unit, hasMinimalEnv: tier != gate}
 }
 
 // runUnitTests also turns on the cache, which the gate and the areas don't use.
