@@ -81,10 +81,20 @@ func New(c Config) *Metrics {
 	} {
 		registry.MustRegister(collect)
 	}
-	m.handler = promhttp.HandlerFor(registry, promhttp.HandlerOpts{
-		MaxRequestsInFlight: maxConcurrentScrapes, Timeout: scrapeTimeout,
-	})
+	m.handler = serve(registry)
 	return m
+}
+
+// ClusterHandler serves only the Raft and cluster-wide metrics, for a cluster without real nodes. It uses c.View, c.Raft
+// and c.History.
+func ClusterHandler(c Config) http.Handler {
+	m, registry := &Metrics{Config: c}, prometheus.NewRegistry()
+	registry.MustRegister(collector(m.collectRaft), collector(m.collectCluster))
+	return serve(registry)
+}
+
+func serve(registry *prometheus.Registry) http.Handler {
+	return promhttp.HandlerFor(registry, promhttp.HandlerOpts{MaxRequestsInFlight: maxConcurrentScrapes, Timeout: scrapeTimeout})
 }
 
 var buildInfo = gauge("build_info", "berthd version and node name, with a constant value of 1.", "version", "node_name")

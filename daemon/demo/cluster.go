@@ -4,6 +4,7 @@ import (
 	"context"
 	"crypto/rand"
 	"encoding/binary"
+	"net/http"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -12,6 +13,7 @@ import (
 
 	"berth/api"
 	"berth/daemon/demo/simhost"
+	"berth/metrics"
 	"berth/model"
 	"berth/state"
 )
@@ -118,6 +120,17 @@ func (c *memoryCluster) Node(id string) (model.NodeService, error) {
 
 func (c *memoryCluster) Status() api.ClusterStatus {
 	return api.ClusterStatus{Leader: c.hosts[0].ID, Term: term}
+}
+
+func (c *memoryCluster) metricsHandler() http.Handler {
+	return metrics.ClusterHandler(metrics.Config{
+		View: c.View,
+		Raft: func() metrics.Raft {
+			index := c.View().LogIndex()
+			return metrics.Raft{Leader: true, HasLeader: true, Term: term, TermsLed: 1, CommitIndex: index, AppliedIndex: index}
+		},
+		History: func() metrics.History { return metrics.History{Retention: historyRetention} },
+	})
 }
 
 func (c *memoryCluster) Servers(context.Context) (servers []model.Server, err error) {

@@ -25,6 +25,8 @@ const (
 	day = 24 * time.Hour
 	// past is the length of the history at the start of the demo.
 	past = 14 * day
+	// historyRetention keeps that history, with room for a long visit.
+	historyRetention = 40 * day
 	// longestStep is shorter than a lease (the time that a run may live until the leader renews it), so that no lease
 	// ends between two steps.
 	longestStep = model.DefaultLeaseDuration / 2
@@ -77,7 +79,7 @@ func newLab(ctx context.Context, config api.Config, wall func() time.Time) (l *l
 	l.setTime(founding)
 	l.history, l.recordedAt = gpuhistory.New(), founding.Truncate(time.Minute)
 	lead := daemon.NewLeader("demo", leader.Config{
-		Log: slog.New(slog.DiscardHandler), History: leader.HistoryConfig{Retention: 40 * day},
+		Log: slog.New(slog.DiscardHandler), History: leader.HistoryConfig{Retention: historyRetention},
 		Now: c.clock.now, Boottime: func() time.Duration { return c.clock.now().Sub(founding) },
 	})
 	c.prepare = lead.Prepare
@@ -99,6 +101,7 @@ func newLab(ctx context.Context, config api.Config, wall func() time.Time) (l *l
 	config.Now = c.clock.now
 	config.GPUHistory = l.history
 	config.IsDemo = true
+	config.Metrics = c.metricsHandler()
 	if l.api, err = daemon.NewAPI(config); err != nil {
 		return nil, err
 	}

@@ -2,8 +2,10 @@ package demo
 
 import (
 	"log/slog"
+	"net/http"
 	"net/http/httptest"
 	"slices"
+	"strings"
 	"testing"
 	"time"
 
@@ -84,6 +86,7 @@ func TestLab(t *testing.T) {
 		v := openLab(t, time.Date(2028, 3, 30, 12, 7, 0, 0, time.UTC))
 		v.checkSituation()
 		v.checkHistory()
+		v.checkMetrics()
 		v.checkLargestGang()
 		v.checkVisitorsChanges()
 	})
@@ -119,6 +122,18 @@ func (v *visit) checkSituation() {
 	}
 	if want := []string{"grebe idles for 3h42m0s", "gpu-course", "tern idles for 2h18m0s", "h100-b has memory errors"}; !slices.Equal(found, want) {
 		v.t.Errorf("the timeline has %q, want %q", found, want)
+	}
+}
+
+// checkMetrics looks for the metrics that the README shows.
+func (v *visit) checkMetrics() {
+	request, response := httptest.NewRequest(http.MethodGet, "http://localhost/metrics", nil), httptest.NewRecorder()
+	request.Header.Set("Authorization", "Bearer "+v.visitorKey)
+	v.api.Handler().ServeHTTP(response, request)
+	for _, want := range []string{"berth_devices_allocated{", "berth_raft_leader 1", "berth_runs_pending_reason{"} {
+		if !strings.Contains(response.Body.String(), want) {
+			v.t.Errorf("/metrics has no %s:\n%s", want, response.Body)
+		}
 	}
 }
 
