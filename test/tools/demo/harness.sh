@@ -129,5 +129,6 @@ clean_up() {
     say "" "demo: FAILED in step \"$step\"${failure:+: $failure}" "For details, see build/demo.log"
     exit 1
   fi
-  say "" "All checks passed in ${SECONDS}s. For details, see build/demo.log"
+  say "" "All checks passed in ${SECONDS}s. For details, see build/demo.log" \
+    "The script, the small template and fit.awk are in test/tools/demo"
 }
