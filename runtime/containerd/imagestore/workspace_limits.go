@@ -64,11 +64,14 @@ func (s *Store) importLimit(ctx context.Context, scope string, added []images.Im
 // memberLimit returns what's left of a member's quota. It fails if that's nothing, or if there would be too many images.
 func memberLimit(scope string, quota int64, stored, added []images.Image) (Limit, error) {
 	count, used := sumImages(stored, func(i images.Image) bool { return chargedScope(i) == scope })
-	errFull := message.Errorf("%w: per-member limit reached (%d images or %s per node, set by images.member_gib)",
-		runtime.ErrNoSpace, maxMemberImages, words.Bytes(quota)).
-		Advise("Remove images with `berth image rm IMAGE`, or ask a workspace admin to import this one")
-	if used >= quota || count+len(added) > maxMemberImages {
+	const advice = "Remove images with `berth image rm IMAGE`, or ask a workspace admin to import this one"
+	errFull := message.Errorf("%w: per-member limit reached (%s per node, set by images.member_gib)", runtime.ErrNoSpace, words.Bytes(quota)).
+		Advise(advice)
+	switch {
+	case used >= quota:
 		return Limit{}, errFull
+	case count+len(added) > maxMemberImages:
+		return Limit{}, message.Errorf("%w: per-member limit reached (%d images per node)", runtime.ErrNoSpace, maxMemberImages).Advise(advice)
 	}
 	return Limit{Bytes: quota - used, Err: errFull}, nil
 }
