@@ -84,3 +84,14 @@ func TestGateScript(t *testing.T) {
 		wantOutput(t, exec.Command("bash", dir+"/.ci/run"), c.ok, c.want)
 	}
 }
+
+func TestDeletedWebSourceCausesRebuild(t *testing.T) {
+	dir := newCheckout(t, map[string]string{"bin/npm": "echo npm $*", "web/src/jobs/old.ts": "", "web/dist/index.html": "",
+		"web/node_modules/.package-lock.json": "", "test/support/need/root.sh": ""},
+		"Makefile", "packaging/toolpath.sh", "web/build.mjs", "web/cycles.mjs", "web/tsconfig.json", "web/package-lock.json", "docs/openapi/native.json")
+	makeAfter := func(change string) *exec.Cmd {
+		return exec.Command("sh", "-ec", `cd "$0"; find . -exec touch -d 2020-01-01 {} +; `+change+"; LC_ALL=C make web/dist/index.html", dir)
+	}
+	wantOutput(t, makeAfter("true"), true, "is up to date")
+	wantOutput(t, makeAfter("rm web/src/jobs/old.ts"), true, "npm run --silent build")
+}
