@@ -31,10 +31,10 @@ type host struct {
 }
 
 type disk struct {
-	job         *job
-	volume      string
-	mib         int64
-	isOldBackup bool // the volume has moved to another host
+	job      *job
+	volume   string
+	mib      int64
+	hasMoved bool // the volume has moved to another host
 }
 
 type container struct {
@@ -263,7 +263,7 @@ func (l *lab) endMoves() {
 		if d := from.disks[v.FileID()]; from.isDown || to.isDown {
 			cmd.Error = "the connection is lost"
 		} else if d != nil {
-			to.disks[v.Incoming.File], d.isOldBackup = new(*d), true
+			to.disks[v.Incoming.File], d.hasMoved = new(*d), true
 			l.result.Seen["moved disks"]++
 		}
 		l.must(state.Caller{Role: model.RoleSystem}, cmd)
@@ -285,7 +285,7 @@ func (l *lab) followOrders() {
 			delete(h.logs, run)
 		}
 		for _, file := range orders.PurgeVolumes {
-			if d := h.disks[file]; d != nil && !d.isOldBackup {
+			if d := h.disks[file]; d != nil && !d.hasMoved {
 				l.checkDeletion(d.job, "volume "+d.volume, d.volume)
 			}
 			delete(h.disks, file)
