@@ -392,6 +392,7 @@ func TestPulledImagesMakeRoom(t *testing.T) {
 // starts its countdown, for example.
 func TestDeviceInImage(t *testing.T) {
 	r := shared.open(t)
+	defer wantNoLeftovers(t, r)
 	layer := tarArchive(t, []tar.Header{
 		{Name: "etc/", Typeflag: tar.TypeDir, Mode: 0o755}, {Name: "etc/passwd", Typeflag: tar.TypeChar, Mode: 0o666, Devmajor: 1, Devminor: 5},
 	}, nil)

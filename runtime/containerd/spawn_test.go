@@ -319,9 +319,10 @@ func TestThreadsOfContainerd(t *testing.T) {
 		"process": string(running), "installed unit": string(ofUnit),
 		"new unit": strings.Join(transientUnitCommand("containerd", filepath.Join(dir, logName)), "\n"),
 	} {
-		_, value, _ := strings.Cut(environment, "GOMAXPROCS=")
+		lines := "\n" + strings.NewReplacer("\x00", "\n", "--setenv=", "").Replace(environment)
+		_, value, _ := strings.Cut(lines, "\nGOMAXPROCS=")
 		threads := 0
-		if _, err := fmt.Sscan(strings.ReplaceAll(value, "\x00", " "), &threads); err != nil || threads <= imagestore.MaxParallelUnpacks {
+		if _, err := fmt.Sscan(value, &threads); err != nil || threads <= imagestore.MaxParallelUnpacks {
 			t.Errorf("%s: %d threads, %v", name, threads, err)
 		}
 	}
