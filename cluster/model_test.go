@@ -335,9 +335,32 @@ func simulate(t *testing.T, seed, isolations int) *simResult {
 	return &w.found
 }
 
+// simulateSeeds runs one simulation for each of n consecutive seeds, two at a time, and adds the results to f.
+func (f *simResult) simulateSeeds(t *testing.T, first, n, isolations int) {
+	var mu sync.Mutex
+	var group sync.WaitGroup
+	seeds := make(chan int)
+	for range 2 {
+		group.Go(func() {
+			for seed := range seeds {
+				found := simulate(t, seed, isolations)
+				mu.Lock()
+				f.add(found)
+				mu.Unlock()
+			}
+		})
+	}
+	for i := range n {
+		seeds <- first + i
+	}
+	close(seeds)
+	group.Wait()
+}
+
 func TestModel(t *testing.T) {
 	tier.Invariant(t)
-	worlds, isolations := 2, 260
+	const fullSize = 260
+	worlds, isolations := 2, fullSize
 	torture := os.Getenv("BERTH_TORTURE") != ""
 	if testing.Short() {
 		isolations = 20
@@ -352,28 +375,14 @@ func TestModel(t *testing.T) {
 	defer debug.SetGCPercent(debug.SetGCPercent(400)) // the logs are in memory
 	began := time.Now()
 	all := simResult{isolations: map[string]int{}}
-	var mu sync.Mutex
-	var group sync.WaitGroup
-	seeds := make(chan int)
-	for range 2 {
-		group.Go(func() {
-			for seed := range seeds {
-				f := simulate(t, seed, isolations)
-				mu.Lock()
-				all.add(f)
-				mu.Unlock()
-			}
-		})
+	all.simulateSeeds(t, first, worlds, isolations)
+	if all.slow > 0 && isolations < fullSize { // a short run has too few faults to measure a rate of 1%
+		all.simulateSeeds(t, first, worlds, 100)
 	}
-	for i := range worlds {
-		seeds <- first + i
-	}
-	close(seeds)
-	group.Wait()
 	t.Logf("%s in %s: isolations of the leader %v, %d terms, %d restarts; %d writes (%d retried), %d reads (%d refused), "+
-		"%d messages met a cut, %d restored from a leader's snapshot; a write went through at most %s after a fault",
+		"%d messages met a cut, %d restored from a leader's snapshot; a write went through at most %s after a fault (%d slow)",
 		all.time.Round(time.Minute), time.Since(began).Round(time.Second), all.isolations, all.terms, all.restarts, all.writes, all.retried,
-		all.reads, all.refused, all.waited, all.snapshots, all.longest.Round(time.Millisecond))
+		all.reads, all.refused, all.waited, all.snapshots, all.longest.Round(time.Millisecond), all.slow)
 	for _, message := range all.wrong[:min(len(all.wrong), 20)] {
 		t.Error(message)
 	}
