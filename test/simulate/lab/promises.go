@@ -175,7 +175,7 @@ func (l *lab) checkVictims(placements []state.Placement) {
 	for i, h := range l.hosts {
 		isRival := func(p state.Placement) bool { return p.Run != run.ID && p.Suggestion.Node == h.name }
 		switch {
-		case !l.hasCheaperVictims(i, run, victims):
+		case !l.hasCheaperVictims(i, run, victims, placedGPUs(placements, h)):
 		case l.hasOlderRightWaiting(run) || slices.ContainsFunc(placements, isRival):
 			isNearMiss = true
 		default:
@@ -189,8 +189,9 @@ func (l *lab) checkVictims(placements []state.Placement) {
 	}
 }
 
-// hasCheaperVictims reports whether a run would fit on a host by stopping fewer GPUs and at most half the work.
-func (l *lab) hasCheaperVictims(host int, run *model.Run, victims []*model.Run) bool {
+// hasCheaperVictims reports whether a run would fit on a host by stopping fewer GPUs and at most half the work. taken
+// is the number of GPUs there that still look free, but that the same round gives to other runs.
+func (l *lab) hasCheaperVictims(host int, run *model.Run, victims []*model.Run, taken int) bool {
 	gpus, work := l.costOfStop(victims)
 	borrowed := slices.DeleteFunc(slices.Clone(l.hosts[host].runs), func(r *model.Run) bool { return !r.IsReclaimableBy(run.Workspace) })
 	for set := 1; set < 1<<len(borrowed); set++ {
@@ -201,11 +202,21 @@ func (l *lab) hasCheaperVictims(host int, run *model.Run, victims []*model.Run) 
 			}
 		}
 		if g, w := l.costOfStop(others); g < gpus && 2*w <= work &&
-			l.findRoom("", l.now.Add(2*week), func(r *model.Run) bool { return slices.Contains(others, r) })[host] >= run.Resources.GPUCount {
+			l.findRoom("", l.now.Add(2*week), func(r *model.Run) bool { return slices.Contains(others, r) })[host]-taken >= run.Resources.GPUCount {
 			return true
 		}
 	}
 	return false
+}
+
+// placedGPUs returns how many of a host's free GPUs the placements use.
+func placedGPUs(placements []state.Placement, h *host) (gpus int) {
+	for _, p := range placements {
+		if s := p.Suggestion; s.Node == h.name && !s.Reclaims && len(s.Preempt) == 0 {
+			gpus += len(s.Devices)
+		}
+	}
+	return gpus
 }
 
 func (l *lab) costOfStop(runs []*model.Run) (gpus int, work int64) {
