@@ -27,7 +27,7 @@ var monthLimits = limits{
 	"wait: job with 8 GPUs (h)":      19,
 	"wait: gang (h)":                 24,
 	"wait: job with a priority (h)":  4,
-	"wait: sweep, first member (h)":  3.3,
+	"wait: sweep, first task (h)":    3.3,
 	"longest wait (h)":               380,
 	"GPU hours lost to stops (%)":    0.53,
 	quickStops:                       1,

@@ -103,9 +103,9 @@ func (l *lab) noteStart(c *container) {
 	case j.hasStarted && c.run.Attempt > 1:
 		kind = "run after a stop or a failure"
 	case j.arraySize > 0 && j.hasStarted:
-		kind, since = "sweep, other members", j.submittedAt
+		kind, since = "sweep, other tasks", j.submittedAt
 	case j.arraySize > 0:
-		kind = "sweep, first member"
+		kind = "sweep, first task"
 	}
 	l.queue.waits[kind] = append(l.queue.waits[kind], l.now.Sub(since).Hours())
 	if !j.hasStarted && j.onStart != nil {

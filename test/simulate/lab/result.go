@@ -12,7 +12,7 @@ import (
 // Result has the figures of a simulation. Sums of GPU hours cover only the days on which people submit work.
 type Result struct {
 	Config
-	Jobs int `json:"jobs"` // with each member of an array or a gang
+	Jobs int `json:"jobs"` // counts each task and rank
 	// IdleGPUHours is the time of free GPUs that waiting runs could have used, by the promise that has held them.
 	IdleGPUHours map[string]float64 `json:"idle_gpu_hours"`
 	// ContestedGPUHours were used while people who aren't greedy waited. GreedyGPUHours is the part of the greedy people.

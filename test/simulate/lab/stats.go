@@ -42,7 +42,7 @@ var metrics = []metric{
 	meanWait("job with 8 GPUs"),
 	meanWait("gang"),
 	meanWait("job with a priority"),
-	meanWait("sweep, first member"),
+	meanWait("sweep, first task"),
 	{"longest wait (h)", func(r *Result) (hours float64) {
 		for _, w := range r.Weeks {
 			hours = max(hours, w.LongestWaitHours)
