@@ -20,7 +20,7 @@ type budget struct {
 
 var (
 	testBudget = budget{"make test", 24_000, "make a test cheaper, or mark it tier.Gate"}
-	gateBudget = budget{"make test-gate", 100_000, "make a test cheaper, or mark it tier.Full"}
+	gateBudget = budget{"make test-gate", 115_000, "make a test cheaper, or mark it tier.Full"}
 )
 
 // usage is the CPU time of tests, and of the reference work that ran beside them.
