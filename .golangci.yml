@@ -30,6 +30,7 @@ linters:
         - os.RemoveAll
         - golang.org/x/sys/unix.Close
         - (io.Closer).Close
+        - (*io.PipeReader).Close
         - (*os.File).Close
         - (*os.Root).Close
         - (net.Conn).Close

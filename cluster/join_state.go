@@ -152,7 +152,7 @@ func (s *savedJoinState) checkUsable() error {
 	if err != nil || hasOwner || !m.InQuorum {
 		return err
 	}
-	return raftstore.Untrusted(fmt.Errorf("Raft log is missing from %s", raftDir))
+	return raftstore.Untrusted(fmt.Errorf("the Raft log is missing from %s", raftDir))
 }
 
 // stopWithoutJoinState stops a server that has lost cluster.json while its Raft log still names other servers. Without

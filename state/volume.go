@@ -18,7 +18,7 @@ var volumes = &memdb.Table[model.Volume]{Name: "volumes", IsCold: holdsFinalResu
 	{Name: "node", Key: func(v *model.Volume) []byte { return memdb.Key(v.Node, v.ID) }},
 	// orders: by node, the volumes that the node has to send, delete or trim
 	{Name: "orders", Key: func(v *model.Volume) []byte {
-		return memdb.KeyIf(v.IsMoving() || v.Purging && !(v.KeepsBackups() && v.IsLost()) || v.TrimIndex != 0, v.Node, v.ID)
+		return memdb.KeyIf(v.IsMoving() || v.Purging && (!v.KeepsBackups() || !v.IsLost()) || v.TrimIndex != 0, v.Node, v.ID)
 	}},
 	// backed-up: by node, the volumes that get regular backups
 	{Name: "backed-up", Key: func(v *model.Volume) []byte { return memdb.KeyIf(getsBackups(v), v.Node, v.ID) }},

@@ -55,7 +55,7 @@ func resolveDigest(ctx context.Context, v *api.View, source model.ImageSource) (
 		return "", model.Errorf(model.CodeUnavailable, "can't resolve image %s: registry timed out after %s",
 			source.Reference, words.Duration(resolveTimeout)).Advise("Check the network connection to the registry")
 	case err == nil:
-		v.Service.Tags.Put(source.Reference, digest)
+		v.Tags.Put(source.Reference, digest)
 	}
 	return digest, err
 }

@@ -31,12 +31,12 @@ func knownDigest(v *api.View, inst *model.Instance) string {
 	if inst.Kind == model.KindJob || v.IsImportedImage(inst.Spec.ImageDigest, inst.Workspace, inst.Owner) {
 		return ""
 	}
-	digest, isDue := v.Service.Tags.Get(inst.Spec.Image)
+	digest, isDue := v.Tags.Get(inst.Spec.Image)
 	if isDue {
 		own := *v // the request goes on to change v
 		go func() {
 			if source, err := Source(&own, inst.Spec.Image); err == nil {
-				_, _ = resolveDigest(own.Service.Shutdown, &own, source) // stores the answer; after an error, the old one stays
+				_, _ = resolveDigest(own.Shutdown, &own, source) // stores the answer; after an error, the old one stays
 			}
 		}()
 	}

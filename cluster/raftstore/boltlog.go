@@ -75,7 +75,7 @@ func openBoltLog(path string) (*boltLog, error) {
 }
 
 func damaged(path string, err error) error {
-	return Untrusted(fmt.Errorf("Raft log %s is corrupt (left untouched): %w", path, err))
+	return Untrusted(fmt.Errorf("the Raft log %s is corrupt (left untouched): %w", path, err))
 }
 
 // createBoltLog creates an empty log, which is complete or missing after a power failure.

@@ -59,7 +59,7 @@ func checkOwner(dir, id string) error {
 			Advise("Restore the node-id file. If the log predates a rejoin, run `berthd rejoin` again")
 	}
 	if path := filepath.Join(dir, logFile); isMissingOrEmpty(path) {
-		return Untrusted(fmt.Errorf("Raft log %s existed before but is now missing or empty", path))
+		return Untrusted(fmt.Errorf("the Raft log %s existed before but is now missing or empty", path))
 	}
 	return nil
 }

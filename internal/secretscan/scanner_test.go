@@ -23,7 +23,7 @@ func scan(t testing.TB, value string, content io.Reader) []Finding {
 func TestEncodings(t *testing.T) {
 	const value, token = `p@ss/w0rd?~>"& x`, "glpat-aB3dE5gH7jK9mN1pQ2sT"
 	encode := func(text string) string { return base64.StdEncoding.EncodeToString([]byte(text)) }
-	key := "-----BEGIN KEY-----\n" + strings.Repeat("A", 70) + "\n" + encode(fmt.Sprint([]byte(token))) + "\n-----END KEY-----"
+	key := "-----BEGIN KEY-----\n" + strings.Repeat("A", 70) + "\n" + encode(fmt.Sprintf("%d", []byte(token))) + "\n-----END KEY-----"
 	for _, c := range []struct {
 		value, content string
 		isFound        bool

@@ -178,7 +178,7 @@ before using the GPU, unless its config has [gpu] health_check = false.`,
 				case d.IsDrained():
 					return stillDrainedError(d)
 				case d.Reason != "" && d.Reason != gpu.ReasonUnusable:
-					return printOutcome(a, d, d.UUID, d.Text.Prefix("%s enabled, but still unavailable: ", d.Name))
+					return printOutcome(a, d, d.UUID, d.Prefix("%s enabled, but still unavailable: ", d.Name))
 				}
 				return a.PrintResult(d, d.UUID, "%s enabled", d.Name)
 			})

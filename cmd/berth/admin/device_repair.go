@@ -173,7 +173,7 @@ func withRemainingProblem(d *gpu.Device, outcome string) message.Text {
 	if d.State != gpu.Unavailable || d.Reason == gpu.ReasonUnusable {
 		return message.Plain(outcome)
 	}
-	return d.Text.Prefix("%s. Still unavailable: ", outcome)
+	return d.Prefix("%s. Still unavailable: ", outcome)
 }
 
 // repairText returns the latest repair of a GPU; empty: there was none.

@@ -117,7 +117,7 @@ func notifyAddCommand(a *cli.App) *cobra.Command {
 		Example: `  berth notify add mailto:anna@example.org
   berth notify add --on ended,failed,ends-soon,budget,idle
   berth notify add --name operators --on nodes,gpus,disks <slack-url.txt`,
-		Args: func(c *cobra.Command, args []string) error {
+		Args: func(_ *cobra.Command, args []string) error {
 			if len(args) > 1 { // the usual error would quote the argument, which may be a secret
 				return cli.Usagef("too many arguments: expected one URL").Advise("Quote the URL, and separate --on values with commas")
 			}
@@ -166,7 +166,7 @@ func printAddedTarget(a *cli.App, t *model.AddedTarget, wasArgument bool) error 
 
 // refuseURLs refuses URLs in place of the names of targets. A URL is a secret, and must not get into the path of a request.
 func refuseURLs(names string) cobra.PositionalArgs {
-	return cobra.MatchAll(cli.Args(names), func(c *cobra.Command, args []string) error {
+	return cobra.MatchAll(cli.Args(names), func(_ *cobra.Command, args []string) error {
 		if strings.ContainsAny(strings.Join(args, ""), ":@") {
 			return cli.Usagef("expected a target name, not a URL").Advise("To list targets: `berth notify ls`")
 		}
