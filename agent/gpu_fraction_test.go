@@ -91,3 +91,45 @@ func TestNeighboursOfARunAboveItsFraction(t *testing.T) {
 		d.stop(t)
 	})
 }
+
+func TestCutOffNodeWarnsAndStopsOveruse(t *testing.T) {
+	for reason, test := range map[string]struct {
+		isUnified bool
+		limit     func(*model.Assignment)
+		mostMiB   int64
+	}{
+		model.ReasonOverGPUFraction: {false, quarterOfGPU, 20768},
+		model.ReasonOverMemoryLimit: {true, func(a *model.Assignment) { a.Resources.MemoryMiB = 4096 }, 4096 - 64}, // the container uses 64 MiB
+	} {
+		inSynctest(t, func(t *testing.T, h *host) {
+			inventory, _ := h.gpus.Inventory(t.Context())
+			inventory.Devices[0].MemoryMiB, inventory.Devices[0].UnifiedMemory = 80000, test.isUnified
+			h.gpus.Set(inventory)
+			h.cgroups(7, "/berth/run-1")
+			c, d := h.cluster, h.startRun(t, test.limit)
+			c.applyEntry(func() { c.deaf = true })
+			use := func(mib int64, duration time.Duration) {
+				t.Helper()
+				h.useGPUMemory(mib)
+				advance(duration)
+				if n := h.notice("run-1"); n.Stopping != nil || (model.Warnings(n.Warnings).Of(reason) != nil) != (mib > test.mostMiB) {
+					t.Fatalf("%s: with %d MiB, the notice is %+v", reason, mib, n)
+				}
+			}
+			use(test.mostMiB+1, 3*time.Minute)
+			use(test.mostMiB, 3*time.Minute)
+			use(test.mostMiB+1, 2*time.Minute-time.Second)
+			advance(time.Minute)
+			if _, err := h.Inspect(t.Context(), "run-1"); err == nil {
+				t.Errorf("%s: the container still exists", reason)
+			}
+			h.useGPUMemory()
+			c.applyEntry(func() { c.deaf = false })
+			advance(2 * time.Minute)
+			if r := c.runState("run-1"); r.Phase != model.PhaseStopped || r.reason != reason {
+				t.Errorf("%s: the run is %s (%s)", reason, r.Phase, r.reason)
+			}
+			d.stop(t)
+		})
+	}
+}

@@ -162,13 +162,13 @@ func (r hostRuns) PlacedOn(device string) string {
 	return ""
 }
 
-// WithGPUFraction returns the runs that have a share of a GPU, in the order of their ids.
-func (r hostRuns) WithGPUFraction() (list []*model.Assignment) {
+// WithGPUs returns the runs that have GPUs, in the order of their ids.
+func (r hostRuns) WithGPUs() (list []*model.Assignment) {
 	a := r.agent
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	for _, assignment := range a.view.assignments {
-		if assignment.Resources.IsShared() && len(assignment.Devices) == 1 {
+		if len(assignment.Devices) > 0 {
 			list = append(list, assignment)
 		}
 	}

@@ -14,7 +14,7 @@ import (
 	"berth/runtime"
 )
 
-// measure measures GPUs and runs until ctx ends, and reports idle runs, resource pressure, and runs above their GPU fraction.
+// measure measures GPUs and runs until ctx ends, and reports idle runs, resource pressure, and overuse of GPU memory.
 func (a *Agent) measure(ctx context.Context) {
 	var watching sync.WaitGroup
 	defer watching.Wait()
@@ -23,7 +23,7 @@ func (a *Agent) measure(ctx context.Context) {
 	})
 	watching.Go(func() {
 		for ; ctx.Err() == nil; retry.Sleep(ctx, samples.Interval, nil) {
-			a.devices.CheckFractions(ctx)
+			a.devices.CheckOveruse(ctx)
 		}
 	})
 	a.meter.Run(ctx, a.reportIdleRuns)

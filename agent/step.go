@@ -203,7 +203,8 @@ func earliest(a, b time.Duration) time.Duration {
 
 // gracefulReasons are the reasons for which a run that this agent has decided to end still gets SIGTERM and its grace
 // period.
-var gracefulReasons = map[string]bool{reasonNotReady: true, model.ReasonLeaseExpired: true, model.ReasonMaxDuration: true}
+var gracefulReasons = map[string]bool{reasonNotReady: true, model.ReasonLeaseExpired: true, model.ReasonMaxDuration: true,
+	model.ReasonOverGPUFraction: true, model.ReasonOverMemoryLimit: true}
 
 // stepStop handles a container that must be removed. A run that the cluster considers live gets SIGTERM and its grace
 // period first. A run that has ended for the cluster, or has failed for any reason but gracefulReasons, is killed at

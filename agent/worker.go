@@ -33,6 +33,7 @@ type worker struct {
 	secrets           map[string]model.Secret // kept here because the assignment drops them once the run is running
 	process           processInfo
 	startup           startup
+	overuse           overuse
 	programErrorAt    time.Duration // latest reported error of a program, on the boot clock; 0: none
 
 	// Used by the loop only.
@@ -114,6 +115,7 @@ func (w *worker) observe(ctx context.Context) input {
 	w.abortTasks(&in)
 	w.reportMovedAddress(&in)
 	a.mu.Lock()
+	w.enforceOveruse(&in)
 	w.isStopping = in.assignment != nil && in.mustStop()
 	w.startup.isCounting = in.isStartingUp()
 	a.mu.Unlock()

@@ -63,7 +63,8 @@ type Info struct {
 	Unusable       string `json:"unusable,omitempty" cbor:"14,keyasint,omitempty" max:"name"`
 	UnusableAdvice string `json:"unusable_advice,omitempty" cbor:"16,keyasint,omitempty"`
 	// MIGStart is the first memory slice of a MIG device on a GPU in Inventory.Sliceable.
-	MIGStart int `json:"mig_start,omitempty" cbor:"15,keyasint,omitempty" max:"slices"`
+	MIGStart      int  `json:"mig_start,omitempty" cbor:"15,keyasint,omitempty" max:"slices"`
+	UnifiedMemory bool `json:"unified_memory,omitempty" cbor:"17,keyasint,omitempty" doc:"whether the GPU uses the node's memory, so that GPU memory counts toward a run's memory limit"`
 	// Board is empty for a MIG device.
 	Board Board `json:"board,omitzero" cbor:"470,keyasint,omitzero"`
 }

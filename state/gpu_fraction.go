@@ -7,85 +7,65 @@ import (
 	"time"
 
 	"berth/gpu"
-	"berth/internal/message"
-	"berth/internal/words"
 	"berth/model"
-	"berth/state/memdb"
 )
 
-// While a run uses more GPU memory than its fraction, its node reports each measurement. Only such a report stops the run,
-// and never a Tick, so an unreachable node or an unknown amount stops nothing. The other runs on the same GPU are its
-// neighbours.
+// While a run is over a limit on GPU memory (see model/gpu_fraction.go), its node reports each measurement. Only a report
+// stops the run, and never a Tick, so an unknown amount stops nothing. The other runs on the same GPU are its neighbours.
 
-const (
-	// maxOveruseStep is the most time that one report adds to the overuse of a run. Nothing is known of a longer gap.
-	maxOveruseStep = 30 * time.Second
-	// neighbourFailureTime is how long after a report of overuse the failure of a neighbour counts as its result. A
-	// program needs some time to end, and its node to report the end.
-	neighbourFailureTime = 2 * time.Minute
-)
+// neighbourFailureTime is how long after a report of overuse the failure of a neighbour counts as its result. A program
+// needs some time to end, and its node to report the end.
+const neighbourFailureTime = 2 * time.Minute
 
-// applyGPUMemory applies a node's measurement of a run with a GPU fraction.
+// applyGPUMemory applies a node's measurement of a run.
 func (t runRules) applyGPUMemory(node string, r *model.RunGPUMemory) {
 	run := runs.Get(t, "id", r.Run)
-	if run == nil || run.Node != node || run.Epoch != r.Epoch || len(run.Devices) != 1 {
+	if run == nil || run.Node != node || run.Epoch != r.Epoch || len(run.Devices) == 0 {
 		return
 	}
 	d := devices.Get(t, "id", run.Devices[0].UUID)
 	if d == nil || d.Node != node || !slices.ContainsFunc(d.Holders, func(h gpu.Holder) bool { return h.Run == run.ID }) {
 		return
 	}
-	isOver, isWarned := run.Devices[0].IsExceededBy(r.UsedMiB, &d.Info), run.Warnings.Of(model.ReasonOverGPUFraction) != nil
-	t.devices.setOverFraction(d, run.ID, isOver)
-	if isOver {
+	isOverFraction := run.Devices[0].IsExceededBy(r.UsedMiB, &d.Info)
+	t.devices.setOverFraction(d, run.ID, isOverFraction)
+	if isOverFraction {
 		t.markNeighbours(d, run.ID)
 	}
-	if !isActiveAndNotStopping(run) || !isOver && !isWarned {
-		return
+	if isActiveAndNotStopping(run) {
+		name := instances.Get(t, "id", cmp.Or(run.Array, run.Instance)).Name
+		t.countOveruse(run, r.Check(name, run.Resources.MemoryMiB, run.Devices[0], &d.Info), r.OveruseMS)
 	}
-	n := *run
-	n.Overuse = overuseAt(run, t.at)
-	if !isOver {
-		t.withdrawWarning(&n, model.ReasonOverGPUFraction, "GPU memory usage is back within the limit")
-		return
-	}
-	t.enforceFraction(&n, describeOveruse(t, run, d, r.UsedMiB))
 }
 
-// overuseAt returns the overuse of a run at the time of a new report.
-func overuseAt(run *model.Run, at time.Time) model.Overuse {
-	o, elapsed := model.Overuse{TotalMS: run.Overuse.TotalMS, ReportedAt: at}, max(0, at.Sub(run.Overuse.ReportedAt))
-	switch {
-	case run.Warnings.Of(model.ReasonOverGPUFraction) != nil:
-		o.TotalMS += min(elapsed, maxOveruseStep).Milliseconds()
-	case elapsed >= model.OveruseResetTime:
-		o.TotalMS = 0
-	}
-	return o
-}
-
-// enforceFraction writes a run that is above its fraction, warns its owner, and stops its instance when the time is used up. No
+// countOveruse updates a run's warning to w (nil: within its limits), and stops its instance when the time is used up. No
 // restart follows, because the next run would use as much memory.
-func (t runRules) enforceFraction(n *model.Run, text message.Text) {
-	left := max(0, model.MaxOveruseTime-time.Duration(n.Overuse.TotalMS)*time.Millisecond)
-	if n.Warnings.Of(model.ReasonOverGPUFraction) == nil {
-		t.warn(n, model.Warning{Reason: model.ReasonOverGPUFraction, EndsAt: t.at.Add(left), Text: text})
-	} else {
-		t.put(n)
+func (t runRules) countOveruse(run *model.Run, w *model.Warning, countedByNodeMS int64) {
+	n, old := *run, run.Warnings.OfOveruse()
+	n.Overuse = run.Overuse.Advance(old != nil, t.at)
+	n.Overuse.TotalMS = max(n.Overuse.TotalMS, min(countedByNodeMS, model.MaxOveruseTime.Milliseconds()))
+	switch {
+	case w == nil && old == nil:
+	case w == nil:
+		t.withdrawWarning(&n, old.Reason, "GPU memory usage is back within the limit")
+	case old != nil && old.Reason == w.Reason:
+		t.put(&n)
+	default:
+		n.Warnings, w.EndsAt = n.Warnings.Without(cmp.Or(old, w).Reason), t.at.Add(n.Overuse.Left())
+		t.warn(&n, *w)
 	}
-	if left == 0 {
-		t.instances.stop(instances.Get(t, "id", n.Instance), model.ReasonOverGPUFraction, text.Message)
+	if w != nil && n.Overuse.Left() == 0 {
+		t.instances.stop(instances.Get(t, "id", n.Instance), w.Reason, w.Message)
 	}
 }
 
-// describeOveruse returns the numbers and the remedies for a run that is above its fraction.
-func describeOveruse(in memdb.Reader, run *model.Run, d *gpu.Device, usedMiB int64) message.Text {
-	fraction, name := run.Devices[0], instances.Get(in, "id", cmp.Or(run.Array, run.Instance)).Name
-	used, allowed := words.Sizes(usedMiB, fraction.FractionMiB(&d.Info))
-	return message.New("using %s of GPU memory, but a %s GPU fraction allows only %s", used, words.Percent(int64(fraction.Milli)), allowed).
-		Advise("Request a larger fraction (`berth set %s --gpu-fraction %d%%`)", name, min(100, (usedMiB*100+d.MemoryMiB-1)/d.MemoryMiB)).
-		Advise("Or cap memory use with torch.cuda.set_per_process_memory_fraction(%s) for PyTorch, "+
-			"XLA_PYTHON_CLIENT_MEM_FRACTION=%[1]s for JAX, TF_FORCE_GPU_ALLOW_GROWTH=true for TensorFlow", words.Milli(int64(fraction.Milli)))
+// followOveruseStop stops the instance of a run that its node has already stopped for overuse, and returns the current run.
+func (t runRules) followOveruseStop(run *model.Run, r *model.RunReport) *model.Run {
+	if !model.IsOveruse(r.Reason) || !run.Phase.IsActive() || run.StopReason != "" {
+		return run
+	}
+	t.instances.stop(instances.Get(t, "id", run.Instance), r.Reason, r.Message)
+	return runs.Get(t, "id", run.ID)
 }
 
 // setOverFraction notes on a device whether a holder is above its fraction. Meanwhile the device gets no new runs.

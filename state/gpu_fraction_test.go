@@ -15,7 +15,8 @@ func (w *world) parseGPUMemory(l *line) *[]model.RunGPUMemory {
 		return nil
 	}
 	id, epoch := w.epochOf(run)
-	return &[]model.RunGPUMemory{{Run: id, Epoch: epoch, UsedMiB: number(l.t, mib)}}
+	return &[]model.RunGPUMemory{{Run: id, Epoch: epoch, UsedMiB: number(l.t, mib),
+		ContainerMiB: l.number("container-memory", 0), OveruseMS: l.number("overuse-ms", 0)}}
 }
 
 // exceedFraction reports the GPU memory of a run with a GPU fraction, sometimes for long enough to stop the run.

@@ -166,7 +166,8 @@ func (t runRules) next(inst *model.Instance, id string) *model.Run {
 	run.Times.SetPhaseTime(model.PhasePending, t.at)
 	if prev := t.latestRun(inst); prev != nil {
 		run.Replaces = prev.ID
-		if prev.Resources.GPUFraction == run.Resources.GPUFraction { // a restart gives no further time above the share
+		// A restart with the same limits gives no further time above them.
+		if was := prev.RequestedResources(); was.GPUFraction == run.Resources.GPUFraction && was.MemoryMiB == run.Resources.MemoryMiB {
 			run.Overuse = prev.Overuse
 		}
 	}

@@ -14,6 +14,7 @@ func (t runRules) applyReport(node string, r *model.RunReport, late bool) {
 	if !isOfThisPlacement || run.Kind == model.KindExternal || !r.Phase.IsReportedByAgent() || run.Phase.IsTerminal() {
 		return
 	}
+	run = t.followOveruseStop(run, r)
 	lived, unused := billing.Meters.Get(t, run.ID).ClampTimes(r.LivedMS, r.Unused, t.at)
 	t.books().Charge(run.ID, lived, unused)
 	n := *run

@@ -16,6 +16,7 @@ import (
 	"berth/gpu"
 	"berth/internal/retry"
 	"berth/model"
+	"berth/runtime"
 )
 
 // Config has the driver of the GPUs, and the settings of the host. GPU is required.
@@ -53,6 +54,7 @@ type Host struct {
 // Runtime creates the containers that use the devices.
 type Runtime interface {
 	SetDevices(ctx context.Context, devices []gpu.ContainerDevice) error
+	Usage(ctx context.Context, id string) (runtime.Usage, error)
 }
 
 // Runs has the current state of the runs of this host.
@@ -63,8 +65,11 @@ type Runs interface {
 	OwnsCgroup(cgroup string) bool
 	// PlacedOn returns a run that the cluster has placed on a device, or "".
 	PlacedOn(device string) string
-	// WithGPUFraction returns the runs that have a share of a GPU, also ended runs whose GPU isn't released yet.
-	WithGPUFraction() []*model.Assignment
+	// WithGPUs returns the runs that have GPUs, also ended runs whose GPUs aren't released yet.
+	WithGPUs() []*model.Assignment
+	// CountOveruse takes the result of measuring a run's GPU memory (nil: within its limits), and returns the run's total
+	// time over a limit.
+	CountOveruse(run string, warning *model.Warning) (totalMS int64)
 	// TakeProgramError returns the assignment of a run if a GPU error that a program has caused should be reported for
 	// the run now. The result is nil if such an error was reported recently, or if the run is being stopped: the driver
 	// reports the end of a stopped program as an error too.

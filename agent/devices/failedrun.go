@@ -29,7 +29,7 @@ func (m *Manager) ReportFaults(ctx context.Context, end *model.RunReport, device
 	ctx, cancel := context.WithTimeout(ctx, faultReportTimeout)
 	defer cancel()
 	if devices[0].Milli < gpu.MilliPerDevice { // another run may have taken the memory since the last measurement
-		m.CheckFractions(ctx)
+		m.CheckOveruse(ctx)
 	}
 	for ctx.Err() == nil {
 		if err := m.readFaults(ctx, devices); err != nil {

@@ -11,40 +11,63 @@ import (
 	"berth/model"
 )
 
-// The driver lets each process on a shared GPU take all its memory. This file measures the memory of the runs with a GPU
-// share. The cluster warns and stops the runs that are above their fraction.
+// This file measures the runs whose GPU memory is limited, by a GPU fraction or by unified memory. See
+// model/gpu_fraction.go for the rules.
 
-// CheckFractions reports the GPU memory of the runs that are above their fraction, or that are still warned of this.
-func (m *Manager) CheckFractions(ctx context.Context) {
+// CheckOveruse measures the runs, and reports those that are over a limit or still have the cluster's warning.
+func (m *Manager) CheckOveruse(ctx context.Context) {
 	inventory := m.inventory.Load()
-	if inventory == nil || len(m.host.Runs.WithGPUFraction()) == 0 {
+	if inventory == nil || len(m.limitedRuns(inventory)) == 0 {
 		return
 	}
 	ctx, cancel := context.WithTimeout(ctx, samples.Interval)
 	defer cancel()
 	if processes, err := m.cfg.GPU.Processes(ctx); err == nil { // FindForeignUse logs the errors of this call
-		m.reportFractions(inventory, processes)
+		m.reportOveruse(ctx, inventory, processes)
 	}
 }
 
-// reportFractions is CheckFractions for a list of processes. It returns the runs that are above their fraction.
-func (m *Manager) reportFractions(inventory *gpu.Inventory, processes []gpu.Process) (overusers []*model.Assignment) {
-	all, list := m.host.Runs.WithGPUFraction(), []model.RunGPUMemory{}
+// limitedRuns returns the runs whose GPU memory is limited.
+func (m *Manager) limitedRuns(inventory *gpu.Inventory) []*model.Assignment {
+	return slices.DeleteFunc(m.host.Runs.WithGPUs(), func(a *model.Assignment) bool {
+		return !a.Resources.IsShared() && !firstGPUOf(inventory, a).UnifiedMemory
+	})
+}
+
+// firstGPUOf returns an empty description if the GPU is gone.
+func firstGPUOf(inventory *gpu.Inventory, a *model.Assignment) *gpu.Info {
+	if i := slices.IndexFunc(inventory.Devices, func(d gpu.Info) bool { return d.UUID == a.Devices[0].UUID }); i >= 0 {
+		return &inventory.Devices[i]
+	}
+	return &gpu.Info{}
+}
+
+// reportOveruse is CheckOveruse for a list of processes. It returns the runs that are above their fraction.
+func (m *Manager) reportOveruse(ctx context.Context, inventory *gpu.Inventory, processes []gpu.Process) (overFraction []*model.Assignment) {
+	all, list := m.limitedRuns(inventory), []model.RunGPUMemory{}
 	usedMiB, isIncomplete := m.sumMemoryByRun(all, processes)
 	for _, a := range all {
-		i := slices.IndexFunc(inventory.Devices, func(d gpu.Info) bool { return a.HasDevice(d.UUID) })
-		isOver := i >= 0 && a.Devices[0].IsExceededBy(usedMiB[a], &inventory.Devices[i])
-		if isOver {
-			overusers = append(overusers, a)
+		d, used := firstGPUOf(inventory, a), model.RunGPUMemory{Run: a.Run, Epoch: a.Epoch, UsedMiB: usedMiB[a]}
+		if d.UnifiedMemory {
+			usage, err := m.host.Runtime.Usage(ctx, a.Run)
+			used.ContainerMiB, isIncomplete[a] = usage.Memory>>20, isIncomplete[a] || err != nil
 		}
-		if isOver || model.Warnings(a.Warnings).Of(model.ReasonOverGPUFraction) != nil && !isIncomplete[a] {
-			list = append(list, model.RunGPUMemory{Run: a.Run, Epoch: a.Epoch, UsedMiB: usedMiB[a]})
+		warning := used.Check(a.Name, a.Resources.MemoryMiB, a.Devices[0], d)
+		if warning == nil && isIncomplete[a] {
+			continue
+		}
+		used.OveruseMS = m.host.Runs.CountOveruse(a.Run, warning)
+		if warning != nil || model.Warnings(a.Warnings).OfOveruse() != nil {
+			list = append(list, used)
+		}
+		if warning != nil && warning.Reason == model.ReasonOverGPUFraction {
+			overFraction = append(overFraction, a)
 		}
 	}
 	if len(list) > 0 {
 		m.host.Reports.Add(model.Report{GPUMemory: &list})
 	}
-	return overusers
+	return overFraction
 }
 
 // sumMemoryByRun returns the memory that the processes of runs use on their GPUs. A sum is incomplete if the driver
@@ -73,11 +96,11 @@ func findRunOf(cgroup string, all []*model.Assignment) (run *model.Assignment) {
 }
 
 // findTakenFraction returns a fault if another run on the GPU of a new run is above its fraction.
-func (m *Manager) findTakenFraction(inventory *gpu.Inventory, processes []gpu.Process, assignment *model.Assignment) gpu.Fault {
+func (m *Manager) findTakenFraction(ctx context.Context, inventory *gpu.Inventory, processes []gpu.Process, assignment *model.Assignment) gpu.Fault {
 	if !assignment.Resources.IsShared() || len(processes) == 0 {
 		return gpu.Fault{}
 	}
-	for _, a := range m.reportFractions(inventory, processes) {
+	for _, a := range m.reportOveruse(ctx, inventory, processes) {
 		if a.Run != assignment.Run && assignment.HasDevice(a.Devices[0].UUID) {
 			return gpu.Fault{Reason: model.ReasonGPUMemoryTaken,
 				Text: message.New("another run on the same GPU is using more memory than its fraction allows")}

@@ -24,7 +24,7 @@ func (m *Manager) CheckBeforeStart(ctx context.Context, assignment *model.Assign
 		if err != nil {
 			return gpu.Fault{}, err
 		}
-		if fault := m.findTakenFraction(&inventory, processes, assignment); fault != (gpu.Fault{}) {
+		if fault := m.findTakenFraction(ctx, &inventory, processes, assignment); fault != (gpu.Fault{}) {
 			return fault, nil
 		}
 		uses = m.readDeviceUse(ctx, &inventory, processes)

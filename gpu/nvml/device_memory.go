@@ -37,6 +37,7 @@ func (s *server) describeMemory(d *device) nvml.Return {
 	memory, ret := d.GetMemoryInfo()
 	if ret == nvml.ERROR_NOT_SUPPORTED || ret == nvml.SUCCESS && integratedTypes.MatchString(d.info.Type) {
 		d.memory, d.info.MemoryMiB = integratedMemory, memTotalMiB(filepath.Join(s.settings.Root, "proc/meminfo"))
+		d.info.UnifiedMemory = true
 		if strings.HasSuffix(d.info.Model, "(nvgpu)") {
 			d.info.Unusable = "the Jetson Orin driver (nvgpu) isn't supported"
 		}

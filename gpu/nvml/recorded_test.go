@@ -106,9 +106,9 @@ func TestOtherGPUsWithMemoryOfTheHost(t *testing.T) {
 	d := s.open()
 	var got []string
 	for _, info := range inventoryOf(t, d).Devices {
-		got = append(got, fmt.Sprint(info.MemoryMiB, info.Unusable == ""))
+		got = append(got, fmt.Sprint(info.MemoryMiB, info.UnifiedMemory, info.Unusable == ""))
 	}
-	if want := "81920 true, 81920 true, 64000 true, 64000 true, 64000 false"; strings.Join(got, ", ") != want {
+	if want := "81920 false true, 81920 false true, 64000 true true, 64000 true true, 64000 true false"; strings.Join(got, ", ") != want {
 		t.Errorf("memory and usability: %q, want %s", got, want)
 	}
 	if uses, err := d.UsedMemory(t.Context()); err != nil || len(uses) != 1 || uses[0].UUID != gpuUUID(0) {

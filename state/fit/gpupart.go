@@ -14,22 +14,28 @@ import (
 type GPUPart struct {
 	GPUs  int64    // number of cards
 	Total Capacity // of all cards
+	// UnifiedMiB is the memory of the node if its GPUs share that memory, and 0 otherwise.
+	UnifiedMiB int64
 }
 
 // GPUPartOf returns the part of a node that belongs to its GPUs. The rest of the node is enough for two runs with the
 // default resources. Volumes of all kinds fill the disk over time, so the GPUs have only a tenth of it, or the default
 // storage of a run for each GPU if that is more.
 func GPUPartOf(f *model.NodeFacts, devices []*gpu.Device) GPUPart {
+	var unifiedMiB int64
+	if slices.ContainsFunc(devices, func(d *gpu.Device) bool { return d.UnifiedMemory }) {
+		unifiedMiB = f.MemoryMiB
+	}
 	cards := countOfferedCards(devices)
 	if cards == 0 || f.GPUHostPercent == 0 {
-		return GPUPart{}
+		return GPUPart{UnifiedMiB: unifiedMiB}
 	}
 	part := func(total, ofOneRun int64) int64 { return max(0, min(total*f.GPUHostPercent/100, total-2*ofOneRun)) }
 	return GPUPart{cards, Capacity{
 		CPUMilli:   part(f.CPUMilli, model.DefaultCPUMilli),
 		MemoryMiB:  part(f.MemoryMiB, model.DefaultMemoryMiB),
 		StorageMiB: min(part(f.StorageMiB, model.DefaultStorageMiB), max(f.StorageMiB/10, cards*model.DefaultStorageMiB)),
-	}}
+	}, unifiedMiB}
 }
 
 // countOfferedCards counts the cards that runs can get, whole or in MIG slices. A broken card counts, because it needs its
@@ -65,6 +71,9 @@ func (p GPUPart) defaults(r *model.Resources) Capacity {
 func (p GPUPart) Grant(r model.Resources) model.Resources {
 	if r.CPUMilli == 0 || r.MemoryMiB == 0 {
 		defaults := p.defaults(&r)
+		// With unified memory, the limit must also cover the GPU memory that the run has asked for.
+		withGPU := r.GPUMemoryMiB*r.GPUMilli()/gpu.MilliPerDevice + model.DefaultMemoryMiB
+		defaults.MemoryMiB = max(defaults.MemoryMiB, min(withGPU, p.UnifiedMiB))
 		r.CPUMilli, r.MemoryMiB = cmp.Or(r.CPUMilli, defaults.CPUMilli), cmp.Or(r.MemoryMiB, defaults.MemoryMiB)
 	}
 	return r

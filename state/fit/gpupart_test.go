@@ -16,7 +16,7 @@ func TestGrant(t *testing.T) {
 		return more
 	}
 	unusable, slice := &gpu.Device{Info: gpu.Info{UUID: "u", Unusable: "why"}}, &gpu.Device{Info: gpu.Info{UUID: "s", Parent: "u"}}
-	one := model.Resources{GPUCount: 1}
+	one, spark := model.Resources{GPUCount: 1}, []*gpu.Device{{Info: gpu.Info{UnifiedMemory: true}}}
 	for name, c := range map[string]struct {
 		cores, gib, percent int64
 		devices             []*gpu.Device
@@ -33,6 +33,10 @@ func TestGrant(t *testing.T) {
 		"GPU fraction":           {128, 1024, 75, cards(8), model.Resources{GPUCount: 1, GPUFraction: 250}, 3000, 24},
 		"slice":                  {56, 280, 75, cards(1, unusable, slice), model.Resources{GPUCount: 1, GPUType: "a100 mig 3g.40gb"}, 9000, 45},
 		"slice or card":          {56, 280, 75, cards(1, unusable, slice), model.Resources{GPUCount: 1, GPUType: "a100,mig"}, 3000, 15},
+		"unified memory":         {20, 120, 75, spark, one, 15000, 90},
+		"unified, GPU memory":    {20, 120, 75, spark, model.Resources{GPUCount: 1, GPUMemoryMiB: 100 << 10}, 15000, 102},
+		"unified, all of it":     {20, 120, 0, spark, model.Resources{GPUCount: 1, GPUMemoryMiB: 120 << 10}, 1000, 120},
+		"dedicated GPU memory":   {20, 120, 75, cards(1), model.Resources{GPUCount: 1, GPUMemoryMiB: 100 << 10}, 15000, 90},
 		"cards without runs":     {16, 64, 75, cards(1, unusable, &gpu.Device{LeftHost: true}, &gpu.Device{Unaccepted: true}), one, 12000, 48},
 	} {
 		part := GPUPartOf(&model.NodeFacts{CPUMilli: 1000 * c.cores, MemoryMiB: 1024 * c.gib, GPUHostPercent: c.percent}, c.devices)

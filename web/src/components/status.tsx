@@ -19,6 +19,7 @@ const endReasons: Record<string, string> = {
   start_timeout: "start timeout",
   gpus_reclaimed: "preemption",
   over_gpu_fraction: "GPU memory limit",
+  over_memory_limit: "memory limit",
 };
 
 /** What it means for a run that its GPUs are lent. */

@@ -4,7 +4,7 @@ import type { Instance, Run } from "../../model";
 export interface End {
   /** In ms. */
   at: number;
-  cause: "idle" | "time limit" | "deletion" | "budget" | "start" | "other work" | "drain" | "lost node" | "GPU fraction";
+  cause: "idle" | "time limit" | "deletion" | "budget" | "start" | "other work" | "drain" | "lost node" | "GPU memory";
   isForecast?: boolean;
 }
 
@@ -15,7 +15,8 @@ const causes: Record<string, End["cause"]> = {
   start_timeout: "start",
   reservation: "other work",
   gpus_reclaimed: "other work",
-  over_gpu_fraction: "GPU fraction",
+  over_gpu_fraction: "GPU memory",
+  over_memory_limit: "GPU memory",
   node_drained: "drain",
   gpu_drained: "drain",
   node_unreachable: "lost node",

@@ -53,7 +53,7 @@ const conditions: Record<End["cause"], string> = {
   start: "if it hasn't started",
   "other work": "to free up its GPUs",
   drain: "for maintenance",
-  "GPU fraction": "if still over its GPU memory limit",
+  "GPU memory": "if still over its GPU memory limit",
   "lost node": "if the node is still unreachable",
 };
 

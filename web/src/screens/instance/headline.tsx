@@ -152,7 +152,7 @@ function describeEnd({ at, cause, isForecast }: End): string {
   const time = `${isForecast ? "around" : "at"} ${when(at)}`;
   if (cause === "deletion") return `It will be deleted ${time}.`;
   if (cause === "start") return `It will time out ${time} if it hasn't started by then.`;
-  if (cause === "GPU fraction") return `It will be stopped ${time} unless it uses less GPU memory.`;
+  if (cause === "GPU memory") return `It will be stopped ${time} unless it uses less GPU memory.`;
   if (cause === "lost node") return `It will be stopped ${time} unless its node reconnects.`;
   if (cause === "drain") return `It will be stopped ${time} for maintenance.`;
   return `${cause === "time limit" ? "It reaches its time limit" : "It will be stopped"} ${time}. Files are kept.`;
