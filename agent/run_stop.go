@@ -13,6 +13,7 @@ import (
 	"berth/internal/words"
 	"berth/model"
 	"berth/runtime"
+	"berth/runtime/logwriter"
 )
 
 // terminate sends the container's stop signal: SIGTERM, or the STOPSIGNAL of an image whose own init runs as PID 1. The
@@ -129,6 +130,7 @@ func (w *worker) killContainer(ctx context.Context, in input) {
 func (w *worker) deleteContainer(ctx context.Context, next action, in input) error {
 	a := w.agent
 	if next.end != nil {
+		w.syncOutput(ctx)
 		if err := a.checkpoint.SaveEnd(*next.end); err != nil {
 			return err
 		}
@@ -156,6 +158,19 @@ func (w *worker) deleteContainer(ctx context.Context, next action, in input) err
 	w.setContainer(nil)
 	a.cfg.Crash(crashAfterDelete)
 	return nil
+}
+
+// syncOutput makes a run's files and log durable, so that a power cut can't leave a finished job without its results. A
+// failing disk doesn't keep the run from ending.
+func (w *worker) syncOutput(ctx context.Context) {
+	a := w.agent
+	err := logwriter.Sync(a.LogPath(w.run))
+	if id := w.progress.mountedDisk; id != "" && !containerspec.IsTemporary(id) {
+		err = errors.Join(err, a.cfg.Volumes.Sync(ctx, id))
+	}
+	if err != nil {
+		a.warn("failed to sync the run's files; a power cut could lose them", err, "run", w.run)
+	}
 }
 
 // handleDeleteError reports why the container can't be deleted and schedules

@@ -9,6 +9,7 @@ import (
 	"path/filepath"
 
 	"berth/agent/containerspec"
+	"berth/internal/durablefile"
 	"berth/internal/words"
 	"berth/model"
 	"berth/runtime"
@@ -69,7 +70,7 @@ func (p *preparer) unpackUpload(ctx context.Context, image string, resources *co
 		return &failure{err: err, reason: reasonUploadFailed, permanent: errors.Is(err, runtime.ErrInvalid),
 			message: "can't unpack the uploaded files"}
 	}
-	if err := os.WriteFile(markPath, []byte(mark), 0o600); err != nil {
+	if err := durablefile.Write(markPath, []byte(mark)); err != nil {
 		p.agent.warn("failed to mark upload as unpacked", err, "run", p.run)
 	}
 	return nil

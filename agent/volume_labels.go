@@ -8,6 +8,7 @@ import (
 	"path/filepath"
 	"slices"
 
+	"berth/internal/durablefile"
 	"berth/model"
 )
 
@@ -25,7 +26,7 @@ func saveVolumeLabel(dir string, a *model.Assignment) error {
 
 func writeVolumeLabel(dir, volume string, label model.VolumeLabel) error {
 	text, err := json.Marshal(label)
-	return errors.Join(err, os.MkdirAll(volumeLabelPath(dir, ""), 0o700), os.WriteFile(volumeLabelPath(dir, volume), text, 0o600))
+	return errors.Join(err, os.MkdirAll(volumeLabelPath(dir, ""), 0o700), durablefile.Update(volumeLabelPath(dir, volume), text))
 }
 
 // removeVolumeLabels removes the labels of the volumes that a report calls deleted.

@@ -22,6 +22,8 @@ type Volumes interface {
 	// ErrCorrupt if the volume can't be mounted, is another volume, or has a link or the like
 	// in place of DiskData or of another file that berth uses.
 	Mount(ctx context.Context, spec VolumeSpec) (path string, err error)
+	// Sync makes all writes to a volume durable. It does nothing if the volume isn't mounted.
+	Sync(ctx context.Context, id string) error
 	// Unmount returns unused blocks to the disk and unmounts the volume. Unmount is idempotent.
 	// Processes that still use files of the volume may continue; the next Mount gives the same file
 	// system.

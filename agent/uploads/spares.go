@@ -11,6 +11,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"berth/internal/durablefile"
 	"berth/model"
 )
 
@@ -29,7 +30,10 @@ func (s *Store) move(from, to string) error {
 	if err := os.Chtimes(path, now, now); err != nil {
 		return err
 	}
-	return os.Rename(path, filepath.Join(s.dir, to))
+	if err := os.Rename(path, filepath.Join(s.dir, to)); err != nil {
+		return err
+	}
+	return durablefile.SyncFolder(s.dir)
 }
 
 // restoreSpare turns a spare into an archive again. The user then has minAge to create an instance with the archive.

@@ -79,6 +79,9 @@ func (s *Store) Add(ctx context.Context, uploader string, archive io.Reader) (id
 	defer os.Remove(name) //nolint:errcheck // after the rename there is nothing to remove
 	sum := sha256.New()
 	size, err = s.copyArchive(io.MultiWriter(file, sum), archive, model.UploadGroup(uploader), model.MaxUploadsOfUser-used)
+	if err == nil {
+		err = file.Sync()
+	}
 	if err = errors.Join(err, file.Close()); err != nil {
 		return "", 0, storeError(err)
 	}

@@ -12,6 +12,7 @@ import (
 	"path/filepath"
 	"syscall"
 
+	"berth/internal/durablefile"
 	"berth/model/process"
 	"berth/runtime/archive"
 	"berth/runtime/listdir"
@@ -49,6 +50,9 @@ func runTarIn(dir string, r io.Reader) error {
 	plain, err := decompress(r)
 	if err == nil {
 		_, err = archive.Unpack(plain, dir, archive.Options{Trusted: true, Skip: func(*tar.Header, string) {}})
+	}
+	if err == nil { // the sender may delete its copy next
+		err = durablefile.SyncFilesystem(dir)
 	}
 	if err != nil {
 		return fmt.Errorf("extract to %s: %w", dir, err)

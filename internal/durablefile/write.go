@@ -2,6 +2,7 @@
 package durablefile
 
 import (
+	"bytes"
 	"crypto/rand"
 	"errors"
 	"fmt"
@@ -21,6 +22,14 @@ func Write(path string, data []byte) error {
 		}
 		return nil
 	})
+}
+
+// Update is Write for a file that rarely changes. If the content is the same, it needs neither a sync nor free space.
+func Update(path string, data []byte) error {
+	if old, err := os.ReadFile(path); err == nil && bytes.Equal(old, data) {
+		return nil
+	}
+	return Write(path, data)
 }
 
 // WriteFrom is Write for content that a function writes. After an error of the function, the old file is unchanged.

@@ -14,6 +14,7 @@ import (
 	"github.com/opencontainers/runtime-spec/specs-go"
 	"golang.org/x/sys/unix"
 
+	"berth/internal/durablefile"
 	"berth/runtime"
 	"berth/runtime/tenantfiles"
 )
@@ -128,12 +129,7 @@ func createDataDir(ctx context.Context, dir, from string, isInImage bool) error 
 	} else if err := makeRootDir(work); err != nil {
 		return err
 	}
-	file, err := os.Open(work) // #nosec G304 -- created above
-	if err != nil {
-		return err
-	}
-	defer file.Close()
-	if err := unix.Syncfs(int(file.Fd())); err != nil {
+	if err := durablefile.SyncFilesystem(work); err != nil {
 		return err
 	}
 	return os.Rename(work, dir)

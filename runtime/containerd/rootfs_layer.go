@@ -9,6 +9,7 @@ import (
 	"path/filepath"
 	"strings"
 
+	"berth/internal/durablefile"
 	"berth/runtime"
 	"berth/runtime/tenantfiles"
 )
@@ -78,6 +79,10 @@ func (r *Runtime) completeRootLayer(ctx context.Context, c *creation) error {
 	}
 	if current := filepath.Join(disk, runtime.DiskRoot); !exists(current) {
 		if err := makeRootLayer(fresh, c.details.layerBase(), c.spec.Root == runtime.RootDelete); err != nil {
+			return err
+		}
+		// With empty records, the layer would match no image after a power cut, and its files would be set aside.
+		if err := durablefile.SyncFilesystem(fresh); err != nil {
 			return err
 		}
 		if err := os.Rename(fresh, current); err != nil {

@@ -23,6 +23,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"berth/internal/durablefile"
 	"berth/internal/message"
 	"berth/runtime/containerd/connection"
 	"berth/runtime/containerd/imagestore"
@@ -215,9 +216,10 @@ func writeConfig(dir string) error {
 	if err := configTemplate.Execute(&text, map[string]string{"Dir": dir, "State": state}); err != nil {
 		return err
 	}
+	// At boot, systemd starts containerd with these files before berthd can rewrite them.
 	return errors.Join(
-		os.WriteFile(filepath.Join(dir, environmentName), []byte(maxProcsVariable()+"\n"), 0o600),
-		os.WriteFile(filepath.Join(dir, configName), []byte(text.String()), 0o600))
+		durablefile.Update(filepath.Join(dir, environmentName), []byte(maxProcsVariable()+"\n")),
+		durablefile.Update(filepath.Join(dir, configName), []byte(text.String())))
 }
 
 // startDetached starts containerd in its own session. The log of the previous containerd is renamed

@@ -2,9 +2,11 @@
 package logwriter
 
 import (
+	"errors"
 	"fmt"
 	"os"
 	"os/signal"
+	"path/filepath"
 	"strconv"
 	"strings"
 	"sync"
@@ -37,7 +39,6 @@ func Run(target string) int {
 	}
 	file := &CappedFile{Path: path, Limit: limit}
 	file.open() // a container without output has an empty log
-	defer file.Close()
 	// The shim sends SIGTERM when the container is deleted, but the last lines may still be in the pipe.
 	signal.Ignore(unix.SIGTERM, unix.SIGINT, unix.SIGHUP)
 
@@ -47,7 +48,22 @@ func Run(target string) int {
 	streams.Go(func() { limiter.copyOutput(file, crilog.Stderr, os.NewFile(fdStderr, "output")) })
 	_ = os.NewFile(fdReady, "ready").Close()
 	streams.Wait()
+	file.Close()
+	_ = Sync(path) // nobody is left to tell
 	return 0
+}
+
+// Sync makes a log and its rotated file durable. A missing log isn't an error.
+func Sync(path string) error {
+	var errs []error
+	for _, name := range []string{path + ".1", path, filepath.Dir(path)} {
+		if file, err := os.Open(name); err == nil {
+			errs = append(errs, file.Sync(), file.Close())
+		} else if !errors.Is(err, os.ErrNotExist) {
+			errs = append(errs, err)
+		}
+	}
+	return errors.Join(errs...)
 }
 
 // parseTarget parses MAXBYTES:FILE. Both values are in one argument, because the

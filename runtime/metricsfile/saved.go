@@ -6,6 +6,7 @@ import (
 	"errors"
 	"os"
 
+	"berth/internal/durablefile"
 	"berth/model/jobmetrics"
 )
 
@@ -25,10 +26,7 @@ func Save(path string, s jobmetrics.Summary) error {
 	if err != nil {
 		return err
 	}
-	if err := os.WriteFile(path+".new", text.Bytes(), 0o600); err != nil {
-		return err
-	}
-	return os.Rename(path+".new", path)
+	return durablefile.Write(path, text.Bytes())
 }
 
 // Load returns the summary that Save has written, with the last values and one curve. The parameter curve names its

@@ -177,6 +177,9 @@ func (f *FakeVolumes) detach(id string, v *fakeVolume) error {
 	return os.Rename(f.path(id), f.hidden(id))
 }
 
+// Sync implements runtime.Volumes.
+func (f *FakeVolumes) Sync(ctx context.Context, _ string) error { return f.enter(ctx, "Sync") }
+
 // List implements runtime.Volumes.
 func (f *FakeVolumes) List(ctx context.Context) ([]runtime.Volume, error) {
 	if err := f.enter(ctx, "List"); err != nil {

@@ -23,6 +23,16 @@ const (
 	pollInterval        = 5 * time.Millisecond
 )
 
+// Sync implements runtime.Volumes.
+func (v *Volumes) Sync(ctx context.Context, id string) error {
+	return v.withVolume(ctx, id, func() error {
+		if mounted, err := v.findMount(id); mounted == nil || err != nil {
+			return err
+		}
+		return durablefile.SyncFilesystem(v.mountPath(id))
+	})
+}
+
 // Unmount implements runtime.Volumes.
 func (v *Volumes) Unmount(ctx context.Context, id string) error {
 	return v.withVolume(ctx, id, func() error { return ignoreInUse(v.unmount(ctx, id)) })
