@@ -237,7 +237,8 @@ func (a *Agent) run(ctx context.Context) error {
 	a.shares.Announce()
 	group.Go(func() error { return a.watchAssignments(ctx) })
 	for _, loop := range []func(context.Context){
-		a.monitorHost, a.sendHeartbeats, a.sendReports, a.measure, a.collector.Run, a.files.Run, a.devices.Run, a.shares.Run, a.disk.Run, a.transfers.Run,
+		a.monitorHost, a.sendHeartbeats, a.sendReports, a.measure,
+		a.collector.Run, a.images.Run, a.files.Run, a.devices.Run, a.shares.Run, a.disk.Run, a.transfers.Run,
 	} {
 		group.Go(func() error {
 			loop(ctx)

@@ -14,6 +14,9 @@ import (
 // complete.
 const pullTimeout = 24 * time.Hour
 
+// checkTimeout limits the check and local repair of an image.
+const checkTimeout = time.Hour
+
 // ensureImage looks for the image on this host and starts a pull if it is missing.
 // actionCtx limits the search, and ctx limits the pull.
 func (w *worker) ensureImage(ctx, actionCtx context.Context, in input) {
@@ -25,9 +28,24 @@ func (w *worker) ensureImage(ctx, actionCtx context.Context, in input) {
 		w.pullImage(ctx, in)
 	case err != nil:
 		w.retryRuntime(in, err)
+	case !w.agent.images.IsChecked(spec.ImageDigest):
+		w.checkImage(ctx, reference, spec.ImageDigest)
 	default:
 		w.setImage(reference)
 	}
+}
+
+// checkImage starts a task that checks a local image, and pulls it again if it can't be repaired otherwise.
+func (w *worker) checkImage(ctx context.Context, reference, digest string) {
+	w.startTask(ctx, &w.prepareTask, checkTimeout, func(taskCtx context.Context) func(input) {
+		switch err := w.agent.images.Check(taskCtx, reference, digest); {
+		case errors.Is(err, images.ErrMissing):
+			return func(in input) { w.pullImage(ctx, in) }
+		case err != nil:
+			return func(in input) { w.handlePullError(in, err) }
+		}
+		return func(input) { w.setImage(reference) }
+	})
 }
 
 func (w *worker) retryRuntime(in input, err error) {
@@ -69,6 +87,7 @@ func (w *worker) handlePullError(in input, err error) {
 func (w *worker) handleMissingImage(in input, err error) {
 	w.progress.image = ""
 	w.agent.images.Forget()
+	w.agent.images.Suspect(in.assignment.Spec.ImageDigest)
 	if w.createFailures++; w.createFailures == maxCreateAttempts {
 		w.handlePullError(in, err)
 		return

@@ -54,6 +54,9 @@ func (w *worker) queueReport(a *model.Assignment, phase model.Phase, reason, mes
 
 // reportEndAndFaults reports the end of a run after the faults of its GPUs, which may have caused the end.
 func (w *worker) reportEndAndFaults(ctx context.Context, end *model.RunReport, in input) {
+	if end.Phase == model.PhaseFailed {
+		w.agent.images.Suspect(in.assignment.Spec.ImageDigest)
+	}
 	w.agent.devices.ReportFaults(ctx, end, in.assignment.Devices)
 	if in.container == nil {
 		w.agent.devices.TestAfterEnd(ctx, end, in.assignment)

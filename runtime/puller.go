@@ -30,6 +30,9 @@ type Puller interface {
 	// ReadBlob returns a part of a blob of a local image, from an offset on. The error is ErrNotFound if the image
 	// isn't on this host, or doesn't have the blob.
 	ReadBlob(ctx context.Context, blob oci.Blob, offset int64) (oci.BlobPart, error)
+	// CheckImage looks for damage in a local image, and repairs it from this host's compressed layers. The error is
+	// ErrNotFound if that isn't enough. A Pull or an Import of the image then completes the repair.
+	CheckImage(ctx context.Context, reference string, depth CheckDepth) error
 	// ImageDisk returns the usage of the fullest disk that stores images.
 	ImageDisk(ctx context.Context) (DiskUse, error)
 	// ImageUser returns the user as whom the processes of an image run, read from the files of
@@ -43,6 +46,16 @@ type Puller interface {
 	// RemoveUnfinishedPulls deletes the layers that failed pulls have left for the next attempt.
 	RemoveUnfinishedPulls(ctx context.Context) error
 }
+
+// CheckDepth says how much of an image CheckImage reads.
+type CheckDepth int
+
+const (
+	// CheckQuick finds missing, truncated and overwritten files, and damaged manifests and configs.
+	CheckQuick CheckDepth = iota
+	// CheckFull also reads every file and compressed layer.
+	CheckFull
+)
 
 // PullError says in one line why a registry doesn't give an image, and what to do.
 type PullError struct {

@@ -1,4 +1,4 @@
-// Package images pulls, lists and removes a node's images, and reports them to the cluster.
+// Package images pulls, checks, lists and removes a node's images, and reports them to the cluster.
 package images
 
 import (
@@ -11,6 +11,7 @@ import (
 
 	"berth/agent/healthcheck"
 	"berth/agent/reports"
+	"berth/internal/keylock"
 	"berth/model"
 	"berth/model/oci"
 	"berth/runtime"
@@ -42,6 +43,10 @@ type Store struct {
 	cfg   Config
 	slots sync.Map // oci.Scope (a user in a workspace) → *semaphore.Weighted with maxMemberPulls slots
 
+	checked    sync.Map      // set of digests; see IsChecked
+	checkLocks keylock.Locks // by digest
+	scrubs     chan string   // digests
+
 	listMu sync.Mutex // held while the images are read and reported; locked before mu
 
 	mu     sync.Mutex
@@ -50,7 +55,9 @@ type Store struct {
 }
 
 // New returns a Store.
-func New(cfg Config) *Store { return &Store{cfg: cfg, pulls: map[string]oci.PullProgress{}} }
+func New(cfg Config) *Store {
+	return &Store{cfg: cfg, pulls: map[string]oci.PullProgress{}, scrubs: make(chan string, maxImages)}
+}
 
 // Reset forgets the images and the pulls, so that the next list is reported to the cluster.
 func (s *Store) Reset() {

@@ -32,6 +32,7 @@ func (s *Store) PullForRun(ctx context.Context, a *model.Assignment) (reference 
 	if err != nil {
 		return "", err
 	}
+	s.checked.Store(image.Digest, nil)
 	_, _ = s.Refresh(ctx) // the next check of the host reports the image if this fails
 	return image.Reference, nil
 }
@@ -63,7 +64,7 @@ func OwnerOf(a *model.Assignment) oci.Scope {
 // empty image if the host doesn't have it. It never pulls.
 func (s *Store) FindForDisk(ctx context.Context, disk *model.StoredDisk) (image runtime.Image, err error) {
 	image.Digest = disk.ImageDigest
-	image.Reference, err = s.Find(ctx, oci.Scope{Workspace: disk.Workspace, Owner: disk.Owner}, "", disk.ImageDigest)
+	image.Reference, err = s.findIntact(ctx, oci.Scope{Workspace: disk.Workspace, Owner: disk.Owner}, "", disk.ImageDigest)
 	if errors.Is(err, ErrMissing) {
 		image, err = s.importEmptyImage(ctx)
 	}
@@ -75,7 +76,7 @@ func (s *Store) FindForDisk(ctx context.Context, disk *model.StoredDisk) (image 
 
 // findOrPull returns the local reference of an image, which it pulls if necessary. Errors are API errors.
 func (s *Store) findOrPull(ctx context.Context, owner oci.Scope, source model.ImageSource) (string, error) {
-	reference, err := s.Find(ctx, owner, source.Reference, source.Digest)
+	reference, err := s.findIntact(ctx, owner, source.Reference, source.Digest)
 	if errors.Is(err, ErrMissing) {
 		var image runtime.Image
 		image, err = s.pullForMember(ctx, owner, s.sourceWithPeers(source), nil)

@@ -84,6 +84,9 @@ func (s *Service) ReadBlob(ctx context.Context, blob oci.Blob, offset int64) (oc
 		return oci.BlobPart{}, model.Errorf(model.CodeUnavailable, "node %s is busy sending images to other nodes", s.store.cfg.Node).
 			Advise("Pull the image from its registry instead")
 	}
+	if offset == 0 {
+		s.store.requestScrub(blob.Image)
+	}
 	part, err := s.store.cfg.Runtime.ReadBlob(ctx, blob, offset)
 	switch {
 	case errors.Is(err, runtime.ErrNotFound):

@@ -140,9 +140,6 @@ func New(ctx context.Context, cfg Config) (*Runtime, error) {
 		return nil, fmt.Errorf("prepare exec directory %s: %w", cfg.execDir(), err)
 	}
 	r := &Runtime{
-		Store: imagestore.New(imagestore.Config{
-			Client: c, Namespace: cfg.Namespace, Policy: policy, Log: cfg.Log,
-		}),
 		cfg:       cfg,
 		client:    c,
 		devices:   devices,
@@ -153,6 +150,7 @@ func New(ctx context.Context, cfg Config) (*Runtime, error) {
 
 		socketFilter: socketfilter.Load,
 	}
+	r.Store = imagestore.New(imagestore.Config{Client: c, Namespace: cfg.Namespace, Policy: policy, Repaired: r.forgetDetails, Log: cfg.Log})
 	r.closing, r.stop = context.WithCancel(context.WithoutCancel(ctx))
 	r.background.Go(func() { r.endAbandonedExecs(r.closing, abandoned) })
 	return r, nil

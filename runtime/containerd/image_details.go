@@ -69,6 +69,13 @@ func (r *Runtime) findImage(ctx context.Context, reference, wanted string) (imag
 	return image, details, nil
 }
 
+// forgetDetails drops what may have been read from damaged files.
+func (r *Runtime) forgetDetails() {
+	r.detailsMu.Lock()
+	defer r.detailsMu.Unlock()
+	clear(r.details)
+}
+
 // readDetails reads the configuration of an image, and its user from the files of a temporary snapshot.
 func (r *Runtime) readDetails(ctx context.Context, image images.Image) (*imageDetails, error) {
 	config, err := r.ReadConfig(ctx, image)

@@ -233,3 +233,11 @@ func (f *Fake) RemoveUnfinishedPulls(ctx context.Context) error {
 func (f *Fake) DiscardLayers(ctx context.Context) error {
 	return f.enter(ctx, "DiscardLayers")
 }
+
+// CheckImage implements runtime.Puller. Only an injected fault damages an image of the Fake.
+func (f *Fake) CheckImage(ctx context.Context, _ string, depth runtime.CheckDepth) error {
+	if depth == runtime.CheckFull {
+		return f.enter(ctx, "CheckImage full")
+	}
+	return f.enter(ctx, "CheckImage")
+}

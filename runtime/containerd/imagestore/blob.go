@@ -52,13 +52,16 @@ func (s *Store) findBlob(ctx context.Context, blob oci.Blob) (found ocispec.Desc
 	if err != nil || len(local) == 0 {
 		return found, err
 	}
-	isDocument := func(mediaType string) bool { return images.IsIndexType(mediaType) || images.IsManifestType(mediaType) }
-	for part := range localParts(ctx, s.client.ContentStore(), local[0], isDocument) {
+	for part := range localParts(ctx, s.client.ContentStore(), local[0], hasChildren) {
 		if part.Digest.String() == blob.Digest {
 			return part, nil
 		}
 	}
 	return found, nil
+}
+
+func hasChildren(mediaType string) bool {
+	return images.IsIndexType(mediaType) || images.IsManifestType(mediaType)
 }
 
 // localParts yields the descriptors of an image breadth first, beginning with image.Target. If isRead is true for the

@@ -110,8 +110,11 @@ func (s *Store) unpackedBy(ctx context.Context) snapshots.Usage {
 
 // imageRoots returns the directories in which containerd stores content and snapshots.
 func (s *Store) imageRoots(ctx context.Context) ([]string, error) {
-	response, err := s.client.IntrospectionService().Plugins(ctx,
-		"type==io.containerd.content.v1", "type==io.containerd.snapshotter.v1,id=="+Snapshotter)
+	return s.pluginRoots(ctx, "type==io.containerd.content.v1", snapshotterPlugin)
+}
+
+func (s *Store) pluginRoots(ctx context.Context, filters ...string) ([]string, error) {
+	response, err := s.client.IntrospectionService().Plugins(ctx, filters...)
 	if err != nil {
 		return nil, s.client.WrapError(err, "get containerd image directories")
 	}

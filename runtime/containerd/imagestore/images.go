@@ -7,12 +7,12 @@ import (
 
 	"github.com/containerd/containerd/v2/core/images"
 	"github.com/containerd/containerd/v2/core/leases"
-	"github.com/containerd/errdefs"
 	"github.com/containerd/platforms"
 
 	"berth/internal/message"
 	"berth/internal/words"
 	"berth/runtime"
+	"berth/runtime/containerd/connection"
 )
 
 // hostPlatform matches the platform of this host. Images for other platforms are ignored.
@@ -27,7 +27,8 @@ func (s *Store) Images(ctx context.Context) ([]runtime.Image, error) {
 	list := make([]runtime.Image, 0, len(stored))
 	for _, image := range stored {
 		described, err := s.describeImage(ctx, image)
-		if err != nil && !errdefs.IsNotFound(err) { // the image is being removed
+		// An image that is damaged or being removed has no size, but must not hide the others.
+		if err != nil && (connection.IsUnavailable(err) || ctx.Err() != nil) {
 			return nil, s.client.WrapError(err, "get size of image %s", image.Name)
 		}
 		list = append(list, described)

@@ -5,6 +5,9 @@ import (
 	"slices"
 
 	"github.com/containerd/containerd/v2/core/content"
+	"github.com/containerd/errdefs"
+
+	"berth/runtime/containerd/connection"
 )
 
 // maxWrite is how many bytes of a blob are sent to containerd at a time. For messages of 1 MiB and more, gRPC allocates
@@ -12,7 +15,31 @@ import (
 const maxWrite = 512 << 10
 
 // contentStore returns the content store of containerd for writing.
-func (s *Store) contentStore() content.Store { return splittingStore{s.client.ContentStore()} }
+func (s *Store) contentStore() content.Store {
+	return replacingStore{splittingStore{s.client.ContentStore()}, s}
+}
+
+// replacingStore lets a write replace a damaged blob, which containerd would report as already stored.
+type replacingStore struct {
+	content.Store
+	images *Store
+}
+
+// Writer implements content.Ingester.
+func (s replacingStore) Writer(ctx context.Context, options ...content.WriterOpt) (content.Writer, error) {
+	w, err := s.Store.Writer(ctx, options...)
+	if !errdefs.IsAlreadyExists(err) {
+		return w, err
+	}
+	var wanted content.WriterOpts
+	for _, apply := range options {
+		_ = apply(&wanted) // Writer has accepted the options
+	}
+	if connection.IsNotFound(s.images.checkBlob(ctx, wanted.Desc)) {
+		return s.Store.Writer(ctx, options...)
+	}
+	return nil, err
+}
 
 // splittingStore limits the size of the messages to containerd to maxWrite.
 type splittingStore struct{ content.Store }

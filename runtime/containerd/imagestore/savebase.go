@@ -72,11 +72,11 @@ func (s *Store) completeBase(ctx context.Context, base *baseImage, source runtim
 	return limitOrError(ctx, watched, s.client.WrapError(s.flatten(watched, base), "flatten image"))
 }
 
-// fetchMissingLayers fetches the layers that DiscardLayers has deleted, or that a pull has skipped.
+// fetchMissingLayers fetches the layers that DiscardLayers has deleted, that a pull has skipped, or that are damaged.
 func (s *Store) fetchMissingLayers(ctx context.Context, layers []ocispec.Descriptor, source runtime.ImageSource) error {
 	var missing []ocispec.Descriptor
 	for _, layer := range layers {
-		if _, err := s.client.ContentStore().Info(ctx, layer.Digest); err != nil {
+		if s.checkBlob(ctx, layer) != nil {
 			missing = append(missing, layer)
 		}
 	}

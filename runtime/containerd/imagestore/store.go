@@ -20,11 +20,14 @@ import (
 // Snapshotter is the containerd snapshotter for all images and containers.
 const Snapshotter = "overlayfs"
 
+const snapshotterPlugin = "type==io.containerd.snapshotter.v1,id==" + Snapshotter // a containerd filter
+
 // Config configures a Store.
 type Config struct {
 	Client    *connection.Client
 	Namespace string // containerd namespace
 	Policy    Policy
+	Repaired  func() // is called after a layer's files were replaced
 	Log       *slog.Logger
 }
 
@@ -60,6 +63,7 @@ type Store struct {
 	workspaceSlots chan struct{} // semaphore: at most maxWorkspaceImports imports for workspaces at a time
 	importLocks    keylock.Locks // by oci.Scope.String
 	pullLocks      keylock.Locks // by complete reference
+	layerLocks     keylock.Locks // by snapshot; held while its files are checked or replaced
 	pullMeters     sync.Map      // complete reference → *progressMeter of the pull that holds the lock
 	unfinished     sync.Map      // set of *unfinishedImage
 }

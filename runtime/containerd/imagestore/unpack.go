@@ -25,9 +25,15 @@ import (
 // MaxParallelUnpacks is the largest number of layers of an image that are unpacked at a time.
 const MaxParallelUnpacks = 8
 
+// fetchFunc makes sure that a layer's blob is stored.
+type fetchFunc func(context.Context, ocispec.Descriptor) error
+
 // unpackLayers unpacks the layers of an image into snapshots. unpackLayers calls fetch for each layer that has no
-// snapshot yet, several at a time, and unpacks a layer while others still arrive. applier writes the files of a layer.
-func (s *Store) unpackLayers(ctx context.Context, image images.Image, applier diff.Applier, fetch func(context.Context, ocispec.Descriptor) error) error {
+// intact snapshot, several at a time, and unpacks a layer while others still arrive. applier writes the files of a layer.
+func (s *Store) unpackLayers(ctx context.Context, image images.Image, applier diff.Applier, fetch fetchFunc) error {
+	if err := s.repairLayers(ctx, image, applier, fetch); err != nil {
+		return err
+	}
 	store := s.client.ContentStore()
 	manifest, err := images.Manifest(ctx, store, image.Target, hostPlatform)
 	if err != nil {
@@ -41,7 +47,7 @@ func (s *Store) unpackLayers(ctx context.Context, image images.Image, applier di
 	unpacks := min(MaxParallelUnpacks, max(2, goruntime.NumCPU()))
 	unpacker, err := unpack.NewUnpacker(ctx, store,
 		unpack.WithUnpackPlatform(unpack.Platform{
-			Platform: hostPlatform, SnapshotterKey: Snapshotter, Snapshotter: s.client.SnapshotService(Snapshotter),
+			Platform: hostPlatform, SnapshotterKey: Snapshotter, Snapshotter: s.snapshotter(),
 			SnapshotterCapabilities: capabilities, Applier: applier,
 		}),
 		unpack.WithLimiter(semaphore.NewWeighted(registry.ParallelFetches)), unpack.WithUnpackLimiter(semaphore.NewWeighted(int64(unpacks))))
@@ -65,7 +71,7 @@ func (s *Store) unpackLayers(ctx context.Context, image images.Image, applier di
 
 // snapshotterCapabilities returns what the snapshotter of containerd can do.
 func (s *Store) snapshotterCapabilities(ctx context.Context) ([]string, error) {
-	response, err := s.client.IntrospectionService().Plugins(ctx, "type==io.containerd.snapshotter.v1,id=="+Snapshotter)
+	response, err := s.client.IntrospectionService().Plugins(ctx, snapshotterPlugin)
 	if err != nil {
 		return nil, s.client.WrapError(err, "get snapshotter capabilities")
 	}

@@ -1,0 +1,93 @@
+package images
+
+import (
+	"context"
+	"errors"
+	"slices"
+	"time"
+
+	"berth/model/oci"
+	"berth/runtime"
+)
+
+// scrubInterval is the minimum time between two scrubs of an image. A scrub is a full check in the background.
+const scrubInterval = 24 * time.Hour
+
+// IsChecked reports whether an image can be used without calling Check.
+func (s *Store) IsChecked(digest string) bool {
+	_, ok := s.checked.Load(digest)
+	return ok
+}
+
+// Suspect makes the next use of an image check it again.
+func (s *Store) Suspect(digest string) {
+	s.checked.Delete(digest)
+	s.requestScrub(digest)
+}
+
+// Check looks for damage in a local image and repairs it, which can take minutes. The error is ErrMissing if the repair
+// needs a pull.
+func (s *Store) Check(ctx context.Context, reference, digest string) error {
+	unlock, err := s.checkLocks.Lock(ctx, digest)
+	if err != nil {
+		return err
+	}
+	defer unlock()
+	if s.IsChecked(digest) {
+		return nil
+	}
+	err = s.cfg.Runtime.CheckImage(ctx, reference, runtime.CheckQuick)
+	if errors.Is(err, runtime.ErrNotFound) {
+		return ErrMissing
+	}
+	if err == nil {
+		s.checked.Store(digest, nil)
+		s.requestScrub(digest)
+	}
+	return err
+}
+
+// findIntact is Find followed by Check.
+func (s *Store) findIntact(ctx context.Context, owner oci.Scope, reference, digest string) (string, error) {
+	found, err := s.Find(ctx, owner, reference, digest)
+	if err != nil {
+		return "", err
+	}
+	return found, s.Check(ctx, found, digest)
+}
+
+func (s *Store) requestScrub(digest string) {
+	select {
+	case s.scrubs <- digest:
+	default: // a later use asks again
+	}
+}
+
+// Run scrubs images, one at a time, until ctx ends.
+func (s *Store) Run(ctx context.Context) {
+	scrubbedAt := map[string]time.Time{} // by digest
+	for {
+		select {
+		case <-ctx.Done():
+			return
+		case digest := <-s.scrubs:
+			if time.Since(scrubbedAt[digest]) >= scrubInterval && s.scrub(ctx, digest) {
+				scrubbedAt[digest] = time.Now()
+			}
+		}
+	}
+}
+
+// scrub reports whether it got a result.
+func (s *Store) scrub(ctx context.Context, digest string) bool {
+	images := s.known()
+	at := slices.IndexFunc(images, func(i runtime.Image) bool { return i.Digest == digest })
+	if at < 0 {
+		return false
+	}
+	err := s.cfg.Runtime.CheckImage(ctx, images[at].Reference, runtime.CheckFull)
+	if err != nil {
+		s.checked.Clear() // other images may share a damaged layer
+	}
+	return !runtime.IsUnavailable(err)
+}

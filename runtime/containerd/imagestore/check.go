@@ -1,0 +1,170 @@
+package imagestore
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"io/fs"
+	"path/filepath"
+	"slices"
+	"strings"
+
+	"github.com/containerd/containerd/v2/core/content"
+	"github.com/containerd/containerd/v2/core/images"
+	"github.com/containerd/containerd/v2/core/snapshots"
+	"github.com/opencontainers/go-digest"
+	"github.com/opencontainers/image-spec/identity"
+	ocispec "github.com/opencontainers/image-spec/specs-go/v1"
+	"golang.org/x/sys/unix"
+
+	"berth/runtime"
+	"berth/runtime/containerd/connection"
+)
+
+// CheckImage implements runtime.Puller.
+func (s *Store) CheckImage(ctx context.Context, reference string, depth runtime.CheckDepth) error {
+	image, err := s.client.ImageService().Get(ctx, reference)
+	if err == nil {
+		err = s.checkImage(ctx, image, depth)
+	}
+	return s.client.WrapError(err, "check image %s", reference)
+}
+
+func (s *Store) checkImage(ctx context.Context, image images.Image, depth runtime.CheckDepth) error {
+	seen := map[digest.Digest]bool{}
+	for part := range localParts(ctx, s.client.ContentStore(), image, hasChildren) {
+		if seen[part.Digest] || images.IsLayerType(part.MediaType) && depth == runtime.CheckQuick {
+			continue
+		}
+		seen[part.Digest] = true
+		if err := s.checkBlob(ctx, part); connection.IgnoreNotFound(err) != nil {
+			return err
+		}
+	}
+	if _, err := s.ReadConfig(ctx, image); err != nil {
+		return err
+	}
+	layers, err := s.readLayers(ctx, image)
+	if err != nil {
+		return err
+	}
+	needsRepair := false
+	for _, l := range layers {
+		isDamaged, err := s.isDamaged(ctx, l, depth)
+		if connection.IsNotFound(err) { // CreateSnapshot will unpack the blob
+			err = s.checkBlob(ctx, l.blob)
+		}
+		if err != nil {
+			return err
+		}
+		needsRepair = needsRepair || isDamaged
+	}
+	if !needsRepair {
+		return nil
+	}
+	ctx, release, err := s.CreateLease(ctx)
+	if err != nil {
+		return err
+	}
+	defer release()
+	return s.unpackWithLimits(ctx, image)
+}
+
+// checkBlob deletes a blob that doesn't match its digest, so that it can be fetched again. The error for a deleted or
+// missing blob satisfies connection.IsNotFound.
+func (s *Store) checkBlob(ctx context.Context, blob ocispec.Descriptor) error {
+	store := s.client.ContentStore()
+	reader, err := store.ReaderAt(ctx, blob)
+	if err != nil {
+		return err
+	}
+	defer reader.Close()
+	if reader.Size() != blob.Size { // a tiny archive must not make this node read huge blobs
+		return nil
+	}
+	verifier := blob.Digest.Verifier()
+	_, err = io.CopyBuffer(verifier, content.NewReader(reader), make([]byte, maxWrite))
+	if verifier.Verified() || err != nil && !isLostData(err) {
+		return err
+	}
+	s.cfg.Log.Warn("image blob is damaged; deleting it", "blob", blob.Digest)
+	if err := store.Delete(ctx, blob.Digest); err != nil {
+		return err
+	}
+	s.collectGarbage(ctx) // otherwise containerd would reuse the file
+	_, err = store.Info(ctx, blob.Digest)
+	return err
+}
+
+// isLostData tells missing and unreadable files from errors that may go away. containerd returns kernel errors as text.
+func isLostData(err error) bool {
+	return errors.Is(err, fs.ErrNotExist) || connection.IsNotFound(err) ||
+		slices.ContainsFunc([]error{unix.EIO, unix.EUCLEAN, unix.EBADMSG}, func(e error) bool { return strings.HasSuffix(err.Error(), e.Error()) })
+}
+
+// imageLayer ties a compressed layer to its unpacked files.
+type imageLayer struct {
+	blob     ocispec.Descriptor
+	diffID   digest.Digest
+	snapshot string
+}
+
+// readLayers returns an image's layers, lowest first.
+func (s *Store) readLayers(ctx context.Context, image images.Image) (layers []imageLayer, _ error) {
+	manifest, err := images.Manifest(ctx, s.client.ContentStore(), image.Target, hostPlatform)
+	if err != nil {
+		return nil, err
+	}
+	config, err := s.decodeConfig(ctx, manifest.Config)
+	if err != nil {
+		return nil, err
+	}
+	chain := identity.ChainIDs(slices.Clone(config.RootFS.DiffIDs))
+	for i := range min(len(chain), len(manifest.Layers)) { // unpacking rejects a mismatch
+		layers = append(layers, imageLayer{manifest.Layers[i], config.RootFS.DiffIDs[i], chain[i].String()})
+	}
+	return layers, nil
+}
+
+// isDamaged compares a layer's files with their checksums. A quick check reads the contents only if the listing has
+// changed. Layers that another program has unpacked have no checksums, and pass.
+func (s *Store) isDamaged(ctx context.Context, l imageLayer, depth runtime.CheckDepth) (bool, error) {
+	unlock, err := s.layerLocks.Lock(ctx, l.snapshot)
+	if err != nil {
+		return false, err
+	}
+	defer unlock()
+	info, dir, err := s.findLayer(ctx, l)
+	if dir == "" {
+		return false, err
+	}
+	if depth == runtime.CheckQuick {
+		if sums, err := sumLayer(ctx, dir, false); err == nil && sums[labelListingSum] == info.Labels[labelListingSum] {
+			return false, nil
+		}
+	}
+	sums, err := sumLayer(ctx, dir, true)
+	switch {
+	case err != nil && !isLostData(err):
+		return false, err
+	case err == nil && sums[labelContentsSum] == info.Labels[labelContentsSum]:
+		return false, nil
+	}
+	return true, s.snapshotter().setLabels(ctx, l.snapshot, map[string]string{labelListingSum: "damaged"}) // for quick checks
+}
+
+// findLayer returns a layer's snapshot, and its directory if it has checksums.
+func (s *Store) findLayer(ctx context.Context, l imageLayer) (info snapshots.Info, dir string, err error) {
+	if info, err = s.snapshotter().Stat(ctx, l.snapshot); err != nil || info.Labels[labelDirectory] == "" {
+		return info, "", err
+	}
+	roots, err := s.pluginRoots(ctx, snapshotterPlugin)
+	if err != nil {
+		return info, "", err
+	}
+	if len(roots) != 1 {
+		return info, "", fmt.Errorf("containerd reports %d snapshot directories", len(roots))
+	}
+	return info, filepath.Join(roots[0], "snapshots", info.Labels[labelDirectory], "fs"), nil
+}

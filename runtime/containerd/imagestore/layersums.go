@@ -1,0 +1,124 @@
+package imagestore
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"hash/crc32"
+	"io"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+
+	"github.com/containerd/containerd/v2/core/mount"
+	"github.com/containerd/containerd/v2/core/snapshots"
+	"golang.org/x/sys/unix"
+
+	"berth/internal/durablefile"
+	"berth/runtime/containerd/connection"
+)
+
+// Labels of a layer's snapshot. The checksums detect accidents, not attacks: only root can change a layer.
+const (
+	labelDirectory   = "berth.dev/directory"    // the N in the snapshotter's snapshots/N/fs
+	labelListingSum  = "berth.dev/listing-sum"  // of the files' names, modes, sizes and times
+	labelContentsSum = "berth.dev/contents-sum" // of their names, modes, sizes and contents
+)
+
+// durableSnapshotter commits a layer only after its files are on disk, and records their checksums.
+type durableSnapshotter struct{ snapshots.Snapshotter }
+
+func (s *Store) snapshotter() durableSnapshotter {
+	return durableSnapshotter{s.client.SnapshotService(Snapshotter)}
+}
+
+// Prepare tries twice. A power cut can leave a directory with the next snapshot's number, which containerd removes only
+// when it fails to create that snapshot.
+func (s durableSnapshotter) Prepare(ctx context.Context, key, parent string, options ...snapshots.Opt) ([]mount.Mount, error) {
+	mounts, err := s.Snapshotter.Prepare(ctx, key, parent, options...)
+	if err != nil && strings.Contains(err.Error(), unix.EEXIST.Error()) {
+		return s.Snapshotter.Prepare(ctx, key, parent, options...)
+	}
+	return mounts, err
+}
+
+// Commit implements snapshots.Snapshotter.
+func (s durableSnapshotter) Commit(ctx context.Context, name, key string, options ...snapshots.Opt) error {
+	mounts, err := s.Mounts(ctx, key)
+	if err != nil {
+		return err
+	}
+	dir := writableDir(mounts[0])
+	labels, err := syncAndSum(ctx, dir)
+	if err != nil {
+		return err
+	}
+	labels[labelDirectory] = filepath.Base(filepath.Dir(dir))
+	return s.Snapshotter.Commit(ctx, name, key, append(slices.Clone(options), snapshots.WithLabels(labels))...)
+}
+
+// setLabels keeps a snapshot's other labels. A snapshot that no longer exists isn't an error.
+func (s durableSnapshotter) setLabels(ctx context.Context, key string, labels map[string]string) error {
+	var fields []string
+	for name := range labels {
+		fields = append(fields, "labels."+name)
+	}
+	_, err := s.Update(ctx, snapshots.Info{Name: key, Labels: labels}, fields...)
+	return connection.IgnoreNotFound(err)
+}
+
+func writableDir(m mount.Mount) string {
+	for _, option := range m.Options {
+		if dir, ok := strings.CutPrefix(option, "upperdir="); ok {
+			return dir
+		}
+	}
+	return m.Source // a snapshot without a parent is a bind mount
+}
+
+// syncAndSum makes a newly unpacked layer durable, and returns its checksum labels.
+func syncAndSum(ctx context.Context, dir string) (map[string]string, error) {
+	synced := make(chan error, 1)
+	go func() { synced <- durablefile.SyncFilesystem(dir) }()
+	sums, err := sumLayer(ctx, dir, true)
+	return sums, errors.Join(err, <-synced)
+}
+
+// sumLayer returns a layer's checksum labels. labelContentsSum is only valid with readsContents. The files are
+// untrusted but never change, so it's enough to follow no links and to open only regular files.
+func sumLayer(ctx context.Context, dir string, readsContents bool) (map[string]string, error) {
+	listing, contents, buffer := crc32.NewIEEE(), crc32.NewIEEE(), make([]byte, maxWrite)
+	both := io.MultiWriter(listing, contents)
+	err := filepath.Walk(dir, func(path string, info fs.FileInfo, err error) error {
+		if err = errors.Join(err, ctx.Err()); err != nil {
+			return err
+		}
+		fmt.Fprintf(both, "%s\x00%d\x00", path[len(dir):], info.Mode())
+		switch info.Mode().Type() {
+		case fs.ModeSymlink:
+			target, err := os.Readlink(path)
+			fmt.Fprintf(both, "%s\x00", target)
+			return err
+		case 0:
+			fmt.Fprintln(both, info.Size())
+			fmt.Fprintln(listing, info.ModTime().Unix())
+			if readsContents {
+				return copyFile(contents, path, buffer)
+			}
+		}
+		return nil
+	})
+	return map[string]string{labelListingSum: fmt.Sprint(listing.Sum32()), labelContentsSum: fmt.Sprint(contents.Sum32())}, err
+}
+
+func copyFile(to io.Writer, path string, buffer []byte) error {
+	file, err := os.OpenFile(path, os.O_RDONLY|unix.O_NOFOLLOW|unix.O_NOATIME, 0)
+	if err != nil {
+		return err
+	}
+	defer file.Close()
+	_, err = io.CopyBuffer(to, struct{ io.Reader }{file}, buffer) // File.WriteTo would allocate its own buffer
+	return err
+}

@@ -1,0 +1,108 @@
+package imagestore
+
+import (
+	"context"
+	"fmt"
+	"os"
+	"path/filepath"
+
+	"github.com/containerd/containerd/v2/core/diff"
+	"github.com/containerd/containerd/v2/core/images"
+	"github.com/containerd/containerd/v2/core/snapshots"
+	"github.com/google/uuid"
+	"golang.org/x/sys/unix"
+
+	"berth/internal/durablefile"
+	"berth/runtime"
+	"berth/runtime/containerd/connection"
+)
+
+// repairLayers unpacks an image's damaged layers again. ctx must have a lease.
+func (s *Store) repairLayers(ctx context.Context, image images.Image, applier diff.Applier, fetch fetchFunc) error {
+	layers, err := s.readLayers(ctx, image)
+	if err != nil {
+		return err
+	}
+	for _, l := range layers {
+		isDamaged, err := s.isDamaged(ctx, l, runtime.CheckQuick)
+		if err != nil {
+			return connection.IgnoreNotFound(err) // the remaining layers aren't unpacked yet
+		}
+		if !isDamaged {
+			continue
+		}
+		s.cfg.Log.Warn("image layer is damaged; repairing it", "image", image.Name, "layer", l.blob.Digest)
+		if err := s.checkBlob(ctx, l.blob); connection.IgnoreNotFound(err) != nil {
+			return err
+		}
+		if err := fetch(ctx, l.blob); err != nil {
+			return err
+		}
+		if err := s.replaceFiles(ctx, l, applier); err != nil {
+			return fmt.Errorf("repair layer %s: %w", l.blob.Digest, err)
+		}
+		s.cfg.Log.Info("repaired image layer", "image", image.Name, "layer", l.blob.Digest)
+	}
+	return nil
+}
+
+// replaceFiles unpacks a layer into a scratch snapshot, and swaps the two directories. Deleting the damaged snapshot
+// instead would mean deleting every layer and container on top of it.
+func (s *Store) replaceFiles(ctx context.Context, l imageLayer, applier diff.Applier) error {
+	unlock, err := s.layerLocks.Lock(ctx, l.snapshot)
+	if err != nil {
+		return err
+	}
+	defer unlock()
+	info, damaged, err := s.findLayer(ctx, l)
+	if err != nil {
+		return err
+	}
+	scratch := "repair-" + uuid.NewString()
+	mounts, err := s.snapshotter().Prepare(ctx, scratch, info.Parent)
+	if err != nil {
+		return err
+	}
+	if applied, err := applier.Apply(ctx, l.blob, mounts); err != nil {
+		return err
+	} else if applied.Digest != l.diffID { // an image can claim to have another image's layer
+		return fmt.Errorf("%w: layer doesn't match the image config", runtime.ErrInvalid)
+	}
+	fresh := writableDir(mounts[0])
+	sums, err := syncAndSum(ctx, fresh)
+	if err != nil {
+		return err
+	}
+	if err := swapDirs(fresh, damaged); err != nil {
+		return err
+	}
+	s.cfg.Repaired()
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), leaseDeleteTimeout)
+	defer cancel()
+	if err := s.keepWhileMounted(ctx, scratch); err != nil {
+		return err
+	}
+	return s.snapshotter().setLabels(ctx, l.snapshot, sums)
+}
+
+func swapDirs(fresh, damaged string) error {
+	if err := os.MkdirAll(damaged, 0o700); err != nil {
+		return err
+	}
+	if err := unix.Renameat2(unix.AT_FDCWD, fresh, unix.AT_FDCWD, damaged, unix.RENAME_EXCHANGE); err != nil {
+		return &os.LinkError{Op: "swap", Old: fresh, New: damaged, Err: err}
+	}
+	return durablefile.SyncFolder(filepath.Dir(damaged))
+}
+
+// keepWhileMounted protects a snapshot from garbage collection until the existing containers are deleted, because their mounts
+// may still use its files.
+func (s *Store) keepWhileMounted(ctx context.Context, key string) error {
+	reference := map[string]string{"containerd.io/gc.ref.snapshot." + Snapshotter + "/" + key: key}
+	return s.snapshotter().Walk(ctx, func(ctx context.Context, info snapshots.Info) error {
+		if info.Kind == snapshots.KindCommitted {
+			return nil
+		}
+		return s.snapshotter().setLabels(ctx, info.Name, reference)
+	})
+}
