@@ -101,8 +101,12 @@ func newFaultTest(t *testing.T) *faultTest {
 
 // newHosts creates n hosts. The first serversOnly hosts have no containers.
 func newHosts(t *testing.T, serversOnly, n int) *faultTest {
+	return newRack(t, hosts.Config{Bin: bin, ServersOnly: serversOnly}, n)
+}
+
+func newRack(t *testing.T, config hosts.Config, n int) *faultTest {
 	ctx, stop := signal.NotifyContext(context.Background(), syscall.SIGINT, syscall.SIGTERM)
-	rack, err := hosts.New(ctx, hosts.Config{Bin: bin, ServersOnly: serversOnly}, n)
+	rack, err := hosts.New(ctx, config, n)
 	if rack == nil {
 		t.Fatal(err)
 	}

@@ -126,22 +126,28 @@ func (d *Driver) newBootID() error {
 	return os.WriteFile(filepath.Join(d.dir, "boot_id"), []byte(rand.Text()+"\n"), 0o600)
 }
 
-// install creates the driver's files and the mount namespace of the host. The files are in memory, because each call of the
-// stub opens a file, and must not wait for a disk that other tests keep busy.
+// createDirs creates what a mount namespace needs, with or without a driver. The files are in memory, because each call of
+// the stub opens a file, and must not wait for a disk that other tests keep busy.
+func (d *Driver) createDirs() error {
+	private := filepath.Join(d.dir, "private")
+	return errors.Join(os.MkdirAll(d.dir, 0o755), syscall.Mount("driver", d.dir, "tmpfs", 0, "mode=755"),
+		os.Mkdir(filepath.Join(d.dir, "procfs"), 0o755), os.Mkdir(private, 0o755),
+		syscall.Mount("driver", private, "tmpfs", 0, "size=16m"),
+		syscall.Mount("", private, "", syscall.MS_PRIVATE, "")) // as unshare requires for the file of a namespace
+}
+
+// install creates the driver's files and the mount namespace of the host.
 func (d *Driver) install(ctx context.Context) error {
-	if err := errors.Join(os.MkdirAll(d.dir, 0o755), syscall.Mount("driver", d.dir, "tmpfs", 0, "mode=755")); err != nil {
+	if err := d.createDirs(); err != nil {
 		return err
 	}
-	for _, dir := range []string{"private", "procfs", "proc/nvidia", "lib"} {
+	for _, dir := range []string{"proc/nvidia", "lib"} {
 		if err := os.MkdirAll(filepath.Join(d.dir, dir), 0o755); err != nil {
 			return err
 		}
 	}
-	private := filepath.Join(d.dir, "private")
 	err := errors.Join(d.Control(), d.writeVersion(),
-		gputest.BuildNVML(ctx, filepath.Join(d.dir, "lib", "libnvidia-ml.so.1")), gputest.BuildCUDA(ctx, d.cuda(d.version), ""),
-		syscall.Mount("driver", private, "tmpfs", 0, "size=16m"),
-		syscall.Mount("", private, "", syscall.MS_PRIVATE, "")) // as unshare requires for the file of a namespace
+		gputest.BuildNVML(ctx, filepath.Join(d.dir, "lib", "libnvidia-ml.so.1")), gputest.BuildCUDA(ctx, d.cuda(d.version), ""))
 	if err != nil {
 		return err
 	}

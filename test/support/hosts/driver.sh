@@ -12,8 +12,9 @@ mkdir private/dev private/devwork private/lib private/libwork
 # The kernel refuses /proc to containers with a user namespace unless one /proc of the host has nothing
 # mounted on its files.
 mount -t proc proc procfs
-mount --bind proc /proc/driver
 mount --bind boot_id /proc/sys/kernel/random/boot_id
+[ -d lib ] || exit 0 # a host without a driver only needs the boot ID
+mount --bind proc /proc/driver
 
 mounted=$(awk '$5 ~ "^/dev/" { print $5 }' /proc/self/mountinfo)
 mkdir -p private/olddev

@@ -19,6 +19,7 @@ import (
 	"time"
 
 	"berth/api/client"
+	"berth/internal/durablefile"
 	"berth/test/support/policyapi"
 )
 
@@ -75,6 +76,11 @@ func (h *Host) create(ctx context.Context) error {
 			return fmt.Errorf("mount a disk for %s: %w", h.Name, err)
 		}
 	}
+	if h.rack.config.OwnDisks {
+		if err := h.createDisk(ctx); err != nil {
+			return fmt.Errorf("create a disk for %s: %w", h.Name, err)
+		}
+	}
 	choice, err := json.Marshal(map[string]any{
 		"own": !h.serverOnly, "address": filepath.Join(h.Data(), "containerd", "containerd.sock"), "cgroup_parent": h.CgroupParent(),
 		"namespace": h.namespace(), // all containerds of this machine share the state of runc
@@ -82,7 +88,7 @@ func (h *Host) create(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	if err := os.WriteFile(filepath.Join(h.Data(), "containerd.json"), choice, 0o600); err != nil {
+	if err := durablefile.Write(filepath.Join(h.Data(), "containerd.json"), choice); err != nil {
 		return err
 	}
 	if h.hasDriver() {

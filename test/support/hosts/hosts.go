@@ -31,6 +31,8 @@ type Config struct {
 	Options    []string // more options of each berthd, such as --gpu-sharing=timeslice
 	// RealGPUs gives the hosts the GPUs and the NVIDIA driver of this machine.
 	RealGPUs bool
+	// OwnDisks gives each host an ext4 disk for Host.CutPower. It can't be combined with ServersOnly or WithDriver.
+	OwnDisks bool
 }
 
 // Rack is a set of hosts on one switch. Its methods may be called by any goroutine.

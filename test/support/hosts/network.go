@@ -38,7 +38,9 @@ func (h *Host) connect(ctx context.Context) error {
 	if _, err := runCommand(ctx, "", "ip", "netns", "add", name); err != nil {
 		return err
 	}
-	if _, err := runCommand(ctx, "link add "+port+" type veth peer name eth0 netns "+name+"\nlink set "+port+" master switch up\n",
+	// MAC addresses survive a power cut. The switch uses the lowest of its ports.
+	add := fmt.Sprintf("link add %s address 02:78:00:00:00:%02x type veth peer name eth0 address 02:78:00:00:01:%02[2]x netns %s", port, h.number, name)
+	if _, err := runCommand(ctx, add+"\nlink set "+port+" master switch up\n",
 		"ip", "-n", h.rack.name("switch"), "-batch", "-"); err != nil {
 		return err
 	}

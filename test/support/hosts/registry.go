@@ -55,7 +55,7 @@ func (r *Rack) ServeRegistry(ctx context.Context, archive io.Reader, rate int64)
 		return nil, fmt.Errorf("listen on the switch: %w", err)
 	}
 	g := &Registry{address: listener.Addr().String(), rate: rate, store: registry.New(registry.Logger(log.New(io.Discard, "", 0)))}
-	if err := g.push(archive); err != nil {
+	if err := g.Push(archive); err != nil {
 		return nil, errors.Join(err, listener.Close())
 	}
 	server := &http.Server{Handler: g, ReadHeaderTimeout: time.Minute}
@@ -88,8 +88,8 @@ func (r *Rack) Listen() (net.Listener, error) {
 	return listener, errors.Join(err, netns.Set(home))
 }
 
-// push stores the image of an OCI archive.
-func (g *Registry) push(archive io.Reader) error {
+// Push stores the image of an OCI archive as Reference.
+func (g *Registry) Push(archive io.Reader) error {
 	const repository = "/v2/lab/train"
 	files := map[string][]byte{}
 	for in := tar.NewReader(archive); ; {

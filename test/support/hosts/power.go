@@ -1,0 +1,118 @@
+package hosts
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"strings"
+	"syscall"
+
+	"golang.org/x/sys/unix"
+
+	"berth/internal/durablefile"
+)
+
+// EXT4_IOC_SHUTDOWN and EXT4_GOING_FLAGS_NOLOGFLUSH from linux/ext4.h.
+const (
+	ext4Shutdown = 0x8004587d
+	ext4NoFlush  = 2
+)
+
+func (h *Host) diskFile() string { return filepath.Join(h.driver.dir, "disk") }
+
+// createDisk puts the data directory on an ext4 filesystem of its own, which is stored in memory.
+func (h *Host) createDisk(ctx context.Context) error {
+	if err := h.driver.createDirs(); err != nil {
+		return err
+	}
+	if _, err := runCommand(ctx, "", "mkfs.ext4", "-q", "-E", "lazy_journal_init=1", h.diskFile(), "8G"); err != nil {
+		return err
+	}
+	return h.mountDisk(ctx)
+}
+
+// mountDisk mounts the disk, and gives the host a new boot ID and empty state directories for containerd and runc.
+func (h *Host) mountDisk(ctx context.Context) error {
+	if _, err := runCommand(ctx, "", "mount", "-o", "loop,noinit_itable,X-mount.mkdir", h.diskFile(), h.Data()); err != nil {
+		return err
+	}
+	err := errors.Join(os.Chmod(h.Data(), 0o700), h.driver.boot(ctx))
+	for _, dir := range []string{"/run/berth-containerd", "/run/containerd"} {
+		if err == nil {
+			_, err = runCommand(ctx, "", "nsenter", "--mount="+h.driver.mountNamespace(), "mount", "-t", "tmpfs", "-o", "mode=711,X-mount.mkdir", "run", dir)
+		}
+	}
+	return err
+}
+
+// BootID returns the boot ID of a host with its own disk.
+func (h *Host) BootID() string {
+	id, _ := os.ReadFile(filepath.Join(h.driver.dir, "boot_id")) // written at each boot
+	return strings.TrimSpace(string(id))
+}
+
+// CommitJournal makes the names of new files durable, but not their contents, as any program's fsync does. A power cut
+// then leaves empty files instead of missing ones.
+func (h *Host) CommitJournal() error {
+	return durablefile.Write(filepath.Join(h.Data(), "commit"), nil)
+}
+
+// CutPower stops a host of a Rack with Config.OwnDisks. Everything that hasn't been written to its disk is lost, and
+// the other hosts get no last packet.
+func (h *Host) CutPower(ctx context.Context) error {
+	disk, err := os.Open(h.Data())
+	if err != nil {
+		return err
+	}
+	h.Pause() // berthd must not react to I/O errors
+	if err := errors.Join(unix.IoctlSetPointerInt(int(disk.Fd()), ext4Shutdown, ext4NoFlush), disk.Close()); err != nil {
+		return fmt.Errorf("shut down the disk of %s: %w", h.Name, err)
+	}
+	_, err = runCommand(ctx, "", "ip", "-n", h.rack.name("switch"), "link", "delete", h.port())
+	h.Kill()
+	return errors.Join(err, endNamespace(h.namespace()), Eventually(ctx, h.removeContainers))
+}
+
+// removeContainers kills the host's containers, even frozen ones, and removes their cgroups.
+func (h *Host) removeContainers(context.Context) (err error) {
+	h.killWithContainers()
+	for _, root := range []string{"/sys/fs/cgroup", "/sys/fs/cgroup/*"} {
+		files, _ := filepath.Glob(root + h.CgroupParent() + "/*/cgroup.procs") // the pattern is valid
+		for _, file := range files {
+			group := filepath.Dir(file)
+			_ = os.WriteFile(filepath.Join(group, "freezer.state"), []byte("THAWED"), 0) // only cgroup v1 needs it
+			err = errors.Join(err, os.Remove(group))
+		}
+	}
+	return err
+}
+
+// RestorePower boots a host after CutPower. Only its disk has survived.
+func (h *Host) RestorePower(ctx context.Context) error {
+	// Removing a mount point also removes its copies in other mount namespaces.
+	err := errors.Join(syscall.Unmount(h.driver.mountNamespace(), syscall.MNT_DETACH), os.Remove(h.driver.mountNamespace()),
+		syscall.Unmount(h.Data(), syscall.MNT_DETACH), os.Remove(h.Data()), os.RemoveAll(h.runDir()))
+	if err == nil {
+		err = Eventually(ctx, h.checkDiskDetached)
+	}
+	if err == nil {
+		err = errors.Join(h.mountDisk(ctx), h.connect(ctx))
+	}
+	if err != nil {
+		return fmt.Errorf("boot %s: %w", h.Name, err)
+	}
+	return h.Start()
+}
+
+// checkDiskDetached returns nil once the kernel has dropped the filesystem and its cached pages.
+func (h *Host) checkDiskDetached(context.Context) error {
+	loops, _ := filepath.Glob("/sys/block/loop*/loop/backing_file") // the pattern is valid
+	for _, loop := range loops {
+		if file, _ := os.ReadFile(loop); strings.TrimSpace(string(file)) == h.diskFile() {
+			return fmt.Errorf("disk is still attached: %s", loop)
+		}
+	}
+	return nil
+}
