@@ -96,6 +96,7 @@ func (w *worker) createContainer(ctx context.Context, in input) {
 	w.progress.resources.AvoidsDirectCopies = a.devices.MustAvoidDirectCopies(containerspec.UUIDs(in.assignment.Devices))
 	spec := containerspec.New(in.clusterID, w.progress.image, a.LogPath(w.run), in.assignment, w.progress.resources)
 	spec.OwnCores, spec.NUMANodes = true, a.devices.NUMANodes(spec.Devices)
+	a.checkpoint.SetIdentity(w.run, identityOf(in.assignment))
 	created, err := a.cfg.Runtime.Create(ctx, spec)
 	if err != nil {
 		w.progress.resources = nil // prepared again: volume or network may be gone

@@ -7,6 +7,7 @@ package api
 
 import (
 	"context"
+	"io"
 	"iter"
 	"log/slog"
 	"net/http"
@@ -98,6 +99,9 @@ type Config struct {
 	DryRun  func(view state.View, run *model.Run, count int, excluded []string) []model.Placement
 	Sender  func() *send.Sender // checks the URLs of notification targets; nil: the zero Sender
 	Metrics http.Handler        // serves /metrics; nil: /metrics is unknown
+	// LocalView and LocalLogs answer the control socket about this node, without the cluster. Both may be nil.
+	LocalView func(context.Context) model.LocalView
+	LocalLogs func(ctx context.Context, run string, spec model.LogSpec, w io.Writer) error
 	// WorkerStatus is set instead of Cluster on a worker, which has no replicated state. The
 	// function returns what the worker knows about itself.
 	WorkerStatus func() model.Overview

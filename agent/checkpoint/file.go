@@ -47,6 +47,8 @@ type data struct {
 	LastPort    int                            `json:"last_port,omitempty"`
 	PortStarts  uint64                         `json:"starts,omitempty"` // number of starts of runs with ports
 	Health      map[string]DeviceHealth        `json:"health,omitempty"` // by device UUID
+	// Identities names the runs, for a node that boots without a link to the cluster.
+	Identities map[string]model.RunIdentity `json:"identities,omitempty"`
 	// StoppedServices has the services of the host that the repair of a GPU has stopped and must start again.
 	StoppedServices []string `json:"stopped_services,omitempty"`
 }
@@ -72,7 +74,7 @@ func Open(path string) (*File, error) {
 func newData() data {
 	return data{
 		Devices: map[string]placement{}, Ends: map[string]model.RunReport{}, GraceStarts: map[string]model.BootTimestamp{},
-		Lifecycles: map[string]Lifecycle{}, Ports: map[string]hostPorts{},
+		Lifecycles: map[string]Lifecycle{}, Ports: map[string]hostPorts{}, Identities: map[string]model.RunIdentity{},
 	}
 }
 

@@ -125,11 +125,26 @@ func (f *File) Lifecycle(run, bootID string) Lifecycle {
 	return l
 }
 
+// SetIdentity stores the names of a run. They reach the disk with the next write of the file.
+func (f *File) SetIdentity(run string, identity model.RunIdentity) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	f.data.Identities[run] = identity
+}
+
+// Identities returns a copy of the stored names, by run.
+func (f *File) Identities() map[string]model.RunIdentity {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	return maps.Clone(f.data.Identities)
+}
+
 // RetainRuns removes all runs for which isWanted returns false. The removal reaches the disk with the next write of the
 // file.
 func (f *File) RetainRuns(isWanted func(run string) bool) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
+	maps.DeleteFunc(f.data.Identities, func(run string, _ model.RunIdentity) bool { return !isWanted(run) })
 	maps.DeleteFunc(f.data.Ends, func(run string, _ model.RunReport) bool { return !isWanted(run) })
 	maps.DeleteFunc(f.data.GraceStarts, func(run string, _ model.BootTimestamp) bool { return !isWanted(run) })
 	maps.DeleteFunc(f.data.Lifecycles, func(run string, _ Lifecycle) bool { return !isWanted(run) })

@@ -17,7 +17,7 @@ import (
 // headers, the identity of the connection, a session cookie.
 func (g *Gate) Authenticate(r *http.Request) context.Context {
 	ctx := r.Context()
-	if g.api.Cluster == nil { // a worker can't check keys
+	if g.api.Cluster == nil && HasCredential(r) { // a worker can't check keys
 		return ctx
 	}
 	var (

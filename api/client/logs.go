@@ -16,6 +16,10 @@ type LogOptions struct {
 	Timestamps bool   // each line begins with its time in UTC
 }
 
+func (o LogOptions) query() params {
+	return params{"run": o.Run, "previous": o.Previous, "follow": o.Follow, "tail": o.Tail, "since": o.Since, "timestamps": o.Timestamps}
+}
+
 // Logs writes the output of an instance to w.
 func (c *Client) Logs(ctx context.Context, ref string, o LogOptions, w io.Writer) error {
 	_, err := c.streamLogs(ctx, ref, o, w)
@@ -24,8 +28,7 @@ func (c *Client) Logs(ctx context.Context, ref string, o LogOptions, w io.Writer
 
 // streamLogs is Logs. opened reports whether the daemon accepted the request.
 func (c *Client) streamLogs(ctx context.Context, ref string, o LogOptions, w io.Writer) (opened bool, err error) {
-	query := params{"run": o.Run, "previous": o.Previous, "follow": o.Follow, "tail": o.Tail, "since": o.Since, "timestamps": o.Timestamps}
-	res, err := c.send(ctx, request{method: http.MethodGet, path: path("instances", ref, "logs"), query: query})
+	res, err := c.send(ctx, request{method: http.MethodGet, path: path("instances", ref, "logs"), query: o.query()})
 	if err != nil {
 		return false, err
 	}

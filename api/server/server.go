@@ -60,6 +60,7 @@ func New(c api.Config) (*API, error) {
 		s.Serve(mux, d.Routes())
 	}
 	a.registerHealth(mux, a.checkReady)
+	a.registerLocal(mux)
 	s.Gate.Register(mux)
 	routes := a.withRequest(mux, "path not found. For all paths, see GET /openapi.json")
 	a.handler = a.withProxy(a.withWebApps(withWorkspacePrefix(withDeviceNames(routes))))

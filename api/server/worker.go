@@ -27,6 +27,7 @@ func (a *API) serveWorker() {
 		}
 		return nil
 	})
+	a.registerLocal(mux)
 	a.Gate.Register(mux)
 	mux.HandleFunc("GET "+api.BasePath+"/status", func(w http.ResponseWriter, r *http.Request) {
 		if _, err := access.PrincipalOf(r.Context()); err != nil {
@@ -35,7 +36,7 @@ func (a *API) serveWorker() {
 		}
 		writeJSON(w, openapi.ForClients(a.WorkerStatus()))
 	})
-	own := withWorkspacePrefix(a.withRequest(mux, "a worker's control socket only supports the 'berth status' command. "+
+	own := withWorkspacePrefix(a.withRequest(mux, "a worker's control socket only supports the status, ps and logs commands. "+
 		"Set BERTH_TOKEN to have requests forwarded to a server, or run the command on a server"))
 	servers := a.proxyToServer()
 	a.handler = a.withProxy(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
@@ -84,7 +85,8 @@ func (a *API) proxyToServer() http.Handler {
 		r = r.WithContext(ctx)
 		fail := func(w http.ResponseWriter, r *http.Request, err error) {
 			w.Header().Set("X-Request-Id", req.ID)
-			api.WriteError(w, r, model.Errorf(model.CodeUnavailable, "can't forward the request to a server: %v", err))
+			api.WriteError(w, r, model.Errorf(model.CodeUnavailable, "can't forward the request to a server: %v", err).
+				Advise("To see what runs on this node, run 'sudo berth ps' without an API key"))
 		}
 		transport := a.ServerTransport()
 		if transport == nil {

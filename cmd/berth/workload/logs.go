@@ -57,6 +57,13 @@ follows it across restarts.`,
 }
 
 func printLogs(ctx context.Context, a *cli.App, cl *client.Client, ref string, o client.LogOptions) error {
+	view, err := cl.LocalView(ctx)
+	if err != nil {
+		return err
+	}
+	if view.Why != "" && !view.HasClusterState {
+		return printLocalLogs(ctx, a, cl, view, ref, o)
+	}
 	inst, err := cl.Instances.Get(ctx, ref)
 	switch {
 	case err != nil:

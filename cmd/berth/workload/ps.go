@@ -72,7 +72,7 @@ runs (work that a client reports from outside the cluster).`,
 		}
 		return l.fetch(ctx, cl)
 	}
-	c.RunE = a.WithClient(func(c *cobra.Command, cl *client.Client, _ []string) error {
+	list := func(cl *client.Client) error {
 		if !runs && l.Kind != string(model.KindExternal) {
 			return cli.ShowList(c.Context(), a, cl, w, l.withMetrics(fetch), l.instanceView)
 		}
@@ -80,6 +80,9 @@ runs (work that a client reports from outside the cluster).`,
 			return cli.Usagef("--mine and --array can't be used when listing runs")
 		}
 		return cli.ShowList(c.Context(), a, cl, w, l.fetchRuns, runView)
+	}
+	c.RunE = a.WithClient(func(c *cobra.Command, cl *client.Client, _ []string) error {
+		return listWithLocalView(c, a, cl, w, func() error { return list(cl) })
 	})
 	statuses := []string{"PENDING", "RUNNING", "STOPPED", "FAILED", "SUCCEEDED", "CANCELLED", "DELETED"}
 	l.addAllWorkspacesFlag(c)

@@ -1,0 +1,82 @@
+package agent
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"maps"
+	"slices"
+	"time"
+
+	"berth/agent/runio"
+	"berth/model"
+	"berth/runtime"
+)
+
+// This file answers somebody on site. It uses only the checkpoint and the runtime, so it works without assignments, and
+// before Agent.Run.
+
+func identityOf(a *model.Assignment) model.RunIdentity {
+	return model.RunIdentity{Name: a.Name, Workspace: a.WorkspaceName, Owner: a.Owner, Image: a.Spec.Image, GPUs: len(a.Devices)}
+}
+
+// LocalRuns returns the runs that have had a container here and whose end the cluster hasn't recorded, oldest first.
+func (a *Agent) LocalRuns(ctx context.Context) (list []model.LocalRun) {
+	ctx, cancel := context.WithTimeout(ctx, inspectTimeout)
+	defer cancel()
+	identities := a.checkpoint.Identities()
+	for _, run := range slices.Sorted(maps.Keys(identities)) {
+		r := model.LocalRun{RunIdentity: identities[run], Run: run}
+		r.Phase, r.Message = a.localPhase(ctx, run)
+		if l := a.checkpoint.Lifecycle(run, a.cfg.BootID); l.BootID == a.cfg.BootID && l.StartedMS != 0 {
+			r.StartedAt = time.Now().Add(milliseconds(l.StartedMS) - a.cfg.Boottime()).UTC().Truncate(time.Second)
+		}
+		list = append(list, r)
+	}
+	return list
+}
+
+// localPhase returns an empty phase if the runtime doesn't answer.
+func (a *Agent) localPhase(ctx context.Context, run string) (phase model.Phase, message string) {
+	c, err := a.cfg.Runtime.Inspect(ctx, run)
+	switch end := a.checkpoint.End(run); {
+	case c.State == runtime.StateRunning && end != nil:
+		return model.PhaseStopping, end.Message
+	case c.State == runtime.StateRunning:
+		return model.PhaseRunning, ""
+	case end != nil:
+		return end.Phase, end.Message
+	case a.checkpoint.Lifecycle(run, a.cfg.BootID).BootID != a.cfg.BootID:
+		return model.PhaseLost, "the node rebooted"
+	case err != nil && !errors.Is(err, runtime.ErrNotFound):
+		return "", "the container runtime isn't responding"
+	case c.State != runtime.StateExited:
+		return model.PhaseStarting, ""
+	case !c.Exit.Known:
+		return model.PhaseFailed, "exit status unknown"
+	case c.Exit.Code == 0:
+		return model.PhaseSucceeded, "exit code 0"
+	}
+	return model.PhaseFailed, fmt.Sprintf("exit code %d", c.Exit.Code)
+}
+
+// LocalLogs is like Logs, but doesn't wait for the cluster.
+func (a *Agent) LocalLogs(ctx context.Context, run string, spec model.LogSpec, w io.Writer) error {
+	runs := localRuns{hostRuns{a}, func(run string) bool {
+		phase, _ := a.localPhase(ctx, run)
+		_, isKnown := a.checkpoint.Identities()[run]
+		return phase.IsTerminal() || !isKnown
+	}}
+	return runio.New(runio.Config{Node: a.cfg.Facts.Name, Runs: runs, LogPath: a.LogPath}).Logs(ctx, run, spec, w)
+}
+
+// localRuns replaces the answers of hostRuns that need assignments.
+type localRuns struct {
+	hostRuns
+	hasEnded func(run string) bool
+}
+
+func (localRuns) WaitUntilSynced(context.Context) error { return nil }
+
+func (r localRuns) HasEnded(run string) bool { return r.hasEnded(run) }

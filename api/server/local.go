@@ -1,0 +1,64 @@
+package server
+
+import (
+	"cmp"
+	"net/http"
+	"strconv"
+
+	"berth/api"
+	"berth/api/access"
+	"berth/api/native"
+	"berth/model"
+	"berth/model/stream"
+)
+
+// registerLocal registers the routes that tell somebody on site about this node's runs. They aren't part of the published API.
+func (a *API) registerLocal(mux *http.ServeMux) {
+	if a.LocalView == nil {
+		return
+	}
+	mux.Handle("GET /local/runs", a.forLocalAdmin(func(w http.ResponseWriter, r *http.Request) error {
+		writeJSON(w, a.LocalView(r.Context()))
+		return nil
+	}))
+	mux.Handle("GET /local/runs/{run}/logs", a.forLocalAdmin(a.writeLocalLogs))
+}
+
+// forLocalAdmin admits only those who can read all logs of this node anyway: the users of a server's control socket, and
+// root on a worker. It admits no API key, because a node that is cut off can't know whether the key was revoked.
+func (a *API) forLocalAdmin(handle func(http.ResponseWriter, *http.Request) error) http.Handler {
+	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		caller, err := access.PrincipalOf(r.Context())
+		switch {
+		case err != nil:
+		case access.HasCredential(r) || a.Cluster == nil && caller.User != "root":
+			err = model.Errorf(model.CodeDenied, "only root can see this node's runs without the cluster").
+				Advise("Use sudo, or set BERTH_TOKEN to ask a server about your own runs")
+		default:
+			err = handle(w, r)
+		}
+		if err != nil {
+			api.WriteError(w, r, err)
+		}
+	})
+}
+
+func (a *API) writeLocalLogs(w http.ResponseWriter, r *http.Request) error {
+	query := r.URL.Query()
+	tail, err := strconv.Atoi(cmp.Or(query.Get("tail"), "-1"))
+	if err != nil || tail < -1 {
+		return model.InvalidField("tail", "must be a number of lines (got %q)", query.Get("tail"))
+	}
+	lines := native.LogRange{Tail: tail, Since: query.Get("since"), Follow: query.Get("follow") == "true", Timestamps: query.Get("timestamps") == "true"}
+	spec, err := lines.LogSpec(a.Now())
+	if err != nil {
+		return err
+	}
+	ctx, stop := a.WithShutdown(r.Context())
+	defer stop()
+	response := &stream.Response{Writer: w, ContentType: "text/plain; charset=utf-8"}
+	if err := a.ShutdownError(a.LocalLogs(ctx, r.PathValue("run"), spec, response)); !response.End(model.ErrorOf(err)) {
+		return err
+	}
+	return nil
+}

@@ -1,0 +1,96 @@
+package workload
+
+import (
+	"cmp"
+	"context"
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	"berth/api/client"
+	"berth/cmd/berth/cli"
+	"berth/cmd/berth/output"
+	"berth/model"
+)
+
+// A worker, or a server without a leader, can't answer for the cluster. On its control socket, ps and logs use the node's
+// own view.
+
+// listWithLocalView calls listCluster if the node has the cluster's state, and lists the node's runs if it can't answer for
+// the cluster.
+func listWithLocalView(c *cobra.Command, a *cli.App, cl *client.Client, w *cli.WatchFlags, listCluster func() error) error {
+	view, err := cl.LocalView(c.Context())
+	isFiltered := slices.ContainsFunc([]string{"mine", "array", "status", "kind"}, c.Flags().Changed)
+	switch {
+	case err != nil:
+		return err
+	case view.Why == "":
+		return listCluster()
+	case view.HasClusterState:
+		a.PrintNote("note: %s, so this list may be out of date", view.Why)
+		if err := listCluster(); err != nil || !mayCutList(a, c) || isFiltered || len(view.Runs) == 0 {
+			return err
+		}
+		a.PrintNote("Currently on %s:", view.Node)
+	case isFiltered:
+		return model.Errorf(model.CodeUnavailable, "can't filter the list: %s", view.Why).Advise("To see this node's runs: `berth ps`")
+	default:
+		a.PrintNote("note: showing only the runs on %s (%s)", view.Node, view.Why)
+	}
+	return cli.ShowList(c.Context(), a, cl, w, func(ctx context.Context, cl *client.Client) ([]model.LocalRun, error) {
+		current, err := cl.LocalView(ctx)
+		return current.Runs, err
+	}, localRunView)
+}
+
+func localRunView(*cli.NameResolver) output.View[model.LocalRun] {
+	return output.View[model.LocalRun]{
+		Columns: []output.Column[model.LocalRun]{
+			{Title: "NAME", Cell: func(r *model.LocalRun) string { return r.Name }},
+			{Title: "WORKSPACE", Cell: func(r *model.LocalRun) string { return r.Workspace }},
+			{Title: "OWNER", Cell: func(r *model.LocalRun) string { return r.Owner }},
+			{Title: "STATUS", Cell: func(r *model.LocalRun) string { return strings.ToUpper(cmp.Or(string(r.Phase), "unknown")) }},
+			{Title: "GPUS", Cell: func(r *model.LocalRun) string { return strconv.Itoa(r.GPUs) }},
+			{Title: "AGE", Cell: func(r *model.LocalRun) string { return output.Age(r.StartedAt) }},
+			{Title: "IMAGE", Wide: true, Cell: func(r *model.LocalRun) string { return r.Image }},
+			{Title: "RUN", Wide: true, Cell: func(r *model.LocalRun) string { return r.Run }},
+			{Title: "MESSAGE", Cell: func(r *model.LocalRun) string { return r.Message }},
+		},
+		ID: func(r *model.LocalRun) string { return r.Run },
+	}
+}
+
+func printLocalLogs(ctx context.Context, a *cli.App, cl *client.Client, view model.LocalView, ref string, o client.LogOptions) (err error) {
+	if o.Previous {
+		return model.Errorf(model.CodeUnavailable, "can't look up the previous run: %s", view.Why).Advise("If you know its ID, use --run")
+	}
+	if o.Run == "" {
+		if o.Run, err = findLocalRun(view, ref); err != nil {
+			return err
+		}
+	}
+	a.PrintNote("note: showing only the logs on %s (%s)", view.Node, view.Why)
+	return cl.LocalLogs(ctx, o, a.Stdout)
+}
+
+// findLocalRun returns the ID of the latest run of the instance NAME or OWNER/NAME.
+func findLocalRun(view model.LocalView, ref string) (string, error) {
+	var found model.LocalRun
+	for _, r := range view.Runs {
+		if ref != r.Name && ref != r.Owner+"/"+r.Name {
+			continue
+		}
+		if found.Run != "" && (found.Workspace != r.Workspace || found.Owner != r.Owner) {
+			return "", model.Errorf(model.CodeConflict, "several instances on %s are named %s", view.Node, ref).
+				Advise("Choose one with -w WORKSPACE or OWNER/NAME")
+		}
+		found = r
+	}
+	if found.Run == "" {
+		return "", model.Errorf(model.CodeNotFound, "%s not found on %s, and other nodes can't be searched: %s", ref, view.Node, view.Why).
+			Advise("To see this node's runs: `berth ps`")
+	}
+	return found.Run, nil
+}

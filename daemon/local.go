@@ -1,0 +1,37 @@
+package daemon
+
+import (
+	"context"
+
+	"berth/model"
+)
+
+// localView returns this node's runs, unless the node can answer for the whole cluster.
+func (d *Daemon) localView(ctx context.Context) model.LocalView {
+	view := model.LocalView{Node: d.config.Name}
+	switch {
+	case d.worker != nil && len(d.worker.ConnectedServers()) == 0:
+		view.Why = "no server is reachable"
+	case d.worker != nil:
+		view.Why = "this node is a worker"
+	case d.hasLeader(ctx):
+		return view
+	default:
+		view.Why = "the cluster has no leader"
+		select {
+		case <-d.Ready:
+			view.HasClusterState = true
+		default: // without a leader, a restarted server can't replay its log
+		}
+	}
+	view.Runs = d.Agent.LocalRuns(ctx)
+	return view
+}
+
+// hasLeader waits for the first election if the server has just started.
+func (d *Daemon) hasLeader(ctx context.Context) bool {
+	if d.Server.Status().Leader == "" {
+		d.Server.Current(ctx)
+	}
+	return d.Server.Status().Leader != ""
+}
