@@ -2,7 +2,6 @@ package cluster
 
 import (
 	"crypto/x509"
-	"errors"
 
 	"berth/cluster/trust"
 	"berth/model"
@@ -59,7 +58,7 @@ func errUnknownPeer(p trust.Peer) error {
 // identifyHost returns the node that a certificate of this cluster names. The certificate may have expired.
 func (c *Cluster) identifyHost(certificate *x509.Certificate) (trust.Peer, error) {
 	peer, err := trust.VerifyCertificate(certificate, c.network.authority.Certificate(), c.cfg.Now())
-	if err != nil && !errors.Is(err, trust.ErrExpired) {
+	if err != nil && !trust.NeedsRenewal(err) {
 		return trust.Peer{}, model.Errorf(model.CodeDenied, "%v", err)
 	}
 	return peer, nil

@@ -249,6 +249,7 @@ func TestJudgements(t *testing.T) {
 		"little memory":     {file("/proc/meminfo", "MemTotal: 1000000 kB\nMemAvailable: 900000 kB"), map[string]want{"memory": {warn, "976.6 MiB of memory"}}},
 		"memory is used up": {file("/proc/meminfo", "MemTotal: 131072000 kB\nMemAvailable: 1000000 kB"), map[string]want{"memory": {warn, "976.6 MiB of 125 GiB"}}},
 		"no meminfo":        {without("/proc/meminfo"), map[string]want{"memory": {warn, "can't determine"}}},
+		"clock is unset":    {func(m *machine) { m.clock.Now = time.Unix(0, 0) }, map[string]want{"clock": {fail, "reads 1970"}}},
 		"clock runs free":   {func(m *machine) { m.clock = Clock{MaxError: maxClockError + 1} }, map[string]want{"clock": {warn, "isn't synchronized"}}},
 
 		"no systemd":         {without("/run/systemd"), map[string]want{"unit": {ok, "systemd isn't running"}, "unit-mounts": {}}},

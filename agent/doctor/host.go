@@ -45,12 +45,6 @@ type Filesystem struct {
 	Inodes, FreeInodes uint64
 }
 
-// Clock is the state of the kernel's clock.
-type Clock struct {
-	Synchronised bool
-	MaxError     time.Duration // the kernel's estimate
-}
-
 // ThisHost gives access to the machine on which this process runs.
 func ThisHost() Host {
 	return Host{UID: os.Getuid(), Run: runProgram, Statfs: statfs, Sync: syncTimes, PingGRPC: pingGRPC, Clock: clock}
@@ -233,9 +227,10 @@ func clock() (Clock, error) {
 	var t unix.Timex
 	state, err := unix.Adjtimex(&t)
 	if err != nil {
-		return Clock{}, fmt.Errorf("adjtimex: %w", err)
+		return Clock{Now: time.Now()}, fmt.Errorf("adjtimex: %w", err)
 	}
 	return Clock{
+		Now:          time.Now(),
 		Synchronised: state != unix.TIME_ERROR && t.Status&unix.STA_UNSYNC == 0,
 		MaxError:     time.Duration(t.Maxerror) * time.Microsecond,
 	}, nil

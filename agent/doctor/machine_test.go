@@ -2,6 +2,7 @@ package doctor
 
 import (
 	"bytes"
+	"cmp"
 	"compress/gzip"
 	"context"
 	"errors"
@@ -183,7 +184,9 @@ func (m *machine) host(t *testing.T) Host {
 			return []time.Duration{m.fsync, m.fsync, m.fsync, time.Minute}, nil
 		},
 		PingGRPC: func(_ context.Context, socket string) error { return m.hello[socket] },
-		Clock:    func() (Clock, error) { return m.clock, nil },
+		Clock: func() (Clock, error) {
+			return Clock{cmp.Or(m.clock.Now, lastRun), m.clock.Synchronised, m.clock.MaxError}, nil
+		},
 	}
 }
 

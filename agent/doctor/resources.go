@@ -170,10 +170,12 @@ func (e *checker) checkMemory(context.Context) {
 
 func (e *checker) checkClock(context.Context) {
 	c, err := e.Clock()
-	switch {
+	switch problem := c.Problem(e.path(e.DataDir), MaxClockLag); {
+	case problem.Message != "":
+		e.fail("clock", problem.Advice, "%s", problem.Brief())
 	case err != nil:
 		e.warn("clock", "", "can't check clock synchronization: %v", err)
-	case c.Synchronised || c.MaxError <= maxClockError: // chrony without rtcsync tells the kernel only the error
+	case c.isTrusted():
 		e.ok("clock", "synchronized (max error %v)", words.Duration(c.MaxError))
 	case e.isInDaemon && e.hasBootedWithin(clockSyncTime):
 	default:

@@ -23,25 +23,24 @@ type peerInfo struct {
 	peer    trust.Peer
 	key     crypto.PublicKey
 	keyHash string
-	expired bool
+	dateErr error // see trust.NeedsRenewal; nil: the certificate is valid now
 }
 
-// authenticate returns the owner of the certificates, if the owner is a member. It accepts an
-// expired certificate: the protocol decides whether such a peer may do anything.
+// authenticate returns the owner of the certificates, if the owner is a member. It accepts a
+// certificate that needs renewal: the protocol decides whether such a peer may do anything.
 func (c Config) authenticate(certificates []*x509.Certificate, own *trust.Identity) (peerInfo, error) {
 	if len(certificates) == 0 {
 		return peerInfo{}, fmt.Errorf("%w: no certificate presented", trust.ErrUnknownAuthority)
 	}
 	leaf := certificates[0]
 	peer, err := trust.VerifyCertificate(leaf, own.Authority(), time.Now())
-	expired := errors.Is(err, trust.ErrExpired)
-	if err != nil && !expired {
+	if err != nil && !trust.NeedsRenewal(err) {
 		return peerInfo{}, err
 	}
 	if err := c.checkRaftGroup(peer, leaf); err != nil {
 		return peerInfo{}, err
 	}
-	info := peerInfo{peer: peer, key: leaf.PublicKey, keyHash: trust.KeyHash(leaf.PublicKey), expired: expired}
+	info := peerInfo{peer: peer, key: leaf.PublicKey, keyHash: trust.KeyHash(leaf.PublicKey), dateErr: err}
 	if err := c.Admit(peer, info.keyHash); err != nil {
 		return peerInfo{}, fmt.Errorf("%w: %s: %w", ErrNotInCluster, peer, err)
 	}
@@ -61,8 +60,6 @@ func (c Config) checkRaftGroup(peer trust.Peer, certificate *x509.Certificate) e
 	}
 	return nil
 }
-
-func errExpired(info peerInfo) error { return fmt.Errorf("%w: %s", trust.ErrExpired, info.peer) }
 
 func certificateOf(i *trust.Identity) tls.Certificate {
 	return tls.Certificate{

@@ -5,7 +5,6 @@ import (
 	"context"
 	"crypto/tls"
 	"crypto/x509"
-	"errors"
 	"fmt"
 	"io"
 	"log/slog"
@@ -17,7 +16,6 @@ import (
 
 	"berth/cluster/trust"
 	"berth/internal/connlimit"
-	"berth/internal/message"
 )
 
 // A host that isn't a member yet can't open a session. It sends single HTTP requests with the ALPN protocol
@@ -66,9 +64,6 @@ func checkJoinServer(certificates []*x509.Certificate, authorityHash string, now
 		return fmt.Errorf("%w: the token is for a different cluster", trust.ErrUnknownAuthority)
 	}
 	peer, err := trust.VerifyCertificate(certificates[0], certificates[i], now)
-	if errors.Is(err, trust.ErrExpired) {
-		return message.Errorf("%w", err).Advise("Check the clocks on both nodes")
-	}
 	if err == nil && peer.Role != trust.Server {
 		return fmt.Errorf("%w (%s)", ErrWrongNode, peer)
 	}

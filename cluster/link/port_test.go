@@ -76,7 +76,7 @@ func TestWhoMayConnect(t *testing.T) {
 		{"to a removed server", session, gone, "", c.node(trust.Server, "s9", 0), ErrNotInCluster, "", "server gone: it was removed"},
 		{"to a server whose certificate is over", session, over, "", c.node(trust.Worker, "w2", 0), trust.ErrExpired, "", "server s3"},
 		{"to a server whose clock is ahead", session, early, "", c.node(trust.Worker, "w2", 0), trust.ErrNotYetValid, "", "Check the clocks"},
-		{"from a node whose clock is ahead", session, server, "", c.node(trust.Worker, "w2", -3*time.Hour), ErrRefused, model.CodeUnauthorized, "Check the clocks"},
+		{"a server whose clock is ahead, Raft", raft, server, "", c.node(trust.Server, "s9", -3*time.Hour), ErrRefused, model.CodeUnauthorized, "Check the clocks"},
 		{"to another cluster", session, other, "", c.node(trust.Worker, "w2", 0), trust.ErrUnknownAuthority, "", ""},
 	}
 	for _, test := range cases {
@@ -142,12 +142,14 @@ func TestInvalidClientsAreRefused(t *testing.T) {
 func TestExpiredCertificateOpensASession(t *testing.T) {
 	c := newCluster(t)
 	p, sessions := c.listen(c.node(trust.Server, "s1", 0), nil, echoFrom("s1"))
-	ours := c.dial(p.Addr(), "", c.node(trust.Worker, "w1", 30*24*time.Hour))
-	if theirs := <-sessions; !theirs.Expired() || theirs.Peer().Node != "w1" {
-		t.Errorf("the session with %s doesn't say that its certificate is over", theirs.Peer())
-	}
-	if err := Call(t.Context(), ours.Client(), "/", echo{"hello"}, nil); err != nil {
-		t.Error(err)
+	for _, age := range []time.Duration{30 * 24 * time.Hour, -30 * 24 * time.Hour} { // the issuer's clock may have been ahead
+		ours := c.dial(p.Addr(), "", c.node(trust.Worker, "w1", age))
+		if theirs := <-sessions; !theirs.Expired() || theirs.Peer().Node != "w1" {
+			t.Errorf("the session with %s doesn't say that its certificate is over", theirs.Peer())
+		}
+		if err := Call(t.Context(), ours.Client(), "/", echo{"hello"}, nil); err != nil {
+			t.Error(err)
+		}
 	}
 }
 

@@ -144,9 +144,9 @@ func (s *Session) RemoteAddr() net.Addr { return s.conn.RemoteAddr() }
 // PublicKey returns the peer's public key. The peer's next certificate has the same key.
 func (s *Session) PublicKey() crypto.PublicKey { return s.key }
 
-// Expired reports whether the peer's certificate has expired. Such a peer may only ask for its
+// Expired reports whether the peer's certificate has expired or isn't valid yet. Such a peer may only ask for its
 // next certificate.
-func (s *Session) Expired() bool { return s.expired }
+func (s *Session) Expired() bool { return s.dateErr != nil }
 
 // Client returns a client for requests to the peer. The base URL is http://peer.
 func (s *Session) Client() *http.Client { return &http.Client{Transport: s.transport} }
@@ -174,7 +174,7 @@ var (
 func (s *Session) Serve(ctx context.Context, h http.Handler) error {
 	requests, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
-	if s.expired {
+	if s.Expired() {
 		defer time.AfterFunc(s.conn.timeout, func() { _ = s.conn.closeWith(errRenewed) }).Stop()
 	}
 	running := &handlerGroup{next: h}

@@ -21,6 +21,7 @@ import (
 	"slices"
 	"time"
 
+	"berth/internal/words"
 	"berth/model"
 )
 
@@ -55,7 +56,7 @@ func NewAuthority(now time.Time) (*Authority, error) {
 	_, everyIPv6, _ := net.ParseCIDR("::/0")
 	template := &x509.Certificate{
 		Subject:                     pkix.Name{CommonName: "berth admin cluster"},
-		NotBefore:                   now.Add(-backdating),
+		NotBefore:                   time.Unix(0, 0), // the CA can't be replaced, so it must survive a clock that was ahead
 		NotAfter:                    now.AddDate(authorityYears, 0, 0),
 		IsCA:                        true,
 		BasicConstraintsValid:       true,
@@ -122,6 +123,9 @@ func (a *Authority) Issue(key crypto.PublicKey, peer Peer, now time.Time) (chain
 	}
 	if public, ok := key.(*ecdsa.PublicKey); !ok || public.Curve != elliptic.P256() {
 		return nil, fmt.Errorf("issue certificate for %s: key must be ECDSA P-256 (got %T)", peer, key)
+	}
+	if now.Before(a.certificate.NotBefore) || now.After(a.certificate.NotAfter) {
+		return nil, fmt.Errorf("system clock is wrong: it reads %s, when the cluster's CA isn't valid", words.Time(now))
 	}
 	end := now.Add(nodeValidity)
 	if end.After(a.certificate.NotAfter) {

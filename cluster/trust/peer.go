@@ -57,18 +57,20 @@ var (
 	ErrNotYetValid = errors.New("certificate isn't valid yet")
 )
 
-// VerifyCertificate returns the node that a certificate of the authority names. With ErrExpired
+// NeedsRenewal reports whether the only problem of a certificate is its dates. A node with such a certificate may ask for
+// the next one, so that neither downtime nor an issuer's wrong clock locks it out.
+func NeedsRenewal(err error) bool {
+	return errors.Is(err, ErrExpired) || errors.Is(err, ErrNotYetValid)
+}
+
+// VerifyCertificate returns the node that a certificate of the authority names. If the error is one of NeedsRenewal,
 // it returns the Peer too. It doesn't check whether the node is still a member.
 func VerifyCertificate(certificate, authority *x509.Certificate, now time.Time) (Peer, error) {
-	if now.Before(certificate.NotBefore) && certificate.CheckSignatureFrom(authority) == nil {
-		return Peer{}, message.Errorf("%w (valid from %s, local time is %s)",
-			ErrNotYetValid, words.ExactTime(certificate.NotBefore), words.ExactTime(now)).
-			Advise("Check the clocks on both nodes")
-	}
-	expired := now.After(certificate.NotAfter)
-	at := now
-	if expired {
-		at = certificate.NotAfter
+	at, problem := now, error(nil)
+	if now.Before(certificate.NotBefore) {
+		at, problem = certificate.NotAfter, ErrNotYetValid
+	} else if now.After(certificate.NotAfter) {
+		at, problem = certificate.NotAfter, ErrExpired
 	}
 	roots := x509.NewCertPool()
 	roots.AddCert(authority)
@@ -78,8 +80,9 @@ func VerifyCertificate(certificate, authority *x509.Certificate, now time.Time) 
 		return Peer{}, fmt.Errorf("%w: %w", ErrUnknownAuthority, err)
 	}
 	p, err := peerOf(certificate)
-	if err == nil && expired {
-		err = fmt.Errorf("%w (%s, at %s)", ErrExpired, p, words.ExactTime(certificate.NotAfter))
+	if err == nil && problem != nil {
+		err = message.Errorf("%w (%s, valid from %s to %s, but the clock reads %s)", problem, p,
+			words.Time(certificate.NotBefore), words.Time(certificate.NotAfter), words.Time(now)).Advise("Check the clocks on both nodes")
 	}
 	return p, err
 }

@@ -162,10 +162,10 @@ func TestVerifyCertificate(t *testing.T) {
 			if !errors.Is(err, c.want) {
 				t.Fatalf("the error is %v, want %v", err, c.want)
 			}
-			if named := p != (Peer{}); named != (c.want == nil || c.want == ErrExpired) {
+			if named := p != (Peer{}); named != (c.want != ErrUnknownAuthority) {
 				t.Errorf("the peer is %+v with error %v", p, err)
 			}
-			if c.want == ErrNotYetValid && !strings.Contains(err.Error(), "Check the clocks") {
+			if NeedsRenewal(c.want) && !strings.Contains(err.Error(), "Check the clocks") {
 				t.Errorf("%q doesn't say what to do", err)
 			}
 		})
@@ -256,5 +256,16 @@ func TestPartsOfPEM(t *testing.T) {
 	}
 	if _, err := NewIdentity(a.key, certificate); err == nil {
 		t.Error("an identity with one certificate was accepted")
+	}
+}
+
+func TestAuthorityFromAClockThatWasAhead(t *testing.T) {
+	a, err := NewAuthority(now.AddDate(5, 0, 0))
+	if err != nil {
+		t.Fatal(err)
+	}
+	i := identity(t, a, Peer{"n1", Server})
+	if _, err := a.Issue(i.Key().Public(), i.Peer(), now.AddDate(50, 0, 0)); err == nil || !strings.Contains(err.Error(), "clock") {
+		t.Errorf("issuing after the end of the CA: %v", err)
 	}
 }

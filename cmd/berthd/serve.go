@@ -15,7 +15,7 @@ import (
 	"berth/internal/connlimit"
 )
 
-// serveWithRestarts runs the daemon, and restarts it after a change of the host's role or address. Without systemd, the
+// serveWithRestarts runs the daemon, and restarts it after a change of the host's role, address or clock. Without systemd, the
 // loop does the restart. Under systemd the process exits and systemd starts a new one, because systemd's watchdog could
 // kill the process during a slow restart. But if the configuration file has become invalid, a new process would fail, so
 // the loop does the restart with the configuration in memory.
@@ -47,6 +47,9 @@ func serve(ctx context.Context, live *liveConfig, log *slog.Logger) (err error) 
 		return err
 	}
 	defer unlock()
+	if err := waitForClock(ctx, c, log); err != nil || ctx.Err() != nil {
+		return err
+	}
 	// Open the listeners first: if that fails, berthd hasn't changed anything else on the host yet.
 	l, err := listen(&c, log)
 	if err != nil {
@@ -76,7 +79,7 @@ func serve(ctx context.Context, live *liveConfig, log *slog.Logger) (err error) 
 // hostServices returns the services that work with the host.
 func (p *components) hostServices() []daemon.Service {
 	return []daemon.Service{
-		p.runtime.Supervise, p.guard.Run, p.runHostChecks, p.runACME, p.watchAddress, p.notifySystemd,
+		p.runtime.Supervise, p.guard.Run, p.runHostChecks, p.runACME, p.watchAddress, p.watchClock, p.notifySystemd,
 		func(ctx context.Context) error { return p.live.run(ctx, p.log, p.applyConfig) },
 		func(ctx context.Context) error { return runWatchdog(ctx, p.log, p.checkAlive) },
 	}

@@ -4,7 +4,7 @@ package main
 
 import "time"
 
-func wallClock() time.Time { return time.Now() }
+func clockOffset() time.Duration { return 0 }
 
 // crashPoint returns nil: only test builds can make berthd crash at a named point of its work.
 func crashPoint() func(string) { return nil }

@@ -46,6 +46,9 @@ const maxCheckTime = 3 * time.Minute
 
 func (p *components) newHostChecks() []*hostCheck {
 	c, host := p.config, doctor.ThisHost()
+	if clockOffset() != 0 {
+		host.Clock = func() (doctor.Clock, error) { return readClock(), nil }
+	}
 	options := doctor.Options{DataDir: c.DataDir, Socket: c.Socket, Bridge: c.Network.Bridge,
 		Programs: runtime.ProgramDir(), Guard: doctor.AskGuard(c.RunDir)}
 	return []*hostCheck{

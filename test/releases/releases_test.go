@@ -12,6 +12,7 @@ import (
 	"testing"
 	"time"
 
+	"berth/agent/doctor"
 	"berth/test/support/hosts"
 	"berth/test/support/need"
 	"berth/test/support/tier"
@@ -124,6 +125,7 @@ func (tr *trial) unpack(names ...string) {
 // startAfter starts berthd with a clock that is a given time after the recording, so today's date doesn't matter.
 func (tr *trial) startAfter(d time.Duration) {
 	tr.Helper()
+	tr.must(doctor.Clock{Now: tr.release.RecordedAt.Add(d)}.Record(tr.host.Data())) // as an operator confirms a long downtime
 	tr.host.Env = []string{"BERTH_CLOCK_AHEAD=" + time.Until(tr.release.RecordedAt.Add(d)).String()}
 	tr.must(StartHost(tr.Context(), tr.host))
 }

@@ -1,0 +1,85 @@
+package doctor
+
+import (
+	"cmp"
+	"os"
+	"path/filepath"
+	"time"
+
+	"berth/internal/message"
+	"berth/internal/words"
+)
+
+// ClockFile is an empty file in the data directory. Its modification time is the last time that berthd believed the clock,
+// so touching it confirms the clock.
+const ClockFile = "clock"
+
+const (
+	// MaxClockLag is how far an unsynchronized clock may be behind ClockFile. Boards without a battery restore a time
+	// that they save every hour, and node certificates allow for as much.
+	MaxClockLag = time.Hour
+	// MaxClockGap is how far it may be ahead. Any shorter gap is taken for downtime.
+	MaxClockGap = 30 * 24 * time.Hour
+	// firstYear is a year in which this code existed. Without ClockFile, an unsynchronized clock is believed for ten years from then.
+	firstYear = 2026
+)
+
+// Clock is the state of the kernel's clock.
+type Clock struct {
+	Now          time.Time
+	Synchronised bool
+	MaxError     time.Duration // the kernel's estimate
+}
+
+// isTrusted reports whether a time service has set the clock. chrony without rtcsync tells the kernel only the error.
+func (c Clock) isTrusted() bool {
+	return c.Synchronised || c.MaxError > 0 && c.MaxError <= maxClockError
+}
+
+// Problem says why the clock can't be believed, and what to do. The text is empty if the time is plausible.
+func (c Clock) Problem(dataDir string, maxLag time.Duration) message.Text {
+	const setTime = "Set the time with NTP or date -s"
+	last, reads := lastBelieved(dataDir), words.Time(c.Now)
+	var why string
+	switch gap := c.Now.Sub(last); {
+	case c.Now.Year() < firstYear:
+		return message.New("system clock is wrong: it reads %s", reads).Advise(setTime)
+	case c.isTrusted():
+		return message.Text{}
+	case last.IsZero() && c.Now.Year() >= firstYear+10:
+		why = "this version of berthd is much older"
+	case !last.IsZero() && (gap < -maxLag || gap > MaxClockGap):
+		why = "berthd last ran at " + words.Time(last)
+	default:
+		return message.Text{}
+	}
+	return message.New("system clock looks wrong: it reads %s, but %s", reads, why).
+		Advise(setTime+". If it's already correct, run: touch %s", filepath.Join(dataDir, ClockFile))
+}
+
+// LooksRestored reports whether the clock is unsynchronized and shows no downtime before this boot. That is how a board
+// without a battery boots: with the time of its last shutdown.
+func (c Clock) LooksRestored(dataDir string, uptime time.Duration) bool {
+	return !c.isTrusted() && c.Now.Add(-uptime).Sub(lastBelieved(dataDir)) < recordInterval
+}
+
+// recordInterval limits the writes to ClockFile, which may be on an SD card.
+const recordInterval = time.Minute
+
+// Record notes in ClockFile that berthd believes the clock.
+func (c Clock) Record(dataDir string) error {
+	if c.Now.Sub(lastBelieved(dataDir)).Abs() < recordInterval {
+		return nil
+	}
+	path := filepath.Join(dataDir, ClockFile)
+	return cmp.Or(os.WriteFile(path, nil, 0o600), os.Chtimes(path, c.Now, c.Now))
+}
+
+// lastBelieved returns the zero time if there is no ClockFile.
+func lastBelieved(dataDir string) time.Time {
+	info, err := os.Stat(filepath.Join(dataDir, ClockFile))
+	if err != nil {
+		return time.Time{}
+	}
+	return info.ModTime()
+}
