@@ -234,6 +234,7 @@ func (a *Agent) Run(ctx context.Context) error {
 func (a *Agent) run(ctx context.Context) error {
 	group, ctx := errgroup.WithContext(ctx)
 	a.group = group
+	a.reportEarlierBoots()
 	a.shares.Announce()
 	group.Go(func() error { return a.watchAssignments(ctx) })
 	for _, loop := range []func(context.Context){

@@ -26,10 +26,15 @@ type clusterView struct {
 	pinnedImages    []string // digests
 	orphansToKill   []string
 	neededUploads   []string
+	unsettledRuns   []string
 	acceptCommand   string
 
-	hasReportedOrphans bool // since isReceived
+	hasReportedOrphans bool   // since isReceived
+	cachedIncarnation  uint64 // of the assignments that were loaded from the cache; 0: none were
 }
+
+// hasAssignments reports whether the assignments have come from the cluster or from the cache.
+func (v *clusterView) hasAssignments() bool { return v.isReceived || v.cachedIncarnation > 0 }
 
 // watchAssignments keeps the assignments up to date until ctx ends.
 func (a *Agent) watchAssignments(ctx context.Context) error {
@@ -38,6 +43,8 @@ func (a *Agent) watchAssignments(ctx context.Context) error {
 		if err != nil {
 			failures++
 			a.warn("failed to fetch this node's assigned runs; will retry (containers keep running)", err)
+			a.useCachedAssignments()
+			a.reconcile(ctx)
 			retry.Sleep(ctx, retry.Backoff(failures), nil)
 			continue
 		}
@@ -56,6 +63,7 @@ func (a *Agent) watchAssignments(ctx context.Context) error {
 			retry.Sleep(ctx, retry.MinBackoff, nil)
 			continue
 		}
+		a.cacheView(&view)
 		a.devices.SetOrders(view.ClearedDevices, view.SliceOrders)
 		a.devices.SetTestOrders(view.TestOrders)
 		a.devices.SetRepairOrders(view.RepairOrders)
@@ -122,7 +130,8 @@ func (a *Agent) acceptView(view model.AssignmentView) bool {
 	if slices.ContainsFunc(view.Upsert, func(as model.Assignment) bool { return as.Lease != nil && as.Lease.End.BootID != a.cfg.BootID }) {
 		retry.Notify(a.heartbeatNow) // the leader needs a heartbeat to convert the lease's end to this boot's clock
 	}
-	a.checkpoint.RetainRuns(func(run string) bool { return next[run] != nil })
+	a.view.unsettledRuns = view.UnsettledRuns
+	a.checkpoint.RetainRuns(func(run string) bool { return next[run] != nil || slices.Contains(view.UnsettledRuns, run) })
 	return true
 }
 

@@ -33,6 +33,9 @@ func (a *Agent) sendHeartbeats(ctx context.Context) {
 			lastWarning = now
 			a.warn("heartbeat failed, so leases aren't being renewed; will retry", err)
 		}
+		if now-lastAnswered >= offlineAfter {
+			a.stopEndedGangs()
+		}
 		retry.Sleep(ctx, model.HeartbeatInterval, a.heartbeatNow)
 	}
 	a.saveLifetimes(a.newHeartbeat().Runs)

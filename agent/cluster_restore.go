@@ -23,7 +23,8 @@ var (
 func (a *Agent) isRestored(view *model.AssignmentView) bool {
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	return a.view.isReceived && (view.Cluster != a.view.clusterID || view.At.Incarnation > a.view.at.Incarnation)
+	return a.view.hasAssignments() &&
+		(view.Cluster != a.view.clusterID || view.At.Incarnation > max(a.view.at.Incarnation, a.view.cachedIncarnation))
 }
 
 // reset clears everything but the checkpoint. The agent's goroutines have ended, but other packages may call exported

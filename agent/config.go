@@ -25,6 +25,7 @@ type Config struct {
 	Node     string // id of this node
 	BootID   string // of the host's current boot
 	Dir      string // for agent.json, logs/ and notices/
+	CacheDir string // on a tmpfs, for the assignments; empty: no cache
 	Cluster  ClusterClient
 	Runtime  runtime.Runtime
 	Volumes  runtime.Volumes

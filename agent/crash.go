@@ -2,29 +2,30 @@ package agent
 
 // Points at which a test may crash the daemon. The go-ahead is the leader's permission to start a container.
 const (
-	crashAfterMount      = "after-mount" // the volume is created and mounted
-	crashAfterAttach     = "after-attach"
-	crashBeforeGoAhead   = "before-go-ahead"
-	crashAfterGoAhead    = "after-go-ahead"
-	crashBeforeCreate    = "before-create"
-	crashAfterCreate     = "after-create"
-	crashBeforeStart     = "before-start"
-	crashAfterStart      = "after-start"
-	crashAfterStartSaved = "after-start-kept"     // the start time is on disk
-	crashAfterProbe      = "after-probe"          // the container is ready, but the cluster doesn't know yet
-	crashAfterRunning    = "after-running-report" // recorded by the cluster
-	crashBeforeTerm      = "before-term"
-	crashAfterTerm       = "after-term"
-	crashBeforeKill      = "before-kill"
-	crashAfterKill       = "after-kill"
-	crashBeforeDelete    = "before-delete"
-	crashAfterDelete     = "after-delete"
-	crashBeforeDetach    = "before-detach"
-	crashAfterDetach     = "after-detach"
-	crashBeforeUnmount   = "before-unmount"
-	crashAfterUnmount    = "after-unmount"
-	crashBeforeRelease   = "before-release"
-	crashAfterRelease    = "after-release" // recorded by the cluster
+	crashAfterMount        = "after-mount" // the volume is created and mounted
+	crashAfterAttach       = "after-attach"
+	crashBeforeGoAhead     = "before-go-ahead"
+	crashAfterGoAhead      = "after-go-ahead"
+	crashBeforeCreate      = "before-create"
+	crashAfterCreate       = "after-create"
+	crashBeforeStart       = "before-start"
+	crashAfterStart        = "after-start"
+	crashAfterStartSaved   = "after-start-kept"     // the start time is on disk
+	crashAfterProbe        = "after-probe"          // the container is ready, but the cluster doesn't know yet
+	crashAfterRunning      = "after-running-report" // recorded by the cluster
+	crashBeforeTerm        = "before-term"
+	crashAfterTerm         = "after-term"
+	crashBeforeKill        = "before-kill"
+	crashAfterKill         = "after-kill"
+	crashAfterRestartSaved = "after-restart-saved"
+	crashBeforeDelete      = "before-delete"
+	crashAfterDelete       = "after-delete"
+	crashBeforeDetach      = "before-detach"
+	crashAfterDetach       = "after-detach"
+	crashBeforeUnmount     = "before-unmount"
+	crashAfterUnmount      = "after-unmount"
+	crashBeforeRelease     = "before-release"
+	crashAfterRelease      = "after-release" // recorded by the cluster
 
 	crashAfterDeadlineSet   = "after-guard"      // the guard has stored the deadline
 	crashAfterDeadlineSaved = "after-guard-kept" // the deadline is in agent.json too

@@ -22,19 +22,20 @@ const startSlack = 2 * actionTimeout
 func (in *input) nowMS() int64 { return in.now.Milliseconds() }
 
 // wantedDeadlines returns the deadlines that the run should have now: the end of its lease (the time that the run may
-// live without contact to the cluster), and the end of its max_duration. The end of a lease only moves later, and an
-// end on the clock of another boot is ignored.
+// live without contact to the cluster), and the end of its max_duration. The end of a lease moves earlier only if the
+// cluster says that it was shortened, and an end on the clock of another boot is ignored.
 func (in *input) wantedDeadlines() (lease, maxDuration checkpoint.Deadline) {
 	a, stored := in.assignment, &in.progress.lifecycle
 	if l := a.Lease; l != nil {
 		lease = stored.Lease
-		if l.End.BootID == in.bootID && l.End.BoottimeMS > stored.Lease.Kill {
+		if l.End.BootID == in.bootID && (l.End.BoottimeMS > lease.Kill || l.IsShortened && l.End.BoottimeMS < lease.Kill) {
 			lease = checkpoint.Deadline{Term: l.GraceStartMS(a.Spec.StopGrace), Kill: l.End.BoottimeMS}
 		}
 	}
 	if limit := a.Spec.MaxDuration * 1000; limit > 0 {
-		maxDuration.Kill = stored.StartedMS + limit
-		if stored.StartedMS == 0 {
+		started := cmp.Or(stored.FirstStartedMS, stored.StartedMS)
+		maxDuration.Kill = started + limit
+		if started == 0 {
 			latest := in.nowMS() + actionTimeout.Milliseconds() + limit // latest end if Start is called now
 			maxDuration.Kill = stored.Max.Kill                          // an earlier estimate stays while it is late enough
 			if maxDuration.Kill < latest {

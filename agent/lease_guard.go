@@ -86,9 +86,10 @@ func (w *worker) sendDeadline(ctx context.Context, in input, next *checkpoint.Li
 	if err != nil {
 		return err
 	}
+	isShortened := in.assignment.Lease != nil && in.assignment.Lease.IsShortened
 	in.progress.lifecycle = *next
 	d.Notice, d.NoticeText = a.noticePath(w.run), w.expiryNotice(&in, end)
-	if end.Kill == next.Max.Kill { // Stop allows an earlier time: Max is only an estimate until the process starts
+	if end.Kill == next.Max.Kill || isShortened { // Stop allows an earlier time: Max is only an estimate until the process starts
 		return a.cfg.Guard.Stop(ctx, d)
 	}
 	return a.cfg.Guard.Set(ctx, d)

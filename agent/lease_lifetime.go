@@ -97,6 +97,8 @@ func (w *worker) recordStart(at time.Time) error {
 		start = w.toBootClock(at)
 	}
 	l.StartedMS = (start + time.Millisecond - 1).Milliseconds() // rounded up, so that a part of a millisecond isn't charged
+	l.StartedMS -= l.Restarts.EarlierMS
+	w.progress.exitedMS = 0
 	w.logStart()
 	return w.saveLifecycle(l)
 }

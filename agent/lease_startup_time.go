@@ -27,8 +27,8 @@ var hostDelays = []string{
 
 // isStartingUp reports whether a run that should start has no process yet, and the host isn't the cause of the delay.
 func (in *input) isStartingUp() bool {
-	return in.assignment != nil && !in.getsNoNewContainer() && !in.awaitsVolume() && in.assignment.GangWait != model.GangAwaitsVolumes &&
-		!slices.Contains(hostDelays, in.progress.reason)
+	return in.assignment != nil && !in.getsNoNewContainer() && !in.isRestarting() && !in.awaitsVolume() &&
+		in.assignment.GangWait != model.GangAwaitsVolumes && !slices.Contains(hostDelays, in.progress.reason)
 }
 
 // addStartupTime adds the interval of an answered heartbeat to the runs that are starting up. Other time doesn't

@@ -16,7 +16,7 @@ import (
 func (a *Agent) reconcile(ctx context.Context) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	if !a.view.isReceived || !a.containersListed {
+	if !a.view.hasAssignments() || !a.containersListed {
 		return
 	}
 	runs := slices.Concat(slices.Collect(maps.Keys(a.view.assignments)), slices.Collect(maps.Keys(a.containers)))
@@ -29,7 +29,11 @@ func (a *Agent) reconcile(ctx context.Context) {
 		a.workers[run] = w
 		a.group.Go(func() error { return w.runLoop(ctx) })
 	}
+	if !a.view.isReceived {
+		return
+	}
 	a.reportFirstOrphans()
+	a.reportUnsettled()
 	select {
 	case <-a.synced:
 	default:

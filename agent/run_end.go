@@ -17,13 +17,18 @@ import (
 const sigkillExitCode = 128 + int(syscall.SIGKILL)
 
 // endReport returns how the run ended. endReport returns nil when the cluster has
-// already recorded an end, or when the container never ran and is created again.
+// already recorded an end, or when the container will be created again.
 func endReport(in input) *model.RunReport {
 	decided := decideEnd(in)
 	if decided == nil {
 		return nil
 	}
 	end := *decided
+	end.LocalRestarts = in.progress.lifecycle.Restarts
+	if in.isRestarting() && (end.Reason == model.ReasonGPUNotReady || end.Reason == model.ReasonHostNotReady) {
+		// the cluster requeues a refused start only if no process ever ran
+		end.Phase = model.PhaseFailed
+	}
 	if end.LivedMS == 0 {
 		end.LivedMS, end.Unused = in.livedMS(), in.progress.lifecycle.Unused
 	}
@@ -39,7 +44,7 @@ func decideEnd(in input) *model.RunReport {
 	switch {
 	case in.progress.end != nil:
 		return in.progress.end
-	case a == nil || a.Phase.IsTerminal() || in.wasEndedBeforeStart():
+	case a == nil || a.Phase.IsTerminal() || in.wasEndedBeforeStart(), in.isRestarting() && !in.getsNoNewContainer():
 		return nil
 	case in.container != nil && in.container.State == runtime.StateExited:
 		return exitReport(&in, in.container.Exit)
@@ -57,7 +62,7 @@ func decideEnd(in input) *model.RunReport {
 
 // exitReport derives the end of a run from the exit status of its process.
 func exitReport(in *input, exit runtime.Exit) *model.RunReport {
-	a, lifetime := in.assignment, milliseconds(in.livedMS())
+	a, lifetime := in.assignment, milliseconds(in.processAgeMS())
 	var end *model.RunReport
 	switch {
 	case a.Desired == model.RunDesiredStopped:

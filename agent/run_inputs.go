@@ -21,6 +21,13 @@ import (
 
 // fetchInputs unpacks the inputs on the mounted disk of the run. received counts the bytes of the archive.
 func (p *preparer) fetchInputs(ctx context.Context, image string, resources *containerspec.Resources, received *atomic.Int64) *failure {
+	if p.isRestart { // the first process's inputs are still there, if it had any
+		dir := filepath.Join(resources.Disk, runtime.DiskInputs)
+		if info, err := os.Lstat(dir); err == nil && info.IsDir() {
+			resources.Inputs = dir
+		}
+		return nil
+	}
 	if p.assignment.InputsMiB == 0 {
 		return nil
 	}

@@ -21,6 +21,7 @@ type preparer struct {
 	agent      *Agent
 	run        string
 	assignment *model.Assignment
+	isRestart  bool
 	address    string       // for published ports
 	rdma       runtime.RDMA // set by attachNetwork
 }
@@ -46,7 +47,7 @@ func (w *worker) prepareResources(ctx context.Context, in input) error {
 	a.mu.Lock()
 	w.waitsForLock = false
 	a.mu.Unlock()
-	p := &preparer{agent: a, run: w.run, assignment: assignment, address: a.cfg.Publish.Address()}
+	p := &preparer{agent: a, run: w.run, assignment: assignment, isRestart: in.isRestarting(), address: a.cfg.Publish.Address()}
 	ports, err := p.hostPorts(checkpoint.PortConflict{})
 	if errors.Is(err, checkpoint.ErrNoPorts) {
 		w.failOrRetry(in, "prepare", &failure{reason: reasonNoPort, message: "node " + a.cfg.Facts.Name + " is out of ports", err: err})

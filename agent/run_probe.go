@@ -50,7 +50,8 @@ func (w *worker) startProbe(ctx context.Context, in input) {
 	timeout := time.Duration(cmp.Or(p.Timeout, model.DefaultProbeTimeout)) * time.Second
 	w.reportReason(in, model.PhaseStarting, reasonAwaitingProbe, fmt.Sprintf(
 		"container started; waiting for %s (timeout %s)", describeProbe(p), words.Duration(timeout)))
-	elapsed := max(0, a.cfg.Boottime()-milliseconds(in.progress.lifecycle.StartedMS)) // the timeout counts from the start of the process
+	l := &in.progress.lifecycle
+	elapsed := max(0, a.cfg.Boottime()-milliseconds(l.StartedMS+l.Restarts.EarlierMS)) // the timeout counts from the start of the process
 	left := max(timeout-elapsed, 0)
 	probe := prober{networks: a.cfg.Networks, boottime: a.cfg.Boottime, assignment: assignment, secrets: w.secrets}
 	w.startTask(ctx, &w.probeTask, left+probeSlack, func(ctx context.Context) func(input) {

@@ -25,6 +25,8 @@ type progress struct {
 	hasReachedGang   bool                     // all other members have answered the pings
 	goAheadAskedAt   time.Duration            // when the agent last asked for the permission to start
 	goAhead          *model.GoAheadAnswer
+	leaderMissedAt   time.Duration // latest failure to reach the leader since the process exited
+	hasFoundLeader   bool          // since the process exited, so a restart is up to the cluster
 	lifecycle        checkpoint.Lifecycle
 	guard            guardProgress
 	exitedMS         int64  // end of the process, ms on the boot clock; 0: running or unknown

@@ -93,7 +93,7 @@ func (w *worker) releaseDevices(ctx context.Context, in input) {
 	a.cfg.Crash(crashBeforeRelease)
 	releases := w.heldDevices(in)
 	// If a process has run, the GPUs' memory must be free too. A container that belongs to no known run may have had one.
-	hasRun := in.assignment == nil || w.progress.lifecycle.StartedMS != 0
+	hasRun := in.assignment == nil || w.progress.lifecycle.StartedMS != 0 || in.isRestarting()
 	if err := a.devices.CheckUnused(ctx, w.run, releases, hasRun); errors.Is(err, gpu.ErrResetting) {
 		w.retryLater("release devices", err) // the devices aren't stuck
 		return

@@ -41,7 +41,7 @@ func (w *worker) queueReport(a *model.Assignment, phase model.Phase, reason, mes
 		w.runLog().Info("run status changed", "phase", phase, "reason", reason, "message", message)
 	}
 	w.progress.phase, w.progress.reason = phase, reason
-	run := model.RunReport{Run: a.Run, Epoch: a.Epoch, Phase: phase, Reason: reason, Message: message}
+	run := model.RunReport{Run: a.Run, Epoch: a.Epoch, Phase: phase, Reason: reason, Message: message, LocalRestarts: w.progress.lifecycle.Restarts}
 	w.agent.mu.Lock()
 	run.LivedMS = w.agent.lifetimeAt(w, w.agent.cfg.Boottime().Milliseconds())
 	run.Unused = w.process.unused
@@ -86,4 +86,7 @@ func (w *worker) reportEnd(end *model.RunReport) {
 	w.logEnd(end)
 	w.agent.count(&w.agent.stats.Ends)
 	w.agent.reports.Add(model.Report{Runs: []model.RunReport{*end}})
+	w.agent.mu.Lock()
+	w.reportedEnd = end
+	w.agent.mu.Unlock()
 }

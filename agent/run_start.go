@@ -97,6 +97,9 @@ func (w *worker) createContainer(ctx context.Context, in input) {
 	spec := containerspec.New(in.clusterID, w.progress.image, a.LogPath(w.run), in.assignment, w.progress.resources)
 	spec.OwnCores, spec.NUMANodes = true, a.devices.NUMANodes(spec.Devices)
 	a.checkpoint.SetIdentity(w.run, identityOf(in.assignment))
+	if in.isRestarting() && spec.Root == runtime.RootSetAside { // the first container has done that
+		spec.Root = runtime.RootKeep
+	}
 	created, err := a.cfg.Runtime.Create(ctx, spec)
 	if err != nil {
 		w.progress.resources = nil // prepared again: volume or network may be gone
@@ -116,10 +119,6 @@ func (w *worker) createContainer(ctx context.Context, in input) {
 	}
 	if created.HasPreviousFiles {
 		w.progress.runningNotes += "; files from before the image change or reset are in " + runtime.PreviousPath
-	}
-	// A rank of a gang must first wait for the other members, so startContainer reports this phase.
-	if in.assignment.Gang == nil {
-		w.reportPhase(in, model.PhaseStarting, reasonStarting, messageCreated)
 	}
 }
 
@@ -154,9 +153,6 @@ func (w *worker) handleCreateError(in input, err error) {
 // means that the checkpoint can't be written.
 func (w *worker) startContainer(ctx, actionCtx context.Context, in input) error {
 	a := w.agent
-	if in.assignment.Gang != nil { // for the cluster, the max duration begins with this phase
-		w.reportPhase(in, model.PhaseStarting, reasonStarting, messageCreated)
-	}
 	a.cfg.Crash(crashBeforeStart)
 	process, err := a.cfg.Runtime.Start(actionCtx, w.run)
 	if err != nil {
@@ -192,7 +188,11 @@ func (w *worker) reportRunning(in input) {
 	if w.progress.resources == nil { // an earlier daemon has mounted the volume, and may have crashed before its report
 		w.agent.reportNewVolume(in.assignment)
 	}
-	if !in.needsProbe() {
+	switch {
+	case in.needsProbe():
+	case w.progress.lifecycle.Restarts.Total > 0:
+		w.reportRestarted(in)
+	default:
 		w.reportPhase(in, model.PhaseRunning, reasonRunning, model.MessageRunning+w.progress.runningNotes)
 	}
 }

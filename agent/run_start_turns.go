@@ -98,13 +98,10 @@ func (s *startTurns) leave(w *worker) {
 // run is running need a turn.
 func (w *worker) hasTurn(next verb, in *input) (ok bool, askAgain time.Duration) {
 	turns := &w.agent.turns
-	if next == doStart && in.assignment.Gang != nil { // a gang starts together, so no member may wait for a turn
-		return true, 0
-	}
 	switch next {
-	case doPrepare, doCreate, doStart:
+	case doPrepare, doCreate:
 		return turns.take(w, in.assignment.Owner, in.now)
-	case doCheckDevices, doAskGoAhead, doSetDeadline: // these actions neither need a turn nor end it
+	case doCheckDevices, doAskGoAhead, doAnnounceStart, doSetDeadline, doStart: // these actions neither need a turn nor end it
 		return true, 0
 	}
 	// All other actions end the turn, unless the run's volume and network are still being prepared in the background.

@@ -136,7 +136,12 @@ func (w *worker) deleteContainer(ctx context.Context, next action, in input) err
 		}
 	}
 	w.progress.end = next.end
-	w.saveMetrics(ctx, in.assignment)
+	if next.end == nil { // the cluster may have ended the run without knowing how long it ran
+		a.saveLifetimes([]model.RunLifetime{{Run: w.run, LivedMS: in.livedMS(), Unused: in.progress.lifecycle.Unused}})
+	}
+	if next.end != nil || !in.isRestarting() {
+		w.saveMetrics(ctx, in.assignment)
+	}
 	a.cfg.Crash(crashBeforeDelete)
 	if err := a.cfg.Runtime.Delete(ctx, w.run); err != nil {
 		w.handleDeleteError(in, err)

@@ -40,6 +40,7 @@ const (
 	doAwaitLease       verb = "await-lease"
 	doAwaitGang        verb = "await-gang"
 	doPingGang         verb = "ping-gang"
+	doAnnounceStart    verb = "announce-start"
 	doSetDeadline      verb = "set-deadline" // send the deadline to the guard
 	doStart            verb = "start"
 	doAdopt            verb = "adopt" // begin to watch a container that is running already
@@ -47,6 +48,8 @@ const (
 	doWriteNotice      verb = "write-notice" // update the files with warnings and SSH keys in the container
 	doExpire           verb = "expire"
 	doProbe            verb = "probe"
+	doFindLeader       verb = "find-leader"
+	doRestart          verb = "restart"
 	doTerm             verb = "term"
 	doKill             verb = "kill"
 	doReportStuck      verb = "report-stuck"
@@ -134,6 +137,10 @@ func stepWanted(in input) action {
 			return stepAwaitLease(in)
 		case in.assignment.GangWait != "":
 			return stepAwaitGang(in)
+		case in.phase().CanBecome(model.PhaseStarting):
+			return action{do: doAnnounceStart}
+		case in.assignment.Phase.CanBecome(model.PhaseStarting): // until it has recorded the start, the cluster may move the run
+			return action{do: doNothing}
 		case !in.mayStart():
 			return action{do: doAskGoAhead}
 		case in.needsDeadlineUpdate():
@@ -182,7 +189,11 @@ func stepEnded(in input) action {
 	if in.needsGuardQuery() {
 		return stepQueryGuard(in)
 	}
-	return action{do: doDelete, end: endReport(in)}
+	end := endReport(in)
+	if next, ok := stepRestart(in, end); ok {
+		return next
+	}
+	return action{do: doDelete, end: end}
 }
 
 // stepQueryGuard queries the guard after the back-off of earlier queries.
@@ -203,8 +214,10 @@ func earliest(a, b time.Duration) time.Duration {
 
 // gracefulReasons are the reasons for which a run that this agent has decided to end still gets SIGTERM and its grace
 // period.
-var gracefulReasons = map[string]bool{reasonNotReady: true, model.ReasonLeaseExpired: true, model.ReasonMaxDuration: true,
-	model.ReasonOverGPUFraction: true, model.ReasonOverMemoryLimit: true}
+var gracefulReasons = map[string]bool{
+	reasonNotReady: true, model.ReasonLeaseExpired: true, model.ReasonMaxDuration: true,
+	model.ReasonGangRankEnded: true, model.ReasonLauncherEnded: true, model.ReasonOverGPUFraction: true, model.ReasonOverMemoryLimit: true,
+}
 
 // stepStop handles a container that must be removed. A run that the cluster considers live gets SIGTERM and its grace
 // period first. A run that has ended for the cluster, or has failed for any reason but gracefulReasons, is killed at
@@ -286,9 +299,12 @@ func (in *input) mustStop() bool {
 	return a.Desired == model.RunDesiredStopped || a.Phase.IsTerminal() || in.progress.end != nil
 }
 
-// getsNoNewContainer reports whether the run gets no new container. A run whose process has started is never started again: if
-// its container is missing, the run has ended without the agent noticing.
+// getsNoNewContainer reports whether the run gets no new container. Except for a local restart, a run starts only once:
+// if its container is missing after that, the run has ended without the agent noticing.
 func (in *input) getsNoNewContainer() bool {
+	if in.isRestarting() {
+		return in.mustStop() || in.assignment.RestartPolicy == nil // without a policy, the assignment has no command
+	}
 	phase := in.phase()
 	return in.mustStop() || phase == model.PhaseRunning || phase == model.PhaseStopping || in.progress.lifecycle.StartedMS != 0
 }
@@ -320,10 +336,11 @@ func (in *input) phase() model.Phase {
 	return in.assignment.Phase
 }
 
-// mayStart reports whether the run has a go-ahead (the leader's permission to start) that is still valid.
+// mayStart reports whether the run has a go-ahead (the leader's permission to start) that is still valid, or
+// needs none.
 func (in *input) mayStart() bool {
 	p := &in.progress
-	return p.goAhead != nil && p.goAhead.Start && in.now-p.goAheadAskedAt <= model.GoAheadWindow
+	return in.isRestarting() || p.goAhead != nil && p.goAhead.Start && in.now-p.goAheadAskedAt <= model.GoAheadWindow
 }
 
 // stopGrace returns the time between SIGTERM and SIGKILL. A quarantined container has the time with which it was created.

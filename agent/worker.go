@@ -31,6 +31,8 @@ type worker struct {
 	waitsForLock      bool                    // another run or task holds a lock that this run needs
 	isStopping        bool                    // the cluster or this agent has decided to stop the run
 	secrets           map[string]model.Secret // kept here because the assignment drops them once the run is running
+	reportedEnd       *model.RunReport
+	gangStop          *model.RunReport // set by stopEndedGangs
 	process           processInfo
 	startup           startup
 	overuse           overuse
@@ -99,6 +101,9 @@ func (w *worker) observe(ctx context.Context) input {
 	w.ordersChanged, w.stateContradicted = false, false
 	if assignment != nil {
 		w.rememberSecrets(assignment)
+	}
+	if w.containerState == runtime.StateRunning {
+		w.progress.end = cmp.Or(w.progress.end, w.gangStop)
 	}
 	a.mu.Unlock()
 	if w.isContainerStale && a.cfg.Boottime() >= w.inspectAt {

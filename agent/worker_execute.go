@@ -1,6 +1,10 @@
 package agent
 
-import "context"
+import (
+	"context"
+
+	"berth/model"
+)
 
 // execute carries out the action that the function step has chosen for a run. The next call of step sees the outcome. An
 // error means that the checkpoint (the agent's state file) can't be written, which is fatal to the agent.
@@ -26,6 +30,8 @@ func (w *worker) execute(ctx context.Context, next action, in input) error {
 		w.reportDelay(in, reasonAwaitingLease, "ready; waiting for the cluster to approve the start")
 	case doAwaitGang, doPingGang:
 		w.awaitGang(ctx, next.do, in)
+	case doAnnounceStart:
+		w.reportPhase(in, model.PhaseStarting, reasonStarting, messageCreated)
 	case doSetDeadline:
 		return w.setDeadline(actionCtx, in)
 	case doStart:
@@ -41,6 +47,19 @@ func (w *worker) execute(ctx context.Context, next action, in input) error {
 		w.progress.end = in.expiryReport()
 	case doProbe:
 		w.startProbe(ctx, in)
+	default:
+		return w.executeEnd(ctx, actionCtx, next, in)
+	}
+	return nil
+}
+
+// executeEnd is execute for the actions that end a process, and those that follow.
+func (w *worker) executeEnd(ctx, actionCtx context.Context, next action, in input) error {
+	switch next.do {
+	case doFindLeader:
+		w.findLeader(ctx)
+	case doRestart:
+		return w.restart(next.end, in)
 	case doTerm:
 		return w.terminate(actionCtx, in)
 	case doKill:

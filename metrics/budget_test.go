@@ -233,7 +233,7 @@ func (l *life) recomputed() map[string]float64 {
 		for _, w := range r.Warnings {
 			want[`berth_run_warnings{reason="`+w.Reason+`"}`]++
 		}
-		if r.Kind == model.KindExternal {
+		if r.Kind == model.KindExternal || r.Phase == model.PhasePending {
 			continue
 		}
 		lease := view.Meter(r.ID).Lease

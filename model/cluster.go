@@ -32,6 +32,8 @@ type Cluster struct {
 
 	RequiresLogin bool `json:"require_login,omitempty" cbor:"640,keyasint,omitempty" doc:"whether all access requires a login, which disables published ports (including SSH) and public web apps"`
 
+	OfflineLimitSeconds int64 `json:"offline_limit_seconds,omitempty" cbor:"850,keyasint,omitempty" doc:"how long a job whose cost is set aside in a budget keeps running on an unreachable node, where the kill switch can't stop it (default: 24h)"`
+
 	BackupSettings `cbor:"650,keyasint,omitzero"`
 	Recovery       Recovery `json:"-" cbor:"710,keyasint,omitzero"`
 }
@@ -55,6 +57,8 @@ type ClockReset struct {
 type UpdateClusterRequest struct {
 	HoldsVersion  *bool `json:"hold_version,omitempty" doc:"keep cluster_version unchanged after all nodes are upgraded, to allow a rollback"`
 	RequiresLogin *bool `json:"require_login,omitempty" doc:"require a login for all access, which disables published ports (including SSH) and public web apps"`
+
+	OfflineLimitSeconds *int64 `json:"offline_limit_seconds,omitempty" doc:"how long a job whose cost is set aside in a budget keeps running on an unreachable node, where the kill switch can't stop it (default: 24h)"`
 
 	BackupIntervalSeconds *int64         `json:"backup_interval_seconds,omitempty" doc:"backup interval for volumes in use; 0 to disable automatic backups"`
 	Bucket                *BucketRequest `json:"bucket,omitempty"`

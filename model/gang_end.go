@@ -23,7 +23,7 @@ func (i *Instance) FindEndCause(runs []*Run) *Run {
 		return 0
 	}
 	first := slices.MinFunc(runs, func(a, b *Run) int { return cmp.Or(order(a)-order(b), a.Times.Ended.Compare(b.Times.Ended)) })
-	lost := slices.IndexFunc(runs, func(r *Run) bool { return r.Phase == PhaseLost || i.IsLostJobRun(r) })
+	lost := slices.IndexFunc(runs, func(r *Run) bool { return r.Phase == PhaseLost })
 	if lost >= 0 && first.Phase == PhaseFailed && IsProcessFailure(first.Reason) {
 		return runs[lost]
 	}

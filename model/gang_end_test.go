@@ -12,7 +12,7 @@ func TestFindEndCause(t *testing.T) {
 	stoppedForGang := Run{Phase: PhaseStopped, StopReason: ReasonGangRankEnded}
 	job := Instance{Kind: KindJob}
 	job.FailoverAfter = 60
-	expired := Run{Phase: PhaseStopped, Reason: ReasonLeaseExpired, StopReason: ReasonGangRankEnded}
+	expired := Run{Phase: PhaseLost, Reason: ReasonLeaseExpired, StopReason: ReasonGangRankEnded}
 	lost := Run{Phase: PhaseLost, StopReason: ReasonGangRankEnded}
 	for name, c := range map[string]struct {
 		runs []Run // in the order of their ends

@@ -56,6 +56,10 @@ type Assignment struct {
 	Gang *AssignedGang `json:"gang,omitempty"`
 	// GangWait keeps the process from starting while other members aren't ready.
 	GangWait GangWait `json:"gang_wait,omitempty"`
+	// RestartPolicy is set if the node may restart the process while it can't reach the cluster. The assignment then
+	// keeps its command, environment and secrets after the start. Restarts is Run.Restarts.
+	RestartPolicy *RestartPolicy `json:"restart_policy,omitempty"`
+	Restarts      int            `json:"restarts,omitempty"`
 }
 
 // HasDevice reports whether the run may use a device.
@@ -84,6 +88,8 @@ type NodeOrders struct {
 	SendVolumes    []SendOrder    `json:"send_volumes,omitempty"`
 	ReceiveVolumes []ReceiveOrder `json:"receive_volumes,omitempty"`
 	DeleteLogs     []string       `json:"delete_logs,omitempty"` // ids of ended runs
+	// UnsettledRuns are runs that the cluster ended while the node was unreachable. The node reports how long they ran.
+	UnsettledRuns []string `json:"unsettled_runs,omitempty"`
 	// Uploads are the ids of the uploads that an instance needs. The node deletes all others.
 	Uploads      []string `json:"uploads,omitempty"`
 	DeleteImages []string `json:"delete_images,omitempty"` // names of images of deleted workspaces, and of replaced images

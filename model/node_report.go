@@ -30,6 +30,8 @@ type Report struct {
 	GPUMemory *[]RunGPUMemory `json:"gpu_memory,omitempty" cbor:"830,keyasint,omitempty" max:"changes"`
 	// ProgramErrors has errors of programs on GPUs.
 	ProgramErrors []RunProgramError `json:"program_errors,omitempty" cbor:"40,keyasint,omitempty"`
+	// Lifetimes has the final run times for NodeOrders.UnsettledRuns, and for runs that were interrupted by a reboot.
+	Lifetimes []RunLifetime `json:"lifetimes,omitempty" cbor:"850,keyasint,omitempty" max:"lifetimes"` // the complete list
 	// BasicFacts stands in for Facts while the container runtime or the GPU driver doesn't answer: an upgrade must know
 	// the version of every node, and messages need the node's name.
 	BasicFacts *BasicFacts `json:"basic_facts,omitempty" cbor:"490,keyasint,omitempty"`
@@ -92,6 +94,10 @@ type RunReport struct {
 	HasNoVolume bool `json:"has_no_volume,omitempty" cbor:"16,keyasint,omitempty"`
 	// UnreachableRanks has the gang ranks that haven't answered the pings, with ReasonGangUnreachable.
 	UnreachableRanks []int `json:"unreachable_ranks,omitempty" cbor:"330,keyasint,omitempty" max:"ranks"`
+
+	LocalRestarts LocalRestarts `json:"local_restarts,omitzero" cbor:"850,keyasint,omitzero"`
+	// IsFromEarlierBoot marks the final report of a process that exited before the node rebooted.
+	IsFromEarlierBoot bool `json:"is_from_earlier_boot,omitempty" cbor:"851,keyasint,omitempty"`
 }
 
 // DeviceRelease confirms that the cgroup of a run is empty and that no process of the run uses

@@ -29,6 +29,7 @@ const (
 	MaxNodeRuns      = 4096       // live runs in a heartbeat; a bridge of Linux connects 1023 containers
 	MaxSliceableGPUs = 64         // GPUs on which the node makes MIG slices
 	MaxMIGProfiles   = 24         // of a GPU; GPUs have up to 18
+	maxLifetimes     = 256        // final run times in a report
 	maxBoardText     = 30         // bytes of a serial number, a part number or a version of firmware
 	maxNodeCapacity  = 1 << 40    // of each resource: a sum over all nodes can't overflow
 )
@@ -42,7 +43,7 @@ var reportLimits = map[string]int{
 	"devices": MaxNodeDevices, "links": MaxNodeLinks, "sliceable": MaxSliceableGPUs, "profiles": MaxMIGProfiles, "gpus": MaxGPUCount,
 	"images": MaxNodeImages, "orphans": MaxNodeOrphans, "changes": MaxReportChanges, "ports": MaxPorts, "shares": MaxShares, "workspaces": MaxShareWorkspaces,
 	"capacity": maxNodeCapacity, "slices": gpu.MaxMIGSlices, "ranks": MaxGangSize, "notices": gpu.MaxNotices, "board": maxBoardText,
-	"part": MaxReportText / 2, "percent": 100, "tolerated": gpu.MaxTolerated,
+	"part": MaxReportText / 2, "percent": 100, "tolerated": gpu.MaxTolerated, "lifetimes": maxLifetimes,
 }
 
 // reportPart describes a field of a Report, at any depth, or the entries of a list.

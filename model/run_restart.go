@@ -112,11 +112,16 @@ const GangFailoverAfter = 15 * 60
 // losses count, because the program may be the cause of the failures of the hosts.
 const MaxUncountedLosses = 3
 
+// UsesGangFailover reports whether a request gets GangFailoverAfter by default.
+func (t *Template) UsesGangFailover(r *CreateInstanceRequest) bool {
+	return r.Ranks > 0 && r.FailoverAfter == nil && t.FailoverAfter == nil
+}
+
 // PoliciesOfNew returns the policies of the instance or gang that a request creates. A job with a failover time starts
 // again after the loss of its node, unless the request or the template has a restart mode.
 func (t *Template) PoliciesOfNew(r *CreateInstanceRequest) Policies {
 	p := t.PoliciesFor(&r.PolicyRequest)
-	if r.Ranks > 0 && r.FailoverAfter == nil && t.FailoverAfter == nil {
+	if t.UsesGangFailover(r) {
 		p.FailoverAfter = GangFailoverAfter
 	}
 	if t.Kind == KindJob && p.FailoverAfter > 0 && p.RestartPolicy.Mode == "" {
@@ -129,18 +134,40 @@ func (t *Template) PoliciesOfNew(r *CreateInstanceRequest) Policies {
 // HasFailover reports whether an instance is a job with a failover time. Such a job doesn't depend on its node.
 func (i *Instance) HasFailover() bool { return i.Kind == KindJob && i.FailoverAfter > 0 }
 
-// IsLostJobRun reports whether a run of a job with a failover time has ended because its node had no contact to the
-// cluster. If the contact is back before the leader ends the run, the node itself reports the end of the lease. By
-// then, another rank of the gang may have failed, so that the run was asked to stop.
-func (i *Instance) IsLostJobRun(run *Run) bool {
-	hasExpired := run.Phase == PhaseStopped && run.Reason == ReasonLeaseExpired &&
-		(run.StopReason == "" || run.StopReason == ReasonGangRankEnded)
-	return i.HasFailover() && (run.Phase == PhaseLost || hasExpired)
+// IsLostJobRun reports whether run belongs to a job with a failover time, and was lost with its node.
+func (i *Instance) IsLostJobRun(run *Run) bool { return i.HasFailover() && run.Phase == PhaseLost }
+
+// CountRestart returns the number that the next restart has toward MaxRestarts, and its delay. restarts is the count so
+// far, and ranLong reports whether the process lasted RestartCountResetAfter. A job's count is never reset, or a
+// program that always fails after hours would spend money forever.
+func CountRestart(kind RunKind, restarts int, ranLong bool) (count int, delay time.Duration) {
+	switch {
+	case !ranLong:
+		return restarts + 1, RestartDelay(restarts + 1)
+	case kind == KindJob:
+		return restarts + 1, MinRestartDelay
+	}
+	return 1, MinRestartDelay
+}
+
+// IsExceededBy reports whether the restart with this number is over the limit.
+func (p RestartPolicy) IsExceededBy(count int) bool {
+	return p.MaxRestarts > 0 && count > p.MaxRestarts
+}
+
+// LocalRestarts records how a node restarted a run's process on its own, because it couldn't reach the cluster.
+type LocalRestarts struct {
+	Total int `json:"total" cbor:"1,keyasint" max:"capacity"`
+	// Count is the new value of Run.Restarts.
+	Count int `json:"count" cbor:"2,keyasint" max:"capacity"`
+	// EarlierMS is the combined run time of the processes before the current one.
+	EarlierMS int64  `json:"earlier_ms" cbor:"3,keyasint"`
+	LastExit  string `json:"last_exit" cbor:"4,keyasint" max:"message"`
 }
 
 // AllowsRestart reports whether a new run follows if a run fails. restarts is Run.Restarts of the failing run.
 func (p RestartPolicy) AllowsRestart(kind RunKind, restarts int) bool {
-	return p.WithDefault(kind).ShouldRestart(PhaseFailed) && (p.MaxRestarts == 0 || restarts < p.MaxRestarts)
+	return p.WithDefault(kind).ShouldRestart(PhaseFailed) && !p.IsExceededBy(restarts+1)
 }
 
 // ShouldRestart reports whether a new run follows a run that ended in this phase.

@@ -1,5 +1,7 @@
 package model
 
+import "time"
+
 // SetKillSwitchRequest turns a kill switch on or off.
 type SetKillSwitchRequest struct {
 	Active bool `json:"active" required:"true"`
@@ -14,7 +16,7 @@ type KillSwitch struct {
 	Name      string `json:"name" doc:"workspace slug or cluster name"`
 	// A run is either in Runs or in Unreachable.
 	Runs        []StoppedRun `json:"runs" doc:"runs being stopped, each with its grace period"`
-	Unreachable []StoppedRun `json:"unreachable" doc:"runs that will be stopped when their node reconnects"`
+	Unreachable []StoppedRun `json:"unreachable" doc:"runs that will be stopped when their node reconnects, or at their deadline"`
 }
 
 // StoppedRun is a run that a kill switch or a restore stops.
@@ -28,4 +30,6 @@ type StoppedRun struct {
 	Phase     Phase   `json:"phase"`
 	Node      string  `json:"node,omitempty"`
 	NodeName  string  `json:"node_name,omitempty"`
+
+	Deadline time.Time `json:"deadline,omitzero" doc:"when an unreachable node will stop the run on its own; omitted if it won't"`
 }

@@ -130,6 +130,9 @@ func arrayBudgetsHold(before, after View, cmd Command) error {
 		if m := billing.Meters.Get(after.txn, r.ID); m != nil {
 			sum.Spent, sum.Reserved = sum.Spent+m.Spent(), sum.Reserved+m.Reserved()
 		}
+		if m := billing.Unsettled.Get(after.txn, "id", r.Node, r.ID); m != nil {
+			sum.Reserved += m.Reserved()
+		}
 		sums[r.Array] = sum
 	}
 	for a := range billing.ArrayAccounts.Scan(after.txn, "id") {

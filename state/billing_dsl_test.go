@@ -380,3 +380,12 @@ func (w *world) addStamps(cmd Command, l *line) {
 
 // formatUSD writes the amounts of transcripts, which must not be rounded.
 func formatUSD(micro int64) string { return words.DecimalMoney(micro) + " USD" }
+
+// finalLifetimes parses the arguments ran=RUN:DURATION of a report.
+func (l *line) finalLifetimes() (all []model.RunLifetime) {
+	for _, v := range l.all("ran") {
+		run, lived, _ := strings.Cut(v, ":")
+		all = append(all, model.RunLifetime{Run: run, LivedMS: millis(l.t, lived)})
+	}
+	return all
+}

@@ -61,6 +61,7 @@ func (t runRules) foldAll(ids []string, before int64) {
 		r := runs.Get(t, "id", id)
 		// The status of an instance depends on its latest run, so this run stays.
 		if r != nil && isFoldable(r) && r.Times.Ended.UnixMicro() < before && instanceOfLatest(t, r) == nil {
+			t.settle(r.Node, model.RunLifetime{Run: r.ID})
 			t.books().DeleteEntries(r.ID)
 			runs.Delete(t, r)
 		}

@@ -27,7 +27,9 @@ func moneyBalances(_, v View, _ Command) error {
 	}
 	for e := range billing.Ledger.Scan(v.txn, "day") {
 		isStep := e.Model != ""
-		if e.Final == (isStep && billing.Meters.Get(v.txn, e.Run) != nil) || e.Amount < 0 || isStep != (e.MS+e.Unused.BrokenMS <= 0) || e.Unused.IdleMS > e.MS {
+		r := v.Run(e.Run)
+		awaitsSettlement := r.Phase.IsTerminal() && !isSettled(v, r) && !e.Final
+		if e.Final == (awaitsSettlement || isStep && billing.Meters.Get(v.txn, e.Run) != nil) || e.Amount < 0 || isStep != (e.MS+e.Unused.BrokenMS <= 0) || e.Unused.IdleMS > e.MS {
 			return fmt.Errorf("I5: the ledger has the row %+v", e)
 		}
 		if isStep {
@@ -43,6 +45,12 @@ func moneyBalances(_, v View, _ Command) error {
 		if err := a.meter(m); err != nil {
 			return err
 		}
+	}
+	for m := range billing.Unsettled.Scan(v.txn, "id") {
+		if r := v.Run(m.Run); r == nil || !r.Phase.IsTerminal() || r.ChargedMS != m.ChargedMS || v.Node(m.Node) == nil {
+			return fmt.Errorf("I5: run %s is unsettled, but can't be settled: %+v", m.Run, r)
+		}
+		a.reservedTime(m)
 	}
 	for r := range v.AllRuns() {
 		if r.Phase.IsTerminal() && (a.rows[r.ID]+a.steps[r.ID] != r.Cost || a.rows[r.ID] != model.Cost(r.Rate, r.ChargedMS)) {
@@ -76,11 +84,7 @@ func (a *moneyAudit) meter(m *billing.Meter) error {
 	if got := m.Cost(0, m.ChargedMS); a.rows[m.Run] != got {
 		return fmt.Errorf("I5: the ledger rows of run %s come to %d, %d ms at %d an hour cost %d", m.Run, a.rows[m.Run], m.ChargedMS, m.Rate, got)
 	}
-	from := m.ChargedMS
-	for _, s := range m.Reservations {
-		a.reserved(m, s, m.Cost(from, s.EndMS))
-		from = s.EndMS
-	}
+	a.reservedTime(m)
 	if m.StepCost != a.steps[m.Run] || len(m.Steps) > model.MaxOpenSteps {
 		return fmt.Errorf("I5: the ledger rows of the steps of run %s come to %d, the meter is %+v", m.Run, a.steps[m.Run], m)
 	}
@@ -88,6 +92,14 @@ func (a *moneyAudit) meter(m *billing.Meter) error {
 		a.reserved(m, billing.ReservedPeriod{Day: s.Day, Generation: s.Generation}, s.Reserved)
 	}
 	return nil
+}
+
+func (a *moneyAudit) reservedTime(m *billing.Meter) {
+	from := m.ChargedMS
+	for _, s := range m.Reservations {
+		a.reserved(m, s, m.Cost(from, s.EndMS))
+		from = s.EndMS
+	}
 }
 
 func (a *moneyAudit) addUnused(e *model.LedgerEntry) {
@@ -295,7 +307,7 @@ func budgetsHold(before, after View, cmd Command) error {
 }
 
 // leasesForward requires that the end of a lease moves only by a new grant, and only to a later
-// time of the same boot.
+// time of the same boot. The exception is an extension that is taken back, which the node must confirm.
 func leasesForward(before, after View, cmd Command) error {
 	for m := range billing.Meters.All(after.txn) {
 		old := billing.Meters.Get(before.txn, m.Run)
@@ -303,7 +315,8 @@ func leasesForward(before, after View, cmd Command) error {
 			continue
 		}
 		was, is := old.Lease.End, m.Lease.End
-		if is.BootID == was.BootID && is.BoottimeMS < was.BoottimeMS || is != was && m.Lease.GrantNumber <= old.Lease.GrantNumber {
+		isShortened := old.ExtendedMS > 0 && m.Lease.IsShortened && !m.DeadlineConfirmed
+		if is.BootID == was.BootID && is.BoottimeMS < was.BoottimeMS && !isShortened || is != was && m.Lease.GrantNumber <= old.Lease.GrantNumber {
 			return fmt.Errorf("I2: %T moved the end of run %s's lease from %+v to %+v, grants %d and %d",
 				cmd, m.Run, was, is, old.Lease.GrantNumber, m.Lease.GrantNumber)
 		}

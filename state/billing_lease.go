@@ -55,16 +55,38 @@ func (c *ExpireLeases) apply(t *entryTx) error {
 		return model.Errorf(model.CodeConflict, "ignoring lease expiry from a previous leader (term %d, now %d)", c.Term, t.term)
 	}
 	for _, e := range c.Runs {
-		m := billing.Meters.Get(t, e.Run)
-		// DeadlineConfirmed says that the node has promised to end the run with its lease. Without that, the run may be
-		// alive.
-		if m == nil || m.Node == "" || m.Lease.GrantNumber != e.Grant || !m.DeadlineConfirmed || nodes.Get(t, "id", m.Node).Reachable {
+		run := runs.Get(t, "id", e.Run)
+		if lease := t.view().ExpirableLease(e.Run); lease == nil || lease.GrantNumber != e.Grant || nodes.Get(t, "id", run.Node).Reachable {
 			continue
 		}
-		t.runs.end(runs.Get(t, "id", e.Run), model.PhaseLost, model.ReasonLeaseExpired,
-			"terminated because node "+nodeName(t, m.Node)+" was unreachable for too long")
+		t.runs.end(run, model.PhaseLost, model.ReasonLeaseExpired,
+			"terminated because node "+nodeName(t, run.Node)+" was unreachable for too long")
 	}
 	return nil
+}
+
+// ExpirableLease returns a run's lease if the leader may declare the run lost when it ends, and nil otherwise.
+//
+// The node must have confirmed the deadline, or the run could still be alive. And a job may have finished in time, which
+// only its node knows. So the cluster waits for the node, unless the job is being stopped or is set to fail over.
+func (v View) ExpirableLease(run string) *model.Lease {
+	m := billing.Meters.Get(v, run)
+	if m == nil || m.Node == "" || !m.DeadlineConfirmed {
+		return nil
+	}
+	if m.Kind == model.KindJob && m.FailoverMS == 0 && v.Run(run).Desired == model.RunDesiredRunning {
+		return nil
+	}
+	return &m.Lease
+}
+
+// OfflineDeadline returns when a node will stop an active run without being told to: at the end of its lease or its max
+// duration. It returns the zero time if neither is certain.
+func (v View) OfflineDeadline(run *model.Run) time.Time {
+	if m := billing.Meters.Get(v, run.ID); m != nil && m.DeadlineConfirmed && m.Lease.IsDeadline {
+		return earliestKnown(m.Lease.PaidUntil, run.LatestEnd())
+	}
+	return run.LatestEnd()
 }
 
 // LeaseIndex returns the index of the entry that last changed the deadline of an active run,

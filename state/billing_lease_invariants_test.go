@@ -21,7 +21,7 @@ func grantsHold(before, after View, cmd Command) error {
 		if m == nil || m.Kind == model.KindExternal { // externalsHold
 			continue
 		}
-		if err := cmp.Or(grantHolds(after, cmd, old, m), grantOutlastsOutage(after, old, m)); err != nil {
+		if err := cmp.Or(grantHolds(after, cmd, old, m), grantOutlastsOutage(after, old, m), extensionIsFunded(after, old, m)); err != nil {
 			return err
 		}
 	}
@@ -29,15 +29,27 @@ func grantsHold(before, after View, cmd Command) error {
 }
 
 // grantOutlastsOutage: unless money or the max duration limits a new grant, SIGTERM comes no earlier than after the
-// failover time, or after 50 minutes, whatever the stop grace is.
+// failover time, whatever the stop grace is.
 func grantOutlastsOutage(v View, old, m *billing.Meter) error {
 	isLimited := m.Rate > 0 && (v.Costs(v.At()).HasBudget(m.Workspace, m.User) || hasArrayBudget(v, m.Array))
 	if old != nil && old.Lease.GrantNumber == m.Lease.GrantNumber || isLimited || leaseSlackOf(m) > 0 {
 		return nil
 	}
 	grace := m.Lease.End.BoottimeMS - m.Lease.GraceStartMS(v.Run(m.Run).Spec.StopGrace)
-	if left := m.Lease.GrantedMS - grace; left < min(m.FailoverMS, 50*60_000) {
+	if left := m.Lease.GrantedMS - grace; m.Lease.IsDeadline && left < m.FailoverMS {
 		return fmt.Errorf("I45: run %s gets SIGTERM %d ms after its grant, with a failover time of %d ms", m.Run, left, m.FailoverMS)
+	}
+	return nil
+}
+
+// extensionIsFunded: under a budget, a new lease outlasts its grant only within the commitment and the offline limit.
+func extensionIsFunded(v View, old, m *billing.Meter) error {
+	isLimited := m.Rate > 0 && (v.Costs(v.At()).HasBudget(m.Workspace, m.User) || hasArrayBudget(v, m.Array))
+	if old != nil && old.Lease.GrantNumber == m.Lease.GrantNumber || !isLimited {
+		return nil
+	}
+	if m.ExtendedMS > min(m.Commitment.EndMS, m.ChargedMS+v.Cluster().OfflineLimit().Milliseconds()) {
+		return fmt.Errorf("I58: the lease of run %s extends too far: %+v", m.Run, m)
 	}
 	return nil
 }
@@ -75,13 +87,14 @@ func grantHolds(after View, cmd Command, old, m *billing.Meter) error {
 		if old.Lease.End != m.Lease.End || old.Lease.GrantedMS != m.Lease.GrantedMS {
 			return fmt.Errorf("lease: %T changed grant %d of run %s", cmd, m.Lease.GrantNumber, m.Run)
 		}
-		// Time beyond a grant is reserved only without a budget, if the leader renewed late.
-		if m.GrantedMS > old.GrantedMS && (old.Lease.IsDeadline || isLimited) {
+		// Without a new grant, only time that the lease already allowed is reserved.
+		if m.GrantedMS > max(old.GrantedMS, old.ExtendedMS) && old.Lease.IsDeadline {
 			return fmt.Errorf("I4: %T reserved for run %s beyond its grant", cmd, m.Run)
 		}
-	case m.DenialCode != "" && (m.GrantedMS > old.GrantedMS || m.ChargedMS > 0 && m.Unused.BrokenMS == 0 && old.Lease.End.BootID == m.Lease.End.BootID):
+	case m.DenialCode != "" && (m.GrantedMS > max(old.GrantedMS, m.ChargedMS) ||
+		m.ChargedMS > 0 && m.Unused.BrokenMS == 0 && old.Lease.End.BootID == m.Lease.End.BootID && !m.Lease.IsShortened):
 		return fmt.Errorf("lease: run %s was denied more time (%s) and given it: %+v, %+v", m.Run, m.DenialCode, old.Lease, m.Lease)
-	case m.Lease.GrantedMS > max(m.GrantedMS-m.ChargedMS+leaseSlackOf(m), old.Lease.End.BoottimeMS-m.Lease.End.BoottimeMS+m.Lease.GrantedMS):
+	case m.Lease.GrantedMS > max(max(m.GrantedMS, m.ExtendedMS)-m.ChargedMS+leaseSlackOf(m), old.Lease.End.BoottimeMS-m.Lease.End.BoottimeMS+m.Lease.GrantedMS):
 		return fmt.Errorf("lease: grant %d of run %s is of %d ms, %d are reserved", m.Lease.GrantNumber, m.Run, m.Lease.GrantedMS, m.GrantedMS-m.ChargedMS)
 	case renews && m.GrantedMS > max(old.GrantedMS, max(reportedLived(c, m.Run)+m.Unused.StartupMS-m.AgeAtAdoptionMS, m.ChargedMS)+maxGrantMS(m)):
 		return fmt.Errorf("lease: grant %d of run %s goes to %d ms after %d, one is of %d at most",
@@ -195,7 +208,7 @@ func isReportedTwice(report *Report, r *model.Run) bool {
 // leaseSlackOf returns the 10 s by which a lease outlasts the reserved time if the whole max
 // duration is reserved.
 func leaseSlackOf(m *billing.Meter) int64 {
-	if m.MaxDurationMS > 0 && m.GrantedMS >= m.MaxDurationMS {
+	if m.MaxDurationMS > 0 && max(m.GrantedMS, m.ExtendedMS) >= m.MaxDurationMS {
 		return 10_000
 	}
 	return 0

@@ -82,7 +82,7 @@ func (l *billingSim) showTimes(x *simRun, r model.RunLifetime) {
 		l.biller.observe(x.bill, lived, r.Unused.BrokenMS, m.GrantedMS, m.Lease.IsDeadline, l.at)
 		return
 	}
-	l.biller.ended(x.bill, lived, r.Unused.BrokenMS, v.Run(x.run).Phase == model.PhaseLost, l.at)
+	l.biller.ended(x.bill, lived, r.Unused.BrokenMS, v.Run(x.run).ChargedMS, v.Run(x.run).Phase == model.PhaseLost && lived == 0, l.at)
 }
 
 func (l *billingSim) removeEnded() {
@@ -245,6 +245,7 @@ func (l *billingSim) reportLost(h *host) {
 		for _, x := range l.live {
 			if run := v.Run(x.run); x.host == h && run.Phase == model.PhaseLost {
 				l.showBiller(x, 0)
+				r.Lifetimes = append(r.Lifetimes, model.RunLifetime{Run: x.run})
 				for _, d := range run.Devices {
 					r.Released = append(r.Released, model.DeviceRelease{Device: d.UUID, Run: x.run, Epoch: run.Epoch})
 				}

@@ -30,9 +30,10 @@ type biller struct {
 // bill is the account of one run.
 type bill struct {
 	run, workspace, user string
-	rate                 int64 // micro-USD an hour
-	lived, granted       int64 // ms, without the broken time
-	broken               int64 // ms in which a GPU was broken
+	rate                 int64     // micro-USD an hour
+	lived, granted       int64     // ms, without the broken time
+	broken               int64     // ms in which a GPU was broken
+	born                 time.Time // of lifetime 0, as of the last grant
 	brokenDay            string
 	parts                []part
 	hard, over           bool
@@ -94,6 +95,7 @@ func (b *biller) grant(x *bill, to, lived int64, at time.Time) {
 		}
 	}
 	for x.granted < to {
+		x.born = born
 		begins := born.Add(time.Duration(x.granted) * time.Millisecond)
 		y, m, d := begins.Date()
 		midnight := time.Date(y, m, d+1, 0, 0, 0, 0, time.UTC)
@@ -127,25 +129,32 @@ func (b *biller) breakdown(x *bill, broken int64, at time.Time) {
 // time.
 func (b *biller) observe(x *bill, lived, broken, granted int64, hard bool, at time.Time) {
 	now := max(lived, x.paid())
-	if now > x.granted && !x.hard && !b.isUnderBudget(x) {
-		b.grant(x, now, now, at) // the lease ends nothing, so the run pays for the whole lifetime
-	}
+	b.grantOverrun(x, now, granted, at)
 	x.lived = max(x.lived, lived)
 	b.breakdown(x, broken, at)
 	b.grant(x, granted, now, at)
 	x.hard = hard
 }
 
+// grantOverrun grants the time by which a run without a deadline has outlived its grant, on the days that follow the
+// grant. Under a budget, that's at most the time that the state has granted.
+func (b *biller) grantOverrun(x *bill, lived, granted int64, at time.Time) {
+	if b.isUnderBudget(x) {
+		lived = min(lived, granted)
+	}
+	if !x.hard {
+		b.grant(x, lived, max(x.paid(), at.Sub(x.born).Milliseconds()), at)
+	}
+}
+
 // ended closes a bill. A lost run pays only for the lifetime that its node has reported.
-func (b *biller) ended(x *bill, lived, broken int64, lost bool, at time.Time) {
+func (b *biller) ended(x *bill, lived, broken, charged int64, lost bool, at time.Time) {
 	x.broken = max(x.broken, broken)
 	switch {
 	case lost:
 		x.lived = x.paid()
-	case lived > x.granted && !x.hard && !b.isUnderBudget(x):
-		b.grant(x, lived, lived, at)
-		fallthrough
 	default:
+		b.grantOverrun(x, lived, charged, at)
 		x.unpaid = max(0, lived-x.granted)
 		x.lived = max(x.lived, lived)
 	}

@@ -73,14 +73,18 @@ func usageOfRow(v View, e *model.LedgerEntry) billing.Usage {
 		IdleGPUMS: billing.GPUTime(e.Unused.IdleMS, milli), IdleSpent: model.Cost(e.Rate, e.Unused.IdleMS), BrokenGPUMS: billing.GPUTime(e.Unused.BrokenMS, milli)}
 }
 
-// ledgerForward requires that ledger entries only rise, don't change after the end of their
-// run, and are deleted only by history. A run never returns to an earlier day.
+func isSettled(v View, r *model.Run) bool {
+	return r.Phase.IsTerminal() && billing.Unsettled.Get(v.txn, "id", r.Node, r.ID) == nil
+}
+
+// ledgerForward requires that ledger entries only rise, don't change once their run is
+// settled, and are deleted only by history. A run never returns to an earlier day.
 func ledgerForward(before, after View, cmd Command) error {
 	_, folds := cmd.(*FoldHistory)
 	for old, e := range changes(before, after, billing.Ledger) {
 		switch {
 		case old == nil:
-			if r := before.Run(e.Run); r == nil || r.Phase.IsTerminal() {
+			if r := before.Run(e.Run); r == nil || isSettled(before, r) {
 				return fmt.Errorf("I5: %T gave run %s, which is over, the row %+v", cmd, e.Run, e)
 			}
 		case e == nil:
@@ -90,7 +94,7 @@ func ledgerForward(before, after View, cmd Command) error {
 			if !reopened && (!folds || after.Run(old.Run) != nil || !before.Run(old.Run).Phase.IsTerminal()) {
 				return fmt.Errorf("I5: %T took the row %+v", cmd, old)
 			}
-		case before.Run(e.Run).Phase.IsTerminal() || e.Amount < old.Amount || e.MS < old.MS || e.ChargedThrough < old.ChargedThrough:
+		case isSettled(before, before.Run(e.Run)) || e.Amount < old.Amount || e.MS < old.MS || e.ChargedThrough < old.ChargedThrough:
 			return fmt.Errorf("I5: %T changed the row %+v to %+v", cmd, old, e)
 		}
 	}

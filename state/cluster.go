@@ -3,6 +3,7 @@ package state
 import (
 	"cmp"
 	"slices"
+	"time"
 
 	"berth/gpu"
 	"berth/model"
@@ -71,6 +72,8 @@ type UpdateCluster struct {
 	HoldsVersion    *bool     `cbor:"480,keyasint,omitempty"`
 	RequiresLogin   *bool     `cbor:"640,keyasint,omitempty"`
 
+	OfflineLimitSeconds *int64 `cbor:"850,keyasint,omitempty"`
+
 	BackupIntervalSeconds *int64        `cbor:"650,keyasint,omitempty"`
 	Bucket                *model.Bucket `cbor:"651,keyasint,omitempty"` // with an empty URL: no bucket
 	TrustsWorkerDisks     *bool         `cbor:"652,keyasint,omitempty"`
@@ -80,7 +83,7 @@ type UpdateCluster struct {
 func (c *UpdateCluster) apply(t *entryTx) error {
 	old := t.cluster()
 	n := *old
-	if err := cmp.Or(c.merge(&n), c.changeBackupSettings(t, &n.BackupSettings)); err != nil {
+	if err := cmp.Or(c.merge(&n), c.changeOfflineLimit(&n), c.changeBackupSettings(t, &n.BackupSettings)); err != nil {
 		return err
 	}
 	if c.Bucket != nil && c.Bucket.Claim.Replaces != "" { // the former owner has made and deleted backups
@@ -147,6 +150,15 @@ func (c *UpdateCluster) merge(n *model.Cluster) error {
 		model.ChangeLimits(&n.Defaults.LimitTable, &c.Defaults.LimitTable, "new_workspace_defaults.", checkDefaultLimit),
 		model.ChangeLimits(&n.Defaults.Ceilings, &c.Defaults.Ceilings.LimitTable, "new_workspace_defaults.ceilings.", checkCeiling),
 	)
+}
+
+func (c *UpdateCluster) changeOfflineLimit(n *model.Cluster) error {
+	if c.OfflineLimitSeconds == nil {
+		return nil
+	}
+	n.OfflineLimitSeconds = *c.OfflineLimitSeconds
+	return model.ValidateRange("offline_limit_seconds", n.OfflineLimitSeconds,
+		int64(model.DefaultLeaseDuration/time.Second), int64(model.MaxOfflineLimit/time.Second))
 }
 
 func checkClusterLimit(l *model.Limit, n *int64) error {

@@ -84,7 +84,7 @@ var savedTables = slices.Concat([]memdb.AnyTable{
 	reservations,
 	targets, notificationQueue,
 	cards,
-	billing.CommittedSums,
+	billing.CommittedSums, billing.Unsettled,
 	removedUsers,
 	obsoleteFiles, backups, backupFailures,
 	withdrawnImages,

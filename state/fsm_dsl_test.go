@@ -476,6 +476,7 @@ func (w *world) buildReport(l *line) Command {
 	for _, v := range l.all("run") {
 		r.Runs = append(r.Runs, w.parseRunReport(l, v))
 	}
+	r.Lifetimes = l.finalLifetimes()
 	for _, key := range []string{"released", "stuck"} {
 		for _, v := range l.all(key) {
 			device, run, _ := strings.Cut(v, "/")

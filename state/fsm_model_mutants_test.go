@@ -68,11 +68,12 @@ var plantedEdits = []struct{ file, old, new string }{
 		case planted == "posting_day": p.Day = model.DayOf(b.at)
 		}
 		b.addMoney(m, day, p.Generation, -reserved, 0); b.addMoney(m, p.Day, p.Generation, 0, amount)`},
-	{"billing/meter_charge.go", "b.addMoney(m, p.Day, p.Generation, -m.Cost(from, p.EndMS), 0)",
-		`if planted != "keep_reservation" { b.addMoney(m, p.Day, p.Generation, -m.Cost(from, p.EndMS), 0) }`},
+	{"billing/meter_charge.go", "b.addMoney(m, p.Day, p.Generation, -m.Cost(cut, p.EndMS), 0)",
+		`if planted != "keep_reservation" { b.addMoney(m, p.Day, p.Generation, -m.Cost(cut, p.EndMS), 0) }`},
 	{"billing/meter_charge.go", "early > 0 {", `early > 0 && planted != "day_twice" {`},
 	{"billing/lease.go", "end := lifetime + grant",
 		`if planted == "grace_in_lease" && m.FailoverMS > 0 { grant = min(grant, m.FailoverMS) }; end := lifetime + grant`},
+	{"billing/lease_extension.go", "if end <= grant.to {", `if end <= grant.to || planted == "grace_in_lease" {`},
 	{"fsm_apply.go", "t.runs.updatePlaceWarnings()", `if planted != "silent_drain" { t.runs.updatePlaceWarnings() }`},
 	{"instance.go", "!t.needsKeptPlace(&n, run)", `!t.needsKeptPlace(&n, run) && planted != "keep_place"`},
 	{"billing/lease.go", "r.span.to, r.deniedBy = max(affordable, m.GrantedMS), deniedBy",

@@ -21,6 +21,7 @@ var tableBounds = map[string]string{
 	"usage": "space", "outcomes": "space of the user; without an Idempotency-Key 10 minutes",
 	"days": "one row for each row in usage", "accounts": "one row for each workspace", "array_accounts": "one row for each array",
 	"months": "one row for each workspace and month, and for each job with external runs", "denials": "one row for each workspace, day and code",
+	"unsettled":   "at most one row for each run",
 	"commitments": "for each active run, at most one row for each budget and day of a month",
 	"events":      "Capacity.Events", "audits": "the leader deletes the oldest", "audit_counts": "one row for each class, and user or workspace",
 	"templates": "only cluster admins", "registries": "only cluster admins", "withdrawn_images": "only cluster admins",

@@ -71,7 +71,7 @@ func (t *entryTx) timers() []timer {
 		newTimer(t, firstDue(runs, "reclaimed", reclaimExpiresAt), t.runs.tickReclaim),
 		newTimer(t, nextFailover, t.runs.tickFailover),
 		newTimer(t, nextResume, t.volumes.resume),
-		newTimer(t, nextAbandonment, t.runs.abandon),
+		newTimer(t, nextAbandonment, t.runs.tickAbandonment),
 		newTimer(t, firstDue(devices, "drain_due", drainDueAt), t.devices.tickDrains),
 		newTimer(t, firstDue(devices, "review", deviceReviewAt), t.cards.tick),
 		newTimer(t, firstDue(instances, "expiring", jobDueAt), t.retention.tick),

@@ -1,6 +1,7 @@
 package state
 
 import (
+	"slices"
 	"time"
 
 	"berth/internal/message"
@@ -46,6 +47,7 @@ func (t placer) tryPlaceGang(ranks []Placement, place placeFunc) (reason string,
 		laterRate -= request.quote.Rate
 		// The budgets must be able to pay for this rank and for all later ranks together.
 		request.quote.OtherRanksRate = laterRate
+		request.quote.IsGangOnOneNode = !slices.ContainsFunc(ranks, func(p Placement) bool { return p.Suggestion.Node != s.Node })
 		if denial := t.admit(request); denial != nil {
 			reason, why = string(denial.Code), denial.Text
 		} else {

@@ -74,7 +74,8 @@ func hasEndedBeforeStart(run *model.Run) bool {
 // isRefusedByNode reports whether the node of a run has given the run back before its start, because of a fault of a
 // GPU, the host or the network.
 func isRefusedByNode(run *model.Run) bool {
-	return !hasStarted(run) && slices.Contains([]string{model.ReasonGPUNotReady, model.ReasonHostNotReady, model.ReasonGangUnreachable}, run.Reason)
+	reasons := []string{model.ReasonGPUNotReady, model.ReasonHostNotReady, model.ReasonGangUnreachable, model.ReasonNodeUnreachable}
+	return !hasStarted(run) && slices.Contains(reasons, run.Reason)
 }
 
 // hasGPUFailed reports whether a run, or a rank of its gang, has ended because a GPU failed. The failure of one GPU

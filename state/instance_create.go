@@ -31,6 +31,8 @@ type CreateInstance struct {
 	JobArray       *model.ArraySpec              `cbor:"180,keyasint,omitempty"` // the instance is an array, which always starts
 	Budget         *int64                        `cbor:"181,keyasint,omitempty"`
 	WebUsers       []string                      `cbor:"310,keyasint,omitempty"`
+
+	HasDefaultFailover bool `cbor:"850,keyasint,omitempty"`
 }
 
 func (c *CreateInstance) apply(t *entryTx) error {
@@ -61,7 +63,7 @@ func (c *CreateInstance) create(t *entryTx, in model.Gang) error {
 		ID: c.ID, Workspace: c.Workspace, Project: c.Project, Name: c.Name, Description: c.Description,
 		Owner: t.env.Principal, ClusterID: t.cluster().ID, Template: c.Template, Secrets: c.Secrets,
 		Resources: c.Resources, Kind: c.Kind, Spec: c.Spec, Desired: model.DesiredStopped,
-		Policies:      c.Policies,
+		Policies: c.Policies, HasDefaultFailover: c.HasDefaultFailover,
 		ToBeDeletedAt: c.ToBeDeletedAt, Gang: in, LocalFolder: c.LocalFolder,
 		JobArray: model.NewArray(c.JobArray), Budget: c.Budget, WebUsers: model.SortedUsers(c.WebUsers), CreatedAt: t.at, UpdatedAt: t.at,
 	}

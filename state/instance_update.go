@@ -94,6 +94,10 @@ func (c *UpdateInstance) change(t *entryTx, old *model.Instance) error {
 	w := t.workspace(old.Workspace)
 	n := c.merge(old, w)
 	changed := old.ChangedFields(n)
+	n.HasDefaultFailover = old.HasDefaultFailover && c.Policies.FailoverAfter == nil
+	if n.HasDefaultFailover != old.HasDefaultFailover && len(changed) == 0 {
+		t.instances.put(n) // the same time, but now by choice
+	}
 	err := cmp.Or(t.instances.checkChangeable(old, n, changed), n.Validate(), w.CheckTimeLimits(&c.Spec, n.Resources.GPUCount),
 		c.checkIdleTimeout(old, n), t.instances.checkUpdate(old, n))
 	switch {
@@ -395,5 +399,9 @@ func (v View) ChangesAtNextStart(inst *model.Instance) []model.Change {
 	if m == nil {
 		return nil
 	}
-	return inst.WithTimeLimits(v.Workspace(inst.Workspace)).ChangesSince(v.Run(inst.Run), int(m.FailoverMS/1000))
+	failoverAfter := int(m.FailoverMS / 1000)
+	if inst.HasDefaultFailover {
+		failoverAfter = inst.FailoverAfter
+	}
+	return inst.WithTimeLimits(v.Workspace(inst.Workspace)).ChangesSince(v.Run(inst.Run), failoverAfter)
 }

@@ -16,6 +16,7 @@ var nodes = &memdb.Table[model.Node]{Name: "nodes", Indexes: []memdb.Index[model
 	{Name: "id", Key: func(n *model.Node) []byte { return memdb.Key(n.ID) }},
 	// due: by the time at which a Tick has something to do
 	{Name: "due", Key: func(n *model.Node) []byte { return dueKey(nodeDueAt(n), n.ID) }},
+	{Name: "unreachable", Key: func(n *model.Node) []byte { return memdb.KeyIf(!n.Reachable, n.ID) }},
 	{Name: "lost", Key: func(n *model.Node) []byte { return dueKey(lostNodeDueAt(n), n.ID) }},
 	// suspicious: the nodes that get new runs although several runs in a row have failed there
 	{Name: "suspicious", Key: func(n *model.Node) []byte { return memdb.KeyIf(n.RunFailures.AreSuspicious() && !n.Cordoned, n.ID) }},
@@ -122,6 +123,10 @@ func (c *SetReachable) apply(t *entryTx) error {
 	t.addEvent(e)
 	if c.Reachable {
 		t.volumes.offerReturned(&n)
+	} else {
+		for run := range runs.Scan(t, "node", n.ID) {
+			t.books().ReserveExtension(run.ID)
+		}
 	}
 	t.runs.advanceGangs(n.ID)
 	return nil

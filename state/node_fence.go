@@ -40,6 +40,7 @@ func (t nodeRules) endRuns(n *model.Node, reason, message string) {
 			t.runs.end(run, model.PhaseLost, reason, message)
 		}
 	}
+	t.books().ReleaseUnsettled(n.ID)
 	for old := range devices.Scan(t, "node", n.ID) {
 		d := *old
 		d.Holders = nil

@@ -3,6 +3,7 @@ package state
 import (
 	"berth/gpu"
 	"berth/model"
+	"berth/state/billing"
 )
 
 // NodeOrders returns what a node has to do apart from its runs.
@@ -26,6 +27,9 @@ func (v View) NodeOrders(node string) model.NodeOrders {
 	}
 	v.addVolumeOrders(&orders, node)
 	orders.DeleteLogs = logOrders(v, node)
+	for m := range billing.Unsettled.Scan(v, "id", node) {
+		orders.UnsettledRuns = append(orders.UnsettledRuns, m.Run)
+	}
 	// Orphans are containers that belong to no run. An operator orders their end with "berth admin node reap".
 	for r := range reapOrders.Scan(v, "id", node) {
 		orders.KillOrphans = append(orders.KillOrphans, r.Container)

@@ -32,6 +32,7 @@ func (c *RemoveNode) apply(t *entryTx) error {
 // now on.
 func (t nodeRules) drop(n *model.Node) {
 	t.forgetStore(n.ID)
+	t.runs.settleAll(n.ID)
 	for v := range volumes.Scan(t, "incoming") {
 		if v.Node == n.ID {
 			t.volumes.cancelMove(v, "the node was removed from the cluster")

@@ -37,8 +37,9 @@ func (c *Report) apply(t *entryTx) error {
 			c.Stamp.BootID, c.Node, old.Stamp.BootID)
 	}
 	late := old != nil && old.Stamp.BootID == c.Stamp.BootID && old.Stamp.BoottimeMS > c.Stamp.BoottimeMS
+	t.runs.applyFinalTimes(&c.Report)
 	if !late {
-		t.nodes.applyHostReport(old, &c.Report)
+		t.nodes.applyHostReport(nodes.Get(t, "id", c.Node), &c.Report)
 		if c.GPUMemory != nil {
 			for i := range *c.GPUMemory {
 				t.runs.applyGPUMemory(c.Node, &(*c.GPUMemory)[i])
@@ -70,6 +71,19 @@ func (c *Report) apply(t *entryTx) error {
 	}
 	t.result.Object = c.Node
 	return nil
+}
+
+// applyFinalTimes applies what a node knows about runs that are over. After a reboot, that must come before the rest of
+// the report, which declares all active runs lost: a job may have finished while the node was cut off.
+func (t runRules) applyFinalTimes(r *model.Report) {
+	for _, lifetime := range r.Lifetimes {
+		t.applyLifetime(r.Node, lifetime)
+	}
+	for i := range r.Runs {
+		if r.Runs[i].IsFromEarlierBoot && cmp.Or(runs.Get(t, "id", r.Runs[i].Run), &model.Run{}).Kind == model.KindJob {
+			t.applyReport(r.Node, &r.Runs[i], false)
+		}
+	}
 }
 
 // applyHostReport applies the parts of a report about the node and its devices.
@@ -148,6 +162,7 @@ func (t nodeRules) applyReport(old *model.Node, r *model.Report) {
 	if rebooted { // no process of the earlier boot is left
 		t.addEventOf("node.rebooted", &n, "new_boot_id", "node "+n.Name+" rebooted; any active runs were lost")
 		t.endRuns(&n, "node_rebooted", "node "+n.Name+" rebooted")
+		t.runs.settleAll(n.ID)
 		t.devices.resumeAll(n.ID)
 	}
 	if rebooted || r.Orphans != nil {

@@ -53,10 +53,8 @@ func (v View) describeNodeRun(n *model.Node, r *model.Run) model.NodeRun {
 		x.EndsAt, _ = inst.EarliestEnd(r)
 		x.AfterStop = v.afterDrain(inst, r)
 	}
-	// A lease is the time for which a run is paid. If the node has confirmed the lease as a deadline, the node ends the
-	// run then, even without contact to the cluster.
-	if m := v.Meter(r.ID); !n.Reachable && m != nil && m.DeadlineConfirmed && m.Lease.IsDeadline {
-		x.EndsAt = m.Lease.PaidUntil
+	if !n.Reachable && r.Phase.IsActive() {
+		x.EndsAt = v.OfflineDeadline(r)
 	}
 	return x
 }
@@ -155,8 +153,12 @@ func (v View) UnreachableMessage(inst *model.Instance) (message string) {
 	}
 	fate := fmt.Sprintf("The instance may still be running. If the node is powered off, "+
 		"a cluster admin can fence it (berth admin node fence %s) so the instance can start elsewhere", n.Name)
-	if m := v.Meter(run.ID); m != nil && m.DeadlineConfirmed && m.Lease.IsDeadline {
-		fate = fmt.Sprintf("The instance will stop by %s, when its reserved budget runs out", words.Time(m.Lease.PaidUntil))
+	if deadline := v.OfflineDeadline(run); !deadline.IsZero() {
+		stop := "Unless it reconnects, the node stops the instance by " + words.Time(deadline)
+		if v.ExpirableLease(run.ID) == nil {
+			stop += ". " + fate
+		}
+		fate = stop
 	}
 	return fmt.Sprintf("node %s has been unreachable since %s. %s", n.Name, words.Time(n.Since), fate)
 }

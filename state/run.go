@@ -25,8 +25,6 @@ var runs = &memdb.Table[model.Run]{Name: "runs", IsCold: isRunOver, Indexes: []m
 	}},
 	// restarting: the pending runs of gangs, and of jobs that have run before
 	{Name: "restarting", Key: func(r *model.Run) []byte { return memdb.KeyIf(isPendingJobRerun(r), r.ID) }},
-	// stopping: the active runs whose end a user waits for
-	{Name: "stopping", Key: func(r *model.Run) []byte { return memdb.KeyIf(isStoppingOnRequest(r), r.ID) }},
 	// live: by workspace, the active runs, which count for concurrency, and the pending runs by their groups
 	{Name: "live", Key: func(r *model.Run) []byte {
 		if r.Phase == model.PhasePending && !r.AwaitsDependencies {
@@ -258,11 +256,16 @@ func (t *entryTx) requesterOfStop(reason string) string {
 	return ""
 }
 
-// end ends a run without a final report of its node. The time that was charged so far counts as its lifetime.
+// end ends a run without a final report of its node. The time that was charged so far counts as its lifetime,
+// until an unreachable node is back to settle it.
 func (t runRules) end(run *model.Run, phase model.Phase, reason, message string) {
 	lived := int64(0)
 	if m := billing.Meters.Get(t, run.ID); m != nil {
 		lived = m.ChargedMS
+		if node := nodes.Get(t, "id", run.Node); node != nil && !node.Reachable && !hasNeverStarted(t, run) {
+			run = new(*run)
+			t.books().CloseUnsettled(run)
+		}
 	}
 	if run.Phase.CanBecome(model.PhaseStarting) {
 		t.volumes.releaseSpace(run.Volume)
@@ -275,8 +278,13 @@ func (t runRules) end(run *model.Run, phase model.Phase, reason, message string)
 func (t runRules) endAt(run *model.Run, lived int64, phase model.Phase, reason, message string) {
 	n := *run
 	n.Desired, n.ExpiresAt, n.StepsExpireAt = model.RunDesiredStopped, time.Time{}, time.Time{}
-	if m := billing.Meters.Get(t, run.ID); m != nil && m.DenialCode != "" && phase == model.PhaseStopped && reason == model.ReasonLeaseExpired {
-		reason, message = string(m.DenialCode), "paid time ran out: "+m.DenialMessage
+	if m := billing.Meters.Get(t, run.ID); m != nil && phase == model.PhaseStopped && reason == model.ReasonLeaseExpired {
+		switch {
+		case m.DenialCode != "":
+			reason, message = string(m.DenialCode), "paid time ran out: "+m.DenialMessage
+		case run.StopReason == "" || run.StopReason == model.ReasonGangRankEnded: // only the outage ended it
+			phase = model.PhaseLost
+		}
 	}
 	if run.StopReason == model.ReasonLauncherEnded { // rank 0 has finished the gang's work, so this exit doesn't matter
 		phase, reason, message = model.PhaseSucceeded, run.StopReason, run.StopMessage
@@ -334,6 +342,13 @@ func stopGrace(run *model.Run) time.Duration { return time.Duration(run.Spec.Sto
 // hasStarted reports whether the process of a run may have started.
 func hasStarted(run *model.Run) bool {
 	return !run.Times.Starting.IsZero() || !run.Times.Running.IsZero()
+}
+
+// hasNeverStarted reports whether a run provably had no process. A node starts one only after it has seen the phase
+// starting in the state. That proves nothing for a run from before a restore, which may have dropped the phase.
+func hasNeverStarted(in memdb.Reader, run *model.Run) bool {
+	c := clusters.Get(in, "id", "cluster")
+	return !hasStarted(run) && run.ExitCode == nil && run.Epoch.Incarnation == c.Incarnation && run.Times.Created.After(c.IncarnationSince)
 }
 
 // notePostponedEnd marks the active run of an instance whose deletion is postponed or cancelled. old may be nil.

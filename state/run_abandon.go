@@ -9,11 +9,14 @@ import (
 )
 
 // The cluster can't know whether a run on an unreachable node is alive, and never guesses. But the owner may give the run
-// up ("abandon" it). The run then counts for no limit and costs nothing more. Its GPUs and its volume stay blocked until
-// the node is back and has ended the container.
+// up ("abandon" it). The run then counts toward no limit on runs or GPUs. Its GPUs, its volume and its reserved money
+// stay blocked until the node is back and has ended the container.
 
-// abandonAfter is how long a stop by a user waits for an unreachable node.
-const abandonAfter = 10 * time.Minute
+// How long the cluster waits for an unreachable node.
+const (
+	abandonAfter    = 10 * time.Minute // to stop a run at a user's request
+	rescheduleAfter = time.Minute      // to start a run; long enough to ride out a flapping link
+)
 
 // abandonActive gives up the active run of an instance that leaves its volume. It fails if the run's node is reachable.
 func (t runRules) abandonActive(inst *model.Instance) error {
@@ -39,16 +42,40 @@ func isStoppingOnRequest(run *model.Run) bool {
 	return run.Phase.IsActive() && run.Node != "" && (run.StoppedBy != "" || run.StopReason == reasonDeleted)
 }
 
-// nextAbandonment returns the next stopping run that a Tick gives up, and when; nil: none.
+// isPreparing reports whether a run has been placed, and has yet to reach the phase starting.
+func isPreparing(run *model.Run) bool {
+	return isActiveAndNotStopping(run) && run.Node != "" && !hasStarted(run)
+}
+
+// canReschedule reports whether a run can leave its node without leaving a process or files behind.
+func canReschedule(in memdb.Reader, run *model.Run) bool {
+	return isPreparing(run) && hasNeverStarted(in, run) && (run.Volume == "" || unusedVolume(in, run) != nil)
+}
+
+// nextAbandonment returns the next run on an unreachable node that a Tick gives up, and when; nil: none.
 func nextAbandonment(in memdb.Reader) (next *model.Run, at time.Time) {
-	for run := range runs.Scan(in, "stopping") {
-		if node := nodes.Get(in, "id", run.Node); node != nil && !node.Reachable {
-			if due := node.Since.Add(abandonAfter); next == nil || due.Before(at) {
+	for node := range nodes.Scan(in, "unreachable") {
+		for run := range runs.Scan(in, "node", node.ID) {
+			due := node.Since.Add(abandonAfter)
+			if canReschedule(in, run) {
+				due = node.Since.Add(rescheduleAfter)
+			} else if !isStoppingOnRequest(run) {
+				continue
+			}
+			if next == nil || due.Before(at) {
 				next, at = run, due
 			}
 		}
 	}
 	return next, at
+}
+
+func (t runRules) tickAbandonment(run *model.Run) {
+	if !canReschedule(t, run) {
+		t.abandon(run)
+		return
+	}
+	t.end(run, model.PhaseStopped, model.ReasonNodeUnreachable, "node "+nodeName(t, run.Node)+" is unreachable")
 }
 
 // setAside detaches the volume of an instance and keeps it, whatever the storage policy says: the volume may have files

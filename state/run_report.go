@@ -17,6 +17,7 @@ func (t runRules) applyReport(node string, r *model.RunReport, late bool) {
 	run = t.followOveruseStop(run, r)
 	lived, unused := billing.Meters.Get(t, run.ID).ClampTimes(r.LivedMS, r.Unused, t.at)
 	t.books().Charge(run.ID, lived, unused)
+	run = t.noteLocalRestarts(run, r.LocalRestarts)
 	n := *run
 	switch {
 	case run.Phase == r.Phase && late && awaitsGang(run): // an outdated reason would make the gang wait for a ready member
@@ -32,6 +33,9 @@ func (t runRules) applyReport(node string, r *model.RunReport, late bool) {
 	case !run.Phase.CanBecome(r.Phase): // a phase never goes back
 	case r.Phase.IsTerminal():
 		n.ExitCode, n.OOM = r.ExitCode, r.OOM
+		if n.Group != "" && n.StopReason == "" && (r.Reason == model.ReasonGangRankEnded || r.Reason == model.ReasonLauncherEnded) {
+			n.StopReason, n.StopMessage = r.Reason, r.Message // the node stopped this rank while it was offline
+		}
 		if r.HasNoVolume {
 			t.volumes.discardUncreated(run.Volume)
 		}

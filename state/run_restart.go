@@ -50,27 +50,21 @@ func (t restarter) restart(inst *model.Instance, ended *model.Run) {
 			return
 		}
 	}
-	end := ended.Phase
-	if inst.IsLostJobRun(ended) {
-		end = model.PhaseLost
-	}
-	if ended.Node == "" || ended.Reason == model.ReasonMaxDuration || !policy.ShouldRestart(end) {
+	// Local restarts share one max duration, so the last process hasn't had all of it.
+	hasUsedMaxDuration := ended.Reason == model.ReasonMaxDuration && ended.LocalRestarts.Total == 0
+	if ended.Node == "" || hasUsedMaxDuration || !policy.ShouldRestart(ended.Phase) {
 		return
 	}
-	t.restartCounted(inst, ended, policy, end)
+	t.restartCounted(inst, ended, policy)
 }
 
-// restartCounted creates a restart that counts for max_restarts. For a job the limit is a total: a program that always
-// fails after hours would otherwise cost money without end. Other instances count their restarts in a row.
-func (t restarter) restartCounted(inst *model.Instance, ended *model.Run, policy model.RestartPolicy, end model.Phase) {
-	count, delay := ended.Restarts+1, restartDelay(end, ended.Restarts+1)
-	if resetsCounts(inst, ended) {
-		delay = restartDelay(end, 1)
-		if inst.Kind != model.KindJob {
-			count = 1
-		}
+// restartCounted creates a restart that counts toward max_restarts.
+func (t restarter) restartCounted(inst *model.Instance, ended *model.Run, policy model.RestartPolicy) {
+	count, delay := model.CountRestart(inst.Kind, ended.Restarts, resetsCounts(inst, ended))
+	if ended.Phase == model.PhaseLost && delay == model.MinRestartDelay { // after a first loss, the next run isn't likely to fail
+		delay = 0
 	}
-	if policy.MaxRestarts > 0 && count > policy.MaxRestarts {
+	if policy.IsExceededBy(count) {
 		t.giveUp(ended, fmt.Sprintf("restart limit reached (%d)", policy.MaxRestarts))
 		return
 	}
@@ -88,7 +82,7 @@ func (t restarter) restartCounted(inst *model.Instance, ended *model.Run, policy
 		when = "at " + words.ExactTime(notBefore)
 	}
 	t.addNextRuns(inst, ended, failureCounts{count, gpuFailuresUntil(ended, ended.Times.Ended)}, notBefore,
-		fmt.Sprintf("restarting %s (%s) after run %d %s: %s", when, which, ended.Attempt, phaseVerb(end), ended.Message))
+		fmt.Sprintf("restarting %s (%s) after run %d %s: %s", when, which, ended.Attempt, phaseVerb(ended.Phase), ended.Message))
 }
 
 // failureCounts has the values of Run.Restarts and Run.GPUFailures for the next run.
@@ -96,11 +90,12 @@ type failureCounts struct{ restarts, gpuFailures int }
 
 // addNextRuns creates the run after an ended one, or the next runs of the whole gang.
 func (t restarter) addNextRuns(inst *model.Instance, ended *model.Run, counts failureCounts, notBefore time.Time, message string) {
-	// The gang has ended before any rank could start. Its unused volumes would bind the next runs to the same nodes.
-	if ended.GangWait != "" {
+	// No process has started, and the unused volumes would tie the next runs to the same nodes.
+	if ended.GangWait != "" || ended.Reason == model.ReasonNodeUnreachable {
 		for _, rank := range gangRanks(t, inst) {
 			t.volumes.discardUnused(t.latestRun(rank))
 		}
+		inst = instances.Get(t, "id", inst.ID)
 	}
 	user := t.userOfRestart(inst, ended)
 	for _, rank := range gangRanks(t, inst) {
@@ -160,15 +155,6 @@ func hasRunLong(run *model.Run, until time.Time) bool {
 	return !run.Times.Running.IsZero() && until.Sub(run.Times.Running) >= model.RestartCountResetAfter
 }
 
-// restartDelay returns the delay before a restart. The first restart after the loss of a node
-// has none, since the next run isn't likely to fail soon.
-func restartDelay(end model.Phase, count int) time.Duration {
-	if end == model.PhaseLost && count == 1 {
-		return 0
-	}
-	return model.RestartDelay(count)
-}
-
 func phaseVerb(p model.Phase) string {
 	if p == model.PhaseLost {
 		return "was lost"
@@ -195,9 +181,25 @@ func (t restarter) startNow(run *model.Run) {
 // resetsCounts reports whether an ended run has worked for so long that the counts of failures in a row begin again. For
 // a lost job, only the lifetime that the node has reported counts: otherwise a program that crashes its host at once
 // would seem to have worked until the leader declares the run lost, and would crash one host after another.
+// After local restarts, only the last process counts.
 func resetsCounts(inst *model.Instance, ended *model.Run) bool {
-	return hasRunLong(ended, ended.Times.Ended) &&
-		(!inst.IsLostJobRun(ended) || ended.ChargedMS-ended.Unused.StartupMS >= model.RestartCountResetAfter.Milliseconds())
+	reportedMS := ended.ChargedMS - ended.Unused.StartupMS - ended.LocalRestarts.EarlierMS
+	needsReport := inst.IsLostJobRun(ended) || ended.LocalRestarts.Total > 0
+	return hasRunLong(ended, ended.Times.Ended) && (!needsReport || reportedMS >= model.RestartCountResetAfter.Milliseconds())
+}
+
+// noteLocalRestarts records the restarts that a run's node made on its own, and returns the updated run.
+func (t runRules) noteLocalRestarts(run *model.Run, r model.LocalRestarts) *model.Run {
+	added := r.Total - run.LocalRestarts.Total
+	if added <= 0 {
+		return run
+	}
+	n := *run
+	n.Restarts, n.LocalRestarts = r.Count, model.LocalRestarts{Total: r.Total, EarlierMS: r.EarlierMS}
+	t.put(&n)
+	t.addEventOf("run.restarted", &n, "", fmt.Sprintf("restarted %s while node %s was offline; last exit: %s",
+		words.Count(added, "time"), nodeName(t, n.Node), r.LastExit))
+	return &n
 }
 
 // countLosses returns Run.Losses for the run that follows an ended run.

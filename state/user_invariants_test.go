@@ -16,7 +16,7 @@ func isKnownUser(v View, user string) bool {
 }
 
 // historyTables have rows that keep the name of a removed user, and give no access.
-var historyTables = []string{"meters", "ledger", "usage", "days", "commitments", "months", "outcomes", "audit_counts", "removed_users"}
+var historyTables = []string{"meters", "unsettled", "ledger", "usage", "days", "commitments", "months", "outcomes", "audit_counts", "removed_users"}
 
 // removalsHold: after a removal, no row belongs to the user. The check reads all tables, so that a new table isn't forgotten.
 func removalsHold(before, after View, cmd Command) error {

@@ -6,6 +6,7 @@ import (
 
 	"berth/internal/words"
 	"berth/model"
+	"berth/state/memdb"
 )
 
 // A volume can outlast its instance: attached → detached → deletion announced (PurgeAnnounced) → deletion ordered from the
@@ -117,18 +118,20 @@ func (t volumeRules) discardUncreated(id string) {
 	t.discard(v, "the run stopped before the volume was created")
 }
 
-// discardUnused deletes the new volume of an ended member whose gang has never started, so that the volume doesn't bind
-// the next run to the node. The volume stays if the run is older than the latest restore (which begins a new
-// incarnation): such a run, even a pending one, may have started without the state knowing.
+// discardUnused deletes the new volume of a run that never started, so that it doesn't tie the next run to the node.
 func (t volumeRules) discardUnused(run *model.Run) {
-	if c := t.cluster(); run.Epoch.Incarnation != c.Incarnation || !run.Times.Created.After(c.IncarnationSince) {
-		return
+	if v := unusedVolume(t, run); v != nil {
+		t.discard(v, "the run never started and is being rescheduled")
 	}
-	hasNeverStarted := run.GangWait != "" && !hasStarted(run) && run.ExitCode == nil
+}
+
+// unusedVolume returns the volume that was created for a run, if the run never started. Otherwise it returns nil.
+func unusedVolume(in memdb.Reader, run *model.Run) *model.Volume {
 	isNew := run.Volume == run.ID // a volume has the id of its first run
-	if v := volumes.Get(t, "id", run.Volume); v != nil && hasNeverStarted && isNew && !v.Detached && v.RestoredFrom == "" {
-		t.discard(v, "the gang stopped before starting and is being rescheduled")
+	if v := volumes.Get(in, "id", run.Volume); v != nil && isNew && hasNeverStarted(in, run) && !v.Detached && v.RestoredFrom == "" {
+		return v
 	}
+	return nil
 }
 
 func (t volumeRules) discard(v *model.Volume, why string) {

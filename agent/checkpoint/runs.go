@@ -2,6 +2,7 @@ package checkpoint
 
 import (
 	"maps"
+	"slices"
 	"time"
 
 	"berth/model"
@@ -24,6 +25,11 @@ type Lifecycle struct {
 	Unused model.UnusedTime `json:"unused,omitzero"`
 	Lease  Deadline         `json:"lease,omitzero"` // end of the lease, as stored with the guard
 	Max    Deadline         `json:"max,omitzero"`   // end of max_duration, as stored with the guard
+
+	// After a local restart, StartedMS is backdated by Restarts.EarlierMS, so that the time since then is the combined
+	// run time of all processes. FirstStartedMS is when the first one started.
+	Restarts       model.LocalRestarts `json:"restarts,omitzero"`
+	FirstStartedMS int64               `json:"first_started_ms,omitempty"`
 }
 
 // Deadline returns the earlier of Lease and Max, with the reason to report.
@@ -90,6 +96,13 @@ func (f *File) SaveLifecycle(run string, l Lifecycle) error {
 	next.Lifecycles = maps.Clone(f.data.Lifecycles)
 	next.Lifecycles[run] = l
 	return f.save(next)
+}
+
+// RunsOfEarlierBoots returns the runs that started before this boot, sorted.
+func (f *File) RunsOfEarlierBoots(bootID string) []string {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	return slices.DeleteFunc(slices.Sorted(maps.Keys(f.data.Lifecycles)), func(run string) bool { return f.data.Lifecycles[run].BootID == bootID })
 }
 
 // SaveLifetimes stores for how long the processes of runs have lived so far.

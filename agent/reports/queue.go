@@ -147,6 +147,9 @@ func merge(earlier, later model.Report) model.Report {
 	if later.Facts != nil {
 		earlier.Facts, earlier.RDMAWorkspaces = later.Facts, later.RDMAWorkspaces
 	}
+	if later.Lifetimes != nil {
+		earlier.Lifetimes = later.Lifetimes
+	}
 	earlier.Devices = cmp.Or(later.Devices, earlier.Devices)
 	earlier.Images = cmp.Or(later.Images, earlier.Images)
 	earlier.Ready = cmp.Or(later.Ready, earlier.Ready)
@@ -172,6 +175,7 @@ func appendRun(runs []model.RunReport, next model.RunReport) []model.RunReport {
 			continue
 		}
 		if runs[i].Phase == next.Phase {
+			next.LocalRestarts = cmp.Or(next.LocalRestarts, runs[i].LocalRestarts)
 			runs[i] = next
 			return runs
 		}

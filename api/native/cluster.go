@@ -35,6 +35,7 @@ func updateCluster(ctx context.Context, v *api.View, in *updateClusterInput) (*m
 	change.HoldsVersion = b.HoldsVersion // keeps the present data format after an upgrade, so that a rollback is possible
 	change.RequiresLogin = b.RequiresLogin
 	change.ServerAddresses = b.ServerAddresses
+	change.OfflineLimitSeconds = b.OfflineLimitSeconds
 	change.BackupIntervalSeconds, change.TrustsWorkerDisks = b.BackupIntervalSeconds, b.TrustsWorkerDisks
 	change.IsKeySaved = b.IsKeySaved
 	var err error

@@ -115,7 +115,8 @@ func createCommand(ctx context.Context, v *api.View, w *model.Workspace, b *mode
 		Workspace: w.ID, Project: project, Name: b.Name, Description: b.Description,
 		Template: model.TemplateRef{Name: t.Name, Variables: public, Description: t.Description},
 		Secrets:  sealed, Resources: chooseResources(v, t, b), Kind: t.Kind, Spec: spec,
-		Policies: choosePolicies(w, t, b), Volume: volume, ToBeDeletedAt: end, LocalFolder: b.LocalFolder,
+		Policies:           choosePolicies(w, t, b),
+		HasDefaultFailover: t.UsesGangFailover(b), Volume: volume, ToBeDeletedAt: end, LocalFolder: b.LocalFolder,
 		JobArray: array, Budget: b.Budget, WebUsers: b.WebUsers,
 		Start: b.Start == nil || *b.Start, After: b.After,
 	}, nil

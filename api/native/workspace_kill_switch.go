@@ -125,7 +125,7 @@ func addStoppedRun(v *api.View, k *model.KillSwitch, run *model.Run) {
 	if n := v.Node(run.Node); n != nil {
 		s.NodeName = n.Name
 		if !n.Reachable {
-			list = &k.Unreachable
+			list, s.Deadline = &k.Unreachable, v.OfflineDeadline(run)
 		}
 	}
 	*list = append(*list, s)

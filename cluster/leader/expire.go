@@ -42,7 +42,7 @@ type grant struct {
 func (m *leaseManager) observeGrants(view state.View, node string, now time.Duration) map[string]grant {
 	old, grants := m.grants[node], map[string]grant{}
 	for run := range view.NodeRuns(node) {
-		lease := confirmedLease(view, run)
+		lease := view.ExpirableLease(run.ID)
 		if lease == nil {
 			continue
 		}
@@ -54,19 +54,6 @@ func (m *leaseManager) observeGrants(view state.View, node string, now time.Dura
 	}
 	m.grants[node] = grants
 	return grants
-}
-
-// confirmedLease returns the lease of an active run if the node has confirmed that it enforces
-// the lease's end as a deadline; nil: there is none.
-func confirmedLease(view state.View, run *model.Run) *model.Lease {
-	if !run.Phase.IsActive() {
-		return nil
-	}
-	meter := view.Meter(run.ID)
-	if meter == nil || !meter.DeadlineConfirmed {
-		return nil
-	}
-	return meter.Lease
 }
 
 // expireLeases ends the runs of unreachable nodes whose leases have expired. If the proposed command doesn't end a run,

@@ -11,15 +11,12 @@ import (
 )
 
 // assignment returns all that a node must know to start, watch and stop the container of a run. Only a run that can
-// still start gets its decrypted secrets. An error means that a secret is missing or can't be decrypted.
+// still start or restart gets its decrypted secrets. An error means that a secret is missing or can't be decrypted.
 func (s *Server) assignment(view state.View, run *model.Run) (model.Assignment, error) {
 	a := model.Assignment{
 		Run: run.ID, Instance: run.Instance, Workspace: run.Workspace, Kind: run.Kind, Desired: run.Desired, StopReason: run.StopReason, StopMessage: run.StopMessage,
 		Phase: run.Phase, Epoch: run.Epoch, Devices: run.Devices, Resources: run.Resources, Spec: run.Spec,
 		Lease: hardLease(view, run), Unreleased: run.Unreleased, ImageScope: view.ImageScope(run), Gang: assignedGang(view, run), GangWait: run.GangWait,
-	}
-	if !canStart(run) { // the node needs command, environment and secrets only to create the container
-		a.Spec.Entrypoint, a.Spec.Command, a.Spec.Env = nil, nil, nil
 	}
 	if keys := ownersKeys(view, run); keys != nil && !run.Phase.IsTerminal() {
 		for i := range keys.Keys {
@@ -41,14 +38,20 @@ func (s *Server) assignment(view state.View, run *model.Run) (model.Assignment, 
 	a.Volume = view.AssignedVolume(run)
 	inst := view.Instance(run.Instance)
 	if inst == nil {
-		return a, nil
+		return withoutCommand(a), nil
 	}
 	a.Name, a.Owner = inst.Name, inst.Owner
 	confineSSHKeys(&a, run, &inst.SSHKeyRestrictions)
 	if inst.Warning != nil {
 		a.Warnings = append(a.Warnings, *inst.Warning)
 	}
+	if restartsLocally(inst, run) {
+		a.RestartPolicy, a.Restarts = new(inst.RestartPolicy), run.Restarts
+	}
 	if !canStart(run) {
+		if a.RestartPolicy == nil || s.openSecrets(&a, inst, view) != nil { // a deleted secret doesn't stop a running process
+			a = withoutCommand(a)
+		}
 		return a, nil
 	}
 	if len(inst.After) > 0 || inst.Array != "" {
@@ -57,6 +60,18 @@ func (s *Server) assignment(view state.View, run *model.Run) (model.Assignment, 
 	err := cmp.Or(s.openSecrets(&a, inst, view), s.openLogin(&a, view))
 	s.addGangSecret(&a, run)
 	return a, err
+}
+
+// restartsLocally reports whether a node that's cut off may restart a run's process. A gang's ranks must restart
+// together, which takes the cluster.
+func restartsLocally(inst *model.Instance, run *model.Run) bool {
+	return inst.RestartPolicy.ShouldRestart(model.PhaseFailed) && run.Group == "" && run.Desired == model.RunDesiredRunning
+}
+
+// withoutCommand removes what a node needs only to create a container.
+func withoutCommand(a model.Assignment) model.Assignment {
+	a.Spec.Entrypoint, a.Spec.Command, a.Spec.Env, a.Secrets, a.RestartPolicy = nil, nil, nil, nil, nil
+	return a
 }
 
 // unpublishPorts returns copies of the ports that the node won't publish. Nodes always publish SSH ports, so these become
@@ -97,9 +112,7 @@ func confineSSHKeys(a *model.Assignment, run *model.Run, restrictions *model.Res
 	for _, key := range publicKeys {
 		a.AuthorizedKeys = append(a.AuthorizedKeys, restrictions.AuthorizedLine(key))
 	}
-	if canStart(run) {
-		a.Spec.Env = others
-	}
+	a.Spec.Env = others
 }
 
 // hardLease returns the unchanged lease of a run if the node must stop the run at the end of the lease; otherwise nil.

@@ -91,7 +91,7 @@ func clearHost(ctx context.Context, c config.Config, log *slog.Logger) error {
 	if errs[0] == nil { // else the guard process stays, to end the remaining containers at their deadlines
 		errs = append(errs, guard.Shutdown(ctx, guard.NewClient(guardSocket(c))))
 	}
-	errs = append(errs, containerd.ClearRunDirs(c.RunDir), clearVolumes(ctx, c, log), clearNetworks(ctx, c, log))
+	errs = append(errs, containerd.ClearRunDirs(c.RunDir), os.RemoveAll(assignmentsDir(c)), clearVolumes(ctx, c, log), clearNetworks(ctx, c, log))
 	if err := errors.Join(errs...); err != nil {
 		return message.Errorf("cleanup is incomplete:\n%w", err).Advise("Fix the errors above and try again")
 	}

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"log/slog"
+	"path/filepath"
 
 	"berth/agent"
 	"berth/agent/devices"
@@ -125,7 +126,8 @@ func (p *components) agentConfig(ctx context.Context, facts model.NodeFacts) (ag
 		return agent.Config{}, err
 	}
 	return agent.Config{
-		Runtime: p.runtime, Volumes: p.volumes, Networks: p.network, Guard: p.guard.Client,
+		CacheDir: assignmentsDir(c),
+		Runtime:  p.runtime, Volumes: p.volumes, Networks: p.network, Guard: p.guard.Client,
 		Devices: devices.Config{
 			GPU: p.gpus, Tolerate: settings.Tolerate, CgroupParent: c.Containerd.CgroupParent,
 			HealthChecker: healthChecker, TestsAutomatically: c.GPU.HealthCheck,
@@ -159,3 +161,5 @@ func (p *components) close() error {
 	}
 	return errors.Join(errs...)
 }
+
+func assignmentsDir(c config.Config) string { return filepath.Join(c.RunDir, "assignments") }

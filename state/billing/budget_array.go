@@ -33,6 +33,12 @@ func (b *Books) openArrayAccount(array string) *ArrayAccount {
 // CloseArrayAccount deletes the account of an array that is gone.
 func (b *Books) CloseArrayAccount(array string) {
 	*b.openArrayAccount(array) = ArrayAccount{Array: array}
+	for old := range Unsettled.Scan(b.state, "id") {
+		if m := *old; m.Array == array {
+			m.Array = ""
+			Unsettled.Put(b.out, &m)
+		}
+	}
 }
 
 func (b *Books) flushArrayAccounts() {

@@ -10,7 +10,7 @@ import (
 	"berth/model"
 )
 
-// A lease is run time whose price is reserved in advance, an hour at most. With leases alone, many jobs could start, use
+// A grant is run time whose price is reserved in advance, an hour at most. With grants alone, many jobs could start, use
 // up a budget together, and all be stopped before their end. Therefore the budgets "commit" money at the placement: they
 // keep it for the whole length of the job. plan has three results:
 //   - All budgets can pay for the length: the job starts with a commitment.

@@ -41,15 +41,13 @@ func (m *Meter) demandAt(at time.Time) Demand {
 	if m.MaxDurationMS == 0 {
 		return Demand{m.Rate, maxForecastMS}
 	}
-	return Demand{m.Rate, m.MaxDurationMS - m.GrantedMS - m.leaseSlackMS() + m.Lease.PaidUntil.Sub(at).Milliseconds()}
+	return Demand{m.Rate, m.MaxDurationMS - m.leasedMS() - m.leaseSlackMS() + m.Lease.PaidUntil.Sub(at).Milliseconds()}
 }
 
 // ShortfallsOf returns the budgets that will end an active run, the earliest first.
 func (b *Books) ShortfallsOf(run string) []Shortfall {
 	m := Meters.Get(b.state, run)
-	// A lease (prepaid time) has some seconds of slack only if it covers the whole max duration. No budget ends such a
-	// run.
-	if m == nil || m.Rate == 0 || m.leaseSlackMS() > 0 {
+	if m == nil || m.Rate == 0 || m.MaxDurationMS > 0 && m.GrantedMS >= m.MaxDurationMS {
 		return nil
 	}
 	all := b.shortfalls(m.Workspace, m.User, m.Array, m.demandAt(b.at).LeftMS, func(l *budget, w *model.Workspace) *Shortfall {
@@ -64,8 +62,8 @@ func (b *Books) ShortfallsOf(run string) []Shortfall {
 		return s
 	})
 	for i := range all {
-		if all[i].EndsAt.Before(m.Lease.PaidUntil) { // the run keeps the time that is reserved
-			all[i].EndsAt = m.Lease.PaidUntil
+		if all[i].EndsAt.Before(m.reservedUntil()) { // the run keeps the time that is reserved
+			all[i].EndsAt = m.reservedUntil()
 		}
 	}
 	return all
@@ -112,7 +110,7 @@ func (l *budget) forecast(b *Books, w *model.Workspace, demands []Demand) *Short
 		if m.Rate == 0 || !l.covers(m.Workspace, m.User, m.Array) {
 			continue
 		}
-		paid := m.Lease.PaidUntil.Sub(b.at).Milliseconds()
+		paid := m.reservedUntil().Sub(b.at).Milliseconds()
 		if l.period != forever {
 			paid = min(paid, reset)
 		}

@@ -21,7 +21,8 @@ func (b *Books) Start(m *Meter, heartbeat *model.BootTimestamp, bootID string) {
 	r := b.planRenewal(m, 0)
 	m.otherRanksRate = 0
 	b.reserve(m, r.span)
-	granted := m.GrantedMS + m.leaseSlackMS()
+	m.ExtendedMS = r.extendedMS
+	granted := m.leasedMS() + m.leaseSlackMS()
 	m.Lease = model.Lease{GrantNumber: 1, GrantedMS: granted, PaidUntil: b.at.Add(millis(granted)), IsDeadline: r.isDeadline}
 	if heartbeat != nil && heartbeat.BootID == bootID {
 		m.Lease.End = model.BootTimestamp{BootID: bootID, BoottimeMS: heartbeat.BoottimeMS + granted}
@@ -31,13 +32,13 @@ func (b *Books) Start(m *Meter, heartbeat *model.BootTimestamp, bootID string) {
 	Meters.Put(b.out, m)
 }
 
-// maxDurationSlack is added to the lease of a run whose whole max duration is reserved, so that the lease doesn't end
+// maxDurationSlack is added to the lease of a run whose whole max duration is leased, so that the lease doesn't end
 // first. The guard (the process on each node that enforces deadlines) ends such a run after the max duration, which is
 // counted from the start of the process and so ends somewhat after the reserved time.
 const maxDurationSlack = 10 * time.Second
 
 func (m *Meter) leaseSlackMS() int64 {
-	if m.MaxDurationMS > 0 && m.GrantedMS >= m.MaxDurationMS {
+	if m.MaxDurationMS > 0 && m.leasedMS() >= m.MaxDurationMS {
 		return maxDurationSlack.Milliseconds()
 	}
 	return 0
@@ -45,7 +46,8 @@ func (m *Meter) leaseSlackMS() int64 {
 
 // renewal is what a run would get if the lease were renewed now.
 type renewal struct {
-	span       span // time to be reserved
+	span       span  // time to be reserved
+	extendedMS int64 // the next Meter.ExtendedMS
 	isDeadline bool
 	deniedBy   *budget // the first budget that doesn't pay for the shortest grant; nil: none
 }
@@ -69,6 +71,9 @@ func (b *Books) planRenewal(m *Meter, lifetime int64) renewal {
 	}
 	affordable, deniedBy := b.affordableUntil(budgets, whole, minEnd)
 	r.span.to, r.deniedBy = max(affordable, m.GrantedMS), deniedBy
+	if r.isDeadline && r.span.to == end {
+		r.extendedMS = b.planExtension(m, lifetime, r.span)
+	}
 	return r
 }
 
@@ -92,18 +97,16 @@ func (m *Meter) isRenewalDue(heartbeat model.BootTimestamp, lifetime int64, r *r
 		return true // the lease has no end in the node's present boot
 	}
 	used := heartbeat.BoottimeMS - (l.End.BoottimeMS - l.GrantedMS)
-	endsLater := heartbeat.BoottimeMS+r.span.to-lifetime > l.End.BoottimeMS
-	isIntervalOver := used >= m.renewalIntervalMS(lifetime)
-	hasNews := endsLater || r.deniedBy != nil
-	return used > 0 && (r.isDeadline != l.IsDeadline || isIntervalOver && hasNews)
+	endsLater := heartbeat.BoottimeMS+r.leasedMS()-lifetime > l.End.BoottimeMS
+	hasNews := endsLater || r.deniedBy != nil || m.ExtendedMS > 0
+	// The whole max duration is paid, but after a slow start the lease would end first.
+	endsTooEarly := endsLater && l.IsDeadline && m.leaseSlackMS() > 0 && lifetime > 0 && m.Unused.BrokenMS == 0
+	return used > 0 && (r.isDeadline != l.IsDeadline || endsTooEarly || used >= m.renewalIntervalMS() && hasNews)
 }
 
-// renewalIntervalMS returns after which time a lease is renewed: a quarter of the lease, or of a shorter failover time.
-func (m *Meter) renewalIntervalMS(lifetime int64) int64 {
-	if m.Lease.IsDeadline && m.leaseSlackMS() > 0 && lifetime > 0 && m.Unused.BrokenMS == 0 {
-		return 0 // the whole max duration is paid, but after a slow start the lease would end first
-	}
-	return min(m.Lease.GrantedMS, cmp.Or(m.FailoverMS, m.Lease.GrantedMS)) / 4
+// renewalIntervalMS returns how often a lease is renewed: after a quarter of the grant, or of a shorter failover time.
+func (m *Meter) renewalIntervalMS() int64 {
+	return min(m.Lease.GrantedMS, cmp.Or(m.FailoverMS, m.Lease.GrantedMS), model.DefaultLeaseDuration.Milliseconds()) / 4
 }
 
 // RaiseGrace makes room for a longer stop grace, in seconds, in the next leases of an active run. A shorter grace changes
@@ -166,6 +169,7 @@ func (b *Books) renew(old *Meter, heartbeat model.BootTimestamp, r *model.RunLif
 	m.DeadlineConfirmed = m.DeadlineConfirmed || m.confirmsDeadline(heartbeat, r)
 	m.MayHaveLaterDeadline = m.MayHaveLaterDeadline && !m.DeadlineConfirmed
 	b.chargeTimes(&m, lifetime, unused)
+	b.releaseExtension(&m, lifetime)
 	plan := b.planRenewal(&m, lifetime)
 	if m.isRenewalDue(heartbeat, lifetime, &plan) {
 		b.grant(&m, plan, heartbeat, lifetime)
@@ -179,7 +183,7 @@ func (b *Books) renew(old *Meter, heartbeat model.BootTimestamp, r *model.RunLif
 
 // leaseEndMS returns when the paid time ends, on the clock of the heartbeat.
 func (m *Meter) leaseEndMS(heartbeat model.BootTimestamp, lifetime int64) int64 {
-	return heartbeat.BoottimeMS + m.GrantedMS + m.leaseSlackMS() - lifetime
+	return heartbeat.BoottimeMS + m.leasedMS() + m.leaseSlackMS() - lifetime
 }
 
 // grant renews a lease, or notes which budget denies the renewal. After a denial the lease keeps its end, unless the run
@@ -188,30 +192,38 @@ func (m *Meter) leaseEndMS(heartbeat model.BootTimestamp, lifetime int64) int64 
 func (b *Books) grant(m *Meter, plan renewal, heartbeat model.BootTimestamp, lifetime int64) {
 	l := &m.Lease
 	if plan.deniedBy != nil {
+		plan.span.to = m.GrantedMS
+	}
+	isShortened := plan.leasedMS() < m.ExtendedMS // a budget or a limit was lowered
+	m.ExtendedMS = plan.extendedMS
+	if plan.deniedBy != nil {
 		if m.DenialCode != plan.deniedBy.code {
 			denial := plan.deniedBy.denial(b, b.state.Workspace(m.Workspace), m.Rate, m.MinGrantMS())
 			m.DenialCode, m.DenialMessage = denial.Code, denial.Message
 		}
-		if l.End.BootID == heartbeat.BootID && lifetime > 0 && !m.isPostponed(heartbeat, lifetime) {
+		if l.End.BootID == heartbeat.BootID && lifetime > 0 && !isShortened && !m.isPostponed(heartbeat, lifetime) {
 			if l.IsDeadline != plan.isDeadline {
 				l.IsDeadline, m.LeaseIndex = plan.isDeadline, b.index
 			}
 			return
 		}
-		plan.span.to = m.GrantedMS
 	} else {
 		m.DenialCode, m.DenialMessage = "", ""
 	}
 	b.reserve(m, plan.span)
 	end := model.BootTimestamp{BootID: heartbeat.BootID, BoottimeMS: m.leaseEndMS(heartbeat, lifetime)}
-	if l.End.BootID == heartbeat.BootID { // within one boot, the end never moves back
+	if isShortened {
+		end.BoottimeMS = max(end.BoottimeMS, heartbeat.BoottimeMS)
+		m.DeadlineConfirmed, m.MayHaveLaterDeadline = false, true
+	} else if l.End.BootID == heartbeat.BootID {
 		end.BoottimeMS = max(end.BoottimeMS, l.End.BoottimeMS)
 	}
 	if l.IsDeadline || plan.isDeadline { // nodes are told only about leases that are deadlines
 		m.LeaseIndex = b.index
 	}
 	granted := end.BoottimeMS - heartbeat.BoottimeMS
-	*l = model.Lease{GrantNumber: l.GrantNumber + 1, GrantedMS: granted, PaidUntil: b.at.Add(millis(granted)), IsDeadline: plan.isDeadline, End: end}
+	*l = model.Lease{GrantNumber: l.GrantNumber + 1, GrantedMS: granted, PaidUntil: b.at.Add(millis(granted)), IsDeadline: plan.isDeadline, End: end,
+		IsShortened: isShortened || l.IsShortened && !m.DeadlineConfirmed}
 }
 
 // LeaseState is the lease of an active run at a heartbeat of the run's node.

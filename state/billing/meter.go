@@ -45,21 +45,23 @@ type Meter struct {
 
 	// Limits on a grant.
 	MaxDurationMS int64 `cbor:"12,keyasint,omitempty"`  // includes charged startup time; 0 for no limit
-	FailoverMS    int64 `cbor:"11,keyasint,omitempty"`  // if set, a grant is at most FailoverMS + GraceMS
+	FailoverMS    int64 `cbor:"11,keyasint,omitempty"`  // if set, a lease is at most FailoverMS + GraceMS
 	GraceMS       int64 `cbor:"620,keyasint,omitempty"` // longest stop grace period the run has had
 
 	// The lease, which is the granted time on the node's clock. A node's guard stops the run when a lease
 	// with a deadline ends.
 	Lease                model.Lease `cbor:"13,keyasint"`
-	LeaseIndex           uint64      `cbor:"20,keyasint"`           // log index of the last change the node needs to see
-	DeadlineConfirmed    bool        `cbor:"21,keyasint,omitempty"` // the guard is enforcing Lease.End
-	MayHaveLaterDeadline bool        `cbor:"22,keyasint,omitempty"` // the guard may still have one from before a restore
-	DenialCode           model.Code  `cbor:"18,keyasint,omitempty"` // why the last renewal was denied
+	LeaseIndex           uint64      `cbor:"20,keyasint"`            // log index of the last change the node needs to see
+	DeadlineConfirmed    bool        `cbor:"21,keyasint,omitempty"`  // the guard is enforcing Lease.End
+	MayHaveLaterDeadline bool        `cbor:"22,keyasint,omitempty"`  // the guard may still have one from before a restore or a shortening
+	ExtendedMS           int64       `cbor:"850,keyasint,omitempty"` // lifetime that the lease extends to (lease_extension.go); 0 if it ends with the grant
+	DenialCode           model.Code  `cbor:"18,keyasint,omitempty"`  // why the last renewal was denied
 	DenialMessage        string      `cbor:"19,keyasint,omitempty"`
 
 	// Reference points for the times that the node reports.
 	AssignedAt      time.Time `cbor:"-"`                      // placement time; restored from the run by SetAssignedTimes
 	ReportedAtMS    int64     `cbor:"270,keyasint,omitempty"` // Unix time of the last report that added time; 0 if none
+	StartedAtMS     int64     `cbor:"851,keyasint,omitempty"` // Unix time of lifetime 0, as of the last reservation
 	AgeAtAdoptionMS int64     `cbor:"23,keyasint,omitempty"`  // age of an adopted process, which isn't billed
 
 	// Idle, broken and startup time (meter_unused_time.go).
@@ -111,7 +113,10 @@ func NewMeter(run *model.Run, inst *model.Instance, q Quote) *Meter {
 	}
 	if inst != nil {
 		m.Project = inst.Project
-		m.FailoverMS = int64(inst.FailoverAfter) * 1000
+		// A gang fails over by default so that surviving ranks don't wait for a lost one. On one node there are none.
+		if !inst.HasDefaultFailover || !q.IsGangOnOneNode {
+			m.FailoverMS = int64(inst.FailoverAfter) * 1000
+		}
 	}
 	return m
 }

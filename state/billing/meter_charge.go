@@ -51,20 +51,36 @@ func (b *Books) reserve(m *Meter, s span) {
 		} else {
 			all = append(all, ReservedPeriod{Day: day, Generation: generation, EndMS: end})
 		}
-		from = end
+		from, m.StartedAtMS = end, s.startedAtMS
 	}
 	m.Reservations, m.GrantedMS = all, max(m.GrantedMS, s.to)
 	b.updateCommitment(m, s.startedAtMS)
 }
 
+// reserveThrough extends the grant to lifetime, as far as the budgets allow. The added time follows the granted time on
+// the calendar, so it counts toward the days on which it's used, however late it's reported.
+func (b *Books) reserveThrough(m *Meter, lifetime int64) {
+	s := m.spanUntil(lifetime, 0, time.UnixMilli(min(m.StartedAtMS, b.at.UnixMilli()-m.ChargedMS)))
+	s.to, _ = b.affordableUntil(b.budgetsOf(m.Workspace, m.User, m.Array), s, 0)
+	b.reserve(m, s)
+}
+
 // release returns the reserved but uncharged money to the budgets.
-func (b *Books) release(m *Meter) {
+func (b *Books) release(m *Meter) { b.releaseAfter(m, m.ChargedMS) }
+
+// releaseAfter cuts the grant back to lifetime, which must be between ChargedMS and GrantedMS.
+func (b *Books) releaseAfter(m *Meter, lifetime int64) {
+	var kept []ReservedPeriod
 	from := m.ChargedMS
 	for _, p := range m.Reservations {
-		b.addMoney(m, p.Day, p.Generation, -m.Cost(from, p.EndMS), 0)
+		cut := min(max(from, lifetime), p.EndMS)
+		b.addMoney(m, p.Day, p.Generation, -m.Cost(cut, p.EndMS), 0)
+		if cut > from {
+			kept = append(kept, ReservedPeriod{Day: p.Day, Generation: p.Generation, EndMS: cut})
+		}
 		from = p.EndMS
 	}
-	m.Reservations, m.GrantedMS = nil, m.ChargedMS
+	m.Reservations, m.GrantedMS = kept, lifetime
 }
 
 // chargeReserved charges up to lifetime, but not past the grant. Each charge goes to the day it was reserved for.
@@ -80,11 +96,14 @@ func (b *Books) chargeReserved(m *Meter, lifetime int64) {
 	}
 }
 
-// chargeLifetime charges up to lifetime. A run with no deadline and no budget keeps running when a renewal is late, so
-// its grant is extended first. Other runs are never charged past their grant.
+// chargeLifetime charges up to lifetime. Without a renewal, a run can outlive its grant: up to the end of its lease, or
+// indefinitely if that isn't a deadline. Such time is reserved first.
 func (b *Books) chargeLifetime(m *Meter, lifetime int64) {
-	if lifetime > m.GrantedMS && !m.Lease.IsDeadline && !b.isLimited(m) {
-		b.reserve(m, m.spanUntil(lifetime, lifetime, b.at))
+	if m.Lease.IsDeadline {
+		lifetime = min(lifetime, m.leasedMS())
+	}
+	if lifetime > m.GrantedMS {
+		b.reserveThrough(m, lifetime)
 	}
 	b.chargeReserved(m, lifetime)
 }
@@ -103,29 +122,6 @@ func (b *Books) Charge(run string, lifetime int64, unused model.UnusedTime) {
 // isBehind reports whether a node's report has lifetime or broken time that the meter hasn't counted yet.
 func (m *Meter) isBehind(lifetime int64, unused model.UnusedTime) bool {
 	return lifetime > m.ChargedMS || unused.BrokenMS > m.Unused.BrokenMS
-}
-
-// Close charges a finished run up to lifetime, releases what's still reserved and deletes the meter. It sets the final
-// cost and times in run, which the caller must store.
-func (b *Books) Close(run *model.Run, lifetime int64) {
-	old := Meters.Get(b.state, run.ID)
-	if old == nil {
-		return
-	}
-	m := *old
-	b.chargeLifetime(&m, lifetime)
-	run.UnpaidMS = max(0, lifetime-m.GrantedMS)
-	b.release(&m)
-	b.countCommitment(&m, -1)
-	for _, s := range m.Steps {
-		b.addMoney(&m, s.Day, s.Generation, -s.Reserved, 0)
-	}
-	run.Cost = b.closeEntries(&m)
-	run.ChargedMS = m.ChargedMS
-	run.Unused = m.UnusedTime()
-	run.BrokenReason = m.ExplainBrokenTime()
-	run.Warnings = nil
-	Meters.Delete(b.out, run.ID)
 }
 
 // reserveAgain reserves the granted time of a run from the present time on, as far as the budgets pay. The

@@ -67,8 +67,9 @@ func FindGPUPrice(in memdb.Reader, d *gpu.Device) (amount int64, hasPrice bool) 
 
 // Quote is the price of a run on a certain node and devices. The zero value is for a run that has no node yet.
 type Quote struct {
-	Rate               int64      // micro-USD an hour
-	OtherRanksRate     int64      // of the ranks of a gang that are placed after this run
+	Rate               int64 // micro-USD an hour
+	OtherRanksRate     int64 // of the ranks of a gang that are placed after this run
+	IsGangOnOneNode    bool
 	UnpricedType       string     // a GPU type without a price; empty: all types have one
 	Array              string     // id of the array whose budget pays too; empty: none
 	Run                *model.Run // the pending run; nil: its length doesn't matter

@@ -38,7 +38,7 @@ func TestTrainingSurvivesOutage(t *testing.T) {
 func TestOnlyHostHasNoDeadline(t *testing.T) {
 	Run(t, Config{Servers: 1}, func(t *testing.T, r *Rack) {
 		h := r.Hosts[0]
-		submit(h.User, "train", "--gang", "2", "--gpus", "1", "--", "train", "long")
+		submit(h.User, "train", "--gang", "2", "--gpus", "1", "--restart", "on-unreachable:15m", "--", "train", "long")
 		h.AwaitRunning("train-0", 1)
 		h.AwaitRunning("train-1", 1)
 		r.Kill(h)

@@ -13,6 +13,7 @@ import (
 	"berth/cmd/berth/cli"
 	"berth/cmd/berth/output"
 	"berth/cmd/berth/quantity"
+	"berth/internal/words"
 	"berth/model"
 )
 
@@ -46,6 +47,7 @@ func clusterDetail(c *model.Cluster) []output.Section {
 	if c.RequiresLogin {
 		sections = append(sections, output.Section{Label: "Login", Text: "required for all web apps and ports"})
 	}
+	sections = append(sections, output.Section{Label: "Offline limit", Text: words.Duration(c.OfflineLimit())})
 	sections = append(sections, backupSections(&c.BackupSettings)...)
 	for _, l := range model.Limits {
 		if l.IsForCluster {
@@ -74,6 +76,10 @@ the matching --default-ceiling-* is higher. Cluster admins can always change it.
 
 --hold-version keeps new features off after all nodes are upgraded, so you can still roll back.
 Use --hold-version=false to finish the upgrade.
+
+--offline-limit is how long a job keeps running on an unreachable node when a budget has set aside
+its cost. A longer limit rides out longer outages, but neither the kill switch nor a lower budget
+can stop the job during that time.
 
 --bucket reads its credentials from AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY.`
 
@@ -116,6 +122,8 @@ func ClusterSetCommand(a *cli.App) *cobra.Command {
 	f.Var(quantity.TextFlag(&change.Creation, "admin", "anyone"), "workspace-creation", "who can create workspaces: admin (cluster admins) or anyone")
 	f.Var(quantity.TextFlag(&change.AutoAccept, "joining", "always", "never"), "auto-accept",
 		"when to accept worker hardware automatically: never, joining or always")
+	f.Var(quantity.NumberFlag(&change.OfflineLimitSeconds, "seconds", ""), "offline-limit",
+		"how long prepaid jobs keep running on an unreachable node, 1h to 30d (default 24h)")
 	addBackupFlags(f, &change)
 	f.BoolVar(&requiresLogin, "require-login", false,
 		"disallow public web apps and published ports, including SSH ports")

@@ -33,7 +33,8 @@ func killSwitchCommand(a *cli.App, scope, scopeText, example string) *cobra.Comm
 		Long: `Turn the kill switch on to stop all runs in ` + scopeText + ` and block new ones. Queued jobs
 stay queued. Turning it off doesn't restart stopped runs.
 
-Runs get their usual grace period. Runs on unreachable nodes stop when the node reconnects.
+Runs get their usual grace period. Runs on unreachable nodes stop when the node reconnects or at
+the deadline shown, whichever comes first.
 
 You'll see the affected runs before you confirm. In scripts, add --yes.`,
 		Example: example,
@@ -82,16 +83,23 @@ You'll see the affected runs before you confirm. In scripts, add --yes.`,
 func stoppedRunsText(k *model.KillSwitch, how string) string {
 	var parts []string
 	if len(k.Runs) > 0 {
-		parts = append(parts, countedRunsText(k.Runs, how))
+		parts = append(parts, countedRunsText(k.Runs, how, stoppedRunText))
 	}
 	if len(k.Unreachable) > 0 {
-		parts = append(parts, countedRunsText(k.Unreachable, "on unreachable nodes will stop on reconnect"))
+		parts = append(parts, countedRunsText(k.Unreachable, "on unreachable nodes will stop on reconnect", unreachableRunText))
 	}
 	return cmp.Or(strings.Join(parts, "; "), "no active runs")
 }
 
-func countedRunsText(runs []model.StoppedRun, how string) string {
-	return fmt.Sprintf("%s %s (%s)", words.Count(len(runs), "run"), how, strings.Join(output.Map(runs, stoppedRunText), ", "))
+func countedRunsText(runs []model.StoppedRun, how string, describe func(model.StoppedRun) string) string {
+	return fmt.Sprintf("%s %s (%s)", words.Count(len(runs), "run"), how, strings.Join(output.Map(runs, describe), ", "))
+}
+
+func unreachableRunText(r model.StoppedRun) string {
+	if r.Deadline.IsZero() {
+		return stoppedRunText(r) + " with no deadline"
+	}
+	return stoppedRunText(r) + " with deadline " + output.Time(r.Deadline)
 }
 
 // stoppedRunText returns a run with its user and its host.

@@ -14,7 +14,7 @@ import (
 
 const restartHelp = "`when` to restart: never, on-loss (node reboot or drain), on-failure or always; :N limits the restarts, " +
 	"e.g. on-failure:3. Add ,on-unreachable:15m or ,on-gpu-fault to move off a bad node or GPU (:never to disable). " +
-	"Defaults to on-loss for instances, never for jobs and on-unreachable:15m for gangs"
+	"Defaults to on-loss for instances, never for jobs and on-unreachable:15m for multi-node gangs"
 
 // noFaultPolicy removes the fault policy of the template or the instance, so that the workspace or the node decides.
 const noFaultPolicy model.FaultPolicy = "node"

@@ -106,7 +106,7 @@ var areas = []area{
 	}},
 	{name: "random", after: []step{
 		tests(batch{name: "new-seeds", selects: func(t test) bool { return t.isRandom && inTiers(unit, mainPath, gate)(t) }}),
-		tests(batch{name: "simrack", selects: func(t test) bool { return t.pkg == simrack }, flags: []string{"-test.count=20", "-test.failfast"}}),
+		tests(batch{name: "simrack", selects: func(t test) bool { return t.pkg == simrack && inTiers(unit, gate)(t) }, flags: []string{"-test.count=20", "-test.failfast"}}),
 		(*runner).fuzz,
 	}},
 	{name: "year"},

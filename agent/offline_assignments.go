@@ -1,0 +1,87 @@
+package agent
+
+import (
+	"encoding/json"
+	"errors"
+	"os"
+	"path/filepath"
+
+	"berth/gpu"
+	"berth/model"
+)
+
+// A berthd that restarts while it's cut off still has to look after its runs, so the agent caches their assignments in
+// Config.CacheDir. The cache holds secrets and is valid for one boot only, so it belongs on a tmpfs.
+
+type cachedAssignment struct {
+	BootID     string            `json:"boot_id"`
+	Cluster    string            `json:"cluster"`
+	At         gpu.Epoch         `json:"at"`
+	Assignment model.Assignment  `json:"assignment"`
+	Secrets    map[string][]byte `json:"secrets,omitempty"`
+}
+
+// cacheView applies a view to the cache. If that fails, it clears the cache, because a stale assignment could restart a
+// run that has been stopped.
+func (a *Agent) cacheView(view *model.AssignmentView) {
+	dir := a.cfg.CacheDir
+	if dir == "" {
+		return
+	}
+	var err error
+	if view.Snapshot {
+		err = os.RemoveAll(dir)
+	}
+	err = errors.Join(err, os.MkdirAll(dir, 0o700))
+	for _, run := range view.Removed {
+		err = errors.Join(err, os.RemoveAll(a.cachePath(run)))
+	}
+	for i := range view.Upsert {
+		err = errors.Join(err, a.cacheAssignment(view, &view.Upsert[i]))
+	}
+	if err != nil {
+		a.warn("failed to cache assignments; if berthd restarts offline, it won't restart runs", errors.Join(err, os.RemoveAll(dir)))
+	}
+}
+
+func (a *Agent) cachePath(run string) string {
+	return filepath.Join(a.cfg.CacheDir, filepath.Base(run)+".json")
+}
+
+func (a *Agent) cacheAssignment(view *model.AssignmentView, assignment *model.Assignment) error {
+	if assignment.Phase.CanBecome(model.PhaseStarting) { // it can't start without the leader
+		return nil
+	}
+	c := cachedAssignment{BootID: a.cfg.BootID, Cluster: view.Cluster, At: view.At, Assignment: *assignment, Secrets: map[string][]byte{}}
+	for name, secret := range assignment.Secrets {
+		c.Secrets[name] = []byte(secret.Reveal())
+	}
+	text, err := json.Marshal(c)
+	if err != nil {
+		return err
+	}
+	return os.WriteFile(a.cachePath(assignment.Run), text, 0o600)
+}
+
+// useCachedAssignments falls back to the cache if the agent has no assignments yet.
+func (a *Agent) useCachedAssignments() {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	if a.view.hasAssignments() {
+		return
+	}
+	files, _ := os.ReadDir(a.cfg.CacheDir) // there may be no cache
+	for _, file := range files {
+		var c cachedAssignment
+		text, err := os.ReadFile(filepath.Join(a.cfg.CacheDir, file.Name()))
+		if err != nil || json.Unmarshal(text, &c) != nil || c.BootID != a.cfg.BootID {
+			continue
+		}
+		c.Assignment.Secrets = map[string]model.Secret{}
+		for name, secret := range c.Secrets {
+			c.Assignment.Secrets[name] = model.NewSecret(string(secret))
+		}
+		a.view.assignments[c.Assignment.Run] = &c.Assignment
+		a.view.clusterID, a.view.cachedIncarnation = c.Cluster, c.At.Incarnation
+	}
+}

@@ -1,0 +1,94 @@
+package agent
+
+import (
+	"cmp"
+	"context"
+	"time"
+
+	"berth/internal/words"
+	"berth/model"
+)
+
+// Restarts are normally up to the cluster, which may pick other GPUs or another node. If the leader stays unreachable
+// for the whole restart delay, the agent replaces the container itself. That's still the same run, with the same lease,
+// max duration, GPUs, volume and ports, so it needs nothing that the cluster hasn't already granted.
+
+// leaderPollInterval is how often a run that's waiting for a local restart tries to reach the leader.
+const leaderPollInterval = 2 * time.Second
+
+// stepRestart handles a run whose process has exited with the result end. ok is false if the run should just end.
+func stepRestart(in input, end *model.RunReport) (_ action, ok bool) {
+	p := &in.progress
+	if !in.mayRestart(end) {
+		return action{}, false
+	}
+	count, due := in.nextRestart()
+	deadline, _ := p.lifecycle.Deadline()
+	switch nextPoll := p.leaderMissedAt + leaderPollInterval; {
+	case in.assignment.RestartPolicy.IsExceededBy(count), deadline.Kill != 0 && max(due, in.now) >= milliseconds(deadline.Term):
+		return action{}, false
+	case p.leaderMissedAt == 0 || in.now < due && in.now >= nextPoll:
+		return action{do: doFindLeader}, true
+	case in.now < due:
+		return action{do: doNothing, until: min(due, nextPoll)}, true
+	}
+	return action{do: doRestart, end: end}, true
+}
+
+// mayRestart reports whether the process exited on its own in this boot, and the policy calls for a restart.
+func (in *input) mayRestart(end *model.RunReport) bool {
+	a, p := in.assignment, &in.progress
+	return end != nil && a.RestartPolicy != nil && a.RestartPolicy.ShouldRestart(end.Phase) && !p.hasFoundLeader &&
+		p.end == nil && p.lifecycle.StartedMS != 0 && p.lifecycle.BootID == in.bootID
+}
+
+// nextRestart returns the number that a restart would have toward the restart limit, and when it's due.
+func (in *input) nextRestart() (count int, due time.Duration) {
+	l := &in.progress.lifecycle
+	ranLong := milliseconds(in.processAgeMS()) >= model.RestartCountResetAfter
+	count, delay := model.CountRestart(in.assignment.Kind, cmp.Or(l.Restarts.Count, in.assignment.Restarts), ranLong)
+	return count, milliseconds(l.StartedMS+in.livedMS()) + delay
+}
+
+// processAgeMS returns how long the run's latest process has lived.
+func (in *input) processAgeMS() int64 { return in.livedMS() - in.progress.lifecycle.Restarts.EarlierMS }
+
+// isRestarting reports whether a local restart has been decided, and its process has yet to start.
+func (in *input) isRestarting() bool {
+	l := &in.progress.lifecycle
+	return l.Restarts.Total > 0 && l.StartedMS == 0 && l.BootID == in.bootID
+}
+
+// findLeader checks whether the leader answers.
+func (w *worker) findLeader(ctx context.Context) {
+	a := w.agent
+	ctx, cancel := context.WithTimeout(ctx, model.GoAheadWindow)
+	defer cancel()
+	if _, err := a.cfg.Cluster.GoAhead(ctx, w.run, a.stamp()); err != nil {
+		w.progress.leaderMissedAt = a.cfg.Boottime()
+		return
+	}
+	w.progress.hasFoundLeader = true
+}
+
+// restart records a local restart. The next steps delete the old container and start a new one. An error means that the
+// checkpoint can't be written.
+func (w *worker) restart(end *model.RunReport, in input) error {
+	p, l := &w.progress, w.progress.lifecycle
+	count, _ := in.nextRestart()
+	l.Restarts = model.LocalRestarts{Total: l.Restarts.Total + 1, Count: count, EarlierMS: in.livedMS(), LastExit: end.Message}
+	l.FirstStartedMS, l.StartedMS, l.LivedMS = cmp.Or(l.FirstStartedMS, l.StartedMS), 0, in.livedMS()
+	if err := w.saveLifecycle(l); err != nil {
+		return err
+	}
+	w.runLog().Info("restarting locally because the cluster is unreachable", "restart", count, "exit", end.Message)
+	p.leaderMissedAt, p.guard.entry, w.createFailures = 0, nil, 0
+	w.agent.cfg.Crash(crashAfterRestartSaved)
+	return nil
+}
+
+// reportRestarted reports that a run is running again after a local restart.
+func (w *worker) reportRestarted(in input) {
+	restarts := words.Count(w.progress.lifecycle.Restarts.Total, "time")
+	w.queueReport(in.assignment, model.PhaseRunning, reasonRunning, model.MessageRunning+"; restarted "+restarts+" while the node was offline")
+}

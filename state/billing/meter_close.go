@@ -1,0 +1,74 @@
+package billing
+
+import (
+	"berth/model"
+	"berth/state/memdb"
+)
+
+// Unsettled has the meters of runs that the cluster ended while their node was unreachable, by node and run. Only the
+// node knows how long they really ran, so their money stays reserved until it reports that.
+var Unsettled = memdb.NewTable("unsettled", func(m *Meter) []byte { return memdb.Key(m.Node, m.Run) })
+
+// Close charges a finished run up to lifetime, releases what's still reserved and deletes the meter. It sets the final
+// cost and times in run, which the caller must store.
+func (b *Books) Close(run *model.Run, lifetime int64) {
+	if m := Meters.Get(b.state, run.ID); m != nil {
+		b.close(new(*m), run, lifetime)
+		Meters.Delete(b.out, run.ID)
+	}
+}
+
+func (b *Books) close(m *Meter, run *model.Run, lifetime int64) {
+	b.chargeLifetime(m, lifetime)
+	run.UnpaidMS = max(0, lifetime-m.GrantedMS)
+	b.release(m)
+	for _, s := range m.Steps {
+		b.addMoney(m, s.Day, s.Generation, -s.Reserved, 0)
+	}
+	b.stopMeter(m, run)
+}
+
+// stopMeter ends a run's commitment, posts its charges and copies their totals to run.
+func (b *Books) stopMeter(m *Meter, run *model.Run) {
+	b.countCommitment(m, -1)
+	m.Commitment = Commitment{}
+	run.Cost = b.closeEntries(m)
+	run.ChargedMS = m.ChargedMS
+	run.Unused = m.UnusedTime()
+	run.BrokenReason = m.ExplainBrokenTime()
+	run.Warnings = nil
+}
+
+// CloseUnsettled is like Close for an active run whose lifetime is unknown. It moves the meter to Unsettled.
+func (b *Books) CloseUnsettled(run *model.Run) {
+	m := *Meters.Get(b.state, run.ID)
+	last, wasOpen := m.LedgerEntry(), m.hasOpenEntry()
+	b.stopMeter(&m, run)
+	if wasOpen {
+		Ledger.Put(b.out, last) // not final yet
+	}
+	Meters.Delete(b.out, run.ID)
+	Unsettled.Put(b.out, &m)
+}
+
+// Settle closes an unsettled meter with the run time that its node reported. It updates the cost and times in run,
+// which the caller must store.
+func (b *Books) Settle(unsettled *Meter, run *model.Run, r model.RunLifetime) {
+	m := *unsettled
+	m.AssignedAt = run.Times.Assigned
+	lifetime, unused := m.ClampTimes(r.LivedMS, r.Unused, b.at)
+	b.chargeTimes(&m, lifetime, unused)
+	b.close(&m, run, lifetime)
+	Unsettled.Delete(b.out, unsettled)
+}
+
+// ReleaseUnsettled frees the money reserved for a node's unsettled runs, because the node isn't expected back. If it
+// does return, the runs are charged as far as the budgets allow.
+func (b *Books) ReleaseUnsettled(node string) {
+	for old := range Unsettled.Scan(b.state, "id", node) {
+		m := *old
+		m.ExtendedMS = m.leasedMS()
+		b.release(&m)
+		Unsettled.Put(b.out, &m)
+	}
+}

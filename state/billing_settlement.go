@@ -1,0 +1,45 @@
+package state
+
+import (
+	"fmt"
+
+	"berth/internal/words"
+	"berth/model"
+	"berth/state/billing"
+)
+
+// When the cluster ends a run on an unreachable node, it doesn't know how long the run lasted. The run stays unsettled
+// until the node answers NodeOrders.UnsettledRuns.
+
+// applyLifetime charges a run for the final run time that its node reported.
+func (t runRules) applyLifetime(node string, r model.RunLifetime) {
+	if m := billing.Meters.Get(t, r.Run); m != nil && m.Node == node {
+		lifetime, unused := m.ClampTimes(r.LivedMS, r.Unused, t.at)
+		t.books().Charge(r.Run, lifetime, unused)
+	}
+	t.settle(node, r)
+}
+
+// settle adds the rest of an unsettled run's time to the ledger. It does nothing for other runs.
+func (t runRules) settle(node string, r model.RunLifetime) {
+	m := billing.Unsettled.Get(t, "id", node, r.Run)
+	if m == nil {
+		return
+	}
+	old := runs.Get(t, "id", r.Run)
+	n := *old
+	t.books().Settle(m, &n, r)
+	t.put(&n)
+	t.instances.addPastCost(n.Instance, n.Cost-old.Cost)
+	if n.Cost > old.Cost {
+		t.addEventOf("run.settled", &n, "", fmt.Sprintf("charged %s for running %s while node %s was unreachable",
+			words.Money(n.Cost-old.Cost), words.Millis(n.ChargedMS-old.ChargedMS), nodeName(t, node)))
+	}
+}
+
+// settleAll closes a node's unsettled runs at the time charged so far, because no report will come.
+func (t runRules) settleAll(node string) {
+	for m := range billing.Unsettled.Scan(t, "id", node) {
+		t.settle(node, model.RunLifetime{Run: m.Run})
+	}
+}
