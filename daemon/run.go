@@ -45,7 +45,7 @@ func (d *Daemon) Run(ctx context.Context, further ...Service) error {
 
 // runServices runs all components except the cluster, which they use.
 func (d *Daemon) runServices(ctx context.Context, further []Service) error {
-	all := append([]Service{d.WhenReady(d.Agent.Run), d.WhenReady(d.snapshots.Run), d.Metrics.Run}, further...)
+	all := append([]Service{d.runAgent, d.WhenReady(d.snapshots.Run), d.Metrics.Run}, further...)
 	if d.Server != nil {
 		all = append(all, d.serverServices()...)
 	}
@@ -60,18 +60,26 @@ func (d *Daemon) runServices(ctx context.Context, further []Service) error {
 // no delay.
 func (d *Daemon) WhenReady(service Service) Service {
 	return func(ctx context.Context) error {
-		select {
-		case <-d.Ready:
-		case <-ctx.Done():
+		if !d.waitUntilReady(ctx) {
 			return nil
-		}
-		for view := d.view(); d.Server != nil && view.Cluster() == nil; view = d.view() {
-			if view.Wait(ctx, state.TopicWorkspaces) != nil {
-				return nil // ctx has ended
-			}
 		}
 		return service(ctx)
 	}
+}
+
+// waitUntilReady returns false if ctx ends first.
+func (d *Daemon) waitUntilReady(ctx context.Context) bool {
+	select {
+	case <-d.Ready:
+	case <-ctx.Done():
+		return false
+	}
+	for view := d.view(); d.Server != nil && view.Cluster() == nil; view = d.view() {
+		if view.Wait(ctx, state.TopicWorkspaces) != nil {
+			return false
+		}
+	}
+	return true
 }
 
 // NewHTTPService returns a service that answers requests until ctx ends. Open requests then get
