@@ -30,7 +30,8 @@ func (t restarter) restart(inst *model.Instance, ended *model.Run) {
 		return
 	}
 	policy := inst.RestartPolicy.WithDefault(inst.Kind)
-	if isRefusedByNode(ended) || ended.Reason == model.ReasonMoveFailed && !hasStarted(ended) {
+	if isRefusedByNode(ended) || ended.Reason == model.ReasonMoveFailed && !hasStarted(ended) ||
+		policy.Mode == model.RestartNever && wasLostBeforeStart(t, ended) {
 		t.requeue(inst, ended, "before it started: "+ended.Message)
 		return
 	}
@@ -56,6 +57,11 @@ func (t restarter) restart(inst *model.Instance, ended *model.Run) {
 		return
 	}
 	t.restartCounted(inst, ended, policy)
+}
+
+// wasLostBeforeStart reports whether a run was lost with its node before it, or any rank of its gang, had a process.
+func wasLostBeforeStart(in memdb.Reader, run *model.Run) bool {
+	return run.Phase == model.PhaseLost && hasNeverStarted(in, run) && (run.Group == "" || run.GangWait != "")
 }
 
 // restartCounted creates a restart that counts toward max_restarts.

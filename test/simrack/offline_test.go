@@ -263,6 +263,30 @@ func TestPowerCutWhileOffline(t *testing.T) {
 	})
 }
 
+func TestJobPlacedDuringReboot(t *testing.T) {
+	runSite(t, func(_ *testing.T, s *site) {
+		s.PowerOff(s.worker)
+		s.start(0, "train -- work 1s 0")
+		s.worker.Start()
+		s.wantRun("train", 2, model.PhaseSucceeded, 1)
+	})
+}
+
+func TestServerWithoutQuorumRestartsLocally(t *testing.T) {
+	tier.Gate(t)
+	Run(t, Config{Servers: 3}, func(t *testing.T, r *Rack) {
+		submit(r.Hosts[0].User, "server", "--restart", "always", "--", "sleep", "50")
+		_, host := r.Hosts[0].AwaitRunning("server", 1)
+		time.Sleep(model.HeartbeatInterval)
+		r.Kill(r.Hosts...)
+		host.Start()
+		time.Sleep(80 * time.Second)
+		if started := host.Containers.Started(); len(started) != 2 {
+			t.Errorf("started %d containers, want 2", len(started))
+		}
+	})
+}
+
 func TestUnstartedRunsGoElsewhere(t *testing.T) {
 	tier.Gate(t)
 	const image = "registry.example.org/lab/train:1"
