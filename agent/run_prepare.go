@@ -1,14 +1,17 @@
 package agent
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"slices"
 	"sync"
+	"time"
 
 	"berth/agent/checkpoint"
 	"berth/agent/containerspec"
+	"berth/internal/resume"
 	"berth/internal/retry"
 	"berth/internal/words"
 	"berth/model"
@@ -63,7 +66,8 @@ func (w *worker) prepareResources(ctx context.Context, in input) error {
 	if assignment.InputsMiB > 0 && w.progress.reason != reasonInputsFailed {
 		w.reportDelay(in, reasonInputs, "copying results from upstream jobs to the volume")
 	}
-	timeout := prepareTimeout + model.TransferTime(assignment.InputsMiB)
+	mib := assignment.InputsMiB + cmp.Or(assignment.Spec.Upload, &model.Upload{}).Size>>20
+	timeout := prepareTimeout + time.Duration(mib)*resume.MaxTimePerMiB
 	w.startTask(ctx, &w.prepareTask, timeout, func(ctx context.Context) func(input) {
 		var resources containerspec.Resources
 		var volumeFailure *failure

@@ -372,6 +372,23 @@ func TestAStopEndsAPull(t *testing.T) {
 	})
 }
 
+func TestPullThatAdvancesGetsMoreTime(t *testing.T) {
+	inSynctest(t, func(t *testing.T, h *host) {
+		digest := h.Offer(runtimetest.Remote{Reference: "registry.lab/train:1"})
+		h.FailNext("Pull", runtime.ErrRegistry)
+		h.FailNext("Unpack", runtime.ErrRegistry)
+		release := h.Block("Unpack")
+		d := h.startRun(t, func(a *model.Assignment) { a.Spec.Image, a.Spec.ImageDigest = "registry.lab/train:1", digest })
+		advance(startTimeout + time.Minute)
+		release()
+		advance(retry.MaxBackoff)
+		if r := h.cluster.runState("run-1"); r.Phase != model.PhaseRunning {
+			t.Errorf("%s (%s: %s)", r.Phase, r.reason, r.message)
+		}
+		d.stop(t)
+	})
+}
+
 func TestPullsThatFail(t *testing.T) {
 	const reference = "registry.lab/train:1"
 	for _, test := range []struct {

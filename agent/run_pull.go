@@ -59,9 +59,15 @@ func (w *worker) pullImage(ctx context.Context, in input) {
 	w.progress.reason = "" // otherwise reportDelay skips the report: ensureImage has used the same reason
 	w.reportDelay(in, reasonPulling, "pulling image "+assignment.Spec.Image)
 	w.startTask(ctx, &w.prepareTask, pullTimeout, func(ctx context.Context) func(input) {
-		reference, err := w.agent.images.PullForRun(ctx, assignment)
+		reference, doneBytes, err := w.agent.images.PullForRun(ctx, assignment)
 		if err != nil {
-			return func(in input) { w.handlePullError(in, err) }
+			return func(in input) {
+				if doneBytes > w.pulledBytes {
+					w.pulledBytes = doneBytes
+					w.resetFailures()
+				}
+				w.handlePullError(in, err)
+			}
 		}
 		return func(input) { w.setImage(reference) }
 	})

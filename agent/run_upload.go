@@ -10,6 +10,7 @@ import (
 
 	"berth/agent/containerspec"
 	"berth/internal/durablefile"
+	"berth/internal/resume"
 	"berth/internal/words"
 	"berth/model"
 	"berth/runtime"
@@ -78,17 +79,21 @@ func (p *preparer) unpackUpload(ctx context.Context, image string, resources *co
 
 // uploadReader reads the upload of a run from the cluster.
 type uploadReader struct {
-	ctx     context.Context
-	cluster ClusterClient
-	run     string
-	offset  int64
-	data    []byte // received from the cluster, and not read yet
-	err     error  // of the last request to the cluster
+	ctx      context.Context
+	cluster  ClusterClient
+	run      string
+	offset   int64
+	progress resume.Progress
+	data     []byte // received from the cluster, and not read yet
+	err      error  // of the last request to the cluster
 }
 
 func (r *uploadReader) Read(p []byte) (int, error) {
 	if len(r.data) == 0 {
 		data, err := r.cluster.ReadUpload(r.ctx, r.run, r.offset)
+		for model.CodeOf(err) == model.CodeUnavailable && r.progress.AwaitRetry(r.ctx) { // the server has lost its source
+			data, err = r.cluster.ReadUpload(r.ctx, r.run, r.offset)
+		}
 		if err != nil {
 			r.err = err
 			return 0, err
@@ -96,6 +101,7 @@ func (r *uploadReader) Read(p []byte) (int, error) {
 		if len(data) == 0 {
 			return 0, io.EOF
 		}
+		r.progress.Note()
 		r.data, r.offset = data, r.offset+int64(len(data))
 	}
 	n := copy(p, r.data)

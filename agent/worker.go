@@ -48,6 +48,7 @@ type worker struct {
 	inspectFailures  int           // in a row
 	wasAdopted       bool          // this agent has started the container, or has found it running
 	inspectAt        time.Duration // end of the back-off of Inspect
+	pulledBytes      int64         // the furthest that a failed pull got
 	failingSince     time.Duration // first of the current failures before a start; 0: none
 	prepareTask      *task         // pulls the image, or prepares the resources
 	probeTask        *task

@@ -10,6 +10,7 @@ import (
 
 	"github.com/danielgtaylor/huma/v2"
 
+	"berth/internal/resume"
 	"berth/internal/words"
 	"berth/model"
 )
@@ -24,7 +25,7 @@ type Upload struct {
 }
 
 // uploadIdleTimeout is the longest pause between two parts of an upload.
-const uploadIdleTimeout = time.Minute
+const uploadIdleTimeout = resume.MaxOutage
 
 // minUploadRate is the smallest average rate in bytes per second at which a member of a workspace may send an image
 // archive, because a slow upload keeps other members from importing. The rate is checked after the first minute, and only

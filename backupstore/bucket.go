@@ -5,6 +5,8 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"iter"
+	"net"
 	"net/http"
 	"net/url"
 	"strings"
@@ -15,6 +17,7 @@ import (
 	"github.com/minio/minio-go/v7/pkg/s3utils"
 	"golang.org/x/sync/errgroup"
 
+	"berth/internal/resume"
 	"berth/internal/words"
 	"berth/model"
 )
@@ -26,6 +29,9 @@ const (
 
 // BucketTransport is shared, so that a Bucket needn't be closed. Tests in simulated time replace it.
 var BucketTransport http.RoundTripper = &http.Transport{
+	DialContext: func(ctx context.Context, network, address string) (net.Conn, error) {
+		return resume.DialExternal(ctx, net.Dialer{}, network, address)
+	},
 	Proxy: http.ProxyFromEnvironment, DisableCompression: true, MaxIdleConnsPerHost: 4 * parallelRequests,
 	TLSHandshakeTimeout: 10 * time.Second, ResponseHeaderTimeout: bucketTimeout / 2, IdleConnTimeout: 30 * time.Second,
 }
@@ -33,6 +39,7 @@ var BucketTransport http.RoundTripper = &http.Transport{
 // Bucket is a model.ObjectStore in an S3 bucket. It is safe for concurrent use.
 type Bucket struct {
 	client *minio.Client
+	link   *bucketLink
 	url    string
 	name   string
 	prefix string // empty, or with a slash at the end
@@ -50,7 +57,7 @@ func OpenBucket(address, accessKey, secretKey string) (*Bucket, error) {
 	if err = cmp.Or(err, s3utils.CheckValidBucketName(name)); err != nil {
 		return nil, model.InvalidField("bucket", "%v", err)
 	}
-	return &Bucket{client, address, name, strings.TrimPrefix(prefix+"/", "/")}, nil
+	return &Bucket{client, newBucketLink(), address, name, strings.TrimPrefix(prefix+"/", "/")}, nil
 }
 
 // Put implements model.ObjectStore.
@@ -58,12 +65,12 @@ func (b *Bucket) Put(ctx context.Context, name string, data []byte) error {
 	if err := checkObject(name, data); err != nil {
 		return err
 	}
-	ctx, cancel := context.WithTimeout(ctx, bucketTimeout)
-	defer cancel()
 	// MD5 is the checksum that all servers verify.
 	options := minio.PutObjectOptions{SendContentMd5: true, DisableContentSha256: true}
-	_, err := b.client.PutObject(ctx, b.name, b.prefix+name, bytes.NewReader(data), int64(len(data)), options)
-	return b.explainError("write to", err)
+	return b.explainError("write to", b.link.do(ctx, func(ctx context.Context) (int, error) {
+		_, err := b.client.PutObject(ctx, b.name, b.prefix+name, bytes.NewReader(data), int64(len(data)), options)
+		return len(data), err
+	}))
 }
 
 // Get implements model.ObjectStore.
@@ -71,17 +78,19 @@ func (b *Bucket) Get(ctx context.Context, name string) ([]byte, error) {
 	if err := checkNames(name); err != nil {
 		return nil, err
 	}
-	ctx, cancel := context.WithTimeout(ctx, bucketTimeout)
-	defer cancel()
-	body, info, _, err := minio.Core{Client: b.client}.GetObject(ctx, b.name, b.prefix+name, minio.GetObjectOptions{})
+	var data []byte
+	err := b.link.do(ctx, func(ctx context.Context) (int, error) {
+		body, info, _, err := minio.Core{Client: b.client}.GetObject(ctx, b.name, b.prefix+name, minio.GetObjectOptions{})
+		if err != nil {
+			return 0, err
+		}
+		defer body.Close()
+		data, err = readObject(body, info.Size)
+		return len(data), err
+	})
 	if isMissingObject(err) {
 		return nil, notFoundError(name)
 	}
-	if err != nil {
-		return nil, b.explainError("read from", err)
-	}
-	defer body.Close()
-	data, err := readObject(body, info.Size)
 	return data, b.explainError("read from", err)
 }
 
@@ -100,7 +109,7 @@ func (b *Bucket) List(ctx context.Context, folder string, visit func(name string
 	defer cancel(nil)
 	timeout := time.AfterFunc(bucketTimeout, func() { cancel(context.DeadlineExceeded) })
 	defer timeout.Stop()
-	for object := range b.client.ListObjectsIter(ctx, b.name, minio.ListObjectsOptions{Prefix: b.prefix + folder + "/", Recursive: true}) {
+	for object := range b.listObjects(ctx, b.prefix+folder+"/") {
 		if object.Err != nil {
 			return b.explainError("list", cmp.Or(context.Cause(ctx), object.Err))
 		}
@@ -112,6 +121,24 @@ func (b *Bucket) List(ctx context.Context, folder string, visit func(name string
 		timeout.Reset(bucketTimeout)
 	}
 	return b.explainError("list", context.Cause(ctx)) // the library ends a canceled listing like a complete one
+}
+
+// listObjects continues a listing after an outage.
+func (b *Bucket) listObjects(ctx context.Context, prefix string) iter.Seq[minio.ObjectInfo] {
+	return func(yield func(minio.ObjectInfo) bool) {
+		options := minio.ListObjectsOptions{Prefix: prefix, Recursive: true}
+		for again := true; again; {
+			again = false
+			for object := range b.client.ListObjectsIter(ctx, b.name, options) {
+				if again = b.link.shouldRetry(ctx, object.Err); again {
+					break
+				}
+				if options.StartAfter = object.Key; !yield(object) {
+					return
+				}
+			}
+		}
+	}
 }
 
 // Delete sends a request for each object, because not all servers can delete several objects at once.

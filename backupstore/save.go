@@ -1,6 +1,7 @@
 package backupstore
 
 import (
+	"cmp"
 	"context"
 	"crypto/sha256"
 	"encoding/json"
@@ -24,6 +25,8 @@ type SaveRequest struct {
 	Base Ref
 	Description
 	MaxStoredMiB int64
+	// Received is shared by the attempts of a backup, so that the sender can skip what earlier ones have stored. It's optional.
+	Received *chunks.List
 	// Send works like DiskService.SendDisk, and must return when ctx ends. Save returns its error unchanged.
 	Send func(ctx context.Context, base io.Reader, stream io.Writer) error
 }
@@ -62,6 +65,10 @@ func (v *Volume) Save(ctx context.Context, request SaveRequest) (Saved, error) {
 	s := &saver{volume: v, SaveRequest: request, sums: &chunks.List{}, index: newChunkIndex()}
 	if err := s.readBase(ctx); err != nil {
 		return Saved{}, err
+	}
+	s.Received = cmp.Or(s.Received, &chunks.List{})
+	for index, sum := range s.Received.All() {
+		s.sums.Set(index, sum)
 	}
 	if err := s.findStoredChunks(ctx); err != nil {
 		return Saved{}, err
@@ -163,13 +170,14 @@ func (s *saver) storeRecords(ctx context.Context, uploads *errgroup.Group, reade
 	for range maxRecordsPerChunk * maxChunksOfBackup(s.SizeMiB) {
 		buffer := <-buffers
 		limited.N = maxKeepAliveBytes + chunks.Size
-		_, sum, err := reader.Next(buffer)
+		index, sum, err := reader.Next(buffer)
 		if errors.Is(err, io.EOF) {
 			return nil
 		}
 		if err != nil {
 			return fmt.Errorf("read volume: %w", err)
 		}
+		s.Received.Set(index, sum)
 		id := s.volume.idOf(sum)
 		if sum == (chunks.Sum{}) || s.index.exists(id) {
 			buffers <- buffer

@@ -98,7 +98,7 @@ func (n *network) close() (err error) {
 	}
 	n.mu.Unlock()
 	n.tasks.Wait()
-	n.mesh.tasks.Wait()
+	n.mesh.close()
 	return err
 }
 

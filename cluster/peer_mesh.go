@@ -28,8 +28,10 @@ type mesh struct {
 	onDuplicate func(error)       // called if another process with this node's identity was connected first
 	onRefused   func(node string) // called when a server refuses a connection, because berthd doesn't run there; may be nil
 
-	mu    sync.Mutex
-	conns map[string][]*peerConn // by node id, the newest last
+	mu        sync.Mutex
+	conns     map[string][]*peerConn    // by node id, the newest last
+	transfers map[string]*peerTransfers // by node id
+	isClosed  bool
 
 	addresses  addressBook
 	dialErrors sync.Map // error of the latest attempt to reach a server by node id; nil: it succeeded
@@ -41,6 +43,7 @@ type mesh struct {
 type peerConn struct {
 	client  *http.Client
 	agent   model.NodeService
+	since   time.Time
 	end     func() // ends the session
 	process string // see mesh.process; empty: not known yet. Guarded by mesh.mu
 }
@@ -74,10 +77,11 @@ func (m *mesh) wasConnected(node string, ago time.Duration) bool {
 	return len(m.conns[node]) > 0 || found && time.Since(seen.(time.Time)) < ago
 }
 
-// disconnect ends all sessions. maintain connects to the servers again.
+// disconnect ends all sessions and transfers. maintain connects to the servers again.
 func (m *mesh) disconnect() {
 	m.mu.Lock()
 	defer m.mu.Unlock()
+	m.abortTransfers()
 	for _, conns := range m.conns {
 		for _, conn := range conns {
 			m.tasks.Go(conn.end)
@@ -112,24 +116,28 @@ func (m *mesh) dialError(node string) error {
 
 // serve registers a session and answers its requests until the session ends.
 func (m *mesh) serve(ctx context.Context, s *link.Session) {
-	defer s.Close() //nolint:errcheck // the session has ended
-	checked := make(chan struct{})
+	defer s.Close()                                          //nolint:errcheck // the session has ended
+	checked, handler := make(chan struct{}), m.handlerFor(s) // handler may change until checked is closed
 	// A peer with an expired certificate may only ask for a new one, so its session is served but not registered.
 	if s.Expired() {
 		close(checked)
 	} else {
 		m.tasks.Go(func() {
-			conn := &peerConn{client: s.Client(), agent: link.Agent(s), end: func() { _ = s.Close() }}
+			conn := &peerConn{client: s.Client(), since: time.Now(), end: func() { _ = s.Close() }}
 			if m.isDuplicate(ctx, s, conn) {
 				m.refuseDuplicate(ctx, s)
 				return
 			}
+			transfers := m.transfersFor(s.Peer(), conn, handler)
+			defer transfers.Use(s)()
+			conn.agent, handler = link.Agent(s, transfers), transfers.Handler(s, handler)
 			defer m.add(s.Peer().Node, conn)()
 			close(checked)
 			<-s.Done()
 		})
 	}
-	if err := s.Serve(ctx, m.withDuplicateCheck(s.Peer(), checked, m.handlerFor(s))); err != nil && ctx.Err() == nil {
+	serve := func(w http.ResponseWriter, r *http.Request) { handler.ServeHTTP(w, r) }
+	if err := s.Serve(ctx, m.withDuplicateCheck(s.Peer(), checked, http.HandlerFunc(serve))); err != nil && ctx.Err() == nil {
 		m.log.Info("session closed", "peer", s.Peer(), "error", err)
 	}
 }

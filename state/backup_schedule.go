@@ -108,12 +108,20 @@ func (p *backupPlanner) mayBegin(next *model.Backup, s *Source) bool {
 }
 
 // isPointless reports whether an open backup isn't the missing one anymore. next may be nil. A backup that reads a disk
-// continues: a user may have asked for it, and it resumes after an outage.
+// continues: a user may have asked for it, and it resumes after an outage. Other backups wait out a brief one.
 func (p *backupPlanner) isPointless(open, next *model.Backup, s *Source) bool {
-	if s.IsDisk() && open.From == "" {
+	if s.IsDisk() && open.From == "" || p.isInterrupted(open, s) {
 		return false
 	}
 	return next == nil || next.From != open.From || !isStoreSafe(p.in, open.Target, s.Node) || !isStoreReachable(p.in, open.Target)
+}
+
+func (p *backupPlanner) isInterrupted(open *model.Backup, s *Source) bool {
+	from := s.Node
+	if copied := backups.Get(p.in, "id", open.From); copied != nil {
+		from = copied.Target
+	}
+	return IsBrieflyAway(nodes.Get(p.in, "id", from), p.now) || IsBrieflyAway(nodes.Get(p.in, "id", open.Target), p.now)
 }
 
 // findMissing returns the backup that a subject needs now, or why it can't get that backup. Both are empty if it needs none.

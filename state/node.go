@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"maps"
 	"strings"
+	"time"
 
 	"berth/internal/words"
 	"berth/model"
@@ -130,6 +131,14 @@ func (c *SetReachable) apply(t *entryTx) error {
 	}
 	t.runs.advanceGangs(n.ID)
 	return nil
+}
+
+// briefOutage matches resume.MaxOutage.
+const briefOutage = 90 * time.Second
+
+// IsBrieflyAway reports whether a node is unreachable, but its transfers can still resume. n may be nil.
+func IsBrieflyAway(n *model.Node, now time.Time) bool {
+	return n != nil && !n.Reachable && !n.IsLost && n.FencedAt.IsZero() && now.Sub(n.Since) < briefOutage
 }
 
 // HasSeveralNodes reports whether the cluster has another node to which a run could fail over.

@@ -24,17 +24,18 @@ const (
 )
 
 // PullForRun pulls the image of a run from its registry or from another node, and returns the local reference.
-func (s *Store) PullForRun(ctx context.Context, a *model.Assignment) (reference string, err error) {
+// doneBytes is how far the pull got, also after an error.
+func (s *Store) PullForRun(ctx context.Context, a *model.Assignment) (reference string, doneBytes int64, err error) {
 	source := imageSource(model.ImageSource{Reference: a.Spec.Image, Digest: a.Spec.ImageDigest, Login: a.Login, Scope: a.ImageScope})
 	source.Peers = s.readBlobsWith(model.BlobRequest{Run: a.Run})
 	defer s.setProgress(a.Run, nil)
 	image, err := s.pullForMember(ctx, OwnerOf(a), source, func(p oci.PullProgress) { s.setProgress(a.Run, &p) })
-	if err != nil {
-		return "", err
+	if doneBytes = s.RunPulls()[a.Run].DoneBytes; err != nil {
+		return "", doneBytes, err
 	}
 	s.checked.Store(image.Digest, nil)
 	_, _ = s.Refresh(ctx) // the next check of the host reports the image if this fails
-	return image.Reference, nil
+	return image.Reference, doneBytes, nil
 }
 
 // setProgress stores the progress of a run's pull; nil: no pull.

@@ -40,7 +40,7 @@ func (c *Client) CreateJoinToken(ctx context.Context, token model.CreateJoinToke
 // SaveSnapshot writes a snapshot of the cluster's state to w, in the format that RestoreSnapshot
 // reads. After an error the written data is useless.
 func (c *Client) SaveSnapshot(ctx context.Context, w io.Writer) error {
-	return c.download(ctx, request{method: http.MethodGet, path: "/cluster/snapshot"}, w)
+	return c.download(ctx, request{method: http.MethodGet, path: "/cluster/snapshot", isDownload: true}, w)
 }
 
 // RestoreSnapshot replaces the cluster's state by the state of a snapshot. With dryRun it only

@@ -12,7 +12,7 @@ import (
 // CopyFrom writes a file or directory of a container to w as a tar archive. The names in the
 // archive begin with the last element of from.
 func (c *Client) CopyFrom(ctx context.Context, ref, from string, w io.Writer) error {
-	return c.download(ctx, request{method: http.MethodGet, path: path("instances", ref, "files"), query: params{"path": from}}, w)
+	return c.download(ctx, request{method: http.MethodGet, path: path("instances", ref, "files"), query: params{"path": from}, isDownload: true}, w)
 }
 
 // Files describes a file or directory of a container, and the files in the directory.
@@ -28,7 +28,7 @@ func (c *Client) CopyTo(ctx context.Context, ref, dir string, archive io.Reader)
 
 // Results writes the files that a run has left in $BERTH_RESULTS to w as a tar archive of one directory.
 func (c *Client) Results(ctx context.Context, run string, w io.Writer) error {
-	return c.download(ctx, request{method: http.MethodGet, path: path("runs", run, "results")}, w)
+	return c.download(ctx, request{method: http.MethodGet, path: path("runs", run, "results"), isDownload: true}, w)
 }
 
 // Upload stores files for a new instance: a tar archive compressed with gzip. The request is never

@@ -38,6 +38,7 @@ type request struct {
 	path       string // below /berth/v1
 	isRootPath bool   // path is below the server's root, not below /berth/v1
 	isHarmless bool   // a repetition does no harm, so the request has no Idempotency-Key and needs no leader to store one
+	isDownload bool
 	query      params
 	header     http.Header
 	body       any
@@ -182,7 +183,11 @@ func (c *Client) sendOnce(ctx context.Context, r request, header http.Header, bo
 		return nil, fmt.Errorf("request to %s: %w", c.options.displayAddress(), err)
 	}
 	req.Header = header
-	res, err := c.http.Do(req)
+	do := c.http.Do
+	if r.stream != nil || r.isDownload {
+		do = c.transfer
+	}
+	res, err := do(req)
 	if err != nil {
 		return nil, c.connectionError(ctx, err)
 	}

@@ -9,12 +9,14 @@ import (
 	"path"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"golang.org/x/sync/errgroup"
 
 	"berth/api"
 	"berth/backupstore"
+	"berth/internal/retry"
 	"berth/internal/words"
 	"berth/model"
 	"berth/model/jobmetrics"
@@ -45,13 +47,22 @@ func readSavedOutput(ctx context.Context, v *api.View, c *model.Backup, read fun
 }
 
 // withFallback returns a writer that reads the backup if the node is unreachable, or fails before its first byte.
-func withFallback(node *model.Node, fromNode, fromBackup outputWriter) outputWriter {
+func withFallback(v *api.View, node *model.Node, fromNode, fromBackup outputWriter) outputWriter {
 	if node == nil || !node.Reachable {
 		return fromBackup
 	}
 	return func(ctx context.Context, w io.Writer) error {
 		watched := &watchedWriter{Writer: w}
-		if err := fromNode(ctx, watched); err == nil || watched.hasData || ctx.Err() != nil {
+		reading, cancel := context.WithCancel(ctx)
+		defer cancel()
+		go func() { // the read itself would wait for the node to come back
+			for retry.Sleep(reading, time.Second, nil) && !watched.hasData.Load() {
+				if _, err := v.Service.Cluster.Node(node.ID); err != nil {
+					cancel()
+				}
+			}
+		}()
+		if err := fromNode(reading, watched); err == nil || watched.hasData.Load() || ctx.Err() != nil {
 			return err
 		}
 		return fromBackup(ctx, w)
@@ -60,11 +71,11 @@ func withFallback(node *model.Node, fromNode, fromBackup outputWriter) outputWri
 
 type watchedWriter struct {
 	io.Writer
-	hasData bool
+	hasData atomic.Bool
 }
 
 func (w *watchedWriter) Write(p []byte) (int, error) {
-	w.hasData = w.hasData || len(p) > 0
+	w.hasData.CompareAndSwap(false, len(p) > 0)
 	return w.Writer.Write(p)
 }
 
@@ -84,7 +95,7 @@ func findLog(v *api.View, run *model.Run, spec model.LogSpec) (outputWriter, err
 	case err != nil:
 		return fromBackup, nil
 	}
-	return withFallback(v.Node(run.Node), fromNode, fromBackup), nil
+	return withFallback(v, v.Node(run.Node), fromNode, fromBackup), nil
 }
 
 // savedResults returns the writer for the backup of results. After the files of an outdated backup, it fails with what they lack.

@@ -107,7 +107,7 @@ func chooseResults(v *api.View, volume *model.Volume, last *model.Run) (*results
 	case err != nil:
 		found.write = savedResults(v, saved)
 	default:
-		found.write = withFallback(node, found.write, savedResults(v, saved))
+		found.write = withFallback(v, node, found.write, savedResults(v, saved))
 	}
 	found.isOutdated = saved.IsOutdated
 	return found, nil

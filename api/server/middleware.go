@@ -64,7 +64,7 @@ func (a *API) withRequest(mux *http.ServeMux, unknownPath string) http.Handler {
 		}
 		// Streams aren't compressed, because their handlers decide when bytes are sent. The pages of the sign-in aren't
 		// compressed, because they contain secret codes, which the compressed size could help to guess.
-		if a.HasStreamedResponse(pattern) || access.IsSignIn(r.URL.Path) {
+		if a.HasStreamedResponse(pattern) || pattern == transferRoute || access.IsSignIn(r.URL.Path) {
 			mux.ServeHTTP(recorder, r)
 			return
 		}

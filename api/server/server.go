@@ -63,6 +63,7 @@ func New(c api.Config) (*API, error) {
 	a.registerLocal(mux)
 	s.Gate.Register(mux)
 	routes := a.withRequest(mux, "path not found. For all paths, see GET /openapi.json")
+	a.registerTransfers(mux, routes)
 	a.handler = a.withProxy(a.withWebApps(withWorkspacePrefix(withDeviceNames(routes))))
 	return a, nil
 }

@@ -20,17 +20,24 @@ import (
 
 // Agent returns the agent of the node at the other end of a session. The node must answer with
 // ServeAgent. Errors of the connection are as with Call.
-func Agent(s *Session) model.NodeService { return &agent{s.Client()} }
+func Agent(s *Session, t *Transfers) model.NodeService {
+	return &agent{s.Client(), t.Client(), s.Done()}
+}
 
-type agent struct{ http *http.Client }
+type agent struct {
+	http        *http.Client // for questions and interactive streams, which fail with their session
+	bulk        *http.Client // for all steps of a transfer
+	sessionDone <-chan struct{}
+}
 
 func (a *agent) ImportImage(ctx context.Context, archive io.Reader, name string, needed ...string) (images []model.NodeImage, err error) {
 	err = a.upload(ctx, pathImport, url.Values{"name": {name}, "needed": needed}, archive, &images)
 	return images, err
 }
 
-func (a *agent) SaveImage(ctx context.Context, order model.SaveOrder) (model.SavedImage, error) {
-	return ask[model.SavedImage](ctx, a, pathSave, saveRequest{order, toWire(order.Base)})
+func (a *agent) SaveImage(ctx context.Context, order model.SaveOrder) (image model.SavedImage, err error) {
+	err = CallNode(ctx, a.bulk, pathSave, saveRequest{order, toWire(order.Base)}, &image)
+	return image, err
 }
 
 func (a *agent) PublishImage(ctx context.Context, reference, name string, needed ...string) (model.NodeImage, error) {
@@ -55,7 +62,7 @@ func (a *agent) upload(ctx context.Context, path string, query url.Values, from 
 func (a *agent) postBytes(ctx context.Context, path string, query url.Values, from io.Reader, read func(*http.Response) error) error {
 	body := &errorRecorder{from: from}
 	defer body.closed.Store(true)
-	res, err := post(ctx, a.http, path+"?"+query.Encode(), bytesType, body)
+	res, err := post(ctx, a.bulk, path+"?"+query.Encode(), bytesType, body)
 	if failed := body.err.Load(); failed != nil && err != nil && ctx.Err() == nil {
 		return *failed
 	}
@@ -92,7 +99,7 @@ func (r *errorRecorder) Read(p []byte) (int, error) {
 }
 
 func (a *agent) PullImage(ctx context.Context, image model.ImageSource, progress func(oci.PullProgress)) (model.NodeImage, error) {
-	res, err := postJSON(ctx, a.http, pathPull, toWire(image))
+	res, err := postJSON(ctx, a.bulk, pathPull, toWire(image))
 	if err != nil {
 		return model.NodeImage{}, err
 	}
@@ -159,11 +166,15 @@ func (a *agent) RunMetrics(ctx context.Context, request jobmetrics.Request) ([]j
 }
 
 func (a *agent) Logs(ctx context.Context, run string, spec model.LogSpec, w io.Writer) error {
+	if spec.Follow {
+		return Download(ctx, a.http, pathLogs, logsRequest{run, spec}, w)
+	}
 	return a.download(ctx, pathLogs, logsRequest{run, spec}, w)
 }
 
-func (a *agent) OpenDisk(ctx context.Context, disk model.StoredDisk) (string, error) {
-	return ask[string](ctx, a, pathOpenDisk, disk)
+func (a *agent) OpenDisk(ctx context.Context, disk model.StoredDisk) (id string, err error) {
+	err = CallNode(ctx, a.bulk, pathOpenDisk, disk, &id)
+	return id, err
 }
 
 func (a *agent) StoreUpload(ctx context.Context, uploader string, archive io.Reader) (u model.Upload, err error) {
@@ -171,12 +182,13 @@ func (a *agent) StoreUpload(ctx context.Context, uploader string, archive io.Rea
 	return u, err
 }
 
-func (a *agent) ReadUpload(ctx context.Context, id string, offset int64) ([]byte, error) {
-	return ask[[]byte](ctx, a, pathReadUpload, uploadRequest{id, offset})
+func (a *agent) ReadUpload(ctx context.Context, id string, offset int64) (data []byte, err error) {
+	err = CallNode(ctx, a.bulk, pathReadUpload, uploadRequest{id, offset}, (*RawBytes)(&data))
+	return data, err
 }
 
 func (a *agent) ReadBlob(ctx context.Context, blob oci.Blob, offset int64) (part oci.BlobPart, err error) {
-	err = call(ctx, a.http, pathBlob, oci.MaxBlobAnswer, blobRequest{blob, offset}, &part)
+	err = call(ctx, a.bulk, pathBlob, oci.MaxBlobAnswer, blobRequest{blob, offset}, &part)
 	return part, err
 }
 
@@ -190,7 +202,7 @@ func (a *agent) ListFiles(ctx context.Context, run, path string) (*listing.Listi
 }
 
 func (a *agent) download(ctx context.Context, path string, in any, w io.Writer) error {
-	return Download(ctx, a.http, path, in, w)
+	return Download(ctx, a.bulk, path, in, w)
 }
 
 // Download is Call for a path of HandleDownload: it writes the bytes of the answer to w.

@@ -18,6 +18,7 @@ import (
 	"github.com/google/go-cmp/cmp"
 
 	"berth/cluster/trust"
+	"berth/internal/bandwidth"
 	"berth/model"
 	"berth/model/jobmetrics"
 	"berth/model/oci"
@@ -55,7 +56,8 @@ func throughServer(t *testing.T, h http.Handler) model.NodeService {
 		return new(net.Dialer).DialContext(ctx, "tcp", s.Listener.Addr().String())
 	}}
 	t.Cleanup(transport.CloseIdleConnections)
-	return &agent{&http.Client{Transport: transport}}
+	client := &http.Client{Transport: transport}
+	return &agent{http: client, bulk: client}
 }
 
 // TestHeadersOfANode checks that a client gets no headers of a hostile node except those of the handshake.
@@ -112,7 +114,10 @@ func remoteAgent(t *testing.T) (remoteNode, *Session) {
 	worker := c.dial(p.Addr(), "s1", c.node(trust.Worker, "w1", 0))
 	fake := newFakeAgent()
 	served := make(chan error)
-	go func() { served <- worker.Serve(context.Background(), ServeAgent(fake)) }()
+	handler := ServeAgent(fake)
+	go func() {
+		served <- worker.Serve(context.Background(), transfersIn(worker, handler).Handler(worker, handler))
+	}()
 	t.Cleanup(func() {
 		worker.Close()
 		if err := <-served; !errors.Is(err, errSessionEnded) {
@@ -120,7 +125,18 @@ func remoteAgent(t *testing.T) (remoteNode, *Session) {
 		}
 	})
 	s := <-sessions
-	return remoteNode{Agent(s), fake}, s
+	return remoteNode{Agent(s, transfersIn(s, nil)), fake}, s
+}
+
+// transfersIn returns transfers that end with a session.
+func transfersIn(s *Session, handler http.Handler) *Transfers {
+	t := NewTransfers(s.Peer(), &bandwidth.Limit{}, handler, nil)
+	t.Use(s)
+	go func() {
+		<-s.Done()
+		t.Close()
+	}()
+	return t
 }
 
 func checkIntact(t *testing.T, err error) {

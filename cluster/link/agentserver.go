@@ -43,7 +43,7 @@ func ServeAgent(agent model.NodeService) http.Handler {
 	mux.Handle(pathStoreUpload, handleUpload(func(ctx context.Context, q url.Values, archive io.Reader) (model.Upload, error) {
 		return agent.StoreUpload(ctx, q.Get("prefix"), archive)
 	}))
-	mux.Handle(pathReadUpload, Handle(func(ctx context.Context, in uploadRequest) ([]byte, error) {
+	mux.Handle(pathReadUpload, Handle(func(ctx context.Context, in uploadRequest) (RawBytes, error) {
 		return agent.ReadUpload(ctx, in.ID, in.Offset)
 	}))
 	mux.Handle(pathBlob, Handle(func(ctx context.Context, in blobRequest) (oci.BlobPart, error) {

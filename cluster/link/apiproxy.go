@@ -3,6 +3,8 @@ package link
 import (
 	"net/http"
 	"net/url"
+
+	"berth/internal/resume"
 )
 
 // pathAPI is the prefix for API requests in a session. A worker has no API and passes the
@@ -16,10 +18,12 @@ func ServeAPI(mux *http.ServeMux, api http.Handler) {
 }
 
 // APITransport sends API requests to the server at the other end of a session, whatever host
-// their URLs name.
-func APITransport(c *http.Client) http.RoundTripper { return apiTransport{c.Transport} }
+// their URLs name. Uploads and downloads use bulk.
+func APITransport(c, bulk *http.Client) http.RoundTripper {
+	return apiTransport{c.Transport, bulk.Transport}
+}
 
-type apiTransport struct{ next http.RoundTripper }
+type apiTransport struct{ next, bulk http.RoundTripper }
 
 func (w apiTransport) RoundTrip(r *http.Request) (*http.Response, error) {
 	r = r.Clone(r.Context())
@@ -28,5 +32,8 @@ func (w apiTransport) RoundTrip(r *http.Request) (*http.Response, error) {
 		to.RawPath = pathAPI + r.URL.RawPath
 	}
 	r.URL = &to
+	if r.Header.Get(resume.BulkHeader) != "" {
+		return w.bulk.RoundTrip(r)
+	}
 	return w.next.RoundTrip(r)
 }

@@ -28,12 +28,14 @@ type backupStore struct{ node *agent }
 
 func (a *agent) BackupStore() model.ObjectStore { return backupStore{a} }
 
-// rawBytes is an answer that isn't encoded.
-type rawBytes []byte
+// RawBytes is an answer that isn't encoded.
+type RawBytes []byte
 
-func (b rawBytes) MarshalBinary() ([]byte, error) { return b, nil }
+// MarshalBinary implements encoding.BinaryMarshaler.
+func (b RawBytes) MarshalBinary() ([]byte, error) { return b, nil }
 
-func (b *rawBytes) UnmarshalBinary(data []byte) error {
+// UnmarshalBinary keeps data without copying it.
+func (b *RawBytes) UnmarshalBinary(data []byte) error {
 	*b = data
 	return nil
 }
@@ -45,12 +47,12 @@ func (k backupStore) Put(ctx context.Context, name string, data []byte) error {
 }
 
 func (k backupStore) Get(ctx context.Context, name string) (data []byte, err error) {
-	err = call(ctx, k.node.http, pathGetObject, model.MaxObjectBytes, name, (*rawBytes)(&data))
+	err = call(ctx, k.node.bulk, pathGetObject, model.MaxObjectBytes, name, (*RawBytes)(&data))
 	return data, err
 }
 
 func (k backupStore) List(ctx context.Context, folder string, visit func(name string, bytes int64) error) error {
-	res, err := postJSON(ctx, k.node.http, pathListObjects, folder)
+	res, err := postJSON(ctx, k.node.bulk, pathListObjects, folder)
 	if err != nil {
 		return err
 	}
@@ -76,11 +78,11 @@ func (k backupStore) List(ctx context.Context, folder string, visit func(name st
 }
 
 func (k backupStore) Delete(ctx context.Context, names ...string) error {
-	return CallNode(ctx, k.node.http, pathDeleteObjects, names, nil)
+	return CallNode(ctx, k.node.bulk, pathDeleteObjects, names, nil)
 }
 
 func (k backupStore) Sync(ctx context.Context) error {
-	return CallNode(ctx, k.node.http, pathSyncObjects, empty{}, nil)
+	return CallNode(ctx, k.node.bulk, pathSyncObjects, empty{}, nil)
 }
 
 func serveBackupStore(mux *http.ServeMux, agent model.NodeService) {
@@ -92,7 +94,7 @@ func serveBackupStore(mux *http.ServeMux, agent model.NodeService) {
 		}
 		return empty{}, agent.BackupStore().Put(ctx, q.Get("name"), data)
 	}))
-	mux.Handle(pathGetObject, Handle(func(ctx context.Context, name string) (rawBytes, error) { return agent.BackupStore().Get(ctx, name) }))
+	mux.Handle(pathGetObject, Handle(func(ctx context.Context, name string) (RawBytes, error) { return agent.BackupStore().Get(ctx, name) }))
 	mux.Handle(pathListObjects, HandleDownload(func(ctx context.Context, folder string, w io.Writer) error {
 		lines := bufio.NewWriter(w)
 		err := agent.BackupStore().List(ctx, folder, func(name string, size int64) error {

@@ -58,11 +58,7 @@ func newSession(conn net.Conn, info peerInfo, c Config, dials bool) (*Session, e
 		return nil, fmt.Errorf("start session: %w", err)
 	}
 	s := &Session{peerInfo: info, conn: w, mux: mux, log: c.Log}
-	s.transport = &http.Transport{
-		DialContext:     func(ctx context.Context, _, _ string) (net.Conn, error) { return s.open(ctx) },
-		IdleConnTimeout: streamIdleTimeout, MaxIdleConnsPerHost: maxIdleStreams, DisableCompression: true,
-		ExpectContinueTimeout: continueTimeout,
-	}
+	s.transport = newTransport(s.open)
 	s.pings.Go(func() {
 		defer s.transport.CloseIdleConnections()
 		runPings(s.Done(), c.PeerTimeout/4, func() {
@@ -70,6 +66,14 @@ func newSession(conn net.Conn, info peerInfo, c Config, dials bool) (*Session, e
 		})
 	})
 	return s, nil
+}
+
+func newTransport(dial func(context.Context) (net.Conn, error)) *http.Transport {
+	return &http.Transport{
+		DialContext:     func(ctx context.Context, _, _ string) (net.Conn, error) { return dial(ctx) },
+		IdleConnTimeout: streamIdleTimeout, MaxIdleConnsPerHost: maxIdleStreams, DisableCompression: true,
+		ExpectContinueTimeout: continueTimeout,
+	}
 }
 
 func (s *Session) open(ctx context.Context) (net.Conn, error) {
@@ -178,14 +182,8 @@ func (s *Session) Serve(ctx context.Context, h http.Handler) error {
 		defer time.AfterFunc(s.conn.timeout, func() { _ = s.conn.closeWith(errRenewed) }).Stop()
 	}
 	running := &handlerGroup{next: h}
-	server := &http.Server{
-		Handler:        running,
-		BaseContext:    func(net.Listener) context.Context { return requests },
-		MaxHeaderBytes: maxHeaderBytes,
-		ErrorLog:       slog.NewLogLogger(s.log.Handler(), slog.LevelWarn),
-		// There are no other timeouts: the peer is a node of the cluster, and closing an idle stream could break a
-		// request on its way.
-	}
+	server := s.newServer(running)
+	server.BaseContext = func(net.Listener) context.Context { return requests }
 	err := server.Serve(&streamListener{s: s, ctx: requests, streamSlots: s.streamSlots})
 	if ctx.Err() != nil {
 		err = nil
@@ -197,6 +195,11 @@ func (s *Session) Serve(ctx context.Context, h http.Handler) error {
 	server.Close() //nolint:errcheck // it has no listener on the host
 	running.close()
 	return err
+}
+
+// newServer sets no timeouts: the peer is a node of the cluster, and closing an idle stream could break a request on its way.
+func (s *Session) newServer(h http.Handler) *http.Server {
+	return &http.Server{Handler: h, MaxHeaderBytes: maxHeaderBytes, ErrorLog: slog.NewLogLogger(s.log.Handler(), slog.LevelWarn)}
 }
 
 // handlerGroup waits for running handlers. http.Server doesn't wait for handlers whose

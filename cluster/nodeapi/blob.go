@@ -8,6 +8,7 @@ import (
 	"slices"
 	"time"
 
+	"berth/cluster/link"
 	"berth/cluster/transfer"
 	"berth/internal/words"
 	"berth/model"
@@ -19,8 +20,9 @@ import (
 const maxBlobWait = 10 * time.Second
 
 type blobSource struct {
-	node      string
-	isGetting bool // the node is getting the image itself, and may have the blob soon
+	node         string
+	isGetting    bool // the node is getting the image itself, and may have the blob soon
+	isLastResort bool // a read waits for the node during an outage
 }
 
 // neededImage is an image that a node may copy from other nodes.
@@ -54,9 +56,16 @@ func (s *Server) ReadBlob(ctx context.Context, request model.BlobRequest) (oci.B
 		defer cancel()
 		ctx = limited
 	}
+	name := view.FindBackedUpImage(image.owner, image.spec.ImageDigest)
+	if len(sources) > 0 && !needsRegistry && name == nil {
+		sources[len(sources)-1].isLastResort = true
+	}
 	part, err := s.readFrom(ctx, sources, oci.Blob{Image: image.spec.ImageDigest, Digest: request.Digest}, request.Offset)
-	if name := view.FindBackedUpImage(image.owner, image.spec.ImageDigest); name != nil && len(part.Data) == 0 && ctx.Err() == nil {
+	if name != nil && len(part.Data) == 0 && ctx.Err() == nil {
 		part, err = transfer.ReadBlobBackup(ctx, s.cluster, name, request.Digest, request.Offset)
+	}
+	if err != nil && !needsRegistry && request.Source == 0 && s.isSourceInterrupted(view, image, request.Digest) {
+		return oci.BlobPart{}, nil
 	}
 	part.NeedsRegistry = needsRegistry
 	return part, err
@@ -93,6 +102,35 @@ func (s *Server) openPass(view state.View, sealed *model.SealedSecret) (*neededI
 	return image, nil
 }
 
+// isSourceInterrupted reports whether a node with the image, or with the blob's backup, has just lost its connection.
+func (s *Server) isSourceInterrupted(view state.View, image *neededImage, digest string) bool {
+	var saved *model.Backup
+	if name := view.FindBackedUpImage(image.owner, image.spec.ImageDigest); name != nil {
+		saved = state.BackupToRead(view, state.BlobOf(name, digest))
+	}
+	isImage := func(i model.NodeImage) bool {
+		return i.CanBeCopied(image.owner, image.spec.Image, image.spec.ImageDigest)
+	}
+	for n := range view.Nodes() {
+		if isSource := slices.ContainsFunc(n.Images, isImage) || saved != nil && saved.Target == n.ID; !isSource || n.ID == s.node {
+			continue
+		}
+		if _, err := s.cluster.Node(n.ID); err != nil && n.Reachable || state.IsBrieflyAway(n, time.Now()) {
+			return true
+		}
+	}
+	return false
+}
+
+func (b blobSource) read(ctx context.Context, agent model.NodeService, blob oci.Blob, offset int64) (oci.BlobPart, error) {
+	if !b.isLastResort {
+		var cancel context.CancelFunc
+		ctx, cancel = link.FailFast(ctx, agent)
+		defer cancel()
+	}
+	return agent.ReadBlob(ctx, blob, offset)
+}
+
 // readFrom returns the first part that a node can send.
 func (s *Server) readFrom(ctx context.Context, sources []blobSource, blob oci.Blob, offset int64) (oci.BlobPart, error) {
 	mayComeLater := false
@@ -101,7 +139,7 @@ func (s *Server) readFrom(ctx context.Context, sources []blobSource, blob oci.Bl
 		if err != nil {
 			continue
 		}
-		part, err := agent.ReadBlob(ctx, blob, offset)
+		part, err := source.read(ctx, agent, blob, offset)
 		switch {
 		case ctx.Err() != nil:
 			return oci.BlobPart{}, context.Cause(ctx)

@@ -3,6 +3,7 @@ package nodeapi
 import (
 	"context"
 
+	"berth/cluster/link"
 	"berth/gpu"
 	"berth/model"
 	"berth/model/oci"
@@ -17,6 +18,9 @@ type Client struct {
 // CallFunc sends a request to a server of the cluster. Each request may be sent again to
 // another server although the first server has carried it out.
 type CallFunc func(ctx context.Context, path string, in, out any) error
+
+// IsBulk reports whether a request belongs to a bulk transfer.
+func IsBulk(path string) bool { return path == pathBlob || path == pathUpload }
 
 // NewClient returns a Client with a function for its requests. onClusterInfo gets the answer to each heartbeat.
 func NewClient(call CallFunc, onClusterInfo func(ClusterInfo)) *Client {
@@ -60,6 +64,6 @@ func (c *Client) ReadBlob(ctx context.Context, request model.BlobRequest) (part 
 
 // ReadUpload is Server.ReadUpload.
 func (c *Client) ReadUpload(ctx context.Context, runID string, offset int64) (data []byte, err error) {
-	err = c.call(ctx, pathUpload, uploadRequest{runID, offset}, &data)
+	err = c.call(ctx, pathUpload, uploadRequest{runID, offset}, (*link.RawBytes)(&data))
 	return data, err
 }

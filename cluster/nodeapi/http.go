@@ -69,7 +69,7 @@ func (h Handler) Register(mux *http.ServeMux, s *Server) {
 	handle(pathGoAhead, MaxQuestionBytes, handleWhile(h.WhileCurrent, func(ctx context.Context, in goAheadRequest) (model.GoAheadAnswer, error) {
 		return s.GoAhead(ctx, in.Run, in.Sent)
 	}))
-	handle(pathUpload, MaxQuestionBytes, limitOpen(quota.uploads, link.Handle(func(ctx context.Context, in uploadRequest) ([]byte, error) {
+	handle(pathUpload, MaxQuestionBytes, limitOpen(quota.uploads, link.Handle(func(ctx context.Context, in uploadRequest) (link.RawBytes, error) {
 		return s.ReadUpload(ctx, in.Run, in.Offset)
 	})))
 	handle(pathInputs, MaxQuestionBytes, limitOpen(quota.inputs, link.HandleDownload(s.ReadInputs)))

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"berth/cluster/link"
+	"berth/internal/chunks"
 	"berth/model"
 	"berth/state"
 )
@@ -28,7 +29,8 @@ type attempt struct {
 	task
 	cluster   Cluster
 	view      state.View
-	watchdog  *time.Timer // ends the attempt
+	watchdog  *time.Timer  // ends the attempt
+	received  *chunks.List // see backupstore.SaveRequest
 	sentBytes int64
 }
 

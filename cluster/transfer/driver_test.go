@@ -1,6 +1,8 @@
 package transfer
 
 import (
+	"bytes"
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -12,6 +14,7 @@ import (
 	"time"
 
 	"berth/internal/chunks"
+	"berth/internal/resume"
 	"berth/internal/retry"
 	"berth/model"
 	"berth/state"
@@ -51,6 +54,28 @@ func pretendProgress(ctx context.Context, _, _ string, w *chunks.Writer) error {
 	return ctx.Err()
 }
 
+// interrupting ends the first attempts after a minute and a chunk each.
+func interrupting(times int) fault {
+	return func(_ context.Context, _, at string, w *chunks.Writer) error {
+		if at != "send" || times == 0 {
+			return nil
+		}
+		times--
+		data := bytes.Repeat([]byte{byte(100 + times)}, chunks.Size)
+		time.Sleep(time.Minute)
+		return cmp.Or[error](w.Put(1, chunks.SumOf(data), data), errBusy)
+	}
+}
+
+func TestProgressNeverCountsAsFailure(t *testing.T) {
+	runLab(t, interrupting(25), func(l *lab) {
+		l.move("nb", "b")
+		if time.Sleep(26 * time.Minute); l.volume("nb").Node != "b" {
+			l.Errorf("the move hasn't finished: %+v", l.volume("nb").MoveFailure)
+		}
+	})
+}
+
 func noFault(context.Context, string, string, *chunks.Writer) error { return nil }
 
 func TestMove(t *testing.T) {
@@ -70,7 +95,7 @@ func TestMove(t *testing.T) {
 		"source hangs":     {hanging("a", "send", forever), 121 * time.Second, "transfer from node a to node b stalled"},
 		"target hangs":     {hanging("b", "receive", forever), 121 * time.Second, "stalled"},
 		"check never ends": {hanging("b", "answer", forever), 6 * time.Minute, "stalled"},
-		"endless stream":   {pretendProgress, 61 * time.Minute, "timed out after"},
+		"endless stream":   {pretendProgress, taskTime + volumeChunks*resume.MaxTimePerMiB + time.Second, "timed out after"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			runLab(t, c.fault, func(l *lab) {

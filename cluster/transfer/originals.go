@@ -2,6 +2,7 @@ package transfer
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"io"
 	"strings"
@@ -10,6 +11,7 @@ import (
 	"github.com/opencontainers/go-digest"
 
 	"berth/backupstore"
+	"berth/cluster/link"
 	"berth/internal/retry"
 	"berth/model"
 	"berth/model/jobmetrics"
@@ -92,15 +94,19 @@ func (a *attempt) openBlob(ctx context.Context, _ model.NodeService) (original, 
 		return original{}, errOutdated
 	}
 	blob := holders[0]
-	read := func(offset int64) ([]byte, error) {
+	var node model.NodeService // kept between parts, because Node fails during an outage
+	read := func(offset int64) (_ []byte, err error) {
 		for offset < blob.Bytes {
-			node, err := a.cluster.Node(holders[0].Node.ID)
-			if err != nil {
-				return nil, err
+			if node == nil {
+				if node, err = a.cluster.Node(holders[0].Node.ID); err != nil {
+					return nil, err
+				}
 			}
 			switch part, err := node.ReadBlob(ctx, holders[0].Blob, offset); {
 			case model.CodeOf(err) == model.CodeNotFound && len(holders) > 1:
-				holders = holders[1:]
+				holders, node = holders[1:], nil
+			case errors.Is(err, link.ErrBroken), errors.Is(err, link.ErrNotSent):
+				return nil, err
 			case model.CodeOf(err) != model.CodeUnavailable || !retry.Sleep(ctx, busyPause, nil):
 				return part.Data, err
 			}

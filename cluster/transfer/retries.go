@@ -8,6 +8,7 @@ import (
 
 	"berth/backupstore"
 	"berth/internal/chunks"
+	"berth/internal/resume"
 	"berth/internal/retry"
 	"berth/internal/words"
 	"berth/model"
@@ -15,11 +16,9 @@ import (
 )
 
 const (
-	// maxInterruptions limits the attempts of a task that transfer data and then fail.
-	maxInterruptions = 20
-	// A task has a time limit, because a hostile node can pretend progress. The limit allows a line of 2 Mbit/s.
-	taskTime, taskTimePerMiB = time.Hour, 4 * time.Second
-	repeatPause              = 10 * time.Minute // after a failed deletion or check
+	// A task has a time limit, because a hostile node can pretend progress.
+	taskTime    = time.Hour
+	repeatPause = 10 * time.Minute // after a failed deletion or check
 )
 
 // runTask does a task and records the outcome. It returns the time until the task may be repeated.
@@ -44,26 +43,31 @@ func (d *Driver) runTask(ctx context.Context, t task) time.Duration {
 
 // repeatAttempts returns the command that records the success, or the last error.
 func (d *Driver) repeatAttempts(ctx context.Context, t task) (state.Command, error) {
-	limit := taskTime + time.Duration(t.dataMiB)*taskTimePerMiB
+	limit := taskTime + time.Duration(t.dataMiB)*resume.MaxTimePerMiB
 	ctx, cancel := context.WithTimeoutCause(ctx, limit, fmt.Errorf("%s timed out after %s", describeTask(d.Cluster.View(), t), words.Duration(limit)))
 	defer cancel()
 	var failingSince time.Time
-	for failures, interruptions := 0, 0; ctx.Err() == nil; retry.Sleep(ctx, retry.Backoff(failures), nil) {
+	var received chunks.List
+	var furthest int64 // of a plain stream, which starts over with each attempt
+	for failures := 0; ctx.Err() == nil; retry.Sleep(ctx, retry.Backoff(failures), nil) {
 		// A server that is cut off from the leader must not take the nodes away from its successor.
 		view, err := d.Cluster.Consistent(ctx)
 		if err != nil {
 			failures = 0
 			continue
 		}
-		a := &attempt{task: t, cluster: d.Cluster, view: view}
+		a := &attempt{task: t, cluster: d.Cluster, view: view, received: &received}
 		success, err := a.run(ctx)
-		if a.sentBytes >= chunks.Size {
-			failures, interruptions = 0, interruptions+1
+		if a.sentBytes >= furthest+chunks.Size {
+			failures = 0
+		}
+		if !t.subject.IsDisk() {
+			furthest = max(furthest, a.sentBytes)
 		}
 		if failures++; failures == 1 {
 			failingSince = time.Now()
 		}
-		if err == nil || model.ErrorOf(err).Code != model.CodeUnavailable || time.Since(failingSince) >= stallTimeout || interruptions > maxInterruptions {
+		if err == nil || model.ErrorOf(err).Code != model.CodeUnavailable || time.Since(failingSince) >= stallTimeout {
 			return success, err
 		}
 	}

@@ -96,7 +96,7 @@ func findBackupTasks(view state.View, now time.Time) (tasks []task) {
 		case read != nil:
 			t.from, t.dataMiB = read.Target, max(s.SizeMiB, read.DataMiB)
 			tasks = append(tasks, t)
-		case b.ReadsDisk() || b.From == "" && s.IsReadable(): // a disk resumes after a short outage, and otherwise fails
+		case b.ReadsDisk() || b.From == "" && (s.IsReadable() || state.IsBrieflyAway(view.Node(s.Node), now)):
 			t.from, t.dataMiB = s.Node, s.SizeMiB
 			tasks = append(tasks, t)
 		}
@@ -109,6 +109,6 @@ func findBackupTasks(view state.View, now time.Time) (tasks []task) {
 	}
 	return slices.DeleteFunc(tasks, func(t task) bool { // these wait for their target
 		node := view.Node(t.to)
-		return node != nil && !node.Reachable && (t.kind != kindBackup || !t.backup.ReadsDisk())
+		return node != nil && !node.Reachable && (t.kind != kindBackup || !t.backup.ReadsDisk() && !state.IsBrieflyAway(node, now))
 	})
 }

@@ -10,6 +10,7 @@ import (
 	"sync"
 
 	"berth/daemon/config"
+	"berth/internal/bandwidth"
 )
 
 // liveConfig is the configuration of a running daemon. A reload changes the keys with the tag reload, all or none.
@@ -27,6 +28,7 @@ type liveConfig struct {
 func newLiveConfig(c config.Config, load func() (config.Config, error), hangUps <-chan os.Signal) *liveConfig {
 	l := &liveConfig{active: c, load: load, hangUps: hangUps}
 	l.level.Set(c.SlogLevel())
+	bandwidth.Node.Set(c.Network.TransferMbit)
 	return l
 }
 
@@ -61,6 +63,7 @@ func (l *liveConfig) reload(ctx context.Context, log *slog.Logger, apply func(co
 	l.mu.Lock()
 	l.active, l.refusal, l.restartKeys = next, nil, restartKeys
 	l.level.Set(next.SlogLevel())
+	bandwidth.Node.Set(next.Network.TransferMbit)
 	l.mu.Unlock()
 	log.Info("config reloaded", "changed", strings.Join(changedKeys, ", "))
 	if len(restartKeys) > 0 {

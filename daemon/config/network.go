@@ -20,10 +20,13 @@ type Network struct {
 	PublishAddress string   `toml:"publish_address" help:"address to publish ports on (default: 127.0.0.1 on a single node, otherwise the address other nodes use)"`
 	GangAddress    string   `toml:"gang_address" help:"this node's IPv4 address for gang traffic (default: the address it uses to reach the servers)"`
 	GangPort       int64    `toml:"gang_port" help:"UDP port for gang traffic (must match on all nodes)"`
+	TransferMbit   int64    `toml:"transfer_mbit" reload:"true" help:"bandwidth limit for this node's backups, moves, images and file copies, in Mbit/s each way (0 for no limit)"`
 	DNS            []string `toml:"dns" reload:"true" help:"DNS servers for containers, used if the node's resolv.conf only has a local stub"`
 	Deny           []string `toml:"deny" reload:"true" help:"additional networks to block for containers, notifications and users' image pulls"`
 	Allow          []string `toml:"allow" reload:"true" help:"networks to unblock for containers, e.g. part of network.deny, a Docker or libvirt network, or a VPN"`
 }
+
+const maxTransferMbit = 1_000_000
 
 func (c *Config) validateNetwork() error {
 	if _, err := network.New(c.ContainerNetwork(nil)); err != nil {
@@ -38,6 +41,9 @@ func (c *Config) validateNetwork() error {
 	// Linux gives the ports from 32768 on to the connections of all programs.
 	if port := c.Network.GangPort; port < 1 || port > 32767 {
 		return fmt.Errorf("config: network.gang_port must be between 1 and 32767 (got %d)", port)
+	}
+	if mbit := c.Network.TransferMbit; mbit < 0 || mbit > maxTransferMbit {
+		return fmt.Errorf("config: network.transfer_mbit must be between 0 and %d (got %d)", maxTransferMbit, mbit)
 	}
 	_, err := c.Network.ParsePortRange()
 	return err

@@ -92,7 +92,7 @@ func TestUnauthenticatedClientsHoldAllConnections(t *testing.T) {
 	for range 5 {
 		open(httpClient(t), "/berth/v1/workspaces")
 	}
-	open(&http.Client{Transport: link.APITransport(session.Client())}, "/berth/v1/workspaces")
+	open(&http.Client{Transport: link.APITransport(session.Client(), session.Client())}, "/berth/v1/workspaces")
 	if another, err := s.DialAsWorker(t.Context(), "worker-2"); err != nil {
 		t.Errorf("another worker can't connect: %v", err)
 	} else {

@@ -43,7 +43,7 @@ func startWorker(t *testing.T, s *fakecluster.Server) (socket string, session *l
 			case <-session.Done():
 				return nil
 			default:
-				return link.APITransport(session.Client())
+				return link.APITransport(session.Client(), session.Client())
 			}
 		},
 	})

@@ -85,7 +85,10 @@ func TestSweepOutlivesItsHost(t *testing.T) {
 		time.Sleep(30 * time.Second)
 		want := readSweep(anna)
 		r.PowerOff(r.Hosts[1])
-		wantSweep(anna, "before the cluster knows of the loss", want)
+		lostAt := time.Now()
+		if wantSweep(anna, "before the cluster knows of the loss", want); time.Since(lostAt) > 30*time.Second {
+			t.Errorf("waited %s for the node despite its backups", time.Since(lostAt))
+		}
 		root.Await(`"reachable": false`, "admin", "node", "get", r.Hosts[1].Name, "-o", "json")
 		root.Berth("admin", "node", "remove", r.Hosts[1].Name, "--lose-volumes")
 		time.Sleep(30 * time.Second)

@@ -8,6 +8,7 @@ import (
 	"github.com/containerd/containerd/v2/core/remotes"
 	"github.com/containerd/containerd/v2/core/remotes/docker"
 
+	"berth/internal/resume"
 	"berth/runtime"
 )
 
@@ -23,6 +24,7 @@ type endpoint struct {
 	password string // removed from all errors
 	resolver remotes.Resolver
 	fetcher  remotes.Fetcher
+	progress resume.Progress
 	isBroken atomic.Bool // a mirror has failed and isn't used again
 	after    *endpoint   // the endpoint is used only after the failure of this mirror; nil: always
 }

@@ -24,10 +24,18 @@ const ParallelFetches = 4
 // of stored bytes. The error is a *runtime.PullError, an error of the store, or the cause of the end of ctx.
 func (m *Image) Fetch(ctx context.Context, store content.Store, d ocispec.Descriptor, progress func(done int64)) error {
 	d = PlainDescriptor(d)
+	var furthest int64 // starting over isn't progress
 	return m.tryEndpoints(ctx, func(e *endpoint) error {
-		retry, err := e.fetch(ctx, store, d, progress)
+		advance := func(done int64) {
+			if done > furthest {
+				furthest = done
+				e.progress.Note()
+			}
+			progress(done)
+		}
+		retry, err := e.fetch(ctx, store, d, advance)
 		if retry {
-			_, err = e.fetch(ctx, store, d, progress)
+			_, err = e.fetch(ctx, store, d, advance)
 		}
 		return err
 	})

@@ -4,6 +4,9 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
+	"net"
+	"slices"
 	"strings"
 
 	"github.com/containerd/containerd/v2/core/images"
@@ -87,7 +90,11 @@ func (m *Image) tryEndpoints(ctx context.Context, try func(*endpoint) error) err
 			continue
 		}
 		err := try(e)
+		for e.isInterrupted(err) && e.progress.AwaitRetry(ctx) && !m.hasWorkingFallback(ctx, e) {
+			err = try(e)
+		}
 		if err == nil {
+			e.progress.Note()
 			return nil
 		}
 		if ctx.Err() != nil {
@@ -109,6 +116,23 @@ func (m *Image) tryEndpoints(ctx context.Context, try func(*endpoint) error) err
 		}
 	}
 	return fmt.Errorf("%w: no other node can provide the image, and its registry isn't allowed on this node", runtime.ErrRegistry)
+}
+
+// isInterrupted reports whether the network has caused an error. Transfers between nodes resume by themselves.
+func (e *endpoint) isInterrupted(err error) bool {
+	if e.address.host == peerHost || hasType[*storeError](err) || errors.Is(err, errForbidden) {
+		return false
+	}
+	timeout, ok := errors.AsType[net.Error](err)
+	return ok && timeout.Timeout() || hasType[*net.OpError](err) || errors.Is(err, io.ErrUnexpectedEOF) || errors.Is(err, io.EOF)
+}
+
+// hasWorkingFallback tells a mirror that's down from a link that's down.
+func (m *Image) hasWorkingFallback(ctx context.Context, failed *endpoint) bool {
+	return slices.ContainsFunc(m.endpoints[slices.Index(m.endpoints, failed)+1:], func(e *endpoint) bool {
+		_, _, err := e.resolver.Resolve(ctx, m.FullName)
+		return err == nil && e.isUsable()
+	})
 }
 
 // storeError is an error of the content store of this host. Another endpoint can't help.

@@ -18,6 +18,7 @@ import (
 	"github.com/opencontainers/go-digest"
 	ocispec "github.com/opencontainers/image-spec/specs-go/v1"
 
+	"berth/internal/resume"
 	"berth/internal/words"
 	"berth/model/oci"
 	"berth/runtime"
@@ -33,7 +34,9 @@ const (
 	// A pull asks the registry when the other hosts have sent nothing for maxPeerSilence. An imported image often has
 	// no registry, so its pull waits longer, for maxImportSilence.
 	maxPeerSilence   = 10 * time.Second
-	maxImportSilence = time.Minute
+	maxImportSilence = resume.MaxOutage
+	// partTimeout allows for an outage, and for parallel parts at the lowest bandwidth limit.
+	partTimeout = 5 * time.Minute
 )
 
 // peers is an http.RoundTripper that makes the other hosts of the cluster look like one registry, so that containerd's
@@ -213,7 +216,7 @@ func (t *peers) readPart(ctx context.Context, name string, offset int64, isDocum
 
 // readOnce sends one request, with a time limit.
 func (t *peers) readOnce(ctx context.Context, name string, offset int64) (oci.BlobPart, error) {
-	ctx, cancel := context.WithTimeout(ctx, stallTimeout)
+	ctx, cancel := context.WithTimeout(ctx, partTimeout)
 	defer cancel()
 	return t.read(ctx, name, offset, t.source)
 }

@@ -37,7 +37,7 @@ type speedTest struct {
 }
 
 // compare returns the next bytes of a blob from the registry if a test is due, and errSlowPeers if the
-// registry is faster. Otherwise the result is empty.
+// last test found the registry faster. Otherwise the result is empty.
 func (s *speedTest) compare(b *peerBody) ([]byte, error) {
 	if !b.needsRegistry || b.peers.isRegistryDown.Load() { // an imported image has no registry
 		return nil, nil
@@ -60,20 +60,17 @@ func (s *speedTest) compare(b *peerBody) ([]byte, error) {
 	defer func() { b.began, b.received = time.Now(), 0 }()
 	for _, e := range s.registry {
 		data, registryRate, err := measureSpeed(b.ctx, e.fetcher, b)
-		if err != nil {
+		if err != nil && len(data) == 0 {
 			continue
 		}
-		if registryRate > speedFactor*rate {
-			s.isSlow = true
-			return nil, errSlowPeers
-		}
+		s.isSlow = registryRate > speedFactor*rate
 		return data, nil
 	}
 	return nil, nil
 }
 
 // measureSpeed reads the next bytes of a blob from a registry. rate is in bytes per second, and is measured only on the
-// second half of data, because of TCP slow start.
+// second half of data, because of TCP slow start. After an error, data has what has arrived.
 func measureSpeed(ctx context.Context, fetcher remotes.Fetcher, b *peerBody) (data []byte, rate float64, err error) {
 	ctx, cancel := context.WithTimeout(ctx, stallTimeout)
 	defer cancel()
@@ -87,12 +84,12 @@ func measureSpeed(ctx context.Context, fetcher remotes.Fetcher, b *peerBody) (da
 	}
 	data = make([]byte, min(speedTestBytes, b.size-b.offset))
 	half := len(data) / 2
-	if _, err := io.ReadFull(body, data[:half]); err != nil {
-		return nil, 0, err
+	if n, err := io.ReadFull(body, data[:half]); err != nil {
+		return data[:n], 0, err
 	}
 	began := time.Now()
-	if _, err := io.ReadFull(body, data[half:]); err != nil {
-		return nil, 0, err
+	if n, err := io.ReadFull(body, data[half:]); err != nil {
+		return data[:half+n], 0, err
 	}
 	return data, float64(len(data)-half) / time.Since(began).Seconds(), nil
 }

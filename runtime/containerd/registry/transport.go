@@ -16,6 +16,7 @@ import (
 	"syscall"
 	"time"
 
+	"berth/internal/resume"
 	"berth/runtime"
 	"berth/runtime/imagearchive"
 )
@@ -76,14 +77,14 @@ func (c *connections) newTransport(roots *x509.CertPool) *http.Transport {
 // dial connects to a host. The check uses the resolved address of the connection, so that no answer
 // of DNS can bypass the check.
 func (c *connections) dial(ctx context.Context, network, target string) (net.Conn, error) {
-	dialer := net.Dialer{Timeout: dialTimeout, KeepAlive: 30 * time.Second, Control: func(_, address string, _ syscall.RawConn) error {
+	dialer := net.Dialer{Control: func(_, address string, _ syscall.RawConn) error {
 		resolved, err := netip.ParseAddrPort(address)
 		if err != nil || !c.mayReach(strings.ToLower(target), resolved.Addr()) {
 			return errForbidden
 		}
 		return nil
 	}}
-	conn, err := dialer.DialContext(ctx, network, target)
+	conn, err := resume.DialExternal(ctx, dialer, network, target)
 	if err != nil {
 		return nil, err
 	}

@@ -136,6 +136,12 @@ func (g *Registry) ServeHTTP(w http.ResponseWriter, request *http.Request) {
 	if path.Base(path.Dir(request.URL.Path)) == "blobs" {
 		g.hold.RLock()
 		defer g.hold.RUnlock()
+		if request.Header.Get("Range") != "" { // unlike real registries, the store refuses open-ended ranges
+			whole := httptest.NewRecorder()
+			g.store.ServeHTTP(whole, httptest.NewRequest(http.MethodGet, request.URL.Path, nil))
+			http.ServeContent(&slowWriter{w, g}, request, "", time.Time{}, bytes.NewReader(whole.Body.Bytes()))
+			return
+		}
 	}
 	g.store.ServeHTTP(&slowWriter{w, g}, request)
 }

@@ -2,6 +2,7 @@
 package membucket
 
 import (
+	"cmp"
 	"fmt"
 	"io"
 	"maps"
@@ -53,6 +54,19 @@ func (s *Server) RoundTrip(r *http.Request) (*http.Response, error) {
 }
 
 func (s *Server) ServeHTTP(w http.ResponseWriter, r *http.Request) {
+	body, err := io.ReadAll(cmp.Or[io.Reader](r.Body, http.NoBody))
+	if err != nil {
+		w.WriteHeader(http.StatusBadRequest)
+		return
+	}
+	answer := httptest.NewRecorder() // a stalled connection must not hold the lock
+	s.answer(answer, r, body)
+	maps.Copy(w.Header(), answer.Header())
+	w.WriteHeader(answer.Code)
+	_, _ = answer.Body.WriteTo(w) // the client notices
+}
+
+func (s *Server) answer(w http.ResponseWriter, r *http.Request, body []byte) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	path := strings.TrimPrefix(r.URL.Path, "/")
@@ -62,9 +76,7 @@ func (s *Server) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		if s.objects == nil {
 			s.objects = map[string]string{}
 		}
-		if body, err := io.ReadAll(r.Body); err == nil {
-			s.objects[path] = string(body)
-		}
+		s.objects[path] = string(body)
 	case r.Method == http.MethodDelete:
 		delete(s.objects, path)
 		w.WriteHeader(http.StatusNoContent)

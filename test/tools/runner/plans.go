@@ -97,6 +97,7 @@ var areas = []area{
 		tests(batch{name: "tcp", selects: func(t test) bool { return t.pkg == "cluster" && inTiers(unit, gate)(t) }, flags: []string{"-test.short", "-tcp"}}),
 		tests(batch{name: "churn", selects: func(t test) bool { return t.name == "TestChurnOfVolumes" }, flags: []string{"-churn=24h"}}),
 	}},
+	{name: "link"},
 	{name: "gpus"},
 	{name: "ui", before: []step{jupyterImage}},
 	{name: "training"},

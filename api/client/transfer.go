@@ -1,0 +1,65 @@
+package client
+
+import (
+	"context"
+	"errors"
+	"io"
+	"net"
+	"net/http"
+	"time"
+
+	"berth/internal/resume"
+	"berth/internal/words"
+)
+
+// closeTimeout is how long the end of a transfer waits for berthd, which would otherwise expect a reconnect.
+const closeTimeout = time.Second
+
+// transfer sends an upload or a download. To another machine, it uses a connection that resumes after an outage.
+func (c *Client) transfer(r *http.Request) (*http.Response, error) {
+	r.Header.Set(resume.BulkHeader, "true")
+	if r.URL.Scheme != "https" { // berthd serves plain HTTP only locally
+		return c.http.Do(r)
+	}
+	dialer := &resume.Dialer{Config: resume.Config{Timeout: resume.APITimeout}, Transport: c.http.Transport, URL: c.base + apiPath + resume.APIPath,
+		Header: http.Header{"Authorization": r.Header["Authorization"]}, OnOutage: c.reportOutage}
+	lifetime, abort := context.WithCancel(context.WithoutCancel(r.Context()))
+	conn, err := dialer.Dial(r.Context(), lifetime)
+	if err != nil {
+		if abort(); errors.Is(err, resume.ErrRefused) {
+			return c.http.Do(r)
+		}
+		return nil, err
+	}
+	finish := func() {
+		defer time.AfterFunc(closeTimeout, abort).Stop()
+		_ = conn.Close() // never fails
+		<-conn.Done()
+	}
+	transport := &http.Transport{ExpectContinueTimeout: continueTimeout,
+		DialTLSContext: func(context.Context, string, string) (net.Conn, error) { return conn, nil }} // its carriers have TLS
+	res, err := transport.RoundTrip(r)
+	if err != nil {
+		finish()
+		return nil, err
+	}
+	res.Body = transferBody{res.Body, finish}
+	return res, nil
+}
+
+func (c *Client) reportOutage() {
+	c.http.CloseIdleConnections() // they're probably dead too
+	if c.OnNotice != nil {
+		c.OnNotice("connection lost; retrying for up to " + words.Duration(resume.MaxOutage))
+	}
+}
+
+type transferBody struct {
+	io.ReadCloser
+	finish func()
+}
+
+func (b transferBody) Close() error {
+	defer b.finish()
+	return b.ReadCloser.Close()
+}

@@ -1,0 +1,184 @@
+package resume
+
+import (
+	"context"
+	"encoding/binary"
+	"errors"
+	"io"
+	"sync"
+	"time"
+
+	"github.com/klauspost/compress/s2"
+)
+
+// header starts each frame. A carrier's first frame has no data, and tells the peer where to continue.
+type header struct {
+	Received int64  // bytes that have arrived
+	Read     int64  // bytes that the user has read, which frees the window
+	Mbit     uint32 // see Config.PeerLimit
+	Length   uint32 // of the data that follows, which is compressed: volumes and tar archives have many zeros
+	IsLast   bool   // the sender has closed the Conn, or confirms the peer's close
+}
+
+const (
+	ackBytes        = 2 * blockSize
+	pingsPerTimeout = 4
+)
+
+var maxFrame = s2.MaxEncodedLen(blockSize)
+
+var errProtocol = errors.New("peer sent an invalid frame")
+
+// carrier moves a Conn's bytes over one network connection.
+type carrier struct {
+	conn    *Conn
+	wire    io.ReadWriteCloser
+	silence *time.Timer // nil without Config.Timeout
+
+	// Guarded by conn.mu.
+	isGreeted, isPingDue bool
+	sent, acknowledged   int64
+}
+
+// run returns when the wire has failed, or both ends have sent their last frame. It closes the wire.
+func (k *carrier) run() {
+	ctx, cancel := context.WithCancel(k.conn.ctx)
+	defer cancel()
+	context.AfterFunc(ctx, func() {
+		k.conn.update(func() {})
+		k.wire.Close()
+	})
+	if timeout := k.conn.config.Timeout; timeout > 0 {
+		k.silence = time.AfterFunc(timeout, cancel)
+		defer k.silence.Stop()
+		go k.ping(ctx, time.Tick(timeout/pingsPerTimeout))
+	}
+	var greeting header
+	k.conn.update(func() { greeting = k.newHeader() })
+	var sender sync.WaitGroup
+	sender.Go(func() {
+		if k.send(ctx, greeting) != nil {
+			cancel()
+		}
+	})
+	if k.receive() != nil {
+		cancel()
+	}
+	sender.Wait()
+}
+
+func (k *carrier) ping(ctx context.Context, tick <-chan time.Time) {
+	for {
+		select {
+		case <-ctx.Done():
+			return
+		case <-tick:
+			k.conn.update(func() { k.isPingDue = true })
+		}
+	}
+}
+
+func (k *carrier) newHeader() header {
+	k.acknowledged, k.isPingDue = k.conn.in.start, false
+	return header{Received: k.conn.in.end, Read: k.conn.in.start, Mbit: uint32(k.conn.config.Limit.Mbit())}
+}
+
+func (k *carrier) send(ctx context.Context, h header) error {
+	var frame, data []byte
+	compressed := make([]byte, maxFrame)
+	for {
+		k.conn.config.Limit.WaitToSend(ctx, len(data))
+		k.conn.config.PeerLimit.WaitToSend(ctx, len(data))
+		if len(data) > 0 {
+			data = s2.Encode(compressed, data)
+		}
+		h.Length = uint32(len(data))
+		frame, _ = binary.Append(frame[:0], binary.BigEndian, h) // header has a fixed size
+		frame = append(frame, data...)
+		if _, err := k.wire.Write(frame); err != nil || h.IsLast {
+			return err
+		}
+		if !k.conn.await(ctx, func() (isDue bool) { h, data, isDue = k.nextFrame(); return isDue }) {
+			return ctx.Err()
+		}
+	}
+}
+
+func (k *carrier) nextFrame() (h header, data []byte, isDue bool) {
+	c := k.conn
+	if !k.isGreeted {
+		return h, nil, false
+	}
+	isLast := c.isPeerClosed || c.isClient && c.isClosed || c.isOutComplete && k.sent == c.out.end
+	if !isLast {
+		data = c.config.PeerLimit.Burst(c.config.Limit.Burst(c.out.at(k.sent)))
+	}
+	if len(data) == 0 && !isLast && !k.isPingDue && c.in.start-k.acknowledged < ackBytes {
+		return h, nil, false
+	}
+	k.sent += int64(len(data))
+	h = k.newHeader()
+	h.IsLast = isLast
+	return h, data, true
+}
+
+// Read counts any byte as a sign of life, because a whole frame can take long on a slow link.
+func (k *carrier) Read(p []byte) (int, error) {
+	if k.silence != nil {
+		k.silence.Reset(k.conn.config.Timeout)
+	}
+	return k.wire.Read(p)
+}
+
+// receive never waits for the user, so nothing that has crossed the network is lost with the wire.
+func (k *carrier) receive() error {
+	buffer := make([]byte, maxFrame+blockSize)
+	for {
+		h, data, err := readFrame(k, buffer)
+		if err == nil {
+			k.conn.update(func() { err = k.apply(h, data) })
+		}
+		if errors.Is(err, errProtocol) {
+			k.conn.abort(err)
+		}
+		if err != nil || h.IsLast {
+			return err
+		}
+	}
+}
+
+func readFrame(r io.Reader, buffer []byte) (h header, data []byte, err error) {
+	if err := binary.Read(r, binary.BigEndian, &h); err != nil || h.Length == 0 {
+		return h, nil, err
+	}
+	if h.Length > uint32(maxFrame) {
+		return h, nil, errProtocol
+	}
+	compressed := buffer[:h.Length]
+	if _, err := io.ReadFull(r, compressed); err != nil {
+		return h, nil, err
+	}
+	if n, err := s2.DecodedLen(compressed); err != nil || n > blockSize {
+		return h, nil, errProtocol
+	}
+	if data, err = s2.Decode(buffer[maxFrame:], compressed); err != nil {
+		return h, nil, errProtocol
+	}
+	return h, data, nil
+}
+
+// apply doesn't trust the peer's numbers.
+func (k *carrier) apply(h header, data []byte) error {
+	c, sent := k.conn, k.sent
+	if !k.isGreeted {
+		sent = h.Received
+	}
+	if h.Read < c.out.start || h.Read > sent || sent > c.out.end || c.in.size()+int64(len(data)) > window {
+		return errProtocol
+	}
+	k.sent, k.isGreeted, c.isPeerClosed = sent, true, h.IsLast
+	c.in.add(data)
+	c.out.dropBefore(h.Read)
+	c.config.PeerLimit.Set(int64(h.Mbit))
+	return nil
+}

@@ -1,0 +1,171 @@
+// Package resume lets bulk transfers survive network outages. Between two berth programs, HTTP runs over a Conn, which
+// continues at the exact byte after a reconnect. Requests to other servers are repeated instead (Progress). See DESIGN.md.
+package resume
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"io"
+	"net"
+	"sync"
+	"time"
+
+	"berth/internal/bandwidth"
+)
+
+// MaxOutage is how long a transfer waits for the network to come back.
+const MaxOutage = 90 * time.Second
+
+// MaxTimePerMiB is for time limits on whole transfers. It allows a link of 1 Mbit/s that's down half the time.
+const MaxTimePerMiB = 20 * time.Second
+
+const (
+	window = 4 << 20 // unread bytes per direction; enough for 80 MB/s at a round trip of 50ms
+	// lingerTime limits how long a server's closed Conn keeps sending, in case the peer never confirms the close.
+	lingerTime = 10 * MaxOutage
+)
+
+// ErrGone means that waiting for the peer is pointless.
+var ErrGone = errors.New("connection lost")
+
+// Config configures one end of a Conn. All fields are optional.
+type Config struct {
+	// Limit is this end's bandwidth limit. PeerLimit is set to the peer's, so that data waits here and not in the network.
+	Limit, PeerLimit *bandwidth.Limit
+	// Timeout enables pings, and replaces a carrier that's silent for this long. Both ends need the same value.
+	Timeout time.Duration
+}
+
+// Conn is a connection that outlives its carriers, the network connections that it runs on.
+type Conn struct {
+	net.Conn          // the user's end of a pipe, which provides deadlines
+	pipe     net.Conn // the other end
+	config   Config
+	isClient bool
+	ctx      context.Context // ends when the Conn has failed, or has nothing left to do
+	abort    context.CancelCauseFunc
+
+	mu                     sync.Mutex
+	changed                *sync.Cond
+	out                    queue // written here, and not yet read by the peer's user
+	in                     queue // received, and not yet read
+	isClosed, isPeerClosed bool
+	isOutComplete          bool // out has everything that was written before Close
+}
+
+func newConn(ctx context.Context, config Config, isClient bool) *Conn {
+	config.Limit, config.PeerLimit = cmp.Or(config.Limit, &bandwidth.Limit{}), cmp.Or(config.PeerLimit, &bandwidth.Limit{})
+	c := &Conn{config: config, isClient: isClient}
+	c.changed = sync.NewCond(&c.mu)
+	c.Conn, c.pipe = net.Pipe()
+	c.ctx, c.abort = context.WithCancelCause(ctx)
+	context.AfterFunc(c.ctx, func() { c.update(func() { c.pipe.Close() }) })
+	return c
+}
+
+func (c *Conn) update(change func()) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	change()
+	c.changed.Broadcast()
+}
+
+// await calls isReady under the lock until it returns true. The result is false if ctx has ended.
+func (c *Conn) await(ctx context.Context, isReady func() bool) bool {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	for ctx.Err() == nil && !isReady() {
+		c.changed.Wait()
+	}
+	return ctx.Err() == nil
+}
+
+// Read returns io.EOF only if the peer has closed the connection.
+func (c *Conn) Read(p []byte) (int, error) {
+	n, err := c.Conn.Read(p)
+	if errors.Is(err, io.EOF) {
+		err = cmp.Or(context.Cause(c.ctx), err)
+	}
+	return n, err
+}
+
+// Close closes both directions. A server still sends what it has written. A client doesn't, so that a canceled request
+// can't take effect after an outage.
+func (c *Conn) Close() error {
+	err := c.Conn.Close()
+	c.update(func() { c.isClosed = true })
+	limit := lingerTime
+	if c.isClient {
+		limit = MaxOutage
+	}
+	linger := time.AfterFunc(limit, func() { c.abort(net.ErrClosed) })
+	context.AfterFunc(c.ctx, func() { linger.Stop() })
+	return err
+}
+
+// Done is closed when the connection has failed, or both ends know that it's closed.
+func (c *Conn) Done() <-chan struct{} { return c.ctx.Done() }
+
+// run uses one carrier after another until the Conn ends. next waits for a new one.
+func (c *Conn) run(wire io.ReadWriteCloser, next func(context.Context) (io.ReadWriteCloser, error)) {
+	var delivery sync.WaitGroup
+	delivery.Go(c.deliver)
+	go c.collect()
+	for deadline := time.Now().Add(MaxOutage); ; {
+		k := &carrier{conn: c, wire: wire}
+		k.run()
+		if c.isPeerClosed { // only the carrier writes this
+			if c.isClient { // a server has no use for the rest of a canceled request
+				delivery.Wait()
+			}
+			c.abort(io.EOF)
+			return
+		}
+		if k.isGreeted {
+			deadline = time.Now().Add(MaxOutage)
+		}
+		ctx, cancel := context.WithDeadlineCause(c.ctx, deadline, ErrGone)
+		var err error
+		wire, err = next(ctx)
+		cancel()
+		if err != nil {
+			c.abort(err)
+			return
+		}
+	}
+}
+
+// collect queues what the user writes.
+func (c *Conn) collect() {
+	defer c.update(func() { c.isOutComplete = true })
+	buffer := make([]byte, blockSize)
+	for c.await(c.ctx, func() bool { return c.out.size() <= window-blockSize || c.isClosed || c.isPeerClosed }) {
+		n, err := c.pipe.Read(buffer)
+		if err != nil {
+			return
+		}
+		c.update(func() {
+			if !c.isPeerClosed {
+				c.out.add(buffer[:n])
+			}
+		})
+	}
+}
+
+// deliver passes received bytes to the user.
+func (c *Conn) deliver() {
+	defer c.pipe.Close()
+	var data []byte
+	hasNews := func() bool {
+		data = c.config.Limit.Burst(c.in.at(c.in.start))
+		return len(data) > 0 || c.isPeerClosed
+	}
+	for c.await(c.ctx, hasNews) && len(data) > 0 {
+		c.config.Limit.WaitToReceive(c.ctx, len(data))
+		if _, err := c.pipe.Write(data); err != nil {
+			return
+		}
+		c.update(func() { c.in.dropBefore(c.in.start + int64(len(data))) })
+	}
+}

@@ -1,0 +1,95 @@
+package resume
+
+import (
+	"context"
+	"crypto/rand"
+	"errors"
+	"fmt"
+	"io"
+	"maps"
+	"net/http"
+	"time"
+
+	"berth/internal/retry"
+)
+
+// A carrier is an upgraded HTTP request. One of the two headers has the Conn's ID.
+const (
+	protocol     = "berth-resume"
+	openHeader   = "X-Berth-Open"
+	resumeHeader = "X-Berth-Resume"
+)
+
+// Shared by the CLI and the API.
+const (
+	APIPath    = "/transfer"
+	APITimeout = 6 * time.Second // see Config.Timeout
+	BulkHeader = "X-Berth-Bulk"  // marks uploads and downloads, for a worker that forwards them
+)
+
+// RedialPause is the time between attempts to reconnect. It doesn't grow, or it would waste the time that a link is up.
+const RedialPause = 250 * time.Millisecond
+
+// ErrRefused means that the server, or a proxy in front of it, doesn't accept the Conn. A plain request may still work.
+var ErrRefused = errors.New("resumable connection refused")
+
+// Dialer opens connections to a Server.
+type Dialer struct {
+	Config
+	Transport http.RoundTripper // returns ErrGone to end the wait for a reconnect
+	URL       string
+	Header    http.Header
+	OnOutage  func() // optional
+}
+
+// Dial makes one attempt to connect, within ctx. The connection is aborted when lifetime ends.
+func (d *Dialer) Dial(ctx, lifetime context.Context) (*Conn, error) {
+	id := rand.Text()
+	wire, err := d.upgrade(ctx, openHeader, id)
+	if err != nil {
+		return nil, err
+	}
+	c := newConn(lifetime, d.Config, true)
+	go c.run(wire, func(ctx context.Context) (io.ReadWriteCloser, error) { return d.redial(ctx, id) })
+	return c, nil
+}
+
+func (d *Dialer) redial(ctx context.Context, id string) (io.ReadWriteCloser, error) {
+	if d.OnOutage != nil && ctx.Err() == nil {
+		d.OnOutage()
+	}
+	timeout := MaxOutage
+	if d.Timeout > 0 {
+		timeout = d.Timeout
+	}
+	for retry.Sleep(ctx, RedialPause, nil) {
+		attempt, cancel := context.WithTimeout(ctx, timeout)
+		wire, err := d.upgrade(attempt, resumeHeader, id)
+		cancel()
+		if err == nil || errors.Is(err, ErrGone) {
+			return wire, err
+		}
+	}
+	return nil, context.Cause(ctx)
+}
+
+func (d *Dialer) upgrade(ctx context.Context, idHeader, id string) (io.ReadWriteCloser, error) {
+	r, err := http.NewRequestWithContext(ctx, http.MethodGet, d.URL, nil)
+	if err != nil {
+		return nil, err
+	}
+	r.Header = http.Header{"Connection": {"Upgrade"}, "Upgrade": {protocol}, idHeader: {id}}
+	maps.Copy(r.Header, d.Header)
+	res, err := d.Transport.RoundTrip(r)
+	if err != nil {
+		return nil, err
+	}
+	if wire, ok := res.Body.(io.ReadWriteCloser); ok && res.StatusCode == http.StatusSwitchingProtocols {
+		return wire, nil
+	}
+	res.Body.Close()
+	if idHeader == resumeHeader && res.StatusCode < http.StatusInternalServerError && res.StatusCode != http.StatusTooManyRequests {
+		return nil, ErrGone
+	}
+	return nil, fmt.Errorf("%w (HTTP %d)", ErrRefused, res.StatusCode)
+}

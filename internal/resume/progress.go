@@ -1,0 +1,42 @@
+package resume
+
+import (
+	"context"
+	"net"
+	"sync/atomic"
+	"time"
+
+	"berth/internal/bandwidth"
+	"berth/internal/retry"
+)
+
+// Progress decides whether a transfer that consists of repeatable requests waits out a network error. The zero value is
+// ready for concurrent use.
+type Progress struct{ last atomic.Pointer[time.Time] }
+
+// Note records that the transfer has advanced.
+func (p *Progress) Note() { p.last.Store(new(time.Now())) }
+
+// AwaitRetry pauses and returns true if the transfer has advanced within MaxOutage. So a wrong address fails right away.
+func (p *Progress) AwaitRetry(ctx context.Context) bool {
+	last := p.last.Load()
+	return last != nil && time.Since(*last) < MaxOutage && retry.Sleep(ctx, time.Second, nil)
+}
+
+// deadTime is how long a host may not acknowledge packets. Left alone, TCP backs off so far that it misses the times when
+// a flapping link is up.
+const deadTime = 10 * time.Second
+
+// DialExternal connects to a registry or an object store. The connection counts toward bandwidth.Node, and fails soon
+// after the link does.
+func DialExternal(ctx context.Context, dialer net.Dialer, network, address string) (net.Conn, error) {
+	const probes = 4
+	dialer.Timeout = deadTime
+	dialer.KeepAliveConfig = net.KeepAliveConfig{Enable: true, Idle: deadTime / (probes + 1), Interval: deadTime / (probes + 1), Count: probes}
+	conn, err := dialer.DialContext(ctx, network, address)
+	if err != nil {
+		return nil, err
+	}
+	limitRetransmission(conn)
+	return bandwidth.Node.Wrap(conn), nil
+}

@@ -1,0 +1,36 @@
+package resume
+
+const blockSize = 64 << 10
+
+// queue holds the bytes of a stream between two offsets. Stored bytes never move, so the result of at stays valid.
+type queue struct {
+	start, end int64
+	blocks     []*[blockSize]byte
+}
+
+func (q *queue) size() int64 { return q.end - q.start }
+
+func (q *queue) add(p []byte) {
+	for len(p) > 0 {
+		if q.end%blockSize == 0 {
+			q.blocks = append(q.blocks, new([blockSize]byte))
+		}
+		n := copy(q.blocks[len(q.blocks)-1][q.end%blockSize:], p)
+		p, q.end = p[n:], q.end+int64(n)
+	}
+}
+
+// at returns the bytes from offset to the end of its block.
+func (q *queue) at(offset int64) []byte {
+	if offset == q.end {
+		return nil
+	}
+	rest := q.blocks[offset/blockSize-q.start/blockSize][offset%blockSize:]
+	return rest[:min(int64(len(rest)), q.end-offset)]
+}
+
+func (q *queue) dropBefore(offset int64) {
+	n := offset/blockSize - q.start/blockSize
+	clear(q.blocks[:n])
+	q.start, q.blocks = offset, q.blocks[n:]
+}

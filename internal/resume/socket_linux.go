@@ -1,0 +1,20 @@
+package resume
+
+import (
+	"net"
+
+	"golang.org/x/sys/unix"
+)
+
+// limitRetransmission applies deadTime while data is in flight, when TCP sends no keep-alive probes.
+func limitRetransmission(conn net.Conn) {
+	tcp, ok := conn.(*net.TCPConn)
+	if !ok {
+		return
+	}
+	if raw, err := tcp.SyscallConn(); err == nil {
+		_ = raw.Control(func(fd uintptr) { // the connection also works without the option
+			_ = unix.SetsockoptInt(int(fd), unix.IPPROTO_TCP, unix.TCP_USER_TIMEOUT, int(deadTime.Milliseconds()))
+		})
+	}
+}

@@ -1,0 +1,7 @@
+//go:build !linux
+
+package resume
+
+import "net"
+
+func limitRetransmission(net.Conn) {}
