@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"berth/model"
+	"berth/state/billing"
 )
 
 // The random events of TestBiller.
@@ -80,6 +81,7 @@ func (l *billingSim) showTimes(x *simRun, r model.RunLifetime) {
 	v, lived := l.store.View(), r.LivedMS-r.Unused.BrokenMS
 	if m := v.Meter(x.run); m != nil {
 		l.biller.observe(x.bill, lived, r.Unused.BrokenMS, m.GrantedMS, m.Lease.IsDeadline, l.at)
+		x.extended = billing.Meters.Get(v, x.run).ExtendedMS
 		return
 	}
 	l.biller.ended(x.bill, lived, r.Unused.BrokenMS, v.Run(x.run).ChargedMS, v.Run(x.run).Phase == model.PhaseLost && lived == 0, l.at)
@@ -224,6 +226,11 @@ func (l *billingSim) loseContact() {
 		}
 	}
 	l.mustPropose(&SetReachable{Node: h.id}, Caller{Role: model.RoleSystem})
+	for _, x := range l.live {
+		if x.host == h {
+			l.biller.grantOverrun(x.bill, x.extended, l.store.View().Meter(x.run).GrantedMS, l.at)
+		}
+	}
 	l.mustPropose(c, Caller{Role: model.RoleSystem})
 	l.mustPropose(&SetReachable{Node: h.id, Reachable: true}, Caller{Role: model.RoleSystem})
 	l.reportLost(h)

@@ -34,6 +34,7 @@ type bill struct {
 	lived, granted       int64     // ms, without the broken time
 	broken               int64     // ms in which a GPU was broken
 	born                 time.Time // of lifetime 0, as of the last grant
+	extended             int64     // ms up to which a hard lease extends past the grant
 	brokenDay            string
 	parts                []part
 	hard, over           bool
@@ -113,13 +114,9 @@ func (b *biller) breakdown(x *bill, broken int64, at time.Time) {
 	}
 	x.broken = broken
 	x.brokenDay = max(x.brokenDay, at.Truncate(time.Millisecond).Add(-time.Millisecond).Format(time.DateOnly))
-	for n, p := range x.parts {
-		if paid := x.paid(); p.to > paid && p.day < x.brokenDay {
-			x.parts, x.granted = x.parts[:n], paid
-			if p.from < paid {
-				p.to = paid
-				x.parts = append(x.parts, p)
-			}
+	for _, p := range x.parts {
+		if p.to > x.paid() && p.day < x.brokenDay {
+			x.takeBack(x.paid())
 			return
 		}
 	}
@@ -132,18 +129,33 @@ func (b *biller) observe(x *bill, lived, broken, granted int64, hard bool, at ti
 	b.grantOverrun(x, now, granted, at)
 	x.lived = max(x.lived, lived)
 	b.breakdown(x, broken, at)
+	if x.extended > 0 {
+		x.takeBack(granted)
+	}
 	b.grant(x, granted, now, at)
 	x.hard = hard
 }
 
-// grantOverrun grants the time by which a run without a deadline has outlived its grant, on the days that follow the
+// grantOverrun grants the time by which a run has outlived its grant, on the days that follow the
 // grant. Under a budget, that's at most the time that the state has granted.
 func (b *biller) grantOverrun(x *bill, lived, granted int64, at time.Time) {
 	if b.isUnderBudget(x) {
 		lived = min(lived, granted)
 	}
-	if !x.hard {
-		b.grant(x, lived, max(x.paid(), at.Sub(x.born).Milliseconds()), at)
+	if x.hard {
+		lived = min(lived, x.extended)
+	}
+	b.grant(x, lived, max(x.paid(), at.Sub(x.born).Milliseconds()), at)
+}
+
+// takeBack cuts the granted time back to a lifetime.
+func (x *bill) takeBack(to int64) {
+	for ; x.granted > to; x.parts = x.parts[:len(x.parts)-1] {
+		last := &x.parts[len(x.parts)-1]
+		if x.granted = max(to, last.from); last.from < to {
+			last.to = to
+			return
+		}
 	}
 }
 

@@ -90,7 +90,7 @@ func mayPurge(before, after View, v *model.Volume, cmd Command) bool {
 		}
 	}
 	first := after.Run(v.ID)
-	return owner != nil && owner.Desired == model.DesiredDeleted || first != nil && first.GangWait != "" && !hasStarted(first)
+	return owner != nil && owner.Desired == model.DesiredDeleted || first != nil && first.Phase.IsTerminal() && !hasStarted(first) && first.ExitCode == nil
 }
 
 // oneClockHolds checks I43: a job has a clock exactly if the whole job has ended and nobody has exempted it, the clock
