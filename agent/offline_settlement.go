@@ -38,7 +38,7 @@ func (a *Agent) finalLifetimes(runs []string) (all []model.RunLifetime) {
 		if end := a.checkpoint.End(run); end != nil && end.LivedMS > l.LivedMS {
 			l.LivedMS, l.Unused = end.LivedMS, end.Unused
 		}
-		all = append(all, model.RunLifetime{Run: run, LivedMS: l.LivedMS, Unused: l.Unused})
+		all = append(all, model.RunLifetime{Run: run, LivedMS: l.LivedMS, Unused: l.Unused, Restarts: l.Restarts.Count})
 	}
 	return all
 }

@@ -30,6 +30,8 @@ type RunLifetime struct {
 	Unused UnusedTime `json:"unused,omitzero" cbor:"4,keyasint,omitzero"`
 	// PulledMiB is the progress of the largest pull of an image for which the run has waited.
 	PulledMiB int64 `json:"pulled_mib,omitempty" cbor:"30,keyasint,omitempty"`
+	// Restarts is LocalRestarts.Count. It's set only in Report.Lifetimes.
+	Restarts int `json:"restarts,omitempty" cbor:"850,keyasint,omitempty" max:"capacity"`
 }
 
 // Validate checks the number of runs and the length of all ids. The boot id needs a limit because it is written to the

@@ -18,6 +18,23 @@ func (t runRules) applyLifetime(node string, r model.RunLifetime) {
 		t.books().Charge(r.Run, lifetime, unused)
 	}
 	t.settle(node, r)
+	if run := runs.Get(t, "id", r.Run); run != nil && run.Node == node && run.Kind == model.KindJob {
+		t.carryRestarts(run, r.Restarts)
+	}
+}
+
+// carryRestarts counts the local restarts of a job's lost run toward its limit, even if the next run already exists.
+func (t runRules) carryRestarts(lost *model.Run, count int) {
+	inst := instances.Get(t, "id", lost.Instance)
+	if inst == nil || inst.RestartPolicy.IsExceededBy(count) {
+		return
+	}
+	n := t.latestRun(inst)
+	if n != nil && (n.ID == lost.ID || n.Replaces == lost.ID) && !n.Phase.IsTerminal() && n.Restarts < count {
+		n = new(*n)
+		n.Restarts = count
+		t.put(n)
+	}
 }
 
 // settle adds the rest of an unsettled run's time to the ledger. It does nothing for other runs.

@@ -251,13 +251,14 @@ func TestLocalRestarts(t *testing.T) {
 func TestPowerCutWhileOffline(t *testing.T) {
 	tier.Gate(t)
 	runSite(t, func(_ *testing.T, s *site) {
-		s.start(2, "done --restart on-loss -- work 50s 0", "busy --restart on-loss -- work 1h 0")
+		s.start(3, "flaky --restart on-failure:2 -- work 50s 1", "done --restart on-loss -- work 50s 0", "busy --restart on-loss -- work 1h 0")
 		s.CutOff(s.worker)
 		time.Sleep(2 * time.Minute)
 		s.PowerOff(s.worker)
 		s.worker.Start()
 		s.reconnect()
 		s.wantRun("done", 1, model.PhaseSucceeded, 1)
+		s.wantRun("flaky", 1, model.PhaseLost, 3)
 		s.wantRun("busy", 2, model.PhaseRunning, 1)
 		s.checkLedger(35 * time.Second) // the node saves run times every 30s
 	})
