@@ -33,7 +33,7 @@ func (a *Agent) sendHeartbeats(ctx context.Context) {
 			lastWarning = now
 			a.warn("heartbeat failed, so leases aren't being renewed; will retry", err)
 		}
-		if now-lastAnswered >= offlineAfter {
+		if a.isOffline.Store(now-lastAnswered >= offlineAfter); a.isOffline.Load() {
 			a.stopEndedGangs()
 		}
 		retry.Sleep(ctx, model.HeartbeatInterval, a.heartbeatNow)

@@ -35,7 +35,7 @@ func (p *preparer) fetchInputs(ctx context.Context, image string, resources *con
 	if err == nil {
 		err = p.unpackInputs(ctx, image, &containerspec.Resources{Disk: resources.Disk, Inputs: dir}, received)
 	}
-	f := &failure{err: err, reason: reasonInputsFailed, message: "can't fetch inputs"}
+	f := &failure{err: err, reason: model.ReasonInputsFailed, message: "can't fetch inputs"}
 	refusal, isFromCluster := errors.AsType[*model.Error](err)
 	switch size := p.diskSpec().SizeMiB; {
 	case err == nil:

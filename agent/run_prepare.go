@@ -63,7 +63,7 @@ func (w *worker) prepareResources(ctx context.Context, in input) error {
 	if upload := assignment.Spec.Upload; upload != nil {
 		w.reportDelay(in, reasonUpload, fmt.Sprintf("copying uploaded files to the volume (%s compressed)", words.Bytes(upload.Size)))
 	}
-	if assignment.InputsMiB > 0 && w.progress.reason != reasonInputsFailed {
+	if assignment.InputsMiB > 0 && w.progress.reason != model.ReasonInputsFailed {
 		w.reportDelay(in, reasonInputs, "copying results from upstream jobs to the volume")
 	}
 	mib := assignment.InputsMiB + cmp.Or(assignment.Spec.Upload, &model.Upload{}).Size>>20

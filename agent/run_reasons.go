@@ -17,7 +17,6 @@ const (
 	reasonNoShare         = "share_unavailable" // a shared directory of the node can't be used
 	reasonUploadFailed    = "upload_failed"
 	reasonUpload          = "copying_upload"
-	reasonInputsFailed    = "inputs_failed"
 	reasonInputs          = "copying_inputs"
 	reasonVolumeCorrupt   = "volume_corrupt"
 	reasonNoPort          = "no_port"

@@ -1,7 +1,6 @@
 package agent
 
 import (
-	"cmp"
 	"errors"
 	"fmt"
 
@@ -31,7 +30,9 @@ func (f *failure) withAdvice(text string) string {
 // or has lasted for startTimeout.
 func (w *worker) failOrRetry(in input, action string, f *failure) {
 	now := w.agent.cfg.Boottime()
-	w.failingSince = cmp.Or(w.failingSince, now)
+	if w.failingSince == 0 || w.agent.isOffline.Load() { // an outage doesn't use up the retries
+		w.failingSince = now
+	}
 	text := redact.Text(fmt.Sprintf("%s: %v", f.message, f.err), w.secrets)
 	switch {
 	case f.permanent:

@@ -75,7 +75,7 @@ func hasEndedBeforeStart(run *model.Run) bool {
 // GPU, the host or the network.
 func isRefusedByNode(run *model.Run) bool {
 	reasons := []string{model.ReasonGPUNotReady, model.ReasonHostNotReady, model.ReasonGangUnreachable, model.ReasonNodeUnreachable}
-	return !hasStarted(run) && slices.Contains(reasons, run.Reason)
+	return !hasStarted(run) && slices.Contains(reasons, run.Reason) || wasRequeuedForInputs(run)
 }
 
 // hasGPUFailed reports whether a run, or a rank of its gang, has ended because a GPU failed. The failure of one GPU

@@ -93,6 +93,36 @@ func (v View) InputsMiB(run *model.Run) (mib int64) {
 	return mib
 }
 
+// whyInputsAreOffline names an input of a run that's on an unreachable node which may come back, or returns "".
+func whyInputsAreOffline(v View, run *model.Run) string {
+	inputs, _, _ := v.InputsOf(run) // the run's node reports the error
+	for _, input := range inputs {
+		for _, job := range jobsOf(v, dependencyID(input.Job)) {
+			for _, volume := range v.VolumesOf(job.Workspace, job.ID) {
+				if node := v.Node(volume.Node); isOffline(node) && !volume.AwaitsNode {
+					return "the results of " + input.Job.Name + " are on unreachable node " + node.Name
+				}
+			}
+		}
+	}
+	return ""
+}
+
+// requeueForInputs ends a run that can't fetch its inputs during an outage, and reports whether it did. The next run
+// waits for them in the queue, where it holds no GPUs.
+func (t runRules) requeueForInputs(run *model.Run) bool {
+	why := whyInputsAreOffline(t.view(), run)
+	if why == "" || !isPreparing(run) || !hasNeverStarted(t, run) {
+		return false
+	}
+	t.end(run, model.PhaseStopped, model.ReasonInputsFailed, why)
+	return true
+}
+
+func wasRequeuedForInputs(run *model.Run) bool {
+	return run != nil && run.Phase == model.PhaseStopped && run.Reason == model.ReasonInputsFailed
+}
+
 // noteClosedJobs tells the caller of the first job whose results a dependent doesn't get because they are closed.
 func (t dependencyRules) noteClosedJobs(dependent *model.Instance) {
 	all, _ := judgeDependencies(t, dependent)

@@ -133,12 +133,17 @@ func (c *SetReachable) apply(t *entryTx) error {
 	return nil
 }
 
+// isOffline reports whether a node is unreachable, and nobody has confirmed that it's off. n may be nil.
+func isOffline(n *model.Node) bool {
+	return n != nil && !n.Reachable && !n.IsLost && n.FencedAt.IsZero()
+}
+
 // briefOutage matches resume.MaxOutage.
 const briefOutage = 90 * time.Second
 
 // IsBrieflyAway reports whether a node is unreachable, but its transfers can still resume. n may be nil.
 func IsBrieflyAway(n *model.Node, now time.Time) bool {
-	return n != nil && !n.Reachable && !n.IsLost && n.FencedAt.IsZero() && now.Sub(n.Since) < briefOutage
+	return isOffline(n) && now.Sub(n.Since) < briefOutage
 }
 
 // HasSeveralNodes reports whether the cluster has another node to which a run could fail over.

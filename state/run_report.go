@@ -20,6 +20,7 @@ func (t runRules) applyReport(node string, r *model.RunReport, late bool) {
 	run = t.noteLocalRestarts(run, r.LocalRestarts)
 	n := *run
 	switch {
+	case r.Reason == model.ReasonInputsFailed && t.requeueForInputs(run):
 	case run.Phase == r.Phase && late && awaitsGang(run): // an outdated reason would make the gang wait for a ready member
 	case run.Phase == r.Phase:
 		if inst := instanceOfLatest(t, run); !late && inst != nil && len(inst.Access) > 0 && !reflect.DeepEqual(inst.Access, r.Access) {

@@ -99,8 +99,13 @@ func runUsingVolume(in memdb.Reader, v *model.Volume) *model.Run {
 	return memdb.First(memdb.Filter(runs.Scan(in, "node", v.Node), func(run *model.Run) bool { return run.Volume == v.ID }))
 }
 
-// VolumeBlocker returns why a run can't use its volume now, on any node; empty: it can.
-func VolumeBlocker(in memdb.Reader, run *model.Run) (reason, message string) {
+// VolumeBlocker returns why a run can't use its volume or its inputs now, on any node; empty: it can.
+func VolumeBlocker(in View, run *model.Run) (reason, message string) {
+	if run.Replaces != "" && wasRequeuedForInputs(in.Run(run.Replaces)) {
+		if why := whyInputsAreOffline(in, run); why != "" {
+			return model.ReasonNodeUnreachable, why
+		}
+	}
 	if resumeSetOf(in, run) != nil {
 		return reasonVolume, aboutToResume
 	}

@@ -312,3 +312,20 @@ func TestUnstartedRunsGoElsewhere(t *testing.T) {
 		}
 	})
 }
+
+func TestDependentWaitsOutOutage(t *testing.T) {
+	tier.Gate(t)
+	runSite(t, func(_ *testing.T, s *site) {
+		s.Berth("admin", "cluster", "set", "--backup-interval", "off")
+		s.start(0, "train -- work 1s 0")
+		s.wantRun("train", 1, model.PhaseSucceeded, 1)
+		s.CutOff(s.worker)
+		s.Await("unreachable", "admin", "node", "ls")
+		s.Berth("admin", "node", "uncordon", s.Hosts[0].Name)
+		submit(s.User, "eval", waits, "--after", "train", "--", "work", "1s", "0")
+		time.Sleep(8 * time.Minute)
+		s.Await("results of train are on unreachable node", "get", "eval")
+		s.reconnect()
+		s.wantRun("eval", 2, model.PhaseSucceeded, 1)
+	})
+}
