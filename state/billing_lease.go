@@ -1,6 +1,7 @@
 package state
 
 import (
+	"cmp"
 	"time"
 
 	"berth/model"
@@ -80,10 +81,11 @@ func (v View) ExpirableLease(run string) *model.Lease {
 	return &m.Lease
 }
 
-// OfflineDeadline returns when a node will stop an active run without being told to: at the end of its lease or its max
+// OfflineDeadline returns when a node will stop an active or unsettled run without being told to: at the end of its lease or its max
 // duration. It returns the zero time if neither is certain.
 func (v View) OfflineDeadline(run *model.Run) time.Time {
-	if m := billing.Meters.Get(v, run.ID); m != nil && m.DeadlineConfirmed && m.Lease.IsDeadline {
+	m := cmp.Or(billing.Meters.Get(v, run.ID), billing.Unsettled.Get(v, "id", run.Node, run.ID))
+	if m != nil && m.DeadlineConfirmed && m.Lease.IsDeadline {
 		return earliestKnown(m.Lease.PaidUntil, run.LatestEnd())
 	}
 	return run.LatestEnd()

@@ -6,6 +6,7 @@ import (
 	"iter"
 	"slices"
 	"strings"
+	"time"
 
 	"berth/internal/words"
 	"berth/model"
@@ -142,7 +143,7 @@ func countActiveAndReleasing(in memdb.Reader, node string) (live, releasing int)
 
 // UnreachableMessage returns since when the node of an instance's run is unreachable, and what
 // will happen to the run; empty: the node is reachable.
-func (v View) UnreachableMessage(inst *model.Instance) (message string) {
+func (v View) UnreachableMessage(inst *model.Instance, now time.Time) (message string) {
 	run := v.Run(inst.Run)
 	if run == nil || !run.Phase.IsActive() {
 		return ""
@@ -151,21 +152,22 @@ func (v View) UnreachableMessage(inst *model.Instance) (message string) {
 	if n == nil || n.Reachable {
 		return ""
 	}
-	fate := fmt.Sprintf("The instance may still be running. If the node is powered off, "+
-		"a cluster admin can fence it (berth admin node fence %s) so the instance can start elsewhere", n.Name)
-	if deadline := v.OfflineDeadline(run); !deadline.IsZero() {
-		stop := "Unless it reconnects, the node stops the instance by " + words.Time(deadline)
-		if v.ExpirableLease(run.ID) == nil {
-			stop += ". " + fate
-		}
-		fate = stop
+	fate := "The instance may still be running"
+	if deadline := v.OfflineDeadline(run); v.isPastOfflineDeadline(run, now) {
+		fate = "The run was over by " + words.Time(deadline) + ", but its outcome isn't known yet"
+	} else if !deadline.IsZero() {
+		fate = "Unless it reconnects, the node stops the instance by " + words.Time(deadline)
+	}
+	if v.ExpirableLease(run.ID) == nil {
+		fate += ". If the node is powered off, a cluster admin can fence it (berth admin node fence " + n.Name + ") so the instance can start elsewhere"
 	}
 	return fmt.Sprintf("node %s has been unreachable since %s. %s", n.Name, words.Time(n.Since), fate)
 }
 
 // AdviseWithoutNode tells the owner of an instance with an UnreachableMessage what to do.
 func (v View) AdviseWithoutNode(inst *model.Instance) string {
-	advice := "A stop or restart won't take effect until the node has been unreachable for " + words.Duration(abandonAfter)
+	advice := "A stop or restart can't reach the container, which is billed until it really stops. " +
+		"berth gives up on such a run once the node has been unreachable for " + words.Duration(abandonAfter)
 	if volume := v.Volume(inst.Volume); volume != nil && volume.OnDisk && inst.Array == "" && inst.Desired != model.DesiredDeleted {
 		advice += ". The volume is on that node, so wait for it to come back, or " + AdviseRestore(v, volume)
 	}

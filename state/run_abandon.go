@@ -2,9 +2,11 @@ package state
 
 import (
 	"fmt"
+	"slices"
 	"time"
 
 	"berth/model"
+	"berth/state/billing"
 	"berth/state/memdb"
 )
 
@@ -35,6 +37,22 @@ func (t runRules) abandonActive(inst *model.Instance) error {
 func (t runRules) abandon(run *model.Run) {
 	t.end(run, model.PhaseLost, model.ReasonAbandoned,
 		"abandoned because node "+nodeName(t, run.Node)+" is unreachable; the container will be stopped when the node is back")
+}
+
+// OfflineRuns returns the runs that may still have a process on an unreachable node, including abandoned ones.
+func (v View) OfflineRuns(now time.Time) (all []*model.Run) {
+	for node := range memdb.Filter(nodes.Scan(v, "unreachable"), isOffline) {
+		all = slices.AppendSeq(all, memdb.Filter(v.NodeRuns(node.ID), func(r *model.Run) bool { return r.Phase.IsActive() }))
+		for m := range billing.Unsettled.Scan(v, "id", node.ID) {
+			all = append(all, v.Run(m.Run))
+		}
+	}
+	return slices.DeleteFunc(all, func(r *model.Run) bool { return hasNeverStarted(v, r) || v.isPastOfflineDeadline(r, now) })
+}
+
+func (v View) isPastOfflineDeadline(run *model.Run, now time.Time) bool {
+	deadline := v.OfflineDeadline(run)
+	return !deadline.IsZero() && now.After(deadline)
 }
 
 // isStoppingOnRequest reports whether a user has stopped, restarted or deleted the instance of an active run.

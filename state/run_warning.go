@@ -86,7 +86,7 @@ func findGPUDrain(in memdb.Reader, run *model.Run) model.Warning {
 // findLeaseEnd warns if the node is unreachable and will stop the run at the end of its lease (the time paid in advance).
 func findLeaseEnd(in memdb.Reader, run *model.Run) model.Warning {
 	node, m := nodes.Get(in, "id", run.Node), billing.Meters.Get(in, run.ID)
-	if node.Reachable || !m.Lease.IsDeadline || m.MaxDurationMS > 0 && m.ExtendedMS >= m.MaxDurationMS {
+	if node.Reachable || !m.Lease.IsDeadline || m.MaxDurationMS > 0 && max(m.GrantedMS, m.ExtendedMS) >= m.MaxDurationMS {
 		return model.Warning{}
 	}
 	return model.Warning{EndsAt: m.Lease.PaidUntil,

@@ -133,7 +133,13 @@ func addGPUFault(v *api.View, inst *model.Instance) {
 
 // addNodeProblem replaces the message of an instance whose node is unreachable or has a full disk.
 func addNodeProblem(v *api.View, inst *model.Instance) {
-	if where := v.UnreachableMessage(inst); where != "" {
+	for _, run := range v.OfflineRuns(v.Now()) {
+		if run.Instance == inst.ID || run.Array == inst.ID || run.Group != "" && run.Group == inst.Group {
+			inst.MayBeRunningOn = v.Node(run.Node).Name
+		}
+	}
+	if where := v.UnreachableMessage(inst, v.Now()); where != "" {
+		inst.Warnings = slices.DeleteFunc(slices.Clone(inst.Warnings), func(w model.Warning) bool { return w.EndsAt.Before(v.Now()) })
 		text := message.Plain(where)
 		if v.CheckOwner(inst) == nil {
 			text = text.Advise("%s", v.AdviseWithoutNode(inst))

@@ -61,6 +61,7 @@ func describeKillSwitch(v *api.View, w *model.Workspace) *model.KillSwitch {
 			addStoppedRun(v, k, run)
 		}
 	}
+	addOfflineRuns(v, k)
 	return k
 }
 
@@ -86,7 +87,18 @@ func applyKillSwitch(ctx context.Context, v *api.View, w *model.Workspace, on bo
 			addStoppedRun(v, k, run)
 		}
 	}
+	addOfflineRuns(v, k)
 	return k, nil
+}
+
+// addOfflineRuns adds the runs that were stopped before, but may still be spending money on an unreachable node.
+func addOfflineRuns(v *api.View, k *model.KillSwitch) {
+	for _, run := range v.OfflineRuns(v.Now()) {
+		isListed := slices.ContainsFunc(k.Unreachable, func(s model.StoppedRun) bool { return s.Run == run.ID })
+		if !isListed && (k.Workspace == "" || k.Workspace == run.Workspace) {
+			addStoppedRun(v, k, run)
+		}
+	}
 }
 
 func newKillSwitch(v *api.View, w *model.Workspace) *model.KillSwitch {

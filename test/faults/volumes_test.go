@@ -169,7 +169,7 @@ func TestNotebookOutlivesItsHost(t *testing.T) {
 	v.write(3)
 	lost.Kill()
 	v.await(`"reachable": false`, "admin", "node", "get", lost.Name, "-o", "json")
-	v.berth("volume restore nb --start")
+	v.berth("volume restore nb --start --yes")
 	v.wantFiles("nb", backedUp)
 	v.must(nil, lost.Start())
 	v.await("is back; the old volume.*"+old, "events", "--last", "0", "-o", "json")
@@ -214,7 +214,7 @@ func TestSavedImageOutlivesItsHost(t *testing.T) {
 	}
 	v.must(nil, lost.PowerOff(v.Context()))
 	v.await(`\(backup\)`, "image", "ls")
-	v.berth("volume restore box --start")
+	v.berth("volume restore box --start --yes")
 	v.wantFiles("box", sums)
 }
 

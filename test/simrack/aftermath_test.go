@@ -44,7 +44,7 @@ func TestRestoreAfterARollbackDoesntUndoIt(t *testing.T) {
 		n.Berth("volume", "restore", "nb@"+good, "--start")
 		uncordon(r.Hosts[0], r.Hosts[0])
 		awaitDeath(r, r.Hosts[1])
-		n.Berth("volume", "restore", "nb", "--start")
+		n.Berth("volume", "restore", "nb", "--start", "--yes")
 		n.sum = goodSum
 		n.work()
 	})

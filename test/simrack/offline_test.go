@@ -3,7 +3,7 @@ package simrack
 import (
 	"context"
 	"fmt"
-	"slices"
+	"regexp"
 	"strconv"
 	"strings"
 	"sync"
@@ -196,12 +196,17 @@ func TestPaidWorkOutlastsOutage(t *testing.T) {
 		s.Hosts[0].Start()
 		s.Await("", "stop", "unwanted")
 		s.wantRun("unwanted", 1, model.PhaseLost, 1)
-		preview, err := s.Client().ClusterKillSwitch(t.Context())
-		s.Must(err)
-		at := slices.IndexFunc(preview.Unreachable, func(r model.StoppedRun) bool { return r.Name == "long" })
-		if at < 0 || time.Until(preview.Unreachable[at].Deadline).Round(10*time.Minute) != time.Hour {
-			t.Errorf("want long to have a deadline in an hour: %+v", preview.Unreachable)
+		preview, err := s.TryBerth(t.Context(), "admin", "cluster", "kill-switch", "on")
+		for _, name := range []string{"long", "unwanted"} {
+			if !regexp.MustCompile(name + ` by root on \S+ with deadline \S+ 08:0`).MatchString(preview) {
+				t.Errorf("the kill switch doesn't list the deadline of %s: %v", name, err)
+			}
+			if text, _ := s.TryBerth(t.Context(), "start", name, "--fresh-volume"); !strings.Contains(text, "two copies could run") {
+				t.Errorf("%s starts elsewhere without confirmation: %s", name, text)
+			}
 		}
+		s.Await("outcome isn't known yet", "get", "paid")
+		s.Await("once node .* is back: restart", "set", "long", "--restart", "on-loss")
 		s.worker.Start()
 		s.reconnect()
 		s.wantRun("paid", 1, model.PhaseSucceeded, 1)

@@ -27,7 +27,7 @@ var belongings = map[model.SubjectKind]belonging{
 		u.Berth("volume", "backup", "nb")
 		return func(u *User) {
 			if nb.User = u; strings.Contains(u.Berth("volume", "get", "nb", "-o", "json"), model.ReasonVolumeLost) {
-				u.Berth("volume", "restore", "nb")
+				u.Berth("volume", "restore", "nb", "--yes")
 			}
 			nb.start()
 		}

@@ -226,7 +226,7 @@ func TestChurnOfVolumes(t *testing.T) {
 		for _, n := range all {
 			volume, err := root.Client().Volumes.Get(t.Context(), n.name)
 			if r.Must(err); volume.Node == node.ID {
-				root.Berth("volume", "restore", n.name)
+				root.Berth("volume", "restore", n.name, "--yes")
 			}
 		}
 		workFor(*churn/4, func() {})

@@ -160,7 +160,9 @@ func printChange(a *cli.App, c *cobra.Command, n *cli.NameResolver, inst *model.
 			now = append(now, flag.Name+" "+value)
 		}
 	})
-	if len(now) > 0 {
+	if len(now) > 0 && inst.MayBeRunningOn != "" {
+		a.PrintLine("  once node %s is back: %s", inst.MayBeRunningOn, strings.Join(now, ", "))
+	} else if len(now) > 0 {
 		a.PrintLine("  applied now: %s", strings.Join(now, ", "))
 	}
 	if later := nextStartText(inst); later != "" {

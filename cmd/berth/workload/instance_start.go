@@ -20,6 +20,9 @@ func instanceStartCommand(a *cli.App) *cobra.Command {
 	var flags changeFlags
 	start := func(cl *client.Client, ctx context.Context, ref string) (*model.Instance, error) {
 		change, err := flags.request(a)
+		if err == nil && options.FreshVolume {
+			err = confirmSecondCopy(ctx, a, cl, ref)
+		}
 		if err == nil && !reflect.ValueOf(*change).IsZero() {
 			ref, err = changeBeforeStart(ctx, cl, ref, change)
 		}
@@ -54,7 +57,17 @@ package upgrade, and keeps only the data directory. Both move your other changes
 	c.Flags().BoolVar(&options.FreshVolume, "fresh-volume", false, "start with an empty volume (detaches the old one)")
 	c.Flags().BoolVar(&options.FreshRoot, "fresh-root", false, "reset the root filesystem (keeps the data directory)")
 	c.Flags().BoolVar(&options.Pull, "pull", false, pullUsage)
-	return instanceActionCommand(a, *c, instanceAction{apply: start, targetPhase: "running"})
+	return instanceActionCommand(a, *a.WithYesFlag(c), instanceAction{apply: start, targetPhase: "running"})
+}
+
+// confirmSecondCopy asks before an instance leaves its volume on an unreachable node, where it may still be running.
+func confirmSecondCopy(ctx context.Context, a *cli.App, cl *client.Client, ref string) error {
+	inst, err := cl.Instances.Get(ctx, ref)
+	if err != nil || a.Yes || inst.MayBeRunningOn == "" {
+		return err
+	}
+	effect := inst.Name + " may still be running on unreachable node " + inst.MayBeRunningOn + ", so two copies could run, and both would be billed"
+	return a.ConfirmEffects([]string{effect}, "Continue without that node?")
 }
 
 // changeBeforeStart changes an instance that has ended, or an array, and returns its id.

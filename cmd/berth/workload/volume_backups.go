@@ -117,7 +117,7 @@ files from it with berth cp.
 		Example: `  berth volume restore nb --start
   berth volume restore nb@yesterday`,
 		RunE: a.WithClient(func(c *cobra.Command, cl *client.Client, args []string) error {
-			inst, err := restoreVolume(c.Context(), cl, args[0])
+			inst, err := restoreVolume(c.Context(), a, cl, args[0])
 			switch {
 			case err != nil:
 				return err
@@ -134,11 +134,11 @@ files from it with berth cp.
 		}),
 	}
 	c.Flags().BoolVar(&w.enabled, "start", false, "start the instance and wait until it's running")
-	return c
+	return a.WithYesFlag(c)
 }
 
 // restoreVolume prints nothing, because the daemon's notice says which backup is taken and what it lacks.
-func restoreVolume(ctx context.Context, cl *client.Client, ref string) (*model.Instance, error) {
+func restoreVolume(ctx context.Context, a *cli.App, cl *client.Client, ref string) (*model.Instance, error) {
 	from, err := findBackup(ctx, cl, ref)
 	if err != nil {
 		return nil, err
@@ -148,7 +148,10 @@ func restoreVolume(ctx context.Context, cl *client.Client, ref string) (*model.I
 	if v := volumeWithID(ctx, cl, name); v != nil {
 		instance = v.Instance
 	}
-	inst, err := cl.RestoreVolume(ctx, instance, from.ID)
+	var inst *model.Instance
+	if err = confirmSecondCopy(ctx, a, cl, instance); err == nil {
+		inst, err = cl.RestoreVolume(ctx, instance, from.ID)
+	}
 	if model.CodeOf(err) == model.CodeNotFound {
 		err = model.Errorf(model.CodeNotFound, "can't restore %s: the instance was deleted", name).
 			Advise("To create a new one from the backup: `berth up NAME --template TEMPLATE --volume %s@%s`", name, from.ID)
