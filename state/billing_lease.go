@@ -83,12 +83,15 @@ func (v View) ExpirableLease(run string) *model.Lease {
 
 // OfflineDeadline returns when a node will stop an active or unsettled run without being told to: at the end of its lease or its max
 // duration. It returns the zero time if neither is certain.
-func (v View) OfflineDeadline(run *model.Run) time.Time {
+func (v View) OfflineDeadline(run *model.Run) (end time.Time) {
+	if !run.IsEndPostponed {
+		end = run.LatestEnd()
+	}
 	m := cmp.Or(billing.Meters.Get(v, run.ID), billing.Unsettled.Get(v, "id", run.Node, run.ID))
 	if m != nil && m.DeadlineConfirmed && m.Lease.IsDeadline {
-		return earliestKnown(m.Lease.PaidUntil, run.LatestEnd())
+		return earliestKnown(m.Lease.PaidUntil, end)
 	}
-	return run.LatestEnd()
+	return end
 }
 
 // LeaseIndex returns the index of the entry that last changed the deadline of an active run,

@@ -380,6 +380,7 @@ func (t runRules) changeActive(old, n *model.Run) {
 	t.books().RaiseGrace(n.ID, n.Spec.StopGrace)
 	if n.Spec.MaxDuration != old.Spec.MaxDuration {
 		t.books().SetMaxDuration(n.ID, n.Spec.MaxDuration)
+		n.IsEndPostponed = n.IsEndPostponed || !nodes.Get(t, "id", n.Node).Reachable // the node keeps the old limit
 		n.Warnings = n.Warnings.Without(model.ReasonAnyBudget).Without(model.ReasonMaxDuration)
 	}
 	// Under a limit only the node withdraws the warning. Otherwise each change of the timeout would postpone the stop.

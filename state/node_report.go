@@ -29,6 +29,7 @@ func (c *Report) apply(t *entryTx) error {
 	if err := cmp.Or(c.Validate(), checkNotRemoved(t, c.Node)); err != nil {
 		return err
 	}
+	t.runs.applyFinalTimes(&c.Report)
 	old := nodes.Get(t, "id", c.Node)
 	if old != nil && slices.Contains(old.PastBoots, c.Stamp.BootID) {
 		// A report of an earlier boot would look like a reboot, and would free the devices of
@@ -37,9 +38,8 @@ func (c *Report) apply(t *entryTx) error {
 			c.Stamp.BootID, c.Node, old.Stamp.BootID)
 	}
 	late := old != nil && old.Stamp.BootID == c.Stamp.BootID && old.Stamp.BoottimeMS > c.Stamp.BoottimeMS
-	t.runs.applyFinalTimes(&c.Report)
 	if !late {
-		t.nodes.applyHostReport(nodes.Get(t, "id", c.Node), &c.Report)
+		t.nodes.applyHostReport(old, &c.Report)
 		if c.GPUMemory != nil {
 			for i := range *c.GPUMemory {
 				t.runs.applyGPUMemory(c.Node, &(*c.GPUMemory)[i])

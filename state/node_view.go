@@ -167,7 +167,7 @@ func (v View) UnreachableMessage(inst *model.Instance, now time.Time) (message s
 // AdviseWithoutNode tells the owner of an instance with an UnreachableMessage what to do.
 func (v View) AdviseWithoutNode(inst *model.Instance) string {
 	advice := "A stop or restart can't reach the container, which is billed until it really stops. " +
-		"berth gives up on such a run once the node has been unreachable for " + words.Duration(abandonAfter)
+		"The run is then marked lost once the node has been unreachable for " + words.Duration(abandonAfter)
 	if volume := v.Volume(inst.Volume); volume != nil && volume.OnDisk && inst.Array == "" && inst.Desired != model.DesiredDeleted {
 		advice += ". The volume is on that node, so wait for it to come back, or " + AdviseRestore(v, volume)
 	}

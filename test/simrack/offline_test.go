@@ -327,7 +327,7 @@ func TestDependentWaitsOutOutage(t *testing.T) {
 		s.CutOff(s.worker)
 		s.Await("unreachable", "admin", "node", "ls")
 		s.Berth("admin", "node", "uncordon", s.Hosts[0].Name)
-		submit(s.User, "eval", waits, "--after", "train", "--", "work", "1s", "0")
+		submit(s.User, "eval", "--after", "train", "--", "work", "1s", "0")
 		time.Sleep(8 * time.Minute)
 		s.Await("results of train are on unreachable node", "get", "eval")
 		s.reconnect()

@@ -13,7 +13,7 @@ func TestKillText(t *testing.T) {
 		"no active runs":                                                {},
 		"1 run stopping (nb by alice on gpu-1)":                         {Runs: []model.StoppedRun{a}},
 		"2 runs stopping (nb by alice on gpu-1, r2 by bob)":             {Runs: []model.StoppedRun{a, b}},
-		"1 run on unreachable nodes will stop on reconnect (r2 by bob)": {Unreachable: []model.StoppedRun{b}},
+		"1 run on unreachable nodes will stop on reconnect (r2 by bob with no deadline)": {Unreachable: []model.StoppedRun{b}},
 	} {
 		if got := stoppedRunsText(k, "stopping"); got != want {
 			t.Errorf("%q, want %q", got, want)
