@@ -37,7 +37,7 @@ func TestTiersRunTheirTests(t *testing.T) {
 		}
 	}
 	tr.wantSummary(false, "area hosts      commit unknown  ok", "area gpus       commit unknown  FAILED", "4 passed, 1 failed")
-	if err := tr.runAreas(areas, []string{"host"}); err == nil || !strings.Contains(err.Error(), "hosts, gpus") {
+	if err := tr.runAreas(areas, []string{"host"}); err == nil || !strings.Contains(err.Error(), "hosts, link, gpus") {
 		t.Errorf("an unknown area: %v", err)
 	}
 }
