@@ -59,7 +59,7 @@ func explainUntilSolved(ctx context.Context, c config.Config, log *slog.Logger, 
 	server := &http.Server{ReadHeaderTimeout: clockInterval, Handler: http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		api.WriteError(w, r, &model.Error{Code: model.CodeUnavailable, Text: problem().Prefix("berthd is waiting to start: ")})
 	})}
-	defer server.Close()
+	defer func() { _ = server.Close() }() // berthd restarts or exits next
 	for _, listener := range append(l.public, l.control) {
 		tasks.Go(func() { _ = server.Serve(listener) }) // closes the listener
 	}

@@ -43,7 +43,7 @@ func (w testWire) Write(p []byte) (int, error) {
 	case w.link.changes.Load() == w.epoch:
 		return w.Conn.Write(p)
 	case !w.link.isSilent:
-		w.Conn.Close()
+		w.Close()
 	}
 	return len(p), nil
 }
