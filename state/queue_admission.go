@@ -100,7 +100,7 @@ func (t *entryTx) admit(q admissionRequest) *model.Error {
 
 // CheckAdmission returns why the next entry would refuse to place a pending run at a suggested
 // place; nil: no rule prevents the start. While the run has no place (s is nil), its price is
-// unknown: a budget then denies the start only if it is exhausted.
+// unknown: a budget then denies the start only if it has all been spent.
 func (v View) CheckAdmission(run *model.Run, s *Suggestion, now time.Time) *model.Error {
 	return checkAdmission(v.txn, v.Costs(now).Books, newAdmissionRequest(v.txn, run, s, v.effectiveTime(now)))
 }

@@ -38,3 +38,13 @@ func TestAdmissionForeseesPlacement(t *testing.T) {
 		}
 	}
 }
+
+func TestFreeRunStartsWhileBudgetIsReserved(t *testing.T) {
+	w := newArrayWorld(t, "\nprice gpu:A100=3.60\nupdate w0 daily=1", "on=n1/GPU-0")
+	w.want("create paid gpus=1 run=p1 by=bob", "$0.00 left")
+	w.want("create free run=f1 by=bob", "run.pending")
+	if v := w.store.View(); v.CheckAdmission(v.Run("f1"), nil, time.Time{}) != nil {
+		t.Error("the scheduler would skip the run")
+	}
+	w.want("place f1@n1", "run.assigned")
+}

@@ -97,6 +97,9 @@ func checkBudgetsAtPlacement(before, after View, r *model.Run, cmd Command) erro
 	w, books, day, hasBudget := after.Workspace(r.Workspace), before.Costs(after.At()), model.DayOf(after.At()), false
 	check := func(limit *int64, spent, reserved int64) error {
 		hasBudget = hasBudget || limit != nil
+		if r.Rate == 0 && r.Kind != model.KindExternal {
+			reserved = 0
+		}
 		if limit != nil && spent+reserved >= *limit {
 			return fmt.Errorf("I4: %T placed run %s though a budget of %d is exhausted", cmd, r.ID, *limit)
 		}

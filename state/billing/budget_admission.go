@@ -26,6 +26,11 @@ func (b *Books) CheckBudgets(workspace, user string, q Quote, minGrantMS int64) 
 		if q.IgnoresCommitments || q.Rate == 0 {
 			left, first.committedMS = l.leftBeside(b, model.DayOf(b.at), 0), first.to
 		}
+		// Nor does a free run need the reserved money. External runs (no q.Run) have no rate, but their steps aren't free.
+		if q.Rate == 0 && q.Run != nil {
+			_, reserved := l.used(b, model.DayOf(b.at))
+			left += reserved
+		}
 		if left <= 0 || q.Rate > 0 && l.affordableUntil(b, first) < first.to {
 			return l.denial(b, scope.workspace, rate, first.to)
 		}
