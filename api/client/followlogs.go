@@ -26,7 +26,8 @@ func (c *Client) FollowLogs(ctx context.Context, ref string, o LogOptions, w io.
 			lostAt = time.Now()
 		}
 		wasNeverConnected := isFirst && !opened
-		isFinal := model.CodeOf(err) != model.CodeUnavailable || wasNeverConnected || time.Since(lostAt) > reconnectTime
+		isOverdue := wasNeverConnected || time.Since(lostAt) > reconnectTime
+		isFinal := model.CodeOf(err) != model.CodeUnavailable || isOverdue && (o.ShouldRetry == nil || !o.ShouldRetry(err))
 		if isFinal || !retry.Sleep(ctx, reconnectPause, nil) {
 			return err
 		}

@@ -14,6 +14,8 @@ type LogOptions struct {
 	Tail       *int   // number of lines from the end; nil: all lines
 	Since      string // only newer lines: a time (RFC 3339), or a duration before now such as 10m
 	Timestamps bool   // each line begins with its time in UTC
+	// ShouldRetry, if set, is asked whenever FollowLogs would give up on an unavailable log.
+	ShouldRetry func(error) bool
 }
 
 func (o LogOptions) query() params {

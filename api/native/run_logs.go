@@ -69,15 +69,15 @@ func getLogs(ctx context.Context, v *api.View, inst *model.Instance, in *logsInp
 	if err := v.CheckLogReader(inst); err != nil {
 		return nil, err
 	}
+	spec, err := in.LogSpec(v.Now())
+	if err != nil {
+		return nil, err
+	}
 	run, err := findRunWithLogs(v, inst, in)
 	if err != nil {
 		return nil, err
 	}
 	hideSecrets, err := newLogFilter(v, inst, run)
-	if err != nil {
-		return nil, err
-	}
-	spec, err := in.LogSpec(v.Now())
 	if err != nil {
 		return nil, err
 	}

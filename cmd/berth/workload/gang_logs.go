@@ -1,7 +1,6 @@
 package workload
 
 import (
-	"cmp"
 	"context"
 	"io"
 	"slices"
@@ -15,10 +14,6 @@ import (
 // printGangLogs is berth logs for a gang: jobs (ranks) that start and end together. Each start of the gang is an
 // attempt, with one run for each rank. The lines of the runs of one attempt are merged by their times.
 func printGangLogs(ctx context.Context, a *cli.App, cl *client.Client, gang *model.Instance, o client.LogOptions) error {
-	isLive := gang.Status == model.StatusPending || gang.Status == model.StatusRunning
-	if o.Follow && isLive && !o.Previous && o.Run == "" {
-		return followGang(ctx, a, cl, gang, o)
-	}
 	runs, err := startedRuns(ctx, cl, gang)
 	if err != nil {
 		return err
@@ -33,7 +28,7 @@ func printGangLogs(ctx context.Context, a *cli.App, cl *client.Client, gang *mod
 			Advise("To list runs: `berth get %s -o wide`", gang.Name)
 	}
 	if !slices.ContainsFunc(runs, func(r model.Run) bool { return r.Attempt == attempt }) {
-		return noGangOutputError(gang, attempt, isLive)
+		return noGangOutputError(gang, attempt)
 	}
 	var sources []output.LineSource
 	for _, r := range runs {
@@ -47,52 +42,16 @@ func printGangLogs(ctx context.Context, a *cli.App, cl *client.Client, gang *mod
 }
 
 // noGangOutputError says why an attempt of a gang has no output.
-func noGangOutputError(gang *model.Instance, attempt int, isLive bool) error {
+func noGangOutputError(gang *model.Instance, attempt int) error {
 	if attempt < gang.Attempts {
 		return model.Errorf(model.CodeConflict, "gang %s has no logs from a previous attempt", gang.Name)
 	}
 	err := model.Errorf(model.CodeConflict, "no logs: gang %s", stateText(gang))
-	if isLive {
+	if isUnfinished(gang) {
 		err = err.Advise("To wait for output: `berth logs -f %s`", gang.Name)
 	}
 	if attempt > 1 {
 		err = err.Advise("To see the previous attempt: `berth logs %s --previous`", gang.Name)
 	}
 	return err
-}
-
-// followGang writes the output of a gang from its latest attempt on, until the gang has ended in any way.
-func followGang(ctx context.Context, a *cli.App, cl *client.Client, gang *model.Instance, o client.LogOptions) error {
-	if _, err := cl.InstanceAccess(ctx, gang.ID); model.CodeOf(err) == model.CodeDenied { // refuse now, not once for each rank after the wait
-		return err
-	}
-	out := newJobOutput(a, cl, gang)
-	defer out.close()
-	out.firstAttempt, out.firstRange = gang.Attempts, o
-	out.lines.ShowsTimes = o.Timestamps
-	p := a.NewProgress()
-	show := followProgress(ctx, a, cl, p)
-	_, err := cl.Wait(ctx, gang.ID, "stopped", maxJobWait, func(i *model.Instance) {
-		if hasOutput(i) {
-			p.Clear()
-			out.show(ctx)
-		} else {
-			show(i)
-		}
-	})
-	p.Clear()
-	isFailedOrDeleted := model.CodeOf(err) == model.CodeConflict || model.CodeOf(err) == model.CodeNotFound
-	if err != nil && !isFailedOrDeleted {
-		return cmp.Or(ctx.Err(), err)
-	}
-	last, err := cl.Instances.Get(ctx, gang.ID)
-	if model.CodeOf(err) == model.CodeNotFound {
-		a.PrintNote("%s was deleted", gang.Name)
-		return nil
-	} else if err != nil {
-		return err
-	}
-	out.finish(ctx)
-	a.PrintNote("%s", stateText(last))
-	return nil
 }

@@ -1,14 +1,17 @@
 package workload
 
 import (
+	"cmp"
 	"context"
 	"errors"
+	"io"
 
 	"github.com/spf13/cobra"
 
 	"berth/api/client"
 	"berth/cmd/berth/cli"
 	"berth/cmd/berth/quantity"
+	"berth/model"
 )
 
 func logsCommand(a *cli.App) *cobra.Command {
@@ -20,8 +23,8 @@ func logsCommand(a *cli.App) *cobra.Command {
 		Long: `Show the logs of an instance or job. You get the latest run unless you pass --previous
 or --run. Logs of finished runs are available as long as their node keeps them.
 
-For a gang, each line is prefixed with its rank. -f waits for the gang to start and
-follows it across restarts.`,
+-f waits for a queued run to start, and follows it across restarts and preemptions.
+For a gang, each line is prefixed with its rank.`,
 		Example: `  berth logs nb
   berth logs -f --tail 20 nb
   berth logs nb --since 10m --timestamps
@@ -47,7 +50,7 @@ follows it across restarts.`,
 		}),
 	}
 	f := c.Flags()
-	f.BoolVarP(&o.Follow, "follow", "f", false, "stream the logs until the run ends")
+	f.BoolVarP(&o.Follow, "follow", "f", false, "stream the logs until the instance or job ends")
 	f.IntVar(&tail, "tail", 0, "number of lines to show from the end (default: all)")
 	f.StringVar(&o.Since, "since", "", "show logs since a duration or timestamp, e.g. 10m or 2026-01-31T12:00:00Z")
 	f.BoolVarP(&o.Timestamps, "timestamps", "t", false, "show timestamps (UTC)")
@@ -65,13 +68,70 @@ func printLogs(ctx context.Context, a *cli.App, cl *client.Client, ref string, o
 		return printLocalLogs(ctx, a, cl, view, ref, o)
 	}
 	inst, err := cl.Instances.Get(ctx, ref)
-	switch {
-	case err != nil:
+	if err != nil {
 		return err
+	}
+	// A node without a leader wouldn't hear of the job's end.
+	if o.Follow && !o.Previous && o.Run == "" && inst.JobArray == nil && (view.Why == "" || inst.IsGang()) {
+		if job, err := wholeJob(ctx, cl, inst); err != nil {
+			return err
+		} else if isUnfinished(job) {
+			return followLogs(ctx, a, cl, inst, job, o)
+		}
+	}
+	switch {
 	case inst.IsGang():
 		return printGangLogs(ctx, a, cl, inst, o)
 	case o.Follow:
 		return cl.FollowLogs(ctx, ref, o, a.Stdout)
 	}
 	return cl.Logs(ctx, ref, o, a.Stdout)
+}
+
+func isUnfinished(inst *model.Instance) bool {
+	return inst.Status == model.StatusPending || inst.Status == model.StatusRunning
+}
+
+// followLogs writes the output of inst from its latest attempt on, until job has ended for good. job is inst itself, or
+// the gang of a rank.
+func followLogs(ctx context.Context, a *cli.App, cl *client.Client, inst, job *model.Instance, o client.LogOptions) error {
+	// Fail now rather than after the wait. The server checks the request before it looks for the run.
+	err := cl.Logs(ctx, inst.ID, client.LogOptions{Run: "none", Since: o.Since}, io.Discard)
+	if code := model.CodeOf(err); code == model.CodeDenied || code == model.CodeInvalid {
+		return err
+	}
+	out := newJobOutput(a, cl, inst)
+	defer out.close()
+	out.firstAttempt, out.firstRange, out.isAsync = inst.Attempts, o, true
+	if inst.Run == "" { // a task that's waiting for its next run
+		out.firstAttempt++
+	}
+	if out.lines != nil {
+		out.lines.ShowsTimes = o.Timestamps
+	}
+	p := a.NewProgress()
+	show := followProgress(ctx, a, cl, p)
+	_, err = cl.Wait(ctx, job.ID, "stopped", maxJobWait, func(i *model.Instance) {
+		if hasOutput(i) {
+			p.Clear()
+		} else {
+			show(i)
+		}
+		out.show(ctx) // a short run may never be seen running
+	})
+	p.Clear()
+	isFailedOrDeleted := model.CodeOf(err) == model.CodeConflict || model.CodeOf(err) == model.CodeNotFound
+	if err != nil && !isFailedOrDeleted {
+		return cmp.Or(ctx.Err(), err)
+	}
+	last, err := cl.Instances.Get(ctx, job.ID)
+	if model.CodeOf(err) == model.CodeNotFound {
+		a.PrintNote("%s was deleted", job.Name)
+		return nil
+	} else if err != nil {
+		return err
+	}
+	out.finish(ctx)
+	a.PrintNote("%s", stateText(last))
+	return nil
 }
