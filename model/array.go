@@ -62,7 +62,9 @@ type Array struct {
 	StopReason  string `json:"-" cbor:"6,keyasint,omitempty"`
 	StopMessage string `json:"-" cbor:"7,keyasint,omitempty"`
 	StoppedBy   string `json:"-" cbor:"645,keyasint,omitempty"` // with ReasonStopRequested
-	// WaitReason says why no task is created yet: ReasonWaitingForDependency or ReasonDependencyFailed; empty: the
+	// WasInterrupted says that a task was canceled since the last start, and not by the owner.
+	WasInterrupted bool `json:"-" cbor:"924,keyasint,omitempty"`
+	// WaitReason says why no task is created or queued: ReasonWaitingForDependency or ReasonDependencyFailed; empty: the
 	// array waits for no other job.
 	WaitReason  string `json:"-" cbor:"200,keyasint,omitempty"`
 	WaitMessage string `json:"-" cbor:"201,keyasint,omitempty"`

@@ -10,11 +10,12 @@ import (
 // Notification is an event in words for the person whom the event concerns. The texts leave the cluster, so they have no
 // command, no variable and no output of a run.
 type Notification struct {
-	Kinds   []NotificationKind `json:"kinds" cbor:"1,keyasint"`
-	User    string             `json:"user,omitempty" cbor:"2,keyasint,omitempty" doc:"user to notify; omitted for notifications to cluster admins"`
-	Title   string             `json:"title" cbor:"3,keyasint"`
-	Text    string             `json:"text" cbor:"4,keyasint"`
-	IsOfJob bool               `json:"of_job,omitempty" cbor:"5,keyasint,omitempty" doc:"whether the event is about a job"`
+	Kinds        []NotificationKind `json:"kinds" cbor:"1,keyasint"`
+	User         string             `json:"user,omitempty" cbor:"2,keyasint,omitempty" doc:"user to notify; omitted for notifications to cluster admins or a whole workspace"`
+	Title        string             `json:"title" cbor:"3,keyasint"`
+	Text         string             `json:"text" cbor:"4,keyasint"`
+	IsOfJob      bool               `json:"of_job,omitempty" cbor:"5,keyasint,omitempty" doc:"whether the event is about a job"`
+	IsForMembers bool               `json:"for_members,omitempty" cbor:"925,keyasint,omitempty" doc:"whether all members of the event's workspace are notified"`
 }
 
 // NotificationKind is a subject of notifications, which a user can choose for each NotificationTarget.
@@ -47,15 +48,15 @@ type NotificationKindInfo struct {
 // NotificationKinds describes all kinds.
 var NotificationKinds = []NotificationKindInfo{
 	{NotifyEnded, false, "a run, gang or array finished (unless you stopped it)"},
-	{NotifyFailed, false, "a run failed or was lost, or a job can never start"},
+	{NotifyFailed, false, "a run failed, or your work won't finish and you didn't stop it"},
 	{NotifyEndsSoon, false, "a run will be stopped soon, or an instance or volume will be deleted soon"},
 	{NotifyBudget, false, "a run was or will be stopped because a budget ran out"},
 	{NotifyIdle, false, "a run was or will be stopped because its GPUs are idle"},
 	{NotifyStarted, false, "a queued run started"},
 	{NotifyInTheWay, false, "your run is blocking a queued run"},
-	{NotifyProblem, false, "a run hit a GPU fault or is low on memory or disk, a volume was lost, or an image was withdrawn"},
+	{NotifyProblem, false, "a run hit a GPU fault or is low on memory or disk, a volume was lost, an image was withdrawn, or inputs went stale"},
 	{NotifyTransferred, false, "an instance or volume was transferred to you"},
-	{NotifyReservation, false, "your reservation was created, started or deleted, or is short of GPUs"},
+	{NotifyReservation, false, "your or your workspace's reservation was created, started or deleted, or is short of GPUs"},
 	{NotifyHosts, true, "a node joined, became unreachable or not ready, or recovered"},
 	{NotifyGPUs, true, "a GPU failed, went missing or recovered"},
 	{NotifyDisks, true, "a node's disk is full or nearly full, or has free space again"},

@@ -2,11 +2,12 @@ package model
 
 import (
 	"fmt"
+	"slices"
 	"strings"
 )
 
 // Dependency is a job whose end an instance waits for before each start that a user asks for. A dependency belongs to
-// the id of the job, so a later job with the same name doesn't count.
+// the id of the job, until a later job takes the name (ReplacedBy).
 type Dependency struct {
 	Job       string              `json:"job,omitempty" cbor:"1,keyasint,omitempty" doc:"name of a job, gang or array in the same workspace; requests can also use its ID"`
 	Condition DependencyCondition `json:"condition,omitempty" cbor:"2,keyasint,omitempty" doc:"what to wait for: ok (success, the default) or any (any exit)"`
@@ -18,6 +19,10 @@ type Dependency struct {
 	NeedsResults bool `json:"-" cbor:"5,keyasint,omitempty"`
 	// AreResultsLost says that the job, or a rank of its gang, had a disk when it was deleted or transferred.
 	AreResultsLost bool `json:"-" cbor:"6,keyasint,omitempty"`
+	// IsUsed says that a process of the dependent has started since a user last started the dependent from scratch.
+	IsUsed     bool   `json:"-" cbor:"920,keyasint,omitempty"`
+	IsStale    bool   `json:"stale,omitempty" cbor:"921,keyasint,omitempty" doc:"whether the dependent used results that are now out of date; ignored in requests"`
+	ReplacedBy string `json:"replaced_by,omitempty" cbor:"922,keyasint,omitempty" doc:"newer job that took over the job's name, as OWNER/NAME; ignored in requests"`
 	// The API fills these fields in answers:
 	State     DependencyState `json:"state,omitempty" cbor:"-" doc:"dependency state; failed means the condition can't be met without user action. Ignored in requests"`
 	IsDeleted bool            `json:"deleted,omitempty" cbor:"-" doc:"whether the job was deleted; ignored in requests"`
@@ -51,6 +56,11 @@ const (
 // AwaitsDependencies reports whether the run of an instance, or an array, waits for dependencies.
 func (i *Instance) AwaitsDependencies() bool {
 	return i.Status == StatusPending && (i.Reason == ReasonWaitingForDependency || i.Reason == ReasonDependencyFailed)
+}
+
+// HasStaleInputs reports whether an instance has used results that are now out of date.
+func (i *Instance) HasStaleInputs() bool {
+	return slices.ContainsFunc(i.After, func(d Dependency) bool { return d.IsStale })
 }
 
 // Limits of dependencies. They bound the work of a log entry that ends a job.

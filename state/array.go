@@ -177,7 +177,7 @@ func (u *arrayUpdate) removeEndedTasks() {
 		case run.Reason == reasonMaxParallel:
 			u.States[position] = model.TaskWaiting
 		case run.Phase == model.PhaseStopped && m.Desired == model.DesiredStopped:
-			u.States[position] = model.TaskCancelled
+			u.cancelTask(position, m.StoppedBy)
 		default:
 			u.States[position] = model.TaskFailed
 			u.ExitCode = max(u.ExitCode, *cmp.Or(run.ExitCode, new(0)))

@@ -2,6 +2,7 @@ package state
 
 import (
 	"cmp"
+	"slices"
 
 	"berth/internal/words"
 	"berth/model"
@@ -12,16 +13,19 @@ import (
 // task that is neither in the queue nor on a node is "unstored": it has no row, only a byte in Array.States. The
 // functions here write the desired state, and arrayRules.updateAll carries it out after the command.
 
-// start starts a new array, or starts the failed and cancelled tasks of an array again.
+// start starts a new array, or starts the failed and cancelled tasks of an array again. An array that has succeeded
+// with stale inputs runs all tasks again.
 func (t arrayRules) start(inst *model.Instance) error {
-	if a := inst.JobArray; a.Counts.Succeeded == a.Counts.Total {
+	a := inst.JobArray
+	hasSucceeded := a.Counts.Succeeded == a.Counts.Total
+	if hasSucceeded && !inst.HasStaleInputs() {
 		return model.Errorf(model.CodeConflict, "all tasks in array %s already succeeded", inst.Name).
 			Advise("To rerun a single task: `berth start %s`", model.TaskRef(inst.Name, a.Layout().Number(0)))
 	}
 	u := t.edit(inst)
-	u.ExitCode = 0
+	u.ExitCode, u.WasInterrupted = 0, false
 	for position, s := range u.States {
-		if s == model.TaskFailed || s == model.TaskCancelled {
+		if hasSucceeded || s == model.TaskFailed || s == model.TaskCancelled {
 			u.States[position] = model.TaskWaiting
 		}
 	}
@@ -38,6 +42,7 @@ func (u *arrayUpdate) resume() error {
 		return model.Errorf(model.CodeConflict, "array %s is still stopping", u.inst.Name).
 			Advise("Run `berth wait %s` and try again", u.inst.Name)
 	}
+	u.inst = u.dependencies.renew(u.inst, slices.Contains(u.States, model.TaskSucceeded) || slices.Contains(u.States, model.TaskStored))
 	if err := u.dependencies.holdArray(u.inst); err != nil {
 		return err
 	}
@@ -80,10 +85,15 @@ func (t arrayRules) changeUnstored(id string, desired model.Desired, imageDigest
 		u.States[position] = model.TaskWaiting
 		return true, u.resume()
 	case desired == model.DesiredStopped && isWaiting:
-		u.States[position] = model.TaskCancelled
+		u.cancelTask(position, t.env.Principal)
 		t.instances.put(u.inst)
 	}
 	return true, nil
+}
+
+// cancelTask marks a task as canceled by a user, or by a rule of the cluster if by is empty.
+func (u *arrayUpdate) cancelTask(position int, by string) {
+	u.States[position], u.WasInterrupted = model.TaskCancelled, u.WasInterrupted || by != u.inst.Owner
 }
 
 // refuseTask refuses a command that works only on a whole array. The id may be that of any instance.

@@ -113,7 +113,7 @@ func arrayHolds(before, after View, i *model.Instance) error {
 	case active+pending > l.MaxActive && (pending > 0 || old != nil && before.Cluster().Incarnation == after.Cluster().Incarnation &&
 		active > old.JobArray.Counts.Running): // a lower limit stops no active task
 		return fmt.Errorf("%d members are active, %d are pending, the limit is %d", active, pending, l.MaxActive)
-	case waiting > 0 && !i.AwaitsDependencies() && pending < ArrayWindow && active+pending < l.MaxActive:
+	case waiting > 0 && a.WaitReason == "" && pending < ArrayWindow && active+pending < l.MaxActive:
 		return fmt.Errorf("members wait, though only %d are pending", pending)
 	case before.Index() != after.Index() && hasJustEnded && ends != 1, !a.HasEnded() && ends != 0:
 		return fmt.Errorf("the entry has %d events of its end", ends)

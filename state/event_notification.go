@@ -50,6 +50,8 @@ func (t *entryTx) queueNotifications() {
 		receivers := targets.Scan(t, "admin")
 		if user := e.Notification.User; user != "" {
 			receivers = targets.Scan(t, "user", user)
+		} else if e.Notification.IsForMembers {
+			receivers = targets.Scan(t, "id")
 		}
 		for n := range receivers {
 			isWanted := slices.ContainsFunc(e.Notification.Kinds, func(k model.NotificationKind) bool { return slices.Contains(n.On, k) })
@@ -76,10 +78,14 @@ func (t *entryTx) enqueue(n model.NotificationTarget, q *QueuedNotification) {
 // target could read the event then.
 func (v View) MayReceive(n *model.NotificationTarget, e *model.Event, at time.Time) bool {
 	by := Caller{Principal: n.User, Role: model.RoleMember, Workspace: n.Workspace}
+	isReceiver := n.IsAdmin || e.Notification.User == n.User
+	if e.Notification.IsForMembers {
+		isReceiver = v.RoleOf(by, e.Workspace) != ""
+	}
 	if n.IsAdmin {
 		by.Role = model.RoleClusterAdmin
 	}
-	return !n.HasExpired(at) && (n.IsAdmin || e.Notification.User == n.User) && v.MayRead(by, e)
+	return !n.HasExpired(at) && isReceiver && v.MayRead(by, e)
 }
 
 // RecordDelivery stores the result of an attempt to reach a target. Without Error, the notifications up to Through leave

@@ -147,3 +147,30 @@ func TestRunsInTheWayAreAnnounced(t *testing.T) {
 	wait("second")
 	w.wantTitles("instance nb is blocking a queued run")
 }
+
+func TestUnfinishedWorkIsAnnouncedOnce(t *testing.T) {
+	for script, want := range map[string]int{
+		"stop s": 1, "stop PART": 1, "delete s": 1, "kill-switch w0 on": 1, "restart PART run=x by=ann\nstop s": 1,
+		"stop s by=ann": 0, "stop PART by=ann": 0, "delete s by=ann": 0, "restart PART run=x": 0,
+		"restart PART run=x\nstop s by=ann": 0, "stop s by=ann\ndelete s": 0,
+	} {
+		for part, options := range map[string]string{"s": "", "s_0": "array=0"} {
+			w := newArrayWorld(t, "\nnotify all kind=failed by=ann", options)
+			run := w.store.View().Instance(part).Run
+			w.play(fmt.Sprintf("place %s@n1/GPU-0\nreport n1 run=%[1]s:running\n%s\nreport n1 run=%[1]s:stopped\ndelete s by=ann",
+				run, strings.ReplaceAll(script, "PART", part)))
+			if w.store.View().Target("all").Queued != want {
+				t.Errorf("%q for %s: want %d, got %s", script, part, want, showQueue(w.store.View(), "all"))
+			}
+		}
+	}
+}
+
+func TestMembersAreToldOfWorkspaceReservation(t *testing.T) {
+	w := newArrayWorld(t, "\nworkspace w1 name=other\nmember w1 eve\nnotify all by=ann\nnotify member by=eve", "")
+	w.want("CreateReservation ID=v1 Name=course Workspace=w1 GPUCount=1 Seconds=3600", "reservation.created")
+	w.wantTitles()
+	if got := showQueue(w.store.View(), "member"); !strings.Contains(got, "reservation course was created") {
+		t.Error(got)
+	}
+}

@@ -169,7 +169,8 @@ func (t instanceRules) promiseNextRun(inst *model.Instance, run, digest string) 
 		}
 		return t.view().checkImage(n)
 	}
-	if err := cmp.Or(t.instances.checkStartable(n), t.runs.checkNewID(run), t.dependencies.checkStart(inst)); err != nil {
+	n = t.dependencies.renew(n, false)
+	if err := cmp.Or(t.instances.checkStartable(n), t.runs.checkNewID(run), t.dependencies.checkStart(n)); err != nil {
 		return err
 	}
 	n.Desired, n.NextRun, n.NextUser = model.DesiredRunning, run, t.env.Principal
@@ -281,6 +282,9 @@ func instanceOfLatest(in memdb.Reader, run *model.Run) *model.Instance {
 func (t instanceRules) stop(inst *model.Instance, reason, message string) {
 	n := *inst
 	n.Desired, n.NextRun, n.NextUser = model.DesiredStopped, "", ""
+	if inst.Desired == model.DesiredRunning {
+		n.StoppedBy = t.requesterOfStop(reason)
+	}
 	n.JobArray = n.JobArray.WithStop(reason, message, t.requesterOfStop(reason))
 	t.put(&n)
 	if run := t.latestRun(&n); run != nil && !run.Phase.IsTerminal() {

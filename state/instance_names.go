@@ -149,29 +149,6 @@ func (t instanceRules) followName(old, n *model.Instance) {
 	}
 }
 
-// followNewJob lets the owner's dependents of a failed job wait for the new job that has got its name.
-func (t dependencyRules) followNewJob(job *model.Instance) {
-	if job.EarlierJobs == 0 || job.Kind != model.KindJob {
-		return
-	}
-	old := instanceOf(t, job.Workspace, job.Owner, earlierName(job.JobName(), job.EarlierJobs))
-	if old == nil || old.LocalFolder.ID != job.LocalFolder.ID { // another project can have a task with the same name
-		return
-	}
-	for link := range dependencyLinks.Scan(t, "id", dependencyID(old)) {
-		dependent := instances.Get(t, "id", link.Dependent)
-		after := DescribeDependencies(t, dependent)
-		at := indexOfDependency(after, link.Job)
-		if at < 0 || dependent.Owner != job.Owner || !dependent.AwaitsDependencies() || after[at].State != model.DependencyFailed {
-			continue
-		}
-		after[at] = model.Dependency{Job: job.JobName(), Condition: after[at].Condition}
-		if _, err := t.replace(dependent, after); err == nil { // the new job may itself wait for the dependent
-			t.result.Notice = fmt.Sprintf("renamed the previous job %s to %s; its dependents now wait for the new job", job.JobName(), old.Name)
-		}
-	}
-}
-
 // nameTakenError says that the owner of a new instance uses its name already.
 func (t instanceRules) nameTakenError(old *model.Instance) error {
 	status := strings.ToLower(string(old.Status))

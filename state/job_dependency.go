@@ -4,8 +4,8 @@ import (
 	"cmp"
 	"slices"
 	"strings"
-	"time"
 
+	"berth/internal/message"
 	"berth/model"
 	"berth/state/memdb"
 )
@@ -13,7 +13,7 @@ import (
 // An instance with dependencies (Instance.After) is a dependent. Its pending run stays out of the queue until all
 // dependencies are met (Run.AwaitsDependencies); an array creates no tasks until then (Array.WaitReason). A failed
 // dependency doesn't end the wait: the dependent gets the reason dependency_failed, and can still start if the failed job
-// is run again.
+// is run again. A queued run leaves the queue again whenever its inputs become unavailable.
 
 // dependencyLink leads from a job to one of its dependents. Every write of an instance updates the links. Snapshots
 // don't contain the links, so a restore computes them again.
@@ -62,6 +62,9 @@ func resolveDependencies(in memdb.Reader, dependent *model.Instance, requested [
 			d = dependent.After[at]
 		} else if d, err = findDependency(in, dependent, cmp.Or(r.Job, r.ID)); err != nil {
 			return nil, err
+		}
+		if at := indexOfDependency(dependent.After, d.ID); at >= 0 && dependent.After[at].ReplacedBy != "" {
+			d.Job = dependent.After[at].Job // the user pins the older job, and the command still reads the same folder
 		}
 		d.Condition = condition
 		if jobs := jobsOf(in, d.ID); condition == model.AfterOK && len(jobs) > 0 && jobs[0].Kind != model.KindJob {
@@ -206,17 +209,14 @@ func (t dependencyRules) leaveQueue(inst *model.Instance) error {
 	if run == nil || run.Phase != model.PhasePending || run.AwaitsDependencies {
 		return nil
 	}
-	n := *run
-	t.hold(inst, &n)
-	if !n.AwaitsDependencies {
+	reason, why := explainDependencies(t, inst)
+	if reason == "" {
 		return nil
 	}
 	if err := t.checkAwaitingInstances(inst); err != nil {
 		return err
 	}
-	n.PlaceReserved, n.Blockers, n.ExpiresAt = false, nil, time.Time{}
-	t.runs.put(&n)
-	t.addEventOf("run.waiting", &n, n.Reason, n.Message)
+	t.setWait(run, model.ReasonWaitingForDependency, why) // as in hold
 	return nil
 }
 
@@ -262,12 +262,12 @@ type dependencyFacts struct {
 	desired                           model.Desired
 	policy                            model.RestartPolicy
 	readers                           model.ResultsAccess
-	hasUnsuccessfulJobs               bool
+	hasUnsuccessfulJobs, isStale      bool
 }
 
 func dependencyFactsOf(i *model.Instance) dependencyFacts {
 	f := dependencyFacts{name: i.Name, owner: i.Owner, run: i.Run, reason: i.Reason, status: i.Status, desired: i.Desired, policy: i.RestartPolicy,
-		readers: i.ResultsAccess, hasUnsuccessfulJobs: hasUnsuccessfulJobs(i)}
+		readers: i.ResultsAccess, hasUnsuccessfulJobs: hasUnsuccessfulJobs(i), isStale: i.HasStaleInputs()}
 	if i.Reason == model.ReasonDependencyFailed {
 		f.message = i.Message
 	}
@@ -283,6 +283,9 @@ func (t dependencyRules) noteInstance(before, after *model.Instance) {
 	if hasChanged && len(after.After) > 0 || !slices.Equal(before.After, after.After) {
 		t.staleDependents.add(inst.ID)
 	}
+	if hasChanged && inst.Array != "" {
+		t.staleDependents.add(inst.Array)
+	}
 	if hasChanged {
 		for link := range dependencyLinks.Scan(t, "id", dependencyID(inst)) {
 			t.staleDependents.add(link.Dependent)
@@ -297,33 +300,61 @@ var noInstance model.Instance
 func (t dependencyRules) updateAll() {
 	for len(t.staleDependents.ids) > 0 {
 		if inst := instances.Get(t, "id", t.staleDependents.next()); inst != nil {
-			t.update(inst)
+			t.update(t.trackInputs(inst))
 		}
 	}
 }
 
-// update ends the wait of a dependent whose dependencies are met, or updates why the dependent waits.
+// latestRunsOf returns the latest run of an instance, or those of an array's stored tasks.
+func latestRunsOf(in memdb.Reader, inst *model.Instance) (all []*model.Run) {
+	for _, m := range append(slices.Collect(storedTasks(in, inst.ID)), inst) {
+		if run := runs.Get(in, "id", m.Run); run != nil {
+			all = append(all, run)
+		}
+	}
+	return all
+}
+
+// update holds back the parts of a dependent that have yet to be placed, releases them, or updates why they wait.
 func (t dependencyRules) update(inst *model.Instance) {
-	run := t.latestRun(inst)
-	if !inst.AwaitsDependencies() && (run == nil || !run.AwaitsDependencies) {
+	a, run, was := inst.JobArray, t.latestRun(inst), ""
+	isPending := run != nil && run.Phase == model.PhasePending
+	if a != nil {
+		was, isPending = a.WaitReason, a.Counts.Waiting > 0 && a.StopReason == "" && inst.Desired == model.DesiredRunning
+	} else if isPending && run.AwaitsDependencies {
+		was = run.Reason
+	}
+	if was == "" && (!isPending || !lacksInputs(t, inst)) {
 		return
 	}
-	reason, why := explainDependencies(t, inst)
-	switch {
-	case reason == inst.Reason && why.Message == inst.Message:
-	case inst.JobArray != nil:
+	reason, why := "", message.Text{}
+	if isPending {
+		reason, why = explainDependencies(t, inst)
+	}
+	if a != nil && (reason != was || why.Message != a.WaitMessage) {
 		n := *inst
-		n.JobArray = inst.JobArray.Clone()
+		n.JobArray = a.Clone()
 		n.JobArray.WaitReason, n.JobArray.WaitMessage = reason, why.Message
 		t.instances.put(&n)
-	case reason == "":
-		t.release(run)
-	default:
-		t.runs.setWaitingReason(run, reason, why, false)
+	}
+	for _, run := range latestRunsOf(t, inst) {
+		t.setWait(run, reason, why)
 	}
 	// A gang gets only one event, from the rank with rank 0.
-	if reason == model.ReasonDependencyFailed && inst.Reason != reason && inst.Rank == 0 {
+	if reason == model.ReasonDependencyFailed && was != reason && inst.Rank == 0 {
 		t.addEventOf("instance.never_starts", inst, reason, why.Message)
+	}
+}
+
+// setWait keeps a pending run out of the queue, or releases it if the reason is empty.
+func (t dependencyRules) setWait(run *model.Run, reason string, why message.Text) {
+	switch {
+	case reason == "" && run.AwaitsDependencies:
+		t.release(run)
+	case reason != "" && run.Phase == model.PhasePending:
+		n := *run
+		n.AwaitsDependencies, n.Blockers = true, nil
+		t.runs.setWaitingReason(&n, reason, why, false)
 	}
 }
 

@@ -115,7 +115,7 @@ func expectedState(v View, inst *model.Instance, depth int) model.DependencyStat
 				return model.DependencyFailed
 			}
 			run, a := v.Run(job.Run), job.JobArray
-			if run != nil && run.AwaitsDependencies || a != nil && a.WaitReason != "" && !a.HasEnded() && job.Desired == model.DesiredRunning {
+			if run != nil && run.AwaitsDependencies || a != nil && a.WaitReason != "" && a.Counts.Running == 0 && !a.HasEnded() && job.Desired == model.DesiredRunning {
 				if s := expectedState(v, job, depth-1); s != model.DependencyWaiting {
 					return s
 				}
@@ -154,7 +154,7 @@ func dependenciesHold(before, after View, cmd Command) error {
 		}
 		_, adopts := cmd.(*AdoptOrphan)
 		isNew := old == nil && !run.CountedForMonth && !adopts // restarts are counted already
-		switch state := expectedState(after, inst, 1000); {
+		switch state := expectedState(after, cmp.Or(after.Instance(inst.Array), inst), 1000); {
 		case run.AwaitsDependencies && run.Reason != reasons[state]:
 			return fmt.Errorf("I40: the dependencies of run %s are %s, and the run says %s: %s", run.ID, state, run.Reason, run.Message)
 		case run.AwaitsDependencies && (run.Phase != model.PhasePending || run.PlaceReserved ||
@@ -162,6 +162,11 @@ func dependenciesHold(before, after View, cmd Command) error {
 			return fmt.Errorf("I40: run %s waits for dependencies, and holds something: %+v", run.ID, run)
 		case !run.AwaitsDependencies && !run.Phase.IsTerminal() && (isNew || old != nil && old.AwaitsDependencies) && state != model.DependencyMet:
 			return fmt.Errorf("I40: run %s is %s, though its dependencies are %s", run.ID, run.Phase, state)
+		}
+	}
+	for run := range after.PendingRuns() {
+		if _, _, err := after.InputsOf(run); err != nil {
+			return fmt.Errorf("I40: run %s is queued without its inputs: %w", run.ID, err)
 		}
 	}
 	if n := countRows(dependencyLinks.Scan(after, "id")); n != links {
@@ -173,7 +178,9 @@ func dependenciesHold(before, after View, cmd Command) error {
 // arrayAwaits requires that an array gets its first tasks exactly when its dependencies are met. reason is what the
 // array must say if it waits; empty: the dependencies are met.
 func arrayAwaits(before, after View, inst *model.Instance, reason string) error {
-	hasJobs := func(v View) bool { return memdb.First(storedTasks(v, inst.ID)) != nil }
+	hasJobs := func(v View) bool {
+		return memdb.Count(storedTasks(v, inst.ID), func(m *model.Instance) bool { return !v.Run(m.Run).AwaitsDependencies }) > 0
+	}
 	if inst.AwaitsDependencies() && (inst.Reason != reason || hasJobs(after)) || hasJobs(after) && !hasJobs(before) && reason != "" {
 		return fmt.Errorf("I40: array %s (%s) says %s, and its dependencies say %q", inst.ID, inst.JobArray.States, inst.Reason, reason)
 	}

@@ -47,8 +47,19 @@ func judgeInput(in memdb.Reader, v verdict, name, owner string, earlier []verdic
 	return v
 }
 
+// isInput reports whether the dependent gets the job's results, or can't start without them.
+func (v verdict) isInput() bool {
+	return v.Input != "" || v.NeedsResults && v.State == model.DependencyFailed
+}
+
+// lacksInputs reports whether some of a dependent's inputs are incomplete or unavailable.
+func lacksInputs(in memdb.Reader, dependent *model.Instance) bool {
+	all, _ := judgeDependencies(in, dependent)
+	return slices.ContainsFunc(all, func(v verdict) bool { return v.isInput() && v.State != model.DependencyMet })
+}
+
 // InputsOf returns the inputs of a run, and the owner for whom they are read. An error with CodeDenied says why the run
-// must not start: its dependencies were met when it entered the queue, but the results have changed since.
+// must not start: its dependencies were met when it was placed, but the results have changed since.
 func (v View) InputsOf(run *model.Run) (inputs []Input, owner string, err error) {
 	dependent := v.Instance(cmp.Or(run.Array, run.Instance))
 	if dependent == nil {
@@ -57,7 +68,7 @@ func (v View) InputsOf(run *model.Run) (inputs []Input, owner string, err error)
 	all, _ := judgeDependencies(v, dependent)
 	for _, d := range all {
 		switch {
-		case d.Input == "" && (!d.NeedsResults || d.State != model.DependencyFailed):
+		case !d.isInput():
 		case d.State == model.DependencyMet:
 			job := jobsOf(v, d.ID)[0]
 			if job.Group != "" {
@@ -65,8 +76,7 @@ func (v View) InputsOf(run *model.Run) (inputs []Input, owner string, err error)
 			}
 			inputs = append(inputs, Input{d.Input, job})
 		case d.State == model.DependencyWaiting:
-			return nil, "", model.Errorf(model.CodeDenied, "%s was restarted, so its results are incomplete", d.Job).
-				Advise("To wait for the new results: `berth start %s`", dependent.Name)
+			return nil, "", model.Errorf(model.CodeDenied, "%s was restarted, so its results are incomplete", d.Job)
 		default:
 			_, why := explainDependencies(v, dependent)
 			return nil, "", model.Errorf(model.CodeDenied, "%s", why.Brief()).Advise("%s", why.Advice)
@@ -108,11 +118,32 @@ func whyInputsAreOffline(v View, run *model.Run) string {
 	return ""
 }
 
-// requeueForInputs ends a run that can't fetch its inputs during an outage, and reports whether it did. The next run
-// waits for them in the queue, where it holds no GPUs.
-func (t runRules) requeueForInputs(run *model.Run) bool {
-	why := whyInputsAreOffline(t.view(), run)
-	if why == "" || !isPreparing(run) || !hasNeverStarted(t, run) {
+// whyInputsHaveChanged names an input that has changed since a run was placed, or returns "".
+func (t runRules) whyInputsHaveChanged(run *model.Run) string {
+	inputs, _, err := t.view().InputsOf(run)
+	if err != nil {
+		return model.ErrorOf(err).Brief()
+	}
+	for _, input := range inputs {
+		if ended := input.Job.Since; ended.After(run.Times.Assigned) && !ended.After(t.at) { // the clock may have been reset
+			return input.Job.Name + " has new results"
+		}
+	}
+	return ""
+}
+
+// requeueForInputs ends a run that's about to start with outdated inputs, or can't fetch them during an outage, and
+// reports whether it did. The next run waits for them without holding GPUs.
+func (t runRules) requeueForInputs(run *model.Run, r *model.RunReport) bool {
+	hasFailed := r.Reason == model.ReasonInputsFailed
+	if !hasFailed && r.Phase != model.PhaseStarting || !isPreparing(run) || !hasNeverStarted(t, run) {
+		return false
+	}
+	why := t.whyInputsHaveChanged(run)
+	if why == "" && hasFailed {
+		why = whyInputsAreOffline(t.view(), run)
+	}
+	if why == "" {
 		return false
 	}
 	t.end(run, model.PhaseStopped, model.ReasonInputsFailed, why)

@@ -99,6 +99,7 @@ func (t runRules) start(inst *model.Instance, id string) error {
 	if inst.JobArray != nil {
 		return t.arrays.start(inst)
 	}
+	inst = t.dependencies.renew(inst, false)
 	run := t.next(inst, id)
 	request := newAdmissionRequest(t, run, t.findAffordablePlace(run), t.at)
 	request.countsWaiting = true

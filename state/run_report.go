@@ -20,7 +20,7 @@ func (t runRules) applyReport(node string, r *model.RunReport, late bool) {
 	run = t.noteLocalRestarts(run, r.LocalRestarts)
 	n := *run
 	switch {
-	case r.Reason == model.ReasonInputsFailed && t.requeueForInputs(run):
+	case t.requeueForInputs(run, r):
 	case run.Phase == r.Phase && late && awaitsGang(run): // an outdated reason would make the gang wait for a ready member
 	case run.Phase == r.Phase:
 		if inst := instanceOfLatest(t, run); !late && inst != nil && len(inst.Access) > 0 && !reflect.DeepEqual(inst.Access, r.Access) {
@@ -43,6 +43,9 @@ func (t runRules) applyReport(node string, r *model.RunReport, late bool) {
 		t.noteFailedPaths(run, r)
 		reason, message := t.findFailureCause(run, r)
 		phase := r.Phase
+		if reason == model.ReasonExitUnknown { // the node lost the container, as in a reboot; the program didn't fail
+			phase = model.PhaseLost
+		}
 		// In a gang with a launcher, member 0 runs the command and the others only serve SSH. An early end of such a
 		// member must count as a failure: a success doesn't end the gang, so member 0 would wait for ever.
 		if phase == model.PhaseSucceeded && run.ServesLauncher() && run.StopReason == "" {

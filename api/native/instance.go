@@ -38,7 +38,7 @@ func registerInstances(r *api.Router) {
 func getInstance(_ context.Context, v *api.View, inst *model.Instance, _ *instanceInput) (*model.Instance, error) {
 	shown := presentWithPrice(v, inst)
 	if v.CheckOwner(inst) == nil {
-		shown.PinnedImage = images.DescribePin(v, inst)
+		shown.PinnedImage, shown.StartDir = images.DescribePin(v, inst), startDirOf(v, inst)
 	}
 	return shown, nil
 }

@@ -104,6 +104,19 @@ func findFilesOnDisk(v *api.View, inst *model.Instance) (*instanceFiles, error) 
 		Advise("Files persist between runs only if the template has a data directory. To start the instance: `berth start %s`", inst.Name)
 }
 
+// startDirOf returns the base directory for an instance's relative paths. An instance can have files but no run of its
+// own, e.g. after a transfer.
+func startDirOf(v *api.View, inst *model.Instance) string {
+	run := v.Run(inst.Run)
+	if volume := v.Volume(inst.Volume); run == nil && volume != nil {
+		run = lastRunOn(v, volume)
+	}
+	if run == nil {
+		return inst.Spec.StartDir()
+	}
+	return run.Spec.StartDir()
+}
+
 // findDetachedFiles finds the files of a volume without an instance, such as a volume that shows a backup.
 func findDetachedFiles(v *api.View, volume *model.Volume) (*instanceFiles, error) {
 	if err := v.CheckOwner(volume); err != nil {

@@ -247,6 +247,7 @@ func TestSingleObjects(t *testing.T) {
 				got := decode[object](t, a, 200)
 				delete(got, "price") // lists of instances have no prices
 				delete(got, "pinned_image")
+				delete(got, "start_dir")
 				if diff := cmp.Diff(visible[path], got); diff != "" {
 					t.Errorf("%s for %s (-list +object):\n%s", path, by.User, diff)
 				}

@@ -33,7 +33,8 @@ func clearCommand() *cobra.Command {
 remove their networks and firewall rules. This also stops berth-guard and the bundled
 containerd. Stop berthd first.
 
-No files or volumes are deleted, and runs restart the next time berthd starts. Exits
+No files or volumes are deleted, and the next time berthd starts, runs restart as they do
+after a reboot: instances by default, and jobs if their --restart policy allows it. Exits
 with status 1 if anything can't be cleaned up, such as a volume that's still in use.
 
 With --move-files, everything in the data directory is also moved to a subdirectory, so

@@ -31,7 +31,7 @@ type State interface {
 // Annotate sets Event.Notification in the events of one log entry. Equal notifications, such as those for the ranks
 // of a gang, are given only once.
 func Annotate(s State, events []model.Event) {
-	isGiven := map[dedupKey]bool{}
+	given := map[dedupKey]*model.Notification{}
 	var wasGiven map[dedupKey]bool // by earlier entries; nil: not read yet
 	for i := range events {
 		e := &events[i]
@@ -58,8 +58,10 @@ func Annotate(s State, events []model.Event) {
 				continue
 			}
 		}
-		if !isGiven[key] {
-			isGiven[key], e.Notification = true, n
+		if first := given[key]; first == nil {
+			given[key], e.Notification = n, n
+		} else if slices.Contains(n.Kinds, model.NotifyFailed) && !slices.Contains(first.Kinds, model.NotifyFailed) {
+			*first = *n // e.g. only a later rank was unfinished
 		}
 	}
 }
@@ -97,6 +99,7 @@ var rules = map[string]rule{
 	"volume.returned":       ofVolume("is back", model.NotifyProblem),
 	"volume.lost":           ofVolume("was lost", model.NotifyProblem),
 
+	"instance.inputs_stale":    ofInstance(withMessage("has stale inputs", model.NotifyProblem)),
 	"instance.image_withdrawn": ofInstance(withMessage("needs a different image", model.NotifyProblem)),
 
 	"instance.transferred": ofInstance(withMessage("was transferred to you", model.NotifyTransferred)),
@@ -219,7 +222,10 @@ func instanceDeleted(in entry, e *model.Event, inst *model.Instance) *model.Noti
 	if e.Principal == inst.Owner || e.Reason == model.ReasonExpired { // one warning has announced the expiry of many jobs
 		return nil
 	}
-	return withMessage("was deleted", model.NotifyEnded)(in, e, inst)
+	run, a := in.Run(inst.Run), inst.JobArray
+	isCutShort := run != nil && (!run.Phase.IsTerminal() || in.hasEvent("run.stopped", run.ID)) && !isStoppedByOwner(inst, run.StopReason, run.StoppedBy) ||
+		a != nil && !a.HasEnded() && !isStoppedByOwner(inst, a.StopReason, a.StoppedBy)
+	return withMessage("was deleted", endKinds("", isCutShort)...)(in, e, inst)
 }
 
 func ofVolume(title string, kinds ...model.NotificationKind) rule {
@@ -232,18 +238,18 @@ func ofVolume(title string, kinds ...model.NotificationKind) rule {
 	}
 }
 
-// ofReservation makes a rule that notifies the person who holds a reservation.
+// ofReservation makes a rule that notifies the person who holds a reservation, or the members of the workspace that does.
 func ofReservation(title string) rule {
 	return func(in entry, e *model.Event) *model.Notification {
 		r := in.Reservation(e.Object)
 		if e.Type == "reservation.withdrawn" {
 			r = in.FormerReservation(e.Object)
 		}
-		if r == nil || r.User == "" {
+		if r == nil {
 			return nil
 		}
 		return &model.Notification{Kinds: []model.NotificationKind{model.NotifyReservation},
-			User: r.User, Title: "reservation " + r.Name + " " + title, Text: e.Message}
+			User: r.User, IsForMembers: r.User == "", Title: "reservation " + r.Name + " " + title, Text: e.Message}
 	}
 }
 

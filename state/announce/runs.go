@@ -36,6 +36,16 @@ func causeKinds(reason string) []model.NotificationKind {
 	return nil
 }
 
+// endKinds returns the kinds of notification for an end. Whatever the reason, an end is a failure if the work won't
+// finish and its owner didn't stop it.
+func endKinds(reason string, isFailure bool) []model.NotificationKind {
+	kinds := append(causeKinds(reason), model.NotifyEnded)
+	if isFailure {
+		return slices.Insert(kinds, 0, model.NotifyFailed)
+	}
+	return kinds
+}
+
 func isOfBudget(reason string) bool { return model.Code(reason).IsOfBudget() }
 
 // runWaitsForBudget tells the owner that a run waits for a budget. The title is the same for all runs, so a user with
@@ -107,14 +117,17 @@ func (in entry) gangRuns(inst *model.Instance, run *model.Run) (all []*model.Run
 // runEnded announces the end of a run or of a whole gang. Of quick restarts in a row, only the first and the last end are
 // announced.
 func runEnded(in entry, e *model.Event, inst *model.Instance) *model.Notification {
-	run := inst.FindEndCause(in.gangRuns(inst, in.Run(e.Run)))
+	ended := in.gangRuns(inst, in.Run(e.Run))
+	isWanted := slices.ContainsFunc(ended, func(r *model.Run) bool { return isEndWanted(in.Instance(r.Instance), r) })
+	run := inst.FindEndCause(ended)
 	next := in.Run(inst.Run)
 	startsAgain := next != nil && next.ID != e.Run
 	isInRestartLoop := run != nil && startsAgain && run.Restarts > 0 && next.Restarts > run.Restarts && wasShort(run)
-	if run == nil || isInRestartLoop || isEndWanted(inst, run) {
+	if run == nil || isInRestartLoop || isWanted || isEndWanted(inst, run) {
 		return nil
 	}
-	n := &model.Notification{Kinds: append(causeKinds(cmp.Or(run.StopReason, run.Reason)), model.NotifyEnded)}
+	isRequeued := run.Phase == model.PhaseStopped && startsAgain
+	n := &model.Notification{Kinds: endKinds(cmp.Or(run.StopReason, run.Reason), run.Phase != model.PhaseSucceeded && !isRequeued)}
 	switch run.Phase {
 	case model.PhaseSucceeded:
 		n.Title, n.Text = "succeeded", "exit code 0"
@@ -124,9 +137,6 @@ func runEnded(in entry, e *model.Event, inst *model.Instance) *model.Notificatio
 		n.Title, n.Text = "was lost", run.Message
 	default:
 		n.Title, n.Text = "failed", describeFailure(run)
-	}
-	if run.Phase == model.PhaseFailed || run.Phase == model.PhaseLost {
-		n.Kinds = slices.Insert(n.Kinds, 0, model.NotifyFailed)
 	}
 	n.Text += "."
 	if !run.Times.Running.IsZero() {
@@ -149,7 +159,14 @@ func wasShort(run *model.Run) bool {
 
 // isEndWanted reports whether the owner has asked for the end of a run. The deletion of an instance has its own event.
 func isEndWanted(inst *model.Instance, run *model.Run) bool {
+	if inst.Desired == model.DesiredStopped { // the run may have been stopping already, for a restart
+		return inst.StoppedBy == inst.Owner || isStoppedByOwner(inst, run.StopReason, run.StoppedBy)
+	}
 	return inst.Desired == model.DesiredDeleted || run.StoppedBy == inst.Owner
+}
+
+func isStoppedByOwner(inst *model.Instance, reason, by string) bool {
+	return reason == model.ReasonStopRequested && by == inst.Owner
 }
 
 // describeFailure doesn't use the message of the run, which can quote the command, the image or the output.
@@ -164,12 +181,11 @@ func describeFailure(run *model.Run) string {
 }
 
 func arrayEnded(_ entry, e *model.Event, inst *model.Instance) *model.Notification {
-	n := &model.Notification{Kinds: append(causeKinds(inst.Reason), model.NotifyEnded), Title: e.Reason, Text: inst.Message}
-	switch e.Reason {
-	case "failed":
-		n.Kinds = slices.Insert(n.Kinds, 0, model.NotifyFailed)
-	case "cancelled":
-		if a := inst.JobArray; a.StopReason == model.ReasonStopRequested && a.StoppedBy == inst.Owner {
+	a := inst.JobArray
+	isFailure := e.Reason == "failed" || e.Reason == "cancelled" && (a.StopReason != "" || a.WasInterrupted)
+	n := &model.Notification{Kinds: endKinds(inst.Reason, isFailure), Title: e.Reason, Text: inst.Message}
+	if e.Reason == "cancelled" {
+		if isStoppedByOwner(inst, a.StopReason, a.StoppedBy) {
 			return nil
 		}
 		n.Title = "was canceled"

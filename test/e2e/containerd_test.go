@@ -95,6 +95,14 @@ func (d *daemon) checkClear() {
 			d.Mounts(), d.Shims(), d.Guards(), noBridge, testdaemon.CgroupOf(t, "pids", run))
 	}
 	d.Up()
+	d.Eventually("box restarts", func(ctx context.Context) error {
+		box, err := d.Client.Instances.Get(ctx, "box")
+		if err == nil && box.Run == run {
+			err = fmt.Errorf("box is %s: %s", box.Status, box.Message)
+		}
+		return err
+	})
+	d.WaitFor("box", "running")
 }
 
 // serving returns the process ID of the containerd whose files are in a directory.

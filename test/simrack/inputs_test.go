@@ -102,7 +102,11 @@ func TestNoJobStartsWithoutItsInputs(t *testing.T) {
 		root.Berth("admin", "node", "cordon", worker.Name)
 		anna.Berth("start", "prep")
 		root.Berth("admin", "node", "uncordon", root.Name)
-		anna.Await("FAILED.*prep was restarted", "get", "patient")
+		anna.Await("waiting for prep to succeed", "get", "patient")
+		root.Berth("admin", "node", "uncordon", worker.Name)
+		run, err := anna.LatestRun(t.Context(), "prep")
+		r.Must(err)
+		wantInputs(anna, "patient", "prep/model.pt="+run.ID)
 	})
 }
 

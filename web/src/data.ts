@@ -77,10 +77,8 @@ export const readRuns = (id: string) =>
   listAll<Run>((page) => api.GET("/berth/v1/instances/{id}/runs", { params: { path: { id }, query: page } }));
 
 /** Reads the directory in which relative paths of "berth cp" begin. Its files are kept when the instance stops. */
-export async function readStartDirectory({ run }: Instance): Promise<string> {
-  if (!run) return "/";
-  const { spec } = await bodyOf(api.GET("/berth/v1/runs/{id}", { params: { path: { id: run } } }));
-  return spec?.work_dir || spec?.volume_path || "/";
+export async function readStartDirectory({ id }: Instance): Promise<string> {
+  return (await readInstance(id))?.start_dir || "/";
 }
 
 /** Returns what runs cost together, in micro-USD an hour. */

@@ -28,7 +28,7 @@ let shownAt: number[] = [];
 
 /** Shows the notification of an event if the notification is for the signed-in user. */
 export function showNotification({ notification, id, instance, array }: Event) {
-  if (!notification?.user || notification.user !== session.value?.user) return;
+  if (!notification || !(notification.for_members || (notification.user && notification.user === session.value?.user))) return;
   if (document.hidden) markTab(notification.title);
   if (readPermission() !== "granted") return;
   shownAt = [...shownAt.filter((at) => at > Date.now() - periodMs), Date.now()];

@@ -212,14 +212,10 @@ func findStartDir(ctx context.Context, cl *client.Client, instance string) (stri
 		instance = v.Instance
 	}
 	inst, err := cl.Instances.Get(ctx, instance)
-	if err != nil || inst.Run == "" {
-		return "/", err
-	}
-	run, err := cl.Runs.Get(ctx, inst.Run)
 	if err != nil {
 		return "", err
 	}
-	return cmp.Or(run.Spec.StartDir(), "/"), nil
+	return cmp.Or(inst.StartDir, "/"), nil
 }
 
 // copyFromInstance copies a file or directory of an instance to this machine.

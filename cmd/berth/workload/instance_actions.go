@@ -25,7 +25,7 @@ type actionFunc func(cl *client.Client, ctx context.Context, ref string) (*model
 
 // applyAction applies an action to one instance after another.
 func applyAction(ctx context.Context, a *cli.App, cl *client.Client, refs []string, act instanceAction, w waitFlags) error {
-	return cli.ForEach(ctx, refs, func(ref string) error {
+	apply := func(ref string) error {
 		inst, err := act.apply(cl, ctx, ref)
 		if err != nil {
 			return err
@@ -42,7 +42,11 @@ func applyAction(ctx context.Context, a *cli.App, cl *client.Client, refs []stri
 			inst = last
 		}
 		return printState(ctx, a, cl, inst)
-	})
+	}
+	if act.targetPhase == "running" && len(refs) > 1 {
+		return startInOrder(ctx, cl, refs, apply)
+	}
+	return cli.ForEach(ctx, refs, apply)
 }
 
 func instanceActionCommand(a *cli.App, c cobra.Command, act instanceAction) *cobra.Command {

@@ -36,7 +36,7 @@ func instanceStartCommand(a *cli.App) *cobra.Command {
 		Short: "Start a stopped instance or rerun a job",
 		Long: `Start stopped or failed instances and jobs with their existing files. A job runs its
 command again, and an array reruns its failed and canceled tasks. To change settings
-first, add any flag from berth set.
+first, add any flag from berth set. Jobs start in dependency order (see --after).
 
 If no GPU is free, the run is queued (see berth get). If it can start much sooner on
 another node, its volume moves there. Add --wait to see the progress.

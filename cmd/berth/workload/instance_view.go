@@ -69,6 +69,11 @@ func (l *listFlags) instanceView(n *cli.NameResolver) output.View[model.Instance
 
 // reasonText returns an instance's reason, with the progress of a pull or a move, or with the jobs that the instance waits for.
 func reasonText(i *model.Instance) string {
+	if i.HasStaleInputs() && i.Status != model.StatusPending {
+		bare := *i
+		bare.After = nil
+		return reasonText(&bare) + " (stale inputs)"
+	}
 	if i.JobArray != nil {
 		return arrayReasonText(i)
 	}

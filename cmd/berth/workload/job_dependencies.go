@@ -41,6 +41,9 @@ func dependencyRows(after []model.Dependency) [][]string {
 		} else if d.IsClosed {
 			state += ", no access to its results"
 		}
+		if d.IsStale {
+			state += " (stale)"
+		}
 		return []string{d.Job + ":" + string(d.Condition), state}
 	})
 }

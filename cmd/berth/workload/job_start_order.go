@@ -1,0 +1,76 @@
+package workload
+
+import (
+	"cmp"
+	"context"
+	"maps"
+	"slices"
+
+	"berth/api/client"
+	"berth/cmd/berth/cli"
+	"berth/model"
+)
+
+// dependencyGraph loads jobs and their direct and indirect dependencies. A task or rank stands for its whole job.
+type dependencyGraph struct {
+	cl       *client.Client
+	ids      map[string]string          // by name or ID; empty: not found
+	upstream map[string]map[string]bool // by ID
+}
+
+func (g *dependencyGraph) load(ctx context.Context, ref string) (id string, err error) {
+	if id, isLoaded := g.ids[ref]; isLoaded || ref == "" {
+		return id, nil
+	}
+	inst, err := g.cl.Instances.Get(ctx, ref)
+	if err == nil && inst.Array != "" {
+		inst, err = g.cl.Instances.Get(ctx, inst.Array)
+	}
+	if model.CodeOf(err) == model.CodeNotFound { // a deleted dependency, or a typo that the start will report
+		return "", nil
+	} else if err != nil {
+		return "", err
+	}
+	id = cmp.Or(inst.Group, inst.ID)
+	if g.ids[ref] = id; g.upstream[id] != nil {
+		return id, nil
+	}
+	g.upstream[id] = map[string]bool{}
+	for _, d := range inst.After {
+		for _, job := range []string{d.ID, d.ReplacedBy} {
+			other, err := g.load(ctx, job)
+			if err != nil {
+				return "", err
+			}
+			if other != "" {
+				g.upstream[id][other] = true
+				maps.Copy(g.upstream[id], g.upstream[other])
+			}
+		}
+	}
+	return id, nil
+}
+
+// startInOrder calls start for dependencies before their dependents, which would otherwise run on the old results. For
+// the same reason, it skips the dependents of a job that fails to start.
+func startInOrder(ctx context.Context, cl *client.Client, refs []string, start func(ref string) error) error {
+	g := dependencyGraph{cl, map[string]string{}, map[string]map[string]bool{}}
+	for _, ref := range refs {
+		if _, err := g.load(ctx, ref); err != nil {
+			return err
+		}
+	}
+	// A job has more upstream jobs than any of its dependencies.
+	refs = slices.SortedStableFunc(slices.Values(refs), func(x, y string) int { return len(g.upstream[g.ids[x]]) - len(g.upstream[g.ids[y]]) })
+	var failed []string
+	return cli.ForEach(ctx, refs, func(ref string) error {
+		if at := slices.IndexFunc(failed, func(other string) bool { return g.upstream[g.ids[ref]][g.ids[other]] }); at >= 0 {
+			return model.Errorf(model.CodeConflict, "skipped %s: it depends on %s, which didn't start", ref, failed[at])
+		}
+		err := start(ref)
+		if err != nil {
+			failed = append(failed, ref)
+		}
+		return err
+	})
+}

@@ -1,0 +1,127 @@
+package state
+
+import (
+	"fmt"
+	"slices"
+
+	"berth/model"
+	"berth/state/memdb"
+)
+
+// When a job is rerun, or replaced by a new job with its name, dependents that haven't started wait for the new
+// results. Those that have started are never stopped. Their inputs are marked stale until a user starts them again.
+
+// trackInputs updates Dependency.IsUsed and IsStale, and returns the updated dependent.
+func (t dependencyRules) trackInputs(inst *model.Instance) *model.Instance {
+	if len(inst.After) == 0 || inst.NextRun != "" || inst.Desired == model.DesiredDeleted {
+		return inst
+	}
+	hasRun := inst.JobArray != nil && inst.JobArray.Counts.Succeeded > 0 ||
+		slices.ContainsFunc(latestRunsOf(t, inst), func(r *model.Run) bool { return hasStarted(r) || r.ExitCode != nil })
+	n := *inst
+	n.After = slices.Clone(n.After)
+	for i := range n.After {
+		d := &n.After[i]
+		if d.IsUsed = d.IsUsed || hasRun; !d.IsUsed || d.IsStale {
+			continue
+		}
+		why := whyResultsAreStale(t, inst, *d)
+		if d.IsStale = why != ""; d.IsStale && (inst.Status == model.StatusRunning || inst.Status == model.StatusPending) {
+			t.result.Notice = why
+			t.addEventOf("instance.inputs_stale", inst, "", why)
+		}
+	}
+	if slices.Equal(n.After, inst.After) {
+		return inst
+	}
+	t.instances.put(&n)
+	return instances.Get(t, "id", inst.ID)
+}
+
+// whyResultsAreStale says why the results that a job has produced so far are out of date for a dependent, or returns "".
+func whyResultsAreStale(in memdb.Reader, dependent *model.Instance, d model.Dependency) string {
+	if !hasResultsFor(in, d.ID, dependent.Owner) {
+		return ""
+	}
+	name, v := dependent.JobName(), judgeDependency(in, d)
+	switch {
+	case d.ReplacedBy != "":
+		return fmt.Sprintf("%s uses the results of %s, which was replaced by %s", name, v.Job, d.ReplacedBy)
+	case d.IsUsed && v.State != model.DependencyMet:
+		return fmt.Sprintf("%s already started without the latest results of %s", name, v.Job)
+	case slices.ContainsFunc(jobsOf(in, d.ID), (*model.Instance).HasStaleInputs):
+		return fmt.Sprintf("%s uses the results of %s, which has stale inputs", name, v.Job)
+	}
+	return ""
+}
+
+// renew returns a copy of a dependent that a user is starting, which depends on the newest jobs. The caller writes it,
+// and gets a notice if any inputs remain stale. keepsTasks is true if only part of an array runs again.
+func (t dependencyRules) renew(inst *model.Instance, keepsTasks bool) *model.Instance {
+	n := *inst
+	n.After = slices.Clone(n.After)
+	for i := range n.After {
+		d := &n.After[i]
+		d.IsUsed, d.IsStale = d.IsUsed && keepsTasks, d.IsStale && keepsTasks
+		if name := d.ReplacedBy; t.followReplacement(&n, d) {
+			t.result.Notice = fmt.Sprintf("%s now depends on the new job %s", n.JobName(), name)
+		}
+	}
+	for _, d := range n.After {
+		if why := whyResultsAreStale(t, &n, d); why != "" {
+			t.result.Notice = why
+		}
+	}
+	if n.HasStaleInputs() {
+		t.result.Notice = fmt.Sprintf("some tasks of %s ran with stale inputs and aren't being rerun. "+
+			"To rerun all tasks once the array has succeeded: berth start %[1]s", n.Name)
+	}
+	return &n
+}
+
+// followReplacement points d at the job that took its job's name, and reports whether it did. A colleague's new job
+// isn't followed, because it may not share its results.
+func (t dependencyRules) followReplacement(dependent *model.Instance, d *model.Dependency) bool {
+	if d.ReplacedBy == "" {
+		return false
+	}
+	next, err := findDependency(t, dependent, d.ReplacedBy)
+	if err != nil || indexOfDependency(dependent.After, next.ID) >= 0 || t.checkNoCycle(dependent, []model.Dependency{next}) != nil {
+		return false
+	}
+	job, old := jobsOf(t, next.ID)[0], jobsOf(t, d.ID)
+	if job.Kind != model.KindJob || job.Owner != dependent.Owner || len(old) > 0 && old[0].LocalFolder.ID != job.LocalFolder.ID {
+		return false
+	}
+	if len(old) > 0 {
+		next.Job = d.Job // the folder in $BERTH_INPUTS
+	}
+	next.Condition, next.IsUsed, next.IsStale = d.Condition, d.IsUsed, d.IsStale
+	*d = next
+	return true
+}
+
+// followNewJob updates the dependents of the job whose name a new job has taken.
+func (t dependencyRules) followNewJob(job *model.Instance) {
+	if job.EarlierJobs == 0 || job.Kind != model.KindJob {
+		return
+	}
+	old := instanceOf(t, job.Workspace, job.Owner, earlierName(job.JobName(), job.EarlierJobs))
+	if old == nil || old.LocalFolder.ID != job.LocalFolder.ID && old.LocalFolder.ID != "" && job.LocalFolder.ID != "" {
+		return // another project can have a task with the same name
+	}
+	for link := range dependencyLinks.Scan(t, "id", dependencyID(old)) {
+		n := *instances.Get(t, "id", link.Dependent)
+		if dependencyID(&n) == dependencyID(job) { // the new job continues from the old one
+			continue
+		}
+		n.After = slices.Clone(n.After)
+		d := &n.After[indexOfDependency(n.After, link.Job)]
+		d.ReplacedBy = model.OwnedRef(job.Owner, job.JobName())
+		if (n.AwaitsDependencies() || !d.IsUsed && d.NeedsResults && !n.IsEndedJob()) && t.followReplacement(&n, d) {
+			t.result.Notice = fmt.Sprintf("renamed the previous job %s to %s; its dependents now wait for the new job", job.JobName(), old.Name)
+			t.addEventOf("instance.updated", &n, "", n.Name+" now depends on the new job "+job.JobName())
+		}
+		t.instances.put(&n)
+	}
+}
