@@ -8,7 +8,7 @@ import (
 
 // A guarantee is a number of GPUs that a workspace owns (docs/internals/scheduling.md). GPUs that runs have beyond the guarantee
 // of their workspace are borrowed. A waiting run within a guarantee reclaims borrowed GPUs: the runs that have these GPUs get a
-// warning, and are stopped ReclaimWarningTime later. Runs that yield to a waiting run (Run.YieldsTo) end in the same way.
+// warning, and are stopped ReclaimWarningTime later. See Ground for the other cases in which runs make room.
 const (
 	ReclaimWarningTime = time.Minute
 	// ReasonReclaimed is the reason of the warning and of the stop of a run on borrowed GPUs.

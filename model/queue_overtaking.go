@@ -32,11 +32,6 @@ func (r *Run) IsOwnSweepOf(waiting *Run) bool {
 	return waiting.Kind == KindInteractive && r.Array != "" && r.User == waiting.User && r.isStoppableBy(waiting.Workspace)
 }
 
-// YieldsTo reports whether a waiting run may stop an active run without a guarantee of its workspace.
-func (r *Run) YieldsTo(waiting *Run) bool {
-	return r.HasOvertaken(waiting) || r.IsOwnSweepOf(waiting) || r.IsPreemptibleBy(waiting.Workspace, waiting.Priority)
-}
-
 // isStoppableBy reports whether the run is active, isn't being stopped, and has no guarantee against a workspace.
 func (r *Run) isStoppableBy(workspace string) bool {
 	return r.Phase.IsActive() && r.Desired == RunDesiredRunning && (!r.Guaranteed || r.Workspace == workspace)

@@ -20,7 +20,7 @@ type Decision struct {
 	// Preparation is what a node must do before the run fits there: stop other runs, or make a MIG slice. Zero: nothing.
 	Preparation state.Suggestion
 	Delay       time.Duration // expected time until the volumes of the run and its gang are at their places
-	IsForTurn   bool          // the run reclaims borrowed GPUs, but not for a guarantee
+	Ground      model.Ground  // on which the run claims the resources of other runs; 0: none
 }
 
 // newSuggestion converts a decision into the form for the log entry.
@@ -30,7 +30,13 @@ func newSuggestion(d Decision) state.Suggestion {
 	}
 	s := d.Preparation
 	s.Reason, s.Message = string(d.Reason.Code), cmp.Or(d.Reason.Summary, d.Reason.Message)
-	s.Impossible = d.Reason.Final() && d.Reason.Code != CodeNoMatchingNode // a change of labels must not end a waiting run
+	switch {
+	case s.Node != "": // the preparation has its own kind
+	case d.Reason.Final() && d.Reason.Code != CodeNoMatchingNode: // a change of labels must not end a waiting run
+		s.Kind = state.SuggestFail
+	default:
+		s.Kind = state.SuggestWait
+	}
 	s.PlaceReserved = d.HasReservedPlace
 	return s
 }

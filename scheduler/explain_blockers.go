@@ -24,7 +24,7 @@ func (r *round) findBlockers(request *Request) []*allocation {
 	var best *earliestStart
 	for i := range r.hosts {
 		if h := &r.hosts[i]; h.isBlockedByRunsOnly(d) {
-			if e := r.startWithoutPreemption(h, d); e != nil && (best == nil || r.isLikelySooner(e, best, request)) {
+			if e := r.earliestStartOn(h, d); e != nil && (best == nil || r.isLikelySooner(e, best, request)) {
 				best = e
 			}
 		}
@@ -40,9 +40,9 @@ func (r *round) findBlockers(request *Request) []*allocation {
 
 // findGangBlockers returns the runs that must end before all ranks of a gang fit.
 func (r *round) findGangBlockers(ranks []*model.Run) (all []*allocation) {
-	slots := r.connectedSlots(ranks, r.onlySoon(r.startWithoutPreemption))
+	slots := r.connectedSlots(ranks, r.onlySoon(r.earliestStartOn))
 	if slots == nil {
-		slots = r.connectedSlots(ranks, r.startWithoutPreemption)
+		slots = r.connectedSlots(ranks, r.earliestStartOn)
 	}
 	for _, res := range r.placesForSlots(slots) {
 		all = append(all, res.earliest.blockers...)
@@ -73,7 +73,7 @@ const maxBlockedRequests = 16
 // blockersToTell returns the ids of the runs whose owners are told of a waiting run: interactive runs, and jobs that
 // belong to other users and won't end soon. Of equal waiting runs, only the first run in the queue gets such a list.
 func (r *round) blockersToTell(run *model.Run, request *Request, d *Decision) (ids []string) {
-	waitsForEnds := d.Reason != nil && slices.Contains(shortfallWaits, d.Reason.Code) && len(d.Preparation.Preempt) == 0
+	waitsForEnds := d.Reason != nil && slices.Contains(shortfallWaits, d.Reason.Code)
 	if !waitsForEnds || len(r.blockedRequests) >= maxBlockedRequests {
 		return nil
 	}

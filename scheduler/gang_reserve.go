@@ -9,7 +9,6 @@ import (
 
 	"berth/internal/words"
 	"berth/model"
-	"berth/state"
 )
 
 // The ranks of a gang start together. If only some ranks fit now, the round (one pass over the queue) keeps resources
@@ -23,7 +22,7 @@ func (r *round) reserveGang(ranks []*model.Run, decisions []Decision, fitting in
 	if r.gangsChecked >= maxGangsChecked || slices.ContainsFunc(r.reservedPlaces, func(res *reservedPlace) bool { return res.isGang }) {
 		return false
 	}
-	slots := r.findGangSlots(ranks)
+	slots := r.connectedSlots(ranks, r.onlySoon(r.earliestStartOn))
 	if slots == nil {
 		r.gangsChecked++
 		return false
@@ -56,12 +55,6 @@ func (r *round) reserveGang(ranks []*model.Run, decisions []Decision, fitting in
 		decisions[i].Reason, decisions[i].HasReservedPlace = reason, goesFirst
 	}
 	r.impose(reservedPlaces...)
-	for i := range slots {
-		s := &slots[i]
-		if res := placeAt(reservedPlaces, s.host); s.earliest == res.earliest && len(s.earliest.victims) > 0 { // only a host's last slot lists the runs to preempt
-			decisions[s.rank].Preparation = state.Suggestion{Preempt: s.earliest.victims, Node: expected[i].Node, Devices: expected[i].Devices}
-		}
-	}
 	return true
 }
 
@@ -80,10 +73,7 @@ func (r *round) explainGangPlaces(code Code, reservedPlaces []*reservedPlace, si
 		names = append(names[:maxNames], fmt.Sprintf("%d more", more))
 	}
 	text, end := fmt.Sprintf("waiting for resources for %d ranks: capacity reserved on %s", size, strings.Join(names, ", ")), ""
-	switch e := reservedPlaces[0].earliest; {
-	case e.byPreemption:
-		end = " (preempting lower-priority runs)"
-	case e.start.After(r.now):
+	if e := reservedPlaces[0].earliest; e.start.After(r.now) {
 		end = " (starts by " + words.Time(e.start) + ")"
 	}
 	return &Reason{Code: code, Message: fmt.Sprintf("%s%s; room for %d now", text, end, fitting), Summary: text + end}
@@ -92,11 +82,10 @@ func (r *round) explainGangPlaces(code Code, reservedPlaces []*reservedPlace, si
 // placesForSlots returns one reserved place for each host with slots. All these places get the latest start time of
 // any slot.
 func (r *round) placesForSlots(slots []gangSlot) (reservedPlaces []*reservedPlace) {
-	start, known, byPreemption := time.Time{}, true, false
+	start, known := time.Time{}, true
 	for i := range slices.Backward(slots) {
 		s := &slots[i]
 		known = known && !s.earliest.start.IsZero()
-		byPreemption = byPreemption || s.earliest.byPreemption
 		if s.earliest.start.After(start) {
 			start = s.earliest.start
 		}
@@ -112,7 +101,7 @@ func (r *round) placesForSlots(slots []gangSlot) (reservedPlaces []*reservedPlac
 		start = time.Time{}
 	}
 	for _, res := range reservedPlaces {
-		res.earliest.start, res.earliest.byPreemption = start, byPreemption && known && !start.After(r.now)
+		res.earliest.start = start
 	}
 	slices.SortFunc(reservedPlaces, func(a, b *reservedPlace) int { return cmp.Compare(a.hostIndex, b.hostIndex) })
 	return reservedPlaces

@@ -2,26 +2,9 @@ package scheduler
 
 import (
 	"testing"
-	"time"
 
 	"berth/model"
 )
-
-func TestSlotsAreFreeNow(t *testing.T) {
-	r := roundOn()
-	for start, want := range map[time.Time]bool{{}: false, r.now: true, r.now.Add(1): false} {
-		slots := []gangSlot{{earliest: &earliestStart{start: start, byPreemption: true}, demand: &demand{}}}
-		if got := r.areFreeNow(slots); got != want {
-			t.Errorf("a start at %v: %v", start, got)
-		}
-		if got := roundOn(newTestNode("a", t4, 1)).placesForSlots(slots)[0].earliest.byPreemption; got != want {
-			t.Errorf("a start at %v: by preemption %v", start, got)
-		}
-	}
-	if r.areFreeNow(nil) {
-		t.Error("no slots are free")
-	}
-}
 
 // A gang that doesn't fit leaves a reserved host as it was.
 func TestFailedGangKeepsReservations(t *testing.T) {

@@ -3,8 +3,6 @@ package scheduler
 import (
 	"cmp"
 	"slices"
-
-	"berth/model"
 )
 
 // Where and when could all ranks of a waiting gang start? For each host, the search computes the earliest start of
@@ -32,19 +30,6 @@ func (s *gangSlot) expectedDecision(res *reservedPlace) Decision {
 	return newDecision(s.demand, &res.unreserved, res.earliest.expected[(s.ranksOnHost-1)*each:s.ranksOnHost*each])
 }
 
-// findGangSlots returns a slot for each rank; nil: there aren't enough. Runs are preempted
-// only if all ranks can start at once then.
-func (r *round) findGangSlots(ranks []*model.Run) []gangSlot {
-	slots := r.connectedSlots(ranks, r.onlySoon(r.startWithoutPreemption))
-	if !r.hasPreemptibleRuns() || r.areFreeNow(slots) {
-		return slots
-	}
-	if preempting := r.connectedSlots(ranks, r.earliestStartOn); r.areFreeNow(preempting) {
-		return preempting
-	}
-	return slots
-}
-
 // onlySoon limits a search for earliest starts to the starts for which all runs in the way are expected to end soon.
 // Resources stay idle while they are reserved for the gang, so nothing is reserved behind a long run.
 func (r *round) onlySoon(startOn func(*host, *demand) *earliestStart) func(*host, *demand) *earliestStart {
@@ -54,11 +39,6 @@ func (r *round) onlySoon(startOn func(*host, *demand) *earliestStart) func(*host
 		}
 		return nil
 	}
-}
-
-// areFreeNow reports whether all slots can be used immediately.
-func (r *round) areFreeNow(slots []gangSlot) bool {
-	return slots != nil && !slices.ContainsFunc(slots, func(s gangSlot) bool { return s.earliest.start.IsZero() || s.earliest.start.After(r.now) })
 }
 
 // slotsForRequests returns the earliest slots for the requests of all ranks; nil: there aren't enough.
@@ -142,9 +122,7 @@ func earliestSlots(hosts [][]gangSlot, n int) (slots []gangSlot) {
 		}
 	}
 	if len(slots) >= n {
-		slices.SortStableFunc(slots, func(a, b gangSlot) int {
-			return cmp.Or(a.earliest.start.Compare(b.earliest.start), cmp.Compare(a.earliest.maxVictimPriority, b.earliest.maxVictimPriority))
-		})
+		slices.SortStableFunc(slots, func(a, b gangSlot) int { return a.earliest.start.Compare(b.earliest.start) })
 		return slots[:n]
 	}
 	slices.SortStableFunc(hosts, func(a, b []gangSlot) int {

@@ -71,11 +71,11 @@ func (r *round) slotsForRanks(ranks []*model.Run, startOn func(*host, *demand) *
 	return slots
 }
 
-// startOfAll returns when all ranks start in their slots, with the sums of the victims and of the free GPUs.
+// startOfAll returns when all ranks start in their slots, with the sum of the free GPUs.
 func (r *round) startOfAll(slots []gangSlot) *earliestStart {
 	all := &earliestStart{}
 	for _, res := range r.placesForSlots(slices.Clone(slots)) {
-		all.start, all.victims = res.earliest.start, append(all.victims, res.earliest.victims...)
+		all.start = res.earliest.start
 		all.free.devices += res.earliest.free.devices
 	}
 	return all

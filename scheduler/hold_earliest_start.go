@@ -5,7 +5,6 @@ import (
 	"slices"
 	"time"
 
-	"berth/model"
 	"berth/state/fit"
 )
 
@@ -25,22 +24,6 @@ type earliestStart struct {
 	remaining    fit.Capacity  // free capacity of the host beside the run, once the run has started
 	usesRestOnly bool          // the run has no GPUs, so remaining is only what is left of host.freeRest
 	blockers     []*allocation // runs that must end by themselves first
-	// victims are the ids of the runs that must still be preempted. byPreemption is true if runs are or were preempted
-	// for this start. maxVictimPriority is the highest priority among the victims.
-	victims           []string
-	byPreemption      bool
-	maxVictimPriority int
-	victimCost        victimCost
-}
-
-// earliestStartOn returns the earliest start of a run on a host, with preemption if that
-// helps; nil: the run can't start there.
-func (r *round) earliestStartOn(h *host, d *demand) *earliestStart {
-	if !h.isBlockedByRunsOnly(d) {
-		return nil
-	}
-	e := r.startWithoutPreemption(h, d) // also fills h.forecast
-	return cmp.Or(h.startWithPreemption(d, r.now), e)
 }
 
 // freeResources is the part of a run's needs that a host has free.
@@ -50,21 +33,14 @@ func (f freeResources) compare(o freeResources) int {
 	return cmp.Or(cmp.Compare(f.devices, o.devices), cmp.Compare(f.cpu, o.cpu), cmp.Compare(f.memory, o.memory))
 }
 
-// isBetterThan prefers the earlier known start, then less important and cheaper victims, then the host that has more free
+// isBetterThan prefers the earlier known start, then the host that has more free
 // already. Only backfill takes the free GPUs of a reserved host, and these still count. So a later round (a pass over the queue) chooses the
 // same host again, or a better host, and the run starts in the end.
 func (e *earliestStart) isBetterThan(other *earliestStart) bool {
 	if known := !e.start.IsZero(); known != !other.start.IsZero() {
 		return known
 	}
-	return cmp.Or(
-		e.start.Compare(other.start),
-		cmp.Compare(boolToInt(len(e.victims) > 0), boolToInt(len(other.victims) > 0)),
-		cmp.Compare(e.maxVictimPriority, other.maxVictimPriority),
-		cmp.Compare(e.victimCost.work, other.victimCost.work),
-		cmp.Compare(len(e.victims), len(other.victims)),
-		other.attained.compare(e.attained),
-	) < 0
+	return cmp.Or(e.start.Compare(other.start), other.attained.compare(e.attained)) < 0
 }
 
 // releaseForecast has the runs of a host in the order in which they are expected to end. The forecast is valid until
@@ -96,9 +72,7 @@ func (r *round) forecastOf(h *host) *releaseForecast {
 	// large run would get no reserved place, and later runs would overtake it.
 	for _, d := range r.started[h.node.ID] {
 		if run := r.view.Run(d.Run); run != nil {
-			a := newAllocation(r.view, h, run, d.Devices, r.now, d.Delay)
-			a.run.Preemptible = false // the state can stop only active runs
-			allocations = append(allocations, a)
+			allocations = append(allocations, newAllocation(r.view, h, run, d.Devices, r.now, d.Delay))
 		}
 	}
 	slices.SortStableFunc(allocations, func(a, b allocation) int {
@@ -115,9 +89,9 @@ func (h *host) isBlockedByRunsOnly(d *demand) bool {
 	return canEverFit(c) && schedulableFilter.passes(c) && shareFilter.passes(c)
 }
 
-// startWithoutPreemption returns the earliest start after other runs have ended by themselves;
+// earliestStartOn returns the earliest start after other runs have ended by themselves;
 // nil: there is none.
-func (r *round) startWithoutPreemption(h *host, d *demand) *earliestStart {
+func (r *round) earliestStartOn(h *host, d *demand) *earliestStart {
 	r.forecastOf(h)
 	key := d.request.fitKey()
 	e, known := h.forecast.starts[key]
@@ -131,7 +105,7 @@ func (r *round) startWithoutPreemption(h *host, d *demand) *earliestStart {
 // findEarliestStart simulates the ends of the host's runs, one after another, until the new run fits; nil: it never
 // fits.
 func (h *host) findEarliestStart(d *demand) *earliestStart {
-	later, hasPreempted := h.afterTests(), false
+	later := h.afterTests()
 	if d.fitsOn(&later) { // the run waits only for a test of a GPU, or for the other ranks of its gang
 		e := h.newEarliestStart(&later, d)
 		e.start = time.Unix(0, 0) // a known start, before all others
@@ -142,7 +116,6 @@ func (h *host) findEarliestStart(d *demand) *earliestStart {
 		a := &h.forecast.allocations[i]
 		later.release(a)
 		ended = append(ended, a)
-		hasPreempted = hasPreempted || a.run.StopReason == model.ReasonPreempted
 		later.calendar.start = a.endsBy
 		if !d.fitsOn(&later) {
 			continue
@@ -152,7 +125,7 @@ func (h *host) findEarliestStart(d *demand) *earliestStart {
 		if start.IsZero() {
 			e = h.startAtUnknownTime(d, e.expected)
 		}
-		e.start, e.blockers, e.byPreemption = start, blockers, hasPreempted && isEnding(a.run)
+		e.start, e.blockers = start, blockers
 		return e
 	}
 	return nil

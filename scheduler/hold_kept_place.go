@@ -27,7 +27,7 @@ func (r *round) holdKeptPlaces() {
 		if slices.ContainsFunc(a.devices, func(d heldDevice) bool { return d.index < 0 }) {
 			continue
 		}
-		a.run.Desired, a.run.Preemptible = model.RunDesiredRunning, false // an ended run can't be preempted
+		a.run.Desired = model.RunDesiredRunning
 		a.run.Times.Starting = r.now
 		a.endsBy = latestEnd(r.view, a.run)
 		if v := r.view.Volume(ended.Volume); v != nil {

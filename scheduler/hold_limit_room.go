@@ -112,7 +112,7 @@ func (r *limitRooms) hasPlaceSoon(run *model.Run) bool {
 	if r.checkVolumes(ranks) != nil {
 		return false
 	}
-	slots := r.connectedSlots(ranks, r.onlySoon(r.startWithoutPreemption))
+	slots := r.connectedSlots(ranks, r.onlySoon(r.earliestStartOn))
 	if slots == nil {
 		return false
 	}

@@ -16,7 +16,7 @@ import "slices"
 func (r *round) markOwnPlace(user string, reservedPlaces ...*reservedPlace) (goesFirst bool) {
 	isOwnRun := func(a *allocation) bool { return a.run.User == user && !isEnding(a.run) }
 	waitsForOwnRun := func(res *reservedPlace) bool { return slices.ContainsFunc(res.earliest.blockers, isOwnRun) }
-	if reservedPlaces[0].earliest.byPreemption || len(r.ownPlaces) >= maxOwnPlaces || !slices.ContainsFunc(reservedPlaces, waitsForOwnRun) {
+	if len(r.ownPlaces) >= maxOwnPlaces || !slices.ContainsFunc(reservedPlaces, waitsForOwnRun) {
 		return true
 	}
 	for _, res := range reservedPlaces {

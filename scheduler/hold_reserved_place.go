@@ -8,7 +8,6 @@ import (
 
 	"berth/internal/words"
 	"berth/model"
-	"berth/state"
 	"berth/state/fit"
 )
 
@@ -60,9 +59,6 @@ func (r *round) reserve(d *demand, reason *Reason) (decision Decision, ok bool) 
 	if d.request.volume.hasFreeHost {
 		waiting.Reason = reason
 	}
-	if victims := res.earliest.victims; len(victims) > 0 {
-		waiting.Preparation = state.Suggestion{Preempt: victims, Node: decision.Node, Devices: decision.Devices}
-	}
 	return waiting, true
 }
 
@@ -76,26 +72,20 @@ func maxReservedPlaces(hosts int) int { return min(4, max(1, hosts/4)) }
 const maxFailedSearches = 64
 
 // findPlaceToReserve returns the best place to reserve for a run that fits nowhere now; nil: there is none, or too many
-// runs have a reserved place. Places that preemption frees don't count for that limit, because the wait is short. The
-// caller must check whether the runs in the way end soon.
+// runs have a reserved place. The caller must check whether the runs in the way end soon.
 func (r *round) findPlaceToReserve(d *demand) *reservedPlace {
-	count := 0
-	for _, res := range r.reservedPlaces {
-		count += boolToInt(!res.earliest.byPreemption)
-	}
-	isFull := count >= maxReservedPlaces(len(r.hosts)) || r.failedSearches >= maxFailedSearches && !d.request.HasReservedPlace
-	if isFull && !d.request.HasReservedPlace && !r.hasPreemptibleRuns() {
+	if len(r.reservedPlaces) >= maxReservedPlaces(len(r.hosts)) || r.failedSearches >= maxFailedSearches && !d.request.HasReservedPlace {
 		return nil
 	}
 	var bestHost, homeHost int
 	var best, home *earliestStart
 	for i := range r.hosts {
 		h := &r.hosts[i]
-		if r.reservedPlaceOn(h) != nil {
+		if r.reservedPlaceOn(h) != nil || !h.isBlockedByRunsOnly(d) {
 			continue
 		}
 		e := r.earliestStartOn(h, d)
-		if e == nil || isFull && !e.byPreemption {
+		if e == nil {
 			continue
 		}
 		if best == nil || r.isLikelySooner(e, best, d.request) {
@@ -154,7 +144,7 @@ func (r *round) findBlockingPlace(d *demand) (blocking *reservedPlace) {
 // used.
 func (res *reservedPlace) holdsNoGPU(d *demand) bool {
 	e := res.earliest
-	return d.count == 1 && !e.byPreemption && e.free.devices == 0 && !res.unreserved.hasRoom(e.expected[0], 1)
+	return d.count == 1 && e.free.devices == 0 && !res.unreserved.hasRoom(e.expected[0], 1)
 }
 
 // reasonForOthers returns the reason of another run that the reserved place keeps waiting. The reason doesn't name the
@@ -174,14 +164,11 @@ func (res *reservedPlace) reasonForOthers(now time.Time, delay time.Duration) *R
 // latest start.
 func (res *reservedPlace) reason(d *demand, now time.Time) *Reason {
 	code, needed, free := d.missing(res.earliest.needs, &res.earliest.free)
-	is, preempting := "is", "preempting"
+	is := "is"
 	if d.request.Run == "" { // a dry run
-		is, preempting = "would be", "would preempt"
+		is = "would be"
 	}
 	var notes []string
-	if res.earliest.byPreemption {
-		notes = append(notes, preempting+" lower-priority runs")
-	}
 	if slices.ContainsFunc(res.earliest.expected, func(i int) bool { return res.unreserved.node.Devices[i].IsBeingTested() }) {
 		notes = append(notes, "GPU health check in progress")
 	}

@@ -81,7 +81,7 @@ func (d *demand) checkFailures(h *host) fit.Problems {
 // doesn't wait.
 func (r *round) waitForOtherPlace(d *demand, h *host, chosen []int) *Reason {
 	failed := d.request.Failed
-	if failed == nil || d.request.IsGuaranteed { // other runs may have been stopped for a guaranteed run
+	if failed == nil || r.claimantOf(d.request).IsReclaiming() { // other runs must not have been stopped in vain
 		return nil
 	}
 	where, until := "node "+h.node.Name, time.Time{}

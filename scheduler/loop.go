@@ -109,13 +109,13 @@ func (l *Loop) RunOnce(ctx context.Context, view state.View, now time.Time) (pro
 	}()
 	builder, hasPlaced := entryBuilder{entries: entries}, false
 	for _, run := range pending.Overdue(view, now) {
-		builder.add(state.Placement{Run: run.ID, Revision: run.Revision, Suggestion: state.Suggestion{IsOverdue: true}}, "")
+		builder.add(state.Placement{Run: run.ID, Revision: run.Revision, Suggestion: state.Suggestion{Kind: state.SuggestOverdue}}, "")
 	}
 	for run, s := range l.Planner.Suggest(view, now, waiting) {
 		switch {
 		case s.Node != "":
 			builder.add(state.Placement{Run: run.ID, Revision: run.Revision, Suggestion: s}, run.Group)
-			hasPlaced = hasPlaced || s.Reason == ""
+			hasPlaced = hasPlaced || s.Kind == state.SuggestPlace
 		case hasPlaced && run.Reason == string(model.CodeConcurrency) && s.Reason == string(CodeWaitingForTurn):
 			// The run keeps its old reason, the limit on concurrent runs, because the next round would set that reason
 			// again. Changing it back and forth would add two events for each waiting run after each start.

@@ -222,7 +222,7 @@ func TestNoReclaimForReservedGPU(t *testing.T) {
 	read := s.View()
 	s.now = s.now.Add(model.ReclaimWarningTime + time.Second)
 	s.admin(&state.CreateReservation{ID: "course", Workspace: "lab", GPUCount: 1, Seconds: 3600})
-	if proposed, err := s.loop.RunOnce(t.Context(), read, s.now); err != nil || len(proposed) != 1 || len(proposed[0].Suggestion.Preempt) != 1 {
+	if proposed, err := s.loop.RunOnce(t.Context(), read, s.now); err != nil || len(proposed) != 1 || len(proposed[0].Suggestion.Victims) != 1 {
 		t.Fatalf("the round proposes %+v: %v", proposed, err)
 	}
 	if victim, owner := s.runOf("lab/a"), s.runOf("vision/b"); victim.StopReason != "" || owner.Reason != model.ReasonWaitingForReservation {

@@ -18,8 +18,8 @@ func TestKnownReason(t *testing.T) {
 		{model.Run{}, state.Suggestion{Reason: "other"}, false},
 		{model.Run{}, state.Suggestion{Message: "other"}, false},
 		{model.Run{}, state.Suggestion{PlaceReserved: true}, false},
-		{model.Run{}, state.Suggestion{Impossible: true}, false},
-		{model.Run{Restarts: 1}, state.Suggestion{Impossible: true}, true},
+		{model.Run{}, state.Suggestion{Kind: state.SuggestFail}, false},
+		{model.Run{Restarts: 1}, state.Suggestion{Kind: state.SuggestFail}, true},
 	} {
 		if got := isKnownReason(&c.run, &c.suggestion); got != c.isKnown {
 			t.Errorf("%d restarts, %+v: known %v", c.run.Restarts, c.suggestion, got)

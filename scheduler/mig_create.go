@@ -105,7 +105,7 @@ func (o *sliceOption) withReservedRooms(l gpu.MIGLayout) gpu.MIGLayout {
 // of the GPU.
 func (o *sliceOption) newOrder(d *demand, start int) Decision {
 	slice := &state.NewSlice{GPU: o.host.node.Devices[o.gpu].UUID, Profile: o.profile.Name, Start: start}
-	return Decision{Run: d.request.Run, Preparation: state.Suggestion{Node: o.host.node.ID, Slice: slice}}
+	return Decision{Run: d.request.Run, Preparation: state.Suggestion{Kind: state.SuggestMakeSlice, Node: o.host.node.ID, Slice: slice}}
 }
 
 // findSliceOptions returns the GPUs on which a slice for a run may be made, now or after other runs have ended. If a node

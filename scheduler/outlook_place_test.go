@@ -61,7 +61,7 @@ func TestWhyOfOtherStarts(t *testing.T) {
 	l := newLab(t, 1)
 	l.start("anna/spare", 1, 8, func(c *state.CreateInstance) { c.Priority, c.Preemptible = -1, true })
 	l.start("bob/big", 1, 8)
-	l.expectPlaces(`big: 8 GPUs of "n1", no end, when spare finishes on n1`)
+	l.expectPlaces(`big: 8 GPUs of "n1", no end, after runs on n1 are preempted`)
 
 	l = newLab(t, 1)
 	l.workspace("other", 1000)

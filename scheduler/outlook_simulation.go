@@ -184,18 +184,12 @@ func (s *simulation) step() (next time.Time) {
 	for i, w := range s.waiting {
 		switch d := &decisions[i]; {
 		case d.Node != "":
-			s.start(w, model.Place{Node: d.Node, Devices: d.Devices}, s.now, d.Delay)
+			s.start(w, model.Place{Node: d.Node, Devices: d.Devices}, s.now, d)
 		case d.Reason.Code == CodeWaitingForBorrowedGPUs && d.Expected != nil:
-			s.start(w, d.Expected.Place, laterTime(s.now, d.Expected.StartsBy), d.Delay)
+			s.start(w, d.Expected.Place, laterTime(s.now, d.Expected.StartsBy), d)
 		case d.Reason.Code == CodeWaitingForSlice && d.HasReservedPlace:
 			s.startOnNewSlice(w, d.Preparation.Node)
 		default:
-			if victims := d.Preparation.Preempt; len(victims) > 0 {
-				hasPreempted := s.end(func(a *allocation) bool { return slices.Contains(victims, a.run.ID) })
-				if hasPreempted {
-					next = s.now
-				}
-			}
 			w.reason, w.request.HasReservedPlace = d.Reason, d.HasReservedPlace
 			rest = append(rest, w)
 		}
@@ -254,20 +248,20 @@ func (s *simulation) nextChange() (next time.Time) {
 }
 
 // start makes a waiting run active at a place. The run holds the place from now on, also if it starts later.
-func (s *simulation) start(w *waitingRun, place model.Place, at time.Time, delay time.Duration) {
+func (s *simulation) start(w *waitingRun, place model.Place, at time.Time, d *Decision) {
 	index, _ := findHost(s.hosts, place.Node)
 	h := &s.hosts[index]
-	a := newAllocation(s.view, h, w.run, place.Devices, at, delay)
+	a := newAllocation(s.view, h, w.run, place.Devices, at, d.Delay)
 	var chosen []int
 	for _, held := range a.devices {
 		chosen = append(chosen, held.index)
 	}
-	h.calendar.now, w.request.delay = s.now, delay
+	h.calendar.now, w.request.delay = s.now, d.Delay
 	h.allocate(newDemand(&w.request), chosen)
 	s.runs[index] = append(slices.Clip(s.runs[index]), a)
 	addTotals(s.totals, w.run.Workspace, w.run.User, &w.run.Resources, 1)
 	s.starts[w.run.ID] = at
-	s.places[w.run.ID] = expectedPlace{Place: place, endsBy: a.endsBy, delay: delay, isBorrowed: at.After(s.now), after: s.findPredecessor(place.Node, a.devices)}
+	s.places[w.run.ID] = expectedPlace{Place: place, endsBy: a.endsBy, delay: d.Delay, isBorrowed: d.Ground != 0, after: s.findPredecessor(place.Node, a.devices)}
 }
 
 // startOnNewSlice starts a run for which the latest round makes a MIG slice. The simulation has no device for the

@@ -1,42 +1,36 @@
 package scheduler
 
 import (
+	"slices"
 	"time"
 
 	"berth/model"
 	"berth/state"
 )
 
-// GPUs are borrowed in two cases: a run uses them beyond the guarantee of its workspace, or has overtaken a queued run that is
-// overdue (model/queue_overtaking.go).
-//
-// A run with a claim to borrowed GPUs that fits nowhere reclaims them: the runs in its way, the victims, are warned and then
-// stopped. Each round (one pass of the scheduler over the queue) chooses the victims again, and prefers the runs that are
-// warned already.
+// A run that fits nowhere, or that a limit holds back, may have a ground (model.Ground) to reclaim resources: the runs in
+// its way, the victims, are warned and then stopped. Each round (one pass of the scheduler over the queue) chooses the
+// victims again, and prefers the runs that are warned already.
 
-// claim is the right of a waiting run to stop other runs. The zero value is the guarantee of the run's workspace.
+// claim is the right of a waiting run to stop other runs.
 type claim struct {
-	waiting   *model.Run // set for a claim to the run's turn
-	isLimited bool       // a limit holds the run back, so the arrays of its user make room too
-	workspace string
+	ground    model.Ground
+	waiting   *model.Run
+	isLimited bool            // a limit holds the run back
 	among     map[string]bool // ids of the only runs that a search considers; nil: all
 }
 
-func (c claim) isForTurn() bool { return c.waiting != nil }
-
-// isBound reports whether the claim is that of an overdue run or of a priority, and not only one against own arrays.
-func (c claim) isBound() bool {
-	return c.isForTurn() && (!c.waiting.OverdueSince.IsZero() || c.waiting.Priority > 0)
+func (c claim) mayStop(run *model.Run) bool {
+	g := c.ground.Against(run, c.waiting)
+	return g != 0 && (g != model.GroundOwnArray || c.isLimited) && (c.among == nil || c.among[run.ID])
 }
 
-func (c claim) mayStop(run *model.Run) bool {
-	if c.among != nil && !c.among[run.ID] {
-		return false
+// claimantOf is runOf, but returns a stand-in without an ID for a dry run.
+func (r *round) claimantOf(request *Request) *model.Run {
+	if run := r.runOf(request); run != nil {
+		return run
 	}
-	if !c.isForTurn() {
-		return run.IsReclaimableBy(c.workspace)
-	}
-	return run.YieldsTo(c.waiting) && (c.isLimited || run.HasOvertaken(c.waiting) || !run.IsOwnSweepOf(c.waiting))
+	return &model.Run{Workspace: request.Workspace, Priority: request.Priority}
 }
 
 // only returns the claim with no other victims than some runs.
@@ -50,30 +44,30 @@ func (c claim) only(victims []*model.Run) claim {
 
 // reclaims has what a round knows about borrowed GPUs.
 type reclaims struct {
-	left    map[string]int64   // by workspace: thousandths of GPUs that further runs may reclaim for the guarantee
-	victims map[string]bool    // ids of the runs that the round has chosen, with their gangs
-	failed  map[gangShape]bool // by reclaimShape: requests for which no victims exist
-	count   int                // number of runs and gangs that reclaim GPUs
+	left     map[string]int64    // by workspace: thousandths of GPUs that further runs may reclaim for the guarantee
+	victims  map[string]bool     // ids of the runs that the round has chosen, with their gangs
+	failed   map[claimShape]bool // claims for which no victims exist
+	count    int                 // number of runs and gangs that reclaim GPUs
+	needless int                 // searches that found that no run has to be stopped
 }
 
 func newReclaims() reclaims {
-	return reclaims{left: map[string]int64{}, victims: map[string]bool{}, failed: map[gangShape]bool{}}
+	return reclaims{left: map[string]int64{}, victims: map[string]bool{}, failed: map[claimShape]bool{}}
 }
 
 // reclaim finds victims for a run, or for all ranks of a gang, and keeps their places free; nil: the runs have no claim,
-// or borrowed GPUs don't help.
-func (r *round) reclaim(ranks []Request) (decisions []Decision) {
-	if r.isWithinGuarantee(&ranks[0], len(ranks)) {
-		decisions = r.reclaimBy(ranks, claim{workspace: ranks[0].Workspace})
+// or stopping other runs doesn't help.
+func (r *round) reclaim(ranks []Request, isLimited bool) []Decision {
+	for g := model.GroundGuarantee; g.IsValid(); g++ {
+		c := claim{ground: g, waiting: r.claimantOf(&ranks[0]), isLimited: isLimited}
+		if !r.isWorthSearching(&ranks[0], len(ranks), c) || g == model.GroundTurn && !isLimited && r.startsSoon(&ranks[0]) {
+			continue
+		}
+		if decisions := r.reclaimBy(ranks, c); decisions != nil {
+			return decisions
+		}
 	}
-	if decisions == nil && r.mayReclaimTurn(&ranks[0]) && !r.startsSoon(&ranks[0]) {
-		decisions = r.reclaimTurn(ranks, false)
-	}
-	return decisions
-}
-
-func (r *round) reclaimTurn(ranks []Request, isLimited bool) []Decision {
-	return r.reclaimBy(ranks, claim{waiting: r.view.Run(ranks[0].Run), isLimited: isLimited})
+	return nil
 }
 
 // minTurnTime is how long a run must be able to stay before a reservation stops it, so that other runs are stopped for its
@@ -92,36 +86,46 @@ func (r *round) startsSoon(request *Request) bool {
 	return !end.IsZero() && end.Sub(r.now) <= maxWaitWithoutReclaim
 }
 
-func (r *round) reclaimBy(ranks []Request, c claim) []Decision {
-	shape := reclaimShape(&ranks[0], len(ranks), c)
-	if r.reclaims.count >= maxReclaims || r.reclaims.failed[shape] {
-		return nil
-	}
-	plans := r.planConnectedReclaim(ranks, c)
-	if plans != nil && c.isForTurn() && !ranks[0].calendarInput.isConfined {
+// maxNeedlessSearches limits the searches of a round that only find runs that are ending anyway.
+const maxNeedlessSearches = 8
+
+// findPlans returns a plan for each rank; nil: the claim is of no use.
+func (r *round) findPlans(ranks []Request, c claim) []*reclaimPlan {
+	plans, shape := r.planConnectedReclaim(ranks, c), r.shapeOf(&ranks[0], len(ranks), c)
+	if plans != nil && c.ground.Rule().FreesLimits && c.waiting.ID != "" && !ranks[0].calendarInput.isConfined {
 		plans = r.withLimitVictims(ranks, plans, c)
 	}
+	hasVictims := slices.ContainsFunc(plans, func(p *reclaimPlan) bool { return len(p.victims) > 0 })
+	if plans != nil && !hasVictims && c.ground.Rule().FollowsQueue && !shape.isClaimed { // it waits its turn like any run
+		r.reclaims.needless++
+		r.reclaims.failed[shape] = r.reclaims.needless > maxNeedlessSearches
+		return nil
+	}
+	r.reclaims.failed[shape] = plans == nil
+	return plans
+}
+
+func (r *round) reclaimBy(ranks []Request, c claim) []Decision {
+	plans := r.findPlans(ranks, c)
 	if plans == nil {
-		r.reclaims.failed[shape] = true
 		return nil
 	}
 	decisions := make([]Decision, len(plans))
 	for i, p := range plans {
 		decisions[i] = newDecision(p.demand, &r.hosts[p.host], p.devices)
 	}
-	if limit := r.checkReclaimAdmission(decisions); limit != nil && (!c.isForTurn() || model.Code(limit.Code) != model.CodeConcurrency) {
+	if limit := r.checkReclaimAdmission(decisions); limit != nil && (!c.ground.Rule().FreesLimits || model.Code(limit.Code) != model.CodeConcurrency) {
 		for i := range decisions {
 			decisions[i] = Decision{Run: decisions[i].Run, Reason: limit}
 		}
 		return decisions
 	}
-	victims := victimsOf(plans)
 	for _, p := range plans {
 		r.allocate(&r.hosts[p.host], p.demand, p.devices)
-		r.hosts[p.host].updateTotals() // the devices may still be held
-	}
-	for _, v := range victims {
-		r.reclaims.victims[v.ID] = true
+		r.hosts[p.host].updateTotals()                              // the devices may still be held
+		for _, v := range append(runsOf(p.victims), p.stopped...) { // stopped lacks the runs that a forecast has started
+			r.reclaims.victims[v.ID] = true
+		}
 	}
 	r.reclaims.count++
 	return r.awaitVictims(decisions, plans, c)
@@ -134,7 +138,7 @@ func (r *round) reclaimForGang(ranks []*model.Run, failure gangFailure) []Decisi
 	if failure.fitting == len(ranks) || failure.reason.Final() || !r.mayReclaim(&first, len(ranks)) {
 		return nil
 	}
-	return r.reclaim(r.rankRequests(ranks))
+	return r.reclaim(r.rankRequests(ranks), false)
 }
 
 // maxReclaims is how many runs or gangs reclaim GPUs at a time. Each run or gang needs a search on all hosts in each
@@ -153,36 +157,46 @@ func (r *round) guaranteeLeft(workspace string) int64 {
 // useGuarantee subtracts the GPUs of a run that starts or reclaims GPUs from the rest of its workspace's guarantee. It
 // skips a run for which an earlier round has reclaimed GPUs (IsGuaranteed).
 func (r *round) useGuarantee(request *Request, d *Decision) {
-	if !request.IsGuaranteed && !d.IsForTurn && (d.Reason == nil || d.Reason.Code == CodeWaitingForBorrowedGPUs) {
+	if !request.IsGuaranteed && (d.Reason == nil || d.HasReservedPlace && d.Ground == model.GroundGuarantee) {
 		r.reclaims.left[request.Workspace] = r.guaranteeLeft(request.Workspace) - request.Resources.GPUMilli()
 	}
 }
 
-// mayReclaim reports whether a run has a claim to borrowed GPUs. size is the number of equal runs that start together.
+// mayReclaim reports whether a run has any ground to stop others. size is the number of equal runs that start together.
 func (r *round) mayReclaim(request *Request, size int) bool {
-	return r.reclaims.count < maxReclaims && (r.isWithinGuarantee(request, size) || r.mayReclaimTurn(request))
+	for g := model.GroundGuarantee; g.IsValid(); g++ {
+		if r.isWorthSearching(request, size, claim{ground: g, waiting: r.claimantOf(request)}) {
+			return true
+		}
+	}
+	return false
 }
 
-// isWithinGuarantee reports whether a search for victims by the guarantee is allowed and worth a try.
-func (r *round) isWithinGuarantee(request *Request, size int) bool {
-	needs := request.Resources.GPUMilli() * int64(size)
-	return needs > 0 && (request.IsGuaranteed || needs <= r.guaranteeLeft(request.Workspace)) && !r.reclaims.failed[reclaimShape(request, size, claim{})]
+// isWorthSearching reports whether a search for victims is allowed and could succeed.
+func (r *round) isWorthSearching(request *Request, size int, c claim) bool {
+	var hasGround bool
+	if needs := request.Resources.GPUMilli() * int64(size); c.ground == model.GroundGuarantee {
+		hasGround = !c.isLimited && needs > 0 && (request.IsGuaranteed || needs <= r.guaranteeLeft(request.Workspace))
+	} else {
+		hasGround = state.HasGround(r.view, c.waiting, c.ground, c.isLimited)
+	}
+	return hasGround && r.reclaims.count < maxReclaims && !r.reclaims.failed[r.shapeOf(request, size, c)] &&
+		(!c.ground.Rule().FollowsQueue || r.limitRooms.checkKept(request) == nil)
 }
 
-// mayReclaimTurn reports whether runs that have passed a run would make room for it, and a search is worth a try.
-func (r *round) mayReclaimTurn(request *Request) bool {
-	run := r.runOf(request)
-	return run != nil && state.MayMakeRoom(r.view, run, false) && !r.reclaims.failed[reclaimShape(request, max(1, run.Size), claim{waiting: run})]
-}
-
-// reclaimShape is equal for requests with the same victims. Of a user's equal runs, an earlier run in the queue has the
+// claimShape is equal for claims with the same victims. Of a user's equal runs, an earlier run in the queue has the
 // older claim to its turn, so later runs have no further victims.
-func reclaimShape(request *Request, size int, c claim) gangShape {
-	shape := gangShape{request.fitKey(), size}
-	shape.rank.Workspace = request.Workspace
-	if c.isForTurn() {
-		shape.rank.User, shape.rank.Priority = request.User, request.Priority
-		shape.rank.Run = string(c.waiting.Kind)
+type claimShape struct {
+	gangShape
+	ground    model.Ground
+	isClaimed bool // by an earlier round
+}
+
+func (r *round) shapeOf(request *Request, size int, c claim) claimShape {
+	shape := claimShape{gangShape{r.refusalKey(request), size}, c.ground, c.waiting.ClaimedGround() == c.ground}
+	shape.rank.Workspace, shape.rank.Priority = request.Workspace, request.Priority
+	if c.isLimited || size > 1 || c.ground == model.GroundTurn {
+		shape.rank.User = request.User
 	}
 	return shape
 }
@@ -198,7 +212,7 @@ func (r *round) checkReclaimAdmission(places []Decision) *Reason {
 // victims only if the state must change: to warn the victims, to stop them, or to update the waiting run.
 func (r *round) awaitVictims(places []Decision, plans []*reclaimPlan, c claim) []Decision {
 	victims := victimsOf(plans)
-	end, areWarned := state.ReclaimEnd(victims, r.now)
+	end, areWarned := state.ReclaimEnd(c.ground, victims, r.now)
 	changesState := !areWarned || len(victims) > 0 && !end.After(r.now)
 	startsBy := time.Time{}
 	for _, v := range victims {
@@ -209,17 +223,18 @@ func (r *round) awaitVictims(places []Decision, plans []*reclaimPlan, c claim) [
 	decisions := make([]Decision, len(places))
 	for i, p := range plans {
 		reason, run := p.reason(r.hosts[p.host].node.Name, c), r.view.Run(places[i].Run)
-		changesState = changesState || run == nil || run.Guaranteed == c.isForTurn() || run.Message != reason.Message
-		decisions[i] = Decision{Run: places[i].Run, Reason: reason, HasReservedPlace: true, Delay: places[i].Delay, IsForTurn: c.isForTurn(),
+		changesState = changesState || run == nil || run.Message != reason.Message ||
+			run.ClaimedGround() != c.ground || run.Guaranteed != (c.ground == model.GroundGuarantee)
+		decisions[i] = Decision{Run: places[i].Run, Reason: reason, HasReservedPlace: true, Delay: places[i].Delay, Ground: c.ground,
 			Expected: &model.ExpectedPlace{Place: model.Place{Node: places[i].Node, Devices: places[i].Devices}, StartsBy: startsBy}}
 	}
 	if !changesState {
 		return decisions
 	}
 	for i := range plans {
-		s := state.Suggestion{Reclaims: true, ForTurn: c.isForTurn(), Node: places[i].Node, Devices: places[i].Devices}
+		s := state.Suggestion{Kind: state.SuggestMakeRoom, Ground: c.ground, Node: places[i].Node, Devices: places[i].Devices}
 		for _, a := range plans[i].victims {
-			s.Preempt = append(s.Preempt, a.run.ID)
+			s.Victims = append(s.Victims, a.run.ID)
 		}
 		decisions[i].Preparation = s
 	}

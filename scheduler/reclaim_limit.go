@@ -8,17 +8,17 @@ import (
 	"berth/state"
 )
 
-// A run that a limit on concurrent runs or GPUs holds back can reclaim room under this limit: from runs that have passed
-// it, and from the arrays of its own user. These victims can be on any host.
+// A run that a limit on concurrent runs or GPUs holds back can reclaim room under this limit, on any ground that
+// has FreesLimits. These victims can be on any host.
 
 // reclaimUnderLimit decides about a run or a gang that a limit holds back, and for which other runs would make room. ok is
 // false for all other runs.
 func (r *round) reclaimUnderLimit(request *Request) (decision Decision, ok bool) {
 	if decision, ok = r.gangDecisions[request.Run]; ok {
-		return decision, decision.IsForTurn
+		return decision, decision.Ground.Rule().FreesLimits
 	}
 	run := r.runOf(request)
-	if run == nil || run.Guaranteed || !state.MayMakeRoom(r.view, run, true) {
+	if run == nil || run.Guaranteed || !state.MayMakeRoom(r.view, run) {
 		return decision, false
 	}
 	ranks := r.view.StartsWith(run)
@@ -28,7 +28,7 @@ func (r *round) reclaimUnderLimit(request *Request) (decision Decision, ok bool)
 	if !run.IsReclaiming() && !r.exceedsLimits(ranks, nil, nil) || !r.exceedsLimits(ranks, r.placed, nil) {
 		return decision, false
 	}
-	decisions := r.reclaimTurn(r.rankRequests(ranks), true)
+	decisions := r.reclaim(r.rankRequests(ranks), true)
 	if decisions == nil {
 		return r.waitUnderLimit(request, run)
 	}
@@ -114,7 +114,7 @@ func (r *round) addLimitVictims(plans []*reclaimPlan, c claim) bool {
 	if !isEnough(candidates) {
 		return false
 	}
-	victims := chooseVictims(r.now, candidates, isEnough)
+	victims := c.chooseVictims(r.now, candidates, isEnough)
 	plans[0].victims = append(plans[0].victims, victims...)
 	plans[0].stopped = state.WithGangs(r.view, runsOf(plans[0].victims))
 	return true

@@ -31,17 +31,15 @@ func victimsOf(plans []*reclaimPlan) (victims []*model.Run) {
 }
 
 func (p *reclaimPlan) reason(node string, c claim) *Reason {
-	action, whose := "preempting", "runs on borrowed GPUs"
-	switch {
-	case p.demand.request.Run == "": // a dry run
+	action, rule := "preempting", c.ground.Rule()
+	if p.demand.request.Run == "" { // a dry run
 		action = "would preempt"
-	case c.isForTurn() && !c.isBound():
-		whose = "the same user's newest array tasks"
-	case c.isForTurn():
-		whose = "runs that overtook it"
 	}
-	return &Reason{Code: CodeWaitingForBorrowedGPUs, Message: fmt.Sprintf(
-		"waiting for node %s: %s %s (%s warning, then a grace period)", node, action, whose, words.Duration(model.ReclaimWarningTime))}
+	text := fmt.Sprintf("waiting for node %s: %s %s", node, action, rule.Victims)
+	if rule.WarningTime > 0 {
+		text += " (" + words.Duration(rule.WarningTime) + " warning, then a grace period)"
+	}
+	return &Reason{Code: CodeWaitingForBorrowedGPUs, Message: text}
 }
 
 // planReclaim returns a plan for each rank; nil: a rank has none. The victims of a later rank may leave room for
@@ -67,7 +65,7 @@ func (r *round) planRanks(ranks []Request, c claim) (plans []*reclaimPlan) {
 	for i := range ranks {
 		request, run := ranks[i], r.view.Run(ranks[i].Run)
 		isFirstSearch := run == nil || !run.IsReclaiming()
-		if isFirstSearch && c.isBound() {
+		if isFirstSearch && c.ground == model.GroundTurn {
 			request.calendarInput.unbrokenUntil = r.now.Add(minTurnTime)
 		}
 		d := newDemand(&request)
@@ -78,7 +76,7 @@ func (r *round) planRanks(ranks []Request, c claim) (plans []*reclaimPlan) {
 			}
 			h := r.hosts[at].clone()
 			if isFirstSearch { // check reservations for a start after the victims have ended
-				h.calendar.start = r.now.Add(model.ReclaimWarningTime + maxStopTime)
+				h.calendar.start = r.now.Add(c.ground.Rule().WarningTime + maxStopTime)
 			}
 			for _, p := range plans {
 				if p.host == at {
@@ -110,11 +108,12 @@ func (r *round) isLeaving(a *allocation) bool {
 // ranks.
 func (r *round) planOnHost(h *host, d *demand, c claim, leaving map[string]bool) *reclaimPlan {
 	var ending, borrowed []*allocation
+	isOffLimits := d.request.volume.hasFreeHost || c.ground.Rule().FollowsQueue && r.reservedPlaceOn(h) != nil
 	for _, a := range r.allocationsOn(h) {
 		switch {
 		case r.isLeaving(&a) || leaving[a.run.ID]:
 			ending = append(ending, &a)
-		case c.mayStop(a.run) && !d.request.volume.hasFreeHost:
+		case c.mayStop(a.run) && !isOffLimits:
 			borrowed = append(borrowed, &a)
 		}
 	}
@@ -123,11 +122,11 @@ func (r *round) planOnHost(h *host, d *demand, c claim, leaving map[string]bool)
 	if !fits(borrowed) {
 		return nil
 	}
-	victims := chooseVictims(r.now, borrowed, fits)
-	if !c.isForTurn() && !h.node.GPUPart.MayReclaimFrom(&d.request.Resources, runsOf(victims)) {
+	victims := c.chooseVictims(r.now, borrowed, fits)
+	if c.ground == model.GroundGuarantee && !h.node.GPUPart.MayReclaimFrom(&d.request.Resources, runsOf(victims)) {
 		return nil
 	}
-	cost := costOf(r.now, victims...)
+	cost := c.costOf(r.now, victims...)
 	cost.moves = boolToInt(d.request.Node != h.node.ID)
 	return &reclaimPlan{demand: d, host: h.index, devices: chooseDevices(d.candidateOn(without(victims))), victims: victims,
 		stopped: state.WithGangs(r.view, runsOf(victims)), cost: cost}

@@ -9,11 +9,12 @@ import (
 	"berth/model"
 )
 
-// A victim is an active run that is stopped to make room for a waiting run. Preemption and the reclaim of borrowed GPUs choose
-// their victims in the same way: they lose as little work as possible.
+// A victim is an active run that is stopped to make room for a waiting run. Victims are chosen to lose as little
+// work as possible.
 
 // victimCost is the harm of stopping some runs. Earlier fields matter more. A rank of a gang counts as the whole gang.
 type victimCost struct {
+	topPriority    int   // the highest priority, counted from 1; 0 unless the ground follows the queue
 	unwarnedWork   int64 // the part of work of the runs that have no warning yet, so that a choice is stable
 	work           int64 // sum of model.Run.LostWork
 	runs           int
@@ -25,7 +26,7 @@ type victimCost struct {
 	assigned       time.Time // of the oldest run: a younger run loses less work
 }
 
-func costOf(now time.Time, victims ...*allocation) (c victimCost) {
+func harmOf(now time.Time, victims []*allocation) (c victimCost) {
 	for _, a := range victims {
 		run, work := a.run, a.run.LostWork(now)
 		c.work += work
@@ -43,8 +44,19 @@ func costOf(now time.Time, victims ...*allocation) (c victimCost) {
 	return c
 }
 
+func (c claim) costOf(now time.Time, victims ...*allocation) victimCost {
+	cost := harmOf(now, victims)
+	if c.ground.Rule().FollowsQueue {
+		for _, a := range victims {
+			cost.topPriority = max(cost.topPriority, a.run.Priority-model.MinPriority+1)
+		}
+	}
+	return cost
+}
+
 func (c victimCost) compare(o victimCost) int {
-	return cmp.Or(cmp.Compare(c.unwarnedWork, o.unwarnedWork), cmp.Compare(c.work, o.work), cmp.Compare(c.runs, o.runs), c.warnedUntil.Compare(o.warnedUntil),
+	return cmp.Or(cmp.Compare(c.topPriority, o.topPriority),
+		cmp.Compare(c.unwarnedWork, o.unwarnedWork), cmp.Compare(c.work, o.work), cmp.Compare(c.runs, o.runs), c.warnedUntil.Compare(o.warnedUntil),
 		cmp.Compare(c.notPreemptible, o.notPreemptible), cmp.Compare(c.interactive, o.interactive), cmp.Compare(c.priority, o.priority),
 		cmp.Compare(c.moves, o.moves), o.assigned.Compare(c.assigned))
 }
@@ -56,9 +68,9 @@ const maxComparedVictims = 32
 //
 // It makes two attempts: one spares the most expensive runs first, and one the smallest runs, because one large run can be
 // cheaper than the small runs that would be needed instead.
-func chooseVictims(now time.Time, candidates []*allocation, isEnough func(victims []*allocation) bool) []*allocation {
-	compare := func(a, b []*allocation) int { return costOf(now, a...).compare(costOf(now, b...)) }
-	byCost := slices.SortedStableFunc(slices.Values(candidates), func(a, b *allocation) int { return costOf(now, b).compare(costOf(now, a)) })
+func (c claim) chooseVictims(now time.Time, candidates []*allocation, isEnough func(victims []*allocation) bool) []*allocation {
+	compare := func(a, b []*allocation) int { return c.costOf(now, a...).compare(c.costOf(now, b...)) }
+	byCost := slices.SortedStableFunc(slices.Values(candidates), func(a, b *allocation) int { return c.costOf(now, b).compare(c.costOf(now, a)) })
 	if len(byCost) > maxComparedVictims { // only the cheapest runs that are enough
 		needed := sort.Search(len(byCost), func(n int) bool { return isEnough(byCost[len(byCost)-n:]) })
 		byCost = byCost[len(byCost)-needed:]

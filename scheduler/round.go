@@ -175,8 +175,8 @@ func (r *round) place(request *Request) Decision {
 	return decision
 }
 
-// findPlace tries, in this order: free resources, reserved resources (backfill), a new MIG slice, borrowed GPUs, and a new
-// reserved place. reclaim.go says which GPUs are borrowed.
+// findPlace tries, in this order: free resources, reserved resources (backfill), a new MIG slice, stopping other runs
+// (reclaim.go), and a new reserved place.
 func (r *round) findPlace(request *Request) Decision {
 	if reason := r.limitRooms.checkKept(request); reason != nil {
 		return Decision{Run: request.Run, Reason: reason}
@@ -195,7 +195,7 @@ func (r *round) findPlace(request *Request) Decision {
 	if ok {
 		return decision
 	}
-	if decisions := r.reclaim([]Request{*request}); decisions != nil {
+	if decisions := r.reclaim([]Request{*request}, false); decisions != nil {
 		return decisions[0]
 	}
 	reason, expected := r.explain(d), (*model.ExpectedPlace)(nil)

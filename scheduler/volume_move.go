@@ -124,10 +124,7 @@ func (r *round) addRunAhead(request *Request, d *Decision) {
 
 // isWorthStaying reports whether a future start at home is better than a start after a move.
 func (r *round) isWorthStaying(home, other *earliestStart, request *Request) bool {
-	switch {
-	case len(home.victims) > len(other.victims), len(home.victims) > 0 && home.maxVictimPriority > other.maxVictimPriority:
-		return false
-	case home.start.IsZero() || other.start.IsZero() || !allEndSoon(home.blockers, request, r.now):
+	if home.start.IsZero() || other.start.IsZero() || !allEndSoon(home.blockers, request, r.now) {
 		return !r.isLikelySooner(other, home, request)
 	}
 	return min(home.start.Sub(other.start), home.start.Sub(r.now)) <= request.maxHomeWait()

@@ -138,7 +138,7 @@ func TestRunsInTheWayAreAnnounced(t *testing.T) {
 		w.apply(&CreateInstance{ID: id, Run: id + "1", Workspace: "w0", Name: id, Kind: model.KindJob, Start: true, Spec: model.RunSpec{Image: "demo"},
 			Resources: model.Resources{CPUMilli: 100, MemoryMiB: 100}}, Caller{Principal: "bob", Role: model.RoleMember})
 		for range 2 {
-			w.apply(&PlaceRuns{Placements: []Placement{{Run: id + "1", Suggestion: Suggestion{Reason: "waiting_for_cpu", Blockers: blockers}}}},
+			w.apply(&PlaceRuns{Placements: []Placement{{Run: id + "1", Suggestion: Suggestion{Kind: SuggestWait, Reason: "waiting_for_cpu", Blockers: blockers}}}},
 				Caller{Role: model.RoleSystem})
 		}
 	}

@@ -256,11 +256,11 @@ func (w *world) build(l *line) Command {
 		}
 		for i, victims := range l.all("reclaim") { // for each placement, the runs on borrowed GPUs to stop first
 			s := &c.Placements[i].Suggestion
-			s.Reclaims, s.Preempt, s.Message = true, strings.Split(victims, ","), "it waits for lent GPUs"
+			s.Kind, s.Ground, s.Victims, s.Message = SuggestMakeRoom, model.GroundGuarantee, strings.Split(victims, ","), "it waits for lent GPUs"
 		}
 		if stop := l.all("preempt"); stop != nil { // runs to stop first
 			s := &c.Placements[0].Suggestion
-			s.Preempt, s.PlaceReserved, s.Reason, s.Message = stop, true, "waiting_for_gpu", "a place is kept for it"
+			s.Kind, s.Ground, s.Victims, s.Message = SuggestMakeRoom, model.GroundPreemption, stop, "a place is kept for it"
 		}
 		return c
 	case "report":
@@ -423,10 +423,10 @@ func (l *line) suggestion() *Suggestion {
 	if v := l.get("new-slice", ""); v != "" {
 		return parseNewSlice(l, v)
 	}
-	for _, key := range []string{"why", "impossible"} {
+	for key, kind := range map[string]SuggestionKind{"why": SuggestWait, "impossible": SuggestFail} {
 		if v := l.get(key, ""); v != "" {
 			reason, message, _ := strings.Cut(v, "|")
-			return &Suggestion{Reason: reason, Message: message, Impossible: key == "impossible"}
+			return &Suggestion{Reason: reason, Message: message, Kind: kind}
 		}
 	}
 	return nil
@@ -435,6 +435,9 @@ func (l *line) suggestion() *Suggestion {
 func parseOn(t testing.TB, on string) *Suggestion {
 	node, gpus, _ := strings.Cut(on, "/")
 	s := &Suggestion{Node: node}
+	if node == "" {
+		s.Kind = SuggestWait
+	}
 	for g := range strings.SplitSeq(gpus, ",") {
 		if g == "" {
 			continue

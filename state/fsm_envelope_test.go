@@ -39,7 +39,7 @@ func sampleCommands() []Command {
 		Variables: []model.Variable{{Name: "port", Type: model.VarInt, Description: "d", Default: "8888", Options: []string{"8888"}}},
 		Resources: model.Resources{GPUCount: 1, GPUType: "a100", CPUMilli: 1000, MemoryMiB: 1024, StorageMiB: 10},
 		Kind:      model.KindInteractive, PolicyRequest: model.PolicyRequest{StoragePolicy: "retain"}}
-	suggestion := &Suggestion{Node: "n1", Devices: []model.DeviceAllocation{{UUID: "GPU-0", Milli: 1000}}, Reason: "r", Message: "m", Impossible: true}
+	suggestion := &Suggestion{Node: "n1", Devices: []model.DeviceAllocation{{UUID: "GPU-0", Milli: 1000}}, Reason: "r", Message: "m", Kind: SuggestFail}
 	epoch := gpu.Epoch{Incarnation: 1, Index: 7}
 	retention := &model.Retention{Unit: "hours", Value: 12}
 	return []Command{
@@ -144,7 +144,7 @@ func sampleCommands() []Command {
 		&CreateInstance{ID: "i1", Workspace: "w1", Policies: model.Policies{Priority: -5}},
 		&CreateInstance{ID: "i1", Workspace: "w1", Policies: model.Policies{Preemptible: true}},
 		&PlaceRuns{Placements: []Placement{{Run: "r1", Suggestion: Suggestion{Node: "n1",
-			Stamp: &model.BootTimestamp{BootID: "b", BoottimeMS: 5}, PlaceReserved: true, Preempt: []string{"r2"}}}}},
+			Stamp: &model.BootTimestamp{BootID: "b", BoottimeMS: 5}, PlaceReserved: true, Victims: []string{"r2"}}}}},
 		&CreateGang{Job: CreateInstance{Workspace: "w1", Name: "train", Kind: model.KindJob, Start: true},
 			Ranks: []GangRank{{ID: "i1", Run: "r1"}, {ID: "i2", Run: "r2"}}},
 		&SetImageNames{Images: []NamedImage{{Reference: "demo:latest", Digest: "sha256:1"}}},
@@ -225,7 +225,7 @@ func sampleCommands() []Command {
 			Node: "n1", From: unixMicro(1e15), Until: unixMicro(2e15), Seconds: 60, Preferred: []string{"GPU-1"}},
 		&DeleteReservation{ID: "v1"},
 		&UpdateWorkspace{ID: "w1", Limits: model.LimitChanges{GuaranteedGPUs: some(int64(8))}},
-		&PlaceRuns{Placements: []Placement{{Run: "r1", Suggestion: Suggestion{Node: "n1", Reclaims: true, ForTurn: true, IsOverdue: true}}}},
+		&PlaceRuns{Placements: []Placement{{Run: "r1", Suggestion: Suggestion{Node: "n1", Kind: SuggestMakeRoom, Ground: model.GroundTurn}}}},
 		&AddTarget{ID: "t1", Name: "chat", On: []model.NotificationKind{model.NotifyEnded}, Destination: model.Destination{Service: "webhook", Address: "a",
 			URL: model.SealedSecret{KeyID: "k", Nonce: []byte{1}, Ciphertext: []byte{2}}, Fingerprint: "f",
 			SigningSecret: &model.SealedSecret{KeyID: "k", Nonce: []byte{3}, Ciphertext: []byte{4}}}},

@@ -336,12 +336,14 @@ func (m *modelRun) place(t *rapid.T) {
 		}
 		s := m.suggest(t, res)
 		if s == nil {
-			s = &Suggestion{}
+			s = &Suggestion{Kind: SuggestWait}
 		}
 		if s.Node != "" && rapid.Bool().Draw(t, "preempt") {
-			s.Reason, s.Message, s.PlaceReserved = "waiting_for_gpu", "a place is kept for it", true
+			s.Kind, s.Ground, s.Message = SuggestMakeRoom, model.GroundPreemption, "a place is kept for it"
 			for r := range m.view().NodeRuns(s.Node) {
-				s.Preempt = append(s.Preempt, r.ID)
+				if r.Preemptible || rarely(t, "not preemptible") {
+					s.Victims = append(s.Victims, r.ID)
+				}
 			}
 		}
 		cmd.Placements = append(cmd.Placements, placement(m.view(), id, *s))
@@ -355,9 +357,9 @@ func (m *modelRun) suggest(t *rapid.T, r *model.Resources) *Suggestion {
 	case 0:
 		return nil
 	case 1:
-		return &Suggestion{Reason: "waiting_for_gpu", Message: "later"}
+		return &Suggestion{Kind: SuggestWait, Reason: "waiting_for_gpu", Message: "later"}
 	case 2:
-		return &Suggestion{Reason: "gpu_kind_absent", Message: "never", Impossible: true}
+		return &Suggestion{Reason: "gpu_kind_absent", Message: "never", Kind: SuggestFail}
 	}
 	s := &Suggestion{Node: one(t, m.nodes, "node")}
 	there, count, milli := m.inventory(s.Node).Devices, r.GPUCount, r.MilliPerGPU()

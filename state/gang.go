@@ -42,8 +42,6 @@ func (c *CreateGang) apply(t *entryTx) error {
 		return model.InvalidField("start", "can't create a gang without starting it")
 	case c.Job.Volume != "":
 		return model.InvalidField("volume", "can't be set for a gang; each rank gets its own volume")
-	case c.Job.Preemptible:
-		return model.InvalidField("preemptible", "gangs can't be preemptible")
 	}
 	for rank, m := range c.Ranks {
 		job := c.Job

@@ -40,7 +40,7 @@ func (t placer) tryPlaceGang(ranks []Placement, place placeFunc) (reason string,
 	}
 	for i := range ranks {
 		s, run := &ranks[i].Suggestion, t.pendingRun(&ranks[i])
-		if run == nil || s.Node == "" || len(s.Preempt) > 0 { // a run that is named twice isn't pending any more
+		if run == nil || s.Kind != SuggestPlace { // a run that is named twice isn't pending any more
 			return model.ReasonWaitingForGang, message.New("waiting for resources for %d ranks", first.Size)
 		}
 		request := newAdmissionRequest(t, run, s, t.at)
@@ -73,8 +73,7 @@ func (t placer) leadingGangSize(placements []Placement) (n int) {
 			break
 		}
 		group, n = run.Group, i+1
-		s := &placements[i].Suggestion
-		placed = placed || s.Node != "" && len(s.Preempt) == 0
+		placed = placed || placements[i].Suggestion.Kind == SuggestPlace
 	}
 	if !placed {
 		return 0

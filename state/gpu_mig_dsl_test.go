@@ -44,7 +44,7 @@ func (w *world) addSlices(l *line, inventory *gpu.Inventory) {
 // parseNewSlice parses NODE/GPU:PROFILE@START.
 func parseNewSlice(l *line, text string) *Suggestion {
 	p := strings.FieldsFunc(text, func(c rune) bool { return strings.ContainsRune("/:@", c) })
-	return &Suggestion{Node: p[0], Slice: &NewSlice{GPU: p[1], Profile: p[2], Start: int(number(l.t, p[3]))},
+	return &Suggestion{Kind: SuggestMakeSlice, Node: p[0], Slice: &NewSlice{GPU: p[1], Profile: p[2], Start: int(number(l.t, p[3]))},
 		Reason: reasonSlice, Message: "a slice is made for the run", PlaceReserved: true}
 }
 

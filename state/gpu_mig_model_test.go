@@ -75,7 +75,7 @@ func (m *modelRun) useSlice(t *rapid.T, waiting []string) {
 		if rarely(t, "impossible start") {
 			start++
 		}
-		s.Reason, s.Message, s.PlaceReserved = reasonSlice, "a slice is made for the run", true
+		s.Kind, s.Reason, s.Message, s.PlaceReserved = SuggestMakeSlice, reasonSlice, "a slice is made for the run", true
 		s.Slice = &NewSlice{GPU: one(t, []string{slicedGPU.UUID, slicedGPU.UUID, slicedGPU.UUID, "a", "unknown"}, "gpu"), Profile: profile.Name, Start: start}
 	}
 	m.do(t, &PlaceRuns{Placements: []Placement{placement(m.view(), run, s)}}, m.caller(t, model.RoleSystem))

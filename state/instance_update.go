@@ -225,7 +225,7 @@ func (t instanceRules) checkChangeable(old, n *model.Instance, changed []model.I
 		case !field.CanChange:
 			return model.InvalidField(field.Name, "can't be changed on an existing instance").
 				Advise("To recreate the instance and keep its volume: `berth up --recreate`")
-		case old.Group != "" && (field.Name == "name" || field.Name == "preemptible"):
+		case old.Group != "" && field.Name == "name":
 			return model.InvalidField(field.Name, "can't be changed because %s is part of a gang", old.Name).Advise("Submit a new gang instead")
 		case field.Name == "keep" && old.Kind != model.KindJob:
 			return model.InvalidField(field.Name, "only applies to jobs, and %s is an interactive instance", old.Name)

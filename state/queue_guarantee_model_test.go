@@ -41,18 +41,23 @@ func (m *modelRun) guarantees(t *rapid.T) {
 		Spec: model.RunSpec{Image: "i", Stoppable: true}, Resources: victim.Resources, Policies: model.Policies{Priority: one(t, []int{0, 5}, "priority")}}
 	c.Name = c.ID
 	m.do(t, c, root)
-	s := Suggestion{Reclaims: true, Node: victim.Node, Devices: victim.Devices, Preempt: []string{victim.ID}, Message: "soon"}
-	s.ForTurn = rarely(t, "for its turn")
+	s := Suggestion{Kind: SuggestMakeRoom, Ground: model.GroundGuarantee, Node: victim.Node, Devices: victim.Devices,
+		Victims: []string{victim.ID}, Message: "soon"}
+	if rarely(t, "any ground") {
+		s.Ground = one(t, []model.Ground{model.GroundTurn, model.GroundOwnArray, model.GroundPreemption, 0, 99}, "ground")
+	} else if victim.Preemptible && victim.Priority < c.Priority {
+		s.Ground = model.GroundPreemption
+	}
 	if rarely(t, "all runs") {
-		s.Preempt = idsOf(slices.Collect(m.view().NodeRuns(victim.Node)))
+		s.Victims = idsOf(slices.Collect(m.view().NodeRuns(victim.Node)))
 	}
 	for range one(t, []int{2, 1, 3}, "rounds") {
 		m.do(t, &PlaceRuns{Placements: []Placement{placement(m.view(), c.Run, s)}}, Caller{Role: model.RoleSystem})
 		m.now += one(t, []int64{60e6, 59e6, 100e6}, "wait")
 	}
-	if m.view().Run(victim.ID).StopReason == model.ReasonReclaimed {
+	if reason := m.view().Run(victim.ID).StopReason; reason == model.ReasonReclaimed || reason == model.ReasonPreempted {
 		m.report(t, victim.Node, func(r *model.Report) {
-			r.Runs = []model.RunReport{{Run: victim.ID, Epoch: victim.Epoch, Phase: model.PhaseStopped, Reason: model.ReasonReclaimed}}
+			r.Runs = []model.RunReport{{Run: victim.ID, Epoch: victim.Epoch, Phase: model.PhaseStopped, Reason: reason}}
 		})
 	}
 	if !rarely(t, "keeps waiting") {
@@ -77,7 +82,7 @@ func (m *modelRun) passWaitingRun(t *rapid.T, old *model.Run) {
 	larger := old.Resources
 	larger.StorageMiB++
 	waiting := submit(larger, one(t, []int{5, 5, 0}, "priority"))
-	suggest(waiting.Run, Suggestion{IsOverdue: true})
+	suggest(waiting.Run, Suggestion{Kind: SuggestOverdue})
 	m.report(t, old.Node, func(r *model.Report) {
 		r.Runs = []model.RunReport{{Run: old.ID, Epoch: old.Epoch, Phase: model.PhaseSucceeded}}
 		for _, d := range old.Devices {
@@ -87,7 +92,8 @@ func (m *modelRun) passWaitingRun(t *rapid.T, old *model.Run) {
 	overtaking := submit(old.Resources, one(t, []int{0, 0, 0, 5}, "priority"))
 	suggest(overtaking.Run, Suggestion{Node: old.Node, Devices: old.Devices})
 	for range 2 {
-		suggest(waiting.Run, Suggestion{Reclaims: true, ForTurn: true, Node: old.Node, Devices: old.Devices, Preempt: []string{overtaking.Run}})
+		suggest(waiting.Run, Suggestion{Kind: SuggestMakeRoom, Ground: model.GroundTurn, Node: old.Node, Devices: old.Devices,
+			Victims: []string{overtaking.Run}})
 		m.now += 60e6
 	}
 	m.do(t, &DeleteInstance{ID: waiting.ID}, rootCaller)
@@ -195,10 +201,10 @@ func reclaimsHold(before, after View, cmd Command) error {
 // isEntitled reports whether a placement is for a run that may take the GPUs of a victim.
 func isEntitled(v View, p *Placement, victim *model.Run) bool {
 	run := v.Run(p.Run)
-	if run == nil || !p.Suggestion.Reclaims || run.Phase != model.PhasePending || victim.Guaranteed && run.Workspace != victim.Workspace {
+	if run == nil || p.Suggestion.Kind != SuggestMakeRoom || run.Phase != model.PhasePending || victim.Guaranteed && run.Workspace != victim.Workspace {
 		return false
 	}
-	if p.Suggestion.ForTurn {
+	if p.Suggestion.Ground != model.GroundGuarantee {
 		hasOvertaken := !victim.OvertookAt.IsZero() && (run.Priority > max(0, victim.Priority) && !victim.Times.Assigned.Before(run.Since) ||
 			run.Priority >= victim.Priority && !run.OverdueSince.IsZero() && !victim.Times.Assigned.Before(run.OverdueSince))
 		return hasOvertaken || victim.Preemptible && victim.Priority < run.Priority ||

@@ -1,7 +1,6 @@
 package state
 
 import (
-	"iter"
 	"time"
 
 	"berth/internal/words"
@@ -148,18 +147,4 @@ func IsInOwnReservation(in memdb.Reader, run *model.Run, now time.Time) bool {
 // isOvertaking reports whether an active run must make room for a run that still waits.
 func isOvertaking(in memdb.Reader, run *model.Run) bool {
 	return !run.OvertookAt.IsZero() && hasBoundRun(in, run.HasOvertaken)
-}
-
-// ownSweepOf returns the active tasks of arrays that make room for a waiting run under a limit.
-func ownSweepOf(in memdb.Reader, waiting *model.Run) iter.Seq[*model.Run] {
-	return memdb.Filter(runs.Scan(in, "node"), func(r *model.Run) bool { return r.IsOwnSweepOf(waiting) })
-}
-
-// MayMakeRoom reports whether active runs would make room for a pending run, apart from guarantees and preemption: runs
-// that have passed it, or tasks of its user's arrays if a limit holds it back.
-func MayMakeRoom(in memdb.Reader, waiting *model.Run, isLimited bool) bool {
-	hasOvertaken := func(r *model.Run) bool { return r.HasOvertaken(waiting) }
-	return waiting.IsReclaiming() && !waiting.Guaranteed ||
-		isBound(waiting) && memdb.First(memdb.Filter(runs.Scan(in, "overtaking"), hasOvertaken)) != nil ||
-		isLimited && waiting.Kind == model.KindInteractive && memdb.First(ownSweepOf(in, waiting)) != nil
 }

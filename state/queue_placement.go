@@ -27,36 +27,38 @@ type Placement struct {
 	Revision   int        `cbor:"210,keyasint,omitempty"` // of the run, as the scheduler has read the run
 }
 
-// Suggestion is the scheduler's decision for a run: a node with devices, or why there is none.
-// Apply checks the suggestion again. If the run can't be placed so, it stays pending.
+// SuggestionKind is what the scheduler has decided for a pending run.
+type SuggestionKind uint8
+
+const (
+	SuggestPlace     SuggestionKind = iota // start on Node with Devices
+	SuggestWait                            // stay in the queue, with Reason and Message
+	SuggestFail                            // no node could ever run it: fail with Reason and Message, or wait if it's a restart
+	SuggestMakeRoom                        // stop Victims on Ground, and wait for Node and Devices with Message
+	SuggestMakeSlice                       // create Slice on Node, and wait for it with Reason and Message
+	SuggestOverdue                         // become overdue
+)
+
+// Suggestion is the scheduler's decision for a run. Apply checks it again, and leaves the run pending if it doesn't hold.
 type Suggestion struct {
-	Node       string                   `cbor:"1,keyasint,omitempty"`
-	Devices    []model.DeviceAllocation `cbor:"2,keyasint,omitempty"`
-	Reason     string                   `cbor:"3,keyasint,omitempty"` // only without a node
-	Message    string                   `cbor:"4,keyasint,omitempty"`
-	Impossible bool                     `cbor:"5,keyasint,omitempty"` // no node could ever run it: the run fails, unless it is a restart
+	Kind    SuggestionKind           `cbor:"900,keyasint,omitempty"`
+	Node    string                   `cbor:"1,keyasint,omitempty"`
+	Devices []model.DeviceAllocation `cbor:"2,keyasint,omitempty"`
+	Reason  string                   `cbor:"3,keyasint,omitempty"`
+	Message string                   `cbor:"4,keyasint,omitempty"`
 	// Stamp is the time of the node's latest heartbeat on the node's boot clock. The first lease (the time that the run
 	// may live without contact to the cluster) counts from this time. Without a stamp the lease begins with its next
 	// renewal, and the run starts only then.
 	Stamp         *model.BootTimestamp `cbor:"6,keyasint,omitempty"`
 	PlaceReserved bool                 `cbor:"7,keyasint,omitempty"` // the run waits, and resources are kept free for it
-	// Preempt has the runs to stop, so that the node and the devices become free. The run waits
-	// until they have ended.
-	Preempt []string `cbor:"8,keyasint,omitempty"`
-	// Slice is a MIG slice to make on the node. The run waits until the slice exists.
-	Slice *NewSlice `cbor:"9,keyasint,omitempty"`
+	// Victims has run IDs. It's empty if the runs in the way are already stopping.
+	Victims []string     `cbor:"8,keyasint,omitempty"`
+	Ground  model.Ground `cbor:"901,keyasint,omitempty"`
+	Slice   *NewSlice    `cbor:"9,keyasint,omitempty"`
 	// IsBackfill says that the run gets a place that is reserved for another run, because the run has a max duration.
 	IsBackfill bool `cbor:"210,keyasint,omitempty"`
 	// Blockers has the ids of the active runs in the way of a run that waits. Their owners are told.
 	Blockers []string `cbor:"150,keyasint,omitempty"`
-	// Reclaims says that the run waits for GPUs that are guaranteed to its workspace, but borrowed by other workspaces.
-	// Preempt then has runs on borrowed GPUs; the list is empty if the runs in the way are being stopped already.
-	Reclaims bool `cbor:"160,keyasint,omitempty"`
-	// ForTurn changes Reclaims: the run needs no guarantee, and Preempt has runs that yield to it (model.Run.YieldsTo).
-	// They can be on other nodes, if they make room under a limit.
-	ForTurn bool `cbor:"800,keyasint,omitempty"`
-	// IsOverdue says that the run has waited long enough to become overdue. The suggestion has no other field then.
-	IsOverdue bool `cbor:"801,keyasint,omitempty"`
 }
 
 func (c *PlaceRuns) apply(t *entryTx) error {
@@ -71,7 +73,7 @@ func (c *PlaceRuns) apply(t *entryTx) error {
 
 // applyNext applies the first placement, or the first placements if they belong to one gang, and returns their number.
 func (t placer) applyNext(placements []Placement) (count int) {
-	if run := t.pendingRun(&placements[0]); run != nil && placements[0].Suggestion.IsOverdue {
+	if run := t.pendingRun(&placements[0]); run != nil && placements[0].Suggestion.Kind == SuggestOverdue {
 		t.markOverdue(run)
 		return 1
 	}
@@ -124,12 +126,10 @@ func (t placer) pendingRun(p *Placement) *model.Run {
 // driver may load late.
 func (t placer) apply(run *model.Run, s *Suggestion, q billing.Quote) {
 	switch {
-	case len(s.Preempt) > 0:
-		t.preempt(run, s)
-	case s.Slice != nil:
+	case s.Kind == SuggestMakeSlice && s.Slice != nil:
 		reason, why := t.devices.orderSlice(run, s)
 		t.runs.setWaitingReason(run, cmp.Or(reason, s.Reason), message.Plain(cmp.Or(why, s.Message)), s.PlaceReserved && reason == "")
-	case s.Node != "":
+	case s.Kind == SuggestPlace:
 		if reason, message := t.place(run, s, q); reason != "" {
 			t.runs.setWaiting(run, reason, message)
 		}
@@ -143,7 +143,7 @@ func (t placer) apply(run *model.Run, s *Suggestion, q billing.Quote) {
 // FailsRun reports whether the suggestion ends a run that no node could ever take. The restart of a failed or lost run
 // waits instead.
 func (s *Suggestion) FailsRun(run *model.Run) bool {
-	return s.Impossible && run.Restarts == 0 && run.Losses == 0
+	return s.Kind == SuggestFail && run.Restarts == 0 && run.Losses == 0
 }
 
 // place assigns an admitted run to a node and devices, or returns why the run can't be placed there. All runs with a

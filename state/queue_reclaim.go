@@ -1,8 +1,10 @@
 package state
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
+	"strings"
 	"time"
 
 	"berth/gpu"
@@ -12,20 +14,66 @@ import (
 	"berth/state/memdb"
 )
 
-// A pending run reclaims borrowed GPUs on one of two grounds. Within the guarantee of its workspace, it stops runs that are
-// beyond the guarantees of their workspaces. For its turn, it stops runs that yield to it (queue_overtaking.go).
+// A pending run reclaims resources from active runs on one of the grounds in model/queue_ground.go.
 //
 // A reclaim has two steps. Each step is a suggestion, which the scheduler sends in a log entry. The first suggestion warns
 // the runs that hold the needed resources, the victims. A suggestion after the end of the warning stops the victims. Both
 // steps check all conditions (checkReclaim). If no run needs the GPUs any more, the second suggestion doesn't come, and a
-// Tick (the command that does all work that is due) removes the warning.
+// Tick (the command that does all work that is due) removes the warning. A ground without a warning time skips the first step.
+
+// MayMakeRoom reports whether active runs might make room for a pending run that a limit holds back.
+func MayMakeRoom(in memdb.Reader, waiting *model.Run) bool {
+	for g := model.GroundGuarantee; g.IsValid(); g++ {
+		if g.Rule().FreesLimits && HasGround(in, waiting, g, true) {
+			return true
+		}
+	}
+	return false
+}
+
+// HasGround is a cheap test of whether a search for victims could succeed. isLimited says that a limit holds the run back.
+// For a new claim to a guarantee, use GuaranteeLeft.
+func HasGround(in memdb.Reader, waiting *model.Run, g model.Ground, isLimited bool) bool {
+	hasVictimIn := func(index string) bool {
+		return memdb.First(memdb.Filter(runs.Scan(in, index), func(r *model.Run) bool { return g.Against(r, waiting) == g })) != nil
+	}
+	switch g {
+	case waiting.ClaimedGround():
+		return true
+	case model.GroundPreemption:
+		lowest := memdb.First(runs.Scan(in, "preemptible"))
+		return lowest != nil && lowest.Priority < waiting.Priority && (!isLimited || arePreemptibleUnderLimits(in, waiting))
+	case model.GroundTurn:
+		return isBound(waiting) && hasVictimIn("overtaking")
+	case model.GroundOwnArray:
+		return isLimited && waiting.Kind == model.KindInteractive && hasVictimIn("node")
+	default:
+		return false
+	}
+}
+
+func preemptibleKey(r *model.Run) []byte {
+	if !r.Preemptible || !r.Phase.IsActive() {
+		return nil
+	}
+	return memdb.Key(uint64(max(0, r.Priority-model.MinPriority)), r.ID) // #nosec G115 -- not negative
+}
+
+// arePreemptibleUnderLimits reports whether each limit that holds a run back counts some preemptible runs.
+func arePreemptibleUnderLimits(in memdb.Reader, waiting *model.Run) bool {
+	needs := runTotalsOf(&waiting.Resources)
+	return !slices.ContainsFunc(activeLimitsOf(in, workspaces.Get(in, "id", waiting.Workspace), waiting.User), func(l activeLimit) bool {
+		held := CountRuns(in, l.scope, RunsActive)
+		return held.Preemptible == 0 && needs.milli(l.Limit) > 0 && held.plus(needs).milli(l.Limit) > l.value*1000
+	})
+}
 
 // reclaim warns or stops the victims of a run, or of all ranks of a gang. If one of the victims may not be stopped, no
 // victim is warned or stopped.
 func (t placer) reclaim(ranks []Placement) {
 	t.runs.applyGuarantees() // earlier placements of the entry count
 	victims, reason, why := t.checkReclaim(ranks)
-	waiting, forTurn := runs.Get(t, "id", ranks[0].Run), ranks[0].Suggestion.ForTurn
+	waiting, ground := runs.Get(t, "id", ranks[0].Run), ranks[0].Suggestion.Ground
 	for i := range ranks {
 		t.setBlockers(ranks[i].Run, nil)
 		run := runs.Get(t, "id", ranks[i].Run)
@@ -34,23 +82,29 @@ func (t placer) reclaim(ranks []Placement) {
 			continue
 		}
 		t.runs.setWaitingReason(run, model.ReasonWaitingForBorrowedGPUs, message.Plain(ranks[i].Suggestion.Message), true)
-		t.runs.setGuaranteed(runs.Get(t, "id", run.ID), !forTurn)
-	}
-	switch end, areWarned := ReclaimEnd(victims, t.at); {
-	case !areWarned:
-		for _, v := range victims {
-			t.runs.warnReclaimed(v, end, t.runs.explainReclaim(v, waiting, forTurn))
+		if n := *runs.Get(t, "id", run.ID); n.Ground != ground || n.Guaranteed != (ground == model.GroundGuarantee) {
+			n.Ground, n.Guaranteed = ground, ground == model.GroundGuarantee
+			t.runs.put(&n)
 		}
-	case !end.After(t.at):
-		for _, v := range victims {
-			t.runs.stopReclaimed(v, t.runs.explainReclaim(v, waiting, forTurn), forTurn)
+	}
+	end, areWarned := ReclaimEnd(ground, victims, t.at)
+	for _, v := range victims {
+		rule, inst, why := ground.Rule(), instances.Get(t, "id", v.Instance), t.runs.explainReclaim(v, waiting, ground)
+		switch w := v.Warnings.Of(rule.StopReason); {
+		case !areWarned && (w == nil || !w.EndsAt.Equal(end)):
+			t.runs.warn(v, model.Warning{Reason: rule.StopReason, EndsAt: end, Text: message.Plain(why)})
+		case end.After(t.at):
+		case rule.Requeues(inst):
+			t.runs.stop(v, rule.StopReason, why)
+		default:
+			t.instances.stop(inst, rule.StopReason, why)
 		}
 	}
 }
 
 // leadingReclaimSize returns how many of the first placements reclaim GPUs for one pending run or one gang.
 func (t placer) leadingReclaimSize(placements []Placement) (n int) {
-	for group := ""; n < len(placements) && placements[n].Suggestion.Reclaims; n++ {
+	for group := ""; n < len(placements) && placements[n].Suggestion.Kind == SuggestMakeRoom; n++ {
 		run := t.pendingRun(&placements[n])
 		if run == nil || n > 0 && (group == "" || run.Group != group) {
 			break
@@ -62,11 +116,11 @@ func (t placer) leadingReclaimSize(placements []Placement) (n int) {
 
 // ReclaimEnd returns when the victims of a run are stopped, and whether all victims have a warning already. All
 // victims are stopped together, so that no run is stopped in vain.
-func ReclaimEnd(victims []*model.Run, now time.Time) (end time.Time, areWarned bool) {
+func ReclaimEnd(g model.Ground, victims []*model.Run, now time.Time) (end time.Time, areWarned bool) {
 	for _, v := range victims {
-		w := v.Warnings.Of(model.ReasonReclaimed)
+		w := v.Warnings.Of(g.Rule().StopReason)
 		if w == nil {
-			return now.Add(model.ReclaimWarningTime), false
+			return now.Add(g.Rule().WarningTime), g.Rule().WarningTime == 0
 		}
 		if w.EndsAt.After(end) {
 			end = w.EndsAt
@@ -85,13 +139,13 @@ func (t placer) checkReclaim(ranks []Placement) (victims []*model.Run, reason, m
 		if len(ranks) != max(1, run.Size) || slices.ContainsFunc(planned, func(r *model.Run) bool { return r.ID == run.ID }) {
 			return nil, "waiting_for_gang", fmt.Sprintf("waiting for resources for %d ranks", run.Size)
 		}
-		if s.ForTurn != ranks[0].Suggestion.ForTurn {
+		if !s.Ground.IsValid() || s.Ground != ranks[0].Suggestion.Ground {
 			return nil, refused, "can't preempt: all ranks in a gang must have the same reason for preempting other runs"
 		}
 		if !run.Guaranteed {
 			added += run.Resources.GPUMilli()
 		}
-		if !s.ForTurn && (run.Resources.GPUCount == 0 || added > GuaranteeLeft(t, run.Workspace)) {
+		if s.Ground == model.GroundGuarantee && (run.Resources.GPUCount == 0 || added > GuaranteeLeft(t, run.Workspace)) {
 			return nil, refused, "can't preempt: the run isn't covered by the workspace's GPU guarantee"
 		}
 		named, isAllowed := t.victimsOf(&run, s)
@@ -103,7 +157,7 @@ func (t placer) checkReclaim(ranks []Placement) (victims []*model.Run, reason, m
 		request := newAdmissionRequest(t, &run, s, t.at)
 		request.needs.Add(&run.Resources, int64(i))
 		request.gangSize = 0 // request.needs already includes the earlier ranks of the gang
-		if s.ForTurn {
+		if s.Ground.Rule().FreesLimits {
 			request.leaving = leaving
 		}
 		if denial := t.admit(request); denial != nil {
@@ -111,7 +165,7 @@ func (t placer) checkReclaim(ranks []Placement) (victims []*model.Run, reason, m
 		}
 		run.Node, run.Devices, run.Resources = s.Node, s.Devices, GrantOn(t, s.Node, run.Resources)
 		if !t.fitsWithout(&run, leaving, planned) {
-			return nil, refused, "reclaiming borrowed GPUs wouldn't free enough resources"
+			return nil, refused, "preempting other runs wouldn't free enough resources"
 		}
 		if reason, message = t.calendar.check(&run, nodes.Get(t, "id", s.Node), s.Devices, leaving...); reason != "" {
 			return nil, reason, message
@@ -124,16 +178,17 @@ func (t placer) checkReclaim(ranks []Placement) (victims []*model.Run, reason, m
 // victimsOf returns the runs that a suggestion names, except for runs that end anyway, and whether the pending run
 // may stop these victims.
 func (t placer) victimsOf(run *model.Run, s *Suggestion) (victims []*model.Run, isAllowed bool) {
-	for _, id := range s.Preempt {
+	for _, id := range s.Victims {
 		switch v := runs.Get(t, "id", id); {
 		case v == nil || v.Phase.IsTerminal() || v.Desired == model.RunDesiredStopped:
-		case s.ForTurn && !v.YieldsTo(run), !s.ForTurn && (v.Node != s.Node || !v.IsReclaimableBy(run.Workspace)):
+		case s.Ground.Against(v, run) == 0, v.Node != s.Node && !s.Ground.Rule().FreesLimits:
 			return nil, false
 		default:
 			victims = append(victims, v)
 		}
 	}
-	return victims, s.ForTurn || len(victims) == 0 || gpuPartOf(t, nodes.Get(t, "id", s.Node)).MayReclaimFrom(&run.Resources, victims)
+	return victims, s.Ground != model.GroundGuarantee || len(victims) == 0 ||
+		gpuPartOf(t, nodes.Get(t, "id", s.Node)).MayReclaimFrom(&run.Resources, victims)
 }
 
 // leavingRuns returns the active runs that end before a reclaiming run starts: its victims, the stopping runs, and the
@@ -168,39 +223,15 @@ func (t placer) fitsWithout(run *model.Run, leaving, planned []*model.Run) bool 
 }
 
 // explainReclaim tells the owner of a victim why the run is stopped, and what follows.
-func (t runRules) explainReclaim(victim, waiting *model.Run, forTurn bool) string {
-	const guarantee, requeued = "borrowed GPUs reclaimed for another workspace's guarantee; ", "will be requeued"
+func (t runRules) explainReclaim(victim, waiting *model.Run, g model.Ground) string {
+	why := strings.ReplaceAll(cmp.Or(g.Against(victim, waiting), g).Rule().StopMessage, "{run}", instanceName(t, waiting))
 	switch inst := instances.Get(t, "id", victim.Instance); {
-	case forTurn && victim.IsOwnSweepOf(waiting) && !victim.HasOvertaken(waiting):
-		return "preempted by " + instanceName(t, waiting) + " (same user); " + requeued
-	case forTurn:
-		return "preempted by a run that was ahead of it in the queue; " + requeued
-	case isRequeuedForGuarantee(inst):
-		return guarantee + requeued
+	case g.Rule().Requeues(inst):
+		return why + "; will be requeued"
 	case inst.Volume != "":
-		return guarantee + "files are kept. To restart: berth start " + inst.Name
+		return why + "; files are kept. To restart: berth start " + inst.Name
 	default:
-		return guarantee + "files aren't kept (no volume). To restart: berth start " + inst.Name
-	}
-}
-
-// isRequeuedForGuarantee reports whether an instance goes back to the queue after a guarantee has reclaimed its GPUs. An
-// interactive instance stays stopped, unless the instance is preemptible, isn't stoppable, or has the restart policy always.
-func isRequeuedForGuarantee(inst *model.Instance) bool {
-	return inst.Kind == model.KindJob || inst.Preemptible || !inst.Spec.Stoppable || inst.RestartPolicy.Mode == model.RestartAlways
-}
-
-func (t runRules) warnReclaimed(run *model.Run, end time.Time, why string) {
-	if w := run.Warnings.Of(model.ReasonReclaimed); w == nil || !w.EndsAt.Equal(end) {
-		t.warn(run, model.Warning{Reason: model.ReasonReclaimed, EndsAt: end, Text: message.Plain(why)})
-	}
-}
-
-func (t runRules) stopReclaimed(run *model.Run, why string, forTurn bool) {
-	if inst := instances.Get(t, "id", run.Instance); forTurn || isRequeuedForGuarantee(inst) {
-		t.stop(run, model.ReasonReclaimed, why)
-	} else {
-		t.instances.stop(inst, model.ReasonReclaimed, why)
+		return why + "; files aren't kept (no volume). To restart: berth start " + inst.Name
 	}
 }
 

@@ -54,6 +54,8 @@ var runs = &memdb.Table[model.Run]{Name: "runs", IsCold: isRunOver, Indexes: []m
 	{Name: "bound", Key: boundKey},
 	// passing: the active runs that have passed such a run
 	{Name: "overtaking", Key: func(r *model.Run) []byte { return memdb.KeyIf(!r.OvertookAt.IsZero() && r.Phase.IsActive(), r.ID) }},
+	// preemptible: the active runs that a higher priority can stop, lowest priority first
+	{Name: "preemptible", Key: preemptibleKey},
 	// held: by job, the ended runs whose logs are deleted with the job
 	{Name: "held", Key: heldKey},
 	// expiring: ended runs whose node has to delete the log
@@ -123,13 +125,16 @@ func (t runRules) start(inst *model.Instance, id string) error {
 	return nil
 }
 
-// describeFirstWait returns the message of a new run that waits after a denial. If the user's arrays make room, the user
+// describeFirstWait returns the message of a new run that waits after a denial. If other runs will make room, the user
 // needs no advice.
 func (t runRules) describeFirstWait(run *model.Run, denial *model.Error) message.Text {
-	if denial.Code != model.CodeConcurrency || run.Kind != model.KindInteractive || memdb.First(ownSweepOf(t, run)) == nil {
-		return denial.Text
+	if denial.Code == model.CodeConcurrency && HasGround(t, run, model.GroundOwnArray, true) {
+		return message.Plain("concurrency limit reached; waiting for this user's array tasks to be preempted and requeued")
 	}
-	return message.Plain("concurrency limit reached; waiting for this user's array tasks to be preempted and requeued")
+	if denial.Code == model.CodeConcurrency && HasGround(t, run, model.GroundPreemption, true) {
+		return message.Plain("concurrency limit reached; checking whether lower-priority runs can be preempted")
+	}
+	return denial.Text
 }
 
 // waitsAfterDenial reports whether a new run that admission denies goes into the queue. Otherwise its start is refused. A
@@ -202,7 +207,6 @@ func (t runRules) setWaitingReason(run *model.Run, reason string, why message.Te
 	}
 	n := *run
 	n.Reason, n.Message, n.Advice, n.PlaceReserved = reason, why.Message, why.Advice, placeReserved
-	n.HasPreempted = run.HasPreempted && run.PlaceReserved && placeReserved // a new place begins without it
 	t.updateStartTimeout(&n, run.Reason)
 	t.put(&n)
 	t.addEventOf("run.waiting", &n, reason, why.Message)

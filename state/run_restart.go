@@ -35,7 +35,8 @@ func (t restarter) restart(inst *model.Instance, ended *model.Run) {
 		t.requeue(inst, ended, "before it started: "+ended.Message)
 		return
 	}
-	if ended.Phase == model.PhaseStopped {
+	// A rank can fail from the loss of its peers before the stop reaches its own node.
+	if ended.Phase == model.PhaseStopped || ended.Phase == model.PhaseFailed && ended.Group != "" {
 		switch ended.StopReason {
 		case model.ReasonReserved:
 			t.requeue(inst, ended, "for a reservation")

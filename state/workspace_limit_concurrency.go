@@ -133,7 +133,7 @@ func FindGPUShortfall(in memdb.Reader, run *model.Run) (shortfall *GPUShortfall)
 // waitsForJobs reports whether a limit denies a new run only because of jobs that would keep the limit filled. An
 // interactive run, which a limit normally refuses at once, then waits in the queue. Otherwise each new attempt would be
 // refused, because the next job takes each GPU that becomes free. These jobs are the user's own, if more of them wait
-// or if they are tasks of an array, and those of colleagues.
+// or if they are tasks of an array, and those of colleagues. It also waits for runs that it can preempt.
 func (t runRules) waitsForJobs(run *model.Run) bool {
 	isOwnJob := func(r *model.Run) bool { return r.Kind == model.KindJob && r.User == run.User }
 	hasWaitingJobs := memdb.First(memdb.Filter(t.view().PendingRuns(), isOwnJob)) != nil
@@ -144,7 +144,8 @@ func (t runRules) waitsForJobs(run *model.Run) bool {
 			held.Resources.GPUMilli += CountRuns(t, RunScope{s.Workspace, run.User}, RunsWaiting).Resources.GPUMilli
 		}
 		for r := range runs.Scan(t, "node") {
-			if r.Kind == model.KindJob && r.Phase.IsActive() && s.includes(r) && (!isOwnJob(r) || hasWaitingJobs || r.Array != "") {
+			isAwaited := r.Kind == model.KindJob && r.Phase.IsActive() && (!isOwnJob(r) || hasWaitingJobs || r.Array != "")
+			if s.includes(r) && (isAwaited || r.IsPreemptibleBy(run.Workspace, run.Priority)) {
 				held.Add(&r.Resources, -1)
 			}
 		}

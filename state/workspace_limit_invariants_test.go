@@ -248,7 +248,7 @@ func waitsBounded(before, after View, cmd Command) error {
 }
 
 // preemptionsHold requires that only preemptible runs are preempted, by a run with a higher
-// priority on the same node.
+// priority that names them or their gang.
 func preemptionsHold(before, after View, cmd Command) error {
 	for old, r := range changes(before, after, runs) {
 		if old == nil || r == nil || r.StopReason != model.ReasonPreempted || old.StopReason == r.StopReason {
@@ -258,7 +258,8 @@ func preemptionsHold(before, after View, cmd Command) error {
 		if c == nil || !old.Preemptible || !old.Phase.IsActive() || !slices.ContainsFunc(c.Placements, func(p Placement) bool {
 			x := before.Run(p.Run)
 			return x != nil && x.Priority > old.Priority && (!old.Guaranteed || x.Workspace == old.Workspace) &&
-				x.Phase == model.PhasePending && p.Suggestion.Node == old.Node
+				x.Phase == model.PhasePending && p.Suggestion.Ground == model.GroundPreemption &&
+				slices.ContainsFunc(p.Suggestion.Victims, func(id string) bool { return before.Run(id) != nil && before.Run(id).IsOfSameJob(old) })
 		}) {
 			return fmt.Errorf("preemption: run %s (priority %d, preemptible: %v) was stopped by %T", r.ID, old.Priority, old.Preemptible, cmd)
 		}

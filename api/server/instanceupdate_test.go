@@ -91,7 +91,9 @@ func TestUpdateInstance(t *testing.T) {
 		Resources: inst.Resources, Spec: model.RunSpec{Image: "demo"}, Start: true}
 	r.As(model.RoleClusterAdmin, admin, &state.CreateGang{Job: job, Ranks: []state.GangRank{{ID: "g0", Run: "r0"}, {ID: "g1", Run: "r1"}}})
 	wantProblem(t, r.request("PATCH", "instances/g-1", `{"name":"other"}`), 422, model.CodeInvalid, "gang")
-	wantProblem(t, r.request("PATCH", "instances/g-1", `{"preemptible":true}`), 422, model.CodeInvalid, "gang")
+	if r.request("PATCH", "instances/g-1", `{"preemptible":true}`); !r.View().Run("r0").Preemptible || !r.View().Run("r1").Preemptible {
+		t.Error("not all ranks are preemptible")
+	}
 	decode[model.Instance](t, r.request("PATCH", "instances/g-1", `{"restart_policy":{"mode":"always"},"resources":{"memory_mib":64}}`), 200)
 	if v := r.View(); v.Instance("g0").RestartPolicy.Mode != model.RestartAlways ||
 		v.Run("r0").Resources.MemoryMiB != 64 || v.Run("r1").Resources.MemoryMiB != 64 {
@@ -186,7 +188,7 @@ func TestChangeAfterAPriority(t *testing.T) {
 	id = r.create(anna, "waits", "").Run
 	r.request("PATCH", "instances/waits", `{"priority":5}`)
 	r.As(model.RoleSystem, "leader", &state.PlaceRuns{Placements: []state.Placement{
-		{Run: id, Revision: 1, Suggestion: state.Suggestion{Reason: "waiting_for_gpu", PlaceReserved: true}}}})
+		{Run: id, Revision: 1, Suggestion: state.Suggestion{Kind: state.SuggestWait, Reason: "waiting_for_gpu", PlaceReserved: true}}}})
 	wasReserved := r.View().Run(id).PlaceReserved
 	if r.requestAs(anna, "PATCH", "instances/waits", `{"priority":0}`); !wasReserved || r.View().Run(id).PlaceReserved {
 		t.Errorf("a place is reserved with the priority: %t, and without: %t", wasReserved, r.View().Run(id).PlaceReserved)
@@ -200,21 +202,12 @@ func TestLeadOfAPreemptingRunEndsWithItsPlace(t *testing.T) {
 	victim := r.create(eve, "spare", `,"priority":-1,"preemptible":true`).Run
 	r.Place(victim)
 	id := r.create(anna, "nb", "").Run
-	hasLead := func(preempt ...string) bool {
-		s := state.Suggestion{Node: nodeID, Reason: "waiting_for_gpu", PlaceReserved: true, Preempt: preempt}
-		if len(preempt) == 0 {
-			s.Node = ""
-		}
-		r.As(model.RoleSystem, "leader", &state.PlaceRuns{Placements: []state.Placement{{Run: id, Revision: r.View().Run(id).Revision, Suggestion: s}}})
-		return r.View().Run(id).HasPreempted
-	}
-	if hasLead("unknown") {
-		t.Error("the run leads although it has stopped no run")
-	}
-	if !hasLead(victim) || !hasLead() {
+	s := state.Suggestion{Kind: state.SuggestMakeRoom, Ground: model.GroundPreemption, Node: nodeID, Devices: r.View().Run(victim).Devices, Victims: []string{victim}}
+	r.As(model.RoleSystem, "leader", &state.PlaceRuns{Placements: []state.Placement{{Run: id, Suggestion: s}}})
+	if r.View().Run(id).ClaimedGround() != model.GroundPreemption {
 		t.Error("the run doesn't lead although it has stopped a run")
 	}
-	if r.requestAs(anna, "PATCH", "instances/nb", `{"resources":{"gpu_count":2}}`); hasLead() {
+	if r.requestAs(anna, "PATCH", "instances/nb", `{"resources":{"gpu_count":2}}`); r.View().Run(id).ClaimedGround() != 0 {
 		t.Error("the enlarged run leads in its new place")
 	}
 }
@@ -260,7 +253,7 @@ func TestChangeOfAWaitingRun(t *testing.T) {
 	if run := r.View().Run(id); run.Phase != model.PhasePending || run.Spec.MaxDuration != 0 {
 		t.Fatalf("after an outdated placement: %+v", run)
 	}
-	suggest(1, state.Suggestion{Reason: "waiting_for_gpu", PlaceReserved: true})
+	suggest(1, state.Suggestion{Kind: state.SuggestWait, Reason: "waiting_for_gpu", PlaceReserved: true})
 	if patch(`{"resources":{"memory_mib":256}}`); !r.View().Run(id).PlaceReserved {
 		t.Error("a smaller run has lost its reserved place")
 	}

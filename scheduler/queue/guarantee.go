@@ -22,7 +22,7 @@ const (
 // preferGuaranteed moves the runs within the guarantee of their workspace forward, and returns their ranks. Of the runs
 // that reclaim GPUs, the largest goes first, so that no small run takes the place that was emptied for a large run.
 func preferGuaranteed(view state.View, sorted []*model.Run) map[*model.Run]guaranteeRank {
-	if state.GuaranteedGPUs(view) == 0 && !slices.ContainsFunc(sorted, (*model.Run).IsReclaiming) {
+	if state.GuaranteedGPUs(view) == 0 && !slices.ContainsFunc(sorted, goesFirst) {
 		return nil
 	}
 	ranks := rankByGuarantee(view, sorted)
@@ -38,15 +38,17 @@ func preferGuaranteed(view state.View, sorted []*model.Run) map[*model.Run]guara
 	return ranks
 }
 
+func goesFirst(r *model.Run) bool { return r.IsReclaiming() && !r.Ground.Rule().FollowsQueue }
+
 // rankByGuarantee ranks the runs that reclaim GPUs, and the first runs of each workspace that fit into the rest of its
 // guarantee. The first rank of a gang stands for the whole gang.
 func rankByGuarantee(view state.View, sorted []*model.Run) map[*model.Run]guaranteeRank {
 	ranks, left, hasSeenGang := map[*model.Run]guaranteeRank{}, map[string]int64{}, map[string]bool{}
 	for _, r := range sorted {
-		if r.IsReclaiming() {
+		if goesFirst(r) {
 			ranks[r] = reclaimsGPUs
 		}
-		if r.IsReclaiming() || r.Resources.GPUCount == 0 || hasSeenGang[r.Group] {
+		if goesFirst(r) || r.Resources.GPUCount == 0 || hasSeenGang[r.Group] {
 			continue
 		}
 		if r.Group != "" {

@@ -63,7 +63,7 @@ func (p Pending) Eligible(view state.View, now time.Time, report func(*model.Run
 			runs = append(runs, r)
 		}
 		if reason != "" && report != nil {
-			report(r, state.Suggestion{Reason: reason, Message: message})
+			report(r, state.Suggestion{Kind: state.SuggestWait, Reason: reason, Message: message})
 		}
 	}
 	return runs
@@ -71,7 +71,7 @@ func (p Pending) Eligible(view state.View, now time.Time, report func(*model.Run
 
 // mayMakeRoom reports whether other runs would make room for a run that a limit denies, and nothing else blocks the run.
 func mayMakeRoom(view state.View, run *model.Run, denial *model.Error) bool {
-	if denial == nil || denial.Code != model.CodeConcurrency || !state.MayMakeRoom(view, run, true) {
+	if denial == nil || denial.Code != model.CodeConcurrency || !state.MayMakeRoom(view, run) {
 		return false
 	}
 	reason, _ := state.VolumeBlocker(view, run)

@@ -82,7 +82,7 @@ func claimOf(run *model.Run) int {
 	switch {
 	case !run.PlaceReserved:
 		return 0
-	case run.HasPreempted:
+	case run.IsReclaiming():
 		return 2
 	}
 	return 1

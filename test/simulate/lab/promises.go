@@ -157,14 +157,16 @@ func (l *lab) checkNotebookRefusal(p *person, code model.Code) {
 // much less work. It judges only the simple case of one new run that reclaims GPUs on hosts without reservations. A better
 // choice is only a near miss if a rival may need that host: a run with an older right, or one that the round places there.
 func (l *lab) checkVictims(placements []state.Placement) {
-	claims := slices.DeleteFunc(slices.Clone(placements), func(p state.Placement) bool { return !p.Suggestion.Reclaims })
-	if len(claims) != 1 || claims[0].Suggestion.ForTurn {
+	claims := slices.DeleteFunc(slices.Clone(placements), func(p state.Placement) bool {
+		return p.Suggestion.Kind != state.SuggestMakeRoom || p.Suggestion.Ground == model.GroundPreemption
+	})
+	if len(claims) != 1 || claims[0].Suggestion.Ground != model.GroundGuarantee {
 		return
 	}
 	view := l.View()
 	run := view.Run(claims[0].Run)
 	var victims []*model.Run
-	for _, id := range claims[0].Suggestion.Preempt {
+	for _, id := range claims[0].Suggestion.Victims {
 		victims = append(victims, view.Run(id))
 	}
 	isWarned := func(r *model.Run) bool { return r.Warnings.Of(model.ReasonReclaimed) != nil }
@@ -212,7 +214,7 @@ func (l *lab) hasCheaperVictims(host int, run *model.Run, victims []*model.Run, 
 // placedGPUs returns how many of a host's free GPUs the placements use.
 func placedGPUs(placements []state.Placement, h *host) (gpus int) {
 	for _, p := range placements {
-		if s := p.Suggestion; s.Node == h.name && !s.Reclaims && len(s.Preempt) == 0 {
+		if s := p.Suggestion; s.Node == h.name && s.Kind == state.SuggestPlace {
 			gpus += len(s.Devices)
 		}
 	}
