@@ -82,10 +82,19 @@ const ReasonRestartBackoff = "restart_backoff"
 // or GPU is the one on which the previous run has just failed.
 const ReasonWaitingForOtherPlace = "waiting_for_other_place"
 
-// IsDelayed reports whether a restart waits on purpose: for its backoff, or for another node or GPU. A start request of
-// a user ends such a wait.
+// ReasonCrashLoop is the reason of a run that could preempt others, but waits because its job keeps crashing.
+const ReasonCrashLoop = "crash_loop"
+
+// CrashLoop counts a job's consecutive runs that exited within RestartCountResetAfter without finishing their work.
+type CrashLoop struct {
+	Count  int       `cbor:"1,keyasint"`
+	LastAt time.Time `cbor:"2,keyasint"`
+}
+
+// IsDelayed reports whether a restart waits on purpose: for its backoff, for another node or GPU, or to spare other
+// runs. A start request of a user ends such a wait.
 func (r *Run) IsDelayed(at time.Time) bool {
-	return r.Phase == PhasePending && (r.NotBefore.After(at) || r.Reason == ReasonWaitingForOtherPlace)
+	return r.Phase == PhasePending && (r.NotBefore.After(at) || r.Reason == ReasonWaitingForOtherPlace || r.Reason == ReasonCrashLoop)
 }
 
 // WithDefault returns the policy with an empty mode replaced by the default of the kind of run.

@@ -46,7 +46,7 @@ func (r *round) placeOrReserveGang(request *Request) []Decision {
 	// To reclaim is to stop runs whose GPUs are only borrowed.
 	reclaiming := r.reclaimForGang(ranks, failure)
 	switch {
-	case reclaiming != nil && !reclaiming[0].HasReservedPlace: // a limit prevents the start
+	case reclaiming != nil && !reclaiming[0].HasReservedPlace: // a limit or a crash loop prevents the start
 		return reclaiming
 	case reclaiming != nil:
 		decisions = reclaiming

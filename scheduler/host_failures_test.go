@@ -173,6 +173,7 @@ func TestRetryGoesElsewhere(t *testing.T) {
 		{"another host without a GPU", 0, false, false, 2, "node-2", false},
 		{"the only host", 0, false, false, 1, "node-1", false},
 		{"all GPUs", 2, false, false, 1, "node-1 GPU-0 GPU-1", false},
+		{"no other GPU is free, and no other job has failed", 1, false, true, 1, "node-1 GPU-0", false},
 		{"no other GPU is free", 1, false, true, 1, "waiting_for_other_place", false},
 		{"no other GPU is free, until a user starts the job", 1, false, true, 1, "waiting_for_other_place", true},
 	} {
@@ -188,6 +189,12 @@ func TestRetryGoesElsewhere(t *testing.T) {
 			}
 			if test.isBusy {
 				r.start("busy", 1, &state.Suggestion{Node: node, Devices: device(1)})
+			}
+			if test.want == model.ReasonWaitingForOtherPlace {
+				r.start("other", 1, &state.Suggestion{Node: node, Devices: device(0)})
+				epoch := r.View().Run("other").Epoch
+				r.report(model.Report{Runs: []model.RunReport{{Run: "other", Epoch: epoch, Phase: model.PhaseFailed, Reason: model.ReasonExited}},
+					Released: []model.DeviceRelease{{Device: "GPU-0", Run: "other", Epoch: epoch}}})
 			}
 			place, spec := &state.Suggestion{Node: node}, model.RunSpec{Image: "demo:latest"}
 			for i := range test.gpus {
@@ -233,7 +240,7 @@ func TestRetryGoesElsewhere(t *testing.T) {
 			if message := r.View().Instance("job").Message; !strings.Contains(message, "To retry now: berth start job") {
 				t.Errorf("the message lacks the command with the name of the instance: %s", message)
 			}
-			now = now.Add(model.MaxRestartDelay - model.MinRestartDelay - time.Second)
+			now = now.Add(2*model.MaxRestartDelay - model.MinRestartDelay - time.Second)
 			r.apply(model.RoleSystem, "", &state.Tick{})
 			if got := retry(); got != test.want {
 				t.Errorf("a second before the end of the wait: %s", got)

@@ -71,7 +71,7 @@ func timeUntilDue(view state.View, now time.Time) (d time.Duration, ok bool) {
 		case r.Reason == string(CodeWaitingForSlice):
 			consider(sliceTimeout)
 		case slices.Contains(resourceWaits, Code(r.Reason)), r.Reason == string(CodeGangUnreachable),
-			r.Reason == model.ReasonWaitingForKeptPlace, r.Reason == string(CodeWaitingForVolume):
+			r.Reason == model.ReasonWaitingForKeptPlace, r.Reason == string(CodeWaitingForVolume), r.Reason == model.ReasonCrashLoop:
 			consider(recheckInterval)
 		case model.Code(r.Reason).IsAdmission(): // a limit or a budget keeps the run waiting
 			consider((model.DayOf(now) + 1).Start().Sub(now))

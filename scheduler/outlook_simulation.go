@@ -219,6 +219,7 @@ func (s *simulation) decide(r *round, w *waitingRun) Decision {
 // nextChange returns when the next run ends, a reserved place is given up, a reservation begins or ends, or the drain of
 // a GPU ends; zero: never.
 func (s *simulation) nextChange() (next time.Time) {
+	next = s.last.reclaims.sparedUntil
 	for _, onHost := range s.runs {
 		for i := range onHost {
 			next = earlierTime(next, onHost[i].endsBy)

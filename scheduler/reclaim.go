@@ -4,6 +4,7 @@ import (
 	"slices"
 	"time"
 
+	"berth/internal/words"
 	"berth/model"
 	"berth/state"
 )
@@ -44,15 +45,17 @@ func (c claim) only(victims []*model.Run) claim {
 
 // reclaims has what a round knows about borrowed GPUs.
 type reclaims struct {
-	left     map[string]int64    // by workspace: thousandths of GPUs that further runs may reclaim for the guarantee
-	victims  map[string]bool     // ids of the runs that the round has chosen, with their gangs
-	failed   map[claimShape]bool // claims for which no victims exist
-	count    int                 // number of runs and gangs that reclaim GPUs
-	needless int                 // searches that found that no run has to be stopped
+	left        map[string]int64            // by workspace: thousandths of GPUs that further runs may reclaim for the guarantee
+	victims     map[string]bool             // ids of the runs that the round has chosen, with their gangs
+	failed      map[claimShape]bool         // claims for which no victims exist
+	count       int                         // number of runs and gangs that reclaim GPUs
+	spared      map[claimShape][]*model.Run // victims that a run in a crash loop had to leave alone
+	sparedUntil time.Time                   // when the first such wait ends
+	needless    int                         // searches that found that no run has to be stopped
 }
 
 func newReclaims() reclaims {
-	return reclaims{left: map[string]int64{}, victims: map[string]bool{}, failed: map[claimShape]bool{}}
+	return reclaims{left: map[string]int64{}, victims: map[string]bool{}, failed: map[claimShape]bool{}, spared: map[claimShape][]*model.Run{}}
 }
 
 // reclaim finds victims for a run, or for all ranks of a gang, and keeps their places free; nil: the runs have no claim,
@@ -105,10 +108,33 @@ func (r *round) findPlans(ranks []Request, c claim) []*reclaimPlan {
 	return plans
 }
 
+// spare returns the decisions to wait if a run's job has crashed too recently to stop victims, or else nil.
+func (r *round) spare(ranks []Request, c claim, victims []*model.Run) (decisions []Decision) {
+	until := state.SparedUntil(r.view, c.waiting, victims, r.now)
+	if until.IsZero() {
+		return nil
+	}
+	r.reclaims.sparedUntil = earlierTime(r.reclaims.sparedUntil, until)
+	reason := &Reason{Code: model.ReasonCrashLoop,
+		Message: "waiting for resources: the last run exited early, so newly started runs won't be preempted until " + words.Time(until)}
+	for i := range ranks {
+		decisions = append(decisions, Decision{Run: ranks[i].Run, Reason: reason, Ground: c.ground})
+	}
+	return decisions
+}
+
 func (r *round) reclaimBy(ranks []Request, c claim) []Decision {
+	shape := r.shapeOf(&ranks[0], len(ranks), c)
+	if waits := r.spare(ranks, c, r.reclaims.spared[shape]); waits != nil { // saves a search for each equal run
+		return waits
+	}
 	plans := r.findPlans(ranks, c)
 	if plans == nil {
 		return nil
+	}
+	if waits := r.spare(ranks, c, victimsOf(plans)); waits != nil {
+		r.reclaims.spared[shape] = victimsOf(plans)
+		return waits
 	}
 	decisions := make([]Decision, len(plans))
 	for i, p := range plans {

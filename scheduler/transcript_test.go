@@ -167,6 +167,7 @@ func (s *scene) command(line string) string {
 		if indexes := args["array"]; indexes != "" {
 			c.JobArray = &model.ArraySpec{Indexes: indexes}
 		}
+		c.RestartPolicy.Mode = cmp.Or(model.RestartMode(args["restart"]), c.RestartPolicy.Mode)
 		_, c.Preemptible = args["preemptible"]
 		c.Spec.MaxDuration = int64(span(cmp.Or(args["max"], "0s")).Seconds())
 		if v := args["grace"]; v != "" {
@@ -194,12 +195,12 @@ func (s *scene) command(line string) string {
 	case "stop": // by the user; the processes still run
 		s.admin(&state.StopInstance{ID: s.ids[words[1]]})
 		s.settle()
-	case "end", "stopped": // the process ends by itself, or after a stop
+	case "end", "fail", "stopped": // the process ends by itself, or after a stop
 		run := s.runOf(words[1])
 		if !run.Phase.IsActive() {
 			return "it doesn't run"
 		}
-		s.end(run, map[string]model.Phase{"end": model.PhaseSucceeded, "stopped": model.PhaseStopped}[words[0]])
+		s.end(run, map[string]model.Phase{"end": model.PhaseSucceeded, "fail": model.PhaseFailed, "stopped": model.PhaseStopped}[words[0]])
 	case "price": // of one GPU hour, in cents
 		s.admin(&state.SetPrice{Resource: "gpu", GPUType: "*", Amount: int64(number("cents", 0)) * 10_000})
 	case "budget": // of one day, in cents

@@ -333,6 +333,9 @@ func (t instanceRules) put(inst *model.Instance) {
 	if n.KeptPlace != "" && !t.needsKeptPlace(&n, run) {
 		n.KeptPlace = ""
 	}
+	if n.JobArray != nil && n.JobArray.HasEnded() { // only a user starts it again
+		n.CrashLoop = model.CrashLoop{}
+	}
 	n.Status, n.Reason, n.Message = deriveStatus(&n, run)
 	if n.Status != old {
 		n.Since = t.at

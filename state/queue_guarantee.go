@@ -6,6 +6,7 @@ import (
 
 	"berth/gpu"
 	"berth/model"
+	"berth/state/fit"
 	"berth/state/memdb"
 )
 
@@ -32,48 +33,52 @@ func GuaranteeLeft(in memdb.Reader, workspace string) int64 {
 	if left == 0 {
 		return 0
 	}
-	_, pending := guaranteedMilli(in, workspace)
-	return max(0, left-pending-CountRuns(in, RunScope{Workspace: workspace}, RunsActive).Resources.GPUMilli)
-}
-
-// guaranteedMilli returns the thousandths of GPUs of the active and of the pending runs within a workspace's guarantee.
-func guaranteedMilli(in memdb.Reader, workspace string) (active, pending int64) {
 	for r := range runs.Scan(in, "guaranteed", workspace) {
-		if r.Phase.IsActive() {
-			active += r.Resources.GPUMilli()
-		} else {
-			pending += r.Resources.GPUMilli()
+		if !r.Phase.IsActive() {
+			left -= r.Resources.GPUMilli()
 		}
 	}
-	return active, pending
+	return max(0, left-CountRuns(in, RunScope{Workspace: workspace}, RunsActive).Resources.GPUMilli)
 }
 
-// findLender returns the id of another workspace with a guarantee; empty: there is none.
-func findLender(in memdb.Reader, workspace string) string {
+// lendersOf returns, for each other workspace with a guarantee, the nodes on which it can reclaim GPUs.
+func lendersOf(in memdb.Reader, workspace string) (lenders []fit.NodeRule) {
 	for w := range workspaces.Scan(in, "guaranteed") {
 		if w.ID != workspace {
-			return w.ID
+			lenders = append(lenders, NodeRuleOf(in, w.ID, &model.Resources{}))
 		}
 	}
-	return ""
+	return lenders
+}
+
+// isWithinReach reports whether a rule allows the node of an active run, or of another rank of its gang.
+func isWithinReach(in memdb.Reader, run *model.Run, rules ...fit.NodeRule) bool {
+	isAllowed := func(rank model.PlacedRank) bool {
+		node := nodes.Get(in, "id", rank.Node)
+		return node != nil && slices.ContainsFunc(rules, func(rule fit.NodeRule) bool { return rule.Allows(node) })
+	}
+	return isAllowed(model.PlacedRank{Node: run.Node}) || slices.ContainsFunc(run.Ranks, isAllowed)
 }
 
 // IsBorrowed reports whether another workspace, or a waiting run that the run has passed, may reclaim the GPUs of a run.
 func IsBorrowed(in memdb.Reader, run *model.Run) bool {
-	owner := findLender(in, run.Workspace)
-	return owner != "" && run.IsReclaimableBy(owner) || isOvertaking(in, run)
+	const anyOtherWorkspace = ""
+	return run.IsReclaimableBy(anyOtherWorkspace) && isWithinReach(in, run, lendersOf(in, run.Workspace)...) || isOvertaking(in, run)
 }
 
 // GuaranteeUsageOf returns the guaranteed and the borrowed GPUs of a workspace's runs; nil: no workspace has a guarantee.
 func GuaranteeUsageOf(in memdb.Reader, w *model.Workspace) *model.GuaranteeUsage {
-	hasLender := findLender(in, w.ID) != ""
-	if !hasLender && w.GuaranteedMilli() == 0 {
+	lenders := lendersOf(in, w.ID)
+	if lenders == nil && w.GuaranteedMilli() == 0 {
 		return nil
 	}
 	u := &model.GuaranteeUsage{}
-	u.GuaranteedMilli, _ = guaranteedMilli(in, w.ID)
-	if hasLender {
-		u.BorrowedMilli = CountRuns(in, RunScope{Workspace: w.ID}, RunsActive).Resources.GPUMilli - u.GuaranteedMilli
+	for r := range runs.Scan(in, "live", w.ID, RunsActive) {
+		if r.Guaranteed {
+			u.GuaranteedMilli += r.Resources.GPUMilli()
+		} else if isWithinReach(in, r, lenders...) {
+			u.BorrowedMilli += r.Resources.GPUMilli()
+		}
 	}
 	return u
 }

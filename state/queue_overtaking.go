@@ -146,5 +146,8 @@ func IsInOwnReservation(in memdb.Reader, run *model.Run, now time.Time) bool {
 
 // isOvertaking reports whether an active run must make room for a run that still waits.
 func isOvertaking(in memdb.Reader, run *model.Run) bool {
-	return !run.OvertookAt.IsZero() && hasBoundRun(in, run.HasOvertaken)
+	return !run.OvertookAt.IsZero() && hasBoundRun(in, func(waiting *model.Run) bool {
+		return run.HasOvertaken(waiting) && (model.Code(waiting.Reason) == model.CodeConcurrency || run.Warnings.Of(model.ReasonReclaimed) != nil ||
+			isWithinReach(in, run, NodeRuleOf(in, waiting.Workspace, &waiting.Resources)))
+	})
 }

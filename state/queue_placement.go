@@ -93,7 +93,8 @@ func (t placer) applyNext(placements []Placement) (count int) {
 
 func (t placer) admitAndApply(run *model.Run, s *Suggestion) {
 	request := newAdmissionRequest(t, run, s, t.at)
-	if denial := t.admit(request); denial != nil {
+	isSparing := s.Kind == SuggestWait && s.Reason == model.ReasonCrashLoop // it could otherwise make room under a limit
+	if denial := t.admit(request); denial != nil && (!isSparing || denial.Code != model.CodeConcurrency) {
 		t.runs.setWaitingReason(run, string(denial.Code), denial.Text, false)
 		t.setBlockers(run.ID, nil)
 		return

@@ -44,13 +44,19 @@ func (v View) FailedPlaces(run *model.Run) *FailedPlaces {
 	if failed.Latest == nil {
 		return nil
 	}
-	if run.Restarts > 0 && inst.Group == "" && !hasWorked(failed.Latest, v.At()) {
+	if run.Restarts > 0 && inst.Group == "" && !hasWorked(failed.Latest, v.At()) && !isArrayIdle(v, run) {
 		failed.WaitUntil = map[string]time.Time{}
 		for _, p := range placesOf(v.txn, failed.Latest) {
-			failed.WaitUntil[p.id()] = waitUntil(v.txn, p.failures())
+			failed.WaitUntil[p.id()] = waitUntil(v.txn, p.failures(), failed.Latest)
 		}
 	}
 	return failed
+}
+
+// isArrayIdle reports whether a run belongs to an array without active tasks, all of which a waiting retry could hold up.
+func isArrayIdle(in memdb.Reader, run *model.Run) bool {
+	isSibling := func(r *model.Run) bool { return r.Array == run.Array }
+	return run.Array != "" && memdb.First(memdb.Filter(runs.Scan(in, "live", run.Workspace, RunsActive), isSibling)) == nil
 }
 
 // neutralStopReasons say nothing about the program, so a run with such a stop doesn't end a series of failures.
@@ -87,9 +93,14 @@ func (f *FailedPlaces) add(in memdb.Reader, run *model.Run) {
 
 // waitUntil returns until when a restart avoids the node or device that has these failures: model.MaxRestartDelay for
 // each failure, counted from the latest failure. The wait is limited, because the program may be the cause. A
-// successful run there clears the failures, and so ends the wait.
-func waitUntil(in memdb.Reader, failures gpu.RunFailures) time.Time {
-	if len(failures) == 0 {
+// successful run there clears the failures, and so ends the wait. Unless another job or task has failed there at about the
+// same time as own or in a longer series, nothing points to the place, and there's no wait.
+func waitUntil(in memdb.Reader, failures gpu.RunFailures, own *model.Run) time.Time {
+	if !slices.ContainsFunc(failures, func(f gpu.RunFailure) bool {
+		other := runs.Get(in, "id", f.Run)
+		return other != nil && other.Instance != own.Instance &&
+			(failures.AreSuspicious() || own.Times.Ended.Sub(other.Times.Ended) < model.MaxRestartDelay)
+	}) {
 		return time.Time{}
 	}
 	latest := runs.Get(in, "id", failures[len(failures)-1].Run)

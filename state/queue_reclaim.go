@@ -129,31 +129,45 @@ func ReclaimEnd(g model.Ground, victims []*model.Run, now time.Time) (end time.T
 	return end, true
 }
 
+const reasonReclaimRefused = "reclaim_refused"
+
 // checkReclaim returns the victims of a run or a gang, with all ranks of their gangs, or why the run may stop no run.
 func (t placer) checkReclaim(ranks []Placement) (victims []*model.Run, reason, message string) {
-	const refused = "reclaim_refused"
-	var planned []*model.Run // the ranks so far, as if they were placed
-	added := int64(0)        // thousandths of GPUs that don't count for the guarantee yet
+	added := int64(0) // thousandths of GPUs that don't count for the guarantee yet
 	for i := range ranks {
-		run, s := *runs.Get(t, "id", ranks[i].Run), &ranks[i].Suggestion
-		if len(ranks) != max(1, run.Size) || slices.ContainsFunc(planned, func(r *model.Run) bool { return r.ID == run.ID }) {
+		run, s := runs.Get(t, "id", ranks[i].Run), &ranks[i].Suggestion
+		if len(ranks) != max(1, run.Size) || slices.ContainsFunc(ranks[:i], func(p Placement) bool { return p.Run == run.ID }) {
 			return nil, "waiting_for_gang", fmt.Sprintf("waiting for resources for %d ranks", run.Size)
 		}
 		if !s.Ground.IsValid() || s.Ground != ranks[0].Suggestion.Ground {
-			return nil, refused, "can't preempt: all ranks in a gang must have the same reason for preempting other runs"
+			return nil, reasonReclaimRefused, "can't preempt: all ranks in a gang must have the same reason for preempting other runs"
 		}
 		if !run.Guaranteed {
 			added += run.Resources.GPUMilli()
 		}
 		if s.Ground == model.GroundGuarantee && (run.Resources.GPUCount == 0 || added > GuaranteeLeft(t, run.Workspace)) {
-			return nil, refused, "can't preempt: the run isn't covered by the workspace's GPU guarantee"
+			return nil, reasonReclaimRefused, "can't preempt: the run isn't covered by the workspace's GPU guarantee"
 		}
-		named, isAllowed := t.victimsOf(&run, s)
+		named, isAllowed := t.victimsOf(run, s)
 		if !isAllowed {
-			return nil, refused, "the blocking runs can't be preempted"
+			return nil, reasonReclaimRefused, "the blocking runs can't be preempted"
 		}
 		victims = WithGangs(t, append(victims, named...))
-		leaving := t.leavingRuns(victims)
+		if !SparedUntil(t, run, victims, t.at).IsZero() {
+			return nil, model.ReasonCrashLoop, "can't preempt newly started runs after a crash"
+		}
+	}
+	if reason, message = t.checkStartWithout(ranks, t.leavingRuns(victims)); reason != "" {
+		return nil, reason, message
+	}
+	return victims, "", ""
+}
+
+// checkStartWithout returns why a run or a gang still couldn't start after some runs have left; empty: it could.
+func (t placer) checkStartWithout(ranks []Placement, leaving []*model.Run) (reason, message string) {
+	var planned []*model.Run // the ranks so far, as if they were placed
+	for i := range ranks {
+		run, s := *runs.Get(t, "id", ranks[i].Run), &ranks[i].Suggestion
 		request := newAdmissionRequest(t, &run, s, t.at)
 		request.needs.Add(&run.Resources, int64(i))
 		request.gangSize = 0 // request.needs already includes the earlier ranks of the gang
@@ -161,18 +175,18 @@ func (t placer) checkReclaim(ranks []Placement) (victims []*model.Run, reason, m
 			request.leaving = leaving
 		}
 		if denial := t.admit(request); denial != nil {
-			return nil, string(denial.Code), denial.Message
+			return string(denial.Code), denial.Message
 		}
 		run.Node, run.Devices, run.Resources = s.Node, s.Devices, GrantOn(t, s.Node, run.Resources)
 		if !t.fitsWithout(&run, leaving, planned) {
-			return nil, refused, "preempting other runs wouldn't free enough resources"
+			return reasonReclaimRefused, "preempting other runs wouldn't free enough resources"
 		}
 		if reason, message = t.calendar.check(&run, nodes.Get(t, "id", s.Node), s.Devices, leaving...); reason != "" {
-			return nil, reason, message
+			return reason, message
 		}
 		planned = append(planned, &run)
 	}
-	return victims, "", ""
+	return "", ""
 }
 
 // victimsOf returns the runs that a suggestion names, except for runs that end anyway, and whether the pending run

@@ -22,6 +22,7 @@ func (t restarter) restart(inst *model.Instance, ended *model.Run) {
 	if ended = t.instances.gangEndCause(inst, ended); ended == nil {
 		return
 	}
+	defer t.countCrash(inst, ended) // last, because the next run is added to a copy of inst
 	if ended.Reason == model.ReasonAbandoned && ended.Phase == model.PhaseLost {
 		t.requeue(inst, ended, "because node "+nodeName(t, ended.Node)+" is unreachable")
 		return

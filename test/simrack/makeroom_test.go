@@ -43,3 +43,17 @@ func TestRunsMakeRoom(t *testing.T) {
 		anna.AwaitRunning("first", 3)
 	})
 }
+
+func TestPreemptibleGangGivesWayUnderALimit(t *testing.T) {
+	Run(t, Config{Servers: 1, GPUs: 4}, func(t *testing.T, r *Rack) {
+		root, anna, bob := r.Hosts[0].User, r.Hosts[0].AddMember("anna"), r.Hosts[0].AddMember("bob")
+		root.Berth("workspace", "set", "default", "--gpus", "2")
+		submit(anna, "low", "--gang", "2", "--gpus", "1", "--priority", "-10", "--preemptible", "--", "train")
+		anna.AwaitRunning("low-1", 1)
+		submit(bob, "normal", "--gpus", "1", "--", "train")
+		bob.AwaitRunning("normal", 1)
+		bob.Berth("stop", "normal")
+		anna.AwaitRunning("low-0", 2)
+		anna.AwaitRunning("low-1", 2)
+	})
+}

@@ -21,7 +21,7 @@ var formerFaults = []struct{ name, violation, file, old, new string }{
 	{"no warning", "stopped without a warning", "state/run_warning.go",
 		`t.addEventOf("run.ends_soon", n, w.Reason, message)`, `if planted != "no warning" { t.addEventOf("run.ends_soon", n, w.Reason, message) }`},
 	{"endless retries", "too many retries", "state/run_restart.go",
-		"if policy.MaxRestarts > 0 && count > policy.MaxRestarts {", `if policy.MaxRestarts > 0 && count > policy.MaxRestarts && planted != "endless retries" {`},
+		"if policy.IsExceededBy(count) {", `if policy.IsExceededBy(count) && planted != "endless retries" {`},
 	{"removed user", "work of a removed person", "state/user_removal.go", "if !isLive ||", `if planted == "removed user" || !isLive ||`},
 }
 
