@@ -24,8 +24,11 @@ func (s *server) links(list *deviceList, p *progress) (links []gpu.Link, states 
 		p.beginGPUCall(d.gpu, false /* isWaking */)
 		counts[i] = s.nvlinksOf(d)
 	}
-	// A virtual machine may have got its GPUs without their switches or their peers. Then no link is missing.
-	if !slices.ContainsFunc(counts, func(c nvlinkCounts) bool { return c.up > 0 }) && s.isInVirtualMachine(gpus[len(gpus)-1]) {
+	// A virtual machine may have got its GPUs without their switches or their peers. Then no link is missing. Many
+	// hypervisors hide from the driver, but only a virtual machine has less than a board. The agent still finds links
+	// that used to be up.
+	isAnyUp := slices.ContainsFunc(counts, func(c nvlinkCounts) bool { return c.up > 0 })
+	if !isAnyUp && (list.count < smallestBoard || s.isInVirtualMachine(gpus[len(gpus)-1])) {
 		for i := range counts {
 			counts[i].down = 0
 		}

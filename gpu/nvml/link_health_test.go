@@ -37,6 +37,8 @@ func TestStateOfLinks(t *testing.T) {
 		"model=NVIDIA H200 NVL;nvlinks=18;nvlinks_up=0":  "0/0 0/0",
 		h100 + "nvswitch=1;nvlinks_up=17":                "17/18 17/18",
 		h100 + "nvlinks_up=6":                            "6/1 6/1", // two GPUs of a board in a virtual machine
+		h100 + "nvlinks_up=0":                            "0/0 0/0", // the same without their switches, and the hypervisor hides itself
+		h100 + "gpus=3;nvlinks_up=0":                     "0/0 0/0 0/0",
 		h100 + "gpus=4;nvlinks_up=0":                     "0/18 0/18 0/18 0/18",
 		h100 + "nvlinks_up=0;nvlinks_asleep=18":          "18/0 18/0",
 		"nvswitch=1;mig@0=0;nvlinks_up@0=0":              "- 4/1",
