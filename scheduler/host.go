@@ -118,6 +118,7 @@ func (h *host) hasRoom(i, milli int) bool {
 // check returns the problems that prevent the run from starting on the host. It doesn't check the devices.
 func (h *host) check(d *demand) fit.Problems {
 	n := fit.Node{Status: h.node.Status, SharesGPUs: h.node.AllowsSharing, Free: h.freeFor(d), Runs: h.runs}
+	n.Runs += h.node.GPUPart.KeptRuns(&d.request.Resources)
 	if h.isExcluded {
 		n.Status |= fit.NodeCordoned
 	}

@@ -30,7 +30,7 @@ type NodeInfo struct {
 	Total              fit.Capacity
 	Used               fit.Capacity // by active runs and by volumes
 	GPUPart            fit.GPUPart
-	UsedOfGPUPart      fit.Capacity // the part of Used that the GPUs of runs have brought
+	UsedOfGPUPart      fit.Capacity // the part of Used that comes out of GPUPart
 	Runs               int          // number of active runs
 	Devices            []gpu.Device
 	Links              []gpu.Link
@@ -50,7 +50,9 @@ func nodeInfoFromState(view state.View, n *model.Node) NodeInfo {
 		devices = append(devices, *d)
 	}
 	node := newNodeInfo(n, devices, state.UsedCapacity(view, n.ID))
-	node.Runs, node.UsedOfGPUPart = state.CountNodeRuns(view, n.ID), state.UsedOfGPUPart(view, n.ID, node.GPUPart)
+	active := state.ActiveResources(view, n.ID)
+	kept := node.GPUPart.Kept(active, node.Total.StorageMiB-node.Used.StorageMiB)
+	node.Runs, node.UsedOfGPUPart = len(active), node.GPUPart.Total.Minus(kept)
 	node.calendar = hostCalendar{Calendar: state.CalendarOf(view, n), gpuPart: node.GPUPart, now: view.At()}
 	node.DetachedVolumesMiB = state.StorageOn(view, n.ID).DetachedMiB
 	return node

@@ -233,21 +233,29 @@ func TestNoReclaimForReservedGPU(t *testing.T) {
 // The cores and the memory of a host are enough for more tiny runs than its heartbeats and its network can hold.
 func TestRunsOfANodeAreLimited(t *testing.T) {
 	s := newScene(t)
-	s.command("node n1")
+	s.node("n1", 2, func(f *model.NodeFacts) { f.GPUHostPercent = 50 })
+	const limit = fit.MaxRuns - 2*7 // the GPUs keep the rest
 	var last *state.CreateInstance
-	for i := range fit.MaxRuns + 1 {
+	for i := range limit + 1 {
 		last = job(0)
 		last.Workspace, last.Name, last.ID, last.Run = "ws", fmt.Sprint("tiny-", i), fmt.Sprintf("i%04d", i), fmt.Sprintf("r%04d", i)
 		last.Resources = model.Resources{CPUMilli: 10, MemoryMiB: 16}
 		s.admin(last)
 	}
 	proposed, err := s.loop.RunOnce(t.Context(), s.View(), s.now)
-	if i := slices.IndexFunc(proposed, func(p state.Placement) bool { return p.Suggestion.Node == "" }); err != nil || i != fit.MaxRuns {
+	if i := slices.IndexFunc(proposed, func(p state.Placement) bool { return p.Suggestion.Node == "" }); err != nil || i != limit {
 		t.Errorf("the first proposal without a node is number %d: %v", i, err)
 	}
 	s.must(model.RoleSystem, "system", &state.PlaceRuns{Placements: []state.Placement{{Run: last.Run, Suggestion: state.Suggestion{Node: "n1"}}}})
-	if n, run := state.CountNodeRuns(s.View(), "n1"), s.View().Run(last.Run); n != fit.MaxRuns || run.Reason != string(scheduler.CodeWaitingForNode) {
+	if n, run := state.CountNodeRuns(s.View(), "n1"), s.View().Run(last.Run); n != limit || run.Reason != string(scheduler.CodeWaitingForNode) {
 		t.Errorf("the node has %d runs, and the last run has the reason %q", n, run.Reason)
+	}
+	train := job(2)
+	train.Workspace, train.Name, train.ID, train.Run = "ws", "train", "i9999", "r9999"
+	s.admin(train)
+	_, err = s.loop.RunOnce(t.Context(), s.View(), s.now)
+	if run := s.View().Run(train.Run); err != nil || run.Node == "" {
+		t.Errorf("the run with GPUs waits: %s, %v", run.Message, err)
 	}
 }
 

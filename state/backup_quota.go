@@ -52,7 +52,7 @@ func freeBackupSpace(in memdb.Reader, target string) int64 {
 	}
 	stored := StorageOn(in, target).BackupsMiB
 	reserveLeft := max(0, node.Facts.BackupReserveMiB()-stored)
-	return max(0, min(backupCapacity(node)-stored, max(0, freeStorage(in, node))+reserveLeft))
+	return max(0, min(backupCapacity(node)-stored, max(0, spareStorage(in, node))+reserveLeft))
 }
 
 func backupCapacity(node *model.Node) int64 { return node.Facts.StorageMiB * backupPercent / 100 }

@@ -33,20 +33,24 @@ func withGrantOn(in memdb.Reader, node string, run *model.Run) *model.Run {
 	return &n
 }
 
-// UsedOfGPUPart returns what the active runs of a node use of the part that belongs to the GPUs.
-func UsedOfGPUPart(in memdb.Reader, node string, part fit.GPUPart) (used fit.Capacity) {
+// ActiveResources returns the granted resources of each active run of a node.
+func ActiveResources(in memdb.Reader, node string) (all []*model.Resources) {
 	for r := range runs.Scan(in, "node", node) {
 		if r.Phase.IsActive() {
-			used = used.Plus(part.UsedBy(&r.Resources))
+			all = append(all, &r.Resources)
 		}
 	}
-	return used
+	return all
 }
 
 // keptForGPUs returns the capacity of a node that belongs to its GPUs, and that no run uses.
 func keptForGPUs(in memdb.Reader, node *model.Node) fit.Capacity {
-	part := gpuPartOf(in, node)
-	return part.Total.Minus(UsedOfGPUPart(in, node.ID, part)).AtLeastZero()
+	return gpuPartOf(in, node).Kept(ActiveResources(in, node.ID), freeStorage(in, node)).AtLeastZero()
+}
+
+// spareStorage returns the MiB that data may take on a node without a run: backups, and moved or restored volumes.
+func spareStorage(in memdb.Reader, node *model.Node) int64 {
+	return freeStorage(in, node) - gpuPartOf(in, node).MinFreeStorage(ActiveResources(in, node.ID))
 }
 
 // keptFrom returns the free capacity of a node that a run may not use, because it belongs to the GPUs. previous is the run

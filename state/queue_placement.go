@@ -213,6 +213,9 @@ func (t placer) checkNode(node *model.Node, run *model.Run, volume *model.Volume
 		used, users = used.Plus(kept), "runs (including capacity set aside for GPUs)"
 	}
 	n := fit.Node{Status: fit.NodeStatus(node), SharesGPUs: f.Sharing != "", Runs: CountNodeRuns(t, node.ID), Free: fit.NodeCapacity(f).Minus(used)}
+	if r.GPUCount == 0 && !isAdopted {
+		n.Runs += gpuPartOf(t, node).KeptRuns(r)
+	}
 	problems := n.Check(&fit.Run{Adds: adds, GPUMilli: r.MilliPerGPU()})
 	shareProblem, share := fit.SharesOf(workspaces.Get(t, "id", run.Workspace), run.Spec.Shares).Check(node.Shares)
 	problems |= shareProblem

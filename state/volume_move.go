@@ -154,7 +154,7 @@ func resourcesOfVolume(in memdb.Reader, v *model.Volume) *model.Resources {
 
 // whyNodeRefuses says why a node can't receive a volume, as the end of a sentence about the node; empty: it can.
 func whyNodeRefuses(in memdb.Reader, node *model.Node, v *model.Volume, isFromWorker bool) string {
-	switch rule, free := NodeRuleOf(in, v.Workspace, resourcesOfVolume(in, v)), freeStorage(in, node); {
+	switch rule, free := NodeRuleOf(in, v.Workspace, resourcesOfVolume(in, v)), spareStorage(in, node); {
 	case !rule.Allows(node):
 		return rule.Describe(fit.SettingsOf(node))
 	case fit.NodeStatus(node) != 0:

@@ -51,6 +51,10 @@ func (f *File) AllocatePorts(a *model.Assignment, within PortRange, conflict Por
 	next := f.data
 	next.Ports = maps.Clone(f.data.Ports)
 	next.PortStarts++
+	forNew := within
+	if a.Resources.GPUCount == 0 { // the last tenth stays free, so that these runs can't keep others off the GPUs
+		forNew.Last -= (within.Last - within.First + 1) / 10
+	}
 	ports := map[string]int{}
 	maps.Copy(ports, own.ByName)
 	maps.Copy(ports, conflict.Assigned)
@@ -63,7 +67,7 @@ func (f *File) AllocatePorts(a *model.Assignment, within PortRange, conflict Por
 			continue
 		}
 		next.Ports[owner] = hostPorts{LastStart: next.PortStarts, ByName: ports} // so that pickPort skips the ports picked in this loop
-		picked, err := next.pickPort(owner, within, inUse)
+		picked, err := next.pickPort(owner, forNew, inUse)
 		if err != nil {
 			return nil, err
 		}

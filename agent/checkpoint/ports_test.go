@@ -49,3 +49,17 @@ func TestLeastRecentInstanceLosesItsPort(t *testing.T) {
 		t.Errorf("port %d, %v; want 2", port, err)
 	}
 }
+
+func TestRunsWithoutGPUsLeavePortsFree(t *testing.T) {
+	f, err := Open(filepath.Join(t.TempDir(), "agent.json"))
+	if err != nil {
+		t.Fatal(err)
+	}
+	for i := range 11 {
+		a := &model.Assignment{Instance: strconv.Itoa(i), Spec: model.RunSpec{Ports: []model.Port{{Name: "page", Number: "80", Publish: true}}}}
+		a.Resources.GPUCount = i / 10
+		if _, err := f.AllocatePorts(a, PortRange{First: 100, Last: 109}, PortConflict{}, func(string) bool { return true }); (err != nil) != (i == 9) {
+			t.Errorf("run %d with %d GPUs: %v", i, a.Resources.GPUCount, err)
+		}
+	}
+}

@@ -16,11 +16,13 @@ type GPUPart struct {
 	Total Capacity // of all cards
 	// UnifiedMiB is the memory of the node if its GPUs share that memory, and 0 otherwise.
 	UnifiedMiB int64
+
+	Percent       int64 // model.NodeFacts.GPUHostPercent
+	MinStorageMiB int64 // what the GPUs keep of a disk that is nearly full
 }
 
 // GPUPartOf returns the part of a node that belongs to its GPUs. The rest of the node is enough for two runs with the
-// default resources. Volumes of all kinds fill the disk over time, so the GPUs have only a tenth of it, or the default
-// storage of a run for each GPU if that is more.
+// default resources. But even on a small disk, the GPUs have the default storage of one run.
 func GPUPartOf(f *model.NodeFacts, devices []*gpu.Device) GPUPart {
 	var unifiedMiB int64
 	if slices.ContainsFunc(devices, func(d *gpu.Device) bool { return d.UnifiedMemory }) {
@@ -30,12 +32,50 @@ func GPUPartOf(f *model.NodeFacts, devices []*gpu.Device) GPUPart {
 	if cards == 0 || f.GPUHostPercent == 0 {
 		return GPUPart{UnifiedMiB: unifiedMiB}
 	}
-	part := func(total, ofOneRun int64) int64 { return max(0, min(total*f.GPUHostPercent/100, total-2*ofOneRun)) }
-	return GPUPart{cards, Capacity{
-		CPUMilli:   part(f.CPUMilli, model.DefaultCPUMilli),
-		MemoryMiB:  part(f.MemoryMiB, model.DefaultMemoryMiB),
-		StorageMiB: min(part(f.StorageMiB, model.DefaultStorageMiB), max(f.StorageMiB/10, cards*model.DefaultStorageMiB)),
-	}, unifiedMiB}
+	p := GPUPart{GPUs: cards, UnifiedMiB: unifiedMiB, Percent: f.GPUHostPercent}
+	storage := max(p.partOf(f.StorageMiB, model.DefaultStorageMiB), min(p.partOf(f.StorageMiB, 0), model.DefaultStorageMiB))
+	p.Total = Capacity{p.partOf(f.CPUMilli, model.DefaultCPUMilli), p.partOf(f.MemoryMiB, model.DefaultMemoryMiB), storage}
+	p.MinStorageMiB = min(storage, max(f.StorageMiB/10, cards*model.DefaultStorageMiB))
+	return p
+}
+
+func (p GPUPart) partOf(total, ofOneRun int64) int64 {
+	return max(0, min(total*p.Percent/100, total-2*ofOneRun))
+}
+
+// Kept returns the capacity that runs without GPUs must leave free. active has the granted resources of the node's active
+// runs, and freeMiB is its free storage.
+//
+// Volumes outlive their runs, so stopping a run gives a GPU its cores and memory back, but not its storage. The GPUs
+// therefore keep their part of whatever stored data and runs with GPUs have left.
+func (p GPUPart) Kept(active []*model.Resources, freeMiB int64) Capacity {
+	kept, leftMiB := p.Total, freeMiB
+	for _, r := range active {
+		kept = kept.Minus(p.UsedBy(r))
+		if r.GPUCount == 0 {
+			leftMiB += r.StorageMiB
+		}
+	}
+	kept.StorageMiB = max(p.MinFreeStorage(active), p.partOf(leftMiB, model.DefaultStorageMiB))
+	return kept
+}
+
+// MinFreeStorage returns the MiB that only runs with GPUs may take, however full the disk is.
+func (p GPUPart) MinFreeStorage(active []*model.Resources) int64 {
+	p.Total.StorageMiB = p.MinStorageMiB
+	mib := p.MinStorageMiB
+	for _, r := range active {
+		mib -= p.UsedBy(r).StorageMiB
+	}
+	return max(0, mib)
+}
+
+// KeptRuns returns how many of a node's MaxRuns a run may not take. Each card keeps enough for all its MIG slices.
+func (p GPUPart) KeptRuns(r *model.Resources) int {
+	if r.GPUCount > 0 {
+		return 0
+	}
+	return int(p.GPUs * gpu.SeventhsPerCard)
 }
 
 // countOfferedCards counts the cards that runs can get, whole or in MIG slices. A broken card counts, because it needs its

@@ -84,7 +84,7 @@ func TestFullDiskOfLogs(t *testing.T) {
 // as its own disk can store, and finds the synced files after a stop and a start.
 func TestHostDiskIsFull(t *testing.T) {
 	t.Parallel()
-	d := newDaemon(t, "--reserve-storage-mib", "16")
+	d := newDaemon(t, "--reserve-storage-mib", "16", "--gpu-node-percent", "0")
 	volumes := filepath.Join(d.Data(), "volumes")
 	defer d.onSmallDisk(volumes, 192)()
 	defer d.CleanUp()

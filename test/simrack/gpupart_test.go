@@ -1,6 +1,8 @@
 package simrack
 
 import (
+	"os"
+	"path/filepath"
 	"strings"
 	"testing"
 )
@@ -50,7 +52,7 @@ func TestWorkWithoutGPUsBlocksNoGPU(t *testing.T) {
 	Run(t, Config{Servers: 1, GPUs: 4}, func(t *testing.T, r *Rack) {
 		guest, owner := r.Hosts[0].AddMember("guest"), r.Hosts[0].AddMember("owner")
 		owner.Await("fits", "admin", "placement", "dry-run", "--gpus", "4", "-o", "json")
-		for _, flag := range []string{"--cpus=16.001", "--memory=65GiB", "--storage=3687GiB"} {
+		for _, flag := range []string{"--cpus=16.001", "--memory=65GiB", "--storage=1025GiB"} {
 			if text, err := guest.TryBerth(t.Context(), "run", "-d", "huge", "--image", Image, flag, "--", "true"); err == nil ||
 				!strings.Contains(text, "set aside for GPU runs") {
 				t.Errorf("%s: %v, %s", flag, err, text)
@@ -71,6 +73,49 @@ func TestWorkWithoutGPUsBlocksNoGPU(t *testing.T) {
 		wantSize(t, owner, "train", 1, 48, 192)
 		guest.Berth("stop", "first")
 		guest.AwaitRunning("second", 1)
+	})
+}
+
+// The guest takes all the storage that she can get without a GPU, and then borrows the GPUs.
+func TestStorageStaysFreeForPromisedGPUs(t *testing.T) {
+	for _, promise := range []string{"workspace set owner --guaranteed-gpus 4", "admin reservation create 4 --for 4h -w owner"} {
+		Run(t, Config{Servers: 1, GPUs: 4}, func(t *testing.T, r *Rack) {
+			root, guest := r.Hosts[0].User, r.Hosts[0].AddMember("guest")
+			for _, name := range []string{"a", "b", "c"} {
+				guest.Berth("up", "-d", name, "-t", "shell", "--image", Image, "--storage", "1TiB")
+				guest.AwaitRunning("a", 1)
+			}
+			submit(guest, "borrower", "--gpus", "4", "--storage", "500GiB", "--", "train")
+			guest.AwaitRunning("borrower", 1)
+			root.Berth("workspace", "create", "owner")
+			root.Berth(strings.Fields(promise)...)
+			submit(root, "train", "-w", "owner", "--gpus", "4", "--storage", "2TiB", waits, "--", "sleep", "1")
+		})
+	}
+}
+
+func TestLargeVolumeLeavesStorageForWorkWithoutGPUs(t *testing.T) {
+	Run(t, Config{Servers: 1, GPUs: 4}, func(t *testing.T, r *Rack) {
+		anna := r.Hosts[0].AddMember("anna")
+		submit(anna, "large", "--gpus", "1", "--storage", "2TiB", "--", "train")
+		anna.AwaitRunning("large", 1)
+		submit(anna, "prepare", "--storage", "512GiB", "--", "work")
+		anna.AwaitRunning("prepare", 1)
+		submit(anna, "more", "--", "work")
+		anna.Await("waiting_for_storage", "get", "more", "-o", "json")
+	})
+}
+
+// The setup has no GPU, so it can't have all the storage of its job.
+func TestSetupOfAJobWithALargeVolume(t *testing.T) {
+	Run(t, Config{Servers: 1}, func(t *testing.T, r *Rack) {
+		file := filepath.Join(t.TempDir(), "berth.yaml")
+		r.Must(os.WriteFile(file, []byte("setup: sleep 1\n"), 0o600))
+		// The simulated shell never exits, so the command times out.
+		text, _ := r.Hosts[0].TryBerth(t.Context(), "run", "-d", "train", "--image", Image, "-f", file, "--trust", "--gpus", "1", "--storage", "2TiB", "--", "train")
+		if len(r.Hosts[0].Containers.Running()) != 1 {
+			t.Errorf("the setup isn't running: %s", text)
+		}
 	})
 }
 

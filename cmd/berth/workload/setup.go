@@ -1,7 +1,6 @@
 package workload
 
 import (
-	"cmp"
 	"context"
 	"crypto/sha256"
 	"errors"
@@ -161,11 +160,30 @@ func (n *createFlags) startSetup(ctx context.Context, a *cli.App, cl *client.Cli
 	if err != nil {
 		return nil, err
 	}
+	if r.Resources.StorageMiB == nil {
+		r.Resources.StorageMiB = setupStorage(ctx, cl, n.request.Resources.StorageMiB)
+	}
 	upload := n.upload // the record of the upload belongs to the instance
 	if err := upload.send(ctx, a, cl, r); err != nil {
 		return nil, err
 	}
 	return cl.Instances.Create(ctx, r)
+}
+
+// setupStorage returns the instance's storage (nil: the default), or less if no node has that much for a run without GPUs.
+func setupStorage(ctx context.Context, cl *client.Client, mib *int64) *int64 {
+	if mib == nil {
+		return nil
+	}
+	nodes, err := cl.Nodes.List(ctx, client.ListOptions{})
+	if err != nil { // the server still checks the request
+		return mib
+	}
+	most := int64(model.DefaultStorageMiB)
+	for _, node := range nodes.Items {
+		most = max(most, node.FreeWithoutGPUs.StorageMiB)
+	}
+	return new(min(*mib, most))
 }
 
 func (n *createFlags) setupRequest(s *setup, base *model.RunSpec) (*model.CreateInstanceRequest, error) {
@@ -179,7 +197,6 @@ func (n *createFlags) setupRequest(s *setup, base *model.RunSpec) (*model.Create
 	r.Entrypoint, r.Command = []string{""}, process.ShellCommand("-c", n.file.setup.command[0])
 	r.Secrets, r.Shares, r.ResultsAccess, r.Env = s.shared.request.Secrets, s.shared.request.Shares, of.ResultsAccess, n.setupEnv(s)
 	r.Resources.GPUCount, r.Resources.NodeSelector = new(0), of.Resources.NodeSelector
-	r.Resources.StorageMiB = cmp.Or(r.Resources.StorageMiB, of.Resources.StorageMiB)
 	return r, nil
 }
 
