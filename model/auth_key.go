@@ -27,6 +27,9 @@ type Key struct {
 	Restrictions
 
 	ReadContents bool `json:"read_contents,omitempty" cbor:"18,keyasint,omitempty" doc:"whether the read-only key can also read logs, files, results, commands, environment variables and snapshots"`
+	// Sponsor is the workspace admin who created a service key, and whose fair share the key uses. It's empty if a
+	// cluster admin created the key.
+	Sponsor string `json:"-" cbor:"910,keyasint,omitempty"`
 }
 
 // KeyKind is the scope of an API key.

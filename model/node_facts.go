@@ -33,7 +33,7 @@ type NodeFacts struct {
 	LogProblem     string       `json:"log_problem,omitempty" cbor:"600,keyasint,omitempty" doc:"set if log storage for finished runs is nearly full" max:"message"`
 	DiskProblem    string       `json:"disk_problem,omitempty" cbor:"220,keyasint,omitempty" doc:"set if the data directory's disk is nearly full" max:"message"`
 	// GPUHostPercent is [gpu] node_percent.
-	GPUHostPercent int64 `json:"gpu_node_percent,omitempty" cbor:"700,keyasint,omitempty" max:"percent" doc:"percentage of CPUs and memory set aside for GPU runs"`
+	GPUHostPercent int64 `json:"gpu_node_percent,omitempty" cbor:"700,keyasint,omitempty" max:"percent" doc:"percentage of CPUs, memory and storage set aside for GPU runs"`
 	// OnFault is the fault policy for runs without their own policy.
 	OnFault FaultPolicy `json:"gpu_on_fault,omitempty" cbor:"31,keyasint,omitempty" doc:"GPU fault policy for runs that don't set on_fault; if omitted, only restartable jobs are moved off a lost GPU"`
 	// RefusesMemberImages is set if images.workspace_gib is 0.

@@ -10,9 +10,8 @@ type FairShare struct {
 	Items   []FairShareUser `json:"items" doc:"users with queued runs, in queue order, followed by other recently active users, lowest score first"`
 }
 
-// FairShareUser is the fair share of a user in one workspace. A member is confirmed if a cluster admin or the identity
-// provider has given the member a role in the workspace. The use of a confirmed member is the sum over all workspaces in
-// which the member is confirmed, or that the member has created.
+// FairShareUser is the fair share of a user in one workspace. The use is the sum over all workspaces, of the user and
+// of the service keys that count for the user (Key.Sponsor).
 type FairShareUser struct {
 	Workspace     string `json:"workspace"`
 	User          string `json:"user"`

@@ -10,9 +10,8 @@ type Member struct {
 	Blocked   bool      `json:"blocked,omitempty" cbor:"4,keyasint,omitempty" doc:"whether the user is blocked from starting runs in the workspace"`
 	CreatedAt time.Time `json:"created_at" cbor:"5,keyasint"`
 	UpdatedAt time.Time `json:"updated_at" cbor:"6,keyasint"`
-	// IsConfirmed is true if a cluster admin or the identity provider has given the user a role in the workspace. Only
-	// such members have a fair share of their own in the queue. Otherwise the admins of a workspace could get more turns
-	// by adding users for programs (service users).
+	// IsConfirmed is true if a cluster admin or the identity provider has given the user a role in the workspace. The
+	// other members share their turns against other workspaces, so that adding users gets a workspace no further turns.
 	IsConfirmed bool `json:"-" cbor:"140,keyasint,omitempty"`
 	// Colour is the number of the user's colour on the web page, from 1 to Colours. All rows of a user have the same number.
 	Colour int `json:"-" cbor:"250,keyasint,omitempty"`
@@ -55,7 +54,7 @@ type AddMemberRequest struct {
 	User string `json:"user" required:"true" doc:"login name or API key user"`
 	Role Role   `json:"role,omitempty" enum:"owner,admin,member" doc:"workspace role (default: member)"`
 
-	NewLogin bool `json:"new_login,omitempty" doc:"whether the user will be issued their first API key; if true, the request fails if they already have a valid key"`
+	NewLogin bool `json:"new_login,omitempty" doc:"whether the user will be issued their first API key; if true, the request fails if the username is taken"`
 }
 
 // UpdateMemberRequest changes the role of a member.

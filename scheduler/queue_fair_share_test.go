@@ -80,7 +80,9 @@ func (s team) wantOrder(want string) {
 		s.t.Errorf("the queue is %.200q, and should begin with %q", got, want)
 	}
 	for _, row := range s.fairShare().Items {
-		position := 1 + slices.IndexFunc(sorted, func(r *model.Run) bool { return r.User == row.User && r.Workspace == row.Workspace })
+		position := 1 + slices.IndexFunc(sorted, func(r *model.Run) bool {
+			return state.PersonOf(view, r.User) == row.User && r.Workspace == row.Workspace
+		})
 		if row.Position != position {
 			s.t.Errorf("%s has position %d in the report, and %d in the queue", row.User, row.Position, position)
 		}
@@ -328,6 +330,60 @@ func TestOwnWorkspacesCountForTheirCreator(t *testing.T) {
 	s.enqueue("x/x", 1, job(1))
 	s.enqueue("lab/ben", 3, job(1))
 	s.wantOrder("ben eve ben y ben x")
+}
+
+func (s team) addServiceKey(id string, role model.Role, by string) {
+	s.must(role, by, &state.CreateKey{ID: id, Kind: model.KeyWorkspace, Workspace: "lab", Service: true, Hash: "h"})
+}
+
+func TestServiceKeysCountForTheirCreator(t *testing.T) {
+	for _, worker := range []string{"eve", "key-old"} {
+		s := newTeam(t, 8, "ben", "eve")
+		for _, id := range []string{"old", "a", "b"} {
+			s.addServiceKey(id, model.RoleMember, "eve")
+		}
+		s.addServiceKey("ci", model.RoleClusterAdmin, "eve")
+		s.work("lab/ben", 1, time.Hour, 0)
+		s.work("lab/"+worker, 1, 2*time.Hour, 0)
+		s.must(model.RoleMember, "eve", &state.RevokeKey{ID: "old"})
+		for _, user := range []string{"key-a", "key-b", "eve", "ben", "ben", "ben", "key-ci"} {
+			s.enqueue("lab/"+user, 1, job(1))
+		}
+		s.wantOrder("key-ci ben key-a ben key-b ben eve")
+	}
+}
+
+func TestServiceKeysShareOneOverdueRun(t *testing.T) {
+	s := newTeam(t, 2, "ben", "eve")
+	s.enqueue("lab/ben", 1, job(2))
+	s.settle()
+	s.addServiceKey("a", model.RoleMember, "eve")
+	s.addServiceKey("b", model.RoleMember, "eve")
+	users := []string{"key-a", "eve", "key-b"}
+	for _, user := range users {
+		s.enqueue("lab/"+user, 1, job(2))
+	}
+	s.settle()
+	s.now = s.now.Add(model.OverdueAfter)
+	s.admin(&state.UpdateWorkspace{ID: "lab"}) // the scheduler takes its time from the state
+	s.settle()
+	if overdue := slices.DeleteFunc(users, func(user string) bool { return s.runOf(user + "-1").OverdueSince.IsZero() }); len(overdue) != 1 {
+		t.Errorf("%v have overdue runs", overdue)
+	}
+}
+
+// A friend adds eve to his workspace. Her use in either workspace counts in the other.
+func TestNewMembershipGivesNoFreshScore(t *testing.T) {
+	for used, next := range map[string]string{"lab": "other", "other": "lab"} {
+		s := newTeam(t, 8, "ben", "eve")
+		s.addWorkspace("other", "fred")
+		s.must(model.RoleMember, "fred", &state.SetMember{Workspace: "other", User: "eve", Role: model.RoleMember, New: true})
+		s.work("lab/ben", 1, time.Hour, 0)
+		s.work(used+"/eve", 1, 2*time.Hour, 0)
+		s.enqueue(next+"/eve", 2, job(1))
+		s.enqueue("lab/ben", 2, job(1))
+		s.wantOrder("ben eve ben eve")
+	}
 }
 
 func TestDryRunHasTheTurnOfItsUser(t *testing.T) {

@@ -13,10 +13,13 @@ import (
 	"berth/state/memdb"
 )
 
-var keys = memdb.NewTable("keys", func(k *model.Key) []byte { return memdb.Key(k.ID) })
+var keys = &memdb.Table[model.Key]{Name: "keys", Indexes: []memdb.Index[model.Key]{
+	{Name: "id", Key: func(k *model.Key) []byte { return memdb.Key(k.ID) }},
+	{Name: "sponsor", Key: func(k *model.Key) []byte { return memdb.KeyIf(k.Sponsor != "", k.Sponsor, k.ID) }},
+}}
 
 // keyRetention is how long expired and revoked keys are stored. Callers with such a key are
-// told why it was refused.
+// told why it was refused, and fair share still finds the sponsor of its recent use.
 const keyRetention = 90 * 24 * time.Hour
 
 // CreateKey creates an API key. The state gets only a hash of the secret.
@@ -45,6 +48,9 @@ func (c *CreateKey) apply(t *entryTx) error {
 	if c.Service || c.Kind == model.KeyDrain && c.User == "" { // a program must not own the drains of the person who has set it up
 		n.User = serviceUser(c.ID)
 	}
+	if c.Service && !t.env.isClusterAdmin() {
+		n.Sponsor = t.env.Principal
+	}
 	var err error
 	if n.AllowedIPs, err = model.NormalizeNetworks("allowed_ips", c.AllowedIPs); err != nil {
 		return err
@@ -57,6 +63,7 @@ func (c *CreateKey) apply(t *entryTx) error {
 	}
 	t.keys.prune()
 	keys.Put(t, n)
+	t.registerUser(n.User)
 	if n.Service {
 		if err := (&SetMember{Workspace: n.Workspace, User: n.User, Role: model.RoleMember, New: true}).apply(t); err != nil {
 			return err
@@ -94,9 +101,16 @@ func serviceUser(keyID string) string { return "key-" + keyID }
 // isServiceUser reports whether a user belongs to a service key. Such a user can't be the last owner of a workspace,
 // because the membership ends with the key.
 func isServiceUser(in memdb.Reader, user string) bool {
-	id, ok := strings.CutPrefix(user, serviceUser(""))
-	key := keys.Get(in, "id", id)
-	return ok && key != nil && key.Service
+	key := keyOfProgram(in, user)
+	return key != nil && key.Service
+}
+
+// keyOfProgram returns the key after which a user is named (see serviceUser), or nil.
+func keyOfProgram(in memdb.Reader, user string) *model.Key {
+	if id, ok := strings.CutPrefix(user, serviceUser("")); ok {
+		return keys.Get(in, "id", id)
+	}
+	return nil
 }
 
 // checkGrant refuses a key of a kind, a user or a workspace for which the caller may not have a key.

@@ -172,6 +172,9 @@ func (t restorer) reconcile(present View) {
 	for k := range present.Keys() {
 		keys.Put(t, k) // a key that was revoked since the snapshot stays revoked
 	}
+	for u := range knownUsers.Scan(present, "id") {
+		knownUsers.Put(t, u)
+	}
 	t.restoreSSHKeys(present)
 	t.restoreTargets(present)
 	t.restoreVolumeOwners(present)

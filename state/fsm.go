@@ -88,6 +88,7 @@ var savedTables = slices.Concat([]memdb.AnyTable{
 	removedUsers,
 	obsoleteFiles, backups, backupFailures,
 	withdrawnImages,
+	knownUsers,
 })
 
 var unsavedTables = append([]memdb.AnyTable{testCapacity}, derivedTables...)

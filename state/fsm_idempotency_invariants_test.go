@@ -180,7 +180,7 @@ func may(v View, cmd Command, by Caller) bool {
 		return admin || owns(v, c.Workspace, by) && (m == nil || m.Role == "" || m.Role == model.RoleMember ||
 			m.Role == model.RoleAdmin && v.Member(c.Workspace, by.Principal).Role == model.RoleOwner)
 	case *SetMember:
-		return mayRole(v, c.Workspace, c.User, c.Role, by) && (admin || isKnownUser(v, c.User))
+		return mayRole(v, c.Workspace, c.User, c.Role, by) && (admin || userExists(v, c.User) || isServiceUser(v, c.User))
 	case *RemoveMember:
 		return mayRole(v, c.Workspace, c.User, "", by)
 	case *StartExternal:

@@ -49,6 +49,7 @@ var invariantsAll = func() []invariant {
 		{guaranteesHold, []string{r, w}}, {guaranteesCovered, []string{w}}, {reclaimsHold, []string{r}},
 		{savedFilesReturn, []string{r}}, {deletionsAnnounced, []string{v, i}}, {oneClockHolds, []string{i, r, w}},
 		{cardsHold, []string{d, cards.Name}},
+		{usersStay, []string{knownUsers.Name, members.Name}},
 		{removalsHold, []string{removedUsers.Name, members.Name}}, {formerUsersRunNothing, []string{i, r}},
 		{spaceHolds, []string{usedSpaces.Name}}, {storageSumsHold, []string{v, backups.Name}}, {grantsHold, nil}, {livesPaid, nil},
 		{statusCountsHold, []string{i, r}}, {lateVolumesHold, []string{v, backups.Name}},

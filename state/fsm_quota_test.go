@@ -30,6 +30,7 @@ var tableBounds = map[string]string{
 	"backup_failures": "one for each subject",
 	"cards":           "maxNodeCards for each node, and maxRemovedNodeCards",
 	"removed_users":   "one row for each workspace and user; only cluster admins add users, and the rows of programs go with their keys",
+	"users":           "only cluster admins and the identity provider bring in new names",
 	"reservations":    "only cluster admins, and MaxReservations",
 	"reaps":           "only cluster admins", "parts": "only cluster admins",
 	"notification_targets": "space", "notification_queue": "MaxQueuedNotifications for each target, in the space of the target",

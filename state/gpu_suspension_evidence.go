@@ -160,15 +160,16 @@ func addFailure(in memdb.Reader, failures gpu.RunFailures, run *model.Run) gpu.R
 // personBehind returns who is responsible for a run. A suspension needs failures of several people, so one person must
 // not appear as several. A user who has created a workspace can add service users (accounts for programs) there, so all
 // its runs count for this creator. In a workspace that a cluster admin has created, CreatedBy is empty, and all service
-// users together count as one person.
+// users without a sponsor together count as one person.
 func personBehind(in memdb.Reader, run *model.Run) string {
 	if w := workspaces.Get(in, "id", run.Workspace); w != nil && w.CreatedBy != "" {
 		return w.CreatedBy
 	}
-	if isServiceUser(in, run.User) {
+	person := PersonOf(in, run.User)
+	if isServiceUser(in, person) {
 		return "workspace " + run.Workspace
 	}
-	return run.User
+	return person
 }
 
 // noteWorkingRun stores the result of markFailures.

@@ -17,15 +17,18 @@ import (
 // started and has at least as many GPUs, this time counts from its end. Otherwise a series of large jobs would keep a host
 // for ever.
 func MayBecomeOverdue(in memdb.Reader, run *model.Run, now time.Time) bool {
+	if !HasWaitedLong(run, now) {
+		return false
+	}
 	isRecent := func(at time.Time) bool { return now.Sub(at) < model.OverdueAfter }
 	gpuMilli := func(r *model.Run) int64 { return r.Resources.GPUMilli() * int64(max(1, r.Size)) }
-	for other := range runs.Scan(in, "overdue", run.User) {
+	for _, other := range overdueRunsOf(in, run.User) {
 		hasHadTurn := other.Node != "" && (other.Phase.IsActive() || isRecent(other.Times.Ended))
 		if isRecent(other.OverdueSince) || hasHadTurn && gpuMilli(other) >= gpuMilli(run) {
 			return false
 		}
 	}
-	return HasWaitedLong(run, now)
+	return true
 }
 
 // endOtherOverdueRuns makes the other waiting runs of a user ordinary runs again, when an overdue run of the user starts.
@@ -34,7 +37,7 @@ func (t placer) endOtherOverdueRuns(placed *model.Run) {
 	if placed.OverdueSince.IsZero() {
 		return
 	}
-	for other := range runs.Scan(t, "overdue", placed.User) {
+	for _, other := range overdueRunsOf(t, placed.User) {
 		if other.Phase == model.PhasePending && !other.IsOfSameJob(placed) {
 			n := *other
 			n.OverdueSince = time.Time{}

@@ -10,9 +10,19 @@ import (
 	"berth/state/memdb"
 )
 
-func isKnownUser(v View, user string) bool {
-	return memdb.Count(v.Memberships(user), func(m *model.Member) bool { return m.Role != "" })+
-		memdb.Count(v.Keys(), func(k *model.Key) bool { return k.User == user }) > 0
+// usersStay: each member is a known user, and only RemoveUser frees a name.
+func usersStay(before, after View, cmd Command) error {
+	for m := range after.Memberships("") {
+		if m.Role != "" && !userExists(after, m.User) && !isServiceUser(after, m.User) {
+			return fmt.Errorf("I53: member %s isn't a user", m.User)
+		}
+	}
+	for name := range before.UserNames() {
+		if c, isRemoval := cmd.(*RemoveUser); !userExists(after, name) && (!isRemoval || c.User != name) {
+			return fmt.Errorf("I53: user %s is gone without a removal", name)
+		}
+	}
+	return nil
 }
 
 // historyTables have rows that keep the name of a removed user, and give no access.
@@ -60,6 +70,8 @@ func usersOfRow(v View, row any) (workspace string, users []string) {
 		if r.Phase.IsTerminal() || r.Phase.IsActive() && isOfFormerUser(v.txn, r) {
 			return "", nil
 		}
+	case *knownUser:
+		return "", []string{r.Name}
 	case *model.ImageName: // User is history
 		return r.Workspace, []string{r.Owner}
 	}

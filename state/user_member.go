@@ -6,7 +6,6 @@ import (
 	"iter"
 	"slices"
 
-	"berth/internal/words"
 	"berth/model"
 	"berth/state/memdb"
 )
@@ -88,6 +87,9 @@ func (t workspaceRules) putMember(m *model.Member) {
 	}
 	if m.Colour == 0 {
 		m.Colour = colourFor(t, m.User)
+	}
+	if m.Role != "" {
+		t.registerUser(m.User)
 	}
 	members.Put(t, m)
 }
@@ -212,21 +214,19 @@ func (t *entryTx) workspacesOf(user string) (slugs []string) {
 	return slugs
 }
 
-// checkNewMember lets only cluster admins bring a new name into the cluster. A cluster admin gets a notice if somebody
-// can already log in with the name. If the admin also asks for a new login, the command is refused: a person who needs a
-// login is probably not the person who has this name already.
+// checkNewMember lets only cluster admins bring a new name into the cluster. It refuses a new login for an
+// existing user: a person who needs a login is probably not the person who has this name already.
 func (t workspaceRules) checkNewMember(w *model.Workspace, user string, isNewLogin bool) error {
-	switch validKeys, name := t.keys.countValid(user), model.ShellWord(user); {
+	switch exists, name := userExists(t, user), model.ShellWord(user); {
 	case isServiceUser(t, user):
-	case t.env.isClusterAdmin() && validKeys > 0 && isNewLogin:
-		return model.Errorf(model.CodeConflict, "user %s already exists and has %s", user, words.Count(validKeys, "API key")).
+	case t.env.isClusterAdmin() && exists && isNewLogin:
+		return model.Errorf(model.CodeConflict, "user %s already exists", user).
 			Advise("If this is the same person, add them without a new key. Otherwise, choose another name or "+
 				"remove the old user first: `berth admin user rm %s`", name)
-	case t.env.isClusterAdmin() && validKeys > 0:
-		t.result.Notice = fmt.Sprintf("user %s already exists and has %s. If you meant someone else, choose another name or "+
-			"remove the old user first: berth admin user rm %s",
-			user, words.Count(validKeys, "API key"), name)
-	case !t.env.isClusterAdmin() && validKeys == 0 && len(t.workspacesOf(user)) == 0:
+	case t.env.isClusterAdmin() && exists:
+		t.result.Notice = fmt.Sprintf("user %s already exists. If you meant someone else, choose another name or "+
+			"remove the old user first: berth admin user rm %s", user, name)
+	case !t.env.isClusterAdmin() && !exists:
 		return model.Errorf(model.CodeNotFound, "user %q not found", user).
 			Advise("Only cluster admins can create users. Ask one to add %s to workspace %s", name, w.Slug)
 	}

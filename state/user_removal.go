@@ -22,15 +22,12 @@ const TopicRemovals Topic = "removed_users"
 // delete them: they refuse those that are older than this row. The row also lets a restore repeat the removal.
 type removedUser struct {
 	User  string    `cbor:"1,keyasint"`
-	Scope string    `cbor:"2,keyasint"` // id of a workspace, scopeMember or scopeCluster
+	Scope string    `cbor:"2,keyasint"` // id of a workspace, or scopeCluster
 	At    time.Time `cbor:"3,keyasint"`
 	Index uint64    `cbor:"4,keyasint"`
 }
 
-const (
-	scopeMember  = "member"  // the last membership has ended; the rights of a cluster admin stay
-	scopeCluster = "cluster" // RemoveUser
-)
+const scopeCluster = "cluster" // RemoveUser
 
 var removedUsers = memdb.NewTable(TopicRemovals, func(r *removedUser) []byte { return memdb.Key(r.User, r.Scope) })
 
@@ -38,7 +35,7 @@ var removedUsers = memdb.NewTable(TopicRemovals, func(r *removedUser) []byte { r
 func WasRemovedSince(in memdb.Reader, by Caller, since time.Time) bool {
 	scopes := []string{scopeCluster}
 	if !by.isClusterAdmin() {
-		scopes = append(scopes, scopeMember, by.Workspace)
+		scopes = append(scopes, by.Workspace)
 	}
 	return slices.ContainsFunc(scopes, func(scope string) bool {
 		r := removedUsers.Get(in, "id", by.Principal, scope)
@@ -46,8 +43,8 @@ func WasRemovedSince(in memdb.Reader, by Caller, since time.Time) bool {
 	})
 }
 
-// RemoveMember ends the access and the work of a user in a workspace. If that was the user's last workspace, the user's
-// other credentials end too, except those of a cluster admin. A blocked user stays blocked.
+// RemoveMember ends the access and the work of a user in a workspace, and nothing else: any workspace admin can add
+// and remove any user. A blocked user stays blocked.
 type RemoveMember struct {
 	Workspace string `cbor:"1,keyasint"`
 	User      string `cbor:"2,keyasint"`
@@ -70,22 +67,17 @@ func (c *RemoveMember) apply(t *entryTx) error {
 	r.leaveWorkspace(w, c.User)
 	r.revokeKeysOf(c.User, func(k *model.Key) bool { return k.Workspace == w.ID })
 	r.endIssuedBy(removed)
-	others := t.workspacesOf(c.User)
-	if len(others) == 0 {
-		r.record(c.User, scopeMember)
-		r.revokeKeysOf(c.User, func(k *model.Key) bool { return k.Kind == model.KeyUser || k.Workspace != "" })
-		r.removeTargetsOf(c.User, func(n *model.NotificationTarget) bool { return !n.IsAdmin })
-	}
-	if validKeys := t.keys.countValid(c.User); t.env.isClusterAdmin() && len(others)+validKeys > 0 {
+	if t.env.isClusterAdmin() {
 		r.notes = append(r.notes, fmt.Sprintf("%s still has %s and %s. To revoke all access: berth admin user rm %s",
-			c.User, words.Count(len(others), "workspace"), words.Count(validKeys, "API key"), model.ShellWord(c.User)))
+			c.User, words.Count(len(t.workspacesOf(c.User)), "workspace"), words.Count(t.keys.countValid(c.User), "API key"), model.ShellWord(c.User)))
 	}
 	r.finish(c.User)
 	return nil
 }
 
 // RemoveUser ends all access and all work of a user, also of a cluster admin and of the last owner of a workspace. The
-// keys that the user has issued for others end too, because the user has seen their secrets.
+// keys that the user has issued for others end too, because the user has seen their secrets. Only RemoveUser frees
+// the name.
 type RemoveUser struct {
 	User       string `cbor:"1,keyasint"`
 	KeepIssued bool   `cbor:"2,keyasint,omitempty"` // the keys of other users and of programs stay valid
@@ -112,9 +104,10 @@ func (c *RemoveUser) apply(t *entryTx) error {
 	if !c.KeepIssued {
 		r.endIssuedBy(removed)
 	}
-	if len(r.kinds)+r.keptVolumes == 0 { // no error: the state doesn't know a cluster admin of the identity provider
+	if len(r.kinds)+r.keptVolumes == 0 && !userExists(t, c.User) { // no error: the state doesn't know a cluster admin of the identity provider
 		r.notes = append(r.notes, "Found nothing else belonging to "+c.User+". To check the name: berth admin user ls")
 	}
+	knownUsers.DeleteAll(t, "id", c.User)
 	r.finish(c.User)
 	return nil
 }
@@ -372,11 +365,13 @@ func (t restorer) repeatRemovals(present View) {
 		}
 		removedUsers.Put(t, row)
 		for w := range workspaces.Scan(t, "id") {
-			// After the last membership, the user may still have one in a workspace that the restore brings back.
-			if row.Scope == w.ID || row.Scope == scopeCluster || row.Scope == scopeMember && members.Get(t, "id", w.ID, row.User) != nil {
+			if row.Scope == w.ID || row.Scope == scopeCluster {
 				r.leaveWorkspace(w, row.User)
 			}
 		}
 		r.closeInstances(row)
+		if row.Scope == scopeCluster {
+			knownUsers.DeleteAll(t, "id", row.User)
+		}
 	}
 }

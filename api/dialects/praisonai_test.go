@@ -8,6 +8,7 @@ import (
 	"testing"
 
 	"berth/api/dialects/crud"
+	"berth/model"
 )
 
 // praisonAIRequests has the requests of PraisonAI's client (class PlatformClient) for all objects
@@ -90,6 +91,24 @@ func TestPraisonAIClient(t *testing.T) {
 			ids[kind], _ = objects[0]["id"].(string)
 		}
 	}
+}
+
+// The client takes 401 for a failed login, and 403 for a workspace of others.
+func TestPraisonAIClientAfterRemoval(t *testing.T) {
+	r := newRig(t)
+	key := decode[model.IssuedKey](t, r.request("POST", "keys", `{"kind":"user","user":"ann"}`), 201)
+	workspace := "/api/v1/workspaces/" + r.View().DefaultWorkspace().ID
+	want := func(path string, status int) {
+		t.Helper()
+		if a := r.request("GET", path, "", "Authorization", "Bearer "+key.Secret); a.Status != status {
+			t.Errorf("%s: %d %s, want %d", path, a.Status, a.Body, status)
+		}
+	}
+	r.request("POST", workspace+"/members", `{"user_id":"ann"}`)
+	want(workspace, 200)
+	r.request("DELETE", workspace+"/members/ann", "")
+	want(workspace, 403)
+	want("/api/v1/workspaces", 200)
 }
 
 func checkFields(t *testing.T, request string, object map[string]any, required, nullable []string) {

@@ -22,7 +22,7 @@ type removeUserInput struct {
 }
 
 func registerUsers(r *api.Router) {
-	api.AddRoute(r, "GET /users", "list-users", "List users with a membership or API key in workspaces you can access, sorted by name", listUsers)
+	api.AddRoute(r, "GET /users", "list-users", "List users in workspaces you can access (all users for cluster admins), sorted by name", listUsers)
 	api.AddObject(r, "GET /users/{user}", "get-user", "Get a user and their memberships in workspaces you can access", getUser)
 	api.AddRoute(r, "DELETE /users/{user}", "remove-user",
 		"Revoke a user's access and stop all their runs. Files are kept. The X-Berth-Notice header lists what was revoked or stopped", removeUser)
@@ -54,6 +54,11 @@ func visibleUsers(v *api.View) []*model.User {
 			all[name] = &model.User{Name: name, Memberships: []model.Member{}}
 		}
 		return all[name]
+	}
+	if v.Caller.Role == model.RoleClusterAdmin && v.Chosen == "" {
+		for name := range v.UserNames() {
+			user(name)
+		}
 	}
 	for m := range v.Memberships("") {
 		if w := v.Workspace(m.Workspace); w.DeletedAt.IsZero() && v.CanSee(w.ID) {

@@ -262,3 +262,30 @@ func TestRunsStartedByARemovedAdmin(t *testing.T) {
 		})
 	}
 }
+
+// Whichever way a user loses her only workspace, she keeps her key, her webhook, her session and her name.
+func TestUserOutlivesHerWorkspaces(t *testing.T) {
+	for _, path := range []string{"workspaces/own/members/anna", "workspaces/own"} {
+		r, _ := newTeamRig(t)
+		r.workspaceOf("adam", "own")
+		key, signedIn := r.key(`{"kind":"user","user":"anna"}`), r.View().At()
+		r.mustRequestAs(as("adam"), "POST", "workspaces/own/members", `{"user":"anna"}`)
+		hook := decode[model.AddedTarget](t, r.requestAs(holderOf(key), "POST", "notification-targets", `{"url":"https://example.org/hook"}`), 201)
+		wantProblem(t, r.requestAs(as("adam"), "POST", "keys", `{"user":"anna","workspace":"own"}`), 403, model.CodeDenied)
+		wantProblem(t, r.requestAs(as("adam"), "POST", "keys/"+key.ID+"/rotate", ""), 404, model.CodeNotFound)
+		r.mustRequestAs(as("adam"), "DELETE", path, "")
+		r.wantKeys(200, key)
+		wantProblem(t, r.requestAs(holderOf(key), "GET", "workspaces/own", ""), 404, model.CodeNotFound)
+		if v := r.View(); v.Target(hook.ID) == nil || state.WasRemovedSince(v, as("anna").StateCaller(), signedIn) {
+			t.Errorf("%s: the webhook or the session has ended", path)
+		}
+
+		r.As(model.RoleClusterAdmin, admin, &state.RevokeKey{ID: key.ID})
+		const newAnna = `{"user":"anna","new_login":true}`
+		wantProblem(t, r.request("POST", "workspaces/default/members", newAnna), 409, model.CodeConflict, "already exists")
+		decode[model.User](t, r.request("GET", "users/anna", ""), 200)
+		wantProblem(t, r.requestAs(as("adam"), "GET", "users/anna", ""), 404, model.CodeNotFound)
+		r.mustRequestAs(adminPrincipal, "DELETE", "users/anna", "")
+		r.mustRequestAs(adminPrincipal, "POST", "workspaces/default/members", newAnna)
+	}
+}

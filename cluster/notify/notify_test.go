@@ -283,7 +283,6 @@ func TestNoFloodOfTests(t *testing.T) {
 func TestRightsAreCheckedAtTheDelivery(t *testing.T) {
 	for name, endRights := range map[string]func(*lab){
 		"removed": func(l *lab) {
-			l.apply(&state.CreateWorkspace{ID: "w1"}, statetest.Admin("anna")) // so that her target stays
 			l.apply(&state.RemoveMember{Workspace: "w0", User: "anna"}, statetest.Admin("root"))
 		},
 		"expired": func(l *lab) { l.wait(time.Hour) },

@@ -14,9 +14,10 @@ import (
 // has the account with the lowest score is next. Each turn raises the scores by the resources of the run, so the runs of
 // different users alternate.
 //
-// A member is confirmed if a cluster admin or the identity provider has added the member to the workspace.
-// Confirmed members have an account of their own, so only their own score counts. The other users of a group share one
-// account, so that nobody gets more turns by inventing users or by creating workspaces.
+// A person's use follows the person into all workspaces, and to the person's service keys (state.PersonOf). A member is
+// confirmed if a cluster admin or the identity provider has added the member to the workspace. Confirmed members have an
+// account of their own, so only their own score counts. The other users of a group also share one account, so that
+// nobody gets more turns by adding users or by creating workspaces.
 type fairShare struct {
 	view         state.View
 	capacity     state.ResourceTotals // of the cluster
@@ -31,12 +32,13 @@ type fairShare struct {
 	ranks        map[*model.Run]guaranteeRank // of the sorted runs
 }
 
-// user is a user in one workspace.
+// user is a person in one workspace, with the person's service keys.
 type user struct {
 	turnKey
 	scope   state.RunScope
-	use     *use // the use of the account for a confirmed member
-	account *account
+	use     *use // counts within the group: person.use for a confirmed member, otherwise person.own
+	person  *account
+	account *account // person, or the account that the unconfirmed users of the group share
 	group   *group
 	first   turn // the first turn that the user has got
 
@@ -62,11 +64,12 @@ type turn struct {
 	score, accountScore float64
 }
 
-// account has the use that counts against other groups. An account belongs to a person (a confirmed member, or the
-// creator of workspaces), or to all unconfirmed users of a workspace.
+// account has the use that counts against other groups. An account belongs to a person (and includes the
+// workspaces that the person has created), or to all unconfirmed users of a workspace.
 type account struct {
 	use
-	members []*user // confirmed members: the same person in several workspaces
+	own     use     // of the members alone
+	members []*user // the same person in several workspaces
 	group   *group  // has the unconfirmed users of the account; nil: there are none
 }
 
@@ -101,19 +104,25 @@ func (f *fairShare) userOf(workspace, name string) *user {
 	if w := f.view.Workspace(workspace); w != nil && w.CreatedBy != "" {
 		owner = state.RunScope{User: w.CreatedBy}
 	}
-	u := &user{scope: scope, group: getOrCreate(f.groups, owner)}
-	if m := f.view.Member(workspace, name); m != nil && m.IsConfirmed && owner.User == "" {
-		u.account = getOrCreate(f.accounts, state.RunScope{User: name})
-		u.use = &u.account.use
-		u.account.members = append(u.account.members, u)
-	} else {
-		u.account = getOrCreate(f.accounts, owner)
-		u.use = &use{}
+	if person := state.PersonOf(f.view, name); person != name {
+		f.users[scope] = f.userOf(workspace, person)
+		return f.users[scope]
+	}
+	u := &user{scope: scope, group: getOrCreate(f.groups, owner), person: getOrCreate(f.accounts, state.RunScope{User: name})}
+	switch m := f.view.Member(workspace, name); {
+	case workspace == "": // a dry run without a workspace comes last
+		u.person = &account{use: use{recentGPUMS: math.Inf(1)}}
+		u.account, u.use = u.person, &u.person.use
+	case m != nil && m.IsConfirmed && owner.User == "":
+		u.account, u.use = u.person, &u.person.use
+	default:
+		if !state.IsIndividual(f.view, name) {
+			u.person = &account{}
+		}
+		u.account, u.use = getOrCreate(f.accounts, owner), &u.person.own
 		u.account.group = u.group
 	}
-	if workspace == "" { // a dry run without a workspace comes last
-		u.add(use{recentGPUMS: math.Inf(1)})
-	}
+	u.person.members = append(u.person.members, u)
 	f.users[scope] = u
 	return u
 }
@@ -125,14 +134,18 @@ func getOrCreate[T any](all map[state.RunScope]*T, key state.RunScope) *T {
 	return all[key]
 }
 
-func (u *user) isConfirmed() bool { return u.use == &u.account.use }
-
-// add adds to the use of the user and of the account.
+// add adds to the use of the person and of the account.
 func (u *user) add(more use) {
-	u.account.add(more)
-	if !u.isConfirmed() {
-		u.use.add(more)
+	u.person.own.add(more)
+	u.person.add(more)
+	if u.account != u.person {
+		u.account.add(more)
 	}
+}
+
+// groupScore returns the score with which a user competes against other groups.
+func (f *fairShare) groupScore(u *user) float64 {
+	return max(u.person.score(&f.capacity), u.account.score(&f.capacity))
 }
 
 // takeTurns orders runs of equal priority, given oldest first. The runs count for the scores of later calls too.
@@ -158,14 +171,22 @@ func (f *fairShare) takeTurns(runs []*model.Run) {
 		}
 		u.add(f.requestedUse(runs[i]))
 		f.updateUser(u)
-		for _, member := range u.account.members {
-			if member != u && len(member.ages) > 0 {
-				f.updateUser(member)
-			}
+		f.updateOthers(u.person, u)
+		if u.account != u.person {
+			f.updateOthers(u.account, u)
 		}
-		if other := u.account.group; other != nil && other != g {
-			f.updateGroup(other)
+	}
+}
+
+// updateOthers moves the other users and the group whose scores depend on an account, after a turn of u.
+func (f *fairShare) updateOthers(a *account, u *user) {
+	for _, member := range a.members {
+		if member != u && len(member.ages) > 0 {
+			f.updateUser(member)
 		}
+	}
+	if a.group != nil && a.group != u.group {
+		f.updateGroup(a.group)
 	}
 }
 
@@ -185,5 +206,5 @@ func (f *fairShare) updateGroup(g *group) {
 		return
 	}
 	next := g.waiting[0]
-	f.waiting.put(g, next.account.score(&f.capacity), next.age)
+	f.waiting.put(g, f.groupScore(next), next.age)
 }

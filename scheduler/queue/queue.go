@@ -78,12 +78,12 @@ func mayMakeRoom(view state.View, run *model.Run, denial *model.Error) bool {
 	return reason == ""
 }
 
-// Overdue returns the runs that become overdue now: at most one for each user, the oldest.
+// Overdue returns the runs that become overdue now: at most one for each person, the oldest.
 func (p Pending) Overdue(view state.View, now time.Time) (runs []*model.Run) {
 	isDecided := map[string]bool{}
 	for _, r := range p.Runs {
-		if state.HasWaitedLong(r, now) && !isDecided[r.User] {
-			isDecided[r.User] = true
+		if person := state.PersonOf(view, r.User); state.HasWaitedLong(r, now) && !isDecided[person] {
+			isDecided[person] = true
 			if state.MayBecomeOverdue(view, r, now) {
 				runs = append(runs, r)
 			}

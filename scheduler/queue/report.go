@@ -62,7 +62,7 @@ func (f *fairShare) newRow(u *user, waiting int) *model.FairShareUser {
 	if milli := int64(u.use.dominantMilli(&f.capacity)); milli > row.HeldGPUMilli {
 		row.CountsAsMilli = milli
 	}
-	if score := int64(u.account.score(&f.capacity)); score != row.ScoreMS {
+	if score := int64(f.groupScore(u)); score != row.ScoreMS {
 		row.GroupScoreMS = score
 	}
 	if waiting > 0 {

@@ -86,8 +86,8 @@ func TestPastedCommands(t *testing.T) {
 	anna, ben := &person{d, t.TempDir(), ""}, &person{d, t.TempDir(), ""}
 	for name, p := range map[string]*person{"anna": anna, "ben": ben} {
 		p.write("train/berth.yaml", cloned+"ports: 8080\naccess: {web: members}\n")
-		d.Run("member", "add", name, "-w", "vision")
 		_, remote, _ := strings.Cut(d.Run("member", "add", name, "--key", "-w", "speech"), "from another machine")
+		d.Run("member", "add", name, "-w", "vision")
 		wantText(t, remote, "berth login gpu.lab:")
 		p.pasteAll(strings.ReplaceAll(remote, "gpu.lab:", "localhost:"), 2) // the test has no DNS server
 		p.typeLine("berth ps", false)

@@ -37,7 +37,7 @@ func TestRemovedMemberIsGone(t *testing.T) {
 		started, sent := len(root.Containers.Started()), messages.Load()
 
 		list := root.Berth("member", "rm", "bob")
-		for _, part := range []string{"6 running or queued instances", "1 API key", "1 notification target", "1 volume owned by former:bob"} {
+		for _, part := range []string{"6 running or queued instances", "1 volume owned by former:bob", "berth admin user rm bob"} {
 			if !strings.Contains(list, part) {
 				t.Errorf("the list lacks %q: %s", part, list)
 			}
@@ -48,7 +48,8 @@ func TestRemovedMemberIsGone(t *testing.T) {
 			if running := root.Containers.Running(); len(running) > 0 || len(root.Containers.Started()) > started {
 				t.Fatalf("containers run (%v), or have started:\n%s", running, root.Berth("ps", "-a"))
 			}
-			wantRefusal(t, bob, "revoked", "whoami")
+			wantRefusal(t, bob, "not found", "ps", "-w", "default")
+			bob.Berth("whoami")
 			wantRefusal(t, root.User, "was removed", "start", "active")
 			wantRefusal(t, root.User, "was removed", "start", "sweep")
 		}
@@ -56,6 +57,9 @@ func TestRemovedMemberIsGone(t *testing.T) {
 		root.Berth("admin", "cluster", "snapshot", "restore", snapshot, "--yes")
 		wantGone()
 
+		if list := root.Berth("admin", "user", "rm", "bob"); !strings.Contains(list, "1 API key") || !strings.Contains(list, "1 notification target") {
+			t.Errorf("the list lacks the key or the webhook: %s", list)
+		}
 		newBob := root.AddMember("bob")
 		wantRefusal(t, bob, "revoked", "whoami")
 		wantRefusal(t, newBob, "belongs to former:bob", "logs", "former:bob/active")
@@ -93,6 +97,12 @@ func TestNameReturnsInAnotherWorkspace(t *testing.T) {
 		}
 
 		root.Berth("workspace", "create", "vision")
+		wantRefusal(t, root.User, "already exists", "member", "add", "anna", "--key", "-w", "vision")
+		root.Berth("admin", "user", "rm", "anna")
+		root.AddMember("carl")
+		root.Berth("admin", "cluster", "snapshot", "restore", snapshot, "--yes") // neither frees a name nor takes one back
+		root.Berth("workspace", "create", "vision")
+		wantRefusal(t, root.User, "already exists", "member", "add", "carl", "--key", "-w", "vision")
 		login := root.Berth("member", "add", "anna", "--key", "-w", "vision")
 		newAnna := root.newUser(apiPort, regexp.MustCompile(`berth_\w+`).FindString(login))
 		submit(newAnna, "own", "--", "sleep", "1")

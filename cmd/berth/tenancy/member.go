@@ -82,8 +82,8 @@ Roles (pass as ROLE or --role):
 Workspace owners and admins can add existing users. Only cluster admins can add new ones.
 
 --key also works for existing members. The key covers all of the user's workspaces.
-To keep two people from sharing a name, --key is rejected for a new member whose name already
-has a valid key. If it's the same person, add them without --key.`,
+To keep two people from sharing a name, --key is rejected for a new member whose name is
+already taken. If it's the same person, add them without --key.`,
 		Example: `  berth member add anna --key
   berth member add olga --role owner -w vision`,
 		ValidArgsFunction: cobra.NoFileCompletions,
@@ -152,13 +152,13 @@ func memberRemoveCommand(a *cli.App) *cobra.Command {
 	return &cobra.Command{
 		Use:   "rm USER...",
 		Short: "Remove users from a workspace",
-		Long: `Remove users from a workspace. This stops their runs there and removes their keys, secrets
-and connections. Their instances and files are kept, so you can reassign them with berth transfer.
+		Long: `Remove users from a workspace. This stops their runs and removes their workspace keys, secrets
+and connections there. Their instances and files are kept, so you can reassign them with berth transfer.
 
-Service keys they issued are revoked too, and runs started with those keys are stopped. If this was their
-last workspace, their remaining keys and notification targets are also removed.
+Service keys they issued are revoked too, and runs started with those keys are stopped. They keep
+their username and their login, even if this was their last workspace.
 
-To remove a user from all workspaces: berth admin user rm`,
+To remove a user from the cluster: berth admin user rm`,
 		Example: `  berth member rm anna -w vision`,
 		RunE: a.WithWorkspace(func(c *cobra.Command, cl *client.Client, ref string, args []string) error {
 			return a.ForEach(c.Context(), args, "%s removed from workspace "+ref, func(user string) error {
