@@ -38,6 +38,9 @@ func preferGuaranteed(view state.View, sorted []*model.Run) map[*model.Run]guara
 	return ranks
 }
 
+// stuckReasons are waits that the guarantee can't end, so such a run leaves the guarantee to the runs behind it.
+var stuckReasons = []string{"waiting_for_node", "waiting_for_volume", "waiting_for_share", "waiting_for_image", model.ReasonCrashLoop}
+
 func goesFirst(r *model.Run) bool { return r.IsReclaiming() && !r.Ground.Rule().FollowsQueue }
 
 // rankByGuarantee ranks the runs that reclaim GPUs, and the first runs of each workspace that fit into the rest of its
@@ -58,7 +61,9 @@ func rankByGuarantee(view state.View, sorted []*model.Run) map[*model.Run]guaran
 			left[r.Workspace] = state.GuaranteeLeft(view, r.Workspace)
 		}
 		if needs := r.Resources.GPUMilli() * int64(max(1, r.Size)); needs <= left[r.Workspace] {
-			left[r.Workspace] -= needs
+			if !slices.Contains(stuckReasons, r.Reason) {
+				left[r.Workspace] -= needs
+			}
 			ranks[r] = withinGuarantee
 		}
 	}
