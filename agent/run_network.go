@@ -44,7 +44,7 @@ func (p *preparer) tryAttach(ctx context.Context, host map[string]int) (runtime.
 		return runtime.Attachment{}, err
 	}
 	return p.agent.cfg.Networks.Attach(ctx, runtime.NetworkSpec{
-		ID: p.run, Hostname: p.assignment.Name, Ports: ports, Gang: gangSpec(p.assignment.Gang), RoCEInterfaces: p.rdma.Interfaces,
+		ID: p.run, Hostname: model.Hostname(p.assignment.Name), Ports: ports, Gang: gangSpec(p.assignment.Gang), RoCEInterfaces: p.rdma.Interfaces,
 	})
 }
 

@@ -140,7 +140,7 @@ func (v *View) FindNode(ref string) (*model.Node, error) {
 func (v *View) Workspace(id string) *model.Workspace { return v.View.Workspace(model.CanonicalID(id)) }
 
 // Instance returns the instance with an id in upper or lower case, or nil. Instance also finds the instances without a
-// row in the state: members of arrays, and whole gangs.
+// row in the state: waiting and finished tasks.
 func (v *View) Instance(id string) *model.Instance {
 	return state.InstanceOrTask(v.View, model.CanonicalID(id))
 }

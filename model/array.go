@@ -6,8 +6,6 @@ import (
 	"slices"
 	"strconv"
 	"strings"
-
-	"berth/internal/words"
 )
 
 // An array is a job that stands for many similar jobs, its tasks. The array is an Instance with the field JobArray,
@@ -205,25 +203,15 @@ func (a *Array) textSize() int {
 
 // validateArray checks the fields that make an instance an array.
 func (i *Instance) validateArray() error {
-	switch {
-	case i.JobArray == nil && i.Budget != nil:
-		return InvalidField("budget_micro_usd", "only arrays can have their own budget").
-			Advise("Submit the job as a one-task array (--array 0), or limit it with --max-duration")
-	case i.JobArray == nil:
-		return nil
-	case i.Kind != KindJob:
-		return InvalidField("job_array", "only jobs can run as an array, but template %s is interactive", i.Template.Name)
-	case i.Group != "":
-		return InvalidField("job_array", "a job can't be both an array and a gang")
-	case i.Budget != nil && (*i.Budget < 1 || *i.Budget > MaxMoney):
-		return InvalidField("budget_micro_usd", "must be more than $0 and at most %s (got %s)",
-			words.ExactMoney(MaxMoney), words.ExactMoney(*i.Budget))
-	}
 	l, err := i.JobArray.ArraySpec.Layout()
 	if err != nil {
 		return err
 	}
-	if last := TaskRef(i.Name, l.Number(l.Size-1)); len(last) > maxTaskName {
+	last := TaskRef(i.Name, l.Number(l.Size-1))
+	if i.Size > 0 {
+		last = RankRef(last, i.Size-1)
+	}
+	if len(last) > maxTaskName {
 		return InvalidField("name", "task name %s would be too long (%d characters, max %d)", last, len(last), maxTaskName)
 	}
 	longest := map[string]string{indexParameter: strconv.Itoa(MaxArrayIndex)}

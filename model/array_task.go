@@ -17,12 +17,16 @@ import (
 // name, because other names have no underscore.
 func TaskRef(array string, number int) string { return array + "_" + strconv.Itoa(number) }
 
-// SplitTaskRef is the inverse of TaskRef.
+// SplitTaskRef is the inverse of TaskRef. It also accepts the name or ID of one of the task's ranks.
 func SplitTaskRef(ref string) (array string, number int, ok bool) {
-	array, digits, _ := strings.Cut(ref, "_")
+	array, suffix, _ := strings.Cut(ref, "_")
+	digits, _, _ := strings.Cut(suffix, "-")
 	number, err := strconv.Atoi(digits)
-	return array, number, err == nil && number >= 0 && TaskRef(array, number) == ref
+	return array, number, err == nil && strconv.Itoa(number) == digits
 }
+
+// Hostname returns the hostname for an instance name. Task names have an underscore, which hostnames can't.
+func Hostname(name string) string { return strings.ReplaceAll(name, "_", "-") }
 
 // ValuesOf returns the values of the placeholders for a task, by its name or id.
 func (a *Array) ValuesOf(ref string) map[string]string {
@@ -34,13 +38,8 @@ func (a *Array) ValuesOf(ref string) map[string]string {
 // Task returns the task of an array at a position, without a run. TaskSpec replaces the placeholders.
 func (i *Instance) Task(l *ArrayLayout, position int) *Instance {
 	number := l.Number(position)
-	m := &Instance{
-		ID: TaskRef(i.ID, number), Name: TaskRef(i.Name, number), Array: i.ID, Workspace: i.Workspace, Project: i.Project, Owner: i.Owner,
-		ClusterID: i.ClusterID, Template: TemplateRef{Name: i.Template.Name}, Resources: i.Resources, Kind: i.Kind, Spec: i.Spec, Secrets: i.Secrets,
-		Policies: i.Policies, SSHKeyRestrictions: i.SSHKeyRestrictions, Desired: DesiredRunning,
-		CreatedAt: i.CreatedAt, UpdatedAt: i.UpdatedAt, Since: i.Since, ModifyIndex: i.ModifyIndex,
-	}
-	m.StoragePolicy = "delete"
+	m := i.newPart(TaskRef(i.ID, number), TaskRef(i.Name, number))
+	m.Array, m.StoragePolicy = i.ID, "delete"
 	return m
 }
 
@@ -81,21 +80,12 @@ const (
 func (i *Instance) NoContainerError(command string) error {
 	kind, part, first := "a gang", "rank", ""
 	if i.IsGang() {
-		first = i.GangRanks[0].Name
+		first = RankRef(i.Name, 0)
 	} else {
 		kind, part, first = "an array", "task", TaskRef(i.Name, i.JobArray.Layout().Number(0))
 	}
 	return Errorf(CodeConflict, "%s is %s with one container per %s", i.Name, kind, part).
 		Advise("Specify a %s, e.g. %s (to list them: `berth ps -a --array %s`)", part, strings.Replace(command, "%s", first, 1), i.Name)
-}
-
-// TaskNumber returns the number in the name of a job of an array or a gang.
-func (i *Instance) TaskNumber() string {
-	if i.Group != "" {
-		return strconv.Itoa(i.Rank)
-	}
-	_, number, _ := SplitTaskRef(i.Name)
-	return strconv.Itoa(number)
 }
 
 // TaskTableName is the name of the file with TaskTable, beside the folders with the results of the tasks.
@@ -110,7 +100,7 @@ func TaskTable(tasks []Instance, reports []jobmetrics.Report) (rows [][]string) 
 		if i == 0 {
 			rows = append(rows, slices.Concat([]string{"folder", "status", "exit_code"}, names, metrics))
 		}
-		row, summary := []string{m.TaskNumber(), m.JobStatus(), ""}, summaries[m.ID]
+		row, summary := []string{m.PartNumber(), m.JobStatus(), ""}, summaries[m.ID]
 		if m.LatestRun != nil && m.LatestRun.ExitCode != nil {
 			row[2] = strconv.Itoa(*m.LatestRun.ExitCode)
 		}

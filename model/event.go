@@ -15,7 +15,7 @@ type Event struct {
 	Principal string    `json:"principal,omitempty" cbor:"9,keyasint,omitempty" doc:"user or cluster component that caused the event"`
 	Reason    string    `json:"reason,omitempty" cbor:"10,keyasint,omitempty"`
 	Message   string    `json:"message" cbor:"11,keyasint"`
-	Array     string    `json:"array,omitempty" cbor:"180,keyasint,omitempty" doc:"ID of the instance's array"`
+	Job       string    `json:"job,omitempty" cbor:"180,keyasint,omitempty" doc:"for a task or rank, the ID of its job"`
 
 	InstanceName string `json:"instance_name,omitempty" cbor:"871,keyasint,omitempty" doc:"instance name at the time of the event"`
 	Owner        string `json:"owner,omitempty" cbor:"872,keyasint,omitempty" doc:"owner of the instance or volume at the time of the event"`

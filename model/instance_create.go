@@ -29,10 +29,10 @@ type CreateInstanceRequest struct {
 	LocalFolder   LocalFolder     `json:"local_folder,omitzero" doc:"directory on the caller's machine to link to the instance; set by berth up"`
 	After         []Dependency    `json:"after,omitempty" doc:"jobs to wait for (max 64). The request is rejected if a dependency can never be met"`
 	WebUsers      []string        `json:"web_users,omitempty" doc:"workspace members who can open the web apps, in addition to those allowed by web_access"`
-	Ranks         int             `json:"gang_size,omitempty" minimum:"0" maximum:"64" doc:"create a gang with this many ranks (name-0, name-1, …) that start and stop together, and return rank 0; 0 for a single job"`
+	Ranks         int             `json:"gang_size,omitempty" minimum:"0" maximum:"64" doc:"create a gang with this many ranks (name-0, name-1, …) that start and stop together; with job_array, each task is a gang"`
 	HasLauncher   bool            `json:"launcher,omitempty" doc:"with gang_size, run the command (e.g. mpirun) only on rank 0; the other ranks run an SSH server and exit with rank 0"`
 	JobArray      *ArraySpec      `json:"job_array,omitempty" doc:"create an array of similar tasks (name_0, name_1, …). {index} and sweep parameters are substituted in the command and environment"`
-	Budget        *int64          `json:"budget_micro_usd,omitempty" doc:"for an array, the max total cost of all tasks"`
+	Budget        *int64          `json:"budget_micro_usd,omitempty" doc:"max total cost of the job, across all tasks, ranks and attempts"`
 }
 
 // TemplateChoice names a template and the values of its variables, including secrets in plain

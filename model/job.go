@@ -42,7 +42,7 @@ type AgainRequest struct {
 	Command   []string        `json:"command,omitempty" maxItems:"256"`
 	Resources ResourceRequest `json:"resources,omitzero"`
 	JobArray  *ArraySpec      `json:"job_array,omitempty" doc:"array indexes and sweep parameters to use instead of the original job's"`
-	Budget    Optional[int64] `json:"budget_micro_usd,omitzero" doc:"for an array, the max total cost of all tasks; null for no budget"`
+	Budget    Optional[int64] `json:"budget_micro_usd,omitzero" doc:"max total cost of the job; null for no budget"`
 	DryRun    bool            `json:"dry_run,omitempty" doc:"don't create anything; return a plan showing what would run, where and at what price"`
 }
 

@@ -12,6 +12,7 @@ type QueueEntry struct {
 	Instance  string    `json:"instance"`
 	Name      string    `json:"name" doc:"instance name"`
 	Array     string    `json:"array,omitempty" doc:"name of the array the task belongs to; suggested fixes apply to the whole array"`
+	Gang      string    `json:"gang,omitempty" doc:"for a rank, the ID of its gang"`
 	Workspace string    `json:"workspace"`
 	User      string    `json:"user"`
 	Resources Resources `json:"resources"`

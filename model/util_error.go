@@ -40,7 +40,7 @@ const (
 	CodeUserBudget        Code = "USER_DAILY_BUDGET_EXCEEDED"
 	CodeMonthlyBudget     Code = "MONTHLY_BUDGET_EXCEEDED"
 	CodeSpendingLimit     Code = "SPENDING_LIMIT_EXCEEDED"
-	CodeArrayBudget       Code = "ARRAY_BUDGET_EXCEEDED"
+	CodeJobBudget         Code = "JOB_BUDGET_EXCEEDED"
 	CodeMonthlyRuns       Code = "MONTHLY_RUN_LIMIT_EXCEEDED"
 	CodeConcurrency       Code = "MAX_CONCURRENT_RUNS_EXCEEDED"
 )
@@ -72,7 +72,7 @@ func (c Code) IsAdmission() bool {
 
 // IsOfBudget reports whether the code says that a budget is used up.
 func (c Code) IsOfBudget() bool {
-	return slices.Contains([]Code{CodeWorkspaceBudget, CodeUserBudget, CodeMonthlyBudget, CodeSpendingLimit, CodeArrayBudget}, c)
+	return slices.Contains([]Code{CodeWorkspaceBudget, CodeUserBudget, CodeMonthlyBudget, CodeSpendingLimit, CodeJobBudget}, c)
 }
 
 // Error is the error type that packages and processes exchange.

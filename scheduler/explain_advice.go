@@ -27,7 +27,7 @@ func (o *outlook) advise(at int, expected time.Time) (all []model.Advice) {
 	startWith := func(c change, before time.Time) time.Time {
 		run, queue := o.queue[at], slices.Clone(o.simulatedQueue())
 		for i, other := range queue {
-			if other == run || run.Array != "" && other.Array == run.Array { // the tasks of an array change together
+			if other == run || run.JobID() != "" && other.JobID() == run.JobID() { // the parts of a job change together
 				queue[i] = new(*other)
 				c.apply(queue[i])
 			}

@@ -57,17 +57,15 @@ func (l *lab) start(name string, ranks, gpus int, options ...option) {
 	for _, apply := range options {
 		apply(c)
 	}
-	gang := &state.CreateGang{Job: *c}
+	c.ID, c.Run = fmt.Sprintf("i%06d", len(l.ids)), fmt.Sprintf("r%06d", len(l.ids))
+	if ranks == 1 {
+		l.ids[name], ranks = c.ID, 0
+	}
 	for rank := range ranks {
-		number := fmt.Sprintf("%06d", len(l.ids))
-		gang.Ranks = append(gang.Ranks, state.GangRank{ID: "i" + number, Run: "r" + number})
-		l.ids[name+strings.Repeat("+", rank)] = "i" + number
+		c.Ranks = append(c.Ranks, fmt.Sprintf("r%06d", len(l.ids)))
+		l.ids[name+strings.Repeat("+", rank)] = model.RankRef(c.ID, rank)
 	}
-	if c.ID, c.Run = gang.Ranks[0].ID, gang.Ranks[0].Run; ranks == 1 {
-		l.must(model.RoleClusterAdmin, user, c)
-	} else {
-		l.must(model.RoleClusterAdmin, user, gang)
-	}
+	l.must(model.RoleClusterAdmin, user, c)
 	l.settleSlices()
 }
 

@@ -18,11 +18,11 @@ func (r *replica) gangs(n int) {
 		r.apply(model.RoleClusterAdmin, "root", &state.UpdateWorkspace{ID: ws, Limits: model.LimitChanges{MaxConcurrentRuns: model.Some(int64(10_000))}})
 	}
 	for i := range 2 * n {
-		c := &state.CreateGang{Job: state.CreateInstance{Workspace: []string{"one", "two"}[i%2], Name: fmt.Sprint("gang-", i), Kind: model.KindJob,
-			Resources: resourcesWithGPUs(1), Spec: model.RunSpec{Image: "demo:latest"}, Start: true}}
+		c := &state.CreateInstance{ID: fmt.Sprintf("i-%03d", i), Workspace: []string{"one", "two"}[i%2], Name: fmt.Sprint("gang-", i), Kind: model.KindJob,
+			Resources: resourcesWithGPUs(1), Spec: model.RunSpec{Image: "demo:latest"}, Start: true}
 		for rank := range 3 {
 			id := fmt.Sprintf("%03d-%d", i, rank)
-			c.Ranks = append(c.Ranks, state.GangRank{ID: "i-" + id, Run: id})
+			c.Ranks = append(c.Ranks, id)
 		}
 		if res := r.apply(model.RoleClusterAdmin, "root", c); res.Err != nil {
 			r.t.Fatal(res.Err)
@@ -73,12 +73,13 @@ func (s *scene) gangAddress(node string) string {
 
 // block lets a gang without GPUs find that a node reaches none of the peers.
 func (s *scene) block(node string, peers []string) {
-	gang := &state.CreateGang{Job: *job(0)}
-	gang.Job.Workspace, gang.Job.Name = "ws", fmt.Sprint("probe", s.View().Index())
+	gang := job(0)
+	gang.ID = fmt.Sprint("probe-", s.View().Index())
+	gang.Workspace, gang.Name = "ws", fmt.Sprint("probe", s.View().Index())
 	place, silent := &state.PlaceRuns{}, []int{}
 	for rank, on := range append([]string{node}, peers...) {
 		id := fmt.Sprintf("probe-%d-%d", s.View().Index(), rank)
-		gang.Ranks, silent = append(gang.Ranks, state.GangRank{ID: id, Run: id}), append(silent, rank)
+		gang.Ranks, silent = append(gang.Ranks, id), append(silent, rank)
 		place.Placements = append(place.Placements, state.Placement{Run: id, Suggestion: state.Suggestion{Node: on}})
 	}
 	s.admin(gang)
@@ -92,9 +93,7 @@ func (s *scene) block(node string, peers []string) {
 	}
 	report(model.RunReport{Phase: model.PhasePulling, Reason: model.ReasonWaitingForGang})
 	report(model.RunReport{Phase: model.PhaseStopped, Reason: model.ReasonGangUnreachable, UnreachableRanks: silent})
-	for _, m := range gang.Ranks {
-		s.admin(&state.StopInstance{ID: m.ID})
-	}
+	s.admin(&state.StopInstance{ID: gang.ID})
 	s.describeChanges() // the transcript doesn't show this gang
 }
 

@@ -286,10 +286,10 @@ func (r *replica) fail(t *testing.T, instance string, others ...string) (next *m
 // TestGangLeavesFailedGPU requires that no rank of a gang gets the GPU on which another rank has failed.
 func TestGangLeavesFailedGPU(t *testing.T) {
 	r := newReplica(t, 4)
-	res := r.apply(model.RoleClusterAdmin, "root", &state.CreateGang{Ranks: []state.GangRank{{ID: "i-0", Run: "r0"}, {ID: "i-1", Run: "r1"}},
-		Job: state.CreateInstance{Workspace: "ws", Name: "gang", Kind: model.KindJob,
-			Resources: resourcesWithGPUs(1), Spec: model.RunSpec{Image: "demo:latest"}, Start: true,
-			Policies: model.Policies{RestartPolicy: model.RestartPolicy{Mode: model.RestartOnFailure}}}})
+	res := r.apply(model.RoleClusterAdmin, "root", &state.CreateInstance{ID: "i", Ranks: []string{"r0", "r1"},
+		Workspace: "ws", Name: "gang", Kind: model.KindJob,
+		Resources: resourcesWithGPUs(1), Spec: model.RunSpec{Image: "demo:latest"}, Start: true,
+		Policies: model.Policies{RestartPolicy: model.RestartPolicy{Mode: model.RestartOnFailure}}})
 	if res.Err != nil {
 		t.Fatal(res.Err)
 	}

@@ -178,8 +178,8 @@ func (b *entryBuilder) add(p state.Placement, gang string) {
 func (l *Loop) proposeEntries(ctx context.Context, costs state.Costs, entries <-chan []state.Placement) (err error) {
 	var pending []func() error
 	hasRenewed, hasBudget := false, func(p state.Placement) bool {
-		run := costs.Run(p.Run) // an array may have a budget of its own
-		return p.Suggestion.Node != "" && (run.Array != "" || costs.HasBudget(run.Workspace, run.User))
+		run := costs.Run(p.Run)
+		return p.Suggestion.Node != "" && (run.HasBudget || costs.HasBudget(run.Workspace, run.User))
 	}
 	for entry := range entries {
 		l.Log.Debug("placing", "runs", len(entry))

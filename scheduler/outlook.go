@@ -150,7 +150,7 @@ func (o *outlook) entryOf(run *model.Run, position int) *model.QueueEntry {
 	defer o.mu.Unlock()
 	e.Name, _ = o.nameOf(run)
 	e.IsHidden, e.Run, e.Instance, e.Workspace, e.User = false, run.ID, run.Instance, run.Workspace, run.User
-	e.Resources, e.Reason = run.Resources, run.Reason
+	e.Resources, e.Reason, e.Gang = run.Resources, run.Reason, run.Group
 	if run.Array != "" {
 		if array := o.present.view.Instance(run.Array); array != nil {
 			e.Array = array.Name

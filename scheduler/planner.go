@@ -55,7 +55,7 @@ func (p *Planner) Suggest(view state.View, now time.Time, waiting []*model.Run) 
 				placed++
 				// The next tasks of this array enter the queue only with the log entry. A lower priority would take their
 				// GPUs, and be preempted at once.
-				if placedRanks[run.Array]++; run.Array != "" && placedRanks[run.Array] == state.ArrayWindow {
+				if placedRanks[run.Array]++; run.Array != "" && placedRanks[run.Array] == state.ArrayWindow*max(1, run.Size) {
 					lowest = max(lowest, run.Priority)
 				}
 			}

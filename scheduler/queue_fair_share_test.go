@@ -255,8 +255,8 @@ func TestCoresCountIfTheyAreTheLargerPart(t *testing.T) {
 
 func TestAllRanksOfGangCount(t *testing.T) {
 	s := newTeam(t, 8, "anna", "ben")
-	c := &state.CreateGang{Job: *job(1), Ranks: []state.GangRank{{ID: "g0", Run: "a0"}, {ID: "g1", Run: "a1"}, {ID: "g2", Run: "a2"}}}
-	c.Job.Workspace, c.Job.Name = "lab", "gang"
+	c := job(1)
+	c.ID, c.Workspace, c.Name, c.Ranks = "g", "lab", "gang", []string{"a0", "a1", "a2"}
 	s.must(model.RoleMember, "anna", c)
 	s.enqueue("lab/anna", 1, job(1))
 	s.enqueue("lab/ben", 4, job(1))

@@ -127,7 +127,7 @@ func (r *round) placeWithinLimits(request *Request) Decision {
 	}
 	key := denialKey{Request: request.fitKey()}
 	if run := r.runOf(request); run != nil {
-		key.kind, key.array = run.Kind, run.Array
+		key.kind, key.array = run.Kind, cmp.Or(run.Array, run.BudgetID())
 	}
 	key.Workspace, key.User = request.Workspace, request.User
 	if reason := r.deniedRequests[key]; reason != nil {

@@ -187,10 +187,10 @@ func (s *scene) command(line string) string {
 			s.submit(words[1], c)
 		}
 	case "change": // the max duration
-		s.admin(&state.UpdateInstance{ID: s.ids[words[1]], Spec: model.Spec{MaxDuration: new(int64(span(args["max"]).Seconds()))}})
+		s.admin(&state.UpdateInstance{ID: s.View().Instance(s.ids[words[1]]).JobID(), Spec: model.Spec{MaxDuration: new(int64(span(args["max"]).Seconds()))}})
 		s.settle()
 	case "pin":
-		s.admin(&state.UpdateInstance{ID: s.ids[words[1]], Resources: model.ResourceRequest{NodeSelector: new(args["on"])}})
+		s.admin(&state.UpdateInstance{ID: s.View().Instance(s.ids[words[1]]).JobID(), Resources: model.ResourceRequest{NodeSelector: new(args["on"])}})
 		s.settle()
 	case "stop": // by the user; the processes still run
 		s.admin(&state.StopInstance{ID: s.ids[words[1]]})
@@ -339,12 +339,12 @@ func (s *scene) submit(name string, c *state.CreateInstance) {
 
 func (s *scene) gang(name string, ranks int, job *state.CreateInstance) {
 	s.t.Helper()
-	c := &state.CreateGang{Job: *job}
-	c.Job.Workspace, c.Job.Name, _ = strings.Cut(name, "/")
+	c := new(*job)
+	c.Workspace, c.Name, _ = strings.Cut(name, "/")
+	c.ID = fmt.Sprintf("i%06d", len(s.ids))
 	for rank := range ranks {
-		number := fmt.Sprintf("%06d", len(s.ids))
-		c.Ranks = append(c.Ranks, state.GangRank{ID: "i" + number, Run: "r" + number})
-		s.ids[fmt.Sprintf("%s-%d", name, rank)] = "i" + number
+		c.Ranks = append(c.Ranks, fmt.Sprintf("r%06d", len(s.ids)))
+		s.ids[model.RankRef(name, rank)] = model.RankRef(c.ID, rank)
 	}
 	s.must(model.RoleClusterAdmin, s.user, c)
 	s.settle()

@@ -86,9 +86,8 @@ func (c *moveCase) start(t *testing.T) *statetest.Store {
 	if c.ranks == 0 {
 		s.MustPropose(t, &job, statetest.Admin("root"), at)
 	} else {
-		gang := &state.CreateGang{Job: job, Ranks: []state.GangRank{{ID: "i0", Run: "r0"}, {ID: "i1", Run: "r1"}}}
-		gang.Job.ID, gang.Job.Run = "", ""
-		s.MustPropose(t, gang, statetest.Admin("root"), at)
+		job.ID, job.Ranks = "i", []string{"r0", "r1"}
+		s.MustPropose(t, &job, statetest.Admin("root"), at)
 	}
 	s.MustPropose(t, place, state.Caller{Role: model.RoleSystem}, at)
 	for i, p := range place.Placements {

@@ -118,7 +118,7 @@ func storedTasks(in memdb.Reader, array string) iter.Seq[*model.Instance] {
 
 // taskKey is the key of an instance in the index array.
 func taskKey(i *model.Instance) []byte {
-	if i.Array == "" {
+	if i.Array == "" || i.Group != "" {
 		return nil
 	}
 	_, number, _ := model.SplitTaskRef(i.ID)
@@ -136,7 +136,7 @@ func (u *arrayUpdate) countTasks() (n taskCounts) {
 			continue
 		}
 		n.pending++
-		if m.Volume == "" && run.NotBefore.IsZero() {
+		if FirstRank(u, m).Volume == "" && run.NotBefore.IsZero() {
 			n.fresh++
 		}
 	}
@@ -163,7 +163,7 @@ func (u *arrayUpdate) withdrawSurplusTasks() {
 // restart, so an ended run is the final result of its task. The run stays for the logs, the results and the ledger.
 func (u *arrayUpdate) removeEndedTasks() {
 	for m := range storedTasks(u, u.inst.ID) {
-		run := *u.latestRun(m)
+		run := u.latestRun(m)
 		if !run.Phase.IsTerminal() {
 			continue
 		}
@@ -182,11 +182,15 @@ func (u *arrayUpdate) removeEndedTasks() {
 			u.States[position] = model.TaskFailed
 			u.ExitCode = max(u.ExitCode, *cmp.Or(run.ExitCode, new(0)))
 		}
-		u.isOutOfMoney = u.isOutOfMoney || run.Reason == string(model.CodeArrayBudget)
-		u.volumes.keepForTask(u.inst, m, run.Phase == model.PhaseSucceeded)
+		u.isOutOfMoney = u.isOutOfMoney || run.Reason == string(model.CodeJobBudget)
+		for _, rank := range gangRanks(u, m) {
+			u.volumes.keepForTask(u.inst, rank, run.Phase == model.PhaseSucceeded)
+			instances.Delete(u, rank)
+			ended := *u.latestRun(rank)
+			ended.Spec.Env, ended.Spec.Upload = nil, nil // the array has both
+			u.runs.put(&ended)
+		}
 		instances.Delete(u, m)
-		run.Spec.Env, run.Spec.Upload = nil, nil // the array has both
-		u.runs.put(&run)
 	}
 }
 
@@ -198,9 +202,8 @@ func (u *arrayUpdate) checkBudget() {
 		return
 	}
 	for m := range storedTasks(u, u.inst.ID) {
-		if run := u.latestRun(m); run.Reason == string(model.CodeArrayBudget) { // the reason may be older than the last release of money
-			q := newAdmissionRequest(u, run, u.runs.findAffordablePlace(run), u.at)
-			if denial := u.books().CheckBudgets(run.Workspace, run.User, q.quote, q.minGrantMS); denial != nil && denial.Code == model.CodeArrayBudget {
+		if run := u.latestRun(m); run.Reason == string(model.CodeJobBudget) {
+			if u.runs.isOutOfBudget(run) {
 				u.stopForBudget()
 			}
 			return
@@ -209,9 +212,7 @@ func (u *arrayUpdate) checkBudget() {
 }
 
 func (u *arrayUpdate) stopForBudget() {
-	u.StopReason = string(model.CodeArrayBudget)
-	u.StopMessage = fmt.Sprintf("budget exhausted (%s spent). To run the remaining tasks: berth start %s --budget AMOUNT",
-		words.Money(u.books().ArrayAccount(u.inst.ID).Spent), u.inst.Name)
+	u.StopReason, u.StopMessage = string(model.CodeJobBudget), u.instances.describeExhaustedBudget(u.inst)
 }
 
 // addTasks fills the window. Limits, budgets and kill switches are checked at the placement, as for all jobs.
@@ -234,29 +235,42 @@ func (u *arrayUpdate) addTasks() {
 // the task's position there, so the tasks that one entry creates are queued in their order.
 const idOrderAt = len("01234567-89ab-8")
 
-// addTask creates the row and the next run of a task. The run is paid by the user who has started the array.
+// addTask creates the rows and the next runs of a task. The user who started the array pays for them.
 func (u *arrayUpdate) addTask(position int) error {
-	m := u.inst.Task(u.layout, position)
-	m.Spec, m.CreatedAt = u.inst.TaskSpec(u.layout.Values(position)), u.at
-	addEarlierRuns(u, m)
-	id := u.derivedID()
-	run := u.runs.next(m, fmt.Sprintf("%s%03x%s", id[:idOrderAt], position%0x1000, id[idOrderAt+3:]))
-	run.User = u.User
-	if err := cmp.Or(u.instances.checkSecrets(m), checkSpaceOf(u, spaceUseOf(run))); err != nil {
+	task := u.inst.Task(u.layout, position)
+	task.Spec, task.CreatedAt = u.inst.TaskSpec(u.layout.Values(position)), u.at
+	if err := cmp.Or(u.instances.checkSecrets(task), checkSpaceOf(u, spaceUse{workspace: task.Workspace, user: u.User, kind: spaceRuns})); err != nil {
 		return err
 	}
 	u.States[position] = model.TaskStored
-	u.volumes.returnToTask(m, run)
-	u.runs.add(m, run, fmt.Sprintf("run %d of %s created", run.Attempt, m.Name))
+	ranks := addEarlierRuns(u, task)
+	if task.IsGang() {
+		u.instances.put(task)
+		defer u.instances.put(task) // again, to follow the ranks
+	}
+	for _, m := range ranks {
+		m.Attempts = task.Attempts // the ranks' old runs may have expired at different times
+		id := u.derivedID()
+		run := u.runs.next(m, fmt.Sprintf("%s%03x%s", id[:idOrderAt], position%0x1000, id[idOrderAt+3:]))
+		run.User = u.User
+		u.volumes.returnToTask(m, run)
+		u.runs.add(m, run, fmt.Sprintf("run %d of %s created", run.Attempt, m.Name))
+	}
 	return nil
 }
 
-// addEarlierRuns sets the fields of a task that follow from its stored runs, and returns the latest run; nil: none.
-func addEarlierRuns(in memdb.Reader, m *model.Instance) (latest *model.Run) {
-	for latest = range runs.Scan(in, "task", m.ID) {
-		m.Run, m.Attempts, m.PastCost = latest.ID, latest.Attempt, m.PastCost+latest.Cost
+// addEarlierRuns sets the fields of a task without a row that follow from its stored runs, and returns its ranks.
+func addEarlierRuns(in memdb.Reader, task *model.Instance) (ranks []*model.Instance) {
+	ranks = newRanks(task)
+	for _, m := range ranks {
+		for run := range runs.Scan(in, "task", m.ID) {
+			m.Run, m.Attempts, m.PastCost = run.ID, run.Attempt, m.PastCost+run.Cost
+		}
 	}
-	return latest
+	if task.IsGang() {
+		followRanks(in, task, ranks)
+	}
+	return ranks
 }
 
 // stopTasks cancels the tasks that wait. Active tasks are stopped only if the array itself is stopped.
@@ -279,12 +293,11 @@ func (t arrayRules) deleteTasks(inst *model.Instance) {
 	t.instances.afterRunEnded(inst.ID)
 }
 
-// deleteResults deletes the volumes of the tasks and the account of an array that is gone.
+// deleteResults deletes the volumes of the tasks of an array that is gone.
 func (t arrayRules) deleteResults(array string) {
 	for v := range volumes.Scan(t, "job", array) {
 		if v.Detached && !v.Purging {
 			t.volumes.purge(v, "its array was deleted")
 		}
 	}
-	t.books().CloseArrayAccount(array)
 }

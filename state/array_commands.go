@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"slices"
 
-	"berth/internal/words"
 	"berth/model"
 	"berth/state/memdb"
 )
@@ -72,7 +71,7 @@ func findUnstored(in memdb.Reader, id string) (array *model.Instance, position i
 // changeUnstored starts or cancels a task without a row. isHandled is false for all other ids.
 func (t arrayRules) changeUnstored(id string, desired model.Desired, imageDigest string) (isHandled bool, err error) {
 	array, position := findUnstored(t, id)
-	if array == nil {
+	if array == nil || InstanceOrTask(t, id) == nil {
 		return false, nil
 	}
 	if _, err := t.instances.require(array.ID); err != nil {
@@ -96,16 +95,6 @@ func (u *arrayUpdate) cancelTask(position int, by string) {
 	u.States[position], u.WasInterrupted = model.TaskCancelled, u.WasInterrupted || by != u.inst.Owner
 }
 
-// refuseTask refuses a command that works only on a whole array. The id may be that of any instance.
-func (t arrayRules) refuseTask(id string) error {
-	arrayID, _, ok := model.SplitTaskRef(id)
-	if array := instances.Get(t, "id", arrayID); ok && array != nil && array.JobArray != nil && t.isMemberOf(array.Workspace) {
-		return model.Errorf(model.CodeConflict, "%s is an array task and can only be stopped or started", array.Name+id[len(arrayID):]).
-			Advise("To change or delete tasks, specify the whole array (%s)", array.Name)
-	}
-	return nil
-}
-
 // refuseRestart refuses the restart of an array. A restart must first stop what is running, but starting an array again
 // only repeats the failed and cancelled tasks.
 func refuseRestart(inst *model.Instance) error {
@@ -114,19 +103,6 @@ func refuseRestart(inst *model.Instance) error {
 	}
 	return model.Errorf(model.CodeConflict, "can't restart %s: it's an array", inst.Name).
 		Advise("To rerun failed and canceled tasks: `berth start %s`", inst.Name)
-}
-
-// checkBudgetChange refuses a budget below the money that the tasks have spent or reserved.
-func (t arrayRules) checkBudgetChange(n *model.Instance) error {
-	if n.Budget == nil {
-		return nil
-	}
-	if a := t.books().ArrayAccount(n.ID); *n.Budget < a.Spent+a.Reserved {
-		return model.InvalidField("budget_micro_usd", "must cover the %s already spent and the %s reserved for running tasks (got %s)",
-			words.ExactMoney(a.Spent), words.ExactMoney(a.Reserved), words.ExactMoney(*n.Budget)).
-			Advise("To stop all tasks: `berth stop %s`", n.Name)
-	}
-	return nil
 }
 
 // stopAllOf prevents the start of further tasks in the arrays that a user owns or has started. Active tasks go on.

@@ -24,7 +24,7 @@ func (m *modelRun) arrays(t *rapid.T) {
 	var cmd Command
 	switch upTo(t, 9, "what") {
 	case 0:
-		cmd = &UpdateInstance{ID: id, Budget: model.Optional[int64]{Set: true, Value: drawArrayBudget(t)}}
+		cmd = &UpdateInstance{ID: id, Budget: model.Optional[int64]{Set: true, Value: drawJobBudget(t)}}
 	case 1:
 		cmd = &StopInstance{ID: one(t, []string{id, task, task}, "target")}
 	case 2:
@@ -45,7 +45,7 @@ func (m *modelRun) arrays(t *rapid.T) {
 	m.do(t, cmd, m.caller(t, model.RoleClusterAdmin))
 }
 
-func drawArrayBudget(t *rapid.T) *int64 {
+func drawJobBudget(t *rapid.T) *int64 {
 	return one(t, []*int64{nil, new(int64(1000)), new(int64(100_000)), new(int64(4_000_000))}, "budget")
 }
 
@@ -56,7 +56,7 @@ func (m *modelRun) makeArray(t *rapid.T) {
 		Resources: model.Resources{GPUCount: upTo(t, 1, "gpus"), CPUMilli: 1000, MemoryMiB: 1000, StorageMiB: 100},
 		Policies:  model.Policies{RestartPolicy: model.RestartPolicy{Mode: one(t, []model.RestartMode{"", model.RestartOnFailure}, "restart"), MaxRestarts: 1}},
 		JobArray:  &model.ArraySpec{Indexes: one(t, []string{"0", "0-1", "1-5:2%1", "0-3%2", "0-9", "3-1"}, "indexes")},
-		Budget:    drawArrayBudget(t),
+		Budget:    drawJobBudget(t),
 	}
 	c.Spec.MaxDuration = one(t, []int64{0, 1800, 100_000}, "max duration")
 	m.do(t, c, m.caller(t, model.RoleClusterAdmin))
@@ -70,7 +70,7 @@ func arraysHold(before, after View, _ Command) error {
 		switch {
 		case i.Array != "" && (array == nil || array.JobArray == nil):
 			return fmt.Errorf("I30: member %s has no array", i.ID)
-		case i.Array != "" && (after.Run(i.Run).Phase.IsTerminal() || after.Run(i.Run).Array != i.Array):
+		case i.Array != "" && (after.Run(gangOf(after, i).Run).Phase.IsTerminal() || after.Run(i.Run).Array != i.Array):
 			return fmt.Errorf("I30: member %s is stored with the run %+v", i.ID, after.Run(i.Run))
 		case i.Array != "" && array.Desired != model.DesiredRunning && i.Desired == model.DesiredRunning:
 			return fmt.Errorf("I30: array %s is wanted %s, and its member %s should run", array.ID, array.Desired, i.ID)
@@ -121,11 +121,11 @@ func arrayHolds(before, after View, i *model.Instance) error {
 	return nil
 }
 
-// arrayBudgetsHold requires that the account of an array has the money of its runs, and never exceeds the budget.
-func arrayBudgetsHold(before, after View, cmd Command) error {
-	sums := map[string]billing.ArrayAccount{}
-	for r := range runs.Scan(after.txn, "task") {
-		sum := sums[r.Array]
+// jobBudgetsHold requires that the account of a job has the money of its runs, and never exceeds the budget.
+func jobBudgetsHold(before, after View, cmd Command) error {
+	sums := map[string]billing.JobAccount{}
+	for r := range after.AllRuns() {
+		sum := sums[r.JobID()]
 		sum.Spent += r.Cost
 		if m := billing.Meters.Get(after.txn, r.ID); m != nil {
 			sum.Spent, sum.Reserved = sum.Spent+m.Spent(), sum.Reserved+m.Reserved()
@@ -133,26 +133,26 @@ func arrayBudgetsHold(before, after View, cmd Command) error {
 		if m := billing.Unsettled.Get(after.txn, "id", r.Node, r.ID); m != nil {
 			sum.Reserved += m.Reserved()
 		}
-		sums[r.Array] = sum
+		sums[r.JobID()] = sum
 	}
-	for a := range billing.ArrayAccounts.Scan(after.txn, "id") {
-		array, want := after.Instance(a.Array), sums[a.Array]
+	for a := range billing.JobAccounts.Scan(after.txn, "id") {
+		array, want := after.Instance(a.Job), sums[a.Job]
 		if array == nil {
-			return fmt.Errorf("I5: array %s is gone, and its account stays", a.Array)
+			return fmt.Errorf("I5: job %s is gone, and its account stays", a.Job)
 		}
 		hasFolded := after.Costs(after.At()).Account(array.Workspace).FoldedSpent > 0
 		if a.Reserved != want.Reserved || a.Spent < want.Spent || a.Spent > want.Spent && !hasFolded {
-			return fmt.Errorf("I5: the account of an array is %+v, its runs say %+v", a, want)
+			return fmt.Errorf("I5: the account of a job is %+v, its runs say %+v", a, want)
 		}
 		if array.Budget != nil && a.Spent+a.Reserved > *array.Budget {
-			return fmt.Errorf("I4: %T took array %s from %+v to %+v, the budget is %d", cmd, a.Array, before.Costs(before.At()).ArrayAccount(a.Array), a, *array.Budget)
+			return fmt.Errorf("I4: %T took job %s from %+v to %+v, the budget is %d", cmd, a.Job, before.Costs(before.At()).JobAccount(a.Job), a, *array.Budget)
 		}
 	}
 	return nil
 }
 
-// hasArrayBudget reports whether a run is of a task of an array with a budget.
-func hasArrayBudget(v View, array string) bool {
+// hasJobBudget reports whether a run is of a task of an array with a budget.
+func hasJobBudget(v View, array string) bool {
 	inst := v.Instance(array)
 	return inst != nil && inst.Budget != nil
 }
@@ -167,6 +167,6 @@ func (p paths) noteArrays(before, after View) {
 		}
 		p.count(!old.JobArray.HasEnded() && i.JobArray.HasEnded(), "array ended")
 		p.count(old.JobArray.HasEnded() && !i.JobArray.HasEnded(), "array started again")
-		p.count(old.Reason != i.Reason && i.Reason == string(model.CodeArrayBudget), "array ended by its budget")
+		p.count(old.Reason != i.Reason && i.Reason == string(model.CodeJobBudget), "array ended by its budget")
 	}
 }

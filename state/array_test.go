@@ -70,7 +70,7 @@ func TestArrayRunsFailedTasksAgain(t *testing.T) {
 	w.end(2, "failed exit=3")
 	w.want("stop s_6 by=bob", "denied")
 	w.want("stop s_6 by=ann", "] ok")
-	w.want("delete s_4 by=ann", "specify the whole array (s)")
+	w.want("delete s_4 by=ann", "specify the whole job (s)")
 	w.want("restart s run=x by=ann", "canceled tasks: berth start s")
 	w.start(4, 0)
 	if out := w.end(4, "failed exit=2"); !strings.Contains(out, "array.ended s: array s finished: 1 of 4 succeeded, 2 failed, 1 canceled") {
@@ -145,18 +145,18 @@ func TestArrayEndsWithoutItsSecret(t *testing.T) {
 }
 
 // A minute of a GPU costs 0.06 USD.
-func TestArrayBudget(t *testing.T) {
+func TestJobBudget(t *testing.T) {
 	w := newArrayWorld(t, "\nprice gpu:A100=3.60", "array=0-3 most=600 budget=1.25")
 	w.start(0, 0) // each task reserves 10 minutes
 	w.start(1, 1)
-	w.want("place <2>@n1/GPU-2", "but array s has")
+	w.want("place <2>@n1/GPU-2", "but job s has")
 	w.want("create other kind=job gpus=1 run=o1 by=ann on=n1/GPU-3", "run.assigned")
 	w.want("clock 30m")
 	w.end(0, "succeeded exit=0 lived=4m")
 	w.end(1, "succeeded exit=0 lived=6m")
 	w.wantStates("ssqq", model.StatusPending, model.ReasonWaitingForPlacement) // the reason of task 2 is out of date
 	w.start(2, 0)
-	w.want("place <3>@n1/GPU-1", "ARRAY_BUDGET_EXCEEDED")
+	w.want("place <3>@n1/GPU-1", "JOB_BUDGET_EXCEEDED")
 	if res := w.apply(&UpdateInstance{ID: "s", Budget: model.Some(int64(1_199_999))}, annCaller); res.Err == nil {
 		t.Fatal("the budget was lowered below the reserved money")
 	}
@@ -164,14 +164,14 @@ func TestArrayBudget(t *testing.T) {
 	if out := w.end(2, "stopped reason=lease_expired lived=61m"); !strings.Contains(out, "budget exhausted ($1.20 spent)") {
 		t.Fatal(out)
 	}
-	w.wantStates("ssfc", model.StatusFailed, string(model.CodeArrayBudget))
+	w.wantStates("ssfc", model.StatusFailed, string(model.CodeJobBudget))
 	w.apply(&UpdateInstance{ID: "s", Budget: model.Some(int64(6_000_000))}, annCaller)
 	w.want("start s by=ann")
 	w.start(2, 0)
 }
 
 // The tasks share the budget, so the reserved money leaves no GPU idle. A minute of a GPU costs 0.06 USD.
-func TestArrayBudgetIsShared(t *testing.T) {
+func TestJobBudgetIsShared(t *testing.T) {
 	for array, minutes := range map[string]int64{"array=0-11 budget=4.80": 20,
 		"array=0-99%4 budget=7.20": 30, "array=0-99 budget=4.80": 10, "array=0-11 budget=99": 60} {
 		w := newArrayWorld(t, "\nprice gpu:A100=3.60", array)

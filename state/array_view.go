@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"fmt"
 	"iter"
+	"slices"
 	"time"
 
 	"berth/model"
@@ -13,20 +14,26 @@ import (
 // An array is one job with many numbered tasks. Only the tasks in the queue or on nodes have rows. For readers, the
 // other tasks are built from the array, their byte in Array.States, and their earlier runs.
 
-// InstanceOrTask returns the instance with an id; nil: there is none. The instance may have no row: a job of
-// an array, or a whole gang.
+// InstanceOrTask returns the instance with an ID, or nil. It also finds tasks without a row, and their ranks.
 func InstanceOrTask(in memdb.Reader, id string) *model.Instance {
 	array, position := findUnstored(in, id)
 	if array == nil {
-		return instanceOrGang(in, id)
+		return instances.Get(in, "id", id)
 	}
-	return describeTask(in, array, array.JobArray.Layout(), position)
+	m := array.Task(array.JobArray.Layout(), position)
+	if m.ID != id {
+		m = memdb.First(memdb.Filter(slices.Values(newRanks(m)), func(rank *model.Instance) bool { return rank.ID == id }))
+	}
+	if m == nil {
+		return nil
+	}
+	return describeUnstored(in, array, m, array.JobArray.States[position])
 }
 
-// describeTask returns the instance that stands for a task without a row.
-func describeTask(in memdb.Reader, array *model.Instance, l *model.ArrayLayout, position int) *model.Instance {
-	m, state := array.Task(l, position), array.JobArray.States[position]
-	run := addEarlierRuns(in, m)
+// describeUnstored fills in the status of a task without a row, or of one of its ranks.
+func describeUnstored(in memdb.Reader, array, m *model.Instance, state model.TaskState) *model.Instance {
+	addEarlierRuns(in, m)
+	run := runs.Get(in, "id", m.Run)
 	if run != nil {
 		m.Resources, m.Since = run.Resources, run.Since
 	}
@@ -43,6 +50,8 @@ func describeTask(in memdb.Reader, array *model.Instance, l *model.ArrayLayout, 
 		m.Desired, m.Status, m.Reason, m.Message = model.DesiredStopped, model.StatusStopped, model.ReasonStopRequested, "canceled"
 	case state == model.TaskCancelled:
 		m.Desired, m.Status, m.Reason, m.Message = model.DesiredStopped, model.StatusStopped, run.Reason, run.Message
+	case m.Group != "" && run != nil:
+		m.Status, m.Reason, m.Message = deriveStatus(m, run)
 	case state == model.TaskSucceeded:
 		m.Status, m.Reason, m.Message = model.StatusStopped, model.ReasonExited, cmp.Or(run, &deletedRun).Message
 	default:
@@ -55,23 +64,45 @@ func describeTask(in memdb.Reader, array *model.Instance, l *model.ArrayLayout, 
 // given to another user.
 var deletedRun = model.Run{Reason: "run_deleted", Message: "run details are no longer available (they expired or the array changed owners)"}
 
-// JobsOf returns all jobs of an array or a whole gang in the order of their numbers, also the jobs without rows.
-func JobsOf(in memdb.Reader, array *model.Instance) iter.Seq[*model.Instance] {
-	if array.IsGang() {
-		return instances.Scan(in, "gang", array.Group)
+// PartsOf returns all tasks of an array or all ranks of a gang, in order, including those without rows.
+func PartsOf(in memdb.Reader, job *model.Instance) iter.Seq[*model.Instance] {
+	if job.IsGang() {
+		return func(yield func(*model.Instance) bool) {
+			for rank := range job.Size {
+				if m := InstanceOrTask(in, model.RankRef(job.ID, rank)); m == nil || !yield(m) {
+					return
+				}
+			}
+		}
 	}
 	return func(yield func(*model.Instance) bool) {
-		l := array.JobArray.Layout()
+		l := job.JobArray.Layout()
 		for position := range l.Size {
-			m := instances.Get(in, "id", model.TaskRef(array.ID, l.Number(position)))
+			m := instances.Get(in, "id", model.TaskRef(job.ID, l.Number(position)))
 			if m == nil {
-				m = describeTask(in, array, l, position)
+				m = describeUnstored(in, job, job.Task(l, position), job.JobArray.States[position])
 			}
 			if !yield(m) {
 				return
 			}
 		}
 	}
+}
+
+// ContainersOf returns every rank of every task of a job, in order. An instance without parts is returned alone.
+func ContainersOf(in memdb.Reader, job *model.Instance) (all []*model.Instance) {
+	if !job.HasParts() {
+		return append(all, job)
+	}
+	for part := range PartsOf(in, job) {
+		all = append(all, ContainersOf(in, part)...)
+	}
+	return all
+}
+
+// StoredContainers is ContainersOf without the tasks that are neither queued nor on a node.
+func StoredContainers(in memdb.Reader, job *model.Instance) []*model.Instance {
+	return slices.Concat(storedGangs(in, job)...)
 }
 
 // StoredTasks returns the tasks of an array that are in the queue or on nodes.
@@ -82,7 +113,7 @@ func (v View) StoredTasks(array string) iter.Seq[*model.Instance] {
 // ArrayPrice returns the price of the tasks of an array at the most expensive place that they could get; nil: the
 // tasks are free.
 func ArrayPrice(in memdb.Reader, array *model.Instance) *model.ArrayPrice {
-	rate := MaxRate(in, array.Workspace, &array.Resources)
+	rate := MaxRate(in, array.Workspace, &array.Resources) * int64(max(1, array.Size))
 	if rate == 0 {
 		return nil
 	}

@@ -2,6 +2,7 @@ package state
 
 import (
 	"cmp"
+	"strings"
 
 	"berth/model"
 	"berth/state/memdb"
@@ -64,7 +65,7 @@ func (t volumeRules) giveFreshVolumes(array *model.Instance, id string) {
 		position, _ := layout.Position(v.Instance)
 		m := instances.Get(t, "id", v.Instance)
 		isWaiting := array.JobArray.States[position] == model.TaskWaiting || m != nil && t.latestRun(m).Phase == model.PhasePending
-		if isWaiting && (id == array.ID || id == v.Instance) && (v.AwaitsMember || !v.Detached) {
+		if isWaiting && (id == array.ID || id == v.Instance || strings.HasPrefix(v.Instance, id+"-")) && (v.AwaitsMember || !v.Detached) {
 			t.removeFromInstance(v)
 			t.keepWithJob(v)
 		}

@@ -1,8 +1,6 @@
 package state
 
 import (
-	"cmp"
-
 	"berth/model"
 )
 
@@ -51,7 +49,7 @@ func (v View) EnteredObject(objectID string) (id string, o model.Ownership) {
 		id, o, objectID = volume.ID, volume.Ownership(), volume.Instance
 	}
 	if inst := InstanceOrTask(v, objectID); inst != nil && (id == "" || inst.Owner == o.Owner) {
-		inst = cmp.Or(v.Instance(inst.Array), inst)
+		inst = JobOf(v, inst)
 		return inst.ID, inst.Ownership()
 	}
 	return id, o

@@ -43,7 +43,7 @@ func (v View) CheckLogReader(by Caller, inst *model.Instance) error {
 func instanceOfResults(in memdb.Reader, x model.Owned) (inst *model.Instance) {
 	switch x := x.(type) {
 	case *model.Instance:
-		inst = cmp.Or(instances.Get(in, "id", x.Array), x)
+		inst = JobOf(in, x)
 	case *model.Volume:
 		if x.ShowsBackup == "" {
 			inst = instances.Get(in, "id", cmp.Or(x.Array, x.Instance))

@@ -3,6 +3,7 @@ package state
 import (
 	"cmp"
 	"iter"
+	"strings"
 	"time"
 
 	"berth/model"
@@ -32,8 +33,8 @@ func (logKind) source(in memdb.Reader, id string, now time.Time) *Source {
 		return nil
 	}
 	s := &Source{Workspace: run.Workspace, Owner: job.Owner, Name: job.Name, Node: run.Node, SizeMiB: maxLogMiB, changedAt: run.Times.Ended}
-	if _, number, isTask := model.SplitTaskRef(run.Instance); isTask {
-		s.Name = model.TaskRef(job.Name, number)
+	if run.Array != "" {
+		s.Name = job.Name + strings.TrimPrefix(run.Instance, run.Array)
 	}
 	if node != nil && node.Reachable && mayStillWrite(run, node, now) {
 		s.whyUnreadable = "the container may still be running"

@@ -24,8 +24,8 @@ func (c *RestoreVolume) apply(t *entryTx) error {
 	if err != nil {
 		return err
 	}
-	if old.ID != c.Instance {
-		return model.Errorf(model.CodeConflict, "each rank in gang %s has its own volume", old.JobName()).Advise("Specify a rank, e.g. %s", old.Name)
+	if old.IsGang() {
+		return model.Errorf(model.CodeConflict, "each rank in gang %s has its own volume", old.Name).Advise("Specify a rank, e.g. %s", model.RankRef(old.Name, 0))
 	}
 	n := *old
 	if err := t.volumes.startFromBackup(&n, c.Backup); err != nil {

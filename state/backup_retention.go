@@ -20,7 +20,7 @@ func (t volumeRules) protectBackups(v *model.Volume) {
 	retention := t.workspace(v.Workspace).Retention.Duration()
 	v.BackupsKeptUntil = t.at.Add(min(model.BackupRetention, retention))
 	switch job := cmp.Or(instances.Get(t, "id", v.Job), instances.Get(t, "id", v.Instance)); {
-	case job != nil && !job.EndedAt.IsZero() && !isExemptFromExpiry(job):
+	case job != nil && !job.EndedAt.IsZero() && !isExemptFromExpiry(gangOf(t, job)):
 		v.BackupsKeptUntil = earliest(v.BackupsKeptUntil, job.EndedAt.Add(retention))
 	case job == nil && v.Job != "": // the deletion of the job has applied its retention
 		v.BackupsKeptUntil = earliest(v.BackupsKeptUntil, cmp.Or(v.PurgeAt, v.BackupsKeptUntil))

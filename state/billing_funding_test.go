@@ -45,12 +45,12 @@ func jobsFunded(before, after View, cmd Command) error {
 func checkFunding(v View, m *billing.Meter) error {
 	money := v.Costs(v.At())
 	budgets := money.BudgetUsages(v.Workspace(m.Workspace))
-	if m.Array != "" {
-		a := money.ArrayAccount(m.Array)
-		for s := range billing.CommittedSums.Scan(v.txn, "id", billing.ArrayBudget, m.Workspace, m.Array) {
+	if m.Job != "" {
+		a := money.JobAccount(m.Job)
+		for s := range billing.CommittedSums.Scan(v.txn, "id", billing.JobBudget, m.Workspace, m.Job) {
 			a.Reserved += s.Amount
 		}
-		budgets = append(budgets, model.BudgetUsage{Budget: "array", Limit: v.Instance(m.Array).Budget, Spent: a.Spent, Reserved: a.Reserved})
+		budgets = append(budgets, model.BudgetUsage{Budget: "array", Limit: v.Instance(m.Job).Budget, Spent: a.Spent, Reserved: a.Reserved})
 	}
 	for _, u := range budgets {
 		switch {
@@ -71,7 +71,7 @@ func checkCommitment(before, after View, m *billing.Meter) error {
 		return nil
 	case inst.Spec.MaxDuration == 0: // the limit of the workspace says nothing about the length of the job
 		return nil
-	case m.Array == "" && c.EndMS > 0 && c.EndMS < min(m.MaxDurationMS, 31*day):
+	case m.Job == "" && c.EndMS > 0 && c.EndMS < min(m.MaxDurationMS, 31*day):
 		return fmt.Errorf("I49: job %s of %d ms was placed with %+v", m.Run, m.MaxDurationMS, c)
 	case c.EndMS > 0 || m.MaxDurationMS > day:
 		return nil
@@ -82,7 +82,7 @@ func checkCommitment(before, after View, m *billing.Meter) error {
 		case cmp.Or(o.Gang, o.Run) == cmp.Or(m.Gang, m.Run):
 			own += o.Rate
 		case billing.Meters.Get(before.txn, o.Run) == nil || o.Commitment.StartedAtMS == 0:
-		case o.Kind == model.KindJob && o.Workspace == m.Workspace && o.User == m.User && o.Array == m.Array:
+		case o.Kind == model.KindJob && o.Workspace == m.Workspace && o.User == m.User && o.Job == m.Job:
 			others += o.Rate
 		}
 	}
@@ -182,12 +182,12 @@ func TestTaskWaitsForNextDayAfterShorterTask(t *testing.T) {
 }
 
 // The array keeps the money that pays for no whole task. Without a useful max duration, the first task is measured.
-func TestArrayBudgetBuysWholeTasks(t *testing.T) {
+func TestJobBudgetBuysWholeTasks(t *testing.T) {
 	for _, array := range []string{"most=7200 budget=15", "most=7200 budget=19", "most=86400 budget=19", "budget=19"} {
 		w := newFundingWorld(t, "create s run=r kind=job array=0-4 "+array)
 		w.work(7)
 		w.wantJobs(3, 3)
-		w.wantStates("ssscc", model.StatusFailed, string(model.CodeArrayBudget))
+		w.wantStates("ssscc", model.StatusFailed, string(model.CodeJobBudget))
 	}
 }
 

@@ -31,7 +31,7 @@ func grantsHold(before, after View, cmd Command) error {
 // grantOutlastsOutage: unless money or the max duration limits a new grant, SIGTERM comes no earlier than after the
 // failover time, whatever the stop grace is.
 func grantOutlastsOutage(v View, old, m *billing.Meter) error {
-	isLimited := m.Rate > 0 && (v.Costs(v.At()).HasBudget(m.Workspace, m.User) || hasArrayBudget(v, m.Array))
+	isLimited := m.Rate > 0 && (v.Costs(v.At()).HasBudget(m.Workspace, m.User) || hasJobBudget(v, m.Job))
 	if old != nil && old.Lease.GrantNumber == m.Lease.GrantNumber || isLimited || leaseSlackOf(m) > 0 {
 		return nil
 	}
@@ -44,7 +44,7 @@ func grantOutlastsOutage(v View, old, m *billing.Meter) error {
 
 // extensionIsFunded: under a budget, a new lease outlasts its grant only within the commitment and the offline limit.
 func extensionIsFunded(v View, old, m *billing.Meter) error {
-	isLimited := m.Rate > 0 && (v.Costs(v.At()).HasBudget(m.Workspace, m.User) || hasArrayBudget(v, m.Array))
+	isLimited := m.Rate > 0 && (v.Costs(v.At()).HasBudget(m.Workspace, m.User) || hasJobBudget(v, m.Job))
 	if old != nil && old.Lease.GrantNumber == m.Lease.GrantNumber || !isLimited {
 		return nil
 	}
@@ -55,7 +55,7 @@ func extensionIsFunded(v View, old, m *billing.Meter) error {
 }
 
 func grantHolds(after View, cmd Command, old, m *billing.Meter) error {
-	isLimited := m.Rate > 0 && (after.Costs(after.At()).HasBudget(m.Workspace, m.User) || hasArrayBudget(after, m.Array))
+	isLimited := m.Rate > 0 && (after.Costs(after.At()).HasBudget(m.Workspace, m.User) || hasJobBudget(after, m.Job))
 	deadline := m.FailoverMS > 0 && len(slices.Collect(after.Nodes())) > 1 || isLimited
 	if old == nil || old.Lease.GrantNumber != m.Lease.GrantNumber {
 		if m.Lease.IsDeadline != deadline {
@@ -137,7 +137,7 @@ func leasesExpire(before, after View, cmd Command, term uint64) error {
 		if !ok || old == nil || r == nil || old.Phase.IsTerminal() || !r.Phase.IsTerminal() {
 			continue
 		}
-		if old.Phase == model.PhasePending && r.Reason == string(model.CodeArrayBudget) {
+		if old.Phase == model.PhasePending && r.Reason == string(model.CodeJobBudget) {
 			continue // a lost member has used up the budget of its array
 		}
 		m := billing.Meters.Get(before.txn, r.ID)
@@ -183,7 +183,7 @@ func livesPaid(before, after View, cmd Command) error {
 		if startup := max(m.Unused.StartupMS, said.Unused.StartupMS); startup > 0 {
 			lived = min(max(lived, 0)+startup, (after.At().Sub(now.Times.Assigned) + clockError).Milliseconds())
 		}
-		isLimited := m.Rate > 0 && (before.Costs(before.At()).HasBudget(now.Workspace, now.User) || hasArrayBudget(before, now.Array))
+		isLimited := m.Rate > 0 && (before.Costs(before.At()).HasBudget(now.Workspace, now.User) || hasJobBudget(before, now.Array))
 		if free := !m.Lease.IsDeadline && !isLimited; free && now.UnpaidMS > 0 {
 			return fmt.Errorf("I5: run %s isn't charged for %d ms, though no budget applies", now.ID, now.UnpaidMS)
 		}

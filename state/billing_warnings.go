@@ -39,13 +39,13 @@ func (m Costs) BudgetWarning(run *model.Run, by Caller) *model.Warning {
 // first, and rate is the price of the run per hour.
 func (m Costs) adviseRaise(w *model.Workspace, rate int64, short []billing.Shortfall, by Caller) model.Fix {
 	const usd = 1_000_000
-	var ofArray, ofWorkspace, ofCluster string
+	var ofJob, ofWorkspace, ofCluster string
 	needsClusterAdmin := false
 	for _, s := range short {
 		needed := max(s.Needed, s.Limit) + rate/60            // with a minute as a margin, for the shortest lease
 		amount := min(needed/usd+1, model.MaxMoney/usd) * usd // the next whole dollar
-		if s.Array != nil {
-			ofArray = "berth set " + s.Array.Name + " --budget " + words.FlagMoney(amount)
+		if s.Job != nil {
+			ofJob = "berth set " + s.Job.Name + " --budget " + words.FlagMoney(amount)
 			continue
 		}
 		if s.Kind == billing.SpendingLimit && s.EndsAt.Sub(short[0].EndsAt) > 24*time.Hour {
@@ -66,11 +66,11 @@ func (m Costs) adviseRaise(w *model.Workspace, rate int64, short []billing.Short
 			ofWorkspace = cmp.Or(ofWorkspace, "berth workspace set "+w.Slug) + flag
 		}
 	}
-	command := strings.Join(slices.DeleteFunc([]string{ofArray, ofWorkspace, ofCluster}, func(c string) bool { return c == "" }), " && ")
+	command := strings.Join(slices.DeleteFunc([]string{ofJob, ofWorkspace, ofCluster}, func(c string) bool { return c == "" }), " && ")
 	switch {
 	case needsClusterAdmin:
 		return model.Fix{Command: command, Ask: "a cluster admin"}
-	case command == ofArray || roleOf(m, by, w.ID).IsManager():
+	case command == ofJob || roleOf(m, by, w.ID).IsManager():
 		return model.Fix{Command: command}
 	}
 	return model.Fix{Command: command, Ask: cmp.Or(m.nameManagers(w.ID), "a cluster admin")}

@@ -93,7 +93,7 @@ func (t restorer) keepNewerSecrets(present View) {
 }
 
 func (t restorer) mergeInstance(present View, old *model.Instance) {
-	n, current := *old, present.Instance(cmp.Or(old.Array, old.ID))
+	n, current := *old, present.Instance(old.JobID())
 	if current == nil { // deleted since the snapshot: its last settings are unknown, so only the owner gets its web page and its results
 		current = new(*old)
 		current.Spec.WebAccess, current.WebUsers, current.ResultsAccess = model.WebOwner, nil, model.ResultsOwner
@@ -110,8 +110,8 @@ func (t restorer) mergeInstance(present View, old *model.Instance) {
 	if end, atOnce := model.PurgeTime(storagePolicy(current), t.at); !atOnce && (n.StoragePolicy == "delete" || isLaterEnd(end, savedEnd)) {
 		n.StoragePolicy = current.StoragePolicy
 	}
-	n.Keep = n.Keep || current.Keep && n.Array == ""
-	if n.Array == "" {
+	if !n.IsPart() {
+		n.Keep = n.Keep || current.Keep
 		n.KeptUntil = latestOf(n.KeptUntil, current.KeptUntil)
 	}
 	if isLaterEnd(current.ToBeDeletedAt, n.ToBeDeletedAt) {
@@ -121,7 +121,7 @@ func (t restorer) mergeInstance(present View, old *model.Instance) {
 		t.instances.put(&n)
 		t.volumes.followInstance(&n)
 	}
-	if run := t.latestRun(&n); run != nil && !run.Phase.IsTerminal() {
+	if run := t.latestRun(&n); run != nil && !run.Phase.IsTerminal() && !n.IsGang() {
 		t.mergeRun(&n, run, cmp.Or(present.Run(run.ID), run))
 	}
 }

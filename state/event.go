@@ -1,6 +1,7 @@
 package state
 
 import (
+	"cmp"
 	"iter"
 	"slices"
 	"strconv"
@@ -38,9 +39,9 @@ func (t *entryTx) addEventOf(kind string, row any, reason, message string) {
 	switch r := row.(type) {
 	case *model.Run:
 		e.Object, e.Workspace, e.Instance, e.Run, e.Node = r.ID, r.Workspace, r.Instance, r.ID, r.Node
-		e.Array = r.Array
+		e.Job = cmp.Or(r.Array, r.Group)
 	case *model.Instance:
-		e.Object, e.Workspace, e.Instance, e.Array = r.ID, r.Workspace, r.ID, r.Array
+		e.Object, e.Workspace, e.Instance, e.Job = r.ID, r.Workspace, r.ID, cmp.Or(r.Array, r.Group)
 		e.InstanceName, e.Owner = r.Name, r.Owner
 	case *model.Volume:
 		if r.Array != "" && !r.IsLost() { // users don't manage the volumes of an array's members

@@ -193,11 +193,7 @@ func (t *entryTx) applyCommand(cmd Command) error {
 	t.volumes.cancelUselessMoves()
 	t.devices.advanceRepairs()
 	t.instances.cancelWithdrawnStarts()
-	t.instances.stopGangs()
-	for len(t.staleArrays) > 0 || len(t.staleDependents.ids) > 0 { // arrays can be dependencies and dependents
-		t.arrays.updateAll()
-		t.dependencies.updateAll()
-	}
+	t.instances.updateJobs()
 	t.retention.updateAll()
 	t.dropReplacedImages()
 	if err := t.checkSpace(); err != nil {

@@ -92,10 +92,10 @@ func TestCommandLimits(t *testing.T) {
 			return &UpdateCluster{Limits: model.LimitChanges{MaxConcurrentRuns: some(n)}}
 		}},
 		{"members of a gang", boundaryAdmin, model.MinGangSize, model.MaxGangSize, func(n int64) Command {
-			gang := &CreateGang{Job: CreateInstance{Workspace: "w0", Name: "gang" + id(n), Kind: model.KindJob, Start: true,
-				Spec: model.RunSpec{Image: "demo"}, Resources: model.Resources{CPUMilli: 100, MemoryMiB: 100}}}
+			gang := &CreateInstance{ID: "g" + id(n), Workspace: "w0", Name: "gang" + id(n), Kind: model.KindJob, Start: true,
+				Spec: model.RunSpec{Image: "demo"}, Resources: model.Resources{CPUMilli: 100, MemoryMiB: 100}}
 			for rank := range n {
-				gang.Ranks = append(gang.Ranks, GangRank{ID: fmt.Sprintf("i-%d-%d", n, rank), Run: fmt.Sprintf("r-%d-%d", n, rank)})
+				gang.Ranks = append(gang.Ranks, fmt.Sprintf("r-%d-%d", n, rank))
 			}
 			return gang
 		}},

@@ -74,7 +74,6 @@ var commandKinds = map[Type]commandKind{
 	32: forAll(&StopInstance{}),
 	33: forAll(&RestartInstance{}),
 	34: forAll(&DeleteInstance{}),
-	36: forAll(&CreateGang{}),
 	40: forSystem(&PlaceRuns{}),
 	41: forAll(&StartExternal{}),
 	42: forAll(&RenewExternal{}),

@@ -228,12 +228,11 @@ func (w *world) build(l *line) Command {
 	case "create":
 		return w.buildCreate(l)
 	case "gang": // members=3 run=r: instances NAME-0 to NAME-2 with the runs r0 to r2
-		c, run := &CreateGang{HasLauncher: l.has("launcher")}, l.get("run", "r")
+		run, c := l.get("run", "r"), w.buildCreate(l)
 		for rank := range l.number("members", 0) {
-			c.Ranks = append(c.Ranks, GangRank{ID: fmt.Sprintf("%s-%d", l.word(0), rank), Run: fmt.Sprint(run, rank)})
+			c.Ranks = append(c.Ranks, fmt.Sprint(run, rank))
 		}
-		c.Job = *w.buildCreate(l)
-		c.Job.ID, c.Job.Start = "", !l.has("unstarted")
+		c.HasLauncher, c.Start = l.has("launcher"), !l.has("unstarted")
 		return c
 	case "start":
 		return &StartInstance{ID: l.word(0), Run: l.get("run", ""), ImageDigest: l.get("digest", ""), FreshVolume: l.has("fresh"), FreshRoot: l.has("fresh-root")}

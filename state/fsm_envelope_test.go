@@ -145,8 +145,7 @@ func sampleCommands() []Command {
 		&CreateInstance{ID: "i1", Workspace: "w1", Policies: model.Policies{Preemptible: true}},
 		&PlaceRuns{Placements: []Placement{{Run: "r1", Suggestion: Suggestion{Node: "n1",
 			Stamp: &model.BootTimestamp{BootID: "b", BoottimeMS: 5}, PlaceReserved: true, Victims: []string{"r2"}}}}},
-		&CreateGang{Job: CreateInstance{Workspace: "w1", Name: "train", Kind: model.KindJob, Start: true},
-			Ranks: []GangRank{{ID: "i1", Run: "r1"}, {ID: "i2", Run: "r2"}}},
+		&CreateInstance{ID: "i1", Workspace: "w1", Name: "train", Kind: model.KindJob, Start: true, Ranks: []string{"r1", "r2"}},
 		&SetImageNames{Images: []NamedImage{{Reference: "demo:latest", Digest: "sha256:1"}}},
 		&Report{model.Report{Node: "n1", Images: &[]model.NodeImage{{Reference: "demo:latest", Digest: "sha256:1", Pulled: true}}}},
 		&Report{model.Report{Node: "n1", Facts: &model.NodeFacts{Name: "host", BootID: "b", DNSProblem: message.New("m")}}},
@@ -243,7 +242,7 @@ func sampleCommands() []Command {
 		&CreateInstance{ID: "i1", Workspace: "w1", WebUsers: []string{"bob"}},
 		&Report{model.Report{Node: "n1", Facts: &model.NodeFacts{
 			GangInterface: model.NetworkInterface{Name: "eth0", Address: "a", SpeedMbit: 1, MTU: 2}, FasterInterface: model.NetworkInterface{Name: "ib0"}}}},
-		&CreateGang{Job: CreateInstance{Workspace: "w1"}, Ranks: []GangRank{{ID: "i1", Run: "r1"}}, HasLauncher: true},
+		&CreateInstance{Workspace: "w1", Ranks: []string{"r1"}, HasLauncher: true},
 		&DrainDevice{UUID: "GPU-1", Source: "dcgm", Reason: "r", DeadlineSeconds: 1, DurationSeconds: 2, Until: unixMicro(1e15)},
 		&EnableDevice{UUID: "GPU-1", Source: "dcgm", All: true},
 		&RepairDevice{UUID: "GPU-1", Reboot: true, StopServices: []string{"all"}, DeadlineSeconds: ptr[int64](0)},

@@ -163,8 +163,6 @@ func may(v View, cmd Command, by Caller) bool {
 		return admin || by.Role == model.RoleDrainer
 	case *EnableDevice:
 		return admin || by.Role == model.RoleDrainer && !c.All
-	case *CreateGang:
-		return may(v, &c.Job, by)
 	case *CreateWorkspace:
 		return admin || v.Cluster().Creation == model.CreationByAnyone && isPerson(by) && by.Workspace == ""
 	case *Report:

@@ -27,7 +27,7 @@ var invariantsAll = func() []invariant {
 		{volumesAttached, []string{v, i, r}}, {volumesFit, []string{v, r}}, {volumesKept, []string{v}},
 		{transfersHold, []string{v, backups.Name, obsoleteFiles.Name}},
 		{backupsHold, []string{backups.Name, nodes.Name}},
-		{restartsWait, []string{r}}, {gangsWhole, []string{i, r}}, {gangNamesKept, []string{i}},
+		{restartsWait, []string{r}}, {gangsWhole, []string{i, r}}, {gangsFollowRanks, []string{i}},
 		{repairsHold, []string{d, n, r}}, {launchersEndGangs, []string{i, r}},
 		{dependenciesHold, []string{i, r}}, {gangNetworksApart, []string{r}}, {gangsStartTogether, []string{r, n}},
 		{moneyBalances, append(money, r)}, {metersComplete, []string{r, billing.Meters.Name, runCounts.Name}},
@@ -44,7 +44,7 @@ var invariantsAll = func() []invariant {
 		{drainsAnnounced, []string{d, n, r}}, {stopsAnnounced, []string{r}}, {placesKept, []string{i, r}},
 		{drainsHold, []string{d, r}}, {faultPoliciesInherited, []string{r, w}}, {timeLimitsHold, []string{r, w}},
 		{heldTimeCounts, nil}, {jobsFunded, []string{billing.Meters.Name}},
-		{volumesReplacedOpenly, []string{v}}, {arraysHold, []string{i, r, v}}, {arrayBudgetsHold, []string{i, billing.Meters.Name, billing.ArrayAccounts.Name}},
+		{volumesReplacedOpenly, []string{v}}, {arraysHold, []string{i, r, v}}, {jobBudgetsHold, []string{i, billing.Meters.Name, billing.JobAccounts.Name}},
 		{reservationsHold, []string{reservations.Name, r, w, members.Name}}, {calendarTicked, nil},
 		{guaranteesHold, []string{r, w}}, {guaranteesCovered, []string{w}}, {reclaimsHold, []string{r}},
 		{savedFilesReturn, []string{r}}, {deletionsAnnounced, []string{v, i}}, {oneClockHolds, []string{i, r, w}},
@@ -273,14 +273,14 @@ func runsOfInstance(v View, i *model.Instance) error {
 	switch {
 	case status != i.Status || reason != i.Reason || message != i.Message:
 		return fmt.Errorf("instance %s shows %s (%s), its run says %s (%s)", i.ID, i.Status, i.Reason, status, reason)
-	case (run == nil) != (i.Attempts == 0) || run != nil && (run.Instance != i.ID || run.Attempt != i.Attempts):
+	case (run == nil) != (i.Attempts == 0) || run != nil && (run.Instance != i.ID && run.Group != i.ID || run.Attempt != i.Attempts):
 		return fmt.Errorf("instance %s has run %q after %d attempts: %+v", i.ID, i.Run, i.Attempts, run)
 	case i.NextRun != "" && (run == nil || i.Desired != model.DesiredRunning ||
 		!slices.ContainsFunc(gangRanks(v, i), func(m *model.Instance) bool { return !v.Run(m.Run).Phase.IsTerminal() })):
 		return fmt.Errorf("instance %s waits for nothing to make run %s", i.ID, i.NextRun)
 	case i.Desired != model.DesiredRunning && run != nil && run.Desired == model.RunDesiredRunning:
 		return fmt.Errorf("instance %s is wanted %s, its run %s wanted on", i.ID, i.Desired, run.ID)
-	case i.Desired == model.DesiredDeleted && (run == nil || run.Phase.IsTerminal()) && len(collect(v.StoredTasks(i.ID))) == 0:
+	case i.Desired == model.DesiredDeleted && (run == nil || run.Phase.IsTerminal()) && i.Group == "" && len(collect(v.StoredTasks(i.ID))) == 0:
 		return fmt.Errorf("instance %s is deleted, nothing of it is left, but it is still there", i.ID)
 	case i.Status != model.StatusRunning && len(i.Access) > 0:
 		return fmt.Errorf("instance %s is %s and can be reached", i.ID, i.Status)

@@ -231,7 +231,7 @@ func (m *modelRun) change(t *rapid.T) {
 	}
 	id := oneOf(t, ids)
 	if inst := m.view().Instance(id); inst != nil && inst.Group != "" && rapid.Bool().Draw(t, "whole gang") {
-		id = model.GangID(inst.Group)
+		id = inst.Group
 	}
 	var cmd Command
 	switch upTo(t, 15, "what") {

@@ -72,7 +72,7 @@ func (t *entryTx) rowOf(cmd Command) any {
 	case *UpdateProject, *DeleteProject:
 		return projects.Get(t, "id", id)
 	case *StartInstance, *StopInstance, *RestartInstance, *UpdateInstance, *KeepInstance, *TransferInstance, *DeleteInstance:
-		return instanceOrGang(t, id)
+		return instances.Get(t, "id", id)
 	case *KeepVolume, *TransferVolumeOwnership, *RemoveVolume, *MoveVolume:
 		return volumes.Get(t, "id", id)
 	case *UpdateNode, *AcceptNode, *CordonNode, *DrainNode, *FenceNode, *ResetNodeKey, *SetNodeRole, *RemoveNode, *ReapOrphan, *AdoptOrphan:

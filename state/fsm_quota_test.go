@@ -19,7 +19,7 @@ var tableBounds = map[string]string{
 	"volumes": "space", "keys": "space", "projects": "space", "secrets": "space", "authorized_keys": "space",
 	"runs": "space, with the rows of each run in: meters, ledger", "meters": "with runs, and MaxOpenSteps", "ledger": "with runs, and space for models",
 	"usage": "space", "outcomes": "space of the user; without an Idempotency-Key 10 minutes",
-	"days": "one row for each row in usage", "accounts": "one row for each workspace", "array_accounts": "one row for each array",
+	"days": "one row for each row in usage", "accounts": "one row for each workspace", "job_accounts": "one row for each array",
 	"months": "one row for each workspace and month, and for each job with external runs", "denials": "one row for each workspace, day and code",
 	"unsettled":   "at most one row for each run",
 	"commitments": "for each active run, at most one row for each budget and day of a month",

@@ -39,8 +39,10 @@ type entryTx struct {
 	derivedIDs      uint64         // number of ids from derivedID
 	staleDependents idQueue        // instances whose dependencies may have another state now, for dependencyRules.updateAll
 	gangEndingRuns  []string       // runs whose end also ends their gangs, for stopGangs
+	staleGangs      idQueue        // gangs whose ranks the entry has written, for updateJobs
+	unfundedJobs    idQueue        // pending jobs that their own budget has denied, for updateJobs
 	staleArrays     []string       // arrays that the entry has touched, for arrayRules.updateAll
-	staleJobs       idQueue        // jobs and whole gangs that may have ended or started again, for retentionRules.updateAll
+	staleJobs       idQueue        // jobs that may have ended or started again, for retentionRules.updateAll
 	staleImages     idQueue        // digests of images that an instance has stopped using, for dropReplacedImages
 	withdrawnStarts idQueue        // instances that have got a run with a withdrawn image, for cancelWithdrawnStarts
 	staleCards      []cardKey      // GPUs whose devices the entry has written, for cardRules.updateAll
@@ -96,7 +98,7 @@ func (t *entryTx) noteWrite(to memdb.AnyTable, was, row any) {
 	if to == instances {
 		old, now := rowAs[model.Instance](was), rowAs[model.Instance](row)
 		t.dependencies.noteInstance(old, now)
-		t.arrays.noteInstance(cmp.Or(now, old))
+		t.instances.noteInstance(old, now)
 		t.noteImageUse(neededDigest(old), neededDigest(now))
 		t.retention.noteInstance(cmp.Or(now, old))
 	}

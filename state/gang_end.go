@@ -8,7 +8,7 @@ import (
 	"berth/state/memdb"
 )
 
-// A gang is a group of jobs that start together. If one rank fails or is stopped, all ranks stop. In a gang with a
+// If one rank of a gang fails or is stopped, all ranks stop. In a gang with a
 // launcher, only rank 0 runs the command, as with mpirun, and its success stops the other ranks too.
 
 // stopGangs stops the other ranks of each gang in which the current log entry has ended or stopped a rank. It is
@@ -61,20 +61,10 @@ func (t instanceRules) gangEndCause(inst *model.Instance, last *model.Run) *mode
 	}
 	ranks := gangRanks(t, inst)
 	isStopped := func(m *model.Instance) bool { return m.Desired != model.DesiredRunning }
-	if len(ranks) != inst.Size || slices.ContainsFunc(ranks, isStopped) {
+	if slices.ContainsFunc(ranks, isStopped) {
 		return nil
 	}
-	return findEndCause(t, ranks)
-}
-
-// findEndCause returns the run that has caused the end of a gang, among the latest runs of its ranks. Each rank must
-// have a run.
-func findEndCause(in memdb.Reader, ranks []*model.Instance) *model.Run {
-	latest := make([]*model.Run, len(ranks))
-	for i, m := range ranks {
-		latest[i] = runs.Get(in, "id", m.Run)
-	}
-	return ranks[0].FindEndCause(latest)
+	return inst.FindEndCause(t.view().Gang(inst.Group))
 }
 
 // WithGangs returns the runs that end if some active runs are stopped: these runs, and the other ranks of their gangs.

@@ -2,6 +2,7 @@ package state
 
 import (
 	"fmt"
+	"reflect"
 	"slices"
 	"strings"
 
@@ -48,7 +49,8 @@ func (m *modelRun) gangs(t *rapid.T) {
 }
 
 func (m *modelRun) makeGang(t *rapid.T) {
-	c := &CreateGang{Job: CreateInstance{
+	c := &CreateInstance{
+		ID:        m.newID(t, "i", m.instanceIDs()),
 		Workspace: oneOf(t, m.workspaceIDs()),
 		Name:      fmt.Sprint(one(t, []string{"gang-", "gang-", "name-"}, "prefix"), upTo(t, 30, "name")),
 		Kind:      model.KindJob, Start: true,
@@ -56,14 +58,16 @@ func (m *modelRun) makeGang(t *rapid.T) {
 		Resources: model.Resources{GPUCount: upTo(t, 1, "gpus"), CPUMilli: 1000, MemoryMiB: 1000, StorageMiB: 100, NodeSelector: drawSelector(t)},
 		Policies: model.Policies{RestartPolicy: model.RestartPolicy{Mode: one(t,
 			[]model.RestartMode{"", model.RestartAlways, model.RestartOnFailure}, "restart")}, Preemptible: rarely(t, "preemptible")},
-	}}
-	if rapid.Bool().Draw(t, "volume") {
-		c.Job.Spec.VolumePath, c.Job.Spec.Upload, c.Job.FailoverAfter = "/home", sampleUpload, one(t, []int{0, model.GangFailoverAfter}, "failover")
 	}
-	c.Job.Spec.MaxDuration = one(t, []int64{0, 0, 5400}, "max duration")
+	if rapid.Bool().Draw(t, "volume") {
+		c.Spec.VolumePath, c.Spec.Upload, c.FailoverAfter = "/home", sampleUpload, one(t, []int{0, model.GangFailoverAfter}, "failover")
+	}
+	c.Spec.MaxDuration = one(t, []int64{0, 0, 5400}, "max duration")
+	c.JobArray = one(t, []*model.ArraySpec{nil, nil, nil, {Indexes: "0-2%2"}}, "array")
+	c.Budget = one(t, []*int64{nil, nil, nil, new(int64(500_000))}, "budget")
 	c.HasLauncher = rapid.Bool().Draw(t, "launcher")
 	for range within(t, 1, 3, "members") {
-		c.Ranks = append(c.Ranks, GangRank{ID: m.newID(t, "i", m.instanceIDs()), Run: m.newID(t, "r", m.runIDs())})
+		c.Ranks = append(c.Ranks, m.newID(t, "r", m.runIDs()))
 	}
 	m.do(t, c, m.caller(t, model.RoleClusterAdmin))
 }
@@ -129,17 +133,24 @@ func launchersEndGangs(_, v View, _ Command) error {
 	return nil
 }
 
-// gangNamesKept: the name of a gang stands for no other instance or gang of its owner.
-func gangNamesKept(_, v View, _ Command) error {
-	for i := range instances.Scan(v.txn, "gang") {
-		if i.Desired == model.DesiredDeleted {
+// gangsFollowRanks: a gang has all of its ranks, and each rank has its gang. The gang's status is up to date, and so are the
+// ranks' settings.
+func gangsFollowRanks(_, v View, _ Command) error {
+	for i := range instances.Scan(v.txn, "id") {
+		if i.Group != "" && v.Instance(i.Group) == nil {
+			return fmt.Errorf("rank %s has no gang", i.ID)
+		}
+		if !i.IsGang() {
 			continue
 		}
-		for other := range v.Instances(i.Workspace, "") {
-			isOtherGang := other.Group != i.Group && other.Group != "" && other.JobName() == i.JobName()
-			isOwn := other.Owner == i.Owner && !strings.HasPrefix(i.Owner, model.FormerUserPrefix) // removed users can share a name
-			if isOwn && other.Desired != model.DesiredDeleted && (other.Name == i.JobName() || isOtherGang) {
-				return fmt.Errorf("instance %s has the name of the gang of %s", other.ID, i.ID)
+		ranks, want := gangRanks(v, i), *i
+		followRanks(v, &want, ranks)
+		if len(ranks) != i.Size || !reflect.DeepEqual(&want, i) {
+			return fmt.Errorf("gang %s has %d ranks and is %+v, want %+v", i.ID, len(ranks), i, want)
+		}
+		for _, m := range ranks {
+			if changed := m.ChangedFields(i.UpdatedPart(m)); len(changed) > 0 || m.Owner != i.Owner || m.DeletedAt.IsZero() != i.DeletedAt.IsZero() {
+				return fmt.Errorf("rank %s differs from its gang: %v", m.ID, changed)
 			}
 		}
 	}

@@ -19,7 +19,7 @@ func (t placer) connectGang(placements []Placement) {
 	for i := range placements {
 		run := runs.Get(t, "id", placements[i].Run)
 		node := nodes.Get(t, "id", run.Node)
-		ranks[run.Rank] = model.PlacedRank{Run: run.ID, Name: instanceName(t, run), Node: node.ID, NodeName: node.Name,
+		ranks[run.Rank] = model.PlacedRank{Run: run.ID, Name: model.Hostname(instanceName(t, run)), Node: node.ID, NodeName: node.Name,
 			Address: node.Facts.GangAddress, VNI: vnis[run.Rank]}
 	}
 	rdma := t.commonRDMA(ranks)

@@ -33,7 +33,7 @@ func (t runRules) applyGPUMemory(node string, r *model.RunGPUMemory) {
 		t.markNeighbours(d, run.ID)
 	}
 	if isActiveAndNotStopping(run) {
-		name := instances.Get(t, "id", cmp.Or(run.Array, run.Instance)).Name
+		name := instances.Get(t, "id", run.Instance).JobName()
 		t.countOveruse(run, r.Check(name, run.Resources.MemoryMiB, run.Devices[0], &d.Info), r.OveruseMS)
 	}
 }

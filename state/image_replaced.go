@@ -24,7 +24,7 @@ func neededDigest(inst *model.Instance) string {
 // workspace or one user, and only their instances count.
 func ImageUsers(in memdb.Reader, name *model.ImageName) iter.Seq[*model.Instance] {
 	return memdb.Filter(instances.Scan(in, "image", name.Digest), func(i *model.Instance) bool {
-		return name.Workspace == "" || name.Workspace == i.Workspace && (name.Owner == "" || name.Owner == i.Owner)
+		return i.Group == "" && (name.Workspace == "" || name.Workspace == i.Workspace && (name.Owner == "" || name.Owner == i.Owner))
 	})
 }
 

@@ -49,7 +49,7 @@ func (t instanceRules) withdrawImage(w *model.WithdrawnImage) {
 	}
 	for _, inst := range slices.Collect(instances.Scan(t, "image", w.Digest)) {
 		t.withdrawnStarts.add(inst.ID)
-		if inst.Array == "" {
+		if !inst.IsPart() {
 			t.addEventOf("instance.image_withdrawn", inst, model.ReasonImageWithdrawn, fmt.Sprintf(
 				"%s. %s keeps its files but needs a different image to start again. To update it: %s",
 				describeWithdrawal(inst.Spec.Image, w), inst.Name, inst.UpdateCommand()))

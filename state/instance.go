@@ -2,6 +2,7 @@ package state
 
 import (
 	"cmp"
+	"slices"
 
 	"berth/model"
 	"berth/state/memdb"
@@ -30,13 +31,6 @@ var instances = &memdb.Table[model.Instance]{Name: "instances", IsCold: (*model.
 	{Name: "gang", Key: func(i *model.Instance) []byte {
 		return memdb.KeyIf(i.Group != "", i.Group, uint64(max(0, i.Rank)), i.ID) // #nosec G115 -- not negative
 	}},
-	// gangname: the ranks of each gang that aren't deleted, by the name of the gang
-	{Name: "gangname", Key: func(i *model.Instance) []byte {
-		if i.Group == "" || i.Desired == model.DesiredDeleted {
-			return nil
-		}
-		return memdb.Key(i.Workspace, i.JobName(), i.Owner, i.Group, i.ID)
-	}},
 	// upload: instances that need their uploaded files, by the id of the archive
 	{Name: "upload", Key: func(i *model.Instance) []byte {
 		if upload := neededUpload(i); upload != nil {
@@ -56,7 +50,9 @@ var instances = &memdb.Table[model.Instance]{Name: "instances", IsCold: (*model.
 	// keptplace: instances whose node and GPUs are kept free for a restart
 	{Name: "keptplace", Key: func(i *model.Instance) []byte { return memdb.KeyIf(i.KeptPlace != "", i.ID) }},
 	// awaiting: instances that wait for dependencies, by owner
-	{Name: "awaiting", Key: func(i *model.Instance) []byte { return memdb.KeyIf(i.AwaitsDependencies(), i.Workspace, i.Owner, i.ID) }},
+	{Name: "awaiting", Key: func(i *model.Instance) []byte {
+		return memdb.KeyIf(i.AwaitsDependencies() && !i.IsGang(), i.Workspace, i.Owner, i.ID)
+	}},
 	// due: by the time at which a Tick has something to do
 	{Name: "due", Key: func(i *model.Instance) []byte { return dueKey(instanceDueAt(i), i.ID) }},
 	{Name: "image", Key: func(i *model.Instance) []byte { return memdb.KeyIf(neededDigest(i) != "", i.Spec.ImageDigest, i.ID) }},
@@ -102,47 +98,52 @@ func (c *StartInstance) start(t *entryTx) error {
 		return err
 	}
 	if c.FreshVolume && (inst.Array == "" || t.latestRun(inst).Phase.IsActive()) {
-		for named := range namedInstances(t, c.ID) {
-			if err = t.volumes.detachForEmptyVolume(instances.Get(t, "id", named.ID)); err != nil {
-				return err
+		for _, m := range gangRanks(t, inst) {
+			if inst.IsGang() || m.ID == inst.ID {
+				err = cmp.Or(err, t.volumes.detachForEmptyVolume(instances.Get(t, "id", m.ID)))
 			}
+		}
+		if err != nil {
+			return err
 		}
 		inst = instances.Get(t, "id", inst.ID)
 	}
-	if c.FreshRoot {
-		n := *inst
-		n.Spec.FreshRoot = true
-		inst = &n
-	}
-	t.result.Object, t.result.Run = c.ID, inst.Run
-	run := t.latestRun(inst)
-	if c.ImageDigest != "" && run != nil && !run.Phase.IsTerminal() && run.Desired == model.RunDesiredRunning && run.Spec.ImageDigest != c.ImageDigest {
+	t.result.Object = c.ID
+	live := slices.DeleteFunc(gangRanks(t, inst), func(m *model.Instance) bool { return !t.isLive(m) })
+	isStopping := slices.ContainsFunc(live, func(m *model.Instance) bool { return t.latestRun(m).Desired != model.RunDesiredRunning })
+	if c.ImageDigest != "" && len(live) > 0 && !isStopping && t.latestRun(live[0]).Spec.ImageDigest != c.ImageDigest {
 		return c.replaceWaitingRun(t, inst)
 	}
-	if inst.Group != "" {
-		return t.instances.startGang(inst, c.Run, c.ImageDigest)
-	}
-	if run != nil && !run.Phase.IsTerminal() {
-		if run.Desired == model.RunDesiredRunning {
-			if run.IsDelayed(t.at) {
-				t.restarter.startNow(run)
-			}
-			return nil
+	return t.instances.eachRank(inst, c.Run, func(m *model.Instance, id string) error {
+		n := *m
+		n.Spec.FreshRoot, t.result.Run = n.Spec.FreshRoot || c.FreshRoot, m.Run
+		switch run := t.latestRun(m); {
+		case len(live) == 0:
+			return t.runs.start(withDigest(&n, c.ImageDigest), id)
+		case isStopping:
+			return t.instances.promiseNextRun(&n, id, c.ImageDigest)
+		case run.IsDelayed(t.at):
+			t.restarter.startNow(run)
 		}
-		return t.instances.promiseNextRun(inst, c.Run, c.ImageDigest)
-	}
-	return t.runs.start(withDigest(inst, c.ImageDigest), c.Run)
+		return nil
+	})
 }
 
 // replaceWaitingRun gives another image to an instance whose run hasn't started, perhaps because it waits for its image.
 func (c *StartInstance) replaceWaitingRun(t *entryTx, inst *model.Instance) error {
 	for _, rank := range gangRanks(t, inst) {
 		if hasStarted(t.latestRun(rank)) {
-			return model.Errorf(model.CodeConflict, "can't update the image while %s is running", inst.JobName()).
-				Advise("To restart with the new image: `berth restart %s --pull`", inst.JobName())
+			return model.Errorf(model.CodeConflict, "can't update the image while %s is running", inst.TaskName()).
+				Advise("To restart with the new image: `berth restart %s --pull`", inst.TaskName())
 		}
 	}
-	return t.instances.restartInPlace(inst, c.Run, c.ImageDigest)
+	for _, rank := range gangRanks(t, inst) {
+		if n := *rank; c.FreshRoot {
+			n.Spec.FreshRoot = true
+			t.instances.put(&n)
+		}
+	}
+	return t.instances.restartInPlace(instances.Get(t, "id", inst.ID), c.Run, c.ImageDigest)
 }
 
 func withDigest(inst *model.Instance, digest string) *model.Instance {
@@ -204,10 +205,8 @@ func (c *StopInstance) apply(t *entryTx) error {
 	if inst.JobArray != nil {                // follows the task counts
 		why = "stop " + why
 	}
-	for named := range namedInstances(t, c.ID) {
-		if named.Desired == model.DesiredRunning {
-			t.instances.stop(named, model.ReasonStopRequested, why)
-		}
+	if inst.Desired == model.DesiredRunning {
+		t.instances.stop(inst, model.ReasonStopRequested, why)
 	}
 	return nil
 }
@@ -228,19 +227,12 @@ func (c *RestartInstance) apply(t *entryTx) error {
 		return err
 	}
 	t.result.Object = c.ID
-	run := t.latestRun(inst)
-	hasEnded := run == nil || run.Phase.IsTerminal()
-	if gang := findGang(t, c.ID); gang != nil && run != nil {
-		hasEnded = runs.Get(t, "id", gang.Run).Phase.IsTerminal()
-	} else if inst.Group != "" && !hasEnded {
-		return model.Errorf(model.CodeConflict, "can't restart %s on its own: it's part of a gang", inst.Name).
-			Advise("To restart the whole gang: `berth restart %s`", inst.JobName())
-	}
 	switch {
-	case hasEnded && inst.Group != "":
-		return t.instances.startGang(inst, c.Run, c.ImageDigest)
-	case hasEnded:
-		return t.runs.start(withDigest(inst, c.ImageDigest), c.Run)
+	case !t.isLive(inst):
+		return (&StartInstance{ID: c.ID, Run: c.Run, ImageDigest: c.ImageDigest}).start(t)
+	case inst.Group != "":
+		return model.Errorf(model.CodeConflict, "can't restart %s on its own: it's part of a gang", inst.Name).
+			Advise("To restart the whole gang: `berth restart %s`", inst.TaskName())
 	case !inst.Spec.Stoppable:
 		return model.Errorf(model.CodeConflict, "can't restart %s: its template sets stoppable = false", inst.Name)
 	}
@@ -257,10 +249,9 @@ func (t instanceRules) require(id string) (*model.Instance, error) {
 }
 
 // requireOrDeleting returns an instance that the caller may change; it may be deleted, with its
-// container still there. Callers outside of the workspace get the same error as for an unknown id. For the id
-// of a whole gang, the result is its first rank that isn't deleted.
+// container still there. Callers outside of the workspace get the same error as for an unknown id.
 func (t instanceRules) requireOrDeleting(id string) (*model.Instance, error) {
-	inst := FirstRank(t, instanceOrGang(t, id))
+	inst := instances.Get(t, "id", id)
 	if inst == nil || !t.isMemberOf(inst.Workspace) {
 		return nil, model.Errorf(model.CodeNotFound, "instance %q not found", id)
 	}
@@ -269,6 +260,12 @@ func (t instanceRules) requireOrDeleting(id string) (*model.Instance, error) {
 
 // latestRun returns nil if the instance was never started.
 func (t *entryTx) latestRun(inst *model.Instance) *model.Run { return runs.Get(t, "id", inst.Run) }
+
+// isLive reports whether an instance has a pending or active run.
+func (t *entryTx) isLive(inst *model.Instance) bool {
+	run := t.latestRun(inst)
+	return run != nil && !run.Phase.IsTerminal()
+}
 
 // instanceOfLatest returns the instance of a run, or nil unless the run is the latest run of an instance.
 func instanceOfLatest(in memdb.Reader, run *model.Run) *model.Instance {
@@ -280,6 +277,16 @@ func instanceOfLatest(in memdb.Reader, run *model.Run) *model.Instance {
 
 // stop stops an instance and its run, also a pending run, and cancels the next run (NextRun).
 func (t instanceRules) stop(inst *model.Instance, reason, message string) {
+	if inst.IsGang() {
+		t.put(inst)
+		for _, rank := range gangRanks(t, inst) {
+			if rank.Desired != model.DesiredDeleted {
+				t.stop(instances.Get(t, "id", rank.ID), reason, message)
+			}
+		}
+		t.updateGang(inst.ID)
+		return
+	}
 	n := *inst
 	n.Desired, n.NextRun, n.NextUser = model.DesiredStopped, "", ""
 	if inst.Desired == model.DesiredRunning {
@@ -302,14 +309,24 @@ func (t instanceRules) afterRunEnded(id string) {
 	run := t.latestRun(inst)
 	switch ended := run == nil || run.Phase.IsTerminal(); {
 	case ended && inst.Desired == model.DesiredDeleted:
-		instances.Delete(t, inst)
-		t.dependencies.keepResult(inst)
-		t.addEventOf("instance.gone", inst, "", "finished deleting instance "+inst.Name)
+		if inst.Group == "" { // updateGang removes all ranks together
+			t.remove(inst)
+		}
 	case ended && inst.NextRun != "": // the promised run takes the place of a restart by the policy
 	case ended && run != nil && inst.Desired == model.DesiredRunning:
 		t.restarter.restart(inst, run)
 	}
 	t.startPromisedRuns(gangRanks(t, inst))
+}
+
+// remove drops the row of a deleted instance whose containers are gone.
+func (t instanceRules) remove(inst *model.Instance) {
+	instances.Delete(t, inst)
+	t.dependencies.keepResult(inst)
+	if inst.Kind == model.KindJob && !inst.IsPart() {
+		t.books().CloseJobAccount(inst.ID)
+	}
+	t.addEventOf("instance.gone", inst, "", "finished deleting instance "+inst.Name)
 }
 
 // addPastCost adds the cost of a run that has ended, in micro-USD. The sum stays when old runs are deleted.
@@ -325,11 +342,10 @@ func (t instanceRules) addPastCost(id string, cost int64) {
 func (t instanceRules) put(inst *model.Instance) {
 	n := *inst
 	old := n.Status
-	run := t.latestRun(&n)
-	if run != nil {
-		t.noteNodeChange(run) // the instance's lifetime is part of what the scheduler knows of the run
-		t.runs.notePostponedEnd(instances.Get(t, "id", n.ID), &n, run)
+	if n.IsGang() {
+		followRanks(t, &n, gangRanks(t, &n))
 	}
+	run := t.latestRun(&n)
 	if n.KeptPlace != "" && !t.needsKeptPlace(&n, run) {
 		n.KeptPlace = ""
 	}
@@ -344,7 +360,10 @@ func (t instanceRules) put(inst *model.Instance) {
 		n.Access = nil
 	}
 	n.UpdatedAt, n.ModifyIndex = t.at, t.index
-	instances.Put(t, &n)
+	if was := t.PutRow(instances, &n); run != nil {
+		t.noteNodeChange(run) // the instance's lifetime is part of what the scheduler knows of the run
+		t.runs.notePostponedEnd(rowAs[model.Instance](was), &n, run)
+	}
 }
 
 func instanceName(in memdb.Reader, run *model.Run) string {

@@ -33,18 +33,21 @@ type CreateInstance struct {
 	WebUsers       []string                      `cbor:"310,keyasint,omitempty"`
 
 	HasDefaultFailover bool `cbor:"850,keyasint,omitempty"`
+	// Ranks makes the job, or each of its tasks, a gang. It has the ID for each rank's first run; tasks derive their own.
+	Ranks []string `cbor:"931,keyasint,omitempty"`
+	// HasLauncher makes rank 0 the only rank that runs the command.
+	HasLauncher bool `cbor:"340,keyasint,omitempty"`
 }
 
 func (c *CreateInstance) apply(t *entryTx) error {
-	if err := c.create(t, model.Gang{}); err != nil {
+	if err := c.create(t); err != nil {
 		return err
 	}
 	t.dependencies.followNewJob(instances.Get(t, "id", c.ID))
 	return nil
 }
 
-// create creates the instance, as a rank of the gang "in" unless "in" is the zero value.
-func (c *CreateInstance) create(t *entryTx, in model.Gang) error {
+func (c *CreateInstance) create(t *entryTx) error {
 	w, err := t.requireMember(c.Workspace)
 	if err != nil {
 		return err
@@ -64,7 +67,7 @@ func (c *CreateInstance) create(t *entryTx, in model.Gang) error {
 		Owner: t.env.Principal, ClusterID: t.cluster().ID, Template: c.Template, Secrets: c.Secrets,
 		Resources: c.Resources, Kind: c.Kind, Spec: c.Spec, Desired: model.DesiredStopped,
 		Policies: c.Policies, HasDefaultFailover: c.HasDefaultFailover,
-		ToBeDeletedAt: c.ToBeDeletedAt, Gang: in, LocalFolder: c.LocalFolder,
+		ToBeDeletedAt: c.ToBeDeletedAt, Gang: c.Gang(), LocalFolder: c.LocalFolder,
 		JobArray: model.NewArray(c.JobArray), Budget: c.Budget, WebUsers: model.SortedUsers(c.WebUsers), CreatedAt: t.at, UpdatedAt: t.at,
 	}
 	inst.RestartPolicy = inst.RestartPolicy.WithDefault(inst.Kind)
@@ -83,6 +86,9 @@ func (c *CreateInstance) create(t *entryTx, in model.Gang) error {
 	if c.Start && c.Impossible != nil { // a failed instance would only hold the name
 		return c.Impossible
 	}
+	if c.Volume != "" && inst.Size > 0 {
+		return model.InvalidField("volume", "can't be set for a gang; each rank gets its own volume")
+	}
 	if c.Volume != "" {
 		if err := t.volumes.attachDetached(inst, c.Volume); err != nil {
 			return err
@@ -91,10 +97,34 @@ func (c *CreateInstance) create(t *entryTx, in model.Gang) error {
 	t.result.Object = inst.ID
 	t.instances.put(inst)
 	t.addEventOf("instance.created", inst, "", "instance "+inst.Name+" created from template "+inst.Template.Name)
-	if !c.Start && c.JobArray != nil {
-		return model.InvalidField("start", "can't create an array without starting it")
-	} else if !c.Start {
+	return c.start(t, inst)
+}
+
+// Gang returns the gang settings of the new job.
+func (c *CreateInstance) Gang() model.Gang {
+	return model.Gang{Size: len(c.Ranks), HasLauncher: c.HasLauncher && len(c.Ranks) > 0}
+}
+
+func (c *CreateInstance) start(t *entryTx, inst *model.Instance) error {
+	switch {
+	case !c.Start && inst.HasParts():
+		return model.InvalidField("start", "can't create an array or a gang without starting it")
+	case !c.Start:
 		return nil
+	case !inst.IsGang():
+		return t.runs.start(inst, c.Run)
 	}
-	return t.runs.start(inst, c.Run)
+	for _, rank := range newRanks(inst) {
+		if err := checkNewID("instance", rank.ID, instances.Get(t, "id", rank.ID)); err != nil {
+			return err
+		}
+		rank.IsNamesake = t.instances.isNamesake(rank)
+		t.instances.put(rank)
+		if err := t.runs.start(rank, c.Ranks[rank.Rank]); err != nil {
+			return err
+		}
+	}
+	t.instances.updateGang(inst.ID)
+	t.result.Run = c.Ranks[0]
+	return nil
 }

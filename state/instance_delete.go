@@ -19,21 +19,25 @@ type DeleteInstance struct {
 }
 
 func (c *DeleteInstance) apply(t *entryTx) error {
-	_, err := t.instances.requireOrDeleting(c.ID)
-	if err = cmp.Or(t.arrays.refuseTask(c.ID), err); err != nil {
+	inst, err := t.instances.requireOrDeleting(c.ID)
+	if err = cmp.Or(t.instances.refusePart(c.ID), err); err != nil {
 		return err
 	}
 	t.result.Object = c.ID
-	// The id of a gang stands for all its members.
-	for named := range namedInstances(t, c.ID) {
-		n, why := *named, "deleted by "+t.env.Principal
+	if inst.Desired == model.DesiredDeleted {
+		return nil
+	}
+	why := "deleted by " + t.env.Principal
+	for _, rank := range gangRanks(t, inst) {
+		n := *rank
 		if v := volumes.Get(t, "id", n.Volume); c.IsFinal && v != nil && v.Policy == "delete" {
 			detached := *v
 			detached.Detached, n.Volume = true, ""
 			t.volumes.purge(&detached, "its instance was "+why)
+			t.instances.put(&n)
 		}
-		t.instances.delete(&n, why)
 	}
+	t.instances.delete(instances.Get(t, "id", c.ID), why)
 	return nil
 }
 
@@ -55,11 +59,13 @@ func (t instanceRules) deleteFor(inst *model.Instance, reason, why string) {
 	}
 	t.put(&n)
 	t.addEventOf("instance.deleted", &n, reason, message)
-	if run := t.latestRun(&n); run != nil && !run.Phase.IsTerminal() {
-		t.runs.stop(run, reasonDeleted, "instance deleted")
-		return
+	switch {
+	case n.IsGang(): // updateGang deletes the ranks
+	case t.isLive(&n):
+		t.runs.stop(t.latestRun(&n), reasonDeleted, "instance deleted")
+	default:
+		t.afterRunEnded(n.ID)
 	}
-	t.afterRunEnded(n.ID)
 }
 
 // checkLifetime refuses a time of deletion in the past.
@@ -74,7 +80,7 @@ func (t instanceRules) checkLifetime(inst *model.Instance) error {
 // an instance, or to delete it.
 func instanceDueAt(i *model.Instance) time.Time {
 	switch {
-	case i.ToBeDeletedAt.IsZero() || i.Desired == model.DesiredDeleted:
+	case i.ToBeDeletedAt.IsZero() || i.Desired == model.DesiredDeleted || i.IsPart():
 		return time.Time{}
 	case i.Warning == nil:
 		return i.ToBeDeletedAt.Add(-endWarning)
@@ -99,7 +105,7 @@ func (t instanceRules) tick(i *model.Instance) {
 	n.Warning = &model.Warning{Reason: model.ReasonLifetime, EndsAt: n.ToBeDeletedAt,
 		Text: message.New("it will be deleted when it expires%s", why).
 			Advise("To keep it longer: `berth keep %s --for 1d`", i.Name)}
-	t.put(&n)
+	t.putWithParts(i, &n)
 	t.addEventOf("instance.ends_soon", &n, n.Warning.Reason,
 		fmt.Sprintf("instance %s will be deleted at %s%s. %s", n.Name, words.Time(n.ToBeDeletedAt), why, n.Warning.Advice))
 }

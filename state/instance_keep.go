@@ -3,7 +3,6 @@ package state
 import (
 	"cmp"
 	"fmt"
-	"slices"
 	"time"
 
 	"berth/internal/words"
@@ -21,37 +20,27 @@ type KeepInstance struct {
 func (c *KeepInstance) apply(t *entryTx) error {
 	inst, err := t.instances.require(c.ID)
 	if err != nil {
-		return cmp.Or(t.arrays.refuseTask(c.ID), err)
+		return cmp.Or(t.instances.refusePart(c.ID), err)
 	}
 	if err := t.checkKeepTime(c.Until, c.Undo); err != nil {
 		return err
 	}
-	id := inst.ID
-	if inst.Group != "" {
-		id = model.GangID(inst.Group)
-	}
-	all := slices.Collect(namedInstances(t, id))
-	if inst.JobArray != nil {
-		all = slices.AppendSeq(all, storedTasks(t, inst.ID))
-	}
-	idle := t.runsWithIdleTimeout(all)
-	hasDeletion := inst.Array == "" && (inst.Kind == model.KindJob || !inst.ToBeDeletedAt.IsZero())
+	idle := t.runsWithIdleTimeout(StoredContainers(t, inst))
+	hasDeletion := !inst.IsPart() && (inst.Kind == model.KindJob || !inst.ToBeDeletedAt.IsZero())
 	switch {
 	case len(idle) > 0:
 		t.result.Run = idle[0].ID
 		err = c.keepRuns(t, inst, idle, hasDeletion)
-	case inst.Array != "":
-		err = t.arrays.refuseTask(c.ID)
+	case inst.IsPart():
+		err = t.instances.refusePart(c.ID)
 	case !hasDeletion && inst.Spec.IdleTimeout > 0 && !c.Until.IsZero(): // the owner has probably missed the idle stop
 		err = model.Errorf(model.CodeConflict, "instance %s isn't running", inst.Name).Advise("To start it: `berth start %s`", inst.Name)
 	}
 	if err != nil {
 		return err
 	}
-	for named := range namedInstances(t, id) {
-		if named.Array == "" { // a task is deleted with its array
-			c.postponeDeletion(t, named)
-		}
+	if !inst.IsPart() {
+		c.postponeDeletion(t, instances.Get(t, "id", c.ID))
 	}
 	t.result.Object = c.ID
 	return nil
@@ -93,7 +82,7 @@ func (c *KeepInstance) keepRuns(t *entryTx, inst *model.Instance, idle []*model.
 		}
 	}
 	if until.After(latest) && !c.Undo {
-		text := fmt.Sprintf("%s can only stay idle until %s because %s", inst.JobName(), words.ExactTime(latest), limit)
+		text := fmt.Sprintf("%s can only stay idle until %s because %s", inst.TaskName(), words.ExactTime(latest), limit)
 		if !hasDeletion && (!c.Until.IsZero() || !latest.After(t.at)) {
 			return model.InvalidField("until", "%s", text)
 		}
@@ -138,7 +127,7 @@ func (c *KeepInstance) postponeDeletion(t *entryTx, old *model.Instance) {
 	} else if n.Keep == old.Keep && n.KeptUntil.Equal(old.KeptUntil) {
 		return
 	}
-	t.instances.put(&n)
+	t.instances.putWithParts(old, &n)
 	t.addEventOf("instance.extended", &n, "", fmt.Sprintf("instance %s %s (requested by %s)", n.Name, what, t.env.Principal))
 }
 

@@ -13,38 +13,25 @@ import (
 // The name of an instance is unique among the instances of its owner in a workspace. An ended job gives its name up for
 // the owner's next instance, and is renamed: train becomes train-v1, and the next train becomes train-v2.
 
-// instancesNamed returns the instances of all owners with a name, and then the whole gangs. Deleted ones are left out.
+// instancesNamed returns the instances of all owners with a name. Deleted ones are left out.
 func instancesNamed(in memdb.Reader, workspace, name string) []*model.Instance {
-	all := slices.Collect(instances.Scan(in, "name", workspace, name))
-	group := ""
-	for job := range instances.Scan(in, "gangname", workspace, name) {
-		if job.Group != group {
-			group, all = job.Group, append(all, findGang(in, model.GangID(job.Group)))
-		}
-	}
-	return all
+	return slices.Collect(instances.Scan(in, "name", workspace, name))
 }
 
-// instanceOf returns the instance or the whole gang of an owner with a name, or nil.
+// instanceOf returns an owner's instance with a name, or nil.
 func instanceOf(in memdb.Reader, workspace, owner, name string) *model.Instance {
-	if inst := memdb.First(instances.Scan(in, "name", workspace, name, owner)); inst != nil {
-		return inst
-	}
-	if job := memdb.First(instances.Scan(in, "gangname", workspace, name, owner)); job != nil {
-		return findGang(in, model.GangID(job.Group))
-	}
-	return nil
+	return memdb.First(instances.Scan(in, "name", workspace, name, owner))
 }
 
-// InstancesNamed returns the instances and the whole gangs of all owners with a name. A task of an array, such as
+// InstancesNamed returns the instances of all owners with a name. A task of an array, such as
 // train_3, is found even if only its array is stored.
 func (v View) InstancesNamed(workspaceID, name string) (all []*model.Instance) {
-	arrayName, number, isTask := model.SplitTaskRef(name)
+	arrayName, _, isTask := model.SplitTaskRef(name)
 	if !isTask {
 		return instancesNamed(v, workspaceID, name)
 	}
 	for array := range instances.Scan(v, "name", workspaceID, arrayName) {
-		if job := InstanceOrTask(v, model.TaskRef(array.ID, number)); job != nil {
+		if job := InstanceOrTask(v, array.ID+name[len(arrayName):]); job != nil {
 			all = append(all, job)
 		}
 	}
@@ -74,12 +61,34 @@ func ColleagueNameError(name string, named []*model.Instance) *model.Error {
 
 // claimName gives a name to an instance that gets a new name or a new owner, and that the caller writes afterwards.
 func (t instanceRules) claimName(inst *model.Instance) (err error) {
-	if inst.Group != "" && inst.Rank == 0 {
-		inst.EarlierJobs, err = t.freeName(inst, inst.JobName())
+	if inst.EarlierJobs, err = t.freeName(inst, inst.Name); err != nil {
+		return err
 	}
-	earlier, jobErr := t.freeName(inst, inst.Name)
-	inst.EarlierJobs, inst.IsNamesake = max(inst.EarlierJobs, earlier), t.isNamesake(inst)
-	return cmp.Or(err, jobErr)
+	for _, name := range namesUsedBy(inst, inst.Name)[1:] {
+		if _, err := t.freeName(inst, name); err != nil {
+			return err
+		}
+	}
+	inst.IsNamesake = t.isNamesake(inst)
+	return nil
+}
+
+// namesUsedBy returns a name, followed by the names that an instance's ranks would have under it. The names of tasks
+// can't collide with anything.
+func namesUsedBy(inst *model.Instance, name string) []string {
+	names := []string{name}
+	for rank := 0; inst.IsGang() && rank < inst.Size; rank++ {
+		names = append(names, model.RankRef(name, rank))
+	}
+	return names
+}
+
+// findNameConflict returns an instance of the same owner that prevents an instance from having a name, or nil.
+func findNameConflict(in memdb.Reader, inst *model.Instance, name string) (taken *model.Instance) {
+	for _, name := range namesUsedBy(inst, name) {
+		taken = cmp.Or(taken, instanceOf(in, inst.Workspace, inst.Owner, name))
+	}
+	return taken
 }
 
 // isNamesake reports whether another instance has had the name of an instance first.
@@ -95,25 +104,18 @@ func (t instanceRules) freeName(inst *model.Instance, name string) (number int, 
 	if old == nil || old.ID == inst.ID {
 		return 0, nil
 	}
-	jobs := slices.Collect(namedInstances(t, old.ID))
-	isGangRank := old.Group != "" && !old.IsGang()
-	if isGangRank || slices.ContainsFunc(jobs, func(job *model.Instance) bool { return !job.IsEndedJob() }) {
+	if old.IsPart() || !old.IsEndedJob() {
 		return 0, t.nameTakenError(old)
 	}
-	number = jobs[0].EarlierJobs + 1
-	for !t.isFreeFor(jobs, earlierName(name, number)) {
+	number = old.EarlierJobs + 1
+	for findNameConflict(t, old, earlierName(name, number)) != nil {
 		number++
 	}
-	newName := earlierName(name, number)
-	for _, job := range jobs {
-		n := *job
-		n.Name, n.EarlierJobs = newName+strings.TrimPrefix(job.Name, name), 0
-		n.IsNamesake = t.isNamesake(&n)
-		t.put(&n)
-		t.followName(job, &n)
-		t.addEventOf("instance.updated", &n, "", "job "+job.Name+" renamed to "+n.Name+" because its name was reused")
-	}
-	t.result.Notice = fmt.Sprintf("renamed the previous job %s to %s (its files and results are kept)", name, newName)
+	n := *old
+	n.Name, n.EarlierJobs = earlierName(name, number), 0
+	t.putWithParts(old, &n)
+	t.addEventOf("instance.updated", &n, "", "job "+name+" renamed to "+n.Name+" because its name was reused")
+	t.result.Notice = fmt.Sprintf("renamed the previous job %s to %s (its files and results are kept)", name, n.Name)
 	return number, nil
 }
 
@@ -123,29 +125,14 @@ func earlierName(name string, number int) string {
 	return strings.TrimRight(name[:min(len(name), model.MaxInstanceName-len(suffix)-len("-63"))], "-") + suffix
 }
 
-// isFreeFor reports whether a job, or all ranks of a gang, can be renamed to a name.
-func (t instanceRules) isFreeFor(jobs []*model.Instance, name string) bool {
-	return !slices.ContainsFunc(jobs, func(job *model.Instance) bool {
-		rank := strings.TrimPrefix(job.Name, job.JobName())
-		return instanceOf(t, job.Workspace, job.Owner, name) != nil || instanceOf(t, job.Workspace, job.Owner, name+rank) != nil
-	})
-}
-
-// followName renames the volumes and the stored jobs of a renamed instance.
-func (t instanceRules) followName(old, n *model.Instance) {
-	t.volumes.followInstance(n)
+// followName renames the volumes that were created for a renamed job.
+func (t volumeRules) followName(old, n *model.Instance) {
 	for v := range volumes.Scan(t, "job", n.ID) {
 		if number, hasName := strings.CutPrefix(v.Name, old.Name); hasName && (number == "" || number[0] == '_') {
 			renamed := *v
 			renamed.Name = n.Name + number
-			t.volumes.put(&renamed)
+			t.put(&renamed)
 		}
-	}
-	for job := range storedTasks(t, n.ID) {
-		_, number, _ := model.SplitTaskRef(job.ID)
-		renamed := *job
-		renamed.Name = model.TaskRef(n.Name, number)
-		t.put(&renamed)
 	}
 }
 
@@ -155,7 +142,7 @@ func (t instanceRules) nameTakenError(old *model.Instance) error {
 	switch {
 	case old.Owner != t.env.Principal:
 		return model.Errorf(model.CodeExists, "%s already has an instance named %s", old.Owner, old.Name).Advise("Rename one of them")
-	case old.Group != "" && !old.IsGang():
+	case old.IsPart():
 		return model.Errorf(model.CodeExists, "name %s is already used by a rank of your multi-node job %s", old.Name, old.JobName()).Advise("Choose another name")
 	case old.Kind == model.KindJob:
 		return model.Errorf(model.CodeExists, "job %s already exists and hasn't finished (%s)", old.Name, status).

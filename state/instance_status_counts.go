@@ -7,8 +7,8 @@ import (
 	"berth/state/memdb"
 )
 
-// statusCounts has the numbers of runs and of instances, so that nobody reads all ended jobs to count them. The members of
-// arrays count as runs, but not as instances.
+// statusCounts has the numbers of runs and of instances, so that nobody reads all ended jobs to count them. Tasks and
+// ranks count as runs, but not as instances.
 var statusCounts = memdb.NewTable("statuses", func(c *statusCount) []byte {
 	return memdb.Key(c.table, c.Workspace, c.Owner, string(c.Kind), c.Status)
 })
@@ -23,7 +23,7 @@ func statusCountOf(row any) statusCount {
 	case *model.Run:
 		return statusCount{runs.Name, model.StatusCount{Workspace: r.Workspace, Kind: r.Kind, Status: string(r.Phase)}}
 	case *model.Instance:
-		if r.Array == "" {
+		if !r.IsPart() {
 			return statusCount{instances.Name, model.StatusCount{Workspace: r.Workspace, Owner: r.Owner, Kind: r.Kind, Status: r.JobStatus()}}
 		}
 	}

@@ -28,54 +28,48 @@ type TransferInstance struct {
 }
 
 func (c *TransferInstance) apply(t *entryTx) error {
-	old, err := t.instances.require(c.ID)
-	if err = cmp.Or(t.arrays.refuseTask(c.ID), err); err != nil {
+	old, err := t.instances.requireWhole(c.ID)
+	if err != nil {
 		return err
 	}
 	if err := t.checkNewOwner(old, c.To); err != nil {
 		return err
 	}
-	if old.Group != "" && c.ID == old.ID {
-		return model.Errorf(model.CodeConflict, "%s is part of a gang and can't be transferred on its own", old.Name).
-			Advise("To transfer the whole gang: `berth transfer %s --to %s`", old.JobName(), model.ShellWord(c.To))
-	}
 	if err := checkNewID("instance", c.NewID, instances.Get(t, "id", c.NewID)); err != nil {
 		return err
 	}
+	n := c.newInstance(t, old)
+	if err := cmp.Or(t.instances.checkTransferable(old, c.To), n.Validate()); err != nil {
+		return err
+	}
+	// A colleague can't make a job of the new owner give up its name.
+	if taken := findNameConflict(t, n, n.Name); taken != nil {
+		return model.Errorf(model.CodeExists, "%s already has an instance named %s", c.To, taken.Name).
+			Advise("Rename one of them first, e.g. `berth set %s --name NAME`", old.Name)
+	}
 	t.dependencies.followOwnershipTransfer(old, c.NewID)
-	id := c.NewID
-	for member := range namedInstances(t, c.ID) {
-		if err := c.replace(t, member, c.newInstance(t, member, id)); err != nil {
-			return err
-		}
-		id = t.derivedID()
+	c.replace(t, old, n)
+	for _, rank := range storedParts(t, old) { // a finished array has no stored tasks
+		c.replace(t, rank, n.NewRank(rank.Rank))
 	}
-	n := instances.Get(t, "id", c.NewID)
 	t.result.Object, t.result.Notice = n.ID, describeLeftBehind(old, n)
-	if n.Group != "" {
-		t.result.Object = model.GangID(n.Group)
-	}
 	t.addEventOf("instance.transferred", n, "", fmt.Sprintf(
 		"%s transferred instance %s from %s to %s. It's stopped and still has %s's software and files. To start it: berth start %s",
-		t.env.Principal, n.JobName(), old.Owner, c.To, old.Owner, n.JobName()))
+		t.env.Principal, n.Name, old.Owner, c.To, old.Owner, n.Name))
 	return t.checkSpaceOfNewOwner(n)
 }
 
 // replace deletes an instance, and writes the instance of the new owner, which gets the volumes.
-func (c *TransferInstance) replace(t *entryTx, old, n *model.Instance) error {
-	if err := cmp.Or(t.instances.checkTransferable(old, c.To), n.Validate()); err != nil {
-		return err
+func (c *TransferInstance) replace(t *entryTx, old, n *model.Instance) {
+	n.Desired, n.Volume, n.FromBackup, n.Spec.Upload = model.DesiredStopped, old.Volume, old.FromBackup, old.Spec.Upload
+	if old.Code != nil { // drop the uploaded archive: it may have files that the previous owner has deleted from the volume
+		n.Code, n.Spec.Upload = &model.Upload{}, nil
 	}
 	t.dependencies.loseResults(old)
 	t.volumes.transferLeftBehind(old, n)
 	withoutVolume := *old
 	withoutVolume.Volume = ""
 	t.instances.delete(&withoutVolume, "transferred to "+c.To+" by "+t.env.Principal)
-	// A colleague can't make a job of the new owner give up its name.
-	if taken := cmp.Or(instanceOf(t, n.Workspace, c.To, n.JobName()), instanceOf(t, n.Workspace, c.To, n.Name)); taken != nil && taken.Group != c.NewID {
-		return model.Errorf(model.CodeExists, "%s already has an instance named %s", c.To, taken.Name).
-			Advise("Rename one of them first, e.g. `berth set %s --name NAME`", old.JobName())
-	}
 	n.IsNamesake = t.instances.isNamesake(n)
 	if v := volumes.Get(t, "id", n.Volume); v != nil {
 		given := *v
@@ -84,14 +78,13 @@ func (c *TransferInstance) replace(t *entryTx, old, n *model.Instance) error {
 		t.volumes.withdrawBackups(&given)
 	}
 	t.instances.put(n)
-	return nil
 }
 
 // followOwnershipTransfer makes the instances that depend on a job (--after) depend on the new owner's new job. Nothing changes if
 // the old job has succeeded. A dependent that is waiting now also keeps the old job, if the end of that job meets its
 // condition.
 func (t dependencyRules) followOwnershipTransfer(job *model.Instance, newID string) {
-	id := dependencyID(job)
+	id := job.ID
 	if judgeDependency(t, model.Dependency{ID: id, Condition: model.AfterOK}).State == model.DependencyMet {
 		return
 	}
@@ -111,8 +104,8 @@ func (t volumeRules) transferLeftBehind(old, n *model.Instance) {
 		if v.Detached && !v.Purging {
 			given := *v
 			given.Instance, given.Job, given.Owner = n.ID, n.ID, n.Owner
-			if _, number, isMember := model.SplitTaskRef(v.Instance); isMember {
-				given.Instance, given.Array = model.TaskRef(n.ID, number), n.ID
+			if v.Array != "" {
+				given.Instance, given.Array = n.ID+strings.TrimPrefix(v.Instance, old.ID), n.ID
 			}
 			t.put(&given)
 			t.withdrawBackups(&given)
@@ -121,31 +114,23 @@ func (t volumeRules) transferLeftBehind(old, n *model.Instance) {
 }
 
 // newInstance returns the instance of the new owner. Fields that aren't named here aren't transferred.
-func (c *TransferInstance) newInstance(t *entryTx, old *model.Instance, id string) *model.Instance {
+func (c *TransferInstance) newInstance(t *entryTx, old *model.Instance) *model.Instance {
 	n := &model.Instance{
-		ID: id, Workspace: old.Workspace, Project: old.Project, Name: old.Name, Description: old.Description, Owner: c.To,
+		ID: c.NewID, Workspace: old.Workspace, Project: old.Project, Name: old.Name, Description: old.Description, Owner: c.To,
 		ClusterID: old.ClusterID, Template: old.Template, Secrets: c.Secrets, Resources: old.Resources, Kind: old.Kind, Spec: old.Spec,
-		Desired: model.DesiredStopped, Policies: old.Policies, Volume: old.Volume, FromBackup: old.FromBackup, After: old.After, CreatedAt: t.at,
+		Policies: old.Policies, Gang: old.Gang, HasDefaultFailover: old.HasDefaultFailover, After: old.After, CreatedAt: t.at,
 		Keep: old.Keep, KeptUntil: old.KeptUntil,
 	}
 	if a := old.JobArray; a != nil {
 		n.JobArray = a.Clone()
 		n.JobArray.User, n.JobArray.StopReason, n.JobArray.StopMessage = c.To, model.ReasonStopRequested, ""
 	}
-	if old.Budget != nil { // the account of the new array begins at 0
-		n.Budget = new(max(1, *old.Budget-t.books().ArrayAccount(old.ID).Spent))
-	}
-	if old.Code != nil { // drop the uploaded archive: it may have files that the previous owner has deleted from the volume
-		n.Code, n.Spec.Upload = &model.Upload{}, nil
+	if old.Budget != nil { // the account of the new job begins at 0
+		n.Budget = new(max(1, *old.Budget-t.books().JobAccount(old.ID).Spent))
 	}
 	// A priority above 0 isn't transferred, because only a cluster admin may grant it.
 	n.Template.Variables, n.Priority = c.Variables, min(old.Priority, 0)
 	n.Spec.Env, n.Spec.Secrets, n.Spec.WebAccess, n.ResultsAccess = c.Env, nil, model.WebOwner, model.ResultsOwner
-	if old.Group != "" {
-		n.Gang = old.Gang
-		n.Group = c.NewID
-		n.Spec.Env = rankEnv(n.Gang, c.Env)
-	}
 	n.Spec.Ports, n.Spec.Command, n.Spec.Entrypoint = slices.Clone(old.Spec.Ports), slices.Clone(old.Spec.Command), slices.Clone(old.Spec.Entrypoint)
 	for i := range n.Spec.Ports {
 		n.Spec.Ports[i].Publish = false
@@ -166,9 +151,7 @@ func (c *TransferInstance) newInstance(t *entryTx, old *model.Instance, id strin
 func describeLeftBehind(old, n *model.Instance) string {
 	var names []string
 	for _, c := range old.ChangesTo(n) {
-		if c.Item != "BERTH_GROUP" { // the id of a gang is no setting
-			names = append(names, strings.TrimSpace(c.Flag+" "+c.Item))
-		}
+		names = append(names, strings.TrimSpace(c.Flag+" "+c.Item))
 	}
 	for _, name := range slices.Sorted(maps.Keys(old.Secrets)) {
 		names = append(names, "var "+name)
@@ -189,7 +172,7 @@ func (t instanceRules) checkTransferable(inst *model.Instance, to string) error 
 			Advise("To stop it now: `berth stop %s --wait`", inst.Name)
 	case run != nil && !run.Phase.IsTerminal():
 		return model.Errorf(model.CodeConflict, "can't transfer instance %s while it's %s", inst.Name, run.Phase).
-			Advise("Stop it first: `berth stop %s --wait`", inst.JobName())
+			Advise("Stop it first: `berth stop %s --wait`", inst.Name)
 	case isPrivate && !t.view().IsImportedImage(digest, inst.Workspace, to):
 		return model.Errorf(model.CodeConflict, "image %s is private to %s. Ask %s to import a copy first, or ask a workspace admin to import it for everyone%s",
 			inst.Spec.Image, inst.Owner, to, t.adviseOnlyFiles(inst, to))
@@ -200,8 +183,8 @@ func (t instanceRules) checkTransferable(inst *model.Instance, to string) error 
 // adviseOnlyFiles returns the end of a refusal, with the commands that save the files of an instance; empty: it has no files.
 func (t instanceRules) adviseOnlyFiles(inst *model.Instance, to string) string {
 	switch v := volumes.Get(t, "id", inst.Volume); {
-	case inst.JobArray != nil || inst.Group != "":
-		return ". To download just the results: berth job results " + inst.JobName()
+	case inst.HasParts():
+		return ". To download just the results: berth job results " + inst.Name
 	case v == nil || !v.OnDisk:
 		return ""
 	}

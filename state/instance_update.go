@@ -14,7 +14,7 @@ import (
 )
 
 // UpdateInstance changes the settings of an instance. A nil or unset field stays as it is. model.InstanceFields says
-// which fields can change, and which of them an active run gets. The ranks of a gang change together.
+// which fields can change, and which of them an active run gets. The parts of a job change together.
 type UpdateInstance struct {
 	ID            string                    `cbor:"1,keyasint"`
 	ToBeDeletedAt model.Optional[time.Time] `cbor:"2,keyasint,omitzero"` // null: the instance isn't deleted by time
@@ -33,8 +33,8 @@ type UpdateInstance struct {
 }
 
 func (c *UpdateInstance) apply(t *entryTx) error {
-	old, err := t.instances.require(c.ID)
-	if err = cmp.Or(t.arrays.refuseTask(c.ID), err); err == nil && c.After != nil {
+	old, err := t.instances.requireWhole(c.ID)
+	if err == nil && c.After != nil {
 		old, err = t.dependencies.replace(old, *c.After)
 	}
 	if err != nil {
@@ -44,45 +44,11 @@ func (c *UpdateInstance) apply(t *entryTx) error {
 		return model.InvalidField("max_parallel", "only applies to arrays, and %s isn't one", old.Name)
 	}
 	t.result.Object = c.ID
-	return c.changeWithJobs(t, old)
-}
-
-// changeWithJobs changes an instance and the jobs of its gang or array, and then their runs.
-func (c *UpdateInstance) changeWithJobs(t *entryTx, named *model.Instance) error {
-	shared := *c
-	if c.ID == named.ID { // only the id of a whole gang changes these fields of all ranks
-		shared.Name, shared.Description, shared.ToBeDeletedAt = nil, nil, model.Optional[time.Time]{}
-	}
-	if err := c.change(t, named); err != nil {
+	if err := c.change(t, old); err != nil {
 		return err
 	}
-	if named.JobArray != nil {
-		return c.changeTasks(t, instances.Get(t, "id", named.ID))
-	}
-	for _, job := range gangRanks(t, named) {
-		if job.ID == named.ID || job.Desired == model.DesiredDeleted {
-			continue
-		}
-		if err := shared.change(t, job); err != nil {
-			return err
-		}
-	}
-	return c.changeRuns(t, gangRanks(t, instances.Get(t, "id", named.ID)))
-}
-
-// changeTasks passes the settings of an array on to the tasks that are in the queue or on nodes.
-func (c *UpdateInstance) changeTasks(t *entryTx, array *model.Instance) error {
-	layout := array.JobArray.Layout()
-	for old := range storedTasks(t, array.ID) {
-		position, _ := layout.Position(old.ID)
-		n, fresh := *old, array.Task(layout, position)
-		n.Project, n.Resources, n.Policies = fresh.Project, fresh.Resources, fresh.Policies
-		n.IsChangedByOwner = array.IsChangedByOwner
-		n.Spec.CopyChangeable(new(array.TaskSpec(layout.Values(position))), true)
-		if len(old.ChangedFields(&n)) > 0 {
-			t.instances.put(&n)
-		}
-		if err := c.changeRuns(t, []*model.Instance{&n}); err != nil {
+	for _, gang := range storedGangs(t, instances.Get(t, "id", c.ID)) {
+		if err := c.changeRuns(t, gang); err != nil {
 			return err
 		}
 	}
@@ -96,7 +62,7 @@ func (c *UpdateInstance) change(t *entryTx, old *model.Instance) error {
 	changed := old.ChangedFields(n)
 	n.HasDefaultFailover = old.HasDefaultFailover && c.Policies.FailoverAfter == nil
 	if n.HasDefaultFailover != old.HasDefaultFailover && len(changed) == 0 {
-		t.instances.put(n) // the same time, but now by choice
+		t.instances.putWithParts(old, n) // the same time, but now by choice
 	}
 	err := cmp.Or(t.instances.checkChangeable(old, n, changed), n.Validate(), w.CheckTimeLimits(&c.Spec, n.Resources.GPUCount),
 		c.checkIdleTimeout(old, n), t.instances.checkUpdate(old, n))
@@ -110,11 +76,9 @@ func (c *UpdateInstance) change(t *entryTx, old *model.Instance) error {
 		return err
 	}
 	if n.Name != old.Name {
-		n.EarlierJobs = 0
 		if err := t.instances.claimName(n); err != nil {
 			return err
 		}
-		t.instances.followName(old, n)
 	}
 	if !n.ToBeDeletedAt.Equal(old.ToBeDeletedAt) {
 		n.Warning = nil
@@ -123,12 +87,7 @@ func (c *UpdateInstance) change(t *entryTx, old *model.Instance) error {
 		n.WebAccessChangedBy = t.keys.peopleBehindCaller()
 	}
 	n.IsChangedByOwner = n.IsChangedByOwner || t.env.Principal == n.Owner
-	// The user who has asked for the next runs pays for them. After a change by the owner, the owner pays.
-	switch { // another user may have asked for the next runs, with the old settings
-	case t.env.Principal != n.Owner:
-	case n.NextRun != "":
-		n.NextUser = n.Owner
-	case n.JobArray != nil:
+	if t.env.Principal == n.Owner && n.JobArray != nil { // another user may have started it with the old settings
 		n.JobArray = n.JobArray.Clone()
 		n.JobArray.User = n.Owner
 	}
@@ -136,10 +95,21 @@ func (c *UpdateInstance) change(t *entryTx, old *model.Instance) error {
 		t.result.Notice = "the job won't fail over because its restart policy is \"never\". To allow failover: berth set " +
 			n.Name + " --restart on-loss"
 	}
-	t.instances.put(n)
-	t.volumes.followInstance(n)
+	t.instances.putWithParts(old, n)
+	t.instances.chargeOwnerForNextRuns(instances.Get(t, "id", n.ID))
 	t.instances.addUpdateEvents(old, n, changed)
 	return nil
+}
+
+// chargeOwnerForNextRuns follows a change. Whoever asks for a restart pays for it, but not for settings that the owner
+// changes afterward.
+func (t instanceRules) chargeOwnerForNextRuns(inst *model.Instance) {
+	for _, m := range StoredContainers(t, inst) {
+		if n := *m; n.NextRun != "" && t.env.Principal == n.Owner {
+			n.NextUser = n.Owner
+			t.put(&n)
+		}
+	}
 }
 
 // checkNextGPUs checks the limits when an instance with an active run asks for more GPUs. A check at the restart would be
@@ -225,8 +195,6 @@ func (t instanceRules) checkChangeable(old, n *model.Instance, changed []model.I
 		case !field.CanChange:
 			return model.InvalidField(field.Name, "can't be changed on an existing instance").
 				Advise("To recreate the instance and keep its volume: `berth up --recreate`")
-		case old.Group != "" && field.Name == "name":
-			return model.InvalidField(field.Name, "can't be changed because %s is part of a gang", old.Name).Advise("Submit a new gang instead")
 		case field.Name == "keep" && old.Kind != model.KindJob:
 			return model.InvalidField(field.Name, "only applies to jobs, and %s is an interactive instance", old.Name)
 		case field.Name == "port_access" && t.env.Principal != old.Owner && opensPort(old, n):
@@ -249,10 +217,12 @@ func opensPort(old, n *model.Instance) bool {
 // checkUpdate checks the changed fields of an instance by the rules for a new instance.
 func (t instanceRules) checkUpdate(old, n *model.Instance) error {
 	w := t.workspace(n.Workspace)
-	if v := volumes.Get(t, "id", n.Volume); v != nil && n.Resources.StorageMiB != old.Resources.StorageMiB && n.Resources.StorageMiB < v.SizeMiB {
-		return shrinkError(v.SizeMiB, n.Resources.StorageMiB)
+	for _, rank := range gangRanks(t, old) {
+		if v := volumes.Get(t, "id", rank.Volume); v != nil && n.Resources.StorageMiB != old.Resources.StorageMiB && n.Resources.StorageMiB < v.SizeMiB {
+			return shrinkError(v.SizeMiB, n.Resources.StorageMiB)
+		}
 	}
-	problems := []error{t.arrays.checkBudgetChange(n), t.checkWebUsers(w, old, n), t.checkLogin(&old.Spec, &n.Spec)}
+	problems := []error{t.checkBudgetChange(n), t.checkWebUsers(w, old, n), t.checkLogin(&old.Spec, &n.Spec)}
 	if n.Project != old.Project {
 		problems = append(problems, t.checkProject(w, n.Project))
 	}
@@ -325,6 +295,7 @@ func (c *UpdateInstance) changeRuns(t *entryTx, gang []*model.Instance) error {
 			continue
 		}
 		n := old.WithSettingsOf(inst)
+		n.HasBudget = inst.Budget != nil
 		if blocker != "" || c.Spec.MaxDuration == nil { // other changes must not apply a max duration refused earlier
 			n.Spec.MaxDuration = old.Spec.MaxDuration
 		}

@@ -34,17 +34,6 @@ func updateLinks(txn *memdb.Txn, dependent string, before, after []model.Depende
 	}
 }
 
-// dependencyID returns the id by which dependencies name an instance. A gang counts as one job.
-func dependencyID(inst *model.Instance) string { return cmp.Or(inst.Group, inst.ID) }
-
-// jobsOf returns the existing instances with a dependencyID.
-func jobsOf(in memdb.Reader, id string) []*model.Instance {
-	if inst := instances.Get(in, "id", id); inst != nil && inst.Group == "" {
-		return []*model.Instance{inst}
-	}
-	return slices.Collect(instances.Scan(in, "gang", id))
-}
-
 // resolveDependencies finds the jobs that a request names for a dependent. A dependency that the dependent has already
 // stays as it is, so that a client can send back the list that it has read, even if a job in the list was deleted.
 func resolveDependencies(in memdb.Reader, dependent *model.Instance, requested []model.Dependency) (all []model.Dependency, err error) {
@@ -67,7 +56,7 @@ func resolveDependencies(in memdb.Reader, dependent *model.Instance, requested [
 			d.Job = dependent.After[at].Job // the user pins the older job, and the command still reads the same folder
 		}
 		d.Condition = condition
-		if jobs := jobsOf(in, d.ID); condition == model.AfterOK && len(jobs) > 0 && jobs[0].Kind != model.KindJob {
+		if job := instances.Get(in, "id", d.ID); condition == model.AfterOK && job != nil && job.Kind != model.KindJob {
 			return nil, model.InvalidField("after", "%s is an interactive instance, so it never succeeds or fails", d.Job).
 				Advise("To wait until it stops, use --after %s:any", d.Job)
 		}
@@ -93,7 +82,7 @@ func findDependency(in memdb.Reader, dependent *model.Instance, ref string) (mod
 		return model.Dependency{}, model.InvalidField("after", "can't depend on a single array task (%.80q)", ref).
 			Advise("To wait for the whole array, use --after %.120s", strings.TrimSuffix(ref, name)+array)
 	}
-	inst := instanceOrGang(in, ref)
+	inst := instances.Get(in, "id", ref)
 	if inst == nil || inst.Workspace != workspace || inst.Desired == model.DesiredDeleted {
 		inst = instanceOf(in, workspace, cmp.Or(owner, dependent.Owner), name)
 	}
@@ -104,8 +93,8 @@ func findDependency(in memdb.Reader, dependent *model.Instance, ref string) (mod
 		return model.Dependency{}, model.InvalidField("after", "job %.60q not found in workspace %s", ref, workspaces.Get(in, "id", workspace).Slug).
 			Advise("Dependencies must be in the same workspace. To list jobs: `berth ps -a`")
 	}
-	id, lacksJob := dependencyID(inst), len(gangRanks(in, inst)) < inst.Size
-	return model.Dependency{Job: inst.JobName(), ID: id, IsLost: lacksJob, NeedsResults: hasResultsFor(in, id, dependent.Owner)}, nil
+	inst = gangOf(in, inst) // ranks end together
+	return model.Dependency{Job: inst.Name, ID: inst.ID, NeedsResults: hasResultsFor(in, inst.ID, dependent.Owner)}, nil
 }
 
 // BindDependencies gives a new instance the dependencies of a request. The message says what the instance would wait
@@ -176,7 +165,7 @@ func (t dependencyRules) hold(inst *model.Instance, run *model.Run) {
 	}
 }
 
-// replace gives an instance, or all ranks of its gang, other dependencies, and returns the changed instance. A
+// replace gives an instance other dependencies, and returns the changed instance. A
 // pending run follows the new dependencies at once.
 func (t dependencyRules) replace(inst *model.Instance, requested []model.Dependency) (*model.Instance, error) {
 	after, err := resolveDependencies(t, inst, requested)
@@ -186,13 +175,13 @@ func (t dependencyRules) replace(inst *model.Instance, requested []model.Depende
 	if err := t.checkNoCycle(inst, after); err != nil {
 		return nil, err
 	}
-	for _, job := range gangRanks(t, inst) {
-		n := *job
-		n.After = after
-		t.instances.put(&n)
-		t.noteClosedJobs(&n)
-		t.addEventOf("instance.updated", &n, "", "instance "+n.Name+": dependencies changed by "+t.env.Principal)
-		if err := t.leaveQueue(&n); err != nil {
+	n := *inst
+	n.After = after
+	t.instances.put(&n)
+	t.noteClosedJobs(&n)
+	t.addEventOf("instance.updated", &n, "", "instance "+n.Name+": dependencies changed by "+t.env.Principal)
+	for _, rank := range gangRanks(t, &n) {
+		if err := t.leaveQueue(rank); err != nil {
 			return nil, err
 		}
 	}
@@ -223,11 +212,11 @@ func (t dependencyRules) leaveQueue(inst *model.Instance) error {
 // checkNoCycle refuses dependencies by which an instance would wait for itself. A new instance needs no such check,
 // because no other instance waits for a new instance.
 func (t dependencyRules) checkNoCycle(inst *model.Instance, after []model.Dependency) error {
-	self, name := dependencyID(inst), inst.JobName()
+	self, name := inst.ID, inst.JobName()
 	follows := map[string]bool{self: true} // the instance, and its direct and indirect dependents
 	for todo := []string{self}; len(todo) > 0; todo = todo[1:] {
 		for link := range dependencyLinks.Scan(t, "id", todo[0]) {
-			if id := dependencyID(instances.Get(t, "id", link.Dependent)); !follows[id] {
+			if id := link.Dependent; !follows[id] {
 				follows[id], todo = true, append(todo, id)
 			}
 		}
@@ -244,7 +233,7 @@ func (t dependencyRules) checkNoCycle(inst *model.Instance, after []model.Depend
 
 // keepResult copies the name and the result of a deleted instance into its dependents.
 func (t dependencyRules) keepResult(inst *model.Instance) {
-	id := dependencyID(inst)
+	id := inst.ID
 	_, isSuccess := resultOf(t, inst)
 	for link := range dependencyLinks.Scan(t, "id", id) {
 		n := *instances.Get(t, "id", link.Dependent)
@@ -287,7 +276,7 @@ func (t dependencyRules) noteInstance(before, after *model.Instance) {
 		t.staleDependents.add(inst.Array)
 	}
 	if hasChanged {
-		for link := range dependencyLinks.Scan(t, "id", dependencyID(inst)) {
+		for link := range dependencyLinks.Scan(t, "id", inst.ID) {
 			t.staleDependents.add(link.Dependent)
 		}
 	}
@@ -305,9 +294,9 @@ func (t dependencyRules) updateAll() {
 	}
 }
 
-// latestRunsOf returns the latest run of an instance, or those of an array's stored tasks.
+// latestRunsOf returns the latest run of an instance, or those of its stored tasks and ranks.
 func latestRunsOf(in memdb.Reader, inst *model.Instance) (all []*model.Run) {
-	for _, m := range append(slices.Collect(storedTasks(in, inst.ID)), inst) {
+	for _, m := range StoredContainers(in, inst) {
 		if run := runs.Get(in, "id", m.Run); run != nil {
 			all = append(all, run)
 		}
@@ -340,8 +329,10 @@ func (t dependencyRules) update(inst *model.Instance) {
 	for _, run := range latestRunsOf(t, inst) {
 		t.setWait(run, reason, why)
 	}
-	// A gang gets only one event, from the rank with rank 0.
-	if reason == model.ReasonDependencyFailed && was != reason && inst.Rank == 0 {
+	if inst.IsGang() { // its own dependents may be next
+		t.instances.updateGang(inst.ID)
+	}
+	if reason == model.ReasonDependencyFailed && was != reason {
 		t.addEventOf("instance.never_starts", inst, reason, why.Message)
 	}
 }

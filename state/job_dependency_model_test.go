@@ -44,8 +44,8 @@ func (m *modelRun) dependents(t *rapid.T) {
 	case 0:
 		m.do(t, &UpdateInstance{ID: inst.ID, After: &after}, by)
 	case 1:
-		part := func() GangRank { return GangRank{ID: m.newID(t, "i", nil), Run: m.newID(t, "r", nil)} }
-		m.do(t, &CreateGang{Job: job, Ranks: []GangRank{part(), part()}}, by)
+		job.ID, job.Ranks = m.newID(t, "i", nil), []string{m.newID(t, "r", nil), m.newID(t, "r", nil)}
+		m.do(t, &job, by)
 	case 2, 3, 4:
 		job.ID, job.Run = m.newID(t, "i", nil), m.newID(t, "r", nil)
 		job.JobArray = one(t, []*model.ArraySpec{nil, nil, {Indexes: "0-1"}}, "array")
@@ -102,7 +102,7 @@ func expectedState(v View, inst *model.Instance, depth int) model.DependencyStat
 		return "part of a cycle"
 	}
 	state := model.DependencyMet
-	for _, d := range inst.After {
+	for _, d := range gangOf(v, inst).After {
 		if d.NeedsResults && d.AreResultsLost {
 			return model.DependencyFailed
 		}

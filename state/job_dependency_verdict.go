@@ -25,11 +25,9 @@ type verdict struct {
 // judgeDependency returns the state of a dependency. The log entry that ends a run also creates the next run if the job
 // restarts. So if the latest run of a job has ended, its result is final.
 func judgeDependency(in memdb.Reader, d model.Dependency) verdict {
-	// For a gang, jobs has all its ranks.
-	jobs := jobsOf(in, d.ID)
-	d.IsDeleted = len(jobs) == 0
-	if len(jobs) > 0 {
-		d.Job = jobs[0].JobName()
+	job := instances.Get(in, "id", d.ID)
+	if d.IsDeleted = job == nil; job != nil {
+		d.Job = job.Name
 	}
 	result := func(state model.DependencyState, job *model.Instance, problem, command string) verdict {
 		d.State = state
@@ -39,33 +37,24 @@ func judgeDependency(in memdb.Reader, d model.Dependency) verdict {
 	if needsSuccess && d.IsLost {
 		return result(model.DependencyFailed, nil, "was deleted before it succeeded", "")
 	}
-	var failed, live *model.Instance
-	for _, job := range jobs {
-		switch hasEnded, isSuccess := resultOf(in, job); {
-		case job.Attempts == 0 && job.JobArray == nil:
-			return result(model.DependencyWaiting, job, "was never started", "berth start "+job.Name)
-		case job.AwaitsDependencies() && job.Reason == model.ReasonDependencyFailed:
-			return result(model.DependencyFailed, job, "", "")
-		case needsSuccess && hasUnsuccessfulJobs(job): // known before the end of the array
-			return result(model.DependencyFailed, job, "has failed or canceled tasks", "berth start "+job.Name)
-		case needsSuccess && !hasEnded && job.Desired == model.DesiredRunning && job.RestartPolicy == model.RestartPolicy{Mode: model.RestartAlways}:
-			return result(model.DependencyFailed, job, "is set to always restart", "berth set "+job.Name+" --restart on-failure")
-		case !hasEnded: // a later rank of the gang can still show that the dependency has failed
-			live = cmp.Or(live, job)
-		case !isSuccess:
-			failed = job
-		}
-	}
-	if live != nil {
-		return result(model.DependencyWaiting, live, "", "")
-	}
-	if failed == nil || !needsSuccess {
+	if job == nil {
 		return result(model.DependencyMet, nil, "", "")
 	}
-	if len(jobs) > 1 {
-		failed = instances.Get(in, "id", findEndCause(in, jobs).Instance)
+	switch hasEnded, isSuccess := resultOf(in, job); {
+	case job.Attempts == 0 && job.JobArray == nil:
+		return result(model.DependencyWaiting, job, "was never started", "berth start "+job.Name)
+	case job.AwaitsDependencies() && job.Reason == model.ReasonDependencyFailed:
+		return result(model.DependencyFailed, job, "", "")
+	case needsSuccess && hasUnsuccessfulJobs(job): // known before the end of the array
+		return result(model.DependencyFailed, job, "has failed or canceled tasks", "berth start "+job.Name)
+	case needsSuccess && !hasEnded && job.Desired == model.DesiredRunning && job.RestartPolicy == model.RestartPolicy{Mode: model.RestartAlways}:
+		return result(model.DependencyFailed, job, "is set to always restart", "berth set "+job.Name+" --restart on-failure")
+	case !hasEnded:
+		return result(model.DependencyWaiting, job, "", "")
+	case needsSuccess && !isSuccess:
+		return result(model.DependencyFailed, job, describeEnd(runs.Get(in, "id", job.Run)), "berth start "+job.Name)
 	}
-	return result(model.DependencyFailed, failed, describeEnd(runs.Get(in, "id", failed.Run)), "berth start "+failed.Name)
+	return result(model.DependencyMet, nil, "", "")
 }
 
 // resultOf reports whether an instance or an array has ended, and whether it has succeeded.
@@ -106,7 +95,7 @@ func (v *verdict) remedy(owner string) string {
 
 // judgeDependencies returns the state of each dependency, and the first failed dependency; nil: none has failed.
 func judgeDependencies(in memdb.Reader, dependent *model.Instance) (all []verdict, failed *verdict) {
-	for _, d := range dependent.After {
+	for _, d := range gangOf(in, dependent).After {
 		v := judgeInput(in, judgeDependency(in, d), d.Job, dependent.Owner, all)
 		all = append(all, v)
 		if failed == nil && v.State == model.DependencyFailed {
@@ -128,7 +117,7 @@ func explainDependencies(in memdb.Reader, dependent *model.Instance) (reason str
 		return model.ReasonDependencyFailed, message.Split(failed.job.Message, cmp.Or(runs.Get(in, "id", failed.job.Run), &model.Run{}).Advice)
 	}
 	name := dependent.JobName()
-	set := func(jobs string) string { return "berth set " + dependent.Name + " --after " + jobs }
+	set := func(jobs string) string { return "berth set " + name + " --after " + jobs }
 	remedy := fmt.Sprintf("resubmit %s and run %s", failed.Job, set(listDependencies(all)))
 	if failed.command != "" {
 		remedy = failed.remedy(dependent.Owner)

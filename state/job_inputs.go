@@ -21,15 +21,15 @@ type Input struct {
 
 // hasResultsFor reports whether a job exists, and has a directory with results that a user may read.
 func hasResultsFor(in memdb.Reader, id, user string) bool {
-	jobs := jobsOf(in, id)
-	return len(jobs) > 0 && jobs[0].CanHaveResults() && IsOpenTo(in, user, jobs[0])
+	job := instances.Get(in, "id", id)
+	return job != nil && job.CanHaveResults() && IsOpenTo(in, user, job)
 }
 
 // judgeInput adds to the verdict of a dependency whether its dependent gets the results. earlier has the verdicts of the
 // dependencies before it. A folder has the name that the job had in the request, because the dependent's command uses it.
 func judgeInput(in memdb.Reader, v verdict, name, owner string, earlier []verdict) verdict {
-	jobs := jobsOf(in, v.ID)
-	v.IsClosed = len(jobs) > 0 && jobs[0].CanHaveResults() && jobs[0].Owner != owner && jobs[0].ResultsAccess != model.ResultsMembers
+	job := instances.Get(in, "id", v.ID)
+	v.IsClosed = job != nil && job.CanHaveResults() && job.Owner != owner && job.ResultsAccess != model.ResultsMembers
 	if !v.AreResultsLost && hasResultsFor(in, v.ID, owner) {
 		v.Input = name
 		for n := 2; slices.ContainsFunc(earlier, func(other verdict) bool { return other.Input == v.Input }); n++ {
@@ -41,7 +41,7 @@ func judgeInput(in memdb.Reader, v verdict, name, owner string, earlier []verdic
 	case v.AreResultsLost:
 		v.State, v.job, v.problem, v.command = model.DependencyFailed, nil, "was deleted or transferred along with its results", ""
 	case v.IsClosed:
-		v.State, v.job, v.problem = model.DependencyFailed, jobs[0], "has results that only "+jobs[0].Owner+" can read"
+		v.State, v.job, v.problem = model.DependencyFailed, job, "has results that only "+job.Owner+" can read"
 		v.command = "berth set " + v.Job + " --access results=members"
 	}
 	return v
@@ -61,7 +61,7 @@ func lacksInputs(in memdb.Reader, dependent *model.Instance) bool {
 // InputsOf returns the inputs of a run, and the owner for whom they are read. An error with CodeDenied says why the run
 // must not start: its dependencies were met when it was placed, but the results have changed since.
 func (v View) InputsOf(run *model.Run) (inputs []Input, owner string, err error) {
-	dependent := v.Instance(cmp.Or(run.Array, run.Instance))
+	dependent := v.Instance(cmp.Or(run.JobID(), run.Instance))
 	if dependent == nil {
 		return nil, "", nil
 	}
@@ -70,11 +70,7 @@ func (v View) InputsOf(run *model.Run) (inputs []Input, owner string, err error)
 		switch {
 		case !d.isInput():
 		case d.State == model.DependencyMet:
-			job := jobsOf(v, d.ID)[0]
-			if job.Group != "" {
-				job = instanceOrGang(v, model.GangID(job.Group))
-			}
-			inputs = append(inputs, Input{d.Input, job})
+			inputs = append(inputs, Input{d.Input, v.Instance(d.ID)})
 		case d.State == model.DependencyWaiting:
 			return nil, "", model.Errorf(model.CodeDenied, "%s was restarted, so its results are incomplete", d.Job)
 		default:
@@ -94,10 +90,8 @@ func (v View) InputsMiB(run *model.Run) (mib int64) {
 	}
 	for _, input := range inputs {
 		mib++
-		for _, job := range jobsOf(v, dependencyID(input.Job)) {
-			for _, volume := range v.VolumesOf(job.Workspace, job.ID) {
-				mib += volume.PromisedMiB()
-			}
+		for _, volume := range v.VolumesOf(input.Job.Workspace, input.Job.ID) {
+			mib += volume.PromisedMiB()
 		}
 	}
 	return mib
@@ -107,11 +101,9 @@ func (v View) InputsMiB(run *model.Run) (mib int64) {
 func whyInputsAreOffline(v View, run *model.Run) string {
 	inputs, _, _ := v.InputsOf(run) // the run's node reports the error
 	for _, input := range inputs {
-		for _, job := range jobsOf(v, dependencyID(input.Job)) {
-			for _, volume := range v.VolumesOf(job.Workspace, job.ID) {
-				if node := v.Node(volume.Node); isOffline(node) && !volume.AwaitsNode {
-					return "the results of " + input.Job.Name + " are on unreachable node " + node.Name
-				}
+		for _, volume := range v.VolumesOf(input.Job.Workspace, input.Job.ID) {
+			if node := v.Node(volume.Node); isOffline(node) && !volume.AwaitsNode {
+				return "the results of " + input.Job.Name + " are on unreachable node " + node.Name
 			}
 		}
 	}
@@ -160,18 +152,18 @@ func (t dependencyRules) noteClosedJobs(dependent *model.Instance) {
 	if at := slices.IndexFunc(all, func(v verdict) bool { return v.IsClosed }); at >= 0 {
 		t.result.Notice = fmt.Sprintf("%s won't get the results of %s unless %s grants access before the run starts. "+
 			"Ask them to run: berth set %[2]s --access results=members",
-			dependent.JobName(), all[at].Job, jobsOf(t, all[at].ID)[0].Owner)
+			dependent.Name, all[at].Job, instances.Get(t, "id", all[at].ID).Owner)
 	}
 }
 
 // loseResults marks the dependencies on a job that is being deleted or transferred, if the job has a disk.
 func (t dependencyRules) loseResults(job *model.Instance) {
-	id := dependencyID(job)
+	id := job.ID
 	if memdb.First(dependencyLinks.Scan(t, "id", id)) == nil || !slices.ContainsFunc(t.view().VolumesOf(job.Workspace, job.ID), (*model.Volume).MayHaveData) {
 		return
 	}
 	if waiting := t.findUnfinishedDependent(job, func(*model.Instance) bool { return true }); waiting != nil {
-		t.result.Notice = fmt.Sprintf("%s can no longer start: it needs the results of %s", waiting.JobName(), job.JobName())
+		t.result.Notice = fmt.Sprintf("%s can no longer start: it needs the results of %s", waiting.Name, job.Name)
 	}
 	for link := range dependencyLinks.Scan(t, "id", id) {
 		n := *instances.Get(t, "id", link.Dependent)
@@ -183,7 +175,7 @@ func (t dependencyRules) loseResults(job *model.Instance) {
 
 // findUnfinishedDependent returns a dependent that needs the results of a job for a start or a restart; nil: there is none.
 func (t dependencyRules) findUnfinishedDependent(job *model.Instance, counts func(*model.Instance) bool) *model.Instance {
-	id := dependencyID(job)
+	id := job.ID
 	for link := range dependencyLinks.Scan(t, "id", id) {
 		dependent := instances.Get(t, "id", link.Dependent)
 		hasEnded, _ := resultOf(t, dependent)

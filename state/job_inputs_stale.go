@@ -43,13 +43,13 @@ func whyResultsAreStale(in memdb.Reader, dependent *model.Instance, d model.Depe
 	if !hasResultsFor(in, d.ID, dependent.Owner) {
 		return ""
 	}
-	name, v := dependent.JobName(), judgeDependency(in, d)
+	name, v := dependent.Name, judgeDependency(in, d)
 	switch {
 	case d.ReplacedBy != "":
 		return fmt.Sprintf("%s uses the results of %s, which was replaced by %s", name, v.Job, d.ReplacedBy)
 	case d.IsUsed && v.State != model.DependencyMet:
 		return fmt.Sprintf("%s already started without the latest results of %s", name, v.Job)
-	case slices.ContainsFunc(jobsOf(in, d.ID), (*model.Instance).HasStaleInputs):
+	case instances.Get(in, "id", d.ID).HasStaleInputs():
 		return fmt.Sprintf("%s uses the results of %s, which has stale inputs", name, v.Job)
 	}
 	return ""
@@ -58,13 +58,16 @@ func whyResultsAreStale(in memdb.Reader, dependent *model.Instance, d model.Depe
 // renew returns a copy of a dependent that a user is starting, which depends on the newest jobs. The caller writes it,
 // and gets a notice if any inputs remain stale. keepsTasks is true if only part of an array runs again.
 func (t dependencyRules) renew(inst *model.Instance, keepsTasks bool) *model.Instance {
+	if gang := gangOf(t, inst); gang != inst && inst.Rank == 0 && len(gang.After) > 0 {
+		t.instances.put(t.renew(gang, false))
+	}
 	n := *inst
 	n.After = slices.Clone(n.After)
 	for i := range n.After {
 		d := &n.After[i]
 		d.IsUsed, d.IsStale = d.IsUsed && keepsTasks, d.IsStale && keepsTasks
 		if name := d.ReplacedBy; t.followReplacement(&n, d) {
-			t.result.Notice = fmt.Sprintf("%s now depends on the new job %s", n.JobName(), name)
+			t.result.Notice = fmt.Sprintf("%s now depends on the new job %s", n.Name, name)
 		}
 	}
 	for _, d := range n.After {
@@ -89,11 +92,11 @@ func (t dependencyRules) followReplacement(dependent *model.Instance, d *model.D
 	if err != nil || indexOfDependency(dependent.After, next.ID) >= 0 || t.checkNoCycle(dependent, []model.Dependency{next}) != nil {
 		return false
 	}
-	job, old := jobsOf(t, next.ID)[0], jobsOf(t, d.ID)
-	if job.Kind != model.KindJob || job.Owner != dependent.Owner || len(old) > 0 && old[0].LocalFolder.ID != job.LocalFolder.ID {
+	job, old := instances.Get(t, "id", next.ID), instances.Get(t, "id", d.ID)
+	if job.Kind != model.KindJob || job.Owner != dependent.Owner || old != nil && old.LocalFolder.ID != job.LocalFolder.ID {
 		return false
 	}
-	if len(old) > 0 {
+	if old != nil {
 		next.Job = d.Job // the folder in $BERTH_INPUTS
 	}
 	next.Condition, next.IsUsed, next.IsStale = d.Condition, d.IsUsed, d.IsStale
@@ -106,21 +109,21 @@ func (t dependencyRules) followNewJob(job *model.Instance) {
 	if job.EarlierJobs == 0 || job.Kind != model.KindJob {
 		return
 	}
-	old := instanceOf(t, job.Workspace, job.Owner, earlierName(job.JobName(), job.EarlierJobs))
+	old := instanceOf(t, job.Workspace, job.Owner, earlierName(job.Name, job.EarlierJobs))
 	if old == nil || old.LocalFolder.ID != job.LocalFolder.ID && old.LocalFolder.ID != "" && job.LocalFolder.ID != "" {
 		return // another project can have a task with the same name
 	}
-	for link := range dependencyLinks.Scan(t, "id", dependencyID(old)) {
+	for link := range dependencyLinks.Scan(t, "id", old.ID) {
 		n := *instances.Get(t, "id", link.Dependent)
-		if dependencyID(&n) == dependencyID(job) { // the new job continues from the old one
+		if n.ID == job.ID { // the new job continues from the old one
 			continue
 		}
 		n.After = slices.Clone(n.After)
 		d := &n.After[indexOfDependency(n.After, link.Job)]
-		d.ReplacedBy = model.OwnedRef(job.Owner, job.JobName())
+		d.ReplacedBy = model.OwnedRef(job.Owner, job.Name)
 		if (n.AwaitsDependencies() || !d.IsUsed && d.NeedsResults && !n.IsEndedJob()) && t.followReplacement(&n, d) {
-			t.result.Notice = fmt.Sprintf("renamed the previous job %s to %s; its dependents now wait for the new job", job.JobName(), old.Name)
-			t.addEventOf("instance.updated", &n, "", n.Name+" now depends on the new job "+job.JobName())
+			t.result.Notice = fmt.Sprintf("renamed the previous job %s to %s; its dependents now wait for the new job", job.Name, old.Name)
+			t.addEventOf("instance.updated", &n, "", n.Name+" now depends on the new job "+job.Name)
 		}
 		t.instances.put(&n)
 	}

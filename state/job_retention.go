@@ -15,17 +15,12 @@ import (
 
 // An ended job is deleted with its disks, logs and results after the retention time of its workspace. The job's "clock"
 // (model.Expiry) has the times of the end, of the warning and of the deletion. No command sets the clock: after each
-// command, updateAll derives it from the status of the whole job, gang or array. The leader's command Tick then warns
+// command, updateAll derives it from the status of the job. The leader's command Tick then warns
 // and deletes.
 
 // noteInstance notes a written or deleted job for updateAll, if the write can change a clock.
 func (t retentionRules) noteInstance(inst *model.Instance) {
-	if inst.Kind != model.KindJob || inst.Array != "" || !hasRunAndEnded(inst) && inst.EndedAt.IsZero() {
-		return
-	}
-	if inst.Group != "" {
-		t.staleJobs.add(model.GangID(inst.Group))
-	} else {
+	if inst.Kind == model.KindJob && !inst.IsPart() && (hasRunAndEnded(inst) || !inst.EndedAt.IsZero()) {
 		t.staleJobs.add(inst.ID)
 	}
 }
@@ -38,15 +33,14 @@ func hasRunAndEnded(job *model.Instance) bool {
 // updateAll starts and stops the clocks of the jobs that this entry has touched.
 func (t retentionRules) updateAll() {
 	for len(t.staleJobs.ids) > 0 {
-		jobs := slices.Collect(namedInstances(t, t.staleJobs.next()))
-		end := endOfAll(jobs)
-		for _, job := range jobs {
-			switch {
-			case end.IsZero() || isExemptFromExpiry(job):
-				t.put(job, model.Expiry{EndedAt: end})
-			case job.ExpiresAt.IsZero() || end.After(job.EndedAt) || job.KeptUntil.After(job.ExpiresAt):
-				t.put(job, t.expiryAfter(job, end, time.Time{}))
-			}
+		switch job := instances.Get(t, "id", t.staleJobs.next()); {
+		case job == nil || job.Desired == model.DesiredDeleted:
+		case !hasRunAndEnded(job):
+			t.put(job, model.Expiry{})
+		case isExemptFromExpiry(job):
+			t.put(job, model.Expiry{EndedAt: job.Since})
+		case job.ExpiresAt.IsZero() || job.Since.After(job.EndedAt) || job.KeptUntil.After(job.ExpiresAt):
+			t.put(job, t.expiryAfter(job, job.Since, time.Time{}))
 		}
 	}
 }
@@ -55,17 +49,6 @@ func (t retentionRules) updateAll() {
 // another user, since a warning would reach nobody.
 func isExemptFromExpiry(job *model.Instance) bool {
 	return job.Keep || !job.ToBeDeletedAt.IsZero() || strings.HasPrefix(job.Owner, model.FormerUserPrefix)
-}
-
-// endOfAll returns when the last of some jobs has ended; zero: one hasn't ended.
-func endOfAll(jobs []*model.Instance) (end time.Time) {
-	for _, job := range jobs {
-		if !hasRunAndEnded(job) {
-			return time.Time{}
-		}
-		end = latestOf(end, job.Since)
-	}
-	return end
 }
 
 // expiryAfter returns the clock of a job that has ended at a time. The deletion is at least the warning time from now, so
@@ -80,7 +63,7 @@ func (t retentionRules) put(job *model.Instance, e model.Expiry) {
 	if !e.EndedAt.Equal(job.EndedAt) || !e.ExpiresAt.Equal(job.ExpiresAt) || !e.WarnAt.Equal(job.WarnAt) {
 		n := *job
 		n.Expiry = e
-		t.instances.put(&n)
+		t.instances.putWithParts(job, &n)
 	}
 }
 
@@ -156,10 +139,10 @@ func (t retentionRules) warn(first *model.Instance) {
 		if job.Workspace == first.Workspace && job.Owner == first.Owner && !job.ExpiresSoon() {
 			e := model.Expiry{EndedAt: job.EndedAt, ExpiresAt: latestOf(job.ExpiresAt, horizon)}
 			t.put(job, e)
-			names, from = append(names, job.JobName()), earliestKnown(from, e.ExpiresAt)
+			names, from = append(names, job.Name), earliestKnown(from, e.ExpiresAt)
 		}
 	}
-	names = slices.Compact(slices.Sorted(slices.Values(names))) // a gang is there once for each rank
+	slices.Sort(names)
 	t.addEventOf("instance.expires_soon", first, "", describeExpiry(names, len(names), from))
 }
 
@@ -177,15 +160,11 @@ func (v View) ExpiringJobs(workspaceID string) iter.Seq2[*model.Instance, string
 }
 
 // firstExpiringJobs returns the sorted names of an owner's jobs that are deleted first, and the number of all that are
-// deleted soon. A gang among the first counts once, and a later gang once for each rank.
+// deleted soon.
 func firstExpiringJobs(v View, workspaceID, owner string) (names []string, count int) {
 	count = instances.Count(v, "warned", workspaceID, owner)
 	for job := range instances.Scan(v, "warned", workspaceID, owner) {
-		if slices.Contains(names, job.JobName()) {
-			count--
-		} else if len(names) < shortListLength {
-			names = append(names, job.JobName())
-		} else {
+		if names = append(names, job.Name); len(names) == shortListLength {
 			break
 		}
 	}
@@ -212,7 +191,7 @@ func (t retentionRules) expire(job *model.Instance, reason, why string) {
 
 // filesExpireAt returns until when the files of a job that is deleted now are kept at most.
 func (t retentionRules) filesExpireAt(job *model.Instance) time.Time {
-	return cmp.Or(job.ExpiresAt, t.at.Add(t.workspace(job.Workspace).Retention.Duration()))
+	return cmp.Or(gangOf(t, job).ExpiresAt, t.at.Add(t.workspace(job.Workspace).Retention.Duration()))
 }
 
 // releaseFiles sets separate deletion times for the logs of a deleted job, and for the volumes that it has left on other
@@ -234,7 +213,7 @@ func (t retentionRules) releaseFiles(job *model.Instance) {
 // PruneJobs deletes ended jobs now, as the end of their retention would. Jobs that are gone already are ignored.
 type PruneJobs struct {
 	Workspace string    `cbor:"1,keyasint"`
-	Jobs      []string  `cbor:"2,keyasint"`          // ids of jobs, whole gangs or arrays
+	Jobs      []string  `cbor:"2,keyasint"`          // IDs
 	EndedBy   time.Time `cbor:"3,keyasint,omitzero"` // refuse jobs that have ended after this time; zero: no limit
 }
 
@@ -246,8 +225,8 @@ func (c *PruneJobs) apply(t *entryTx) error {
 		return model.InvalidField("jobs", "too many for one request (got %d, max %d)", len(c.Jobs), model.MaxPrunedJobs)
 	}
 	for _, id := range c.Jobs {
-		for job := range memdb.Filter(namedInstances(t, id), func(job *model.Instance) bool { return job.Workspace == c.Workspace }) {
-			if err := cmp.Or(checkOwner(t, t.env.Caller, job), c.checkPrunable(job, t.at)); err != nil {
+		if job := instances.Get(t, "id", id); job != nil && job.Desired != model.DesiredDeleted && job.Workspace == c.Workspace {
+			if err := cmp.Or(checkOwner(t, t.env.Caller, job), t.instances.refusePart(id), c.checkPrunable(job, t.at)); err != nil {
 				return err
 			}
 			t.retention.expire(job, "", "deleted along with its files by "+t.env.Principal)
@@ -260,12 +239,12 @@ func (c *PruneJobs) apply(t *entryTx) error {
 func (c *PruneJobs) checkPrunable(job *model.Instance, now time.Time) error {
 	switch {
 	case job.EndedAt.IsZero():
-		return model.Errorf(model.CodeConflict, "%s isn't a finished job", job.JobName()).Advise("Select the jobs again and retry")
+		return model.Errorf(model.CodeConflict, "%s isn't a finished job", job.Name).Advise("Select the jobs again and retry")
 	case !c.EndedBy.IsZero() && job.EndedAt.After(c.EndedBy):
-		return model.Errorf(model.CodeConflict, "job %s was rerun after it was selected", job.JobName()).Advise("Select the jobs again and retry")
+		return model.Errorf(model.CodeConflict, "job %s was rerun after it was selected", job.Name).Advise("Select the jobs again and retry")
 	case job.IsKeptAt(now):
-		return model.Errorf(model.CodeConflict, "job %s is protected from pruning", job.JobName()).
-			Advise("To remove the protection: `berth keep %s --undo`", job.JobName())
+		return model.Errorf(model.CodeConflict, "job %s is protected from pruning", job.Name).
+			Advise("To remove the protection: `berth keep %s --undo`", job.Name)
 	}
 	return nil
 }

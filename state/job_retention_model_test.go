@@ -73,7 +73,7 @@ func deletionsAnnounced(before, after View, cmd Command) error {
 }
 
 func mayPurge(before, after View, v *model.Volume, cmd Command) bool {
-	owner := before.Instance(cmp.Or(v.Array, v.Instance))
+	owner := JobOf(before, before.Instance(cmp.Or(v.Array, v.Instance)))
 	switch c := cmd.(type) {
 	case *Tick:
 		if v.PurgeAnnounced && !v.PurgeAt.After(after.At()) {
@@ -101,7 +101,7 @@ func oneClockHolds(_, v View, _ Command) error {
 			return m.Desired != model.DesiredDeleted && (m.JobArray != nil && !m.JobArray.HasEnded() || m.Run != "" && !v.Run(m.Run).Phase.IsTerminal())
 		})
 		hasEnded := job.Kind == model.KindJob && !isLive && (job.Run != "" || job.JobArray != nil)
-		hasClock := hasEnded && !job.Keep && job.ToBeDeletedAt.IsZero() && !strings.HasPrefix(job.Owner, model.FormerUserPrefix)
+		hasClock := hasEnded && !job.IsPart() && !job.Keep && job.ToBeDeletedAt.IsZero() && !strings.HasPrefix(job.Owner, model.FormerUserPrefix)
 		if hasEnded == job.EndedAt.IsZero() || hasClock == job.ExpiresAt.IsZero() ||
 			hasClock && job.ExpiresAt.Sub(job.Since) < v.Workspace(job.Workspace).Retention.Duration() {
 			return fmt.Errorf("I43: %s is %s since %s, and has the clock %+v", job.ID, job.Status, job.Since, job.Expiry)

@@ -62,7 +62,7 @@ func (v View) NodeOrders(node string) model.NodeOrders {
 // isPinnedOn reports whether an instance that may start on a node needs the image with this digest.
 func (v View) isPinnedOn(node, digest string) bool {
 	for inst := range instances.Scan(v, "image", digest) {
-		if volume := v.Volume(inst.Volume); volume == nil || volume.Node == node {
+		if volume := v.Volume(inst.Volume); volume == nil && !inst.IsGang() || volume != nil && volume.Node == node {
 			return true
 		}
 	}

@@ -33,7 +33,7 @@ type admissionRequest struct {
 // newAdmissionRequest returns the request for a waiting run at a suggested place.
 func newAdmissionRequest(in memdb.Reader, run *model.Run, s *Suggestion, at time.Time) admissionRequest {
 	q := quoteFor(in, &run.Resources, s)
-	q.Array, q.Run = run.Array, run
+	q.Job, q.Run = run.BudgetID(), run
 	inst, place := instances.Get(in, "id", run.Instance), cmp.Or(s, &Suggestion{})
 	return admissionRequest{workspace: workspaces.Get(in, "id", run.Workspace), user: run.User, at: at, quote: q,
 		minGrantMS: billing.NewMeter(run, inst, q).MinGrantMS(), needs: runTotalsOf(&run.Resources), gangSize: run.Size, isCounted: run.CountedForMonth,
@@ -109,8 +109,7 @@ func (v View) CheckAdmission(run *model.Run, s *Suggestion, now time.Time) *mode
 // run. If all places are too expensive, the result is one of these places, so that admission refuses the run at once.
 // The result is nil if no budget applies, or if no node has the requested GPUs.
 func (t runRules) findAffordablePlace(run *model.Run) (place *Suggestion) {
-	// A task of an array is always checked, because the array may have a budget of its own.
-	if run.Array == "" && !t.books().HasBudget(run.Workspace, run.User) {
+	if !run.HasBudget && !t.books().HasBudget(run.Workspace, run.User) {
 		return nil
 	}
 	r, volume := &run.Resources, VolumeOf(t, run)

@@ -15,7 +15,7 @@ import (
 // queueGroupKey returns the beginning of a pending run's key in the index "live", which is equal for its whole group.
 func queueGroupKey(r *model.Run) []byte {
 	alone := ""
-	if r.Group != "" || r.Replaces != "" || r.PlaceReserved || !r.OverdueSince.IsZero() || len(r.Blockers) > 0 {
+	if r.Group != "" || r.HasBudget && r.Array == "" || r.Replaces != "" || r.PlaceReserved || !r.OverdueSince.IsZero() || len(r.Blockers) > 0 {
 		alone = r.ID
 	}
 	needs, sum := &r.Resources, fnv.New64a()

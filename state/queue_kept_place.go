@@ -38,22 +38,15 @@ func freeHoldAfter(old *model.Run) int64 {
 // named instance gets the given id.
 func (t instanceRules) restartInPlace(named *model.Instance, run, digest string) error {
 	ranks, obstacle := gangRanks(t, named), ""
-	if len(ranks) < named.Size || slices.ContainsFunc(ranks, func(m *model.Instance) bool { return m.Desired == model.DesiredDeleted }) {
-		return model.Errorf(model.CodeConflict, "can't restart gang %s: one of its ranks was deleted", named.JobName()).Advise("Resubmit the gang")
-	}
-	for _, m := range ranks {
-		id := run
-		if m.ID != named.ID {
-			id = t.derivedID()
-		}
-		if err := t.promiseNextRun(m, id, digest); err != nil {
-			return err
-		}
+	err := t.eachRank(named, run, func(m *model.Instance, id string) error {
 		obstacle = cmp.Or(obstacle, t.whyPlaceIsLost(m, t.latestRun(m)))
+		return t.promiseNextRun(m, id, digest)
+	})
+	if err != nil {
+		return err
 	}
-	t.result.Run = instances.Get(t, "id", named.ID).NextRun
 	if obstacle != "" && isActiveAndNotStopping(t.latestRun(named)) {
-		t.result.Notice = named.JobName() + " will be requeued and may have to wait: " + obstacle
+		t.result.Notice = named.TaskName() + " will be requeued and may have to wait: " + obstacle
 	}
 	for _, m := range ranks {
 		if obstacle == "" {
@@ -126,12 +119,11 @@ func (t instanceRules) needsKeptPlace(inst *model.Instance, latest *model.Run) b
 // If one rank has lost its promise, no rank starts.
 func (t instanceRules) startPromisedRuns(ranks []*model.Instance) {
 	hasPromise := func(m *model.Instance) bool { return m.NextRun != "" }
-	isLive := func(m *model.Instance) bool { return !t.latestRun(m).Phase.IsTerminal() }
-	if !slices.ContainsFunc(ranks, hasPromise) || slices.ContainsFunc(ranks, isLive) {
+	if !slices.ContainsFunc(ranks, hasPromise) || slices.ContainsFunc(ranks, t.isLive) {
 		return
 	}
 	isCanceled := slices.ContainsFunc(ranks, func(m *model.Instance) bool {
-		return len(ranks) < m.Size || m.NextRun == "" || t.runs.checkNewID(m.NextRun) != nil // another run may have got the id
+		return m.NextRun == "" || t.runs.checkNewID(m.NextRun) != nil // another run may have got the id
 	})
 	for _, m := range ranks {
 		next := *m

@@ -14,7 +14,7 @@ func placesKept(before, after View, cmd Command) error {
 	for i := range instances.Scan(after, "id") {
 		run, old, kept := after.Run(i.Run), before.Run(i.Run), after.Run(i.KeptPlace)
 		isRestarted := isRestart && old != nil && isActiveAndNotStopping(old) && run.StopReason == model.ReasonRestartRequested
-		isPlain := isRestarted && i.Group == "" && i.Resources == old.Resources && old.Spec.MaxDuration == 0 && len(old.Warnings) == 0 &&
+		isPlain := isRestarted && i.Size == 0 && i.Resources == old.Resources && old.Spec.MaxDuration == 0 && len(old.Warnings) == 0 &&
 			old.FreeHoldMS <= maxFreeHold.Milliseconds() &&
 			fit.NodeStatus(after.Node(old.Node)) == 0 && drainedGPUOf(after, old) == nil && len(faultyDevicesOf(after, old)) == 0
 		switch {

@@ -162,7 +162,7 @@ func (t runRules) next(inst *model.Instance, id string) *model.Run {
 		Attempt: inst.Attempts + 1, Phase: model.PhasePending, Desired: model.RunDesiredRunning,
 		Reason: model.ReasonWaitingForPlacement, Message: "waiting to be scheduled",
 		Resources: inst.Resources, Spec: inst.Spec, Priority: inst.Priority, Preemptible: inst.Preemptible, Gang: inst.Gang,
-		Array: inst.Array, Since: t.at, ModifyIndex: t.index,
+		Array: inst.Array, HasBudget: inst.Budget != nil, Since: t.at, ModifyIndex: t.index,
 	}
 	if w := t.workspace(inst.Workspace); w != nil {
 		run.FollowWorkspace(w)

@@ -95,7 +95,7 @@ func (v View) KeepCommand(run *model.Run, stop time.Time) string {
 	if span <= 0 {
 		return ""
 	}
-	return fmt.Sprintf("berth keep %s --for %s", v.Instance(run.Instance).JobName(), words.Seconds(int64(span/time.Second)))
+	return fmt.Sprintf("berth keep %s --for %s", v.Instance(run.Instance).TaskName(), words.Seconds(int64(span/time.Second)))
 }
 
 // idleStopAt returns when a Tick stops an idle run; zero: never.

@@ -76,7 +76,7 @@ func (v View) ExtensionCommand(run *model.Run, by Caller, now time.Time) string 
 	if seconds <= run.Spec.MaxDuration || run.Priority > 0 && !by.isClusterAdmin() || v.MaxDurationBlocker(run, seconds, by, now) != "" {
 		return ""
 	}
-	return fmt.Sprintf("berth set %s --max-duration %s", v.Instance(cmp.Or(run.Array, run.Instance)).Name, words.Seconds(seconds))
+	return fmt.Sprintf("berth set %s --max-duration %s", v.Instance(cmp.Or(run.JobID(), run.Instance)).Name, words.Seconds(seconds))
 }
 
 // hasOvertaken reports whether a pending run that "matches" accepts was already waiting when the active run was placed.

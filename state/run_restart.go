@@ -142,7 +142,7 @@ func (t restarter) restartDrained(inst *model.Instance, ended *model.Run, policy
 	if !policy.ShouldRestart(model.PhaseLost) {
 		n := *ended
 		n.Message = fmt.Sprintf("stopped because %s; not restarting (restart policy: %s). To restart: berth start %s",
-			cause, policy.Mode, inst.Name)
+			cause, policy.Mode, inst.TaskName())
 		t.runs.put(&n)
 		return
 	}

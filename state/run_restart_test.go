@@ -25,13 +25,13 @@ func TestRestartCountBegins(t *testing.T) {
 // A gang with large variables and a broken image restarts without a limit.
 func TestRestartLoopLeavesSpace(t *testing.T) {
 	w := arrayWorld{newWorld(t)}
-	w.store.SetTestCapacity(func(c *Capacity) { c.HistoryBytes = 1200 << 10 }) // a member's quarter holds four copies of the gang
+	w.store.SetTestCapacity(func(c *Capacity) { c.HistoryBytes = 1700 << 10 }) // a member's quarter holds four copies of the gang
 	w.play("init\nreport n1 facts ready\nmember w0 ann\nmember w0 bob")
-	gang := w.build(parseLine(t, "gang g kind=job members=2 restart=on-failure")).(*CreateGang)
-	gang.Job.Spec.Env = []process.EnvVar{{Name: "LARGE", Value: strings.Repeat("x", 30<<10)}}
+	gang := w.build(parseLine(t, "gang g kind=job members=2 restart=on-failure")).(*CreateInstance)
+	gang.Spec.Env = []process.EnvVar{{Name: "LARGE", Value: strings.Repeat("x", 30<<10)}}
 	w.apply(gang, annCaller)
-	latest := w.store.View().Gang("g-0")
-	for ; latest[0].Phase == model.PhasePending && latest[0].Attempt < 60; latest = w.store.View().Gang("g-0") {
+	latest := w.store.View().Gang("g")
+	for ; latest[0].Phase == model.PhasePending && latest[0].Attempt < 120; latest = w.store.View().Gang("g") {
 		w.play(fmt.Sprintf("clock 5m\nplace %s@n1 %s@n1\nreport n1 run=%[1]s:failed run=%[2]s:failed", latest[0].ID, latest[1].ID))
 	}
 	if n := latest[0].Attempt; n < 20 || !strings.Contains(latest[0].Message+latest[1].Message, "quota is nearly exhausted") {

@@ -22,14 +22,14 @@ func (v View) Runs(workspaceID, from string) iter.Seq[*model.Run] {
 // Run.Replaces, so the table runs needs no index by instance.
 func (v View) InstanceRuns(id string) iter.Seq[*model.Run] {
 	var all []*model.Run
-	if _, _, isTask := model.SplitTaskRef(id); isTask {
-		return runs.Scan(v.txn, "task", id)
-	}
-	if gang := findGang(v.txn, id); gang != nil {
-		for _, m := range gang.GangRanks {
-			all = slices.AppendSeq(all, v.InstanceRuns(m.ID))
+	if gang := InstanceOrTask(v, id); gang != nil && gang.IsGang() {
+		for rank := range gang.Size {
+			all = slices.AppendSeq(all, v.InstanceRuns(model.RankRef(id, rank)))
 		}
 		return slices.Values(slices.SortedFunc(slices.Values(all), func(a, b *model.Run) int { return strings.Compare(a.ID, b.ID) }))
+	}
+	if _, _, isTask := model.SplitTaskRef(id); isTask {
+		return runs.Scan(v.txn, "task", id)
 	}
 	if inst := v.Instance(id); inst != nil {
 		for run := v.Run(inst.Run); run != nil; run = v.Run(run.Replaces) {

@@ -261,7 +261,7 @@ func (r *removal) retireInstance(old *model.Instance, why string) {
 	}
 	run := r.latestRun(old)
 	isLive := n.NextRun != "" || run != nil && !run.Phase.IsTerminal() || n.JobArray != nil && !n.JobArray.HasEnded()
-	if !isLive || n.Desired != model.DesiredRunning || n.Array != "" { // an array stops its members
+	if !isLive || n.Desired != model.DesiredRunning || n.IsPart() { // a job stops its parts
 		r.instances.put(&n)
 		return
 	}

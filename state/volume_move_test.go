@@ -242,10 +242,10 @@ func TestGangWaitsForTheMoveOfARank(t *testing.T) {
 place g0@n1 g1@n2
 report n1 run=g0:running volume=g0:made
 report n2 run=g1:running volume=g1:made
-stop g-0_all
+stop g
 report n1 run=g0:stopped volume=g0:idle/10
 report n2 run=g1:stopped volume=g1:idle/10
-start g-0_all run=next`)
+start g run=next`)
 	second := w.store.View().Instance("g-1").Run
 	w.want("place next@n1 "+second+"@n3", "volume.move_started")
 	w.want("report n1 run=next:pulling reason=waiting_for_gang")

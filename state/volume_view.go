@@ -23,8 +23,8 @@ func (v View) NodeVolumes(node string) iter.Seq[*model.Volume] {
 	return volumes.Scan(v.txn, "node", node)
 }
 
-// VolumesOf returns the volumes whose present or last instance has an id, oldest first. For an array, it returns the volumes
-// of all tasks. It reads no volumes of other jobs.
+// VolumesOf returns the volumes whose present or last instance has an id, oldest first. For an array or a gang, it returns
+// the volumes of all parts. It reads no volumes of other jobs.
 func (v View) VolumesOf(workspaceID, instance string) []*model.Volume {
 	job, _, isTask := model.SplitTaskRef(instance)
 	ofJob := volumes.Scan(v, "job", instance)
@@ -34,6 +34,11 @@ func (v View) VolumesOf(workspaceID, instance string) []*model.Volume {
 	all := slices.DeleteFunc(slices.AppendSeq(slices.Collect(ofJob), volumes.Scan(v, "lasting", workspaceID)), func(x *model.Volume) bool {
 		return x.Workspace != workspaceID || x.Instance != instance && x.Array != instance
 	})
+	if gang := InstanceOrTask(v, instance); gang != nil && gang.IsGang() {
+		for rank := range gang.Size {
+			all = append(all, v.VolumesOf(workspaceID, model.RankRef(instance, rank))...)
+		}
+	}
 	slices.SortFunc(all, func(a, b *model.Volume) int { return cmp.Compare(a.ID, b.ID) })
 	return all
 }

@@ -219,7 +219,7 @@ func (t workspaceRules) liveRuns(workspace string) []*model.Run {
 	live := slices.SortedFunc(runs.Scan(t, "live", workspace, RunsWaiting), func(a, b *model.Run) int { return cmp.Compare(a.ID, b.ID) })
 	live = append(slices.Collect(runs.Scan(t, "live", workspace, RunsActive)), live...)
 	for inst := range instances.Scan(t, "unended", workspace) {
-		if run := t.latestRun(inst); run != nil && run.Phase == model.PhasePending && run.AwaitsDependencies { // not in the index "live"
+		if run := t.latestRun(inst); run != nil && run.Phase == model.PhasePending && run.AwaitsDependencies && !inst.IsGang() { // not in the index "live"
 			live = append(live, run)
 		}
 	}
@@ -305,7 +305,7 @@ func (t workspaceRules) archive(old *model.Workspace) (*model.Workspace, error) 
 		return nil, err
 	}
 	for inst := range instances.Scan(t, "workspace", w.ID) {
-		if inst.Desired == model.DesiredRunning {
+		if inst.Desired == model.DesiredRunning && !inst.IsGang() {
 			t.instances.stop(inst, "workspace_archived", "the workspace was archived")
 		}
 	}
@@ -335,7 +335,7 @@ func (c *DeleteWorkspace) apply(t *entryTx) error {
 	}
 	isLive := func(i *model.Instance) bool {
 		run := t.latestRun(i)
-		return run != nil && !run.Phase.IsTerminal()
+		return run != nil && !run.Phase.IsTerminal() && i.Group == ""
 	}
 	if n := memdb.Count(instances.Scan(t, "workspace", old.ID), isLive); c.Idle && n > 0 {
 		return model.Errorf(model.CodeConflict, "workspace %s has %s", old.Slug, words.Count(n, "running instance")).

@@ -307,7 +307,7 @@ func timesKept(before, after View, cmd Command) error {
 	}
 	for i, now := range changes(before, after, instances) {
 		deleted := i != nil && i.Desired != model.DesiredDeleted && (now == nil || now.Desired == model.DesiredDeleted)
-		if i != nil && i.Array != "" { // a member has no lifetime: its row goes with its end or its array (arraysHold)
+		if i != nil && i.IsPart() { // a part goes with its end or its job (arraysHold, gangsFollowRanks)
 			continue
 		}
 		if ticked && deleted && (i.DeletionTime().IsZero() || i.DeletionTime().After(after.At())) {

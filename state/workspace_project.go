@@ -88,7 +88,9 @@ func (c *DeleteProject) apply(t *entryTx) error {
 	if err != nil {
 		return err
 	}
-	isInside := func(i *model.Instance) bool { return i.Project == old.ID && i.Desired != model.DesiredDeleted }
+	isInside := func(i *model.Instance) bool {
+		return i.Project == old.ID && !i.IsPart() && i.Desired != model.DesiredDeleted
+	}
 	if n := memdb.Count(memdb.ScanMentioning(instances, t, []string{old.ID}, "workspace", old.Workspace), isInside); n > 0 {
 		return model.Errorf(model.CodeConflict, "project %s still has %s", old.Title, words.Count(n, "instance")).
 			Advise("Delete the project's instances first")

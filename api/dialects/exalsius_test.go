@@ -342,13 +342,17 @@ func TestExalsiusStopOfAJob(t *testing.T) {
 	}
 }
 
-// TestExalsiusGang checks that a whole gang is no workspace of exalsius.
+// TestExalsiusGang checks that a gang is one workspace of exalsius.
 func TestExalsiusGang(t *testing.T) {
 	r := newRig(t)
-	first := decode[model.Instance](t, r.request("POST", "instances", `{"name":"train","kind":"job","gang_size":2,"template":{"name":"demo"}}`), 201)
-	gang := "/v1/workspace/" + model.GangID(first.Group)
-	exalsiusRefused(t, r.exalsius("GET", gang, ""), 404, "not-found")
-	exalsiusRefused(t, r.exalsius("DELETE", gang, ""), 404, "not-found")
+	gang := decode[model.Instance](t, r.request("POST", "instances", `{"name":"train","kind":"job","gang_size":2,"template":{"name":"demo"}}`), 201)
+	if list := string(r.exalsius("GET", "/v1/workspaces", "").Body); !strings.Contains(list, gang.ID) || strings.Contains(list, "train-0") {
+		t.Errorf("the list is %s", list)
+	}
+	exalsiusRefused(t, r.exalsius("DELETE", "/v1/workspace/"+gang.GangRanks[0].ID, ""), 409, "conflict")
+	if r.exalsius("DELETE", "/v1/workspace/"+gang.ID, ""); r.View().Instance(gang.GangRanks[1].ID) != nil {
+		t.Error("a rank outlives its gang")
+	}
 }
 
 func TestExalsiusLogs(t *testing.T) {

@@ -1,7 +1,6 @@
 package images
 
 import (
-	"cmp"
 	"context"
 	"fmt"
 	"slices"
@@ -10,6 +9,7 @@ import (
 	"berth/api"
 	"berth/model"
 	"berth/model/oci"
+	"berth/state"
 )
 
 // The first source that knows the name of an image decides which image an instance gets:
@@ -242,7 +242,7 @@ func findLocal(v *api.View, scopes []oci.Scope, image string) string {
 func CheckKept(v *api.View, inst *model.Instance) error {
 	scopes := scopesOf(inst.Workspace, inst.Owner)
 	current := findLocal(v, scopes, inst.Spec.Image)
-	job := cmp.Or(v.Instance(inst.Array), inst) // only the whole array has an end
+	job := state.JobOf(v, inst)
 	if job.EndedAt.IsZero() || current == "" || isAvailable(v, scopes, &inst.Spec) || v.WithdrawnImage(inst.Spec.ImageDigest) != nil {
 		return nil
 	}

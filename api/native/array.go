@@ -21,22 +21,24 @@ func taskKey(name string) string {
 	return fmt.Sprintf("%09s", name[strings.LastIndexAny(name, "_-")+1:])
 }
 
-// addArrayProgress adds a summary of the tasks to an array: the cost, the earliest warning, whether another workspace
-// may take back any of their GPUs (Borrowed), and why the next task waits. If inst is a task, inst gets its values and
-// the expiry of its array.
-func addArrayProgress(v *api.View, inst *model.Instance) {
-	if array := v.View.Instance(inst.Array); array != nil {
-		inst.Expiry, inst.Keep = array.Expiry, array.Keep
-		if v.CheckReader(array) == nil {
-			inst.Values = array.JobArray.ValuesOf(inst.ID)
-		}
+// addJobFields adds the job's expiry to a task or rank, and the values of its task.
+func addJobFields(v *api.View, inst *model.Instance) {
+	job := state.JobOf(v, inst)
+	inst.Expiry, inst.Keep, inst.KeptUntil = job.Expiry, job.Keep, job.KeptUntil
+	if job != inst && job.JobArray != nil && v.CheckReader(job) == nil {
+		inst.Values = job.JobArray.ValuesOf(inst.ID)
 	}
+}
+
+// addArrayProgress adds a summary of the tasks to an array: the cost, the earliest warning, whether another workspace
+// may take back any of their GPUs (Borrowed), and why the next task waits.
+func addArrayProgress(v *api.View, inst *model.Instance) {
 	if inst.JobArray == nil {
 		return
 	}
-	inst.Cost = v.Costs(v.Now()).ArrayAccount(inst.ID).Spent
+	inst.Cost = v.Costs(v.Now()).JobAccount(inst.ID).Spent
 	var first []model.Warning
-	for m := range v.StoredTasks(inst.ID) {
+	for _, m := range state.StoredContainers(v, inst) {
 		addUnchargedCost(v, inst, m.Run)
 		inst.Borrowed = inst.Borrowed || state.IsBorrowed(v.View, v.Run(m.Run))
 		for _, w := range instanceWarnings(v, m) {

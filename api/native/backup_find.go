@@ -43,7 +43,7 @@ func findOwnVolumes(v *api.View, ref, workspaceRef string) ([]*model.Volume, *mo
 		err = v.CheckOwner(inst)
 	}
 	switch w := v.VisibleWorkspace(workspaceRef); {
-	case err == nil && inst.HasJobs():
+	case err == nil && inst.HasParts():
 		return nil, nil, model.Errorf(model.CodeConflict, "each job in %s has its own volume", inst.Name).
 			Advise("Specify a job. To list them: `berth ps -a --array %s`", inst.Name)
 	case err == nil:

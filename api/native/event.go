@@ -78,7 +78,7 @@ func eventKey(e *model.Event) string {
 // showsEvent reports whether the caller may see an event and, unless object is empty, whether
 // the event concerns that object.
 func showsEvent(v *api.View, e *model.Event, object string) bool {
-	about := []string{e.Object, e.Workspace, e.Instance, e.Run, e.Node}
+	about := []string{e.Object, e.Workspace, e.Instance, e.Job, e.Run, e.Node}
 	return v.IsInScope(e.Workspace) && v.MayRead(v.Caller.StateCaller(), e) && (object == "" || slices.Contains(about, object))
 }
 

@@ -1,6 +1,7 @@
 package native
 
 import (
+	"cmp"
 	"context"
 	"slices"
 
@@ -9,52 +10,46 @@ import (
 	"berth/state"
 )
 
-// A gang is a job whose ranks (containers) start together, often on several hosts. The state stores only the ranks.
-// The instance that stands for the whole gang is computed from them.
-
-// presentGang describes a whole gang from the results of present for its ranks. A rank with a problem that
-// isn't in the state, such as an unreachable node, decides the status of the gang.
-func presentGang(v *api.View, gang *model.Instance, present func(*api.View, *model.Instance) *model.Instance) *model.Instance {
+// addRanks adds to a gang what present says about its ranks. The rank with the gang's latest run speaks for all, unless
+// another has a problem that isn't in the state, such as an unreachable node.
+func addRanks(v *api.View, gang *model.Instance, present func(*api.View, *model.Instance) *model.Instance) {
 	var ranks []*model.Instance
-	for m := range state.JobsOf(v, gang) {
+	for m := range state.PartsOf(v, gang) {
 		ranks = append(ranks, present(v, m))
+		addRank(gang, ranks[m.Rank])
 	}
-	deciding := slices.IndexFunc(ranks, func(m *model.Instance) bool {
+	if len(ranks) == 0 { // the gang is gone
+		return
+	}
+	at := slices.IndexFunc(ranks, func(m *model.Instance) bool {
 		return m.Status == gang.Status && slices.Contains(
 			[]string{model.ReasonNodeUnreachable, model.ReasonGPUFaulty, model.ReasonGPUDrained, model.ReasonDiskFull, model.ReasonVolumeIncoming}, m.Reason)
 	})
-	if deciding < 0 {
-		deciding = max(0, slices.IndexFunc(ranks, func(m *model.Instance) bool { return m.Run == gang.Run }))
+	if at < 0 {
+		at = max(0, slices.IndexFunc(ranks, func(m *model.Instance) bool { return m.Run == gang.Run }))
 	}
-	out := model.DescribeGang(ranks, ranks[deciding])
-	out.Price = priceOfAll(ranks)
-	return out
+	m := ranks[at]
+	gang.Run, gang.LatestRun, gang.Reason, gang.Price = m.Run, m.LatestRun, m.Reason, priceOfAll(ranks)
+	gang.NextStart, gang.PublicPorts, gang.Remedy = m.NextStart, m.PublicPorts, m.Remedy
+	text := m.Text()
+	isAboutAll := m.Message == model.MessageRunning || m.Message == model.MessageReady || m.Reason == model.ReasonWaitingForGang
+	if !isAboutAll && slices.ContainsFunc(ranks, func(other *model.Instance) bool { return other.Message != m.Message }) {
+		text = text.Prefix("rank %d: ", m.Rank)
+	}
+	setMessage(gang, text)
 }
 
-// joinGangs replaces the ranks of each gang in a list by one row for the whole gang.
-func joinGangs(v *api.View, rows []*model.Instance) ([]*model.Instance, error) {
-	joined, isListed := make([]*model.Instance, 0, len(rows)), map[string]bool{}
-	for _, row := range rows {
-		if row.Group == "" {
-			joined = append(joined, row)
-		} else if !isListed[row.Group] {
-			gang, err := v.FindInstance(model.GangID(row.Group), row.Workspace)
-			if err != nil {
-				return nil, err
-			}
-			joined, isListed[row.Group] = append(joined, PresentInstance(v, gang)), true
-		}
+// addRank adds a rank to a gang's totals.
+func addRank(gang, m *model.Instance) {
+	gang.GangRanks = append(gang.GangRanks,
+		model.RankSummary{ID: m.ID, Name: m.Name, Rank: m.Rank, Status: m.Status, Reason: m.Reason, Cost: m.Cost, LatestRun: m.LatestRun})
+	gang.Cost, gang.CostRate, gang.Borrowed = gang.Cost+m.Cost, gang.CostRate+m.CostRate, gang.Borrowed || m.Borrowed
+	gang.InTheWay, gang.MayBeRunningOn = cmp.Or(gang.InTheWay, m.InTheWay), cmp.Or(gang.MayBeRunningOn, m.MayBeRunningOn)
+	if len(m.Warnings) > 0 && (len(gang.Warnings) == 0 || m.Warnings[0].EndsAt.Before(gang.Warnings[0].EndsAt)) {
+		gang.Warnings = m.Warnings
 	}
-	return joined, nil
-}
-
-// nameGangs gives the entries of the ranks of a gang the id and the name of the whole gang.
-func nameGangs(v *api.View, entries []*model.QueueEntry) {
-	for at, e := range entries {
-		if rank := v.View.Instance(e.Instance); rank != nil && rank.Group != "" { // a hidden entry has no instance
-			entries[at] = new(*e)
-			entries[at].Instance, entries[at].Name = model.GangID(rank.Group), rank.JobName()
-		}
+	if !m.EndsAt.IsZero() && (gang.EndsAt.IsZero() || m.EndsAt.Before(gang.EndsAt)) {
+		gang.EndsAt, gang.EndsReason = m.EndsAt, m.EndsReason
 	}
 }
 

@@ -81,11 +81,11 @@ func FinalDeleteCommand(_ context.Context, _ *api.View, inst *model.Instance) (s
 }
 
 // ChangeInstance proposes a command for the instance with this id. Unlike the native API, it doesn't accept the name of an
-// instance, or the id of a whole gang.
+// instance.
 func ChangeInstance(ctx context.Context, v *api.View, id string, command CommandBuilder) (*model.Instance, error) {
 	return changeInstance(ctx, v, &InstanceTarget{Target: api.Target{ID: id}},
 		func(ctx context.Context, v *api.View, inst *model.Instance) (state.Command, error) {
-			if inst.ID != model.CanonicalID(id) || inst.IsGang() {
+			if inst.ID != model.CanonicalID(id) {
 				return nil, model.Errorf(model.CodeNotFound, "instance with ID %q not found", id)
 			}
 			return command(ctx, v, inst)

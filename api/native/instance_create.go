@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"crypto/rand"
-	"slices"
 
 	"berth/api"
 	"berth/api/images"
@@ -46,18 +45,13 @@ func CreateInstance(ctx context.Context, v *api.View, workspaceRef string, b *mo
 		return nil, err
 	}
 	if b.DryRun {
-		return planInstance(v, cmd, b.Ranks, b.Replaces)
+		return planInstance(v, cmd, b.Replaces)
 	}
-	return proposeInstance(ctx, v, cmd, b.Ranks, b.HasLauncher)
+	return proposeInstance(ctx, v, cmd)
 }
 
-// proposeInstance creates an instance, or a gang if ranks isn't 0.
-func proposeInstance(ctx context.Context, v *api.View, cmd *state.CreateInstance, ranks int, hasLauncher bool) (*model.Instance, error) {
-	var proposed state.Command = cmd
-	if ranks != 0 {
-		proposed = &state.CreateGang{Job: *cmd, Ranks: slices.Repeat([]state.GangRank{{}}, ranks), HasLauncher: hasLauncher}
-	}
-	res, err := v.Propose(ctx, proposed)
+func proposeInstance(ctx context.Context, v *api.View, cmd *state.CreateInstance) (*model.Instance, error) {
+	res, err := v.Propose(ctx, cmd)
 	if err != nil {
 		return nil, err
 	}
@@ -117,7 +111,7 @@ func createCommand(ctx context.Context, v *api.View, w *model.Workspace, b *mode
 		Secrets:  sealed, Resources: chooseResources(v, t, b), Kind: t.Kind, Spec: spec,
 		Policies:           choosePolicies(w, t, b),
 		HasDefaultFailover: t.UsesGangFailover(b), Volume: volume, ToBeDeletedAt: end, LocalFolder: b.LocalFolder,
-		JobArray: array, Budget: b.Budget, WebUsers: b.WebUsers,
+		JobArray: array, Ranks: make([]string, b.Ranks), HasLauncher: b.HasLauncher, Budget: b.Budget, WebUsers: b.WebUsers,
 		Start: b.Start == nil || *b.Start, After: b.After,
 	}, nil
 }

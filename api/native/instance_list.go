@@ -27,22 +27,13 @@ type listInstancesInput struct {
 	Current    bool   `query:"current" doc:"only running and pending instances, plus failed instances that aren't jobs"`
 	MaxWaiting int    `query:"max_waiting" minimum:"0" doc:"maximum number of queued jobs to return, keeping the newest (0 for all)"`
 	MaxEnded   int    `query:"max_ended" minimum:"0" maximum:"5000" doc:"maximum number of finished jobs to return, keeping the newest (0 for all)"`
-	Array      string `query:"array" doc:"array or gang (ID or name) whose jobs to list, or * to include the queued and active jobs of all arrays; by default, arrays are listed without their jobs"`
-	WholeGangs bool   `query:"whole_gangs" doc:"return one row per gang instead of one per rank. Limits and totals still count ranks, so a gang can appear on two pages"`
+	Array      string `query:"array" doc:"array or gang (ID or name) whose tasks or ranks to list, or * to include all queued and active tasks and ranks; by default, each job is one row"`
 }
 
-// allArrays is the query array=*, which also lists those members of all arrays that are in the queue or on nodes.
+// allArrays is the query array=*, which also lists the tasks and ranks that are in the queue or on nodes.
 const allArrays = "*"
 
 func listInstances(_ context.Context, v *api.View, in *listInstancesInput) (*api.PageResponse[model.Instance], error) {
-	page, err := readInstancePage(v, in)
-	if err == nil && in.WholeGangs {
-		page.Body.Items, err = joinGangs(v, page.Body.Items)
-	}
-	return page, err
-}
-
-func readInstancePage(v *api.View, in *listInstancesInput) (*api.PageResponse[model.Instance], error) {
 	listName := "instances" + in.Array // a cursor is valid only for the list with this name
 	matches := func(i *model.Instance) bool { return in.matches(i, v.Caller.User) }
 	present := func(i *model.Instance) *model.Instance { return PresentInstance(v, i) }
@@ -51,11 +42,11 @@ func readInstancePage(v *api.View, in *listInstancesInput) (*api.PageResponse[mo
 		if err != nil {
 			return nil, err
 		}
-		if !array.HasJobs() {
+		if !array.HasParts() {
 			return nil, model.InvalidField("array", "%s isn't an array or a gang", array.Name)
 		}
 		key := func(m *model.Instance) string { return taskKey(m.Name) }
-		return api.Paginate(v, listName, &in.Paging, api.Filter(state.JobsOf(v, array), matches), key, present)
+		return api.Paginate(v, listName, &in.Paging, api.Filter(state.PartsOf(v, array), matches), key, present)
 	}
 	workspaces, err := findWorkspaces(v, in.Ref())
 	if err != nil {
@@ -93,7 +84,7 @@ func instanceKey(i *model.Instance) string { return rowKey(i.Workspace, i.ID) }
 
 // matches reports whether an instance passes the filters of the query.
 func (in *listInstancesInput) matches(inst *model.Instance, caller string) bool {
-	if inst.Array != "" && in.Array == "" { // tasks are listed only on request
+	if inst.IsPart() && in.Array == "" { // tasks and ranks are listed only on request
 		return false
 	}
 	if in.Current && !inst.IsCurrent() {
@@ -131,13 +122,15 @@ func (in *listInstancesInput) selectLive(v *api.View, workspaces []*model.Worksp
 		rows = slices.AppendSeq(rows, api.Filter(v.InstancesBesideQueue(w.ID), matches))
 		isPlaced := map[string]bool{}
 		for run := range v.ActiveRuns(w.ID) {
-			if job := v.View.Instance(run.Instance); job != nil && job.IsPendingJob() && matches(job) && !isPlaced[job.ID] {
-				rows, isPlaced[job.ID] = append(rows, job), true
+			for _, id := range slices.Compact([]string{run.Instance, cmp.Or(run.Group, run.Instance)}) {
+				if job := v.View.Instance(id); job != nil && job.IsPendingJob() && matches(job) && !isPlaced[id] {
+					rows, isPlaced[id] = append(rows, job), true
+				}
 			}
 		}
 		var newest []*model.Instance
 		for job := range api.Filter(v.PendingJobs(w.ID), func(job *model.Instance) bool { return !isPlaced[job.ID] && matches(job) }) {
-			if in.MaxWaiting > 0 && hasEnough(newest, in.MaxWaiting, job) {
+			if in.MaxWaiting > 0 && len(newest) >= in.MaxWaiting {
 				break
 			}
 			newest = append(newest, job)
@@ -152,32 +145,23 @@ func (in *listInstancesInput) selectEndedJobs(v *api.View, w *model.Workspace, m
 	// Without this count, a list with a rare owner or status would always read all jobs.
 	left := *sumCounts([]*model.Workspace{w}, v.InstanceCounts, func(c *model.StatusCount) bool { return c.IsOfEndedJobs() && in.matchesCount(c, v.Caller.User) })
 	for job := range v.NewestInstances(w.ID, in.Search) {
-		if left == 0 || hasEnough(jobs, in.MaxEnded, job) {
+		if left == 0 || len(jobs) >= in.MaxEnded {
 			break
 		}
-		if job.IsEndedJob() && job.Array == "" && matches(job) {
+		if job.IsEndedJob() && !job.IsPart() && matches(job) {
 			jobs, left = append(jobs, job), left-1
 		}
 	}
 	return jobs
 }
 
-// hasEnough reports whether a list with a positive limit can end before the next job, without splitting a gang.
-func hasEnough(jobs []*model.Instance, limit int, next *model.Instance) bool {
-	return len(jobs) >= limit && (next.Group == "" || next.Group != jobs[len(jobs)-1].Group)
-}
-
-// newestJobs returns a number of the newest jobs, and the other members of their gangs; 0: all.
+// newestJobs returns a number of the newest jobs; 0: all.
 func newestJobs(jobs []*model.Instance, count int) []*model.Instance {
 	if count == 0 || len(jobs) <= count {
 		return jobs
 	}
 	slices.SortFunc(jobs, func(a, b *model.Instance) int { return cmp.Compare(a.ID, b.ID) }) // ids sort by time
-	first := len(jobs) - count
-	for first > 0 && jobs[first].Group != "" && jobs[first-1].Group == jobs[first].Group {
-		first--
-	}
-	return jobs[first:]
+	return jobs[len(jobs)-count:]
 }
 
 // sumCounts adds up the counts for which matches is true.

@@ -18,7 +18,7 @@ type updateInstanceInput struct {
 }
 
 func registerInstanceUpdate(r *api.Router) {
-	api.AddObject(r, "PATCH /instances/{id}", "update-instance", "Update an instance, or all ranks in its gang. "+
+	api.AddObject(r, "PATCH /instances/{id}", "update-instance", "Update an instance, or a job with all its tasks and ranks. "+
 		"If the run is pending, all changes apply immediately. If it's active, next_start lists the changes that take effect on the next start", updateInstance, api.Conditional)
 }
 
@@ -50,9 +50,6 @@ func updateCommand(v *api.View, inst *model.Instance, b *model.UpdateInstanceReq
 	cmd := &state.UpdateInstance{ID: inst.ID, Name: b.Name, ToBeDeletedAt: b.ToBeDeletedAt,
 		Resources: b.Resources, Spec: spec, Policies: b.PolicyRequest, After: b.After}
 	cmd.Budget, cmd.WebUsers, cmd.Keep, cmd.MaxParallel = b.Budget, b.WebUsers, b.Keep, b.MaxParallel
-	if inst.IsGang() && model.TextOf(b.Name) == inst.Name { // the client has repeated the gang's name, which is no rename
-		cmd.Name = nil
-	}
 	if b.Description.Set {
 		cmd.Description = new(model.TextOf(b.Description.Value))
 	}

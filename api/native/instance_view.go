@@ -15,12 +15,19 @@ import (
 // the latest run, the cost, the progress of a pull or a move, the runs that use the missing resources, the
 // consequences of an unreachable node or a full disk, and warnings.
 func PresentInstance(v *api.View, inst *model.Instance) *model.Instance {
-	if inst.IsGang() && inst.Status != model.StatusDeleted {
-		return presentGang(v, inst, PresentInstance)
-	}
+	return presentWithRanks(v, inst, PresentInstance)
+}
+
+func presentWithRanks(v *api.View, inst *model.Instance, presentRank func(*api.View, *model.Instance) *model.Instance) *model.Instance {
 	out := *withoutContents(v, inst)
-	out.Warnings, out.ChangeableOptions = instanceWarnings(v, inst), inst.WithTimeLimits(v.Workspace(inst.Workspace)).Spec.Changeable()
+	out.ChangeableOptions = inst.WithTimeLimits(v.Workspace(inst.Workspace)).Spec.Changeable()
 	out.After = state.DescribeDependencies(v.View, inst)
+	addJobFields(v, &out)
+	if inst.IsGang() {
+		addRanks(v, &out, presentRank)
+		return &out
+	}
+	out.Warnings = instanceWarnings(v, inst)
 	addLatestRun(v, &out)
 	addNextStart(v, &out)
 	addPublicPorts(v, &out)
@@ -109,8 +116,8 @@ func addRemedy(v *api.View, inst *model.Instance) {
 	if run == nil || inst.Reason != run.Reason || v.Node(run.Node) == nil {
 		return
 	}
-	changed := cmp.Or(v.Instance(inst.Array), inst) // a task of an array changes with its array
-	if canRestart := inst.Group == "" && inst.Array == "" && inst.Spec.Stoppable; !run.Phase.IsTerminal() && !canRestart {
+	changed := state.JobOf(v, inst)
+	if canRestart := !inst.IsPart() && inst.Spec.Stoppable; !run.Phase.IsTerminal() && !canRestart {
 		return
 	}
 	remedy := changed.RemedyFor(run, state.FactsFor(v.View, v.Node(run.Node), &changed.Resources), v.Workspace(run.Workspace))
@@ -159,12 +166,9 @@ func addNodeProblem(v *api.View, inst *model.Instance) {
 // presentWithPrice is PresentInstance plus the price of the active run and the time until which the budgets can pay for
 // it. Lists don't use presentWithPrice, because this calculation is too slow for many instances.
 func presentWithPrice(v *api.View, inst *model.Instance) *model.Instance {
-	if inst.IsGang() && inst.Status != model.StatusDeleted {
-		return presentGang(v, inst, presentWithPrice)
-	}
-	out := PresentInstance(v, inst)
+	out := presentWithRanks(v, inst, presentWithPrice)
 	addArrayPrice(v, out)
-	if run := v.Run(inst.Run); run != nil {
+	if run := v.Run(inst.Run); run != nil && !inst.IsGang() {
 		out.Price = v.CachedCosts().PriceOf(run, v.Caller.StateCaller())
 	}
 	return out

@@ -5,14 +5,12 @@ import (
 	"context"
 	"fmt"
 	"maps"
-	"slices"
 	"strings"
 
 	"berth/api"
 	"berth/api/images"
 	"berth/cluster/transfer"
 	"berth/model"
-	"berth/model/process"
 	"berth/state"
 )
 
@@ -28,8 +26,7 @@ func registerJobAgain(r *api.Router) {
 			"The original is unchanged", submitAgain, api.ReturnCreated)
 }
 
-// submitAgain creates a new job as a copy of an existing job, with the changes in the request. If the job is a gang,
-// job.Size is the number of its members.
+// submitAgain creates a new job as a copy of an existing job, with the changes in the request.
 func submitAgain(ctx context.Context, v *api.View, in *againInput) (*model.Instance, error) {
 	if answer, err := replayedInstance(ctx, v, &model.Instance{Name: in.Body.Name, Kind: model.KindJob}); answer != nil || err != nil {
 		return answer, err
@@ -55,13 +52,14 @@ func submitAgain(ctx context.Context, v *api.View, in *againInput) (*model.Insta
 		return nil, err
 	}
 	if in.Body.DryRun {
-		return planInstance(v, cmd, job.Size, "")
+		return planInstance(v, cmd, "")
 	}
-	return proposeInstance(ctx, v, cmd, job.Size, job.HasLauncher)
+	return proposeInstance(ctx, v, cmd)
 }
 
-// originalOf returns the job as it was submitted. A task of an array becomes a single job with the member's values.
+// originalOf returns the job as it was submitted. A task of an array becomes a job with the task's values.
 func originalOf(v *api.View, job *model.Instance) *model.Instance {
+	job = cmp.Or(v.Instance(job.Group), job)
 	original := *job
 	if array := v.Instance(job.Array); array != nil {
 		original = *array
@@ -111,6 +109,7 @@ func againCommand(job *model.Instance, b *model.AgainRequest) *state.CreateInsta
 	cmd := &state.CreateInstance{
 		Workspace: job.Workspace, Project: job.Project, Description: job.Description, Template: job.Template, Secrets: job.Secrets,
 		Resources: job.Resources, Kind: job.Kind, Spec: job.Spec, Policies: job.Policies, JobArray: b.JobArray, Budget: job.Budget, Start: true,
+		Ranks: make([]string, job.Size), HasLauncher: job.HasLauncher, HasDefaultFailover: job.HasDefaultFailover,
 	}
 	cmd.Spec.FreshRoot = false
 	if count := b.Resources.GPUCount; count != nil && *count != 1 {
@@ -138,9 +137,6 @@ func dropUninheritedSettings(v *api.View, old *model.Instance, cmd *state.Create
 	if old.SSHKeyRestrictions.HasExpired(v.Now()) { // in the new job, a revoked key would be valid again
 		_, cmd.Spec.Env = cmd.Spec.SplitSSHKeys()
 	}
-	if old.Group != "" { // each member of the new gang gets its own rank
-		cmd.Spec.Env = slices.DeleteFunc(slices.Clone(cmd.Spec.Env), func(e process.EnvVar) bool { return slices.Contains(old.Gang.Env(), e) })
-	}
 	// Only a cluster admin may give a priority above 0, and gives it to one job.
 	if v.RoleOf(v.Caller.StateCaller(), old.Workspace) != model.RoleClusterAdmin {
 		cmd.Priority = min(cmd.Priority, 0)
@@ -154,8 +150,8 @@ func nextJobName(v *api.View, job *model.Instance) string {
 		return v.InstanceOf(job.Workspace, v.Caller.User, name) != nil || job.Size > 0 && v.InstanceOf(job.Workspace, v.Caller.User, name+"-0") != nil
 	}
 	base := strings.ReplaceAll(job.Name, "_", "-")
-	if job.Size > 0 {
-		base = job.JobName() + "-again"
+	if job.IsGang() { // NAME-2 may be a rank
+		base += "-again"
 	}
 	if base != job.Name && !isTaken(base) && len(base) <= maxBaseName {
 		return base

@@ -34,11 +34,11 @@ func listMetrics(ctx context.Context, v *api.View, inst *model.Instance, in *met
 		return nil, err
 	}
 	jobs := slices.Values([]*model.Instance{inst})
-	if inst.HasJobs() {
+	if inst.HasParts() {
 		if in.Curve == jobmetrics.Everything && !inst.IsGang() {
 			return nil, model.InvalidField("curve", "%s is an array; specify a single metric or a single job", inst.Name)
 		}
-		jobs = state.JobsOf(v, inst)
+		jobs = state.PartsOf(v, inst)
 	}
 	reports := func(yield func(*jobmetrics.Report) bool) {
 		for job := range jobs {
@@ -57,7 +57,7 @@ func listMetrics(ctx context.Context, v *api.View, inst *model.Instance, in *met
 // newMetricsReport returns a report with only the names; nil: the job has no run on a node. If the latest run waits, or has
 // ended without a start, the report is about the run before.
 func newMetricsReport(v *api.View, job *model.Instance) *jobmetrics.Report {
-	run := v.Run(job.Run)
+	run := v.Run(state.FirstRank(v, job).Run) // rank 0 reports for a task
 	for run != nil && !run.Phase.IsActive() && run.Times.Starting.IsZero() && run.ExitCode == nil {
 		run = v.Run(run.Replaces)
 	}

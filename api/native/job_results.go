@@ -40,7 +40,7 @@ func getJobResults(ctx context.Context, v *api.View, array *model.Instance, in *
 	if err := v.CheckReader(array); err != nil {
 		return nil, err
 	}
-	if !array.HasJobs() {
+	if !array.HasParts() {
 		return getSingleJobResults(ctx, v, array, in)
 	}
 	table, copies, _, err := findResultsOfJobs(ctx, v, array)
@@ -64,10 +64,10 @@ func findResultsOfJobs(ctx context.Context, v *api.View, array *model.Instance) 
 	if array.JobArray != nil {
 		layout = array.JobArray.Layout()
 	}
-	for m := range state.JobsOf(v, array) {
+	for _, m := range state.ContainersOf(v, array) {
 		shown := *m
 		if layout != nil {
-			shown.Values = layout.Values(len(jobs))
+			shown.Values = layout.Values(len(jobs) / max(1, array.Size))
 		}
 		addLatestRun(v, &shown)
 		jobs = append(jobs, shown)
@@ -96,11 +96,11 @@ func copiesOfJobs(v *api.View, array *model.Instance, jobs []model.Instance, rep
 			run, hasFiles = v.Run(reports[0].Run), !reports[0].IsEmpty()
 			reports = reports[1:]
 		}
-		copies = append(copies, copiesOfOtherDisks(v, m, m.TaskNumber(), disks[m.ID], run.Volume)...)
+		copies = append(copies, copiesOfOtherDisks(v, m, m.PartNumber(), disks[m.ID], run.Volume)...)
 		// An empty report doesn't prove an empty disk: the node deletes the report of an ended run with the log, and
 		// has no report about a later attempt before that attempt starts.
 		if hasFiles || run.Phase.IsTerminal() || run.Attempt > 1 {
-			copies = append(copies, newResultCopy(v, m.Name, m.TaskNumber(), run.ID))
+			copies = append(copies, newResultCopy(v, m.Name, m.PartNumber(), run.ID))
 		}
 	}
 	return copies
@@ -149,11 +149,7 @@ func newResultCopy(v *api.View, title, folder, run string) resultCopy {
 // disksByInstance returns the volumes of a job and its tasks that may have files.
 func disksByInstance(v *api.View, job *model.Instance) map[string][]*model.Volume {
 	disks := map[string][]*model.Volume{}
-	all := v.VolumesOf(job.Workspace, job.ID)
-	for _, m := range job.GangRanks {
-		all = append(all, v.VolumesOf(job.Workspace, m.ID)...)
-	}
-	for _, volume := range all {
+	for _, volume := range v.VolumesOf(job.Workspace, job.ID) {
 		if volume.MayHaveData() && !volume.Purging && volume.ShowsBackup == "" && volume.Owner == job.Owner {
 			disks[volume.Instance] = append(disks[volume.Instance], volume)
 		}

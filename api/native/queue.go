@@ -33,8 +33,7 @@ func acquirePlanner(ctx context.Context, v *api.View) (release func(), err error
 
 type queueInput struct {
 	api.Paging
-	Others     bool `query:"others" doc:"include anonymized runs from workspaces you can't access"`
-	WholeGangs bool `query:"whole_gangs" doc:"show the gang's instance ID and name instead of each rank's own"`
+	Others bool `query:"others" doc:"include anonymized runs from workspaces you can't access"`
 }
 
 // maxCountedRows is the number of pending runs up to which a list with the runs of others has an exact total. Above it, the
@@ -64,9 +63,6 @@ func listQueue(ctx context.Context, v *api.View, in *queueInput) (*api.PageRespo
 		return nil, err
 	}
 	entries := model.QueueEntries(slices.Values(page.Body.Items))
-	if in.WholeGangs {
-		nameGangs(v, entries)
-	}
 	return &api.PageResponse[model.QueueEntry]{Meta: page.Meta, Total: page.Total,
 		Body: api.Page[model.QueueEntry]{Items: entries, NextCursor: page.Body.NextCursor}}, nil
 }

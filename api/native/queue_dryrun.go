@@ -92,10 +92,10 @@ func planPlacement(v *api.View, run *model.Run, w *model.Workspace, count int, e
 	return out
 }
 
-// planInstance returns the instance that a create request with dry_run would make, with its Plan. ranks is the size of
-// the gang, if there is one. replaced is CreateInstanceRequest.Replaces.
-func planInstance(v *api.View, c *state.CreateInstance, ranks int, replaced string) (*model.Instance, error) {
-	if err := tryCreation(v, *c, ranks, replaced); err != nil {
+// planInstance returns the instance that a create request with dry_run would make, with its Plan.
+// replaced is CreateInstanceRequest.Replaces.
+func planInstance(v *api.View, c *state.CreateInstance, replaced string) (*model.Instance, error) {
+	if err := tryCreation(v, *c, replaced); err != nil {
 		return nil, err
 	}
 	w := v.Workspace(c.Workspace)
@@ -103,7 +103,7 @@ func planInstance(v *api.View, c *state.CreateInstance, ranks int, replaced stri
 		Workspace: w.ID, Project: c.Project, Name: c.Name, Description: c.Description, Owner: v.Caller.User,
 		ClusterID: v.Cluster().ID, Template: c.Template, Resources: c.Resources, Kind: c.Kind, Spec: c.Spec,
 		Policies: c.Policies, ToBeDeletedAt: c.ToBeDeletedAt, LocalFolder: c.LocalFolder, CreatedAt: v.Now(),
-		JobArray: model.NewArray(c.JobArray), Budget: c.Budget, WebUsers: model.SortedUsers(c.WebUsers),
+		JobArray: model.NewArray(c.JobArray), Gang: c.Gang(), Budget: c.Budget, WebUsers: model.SortedUsers(c.WebUsers),
 		Desired: model.DesiredStopped, Status: model.StatusStopped, Reason: "dry_run", Message: "nothing was created",
 	}
 	inst.RestartPolicy = inst.RestartPolicy.WithDefault(inst.Kind)
@@ -111,8 +111,8 @@ func planInstance(v *api.View, c *state.CreateInstance, ranks int, replaced stri
 	addArrayPrice(v, inst)
 	run := &model.Run{Phase: model.PhasePending, Workspace: w.ID, User: v.Caller.User, Kind: inst.Kind,
 		Priority: inst.Priority, Preemptible: inst.Preemptible, Resources: inst.Resources, Spec: inst.Spec}
-	run.Size = ranks
-	inst.Plan = &model.InstancePlan{Spec: inst.Spec, Placement: planPlacement(v, run, w, max(1, ranks), nil).Placement}
+	run.Size = inst.Size
+	inst.Plan = &model.InstancePlan{Spec: inst.Spec, Placement: planPlacement(v, run, w, max(1, inst.Size), nil).Placement}
 	wait, err := state.BindDependencies(v.View, inst, c.After)
 	if err != nil {
 		return nil, err
@@ -126,15 +126,11 @@ func planInstance(v *api.View, c *state.CreateInstance, ranks int, replaced stri
 
 // tryCreation returns the refusal that the state would give to the creation of an instance or a gang. A replacement is
 // tried without its start, because the run of the replaced instance still counts against the limits.
-func tryCreation(v *api.View, c state.CreateInstance, ranks int, replaced string) error {
+func tryCreation(v *api.View, c state.CreateInstance, replaced string) error {
 	c.ID, c.Run = api.NewID(), api.NewID()
 	commands := []state.Command{&c}
-	if ranks != 0 {
-		gang := &state.CreateGang{Job: c}
-		for range ranks {
-			gang.Ranks = append(gang.Ranks, state.GangRank{ID: api.NewID(), Run: api.NewID()})
-		}
-		commands[0] = gang
+	for rank := range c.Ranks {
+		c.Ranks[rank] = api.NewID()
 	}
 	c.Start = c.Start && replaced == ""
 	if v.Instance(replaced) != nil { // somebody may have deleted it meanwhile

@@ -77,7 +77,7 @@ func listRuns(_ context.Context, v *api.View, in *listRunsInput) (*api.PageRespo
 
 // matchesInstance reports whether a run passes a filter by instance ID or gang ID.
 func matchesInstance(filter string, run *model.Run) bool {
-	return matchesFilter(filter, run.Instance) || run.Group != "" && model.GangID(run.Group) == filter
+	return matchesFilter(filter, run.Instance) || run.Group == filter
 }
 
 // findFewRuns returns all runs of a volume or of an instance without reading others; ok is false if that isn't possible.

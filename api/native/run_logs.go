@@ -13,6 +13,7 @@ import (
 	"berth/model"
 	"berth/model/redact"
 	"berth/model/stream"
+	"berth/state"
 )
 
 type logsInput struct {
@@ -109,11 +110,11 @@ func FindRunWithLogs(v *api.View, inst *model.Instance) (*model.Run, error) {
 	if err := v.CheckOwner(inst); err != nil {
 		return nil, err
 	}
-	return findRunWithLogs(v, inst, &logsInput{})
+	return findRunWithLogs(v, state.FirstRank(v, inst), &logsInput{})
 }
 
 func findRunWithLogs(v *api.View, inst *model.Instance, in *logsInput) (run *model.Run, err error) {
-	if inst.HasJobs() {
+	if inst.HasParts() {
 		return nil, inst.NoContainerError("berth logs %s")
 	}
 	run = v.Run(cmp.Or(in.Run, inst.Run))

@@ -155,7 +155,7 @@ var enums = map[string][]string{
 		"USER_DAILY_BUDGET_EXCEEDED",
 		"MONTHLY_BUDGET_EXCEEDED",
 		"SPENDING_LIMIT_EXCEEDED",
-		"ARRAY_BUDGET_EXCEEDED",
+		"JOB_BUDGET_EXCEEDED",
 		"MONTHLY_RUN_LIMIT_EXCEEDED",
 		"MAX_CONCURRENT_RUNS_EXCEEDED",
 		"gpu_kind_absent",
@@ -298,6 +298,12 @@ var enums = map[string][]string{
 		"error",
 		"warning",
 		"info",
+	},
+	"berth/model.Shape": {
+		"single job",
+		"array",
+		"gang",
+		"array of gangs",
 	},
 	"berth/model.Status": {
 		"PENDING",

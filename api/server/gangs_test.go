@@ -18,7 +18,7 @@ const gangRequest = `{"name":"train","kind":"job","gang_size":11,"failover_after
 func TestGangOfOtherMember(t *testing.T) {
 	r := newRig(t)
 	anna, eve := r.twoMembers()
-	id := model.GangID(decode[model.Instance](t, r.requestAs(anna, "POST", "instances", gangRequest), 201).Group)
+	id := decode[model.Instance](t, r.requestAs(anna, "POST", "instances", gangRequest), 201).ID
 	for _, ref := range []string{"anna%2Ftrain", id} {
 		for _, request := range []string{"GET %s/logs", "GET %s/access", "GET %s/metrics",
 			"GET %s/results", "GET %s/files?path=/", "POST %s/start", "POST %s/stop", "POST %s/restart", "DELETE %s"} {
@@ -48,22 +48,19 @@ func TestGangOfOtherMember(t *testing.T) {
 func TestListsOfWholeGangs(t *testing.T) {
 	r, _ := newTimelineRig(t)
 	request := strings.Replace(gangRequest, `"gpu_count":0`, `"gpu_count":1`, 1) // the members wait for GPUs
-	id := model.GangID(decode[model.Instance](t, r.request("POST", "instances", request), 201).Group)
-	for _, query := range []string{"", "&max_waiting=1&max_ended=1", "&search=train-7", "&workspace=*"} {
-		rows := decode[api.Page[model.Instance]](t, r.request("GET", "instances?whole_gangs=true&kind=job"+query, ""), 200).Items
+	id := decode[model.Instance](t, r.request("POST", "instances", request), 201).ID
+	for _, query := range []string{"", "&max_waiting=1&max_ended=1", "&search=train", "&workspace=*"} {
+		rows := decode[api.Page[model.Instance]](t, r.request("GET", "instances?kind=job"+query, ""), 200).Items
 		if len(rows) != 1 || rows[0].ID != id || rows[0].Name != "train" || len(rows[0].GangRanks) != 11 {
 			t.Errorf("the list with %q is %+v", query, rows)
 		}
 	}
-	queue := decode[api.Page[model.QueueEntry]](t, r.request("GET", "queue?whole_gangs=true", ""), 200).Items
-	if len(queue) != 11 || slices.ContainsFunc(queue, func(e *model.QueueEntry) bool { return e.Instance != id || e.Name != "train" }) {
+	queue := decode[api.Page[model.QueueEntry]](t, r.request("GET", "queue", ""), 200).Items
+	if len(queue) != 11 || slices.ContainsFunc(queue, func(e *model.QueueEntry) bool { return e.Gang != id }) {
 		t.Errorf("the queue is %+v", queue)
 	}
-	if queue := decode[api.Page[model.QueueEntry]](t, r.request("GET", "queue", ""), 200).Items; len(queue) != 11 || queue[0].Name == "train" {
-		t.Error("the plain queue doesn't name the members")
-	}
 	r.request("DELETE", "instances/train", "")
-	decode[api.Page[model.Instance]](t, r.request("GET", "instances?whole_gangs=true", ""), 200)
+	decode[api.Page[model.Instance]](t, r.request("GET", "instances", ""), 200)
 }
 
 func TestWholeGang(t *testing.T) {
@@ -71,7 +68,7 @@ func TestWholeGang(t *testing.T) {
 	first := decode[model.Instance](t, r.request("POST", "instances", gangRequest), 201)
 	read := r.request("GET", "instances/train", "")
 	gang := decode[model.Instance](t, read, 200)
-	if gang.ID != model.GangID(first.ID) || gang.Name != "train" || len(gang.GangRanks) != 11 || gang.GangRanks[10].Name != "train-10" {
+	if gang.ID != first.ID || gang.Name != "train" || len(gang.GangRanks) != 11 || gang.GangRanks[10].Name != "train-10" {
 		t.Errorf("the gang is %+v", gang)
 	}
 	page := decode[api.Page[model.Instance]](t, r.request("GET", "instances?array=train&limit=9", ""), 200)
@@ -80,19 +77,19 @@ func TestWholeGang(t *testing.T) {
 		t.Errorf("the second page of the members is %+v", rest)
 	}
 	wantProblem(t, r.request("GET", "instances/train/logs", ""), 409, model.CodeConflict, "train is a gang", "berth logs train-0")
-	if got := decode[model.InstanceEndpoints](t, r.request("GET", "instances/train/access", ""), 200); got.Instance != first.ID {
+	if got := decode[model.InstanceEndpoints](t, r.request("GET", "instances/train/access", ""), 200); got.Instance != gang.GangRanks[0].ID {
 		t.Errorf("the ways into the gang lead to %s", got.Name)
 	}
 
 	changed := strings.Replace(string(read.Body), `"description":""`, `"description":"all"`, 1)
 	answer := r.request("PATCH", "instances/train", changed, "If-Match", read.Header.Get("ETag"))
-	if got := decode[model.Instance](t, answer, 200); got.ID != gang.ID || r.View().Instance(gang.GangRanks[10].ID).Description != "all" {
+	if got := decode[model.Instance](t, answer, 200); got.ID != gang.ID || got.Description != "all" {
 		t.Errorf("an answer that is sent back with a description gives %+v", got)
 	}
-	decode[model.Instance](t, r.request("PATCH", "instances/train-7", `{"description":"one"}`), 200)
+	decode[model.Instance](t, r.request("POST", "instances/train-7/stop", ""), 200)
 	wantProblem(t, r.request("DELETE", "instances/train", "", "If-Match", answer.Header.Get("ETag")), 412, model.CodeVersionMismatch)
 
-	decode[model.Instance](t, r.request("DELETE", "instances/train-0", ""), 200)
+	wantProblem(t, r.request("DELETE", "instances/train-0", ""), 409, model.CodeConflict, "whole job (train)")
 	if got := decode[model.Instance](t, r.request("DELETE", "instances/train", ""), 200); got.Status != model.StatusDeleted || got.ID != gang.ID {
 		t.Errorf("the deleted gang is %+v", got)
 	}

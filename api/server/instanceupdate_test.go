@@ -89,13 +89,14 @@ func TestUpdateInstance(t *testing.T) {
 
 	job := state.CreateInstance{Workspace: inst.Workspace, Name: "g", Kind: model.KindJob,
 		Resources: inst.Resources, Spec: model.RunSpec{Image: "demo"}, Start: true}
-	r.As(model.RoleClusterAdmin, admin, &state.CreateGang{Job: job, Ranks: []state.GangRank{{ID: "g0", Run: "r0"}, {ID: "g1", Run: "r1"}}})
-	wantProblem(t, r.request("PATCH", "instances/g-1", `{"name":"other"}`), 422, model.CodeInvalid, "gang")
-	if r.request("PATCH", "instances/g-1", `{"preemptible":true}`); !r.View().Run("r0").Preemptible || !r.View().Run("r1").Preemptible {
+	job.Ranks = []string{"r0", "r1"}
+	r.As(model.RoleClusterAdmin, admin, &job)
+	wantProblem(t, r.request("PATCH", "instances/g-1", `{"name":"other"}`), 409, model.CodeConflict, "whole job")
+	if r.request("PATCH", "instances/g", `{"preemptible":true}`); !r.View().Run("r0").Preemptible || !r.View().Run("r1").Preemptible {
 		t.Error("not all ranks are preemptible")
 	}
-	decode[model.Instance](t, r.request("PATCH", "instances/g-1", `{"restart_policy":{"mode":"always"},"resources":{"memory_mib":64}}`), 200)
-	if v := r.View(); v.Instance("g0").RestartPolicy.Mode != model.RestartAlways ||
+	decode[model.Instance](t, r.request("PATCH", "instances/g", `{"restart_policy":{"mode":"always"},"resources":{"memory_mib":64}}`), 200)
+	if v := r.View(); v.Instance(v.Run("r0").Instance).RestartPolicy.Mode != model.RestartAlways ||
 		v.Run("r0").Resources.MemoryMiB != 64 || v.Run("r1").Resources.MemoryMiB != 64 {
 		t.Errorf("the other member of the gang: %+v", v.Run("r0"))
 	}

@@ -26,13 +26,10 @@ func (l *Leader) Prepare(view state.View, cmd state.Command) {
 	case *state.CreateInstance:
 		ensureID(&c.ID)
 		ensureID(&c.Run)
-		l.checkPossible(view, c, 1)
-	case *state.CreateGang:
 		for i := range c.Ranks {
-			ensureID(&c.Ranks[i].ID)
-			ensureID(&c.Ranks[i].Run)
+			ensureID(&c.Ranks[i])
 		}
-		l.checkPossible(view, &c.Job, len(c.Ranks))
+		l.checkPossible(view, c)
 	case *state.UpdateInstance:
 		if run := c.NextRequest(view); run != nil {
 			c.Impossible = l.planner.CheckPossible(view, scheduler.RequestForRun(view, run), max(1, view.Instance(c.ID).Size))
@@ -58,10 +55,10 @@ func (l *Leader) Prepare(view state.View, cmd state.Command) {
 }
 
 // checkPossible sets c.Impossible to the reason if the nodes could never run the instance, or all ranks of its gang at
-// the same time. ranks is 1, or the size of the gang.
-func (l *Leader) checkPossible(view state.View, c *state.CreateInstance, ranks int) {
+// the same time.
+func (l *Leader) checkPossible(view state.View, c *state.CreateInstance) {
 	if c.Start && c.Resources.Validate() == nil { // the state refuses invalid resources
-		c.Impossible = l.planner.CheckPossible(view, scheduler.RequestForNewInstance(view, c), ranks)
+		c.Impossible = l.planner.CheckPossible(view, scheduler.RequestForNewInstance(view, c), max(1, len(c.Ranks)))
 	}
 }
 

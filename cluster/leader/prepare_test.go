@@ -26,12 +26,8 @@ func TestPrepareRefusesImpossibleStarts(t *testing.T) {
 		"invalid resources":     {resources: model.Resources{GPUCount: -1, CPUMilli: 100, MemoryMiB: 100}},
 	} {
 		instance := &state.CreateInstance{Start: !c.isUnused, Resources: c.resources}
-		var cmd state.Command = instance
-		if c.ranks > 0 {
-			gang := &state.CreateGang{Job: *instance, Ranks: make([]state.GangRank, c.ranks)}
-			instance, cmd = &gang.Job, gang
-		}
-		l.prepare(cmd)
+		instance.Ranks = make([]string, c.ranks)
+		l.prepare(instance)
 		if got := instance.Impossible; got == nil && c.want != "" || got != nil && got.Code != c.want {
 			t.Errorf("%s: %v, want %q", name, got, c.want)
 		}

@@ -28,8 +28,8 @@ func newClusterWithGang(t *testing.T) *fakeCluster {
 			Facts: &model.NodeFacts{Name: "host-" + n, BootID: "boot-1", CPUMilli: 8000, MemoryMiB: 8000, GangAddress: "10.0.0." + n}})
 	}
 	job := createInstance("train", nil)
-	job.ID, job.Run, job.Kind, job.Resources.GPUCount = "", "", model.KindJob, 0
-	c.propose(&state.CreateGang{Job: *job, Ranks: []state.GangRank{{ID: "inst-0", Run: "run-0"}, {ID: "inst-1", Run: "run-1"}}}, admin)
+	job.ID, job.Ranks, job.Kind, job.Resources.GPUCount = "inst", []string{"run-0", "run-1"}, model.KindJob, 0
+	c.propose(job, admin)
 	c.propose(&state.PlaceRuns{Placements: []state.Placement{
 		{Run: "run-0", Suggestion: state.Suggestion{Node: "node-1"}}, {Run: "run-1", Suggestion: state.Suggestion{Node: "node-2"}},
 	}}, system)

@@ -14,10 +14,10 @@ import (
 func (c *fakeCluster) assignGang(t *testing.T, name string, hasLauncher bool) []model.Assignment {
 	t.Helper()
 	job := createInstance(name, nil)
-	job.ID, job.Run, job.Kind, job.Resources.GPUCount = "", "", model.KindJob, 0
+	job.Ranks, job.HasLauncher = []string{name + "-run0", name + "-run1"}, hasLauncher
+	job.ID, job.Kind, job.Resources.GPUCount = name+"0", model.KindJob, 0
 	job.Spec.Probe = &model.Probe{Port: "80"}
-	c.propose(&state.CreateGang{Job: *job, HasLauncher: hasLauncher,
-		Ranks: []state.GangRank{{ID: name + "0", Run: name + "-run0"}, {ID: name + "1", Run: name + "-run1"}}}, admin)
+	c.propose(job, admin)
 	return c.placeGang(t, name+"0")
 }
 

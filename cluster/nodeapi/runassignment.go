@@ -54,7 +54,7 @@ func (s *Server) assignment(view state.View, run *model.Run) (model.Assignment, 
 		}
 		return a, nil
 	}
-	if len(inst.After) > 0 || inst.Array != "" {
+	if len(inst.After) > 0 || inst.IsPart() {
 		a.InputsMiB = view.InputsMiB(run)
 	}
 	err := cmp.Or(s.openSecrets(&a, inst, view), s.openLogin(&a, view))

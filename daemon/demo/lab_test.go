@@ -209,7 +209,7 @@ func (v *visit) checkLargestGang() {
 	}
 	v.check(v.client.Instances.Delete(v.t.Context(), "wide"))
 	v.pass(time.Second)
-	if left := v.cluster.View().Gang(gang.Group); len(left) > 0 {
+	if left := v.cluster.View().Gang(gang.ID); len(left) > 0 {
 		v.t.Errorf("%d members of the deleted gang are left", len(left))
 	}
 }

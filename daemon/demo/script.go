@@ -132,7 +132,7 @@ func (l *lab) planScript() {
 // cancelWaitingWork deletes the instances that still wait when the script begins.
 func (l *lab) cancelWaitingWork(ctx context.Context) (err error) {
 	for inst := range l.cluster.View().Instances(l.workspace(), "") {
-		if inst.Array == "" && (inst.Status == model.StatusPending || inst.JobArray != nil && !inst.JobArray.HasEnded()) {
+		if !inst.IsPart() && (inst.Status == model.StatusPending || inst.JobArray != nil && !inst.JobArray.HasEnded()) {
 			err = errors.Join(err, l.propose(ctx, inst.Owner, &state.DeleteInstance{ID: inst.ID}))
 		}
 	}
@@ -159,7 +159,7 @@ func (l *lab) placeScriptedRuns(ctx context.Context) error {
 		return nil
 	}
 	for run := range l.cluster.View().PendingRuns() {
-		w := l.works[cmp.Or(run.Array, run.Instance)]
+		w := l.works[cmp.Or(run.JobID(), run.Instance)]
 		if w == nil || w.place == nil {
 			continue
 		}

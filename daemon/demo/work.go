@@ -71,7 +71,7 @@ func (l *lab) submit(ctx context.Context, w *work) error {
 
 // programOf returns the program of a starting run, and plans the stop of a notebook by its owner.
 func (l *lab) programOf(run *model.Run) simhost.Program {
-	w := l.works[cmp.Or(run.Array, run.Instance)]
+	w := l.works[cmp.Or(run.JobID(), run.Instance)]
 	if w == nil {
 		return l.withParameters(run, simhost.GuessProgram(run))
 	}

@@ -37,7 +37,7 @@ func (p Pending) Eligible(view state.View, now time.Time, report func(*model.Run
 			continue
 		}
 		hasShortfall := false
-		key := admissionKey{r.Workspace, r.User, r.Array, state.ResourceTotalsOf(&r.Resources).GPUMilli, r.Size, r.CountedForMonth,
+		key := admissionKey{r.Workspace, r.User, r.BudgetID(), state.ResourceTotalsOf(&r.Resources).GPUMilli, r.Size, r.CountedForMonth,
 			r.Resources.GPUType, r.Resources.GPUVendor, r.Resources.GPUMemoryMiB}
 		if key != lastKey {
 			known := false

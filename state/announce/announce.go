@@ -197,12 +197,9 @@ func ofInstance(describe instanceRule) rule {
 // subjectOf names an instance, or its gang or array, in a title.
 func subjectOf(inst *model.Instance) string {
 	switch {
-	case inst.Array != "":
-		array, _, _ := model.SplitTaskRef(inst.Name)
-		return "array " + array
-	case inst.JobArray != nil:
-		return "array " + inst.Name
-	case inst.Group != "":
+	case inst.Array != "" || inst.JobArray != nil:
+		return "array " + inst.JobName()
+	case inst.Size > 0:
 		return "gang " + inst.JobName()
 	case inst.Kind == model.KindJob:
 		return "job " + inst.Name
@@ -219,7 +216,7 @@ func withMessage(title string, kinds ...model.NotificationKind) instanceRule {
 }
 
 func instanceDeleted(in entry, e *model.Event, inst *model.Instance) *model.Notification {
-	if e.Principal == inst.Owner || e.Reason == model.ReasonExpired { // one warning has announced the expiry of many jobs
+	if e.Principal == inst.Owner || inst.IsPart() || e.Reason == model.ReasonExpired { // one warning has announced the expiry of many jobs
 		return nil
 	}
 	run, a := in.Run(inst.Run), inst.JobArray

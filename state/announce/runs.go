@@ -49,11 +49,11 @@ func endKinds(reason string, isFailure bool) []model.NotificationKind {
 func isOfBudget(reason string) bool { return model.Code(reason).IsOfBudget() }
 
 // runWaitsForBudget tells the owner that a run waits for a budget. The title is the same for all runs, so a user with
-// many waiting runs gets one notification. An array's own budget is left out: when it is used up, the array ends, and
+// many waiting runs gets one notification. A job's own budget is left out: when it is used up, the job ends, and
 // that end is announced.
 func runWaitsForBudget(in entry, e *model.Event) *model.Notification {
 	inst := in.Instance(e.Instance)
-	if !isOfBudget(e.Reason) || model.Code(e.Reason) == model.CodeArrayBudget || inst == nil || inst.Owner == "" {
+	if !isOfBudget(e.Reason) || model.Code(e.Reason) == model.CodeJobBudget || inst == nil || inst.Owner == "" {
 		return nil
 	}
 	return &model.Notification{Kinds: []model.NotificationKind{model.NotifyBudget}, User: inst.Owner, Title: "your runs are waiting for budget",

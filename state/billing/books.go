@@ -46,7 +46,7 @@ type Books struct {
 	totals    map[totalsKey]*DailyTotals
 	accounts  map[string]*Account
 	usage     map[string]*Usage
-	arrays    map[string]*ArrayAccount
+	jobs      map[string]*JobAccount
 	committed map[SumKey]*CommittedSum
 }
 
@@ -60,7 +60,7 @@ func Read(state State, at time.Time) *Books {
 // Open opens the books for the log entry with an index and a time.
 func Open(state State, out memdb.ReadWriter, at time.Time, index uint64) *Books {
 	return &Books{state: state, out: out, at: at, index: index, scopes: map[[2]string]*budgetScope{}, months: map[totalsKey][]*DailyTotals{},
-		totals: map[totalsKey]*DailyTotals{}, accounts: map[string]*Account{}, usage: map[string]*Usage{}, arrays: map[string]*ArrayAccount{},
+		totals: map[totalsKey]*DailyTotals{}, accounts: map[string]*Account{}, usage: map[string]*Usage{}, jobs: map[string]*JobAccount{},
 		committed: map[SumKey]*CommittedSum{}}
 }
 
@@ -98,7 +98,7 @@ func (b *Books) Flush() {
 	for _, k := range slices.Sorted(maps.Keys(b.usage)) {
 		UsageSums.Put(b.out, b.usage[k])
 	}
-	b.flushArrayAccounts()
+	b.flushJobAccounts()
 	b.flushCommittedSums()
 }
 

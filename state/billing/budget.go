@@ -12,12 +12,12 @@ type budget struct {
 	limit     int64  // micro-USD
 	workspace string // empty at ClusterLevel
 	user      string // only at UserLevel
-	array     *model.Instance
+	job       *model.Instance
 }
 
-// covers reports whether the budget pays for the runs of a user. array is the id of the runs' array; empty: none.
-func (l *budget) covers(workspace, user, array string) bool {
-	return (l.workspace == "" || l.workspace == workspace) && (l.user == "" || l.user == user) && (l.array == nil || l.array.ID == array)
+// covers reports whether the budget pays for the runs of a user. job is the id of the runs' job; empty: none.
+func (l *budget) covers(workspace, user, job string) bool {
+	return (l.workspace == "" || l.workspace == workspace) && (l.user == "" || l.user == user) && (l.job == nil || l.job.ID == job)
 }
 
 // budgetKind says whose money a budget counts, and for how long.
@@ -38,7 +38,7 @@ const (
 	SpendingLimit    = "spending_limit"
 	ClusterDaily     = "cluster_daily"
 	ClusterMonthly   = "cluster_monthly"
-	ArrayBudget      = "array"
+	JobBudget        = "job"
 )
 
 // budgetKinds has the budgets that are limits of a workspace or of the cluster, in the order in which admission checks them.
@@ -51,7 +51,7 @@ var budgetKinds = []*budgetKind{
 	{ClusterMonthly, model.CodeMonthlyBudget, ClusterLevel, monthly, "monthly-budget", func(l *model.LimitValues) *int64 { return l.MonthlyBudget }},
 }
 
-var arrayKind = &budgetKind{kind: ArrayBudget, code: model.CodeArrayBudget, level: WorkspaceLevel, period: forever}
+var jobKind = &budgetKind{kind: JobBudget, code: model.CodeJobBudget, level: WorkspaceLevel, period: forever}
 
 // budgetOf returns the budget of this kind for a user in a workspace, and whether a limit is set. w may be nil at ClusterLevel.
 func (k *budgetKind) budgetOf(state State, w *model.Workspace, user string) (l budget, isSet bool) {
@@ -150,13 +150,13 @@ func (b *Books) HasBudget(workspace, user string) bool {
 // isLimited reports whether a budget limits the time of a run. No budget limits a run that
 // costs nothing.
 func (b *Books) isLimited(m *Meter) bool {
-	return m.Rate > 0 && len(b.budgetsOf(m.Workspace, m.User, m.Array)) > 0
+	return m.Rate > 0 && len(b.budgetsOf(m.Workspace, m.User, m.Job)) > 0
 }
 
 // used returns the money that counts for a budget in the period that contains a day.
 func (l *budget) used(b *Books, day model.Day) (spent, reserved int64) {
-	if l.array != nil {
-		a := b.openArrayAccount(l.array.ID)
+	if l.job != nil {
+		a := b.openJobAccount(l.job.ID)
 		return a.Spent, a.Reserved
 	}
 	if l.period == forever {

@@ -16,11 +16,11 @@ import (
 // budget is exhausted, a budget doesn't pay for minGrantMS (the shortest lease) or for the whole job, or a GPU has no
 // price although a budget applies.
 func (b *Books) CheckBudgets(workspace, user string, q Quote, minGrantMS int64) *model.Error {
-	scope, budgets := b.budgetScope(workspace, user), b.budgetsOf(workspace, user, q.Array)
+	scope, budgets := b.budgetScope(workspace, user), b.budgetsOf(workspace, user, q.Job)
 	rate := q.Rate + q.OtherRanksRate
 	for i := range budgets {
 		l := &budgets[i]
-		first := span{rate: rate, to: l.firstGrantMS(b, minGrantMS), startedAtMS: b.at.UnixMilli()}
+		first := span{rate: rate, to: l.firstGrantMS(b, q.Run, minGrantMS), startedAtMS: b.at.UnixMilli()}
 		left := l.left(b, model.DayOf(b.at))
 		// Here committed money counts as available. That is right for a free run too, which takes nothing from the jobs.
 		if q.IgnoresCommitments || q.Rate == 0 {
@@ -61,9 +61,9 @@ func (b *Books) CheckPeriod(workspace, user string, q Quote, from, until time.Ti
 
 func missingPrice(q Quote, budgets []budget, w *model.Workspace) *model.Error {
 	err := model.Errorf(model.CodeMissingPrice, "can't enforce %s: GPU type %s has no price", budgets[0].title(w), q.UnpricedType)
-	if array := budgets[0].array; array != nil { // no other budget applies
+	if job := budgets[0].job; job != nil { // no other budget applies
 		return err.Advise("Ask a cluster admin to set one (`berth admin price set gpu %s USD-PER-HOUR`), "+
-			"or run without a budget: `berth set %s --budget %s`", model.ShellWord(q.UnpricedType), array.Name, model.NoLimit)
+			"or run without a budget: `berth set %s --budget %s`", model.ShellWord(q.UnpricedType), job.Name, model.NoLimit)
 	}
 	return err.Advise("Ask a cluster admin to set one: `berth admin price set gpu %s USD-PER-HOUR`", model.ShellWord(q.UnpricedType))
 }
@@ -121,8 +121,8 @@ func (l *budget) describeBalance(b *Books, w *model.Workspace, day model.Day) st
 	switch {
 	case l.isHalved(b):
 		return fmt.Sprintf("external runs have %s left under %s", left, l.title(w))
-	case l.array != nil:
-		return fmt.Sprintf("array %s has %s left", l.array.Name, left)
+	case l.job != nil:
+		return fmt.Sprintf("job %s has %s left", l.job.Name, left)
 	case l.period == forever:
 		return fmt.Sprintf("workspace %s has %s left under its spending limit", w.Slug, left)
 	case l.level == UserLevel:
@@ -136,8 +136,8 @@ func (l *budget) describeBalance(b *Books, w *model.Workspace, day model.Day) st
 func (l *budget) title(w *model.Workspace) string {
 	name := "the " + string(l.period) + " budget for "
 	switch {
-	case l.array != nil:
-		return "the budget for array " + l.array.Name
+	case l.job != nil:
+		return "the budget for job " + l.job.Name
 	case l.period == forever:
 		return "the spending limit for workspace " + w.Slug
 	case l.level == UserLevel:
@@ -151,8 +151,8 @@ func (l *budget) title(w *model.Workspace) string {
 // adviseRaise adds the command that raises the budget to an error.
 func (l *budget) adviseRaise(err *model.Error, w *model.Workspace) *model.Error {
 	switch {
-	case l.array != nil:
-		return err.Advise("To raise the budget: `berth set %s --budget AMOUNT`", l.array.Name)
+	case l.job != nil:
+		return err.Advise("To raise the budget: `berth set %s --budget AMOUNT`", l.job.Name)
 	case l.period == forever:
 		return err.Advise("Ask a cluster admin to raise the limit: `berth workspace set %s --%s AMOUNT`", w.Slug, l.flag)
 	case l.level == ClusterLevel:

@@ -37,7 +37,7 @@ type CommittedSum struct {
 type SumKey struct {
 	Kind      string    `cbor:"1,keyasint"`
 	Workspace string    `cbor:"2,keyasint,omitempty"`
-	Holder    string    `cbor:"3,keyasint,omitempty"` // a user or an array
+	Holder    string    `cbor:"3,keyasint,omitempty"` // a user or a job
 	FirstDay  model.Day `cbor:"4,keyasint,omitempty"`
 }
 
@@ -55,8 +55,8 @@ var CommittedSums = memdb.NewTable("commitments", func(s *CommittedSum) []byte {
 func (l *budget) committedSum(b *Books, day model.Day) *CommittedSum {
 	k := SumKey{Kind: l.kind, Workspace: l.workspace, Holder: l.user}
 	k.FirstDay, _ = l.period.around(day)
-	if l.array != nil {
-		k.Holder = l.array.ID
+	if l.job != nil {
+		k.Holder = l.job.ID
 	}
 	return openRow(b, b.committed, k, CommittedSums, CommittedSum{Of: k})
 }
@@ -87,8 +87,8 @@ func (b *Books) countCommitment(m *Meter, sign int64) {
 		l, _ := k.budgetOf(b.state, b.budgetScope(m.Workspace, m.User).workspace, m.User)
 		l.countCommitment(b, m, sign)
 	}
-	if m.Array != "" {
-		l := budget{budgetKind: arrayKind, workspace: m.Workspace, array: &model.Instance{ID: m.Array}}
+	if m.Job != "" {
+		l := budget{budgetKind: jobKind, workspace: m.Workspace, job: &model.Instance{ID: m.Job}}
 		l.countCommitment(b, m, sign)
 	}
 }
@@ -135,7 +135,7 @@ func (b *Books) extendCommitment(m *Meter, ms int64) {
 	}
 	end := min(c.EndMS+ms, m.ChargedMS+maxCommitmentMS)
 	added := span{rate: m.Rate, from: min(end, max(c.EndMS, m.GrantedMS)), to: end, startedAtMS: c.StartedAtMS, sparesOpenEndedRuns: true}
-	if _, short := b.affordableUntil(b.budgetsOf(m.Workspace, m.User, m.Array), added, end); short == nil {
+	if _, short := b.affordableUntil(b.budgetsOf(m.Workspace, m.User, m.Job), added, end); short == nil {
 		b.countCommitment(m, -1)
 		c.EndMS = end
 		b.countCommitment(m, 1)

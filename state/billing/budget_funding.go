@@ -42,7 +42,7 @@ func (b *Books) planCommitment(run *model.Run, rate int64) (int64, *model.Error)
 	if run == nil || rate == 0 || run.Epoch != (gpu.Epoch{}) {
 		return 0, nil
 	}
-	f := funding{Books: b, run: run, rate: rate, budgets: b.budgetsOf(run.Workspace, run.User, run.Array)}
+	f := funding{Books: b, run: run, rate: rate, budgets: b.budgetsOf(run.Workspace, run.User, run.BudgetID())}
 	if len(f.budgets) == 0 {
 		return 0, nil
 	}
@@ -136,9 +136,9 @@ func (f *funding) measuredLengths() (least, expected int64) {
 	// added, because a lease is renewed only if there is money for that much.
 	a, grace := array.JobArray, f.run.Spec.StopGrace*1000
 	least, expected = a.ShortestMS+grace, a.LongestMS+grace+model.MinLeaseDuration.Milliseconds()
-	// The shortest ranks end first, so the first measurements may be too low. Therefore the estimate begins at
-	// assumedLengthMS. Each success halves it, and each rank that is still active takes one halving back.
-	ofArray := budget{budgetKind: arrayKind, workspace: array.Workspace, array: array}
+	// The shortest tasks end first, so the first measurements may be too low. Therefore the estimate begins at
+	// assumedLengthMS. Each success halves it, and each task that is still active takes one halving back.
+	ofArray := budget{budgetKind: jobKind, workspace: array.Workspace, job: array}
 	active := ofArray.activeRates(f.Books).JobRate / f.rate
 	expected = max(expected, assumedLengthMS>>max(0, int64(a.Counts.Succeeded)-active))
 	limit := min(cmp.Or(f.run.Spec.MaxDuration*1000, maxCommitmentMS), maxCommitmentMS)
@@ -177,7 +177,7 @@ func (f *funding) spanOf(length int64) span {
 }
 
 func (f *funding) restartsUnder(l *budget) []*model.Run {
-	return slices.DeleteFunc(slices.Clone(f.restarts), func(r *model.Run) bool { return !l.covers(r.Workspace, r.User, r.Array) })
+	return slices.DeleteFunc(slices.Clone(f.restarts), func(r *model.Run) bool { return !l.covers(r.Workspace, r.User, r.JobID()) })
 }
 
 func (f *funding) hasOtherJobs(l *budget) bool {

@@ -11,11 +11,11 @@ import (
 // Shortfall is a budget that will be used up, if all active runs go on to their max duration and no other run starts.
 type Shortfall struct {
 	Kind   string // as in model.BudgetUsage
-	Flag   string // of the limit in model.Limits; empty for an array
+	Flag   string // of the limit in model.Limits; empty for a job
 	Level  Level
 	Code   model.Code
 	Title  string
-	Array  *model.Instance // the array that has the budget; nil for other kinds
+	Job    *model.Instance // the job that has the budget; nil for other kinds
 	EndsAt time.Time
 	Limit  int64
 	// Needed is the limit with which a daily or monthly budget would pay for all runs. For a budget that never begins
@@ -50,7 +50,7 @@ func (b *Books) ShortfallsOf(run string) []Shortfall {
 	if m == nil || m.Rate == 0 || m.MaxDurationMS > 0 && m.GrantedMS >= m.MaxDurationMS {
 		return nil
 	}
-	all := b.shortfalls(m.Workspace, m.User, m.Array, m.demandAt(b.at).LeftMS, func(l *budget, w *model.Workspace) *Shortfall {
+	all := b.shortfalls(m.Workspace, m.User, m.Job, m.demandAt(b.at).LeftMS, func(l *budget, w *model.Workspace) *Shortfall {
 		if m.MaxDurationMS > 0 && m.Commitment.EndMS >= m.MaxDurationMS && l.keepsCommitments(b) {
 			return nil
 		}
@@ -84,8 +84,8 @@ func (b *Books) ShortfallsWith(workspace, user string, added Demand) []Shortfall
 }
 
 // shortfalls returns the budgets of a user that are used up within a time.
-func (b *Books) shortfalls(workspace, user, array string, withinMS int64, forecast func(*budget, *model.Workspace) *Shortfall) (all []Shortfall) {
-	w, budgets := b.budgetScope(workspace, user).workspace, b.budgetsOf(workspace, user, array)
+func (b *Books) shortfalls(workspace, user, job string, withinMS int64, forecast func(*budget, *model.Workspace) *Shortfall) (all []Shortfall) {
+	w, budgets := b.budgetScope(workspace, user).workspace, b.budgetsOf(workspace, user, job)
 	for i := range budgets {
 		if s := forecast(&budgets[i], w); s != nil && s.EndsAt.Sub(b.at) < millis(withinMS) {
 			all = append(all, *s)
@@ -107,7 +107,7 @@ func (l *budget) forecast(b *Books, w *model.Workspace, demands []Demand) *Short
 	open, forOpen := slices.Clone(demands), l.left(b, day) // the runs without a commitment, and their money
 	used := spent + reserved                               // the loop subtracts the money that is reserved for the future
 	for m := range b.activeMeters(l.workspace) {
-		if m.Rate == 0 || !l.covers(m.Workspace, m.User, m.Array) {
+		if m.Rate == 0 || !l.covers(m.Workspace, m.User, m.Job) {
 			continue
 		}
 		paid := m.reservedUntil().Sub(b.at).Milliseconds()
@@ -125,7 +125,7 @@ func (l *budget) forecast(b *Books, w *model.Workspace, demands []Demand) *Short
 		end = min(end, usedUpAfter(open, 0, forOpen))
 	}
 	s := &Shortfall{Kind: l.kind, Flag: l.flag, Level: l.level, Code: l.code,
-		Title: l.title(w), Array: l.array, Limit: l.limit, Needed: used + costBetween(demands, 0, end+msPerDay)}
+		Title: l.title(w), Job: l.job, Limit: l.limit, Needed: used + costBetween(demands, 0, end+msPerDay)}
 	if l.period != forever {
 		s.Needed = max(used+costBetween(demands, 0, reset), costBetween(demands, reset, nextReset))
 		if end >= reset { // the budget starts again

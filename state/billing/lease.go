@@ -56,7 +56,7 @@ type renewal struct {
 // reserved. A rank of a gang gets only as much time as the budgets pay for all ranks, so
 // that the time of all ranks ends together.
 func (b *Books) planRenewal(m *Meter, lifetime int64) renewal {
-	budgets := b.budgetsOf(m.Workspace, m.User, m.Array)
+	budgets := b.budgetsOf(m.Workspace, m.User, m.Job)
 	end := b.limitToPortion(m, lifetime, m.nextGrantEnd(lifetime))
 	mayFailOver := m.FailoverMS > 0 && b.state.HasSeveralNodes()
 	r := renewal{span: m.spanUntil(end, lifetime, b.at), isDeadline: mayFailOver || m.Rate > 0 && len(budgets) > 0}

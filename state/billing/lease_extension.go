@@ -42,7 +42,7 @@ func (b *Books) planExtension(m *Meter, lifetime int64, grant span) int64 {
 func (b *Books) fundedUntil(m *Meter, s span) int64 {
 	for from := s.from; from < s.to; {
 		day, end := s.segment(from)
-		for _, l := range b.budgetsOf(m.Workspace, m.User, m.Array) {
+		for _, l := range b.budgetsOf(m.Workspace, m.User, m.Job) {
 			if l.left(b, day) < 0 {
 				return from
 			}

@@ -48,7 +48,7 @@ func TestRenewalIsDue(t *testing.T) {
 	boot := func(ms int64) model.BootTimestamp { return model.BootTimestamp{BootID: "b", BoottimeMS: ms} }
 	// The grant of 1000 ms answered the heartbeat at 5000.
 	m := &Meter{Lease: model.Lease{GrantedMS: 1000, End: boot(6000)}}
-	more, denied := renewal{span: span{to: 5000}}, renewal{deniedBy: &budget{budgetKind: arrayKind}}
+	more, denied := renewal{span: span{to: 5000}}, renewal{deniedBy: &budget{budgetKind: jobKind}}
 	for _, c := range []struct {
 		name     string
 		at       model.BootTimestamp

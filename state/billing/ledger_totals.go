@@ -144,8 +144,8 @@ func (b *Books) addMoney(m *Meter, day model.Day, generation uint64, reserved, s
 		s.Spent += spent
 		s.External += external
 	}
-	if m.Array != "" {
-		a := b.openArrayAccount(m.Array)
+	if m.Job != "" {
+		a := b.openJobAccount(m.Job)
 		a.Reserved += reserved
 		a.Spent += spent
 	}

@@ -24,7 +24,7 @@ type Meter struct {
 	Kind      model.RunKind `cbor:"6,keyasint"`
 	Instance  string        `cbor:"2,keyasint,omitempty"`
 	Gang      string        `cbor:"24,keyasint,omitempty"`
-	Array     string        `cbor:"180,keyasint,omitempty"`
+	Job       string        `cbor:"180,keyasint,omitempty"`
 	Node      string        `cbor:"9,keyasint,omitempty"`
 	Workspace string        `cbor:"3,keyasint"`
 	User      string        `cbor:"4,keyasint"`
@@ -100,7 +100,7 @@ func NewMeter(run *model.Run, inst *model.Instance, q Quote) *Meter {
 		Kind:           run.Kind,
 		Instance:       run.Instance,
 		Gang:           run.Group,
-		Array:          run.Array,
+		Job:            run.JobID(),
 		Node:           run.Node,
 		Workspace:      run.Workspace,
 		User:           run.User,

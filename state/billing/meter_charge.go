@@ -61,7 +61,7 @@ func (b *Books) reserve(m *Meter, s span) {
 // the calendar, so it counts toward the days on which it's used, however late it's reported.
 func (b *Books) reserveThrough(m *Meter, lifetime int64) {
 	s := m.spanUntil(lifetime, 0, time.UnixMilli(min(m.StartedAtMS, b.at.UnixMilli()-m.ChargedMS)))
-	s.to, _ = b.affordableUntil(b.budgetsOf(m.Workspace, m.User, m.Array), s, 0)
+	s.to, _ = b.affordableUntil(b.budgetsOf(m.Workspace, m.User, m.Job), s, 0)
 	b.reserve(m, s)
 }
 
@@ -130,6 +130,6 @@ func (b *Books) reserveAgain(m *Meter) {
 	granted := m.GrantedMS
 	b.release(m)
 	s := m.spanUntil(granted, m.ChargedMS, b.at)
-	s.to, _ = b.affordableUntil(b.budgetsOf(m.Workspace, m.User, m.Array), s, 0)
+	s.to, _ = b.affordableUntil(b.budgetsOf(m.Workspace, m.User, m.Job), s, 0)
 	b.reserve(m, s)
 }

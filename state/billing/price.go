@@ -71,7 +71,7 @@ type Quote struct {
 	OtherRanksRate     int64 // of the ranks of a gang that are placed after this run
 	IsGangOnOneNode    bool
 	UnpricedType       string     // a GPU type without a price; empty: all types have one
-	Array              string     // id of the array whose budget pays too; empty: none
+	Job                string     // id of the job whose budget pays too; empty: none
 	Run                *model.Run // the pending run; nil: its length doesn't matter
 	IgnoresCommitments bool       // treats the money that budgets set aside for active jobs as available
 	gpuTypes           string     // joined by +

@@ -3,6 +3,7 @@
 package statetest
 
 import (
+	"cmp"
 	"fmt"
 	"testing"
 	"time"
@@ -82,11 +83,8 @@ func (s *Store) AssignIDs(cmd state.Command) {
 		cmd.ID = id('f')
 	case *state.CreateInstance:
 		cmd.ID, cmd.Run = id('c'), id('d')
-	case *state.CreateGang:
-		for rank := range cmd.Ranks {
-			if m := &cmd.Ranks[rank]; m.ID == "" {
-				m.ID, m.Run = fmt.Sprint(id('c'), "-", rank), fmt.Sprint(id('d'), "-", rank)
-			}
+		for rank, run := range cmd.Ranks {
+			cmd.Ranks[rank] = cmp.Or(run, model.RankRef(cmd.Run, rank))
 		}
 	case *state.TransferInstance:
 		cmd.NewID = id('c')

@@ -41,15 +41,14 @@ func TestSearchFindsAnExactName(t *testing.T) {
 func TestCutListsHaveWholeGangs(t *testing.T) {
 	l := newLab(t)
 	l.submit(1)
-	gang := &state.CreateGang{Job: *l.newJob(1), Ranks: []state.GangRank{{ID: "g0", Run: "r0"}, {ID: "g1", Run: "r1"}}}
+	gang := l.newJob(1)
+	gang.Ranks = []string{"r0", "r1"}
 	l.As(model.RoleClusterAdmin, apitest.Admin, gang)
-	if got, want := l.listNames("current=true&max_waiting=1"), "2-0 2-1 of 2"; got != want {
+	if got, want := l.listNames("current=true&max_waiting=1"), "2 of 1"; got != want {
 		t.Errorf("the newest waiting job is %s, want %s", got, want)
 	}
-	for _, m := range gang.Ranks {
-		l.As(model.RoleClusterAdmin, apitest.Admin, &state.StopInstance{ID: m.ID})
-	}
-	if got, want := l.listNames("status=STOPPED&max_ended=1"), "2-0 2-1 of 2"; got != want {
+	l.As(model.RoleClusterAdmin, apitest.Admin, &state.StopInstance{ID: gang.ID})
+	if got, want := l.listNames("status=STOPPED&max_ended=1"), "2 of 1"; got != want {
 		t.Errorf("the newest ended job is %s, want %s", got, want)
 	}
 }

@@ -108,7 +108,7 @@ echo $(grep -l 'devices rdma_cm uverbs0 memlock unlimited' /root/rdma-? | xargs 
 	if err := h.expect(ctx, "/root/rdma-0 /root/rdma-1 passed", both, quote(pingPong)); err != nil {
 		return err
 	}
-	_, err := h.sh(ctx, "berth rm pair-0 pair-1 --yes --wait --timeout 300s")
+	_, err := h.sh(ctx, "berth rm pair --yes --wait --timeout 300s")
 	return err
 }
 

@@ -38,7 +38,7 @@ const namedArgument = /\b(berth (?:-w \S+ )?(?:(?:job|volume) )?[a-z-]+ (?:-f |(
 /** Adds the owner of a colleague's instance to the commands in a text, also to the names of the jobs of an array or a gang. */
 export const withOwner = ({ name, owner }: Pick<Instance, "name" | "owner">, text: string) =>
   text.replace(namedArgument, (command, words: string, argument: string) =>
-    [argument, argument.replace(/[-_]\d+$/, "")].includes(name) ? words + quote(refOf({ name: argument, owner })) : command,
+    [argument, argument.replace(/[-_]\d+$/, ""), argument.split("_")[0]].includes(name) ? words + quote(refOf({ name: argument, owner })) : command,
   );
 
 /** Completes the commands in a message of the server about an instance: with its workspace, and with the owner of a colleague's instance. */

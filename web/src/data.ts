@@ -1,6 +1,5 @@
 // Data that several screens read.
 import { api, ApiError, bodyOf, listAll } from "./api";
-import { gangId } from "./gangs";
 import { eventsOf, useResource } from "./live";
 import type { Device, Instance, Node, Overview, OwnWorkspace, Sample, Run, WorkspaceUsage } from "./model";
 import type { paths } from "./native.gen";
@@ -41,12 +40,12 @@ type InstanceQuery = NonNullable<paths["/berth/v1/instances"]["get"]["parameters
 /** How many waiting jobs, and how many ended jobs, the page reads at first. A cluster may have 100,000. */
 export const recentJobs = 100;
 
-/** Reads the instances, with only the newest of the waiting jobs and of the ended jobs. A gang is one row. */
+/** Reads the instances, with only the newest of the waiting jobs and of the ended jobs. */
 export const readRecentInstances = (query: InstanceQuery, jobs = recentJobs) => readInstances({ ...query, max_waiting: jobs, max_ended: jobs });
 
-/** Reads all matching instances. A gang is one row, also if the server has sent the gang on two pages. */
-export const readInstances = async (query: InstanceQuery) =>
-  withOlder(await listAll<Instance>((page) => api.GET("/berth/v1/instances", { params: { query: { ...query, whole_gangs: true, ...page } } })));
+/** Reads all matching instances. */
+export const readInstances = (query: InstanceQuery) =>
+  listAll<Instance>((page) => api.GET("/berth/v1/instances", { params: { query: { ...query, ...page } } }));
 
 /** Returns a word of a search that a name may contain: the longest. */
 export const searchedName = (text: string) => text.split(/\s+/).reduce((a, b) => (b.length > a.length ? b : a));
@@ -69,7 +68,7 @@ export async function readInstance(id: string): Promise<Instance | undefined> {
 /** Reads an instance, or the whole gang if the instance is a rank of a gang; undefined: the instance is gone. */
 export async function readWholeJob(id: string): Promise<Instance | undefined> {
   const instance = await readInstance(id);
-  return instance?.group && !instance.gang_jobs ? readInstance(gangId(instance)) : instance;
+  return instance?.group ? readInstance(instance.group) : instance;
 }
 
 /** Reads all runs of an instance, the oldest first. */

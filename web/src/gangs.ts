@@ -2,8 +2,11 @@
 import { count, listOf } from "./format";
 import type { Instance, QueueEntry } from "./model";
 
-/** Returns the id that stands for all ranks of the gang of a job. */
-export const gangId = ({ group }: Instance) => `${group}_all`;
+/** Returns the ID of a rank's gang, or else the instance's own ID. */
+export const gangId = ({ group, id }: Instance) => group ?? id;
+
+/** Reports whether an instance is a task or a rank. Those can only be started and stopped. */
+export const isPart = ({ array, group }: Instance) => !!(array ?? group);
 
 export const ranksOf = ({ gang_jobs }: Instance) => gang_jobs ?? [];
 
@@ -28,7 +31,11 @@ export const standsFor = (instance: Instance, id: string | undefined) => instanc
 /** A waiting run, or all ranks of a waiting gang. */
 export type WaitingJob = QueueEntry & { ranks: number };
 
-/** Joins the entries of each gang. In a queue that was read with whole_gangs, these entries have the same instance. */
+/** Gives the queue entry of a rank the ID and name of its gang. */
+export const asGang = (entry: QueueEntry): QueueEntry =>
+  entry.gang ? { ...entry, instance: entry.gang, name: entry.name.replace(/-\d+$/, "") } : entry;
+
+/** Joins the entries of each gang, which have the same instance after asGang. */
 export function joinWaitingGangs(queue: QueueEntry[]): WaitingJob[] {
   const jobs = new Map<string | number, WaitingJob>();
   queue.forEach((entry, at) => {

@@ -28,14 +28,14 @@ type getInput struct {
 }
 
 // Target is the exalsius workspace (in berth: an instance) in the path of a request. Unlike in the native API, only the
-// id is accepted, not the name. A whole gang is no workspace: its id is no UUID, and only its members have containers.
+// id is accepted, not the name.
 type Target struct {
 	ID string `path:"workspace_id"`
 }
 
 // Find returns the instance of berth that the path names.
 func (t Target) Find(v *api.View) (*model.Instance, error) {
-	if inst := v.Instance(t.ID); inst != nil && v.CanSee(inst.Workspace) && !inst.IsGang() {
+	if inst := v.Instance(t.ID); inst != nil && v.CanSee(inst.Workspace) {
 		return inst, nil
 	}
 	return nil, noWorkspace(t.ID)
@@ -87,7 +87,7 @@ func listWorkspaces(_ context.Context, v *api.View, in *listInput) (*list, error
 	out := &list{}
 	out.Body.Workspaces = []Workspace{}
 	for _, w := range organizations {
-		for inst := range api.Filter(v.Instances(w.ID, ""), func(i *model.Instance) bool { return i.Array == "" }) {
+		for inst := range api.Filter(v.Instances(w.ID, ""), func(i *model.Instance) bool { return !i.IsPart() }) {
 			shown := native.PresentInstance(v, inst)
 			// The endpoints (nil here) contain secrets, which a list must not show.
 			out.Body.Workspaces = append(out.Body.Workspaces, workspaceOf(w, shown, accessOf(shown, in.knowsSSH(), nil)))

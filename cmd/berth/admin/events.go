@@ -75,9 +75,6 @@ prints one event per line.`,
 				if err != nil {
 					return err
 				}
-				if i.IsGang() {
-					return i.NoContainerError("berth events --instance %s")
-				}
 				object = i.ID
 			}
 			if !follow {

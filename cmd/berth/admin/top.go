@@ -141,7 +141,7 @@ func fetchInstanceLoad(ctx context.Context, cl *client.Client) ([]instanceLoad, 
 	for _, r := range samples.Items {
 		values[r.Instance] = r.Values
 	}
-	running = slices.DeleteFunc(running, func(i model.Instance) bool { return i.JobArray != nil }) // the load of an array is in the rows of its members
+	running = slices.DeleteFunc(running, func(i model.Instance) bool { return i.HasParts() }) // tasks and ranks have their own rows
 	return output.Map(running, func(i model.Instance) instanceLoad {
 		return instanceLoad{i, values[i.ID]}
 	}), nil

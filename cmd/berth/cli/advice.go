@@ -170,7 +170,7 @@ func (n *NameResolver) EventMessage(e *model.Event) string {
 	return n.InWorkspace(e.Workspace, text)
 }
 
-var numberSuffix = regexp.MustCompile(`[-_]\d+$`)
+var numberSuffix = regexp.MustCompile(`(_\d+)?[-_]\d+$`)
 
 // WithOwner replaces a name by OWNER/NAME in the commands of a text, unless the user is the owner.
 func (n *NameResolver) WithOwner(owner, name, text string) string {
@@ -195,7 +195,7 @@ var namedArgument = regexp.MustCompile(`\b(berth (?:-w \S+ )?(?:(?:job|volume) )
 
 // addOwner replaces a name by OWNER/NAME in the commands of a text, also in the names of the jobs of an array or a gang.
 func addOwner(owner, name, text string) string {
-	isName := regexp.MustCompile(`^` + regexp.QuoteMeta(name) + `([-_]\d+)?$`).MatchString
+	isName := regexp.MustCompile(`^` + regexp.QuoteMeta(name) + `(_\d+)?(-\d+)?$`).MatchString
 	return namedArgument.ReplaceAllStringFunc(text, func(command string) string {
 		if m := namedArgument.FindStringSubmatch(command); isName(m[2]) {
 			return m[1] + LocalQuote(model.OwnedRef(owner, m[2]))

@@ -104,25 +104,23 @@ func excludeNames(names, used []string) []string {
 	return slices.DeleteFunc(names, func(name string) bool { return slices.Contains(used, name) || !model.IsPlain(name) })
 }
 
-// NamesWithGangs returns a function that fetches the names of instances, and the names of their gangs.
-func NamesWithGangs(fetch Fetcher[model.Instance]) NameLister {
+// NamesWithRanks returns a function that fetches the names of instances and of their ranks.
+func NamesWithRanks(fetch Fetcher[model.Instance]) NameLister {
 	return func(ctx context.Context, cl *client.Client) (names []string, err error) {
 		all, err := fetch(ctx, cl)
-		seen := map[string]bool{}
 		for i := range all {
-			for _, name := range []string{all[i].JobName(), all[i].Name} {
-				if !seen[name] {
-					seen[name], names = true, append(names, name)
-				}
+			names = append(names, all[i].Name)
+			for _, rank := range all[i].GangRanks {
+				names = append(names, rank.Name)
 			}
 		}
-		return names, err
+		return slices.Compact(slices.Sorted(slices.Values(names))), err
 	}
 }
 
 // The names that commands of several packages complete.
 var (
-	InstanceNames  = NamesWithGangs(Instances.Where(&client.ListOptions{MaxWaiting: PageSize, MaxEnded: PageSize}))
+	InstanceNames  = NamesWithRanks(Instances.Where(&client.ListOptions{MaxWaiting: PageSize, MaxEnded: PageSize}))
 	WorkspaceNames = Workspaces.All().Names(func(w *model.Workspace) string { return w.Slug })
 	NodeNames      = Nodes.All().Names(func(n *model.Node) string { return n.Name })
 	ProjectTitles  = Projects.All().Names(func(p *model.Project) string { return p.Title })

@@ -62,8 +62,8 @@ func (n *NameResolver) Project(id string) string {
 
 // Instance returns the name of an instance by its id, or by the id of its latest run.
 func (n *NameResolver) Instance(id string) string {
-	if array, number, isTask := model.SplitTaskRef(id); isTask { // an ended task is in no list
-		return model.TaskRef(n.Instance(array), number)
+	if job, suffix := splitPartID(id); suffix != "" { // lists have no tasks or ranks
+		return n.Instance(job) + suffix
 	}
 	if n.instances == nil && id != "" {
 		n.addInstances(recentJobs)
@@ -85,10 +85,19 @@ func (n *NameResolver) Object(id string) string {
 		}
 		return cmp.Or(n.pastName(id), id)
 	}
-	if array, number, isTask := model.SplitTaskRef(id); isTask && uuid.Validate(array) == nil {
-		return model.TaskRef(n.Object(array), number)
+	if job, suffix := splitPartID(id); suffix != "" {
+		return n.Object(job) + suffix
 	}
 	return id
+}
+
+// splitPartID splits the ID of a task or rank into its job's ID and the rest. For any other ID, the suffix is empty.
+func splitPartID(id string) (job, suffix string) {
+	job = id[:min(len(id), len(uuid.Nil.String()))]
+	if uuid.Validate(job) != nil {
+		return id, ""
+	}
+	return job, id[len(job):]
 }
 
 // InstanceOfRun returns the name of a run's instance, which may be deleted.
@@ -165,9 +174,7 @@ func (n *NameResolver) QueueEntry(instance string) *model.QueueEntry {
 	}
 	for i := range n.queue {
 		e := &n.queue[i]
-		array, _, isTask := model.SplitTaskRef(e.Instance)
-		isOfInstance := e.Instance == instance || isTask && array == instance
-		if isOfInstance && e.Position > 0 {
+		if job, _ := splitPartID(e.Instance); slices.Contains([]string{e.Instance, e.Gang, job}, instance) && e.Position > 0 {
 			return e
 		}
 	}

@@ -39,7 +39,7 @@ func (f *arrayFlags) addFlags(c *cobra.Command) {
 }
 
 func addBudgetFlag(c *cobra.Command, budget *model.Optional[int64]) {
-	c.Flags().Var(quantity.MoneyLimitFlag(budget), "budget", "maximum total cost of an array, in USD")
+	c.Flags().Var(quantity.MoneyLimitFlag(budget), "budget", "maximum total cost of the job, in USD")
 }
 
 // mergeInto adds the flags to a request.

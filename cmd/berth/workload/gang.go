@@ -2,12 +2,10 @@ package workload
 
 import (
 	"cmp"
-	"context"
 	"fmt"
 	"slices"
 	"strconv"
 
-	"berth/api/client"
 	"berth/cmd/berth/cli"
 	"berth/cmd/berth/output"
 	"berth/internal/words"
@@ -16,15 +14,8 @@ import (
 
 const gangHelp = `--gang runs a multi-node job. Its ranks (NAME-0, NAME-1 and so on) start together, and all
 stop if one fails. torchrun and accelerate find the other ranks automatically. For mpirun
-or deepspeed, add --launcher to run the command only on rank 0.`
-
-// wholeJob returns the whole gang for a rank of a gang. An instance without a gang is returned unchanged.
-func wholeJob(ctx context.Context, cl *client.Client, inst *model.Instance) (*model.Instance, error) {
-	if inst.Group == "" || inst.IsGang() {
-		return inst, nil
-	}
-	return cl.Instances.Get(ctx, model.GangID(inst.Group))
-}
+or deepspeed, add --launcher to run the command only on rank 0. With --sweep or --array,
+each task is a gang (NAME_3-0, NAME_3-1).`
 
 // printGangLines names the ranks of a gang that was just submitted, and the next commands.
 func printGangLines(a *cli.App, gang *model.Instance) {
@@ -38,12 +29,12 @@ func printGangLines(a *cli.App, gang *model.Instance) {
 // gangText describes the gang of a rank, or a whole gang; empty: the instance is neither.
 func gangText(i *model.Instance) string {
 	switch {
-	case i.Group == "":
+	case i.Size == 0:
 		return ""
-	case !i.IsGang():
-		return fmt.Sprintf("rank %d of %d (to see all ranks: berth get %s)", i.Rank, i.Size, i.JobName())
-	case len(i.GangRanks) < i.Size:
-		return fmt.Sprintf("can't restart with only %d of %d ranks left", len(i.GangRanks), i.Size)
+	case i.Group != "":
+		return fmt.Sprintf("rank %d of %d (to see all ranks: berth get %s)", i.Rank, i.Size, i.TaskName())
+	case i.JobArray != nil:
+		return fmt.Sprintf("%d ranks per task (resources are per rank)", i.Size)
 	}
 	return fmt.Sprintf("%d ranks (resources are per rank)", i.Size)
 }

@@ -136,7 +136,7 @@ func (r *instanceReport) explanationSections(n *cli.NameResolver) []output.Secti
 	if p := r.Placement; p != nil && (p.Fits || p.Message != r.Message) {
 		sections = append(sections, output.Section{Label: "Placement", Text: n.About(r.Instance, placementText(n, p))})
 	}
-	if r.Borrowed && r.HasJobs() { // a single run says so in runSections
+	if r.Borrowed && r.HasParts() { // a single run says so in runSections
 		sections = append(sections, output.Section{Label: "Guarantee", Text: borrowedGuarantee})
 	}
 	return sections

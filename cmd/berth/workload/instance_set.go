@@ -128,8 +128,6 @@ func printChange(a *cli.App, c *cobra.Command, n *cli.NameResolver, inst *model.
 	text, run := inst.Name+" updated", inst.LatestRun
 	if inst.IsGang() {
 		text += fmt.Sprintf(" (all %d ranks)", len(inst.GangRanks))
-	} else if inst.Size > 0 {
-		text += fmt.Sprintf(" (all %d ranks in its gang)", inst.Size)
 	}
 	var details []string
 	if c.Flags().Changed("max-parallel") {

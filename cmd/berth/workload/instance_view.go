@@ -103,10 +103,21 @@ func addressText(i *model.Instance) string {
 // gpusCell returns the GPUs of an instance for a list, such as "2×A100" or "2×A100 (borrowed)". A run on borrowed GPUs may be
 // stopped for a waiting run.
 func gpusCell(i *model.Instance) string {
-	if i.Borrowed {
-		return gpusText(i.ResourcesInUse()) + " (borrowed)"
+	text := gpusText(i.ResourcesInUse())
+	if i.HasParts() && i.Size > 0 && i.Resources.GPUCount > 0 {
+		text += fmt.Sprintf(" × %d ranks", i.Size)
 	}
-	return gpusText(i.ResourcesInUse())
+	if i.Borrowed {
+		text += " (borrowed)"
+	}
+	return text
+}
+
+func budgetText(i *model.Instance) string {
+	if i.Budget == nil || i.IsPart() {
+		return ""
+	}
+	return words.ExactMoney(*i.Budget)
 }
 
 const (
@@ -169,6 +180,7 @@ func instanceDetail(n *cli.NameResolver, r *instanceReport, isWide bool) []outpu
 		{Label: "Storage policy", Text: i.StoragePolicy},
 		{Label: "Restart policy", Text: i.DescribeRestart()},
 		{Label: "Priority", Text: priorityText(i)},
+		{Label: "Budget", Text: budgetText(i)},
 	}
 	lifetime := []output.Section{
 		{Label: "Expires", Text: output.Time(i.ToBeDeletedAt)},

@@ -39,7 +39,7 @@ a deleted gang, specify a rank, e.g. train-0.`,
 			if len(args) > 1 {
 				to = args[1]
 			}
-			if j, err := cl.Instances.Get(c.Context(), args[0]); err == nil && j.HasJobs() && run == "" {
+			if j, err := cl.Instances.Get(c.Context(), args[0]); err == nil && j.HasParts() && run == "" {
 				return fetchResultsOfJobs(c.Context(), a, cl, j, to)
 			}
 			runs, err := findRunsWithResults(c.Context(), cl, args[0], run)

@@ -77,7 +77,7 @@ func fetchJobResults(ctx context.Context, a *cli.App, cl *client.Client, m *mode
 			return false, err
 		}
 	}
-	copyResults := func() error { return fetchResults(ctx, a, cl, m.Name, runs, filepath.Join(to, m.TaskNumber())) }
+	copyResults := func() error { return fetchResults(ctx, a, cl, m.Name, runs, filepath.Join(to, m.PartNumber())) }
 	err = copyResults()
 	// The disk of a task without files is deleted after the task's end, perhaps during the copy. So try once more.
 	if model.CodeOf(err) == model.CodeConflict {

@@ -108,25 +108,15 @@ func (f *pruneFlags) pruneJobs(ctx context.Context, a *cli.App, cl *client.Clien
 	return nil
 }
 
-// selectJobs returns the ended jobs that the flags select. A gang is selected as a whole, by the status of the whole.
+// selectJobs returns the ended jobs that the flags select.
 func (f *pruneFlags) selectJobs(ctx context.Context, cl *client.Client) (selected []model.Instance, err error) {
 	all, err := cli.ListAll(ctx, cl.Instances, client.ListOptions{Kind: string(model.KindJob), Mine: f.owner == ""})
-	isSeen := map[string]bool{} // by gang
 	for i := range all {
 		j := &all[i]
 		isOfOwner := f.owner == "" || f.owner == "*" || f.owner == j.Owner
 		isPrunable := !j.EndedAt.IsZero() && !j.IsKeptAt(time.Now())
 		isOldEnough := f.olderThan == nil || time.Since(j.EndedAt) >= *f.olderThan
-		if !isPrunable || !isOfOwner || !isOldEnough || isSeen[j.Group] {
-			continue
-		}
-		if j.Group != "" {
-			isSeen[j.Group] = true
-			if j, err = cl.Instances.Get(ctx, model.GangID(j.Group)); err != nil {
-				return nil, err
-			}
-		}
-		if f.status == "" || f.status == j.JobStatus() {
+		if isPrunable && isOfOwner && isOldEnough && (f.status == "" || f.status == j.JobStatus()) {
 			selected = append(selected, *j)
 		}
 	}

@@ -1,7 +1,6 @@
 package workload
 
 import (
-	"cmp"
 	"context"
 	"maps"
 	"slices"
@@ -23,15 +22,15 @@ func (g *dependencyGraph) load(ctx context.Context, ref string) (id string, err 
 		return id, nil
 	}
 	inst, err := g.cl.Instances.Get(ctx, ref)
-	if err == nil && inst.Array != "" {
-		inst, err = g.cl.Instances.Get(ctx, inst.Array)
+	if err == nil && inst.IsPart() {
+		inst, err = g.cl.Instances.Get(ctx, inst.JobID())
 	}
 	if model.CodeOf(err) == model.CodeNotFound { // a deleted dependency, or a typo that the start will report
 		return "", nil
 	} else if err != nil {
 		return "", err
 	}
-	id = cmp.Or(inst.Group, inst.ID)
+	id = inst.ID
 	if g.ids[ref] = id; g.upstream[id] != nil {
 		return id, nil
 	}

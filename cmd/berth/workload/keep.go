@@ -105,7 +105,7 @@ func keptLines(n *cli.NameResolver, i *model.Instance, r model.KeepRequest) (lin
 		lines = append(lines, "will be stopped if it's idle for "+words.Seconds(run.Spec.IdleTimeout))
 	}
 	switch {
-	case i.Array != "": // a task is deleted with its array
+	case i.IsPart(): // it's deleted with its job
 	case i.Kind == model.KindJob:
 		lines = append(lines, "will be kept "+jobRetentionText(i))
 	case !i.ToBeDeletedAt.IsZero():
@@ -114,7 +114,7 @@ func keptLines(n *cli.NameResolver, i *model.Instance, r model.KeepRequest) (lin
 		lines = append(lines, "will be kept until you delete it")
 	}
 	if end := run.LatestEnd(); !end.IsZero() && !r.Undo && (r.Until.IsZero() || end.Before(r.Until)) {
-		lines = append(lines, "will still reach its max duration "+output.Remaining(end)+" (to extend it: berth set "+i.Name+" --max-duration DURATION)")
+		lines = append(lines, "will still reach its max duration "+output.Remaining(end)+" (to extend it: berth set "+i.JobName()+" --max-duration DURATION)")
 	}
 	return lines
 }

@@ -73,7 +73,7 @@ func printLogs(ctx context.Context, a *cli.App, cl *client.Client, ref string, o
 	}
 	// A node without a leader wouldn't hear of the job's end.
 	if o.Follow && !o.Previous && o.Run == "" && inst.JobArray == nil && (view.Why == "" || inst.IsGang()) {
-		if job, err := wholeJob(ctx, cl, inst); err != nil {
+		if job, err := cl.Instances.Get(ctx, cmp.Or(inst.Group, inst.ID)); err != nil {
 			return err
 		} else if isUnfinished(job) {
 			return followLogs(ctx, a, cl, inst, job, o)

@@ -270,10 +270,6 @@ func (r *runFlags) submit(ctx context.Context, a *cli.App, cl *client.Client) er
 
 // follow waits for a new job, or with --detach prints its status and its price.
 func (r *runFlags) follow(ctx context.Context, a *cli.App, cl *client.Client, job *model.Instance) error {
-	job, err := wholeJob(ctx, cl, job)
-	if err != nil {
-		return err
-	}
 	if !r.detach {
 		if price := arrayPriceText(job); price != "" {
 			a.PrintNote("%s", price)
@@ -283,7 +279,7 @@ func (r *runFlags) follow(ctx context.Context, a *cli.App, cl *client.Client, jo
 	if a.IsForPeople() && job.JobArray == nil { // only a placed run has a price
 		job = awaitScheduler(ctx, cl, job)
 	}
-	err = a.PrintResult(job, job.Name, "%s", briefStateText(job))
+	err := a.PrintResult(job, job.Name, "%s", briefStateText(job))
 	printAdvice(a, cli.NewNameResolver(ctx, cl), job)
 	if price := arrayPriceText(job); price != "" && a.IsForPeople() {
 		a.PrintLine("  %s", price)

@@ -190,7 +190,7 @@ func (l *lab) falseMaxDuration() {
 		j.onStart = func() {
 			for _, limit := range []time.Duration{time.Hour, 2 * time.Hour, 4 * time.Hour} {
 				l.after(limit-10*time.Minute, func() {
-					l.ask(j, "extension", &state.UpdateInstance{ID: j.ids[0], Spec: model.Spec{MaxDuration: new(int64(2 * limit.Seconds()))}})
+					l.ask(j, "extension", &state.UpdateInstance{ID: j.id, Spec: model.Spec{MaxDuration: new(int64(2 * limit.Seconds()))}})
 				})
 			}
 		}

@@ -67,7 +67,7 @@ type job struct {
 
 	isNotebook, isPreemptible, hasCheckpoints bool
 
-	ids                  []string // of the instance, or of the ranks of a gang
+	id                   string
 	tasks                map[string]*task
 	submittedAt, endedAt time.Time
 	hasStarted           bool
@@ -115,27 +115,20 @@ func (l *lab) join(w *workspace, isGreedy bool) *person {
 
 // submit creates and starts a job. It returns the code of a refusal.
 func (l *lab) submit(j *job) model.Code {
-	if !j.owner.removedAt.IsZero() || j.after != nil && j.after.ids == nil {
+	if !j.owner.removedAt.IsZero() || j.after != nil && j.after.id == "" {
 		return model.CodeDenied
 	}
 	c, by := l.describe(j), j.owner.caller()
 	if j.priority > 0 {
 		by.Role = model.RoleClusterAdmin
 	}
-	var cmd state.Command = c
-	ids := []string{c.ID}
-	if j.gangSize > 0 {
-		gang := &state.CreateGang{Job: *c}
-		gang.Job.ID, gang.Job.Run, ids, cmd = "", "", nil, gang
-		for range j.gangSize {
-			ids = append(ids, l.newID())
-			gang.Ranks = append(gang.Ranks, state.GangRank{ID: ids[len(ids)-1], Run: l.newID()})
-		}
+	for range j.gangSize {
+		c.Ranks = append(c.Ranks, l.newID())
 	}
-	code := l.request(j.kind, by, cmd)
+	code := l.request(j.kind, by, c)
 	if code == "" {
-		j.ids, j.tasks = ids, map[string]*task{}
-		l.result.Jobs += max(len(ids), j.arraySize)
+		j.id, j.tasks = c.ID, map[string]*task{}
+		l.result.Jobs += max(1, j.gangSize, j.arraySize)
 		l.noteSubmitted(j)
 	}
 	return code
@@ -143,9 +136,7 @@ func (l *lab) submit(j *job) model.Code {
 
 func (l *lab) noteSubmitted(j *job) {
 	j.submittedAt, j.endedAt, j.hasStarted = l.now, time.Time{}, false
-	for _, id := range j.ids {
-		l.jobs[id] = j
-	}
+	l.jobs[j.id] = j
 	if !slices.Contains(l.open, j) {
 		l.open = append(l.open, j)
 	}
@@ -170,7 +161,7 @@ func (l *lab) describe(j *job) *state.CreateInstance {
 	case j.arraySize > 0:
 		c.JobArray = &model.ArraySpec{Indexes: strings.TrimSuffix(fmt.Sprintf("1-%d%%%d", j.arraySize, j.arrayLimit), "%0")}
 	case j.after != nil:
-		c.After = []model.Dependency{{Job: j.after.ids[0], Condition: model.AfterOK}}
+		c.After = []model.Dependency{{Job: j.after.id, Condition: model.AfterOK}}
 	}
 	return c
 }
@@ -185,7 +176,7 @@ func (l *lab) openNotebook(j *job, wantsNew, restartsOnce bool) {
 	var code model.Code
 	if old != nil && !wantsNew {
 		j, old.kind = old, "notebook, started again"
-		if code = l.request(j.kind, p.caller(), &state.StartInstance{ID: j.ids[0], Run: l.newID()}); code == "" {
+		if code = l.request(j.kind, p.caller(), &state.StartInstance{ID: j.id, Run: l.newID()}); code == "" {
 			l.noteSubmitted(j)
 		} else {
 			p.notebooks = append(p.notebooks, j)
@@ -199,10 +190,10 @@ func (l *lab) openNotebook(j *job, wantsNew, restartsOnce bool) {
 	l.checkNotebookRefusal(p, code)
 	j.onStart = func() {
 		if restartsOnce {
-			l.after((duration / 2).Round(tick), func() { l.ask(j, "restart", &state.RestartInstance{ID: j.ids[0], Run: l.newID()}) })
+			l.after((duration / 2).Round(tick), func() { l.ask(j, "restart", &state.RestartInstance{ID: j.id, Run: l.newID()}) })
 		}
 		l.after(duration, func() {
-			l.ask(j, "stop", &state.StopInstance{ID: j.ids[0]})
+			l.ask(j, "stop", &state.StopInstance{ID: j.id})
 			if j.host == "" {
 				p.notebooks = append(p.notebooks, j)
 			} else {
@@ -220,30 +211,26 @@ func (l *lab) ask(j *job, what string, cmd state.Command) {
 }
 
 func (l *lab) delete(j *job) {
-	for _, id := range j.ids {
-		l.ask(j, "delete", &state.DeleteInstance{ID: id})
-	}
+	l.ask(j, "delete", &state.DeleteInstance{ID: j.id})
 	j.isDeleted = true
 }
 
 // reviewJobs notes which jobs have ended. Owners delete the jobs whose dependencies have failed.
 func (l *lab) reviewJobs() {
 	l.open = slices.DeleteFunc(l.open, func(j *job) bool {
-		for _, id := range j.ids {
-			inst := l.View().Instance(id)
-			if inst != nil && inst.Reason == model.ReasonDependencyFailed {
-				l.delete(j)
-			}
-			if inst != nil && (inst.Status == model.StatusPending || inst.Status == model.StatusRunning) {
-				return false
-			}
+		inst := l.View().Instance(j.id)
+		if inst != nil && inst.Reason == model.ReasonDependencyFailed {
+			l.delete(j)
+		}
+		if inst != nil && (inst.Status == model.StatusPending || inst.Status == model.StatusRunning) {
+			return false
 		}
 		j.endedAt = l.now
 		return true
 	})
 }
 
-func (l *lab) jobOf(run *model.Run) *job { return l.jobs[cmp.Or(run.Array, run.Instance)] }
+func (l *lab) jobOf(run *model.Run) *job { return l.jobs[cmp.Or(run.JobID(), run.Instance)] }
 
 func (l *lab) taskOf(run *model.Run) *task {
 	j := l.jobOf(run)

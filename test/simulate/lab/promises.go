@@ -65,7 +65,7 @@ func (l *lab) checkDeletion(j *job, what, volume string) {
 	isInTime := func(at time.Time) bool { return at.After(j.endedAt) && l.now.Sub(at) >= model.PurgeWarning }
 	if !j.isDeleted && !l.wasTold(volume, "volume.purge_soon", func(e model.Event) bool { return isInTime(e.At) }) &&
 		(j.endedAt.IsZero() || !slices.ContainsFunc(j.owner.notices, isInTime)) {
-		l.violate("deleted without notice", nil, "%s (%s %s of %s)", what, j.kind, j.ids[0], j.owner.name)
+		l.violate("deleted without notice", nil, "%s (%s %s of %s)", what, j.kind, j.id, j.owner.name)
 	}
 }
 

@@ -1,6 +1,7 @@
 package lab
 
 import (
+	"cmp"
 	"fmt"
 	"maps"
 	"slices"
@@ -97,7 +98,7 @@ func (l *lab) trace(e *model.Event) {
 		return
 	}
 	who := ""
-	if j := l.jobs[strings.Split(e.Instance, "_")[0]]; j != nil {
+	if j := l.jobs[cmp.Or(e.Job, e.Instance)]; j != nil {
 		who = fmt.Sprintf(" (%s, %s, %d GPUs)", j.owner.name, j.kind, j.gpus)
 	}
 	_, _ = fmt.Fprintf(l.Events, "%s %s %s%s: %s\n", e.At.Format(time.DateTime), e.Type, e.Object, who, e.Message)

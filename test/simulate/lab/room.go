@@ -110,11 +110,8 @@ func (l *lab) isHeld(w *waitingRun, u usage) bool {
 	case !slices.ContainsFunc(l.hosts, func(h *host) bool { return h.isDown }):
 		return false
 	}
-	return slices.ContainsFunc(w.job.ids, func(id string) bool {
-		if w.Array != "" {
-			id = w.Instance
-		}
-		v := l.View().Volume(l.View().Instance(id).Volume)
+	return slices.ContainsFunc(l.View().StartsWith(w.Run), func(run *model.Run) bool {
+		v := l.View().Volume(l.View().Instance(run.Instance).Volume)
 		return v != nil && l.host(v.Node).isDown
 	})
 }

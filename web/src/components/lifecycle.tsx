@@ -4,6 +4,7 @@ import { useSignal } from "@preact/signals";
 import type { ComponentChildren } from "preact";
 import { api, bodyOf } from "../api";
 import { about, berth } from "../commands";
+import { gangId, isPart } from "../gangs";
 import { mayChange, me } from "../me";
 import type { Instance } from "../model";
 import { Confirm } from "./confirm";
@@ -78,7 +79,7 @@ export function GiveMore({ instance, onChange }: LifecycleProps) {
   const run = async () => {
     // The field "resources.memory_mib" becomes { resources: { memory_mib: value } }.
     const body = remedy.field.split(".").reduceRight<unknown>((value, name) => ({ [name]: value }), remedy.value) as object;
-    await bodyOf(api.PATCH("/berth/v1/instances/{id}", { params: { path: { id: instance.array ?? instance.id } }, body })); // a member changes with its array
+    await bodyOf(api.PATCH("/berth/v1/instances/{id}", { params: { path: { id: instance.array ?? gangId(instance) } }, body })); // a member changes with its array
     await verbs[isRunning ? "restart" : "start"](instance);
     onChange?.();
   };
@@ -103,7 +104,7 @@ export function GiveMore({ instance, onChange }: LifecycleProps) {
 /** The menu with the rarer changes. The dialogs are outside of the menu, because a closed menu has no content. */
 export function MoreActions({ instance, onChange, hasStop, extra }: MoreActionsProps) {
   const dialog = useSignal<"" | "restart" | "remove" | "lifetime" | "settings">("");
-  if (!mayChange(instance) || instance.deleted_at || (instance.array && !hasStop)) return null;
+  if (!mayChange(instance) || instance.deleted_at || (isPart(instance) && !hasStop)) return null;
   const close = () => (dialog.value = "");
   const change = (verb: Verb) => () => verbs[verb](instance).then(onChange).then(close);
   const items = (closeMenu: () => void) => {
@@ -116,7 +117,7 @@ export function MoreActions({ instance, onChange, hasStop, extra }: MoreActionsP
       <>
         {extra?.(closeMenu)}
         {hasStop && <StartOrStop instance={instance} onChange={() => (closeMenu(), onChange?.())} />}
-        {!instance.array && (
+        {!isPart(instance) && (
           <>
             {isStarted(instance) && instance.status === "RUNNING" && !instance.job_array && item("restart", "Restart")}
             {item("settings", "Edit")}

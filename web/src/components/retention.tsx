@@ -2,6 +2,7 @@
 // The storage policy says how long the files stay after that, such as "retain:45" for 45 days.
 import { berth } from "../commands";
 import { count, when } from "../format";
+import { isPart } from "../gangs";
 import { mayChange } from "../me";
 import type { Instance } from "../model";
 import { Action, Dialog } from "./controls";
@@ -26,7 +27,7 @@ export function Retention({ instance, onChange }: RetentionProps) {
   return (
     <p class={isSoon ? "warn" : "soft"}>
       Files, logs, and results are kept until {expires_at ? when(expires_at) : "you delete it"}.{" "}
-      {mayChange(instance) && !instance.array && (
+      {mayChange(instance) && !isPart(instance) && (
         <Action small run={() => update(instance, { keep: !keep }).then(onChange)}>
           {keep ? "Let it expire" : "Keep forever"}
         </Action>

@@ -8,7 +8,6 @@ import { Status } from "../components/status";
 import { readRecentInstances, recentJobs, searchedName, useDevices, useNodes, withOlder } from "../data";
 import { count, gpuName } from "../format";
 import { nodesOf, ranksOf } from "../gangs";
-import { sumOf } from "../lists";
 import { useResource } from "../live";
 import { findWorkspace, me, openWorkspaces } from "../me";
 import type { Device, Instance, Node } from "../model";
@@ -34,7 +33,7 @@ export function Find({ onClose }: { onClose: () => void }) {
   const chosen = useSignal(""); // not a position, so that late answers don't change the choice
   const instances = useResource(() => readRecentInstances({ workspace: "*" }), []);
   const recent = instances.value.value ?? [];
-  const search = sumOf(recent, ({ gang_jobs }) => gang_jobs?.length ?? 1) < recentJobs ? "" : searchedName(text.value);
+  const search = recent.length < recentJobs ? "" : searchedName(text.value);
   const older = useResource(async () => (search ? readRecentInstances({ workspace: "*", search }, mostShown) : []), [search]);
   const hosts = nodeEntries(useNodes().value.value ?? [], useDevices().value.value ?? []);
   useLayoutEffect(() => dialog.current?.showModal(), []);

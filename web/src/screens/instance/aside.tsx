@@ -31,7 +31,7 @@ export function Aside({ instance, details }: AsideProps) {
     <aside class="instance-aside" aria-label={`About ${instance.name}`}>
       {runs && isLive(instance) && mayChange(instance) && <Connect instance={instance} details={details} />}
       {runs && !!metrics?.times.length && <Now instance={instance} metrics={metrics} />}
-      {instance.group && <GangRanks job={instance} />}
+      {(instance.group || instance.gang_jobs) && <GangRanks job={instance} />}
       {instance.kind === "job" && <WhatRuns job={instance} />}
       <About instance={instance} details={details} />
     </aside>

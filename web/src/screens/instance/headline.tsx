@@ -5,7 +5,7 @@ import { State } from "../../components/badges";
 import { NotifyMe } from "../../components/notify";
 import { resourcesInUse, Status } from "../../components/status";
 import { count, percent, span, when } from "../../format";
-import { countRunGpus, nodeNames } from "../../gangs";
+import { countRunGpus, isPart, nodeNames } from "../../gangs";
 import { now } from "../../live";
 import { mayChange } from "../../me";
 import type { Instance, QueueEntry } from "../../model";
@@ -39,10 +39,10 @@ export function Headline({ instance, details, onChange }: HeadlineProps & { onCh
   const canKeep =
     runs &&
     mayChange(instance) &&
-    !instance.array &&
+    !isPart(instance) &&
     !!(run?.spec?.idle_timeout_seconds || run?.spec?.max_duration_seconds || instance.to_be_deleted_at);
   const isAwaited =
-    isMe(instance.owner) && isLive(instance) && !instance.array && (instance.kind === "job" || instance.latest_run?.phase === "pending");
+    isMe(instance.owner) && isLive(instance) && !isPart(instance) && (instance.kind === "job" || instance.latest_run?.phase === "pending");
   return (
     <>
       {describe(instance, details)} {end && (runs || end.cause === "deletion" || end.cause === "start") && describeEnd(end)}{" "}

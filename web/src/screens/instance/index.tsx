@@ -6,7 +6,7 @@ import { Lifecycle } from "../../components/lifecycle";
 import { Skeleton, Problem } from "../../components/placeholders";
 import { filesAfterDeletion } from "../../components/retention";
 import { Head } from "../../components/sections";
-import { standsFor } from "../../gangs";
+import { isPart, standsFor } from "../../gangs";
 import { useResource } from "../../live";
 import { mayChange, mayReadResults, me } from "../../me";
 import type { Instance } from "../../model";
@@ -80,7 +80,7 @@ function Loaded({ instance, resource }: { instance: Instance; resource: Resource
   const container = useShownContainer(instance);
   const isSharing = useSignal(false);
   const page = details.endpoints.find(addressOf);
-  const canShare = mayChange(instance) && !instance.array && !instance.deleted_at;
+  const canShare = mayChange(instance) && !isPart(instance) && !instance.deleted_at;
   const share = (look: string, close?: () => void) =>
     canShare && (
       <button type="button" class={look} onClick={() => (close?.(), (isSharing.value = true))}>

@@ -109,7 +109,7 @@ function NextStart({ instance }: { instance: Instance }) {
     <p role="status">
       Pending changes: {changes.join(", ")}.{" "}
       {mayChange(instance) &&
-        (instance.group ? "Restart the gang to apply them." : "Restart to apply them. Files are kept.")}
+        (instance.size ? "Restart the gang to apply them." : "Restart to apply them. Files are kept.")}
     </p>
   );
 }

@@ -52,7 +52,7 @@ export function Share({ instance, details, onChange, onClose }: ShareProps) {
             </div>
           </Section>
         )}
-        {others.length > 0 && !instance.group && <TransferOwnership instance={instance} users={others.map(({ user }) => user)} />}
+        {others.length > 0 && <TransferOwnership instance={instance} users={others.map(({ user }) => user)} />}
       </div>
     </Dialog>
   );

@@ -68,8 +68,8 @@ export function useActivity(workspace: string): Activity {
   ).value;
   const starts = useResource(
     async () => {
-      const { items } = await bodyOf(api.GET("/berth/v1/queue", { params: { query: { limit: 100, whole_gangs: true } } }));
-      return new Map((items ?? []).map(({ instance, starts_at }) => [instance, starts_at]));
+      const { items } = await bodyOf(api.GET("/berth/v1/queue", { params: { query: { limit: 100 } } }));
+      return new Map((items ?? []).map(({ gang, instance, starts_at }) => [gang ?? instance, starts_at]));
     },
     [],
     { polls: true, changedBy: eventsOf("run.") },

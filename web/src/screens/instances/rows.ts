@@ -4,8 +4,7 @@ import { useMemo } from "preact/hooks";
 import { api, bodyOf } from "../../api";
 import { statusOf } from "../../components/status";
 import { readRecentInstances, readWholeJob, recentJobs, searchedName, withOlder } from "../../data";
-import { ranksOf, standsFor } from "../../gangs";
-import { groupBy } from "../../lists";
+import { standsFor } from "../../gangs";
 import { eventsOf, useCollection, useResource } from "../../live";
 import { findWorkspace } from "../../me";
 import type { Instance, StatusCount } from "../../model";
@@ -22,16 +21,6 @@ export const countsOf = (rows: Instance[]): Count[] => rows.map((row) => ({ owne
 /** Adds up the counts with a status, or all counts. */
 export const sumOf = (counts: Count[], status = "") =>
   counts.reduce((sum, counted) => sum + (!status || counted.status === status ? counted.count : 0), 0);
-
-/** The server counts the members of gangs. In the result, each gang among the rows counts once. */
-function withWholeGangs(counts: Count[], rows: Instance[]): Count[] {
-  const gangs = rows.filter(({ gang_jobs }) => gang_jobs);
-  const ranks = gangs.flatMap((gang) =>
-    ranksOf(gang).map(({ status, reason }) => ({ owner: gang.owner, status: statusOf({ ...gang, status, reason }), count: -1 })),
-  );
-  const sums = groupBy([...counts, ...ranks, ...countsOf(gangs)], ({ owner, status }) => `${status} ${owner}`);
-  return [...sums.values()].map((parts) => ({ ...parts[0], count: sumOf(parts) })).filter(({ count }) => count > 0);
-}
 
 /** The last step of "Show more". The server allows twice as many. */
 const mostJobs = 2500;
@@ -54,7 +43,7 @@ export function useInstances(kind: Kind, workspace: string) {
   const sorted = useMemo(() => recent && ownWorkFirst(withOlder(recent, matching), session.value?.user), [recent, matching]);
   if (sorted) remembered.set(key, sorted);
   const all = remembered.get(key);
-  const counts = isCut ? withWholeGangs(onServer, all ?? []) : countsOf(all ?? []);
+  const counts = isCut ? onServer : countsOf(all ?? []);
   const readMore = jobs.value < mostJobs ? () => (jobs.value *= 5) : undefined;
   return { resource, all, counts, unread: all && isCut ? sumOf(counts) - all.length : 0, readMore };
 }
@@ -85,7 +74,7 @@ function useRows(kind: Kind, workspace: string, filter: Filter | undefined, jobs
       all: async () => (filter ? readRecentInstances({ workspace, kind, ...filter }, jobs) : []),
       one: (id) => readOne(id, kind, workspace),
       idOf: ({ id }) => id,
-      changed: (event) => filter && (event.array ?? rowOf(event.instance)), // an array or a gang is one row
+      changed: (event) => filter && (event.job ?? rowOf(event.instance)), // an array or a gang is one row
     },
     [kind, workspace, JSON.stringify(filter), jobs],
   );

@@ -126,7 +126,7 @@ function Form({ job, usualTime, command, hasCode, onClose }: AgainProps & { comm
         <span class="soft">GPUs{ofEach}</span>
         <Segments label={`GPUs${ofEach}`} options={gpuCounts} value={texts.gpus} onChange={(gpus) => set("gpus", gpus)} />
         {amounts.map(({ field, label }) => row(field, label, <input {...bind(field)} class="short" inputMode="decimal" />))}
-        {job.job_array && row("budget", "Budget (USD)", <input {...bind("budget")} class="short" inputMode="decimal" placeholder="none" />)}
+        {row("budget", "Budget (USD)", <input {...bind("budget")} class="short" inputMode="decimal" placeholder="none" />)}
         {row("name", "Name", <input {...bind("name")} placeholder={plan?.name} />)}
       </div>
       <div class="outcome" aria-live="polite">

@@ -17,7 +17,7 @@ export function useTasks(array: Instance) {
       all: () => listAll<Instance>((page) => api.GET("/berth/v1/instances", { params: { query: { array: array.id, ...page } } })),
       one: readInstance,
       idOf: ({ id }) => id,
-      changed: (event) => (event.array === array.id ? event.instance : undefined),
+      changed: (event) => (event.job === array.id ? event.instance?.replace(/(_\d+)-\d+$/, "$1") : undefined),
     },
     [array.id],
   );

@@ -3,6 +3,7 @@ import { signal } from "@preact/signals";
 import { useEffect, useMemo, useRef } from "preact/hooks";
 import { api, bodyOf, listAll } from "../../api";
 import { readDevices } from "../../data";
+import { asGang } from "../../gangs";
 import { groupBy } from "../../lists";
 import { eventsOf, useResource } from "../../live";
 import type { Node, Reservation, Timeline } from "../../model";
@@ -16,7 +17,7 @@ const live = { polls: true, changedBy: eventsOf("run.", "instance.", "node.", "d
 export const mostWaiting = 200;
 
 const readQueue = async () =>
-  (await bodyOf(api.GET("/berth/v1/queue", { params: { query: { others: true, whole_gangs: true, limit: mostWaiting } } }))).items;
+  (await bodyOf(api.GET("/berth/v1/queue", { params: { query: { others: true, limit: mostWaiting } } }))).items.map(asGang);
 
 const usualLength = () => (innerWidth <= 640 ? 12 * hour : 2 * day);
 

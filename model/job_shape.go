@@ -1,0 +1,145 @@
+package model
+
+import (
+	"cmp"
+	"strings"
+
+	"berth/internal/words"
+)
+
+// A job is tasks × ranks. The job's row has what users name and change. Its parts are instances too: an array has tasks
+// (train_3), and a gang has ranks (train-1). In an array of gangs, each task is a gang (train_3-1).
+
+// Shape says whether a job has several tasks, several ranks per task, or both.
+type Shape string
+
+// The shapes of jobs.
+const (
+	ShapeSingle    Shape = "single job"
+	ShapeArray     Shape = "array"
+	ShapeGang      Shape = "gang"
+	ShapeGangArray Shape = "array of gangs"
+)
+
+// Shapes lists all shapes.
+var Shapes = []Shape{ShapeSingle, ShapeArray, ShapeGang, ShapeGangArray}
+
+// Shape returns ShapeSingle for anything with one container, including a rank.
+func (i *Instance) Shape() Shape {
+	switch {
+	case i.JobArray != nil && i.Size > 0:
+		return ShapeGangArray
+	case i.JobArray != nil:
+		return ShapeArray
+	case i.Size > 0 && i.Group == "":
+		return ShapeGang
+	}
+	return ShapeSingle
+}
+
+// IsGang reports whether the instance's parts are ranks. It may be a job or a task.
+func (i *Instance) IsGang() bool { return i.Shape() == ShapeGang }
+
+// HasParts reports whether the instance has tasks or ranks instead of a container.
+func (i *Instance) HasParts() bool { return i.Shape() != ShapeSingle }
+
+// IsPart reports whether the instance is a task or a rank.
+func (i *Instance) IsPart() bool { return i.Array != "" || i.Group != "" }
+
+// JobID returns the ID of a part's job, or else the instance's own ID.
+func (i *Instance) JobID() string { return cmp.Or(i.Array, i.Group, i.ID) }
+
+// JobName returns the name of a part's job, or else the instance's own name.
+func (i *Instance) JobName() string {
+	name, _, _ := strings.Cut(i.TaskName(), "_")
+	return name
+}
+
+// TaskName returns the name without the rank. That's the smallest unit that can start.
+func (i *Instance) TaskName() string {
+	if i.Group == "" {
+		return i.Name
+	}
+	return strings.TrimSuffix(i.Name, RankRef("", i.Rank))
+}
+
+// PartNumber returns what follows the job's name in the name of a part, such as "3" or "3-1".
+func (i *Instance) PartNumber() string {
+	return strings.TrimLeft(strings.TrimPrefix(i.Name, i.JobName()), "_-")
+}
+
+// JobID returns the ID of the run's whole job, or "" if it doesn't belong to a job.
+func (r *Run) JobID() string {
+	if r.Kind != KindJob {
+		return ""
+	}
+	return cmp.Or(r.Array, r.Group, r.Instance)
+}
+
+// BudgetID returns JobID if the job has its own budget, or "".
+func (r *Run) BudgetID() string {
+	if !r.HasBudget {
+		return ""
+	}
+	return r.JobID()
+}
+
+// newPart returns a task or rank with everything that it inherits.
+func (i *Instance) newPart(id, name string) *Instance {
+	m := &Instance{
+		ID: id, Name: name, Array: i.Array, Gang: i.Gang, Workspace: i.Workspace, Owner: i.Owner, ClusterID: i.ClusterID,
+		Template: TemplateRef{Name: i.Template.Name}, Kind: i.Kind, Spec: i.Spec, Secrets: i.Secrets, SSHKeyRestrictions: i.SSHKeyRestrictions,
+		Desired: DesiredRunning, CreatedAt: i.CreatedAt, UpdatedAt: i.UpdatedAt, Since: i.Since, ModifyIndex: i.ModifyIndex,
+	}
+	m.copySettings(i)
+	return m
+}
+
+func (i *Instance) copySettings(from *Instance) {
+	i.Project, i.Resources, i.Policies, i.Budget = from.Project, from.Resources, from.Policies, from.Budget
+	i.HasDefaultFailover, i.IsChangedByOwner = from.HasDefaultFailover, from.IsChangedByOwner
+	i.WebUsers, i.WebAccessChangedBy = from.WebUsers, from.WebAccessChangedBy
+}
+
+// UpdatedPart returns a copy of one of the instance's tasks or ranks, with the instance's current name and settings.
+func (i *Instance) UpdatedPart(old *Instance) *Instance {
+	var fresh *Instance
+	if i.IsGang() {
+		fresh = i.NewRank(old.Rank)
+	} else {
+		layout := i.JobArray.Layout()
+		position, _ := layout.Position(old.ID)
+		fresh = i.Task(layout, position)
+		fresh.Spec = i.TaskSpec(layout.Values(position))
+	}
+	n := *old
+	n.copySettings(fresh)
+	n.Spec.CopyChangeable(&fresh.Spec, true)
+	n.Name, n.ToBeDeletedAt, n.Warning, n.EndedAt = fresh.Name, fresh.ToBeDeletedAt, fresh.Warning, fresh.EndedAt
+	return &n
+}
+
+// validateShape checks the fields that only jobs can have.
+func (i *Instance) validateShape() error {
+	onlyJobs := func(field string) error {
+		return InvalidField(field, "only applies to jobs, but template %s is interactive", i.Template.Name)
+	}
+	switch isJob := i.Kind == KindJob; {
+	case !isJob && i.JobArray != nil:
+		return onlyJobs("job_array")
+	case !isJob && i.Size != 0:
+		return onlyJobs("gang_size")
+	case !isJob && i.Budget != nil:
+		return onlyJobs("budget_micro_usd")
+	case i.Size != 0 && (i.Size < MinGangSize || i.Size > MaxGangSize):
+		return InvalidField("gang_size", "must be between %d and %d (got %d)", MinGangSize, MaxGangSize, i.Size)
+	case i.Budget != nil && (*i.Budget < 1 || *i.Budget > MaxMoney):
+		return InvalidField("budget_micro_usd", "must be more than $0 and at most %s (got %s)",
+			words.ExactMoney(MaxMoney), words.ExactMoney(*i.Budget))
+	case i.IsGang():
+		return i.NewRank(i.Size - 1).Validate()
+	case i.JobArray != nil:
+		return i.validateArray()
+	}
+	return nil
+}

@@ -1,0 +1,40 @@
+package state
+
+import (
+	"fmt"
+
+	"berth/internal/words"
+	"berth/model"
+)
+
+// A job's own budget never refills, so a job that has used it up ends instead of waiting in the queue.
+
+// isOutOfBudget reports whether a pending run is denied by its job's budget, with no reserved money left to come back.
+func (t runRules) isOutOfBudget(run *model.Run) bool {
+	if run.Phase != model.PhasePending || run.Reason != string(model.CodeJobBudget) {
+		return false
+	}
+	// Check again, because the reason may be older than the last release of money.
+	q := newAdmissionRequest(t, run, t.findAffordablePlace(run), t.at)
+	q.quote.OtherRanksRate = q.quote.Rate * int64(max(0, run.Size-1))
+	denial := t.books().CheckBudgets(run.Workspace, run.User, q.quote, q.minGrantMS)
+	return denial != nil && denial.Code == model.CodeJobBudget && t.books().JobAccount(run.JobID()).Reserved == 0
+}
+
+func (t instanceRules) describeExhaustedBudget(job *model.Instance) string {
+	return fmt.Sprintf("budget exhausted (%s spent). To continue: berth start %s --budget AMOUNT",
+		words.Money(t.books().JobAccount(job.ID).Spent), job.Name)
+}
+
+// checkBudgetChange refuses a budget below what the job has spent or reserved.
+func (t instanceRules) checkBudgetChange(n *model.Instance) error {
+	if n.Budget == nil {
+		return nil
+	}
+	if a := t.books().JobAccount(n.ID); *n.Budget < a.Spent+a.Reserved {
+		return model.InvalidField("budget_micro_usd", "must cover the %s already spent and the %s reserved for active runs (got %s)",
+			words.ExactMoney(a.Spent), words.ExactMoney(a.Reserved), words.ExactMoney(*n.Budget)).
+			Advise("To stop the job: `berth stop %s`", n.Name)
+	}
+	return nil
+}

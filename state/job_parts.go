@@ -1,0 +1,106 @@
+package state
+
+import (
+	"cmp"
+	"reflect"
+	"slices"
+
+	"berth/model"
+	"berth/state/memdb"
+)
+
+// A job is tasks × ranks (model.Shape). The job's row has the name, settings, budget, dependencies and expiry. Tasks and
+// ranks, its parts, have rows for their runs and volumes. Settings flow down (putWithParts), and status flows up (updateJobs).
+
+// storedParts returns the ranks of a gang, or the tasks of an array that have rows.
+func storedParts(in memdb.Reader, inst *model.Instance) []*model.Instance {
+	switch {
+	case inst.IsGang():
+		return gangRanks(in, inst)
+	case inst.JobArray != nil:
+		return slices.Collect(storedTasks(in, inst.ID))
+	}
+	return nil
+}
+
+// storedGangs returns the ranks of each of an instance's stored tasks. A single container counts as a gang of one.
+func storedGangs(in memdb.Reader, inst *model.Instance) (all [][]*model.Instance) {
+	if inst.JobArray == nil {
+		return append(all, gangRanks(in, inst))
+	}
+	for task := range storedTasks(in, inst.ID) {
+		all = append(all, gangRanks(in, task))
+	}
+	return all
+}
+
+// JobOf returns the job of a task or rank. Any other instance, and nil, is returned unchanged.
+func JobOf(in memdb.Reader, inst *model.Instance) *model.Instance {
+	if inst == nil || !inst.IsPart() {
+		return inst
+	}
+	return cmp.Or(instances.Get(in, "id", inst.JobID()), inst)
+}
+
+// requireWhole is require for commands that don't apply to a single task or rank.
+func (t instanceRules) requireWhole(id string) (*model.Instance, error) {
+	inst, err := t.require(id)
+	return inst, cmp.Or(t.refusePart(id), err)
+}
+
+// refusePart returns an error if the ID is that of a task or rank that the caller can see.
+func (t instanceRules) refusePart(id string) error {
+	if part := InstanceOrTask(t, id); part != nil && part.IsPart() && t.isMemberOf(part.Workspace) {
+		return model.Errorf(model.CodeConflict, "%s is part of job %s and can only be stopped or started", part.Name, part.JobName()).
+			Advise("To change or delete it, specify the whole job (%s)", part.JobName())
+	}
+	return nil
+}
+
+// putWithParts replaces old with n, and passes its name and settings on to its parts and their volumes.
+func (t instanceRules) putWithParts(old, n *model.Instance) {
+	if old.Name != n.Name {
+		n.IsNamesake = t.isNamesake(n)
+		t.volumes.followName(old, n)
+	}
+	t.put(n)
+	t.volumes.followInstance(n)
+	for _, part := range storedParts(t, n) {
+		if next := n.UpdatedPart(part); !reflect.DeepEqual(next, part) {
+			t.putWithParts(part, next)
+		}
+	}
+}
+
+// noteInstance queues the rows that must follow a write. after is nil for a deleted row.
+func (t instanceRules) noteInstance(before, after *model.Instance) {
+	inst := cmp.Or(after, before)
+	isNewlyDeleted := before != nil && before.Desired != inst.Desired && inst.Desired == model.DesiredDeleted
+	if inst.Group != "" || inst.IsGang() && isNewlyDeleted {
+		t.staleGangs.add(cmp.Or(inst.Group, inst.ID))
+	}
+	if inst.IsPendingJob() && !inst.IsPart() && inst.JobArray == nil && inst.Reason == string(model.CodeJobBudget) {
+		t.unfundedJobs.add(inst.ID)
+	}
+	t.arrays.noteInstance(inst)
+}
+
+// updateJobs brings gangs, arrays and dependents up to date after a command. Each can change the others.
+func (t instanceRules) updateJobs() {
+	for t.stopGangs(); ; t.stopGangs() {
+		switch {
+		case len(t.staleGangs.ids) > 0:
+			t.updateGang(t.staleGangs.next())
+		case len(t.unfundedJobs.ids) > 0:
+			if job := instances.Get(t, "id", t.unfundedJobs.next()); job != nil && t.runs.isOutOfBudget(t.latestRun(job)) {
+				t.stop(job, string(model.CodeJobBudget), t.describeExhaustedBudget(job))
+			}
+		case len(t.staleArrays) > 0:
+			t.arrays.updateAll()
+		case len(t.staleDependents.ids) > 0:
+			t.dependencies.updateAll()
+		default:
+			return
+		}
+	}
+}
