@@ -27,7 +27,7 @@ const periodMs = 60_000;
 let shownAt: number[] = [];
 
 /** Shows the notification of an event if the notification is for the signed-in user. */
-export function showNotification({ notification, id, instance, array }: Event) {
+export function showNotification({ notification, id, instance, job }: Event) {
   if (!notification || !(notification.for_members || (notification.user && notification.user === session.value?.user))) return;
   if (document.hidden) markTab(notification.title);
   if (readPermission() !== "granted") return;
@@ -40,7 +40,7 @@ export function showNotification({ notification, id, instance, array }: Event) {
     shown.onclick = () => {
       window.focus();
       shown.close();
-      if (instance) navigate(`${notification.of_job ? "jobs" : "instances"}/${array ?? instance}`);
+      if (instance) navigate(`${notification.of_job ? "jobs" : "instances"}/${job ?? instance}`);
     };
   } catch {
     // Browsers on phones show only the notifications of service workers.

@@ -34,9 +34,9 @@ export function InstanceScreen({ id }: { id: string }) {
     async () => (await bodyOf(api.GET("/berth/v1/instances/{id}", { params: { path: { id }, query: { workspace } } }))) as Instance,
     [id, workspace],
     {
-      changedBy: ({ type, instance, array }) => {
+      changedBy: ({ type, instance, job }) => {
         const shown = resource.value.value;
-        return type.startsWith("node.") || [instance, array].some((changed) => (shown ? standsFor(shown, changed) : changed === id));
+        return type.startsWith("node.") || [instance, job].some((changed) => (shown ? standsFor(shown, changed) : changed === id));
       },
       polls: true,
     }, // the costs cause no events
