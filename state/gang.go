@@ -68,10 +68,10 @@ func followRanks(in memdb.Reader, gang *model.Instance, ranks []*model.Instance)
 	gang.Spec.ImageDigest, gang.Spec.Upload, gang.Code = first.Spec.ImageDigest, first.Spec.Upload, first.Code
 }
 
-// updateGang rewrites a gang after a change to its ranks, or carries out its deletion.
+// updateGang rewrites a gang after a change to its ranks, or carries out its deletion. It ignores other IDs.
 func (t instanceRules) updateGang(id string) {
 	gang := instances.Get(t, "id", id)
-	if gang == nil {
+	if gang == nil || !gang.IsGang() {
 		return
 	}
 	isDeleted := gang.Desired == model.DesiredDeleted

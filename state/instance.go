@@ -183,7 +183,7 @@ func (t instanceRules) promiseNextRun(inst *model.Instance, run, digest string) 
 	return nil
 }
 
-// StopInstance stops an instance. For a stopped instance nothing changes.
+// StopInstance stops an instance, or the gang of a rank. For a stopped instance nothing changes.
 type StopInstance struct {
 	ID string `cbor:"1,keyasint"`
 }
@@ -206,7 +206,7 @@ func (c *StopInstance) apply(t *entryTx) error {
 		why = "stop " + why
 	}
 	if inst.Desired == model.DesiredRunning {
-		t.instances.stop(inst, model.ReasonStopRequested, why)
+		t.instances.stop(gangOf(t, inst), model.ReasonStopRequested, why)
 	}
 	return nil
 }

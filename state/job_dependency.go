@@ -329,9 +329,7 @@ func (t dependencyRules) update(inst *model.Instance) {
 	for _, run := range latestRunsOf(t, inst) {
 		t.setWait(run, reason, why)
 	}
-	if inst.IsGang() { // its own dependents may be next
-		t.instances.updateGang(inst.ID)
-	}
+	t.instances.updateGang(inst.ID) // its own dependents may be next
 	if reason == model.ReasonDependencyFailed && was != reason {
 		t.addEventOf("instance.never_starts", inst, reason, why.Message)
 	}

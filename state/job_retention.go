@@ -187,6 +187,7 @@ func (t retentionRules) expire(job *model.Instance, reason, why string) {
 	n := *job
 	n.ExpiresAt = t.at
 	t.instances.deleteFor(&n, reason, why)
+	t.instances.updateGang(n.ID) // now, so that the same Tick expires the logs of its ranks
 }
 
 // filesExpireAt returns until when the files of a job that is deleted now are kept at most.
