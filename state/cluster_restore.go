@@ -12,6 +12,7 @@ import (
 	"berth/gpu"
 	"berth/internal/words"
 	"berth/model"
+	"berth/state/announce"
 	"berth/state/memdb"
 )
 
@@ -94,6 +95,7 @@ func (c *RestoreSnapshot) apply(t *entryTx) error {
 	if err := present.CheckRestorable(saved.Cluster()); err != nil {
 		return err
 	}
+	t.replaced = present
 	t.restorer.replaceState(db, txn)
 	t.restorer.reconcile(present)
 	t.addEventOf("cluster.restored", t.cluster(), "", fmt.Sprintf(
@@ -247,6 +249,28 @@ func (t restorer) endRunsEndedInOnce(present View) (some bool) {
 	}
 	return some
 }
+
+// announceLostWork tells the owners of work that was going to continue before the restore, and now won't. The restore's
+// other events notify nobody, because most of them repeat earlier ends.
+func (t restorer) announceLostWork(present View) {
+	continues := func(i *model.Instance) bool {
+		return i != nil && i.Desired == model.DesiredRunning && i.Reason != model.ReasonDependencyFailed &&
+			(i.Status == model.StatusPending || i.Status == model.StatusRunning)
+	}
+	first := len(t.events)
+	for was := range present.undeletedInstances() {
+		switch now := instances.Get(t, "id", was.ID); {
+		case was.IsPart() || !continues(was) || continues(now):
+		case now == nil:
+			t.addEventOf(eventRolledBack, was, "", was.Name+" no longer exists: the cluster was restored from a snapshot taken before it was created")
+		default:
+			t.addEventOf(eventRolledBack, was, "", was.Name+" won't continue: the cluster was restored from an earlier snapshot. Details: berth get "+now.Name)
+		}
+	}
+	announce.Annotate(announceState{View: present}, t.events[first:])
+}
+
+const eventRolledBack = "instance.rolled_back"
 
 // OrphansAfterRestore returns the containers of a node that would be in quarantine after a
 // restore, because no run of the saved state belongs to them.

@@ -38,10 +38,11 @@ var notificationQueue = memdb.NewTable("notification_queue", func(q *QueuedNotif
 
 // queueNotifications finds the notifications among the events of the entry, and queues them for the targets that want them.
 func (t *entryTx) queueNotifications() {
-	if len(t.events) == 0 || t.replacement != nil { // replacement: a restore, whose events repeat earlier ends of runs
-		return
+	if t.replacement != nil {
+		t.restorer.announceLostWork(t.replaced)
+	} else if len(t.events) > 0 {
+		announce.Annotate(announceState{t.view(), t.deletedRows}, t.events)
 	}
-	announce.Annotate(announceState{t.view(), t.deletedRows}, t.events)
 	for i := range t.events {
 		e := &t.events[i]
 		if e.Notification == nil {
@@ -85,7 +86,9 @@ func (v View) MayReceive(n *model.NotificationTarget, e *model.Event, at time.Ti
 	if n.IsAdmin {
 		by.Role = model.RoleClusterAdmin
 	}
-	return !n.HasExpired(at) && isReceiver && v.MayRead(by, e)
+	// The restore may also have removed the workspace, or the owner's membership.
+	isOwnLoss := e.Type == eventRolledBack && e.Notification.User == n.User && (n.Workspace == "" || n.Workspace == e.Workspace)
+	return !n.HasExpired(at) && isReceiver && (isOwnLoss || v.MayRead(by, e))
 }
 
 // RecordDelivery stores the result of an attempt to reach a target. Without Error, the notifications up to Through leave

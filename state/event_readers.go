@@ -45,7 +45,7 @@ var readersOf = func() map[string]eventReaders {
 		{readByMembers, "secret", "removed set"},
 		{readByMembers, "volume", "move_failed moved move_started attached backup_failed created detached lost"},
 		{readByMembers, "volume", "purge_soon purge_waits purged purging retained returned transferred"},
-		{readByMembers, "instance", "restored"},
+		{readByMembers, "instance", "restored rolled_back"},
 		{readByMembers, "workspace", "archived created deleted updated"},
 		{readByManagers, "key", "created revoked rotated"},
 		{readByManagers, "run", "cost_refused"},

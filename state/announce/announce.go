@@ -94,6 +94,7 @@ var rules = map[string]rule{
 	"instance.deleted":      ofInstance(instanceDeleted),
 	"instance.in_the_way":   ofInstance(withMessage("is blocking a queued run", model.NotifyInTheWay)),
 	"instance.never_starts": ofInstance(withMessage("can't start", model.NotifyFailed, model.NotifyEnded)),
+	"instance.rolled_back":  ofInstance(withMessage("was lost in a cluster restore", model.NotifyFailed, model.NotifyEnded)),
 	"array.ended":           ofInstance(arrayEnded),
 	"volume.purge_soon":     ofVolume("will be deleted", model.NotifyEndsSoon),
 	"volume.returned":       ofVolume("is back", model.NotifyProblem),

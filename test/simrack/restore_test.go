@@ -2,12 +2,17 @@ package simrack
 
 import (
 	"context"
+	"encoding/json"
 	"os"
 	"path/filepath"
+	"strings"
+	"sync"
 	"testing"
 	"time"
 
+	"berth/cluster/notify/send"
 	"berth/runtime"
+	"berth/test/support/tier"
 )
 
 // A disk that was made after the snapshot is a detached volume of its owner, also if the server had lost its state. The
@@ -122,6 +127,55 @@ func TestQuarantinedJobOfRemovedUser(t *testing.T) {
 		root.Berth("wait", "next")
 		if left := root.Containers.Running(); len(left) > 0 {
 			t.Errorf("still running: %v", left)
+		}
+	})
+}
+
+func TestRestoreNotifiesOwnersOfLostWork(t *testing.T) {
+	tier.Gate(t)
+	var mu sync.Mutex
+	var messages string
+	notify := func(_ context.Context, m send.Message) error {
+		mu.Lock()
+		defer mu.Unlock()
+		text, err := json.Marshal(m)
+		messages += string(text)
+		return err
+	}
+	Run(t, Config{Servers: 1, Notify: notify}, func(t *testing.T, r *Rack) {
+		root, file := r.Hosts[0], filepath.Join(t.TempDir(), "snapshot")
+		anna := root.AddMember("anna")
+		anna.Berth("notify", "add", "https://chat.example.org/anna", "--on", "failed")
+		for _, name := range []string{"survivor", "finished", "rerun"} {
+			submit(anna, name, "--", "sleep", "9999")
+			anna.AwaitRunning(name, 1)
+		}
+		anna.Berth("stop", "rerun")
+		cordon(root, root)
+		submit(anna, "queued", "--", "sleep", "9999")
+		root.Berth("admin", "cluster", "snapshot", "save", file)
+		root.Berth("admin", "node", "uncordon", root.Name)
+		anna.AwaitRunning("queued", 1)
+		root.Berth("stop", "anna/finished")
+		anna.Berth("start", "rerun")
+		for name, shape := range trainShapes {
+			submit(anna, "new-"+name, append(shape.flags, "--", "sleep", "9999")...)
+		}
+		root.Berth("workspace", "create", "lab")
+		root.Berth("member", "add", "anna", "-w", "lab")
+		submit(anna, "elsewhere", "-w", "lab", "--", "sleep", "9999")
+		root.Berth("admin", "cluster", "snapshot", "restore", file, "--yes")
+		time.Sleep(5 * time.Minute)
+		mu.Lock()
+		defer mu.Unlock()
+		for subject, want := range map[string]int{"job survivor": 0, "job finished": 1, "job rerun": 1, "job queued": 1,
+			"job new-job": 1, "array new-array": 1, "gang new-gang": 1, "job elsewhere": 1} {
+			if got := strings.Count(messages, `"title":"`+subject+" was "); got != want {
+				t.Errorf("%d notifications about %s, want %d", got, subject, want)
+			}
+		}
+		if t.Failed() {
+			t.Log(messages)
 		}
 	})
 }
