@@ -89,6 +89,8 @@ const ReasonCrashLoop = "crash_loop"
 type CrashLoop struct {
 	Count  int       `cbor:"1,keyasint"`
 	LastAt time.Time `cbor:"2,keyasint"`
+	// PreemptingSince is when an array first stopped other work, counting from the end of its last long task.
+	PreemptingSince time.Time `cbor:"3,keyasint,omitzero"`
 }
 
 // IsDelayed reports whether a restart waits on purpose: for its backoff, for another node or GPU, or to spare other

@@ -79,7 +79,23 @@ func TestPreemptionUnderEveryLimit(t *testing.T) {
 	}
 }
 
-// Each case crashes as soon as it starts, for an hour. The training may be stopped once, and then ever more rarely.
+// loopForAnHour ends each run of lab/loop at once, and returns the minutes in which a victim was stopped.
+func (s *scene) loopForAnHour(victim string, end model.Phase) (stops []int) {
+	for minute := range 60 {
+		if s.finishStops(victim) {
+			stops = append(stops, minute)
+		}
+		for _, r := range s.liveRuns("lab/loop") {
+			if r.Phase.IsActive() {
+				s.end(r, end)
+			}
+		}
+		s.command("pass 1m tick")
+	}
+	return stops
+}
+
+// Each case exits as soon as it starts, for an hour. The training may be stopped once, and then ever more rarely.
 func TestCrashLoopSparesNewWork(t *testing.T) {
 	for ground, setup := range map[string][]string{
 		"guarantee":  {"node n1 gpus=2", "set lab guaranteed-gpus=2", "submit ws/train gpus=2"},
@@ -91,7 +107,7 @@ func TestCrashLoopSparesNewWork(t *testing.T) {
 			if kind != "array" {
 				ends["restart=always"] = model.PhaseSucceeded
 			} else if ground == "guarantee" { // the training goes before each next task
-				ends["priority=-1"] = model.PhaseFailed
+				ends["priority=-1"], ends["priority=-2"] = model.PhaseFailed, model.PhaseSucceeded
 			}
 			for option, end := range ends {
 				t.Run(ground+"/"+kind+"/"+option, func(t *testing.T) {
@@ -99,18 +115,7 @@ func TestCrashLoopSparesNewWork(t *testing.T) {
 					s.command("workspace lab")
 					s.commands(setup...)
 					s.command(fmt.Sprintf(submit, "lab/loop "+option))
-					var stops []int
-					for minute := range 60 {
-						if s.finishStops(train) {
-							stops = append(stops, minute)
-						}
-						for _, r := range s.liveRuns("lab/loop") {
-							if r.Phase.IsActive() {
-								s.end(r, end)
-							}
-						}
-						s.command("pass 1m tick")
-					}
+					stops := s.loopForAnHour(train, end)
 					if !slices.Equal(stops, []int{0, 10, 30}) && !slices.Equal(stops, []int{1, 12, 33}) {
 						t.Errorf("the training was stopped in minutes %v", stops)
 					}
@@ -142,5 +147,37 @@ func TestCrashLoopDelaysNoOtherStop(t *testing.T) {
 	s.now = s.now.Add(time.Hour)
 	if s.commands("fail lab/long", "pass 5s tick"); !s.finishStops("lab/train") {
 		t.Error("a failure after an hour counts as a crash")
+	}
+}
+
+// The restart of an overdue run isn't overdue, but it keeps its priority.
+func TestCrashLoopSparesOvertakingWork(t *testing.T) {
+	for option, most := range map[string]int{"priority=0": 1, "priority=5": 3} {
+		for kind, submit := range kindsOfWork {
+			t.Run(kind+"/"+option, func(t *testing.T) {
+				s := newScene(t)
+				s.commands("workspace lab", "node n1 gpus=2", "submit ws/first gpus=1", fmt.Sprintf(submit, "lab/loop restart=on-failure "+option),
+					"pass 25h tick", "submit ws/train gpus=1")
+				s.requirePhase("ws/train", model.PhaseRunning)
+				s.command("end ws/first")
+				if stops := s.loopForAnHour("ws/train", model.PhaseFailed); len(stops) == 0 || len(stops) > most {
+					t.Errorf("the training was stopped in minutes %v", stops)
+				}
+			})
+		}
+	}
+}
+
+func TestShortTasksDelayNoFirstStop(t *testing.T) {
+	s := newScene(t)
+	s.commands("workspace lab", "node n1 gpus=2", "set lab guaranteed-gpus=2", "submit lab/loop gpus=2 array=0-99%1 priority=-1")
+	s.loopForAnHour("ws/", model.PhaseSucceeded)
+	for _, train := range []string{"ws/first", "ws/second"} {
+		s.command("submit " + train + " gpus=2")
+		s.end(s.liveRuns("lab/loop")[0], model.PhaseSucceeded)
+		if s.commands("pass 1s tick", "pass 1m tick"); !s.finishStops(train) {
+			t.Fatalf("%s wasn't stopped", train)
+		}
+		s.command("stop " + train)
 	}
 }

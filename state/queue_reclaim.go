@@ -100,6 +100,9 @@ func (t placer) reclaim(ranks []Placement) {
 			t.instances.stop(inst, rule.StopReason, why)
 		}
 	}
+	if len(victims) > 0 && !end.After(t.at) {
+		t.restarter.notePreemption(waiting)
+	}
 }
 
 // leadingReclaimSize returns how many of the first placements reclaim GPUs for one pending run or one gang.
