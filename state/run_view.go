@@ -18,13 +18,17 @@ func (v View) Runs(workspaceID, from string) iter.Seq[*model.Run] {
 		func(r *model.Run) bool { return r.Workspace == workspaceID })
 }
 
-// InstanceRuns returns all runs of an instance or a whole gang, the oldest first. InstanceRuns follows the links in
+// InstanceRuns returns all runs of an instance or a whole job, the oldest first. InstanceRuns follows the links in
 // Run.Replaces, so the table runs needs no index by instance.
 func (v View) InstanceRuns(id string) iter.Seq[*model.Run] {
 	var all []*model.Run
-	if gang := InstanceOrTask(v, id); gang != nil && gang.IsGang() {
-		for rank := range gang.Size {
-			all = slices.AppendSeq(all, v.InstanceRuns(model.RankRef(id, rank)))
+	if job := InstanceOrTask(v, id); job != nil && job.HasParts() {
+		if job.IsGang() {
+			for rank := range job.Size {
+				all = slices.AppendSeq(all, v.InstanceRuns(model.RankRef(id, rank)))
+			}
+		} else {
+			all = slices.Collect(takeWhile(runs.ScanFrom(v.txn, "task", model.TaskRef(id, 0)), func(r *model.Run) bool { return r.Array == id }))
 		}
 		return slices.Values(slices.SortedFunc(slices.Values(all), func(a, b *model.Run) int { return strings.Compare(a.ID, b.ID) }))
 	}

@@ -124,7 +124,7 @@ type ListOptions struct {
 	Object     string // events, audit: id of the changed object
 	Actor      string // audit: user
 	Action     string // audit: such as delete_instance
-	After      string // events: id of the last known event
+	After      string // events: id of the last known event; an instance's runs: a modify index
 
 	Consistency string // "consistent", "default", "stale"
 }

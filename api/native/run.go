@@ -25,6 +25,7 @@ type listRunsInput struct {
 type instanceRunsInput struct {
 	InstanceTarget
 	api.Paging
+	After uint64 `query:"after" doc:"only runs whose modify_index is greater than this"`
 }
 
 type runInput struct {
@@ -75,9 +76,9 @@ func listRuns(_ context.Context, v *api.View, in *listRunsInput) (*api.PageRespo
 	return list.Page(v, &in.Paging)
 }
 
-// matchesInstance reports whether a run passes a filter by instance ID or gang ID.
+// matchesInstance reports whether a run passes a filter by instance, gang or array ID.
 func matchesInstance(filter string, run *model.Run) bool {
-	return matchesFilter(filter, run.Instance) || run.Group == filter
+	return matchesFilter(filter, run.Instance) || run.Group == filter || run.Array == filter
 }
 
 // findFewRuns returns all runs of a volume or of an instance without reading others; ok is false if that isn't possible.
@@ -119,7 +120,8 @@ func getRun(_ context.Context, v *api.View, in *runInput) (*model.Run, error) {
 }
 
 func listInstanceRuns(_ context.Context, v *api.View, inst *model.Instance, in *instanceRunsInput) (*api.PageResponse[model.Run], error) {
-	return paginateRuns(v, "runs of "+inst.ID, &in.Paging, v.InstanceRuns(inst.ID))
+	isChanged := func(run *model.Run) bool { return in.After == 0 || run.ModifyIndex > in.After }
+	return paginateRuns(v, "runs of "+inst.ID, &in.Paging, api.Filter(v.InstanceRuns(inst.ID), isChanged))
 }
 
 // presentRun adds the cost of a run so far, and its lease (the time that is already paid for). Only the owner of the run

@@ -6,11 +6,11 @@ import (
 )
 
 // LineSplitter is a writer that divides output with timestamps into lines. A carriage return ends a line too: a progress
-// bar would otherwise stay invisible until its end, and then overwrite the rank (the number of the gang's member), which
+// bar would otherwise stay invisible until its end, and then overwrite the part number, which
 // is printed before each line.
 type LineSplitter struct {
 	emit    func(Line) error
-	line    Line // the rank, and the time of the current line
+	line    Line // the part number, and the time of the current line
 	pending []byte
 	state   lineState
 }
@@ -26,8 +26,8 @@ const (
 )
 
 // NewLineSplitter returns a writer that calls emit for each line.
-func NewLineSplitter(rank int, emit func(Line) error) *LineSplitter {
-	return &LineSplitter{emit: emit, line: Line{Rank: rank}}
+func NewLineSplitter(part string, emit func(Line) error) *LineSplitter {
+	return &LineSplitter{emit: emit, line: Line{Part: part}}
 }
 
 func (s *LineSplitter) Write(p []byte) (int, error) {

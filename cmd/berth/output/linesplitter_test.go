@@ -9,7 +9,7 @@ import (
 // TestLineSplitter checks that the lines don't depend on how the output is divided into writes.
 func TestLineSplitter(t *testing.T) {
 	const text = "T1 a b\nT2 \nT3 \r10%\r20%\r\nT4 dos\r\nT5 \r\nT6 no end"
-	want := []Line{{3, "T1", "a b"}, {3, "T2", ""}, {3, "T3", "10%"}, {3, "T3", "20%"}, {3, "T4", "dos"}, {3, "T5", ""}, {3, "T6", "no end"}}
+	want := []Line{{"3", "T1", "a b"}, {"3", "T2", ""}, {"3", "T3", "10%"}, {"3", "T3", "20%"}, {"3", "T4", "dos"}, {"3", "T5", ""}, {"3", "T6", "no end"}}
 	for size := 1; size <= len(text); size++ {
 		if got := split(t, text, size); !slices.Equal(got, want) {
 			t.Errorf("writes of %d bytes give %v", size, got)
@@ -30,7 +30,7 @@ func TestLineWithoutEndIsBounded(t *testing.T) {
 }
 
 func split(t *testing.T, text string, size int) (lines []Line) {
-	w := NewLineSplitter(3, func(l Line) error { lines = append(lines, l); return nil })
+	w := NewLineSplitter("3", func(l Line) error { lines = append(lines, l); return nil })
 	for part := range slices.Chunk([]byte(text), size) {
 		if _, err := w.Write(part); err != nil {
 			t.Fatal(err)

@@ -6,23 +6,22 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"strconv"
 	"sync"
 )
 
-// RankedLines writes the output of a gang to W. A gang is a group of jobs (members) that run together, and the rank is a
-// member's number. Each line begins with its rank in brackets.
+// RankedLines writes the output of a gang or an array to W. Each line begins with its part number, such as [3] or [3-1].
 type RankedLines struct {
 	W          io.Writer
-	Size       int // number of members
+	Noun       string // "rank" or "task"
+	Width      int    // of the part numbers
 	ShowsTimes bool
 
 	mu sync.Mutex
 }
 
-// Line is a line in the output of a rank of a gang.
+// Line is a line in the output of a rank or a task.
 type Line struct {
-	Rank int
+	Part string
 	Time string // such as 2026-01-31T12:00:00.000Z
 	Text string // without the end of the line
 }
@@ -35,13 +34,13 @@ func (r *RankedLines) Print(l Line) error {
 	}
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	_, err := fmt.Fprintf(r.W, "%s[%*d] %s\n", at, len(strconv.Itoa(r.Size-1)), l.Rank, l.Text)
+	_, err := fmt.Fprintf(r.W, "%s[%*s] %s\n", at, r.Width, l.Part, l.Text)
 	return err
 }
 
-// LineSource is the stored output of a member. Read writes the output, with the time and a blank before each line.
+// LineSource is the stored output of a part. Read writes the output, with the time and a blank before each line.
 type LineSource struct {
-	Rank int
+	Part string
 	Read func(context.Context, io.Writer) error
 }
 
@@ -66,7 +65,7 @@ func (r *RankedLines) Merge(ctx context.Context, sources []LineSource) error {
 	var failures []error
 	for i, err := range errs {
 		if err != nil {
-			failures = append(failures, fmt.Errorf("rank %d: %w", sources[i].Rank, err))
+			failures = append(failures, fmt.Errorf("%s %s: %w", r.Noun, sources[i].Part, err))
 		}
 	}
 	if len(failures) > 0 && len(failures) == len(sources) {
@@ -79,7 +78,7 @@ func (r *RankedLines) Merge(ctx context.Context, sources []LineSource) error {
 const queuedLines = 64
 
 func (s LineSource) send(ctx context.Context, queue chan<- Line) error {
-	w := NewLineSplitter(s.Rank, func(l Line) error {
+	w := NewLineSplitter(s.Part, func(l Line) error {
 		select {
 		case queue <- l:
 			return nil

@@ -4,12 +4,13 @@ import (
 	"context"
 	"errors"
 	"io"
+	"strconv"
 	"strings"
 	"testing"
 )
 
 func sourceOf(rank int, text string, end error) LineSource {
-	return LineSource{rank, func(_ context.Context, w io.Writer) error {
+	return LineSource{strconv.Itoa(rank), func(_ context.Context, w io.Writer) error {
 		_, err := io.WriteString(w, text)
 		return errors.Join(err, end)
 	}}
@@ -18,7 +19,7 @@ func sourceOf(rank int, text string, end error) LineSource {
 func TestMerge(t *testing.T) {
 	var out strings.Builder
 	broken := errors.New("the node is unreachable")
-	err := (&RankedLines{W: &out, Size: 11}).Merge(t.Context(), []LineSource{
+	err := (&RankedLines{W: &out, Noun: "rank", Width: 2}).Merge(t.Context(), []LineSource{
 		sourceOf(0, "T2 b\nT4 e\n", nil), sourceOf(1, "T3 d", broken), sourceOf(10, "T1 a\nT2 c\nT5 f\n", nil)})
 	if want := "[10] a\n[ 0] b\n[10] c\n[ 1] d\n[ 0] e\n[10] f\n"; out.String() != want {
 		t.Errorf("the output is %q", out.String())
@@ -35,7 +36,7 @@ func TestMergeIntoClosedPipe(t *testing.T) {
 		t.Fatal(err)
 	}
 	many := strings.Repeat("T1 a\n", 10*queuedLines)
-	err := (&RankedLines{W: w, Size: 2}).Merge(t.Context(), []LineSource{sourceOf(0, many, nil), sourceOf(1, many, nil)})
+	err := (&RankedLines{W: w}).Merge(t.Context(), []LineSource{sourceOf(0, many, nil), sourceOf(1, many, nil)})
 	if !errors.Is(err, io.ErrClosedPipe) {
 		t.Errorf("the error is %v", err)
 	}

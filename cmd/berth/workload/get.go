@@ -103,7 +103,7 @@ func newInstanceReport(ctx context.Context, a *cli.App, cl *client.Client, inst 
 			r.Queue, r.Placement, r.Idle, r.Network = why.Queue, why.Placement, why.Idle, why.Network
 		}
 	}
-	if inst.Attempts > 1 || a.Format != "table" {
+	if inst.JobArray == nil && (inst.Attempts > 1 || a.Format != "table") { // an array can have thousands
 		r.Runs, err = cli.ListAll(ctx, cl.InstanceRuns(inst.ID), client.ListOptions{})
 		note("runs", err)
 	}

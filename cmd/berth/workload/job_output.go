@@ -3,40 +3,49 @@ package workload
 import (
 	"cmp"
 	"context"
-	"fmt"
 	"slices"
+	"strconv"
 	"sync"
 	"sync/atomic"
+	"time"
 
 	"berth/api/client"
 	"berth/cmd/berth/cli"
 	"berth/cmd/berth/output"
+	"berth/internal/retry"
 	"berth/model"
 )
 
 // jobOutput shows the output of a job while a command waits for the job. Each start or retry of the job is an attempt. An
 // attempt has one run, or in a gang one run for each member; these runs are followed at the same time. The command calls
-// show after changes of the job, finish after its end, and always close.
+// show after changes of the job, finish after its end, and always close. In an array, each task has its own attempts.
 type jobOutput struct {
 	a   *cli.App
 	cl  *client.Client
 	job *model.Instance
-	// firstAttempt is the number of the first attempt to show, and firstRange selects the lines of this attempt.
+	// firstAttempt is the number of the first attempt to show, and firstRange selects the lines of this attempt. For an
+	// array, any number above 0 stands for each task's latest attempt.
 	firstAttempt int
 	firstRange   client.LogOptions
 	isAsync      bool // show doesn't wait for the runs that it follows
 
 	attempt       int                           // the attempt whose output is being shown; 0: none yet
 	stopFollowing map[string]context.CancelFunc // by id, for each run that is or was followed
-	followers     sync.WaitGroup
+	followers     streamPool
 	isDraining    atomic.Bool         // the followed runs have ended
-	lines         *output.RankedLines // nil: the job is no gang
+	lines         *output.RankedLines // nil: the job has one container
+
+	// Only for arrays:
+	stopPolling   func()
+	changed       client.ListOptions // selects the runs that may have changed since the last poll
+	firstAttempts map[int]int        // by task
+	noteBacklog   sync.Once
 }
 
 func newJobOutput(a *cli.App, cl *client.Client, job *model.Instance) *jobOutput {
-	o := &jobOutput{a: a, cl: cl, job: job, isAsync: job.IsGang(), stopFollowing: map[string]context.CancelFunc{}}
-	if job.IsGang() {
-		o.lines = &output.RankedLines{W: a.Stdout, Size: job.Size}
+	o := &jobOutput{a: a, cl: cl, job: job, isAsync: job.HasParts(), stopFollowing: map[string]context.CancelFunc{}}
+	if job.HasParts() {
+		o.lines = newRankedLines(a, job)
 	}
 	return o
 }
@@ -53,18 +62,74 @@ func hasStarted(r *model.Run) bool {
 	return !r.Times.Running.IsZero() || r.ExitCode != nil || r.Phase == model.PhaseStarting
 }
 
-// startedRuns returns the runs of a job or a gang whose processes have started, by attempt and rank.
-func startedRuns(ctx context.Context, cl *client.Client, job *model.Instance) ([]model.Run, error) {
-	runs, err := cli.ListAll(ctx, cl.InstanceRuns(job.ID), client.ListOptions{})
+// startedRuns returns the runs of a job whose processes have started, by task, attempt and rank.
+func startedRuns(ctx context.Context, cl *client.Client, job *model.Instance, o client.ListOptions) ([]model.Run, error) {
+	runs, err := cli.ListAll(ctx, cl.InstanceRuns(job.ID), o)
 	runs = slices.DeleteFunc(runs, func(r model.Run) bool { return !hasStarted(&r) })
-	slices.SortFunc(runs, func(x, y model.Run) int { return cmp.Or(x.Attempt-y.Attempt, x.Rank-y.Rank) })
+	slices.SortFunc(runs, func(x, y model.Run) int {
+		return cmp.Or(taskNumber(&x)-taskNumber(&y), x.Attempt-y.Attempt, x.Rank-y.Rank)
+	})
 	return runs, err
 }
 
 // show writes the output of runs that haven't been shown. The ranks of a gang are always followed in the
 // background, because further ranks may start meanwhile.
 func (o *jobOutput) show(ctx context.Context) {
-	runs, err := startedRuns(ctx, o.cl, o.job)
+	if o.job.JobArray == nil {
+		o.followNewRuns(ctx)
+	} else if o.stopPolling == nil {
+		o.startPolling(ctx)
+	}
+}
+
+// startPolling looks for an array's new runs on a timer, because the array doesn't change when a task's process starts. The
+// server reads all runs each time, so larger arrays are polled less often.
+func (o *jobOutput) startPolling(ctx context.Context) {
+	polling, cancel := context.WithCancel(ctx)
+	var poller sync.WaitGroup
+	o.stopPolling = func() { cancel(); poller.Wait() }
+	interval := time.Second + time.Duration(o.job.JobArray.Counts.Total*max(1, o.job.Size))*time.Millisecond
+	poller.Go(func() {
+		for o.followNewRuns(ctx); retry.Sleep(polling, min(interval, time.Minute), nil); {
+			o.followNewRuns(ctx)
+		}
+	})
+}
+
+// listRuns returns the started runs. For an array, it leaves out most of those that it has returned before.
+func (o *jobOutput) listRuns(ctx context.Context) ([]model.Run, error) {
+	if o.job.JobArray == nil {
+		return startedRuns(ctx, o.cl, o.job, client.ListOptions{})
+	}
+	array, err := o.cl.Instances.Get(ctx, o.job.ID) // first, so that no change falls between two lists
+	if err != nil {
+		return nil, err
+	}
+	runs, err := startedRuns(ctx, o.cl, o.job, o.changed)
+	if err != nil {
+		return nil, err
+	}
+	if o.firstAttempts == nil && o.firstAttempt > 0 {
+		o.firstAttempts = latestAttempts(array, runs)
+	}
+	o.changed.After = strconv.FormatUint(array.ModifyIndex, 10)
+	if array.JobArray.Counts.Running*max(1, array.Size) > maxLogStreams {
+		o.noteBacklog.Do(func() {
+			o.a.PrintNote("%s: following %d logs at a time; the rest appear as tasks finish", array.Name, maxLogStreams)
+		})
+	}
+	return runs, nil
+}
+
+func (o *jobOutput) firstAttemptOf(r *model.Run) int {
+	if o.job.JobArray != nil {
+		return o.firstAttempts[taskNumber(r)]
+	}
+	return o.firstAttempt
+}
+
+func (o *jobOutput) followNewRuns(ctx context.Context) {
+	runs, err := o.listRuns(ctx)
 	if err != nil {
 		o.warn(ctx, "logs", err)
 		return
@@ -74,7 +139,7 @@ func (o *jobOutput) show(ctx context.Context) {
 		stop, isFollowed := o.stopFollowing[r.ID]
 		if isFollowed && r.Phase == model.PhaseLost {
 			stop() // the output of a lost node may never end, and would delay the next attempt
-		} else if !isFollowed && r.Attempt >= o.firstAttempt {
+		} else if !isFollowed && r.Attempt >= o.firstAttemptOf(r) {
 			o.follow(ctx, r)
 		}
 	}
@@ -83,57 +148,67 @@ func (o *jobOutput) show(ctx context.Context) {
 func (o *jobOutput) follow(ctx context.Context, r *model.Run) {
 	ctx, o.stopFollowing[r.ID] = context.WithCancel(ctx)
 	options := client.LogOptions{Run: r.ID, Timestamps: o.firstRange.Timestamps}
-	if r.Attempt == o.firstAttempt {
+	if r.Attempt == o.firstAttemptOf(r) {
 		options.Tail, options.Since = o.firstRange.Tail, o.firstRange.Since
 	}
 	if !o.isAsync {
 		o.warn(ctx, "logs", o.cl.FollowLogs(ctx, o.job.ID, options, o.a.Stdout))
 		return
 	}
-	if o.attempt != 0 && o.attempt < r.Attempt {
+	if o.job.JobArray != nil {
+		if r.Rank == 0 && r.Attempt > max(1, o.firstAttemptOf(r)) {
+			o.a.PrintNote("%s: starting attempt %d", model.TaskRef(o.job.Name, taskNumber(r)), r.Attempt)
+		}
+	} else if o.attempt != 0 && o.attempt < r.Attempt {
 		o.drain()
 		o.a.PrintNote("%s: starting attempt %d", o.job.Name, r.Attempt)
 	}
 	o.attempt = max(o.attempt, r.Attempt)
 	var warning sync.Once
 	options.ShouldRetry = func(err error) bool { // the node may come back
-		if o.isDraining.Load() {
+		if o.isDraining.Load() || o.job.JobArray != nil && r.Phase.IsTerminal() { // other tasks need the slot
 			return false
 		}
 		warning.Do(func() { o.warn(ctx, "logs (retrying)", err) })
 		return true
 	}
 	if o.lines == nil {
-		o.followers.Go(func() { o.warn(ctx, "logs", o.cl.FollowLogs(ctx, r.Instance, options, o.a.Stdout)) })
+		o.followers.add(func() { o.warn(ctx, "logs", o.cl.FollowLogs(ctx, r.Instance, options, o.a.Stdout)) })
 		return
 	}
 	options.Timestamps = true // a LineSplitter expects them
-	o.followers.Go(func() {
-		w := output.NewLineSplitter(r.Rank, o.lines.Print)
+	o.followers.add(func() {
+		w := output.NewLineSplitter(partNumber(o.job, r), o.lines.Print)
 		err := o.cl.FollowLogs(ctx, r.Instance, options, w)
-		o.warn(ctx, fmt.Sprintf("logs for rank %d", r.Rank), cmp.Or(w.Close(), err))
+		o.warn(ctx, "logs for "+o.lines.Noun+" "+partNumber(o.job, r), cmp.Or(w.Close(), err))
 	})
 }
 
 // finish shows the rest of the output of a job that has ended.
 func (o *jobOutput) finish(ctx context.Context) {
-	o.show(ctx)
+	if o.stopPolling != nil {
+		o.stopPolling()
+	}
+	o.followNewRuns(ctx)
 	o.drain()
 }
 
 // drain waits for the remaining output of runs that have ended.
 func (o *jobOutput) drain() {
 	o.isDraining.Store(true)
-	o.followers.Wait()
+	o.followers.wait()
 	o.isDraining.Store(false)
 }
 
 // close stops following.
 func (o *jobOutput) close() {
+	if o.stopPolling != nil {
+		o.stopPolling()
+	}
 	for _, stop := range o.stopFollowing {
 		stop()
 	}
-	o.followers.Wait()
+	o.followers.wait()
 }
 
 // warn reports an error that hides output. The wait for the job continues.

@@ -25,9 +25,6 @@ const maxJobWait = 10 * 365 * 24 * time.Hour
 // waitForJob waits for the end of a job, prints the result and returns the job's exit code as an
 // error.
 func waitForJob(ctx context.Context, a *cli.App, cl *client.Client, job *model.Instance, w jobWaitFlags) error {
-	if w.logs && job.JobArray != nil {
-		return cli.Usagef("--logs doesn't work for a whole array").Advise("Pick one task from `berth ps -a --array %s`", job.Name)
-	}
 	const advice = "The job continues in the background. To keep waiting: `berth wait %s`"
 	waiting, cancel := cli.WithTimeout(ctx, w.timeout)
 	defer cancel()

@@ -24,7 +24,7 @@ func logsCommand(a *cli.App) *cobra.Command {
 or --run. Logs of finished runs are available as long as their node keeps them.
 
 -f waits for a queued run to start, and follows it across restarts and preemptions.
-For a gang, each line is prefixed with its rank.`,
+For an array or a gang, each line is prefixed with its task or rank, e.g. [3] or [3-1].`,
 		Example: `  berth logs nb
   berth logs -f --tail 20 nb
   berth logs nb --since 10m --timestamps
@@ -72,7 +72,7 @@ func printLogs(ctx context.Context, a *cli.App, cl *client.Client, ref string, o
 		return err
 	}
 	// A node without a leader wouldn't hear of the job's end.
-	if o.Follow && !o.Previous && o.Run == "" && inst.JobArray == nil && (view.Why == "" || inst.IsGang()) {
+	if o.Follow && !o.Previous && o.Run == "" && (view.Why == "" || inst.HasParts()) {
 		if job, err := cl.Instances.Get(ctx, cmp.Or(inst.Group, inst.ID)); err != nil {
 			return err
 		} else if isUnfinished(job) {
@@ -80,8 +80,8 @@ func printLogs(ctx context.Context, a *cli.App, cl *client.Client, ref string, o
 		}
 	}
 	switch {
-	case inst.IsGang():
-		return printGangLogs(ctx, a, cl, inst, o)
+	case inst.HasParts():
+		return printMergedLogs(ctx, a, cl, inst, o)
 	case o.Follow:
 		return cl.FollowLogs(ctx, ref, o, a.Stdout)
 	}
@@ -103,7 +103,7 @@ func followLogs(ctx context.Context, a *cli.App, cl *client.Client, inst, job *m
 	out := newJobOutput(a, cl, inst)
 	defer out.close()
 	out.firstAttempt, out.firstRange, out.isAsync = inst.Attempts, o, true
-	if inst.Run == "" { // a task that's waiting for its next run
+	if inst.Run == "" { // an array, or a task that's waiting for its next run
 		out.firstAttempt++
 	}
 	if out.lines != nil {

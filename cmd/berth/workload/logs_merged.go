@@ -1,0 +1,109 @@
+package workload
+
+import (
+	"context"
+	"errors"
+	"io"
+	"slices"
+	"strconv"
+
+	"berth/api/client"
+	"berth/cmd/berth/cli"
+	"berth/cmd/berth/output"
+	"berth/model"
+)
+
+// maxLogStreams is how many logs a command reads at a time.
+const maxLogStreams = model.MaxGangSize
+
+func newRankedLines(a *cli.App, job *model.Instance) *output.RankedLines {
+	if job.IsGang() {
+		return &output.RankedLines{W: a.Stdout, Noun: "rank", Width: len(strconv.Itoa(job.Size - 1))}
+	}
+	return &output.RankedLines{W: a.Stdout, Noun: "task"}
+}
+
+// partNumber returns the number of a run's task or rank within job, such as "3" or "3-1".
+func partNumber(job *model.Instance, r *model.Run) string { return r.Instance[len(job.ID)+1:] }
+
+// taskNumber returns 0 for a run that isn't part of an array.
+func taskNumber(r *model.Run) int {
+	_, number, _ := model.SplitTaskRef(r.Instance)
+	return number
+}
+
+// latestAttempts returns the latest attempt for each taskNumber.
+func latestAttempts(job *model.Instance, runs []model.Run) map[int]int {
+	latest := map[int]int{}
+	for i := range runs {
+		task := taskNumber(&runs[i])
+		latest[task] = max(latest[task], runs[i].Attempt, job.Attempts)
+	}
+	return latest
+}
+
+// printMergedLogs is berth logs for a gang or an array. It merges the lines of one attempt of each task by time. A large
+// array is printed in batches of tasks.
+func printMergedLogs(ctx context.Context, a *cli.App, cl *client.Client, job *model.Instance, o client.LogOptions) error {
+	runs, err := selectRuns(ctx, cl, job, o)
+	if err != nil {
+		return err
+	}
+	lines := newRankedLines(a, job)
+	lines.ShowsTimes = o.Timestamps
+	for batch := range slices.Chunk(runs, maxLogStreams-maxLogStreams%max(1, job.Size)) {
+		var sources []output.LineSource
+		for _, r := range batch {
+			options := client.LogOptions{Run: r.ID, Tail: o.Tail, Since: o.Since, Timestamps: true}
+			sources = append(sources, output.LineSource{Part: partNumber(job, &r),
+				Read: func(ctx context.Context, w io.Writer) error { return cl.Logs(ctx, r.Instance, options, w) }})
+		}
+		if failure := lines.Merge(ctx, sources); err == nil {
+			err = failure
+		} else if failure != nil {
+			err = errors.Join(err, failure)
+		}
+		if code := model.CodeOf(err); ctx.Err() != nil || code == model.CodeDenied || code == model.CodeInvalid {
+			break
+		}
+	}
+	return err
+}
+
+// selectRuns returns the runs whose logs o selects. It fails if there are none.
+func selectRuns(ctx context.Context, cl *client.Client, job *model.Instance, o client.LogOptions) ([]model.Run, error) {
+	runs, err := startedRuns(ctx, cl, job, client.ListOptions{})
+	if err != nil {
+		return nil, err
+	}
+	attempts := latestAttempts(job, runs)
+	if o.Previous {
+		for task := range attempts {
+			attempts[task]--
+		}
+	} else if at := slices.IndexFunc(runs, func(r model.Run) bool { return r.ID == o.Run }); at >= 0 {
+		attempts = map[int]int{taskNumber(&runs[at]): runs[at].Attempt}
+	} else if o.Run != "" {
+		return nil, model.Errorf(model.CodeNotFound, "run %q not found in %s %s, or it never started", o.Run, job.Shape(), job.Name).
+			Advise("To list runs: `berth get %s -o wide`", job.Name)
+	}
+	runs = slices.DeleteFunc(runs, func(r model.Run) bool { return r.Attempt != attempts[taskNumber(&r)] })
+	if len(runs) == 0 {
+		return nil, noOutputError(job, o.Previous)
+	}
+	return runs, nil
+}
+
+func noOutputError(job *model.Instance, wantsPrevious bool) error {
+	if wantsPrevious {
+		return model.Errorf(model.CodeConflict, "%s %s has no logs from a previous attempt", job.Shape(), job.Name)
+	}
+	err := model.Errorf(model.CodeConflict, "no logs: %s %s", job.Shape(), stateText(job))
+	if isUnfinished(job) {
+		err = err.Advise("To wait for output: `berth logs -f %s`", job.Name)
+	}
+	if job.Attempts > 1 {
+		err = err.Advise("To see the previous attempt: `berth logs %s --previous`", job.Name)
+	}
+	return err
+}
