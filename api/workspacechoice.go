@@ -61,18 +61,18 @@ func (c WorkspaceChoice) FindAll(v *View) ([]*model.Workspace, error) {
 }
 
 // implicitWorkspaces returns the candidates for a request that names no workspace: View.Chosen, or else the workspace of
-// the caller's credential, or else the default workspace, or else all workspaces of the caller that aren't archived.
+// the caller's credential, or else the default workspace, or else the caller's HomeWorkspaces. An unsolicited
+// membership never counts, or any workspace admin could break or redirect a user's scripts.
 func (v *View) implicitWorkspaces() (found []*model.Workspace) {
 	if id := cmp.Or(v.Chosen, v.Caller.Workspace); id != "" {
 		return v.appendIfVisible(nil, v.Workspace(id))
 	}
-	if found = v.appendIfVisible(nil, v.DefaultWorkspace()); found != nil {
-		return found
+	home := v.HomeWorkspaces(v.Caller.User)
+	if v.IsClusterAdmin() || slices.ContainsFunc(home, func(w *model.Workspace) bool { return w.IsDefault }) {
+		home = []*model.Workspace{v.DefaultWorkspace()}
 	}
-	for m := range v.Memberships(v.Caller.User) {
-		if w := v.Workspace(m.Workspace); !w.IsArchived() {
-			found = v.appendIfVisible(found, w)
-		}
+	for _, w := range home {
+		found = v.appendIfVisible(found, w)
 	}
 	return found
 }
@@ -103,7 +103,12 @@ func (v *View) FindWorkspace(ref string) (*model.Workspace, error) {
 			Advise("To list workspaces: `berth workspace ls`")
 	}
 	var slugs []string
-	for _, w := range v.implicitWorkspaces() {
+	choices, problem := v.implicitWorkspaces(), "you belong to multiple workspaces"
+	if len(choices) == 0 {
+		choices = slices.DeleteFunc(slices.Collect(v.VisibleWorkspaces()), (*model.Workspace).IsArchived)
+		problem = "you haven't chosen any of the workspaces you were added to"
+	}
+	for _, w := range choices {
 		slugs = append(slugs, w.Slug)
 	}
 	if len(slugs) == 0 {
@@ -112,7 +117,7 @@ func (v *View) FindWorkspace(ref string) (*model.Workspace, error) {
 	if len(slugs) > maxNamedWorkspaces {
 		slugs = append(slugs[:maxNamedWorkspaces], "…")
 	}
-	return nil, model.Errorf(model.CodeInvalid, "you belong to multiple workspaces (%s)", strings.Join(slugs, ", ")).
+	return nil, model.Errorf(model.CodeInvalid, "%s (%s)", problem, strings.Join(slugs, ", ")).
 		Advise("Choose one with -w %s, or in other clients, append %s%[1]s to the base URL", slugs[0], WorkspacePrefix)
 }
 

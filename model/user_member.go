@@ -13,6 +13,9 @@ type Member struct {
 	// IsConfirmed is true if a cluster admin or the identity provider has given the user a role in the workspace. The
 	// other members share their turns against other workspaces, so that adding users gets a workspace no further turns.
 	IsConfirmed bool `json:"-" cbor:"140,keyasint,omitempty"`
+	// IsUnsolicited is true if a workspace admin added the user, which needs no consent. Such a workspace only gets the
+	// requests that name it.
+	IsUnsolicited bool `json:"-" cbor:"929,keyasint,omitempty"`
 	// Colour is the number of the user's colour on the web page, from 1 to Colours. All rows of a user have the same number.
 	Colour int `json:"-" cbor:"250,keyasint,omitempty"`
 }

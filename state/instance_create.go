@@ -96,6 +96,7 @@ func (c *CreateInstance) create(t *entryTx) error {
 	}
 	t.result.Object = inst.ID
 	t.instances.put(inst)
+	t.workspaces.acceptMembership(w)
 	t.addEventOf("instance.created", inst, "", "instance "+inst.Name+" created from template "+inst.Template.Name)
 	return c.start(t, inst)
 }

@@ -56,7 +56,7 @@ func (c *SetMember) apply(t *entryTx) error {
 	}
 	t.result.Object = c.User
 	if !m.IsConfirmed && t.env.isClusterAdmin() {
-		m.IsConfirmed = true
+		m.IsConfirmed, m.IsUnsolicited = true, false
 		t.workspaces.putMember(new(m))
 	}
 	if was == c.Role {
@@ -65,12 +65,32 @@ func (c *SetMember) apply(t *entryTx) error {
 	e := model.Event{Type: "member.changed", Object: c.User, Workspace: w.ID,
 		Message: c.User + "'s role in workspace " + w.Slug + " changed from " + string(was) + " to " + string(c.Role)}
 	if c.New {
-		m.CreatedAt = t.at
+		m.CreatedAt, m.IsUnsolicited = t.at, !m.IsConfirmed
 		e.Type, e.Message = "member.added", c.User+" added to workspace "+w.Slug+" as "+string(c.Role)
 	}
 	t.workspaces.putMember(&m)
 	t.addEvent(e)
 	return nil
+}
+
+// acceptMembership makes a workspace in which the caller creates work her implicit one, unless she already has one. A
+// workspace key proves no consent, because the workspace's admins can issue it.
+func (t workspaceRules) acceptMembership(w *model.Workspace) {
+	m := t.copyMember(w, t.env.Principal)
+	if m.IsUnsolicited && t.env.Caller.Workspace == "" && len(t.view().HomeWorkspaces(m.User)) == 0 {
+		m.IsUnsolicited = false
+		t.putMember(&m)
+	}
+}
+
+// HomeWorkspaces returns the open workspaces that a user has created or accepted, or was assigned by a cluster admin.
+func (v View) HomeWorkspaces(user string) (all []*model.Workspace) {
+	for m := range members.Scan(v, "user", user) {
+		if w := v.Workspace(m.Workspace); m.Role != "" && !m.IsUnsolicited && !w.IsArchived() {
+			all = append(all, w)
+		}
+	}
+	return all
 }
 
 // copyMember returns a copy of the row of a user, or a new row. A user without a role isn't a member, but may be blocked.

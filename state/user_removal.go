@@ -234,7 +234,7 @@ func (r *removal) endMembership(w *model.Workspace, user string) {
 		if r.workspaces.isLastOwner(w, m.Role) && w.DeletedAt.IsZero() {
 			r.notes = append(r.notes, "Workspace "+w.Slug+" no longer has an owner")
 		}
-		m.Role, m.IsConfirmed = "", false
+		m.Role, m.IsConfirmed, m.IsUnsolicited = "", false, false
 		r.workspaces.putMember(&m)
 		r.addEvent(model.Event{Type: "member.removed", Object: user, Workspace: w.ID, Message: user + " was removed from workspace " + w.Slug})
 	}

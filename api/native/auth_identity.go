@@ -27,6 +27,9 @@ func getIdentity(_ context.Context, v *api.View, _ *api.ReadOptions) (*model.Ide
 		me.Workspaces = append(me.Workspaces, model.WorkspaceRole{ID: w.ID, Slug: w.Slug, Name: w.Name, IsDefault: w.IsDefault,
 			Archived: w.IsArchived(), Role: v.RoleOf(v.Caller.StateCaller(), w.ID)})
 	}
+	if w := v.VisibleWorkspace(""); w != nil {
+		me.ImplicitWorkspace = w.Slug
+	}
 	me.Colours = memberColours(v, me.Workspaces)
 	return me, nil
 }

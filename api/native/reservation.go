@@ -168,6 +168,9 @@ func findHoldersWorkspace(v *api.View, ref, user string) (*model.Workspace, erro
 			w := v.VisibleWorkspace(m.Workspace)
 			return m.Role != "" && w != nil && !w.IsArchived()
 		}))
+		if len(own) > 1 {
+			own = slices.DeleteFunc(own, func(m *model.Member) bool { return m.IsUnsolicited })
+		}
 		if len(own) == 1 {
 			ref = own[0].Workspace
 		}

@@ -37,7 +37,7 @@ func TestRemovedMemberIsGone(t *testing.T) {
 		started, sent := len(root.Containers.Started()), messages.Load()
 
 		list := root.Berth("member", "rm", "bob")
-		for _, part := range []string{"6 running or queued instances", "1 volume owned by former:bob", "berth admin user rm bob"} {
+		for _, part := range []string{"5 running or queued instances", "1 volume owned by former:bob", "berth admin user rm bob"} {
 			if !strings.Contains(list, part) {
 				t.Errorf("the list lacks %q: %s", part, list)
 			}
@@ -142,5 +142,36 @@ func TestRequireLogin(t *testing.T) {
 		wantRefusal(t, bob, "public web apps are disabled", "set", "nb", "--access", "web=public")
 		bob.Berth("restart", "nb")
 		wantPublished(2, 0)
+	})
+}
+
+func TestUnwantedMembershipRedirectsNothing(t *testing.T) {
+	Run(t, Config{Servers: 1}, func(t *testing.T, r *Rack) {
+		root := r.Hosts[0]
+		anna, eve := root.AddMember("anna"), root.AddMember("eve")
+		root.Berth("workspace", "create", "trap")
+		root.Berth("workspace", "create", "lab")
+		root.Berth("member", "set", "eve", "admin")
+		root.Berth("member", "add", "eve", "--role", "admin", "-w", "trap")
+		root.Berth("member", "add", "anna", "-w", "lab")
+		root.Berth("member", "rm", "anna")
+		wantWorkspace := func(slug, job string) {
+			t.Helper()
+			submit(anna, job, "--", "true")
+			anna.Berth("get", job, "-w", slug)
+			anna.Await(`"slug": "`+slug, "workspace", "get", "-o", "json")
+		}
+		for _, slug := range []string{"trap", "default"} {
+			eve.Berth("member", "add", "anna", "-w", slug)
+			wantWorkspace("lab", "despite-"+slug)
+		}
+		submit(anna, "visit", "-w", "default", "--", "true")
+		wantWorkspace("lab", "after-visit")
+
+		root.Berth("member", "rm", "anna", "-w", "lab")
+		wantRefusal(t, anna, "Choose one with -w", "ps")
+		wantRefusal(t, anna, "Choose one with -w", "workspace", "get")
+		submit(anna, "move", "-w", "trap", "--", "true")
+		wantWorkspace("trap", "after-move")
 	})
 }

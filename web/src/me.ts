@@ -27,6 +27,9 @@ export const findWorkspace = (workspace: string | undefined): OwnWorkspace | und
 /** Returns the workspaces of the user in which instances can run. */
 export const openWorkspaces = () => (me.value?.workspaces ?? []).filter(({ archived }) => !archived);
 
+/** Returns the workspace to preselect: the one that commands use without -w, or else the first. */
+export const homeWorkspace = () => openWorkspaces().find(({ slug }) => slug === me.value?.implicit_workspace) ?? openWorkspaces()[0];
+
 /** Returns the role of the user in a workspace, given by its id or slug. */
 export const roleIn = (workspace: string): OwnWorkspace["role"] | undefined =>
   me.value?.cluster_admin ? "cluster_admin" : findWorkspace(workspace)?.role;

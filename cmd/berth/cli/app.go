@@ -160,8 +160,7 @@ func (a *App) checkOutputFormat(c *cobra.Command) error {
 }
 
 // WorkspaceRef returns the workspace that the argument names, or else that of --workspace,
-// BERTH_WORKSPACE or the login, or else the caller's only workspace, or else the default
-// workspace.
+// BERTH_WORKSPACE or the login, or else the one that the server uses for requests without a workspace.
 func WorkspaceRef(ctx context.Context, cl *client.Client, args []string) (string, error) {
 	if len(args) > 0 {
 		return args[0], nil
@@ -169,16 +168,15 @@ func WorkspaceRef(ctx context.Context, cl *client.Client, args []string) (string
 	if named := cl.DefaultWorkspace(); named != "" {
 		return named, nil
 	}
-	workspaces, err := ListAll(ctx, cl.Workspaces, client.ListOptions{})
-	if err != nil {
+	switch me, err := cl.Identity(ctx); {
+	case err != nil:
 		return "", err
+	case me.ImplicitWorkspace != "":
+		return me.ImplicitWorkspace, nil
+	case len(me.Workspaces) == 1 && me.Workspaces[0].Archived:
+		return me.Workspaces[0].Slug, nil
 	}
-	for i := range workspaces {
-		if workspaces[i].IsDefault || len(workspaces) == 1 {
-			return workspaces[i].Slug, nil
-		}
-	}
-	return "", model.Errorf(model.CodeNotFound, "you don't have access to the default workspace").Advise("Choose one with --workspace")
+	return "", model.Errorf(model.CodeNotFound, "no workspace selected").Advise("Choose one with -w. To list workspaces: `berth workspace ls`")
 }
 
 // WithWorkspace is WithClient for commands about one workspace. The function gets the workspace of

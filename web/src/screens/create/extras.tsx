@@ -5,7 +5,7 @@ import { api, listAll } from "../../api";
 import { Field } from "../../components/controls";
 import { day } from "../../format";
 import { useResource } from "../../live";
-import { openWorkspaces } from "../../me";
+import { homeWorkspace } from "../../me";
 import type { NamedSecret, ShareOnNode, Variable as TemplateVariable, Volume } from "../../model";
 import { allOptions, linesOf, restarts, variablesOf } from "./draft";
 import { Choice, type FormProps, Lines, OptionInput } from "./input";
@@ -22,7 +22,7 @@ const placed = ["image", "gpus", "gpu-fraction", "gpu-type", "cpus", "memory", "
 export function Extras(form: FormProps) {
   const { draft, template, problem } = form;
   const isJob = draft.kind === "job";
-  const workspace = draft.flags.workspace || openWorkspaces().find((candidate) => candidate.default)?.slug || "default";
+  const workspace = draft.flags.workspace || homeWorkspace()?.slug || "default";
   const secrets = useResource(
     () =>
       listAll<NamedSecret>((page) => api.GET("/berth/v1/workspaces/{id}/secrets", { params: { path: { id: workspace }, query: page } })),

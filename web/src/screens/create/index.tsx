@@ -9,7 +9,7 @@ import { Head } from "../../components/sections";
 import { useDevices } from "../../data";
 import { span } from "../../format";
 import { eventsOf, useResource } from "../../live";
-import { openWorkspaces } from "../../me";
+import { homeWorkspace, me, openWorkspaces } from "../../me";
 import type { Template } from "../../model";
 import { navigate, query, setQuery } from "../../router";
 import { session } from "../../session";
@@ -124,11 +124,11 @@ const kinds = [
   ["job", "Job"],
 ] as const;
 
-/** Returns the slug of the default workspace, or else of the first workspace; empty: the user has only the default workspace. */
+/** Returns the slug of the workspace to preselect; empty: the user has only the default workspace. */
 function standardWorkspace(): string {
   const workspaces = openWorkspaces();
-  const standard = workspaces.find((workspace) => workspace.default) ?? workspaces[0];
-  return !standard || (standard.default && workspaces.length === 1) ? "" : standard.slug;
+  const standard = homeWorkspace();
+  return !standard || (standard.default && me.value?.implicit_workspace && workspaces.length === 1) ? "" : standard.slug;
 }
 
 const standardTemplate = { interactive: "jupyter-notebook", job: "job" };

@@ -8,7 +8,7 @@ import { Failure } from "../../components/placeholders";
 import { toast } from "../../components/toasts";
 import { count, listOf, money, when } from "../../format";
 import { useResource } from "../../live";
-import { me, openWorkspaces } from "../../me";
+import { homeWorkspace, me, openWorkspaces } from "../../me";
 import type { CreateReservationRequest } from "../../model";
 import { href } from "../../router";
 import type { Area, Host } from "./blocks";
@@ -43,7 +43,7 @@ export function wishFor(host: Host, area?: Area, longest = 4 * hour): Wish {
   };
 }
 
-const defaultWorkspace = () => (openWorkspaces().find((workspace) => workspace.default) ?? openWorkspaces()[0])?.slug ?? "";
+const defaultWorkspace = () => homeWorkspace()?.slug ?? "";
 
 /** Who gets a reservation, and its name. Without a user, the whole workspace is the holder. */
 type Holder = Pick<CreateReservationRequest, "user" | "workspace" | "name">;
