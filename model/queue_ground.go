@@ -21,8 +21,6 @@ type GroundRule struct {
 	StopReason  string
 	StopMessage string // for the victim's owner; {run} is the waiting run's name
 	Victims     string // for the waiting run's owner
-	// FreesLimits allows victims on any node, to make room under limits on concurrent runs and GPUs.
-	FreesLimits bool
 	// FollowsQueue gives the waiting run no advantage over the runs ahead of it, and stops the lowest priority first.
 	FollowsQueue bool
 	// StopsNotebooks leaves interactive victims stopped by default. All other victims are requeued.
@@ -31,23 +29,23 @@ type GroundRule struct {
 
 var groundRules = [...]GroundRule{
 	GroundGuarantee: {
-		covers:      func(victim, waiting *Run) bool { return victim.IsReclaimableBy(waiting.Workspace) },
+		covers:      func(victim, waiting *Run) bool { return victim.yieldsToGuaranteeOf(waiting.Workspace) },
 		WarningTime: ReclaimWarningTime, StopReason: ReasonReclaimed, StopsNotebooks: true,
 		StopMessage: "borrowed GPUs reclaimed for another workspace's guarantee", Victims: "runs on borrowed GPUs",
 	},
 	GroundPreemption: {
 		covers:     func(victim, waiting *Run) bool { return victim.IsPreemptibleBy(waiting.Workspace, waiting.Priority) },
-		StopReason: ReasonPreempted, FreesLimits: true, FollowsQueue: true,
+		StopReason: ReasonPreempted, FollowsQueue: true,
 		StopMessage: "preempted by a higher-priority run", Victims: "lower-priority runs",
 	},
 	GroundTurn: {
 		covers: (*Run).HasOvertaken, Includes: GroundPreemption,
-		WarningTime: ReclaimWarningTime, StopReason: ReasonReclaimed, FreesLimits: true,
+		WarningTime: ReclaimWarningTime, StopReason: ReasonReclaimed,
 		StopMessage: "preempted by a run that was ahead of it in the queue", Victims: "runs that overtook it",
 	},
 	GroundOwnArray: {
 		covers: (*Run).IsOwnSweepOf, Includes: GroundTurn,
-		WarningTime: ReclaimWarningTime, StopReason: ReasonReclaimed, FreesLimits: true,
+		WarningTime: ReclaimWarningTime, StopReason: ReasonReclaimed,
 		StopMessage: "preempted by {run} (same user)", Victims: "the same user's newest array tasks",
 	},
 }

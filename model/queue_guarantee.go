@@ -36,7 +36,12 @@ func (r *Resources) GPUMilli() int64 { return int64(r.GPUCount) * int64(r.MilliP
 
 // IsReclaimableBy reports whether a run within the guarantee of a workspace may stop this run to get its GPUs.
 func (r *Run) IsReclaimableBy(workspace string) bool {
-	return r.Workspace != workspace && r.Resources.GPUCount > 0 && r.isStoppableBy(workspace)
+	return r.Resources.GPUCount > 0 && r.yieldsToGuaranteeOf(workspace)
+}
+
+// yieldsToGuaranteeOf also covers runs without GPUs, which only give way under a cluster limit.
+func (r *Run) yieldsToGuaranteeOf(workspace string) bool {
+	return r.Workspace != workspace && r.isStoppableBy(workspace)
 }
 
 // MayStopAll reports whether a run with these resources may stop all these runs (victims) on its node. It may stop at

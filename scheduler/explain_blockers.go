@@ -84,6 +84,9 @@ func (r *round) blockersToTell(run *model.Run, request *Request, d *Decision) (i
 	}
 	r.blockedRequests[key] = true
 	for _, a := range r.findBlockers(request) {
+		if a.run.Priority > run.Priority && (a.run.Kind == model.KindJob || run.Preemptible) {
+			continue // it's meant to go first
+		}
 		if !isEnding(a.run) && (a.run.Kind == model.KindInteractive || a.run.User != run.User && !a.endsSoon(request, r.now)) {
 			ids = append(ids, a.run.ID)
 		}

@@ -206,11 +206,7 @@ func (r *round) checkVolumes(ranks []*model.Run) *Reason {
 // checkGangAdmission returns the limit that a gang would exceed with all its ranks; nil:
 // there is none. isLater is true for a reserved place or a simulated start, and false for a start now.
 func (r *round) checkGangAdmission(all []Decision, isLater bool) *Reason {
-	placements := make([]state.Placement, len(all))
-	for i, d := range all {
-		placements[i] = state.Placement{Run: d.Run, Suggestion: newSuggestion(d)}
-	}
-	if reason, message := r.view.GangRefusal(placements, r.now, isLater); reason != "" {
+	if reason, message := r.view.GangRefusal(placementsOf(all), r.now, isLater); reason != "" {
 		return &Reason{Code: Code(reason), Message: message}
 	}
 	return nil

@@ -15,10 +15,11 @@ import (
 
 // claim is the right of a waiting run to stop other runs.
 type claim struct {
-	ground    model.Ground
-	waiting   *model.Run
-	isLimited bool            // a limit holds the run back
-	among     map[string]bool // ids of the only runs that a search considers; nil: all
+	ground       model.Ground
+	waiting      *model.Run
+	isLimited    bool            // a limit holds the run back
+	isOverBudget bool            // the run fits, but a budget holds it back
+	among        map[string]bool // ids of the only runs that a search considers; nil: all
 }
 
 func (c claim) mayStop(run *model.Run) bool {
@@ -51,6 +52,7 @@ type reclaims struct {
 	count       int                         // number of runs and gangs that reclaim GPUs
 	spared      map[claimShape][]*model.Run // victims that a run in a crash loop had to leave alone
 	sparedUntil time.Time                   // when the first such wait ends
+	ofBudget    []*model.Run                // runs that are waiting for their victims' money
 	needless    int                         // searches that found that no run has to be stopped
 }
 
@@ -95,11 +97,11 @@ const maxNeedlessSearches = 8
 // findPlans returns a plan for each rank; nil: the claim is of no use.
 func (r *round) findPlans(ranks []Request, c claim) []*reclaimPlan {
 	plans, shape := r.planConnectedReclaim(ranks, c), r.shapeOf(&ranks[0], len(ranks), c)
-	if plans != nil && c.ground.Rule().FreesLimits && c.waiting.ID != "" && !ranks[0].calendarInput.isConfined {
+	if plans != nil && c.waiting.ID != "" && !ranks[0].calendarInput.isConfined {
 		plans = r.withLimitVictims(ranks, plans, c)
 	}
 	hasVictims := slices.ContainsFunc(plans, func(p *reclaimPlan) bool { return len(p.victims) > 0 })
-	if plans != nil && !hasVictims && c.ground.Rule().FollowsQueue && !shape.isClaimed { // it waits its turn like any run
+	if plans != nil && !hasVictims && c.ground.Rule().FollowsQueue && !shape.isClaimed && !c.isOverBudget { // it waits its turn like any run
 		r.reclaims.needless++
 		r.reclaims.failed[shape] = r.reclaims.needless > maxNeedlessSearches
 		return nil
@@ -132,15 +134,22 @@ func (r *round) reclaimBy(ranks []Request, c claim) []Decision {
 	if plans == nil {
 		return nil
 	}
-	if waits := r.spare(ranks, c, victimsOf(plans)); waits != nil {
-		r.reclaims.spared[shape] = victimsOf(plans)
-		return waits
-	}
 	decisions := make([]Decision, len(plans))
 	for i, p := range plans {
 		decisions[i] = newDecision(p.demand, &r.hosts[p.host], p.devices)
 	}
-	if limit := r.checkReclaimAdmission(decisions); limit != nil && (!c.ground.Rule().FreesLimits || model.Code(limit.Code) != model.CodeConcurrency) {
+	limit := r.checkReclaimAdmission(decisions)
+	freesBudget := limit.isOfBudget() && c.ground == model.GroundPreemption && r.addBudgetVictims(plans, decisions, c)
+	if waits := r.spare(ranks, c, victimsOf(plans)); waits != nil {
+		r.reclaims.spared[shape] = victimsOf(plans)
+		return waits
+	}
+	switch {
+	case freesBudget:
+		r.reclaims.ofBudget = append(r.reclaims.ofBudget, c.waiting)
+	case c.isOverBudget:
+		return nil
+	case limit != nil && model.Code(limit.Code) != model.CodeConcurrency:
 		for i := range decisions {
 			decisions[i] = Decision{Run: decisions[i].Run, Reason: limit}
 		}
@@ -160,6 +169,9 @@ func (r *round) reclaimBy(ranks []Request, c claim) []Decision {
 // reclaimForGang is reclaim for a gang that placeGang couldn't place.
 func (r *round) reclaimForGang(ranks []*model.Run, failure gangFailure) []Decision {
 	first := requestAt(r.view, ranks[0], r.now)
+	if failure.reason.isOfBudget() && r.mayReclaim(&first, len(ranks)) {
+		return r.reclaimBudget(r.rankRequests(ranks))
+	}
 	// If all ranks fit, the obstacle isn't a lack of GPUs but, for example, a limit.
 	if failure.fitting == len(ranks) || failure.reason.Final() || !r.mayReclaim(&first, len(ranks)) {
 		return nil
@@ -202,7 +214,8 @@ func (r *round) mayReclaim(request *Request, size int) bool {
 func (r *round) isWorthSearching(request *Request, size int, c claim) bool {
 	var hasGround bool
 	if needs := request.Resources.GPUMilli() * int64(size); c.ground == model.GroundGuarantee {
-		hasGround = !c.isLimited && needs > 0 && (request.IsGuaranteed || needs <= r.guaranteeLeft(request.Workspace))
+		hasGround = (!c.isLimited || state.HasGround(r.view, c.waiting, c.ground, true)) &&
+			needs > 0 && (request.IsGuaranteed || needs <= r.guaranteeLeft(request.Workspace))
 	} else {
 		hasGround = state.HasGround(r.view, c.waiting, c.ground, c.isLimited)
 	}
@@ -214,14 +227,16 @@ func (r *round) isWorthSearching(request *Request, size int, c claim) bool {
 // older claim to its turn, so later runs have no further victims.
 type claimShape struct {
 	gangShape
-	ground    model.Ground
-	isClaimed bool // by an earlier round
+	ground       model.Ground
+	isClaimed    bool // by an earlier round
+	isOverBudget bool
+	budget       string // the job, if it has its own budget
 }
 
 func (r *round) shapeOf(request *Request, size int, c claim) claimShape {
-	shape := claimShape{gangShape{r.refusalKey(request), size}, c.ground, c.waiting.ClaimedGround() == c.ground}
+	shape := claimShape{gangShape{r.refusalKey(request), size}, c.ground, c.waiting.ClaimedGround() == c.ground, c.isOverBudget, c.waiting.BudgetID()}
 	shape.rank.Workspace, shape.rank.Priority = request.Workspace, request.Priority
-	if c.isLimited || size > 1 || c.ground == model.GroundTurn {
+	if c.isLimited || c.isOverBudget || size > 1 || c.ground == model.GroundTurn {
 		shape.rank.User = request.User
 	}
 	return shape

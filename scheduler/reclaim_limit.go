@@ -8,17 +8,17 @@ import (
 	"berth/state"
 )
 
-// A run that a limit on concurrent runs or GPUs holds back can reclaim room under this limit, on any ground that
-// has FreesLimits. These victims can be on any host.
+// A run that a limit on concurrent runs or GPUs holds back can reclaim room under this limit, on any ground.
+// These victims can be on any host.
 
 // reclaimUnderLimit decides about a run or a gang that a limit holds back, and for which other runs would make room. ok is
 // false for all other runs.
 func (r *round) reclaimUnderLimit(request *Request) (decision Decision, ok bool) {
 	if decision, ok = r.gangDecisions[request.Run]; ok {
-		return decision, decision.Ground.Rule().FreesLimits
+		return decision, decision.Ground.IsValid()
 	}
 	run := r.runOf(request)
-	if run == nil || run.Guaranteed || !state.MayMakeRoom(r.view, run) {
+	if run == nil || !state.MayMakeRoom(r.view, run) {
 		return decision, false
 	}
 	ranks := r.view.StartsWith(run)
@@ -34,6 +34,7 @@ func (r *round) reclaimUnderLimit(request *Request) (decision Decision, ok bool)
 	}
 	for _, d := range decisions {
 		r.gangDecisions[d.Run] = d
+		r.useGuarantee(request, &d)
 	}
 	if decisions[0].HasReservedPlace {
 		r.countPlaced(run.Workspace, run.User, &run.Resources, len(ranks))
@@ -90,12 +91,17 @@ func (r *round) withLimitVictims(ranks []Request, plans []*reclaimPlan, c claim)
 }
 
 // addLimitVictims adds to the first plan the further victims without which the limits wouldn't allow the start, and
-// reports whether there are enough. A run in its own reservation is no victim, because it would start again at once.
+// reports whether there are enough.
 func (r *round) addLimitVictims(plans []*reclaimPlan, c claim) bool {
-	ranks, planned := r.view.StartsWith(c.waiting), victimsOf(plans)
-	if !r.exceedsLimits(ranks, r.placed, nil) {
-		return true
-	}
+	ranks := r.view.StartsWith(c.waiting)
+	isEnough := func(leaving []*allocation) bool { return !r.exceedsLimits(ranks, r.placed, leaving) }
+	return isEnough(nil) || r.addVictims(plans, c, isEnough)
+}
+
+// addVictims adds victims on any host to the first plan until canStart holds, and reports whether there are enough. A run
+// in its own reservation is no victim, because it would start again at once.
+func (r *round) addVictims(plans []*reclaimPlan, c claim, canStart func(leaving []*allocation) bool) bool {
+	planned := victimsOf(plans)
 	var leaving, candidates []*allocation
 	for i := range r.hosts {
 		for _, a := range r.allocationsOn(&r.hosts[i]) {
@@ -109,7 +115,7 @@ func (r *round) addLimitVictims(plans []*reclaimPlan, c claim) bool {
 		}
 	}
 	isEnough := func(victims []*allocation) bool {
-		return !r.exceedsLimits(ranks, r.placed, append(withGangs(candidates, victims), leaving...))
+		return canStart(append(withGangs(candidates, victims), leaving...))
 	}
 	if !isEnough(candidates) {
 		return false

@@ -113,7 +113,7 @@ func (r *round) planOnHost(h *host, d *demand, c claim, leaving map[string]bool)
 		switch {
 		case r.isLeaving(&a) || leaving[a.run.ID]:
 			ending = append(ending, &a)
-		case c.mayStop(a.run) && !isOffLimits:
+		case c.mayStop(a.run) && !isOffLimits && (c.ground != model.GroundGuarantee || a.run.Resources.GPUCount > 0):
 			borrowed = append(borrowed, &a)
 		}
 	}

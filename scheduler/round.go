@@ -113,6 +113,9 @@ func (r *round) placeNext(request *Request) Decision {
 }
 
 func (r *round) placeWithinLimits(request *Request) Decision {
+	if reason := r.checkClaimedBudget(request); reason != nil {
+		return Decision{Run: request.Run, Reason: reason}
+	}
 	if decision, ok := r.reclaimUnderLimit(request); ok {
 		return decision
 	}
@@ -189,6 +192,11 @@ func (r *round) findPlace(request *Request) Decision {
 	defer liftOwnPlaces()
 	d := newDemand(request)
 	if decision, ok := r.placeOnFree(d); ok {
+		if decision.Reason.isOfBudget() {
+			if decisions := r.reclaimBudget([]Request{*request}); decisions != nil {
+				return decisions[0]
+			}
+		}
 		return decision
 	}
 	decision, options, ok := r.backfillOrMakeSlice(d)

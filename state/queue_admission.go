@@ -2,6 +2,7 @@ package state
 
 import (
 	"cmp"
+	"slices"
 	"time"
 
 	"berth/internal/words"
@@ -103,6 +104,25 @@ func (t *entryTx) admit(q admissionRequest) *model.Error {
 // unknown: a budget then denies the start only if it has all been spent.
 func (v View) CheckAdmission(run *model.Run, s *Suggestion, now time.Time) *model.Error {
 	return checkAdmission(v.txn, v.Costs(now).Books, newAdmissionRequest(v.txn, run, s, v.effectiveTime(now)))
+}
+
+// IsAdmittedWithout reports whether a run or gang would be admitted to its places once some active runs have ended.
+func (v View) IsAdmittedWithout(ranks []Placement, leaving []*model.Run, now time.Time) bool {
+	run := v.Run(ranks[0].Run)
+	q := newAdmissionRequest(v.txn, run, &ranks[0].Suggestion, v.effectiveTime(now))
+	q.leaving = leaving
+	for i := 1; i < len(ranks); i++ {
+		q.quote.OtherRanksRate += quoteFor(v.txn, &run.Resources, &ranks[i].Suggestion).Rate
+	}
+	return checkAdmission(v.txn, v.booksWithout(leaving, q.at), q) == nil
+}
+
+// booksWithout returns the books after some runs have stopped. A run on an unreachable node keeps its money.
+func (v View) booksWithout(leaving []*model.Run, at time.Time) *billing.Books {
+	return billing.ReadWithout(v, at, slices.DeleteFunc(slices.Clone(leaving), func(r *model.Run) bool {
+		node := v.Node(r.Node)
+		return node == nil || !node.Reachable
+	}))
 }
 
 // findAffordablePlace returns a place (a node and GPUs, whether in use or not) whose price the budgets pay for a new

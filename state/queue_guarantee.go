@@ -60,10 +60,15 @@ func isWithinReach(in memdb.Reader, run *model.Run, rules ...fit.NodeRule) bool 
 	return isAllowed(model.PlacedRank{Node: run.Node}) || slices.ContainsFunc(run.Ranks, isAllowed)
 }
 
+// isExposedTo reports whether a lender could need a run's GPUs. Under a cluster limit, that goes for GPUs on any node.
+func isExposedTo(in memdb.Reader, run *model.Run, lenders []fit.NodeRule) bool {
+	return len(lenders) > 0 && (isWithinReach(in, run, lenders...) || hasClusterLimit(in))
+}
+
 // IsBorrowed reports whether another workspace, or a waiting run that the run has passed, may reclaim the GPUs of a run.
 func IsBorrowed(in memdb.Reader, run *model.Run) bool {
 	const anyOtherWorkspace = ""
-	return run.IsReclaimableBy(anyOtherWorkspace) && isWithinReach(in, run, lendersOf(in, run.Workspace)...) || isOvertaking(in, run)
+	return run.IsReclaimableBy(anyOtherWorkspace) && isExposedTo(in, run, lendersOf(in, run.Workspace)) || isOvertaking(in, run)
 }
 
 // GuaranteeUsageOf returns the guaranteed and the borrowed GPUs of a workspace's runs; nil: no workspace has a guarantee.
@@ -76,7 +81,7 @@ func GuaranteeUsageOf(in memdb.Reader, w *model.Workspace) *model.GuaranteeUsage
 	for r := range runs.Scan(in, "live", w.ID, RunsActive) {
 		if r.Guaranteed {
 			u.GuaranteedMilli += r.Resources.GPUMilli()
-		} else if isWithinReach(in, r, lenders...) {
+		} else if isExposedTo(in, r, lenders) {
 			u.BorrowedMilli += r.Resources.GPUMilli()
 		}
 	}

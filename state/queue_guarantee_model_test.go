@@ -210,7 +210,8 @@ func isEntitled(v View, p *Placement, victim *model.Run) bool {
 		return hasOvertaken || victim.Preemptible && victim.Priority < run.Priority ||
 			victim.Array != "" && victim.User == run.User && run.Kind == model.KindInteractive
 	}
-	if gpuMilliOf(victim) == 0 || run.Workspace == victim.Workspace || victim.Group == "" && p.Suggestion.Node != victim.Node {
+	isElsewhere := gpuMilliOf(victim) == 0 || victim.Group == "" && p.Suggestion.Node != victim.Node
+	if run.Workspace == victim.Workspace || isElsewhere && !hasClusterLimit(v) {
 		return false
 	}
 	held := heldByScope(v)[RunScope{Workspace: run.Workspace}].Resources.GPUMilli

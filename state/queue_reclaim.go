@@ -24,7 +24,7 @@ import (
 // MayMakeRoom reports whether active runs might make room for a pending run that a limit holds back.
 func MayMakeRoom(in memdb.Reader, waiting *model.Run) bool {
 	for g := model.GroundGuarantee; g.IsValid(); g++ {
-		if g.Rule().FreesLimits && HasGround(in, waiting, g, true) {
+		if HasGround(in, waiting, g, true) {
 			return true
 		}
 	}
@@ -32,7 +32,7 @@ func MayMakeRoom(in memdb.Reader, waiting *model.Run) bool {
 }
 
 // HasGround is a cheap test of whether a search for victims could succeed. isLimited says that a limit holds the run back.
-// For a new claim to a guarantee, use GuaranteeLeft.
+// For a new claim to a guarantee when no limit is in the way, use GuaranteeLeft.
 func HasGround(in memdb.Reader, waiting *model.Run, g model.Ground, isLimited bool) bool {
 	hasVictimIn := func(index string) bool {
 		return memdb.First(memdb.Filter(runs.Scan(in, index), func(r *model.Run) bool { return g.Against(r, waiting) == g })) != nil
@@ -40,6 +40,9 @@ func HasGround(in memdb.Reader, waiting *model.Run, g model.Ground, isLimited bo
 	switch g {
 	case waiting.ClaimedGround():
 		return true
+	case model.GroundGuarantee:
+		needs := waiting.Resources.GPUMilli() * int64(max(1, waiting.Size))
+		return isLimited && needs > 0 && hasClusterLimit(in) && needs <= GuaranteeLeft(in, waiting.Workspace)
 	case model.GroundPreemption:
 		lowest := memdb.First(runs.Scan(in, "preemptible"))
 		return lowest != nil && lowest.Priority < waiting.Priority && (!isLimited || arePreemptibleUnderLimits(in, waiting))
@@ -168,16 +171,16 @@ func (t placer) checkReclaim(ranks []Placement) (victims []*model.Run, reason, m
 
 // checkStartWithout returns why a run or a gang still couldn't start after some runs have left; empty: it could.
 func (t placer) checkStartWithout(ranks []Placement, leaving []*model.Run) (reason, message string) {
+	t.flushBooks()
+	books := t.view().booksWithout(leaving, t.at)
 	var planned []*model.Run // the ranks so far, as if they were placed
 	for i := range ranks {
 		run, s := *runs.Get(t, "id", ranks[i].Run), &ranks[i].Suggestion
 		request := newAdmissionRequest(t, &run, s, t.at)
 		request.needs.Add(&run.Resources, int64(i))
 		request.gangSize = 0 // request.needs already includes the earlier ranks of the gang
-		if s.Ground.Rule().FreesLimits {
-			request.leaving = leaving
-		}
-		if denial := t.admit(request); denial != nil {
+		request.leaving = leaving
+		if denial := checkAdmission(t, books, request); denial != nil {
 			return string(denial.Code), denial.Message
 		}
 		run.Node, run.Devices, run.Resources = s.Node, s.Devices, GrantOn(t, s.Node, run.Resources)
@@ -198,14 +201,42 @@ func (t placer) victimsOf(run *model.Run, s *Suggestion) (victims []*model.Run, 
 	for _, id := range s.Victims {
 		switch v := runs.Get(t, "id", id); {
 		case v == nil || v.Phase.IsTerminal() || v.Desired == model.RunDesiredStopped:
-		case s.Ground.Against(v, run) == 0, v.Node != s.Node && !s.Ground.Rule().FreesLimits:
+		case s.Ground.Against(v, run) == 0:
 			return nil, false
 		default:
 			victims = append(victims, v)
 		}
 	}
-	return victims, s.Ground != model.GroundGuarantee || len(victims) == 0 ||
-		gpuPartOf(t, nodes.Get(t, "id", s.Node)).MayReclaimFrom(&run.Resources, victims)
+	if s.Ground != model.GroundGuarantee {
+		return victims, true
+	}
+	// A victim that isn't filling a cluster limit must be holding GPUs on the run's node.
+	full := t.fullClusterLimits(run)
+	local := slices.DeleteFunc(slices.Clone(victims), func(v *model.Run) bool {
+		return slices.ContainsFunc(full, func(l activeLimit) bool { return l.scope.includes(v) && runTotalsOf(&v.Resources).milli(l.Limit) > 0 })
+	})
+	if slices.ContainsFunc(local, func(v *model.Run) bool { return v.Node != s.Node || v.Resources.GPUCount == 0 }) {
+		return nil, false
+	}
+	return victims, len(local) == 0 || gpuPartOf(t, nodes.Get(t, "id", s.Node)).MayReclaimFrom(&run.Resources, local)
+}
+
+// fullClusterLimits returns the cluster's limits that have no room for a run and its gang, beside the active runs and
+// those with reserved places.
+func (t placer) fullClusterLimits(run *model.Run) []activeLimit {
+	return slices.DeleteFunc(activeLimitsOf(t, t.workspace(run.Workspace), run.User), func(l activeLimit) bool {
+		if l.scope.Workspace != "" {
+			return true
+		}
+		held := CountRuns(t, l.scope, RunsActive).RunTotals
+		held.Add(&run.Resources, int64(max(1, run.Size)))
+		for r := range t.view().PendingRuns() {
+			if r.PlaceReserved && l.scope.includes(r) && cmp.Or(r.Group, r.ID) != cmp.Or(run.Group, run.ID) {
+				held.Add(&r.Resources, 1)
+			}
+		}
+		return held.milli(l.Limit) <= l.value*1000
+	})
 }
 
 // leavingRuns returns the active runs that end before a reclaiming run starts: its victims, the stopping runs, and the
@@ -242,6 +273,9 @@ func (t placer) fitsWithout(run *model.Run, leaving, planned []*model.Run) bool 
 // explainReclaim tells the owner of a victim why the run is stopped, and what follows.
 func (t runRules) explainReclaim(victim, waiting *model.Run, g model.Ground) string {
 	why := strings.ReplaceAll(cmp.Or(g.Against(victim, waiting), g).Rule().StopMessage, "{run}", instanceName(t, waiting))
+	if g == model.GroundGuarantee && victim.Resources.GPUCount == 0 {
+		why = "preempted for another workspace's GPU guarantee (cluster run limit reached)"
+	}
 	switch inst := instances.Get(t, "id", victim.Instance); {
 	case g.Rule().Requeues(inst):
 		return why + "; will be requeued"

@@ -66,6 +66,8 @@ var runs = &memdb.Table[model.Run]{Name: "runs", IsCold: isRunOver, Indexes: []m
 	{Name: "ended", Key: func(r *model.Run) []byte {
 		return memdb.KeyIf(isFoldable(r), uint64(max(0, r.Times.Ended.UnixMicro())), r.ID) // #nosec G115 -- not negative
 	}},
+	// stuck: by job and reason, the pending runs whose owners were told that they can't start
+	{Name: "stuck", Key: stuckKey},
 	// troubled: see TroubledRuns
 	{Name: "troubled", Key: func(r *model.Run) []byte {
 		if r.Phase.IsTerminal() && r.UnpaidMS > 0 || r.Phase == model.PhaseFailed && model.IsStartFailure(r.Reason) {
@@ -133,6 +135,9 @@ func (t runRules) describeFirstWait(run *model.Run, denial *model.Error) message
 	}
 	if denial.Code == model.CodeConcurrency && HasGround(t, run, model.GroundPreemption, true) {
 		return message.Plain("concurrency limit reached; checking whether lower-priority runs can be preempted")
+	}
+	if denial.Code == model.CodeConcurrency && HasGround(t, run, model.GroundGuarantee, true) && len(t.placer.fullClusterLimits(run)) > 0 {
+		return message.Plain("cluster limit reached; checking whether other runs can be preempted for the workspace's GPU guarantee")
 	}
 	return denial.Text
 }
@@ -208,6 +213,7 @@ func (t runRules) setWaitingReason(run *model.Run, reason string, why message.Te
 	n := *run
 	n.Reason, n.Message, n.Advice, n.PlaceReserved = reason, why.Message, why.Advice, placeReserved
 	t.updateStartTimeout(&n, run.Reason)
+	t.announceIfStuck(&n)
 	t.put(&n)
 	t.addEventOf("run.waiting", &n, reason, why.Message)
 }

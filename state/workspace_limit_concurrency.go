@@ -39,6 +39,11 @@ func activeLimitsOf(in memdb.Reader, w *model.Workspace, user string) (all []act
 	return all
 }
 
+// hasClusterLimit reports whether the cluster limits concurrent runs or GPUs.
+func hasClusterLimit(in memdb.Reader) bool {
+	return len(activeLimitsOf(in, &model.Workspace{}, "")) > 0
+}
+
 // describe returns the holder of the limit, and the command that changes the limit.
 func (l activeLimit) describe(w *model.Workspace) (holder, command string) {
 	holder, command = "the cluster", "berth admin cluster set"
@@ -136,6 +141,7 @@ func FindGPUShortfall(in memdb.Reader, run *model.Run) (shortfall *GPUShortfall)
 // or if they are tasks of an array, and those of colleagues. It also waits for runs that it can preempt.
 func (t runRules) waitsForJobs(run *model.Run) bool {
 	isOwnJob := func(r *model.Run) bool { return r.Kind == model.KindJob && r.User == run.User }
+	isGuaranteed := HasGround(t, run, model.GroundGuarantee, true)
 	hasWaitingJobs := memdb.First(memdb.Filter(t.view().PendingRuns(), isOwnJob)) != nil
 	return checkActiveLimits(t, t.workspace(run.Workspace), run.User, runTotalsOf(&run.Resources), func(s RunScope) RunTotals {
 		held := CountRuns(t, s, RunsActive).RunTotals
@@ -145,7 +151,8 @@ func (t runRules) waitsForJobs(run *model.Run) bool {
 		}
 		for r := range runs.Scan(t, "node") {
 			isAwaited := r.Kind == model.KindJob && r.Phase.IsActive() && (!isOwnJob(r) || hasWaitingJobs || r.Array != "")
-			if s.includes(r) && (isAwaited || r.IsPreemptibleBy(run.Workspace, run.Priority)) {
+			yields := isGuaranteed && model.GroundGuarantee.Against(r, run) != 0
+			if s.includes(r) && (isAwaited || yields || r.IsPreemptibleBy(run.Workspace, run.Priority)) {
 				held.Add(&r.Resources, -1)
 			}
 		}

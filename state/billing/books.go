@@ -57,6 +57,21 @@ func Read(state State, at time.Time) *Books {
 	return b
 }
 
+// unchargedMS allows for the time that a run has used since its last charge.
+const unchargedMS = int64(2 * time.Minute / time.Millisecond)
+
+// ReadWithout is like Read, but as if some active runs had been stopped.
+func ReadWithout(state State, at time.Time, stopped []*model.Run) *Books {
+	b := Read(state, at)
+	for _, run := range stopped {
+		if m := Meters.Get(state, run.ID); m != nil && b.isLimited(m) {
+			b.countCommitment(m, -1)
+			b.releaseAfter(new(*m), min(m.GrantedMS, m.ChargedMS+unchargedMS+m.GraceMS))
+		}
+	}
+	return b
+}
+
 // Open opens the books for the log entry with an index and a time.
 func Open(state State, out memdb.ReadWriter, at time.Time, index uint64) *Books {
 	return &Books{state: state, out: out, at: at, index: index, scopes: map[[2]string]*budgetScope{}, months: map[totalsKey][]*DailyTotals{},
