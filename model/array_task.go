@@ -101,6 +101,9 @@ func TaskTable(tasks []Instance, reports []jobmetrics.Report) (rows [][]string) 
 			rows = append(rows, slices.Concat([]string{"folder", "status", "exit_code"}, names, metrics))
 		}
 		row, summary := []string{m.PartNumber(), m.JobStatus(), ""}, summaries[m.ID]
+		if ofTask, ok := summaries[m.Group]; ok && m.Rank == 0 { // rank 0 reports for a task
+			summary = ofTask
+		}
 		if m.LatestRun != nil && m.LatestRun.ExitCode != nil {
 			row[2] = strconv.Itoa(*m.LatestRun.ExitCode)
 		}

@@ -12,17 +12,19 @@ type Dependency struct {
 	Job       string              `json:"job,omitempty" cbor:"1,keyasint,omitempty" doc:"name of a job, gang or array in the same workspace; requests can also use its ID"`
 	Condition DependencyCondition `json:"condition,omitempty" cbor:"2,keyasint,omitempty" doc:"what to wait for: ok (success, the default) or any (any exit)"`
 	ID        string              `json:"id,omitempty" cbor:"3,keyasint,omitempty" doc:"job ID; optional in requests"`
-	// IsLost says that the job, or a rank of its gang, was deleted without having succeeded.
+	// IsLost says that the job was deleted without having succeeded.
 	IsLost bool `json:"-" cbor:"4,keyasint,omitempty"`
 	// NeedsResults says that the dependent could read the results of the job when it got the dependency. From then on, the
 	// dependent doesn't start without these results.
 	NeedsResults bool `json:"-" cbor:"5,keyasint,omitempty"`
-	// AreResultsLost says that the job, or a rank of its gang, had a disk when it was deleted or transferred.
+	// AreResultsLost says that the job had a disk when it was deleted or transferred.
 	AreResultsLost bool `json:"-" cbor:"6,keyasint,omitempty"`
 	// IsUsed says that a process of the dependent has started since a user last started the dependent from scratch.
 	IsUsed     bool   `json:"-" cbor:"920,keyasint,omitempty"`
 	IsStale    bool   `json:"stale,omitempty" cbor:"921,keyasint,omitempty" doc:"whether the dependent used results that are now out of date; ignored in requests"`
 	ReplacedBy string `json:"replaced_by,omitempty" cbor:"922,keyasint,omitempty" doc:"newer job that took over the job's name, as OWNER/NAME; ignored in requests"`
+	// FreedName identifies the name that the job gave up when it was deleted, so that a new job can still replace it.
+	FreedName string `json:"-" cbor:"932,keyasint,omitempty"`
 	// The API fills these fields in answers:
 	State     DependencyState `json:"state,omitempty" cbor:"-" doc:"dependency state; failed means the condition can't be met without user action. Ignored in requests"`
 	IsDeleted bool            `json:"deleted,omitempty" cbor:"-" doc:"whether the job was deleted; ignored in requests"`

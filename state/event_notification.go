@@ -76,7 +76,7 @@ func (t *entryTx) enqueue(n model.NotificationTarget, q *QueuedNotification) {
 }
 
 // MayReceive reports whether a target may get the notification of an event at a time: the credential that added the
-// target could read the event then.
+// target could read the event then, or the event is the user's own removal.
 func (v View) MayReceive(n *model.NotificationTarget, e *model.Event, at time.Time) bool {
 	by := Caller{Principal: n.User, Role: model.RoleMember, Workspace: n.Workspace}
 	isReceiver := n.IsAdmin || e.Notification.User == n.User
@@ -86,8 +86,8 @@ func (v View) MayReceive(n *model.NotificationTarget, e *model.Event, at time.Ti
 	if n.IsAdmin {
 		by.Role = model.RoleClusterAdmin
 	}
-	// The restore may also have removed the workspace, or the owner's membership.
-	isOwnLoss := e.Type == eventRolledBack && e.Notification.User == n.User && (n.Workspace == "" || n.Workspace == e.Workspace)
+	// These events can end both the work and its owner's access to the workspace.
+	isOwnLoss := (e.Type == eventRolledBack || e.Type == "member.removed") && e.Notification.User == n.User && (n.Workspace == "" || n.Workspace == e.Workspace)
 	return !n.HasExpired(at) && isReceiver && (isOwnLoss || v.MayRead(by, e))
 }
 

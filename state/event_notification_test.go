@@ -24,7 +24,7 @@ var unannounced = map[string]string{
 	"device":   "cleared forgotten moved released repair_canceled repair_started replaced slice_failed slicing",
 	"instance": "created entered extended gone restored updated", "key": "created revoked rotated", "token": "created revoked", "user": "removed",
 	"kill_switch": "off on", // the ends of the runs are announced
-	"member":      "added blocked changed removed unblocked", "project": "created deleted updated", "secret": "removed set",
+	"member":      "added blocked changed unblocked", "project": "created deleted updated", "secret": "removed set",
 	"node": "adopted drained draining fenced hardware_accepted identified reaped reaping removed role_ordered uncordoned undrained updated",
 	"run": "assigned cost_refused pending program_error pulling renewed restarts_exhausted pressure_ended " +
 		"restarted settled starting stopping",

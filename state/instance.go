@@ -97,6 +97,9 @@ func (c *StartInstance) start(t *entryTx) error {
 	if err != nil {
 		return err
 	}
+	if err := t.instances.checkBudgetLeft(JobOf(t, inst)); err != nil {
+		return err
+	}
 	if c.FreshVolume && (inst.Array == "" || t.latestRun(inst).Phase.IsActive()) {
 		for _, m := range gangRanks(t, inst) {
 			if inst.IsGang() || m.ID == inst.ID {

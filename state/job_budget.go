@@ -11,10 +11,11 @@ import (
 
 // isOutOfBudget reports whether a pending run is denied by its job's budget, with no reserved money left to come back.
 func (t runRules) isOutOfBudget(run *model.Run) bool {
-	if run.Phase != model.PhasePending || run.Reason != string(model.CodeJobBudget) {
-		return false
-	}
-	// Check again, because the reason may be older than the last release of money.
+	// The reason may be older than the last release of money.
+	return run.Phase == model.PhasePending && run.Reason == string(model.CodeJobBudget) && t.exceedsBudget(run)
+}
+
+func (t runRules) exceedsBudget(run *model.Run) bool {
 	q := newAdmissionRequest(t, run, t.findAffordablePlace(run), t.at)
 	q.quote.OtherRanksRate = q.quote.Rate * int64(max(0, run.Size-1))
 	denial := t.books().CheckBudgets(run.Workspace, run.User, q.quote, q.minGrantMS)
@@ -24,6 +25,23 @@ func (t runRules) isOutOfBudget(run *model.Run) bool {
 func (t instanceRules) describeExhaustedBudget(job *model.Instance) string {
 	return fmt.Sprintf("budget exhausted (%s spent). To continue: berth start %s --budget AMOUNT",
 		words.Money(t.books().JobAccount(job.ID).Spent), job.Name)
+}
+
+// checkBudgetLeft refuses to start a finished job that its budget would end again at once.
+func (t instanceRules) checkBudgetLeft(job *model.Instance) error {
+	if job.Budget == nil || !job.IsEndedJob() {
+		return nil
+	}
+	run := t.runs.next(job, "")
+	if job.JobArray != nil {
+		run.Array = job.ID
+	}
+	if !t.runs.exceedsBudget(run) {
+		return nil
+	}
+	return model.Errorf(model.CodeJobBudget, "can't start %s: not enough budget left (%s of %s spent)", job.Name,
+		words.Money(t.books().JobAccount(job.ID).Spent), words.ExactMoney(*job.Budget)).
+		Advise("To raise the budget and continue: `berth start %s --budget AMOUNT`", job.Name)
 }
 
 // checkBudgetChange refuses a budget below what the job has spent or reserved.

@@ -21,16 +21,24 @@ type dependencyLink struct{ Job, Dependent string }
 
 var dependencyLinks = memdb.NewTable("dependency_links", func(l *dependencyLink) []byte { return memdb.Key(l.Job, l.Dependent) })
 
+// linkKey returns the Job of a dependency's link.
+func linkKey(d model.Dependency) string { return cmp.Or(d.FreedName, d.ID) }
+
+// freedName returns Dependency.FreedName for a job. Another project directory can have a job with the same name.
+func freedName(job *model.Instance) string {
+	return strings.Join([]string{job.Workspace, job.Owner, job.LocalFolder.ID, job.Name}, "/")
+}
+
 // updateLinks updates the links after the dependencies of a dependent were written.
 func updateLinks(txn *memdb.Txn, dependent string, before, after []model.Dependency) {
 	if slices.Equal(before, after) {
 		return
 	}
 	for _, d := range before {
-		dependencyLinks.Delete(txn, &dependencyLink{d.ID, dependent})
+		dependencyLinks.Delete(txn, &dependencyLink{linkKey(d), dependent})
 	}
 	for _, d := range after {
-		dependencyLinks.Put(txn, &dependencyLink{d.ID, dependent})
+		dependencyLinks.Put(txn, &dependencyLink{linkKey(d), dependent})
 	}
 }
 
@@ -56,6 +64,7 @@ func resolveDependencies(in memdb.Reader, dependent *model.Instance, requested [
 			d.Job = dependent.After[at].Job // the user pins the older job, and the command still reads the same folder
 		}
 		d.Condition = condition
+		carryOverUse(in, dependent, &d)
 		if job := instances.Get(in, "id", d.ID); condition == model.AfterOK && job != nil && job.Kind != model.KindJob {
 			return nil, model.InvalidField("after", "%s is an interactive instance, so it never succeeds or fails", d.Job).
 				Advise("To wait until it stops, use --after %s:any", d.Job)
@@ -240,6 +249,10 @@ func (t dependencyRules) keepResult(inst *model.Instance) {
 		n.After = slices.Clone(n.After)
 		d := &n.After[indexOfDependency(n.After, id)]
 		d.Job, d.IsLost = inst.JobName(), d.IsLost || !isSuccess
+		hasLink := dependencyLinks.Get(t, "id", freedName(inst), n.ID) != nil
+		if d.IsUsed && d.AreResultsLost && !hasLink {
+			d.FreedName = freedName(inst)
+		}
 		t.instances.put(&n)
 	}
 }

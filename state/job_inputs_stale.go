@@ -16,8 +16,7 @@ func (t dependencyRules) trackInputs(inst *model.Instance) *model.Instance {
 	if len(inst.After) == 0 || inst.NextRun != "" || inst.Desired == model.DesiredDeleted {
 		return inst
 	}
-	hasRun := inst.JobArray != nil && inst.JobArray.Counts.Succeeded > 0 ||
-		slices.ContainsFunc(latestRunsOf(t, inst), func(r *model.Run) bool { return hasStarted(r) || r.ExitCode != nil })
+	hasRun := hasReadInputs(t, inst)
 	n := *inst
 	n.After = slices.Clone(n.After)
 	for i := range n.After {
@@ -38,8 +37,26 @@ func (t dependencyRules) trackInputs(inst *model.Instance) *model.Instance {
 	return instances.Get(t, "id", inst.ID)
 }
 
+func hasReadInputs(in memdb.Reader, inst *model.Instance) bool {
+	return inst.JobArray != nil && inst.JobArray.Counts.Succeeded > 0 ||
+		slices.ContainsFunc(latestRunsOf(in, inst), func(r *model.Run) bool { return hasStarted(r) || r.ExitCode != nil })
+}
+
+// carryOverUse sets IsUsed and IsStale in a requested dependency. Changing --after doesn't change what a job has read.
+func carryOverUse(in memdb.Reader, dependent *model.Instance, d *model.Dependency) {
+	switch at := indexOfDependency(dependent.After, d.ID); {
+	case at >= 0 && dependent.After[at].ReplacedBy == "": // otherwise the user is choosing the older job on purpose
+		d.IsUsed, d.IsStale = dependent.After[at].IsUsed, dependent.After[at].IsStale
+	case at < 0 && d.NeedsResults && dependent.ID != "" && (dependent.HasStaleInputs() || hasReadInputs(in, dependent)):
+		d.IsUsed, d.IsStale = true, true
+	}
+}
+
 // whyResultsAreStale says why the results that a job has produced so far are out of date for a dependent, or returns "".
 func whyResultsAreStale(in memdb.Reader, dependent *model.Instance, d model.Dependency) string {
+	if d.FreedName != "" && d.ReplacedBy != "" {
+		return fmt.Sprintf("%s uses the results of a deleted job, which was replaced by %s", dependent.Name, d.ReplacedBy)
+	}
 	if !hasResultsFor(in, d.ID, dependent.Owner) {
 		return ""
 	}
@@ -106,7 +123,16 @@ func (t dependencyRules) followReplacement(dependent *model.Instance, d *model.D
 
 // followNewJob updates the dependents of the job whose name a new job has taken.
 func (t dependencyRules) followNewJob(job *model.Instance) {
-	if job.EarlierJobs == 0 || job.Kind != model.KindJob {
+	if job.Kind != model.KindJob {
+		return
+	}
+	for link := range dependencyLinks.Scan(t, "id", freedName(job)) {
+		n := *instances.Get(t, "id", link.Dependent)
+		n.After = slices.Clone(n.After)
+		n.After[slices.IndexFunc(n.After, func(d model.Dependency) bool { return d.FreedName == link.Job })].ReplacedBy = model.OwnedRef(job.Owner, job.Name)
+		t.instances.put(&n)
+	}
+	if job.EarlierJobs == 0 {
 		return
 	}
 	old := instanceOf(t, job.Workspace, job.Owner, earlierName(job.Name, job.EarlierJobs))

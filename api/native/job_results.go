@@ -95,6 +95,9 @@ func copiesOfJobs(v *api.View, array *model.Instance, jobs []model.Instance, rep
 		if len(reports) > 0 && reports[0].Instance == m.ID {
 			run, hasFiles = v.Run(reports[0].Run), !reports[0].IsEmpty()
 			reports = reports[1:]
+		} else if own := disks[m.ID]; len(own) > 0 { // after a transfer, only the volumes are left
+			id := cmp.Or(m.Volume, own[len(own)-1].ID)
+			run, hasFiles = &model.Run{ID: id, Volume: id}, true
 		}
 		copies = append(copies, copiesOfOtherDisks(v, m, m.PartNumber(), disks[m.ID], run.Volume)...)
 		// An empty report doesn't prove an empty disk: the node deletes the report of an ended run with the log, and

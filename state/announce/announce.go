@@ -77,6 +77,8 @@ type rule func(in entry, e *model.Event) *model.Notification
 
 // rules has the event types that can be notifications.
 var rules = map[string]rule{
+	"member.removed": memberRemoved,
+
 	"run.succeeded": ofInstance(runEnded),
 	"run.failed":    ofInstance(runEnded),
 	"run.lost":      ofInstance(runEnded),
@@ -224,6 +226,18 @@ func instanceDeleted(in entry, e *model.Event, inst *model.Instance) *model.Noti
 	isCutShort := run != nil && (!run.Phase.IsTerminal() || in.hasEvent("run.stopped", run.ID)) && !isStoppedByOwner(inst, run.StopReason, run.StoppedBy) ||
 		a != nil && !a.HasEnded() && !isStoppedByOwner(inst, a.StopReason, a.StoppedBy)
 	return withMessage("was deleted", endKinds("", isCutShort)...)(in, e, inst)
+}
+
+// memberRemoved tells a user that their removal has stopped their work, whose events they can no longer read.
+func memberRemoved(in entry, e *model.Event) *model.Notification {
+	isStop := func(other model.Event) bool {
+		return other.Workspace == e.Workspace && other.Owner == model.FormerUserPrefix+e.Object && (other.Run != "" || other.Type == "array.ended")
+	}
+	if e.Principal == e.Object || !slices.ContainsFunc(in.events, isStop) {
+		return nil
+	}
+	return &model.Notification{Kinds: []model.NotificationKind{model.NotifyFailed, model.NotifyEnded}, User: e.Object,
+		Title: "your jobs and instances were stopped", Text: e.Message + ". The workspace's admins can still get the files."}
 }
 
 func ofVolume(title string, kinds ...model.NotificationKind) rule {

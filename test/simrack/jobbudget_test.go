@@ -31,9 +31,12 @@ func TestEveryJobHasABudget(t *testing.T) {
 				}
 				submit(h.User, "train", strings.Fields(shape+" --gpus 1 --budget 4 -- sleep 300")...)
 				awaitEnd(string(model.CodeJobBudget), 2, 4)
-				h.Berth("start", "train")
+				if _, err := h.TryBerth(t.Context(), "start", "train"); err == nil || !strings.Contains(err.Error(), "berth start train --budget") {
+					t.Errorf("start without money: %v", err)
+				}
+				submit(h.User, "poor", strings.Fields(shape+" --gpus 1 --budget 0.01 -- sleep 300")...)
 				submit(h.User, "other", "--gpus", "1", "--", "sleep", "1")
-				awaitEnd(string(model.CodeJobBudget), 2, 4)
+				h.Await("budget exhausted", "get", "poor")
 				h.Berth("wait", "other")
 				h.Berth("start", "train", "--budget", "100")
 				awaitEnd(model.ReasonExited, 7, 25)

@@ -29,8 +29,8 @@ func followAdvice(t *testing.T, u *User, args ...string) (output string) {
 // The receiver of an array or a gang continues from the checkpoints, without the variables and secrets of the old owner.
 func TestTasksAreHandedOver(t *testing.T) {
 	for _, c := range []struct{ flags, group, member, variable, setting string }{
-		{"--array=0-1 --budget=5 --max-duration=1h", "array task", "job_", "BERTH_ARRAY_INDEX=1", `"budget_micro_usd": 49\d{5}`},
-		{"--gang=2", "part of a gang", "job-", "RANK=1", `"size": 2`},
+		{"--array=0-1 --budget=5 --max-duration=1h", "specify the whole job", "job_", "BERTH_ARRAY_INDEX=1", `"budget_micro_usd": 49\d{5}`},
+		{"--gang=2", "specify the whole job", "job-", "RANK=1", `"size": 2`},
 	} {
 		t.Run(c.member, func(t *testing.T) {
 			Run(t, Config{Servers: 1, Programs: resumable}, func(t *testing.T, r *Rack) {

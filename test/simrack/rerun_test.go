@@ -18,9 +18,10 @@ var trainShapes = map[string]struct {
 	flags     []string
 	container string
 }{
-	"job":   {nil, "train"},
-	"array": {[]string{"--array", "0-1"}, "train_1"},
-	"gang":  {[]string{"--gang", "2"}, "train-1"},
+	"job":            {nil, "train"},
+	"array":          {[]string{"--array", "0-1"}, "train_1"},
+	"gang":           {[]string{"--gang", "2"}, "train-1"},
+	"array of gangs": {[]string{"--array", "0-1", "--gang", "2"}, "train_1-1"},
 }
 
 func TestDependentsGetTheLatestResults(t *testing.T) {
@@ -76,6 +77,48 @@ func TestDependentsGetTheLatestResults(t *testing.T) {
 			})
 		})
 	}
+}
+
+func TestOnlyARerunClearsStaleInputs(t *testing.T) {
+	tier.Gate(t)
+	for name, shape := range trainShapes {
+		t.Run(name, func(t *testing.T) {
+			Run(t, Config{Servers: 1, Programs: pipeline}, func(t *testing.T, r *Rack) {
+				u := r.Hosts[0].User
+				wantStaleUntilRerun := func(loss string) {
+					t.Helper()
+					u.Await("stale inputs", "ps", "-a")
+					u.Berth("start", "train")
+					u.Berth("wait", "train")
+					wantInputs(u, shape.container, `prep/metrics.json={"loss":`+loss)
+				}
+				submit(u, "prep", "--", "score", "0.5")
+				submit(u, "train", slices.Concat(shape.flags, []string{"--after", "prep", waits, "--", "collect"})...)
+				submit(u, "prep", waits, "--", "score", "0.4")
+				u.Berth("set", "train", "--after", "prep")
+				wantStaleUntilRerun("0.4")
+				u.Berth("rm", "prep", "--wait")
+				submit(u, "prep", waits, "--", "score", "0.3")
+				wantStaleUntilRerun("0.3")
+			})
+		})
+	}
+}
+
+func TestTransferKeepsTheLayoutOfResults(t *testing.T) {
+	tier.Gate(t)
+	Run(t, Config{Servers: 1, Programs: pipeline}, func(t *testing.T, r *Rack) {
+		anna, bob := r.Hosts[0].AddMember("anna"), r.Hosts[0].AddMember("bob")
+		submit(anna, "grid", "--array", "0-1", "--gang", "2", waits, "--", "score", "0.5")
+		dir := t.TempDir()
+		anna.Berth("job", "results", "grid", dir)
+		if table, err := os.ReadFile(dir + "/jobs.csv"); !strings.Contains(string(table), "1-0,SUCCEEDED,0,1,0.5") {
+			t.Errorf("jobs.csv: %s, %v", table, err)
+		}
+		anna.Berth("transfer", "grid", "--to", "bob", "--yes")
+		submit(bob, "eval", "--after", "grid", "--", "collect")
+		wantInputs(bob, "eval", "grid/0-0/model.pt", "grid/1-1/model.pt")
+	})
 }
 
 func TestDependentIsSkippedIfItsDependencyCannotStart(t *testing.T) {

@@ -134,7 +134,7 @@ func printChange(a *cli.App, c *cobra.Command, n *cli.NameResolver, inst *model.
 		details = append(details, maxParallelText(inst.JobArray))
 	}
 	if inst.JobArray != nil && !inst.JobArray.HasEnded() {
-		details = append(details, "all changes apply to queued tasks; only time limit and priority changes apply to running tasks")
+		details = append(details, "all changes apply to queued tasks; running tasks only get changes to the budget, time limits, priority and preemption")
 	}
 	if run != nil && run.Phase == model.PhasePending {
 		details = append(details, "the queued run uses the new settings and keeps its position")
