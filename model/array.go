@@ -2,6 +2,7 @@ package model
 
 import (
 	"bytes"
+	"cmp"
 	"fmt"
 	"slices"
 	"strconv"
@@ -60,8 +61,8 @@ type Array struct {
 	StopReason  string `json:"-" cbor:"6,keyasint,omitempty"`
 	StopMessage string `json:"-" cbor:"7,keyasint,omitempty"`
 	StoppedBy   string `json:"-" cbor:"645,keyasint,omitempty"` // with ReasonStopRequested
-	// WasInterrupted says that a task was canceled since the last start, and not by the owner.
-	WasInterrupted bool `json:"-" cbor:"924,keyasint,omitempty"`
+	// Interruption is the reason why a task was canceled since the last start, other than by the owner; empty: none was.
+	Interruption string `json:"-" cbor:"924,keyasint,omitempty"`
 	// WaitReason says why no task is created or queued: ReasonWaitingForDependency or ReasonDependencyFailed; empty: the
 	// array waits for no other job.
 	WaitReason  string `json:"-" cbor:"200,keyasint,omitempty"`
@@ -92,6 +93,9 @@ type ArrayPrice struct {
 
 // ReasonTasksFailed is the reason of an array that has ended with failed tasks.
 const ReasonTasksFailed = "jobs_failed"
+
+// ReasonTaskRefused is the reason of an array that failed because its next task couldn't be created.
+const ReasonTaskRefused = "job_refused"
 
 // NewArray returns an array whose tasks all wait. A nil spec gives nil. Instance.Validate refuses an invalid spec.
 func NewArray(s *ArraySpec) *Array {
@@ -184,8 +188,10 @@ func (i *Instance) ArrayStatus() (s Status, reason, message string) {
 		return StatusPending, ReasonWaitingForPlacement, message
 	case a.Counts.Succeeded == a.Counts.Total:
 		return StatusStopped, ReasonExited, a.Counts.String()
-	case a.StopReason == ReasonStopRequested, a.StopReason == "" && a.Counts.Failed == 0:
-		return StatusStopped, ReasonStopRequested, message
+	case a.StopReason == "" && a.Counts.Failed == 0 && a.Interruption != "":
+		return StatusStopped, a.Interruption, message + ". To rerun the canceled tasks: berth start " + i.Name
+	case a.StopReason == ReasonStopRequested, a.StopReason != ReasonTaskRefused && a.Counts.Failed == 0:
+		return StatusStopped, cmp.Or(a.StopReason, ReasonStopRequested), message
 	case a.StopReason != "":
 		return StatusFailed, a.StopReason, message
 	}

@@ -77,14 +77,20 @@ const (
 
 // NoContainerError returns the error that an array or a gang has no container. The error suggests the command, with the
 // name of the first job in place of %s.
-func (i *Instance) NoContainerError(command string) error {
-	kind, part, first := "a gang", "rank", ""
-	if i.IsGang() {
-		first = RankRef(i.Name, 0)
-	} else {
-		kind, part, first = "an array", "task", TaskRef(i.Name, i.JobArray.Layout().Number(0))
+func (i *Instance) NoContainerError(command string) error { return i.askForPart("container", command) }
+
+// NoVolumeError is like NoContainerError, for commands that need a single volume.
+func (i *Instance) NoVolumeError() error { return i.askForPart("volume", "%s") }
+
+func (i *Instance) askForPart(what, command string) error {
+	kind, part, first := "a gang", "task", i.Name
+	if i.JobArray != nil {
+		kind, first = "an array", TaskRef(first, i.JobArray.Layout().Number(0))
 	}
-	return Errorf(CodeConflict, "%s is %s with one container per %s", i.Name, kind, part).
+	if i.Size > 0 {
+		part, first = "rank", RankRef(first, 0)
+	}
+	return Errorf(CodeConflict, "%s is %s with one %s per %s", i.Name, kind, what, part).
 		Advise("Specify a %s, e.g. %s (to list them: `berth ps -a --array %s`)", part, strings.Replace(command, "%s", first, 1), i.Name)
 }
 

@@ -177,7 +177,9 @@ func (u *arrayUpdate) removeEndedTasks() {
 		case run.Reason == reasonMaxParallel:
 			u.States[position] = model.TaskWaiting
 		case run.Phase == model.PhaseStopped && m.Desired == model.DesiredStopped:
-			u.cancelTask(position, m.StoppedBy)
+			u.cancelTask(position, run.Reason, m.StoppedBy)
+		case run.Phase == model.PhaseStopped: // e.g. by a drain or a budget
+			u.cancelTask(position, run.Reason, "")
 		default:
 			u.States[position] = model.TaskFailed
 			u.ExitCode = max(u.ExitCode, *cmp.Or(run.ExitCode, new(0)))
@@ -225,7 +227,7 @@ func (u *arrayUpdate) addTasks() {
 			return
 		}
 		if err := u.addTask(position); err != nil {
-			u.StopReason, u.StopMessage = "job_refused",
+			u.StopReason, u.StopMessage = model.ReasonTaskRefused,
 				fmt.Sprintf("can't start the next task: %s. Fix the problem, then run berth start %s", model.ErrorOf(err).Message, u.inst.Name)
 		}
 	}

@@ -22,7 +22,7 @@ func (t arrayRules) start(inst *model.Instance) error {
 			Advise("To rerun a single task: `berth start %s`", model.TaskRef(inst.Name, a.Layout().Number(0)))
 	}
 	u := t.edit(inst)
-	u.ExitCode, u.WasInterrupted = 0, false
+	u.ExitCode, u.Interruption = 0, ""
 	for position, s := range u.States {
 		if hasSucceeded || s == model.TaskFailed || s == model.TaskCancelled {
 			u.States[position] = model.TaskWaiting
@@ -84,25 +84,34 @@ func (t arrayRules) changeUnstored(id string, desired model.Desired, imageDigest
 		u.States[position] = model.TaskWaiting
 		return true, u.resume()
 	case desired == model.DesiredStopped && isWaiting:
-		u.cancelTask(position, t.env.Principal)
+		u.cancelTask(position, model.ReasonStopRequested, t.env.Principal)
 		t.instances.put(u.inst)
 	}
 	return true, nil
 }
 
 // cancelTask marks a task as canceled by a user, or by a rule of the cluster if by is empty.
-func (u *arrayUpdate) cancelTask(position int, by string) {
-	u.States[position], u.WasInterrupted = model.TaskCancelled, u.WasInterrupted || by != u.inst.Owner
+func (u *arrayUpdate) cancelTask(position int, reason, by string) {
+	u.States[position] = model.TaskCancelled
+	if by != u.inst.Owner {
+		u.Interruption = reason
+	}
 }
 
-// refuseRestart refuses the restart of an array. A restart must first stop what is running, but starting an array again
-// only repeats the failed and cancelled tasks.
-func refuseRestart(inst *model.Instance) error {
-	if inst == nil || inst.JobArray == nil {
-		return nil
+// restart restarts the tasks that are on nodes, and starts the failed and canceled ones. Successful tasks don't run again.
+func (t arrayRules) restart(inst *model.Instance, c *RestartInstance) error {
+	if err := (&StartInstance{ID: c.ID, Run: c.Run, ImageDigest: c.ImageDigest}).start(t.entryTx); err != nil {
+		return err
 	}
-	return model.Errorf(model.CodeConflict, "can't restart %s: it's an array", inst.Name).
-		Advise("To rerun failed and canceled tasks: `berth start %s`", inst.Name)
+	for _, task := range storedParts(t, inst) {
+		if t.latestRun(task).Phase.IsActive() {
+			if err := (&RestartInstance{ID: task.ID, Run: t.derivedID(), ImageDigest: c.ImageDigest}).apply(t.entryTx); err != nil {
+				return err
+			}
+		}
+	}
+	t.result.Object, t.result.Run = inst.ID, ""
+	return nil
 }
 
 // stopAllOf prevents the start of further tasks in the arrays that a user owns or has started. Active tasks go on.

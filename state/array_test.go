@@ -71,7 +71,6 @@ func TestArrayRunsFailedTasksAgain(t *testing.T) {
 	w.want("stop s_6 by=bob", "denied")
 	w.want("stop s_6 by=ann", "] ok")
 	w.want("delete s_4 by=ann", "specify the whole job (s)")
-	w.want("restart s run=x by=ann", "canceled tasks: berth start s")
 	w.start(4, 0)
 	if out := w.end(4, "failed exit=2"); !strings.Contains(out, "array.ended s: array s finished: 1 of 4 succeeded, 2 failed, 1 canceled") {
 		t.Fatal(out)
@@ -133,7 +132,7 @@ func TestArrayKeepsRestrictionsOfItsUser(t *testing.T) {
 	w.want("remove-member w0 ann")
 	w.wantStates("ccqc", model.StatusRunning, "stopping")
 	w.end(2, "stopped")
-	w.wantStates("cccc", model.StatusFailed, "user_removed")
+	w.wantStates("cccc", model.StatusStopped, "user_removed")
 }
 
 func TestArrayEndsWithoutItsSecret(t *testing.T) {

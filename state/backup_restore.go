@@ -20,12 +20,16 @@ type RestoreVolume struct {
 }
 
 func (c *RestoreVolume) apply(t *entryTx) error {
+	if task := InstanceOrTask(t, c.Instance); task != nil && task.Array != "" && t.isMemberOf(task.Workspace) {
+		return model.Errorf(model.CodeConflict, "can't restore %s: array tasks can't start from a backup", task.Name).
+			Advise("To download its files instead: `berth cp %s@%s: DIRECTORY`", task.Name, c.Backup)
+	}
 	old, err := t.instances.require(c.Instance)
 	if err != nil {
 		return err
 	}
 	if old.IsGang() {
-		return model.Errorf(model.CodeConflict, "each rank in gang %s has its own volume", old.Name).Advise("Specify a rank, e.g. %s", model.RankRef(old.Name, 0))
+		return old.NoVolumeError()
 	}
 	n := *old
 	if err := t.volumes.startFromBackup(&n, c.Backup); err != nil {

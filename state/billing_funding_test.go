@@ -187,7 +187,7 @@ func TestJobBudgetBuysWholeTasks(t *testing.T) {
 		w := newFundingWorld(t, "create s run=r kind=job array=0-4 "+array)
 		w.work(7)
 		w.wantJobs(3, 3)
-		w.wantStates("ssscc", model.StatusFailed, string(model.CodeJobBudget))
+		w.wantStates("ssscc", model.StatusStopped, string(model.CodeJobBudget))
 	}
 }
 

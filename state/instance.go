@@ -214,7 +214,7 @@ func (c *StopInstance) apply(t *entryTx) error {
 	return nil
 }
 
-// RestartInstance stops the present run, or the runs of a gang, and starts again after their end.
+// RestartInstance stops the present run, or the runs of a gang or array, and starts again after their end.
 type RestartInstance struct {
 	ID          string `cbor:"1,keyasint"`
 	Run         string `cbor:"2,keyasint"`
@@ -226,11 +226,13 @@ func (c *RestartInstance) apply(t *entryTx) error {
 		return err
 	}
 	inst, err := t.instances.require(c.ID)
-	if err = cmp.Or(err, refuseRestart(inst)); err != nil {
+	if err != nil {
 		return err
 	}
 	t.result.Object = c.ID
 	switch {
+	case inst.JobArray != nil:
+		return t.arrays.restart(inst, c)
 	case !t.isLive(inst):
 		return (&StartInstance{ID: c.ID, Run: c.Run, ImageDigest: c.ImageDigest}).start(t)
 	case inst.Group != "":

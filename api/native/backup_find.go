@@ -44,8 +44,7 @@ func findOwnVolumes(v *api.View, ref, workspaceRef string) ([]*model.Volume, *mo
 	}
 	switch w := v.VisibleWorkspace(workspaceRef); {
 	case err == nil && inst.HasParts():
-		return nil, nil, model.Errorf(model.CodeConflict, "each job in %s has its own volume", inst.Name).
-			Advise("Specify a job. To list them: `berth ps -a --array %s`", inst.Name)
+		return nil, nil, inst.NoVolumeError()
 	case err == nil:
 		return volumesOf(v, inst), inst, nil
 	case w != nil:

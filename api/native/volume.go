@@ -213,6 +213,9 @@ func findVolume(v *api.View, ref, workspaceRef string, prefersDetached bool) (*m
 		return nil, model.Errorf(model.CodeConflict, "%d deleted instances were named %s", len(detached), ref).
 			Advise("Specify the volume by ID, e.g. %s. To list volumes: `berth volume ls`", detached[len(detached)-1].ID)
 	}
+	if job, err := v.FindInstance(ref, workspaceRef); err == nil && job.HasParts() {
+		return nil, job.NoVolumeError()
+	}
 	return nil, model.Errorf(model.CodeNotFound, "volume %q not found in workspace %s", ref, w.Slug).
 		Advise("To list volumes: `berth volume ls`")
 }

@@ -182,7 +182,7 @@ func describeFailure(run *model.Run) string {
 
 func arrayEnded(_ entry, e *model.Event, inst *model.Instance) *model.Notification {
 	a := inst.JobArray
-	isFailure := e.Reason == "failed" || e.Reason == "cancelled" && (a.StopReason != "" || a.WasInterrupted)
+	isFailure := e.Reason == "failed" || e.Reason == "cancelled" && (a.StopReason != "" || a.Interruption != "")
 	n := &model.Notification{Kinds: endKinds(inst.Reason, isFailure), Title: e.Reason, Text: inst.Message}
 	if e.Reason == "cancelled" {
 		if isStoppedByOwner(inst, a.StopReason, a.StoppedBy) {

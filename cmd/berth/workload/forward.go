@@ -56,6 +56,9 @@ func forwardPorts(ctx context.Context, a *cli.App, cl *client.Client, ref string
 	if err != nil {
 		return err
 	}
+	if inst.JobArray != nil {
+		return inst.NoContainerError("berth port-forward %s " + strings.Join(ports, " "))
+	}
 	if inst.Status != model.StatusRunning {
 		return model.Errorf(model.CodeConflict, "can't forward ports: %s", stateText(inst))
 	}

@@ -90,7 +90,9 @@ func instanceRestartCommand(a *cli.App) *cobra.Command {
 		Use:   "restart NAME...",
 		Short: "Restart instances",
 		Long: `Stop instances and start them again. An instance keeps its node and GPUs, unless it now
-needs more GPUs or no longer fits there.`,
+needs more GPUs or no longer fits there.
+
+For an array, this restarts the running tasks and reruns the failed and canceled ones.`,
 		Example: `  berth restart demo --wait`,
 	}, instanceAction{apply: restart, targetPhase: "running", confirmVerb: "Restart"})
 	c.Flags().BoolVar(&pull, "pull", false, pullUsage)

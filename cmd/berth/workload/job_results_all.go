@@ -14,6 +14,7 @@ import (
 	"berth/cmd/berth/local"
 	"berth/internal/words"
 	"berth/model"
+	"berth/model/jobmetrics"
 )
 
 // fetchResultsOfJobs copies the results of each job of an array or a gang into a folder with the job's number,
@@ -23,11 +24,7 @@ func fetchResultsOfJobs(ctx context.Context, a *cli.App, cl *client.Client, arra
 		return cli.Usagef("can't write the results of %s to stdout: each task or rank has its own archive", array.Name).
 			Advise("Specify a directory, or pick a single task or rank from `berth ps -a --array %s`", array.Name)
 	}
-	jobs, err := cli.ListAll(ctx, cl.Instances, client.ListOptions{Array: array.ID})
-	if err != nil {
-		return err
-	}
-	reports, err := readMetrics(ctx, cl, array.ID)
+	jobs, reports, err := listContainers(ctx, cl, array)
 	if err != nil {
 		return err
 	}
@@ -47,7 +44,7 @@ func fetchResultsOfJobs(ctx context.Context, a *cli.App, cl *client.Client, arra
 		}
 	}
 	noun := "task"
-	if array.IsGang() {
+	if array.Size > 0 {
 		noun = "rank"
 	}
 	a.PrintNote("Downloaded results for %d of %s to %s (summary in %s)", copied, words.Count(len(jobs), noun), to, model.TaskTableName)
@@ -56,6 +53,26 @@ func fetchResultsOfJobs(ctx context.Context, a *cli.App, cl *client.Client, arra
 		return fmt.Errorf("failed to download results for %s", words.Count(failed, noun))
 	}
 	return ctx.Err()
+}
+
+// listContainers returns every rank of every task of an array or gang, and their metrics.
+func listContainers(ctx context.Context, cl *client.Client, job *model.Instance) (all []model.Instance, reports []jobmetrics.Report, err error) {
+	parts, err := cli.ListAll(ctx, cl.Instances, client.ListOptions{Array: job.ID})
+	if err != nil {
+		return nil, nil, err
+	}
+	if job.Shape() != model.ShapeGangArray {
+		reports, err = readMetrics(ctx, cl, job.ID)
+		return parts, reports, err
+	}
+	for i := range parts {
+		ranks, ofRanks, err := listContainers(ctx, cl, &parts[i])
+		if err != nil {
+			return nil, nil, err
+		}
+		all, reports = append(all, ranks...), append(reports, ofRanks...)
+	}
+	return all, reports, nil
 }
 
 // fetchJobResults copies the results of one task into its folder below to. A task without results is no error.

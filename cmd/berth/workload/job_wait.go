@@ -106,7 +106,7 @@ func jobExitError(j *model.Instance) error {
 	switch {
 	case r.Phase == model.PhaseSucceeded:
 		return nil
-	case r.ExitCode != nil && *r.ExitCode != 0:
+	case r.ExitCode != nil && *r.ExitCode != 0 && r.Phase != model.PhaseStopped: // after a stop, the code only reflects the signal
 		return &cli.ProcessExitError{Code: *r.ExitCode}
 	case r.Phase == model.PhaseLost:
 		return &model.Error{Code: model.CodeUnavailable, Text: message.Plain(text)}

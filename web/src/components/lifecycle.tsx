@@ -119,7 +119,7 @@ export function MoreActions({ instance, onChange, hasStop, extra }: MoreActionsP
         {hasStop && <StartOrStop instance={instance} onChange={() => (closeMenu(), onChange?.())} />}
         {!isPart(instance) && (
           <>
-            {isStarted(instance) && instance.status === "RUNNING" && !instance.job_array && item("restart", "Restart")}
+            {isStarted(instance) && instance.status === "RUNNING" && item("restart", "Restart")}
             {item("settings", "Edit")}
             {item("lifetime", deletionTime(instance) ? "Extend expiration" : "Set expiration")}
             {item("remove", "Delete")}
