@@ -24,9 +24,10 @@ type Containers struct {
 	t        *testing.T
 	programs map[string]Program
 
-	mu      sync.Mutex
-	specs   map[string]runtime.Spec // by id
-	started []runtime.Spec
+	mu         sync.Mutex
+	specs      map[string]runtime.Spec // by id
+	started    []runtime.Spec
+	checkStart func(runtime.Spec) error
 }
 
 func newContainers(t *testing.T, programs map[string]Program) *Containers {
@@ -48,8 +49,27 @@ func (c *Containers) Create(ctx context.Context, spec runtime.Spec) (runtime.Cre
 	return created, createMountSources(spec)
 }
 
+// FailStarts makes a container's start fail if check returns an error. Calls to check are serialized.
+func (c *Containers) FailStarts(check func(runtime.Spec) error) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.checkStart = check
+}
+
+func (c *Containers) startError(id string) error {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if c.checkStart == nil {
+		return nil
+	}
+	return c.checkStart(c.specs[id])
+}
+
 // Start implements runtime.Runtime.
 func (c *Containers) Start(ctx context.Context, id string) (runtime.Process, error) {
+	if err := c.startError(id); err != nil {
+		return runtime.Process{}, err
+	}
 	process, err := c.Fake.Start(ctx, id)
 	if err != nil {
 		return process, err

@@ -4,6 +4,7 @@ import (
 	"bufio"
 	"compress/gzip"
 	"context"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
@@ -11,8 +12,10 @@ import (
 	"path/filepath"
 	"slices"
 
+	"berth/model/listing"
 	"berth/runtime"
 	"berth/runtime/archive"
+	"berth/runtime/listdir"
 	"berth/runtime/runtimetest"
 )
 
@@ -37,13 +40,18 @@ func createMountSources(spec runtime.Spec) (err error) {
 	return err
 }
 
-// runHelper stands in for berth-helper in a container. It can only pack and unpack files.
+// runHelper stands in for berth-helper in a container. It can only list, pack and unpack files.
 func (c *Containers) runHelper(_ context.Context, call runtimetest.ExecCall) int {
 	c.mu.Lock()
 	spec, args := c.specs[call.ID], call.Spec.Command[1:]
 	c.mu.Unlock()
 	err := fmt.Errorf("test/simrack doesn't simulate berth-helper %v", args)
 	switch args[0] {
+	case "list":
+		var files *listing.Listing
+		if files, err = listdir.Read(HostPath(spec, args[1])); err == nil {
+			err = json.NewEncoder(call.Stdout).Encode(files)
+		}
 	case "tar-in":
 		err = unpack(call.Stdin, HostPath(spec, args[1]))
 	case "tar-out":

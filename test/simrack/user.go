@@ -39,7 +39,13 @@ func (h *Host) newUser(port uint16, key string) *User {
 // AddMember adds a person to the default workspace. The person has an API key, and uses this host.
 func (h *Host) AddMember(name string) *User {
 	h.rack.t.Helper()
-	_, err := h.client.Members("default").Create(h.rack.t.Context(), model.AddMemberRequest{User: name, Role: model.RoleMember})
+	return h.AddMemberTo("default", name)
+}
+
+// AddMemberTo is like AddMember, for any workspace.
+func (h *Host) AddMemberTo(workspace, name string) *User {
+	h.rack.t.Helper()
+	_, err := h.client.Members(workspace).Create(h.rack.t.Context(), model.AddMemberRequest{User: name, Role: model.RoleMember})
 	h.rack.Must(err)
 	key, err := h.client.CreateKey(h.rack.t.Context(), model.CreateKeyRequest{Kind: model.KeyUser, User: name})
 	h.rack.Must(err)
