@@ -9,6 +9,7 @@ import (
 
 	"berth/model"
 	"berth/state"
+	"berth/test/support/tier"
 )
 
 // kindsOfWork has commands that each occupy two GPUs. The argument is the name with further options.
@@ -97,6 +98,7 @@ func (s *scene) loopForAnHour(victim string, end model.Phase) (stops []int) {
 
 // Each case exits as soon as it starts, for an hour. The training may be stopped once, and then ever more rarely.
 func TestCrashLoopSparesNewWork(t *testing.T) {
+	tier.Gate(t)
 	for ground, setup := range map[string][]string{
 		"guarantee":  {"node n1 gpus=2", "set lab guaranteed-gpus=2", "submit ws/train gpus=2"},
 		"preemption": {"node n1 gpus=2", "submit ws/train gpus=2 priority=-10 preemptible"},

@@ -8,9 +8,11 @@ import (
 	"time"
 
 	"berth/cluster/notify/send"
+	"berth/test/support/tier"
 )
 
 func TestGuaranteeHoldsUnderClusterLimits(t *testing.T) {
+	tier.Gate(t)
 	for limit, gpus := range map[string]string{"gpus": "1", "max-concurrent-runs": "0"} {
 		t.Run(limit, func(t *testing.T) {
 			Run(t, Config{Servers: 1, GPUs: 4}, func(t *testing.T, r *Rack) {
@@ -34,6 +36,7 @@ func TestGuaranteeHoldsUnderClusterLimits(t *testing.T) {
 }
 
 func TestPreemptibleWorkGivesUpItsBudget(t *testing.T) {
+	tier.Gate(t)
 	for name, c := range map[string]struct{ low, victim, high, started string }{
 		"gang for job":   {"--gang 2", "low-1", "--max-duration 2h", "high"},
 		"sweep for gang": {"--array 0-3", "low_1", "--gang 2 --max-duration 8h", "high-1"},
@@ -60,6 +63,7 @@ func TestPreemptibleWorkGivesUpItsBudget(t *testing.T) {
 }
 
 func TestOwnerHearsOnceOfStuckJobs(t *testing.T) {
+	tier.Gate(t)
 	titles := make(chan string, 100)
 	notify := func(_ context.Context, m send.Message) error { titles <- m.Title; return nil }
 	Run(t, Config{Servers: 1, Workers: 1, GPUs: 2, Notify: notify}, func(t *testing.T, r *Rack) {

@@ -5,6 +5,8 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+
+	"berth/test/support/tier"
 )
 
 // Each host has 64 cores and 256 GiB of memory, of which 48 cores and 192 GiB belong to its GPUs.
@@ -78,6 +80,7 @@ func TestWorkWithoutGPUsBlocksNoGPU(t *testing.T) {
 
 // The guest takes all the storage that she can get without a GPU, and then borrows the GPUs.
 func TestStorageStaysFreeForPromisedGPUs(t *testing.T) {
+	tier.Gate(t)
 	for _, promise := range []string{"workspace set owner --guaranteed-gpus 4", "admin reservation create 4 --for 4h -w owner"} {
 		Run(t, Config{Servers: 1, GPUs: 4}, func(t *testing.T, r *Rack) {
 			root, guest := r.Hosts[0].User, r.Hosts[0].AddMember("guest")
@@ -108,6 +111,7 @@ func TestLargeVolumeLeavesStorageForWorkWithoutGPUs(t *testing.T) {
 
 // The setup has no GPU, so it can't have all the storage of its job.
 func TestSetupOfAJobWithALargeVolume(t *testing.T) {
+	tier.Gate(t)
 	Run(t, Config{Servers: 1}, func(t *testing.T, r *Rack) {
 		file := filepath.Join(t.TempDir(), "berth.yaml")
 		r.Must(os.WriteFile(file, []byte("setup: sleep 1\n"), 0o600))

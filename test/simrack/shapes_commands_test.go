@@ -122,10 +122,6 @@ var commandExceptions = []exception{
 		shapes: withTasks, instead: asksForPart,
 	},
 	{
-		why:  "the logs of up to 10,000 independent tasks aren't merged",
-		rows: []string{"logs"}, shapes: withTasks, instead: asksForPart,
-	},
-	{
 		why:    "each task and rank has its own volume, and acting on just one would look like acting on all",
 		rows:   []string{"volume get", "volume backup", "volume backups", "volume restore", "volume move", "volume rm"},
 		shapes: withParts, instead: asksForPart,

@@ -67,7 +67,7 @@ var endings = map[string]ending{
 	"deleted":                  {cause: each("rm train --yes"), status: deleted, isSilent: true, isFinal: true},
 	"deleted, by admin":        {cause: each("sudo rm train --yes"), status: deleted, isFinal: true},
 	"deleted, lifetime":        {flags: "--lifetime 30s", status: deleted, isFinal: true},
-	"user_removed":             {cause: each("sudo member rm {team}"), status: canceled, isSilent: true, isFinal: true},
+	"user_removed":             {cause: each("sudo member rm {team}"), status: canceled, isFinal: true},
 	"workspace_archived":       {cause: each("sudo workspace archive {team} --yes"), status: canceled, dependents: "workspace_archived", isFinal: true},
 	"kill_switch":              {cause: once("admin cluster kill-switch on --yes"), repair: once("admin cluster kill-switch off"), status: canceled},
 
