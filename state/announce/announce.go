@@ -231,7 +231,8 @@ func instanceDeleted(in entry, e *model.Event, inst *model.Instance) *model.Noti
 // memberRemoved tells a user that their removal has stopped their work, whose events they can no longer read.
 func memberRemoved(in entry, e *model.Event) *model.Notification {
 	isStop := func(other model.Event) bool {
-		return other.Workspace == e.Workspace && other.Owner == model.FormerUserPrefix+e.Object && (other.Run != "" || other.Type == "array.ended")
+		return other.Workspace == e.Workspace && strings.TrimPrefix(other.Owner, model.FormerUserPrefix) == e.Object &&
+			(other.Run != "" || other.Type == "array.ended")
 	}
 	if e.Principal == e.Object || !slices.ContainsFunc(in.events, isStop) {
 		return nil
