@@ -22,7 +22,7 @@ type RestoreVolume struct {
 func (c *RestoreVolume) apply(t *entryTx) error {
 	if task := InstanceOrTask(t, c.Instance); task != nil && task.Array != "" && t.isMemberOf(task.Workspace) {
 		return model.Errorf(model.CodeConflict, "can't restore %s: array tasks can't start from a backup", task.Name).
-			Advise("To download its files instead: `berth cp %s@%s: DIRECTORY`", task.Name, c.Backup)
+			Advise("To download its files instead: `berth cp %s DIRECTORY`", task.Name+"@"+c.Backup+":")
 	}
 	old, err := t.instances.require(c.Instance)
 	if err != nil {

@@ -89,9 +89,9 @@ func (b *Books) limitToPortion(m *Meter, lifetime, end int64) int64 {
 
 // firstGrantMS returns the time that a budget must pay for a start. While tasks of an array have reserved money, the
 // next task needs minPortionMS or its max duration: with less, its grant could end
-// although most of the budget is unspent. In a gang, the first rank decides.
+// although most of the budget is unspent. In a gang, whichever rank is placed first decides.
 func (l *budget) firstGrantMS(b *Books, run *model.Run, minGrantMS int64) int64 {
-	if l.job == nil || l.job.JobArray == nil || run.Rank > 0 || b.openJobAccount(l.job.ID).Reserved == 0 {
+	if l.job == nil || l.job.JobArray == nil || b.openJobAccount(l.job.ID).Reserved == 0 || b.findPlacedRank(run.Group) != nil {
 		return minGrantMS
 	}
 	return max(minGrantMS, min(minPortionMS, NewDemand(0, l.job.Spec.MaxDuration).LeftMS))

@@ -44,3 +44,15 @@ func TestEveryJobHasABudget(t *testing.T) {
 		})
 	}
 }
+
+// The scheduler proposes ranks in the order of their random run IDs. Admission must not depend on which comes first.
+func TestSweptGangStartsOnASmallBudget(t *testing.T) {
+	Run(t, Config{Servers: 1, GPUs: 4}, func(t *testing.T, r *Rack) {
+		h := r.Hosts[0]
+		h.Berth("admin", "price", "set", "gpu", "a100", "60")
+		for range 8 {
+			submit(h.User, "train", strings.Fields("--gang 4 --array 0 --gpus 1 --budget 8 -- sleep 1")...)
+			h.Berth("wait", "train", "--timeout", "1m")
+		}
+	})
+}
