@@ -65,8 +65,8 @@ func TestRemovedMemberIsGone(t *testing.T) {
 		wantRefusal(t, newBob, "belongs to former:bob", "logs", "former:bob/active")
 		submit(newBob, "own", "--", "sleep", "1")
 		time.Sleep(3 * time.Minute)
-		if messages.Load() != sent {
-			t.Error("the webhook of the removed member has got a message")
+		if got := messages.Load() - sent; got != 1 {
+			t.Errorf("the removed member got %d messages, want only the one about the removal", got)
 		}
 		root.Berth("transfer", "active", "--to", "bob")
 		newBob.Berth("start", "active")
@@ -109,8 +109,8 @@ func TestNameReturnsInAnotherWorkspace(t *testing.T) {
 		newAnna.Berth("wait", "own")
 		time.Sleep(3 * time.Minute)
 		wantRefusal(t, anna, "revoked", "secret", "ls", "-w", "vision")
-		if messages.Load() != sent {
-			t.Error("the webhook of the removed member has got a message")
+		if got := messages.Load() - sent; got != 1 {
+			t.Errorf("the removed member got %d messages, want only the one about the removal", got)
 		}
 	})
 }
