@@ -264,7 +264,12 @@ func (t instanceRules) requireOrDeleting(id string) (*model.Instance, error) {
 }
 
 // latestRun returns nil if the instance was never started.
-func (t *entryTx) latestRun(inst *model.Instance) *model.Run { return runs.Get(t, "id", inst.Run) }
+func (t *entryTx) latestRun(inst *model.Instance) *model.Run {
+	if inst.Run == "" {
+		return nil
+	}
+	return runs.Get(t, "id", inst.Run)
+}
 
 // isLive reports whether an instance has a pending or active run.
 func (t *entryTx) isLive(inst *model.Instance) bool {

@@ -64,7 +64,9 @@ func (t instanceRules) putWithParts(old, n *model.Instance) {
 		t.volumes.followName(old, n)
 	}
 	t.put(n)
-	t.volumes.followInstance(n)
+	if old.Name != n.Name || old.StoragePolicy != n.StoragePolicy {
+		t.volumes.followInstance(n)
+	}
 	for _, part := range storedParts(t, n) {
 		if next := n.UpdatedPart(part); !reflect.DeepEqual(next, part) {
 			t.putWithParts(part, next)

@@ -64,8 +64,11 @@ func VolumeOf(in memdb.Reader, run *model.Run) *model.Volume {
 // instanceVolume returns the present volume of a run's instance. The result is nil if the instance has no volume, or
 // if the run doesn't use a volume.
 func instanceVolume(in memdb.Reader, run *model.Run) *model.Volume {
+	if !needsVolume(run) {
+		return nil
+	}
 	inst := instances.Get(in, "id", run.Instance)
-	if inst == nil || !needsVolume(run) {
+	if inst == nil || inst.Volume == "" {
 		return nil
 	}
 	return volumes.Get(in, "id", inst.Volume)
