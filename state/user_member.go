@@ -77,7 +77,7 @@ func (c *SetMember) apply(t *entryTx) error {
 // workspace key proves no consent, because the workspace's admins can issue it.
 func (t workspaceRules) acceptMembership(w *model.Workspace) {
 	m := t.copyMember(w, t.env.Principal)
-	if m.IsUnsolicited && t.env.Caller.Workspace == "" && len(t.view().HomeWorkspaces(m.User)) == 0 {
+	if m.IsUnsolicited && t.env.Workspace == "" && len(t.view().HomeWorkspaces(m.User)) == 0 {
 		m.IsUnsolicited = false
 		t.putMember(&m)
 	}
