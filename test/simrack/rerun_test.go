@@ -18,10 +18,10 @@ var trainShapes = map[string]struct {
 	flags     []string
 	container string
 }{
-	"job":            {nil, "train"},
-	"array":          {[]string{"--array", "0-1"}, "train_1"},
-	"gang":           {[]string{"--gang", "2"}, "train-1"},
-	"array of gangs": {[]string{"--array", "0-1", "--gang", "2"}, "train_1-1"},
+	"job":   {nil, "train"},
+	"array": {[]string{"--array", "0-1"}, "train_1"},
+	"gang":  {[]string{"--gang", "2"}, "train-1"},
+	"sweep": {[]string{"--array", "0-1", "--gang", "2"}, "train_1-1"},
 }
 
 func TestDependentsGetTheLatestResults(t *testing.T) {

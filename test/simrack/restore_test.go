@@ -169,7 +169,7 @@ func TestRestoreNotifiesOwnersOfLostWork(t *testing.T) {
 		mu.Lock()
 		defer mu.Unlock()
 		for subject, want := range map[string]int{"job survivor": 0, "job finished": 1, "job rerun": 1, "job queued": 1,
-			"job new-job": 1, "array new-array": 1, "gang new-gang": 1, "job elsewhere": 1} {
+			"job new-job": 1, "array new-array": 1, "gang new-gang": 1, "array new-sweep": 1, "job elsewhere": 1} {
 			if got := strings.Count(messages, `"title":"`+subject+" was "); got != want {
 				t.Errorf("%d notifications about %s, want %d", got, subject, want)
 			}
