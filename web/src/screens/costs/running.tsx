@@ -27,7 +27,7 @@ export function ActiveRuns({ scope }: { scope: string }) {
   });
   const devices = useDevices().value.value;
   const samples = useDeviceMetrics().value.value;
-  const all = instances.value.value;
+  const all = instances.value.value?.filter(({ group }) => !group); // a gang includes its ranks
   const idle = all && devices && samples ? findIdleRuns(all, devices, samples, Date.now()) : [];
   const running = all
     ?.filter(({ array }) => !array)
