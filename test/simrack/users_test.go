@@ -109,8 +109,8 @@ func TestNameReturnsInAnotherWorkspace(t *testing.T) {
 		newAnna.Berth("wait", "own")
 		time.Sleep(3 * time.Minute)
 		wantRefusal(t, anna, "revoked", "secret", "ls", "-w", "vision")
-		if got := messages.Load() - sent; got != 1 {
-			t.Errorf("the removed member got %d messages, want only the one about the removal", got)
+		if messages.Load() != sent {
+			t.Error("the webhook of the removed member has got a message")
 		}
 	})
 }
