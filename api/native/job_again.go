@@ -109,7 +109,7 @@ func againCommand(job *model.Instance, b *model.AgainRequest) *state.CreateInsta
 	cmd := &state.CreateInstance{
 		Workspace: job.Workspace, Project: job.Project, Description: job.Description, Template: job.Template, Secrets: job.Secrets,
 		Resources: job.Resources, Kind: job.Kind, Spec: job.Spec, Policies: job.Policies, JobArray: b.JobArray, Budget: job.Budget, Start: true,
-		Ranks: make([]string, job.Size), HasLauncher: job.HasLauncher, HasDefaultFailover: job.HasDefaultFailover,
+		Ranks: make([]string, job.Size), HasLauncher: job.HasLauncher, HasDefaultFailover: job.HasDefaultFailover, LocalFolder: job.LocalFolder,
 	}
 	cmd.Spec.FreshRoot = false
 	if count := b.Resources.GPUCount; count != nil && *count != 1 {
@@ -134,6 +134,9 @@ func againCommand(job *model.Instance, b *model.AgainRequest) *state.CreateInsta
 
 // dropUninheritedSettings removes the settings that belong only to the old job from the command for a new job.
 func dropUninheritedSettings(v *api.View, old *model.Instance, cmd *state.CreateInstance) {
+	if old.Owner != v.Caller.User { // a colleague can claim any repository
+		cmd.LocalFolder = model.LocalFolder{}
+	}
 	if old.SSHKeyRestrictions.HasExpired(v.Now()) { // in the new job, a revoked key would be valid again
 		_, cmd.Spec.Env = cmd.Spec.SplitSSHKeys()
 	}

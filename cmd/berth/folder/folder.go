@@ -27,6 +27,9 @@ type Folder struct {
 	ID string
 	// Name is for people, such as laptop:~/train.
 	Name string
+	// Repository identifies the project that the folder is in. It's the same in all clones and worktrees of a git
+	// repository, on any machine. Each directory with a berth.yaml is a project of its own.
+	Repository string
 
 	state string // directory for files of this package
 }
@@ -50,8 +53,18 @@ func Find(env local.Env, dir string) (*Folder, error) {
 	if err != nil {
 		return nil, message.Errorf("can't save local state for %s: %w", path, err).Advise("Set XDG_STATE_HOME to a writable directory")
 	}
+	id, name := identify(env, seed, path)
+	repository := repositoryID(path, func(other string) string {
+		id, _ := identify(env, seed, other)
+		return id
+	})
+	return &Folder{Path: path, ID: id, Name: name, Repository: repository, state: state}, nil
+}
+
+// identify returns Folder.ID and Folder.Name for a path.
+func identify(env local.Env, seed, path string) (id, name string) {
 	machine, _ := os.Hostname() // error ignored: the path alone then names the folder
-	name := machine + ":" + path
+	name = machine + ":" + path
 	identity := name // includes the host name: another machine may have another folder at the same path
 	if below, isInHome := belowHome(env, path); isInHome {
 		identity = filepath.Join("~", below)
@@ -62,8 +75,11 @@ func Find(env local.Env, dir string) (*Folder, error) {
 	}
 	sum := hmac.New(sha256.New, []byte(seed))
 	sum.Write([]byte(identity))
-	id := base32.StdEncoding.EncodeToString(sum.Sum(nil)[:15])
-	return &Folder{Path: path, ID: strings.ToLower(id), Name: name, state: state}, nil
+	return encodeID(sum.Sum(nil)), name
+}
+
+func encodeID(hash []byte) string {
+	return strings.ToLower(base32.StdEncoding.EncodeToString(hash[:15]))
 }
 
 // stateDir returns berth's directory for files that belong to this machine and user.

@@ -19,7 +19,7 @@ import (
 
 const (
 	// berthFileName is the name of the file that describes the work of a folder: its settings, its setup and its tasks.
-	berthFileName = "berth.yaml"
+	berthFileName = folder.SettingsFile
 	// noFile is the value of --file with which no file is read.
 	noFile = "none"
 )

@@ -80,6 +80,9 @@ func (n *createFlags) buildRequest(a *cli.App, kind model.RunKind, of *task) err
 	model.Overlay(&merged, &n.request)
 	implyFaultPolicy(&merged.Spec, merged.RestartPolicy.Mode)
 	n.request = merged
+	if err := n.addRepository(a.Env); err != nil {
+		return err
+	}
 	access := slices.Concat(n.fromFile.access, n.access)
 	return access.applyToRequest(&n.request)
 }

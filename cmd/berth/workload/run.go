@@ -124,7 +124,7 @@ func (r *runFlags) run(ctx context.Context, a *cli.App, cl *client.Client, name 
 		return err
 	}
 	if r.file != nil {
-		r.request.LocalFolder = model.LocalFolder{ID: r.file.folder.ID, Path: r.file.folder.Name}
+		r.request.LocalFolder.ID, r.request.LocalFolder.Path = r.file.folder.ID, r.file.folder.Name
 	}
 	if r.file != nil && of == nil {
 		a.PrintNote("Using settings from %s (pass -f %s to ignore them)", r.file.path, noFile)

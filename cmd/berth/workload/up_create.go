@@ -59,7 +59,8 @@ func (u *upFlags) create(ctx context.Context, a *cli.App, cl *client.Client, old
 func (u *upFlags) takeOver(ctx context.Context, cl *client.Client, old *model.Instance) error {
 	if u.file != nil {
 		u.upload.isRecorded = true
-		u.request.LocalFolder = model.LocalFolder{ID: u.file.folder.ID, Name: u.name, Path: u.file.folder.Name}
+		f := &u.request.LocalFolder
+		f.ID, f.Name, f.Path = u.file.folder.ID, u.name, u.file.folder.Name
 	}
 	if old == nil {
 		return nil

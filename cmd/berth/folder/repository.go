@@ -1,0 +1,136 @@
+package folder
+
+import (
+	"cmp"
+	"crypto/sha256"
+	"net/url"
+	"os"
+	"path/filepath"
+	"regexp"
+	"strings"
+
+	"berth/internal/platform"
+)
+
+// A repository's identity protects its cache, so it comes only from what a clone's author can't choose: the .git entry,
+// which git refuses to check out, and the URL that the user cloned. Commits don't count, because forks share them. git
+// itself isn't asked, because it would accept a bare repository that is committed as ordinary files.
+
+// SettingsFile is the name of the file that makes a directory a project.
+const SettingsFile = "berth.yaml"
+
+// findAbove returns the nearest of dir and its parents that has an entry with one of the names, or "".
+func findAbove(dir string, names ...string) string {
+	for ; ; dir = filepath.Dir(dir) {
+		for _, name := range names {
+			if _, err := os.Lstat(filepath.Join(dir, name)); err == nil {
+				return dir
+			}
+		}
+		if dir == filepath.Dir(dir) {
+			return ""
+		}
+	}
+}
+
+// repositoryID returns Folder.Repository for a directory. folderID returns Folder.ID for a path.
+func repositoryID(dir string, folderID func(string) string) string {
+	project := cmp.Or(findAbove(dir, SettingsFile, ".git"), dir)
+	root := findAbove(project, ".git")
+	if root == "" {
+		return folderID(project)
+	}
+	gitDir := commonGitDir(root)
+	// The outer repository chooses a submodule's URL and commit, and hosts serve a fork's commits at its parent's URL.
+	for outer := root; outer != "" && outer != filepath.Dir(outer); {
+		outer = findAbove(filepath.Dir(outer), ".git")
+		if outer != "" && gitDir != commonGitDir(outer) && isInside(commonGitDir(outer), gitDir) {
+			root, gitDir = outer, commonGitDir(outer)
+		}
+	}
+	below, _ := filepath.Rel(root, project) // both are absolute
+	if ignoresCase(root) {
+		below = FoldName(below)
+	}
+	origin := normalizeRemote(root, originURL(readSmallFile(filepath.Join(gitDir, "config"))))
+	sum := sha256.Sum256([]byte(cmp.Or(origin, folderID(gitDir)) + "\x00" + filepath.ToSlash(below)))
+	return encodeID(sum[:])
+}
+
+// commonGitDir returns the git directory that all worktrees of the checkout at root share.
+func commonGitDir(root string) string {
+	dir := resolveFrom(root, ".git")
+	if target, isLink := strings.CutPrefix(readSmallFile(dir), "gitdir: "); isLink {
+		dir = resolveFrom(root, target)
+	}
+	return resolveFrom(dir, readSmallFile(filepath.Join(dir, "commondir")))
+}
+
+// resolveFrom returns a path, which may be relative to dir, without links.
+func resolveFrom(dir, path string) string {
+	if path = filepath.FromSlash(strings.TrimSpace(path)); !filepath.IsAbs(path) {
+		path = filepath.Join(dir, path)
+	}
+	if volume := filepath.VolumeName(path); len(volume) > len("C:") && !strings.EqualFold(volume, filepath.VolumeName(dir)) {
+		return dir // see IsOnOtherDrive
+	}
+	if resolved, err := platform.ResolveLinks(path); err == nil {
+		return resolved
+	}
+	return path
+}
+
+// readSmallFile returns the content of a regular file of up to 1 MiB, or "". Files in /proc, which may have no end,
+// have the size 0.
+func readSmallFile(file string) string {
+	if info, err := os.Stat(file); err != nil || !info.Mode().IsRegular() || info.Size() == 0 || info.Size() > 1<<20 {
+		return ""
+	}
+	text, _ := os.ReadFile(file) // an unreadable file counts as empty
+	return string(text)
+}
+
+// originURL returns the URL of the remote "origin" in a git config file, or else that of the first remote.
+func originURL(config string) (first string) {
+	section := ""
+	for line := range strings.Lines(config) {
+		key, value, _ := strings.Cut(line, "=")
+		key, value = strings.TrimSpace(key), strings.Trim(strings.TrimSpace(value), `"`)
+		switch {
+		case strings.HasPrefix(key, "["):
+			section = key
+		case key == "url" && section == `[remote "origin"]`:
+			return value
+		case key == "url" && strings.HasPrefix(section, `[remote "`):
+			first = cmp.Or(first, value)
+		}
+	}
+	return first
+}
+
+// scpRemote matches [USER@]HOST:PATH. A single letter before the colon is a drive.
+var scpRemote = regexp.MustCompile(`^([^/:]{2,}):(.*)$`)
+
+// normalizeRemote returns the same text for the SSH and HTTPS URLs of a repository, without credentials.
+func normalizeRemote(root, remote string) string {
+	if m := scpRemote.FindStringSubmatch(remote); m != nil && !strings.Contains(remote, "://") {
+		remote = "ssh://" + m[1] + "/" + m[2]
+	}
+	u, err := url.Parse(remote)
+	switch {
+	case remote == "":
+	case !strings.Contains(remote, "://") || strings.HasPrefix(remote, "file://"):
+		if remote = strings.TrimPrefix(remote, "file://"); !filepath.IsAbs(remote) {
+			remote = filepath.Join(root, remote)
+		}
+		remote = filepath.ToSlash(filepath.Clean(remote))
+	case err != nil || strings.ContainsAny(remote, "?#"): // git may read it differently
+		return ""
+	default:
+		remote = strings.TrimSuffix(strings.TrimSuffix(strings.ToLower(u.Host), ":22"), ":443") + "/" + strings.Trim(u.Path, "/")
+		if user := u.User.Username(); u.Scheme == "ssh" && user != "git" && user != "" { // the path may be in this user's home
+			remote = user + "@" + remote
+		}
+	}
+	return strings.TrimSuffix(strings.TrimSuffix(remote, ".git"), "/")
+}
