@@ -74,7 +74,7 @@ func (w *worker) reportEndAndVolume(ctx context.Context, end model.RunReport, a 
 		list, err := w.agent.cfg.Volumes.List(ctx)
 		end.HasNoVolume = err == nil && !slices.ContainsFunc(list, func(v runtime.Volume) bool { return v.ID == id })
 	}
-	w.reportEnd(&end)
+	w.reportEnd(w.blameMissingSrun(&end))
 	if id != "" && w.progress.mountedDisk == "" { // otherwise the report follows the unmount
 		w.agent.reportIdleVolume(ctx, id)
 	}

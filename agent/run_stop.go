@@ -81,7 +81,7 @@ func (w *worker) explainStop(in input) (reason, message string) {
 	if p.end != nil {
 		reason, cause = p.end.Reason, p.end.Message
 	}
-	message = fmt.Sprintf("sent SIGTERM, will send SIGKILL in %s", words.Duration(left))
+	message = fmt.Sprintf("sent %s, will send SIGKILL in %s", cmp.Or(in.assignment, &model.Assignment{}).Spec.StopSignalName(), words.Duration(left))
 	if cause != "" {
 		message = cause + "; " + message
 	}

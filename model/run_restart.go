@@ -37,6 +37,7 @@ type RestartRequest RestartOptions[*int]
 const (
 	RestartOnUnreachable = "on-unreachable" // with the failover time
 	RestartOnGPUFault    = "on-gpu-fault"   // the fault policy
+	RestartOnTimeout     = "on-timeout"     // with TimeoutRestarts
 )
 
 // DescribeRestart returns all settings that say when the instance starts again, as the value of the flag --restart, such
@@ -45,6 +46,9 @@ func (i *Instance) DescribeRestart() string {
 	text := string(i.RestartPolicy.WithDefault(i.Kind).Mode)
 	if limit := i.RestartPolicy.MaxRestarts; limit > 0 && text != string(RestartNever) {
 		text += fmt.Sprintf(":%d", limit)
+	}
+	if i.TimeoutRestarts > 0 {
+		text += fmt.Sprintf(",%s:%d", RestartOnTimeout, i.TimeoutRestarts)
 	}
 	if i.FailoverAfter > 0 {
 		text += "," + RestartOnUnreachable + ":" + words.Seconds(int64(i.FailoverAfter))

@@ -2,6 +2,7 @@ package model
 
 import (
 	"cmp"
+	"io/fs"
 	"path"
 	"strings"
 )
@@ -36,4 +37,16 @@ func (s *RunSpec) SetWorkDir(dir string) error {
 	}
 	s.WorkDir = path.Join(cmp.Or(s.VolumePath, DefaultDataDir), clean)
 	return validateName("work_dir", s.WorkDir, MaxText)
+}
+
+func (s *RunSpec) validateResultsDir() error {
+	switch dir := path.Clean(s.ResultsDir); {
+	case s.ResultsDir == "":
+	case dir == "." || !fs.ValidPath(dir) || strings.ContainsAny(dir, `~$*?{},\`):
+		return InvalidField("results_dir", "must be one subdirectory of the working directory, without variables or patterns (got %.80q)", s.ResultsDir).
+			Advise("Use a path like outputs, or have your program write to $BERTH_RESULTS")
+	case s.Init != nil && !*s.Init:
+		return InvalidField("results_dir", "requires berth's init").Advise("Have your program write to $BERTH_RESULTS instead")
+	}
+	return validateName("results_dir", s.ResultsDir, MaxName)
 }

@@ -1,6 +1,10 @@
 package model
 
-import "slices"
+import (
+	"regexp"
+	"slices"
+	"strings"
+)
 
 // CommandVariable is the template variable that holds a job's command line. If it's optional and left empty, a template
 // command that takes it as an argument is dropped, so the image's default command runs.
@@ -46,7 +50,7 @@ func (t *Template) Render(values map[string]string, random func() string) (spec 
 		if isForNode {
 			return expandForNode(text, public, secrets)
 		}
-		return expandAll(text, public)
+		return expandAll(withoutExec(text, public[CommandVariable]), public)
 	})
 	spec = layer.WithDefaults()
 	if line, isDeclared := public[CommandVariable]; isDeclared && line == "" && slices.Contains(t.Command, "${"+CommandVariable+"}") {
@@ -57,6 +61,17 @@ func (t *Template) Render(values map[string]string, random func() string) (spec 
 		return spec, nil, nil, InvalidField("entrypoint", "a command is required when the entrypoint is empty")
 	}
 	return spec, public, secrets, spec.Validate()
+}
+
+// execOfCommand matches a shell's exec whose arguments include CommandVariable.
+var execOfCommand = regexp.MustCompile(`(?m)((?:^|[;&|]|\bthen|\belse)[ \t]*)exec[ \t]+((?:[^;&|\n'"]|\\\n|"[^"]*"|'[^']*')*\$\{` + CommandVariable + `\})`)
+
+// withoutExec adapts a template's script to a line with several commands. "exec a && b" would skip b and succeed.
+func withoutExec(script, line string) string {
+	if !strings.ContainsAny(line, ";&|\n") {
+		return script
+	}
+	return execOfCommand.ReplaceAllString(script, "$1$2")
 }
 
 // WithStoredKeys returns the template for a user with stored SSH keys: variables for public keys may

@@ -19,6 +19,8 @@ type Spec struct {
 	// gracefully, false means the program of the image, and nil means berth-helper unless the program
 	// is a known init, such as that of s6-overlay.
 	Init *bool
+	// StopSignal overrides the STOPSIGNAL of the image.
+	StopSignal string
 	// Prelude has arguments for berth-helper. If set, berth-helper runs first, with Prelude, "--" and the command line of
 	// PID 1, and must replace itself by that command line.
 	Prelude  []string

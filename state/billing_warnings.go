@@ -31,7 +31,7 @@ func (m Costs) BudgetWarning(run *model.Run, by Caller) *model.Warning {
 	if denial != nil {
 		w.EndsAt, w.Message = denial.EndsAt, short[0].Title+" is running out"
 	}
-	w.Message += describeGrace(stopGrace(run))
+	w.Message += describeGrace(run, stopGrace(run))
 	return w
 }
 

@@ -241,7 +241,7 @@ func (t instanceRules) checkChangeAtPriority(old, n *model.Instance) error {
 	case denial == nil || n.Priority != old.Priority:
 		return denial
 	case n.Resources == old.Resources && n.Preemptible == old.Preemptible && n.JobArray.MaxParallel() == old.JobArray.MaxParallel() &&
-		n.Spec.MaxDuration == old.Spec.MaxDuration && n.Spec.IdleTimeout == old.Spec.IdleTimeout:
+		n.Spec.MaxDuration == old.Spec.MaxDuration && n.Spec.IdleTimeout == old.Spec.IdleTimeout && n.TimeoutRestarts <= old.TimeoutRestarts:
 		return nil
 	}
 	return t.deniedError(fmt.Sprintf(

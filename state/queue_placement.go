@@ -144,7 +144,7 @@ func (t placer) apply(run *model.Run, s *Suggestion, q billing.Quote) {
 // FailsRun reports whether the suggestion ends a run that no node could ever take. The restart of a failed or lost run
 // waits instead.
 func (s *Suggestion) FailsRun(run *model.Run) bool {
-	return s.Kind == SuggestFail && run.Restarts == 0 && run.Losses == 0
+	return s.Kind == SuggestFail && run.Restarts == 0 && run.Losses == 0 && run.Timeouts == 0
 }
 
 // place assigns an admitted run to a node and devices, or returns why the run can't be placed there. All runs with a

@@ -24,7 +24,9 @@ func crashLoopHolder(in memdb.Reader, run *model.Run) *model.Instance {
 }
 
 // isStartedByUser reports whether a run is neither a counted restart nor the next task of an array.
-func isStartedByUser(run *model.Run) bool { return run.Restarts == 0 && run.Array == "" }
+func isStartedByUser(run *model.Run) bool {
+	return run.Restarts == 0 && run.Timeouts == 0 && run.Array == ""
+}
 
 // countCrash updates Instance.CrashLoop after a run of inst, or its whole gang, has ended.
 func (t restarter) countCrash(inst *model.Instance, ended *model.Run) {
@@ -76,7 +78,7 @@ func SparedUntil(in memdb.Reader, waiting *model.Run, victims []*model.Run, now 
 
 func sparedFromCrashes(loop model.CrashLoop, waiting, victim *model.Run) (until time.Time) {
 	// One crash, or the crashes of other tasks, only protect work that has already had to start over.
-	if loop.Count > 0 && victim.Attempt > 1 || loop.Count > 1 && waiting.Restarts > 1 {
+	if loop.Count > 0 && victim.Attempt > 1 || loop.Count > 1 && waiting.Restarts+waiting.Timeouts > 1 {
 		return earliest(victim.Times.Assigned, loop.LastAt).Add(minSpareTime << (loop.Count - 1))
 	}
 	return until

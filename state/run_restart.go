@@ -3,6 +3,7 @@ package state
 import (
 	"cmp"
 	"fmt"
+	"slices"
 	"time"
 
 	"berth/internal/words"
@@ -12,10 +13,11 @@ import (
 
 // When a run ends although its instance should be running, a new run may follow. A failure of the program counts for
 // max_restarts (Run.Restarts), and the next run has a growing delay. A stop for an outside reason, such as a drain or a
-// preemption, doesn't count (requeue). Failed GPUs and lost nodes have their own counts, Run.GPUFailures and Run.Losses.
+// preemption, doesn't count (requeue). Failed GPUs and lost nodes have their own counts, Run.GPUFailures and Run.Losses,
+// and so does the max duration: Run.Timeouts.
 
 // restart applies the restart policy after a run has ended although its instance should be
-// running. No run follows a run that was never placed, or that has reached its max duration.
+// running. No run follows a run that was never placed. After the max duration, only TimeoutRestarts applies.
 // All other failures count alike, whether of the process or of the node: nobody can know which
 // failure a restart solves. The delays between restarts limit the waste.
 func (t restarter) restart(inst *model.Instance, ended *model.Run) {
@@ -53,12 +55,36 @@ func (t restarter) restart(inst *model.Instance, ended *model.Run) {
 			return
 		}
 	}
+	if t.restartAfterTimeout(inst, ended) {
+		return
+	}
 	// Local restarts share one max duration, so the last process hasn't had all of it.
 	hasUsedMaxDuration := ended.Reason == model.ReasonMaxDuration && ended.LocalRestarts.Total == 0
 	if ended.Node == "" || hasUsedMaxDuration || !policy.ShouldRestart(ended.Phase) {
 		return
 	}
 	t.restartCounted(inst, ended, policy)
+}
+
+// restartAfterTimeout handles a job that has reached its max duration and asked to be requeued. The next run joins the end
+// of the queue and must be admitted like any other, so the time limit still lets others take their turn.
+func (t restarter) restartAfterTimeout(inst *model.Instance, ended *model.Run) bool {
+	if inst.Kind != model.KindJob || inst.TimeoutRestarts == 0 || ended.Phase != model.PhaseFailed {
+		return false
+	}
+	// A rank can crash, and report it first, because its peer exited at the time limit.
+	if !slices.ContainsFunc(gangRanks(t, inst), func(rank *model.Instance) bool { return t.latestRun(rank).Reason == model.ReasonMaxDuration }) {
+		return false
+	}
+	n := *ended
+	switch n.Timeouts++; {
+	case n.Timeouts > inst.TimeoutRestarts:
+		t.giveUp(ended, fmt.Sprintf("requeue limit reached (%d)", inst.TimeoutRestarts))
+	case !t.giveUpWithoutSpace(inst, ended, n.Timeouts):
+		t.addNextRuns(inst, &n, failureCounts{n.Restarts, gpuFailuresUntil(ended, n.Times.Ended)}, time.Time{},
+			fmt.Sprintf("requeued (%d of %d) after run %d reached its max duration", n.Timeouts, inst.TimeoutRestarts, n.Attempt))
+	}
+	return true
 }
 
 // wasLostBeforeStart reports whether a run was lost with its node before it, or any rank of its gang, had a process.
@@ -76,8 +102,7 @@ func (t restarter) restartCounted(inst *model.Instance, ended *model.Run, policy
 		t.giveUp(ended, fmt.Sprintf("restart limit reached (%d)", policy.MaxRestarts))
 		return
 	}
-	if count > restartsWithoutSpace && !resetsCounts(inst, ended) && lacksSpaceForRestarts(t, ended) {
-		t.giveUp(ended, "not restarting because "+ended.User+"'s run history quota is nearly exhausted. Fix what's causing the repeated restarts")
+	if t.giveUpWithoutSpace(inst, ended, count) {
 		return
 	}
 	which := fmt.Sprintf("restart %d", count)
@@ -115,6 +140,7 @@ func (t restarter) addNextRuns(inst *model.Instance, ended *model.Run, counts fa
 			n.User = rank.Owner
 		}
 		n.GPUFailures, n.Losses = counts.gpuFailures, countLosses(inst, ended)
+		n.Timeouts = ended.Timeouts
 		n.NotBefore, n.Message = notBefore, message
 		if ended.Phase == model.PhaseStopped { // the cluster has stopped the run, so it keeps its age in the queue
 			n.QueueKey = cmp.Or(ended.QueueKey, ended.ID)
@@ -253,6 +279,15 @@ func (t runRules) shrinkReplaced(id string) {
 
 // restartsWithoutSpace is how many restarts an instance gets although lacksSpaceForRestarts is true.
 const restartsWithoutSpace = 3
+
+// giveUpWithoutSpace ends a loop of quick restarts that is about to fill the quota, and reports whether it did.
+func (t restarter) giveUpWithoutSpace(inst *model.Instance, ended *model.Run, count int) bool {
+	if count > restartsWithoutSpace && !resetsCounts(inst, ended) && lacksSpaceForRestarts(t, ended) {
+		t.giveUp(ended, "not restarting because "+ended.User+"'s run history quota is nearly exhausted. Fix what's causing the repeated restarts")
+		return true
+	}
+	return false
+}
 
 // lacksSpaceForRestarts reports whether the user of a run has used three quarters of the quota for history, such as ended
 // runs.

@@ -37,11 +37,11 @@ func (t runRules) putWarned(n *model.Run, w *model.Warning) {
 }
 
 // describeGrace returns the end of the message for a warning whose time is that of SIGKILL. Most programs end at SIGTERM.
-func describeGrace(grace time.Duration) string {
+func describeGrace(run *model.Run, grace time.Duration) string {
 	if grace == 0 {
 		return ""
 	}
-	return " (SIGTERM is sent up to " + words.Duration(grace) + " earlier)"
+	return " (" + run.Spec.StopSignalName() + " is sent up to " + words.Duration(grace) + " earlier)"
 }
 
 // withdrawWarning writes a run without the warning with a reason. why is the message of the event.
@@ -90,7 +90,7 @@ func findLeaseEnd(in memdb.Reader, run *model.Run) model.Warning {
 		return model.Warning{}
 	}
 	return model.Warning{EndsAt: m.Lease.PaidUntil,
-		Text: message.New("node %s is unreachable, so the run's prepaid time can't be extended%s", node.Name, describeGrace(stopGrace(run))).
+		Text: message.New("node %s is unreachable, so the run's prepaid time can't be extended%s", node.Name, describeGrace(run, stopGrace(run))).
 			Advise("The run will continue if the node comes back in time")}
 }
 

@@ -8,7 +8,7 @@ image: pytorch/pytorch:latest
 entrypoint: [""]
 command:
   - /bin/sh
-  - -c
+  - -ec
   - exec torchrun --nproc-per-node="$BERTH_GPU_COUNT" ${command}
 variables:
   - {name: command, type: string, description: Python file and its arguments, default: train.py}

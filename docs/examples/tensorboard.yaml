@@ -8,11 +8,12 @@ kind: job
 image: pytorch/pytorch:latest
 entrypoint: [""]
 command:
-  - /bin/sh
+  - /.berth/helper
+  - sh # bash, if the image has it
   - -c
   - |
     command -v tensorboard >/dev/null || pip install --quiet tensorboard
-    tensorboard --logdir /workspace/runs --host 0.0.0.0 --port 6006 &
+    (tensorboard --logdir /workspace/runs --host 0.0.0.0 --port 6006 &)
     exec ${command}
 env:
   - {name: PIP_BREAK_SYSTEM_PACKAGES, value: "1"} # some images block pip install without it

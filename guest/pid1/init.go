@@ -51,6 +51,9 @@ func ParseArgs(args []string) (stop unix.Signal, command []string, ok bool) {
 func Run(stop unix.Signal, args []string) int {
 	signals := make(chan os.Signal, 64)
 	signal.Notify(signals)
+	if !linkResults() {
+		return 1
+	}
 	child, code := spawn(args)
 	if code == 0 {
 		c := &containerInit{command: child, stop: stop, seesAll: seesOwnProcesses()}
@@ -58,6 +61,9 @@ func Run(stop unix.Signal, args []string) int {
 	}
 	if sentence := diagnose.Explain(args, code); sentence != "" {
 		fmt.Fprintln(os.Stderr, "berth:", sentence)
+	}
+	if !linkResults() { // the program may have replaced the link with a new directory
+		return max(code, 1)
 	}
 	return code
 }

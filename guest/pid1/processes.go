@@ -13,6 +13,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"berth/agent/guard"
+	spec "berth/model/process"
 	"berth/runtime/diagnose"
 )
 
@@ -68,6 +69,9 @@ func readProcess(pid int, stop unix.Signal) (process, error) {
 	}
 	p := process{pid: pid, ProcessStat: stat}
 	p.readCommand(string(command))
+	if strings.HasPrefix(string(command), spec.HelperPath+"\x00") { // like any Go program, it catches signals only to drop them
+		stop = unix.SIGTERM
+	}
 	p.readSignals(string(status), stop)
 	input, _ := os.Readlink(dir + "fd/0") // fails for processes of other users
 	p.readsPipe = strings.HasPrefix(input, "pipe:")

@@ -13,6 +13,7 @@ import (
 //     don't: a launcher such as torchrun passes the signal on, and a program that saves its work still
 //     needs its children. All other processes continue, because they may be the other end of a pipe.
 //     Only the processes above the programs are suspended, such as the shell of "train; next".
+//     If the stop signal isn't SIGTERM, a launcher that only handles SIGTERM can't pass it on, so the programs below it go first.
 //  2. A shell can run its trap only after its foreground job has ended. If the job has no handler, the
 //     job gets SIGTERM.
 //  3. When all these programs and shells have ended, all remaining processes get SIGTERM.
@@ -122,7 +123,7 @@ func (r *stopRound) signalFirst(p *process) (isRunning bool) {
 	case r.isSignaled(p):
 		return true
 	case p.handled != 0 && !p.hostsSessions():
-		if !r.signalTerminals(p) {
+		if !r.signalPastLauncher(p) && !r.signalTerminals(p) {
 			r.signal(p)
 		}
 		return true
@@ -134,6 +135,24 @@ func (r *stopRound) signalFirst(p *process) (isRunning bool) {
 	}
 	return isRunning
 }
+
+// signalPastLauncher sends a custom stop signal to the programs below p that handle it, unless p does. The result is true
+// while such a program is running.
+func (r *stopRound) signalPastLauncher(p *process) (isRunning bool) {
+	if p.handlesCustomSignal() {
+		return false
+	}
+	for _, child := range r.children[p.pid] {
+		if child.handlesCustomSignal() {
+			isRunning = r.signalFirst(child) || isRunning
+		} else {
+			isRunning = r.signalPastLauncher(child) || isRunning
+		}
+	}
+	return isRunning
+}
+
+func (p *process) handlesCustomSignal() bool { return p.handled != 0 && p.handled != unix.SIGTERM }
 
 // hostsSessions reports whether the end of the process would end programs that users have started there: the process is
 // an interactive shell, an SSH server or part of a terminal that berth keeps open after its client disconnects.

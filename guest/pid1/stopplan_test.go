@@ -14,6 +14,7 @@ import (
 
 // Processes of the tests. The PID is the position in the list plus 10.
 func program(parent int) process    { p := simple(parent); p.handled = unix.SIGTERM; return p }
+func onUSR1(parent int) process     { p := simple(parent); p.handled = unix.SIGUSR1; return p }
 func simple(parent int) process     { return process{ProcessStat: guard.ProcessStat{Parent: parent}} }
 func trapShell(parent int) process  { p := program(parent); p.isShell = true; return p }
 func pipeReader(parent int) process { p := simple(parent); p.readsPipe = true; return p }
@@ -70,6 +71,9 @@ func TestStopOrder(t *testing.T) {
 		{"sh -c 'program | tee log'", []process{simple(1), program(10), pipeReader(10)}, "10 STOP, 11 TERM | 10 TERM CONT | 12 TERM CONT"},
 		{"trap … TERM; program | tee log", []process{trapShell(1), program(10), pipeReader(10)}, "10 TERM, 11 TERM | 12 TERM CONT"},
 		{"a launcher with workers", []process{program(1), program(10), program(10)}, "10 TERM | 11 TERM, 12 TERM"},
+		{"workers with a custom signal", []process{program(1), onUSR1(10), simple(10), onUSR1(12)}, "11 USR1, 13 USR1 | 10 TERM | 12 TERM CONT"},
+		{"a launcher with a custom signal", []process{onUSR1(1), onUSR1(10)}, "10 USR1 | 11 USR1"},
+		{"a trap for another signal", []process{trapShell(1), background(onUSR1(10))}, "11 USR1 | 10 TERM"},
 		{"a daemon", []process{simple(1), program(1)}, "11 TERM | 10 TERM CONT"},
 		{"berth exec", []process{program(1), program(0)}, "10 TERM, 11 TERM"},
 		{"a trap that waits for a program", []process{trapShell(1), program(10), simple(10)}, "10 TERM, 11 TERM | 12 TERM CONT"},

@@ -17,6 +17,9 @@ type ExecSpec struct {
 // HelperPath is the path of the program berth-helper in every container.
 const HelperPath = "/.berth/helper"
 
+// ResultsDirVariable tells berth's init which directory to keep as a job's results.
+const ResultsDirVariable = "BERTH_RESULTS_FROM"
+
 // HelperExitNoSpace is the exit code of "berth-helper tar-in" when the disk is full.
 const HelperExitNoSpace = 28
 

@@ -137,7 +137,7 @@ func (r *Runtime) storeRecord(ctx context.Context, c *creation) error {
 	if slices.ContainsFunc(c.spec.Mounts, func(m runtime.Mount) bool { return m.Share }) {
 		labels[sharesLabel] = "true"
 	}
-	if stop := stopSignalOf(c.details.config); stop != unix.SIGTERM && !isHelperPID1(c.spec, c.details.config) {
+	if stop := stopSignalOf(c.spec, c.details.config); stop != unix.SIGTERM && !isHelperPID1(c.spec, c.details.config) {
 		labels[stopSignalLabel] = strconv.Itoa(int(stop))
 	}
 	c.record = containers.Container{

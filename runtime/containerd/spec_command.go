@@ -60,9 +60,9 @@ func isHelperPID1(spec runtime.Spec, image ocispec.ImageConfig) bool {
 	return !hasOwnInit(spec, command) || command[0] == runtime.HelperPath
 }
 
-// stopSignalOf returns the STOPSIGNAL of an image. An invalid signal counts as SIGTERM.
-func stopSignalOf(image ocispec.ImageConfig) unix.Signal {
-	stop, err := signal.ParseSignal(cmp.Or(image.StopSignal, "TERM"))
+// stopSignalOf returns the stop signal of a spec, or else of its image. An invalid signal counts as SIGTERM.
+func stopSignalOf(spec runtime.Spec, image ocispec.ImageConfig) unix.Signal {
+	stop, err := signal.ParseSignal(cmp.Or(spec.StopSignal, image.StopSignal, "TERM"))
 	if err != nil || stop < 1 || stop > 64 {
 		return unix.SIGTERM
 	}
@@ -77,7 +77,7 @@ func setCommand(p *specs.Process, spec runtime.Spec, image ocispec.ImageConfig, 
 		return
 	}
 	p.Args = []string{runtime.HelperPath, "init"}
-	if stop := stopSignalOf(image); stop != unix.SIGTERM {
+	if stop := stopSignalOf(spec, image); stop != unix.SIGTERM {
 		p.Args = append(p.Args, "--stop-signal", strconv.Itoa(int(stop)))
 	}
 	p.Args = slices.Concat(p.Args, []string{"--"}, withoutSimpleInit(command))

@@ -89,7 +89,7 @@ func TestOnlyInitHasCapabilities(t *testing.T) {
 
 func TestLimitsOfCommands(t *testing.T) {
 	for text, want := range map[string]unix.Signal{"1": 1, "64": 64, "65": unix.SIGTERM, "-1": unix.SIGTERM} {
-		if got := stopSignalOf(ocispec.ImageConfig{StopSignal: text}); got != want {
+		if got := stopSignalOf(runtime.Spec{}, ocispec.ImageConfig{StopSignal: text}); got != want {
 			t.Errorf("STOPSIGNAL %s: %d", text, got)
 		}
 	}

@@ -80,7 +80,7 @@ var ContainerFlags = FlagHints{
 	{"cpuset-cpus cpu-shares cpu-quota", "use --cpus 8"},
 	{"tmpfs storage-opt disk-size", "use --storage 100GiB for disk space, or --shm-size for /dev/shm"},
 	{"platform", "the image must match the node's architecture"},
-	{"stop-timeout stop-signal grace-period", "use --stop-grace 2m to set the time between SIGTERM and SIGKILL"},
+	{"stop-timeout grace-period", "use --stop-grace 2m to set the time between SIGTERM and SIGKILL"},
 	{"log-driver log-opt", "output is always saved; view it with berth logs NAME"},
 
 	{"accelerators instance-type", "use --gpus 2 --gpu-type A100"},
@@ -180,10 +180,42 @@ var removedSettings = FlagHints{
 	{"on-fault", "use restart: on-gpu-fault"},
 }
 
+// foreignSettings has the keys of SkyPilot, dstack, dev container and Compose files, in lowercase.
+var foreignSettings = FlagHints{
+	{"run script cmd", "put commands in a task, as in tasks: {train: python train.py}"},
+	{"args", "add the arguments to the task's command"},
+	{"resources hostrequirements", "set resources directly, as in gpus: 2, gpu-type: A100, cpus: 8 and memory: 32GiB"},
+	{"accelerators instance-type instance-types", "use gpus: 2 and gpu-type: A100"},
+	{"disk-size", "use storage: 100GiB"},
+	{"num-nodes nodes nnodes", "use gang: 2 in a task"},
+	{"envs environment containerenv remoteenv", "use env: {MODE: fast, DATA: null}, where null marks a required variable"},
+	{"secrets", "use secret: [HF_TOKEN], and store the value with berth secret set HF_TOKEN"},
+	{"workdir working-dir workspacefolder workspacemount repos", "use upload: DIR; commands start in the uploaded copy"},
+	{"file-mounts files mounts volumes", "use upload: DIR for code, share: NAME:/PATH for datasets and results: DIR for output"},
+	{"outputs output artifacts", "use results: DIR"},
+	{"type kind", "remove it; berth run starts jobs, and berth up starts dev boxes and services"},
+	{"python nvcc image-id", "choose an image, as in image: python:3.12"},
+	{"build dockerfile dockercomposefile", "push the image to a registry and use image: NAME, or install packages with setup: COMMAND"},
+	{"features init oncreatecommand updatecontentcommand postcreatecommand", "install packages with setup: COMMAND"},
+	{"initializecommand poststartcommand postattachcommand", "move the command to setup: (runs once) or to a task"},
+	{"ide customizations extensions", "remove it, and connect your editor over SSH (see docs/recipes/vscode.md)"},
+	{"forwardports appport portsattributes service", "use ports: [8080]"},
+	{"runargs", "use settings instead of Docker flags, as in gpus: 1 and shm-size: 8GiB"},
+	{"remoteuser containeruser", "remove it; containers run as the image's user"},
+	{"cloud infra region regions zone backends fleets", "remove it, or choose nodes with on: pool=NAME"},
+	{"use-spot spot-policy", "use preemptible: true"},
+	{"job-recovery spot-recovery", "use restart: on-failure:3"},
+	{"autostop idle-duration inactivity-duration utilization-policy", "use idle-timeout: 30m"},
+	{"max-price", "use budget: 50 in a task to cap its total cost"},
+	{"time timeout time-limit", "use max-duration: 4h"},
+	{"signal stop-duration", "use stop-signal: USR1 and stop-grace: 2m"},
+	{"requeue", "use restart: on-timeout:5"},
+}
+
 // SettingHint returns what to write instead of a key that berth.yaml doesn't have, or an empty string.
 func SettingHint(key string) string {
-	key = strings.ReplaceAll(key, "_", "-") // SkyPilot's files have num_nodes
-	return cmp.Or(removedSettings.find(key), RemovedFlags.find(key), ContainerFlags.find(key), credentialFlags.find(key))
+	key = strings.ReplaceAll(strings.ToLower(key), "_", "-") // SkyPilot's files have num_nodes
+	return cmp.Or(removedSettings.find(key), foreignSettings.find(key), RemovedFlags.find(key), ContainerFlags.find(key), credentialFlags.find(key))
 }
 
 // dockerValueHint returns the hint for a value that only Docker's flag of the same name accepts.

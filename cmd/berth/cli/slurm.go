@@ -40,10 +40,11 @@ var SlurmOptions = []SlurmOption{
 	{"--array -a", "use berth run NAME --array 0-99%10, with {index} in the command for the task index; to change the %10 later, use berth set NAME --max-parallel 4"},
 	{"--dependency -d", "use --after JOB instead of afterok:JOB, and --after JOB:any instead of afterany:JOB"},
 	{"--qos -q --nice", "use --priority -10 to let other jobs go first, and --preemptible to let them preempt yours"},
-	{"--requeue --no-requeue", "use --restart on-unreachable:15m to requeue after a node failure (the default for gangs), or --restart on-failure:3 after any failure"},
+	{"--requeue --no-requeue", "use --restart on-unreachable:15m to requeue after a node failure (the default for gangs), " +
+		"--restart on-timeout:5 at the time limit, or --restart on-failure:3 after any failure"},
 	{"--export", "jobs don't inherit your environment; pass variables with --env NAME or --env-file FILE"},
 	{"--chdir -D", "use --upload DIRECTORY; the command starts in the uploaded copy"},
-	{"--signal", "use --stop-grace 2m to get SIGTERM two minutes before the job is killed"},
+	{"--signal", "use --stop-signal USR1 --stop-grace 2m instead of USR1@120, and --restart on-timeout:5 to requeue afterward"},
 	{"--exclusive", "GPUs are exclusive by default; to get a whole node, request all of its CPUs, e.g. --cpus 64"},
 	{"--nodelist -w --exclude -x", "use --on gpu-1,gpu-2 to choose nodes, and --on node!=gpu-3 to exclude a node"},
 	{"--begin -b", "start times aren't supported; to wait for another job, use --after JOB"},

@@ -4,6 +4,7 @@ package input
 
 import (
 	"bytes"
+	"cmp"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -14,6 +15,8 @@ import (
 	"strings"
 
 	"go.yaml.in/yaml/v3"
+
+	"berth/internal/message"
 )
 
 // Document is a file that was read.
@@ -58,9 +61,9 @@ func (d *Document) parse(text []byte) error {
 		return d.syntaxError(text, err)
 	}
 	d.root = document.Content[0]
-	switch err := decoder.Decode(new(yaml.Node)); {
+	switch err := decoder.Decode(&document); {
 	case err == nil:
-		return fmt.Errorf("%s: only one YAML document per file is supported", d.name)
+		return fmt.Errorf("%s: only one YAML document per file is supported (remove the --- on line %d)", d.name, document.Line)
 	case !errors.Is(err, io.EOF):
 		return d.syntaxError(text, err)
 	}
@@ -78,11 +81,19 @@ func (d *Document) syntaxError(text []byte, err error) error {
 		}
 	}
 	m := syntaxMessage.FindStringSubmatch(err.Error())
-	if m == nil || m[1] == "" {
+	if m == nil {
 		return fmt.Errorf("%s: invalid YAML: %w", d.name, err)
 	}
-	return fmt.Errorf("%s:%s: invalid YAML: %s", d.name, m[1], m[2])
+	line := cmp.Or(m[1], "1") // the library doesn't name the first line, or that of an unknown alias
+	if alias := unknownAlias.FindStringSubmatch(m[2]); alias != nil {
+		before, _, _ := strings.Cut(string(text), "*"+alias[1])
+		line = strconv.Itoa(strings.Count(before, "\n") + 1)
+	}
+	return message.Errorf("%s:%s: invalid YAML: %s", d.name, line, m[2]).
+		Advise(`Check the indentation and brackets, start comments with #, and quote values that contain ": " or start with a symbol`)
 }
+
+var unknownAlias = regexp.MustCompile(`^unknown anchor '(.*)'`)
 
 // errorf returns an error about a node.
 func (d *Document) errorf(n *yaml.Node, field, format string, args ...any) error {

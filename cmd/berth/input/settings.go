@@ -7,6 +7,8 @@ import (
 	"strings"
 
 	"go.yaml.in/yaml/v3"
+
+	"berth/internal/message"
 )
 
 // Setting is a key of a file with settings, such as "gpus: 1".
@@ -49,7 +51,7 @@ func (s Setting) Settings() ([]Setting, error) {
 		case pair[0].Tag == "!!merge":
 			merged, err = key.Settings()
 		case slices.ContainsFunc(own, key.hasSameName):
-			err = s.in.errorf(pair[0], key.Name, "duplicate key")
+			err = s.in.errorf(pair[0], key.Name, "duplicate key (remove or rename one)")
 		default:
 			own = append(own, key)
 		}
@@ -69,34 +71,67 @@ func resolveAlias(n *yaml.Node) *yaml.Node {
 	return n
 }
 
+// IsNull reports whether the value is null, ~ or missing.
+func (s Setting) IsNull() bool { return s.value.Tag == "!!null" }
+
+// Errorf returns an error that starts with the setting's line and name.
+func (s Setting) Errorf(format string, args ...any) *message.Error {
+	return message.Errorf("%s: %s: %w", s.Place, s.Name, fmt.Errorf(format, args...))
+}
+
+// Text returns a single value as written in the file. Null is an error.
+func (s Setting) Text() (string, error) {
+	switch {
+	case s.IsNull():
+		return "", s.Errorf("missing value").Advise(`Set a value or remove the entry. If you mean the text %q, quote it`, s.value.Value)
+	case s.value.Kind != yaml.ScalarNode:
+		return "", s.Errorf("expected a string or a number").Advise(`Quote strings that contain braces, brackets or ": "`)
+	}
+	return s.value.Value, nil
+}
+
+// Entries returns the keys of an object, the items of a list, or else s itself. Items have the name of their list.
+func (s Setting) Entries() (entries []Setting, err error) {
+	if s.IsObject() {
+		return s.Settings()
+	} else if !s.IsList() {
+		return []Setting{s}, nil
+	}
+	for _, item := range s.value.Content {
+		entries = append(entries, Setting{s.Name, fmt.Sprintf("%s:%d", s.in.name, item.Line), s.in, resolveAlias(item)})
+	}
+	return entries, nil
+}
+
 // Values returns a single value, the items of a list, or NAME=VALUE for each key of an object, as written in the file.
 func (s Setting) Values() (texts []string, err error) {
-	if s.value.Kind == yaml.ScalarNode {
-		return []string{s.value.Value}, nil
-	}
-	for i, item := range s.value.Content {
-		switch item = resolveAlias(item); {
-		case item.Kind != yaml.ScalarNode:
-			return nil, s.in.errorf(item, s.Name, "expected a string or a number (quote strings that contain braces)")
-		case s.IsList():
-			texts = append(texts, item.Value)
-		case i%2 == 1: // in a mapping, keys and values alternate
-			texts = append(texts, s.value.Content[i-1].Value+"="+item.Value)
+	entries, err := s.Entries()
+	for _, e := range entries {
+		text, err := e.Text()
+		if err != nil {
+			return nil, err
 		}
+		if s.IsObject() {
+			text = e.Name + "=" + text
+		}
+		texts = append(texts, text)
 	}
-	return texts, nil
+	return texts, err
 }
 
 // Items returns the items of a list as written in the file. An item that is a list or an object becomes JSON.
-func (s Setting) Items() (texts []string) {
-	for _, item := range s.value.Content {
-		if item = resolveAlias(item); item.Kind == yaml.ScalarNode {
-			texts = append(texts, item.Value)
-		} else {
-			texts = append(texts, jsonText(item))
+func (s Setting) Items() (texts []string, err error) {
+	entries, err := s.Entries()
+	for _, e := range entries {
+		text, err := e.Text()
+		if e.IsList() || e.IsObject() {
+			text = jsonText(e.value)
+		} else if err != nil {
+			return nil, err
 		}
+		texts = append(texts, text)
 	}
-	return texts
+	return texts, err
 }
 
 // jsonText returns a value as JSON without blanks. Numbers stay as they are written.
@@ -116,6 +151,8 @@ func jsonText(n *yaml.Node) string {
 		return "{" + strings.Join(items, ",") + "}"
 	case n.Kind == yaml.AliasNode && n.Alias.Kind == yaml.ScalarNode:
 		return jsonText(n.Alias)
+	case n.Tag == "!!null":
+		return "null"
 	case n.Tag == "!!str":
 		return strconv.Quote(n.Value)
 	}

@@ -2,7 +2,6 @@ package workload
 
 import (
 	"errors"
-	"fmt"
 	"slices"
 	"strings"
 
@@ -47,12 +46,14 @@ func splitValues(list string) (values []string) {
 func (f *arrayFlags) readSweep(all input.Setting) error {
 	settings, err := all.Settings()
 	for _, s := range settings {
-		p := model.SweepParameter{Name: s.Name, Values: s.Items()}
 		if s.IsObject() {
-			return fmt.Errorf("%s: %s: expected a list like [0.1, 0.01] or a range like 1..5", s.Place, s.Name)
+			return s.Errorf("expected a list like [0.1, 0.01] or a range like 1..5")
+		}
+		p := model.SweepParameter{Name: s.Name}
+		if p.Values, err = s.Items(); err != nil {
+			return err
 		} else if !s.IsList() {
-			text, _ := s.Values() // a single value has no error
-			p.Values = splitValues(text[0])
+			p.Values = splitValues(p.Values[0])
 		}
 		f.sweep = append(f.sweep, p)
 	}

@@ -6,7 +6,6 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
-	"strings"
 
 	"berth/cmd/berth/cli"
 	"berth/cmd/berth/folder"
@@ -29,6 +28,8 @@ const (
 	setupKey   = "setup"
 	tasksKey   = "tasks"
 	commandKey = "command"
+	// commandsKey is commandKey for a list that is never a program and its arguments.
+	commandsKey = "commands"
 )
 
 // berthFile is a berth.yaml whose settings are all valid.
@@ -43,6 +44,7 @@ type berthFile struct {
 // task is a named command with settings.
 type task struct {
 	name     string
+	place    string   // such as berth.yaml:3
 	command  []string // a program and its arguments, or a single line for a shell
 	settings []input.Setting
 	level    level
@@ -101,35 +103,21 @@ func (f *berthFile) readTasks(all input.Setting) error {
 
 // readTask reads a command, or an object with a command and settings.
 func (f *berthFile) readTask(s input.Setting, at level) (t *task, err error) {
-	t, command := &task{name: s.Name, level: at}, s
+	t, command := &task{name: s.Name, place: s.Place, level: at}, s
 	if s.IsObject() {
 		if t.settings, err = s.Settings(); err != nil {
 			return nil, err
 		}
-		i := slices.IndexFunc(t.settings, func(s input.Setting) bool { return s.Name == commandKey })
+		i := slices.IndexFunc(t.settings, func(s input.Setting) bool { return s.Name == commandKey || s.Name == commandsKey })
 		if i < 0 {
 			return nil, errors.New(s.Place + ": " + s.Name + ` needs a command, e.g. "command: python train.py"`)
 		}
 		command, t.settings = t.settings[i], slices.Delete(slices.Clone(t.settings), i, i+1)
 	}
-	if t.command, err = command.Values(); err != nil {
+	if t.command, err = readCommand(command, at == taskLevel && command.Name != commandsKey); err != nil {
 		return nil, err
 	}
-	if command.IsObject() || strings.TrimSpace(strings.Join(t.command, "")) == "" {
-		return nil, errors.New(command.Place + ": " + s.Name + `: expected a command, e.g. "python train.py"`)
-	}
-	if at == setupLevel || !command.IsList() {
-		t.command = []string{stopAtFirstError(strings.Join(t.command, "\n"))}
-	}
 	return t, f.apply(t, &requestFlags{})
-}
-
-// stopAtFirstError makes a script with several lines fail when one of its commands fails.
-func stopAtFirstError(script string) string {
-	if script = strings.TrimSpace(script); strings.Contains(script, "\n") {
-		return "set -e\n" + script
-	}
-	return script
 }
 
 // findTask returns nil if there is no file or no such task.

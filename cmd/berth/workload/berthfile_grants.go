@@ -264,7 +264,8 @@ func (n *createFlags) costsOfJob(a *cli.App, planned *model.Instance) []grant {
 	if file.array.applyTo(nil) != nil {
 		parts = append(parts, "an array of "+strconv.Itoa(planned.JobArray.Counts.Total))
 	}
-	if p := planned.RestartPolicy; file.request.RestartPolicy.Mode != "" && p.ShouldRestart(model.PhaseFailed) {
+	if p := planned.RestartPolicy; file.request.RestartPolicy.Mode != "" && p.ShouldRestart(model.PhaseFailed) ||
+		planned.TimeoutRestarts > 0 && typed.TimeoutRestarts == nil {
 		parts = append(parts, "restart policy "+planned.DescribeRestart())
 	}
 	if len(parts) == 0 || a.Yes || !a.IsInteractive() {

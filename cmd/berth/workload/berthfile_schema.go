@@ -12,7 +12,7 @@ func berthFileSchema() schema {
 		setupKey: setupLevel.commandSchema("commands that install dependencies; they run once, without a GPU, and the result is saved as an image"),
 		tasksKey: schema{
 			"description": "named jobs to start with berth run NAME", "type": "object",
-			"additionalProperties": taskLevel.commandSchema("a shell command, or a list of the executable and its arguments"),
+			"additionalProperties": taskLevel.commandSchema("a shell command, or a list of commands that stops at the first failure"),
 		},
 	})
 	root["$schema"], root["title"] = "http://json-schema.org/draft-07/schema#", berthFileName
@@ -22,8 +22,8 @@ func berthFileSchema() schema {
 // commandSchema returns the schema of a command, or of an object with a command and the settings of a level.
 func (at level) commandSchema(description string) schema {
 	command := schema{"description": description, "type": []string{"string", "array"}}
-	object := at.schema(schema{commandKey: command})
-	object["required"] = []string{commandKey}
+	object := at.schema(schema{commandKey: command, commandsKey: command})
+	object["oneOf"] = []schema{{"required": []string{commandKey}}, {"required": []string{commandsKey}}}
 	return schema{"description": description, "anyOf": []schema{command, object}}
 }
 

@@ -2,7 +2,6 @@ package workload
 
 import (
 	"cmp"
-	"fmt"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -14,6 +13,7 @@ import (
 	"berth/cmd/berth/input"
 	"berth/cmd/berth/output"
 	"berth/internal/message"
+	"berth/internal/spelling"
 	"berth/model"
 )
 
@@ -60,6 +60,10 @@ func (f *berthFile) apply(t *task, r *requestFlags) error {
 			if err := r.array.readSweep(s); err != nil {
 				return err
 			}
+		} else if flag.Name == "env" {
+			if err := r.env.readSetting(s); err != nil {
+				return err
+			}
 		} else if err := f.setFlag(flag, s); err != nil {
 			return err
 		}
@@ -69,8 +73,14 @@ func (f *berthFile) apply(t *task, r *requestFlags) error {
 
 // hintFor says what to write in place of an unknown setting.
 func (at level) hintFor(name string) string {
-	if at == sharedLevel && (name == commandKey || taskLevel.flags(&requestFlags{}).Lookup(name) != nil) {
+	if at == sharedLevel && (name == commandKey || name == commandsKey || taskLevel.flags(&requestFlags{}).Lookup(name) != nil) {
 		return `This setting belongs in a task, under "tasks:"`
+	}
+	if name == commandKey || name == commandsKey {
+		return "Use either command or commands, not both"
+	}
+	if at == taskLevel && (name == setupKey || name == "name") {
+		return "This setting belongs at the top level of the file"
 	}
 	if hint := cli.SettingHint(name); hint != "" {
 		return "Hint: " + hint
@@ -80,13 +90,23 @@ func (at level) hintFor(name string) string {
 		names = []string{setupKey, tasksKey}
 	}
 	at.flags(&requestFlags{}).VisitAll(func(f *pflag.Flag) { names = append(names, f.Name) })
-	return "Valid settings: " + strings.Join(names, ", ")
+	valid := "Valid settings: " + strings.Join(names, ", ")
+	if nearest := spelling.Nearest(name, names); nearest != "" && taskLevel.flags(&requestFlags{}).Lookup(name) == nil {
+		return valid + ". Did you mean " + nearest + "?"
+	}
+	return valid
 }
 
 func (f *berthFile) setFlag(flag *pflag.Flag, s input.Setting) error {
 	values, err := s.Values()
-	if flag.Name == accessKey && s.IsObject() {
+	switch {
+	case !s.IsObject():
+	case flag.Name == accessKey:
 		values, err = accessValues(s)
+	case flag.Name == "var" || flag.Name == "secret":
+		values, err = namedValues(s)
+	case !isList(flag):
+		err = withHelp(s.Errorf("expected a single value, not a mapping"), flag)
 	}
 	if err != nil {
 		return err
@@ -102,7 +122,7 @@ func (f *berthFile) setFlag(flag *pflag.Flag, s input.Setting) error {
 	}
 	for _, value := range values {
 		if err := flag.Value.Set(value); err != nil {
-			return fmt.Errorf("%s: %s: %w", s.Place, s.Name, err)
+			return withHelp(s.Errorf("%w", err), flag)
 		}
 	}
 	return nil
@@ -135,12 +155,14 @@ func absolutePath(dir, path string) string {
 // fileSettings is what berth.yaml sets for one instance or job.
 type fileSettings struct {
 	requestFlags
-	command []string // of the task; nil: the command is typed, or there is none
+	command  []string        // of the task; nil: the command is typed, or there is none
+	settings []input.Setting // the top level, then the task
 }
 
 // useFile sets n.fromFile to the settings of the file and of a task, which may be nil.
 func (n *createFlags) useFile(a *cli.App, kind model.RunKind, of *task) (err error) {
 	from, dir := &n.fromFile.requestFlags, n.file.folder
+	n.fromFile.settings = n.file.shared.settings
 	if err := n.file.apply(&n.file.shared, from); err != nil {
 		return err
 	}
@@ -153,6 +175,7 @@ func (n *createFlags) useFile(a *cli.App, kind model.RunKind, of *task) (err err
 			return err
 		}
 		from.override(&own)
+		n.fromFile.settings = slices.Concat(n.fromFile.settings, of.settings)
 	}
 	if n.file.setup != nil || len(n.file.tasks) > 0 { // commands of the file need its code
 		from.upload.dir = cmp.Or(from.upload.dir, dir.Path)
@@ -162,14 +185,16 @@ func (n *createFlags) useFile(a *cli.App, kind model.RunKind, of *task) (err err
 	from.env.variables = withoutNames(from.env.variables, n.env.variables)
 	// The upload and the environment files that berth.yaml names must be inside its own folder.
 	from.env.confinedTo = dir
-	if err := from.complete(a); err != nil {
-		return err
+	if err := from.complete(a); err != nil && from.lifetime != nil && *from.lifetime == 0 {
+		return n.blame(err, "lifetime")
+	} else if err != nil {
+		return n.blame(err, "env-file", "var")
 	}
 	if n.upload.dir == "" {
 		n.upload.dir, n.upload.confinedTo = from.upload.dir, dir
 	}
 	n.upload.followedByFile, err = checkFollowed(a.Env, dir, from.upload.followed)
-	return err
+	return n.blame(err, "follow-links")
 }
 
 // override puts the settings of a task on top of the shared settings of the file.
@@ -180,6 +205,7 @@ func (r *requestFlags) override(own *requestFlags) {
 	model.Overlay(&r.request, &own.request)
 	r.variables = append(withoutNames(r.variables, own.variables), own.variables...)
 	r.env.variables = append(withoutNames(r.env.variables, own.env.variables), own.env.variables...)
+	r.env.required = append(r.env.required, own.env.required...)
 	r.access = append(r.access, own.access...)
 	r.env.files = append(r.env.files, own.env.files...)
 	r.lifetime, r.array = cmp.Or(own.lifetime, r.lifetime), own.array

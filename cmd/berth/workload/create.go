@@ -24,6 +24,7 @@ type createFlags struct {
 	detach       bool
 	trust        bool
 	timeout      time.Duration
+	canceler     jobCanceler
 
 	typed    model.CreateInstanceRequest // the request of the flags alone
 	file     *berthFile                  // nil: there is none
@@ -84,7 +85,10 @@ func (n *createFlags) buildRequest(a *cli.App, kind model.RunKind, of *task) err
 		return err
 	}
 	access := slices.Concat(n.fromFile.access, n.access)
-	return access.applyToRequest(&n.request)
+	if err := access.applyToRequest(&n.request); err != nil {
+		return n.blame(err, accessKey)
+	}
+	return n.checkRequired()
 }
 
 // completeRequest adds what needs the daemon to the request: the id of a backup, and the command.
@@ -100,7 +104,7 @@ func (n *createFlags) completeRequest(ctx context.Context, a *cli.App, cl *clien
 	if err := n.variables.refuseSecrets(ctx, cl, n.request.Template.Name); err != nil {
 		return err
 	}
-	return setCommand(ctx, cl, &n.request, command)
+	return n.blameTemplate(setCommand(ctx, cl, &n.request, command))
 }
 
 // hasSetup reports whether the image of the request may have to be replaced by that of a setup.

@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"os"
 	"regexp"
+	"slices"
 	"strings"
 
 	"github.com/spf13/cobra"
@@ -22,7 +23,8 @@ import (
 type envFlags struct {
 	variables  []string
 	files      []string
-	confinedTo *folder.Folder // directory of berth.yaml, which must contain the files; nil: flags of the command line
+	required   []input.Setting // the variables that are null in berth.yaml
+	confinedTo *folder.Folder  // directory of berth.yaml, which must contain the files; nil: flags of the command line
 
 	// Names of variables, set by read:
 	ofFiles []string // all variables of the files
@@ -63,7 +65,9 @@ func (e *envFlags) read(a *cli.App) (env []process.EnvVar, err error) {
 		}
 		if !hasValue {
 			if value, hasValue = a.Env.Lookup(name); !hasValue {
-				a.PrintNote("warning: skipping --env %s: not set in your environment", name)
+				if !slices.ContainsFunc(e.required, func(s input.Setting) bool { return s.Name == name }) { // see checkRequired
+					a.PrintNote("warning: skipping --env %s: not set in your environment", name)
+				}
 				continue
 			}
 			e.ofHost = append(e.ofHost, name)

@@ -13,7 +13,8 @@ import (
 )
 
 const restartHelp = "`when` to restart: never, on-loss (node reboot or drain), on-failure or always; :N limits the restarts, " +
-	"e.g. on-failure:3. Add ,on-unreachable:15m or ,on-gpu-fault to move off a bad node or GPU (:never to disable). " +
+	"e.g. on-failure:3. Add ,on-unreachable:15m or ,on-gpu-fault to move off a bad node or GPU, " +
+	"or ,on-timeout:5 to requeue a job at its max duration (:never to disable). " +
 	"Defaults to on-loss for instances, never for jobs and on-unreachable:15m for multi-node gangs"
 
 // noFaultPolicy removes the fault policy of the template or the instance, so that the workspace or the node decides.
@@ -29,6 +30,9 @@ func addRestartFlag(c *cobra.Command, spec *model.Spec, policies *model.PolicyRe
 			if advice := setRestartPart(strings.TrimSpace(part), spec, policies); advice != "" {
 				return fmt.Errorf("invalid policy %q: %s", part, advice)
 			}
+		}
+		if text == string(model.RestartNever) {
+			policies.TimeoutRestarts = new(0)
 		}
 		if policies.RestartPolicy.Mode == "" {
 			policies.RestartPolicy = earlier
@@ -57,13 +61,18 @@ func setRestartPart(part string, spec *model.Spec, policies *model.PolicyRequest
 		if quantity.NumberFlag(&policies.FailoverAfter, "seconds", "never").Set(value) != nil {
 			return "expected a duration or never, e.g. on-unreachable:15m"
 		}
+	case word == model.RestartOnTimeout:
+		limit, err := strconv.Atoi(value)
+		if policies.TimeoutRestarts = &limit; value != "never" && (err != nil || limit < 1) {
+			return "expected a limit or never, e.g. on-timeout:5"
+		}
 	case word == model.RestartOnGPUFault:
 		policy, isKnown := map[string]model.FaultPolicy{"": model.FaultEvict, "never": model.FaultExclude, "observe": model.FaultObserve}[value]
 		if spec.OnFault = policy; !isKnown {
 			return "expected on-gpu-fault or on-gpu-fault:never"
 		}
 	case !slices.Contains([]model.RestartMode{model.RestartNever, model.RestartOnLoss, model.RestartOnFailure, model.RestartAlways}, mode):
-		return "expected never, on-loss, on-failure, always, on-unreachable:DURATION or on-gpu-fault"
+		return "expected never, on-loss, on-failure, always, on-timeout:N, on-unreachable:DURATION or on-gpu-fault"
 	case policies.RestartPolicy.Mode != "" && policies.RestartPolicy.Mode != mode:
 		return "choose only one of never, on-loss, on-failure and always"
 	default:

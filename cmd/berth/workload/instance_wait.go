@@ -18,6 +18,7 @@ import (
 func waitCommand(a *cli.App) *cobra.Command {
 	var phase string
 	var w jobWaitFlags
+	var canceler jobCanceler
 	c := &cobra.Command{
 		Use:   "wait NAME",
 		Short: "Wait for a job to finish or an instance to start",
@@ -35,8 +36,12 @@ can't be reached (e.g. the instance failed) and 6 on timeout.`,
 					return err
 				}
 				if inst.Kind == model.KindJob {
-					return waitForJob(c.Context(), a, cl, inst, w)
+					canceler.jobs = []*model.Instance{inst}
+					return canceler.run(c.Context(), cl, w.timeout, func(ctx context.Context) error { return waitForJob(ctx, a, cl, inst, w) })
 				}
+			}
+			if canceler.isEnabled {
+				return cli.Usagef("--cancel-on-exit only works when waiting for a job to finish")
 			}
 			if w.logs {
 				return cli.Usagef("--logs only works when waiting for a job to finish").Advise("To follow the logs: `berth logs -f %s`", args[0])
@@ -50,6 +55,7 @@ can't be reached (e.g. the instance failed) and 6 on timeout.`,
 	c.Flags().Var(quantity.WordFlag(&phase, "running", "stopped", "deleted"), "for", "state to wait for: running, stopped or deleted")
 	c.Flags().DurationVar(&w.timeout, "timeout", 0, "how long to wait (default: 5m for a state, no limit for a job)")
 	c.Flags().BoolVarP(&w.logs, "logs", "f", false, "stream the job's logs")
+	canceler.addFlag(c)
 	return c
 }
 

@@ -24,7 +24,7 @@ func attemptText(j *model.Instance) string {
 		return ""
 	}
 	text := strconv.Itoa(j.Attempts)
-	if j.RestartPolicy.ShouldRestart(model.PhaseFailed) && j.RestartPolicy.MaxRestarts > 0 {
+	if j.RestartPolicy.ShouldRestart(model.PhaseFailed) && j.RestartPolicy.MaxRestarts > 0 && j.TimeoutRestarts == 0 {
 		text += fmt.Sprintf("/%d", j.Attempts+retriesLeft(j))
 	}
 	return text

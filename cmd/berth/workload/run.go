@@ -5,7 +5,6 @@ import (
 	"context"
 	"crypto/rand"
 	"path"
-	"regexp"
 	"slices"
 	"strings"
 
@@ -29,6 +28,7 @@ const defaultJobTemplate = "job"
 
 const runHelp = `Run a command as a job as soon as GPUs are free. berth streams the logs and exits with the
 job's exit code. With -d, or if you press Ctrl-C, the job continues in the background.
+To cancel it instead, as in CI, pass --cancel-on-exit.
 NAME is a task from berth.yaml or a name for the job.
 
 Settings in berth.yaml apply to every job started from its directory, and flags override
@@ -69,14 +69,20 @@ func runCommand(a *cli.App) *cobra.Command {
 			}
 			if len(names) > 0 && r.request.Name != "" && r.like != "" {
 				return nameTwiceError(names[0], r.request.Name)
-			} else if r.like != "" {
-				return r.runLike(a, c, cl, strings.Join(names, ""), command)
+			} else if r.detach && r.canceler.isEnabled {
+				return cli.Usagef("can't combine --cancel-on-exit with --detach")
 			}
-			return r.run(c.Context(), a, cl, strings.Join(names, ""), command)
+			return r.canceler.run(c.Context(), cl, r.timeout, func(ctx context.Context) error {
+				if r.like != "" {
+					return r.runLike(ctx, a, c, cl, strings.Join(names, ""), command)
+				}
+				return r.run(ctx, a, cl, strings.Join(names, ""), command)
+			})
 		}),
 	}
 	r.addFlags(a, c)
 	r.addJobFlags(c)
+	r.canceler.addFlag(c)
 	c.Flags().StringVar(&r.like, "like", "", "reuse the image, uploaded code and settings of this job or array")
 	return c
 }
@@ -112,7 +118,7 @@ func checkJobName(env local.Env, names, command []string) error {
 	return nil
 }
 
-func (r *runFlags) run(ctx context.Context, a *cli.App, cl *client.Client, name string, command []string) error {
+func (r *runFlags) run(ctx context.Context, a *cli.App, cl *client.Client, name string, command []string) (err error) {
 	if err := r.readFile(a.Env); err != nil {
 		return err
 	}
@@ -130,7 +136,10 @@ func (r *runFlags) run(ctx context.Context, a *cli.App, cl *client.Client, name 
 		a.PrintNote("Using settings from %s (pass -f %s to ignore them)", r.file.path, noFile)
 	}
 	if of != nil {
-		name, command = model.Slugify(of.name), r.commandOfTask(of, command)
+		name, r.fromFile.command = model.Slugify(of.name), of.command
+		if command, err = appendArguments(of, command); err != nil {
+			return err
+		}
 	}
 	r.request.Name = cmp.Or(r.typed.Name, name, r.randomName())
 	if err := cmp.Or(r.chooseTemplate(name, command), r.mergeGroups()); err != nil {
@@ -138,28 +147,18 @@ func (r *runFlags) run(ctx context.Context, a *cli.App, cl *client.Client, name 
 	}
 	noteSlurmScripts(a, r.upload.dir, command, r.request.JobArray != nil)
 	noteUnusedValues(a, &r.request, command)
-	if err := cmp.Or(r.checkTemplate(ctx, cl, command), r.checkAwaitedTasks(ctx, cl)); err != nil {
+	if err := cmp.Or(checkSrun(a, r.upload.dir, command), r.blameTemplate(r.checkTemplate(ctx, cl, command)), r.checkAwaitedTasks(ctx, cl)); err != nil {
 		return err
+	}
+	if r.upload.isFromFile() {
+		if _, err := r.upload.nameOnDisk(a.Env); err != nil {
+			return r.blameUpload(err)
+		}
 	}
 	if err := r.completeRequest(ctx, a, cl, command); err != nil {
 		return err
 	}
 	return r.submit(ctx, a, cl)
-}
-
-// addedArgument matches a first word after -- that can't be a program, such as --epochs or lr=0.1.
-var addedArgument = regexp.MustCompile(`^-|^[^\s=]+=\S*$`)
-
-// commandOfTask returns the command of a task with the typed words. A typed program replaces the command.
-func (r *runFlags) commandOfTask(of *task, typed []string) []string {
-	if len(typed) > 0 && !addedArgument.MatchString(typed[0]) {
-		return typed
-	}
-	r.fromFile.command = of.command
-	if len(of.command) > 1 {
-		return slices.Concat(of.command, typed)
-	}
-	return []string{strings.Join(slices.Concat(of.command, output.Map(typed, cli.ShellQuote)), " ")}
 }
 
 // randomName returns a new name for a job, such as python-k3tq for the image python:3.12.
@@ -193,11 +192,15 @@ func (r *runFlags) chooseTemplate(name string, command []string) error {
 // mergeGroups adds the array of the task and of the flags to the request, and checks the array and the gang.
 func (r *runFlags) mergeGroups() error {
 	if r.request.HasLauncher && r.request.Ranks == 0 {
-		return cli.Usagef("--launcher requires --gang")
+		return r.blame(cli.Usagef("--launcher requires --gang"), "launcher")
 	}
 	r.fromFile.array.mergeInto(&r.request)
 	r.array.mergeInto(&r.request)
-	return checkArray(r.request.JobArray)
+	err := checkArray(r.request.JobArray)
+	if checkArray(r.fromFile.array.applyTo(nil)) != nil {
+		return r.blame(err, "array", "sweep")
+	}
+	return err
 }
 
 // checkTemplate refuses to run the program of an interactive template, such as a notebook, as a job.
@@ -235,7 +238,7 @@ func (r *runFlags) checkAwaitedTasks(ctx context.Context, cl *client.Client) err
 // submit creates and follows the job. A dry run comes before a question, a setup or an upload that would be in vain.
 func (r *runFlags) submit(ctx context.Context, a *cli.App, cl *client.Client) error {
 	if r.dryRun || r.file != nil || r.upload.dir != "" {
-		planned, err := planInstance(ctx, cl, r.request, r.dryRun)
+		planned, err := r.tryRequest(ctx, cl, r.request, r.dryRun)
 		if err != nil {
 			return err
 		}
@@ -243,14 +246,14 @@ func (r *runFlags) submit(ctx context.Context, a *cli.App, cl *client.Client) er
 			return r.printPlan(ctx, a, cl, planned)
 		}
 		if err := refuseImpossible(planned); err != nil {
-			return err
+			return r.explainRefusal(ctx, cl, r.request, err)
 		}
 		if _, err := r.obtainGrants(ctx, a, cl, planned.Plan.Spec.Image, "Start the job?", r.costsOfJob(a, planned)...); err != nil {
 			return err
 		}
 	}
-	if r.hasSetup() {
-		planned, err := planInstance(ctx, cl, r.request, true /* findsImage */)
+	if r.file != nil { // look up the image only after its approval, but before the upload
+		planned, err := r.tryRequest(ctx, cl, r.request, true /* findsImage */)
 		if err == nil {
 			err = r.useSetup(ctx, a, cl, &planned.Plan.Spec)
 		}
@@ -261,7 +264,7 @@ func (r *runFlags) submit(ctx context.Context, a *cli.App, cl *client.Client) er
 	if err := r.upload.send(ctx, a, cl, &r.request); err != nil {
 		return err
 	}
-	job, err := cl.Instances.Create(ctx, r.request)
+	job, err := r.canceler.create(ctx, cl, &r.request)
 	if err != nil {
 		return err
 	}

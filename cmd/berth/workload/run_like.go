@@ -2,6 +2,7 @@ package workload
 
 import (
 	"cmp"
+	"context"
 	"slices"
 	"strings"
 
@@ -14,8 +15,8 @@ import (
 )
 
 // runLike is berth run --like: the server makes the new job from an existing job, and berth.yaml isn't read.
-func (r *runFlags) runLike(a *cli.App, c *cobra.Command, cl *client.Client, name string, command []string) error {
-	allowed := []string{"like", "name", "dry-run", "detach", "timeout", "array", "sweep", "budget"}
+func (r *runFlags) runLike(ctx context.Context, a *cli.App, c *cobra.Command, cl *client.Client, name string, command []string) error {
+	allowed := []string{"like", "name", "dry-run", "detach", "timeout", "cancel-on-exit", "array", "sweep", "budget"}
 	for _, o := range model.OptionsOf(&model.ResourceRequest{}) {
 		allowed = append(allowed, o.Flag)
 	}
@@ -29,7 +30,7 @@ func (r *runFlags) runLike(a *cli.App, c *cobra.Command, cl *client.Client, name
 		return cli.Usagef("can't combine --like with %s", strings.Join(others, " or ")).
 			Advise("With --like, you can only change the command, resources and array or sweep settings")
 	}
-	old, err := findJob(c.Context(), cl, r.like)
+	old, err := findJob(ctx, cl, r.like)
 	if err != nil {
 		return err
 	}
@@ -45,12 +46,14 @@ func (r *runFlags) runLike(a *cli.App, c *cobra.Command, cl *client.Client, name
 				old.Name, p.Name, model.SweepVariable(p.Name))
 		}
 	}
-	job, err := cl.Instances.DoWith(c.Context(), old.ID, "again", request)
+	job, err := r.canceler.track(ctx, func(ctx context.Context) (*model.Instance, error) {
+		return cl.Instances.DoWith(ctx, old.ID, "again", request)
+	})
 	if err != nil {
 		return err
 	}
 	if r.dryRun {
-		return printPlacementPlan(c.Context(), a, cl, job)
+		return printPlacementPlan(ctx, a, cl, job)
 	}
-	return r.follow(c.Context(), a, cl, job)
+	return r.follow(ctx, a, cl, job)
 }

@@ -24,7 +24,7 @@ var (
 // Limits of the search for #SBATCH lines.
 const (
 	maxScriptWords = 16       // words of a command that are tried as names of scripts
-	maxScriptHead  = 16 << 10 // bytes at the beginning of a script
+	maxScriptHead  = 64 << 10 // bytes at the beginning of a script
 )
 
 // noteSlurmScripts tells the user what has no effect in a command, or in the local scripts that the command names:

@@ -167,7 +167,7 @@ func (n *createFlags) startSetup(ctx context.Context, a *cli.App, cl *client.Cli
 	if err := upload.send(ctx, a, cl, r); err != nil {
 		return nil, err
 	}
-	return cl.Instances.Create(ctx, r)
+	return n.canceler.create(ctx, cl, r)
 }
 
 // setupStorage returns the instance's storage (nil: the default), or less if no node has that much for a run without GPUs.

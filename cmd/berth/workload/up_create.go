@@ -82,7 +82,7 @@ func (u *upFlags) prepare(ctx context.Context, a *cli.App, cl *client.Client, ol
 	if err := refuseImpossible(planned); err != nil && old != nil {
 		return fmt.Errorf("%s left unchanged: %w", old.Name, err)
 	} else if err != nil && !u.noStart {
-		return err
+		return u.explainRefusal(ctx, cl, u.request, err)
 	}
 	if _, err := u.keepVolumeSize(ctx, a, cl, u.request.Volume, plan.Changes); err != nil {
 		return err
@@ -99,6 +99,10 @@ func (u *upFlags) prepare(ctx context.Context, a *cli.App, cl *client.Client, ol
 			err = u.useSetup(ctx, a, cl, &planned.Plan.Spec)
 		}
 		if err != nil {
+			return err
+		}
+	} else if u.file != nil { // a wrong image must fail before the upload; createWithFreeName handles a name that's taken
+		if _, err := u.plan(ctx, a.Env, cl, nil, true /* findsImage */); err != nil && model.CodeOf(err) != model.CodeExists {
 			return err
 		}
 	}

@@ -132,7 +132,10 @@ const threeRestarts = { restart_policy: { mode: "on-failure", max_restarts: 3 } 
 
 /** The values of --restart that the form offers. */
 export const restarts: Record<string, { label: string; request: Partial<CreateInstanceRequest> }> = {
-  never: { label: "Never", request: { restart_policy: { mode: "never", max_restarts: 0 }, on_fault: "node" } },
+  never: {
+    label: "Never",
+    request: { restart_policy: { mode: "never", max_restarts: 0 }, on_fault: "node", timeout_restarts: 0 },
+  },
   "on-failure:3": { label: "On failure (up to 3 times)", request: threeRestarts },
   "on-failure:3,on-unreachable:15m,on-gpu-fault": {
     label: "On failure, with node and GPU failover",

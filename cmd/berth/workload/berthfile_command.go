@@ -1,0 +1,83 @@
+package workload
+
+import (
+	"path"
+	"regexp"
+	"slices"
+	"strings"
+
+	"berth/cmd/berth/cli"
+	"berth/cmd/berth/input"
+	"berth/cmd/berth/output"
+)
+
+// launcher matches programs that do nothing useful without arguments.
+var launcher = regexp.MustCompile(`^(python[\d.]*|(ba|da|z)?sh|torchrun|accelerate|deepspeed|mpirun|uv|poetry|conda|node|Rscript|julia|sleep)$`)
+
+// readCommand reads a command or a list of commands, and returns one shell script. If mayBeArguments, a list that is clearly
+// a program and its arguments is returned as it is.
+func readCommand(s input.Setting, mayBeArguments bool) ([]string, error) {
+	items, err := s.Values()
+	if s.IsObject() || s.IsNull() || err == nil && strings.TrimSpace(maskShell(strings.Join(items, "\n"))) == "" {
+		return nil, s.Errorf(`expected a command, e.g. "python train.py"`)
+	} else if err != nil {
+		return nil, err
+	}
+	hasSpace := func(item string) bool { return strings.ContainsAny(item, " \n") }
+	isFlag := func(item string) bool { return strings.HasPrefix(item, "-") }
+	switch {
+	case !mayBeArguments || len(items) == 1 || hasSpace(items[0]):
+	case launcher.MatchString(path.Base(items[0])) || slices.ContainsFunc(items, isFlag):
+		return items, nil
+	case !slices.ContainsFunc(items, hasSpace):
+		return nil, s.Errorf("can't tell whether this list is one command or several").
+			Advise(`Write "command: %s" for one, or "commands: [%s]" for several`, shellLine(items), strings.Join(items, ", "))
+	}
+	return []string{joinCommands(items)}, nil
+}
+
+// joinCommands returns a script that stops at the first command that fails.
+func joinCommands(commands []string) string {
+	var lines []string
+	for i, command := range commands {
+		lines = append(lines, strings.TrimSpace(command))
+		if i < len(commands)-1 && endsWithAndList.MatchString(maskShell(lines[len(lines)-1])) {
+			lines = append(lines, "(exit $?)") // set -e ignores the failure of a in "a && b"
+		}
+	}
+	script := strings.Join(lines, "\n")
+	if strings.Contains(script, "\n") {
+		return "set -e\n" + script
+	}
+	return script
+}
+
+var (
+	endsWithAndList = regexp.MustCompile(`&&\s*[^;\n]*[^\s&|\\;][ \t;]*$`)
+	// lastCommand matches the last pipeline of a masked script. The & of a redirection doesn't separate commands.
+	lastCommand = regexp.MustCompile(`(?:[<>|]&|&>|\|\s*\n|[^;&\n])*$`)
+	// outputFilters matches the end of a pipeline that only processes a program's output.
+	outputFilters = regexp.MustCompile(`([^|\s])(\s*\|&?\s*(tee|grep|sed|awk|cat|ts|tail|head|tr|cut|sort|gzip|jq)([ \t]([<>]&|[^|;&\n])*)?)+$`)
+	// dropsArguments matches commands that would reject or silently ignore appended arguments.
+	dropsArguments = regexp.MustCompile(`^$|[|]|^[({]|^(done|fi|esac|wait|exit)(\s|$)|\b(ba|da|z)?sh\s+(-\S+\s+)*-[a-z]*c\s`)
+	// housekeeping matches commands that usually follow the program for which the arguments are meant.
+	housekeeping = regexp.MustCompile(`^(echo|printf|true|date|ls|cat|cp|mv|rm|touch|tar|rsync|sync|sleep|kill)(\s|$)`)
+)
+
+// appendArguments adds typed arguments to a task's command. They go where the script has "$@", or else to its last command.
+func appendArguments(of *task, typed []string) ([]string, error) {
+	if len(typed) == 0 || len(of.command) > 1 && !dropsArguments.MatchString(maskShell(shellLine(of.command))) {
+		return slices.Concat(of.command, typed), nil
+	}
+	script, arguments := shellLine(of.command), strings.Join(output.Map(typed, cli.ShellQuote), " ")
+	if usesArguments(script) {
+		return []string{"set -- " + arguments + "\n" + script}, nil
+	}
+	code := outputFilters.ReplaceAllString(strings.TrimRight(maskShell(script), " \t\n;"), "$1")
+	last := strings.TrimSpace(lastCommand.FindString(code))
+	if dropsArguments.MatchString(last) || strings.Contains(code, "<<") || housekeeping.MatchString(last) && last != strings.TrimSpace(code) {
+		return nil, cli.Usagef("%s: can't tell where the arguments go in task %s", of.place, of.name).
+			Advise(`Mark the spot with "$@", as in: python train.py "$@" && echo done`)
+	}
+	return []string{script[:len(code)] + " " + arguments + script[len(code):]}, nil
+}

@@ -1,0 +1,137 @@
+package workload
+
+import (
+	"context"
+	"reflect"
+	"slices"
+	"strings"
+
+	"github.com/spf13/pflag"
+
+	"berth/api/client"
+	"berth/cmd/berth/cli"
+	"berth/internal/message"
+	"berth/model"
+)
+
+// The server knows nothing about berth.yaml. To find the line behind a refusal, the CLI repeats the dry run without one
+// setting at a time. That works for every rule the server has, including future ones.
+
+// withHelp adds a setting's description to an error.
+func withHelp(err *message.Error, flag *pflag.Flag) error {
+	if flag.Name == "gpus" { // other tools take A100:2, 24GB or a mapping
+		return err.Advise("Use gpus: 2 for the count, and gpu-type: A100 or gpu-memory: 24GiB for the kind")
+	}
+	_, help := pflag.UnquoteUsage(flag)
+	return err.Advise("Usage of %s: %s", flag.Name, help)
+}
+
+// blame prefixes an error with the lines on which the file sets any of the keys. err may be nil.
+func (n *createFlags) blame(err error, keys ...string) error {
+	if err == nil {
+		return nil
+	}
+	var places, names []string
+	flags := taskLevel.flags(&requestFlags{})
+	for _, s := range slices.Backward(n.fromFile.settings) {
+		key := cli.FlagName(s.Name)
+		if flag := flags.Lookup(key); slices.Contains(keys, key) && (!slices.Contains(names, key) || flag != nil && isList(flag)) {
+			places, names = slices.Insert(places, 0, s.Place), append(names, key) // a task adds to lists, and overrides the rest
+		}
+	}
+	if len(places) == 0 {
+		return err
+	}
+	located := message.Errorf("%s: %w", strings.Join(slices.Compact(places), ", "), err)
+	if slices.Sort(names); located.Advice == "" {
+		return located.Advise("Change or remove %s", strings.Join(slices.Compact(names), " or "))
+	}
+	return located
+}
+
+// blameTemplate is blame for the error of a template lookup.
+func (n *createFlags) blameTemplate(err error) error {
+	if n.typed.Template.Name != "" || model.CodeOf(err) != model.CodeNotFound {
+		return err
+	}
+	return n.blame(err, "template")
+}
+
+// blameUpload is blame for an error about the directory to upload.
+func (n *createFlags) blameUpload(err error) error {
+	if !n.upload.isFromFile() {
+		return err
+	}
+	return n.blame(err, "upload")
+}
+
+// tryRequest is planInstance with the file's lines in its errors.
+func (n *createFlags) tryRequest(ctx context.Context, cl *client.Client, r model.CreateInstanceRequest, findsImage bool) (*model.Instance, error) {
+	planned, err := planInstance(ctx, cl, r, findsImage)
+	return planned, n.explainRefusal(ctx, cl, r, err)
+}
+
+// explainRefusal blames the settings that caused the server to refuse r. err may be nil.
+func (n *createFlags) explainRefusal(ctx context.Context, cl *client.Client, r model.CreateInstanceRequest, err error) error {
+	if n.file == nil || !isAboutRequest(err) {
+		return err
+	}
+	try := func(r model.CreateInstanceRequest) error {
+		planned, err := planInstance(ctx, cl, r, false /* findsImage */)
+		if err != nil {
+			return err
+		}
+		return refuseImpossible(planned)
+	}
+	if again := try(r); again == nil && n.typed.Image == "" { // only the registry objects
+		return n.blame(err, "image")
+	} else if again == nil || again.Error() != err.Error() {
+		return err
+	}
+	var cures, changes []string
+	for _, s := range n.fromFile.settings {
+		key := cli.FlagName(s.Name)
+		if other := try(n.withoutSetting(r, key)); other == nil {
+			cures = append(cures, key)
+		} else if isAboutRequest(other) && other.Error() != err.Error() { // the file has a second mistake
+			changes = append(changes, key)
+		}
+	}
+	if len(cures) == 0 {
+		cures = changes
+	}
+	return n.blame(err, cures...)
+}
+
+func isAboutRequest(err error) bool {
+	code := model.CodeOf(err)
+	return code.IsImpossible() || slices.Contains([]model.Code{model.CodeInvalid, model.CodeNotFound, model.CodeConflict, model.CodeDenied}, code)
+}
+
+// withoutSetting returns a request as it would be if the file didn't have a key.
+func (n *createFlags) withoutSetting(r model.CreateInstanceRequest, key string) model.CreateInstanceRequest {
+	fields := map[string][]any{
+		"var": {&r.Template.Variables}, "project": {&r.Project}, "description": {&r.Description}, "lifetime": {&r.ToBeDeletedAt},
+		"after": {&r.After}, "gang": {&r.Ranks, &r.HasLauncher}, "array": {&r.JobArray}, "sweep": {&r.JobArray}, "budget": {&r.Budget},
+		"restart": {&r.RestartPolicy, &r.FailoverAfter, &r.OnFault, &r.TimeoutRestarts}, "env-file": {&r.Env},
+		accessKey: {&r.WebAccess, &r.WebUsers, &r.ResultsAccess},
+	}[key]
+	for _, o := range model.OptionsOf(&r) {
+		if o.Flag == key {
+			fields = append(fields, o.Value)
+		}
+	}
+	for _, field := range fields {
+		reflect.ValueOf(field).Elem().SetZero()
+	}
+	switch key {
+	case "name":
+		r.Name = "unnamed"
+	case "template":
+		r.Template = model.TemplateChoice{Name: shellTemplate}
+	}
+	typed := n.typed
+	typed.Volume = r.Volume // already resolved
+	model.Overlay(&r, &typed)
+	return r
+}

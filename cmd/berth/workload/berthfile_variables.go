@@ -1,0 +1,70 @@
+package workload
+
+import (
+	"errors"
+	"regexp"
+	"slices"
+
+	"berth/cmd/berth/cli"
+	"berth/cmd/berth/input"
+	"berth/model"
+	"berth/model/process"
+)
+
+// namedValues is like Values, but a key without a value becomes NAME, as in the flag --env NAME.
+func namedValues(s input.Setting) (values []string, err error) {
+	if !s.IsObject() {
+		return s.Values()
+	}
+	entries, err := s.Settings()
+	for _, e := range entries {
+		if e.IsNull() {
+			values = append(values, e.Name)
+			continue
+		}
+		text, err := e.Text()
+		if err != nil {
+			return nil, err
+		}
+		values = append(values, e.Name+"="+text)
+	}
+	return values, err
+}
+
+// foreignVariable matches the substitutions of dstack and dev containers, which would reach the program as plain text.
+var foreignVariable = regexp.MustCompile(`\$\{\{ *(secrets|env|run)\.[^}]*\}\}|\$\{(local|container)(Env:|WorkspaceFolder)[^}]*\}`)
+
+// readSetting reads the env key of berth.yaml.
+func (e *envFlags) readSetting(s input.Setting) error {
+	values, err := namedValues(s)
+	if err != nil {
+		return err
+	}
+	entries, err := s.Entries()
+	for i, entry := range entries {
+		if err := model.ValidateEnvName(entry.Place+": env", variableName(values[i])); err != nil {
+			return err
+		}
+		if text := foreignVariable.FindString(values[i]); text != "" {
+			return entry.Errorf("berth doesn't expand %s", text).Advise(`Use "NAME: null" to pass a local variable, or "secret: NAME" for a secret`)
+		}
+		if entry.IsNull() {
+			e.required = append(e.required, entry)
+		}
+	}
+	e.variables = append(e.variables, values...)
+	return err
+}
+
+// checkRequired refuses a request that lacks a variable that berth.yaml requires.
+func (n *createFlags) checkRequired() error {
+	var missing []error
+	for _, s := range n.fromFile.env.required {
+		if !slices.ContainsFunc(n.request.Env, func(v process.EnvVar) bool { return v.Name == s.Name }) &&
+			!slices.ContainsFunc(n.request.Secrets, func(r model.SecretRef) bool { return r.EnvName() == s.Name }) {
+			missing = append(missing, cli.Usagef("%s: required variable %s isn't set", s.Place, s.Name).
+				Advise("Pass -e %s=VALUE or --secret %[1]s, or export it in your shell", s.Name))
+		}
+	}
+	return errors.Join(missing...)
+}

@@ -1,0 +1,89 @@
+package workload
+
+import (
+	"context"
+	"errors"
+	"os/signal"
+	"syscall"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"berth/api/client"
+	"berth/cmd/berth/cli"
+	"berth/internal/message"
+	"berth/internal/retry"
+	"berth/internal/words"
+	"berth/model"
+)
+
+// jobCanceler implements --cancel-on-exit. It wraps a whole command, so it covers every way of giving up early.
+type jobCanceler struct {
+	isEnabled bool
+	jobs      []*model.Instance // those to cancel; never a setup that another command started
+}
+
+// cancelTimeout limits each wait for the server after an interrupt.
+const cancelTimeout = 20 * time.Second
+
+func (j *jobCanceler) addFlag(c *cobra.Command) {
+	c.Flags().BoolVar(&j.isEnabled, "cancel-on-exit", false, "cancel the job if this command is interrupted or times out")
+}
+
+// create creates a job that is canceled with the command.
+func (j *jobCanceler) create(ctx context.Context, cl *client.Client, r *model.CreateInstanceRequest) (*model.Instance, error) {
+	return j.track(ctx, func(ctx context.Context) (*model.Instance, error) { return cl.Instances.Create(ctx, r) })
+}
+
+// track is create for any request. An interrupt doesn't abort the request, because the server may create the job anyway.
+func (j *jobCanceler) track(ctx context.Context, create func(context.Context) (*model.Instance, error)) (*model.Instance, error) {
+	if !j.isEnabled {
+		return create(ctx)
+	} else if ctx.Err() != nil {
+		return nil, ctx.Err()
+	}
+	patient, cancel := context.WithCancel(context.WithoutCancel(ctx))
+	defer cancel()
+	defer context.AfterFunc(ctx, func() { retry.Sleep(patient, cancelTimeout, nil); cancel() })()
+	job, err := create(patient)
+	if err != nil && patient.Err() != nil {
+		return nil, model.Errorf(model.CodeUnavailable, "the server didn't confirm the job, so it may still start").Advise("To check: `berth ps --mine`")
+	} else if err == nil && job.Plan == nil {
+		j.jobs = append(j.jobs, job)
+	}
+	return job, err
+}
+
+// run runs a command, and cancels its unfinished jobs if it fails. The timeout covers the whole command, including a setup.
+func (j *jobCanceler) run(ctx context.Context, cl *client.Client, timeout time.Duration, command func(context.Context) error) error {
+	if !j.isEnabled {
+		return command(ctx)
+	}
+	signal.Ignore(syscall.SIGPIPE) // in "berth run | tee", tee gets the interrupt too and exits first
+	limited, cancel := cli.WithTimeout(ctx, timeout)
+	defer cancel()
+	err := command(limited)
+	if err == nil {
+		return nil
+	}
+	// The command's own advice would say that the job continues.
+	outcome := model.Errorf(model.CodeOf(err), "%s", message.Of(err).Brief())
+	if errors.Is(limited.Err(), context.DeadlineExceeded) {
+		outcome = model.Errorf(model.CodeUnavailable, "timed out after %s", words.Duration(timeout))
+		err = outcome
+	}
+	cleanup, stop := context.WithTimeout(context.WithoutCancel(ctx), cancelTimeout)
+	defer stop()
+	for _, job := range j.jobs {
+		if now, err := cl.Instances.Get(cleanup, job.ID); model.CodeOf(err) == model.CodeNotFound || err == nil && now.IsEndedJob() {
+			continue
+		}
+		if _, err := cl.StopInstance(cleanup, job.ID); err != nil {
+			outcome = outcome.Advise("Couldn't cancel job %s (%s). To try again: `berth stop %[1]s`", job.Name, cli.ErrorText(err))
+		} else {
+			outcome = outcome.Advise("Canceled job %s", job.Name)
+		}
+		err = outcome
+	}
+	return err
+}

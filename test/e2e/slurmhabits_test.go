@@ -1,0 +1,89 @@
+package e2e
+
+import (
+	"context"
+	"errors"
+	"os"
+	"os/exec"
+	ossignal "os/signal"
+	"path/filepath"
+	"regexp"
+	"strings"
+	"syscall"
+	"testing"
+
+	testdaemon "berth/test/support/daemon"
+	"berth/test/support/tier"
+)
+
+// TestCheckpointAndRequeue runs a program behind a shell that only traps SIGTERM. The program saves a checkpoint to its own
+// output directory on SIGUSR1, and finishes in its second run.
+func TestCheckpointAndRequeue(t *testing.T) {
+	tier.Full(t, "clients")
+	t.Parallel()
+	d := newDaemon(t)
+	d.Up()
+	d.Prepare()
+	const train = `cat out/run/checkpoint && rm -r out && mkdir -p out/run && echo weights >out/run/model && exit
+trap 'echo saved >out/run/checkpoint; exit' USR1
+sleep 1000 & wait`
+	project, results := t.TempDir(), filepath.Join(t.TempDir(), "results")
+	if err := errors.Join(os.WriteFile(project+"/train.sh", []byte(train), 0o600), os.MkdirAll(project+"/out/run", 0o700),
+		os.WriteFile(project+"/out/run/config", []byte("uploaded\n"), 0o600)); err != nil {
+		t.Fatal(err)
+	}
+	r := d.submitJob("train", "trap wait TERM; sh train.sh & wait", "--upload", project, "--results", "out/run/",
+		"--max-duration", "16s", "--stop-signal", "USR1", "--restart", "on-timeout:1")
+	equal(t, "exit code after "+r.Stdout+r.Stderr, r.Code, 0)
+	d.Run("job", "results", "train", results)
+	for name, want := range map[string]string{"config": "uploaded\n", "checkpoint": "saved\n", "model": "weights\n"} {
+		got, _ := os.ReadFile(filepath.Join(results, name))
+		equal(t, name, string(got), want)
+	}
+
+	r = d.submitJob("steps", "s=s; ${s}run train & wait") // hidden from the CLI, like a script in the image
+	equal(t, "failure with a hint in "+r.Stderr, r.Code != 0 && strings.Contains(r.Stderr, "Remove srun"), true)
+}
+
+// TestCIRecipe runs the recipe's commands as written, and ends the client with each signal.
+func TestCIRecipe(t *testing.T) {
+	tier.Full(t, "clients")
+	t.Parallel()
+	d := newDaemon(t)
+	d.Up()
+	d.Prepare()
+	project := t.TempDir()
+	recipe, err := os.ReadFile("../../docs/recipes/ci.md")
+	file := "{image: '" + testdaemon.ImageName + "', cpus: 0.5, memory: 128MiB, storage: 64MiB, tasks: {test: sleep 1000}}"
+	if err := errors.Join(err, os.WriteFile(project+"/berth.yaml", []byte(file), 0o600)); err != nil {
+		t.Fatal(err)
+	}
+	steps := regexp.MustCompile("```sh\n(.*)").FindAllStringSubmatch(string(recipe), -1)
+	for id, signal := range map[string]syscall.Signal{"term": syscall.SIGTERM, "int": syscall.SIGINT, "hup": syscall.SIGHUP, "kill": syscall.SIGKILL} {
+		if ossignal.Ignored(signal) { // under nohup
+			continue
+		}
+		start := func(step int) *exec.Cmd {
+			cmd := exec.CommandContext(t.Context(), "sh", "-c", steps[step][1])
+			cmd.Dir = project
+			cmd.Env = append(d.BerthCommand(t.Context()).Env, "CI_JOB_ID="+id, "PATH="+testdaemon.Binary("")+":"+os.Getenv("PATH"))
+			if err := cmd.Start(); err != nil {
+				t.Fatal(err)
+			}
+			return cmd
+		}
+		client := start(0)
+		d.Eventually("the job exists", func(ctx context.Context) error {
+			_, err := d.Client.Instances.Get(ctx, "test-"+id)
+			return err
+		})
+		d.WaitFor("test-"+id, "running")
+		if err := client.Process.Signal(signal); err != nil || client.Wait() == nil {
+			t.Fatalf("the client didn't fail on %s: %v", signal, err)
+		}
+		if signal == syscall.SIGKILL {
+			_ = start(1).Wait() // always succeeds
+		}
+		d.WaitFor("test-"+id, "stopped")
+	}
+}
