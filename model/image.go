@@ -1,10 +1,12 @@
 package model
 
 import (
+	"strings"
 	"time"
 
 	"berth/internal/secretscan"
 	"berth/model/oci"
+	"berth/model/setupcache"
 )
 
 // NodeImage is a container image that is stored on a node.
@@ -22,7 +24,6 @@ type ImageOnNode struct {
 	// Everybody may use an image without a workspace.
 	Workspace string `json:"workspace,omitempty" doc:"ID of the workspace the image is restricted to"`
 	Owner     string `json:"owner,omitempty" doc:"user whose instances the image is restricted to"`
-	Source    string `json:"source,omitempty" doc:"image source, as specified when the image was saved; omitted for older versions of the image or if the node is unreachable"`
 	NodeImage
 }
 
@@ -61,8 +62,27 @@ type ImageName struct {
 	ModifyIndex uint64      `cbor:"5,keyasint"`
 	Workspace   string      `cbor:"6,keyasint,omitempty"` // empty: the name is valid in the whole cluster
 	Owner       string      `cbor:"7,keyasint,omitempty"` // the name is valid only for this user; empty: for the whole workspace
-	Source      string      `cbor:"8,keyasint,omitempty"` // SaveImageRequest.Source
 	Blobs       []ImageBlob `cbor:"9,keyasint,omitempty"`
+	Setup       *SetupImage `cbor:"940,keyasint,omitempty"` // nil: not the result of a setup
+	ExpiresAt   time.Time   `cbor:"941,keyasint,omitzero"`  // zero without Setup
+}
+
+// SetupImage says when the image of a berth.yaml setup can be reused.
+type SetupImage struct {
+	Key         string                 `cbor:"1,keyasint"` // checksum of the setup's settings
+	Observation setupcache.Observation `cbor:"2,keyasint"`
+}
+
+const outOfImageSpace = "not enough disk space on node "
+
+// NewImageSpaceError reports that a new image exceeds a node's free space or a quota.
+func NewImageSpaceError(node, image, reason string) error {
+	return Errorf(CodeConflict, outOfImageSpace+"%s for image %s: %s", node, image, reason)
+}
+
+// IsOutOfImageSpace reports whether err came from NewImageSpaceError, possibly on another node.
+func IsOutOfImageSpace(err error) bool {
+	return err != nil && strings.Contains(err.Error(), outOfImageSpace)
 }
 
 // ImageBlob is an index, a manifest, a configuration or a layer of an image.
@@ -133,8 +153,7 @@ type BlobRequest struct {
 
 // SaveImageRequest saves the changes that an instance has made to the files of its image, as an image of the caller.
 type SaveImageRequest struct {
-	Reference string `json:"reference" required:"true" doc:"name for the new image, e.g. env:1; replaces the caller's existing image with this name"`
-	Source    string `json:"source,omitempty" maxLength:"255" doc:"what the image was built from, e.g. a checksum of the setup in berth.yaml"`
+	Reference string `json:"reference,omitempty" doc:"name for the new image, e.g. env:1; replaces the caller's existing image with this name. Omit it only for a successful setup job, to cache its result"`
 }
 
 // PublishImageRequest lets all members of a workspace use an image of the caller.
@@ -145,12 +164,13 @@ type PublishImageRequest struct {
 
 // SaveOrder tells a node to save the root file system of a container as an image.
 type SaveOrder struct {
-	Container string            `json:"container"` // id of a run, or a result of NodeService.OpenDisk
-	Owner     oci.Scope         `json:"owner"`     // of the instance
-	Base      ImageSource       `json:"-"`         // the image of the container, with its digest
-	Name      string            `json:"name"`      // of the new image, with its scope
-	Needed    []string          `json:"needed"`    // as for NodeService.ImportImage
-	Search    secretscan.Search `json:"search"`    // the image records the findings
+	Container string            `json:"container"`     // id of a run, or a result of NodeService.OpenDisk
+	Owner     oci.Scope         `json:"owner"`         // of the instance
+	Base      ImageSource       `json:"-"`             // the image of the container, with its digest
+	Name      string            `json:"name"`          // of the new image, with its scope
+	Needed    []string          `json:"needed"`        // as for NodeService.ImportImage
+	Search    secretscan.Search `json:"search"`        // the image records the findings
+	Env       []string          `json:"env,omitempty"` // NAME=VALUE; overrides the variables of Base
 }
 
 // SavedImage is the result of a SaveOrder.

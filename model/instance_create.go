@@ -5,6 +5,8 @@ import (
 	"maps"
 	"slices"
 	"time"
+
+	"berth/model/setupcache"
 )
 
 // CreateInstanceRequest creates an instance, or a gang (jobs that start together). Options that the request doesn't set
@@ -47,6 +49,8 @@ type InstancePlan struct {
 	Spec      RunSpec   `json:"spec" doc:"effective options after merging the template and the request"`
 	Placement Placement `json:"placement"`
 	Changes   []Change  `json:"changes,omitempty" doc:"differences from the instance being replaced"`
+
+	CachedSetups []setupcache.CachedSetup `json:"cached_setups,omitempty" doc:"for a setup job: images of earlier setups with the same settings, newest first"`
 }
 
 // Render overrides the options of the template with the request, and replaces the template's variables by their values.

@@ -37,6 +37,7 @@ type SaveSpec struct {
 	Name      string            // of the new image, with the scope of a member
 	Needed    []string          // as for Import
 	Search    secretscan.Search // the image records the findings
+	Env       []string          // NAME=VALUE; overrides the variables of Base
 }
 
 // Saved is a saved image, and what its user may miss in it. The lists may be incomplete.

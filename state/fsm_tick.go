@@ -40,8 +40,8 @@ func (c *Tick) apply(t *entryTx) error {
 func TickParts() int { return len(new(entryTx).timers()) }
 
 // NextTickAt returns when the next Tick has something to do; zero: nothing is due at any
-// time. The answer changes only with TopicVolumes, TopicRuns, TopicInstances, TopicNodes, TopicDevices and
-// TopicReservations.
+// time. The answer changes only with TopicVolumes, TopicRuns, TopicInstances, TopicNodes, TopicDevices,
+// TopicReservations and TopicImageNames.
 func (v View) NextTickAt() (at time.Time) {
 	for _, each := range new(entryTx).timers() {
 		at = earliestKnown(at, each.dueAt(v))
@@ -76,6 +76,7 @@ func (t *entryTx) timers() []timer {
 		newTimer(t, firstDue(devices, "review", deviceReviewAt), t.cards.tick),
 		newTimer(t, firstDue(instances, "expiring", jobDueAt), t.retention.tick),
 		newTimer(t, firstDue(nodes, "lost", lostNodeDueAt), t.nodes.removeLost),
+		newTimer(t, firstDue(imageNames, "due", setupImageDueAt), t.expireSetupImage),
 	}
 }
 

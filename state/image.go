@@ -6,6 +6,7 @@ import (
 
 	"berth/model"
 	"berth/model/oci"
+	"berth/model/setupcache"
 	"berth/state/memdb"
 )
 
@@ -18,13 +19,14 @@ var imageNames = &memdb.Table[model.ImageName]{Name: TopicImageNames, Indexes: [
 	{Name: "id", Key: func(n *model.ImageName) []byte { return memdb.Key(n.Reference) }},
 	{Name: "workspace", Key: func(n *model.ImageName) []byte { return memdb.Key(n.Workspace, n.Reference) }},
 	{Name: "digest", Key: func(n *model.ImageName) []byte { return memdb.Key(n.Digest, n.Reference) }},
+	{Name: "due", Key: func(n *model.ImageName) []byte { return dueKey(n.ExpiresAt, n.Reference) }},
 }}
 
 // NamedImage is the name and the digest of an image, as a server has read them from an imported archive.
 type NamedImage struct {
 	Reference string            `cbor:"1,keyasint"`
-	Digest    string            `cbor:"2,keyasint"`           // empty: remove the name
-	Source    string            `cbor:"3,keyasint,omitempty"` // model.SaveImageRequest.Source
+	Digest    string            `cbor:"2,keyasint"` // empty: remove the name
+	Setup     *model.SetupImage `cbor:"940,keyasint,omitempty"`
 	Blobs     []model.ImageBlob `cbor:"4,keyasint,omitempty"`
 }
 
@@ -102,8 +104,8 @@ func (t *entryTx) setImageName(scope oci.Scope, image NamedImage) error {
 	if err := t.view().CheckNotWithdrawn(name, image.Digest); err != nil {
 		return err
 	}
-	if len(image.Source) > model.MaxName {
-		return model.InvalidField("source", "is too long (max %d bytes)", model.MaxName)
+	if s := image.Setup; s != nil && (len(s.Key) > model.MaxName || s.Observation.Size() > setupcache.MaxObservationSize) {
+		return model.InvalidField("inputs", "too many paths (max %d bytes)", setupcache.MaxObservationSize)
 	}
 	if old == nil && scope == (oci.Scope{}) && countRows(imageNames.Scan(t, "workspace", "")) >= maxImageNames {
 		return model.Errorf(model.CodeConflict, "image limit reached (%d)", maxImageNames).
@@ -112,10 +114,12 @@ func (t *entryTx) setImageName(scope oci.Scope, image NamedImage) error {
 	if old != nil && old.Digest != image.Digest {
 		t.keepReplacedImage(old)
 	}
-	imageNames.Put(t, &model.ImageName{
+	row := &model.ImageName{
 		Reference: scope.StoredName(name), Digest: image.Digest, User: t.env.Principal, UpdatedAt: t.at, ModifyIndex: t.index,
-		Workspace: scope.Workspace, Owner: scope.Owner, Source: image.Source, Blobs: image.Blobs,
-	})
+		Workspace: scope.Workspace, Owner: scope.Owner, Setup: image.Setup, Blobs: image.Blobs,
+	}
+	imageNames.Put(t, row)
+	t.renewSetupImage(row)
 	message := fmt.Sprintf("image %s now points to %s (set by %s)", name, image.Digest, t.env.Principal)
 	if scope.Owner != "" {
 		message = fmt.Sprintf("private image %s saved by %s", shown, t.env.Principal)

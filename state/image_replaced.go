@@ -2,6 +2,7 @@ package state
 
 import (
 	"iter"
+	"time"
 
 	"berth/model"
 	"berth/model/oci"
@@ -83,6 +84,7 @@ func (t *entryTx) keepReplacedImage(old *model.ImageName) {
 	if isImageNeeded(t, old) {
 		n := *old
 		n.Reference, n.ModifyIndex = oci.ReplacedName(old.Reference, old.Digest), t.index
+		n.Setup, n.ExpiresAt = nil, time.Time{}
 		imageNames.Put(t, &n)
 	}
 }
@@ -94,21 +96,24 @@ func (t *entryTx) noteImageUse(before, after string) {
 	}
 }
 
-// dropReplacedImages deletes the names of the replaced images that nothing needs after this log entry.
+// dropReplacedImages deletes the names of the replaced images that nothing needs after this log entry. It also
+// records the last use of setup images.
 func (t *entryTx) dropReplacedImages() {
 	for len(t.staleImages.ids) > 0 {
 		for name := range imageNames.Scan(t, "digest", t.staleImages.next()) {
 			if oci.IsReplaced(name.Reference, name.Digest) && !isImageNeeded(t, name) {
 				imageNames.Delete(t, name)
+			} else {
+				t.renewSetupImage(name)
 			}
 		}
 	}
 }
 
-// isObsolete reports whether a node has to delete an image: its workspace is deleted, or it is replaced and no instance
-// needs it. A node renames an image before the state knows of the import, so the old name protects the image too.
+// isObsolete reports whether a node has to delete an image: its workspace is deleted, it expired, or it is replaced and
+// no instance needs it. A node renames an image before the state knows of the import, so the old name protects the image too.
 func (v View) isObsolete(image model.NodeImage) bool {
-	if w := v.Workspace(oci.WorkspaceOf(image.Reference)); w != nil && !w.DeletedAt.IsZero() {
+	if w := v.Workspace(oci.WorkspaceOf(image.Reference)); w != nil && !w.DeletedAt.IsZero() || v.isExpiredSetupImage(image) {
 		return true
 	}
 	protects := func(n *model.ImageName) bool { return oci.ReplacedName(n.Reference, n.Digest) == image.Reference }

@@ -3,9 +3,11 @@ package state
 import (
 	"fmt"
 	"testing"
+	"time"
 
 	"berth/model"
 	"berth/model/oci"
+	"berth/model/setupcache"
 )
 
 func TestImportScope(t *testing.T) {
@@ -24,4 +26,30 @@ func TestImportScope(t *testing.T) {
 		}
 		expectEqual(t, c.imports, tx.view().ImportScope("d", own), c.want)
 	}
+}
+
+func TestSetupImagesExpire(t *testing.T) {
+	tx, anna := scratch(t)(), oci.Scope{Workspace: "w0", Owner: "anna"}
+	image := model.NodeImage{Reference: anna.StoredName(setupcache.ImageName("demo", "job")), Digest: fmt.Sprintf("sha256:%064d", 1)}
+	after := func(days time.Duration, isObsolete bool) {
+		t.Helper()
+		tx.dropReplacedImages()
+		tx.at = tx.at.Add(days * 24 * time.Hour)
+		expectEqual(t, "tick", (&Tick{Part: TickParts()}).apply(tx), nil)
+		expectEqual(t, "obsolete", tx.view().isObsolete(image), isObsolete)
+	}
+	job := &model.Instance{ID: "job", Name: "job", Workspace: "w0", Owner: "anna"}
+	instances.Put(tx, job)
+	after(0, false) // saved, but not named yet
+	named := NamedImage{Reference: setupcache.ImageName("demo", "job"), Digest: image.Digest, Setup: &model.SetupImage{}}
+	expectEqual(t, "naming", tx.setImageName(anna, named), nil)
+	instances.Delete(tx, job)
+	after(29, false)
+	box := &model.Instance{ID: "box", Name: "box", Workspace: "w0", Owner: "anna", Spec: model.RunSpec{ImageDigest: image.Digest}}
+	instances.Put(tx, box)
+	after(100, false)
+	after(20, false)
+	instances.Delete(tx, box)
+	after(29, false)
+	after(1, true)
 }

@@ -3,23 +3,39 @@ package images
 import (
 	"context"
 	"errors"
+	"slices"
 	"strings"
 	"time"
 
 	"berth/model"
 	"berth/model/oci"
+	"berth/model/setupcache"
 	"berth/runtime"
 )
 
 // SaveContainer saves a running container as an image, and returns after the cluster has recorded the image.
 func (s *Service) SaveContainer(ctx context.Context, order model.SaveOrder) (model.SavedImage, error) {
+	unlock, err := s.saves.Lock(ctx, order.Name)
+	if err != nil {
+		return model.SavedImage{}, err
+	}
+	defer unlock()
+	if _, name := oci.CutScope(order.Name); setupcache.IsImage(name) { // several clients may have waited for this setup
+		images, err := s.store.cfg.Runtime.Images(ctx)
+		if err != nil {
+			return model.SavedImage{}, s.saveError(order.Name, err)
+		}
+		if i := slices.IndexFunc(images, func(i runtime.Image) bool { return i.Reference == order.Name }); i >= 0 {
+			return model.SavedImage{Image: nodeImages(images[i : i+1])[0]}, s.report(ctx)
+		}
+	}
 	base, err := s.store.findOrPull(ctx, order.Owner, order.Base)
 	if err != nil {
 		return model.SavedImage{}, err
 	}
 	saved, err := s.store.cfg.Runtime.Save(ctx, runtime.SaveSpec{
 		Container: order.Container, Base: base, Source: s.store.sourceWithPeers(order.Base), Name: order.Name, Needed: order.Needed,
-		Search: order.Search,
+		Search: order.Search, Env: order.Env,
 	})
 	if err != nil {
 		return model.SavedImage{}, s.saveError(order.Name, err)
@@ -53,8 +69,7 @@ func (s *Service) saveError(name string, err error) error {
 	case errors.Is(err, runtime.ErrInvalid):
 		return model.Errorf(model.CodeConflict, "can't create image %s: %s", name, reason(runtime.ErrInvalid))
 	case errors.Is(err, runtime.ErrNoSpace):
-		return model.Errorf(model.CodeConflict, "not enough disk space on node %s for image %s: %s",
-			s.store.cfg.Node, name, reason(runtime.ErrNoSpace))
+		return model.NewImageSpaceError(s.store.cfg.Node, name, reason(runtime.ErrNoSpace))
 	case errors.Is(err, runtime.ErrNotFound):
 		return model.Errorf(model.CodeConflict, "node %s can't store image %s: %v", s.store.cfg.Node, name, err).
 			Advise("Try again")

@@ -7,6 +7,7 @@ import (
 	"strings"
 	"sync/atomic"
 
+	"berth/internal/keylock"
 	"berth/model"
 	"berth/model/oci"
 	"berth/runtime"
@@ -16,7 +17,8 @@ import (
 // methods return API errors and are safe for concurrent use.
 type Service struct {
 	store *Store
-	reads atomic.Int64 // running calls of ReadBlob
+	saves keylock.Locks // by image name
+	reads atomic.Int64  // running calls of ReadBlob
 }
 
 // NewService returns a Service.

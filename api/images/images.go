@@ -76,7 +76,6 @@ func getImage(_ context.Context, v *api.View, in *imageInput) (*model.ImageOnNod
 			return i.Reference != in.Reference && (err != nil || !isSameReference(i.Reference, reference))
 		})...)
 	}
-	slices.SortStableFunc(named, func(x, y *model.ImageOnNode) int { return cmp.Compare(y.Source, x.Source) }) // usable saved images first
 	for _, scope := range scopes {
 		if i := slices.IndexFunc(named, func(i *model.ImageOnNode) bool { return i.Workspace == scope.Workspace && i.Owner == scope.Owner }); i >= 0 {
 			return named[i], nil

@@ -54,7 +54,7 @@ func importImage(ctx context.Context, v *api.View, in *importInput) (*importResp
 		body.DiscardRest()
 		return nil, err
 	}
-	if err := nameImages(ctx, v, agent, scope, "", images); err != nil {
+	if err := nameImages(ctx, v, agent, scope, nil, images); err != nil {
 		return nil, err
 	}
 	if err := awaitImages(ctx, v, node.ID, images); err != nil {
@@ -85,14 +85,14 @@ func admitImport(ctx context.Context, v *api.View, node *model.Node, workspace s
 // names and digests must come from an archive that a server has read. If the state refuses the names, for example
 // because the user has left the workspace meanwhile, the node deletes the images. The names are also stored if the
 // client disconnects.
-func nameImages(ctx context.Context, v *api.View, agent model.NodeService, scope oci.Scope, source string, images []model.NodeImage) error {
+func nameImages(ctx context.Context, v *api.View, agent model.NodeService, scope oci.Scope, setup *model.SetupImage, images []model.NodeImage) error {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), imageReportTimeout)
 	defer cancel()
 	names := make([]state.NamedImage, len(images))
 	var err error
 	for i := 0; i < len(images) && err == nil; i++ {
 		_, reference := oci.CutScope(images[i].Reference)
-		names[i] = state.NamedImage{Reference: reference, Digest: images[i].Digest, Source: source}
+		names[i] = state.NamedImage{Reference: reference, Digest: images[i].Digest, Setup: setup}
 		names[i].Blobs, err = listBlobs(ctx, agent, images[i].Digest)
 	}
 	if err == nil {

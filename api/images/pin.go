@@ -9,6 +9,7 @@ import (
 	"berth/api"
 	"berth/model"
 	"berth/model/oci"
+	"berth/model/setupcache"
 	"berth/state"
 )
 
@@ -47,6 +48,9 @@ func resolve(ctx context.Context, v *api.View, scopes []oci.Scope, image string,
 	digest, err := api.Find(v, func() string { return findDigest(v, scopes, reference) })
 	if digest != "" || err != nil {
 		return digest, err
+	}
+	if setupcache.IsImage(image) {
+		return "", newExpiredSetupError()
 	}
 	if digests := digestsOnServers(v, reference, false /* pulled */); len(digests) > 1 {
 		return "", newImageError("image %s is ambiguous: servers have different images with this name (%s). "+
@@ -243,6 +247,9 @@ func CheckKept(v *api.View, inst *model.Instance) error {
 	scopes := scopesOf(inst.Workspace, inst.Owner)
 	current := findLocal(v, scopes, inst.Spec.Image)
 	job := state.JobOf(v, inst)
+	if !job.EndedAt.IsZero() && setupcache.IsImage(inst.Spec.Image) && !v.IsImportedImage(inst.Spec.ImageDigest, inst.Workspace, inst.Owner) {
+		return newExpiredSetupError()
+	}
 	if job.EndedAt.IsZero() || current == "" || isAvailable(v, scopes, &inst.Spec) || v.WithdrawnImage(inst.Spec.ImageDigest) != nil {
 		return nil
 	}

@@ -44,7 +44,7 @@ func publishImage(ctx context.Context, v *api.View, in *publishInput) (*model.Im
 	if err != nil {
 		return nil, err
 	}
-	return storeImage(ctx, v, node, agent, scope, published, "", func() (model.NodeImage, error) {
+	return storeImage(ctx, v, node, agent, scope, published, nil, func() (model.NodeImage, error) {
 		if !in.Body.AllowSecrets {
 			if err := checkForSecrets(ctx, v, agent, w.ID, own, in.Body.Reference); err != nil {
 				return own, err

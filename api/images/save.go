@@ -12,6 +12,7 @@ import (
 	"berth/internal/words"
 	"berth/model"
 	"berth/model/oci"
+	"berth/model/setupcache"
 	"berth/state"
 )
 
@@ -26,17 +27,25 @@ type Container struct {
 
 // Save saves a container as an image of the caller. The caller must be allowed to read the files of the instance.
 func Save(ctx context.Context, v *api.View, c Container, r model.SaveImageRequest) (*model.ImageOnNode, error) {
-	scope := oci.Scope{Workspace: c.Instance.Workspace, Owner: v.Caller.User}
+	if r.Reference == "" && setupcache.IsCommand(c.Spec.Command) {
+		return saveSetup(ctx, v, c)
+	}
 	reference, err := parseNewName(r.Reference)
 	if err != nil {
 		return nil, err
 	}
+	return save(ctx, v, c, reference, nil, nil)
+}
+
+// save adds env to the variables of the image. setup may be nil.
+func save(ctx context.Context, v *api.View, c Container, reference oci.Reference, setup *model.SetupImage, env []string) (_ *model.ImageOnNode, err error) {
+	scope := oci.Scope{Workspace: c.Instance.Workspace, Owner: v.Caller.User}
 	if err := v.CheckNotWithdrawn(c.Spec.Image, c.Spec.ImageDigest); err != nil { // the saved image would contain it
 		return nil, err
 	}
 	order := model.SaveOrder{
 		Owner: oci.Scope{Workspace: scope.Workspace, Owner: strings.TrimPrefix(c.Instance.Owner, model.FormerUserPrefix)},
-		Name:  scope.StoredName(reference.String()), Needed: state.NeededImages(v, c.Node, scope),
+		Name:  scope.StoredName(reference.String()), Needed: state.NeededImages(v, c.Node, scope), Env: env,
 	}
 	if order.Base, err = SourceWithPass(v, c.Node.ID, c.Spec, order.Owner); err != nil {
 		return nil, err
@@ -46,7 +55,7 @@ func Save(ctx context.Context, v *api.View, c Container, r model.SaveImageReques
 		return nil, err
 	}
 	order.Search = secretscan.NewSearch(values)
-	return storeImage(ctx, v, c.Node, c.Agent, scope, reference, r.Source, func() (model.NodeImage, error) {
+	return storeImage(ctx, v, c.Node, c.Agent, scope, reference, setup, func() (model.NodeImage, error) {
 		if order.Container, err = c.Open(ctx); err != nil {
 			return model.NodeImage{}, err
 		}
@@ -55,7 +64,7 @@ func Save(ctx context.Context, v *api.View, c Container, r model.SaveImageReques
 			return saved.Image, err
 		}
 		// The digest of a saved image is new. With a known digest, a worker could give the name the image of another user.
-		if isKnownDigest(v, saved.Image.Digest) {
+		if isKnownDigest(v, saved.Image.Digest) && (setup == nil || hasOtherName(v, saved.Image.Digest, order.Name)) {
 			return saved.Image, model.Errorf(model.CodeInternal, "node %s returned an existing image instead of the newly saved one", c.Node.Name)
 		}
 		if notice := describeOmissions(&saved, c.Spec.DataDir()); notice != "" {
@@ -70,6 +79,8 @@ func parseNewName(name string) (oci.Reference, error) {
 	switch {
 	case err != nil:
 		return reference, model.InvalidField("reference", "%v", err)
+	case setupcache.IsImage(name):
+		return reference, model.InvalidField("reference", "%.80s is reserved for setup images", name)
 	case reference.Digest() != "":
 		return reference, model.InvalidField("reference", "can't include a digest (use a name like env:1)")
 	}
@@ -79,7 +90,7 @@ func parseNewName(name string) (oci.Reference, error) {
 // storeImage calls store, which stores an image of a scope on a node, and then names the image. A repeated request only
 // returns the image.
 func storeImage(ctx context.Context, v *api.View, node *model.Node, agent model.NodeService, scope oci.Scope, reference oci.Reference,
-	source string, store func() (model.NodeImage, error)) (*model.ImageOnNode, error) {
+	setup *model.SetupImage, store func() (model.NodeImage, error)) (*model.ImageOnNode, error) {
 	stored := scope.StoredName(reference.String())
 	if earlier, err := v.ReplayedResult(ctx); err != nil {
 		return nil, err
@@ -99,7 +110,7 @@ func storeImage(ctx context.Context, v *api.View, node *model.Node, agent model.
 		return nil, v.ShutdownError(err)
 	}
 	image.Reference = stored // don't trust the value from the node
-	if err := nameImages(ctx, v, agent, scope, source, []model.NodeImage{image}); err != nil {
+	if err := nameImages(ctx, v, agent, scope, setup, []model.NodeImage{image}); err != nil {
 		return nil, err
 	}
 	if err := awaitImages(ctx, v, node.ID, []model.NodeImage{image}); err != nil {
@@ -114,6 +125,16 @@ func storeImage(ctx context.Context, v *api.View, node *model.Node, agent model.
 func isKnownDigest(v *api.View, digest string) bool {
 	for n := range v.Nodes() {
 		if slices.ContainsFunc(n.Images, func(has model.NodeImage) bool { return has.Digest == digest }) {
+			return true
+		}
+	}
+	return false
+}
+
+// hasOtherName reports whether a node has an image under another name than stored.
+func hasOtherName(v *api.View, digest, stored string) bool {
+	for n := range v.Nodes() {
+		if slices.ContainsFunc(n.Images, func(has model.NodeImage) bool { return has.Digest == digest && has.Reference != stored }) {
 			return true
 		}
 	}

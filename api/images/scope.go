@@ -157,8 +157,6 @@ func Visible(v *api.View, n *model.Node) []*model.ImageOnNode {
 			if !v.CanManage(row.Workspace) && !isInScope(v, scopesOf(row.Workspace, v.Caller.User), image) {
 				row.Digest = ""
 				row.Reference, _, _ = strings.Cut(row.Reference, "@")
-			} else if name := v.ImageName(image.Reference); name != nil && name.Digest == image.Digest && n.Reachable {
-				row.Source = name.Source
 			}
 		}
 		rows = append(rows, row)

@@ -7,6 +7,7 @@ import (
 	"slices"
 
 	"berth/api"
+	"berth/api/images"
 	"berth/model"
 	"berth/state"
 )
@@ -113,6 +114,9 @@ func planInstance(v *api.View, c *state.CreateInstance, replaced string) (*model
 		Priority: inst.Priority, Preemptible: inst.Preemptible, Resources: inst.Resources, Spec: inst.Spec}
 	run.Size = inst.Size
 	inst.Plan = &model.InstancePlan{Spec: inst.Spec, Placement: planPlacement(v, run, w, max(1, inst.Size), nil).Placement}
+	sealed := *inst
+	sealed.Secrets = c.Secrets
+	inst.Plan.CachedSetups = images.CachedSetups(v, &sealed)
 	wait, err := state.BindDependencies(v.View, inst, c.After)
 	if err != nil {
 		return nil, err

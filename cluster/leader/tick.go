@@ -24,7 +24,7 @@ func (s *ticker) Run(ctx context.Context) error {
 		next, err := s.RunOnce(ctx, view)
 		if err == nil {
 			waitForChange(ctx, view, next, state.TopicVolumes, state.TopicRuns, state.TopicInstances, state.TopicNodes, state.TopicDevices, state.TopicReservations,
-				state.TopicWorkspaces)
+				state.TopicImageNames, state.TopicWorkspaces)
 		}
 		return err
 	})

@@ -4,6 +4,8 @@
 //   - driver: registers the GPU driver with the dynamic loader, then execs PID 1
 //   - models: links shared models into the Hugging Face cache, then execs PID 1
 //   - gang: sets up SSH for a gang rank, then execs PID 1
+//   - setup: runs a berth.yaml setup as PID 1
+//   - restore: puts back the files that a setup built, then execs PID 1
 //   - log: writes container output; started by containerd's shim
 //   - guard: enforces run deadlines (package guard)
 //   - layer: reads a container's changes for a saved image; started by berthd (package layerdiff)
@@ -24,6 +26,7 @@ import (
 
 	"berth/guest/gangssh"
 	"berth/guest/pid1"
+	"berth/guest/setup"
 	"berth/guest/sshd"
 	"berth/guest/terminal"
 	"berth/runtime/containerd/layerdiff"
@@ -46,6 +49,10 @@ const usage = `usage:
   berth-helper gang --port N [--launcher] -- COMMAND [ARGUMENT...]
                                                set up SSH between a gang's ranks, then exec the
                                                command (--launcher waits for all ranks first)
+  berth-helper setup ROOT_SCRIPT SCRIPT [INPUT...]
+                                               run a project's setup and record the files it uses
+  berth-helper restore DIR -- COMMAND [ARGUMENT...]
+                                               restore the setup's files in DIR, then exec the command
   berth-helper log MAXBYTES:FILE               write fd 3 and fd 4 to a size-capped file
   berth-helper pause [NOTE]                    wait for SIGTERM or SIGINT
   berth-helper sh [ARGUMENT...]                run bash, falling back to sh
@@ -86,6 +93,13 @@ func run(args []string) int {
 		if g, ok := gangssh.ParseArgs(args[1:]); ok {
 			return gangssh.Run(g)
 		}
+	case len(args) > 2 && args[0] == "setup":
+		return setup.Run(args[1], args[2], args[3:])
+	case len(args) > 3 && args[0] == "restore" && args[2] == "--":
+		if err := setup.Restore(args[1]); err != nil {
+			return exitCodeOf(err)
+		}
+		return pid1.Exec(args[3:])
 	case len(args) == 2 && args[0] == "log":
 		return logwriter.Run(args[1])
 	}

@@ -248,14 +248,19 @@ func sizeHeader(size int64) *tar.Header {
 // writeHeader writes a header without the owner of the file. tar.FileInfoHeader would look up the name of the owner.
 // content is nil unless the file is regular.
 func (p *packer) writeHeader(kind byte, info fs.FileInfo, content io.ReaderAt, name, target string) error {
-	header := &tar.Header{Typeflag: kind, Name: name, Linkname: target, ModTime: info.ModTime(), Mode: int64(info.Mode().Perm())}
+	header := &tar.Header{Typeflag: kind, Name: name, Linkname: target, ModTime: info.ModTime(), Mode: ModeOf(info, content)}
 	if kind == tar.TypeReg {
 		header.Size = info.Size()
 	}
-	if platform.IsWindows {
-		header.Mode = guessMode(content)
-	}
 	return p.tar.WriteHeader(header)
+}
+
+// ModeOf returns the permission bits that a file gets in an archive. content is nil unless the file is regular.
+func ModeOf(info fs.FileInfo, content io.ReaderAt) int64 {
+	if platform.IsWindows {
+		return guessMode(content)
+	}
+	return int64(info.Mode().Perm())
 }
 
 // guessMode returns the mode for a file of Windows, which has no bits for execution. Scripts and programs for Linux get them.

@@ -50,7 +50,7 @@ func TestImageWithSecretIsNotPublished(t *testing.T) {
 	anna.write("berth.yaml", "name: lab\n"+cloned+"secret: TOKEN\nsetup: ['echo index-url=https://anna:$TOKEN@pypi >/etc/pip.conf']\n")
 	anna.must("up", "--trust")
 	wantText(t, anna.must("exec", "lab", "--", "cat", "/etc/pip.conf").Stdout, pipToken)
-	setup := regexp.MustCompile(`lab-setup\S+`).FindString(anna.must("image", "ls").Stdout)
+	setup := regexp.MustCompile(`berth\.setup/\S+`).FindString(anna.must("image", "ls").Stdout)
 	const finding = "secret TOKEN in /etc/pip.conf"
 	anna.wantSecretFound(finding, "image", "publish", setup)
 

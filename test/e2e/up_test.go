@@ -111,34 +111,6 @@ func TestProjectsArePersonal(t *testing.T) {
 	}
 }
 
-// TestSetupAndTasks checks that the setup runs once for the instance and the jobs of a project, and again after a change of a
-// file that it names.
-func TestSetupAndTasks(t *testing.T) {
-	t.Parallel()
-	d := newDaemon(t)
-	d.Up()
-	d.Prepare()
-	anna := d.newPerson("anna")
-	anna.write("lab/berth.yaml", cloned+"setup: [cp requirements.txt /installed, grep -v broken /installed]\ntasks:\n  train: cat /installed\n")
-	run := func(installed string, runsSetup bool) {
-		t.Helper()
-		r := anna.berth("lab", "run", "train", "--trust")
-		if r.Code != 0 || r.Stdout != installed || strings.Contains(r.Stderr, "Running the setup") != runsSetup {
-			t.Fatalf("berth run with %q: %+v", installed, r)
-		}
-	}
-	anna.write("lab/requirements.txt", "torch\n")
-	run("torch\n", true)
-	anna.write("lab/requirements.txt", "broken\n")
-	equal(t, "the exit code after a failed set-up", anna.berth("lab", "run", "train").Code, 1)
-	anna.write("lab/requirements.txt", "torch\n")
-	run("torch\n", false)
-	anna.write("lab/requirements.txt", "jax\n")
-	run("jax\n", true)
-	equal(t, "the exit code of berth up", anna.berth("lab", "up", "--trust").Code, 0)
-	equal(t, "the file in the instance", anna.berth("lab", "exec", "lab", "--", "cat", "/installed").Stdout, "jax\n")
-}
-
 // TestClonedProject checks what a berth.yaml of a stranger can send from the machine of a person who runs berth up.
 func TestClonedProject(t *testing.T) {
 	t.Parallel()

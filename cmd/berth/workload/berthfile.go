@@ -109,7 +109,9 @@ func (f *berthFile) readTask(s input.Setting, at level) (t *task, err error) {
 			return nil, err
 		}
 		i := slices.IndexFunc(t.settings, func(s input.Setting) bool { return s.Name == commandKey || s.Name == commandsKey })
-		if i < 0 {
+		if i < 0 && at == setupLevel && slices.ContainsFunc(t.settings, func(s input.Setting) bool { return s.Name == rootKey }) {
+			return t, f.apply(t, &requestFlags{})
+		} else if i < 0 {
 			return nil, errors.New(s.Place + ": " + s.Name + ` needs a command, e.g. "command: python train.py"`)
 		}
 		command, t.settings = t.settings[i], slices.Delete(slices.Clone(t.settings), i, i+1)

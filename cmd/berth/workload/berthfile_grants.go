@@ -111,7 +111,7 @@ func (n *createFlags) showGrants(a *cli.App, image string, fresh []grant, isChan
 
 // grantsOfDisk returns the grant to read the volume of old, or nil if the latest run of old had the same image, or its setup.
 func (n *createFlags) grantsOfDisk(ctx context.Context, cl *client.Client, old *model.Instance, image string) []grant {
-	if run, err := cl.Runs.Get(ctx, old.Run); n.file == nil || err == nil && (run.Spec.Image == image || strings.HasPrefix(run.Spec.Image, n.setupImage(image))) {
+	if run, err := cl.Runs.Get(ctx, old.Run); n.file == nil || err == nil && (run.Spec.Image == image || isSetupOf(run.Spec.Image, image)) {
 		return nil
 	}
 	return []grant{{"files on the existing volume", []string{old.Name}}}
@@ -131,7 +131,7 @@ func (n *createFlags) grantsOfFile(t *model.Template) (grants []grant) {
 		}
 	}
 	if n.file.setup != nil {
-		add(grantOfSetup, n.file.setup.command...)
+		n.file.addSetupGrants(add)
 	}
 	if command := n.fromFile.command; command != nil {
 		add(grantOfTask, shellLine(command))

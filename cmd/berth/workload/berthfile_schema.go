@@ -9,7 +9,7 @@ type schema = map[string]any
 // berthFileSchema returns the JSON schema of berth.yaml, with which editors complete and check the file.
 func berthFileSchema() schema {
 	root := sharedLevel.schema(schema{
-		setupKey: setupLevel.commandSchema("commands that install dependencies; they run once, without a GPU, and the result is saved as an image"),
+		setupKey: setupLevel.commandSchema("commands that install dependencies; the result is cached as an image"),
 		tasksKey: schema{
 			"description": "named jobs to start with berth run NAME", "type": "object",
 			"additionalProperties": taskLevel.commandSchema("a shell command, or a list of commands that stops at the first failure"),
@@ -23,7 +23,9 @@ func berthFileSchema() schema {
 func (at level) commandSchema(description string) schema {
 	command := schema{"description": description, "type": []string{"string", "array"}}
 	object := at.schema(schema{commandKey: command, commandsKey: command})
-	object["oneOf"] = []schema{{"required": []string{commandKey}}, {"required": []string{commandsKey}}}
+	if at != setupLevel { // which may have only root commands
+		object["oneOf"] = []schema{{"required": []string{commandKey}}, {"required": []string{commandsKey}}}
+	}
 	return schema{"description": description, "anyOf": []schema{command, object}}
 }
 

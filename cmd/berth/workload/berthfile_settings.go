@@ -29,7 +29,7 @@ const (
 )
 
 // setupSettings are the settings that the setup can have. It gets the image, the variables and the shares of its job.
-var setupSettings = []string{"cpus", "memory", "storage", "max-duration"}
+var setupSettings = []string{"cpus", "memory", "storage", "max-duration", "gpus", "gpu-type"}
 
 // flags returns the flags whose names are the settings of a level. The flags write to r.
 func (at level) flags(r *requestFlags) *pflag.FlagSet {
@@ -45,6 +45,9 @@ func (at level) flags(r *requestFlags) *pflag.FlagSet {
 			allowed.AddFlag(f)
 		}
 	})
+	if at == setupLevel {
+		r.setup.addFlags(allowed)
+	}
 	return allowed
 }
 

@@ -12,6 +12,7 @@ import (
 	"berth/cmd/berth/cli"
 	"berth/cmd/berth/local"
 	"berth/model"
+	"berth/model/setupcache"
 )
 
 // createFlags has what berth run and berth up share. Their request has layers: the command line overrides a task of
@@ -23,6 +24,7 @@ type createFlags struct {
 	dryRun       bool
 	detach       bool
 	trust        bool
+	rebuild      bool
 	timeout      time.Duration
 	canceler     jobCanceler
 
@@ -42,6 +44,7 @@ func (n *createFlags) addFlags(a *cli.App, c *cobra.Command) {
 	f.BoolVarP(&n.detach, "detach", "d", false, "return immediately instead of waiting")
 	f.DurationVar(&n.timeout, "timeout", 0, "how long to wait (default: 5m for instances, no limit for jobs)")
 	f.BoolVarP(&a.Yes, "yes", "y", false, "skip the placement and price confirmation")
+	f.BoolVar(&n.rebuild, "rebuild", false, "rerun the setup in "+berthFileName+" even if it's cached")
 	f.BoolVar(&n.trust, "trust", false, "approve the files, secrets and other access that "+berthFileName+" requests")
 }
 
@@ -53,6 +56,9 @@ func nameTwiceError(argument, flag string) error {
 func (n *createFlags) readFile(env local.Env) (err error) {
 	n.typed = n.request
 	n.file, err = readBerthFile(env, n.typedFile)
+	if err == nil && n.rebuild && !n.hasSetup() {
+		return cli.Usagef("--rebuild requires a setup in %s", berthFileName)
+	}
 	return err
 }
 
@@ -108,7 +114,9 @@ func (n *createFlags) completeRequest(ctx context.Context, a *cli.App, cl *clien
 }
 
 // hasSetup reports whether the image of the request may have to be replaced by that of a setup.
-func (n *createFlags) hasSetup() bool { return n.file != nil && n.file.setup != nil }
+func (n *createFlags) hasSetup() bool {
+	return n.file != nil && n.file.setup != nil && !setupcache.IsImage(n.typed.Image)
+}
 
 // planInstance returns the instance that a request would create, or the refusal that the request would get. Without
 // findsImage, no registry is asked: the user may not have agreed to the image of berth.yaml yet.
@@ -127,10 +135,13 @@ func refuseImpossible(planned *model.Instance) error {
 
 // printPlan prints the answer to a dry run, and says whether the setup would run.
 func (n *createFlags) printPlan(ctx context.Context, a *cli.App, cl *client.Client, inst *model.Instance) error {
+	if !n.hasSetup() {
+		return printPlacementPlan(ctx, a, cl, inst)
+	}
 	if s, err := n.findSetup(ctx, a.Env, cl, &inst.Plan.Spec); err != nil {
 		return err
-	} else if s != nil && !s.isSaved {
-		a.PrintNote("The setup in %s would run first, as job %s", berthFileName, s.job)
+	} else if len(s.usable) == 0 || n.rebuild {
+		a.PrintNote("The setup in %s would run first, as job %s", berthFileName, s.jobName())
 	}
 	return printPlacementPlan(ctx, a, cl, inst)
 }

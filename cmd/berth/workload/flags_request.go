@@ -14,6 +14,7 @@ import (
 
 // requestFlags are the flags that describe an instance or a job. They are also the settings of berth.yaml.
 type requestFlags struct {
+	setup     setupFlags
 	request   model.CreateInstanceRequest
 	variables variableFlags
 	env       envFlags

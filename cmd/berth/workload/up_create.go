@@ -93,18 +93,17 @@ func (u *upFlags) prepare(ctx context.Context, a *cli.App, cl *client.Client, ol
 			return err
 		}
 	}
-	if u.hasSetup() || old != nil {
-		planned, err := u.plan(ctx, a.Env, cl, old, true /* findsImage */)
-		if err == nil {
-			err = u.useSetup(ctx, a, cl, &planned.Plan.Spec)
-		}
-		if err != nil {
+	if old != nil { // the image must exist before old is deleted
+		if _, err := u.plan(ctx, a.Env, cl, old, true /* findsImage */); err != nil {
 			return err
 		}
 	} else if u.file != nil { // a wrong image must fail before the upload; createWithFreeName handles a name that's taken
 		if _, err := u.plan(ctx, a.Env, cl, nil, true /* findsImage */); err != nil && model.CodeOf(err) != model.CodeExists {
 			return err
 		}
+	}
+	if err := u.useSetup(ctx, a, cl, &plan.Spec); err != nil {
+		return err
 	}
 	return u.sendFiles(ctx, a, cl, old)
 }

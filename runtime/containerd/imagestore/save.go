@@ -46,6 +46,7 @@ func (s *Store) AddLayer(ctx context.Context, base images.Image, spec runtime.Sa
 		if err := s.completeBase(ctx, parts, spec.Source, space); err != nil {
 			return nil, err
 		}
+		parts.config.Config.Env = append(parts.config.Config.Env, spec.Env...) // the last value of a name wins
 		image.Target, err = s.storeDocuments(ctx, parts, layer, diffID)
 		return []images.Image{image}, s.client.WrapError(err, "store manifest")
 	})

@@ -8,6 +8,8 @@ import (
 	"slices"
 	"strings"
 
+	"berth/model/setupcache"
+
 	"golang.org/x/sys/unix"
 )
 
@@ -22,6 +24,7 @@ var homeLogins = []string{
 
 // isLogin reports whether a path is known for logins. home is the home directory of the container's user.
 func isLogin(name, home string) bool {
+	name = strings.TrimPrefix(name, setupcache.BuiltDir)
 	dir, base := path.Split(name)
 	if strings.HasSuffix(dir, "huggingface/") && (base == "token" || base == "stored_tokens") ||
 		dir == "/etc/ssh/" && strings.HasPrefix(base, "ssh_host_") {

@@ -1,0 +1,145 @@
+package images
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"crypto/sha256"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+
+	"berth/api"
+	"berth/model"
+	"berth/model/oci"
+	"berth/model/setupcache"
+	"berth/runtime/archive"
+	"berth/state"
+	"berth/state/memdb"
+)
+
+// maxUnusedSetups is how many setup images a member keeps in a workspace, besides those that instances need.
+const maxUnusedSetups = 10
+
+// setupKey is a checksum of everything that a setup job depends on, except its files. The owner and the workspace are
+// the image's scope.
+func setupKey(v *api.View, job *model.Instance, spec *model.RunSpec) string {
+	var parts []string
+	for _, variable := range spec.Env {
+		// A template's login token or SSH key would keep notebooks and jobs from sharing an image.
+		_, isGenerated := job.Secrets[strings.TrimSuffix(strings.TrimPrefix(variable.Value, "${"), "}")]
+		if (!isGenerated || !strings.HasPrefix(variable.Value, "${")) && !strings.HasPrefix(variable.Name, "BERTH_") {
+			parts = append(parts, fmt.Sprintf("%#v", variable))
+		}
+	}
+	for _, ref := range spec.Secrets {
+		secret, _ := v.Secret(job, ref.Name) // a job can't start without it
+		parts = append(parts, fmt.Sprint("secret ", ref.Name, " ", ref.EnvName(), " ", cmp.Or(secret, &model.NamedSecret{}).ModifyIndex))
+	}
+	for _, share := range spec.Shares {
+		parts = append(parts, fmt.Sprintf("%#v", share))
+	}
+	if job.Resources.GPUCount > 0 { // CUDA extensions are compiled for the GPU that's present
+		parts = append(parts, "GPU "+job.Resources.GPUType)
+	}
+	slices.Sort(parts)
+	return fmt.Sprintf("%x", sha256.Sum256(fmt.Appendf(nil, "%q %q %q", spec.ImageDigest, spec.Command, parts)))
+}
+
+// CachedSetups returns the usable images of earlier setups that match a planned setup job, newest first. Only the
+// client can tell whether their files match too. The result is nil for other jobs.
+func CachedSetups(v *api.View, job *model.Instance) (found []setupcache.CachedSetup) {
+	if !setupcache.IsCommand(job.Spec.Command) {
+		return nil
+	}
+	owner, key := oci.Scope{Workspace: job.Workspace, Owner: job.Owner}, setupKey(v, job, &job.Spec)
+	for _, name := range v.SetupImages(owner) {
+		_, image := oci.CutScope(name.Reference)
+		if name.Setup.Key == key && v.CanCopyImage(owner, &model.RunSpec{Image: image, ImageDigest: name.Digest}) {
+			found = append(found, setupcache.CachedSetup{Image: image, Observation: name.Setup.Observation})
+		}
+	}
+	return found
+}
+
+// saveSetup saves a setup job's image, and evicts older ones to make room. Repeated and concurrent calls get the same
+// image.
+func saveSetup(ctx context.Context, v *api.View, c Container) (*model.ImageOnNode, error) {
+	job, owner := c.Instance, oci.Scope{Workspace: c.Instance.Workspace, Owner: v.Caller.User}
+	if job.JobStatus() != model.JobSucceeded || job.Owner != owner.Owner {
+		return nil, model.Errorf(model.CodeConflict, "can't cache %s: it isn't a successful setup of yours", job.Name)
+	}
+	reference, err := oci.ParseReference(setupcache.ImageName(model.Slugify(c.Spec.Image), job.ID))
+	if err != nil {
+		return nil, err
+	}
+	report, err := readReport(ctx, c)
+	if err != nil {
+		return nil, err
+	}
+	setup, unused := &model.SetupImage{Key: setupKey(v, job, c.Spec), Observation: report.Observation}, unusedSetups(v, owner, job)
+	for keep := maxUnusedSetups - 1; ; keep = len(unused) / 2 {
+		for ; len(unused) > keep; unused = unused[1:] {
+			_, image := oci.CutScope(unused[0].Reference)
+			evict(ctx, v, c.Agent, owner, image)
+		}
+		image, err := save(ctx, v, c, reference, setup, report.Env)
+		if !model.IsOutOfImageSpace(err) || len(unused) == 0 {
+			return image, err
+		}
+	}
+}
+
+// unusedSetups returns the images of other setups than job that no instance needs, least recently used first.
+func unusedSetups(v *api.View, owner oci.Scope, job *model.Instance) []*model.ImageName {
+	unused := slices.DeleteFunc(v.SetupImages(owner), func(n *model.ImageName) bool {
+		return setupcache.JobOf(n.Reference) == job.ID || memdb.First(state.ImageUsers(v, n)) != nil
+	})
+	slices.SortFunc(unused, func(a, b *model.ImageName) int { return a.ExpiresAt.Compare(b.ExpiresAt) })
+	return unused
+}
+
+// evict removes a setup image, unless the state refuses because something needs it. Other nodes delete their copies later.
+func evict(ctx context.Context, v *api.View, agent model.NodeService, owner oci.Scope, image string) {
+	removal := setImageNames(owner, []state.NamedImage{{Reference: image}})
+	// Not View.Propose, because the request's idempotency key belongs to the save.
+	if _, err := v.Service.Cluster.Propose(ctx, removal, v.NewRequestCaller()); err == nil {
+		_ = agent.RemoveImage(ctx, owner.StoredName(image)) // this node may not have it
+	}
+}
+
+// reportBuffer limits what a container can make the server hold.
+type reportBuffer struct{ data []byte }
+
+func (b *reportBuffer) Write(p []byte) (int, error) {
+	if b.data = append(b.data, p...); len(b.data) > 1<<20 {
+		return 0, errors.New("setup report is too large")
+	}
+	return len(p), nil
+}
+
+func readReport(ctx context.Context, c Container) (report setupcache.Report, _ error) {
+	container, err := c.Open(ctx)
+	if err != nil {
+		return report, err
+	}
+	var packed, text reportBuffer
+	if err := c.Agent.CopyFrom(ctx, container, setupcache.ReportPath, &packed); err != nil {
+		return report, err
+	}
+	file, err := archive.OpenSingle(bytes.NewReader(packed.data))
+	if err == nil {
+		_, err = file.WriteTo(&text)
+	}
+	if err = cmp.Or(err, json.Unmarshal(text.data, &report)); err != nil {
+		return report, model.Errorf(model.CodeConflict, "can't read the report of %s: %v", c.Instance.Name, err)
+	}
+	return report, nil
+}
+
+func newExpiredSetupError() error {
+	return model.Errorf(model.CodeConflict, "the setup image has expired or was removed").
+		Advise("To rebuild it, use `berth run` or `berth up --recreate` in the project directory")
+}

@@ -1,0 +1,44 @@
+package folder
+
+import (
+	"cmp"
+	"io/fs"
+	"os"
+	"path"
+	"path/filepath"
+	"sync"
+
+	"berth/internal/platform"
+	"berth/model/setupcache"
+	"berth/runtime/archive"
+)
+
+// Tree describes the files as a container will see them. Each is read at most once, on demand.
+func (s *Selection) Tree() setupcache.Tree {
+	tree := setupcache.Tree{}
+	for _, e := range s.Entries {
+		switch e.Info.Mode().Type() {
+		case 0:
+			tree[e.Name] = sync.OnceValue(e.versionInContainer)
+		case fs.ModeSymlink:
+			target, _ := os.Readlink(e.File) // an empty target matches no setup
+			target = filepath.ToSlash(cmp.Or(s.targets[path.Join(s.Sources[0].Name, e.Name)], target))
+			tree[e.Name] = func() string { return setupcache.LinkVersion(target) }
+		}
+	}
+	return tree
+}
+
+// versionInContainer returns a version that matches no setup if the file can't be read.
+func (e Entry) versionInContainer() string {
+	file, err := os.OpenFile(e.File, platform.ReadFlags, 0)
+	if err != nil {
+		return ""
+	}
+	defer file.Close()
+	version, err := setupcache.FileVersion(file, archive.ModeOf(e.Info, file)&0o100 != 0)
+	if err != nil {
+		return ""
+	}
+	return version
+}

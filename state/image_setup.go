@@ -1,0 +1,48 @@
+package state
+
+import (
+	"cmp"
+	"slices"
+	"time"
+
+	"berth/model"
+	"berth/model/oci"
+	"berth/model/setupcache"
+	"berth/state/memdb"
+)
+
+// setupImageLifetime is how long the image of a setup is kept after its last use. It's only a cache.
+const setupImageLifetime = 30 * 24 * time.Hour
+
+// SetupImages returns a member's setup images, newest first.
+func (v View) SetupImages(owner oci.Scope) []*model.ImageName {
+	own := memdb.Filter(imageNames.Scan(v, "workspace", owner.Workspace), func(n *model.ImageName) bool {
+		return n.Setup != nil && n.Owner == owner.Owner
+	})
+	return slices.SortedFunc(own, func(a, b *model.ImageName) int { return cmp.Compare(b.ModifyIndex, a.ModifyIndex) })
+}
+
+func setupImageDueAt(n *model.ImageName) time.Time { return n.ExpiresAt }
+
+// renewSetupImage restarts the lifetime of a setup image, at most once a minute. It ignores other images.
+func (t *entryTx) renewSetupImage(name *model.ImageName) {
+	n := *name
+	if n.ExpiresAt = t.at.Add(setupImageLifetime); n.Setup != nil && n.ExpiresAt.Sub(name.ExpiresAt) > time.Minute {
+		imageNames.Put(t, &n)
+	}
+}
+
+func (t *entryTx) expireSetupImage(name *model.ImageName) {
+	if isImageNeeded(t, name) {
+		t.renewSetupImage(name)
+	} else {
+		imageNames.Delete(t, name)
+	}
+}
+
+// isExpiredSetupImage reports whether a node's image is a setup's and has lost its name. A new image has no name yet
+// either, but its job still exists.
+func (v View) isExpiredSetupImage(image model.NodeImage) bool {
+	_, name := oci.CutScope(image.Reference)
+	return setupcache.IsImage(name) && memdb.First(imageNames.Scan(v, "digest", image.Digest)) == nil && v.Instance(setupcache.JobOf(name)) == nil
+}
