@@ -1,7 +1,6 @@
 package api
 
 import (
-	"cmp"
 	"slices"
 	"strings"
 
@@ -44,6 +43,9 @@ func (v *View) FindInstance(ref, workspaceRef string) (*model.Instance, error) {
 	if err != nil {
 		return nil, err
 	}
+	if _, refusal := v.Lookup(w.ID).Find(v.View, ref); refusal != nil {
+		return nil, refusal
+	}
 	if named := v.InstancesNamed(w.ID, ref); len(named) > 0 {
 		return nil, state.ColleagueNameError(ref, named)
 	}
@@ -67,13 +69,27 @@ func (v *View) FindInstance(ref, workspaceRef string) (*model.Instance, error) {
 // findByName returns the instance with the name OWNER/NAME, or the caller's instance with a name alone, or nil.
 func (v *View) findByName(workspaceID, ref string) *model.Instance {
 	owner, name := model.SplitOwnedRef(ref)
-	if inst := v.InstanceOf(workspaceID, cmp.Or(owner, v.Caller.User), name); inst != nil || owner != "" {
+	if inst, refusal := v.Lookup(workspaceID).Find(v.View, ref); inst != nil || refusal != nil || owner != "" {
 		return inst
 	}
 	if named := v.InstancesNamed(workspaceID, name); len(named) == 1 && v.MayOmitOwner() {
 		return named[0]
 	}
 	return nil
+}
+
+// Lookup returns the context in which the caller's names are resolved.
+func (v *View) Lookup(workspaceID string) state.Lookup {
+	return state.Lookup{Workspace: workspaceID, User: v.Caller.User, Scope: v.NameScope, HidesPaths: v.Caller.CheckContents() != nil}
+}
+
+// NeedsID reports whether the caller can't select an instance by its name, because of the repository that either is in.
+func (v *View) NeedsID(inst *model.Instance) bool {
+	if inst.LocalFolder.Scope == v.NameScope {
+		return false
+	}
+	found, refusal := v.Lookup(inst.Workspace).Find(v.View, model.OwnedRef(inst.Owner, inst.JobName()))
+	return refusal != nil || found != nil && found.ID != inst.JobID()
 }
 
 // MayOmitOwner reports whether a name alone also finds the only instance with this name. That is only so for root, the

@@ -14,7 +14,7 @@ import (
 type CreateInstanceRequest struct {
 	Workspace   string         `json:"workspace,omitempty" doc:"workspace ID or slug"` // empty means the workspace of the client, then the default workspace
 	Project     string         `json:"project,omitempty" doc:"project ID or title"`
-	Name        string         `json:"name" required:"true" doc:"DNS label of up to 60 characters, unique among your instances in the workspace. If one of your finished jobs has this name, the old job is renamed to NAME-v1, NAME-v2, …"`
+	Name        string         `json:"name" required:"true" doc:"DNS label of up to 60 characters, unique among your instances in the workspace (for jobs, per local_folder.scope). If one of your finished jobs has this name, the old job is renamed to NAME-v1, NAME-v2, …"`
 	Description string         `json:"description,omitempty"`
 	Template    TemplateChoice `json:"template" required:"true"`
 	Spec

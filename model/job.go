@@ -52,6 +52,9 @@ type JobSource struct {
 	Entrypoint []string `json:"entrypoint,omitempty" doc:"entrypoint; visible only to the owner and workspace admins"`
 	Command    []string `json:"command,omitempty" doc:"command; visible only to the owner and workspace admins, and omitted if the image's default is used"`
 	Code       *Upload  `json:"code,omitempty" doc:"uploaded files; visible only to the owner and workspace admins"`
+
+	ImageDigest string      `json:"image_digest,omitempty" doc:"visible only to the owner and workspace admins"`
+	Provenance  *Provenance `json:"provenance,omitempty" doc:"visible only to the owner and workspace admins"`
 }
 
 // CanHaveResults reports whether an instance is a job whose runs have a volume, and so a directory $BERTH_RESULTS.

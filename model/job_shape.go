@@ -91,7 +91,7 @@ func (i *Instance) newPart(id, name string) *Instance {
 		Template: TemplateRef{Name: i.Template.Name}, Kind: i.Kind, Spec: i.Spec, Secrets: i.Secrets, SSHKeyRestrictions: i.SSHKeyRestrictions,
 		Desired: DesiredRunning, CreatedAt: i.CreatedAt, UpdatedAt: i.UpdatedAt, Since: i.Since, ModifyIndex: i.ModifyIndex,
 	}
-	m.LocalFolder.Repository = i.LocalFolder.Repository
+	m.LocalFolder = LocalFolder{Repository: i.LocalFolder.Repository, Scope: i.LocalFolder.Scope}
 	m.copySettings(i)
 	return m
 }

@@ -24,8 +24,9 @@ type LocalRun struct {
 
 // RunIdentity is what people recognize a run by.
 type RunIdentity struct {
-	Name      string `json:"name"`      // of the instance
-	Workspace string `json:"workspace"` // slug
+	Instance  string `json:"instance,omitempty"` // ID
+	Name      string `json:"name"`               // of the instance
+	Workspace string `json:"workspace"`          // slug
 	Owner     string `json:"owner"`
 	Image     string `json:"image"`
 	GPUs      int    `json:"gpus"`

@@ -120,7 +120,7 @@ func TestForMembers(t *testing.T) {
 // TestEveryOptionArrives sets each option in a template and in a request, and finds the option in what runs.
 func TestEveryOptionArrives(t *testing.T) {
 	values := map[string]any{
-		"Image": "demo:2", "Command": []string{"a"}, "Entrypoint": []string{"b"},
+		"Image": "demo:2", "Command": []string{"a"}, "Entrypoint": []string{"b"}, "Provenance": &Provenance{Branch: "main"},
 		"Env": []process.EnvVar{{Name: "A", Value: "1"}}, "Secrets": []SecretRef{{Name: "B"}},
 		"Ports": []Port{{Name: "web", Number: "80", Protocol: "HTTP"}}, "WebAccess": WebPublic, "Probe": &Probe{Port: "80"}, "VolumePath": "/data",
 		"Shares": []ShareMount{{"a", "/a"}}, "Init": new(false), "OnFault": FaultEvict, "Stoppable": new(false),

@@ -31,6 +31,8 @@ type Volume struct {
 	// IdleMiB is the space that the volume occupies on the disk of its node since its latest run
 	// has ended. 0 means that a run may use the volume, or that the node hasn't reported the space.
 	IdleMiB int64 `json:"idle_mib,omitempty" cbor:"18,keyasint,omitempty" doc:"disk space used on the node; omitted if the volume may be in use"`
+	// Scope is the JobScope of the current or last instance.
+	Scope string `json:"-" cbor:"963,keyasint,omitempty"`
 	// Owner is the owner of the current or last instance.
 	Owner string `json:"owner,omitempty" cbor:"19,keyasint,omitempty" doc:"user who can attach, keep and delete the volume, in addition to workspace owners and admins"`
 	// Job is the id of the job or array that the volume was created for, and with which the volume expires. It is empty

@@ -28,7 +28,7 @@ func (t *entryTx) addEvent(e model.Event) {
 	e.At = t.at
 	e.Principal = t.env.Principal
 	if inst := instances.Get(t, "id", e.Instance); inst != nil {
-		e.InstanceName, e.Owner = inst.Name, inst.Owner
+		e.InstanceName, e.Owner, e.Message = inst.Name, inst.Owner, withUniqueName(t, inst, e.Message)
 	}
 	t.events = append(t.events, e)
 }

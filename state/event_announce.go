@@ -66,3 +66,7 @@ func (s announceState) WorkspaceFlag(id string) string {
 	}
 	return w.Slug
 }
+
+func (s announceState) WithUniqueName(instance, text string) string {
+	return withUniqueName(s.View, s.Instance(instance), text)
+}

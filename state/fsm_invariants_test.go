@@ -375,7 +375,7 @@ func namesUnique(_, v View, _ Command) error {
 			if i.Desired == model.DesiredDeleted || i.Array != "" { // members are found through their arrays
 				continue
 			}
-			ref := model.OwnedRef(i.Owner, i.Name)
+			ref := i.JobScope() + model.OwnedRef(i.Owner, i.Name)
 			isOfFormerUser := strings.HasPrefix(i.Owner, model.FormerUserPrefix) // several removed users can have had one name
 			if names[ref] && !isOfFormerUser || !slices.Contains(v.InstancesNamed(ws.ID, i.Name), i) {
 				return fmt.Errorf("instance name %q is there twice in %s", ref, ws.Slug)

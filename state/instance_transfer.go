@@ -42,10 +42,12 @@ func (c *TransferInstance) apply(t *entryTx) error {
 	if err := cmp.Or(t.instances.checkTransferable(old, c.To), n.Validate()); err != nil {
 		return err
 	}
-	// A colleague can't make a job of the new owner give up its name.
-	if taken := findNameConflict(t, n, n.Name); taken != nil {
-		return model.Errorf(model.CodeExists, "%s already has an instance named %s", c.To, taken.Name).
-			Advise("Rename one of them first, e.g. `berth set %s --name NAME`", old.Name)
+	// A colleague can't make a job of the new owner give up its name, or share it.
+	for _, name := range namesUsedBy(n, n.Name) {
+		if len(instancesOf(t, n.Workspace, n.Owner, name)) > 0 {
+			return model.Errorf(model.CodeExists, "%s already has an instance named %s", c.To, name).
+				Advise("Rename one of them first, e.g. `berth set %s --name NAME`", old.Name)
+		}
 	}
 	t.dependencies.followOwnershipTransfer(old, c.NewID)
 	c.replace(t, old, n)
@@ -73,7 +75,7 @@ func (c *TransferInstance) replace(t *entryTx, old, n *model.Instance) {
 	n.IsNamesake = t.instances.isNamesake(n)
 	if v := volumes.Get(t, "id", n.Volume); v != nil {
 		given := *v
-		given.Instance, given.Owner, given.Job = n.ID, c.To, ""
+		given.Instance, given.Owner, given.Job, given.Scope = n.ID, c.To, "", ""
 		t.volumes.put(&given)
 		t.volumes.withdrawBackups(&given)
 	}
@@ -103,7 +105,7 @@ func (t volumeRules) transferLeftBehind(old, n *model.Instance) {
 	for v := range volumes.Scan(t, "job", old.ID) {
 		if v.Detached && !v.Purging {
 			given := *v
-			given.Instance, given.Job, given.Owner = n.ID, n.ID, n.Owner
+			given.Instance, given.Job, given.Owner, given.Scope = n.ID, n.ID, n.Owner, ""
 			if v.Array != "" {
 				given.Instance, given.Array = n.ID+strings.TrimPrefix(v.Instance, old.ID), n.ID
 			}
@@ -216,7 +218,7 @@ func (c *TransferVolumeOwnership) apply(t *entryTx) error {
 		return model.Errorf(model.CodeConflict, "volume %s is being deleted", v.ID)
 	}
 	n := *v
-	n.Owner, n.Job, n.ShowsBackup = c.To, "", ""
+	n.Owner, n.Job, n.ShowsBackup, n.Scope = c.To, "", "", ""
 	if n.Policy == model.PolicyWithJob {
 		n.Policy = model.DefaultStoragePolicy
 	}

@@ -24,9 +24,9 @@ var dependencyLinks = memdb.NewTable("dependency_links", func(l *dependencyLink)
 // linkKey returns the Job of a dependency's link.
 func linkKey(d model.Dependency) string { return cmp.Or(d.FreedName, d.ID) }
 
-// freedName returns Dependency.FreedName for a job. Another project directory can have a job with the same name.
+// freedName returns Dependency.FreedName for a job. Another repository can have a job with the same name.
 func freedName(job *model.Instance) string {
-	return strings.Join([]string{job.Workspace, job.Owner, job.LocalFolder.ID, job.Name}, "/")
+	return strings.Join([]string{job.Workspace, job.Owner, job.LocalFolder.Scope, job.Name}, "/")
 }
 
 // updateLinks updates the links after the dependencies of a dependent were written.
@@ -86,14 +86,18 @@ func indexOfDependency(all []model.Dependency, id string) int {
 // means a job of the dependent's owner. Jobs of other workspaces get the same error as unknown jobs.
 func findDependency(in memdb.Reader, dependent *model.Instance, ref string) (model.Dependency, error) {
 	workspace := dependent.Workspace
-	owner, name := model.SplitOwnedRef(ref)
+	_, name := model.SplitOwnedRef(ref)
 	if array, _, isTask := model.SplitTaskRef(name); isTask {
 		return model.Dependency{}, model.InvalidField("after", "can't depend on a single array task (%.80q)", ref).
 			Advise("To wait for the whole array, use --after %.120s", strings.TrimSuffix(ref, name)+array)
 	}
 	inst := instances.Get(in, "id", ref)
 	if inst == nil || inst.Workspace != workspace || inst.Desired == model.DesiredDeleted {
-		inst = instanceOf(in, workspace, cmp.Or(owner, dependent.Owner), name)
+		var refusal *model.Error
+		lookup := Lookup{Workspace: workspace, User: dependent.Owner, Scope: dependent.LocalFolder.Scope}
+		if inst, refusal = lookup.Find(in, ref); refusal != nil {
+			return model.Dependency{}, model.InvalidField("after", "%s", refusal.Message)
+		}
 	}
 	if named := instancesNamed(in, workspace, ref); inst == nil && len(named) > 0 {
 		return model.Dependency{}, model.InvalidField("after", "%s", ColleagueNameError(ref, named).Message)
@@ -123,7 +127,7 @@ func BindDependencies(in memdb.Reader, inst *model.Instance, requested []model.D
 	case failed.problem == "":
 		return "", refusal.Advise("To see why: `berth get %s`", failed.job.Name)
 	case failed.command != "":
-		return "", refusal.Advise("Use --after %s:any to accept any outcome, or first %s", failed.Job, failed.remedy(inst.Owner))
+		return "", refusal.Advise("Use --after %s:any to accept any outcome, or first %s", failed.Job, withUniqueName(in, failed.job, failed.remedy(inst.Owner)))
 	}
 	return "", refusal.Advise("Choose a different job for --after")
 }

@@ -105,12 +105,22 @@ func (t dependencyRules) followReplacement(dependent *model.Instance, d *model.D
 	if d.ReplacedBy == "" {
 		return false
 	}
-	next, err := findDependency(t, dependent, d.ReplacedBy)
+	owner, name := model.SplitOwnedRef(d.ReplacedBy)
+	old, named := instances.Get(t, "id", d.ID), instancesOf(t, dependent.Workspace, owner, name)
+	at := slices.IndexFunc(named, func(job *model.Instance) bool {
+		if old != nil {
+			return job.LocalFolder.Scope == old.LocalFolder.Scope
+		}
+		return freedName(job) == d.FreedName || job.LocalFolder.Scope == dependent.LocalFolder.Scope
+	})
+	if at < 0 {
+		return false
+	}
+	next, err := findDependency(t, dependent, named[at].ID)
 	if err != nil || indexOfDependency(dependent.After, next.ID) >= 0 || t.checkNoCycle(dependent, []model.Dependency{next}) != nil {
 		return false
 	}
-	job, old := instances.Get(t, "id", next.ID), instances.Get(t, "id", d.ID)
-	if job.Kind != model.KindJob || job.Owner != dependent.Owner || old != nil && old.LocalFolder.ID != job.LocalFolder.ID {
+	if job := named[at]; job.Kind != model.KindJob || job.Owner != dependent.Owner {
 		return false
 	}
 	if old != nil {
@@ -135,9 +145,9 @@ func (t dependencyRules) followNewJob(job *model.Instance) {
 	if job.EarlierJobs == 0 {
 		return
 	}
-	old := instanceOf(t, job.Workspace, job.Owner, earlierName(job.Name, job.EarlierJobs))
-	if old == nil || old.LocalFolder.ID != job.LocalFolder.ID && old.LocalFolder.ID != "" && job.LocalFolder.ID != "" {
-		return // another project can have a task with the same name
+	old := inScope(instancesOf(t, job.Workspace, job.Owner, earlierName(job.Name, job.EarlierJobs)), job.LocalFolder.Scope)
+	if old == nil {
+		return
 	}
 	for link := range dependencyLinks.Scan(t, "id", old.ID) {
 		n := *instances.Get(t, "id", link.Dependent)

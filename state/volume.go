@@ -194,7 +194,7 @@ func (t volumeRules) planNew(inst *model.Instance, node *model.Node, run *model.
 	v = &model.Volume{ID: cmp.Or(run.Volume, run.ID), Workspace: run.Workspace, Instance: inst.ID, Name: inst.Name, Node: node.ID,
 		SizeMiB: run.Resources.StorageMiB, Owner: inst.Owner, Policy: storagePolicy(inst), CreatedAt: t.at, OnDisk: run.Volume != "", Array: inst.Array}
 	if inst.Kind == model.KindJob {
-		v.Job = cmp.Or(inst.Array, inst.ID)
+		v.Job, v.Scope = cmp.Or(inst.Array, inst.ID), inst.JobScope()
 	}
 	if inst.FromBackup == "" || v.OnDisk {
 		return v, "", ""
@@ -310,7 +310,7 @@ func (t volumeRules) attachDetached(inst *model.Instance, id string) error {
 		return shrinkError(v.SizeMiB, inst.Resources.StorageMiB)
 	}
 	n := *v
-	n.Instance, n.Name, n.Owner, n.Policy = inst.ID, inst.Name, inst.Owner, storagePolicy(inst)
+	n.Instance, n.Name, n.Owner, n.Policy, n.Scope = inst.ID, inst.Name, inst.Owner, storagePolicy(inst), inst.JobScope()
 	n.Detached, n.PurgeAnnounced, n.PurgeAt, n.Job = false, false, time.Time{}, ""
 	n.AwaitsNode, n.ShowsBackup = false, ""
 	t.put(&n)

@@ -129,7 +129,7 @@ func (t volumeRules) returnFound(inst *model.Instance, node, id string) *model.I
 	attached.Detached, attached.AwaitsNode = false, false
 	attached.PurgeAt, attached.PurgeAnnounced = time.Time{}, false
 	attached.ShowsBackup = ""
-	attached.Name, attached.Owner, attached.Array = inst.Name, inst.Owner, inst.Array
+	attached.Name, attached.Owner, attached.Array, attached.Scope = inst.Name, inst.Owner, inst.Array, inst.JobScope()
 	attached.Policy = storagePolicy(inst)
 	if inst.Kind == model.KindJob {
 		attached.Job = cmp.Or(inst.Array, inst.ID)

@@ -152,6 +152,10 @@ func (c *Client) buildHeader(ctx context.Context, r request) http.Header {
 	if c.options.Workspace != "" {
 		h.Set("X-Berth-Workspace", c.options.Workspace)
 	}
+	scope, _ := ctx.Value(scopeKey{}).(string)
+	if scope = cmp.Or(scope, c.options.Scope); scope != "" {
+		h.Set(model.ScopeHeader, scope)
+	}
 	if r.body != nil {
 		h.Set("Content-Type", "application/json")
 	}

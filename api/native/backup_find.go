@@ -46,16 +46,18 @@ func findOwnVolumes(v *api.View, ref, workspaceRef string) ([]*model.Volume, *mo
 	case err == nil && inst.HasParts():
 		return nil, nil, inst.NoVolumeError()
 	case err == nil:
-		return volumesOf(v, inst), inst, nil
+		return slices.DeleteFunc(volumesOf(v, inst), func(x *model.Volume) bool { return scopeOfVolume(v, x) != inst.JobScope() }), inst, nil
 	case w != nil:
 		owner, name := model.SplitOwnedRef(ref)
 		deleted := &model.Instance{ID: model.CanonicalID(ref), Name: name, Workspace: w.ID, Owner: cmp.Or(owner, v.Caller.User)}
-		if own := volumesOf(v, deleted); len(own) > 0 {
+		if own, err := volumesOfOneScope(v, ref, volumesOf(v, deleted)); err != nil {
+			return nil, nil, err
+		} else if len(own) > 0 {
 			return own, nil, v.CheckOwner(own[0])
 		}
 	}
 	if w := v.VisibleWorkspace(workspaceRef); inst == nil && w != nil {
-		if others := v.VolumesNamed(w.ID, ref, model.CanonicalID(ref)); len(others) > 0 && v.CheckOwner(others[0]) == nil {
+		if others := v.VolumesNamed(w.ID, ref, model.CanonicalID(ref)); len(others) > 0 && others[0].Owner != v.Caller.User && v.CheckOwner(others[0]) == nil {
 			err = model.Errorf(model.CodeNotFound, "you don't have an instance or job named %q, but user %s does (it may have been deleted)", ref, others[0].Owner).
 				Advise("Include the owner: `berth volume backups %s`", model.ShellWord(model.OwnedRef(others[0].Owner, others[0].Name)))
 		}

@@ -6,6 +6,7 @@ import (
 	"berth/api"
 	"berth/api/images"
 	"berth/model"
+	"berth/state"
 )
 
 // An instance is a container with its settings, which can be stopped and started again. Two kinds of jobs look like one
@@ -39,6 +40,7 @@ func getInstance(_ context.Context, v *api.View, inst *model.Instance, _ *instan
 	shown := presentWithPrice(v, inst)
 	if v.CheckOwner(inst) == nil {
 		shown.PinnedImage, shown.StartDir = images.DescribePin(v, inst), startDirOf(v, inst)
+		shown.Provenance = state.JobOf(v, inst).Spec.Provenance
 	}
 	return shown, nil
 }

@@ -22,6 +22,7 @@ func presentWithRanks(v *api.View, inst *model.Instance, presentRank func(*api.V
 	out := *withoutContents(v, inst)
 	out.ChangeableOptions = inst.WithTimeLimits(v.Workspace(inst.Workspace)).Spec.Changeable()
 	out.After = state.DescribeDependencies(v.View, inst)
+	defer addIDs(v, inst, &out)
 	addJobFields(v, &out)
 	if inst.IsGang() {
 		addRanks(v, &out, presentRank)
@@ -43,6 +44,21 @@ func presentWithRanks(v *api.View, inst *model.Instance, presentRank func(*api.V
 		setMessage(&out, message.Plain(out.Message).Advise("To restart it with %s: %s", r.Amount, r.Command))
 	}
 	return &out
+}
+
+// addIDs keeps the advice about an instance and its dependencies from leading to another repository's job.
+func addIDs(v *api.View, inst, out *model.Instance) {
+	if out.NeedsID = v.NeedsID(inst); out.NeedsID {
+		out.Message, out.Advice = inst.WithID(out.Message), inst.WithID(out.Advice)
+	}
+	if inst.Status != model.StatusPending {
+		return
+	}
+	for _, d := range out.After {
+		if job := v.Instance(d.ID); job != nil && v.NeedsID(job) {
+			out.Message, out.Advice = job.WithID(out.Message), job.WithID(out.Advice)
+		}
+	}
 }
 
 func setMessage(inst *model.Instance, text message.Text) {
@@ -207,7 +223,7 @@ func withoutContents(v *api.View, inst *model.Instance) *model.Instance {
 	}
 	n := *inst
 	n.Template.Variables, n.Access, n.Spec.ImageDigest, n.LocalFolder = nil, nil, "", model.LocalFolder{}
-	n.SSHKeyRestrictions = model.Restrictions{}
+	n.SSHKeyRestrictions, n.Spec.Provenance = model.Restrictions{}, nil
 	if n.JobArray != nil && v.CheckReader(inst) != nil {
 		n.JobArray = new(*n.JobArray)
 		n.JobArray.Sweep = nil

@@ -5,6 +5,7 @@ import (
 	"context"
 	"fmt"
 	"maps"
+	"slices"
 	"strings"
 
 	"berth/api"
@@ -47,6 +48,7 @@ func submitAgain(ctx context.Context, v *api.View, in *againInput) (*model.Insta
 	}
 	cmd := againCommand(job, &in.Body)
 	dropUninheritedSettings(v, job, cmd)
+	cmd.LocalFolder.Scope = cmp.Or(v.NameScope, cmd.LocalFolder.Scope)
 	cmd.Name = cmp.Or(in.Body.Name, nextJobName(v, job))
 	if cmd.Spec.ImageDigest, err = images.PinAgain(ctx, v, job.Workspace, v.Caller.User, &job.Spec); err != nil {
 		return nil, err
@@ -75,7 +77,8 @@ func getSource(_ context.Context, v *api.View, job *model.Instance, _ *instanceI
 	if v.CheckOwner(job) != nil {
 		return &model.JobSource{Image: spec.Image}, nil
 	}
-	return &model.JobSource{Image: spec.Image, Entrypoint: spec.Entrypoint, Command: spec.Command, Code: spec.Upload}, nil
+	return &model.JobSource{Image: spec.Image, Entrypoint: spec.Entrypoint, Command: spec.Command, Code: spec.Upload,
+		ImageDigest: spec.ImageDigest, Provenance: spec.Provenance}, nil
 }
 
 // checkRepeatable refuses a job whose code is gone, and a colleague's job with secrets or SSH keys. The new job would get
@@ -149,9 +152,10 @@ func dropUninheritedSettings(v *api.View, old *model.Instance, cmd *state.Create
 // nextJobName returns the first free name of NAME-2, NAME-3, …. For the job NAME-2, the result is NAME-3
 // instead of NAME-2-2 if NAME exists. For a gang, NAME-again is tried first, and for the array task NAME_7, NAME-7.
 func nextJobName(v *api.View, job *model.Instance) string {
-	isTaken := func(name string) bool {
-		return v.InstanceOf(job.Workspace, v.Caller.User, name) != nil || job.Size > 0 && v.InstanceOf(job.Workspace, v.Caller.User, name+"-0") != nil
+	isUsed := func(name string) bool {
+		return slices.ContainsFunc(v.InstancesNamed(job.Workspace, name), func(i *model.Instance) bool { return i.Owner == v.Caller.User })
 	}
+	isTaken := func(name string) bool { return isUsed(name) || job.Size > 0 && isUsed(name+"-0") }
 	base := strings.ReplaceAll(job.Name, "_", "-")
 	if job.IsGang() { // NAME-2 may be a rank
 		base += "-again"

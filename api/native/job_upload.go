@@ -62,6 +62,7 @@ func addUpload(ctx context.Context, v *api.View, spec *model.RunSpec, w *model.W
 	if err := spec.SetWorkDir(b.WorkDir); err != nil || b.Upload == nil {
 		return err
 	}
+	spec.Provenance = spec.Provenance.WithUpload(b.Upload)
 	// Check that the upload exists. With each change, every server gets the list of all uploads that instances need, and
 	// instances with invented upload ids could make this list very long.
 	return transfer.CheckUpload(ctx, v.Service.Cluster, b.Upload)

@@ -227,13 +227,47 @@ func volumesOfOneOwner(v *api.View, w *model.Workspace, ref string) ([]*model.Vo
 	all := v.VolumesNamed(w.ID, name, model.CanonicalID(name))
 	isOther := func(x *model.Volume) bool { return x.Name == name && x.Owner != cmp.Or(owner, v.Caller.User) }
 	if own := slices.DeleteFunc(slices.Clone(all), isOther); len(own) > 0 || len(all) == 0 || owner != "" {
-		return own, nil
+		return volumesOfOneScope(v, ref, own)
 	}
 	if v.MayOmitOwner() && !slices.ContainsFunc(all, func(x *model.Volume) bool { return x.Owner != all[0].Owner }) {
-		return all, nil
+		return volumesOfOneScope(v, ref, all)
 	}
 	return nil, model.Errorf(model.CodeNotFound, "you don't have a volume named %q", name).
 		Advise("For someone else's volume, include the owner, e.g. %s", model.OwnedRef(all[0].Owner, name))
+}
+
+// volumesOfOneScope narrows the volumes that one owner has under a name or an instance's ID to one repository's. The
+// rules are those of state.Lookup, but the jobs may be deleted.
+func volumesOfOneScope(v *api.View, ref string, all []*model.Volume) ([]*model.Volume, error) {
+	if len(all) == 0 || all[0].Instance == model.CanonicalID(ref) {
+		return all, nil
+	}
+	first := all[0]
+	in := func(scope string) []*model.Volume {
+		return slices.DeleteFunc(slices.Clone(all), func(x *model.Volume) bool { return scopeOfVolume(v, x) != scope })
+	}
+	switch inst, refusal := v.Lookup(first.Workspace).Find(v.View, model.OwnedRef(first.Owner, first.Name)); {
+	case inst != nil:
+		return in(inst.JobScope()), nil
+	case v.NameScope != "" && len(in(v.NameScope)) > 0:
+		return in(v.NameScope), nil
+	case v.NameScope != "" && first.Owner == v.Caller.User:
+		return in(""), nil
+	case refusal != nil:
+		return nil, refusal
+	case len(in(scopeOfVolume(v, first))) < len(all):
+		return nil, model.Errorf(model.CodeConflict, "%s is ambiguous: several repositories had a job with that name", ref).
+			Advise("Change to the job's directory, or specify the volume by ID. To list volumes: `berth volume ls`")
+	}
+	return all, nil
+}
+
+// scopeOfVolume prefers the instance's scope, because a volume that was found again after a restore has none.
+func scopeOfVolume(v *api.View, x *model.Volume) string {
+	if inst := v.Instance(x.Instance); inst != nil {
+		return inst.JobScope()
+	}
+	return x.Scope
 }
 
 // findVolumeToAttach returns the id of the volume or the backup that a new instance should use; empty: none.

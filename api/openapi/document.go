@@ -18,6 +18,7 @@ const description = `berth runs GPU instances and jobs on your own machines.
 - **Updates.** You can edit a GET response and send it back to the same path with PATCH or PUT. PATCH leaves omitted properties unchanged. Unknown properties are rejected. Read-only properties are ignored, unless you change one that identifies the object or has its own operation. To guard against concurrent changes, send the ETag in If-Match.
 - **Pagination.** Pass next_cursor as the cursor parameter until next_cursor is empty.
 - **Workspaces.** Select one with the workspace parameter or the X-Berth-Workspace header. Otherwise, requests use the API key's workspace, then the default workspace, then the caller's only workspace.
+- **Job names** are unique per repository (local_folder.scope). To look a name up in one, send the X-Berth-Scope header. Without it, an ambiguous name is a conflict.
 - **Units** are part of property names, e.g. _mib, _seconds and _micro_usd. Timestamps in responses are in UTC.
 - **Errors** are RFC 9457 problem details. Use the code property to tell them apart.`
 

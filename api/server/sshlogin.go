@@ -133,7 +133,12 @@ func findSSHInstance(v state.View, c sshClient, loginName string) (found sshLogi
 		if w == nil || workspace != "" && workspace != w.Slug {
 			continue
 		}
-		candidate := state.FirstRank(v, v.InstanceOf(w.ID, cmp.Or(colleague, owner.User), name))
+		named, ambiguity := state.Lookup{Workspace: w.ID, User: owner.User}.Find(v, model.OwnedRef(colleague, name))
+		if ambiguity != nil && colleague == "" {
+			err = model.Errorf(model.CodeConflict, "%s is ambiguous: several repositories use that name", name).
+				Advise("Run `berth ssh %s` in the job's directory", name)
+		}
+		candidate := state.FirstRank(v, named)
 		if candidate == nil {
 			continue
 		}

@@ -74,6 +74,7 @@ func requestOfCommand(t *testing.T, templates map[string]model.Template, command
 	server := httptest.NewServer(mux)
 	defer server.Close()
 	run := exec.Command("sh", "-c", command)
+	run.Dir = t.TempDir() // outside of any repository, like the form
 	run.Env = append(os.Environ(), "BERTH_ADDR="+server.URL, "HOME="+t.TempDir())
 	for name, value := range shell {
 		run.Env = append(run.Env, name+"="+value)

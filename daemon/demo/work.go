@@ -59,6 +59,7 @@ func (l *lab) submit(ctx context.Context, w *work) error {
 	request := w.request()
 	if !w.isNotebook() {
 		uploader := model.UploaderID(l.cluster.View().LimitOwner(l.workspace()), l.workspace(), w.owner)
+		request.Provenance = &model.Provenance{Commit: fmt.Sprintf("%.20x", sha256.Sum256([]byte(w.owner))), Branch: "main", IsDirty: len(w.name)%2 == 0}
 		request.Upload = &model.Upload{ID: fmt.Sprintf("%s%x", uploader, sha256.Sum256([]byte(w.name))), Size: 30<<10 + l.random.Int64N(200<<10), Node: l.api.NodeID}
 	}
 	inst, err := native.CreateInstance(ctx, l.as(w.owner), "", request)

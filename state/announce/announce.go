@@ -24,6 +24,8 @@ type State interface {
 	GangRanks(inst *model.Instance) []*model.Instance
 	// WorkspaceFlag returns the slug that a command needs to find an object of a workspace; empty: none is needed.
 	WorkspaceFlag(id string) string
+	// WithUniqueName replaces an instance's name by its ID in the commands of a text, if another repository uses the name too.
+	WithUniqueName(instance, text string) string
 	// EventsSince returns the stored events of earlier entries from a time on.
 	EventsSince(at time.Time) iter.Seq[*model.Event]
 }
@@ -42,6 +44,7 @@ func Annotate(s State, events []model.Event) {
 		if n == nil {
 			continue
 		}
+		n.Text = s.WithUniqueName(e.Instance, n.Text)
 		if slug := s.WorkspaceFlag(e.Workspace); slug != "" {
 			n.Title += " (workspace " + slug + ")"
 			n.Text = message.InWorkspace(n.Text, slug)

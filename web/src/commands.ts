@@ -12,8 +12,10 @@ export function workspaceOption(workspace: string): string {
   return found?.default && openWorkspaces().length === 1 ? "" : `-w ${quote(found?.slug ?? workspace)}`;
 }
 
-/** Returns the name of an instance in a command. A name alone means an instance of the user, so that of a colleague has its owner. */
-export const refOf = ({ name, owner }: Pick<Instance, "name" | "owner">) => (owner === session.value?.user ? name : `${owner}/${name}`);
+type Named = Pick<Instance, "name" | "owner" | "needs_id"> & { id?: string };
+
+/** Returns the name of an instance in a command. That of a colleague has its owner, and one that several repositories use becomes the ID. */
+export const refOf = ({ name, owner, id, needs_id }: Named) => (needs_id && id ? id : owner === session.value?.user ? name : `${owner}/${name}`);
 
 /** Returns a command about an instance, such as berth("logs", nb, "-f"). */
 export const berth = (verb: string, instance: Instance, rest = "") =>
@@ -36,11 +38,13 @@ export function withWorkspace(workspace: string | undefined, message: string | u
 const namedArgument = /\b(berth (?:-w \S+ )?(?:(?:job|volume) )?[a-z-]+ (?:-f |(?:-a )?--array |NAME --volume )?)([\w/-]+)/g;
 
 /** Adds the owner of a colleague's instance to the commands in a text, also to the names of the jobs of an array or a gang. */
-export const withOwner = ({ name, owner }: Pick<Instance, "name" | "owner">, text: string) =>
+export const withOwner = ({ name, owner, id, needs_id }: Named, text: string) =>
   text.replace(namedArgument, (command, words: string, argument: string) =>
-    [argument, argument.replace(/[-_]\d+$/, ""), argument.split("_")[0]].includes(name) ? words + quote(refOf({ name: argument, owner })) : command,
+    [argument, argument.replace(/[-_]\d+$/, ""), argument.split("_")[0]].includes(name)
+      ? words + quote(refOf({ name: argument, owner, needs_id, id: id && id + argument.slice(name.length) }))
+      : command,
   );
 
 /** Completes the commands in a message of the server about an instance: with its workspace, and with the owner of a colleague's instance. */
-export const about = (instance: Pick<Instance, "name" | "owner"> & { workspace?: string }, text = "") =>
+export const about = (instance: Named & { workspace?: string }, text = "") =>
   withWorkspace(instance.workspace, withOwner(instance, text));

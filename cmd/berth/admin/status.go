@@ -143,7 +143,8 @@ func showStatus(ctx context.Context, a *cli.App, cl *client.Client, s *model.Ove
 		}
 	}
 	for _, e := range s.EndingSoon {
-		a.PrintLine("ENDING SOON: %s %s", cmp.Or(e.Name, e.Run), n.InWorkspace(e.Workspace, n.WithOwner(e.Owner, e.Name, output.Ending(e.EndsAt, e.Message))))
+		ending := n.WithID(e.Run, output.Ending(e.EndsAt, e.Message))
+		a.PrintLine("ENDING SOON: %s %s", cmp.Or(e.Name, e.Run), n.InWorkspace(e.Workspace, n.WithOwner(e.Owner, e.Name, ending)))
 	}
 	return nil
 }

@@ -2,12 +2,16 @@ package cli
 
 import (
 	"cmp"
+	"context"
 	"path/filepath"
 	"regexp"
 	"strings"
 
+	"berth/api/client"
+	"berth/internal/message"
 	"berth/model"
 
+	"github.com/google/uuid"
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 )
@@ -99,6 +103,7 @@ func rewriteCommands(root *cobra.Command, text string, program func(scope Scope,
 // after "berth", because commands such as exec take no flags after their arguments. BERTH_WORKSPACE and BERTH_CONTEXT
 // become flags too, because people often set these variables for a single command.
 func (a *App) completeCommands(text string) string {
+	text = withID(a.subject, text)
 	for _, ref := range a.arguments { // advice about anna/train must not lead to the user's own train
 		if owner, name := model.SplitOwnedRef(ref); owner != "" && name != "" && strings.Contains(text, "berth ") {
 			text = addOwner(owner, name, text)
@@ -128,6 +133,34 @@ func (a *App) completeCommands(text string) string {
 		}
 		return strings.Join(words, " ")
 	})
+}
+
+// SetSubject names the job that all further output is about, so that advice has its ID if the name means another job here.
+func (a *App) SetSubject(job *model.Instance) { a.subject = job }
+
+// findSubject calls SetSubject if the command's only argument is an ID.
+func (a *App) findSubject(ctx context.Context, cl *client.Client) {
+	if job, _ := splitPartID(strings.Join(a.arguments, "")); len(a.arguments) == 1 && uuid.Validate(job) == nil {
+		a.subject, _ = cl.Instances.Get(ctx, job) // the command reports any error
+	}
+}
+
+func withID(inst *model.Instance, text string) string {
+	if inst == nil || !inst.NeedsID {
+		return text
+	}
+	return inst.WithID(text)
+}
+
+// WithID replaces a job's name by its ID in the commands of a text, if the name means another job here. id is that of
+// an instance or of its latest run.
+func (n *NameResolver) WithID(id, text string) string {
+	if !strings.Contains(text, "berth ") {
+		return text
+	}
+	job, _ := splitPartID(id)
+	n.Instance(job) // requests the instances
+	return withID(n.foreign[job], text)
 }
 
 // PrintNote writes a line to standard error, formatted by Sprintf.
@@ -160,7 +193,7 @@ func (n *NameResolver) InWorkspace(workspaceID, text string) string {
 // About is InWorkspace for a text about an instance. For the instance of a colleague, the commands get the owner too,
 // because the name alone may mean an instance of the user.
 func (n *NameResolver) About(inst *model.Instance, text string) string {
-	return n.InWorkspace(inst.Workspace, n.WithOwner(inst.Owner, inst.JobName(), text))
+	return n.InWorkspace(inst.Workspace, n.WithOwner(inst.Owner, inst.JobName(), withID(inst, text)))
 }
 
 // EventMessage is About for the message of an event.
@@ -190,18 +223,9 @@ func (n *NameResolver) WithOwner(owner, name, text string) string {
 	return addOwner(owner, name, text)
 }
 
-// namedArgument matches a command and its first argument. web/src/commands.ts has the same pattern, and the same tests.
-var namedArgument = regexp.MustCompile(`\b(berth (?:-w \S+ )?(?:(?:job|volume) )?[a-z-]+ (?:-f |(?:-a )?--array |NAME --volume )?)([\w/-]+)`)
-
 // addOwner replaces a name by OWNER/NAME in the commands of a text, also in the names of the jobs of an array or a gang.
 func addOwner(owner, name, text string) string {
-	isName := regexp.MustCompile(`^` + regexp.QuoteMeta(name) + `(_\d+)?(-\d+)?$`).MatchString
-	return namedArgument.ReplaceAllStringFunc(text, func(command string) string {
-		if m := namedArgument.FindStringSubmatch(command); isName(m[2]) {
-			return m[1] + LocalQuote(model.OwnedRef(owner, m[2]))
-		}
-		return command
-	})
+	return message.ReplaceName(text, name, func(suffix string) string { return LocalQuote(model.OwnedRef(owner, name+suffix)) })
 }
 
 // rootKey is the key of the root command in the context of a command.

@@ -12,6 +12,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"berth/api/client"
+	"berth/cmd/berth/folder"
 	"berth/cmd/berth/input"
 	"berth/cmd/berth/local"
 	"berth/cmd/berth/output"
@@ -37,8 +38,10 @@ type App struct {
 	workspace    string
 	request      *input.Document // the file that ReadRequest has read; nil: none
 	root         *cobra.Command
-	args         []string // the command line, without the name of the program
-	arguments    []string // of the command, if they are names of instances
+	args         []string        // the command line, without the name of the program
+	arguments    []string        // of the command, if they are names of instances
+	subject      *model.Instance // see SetSubject
+	warned       map[string]bool
 }
 
 // WithOutputAsNotes returns an App that writes its results to standard error, for a step before the result of a command.
@@ -47,6 +50,18 @@ func (a *App) WithOutputAsNotes() *App {
 	printer.Stdout, printer.Format = a.Stderr, "table"
 	notes.Printer = &printer
 	return &notes
+}
+
+// WarnOnce prints a warning and its advice, which may be empty, unless the command has printed it already.
+func (a *App) WarnOnce(warning, advice string) {
+	if a.warned[warning] {
+		return
+	}
+	a.warned[warning] = true
+	a.PrintNote("warning: %s", warning)
+	if advice != "" {
+		a.PrintNote("  %s", advice)
+	}
 }
 
 // NewProgress returns a progress display on standard error.
@@ -92,6 +107,9 @@ func (a *App) client() (*client.Client, error) {
 
 func (a *App) newClient(o client.Options) (*client.Client, error) {
 	o.Workspace = cmp.Or(a.workspace, o.Workspace)
+	if project := folder.FindProject(a.Env, "."); project != nil {
+		o.Scope = project.Repository
+	}
 	cl, err := client.New(o)
 	if err == nil {
 		cl.OnNotice = func(text string) { a.PrintNote("note: %s", text) }
@@ -123,6 +141,7 @@ func (a *App) WithClient(do func(*cobra.Command, *client.Client, []string) error
 			return err
 		}
 		defer cl.Close()
+		a.findSubject(c.Context(), cl)
 		return do(c, cl, args)
 	}
 }

@@ -32,7 +32,7 @@ func ExecuteContext(ctx context.Context, env local.Env, newRoot func(*App) *cobr
 	a := &App{Printer: &output.Printer{Stdout: out, Env: env}, Console: prompt.Console{Stdin: stdin, Stderr: stderr, Interrupted: ctx.Done()}}
 	a.Env, a.args, a.StdoutFile = env, args, stdout
 	root := newRoot(a)
-	a.root = root
+	a.root, a.warned = root, map[string]bool{}
 	a.CompleteCommands = a.completeCommands
 	root.Args, root.RunE = cobra.ArbitraryArgs, showHelp
 	root.SilenceErrors, root.SilenceUsage = true, true

@@ -31,13 +31,15 @@ type NameResolver struct {
 	current    string             // slug or id of the workspace of the call; empty: not requested yet
 	user       string             // of the call; empty: not requested yet
 
+	foreign map[string]*model.Instance // those of instances that have NeedsID
+
 	mayLackJobs    bool // instances has only the newest jobs
 	singleRequests int  // number of calls of findOlderJob
 }
 
 // NewNameResolver returns a resolver for one output. ctx applies to all requests.
 func NewNameResolver(ctx context.Context, cl *client.Client) *NameResolver {
-	return &NameResolver{ctx: ctx, cl: cl, pressure: map[string]string{}, owners: map[string]string{}}
+	return &NameResolver{ctx: ctx, cl: cl, pressure: map[string]string{}, owners: map[string]string{}, foreign: map[string]*model.Instance{}}
 }
 
 // Node returns the name of a node.
@@ -139,6 +141,9 @@ func (n *NameResolver) addInstances(jobs int) {
 func (n *NameResolver) addInstance(i *model.Instance) {
 	n.instances[i.ID], n.instances[i.Run] = i.Name, i.Name
 	n.pressure[i.Run], n.owners[i.Run] = i.ResourcePressure(), i.Owner
+	if i.NeedsID {
+		n.foreign[i.ID], n.foreign[cmp.Or(i.Run, i.ID)] = i, i
+	}
 }
 
 // findOlderJob requests a job by its id, or by the id of a run.

@@ -53,12 +53,16 @@ func Find(env local.Env, dir string) (*Folder, error) {
 	if err != nil {
 		return nil, message.Errorf("can't save local state for %s: %w", path, err).Advise("Set XDG_STATE_HOME to a writable directory")
 	}
+	return newFolder(env, path, state, seed), nil
+}
+
+func newFolder(env local.Env, path, state, seed string) *Folder {
 	id, name := identify(env, seed, path)
 	repository := repositoryID(path, func(other string) string {
 		id, _ := identify(env, seed, other)
 		return id
 	})
-	return &Folder{Path: path, ID: id, Name: name, Repository: repository, state: state}, nil
+	return &Folder{Path: path, ID: id, Name: name, Repository: repository, state: state}
 }
 
 // identify returns Folder.ID and Folder.Name for a path.

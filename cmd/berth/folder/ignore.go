@@ -1,6 +1,7 @@
 package folder
 
 import (
+	"bytes"
 	"cmp"
 	"context"
 	"errors"
@@ -8,6 +9,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"regexp"
 	"slices"
 	"strings"
 	"time"
@@ -15,6 +17,7 @@ import (
 	"github.com/git-pkgs/gitignore"
 
 	"berth/cmd/berth/local"
+	"berth/internal/message"
 )
 
 // ignoreRules decide which files of a directory aren't uploaded. The first rule that applies decides:
@@ -96,6 +99,9 @@ func (r *ignoreRules) fold(text string) string {
 	return text
 }
 
+// includesGit matches a rule that asks for .git or a part of it.
+var includesGit = regexp.MustCompile(`(?im)^\x{FEFF}?!(.*/)?\.git(/.*)?[ \r]*$`)
+
 // addRules reads an ignore file whose rules apply below the directory scope.
 func (r *ignoreRules) addRules(m *gitignore.Matcher, file, scope string) {
 	// Reading a pipe, /dev/zero or /proc/self/pagemap has no end. Files in /proc have the size 0.
@@ -105,6 +111,12 @@ func (r *ignoreRules) addRules(m *gitignore.Matcher, file, scope string) {
 	text, err := os.ReadFile(file)
 	if slices.Contains(text, 0) { // > and >> of Windows PowerShell write UTF-16
 		err = fmt.Errorf("%s must be UTF-8 encoded", file)
+	}
+	if at := includesGit.FindIndex(text); at != nil && m == r.berthIgnore {
+		err = message.Errorf("%s:%d: can't upload .git, which may contain credentials and deleted secrets", file, 1+bytes.Count(text[:at[0]], []byte("\n"))).
+			Advise("Remove that line. Jobs get the commit in $BERTH_GIT_COMMIT")
+	} else if err != nil {
+		err = fmt.Errorf("can't tell which files to ignore: %w", err)
 	}
 	r.err = cmp.Or(r.err, err)
 	m.AddPatterns([]byte(r.fold(string(text))), r.key(scope))

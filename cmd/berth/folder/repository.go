@@ -9,6 +9,7 @@ import (
 	"regexp"
 	"strings"
 
+	"berth/cmd/berth/local"
 	"berth/internal/platform"
 )
 
@@ -31,6 +32,27 @@ func findAbove(dir string, names ...string) string {
 			return ""
 		}
 	}
+}
+
+// FindProject returns the folder whose job names apply in dir: that of the nearest berth.yaml, or else the root of the
+// git repository. It returns nil outside of both. A repository of dotfiles in the home directory doesn't count.
+func FindProject(env local.Env, dir string) *Folder {
+	dir, err := env.Abs(dir)
+	if err != nil {
+		return nil
+	}
+	project := findAbove(dir, SettingsFile)
+	if project == "" {
+		dir = resolveFrom(dir, ".")
+		project = cmp.Or(findAbove(dir, SettingsFile), findAbove(dir, ".git"))
+		if below, _ := belowHome(env, project); project == "" || below == "." {
+			return nil
+		}
+	}
+	if f, err := Find(env, project); err == nil {
+		return f
+	}
+	return newFolder(env, resolveFrom(project, "."), "", "") // without local state, which a clone doesn't need
 }
 
 // repositoryID returns Folder.Repository for a directory. folderID returns Folder.ID for a path.

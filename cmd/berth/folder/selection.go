@@ -22,6 +22,7 @@ type Selection struct {
 	Warnings []string
 	Err      error // an ignore file can't be read, so the selection may have private files
 
+	rules        *ignoreRules
 	archivePaths map[string]string // paths in the archive, by the path on this machine
 	targets      map[string]string // new targets of links, by the path of the link in the archive
 }
@@ -47,7 +48,7 @@ func Select(env local.Env, dir archive.Source, followed []string) *Selection {
 	s := &Selection{archivePaths: map[string]string{}, targets: map[string]string{}}
 	rules := newIgnoreRules(env, dir.Path)
 	s.addSource(dir, rules.isIgnored)
-	s.Warnings, s.Err = rules.warnings, rules.err
+	s.Warnings, s.Err, s.rules = rules.warnings, rules.err, rules
 	for i := 0; i < len(s.Entries); i++ { // a followed link adds entries
 		if link := s.Entries[i]; link.Info.Mode().Type() == fs.ModeSymlink {
 			s.addLink(link, followed)

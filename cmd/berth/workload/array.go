@@ -114,7 +114,7 @@ func arrayPriceText(i *model.Instance) string {
 func printArrayPlan(a *cli.App, n *cli.NameResolver, inst *model.Instance) error {
 	p := inst.Plan.Placement
 	p.Price = nil // the price of the array replaces the price of one run
-	if err := a.PrintResult(inst, inst.Name, "%s (%s): the first task %s",
+	if err := a.PrintResult(inst, inst.Ref(), "%s (%s): the first task %s",
 		inst.Name, words.Count(inst.JobArray.Counts.Total, "task"), placementText(n, &p)); err != nil {
 		return err
 	}

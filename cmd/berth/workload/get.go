@@ -48,7 +48,7 @@ them can use the instance's published ports.`,
 		case w.Enabled:
 			return cli.ShowObject(ctx, a, cl, w, ref, cli.Instances.Get, (&listFlags{ListOptions: client.ListOptions{Current: true}}).instanceView)
 		case a.Format == "name":
-			return a.PrintResult(inst, inst.Name, "")
+			return a.PrintResult(inst, inst.Ref(), "")
 		}
 		r, err := newInstanceReport(ctx, a, cl, inst, showSecrets)
 		if err != nil {

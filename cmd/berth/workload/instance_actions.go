@@ -37,7 +37,7 @@ func applyAction(ctx context.Context, a *cli.App, cl *client.Client, refs []stri
 				return err
 			}
 			if act.targetPhase == "deleted" {
-				return a.PrintResult(inst, inst.Name, "%s deleted", inst.Name)
+				return a.PrintResult(inst, inst.Ref(), "%s deleted", inst.Name)
 			}
 			inst = last
 		}

@@ -139,7 +139,7 @@ func printChange(a *cli.App, c *cobra.Command, n *cli.NameResolver, inst *model.
 	if run != nil && run.Phase == model.PhasePending {
 		details = append(details, "the queued run uses the new settings and keeps its position")
 	}
-	if err := a.PrintResult(inst, inst.Name, "%s", text); err != nil || !a.IsForPeople() {
+	if err := a.PrintResult(inst, inst.Ref(), "%s", text); err != nil || !a.IsForPeople() {
 		return err
 	}
 	for _, line := range details {

@@ -13,7 +13,7 @@ import (
 func printState(ctx context.Context, a *cli.App, cl *client.Client, inst *model.Instance) error {
 	inst = awaitScheduler(ctx, cl, inst)
 	n := cli.NewNameResolver(ctx, cl)
-	if err := a.PrintResult(inst, inst.Name, "%s", n.About(inst, briefStateText(inst))); err != nil || !a.IsForPeople() {
+	if err := a.PrintResult(inst, inst.Ref(), "%s", n.About(inst, briefStateText(inst))); err != nil || !a.IsForPeople() {
 		return err
 	}
 	printAdvice(a, n, inst)

@@ -63,5 +63,5 @@ func transferOwnership(ctx context.Context, a *cli.App, cl *client.Client, ref s
 	if err != nil {
 		return err
 	}
-	return a.PrintResult(inst, inst.Name, "%s transferred to %s", inst.Name, inst.Owner)
+	return a.PrintResult(inst, inst.Ref(), "%s transferred to %s", inst.Name, inst.Owner)
 }

@@ -50,7 +50,8 @@ func (l *listFlags) instanceView(n *cli.NameResolver) output.View[model.Instance
 	}
 	waiting := &waitNotes{resolver: n, isOff: l.isCut}
 	return output.View[model.Instance]{
-		ID: func(i *model.Instance) string { return i.ID },
+		ID:   func(i *model.Instance) string { return i.ID },
+		Name: (*model.Instance).Ref,
 		Columns: slices.Concat([]output.Column[model.Instance]{
 			{Title: "NAME", Cell: func(i *model.Instance) string { return i.Name }},
 			{Title: "WORKSPACE", Wide: l.Workspace == "", Cell: func(i *model.Instance) string { return n.Workspace(i.Workspace) }},
@@ -58,6 +59,7 @@ func (l *listFlags) instanceView(n *cli.NameResolver) output.View[model.Instance
 			{Title: "STATUS", Cell: (*model.Instance).JobStatus},
 			{Title: "REASON", Cell: reasonText},
 		}, own, []output.Column[model.Instance]{
+			{Title: "DIRECTORY", IsRare: true, Cell: otherDirectoryText},
 			{Title: "ID", Wide: true, Cell: func(i *model.Instance) string { return i.ID }},
 			{Title: "MESSAGE", HasAdvice: true, Wide: true, Cell: func(i *model.Instance) string { return n.About(i, i.Message) }},
 		}),
@@ -65,6 +67,14 @@ func (l *listFlags) instanceView(n *cli.NameResolver) output.View[model.Instance
 			return slices.Concat(warningNotes(n, i), waiting.next(i), l.metrics.problemNotes(i))
 		},
 	}
+}
+
+// otherDirectoryText tells jobs of other repositories apart from the one that their name means here.
+func otherDirectoryText(i *model.Instance) string {
+	if !i.NeedsID {
+		return ""
+	}
+	return i.LocalFolder.Path
 }
 
 // reasonText returns an instance's reason, with the progress of a pull or a move, or with the jobs that the instance waits for.
@@ -171,6 +181,7 @@ func instanceDetail(n *cli.NameResolver, r *instanceReport, isWide bool) []outpu
 		{Label: "Depends on", Rows: dependencyRows(i.After)},
 	}
 	request := []output.Section{
+		{Label: "Image digest", Text: cmp.Or(i.PinnedImage, &model.PinnedImage{}).Digest},
 		{Label: "Template", Text: i.Template.Name},
 		{Label: "Variables", IsVerbatim: true, Rows: variableRows(i.Template.Variables)},
 		{Label: "Resources", Text: resourcesText(i.ResourcesInUse())},
@@ -193,7 +204,7 @@ func instanceDetail(n *cli.NameResolver, r *instanceReport, isWide bool) []outpu
 	}
 	warnings := warningSections(i.Warnings, func(text string) string { return n.About(i, text) })
 	return slices.Concat(state, warnings, r.explanationSections(n), r.endpointSections(n), arraySections(n, i), runs(n, i),
-		request, volumeSections(n, i), lifetime, r.historySections(n, isWide))
+		provenanceSections(i.Provenance), request, volumeSections(n, i), lifetime, r.historySections(n, isWide))
 }
 
 func imageUpdateText(image *model.PinnedImage) string {

@@ -69,7 +69,7 @@ func waitForState(ctx context.Context, a *cli.App, cl *client.Client, ref, phase
 		a.PrintLine("%s deleted", ref)
 		return nil
 	case phase == "deleted":
-		return a.PrintResult(inst, inst.Name, "%s deleted", inst.Name)
+		return a.PrintResult(inst, inst.Ref(), "%s deleted", inst.Name)
 	}
 	return printState(ctx, a, cl, inst)
 }

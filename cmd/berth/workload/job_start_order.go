@@ -25,7 +25,7 @@ func (g *dependencyGraph) load(ctx context.Context, ref string) (id string, err 
 	if err == nil && inst.IsPart() {
 		inst, err = g.cl.Instances.Get(ctx, inst.JobID())
 	}
-	if model.CodeOf(err) == model.CodeNotFound { // a deleted dependency, or a typo that the start will report
+	if code := model.CodeOf(err); code == model.CodeNotFound || code == model.CodeConflict { // a deleted dependency, or a bad name that the start will report
 		return "", nil
 	} else if err != nil {
 		return "", err

@@ -82,7 +82,7 @@ func printJobEnd(ctx context.Context, a *cli.App, cl *client.Client, j *model.In
 	if end != nil && !a.IsMachineReadable() {
 		printLastOutput(ctx, a, cl, j.ID)
 	}
-	return cmp.Or(a.PrintResult(j, j.Name, "%s", stateText(j)), end)
+	return cmp.Or(a.PrintResult(j, j.Ref(), "%s", stateText(j)), end)
 }
 
 // jobExitError returns nil for a successful job. Otherwise the error has the job's exit code, or

@@ -83,7 +83,7 @@ func keep(ctx context.Context, a *cli.App, cl *client.Client, ref string, r mode
 		a.PrintNote("To keep it too: berth keep %s", v.ID)
 	}
 	if !a.IsForPeople() {
-		return a.PrintResult(inst, inst.Name, "")
+		return a.PrintResult(inst, inst.Ref(), "")
 	}
 	n := cli.NewNameResolver(ctx, cl)
 	for _, line := range keptLines(n, inst, r) {

@@ -86,6 +86,10 @@ func findLocalRun(view model.LocalView, ref string) (string, error) {
 			return "", model.Errorf(model.CodeConflict, "several instances on %s are named %s", view.Node, ref).
 				Advise("Choose one with -w WORKSPACE or OWNER/NAME")
 		}
+		if found.Run != "" && found.Instance != r.Instance {
+			return "", model.Errorf(model.CodeConflict, "several jobs on %s are named %s", view.Node, ref).
+				Advise("Choose one with --run %s or --run %s", found.Run, r.Run)
+		}
 		found = r
 	}
 	if found.Run == "" {

@@ -53,7 +53,7 @@ func adviceLines(n *cli.NameResolver, e *model.QueueEntry) (lines []string) {
 			when = output.Remaining(advice.StartsAt)
 		}
 		text := fmt.Sprintf("To start %s: berth set %s %s", when, name, advice.Flags)
-		lines = append(lines, n.InWorkspace(e.Workspace, n.WithOwner(e.User, name, text)))
+		lines = append(lines, n.InWorkspace(e.Workspace, n.WithOwner(e.User, name, n.WithID(e.Instance, text))))
 	}
 	return lines
 }

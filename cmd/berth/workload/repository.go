@@ -1,24 +1,43 @@
 package workload
 
 import (
+	"cmp"
+
 	"berth/cmd/berth/folder"
 	"berth/cmd/berth/local"
+	"berth/model"
 )
 
-// addRepository says in the request which repository its code comes from. berth.yaml can't choose one.
+// addRepository says in the request which repository its code comes from, and which one its name belongs to. berth.yaml
+// can't choose either.
 func (n *createFlags) addRepository(env local.Env) error {
-	switch {
-	case n.upload.dir != "" && !n.upload.isFromFile():
-		if _, err := n.upload.nameOnDisk(env); err != nil {
-			return err
-		}
-		uploaded, err := folder.Find(env, n.upload.dir)
+	var code, home *folder.Folder
+	if n.file != nil {
+		code, home = n.file.folder, folder.FindProject(env, n.file.folder.Path)
+	}
+	if home == nil {
+		home = folder.FindProject(env, ".")
+	}
+	if n.upload.dir != "" && !n.upload.isFromFile() {
+		_, err := n.upload.nameOnDisk(env)
 		if err != nil {
 			return err
 		}
-		n.request.LocalFolder.Repository = uploaded.Repository
-	case n.file != nil:
-		n.request.LocalFolder.Repository = n.file.folder.Repository
+		code, _ = folder.Find(env, n.upload.dir) // an upload also works without a home directory
+		home = cmp.Or(home, folder.FindProject(env, n.upload.dir))
+	}
+	f := &n.request.LocalFolder
+	if code != nil {
+		f.Repository = code.Repository
+	}
+	if home != nil {
+		f.Scope, f.Path = home.Repository, home.Name
 	}
 	return nil
+}
+
+// isFromSameFile reports whether a job was started with this berth.yaml, in any clone.
+func (n *createFlags) isFromSameFile(job *model.Instance) bool {
+	f := job.LocalFolder
+	return f.ID == n.file.folder.ID || f.ID != "" && f.Repository == n.file.folder.Repository
 }

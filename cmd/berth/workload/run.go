@@ -215,19 +215,19 @@ func (r *runFlags) checkTemplate(ctx context.Context, cl *client.Client, command
 	return err
 }
 
-// checkAwaitedTasks refuses a task that waits for another task which hasn't run from this folder. The job of another
-// project may have the same name.
+// checkAwaitedTasks refuses a task that waits for another task which hasn't run from this repository's file.
 func (r *runFlags) checkAwaitedTasks(ctx context.Context, cl *client.Client) error {
+	scope := r.request.LocalFolder.Scope
 	for i, d := range r.request.After {
 		if r.file.findTask(d.Job) == nil {
 			continue
 		}
 		r.request.After[i].Job = model.Slugify(d.Job)
-		job, err := findOwn(ctx, cl, model.Slugify(d.Job))
+		job, err := findOwn(client.WithScope(ctx, scope), cl, model.Slugify(d.Job))
 		if err != nil {
 			return err
 		}
-		if job == nil || r.typed.After == nil && job.LocalFolder.ID != r.file.folder.ID {
+		if job == nil || r.typed.After == nil && !r.isFromSameFile(job) {
 			return model.Errorf(model.CodeConflict, "%s depends on task %s, which hasn't been run from this directory", r.request.Name, d.Job).
 				Advise("Start it first: `berth run -d %s`", d.Job)
 		}
@@ -273,6 +273,7 @@ func (r *runFlags) submit(ctx context.Context, a *cli.App, cl *client.Client) er
 
 // follow waits for a new job, or with --detach prints its status and its price.
 func (r *runFlags) follow(ctx context.Context, a *cli.App, cl *client.Client, job *model.Instance) error {
+	a.SetSubject(job)
 	if !r.detach {
 		if price := arrayPriceText(job); price != "" {
 			a.PrintNote("%s", price)
@@ -282,7 +283,7 @@ func (r *runFlags) follow(ctx context.Context, a *cli.App, cl *client.Client, jo
 	if a.IsForPeople() && job.JobArray == nil { // only a placed run has a price
 		job = awaitScheduler(ctx, cl, job)
 	}
-	err := a.PrintResult(job, job.Name, "%s", briefStateText(job))
+	err := a.PrintResult(job, job.Ref(), "%s", briefStateText(job))
 	printAdvice(a, cli.NewNameResolver(ctx, cl), job)
 	if price := arrayPriceText(job); price != "" && a.IsForPeople() {
 		a.PrintLine("  %s", price)

@@ -86,6 +86,7 @@ func (n *createFlags) startSetup(ctx context.Context, a *cli.App, cl *client.Cli
 	if err := upload.send(ctx, a, cl, &r); err != nil {
 		return nil, false, err
 	}
+	r.Provenance = nil // other commits reuse the image, so the setup must not see this one
 	// A whole setup can run during the upload.
 	if job, err = n.joinSetup(ctx, a, cl, r.Name); job != nil || err != nil {
 		return job, false, err

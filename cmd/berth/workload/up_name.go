@@ -89,6 +89,7 @@ func (u *upFlags) instanceOfFolder(own []model.Instance) *model.Instance {
 // is that of another instance of the caller and --recreate is set, pickFreeName returns this instance, to be replaced.
 func (u *upFlags) pickFreeName(ctx context.Context, a *cli.App, cl *client.Client) (*model.Instance, error) {
 	u.request.Name = u.name
+	ctx = client.WithScope(ctx, u.request.LocalFolder.Scope)
 	taken, err := findOwn(ctx, cl, u.name)
 	isOfTask := u.typed.Name == "" && u.file.findTask(u.name) != nil
 	if err != nil || taken == nil && !isOfTask {
@@ -97,7 +98,7 @@ func (u *upFlags) pickFreeName(ctx context.Context, a *cli.App, cl *client.Clien
 	holder, advice := "a job", ""
 	if taken != nil && taken.Kind == model.KindInteractive {
 		holder = "an instance created without a " + berthFileName
-		if dir := taken.LocalFolder.Path; dir != "" {
+		if dir := taken.LocalFolder.Path; taken.LocalFolder.ID != "" {
 			holder = "the instance for directory " + dir
 		}
 		advice = "To recreate that instance for this directory and keep its files: " + u.upLine(taken.Name, "--recreate")

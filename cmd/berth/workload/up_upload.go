@@ -28,11 +28,11 @@ func (u *upFlags) sendFiles(ctx context.Context, a *cli.App, cl *client.Client, 
 	if err != nil {
 		return err
 	}
-	for i := range runs {
+	for i := range slices.Backward(runs) {
 		r := &runs[i]
 		hasRunOnVolume := r.Volume == old.Volume && !r.Times.Running.IsZero()
 		if hasRunOnVolume && path.Base(r.Spec.WorkDir) == dirName {
-			u.request.WorkDir = dirName
+			u.request.WorkDir, u.request.Provenance = dirName, r.Spec.Provenance
 			a.PrintNote("Keeping the existing %s in %s", r.Spec.WorkDir, old.Name)
 			a.PrintNote("To overwrite it with your local files: %s", u.upLine(u.typed.Name, "--recreate", "--upload", u.upload.dir))
 			return nil

@@ -63,6 +63,7 @@ func (u *uploadFlags) send(ctx context.Context, a *cli.App, cl *client.Client, r
 	if u.isRecorded { // before the upload, so that a change during the upload counts as a change
 		u.sent = &folder.Upload{Dir: source.Path, Followed: followed, Files: files.Manifest()}
 	}
+	addProvenance(a, files, r)
 	t := newTransfer(a)
 	deadLinks := output.Map(files.Dead, func(d folder.DeadLinks) string { return deadLinksText(a.Env, d) })
 	for _, note := range slices.Concat(files.Warnings, deadLinks) {
@@ -101,7 +102,7 @@ func (u *uploadFlags) selectFiles(env local.Env) (files *folder.Selection, follo
 	}
 	if files = folder.Select(env, *source, followed); files.Err != nil {
 		source.Root.Close()
-		return nil, nil, fmt.Errorf("upload aborted: can't tell which files to ignore: %w", files.Err)
+		return nil, nil, fmt.Errorf("upload aborted: %w", files.Err)
 	}
 	return files, followed, nil
 }

@@ -126,7 +126,7 @@ files from it with berth cp.
 			case inst.Status == model.StatusPending:
 				return printState(c.Context(), a, cl, inst)
 			}
-			if err := a.PrintResult(inst, inst.Name, "%s will be restored at its next start", inst.Name); err != nil || !a.IsForPeople() {
+			if err := a.PrintResult(inst, inst.Ref(), "%s will be restored at its next start", inst.Name); err != nil || !a.IsForPeople() {
 				return err
 			}
 			a.PrintLine("To start it: berth start %s", inst.Name)

@@ -15,6 +15,7 @@ import (
 // BerthCommand returns a berth command that connects to the daemon.
 func (d *Daemon) BerthCommand(ctx context.Context, args ...string) *exec.Cmd {
 	cmd := exec.CommandContext(ctx, Binary("berth"), args...)
+	cmd.Dir = d.Dir // outside of berth's own repository, which would scope job names
 	cmd.Env = append(os.Environ(), "BERTH_SOCKET="+d.Socket(), "XDG_STATE_HOME="+filepath.Join(d.Dir, "state"))
 	return cmd
 }

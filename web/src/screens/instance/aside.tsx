@@ -14,7 +14,7 @@ import { findWorkspace, mayChange, openWorkspaces } from "../../me";
 import type { Instance, MetricsHistory } from "../../model";
 import { href, instanceHref } from "../../router";
 import { GangRanks } from "../job/gang";
-import { WhatRuns } from "../job/source";
+import { Provenance, WhatRuns } from "../job/source";
 import { type Details, isLive } from "./details";
 import { clause, sentence } from "./events";
 import { tabAddress } from "./tab";
@@ -142,6 +142,7 @@ function About({ instance, details }: AsideProps) {
         <Fact title="Started">{run?.started_at && when(run.started_at)}</Fact>
         <Fact title="Depends on">{!!instance.after?.length && <Dependencies instance={instance} />}</Fact>
         <Fact title="Image">{instance.kind !== "job" && spec?.image && <code>{spec.image.replace(/^docker\.io\/(library\/)?/, "")}</code>}</Fact>
+        {instance.kind !== "job" && <Provenance of={spec} />}
         <Fact title="Volume">{instance.volume && [spec?.volume_path, describeStorage(instance)].filter(Boolean).join(", ")}</Fact>
         {instance.volume && <VolumeFacts id={instance.volume} instance={instance} />}
         <Fact title="ID">

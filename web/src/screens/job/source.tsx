@@ -1,5 +1,6 @@
 // What a job runs: the command, the image and the code.
 import type { ComponentChildren } from "preact";
+import { Copy } from "../../components/copy";
 import { Skeleton, Problem } from "../../components/placeholders";
 import { Section } from "../../components/sections";
 import { bytes } from "../../format";
@@ -27,14 +28,43 @@ export function WhatRuns({ job, before, after }: { job: Instance; before?: Compo
         {values.length > 0 && <dd>{values.map(([name, value]) => `${name}=${value}`).join(", ")}</dd>}
         <dt>Image</dt>
         <dd class="mono">{source?.image.replace(/^docker\.io\/(library\/)?/, "") ?? <Skeleton width={140} />}</dd>
+        <Provenance of={source} />
         {source?.code && (
           <>
             <dt>Code</dt>
             <dd>{source.code.id ? `Uploaded (${bytes(source.code.size_bytes)})` : "Uploaded by the previous owner"}</dd>
           </>
         )}
+        {job.local_folder?.path && <dt>Directory</dt>}
+        {job.local_folder?.path && <dd>{job.local_folder.path}</dd>}
         {after}
       </dl>
     </Section>
   );
 }
+
+/** The rows that identify the exact image and code. */
+export function Provenance({ of }: { of?: { image_digest?: string; provenance?: Instance["provenance"] } }) {
+  const code = of?.provenance;
+  return (
+    <>
+      <Hash title="Image digest" hash={of?.image_digest} />
+      <Hash title="Commit" hash={code?.commit}>
+        {code?.branch && <div>on {code.branch}</div>}
+        {code?.dirty && <div class="warn">with uncommitted changes</div>}
+      </Hash>
+      <Hash title="Upload" hash={code?.upload_digest} />
+    </>
+  );
+}
+
+const Hash = ({ title, hash, children }: { title: string; hash?: string; children?: ComponentChildren }) =>
+  hash ? (
+    <>
+      <dt>{title}</dt>
+      <dd>
+        <Copy text={hash} label={hash.replace(/^\w+:/, "").slice(0, 12)} />
+        {children}
+      </dd>
+    </>
+  ) : null;

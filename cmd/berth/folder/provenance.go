@@ -1,0 +1,161 @@
+package folder
+
+import (
+	"fmt"
+	"path/filepath"
+	"slices"
+	"strings"
+
+	"berth/cmd/berth/local"
+)
+
+// Checkout is the result of comparing an upload with git. Names are relative to the uploaded directory.
+type Checkout struct {
+	Commit  string // empty: not in a repository, or nothing is committed yet
+	Branch  string
+	IsDirty bool // the upload has changes or files that aren't in the commit
+
+	EmptySubmodules []string
+	LFSPointers     []string
+	Sparse          []string // left out by a sparse checkout
+	Ignored         []string // tracked, but left out by a .berthignore rule that doesn't start with a slash
+}
+
+// comparison builds a Checkout.
+type comparison struct {
+	Checkout
+	rules     *ignoreRules
+	dir       string
+	uploaded  map[string]*Entry // by their path in dir
+	untracked int               // uploaded files that no index has listed so far
+}
+
+// CompareWithGit returns the commit that the selection comes from, and how the selection differs from it.
+func (s *Selection) CompareWithGit() (Checkout, error) {
+	c := &comparison{rules: s.rules, dir: s.Sources[0].Path, uploaded: make(map[string]*Entry, len(s.Entries))}
+	root := s.rules.repositories[c.dir].root
+	if readSmallFile(filepath.Join(commonGitDir(root), "HEAD")) == "" {
+		return Checkout{}, nil
+	}
+	for i, e := range s.Entries {
+		c.uploaded[filepath.Join(c.dir, e.Name)] = &s.Entries[i]
+		if !e.Info.IsDir() {
+			c.untracked++
+		}
+	}
+	commit, branch, err := c.compare(root, c.dir)
+	if err != nil {
+		return Checkout{}, err
+	}
+	c.Commit, c.Branch, c.IsDirty = commit, branch, commit != "" && (c.IsDirty || c.untracked > 0)
+	return c.Checkout, nil
+}
+
+// gitWithoutFilters returns a function like runGit for commands that read the working tree. For those, git would also
+// run the filter programs in the repository's configuration.
+func gitWithoutFilters(env local.Env, root string) (func(...string) (string, error), error) {
+	env.Vars = slices.DeleteFunc(slices.Clone(env.Vars), func(v string) bool { return strings.HasPrefix(v, "GIT_CONFIG=") }) // hides the others
+	options := []string{"--work-tree=" + root, "--literal-pathspecs"}
+	git := func(args ...string) (string, error) { return runGit(env, root, slices.Concat(options, args)...) }
+	keys, err := git("config", "-z", "--list", "--name-only")
+	for key := range strings.SplitSeq(keys, "\x00") {
+		switch {
+		case !strings.HasPrefix(key, "filter."):
+		case strings.Contains(key, "="):
+			return nil, fmt.Errorf("can't disable git setting %.80q", key)
+		default:
+			options = append(options, "-c", key+"=")
+		}
+	}
+	return git, err
+}
+
+// compare adds the part of a repository or submodule that is in dir.
+func (c *comparison) compare(root, dir string) (commit, branch string, err error) {
+	git, err := gitWithoutFilters(c.rules.env, root)
+	if err != nil {
+		return "", "", err
+	}
+	// git must not enter submodules, which have filters of their own.
+	status, err := git("status", "--porcelain=v2", "--branch", "--untracked-files=no", "--ignore-submodules=dirty", "--", dir)
+	if err != nil {
+		return "", "", err
+	}
+	for line := range strings.Lines(status) {
+		switch f := strings.Fields(line); {
+		case len(f) < 3 || f[2] == "(initial)" || f[2] == "(detached)":
+		case f[0] != "#":
+			c.IsDirty = true
+		case f[1] == "branch.oid":
+			commit = f[2]
+		case f[1] == "branch.head":
+			branch = f[2]
+		}
+	}
+	return commit, branch, c.compareIndex(git, root, dir)
+}
+
+// maxUnwatchedFiles keeps a command line short. With more of them, an upload counts as dirty.
+const maxUnwatchedFiles = 100
+
+func (c *comparison) compareIndex(git func(...string) (string, error), root, dir string) error {
+	index, err := git("ls-files", "-z", "--stage", "-v", "--", dir)
+	if err != nil {
+		return err
+	}
+	var unwatched, hashes []string // git status skips files marked assume-unchanged or skip-worktree
+	for line := range strings.SplitSeq(index, "\x00") {
+		facts, name, _ := strings.Cut(line, "\t")
+		f, file := strings.Fields(facts), filepath.Join(root, name) // tag, mode, hash, stage
+		switch e := c.uploaded[file]; {
+		case len(f) != 4 || !filepath.IsLocal(name) || len(file) <= len(dir):
+		case e == nil:
+			c.addMissing(file, strings.EqualFold(f[0], "S"))
+		case f[1] == "160000" && !isRepository(file):
+			c.EmptySubmodules = append(c.EmptySubmodules, e.Name)
+		case f[1] == "160000" && e.Info.IsDir():
+			if _, _, err := c.compare(file, file); err != nil {
+				return err
+			}
+		case !e.Info.IsDir():
+			c.untracked--
+			if isLFSPointer(e) {
+				c.LFSPointers = append(c.LFSPointers, e.Name)
+			}
+			if f[0] != "H" && e.Info.Mode().IsRegular() {
+				unwatched, hashes = append(unwatched, name), append(hashes, f[2])
+			}
+		}
+	}
+	if c.IsDirty = c.IsDirty || len(unwatched) > maxUnwatchedFiles; c.IsDirty || len(unwatched) == 0 {
+		return nil
+	}
+	actual, err := git(append([]string{"hash-object", "--"}, unwatched...)...)
+	c.IsDirty = !slices.Equal(strings.Fields(actual), hashes)
+	return err
+}
+
+// addMissing lists a tracked file that isn't uploaded, or its topmost missing directory.
+func (c *comparison) addMissing(file string, isSparse bool) {
+	slash := ""
+	for len(filepath.Dir(file)) > len(c.dir) && c.uploaded[filepath.Dir(file)] == nil {
+		file, slash = filepath.Dir(file), "/"
+	}
+	list := &c.Ignored
+	switch rule := c.rules.berthIgnore.MatchDetail(c.rules.key(file) + slash); {
+	case rule.Ignored && !strings.HasPrefix(rule.Pattern, "/"):
+	case !rule.Ignored && isSparse:
+		list = &c.Sparse
+	default: // deleted, or left out by its exact path
+		return
+	}
+	if name := filepath.ToSlash(file[len(c.dir)+1:]) + slash; len(*list) == 0 || (*list)[len(*list)-1] != name {
+		*list = append(*list, name)
+	}
+}
+
+// isLFSPointer reads only files of the right size: a pointer has 125 bytes, plus the digits of the real file's size.
+func isLFSPointer(e *Entry) bool {
+	return e.Info.Size() > 125 && e.Info.Size() < 145 && e.Info.Mode().IsRegular() &&
+		strings.HasPrefix(readSmallFile(e.File), "version https://git-lfs.github.com/spec/")
+}

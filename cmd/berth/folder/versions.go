@@ -1,0 +1,38 @@
+package folder
+
+import (
+	"path"
+	"regexp"
+	"slices"
+)
+
+// VersionPlugin is a Python build plugin that reads a package's version from .git.
+type VersionPlugin struct {
+	File     string // that enables the plugin
+	Variable string // that supplies the version instead
+}
+
+var versionPlugins = []struct{ pattern, variable string }{
+	{`tool\.setuptools_scm|use_scm_version|setuptools[-_]scm\[simple|hatch[-_]vcs|flit[-_]scm`, "SETUPTOOLS_SCM_PRETEND_VERSION"},
+	{`poetry-dynamic-versioning`, "POETRY_DYNAMIC_VERSIONING_BYPASS"},
+	{`uv-dynamic-versioning`, "UV_DYNAMIC_VERSIONING_BYPASS"},
+	{`source *= *["']scm["']`, "PDM_BUILD_SCM_VERSION"},
+	{`setuptools[-_]scm(?s:.*)\ndynamic *=[^\]]*version`, "SETUPTOOLS_SCM_PRETEND_VERSION"},
+}
+
+// VersionPlugins returns the plugins that the selection's packages use.
+func (s *Selection) VersionPlugins() (found []VersionPlugin) {
+	for _, e := range s.Entries {
+		if name := path.Base(e.Name); name != "pyproject.toml" && name != "setup.py" || !e.Info.Mode().IsRegular() {
+			continue
+		}
+		text := readSmallFile(e.File)
+		for _, p := range versionPlugins {
+			isKnown := slices.ContainsFunc(found, func(f VersionPlugin) bool { return f.Variable == p.variable })
+			if !isKnown && regexp.MustCompile(`(?m)^[^#\n]*(`+p.pattern+`)`).MatchString(text) {
+				found = append(found, VersionPlugin{e.Name, p.variable})
+			}
+		}
+	}
+	return found
+}

@@ -1,0 +1,32 @@
+package model
+
+import (
+	"cmp"
+	"strings"
+)
+
+// Provenance says which code an instance was created with. Unlike Options.Upload, it outlasts the first start.
+type Provenance struct {
+	Commit  string `json:"commit,omitempty" cbor:"1,keyasint,omitempty" doc:"git commit that was checked out, as reported by the client"`
+	Branch  string `json:"branch,omitempty" cbor:"2,keyasint,omitempty"`
+	IsDirty bool   `json:"dirty,omitempty" cbor:"3,keyasint,omitempty" doc:"whether the upload has changes or files that aren't in the commit"`
+	Upload  string `json:"upload_digest,omitempty" cbor:"4,keyasint,omitempty" doc:"digest of the upload; set by the server if the request has an upload"`
+}
+
+// WithUpload returns a copy of p, which may be nil, that records an upload.
+func (p *Provenance) WithUpload(u *Upload) *Provenance {
+	n := *cmp.Or(p, &Provenance{})
+	_, digest, _ := strings.Cut(u.ID, "-")
+	n.Upload = "sha256:" + digest
+	return &n
+}
+
+func (p *Provenance) validate() error {
+	if p == nil {
+		return nil
+	}
+	if n := len(p.Commit); n != 0 && n != 40 && n != 64 || strings.Trim(p.Commit, "0123456789abcdef") != "" {
+		return InvalidField("provenance.commit", "must be a full commit hash (got %.70q)", p.Commit)
+	}
+	return cmp.Or(validateName("provenance.branch", p.Branch, MaxName), validateName("provenance.upload_digest", p.Upload, MaxName))
+}

@@ -1,0 +1,89 @@
+package state
+
+import (
+	"cmp"
+	"slices"
+	"strings"
+
+	"berth/model"
+	"berth/state/memdb"
+)
+
+// Lookup says who uses a name, and where. It's the only place that decides which instance a name means.
+type Lookup struct {
+	Workspace string
+	User      string
+	Scope     string // the user's repository, as in model.LocalFolder; empty: outside of any
+	// HidesPaths keeps the user's local directories out of errors.
+	HidesPaths bool
+}
+
+// Find returns the instance that NAME or OWNER/NAME means. Both results are nil if the owner doesn't use the name.
+//
+// Inside a repository, a name means that repository's job, or else something that belongs to no repository. Outside,
+// it must be unique, unless its newest holder belongs to no repository. A colleague may work in a fork, so her names
+// fall back to the rule for outside.
+func (l Lookup) Find(in memdb.Reader, ref string) (*model.Instance, *model.Error) {
+	owner, name := model.SplitOwnedRef(ref)
+	owner = cmp.Or(owner, l.User)
+	all := instancesOrTasksOf(in, l.Workspace, owner, name)
+	if len(all) == 0 {
+		return nil, nil
+	}
+	if own := inScope(all, l.Scope); own != nil && l.Scope != "" {
+		return own, nil
+	}
+	if l.Scope != "" && owner == l.User {
+		if at := slices.IndexFunc(all, func(i *model.Instance) bool { return i.JobScope() == "" }); at >= 0 {
+			return all[at], nil
+		}
+		return nil, model.Errorf(model.CodeNotFound, "this repository has no job named %q", name).
+			Advise("For another repository's job, change to its directory or use its ID: %s", l.describe(in, all))
+	}
+	if newest := all[len(all)-1]; len(all) == 1 || newest.JobScope() == "" {
+		return newest, nil
+	}
+	return nil, model.Errorf(model.CodeConflict, "%s is ambiguous: the name is used in %d places", ref, len(all)).
+		Advise("Change to the job's directory, or use its ID: %s", l.describe(in, all))
+}
+
+func (l Lookup) describe(in memdb.Reader, all []*model.Instance) string {
+	var choices []string
+	for _, inst := range slices.Backward(all) {
+		facts := strings.ToLower(inst.JobStatus())
+		if dir := JobOf(in, inst).LocalFolder.Path; dir != "" && inst.Owner == l.User && !l.HidesPaths {
+			facts += ", from " + dir
+		}
+		choices = append(choices, inst.ID+" ("+facts+")")
+	}
+	return shortList(choices)
+}
+
+// instancesOrTasksOf is like instancesOf, but also finds a task such as train_3.
+func instancesOrTasksOf(in memdb.Reader, workspace, owner, name string) (all []*model.Instance) {
+	arrayName, _, isTask := model.SplitTaskRef(name)
+	if !isTask {
+		return instancesOf(in, workspace, owner, name)
+	}
+	for _, array := range instancesOf(in, workspace, owner, arrayName) {
+		if task := InstanceOrTask(in, array.ID+name[len(arrayName):]); task != nil {
+			all = append(all, task)
+		}
+	}
+	return all
+}
+
+func inScope(all []*model.Instance, scope string) *model.Instance {
+	return memdb.First(memdb.Filter(slices.Values(all), func(i *model.Instance) bool { return i.LocalFolder.Scope == scope }))
+}
+
+// withUniqueName makes the commands in a text about an instance safe to run in any directory.
+func withUniqueName(in memdb.Reader, inst *model.Instance, text string) string {
+	if inst == nil || inst.JobScope() == "" || !strings.Contains(text, "berth ") {
+		return text
+	}
+	if slices.ContainsFunc(instancesOf(in, inst.Workspace, inst.Owner, inst.JobName()), inst.CanShareName) {
+		return inst.WithID(text)
+	}
+	return text
+}
