@@ -180,6 +180,9 @@ vm-test: prepare-vm deb ## test the Debian package in a VM with systemd
 jupyter-image: prepare-image ## build build/jupyter.tar, a Jupyter image made from Debian packages
 	go run ./test/tools/jupyter-image
 
+python-image: prepare-image ## build build/python.tar, an image with pip, uv, Poetry, conda and an offline package index
+	go run ./test/tools/jupyter-image -python -o build/python.tar
+
 lint: prepare-build ## run golangci-lint (or go vet and gofmt when offline, unless CI is set)
 	@if $(MAKE) --no-print-directory $(GOLANGCI); then $(GOLANGCI) run ./...; \
 	else echo "lint: golangci-lint $(GOLANGCI_VERSION) can't be downloaded"; test -z "$${CI:-}" && go vet ./... && test -z "$$(gofmt -l . | tee /dev/stderr)"; fi

@@ -30,6 +30,8 @@ type Spec struct {
 	Hostname string            // empty means the id
 	Labels   map[string]string // stored with the container and returned by List
 	Devices  []string          // names of devices from SetDevices
+	// ExpandEnv names the variables in Env whose values refer to other variables, as in PATH=/opt/bin:$PATH.
+	ExpandEnv map[string]bool
 	// DeviceNodes are further character devices of the host. The container may read and write the devices.
 	DeviceNodes []gpu.DeviceNode
 	Mounts      []Mount

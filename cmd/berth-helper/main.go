@@ -7,6 +7,7 @@
 //   - setup: runs a berth.yaml setup as PID 1
 //   - restore: puts back the files that a setup built, then execs PID 1
 //   - log: writes container output; started by containerd's shim
+//   - activate: restores the container's environment after an entrypoint or a shell's startup files
 //   - guard: enforces run deadlines (package guard)
 //   - layer: reads a container's changes for a saved image; started by berthd (package layerdiff)
 //   - find-secrets: scans a volume before a transfer; started by berthd (package layerdiff)
@@ -24,6 +25,7 @@ import (
 	"slices"
 	"strconv"
 
+	"berth/guest/activate"
 	"berth/guest/gangssh"
 	"berth/guest/pid1"
 	"berth/guest/setup"
@@ -38,7 +40,7 @@ import (
 var version = "dev"
 
 const usage = `usage:
-  berth-helper init [--stop-signal NUMBER] -- COMMAND [ARGUMENT...]
+  berth-helper init [--stop-signal NUMBER] [--entrypoint WORDS] -- COMMAND [ARGUMENT...]
                                                run a command as PID 1
   berth-helper driver DIR[:DIR] -- COMMAND [ARGUMENT...]
                                                add the GPU driver libraries to the dynamic loader
@@ -54,6 +56,8 @@ const usage = `usage:
   berth-helper restore DIR -- COMMAND [ARGUMENT...]
                                                restore the setup's files in DIR, then exec the command
   berth-helper log MAXBYTES:FILE               write fd 3 and fd 4 to a size-capped file
+  berth-helper activate [-- COMMAND...]        exec the command in the container's environment, or
+                                               print shell commands that activate it
   berth-helper pause [NOTE]                    wait for SIGTERM or SIGINT
   berth-helper sh [ARGUMENT...]                run bash, falling back to sh
   berth-helper user USER[:GROUP]               print user details as JSON
@@ -80,8 +84,8 @@ func main() {
 func run(args []string) int {
 	switch {
 	case len(args) > 1 && args[0] == "init":
-		if stop, command, ok := pid1.ParseArgs(args[1:]); ok {
-			return pid1.Run(stop, command)
+		if parsed, ok := pid1.ParseArgs(args[1:]); ok {
+			return pid1.Run(parsed)
 		}
 	case len(args) > 3 && args[0] == "driver" && args[2] == "--":
 		return pid1.RunWithDriver(filepath.SplitList(args[1]), args[3:])
@@ -102,6 +106,9 @@ func run(args []string) int {
 		return pid1.Exec(args[3:])
 	case len(args) == 2 && args[0] == "log":
 		return logwriter.Run(args[1])
+	case len(args) > 2 && args[0] == "activate" && args[1] == "--":
+		activate.Apply()
+		return pid1.Exec(args[2:])
 	}
 	return runTool(args)
 }
@@ -115,6 +122,9 @@ func runTool(args []string) int {
 		return pid1.Pause(args[1])
 	case len(args) > 0 && args[0] == "sh":
 		return runShell(args[1:])
+	case len(args) == 1 && args[0] == "activate":
+		fmt.Print(activate.Script())
+		return 0
 	case len(args) == 2 && args[0] == "user":
 		return runUser(args[1])
 	case len(args) > 2 && args[0] == "diagnose":

@@ -3,16 +3,22 @@ package main
 import (
 	"fmt"
 	"os"
+	"os/exec"
 	"syscall"
 
 	"berth/guest/account"
+	"berth/guest/activate"
 	"berth/runtime/diagnose"
 )
 
 // runShell replaces this process by the shell of FindShell. runShell returns only after an error.
 func runShell(args []string) int {
 	shell := account.FindShell()
-	err := syscall.Exec(shell, append([]string{shell}, args...), os.Environ()) // #nosec G204 -- the user's command in the user's container
+	cmd := &exec.Cmd{Path: shell, Args: append([]string{shell}, args...), Env: os.Environ()}
+	if len(args) == 0 {
+		activate.HookShell(cmd)
+	}
+	err := syscall.Exec(shell, cmd.Args, cmd.Environ()) // #nosec G204 -- the user's command in the user's container
 	fmt.Fprintf(os.Stderr, "berth: image has no working shell (%s: %v)\nPass the command and its arguments separately, not as one quoted string\n", shell, err)
 	return diagnose.ExitNotFound
 }

@@ -18,6 +18,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"berth/guest/account"
+	"berth/guest/activate"
 	"berth/runtime/diagnose"
 )
 
@@ -29,37 +30,52 @@ const leftoverGrace = 5 * time.Second
 // changes, SIGCHLD causes an earlier check.
 const stopInterval = 50 * time.Millisecond
 
+// Args are the arguments of `berth-helper init`.
+type Args struct {
+	stop                unix.Signal
+	entrypoint, command []string // entrypoint is the image's, and only set if the command is the user's
+}
+
 // ParseArgs parses the arguments of `berth-helper init`.
-func ParseArgs(args []string) (stop unix.Signal, command []string, ok bool) {
-	stop = unix.SIGTERM
-	if len(args) > 2 && args[0] == "--stop-signal" {
-		number, err := strconv.Atoi(args[1])
-		if err != nil || number < 1 || number > 64 {
-			return 0, nil, false
+func ParseArgs(args []string) (parsed Args, ok bool) {
+	stop, words := unix.SIGTERM, 0
+	for ; len(args) > 2 && args[0] != "--"; args = args[2:] {
+		switch number, _ := strconv.Atoi(args[1]); {
+		case args[0] == "--stop-signal" && number >= 1 && number <= 64:
+			stop = unix.Signal(number)
+		case args[0] == "--entrypoint" && number >= 1:
+			words = number
+		default:
+			return Args{}, false
 		}
-		stop, args = unix.Signal(number), args[2:]
 	}
-	return stop, args[min(1, len(args)):], len(args) > 1 && args[0] == "--"
+	if len(args)-1 <= words || args[0] != "--" {
+		return Args{}, false
+	}
+	return Args{stop: stop, entrypoint: args[1 : 1+words], command: args[1+words:]}, true
 }
 
 // Run runs a command, reaps orphaned processes, and returns the exit code of the command, or 128
 // plus the signal that killed the command. Run passes signals on, because the kernel drops
 // signals to a PID 1 without a handler.
 //
-// SIGTERM stops the container: all programs get the stop signal (parameter stop), and Run returns when all
+// SIGTERM stops the container: all programs get the stop signal, and Run returns when all
 // processes have ended. See stopPlan for the order.
-func Run(stop unix.Signal, args []string) int {
+func Run(args Args) int {
 	signals := make(chan os.Signal, 64)
 	signal.Notify(signals)
 	if !linkResults() {
 		return 1
 	}
-	child, code := spawn(args)
+	if err := activate.Install(); err != nil {
+		fmt.Fprintln(os.Stderr, "berth: shells and notebooks may not use your Python environment:", err)
+	}
+	child, code := spawn(activate.AfterEntrypoint(args.entrypoint, args.command))
 	if code == 0 {
-		c := &containerInit{command: child, stop: stop, seesAll: seesOwnProcesses()}
+		c := &containerInit{command: child, stop: args.stop, seesAll: seesOwnProcesses()}
 		code = c.run(signals)
 	}
-	if sentence := diagnose.Explain(args, code); sentence != "" {
+	if sentence := diagnose.Explain(slices.Concat(args.entrypoint, args.command), code); sentence != "" {
 		fmt.Fprintln(os.Stderr, "berth:", sentence)
 	}
 	if !linkResults() { // the program may have replaced the link with a new directory

@@ -10,7 +10,7 @@ func TestParseInit(t *testing.T) {
 		"--stop-signal 0 -- sh": false, "--stop-signal 1 -- sh": true, "--stop-signal 64 -- sh": true, "--stop-signal 65 -- sh": false,
 		"-- sh": true, "--": false, "sh -c": false,
 	} {
-		if _, _, ok := ParseArgs(strings.Fields(args)); ok != isValid {
+		if _, ok := ParseArgs(strings.Fields(args)); ok != isValid {
 			t.Errorf("%s: valid: %t", args, ok)
 		}
 	}

@@ -85,6 +85,9 @@ func (b *build) runScripts() ([]string, error) {
 		was, existed := initial[name]
 		return existed && value == was
 	})
+	if given := initial[setupcache.PathVariable]; given != "" && env["PATH"] != "" {
+		env[setupcache.PathVariable] = given
+	}
 	env[setupcache.ImageVariable] = "1"
 	return env.list(), nil
 }

@@ -15,6 +15,7 @@ import (
 	"golang.org/x/crypto/ssh"
 	"golang.org/x/sys/unix"
 
+	"berth/guest/activate"
 	"berth/guest/pty"
 	"berth/runtime/diagnose"
 )
@@ -43,6 +44,7 @@ func (x *session) startProcess(command string) (*sessionProcess, error) {
 		cmd.Args = append(cmd.Args, "-c", command)
 	}
 	cmd.Env, cmd.Dir = x.environment(), x.server.account.Directory()
+	activate.HookShell(cmd)
 	cmd.SysProcAttr = &unix.SysProcAttr{Setsid: true}
 	p := &sessionProcess{cmd: cmd}
 	start := p.startPiped

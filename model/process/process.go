@@ -1,7 +1,10 @@
 // Package process describes processes that run in a container alongside its main command.
 package process
 
-import "io"
+import (
+	"io"
+	"strings"
+)
 
 // ExecSpec describes a process to run in a container.
 type ExecSpec struct {
@@ -19,6 +22,12 @@ const HelperPath = "/.berth/helper"
 
 // ResultsDirVariable tells berth's init which directory to keep as a job's results.
 const ResultsDirVariable = "BERTH_RESULTS_FROM"
+
+// ActivateDir holds the hooks that keep a container's environment active in shells (package guest/activate).
+const ActivateDir = "/.berth/activate"
+
+// ActivateAtPrompt is the variable that makes an interactive bash run those hooks after .bashrc.
+const ActivateAtPrompt = "PROMPT_COMMAND=. " + ActivateDir + "/once.sh 2>/dev/null"
 
 // HelperExitNoSpace is the exit code of "berth-helper tar-in" when the disk is full.
 const HelperExitNoSpace = 28
@@ -41,9 +50,19 @@ func (s ExecSpec) IsKeptTerminal() bool {
 
 // EnvVar is an environment variable. In an instance template, Value may refer to a variable of the template as ${name}.
 type EnvVar struct {
-	Name  string `json:"name" cbor:"1,keyasint"`
-	Value string `json:"value" cbor:"2,keyasint"`
+	Name   string `json:"name" cbor:"1,keyasint"`
+	Value  string `json:"value" cbor:"2,keyasint"`
+	Expand bool   `json:"expand,omitempty" cbor:"990,keyasint,omitempty" doc:"replace $NAME in the value with the container's or image's variable"`
 }
+
+// NeedsExpansion reports whether the value refers to other variables. A search path that extends itself, such as
+// PATH=/opt/bin:$PATH, can't be meant literally, so it doesn't need Expand.
+func (v EnvVar) NeedsExpansion() bool {
+	return v.Expand || IsSearchPath(v.Name) && (strings.Contains(v.Value, "$"+v.Name) || strings.Contains(v.Value, "${"+v.Name))
+}
+
+// IsSearchPath reports whether a variable is named like PATH, PYTHONPATH or LD_LIBRARY_PATH.
+func IsSearchPath(name string) bool { return strings.HasSuffix(name, "PATH") }
 
 // TerminalSize is the size of a terminal in characters.
 type TerminalSize struct {

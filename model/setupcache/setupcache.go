@@ -22,6 +22,8 @@ const (
 	ImageVariable = "BERTH_SETUP"
 	// UserVariable passes the image's user to a setup, which starts as root. The format is UID,GID[,GROUP...].
 	UserVariable = "BERTH_SETUP_USER"
+	// PathVariable is the PATH that the user gave a setup, before expansion. The image has it if the setup changed PATH.
+	PathVariable = "BERTH_SETUP_PATH"
 )
 
 // Command returns the command of a setup job. It runs rootScript as root, then script as the image's user. Either may

@@ -70,15 +70,22 @@ func execProcess(encoded []byte, spec process.ExecSpec) (*specs.Process, error) 
 	if p.Capabilities != nil {
 		p.Capabilities.Inheritable, p.Capabilities.Ambient = nil, nil // for PID 1 only
 	}
-	env := make([]string, len(spec.Env))
-	for i, v := range spec.Env {
-		env[i] = v.Name + "=" + v.Value
+	own := runtime.Spec{ExpandEnv: map[string]bool{}}
+	for _, v := range spec.Env {
+		own.Env, own.ExpandEnv[v.Name] = append(own.Env, v.Name+"="+v.Value), v.NeedsExpansion()
+	}
+	p.Cwd = cmp.Or(spec.Dir, p.Cwd)
+	env, err := expandEnv(append([]string{"PWD=" + p.Cwd}, p.Env...), own)
+	if err != nil {
+		return nil, err
 	}
 	p.Env = mergeEnv(p.Env, env)
 	if hasDriver(container.Mounts) {
 		p.Env = addDriverPath(p.Env)
 	}
-	p.Cwd = cmp.Or(spec.Dir, p.Cwd)
+	if len(p.Args) > 0 && path.Base(p.Args[0]) == "bash" {
+		p.Env = mergeEnv([]string{process.ActivateAtPrompt}, p.Env)
+	}
 	p.Terminal, p.ConsoleSize = spec.Terminal, nil
 	if spec.Terminal {
 		p.Env = mergeEnv([]string{"TERM=xterm"}, p.Env)

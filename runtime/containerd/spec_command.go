@@ -80,7 +80,11 @@ func setCommand(p *specs.Process, spec runtime.Spec, image ocispec.ImageConfig, 
 	if stop := stopSignalOf(spec, image); stop != unix.SIGTERM {
 		p.Args = append(p.Args, "--stop-signal", strconv.Itoa(int(stop)))
 	}
-	p.Args = slices.Concat(p.Args, []string{"--"}, withoutSimpleInit(command))
+	command = withoutSimpleInit(command)
+	if words := len(command) - len(spec.Args); words > 0 && len(spec.Args) > 0 && len(spec.Entrypoint) == 0 {
+		p.Args = append(p.Args, "--entrypoint", strconv.Itoa(words))
+	}
+	p.Args = slices.Concat(p.Args, []string{"--"}, command)
 }
 
 // withoutSimpleInit returns the command that a simple init starts, such as "serve" for "tini -g -- serve".
@@ -110,12 +114,12 @@ func addPrelude(p *specs.Process, prelude []string) {
 }
 
 // addInitCapabilities lets berth-helper signal the processes of all users in the container, such as processes that sudo has
-// started, and write the files of a prelude to directories of root. For that, addInitCapabilities adds ambient
+// started, and write files that belong to root. For that, addInitCapabilities adds ambient
 // capabilities if the container's user isn't root. berth-helper doesn't pass them on to the container's command.
-func addInitCapabilities(p *specs.Process, hasPrelude bool, more ...string) {
+func addInitCapabilities(p *specs.Process, hasPrelude bool) {
 	isInit := len(p.Args) > 1 && p.Args[0] == runtime.HelperPath && p.Args[1] == "init"
 	if p.User.UID != 0 && (isInit || hasPrelude) {
-		needed := append([]string{"CAP_KILL", "CAP_DAC_OVERRIDE"}, more...)
+		needed := []string{"CAP_KILL", "CAP_DAC_OVERRIDE", "CAP_CHOWN"}
 		p.Capabilities.Inheritable, p.Capabilities.Ambient = needed, needed
 	}
 }
@@ -124,5 +128,5 @@ func addInitCapabilities(p *specs.Process, hasPrelude bool, more ...string) {
 // loader's files must belong to root afterwards.
 func addDriverPrelude(p *specs.Process) {
 	addPrelude(p, []string{"driver", strings.Join(driverDirs(p.Env), ":")})
-	addInitCapabilities(p, true, "CAP_CHOWN")
+	addInitCapabilities(p, true)
 }

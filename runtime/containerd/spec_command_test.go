@@ -72,7 +72,7 @@ func TestFirstProcess(t *testing.T) {
 func TestOnlyInitHasCapabilities(t *testing.T) {
 	p := &specs.Process{Args: []string{runtime.HelperPath, "init"}, User: specs.User{UID: 1000}, Capabilities: &specs.LinuxCapabilities{}}
 	addInitCapabilities(p, false)
-	if !slices.Equal(p.Capabilities.Ambient, []string{"CAP_KILL", "CAP_DAC_OVERRIDE"}) {
+	if !slices.Equal(p.Capabilities.Ambient, []string{"CAP_KILL", "CAP_DAC_OVERRIDE", "CAP_CHOWN"}) {
 		t.Errorf("PID 1 has %+v", p.Capabilities)
 	}
 	p = &specs.Process{Args: []string{runtime.HelperPath, "sshd"}, User: specs.User{UID: 1000}, Capabilities: &specs.LinuxCapabilities{}}

@@ -11,6 +11,7 @@ import (
 	"github.com/opencontainers/runtime-spec/specs-go"
 
 	"berth/gpu"
+	"berth/model/setupcache"
 	"berth/runtime"
 )
 
@@ -22,7 +23,7 @@ const (
 // environment returns the environment of a container: the variables of the image, overridden by the variables of the
 // spec, without the variables for the container toolkits of GPU vendors, such as NVIDIA_VISIBLE_DEVICES. If no variable
 // sets HOME and the image's user has no writable home directory, HOME is spec.HomeDir.
-func environment(image *imageDetails, spec runtime.Spec) []string {
+func environment(image *imageDetails, spec runtime.Spec) ([]string, error) {
 	home := cmp.Or(image.home, "/")
 	if home == "/" {
 		home = cmp.Or(spec.HomeDir, home)
@@ -33,11 +34,36 @@ func environment(image *imageDetails, spec runtime.Spec) []string {
 	if image.isUserUnnamed { // without a name, Python's getpass.getuser fails, and with it the import of PyTorch's compiler
 		defaults = append(defaults, "USER="+strconv.Itoa(int(image.user.UID)))
 	}
-	env := mergeEnv(defaults, image.config.Env, spec.Env)
+	base := mergeEnv(defaults, image.config.Env)
+	own, err := expandEnv(append([]string{"PWD=" + workDir(image, spec)}, base...), spec)
+	if err != nil {
+		return nil, err
+	}
+	env := mergeEnv(base, own)
+	if given := envValue(spec.Env, "PATH"); given != "" && given == envValue(base, setupcache.PathVariable) {
+		// The image's setup started from this PATH. Applying it again could hide the environment that the setup activated.
+		dirs := strings.Split(envValue(base, "PATH"), ":")
+		for dir := range strings.SplitSeq(envValue(own, "PATH"), ":") { // $PWD may have changed
+			if !slices.Contains(dirs, dir) {
+				dirs = append(dirs, dir)
+			}
+		}
+		env = mergeEnv(env, []string{"PATH=" + strings.Join(dirs, ":")})
+	}
+	for _, name := range []string{"CONDA_PREFIX", "VIRTUAL_ENV"} { // naming an environment activates it
+		prefix, dirs := envValue(own, name), envValue(env, "PATH")
+		if bin := path.Join(prefix, "bin"); prefix != "" && !slices.Contains(strings.Split(dirs, ":"), bin) {
+			env = mergeEnv(env, []string{"PATH=" + bin + ":" + dirs})
+		}
+	}
 	return slices.DeleteFunc(env, func(variable string) bool {
 		name, _, _ := strings.Cut(variable, "=")
 		return gpu.IsRuntimeVariable(name)
-	})
+	}), nil
+}
+
+func workDir(image *imageDetails, spec runtime.Spec) string {
+	return "/" + strings.TrimPrefix(cmp.Or(spec.Dir, image.config.WorkingDir, spec.HomeDir), "/")
 }
 
 // mergeEnv merges lists of KEY=value and sorts the result. Later values override earlier values, except

@@ -18,7 +18,7 @@ func addSetup(p *specs.Process, spec runtime.Spec, image *imageDetails) {
 		for _, group := range p.User.AdditionalGids {
 			user += fmt.Sprintf(",%d", group)
 		}
-		p.User, p.Env = specs.User{}, mergeEnv(p.Env, []string{user})
+		p.User, p.Env = specs.User{}, mergeEnv(p.Env, []string{user, setupcache.PathVariable + "=" + envValue(spec.Env, "PATH")})
 	case spec.Dir != "" && envValue(image.config.Env, setupcache.ImageVariable) != "":
 		addPrelude(p, []string{"restore", spec.Dir})
 		addInitCapabilities(p, true)

@@ -77,7 +77,7 @@ func TestHome(t *testing.T) {
 		{"", "", nil, "HOME=/"}, {"/", "/data", nil, "HOME=/data"}, {"/root", "/data", nil, "HOME=/root"},
 		{"/root", "", []string{"HOME=/srv"}, "HOME=/srv"}, {"/root", "", []string{"HOME="}, "HOME=/root"},
 	} {
-		env := environment(&imageDetails{home: test.image}, runtime.Spec{HomeDir: test.spec, Env: test.env})
+		env, _ := environment(&imageDetails{home: test.image}, runtime.Spec{HomeDir: test.spec, Env: test.env})
 		if !slices.Contains(env, test.want) {
 			t.Errorf("%+v: the environment is %q", test, env)
 		}
@@ -94,7 +94,8 @@ func TestUnbufferedPython(t *testing.T) {
 	} {
 		image := &imageDetails{}
 		image.config.Env = test.image
-		if got := envValue(environment(image, runtime.Spec{Env: test.user}), "PYTHONUNBUFFERED"); got != test.want {
+		all, _ := environment(image, runtime.Spec{Env: test.user})
+		if got := envValue(all, "PYTHONUNBUFFERED"); got != test.want {
 			t.Errorf("%+v: %q", test, got)
 		}
 	}

@@ -24,7 +24,7 @@ var CommandHints = map[string]string{
 	// Guesses from docker, kubectl, SkyPilot, gh and others.
 	"again": againHint, "rerun": againHint, "retry": againHint, "job again": againHint,
 	"apply": "berth up -f FILE", "create": upHint, "launch": upHint, "instance create": upHint, "instance new": upHint,
-	"compose": fileHint, "init": fileHint, "submit": "berth run NAME -- COMMAND", "job run": "berth run NAME -- COMMAND",
+	"compose": fileHint, "submit": "berth run NAME -- COMMAND", "job run": "berth run NAME -- COMMAND",
 	"job submit": submitHint, "job create": submitHint, "job launch": submitHint, "job queue": jobsHint,
 	"cancel": stopHint, "down": stopHint, "kill": stopHint, "pause": stopHint, "job cancel": stopHint,
 	"resume": "berth start NAME", "unpause": "berth start NAME", "rollout": "berth restart NAME",

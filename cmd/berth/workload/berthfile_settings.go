@@ -207,7 +207,7 @@ func (r *requestFlags) override(own *requestFlags) {
 	}
 	model.Overlay(&r.request, &own.request)
 	r.variables = append(withoutNames(r.variables, own.variables), own.variables...)
-	r.env.variables = append(withoutNames(r.env.variables, own.env.variables), own.env.variables...)
+	r.env.variables = overrideEnv(r.env.variables, own.env.variables)
 	r.env.required = append(r.env.required, own.env.required...)
 	r.access = append(r.access, own.access...)
 	r.env.files = append(r.env.files, own.env.files...)

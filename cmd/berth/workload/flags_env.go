@@ -59,7 +59,7 @@ func (e *envFlags) read(a *cli.App) (env []process.EnvVar, err error) {
 		if err := model.ValidateEnvName("--env", name); err != nil {
 			return nil, err
 		}
-		if hasValue && secretVariable.MatchString(text) {
+		if hasValue && e.confinedTo == nil && secretVariable.MatchString(text) {
 			a.PrintNote("warning: %s is on the command line, where other users of this machine can see it", name)
 			a.PrintNote("Use -e %s to read it from your environment, or store it as a secret: berth secret set %[1]s", name)
 		}
@@ -72,7 +72,7 @@ func (e *envFlags) read(a *cli.App) (env []process.EnvVar, err error) {
 			}
 			e.ofHost = append(e.ofHost, name)
 		}
-		env = append(env, process.EnvVar{Name: name, Value: value})
+		env = append(env, process.EnvVar{Name: name, Value: value, Expand: hasReferences(text, e.confinedTo != nil)})
 	}
 	return env, nil
 }
@@ -99,6 +99,29 @@ func (e *envFlags) readFile(a *cli.App, name string) (*input.EnvFile, error) {
 		a.PrintNote("%s uses local environment variables: %s", name, strings.Join(file.OfHost, ", "))
 	}
 	return file, nil
+}
+
+// hasReferences reports whether the node should expand $NAME in text, which is NAME=VALUE or NAME. On the command line,
+// the local shell may have inserted arbitrary data, so only search paths are expanded there.
+func hasReferences(text string, isInBerthFile bool) bool {
+	return strings.Contains(text, "$") && !secretVariable.MatchString(text) && (isInBerthFile || process.IsSearchPath(variableName(text)))
+}
+
+// overrideEnv puts a task's variables on top of the shared ones. A task's PATH=/tools:$PATH extends the shared PATH.
+func overrideEnv(shared, own []string) []string {
+	own = slices.Clone(own)
+	for _, below := range shared {
+		name, value, hasValue := strings.Cut(below, "=")
+		for i, text := range own {
+			if hasValue && variableName(text) == name && hasReferences(text, true) {
+				self := regexp.MustCompile(fmt.Sprintf(`([^$])\$(%s\b|\{%[1]s\})`, regexp.QuoteMeta(name)))
+				if at := self.FindStringSubmatchIndex(text); at != nil {
+					own[i] = text[:at[3]] + value + text[at[1]:]
+				}
+			}
+		}
+	}
+	return append(withoutNames(shared, own), own...)
 }
 
 // secretVariable matches NAME=VALUE if the name is usual for a secret, such as HF_TOKEN, PGPASSWORD or WANDB_API_KEY, or

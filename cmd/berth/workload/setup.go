@@ -141,7 +141,7 @@ func (n *createFlags) setupEnv(shared *requestFlags) []process.EnvVar {
 	}
 	for _, text := range shared.env.variables {
 		if name, value, hasValue := strings.Cut(text, "="); hasValue {
-			add(process.EnvVar{Name: name, Value: value})
+			add(process.EnvVar{Name: name, Value: value, Expand: hasReferences(text, true)})
 		}
 	}
 	return spec.Env

@@ -21,7 +21,7 @@ func VerbCommands(a *cli.App) (everyDay, inside []*cobra.Command) {
 // ManagingCommands returns the other commands for instances and jobs.
 func ManagingCommands(a *cli.App) []*cobra.Command {
 	return []*cobra.Command{getCommand(a), instanceSetCommand(a), instanceRestartCommand(a), waitCommand(a),
-		keepCommand(a), transferCommand(a), jobCommand(a)}
+		keepCommand(a), transferCommand(a), jobCommand(a), initCommand(a)}
 }
 
 // loginShell starts the best shell of an image.

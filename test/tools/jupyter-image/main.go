@@ -1,9 +1,11 @@
 // Command jupyter-image builds a Jupyter image from Debian packages and writes it as an OCI archive. Later runs reuse the
-// archive.
+// archive. With -python, it builds an image with Jupyter, pip, uv, Poetry and conda from conda-forge instead.
 package main
 
 import (
+	"cmp"
 	"crypto/sha256"
+	_ "embed"
 	"errors"
 	"flag"
 	"fmt"
@@ -11,6 +13,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"strings"
 
 	v1 "github.com/google/go-containerregistry/pkg/v1"
@@ -18,44 +21,73 @@ import (
 	"berth/test/support/ociarchive"
 )
 
-var debootstrap = []string{
-	"mmdebstrap", "--quiet", "--variant=minbase", "--mode=root",
-	"--include=jupyter-notebook,python3-ipykernel,python3-venv,sudo",
-	"--include=rsync,git,openssh-client,curl,ca-certificates", // to get code and data into an instance
-	"--aptopt=Acquire::Languages \"none\"",
-	"--dpkgopt=path-exclude=/usr/share/doc/*", "--dpkgopt=path-exclude=/usr/share/man/*", "--dpkgopt=path-exclude=/usr/share/locale/*",
-	"--customize-hook=chroot \"$1\" useradd --create-home --uid 1000 --shell /bin/bash jovyan",
-	"--customize-hook=echo 'jovyan ALL=(ALL) NOPASSWD: ALL' >\"$1\"/etc/sudoers.d/jovyan",
-	"--customize-hook=rm -rf \"$1\"/var/cache/apt \"$1\"/var/lib/apt/lists",
-	"bookworm",
+type image struct {
+	name    string
+	options []string // for mmdebstrap
+	config  v1.Config
 }
 
-var config = v1.Config{
-	Cmd:        []string{"jupyter", "notebook"},
-	Env:        []string{"PATH=/usr/local/bin:/usr/bin:/bin", "LANG=C.UTF-8"},
-	User:       "jovyan",
-	WorkingDir: "/home/jovyan",
+var jupyter = image{
+	name: "jupyter:latest",
+	options: []string{
+		"--include=jupyter-notebook,python3-ipykernel,python3-venv,sudo",
+		"--include=rsync,git,openssh-client,curl,ca-certificates", // to get code and data into an instance
+		"--customize-hook=chroot \"$1\" useradd --create-home --uid 1000 --shell /bin/bash jovyan",
+		"--customize-hook=echo 'jovyan ALL=(ALL) NOPASSWD: ALL' >\"$1\"/etc/sudoers.d/jovyan",
+	},
+	config: v1.Config{
+		Cmd:        []string{"jupyter", "notebook"},
+		Env:        []string{"PATH=/usr/local/bin:/usr/bin:/bin", "LANG=C.UTF-8"},
+		User:       "jovyan",
+		WorkingDir: "/home/jovyan",
+	},
+}
+
+//go:embed python.sh
+var pythonHook string
+
+// python stands in for the python and condaforge/miniforge3 images.
+var python = image{
+	name:    "python:3.12",
+	options: []string{"--include=gcc,libc6-dev", "--customize-hook=" + pythonHook},
+	config:  v1.Config{Cmd: []string{"bash"}, Env: []string{"PATH=/opt/conda/bin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin", "LANG=C.UTF-8"}},
+}
+
+func (i image) mmdebstrapArgs() []string {
+	return slices.Concat(i.options, []string{
+		"--quiet", "--variant=minbase", "--mode=root",
+		"--aptopt=Acquire::Languages \"none\"",
+		"--dpkgopt=path-exclude=/usr/share/doc/*", "--dpkgopt=path-exclude=/usr/share/man/*", "--dpkgopt=path-exclude=/usr/share/locale/*",
+		"--customize-hook=rm -rf \"$1\"/var/cache/apt \"$1\"/var/lib/apt/lists",
+		"bookworm",
+	})
 }
 
 func main() {
 	output := flag.String("o", "build/jupyter.tar", "file to write")
-	name := flag.String("name", "jupyter:latest", "reference of the image")
+	name := flag.String("name", "", "reference of the image (default "+jupyter.name+" or "+python.name+")")
+	isPython := flag.Bool("python", false, "build the image with Python's packaging tools (requires micromamba)")
 	flag.Parse()
-	if err := write(*output, *name); err != nil {
+	chosen := jupyter
+	if *isPython {
+		chosen = python
+	}
+	chosen.name = cmp.Or(*name, chosen.name)
+	if err := chosen.write(*output); err != nil {
 		fmt.Fprintln(os.Stderr, "jupyter:", err)
 		os.Exit(1)
 	}
 }
 
-func write(output, name string) error {
+func (i image) write(output string) error {
 	cache, err := os.UserCacheDir()
 	if err != nil {
 		return err
 	}
-	sum := sha256.Sum256(fmt.Append(nil, strings.Join(debootstrap, "\n"), config, name))
+	sum := sha256.Sum256(fmt.Append(nil, strings.Join(i.mmdebstrapArgs(), "\n"), i.config, i.name))
 	kept := filepath.Join(cache, "berth", fmt.Sprintf("jupyter-%x.tar", sum[:6]))
 	if _, err := os.Stat(kept); err != nil {
-		if err := build(kept, name); err != nil {
+		if err := i.build(kept); err != nil {
 			return err
 		}
 	}
@@ -63,7 +95,7 @@ func write(output, name string) error {
 }
 
 // build creates the archive.
-func build(archive, name string) error {
+func (i image) build(archive string) error {
 	if err := os.MkdirAll(filepath.Dir(archive), 0o755); err != nil {
 		return err
 	}
@@ -73,14 +105,14 @@ func build(archive, name string) error {
 	}
 	defer os.RemoveAll(dir)
 	rootfs := filepath.Join(dir, "rootfs.tar")
-	if out, err := exec.Command(debootstrap[0], append(debootstrap[1:], rootfs)...).CombinedOutput(); err != nil {
-		return fmt.Errorf("%s: %w\n%s", debootstrap[0], err, out)
+	if out, err := exec.Command("mmdebstrap", append(i.mmdebstrapArgs(), rootfs)...).CombinedOutput(); err != nil {
+		return fmt.Errorf("mmdebstrap: %w\n%s", err, out)
 	}
 	file, err := os.Create(archive + ".new")
 	if err != nil {
 		return err
 	}
-	err = ociarchive.WriteRootFS(file, name, rootfs, config)
+	err = ociarchive.WriteRootFS(file, i.name, rootfs, i.config)
 	if err = errors.Join(err, file.Close()); err != nil {
 		return err
 	}

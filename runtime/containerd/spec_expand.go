@@ -1,0 +1,86 @@
+package containerd
+
+import (
+	"fmt"
+	"regexp"
+	"strings"
+
+	"berth/model/process"
+	"berth/runtime"
+)
+
+// maxExpansion limits the bytes that all references insert together. Values that refer to each other can grow exponentially.
+const maxExpansion = 1 << 20
+
+// envReference matches $NAME, ${NAME}, ${NAME:-text} and ${NAME:+text}, with an optional $ in front as an escape.
+var envReference = regexp.MustCompile(`(\$?)\$(?:(\w+)|\{(\w+)(?::([-+])((?:[^{}]|\{\w+\})*))?\})`)
+
+// expandEnv returns spec.Env with the references in spec.ExpandEnv replaced. A reference means the variable in spec.Env,
+// or the one in base if there's none or if the reference is circular. Inserted values are never expanded again.
+func expandEnv(base []string, spec runtime.Spec) ([]string, error) {
+	e := expansion{values: map[string]string{}, pending: map[string]string{}}
+	for _, variable := range base {
+		name, value, _ := strings.Cut(variable, "=")
+		e.values[name] = value
+	}
+	for _, variable := range spec.Env {
+		if name, value, _ := strings.Cut(variable, "="); spec.ExpandEnv[name] {
+			e.pending[name] = value
+		} else {
+			e.values[name] = value
+		}
+	}
+	env := make([]string, len(spec.Env))
+	for i, variable := range spec.Env {
+		name, _, _ := strings.Cut(variable, "=")
+		value, _ := e.lookUp(name)
+		if e.inserted > maxExpansion {
+			return nil, fmt.Errorf("%w: environment variable %s expands to more than 1 MiB", runtime.ErrInvalid, name)
+		}
+		env[i] = name + "=" + value
+	}
+	return env, nil
+}
+
+type expansion struct {
+	values, pending map[string]string
+	inserted        int // bytes
+}
+
+func (e *expansion) lookUp(name string) (value string, isSet bool) {
+	if text, isPending := e.pending[name]; isPending {
+		delete(e.pending, name)
+		value = e.expand(name, text)
+		e.values[name] = strings.NewReplacer(":"+noEntry, "", noEntry+":", "", noEntry, "").Replace(value)
+	}
+	value, isSet = e.values[name]
+	return value, isSet
+}
+
+// noEntry marks an empty search path, whose separator must go too: an empty entry would mean the working directory.
+const noEntry = "\x00"
+
+// expand replaces the references in text, which belongs to the variable owner. Unlike a shell, it keeps most references
+// to unset variables, because they're more likely part of a password or a pattern.
+func (e *expansion) expand(owner, text string) string {
+	return envReference.ReplaceAllStringFunc(text, func(reference string) string {
+		m := envReference.FindStringSubmatch(reference)
+		isEscaped, name, operator, alternative := m[1] != "", m[2]+m[3], m[4], m[5]
+		value, isSet := e.lookUp(name)
+		switch {
+		case !isSet && operator == "" && name != owner && (!process.IsSearchPath(name) || !process.IsSearchPath(owner)):
+			return reference
+		case isEscaped:
+			return reference[1:]
+		case operator == "-" && value == "", operator == "+" && value != "":
+			value = e.expand(owner, alternative)
+		}
+		if e.inserted += len(value); e.inserted > maxExpansion {
+			return ""
+		}
+		if value == "" && operator != "+" && process.IsSearchPath(name) {
+			return noEntry
+		}
+		return value
+	})
+}

@@ -1,0 +1,99 @@
+package e2e
+
+import (
+	"strings"
+	"testing"
+
+	"berth/test/support/tier"
+)
+
+// pythonProject has a package, lab, that depends on humanize, which the image doesn't have.
+type pythonProject struct {
+	tool   string
+	prefix string // of the environment
+	files  map[string]string
+}
+
+const projectMetadata = "[project]\nname = 'lab'\nversion = '1'\nrequires-python = '>=3.11'\n"
+
+const cExtension = `#include <Python.h>
+static PyModuleDef module = {PyModuleDef_HEAD_INIT, "fast", "first build"};
+PyMODINIT_FUNC PyInit_fast(void) { return PyModule_Create(&module); }
+`
+
+var pythonProjects = []pythonProject{
+	{"uv", "/opt/berth/project/.venv", map[string]string{
+		"pyproject.toml": projectMetadata + "dependencies = ['humanize']\n[tool.uv]\n[build-system]\nrequires = ['hatchling']\nbuild-backend = 'hatchling.build'",
+	}},
+	{"pip", "/opt/conda", map[string]string{
+		"requirements.txt": "humanize",
+		"setup.py":         "from setuptools import *\nsetup(name='lab', package_dir={'': 'src'}, packages=['lab'], ext_modules=[Extension('lab.fast', ['fast.c'])])",
+		"fast.c":           cExtension,
+	}},
+	{"conda", "/opt/conda/envs/project", map[string]string{
+		"environment.yml": "name: lab\nchannels: [conda-forge]\ndependencies: [python=3.11, humanize]",
+		"pyproject.toml":  projectMetadata + "[build-system]\nrequires = ['setuptools']\nbuild-backend = 'setuptools.build_meta'",
+	}},
+	// Poetry only reads indexes over HTTP, so this project names the wheel.
+	{"Poetry", "/opt/berth/project/.venv", map[string]string{
+		"pyproject.toml": projectMetadata + "dependencies = ['humanize @ file://WHEEL']\n[tool.poetry]",
+	}},
+}
+
+// TestPythonProjects follows docs/users/python.md with the real tools. It needs "make python-image".
+func TestPythonProjects(t *testing.T) {
+	tier.Full(t, "python")
+	t.Parallel()
+	d := newDaemon(t, "--node-cpu-milli", "8000", "--node-memory-mib", "65536", "--node-storage-mib", "204800")
+	d.Up()
+	d.Run("image", "import", "../../build/python.tar")
+	anna := d.newPerson("anna")
+	anna.sh("train", "berth up base --image python:3.12 && berth image save base condaforge/miniforge3")
+	wheel := anna.must("exec", "base", "--", "printf /srv/index/humanize/*.whl").Stdout
+	anna.must("rm", "base", "--yes", "--wait")
+	for _, project := range pythonProjects {
+		t.Run(project.tool, func(sub *testing.T) {
+			d.T = sub
+			defer func() { d.T = t }()
+			dir := strings.ToLower(project.tool)
+			for name, text := range project.files {
+				anna.write(dir+"/"+name, strings.ReplaceAll(text, "WHEEL", wheel))
+			}
+			project.try(anna, dir)
+		})
+	}
+}
+
+func (project pythonProject) try(p *person, dir string) {
+	run := func(line string, wantsSetup bool, want string) {
+		p.T.Helper()
+		out := p.sh(dir, line)
+		p.T.Logf("%s\n%s", line, out)
+		wantText(p.T, out, want)
+		equal(p.T, "whether the setup ran", strings.Contains(out, "Requirement already satisfied: jupyterlab"), wantsSetup)
+	}
+	guide := strings.Split(strings.ReplaceAll(codeOf(p.T, pythonGuide, "sh"), "#", "$TRUST #"), "\n")
+	job, notebook := "TRUST=--trust; "+guide[1], "TRUST=--trust; "+guide[2]
+	p.write(dir+"/src/lab/__init__.py", "version = 'first'")
+	p.write(dir+"/train.py", "import sys, humanize, lab\nprint(lab.version, 'in', sys.prefix + '.')")
+	run(guide[0], false, "for a "+project.tool+" project")
+	run(job, true, "first in "+project.prefix+".")
+
+	p.write(dir+"/src/lab/__init__.py", "version = 'edited'")
+	want := "edited in " + project.prefix + "."
+	run(job, false, want)
+	if project.files["fast.c"] != "" {
+		const show = "berth run --trust -- python -c 'import lab.fast; print(lab.fast.__doc__)'"
+		run(show, false, "first build")
+		p.write(dir+"/fast.c", strings.Replace(cExtension, "first", "second", 1))
+		run(show, true, "second build")
+	}
+	if dir == "uv" || dir == "poetry" {
+		run("berth run --trust -- "+dir+" run python train.py", false, "edited in ")
+	}
+
+	run(notebook, false, "")
+	wantText(p.T, p.runCell(dir, "/opt/conda", "%run train.py"), want)
+	p.wantInShells(dir, "python $BERTH_START_DIR/train.py", want)
+	p.must("rm", dir, "--yes", "--wait")
+}
