@@ -22,6 +22,11 @@ func (a *Agent) StoreUpload(ctx context.Context, uploader string, archive io.Rea
 	return model.Upload{ID: id, Size: size, Node: a.cfg.Node}, err
 }
 
+// ListUploadChunks implements model.NodeService.
+func (a *Agent) ListUploadChunks(_ context.Context, uploader, name string) ([]string, error) {
+	return a.uploads.Chunks(uploader, name), nil
+}
+
 // ReadUpload implements model.NodeService.
 func (a *Agent) ReadUpload(_ context.Context, id string, offset int64) ([]byte, error) {
 	return a.uploads.Read(id, offset)

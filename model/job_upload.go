@@ -24,6 +24,11 @@ type Upload struct {
 	Node string `json:"node" cbor:"3,keyasint" doc:"ID of the server that received the archive"`
 }
 
+// UploadChunks lists the parts of a user's earlier uploads that a server can reuse.
+type UploadChunks struct {
+	Chunks []string `json:"chunks" doc:"SHA-256 hashes of the uncompressed chunks"`
+}
+
 // UploaderID identifies a user in a workspace. The ids of the user's uploads begin with this text, and only this user
 // can use these uploads. limitOwner names the group that shares MaxUploadsTogether: the workspace, or all workspaces of
 // its creator.

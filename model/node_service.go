@@ -40,6 +40,8 @@ type NodeService interface {
 
 	// StoreUpload stores the archive of a user's upload on the node. uploader comes from UploaderID.
 	StoreUpload(ctx context.Context, uploader string, archive io.Reader) (Upload, error)
+	// ListUploadChunks returns the chunks that the uploader's next upload of a directory can refer to (package chunked).
+	ListUploadChunks(ctx context.Context, uploader, name string) ([]string, error)
 	// ReadUpload returns at most MaxUploadChunk bytes of an archive from an offset on, and nothing at the
 	// end of the archive.
 	ReadUpload(ctx context.Context, id string, offset int64) ([]byte, error)

@@ -123,7 +123,7 @@ const (
 	// DIR" to copy files.
 	HelperPath = process.HelperPath
 	// ResultsPath is the directory in which the container's programs write their result files.
-	ResultsPath = "/.berth/results"
+	ResultsPath = process.ResultsPath
 	// PreviousPath has a directory for each time that changes were set aside (see RootPolicy).
 	PreviousPath = "/.berth/previous"
 	// InputsPath is the directory with the results of the jobs that the run has waited for.

@@ -21,6 +21,7 @@ import (
 	"golang.org/x/sync/semaphore"
 	"golang.org/x/sys/unix"
 
+	"berth/internal/chunked"
 	"berth/internal/words"
 	"berth/model"
 )
@@ -59,7 +60,8 @@ func Open(dir string) (*Store, error) {
 }
 
 // Add stores an archive. uploader comes from model.UploaderID. The id of the archive consists of uploader and the
-// checksum, so that a repeated upload needs no more space. A user's uploads are stored one after another.
+// checksum, so that a repeated upload needs no more space. A user's uploads are stored one after another. References
+// to the results of Chunks are filled in; the error is CodeNotFound if such a chunk has been deleted since.
 func (s *Store) Add(ctx context.Context, uploader string, archive io.Reader) (id string, size int64, err error) {
 	stored, _ := s.users.LoadOrStore(uploader, semaphore.NewWeighted(1))
 	slot := stored.(*semaphore.Weighted)
@@ -68,6 +70,15 @@ func (s *Store) Add(ctx context.Context, uploader string, archive io.Reader) (id
 	}
 	defer slot.Release(1)
 	used, err := s.usedBy(uploader)
+	if err != nil {
+		return "", 0, storeError(err)
+	}
+	var earlier []*os.File
+	archive, err = chunked.Expand(archive, func(series chunked.Series) (index chunked.Index) {
+		index, earlier = s.openIndex(uploader, series, 2*offeredArchives)
+		return index
+	})
+	defer closeAll(earlier)
 	if err != nil {
 		return "", 0, storeError(err)
 	}
@@ -97,7 +108,13 @@ func storeError(err error) error {
 	if e := (*model.Error)(nil); err == nil || errors.As(err, &e) {
 		return err
 	}
-	return model.Errorf(model.CodeInternal, "can't store the upload: %v", err)
+	code := model.CodeInternal
+	if errors.Is(err, chunked.ErrMissing) {
+		code = model.CodeNotFound
+	} else if errors.Is(err, chunked.ErrInvalid) {
+		code = model.CodeInvalid
+	}
+	return model.Errorf(code, "can't store the upload: %v", err)
 }
 
 // copyArchive copies an archive, and stops before the disk of the host is full. group is the id prefix of all uploaders

@@ -36,3 +36,8 @@ func (c *Client) Results(ctx context.Context, run string, w io.Writer) error {
 func (c *Client) Upload(ctx context.Context, archive io.Reader) (*model.Upload, error) {
 	return requestObject[model.Upload](ctx, c, request{method: http.MethodPost, path: "/uploads", stream: archive})
 }
+
+// UploadChunks lists the chunks that the next upload of the directory with this name can refer to instead of sending.
+func (c *Client) UploadChunks(ctx context.Context, name string) (*model.UploadChunks, error) {
+	return requestObject[model.UploadChunks](ctx, c, request{method: http.MethodGet, path: "/uploads/chunks", query: params{"name": name}})
+}

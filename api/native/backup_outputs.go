@@ -8,7 +8,6 @@ import (
 	"io/fs"
 	"path"
 	"strings"
-	"sync"
 	"sync/atomic"
 	"time"
 
@@ -126,12 +125,8 @@ func findInSavedResults(v *api.View, in *filesInput) (*model.Volume, outputWrite
 		return nil, nil
 	}
 	return volume, func(ctx context.Context, w io.Writer) error {
-		all, writer := io.Pipe()
-		var loading sync.WaitGroup
-		defer loading.Wait()
-		defer all.Close()
-		loading.Go(func() { writer.CloseWithError(savedResults(v, saved)(ctx, writer)) })
-		err := archive.Subtree(w, all, strings.TrimPrefix(name, path.Dir(runtime.ResultsPath)+"/"))
+		load := func(all io.Writer) error { return savedResults(v, saved)(ctx, all) }
+		err := archive.Subtree(w, load, strings.TrimPrefix(name, path.Dir(runtime.ResultsPath)+"/"))
 		if errors.Is(err, fs.ErrNotExist) {
 			return model.Errorf(model.CodeNotFound, "%s not found in the results backup", name)
 		}

@@ -47,12 +47,19 @@ func getJobResults(ctx context.Context, v *api.View, array *model.Instance, in *
 	if err != nil {
 		return nil, err
 	}
-	return v.StreamOutput(ctx, &in.RawConnection, api.TarType, array.ID, func(ctx context.Context, w *stream.Response) error {
+	return streamJobResults(ctx, v, in, array.ID, func(ctx context.Context, w io.Writer) error {
 		bundle := archive.NewBundle(w, array.Name+"-results")
 		if err := bundle.AddFile(model.TaskTableName, table); err != nil {
 			return err
 		}
 		return writeResults(ctx, bundle, copies)
+	})
+}
+
+// streamJobResults answers with an archive that ends in a result list, which keeps its files out of later uploads.
+func streamJobResults(ctx context.Context, v *api.View, in *jobResultsInput, objectID string, write outputWriter) (*huma.StreamResponse, error) {
+	return v.StreamOutput(ctx, &in.RawConnection, api.TarType, objectID, func(ctx context.Context, w *stream.Response) error {
+		return archive.WithResultList(w, func(w io.Writer) error { return write(ctx, w) })
 	})
 }
 
@@ -127,11 +134,13 @@ func getSingleJobResults(ctx context.Context, v *api.View, job *model.Instance, 
 	switch {
 	case len(copies) == 0 && run == "":
 		return nil, model.Errorf(model.CodeConflict, "%s has no results: it hasn't started yet", job.Name)
-	case len(copies) == 0 && (latest.err != nil || !latest.files.isOutdated):
-		return getRunResults(ctx, v, &runResultsInput{ID: run, RawConnection: in.RawConnection})
+	case len(copies) == 0 && latest.err != nil:
+		return nil, latest.err
+	case len(copies) == 0 && !latest.files.isOutdated:
+		return streamJobResults(ctx, v, in, latest.files.volume, latest.files.write)
 	}
 	copies = append(copies, latest)
-	return v.StreamOutput(ctx, &in.RawConnection, api.TarType, job.ID, func(ctx context.Context, w *stream.Response) error {
+	return streamJobResults(ctx, v, in, job.ID, func(ctx context.Context, w io.Writer) error {
 		return writeResults(ctx, archive.NewBundle(w, job.Name+"-results"), copies)
 	})
 }

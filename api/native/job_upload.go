@@ -22,6 +22,29 @@ func registerUploads(r *api.Router) {
 	api.AddObject(r, "POST /uploads", "create-upload",
 		"Upload files for a new instance. Unused uploads are deleted after an hour", api.Once(storeUpload),
 		api.ReturnCreated, api.TakeStream("gzipped tar archive (max 1 GiB)", api.BinaryType))
+	api.AddObject(r, "GET /uploads/chunks", "get-upload-chunks",
+		"List the chunks of your recent uploads that this server has. The CLI uses this to send only what changed", getUploadChunks)
+}
+
+type uploadChunksInput struct {
+	api.Scope
+	Name string `query:"name" doc:"name of the uploaded directory"`
+}
+
+func getUploadChunks(ctx context.Context, v *api.View, in *uploadChunksInput) (*model.UploadChunks, error) {
+	if err := v.Caller.CheckContents(); err != nil { // a hash confirms a guess
+		return nil, err
+	}
+	w, err := v.FindWorkspace(in.Ref())
+	if err != nil {
+		return nil, err
+	}
+	agent, err := v.ServerAgent()
+	if err != nil {
+		return nil, err
+	}
+	chunks, err := agent.ListUploadChunks(ctx, model.UploaderID(v.LimitOwner(w.ID), w.ID, v.Caller.User), in.Name)
+	return &model.UploadChunks{Chunks: append([]string{}, chunks...)}, err
 }
 
 // storeUpload stores an archive on this host, or on another server if this host has no agent.

@@ -346,6 +346,11 @@ var enums = map[string][]string{
 		"running",
 		"exited",
 	},
+	"berth/runtime/archive.Policy": {
+		"keep",
+		"force",
+		"initial",
+	},
 	"berth/state.Entrance": {
 		"exec",
 		"terminal",

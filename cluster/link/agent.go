@@ -182,6 +182,11 @@ func (a *agent) StoreUpload(ctx context.Context, uploader string, archive io.Rea
 	return u, err
 }
 
+func (a *agent) ListUploadChunks(ctx context.Context, uploader, name string) (chunks []string, err error) {
+	err = call(ctx, a.bulk, pathListChunks, maxChunksAnswer, chunksRequest{uploader, name}, &chunks)
+	return chunks, err
+}
+
 func (a *agent) ReadUpload(ctx context.Context, id string, offset int64) (data []byte, err error) {
 	err = CallNode(ctx, a.bulk, pathReadUpload, uploadRequest{id, offset}, (*RawBytes)(&data))
 	return data, err

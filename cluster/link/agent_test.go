@@ -240,6 +240,9 @@ func testCopies(t *testing.T, agent model.NodeService, _ *fakeAgent) {
 	if part, err := agent.ReadBlob(t.Context(), oci.Blob{Digest: "large"}, 0); len(part.Data) != oci.MaxBlobPart || err != nil {
 		t.Errorf("the largest part of a blob has %d bytes, %v", len(part.Data), err)
 	}
+	if chunks, err := agent.ListUploadChunks(t.Context(), "anna", "train"); strings.Join(chunks, " ") != "anna train" || err != nil {
+		t.Errorf("chunks: %q, %v", chunks, err)
+	}
 	if data, err := agent.ReadUpload(t.Context(), "-id", 1); string(data) != "id" || err != nil {
 		t.Errorf("a part of an upload is %q, %v", data, err)
 	}

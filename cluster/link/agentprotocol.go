@@ -21,6 +21,7 @@ const (
 	pathLogs        = "/agent/logs"
 	pathOpenDisk    = "/agent/open-disk"
 	pathStoreUpload = "/agent/store-upload"
+	pathListChunks  = "/agent/upload-chunks"
 	pathReadUpload  = "/agent/upload"
 	pathBlob        = "/agent/blob"
 	pathCopyFrom    = "/agent/copy-from"
@@ -114,3 +115,11 @@ type (
 	}
 	empty struct{}
 )
+
+type chunksRequest struct {
+	Uploader string `json:"uploader"`
+	Name     string `json:"name"`
+}
+
+// maxChunksAnswer has room for chunked.MaxIndexed hashes.
+const maxChunksAnswer = 4 << 20

@@ -43,6 +43,9 @@ func ServeAgent(agent model.NodeService) http.Handler {
 	mux.Handle(pathStoreUpload, handleUpload(func(ctx context.Context, q url.Values, archive io.Reader) (model.Upload, error) {
 		return agent.StoreUpload(ctx, q.Get("prefix"), archive)
 	}))
+	mux.Handle(pathListChunks, Handle(func(ctx context.Context, in chunksRequest) ([]string, error) {
+		return agent.ListUploadChunks(ctx, in.Uploader, in.Name)
+	}))
 	mux.Handle(pathReadUpload, Handle(func(ctx context.Context, in uploadRequest) (RawBytes, error) {
 		return agent.ReadUpload(ctx, in.ID, in.Offset)
 	}))

@@ -157,6 +157,10 @@ func (a *fakeAgent) ReadBlob(_ context.Context, blob oci.Blob, offset int64) (oc
 	return oci.BlobPart{MediaType: blob.Image, Size: offset, Data: data}, nil
 }
 
+func (a *fakeAgent) ListUploadChunks(_ context.Context, uploader, name string) ([]string, error) {
+	return []string{uploader, name}, nil
+}
+
 func (a *fakeAgent) ReadUpload(_ context.Context, id string, offset int64) ([]byte, error) {
 	return []byte(id)[offset:], nil
 }

@@ -34,7 +34,7 @@ func runTarOut(path string, w io.Writer) (code int) {
 	if name == string(filepath.Separator) {
 		name = "."
 	}
-	_, err := archive.Pack(w, func(err error) { code = exitCodeOf(err) }, archive.Source{Path: path, Name: name})
+	_, err := archive.Pack(w, func(err error) { code = exitCodeOf(err) }, archive.Source{Path: path, Name: name, ContainerPath: path})
 	if errors.Is(err, fs.ErrNotExist) {
 		return exitCodeOf(fmt.Errorf("%s: no such file or directory", path))
 	}

@@ -8,7 +8,7 @@ import (
 // compares them with the real commands.
 const WorkspaceCommands = "admin audit|admin ledger|admin placement|cp|events|exec|get|image|job|keep|" +
 	"key|logs|ls|member|port-forward|project|ps|restart|rm|run|secret|set|share|shell|ssh|ssh-config|ssh-key|" +
-	"start|stop|top|transfer|ui|up|usage|volume|wait|workspace"
+	"start|stop|sync|top|transfer|ui|up|usage|volume|wait|workspace"
 
 var workspaceCommand = regexp.MustCompile(`(^|[ (])berth (` + WorkspaceCommands + `)\b`)
 

@@ -29,6 +29,9 @@ const ActivateDir = "/.berth/activate"
 // ActivateAtPrompt is the variable that makes an interactive bash run those hooks after .bashrc.
 const ActivateAtPrompt = "PROMPT_COMMAND=. " + ActivateDir + "/once.sh 2>/dev/null"
 
+// ResultsPath is $BERTH_RESULTS in every container.
+const ResultsPath = "/.berth/results"
+
 // HelperExitNoSpace is the exit code of "berth-helper tar-in" when the disk is full.
 const HelperExitNoSpace = 28
 

@@ -29,7 +29,11 @@ func (u *unpacker) addNamedFile(name string, entry *tar.Header) error {
 // fill writes the content of an entry to an empty file.
 func (u *unpacker) fill(f *os.File, entry *tar.Header) error {
 	w := &sparseWriter{file: f}
-	if _, err := io.CopyBuffer(w, u.entries, u.buffer); err != nil {
+	from := io.Reader(u.entries)
+	if u.content != nil {
+		from = io.TeeReader(from, u.content)
+	}
+	if _, err := io.CopyBuffer(w, from, u.buffer); err != nil {
 		return err
 	}
 	size := u.finalSize(entry)

@@ -14,6 +14,8 @@ import (
 	"path"
 	"path/filepath"
 	"strconv"
+	"strings"
+	"time"
 
 	"berth/internal/platform"
 )
@@ -39,6 +41,17 @@ type Source struct {
 	IsIgnored func(below string, isDir bool) bool
 	// LinkTargets replaces the targets of links. The keys are the paths of the links in the archive.
 	LinkTargets map[string]string
+	// ContainerPath is Path as a container sees it. If it's set, links that lead back into the directory from outside,
+	// such as best.pt -> $BERTH_RESULTS/9.pt, become relative, so that they work in the copy.
+	ContainerPath string
+
+	walked []walkedEntry // set by Scan
+}
+
+type walkedEntry struct {
+	below string
+	entry fs.DirEntry
+	err   error
 }
 
 // Pack writes files and directories as a tar archive. If the path of a source is a link, Pack copies the link's target.
@@ -50,14 +63,36 @@ type Source struct {
 // during the call: if a file grows, Pack copies as many bytes as the file had at first; if a file becomes
 // shorter, Pack copies the remaining bytes. Pack returns an error if a source doesn't exist or w fails.
 func Pack(w io.Writer, report func(error), sources ...Source) (Stats, error) {
+	return (&packer{report: report}).pack(w, sources)
+}
+
+// ErrChanged is what PackCode reports for a file that was written to while it was being read.
+var ErrChanged = errors.New("changed while it was being read")
+
+// PackCode is Pack without modification times, so the same files always give the same archive. As in a git checkout, the
+// files get the time at which they're unpacked. sync may be nil; it applies to the first source's directory.
+func PackCode(w io.Writer, report func(error), sync *Sync, sources ...Source) (Stats, error) {
+	return (&packer{report: report, isCode: true, sync: sync}).pack(w, sources)
+}
+
+func (p *packer) pack(w io.Writer, sources []Source) (Stats, error) {
 	out := bufio.NewWriterSize(w, bufferSize)
-	p := packer{tar: tar.NewWriter(out), buffer: make([]byte, bufferSize), report: report}
+	p.tar, p.buffer = tar.NewWriter(out), make([]byte, bufferSize)
+	if p.sync != nil {
+		if err := p.sync.writeHeaders(p.tar, sources[0].Name); err != nil {
+			return p.stats, err
+		}
+	}
 	for _, source := range sources {
 		if err := p.addSource(source); err != nil {
 			return p.stats, err
 		}
 	}
 	return p.stats, cmp.Or(p.tar.Close(), out.Flush())
+}
+
+func (p *packer) isWanted(name string) bool {
+	return p.sync == nil || p.sync.Changed == nil || p.sync.Changed[name] != ""
 }
 
 func (p *packer) addSource(source Source) error {
@@ -69,7 +104,7 @@ func (p *packer) addSource(source Source) error {
 	if err != nil {
 		return err
 	}
-	if info.Mode().IsRegular() {
+	if info.Mode().IsRegular() && p.isWanted(source.Name) {
 		f, err := os.OpenFile(top, platform.ReadFlags, 0)
 		return p.addFile(f, err, top, source.Name)
 	}
@@ -80,7 +115,7 @@ func (p *packer) addSource(source Source) error {
 		return nil
 	}
 	source.Path = top
-	p.linkTargets = source.LinkTargets
+	p.source = &source
 	if source.Root == nil {
 		if source.Root, err = os.OpenRoot(top); err != nil {
 			return p.leaveOut(err)
@@ -94,6 +129,9 @@ func (p *packer) addSource(source Source) error {
 			return p.leaveOut(err)
 		}
 		file, name := filepath.Join(top, below), path.Join(source.Name, below)
+		if !p.isWanted(name) {
+			return nil
+		}
 		if err := dir.change(path.Dir(below)); err != nil {
 			return p.leaveOut(withPath(err, file))
 		}
@@ -129,6 +167,17 @@ func (d *openDir) close() {
 // must not be a link. For a file that can't be read, visit gets the error.
 // If visit returns an error, Walk ends with this error.
 func (s *Source) Walk(visit func(below string, entry fs.DirEntry, err error) error) error {
+	for _, e := range s.walked {
+		if s.IsIgnored != nil && e.below != "." && s.IsIgnored(e.below, e.entry.IsDir()) {
+			continue
+		}
+		if err := visit(e.below, e.entry, e.err); err != nil {
+			return err
+		}
+	}
+	if s.walked != nil {
+		return nil
+	}
 	return filepath.WalkDir(s.Path, func(file string, entry fs.DirEntry, err error) error {
 		below, relErr := filepath.Rel(s.Path, file)
 		if relErr != nil {
@@ -145,13 +194,26 @@ func (s *Source) Walk(visit func(below string, entry fs.DirEntry, err error) err
 	})
 }
 
+// Scan is Walk, but remembers the entries, so that later walks and Pack don't read the directories again.
+func (s *Source) Scan(visit func(below string, entry fs.DirEntry, err error)) {
+	var walked []walkedEntry
+	_ = s.Walk(func(below string, entry fs.DirEntry, err error) error { // visit gets all errors
+		walked = append(walked, walkedEntry{below, entry, err})
+		visit(below, entry, err)
+		return nil
+	})
+	s.walked = walked
+}
+
 type packer struct {
 	tar    *tar.Writer
 	buffer []byte // for the content of files
 	report func(error)
 	stats  Stats
 
-	linkTargets map[string]string // of the present source
+	isCode bool
+	sync   *Sync
+	source *Source // being packed
 }
 
 // leaveOut reports a file that can't be read.
@@ -183,7 +245,7 @@ func (p *packer) add(dir *os.Root, entry fs.DirEntry, base, file, name string) e
 			if err != nil {
 				return p.leaveOut(withPath(err, file))
 			}
-			return p.writeHeader(tar.TypeSymlink, info, nil, name, filepath.ToSlash(cmp.Or(p.linkTargets[name], target)))
+			return p.writeHeader(tar.TypeSymlink, info, nil, name, filepath.ToSlash(cmp.Or(p.source.LinkTargets[name], p.source.portableTarget(file, target))))
 		case fs.ModeIrregular:
 			return p.leaveOutIrregular(file)
 		default:
@@ -192,6 +254,39 @@ func (p *packer) add(dir *os.Root, entry fs.DirEntry, base, file, name string) e
 	}
 	f, err := dir.OpenFile(base, platform.ReadFlags, 0)
 	return p.addFile(f, err, file, name)
+}
+
+// portableTarget returns the target that a link gets in the archive.
+func (s *Source) portableTarget(link, target string) string {
+	below, _ := filepath.Rel(s.Path, link) // the link is below Path
+	if s.ContainerPath == "" || s.ContainerPath == "/" || isInside(below, target) {
+		return target
+	}
+	full := target
+	if rest, ok := strings.CutPrefix(target+"/", path.Clean(s.ContainerPath)+"/"); ok {
+		full = s.Path + "/" + rest
+	} else if !path.IsAbs(target) {
+		full = filepath.Dir(link) + "/" + target
+	}
+	// The directory may have other paths, through links or bind mounts.
+	dir, base := path.Split(strings.TrimRight(full, "/"))
+	dir, err := platform.ResolveLinks(dir)
+	top, topErr := s.Root.Stat(".")
+	if err != nil || topErr != nil {
+		return target
+	}
+	full = filepath.Join(dir, base)
+	for dir := full; dir != filepath.Dir(dir); dir = filepath.Dir(dir) {
+		if info, err := os.Stat(dir); err == nil && os.SameFile(info, top) {
+			relative, _ := filepath.Rel(filepath.Dir(filepath.Join(dir, below)), full) // both are below dir
+			return relative
+		}
+	}
+	return target
+}
+
+func wasWritten(before, after fs.FileInfo) bool {
+	return before.Size() != after.Size() || !before.ModTime().Equal(after.ModTime())
 }
 
 // withPath gives an error of os.Root the complete path.
@@ -219,6 +314,11 @@ func (p *packer) addFile(f *os.File, err error, file, name string) error {
 	n, err := io.CopyBuffer(p.tar, io.LimitReader(f, info.Size()), p.buffer)
 	p.stats.Files++
 	p.stats.Bytes += n
+	if p.isCode {
+		if after, err := f.Stat(); err == nil && wasWritten(info, after) {
+			p.report(fmt.Errorf("%s %w", file, ErrChanged))
+		}
+	}
 	if n == info.Size() {
 		return nil
 	}
@@ -251,6 +351,9 @@ func (p *packer) writeHeader(kind byte, info fs.FileInfo, content io.ReaderAt, n
 	header := &tar.Header{Typeflag: kind, Name: name, Linkname: target, ModTime: info.ModTime(), Mode: ModeOf(info, content)}
 	if kind == tar.TypeReg {
 		header.Size = info.Size()
+	}
+	if p.isCode {
+		header.ModTime = time.Unix(0, 0)
 	}
 	return p.tar.WriteHeader(header)
 }

@@ -3,15 +3,18 @@ package archive
 import (
 	"archive/tar"
 	"bufio"
+	"cmp"
 	"crypto/rand"
 	"errors"
 	"fmt"
+	"hash"
 	"io"
 	"io/fs"
 	"os"
 	"path"
 	"strconv"
 	"strings"
+	"time"
 
 	"berth/internal/message"
 	"berth/internal/platform"
@@ -25,6 +28,8 @@ type Options struct {
 	// Trusted means that the archive comes from the owner of the directory. All names and links
 	// are then unpacked as they are.
 	Trusted bool
+	// ListsResults records the copy in a ResultList. It requires Name.
+	ListsResults bool
 	// Skip is called for each entry that isn't unpacked, with the reason.
 	Skip func(entry *tar.Header, reason string)
 }
@@ -47,13 +52,16 @@ func Unpack(r io.Reader, dir string, o Options) (Stats, error) {
 	}
 	defer func() { _ = root.Close() }() // only a handle: no data is lost
 	u := &unpacker{Options: o, root: root, entries: tar.NewReader(bufio.NewReaderSize(r, bufferSize)), buffer: make([]byte, bufferSize)}
-	u.names = newNameChecker(root)
+	u.names, u.started = newNameChecker(root), time.Now()
 	defer u.closeDir()
 	defer u.names.latest.close()
 	if o.Name == "" {
 		err = u.forEachEntry(u.add)
 	} else {
 		err = u.addCopy()
+	}
+	if u.sync != nil { // also after an error, because some files have been replaced
+		err = cmp.Or(err, u.sync.saveBase())
 	}
 	return u.stats, err
 }
@@ -69,9 +77,14 @@ type unpacker struct {
 	stats   Stats
 	dir     *os.File // on Linux, the directory of the last regular file, kept open for the next file
 	dirName string
-	// checked is a directory that exists and whose path has no link. The check stays valid, because the unpacker never
-	// removes or replaces a directory.
+	// checked is a directory that exists and whose path has no link. Only a sync removes directories, and it
+	// resets checked.
 	checked string
+
+	started time.Time
+	sync    *syncer   // nil unless the archive is a sync
+	content hash.Hash // of the current file, during a sync
+	results *ResultList
 }
 
 // addCopy unpacks an archive of one file or one directory under the name Name.
@@ -81,7 +94,7 @@ func (u *unpacker) addCopy() error {
 		return err
 	}
 	if first.Typeflag == tar.TypeReg {
-		if err := u.add(u.Name, first); err != nil {
+		if err := u.listResults(func() error { return u.add(u.Name, first) }); err != nil {
 			return err
 		}
 		return u.checkEnd()
@@ -95,7 +108,15 @@ func (u *unpacker) addCopy() error {
 	defer func() { _ = u.root.Close() }()
 	u.checked, u.names = "", newNameChecker(u.root)
 	defer u.names.latest.close()
-	return u.forEachEntry(u.add)
+	return u.listResults(func() error { return u.forEachEntry(u.add) })
+}
+
+func (u *unpacker) listResults(unpack func() error) error {
+	if !u.ListsResults {
+		return unpack()
+	}
+	u.results = OpenResultList(u.root)
+	return cmp.Or(unpack(), u.results.Save())
 }
 
 // first returns the first entry of an archive of one file or one directory, or nil if the archive is empty.
@@ -121,6 +142,9 @@ func (u *unpacker) next() (entry *tar.Header, err error) {
 	entry = u.ahead
 	u.ahead = nil
 	for entry == nil || entry.Typeflag == tar.TypeXGlobalHeader {
+		if entry != nil {
+			u.applyRecords(entry.PAXRecords)
+		}
 		entry, err = u.entries.Next()
 		if errors.Is(err, io.EOF) {
 			return nil, nil
@@ -169,8 +193,18 @@ func (u *unpacker) forEachEntry(add func(name string, entry *tar.Header) error) 
 }
 
 // add unpacks or skips one entry.
-func (u *unpacker) add(name string, entry *tar.Header) error {
-	err := u.create(name, entry)
+func (u *unpacker) add(name string, entry *tar.Header) (err error) {
+	if u.Trusted && entry.ModTime.Unix() == 0 { // see PackCode
+		entry.ModTime = u.started
+	}
+	switch {
+	case u.sync != nil:
+		err = u.sync.add(name, entry)
+	case u.results != nil:
+		err = u.results.Add(name, func() error { return u.create(name, entry) })
+	default:
+		err = u.create(name, entry)
+	}
 	if reason, ok := errors.AsType[refusal](err); ok {
 		u.Skip(entry, string(reason))
 		return nil

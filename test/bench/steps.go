@@ -43,6 +43,7 @@ var steps = []step{
 	{"forwarded ports", true, (*host).measureForwarding},
 	{"forwarded ports with a delay", true, (*host).measureDelayedForwarding},
 	{"copies of many files", true, (*host).measureCopies},
+	{"edit-run loop", true, (*host).measureEditLoop},
 	{"reads", true, (*host).measureReads},
 	{"first leader", true, (*host).measureFirstLeader},
 	{"an idle berthd", true, (*host).measureIdle},

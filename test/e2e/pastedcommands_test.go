@@ -114,11 +114,10 @@ func TestPastedCommands(t *testing.T) {
 	anna.pasteAll(anna.typeLine("berth exec -w vision train true", true), 1)
 	anna.write("train/code", "second")
 	changed := anna.typeLine("berth up -w vision --gpus 1 "+followLinks, false)
-	wantText(t, changed, "changed since the last upload to train: code\n")
-	anna.pasteAll(strings.Join(linesWith(changed, "--upload"), ""), 1)
+	wantText(t, changed, "Synced 2 files to train: cats, code\n")
 	equal(t, "the uploaded files", anna.typeLine("berth exec -w vision train sh -c 'cat code cats; test ! -e id'", false), "secondcats")
-	if out := anna.typeLine("berth up -w vision --gpus 1", false); strings.Contains(out, "files changed") || strings.Contains(out, "unapplied changes") {
-		t.Errorf("after the suggested command, the instance still differs:\n%s", out)
+	if out := anna.typeLine("berth up -w vision --gpus 1", false); strings.Contains(out, "Synced") || strings.Contains(out, "unapplied changes") {
+		t.Errorf("after the sync, the instance still differs:\n%s", out)
 	}
 
 	for _, line := range []string{"get none", "volume get none", "project get none",
@@ -131,6 +130,6 @@ func TestPastedCommands(t *testing.T) {
 	wantText(t, differs, "unapplied changes")
 	anna.pasteAll(strings.Join(linesWith(differs, "--recreate"), ""), 1)
 	if out := anna.typeLine(create, false); strings.Contains(out, "unapplied changes") {
-		t.Errorf("after the suggested command, the instance still differs:\n%s", out)
+		t.Errorf("after the sync, the instance still differs:\n%s", out)
 	}
 }

@@ -8,6 +8,7 @@ import (
 
 	"berth/model"
 	testdaemon "berth/test/support/daemon"
+	"berth/test/support/tier"
 )
 
 // TestUpload checks that jobs run with the uploaded files of their user: after a wait in the queue, in each
@@ -52,4 +53,46 @@ func TestUpload(t *testing.T) {
 	wantText(t, r.Stderr, "last depends on flaky, which failed with exit code 4", "run berth start flaky")
 	d.Run("start", "flaky")
 	equal(t, "the output of the last job of the chain", d.Run("wait", "last", "--logs"), "step\n")
+}
+
+// TestEditLoop syncs to a running and a stopped container, and follows a link to a result.
+func TestEditLoop(t *testing.T) {
+	tier.Full(t, "clients")
+	t.Parallel()
+	d := newDaemon(t)
+	d.Up()
+	d.Prepare()
+	anna := d.newPerson("anna")
+	berth := func(code int, args ...string) string {
+		t.Helper()
+		r := anna.berth("train", args...)
+		if r.Code != code {
+			t.Fatalf("berth %q: %+v", args, r)
+		}
+		return r.Stdout + r.Stderr
+	}
+	inside := func(line string) string { return berth(0, "exec", "train", "--", "sh", "-c", line) }
+	anna.write("train/berth.yaml", cloned)
+	anna.write("train/a", "1")
+	anna.write("train/b", "1")
+	berth(0, "up", "--trust")
+	inside("printf 9 >b; printf alive >/dev/shm/kernel")
+	anna.write("train/a", "2")
+	anna.write("train/b", "2")
+	wantText(t, berth(0, "up"), "Synced 1 file to train: a\n", "and in train: b\n")
+	equal(t, "the files", inside("cat a b /dev/shm/kernel; rm -r ../.berth-sync"), "29alive")
+	wantText(t, berth(5, "sync"), "and in train: b\n")
+	berth(0, "stop", "train", "--wait")
+	berth(0, "sync", "--force")
+	anna.write("train/a", "3")
+	berth(0, "up")
+	equal(t, "the files after a stop", inside("cat a b"), "32")
+
+	berth(0, "run", "fit", "--trust", "--", "cd $BERTH_RESULTS; echo weights >9.pt; ln -s $BERTH_RESULTS/9.pt best.pt")
+	berth(0, "job", "results", "fit")
+	if _, err := os.Stat(filepath.Join(anna.home, "train/fit-results/best.pt")); err != nil {
+		t.Error(err)
+	}
+	wantText(t, berth(0, "run", "next", "--trust", "--after", "fit", "--", "test ! -e fit-results && cat $BERTH_INPUTS/fit/best.pt"),
+		"weights", "Skipping downloaded results")
 }

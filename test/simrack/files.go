@@ -56,7 +56,8 @@ func (c *Containers) runHelper(_ context.Context, call runtimetest.ExecCall) int
 		err = unpack(call.Stdin, HostPath(spec, args[1]))
 	case "tar-out":
 		var readErr error
-		_, err = archive.Pack(call.Stdout, func(err error) { readErr = err }, archive.Source{Path: HostPath(spec, args[1]), Name: filepath.Base(args[1])})
+		source := archive.Source{Path: HostPath(spec, args[1]), Name: filepath.Base(args[1]), ContainerPath: args[1]}
+		_, err = archive.Pack(call.Stdout, func(err error) { readErr = err }, source)
 		err = errors.Join(err, readErr)
 	}
 	if err != nil {
@@ -74,7 +75,7 @@ func unpack(from io.Reader, dir string) (err error) {
 		from, err = gzip.NewReader(buffered)
 	}
 	if err == nil {
-		_, err = archive.Unpack(from, dir, archive.Options{})
+		_, err = archive.Unpack(from, dir, archive.Options{Trusted: true})
 	}
 	return err
 }

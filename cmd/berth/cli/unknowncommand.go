@@ -34,7 +34,7 @@ var CommandHints = map[string]string{
 	"attach": "berth logs -f NAME", "connect": "berth shell NAME", "enter": "berth shell NAME", "debug": "berth shell NAME",
 	"forward": "berth port-forward NAME PORT", "expose": "berth port-forward NAME PORT",
 	"serve": "berth up NAME --image IMAGE --ports 8000 to run a server with a URL",
-	"sync":  copyHint, "rsync": copyHint, "upload": copyHint, "download": "berth cp NAME:PATH DIR or berth job results NAME",
+	"rsync": copyHint, "upload": copyHint, "download": "berth cp NAME:PATH DIR or berth job results NAME",
 	"results": "berth job results NAME", "storage": "berth volume ls or berth share ls",
 	"edit": setHint, "patch": setHint, "scale": "berth set NAME --gpus 2", "rename": "berth set NAME --name NEW",
 	"extend": keepHint, "give": transferHint, "handover": transferHint, "hand-over": transferHint, "chown": transferHint,

@@ -1,6 +1,6 @@
 // Package folder manages the local directory behind berth up. It assigns the directory an ID, confines file access to
 // it, and remembers what the user has approved for each image, such as secrets. It also selects files to upload, and
-// finds those changed since an upload.
+// remembers which directory each instance is synced from.
 package folder
 
 import (

@@ -19,6 +19,7 @@ type Selection struct {
 	Sources  []archive.Source // the directory, then the targets of the links that are followed
 	Entries  []Entry          // all files, directories and links below the directory
 	Dead     []DeadLinks
+	Results  []string // skipped files and directories of downloaded job results
 	Warnings []string
 	Err      error // an ignore file can't be read, so the selection may have private files
 
@@ -47,7 +48,15 @@ type DeadLinks struct {
 func Select(env local.Env, dir archive.Source, followed []string) *Selection {
 	s := &Selection{archivePaths: map[string]string{}, targets: map[string]string{}}
 	rules := newIgnoreRules(env, dir.Path)
-	s.addSource(dir, rules.isIgnored)
+	var resultLists []string
+	s.addSource(dir, func(file string, isDir bool) bool {
+		if !isDir && strings.HasPrefix(filepath.Base(file), archive.ResultListName) {
+			resultLists = append(resultLists, file)
+			return true
+		}
+		return rules.isIgnored(file, isDir)
+	})
+	s.skipResults(resultLists, rules)
 	s.Warnings, s.Err, s.rules = rules.warnings, rules.err, rules
 	for i := 0; i < len(s.Entries); i++ { // a followed link adds entries
 		if link := s.Entries[i]; link.Info.Mode().Type() == fs.ModeSymlink {
@@ -60,13 +69,13 @@ func Select(env local.Env, dir archive.Source, followed []string) *Selection {
 }
 
 // addSource adds a directory or a file. source.IsIgnored is set twice: first for the walk here, and then for the later
-// packing, which must take only the files that the walk has seen.
+// packing, which must take only the files that are still selected.
 func (s *Selection) addSource(source archive.Source, isIgnored func(file string, isDir bool) bool) {
 	source.IsIgnored = func(below string, isDir bool) bool {
 		file := filepath.Join(source.Path, below)
 		return s.archivePaths[file] != "" || isIgnored(file, isDir) // a followed directory may contain an earlier source
 	}
-	_ = source.Walk(func(below string, entry fs.DirEntry, err error) error { // Pack reports the files that can't be read
+	source.Scan(func(below string, entry fs.DirEntry, err error) { // Pack reports the files that can't be read
 		file, name := filepath.Join(source.Path, below), path.Join(source.Name, below)
 		s.archivePaths[file] = name
 		if _, inside, isBelow := strings.Cut(name, "/"); err == nil && isBelow {
@@ -74,7 +83,6 @@ func (s *Selection) addSource(source archive.Source, isIgnored func(file string,
 				s.Entries = append(s.Entries, Entry{inside, info, file})
 			}
 		}
-		return nil
 	})
 	source.IsIgnored = func(below string, _ bool) bool {
 		return s.archivePaths[filepath.Join(source.Path, below)] != path.Join(source.Name, below)

@@ -2,7 +2,6 @@ package folder
 
 import (
 	"bytes"
-	"errors"
 	"fmt"
 	"os"
 	"os/exec"
@@ -10,7 +9,6 @@ import (
 	"slices"
 	"strings"
 	"testing"
-	"time"
 
 	"berth/cmd/berth/local"
 	"berth/runtime/archive"
@@ -203,17 +201,28 @@ func TestLinkIntoGit(t *testing.T) {
 	}
 }
 
-func TestChangesSince(t *testing.T) {
+func TestTrackedResultsAreUploaded(t *testing.T) {
 	dir := newHome(t)
-	writeFiles(t, dir, map[string]string{".gitignore": "*.log\n", "same-size": "1", "touched": "1", "deleted": "", "grown": ""})
-	before := selectAll(dir).Manifest()
-	writeFiles(t, dir, map[string]string{"same-size": "2", "grown": "1", "sub/new": "", "new.log": ""})
-	later := time.Now().Add(time.Hour)
-	if err := errors.Join(os.Chtimes(filepath.Join(dir, "touched"), later, later),
-		os.Chtimes(filepath.Join(dir, "same-size"), later, later), os.Remove(filepath.Join(dir, "deleted"))); err != nil {
+	shell(t, dir, `git init -q; touch -d @1 a b; printf '0@1000000000 "%s"\n' a b >.berth-results; git add a`)
+	if got := fmt.Sprint(uploaded(dir), selectAll(dir).Results); got != "[a] [b]" {
+		t.Errorf("uploaded and skipped: %s", got)
+	}
+}
+
+func TestOriginDropsReplacedDirectories(t *testing.T) {
+	dir, env := newHome(t), local.Env{Vars: []string{"HOME=" + t.TempDir()}}
+	shell(t, dir, "mkdir code cache private")
+	if err := (&Origin{Dir: dir + "/code", Followed: []string{dir + "/cache"}}).Save(env, "id"); err != nil {
 		t.Fatal(err)
 	}
-	if got := strings.Join(selectAll(dir).ChangesSince(before), " "); got != "grown same-size sub/new deleted" {
-		t.Errorf("the changes are %s", got)
+	shell(t, dir, "rmdir cache; ln -s private cache")
+	if o := LoadOrigin(env, "id"); o == nil || len(o.Followed) > 0 {
+		t.Errorf("after a followed directory became a link: %+v", o)
+	}
+	for _, script := range []string{"mv code old; ln -s old code", "rm code; mkdir code"} {
+		shell(t, dir, script)
+		if o := LoadOrigin(env, "id"); o != nil {
+			t.Errorf("after %s: %+v", script, o)
+		}
 	}
 }

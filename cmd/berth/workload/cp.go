@@ -22,6 +22,7 @@ import (
 	"berth/internal/message"
 	"berth/internal/platform"
 	"berth/model"
+	"berth/model/process"
 	"berth/runtime/archive"
 )
 
@@ -220,21 +221,29 @@ func findStartDir(ctx context.Context, cl *client.Client, instance string) (stri
 
 // copyFromInstance copies a file or directory of an instance to this machine.
 func copyFromInstance(ctx context.Context, a *cli.App, cl *client.Client, from, to copyPath) error {
-	if to.path == "-" {
-		return cl.CopyFrom(ctx, from.instance, from.path, a.Stdout)
+	download := func(w io.Writer) error { return cl.CopyFrom(ctx, from.instance, from.path, w) }
+	isResult := strings.HasPrefix(path.Clean(from.path)+"/", process.ResultsPath+"/")
+	if to.path == "-" && isResult {
+		return archive.WithResultList(a.Stdout, download)
+	} else if to.path == "-" {
+		return download(a.Stdout)
+	}
+	if !isResult { // many jobs write their output elsewhere
+		inst, err := cl.Instances.Get(ctx, from.instance)
+		isResult = err == nil && inst.Kind == model.KindJob
 	}
 	dir, name, err := localDestination(a.Env, to.path, path.Base(path.Clean(from.path)))
 	if err != nil {
 		return err
 	}
-	return unpackHere(a, dir, name, func(w io.Writer) error { return cl.CopyFrom(ctx, from.instance, from.path, w) })
+	return unpackHere(a, dir, name, isResult, download)
 }
 
 // unpackHere unpacks the tar archive that download writes to dir/name on this machine.
-func unpackHere(a *cli.App, dir, name string, download func(io.Writer) error) error {
+func unpackHere(a *cli.App, dir, name string, isResult bool, download func(io.Writer) error) error {
 	t := newTransfer(a)
 	err := pipe(download, func(r io.Reader) (err error) {
-		t.done, err = archive.Unpack(io.TeeReader(r, t), a.Env.Path(dir), archive.Options{Name: name, Skip: t.skip})
+		t.done, err = archive.Unpack(io.TeeReader(r, t), a.Env.Path(dir), archive.Options{Name: name, ListsResults: isResult, Skip: t.skip})
 		return err
 	})
 	return t.finish(err, filepath.Join(dir, name))

@@ -14,6 +14,7 @@ import (
 	"berth/api/client"
 	"berth/cmd/berth/cli"
 	"berth/model"
+	"berth/runtime/archive"
 )
 
 func jobResultsCommand(a *cli.App) *cobra.Command {
@@ -23,7 +24,7 @@ func jobResultsCommand(a *cli.App) *cobra.Command {
 		Short: "Download a job's results",
 		Long: `Download the files a job wrote to $BERTH_RESULTS. They go to DIRECTORY (default:
 NAME-results) and overwrite existing files. This works for running and finished jobs, and
-for deleted jobs whose volume still exists.
+for deleted jobs whose volume still exists. Later uploads skip the downloaded files.
 
 All attempts share one results directory. If the job got a new volume, e.g. after losing
 its node, earlier results go to the subdirectory attempt-N (volume-ID if N is unknown).
@@ -139,13 +140,13 @@ func fetchResults(ctx context.Context, a *cli.App, cl *client.Client, job string
 func fetchResultsOfDisk(ctx context.Context, a *cli.App, cl *client.Client, run, to string) error {
 	download := func(w io.Writer) error { return cl.Results(ctx, run, w) }
 	if to == "-" {
-		return download(a.Stdout)
+		return archive.WithResultList(a.Stdout, download)
 	}
 	dir, name := filepath.Split(filepath.Clean(to))
 	if info, err := os.Lstat(a.Env.Path(filepath.Clean(to))); err == nil && info.IsDir() { // also .., a drive, and a name in other capitals
 		dir, name = to, "."
 	}
-	return unpackHere(a, cmp.Or(dir, "."), name, download)
+	return unpackHere(a, cmp.Or(dir, "."), name, true /* isResult */, download)
 }
 
 // noteEndOfResults says until when the results on the disk of a run are kept.

@@ -15,6 +15,7 @@ import (
 	"berth/internal/words"
 	"berth/model"
 	"berth/model/jobmetrics"
+	"berth/runtime/archive"
 )
 
 // fetchResultsOfJobs copies the results of each job of an array or a gang into a folder with the job's number,
@@ -29,7 +30,7 @@ func fetchResultsOfJobs(ctx context.Context, a *cli.App, cl *client.Client, arra
 		return err
 	}
 	// #nosec G301 -- the umask applies
-	if err := cmp.Or(os.MkdirAll(a.Env.Path(to), 0o777), writeTaskTable(a.Env, filepath.Join(to, model.TaskTableName), model.TaskTable(jobs, reports))); err != nil {
+	if err := cmp.Or(os.MkdirAll(a.Env.Path(to), 0o777), writeTaskTable(a.Env, to, model.TaskTable(jobs, reports))); err != nil {
 		return err
 	}
 	copied, failed := 0, 0
@@ -106,10 +107,19 @@ func fetchJobResults(ctx context.Context, a *cli.App, cl *client.Client, m *mode
 	return err == nil, err
 }
 
-func writeTaskTable(env local.Env, path string, rows [][]string) error {
-	file, err := os.Create(env.Path(path)) // #nosec G304 -- the user has named the directory
+func writeTaskTable(env local.Env, dir string, rows [][]string) error {
+	root, err := os.OpenRoot(env.Path(dir))
 	if err != nil {
 		return err
 	}
-	return errors.Join(csv.NewWriter(file).WriteAll(rows), file.Close())
+	defer root.Close()
+	list := archive.OpenResultList(root)
+	err = list.Add(model.TaskTableName, func() error {
+		file, err := root.Create(model.TaskTableName)
+		if err != nil {
+			return err
+		}
+		return errors.Join(csv.NewWriter(file).WriteAll(rows), file.Close())
+	})
+	return cmp.Or(err, list.Save())
 }

@@ -5,8 +5,10 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"io/fs"
 
 	"berth/cmd/berth/cli"
+	"berth/cmd/berth/folder"
 	"berth/cmd/berth/output"
 	"berth/internal/words"
 	"berth/runtime/archive"
@@ -23,6 +25,7 @@ type transfer struct {
 	notes            []string
 	noteCount        int
 	isFileIncomplete bool
+	sawEdit          bool // a file changed or vanished during packCode
 }
 
 const maxCopyNotes = 10
@@ -57,6 +60,30 @@ func (t *transfer) skip(entry *tar.Header, reason string) {
 func (t *transfer) pack(w io.Writer, sources ...archive.Source) (err error) {
 	t.done, err = archive.Pack(w, func(err error) { t.addNote(err.Error(), true /* isFileIncomplete */) }, sources...)
 	return err
+}
+
+// packCode writes the archive of an upload. sync may be nil.
+func (t *transfer) packCode(w io.Writer, sync *archive.Sync, files *folder.Selection) (err error) {
+	t.done, err = archive.PackCode(w, func(err error) {
+		t.sawEdit = t.sawEdit || errors.Is(err, archive.ErrChanged) || errors.Is(err, fs.ErrNotExist)
+		t.addNote(err.Error(), true /* isFileIncomplete */)
+	}, sync, files.Sources...)
+	return err
+}
+
+func (t *transfer) noteResults(files *folder.Selection) {
+	if len(files.Results) > 0 {
+		t.addNote("Skipping downloaded results (to include one, add !PATH to .berthignore): "+summarizeNames(files.Results), false /* isFileIncomplete */)
+	}
+}
+
+func (t *transfer) noteWarnings(files *folder.Selection) {
+	for _, warning := range files.Warnings {
+		t.addNote(warning, false /* isFileIncomplete */)
+	}
+	for _, links := range files.Dead {
+		t.addNote(deadLinksText(t.a.Env, links), false /* isFileIncomplete */)
+	}
 }
 
 // printNotes replaces the progress by the notes.

@@ -46,19 +46,13 @@ func (u *upFlags) create(ctx context.Context, a *cli.App, cl *client.Client, old
 	if err != nil {
 		return err
 	}
-	// For a new instance without an upload, saving nil erases the record of an earlier instance with the same name.
-	if u.file != nil && (u.upload.sent != nil || old == nil) {
-		if err := u.file.folder.SaveUpload(uploadKey(inst), u.upload.sent); err != nil {
-			a.PrintNote("%v", err)
-		}
-	}
+	saveOrigin(a, inst, u.upload.origin)
 	return u.await(ctx, a, cl, inst)
 }
 
 // takeOver gives the request its folder, and the name and the volume of old, which may be nil.
 func (u *upFlags) takeOver(ctx context.Context, cl *client.Client, old *model.Instance) error {
 	if u.file != nil {
-		u.upload.isRecorded = true
 		f := &u.request.LocalFolder
 		f.ID, f.Name, f.Path = u.file.folder.ID, u.name, u.file.folder.Name
 	}

@@ -2,21 +2,23 @@ package workload
 
 import (
 	"context"
+	"fmt"
 	"path"
-	"path/filepath"
 	"slices"
 
 	"berth/api/client"
 	"berth/cmd/berth/cli"
 	"berth/cmd/berth/folder"
+	"berth/internal/message"
 	"berth/model"
 	"berth/runtime/archive"
 )
 
 // sendFiles uploads the directory for berth up. If the new instance gets the volume of the instance that it replaces
 // (old), the volume may have the directory already, with changes that people have made there. An upload would overwrite
-// these changes, so in this case sendFiles uploads only if --upload is on the command line.
+// these changes, so in this case sendFiles uploads only if --upload is on the command line, and otherwise syncs.
 func (u *upFlags) sendFiles(ctx context.Context, a *cli.App, cl *client.Client, old *model.Instance) error {
+	u.upload.isSynced = true
 	if old == nil || !u.upload.isFromFile() {
 		return u.upload.send(ctx, a, cl, &u.request)
 	}
@@ -33,41 +35,52 @@ func (u *upFlags) sendFiles(ctx context.Context, a *cli.App, cl *client.Client, 
 		hasRunOnVolume := r.Volume == old.Volume && !r.Times.Running.IsZero()
 		if hasRunOnVolume && path.Base(r.Spec.WorkDir) == dirName {
 			u.request.WorkDir, u.request.Provenance = dirName, r.Spec.Provenance
-			a.PrintNote("Keeping the existing %s in %s", r.Spec.WorkDir, old.Name)
-			a.PrintNote("To overwrite it with your local files: %s", u.upLine(u.typed.Name, "--recreate", "--upload", u.upload.dir))
+			u.needsSync = true
+			u.syncBeforeStart(ctx, a, cl, old)
+			if u.upload.origin = folder.LoadOrigin(a.Env, old.ID); u.upload.origin != nil && len(u.upload.followedByFile) > 0 {
+				// These were approved only for the new instance.
+				u.upload.origin.Followed, u.needsSync = append(u.upload.origin.Followed, u.upload.followedByFile...), true
+			}
 			return nil
 		}
 	}
 	return u.upload.send(ctx, a, cl, &u.request)
 }
 
-// noteChangedFiles says which files have changed on this machine since their upload to an instance. berth up records the
-// hashes of each upload on this machine, and never uploads again by itself.
-func (u *upFlags) noteChangedFiles(a *cli.App, inst *model.Instance) {
-	if u.file == nil {
-		return
-	}
-	last := u.file.folder.LastUpload(uploadKey(inst))
-	// git pull can replace a directory by a link to ~/.ssh, and the suggested command would follow this link.
-	isReplaced := func(dir string) bool {
-		resolved, err := resolvePath(a.Env, dir)
-		return err != nil || resolved != dir
-	}
-	if last == nil || isReplaced(last.Dir) {
-		return
-	}
-	last.Followed = slices.DeleteFunc(last.Followed, isReplaced)
-	changed := folder.Select(a.Env, archive.Source{Path: last.Dir, Name: filepath.Base(last.Dir)}, last.Followed).ChangesSince(last.Files)
-	if len(changed) == 0 {
-		return
-	}
-	flags := []string{"--recreate", "--upload", last.Dir}
-	for _, dir := range without(last.Followed, u.upload.followedByFile) {
-		flags = append(flags, "--follow-links", dir)
-	}
-	a.PrintNote("Local files changed since the last upload to %s: %s", inst.Name, summarizeNames(changed))
-	a.PrintNote("To recreate the instance and upload them again: %s", u.upLine(u.typed.Name, flags...))
+// syncBeforeStart lets the instance's command start with the new code. If the volume is out of reach for now, the sync
+// is left to syncAfterStart.
+func (u *upFlags) syncBeforeStart(ctx context.Context, a *cli.App, cl *client.Client, inst *model.Instance) {
+	u.needsSync = u.needsSync && u.syncFiles(ctx, a, cl, inst) != nil
 }
 
-// uploadKey names an instance among the instances of a folder. The key stays when --recreate replaces the instance.
-func uploadKey(inst *model.Instance) string { return inst.Workspace + "/" + inst.Name }
+func (u *upFlags) syncAfterStart(ctx context.Context, a *cli.App, cl *client.Client, inst *model.Instance) {
+	if !u.needsSync {
+		return
+	}
+	if err := u.syncFiles(ctx, a, cl, inst); err != nil {
+		warnWithAdvice(a, fmt.Errorf("can't sync local files: %w", err))
+	}
+}
+
+// syncFiles only warns about conflicts, because the instance is usable.
+func (u *upFlags) syncFiles(ctx context.Context, a *cli.App, cl *client.Client, inst *model.Instance) error {
+	// With --recreate, an instance can pass to another project, which must not sync the previous one's directory.
+	if origin := folder.LoadOrigin(a.Env, inst.ID); origin != nil && u.upload.isFromFile() {
+		if dir, _ := resolvePath(a.Env, u.upload.dir); dir != origin.Dir {
+			return cli.Usagef("%s has the files from %s", inst.Name, origin.Dir).Advise("To sync another directory: `berth sync %s DIRECTORY`", inst.Name)
+		}
+	}
+	done, err := u.upload.sync(ctx, a, cl, inst.ID, archive.KeepChanges)
+	if conflicts := conflictError(inst.Name, done.Conflicts); conflicts != nil {
+		warnWithAdvice(a, conflicts)
+	}
+	return err
+}
+
+func warnWithAdvice(a *cli.App, err error) {
+	text := message.Of(err)
+	a.PrintNote("warning: %s", text.Brief())
+	for _, line := range text.AdviceLines() {
+		a.PrintNote("%s", line)
+	}
+}

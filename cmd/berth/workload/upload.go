@@ -1,7 +1,7 @@
 package workload
 
 import (
-	"compress/gzip"
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -17,7 +17,7 @@ import (
 	"berth/cmd/berth/cli"
 	"berth/cmd/berth/folder"
 	"berth/cmd/berth/local"
-	"berth/cmd/berth/output"
+	"berth/internal/chunked"
 	"berth/internal/platform"
 	"berth/internal/words"
 	"berth/model"
@@ -34,8 +34,8 @@ type uploadFlags struct {
 	followed       []string // from the command line
 	followedByFile []string // of berth.yaml; checkFollowed has checked these paths
 
-	isRecorded bool           // if true, the method send lists the files in sent, so that berth up can find changes later
-	sent       *folder.Upload // nil: nothing was uploaded
+	isSynced bool           // send prepares the instance for later syncs
+	origin   *folder.Origin // set by send
 }
 
 func (u *uploadFlags) addFlags(c *cobra.Command) {
@@ -49,40 +49,66 @@ func (u *uploadFlags) addFlags(c *cobra.Command) {
 // isFromFile reports whether berth.yaml, and not the command line, names a directory to upload.
 func (u *uploadFlags) isFromFile() bool { return u.dir != "" && u.confinedTo != nil }
 
+// maxUploadAttempts limits how often an upload starts over. A file such as a log may never stop changing.
+const maxUploadAttempts = 3
+
 // send uploads the directory without the files that git or a .berthignore ignores, and adds the upload to the request.
 func (u *uploadFlags) send(ctx context.Context, a *cli.App, cl *client.Client, r *model.CreateInstanceRequest) error {
 	if u.dir == "" {
 		return nil
 	}
-	files, followed, err := u.selectFiles(a.Env)
+	reusesChunks, sent := true, int64(0)
+	for attempt := 1; ; attempt++ {
+		t := newTransfer(a)
+		err := u.sendOnce(ctx, t, cl, r, reusesChunks)
+		sent += t.sent
+		t.progress.Clear()
+		if reusesChunks && model.CodeOf(err) == model.CodeNotFound { // the chunks were deleted, or another server has them
+			reusesChunks = false
+			continue
+		}
+		if err == nil && t.sawEdit && attempt < maxUploadAttempts {
+			continue
+		}
+		if t.printNotes(); err == nil {
+			a.PrintNote("Uploaded %s from %s (%s, %s sent)", words.Count(t.done.Files, "file"), u.dir, words.Bytes(t.done.Bytes), words.Bytes(sent))
+		}
+		return err
+	}
+}
+
+// sendOnce reads every file and hashes what it has read, so no timestamp or local cache can make an upload stale.
+func (u *uploadFlags) sendOnce(ctx context.Context, t *transfer, cl *client.Client, r *model.CreateInstanceRequest, reusesChunks bool) error {
+	files, followed, err := u.selectFiles(t.a.Env)
 	if err != nil {
 		return err
 	}
 	source := files.Sources[0]
 	defer source.Root.Close()
-	if u.isRecorded { // before the upload, so that a change during the upload counts as a change
-		u.sent = &folder.Upload{Dir: source.Path, Followed: followed, Files: files.Manifest()}
+	addProvenance(t.a, files, r)
+	t.noteResults(files)
+	t.noteWarnings(files)
+	known := &model.UploadChunks{}
+	if reusesChunks {
+		if known, err = cl.UploadChunks(ctx, source.Name); err != nil {
+			return fmt.Errorf("--upload %s: %w", u.dir, err)
+		}
 	}
-	addProvenance(a, files, r)
-	t := newTransfer(a)
-	deadLinks := output.Map(files.Dead, func(d folder.DeadLinks) string { return deadLinksText(a.Env, d) })
-	for _, note := range slices.Concat(files.Warnings, deadLinks) {
-		t.addNote(note, false /* isFileIncomplete */)
+	var sync *archive.Sync
+	if u.isSynced {
+		sync = &archive.Sync{Policy: archive.Initial}
 	}
 	err = pipe(func(w io.Writer) error {
-		compressed, _ := gzip.NewWriterLevel(io.MultiWriter(w, t), gzip.BestSpeed) // the level is valid
-		return errors.Join(t.pack(compressed, files.Sources...), compressed.Close())
+		compressed := chunked.NewWriter(io.MultiWriter(w, t), chunked.SeriesOf(source.Name), known.Chunks)
+		return cmp.Or(t.packCode(compressed, sync, files), compressed.Close())
 	}, func(archive io.Reader) (err error) {
 		r.Upload, err = cl.Upload(ctx, archive)
 		return err
 	})
-	t.printNotes()
 	if err != nil {
 		return fmt.Errorf("--upload %s: %w", u.dir, err)
 	}
-	r.WorkDir = source.Name
-	a.PrintNote("Uploaded %s from %s (%s, %s compressed)", words.Count(t.done.Files, "file"), u.dir,
-		words.Bytes(t.done.Bytes), words.Bytes(r.Upload.Size))
+	r.WorkDir, u.origin = source.Name, &folder.Origin{Dir: source.Path, Followed: followed}
 	return nil
 }
 

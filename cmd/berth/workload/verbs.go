@@ -14,7 +14,7 @@ import (
 func VerbCommands(a *cli.App) (everyDay, inside []*cobra.Command) {
 	return []*cobra.Command{upCommand(a), runCommand(a), psCommand(a), logsCommand(a), shellCommand(a),
 			instanceStopCommand(a), instanceStartCommand(a), instanceRemoveCommand(a), queueCommand(a)},
-		[]*cobra.Command{execCommand(a), copyCommand(a), listFilesCommand(a), portForwardCommand(a),
+		[]*cobra.Command{execCommand(a), copyCommand(a), syncCommand(a), listFilesCommand(a), portForwardCommand(a),
 			sshCommand(a), sshConfigCommand(a), sshProxyCommand(a)}
 }
 

@@ -138,5 +138,10 @@ func (h *Host) StoreUpload(_ context.Context, uploader string, archive io.Reader
 	return model.Upload{ID: fmt.Sprintf("%s%x", uploader, hash.Sum(nil)), Size: size, Node: h.ID}, err
 }
 
+// ListUploadChunks implements [model.NodeService].
+func (h *Host) ListUploadChunks(context.Context, string, string) ([]string, error) {
+	return nil, nil
+}
+
 // ReadUpload implements [model.NodeService]. All uploads are empty.
 func (h *Host) ReadUpload(context.Context, string, int64) ([]byte, error) { return nil, nil }

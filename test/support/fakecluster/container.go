@@ -298,6 +298,11 @@ func (c *cluster) ReadBlob(context.Context, oci.Blob, int64) (oci.BlobPart, erro
 	return oci.BlobPart{}, model.Errorf(model.CodeNotFound, "there are no images")
 }
 
+// ListUploadChunks offers nothing, so that uploads are complete.
+func (c *cluster) ListUploadChunks(context.Context, string, string) ([]string, error) {
+	return nil, nil
+}
+
 // ReadUpload always returns an empty file, because the fake cluster starts no containers.
 func (c *cluster) ReadUpload(context.Context, string, int64) ([]byte, error) { return nil, nil }
 

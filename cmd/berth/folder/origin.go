@@ -1,0 +1,56 @@
+package folder
+
+import (
+	"encoding/hex"
+	"encoding/json"
+	"os"
+	"path/filepath"
+	"slices"
+
+	"berth/cmd/berth/local"
+	"berth/cmd/berth/output"
+	"berth/internal/platform"
+)
+
+// Origin is what the user has agreed to upload to an instance. It's stored on this machine, so that neither the
+// instance nor a later berth.yaml can make a sync send anything else.
+type Origin struct {
+	Dir      string   `json:"dir"`      // absolute, without links
+	Followed []string `json:"followed"` // as for Select
+	Birth    string   `json:"birth"`    // of Dir; set by Save
+}
+
+func originFile(env local.Env, instanceID string) (string, error) {
+	state, err := stateDir(env)
+	return filepath.Join(state, "origins", hex.EncodeToString([]byte(instanceID))+".json"), err
+}
+
+// Save stores the origin of an instance's files.
+func (o *Origin) Save(env local.Env, instanceID string) error {
+	file, err := originFile(env, instanceID)
+	if err != nil {
+		return err
+	}
+	o.Birth = (&Folder{Path: o.Dir}).birth()
+	text, _ := json.Marshal(o) // strings always have a JSON form
+	return output.WritePrivate(file, text)
+}
+
+// LoadOrigin returns the origin of an instance's files, or nil if it's unknown or the directory has been replaced.
+func LoadOrigin(env local.Env, instanceID string) *Origin {
+	file, err := originFile(env, instanceID)
+	if err != nil {
+		return nil
+	}
+	isReplaced := func(dir string) bool { // git pull can replace a directory with a link to ~/.ssh
+		resolved, err := platform.ResolveLinks(dir)
+		return err != nil || resolved != dir
+	}
+	o := &Origin{}
+	text, err := os.ReadFile(file)
+	if err != nil || json.Unmarshal(text, o) != nil || isReplaced(o.Dir) || o.Birth != (&Folder{Path: o.Dir}).birth() {
+		return nil
+	}
+	o.Followed = slices.DeleteFunc(o.Followed, isReplaced)
+	return o
+}

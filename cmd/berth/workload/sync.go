@@ -1,0 +1,235 @@
+package workload
+
+import (
+	"archive/tar"
+	"cmp"
+	"context"
+	"errors"
+	"io"
+	"path"
+	"path/filepath"
+	"slices"
+
+	"github.com/spf13/cobra"
+
+	"berth/api/client"
+	"berth/cmd/berth/cli"
+	"berth/cmd/berth/folder"
+	"berth/cmd/berth/local"
+	"berth/cmd/berth/output"
+	"berth/internal/words"
+	"berth/model"
+	"berth/runtime/archive"
+)
+
+const syncHelp = `Send your local changes to the directory you uploaded to an instance. The instance can be
+running or stopped. It isn't restarted, so notebook kernels keep running.
+
+Files that were changed, created or deleted in the instance are left alone. If you also
+changed one locally, it's reported as a conflict and the exit code is 5.
+
+NAME defaults to the current directory's instance. DIRECTORY defaults to the one you last
+uploaded or synced to that instance from this machine.`
+
+func syncCommand(a *cli.App) *cobra.Command {
+	var typed uploadFlags
+	force := false
+	c := &cobra.Command{
+		Use:   "sync [NAME] [DIRECTORY]",
+		Short: "Send local code changes to an instance",
+		Long:  syncHelp,
+		Example: `  berth sync
+  berth sync nb --force
+  berth sync nb ~/train`,
+		ValidArgsFunction: func(c *cobra.Command, args []string, start string) ([]cobra.Completion, cobra.ShellCompDirective) {
+			if len(args) > 0 {
+				return nil, cobra.ShellCompDirectiveFilterDirs
+			}
+			return a.Complete(cli.InstanceNames)(c, args, start)
+		},
+		RunE: a.WithClient(func(c *cobra.Command, cl *client.Client, args []string) error {
+			inst, err := findInstanceToSync(c.Context(), a.Env, cl, args)
+			if err != nil {
+				return err
+			}
+			if len(args) > 1 {
+				typed.dir = args[1]
+			}
+			policy := archive.KeepChanges
+			if force {
+				policy = archive.Force
+			}
+			done, err := typed.sync(c.Context(), a, cl, inst.ID, policy)
+			if err == nil && len(done.Updated)+len(done.Deleted)+len(done.Conflicts) == 0 {
+				a.PrintNote("No local changes to sync to %s", inst.Name)
+			}
+			ref := inst.Name
+			if len(args) > 0 { // may include the owner
+				ref = args[0]
+			}
+			return cmp.Or(err, conflictError(ref, done.Conflicts))
+		}),
+	}
+	c.Flags().BoolVar(&force, "force", false, "resolve conflicts by overwriting or deleting the instance's files")
+	c.Flags().StringArrayVar(&typed.followed, "follow-links", nil, "also follow symlinks into this directory (repeatable)")
+	cli.Must(c.MarkFlagDirname("follow-links"))
+	return c
+}
+
+func findInstanceToSync(ctx context.Context, env local.Env, cl *client.Client, args []string) (*model.Instance, error) {
+	if len(args) > 0 {
+		return cl.Instances.Get(ctx, args[0])
+	}
+	here, err := folder.Find(env, ".")
+	if err != nil {
+		return nil, err
+	}
+	own, err := ownInstances(ctx, cl)
+	own = slices.DeleteFunc(own, func(inst model.Instance) bool {
+		origin := folder.LoadOrigin(env, inst.ID)
+		return inst.LocalFolder.ID != here.ID && (origin == nil || !(&folder.Folder{Path: origin.Dir}).Contains(here.Path))
+	})
+	switch {
+	case err != nil:
+		return nil, err
+	case len(own) == 0:
+		return nil, cli.Usagef("this directory has no instance").Advise("To choose one: `berth sync NAME DIRECTORY`")
+	case len(own) > 1:
+		names := output.Map(own, func(inst model.Instance) string { return inst.Name })
+		return nil, cli.Usagef("this directory has several instances: %s", summarizeNames(names)).Advise("To choose one: `berth sync %s`", names[0])
+	}
+	return &own[0], nil
+}
+
+// sync sends local changes to an instance and prints them, except for conflicts. It reads only what was uploaded to the
+// instance before or is on the command line, so it needs no approval.
+func (u *uploadFlags) sync(ctx context.Context, a *cli.App, cl *client.Client, id string, policy archive.Policy) (done archive.Outcome, err error) {
+	inst, err := cl.Instances.Get(ctx, id) // lists don't have StartDir
+	if err != nil {
+		return done, err
+	}
+	from := uploadFlags{followed: u.followed}
+	if !u.isFromFile() {
+		from.dir = u.dir
+	}
+	if origin := folder.LoadOrigin(a.Env, id); origin != nil {
+		from.dir, from.followedByFile = cmp.Or(from.dir, origin.Dir), origin.Followed
+	}
+	if err := from.checkSync(ctx, a.Env, cl, inst); err != nil {
+		return done, err
+	}
+	files, followed, err := from.selectFiles(a.Env)
+	if err != nil {
+		return done, err
+	}
+	defer files.Sources[0].Root.Close()
+	slices.Sort(followed)
+	saveOrigin(a, inst, &folder.Origin{Dir: files.Sources[0].Path, Followed: slices.Compact(followed)})
+	t := newTransfer(a)
+	done, err = t.sync(ctx, cl, inst, files, policy)
+	t.printNotes()
+	report := func(format string, names []string) {
+		if len(names) > 0 {
+			a.PrintNote(format, words.Count(len(names), "file"), inst.Name, summarizeNames(names))
+		}
+	}
+	report("Synced %s to %s: %s", done.Updated)
+	report("Deleted %s from %s: %s", done.Deleted)
+	report("Kept %s created in %s: %s", done.Kept)
+	if err == nil && t.isFileIncomplete {
+		err = errors.New("sync is incomplete: some local files are unreadable or changing")
+	}
+	return done, err
+}
+
+func (u *uploadFlags) checkSync(ctx context.Context, env local.Env, cl *client.Client, inst *model.Instance) error {
+	var run *model.Run
+	if inst.Run != "" {
+		run, _ = cl.Runs.Get(ctx, inst.Run) // old runs are deleted
+	}
+	switch {
+	case inst.Kind == model.KindJob:
+		return cli.Usagef("can't sync to %s: a job keeps the code it was submitted with", inst.Name).Advise("Submit a new job instead")
+	case run != nil && run.Spec.WorkDir == "":
+		return cli.Usagef("%s has no uploaded directory", inst.Name).Advise("To copy files to it: `berth cp DIRECTORY %s:`", inst.Name)
+	case run != nil && run.Spec.Upload != nil && run.Times.Running.IsZero():
+		return model.Errorf(model.CodeConflict, "%s hasn't started yet", inst.Name).Advise("Once it's running: `berth sync %s`", inst.Name)
+	case u.dir == "":
+		return cli.Usagef("can't tell which local directory was uploaded to %s", inst.Name).Advise("To specify it: `berth sync %s DIRECTORY`", inst.Name)
+	}
+	// Syncing the wrong directory would delete the project's files.
+	dir, err := resolvePath(env, u.dir)
+	if want := path.Base(inst.StartDir); err == nil && filepath.Base(dir) != want {
+		return cli.Usagef("can't sync %s: %s was created from a directory named %s", dir, inst.Name, want)
+	}
+	return err
+}
+
+func (t *transfer) sync(ctx context.Context, cl *client.Client, inst *model.Instance, files *folder.Selection,
+	policy archive.Policy) (done archive.Outcome, err error) {
+	before, err := readSyncBase(ctx, cl, inst)
+	// Without a base, everything is sent, and each file that differs is a conflict.
+	if code := model.CodeOf(err); err != nil && code != model.CodeNotFound && code != model.CodeInvalid {
+		return done, err
+	}
+	var current archive.Manifest
+	err = pipe(func(w io.Writer) error { return t.packCode(w, nil, files) }, func(r io.Reader) (err error) {
+		current, err = archive.HashEntries(r)
+		return err
+	})
+	if err != nil {
+		return done, err
+	}
+	changes := archive.Diff(before, current, policy)
+	if t.isFileIncomplete { // an unreadable file looks like a deleted one
+		changes.Deleted = nil
+	}
+	t.noteResults(files)
+	if len(changes.Changed)+len(changes.Deleted) == 0 {
+		return done, nil
+	}
+	t.noteWarnings(files)
+	err = pipe(func(w io.Writer) error { return t.packCode(io.MultiWriter(w, t), changes, files) },
+		func(r io.Reader) error { return cl.CopyTo(ctx, inst.ID, path.Dir(inst.StartDir), r) })
+	if err != nil {
+		return done, err
+	}
+	after, err := readSyncBase(ctx, cl, inst)
+	if err != nil {
+		return done, err
+	}
+	return changes.Outcome(before, after), nil
+}
+
+// readSyncBase returns the versions that an instance last received.
+func readSyncBase(ctx context.Context, cl *client.Client, inst *model.Instance) (base archive.Manifest, err error) {
+	err = pipe(func(w io.Writer) error { return cl.CopyFrom(ctx, inst.ID, archive.BasePath(inst.StartDir), w) }, func(r io.Reader) error {
+		file := tar.NewReader(r)
+		_, err := file.Next()
+		if err == nil {
+			base, err = archive.DecodeManifest(file)
+		}
+		if err == nil {
+			_, err = io.Copy(io.Discard, r)
+		}
+		return err
+	})
+	return base, err
+}
+
+func conflictError(instance string, names []string) error {
+	if len(names) == 0 {
+		return nil
+	}
+	return model.Errorf(model.CodeConflict, "skipped %s changed both locally and in %s: %s", words.Count(len(names), "file"), instance, summarizeNames(names)).
+		Advise("To keep the instance's version, download it with `berth cp %s:FILE FILE`. To discard it: `berth sync %s --force`", instance, instance)
+}
+
+func saveOrigin(a *cli.App, inst *model.Instance, origin *folder.Origin) {
+	if origin == nil {
+		return
+	}
+	if err := origin.Save(a.Env, inst.ID); err != nil {
+		a.PrintNote("warning: can't remember which directory to sync to %s: %v", inst.Name, err)
+	}
+}

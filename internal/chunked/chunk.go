@@ -1,0 +1,53 @@
+// Package chunked lets a sender skip the parts of a gzip file that the receiver already has in earlier files.
+//
+// A Writer cuts its input at content-defined boundaries, so an edit changes only the chunks around it. Each chunk is a
+// gzip member whose extra field (RFC 1952, section 2.3.1.1) has its length and hash. For a chunk that the receiver has,
+// only the header is sent. Expand fills in these references. The result is an ordinary, self-contained gzip file, and
+// also its own index.
+package chunked
+
+import (
+	"bytes"
+	"crypto/sha256"
+	"encoding/binary"
+	"encoding/hex"
+)
+
+const (
+	minChunk = 16 << 10 // uncompressed bytes
+	maxChunk = 256 << 10
+	maxBody  = 2 * maxChunk
+
+	// magic is a gzip header up to the data of its one extra field, "BC".
+	magic      = "\x1f\x8b\x08\x04\x00\x00\x00\x00\x00\xff\x34\x00BC\x30\x00"
+	headerSize = len(magic) + 0x30
+)
+
+// Series identifies files that are likely to share chunks.
+type Series [8]byte
+
+// SeriesOf returns the series with a name.
+func SeriesOf(name string) Series {
+	sum := sha256.Sum256([]byte(name))
+	return Series(sum[:])
+}
+
+type header struct {
+	Series   Series
+	Sum      [sha256.Size]byte // of the uncompressed chunk
+	BodySize uint32            // rest of the gzip member; 0 for a reference
+	BodyCRC  uint32            // detects damage on disk without decompressing
+}
+
+func (h *header) id() string { return hex.EncodeToString(h.Sum[:]) }
+
+func (h *header) encode() []byte {
+	data, _ := binary.Append([]byte(magic), binary.LittleEndian, h) // all fields have a fixed size
+	return data
+}
+
+func parseHeader(data []byte) (h header, ok bool) {
+	fields, ok := bytes.CutPrefix(data, []byte(magic))
+	_, err := binary.Decode(fields, binary.LittleEndian, &h)
+	return h, ok && err == nil && h.BodySize <= maxBody
+}

@@ -1,0 +1,128 @@
+package chunked
+
+import (
+	"bufio"
+	"bytes"
+	"crypto/sha256"
+	"errors"
+	"hash/crc32"
+	"io"
+	"maps"
+	"slices"
+
+	"github.com/klauspost/compress/gzip"
+)
+
+// Errors of the reader that Expand returns.
+var (
+	ErrMissing = errors.New("a reused chunk is no longer stored")
+	ErrInvalid = errors.New("a chunk is corrupt, or there are too many")
+)
+
+const (
+	// MaxIndexed limits the chunks in an Index. It covers about 1.5 GiB of uncompressed data.
+	MaxIndexed = 1 << 15
+	// maxChunks limits the work that one file can cause.
+	maxChunks = 1 << 19
+)
+
+// Index locates chunks in files that Expand has produced.
+type Index map[string]*io.SectionReader
+
+// Add indexes a file and reports whether it belongs to the series. Files added earlier take precedence.
+func (x Index) Add(file io.ReaderAt, series Series) bool {
+	data, offset := make([]byte, headerSize), int64(0)
+	for range MaxIndexed {
+		n, _ := file.ReadAt(data, offset) // what can't be read is sent again
+		h, ok := parseHeader(data[:n])
+		if !ok || h.Series != series {
+			break
+		}
+		size := int64(headerSize) + int64(h.BodySize)
+		if id := h.id(); x[id] == nil && len(x) < MaxIndexed {
+			x[id] = io.NewSectionReader(file, offset, size)
+		}
+		offset += size
+	}
+	return offset > 0
+}
+
+// IDs returns the hashes of the chunks.
+func (x Index) IDs() []string { return slices.Sorted(maps.Keys(x)) }
+
+// Expand verifies the chunks that a Writer has sent, and fills in its references. Input that doesn't start with a chunk
+// passes through unchanged. Expand calls index at most once, before it returns.
+func Expand(r io.Reader, index func(Series) Index) (io.Reader, error) {
+	in := bufio.NewReader(r)
+	start, err := in.Peek(headerSize)
+	if err != nil && !errors.Is(err, io.EOF) {
+		return nil, err
+	}
+	if h, ok := parseHeader(start); ok {
+		return &expander{in: in, index: index(h.Series), buffer: make([]byte, headerSize+maxBody)}, nil
+	}
+	return in, nil
+}
+
+type expander struct {
+	in             io.Reader
+	index          Index
+	buffer, unread []byte
+	count          int
+	plain          gzip.Reader
+}
+
+func (e *expander) Read(p []byte) (n int, err error) {
+	if len(e.unread) == 0 {
+		e.unread, err = e.next()
+	}
+	if errors.Is(err, io.ErrUnexpectedEOF) {
+		err = ErrInvalid
+	}
+	n = copy(p, e.unread)
+	e.unread = e.unread[n:]
+	return n, err
+}
+
+// next returns the next gzip member.
+func (e *expander) next() ([]byte, error) {
+	if _, err := io.ReadFull(e.in, e.buffer[:headerSize]); err != nil {
+		return nil, err
+	}
+	h, ok := parseHeader(e.buffer)
+	if e.count++; !ok || e.count > maxChunks {
+		return nil, ErrInvalid
+	}
+	if h.BodySize == 0 {
+		return e.load(h.id())
+	}
+	member := e.buffer[:headerSize+int(h.BodySize)]
+	if _, err := io.ReadFull(e.in, member[headerSize:]); errors.Is(err, io.EOF) {
+		return nil, ErrInvalid
+	} else if err != nil {
+		return nil, err
+	}
+	// A chunk stored under a false hash would end up in later files.
+	sum := sha256.New()
+	err := e.plain.Reset(bytes.NewReader(member))
+	if err == nil {
+		_, err = io.CopyN(sum, &e.plain, maxChunk+1)
+	}
+	if !errors.Is(err, io.EOF) || !bytes.Equal(sum.Sum(nil), h.Sum[:]) {
+		return nil, ErrInvalid
+	}
+	return member, nil
+}
+
+func (e *expander) load(id string) ([]byte, error) {
+	stored := e.index[id]
+	if stored == nil {
+		return nil, ErrMissing
+	}
+	member := e.buffer[:stored.Size()]
+	n, _ := stored.ReadAt(member, 0)
+	if h, ok := parseHeader(member); !ok || n < len(member) || crc32.ChecksumIEEE(member[headerSize:]) != h.BodyCRC {
+		return nil, ErrMissing
+	}
+	return member, nil
+}

@@ -1,0 +1,92 @@
+package archive
+
+import (
+	"archive/tar"
+	"bufio"
+	"crypto/sha256"
+	"fmt"
+	"hash"
+	"io"
+	"io/fs"
+	"maps"
+	"os"
+	"slices"
+	"strconv"
+	"strings"
+
+	"berth/internal/platform"
+)
+
+// Manifest maps paths to versions, which are short strings that differ when the files do.
+type Manifest map[string]string
+
+const (
+	dirVersion       = "dir"
+	maxManifestBytes = 256 << 20
+)
+
+// Encode returns one line per path. Unlike JSON, the format preserves names that aren't UTF-8.
+func (m Manifest) Encode() (text []byte) {
+	for _, name := range slices.Sorted(maps.Keys(m)) {
+		text = fmt.Appendf(text, "%s %q\n", m[name], name)
+	}
+	return text
+}
+
+// DecodeManifest reads the output of Encode, and skips other lines.
+func DecodeManifest(r io.Reader) (Manifest, error) {
+	m, lines := Manifest{}, bufio.NewScanner(io.LimitReader(r, maxManifestBytes))
+	for lines.Scan() {
+		version, quoted, _ := strings.Cut(lines.Text(), " ")
+		if name, err := strconv.Unquote(quoted); err == nil {
+			m[name] = version
+		}
+	}
+	return m, lines.Err()
+}
+
+// LoadManifest returns as much of a manifest file as it can read.
+func LoadManifest(root *os.Root, name string) Manifest {
+	file, err := root.OpenFile(name, platform.ReadFlags, 0)
+	if err != nil {
+		return Manifest{}
+	}
+	defer file.Close()
+	if info, err := file.Stat(); err != nil || !info.Mode().IsRegular() {
+		return Manifest{}
+	}
+	m, _ := DecodeManifest(file)
+	return m
+}
+
+// saveManifest replaces a file atomically, without following a link of that name.
+func saveManifest(root *os.Root, name string, text []byte) error {
+	return (&unpacker{root: root}).replace(name, func(temporary string) error { return root.WriteFile(temporary, text, 0o644) })
+}
+
+// HashEntries returns the versions that a sync would record for an archive.
+func HashEntries(r io.Reader) (Manifest, error) {
+	m, u, buffer := Manifest{}, &unpacker{entries: tar.NewReader(bufio.NewReaderSize(r, bufferSize))}, make([]byte, bufferSize)
+	return m, u.forEachEntry(func(name string, entry *tar.Header) error {
+		content := sha256.New()
+		_, err := io.CopyBuffer(content, u.entries, buffer)
+		m[name] = contentVersion(entry.FileInfo().Mode(), entry.Linkname, content)
+		return err
+	})
+}
+
+// contentVersion identifies what git would: the type, the content and the executable bit. The other mode bits depend
+// on the umask.
+func contentVersion(mode fs.FileMode, target string, content hash.Hash) string {
+	switch {
+	case mode.IsDir():
+		return dirVersion
+	case mode.Type() == fs.ModeSymlink:
+		return fmt.Sprintf("link:%.16x", sha256.Sum256([]byte(target)))
+	case !mode.IsRegular():
+		return unknownVersion
+	case mode&0o100 != 0:
+		return fmt.Sprintf("exec:%.16x", content.Sum(nil))
+	}
+	return fmt.Sprintf("file:%.16x", content.Sum(nil))
+}

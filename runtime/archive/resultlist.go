@@ -1,0 +1,128 @@
+package archive
+
+import (
+	"archive/tar"
+	"bufio"
+	"bytes"
+	"cmp"
+	"crypto/sha256"
+	"errors"
+	"fmt"
+	"io"
+	"io/fs"
+	"os"
+	"path"
+	"strings"
+	"time"
+)
+
+// ResultListName starts the name of a manifest of downloaded job results, which uploads skip. The list lies next to the
+// files, so it still applies after their directory is moved.
+const ResultListName = ".berth-results"
+
+const resultListComment = "# Downloaded job results. berth doesn't upload them unless you change them, commit them or delete this list.\n"
+
+// ResultVersion returns a file's version in a result list. It has no hash, because results can be huge.
+func ResultVersion(info fs.FileInfo) string {
+	switch {
+	case info.IsDir():
+		return dirVersion
+	case !info.Mode().IsRegular():
+		return "link"
+	}
+	return fmt.Sprintf("%d@%d", info.Size(), info.ModTime().UnixNano())
+}
+
+// ResultList records the files that a download creates in a directory.
+type ResultList struct {
+	root     *os.Root
+	files    Manifest
+	hasAdded bool
+}
+
+// OpenResultList continues the directory's list, if it has one.
+func OpenResultList(root *os.Root) *ResultList {
+	return &ResultList{root: root, files: LoadManifest(root, ResultListName)}
+}
+
+// Add calls create and lists the file, unless it replaces one of the user's own: results often include a copy of the
+// code or its configuration.
+func (l *ResultList) Add(name string, create func() error) error {
+	old, err := l.root.Lstat(name)
+	isUsers := err == nil && l.files[name] != ResultVersion(old)
+	if err := create(); err != nil {
+		return err
+	}
+	if info, err := l.root.Lstat(name); err == nil && !isUsers {
+		l.files[name], l.hasAdded = ResultVersion(info), true
+	}
+	return nil
+}
+
+// Save writes the list if it has changed.
+func (l *ResultList) Save() error {
+	if !l.hasAdded {
+		return nil
+	}
+	return saveManifest(l.root, ResultListName, append([]byte(resultListComment), l.files.Encode()...))
+}
+
+// WithResultList passes the archive of one directory from write to w, and appends a result list for people who unpack
+// it with other tools. An incomplete archive stays incomplete.
+func WithResultList(w io.Writer, write func(io.Writer) error) error {
+	reader, writer := io.Pipe()
+	copied := make(chan error, 1)
+	go func() {
+		out := bufio.NewWriterSize(w, bufferSize)
+		err := cmp.Or(appendResultList(out, reader), out.Flush())
+		reader.CloseWithError(err)
+		copied <- err
+	}()
+	return cmp.Or(write(writer), writer.Close(), <-copied)
+}
+
+const (
+	tarBlock = 512
+	// maxStreamedList limits the memory that a job's file names can take on a server.
+	maxStreamedList = 16 << 20
+)
+
+func appendResultList(w io.Writer, r io.Reader) error {
+	held := &holdingWriter{w: w}
+	in, list, top, newest := tar.NewReader(io.TeeReader(r, held)), []byte(resultListComment), "", time.Time{}
+	entry, err := in.Next()
+	for ; err == nil; entry, err = in.Next() {
+		if dir, below, ok := strings.Cut(path.Clean(entry.Name), "/"); ok && len(list) < maxStreamedList {
+			top, list = dir, append(list, Manifest{below: ResultVersion(entry.FileInfo())}.Encode()...)
+		}
+		if entry.ModTime.After(newest) {
+			newest = entry.ModTime
+		}
+		held.contentEnd = held.total + entry.Size
+	}
+	if hasEndMark := errors.Is(err, io.EOF) && held.total-held.contentEnd >= 2*tarBlock; !hasEndMark || top == "" {
+		_, err := io.Copy(w, io.MultiReader(&held.tail, r))
+		return cmp.Or(held.err, err)
+	}
+	// The hash keeps the lists of two archives apart if they're unpacked in the same place.
+	name, out := fmt.Sprintf("%s/%s-%.4x", top, ResultListName, sha256.Sum256(list)), tar.NewWriter(w)
+	headerErr := out.WriteHeader(&tar.Header{Name: name, Mode: 0o644, Size: int64(len(list)), ModTime: newest})
+	_, writeErr := out.Write(list)
+	_, readErr := io.Copy(io.Discard, r)
+	return cmp.Or(headerErr, writeErr, readErr, out.Close())
+}
+
+// holdingWriter holds back the last two blocks, which may be the end mark of a tar archive.
+type holdingWriter struct {
+	w                 io.Writer
+	tail              bytes.Buffer
+	total, contentEnd int64
+	err               error
+}
+
+func (h *holdingWriter) Write(p []byte) (int, error) {
+	h.total += int64(len(p))
+	h.tail.Write(p)
+	_, h.err = h.w.Write(h.tail.Next(max(0, h.tail.Len()-2*tarBlock)))
+	return len(p), h.err
+}

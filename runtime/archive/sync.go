@@ -1,0 +1,241 @@
+package archive
+
+import (
+	"archive/tar"
+	"cmp"
+	"crypto/rand"
+	"crypto/sha256"
+	"errors"
+	"io"
+	"io/fs"
+	"maps"
+	"os"
+	"path"
+	"slices"
+	"strings"
+	"time"
+
+	"berth/internal/platform"
+)
+
+// A sync updates a directory without losing changes made at the destination. The destination keeps a base: a manifest
+// of the versions it last received. Unpack replaces or deletes a file only if its content still matches the base, so
+// clocks play no part. The base is on the same volume as the files, and stays correct after a move or a restore.
+//
+// The sender reads the base, sends what differs, and reads the base again. Whatever hasn't advanced is a conflict.
+
+// Records of global headers. They apply only to trusted archives.
+const (
+	syncRecord   = "BERTH.sync"   // starts a sync of this top-level directory
+	policyRecord = "BERTH.policy" // its Policy
+	deleteRecord = "BERTH.delete" // a path to delete
+)
+
+// Policy says what a sync does with files that were changed at the destination.
+type Policy string
+
+// The policies.
+const (
+	KeepChanges Policy = "keep"
+	Force       Policy = "force"
+	Initial     Policy = "initial" // unpack like any other archive, and only record the base
+)
+
+const (
+	unknownVersion = "unknown" // of a special, unreadable or changing file; matches nothing
+	// nativeMark precedes the version of a file that the destination had first. A sync never deletes such a file.
+	nativeMark = "+"
+)
+
+// BasePath returns the path of a synced directory's base.
+func BasePath(dir string) string { return path.Join(path.Dir(dir), ".berth-sync", path.Base(dir)) }
+
+// Sync describes the changes to send. Paths start with the directory's name.
+type Sync struct {
+	Policy  Policy
+	Changed Manifest // nil: everything
+	Deleted []string // children before their parents
+}
+
+// Diff returns the sync that leads from base to files.
+func Diff(base, files Manifest, policy Policy) *Sync {
+	s := &Sync{Policy: policy, Changed: maps.Clone(files)}
+	for _, name := range slices.Backward(slices.Sorted(maps.Keys(base))) {
+		switch files[name] {
+		case "":
+			s.Deleted = append(s.Deleted, name)
+		case strings.TrimPrefix(base[name], nativeMark):
+			delete(s.Changed, name)
+		}
+	}
+	return s
+}
+
+// Outcome lists what a sync did, by paths below the directory. Directories appear only as conflicts.
+type Outcome struct{ Updated, Deleted, Kept, Conflicts []string }
+
+// Outcome compares the bases before and after the sync.
+func (s *Sync) Outcome(before, after Manifest) (o Outcome) {
+	names := slices.AppendSeq(slices.Clone(s.Deleted), maps.Keys(s.Changed))
+	slices.Sort(names)
+	for _, name := range names {
+		switch _, below, _ := strings.Cut(name, "/"); {
+		case after[name] == before[name], before[name] == "" && strings.TrimPrefix(after[name], nativeMark) != s.Changed[name]:
+			o.Conflicts = append(o.Conflicts, cmp.Or(below, "."))
+		case cmp.Or(after[name], before[name]) == dirVersion:
+		case after[name] != "":
+			o.Updated = append(o.Updated, below)
+		case strings.HasPrefix(before[name], nativeMark):
+			o.Kept = append(o.Kept, below)
+		default:
+			o.Deleted = append(o.Deleted, below)
+		}
+	}
+	return o
+}
+
+func (s *Sync) writeHeaders(w *tar.Writer, dir string) error {
+	write := func(records map[string]string) error {
+		return w.WriteHeader(&tar.Header{Typeflag: tar.TypeXGlobalHeader, PAXRecords: records})
+	}
+	err := write(map[string]string{syncRecord: dir, policyRecord: string(s.Policy)})
+	for i := 0; i < len(s.Deleted) && err == nil; i++ {
+		err = write(map[string]string{deleteRecord: s.Deleted[i]})
+	}
+	return err
+}
+
+// syncer is the receiving end of a sync.
+type syncer struct {
+	u        *unpacker
+	policy   Policy
+	basePath string
+	base     Manifest
+}
+
+// applyRecords handles a global header.
+func (u *unpacker) applyRecords(records map[string]string) {
+	if dir := records[syncRecord]; dir != "" && u.Trusted && u.root != nil {
+		u.sync = &syncer{u, Policy(records[policyRecord]), BasePath(dir), LoadManifest(u.root, BasePath(dir))}
+		u.content = sha256.New()
+	}
+	if name := records[deleteRecord]; name != "" && u.sync != nil {
+		u.sync.delete(name)
+	}
+}
+
+func (s *syncer) saveBase() error {
+	return cmp.Or(s.u.makeDir(path.Dir(s.basePath), fs.ModePerm), saveManifest(s.u.root, s.basePath, s.base.Encode()))
+}
+
+func (s *syncer) delete(name string) {
+	if s.base[name] == "" || !s.isReachable(name) {
+		return
+	}
+	switch current := s.versionOf(name); {
+	case current == "" || strings.HasPrefix(s.base[name], nativeMark):
+	case !s.mayReplace(name, current):
+		return
+	case s.remove(name) != nil && current != dirVersion: // a directory stays if it has other files
+		return
+	}
+	delete(s.base, name)
+}
+
+// add unpacks an entry unless it conflicts.
+func (s *syncer) add(name string, entry *tar.Header) error {
+	u, staged := s.u, name
+	if s.policy != Initial {
+		if !s.isReachable(name) {
+			return nil
+		}
+		// Receiving a file takes time, so the destination is checked afterward.
+		staged = path.Join(path.Dir(name), ".berth-"+rand.Text())
+		defer s.remove(staged) //nolint:errcheck // after the rename there is nothing to remove
+	}
+	u.content.Reset()
+	if err := u.create(staged, entry); err != nil {
+		return err
+	}
+	version := contentVersion(entry.FileInfo().Mode(), entry.Linkname, u.content)
+	if s.policy == Initial {
+		s.base[name] = version
+		return nil
+	}
+	return s.install(staged, name, version)
+}
+
+func (s *syncer) install(staged, name, version string) error {
+	root := s.u.root
+	// Python takes a source file with the same size and the same second for unchanged.
+	if old, err := root.Lstat(name); err == nil && old.ModTime().Sub(s.u.started).Abs() < time.Minute {
+		if fresh, err := root.Lstat(staged); err == nil && fresh.Mode().IsRegular() && fresh.ModTime().Unix() <= old.ModTime().Unix() {
+			_ = root.Chtimes(staged, time.Time{}, time.Unix(old.ModTime().Unix()+1, 0)) // the content matters more
+		}
+	}
+	switch current := s.versionOf(name); {
+	case current == version:
+		if version != dirVersion && (s.base[name] == "" || strings.HasPrefix(s.base[name], nativeMark)) {
+			version = nativeMark + version
+		}
+	case !s.mayReplace(name, current):
+		return nil
+	default:
+		changesType := current != "" && (current == dirVersion || version == dirVersion)
+		if isBlocked := changesType && s.remove(name) != nil; isBlocked {
+			return nil
+		}
+		if err := root.Rename(staged, name); err != nil {
+			return err
+		}
+	}
+	s.base[name] = version
+	return nil
+}
+
+func (s *syncer) mayReplace(name, current string) bool {
+	return s.policy == Force || current != unknownVersion && current == strings.TrimPrefix(s.base[name], nativeMark)
+}
+
+// remove also drops what the unpacker has cached about directories.
+func (s *syncer) remove(name string) error {
+	s.u.closeDir()
+	s.u.checked = ""
+	return s.u.root.Remove(name)
+}
+
+// isReachable reports whether no parent of a path has been replaced by a file or a link.
+func (s *syncer) isReachable(name string) bool {
+	for dir := path.Dir(name); dir != "."; dir = path.Dir(dir) {
+		if info, err := s.u.root.Lstat(dir); !errors.Is(err, fs.ErrNotExist) && (err != nil || !info.IsDir()) {
+			return false
+		}
+	}
+	return true
+}
+
+// versionOf returns the current version of a path, or "" if it doesn't exist.
+func (s *syncer) versionOf(name string) string {
+	root := s.u.root
+	info, err := root.Lstat(name)
+	switch {
+	case errors.Is(err, fs.ErrNotExist):
+		return ""
+	case err != nil:
+		return unknownVersion
+	case !info.Mode().IsRegular():
+		target, _ := root.Readlink(name) // empty unless it's a link
+		return contentVersion(info.Mode(), target, nil)
+	}
+	file, err := root.OpenFile(name, platform.ReadFlags, 0)
+	if err != nil {
+		return unknownVersion
+	}
+	defer file.Close()
+	content := sha256.New()
+	_, readErr := io.CopyN(content, file, info.Size())
+	if after, err := root.Lstat(name); readErr != nil || err != nil || !os.SameFile(info, after) || wasWritten(info, after) {
+		return unknownVersion
+	}
+	return contentVersion(info.Mode(), "", content)
+}

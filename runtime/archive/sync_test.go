@@ -1,0 +1,123 @@
+package archive
+
+import (
+	"bytes"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"os/exec"
+	"strings"
+	"testing"
+)
+
+func runShell(t *testing.T, dir, script string) string {
+	t.Helper()
+	cmd := exec.Command("sh", "-ec", script)
+	cmd.Dir = dir
+	out, err := cmd.CombinedOutput()
+	if err != nil {
+		t.Fatalf("%s: %v: %s", script, err, out)
+	}
+	return strings.Join(strings.Fields(string(out)), " ")
+}
+
+func packCode(t *testing.T, dir string, sync *Sync) *bytes.Buffer {
+	t.Helper()
+	var packed bytes.Buffer
+	if _, err := PackCode(&packed, func(err error) { t.Error(err) }, sync, Source{Path: dir, Name: "p"}); err != nil {
+		t.Fatal(err)
+	}
+	return &packed
+}
+
+func TestSync(t *testing.T) {
+	here, there := t.TempDir(), t.TempDir()
+	root, err := os.OpenRoot(there)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer root.Close()
+	const sneak = "sneak() { touch -r $1 ../t; echo $2 >$1; touch -r ../t $1; }; " // keeps the size and the time
+	for _, step := range []struct {
+		here, there string
+		policy      Policy
+		outcome     string // updated, deleted, kept, conflicts
+		show, want  string
+	}{
+		{"mkdir d e; for f in a b c x d/f e/f; do echo 0 >$f; done; ln -s a l", "", Initial, "{[a b c d/f e/f l x] [] [] []}", "find a -mtime -1", "a"},
+		{"sneak a 1; chmod +x x; ln -sf c l", "sneak p/b 9", KeepChanges, "{[a l x] [] [] []}", "test -x x; test a -nt c; cat a b l", "1 9 0"},
+		{"echo 2 >b; echo 2 >n; rm c", "echo 9 >p/n; echo 9 >p/c", KeepChanges, "{[] [] [] [b c n]}", "cat b c n", "9 9 9"},
+		{"echo 9 >n", "", KeepChanges, "{[n] [] [] [b c]}", "", ""},
+		{"rm n", "echo 9 >p/a", Force, "{[b] [c] [n] []}", "test ! -e c; cat a b n", "9 2 9"},
+		{"mv d g", "echo 9 >p/d/own", KeepChanges, "{[g/f] [d/f] [] []}", "ls -A d g", "d: own g: f"},
+		{"rm -r g x; echo 3 >g; mkdir x; echo 3 >x/f", "", KeepChanges, "{[g x/f] [g/f] [] []}", "cat g x/f", "3 3"},
+		{"echo 4 >b; echo 4 >e/f; echo 4 >d", "rm p/b; mv p/e moved; ln -s ../moved p/e", KeepChanges, "{[] [] [] [b d e/f]}", "cat e/f", "0"},
+		{"rm e/f", "", Force, "{[b] [] [] [d e/f]}", "cat e/f d/own; ls -A", "0 9 a b d e g l n x"},
+	} {
+		runShell(t, here, sneak+step.here)
+		runShell(t, there, sneak+step.there)
+		before := LoadManifest(root, BasePath("p"))
+		files, hashErr := HashEntries(packCode(t, here, nil))
+		sync := Diff(before, files, step.policy)
+		sent, err := Unpack(packCode(t, here, sync), there, Options{Trusted: true})
+		if err != nil || hashErr != nil || sent.Files > len(sync.Changed) {
+			t.Fatalf("%s: sent %d files: %v, %v", step.here, sent.Files, err, hashErr)
+		}
+		outcome := fmt.Sprint(sync.Outcome(before, LoadManifest(root, BasePath("p"))))
+		if got := runShell(t, there+"/p", step.show); outcome != step.outcome || got != step.want {
+			t.Fatalf("%s: got %s and %q, want %s and %q", step.here, outcome, got, step.outcome, step.want)
+		}
+	}
+	hostile := &Sync{Policy: Force, Changed: Manifest{}, Deleted: []string{"p/a"}}
+	if _, err := unpack(packCode(t, here, hostile), there, ""); err != nil {
+		t.Fatal(err)
+	}
+	runShell(t, there, "test -e p/a") // a download can't delete files
+}
+
+type editingWriter func()
+
+func (edit editingWriter) Write(p []byte) (int, error) { edit(); return len(p), nil }
+
+func TestPackCodeReportsEdits(t *testing.T) {
+	from := t.TempDir()
+	runShell(t, from, "head -c 100000 /dev/zero >f; touch -t 202001010000 f")
+	var reported error
+	edit := editingWriter(func() { runShell(t, from, "echo x 1<>f") })
+	_, err := PackCode(edit, func(err error) { reported = err }, nil, Source{Path: from, Name: "p"})
+	if err != nil || !errors.Is(reported, ErrChanged) {
+		t.Errorf("reported %v, returned %v", reported, err)
+	}
+}
+
+func TestLinksIntoResultsSurvive(t *testing.T) {
+	from, to := t.TempDir(), t.TempDir()
+	runShell(t, from, `mkdir -p r/sub; ln -s r out; cd r; echo 9 >9.pt; ln -s /results/9.pt sub/best; ln -s /results/sub/ last
+		ln -s $PWD/../out/9.pt alias; ln -s ../r/9.pt around; ln -s /results/../secret escapes; ln -s /results2/9.pt other`)
+	load := func(w io.Writer) error {
+		_, err := Pack(w, func(err error) { t.Error(err) }, Source{Path: from + "/r", Name: "r", ContainerPath: "/results"})
+		return err
+	}
+	for name, subtree := range map[string]string{"all": "r", "one": "r/last/best"} {
+		var packed bytes.Buffer
+		packErr := Subtree(&packed, load, subtree)
+		if _, err := unpack(&packed, to, name); err != nil || packErr != nil {
+			t.Fatal(err, packErr)
+		}
+	}
+	if got := runShell(t, to, "cat one; cd all; cat last/best alias around; ls"); got != "9 9 9 9 9.pt alias around last sub" {
+		t.Error(got)
+	}
+}
+
+func TestResultListLeavesBrokenArchivesAlone(t *testing.T) {
+	whole := tarOf(t, dir("r"), file("r/a", "1"), file("r/b", "2")).Bytes()
+	for size := 0; size < len(whole); size += 256 {
+		var got bytes.Buffer
+		err := WithResultList(&got, func(w io.Writer) error { _, err := w.Write(whole[:size]); return err })
+		if err != nil || !bytes.Equal(got.Bytes(), whole[:size]) {
+			t.Errorf("%d bytes became %d: %v", size, got.Len(), err)
+		}
+	}
+}
