@@ -20,6 +20,7 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
+	"berth/agent/caches"
 	"berth/agent/checkpoint"
 	"berth/agent/containerspec"
 	"berth/agent/devices"
@@ -103,6 +104,7 @@ type Agent struct {
 	checkpoint *checkpoint.File
 	reports    *reports.Queue
 	locks      *locks.Table
+	caches     *caches.Store
 	collector  *gc.Collector
 	devices    *devices.Manager
 	images     *images.Store
@@ -183,6 +185,8 @@ func New(cfg Config) (*Agent, error) {
 // addParts creates the parts that need callbacks into the agent, and so need a to exist first.
 func (a *Agent) addParts() {
 	cfg := &a.cfg
+	a.caches = a.newCaches()
+	cfg.Volumes = a.caches.YieldTo(cfg.Volumes)
 	a.transfers = a.newTransfers()
 	cfg.Volumes = a.transfers.GuardedVolumes()
 	a.images = images.New(images.Config{
@@ -240,7 +244,7 @@ func (a *Agent) run(ctx context.Context) error {
 	group.Go(func() error { return a.watchAssignments(ctx) })
 	for _, loop := range []func(context.Context){
 		a.monitorHost, a.sendHeartbeats, a.sendReports, a.measure,
-		a.collector.Run, a.images.Run, a.files.Run, a.devices.Run, a.shares.Run, a.disk.Run, a.transfers.Run,
+		a.collector.Run, a.caches.Run, a.images.Run, a.files.Run, a.devices.Run, a.shares.Run, a.disk.Run, a.transfers.Run,
 	} {
 		group.Go(func() error {
 			loop(ctx)

@@ -5,6 +5,7 @@ import (
 	"log/slog"
 	"time"
 
+	"berth/agent/caches"
 	"berth/agent/devices"
 	"berth/agent/gc"
 	"berth/agent/guard"
@@ -64,6 +65,7 @@ type Config struct {
 	// Interfaces returns the interface with the gang address, and a faster interface (see model.NodeFacts). It may be nil.
 	Interfaces func(gangAddress string) (used, faster model.NetworkInterface, err error)
 
+	Caches      caches.Disk        // the zero value gives no job a cache
 	PathProbe   pathprobe.Host     // required only for TestPath
 	Images      gc.ImagePolicy     // the zero value keeps all images
 	MaxLogBytes int64              // size of the output of all ended runs together; 0: 4 GiB

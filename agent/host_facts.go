@@ -31,6 +31,7 @@ func (a *Agent) reportFacts(info runtime.Info, inventory *gpu.Inventory, last *h
 	if a.cfg.DiskProblem != nil {
 		facts.DiskProblem = a.cfg.DiskProblem()
 	}
+	facts.CacheMiB = a.caches.HeldMiB()
 	facts.LogProblem = a.collector.LogProblem()
 	facts.RefusesMemberImages = a.refusesMemberImages.Load()
 	a.addInterfaces(&facts)

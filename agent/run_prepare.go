@@ -82,6 +82,7 @@ func (w *worker) prepareResources(ctx context.Context, in input) error {
 		})
 		networkFailure, moved := p.attachNetwork(ctx, ports, &resources)
 		shareFailure := p.findShares(&resources)
+		p.mountCache(ctx, &resources)
 		mounting.Wait()
 		return func(in input) { w.finishPreparing(in, &resources, moved, volumeFailure, networkFailure, shareFailure) }
 	})

@@ -47,6 +47,7 @@ func (w *worker) failOrRetry(in input, action string, f *failure) {
 		w.retryLater(action, f.err)
 		if errors.Is(f.err, runtime.ErrNoSpace) {
 			w.agent.collector.RemoveImages()
+			w.agent.caches.EvictAll()
 			w.progress.retryAt = now + noSpaceDelay
 		}
 	}

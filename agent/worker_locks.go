@@ -20,6 +20,9 @@ func (a *Agent) adoptResources(c *runtime.Container) (disk string) {
 	disk = containerspec.DiskID(c.ID, placement.Volume)
 	a.checkpoint.AdoptDevices(c.ID, placement.Devices)
 	a.locks.Adopt(c.ID, lockNames(c.ID, placement.Instance, disk)...)
+	if id := c.Labels[containerspec.LabelCache]; id != "" {
+		a.locks.Adopt(c.ID, locks.Cache(id))
+	}
 	return disk
 }
 
@@ -35,6 +38,7 @@ func lockNames(run, instance, disk string) []string {
 // wait for them.
 func (a *Agent) unlock(run string) {
 	a.locks.Unlock(run)
+	a.caches.Wake()
 	a.mu.Lock()
 	hasOrders := len(a.view.volumesToDelete)+len(a.view.volumesToTrim)+len(a.view.logsToDelete) > 0
 	a.mu.Unlock()

@@ -59,7 +59,7 @@ func sendNode(ch chan<- prometheus.Metric, view state.View, n *model.Node) {
 	nodeDraining.send(ch, boolValue(n.Draining), n.ID)
 	nodeWeakIsolation.send(ch, boolValue(f.Weakness != ""), n.ID)
 	nodeLastReport.send(ch, unixSeconds(n.UpdatedAt), n.ID)
-	used := state.UsedCapacity(view, n.ID)
+	used := state.UsedCapacity(view, n)
 	nodeCPUAllocatable.send(ch, milliToCores(f.CPUMilli), n.ID)
 	nodeCPUAllocated.send(ch, milliToCores(used.CPUMilli), n.ID)
 	nodeMemoryAllocatable.send(ch, mibToBytes(f.MemoryMiB), n.ID)

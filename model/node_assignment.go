@@ -52,6 +52,8 @@ type Assignment struct {
 	// InputsMiB is an upper bound for the size of the run's inputs: the results of the jobs that the run has waited for.
 	// 0: the run has no inputs, or can't start any more.
 	InputsMiB int64 `json:"inputs_mib,omitempty"`
+	// Cache is the ID of the disk that the run gets at ~/.cache; empty: none.
+	Cache string `json:"cache,omitempty"`
 	// Gang is set if the run is a rank of a gang.
 	Gang *AssignedGang `json:"gang,omitempty"`
 	// GangWait keeps the process from starting while other members aren't ready.

@@ -38,6 +38,8 @@ type NodeFacts struct {
 	OnFault FaultPolicy `json:"gpu_on_fault,omitempty" cbor:"31,keyasint,omitempty" doc:"GPU fault policy for runs that don't set on_fault; if omitted, only restartable jobs are moved off a lost GPU"`
 	// RefusesMemberImages is set if images.workspace_gib is 0.
 	RefusesMemberImages bool `json:"refuses_member_images,omitempty" cbor:"33,keyasint,omitempty" doc:"whether the node is unable to store member-imported images"`
+	// CacheMiB is the part of StorageMiB that the caches of running jobs hold. Other caches give way to volumes.
+	CacheMiB int64 `json:"cache_mib,omitempty" cbor:"970,keyasint,omitempty" max:"capacity" doc:"storage held by the caches of running jobs"`
 	// MaxStorageMiB is the value of StorageMiB while no other files fill the disk.
 	MaxStorageMiB int64     `json:"max_storage_mib,omitempty" cbor:"50,keyasint,omitempty" max:"capacity" doc:"storage available to runs if nothing else uses the disk"`
 	RDMA          RDMAFacts `json:"rdma,omitzero" cbor:"380,keyasint,omitzero" doc:"RDMA support; omitted if no workspace is allowed to use RDMA on this node"`

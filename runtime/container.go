@@ -36,6 +36,8 @@ type Created struct {
 	StopSignal int    // as in Container
 	// HasPreviousFiles reports that PreviousPath isn't empty.
 	HasPreviousFiles bool
+	// CacheProblem says why the container was created without Spec.Cache.
+	CacheProblem string
 }
 
 // Process is PID 1 of a started container as seen by the host.

@@ -49,6 +49,9 @@ type Spec struct {
 	// the disk of the images and are deleted with the container.
 	Disk string
 	Root RootPolicy // which changes of earlier containers with the same Disk the container sees
+	// Cache is the directory of a mounted volume that other containers may be using. Containers with the same user share
+	// $HOME/.cache there, except for the entries that they'd have without it. Empty: none.
+	Cache string
 }
 
 // Mount is a bind mount from the host.

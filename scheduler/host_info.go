@@ -49,7 +49,7 @@ func nodeInfoFromState(view state.View, n *model.Node) NodeInfo {
 	for d := range view.NodeDevices(n.ID) {
 		devices = append(devices, *d)
 	}
-	node := newNodeInfo(n, devices, state.UsedCapacity(view, n.ID))
+	node := newNodeInfo(n, devices, state.UsedCapacity(view, n))
 	active := state.ActiveResources(view, n.ID)
 	kept := node.GPUPart.Kept(active, node.Total.StorageMiB-node.Used.StorageMiB)
 	node.Runs, node.UsedOfGPUPart = len(active), node.GPUPart.Total.Minus(kept)

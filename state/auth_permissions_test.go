@@ -38,6 +38,7 @@ var rolesActions = []rolesAction{
 	{"Create, change and delete projects", []string{"project new in=w1", "update-project p1 title=new", "delete-project p1"}},
 	{"Set your own secrets, and use your own and the workspace's secrets", []string{"secret new in=w1", "create new in=w1 secret=OURS"}},
 	{"Add and delete your own SSH keys", []string{"ssh-key new in=w1", "remove-ssh-key own in=w1"}},
+	{"Clear your own job caches", []string{"ClearCaches Workspace=w1"}},
 	{"Add your own notification targets", []string{"notify new"}},
 	{"Get node notifications, and test and remove other users' notification targets",
 		[]string{"notify new kind=nodes", "TestTarget ID=ollys", "RemoveTarget ID=ollys"}},

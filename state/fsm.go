@@ -89,6 +89,7 @@ var savedTables = slices.Concat([]memdb.AnyTable{
 	obsoleteFiles, backups, backupFailures,
 	withdrawnImages,
 	knownUsers,
+	cacheClears,
 })
 
 var unsavedTables = append([]memdb.AnyTable{testCapacity}, derivedTables...)

@@ -179,6 +179,8 @@ var commandKinds = map[Type]commandKind{
 	715: forSystem(&AdoptBackup{}),
 	716: forSystem(&DropBackups{}),
 	717: forSystem(&EndStoreRead{}),
+
+	970: forAll(&ClearCaches{}),
 }
 
 // newCommand returns an empty command; nil if the type is unknown.

@@ -299,6 +299,7 @@ func sampleCommands() []Command {
 		&RemoveVolume{ID: "r1", Purge: true},
 		&WithdrawImage{Digest: "sha256:1", Message: "CVE-1"},
 		&ReinstateImage{Digest: "sha256:1"},
+		&ClearCaches{Workspace: "w1"},
 	}
 }
 

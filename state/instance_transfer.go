@@ -133,6 +133,9 @@ func (c *TransferInstance) newInstance(t *entryTx, old *model.Instance) *model.I
 	// A priority above 0 isn't transferred, because only a cluster admin may grant it.
 	n.Template.Variables, n.Priority = c.Variables, min(old.Priority, 0)
 	n.Spec.Env, n.Spec.Secrets, n.Spec.WebAccess, n.ResultsAccess = c.Env, nil, model.WebOwner, model.ResultsOwner
+	if n.Spec.Cache != model.NoCache { // the old owner's code must not reach a cache of the new owner
+		n.Spec.Cache = ""
+	}
 	n.Spec.Ports, n.Spec.Command, n.Spec.Entrypoint = slices.Clone(old.Spec.Ports), slices.Clone(old.Spec.Command), slices.Clone(old.Spec.Entrypoint)
 	for i := range n.Spec.Ports {
 		n.Spec.Ports[i].Publish = false

@@ -24,7 +24,7 @@ func (v View) DescribeNode(n *model.Node) *model.Node {
 		shown.Runs = append(shown.Runs, v.describeNodeRun(n, r))
 	}
 	if !n.NoRuns {
-		free := fit.NodeCapacity(&n.Facts).Minus(UsedCapacity(v, n.ID)) // negative if the capacity was lowered
+		free := fit.NodeCapacity(&n.Facts).Minus(UsedCapacity(v, n)) // negative if the capacity was lowered
 		shown.Free, shown.FreeWithoutGPUs = model.FreeCapacity(free.AtLeastZero()), model.FreeCapacity(free.Minus(keptForGPUs(v, n)).AtLeastZero())
 	}
 	if part := gpuPartOf(v, n); part.GPUs > 0 {

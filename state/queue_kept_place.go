@@ -91,7 +91,7 @@ func (t instanceRules) whyPlaceIsLost(inst *model.Instance, run *model.Run) stri
 
 // hasRoomToGrow reports whether a node has the cores and the memory for the next resources of an active run.
 func hasRoomToGrow(in memdb.Reader, node *model.Node, run *model.Run, next model.Resources) bool {
-	free := fit.NodeCapacity(&node.Facts).Minus(UsedCapacity(in, node.ID)).Plus(fit.CapacityOf(&run.Resources))
+	free := fit.NodeCapacity(&node.Facts).Minus(UsedCapacity(in, node)).Plus(fit.CapacityOf(&run.Resources))
 	if next.GPUCount == 0 { // GPUs that the run gives up take their part along
 		free = free.Minus(keptFrom(in, node, &next, run)).Minus(gpuPartOf(in, node).UsedBy(&run.Resources))
 	}

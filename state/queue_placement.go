@@ -205,7 +205,7 @@ const reasonShare = "waiting_for_share"
 // checkNode returns why a run doesn't fit on a node, GPUs aside; empty: it fits. volume
 // is the volume that the run would have there.
 func (t placer) checkNode(node *model.Node, run *model.Run, volume *model.Volume) (reason, message string) {
-	f, used, r := &node.Facts, UsedCapacity(t, node.ID), &run.Resources
+	f, used, r := &node.Facts, UsedCapacity(t, node), &run.Resources
 	adds := fit.Capacity{CPUMilli: r.CPUMilli, MemoryMiB: r.MemoryMiB, StorageMiB: addedStorage(t, run, volume)}
 	users, previous := "runs", runs.Get(t, "id", instances.Get(t, "id", run.Instance).KeptPlace)
 	isAdopted := run.Epoch != (gpu.Epoch{}) // its container uses the node already
@@ -269,14 +269,15 @@ func CountNodeRuns(in memdb.Reader, node string) int {
 	return memdb.Count(runs.Scan(in, "node", node), func(r *model.Run) bool { return r.Phase.IsActive() })
 }
 
-// UsedCapacity returns what the active runs and the volumes of a node use. A run without
+// UsedCapacity returns what the active runs, their caches and the volumes of a node use. A run without
 // a volume uses the storage that it asked for. Detached volumes count, lost volumes don't. A moving
 // volume counts on both nodes, and backups count on their backup node once they exceed its reserve.
-func UsedCapacity(in memdb.Reader, node string) (used fit.Capacity) {
+func UsedCapacity(in memdb.Reader, n *model.Node) (used fit.Capacity) {
+	node := n.ID
 	stored := StorageOn(in, node)
-	used.StorageMiB = stored.PromisedMiB
+	used.StorageMiB = stored.PromisedMiB + n.Facts.CacheMiB
 	if stored.BackupsMiB > 0 {
-		used.StorageMiB += max(0, stored.BackupsMiB-cmp.Or(nodes.Get(in, "id", node), &model.Node{}).Facts.BackupReserveMiB())
+		used.StorageMiB += max(0, stored.BackupsMiB-n.Facts.BackupReserveMiB())
 	}
 	for f := range obsoleteFiles.Scan(in, "id", node) {
 		used.StorageMiB += f.MiB

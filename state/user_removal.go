@@ -240,6 +240,7 @@ func (r *removal) endMembership(w *model.Workspace, user string) {
 	}
 	r.count("secret", countRows(secrets.Scan(r, "id", w.ID, user)))
 	secrets.DeleteAll(r, "id", w.ID, user)
+	cacheClears.DeleteAll(r, "id", w.ID, user)
 	if all := authorizedKeys.Get(r, "id", w.ID, user); all != nil {
 		r.count("SSH key", len(all.Keys))
 		authorizedKeys.Delete(r, all)

@@ -1,6 +1,7 @@
 package state
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 
@@ -62,7 +63,7 @@ func volumesAttached(_, v View, _ Command) error {
 // volumesFit: no entry that places a run promises more storage than the node has.
 func volumesFit(before, after View, _ Command) error {
 	for n := range after.Nodes() {
-		was, is := UsedCapacity(before, n.ID).StorageMiB, UsedCapacity(after, n.ID).StorageMiB
+		was, is := UsedCapacity(before, cmp.Or(before.Node(n.ID), n)).StorageMiB, UsedCapacity(after, n).StorageMiB
 		placed := false
 		for r := range after.NodeRuns(n.ID) {
 			old := before.Run(r.ID)

@@ -170,7 +170,7 @@ func whyNodeRefuses(in memdb.Reader, node *model.Node, v *model.Volume, isFromWo
 
 // freeStorage returns the MiB of a node's storage that aren't promised.
 func freeStorage(in memdb.Reader, node *model.Node) int64 {
-	return node.Facts.StorageMiB - UsedCapacity(in, node.ID).StorageMiB
+	return node.Facts.StorageMiB - UsedCapacity(in, node).StorageMiB
 }
 
 // maxDrainMoves limits the volumes that leave a drained node at a time.

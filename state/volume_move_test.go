@@ -80,7 +80,10 @@ func (w transferWorld) wantDue(after, actions string) []Command {
 
 func (w transferWorld) wantStorage(n1, n2 int64) {
 	w.t.Helper()
-	if a, b := UsedCapacity(w.store.View(), "n1").StorageMiB, UsedCapacity(w.store.View(), "n2").StorageMiB; a != n1 || b != n2 {
+	used := func(id string) int64 {
+		return UsedCapacity(w.store.View(), cmp.Or(w.store.View().Node(id), &model.Node{ID: id})).StorageMiB
+	}
+	if a, b := used("n1"), used("n2"); a != n1 || b != n2 {
 		w.t.Fatalf("the nodes use %d and %d MiB, want %d and %d", a, b, n1, n2)
 	}
 }

@@ -366,6 +366,7 @@ func (t workspaceRules) deleteObjects(workspaceID string) {
 	}
 	projects.DeleteAll(t, "workspace", workspaceID)
 	secrets.DeleteAll(t, "id", workspaceID)
+	cacheClears.DeleteAll(t, "id", workspaceID)
 	imageNames.DeleteAll(t, "workspace", workspaceID)
 	authorizedKeys.DeleteAll(t, "id", workspaceID)
 }

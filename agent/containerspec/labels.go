@@ -20,6 +20,7 @@ const (
 	LabelIncarnation = "dev.berth/incarnation"
 	LabelIndex       = "dev.berth/index"
 	LabelVolume      = "dev.berth/volume"  // id; absent without a volume
+	LabelCache       = "dev.berth/cache"   // id; absent without a cache
 	LabelDevices     = "dev.berth/devices" // uuid, or uuid=thousandths for a part of a GPU, separated by commas
 	LabelStopGrace   = "dev.berth/grace"   // seconds
 )

@@ -7,6 +7,9 @@ import "sync"
 // Volume names a volume.
 func Volume(id string) string { return "volume " + id }
 
+// Cache names a cache. Runs share it, so they take it with Adopt.
+func Cache(id string) string { return "cache " + id }
+
 // Instance names the host ports of an instance.
 func Instance(id string) string { return "instance " + id }
 

@@ -33,6 +33,11 @@ func (c *Client) ProjectStats(ctx context.Context, ref, project string) (*model.
 	return requestObject[model.ProjectStats](ctx, c, request{method: http.MethodGet, path: path("workspaces", ref, "projects", project, "stats")})
 }
 
+// ClearCaches gives the caller's later jobs in a workspace empty caches.
+func (c *Client) ClearCaches(ctx context.Context, ref string) error {
+	return c.do(ctx, request{method: http.MethodDelete, path: path("workspaces", ref, "caches")})
+}
+
 // RemoveSecret deletes a secret of the caller, or of the whole workspace if shared is true.
 func (c *Client) RemoveSecret(ctx context.Context, ref, name string, shared bool) error {
 	return c.do(ctx, request{method: http.MethodDelete, path: path("workspaces", ref, "secrets", name), query: params{"shared": shared}})

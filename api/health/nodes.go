@@ -85,7 +85,7 @@ func (f *findings) checkStorage(v *api.View, n *model.Node) {
 			message.New("node %s lost %s; affected instances can't start", n.Name, words.Count(lost, "volume")).
 				Advise("Check that the node's data directory is mounted. To list volumes: `berth volume ls`"))
 	}
-	if used, all := state.UsedCapacity(v.View, n.ID).StorageMiB, n.Facts.StorageMiB; used*100 > all*nearlyAllPercent {
+	if used, all := state.UsedCapacity(v.View, n).StorageMiB, n.Facts.StorageMiB; used*100 > all*nearlyAllPercent {
 		f.add(aboutNode(n, model.SeverityWarning, "storage_assigned", ""),
 			message.New("node %s has allocated %s of its %s of storage, so new volumes may not fit",
 				n.Name, words.Size(used), words.Size(all)).

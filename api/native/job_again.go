@@ -137,7 +137,8 @@ func againCommand(job *model.Instance, b *model.AgainRequest) *state.CreateInsta
 
 // dropUninheritedSettings removes the settings that belong only to the old job from the command for a new job.
 func dropUninheritedSettings(v *api.View, old *model.Instance, cmd *state.CreateInstance) {
-	if old.Owner != v.Caller.User { // a colleague can claim any repository
+	if old.Owner != v.Caller.User { // a colleague can claim any repository or cache
+		cmd.Spec.Cache = ""
 		cmd.LocalFolder = model.LocalFolder{}
 	}
 	if old.SSHKeyRestrictions.HasExpired(v.Now()) { // in the new job, a revoked key would be valid again

@@ -10,7 +10,7 @@ import (
 // Register adds all operations. Each file registers the routes of its own handlers.
 func Register(r *api.Router) {
 	for _, register := range []func(*api.Router){
-		registerWorkspaces, registerMembers, registerProjects, registerSecrets, registerSSHKeys, registerKeys,
+		registerWorkspaces, registerMembers, registerProjects, registerSecrets, registerCaches, registerSSHKeys, registerKeys,
 		registerKillSwitches, registerPrices, registerUsage, registerCluster, registerSnapshots, registerStatus,
 		registerNodes, registerDevices, registerNodeActions, registerShares, registerEvents, registerTemplates, registerInstances,
 		registerInstanceActions, registerUploads, registerRuns, registerMetrics, registerVolumes, registerExec,

@@ -40,7 +40,7 @@ func (s *Server) assignment(view state.View, run *model.Run) (model.Assignment, 
 	if inst == nil {
 		return withoutCommand(a), nil
 	}
-	a.Name, a.Owner = inst.Name, inst.Owner
+	a.Name, a.Owner, a.Cache = inst.Name, inst.Owner, view.CacheID(inst, run)
 	confineSSHKeys(&a, run, &inst.SSHKeyRestrictions)
 	if inst.Warning != nil {
 		a.Warnings = append(a.Warnings, *inst.Warning)

@@ -129,7 +129,11 @@ func clearVolumes(ctx context.Context, c config.Config, log *slog.Logger) error 
 	if err != nil {
 		return err
 	}
-	return errors.Join(volumes.UnmountAll(ctx, unmountTimeout), volumes.Close())
+	caches, err := openCaches(c, log)
+	if err == nil {
+		err = errors.Join(caches.UnmountAll(ctx, unmountTimeout), caches.Close())
+	}
+	return errors.Join(err, volumes.UnmountAll(ctx, unmountTimeout), volumes.Close())
 }
 
 func clearNetworks(ctx context.Context, c config.Config, log *slog.Logger) error {

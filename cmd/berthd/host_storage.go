@@ -8,6 +8,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"berth/agent"
+	"berth/agent/caches"
 	"berth/agent/hostcheck"
 	"berth/daemon/config"
 	"berth/model"
@@ -56,10 +57,10 @@ func (s storage) offer() (int64, error) {
 }
 
 // available returns the space for all volumes and backups in MiB: the free space of the disk, plus the space that volumes and
-// kept backups occupy (the cluster subtracts both), minus the reserve.
+// kept backups occupy (the cluster subtracts both) and that of caches, minus the reserve.
 func (s storage) available() (int64, error) {
 	mib, err := volume.AvailableMiB(s.volumes)
-	return max(0, mib+s.backups.bytes()>>20-s.reserve), err
+	return max(0, mib+volume.OccupiedMiB(filepath.Join(s.volumes, cachesDir))+s.backups.bytes()>>20-s.reserve), err
 }
 
 // diskSpace returns the function with which the agent watches the space for volumes, or nil if the space of mounted
@@ -91,4 +92,28 @@ func volumesDir(c config.Config) string { return filepath.Join(c.DataDir, "volum
 
 func openVolumes(c config.Config, isThin bool, log *slog.Logger) (*volume.Volumes, error) {
 	return volume.New(volume.Config{Dir: volumesDir(c), Thin: isThin, Log: log})
+}
+
+// cachesDir is in the directory of the volumes, so that both are on the same disk.
+const cachesDir = "caches"
+
+func openCaches(c config.Config, log *slog.Logger) (*volume.Volumes, error) {
+	return volume.New(volume.Config{Dir: filepath.Join(volumesDir(c), cachesDir), Log: log})
+}
+
+func (p *components) cacheDisk() caches.Disk {
+	return caches.Disk{
+		Volumes: p.caches, MaxMiB: p.config.Caches.MaxMiB, OfferedMiB: p.storage.partOfOffer,
+		FreeMiB: func() (int64, error) {
+			free, _, err := p.caches.FreeSpace()
+			return free>>20 - p.storage.reserve, err
+		},
+	}
+}
+
+// partOfOffer returns how much of takenMiB doesn't fit in the disk space that the node has beyond its offer.
+func (s storage) partOfOffer(takenMiB int64) int64 {
+	available, _ := s.available() // offer reports the error
+	beyond := max(0, model.StorageForRuns(available)-s.offered) / minStorageStep * minStorageStep
+	return max(0, takenMiB-beyond)
 }

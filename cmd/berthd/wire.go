@@ -30,6 +30,7 @@ type components struct {
 	runtime *containerd.HostRuntime
 	storage storage
 	volumes *volume.Volumes
+	caches  *volume.Volumes
 	network *network.Networks
 	daemon  *daemon.Daemon
 	guard   *guard.Supervisor
@@ -58,6 +59,9 @@ func (p *components) open(ctx context.Context) (err error) {
 		return err
 	}
 	if p.volumes, err = openVolumes(p.config, p.storage.isThin, daemon.ComponentLog(p.log, "volumes")); err != nil {
+		return err
+	}
+	if p.caches, err = openCaches(p.config, daemon.ComponentLog(p.log, "caches")); err != nil {
 		return err
 	}
 	if p.network, err = openNetworks(ctx, p.config, daemon.ComponentLog(p.log, "network")); err != nil {
@@ -132,7 +136,7 @@ func (p *components) agentConfig(ctx context.Context, facts model.NodeFacts) (ag
 			GPU: p.gpus, Tolerate: settings.Tolerate, CgroupParent: c.Containerd.CgroupParent,
 			HealthChecker: healthChecker, TestsAutomatically: c.GPU.HealthCheck,
 		},
-		Facts: facts, Storage: p.storage.offer, DiskSpace: diskSpace,
+		Facts: facts, Storage: p.storage.offer, Caches: p.cacheDisk(), DiskSpace: diskSpace,
 		Shares:      settings.Shares,
 		HubCaches:   settings.HubCaches,
 		RDMA:        c.RDMA.ForAgent(),
@@ -149,6 +153,9 @@ func (p *components) close() error {
 	var errs []error
 	if p.daemon != nil {
 		errs = append(errs, p.daemon.Close())
+	}
+	if p.caches != nil {
+		errs = append(errs, p.caches.Close())
 	}
 	if p.volumes != nil {
 		errs = append(errs, p.volumes.Close())

@@ -44,6 +44,7 @@ type Config struct {
 	RDMA           RDMA       `toml:"rdma"`
 	Images         Images     `toml:"images"`
 	Logs           Logs       `toml:"logs"`
+	Caches         Caches     `toml:"caches"`
 	History        History    `toml:"history"`
 	Snapshots      Snapshots  `toml:"snapshots"`
 	Metrics        Metrics    `toml:"metrics"`
@@ -91,7 +92,7 @@ func Default() Config {
 			Bridge: "berth0", PortRange: "30000-32767", GangPort: network.DefaultGangPort,
 		},
 		Images: Images{MaxGiB: 64, WorkspaceGiB: 1024, MemberGiB: 200},
-		Logs:   Logs{MaxMiB: 4096}, History: History{KeepDays: 90},
+		Logs:   Logs{MaxMiB: 4096}, History: History{KeepDays: 90}, Caches: Caches{MaxMiB: 1 << 20},
 		Snapshots: Snapshots{Every: "24h", Keep: 7},
 	}
 }

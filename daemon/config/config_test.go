@@ -170,6 +170,7 @@ func TestConfigLimits(t *testing.T) {
 		{"network-gang-address", []string{"", "10.0.0.5"}, []string{"gpu-1", "fd00::1", "0.0.0.0", "127.0.0.1", "224.0.0.1"}},
 		{"images-workspace-gib", []string{"0"}, []string{"-1"}},
 		{"images-member-gib", []string{"1"}, []string{"0"}},
+		{"caches-max-mib", []string{"0"}, []string{"-1"}},
 		{"logs-max-mib", []string{"1"}, []string{"0"}},
 		{"data-dir", []string{"/a"}, []string{""}},
 		{"socket", []string{"/a"}, []string{""}},

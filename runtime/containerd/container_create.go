@@ -52,7 +52,8 @@ type creation struct {
 	layers  []mount.Mount // of the container's snapshot
 	isView  bool          // see chooseView
 
-	hostFiles *hostFiles
+	hostFiles    *hostFiles
+	cacheProblem string // see mountCache
 }
 
 // Create implements runtime.Runtime. The container record is created first: the record reserves the id, protects the
@@ -84,7 +85,7 @@ func (r *Runtime) Create(ctx context.Context, spec runtime.Spec) (runtime.Create
 	}
 	return runtime.Created{
 		CgroupPath: r.recordedCgroupPath(c.record), Pid: int(pid), StopSignal: recordedStopSignal(c.record),
-		HasPreviousFiles: spec.Disk != "" && len(firstNames(previous, 1)) > 0,
+		HasPreviousFiles: spec.Disk != "" && len(firstNames(previous, 1)) > 0, CacheProblem: c.cacheProblem,
 	}, nil
 }
 
@@ -193,6 +194,11 @@ func (r *Runtime) createTask(ctx context.Context, c *creation) (pid uint32, err 
 		return 0, err
 	}
 	defer unmountShares()
+	unmountCache, err := r.mountCache(ctx, c, root, oci)
+	defer unmountCache()
+	if err != nil {
+		return 0, err
+	}
 	request := &tasks.CreateTaskRequest{
 		ContainerID: c.spec.ID, Stdout: output, Stderr: output,
 		Rootfs: []*types.Mount{{Type: "bind", Source: root, Options: []string{"rbind", "rw"}}},

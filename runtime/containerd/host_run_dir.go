@@ -23,6 +23,13 @@ func (c Config) tempMountsDir() string { return filepath.Join(c.RunDir, "images"
 // removeStaleMounts removes the temporary mounts that a killed berthd has left. Such a mount would keep the disk of a
 // container in use.
 func (c Config) removeStaleMounts() error {
+	// Containers control the paths of the mounts inside a cache, so these go with their parent.
+	caches, _ := filepath.Glob(filepath.Join(c.tempMountsDir(), "cache-*"))
+	for _, dir := range caches {
+		if err := removeMount(dir); err != nil {
+			return err
+		}
+	}
 	if err := unmountBelow(c.tempMountsDir()); err != nil {
 		return err
 	}

@@ -82,13 +82,12 @@ func AvailableMiB(dir string) (int64, error) {
 		return 0, err
 	}
 	free, _, err := diskSpace(dir)
-	if err != nil {
-		return 0, err
-	}
-	images, err := filepath.Glob(filepath.Join(dir, imagesDir, "*.*")) // also incomplete images
-	if err != nil {
-		return 0, err
-	}
+	return free/mebibyte + OccupiedMiB(dir), err
+}
+
+// OccupiedMiB returns the disk space that the volumes of a directory take, including incomplete ones.
+func OccupiedMiB(dir string) int64 {
+	images, _ := filepath.Glob(filepath.Join(dir, imagesDir, "*.*")) // fails only for a malformed pattern
 	occupied := int64(0)
 	for _, image := range images {
 		var stat unix.Stat_t
@@ -96,5 +95,5 @@ func AvailableMiB(dir string) (int64, error) {
 			occupied += stat.Blocks * sectorSize
 		}
 	}
-	return free/mebibyte + occupied/mebibyte, nil
+	return occupied / mebibyte
 }

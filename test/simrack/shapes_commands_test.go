@@ -141,8 +141,8 @@ const asksForPart = `^[a-z -]+ train[ :.].*Specify a (task|rank), e.g. .*train[_
 
 // otherCommands are the commands and command groups that don't act on a job.
 var otherCommands = []string{
-	"admin", "basics", "completion", "context", "help", "image", "init", "key", "login", "logout", "man", "member", "notify", "project", "secret", "share",
-	"ssh-config", "ssh-key", "status", "sync", "template", "version", "volume ls", "volume prune", "whoami", "workspace",
+	"admin", "basics", "cache", "completion", "context", "help", "image", "init", "key", "login", "logout", "man", "member", "notify", "project",
+	"secret", "share", "ssh-config", "ssh-key", "status", "sync", "template", "version", "volume ls", "volume prune", "whoami", "workspace",
 }
 
 // wrappers maps commands that need a terminal or an ssh client to the commands that do their work.

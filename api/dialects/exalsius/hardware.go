@@ -64,7 +64,7 @@ func int32p(n int64) *int32 {
 // nodeHardware returns the free and the used hardware of a node in whole units. Free hardware is rounded
 // down, used hardware is rounded up.
 func nodeHardware(v *api.View, n *model.Node) (available, occupied Hardware) {
-	sum := state.UsedCapacity(v.View, n.ID)
+	sum := state.UsedCapacity(v.View, n)
 	free, used := usableGPUs(v, n)
 	occupied, available = gpuHardware(used), gpuHardware(free)
 	occupied.CPUCores, available.CPUCores = splitCapacity(sum.CPUMilli, n.Facts.CPUMilli, 1000)

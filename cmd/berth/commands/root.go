@@ -48,7 +48,7 @@ Exit codes:
 		{"Manage", workload.ManagingCommands(a)},
 		{"Connect", inside},
 		{"Data", []*cobra.Command{admin.ImageCommand(a), workload.TemplateCommand(a), workload.VolumeCommand(a),
-			workload.ShareCommand(a), tenancy.SecretCommand(a)}},
+			workload.ShareCommand(a), workload.CacheCommand(a), tenancy.SecretCommand(a)}},
 		{"Team", []*cobra.Command{admin.StatusCommand(a), tenancy.UsageCommand(a), admin.EventsCommand(a),
 			tenancy.WorkspaceCommand(a), tenancy.MemberCommand(a), tenancy.ProjectCommand(a)}},
 		{"Account", []*cobra.Command{cli.LoginCommand(a), cli.LogoutCommand(a), tenancy.WhoamiCommand(a), cli.ContextCommand(a),

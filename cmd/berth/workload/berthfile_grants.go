@@ -150,6 +150,9 @@ func (n *createFlags) grantsOfFile(t *model.Template) (grants []grant) {
 	secretName, shareName := func(r model.SecretRef) string { return r.Name }, func(m model.ShareMount) string { return m.Name }
 	add("secrets", without(output.Map(file.Secrets, secretName), output.Map(typed.Secrets, secretName))...)
 	add("shares", without(output.Map(file.Shares, shareName), output.Map(typed.Shares, shareName))...)
+	if isSharedCache(file.Cache) && typed.Cache == "" {
+		add("cache shared with other repositories", file.Cache)
+	}
 	if typed.After == nil {
 		add("job results", output.Map(file.After, func(d model.Dependency) string { return d.Job })...)
 	}
@@ -211,13 +214,17 @@ func (n *createFlags) choicesOfProgram() (choices []string, isOnlyTemplate bool)
 func (n *createFlags) givesTypedValuables() bool {
 	typed := &n.typed
 	return len(typed.Secrets)+len(typed.Shares)+len(typed.After)+len(n.env.ofHost)+len(n.env.files) > 0 || typed.Volume != "" ||
-		n.upload.dir != "" && !n.uploadsWhatFileNames()
+		isSharedCache(typed.Cache) || n.upload.dir != "" && !n.uploadsWhatFileNames()
 }
 
 // uploadsWhatFileNames reports whether the directory of the upload is that of berth.yaml. The command line may repeat it, as
 // the command for a new upload does.
 func (n *createFlags) uploadsWhatFileNames() bool {
 	return n.upload.dir != "" && n.upload.dir == n.fromFile.upload.dir
+}
+
+func isSharedCache(name string) bool {
+	return name != "" && name != model.RepositoryCache && name != model.NoCache
 }
 
 func without(names, excluded []string) []string {

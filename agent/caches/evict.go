@@ -1,0 +1,171 @@
+package caches
+
+import (
+	"context"
+	"errors"
+	"io"
+	"os"
+	"path/filepath"
+	"slices"
+	"time"
+
+	"berth/internal/retry"
+	"berth/runtime"
+)
+
+const (
+	interval    = 10 * time.Second
+	maxIdleTime = 14 * 24 * time.Hour
+	maxIdle     = 500 // caches
+)
+
+// usage describes the caches of a node at one moment.
+type usage struct {
+	all, idle []runtime.Volume
+	roomMiB   int64 // for the caches that aren't in use
+}
+
+// measure gives the caches half of the space that would be spare without them.
+func (s *Store) measure(ctx context.Context) (u usage, err error) {
+	u.all, err = s.cfg.Volumes.List(ctx)
+	promised, promisedErr := s.cfg.PromisedMiB(ctx)
+	free, freeErr := s.cfg.FreeMiB()
+	spare := free - promised
+	for _, v := range u.all {
+		spare += v.DiskMiB
+		if s.isInUse(v.ID) {
+			u.roomMiB -= v.SizeMiB
+		} else {
+			u.idle = append(u.idle, v)
+		}
+	}
+	u.roomMiB += min(s.cfg.MaxMiB, spare/2)
+	return u, errors.Join(err, promisedErr, freeErr)
+}
+
+// surplus returns the idle caches that have expired, or for which more recently used ones leave no room.
+func (s *Store) surplus(u usage) (ids []string) {
+	used := map[string]time.Time{}
+	for _, v := range u.idle {
+		used[v.ID] = s.lastUse(v.ID)
+	}
+	slices.SortFunc(u.idle, func(a, b runtime.Volume) int { return used[b.ID].Compare(used[a.ID]) })
+	for i, v := range u.idle {
+		if v.DiskMiB > u.roomMiB || i >= maxIdle || time.Since(used[v.ID]) > maxIdleTime {
+			ids = append(ids, v.ID)
+		} else {
+			u.roomMiB -= v.DiskMiB
+		}
+	}
+	return ids
+}
+
+// evict deletes caches. The caller holds s.turn.
+func (s *Store) evict(ctx context.Context, ids []string) {
+	for _, id := range slices.DeleteFunc(ids, s.isInUse) {
+		if err := s.remove(ctx, id); err != nil {
+			retry.Warn(s.cfg.Log, "failed to delete unused cache; will retry", err, "cache", id)
+		}
+	}
+}
+
+// trim evicts the caches that don't fit once incomingMiB more of the disk are taken.
+func (s *Store) trim(ctx context.Context, incomingMiB int64) {
+	isDiskFull := s.isDiskFull.Swap(false)
+	if list, _ := s.cfg.Volumes.List(ctx); len(list) == 0 || !s.cfg.IsReady() {
+		return
+	}
+	u, err := s.measure(ctx)
+	if u.roomMiB -= incomingMiB / 2; isDiskFull {
+		u.roomMiB = -1
+	}
+	if ids := s.surplus(u); err == nil && len(ids) > 0 {
+		s.withTurn(ctx, func() { s.evict(ctx, ids) })
+	}
+}
+
+func (s *Store) withTurn(ctx context.Context, work func()) {
+	if unlock, err := s.turn.Lock(ctx, ""); err == nil {
+		defer unlock()
+		work()
+	}
+}
+
+// Wake must be called when a run has released its locks.
+func (s *Store) Wake() { retry.Notify(s.wake) }
+
+// EvictAll has all unused caches deleted, because something else has found the disk full.
+func (s *Store) EvictAll() {
+	s.isDiskFull.Store(true)
+	s.Wake()
+}
+
+// Run unmounts and evicts unused caches until ctx ends.
+func (s *Store) Run(ctx context.Context) {
+	for s.cfg.Volumes != nil && retry.Sleep(ctx, interval, s.wake) {
+		s.collect(ctx)
+	}
+}
+
+func (s *Store) collect(ctx context.Context) {
+	list, err := s.cfg.Volumes.List(ctx)
+	if err != nil || !s.cfg.IsReady() {
+		return
+	}
+	var mounted int64
+	for _, v := range list {
+		if s.isInUse(v.ID) {
+			s.touch(v.ID)
+			mounted += v.SizeMiB
+		} else if v.Mounted {
+			s.unmount(ctx, v)
+		}
+	}
+	if s.mountedMiB.Swap(mounted) != mounted {
+		s.cfg.Changed()
+	}
+	s.trim(ctx, 0)
+}
+
+func (s *Store) unmount(ctx context.Context, v runtime.Volume) {
+	err := s.cfg.Volumes.Sync(ctx, v.ID) // slow, so other caches don't wait for it
+	s.withTurn(ctx, func() {
+		if s.isInUse(v.ID) {
+			return
+		}
+		if err == nil {
+			err = os.RemoveAll(filepath.Join(v.Path, mountedMark))
+		}
+		if err := errors.Join(err, s.cfg.Volumes.Unmount(ctx, v.ID)); err != nil {
+			retry.Warn(s.cfg.Log, "failed to unmount unused cache", err, "cache", v.ID)
+		}
+	})
+}
+
+// YieldTo returns volumes that evict caches before they take disk space.
+func (s *Store) YieldTo(volumes runtime.Volumes) runtime.Volumes {
+	if s.cfg.Volumes == nil {
+		return volumes
+	}
+	return evictingVolumes{volumes, s}
+}
+
+type evictingVolumes struct {
+	runtime.Volumes
+	store *Store
+}
+
+func (v evictingVolumes) Mount(ctx context.Context, spec runtime.VolumeSpec) (string, error) {
+	v.store.trim(ctx, 0) // PromisedMiB includes a run's volume
+	dir, err := v.Volumes.Mount(ctx, spec)
+	if !errors.Is(err, runtime.ErrNoSpace) {
+		return dir, err
+	}
+	v.store.trim(ctx, spec.SizeMiB)
+	return v.Volumes.Mount(ctx, spec)
+}
+
+func (v evictingVolumes) Receive(ctx context.Context, spec runtime.VolumeSpec, stream io.Reader, progress func(mib int64)) error {
+	v.store.trim(ctx, spec.SizeMiB)
+	return v.Volumes.Receive(ctx, spec, stream, progress)
+}

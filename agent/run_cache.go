@@ -1,0 +1,55 @@
+package agent
+
+import (
+	"context"
+	"path/filepath"
+
+	"berth/agent/caches"
+	"berth/agent/containerspec"
+	"berth/runtime"
+)
+
+func (a *Agent) newCaches() *caches.Store {
+	return caches.New(caches.Config{
+		Disk: a.cfg.Caches, Dir: filepath.Join(a.cfg.Dir, "cache-uses"), Locks: a.locks, Log: a.cfg.Log,
+		PromisedMiB: a.promisedMiB, Changed: a.checkHardwareNow,
+		IsReady: func() bool {
+			_, isReady := a.deletionOrders()
+			return isReady
+		},
+	})
+}
+
+// promisedMiB returns the disk space that the volumes of active runs have yet to take.
+func (a *Agent) promisedMiB(ctx context.Context) (mib int64, err error) {
+	list, err := a.cfg.Volumes.List(ctx)
+	taken := map[string]int64{}
+	for _, v := range list {
+		taken[v.ID] = v.DiskMiB
+	}
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	for _, run := range a.view.assignments {
+		if !run.Phase.IsTerminal() {
+			mib += max(0, containerspec.DiskMiB(run)-taken[containerspec.DiskID(run.Run, containerspec.VolumeID(run))])
+		}
+	}
+	return mib, err
+}
+
+// mountCache adds the run's cache to r, or the reason why the run has to do without it.
+func (p *preparer) mountCache(ctx context.Context, r *containerspec.Resources) {
+	if id := p.assignment.Cache; id != "" {
+		var err error
+		if r.Cache, err = p.agent.caches.Acquire(ctx, p.run, id, containerspec.DiskMiB(p.assignment)); err != nil {
+			r.CacheProblem = err.Error()
+		}
+	}
+}
+
+func (w *worker) noteMissingCache(created runtime.Created) {
+	if problem := w.progress.resources.CacheProblem + created.CacheProblem; problem != "" {
+		w.runLog().Info("starting without a cache", "reason", problem)
+		w.progress.runningNotes += "; ~/.cache won't be kept: " + problem
+	}
+}

@@ -1,0 +1,25 @@
+package workload
+
+import (
+	"github.com/spf13/cobra"
+
+	"berth/api/client"
+	"berth/cmd/berth/cli"
+)
+
+func CacheCommand(a *cli.App) *cobra.Command {
+	return a.Group("cache", "Manage the files that your jobs keep in ~/.cache", nil, nil, &cobra.Command{
+		Use:     "clear",
+		Aliases: []string{"clean", "purge"},
+		Short:   "Clear your caches on all nodes",
+		Long: `Clear all your caches in a workspace. New jobs start with an empty ~/.cache, and running jobs
+aren't affected.`,
+		Example: `  berth cache clear
+  berth cache clear -w vision`,
+		RunE: a.WithWorkspace(func(c *cobra.Command, cl *client.Client, ref string, _ []string) error {
+			return a.ForEach(c.Context(), []string{ref}, "cleared your caches in workspace %s", func(ref string) error {
+				return cl.ClearCaches(c.Context(), ref)
+			})
+		}),
+	})
+}

@@ -1,0 +1,39 @@
+package model
+
+import (
+	"slices"
+
+	"berth/model/setupcache"
+)
+
+// Values of the option Cache. Any other value names a cache that several repositories can use.
+const (
+	RepositoryCache = "repository" // empty in a RunSpec
+	NoCache         = "none"
+)
+
+// CacheScope says which of its owner's jobs share a cache with the instance. It's empty if the instance gets no cache.
+// Only jobs do, because other instances keep their home directory.
+func (i *Instance) CacheScope() string {
+	switch {
+	case i.Kind != KindJob || i.Spec.Cache == NoCache || setupcache.IsCommand(i.Spec.Command): // what a setup downloads belongs in its image
+		return ""
+	case i.Spec.Cache != "":
+		return "name " + i.Spec.Cache
+	case i.LocalFolder.Repository == "":
+		return ""
+	case i.Spec.WebAccess != WebOwner || len(i.WebUsers) > 0 || slices.ContainsFunc(i.Spec.Ports, func(p Port) bool { return p.Publish }):
+		return "" // a web app may give its visitors a shell
+	}
+	return "repository " + i.LocalFolder.Repository
+}
+
+func validateCache(name string) error {
+	switch name {
+	case "":
+		return nil
+	case "true", "false", "on", "off", "yes", "no": // as names, these would share a cache by accident
+		return InvalidField("cache", "must be repository, none or a name for a shared cache (got %q)", name)
+	}
+	return ValidateLabel("cache", name, MaxSlug)
+}

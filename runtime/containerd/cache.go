@@ -1,0 +1,102 @@
+package containerd
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"path"
+	"path/filepath"
+	"slices"
+	"strings"
+
+	"github.com/containerd/typeurl/v2"
+	"github.com/opencontainers/runtime-spec/specs-go"
+	"golang.org/x/sys/unix"
+
+	"berth/runtime"
+	"berth/runtime/tenantfiles"
+)
+
+var errCachePlace = errors.New("it's a symlink or a file, or overlaps with another mount")
+
+// mountCache adds runtime.Spec.Cache to the record of a container whose root filesystem is mounted at root. The caller
+// unmounts once runc has created the container. Without the cache the container still works, so a failure only sets
+// c.cacheProblem.
+func (r *Runtime) mountCache(ctx context.Context, c *creation, root string, oci specs.Spec) (unmount func(), err error) {
+	if c.spec.Cache == "" {
+		return func() {}, nil
+	}
+	m := specs.Mount{
+		Source: filepath.Join(r.cfg.tempMountsDir(), "cache-"+c.spec.ID), Type: "bind", Options: bindOptions(runtime.Mount{}),
+		Destination: path.Join("/", envValue(oci.Process.Env, "HOME"), ".cache"),
+	}
+	unmount = func() { _ = removeMount(m.Source) } // removeStaleMounts tries again
+	oci.Mounts = append(slices.Clone(oci.Mounts), m)
+	hidden, err := r.findHiddenCache(c, root, m.Destination, &oci)
+	if err == nil {
+		err = r.stageCache(c, hidden, m.Source)
+	}
+	if err != nil {
+		c.cacheProblem = err.Error()
+		return unmount, nil
+	}
+	if c.record.Spec, err = typeurl.MarshalAny(&oci); err == nil {
+		_, err = r.client.ContainerService().Update(ctx, c.record, "spec")
+	}
+	return unmount, err
+}
+
+// findHiddenCache returns the host path, without links, of what the container would otherwise see at target.
+func (r *Runtime) findHiddenCache(c *creation, root, target string, oci *specs.Spec) (string, error) {
+	for _, m := range c.spec.Mounts {
+		if m.FromImage && isBelow(target, m.Target) { // the home directory is the data directory
+			data, below := r.mountSource(c.spec, m.Source, c.ids), strings.TrimPrefix(target, path.Clean(m.Target))
+			if place, err := tenantfiles.Resolve(data, below); err != nil || place != below {
+				return "", errCachePlace
+			}
+			return filepath.Join(data, below), nil
+		}
+	}
+	home, err := tenantfiles.Resolve(root, path.Dir(target), kernelDirs...)
+	if err != nil || checkMountPoints(root, oci) != nil {
+		return "", errCachePlace
+	}
+	return filepath.Join(root, home, path.Base(target)), nil
+}
+
+// stageCache mounts the cache at staged, with the entries of hidden on top.
+func (r *Runtime) stageCache(c *creation, hidden, staged string) error {
+	first, user := int(c.ids.first), c.details.user
+	tree := cacheTree{uid: first + int(user.UID), gid: first + int(user.GID)}
+	// Some images start as root and then become the owner of the home directory.
+	var home unix.Stat_t
+	if user.UID == 0 && unix.Lstat(filepath.Dir(hidden), &home) == nil {
+		tree.uid, tree.gid = int(home.Uid), int(home.Gid)
+	}
+	if os.Mkdir(hidden, 0o700) == nil { // runc would create it for root, and a later attempt may get no cache
+		_ = os.Lchown(hidden, tree.uid, tree.gid)
+	}
+	if info, err := os.Lstat(hidden); err == nil && !info.IsDir() || err != nil && !errors.Is(err, fs.ErrNotExist) {
+		return errCachePlace
+	}
+	// One user couldn't change another's files, and tools like pip ignore a cache that they don't own.
+	source := filepath.Join(c.spec.Cache, fmt.Sprintf("user-%d-%d", user.UID, tree.uid-first))
+	err := errors.Join(os.MkdirAll(source, 0o700), os.MkdirAll(staged, 0o700))
+	switch {
+	case err != nil:
+	case c.ids.isUsed():
+		err = r.mapDisk(source, staged, c.ids)
+	default:
+		err = unix.Mount(source, staged, "", unix.MS_BIND, "")
+	}
+	if err != nil {
+		return err
+	}
+	// Otherwise, the mounts on top would propagate to every other mount of the cache.
+	if err := unix.Mount("", staged, "", unix.MS_PRIVATE, ""); err != nil {
+		return err
+	}
+	return tree.prepare(staged, hidden)
+}
