@@ -16,6 +16,7 @@ var module = strings.TrimSuffix(reflect.TypeFor[tree]().PkgPath(), "test/rules")
 var layers = [][]string{
 	{"internal", "web", "docs"},
 	{"model/process", "model/oci", "model/listing", "model/jobmetrics", "gpu"},
+	{"model/setupcache"},
 	{"model", "runtime"},
 	{"backupstore", "packaging"},
 	{"agent", "state", "api/client"},

@@ -77,10 +77,11 @@ func (n *createFlags) useSetup(ctx context.Context, a *cli.App, cl *client.Clien
 			rejected = s.usable
 		}
 		if usable := without(s.usable, rejected); len(usable) > 0 {
-			if round > 0 {
-				s.noteInputs(a, usable[0])
+			found := s.cached[slices.IndexFunc(s.cached, func(c setupcache.CachedSetup) bool { return c.Image == usable[0] })]
+			if n.upload.setup = &found.Observation; round > 0 {
+				noteInputs(a, found.Image, found.Inputs)
 			}
-			n.replaceImage(base.Image, usable[0])
+			n.replaceImage(base.Image, found.Image)
 			return nil
 		}
 		if err := n.runSetup(ctx, a, cl, s, base); err != nil {
@@ -100,8 +101,7 @@ func (n *createFlags) replaceImage(base, image string) {
 	}
 }
 
-func (s *setup) noteInputs(a *cli.App, image string) {
-	in := s.cached[slices.IndexFunc(s.cached, func(c setupcache.CachedSetup) bool { return c.Image == image })].Inputs
+func noteInputs(a *cli.App, image string, in setupcache.Inputs) {
 	a.PrintNote("Setup saved as image %s", image)
 	if slices.Contains(in.Read, ".") {
 		in.Read = []string{"any file"}

@@ -21,6 +21,7 @@ import (
 	"berth/internal/platform"
 	"berth/internal/words"
 	"berth/model"
+	"berth/model/setupcache"
 	"berth/runtime/archive"
 )
 
@@ -36,6 +37,8 @@ type uploadFlags struct {
 
 	isSynced bool           // send prepares the instance for later syncs
 	origin   *folder.Origin // set by send
+
+	setup *setupcache.Observation // what the image was built from; nil: it isn't a setup's
 }
 
 func (u *uploadFlags) addFlags(c *cobra.Command) {
@@ -107,6 +110,9 @@ func (u *uploadFlags) sendOnce(ctx context.Context, t *transfer, cl *client.Clie
 	})
 	if err != nil {
 		return fmt.Errorf("--upload %s: %w", u.dir, err)
+	}
+	if u.setup != nil && u.setup.Inputs.Digest(files.Tree()) != u.setup.Digest {
+		return model.Errorf(model.CodeConflict, "a file that the setup uses changed during the upload").Advise("Run the same command again")
 	}
 	r.WorkDir, u.origin = source.Name, &folder.Origin{Dir: source.Path, Followed: followed}
 	return nil
