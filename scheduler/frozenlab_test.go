@@ -14,6 +14,7 @@ import (
 	"berth/model"
 	"berth/scheduler"
 	"berth/state"
+	"berth/test/support/tier"
 )
 
 // lab is a scene with people. Runs are named USER/NAME, and all are in one workspace.
@@ -383,6 +384,7 @@ func TestHugeJobsFreezeNothing(t *testing.T) {
 // No small job has a time limit, and there is always a next one. A large job still starts, after at most three times
 // the length of the longest small job.
 func TestLargeJobAmongEndlessSmallJobs(t *testing.T) {
+	tier.Gate(t)
 	const longest = 3 * time.Hour
 	for _, c := range []struct{ hosts, ranks int }{{1, 1}, {3, 1}, {3, 2}, {3, 3}} {
 		t.Run(fmt.Sprint(c), func(t *testing.T) {

@@ -117,7 +117,7 @@ func (j jobs) isBroken(job string) bool {
 
 // TestFailingGPU runs jobs on a host whose first GPU fails each program at once.
 func TestFailingGPU(t *testing.T) {
-	tier.Gate(t)
+	tier.Full(t, "gpus")
 	for _, test := range []struct {
 		name        string
 		jobs        jobs

@@ -12,6 +12,7 @@ import (
 	"berth/model"
 	"berth/scheduler"
 	"berth/state"
+	"berth/test/support/tier"
 )
 
 // newReplicaWithJobs returns a node, and pending jobs that only wait for GPUs. A limit kept the
@@ -131,6 +132,7 @@ func (r *slowCluster) ProposePlacements(_ context.Context, all []state.Placement
 // The order of the log is the order of the queue, since a limit may leave room for some runs
 // only. Entries don't wait for each other; the round waits for all. Under a budget, leases are renewed first.
 func TestEntriesFollowEachOther(t *testing.T) {
+	tier.Gate(t)
 	for _, lost := range []bool{false, true} {
 		synctest.Test(t, func(t *testing.T) {
 			r, l := newReplicaWithJobs(t, 0, 2400)

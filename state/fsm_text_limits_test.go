@@ -8,6 +8,7 @@ import (
 	"testing"
 
 	"berth/model"
+	"berth/test/support/tier"
 )
 
 // serverFields are texts of commands that the leader makes, or the server that took the request.
@@ -59,6 +60,7 @@ func textFields(path string, v reflect.Value, visit func(path string, set func(t
 // TestAllTextsAreLimited puts a long text into each field of each command that members can send.
 // The state must not store the text, neither in a row nor in the stored answer.
 func TestAllTextsAreLimited(t *testing.T) {
+	tier.Gate(t)
 	const long, most = 300 << 10, 100 << 10
 	w := rolesWorld(t)
 	anyone := model.CreationByAnyone

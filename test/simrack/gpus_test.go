@@ -12,6 +12,7 @@ import (
 	"berth/gpu"
 	"berth/gpu/gputest"
 	"berth/runtime"
+	"berth/test/support/tier"
 )
 
 // breakGPU sends the error of a GPU whose firmware hangs, and waits until a server advises a repair.
@@ -91,6 +92,7 @@ func TestRepair(t *testing.T) {
 // The jobs of several people fail on one GPU, for which the driver shows no fault. berth takes that GPU out, but no GPU for a
 // program that fails everywhere.
 func TestProgramsFailOnOneGPU(t *testing.T) {
+	tier.Gate(t)
 	var bad string
 	programs := map[string]Program{
 		"broken": func(context.Context, runtime.Spec) int { return 1 },

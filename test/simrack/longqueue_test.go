@@ -4,10 +4,13 @@ import (
 	"fmt"
 	"strings"
 	"testing"
+
+	"berth/test/support/tier"
 )
 
 // Tables show a part of a long queue, and say so. No running work and nothing that a program reads is left out.
 func TestListsOfALongQueue(t *testing.T) {
+	tier.Gate(t)
 	Run(t, Config{Servers: 1, GPUs: 1}, func(t *testing.T, r *Rack) {
 		anna, bob := r.Hosts[0].AddMember("anna"), r.Hosts[0].AddMember("bob")
 		submit(anna, "runs", "--gpus", "1", "--", "train", "long")

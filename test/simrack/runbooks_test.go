@@ -13,6 +13,7 @@ import (
 	"berth/cluster/recovery"
 	"berth/docs/runbooks"
 	"berth/model"
+	"berth/test/support/tier"
 )
 
 // emergency is the situation in which the commands of a runbook are run.
@@ -161,6 +162,7 @@ var shellBlock = regexp.MustCompile("(?s)```sh\n(.*?)```")
 
 // TestRunbooks runs all blocks of shell code of each runbook, in their order.
 func TestRunbooks(t *testing.T) {
+	tier.Gate(t)
 	for _, book := range runbooks.All() {
 		t.Run(book.Name, func(t *testing.T) {
 			e, isKnown := emergencies[book.Name]
