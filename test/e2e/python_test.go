@@ -1,6 +1,7 @@
 package e2e
 
 import (
+	"path/filepath"
 	"strings"
 	"testing"
 
@@ -46,7 +47,11 @@ func TestPythonProjects(t *testing.T) {
 	t.Parallel()
 	d := newDaemon(t, "--node-cpu-milli", "8000", "--node-memory-mib", "65536", "--node-storage-mib", "204800")
 	d.Up()
-	d.Run("image", "import", "../../build/python.tar")
+	archive, err := filepath.Abs("../../build/python.tar")
+	if err != nil {
+		t.Fatal(err)
+	}
+	d.Run("image", "import", archive)
 	anna := d.newPerson("anna")
 	anna.sh("train", "berth up base --image python:3.12 && berth image save base condaforge/miniforge3")
 	wheel := anna.must("exec", "base", "--", "printf /srv/index/humanize/*.whl").Stdout
