@@ -1,6 +1,7 @@
 package setup
 
 import (
+	"errors"
 	"io/fs"
 	"os"
 	"path"
@@ -73,33 +74,39 @@ func resetAccessTime(name string) (stat syscall.Stat_t, err error) {
 	return stat, err
 }
 
-// recordsReads reports whether reading a file, following a symlink and listing a directory are all visible under dir.
-// Mount options such as noatime hide them.
-func recordsReads(dir string) bool {
+// checkRecording checks that opening a file, following a symlink and listing a directory are all visible under dir.
+// Mount options such as noatime hide some of them.
+func checkRecording(dir string) error {
 	dir, err := os.MkdirTemp(dir, "")
 	if err != nil {
-		return false
+		return err
 	}
-	defer os.RemoveAll(dir) //nolint:errcheck // harmless if it stays
-	_, _ = os.WriteFile(dir+"/file", []byte("x"), 0o600), os.Symlink("file", dir+"/link")
+	defer os.RemoveAll(dir)                                                               //nolint:errcheck // harmless if it stays
+	_, _ = os.WriteFile(dir+"/file", []byte("x"), 0o600), os.Symlink("file", dir+"/link") // after any error, a read is missing below
 	s, err := takeSnapshot(dir)
 	if err != nil {
-		return false
+		return err
 	}
-	_, _ = os.ReadFile(dir + "/link") // #nosec G304 -- created above; after any error, a read is missing below
+	stop := s.watchOpens()
+	if file, err := os.Open(dir + "/link"); err == nil { // #nosec G304 -- created above
+		file.Close()
+	}
 	_, _ = os.ReadDir(dir)
-	used := s.usedInputs()
-	return len(used.Read) == 2 && len(used.Listed) == 1
+	opened, err := stop()
+	if used := s.usedInputs(opened); err == nil && len(used.Read)+len(used.Listed) != 3 {
+		return errors.New("the filesystem doesn't record reads")
+	}
+	return err
 }
 
-// usedInputs returns what was read or listed since the snapshot. Call it before reading anything else.
-func (s *snapshot) usedInputs() (used setupcache.Inputs) {
+// usedInputs returns what was opened, read or listed since the snapshot. Call it before reading anything else.
+func (s *snapshot) usedInputs(opened map[string]bool) (used setupcache.Inputs) {
 	for name, was := range s.entries {
 		switch {
 		case was.version == "" && s.wasUsed(name):
 			used.Listed = append(used.Listed, name)
 		case was.version == "":
-		case s.wasUsed(name), was.Size == 0 && s.wasUsed(path.Dir(name)): // an empty file can be copied without a read
+		case opened[name], s.wasUsed(name), was.Size == 0 && s.wasUsed(path.Dir(name)): // tar doesn't open empty files
 			used.Read = append(used.Read, name)
 		}
 	}

@@ -82,23 +82,24 @@ func (b *build) run() error {
 	if err != nil {
 		return err
 	}
-	isObserved, start := recordsReads(filepath.Dir(b.project)), time.Now()
+	recordingErr, stopWatching, start := checkRecording(filepath.Dir(b.project)), project.watchOpens(), time.Now()
 	time.Sleep(timestampTick)
 	env, err := b.runScripts()
+	b.killLeftovers()
+	opened, watchErr := stopWatching()
 	if err != nil {
 		return err
 	}
-	b.killLeftovers()
 
-	inputs := project.usedInputs()
+	inputs := project.usedInputs(opened)
 	built, err := b.keepOutputs(project, data)
 	if err != nil {
 		return fmt.Errorf("save the files it built: %w", err)
 	}
 	inputs.Probed = slices.Concat(project.newPaths(built), setupcache.ProjectFiles(), mentionedPaths(b.rootScript+"\n"+b.script))
 	inputs.Patterns = b.patterns
-	if !isObserved {
-		note("this filesystem doesn't record reads, so the setup reruns when any file changes")
+	if err := cmp.Or(recordingErr, watchErr); err != nil {
+		note("can't tell which files the setup used (%v), so it reruns when any file changes", err)
 		inputs = setupcache.Everything()
 	}
 	inputs = inputs.Compact()

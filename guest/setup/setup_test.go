@@ -73,17 +73,18 @@ func shell(t *testing.T, dir, script string) string {
 
 func TestInputs(t *testing.T) {
 	for script, change := range map[string]files{
-		"read x <deps.txt || true":                   {"deps.txt": "jax"},
-		": lib/*.c":                                  {"lib/b.c": ""},
-		"cp -r lib ~":                                {"lib/empty": "filled"},
-		"ln deps.txt hard":                           {"deps.txt": "jax"},
-		"mv lib src":                                 {"lib/b.c": ""},
-		"mv lib x; mv other lib; mv x other":         {"lib/a.c": "b"},
-		"rm deps.txt":                                {"deps.txt": "-"},
-		"echo 1 >made.lock":                          {"made.lock": "2"},
-		"if [ -f extras ]; then false; fi":           {"extras": ""},
-		"true":                                       {"uv.toml": ""},
-		"cp deps.txt ~; touch -a -d @1 deps.txt":     {"deps.txt": "jax"},
+		"read x <deps.txt || true":               {"deps.txt": "jax"},
+		": <lib/a.c":                             {"lib/a.c": "b"},
+		": lib/*.c":                              {"lib/b.c": ""},
+		"cp -r lib ~":                            {"lib/empty": "filled"},
+		"ln deps.txt hard":                       {"deps.txt": "jax"},
+		"mv lib src":                             {"lib/b.c": ""},
+		"mv lib x; mv other lib; mv x other":     {"lib/a.c": "b"},
+		"rm deps.txt":                            {"deps.txt": "-"},
+		"echo 1 >made.lock":                      {"made.lock": "2"},
+		"if [ -f extras ]; then false; fi":       {"extras": ""},
+		"true":                                   {"uv.toml": ""},
+		"cp deps.txt ~; touch -a -d @1 deps.txt": {"deps.txt": "jax"},
 		"# named by a pattern, without being listed": {"data/x/y.csv": ""},
 	} {
 		b := newBuild(t, t.TempDir(), script)
@@ -108,6 +109,24 @@ func TestWithoutAccessTimes(t *testing.T) {
 		report := newBuild(t, root, "true").mustRun(t)
 		if isReused(t, report, files{"train.py": "edited"}) || !isReused(t, report, nil) {
 			t.Errorf("flags %#x: the inputs %+v aren't the whole upload", flags, report.Inputs)
+		}
+	}
+}
+
+func TestCopiesOnOverlay(t *testing.T) {
+	tier.Gate(t)
+	need.Root(t)
+	dir := t.TempDir()
+	shell(t, dir, "mkdir lower upper work root")
+	must(t, unix.Mount("overlay", dir+"/root", "overlay", 0, fmt.Sprintf("lowerdir=%s/lower,upperdir=%[1]s/upper,workdir=%[1]s/work", dir)))
+	t.Cleanup(func() { must(t, unix.Unmount(dir+"/root", unix.MNT_DETACH)) })
+	for _, script := range []string{
+		"cp lib/a.c out", "cp -r lib out", "cat lib/a.c >out", "install lib/a.c out", "tar cf out lib", "dd if=lib/a.c of=out iflag=noatime status=none",
+		"mv lib x; cp x/a.c out; mv x lib",
+	} {
+		report := newBuild(t, dir+"/root", script).mustRun(t)
+		if isReused(t, report, files{"lib/a.c": "b"}) || !isReused(t, report, files{"train.py": "edited"}) {
+			t.Errorf("%s: wrong inputs %q", script, report.Inputs.Read)
 		}
 	}
 }
