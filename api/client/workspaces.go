@@ -35,7 +35,7 @@ func (c *Client) ProjectStats(ctx context.Context, ref, project string) (*model.
 
 // ClearCaches gives the caller's later jobs in a workspace empty caches.
 func (c *Client) ClearCaches(ctx context.Context, ref string) error {
-	return c.do(ctx, request{method: http.MethodDelete, path: path("workspaces", ref, "caches")})
+	return c.do(ctx, request{method: http.MethodPost, path: path("workspaces", ref, "clear-caches")})
 }
 
 // RemoveSecret deletes a secret of the caller, or of the whole workspace if shared is true.

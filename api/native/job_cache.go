@@ -11,7 +11,7 @@ import (
 type clearCachesInput struct{ api.WorkspaceTarget }
 
 func registerCaches(r *api.Router) {
-	api.AddRoute(r, "DELETE /workspaces/{id}/caches", "clear-caches",
+	api.AddRoute(r, "POST /workspaces/{id}/clear-caches", "clear-caches",
 		"Clear your job caches on all nodes. Running jobs aren't affected", api.WithTarget(clearCaches))
 }
 

@@ -303,7 +303,8 @@ func TestTransferInstance(t *testing.T) {
 		strings.Contains(fmt.Sprintf("%+v", stored.Spec.Ports), "Publish:true") {
 		t.Errorf("the receiver has %+v", stored)
 	}
-	if all := fmt.Sprintf("%+v", stored); strings.Contains(all, "canary") || fmt.Sprint(stored.Spec.Env) != "[{TOKEN ${token}} {BERTH_SSH_KEY } {DATA cats}]" {
+	if all := fmt.Sprintf("%+v", stored); strings.Contains(all, "canary") ||
+		fmt.Sprint(stored.Spec.Env) != "[{TOKEN ${token} false} {BERTH_SSH_KEY  false} {DATA cats false}]" {
 		t.Errorf("the receiver has %s", all)
 	}
 	for _, path := range []string{"instances/nb/access", "runs", "runs/" + old.Run, "events"} {
@@ -343,7 +344,7 @@ func TestTransferWithAChangedTemplate(t *testing.T) {
 	template.Env = append(template.Env, process.EnvVar{Name: "PASSWORD", Value: "${password}"}, process.EnvVar{Name: "LOGIN", Value: "${login}"})
 	r.putTemplate(template)
 	given := decode[model.Instance](t, r.requestAs(anna, "POST", "instances/nb/transfer", `{"to":"eve"}`), 200)
-	if env := fmt.Sprint(r.View().Instance(given.ID).Spec.Env); env != "[{BERTH_SSH_KEY } {PASSWORD ${password}} {LOGIN on}]" {
+	if env := fmt.Sprint(r.View().Instance(given.ID).Spec.Env); env != "[{BERTH_SSH_KEY  false} {PASSWORD ${password} false} {LOGIN on false}]" {
 		t.Errorf("the receiver has %s", env)
 	}
 	if password := decode[model.InstanceEndpoints](t, r.requestAs(eve, "GET", "instances/nb/access", ""), 200).Secrets["password"]; len(password) < 20 {
