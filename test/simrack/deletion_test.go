@@ -9,9 +9,12 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"berth/test/support/tier"
 )
 
 func TestBackupOutlivesDeletion(t *testing.T) {
+	tier.Gate(t)
 	Run(t, Config{Servers: 1, Workers: 1, Programs: scoring}, func(t *testing.T, r *Rack) {
 		admin := r.Hosts[0]
 		admin.Berth("admin", "cluster", "set", "--trust-worker-volumes")

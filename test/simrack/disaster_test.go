@@ -47,6 +47,7 @@ func newLabWithBucket(r *Rack) (*Host, *notebook) {
 }
 
 func TestRehearsalLeavesBucketAlone(t *testing.T) {
+	tier.Gate(t)
 	tier.Invariant(t)
 	Run(t, Config{Servers: 1}, func(t *testing.T, r *Rack) {
 		lab, real := newLabWithBucket(r)

@@ -15,11 +15,13 @@ import (
 	"berth/cluster/notify/send"
 	"berth/model"
 	"berth/model/timeline"
+	"berth/test/support/tier"
 )
 
 // The leader dies while a target holds back its answer to the second notification. The next leader sends this
 // notification again with the same id, and then the others in their order.
 func TestNotificationsSurviveLeaderFailure(t *testing.T) {
+	tier.Gate(t)
 	var mu sync.Mutex
 	var jobs, ids []string
 	notify := func(ctx context.Context, m send.Message) error {
@@ -67,6 +69,7 @@ func TestNotificationsSurviveLeaderFailure(t *testing.T) {
 // The leader and the worker die. The other servers show the worker as down, with its past. The old leader comes back
 // without its history, and gets the history from the other servers: the state lacks the name of a deleted instance.
 func TestTimelineSurvivesLeaderFailure(t *testing.T) {
+	tier.Gate(t)
 	Run(t, Config{Servers: 3, Workers: 1}, func(t *testing.T, r *Rack) {
 		leader, worker := r.Leader(), r.Workers()[0]
 		other := Without(r.Servers(), leader)[0]

@@ -38,6 +38,7 @@ func hasEnded(u *User, run *model.Run) bool {
 // A job moves after its failover time if its host is cut off, or has no berthd, so that only the guard can end the job.
 // The job never runs on two hosts, and the cluster doesn't call its run ended while the container runs.
 func TestJobLeavesSilentHost(t *testing.T) {
+	tier.Gate(t)
 	tier.Invariant(t)
 	for name, silence := range map[string]func(*Rack, ...*Host){"cut off": (*Rack).CutOff, "killed": (*Rack).Kill} {
 		t.Run(name, func(t *testing.T) {

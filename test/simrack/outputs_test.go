@@ -79,6 +79,7 @@ func loseForGood(r *Rack, h *Host) {
 }
 
 func TestSweepOutlivesItsHost(t *testing.T) {
+	tier.Gate(t)
 	Run(t, Config{Servers: 1, Workers: 1, Programs: scoring}, func(t *testing.T, r *Rack) {
 		root, anna, bob := r.Hosts[0], r.Hosts[0].AddMember("anna"), r.Hosts[0].AddMember("bob")
 		runSweep(anna)
