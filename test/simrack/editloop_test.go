@@ -110,6 +110,27 @@ func TestSyncKeepsTheInstanceAndItsEdits(t *testing.T) {
 		anna.want("sync train", "exit code 2: .*berth sync train DIRECTORY")
 		anna.want("sync train DIR/..", "exit code 2: .*directory named train")
 		anna.want("sync train DIR", "Deleted 1 file from train: a$")
+
+		anna.shell("echo b >.berthignore; echo uv.lock >>.gitignore; touch uv.lock; mkdir d")
+		anna.want("sync train", "skipping uv.lock, which git ignores.*Synced 2 files to train: .berthignore, .gitignore$")
+		anna.shell("rm b")
+		anna.want("sync train", "^No local changes")
+		anna.want("cp train:b -", "local")
+
+		anna.shell("cp -a . ../clone; touch ../clone/new")
+		anna.want("sync train DIR/../clone", "exit code 2: .*clone --any-name")
+		anna.want("sync train DIR/../clone --any-name", "Synced 1 file to train: new$")
+		anna.want("cp DIR/../b train:d/w", "")
+		anna.shell("cd ../clone; rmdir d; touch d")
+		anna.want("sync train --force", "exit code 5: .*can't sync d: blocked.*berth shell train")
+
+		anna.shell("touch d/t.py; sed -i 's/}/, tasks: {show: cat $SKYPILOT_NODE_RANK | cat}}/' berth.yaml")
+		r.env.Dir = anna.dir + "/d"
+		anna.want("run -d show -- --in=t.py", "exit code 2: .*Use d/t.py instead")
+		anna.want("run -d show --trust -- d/t.py", "SKYPILOT_NODE_RANK.*BERTH_RANK")
+		anna.want("get show", "pipefail")
+		anna.want("run -d typed --trust -- cat t.py", "starts in subdirectory d")
+		anna.want("get typed", `cd ./d .* sh cat t.py`)
 	})
 }
 

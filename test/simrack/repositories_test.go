@@ -122,7 +122,7 @@ func TestResultsStayInTheirRepository(t *testing.T) {
 
 		c.in("a").Berth("up", "box", "-t", "shell", "--image", Image, "--trust")
 		c.in("a").Berth("up", "box", "-t", "shell", "--image", Image, "--trust", "--recreate")
-		c.in("c").Await("Commit: "+c.commit+" on main Upload: sha256:", "get", "box")
+		c.in("c").Await("Commit: "+c.commit+" on main .at creation; syncs don't update it. Upload: sha256:", "get", "box")
 		c.wantError("a", "run box --trust --image "+Image, "instance box already exists")
 	})
 }

@@ -180,7 +180,7 @@ var removedSettings = FlagHints{
 	{"on-fault", "use restart: on-gpu-fault"},
 }
 
-// foreignSettings has the keys of SkyPilot, dstack, dev container and Compose files, in lowercase.
+// foreignSettings has the keys of SkyPilot, dstack, submitit, dev container and Compose files, in lowercase.
 var foreignSettings = FlagHints{
 	{"run script cmd", "put commands in a task, as in tasks: {train: python train.py}"},
 	{"args", "add the arguments to the task's command"},
@@ -207,8 +207,12 @@ var foreignSettings = FlagHints{
 	{"job-recovery spot-recovery", "use restart: on-failure:3"},
 	{"autostop idle-duration inactivity-duration utilization-policy", "use idle-timeout: 30m"},
 	{"max-price", "use budget: 50 in a task to cap its total cost"},
-	{"time timeout time-limit", "use max-duration: 4h"},
+	{"time timeout time-limit timeout-min slurm-time", "use max-duration: 4h"},
 	{"signal stop-duration", "use stop-signal: USR1 and stop-grace: 2m"},
+	{"partition slurm-partition", "use on: pool=NAME"},
+	{"gpus-per-node slurm-gpus-per-node slurm-gres", "use gpus: 2"},
+	{"cpus-per-task slurm-cpus-per-task", "use cpus: 8"},
+	{"mem-gb slurm-mem", "use memory: 32GiB"},
 	{"requeue", "use restart: on-timeout:5"},
 }
 

@@ -1,6 +1,7 @@
 package folder
 
 import (
+	"fmt"
 	"io/fs"
 	"os"
 	"path"
@@ -11,6 +12,7 @@ import (
 
 	"berth/cmd/berth/local"
 	"berth/internal/platform"
+	"berth/model/setupcache"
 	"berth/runtime/archive"
 )
 
@@ -24,6 +26,7 @@ type Selection struct {
 	Err      error // an ignore file can't be read, so the selection may have private files
 
 	rules        *ignoreRules
+	ignored      map[string]bool   // by the path on this machine
 	archivePaths map[string]string // paths in the archive, by the path on this machine
 	targets      map[string]string // new targets of links, by the path of the link in the archive
 }
@@ -46,7 +49,7 @@ type DeadLinks struct {
 // of its target only if the target is inside one of the directories in followed: a link in an untrusted repository may
 // lead to ~/.ssh. dir.Path and the paths in followed must be absolute and without links.
 func Select(env local.Env, dir archive.Source, followed []string) *Selection {
-	s := &Selection{archivePaths: map[string]string{}, targets: map[string]string{}}
+	s := &Selection{ignored: map[string]bool{}, archivePaths: map[string]string{}, targets: map[string]string{}}
 	rules := newIgnoreRules(env, dir.Path)
 	var resultLists []string
 	s.addSource(dir, func(file string, isDir bool) bool {
@@ -54,8 +57,17 @@ func Select(env local.Env, dir archive.Source, followed []string) *Selection {
 			resultLists = append(resultLists, file)
 			return true
 		}
-		return rules.isIgnored(file, isDir)
+		if rules.isIgnored(file, isDir) {
+			s.ignored[file] = true
+		}
+		return s.ignored[file]
 	})
+	for _, name := range setupcache.ProjectFiles() {
+		if file := filepath.Join(dir.Path, name); s.ignored[file] && !rules.berthIgnore.MatchPath(rules.key(file), false) {
+			rules.warnings = append(rules.warnings,
+				fmt.Sprintf("warning: skipping %s, which git ignores. In .berthignore, add !%[1]s to upload it, or %[1]s to hide this warning", name))
+		}
+	}
 	s.skipResults(resultLists, rules)
 	s.Warnings, s.Err, s.rules = rules.warnings, rules.err, rules
 	for i := 0; i < len(s.Entries); i++ { // a followed link adds entries
@@ -66,6 +78,21 @@ func Select(env local.Env, dir archive.Source, followed []string) *Selection {
 	isReplacedLink := func(e Entry) bool { return e.Info.Mode().Type() == fs.ModeSymlink && s.archivePaths[e.File] == "" }
 	s.Entries = slices.DeleteFunc(s.Entries, isReplacedLink)
 	return s
+}
+
+// IsExcluded reports whether a path is missing from the archive because of a rule, rather than because it was deleted.
+func (s *Selection) IsExcluded(archivePath string) bool {
+	_, below, _ := strings.Cut(archivePath, "/")
+	for name := path.Clean(below); name != "." && name != "/"; name = path.Dir(name) {
+		file := filepath.Join(s.Sources[0].Path, name)
+		if s.archivePaths[file] != "" {
+			break
+		}
+		if s.ignored[file] || slices.Contains(s.Results, name) || s.rules.berthIgnore.MatchPath(s.rules.key(file), name != below) {
+			return true
+		}
+	}
+	return false
 }
 
 // addSource adds a directory or a file. source.IsIgnored is set twice: first for the walk here, and then for the later

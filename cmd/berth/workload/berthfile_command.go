@@ -36,16 +36,9 @@ func readCommand(s input.Setting, mayBeArguments bool) ([]string, error) {
 	return []string{joinCommands(items)}, nil
 }
 
-// joinCommands returns a script that stops at the first command that fails.
+// joinCommands returns a script that stops at the first command that fails. See also strictScript.
 func joinCommands(commands []string) string {
-	var lines []string
-	for i, command := range commands {
-		lines = append(lines, strings.TrimSpace(command))
-		if i < len(commands)-1 && endsWithAndList.MatchString(maskShell(lines[len(lines)-1])) {
-			lines = append(lines, "(exit $?)") // set -e ignores the failure of a in "a && b"
-		}
-	}
-	script := strings.Join(lines, "\n")
+	script := strings.Join(output.Map(commands, strings.TrimSpace), "\n")
 	if strings.Contains(script, "\n") {
 		return "set -e\n" + script
 	}
@@ -53,7 +46,6 @@ func joinCommands(commands []string) string {
 }
 
 var (
-	endsWithAndList = regexp.MustCompile(`&&\s*[^;\n]*[^\s&|\\;][ \t;]*$`)
 	// lastCommand matches the last pipeline of a masked script. The & of a redirection doesn't separate commands.
 	lastCommand = regexp.MustCompile(`(?:[<>|]&|&>|\|\s*\n|[^;&\n])*$`)
 	// outputFilters matches the end of a pipeline that only processes a program's output.

@@ -7,6 +7,7 @@ import (
 	"testing"
 
 	"berth/model"
+	"berth/test/support/need"
 )
 
 func TestAppendArguments(t *testing.T) {
@@ -31,18 +32,49 @@ func TestCommandListInShell(t *testing.T) {
 		`A=1,echo $A "$@" # note,echo end`: "1 x\nend\n",
 		`false && true,echo "$@"`:          "failed",
 		`true && true,echo ${1:-none}`:     "x\n",
+		`echo $1 | cat,true`:               "x\n",
 		`echo $1,false,echo end`:           "x\nfailed",
 	} {
 		command, err := appendArguments(&task{command: []string{joinCommands(strings.Split(list, ","))}}, []string{"x"})
 		if err != nil {
 			t.Fatal(err)
 		}
-		got, err := exec.CommandContext(t.Context(), "sh", "-c", command[0]).Output()
+		got, err := exec.CommandContext(t.Context(), "sh", "-c", strictScript(command[0])).Output()
 		if err != nil {
 			got = append(got, "failed"...)
 		}
 		if string(got) != want {
 			t.Errorf("%s: got %q, want %q", list, got, want)
+		}
+	}
+}
+
+func TestStrictScript(t *testing.T) {
+	need.Programs(t, "bash")
+	for script, want := range map[string]string{
+		"false && \\\n true # why":                 "",
+		"for i in 1; do false && true; done":       "",
+		"if true; then\nfalse && true\nelse :; fi": "",
+		"case a in a) false && true;; esac":        "",
+		"false | cat":                              "",
+		"yes | false | cat":                        "",
+		"true && cat <<E\né && b\nE":               "é && b\nend\n",
+		"if :; then : && cat <<E\na\nE\nfi":        "a\nend\n",
+		"[ -f /none ] && false\n! : && false\nfor i in 1; do false && break; done\nif false && :; then :; fi": "end\n",
+		"case a in a) : && :;; esac; { : && :; }; false && : || :; set +e; false && :":                        "end\n",
+		": && :\nyes | read a; a=`yes | cat | head -1`; if ! yes | grep -q y; then false; fi":                 "end\n",
+	} {
+		strict := strictScript(joinCommands([]string{script, "echo end"}))
+		if got, err := exec.CommandContext(t.Context(), "bash", "-c", strict).CombinedOutput(); string(got) != want || (err != nil) != (want == "") {
+			t.Errorf("%s: got %q, %v, want %q", strict, got, err, want)
+		}
+	}
+}
+
+func TestSettingHints(t *testing.T) {
+	for key, want := range map[string]string{"shm_size": "mean shm-size", "timeout_min": "max-duration: ", "slurm_partition": "pool="} {
+		if got := taskLevel.hintFor(key); !strings.Contains(got, want) {
+			t.Errorf("%s: %s", key, got)
 		}
 	}
 }

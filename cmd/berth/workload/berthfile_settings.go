@@ -85,6 +85,9 @@ func (at level) hintFor(name string) string {
 	if at == taskLevel && (name == setupKey || name == "name") {
 		return "This setting belongs at the top level of the file"
 	}
+	if dashed := strings.ReplaceAll(name, "_", "-"); at.flags(&requestFlags{}).Lookup(dashed) != nil {
+		return "Did you mean " + dashed + "?"
+	}
 	if hint := cli.SettingHint(name); hint != "" {
 		return "Hint: " + hint
 	}

@@ -1,9 +1,11 @@
 package workload
 
 import (
+	"cmp"
 	"errors"
 	"regexp"
 	"slices"
+	"strings"
 
 	"berth/cmd/berth/cli"
 	"berth/cmd/berth/input"
@@ -67,4 +69,21 @@ func (n *createFlags) checkRequired() error {
 		}
 	}
 	return errors.Join(missing...)
+}
+
+var (
+	launcherVariable = regexp.MustCompile(`\$\{?((?:SKYPILOT|DSTACK)_(\w+))`)
+	// ownVariables has berth's equivalents of SkyPilot's and dstack's variables, by name without the prefix.
+	ownVariables = map[string]string{
+		"NODE_RANK": "$BERTH_RANK", "NUM_NODES": "$BERTH_SIZE", "NODES_NUM": "$BERTH_SIZE", "NODE_IPS": "$BERTH_HOSTS", "NODES_IPS": "$BERTH_HOSTS",
+		"MASTER_NODE_IP": "$MASTER_ADDR", "MPI_HOSTFILE": "$BERTH_HOSTFILE", "NUM_GPUS_PER_NODE": "$PET_NPROC_PER_NODE", "GPUS_PER_NODE": "$PET_NPROC_PER_NODE",
+	}
+)
+
+func noteForeignVariables(a *cli.App, script string, env []process.EnvVar) {
+	for _, m := range launcherVariable.FindAllStringSubmatch(script, -1) {
+		if !strings.Contains(script, m[1]+"=") && !slices.ContainsFunc(env, func(v process.EnvVar) bool { return v.Name == m[1] }) {
+			a.WarnOnce("the command uses $"+m[1]+", which won't be set", "In a gang, use "+cmp.Or(ownVariables[m[2]], "the variables in docs/users/gangs.md"))
+		}
+	}
 }

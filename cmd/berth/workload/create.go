@@ -110,6 +110,13 @@ func (n *createFlags) completeRequest(ctx context.Context, a *cli.App, cl *clien
 	if err := n.variables.refuseSecrets(ctx, cl, n.request.Template.Name); err != nil {
 		return err
 	}
+	if n.fromFile.command == nil {
+		if command, err = n.inSubdirectory(a, command); err != nil {
+			return err
+		}
+	} else if len(command) == 1 {
+		command = []string{strictScript(command[0])}
+	}
 	return n.blameTemplate(setCommand(ctx, cl, &n.request, command))
 }
 

@@ -204,7 +204,7 @@ func instanceDetail(n *cli.NameResolver, r *instanceReport, isWide bool) []outpu
 	}
 	warnings := warningSections(i.Warnings, func(text string) string { return n.About(i, text) })
 	return slices.Concat(state, warnings, r.explanationSections(n), r.endpointSections(n), arraySections(n, i), runs(n, i),
-		provenanceSections(i.Provenance), request, volumeSections(n, i), lifetime, r.historySections(n, isWide))
+		provenanceSections(i.Provenance, i.Kind), request, volumeSections(n, i), lifetime, r.historySections(n, isWide))
 }
 
 func imageUpdateText(image *model.PinnedImage) string {

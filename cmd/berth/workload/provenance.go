@@ -44,7 +44,7 @@ func addProvenance(a *cli.App, files *folder.Selection, r *model.CreateInstanceR
 }
 
 // provenanceSections describe the code of an instance or a run. p may be nil.
-func provenanceSections(p *model.Provenance) []output.Section {
+func provenanceSections(p *model.Provenance, kind model.RunKind) []output.Section {
 	if p == nil {
 		return nil
 	}
@@ -54,6 +54,9 @@ func provenanceSections(p *model.Provenance) []output.Section {
 	}
 	if p.IsDirty {
 		commit += " (dirty)"
+	}
+	if kind != model.KindJob {
+		commit += " (at creation; syncs don't update it)"
 	}
 	return []output.Section{{Label: "Commit", IsVerbatim: true, Text: commit}, {Label: "Upload", IsVerbatim: true, Text: p.Upload}}
 }

@@ -5,6 +5,7 @@ import (
 	"context"
 	"crypto/rand"
 	"path"
+	"path/filepath"
 	"slices"
 	"strings"
 
@@ -135,8 +136,12 @@ func (r *runFlags) run(ctx context.Context, a *cli.App, cl *client.Client, name 
 	if r.file != nil && of == nil {
 		a.PrintNote("Using settings from %s (pass -f %s to ignore them)", r.file.path, noFile)
 	}
+	startDir := filepath.Join(r.upload.dir, r.upload.subdirectory(a.Env))
 	if of != nil {
-		name, r.fromFile.command = model.Slugify(of.name), of.command
+		name, r.fromFile.command, startDir = model.Slugify(of.name), of.command, r.upload.dir
+		if err := r.upload.checkArguments(a.Env, command); err != nil {
+			return err
+		}
 		if command, err = appendArguments(of, command); err != nil {
 			return err
 		}
@@ -145,9 +150,10 @@ func (r *runFlags) run(ctx context.Context, a *cli.App, cl *client.Client, name 
 	if err := cmp.Or(r.chooseTemplate(name, command), r.mergeGroups()); err != nil {
 		return err
 	}
-	noteSlurmScripts(a, r.upload.dir, command, r.request.JobArray != nil)
+	noteSlurmScripts(a, startDir, command, r.request.JobArray != nil)
+	noteForeignVariables(a, shellLine(command), r.request.Env)
 	noteUnusedValues(a, &r.request, command)
-	if err := cmp.Or(checkSrun(a, r.upload.dir, command), r.blameTemplate(r.checkTemplate(ctx, cl, command)), r.checkAwaitedTasks(ctx, cl)); err != nil {
+	if err := cmp.Or(checkSrun(a, startDir, command), r.blameTemplate(r.checkTemplate(ctx, cl, command)), r.checkAwaitedTasks(ctx, cl)); err != nil {
 		return err
 	}
 	if r.upload.isFromFile() {

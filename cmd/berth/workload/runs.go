@@ -67,7 +67,7 @@ func runDetail(n *cli.NameResolver, r *model.Run) []output.Section {
 	warnings := warningSections(r.Warnings, func(text string) string {
 		return n.InWorkspace(r.Workspace, n.WithOwner(r.User, n.InstanceOfRun(r), n.WithID(r.Instance, text)))
 	})
-	return slices.Concat(about, provenanceSections(r.Spec.Provenance), warnings, moneySections(r), logSections(r),
+	return slices.Concat(about, provenanceSections(r.Spec.Provenance, r.Kind), warnings, moneySections(r), logSections(r),
 		[]output.Section{{Label: "Timeline", Rows: timeRows(&r.Times)}})
 }
 

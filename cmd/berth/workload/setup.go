@@ -121,7 +121,7 @@ func (n *createFlags) setupRequest(base *model.RunSpec) (*model.CreateInstanceRe
 	r, of := &own.request, &n.request
 	r.Description, r.Project, r.StoragePolicy = setupDescription, of.Project, "delete"
 	r.Template, r.Kind, r.Image = of.Template, model.KindJob, base.Image // the template decides the data directory
-	r.Command = setupcache.Command(own.setup.rootScript(), strings.Join(n.file.setup.command, ""), own.setup.inputs)
+	r.Command = setupcache.Command(strictScript(own.setup.rootScript()), strictScript(strings.Join(n.file.setup.command, "")), own.setup.inputs)
 	r.Entrypoint, r.Init = []string{""}, new(false)
 	r.Secrets, r.Shares, r.ResultsAccess, r.Env = shared.request.Secrets, shared.request.Shares, of.ResultsAccess, n.setupEnv(&shared)
 	r.Resources.GPUCount, r.Resources.NodeSelector = cmp.Or(r.Resources.GPUCount, new(0)), of.Resources.NodeSelector

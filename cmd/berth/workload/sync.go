@@ -19,6 +19,7 @@ import (
 	"berth/cmd/berth/output"
 	"berth/internal/words"
 	"berth/model"
+	"berth/model/setupcache"
 	"berth/runtime/archive"
 )
 
@@ -67,10 +68,16 @@ func syncCommand(a *cli.App) *cobra.Command {
 			if len(args) > 0 { // may include the owner
 				ref = args[0]
 			}
+			noteStaleSetup(c.Context(), a, cl, inst, slices.Concat(done.Updated, done.Deleted))
+			if err == nil && force && len(done.Conflicts) > 0 {
+				return model.Errorf(model.CodeConflict, "can't sync %s: blocked by other files created in %s", summarizeNames(done.Conflicts), ref).
+					Advise("Move or delete them in `berth shell %s`, then sync again", ref)
+			}
 			return cmp.Or(err, conflictError(ref, done.Conflicts))
 		}),
 	}
 	c.Flags().BoolVar(&force, "force", false, "resolve conflicts by overwriting or deleting the instance's files")
+	c.Flags().BoolVar(&typed.allowsAnyName, "any-name", false, "accept a DIRECTORY with a different name, such as another clone")
 	c.Flags().StringArrayVar(&typed.followed, "follow-links", nil, "also follow symlinks into this directory (repeatable)")
 	cli.Must(c.MarkFlagDirname("follow-links"))
 	return c
@@ -108,12 +115,15 @@ func (u *uploadFlags) sync(ctx context.Context, a *cli.App, cl *client.Client, i
 	if err != nil {
 		return done, err
 	}
-	from := uploadFlags{followed: u.followed}
+	from := uploadFlags{followed: u.followed, name: path.Base(inst.StartDir), allowsAnyName: u.allowsAnyName}
 	if !u.isFromFile() {
 		from.dir = u.dir
 	}
 	if origin := folder.LoadOrigin(a.Env, id); origin != nil {
 		from.dir, from.followedByFile = cmp.Or(from.dir, origin.Dir), origin.Followed
+		if dir, _ := resolvePath(a.Env, from.dir); dir == origin.Dir {
+			from.allowsAnyName = true
+		}
 	}
 	if err := from.checkSync(ctx, a.Env, cl, inst); err != nil {
 		return done, err
@@ -159,8 +169,9 @@ func (u *uploadFlags) checkSync(ctx context.Context, env local.Env, cl *client.C
 	}
 	// Syncing the wrong directory would delete the project's files.
 	dir, err := resolvePath(env, u.dir)
-	if want := path.Base(inst.StartDir); err == nil && filepath.Base(dir) != want {
-		return cli.Usagef("can't sync %s: %s was created from a directory named %s", dir, inst.Name, want)
+	if err == nil && !u.allowsAnyName && filepath.Base(dir) != u.name {
+		return cli.Usagef("can't sync %s: %s was created from a directory named %s", dir, inst.Name, u.name).
+			Advise("If it's the same project: `berth sync %s %s --any-name`", inst.Name, cli.LocalQuote(dir))
 	}
 	return err
 }
@@ -181,6 +192,7 @@ func (t *transfer) sync(ctx context.Context, cl *client.Client, inst *model.Inst
 		return done, err
 	}
 	changes := archive.Diff(before, current, policy)
+	changes.Deleted = slices.DeleteFunc(changes.Deleted, files.IsExcluded)
 	if t.isFileIncomplete { // an unreadable file looks like a deleted one
 		changes.Deleted = nil
 	}
@@ -231,5 +243,15 @@ func saveOrigin(a *cli.App, inst *model.Instance, origin *folder.Origin) {
 	}
 	if err := origin.Save(a.Env, inst.ID); err != nil {
 		a.PrintNote("warning: can't remember which directory to sync to %s: %v", inst.Name, err)
+	}
+}
+
+// noteStaleSetup goes by file names. An exact answer needs berth.yaml, which a sync doesn't read.
+func noteStaleSetup(ctx context.Context, a *cli.App, cl *client.Client, inst *model.Instance, changed []string) {
+	if !slices.ContainsFunc(append(setupcache.ProjectFiles(), berthFileName), func(name string) bool { return slices.Contains(changed, name) }) {
+		return
+	}
+	if run, err := cl.Runs.Get(ctx, inst.Run); err == nil && setupcache.IsImage(run.Spec.Image) {
+		a.PrintNote("The setup may be out of date. To update it and keep your files: berth up %s --recreate", inst.Name)
 	}
 }

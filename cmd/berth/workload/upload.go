@@ -35,6 +35,9 @@ type uploadFlags struct {
 	followed       []string // from the command line
 	followedByFile []string // of berth.yaml; checkFollowed has checked these paths
 
+	name          string // of the directory in the instance; empty: the local name
+	allowsAnyName bool   // a sync accepts a directory with any name
+
 	isSynced bool           // send prepares the instance for later syncs
 	origin   *folder.Origin // set by send
 
@@ -190,7 +193,7 @@ func (u *uploadFlags) open(env local.Env) (*archive.Source, error) {
 	if err != nil {
 		return nil, fmt.Errorf("--upload: %w", err)
 	}
-	return &archive.Source{Path: dir, Name: filepath.Base(dir), Root: root}, nil
+	return &archive.Source{Path: dir, Name: cmp.Or(u.name, filepath.Base(dir)), Root: root}, nil
 }
 
 // nameOnDisk returns the name that the directory gets on the disk of the instance.

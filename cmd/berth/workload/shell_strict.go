@@ -1,0 +1,124 @@
+package workload
+
+import (
+	"regexp"
+	"strings"
+
+	"mvdan.cc/sh/v3/syntax"
+)
+
+// enablePipefail does nothing in a shell that lacks the option.
+const enablePipefail = "command set -o pipefail 2>/dev/null || true; "
+
+var (
+	// condition matches commands whose failure is an answer, not an error.
+	condition = regexp.MustCompile(`^(\(\(|(!|\[\[?|test|command -v|which|type|hash|[efp]?grep|cmp)\s|"?\$\{?\w+\}?"?$)`)
+	jump      = regexp.MustCompile(`^(break|continue|return|exit)($|[\s;])`)
+	// These match the two ends of a pipe whose writer is expected to fail when the reader exits.
+	endlessWriter = regexp.MustCompile(`^yes($|\s)`)
+	partialReader = regexp.MustCompile(`^(head($|\s)|[ef]?grep\s(.*\s)?(-\w*[qm]|--quiet|--max-count)|awk\s.*\bexit\b|sed\s.*[\d/; ]q\b)`)
+)
+
+// strictScript exposes the failures that set -e ignores: that of a in "a && b" and in "a | b". Line numbers don't change.
+func strictScript(script string) string {
+	file, err := syntax.NewParser().Parse(strings.NewReader(script), "")
+	if err != nil {
+		return script // the shell reports it
+	}
+	e := &scriptEditor{script: script, inserts: make([]string, len(script)+1)}
+	syntax.Walk(file, e.visit)
+	var out strings.Builder
+	if e.needsPipefail {
+		out.WriteString(enablePipefail)
+	}
+	for i, text := range e.inserts {
+		out.WriteString(text + script[i:min(i+1, len(script))])
+	}
+	return out.String()
+}
+
+type scriptEditor struct {
+	script        string
+	inserts       []string // by offset
+	needsPipefail bool
+}
+
+func (e *scriptEditor) text(n syntax.Node) string {
+	if n == nil {
+		return ""
+	}
+	return e.script[n.Pos().Offset():min(int(n.End().Offset()), len(e.script))] // #nosec G115 -- an offset in a string
+}
+
+func (e *scriptEditor) visit(node syntax.Node) bool {
+	switch n := node.(type) {
+	case *syntax.File:
+		e.checkLists(n.Stmts, syntax.Pos{})
+	case *syntax.Subshell:
+		e.checkLists(n.Stmts, syntax.Pos{})
+	case *syntax.CaseItem:
+		e.checkLists(n.Stmts, n.OpPos)
+	case *syntax.Block:
+		e.checkLists(n.Stmts, n.Rbrace)
+	case *syntax.ForClause:
+		e.checkLists(n.Do, n.DonePos)
+	case *syntax.WhileClause:
+		e.checkLists(n.Do, n.DonePos)
+	case *syntax.IfClause:
+		if n.Else != nil {
+			e.checkLists(n.Then, n.Else.Pos())
+		} else {
+			e.checkLists(n.Then, n.FiPos)
+		}
+	case *syntax.BinaryCmd:
+		if n.Op == syntax.Pipe || n.Op == syntax.PipeAll {
+			e.checkPipe(n)
+		}
+	case *syntax.CmdSubst: // offsets are unreliable after an escape in backquotes
+		return !n.Backquotes || !strings.Contains(e.text(n), `\`)
+	}
+	return true
+}
+
+// checkLists repeats the status of each "a && b" as a command of its own. That goes in front of whatever follows, which
+// keeps it out of comments and heredocs. end is the keyword that closes the statements, if any.
+func (e *scriptEditor) checkLists(statements []*syntax.Stmt, end syntax.Pos) {
+	for i, s := range statements {
+		list, ok := s.Cmd.(*syntax.BinaryCmd)
+		if !ok || list.Op != syntax.AndStmt || s.Background || e.isCondition(list.X) || jump.MatchString(e.text(list.Y)) {
+			continue
+		}
+		next := end
+		if i+1 < len(statements) {
+			next = statements[i+1].Pos()
+		}
+		if !next.IsValid() {
+			continue
+		}
+		if !s.Semicolon.IsValid() && s.End().Line() == next.Line() {
+			e.inserts[next.Offset()] += "; "
+		}
+		e.inserts[next.Offset()] += "(exit $?); "
+	}
+}
+
+func (e *scriptEditor) isCondition(s *syntax.Stmt) bool {
+	if pair, ok := s.Cmd.(*syntax.BinaryCmd); ok && !s.Negated {
+		return e.isCondition(pair.Y) || pair.Op == syntax.AndStmt && e.isCondition(pair.X)
+	}
+	return condition.MatchString(e.text(s))
+}
+
+func (e *scriptEditor) checkPipe(pipe *syntax.BinaryCmd) {
+	_, isSimple := pipe.X.Cmd.(*syntax.CallExpr) // in "yes | a | b", only yes may fail
+	if isEndless := isSimple && endlessWriter.MatchString(e.text(pipe.X.Cmd)); !isEndless && !partialReader.MatchString(e.text(pipe.Y.Cmd)) {
+		e.needsPipefail = true
+		return
+	}
+	start := pipe.X.Pos().Offset()
+	if e.script[start] == '!' { // negates the whole pipeline
+		start++
+	}
+	e.inserts[start] += " { "
+	e.inserts[pipe.OpPos.Offset()] += " || true; } " // not only 141: Python exits with 1 or 120 on a broken pipe
+}

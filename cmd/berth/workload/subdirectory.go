@@ -1,0 +1,63 @@
+package workload
+
+import (
+	"os"
+	"path"
+	"path/filepath"
+	"slices"
+	"strings"
+
+	"berth/cmd/berth/cli"
+	"berth/cmd/berth/local"
+	"berth/model/process"
+)
+
+// subdirectory returns the current directory's path below the directory that berth.yaml uploads, or "" if it isn't below.
+func (u *uploadFlags) subdirectory(env local.Env) string {
+	if !u.isFromFile() {
+		return ""
+	}
+	root, _ := resolvePath(env, u.dir) // after an error, Rel fails
+	here, _ := resolvePath(env, ".")
+	below, err := filepath.Rel(root, here)
+	if err != nil || below == "." || !filepath.IsLocal(below) {
+		return ""
+	}
+	return filepath.ToSlash(below)
+}
+
+// inSubdirectory makes a typed command start in the uploaded copy of the current directory. The spec's WorkDir must remain
+// the upload's root, where syncs and the setup's files go.
+func (n *createFlags) inSubdirectory(a *cli.App, command []string) ([]string, error) {
+	dir := n.upload.subdirectory(a.Env)
+	if dir == "" || len(command) == 0 {
+		return command, nil
+	}
+	if strings.Join(n.request.Entrypoint, "") != "" || strings.HasPrefix(command[0], "-") { // arguments for an entrypoint
+		return command, n.upload.checkArguments(a.Env, command)
+	}
+	a.PrintNote("The command starts in subdirectory %s", dir)
+	cd := "cd " + cli.ShellQuote("./"+dir) + " || exit; "
+	if len(command) == 1 {
+		return []string{cd + command[0]}, nil
+	}
+	return slices.Concat(process.ShellCommand("-c", cd+`exec "$@"`, "sh"), command), nil
+}
+
+// checkArguments refuses paths that would mean another file to a command that starts at the upload's root.
+func (u *uploadFlags) checkArguments(env local.Env, arguments []string) error {
+	dir := u.subdirectory(env)
+	if dir == "" {
+		return nil
+	}
+	for _, argument := range arguments {
+		_, value, _ := strings.Cut(argument, "=")
+		for _, name := range []string{argument, value} {
+			if _, err := os.Lstat(env.Path(name)); err == nil && name != "" && !filepath.IsAbs(name) {
+				return cli.Usagef("ambiguous path %s: the command starts in %s, not in the current directory", name, u.dir).
+					Advise("Use %s instead, or change to that directory", cli.LocalQuote(path.Join(dir, filepath.ToSlash(name))))
+			}
+		}
+	}
+	return nil
+}
