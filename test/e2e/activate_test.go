@@ -48,6 +48,16 @@ func TestEnvReferences(t *testing.T) {
 	anna.write("train/berth.yaml", smallSizes+"image: stack:1\nenv: {PATH: '/base/bin:$PATH', CODE: $PWD}\n"+
 		"setup: mkdir .venv && touch $CODE/.venv/pyvenv.cfg && cp -r /opt/venv/bin .venv\n")
 	wantText(t, run("-- python"), "venv yes\n")
+
+	anna.write("train/sub/a b", "inner\n")
+	for _, args := range []string{"-- cat 'a b'", "-- 'python && cat a*'", "s --sweep 'f=a b' -- cat {f} && berth logs s_0",
+		"q --sweep 'f=a b' -- sh -c 'cat {f}' && berth logs q_0"} {
+		wantText(t, anna.sh("train/sub", "berth run --trust "+args), "inner\n")
+	}
+	for _, script := range []string{`cd none && true\ntrue`, "nosuchpip | tee log"} {
+		anna.write("train/berth.yaml", smallSizes+"image: stack:1\nsetup: \""+script+"\"\n")
+		wantText(t, run("-- true 2>&1 || true"), "setup failed")
+	}
 }
 
 // TestKernelOfLaterEnvironment uses Debian's Jupyter, and an environment that's created in the running notebook.
