@@ -20,7 +20,7 @@ func installPythons(t *testing.T) {
 	t.Helper()
 	t.Chdir(t.TempDir())
 	for name := range strings.FieldsSeq(`venv/pyvenv.cfg venv/bin/python3 base/condabin base/conda-meta base/bin/python3
-		base/bin/jupyter-lab other/conda-meta other/bin/python3 other/bin/jupyter-lab plain/bin/python3`) {
+		base/bin/jupyter-lab other/conda-meta other/bin/python3 other/bin/jupyter-lab plain/bin/python3 tools/papermill`) {
 		write(t, name, "")
 	}
 }
@@ -58,6 +58,7 @@ func TestNeedsKernel(t *testing.T) {
 	installPythons(t)
 	for path, want := range map[string]bool{
 		"venv/bin:base/bin": true, "later/.venv/bin:base/bin": true, "base/bin": false, "other/bin:base/bin": false, "venv/bin": false,
+		"venv/bin:tools": true, "other/bin:tools": true,
 	} {
 		if got := (variables{"PATH": path}).needsKernel(); got != want {
 			t.Errorf("%s: got %v", path, got)

@@ -21,6 +21,8 @@ var files embed.FS
 const (
 	variablesFile = process.ActivateDir + "/variables.json"
 	profileLink   = "/etc/profile.d/zz-berth.sh"
+	systemBashrc  = "/etc/bash.bashrc"
+	bashrcHook    = "\ncase $- in *i*) [ ! -r " + process.ActivateDir + "/interactive.sh ] || . " + process.ActivateDir + "/interactive.sh ;; esac\n"
 )
 
 // Install records this process's environment as the container's, and installs the hooks that restore it. It needs
@@ -41,15 +43,26 @@ func Install() error {
 
 // needsKernel reports whether Jupyter may be running on a different Python than the active one.
 func (v variables) needsKernel() bool {
-	server, python := v.dirOf("jupyter-lab", "jupyter-notebook", "jupyter-nbconvert"), v.dirOf("python3")
-	isCreatedLater := func(dir string) bool { return strings.Contains(dir, "env") && !exists(dir, ".") }
-	return server != "" && python != "" && (python != server && python != "/usr/bin" || slices.ContainsFunc(v.path(), isCreatedLater))
+	python := v.dirOf("python3")
+	return slices.ContainsFunc([]string{"jupyter-lab", "jupyter-notebook", "jupyter-nbconvert", "jupyter-execute", "papermill"}, func(program string) bool {
+		dir := v.dirOf(program)
+		return dir != "" && python != "" && (python != dir && python != "/usr/bin" || v.expectsEnvironment())
+	})
+}
+
+// expectsEnvironment reports whether PATH leads to an environment that doesn't exist yet.
+func (v variables) expectsEnvironment() bool {
+	return slices.ContainsFunc(v.path(), func(dir string) bool { return strings.Contains(dir, "env") && !exists(dir, ".") })
 }
 
 // writeFiles gives the files to root, because root's login shells run them too.
 func writeFiles(container variables) error {
 	err := fs.WalkDir(files, "files", func(name string, entry fs.DirEntry, _ error) error {
 		target := process.ActivateDir + strings.TrimPrefix(name, "files")
+		if entry.Name() == "jupyter" && !container.needsKernel() { // every exec has it in JUPYTER_PATH
+			_ = os.RemoveAll(target)
+			return fs.SkipDir
+		}
 		if entry.IsDir() {
 			return errors.Join(os.MkdirAll(target, 0o755), os.Lchown(target, 0, 0)) // #nosec G301 -- for all users
 		}
@@ -60,11 +73,25 @@ func writeFiles(container variables) error {
 		return err
 	}
 	_ = os.Symlink(process.ActivateDir+"/profile.sh", profileLink) // it may exist, or the image may have no profile.d
+	if container.customPython() != "" || container.expectsEnvironment() {
+		hookSystemBashrc()
+	}
 	encoded, err := json.Marshal(container)
 	if err != nil {
 		return err
 	}
 	return update(variablesFile, encoded)
+}
+
+// hookSystemBashrc reaches the non-login shells that berth doesn't start, if the image has the file.
+func hookSystemBashrc() {
+	if content := readSmallFile(systemBashrc); content == nil || bytes.Contains(content, []byte(bashrcHook)) {
+		return
+	}
+	if file, err := os.OpenFile(systemBashrc, os.O_WRONLY|os.O_APPEND, 0); err == nil {
+		_, _ = file.WriteString(bashrcHook)
+		_ = file.Close()
+	}
 }
 
 // update leaves an unchanged file alone, so a restart works on a full disk.

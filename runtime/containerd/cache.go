@@ -42,6 +42,9 @@ func (r *Runtime) mountCache(ctx context.Context, c *creation, root string, oci 
 		c.cacheProblem = err.Error()
 		return unmount, nil
 	}
+	process := *oci.Process
+	process.Env = divertBuilds(process.Env, m.Destination, hidden)
+	oci.Process = &process
 	if c.record.Spec, err = typeurl.MarshalAny(&oci); err == nil {
 		_, err = r.client.ContainerService().Update(ctx, c.record, "spec")
 	}

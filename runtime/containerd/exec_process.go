@@ -66,6 +66,10 @@ func execProcess(encoded []byte, spec process.ExecSpec) (*specs.Process, error) 
 	if p == nil {
 		return nil, errors.New("container spec has no process")
 	}
+	if len(p.Args) > 0 && p.Args[0] == process.HelperPath { // PID 1 may have put a kernelspec there (package guest/activate)
+		dirs := process.ActivateDir + "/jupyter:" + envValue(p.Env, "JUPYTER_PATH")
+		p.Env = mergeEnv(p.Env, []string{"JUPYTER_PATH=" + strings.TrimSuffix(dirs, ":")})
+	}
 	p.Args = spec.Command
 	if p.Capabilities != nil {
 		p.Capabilities.Inheritable, p.Capabilities.Ambient = nil, nil // for PID 1 only

@@ -93,6 +93,8 @@ func (p *person) wantInShells(instance, command, want string) {
 		`berth exec $I -- "$C"`, `berth exec $I -- bash -lc "$C"`, `berth ssh -T $I "$C"`, `berth ssh -T $I "bash -lc '$C'"`,
 		typed + `script -qec "berth shell $I" /dev/null`, typed + `script -qec "berth exec $I" /dev/null`,
 		typed + `berth exec -i $I -- bash -i`, typed + `berth ssh -tt $I`, typed + `berth ssh -tt $I bash`,
+		`printf 'bash\n%s; exit\nexit\n' "$C" | script -qec "berth shell $I" /dev/null`,
+		`berth exec $I -- bash -ic "$C"`, `berth exec $I -- bash -lic "($C)"`,
 	} {
 		if out := p.sh("train", "I="+instance+" C='"+command+"'; "+way); !strings.Contains(out, want) {
 			p.T.Errorf("%s: want %q, got:\n%s", way, want, out)

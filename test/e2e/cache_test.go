@@ -92,6 +92,21 @@ func TestCacheOutlastsJobs(t *testing.T) {
 	d.runCached(demo, "test ! -e model")
 }
 
+func TestCacheOmitsBuilds(t *testing.T) {
+	tier.Full(t, "hosts")
+	d := newDaemon(t)
+	d.Up()
+	d.Prepare()
+	const dirs = "${TORCH_EXTENSIONS_DIR-torch_extensions} ${FLASHINFER_WORKSPACE_BASE-flashinfer} ${POETRY_VIRTUALENVS_PATH-pypoetry}"
+	for range 2 {
+		d.runCached(testdaemon.ImageName, "mkdir "+dirs) // fails if they were kept
+	}
+	equal(t, "the user's directories", d.runCached(testdaemon.ImageName, "echo "+dirs, "-e", "FLASHINFER_WORKSPACE_BASE=/mine", "-e", "XDG_CACHE_HOME=/other"),
+		"torch_extensions /mine pypoetry")
+	d.importBuilt(ociarchive.Options{Name: "built:1", Files: map[string][]byte{"root/.cache/torch_extensions/op.so": nil, "root/.config/pypoetry/config.toml": nil}})
+	equal(t, "the image's directories", d.runCached("built:1", "echo "+dirs), "torch_extensions /tmp/berth-flashinfer pypoetry")
+}
+
 func TestCacheShowsImageFiles(t *testing.T) {
 	tier.Full(t, "hosts")
 	for _, namespaces := range []string{"auto", "off"} {

@@ -22,6 +22,9 @@ static PyModuleDef module = {PyModuleDef_HEAD_INIT, "fast", "first build"};
 PyMODINIT_FUNC PyInit_fast(void) { return PyModule_Create(&module); }
 `
 
+const trainNotebook = `{"nbformat": 4, "nbformat_minor": 4, "metadata": {}, "cells": [
+{"cell_type": "code", "metadata": {}, "execution_count": null, "outputs": [], "source": "%run train.py"}]}`
+
 var pythonProjects = []pythonProject{
 	{"uv", "/opt/berth/project/.venv", map[string]string{
 		"pyproject.toml": projectMetadata + "dependencies = ['humanize']\n[tool.uv]\n[build-system]\nrequires = ['hatchling']\nbuild-backend = 'hatchling.build'",
@@ -97,8 +100,12 @@ func (project pythonProject) try(p *person, dir string) {
 		run("berth run --trust -- "+dir+" run python train.py", false, "edited in ")
 	}
 
+	const convert = " -- jupyter nbconvert --execute --to markdown --stdout train.ipynb"
+	p.write(dir+"/train.ipynb", trainNotebook)
+	run("berth run --trust"+convert, false, want)
 	run(notebook, false, "")
 	wantText(p.T, p.runCell(dir, "/opt/conda", "%run train.py"), want)
+	run("berth exec "+dir+convert, false, want)
 	p.wantInShells(dir, "python $BERTH_START_DIR/train.py", want)
 	p.must("rm", dir, "--yes", "--wait")
 }

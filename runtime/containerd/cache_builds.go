@@ -1,0 +1,50 @@
+package containerd
+
+import (
+	"os"
+	"path"
+	"path/filepath"
+	"slices"
+
+	"berth/runtime/tenantfiles"
+)
+
+// buildDirs are the directories in ~/.cache where tools find a build by its name or path, not its content. If jobs shared
+// them, one would run another's code. Variables move them, because scripts that remove them would fail on a mount.
+var buildDirs = []struct {
+	name, variable string
+	movedBy        []string // other variables that move it
+	config         string   // a file in the home directory that may move it, and that variable would override
+}{
+	{"torch_extensions", "TORCH_EXTENSIONS_DIR", []string{"XDG_CACHE_HOME"}, ""},
+	{"flashinfer", "FLASHINFER_WORKSPACE_BASE", nil, ""},
+	{"pypoetry", "POETRY_VIRTUALENVS_PATH", []string{"XDG_CACHE_HOME", "POETRY_CACHE_DIR"}, ".config/pypoetry/config.toml"},
+}
+
+// divertBuilds returns env with the variables that keep buildDirs out of the cache at target. It leaves alone those that
+// the user has moved, and those that the image has in hidden, which are already private.
+func divertBuilds(env []string, target, hidden string) []string {
+	isElsewhere := func(variable string) bool {
+		value := envValue(env, variable)
+		return value != "" && !isWithin(path.Clean(value), target)
+	}
+	var defaults []string
+	for _, dir := range buildDirs {
+		isConfigured := dir.config != "" && hasContent(filepath.Dir(hidden), dir.config)
+		if !isConfigured && !hasContent(hidden, dir.name) && !slices.ContainsFunc(dir.movedBy, isElsewhere) {
+			defaults = append(defaults, dir.variable+"=/tmp/berth-"+dir.name)
+		}
+	}
+	return mergeEnv(defaults, env)
+}
+
+// hasContent reports whether name in a tenant's directory is a file, a link or a nonempty directory.
+func hasContent(root, name string) bool {
+	parent, err := tenantfiles.Resolve(root, path.Dir("/"+name))
+	if err != nil {
+		return false
+	}
+	entry := filepath.Join(root, parent, path.Base(name))
+	info, err := os.Lstat(entry)
+	return err == nil && (!info.IsDir() || len(firstNames(entry, 1)) > 0)
+}
