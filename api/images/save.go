@@ -34,6 +34,9 @@ func Save(ctx context.Context, v *api.View, c Container, r model.SaveImageReques
 	if err != nil {
 		return nil, err
 	}
+	if setupcache.IsImage(r.Reference) {
+		return nil, model.InvalidField("reference", "%.80s is reserved for setup images", r.Reference)
+	}
 	return save(ctx, v, c, reference, nil, nil)
 }
 
@@ -79,8 +82,6 @@ func parseNewName(name string) (oci.Reference, error) {
 	switch {
 	case err != nil:
 		return reference, model.InvalidField("reference", "%v", err)
-	case setupcache.IsImage(name):
-		return reference, model.InvalidField("reference", "%.80s is reserved for setup images", name)
 	case reference.Digest() != "":
 		return reference, model.InvalidField("reference", "can't include a digest (use a name like env:1)")
 	}
