@@ -108,7 +108,7 @@ func (a *App) client() (*client.Client, error) {
 func (a *App) newClient(o client.Options) (*client.Client, error) {
 	o.Workspace = cmp.Or(a.workspace, o.Workspace)
 	if project := folder.FindProject(a.Env, "."); project != nil {
-		o.Scope = project.Repository
+		o.Scope = project.Scope
 	}
 	cl, err := client.New(o)
 	if err == nil {

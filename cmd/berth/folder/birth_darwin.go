@@ -2,6 +2,7 @@ package folder
 
 import (
 	"fmt"
+	"time"
 
 	"golang.org/x/sys/unix"
 )
@@ -14,4 +15,13 @@ func (f *Folder) birth() string {
 		return ""
 	}
 	return fmt.Sprintf("%d %d.%09d", s.Ino, s.Btim.Sec, s.Btim.Nsec)
+}
+
+// kernelTimes returns when a file's metadata last changed, or zero. It omits the creation time, which programs can set.
+func kernelTimes(path string) (created, changed time.Time) {
+	var s unix.Stat_t
+	if unix.Lstat(path, &s) != nil {
+		return created, changed
+	}
+	return created, time.Unix(s.Ctim.Unix())
 }

@@ -2,6 +2,7 @@ package folder
 
 import (
 	"fmt"
+	"time"
 
 	"golang.org/x/sys/unix"
 )
@@ -14,4 +15,16 @@ func (f *Folder) birth() string {
 		return ""
 	}
 	return fmt.Sprintf("%d %d.%09d", s.Ino, s.Btime.Sec, s.Btime.Nsec) // some file systems have no creation time
+}
+
+// kernelTimes returns when a file was created and when its inode last changed. Unknown times are zero.
+func kernelTimes(path string) (created, changed time.Time) {
+	var s unix.Statx_t
+	if unix.Statx(unix.AT_FDCWD, path, unix.AT_SYMLINK_NOFOLLOW, unix.STATX_BTIME|unix.STATX_CTIME, &s) != nil {
+		return created, changed
+	}
+	if s.Btime.Sec > 0 {
+		created = time.Unix(s.Btime.Sec, int64(s.Btime.Nsec))
+	}
+	return created, time.Unix(s.Ctime.Sec, int64(s.Ctime.Nsec))
 }

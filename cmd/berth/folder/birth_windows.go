@@ -3,6 +3,8 @@ package folder
 import (
 	"fmt"
 	"os"
+	"time"
+	"unsafe"
 
 	"golang.org/x/sys/windows"
 )
@@ -20,4 +22,23 @@ func (f *Folder) birth() string {
 		return ""
 	}
 	return fmt.Sprintf("%d.%d %d", s.FileIndexHigh, s.FileIndexLow, s.CreationTime.Nanoseconds())
+}
+
+// kernelTimes returns when a file's metadata last changed, or zero. It omits the creation time, which programs can set.
+func kernelTimes(path string) (created, changed time.Time) {
+	f, err := os.Open(path)
+	if err != nil {
+		return created, changed
+	}
+	defer f.Close()
+	var info struct { // FILE_BASIC_INFO
+		_       [3]int64
+		changed windows.Filetime
+		_       int64
+	}
+	buffer := (*byte)(unsafe.Pointer(&info)) // #nosec G103 -- the size is passed too
+	if windows.GetFileInformationByHandleEx(windows.Handle(f.Fd()), windows.FileBasicInfo, buffer, uint32(unsafe.Sizeof(info))) != nil {
+		return created, changed
+	}
+	return created, time.Unix(0, info.changed.Nanoseconds())
 }

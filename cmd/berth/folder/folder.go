@@ -27,8 +27,10 @@ type Folder struct {
 	ID string
 	// Name is for people, such as laptop:~/train.
 	Name string
-	// Repository identifies the project that the folder is in. It's the same in all clones and worktrees of a git
-	// repository, on any machine. Each directory with a berth.yaml is a project of its own.
+	// Scope identifies the project that the folder is in, for job names. It's the same in all clones and worktrees of a
+	// git repository, on any machine. Each directory with a berth.yaml is a project of its own.
+	Scope string
+	// Repository identifies the project for access to its cache. It equals Scope unless .git may be someone else's work.
 	Repository string
 
 	state string // directory for files of this package
@@ -58,11 +60,11 @@ func Find(env local.Env, dir string) (*Folder, error) {
 
 func newFolder(env local.Env, path, state, seed string) *Folder {
 	id, name := identify(env, seed, path)
-	repository := repositoryID(path, func(other string) string {
+	scope, repository := identifyProject(path, state, func(other string) string {
 		id, _ := identify(env, seed, other)
 		return id
 	})
-	return &Folder{Path: path, ID: id, Name: name, Repository: repository, state: state}
+	return &Folder{Path: path, ID: id, Name: name, Scope: scope, Repository: repository, state: state}
 }
 
 // identify returns Folder.ID and Folder.Name for a path.

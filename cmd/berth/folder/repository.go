@@ -16,6 +16,7 @@ import (
 // A repository's identity protects its cache, so it comes only from what a clone's author can't choose: the .git entry,
 // which git refuses to check out, and the URL that the user cloned. Commits don't count, because forks share them. git
 // itself isn't asked, because it would accept a bare repository that is committed as ordinary files.
+// An archive can bring its own .git, so clone.go checks where that came from.
 
 // SettingsFile is the name of the file that makes a directory a project.
 const SettingsFile = "berth.yaml"
@@ -55,12 +56,12 @@ func FindProject(env local.Env, dir string) *Folder {
 	return newFolder(env, resolveFrom(project, "."), "", "") // without local state, which a clone doesn't need
 }
 
-// repositoryID returns Folder.Repository for a directory. folderID returns Folder.ID for a path.
-func repositoryID(dir string, folderID func(string) string) string {
+// identifyProject returns Folder.Scope and Folder.Repository for a directory. folderID returns Folder.ID for a path.
+func identifyProject(dir, state string, folderID func(string) string) (scope, repository string) {
 	project := cmp.Or(findAbove(dir, SettingsFile, ".git"), dir)
 	root := findAbove(project, ".git")
 	if root == "" {
-		return folderID(project)
+		return folderID(project), folderID(project)
 	}
 	gitDir := commonGitDir(root)
 	// The outer repository chooses a submodule's URL and commit, and hosts serve a fork's commits at its parent's URL.
@@ -75,8 +76,18 @@ func repositoryID(dir string, folderID func(string) string) string {
 		below = FoldName(below)
 	}
 	origin := normalizeRemote(root, originURL(readSmallFile(filepath.Join(gitDir, "config"))))
-	sum := sha256.Sum256([]byte(cmp.Or(origin, folderID(gitDir)) + "\x00" + filepath.ToSlash(below)))
-	return encodeID(sum[:])
+	idOf := func(source string) string {
+		sum := sha256.Sum256([]byte(source + "\x00" + filepath.ToSlash(below)))
+		return encodeID(sum[:])
+	}
+	scope = idOf(cmp.Or(origin, folderID(gitDir)))
+	switch {
+	case !isCheckoutOf(root, gitDir):
+		return scope, idOf(folderID(root) + "\x00" + origin)
+	case origin != "" && !isOwnClone(gitDir, state, folderID(gitDir)):
+		return scope, idOf(folderID(gitDir) + "\x00" + origin)
+	}
+	return scope, scope
 }
 
 // commonGitDir returns the git directory that all worktrees of the checkout at root share.

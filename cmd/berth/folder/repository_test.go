@@ -3,6 +3,8 @@ package folder
 import (
 	"path/filepath"
 	"testing"
+
+	"berth/test/support/tier"
 )
 
 // checkGroups checks that two inputs have the same result exactly if they are in the same group.
@@ -54,4 +56,24 @@ func TestRepositoryIdentity(t *testing.T) {
 	if newHome(t); idOf("a") != before {
 		t.Error("the identity depends on the home directory")
 	}
+}
+
+func TestArchiveCannotClaimRepository(t *testing.T) {
+	tier.Gate(t)
+	newHome(t)
+	t.Setenv("XDG_STATE_HOME", "")
+	top := makeFolders(t, "source", "tar", "fresh", "zip", "file", "tree-file", "link", "common/.git", "unborn/.git")
+	shell(t, top, `cd source; touch a; git init -q; git add .; git commit -qm a; cd ..
+		git clone -q source own; git -C own worktree add -q ../tree
+		git init -q ci; (cd ci; git remote add origin ../source; git fetch -q --depth=1; git checkout -q -B main origin/main)
+		(export GIT_COMMITTER_DATE=2020-01-01T00:00:00; git clone -q source evil)
+		tar cC evil . | tar xC tar; tar cC evil . | tar xmC zip; git -C zip status; git -C zip checkout -qb mine
+		tar cC own . | tar xC fresh; touch -t 209901010000 fresh/.git/config
+		cp evil/.git/config unborn/.git; git -C unborn init -q; git -C unborn commit -qm a --allow-empty
+		echo gitdir: ../own/.git >file/.git; cp tree/.git tree-file; ln -s ../own/.git link/.git
+		echo ../../own/.git >common/.git/commondir; echo . >common/.git/gitdir`)
+	idOf := func(dir string) string { return find(t, filepath.Join(top, dir)).Repository }
+	checkGroups(t, [][]string{{"own", "tree", "ci"}, {"tar"}, {"zip"}, {"fresh"}, {"unborn"}, {"file"}, {"tree-file"}, {"link"}, {"common"}}, idOf)
+	shell(t, top, "git -C own reflog expire --expire=all --all")
+	checkGroups(t, [][]string{{"own", "ci"}}, idOf)
 }

@@ -31,7 +31,7 @@ func (n *createFlags) addRepository(env local.Env) error {
 		f.Repository = code.Repository
 	}
 	if home != nil {
-		f.Scope, f.Path = home.Repository, home.Name
+		f.Scope, f.Path = home.Scope, home.Name
 	}
 	return nil
 }
