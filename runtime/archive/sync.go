@@ -118,6 +118,7 @@ func (u *unpacker) applyRecords(records map[string]string) {
 	if dir := records[syncRecord]; dir != "" && u.Trusted && u.root != nil {
 		u.sync = &syncer{u, Policy(records[policyRecord]), BasePath(dir), LoadManifest(u.root, BasePath(dir))}
 		u.content = sha256.New()
+		u.sync.sweepReplaced(dir)
 	}
 	if name := records[deleteRecord]; name != "" && u.sync != nil {
 		u.sync.delete(name)
@@ -136,7 +137,7 @@ func (s *syncer) delete(name string) {
 	case current == "" || strings.HasPrefix(s.base[name], nativeMark):
 	case !s.mayReplace(name, current):
 		return
-	case s.remove(name) != nil && current != dirVersion: // a directory stays if it has other files
+	case !s.discard(name, current) && current != dirVersion: // a directory stays if it has other files
 		return
 	}
 	delete(s.base, name)
@@ -151,7 +152,6 @@ func (s *syncer) add(name string, entry *tar.Header) error {
 		}
 		// Receiving a file takes time, so the destination is checked afterward.
 		staged = path.Join(path.Dir(name), ".berth-"+rand.Text())
-		defer s.remove(staged) //nolint:errcheck // after the rename there is nothing to remove
 	}
 	u.content.Reset()
 	if err := u.create(staged, entry); err != nil {
@@ -178,14 +178,11 @@ func (s *syncer) install(staged, name, version string) error {
 		if version != dirVersion && (s.base[name] == "" || strings.HasPrefix(s.base[name], nativeMark)) {
 			version = nativeMark + version
 		}
+		_ = s.remove(staged) // a leftover is harmless
 	case !s.mayReplace(name, current):
-		return nil
+		return s.remove(staged)
 	default:
-		changesType := current != "" && (current == dirVersion || version == dirVersion)
-		if isBlocked := changesType && s.remove(name) != nil; isBlocked {
-			return nil
-		}
-		if err := root.Rename(staged, name); err != nil {
+		if isDone, err := s.replace(staged, name, current, version); !isDone {
 			return err
 		}
 	}
@@ -194,7 +191,7 @@ func (s *syncer) install(staged, name, version string) error {
 }
 
 func (s *syncer) mayReplace(name, current string) bool {
-	return s.policy == Force || current != unknownVersion && current == strings.TrimPrefix(s.base[name], nativeMark)
+	return s.policy == Force || current != unknownVersion && current == strings.TrimPrefix(s.base[name], nativeMark) && !hasWriter(s.u.root, name)
 }
 
 // remove also drops what the unpacker has cached about directories.

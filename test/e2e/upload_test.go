@@ -87,6 +87,9 @@ func TestEditLoop(t *testing.T) {
 	anna.write("train/a", "3")
 	berth(0, "up")
 	equal(t, "the files after a stop", inside("cat a b"), "32")
+	inside("exec 3>>a; setsid sleep 600 </dev/null >/dev/null 2>&1 &")
+	anna.write("train/a", "4")
+	wantText(t, berth(5, "sync"), "and in train: a\n")
 
 	berth(0, "run", "fit", "--trust", "--", "cd $BERTH_RESULTS; echo weights >9.pt; ln -s $BERTH_RESULTS/9.pt best.pt")
 	berth(0, "job", "results", "fit")

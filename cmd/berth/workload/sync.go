@@ -27,7 +27,8 @@ const syncHelp = `Send your local changes to the directory you uploaded to an in
 running or stopped. It isn't restarted, so notebook kernels keep running.
 
 Files that were changed, created or deleted in the instance are left alone. If you also
-changed one locally, it's reported as a conflict and the exit code is 5.
+changed one locally, it's reported as a conflict and the exit code is 5. A file that's
+open for writing in the instance counts as changed.
 
 NAME defaults to the current directory's instance. DIRECTORY defaults to the one you last
 uploaded or synced to that instance from this machine.`

@@ -1,0 +1,46 @@
+package archive
+
+import (
+	"errors"
+	"os"
+	"path"
+
+	"golang.org/x/sys/unix"
+
+	"berth/internal/platform"
+)
+
+// hasWriter reports whether any process has a file open or mapped for writing, in which case the kernel refuses a read
+// lease. It can't tell for another user's file.
+func hasWriter(root *os.Root, name string) bool {
+	if info, err := root.Lstat(name); err != nil || !info.Mode().IsRegular() {
+		return false
+	}
+	f, err := root.OpenFile(name, platform.ReadFlags, 0)
+	if err == nil {
+		defer f.Close() // ends the lease
+		_, err = unix.FcntlInt(f.Fd(), unix.F_SETLEASE, unix.F_RDLCK)
+	}
+	return errors.Is(err, unix.EAGAIN)
+}
+
+func exchange(root *os.Root, a, b string) error {
+	return renameSibling(root, a, b, unix.RENAME_EXCHANGE, exchangeInSteps)
+}
+
+func renameIfFree(root *os.Root, from, to string) error {
+	return renameSibling(root, from, to, unix.RENAME_NOREPLACE, renameAfterCheck)
+}
+
+func renameSibling(root *os.Root, from, to string, flags uint, fallback func(*os.Root, string, string) error) error {
+	dir, err := root.Open(path.Dir(to))
+	if err != nil {
+		return err
+	}
+	defer dir.Close()
+	err = unix.Renameat2(int(dir.Fd()), path.Base(from), int(dir.Fd()), path.Base(to), flags)
+	if errors.Is(err, unix.EINVAL) {
+		return fallback(root, from, to)
+	}
+	return err
+}
