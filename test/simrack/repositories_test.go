@@ -123,6 +123,10 @@ func TestResultsStayInTheirRepository(t *testing.T) {
 		c.in("a").Berth("up", "box", "-t", "shell", "--image", Image, "--trust")
 		c.in("a").Berth("up", "box", "-t", "shell", "--image", Image, "--trust", "--recreate")
 		c.in("c").Await("Commit: "+c.commit+" on main .at creation; syncs don't update it. Upload: sha256:", "get", "box")
+		started := r.Hosts[0].Containers.Started()
+		if slices.Contains(started[len(started)-1].Env, "BERTH_GIT_COMMIT="+c.commit) {
+			t.Error("an instance got a commit that a sync would make wrong")
+		}
 		c.wantError("a", "run box --trust --image "+Image, "instance box already exists")
 	})
 }

@@ -48,15 +48,17 @@ func provenanceSections(p *model.Provenance, kind model.RunKind) []output.Sectio
 	if p == nil {
 		return nil
 	}
-	commit := p.Commit
+	commit, upload := p.Commit, p.Upload
 	if p.Branch != "" {
 		commit += " on " + p.Branch
 	}
 	if p.IsDirty {
 		commit += " (dirty)"
 	}
-	if kind != model.KindJob {
-		commit += " (at creation; syncs don't update it)"
+	for _, text := range []*string{&commit, &upload} {
+		if kind != model.KindJob && *text != "" {
+			*text += " (at creation; syncs don't update it)"
+		}
 	}
-	return []output.Section{{Label: "Commit", IsVerbatim: true, Text: commit}, {Label: "Upload", IsVerbatim: true, Text: p.Upload}}
+	return []output.Section{{Label: "Commit", IsVerbatim: true, Text: commit}, {Label: "Upload", IsVerbatim: true, Text: upload}}
 }

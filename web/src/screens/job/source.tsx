@@ -44,16 +44,22 @@ export function WhatRuns({ job, before, after }: { job: Instance; before?: Compo
 }
 
 /** The rows that identify the exact image and code. */
-export function Provenance({ of }: { of?: { image_digest?: string; provenance?: Instance["provenance"] } }) {
+export function Provenance({
+  of,
+  canSync,
+}: {
+  of?: { image_digest?: string; provenance?: Instance["provenance"] };
+  canSync?: boolean;
+}) {
   const code = of?.provenance;
   return (
     <>
       <Hash title="Image digest" hash={of?.image_digest} />
-      <Hash title="Commit" hash={code?.commit}>
+      <Hash title={canSync ? "Commit at creation" : "Commit"} hash={code?.commit}>
         {code?.branch && <div>on {code.branch}</div>}
         {code?.dirty && <div class="warn">with uncommitted changes</div>}
       </Hash>
-      <Hash title="Upload" hash={code?.upload_digest} />
+      <Hash title={canSync ? "Upload at creation" : "Upload"} hash={code?.upload_digest} />
     </>
   );
 }
