@@ -64,6 +64,7 @@ func (a *Agent) watchAssignments(ctx context.Context) error {
 			continue
 		}
 		a.cacheView(&view)
+		a.caches.SetOrders(view.Caches)
 		a.devices.SetOrders(view.ClearedDevices, view.SliceOrders)
 		a.devices.SetTestOrders(view.TestOrders)
 		a.devices.SetRepairOrders(view.RepairOrders)

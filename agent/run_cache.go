@@ -47,8 +47,15 @@ func (p *preparer) mountCache(ctx context.Context, r *containerspec.Resources) {
 	}
 }
 
-func (w *worker) noteMissingCache(created runtime.Created) {
-	if problem := w.progress.resources.CacheProblem + created.CacheProblem; problem != "" {
+func (w *worker) noteCacheProblem(created runtime.Created) {
+	problem := w.progress.resources.CacheProblem
+	if w.progress.resources.Cache != "" {
+		if problem != "" {
+			w.progress.runningNotes += "; " + problem
+		}
+		problem = created.CacheProblem
+	}
+	if problem != "" {
 		w.runLog().Info("starting without a cache", "reason", problem)
 		w.progress.runningNotes += "; ~/.cache won't be kept: " + problem
 	}

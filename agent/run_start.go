@@ -117,7 +117,7 @@ func (w *worker) createContainer(ctx context.Context, in input) {
 		w.progress.runningNotes += "; GPU peer-to-peer copies fail on this node, so " + gpu.NoDirectCopiesVariable +
 			"=1 is the default and non-NCCL copies must go through the CPU"
 	}
-	w.noteMissingCache(created)
+	w.noteCacheProblem(created)
 	if created.HasPreviousFiles {
 		w.progress.runningNotes += "; files from before the image change or reset are in " + runtime.PreviousPath
 	}

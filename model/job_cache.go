@@ -2,6 +2,7 @@ package model
 
 import (
 	"slices"
+	"strings"
 
 	"berth/model/setupcache"
 )
@@ -26,6 +27,21 @@ func (i *Instance) CacheScope() string {
 		return "" // a web app may give its visitors a shell
 	}
 	return "repository " + i.LocalFolder.Repository
+}
+
+// CacheOrders tell a node how much space its caches may take, and which ones to delete.
+type CacheOrders struct {
+	CountedMiB int64 `json:"counted_mib,omitempty"` // the NodeFacts.CacheMiB that the scheduler counts
+	ExcessMiB  int64 `json:"excess_mib,omitempty"`  // the part of CountedMiB that volumes need
+	// Generations has the current generation for each owner who has cleared their caches.
+	Generations map[string]string `json:"generations,omitempty"`
+}
+
+// IsCleared reports whether a cache will never be used again. Its ID has the form OWNER-GENERATION-HASH.
+func (o *CacheOrders) IsCleared(id string) bool {
+	owner, rest, _ := strings.Cut(id, "-")
+	current, hasCleared := o.Generations[owner]
+	return hasCleared && !strings.HasPrefix(rest, current+"-")
 }
 
 func validateCache(name string) error {

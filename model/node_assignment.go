@@ -111,6 +111,8 @@ type NodeOrders struct {
 	// AcceptCommand is the command with which a cluster admin allows runs on new or changed hardware of the node; empty:
 	// there is no such hardware. The node shows the command to its operator.
 	AcceptCommand string `json:"accept_command,omitempty"`
+
+	Caches CacheOrders `json:"caches,omitzero"`
 }
 
 // TrimOrder frees space on the volume of an array's ended member. The node deletes the changes to the files of the image,

@@ -28,6 +28,7 @@ const (
 	TopicAuthorizedKeys Topic = "authorized_keys"
 	TopicReservations   Topic = "reservations"
 	TopicAudits         Topic = "audits"
+	TopicCacheClears    Topic = "cache_clears"
 )
 
 // Wait blocks until a topic has changed since this view, the cluster was restored, or ctx ends. Wait returns an error

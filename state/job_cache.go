@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"crypto/sha256"
 	"fmt"
+	"strconv"
 
 	"berth/model"
 	"berth/state/memdb"
@@ -19,7 +20,7 @@ type cacheClear struct {
 	Index     uint64 `cbor:"3,keyasint"`
 }
 
-var cacheClears = memdb.NewTable("cache_clears", func(c *cacheClear) []byte { return memdb.Key(c.Workspace, c.User) })
+var cacheClears = memdb.NewTable(TopicCacheClears, func(c *cacheClear) []byte { return memdb.Key(c.Workspace, c.User) })
 
 // ClearCaches gives the caller's later jobs in a workspace empty caches.
 type ClearCaches struct {
@@ -42,9 +43,37 @@ func (v View) CacheID(inst *model.Instance, run *model.Run) string {
 	if scope == "" {
 		return ""
 	}
-	changes := []uint64{run.Epoch.Incarnation, cmp.Or(cacheClears.Get(v.txn, "id", inst.Workspace, inst.Owner), &cacheClear{}).Index}
+	cleared := cmp.Or(cacheClears.Get(v.txn, "id", inst.Workspace, inst.Owner), &cacheClear{Workspace: inst.Workspace, User: inst.Owner})
+	changes := []uint64{run.Epoch.Incarnation}
 	for _, from := range []string{scopeCluster, inst.Workspace} {
 		changes = append(changes, cmp.Or(removedUsers.Get(v.txn, "id", inst.Owner, from), &removedUser{}).Index)
 	}
-	return fmt.Sprintf("%.16x", sha256.Sum256(fmt.Appendf(nil, "%q %q %q %d", inst.Workspace, inst.Owner, scope, changes)))
+	hash := sha256.Sum256(fmt.Appendf(nil, "%q %q %q %d", inst.Workspace, inst.Owner, scope, changes))
+	return fmt.Sprintf("%s-%s-%.16x", cleared.owner(), cleared.generation(), hash)
+}
+
+func (c *cacheClear) owner() string {
+	return fmt.Sprintf("%.8x", sha256.Sum256(memdb.Key(c.Workspace, c.User)))
+}
+
+func (c *cacheClear) generation() string { return strconv.FormatUint(c.Index, 36) }
+
+// CacheGenerations returns model.CacheOrders.Generations, which changes only with TopicCacheClears.
+func (v View) CacheGenerations() map[string]string {
+	var generations map[string]string
+	for c := range cacheClears.Scan(v, "id") {
+		if generations == nil {
+			generations = map[string]string{}
+		}
+		generations[c.owner()] = c.generation()
+	}
+	return generations
+}
+
+// cacheSpace answers a node's claim of storage for its caches.
+func (v View) cacheSpace(n *model.Node) (o model.CacheOrders) {
+	if o.CountedMiB = n.Facts.CacheMiB; o.CountedMiB > 0 {
+		o.ExcessMiB = min(o.CountedMiB, max(0, UsedCapacity(v, n).StorageMiB-n.Facts.StorageMiB))
+	}
+	return o
 }

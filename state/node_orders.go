@@ -35,6 +35,7 @@ func (v View) NodeOrders(node string) model.NodeOrders {
 		orders.KillOrphans = append(orders.KillOrphans, r.Container)
 	}
 	if n := v.Node(node); n != nil {
+		orders.Caches = v.cacheSpace(n)
 		// The servers keep the archives that users have uploaded for their instances.
 		if n.Role == model.NodeServer {
 			for _, upload := range NeededUploads(v) {

@@ -3,6 +3,7 @@
 package caches
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"log/slog"
@@ -16,6 +17,7 @@ import (
 
 	"berth/agent/locks"
 	"berth/internal/keylock"
+	"berth/model"
 	"berth/runtime"
 )
 
@@ -28,7 +30,9 @@ const (
 
 var (
 	errNoRoom  = errors.New("the node is low on disk space")
-	errFull    = errors.New("the cache has less free space than --storage, and other jobs are using it")
+	errBusy    = errors.New("the cache has less free space than --storage, and other jobs are using it")
+	errFull    = errors.New("the cache is full and the node has no room to expand it (to empty it: berth cache clear)")
+	errEmptied = errors.New("~/.cache was emptied after a power cut or disk error")
 	errUnclean = errors.New("the cache wasn't unmounted cleanly")
 )
 
@@ -58,23 +62,24 @@ type Store struct {
 	cfg        Config
 	turn       keylock.Locks // one key, held to mount, unmount or delete any cache
 	wake       chan struct{}
-	mountedMiB atomic.Int64
+	heldMiB    atomic.Int64
+	orders     atomic.Pointer[model.CacheOrders]
+	answered   chan struct{} // signals new orders to a claim
+	fullness   func(dir string) float64
 	isDiskFull atomic.Bool
 }
 
 // New returns a Store.
-func New(cfg Config) *Store { return &Store{cfg: cfg, wake: make(chan struct{}, 1)} }
-
-// HeldMiB returns how much of the node's offered storage is unavailable until running jobs end.
-func (s *Store) HeldMiB() int64 {
-	if mib := s.mountedMiB.Load(); mib > 0 {
-		return s.cfg.OfferedMiB(mib)
-	}
-	return 0
+func New(cfg Config) *Store {
+	s := &Store{cfg: cfg, wake: make(chan struct{}, 1), answered: make(chan struct{}, 1), fullness: fullness}
+	s.orders.Store(&model.CacheOrders{})
+	s.holdMounted()
+	return s
 }
 
 // Acquire returns the directory of a cache with as much free space as an empty volume of needMiB, or "" if the node
 // keeps no caches. The cache is in use until the run's locks are released. After an error, the run can do without it.
+// If a damaged cache had to be replaced, Acquire returns both a directory and an error.
 func (s *Store) Acquire(ctx context.Context, run, id string, needMiB int64) (dir string, err error) {
 	if s.cfg.MaxMiB == 0 {
 		return "", nil
@@ -88,42 +93,37 @@ func (s *Store) Acquire(ctx context.Context, run, id string, needMiB int64) (dir
 	defer s.Wake()
 	defer unlock()
 	dir, err = s.mount(ctx, id, needMiB)
-	// Deleting single files would leave tools with half a package or model, so a full cache starts over too.
-	if err != nil && !errors.Is(err, errNoRoom) && !errors.Is(err, runtime.ErrNoSpace) && !s.isInUse(id) {
-		s.cfg.Log.Info("replacing a full or damaged cache", "cache", id, "run", run)
-		if err = s.remove(ctx, id); err == nil {
+	var note error
+	if (errors.Is(err, errUnclean) || errors.Is(err, runtime.ErrCorrupt)) && !s.isInUse(id) {
+		s.cfg.Log.Info("replacing a damaged cache", "cache", id, "run", run)
+		if note, err = errEmptied, s.remove(ctx, id); err == nil {
 			dir, err = s.mount(ctx, id, needMiB)
 		}
 	}
 	if err != nil {
 		return "", err
 	}
+	s.touch(id)
 	s.cfg.Locks.Adopt(run, locks.Cache(id))
-	return dir, nil
+	return dir, note
 }
 
-func (s *Store) mount(ctx context.Context, id string, needMiB int64) (string, error) {
-	u, err := s.measure(ctx)
+func (s *Store) mount(ctx context.Context, id string, needMiB int64) (dir string, err error) {
+	list, err := s.cfg.Volumes.List(ctx)
 	if err != nil {
-		return "", errors.Join(errNoRoom, err)
+		return "", err
 	}
 	var old runtime.Volume
-	isWanted := func(v runtime.Volume) bool { return v.ID == id }
-	if i := slices.IndexFunc(u.all, isWanted); i >= 0 {
-		old = u.all[i]
+	if i := slices.IndexFunc(list, func(v runtime.Volume) bool { return v.ID == id }); i >= 0 {
+		old = list[i]
 	}
-	size := old.SizeMiB
-	if !s.isInUse(id) {
-		// What exceeds needMiB is what the cache can keep, so a smaller cache than this isn't worth it.
-		size = max(size, min(2*needMiB, u.roomMiB), needMiB+needMiB/4)
-		if size > u.roomMiB {
-			return "", errNoRoom
-		}
-		u.idle, u.roomMiB = slices.DeleteFunc(u.idle, isWanted), u.roomMiB-size
-		s.evict(ctx, s.surplus(u))
+	// With less than this to spare, a job's first download would lock simultaneous jobs out.
+	least, size, isBusy := needMiB+needMiB/4, old.SizeMiB, s.isInUse(id)
+	if isBusy {
+		dir, err = s.cfg.Volumes.Mount(ctx, runtime.VolumeSpec{ID: id, SizeMiB: size})
+	} else {
+		dir, size, err = s.allocate(ctx, id, max(size, least), max(size, 2*needMiB))
 	}
-	s.touch(id)
-	dir, err := s.cfg.Volumes.Mount(ctx, runtime.VolumeSpec{ID: id, SizeMiB: size})
 	if err != nil {
 		return "", err
 	}
@@ -131,16 +131,43 @@ func (s *Store) mount(ctx context.Context, id string, needMiB int64) (string, er
 	if _, err := os.Lstat(mark); err == nil && !old.Mounted {
 		return "", errUnclean
 	}
-	if old.ID != "" && !hasFree(dir, float64(needMiB)/float64(size)) {
-		return "", errFull
+	// A full cache grows. Deleting single files would leave tools with half a package or model.
+	if used := int64(s.fullness(dir) * float64(size)); old.ID != "" && size-used < needMiB {
+		if isBusy {
+			return "", errBusy
+		}
+		if _, _, err := s.allocate(ctx, id, used+least, used+2*needMiB); errors.Is(err, errNoRoom) {
+			return "", errFull
+		} else if err != nil {
+			return "", err
+		}
 	}
 	return dir, os.WriteFile(mark, nil, 0o600)
 }
 
-// hasFree reports whether a fraction of a filesystem's blocks and inodes is unused.
-func hasFree(dir string, fraction float64) bool {
+// allocate mounts an unused cache with the largest size in a range that the disk and the cluster have room for.
+func (s *Store) allocate(ctx context.Context, id string, leastMiB, mostMiB int64) (dir string, sizeMiB int64, err error) {
+	u, err := s.measure(ctx)
+	if sizeMiB = min(mostMiB, u.roomMiB); err != nil || sizeMiB < leastMiB {
+		return "", 0, errors.Join(errNoRoom, err)
+	}
+	excess, err := s.claim(ctx, s.inUseMiB(u.all)+sizeMiB)
+	if sizeMiB -= excess; err != nil || sizeMiB < leastMiB {
+		return "", 0, cmp.Or(err, errNoRoom)
+	}
+	u.idle, u.roomMiB = slices.DeleteFunc(u.idle, func(v runtime.Volume) bool { return v.ID == id }), u.roomMiB-sizeMiB
+	s.evict(ctx, s.surplus(u))
+	dir, err = s.cfg.Volumes.Mount(ctx, runtime.VolumeSpec{ID: id, SizeMiB: sizeMiB})
+	return dir, sizeMiB, err
+}
+
+// fullness returns the used fraction of a filesystem's blocks or inodes, whichever is higher.
+func fullness(dir string) float64 {
 	var fs unix.Statfs_t
-	return unix.Statfs(dir, &fs) == nil && float64(fs.Bfree) >= fraction*float64(fs.Blocks) && float64(fs.Ffree) >= fraction*float64(fs.Files)
+	if unix.Statfs(dir, &fs) != nil {
+		return 1
+	}
+	return max(float64(fs.Blocks-fs.Bfree)/float64(max(1, fs.Blocks)), float64(fs.Files-fs.Ffree)/float64(max(1, fs.Files)))
 }
 
 func (s *Store) isInUse(id string) bool { return s.cfg.Locks.IsLocked(locks.Cache(id)) }

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"berth/agent/locks"
+	"berth/model"
 	"berth/runtime"
 	"berth/runtime/runtimetest"
 )
@@ -22,6 +23,7 @@ type node struct {
 	t        *testing.T
 	volumes  *runtimetest.FakeVolumes
 	promised int64
+	excess   int64
 }
 
 func withNode(t *testing.T, test func(n *node)) {
@@ -29,12 +31,15 @@ func withNode(t *testing.T, test func(n *node)) {
 		n := &node{t: t, volumes: runtimetest.NewFakeVolumes(t.TempDir())}
 		n.Store = New(Config{
 			Disk: Disk{Volumes: n.volumes, MaxMiB: 1000, FreeMiB: n.freeMiB, OfferedMiB: func(mib int64) int64 { return mib }},
-			Dir:  t.TempDir(), Locks: locks.New(), IsReady: func() bool { return true }, Changed: func() {}, Log: slog.New(slog.DiscardHandler),
+			Dir:  t.TempDir(), Locks: locks.New(), IsReady: func() bool { return true }, Changed: n.answer, Log: slog.New(slog.DiscardHandler),
 			PromisedMiB: func(context.Context) (int64, error) { return n.promised, nil },
 		})
+		n.fullness = func(string) float64 { return 0.5 }
 		test(n)
 	})
 }
+
+func (n *node) answer() { n.SetOrders(model.CacheOrders{CountedMiB: n.HeldMiB(), ExcessMiB: n.excess}) }
 
 func (n *node) freeMiB() (int64, error) {
 	list, err := n.volumes.List(n.t.Context())
@@ -128,8 +133,66 @@ func TestPowerCutEmptiesMountedCache(t *testing.T) {
 		n.volumes.Reboot()
 		n.cfg.Locks.Reset()
 		_, err := n.Acquire(n.t.Context(), "next", "a", 4)
-		if _, missing := os.Stat(file); err != nil || missing == nil {
+		if _, missing := os.Stat(file); !errors.Is(err, errEmptied) || !n.isInUse("a") || missing == nil {
 			t.Errorf("want an empty cache, got %v, %v", err, missing)
 		}
+	})
+}
+
+func (n *node) wantError(id string, needMiB int64, want error) {
+	n.t.Helper()
+	if _, err := n.Acquire(n.t.Context(), id, id, needMiB); !errors.Is(err, want) {
+		n.t.Errorf("got %v, want %v", err, want)
+	}
+}
+
+func TestCacheTakesOnlyWhatTheSchedulerCounts(t *testing.T) {
+	withNode(t, func(n *node) {
+		n.excess = 15
+		n.wantError("a", 10, errNoRoom)
+		n.want("")
+		n.excess = 5
+		n.collect(n.t.Context())
+		n.start("a")
+		if got := New(n.cfg).HeldMiB(); got != 15 {
+			t.Errorf("%d MiB are held after a restart, want 15", got)
+		}
+
+		n.cfg.Changed = func() {} // the release below goes unanswered, so the answer for 20 MiB is out of date
+		n.cfg.Locks.Unlock("a")
+		n.collect(n.t.Context())
+		n.wantError("b", 10, errNoAnswer)
+		n.want("a")
+	})
+}
+
+func TestFullCacheKeepsItsFiles(t *testing.T) {
+	withNode(t, func(n *node) {
+		file := n.start("a")
+		n.cfg.Locks.Unlock("a")
+		n.fullness = func(string) float64 { return 1 }
+		n.wantError("a", 10, nil)
+		if got := n.HeldMiB(); got != 40 {
+			t.Errorf("the cache has %d MiB, want 40", got)
+		}
+		n.wantError("a", 10, errBusy)
+		n.cfg.Locks.Unlock("a")
+		n.wantError("a", 10, errFull)
+		if _, err := os.Stat(file); err != nil {
+			t.Error(err)
+		}
+	})
+}
+
+func TestClearedCacheIsDeletedOnceUnused(t *testing.T) {
+	withNode(t, func(n *node) {
+		n.run("anna-0-idle", "anna-7-new", "bob-0-idle")
+		n.start("anna-0-busy")
+		n.SetOrders(model.CacheOrders{Generations: map[string]string{"anna": "7"}})
+		n.collect(n.t.Context())
+		n.want("anna-0-busy anna-7-new bob-0-idle")
+		n.cfg.Locks.Unlock("anna-0-busy")
+		n.collect(n.t.Context())
+		n.want("anna-7-new bob-0-idle")
 	})
 }

@@ -43,7 +43,7 @@ func (s *Store) measure(ctx context.Context) (u usage, err error) {
 	return u, errors.Join(err, promisedErr, freeErr)
 }
 
-// surplus returns the idle caches that have expired, or for which more recently used ones leave no room.
+// surplus returns the idle caches that were cleared or have expired, or for which more recently used ones leave no room.
 func (s *Store) surplus(u usage) (ids []string) {
 	used := map[string]time.Time{}
 	for _, v := range u.idle {
@@ -51,7 +51,7 @@ func (s *Store) surplus(u usage) (ids []string) {
 	}
 	slices.SortFunc(u.idle, func(a, b runtime.Volume) int { return used[b.ID].Compare(used[a.ID]) })
 	for i, v := range u.idle {
-		if v.DiskMiB > u.roomMiB || i >= maxIdle || time.Since(used[v.ID]) > maxIdleTime {
+		if v.DiskMiB > u.roomMiB || i >= maxIdle || time.Since(used[v.ID]) > maxIdleTime || s.orders.Load().IsCleared(v.ID) {
 			ids = append(ids, v.ID)
 		} else {
 			u.roomMiB -= v.DiskMiB
@@ -112,18 +112,18 @@ func (s *Store) collect(ctx context.Context) {
 	if err != nil || !s.cfg.IsReady() {
 		return
 	}
-	var mounted int64
 	for _, v := range list {
 		if s.isInUse(v.ID) {
 			s.touch(v.ID)
-			mounted += v.SizeMiB
 		} else if v.Mounted {
 			s.unmount(ctx, v)
 		}
 	}
-	if s.mountedMiB.Swap(mounted) != mounted {
-		s.cfg.Changed()
-	}
+	s.withTurn(ctx, func() {
+		if list, err := s.cfg.Volumes.List(ctx); err == nil { // a cache may have been mounted since
+			s.hold(s.orders.Load(), s.offeredMiB(s.inUseMiB(list)))
+		}
+	})
 	s.trim(ctx, 0)
 }
 

@@ -385,6 +385,7 @@ var enums = map[string][]string{
 		"authorized_keys",
 		"reservations",
 		"audits",
+		"cache_clears",
 		"removed_users",
 	},
 }

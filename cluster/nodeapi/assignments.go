@@ -39,7 +39,7 @@ func (s *Server) Assignments(ctx context.Context, after gpu.Epoch) (model.Assign
 		// TopicWorkspaces is for a new cluster, whose first entry creates the default
 		// workspace.
 		if err := view.Wait(ctx, state.TopicRuns, state.TopicInstances, state.TopicMeters, state.TopicWorkspaces, state.TopicVolumes,
-			state.TopicBackups, state.TopicObsoleteFiles,
+			state.TopicBackups, state.TopicObsoleteFiles, state.TopicCacheClears,
 			state.TopicReaps, state.TopicDevices, state.TopicAuthorizedKeys, state.TopicNodes, state.TopicCluster, state.TopicImageNames); err != nil {
 			return model.AssignmentView{}, fmt.Errorf("wait for assignments: %w", err)
 		}
@@ -55,6 +55,10 @@ func (s *Server) buildView(ctx context.Context, view state.View, complete bool) 
 	out := model.AssignmentView{Cluster: view.Cluster().ID, At: view.Epoch(), Snapshot: complete,
 		NodeOrders: view.NodeOrders(s.node)}
 	out.ClusterVersion = view.Cluster().Version
+	if complete || s.lastView.Changed(state.TopicCacheClears) {
+		s.generations = view.CacheGenerations()
+	}
+	out.Caches.Generations, s.lastView = s.generations, &view
 	runs := sentRuns{}
 	for run := range view.NodeRuns(s.node) {
 		keys := ownersKeys(view, run)

@@ -42,6 +42,9 @@ type Server struct {
 	mu   sync.Mutex
 	sent model.AssignmentView // the latest view, without Upsert and Removed
 	runs sentRuns             // nil: no view was sent yet
+
+	generations map[string]string // of caches, as of lastView
+	lastView    *state.View
 }
 
 // sentRuns has the runs of the last view by id, with the SSH keys of their owners. Rows of the state are immutable, so

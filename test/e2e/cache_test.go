@@ -39,10 +39,12 @@ func (d *daemon) runCached(image, script string, flags ...string) string {
 	return strings.Join(strings.Fields(d.Run(slices.Concat(run, flags, []string{"--", "sh", "-ec", "mkdir -p ~/.cache; cd ~/.cache; " + script})...)), " ")
 }
 
-func (d *daemon) awaitUnmounted() {
+func (d *daemon) awaitUnmounted() { d.awaitNoCacheFiles("mounts/*/*") }
+
+func (d *daemon) awaitNoCacheFiles(pattern string) {
 	d.T.Helper()
-	d.Eventually("all caches are unmounted", func(context.Context) error {
-		if left := testdaemon.Paths(d.T, d.Data()+"/volumes/caches/mounts/*/*"); len(left) > 0 {
+	d.Eventually("no cache has "+pattern, func(context.Context) error {
+		if left := testdaemon.Paths(d.T, d.Data()+"/volumes/caches/"+pattern); len(left) > 0 {
 			return fmt.Errorf("found %v", left)
 		}
 		return nil
@@ -80,7 +82,7 @@ func TestCacheOutlastsJobs(t *testing.T) {
 	d.Execute("holder", "test -s ~/.cache/big")
 	d.Run("stop", "holder", "crowded", "--wait")
 	d.awaitUnmounted()
-	d.runCached(demo, download)
+	d.runCached(demo, "test -s big; dd if=/dev/zero of=new bs=1M count=40") // the full cache has grown
 	d.awaitUnmounted()
 	d.runCached(demo, "test -s new; dd if=/dev/zero of=big bs=1M count=130", "--storage=200MiB")
 
@@ -89,6 +91,7 @@ func TestCacheOutlastsJobs(t *testing.T) {
 	d.runCached(demo, "echo again >model")
 	equal(t, "a replaced cache", d.runCached(demo, "cat model"), "again")
 	d.Run("cache", "clear")
+	d.awaitNoCacheFiles("images/*")
 	d.runCached(demo, "test ! -e model")
 }
 

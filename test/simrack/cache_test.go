@@ -3,6 +3,7 @@ package simrack
 import (
 	"os"
 	"path/filepath"
+	"strings"
 	"testing"
 	"time"
 
@@ -14,7 +15,7 @@ import (
 func enableCaches(t *testing.T, h *Host) {
 	h.Stop()
 	h.Caches = caches.Disk{Volumes: runtimetest.NewFakeVolumes(t.TempDir()), MaxMiB: 1 << 30,
-		FreeMiB: func() (int64, error) { return 1 << 22, nil }, OfferedMiB: func(mib int64) int64 { return mib }}
+		FreeMiB: func() (int64, error) { return 1 << 30, nil }, OfferedMiB: func(mib int64) int64 { return mib }}
 	h.Start()
 	time.Sleep(time.Minute)
 }
@@ -67,7 +68,16 @@ func TestWhoSharesACache(t *testing.T) {
 		check("none", bob, "start", "named")
 		check("none", anna, "up", "-d", "box", "--image", Image, "--cache=models")
 
+		for name := range strings.FieldsSeq(anna.Berth("ps", "-o", "name")) {
+			_, _ = anna.TryBerth(t.Context(), "stop", name) // some are other people's
+		}
+		time.Sleep(time.Minute)
 		anna.Berth("cache", "clear")
+		time.Sleep(time.Second)
+		left, err := host.Caches.Volumes.List(t.Context())
+		if err != nil || len(left) != 1 || names[left[0].Path] != "bob's one" {
+			t.Errorf("want only bob's cache on the disk, got %v, %v", left, err)
+		}
 		run("cleared", anna, "--upload", one)
 		run("bob's one", bob, "--upload", one)
 		host.Berth("admin", "user", "rm", "bob")
@@ -88,5 +98,18 @@ func TestSchedulerCountsCachesInUse(t *testing.T) {
 		host.Await("waiting_for_storage", "get", "large", "-o", "json")
 		host.Berth("stop", "first")
 		host.AwaitRunning("large", 1)
+	})
+}
+
+// The disk looks empty to the node, as it does before the node hears of a placement.
+func TestCacheLeavesRoomForPlacedVolumes(t *testing.T) {
+	tier.Gate(t)
+	Run(t, Config{Servers: 1}, func(t *testing.T, r *Rack) {
+		host := r.Hosts[0]
+		enableCaches(t, host)
+		submit(host.User, "large", "--gpus=1", "--storage=3000GiB", "--", "sleep", "3600")
+		host.AwaitRunning("large", 1)
+		submit(host.User, "cached", "--gpus=1", "--storage=500GiB", "--cache=models", "--", "sleep", "3600")
+		host.Await("won't be kept: the node is low on disk space", "get", "cached")
 	})
 }
