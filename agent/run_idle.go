@@ -25,9 +25,12 @@ func (a *Agent) reportIdleRuns(list []gpu.Sample) {
 	idleRuns, changes := map[string]*model.IdleSample{}, []model.RunIdle{}
 	for _, assignment := range a.running() {
 		run, idle := assignment.Run, a.measureIdleRun(assignment.Assignment, idleSince)
+		if assignment.Spec.IsService() {
+			idle = a.measureIdleService(assignment.Assignment, list)
+		}
 		idleRuns[run] = idle
 		isIdle := idle != nil && idle.Use == "" && time.Since(idle.UnusedSince) >= assignment.Spec.IdleWarningAfter()
-		if assignment.Spec.IdleTimeout > 0 && isIdle != assignment.IsIdle && len(changes) < model.MaxReportChanges {
+		if assignment.Spec.WatchesIdleness() && isIdle != assignment.IsIdle && len(changes) < model.MaxReportChanges {
 			changes = append(changes, model.RunIdle{Run: run, Epoch: assignment.Epoch, IsIdle: isIdle})
 		}
 	}

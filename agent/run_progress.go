@@ -55,6 +55,7 @@ type guardProgress struct {
 
 // stopProgress is the progress of the end of a container.
 type stopProgress struct {
+	orderedAt      time.Duration // when this agent learned that the cluster wants the run stopped
 	graceStart     time.Duration // first attempt to send SIGTERM
 	termSent       bool          // by this agent
 	killedAt       time.Duration // first SIGKILL

@@ -219,7 +219,7 @@ func TestTrafficIsUse(t *testing.T) {
 		h.SetCores("run-1", 0)
 		accepted := make(chan net.Conn, 1)
 		h.networks.Serve("run-1", 22, func(c net.Conn) { accepted <- c })
-		user, err := d.Dial(t.Context(), "run-1", 22)
+		user, err := d.Dial(t.Context(), "run-1", 22, model.PortStream)
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -30,8 +30,8 @@ func TestOpenRequestsAreLimited(t *testing.T) {
 			defer context.AfterFunc(ctx, func() { writer.Close() })()
 			return d.CopyTo(ctx, "run-1", "/", reader)
 		}},
-		"connections": {256, func(ctx context.Context, d *daemon) error {
-			stream, err := d.Dial(ctx, "run-1", 8888)
+		"connections": {1024, func(ctx context.Context, d *daemon) error {
+			stream, err := d.Dial(ctx, "run-1", 8888, model.PortStream)
 			if err == nil {
 				<-ctx.Done()
 				err = stream.Close()

@@ -125,8 +125,8 @@ func TestServiceErrors(t *testing.T) {
 				func() error { return exec("run-1", "sh") }, model.CodeConflict, "Start the instance again"},
 			{"runtime away", quoting("Exec", runtime.ErrUnavailable), func() error { return exec("run-1", "sh") }, model.CodeUnavailable, "berth admin node ls"},
 			{"other failure", quoting("Exec", errors.New("odd")), func() error { return exec("run-1", "sh") }, model.CodeInternal, "odd"},
-			{"nothing listens", nil, func() error { _, err := d.Dial(t.Context(), "run-1", 1234); return err }, model.CodeUnavailable, "port 1234"},
-			{"dial of no run", nil, func() error { _, err := d.Dial(t.Context(), "run-9", 1234); return err }, model.CodeNotFound, "run-9"},
+			{"nothing listens", nil, func() error { _, err := d.Dial(t.Context(), "run-1", 1234, model.PortStream); return err }, model.CodeUnavailable, "port 1234"},
+			{"dial of no run", nil, func() error { _, err := d.Dial(t.Context(), "run-9", 1234, model.PortStream); return err }, model.CodeNotFound, "run-9"},
 			{"logs of no run", nil, func() error { return d.Logs(t.Context(), "run-9", model.LogSpec{}, io.Discard) }, model.CodeNotFound, "no logs for this run"},
 			{"logs of a path", nil, func() error { return d.Logs(t.Context(), "../agent.json", model.LogSpec{}, io.Discard) }, model.CodeNotFound, ""},
 			{"copy without the helper", nil, func() error { return d.CopyFrom(t.Context(), "run-1", "/x", io.Discard) }, model.CodeInvalid, "helper"},
@@ -193,7 +193,7 @@ func TestDial(t *testing.T) {
 			conn.Close()
 		})
 		d := h.startRun(t, nil)
-		stream, err := d.Dial(t.Context(), "run-1", 8888)
+		stream, err := d.Dial(t.Context(), "run-1", 8888, model.PortStream)
 		if err != nil {
 			t.Fatal(err)
 		}

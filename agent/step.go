@@ -19,6 +19,7 @@ type input struct {
 	killOrphan       bool               // an operator has ordered to end this container, which has no run
 	isPreparing      bool               // a task pulls the image or prepares the resources
 	isProbing        bool               // a task probes the container
+	openRequests     int                // to a service
 	progress         progress
 	now              time.Duration // on the boot clock, never 0
 }
@@ -235,6 +236,8 @@ func stepStop(in input) action {
 		return action{do: doReportStuck}
 	case !p.exitWatched && !in.isContainerStale:
 		return action{do: doAdopt}
+	case mayTerm && in.isDraining():
+		return action{do: doNothing, until: in.now + drainPollInterval}
 	case mayTerm && (p.stop.graceStart == 0 || !p.stop.termSent && in.now < graceEnd):
 		return action{do: doTerm}
 	case mayTerm && in.now < graceEnd:

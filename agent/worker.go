@@ -118,6 +118,7 @@ func (w *worker) observe(ctx context.Context) input {
 	w.publishProcess()
 	in := w.input()
 	w.lastAssignment = cmp.Or(in.assignment, w.lastAssignment)
+	w.noteStopOrder(&in)
 	w.abortTasks(&in)
 	w.reportMovedAddress(&in)
 	a.mu.Lock()
@@ -145,6 +146,7 @@ func (w *worker) input() input {
 		isContainerStale: w.isContainerStale,
 		isPreparing:      w.prepareTask != nil,
 		isProbing:        w.probeTask != nil,
+		openRequests:     a.OpenRequests(w.run),
 		progress:         w.progress,
 		now:              a.cfg.Boottime(),
 	}

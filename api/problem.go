@@ -12,6 +12,7 @@ import (
 
 	"github.com/danielgtaylor/huma/v2"
 
+	"berth/api/access"
 	"berth/internal/words"
 	"berth/model"
 )
@@ -78,7 +79,11 @@ func ProblemOf(err error) *Problem {
 		return p
 	}
 	e := model.ErrorOf(err)
-	p := NewProblem(statusOf(e.Code), e.Code, e.Message, e.Fields)
+	status := statusOf(e.Code)
+	if final, ok := errors.AsType[*access.FinalError](err); ok {
+		status = final.Status
+	}
+	p := NewProblem(status, e.Code, e.Message, e.Fields)
 	p.Cause, p.Advice, p.Command = e.Cause, e.Advice, e.Command
 	return p
 }

@@ -27,6 +27,7 @@ type Key struct {
 	Restrictions
 
 	ReadContents bool `json:"read_contents,omitempty" cbor:"18,keyasint,omitempty" doc:"whether the read-only key can also read logs, files, results, commands, environment variables and snapshots"`
+	ServicesOnly bool `json:"services_only,omitempty" cbor:"1000,keyasint,omitempty" doc:"whether the key can only call services"`
 	// Sponsor is the workspace admin who created a service key, and whose fair share the key uses. It's empty if a
 	// cluster admin created the key.
 	Sponsor string `json:"-" cbor:"910,keyasint,omitempty"`
@@ -86,6 +87,7 @@ type CreateKeyRequest struct {
 	AllowedIPs   []string `json:"allowed_ips,omitempty" doc:"IP addresses or CIDR ranges allowed to use the key, e.g. 10.0.0.0/8 (default: same as the caller's credential)"`
 	ReadOnly     bool     `json:"read_only,omitempty" doc:"limit the key to reading metadata such as lists, statuses, costs and events; it can't make changes, open terminals or read logs and files"`
 	ReadContents bool     `json:"read_contents,omitempty" doc:"like read_only, but also allow reading logs, files, results, commands, environment variables and snapshots. These may contain secrets that grant shell access"`
+	ServicesOnly bool     `json:"services_only,omitempty" doc:"limit the key to calling services, such as model servers"`
 	Service      bool     `json:"service,omitempty" doc:"create a service key, which acts as a new workspace member named key-ID until revoked. Requires the owner or admin role"`
 }
 

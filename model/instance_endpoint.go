@@ -7,10 +7,11 @@ type InstanceEndpoints struct {
 	Instance  string            `json:"instance" doc:"instance ID"`
 	Name      string            `json:"name"`
 	Status    Status            `json:"status"`
-	Endpoints []Endpoint        `json:"endpoints" doc:"endpoints; empty unless the instance is running"`
+	Endpoints []Endpoint        `json:"endpoints" doc:"endpoints; empty unless the instance is running or is a service"`
 	Secrets   map[string]string `json:"secrets" doc:"generated secrets and secrets used in URLs, keyed by variable name"`
 
-	WebAccess WebAccess `json:"web_access,omitempty" doc:"who can open the web apps besides the owner and workspace admins: members or public"`
+	Service   *ServiceInfo `json:"service,omitempty" doc:"how to call the service, if the instance is one"`
+	WebAccess WebAccess    `json:"web_access,omitempty" doc:"who can open the web apps besides the owner and workspace admins: members or public"`
 }
 
 // Endpoint is an address at which a running instance can be reached.

@@ -40,7 +40,7 @@ func (i *Instance) Text() message.Text { return message.Split(i.Message, i.Advic
 // DescribeStatus returns the status and the message as the rest of a sentence that begins with the name of the instance,
 // such as "is running" or "failed: exit code 3". run is the latest run, and may be nil.
 func (i *Instance) DescribeStatus(run *RunSummary) string {
-	text := "is " + strings.ToLower(string(i.Status))
+	text := "is " + strings.ToLower(i.JobStatus())
 	switch {
 	case i.Status == StatusFailed:
 		text = "failed"
@@ -86,7 +86,7 @@ type StatusCount struct {
 	Workspace string  `json:"workspace" doc:"workspace ID"`
 	Owner     string  `json:"owner"`
 	Kind      RunKind `json:"kind"`
-	Status    string  `json:"status" doc:"instance status; stopped jobs are reported as SUCCEEDED or CANCELLED"` // of runs: the phase
+	Status    string  `json:"status" doc:"instance status; stopped jobs are reported as SUCCEEDED or CANCELLED, and sleeping services as SLEEPING"` // of runs: the phase
 	Count     int     `json:"count" doc:"number of instances; an array counts as one, and each rank in a gang counts separately"`
 }
 
@@ -97,7 +97,7 @@ type StatusCounts struct {
 
 // InstanceStatus returns the field Status of the counted instances.
 func (c *StatusCount) InstanceStatus() Status {
-	if c.Status == JobSucceeded || c.Status == JobCancelled {
+	if c.Status == JobSucceeded || c.Status == JobCancelled || c.Status == ServiceSleeping {
 		return StatusStopped
 	}
 	return Status(c.Status)

@@ -6,9 +6,9 @@ const (
 	JobCancelled = "CANCELLED"
 )
 
-// IsCurrent reports whether an instance runs, waits, or has failed and needs attention. A failed job has just ended.
+// IsCurrent reports whether an instance runs, waits, sleeps, or has failed and needs attention. A failed job has just ended.
 func (i *Instance) IsCurrent() bool {
-	return i.Status == StatusPending || i.Status == StatusRunning || i.Status == StatusFailed && i.Kind != KindJob
+	return i.Status == StatusPending || i.Status == StatusRunning || i.IsSleeping() || i.Status == StatusFailed && i.Kind != KindJob
 }
 
 // IsPendingJob reports whether an instance is a job that doesn't run yet. Only these can be many among the current instances.
@@ -22,10 +22,12 @@ func isEndedJob(kind RunKind, status Status) bool {
 }
 
 // JobStatus returns the status of the instance. For a job that was started and is stopped now, it returns JobSucceeded
-// or JobCancelled instead.
+// or JobCancelled instead, and for a sleeping service, ServiceSleeping.
 func (i *Instance) JobStatus() string {
 	countsAsStarted := i.Run != "" || i.JobArray != nil || i.Array != "" // arrays and their members can end without a run
 	switch {
+	case i.IsSleeping():
+		return ServiceSleeping
 	case i.Kind != KindJob || i.Status != StatusStopped || !countsAsStarted:
 		return string(i.Status)
 	// ReasonLauncherEnded: in a gang, the one member that runs the command (such as mpirun) has succeeded.

@@ -53,7 +53,7 @@ type NodeService interface {
 	// or ctx ends.
 	Logs(ctx context.Context, run string, spec LogSpec, w io.Writer) error
 	// Dial connects to a port on the loopback interface of the container of a run.
-	Dial(ctx context.Context, run string, port int) (Stream, error)
+	Dial(ctx context.Context, run string, port int, use PortUse) (Stream, error)
 	// OpenDisk gives access to the disk of a run that has ended, and returns an id with which CopyFrom,
 	// ListFiles and CopyTo use the disk instead of a running container. The id is valid for some seconds after
 	// each request, and until a run needs the disk.
@@ -87,6 +87,17 @@ type NodeService interface {
 	// MetricsHistory returns the measurements of a run with its GPUs, or of one GPU, in the last hour.
 	MetricsHistory(ctx context.Context, id string) (MetricsHistory, error)
 }
+
+// PortUse says how a connection to a container counts toward its idle timeout.
+type PortUse string
+
+const (
+	PortStream PortUse = ""     // counts while it carries traffic
+	PortPoll   PortUse = "poll" // never counts
+	// PortRequest is one request to a service. It counts, and delays sleep, for as long as it's open. A run that's
+	// stopping refuses it.
+	PortRequest PortUse = "request"
+)
 
 // Stream is a bidirectional connection that can be closed for writing only.
 type Stream interface {

@@ -29,21 +29,31 @@ type RunIdle struct {
 }
 
 // IsIdle reports whether the latest report of the run's node says that the run is idle.
-func (r *Run) IsIdle() bool { return r.IsIdleInBusyGang || r.Warnings.Of(ReasonIdle) != nil }
+func (r *Run) IsIdle() bool {
+	return r.IsIdleInBusyGang || r.IsIdleService() || r.Warnings.Of(ReasonIdle) != nil
+}
 
 // IdleWarningTime returns the time between the warning and the stop of an idle run.
 func (s *RunSpec) IdleWarningTime() time.Duration {
 	return max(min(defaultIdleWarning, s.idleTimeout()/2), s.idleTimeout()/12)
 }
 
-// IdleWarningAfter returns how long a run must be idle until its owner is warned.
-func (s *RunSpec) IdleWarningAfter() time.Duration { return s.idleTimeout() - s.IdleWarningTime() }
+// IdleWarningAfter returns how long a run must be idle until its node reports it.
+func (s *RunSpec) IdleWarningAfter() time.Duration {
+	if s.IsService() {
+		return ServiceIdleAfter
+	}
+	return s.idleTimeout() - s.IdleWarningTime()
+}
+
+// WatchesIdleness reports whether the cluster needs to know when the run is idle.
+func (s *RunSpec) WatchesIdleness() bool { return s.IdleTimeout > 0 || s.IsService() }
 
 func (s *RunSpec) idleTimeout() time.Duration { return time.Duration(s.IdleTimeout) * time.Second }
 
-// CheckIdleTimeout rejects an idle timeout that a request sets for an instance without GPUs.
-func (s *Spec) CheckIdleTimeout(gpuCount int) error {
-	if s.IdleTimeout != nil && *s.IdleTimeout > 0 && gpuCount == 0 {
+// CheckIdleTimeout rejects an idle timeout that a request sets for an instance that has no GPUs and isn't a service.
+func (s *Spec) CheckIdleTimeout(final *RunSpec, gpuCount int) error {
+	if s.IdleTimeout != nil && *s.IdleTimeout > 0 && gpuCount == 0 && !final.IsService() {
 		return InvalidField("idle_timeout_seconds", "must be 0 for an instance without GPUs")
 	}
 	return nil

@@ -57,6 +57,7 @@ func (t *Template) Render(values map[string]string, random func() string) (spec 
 		spec.Command = nil
 	}
 	spec.resolveProbe()
+	spec.addServiceDefaults(&layer)
 	if len(spec.Command) == 0 && slices.Equal(spec.Entrypoint, []string{""}) {
 		return spec, nil, nil, InvalidField("entrypoint", "a command is required when the entrypoint is empty")
 	}
@@ -106,6 +107,7 @@ func (t *Template) ForKind(kind RunKind) *Template {
 	}
 	n := *t
 	n.Kind, n.PolicyRequest, n.Probe, n.IdleTimeout = kind, PolicyRequest{}, nil, nil
+	n.Serve, n.Models = nil, nil
 	return &n
 }
 

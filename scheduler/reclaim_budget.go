@@ -37,7 +37,7 @@ func (r *round) addBudgetVictims(plans []*reclaimPlan, places []Decision, c clai
 func (r *round) checkClaimedBudget(request *Request) *Reason {
 	isOutranked := func(waiting *model.Run) bool {
 		run := r.claimantOf(request)
-		return run.Preemptible && run.Priority < waiting.Priority && r.view.Costs(r.now).HasBudget(run.Workspace, run.User)
+		return run.Preemptible && run.HoldingPriority() < waiting.Priority && r.view.Costs(r.now).HasBudget(run.Workspace, run.User)
 	}
 	if !slices.ContainsFunc(r.reclaims.ofBudget, isOutranked) {
 		return nil

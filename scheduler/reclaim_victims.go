@@ -48,7 +48,9 @@ func (c claim) costOf(now time.Time, victims ...*allocation) victimCost {
 	cost := harmOf(now, victims)
 	if c.ground.Rule().FollowsQueue {
 		for _, a := range victims {
-			cost.topPriority = max(cost.topPriority, a.run.Priority-model.MinPriority+1)
+			if !a.run.IsIdleService() { // it loses no work, so it goes first
+				cost.topPriority = max(cost.topPriority, a.run.Priority-model.MinPriority+1)
+			}
 		}
 	}
 	return cost

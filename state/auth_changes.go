@@ -14,7 +14,7 @@ func mayNarrowAccess(cmd Command, by model.Role) bool {
 	switch cmd.(type) {
 	case *AdmitNode, *PromoteNode, *DemoteNode: // use up a join token, or change who gets the key
 		return true
-	case *CreateInstance, *StartInstance, *StopInstance, *RestartInstance, *KeepInstance, *EnterInstance,
+	case *CreateInstance, *StartInstance, *StopInstance, *RestartInstance, *KeepInstance, *EnterInstance, *WakeService,
 		*StartExternal, *RenewExternal, *EndExternal, *StartStep, *EndStep, *StoreAnswer, *CreateKey, *CreateToken, *PutTemplate,
 		*CordonNode, *AcceptNode, *MoveVolume, *BackUpVolume, *RestoreVolume:
 		return false

@@ -36,6 +36,7 @@ type CreateKey struct {
 	Service    bool          `cbor:"10,keyasint,omitempty"` // a key for a program, which gets a user of its own
 	// ReadContents makes a read-only key that also reads contents, such as logs and files.
 	ReadContents bool `cbor:"11,keyasint,omitempty"`
+	ServicesOnly bool `cbor:"1000,keyasint,omitempty"`
 }
 
 func (c *CreateKey) apply(t *entryTx) error {
@@ -43,7 +44,8 @@ func (c *CreateKey) apply(t *entryTx) error {
 		return err
 	}
 	n := &model.Key{ID: c.ID, Kind: c.Kind, Name: c.Name, User: cmp.Or(c.User, t.env.Principal), Workspace: c.Workspace, Hash: c.Hash,
-		CreatedBy: t.env.Principal, CreatedAt: t.at, ModifyIndex: t.index, ReadOnly: c.ReadOnly || c.ReadContents, ReadContents: c.ReadContents, Service: c.Service}
+		CreatedBy: t.env.Principal, CreatedAt: t.at, ModifyIndex: t.index, ReadOnly: c.ReadOnly || c.ReadContents, ReadContents: c.ReadContents, Service: c.Service,
+		ServicesOnly: c.ServicesOnly}
 	// A KeyDrain is for a program that drains GPUs. Each drain belongs to the user who has ordered it.
 	if c.Service || c.Kind == model.KeyDrain && c.User == "" { // a program must not own the drains of the person who has set it up
 		n.User = serviceUser(c.ID)
@@ -89,6 +91,8 @@ func (c *CreateKey) validate() error {
 		return model.InvalidField("workspace", "can't be set for %s keys", c.Kind)
 	case c.Service && (c.Kind != model.KeyWorkspace || c.User != ""):
 		return model.InvalidField("service", "service keys must be workspace keys and can't specify a user")
+	case c.ServicesOnly && (c.ReadOnly || c.ReadContents || c.Kind != model.KeyWorkspace && c.Kind != model.KeyUser):
+		return model.InvalidField("services_only", "can't be set for read-only, admin, metrics or drain keys")
 	case c.User != "":
 		return model.ValidateUser(c.User)
 	}
@@ -265,6 +269,8 @@ func (t keyRules) checkCaller(cmd Command) error {
 	// EnterInstance only writes the audit record of an access, so a read-only key needs it too.
 	case k.ReadOnly && typeOf(cmd) != typeOf(&EnterInstance{}):
 		return model.Errorf(model.CodeDenied, "API key %s is read-only", k.ID)
+	case k.ServicesOnly && typeOf(cmd) != typeOf(&WakeService{}):
+		return model.Errorf(model.CodeDenied, "API key %s can only call services", k.ID)
 	}
 	return nil
 }

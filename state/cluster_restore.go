@@ -255,7 +255,7 @@ func (t restorer) endRunsEndedInOnce(present View) (some bool) {
 func (t restorer) announceLostWork(present View) {
 	continues := func(i *model.Instance) bool {
 		return i != nil && i.Desired == model.DesiredRunning && i.Reason != model.ReasonDependencyFailed &&
-			(i.Status == model.StatusPending || i.Status == model.StatusRunning)
+			(i.Status == model.StatusPending || i.Status == model.StatusRunning || i.IsSleeping())
 	}
 	first := len(t.events)
 	for was := range present.undeletedInstances() {

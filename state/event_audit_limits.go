@@ -47,7 +47,7 @@ func (t *entryTx) classifyForAudit(cmd Command) auditClass {
 	}
 	ofOthers := auditOther
 	switch cmd.(type) {
-	case *CreateInstance, *StoreAnswer, *StartExternal, *RenewExternal, *EndExternal, *StartStep, *EndStep:
+	case *CreateInstance, *WakeService, *StoreAnswer, *StartExternal, *RenewExternal, *EndExternal, *StartStep, *EndStep:
 		return auditOwnWork
 	case *DrainDevice, *EnableDevice: // a monitoring program may repeat its requests
 		return auditOwnWork

@@ -181,6 +181,8 @@ var commandKinds = map[Type]commandKind{
 	717: forSystem(&EndStoreRead{}),
 
 	970: forAll(&ClearCaches{}),
+
+	1000: forAll(&WakeService{}),
 }
 
 // newCommand returns an empty command; nil if the type is unknown.

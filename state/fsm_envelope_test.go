@@ -262,6 +262,7 @@ func sampleCommands() []Command {
 		&ChargeRuns{Runs: []model.RunLifetime{{Run: "r1", LivedMS: 1}}},
 		&RemoveUser{User: "bob", KeepIssued: true},
 		&EnterInstance{ID: "i1", Entrance: EnterByExec},
+		&WakeService{ID: "i1"},
 		&UpdateCluster{RequiresLogin: new(true)},
 		&PruneJobs{Workspace: "w1", Jobs: []string{"j1", "j2"}, EndedBy: time.Unix(1700000000, 0).UTC()},
 		&UpdateInstance{ID: "j1", Keep: new(true)},

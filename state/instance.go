@@ -26,6 +26,9 @@ var instances = &memdb.Table[model.Instance]{Name: "instances", IsCold: (*model.
 	{Name: "name", Key: func(i *model.Instance) []byte {
 		return memdb.KeyIf(i.Desired != model.DesiredDeleted && i.Array == "", i.Workspace, i.Name, i.Owner, i.ID)
 	}},
+	{Name: "service", Key: func(i *model.Instance) []byte {
+		return memdb.KeyIf(i.Spec.IsService() && i.Desired != model.DesiredDeleted, i.Workspace, i.Name, i.ID)
+	}},
 	{Name: "array", Key: taskKey},
 	// gang: the ranks of each gang by rank
 	{Name: "gang", Key: func(i *model.Instance) []byte {
@@ -306,6 +309,8 @@ func (t instanceRules) stop(inst *model.Instance, reason, message string) {
 	t.put(&n)
 	if run := t.latestRun(&n); run != nil && !run.Phase.IsTerminal() {
 		t.runs.stop(run, reason, message)
+	} else if inst.IsSleeping() {
+		t.addEventOf("instance.updated", &n, reason, "service "+n.Name+" stopped ("+message+")")
 	}
 }
 
@@ -323,6 +328,7 @@ func (t instanceRules) afterRunEnded(id string) {
 			t.remove(inst)
 		}
 	case ended && inst.NextRun != "": // the promised run takes the place of a restart by the policy
+	case inst.IsSleeping():
 	case ended && run != nil && inst.Desired == model.DesiredRunning:
 		t.restarter.restart(inst, run)
 	}

@@ -80,7 +80,7 @@ func (c *CreateInstance) create(t *entryTx) error {
 	if err := cmp.Or(t.instances.checkLogin(&model.RunSpec{}, &inst.Spec), t.instances.checkWebUsers(w, &model.Instance{}, inst)); err != nil {
 		return err
 	}
-	if err := t.instances.claimName(inst); err != nil {
+	if err := cmp.Or(t.instances.claimName(inst), t.instances.checkModels(inst)); err != nil {
 		return err
 	}
 	if c.Start && c.Impossible != nil { // a failed instance would only hold the name

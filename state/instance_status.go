@@ -33,6 +33,10 @@ func deriveStatus(inst *model.Instance, run *model.Run) (s model.Status, reason,
 		return model.StatusRunning, reason, message
 	case !run.Phase.IsTerminal():
 		return model.StatusPending, reason, message
+	case run.LeavesServiceAsleep() && inst.Desired == model.DesiredRunning:
+		return model.StatusStopped, model.ReasonSleeping, describeSleep(run)
+	case run.LeavesServiceAsleep() && inst.StoppedBy != "":
+		return model.StatusStopped, model.ReasonStopRequested, "requested by " + inst.StoppedBy
 	case run.Phase == model.PhaseFailed, run.Phase == model.PhaseLost:
 		return model.StatusFailed, reason, message
 	}

@@ -168,6 +168,7 @@ func (c *UpdateInstance) merge(old *model.Instance, w *model.Workspace) *model.I
 	}
 	model.Overlay(&n.Resources, &c.Resources)
 	switch had, has := old.Resources.GPUCount > 0, n.Resources.GPUCount > 0; {
+	case n.Spec.IsService():
 	case had && !has:
 		n.Spec.IdleTimeout = 0
 	case has && !had && n.Kind == model.KindInteractive && n.Spec.Stoppable && n.Spec.IdleTimeout == 0:
@@ -184,7 +185,7 @@ func (c *UpdateInstance) checkIdleTimeout(old, n *model.Instance) error {
 	if n.Spec.IdleTimeout == old.Spec.IdleTimeout && n.Resources.GPUCount == old.Resources.GPUCount {
 		return nil
 	}
-	return c.Spec.CheckIdleTimeout(n.Resources.GPUCount)
+	return c.Spec.CheckIdleTimeout(&n.Spec, n.Resources.GPUCount)
 }
 
 // checkChangeable refuses changes that the instance doesn't allow, or that the caller may not make.
@@ -222,7 +223,7 @@ func (t instanceRules) checkUpdate(old, n *model.Instance) error {
 			return shrinkError(v.SizeMiB, n.Resources.StorageMiB)
 		}
 	}
-	problems := []error{t.checkBudgetChange(n), t.checkWebUsers(w, old, n), t.checkLogin(&old.Spec, &n.Spec)}
+	problems := []error{t.checkBudgetChange(n), t.checkWebUsers(w, old, n), t.checkLogin(&old.Spec, &n.Spec), t.checkModels(n)}
 	if n.Project != old.Project {
 		problems = append(problems, t.checkProject(w, n.Project))
 	}

@@ -45,7 +45,7 @@ func HasGround(in memdb.Reader, waiting *model.Run, g model.Ground, isLimited bo
 		return isLimited && needs > 0 && hasClusterLimit(in) && needs <= GuaranteeLeft(in, waiting.Workspace)
 	case model.GroundPreemption:
 		lowest := memdb.First(runs.Scan(in, "preemptible"))
-		return lowest != nil && lowest.Priority < waiting.Priority && (!isLimited || arePreemptibleUnderLimits(in, waiting))
+		return lowest != nil && lowest.HoldingPriority() < waiting.Priority && (!isLimited || arePreemptibleUnderLimits(in, waiting))
 	case model.GroundTurn:
 		return isBound(waiting) && hasVictimIn("overtaking")
 	case model.GroundOwnArray:
@@ -59,7 +59,7 @@ func preemptibleKey(r *model.Run) []byte {
 	if !r.Preemptible || !r.Phase.IsActive() {
 		return nil
 	}
-	return memdb.Key(uint64(max(0, r.Priority-model.MinPriority)), r.ID) // #nosec G115 -- not negative
+	return memdb.Key(uint64(max(0, r.HoldingPriority()+1-model.MinPriority)), r.ID) // #nosec G115 -- not negative
 }
 
 // arePreemptibleUnderLimits reports whether each limit that holds a run back counts some preemptible runs.
@@ -97,7 +97,9 @@ func (t placer) reclaim(ranks []Placement) {
 		case !areWarned && (w == nil || !w.EndsAt.Equal(end)):
 			t.runs.warn(v, model.Warning{Reason: rule.StopReason, EndsAt: end, Text: message.Plain(why)})
 		case end.After(t.at):
-		case rule.Requeues(inst):
+		case ground == model.GroundPreemption && v.IsIdleService():
+			t.runs.stop(v, model.ReasonIdle, "gave way to another run while idle")
+		case rule.Requeues(inst) || v.Spec.IsService():
 			t.runs.stop(v, rule.StopReason, why)
 		default:
 			t.instances.stop(inst, rule.StopReason, why)
@@ -277,6 +279,8 @@ func (t runRules) explainReclaim(victim, waiting *model.Run, g model.Ground) str
 		why = "preempted for another workspace's GPU guarantee (cluster run limit reached)"
 	}
 	switch inst := instances.Get(t, "id", victim.Instance); {
+	case victim.Spec.IsService():
+		return why
 	case g.Rule().Requeues(inst):
 		return why + "; will be requeued"
 	case inst.Volume != "":

@@ -14,10 +14,14 @@ import (
 // time that the warning announces, Tick (the command for all timed work) stops the run.
 func (t runRules) applyIdle(node string, r *model.RunIdle) {
 	run := runs.Get(t, "id", r.Run)
-	if run == nil || run.Node != node || run.Epoch != r.Epoch || run.Phase != model.PhaseRunning || run.Spec.IdleTimeout == 0 {
+	if run == nil || run.Node != node || run.Epoch != r.Epoch || run.Phase != model.PhaseRunning || !run.Spec.WatchesIdleness() {
 		return
 	}
 	if run.IsIdle() == r.IsIdle || run.Desired == model.RunDesiredStopped {
+		return
+	}
+	if run.Spec.IsService() {
+		t.applyServiceIdle(run, r.IsIdle)
 		return
 	}
 	// The stop of one rank ends a whole gang, so a gang is idle only while all its ranks are.
@@ -100,15 +104,23 @@ func (v View) KeepCommand(run *model.Run, stop time.Time) string {
 
 // idleStopAt returns when a Tick stops an idle run; zero: never.
 func idleStopAt(r *model.Run) time.Time {
-	if r.Warnings.Of(model.ReasonIdle) == nil || r.Phase != model.PhaseRunning || r.Desired == model.RunDesiredStopped {
-		return time.Time{}
+	switch w := r.Warnings.Of(model.ReasonIdle); {
+	case r.Phase != model.PhaseRunning || r.Desired == model.RunDesiredStopped:
+	case w != nil:
+		return w.EndsAt
+	case r.IsIdleService() && r.Spec.IdleTimeout > 0:
+		return latestOf(r.UnusedSince.Add(time.Duration(r.Spec.IdleTimeout)*time.Second), r.KeptUntil)
 	}
-	return r.Warnings.Of(model.ReasonIdle).EndsAt
+	return time.Time{}
 }
 
 // stopIdle stops the instance of an idle run. If the node is unreachable, the run may be in use, so the
 // warning is removed. The node reports an idle run again when the node is reachable.
 func (t runRules) stopIdle(run *model.Run) {
+	if run.Spec.IsService() {
+		t.putToSleep(run)
+		return
+	}
 	inst := instances.Get(t, "id", run.Instance)
 	if !nodes.Get(t, "id", run.Node).Reachable || inst == nil {
 		t.withdrawWarning(run, model.ReasonIdle, "idle stop canceled: can't check GPU usage while the node is unreachable")

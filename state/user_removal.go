@@ -261,7 +261,7 @@ func (r *removal) retireInstance(old *model.Instance, why string) {
 		r.count("SSH key", len(publicKeys))
 	}
 	run := r.latestRun(old)
-	isLive := n.NextRun != "" || run != nil && !run.Phase.IsTerminal() || n.JobArray != nil && !n.JobArray.HasEnded()
+	isLive := n.NextRun != "" || n.IsSleeping() || run != nil && !run.Phase.IsTerminal() || n.JobArray != nil && !n.JobArray.HasEnded()
 	if !isLive || n.Desired != model.DesiredRunning || n.IsPart() { // a job stops its parts
 		r.instances.put(&n)
 		return

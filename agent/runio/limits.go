@@ -6,10 +6,12 @@ import (
 	"maps"
 	"net"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"golang.org/x/time/rate"
 
+	"berth/internal/polling"
 	"berth/model"
 )
 
@@ -28,10 +30,11 @@ type requestKind struct {
 }
 
 var (
-	execRequests  = requestKind{"commands, terminals and file copies", 32}
-	keptTerminals = requestKind{"web UI terminals", 32} // a kept terminal outlives its connection
-	dialRequests  = requestKind{"port connections", 256}
-	logRequests   = requestKind{"log streams", 64}
+	execRequests    = requestKind{"commands, terminals and file copies", 32}
+	keptTerminals   = requestKind{"web UI terminals", 32} // a kept terminal outlives its connection
+	dialRequests    = requestKind{"port connections", 1024}
+	serviceRequests = requestKind{"requests", 1024}
+	logRequests     = requestKind{"log streams", 64}
 )
 
 // limiter limits the requests of users to each run. The zero value is ready.
@@ -64,6 +67,15 @@ func (l *limiter) open(run string, kind requestKind) (end func(), err error) {
 			delete(r.open, kind)
 		}
 	}), nil
+}
+
+func (l *limiter) count(run string, kind requestKind) int {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if r := l.runs[run]; r != nil {
+		return r.open[kind]
+	}
+	return 0
 }
 
 // trafficOf returns the traffic of a run. The result stays valid while the run has an open request.
@@ -111,26 +123,32 @@ type countedStream struct {
 	net.Conn
 	traffic *traffic
 	end     func()
+	isPoll  atomic.Bool // the last write was a poll, so its response doesn't count either
 }
 
-func (s countedStream) Read(p []byte) (int, error) {
+func (s *countedStream) Read(p []byte) (int, error) {
 	n, err := s.Conn.Read(p)
-	s.traffic.add(0, n)
+	if !s.isPoll.Load() {
+		s.traffic.add(0, n)
+	}
 	return n, err
 }
 
-func (s countedStream) Write(p []byte) (int, error) {
-	s.traffic.add(len(p), 0)
+func (s *countedStream) Write(p []byte) (int, error) {
+	s.isPoll.Store(polling.IsRawPoll(p))
+	if !s.isPoll.Load() {
+		s.traffic.add(len(p), 0)
+	}
 	return s.Conn.Write(p)
 }
 
-func (s countedStream) Close() error {
+func (s *countedStream) Close() error {
 	s.end()
 	return s.Conn.Close()
 }
 
 // CloseWrite does nothing if the connection can't close its sending side alone: Close would cut off the answer.
-func (s countedStream) CloseWrite() error {
+func (s *countedStream) CloseWrite() error {
 	if stream, ok := s.Conn.(model.Stream); ok {
 		return stream.CloseWrite()
 	}

@@ -3,6 +3,7 @@ package runio
 
 import (
 	"context"
+	"time"
 
 	"berth/model"
 	"berth/runtime"
@@ -14,6 +15,8 @@ type Runs interface {
 	WaitUntilSynced(ctx context.Context) error
 	// CheckRunning returns an error unless the container of the run is running.
 	CheckRunning(ctx context.Context, run string) error
+	// AdmitRequest is called for each request to a service, once OpenRequests counts it. It fails if the run is stopping.
+	AdmitRequest(run string) error
 	// HasEnded reports whether the run will write no more output.
 	HasEnded(run string) bool
 	// IsManaged reports whether a run or a container has this id.
@@ -44,11 +47,11 @@ type Server struct {
 func New(cfg Config) *Server { return &Server{cfg: cfg} }
 
 // Dial connects to a port on the loopback address of a run's container.
-func (s *Server) Dial(ctx context.Context, run string, port int) (model.Stream, error) {
+func (s *Server) Dial(ctx context.Context, run string, port int, use model.PortUse) (model.Stream, error) {
 	if err := s.cfg.Runs.CheckRunning(ctx, run); err != nil {
 		return nil, err
 	}
-	end, err := s.limits.open(run, dialRequests)
+	end, err := s.openConnection(run, use)
 	if err != nil {
 		return nil, err
 	}
@@ -58,8 +61,34 @@ func (s *Server) Dial(ctx context.Context, run string, port int) (model.Stream, 
 		return nil, model.Errorf(model.CodeUnavailable, "can't connect to port %d in the container: %v", port, s.cfg.Runs.Redact(run, err)).
 			Advise("Check that your app is listening on that port")
 	}
-	return countedStream{conn, s.limits.trafficOf(run), end}, nil
+	stream := &countedStream{Conn: conn, traffic: &traffic{}, end: end}
+	if use == model.PortStream {
+		stream.traffic = s.limits.trafficOf(run)
+	}
+	return stream, nil
 }
+
+func (s *Server) openConnection(run string, use model.PortUse) (end func(), err error) {
+	if use != model.PortRequest {
+		return s.limits.open(run, dialRequests)
+	}
+	uncount, err := s.limits.open(run, serviceRequests)
+	if err != nil {
+		return nil, err
+	}
+	if err := s.cfg.Runs.AdmitRequest(run); err != nil {
+		uncount()
+		return nil, err
+	}
+	traffic := s.limits.trafficOf(run)
+	return func() { traffic.noteUse(); uncount() }, nil
+}
+
+// OpenRequests returns the number of requests that a service is working on.
+func (s *Server) OpenRequests(run string) int { return s.limits.count(run, serviceRequests) }
+
+// LastUse returns the time of the latest activity that HasTraffic reports. It may be zero if HasTraffic is false.
+func (s *Server) LastUse(run string) time.Time { return s.limits.trafficOf(run).lastUse() }
 
 // HasTraffic reports whether a user has started a command in the container of a run within the last minute, has typed in
 // a terminal, or has sent or fetched data.

@@ -43,10 +43,12 @@ func (t *traffic) noteUse() { t.add(usedInput, 0) }
 
 // isRecent reports whether the last use was within trafficWindow, which is longer than the interval of the checks for idle
 // runs.
-func (t *traffic) isRecent() bool {
+func (t *traffic) isRecent() bool { return time.Since(t.lastUse()) < trafficWindow }
+
+func (t *traffic) lastUse() time.Time {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	return time.Since(t.usedAt) < trafficWindow
+	return t.usedAt
 }
 
 // countedInput counts the input of a command.

@@ -39,7 +39,7 @@ func (g *Gate) Authenticate(r *http.Request) context.Context {
 		return ctx
 	}
 	if err == nil {
-		err = cmp.Or(checkReadOnly(r, caller), checkDrainer(r, caller))
+		err = cmp.Or(checkReadOnly(r, caller), checkDrainer(r, caller), checkServicesOnly(r, caller))
 	}
 	if err != nil {
 		return WithAuthError(ctx, err)
@@ -57,6 +57,9 @@ func hasIdentity(ctx context.Context) bool {
 func HasCredential(r *http.Request) bool { return credential(r.Header) != "" || usesSession(r) }
 
 func credential(h http.Header) string {
+	if key := h.Get("X-Api-Key"); isAPIKey(key) && !strings.Contains(h.Get("Authorization"), "berth_") { // Authorization may be for a container
+		return key
+	}
 	if scheme, text, ok := strings.Cut(h.Get("Authorization"), " "); ok && strings.EqualFold(scheme, "Bearer") {
 		return strings.TrimSpace(text)
 	}
@@ -75,7 +78,8 @@ func (g *Gate) authenticateCredential(r *http.Request, text string) (Principal, 
 	if err != nil {
 		return Principal{}, session{}, err
 	}
-	p := Principal{User: k.User, Role: model.RoleMember, Key: k.ID, Workspace: k.Workspace, ReadOnly: k.ReadOnly, ReadContents: k.ReadContents}
+	p := Principal{User: k.User, Role: model.RoleMember, Key: k.ID, Workspace: k.Workspace, ReadOnly: k.ReadOnly, ReadContents: k.ReadContents,
+		ServicesOnly: k.ServicesOnly}
 	switch k.Kind {
 	case model.KeyAdmin:
 		p.Role = model.RoleClusterAdmin
@@ -129,6 +133,16 @@ var errDrainOnly = model.Errorf(model.CodeDenied, "this API key can only list, d
 func checkDrainer(r *http.Request, caller Principal) error {
 	if caller.Role == model.RoleDrainer && !drainerRequest.MatchString(r.Method+" "+r.URL.EscapedPath()) {
 		return errDrainOnly
+	}
+	return nil
+}
+
+var errServicesOnly = model.Errorf(model.CodeDenied, "this API key can only call services").
+	Advise("Use it with a URL below %s/v1 or %s/NAME", model.ModelsPath, model.ServicesPath)
+
+func checkServicesOnly(r *http.Request, caller Principal) error {
+	if caller.ServicesOnly && !IsServicePath(r.URL.Path) {
+		return errServicesOnly
 	}
 	return nil
 }

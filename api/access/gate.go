@@ -11,6 +11,8 @@ import (
 	"net/url"
 	"time"
 
+	"golang.org/x/sync/singleflight"
+
 	"berth/model"
 	"berth/state"
 )
@@ -74,6 +76,10 @@ type API struct {
 	WriteError func(w http.ResponseWriter, r *http.Request, err error)
 	// StatusOf returns the HTTP status of an error.
 	StatusOf func(err error) int
+	// FindWorkspace returns the workspace that a request addresses.
+	FindWorkspace func(r *http.Request, caller Principal) (*model.Workspace, error)
+	// ExpectedStart returns when a queued run is expected to start, or the zero time if that's unknown.
+	ExpectedStart func(view state.View, run string) (at time.Time, isQueued bool)
 	// StartPath returns the path of a port's page, with the secrets that the caller may see.
 	StartPath func(view state.View, caller Principal, inst *model.Instance, port *model.Port) (string, error)
 }
@@ -84,7 +90,10 @@ type Gate struct {
 	api             API
 	sealer          sealer // for the sessions of browsers; not on workers
 	codes           loginCodes
-	webAppTransport *http.Transport // to the pages of instances
+	webAppTransport *http.Transport    // to the pages of instances
+	pollTransport   *http.Transport    // the same, for requests that don't count as use
+	flights         singleflight.Group // work that held requests share
+	bodies          heldBodies
 	keyUsage        keyUsage
 	visits          recentVisits
 	rateLimiter     rateLimiter // of API keys, and of addresses without a valid key
@@ -99,7 +108,7 @@ func New(c Config, api API) (*Gate, error) {
 	g := &Gate{config: c, api: api, codes: loginCodes{startedAt: api.Now(), used: map[string]time.Time{}}}
 	g.visits.at = map[visit]time.Time{}
 	g.SetRequestsPerSecond(c.RequestsPerSecond)
-	g.webAppTransport = g.newWebAppTransport()
+	g.webAppTransport, g.pollTransport = g.newWebAppTransport(model.PortStream), g.newWebAppTransport(model.PortPoll)
 	if api.Cluster == nil {
 		return g, nil
 	}

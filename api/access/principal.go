@@ -2,6 +2,7 @@ package access
 
 import (
 	"context"
+	"net/http"
 	"time"
 
 	"berth/model"
@@ -10,11 +11,12 @@ import (
 
 // Principal is the caller of a request.
 type Principal struct {
-	User        string
-	Role        model.Role // RoleClusterAdmin, RoleDrainer, or RoleMember for a user whose rights come from memberships
-	Key         string     // id of the caller's API key; empty: none
-	Workspace   string     // id of the only workspace that the caller may see; empty: all workspaces of the user
-	MetricsOnly bool       // the caller may only read /metrics
+	User         string
+	Role         model.Role // RoleClusterAdmin, RoleDrainer, or RoleMember for a user whose rights come from memberships
+	Key          string     // id of the caller's API key; empty: none
+	Workspace    string     // id of the only workspace that the caller may see; empty: all workspaces of the user
+	MetricsOnly  bool       // the caller may only read /metrics
+	ServicesOnly bool       // the caller may only call services
 	// ReadOnly callers can't change anything. They also get no secrets, because a notebook's token opens a terminal.
 	ReadOnly bool
 	// ReadContents permits a ReadOnly caller to read contents, such as logs and files.
@@ -42,6 +44,12 @@ type principalKey struct{}
 // once for each connection.
 func WithPrincipal(ctx context.Context, p Principal) context.Context {
 	return context.WithValue(ctx, principalKey{}, p)
+}
+
+// callerOf returns the caller of a request that has been admitted. The visitor of a public web app has no name.
+func callerOf(r *http.Request) Principal {
+	caller, _ := r.Context().Value(principalKey{}).(Principal)
+	return caller
 }
 
 type authErrorKey struct{}

@@ -141,6 +141,8 @@ func (g *Gate) readSignIn(r *http.Request) (caller Principal, s session, err err
 		return caller, s, err
 	case caller.MetricsOnly:
 		return caller, s, errMetricsOnly
+	case caller.ServicesOnly:
+		return caller, s, errServicesOnly
 	case caller.Role == model.RoleDrainer:
 		return caller, s, errDrainOnly
 	}

@@ -3,7 +3,6 @@ package access
 import (
 	"net/http"
 	"net/url"
-	"slices"
 	"strings"
 
 	"berth/internal/connlimit"
@@ -66,9 +65,9 @@ func mayVisit(v state.View, caller Principal, inst *model.Instance) bool {
 // gets the secrets in the address of a page, such as Jupyter's token.
 func mayUseWebApp(v state.View, caller Principal, inst *model.Instance) bool {
 	switch {
-	case caller.ReadOnly || caller.MetricsOnly: // most pages can change something, or even open a terminal
+	case caller.ReadOnly || caller.MetricsOnly || caller.ServicesOnly: // most pages can change something, or even open a terminal
 		return false
-	case inst.Spec.WebAccess == model.WebMembers || slices.Contains(inst.WebUsers, caller.User):
+	case inst.IsSharedWith(caller.User):
 		return v.RoleOf(caller.StateCaller(), inst.Workspace) != ""
 	}
 	return v.CheckOwner(caller.StateCaller(), inst) == nil
@@ -76,7 +75,7 @@ func mayUseWebApp(v state.View, caller Principal, inst *model.Instance) bool {
 
 // admitVisitor returns the request with its caller, if the caller may open the page. The error for an unknown
 // instance is the same as for an instance that the caller may not open.
-func (g *Gate) admitVisitor(r *http.Request, n webAppName, inst *model.Instance) (*http.Request, error) {
+func (g *Gate) admitVisitor(r *http.Request, n webAppName, inst *model.Instance, port *model.Port) (*http.Request, error) {
 	if inst != nil && g.api.Cluster.View().HasPublicWebApps(inst) {
 		// The visitors of all public pages count as one client, so that they can't use up the connections of users.
 		if !connlimit.FromContext(r.Context()).SetClient("visitors of public pages", "visitors of instance "+inst.ID) {
@@ -89,17 +88,31 @@ func (g *Gate) admitVisitor(r *http.Request, n webAppName, inst *model.Instance)
 		return r, err
 	}
 	r = r.WithContext(withCredential(r.Context(), caller, s))
-	if inst == nil || !mayVisit(g.api.Cluster.View(), caller, inst) {
+	if v := g.api.Cluster.View(); inst == nil || !mayVisit(v, caller, inst) && !mayCallPort(v, caller, inst, port) {
 		return r, errNoWebApp
 	}
 	if err := g.limitConnections(r); err != nil {
 		return r, err
 	}
-	if err := g.RecordEntering(r.Context(), caller, inst.ID, state.EnterByWebApp); err != nil {
+	if err := g.recordVisit(r, inst, port); err != nil {
 		return r, err
 	}
 	// Each instance has a separate rate limit, so a page's scripts can't use up the visitor's limit for the API.
 	return r, g.CountRequest("user " + caller.User + " at instance " + inst.ID)
+}
+
+// mayCallPort reports whether a services-only key may use a port.
+func mayCallPort(v state.View, caller Principal, inst *model.Instance, port *model.Port) bool {
+	return caller.ServicesOnly && inst.Spec.Serves(*port) && v.MayCall(caller.StateCaller(), inst)
+}
+
+// recordVisit audits a visit to someone else's instance. Calls to a shared service are its purpose and aren't audited,
+// so they also work while the cluster has no leader.
+func (g *Gate) recordVisit(r *http.Request, inst *model.Instance, port *model.Port) error {
+	if inst.Spec.Serves(*port) && inst.IsSharedWith(callerOf(r).User) {
+		return nil
+	}
+	return g.RecordEntering(r.Context(), callerOf(r), inst.ID, state.EnterByWebApp)
 }
 
 var errNoWebApp = model.Errorf(model.CodeNotFound, "web app not found, or you don't have access to it").

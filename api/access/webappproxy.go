@@ -52,20 +52,19 @@ func (g *Gate) serveWebApp(w http.ResponseWriter, r *http.Request, n webAppName)
 	}
 	v := g.api.Cluster.View()
 	inst, port := g.findWebApp(v, n)
-	r, err := g.admitVisitor(r, n, inst)
+	r, err := g.admitVisitor(r, n, inst, port)
 	if err != nil {
-		return err
-	}
-	run := v.Run(inst.Run)
-	if err := inst.CheckContainer(run); err != nil {
-		// An anonymous visitor of a public page gets no details about the instance.
-		if _, ok := r.Context().Value(principalKey{}).(Principal); !ok {
-			err = model.Errorf(model.CodeConflict, "this web app isn't running")
-		}
 		return err
 	}
 	if isRootServiceWorker(r) {
 		return model.Errorf(model.CodeDenied, "root-scoped service workers aren't allowed because they would also control future instances with this name")
+	}
+	if inst.Spec.Serves(*port) {
+		return g.callService(w, r, inst, "")
+	}
+	run := v.Run(inst.Run)
+	if err := checkWebAppRuns(r, inst, run); err != nil {
+		return err
 	}
 	ctx, stop := g.WithRights(r.Context(), func(v state.View, caller Principal) bool {
 		current := v.Instance(inst.ID)
@@ -77,8 +76,27 @@ func (g *Gate) serveWebApp(w http.ResponseWriter, r *http.Request, n webAppName)
 	}
 	// Without full duplex, Go reads a whole upload before the client sees an early error.
 	_ = http.NewResponseController(w).EnableFullDuplex()
-	g.webAppProxy(run, port).ServeHTTP(w, r.WithContext(ctx))
+	transport := g.webAppTransport
+	if portUse(r, inst) == model.PortPoll {
+		transport = g.pollTransport
+	}
+	g.webAppProxy(r, run.ID, port, transport).ServeHTTP(w, r.WithContext(ctx))
 	return nil
+}
+
+// checkWebAppRuns fails if an instance has no container: with CodeUnavailable if one is on its way.
+func checkWebAppRuns(r *http.Request, inst *model.Instance, run *model.Run) error {
+	err := model.ErrorOf(inst.CheckContainer(run))
+	if err == nil {
+		return nil
+	}
+	if callerOf(r).User == "" { // the visitor of a public web app gets no details
+		err = model.Errorf(model.CodeConflict, "this web app isn't running")
+	}
+	if inst.Status == model.StatusPending {
+		err.Code = model.CodeUnavailable
+	}
+	return err
 }
 
 // watchWebAppAccess cancels the request of a visitor, such as a websocket, when the owner closes the pages of an instance
@@ -106,34 +124,66 @@ func isRootServiceWorker(r *http.Request) bool {
 func (g *Gate) refuseVisitor(w http.ResponseWriter, r *http.Request, n webAppName, err error) {
 	status := g.api.StatusOf(err)
 	switch {
-	case r.Method != http.MethodGet || !strings.Contains(strings.ToLower(r.Header.Get("Accept")), "text/html"):
-		g.api.WriteError(w, r, err)
+	case !wantsPage(r):
+		g.refuseProgram(w, r, err)
 	case errors.Is(err, errNoLogin):
 		redirect(w, r, g.berthOrigin(r)+openPath+"?"+url.Values{"app": {n.label}, "to": {r.URL.RequestURI()}}.Encode())
 	default:
 		m := message{Title: "Web app unavailable", Text: model.ErrorOf(err).Message, Link: g.berthOrigin(r) + uiPath}
-		if status == http.StatusServiceUnavailable || status == http.StatusConflict { // the browser tries again, because the instance may start
+		// The instance may start, so the browser tries again. Not for a budget or a limit, or a forgotten tab would wake a
+		// service at midnight.
+		if status == http.StatusServiceUnavailable || model.CodeOf(err) == model.CodeConflict {
 			m.Next = localPath(r.URL.RequestURI())
 		}
 		writePage(w, status, m)
 	}
 }
 
-// webAppProxy returns the proxy to a port of a run. The run's id is the host name for the transport, so
+func wantsPage(r *http.Request) bool {
+	return r.Method == http.MethodGet && strings.Contains(strings.ToLower(r.Header.Get("Accept")), "text/html")
+}
+
+func isWebSocket(r *http.Request) bool {
+	return strings.EqualFold(r.Header.Get("Upgrade"), "websocket")
+}
+
+// refuseProgram sends an error as JSON. Without X-Should-Retry, OpenAI's clients would repeat a 409 or a 502.
+func (g *Gate) refuseProgram(w http.ResponseWriter, r *http.Request, err error) {
+	_, isFinal := errors.AsType[*FinalError](err)
+	if code := model.CodeOf(err); isFinal || code != model.CodeUnavailable && code != model.CodeTooManyRequests {
+		w.Header().Set("X-Should-Retry", "false")
+	}
+	g.api.WriteError(w, r, err)
+}
+
+// webAppProxy returns the proxy for a request to a container's port. A shared transport gets the run's ID as host, so
 // different runs never share connections.
-func (g *Gate) webAppProxy(run *model.Run, port *model.Port) http.Handler {
+func (g *Gate) webAppProxy(r *http.Request, host string, port *model.Port, transport http.RoundTripper) *httputil.ReverseProxy {
 	return &httputil.ReverseProxy{
 		Rewrite: func(p *httputil.ProxyRequest) {
-			p.Out.URL.Scheme, p.Out.URL.Host = strings.ToLower(port.Protocol), net.JoinHostPort(run.ID, port.Number)
+			p.Out.URL.Scheme, p.Out.URL.Host = strings.ToLower(port.Protocol), net.JoinHostPort(host, port.Number)
 			p.Out.URL.RawQuery = p.In.URL.RawQuery
 			p.SetXForwarded()
 			removeCredentials(p.Out.Header)
+			if strings.EqualFold(p.Out.Header.Get("Upgrade"), "h2c") { // later requests would bypass this proxy, with their keys
+				p.Out.Header.Del("Upgrade")
+				p.Out.Header.Del("Connection")
+			}
 		},
-		Transport:      finalResponses{g.webAppTransport},
-		FlushInterval:  -1, // events are sent at once
-		ModifyResponse: func(res *http.Response) error { cleanWebAppResponse(res.Header); return nil },
+		Transport:     finalResponses{transport},
+		FlushInterval: -1, // events are sent at once
+		ModifyResponse: func(res *http.Response) error {
+			cleanWebAppResponse(res.Header)
+			// Clients drop Authorization when they follow a redirect to another host, but not X-Api-Key.
+			for _, to := range res.Header["Location"] {
+				if isAPIKey(r.Header.Get("X-Api-Key")) && localPath(to) != to && !strings.HasPrefix(to, g.webAppOrigin(r, strings.Split(r.Host, ".")[0])+"/") {
+					return errForeignRedirect
+				}
+			}
+			return nil
+		},
 		ErrorHandler: func(w http.ResponseWriter, r *http.Request, err error) {
-			if _, isKnown := errors.AsType[*model.Error](err); !isKnown {
+			if known, isKnown := errors.AsType[*model.Error](err); !isKnown || known.Code == model.CodeConflict { // it's starting or stopping
 				err = model.Errorf(model.CodeUnavailable, "instance isn't responding on port %s: %v", port.Number, err)
 			}
 			g.refuseVisitor(w, r, webAppName{}, err)
@@ -152,18 +202,22 @@ func (t finalResponses) RoundTrip(r *http.Request) (*http.Response, error) {
 	return t.RoundTripper.RoundTrip(r)
 }
 
-// newWebAppTransport returns the transport to containers. A container's certificate can't be verified; the
+// newContainerTransport returns a transport to containers. A container's certificate can't be verified; the
 // connection goes through the container's agent, not through a network.
-func (g *Gate) newWebAppTransport() *http.Transport {
+func newContainerTransport(dial func(ctx context.Context, network, address string) (net.Conn, error)) *http.Transport {
 	return &http.Transport{
-		DialContext: g.dialWebApp, TLSClientConfig: &tls.Config{InsecureSkipVerify: true}, //nolint:gosec // see above
+		DialContext: dial, TLSClientConfig: &tls.Config{InsecureSkipVerify: true}, //nolint:gosec // see above
 		TLSHandshakeTimeout: webAppDialTimeout, MaxResponseHeaderBytes: maxWebAppHeader, MaxIdleConnsPerHost: 8, MaxIdleConns: 512, IdleConnTimeout: 30 * time.Second,
 		DisableCompression: true,
 	}
 }
 
+func (g *Gate) newWebAppTransport(use model.PortUse) *http.Transport {
+	return newContainerTransport(func(ctx context.Context, _, address string) (net.Conn, error) { return g.dialWebApp(ctx, address, use) })
+}
+
 // dialWebApp connects to an address of the form RUN:PORT.
-func (g *Gate) dialWebApp(ctx context.Context, _, address string) (net.Conn, error) {
+func (g *Gate) dialWebApp(ctx context.Context, address string, use model.PortUse) (net.Conn, error) {
 	id, number, err := net.SplitHostPort(address)
 	if err != nil {
 		return nil, err
@@ -176,13 +230,17 @@ func (g *Gate) dialWebApp(ctx context.Context, _, address string) (net.Conn, err
 	if run == nil {
 		return nil, model.Errorf(model.CodeUnavailable, "run %s is no longer running", id)
 	}
+	return g.dialRun(ctx, run, port, use)
+}
+
+func (g *Gate) dialRun(ctx context.Context, run *model.Run, port int, use model.PortUse) (net.Conn, error) {
 	agent, err := g.api.Cluster.Node(run.Node)
 	if err != nil {
 		return nil, err
 	}
 	ctx, cancel := context.WithTimeout(ctx, webAppDialTimeout)
 	defer cancel()
-	stream, err := agent.Dial(ctx, run.ID, port)
+	stream, err := agent.Dial(ctx, run.ID, port, use)
 	if err != nil {
 		return nil, err
 	}
@@ -214,12 +272,19 @@ func removeCredentials(h http.Header) {
 	if len(others) > 0 {
 		h.Set("Cookie", strings.TrimSpace(strings.Join(others, ";")))
 	}
-	if isAPIKey(credential(h)) {
-		h.Del("Authorization")
+	for key := credential(h); isAPIKey(key); key = credential(h) {
+		removeHeadersWith(h, key)
 	}
 	if isAPIKey(h.Get("X-Api-Key")) {
 		h.Del("X-Api-Key")
 	}
+}
+
+// removeHeadersWith removes all headers that contain a secret. Some clients send their key in several.
+func removeHeadersWith(h http.Header, secret string) {
+	maps.DeleteFunc(h, func(_ string, values []string) bool {
+		return secret != "" && strings.Contains(strings.Join(values, ","), secret)
+	})
 }
 
 // cleanWebAppResponse removes headers whose effect would go beyond the page of this instance: cookies of berth, the

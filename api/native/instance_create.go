@@ -158,8 +158,8 @@ func chooseResources(v *api.View, t *model.Template, b *model.CreateInstanceRequ
 // the template sets one. An idle timeout for an instance without GPUs is an error.
 func ChooseIdleTimeout(spec *model.RunSpec, w *model.Workspace, t *model.Template, b *model.CreateInstanceRequest) error {
 	gpus := b.Resources.WithDefaults(t.Resources).GPUCount
-	if b.IdleTimeout == nil && t.IdleTimeout == nil && gpus > 0 && t.Kind == model.KindInteractive && spec.Stoppable {
+	if b.IdleTimeout == nil && t.IdleTimeout == nil && gpus > 0 && t.Kind == model.KindInteractive && spec.Stoppable && !spec.IsService() {
 		spec.IdleTimeout = w.DefaultIdleTimeout
 	}
-	return b.CheckIdleTimeout(gpus)
+	return b.CheckIdleTimeout(spec, gpus)
 }

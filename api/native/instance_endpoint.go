@@ -55,8 +55,9 @@ func getAccess(ctx context.Context, v *api.View, inst *model.Instance, in *acces
 		expand = withSecrets(secrets)
 	}
 	out := &model.InstanceEndpoints{Instance: inst.ID, Name: inst.Name,
-		Status: inst.Status, Endpoints: []model.Endpoint{}, Secrets: secrets, WebAccess: inst.Spec.WebAccess}
-	if inst.Status == model.StatusRunning {
+		Status: inst.Status, Endpoints: []model.Endpoint{}, Secrets: secrets, WebAccess: inst.Spec.WebAccess,
+		Service: v.Gate.ServiceInfo(ctx, v.View, inst)}
+	if hasEndpoints(inst) {
 		for _, e := range allEndpoints(inst, expand) {
 			e.WebAppURL = v.Gate.WebAppURL(ctx, v.View, inst, e.Name)
 			out.Endpoints = append(out.Endpoints, e)
@@ -65,13 +66,18 @@ func getAccess(ctx context.Context, v *api.View, inst *model.Instance, in *acces
 	return &accessResponse{Meta: v.Meta(), Cache: "no-store", Body: out}, nil
 }
 
+func hasEndpoints(inst *model.Instance) bool {
+	return inst.Status == model.StatusRunning || inst.Spec.IsService()
+}
+
 // sharedWebApps returns the endpoints of an instance with shared pages for the other members of the workspace: only the
 // addresses of the pages, without paths and secrets.
 func sharedWebApps(ctx context.Context, v *api.View, inst *model.Instance) *model.InstanceEndpoints {
 	out := &model.InstanceEndpoints{Instance: inst.ID, Name: inst.Name, Status: inst.Status,
-		Endpoints: []model.Endpoint{}, Secrets: map[string]string{}, WebAccess: inst.Spec.WebAccess}
+		Endpoints: []model.Endpoint{}, Secrets: map[string]string{}, WebAccess: inst.Spec.WebAccess,
+		Service: v.Gate.ServiceInfo(ctx, v.View, inst)}
 	for _, port := range inst.Spec.Ports {
-		if webApp := v.Gate.WebAppURL(ctx, v.View, inst, port.Name); webApp != "" && inst.Status == model.StatusRunning {
+		if webApp := v.Gate.WebAppURL(ctx, v.View, inst, port.Name); webApp != "" && hasEndpoints(inst) {
 			out.Endpoints = append(out.Endpoints, model.Endpoint{Name: port.Name, Protocol: port.Protocol, WebAppURL: webApp})
 		}
 	}

@@ -18,7 +18,7 @@ import (
 type listInstancesInput struct {
 	api.Scope
 	api.Paging
-	Status     string `query:"status" enum:"PENDING,RUNNING,STOPPED,FAILED,DELETED,SUCCEEDED,CANCELLED" doc:"filter by status; stopped jobs also match SUCCEEDED or CANCELLED"`
+	Status     string `query:"status" enum:"PENDING,RUNNING,STOPPED,FAILED,DELETED,SUCCEEDED,CANCELLED,SLEEPING" doc:"filter by status; stopped jobs also match SUCCEEDED or CANCELLED"`
 	Name       string `query:"name" doc:"filter by exact name"`
 	Search     string `query:"search" doc:"filter by name substring; if max_ended truncates the results, an exact match is kept first, then other matches in reverse alphabetical order"`
 	Kind       string `query:"kind" enum:"interactive,job" doc:"filter by kind"`

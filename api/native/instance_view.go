@@ -21,6 +21,7 @@ func PresentInstance(v *api.View, inst *model.Instance) *model.Instance {
 func presentWithRanks(v *api.View, inst *model.Instance, presentRank func(*api.View, *model.Instance) *model.Instance) *model.Instance {
 	out := *withoutContents(v, inst)
 	out.ChangeableOptions = inst.WithTimeLimits(v.Workspace(inst.Workspace)).Spec.Changeable()
+	out.IsService = inst.Spec.IsService()
 	out.After = state.DescribeDependencies(v.View, inst)
 	defer addIDs(v, inst, &out)
 	addJobFields(v, &out)

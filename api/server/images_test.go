@@ -62,7 +62,7 @@ func (a *testAgent) Logs(ctx context.Context, run string, spec model.LogSpec, w 
 	return a.logs(ctx, run, spec, w)
 }
 
-func (a *testAgent) Dial(ctx context.Context, _ string, port int) (model.Stream, error) {
+func (a *testAgent) Dial(ctx context.Context, _ string, port int, _ model.PortUse) (model.Stream, error) {
 	return a.dial(ctx, port)
 }
 

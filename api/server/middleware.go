@@ -77,24 +77,6 @@ func wantsEventStream(r *http.Request) bool {
 	return r.Method == http.MethodGet && r.URL.Path == api.BasePath+"/events" && strings.Contains(r.Header.Get("Accept"), "text/event-stream")
 }
 
-// withWebApps serves the web pages of programs in instances, such as Jupyter, which have their own host names. Their
-// requests never reach the API.
-func (a *API) withWebApps(next http.Handler) http.Handler {
-	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		if !a.Gate.IsWebApp(r) {
-			next.ServeHTTP(w, r)
-			return
-		}
-		req := &api.Request{ID: requestID(r), Method: r.Method, Path: r.URL.EscapedPath()}
-		w.Header().Set("X-Request-Id", req.ID)
-		recorder := &statusRecorder{ResponseWriter: w, done: a.Observe("web app", r.Method, true)}
-		defer recorder.reportDone()
-		a.Streams.Add(1)
-		defer a.Streams.Done()
-		a.Gate.ServeWebApp(recorder, r.WithContext(api.WithRequest(r.Context(), req)))
-	})
-}
-
 // routeOf removes the method from a pattern of the mux.
 func routeOf(pattern string) string {
 	if _, path, ok := strings.Cut(pattern, " "); ok {

@@ -30,5 +30,9 @@ func (a *API) withProxy(next http.Handler) http.Handler {
 // earlyRequest describes a request for errors that occur before the middleware withRequest has described it.
 func (a *API) earlyRequest(r *http.Request) *api.Request {
 	_, path := cutWorkspacePrefix(r.URL.Path)
-	return &api.Request{ID: requestID(r), Path: r.URL.EscapedPath(), Dialect: a.DialectOf(path)}
+	req := &api.Request{ID: requestID(r), Path: r.URL.EscapedPath(), Dialect: a.DialectOf(path)}
+	if a.isForContainer(r) {
+		req.Dialect = proxyErrors
+	}
+	return req
 }

@@ -42,6 +42,12 @@ func New(c api.Config) (*API, error) {
 		Cluster: s.Cluster, Log: s.Log, Now: s.Now, Shutdown: s.Shutdown,
 		WriteError: api.WriteError,
 		StatusOf:   func(err error) int { return api.ProblemOf(err).Status },
+		FindWorkspace: func(r *http.Request, caller access.Principal) (*model.Workspace, error) {
+			return (&api.View{View: s.Cluster.View(), Service: s, Caller: caller}).FindWorkspace(r.Header.Get("X-Berth-Workspace"))
+		},
+		ExpectedStart: func(v state.View, run string) (time.Time, bool) {
+			return expectedStart(&api.View{View: v, Service: s}, run)
+		},
 		StartPath: func(v state.View, caller access.Principal, inst *model.Instance, port *model.Port) (string, error) {
 			return native.StartPath(&api.View{View: v, Service: s, Caller: caller}, inst, port)
 		},
@@ -64,7 +70,7 @@ func New(c api.Config) (*API, error) {
 	s.Gate.Register(mux)
 	routes := a.withRequest(mux, "path not found. For all paths, see GET /openapi.json")
 	a.registerTransfers(mux, routes)
-	a.handler = a.withProxy(a.withWebApps(withWorkspacePrefix(withDeviceNames(routes))))
+	a.handler = a.withProxy(a.withWebApps(withWorkspacePrefix(a.withServicePaths(withDeviceNames(routes)))))
 	return a, nil
 }
 

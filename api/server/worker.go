@@ -40,7 +40,7 @@ func (a *API) serveWorker() {
 		"Set BERTH_TOKEN to have requests forwarded to a server, or run the command on a server"))
 	servers := a.proxyToServer()
 	a.handler = a.withProxy(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		if needsServer := !localPaths[r.URL.Path] && access.HasCredential(r); needsServer || a.Gate.IsWebApp(r) || access.IsSignIn(r.URL.Path) {
+		if needsServer := !localPaths[r.URL.Path] && access.HasCredential(r); needsServer || a.isForContainer(r) || access.IsSignIn(r.URL.Path) {
 			servers.ServeHTTP(w, r)
 			return
 		}

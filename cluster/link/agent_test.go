@@ -202,13 +202,13 @@ type fullDiskWriter struct{}
 func (fullDiskWriter) Write([]byte) (int, error) { return 0, errFull }
 
 func testDial(t *testing.T, agent model.NodeService, _ *fakeAgent) {
-	if _, err := agent.Dial(t.Context(), "r1", 81); err == nil {
+	if _, err := agent.Dial(t.Context(), "r1", 81, model.PortStream); err == nil {
 		t.Error("there is a connection to port 81")
 	} else {
 		checkIntact(t, err)
 	}
 	making, cancel := context.WithCancel(t.Context())
-	conn, err := agent.Dial(making, "r1", 80)
+	conn, err := agent.Dial(making, "r1", 80, model.PortStream)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -428,7 +428,7 @@ func testMany(t *testing.T, agent model.NodeService, _ *fakeAgent) {
 // connection from an answer.
 func TestBrokenSessionEndsRequests(t *testing.T) {
 	agent, session := remoteAgent(t)
-	conn, err := agent.service.Dial(t.Context(), "r1", 80)
+	conn, err := agent.service.Dial(t.Context(), "r1", 80, model.PortStream)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -28,8 +28,8 @@ func (a *agent) Exec(ctx context.Context, run string, spec process.ExecSpec, str
 	return code, streamError(ctx, err, "run command")
 }
 
-func (a *agent) Dial(ctx context.Context, run string, port int) (model.Stream, error) {
-	ws, err := a.openStream(ctx, stream.Target{Run: run, Port: port})
+func (a *agent) Dial(ctx context.Context, run string, port int, use model.PortUse) (model.Stream, error) {
+	ws, err := a.openStream(ctx, stream.Target{Run: run, Port: port, Use: use})
 	if err != nil {
 		return nil, err
 	}
@@ -37,7 +37,7 @@ func (a *agent) Dial(ctx context.Context, run string, port int) (model.Stream, e
 }
 
 func streamURL(to stream.Target) string {
-	return peerURL + pathStream + "?" + url.Values{"run": {to.Run}, "port": {strconv.Itoa(to.Port)}, "terminal": {to.Terminal}}.Encode()
+	return peerURL + pathStream + "?" + url.Values{"run": {to.Run}, "port": {strconv.Itoa(to.Port)}, "use": {string(to.Use)}, "terminal": {to.Terminal}}.Encode()
 }
 
 func (a *agent) openStream(ctx context.Context, to stream.Target) (*websocket.Conn, error) {

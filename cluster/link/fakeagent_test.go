@@ -93,7 +93,7 @@ func (a *fakeAgent) Logs(ctx context.Context, run string, spec model.LogSpec, w 
 }
 
 // Dial returns a connection whose peer reads to the end and then sends everything back.
-func (a *fakeAgent) Dial(ctx context.Context, _ string, port int) (model.Stream, error) {
+func (a *fakeAgent) Dial(ctx context.Context, _ string, port int, _ model.PortUse) (model.Stream, error) {
 	if port != 80 {
 		return nil, errComplete
 	}

@@ -19,13 +19,14 @@ import (
 // Node runs processes and opens connections in the containers of a node.
 type Node interface {
 	Exec(ctx context.Context, run string, spec process.ExecSpec, streams process.ExecStreams) (code int, err error)
-	Dial(ctx context.Context, run string, port int) (model.Stream, error)
+	Dial(ctx context.Context, run string, port int, use model.PortUse) (model.Stream, error)
 }
 
 // Target is a process or a port in the container of a run.
 type Target struct {
 	Run  string
 	Port int // 0: a process, which the client describes in its first message
+	Use  model.PortUse
 	// Terminal names a terminal in which the process goes on after the client disconnects; empty: none.
 	Terminal string
 }
@@ -49,7 +50,7 @@ func Serve(w http.ResponseWriter, r *http.Request, node Node, to Target) error {
 		}
 		return nil
 	}
-	conn, err := node.Dial(r.Context(), to.Run, to.Port)
+	conn, err := node.Dial(r.Context(), to.Run, to.Port, to.Use)
 	if err != nil {
 		return err
 	}

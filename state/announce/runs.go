@@ -18,7 +18,7 @@ func runStarted(in entry, e *model.Event, _ *model.Instance) *model.Notification
 	run := in.Run(e.Run)
 	waited := run.Times.Assigned.Sub(run.Times.Created)
 	// A gang is announced once, for its rank of rank 0.
-	if waited < minWait || run.Rank > 0 || run.Restarts > 0 {
+	if waited < minWait || run.Rank > 0 || run.Restarts > 0 || run.Spec.IsService() && run.Attempt > 1 {
 		return nil
 	}
 	return &model.Notification{Kinds: []model.NotificationKind{model.NotifyStarted}, Title: "started",
@@ -126,7 +126,7 @@ func runEnded(in entry, e *model.Event, inst *model.Instance) *model.Notificatio
 	if run == nil || isInRestartLoop || isWanted || isEndWanted(inst, run) {
 		return nil
 	}
-	isRequeued := run.Phase == model.PhaseStopped && startsAgain
+	isRequeued := run.Phase == model.PhaseStopped && startsAgain || inst.IsSleeping()
 	n := &model.Notification{Kinds: endKinds(cmp.Or(run.StopReason, run.Reason), run.Phase != model.PhaseSucceeded && !isRequeued)}
 	switch run.Phase {
 	case model.PhaseSucceeded:
@@ -144,6 +144,8 @@ func runEnded(in entry, e *model.Event, inst *model.Instance) *model.Notificatio
 	}
 	if startsAgain {
 		n.Text += " It will restart."
+	} else if inst.IsSleeping() {
+		n.Text += " The next request starts it again."
 	}
 	if name := in.Instance(run.Instance).Name; run.ExitCode != nil {
 		n.Text += " Logs: berth logs " + name
@@ -159,6 +161,9 @@ func wasShort(run *model.Run) bool {
 
 // isEndWanted reports whether the owner has asked for the end of a run. The deletion of an instance has its own event.
 func isEndWanted(inst *model.Instance, run *model.Run) bool {
+	if run.Spec.IsService() && run.StopReason == model.ReasonIdle {
+		return true
+	}
 	if inst.Desired == model.DesiredStopped { // the run may have been stopping already, for a restart
 		return inst.StoppedBy == inst.Owner || isStoppedByOwner(inst, run.StopReason, run.StoppedBy)
 	}

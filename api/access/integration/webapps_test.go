@@ -35,7 +35,7 @@ type webAppAgent struct {
 	dial func(context.Context, int) (model.Stream, error)
 }
 
-func (a webAppAgent) Dial(ctx context.Context, _ string, port int) (model.Stream, error) {
+func (a webAppAgent) Dial(ctx context.Context, _ string, port int, _ model.PortUse) (model.Stream, error) {
 	return a.dial(ctx, port)
 }
 

@@ -47,6 +47,8 @@ func keyView(n *cli.NameResolver) output.View[model.Key] {
 func keyLimits(k *model.Key) string {
 	limits := slices.Clone(k.AllowedIPs)
 	switch {
+	case k.ServicesOnly:
+		limits = append(limits, "services-only")
 	case k.ReadContents:
 		limits = append(limits, "read-contents")
 	case k.ReadOnly:
@@ -109,6 +111,7 @@ Revoking your own key also revokes the new one.`,
 	c.Flags().StringVar(&key.User, "user", "", "user the key belongs to (default: you; with --drain, a new user)")
 	c.Flags().Var(quantity.DurationFlag(&lasts), "ttl", "key lifetime, e.g. 8h or 30d (default: until revoked)")
 	c.Flags().BoolVar(&key.Service, "service", false, "create a service account in the workspace for this key")
+	c.Flags().BoolVar(&key.ServicesOnly, "services-only", false, "only allow calling services, such as model servers")
 	c.Flags().BoolVar(&key.ReadOnly, "read-only", false, "only allow reading metadata: lists, status, costs and events")
 	c.Flags().BoolVar(&key.ReadContents, "read-contents", false, "like --read-only, plus logs, files, commands and snapshots (may expose secrets)")
 	c.Flags().StringSliceVar(&key.AllowedIPs, "allowed-ips", nil, "IP addresses or CIDRs allowed to use the key (default: all)")
@@ -118,7 +121,7 @@ Revoking your own key also revokes the new one.`,
 // showKey prints a new API key. A terminal gets the login command for the key's user; scripts get the secret alone.
 // workspace names the key's workspace; empty: unknown.
 func showKey(ctx context.Context, a *cli.App, cl *client.Client, made *model.IssuedKey, workspace string) error {
-	isForLogin := made.Kind != model.KeyMetrics && made.Kind != model.KeyDrain
+	isForLogin := made.Kind != model.KeyMetrics && made.Kind != model.KeyDrain && !made.ServicesOnly
 	if isForLogin && a.IsForPeople() && prompt.IsTerminal(a.Stdout) {
 		return printLogin(ctx, a, cl, made, workspace)
 	}

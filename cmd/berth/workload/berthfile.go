@@ -62,11 +62,14 @@ func readBerthFile(env local.Env, typedPath string) (*berthFile, error) {
 		return nil, err
 	}
 	settings, err := input.ReadSettings(path, text)
+	isService := slices.ContainsFunc(settings, func(s input.Setting) bool { return s.Name == "serve" })
 	for i := 0; i < len(settings) && err == nil; i++ {
-		switch s := settings[i]; s.Name {
-		case setupKey:
+		switch s := settings[i]; {
+		case s.Name == commandKey && isService:
+			f.shared.command, err = readCommand(s, true)
+		case s.Name == setupKey:
 			f.setup, err = f.readTask(s, setupLevel)
-		case tasksKey:
+		case s.Name == tasksKey:
 			err = f.readTasks(s)
 		default:
 			f.shared.settings = append(f.shared.settings, s)

@@ -174,6 +174,9 @@ func (n *createFlags) addAccessAndTimes(t *model.Template, add func(kind string,
 	file, typed := &n.fromFile.request, &n.typed
 	access := n.fromFile.access.below(n.access)
 	add("access for other users", access.grants()...)
+	if typed.Models == nil {
+		add("requests for models", file.Models...)
+	}
 	add("authorized SSH keys", publicKeys(t, file.Template.Variables)...)
 	if p := file.Priority; p != nil && *p > 0 && typed.Priority == nil { // only a cluster admin has this right, and the runs of others may stop
 		add("raised priority", strconv.Itoa(*p))

@@ -175,6 +175,9 @@ func (n *createFlags) useFile(a *cli.App, kind model.RunKind, of *task) (err err
 	if kind == model.KindJob { // the lifetime of a notebook must not delete a long job
 		from.lifetime = nil
 	}
+	if r := &from.request; kind == model.KindJob && r.Serve != nil {
+		r.Serve, r.Models, r.IdleTimeout = nil, nil, nil
+	}
 	if of != nil {
 		var own requestFlags
 		if err := n.file.apply(of, &own); err != nil {
@@ -183,7 +186,7 @@ func (n *createFlags) useFile(a *cli.App, kind model.RunKind, of *task) (err err
 		from.override(&own)
 		n.fromFile.settings = slices.Concat(n.fromFile.settings, of.settings)
 	}
-	if n.file.setup != nil || len(n.file.tasks) > 0 { // commands of the file need its code
+	if n.file.setup != nil || len(n.file.tasks) > 0 || n.file.shared.command != nil { // commands of the file need its code
 		from.upload.dir = cmp.Or(from.upload.dir, dir.Path)
 	}
 	// Drop the file's variables that the command line overrides, so that their values aren't looked up on this machine.

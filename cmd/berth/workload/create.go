@@ -78,7 +78,7 @@ func (n *createFlags) buildRequest(a *cli.App, kind model.RunKind, of *task) err
 	if n.typed.Template.Name != "" && n.typed.Template.Name != merged.Template.Name {
 		merged.Template.Variables = nil // the variables of the file belong to another template
 	}
-	if gpus := n.typed.Resources.GPUCount; gpus != nil && *gpus == 0 { // an idle timeout needs GPUs
+	if gpus := n.typed.Resources.GPUCount; gpus != nil && *gpus == 0 && merged.Serve == nil { // an idle timeout needs GPUs
 		merged.IdleTimeout = nil
 	}
 	if n.typed.After != nil {

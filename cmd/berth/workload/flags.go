@@ -52,6 +52,9 @@ func optionFlag(o model.Option) pflag.Value {
 	case **int64:
 		return quantity.NumberFlag(field, o.Unit, o.Zero)
 	case *[]string:
+		if o.Flag == "models" {
+			return quantity.ListFlag(field, func(text string) ([]string, error) { return strings.Split(text, ","), nil })
+		}
 		return quantity.ListFlag(field, func(text string) ([]string, error) { return []string{text}, nil })
 	case *[]model.SecretRef:
 		return quantity.ListFlag(field, parseSecret)

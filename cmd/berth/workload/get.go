@@ -76,6 +76,7 @@ type instanceReport struct {
 	Idle         string             `json:"idle,omitempty"`
 	Network      *model.GangNetwork `json:"network,omitempty"`
 	Endpoints    []model.Endpoint   `json:"endpoints,omitempty"`
+	ServiceURLs  *model.ServiceInfo `json:"service_urls,omitempty"`
 	SecretValues map[string]string  `json:"secret_values,omitempty"` // only with --show-secrets
 	Runs         []model.Run        `json:"runs,omitempty"`          // oldest first
 
@@ -122,6 +123,7 @@ func (r *instanceReport) addEndpoints(ctx context.Context, cl *client.Client, sh
 		return err
 	}
 	r.Endpoints, r.forwardAdvice = access.Endpoints, portForwardAdvice(ctx, cl, access)
+	r.ServiceURLs = completeURLs(cl, access.Service)
 	if showSecrets {
 		r.SecretValues = access.Secrets
 	} else {
@@ -144,7 +146,7 @@ func (r *instanceReport) explanationSections(n *cli.NameResolver) []output.Secti
 
 // endpointSections list each way to reach the instance once.
 func (r *instanceReport) endpointSections(n *cli.NameResolver) []output.Section {
-	var rows [][]string
+	rows := serviceRows(r.Instance, r.ServiceURLs)
 	for _, e := range r.Endpoints {
 		if e.WebAppURL != "" {
 			rows = append(rows, []string{e.Name, e.WebAppURL})

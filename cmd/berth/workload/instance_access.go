@@ -33,6 +33,7 @@ func accessLines(ctx context.Context, cl *client.Client, inst *model.Instance) (
 	switch {
 	case inst.Desired != model.DesiredRunning || inst.Kind == model.KindJob:
 		return nil
+	case inst.IsService && inst.Status != model.StatusFailed:
 	case inst.Status == model.StatusPending:
 		return []string{"To open a shell once it's running: berth exec " + inst.Name, "To see its URLs: berth get " + inst.Name}
 	case inst.Status != model.StatusRunning:
@@ -41,6 +42,9 @@ func accessLines(ctx context.Context, cl *client.Client, inst *model.Instance) (
 	access, err := cl.InstanceAccess(ctx, inst.ID)
 	if err != nil {
 		return output.Map(inst.Access, func(i model.AccessInfo) string { return withName(i.Name, accessURL(i)) })
+	}
+	if access.Service != nil {
+		return serviceLines(cl, inst, access)
 	}
 	webApps := webAppsOf(access)
 	lines = output.Map(webApps, func(w model.Endpoint) string { return withName(w.Name, w.WebAppURL) })

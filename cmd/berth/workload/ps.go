@@ -84,7 +84,7 @@ runs (work that a client reports from outside the cluster).`,
 	c.RunE = a.WithClient(func(c *cobra.Command, cl *client.Client, _ []string) error {
 		return listWithLocalView(c, a, cl, w, func() error { return list(cl) })
 	})
-	statuses := []string{"PENDING", "RUNNING", "STOPPED", "FAILED", "SUCCEEDED", "CANCELLED", "DELETED"}
+	statuses := []string{"PENDING", "RUNNING", "SLEEPING", "STOPPED", "FAILED", "SUCCEEDED", "CANCELLED", "DELETED"}
 	l.addAllWorkspacesFlag(c)
 	f := c.Flags()
 	f.BoolVarP(&all, "all", "a", false, "include stopped instances and finished jobs")

@@ -138,7 +138,7 @@ func connectSSH(ctx context.Context, a *cli.App, cl *client.Client, name string,
 	if err != nil {
 		return err
 	}
-	if start && inst.Desired == model.DesiredStopped {
+	if start && (inst.Desired == model.DesiredStopped || inst.IsSleeping()) {
 		if inst, err = startAfterStop(ctx, a, cl, inst); err != nil {
 			return err
 		}

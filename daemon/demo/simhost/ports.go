@@ -16,7 +16,7 @@ const placeholderPage = `<!doctype html><html lang="en"><meta charset="utf-8"><m
 <p>On a real cluster, this URL opens the app on port %[2]d of the instance, such as Jupyter. The demo doesn't run any apps.</p></main>`
 
 // Dial implements [model.NodeService]. Each port answers one HTTP request with a page that says that no program runs.
-func (h *Host) Dial(_ context.Context, run string, port int) (model.Stream, error) {
+func (h *Host) Dial(_ context.Context, run string, port int, _ model.PortUse) (model.Stream, error) {
 	c, _ := h.container(run)
 	client, server := net.Pipe()
 	go func() {

@@ -265,7 +265,7 @@ func (c *cluster) logOf(run string) (string, <-chan struct{}) {
 }
 
 // Dial connects to a port of this host.
-func (c *cluster) Dial(ctx context.Context, _ string, port int) (model.Stream, error) {
+func (c *cluster) Dial(ctx context.Context, _ string, port int, _ model.PortUse) (model.Stream, error) {
 	var d net.Dialer
 	conn, err := d.DialContext(ctx, "tcp", fmt.Sprintf("127.0.0.1:%d", port))
 	if err != nil {

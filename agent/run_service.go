@@ -1,0 +1,67 @@
+package agent
+
+import (
+	"cmp"
+	"time"
+
+	"berth/gpu"
+	"berth/model"
+)
+
+// drainTimeouts says, by stop reason, how long open requests can delay a service's SIGTERM. Other stops have a deadline
+// that someone relies on.
+var drainTimeouts = map[string]time.Duration{
+	model.ReasonIdle:             10 * time.Minute, // when OpenAI's clients give up
+	model.ReasonRestartRequested: time.Minute,
+}
+
+const drainPollInterval = 50 * time.Millisecond
+
+func (w *worker) noteStopOrder(in *input) {
+	if in.assignment != nil && in.assignment.Desired == model.RunDesiredStopped && w.progress.stop.orderedAt == 0 {
+		w.progress.stop.orderedAt, in.progress.stop.orderedAt = in.now, in.now
+	}
+}
+
+// isDraining reports whether a stopping service is still finishing its requests. It never outlasts the run's paid time.
+func (in *input) isDraining() bool {
+	p := &in.progress
+	return in.openRequests > 0 && in.assignment != nil && p.end == nil && p.stop.graceStart == 0 && !in.isDeadlineReached() &&
+		in.now < p.stop.orderedAt+drainTimeouts[in.assignment.StopReason]
+}
+
+// AdmitRequest implements runio.Runs. A worker reads the open requests under the same lock as its assignment, so a
+// request is either refused here or waited for.
+func (r hostRuns) AdmitRequest(run string) error {
+	a := r.agent
+	a.mu.Lock()
+	assignment, w := a.view.assignments[run], a.workers[run]
+	isStopping := assignment == nil || w == nil || w.isStopping || assignment.Desired == model.RunDesiredStopped
+	a.mu.Unlock()
+	if isStopping {
+		return model.Errorf(model.CodeUnavailable, "service is stopping")
+	}
+	if assignment.IsIdle && a.OpenRequests(run) == 1 { // the next sample could be too late to prevent a needless sleep
+		a.reports.Add(model.Report{Idle: &[]model.RunIdle{{Run: run, Epoch: assignment.Epoch}}})
+	}
+	return nil
+}
+
+// measureIdleService is measureIdleRun for a service. Busy CPUs don't count, because some model servers spin while they
+// wait. Neither does a GPU whose load is unknown or may be a neighbor's: requests show reliably when a service is needed.
+func (a *Agent) measureIdleService(assignment *model.Assignment, list []gpu.Sample) *model.IdleSample {
+	for _, s := range list {
+		_, isKnown := s.Values[gpu.Utilization]
+		if assignment.HasDevice(s.UUID) && isKnown && s.IdleSince.IsZero() && !assignment.Resources.IsShared() {
+			return nil
+		}
+	}
+	if assignment.Phase != model.PhaseRunning || a.OpenRequests(assignment.Run) > 0 {
+		return nil
+	}
+	idle := *cmp.Or(a.idleSampleOf(assignment.Run), &model.IdleSample{GPUsIdleSince: time.Now(), UnusedSince: time.Now()})
+	if used := a.LastUse(assignment.Run); used.After(idle.UnusedSince) {
+		idle.UnusedSince = used
+	}
+	return &idle
+}

@@ -1,0 +1,149 @@
+package access
+
+import (
+	"cmp"
+	"errors"
+	"maps"
+	"net/http"
+	"net/http/httputil"
+	"net/url"
+	"path"
+	"slices"
+	"strings"
+
+	"berth/model"
+	"berth/state"
+)
+
+// Services are also reachable below two paths of berth's own hostname, which needs no wildcard DNS record. A container
+// then answers on berth's origin, so cookies are never accepted here, and responses are confined (confineToMount).
+
+// IsServicePath reports whether a path, without a workspace prefix, leads to services.
+func IsServicePath(path string) bool {
+	return strings.HasPrefix(path+"/", model.ModelsPath+"/") || strings.HasPrefix(path+"/", model.ServicesPath+"/")
+}
+
+// ServeServicePath answers a request for which IsServicePath is true.
+func (g *Gate) ServeServicePath(w http.ResponseWriter, r *http.Request) {
+	r = r.Clone(r.Context())
+	r.Header.Del("Cookie")
+	acceptKeyAsPassword(r)
+	r = r.WithContext(g.Authenticate(r))
+	if err := g.serveServicePath(w, r); err != nil {
+		g.refuseProgram(w, r, err)
+	}
+}
+
+// acceptKeyAsPassword is for clients that only know basic authentication.
+func acceptKeyAsPassword(r *http.Request) {
+	if _, password, _ := r.BasicAuth(); isAPIKey(password) {
+		r.Header.Set("Authorization", "Bearer "+password)
+	}
+}
+
+func (g *Gate) serveServicePath(w http.ResponseWriter, r *http.Request) error {
+	caller, err := PrincipalOf(r.Context())
+	if err != nil {
+		return err
+	}
+	if caller.ReadOnly {
+		return model.Errorf(model.CodeDenied, "a read-only API key can't call services").Advise("To create a key that can: `berth key create --services-only`")
+	}
+	// Services have their own rate limit, so a batch of requests can't lock its user out of the API.
+	if err := cmp.Or(g.limitConnections(r), g.CountRequest("services called by "+strings.Join(g.limitNames(caller), ", "))); err != nil {
+		return err
+	}
+	workspace, err := g.api.FindWorkspace(r, caller)
+	if err != nil {
+		return err
+	}
+	if "/"+shiftPath(r.URL) == model.ModelsPath {
+		return g.serveModels(w, r, workspace)
+	}
+	ref := shiftPath(r.URL)
+	inst := g.findService(r, workspace, func(s *model.Instance) bool {
+		return s.ID == ref || s.Name == ref && (s.Owner == caller.User || !s.IsNamesake)
+	})
+	if inst == nil {
+		return model.Errorf(model.CodeNotFound, "service %.80q not found in workspace %s, or you don't have access to it", ref, workspace.Slug)
+	}
+	return g.enterService(w, r, inst, model.ServicesPath+"/"+ref)
+}
+
+// shiftPath removes the first segment from a URL's path and returns it. The rest keeps its escaping.
+func shiftPath(u *url.URL) string {
+	first, rest, _ := strings.Cut(u.EscapedPath()[1:], "/")
+	u.RawPath = "/" + rest
+	u.Path, _ = url.PathUnescape(u.RawPath) // EscapedPath returns valid escapes
+	return first
+}
+
+// callableServices returns the services that a request may call, the caller's own first.
+func callableServices(v state.View, r *http.Request, workspace *model.Workspace) []*model.Instance {
+	var own, others []*model.Instance
+	for inst := range v.Services(workspace.ID) {
+		switch caller := callerOf(r); {
+		case !v.MayCall(caller.StateCaller(), inst):
+		case inst.Owner == caller.User:
+			own = append(own, inst)
+		default:
+			others = append(others, inst)
+		}
+	}
+	return append(own, others...)
+}
+
+// findService returns nil only after asking the leader, because another server may have just created the service.
+func (g *Gate) findService(r *http.Request, workspace *model.Workspace, matches func(*model.Instance) bool) *model.Instance {
+	all := callableServices(g.api.Cluster.View(), r, workspace)
+	if !slices.ContainsFunc(all, matches) {
+		all = callableServices(g.api.Cluster.Current(r.Context()), r, workspace)
+	}
+	if at := slices.IndexFunc(all, matches); at >= 0 {
+		return all[at]
+	}
+	return nil
+}
+
+func (g *Gate) enterService(w http.ResponseWriter, r *http.Request, inst *model.Instance, mount string) error {
+	if err := g.recordVisit(r, inst, &inst.Spec.Ports[0]); err != nil {
+		return err
+	}
+	removeHeadersWith(r.Header, credential(r.Header)) // may be a token from the identity provider
+	return g.callService(w, r, inst, mount)
+}
+
+// confineToMount keeps the response to r from acting as berth: it can't run scripts, set cookies or ask for a password.
+// Clients follow redirects with their API key, so a redirect can't leave the mount path either.
+func confineToMount(proxy *httputil.ReverseProxy, r *http.Request, mount string) {
+	rewrite := proxy.Rewrite
+	proxy.Rewrite = func(p *httputil.ProxyRequest) {
+		rewrite(p)
+		p.Out.Host = "" // servers such as Ollama and MLflow accept only localhost by default
+	}
+	proxy.ModifyResponse = func(res *http.Response) error {
+		h := res.Header
+		cleanWebAppResponse(h)
+		maps.DeleteFunc(h, func(name string, _ []string) bool {
+			return name == "Set-Cookie" || name == "Www-Authenticate" || name == "Refresh" || strings.HasPrefix(name, "Access-Control-")
+		})
+		h.Set("Content-Security-Policy", "sandbox")
+		h.Set("X-Content-Type-Options", "nosniff")
+		h.Set("Cache-Control", "no-store")
+		if h["Location"] == nil {
+			return nil
+		}
+		to, err := res.Location()
+		if err != nil || to.Host != res.Request.URL.Host && to.Host != r.Host {
+			return errForeignRedirect
+		}
+		inside := url.URL{Path: mount + strings.TrimSuffix(path.Clean("/"+to.Path), "/"), RawQuery: to.RawQuery}
+		if strings.HasSuffix(to.Path, "/") {
+			inside.Path += "/"
+		}
+		h.Set("Location", inside.String())
+		return nil
+	}
+}
+
+var errForeignRedirect = errors.New("it redirects to another host, which could receive your API key")

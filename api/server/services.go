@@ -1,0 +1,62 @@
+package server
+
+import (
+	"net/http"
+	"time"
+
+	"berth/api"
+	"berth/api/access"
+	"berth/model"
+)
+
+// proxyErrors is the format of berth's own errors where a container normally answers. It adds the field that OpenAI's
+// and Anthropic's clients display.
+var proxyErrors = &api.Dialect{ErrorResponse: func(p *api.Problem) *api.ErrorResponse {
+	return &api.ErrorResponse{Status: p.Status, MediaType: p.ContentType(""), Body: struct {
+		*api.Problem
+		Summary map[string]any `json:"error"`
+	}{p, map[string]any{"message": p.Detail, "type": "berth_error", "code": p.Code}}}
+}}
+
+// isForContainer reports whether a request is for a web app or a service.
+func (a *API) isForContainer(r *http.Request) bool {
+	_, path := cutWorkspacePrefix(r.URL.Path)
+	return a.Gate.IsWebApp(r) || access.IsServicePath(path)
+}
+
+// withWebApps serves the web apps of instances, which have their own hostnames.
+func (a *API) withWebApps(next http.Handler) http.Handler {
+	return a.divert("web app", a.Gate.IsWebApp, a.Gate.ServeWebApp, next)
+}
+
+// withServicePaths serves services by instance or model name.
+func (a *API) withServicePaths(next http.Handler) http.Handler {
+	return a.divert("service", func(r *http.Request) bool { return access.IsServicePath(r.URL.Path) }, a.Gate.ServeServicePath, next)
+}
+
+// divert sends matching requests to a proxy for containers, so that they never reach the API. route labels their metrics.
+func (a *API) divert(route string, matches func(*http.Request) bool, proxy http.HandlerFunc, next http.Handler) http.Handler {
+	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if !matches(r) {
+			next.ServeHTTP(w, r)
+			return
+		}
+		req := &api.Request{ID: requestID(r), Method: r.Method, Path: r.URL.EscapedPath(), Dialect: proxyErrors}
+		w.Header().Set("X-Request-Id", req.ID)
+		recorder := &statusRecorder{ResponseWriter: w, done: a.Observe(route, r.Method, true)}
+		defer recorder.reportDone()
+		a.Streams.Add(1)
+		defer a.Streams.Done()
+		proxy(recorder, r.WithContext(api.WithRequest(r.Context(), req)))
+	})
+}
+
+// expectedStart implements access.API.ExpectedStart.
+func expectedStart(v *api.View, run string) (at time.Time, isQueued bool) {
+	for row := range v.ForecastQueue(func(r *model.Run) (name, owner string) { return r.ID, r.User }) {
+		if row.Run.ID == run {
+			return row.Describe(row.Run, row.Position).StartsAt, true
+		}
+	}
+	return at, false
+}

@@ -1,0 +1,66 @@
+package workload
+
+import (
+	"context"
+	"strconv"
+	"strings"
+
+	"berth/api/client"
+	"berth/cmd/berth/cli"
+	"berth/internal/words"
+	"berth/model"
+)
+
+// completeURLs fills in the client's address where berthd only knows a path. info may be nil.
+func completeURLs(cl *client.Client, info *model.ServiceInfo) *model.ServiceInfo {
+	origin, _, _ := strings.Cut(cl.Address(), "/w/")
+	if info == nil || !strings.HasPrefix(info.URL, "/") || !strings.HasPrefix(origin, "http") {
+		return info
+	}
+	full := &model.ServiceInfo{URL: origin + info.URL}
+	if info.ModelsURL != "" {
+		full.ModelsURL = origin + info.ModelsURL
+	}
+	return full
+}
+
+// serviceRows returns the labels and URLs for API clients. info may be nil.
+func serviceRows(inst *model.Instance, info *model.ServiceInfo) (rows [][]string) {
+	if info != nil {
+		rows = append(rows, []string{"URL", info.URL})
+	}
+	if info != nil && info.ModelsURL != "" {
+		rows = append(rows, []string{"OpenAI base URL", info.ModelsURL + " (" + strings.Join(inst.Models, ", ") + ")"})
+	}
+	return rows
+}
+
+// serviceLines says how to call a service.
+func serviceLines(cl *client.Client, inst *model.Instance, access *model.InstanceEndpoints) (lines []string) {
+	for _, row := range serviceRows(inst, completeURLs(cl, access.Service)) {
+		lines = append(lines, strings.Join(row, ": "))
+	}
+	for _, w := range webAppsOf(access) {
+		lines = append(lines, "In a browser: "+w.WebAppURL)
+	}
+	if inst.IdleTimeout != nil && !inst.IsSleeping() {
+		lines = append(lines, "Sleeps after "+words.Seconds(*inst.IdleTimeout)+" without requests")
+	}
+	return append(lines, "To create a key for calling it: berth key create --services-only")
+}
+
+// noteSilentPorts keeps "running" from being mistaken for "ready". Only a service is waited for, because the ports of a
+// dev box may stay unused for days.
+func noteSilentPorts(ctx context.Context, a *cli.App, cl *client.Client, inst *model.Instance, ports []model.Port) {
+	for _, p := range ports {
+		number, err := strconv.Atoi(p.Number)
+		if err != nil || !p.HasWebApp() {
+			continue
+		}
+		if conn, err := cl.Forward(ctx, inst.ID, number); err == nil {
+			conn.Close()
+		} else {
+			a.PrintNote("  Port %d isn't listening yet. For a server that berth waits for, use --serve %[1]d instead of -p", number)
+		}
+	}
+}

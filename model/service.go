@@ -1,0 +1,103 @@
+package model
+
+import (
+	"cmp"
+	"slices"
+	"strconv"
+	"time"
+)
+
+// A service is an instance that sleeps while nobody calls it, and that the next request wakes. Sleep isn't stored: a
+// service sleeps if its owner wants it running and its latest run ended through no fault of its own (LeavesServiceAsleep).
+
+const (
+	// ServiceSleeping is what JobStatus returns for a sleeping service. Its Status is StatusStopped.
+	ServiceSleeping = "SLEEPING"
+	// ReasonSleeping is the reason of a sleeping service.
+	ReasonSleeping = "sleeping"
+
+	// ServiceIdleAfter is how long a service must be unused to count as idle. From then on, a preemptible one gives way
+	// to runs of its own priority. The delay keeps two busy models from evicting each other on every request.
+	ServiceIdleAfter = 2 * time.Minute
+
+	serviceIdleTimeout  = 30 * 60 // seconds
+	serviceProbeTimeout = 30 * 60 // seconds; the first start may have to download weights
+	maxModels           = 64
+	maxModelName        = 256
+)
+
+// The URL paths at which berthd serves services: by model name, and by instance name.
+const (
+	ModelsPath   = "/models"
+	ServicesPath = "/services"
+)
+
+// ServiceInfo says how to call a service.
+type ServiceInfo struct {
+	URL       string `json:"url" doc:"base URL for API clients; only a path if berthd doesn't know its own address"`
+	ModelsURL string `json:"models_url,omitempty" doc:"base URL for OpenAI clients, in the same form; omitted if the service has no models"`
+}
+
+// IsService reports whether the spec is a service's.
+func (s *RunSpec) IsService() bool { return s.Serve != 0 }
+
+// Serves reports whether p is the port whose requests wake the service.
+func (s *RunSpec) Serves(p Port) bool {
+	return s.IsService() && p.Number == strconv.FormatInt(s.Serve, 10)
+}
+
+// IsSleeping reports whether the instance is a service that the next request starts.
+func (i *Instance) IsSleeping() bool { return i.Reason == ReasonSleeping && i.Status == StatusStopped }
+
+// LeavesServiceAsleep reports whether the run is a service's and was ended by the cluster, e.g. for idleness, another
+// run or a budget. A service that failed stays off, so requests can't cause a crash loop.
+func (r *Run) LeavesServiceAsleep() bool {
+	hasTimedOut := r.Reason == ReasonStartTimeout || r.Reason == ReasonMaxDuration && !r.Times.Running.IsZero()
+	return r.Spec.IsService() && (r.Phase == PhaseStopped || r.Phase == PhaseFailed && hasTimedOut)
+}
+
+// IsIdleService reports whether the run is a service's that has been unused for ServiceIdleAfter.
+func (r *Run) IsIdleService() bool { return !r.UnusedSince.IsZero() }
+
+// addServiceDefaults makes the served port the first one, and adds a probe and an idle timeout unless layer has them.
+func (s *RunSpec) addServiceDefaults(layer *Spec) {
+	if !s.IsService() {
+		return
+	}
+	number := strconv.FormatInt(s.Serve, 10)
+	port := Port{Name: number, Number: number, Protocol: "HTTP"}
+	if at := slices.IndexFunc(s.Ports, s.Serves); at >= 0 {
+		port, s.Ports = s.Ports[at], slices.Concat(s.Ports[:at], s.Ports[at+1:])
+	}
+	s.Ports = slices.Concat([]Port{port}, s.Ports)
+	if s.Probe == nil || s.Probe.Port != number {
+		s.Probe = &Probe{HTTPPath: "/health", Port: number, Timeout: serviceProbeTimeout}
+	}
+	if layer.IdleTimeout == nil {
+		s.IdleTimeout = serviceIdleTimeout
+	}
+}
+
+func (i *Instance) validateService() error {
+	s := &i.Spec
+	switch {
+	case !s.IsService() && len(s.Models) > 0:
+		return InvalidField("models", "only a service can have models").Advise("Add --serve PORT")
+	case !s.IsService():
+		return nil
+	case i.Kind != KindInteractive:
+		return InvalidField("serve", "a job can't be a service").Advise("Use `berth up --serve %d`", s.Serve)
+	case len(s.Ports) == 0 || !s.Serves(s.Ports[0]) || !s.Ports[0].HasWebApp():
+		return InvalidField("serve", "port %d must use HTTP or HTTPS", s.Serve)
+	case s.WebAccess == WebPublic || len(s.PublicPorts()) > 0:
+		return InvalidField("serve", "a service can't be public: anyone could spend your budget").
+			Advise("Use --access web=members, and have callers run `berth key create --services-only`")
+	case slices.Contains(s.Models, ""):
+		return InvalidField("models", "names can't be empty")
+	}
+	err := validateCount("models", len(s.Models), maxModels)
+	for _, name := range s.Models {
+		err = cmp.Or(err, validateName("models", name, maxModelName))
+	}
+	return err
+}

@@ -1,0 +1,118 @@
+package state
+
+import (
+	"cmp"
+	"iter"
+	"slices"
+	"time"
+
+	"berth/internal/words"
+	"berth/model"
+)
+
+// WakeService starts a sleeping service for someone who may call it. The run is the owner's, and so is subject to the
+// owner's limits and budgets. For a service that isn't sleeping, nothing changes.
+type WakeService struct {
+	ID string `cbor:"1,keyasint"`
+}
+
+func (c *WakeService) apply(t *entryTx) error {
+	inst, caller := instances.Get(t, "id", c.ID), t.env.Caller
+	if inst == nil || !t.view().MayCall(caller, inst) {
+		return model.Errorf(model.CodeNotFound, "service %.40q not found", c.ID)
+	}
+	t.result.Object = inst.ID
+	if !inst.IsSleeping() {
+		return nil
+	}
+	t.addEventOf("instance.woken", inst, "", "service "+inst.Name+" woken by a request from "+caller.Principal)
+	defer func() { t.env.Caller = caller }()
+	t.env.Caller = Caller{Principal: inst.Owner, Role: model.RoleMember}
+	return t.runs.start(inst, t.derivedID())
+}
+
+// MayCall reports whether an instance is a service that a caller may send requests to. A services-only key doesn't carry
+// an admin's right to enter other people's instances.
+func (v View) MayCall(by Caller, inst *model.Instance) bool {
+	role := v.RoleOf(by, inst.Workspace)
+	if role == "" || !inst.Spec.IsService() {
+		return false
+	}
+	key := v.Key(by.Key)
+	return inst.Owner == by.Principal || inst.IsSharedWith(by.Principal) || role.IsManager() && (key == nil || !key.ServicesOnly)
+}
+
+// Services returns a workspace's services by name.
+func (v View) Services(workspaceID string) iter.Seq[*model.Instance] {
+	return instances.Scan(v.txn, "service", workspaceID)
+}
+
+// checkModels keeps model names unique within a workspace.
+func (t instanceRules) checkModels(inst *model.Instance) error {
+	for _, name := range inst.Spec.Models {
+		for other := range t.view().Services(inst.Workspace) {
+			if other.ID != inst.ID && slices.Contains(other.Spec.Models, name) {
+				return model.Errorf(model.CodeConflict, "model %q is already served by %s (owned by %s)", name, other.Name, other.Owner).
+					Advise("Choose another name with --models, and have your server use it too")
+			}
+		}
+	}
+	return nil
+}
+
+func (t runRules) applyServiceIdle(run *model.Run, isIdle bool) {
+	var since time.Time
+	if isIdle {
+		since = t.at.Add(-model.ServiceIdleAfter)
+	}
+	t.setUnusedSince(run, since)
+}
+
+// setUnusedSince records when a service's run was last used, or with the zero time, that it's in use. Unlike other idle
+// runs, it gets no warning, because sleep loses nothing.
+func (t runRules) setUnusedSince(run *model.Run, since time.Time) {
+	n := *run
+	n.UnusedSince, n.IdleWarningTerm = since, t.term
+	t.put(&n)
+}
+
+// putToSleep stops a service's run at its idle timeout, unless its node may have been unable to report new activity.
+func (t runRules) putToSleep(run *model.Run) {
+	switch {
+	case !nodes.Get(t, "id", run.Node).Reachable:
+		t.setUnusedSince(run, time.Time{})
+	case run.IdleWarningTerm != t.term:
+		t.setUnusedSince(run, t.at.Add(time.Minute-time.Duration(run.Spec.IdleTimeout)*time.Second))
+	default:
+		t.stop(run, model.ReasonIdle, "no requests for "+words.Seconds(run.Spec.IdleTimeout))
+	}
+}
+
+// describeSleep returns the message of a service that sleeps after run.
+func describeSleep(run *model.Run) string {
+	text := cmp.Or(run.StopMessage, run.Message) + "; the next request starts it"
+	if !run.Times.Running.IsZero() {
+		text += " (the last start took " + words.Duration(run.Times.Running.Sub(run.Times.Assigned)) + ")"
+	}
+	return text
+}
+
+// MayGetRoomSoon reports whether a queued service may start within minutes, although no forecast can say so: a run on its
+// node is on its way out, or is a service that gives way once it's idle.
+func (v View) MayGetRoomSoon(waiting *model.Run) bool {
+	last := v.Run(waiting.Replaces)
+	for last != nil && last.Node == "" {
+		last = v.Run(last.Replaces)
+	}
+	nearby := runs.Scan(v.txn, "node")
+	if last != nil {
+		nearby = v.NodeRuns(last.Node)
+	}
+	for r := range nearby {
+		givesWay := r.Spec.IsService() && r.Preemptible && r.Priority <= waiting.Priority
+		if (givesWay || r.Desired == model.RunDesiredStopped) && (len(r.Devices) > 0 || waiting.Resources.GPUCount == 0) && v.Node(r.Node).Reachable {
+			return !model.Code(waiting.Reason).IsOfBudget()
+		}
+	}
+	return false
+}
