@@ -25,6 +25,7 @@ var rolesActions = []rolesAction{
 		[]string{"start i-WHOSE run=new", "start i-WHOSE fresh run=new", "stop i-WHOSE",
 			"restart i-WHOSE run=new", "extend i-WHOSE", "KeepInstance ID=i-WHOSE", "delete i-WHOSE", "PruneJobs Workspace=w1 Jobs=i-WHOSE"}},
 	{"Open web apps that others have shared (audited)", []string{"EnterInstance ID=i-WHOSE Entrance=page"}},
+	{"Call and wake a service that isn't shared", []string{"WakeService ID=svc-WHOSE"}},
 	{"Attach, keep and delete a detached volume",
 		[]string{"create new in=w1 home=/home volume=v-WHOSE", "keep-volume v-WHOSE", "remove-volume v-WHOSE"}},
 	{"Move and back up a volume, and restore, browse and delete its backups", []string{"MoveVolume ID=v-WHOSE", "BackUpVolume ID=v-WHOSE",
@@ -102,6 +103,7 @@ issue k-olly workspace workspace=w1 user=olly`
 	for _, user := range []string{"mary", "carl"} {
 		setup += strings.ReplaceAll(`
 create i-WHOSE in=w1 by=WHOSE
+create svc-WHOSE in=w1 serve=80 by=WHOSE
 create old-WHOSE in=w1 home=/home run=v-WHOSE on=n1 by=WHOSE
 report n1 run=v-WHOSE:running volume=v-WHOSE:made
 delete old-WHOSE by=WHOSE

@@ -33,7 +33,8 @@ func (l *line) buildNode() Command {
 			From: l.get("from", "")}
 	case "issue": // creates an API key
 		return &CreateKey{ID: id, Kind: model.KeyKind(l.word(1)), Hash: strings.TrimPrefix(l.get("hash", "hash-"+id), "none"), User: l.get("user", ""),
-			Workspace: l.get("workspace", ""), TTLSeconds: l.number("ttl", 0), AllowedIPs: l.all("from"), ReadOnly: l.has("read-only"), Service: l.has("service")}
+			Workspace: l.get("workspace", ""), TTLSeconds: l.number("ttl", 0), AllowedIPs: l.all("from"), ReadOnly: l.has("read-only"), Service: l.has("service"),
+			ServicesOnly: l.has("services-only")}
 	case "rotate":
 		return &RotateKey{ID: id, Hash: l.get("hash", "other")}
 	case "revoke-key":

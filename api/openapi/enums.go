@@ -255,6 +255,10 @@ var enums = map[string][]string{
 		"scale",
 		"enterprise",
 	},
+	"berth/model.PortUse": {
+		"poll",
+		"request",
+	},
 	"berth/model.RDMALink": {
 		"InfiniBand",
 		"RoCE",

@@ -307,7 +307,7 @@ func TestPollsDoNotKeepANotebookAwake(t *testing.T) {
 
 // Two models share one GPU. Each round sends requests close to the moment when one of them stops.
 func TestNoRequestIsLostOrRepeated(t *testing.T) {
-	tier.Gate(t)
+	tier.Full(t, "hosts")
 	withModelServers(t, Config{Servers: 3, Workers: 1, GPUs: 1}, func(t *testing.T, m *modelServers) {
 		leader := m.Leader()
 		anna := Without(m.Servers(), leader)[0].AddMember("anna")

@@ -60,7 +60,7 @@ func noteSilentPorts(ctx context.Context, a *cli.App, cl *client.Client, inst *m
 		if conn, err := cl.Forward(ctx, inst.ID, number); err == nil {
 			conn.Close()
 		} else {
-			a.PrintNote("  Port %d isn't listening yet. For a server that berth waits for, use --serve %[1]d instead of -p", number)
+			a.PrintNote("  Port %d isn't listening yet. To wait until a server is ready, use --serve %[1]d instead of -p", number)
 		}
 	}
 }
