@@ -35,16 +35,26 @@ func getUploadChunks(ctx context.Context, v *api.View, in *uploadChunksInput) (*
 	if err := v.Caller.CheckContents(); err != nil { // a hash confirms a guess
 		return nil, err
 	}
-	w, err := v.FindWorkspace(in.Ref())
+	agent, uploader, err := findUploadStore(v, &in.Scope)
 	if err != nil {
 		return nil, err
 	}
-	agent, err := v.ServerAgent()
-	if err != nil {
-		return nil, err
-	}
-	chunks, err := agent.ListUploadChunks(ctx, model.UploaderID(v.LimitOwner(w.ID), w.ID, v.Caller.User), in.Name)
+	chunks, err := agent.ListUploadChunks(ctx, uploader, in.Name)
 	return &model.UploadChunks{Chunks: append([]string{}, chunks...)}, err
+}
+
+// findUploadStore returns the agent that stores uploads, and the caller's ID there.
+func findUploadStore(v *api.View, scope *api.Scope) (agent model.NodeService, uploader string, err error) {
+	w, err := v.FindWorkspace(scope.Ref())
+	if err != nil {
+		return nil, "", err
+	}
+	agent, err = v.ServerAgent()
+	return agent, uploaderID(v, w), err
+}
+
+func uploaderID(v *api.View, w *model.Workspace) string {
+	return model.UploaderID(v.LimitOwner(w.ID), w.ID, v.Caller.User)
 }
 
 // storeUpload stores an archive on this host, or on another server if this host has no agent.
@@ -52,11 +62,7 @@ func storeUpload(ctx context.Context, v *api.View, in *uploadInput) (*model.Uplo
 	if err := in.CheckArchive(); err != nil {
 		return nil, err
 	}
-	w, err := v.FindWorkspace(in.Ref())
-	if err != nil {
-		return nil, err
-	}
-	agent, err := v.ServerAgent()
+	agent, uploader, err := findUploadStore(v, &in.Scope)
 	if err != nil {
 		return nil, err
 	}
@@ -67,8 +73,7 @@ func storeUpload(ctx context.Context, v *api.View, in *uploadInput) (*model.Uplo
 	if _, err := io.ReadFull(body, start); err != nil || string(start) != gzipMagic {
 		return nil, model.Errorf(model.CodeInvalid, "upload must be a gzipped tar archive")
 	}
-	stored, err := agent.StoreUpload(ctx, model.UploaderID(v.LimitOwner(w.ID), w.ID, v.Caller.User),
-		io.MultiReader(strings.NewReader(gzipMagic), body))
+	stored, err := agent.StoreUpload(ctx, uploader, io.MultiReader(strings.NewReader(gzipMagic), body))
 	if err != nil && ctx.Err() == nil {
 		body.DiscardRest()
 	}
@@ -78,7 +83,7 @@ func storeUpload(ctx context.Context, v *api.View, in *uploadInput) (*model.Uplo
 // addUpload adds the uploaded files and the working directory to the spec of a new instance. The caller must
 // have uploaded the files.
 func addUpload(ctx context.Context, v *api.View, spec *model.RunSpec, w *model.Workspace, b *model.CreateInstanceRequest) error {
-	if b.Upload != nil && !strings.HasPrefix(b.Upload.ID, model.UploaderID(v.LimitOwner(w.ID), w.ID, v.Caller.User)) {
+	if b.Upload != nil && !strings.HasPrefix(b.Upload.ID, uploaderID(v, w)) {
 		return model.InvalidField("upload.id", "not one of your uploads in workspace %s", w.Slug)
 	}
 	spec.Upload = b.Upload
