@@ -84,6 +84,7 @@ func (project pythonProject) try(p *person, dir string) {
 	job, notebook := "TRUST=--trust; "+guide[1], "TRUST=--trust; "+guide[2]
 	p.write(dir+"/src/lab/__init__.py", "version = 'first'")
 	p.write(dir+"/train.py", "import sys, humanize, lab\nprint(lab.version, 'in', sys.prefix + '.')")
+	p.write(dir+"/train.ipynb", trainNotebook) // builds list this directory, so adding a file later would rerun the setup
 	run(guide[0], false, "for a "+project.tool+" project")
 	run(job, true, "first in "+project.prefix+".")
 
@@ -101,7 +102,6 @@ func (project pythonProject) try(p *person, dir string) {
 	}
 
 	const convert = " -- jupyter nbconvert --execute --to markdown --stdout train.ipynb"
-	p.write(dir+"/train.ipynb", trainNotebook)
 	run("berth run --trust"+convert, false, want)
 	run(notebook, false, "")
 	wantText(p.T, p.runCell(dir, "/opt/conda", "%run train.py"), want)
