@@ -2,6 +2,7 @@ package state
 
 import (
 	"cmp"
+	"iter"
 	"slices"
 	"time"
 
@@ -32,8 +33,15 @@ func (t *entryTx) renewSetupImage(name *model.ImageName) {
 	}
 }
 
+// FinishedJobsOf returns the finished jobs that can't restart without a member's image. It reads the whole workspace.
+func (v View) FinishedJobsOf(name *model.ImageName) iter.Seq[*model.Instance] {
+	return memdb.Filter(v.Instances(name.Workspace, ""), func(i *model.Instance) bool {
+		return i.Spec.ImageDigest == name.Digest && i.Owner == name.Owner && !i.EndedAt.IsZero() && i.Desired != model.DesiredDeleted
+	})
+}
+
 func (t *entryTx) expireSetupImage(name *model.ImageName) {
-	if isImageNeeded(t, name) {
+	if isImageNeeded(t, name) || memdb.First(t.view().FinishedJobsOf(name)) != nil {
 		t.renewSetupImage(name)
 	} else {
 		imageNames.Delete(t, name)

@@ -51,5 +51,11 @@ func TestSetupImagesExpire(t *testing.T) {
 	after(20, false)
 	instances.Delete(tx, box)
 	after(29, false)
+	finished := &model.Instance{ID: "done", Name: "done", Workspace: "w0", Owner: "anna", Spec: box.Spec}
+	finished.EndedAt = tx.at
+	instances.Put(tx, finished)
+	after(1, false)
+	instances.Delete(tx, finished)
+	after(29, false)
 	after(1, true)
 }

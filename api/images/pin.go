@@ -29,6 +29,9 @@ func Pin(ctx context.Context, v *api.View, workspace, owner, image string) (stri
 
 // Update returns the digest to which an update pins an instance. Unlike Pin, it fails without the registry.
 func Update(ctx context.Context, v *api.View, inst *model.Instance) (string, error) {
+	if err := checkSetupKept(v, inst); err != nil {
+		return "", err
+	}
 	return pin(ctx, v, scopesOf(inst.Workspace, inst.Owner), inst.Spec.Image, false /* mayBeStale */)
 }
 
@@ -205,8 +208,12 @@ func PinLike(ctx context.Context, v *api.View, workspace, owner string, earlier 
 	return Pin(ctx, v, workspace, owner, earlier.Image)
 }
 
-// PinAgain is PinLike for a copy of a job, which gets the current version of a saved or imported image.
-func PinAgain(ctx context.Context, v *api.View, workspace, owner string, earlier *model.RunSpec) (string, error) {
+// PinAgain is PinLike for the caller's copy of a job, which gets the current version of a saved or imported image.
+func PinAgain(ctx context.Context, v *api.View, job *model.Instance) (string, error) {
+	if err := checkSetupKept(v, job); err != nil {
+		return "", err
+	}
+	workspace, owner, earlier := job.Workspace, v.Caller.User, &job.Spec
 	if scopes := scopesOf(workspace, owner); !hasImage(v, scopes, earlier.ImageDigest) || findLocal(v, scopes, earlier.Image) != "" {
 		return Pin(ctx, v, workspace, owner, earlier.Image)
 	}
@@ -247,8 +254,8 @@ func CheckKept(v *api.View, inst *model.Instance) error {
 	scopes := scopesOf(inst.Workspace, inst.Owner)
 	current := findLocal(v, scopes, inst.Spec.Image)
 	job := state.JobOf(v, inst)
-	if !job.EndedAt.IsZero() && setupcache.IsImage(inst.Spec.Image) && !v.IsImportedImage(inst.Spec.ImageDigest, inst.Workspace, inst.Owner) {
-		return newExpiredSetupError()
+	if err := checkSetupKept(v, inst); err != nil {
+		return err
 	}
 	if job.EndedAt.IsZero() || current == "" || isAvailable(v, scopes, &inst.Spec) || v.WithdrawnImage(inst.Spec.ImageDigest) != nil {
 		return nil

@@ -80,10 +80,11 @@ func saveSetup(ctx context.Context, v *api.View, c Container) (*model.ImageOnNod
 		return nil, err
 	}
 	setup, unused := &model.SetupImage{Key: setupKey(v, job, c.Spec), Observation: report.Observation}, unusedSetups(v, owner, job)
+	var stranded []string
+	defer func() { noteStrandedJobs(ctx, stranded) }()
 	for keep := maxUnusedSetups - 1; ; keep = len(unused) / 2 {
 		for ; len(unused) > keep; unused = unused[1:] {
-			_, image := oci.CutScope(unused[0].Reference)
-			evict(ctx, v, c.Agent, owner, image)
+			stranded = append(stranded, evict(ctx, v, c.Agent, owner, unused[0])...)
 		}
 		image, err := save(ctx, v, c, reference, setup, report.Env)
 		if !model.IsOutOfImageSpace(err) || len(unused) == 0 {
@@ -102,12 +103,28 @@ func unusedSetups(v *api.View, owner oci.Scope, job *model.Instance) []*model.Im
 }
 
 // evict removes a setup image, unless the state refuses because something needs it. Other nodes delete their copies later.
-func evict(ctx context.Context, v *api.View, agent model.NodeService, owner oci.Scope, image string) {
+// It returns the names of the finished jobs that can no longer restart.
+func evict(ctx context.Context, v *api.View, agent model.NodeService, owner oci.Scope, name *model.ImageName) (stranded []string) {
+	_, image := oci.CutScope(name.Reference)
 	removal := setImageNames(owner, []state.NamedImage{{Reference: image}})
 	// Not View.Propose, because the request's idempotency key belongs to the save.
-	if _, err := v.Service.Cluster.Propose(ctx, removal, v.NewRequestCaller()); err == nil {
-		_ = agent.RemoveImage(ctx, owner.StoredName(image)) // this node may not have it
+	if _, err := v.Service.Cluster.Propose(ctx, removal, v.NewRequestCaller()); err != nil {
+		return nil
 	}
+	_ = agent.RemoveImage(ctx, name.Reference) // this node may not have it
+	for job := range v.FinishedJobsOf(name) {
+		stranded = append(stranded, job.Name)
+	}
+	return stranded
+}
+
+func noteStrandedJobs(ctx context.Context, jobs []string) {
+	if len(jobs) == 0 {
+		return
+	}
+	header := api.RequestOf(ctx).ResponseHeader
+	notice := "removed your least recently used setup images to make room, so these finished jobs can no longer be restarted: " + listPaths("", jobs)
+	header.Set(model.NoticeHeader, strings.TrimPrefix(header.Get(model.NoticeHeader)+"; "+notice, "; "))
 }
 
 // reportBuffer limits what a container can make the server hold.
@@ -137,6 +154,21 @@ func readReport(ctx context.Context, c Container) (report setupcache.Report, _ e
 		return report, model.Errorf(model.CodeConflict, "can't read the report of %s: %v", c.Instance.Name, err)
 	}
 	return report, nil
+}
+
+// checkSetupKept refuses to rerun a finished job whose setup image is gone. Other instances can't lose theirs.
+func checkSetupKept(v *api.View, inst *model.Instance) error {
+	job := state.JobOf(v, inst)
+	if job.EndedAt.IsZero() || !setupcache.IsImage(inst.Spec.Image) || v.IsImportedImage(inst.Spec.ImageDigest, inst.Workspace, inst.Owner) {
+		return nil
+	}
+	source := cmp.Or(job.LocalFolder.Path, "the project directory")
+	if p := job.Spec.Provenance; p != nil && p.Commit != "" {
+		source += fmt.Sprintf(" (it was at commit %.12s)", p.Commit)
+	}
+	return model.Errorf(model.CodeConflict, "can't rerun %s: its setup image was removed", inst.Name).
+		Advise("To rebuild the image, submit the job again with `berth run` in %s", source).
+		Advise("To see its command and settings: `berth get %s`", inst.Name)
 }
 
 func newExpiredSetupError() error {

@@ -50,7 +50,7 @@ func submitAgain(ctx context.Context, v *api.View, in *againInput) (*model.Insta
 	dropUninheritedSettings(v, job, cmd)
 	cmd.LocalFolder.Scope = cmp.Or(v.NameScope, cmd.LocalFolder.Scope)
 	cmd.Name = cmp.Or(in.Body.Name, nextJobName(v, job))
-	if cmd.Spec.ImageDigest, err = images.PinAgain(ctx, v, job.Workspace, v.Caller.User, &job.Spec); err != nil {
+	if cmd.Spec.ImageDigest, err = images.PinAgain(ctx, v, job); err != nil {
 		return nil, err
 	}
 	if in.Body.DryRun {

@@ -115,7 +115,7 @@ func TestUnusedSetupsAreEvicted(t *testing.T) {
 		anna.train("lab", fmt.Sprint(i), true, "--name", fmt.Sprint("job", i))
 	}
 	equal(t, "the number of images", strings.Count(anna.must("image", "ls").Stdout, "berth.setup/"), 11)
-	wantText(t, anna.berth("lab", "start", "job0").Stderr, "setup image has expired")
+	wantText(t, anna.berth("lab", "start", "job0").Stderr, "setup image was removed")
 	wantText(t, anna.must("ls", "job0:").Stdout, "core.so")
 	equal(t, "the instance's build", anna.must("exec", "lab", "--", "sh", "-c", "train").Stdout, "box")
 	wantText(t, anna.berth("lab", "up").Stderr, "unapplied changes: setup")
@@ -123,15 +123,46 @@ func TestUnusedSetupsAreEvicted(t *testing.T) {
 	equal(t, "the instance's new build", anna.must("exec", "lab", "--", "sh", "-c", "train").Stdout, "11")
 }
 
+func TestFullQuotaEvictsASetup(t *testing.T) {
+	tier.Full(t, "python")
+	anna := newSetupUser(t)
+	anna.checkOut("lab", "a", "")
+	anna.train("lab", "a", true, "--name", "old")
+	anna.checkOut("lab", "b", "")
+	anna.train("lab", "b", true, "--name", "recent")
+	for i := range 48 { // a member can have 50 images
+		anna.importImage(ociarchive.Options{Name: fmt.Sprint("filler:", i), Busybox: "/bin/true"})
+	}
+	anna.checkOut("lab", "c", "")
+	wantText(t, anna.sh("lab", "berth run train --trust"), "can no longer be restarted: old\n")
+	for _, line := range []string{"start old", "start old --pull", "restart old", "run --like old"} {
+		wantText(t, anna.berth("lab", strings.Fields(line)...).Stderr, "can't rerun old", "~/lab", "berth run")
+	}
+	anna.sh("lab", "berth start recent")
+}
+
+func TestSetupDoesNotSeeTheCommit(t *testing.T) {
+	tier.Full(t, "python")
+	anna := newSetupUser(t)
+	anna.write("lab/berth.yaml", cloned+"setup: echo ${BERTH_GIT_COMMIT-none} >/seen\ntasks:\n  train: echo $(cat /seen) ${BERTH_GIT_COMMIT+set}\n")
+	anna.sh("lab", "git init -q && git add . && git -c user.name=a -c user.email=a@b commit -qm first")
+	anna.train("lab", "none set", true)
+}
+
+func (p *person) importImage(options ociarchive.Options) {
+	p.T.Helper()
+	var image bytes.Buffer
+	if err := ociarchive.Write(&image, options); err != nil {
+		p.T.Fatal(err)
+	}
+	p.write("image.tar", image.String())
+	p.must("image", "import", "image.tar")
+}
+
 func TestSetupAsRootWithAGPU(t *testing.T) {
 	tier.Full(t, "python")
 	anna := newSetupUser(t)
-	var image bytes.Buffer
-	if err := ociarchive.Write(&image, ociarchive.Options{Name: "user:1", User: "1234:100"}); err != nil {
-		t.Fatal(err)
-	}
-	anna.write("image.tar", image.String())
-	anna.must("image", "import", "image.tar")
+	anna.importImage(ociarchive.Options{Name: "user:1", User: "1234:100"})
 	anna.write("lab/berth.yaml", strings.Replace(cloned, testdaemon.ImageName, "user:1", 1)+`setup:
   gpus: 1
   root: [id -u >/bin/package]
