@@ -3,8 +3,10 @@ package agent
 import (
 	"os"
 	"regexp"
+	"slices"
 
 	"berth/model"
+	"berth/model/process"
 )
 
 // missingSrun matches what bash, dash, BusyBox, zsh and wrappers such as nohup print when they can't find Slurm's srun.
@@ -14,16 +16,17 @@ var missingSrun = regexp.MustCompile(`[ /'‘]srun['’]?: ((command )?not found
 const srunLogTail = 8 << 10
 
 // blameMissingSrun fails a job whose script couldn't run srun. Batch scripts usually end in "wait" or "echo done", and
-// would otherwise succeed without having done anything. The CLI refuses such scripts, but only sees local files. A stand-in
-// for srun isn't an option, because libraries such as submitit look for that program to detect Slurm.
+// would otherwise succeed without having done anything. The CLI only sees local files, and berth's init only
+// sees calls from bash.
 func (w *worker) blameMissingSrun(end *model.RunReport) *model.RunReport {
+	isOptional := func(v process.EnvVar) bool { return v.Name == process.SrunOptionalVariable && v.Value == "1" }
 	if a := w.lastAssignment; a == nil || a.Kind != model.KindJob || end.Reason != model.ReasonExited ||
-		!missingSrun.Match(readTail(w.agent.LogPath(w.run), srunLogTail)) {
+		slices.ContainsFunc(a.Spec.Env, isOptional) || !missingSrun.Match(readTail(w.agent.LogPath(w.run), srunLogTail)) {
 		return end
 	}
 	n := *end
 	n.Phase = model.PhaseFailed
-	n.Message += "; srun isn't available in berth, so its step never ran. Remove srun and its options from the script"
+	n.Message += "; srun isn't available in berth, so its step never ran. " + process.SrunAdvice
 	return &n
 }
 

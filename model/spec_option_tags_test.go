@@ -124,7 +124,7 @@ func TestEveryOptionArrives(t *testing.T) {
 		"Env": []process.EnvVar{{Name: "A", Value: "1"}}, "Secrets": []SecretRef{{Name: "B"}},
 		"Ports": []Port{{Name: "web", Number: "80", Protocol: "HTTP"}}, "WebAccess": WebPublic, "Probe": &Probe{Port: "80"}, "VolumePath": "/data",
 		"Shares": []ShareMount{{"a", "/a"}}, "Init": new(false), "OnFault": FaultEvict, "Stoppable": new(false),
-		"StopSignal": "USR1", "ResultsDir": "outputs", "Cache": "models",
+		"StopSignal": "USR1", "ResultsDir": "outputs", "CommandDir": "src", "Cache": "models",
 	}
 	for i, o := range layerTypes[reflect.TypeFor[Spec]()] {
 		if o.in == "run" || o.Name == "upload" || o.Name == "work_dir" { // the API checks the last two

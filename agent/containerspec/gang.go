@@ -99,15 +99,16 @@ func gangEnv(a *model.Assignment) map[string]string {
 // only rank 0 runs the command, such as mpirun. The other ranks run neither the command nor the entrypoint of the
 // image.
 func setGangCommand(spec *runtime.Spec, a *model.Assignment) {
-	spec.Prelude = []string{"gang", "--port", sshPortOf(a)}
+	prelude := []string{"gang", "--port", sshPortOf(a)}
 	switch {
 	case !a.Gang.HasLauncher:
 	case a.Gang.Rank == 0:
-		spec.Prelude = append(spec.Prelude, "--launcher")
+		prelude = append(prelude, "--launcher")
 	default:
 		note := "serving SSH until the command in " + a.Gang.Ranks[0].Name + " exits"
 		spec.Entrypoint, spec.Args, spec.Init = []string{runtime.HelperPath}, []string{"pause", note}, new(true)
 	}
+	prependPrelude(spec, prelude)
 }
 
 // sshPortOf returns the port for SSH between the ranks of a gang: 22, or the next number that isn't a port of the run.

@@ -6,6 +6,7 @@
 //   - gang: sets up SSH for a gang rank, then execs PID 1
 //   - setup: runs a berth.yaml setup as PID 1
 //   - restore: puts back the files that a setup built, then execs PID 1
+//   - cd: changes to a subdirectory, then execs PID 1
 //   - log: writes container output; started by containerd's shim
 //   - activate: restores the container's environment after an entrypoint or a shell's startup files
 //   - guard: enforces run deadlines (package guard)
@@ -55,6 +56,7 @@ const usage = `usage:
                                                run a project's setup and record the files it uses
   berth-helper restore DIR -- COMMAND [ARGUMENT...]
                                                restore the setup's files in DIR, then exec the command
+  berth-helper cd DIR -- COMMAND [ARGUMENT...] exec the command in a subdirectory
   berth-helper log MAXBYTES:FILE               write fd 3 and fd 4 to a size-capped file
   berth-helper activate [-- COMMAND...]        exec the command in the container's environment, or
                                                print shell commands that activate it
@@ -104,6 +106,8 @@ func run(args []string) int {
 			return exitCodeOf(err)
 		}
 		return pid1.Exec(args[3:])
+	case len(args) > 3 && args[0] == "cd" && args[2] == "--":
+		return pid1.RunInSubdirectory(args[1], args[3:])
 	case len(args) == 2 && args[0] == "log":
 		return logwriter.Run(args[1])
 	case len(args) > 2 && args[0] == "activate" && args[1] == "--":

@@ -70,6 +70,7 @@ func Run(args Args) int {
 	if err := activate.Install(); err != nil {
 		fmt.Fprintln(os.Stderr, "berth: shells and notebooks may not use your Python environment:", err)
 	}
+	watchSrun()
 	child, code := spawn(activate.AfterEntrypoint(args.entrypoint, args.command))
 	if code == 0 {
 		c := &containerInit{command: child, stop: args.stop, seesAll: seesOwnProcesses()}
@@ -78,6 +79,7 @@ func Run(args Args) int {
 	if sentence := diagnose.Explain(slices.Concat(args.entrypoint, args.command), code); sentence != "" {
 		fmt.Fprintln(os.Stderr, "berth:", sentence)
 	}
+	code = blameSrun(code)
 	if !linkResults() { // the program may have replaced the link with a new directory
 		return max(code, 1)
 	}

@@ -60,6 +60,22 @@ func TestEnvReferences(t *testing.T) {
 	}
 }
 
+func TestEntrypointInSubdirectory(t *testing.T) {
+	tier.Full(t, "python")
+	anna := newSetupUser(t)
+	anna.importImage(ociarchive.Options{Name: "tool:1", User: "1000", Config: func(c *v1.Config) { c.Entrypoint = []string{"sh", "main.sh"} }})
+	anna.write("train/berth.yaml", smallSizes+"image: tool:1\nupload: .\nresults: sub/default\n")
+	anna.write("train/main.sh", `mkdir -p "$2" && cp "$1" "$2" && cat "$BERTH_RESULTS/$1"`)
+	anna.write("train/sub/main.sh", "exit 1")
+	anna.write("train/sub/data", "inner\n")
+	for _, args := range []string{"a -- data default", "--results out -- data out", "--results ../top -- data ../top", "--gang 2 --gpus 1 -- data default"} {
+		wantText(t, anna.sh("train/sub", "berth run --trust "+args), "inner\n")
+	}
+	wantText(t, anna.sh("train", "berth run --like a"), "inner\n")
+	anna.write("train/.berthignore", "sub\n")
+	wantText(t, anna.berth("train/sub", "run", "--trust", "--", "data", "out").Stdout, "can't start in subdirectory sub")
+}
+
 // TestKernelOfLaterEnvironment uses Debian's Jupyter, and an environment that's created in the running notebook.
 func TestKernelOfLaterEnvironment(t *testing.T) {
 	tier.Full(t, "python")

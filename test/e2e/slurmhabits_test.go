@@ -45,6 +45,32 @@ sleep 1000 & wait`
 	equal(t, "failure with a hint in "+r.Stderr, r.Code != 0 && strings.Contains(r.Stderr, "Remove srun"), true)
 }
 
+// TestHiddenSrun needs an image with bash.
+func TestHiddenSrun(t *testing.T) {
+	tier.Full(t, "python")
+	t.Parallel()
+	d := newDaemon(t)
+	d.Up()
+	d.jupyter()
+	anna := d.newPerson("anna")
+	anna.write("lab/berth.yaml", smallSizes+"image: jupyter\nupload: .\nenv: {BASH_ENV: $PWD/own.sh}\n")
+	anna.write("lab/own.sh", "OWN=kept")
+	anna.write("lab/step.sh", "${LAUNCHER:-srun} train >log 2>&1 &\nwait")
+	for script, want := range map[string]string{
+		". $PWD/step.sh":                      "Remove srun",
+		"sh -c 'bash -l step.sh'":             "Remove srun",
+		"${L:-srun} train & wait; seq 3000":   "Remove srun",
+		"srun train || expr 1200 + 34":        "1234",
+		"typo; command -v srun; echo $OWN$?":  "kept1",
+		"(typo; echo $?) 2>&1 | tr '\\n' ' '": "line 1: typo: command not found 127",
+	} {
+		r := anna.berth("lab", "run", "--trust", "--", script)
+		if !strings.Contains(r.Stdout+r.Stderr, want) || (r.Code != 0) != (want == "Remove srun") {
+			t.Errorf("%s: want %q, got exit code %d: %.200s%s", script, want, r.Code, r.Stdout, r.Stderr)
+		}
+	}
+}
+
 // TestCIRecipe runs the recipe's commands as written, and ends the client with each signal.
 func TestCIRecipe(t *testing.T) {
 	tier.Full(t, "clients")

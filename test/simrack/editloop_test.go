@@ -129,8 +129,9 @@ func TestSyncKeepsTheInstanceAndItsEdits(t *testing.T) {
 		anna.want("run -d show -- --in=t.py", "exit code 2: .*Use d/t.py instead")
 		anna.want("run -d show --trust -- d/t.py", "SKYPILOT_NODE_RANK.*BERTH_RANK")
 		anna.want("get show", "pipefail")
-		anna.want("run -d typed --trust -- cat t.py", "starts in subdirectory d")
-		anna.want("get typed", `cd ./d .* sh cat t.py`)
+		anna.want("run -d typed --trust --results out -- cat t.py", "starts in subdirectory d")
+		anna.want("get typed", `Command: +cd d && cat t.py`)
+		anna.want("get typed -o json", `"results_dir": "d/out"`)
 	})
 }
 

@@ -79,6 +79,8 @@ func TestMissingSrunFailsTheJob(t *testing.T) {
 		if text, err := r.Hosts[0].TryBerth(t.Context(), "wait", "train"); err == nil || !strings.Contains(text, "Remove srun") {
 			t.Errorf("got %q, %v", text, err)
 		}
+		submit(r.Hosts[0].User, "fallback", "-e", "SRUN_OPTIONAL=1", "--", "script")
+		r.Hosts[0].Berth("wait", "fallback")
 	})
 }
 

@@ -83,8 +83,10 @@ func TestFindSrun(t *testing.T) {
 	for script, want := range map[string]int{
 		"# don't\nsrun train &\nwait": 2, "for i in 1 2; do A=1 /usr/bin/srun train >log 2>&1 & done": 1, "time srun \\\n train": 1,
 		"\nRUN=\"srun -n 1\"\n$RUN train": 2, "# srun train": 0, "echo 'a; srun b'": 0, "train --launcher srun --x=srun": 0,
+		"srun a 2>&1 ||\n a": 0, "srun a || { echo local; a; }": 0, "srun a || a\nsrun b": 2, "srun a || srun a": 1, "srun a & b || c": 1,
+		"srun a || true": 1, "srun a || echo failed; b": 1, "srun a || { echo failed; exit 1; } &": 1, "srun a || status=$?": 1,
 	} {
-		if got := findSrun(script); got != want {
+		if got, _ := findSrun(script); got != want {
 			t.Errorf("%q: line %d, want %d", script, got, want)
 		}
 	}

@@ -72,6 +72,9 @@ func shellLine(command []string) string {
 // commandText returns the entrypoint and the command of a run as one line for a shell. Both are empty
 // if they come from the image.
 func commandText(s *model.RunSpec) string {
+	if s.CommandDir != "" {
+		return "cd " + cli.ShellQuote(s.CommandDir) + " && " + commandText(&model.RunSpec{Entrypoint: s.Entrypoint, Command: s.Command})
+	}
 	if last := len(s.Command) - 1; last >= 0 && len(s.Entrypoint) == 0 && slices.Equal(s.Command[:last], process.ShellCommand("-c")) {
 		return s.Command[last]
 	}

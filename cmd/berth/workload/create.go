@@ -111,7 +111,7 @@ func (n *createFlags) completeRequest(ctx context.Context, a *cli.App, cl *clien
 		return err
 	}
 	if n.fromFile.command == nil {
-		if command, err = n.inSubdirectory(a, command); err != nil {
+		if err := n.useSubdirectory(a, command); err != nil {
 			return err
 		}
 	} else if len(command) == 1 {

@@ -7,6 +7,8 @@ import (
 	"strings"
 
 	"berth/cmd/berth/cli"
+	"berth/model"
+	"berth/model/process"
 )
 
 // commandStart matches what can come before a program's name in a shell script.
@@ -14,6 +16,10 @@ const commandStart = `(?m)(?:^|[;&|({])[ \t]*(?:(?:then|else|do|time|exec|nohup|
 
 var (
 	srunCall = regexp.MustCompile(commandStart + `(?:/\S*/)?srun[ \t]`)
+	// orElse matches the rest of a command and the start of its alternative after ||.
+	orElse = regexp.MustCompile(`\A(?:[<>]&|&>|[^;&|\n])*\|\|\s*(?:[({]\s*(?:(?:echo|printf) [^;)\n]*[;\n]\s*)?)?([^\s;&)]+)`)
+	// givesUp matches an alternative that doesn't do the work.
+	givesUp = regexp.MustCompile(`^(true|false|:|}|echo|printf|exit|return|break|continue|\w+=(\d+|\$\?))$`)
 	// srunInText also matches a command line that a script builds in a variable or passes to another shell.
 	srunInText = regexp.MustCompile(`(?m)^[ \t]*(?:(?:export )?\w+=|[^#\n]*sh -c )["']?srun[\s"']`)
 	// slurmCheck matches a script that defines srun, or tests whether it's running under Slurm.
@@ -27,16 +33,23 @@ const maxScripts = 32
 
 // checkSrun refuses a command that calls srun, directly or through scripts in the upload dir. Shells carry on after a
 // missing program, so the job could succeed without doing anything. A call that may never be reached only gets a warning.
-func checkSrun(a *cli.App, dir string, command []string) error {
+// A script with a fallback may succeed without srun.
+func (r *runFlags) checkSrun(a *cli.App, dir string, command []string) error {
 	const advice = "Remove srun and its options: your command already runs once per node. For one process per GPU, use torchrun"
+	optional := process.EnvVar{Name: process.SrunOptionalVariable, Value: "1"}
+	if slices.Contains(r.request.Env, optional) {
+		return nil
+	}
 	names, texts := []string{"the command"}, []string{shellLine(command)}
 	if len(command) == 3 && strings.HasSuffix(command[0], "sh") && command[1] == "-c" {
 		texts[0] = command[2]
 	}
-	isOptional := false
+	isOptional, hasFallback, hasBareCall := false, false, false
 	for i := 0; i < min(len(texts), maxScripts); i++ {
 		isOptional = isOptional || slurmCheck.MatchString(texts[i]) || i > 0 && dir == "" // the image's script may differ
-		if line := findSrun(texts[i]); line > 0 && !isOptional {
+		line, fallsBack := findSrun(texts[i])
+		hasFallback, hasBareCall = hasFallback || fallsBack, hasBareCall || line > 0
+		if line > 0 && !isOptional {
 			return cli.Usagef("%s calls srun on line %d, but berth doesn't have srun", names[i], line).Advise(advice).
 				Advise(`To keep the script working on Slurm, put the call behind "if command -v srun"`)
 		} else if line > 0 {
@@ -51,17 +64,20 @@ func checkSrun(a *cli.App, dir string, command []string) error {
 			}
 		}
 	}
+	if hasFallback && !hasBareCall {
+		model.Overlay(&r.request.Spec, &model.Spec{Env: []process.EnvVar{optional}})
+	}
 	return nil
 }
 
-// findSrun returns the line on which a script calls srun, or 0.
-func findSrun(script string) int {
-	at := srunCall.FindStringIndex(maskShellText(script))
-	if at == nil {
-		at = srunInText.FindStringIndex(script)
+// findSrun returns the first line on which a script needs srun, or 0. A call like "srun train || train" only sets hasFallback.
+func findSrun(script string) (line int, hasFallback bool) {
+	code := maskShellText(script)
+	for _, at := range slices.Concat(srunCall.FindAllStringIndex(code, -1), srunInText.FindAllStringIndex(script, -1)) {
+		if m := orElse.FindStringSubmatch(code[at[1]-1:]); m == nil || givesUp.MatchString(m[1]) {
+			return strings.Count(script[:at[1]-1], "\n") + 1, hasFallback
+		}
+		hasFallback = true
 	}
-	if at == nil {
-		return 0
-	}
-	return strings.Count(script[:at[1]-1], "\n") + 1
+	return 0, hasFallback
 }

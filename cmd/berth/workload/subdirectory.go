@@ -4,12 +4,10 @@ import (
 	"os"
 	"path"
 	"path/filepath"
-	"slices"
 	"strings"
 
 	"berth/cmd/berth/cli"
 	"berth/cmd/berth/local"
-	"berth/model/process"
 )
 
 // subdirectory returns the current directory's path below the directory that berth.yaml uploads, or "" if it isn't below.
@@ -26,22 +24,22 @@ func (u *uploadFlags) subdirectory(env local.Env) string {
 	return filepath.ToSlash(below)
 }
 
-// inSubdirectory makes a typed command start in the uploaded copy of the current directory. The spec's WorkDir must remain
+// useSubdirectory makes a typed command start in the uploaded copy of the current directory. The spec's WorkDir must remain
 // the upload's root, where syncs and the setup's files go.
-func (n *createFlags) inSubdirectory(a *cli.App, command []string) ([]string, error) {
+func (n *createFlags) useSubdirectory(a *cli.App, command []string) error {
 	dir := n.upload.subdirectory(a.Env)
 	if dir == "" || len(command) == 0 {
-		return command, nil
+		return nil
 	}
-	if strings.Join(n.request.Entrypoint, "") != "" || strings.HasPrefix(command[0], "-") { // arguments for an entrypoint
-		return command, n.upload.checkArguments(a.Env, command)
+	if strings.Join(n.request.Entrypoint, "") != "" && n.typed.Entrypoint == nil { // like a task, it's written for the root
+		return n.upload.checkArguments(a.Env, command)
 	}
 	a.PrintNote("The command starts in subdirectory %s", dir)
-	cd := "cd " + cli.ShellQuote("./"+dir) + " || exit; "
-	if len(command) == 1 {
-		return []string{cd + command[0]}, nil
+	n.request.CommandDir = dir
+	if results := n.typed.ResultsDir; path.Clean(results) != "." && !path.IsAbs(results) { // the server refuses the others
+		n.request.ResultsDir = path.Join(dir, results)
 	}
-	return slices.Concat(process.ShellCommand("-c", cd+`exec "$@"`, "sh"), command), nil
+	return nil
 }
 
 // checkArguments refuses paths that would mean another file to a command that starts at the upload's root.

@@ -1,0 +1,37 @@
+package pid1
+
+import (
+	"cmp"
+	"fmt"
+	"os"
+	"os/exec"
+
+	spec "berth/model/process"
+	"berth/runtime/diagnose"
+)
+
+// A batch script with "srun train >log 2>&1 & wait" exits with 0 and prints nothing. So every bash gets a hook that records
+// the call. Unlike a stand-in for srun, the hook doesn't make "command -v srun" or submitit believe in Slurm.
+
+const (
+	srunHook   = spec.ActivateDir + "/srun.sh"
+	srunRecord = "/dev/shm/.berth-srun" // any user can write there, and each run starts without it
+)
+
+// watchSrun must follow activate.Install, which writes the hook.
+func watchSrun() {
+	_, bashErr := exec.LookPath("bash")
+	if hook, _ := os.ReadFile(srunHook); len(hook) > 0 && bashErr == nil && os.Getenv(spec.SrunOptionalVariable) != "1" && os.Getenv("BASH_ENV") != srunHook {
+		_, _ = os.Setenv("BERTH_BASH_ENV", os.Getenv("BASH_ENV")), os.Setenv("BASH_ENV", srunHook)
+	}
+}
+
+// blameSrun returns the command's exit code, which can't be 0 if the hook recorded a call.
+func blameSrun(code int) int {
+	call, err := os.ReadFile(srunRecord)
+	if err != nil {
+		return code
+	}
+	fmt.Fprintf(os.Stderr, "berth: a step never ran: %s%s\n", call, spec.SrunAdvice)
+	return cmp.Or(code, diagnose.ExitNotFound)
+}

@@ -1,0 +1,33 @@
+package pid1
+
+import (
+	"cmp"
+	"fmt"
+	"os"
+	"path/filepath"
+	"strings"
+)
+
+// RunInSubdirectory is `berth-helper cd`. It must be the last prelude, and returns only after an error.
+func RunInSubdirectory(dir string, command []string) int {
+	root, err := os.Getwd()
+	if err = cmp.Or(err, os.Chdir(dir), os.Setenv("PWD", filepath.Join(root, dir))); err != nil {
+		fmt.Fprintf(os.Stderr, "berth: can't start in subdirectory %s: %v\nCheck that .gitignore and .berthignore don't exclude it\n", dir, err)
+		return 1
+	}
+	if len(command) > 2 && command[0] == os.Args[0] && command[1] == "init" {
+		args, _ := ParseArgs(command[2:]) // its slices are parts of command
+		anchorFiles(args.entrypoint, root)
+	}
+	return Exec(command)
+}
+
+// anchorFiles keeps an image's entrypoint, such as "python main.py", pointing at the files in root.
+func anchorFiles(entrypoint []string, root string) {
+	for i, word := range entrypoint {
+		isInPath := i == 0 && !strings.Contains(word, "/")
+		if info, err := os.Stat(filepath.Join(root, word)); err == nil && info.Mode().IsRegular() && !isInPath && !filepath.IsAbs(word) {
+			entrypoint[i] = filepath.Join(root, word)
+		}
+	}
+}
