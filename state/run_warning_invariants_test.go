@@ -42,7 +42,7 @@ func stopsAnnounced(before, after View, cmd Command) error {
 		old, inst := before.Run(r.ID), after.Instance(r.Instance)
 		if cmd == nil || old == nil || !isActiveAndNotStopping(old) || r.StopReason == "" || inst == nil || inst.Owner == "" ||
 			r.Warnings.Of(r.StopReason) != nil || strings.HasSuffix(r.StopMessage, " by "+inst.Owner) ||
-			r.StopReason == model.ReasonGangRankEnded || r.StopReason == model.ReasonLauncherEnded {
+			r.StopReason == model.ReasonGangRankEnded || r.StopReason == model.ReasonLauncherEnded || r.Spec.IsService() && r.StopReason == model.ReasonIdle {
 			continue
 		}
 		isTold := false

@@ -56,7 +56,7 @@ func TestPublicWebAppsLeaveConnections(t *testing.T) {
 	g := newGate(t, 0, new(time.Time))
 	admitted, end := make(chan bool), make(chan bool)
 	server := httptest.NewUnstartedServer(http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {
-		_, err := g.admitVisitor(r, webAppName{}, &model.Instance{ID: r.URL.Path, Spec: model.RunSpec{WebAccess: model.WebPublic}})
+		_, err := g.admitVisitor(r, webAppName{}, &model.Instance{ID: r.URL.Path, Spec: model.RunSpec{WebAccess: model.WebPublic}}, nil)
 		admitted <- err == nil
 		<-end
 	}))

@@ -91,7 +91,10 @@ func decode[T any](t testing.TB, a testResponse, status int) T {
 
 func wantProblem(t testing.TB, a testResponse, status int, code model.Code, parts ...string) {
 	t.Helper()
-	p := decode[api.Problem](t, a, status)
+	p := decode[struct {
+		api.Problem
+		Summary map[string]string `json:"error"` // only at a web app's hostname
+	}](t, a, status)
 	if p.Code != code {
 		t.Errorf("problem %+v, want code %s", p, code)
 	}
