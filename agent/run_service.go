@@ -2,8 +2,10 @@ package agent
 
 import (
 	"cmp"
+	"slices"
 	"time"
 
+	"berth/agent/samples"
 	"berth/gpu"
 	"berth/model"
 )
@@ -45,6 +47,13 @@ func (r hostRuns) AdmitRequest(run string) error {
 		a.reports.Add(model.Report{Idle: &[]model.RunIdle{{Run: run, Epoch: assignment.Epoch}}})
 	}
 	return nil
+}
+
+// AwaitsRequests reports whether a device is held by a service that has no open request.
+func (a *Agent) AwaitsRequests(device string) bool {
+	return slices.ContainsFunc(a.running(), func(r samples.Running) bool {
+		return r.Spec.IsService() && r.HasDevice(device) && a.OpenRequests(r.Run) == 0
+	})
 }
 
 // measureIdleService is measureIdleRun for a service. Busy CPUs don't count, because some model servers spin while they

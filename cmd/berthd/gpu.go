@@ -38,6 +38,7 @@ func (p *components) openGPUs() (gpu.Driver, error) {
 	}
 	driver := simulated.New(p.node, sim)
 	driver.IsHeld = func(uuid string) bool { return p.daemon.Agent.IsDeviceHeld(uuid) } // the agent is created later
+	driver.IsIdle = func(uuid string) bool { return p.daemon.Agent.AwaitsRequests(uuid) }
 	driver.Select(c.GPU.Include, c.GPU.Exclude)
 	if !c.SimulateSteady {
 		driver.EnableMishaps()

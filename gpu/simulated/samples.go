@@ -11,7 +11,7 @@ import (
 )
 
 // Samples returns simulated samples: high load for devices that a run holds, no load for other devices.
-// Without EnableMishaps, the values depend only on UUID, time and IsHeld.
+// Without EnableMishaps, the values depend only on UUID, time, IsHeld and IsIdle.
 func (s *Driver) Samples(ctx context.Context) ([]gpu.Sample, error) {
 	if err := ctx.Err(); err != nil {
 		return nil, err
@@ -21,7 +21,7 @@ func (s *Driver) Samples(ctx context.Context) ([]gpu.Sample, error) {
 	for i, d := range s.inventory.Devices {
 		isHeld := s.IsHeld != nil && s.IsHeld(d.UUID)
 		work, memory := simulatedUse(d.UUID, now, isHeld)
-		if s.mishaps.isIdle(d.UUID, isHeld, now) {
+		if s.mishaps.isIdle(d.UUID, isHeld, now) || isHeld && s.IsIdle != nil && s.IsIdle(d.UUID) {
 			work = 0
 		}
 		if s.mishaps.isBroken(i, len(samples), now) {

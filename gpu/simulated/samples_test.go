@@ -46,6 +46,15 @@ func TestSimulatedSamples(t *testing.T) {
 	}
 }
 
+func TestIdleHolderUsesOnlyMemory(t *testing.T) {
+	s := New("node-1", simulation(t, "T4:1"))
+	always := func(string) bool { return true }
+	s.IsHeld, s.IsIdle = always, always
+	if v := samplesOf(t, s)[0].Values; v[gpu.Utilization] != 0 || v[gpu.MemoryUsed] == 0 {
+		t.Errorf("got %v", v)
+	}
+}
+
 func samplesOf(t *testing.T, reader gpu.Driver) []gpu.Sample {
 	t.Helper()
 	samples, err := reader.Samples(t.Context())

@@ -44,7 +44,9 @@ var cubeMesh = [perBoard][perBoard]int{
 // node and the simulation, so UUIDs survive a restart.
 type Driver struct {
 	// IsHeld reports whether a run holds a device, whose samples then show load. nil: no run holds a device.
-	IsHeld    func(uuid string) bool
+	IsHeld func(uuid string) bool
+	// IsIdle reports whether a held device has nothing to do. It then uses memory, but shows no load. May be nil.
+	IsIdle    func(uuid string) bool
 	inventory gpu.Inventory
 	model     Model
 	now       func() time.Time
