@@ -2,7 +2,9 @@ package agent
 
 import (
 	"cmp"
+	"context"
 	"log/slog"
+	"net"
 	"time"
 
 	"berth/agent/caches"
@@ -51,6 +53,8 @@ type Config struct {
 	ProcessStart func(pid int) (uint64, error)
 	CgroupsOf    func(pid int) ([]string, error)
 
+	// ServeAPI serves a run's container until ctx ends, and closes the listener. It may be nil.
+	ServeAPI func(ctx context.Context, run string, l net.Listener) error
 	// IsOnlyHost reports whether the cluster has no other host. Then no host needs the compressed layers of pulled
 	// images.
 	IsOnlyHost func() bool

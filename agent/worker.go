@@ -52,6 +52,7 @@ type worker struct {
 	failingSince     time.Duration // first of the current failures before a start; 0: none
 	prepareTask      *task         // pulls the image, or prepares the resources
 	probeTask        *task
+	stopAPI          func() // nil: the container has no API
 }
 
 // exitResult is the result of the runtime's Wait.
@@ -120,6 +121,7 @@ func (w *worker) observe(ctx context.Context) input {
 	w.lastAssignment = cmp.Or(in.assignment, w.lastAssignment)
 	w.noteStopOrder(&in)
 	w.abortTasks(&in)
+	w.updateAPI(ctx, &in)
 	w.reportMovedAddress(&in)
 	a.mu.Lock()
 	w.enforceOveruse(&in)

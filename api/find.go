@@ -36,6 +36,10 @@ func (v *View) FindInstance(ref, workspaceRef string) (*model.Instance, error) {
 		}
 		return nil
 	})
+	if err == nil && v.Hides(inst) {
+		return nil, model.Errorf(model.CodeNotFound, "this instance has no job named %q", ref).
+			Advise("For your other instances and jobs, run the command outside")
+	}
 	if inst != nil || err != nil {
 		return inst, err
 	}
@@ -109,7 +113,7 @@ func (v *View) FindOwnInstance(ref, workspaceRef string) (*model.Instance, error
 // FindRun returns CodeNotFound for a run that the caller may not see.
 func (v *View) FindRun(id string) (*model.Run, error) {
 	run, err := Find(v, func() *model.Run {
-		if run := v.Run(id); run != nil && v.CanSee(run.Workspace) {
+		if run := v.Run(id); run != nil && v.CanSee(run.Workspace) && !v.HidesRun(run) {
 			return run
 		}
 		return nil

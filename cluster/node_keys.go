@@ -9,6 +9,7 @@ import (
 
 	"berth/cluster/keyring"
 	"berth/internal/message"
+	"berth/model"
 )
 
 // openKeys reads secret.key. Only a server without other servers creates the file.
@@ -30,7 +31,7 @@ func (c *Cluster) openKeys() (err error) {
 
 // SessionKey returns the key that protects the sessions of browsers, 32 bytes. All servers have the
 // same key.
-func (c *Cluster) SessionKey() []byte { return c.DeriveKey("browser sessions") }
+func (c *Cluster) SessionKey() []byte { return c.DeriveKey(model.SessionKeyPurpose) }
 
 // SSHHostKey returns the host key of the cluster's SSH gateway, which is the same on all servers.
 func (c *Cluster) SSHHostKey() ed25519.PrivateKey {

@@ -78,6 +78,7 @@ type MonthlyUsage struct {
 // UsageQuery selects ledger entries by UTC days, first and last day included.
 type UsageQuery struct {
 	Workspace string                      // id; empty means all workspaces that Includes accepts
+	User      string                      // empty means all users
 	Includes  func(workspace string) bool // nil accepts all workspaces
 	Since     Day                         // 0 means from the first entry
 	Until     Day                         // 0 means up to the last entry

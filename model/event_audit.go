@@ -17,6 +17,7 @@ type AuditRecord struct {
 	At        time.Time `json:"at" cbor:"3,keyasint"`
 	Actor     string    `json:"actor" cbor:"4,keyasint" doc:"user who sent the request"`
 	Key       string    `json:"key,omitempty" cbor:"5,keyasint,omitempty" doc:"ID of the API key used"`
+	Instance  string    `json:"instance,omitempty" cbor:"1013,keyasint,omitempty" doc:"ID of the instance whose run token was used"`
 	Role      Role      `json:"role" cbor:"6,keyasint"`
 	Action    string    `json:"action" cbor:"7,keyasint" doc:"requested action, e.g. create_instance"`
 	Target    string    `json:"target,omitempty" cbor:"8,keyasint,omitempty" doc:"ID of the affected object"`
@@ -34,6 +35,9 @@ func (r *AuditRecord) ChainHash(previousHash string) string {
 		r.Actor, r.Key, string(r.Role), r.Action, r.Target, r.Workspace, r.Result, r.RequestID}
 	if r.Count != 0 {
 		parts = append(parts, strconv.FormatUint(r.Count, 10))
+	}
+	if r.Instance != "" {
+		parts = append(parts, "instance "+r.Instance)
 	}
 	for _, part := range parts {
 		text = append(strconv.AppendInt(text, int64(len(part)), 10), ':')

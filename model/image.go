@@ -63,8 +63,9 @@ type ImageName struct {
 	Workspace   string      `cbor:"6,keyasint,omitempty"` // empty: the name is valid in the whole cluster
 	Owner       string      `cbor:"7,keyasint,omitempty"` // the name is valid only for this user; empty: for the whole workspace
 	Blobs       []ImageBlob `cbor:"9,keyasint,omitempty"`
-	Setup       *SetupImage `cbor:"940,keyasint,omitempty"` // nil: not the result of a setup
-	ExpiresAt   time.Time   `cbor:"941,keyasint,omitzero"`  // zero without Setup
+	Setup       *SetupImage `cbor:"940,keyasint,omitempty"`  // nil: not the result of a setup
+	ExpiresAt   time.Time   `cbor:"941,keyasint,omitzero"`   // zero without Setup
+	SavedBy     string      `cbor:"1012,keyasint,omitempty"` // ID of the instance whose run token saved it; the name is valid only there
 }
 
 // SetupImage says when the image of a berth.yaml setup can be reused.

@@ -37,6 +37,15 @@ func UploaderID(limitOwner, workspace, user string) string {
 	return hex.EncodeToString(groupHash[:4]) + hex.EncodeToString(userHash[:8]) + "-"
 }
 
+// InsideUploaderID returns the UploaderID for one of a user's instances, which must not see the user's other uploads.
+func InsideUploaderID(uploader, instance string) string {
+	hash := sha256.Sum256([]byte(instance))
+	return UploadAccount(uploader) + hex.EncodeToString(hash[:4]) + "-"
+}
+
+// UploadAccount returns the part of an UploaderID that a user and their instances share, along with MaxUploadsOfUser.
+func UploadAccount(uploader string) string { return uploader[:min(len(uploader), 16)] }
+
 // UploadGroup returns the first part of an UploaderID. All uploaders of a group share MaxUploadsTogether.
 func UploadGroup(uploader string) string { return uploader[:min(len(uploader), 8)] }
 

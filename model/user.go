@@ -11,12 +11,13 @@ type User struct {
 
 // Identity describes the caller of a request: who the caller is, and the caller's role in each workspace.
 type Identity struct {
-	User              string          `json:"user"`
-	ClusterAdmin      bool            `json:"cluster_admin" doc:"whether the caller has the cluster_admin role in all workspaces and can manage nodes and prices"`
-	ReadOnly          bool            `json:"read_only" doc:"whether the caller's API key is read-only and can't open terminals"`
-	ReadContents      bool            `json:"read_contents" doc:"whether the caller can read contents such as logs and files, not just metadata"`
-	Workspaces        []WorkspaceRole `json:"workspaces" doc:"workspaces visible to the caller, oldest first"`
-	ImplicitWorkspace string          `json:"implicit_workspace,omitempty" doc:"slug of the workspace used for the caller's requests that don't specify one; omitted if the caller has to choose"`
+	User              string           `json:"user"`
+	ClusterAdmin      bool             `json:"cluster_admin" doc:"whether the caller has the cluster_admin role in all workspaces and can manage nodes and prices"`
+	ReadOnly          bool             `json:"read_only" doc:"whether the caller's API key is read-only and can't open terminals"`
+	ReadContents      bool             `json:"read_contents" doc:"whether the caller can read contents such as logs and files, not just metadata"`
+	Workspaces        []WorkspaceRole  `json:"workspaces" doc:"workspaces visible to the caller, oldest first"`
+	ImplicitWorkspace string           `json:"implicit_workspace,omitempty" doc:"slug of the workspace used for the caller's requests that don't specify one; omitted if the caller has to choose"`
+	Instance          *CallingInstance `json:"instance,omitempty" doc:"instance that the request comes from; set only for a run token"`
 	// HasMore reports that the caller sees more workspaces than an Identity lists.
 	HasMore bool `json:"more_workspaces,omitempty" doc:"whether the workspace list was truncated at 1000 entries; use GET /workspaces for the full list"`
 	// Colours has the Member.Colour of each user whom the caller sees.

@@ -29,6 +29,9 @@ type Networks interface {
 	// only on loopback can be reached. The error is ErrNotFound if the attachment doesn't
 	// exist.
 	Dial(ctx context.Context, id string, port int) (net.Conn, error)
+	// Listen listens on a port on 127.0.0.1 inside the network namespace. Close the listener before Detach. The error is
+	// ErrNotFound if the attachment doesn't exist.
+	Listen(ctx context.Context, id string, port int) (net.Listener, error)
 	// PingGang pings the other ranks of a gang from the network namespace until all have answered or the timeout has
 	// passed, and returns the ranks that haven't answered, in order. A rank answers as soon as its network is
 	// attached. The error is ErrNotFound if the attachment doesn't exist or has no gang.

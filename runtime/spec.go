@@ -1,6 +1,8 @@
 package runtime
 
 import (
+	"strings"
+
 	"berth/gpu"
 	"berth/model/process"
 )
@@ -52,6 +54,15 @@ type Spec struct {
 	// Cache is the directory of a mounted volume that other containers may be using. Containers with the same user share
 	// $HOME/.cache there, except for the entries that they'd have without it. Empty: none.
 	Cache string
+	// HasClient mounts the berth CLI at ClientPath, and appends its directory to PATH.
+	HasClient bool
+}
+
+// IsOpenAIVariable reports whether NAME or NAME=value sets the address or the key of OpenAI's clients. berth sets both or
+// neither, so that no key goes to a server that it isn't meant for.
+func IsOpenAIVariable(variable string) bool {
+	name, _, _ := strings.Cut(variable, "=")
+	return name == "OPENAI_API_KEY" || name == "OPENAI_BASE_URL" || name == "OPENAI_API_BASE"
 }
 
 // Mount is a bind mount from the host.
@@ -125,6 +136,8 @@ const (
 	// HelperPath is the program berth-helper. Exec uses its commands "list PATH", "tar-out PATH" and "tar-in
 	// DIR" to copy files.
 	HelperPath = process.HelperPath
+	// ClientPath is the berth CLI (see Spec.HasClient).
+	ClientPath = "/.berth/bin/berth"
 	// ResultsPath is the directory in which the container's programs write their result files.
 	ResultsPath = process.ResultsPath
 	// PreviousPath has a directory for each time that changes were set aside (see RootPolicy).

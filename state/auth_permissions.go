@@ -40,6 +40,8 @@ func roleOf(in memdb.Reader, by Caller, workspaceID string) model.Role {
 		return model.RoleClusterAdmin
 	case !by.Role.IsMember() || by.Workspace != "" && by.Workspace != workspaceID:
 		return ""
+	case by.Run != "": // even for an admin; RunCaller checks for a removal
+		return model.RoleMember
 	}
 	m := members.Get(in, "id", workspaceID, by.Principal)
 	if m == nil {
@@ -52,6 +54,9 @@ func roleOf(in memdb.Reader, by Caller, workspaceID string) model.Role {
 // objects; owners and admins of the workspace have access to all objects. A user who isn't a member any more has no
 // access, not even to the user's own objects. Commands and readers share this rule.
 func checkOwner(in memdb.Reader, by Caller, x model.Owned) error {
+	if by.Run != "" {
+		return checkParent(in, by, x)
+	}
 	o := x.Ownership()
 	role := roleOf(in, by, o.Workspace)
 	if role.IsManager() || role != "" && o.Owner == by.Principal && !isOfFormerUser(in, x) {

@@ -14,7 +14,7 @@ import (
 // results on a volume.
 func (v View) CheckReader(by Caller, x model.Owned) error {
 	denial := checkOwner(v, by, x)
-	if denial == nil || roleOf(v, by, x.Ownership().Workspace) == "" {
+	if denial == nil || by.Run != "" || roleOf(v, by, x.Ownership().Workspace) == "" {
 		return denial
 	}
 	switch inst := instanceOfResults(v, x); {

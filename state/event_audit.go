@@ -24,7 +24,7 @@ func (t *entryTx) addAuditRecord(cmd Command, res Result) {
 	if res.Replay || t.env.Role == model.RoleSystem || t.env.Role == model.RoleNode || res.Err == nil && isStep(cmd) {
 		return
 	}
-	n := &model.AuditRecord{Number: 1, Index: t.index, At: t.at, Actor: t.env.Principal, Key: t.env.Key, Role: t.env.Role,
+	n := &model.AuditRecord{Number: 1, Index: t.index, At: t.at, Actor: t.env.Principal, Key: t.env.Key, Instance: t.env.Instance, Role: t.env.Role,
 		Action: auditActions[typeOf(cmd)], Target: cmp.Or(res.Object, commandTarget(cmd)), Result: "ok", RequestID: t.env.RequestID}
 	if res.Err != nil {
 		n.Result = string(res.Err.Code)

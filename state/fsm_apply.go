@@ -174,7 +174,7 @@ func (t *entryTx) applyCommand(cmd Command) error {
 	if _, isFirst := cmd.(*InitCluster); t.cluster() == nil && !isFirst {
 		return errNotInitialised()
 	}
-	if err := cmp.Or(t.keys.checkCaller(cmd), t.checkRequestSpace(), commandKinds[typeOf(cmd)].access(t)); err != nil {
+	if err := cmp.Or(t.keys.checkCaller(cmd), t.checkRunCaller(cmd), t.checkRequestSpace(), commandKinds[typeOf(cmd)].access(t)); err != nil {
 		return err
 	}
 	if !t.env.isClusterAdmin() && t.env.Role != model.RoleNode {

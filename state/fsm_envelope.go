@@ -34,6 +34,9 @@ type Caller struct {
 	// GrantsUntil is the latest expiry of the credentials that a user of the identity provider creates; zero: no limit.
 	// For a caller with an API key, the expiry of that key applies instead.
 	GrantsUntil time.Time `cbor:"10,keyasint,omitzero"`
+	// Run and Instance are set for a run token. For a task or a rank, Instance is the whole job.
+	Run      string `cbor:"1014,keyasint,omitempty"`
+	Instance string `cbor:"1015,keyasint,omitempty"`
 }
 
 // SecretProposer proposes a command that creates a secret, and returns the secret that is valid: for a repeated

@@ -58,8 +58,8 @@ func (c *SetWorkspaceImageNames) apply(t *entryTx) error {
 	if err != nil {
 		return err
 	}
-	isPublisher := c.Owner == "" && len(c.Images) == 1 && t.view().IsPublisherOf(t.env.Principal, c.Workspace, c.Images[0].Reference)
-	if err := checkOwner(t, t.env.Caller, &model.ImageName{Workspace: c.Workspace, Owner: c.Owner}); err != nil && !isPublisher {
+	isPublisher := c.Owner == "" && t.env.Run == "" && len(c.Images) == 1 && t.view().IsPublisherOf(t.env.Principal, c.Workspace, c.Images[0].Reference)
+	if err := checkOwner(t, t.env.Caller, &model.ImageName{Workspace: c.Workspace, Owner: c.Owner, SavedBy: t.env.Instance}); err != nil && !isPublisher {
 		return err
 	}
 	for _, image := range c.Images {
@@ -82,6 +82,9 @@ func (t *entryTx) setImageName(scope oci.Scope, image NamedImage) error {
 		return model.InvalidField("reference", "%v", err)
 	}
 	name := reference.String()
+	if err := t.view().CheckImageReplacement(t.env.Caller, scope.StoredName(name)); err != nil {
+		return err
+	}
 	old := imageNames.Get(t, "id", scope.StoredName(name))
 	t.result.Object = name
 	shown := name
@@ -116,7 +119,7 @@ func (t *entryTx) setImageName(scope oci.Scope, image NamedImage) error {
 	}
 	row := &model.ImageName{
 		Reference: scope.StoredName(name), Digest: image.Digest, User: t.env.Principal, UpdatedAt: t.at, ModifyIndex: t.index,
-		Workspace: scope.Workspace, Owner: scope.Owner, Setup: image.Setup, Blobs: image.Blobs,
+		Workspace: scope.Workspace, Owner: scope.Owner, Setup: image.Setup, Blobs: image.Blobs, SavedBy: t.env.Instance,
 	}
 	imageNames.Put(t, row)
 	t.renewSetupImage(row)

@@ -34,6 +34,10 @@ var instances = &memdb.Table[model.Instance]{Name: "instances", IsCold: (*model.
 	{Name: "gang", Key: func(i *model.Instance) []byte {
 		return memdb.KeyIf(i.Group != "", i.Group, uint64(max(0, i.Rank)), i.ID) // #nosec G115 -- not negative
 	}},
+	// parent: see ActiveChildren
+	{Name: "parent", Key: func(i *model.Instance) []byte {
+		return memdb.KeyIf(i.Parent != "" && !i.IsPart() && i.Desired == model.DesiredRunning && !i.IsEndedJob(), i.Parent, i.ID)
+	}},
 	// upload: instances that need their uploaded files, by the id of the archive
 	{Name: "upload", Key: func(i *model.Instance) []byte {
 		if upload := neededUpload(i); upload != nil {
@@ -321,6 +325,7 @@ func (t instanceRules) afterRunEnded(id string) {
 	if inst == nil || memdb.First(storedTasks(t, id)) != nil { // a deleted array stays until its tasks are gone
 		return
 	}
+	t.runs.resetIdleParent(inst)
 	run := t.latestRun(inst)
 	switch ended := run == nil || run.Phase.IsTerminal(); {
 	case ended && inst.Desired == model.DesiredDeleted:

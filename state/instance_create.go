@@ -43,7 +43,9 @@ func (c *CreateInstance) apply(t *entryTx) error {
 	if err := c.create(t); err != nil {
 		return err
 	}
-	t.dependencies.followNewJob(instances.Get(t, "id", c.ID))
+	inst := instances.Get(t, "id", c.ID)
+	t.dependencies.followNewJob(inst)
+	t.runs.resetIdleParent(inst)
 	return nil
 }
 
@@ -70,11 +72,13 @@ func (c *CreateInstance) create(t *entryTx) error {
 		ToBeDeletedAt: c.ToBeDeletedAt, Gang: c.Gang(), LocalFolder: c.LocalFolder,
 		JobArray: model.NewArray(c.JobArray), Budget: c.Budget, WebUsers: model.SortedUsers(c.WebUsers), CreatedAt: t.at, UpdatedAt: t.at,
 	}
+	// A child's name belongs to its parent, so it can't replace another job of the owner, or take over its dependents.
+	inst.Parent, inst.LocalFolder.Scope = t.env.Instance, cmp.Or(t.env.Instance, c.LocalFolder.Scope)
 	inst.RestartPolicy = inst.RestartPolicy.WithDefault(inst.Kind)
 	err = cmp.Or(inst.Validate(), t.instances.checkLifetime(inst), t.checkPriority(inst.Priority),
 		t.instances.checkSecrets(inst), t.instances.confineSSHKeys(inst), t.dependencies.bind(inst, c.After),
 		t.view().CheckNotWithdrawn(inst.Spec.Image, inst.Spec.ImageDigest))
-	if err != nil {
+	if err := cmp.Or(t.checkNewChild(inst, c.Volume), err); err != nil { // first, so a token doesn't learn which secrets exist
 		return err
 	}
 	if err := cmp.Or(t.instances.checkLogin(&model.RunSpec{}, &inst.Spec), t.instances.checkWebUsers(w, &model.Instance{}, inst)); err != nil {

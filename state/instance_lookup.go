@@ -33,6 +33,9 @@ func (l Lookup) Find(in memdb.Reader, ref string) (*model.Instance, *model.Error
 	if own := inScope(all, l.Scope); own != nil && l.Scope != "" {
 		return own, nil
 	}
+	if slices.ContainsFunc(all, func(i *model.Instance) bool { return i.Parent == "" }) { // a container can't make its owner's names ambiguous
+		all = slices.DeleteFunc(all, func(i *model.Instance) bool { return i.Parent != "" })
+	}
 	if l.Scope != "" && owner == l.User {
 		if at := slices.IndexFunc(all, func(i *model.Instance) bool { return i.JobScope() == "" }); at >= 0 {
 			return all[at], nil
@@ -51,7 +54,9 @@ func (l Lookup) describe(in memdb.Reader, all []*model.Instance) string {
 	var choices []string
 	for _, inst := range slices.Backward(all) {
 		facts := strings.ToLower(inst.JobStatus())
-		if dir := JobOf(in, inst).LocalFolder.Path; dir != "" && inst.Owner == l.User && !l.HidesPaths {
+		if inst.Parent != "" {
+			facts += ", submitted from inside an instance"
+		} else if dir := JobOf(in, inst).LocalFolder.Path; dir != "" && inst.Owner == l.User && !l.HidesPaths {
 			facts += ", from " + dir
 		}
 		choices = append(choices, inst.ID+" ("+facts+")")

@@ -92,10 +92,11 @@ func findNameConflict(in memdb.Reader, inst *model.Instance, name string) (taken
 	return taken
 }
 
-// isNamesake reports whether another instance has had the name of an instance first.
+// isNamesake reports whether another instance has had the name of an instance first. A child never gets the address that
+// goes with a name, which its owner would trust.
 func (t instanceRules) isNamesake(inst *model.Instance) bool {
 	hasAddress := func(other *model.Instance) bool { return other.ID != inst.ID && !other.IsNamesake }
-	return memdb.Count(instances.Scan(t, "name", inst.Workspace, inst.Name), hasAddress) > 0
+	return inst.Parent != "" || memdb.Count(instances.Scan(t, "name", inst.Workspace, inst.Name), hasAddress) > 0
 }
 
 // freeName renames the ended job that has a name which its owner wants for another instance, and returns the number in

@@ -73,13 +73,16 @@ func (t runRules) applyServiceIdle(run *model.Run, isIdle bool) {
 func (t runRules) setUnusedSince(run *model.Run, since time.Time) {
 	n := *run
 	n.UnusedSince, n.IdleWarningTerm = since, t.term
+	if n.IsIdleInBusyGang = !since.IsZero() && t.view().hasBusyChildren(run); n.IsIdleInBusyGang {
+		n.UnusedSince = time.Time{}
+	}
 	t.put(&n)
 }
 
 // putToSleep stops a service's run at its idle timeout, unless its node may have been unable to report new activity.
 func (t runRules) putToSleep(run *model.Run) {
 	switch {
-	case !nodes.Get(t, "id", run.Node).Reachable:
+	case !nodes.Get(t, "id", run.Node).Reachable, t.view().hasBusyChildren(run):
 		t.setUnusedSince(run, time.Time{})
 	case run.IdleWarningTerm != t.term:
 		t.setUnusedSince(run, t.at.Add(time.Minute-time.Duration(run.Spec.IdleTimeout)*time.Second))

@@ -133,6 +133,7 @@ func (c *TransferInstance) newInstance(t *entryTx, old *model.Instance) *model.I
 	// A priority above 0 isn't transferred, because only a cluster admin may grant it.
 	n.Template.Variables, n.Priority = c.Variables, min(old.Priority, 0)
 	n.Spec.Env, n.Spec.Secrets, n.Spec.WebAccess, n.ResultsAccess = c.Env, nil, model.WebOwner, model.ResultsOwner
+	n.Spec.API = ""                    // the old owner's code must not act for the new owner
 	if n.Spec.Cache != model.NoCache { // the old owner's code must not reach a cache of the new owner
 		n.Spec.Cache = ""
 	}

@@ -200,6 +200,10 @@ func (t instanceRules) checkChangeable(old, n *model.Instance, changed []model.I
 			return model.InvalidField(field.Name, "only applies to jobs, and %s is an interactive instance", old.Name)
 		case field.Name == "port_access" && t.env.Principal != old.Owner && opensPort(old, n):
 			return t.deniedError("only " + old.Owner + " can make a port of instance " + old.Name + " public")
+		case field.Name == "api" && model.LesserAPI(old.Spec.API, n.Spec.API) == n.Spec.API:
+			t.result.Notice = "the reduced API access applies immediately"
+		case field.Name == "api" && t.env.Principal != old.Owner:
+			return t.deniedError("only " + old.Owner + " can give instance " + old.Name + " API access")
 		case field.Name == "secrets" && t.env.Principal != old.Owner:
 			return t.deniedError("only " + old.Owner + " can change the secrets for instance " + old.Name)
 		case field.Name == "secrets":
@@ -223,7 +227,7 @@ func (t instanceRules) checkUpdate(old, n *model.Instance) error {
 			return shrinkError(v.SizeMiB, n.Resources.StorageMiB)
 		}
 	}
-	problems := []error{t.checkBudgetChange(n), t.checkWebUsers(w, old, n), t.checkLogin(&old.Spec, &n.Spec), t.checkModels(n)}
+	problems := []error{t.checkBudgetChange(n), t.checkWebUsers(w, old, n), t.checkLogin(&old.Spec, &n.Spec), t.checkModels(n), checkChangedChild(t, old, n)}
 	if n.Project != old.Project {
 		problems = append(problems, t.checkProject(w, n.Project))
 	}

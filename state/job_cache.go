@@ -43,6 +43,9 @@ func (v View) CacheID(inst *model.Instance, run *model.Run) string {
 	if scope == "" {
 		return ""
 	}
+	if inst.Parent != "" { // its parent must not read or poison the owner's other caches
+		scope = "inside " + inst.Parent + " " + scope
+	}
 	cleared := cmp.Or(cacheClears.Get(v.txn, "id", inst.Workspace, inst.Owner), &cacheClear{Workspace: inst.Workspace, User: inst.Owner})
 	changes := []uint64{run.Epoch.Incarnation}
 	for _, from := range []string{scopeCluster, inst.Workspace} {

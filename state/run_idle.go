@@ -29,7 +29,7 @@ func (t runRules) applyIdle(node string, r *model.RunIdle) {
 	isIdle := func(rank *model.Run) bool {
 		return rank.ID == run.ID && r.IsIdle || rank.ID != run.ID && rank.IsIdle()
 	}
-	isInUse := slices.ContainsFunc(gang, func(rank *model.Run) bool { return !isIdle(rank) })
+	isInUse := slices.ContainsFunc(gang, func(rank *model.Run) bool { return !isIdle(rank) }) || t.view().hasBusyChildren(run)
 	for _, rank := range gang {
 		n := *rank
 		n.IsIdleInBusyGang = isInUse && isIdle(rank)
@@ -124,6 +124,10 @@ func (t runRules) stopIdle(run *model.Run) {
 	inst := instances.Get(t, "id", run.Instance)
 	if !nodes.Get(t, "id", run.Node).Reachable || inst == nil {
 		t.withdrawWarning(run, model.ReasonIdle, "idle stop canceled: can't check GPU usage while the node is unreachable")
+		return
+	}
+	if t.view().hasBusyChildren(run) {
+		t.withdrawWarning(run, model.ReasonIdle, childrenAreActive)
 		return
 	}
 	// A new Raft term means that the cluster had no leader for some time after the warning. In that time the node

@@ -69,7 +69,7 @@ func (s *Store) Add(ctx context.Context, uploader string, archive io.Reader) (id
 		return "", 0, context.Cause(ctx)
 	}
 	defer slot.Release(1)
-	used, err := s.usedBy(uploader)
+	used, err := s.usedBy(model.UploadAccount(uploader))
 	if err != nil {
 		return "", 0, storeError(err)
 	}

@@ -71,6 +71,9 @@ func isAPIKey(text string) bool { return strings.HasPrefix(text, "berth_") }
 // authenticateCredential returns the owner of an API key or token, and the session that a browser
 // can get for this credential.
 func (g *Gate) authenticateCredential(r *http.Request, text string) (Principal, session, error) {
+	if model.IsRunToken(text) || RunOf(r.Context()) != "" {
+		return g.authenticateRun(r, text)
+	}
 	if g.config.TokenVerifier != nil && !isAPIKey(text) {
 		return g.authenticateToken(r.Context(), text)
 	}

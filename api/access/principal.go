@@ -22,6 +22,10 @@ type Principal struct {
 	// ReadContents permits a ReadOnly caller to read contents, such as logs and files.
 	ReadContents bool
 	GrantsUntil  time.Time // latest expiry of credentials that a user of the identity provider creates; zero: no limit
+
+	// Run and Instance are set for a run token, as in state.Caller. It never gets a session.
+	Run, Instance string `json:"-"`
+	level         string // of the run token
 }
 
 // CheckContents refuses callers who may read only metadata.
@@ -35,7 +39,7 @@ func (p Principal) CheckContents() error {
 
 // StateCaller returns how the state knows the caller.
 func (p Principal) StateCaller() state.Caller {
-	return state.Caller{Principal: p.User, Key: p.Key, Role: p.Role, Workspace: p.Workspace, GrantsUntil: p.GrantsUntil}
+	return state.Caller{Principal: p.User, Key: p.Key, Role: p.Role, Workspace: p.Workspace, GrantsUntil: p.GrantsUntil, Run: p.Run, Instance: p.Instance}
 }
 
 type principalKey struct{}

@@ -109,6 +109,8 @@ func (g *Gate) ratesOf(r *http.Request) []namedRate {
 	rates := []namedRate{{&g.rateLimiter, user}}
 	if caller.Key != "" {
 		rates[0].name = "API key " + caller.Key
+	} else if caller.Run != "" {
+		rates[0].name = "run " + caller.Run
 	}
 	if caller.Role == model.RoleMember {
 		rates = append(rates, namedRate{&g.userLimiter, user})

@@ -43,9 +43,12 @@ func (g *Gate) watchRights(ctx context.Context, cancel context.CancelFunc, isAll
 	g.cancelAt(ctx, login.ExpiresAt, cancel)
 	hasRights := func(v state.View) bool {
 		isKeyValid := caller.Key == "" || isSameKey(key, v.Key(caller.Key))
-		return isKeyValid && login.checkRemoval(v) == nil && isAllowed(v, caller)
+		return isKeyValid && !caller.hasLostRun(v) && login.checkRemoval(v) == nil && isAllowed(v, caller)
 	}
 	topics := append([]state.Topic{state.TopicMembers, state.TopicKeys, state.TopicRemovals}, further...)
+	if caller.Run != "" {
+		topics = append(topics, state.TopicRuns, state.TopicInstances)
+	}
 	go func() {
 		defer cancel()
 		// The first check is necessary because the rights may have ended after the authentication.

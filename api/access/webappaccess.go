@@ -65,7 +65,7 @@ func mayVisit(v state.View, caller Principal, inst *model.Instance) bool {
 // gets the secrets in the address of a page, such as Jupyter's token.
 func mayUseWebApp(v state.View, caller Principal, inst *model.Instance) bool {
 	switch {
-	case caller.ReadOnly || caller.MetricsOnly || caller.ServicesOnly: // most pages can change something, or even open a terminal
+	case caller.ReadOnly || caller.MetricsOnly || caller.ServicesOnly || caller.Run != "": // most pages can change something, or even open a terminal
 		return false
 	case inst.IsSharedWith(caller.User):
 		return v.RoleOf(caller.StateCaller(), inst.Workspace) != ""

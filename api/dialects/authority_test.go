@@ -28,6 +28,7 @@ type tenants struct {
 	restored state.View        // right after the last restore
 	ids      map[string]string // ids for the parameters in paths, by noun
 	keys     map[string]string // API keys by caller
+	runs     map[string]string // by caller, for those with a run token
 }
 
 const marker = "zebra"
@@ -85,6 +86,7 @@ func newTenants(t *testing.T) *tenants {
 			r.request("DELETE", "keys/"+made.ID, "")
 		}
 	}
+	w.addRunTokens()
 	w.keys["wrong"] = "berth_x_y"
 	r.now = func() time.Time { return r.At.Add(time.Hour) }
 	var saved bytes.Buffer
@@ -95,8 +97,34 @@ func newTenants(t *testing.T) *tenants {
 	return w
 }
 
+// addRunTokens starts instances with API access. They belong to the cluster admin, who also owns the other objects.
+func (w *tenants) addRunTokens() {
+	w.runs = map[string]string{}
+	for _, caller := range []string{"ended", "leaked", "services", "jobs"} {
+		level := model.APIJobs
+		if caller == "services" {
+			level = model.APIServices
+		}
+		run := w.startWithAPI(model.RoleClusterAdmin, "root", caller, level)
+		w.keys[caller], w.runs[caller] = model.RunToken(w.SessionKey(), run).Reveal(), run
+	}
+	w.SetPhase(w.runs["ended"], model.PhaseSucceeded, "completed")
+	delete(w.runs, "leaked")
+}
+
+func (w *tenants) startWithAPI(role model.Role, user, name, level string) (run string) {
+	run = w.As(role, user, &state.CreateInstance{Workspace: w.ids["workspaces"], Name: name, Kind: model.KindJob, Start: true,
+		Spec: model.RunSpec{Image: "demo", ImageDigest: apitest.Digest, API: level}, Resources: model.Resources{CPUMilli: 100, MemoryMiB: 128}}).Run
+	w.Place(run)
+	w.SetPhase(run, model.PhaseRunning, "running")
+	if r := w.View().Run(run); r.Phase != model.PhaseRunning {
+		w.T.Fatalf("%s is %s: %s", name, r.Phase, r.Message)
+	}
+	return run
+}
+
 // callers are in order of their rights. The names of users in "ours" contain the marker.
-var callers = []string{"none", "wrong", "expired", "revoked", "metrics", "drain", "stranger", "bound", "member", "admin", "owner", "cluster"}
+var callers = []string{"none", "wrong", "expired", "revoked", "metrics", "drain", "ended", "leaked", "services", "jobs", "stranger", "bound", "member", "admin", "owner", "cluster"}
 
 var drainerRoutes = []string{"/berth/v1/devices GET", "/berth/v1/devices/metrics GET", "/berth/v1/devices/{uuid} GET",
 	"/berth/v1/devices/{uuid}/drain POST", "/berth/v1/devices/{uuid}/enable POST"}
@@ -135,6 +163,9 @@ func (w *tenants) requestAs(caller, method, path, body string) testResponse {
 		req.Header.Set("X-Berth-Workspace", marker)
 	}
 	got := httptest.NewRecorder()
+	if run := w.runs[caller]; run != "" {
+		req = req.WithContext(access.WithRun(ctx, run))
+	}
 	w.api.Handler().ServeHTTP(got, req)
 	apitest.DocumentOf(w.T, w.api.Handler()).CheckAnswer(w.T, method, path, apitest.Recorded(got))
 	return apitest.Recorded(got)
@@ -208,7 +239,7 @@ func TestAuthority(t *testing.T) {
 	w := newTenants(t)
 	const file = "testdata/authority.txt"
 	var table strings.Builder
-	fmt.Fprintf(&table, "# What each caller gets on things of a workspace; stranger: of another one. -rewrite writes it anew.\n")
+	fmt.Fprintf(&table, "# What each caller gets on things of a workspace; jobs: the run token of another instance of their owner; stranger: of another one. -rewrite writes it anew.\n")
 	for _, route := range routesOf(t, w.rig) {
 		path, method, _ := strings.Cut(route, " ")
 		body := strings.NewReplacer("CLUSTER", w.View().Cluster().ID, "USER", w.ids["user"]).Replace(bodyOf(route))
@@ -216,14 +247,14 @@ func TestAuthority(t *testing.T) {
 		for _, caller := range callers {
 			a := w.requestAs(caller, method, w.path(path, true)+authorityQueries[path], body)
 			switch caller {
-			case "none", "wrong", "expired", "revoked":
+			case "none", "wrong", "expired", "revoked", "ended", "leaked":
 				if a.Status != 401 {
 					t.Errorf("%s by a caller with %s key: %d %s", route, caller, a.Status, a.Body)
 				}
 				continue
-			case "metrics":
+			case "metrics", "services":
 				if a.Status != 403 {
-					t.Errorf("%s by a metrics key: %d %s", route, a.Status, a.Body)
+					t.Errorf("%s by a %s key: %d %s", route, caller, a.Status, a.Body)
 				}
 				continue
 			case "drain": // the key has the name of an owner, but none of the owner's rights
@@ -232,6 +263,10 @@ func TestAuthority(t *testing.T) {
 					t.Errorf("%s by a drain key: %d %s", route, a.Status, a.Body)
 				}
 				continue
+			case "jobs":
+				if a.Status < 300 && (strings.Contains(string(a.Body), w.ids["instances"]) || strings.Contains(string(a.Body), w.ids["runs"])) {
+					t.Errorf("%s shows a run token another instance: %s", route, a.Body)
+				}
 			case "stranger":
 				w.hidden(route, body, a)
 			}

@@ -98,7 +98,7 @@ func findDigest(v *api.View, scopes []oci.Scope, reference oci.Reference) string
 		return ""
 	}
 	for _, scope := range scopes {
-		if name := v.ImageName(scope.StoredName(reference.String())); name != nil && hasImage(v, scopes, name.Digest) {
+		if name := v.ImageName(scope.StoredName(reference.String())); name != nil && !isOfOtherInstance(v, name) && hasImage(v, scopes, name.Digest) {
 			return name.Digest
 		}
 	}
@@ -106,6 +106,19 @@ func findDigest(v *api.View, scopes []oci.Scope, reference oci.Reference) string
 		return digests[0]
 	}
 	return ""
+}
+
+// isOfOtherInstance reports whether a name only counts inside an instance that the caller isn't in. Otherwise a container
+// could save itself as python:3.12, and get the secrets of its owner's next job.
+func isOfOtherInstance(v *api.View, name *model.ImageName) bool {
+	return name != nil && name.SavedBy != "" && name.SavedBy != v.Caller.Instance
+}
+
+// IsSavedByCaller reports whether the instance of a run token has saved an image under this name.
+func IsSavedByCaller(v *api.View, image string) bool {
+	reference, err := oci.ParseReference(image)
+	name := v.ImageName(oci.Scope{Workspace: v.Caller.Workspace, Owner: v.Caller.User}.StoredName(reference.String()))
+	return err == nil && name != nil && name.SavedBy == v.Caller.Instance
 }
 
 // hasImage reports whether a node or a backup has the image with this digest in one of the scopes. An image outside of the scopes
@@ -162,7 +175,7 @@ func latestDigest(v *api.View, scopes []oci.Scope, image string) string {
 // belongsTo reports whether the instance of a run belongs to the owner of a scope.
 func belongsTo(v *api.View, run *model.Run, scope oci.Scope) bool {
 	inst := v.Instance(run.Instance)
-	return inst != nil && inst.Workspace == scope.Workspace && inst.Owner == scope.Owner
+	return inst != nil && inst.Workspace == scope.Workspace && inst.Owner == scope.Owner && inst.Parent == v.Caller.Instance
 }
 
 func isSameReference(text string, reference oci.Reference) bool {
@@ -186,7 +199,9 @@ func suggestImages(v *api.View, scopes []oci.Scope, missing oci.Reference) strin
 			if !isSimilar || slices.Contains(names, name) || !isInScope(v, scopes, has) {
 				continue
 			}
-			if reference == missing {
+			if reference == missing && isOfOtherInstance(v, v.ImageName(has.Reference)) {
+				return ". Your image with this name was saved from inside an instance, so only that instance can use it. Save it again from outside"
+			} else if reference == missing {
 				return fmt.Sprintf(". Node %s has an image with this name, but you need to import it first: berth image import FILE", n.Name)
 			}
 			names = append(names, name)

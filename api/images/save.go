@@ -1,6 +1,7 @@
 package images
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"path"
@@ -57,6 +58,9 @@ func save(ctx context.Context, v *api.View, c Container, reference oci.Reference
 	if err != nil {
 		return nil, err
 	}
+	if v.Caller.Run != "" { // a finding would confirm a guess; publishing searches again
+		values = nil
+	}
 	order.Search = secretscan.NewSearch(values)
 	return storeImage(ctx, v, c.Node, c.Agent, scope, reference, setup, func() (model.NodeImage, error) {
 		if order.Container, err = c.Open(ctx); err != nil {
@@ -98,7 +102,7 @@ func storeImage(ctx context.Context, v *api.View, node *model.Node, agent model.
 	} else if earlier != nil {
 		return describeNamedImage(v, stored)
 	}
-	if err := checkNotArchived(v.Workspace(scope.Workspace)); err != nil {
+	if err := cmp.Or(checkNotArchived(v.Workspace(scope.Workspace)), v.CheckImageReplacement(v.Caller.StateCaller(), stored)); err != nil {
 		return nil, err
 	}
 	release, err := admitImport(ctx, v, node, scope.Workspace)

@@ -57,7 +57,9 @@ func CachedSetups(v *api.View, job *model.Instance) (found []setupcache.CachedSe
 	owner, key := oci.Scope{Workspace: job.Workspace, Owner: job.Owner}, setupKey(v, job, &job.Spec)
 	for _, name := range v.SetupImages(owner) {
 		_, image := oci.CutScope(name.Reference)
-		if name.Setup.Key == key && v.CanCopyImage(owner, &model.RunSpec{Image: image, ImageDigest: name.Digest}) {
+		// A setup's report can lie about its inputs, so only its submitter trusts it.
+		isTrusted := name.SavedBy == v.Caller.Instance || name.Digest == cmp.Or(v.Run(v.Caller.Run), &model.Run{}).Spec.ImageDigest
+		if isTrusted && name.Setup.Key == key && v.CanCopyImage(owner, &model.RunSpec{Image: image, ImageDigest: name.Digest}) {
 			found = append(found, setupcache.CachedSetup{Image: image, Observation: name.Setup.Observation})
 		}
 	}
@@ -68,7 +70,7 @@ func CachedSetups(v *api.View, job *model.Instance) (found []setupcache.CachedSe
 // image.
 func saveSetup(ctx context.Context, v *api.View, c Container) (*model.ImageOnNode, error) {
 	job, owner := c.Instance, oci.Scope{Workspace: c.Instance.Workspace, Owner: v.Caller.User}
-	if job.JobStatus() != model.JobSucceeded || job.Owner != owner.Owner {
+	if job.JobStatus() != model.JobSucceeded || job.Owner != owner.Owner || job.Parent != v.Caller.Instance {
 		return nil, model.Errorf(model.CodeConflict, "can't cache %s: it isn't a successful setup of yours", job.Name)
 	}
 	reference, err := oci.ParseReference(setupcache.ImageName(model.Slugify(c.Spec.Image), job.ID))
@@ -93,12 +95,15 @@ func saveSetup(ctx context.Context, v *api.View, c Container) (*model.ImageOnNod
 	}
 }
 
-// unusedSetups returns the images of other setups than job that no instance needs, least recently used first.
+// unusedSetups returns the images of other setups than job that no instance needs, least recently used first. Those
+// saved from inside an instance come before all others, so a container can't push out its owner's.
 func unusedSetups(v *api.View, owner oci.Scope, job *model.Instance) []*model.ImageName {
 	unused := slices.DeleteFunc(v.SetupImages(owner), func(n *model.ImageName) bool {
-		return setupcache.JobOf(n.Reference) == job.ID || memdb.First(state.ImageUsers(v, n)) != nil
+		return setupcache.JobOf(n.Reference) == job.ID || memdb.First(state.ImageUsers(v, n)) != nil || v.CheckOwner(n) != nil
 	})
-	slices.SortFunc(unused, func(a, b *model.ImageName) int { return a.ExpiresAt.Compare(b.ExpiresAt) })
+	slices.SortFunc(unused, func(a, b *model.ImageName) int {
+		return cmp.Or(cmp.Compare(len(b.SavedBy), len(a.SavedBy)), a.ExpiresAt.Compare(b.ExpiresAt))
+	})
 	return unused
 }
 

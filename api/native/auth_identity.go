@@ -30,6 +30,11 @@ func getIdentity(_ context.Context, v *api.View, _ *api.ReadOptions) (*model.Ide
 	if w := v.VisibleWorkspace(""); w != nil {
 		me.ImplicitWorkspace = w.Slug
 	}
+	if run := v.Run(v.Caller.Run); run != nil {
+		name, _ := nameOfRun(v, run)
+		me.Instance = &model.CallingInstance{Name: name, Image: run.Spec.Image, Secrets: run.Spec.Secrets, Shares: run.Spec.Shares}
+		return me, nil
+	}
 	me.Colours = memberColours(v, me.Workspaces)
 	return me, nil
 }

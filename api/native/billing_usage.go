@@ -51,6 +51,9 @@ func getUsage(_ context.Context, v *api.View, in *usageInput) (*model.UsageRepor
 		}
 		report.By = append(report.By, by)
 	}
+	if v.Caller.Run != "" {
+		q.User = v.Caller.User
+	}
 	if total := v.LiveCosts().Usage(q); len(total) > 0 {
 		report.Total = total[0]
 	}

@@ -22,6 +22,9 @@ func registerSaveImage(r *api.Router) {
 
 func saveImage(ctx context.Context, v *api.View, in *saveImageInput) (*model.ImageOnNode, error) {
 	inst, err := v.FindOwnInstance(in.ID, in.Ref())
+	if inst != nil && v.Caller.Run != "" && inst.Run == v.Caller.Run {
+		return saveCaller(ctx, v, inst, in.Body)
+	}
 	if err != nil {
 		return nil, err
 	}
@@ -42,4 +45,17 @@ func saveImage(ctx context.Context, v *api.View, in *saveImageInput) (*model.Ima
 	}
 	defer cancel()
 	return images.Save(ctx, v, container, in.Body)
+}
+
+// saveCaller saves the container that the request comes from. That's all a run token can do to its own instance.
+func saveCaller(ctx context.Context, v *api.View, inst *model.Instance, r model.SaveImageRequest) (*model.ImageOnNode, error) {
+	run := v.Run(inst.Run)
+	agent, err := v.Service.Cluster.Node(run.Node)
+	if err != nil {
+		return nil, err
+	}
+	ctx, cancel := v.WithShutdown(ctx)
+	defer cancel()
+	files := &instanceFiles{run: run}
+	return images.Save(ctx, v, images.Container{Instance: inst, Node: v.Node(run.Node), Agent: agent, Spec: &run.Spec, Open: files.open}, r)
 }

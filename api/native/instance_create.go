@@ -117,13 +117,15 @@ func createCommand(ctx context.Context, v *api.View, w *model.Workspace, b *mode
 }
 
 // chooseImage returns the digest for a new instance. One that continues on a volume or a backup (from, an ID) under the
-// same image name keeps the image that the files belong to.
+// same image name keeps the image that the files belong to. Likewise, a child gets its parent's version.
 func chooseImage(ctx context.Context, v *api.View, w *model.Workspace, image, from string, pull bool) (string, error) {
 	var earlier model.RunSpec
 	if c := v.Backup(from); c != nil {
 		earlier.Image, earlier.ImageDigest = c.Origin.Image, c.Origin.ImageDigest
 	} else if volume := v.Volume(from); volume != nil {
 		earlier = cmp.Or(lastRunOn(v, volume), runOfDetached(v, volume)).Spec
+	} else if parent := v.Run(v.Caller.Run); parent != nil && !images.IsSavedByCaller(v, image) {
+		earlier = parent.Spec
 	}
 	if pull || !oci.IsSameName(earlier.Image, image) {
 		return images.Pin(ctx, v, w.ID, v.Caller.User, image)

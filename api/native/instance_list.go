@@ -35,7 +35,7 @@ const allArrays = "*"
 
 func listInstances(_ context.Context, v *api.View, in *listInstancesInput) (*api.PageResponse[model.Instance], error) {
 	listName := "instances" + in.Array // a cursor is valid only for the list with this name
-	matches := func(i *model.Instance) bool { return in.matches(i, v.Caller.User) }
+	matches := func(i *model.Instance) bool { return in.matches(i, v.Caller.User) && !v.Hides(i) }
 	present := func(i *model.Instance) *model.Instance { return PresentInstance(v, i) }
 	if in.Array != "" && in.Array != allArrays {
 		array, err := v.FindInstance(in.Array, in.Ref())
@@ -109,7 +109,7 @@ func (in *listInstancesInput) mayHaveEndedJobs() bool {
 
 // count returns the number of all matching instances; nil: only reading them tells.
 func (in *listInstancesInput) count(v *api.View, workspaces []*model.Workspace) *int {
-	if in.Name != "" || in.Search != "" || in.Array != "" || in.MaxWaiting > 0 {
+	if in.Name != "" || in.Search != "" || in.Array != "" || in.MaxWaiting > 0 || v.Caller.Run != "" {
 		return nil
 	}
 	return sumCounts(workspaces, v.InstanceCounts, func(c *model.StatusCount) bool { return in.matchesCount(c, v.Caller.User) })

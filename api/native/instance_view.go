@@ -25,6 +25,9 @@ func presentWithRanks(v *api.View, inst *model.Instance, presentRank func(*api.V
 	out.After = state.DescribeDependencies(v.View, inst)
 	defer addIDs(v, inst, &out)
 	addJobFields(v, &out)
+	if inst.Parent != "" {
+		out.ParentName = cmp.Or(v.Instance(inst.Parent), &model.Instance{}).Name
+	}
 	if inst.IsGang() {
 		addRanks(v, &out, presentRank)
 		return &out
@@ -185,6 +188,13 @@ func addNodeProblem(v *api.View, inst *model.Instance) {
 func presentWithPrice(v *api.View, inst *model.Instance) *model.Instance {
 	out := presentWithRanks(v, inst, presentWithPrice)
 	addArrayPrice(v, out)
+	for job := range v.ActiveChildren(inst.ID) {
+		ref := job.Name
+		if job.Owner != v.Caller.User || v.NeedsID(job) {
+			ref = job.ID
+		}
+		out.ActiveJobs = append(out.ActiveJobs, ref)
+	}
 	if run := v.Run(inst.Run); run != nil && !inst.IsGang() {
 		out.Price = v.CachedCosts().PriceOf(run, v.Caller.StateCaller())
 	}

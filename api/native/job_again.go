@@ -137,7 +137,10 @@ func againCommand(job *model.Instance, b *model.AgainRequest) *state.CreateInsta
 
 // dropUninheritedSettings removes the settings that belong only to the old job from the command for a new job.
 func dropUninheritedSettings(v *api.View, old *model.Instance, cmd *state.CreateInstance) {
-	if old.Owner != v.Caller.User { // a colleague can claim any repository or cache
+	if old.Owner != v.Caller.User { // a colleague's code must not act for the caller
+		cmd.Spec.API = ""
+	}
+	if old.Owner != v.Caller.User || old.Parent != v.Caller.Instance { // a colleague or a container can claim any repository or cache
 		cmd.Spec.Cache = ""
 		cmd.LocalFolder = model.LocalFolder{}
 	}

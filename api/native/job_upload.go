@@ -54,7 +54,11 @@ func findUploadStore(v *api.View, scope *api.Scope) (agent model.NodeService, up
 }
 
 func uploaderID(v *api.View, w *model.Workspace) string {
-	return model.UploaderID(v.LimitOwner(w.ID), w.ID, v.Caller.User)
+	id := model.UploaderID(v.LimitOwner(w.ID), w.ID, v.Caller.User)
+	if v.Caller.Run != "" {
+		return model.InsideUploaderID(id, v.Caller.Instance)
+	}
+	return id
 }
 
 // storeUpload stores an archive on this host, or on another server if this host has no agent.

@@ -57,7 +57,7 @@ func listRuns(_ context.Context, v *api.View, in *listRunsInput) (*api.PageRespo
 	}
 	matches := func(run *model.Run) bool {
 		return matchesCount(&model.StatusCount{Kind: run.Kind, Status: string(run.Phase)}) &&
-			matchesInstance(instance, run) &&
+			matchesInstance(instance, run) && !v.HidesRun(run) &&
 			matchesFilter(node, run.Node) &&
 			(!in.Latest || isLatest(v, run))
 	}
@@ -70,7 +70,7 @@ func listRuns(_ context.Context, v *api.View, in *listRunsInput) (*api.PageRespo
 	}
 	list := api.LongList[model.Run]{Name: "runs", Key: runKey, Show: func(run *model.Run) *model.Run { return presentRun(v, run) },
 		From: func(key string) iter.Seq[*model.Run] { return api.Filter(rowsFrom(workspaces, key, v.Runs), matches) }}
-	if instance == "" && node == "" && !in.Latest {
+	if instance == "" && node == "" && !in.Latest && v.Caller.Run == "" {
 		list.Total = sumCounts(workspaces, v.RunCounts, matchesCount)
 	}
 	return list.Page(v, &in.Paging)

@@ -96,6 +96,9 @@ func newLogFilter(v *api.View, inst *model.Instance, run *model.Run) (func(io.Wr
 		return nil, err
 	}
 	secrets := map[string]model.Secret{}
+	if run.Spec.API != "" {
+		secrets[model.RunTokenKey] = model.RunToken(v.Service.Cluster.SessionKey(), run.ID)
+	}
 	for name, value := range sealed {
 		if secrets[name], err = v.Service.Cluster.Open(value); err != nil {
 			return nil, err

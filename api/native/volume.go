@@ -78,6 +78,9 @@ func listVolumes(_ context.Context, v *api.View, in *listVolumesInput) (*api.Pag
 		}
 	}
 	matches := func(volume *model.Volume) bool {
+		if v.Caller.Run != "" && v.CheckOwner(volume) != nil {
+			return false
+		}
 		return (in.Instance == "" && volume.Array == "" || in.Instance == volume.Instance && volume.ShowsBackup == "") && (!in.Detached || volume.Detached)
 	}
 	return api.LongList[model.Volume]{Name: "volumes",

@@ -131,6 +131,10 @@ func (a *API) ForwardedHandler() http.Handler {
 			r = r.WithContext(r.Context())
 			r.RemoteAddr = net.JoinHostPort(client, "0")
 		}
+		if run := r.Header.Get(runHeader); run != "" {
+			r = r.WithContext(access.WithRun(r.Context(), run))
+		}
+		r.Header.Del(runHeader)
 		remote.ServeHTTP(w, r)
 	})
 }

@@ -98,6 +98,7 @@ func (a *API) proxyToServer() http.Handler {
 		(&httputil.ReverseProxy{
 			Rewrite: func(p *httputil.ProxyRequest) {
 				p.SetXForwarded()
+				p.Out.Header.Set(runHeader, access.RunOf(ctx))
 				p.Out.Header.Set("X-Request-Id", req.ID)
 			},
 			Transport:     transport,

@@ -132,12 +132,15 @@ func hardLease(view state.View, run *model.Run) *model.Lease {
 	return nil
 }
 
-// openSecrets adds the secrets of the template's variables, and the named secrets that the instance uses.
+// openSecrets adds the run token, the secrets of the template's variables, and the named secrets that the instance uses.
 func (s *Server) openSecrets(a *model.Assignment, inst *model.Instance, view state.View) error {
-	if len(inst.Secrets)+len(a.Spec.Secrets) == 0 {
+	if len(inst.Secrets)+len(a.Spec.Secrets) == 0 && a.Spec.API == "" {
 		return nil
 	}
 	a.Secrets = map[string]model.Secret{}
+	if a.Spec.API != "" {
+		a.Secrets[model.RunTokenKey] = model.RunToken(s.cluster.DeriveKey(model.SessionKeyPurpose), a.Run)
+	}
 	for name, sealed := range inst.Secrets {
 		secret, err := s.cluster.Open(sealed)
 		if err != nil {

@@ -104,6 +104,7 @@ func TestCommandsOfDocuments(t *testing.T) {
 
 // parseCommand checks the name, the arguments, the flags and their values of a line that begins with berth.
 func parseCommand(line string) error {
+	line = strings.Replace(line, "berth help ", "berth ", 1) // cobra adds help later; the topic must exist
 	root := newRootCommand(&cli.App{})
 	root.PersistentFlags().StringP("output", "o", "", "") // main adds the flags for the output
 	c, rest := cli.FindCommand(root, shellWord.FindAllString(line, -1)[1:])

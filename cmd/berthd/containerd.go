@@ -27,6 +27,7 @@ func openRuntime(ctx context.Context, c config.Config, log *slog.Logger) (*conta
 	cfg := imageConfig(c)
 	cfg.Address, cfg.CgroupParent, cfg.Namespace = c.Containerd.Address, c.Containerd.CgroupParent, c.Containerd.Namespace
 	cfg.Helper, cfg.HostDirs, cfg.RunDir = helper, []string{c.DataDir}, c.RunDir
+	cfg.Client, _ = findProgram("berth") // only runs that need it fail
 	cfg.UserNamespaces, cfg.IDs = containerd.UserNamespaces(c.Isolation.UserNamespace), ids
 	cfg.AllowInsecure, cfg.Log = c.Containerd.AllowInsecure, log
 	return containerd.OpenHost(ctx, c.DataDir, cfg)
@@ -41,17 +42,19 @@ func imageConfig(c config.Config) containerd.Config {
 	}
 }
 
-// findHelper looks for berth-helper beside berthd, and in PATH.
-func findHelper() (string, error) {
+func findHelper() (string, error) { return findProgram("berth-helper") }
+
+// findProgram looks beside berthd, and in PATH.
+func findProgram(name string) (string, error) {
 	if self, err := os.Executable(); err == nil {
-		beside := filepath.Join(filepath.Dir(self), "berth-helper")
+		beside := filepath.Join(filepath.Dir(self), name)
 		if _, err := os.Stat(beside); err == nil {
 			return beside, nil
 		}
 	}
-	path, err := exec.LookPath("berth-helper")
+	path, err := exec.LookPath(name)
 	if err != nil {
-		return "", message.Errorf("berth-helper not found next to berthd or in PATH").Advise("Install it in the same directory as berthd")
+		return "", message.Errorf("%s not found next to berthd or in PATH", name).Advise("Install it in the same directory as berthd")
 	}
 	return filepath.Abs(path)
 }

@@ -29,6 +29,7 @@ type Config struct {
 	Address      string   // path of containerd's socket
 	Namespace    string   // containerd namespace; empty: "berth"
 	Helper       string   // absolute path of berth-helper on this host
+	Client       string   // path of the berth CLI, for runtime.Spec.HasClient; may be empty
 	RunDir       string   // New removes the mounts that it finds below this directory, so no other Runtime may use the directory
 	CgroupParent string   // parent cgroup of new containers; empty: /berth
 	HostDirs     []string // a writable shared directory must not be on the file system of / or of these directories

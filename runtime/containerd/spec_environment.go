@@ -39,6 +39,9 @@ func environment(image *imageDetails, spec runtime.Spec) ([]string, error) {
 	if err != nil {
 		return nil, err
 	}
+	if token := envValue(own, "BERTH_TOKEN"); token != "" && slices.Contains(spec.Env, "OPENAI_API_KEY="+token) && slices.ContainsFunc(base, runtime.IsOpenAIVariable) {
+		own = slices.DeleteFunc(slices.Clone(own), runtime.IsOpenAIVariable) // they're only berth's defaults
+	}
 	env := mergeEnv(base, own)
 	if given := envValue(spec.Env, "PATH"); given != "" && given == envValue(base, setupcache.PathVariable) {
 		// The image's setup started from this PATH. Applying it again could hide the environment that the setup activated.
@@ -55,6 +58,9 @@ func environment(image *imageDetails, spec runtime.Spec) ([]string, error) {
 		if bin := path.Join(prefix, "bin"); prefix != "" && !slices.Contains(strings.Split(dirs, ":"), bin) {
 			env = mergeEnv(env, []string{"PATH=" + bin + ":" + dirs})
 		}
+	}
+	if spec.HasClient {
+		env = mergeEnv(env, []string{"PATH=" + envValue(env, "PATH") + ":" + path.Dir(runtime.ClientPath)})
 	}
 	return slices.DeleteFunc(env, func(variable string) bool {
 		name, _, _ := strings.Cut(variable, "=")

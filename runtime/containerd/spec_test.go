@@ -143,3 +143,14 @@ func TestLimitsOfSpecs(t *testing.T) {
 		}
 	}
 }
+
+func TestImageKeepsItsOpenAISettings(t *testing.T) {
+	spec := runtime.Spec{Env: []string{"BERTH_TOKEN=t", "OPENAI_API_KEY=t", "OPENAI_BASE_URL=berth"}}
+	for variable, want := range map[string]string{"A=b": "t@berth", "OPENAI_API_KEY=own": "own@", "OPENAI_BASE_URL=own": "@own", "OPENAI_API_BASE=own": "@"} {
+		image := &imageDetails{}
+		image.config.Env = []string{variable}
+		if env, _ := environment(image, spec); envValue(env, "OPENAI_API_KEY")+"@"+envValue(env, "OPENAI_BASE_URL") != want {
+			t.Errorf("with %s in the image: %q", variable, env)
+		}
+	}
+}

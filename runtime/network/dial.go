@@ -15,26 +15,41 @@ import (
 
 // Dial implements runtime.Networks. It connects to a TCP port on 127.0.0.1 inside the network namespace of a container.
 func (n *Networks) Dial(ctx context.Context, id string, port int) (net.Conn, error) {
-	if err := checkID(id); err != nil {
-		return nil, err
-	}
-	path := n.nsPath(id)
-	if !isNetNS(path) {
-		return nil, fmt.Errorf("network %s: %w", id, runtime.ErrNotFound)
-	}
 	socket := -1
-	err := inNetNS(path, func() (err error) {
+	err := n.inAttachment(id, func() (err error) {
 		socket, err = unix.Socket(unix.AF_INET, unix.SOCK_STREAM|unix.SOCK_NONBLOCK|unix.SOCK_CLOEXEC, 0)
 		return err
 	})
 	if err != nil {
-		return nil, fmt.Errorf("network %s: %w", id, err)
+		return nil, err
 	}
 	conn, err := connect(ctx, os.NewFile(uintptr(socket), "socket"), port)
 	if err != nil {
 		return nil, fmt.Errorf("network %s: connect to port %d: %w", id, port, err)
 	}
 	return conn, nil
+}
+
+// Listen implements runtime.Networks.
+func (n *Networks) Listen(ctx context.Context, id string, port int) (l net.Listener, err error) {
+	err = n.inAttachment(id, func() (err error) {
+		l, err = new(net.ListenConfig).Listen(ctx, "tcp4", fmt.Sprint("127.0.0.1:", port))
+		return err
+	})
+	return l, err
+}
+
+func (n *Networks) inAttachment(id string, do func() error) error {
+	if err := checkID(id); err != nil {
+		return err
+	}
+	if !isNetNS(n.nsPath(id)) {
+		return fmt.Errorf("network %s: %w", id, runtime.ErrNotFound)
+	}
+	if err := inNetNS(n.nsPath(id), do); err != nil {
+		return fmt.Errorf("network %s: %w", id, err)
+	}
+	return nil
 }
 
 // connect connects a socket to a port of the loopback address of its network namespace, and closes socket. A socket

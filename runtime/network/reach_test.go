@@ -37,8 +37,7 @@ func TestContainerReachesTheInternetOnly(t *testing.T) {
 		wantRefused(t, b.NetNS, at(a.Address, 80))
 		wantRefused(t, a.NetNS, at(n.gateway.String(), 7000))
 		wantRefused(t, a.NetNS, at(uplinkAddress, 7000))
-		wantRefused(t, a.NetNS, at(uplinkAddress, 31002)) // published for other hosts, not for containers
-		wantRefused(t, b.NetNS, at(uplinkAddress, 31002))
+		wantRefused(t, a.NetNS, at(uplinkAddress, 31001))
 		wantRefused(t, a.NetNS, at(n.gateway.String(), 31001))
 		mustRun(t, "iptables", "-P", "FORWARD", "DROP")
 	}
@@ -73,6 +72,30 @@ func TestPublishedPorts(t *testing.T) {
 		t.Fatal(err)
 	}
 	denied(t, "", "127.0.0.1:31001")
+}
+
+func TestPublishedPortsAreOpenToNeighbors(t *testing.T) {
+	n := newNetworks(t, nil)
+	a := attach(t, n, "a", runtime.PublishedPort{HostIP: uplinkAddress, HostPort: 31002, Container: 80},
+		runtime.PublishedPort{HostIP: "0.0.0.0", HostPort: 31003, Container: 80})
+	b := attach(t, n, "b")
+	mustRun(t, "iptables", "-P", "FORWARD", "DROP")
+	defer mustRun(t, "iptables", "-P", "FORWARD", "ACCEPT")
+	for _, isFiltered := range []string{"0", "1"} {
+		_, _ = setSysctl("net/bridge/bridge-nf-call-iptables", isFiltered) // missing without br_netfilter
+		for _, from := range []string{b.NetNS, a.NetNS} {
+			reaches(t, from, at(uplinkAddress, 31002), "a")
+			reaches(t, from, at(uplinkAddress, 31003), "a")
+		}
+		wantRefused(t, b.NetNS, at(a.Address, 80))
+	}
+	policy, err := ParsePolicy(Config{Deny: []string{uplinkAddress + "/32"}})
+	n.SetPolicy(policy)
+	if _, repairErr := n.Repair(t.Context()); err != nil || repairErr != nil {
+		t.Fatal(err, repairErr)
+	}
+	wantRefused(t, b.NetNS, at(uplinkAddress, 31002))
+	wantRefused(t, b.NetNS, at(n.gateway.String(), 31003))
 }
 
 // TestOtherHostsDoNotReachIn checks that another host of the same network can't reach

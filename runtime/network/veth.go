@@ -83,7 +83,23 @@ func (n *Networks) attachToBridge(bridge, outer netlink.Link, address netip.Addr
 	if err != nil {
 		return fmt.Errorf("connect %s to %s: %w", outer.Attrs().Name, n.bridge, err)
 	}
+	_ = bypassBridge(bridge, outer) // optional, so a kernel without act_mirred still runs containers
 	return nil
+}
+
+// bypassBridge hands a container's IP packets straight to the host. Otherwise br_netfilter, which Docker loads, would
+// bridge those for a published port on this host instead of routing them, and the isolated ports would drop them. The
+// host only accepts the packets if outer has the bridge's MAC address.
+func bypassBridge(bridge, outer netlink.Link) error {
+	if err := netlink.LinkSetHardwareAddr(outer, bridge.Attrs().HardwareAddr); err != nil {
+		return err
+	}
+	redirect := netlink.NewMirredAction(bridge.Attrs().Index)
+	redirect.MirredAction = netlink.TCA_INGRESS_REDIR
+	filter := &netlink.U32{Actions: []netlink.Action{redirect},
+		FilterAttrs: netlink.FilterAttrs{LinkIndex: outer.Attrs().Index, Parent: netlink.HANDLE_MIN_INGRESS, Priority: 1, Protocol: unix.ETH_P_IP}}
+	_ = netlink.FilterDel(filter) // it may lead to a deleted bridge
+	return netlink.FilterAdd(filter)
 }
 
 // forgetNeighbour removes the address from the bridge. An unknown address is not an error.

@@ -57,6 +57,7 @@ func NetworkSuite(t *testing.T, host NetworkHost) {
 		{"detach of nothing", (*networkSuite).detachNothing},
 		{"dial", (*networkSuite).dial},
 		{"dial of nothing", (*networkSuite).dialNothing},
+		{"listen", (*networkSuite).listen},
 		{"repair", (*networkSuite).repair},
 		{"reopen", (*networkSuite).reopen},
 		{"context that has ended", (*networkSuite).ended},
@@ -315,6 +316,27 @@ func (s *networkSuite) several(t *testing.T) {
 	for range each {
 		if err := <-results; err != nil {
 			t.Error(err)
+		}
+	}
+}
+
+func (s *networkSuite) listen(t *testing.T) {
+	if _, err := s.Networks.Listen(t.Context(), "one", 7180); !errors.Is(err, runtime.ErrNotFound) {
+		t.Errorf("without an attachment: %v", err)
+	}
+	s.attach(t, "one")
+	s.attach(t, "two")
+	l, err := s.Networks.Listen(t.Context(), "one", 7180)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer l.Close()
+	for _, id := range []string{"one", "two"} {
+		conn, err := s.Networks.Dial(t.Context(), id, 7180)
+		if (err == nil) != (id == "one") {
+			t.Errorf("dial in %s: %v", id, err)
+		} else if err == nil {
+			conn.Close()
 		}
 	}
 }

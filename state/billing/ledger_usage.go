@@ -16,7 +16,8 @@ import (
 func (b *Books) Usage(q model.UsageQuery) []model.UsageRow {
 	groups := map[string]*model.UsageRow{}
 	add := func(u *Usage) {
-		if q.Since != 0 && u.Day < q.Since || q.Until != 0 && u.Day > q.Until || q.Includes != nil && !q.Includes(u.Workspace) {
+		if q.Since != 0 && u.Day < q.Since || q.Until != 0 && u.Day > q.Until || q.Includes != nil && !q.Includes(u.Workspace) ||
+			q.User != "" && u.User != q.User {
 			return
 		}
 		row, k := newUsageRow(u, q.By)

@@ -9,6 +9,7 @@ import (
 	"testing"
 	"time"
 
+	"berth/cmd/berth/local"
 	"berth/runtime"
 	"berth/runtime/runtimetest"
 	"berth/test/support/tier"
@@ -122,4 +123,11 @@ func sleep(ctx context.Context, spec runtime.Spec) int {
 	case <-ctx.Done():
 	}
 	return 0
+}
+
+// Getenv returns a variable of a container, or "".
+func (c *Containers) Getenv(id, name string) string {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return local.Env{Vars: c.specs[id].Env}.Get(name)
 }

@@ -141,7 +141,7 @@ const asksForPart = `^[a-z -]+ train[ :.].*Specify a (task|rank), e.g. .*train[_
 
 // otherCommands are the commands and command groups that don't act on a job.
 var otherCommands = []string{
-	"admin", "basics", "cache", "completion", "context", "help", "image", "init", "key", "login", "logout", "man", "member", "notify", "project",
+	"admin", "agents", "basics", "cache", "completion", "context", "help", "image", "init", "key", "login", "logout", "man", "member", "notify", "project",
 	"secret", "share", "ssh-config", "ssh-key", "status", "sync", "template", "version", "volume ls", "volume prune", "whoami", "workspace",
 }
 

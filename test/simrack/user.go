@@ -16,6 +16,7 @@ import (
 	"berth/api/client"
 	"berth/cmd/berth/cli"
 	"berth/cmd/berth/commands"
+	"berth/cmd/berth/local"
 	"berth/model"
 	"berth/test/support/policyapi"
 )
@@ -23,17 +24,27 @@ import (
 // User sends the requests of one person to one host.
 type User struct {
 	rack    *Rack
+	env     *local.Env
 	options client.Options
 	client  *client.Client
 }
 
 func (h *Host) newUser(port uint16, key string) *User {
-	options := client.Options{Token: key, DialSocket: func(ctx context.Context) (net.Conn, error) {
-		return h.rack.Net.Dial(ctx, "", h.addressOf(port))
-	}}
+	return h.userAt(key, func(ctx context.Context) (net.Conn, error) { return h.rack.Net.Dial(ctx, "", h.addressOf(port)) })
+}
+
+// Inside returns the CLI in the container of a run with API access. It has its own, empty working directory.
+func (h *Host) Inside(run string) *User {
+	u := h.userAt(h.Containers.Getenv(run, "BERTH_TOKEN"), func(ctx context.Context) (net.Conn, error) { return h.Networks.Dial(ctx, run, model.InsidePort) })
+	u.env = &local.Env{Dir: h.rack.t.TempDir(), Vars: []string{"HOME=" + h.rack.t.TempDir()}}
+	return u
+}
+
+func (h *Host) userAt(key string, dial func(context.Context) (net.Conn, error)) *User {
+	options := client.Options{Token: key, DialSocket: dial}
 	c, err := client.New(options)
 	h.rack.Must(err)
-	return &User{rack: h.rack, options: options, client: c}
+	return &User{rack: h.rack, env: &h.rack.env, options: options, client: c}
 }
 
 // AddMember adds a person to the default workspace. The person has an API key, and uses this host.
@@ -70,7 +81,7 @@ func (u *User) TryBerth(ctx context.Context, args ...string) (string, error) {
 	}
 	defer input.Close()
 	defer output.Close()
-	code := cli.ExecuteContext(ctx, u.rack.env, func(a *cli.App) *cobra.Command {
+	code := cli.ExecuteContext(ctx, *u.env, func(a *cli.App) *cobra.Command {
 		a.FixedOptions = &u.options
 		return commands.NewRoot(a, version)
 	}, args, input, output, output)

@@ -82,6 +82,7 @@ func auditView(n *cli.NameResolver) output.View[model.AuditRecord] {
 			{Title: "AGE", Cell: func(r *model.AuditRecord) string { return output.Age(r.At) }},
 			{Title: "ACTOR", IsVerbatim: true, Cell: func(r *model.AuditRecord) string { return r.Actor }},
 			{Title: "KEY", Cell: func(r *model.AuditRecord) string { return r.Key }},
+			{Title: "INSTANCE", IsRare: true, Cell: func(r *model.AuditRecord) string { return n.Object(r.Instance) }},
 			{Title: "ACTION", Cell: func(r *model.AuditRecord) string { return r.Action }},
 			{Title: "TARGET", Cell: func(r *model.AuditRecord) string { return n.Object(r.Target) }},
 			{Title: "RESULT", Cell: auditResult},

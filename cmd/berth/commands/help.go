@@ -1,11 +1,15 @@
 package commands
 
 import (
+	_ "embed"
 	"fmt"
 	"io"
 
 	"github.com/spf13/cobra"
 )
+
+//go:embed SKILL.md
+var skill string
 
 // section is a part of the list of commands in berth --help.
 type section struct {

@@ -24,7 +24,7 @@ var flagSubjects = []struct{ title, flags string }{
 	{"Container", "image pull template var entrypoint env env-file secret"},
 	{"Resources", "gpus gpu-type gpu-memory gpu-fraction cpus memory shm-size pids-limit open-files"},
 	{"Files", "upload follow-links share cache storage storage-policy volume"},
-	{"Network and access", "ports access"},
+	{"Network and access", "api ports access"},
 	{"Scheduling", "on pools after priority preemptible restart"},
 	{"Time limits", "max-duration idle-timeout idle-default lifetime stop-grace"},
 	{"Arrays and multi-node jobs", "sweep array max-parallel budget gang launcher"},

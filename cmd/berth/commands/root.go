@@ -59,10 +59,11 @@ Exit codes:
 		root.AddCommand(s.commands...)
 	}
 	root.AddCommand(&cobra.Command{Use: "basics", Short: "Connection settings and exit codes", Long: root.Long})
+	root.AddCommand(&cobra.Command{Use: "agents", Short: "A skill file for coding agents", Long: skill})
 	setHelp(root, sections)
 	// When a message suggests a command, berth adds the flags that select the daemon and the workspace. Commands with
 	// ScopeHost get neither, and commands with ScopeCluster get only the flags for the daemon.
-	cli.SetScope(root, cli.ScopeHost, "login", "logout", "context", "admin doctor", "admin runbook", "completion", "basics", "init")
+	cli.SetScope(root, cli.ScopeHost, "login", "logout", "context", "admin doctor", "admin runbook", "completion", "basics", "agents", "init")
 	cli.SetScope(root, cli.ScopeCluster, "status", "queue", "admin", "template", "whoami", "version",
 		"workspace ls", "workspace create", "workspace set", "workspace kill-switch", "key ls", "key rotate", "key revoke", "notify")
 	cli.SetScope(root, cli.ScopeWorkspace, "admin audit", "admin ledger", "admin placement")

@@ -112,6 +112,9 @@ func showUsage(ctx context.Context, a *cli.App, cl *client.Client, report *model
 
 // showForecast prints what today and this month have cost and are expected to cost.
 func showForecast(ctx context.Context, a *cli.App, cl *client.Client) error {
+	if cl.IsInside() { // the forecast covers other users
+		return nil
+	}
 	s, err := cl.Spending(ctx)
 	if err != nil || s.Month.Forecast == 0 {
 		return err

@@ -177,6 +177,9 @@ func (n *createFlags) addAccessAndTimes(t *model.Template, add func(kind string,
 	if typed.Models == nil {
 		add("requests for models", file.Models...)
 	}
+	if typed.API == "" {
+		add("API access in your name", map[string][]string{model.APIServices: {"call services"}, model.APIJobs: {"call services", "submit jobs"}}[file.API]...)
+	}
 	add("authorized SSH keys", publicKeys(t, file.Template.Variables)...)
 	if p := file.Priority; p != nil && *p > 0 && typed.Priority == nil { // only a cluster admin has this right, and the runs of others may stop
 		add("raised priority", strconv.Itoa(*p))
@@ -217,7 +220,7 @@ func (n *createFlags) choicesOfProgram() (choices []string, isOnlyTemplate bool)
 func (n *createFlags) givesTypedValuables() bool {
 	typed := &n.typed
 	return len(typed.Secrets)+len(typed.Shares)+len(typed.After)+len(n.env.ofHost)+len(n.env.files) > 0 || typed.Volume != "" ||
-		isSharedCache(typed.Cache) || n.upload.dir != "" && !n.uploadsWhatFileNames()
+		typed.API != "" && typed.API != model.APINone || isSharedCache(typed.Cache) || n.upload.dir != "" && !n.uploadsWhatFileNames()
 }
 
 // uploadsWhatFileNames reports whether the directory of the upload is that of berth.yaml. The command line may repeat it, as

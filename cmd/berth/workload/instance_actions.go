@@ -30,6 +30,7 @@ func applyAction(ctx context.Context, a *cli.App, cl *client.Client, refs []stri
 		if err != nil {
 			return err
 		}
+		defer noteActiveJobs(a, inst)
 		if w.enabled {
 			// Wait by id: the name of a deleted instance may belong to a new instance already.
 			last, err := waitForAction(ctx, a, cl, inst.ID, act.targetPhase, w.timeout)

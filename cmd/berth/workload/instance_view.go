@@ -59,6 +59,7 @@ func (l *listFlags) instanceView(n *cli.NameResolver) output.View[model.Instance
 			{Title: "STATUS", Cell: (*model.Instance).JobStatus},
 			{Title: "REASON", Cell: reasonText},
 		}, own, []output.Column[model.Instance]{
+			{Title: "PARENT", IsRare: true, Cell: func(i *model.Instance) string { return i.ParentName }},
 			{Title: "DIRECTORY", IsRare: true, Cell: otherDirectoryText},
 			{Title: "ID", Wide: true, Cell: func(i *model.Instance) string { return i.ID }},
 			{Title: "MESSAGE", HasAdvice: true, Wide: true, Cell: func(i *model.Instance) string { return n.About(i, i.Message) }},
@@ -169,6 +170,9 @@ func instanceDetail(n *cli.NameResolver, r *instanceReport, isWide bool) []outpu
 		{Label: "Project", Text: n.Project(i.Project)},
 		{Label: "Owner", Text: i.Owner},
 		{Label: "Access", Text: grantsText(i)},
+		{Label: "API access", Text: apiText(i)},
+		{Label: "Parent", Text: cmp.Or(i.ParentName, i.Parent)},
+		{Label: "Active jobs", Text: summarizeNames(i.ActiveJobs)},
 		{Label: "Directory", IsVerbatim: true, Text: i.LocalFolder.Path},
 		{Label: "Status", Text: i.JobStatus()},
 		{Label: "Reason", Text: words.Reason(i.Reason)},

@@ -36,6 +36,9 @@ Settings in berth.yaml apply to every job started from its directory, and flags 
 them. Extra arguments after a task name, like -- --epochs 3, are appended to its command.
 If you reuse a finished job's name, that job is renamed to NAME-v1 and keeps its results.
 
+Inside an instance with --api jobs, the defaults are its image, secrets and shares, and
+the files in the current directory.
+
 A quoted command runs in a shell. As with docker run, the command is passed as arguments
 to the image's entrypoint, if it has one.
 
@@ -128,6 +131,9 @@ func (r *runFlags) run(ctx context.Context, a *cli.App, cl *client.Client, name 
 		return nameTwiceError(name, r.typed.Name)
 	}
 	if err := r.buildRequest(a, model.KindJob, of); err != nil {
+		return err
+	}
+	if err := r.inherit(ctx, a, cl); err != nil {
 		return err
 	}
 	if r.file != nil {

@@ -126,6 +126,8 @@ function About({ instance, details }: AsideProps) {
   return (
     <Section title="Details">
       <dl class="facts">
+        {instance.parent_name && <Fact title="Parent">{instance.parent_name}</Fact>}
+        {instance.api && <Fact title="API access">{instance.api}</Fact>}
         <Fact title="Owner">
           <Person user={instance.owner} />
         </Fact>

@@ -1,0 +1,45 @@
+package server
+
+import (
+	"context"
+	"net"
+	"net/http"
+
+	"golang.org/x/net/netutil"
+
+	"berth/api"
+	"berth/api/access"
+	"berth/model"
+)
+
+// maxInsideConnections limits the connections of one container. Further ones wait.
+const maxInsideConnections = 512
+
+// runHeader tells a server which container a forwarded request comes from. It only counts if a worker sets it.
+const runHeader = "X-Berth-Run"
+
+// ServeInside serves a listener in a run's network namespace. When ctx ends, it closes the listener and its connections.
+func (a *API) ServeInside(ctx context.Context, run string, l net.Listener) error {
+	s := a.Server(a.InsideHandler(run))
+	s.BaseContext = func(net.Listener) context.Context { return ctx }
+	defer s.Close()
+	defer context.AfterFunc(ctx, func() { _ = s.Close() })()
+	return s.Serve(netutil.LimitListener(l, maxInsideConnections))
+}
+
+// InsideHandler is RemoteHandler for a run's container. It accepts only the run's token.
+func (a *API) InsideHandler(run string) http.Handler {
+	remote := a.RemoteHandler()
+	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		r = r.WithContext(access.WithRun(r.Context(), run))
+		r.Host = model.InsideHost // another name could select a web app
+		_, path := cutWorkspacePrefix(r.URL.EscapedPath())
+		if err := access.CheckInside(r, path); err != nil {
+			req := a.earlyRequest(r)
+			w.Header().Set("X-Request-Id", req.ID)
+			api.WriteError(w, r.WithContext(api.WithRequest(r.Context(), req)), err)
+			return
+		}
+		remote.ServeHTTP(w, r)
+	})
+}

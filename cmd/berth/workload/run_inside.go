@@ -1,0 +1,64 @@
+package workload
+
+import (
+	"context"
+	"path/filepath"
+	"slices"
+	"strings"
+
+	"berth/api/client"
+	"berth/cmd/berth/cli"
+	"berth/internal/words"
+	"berth/model"
+	"berth/model/process"
+	"berth/model/setupcache"
+)
+
+// inherit fills in what neither the flags nor berth.yaml set from the instance that berth runs in, if any.
+func (r *runFlags) inherit(ctx context.Context, a *cli.App, cl *client.Client) error {
+	if !cl.IsInside() {
+		return nil
+	}
+	me, err := cl.Identity(ctx)
+	if err != nil || me.Instance == nil {
+		return err
+	}
+	parent, request := me.Instance, &r.request
+	if r.typed.API == "" && request.API == model.APIJobs { // the file also describes the parent
+		request.API, r.fromFile.request.API = model.APIServices, model.APIServices
+	}
+	isOwnSetup := r.hasSetup() && setupcache.IsImage(parent.Image) // don't run a setup on top of its result
+	if request.Image == "" && request.Template.Variables["image"] == "" && request.Template.Name == "" && !isOwnSetup {
+		request.Image = parent.Image
+		a.PrintNote("Using the image of %s, without packages you installed since. To include them, run `berth image save %s env` and add --image env",
+			parent.Name, parent.Name)
+	}
+	// These count as typed, so berth.yaml needs approval to choose the code that gets them.
+	if len(request.Secrets) == 0 {
+		request.Secrets = slices.DeleteFunc(parent.Secrets, func(s model.SecretRef) bool {
+			return slices.ContainsFunc(request.Env, func(v process.EnvVar) bool { return v.Name == s.EnvName() })
+		})
+		r.typed.Secrets = request.Secrets
+	}
+	if len(request.Shares) == 0 {
+		request.Shares, r.typed.Shares = parent.Shares, parent.Shares
+	}
+	if dir, err := a.Env.Abs("."); r.upload.dir == "" && err == nil && dir != filepath.Dir(dir) {
+		r.upload.dir, r.upload.confinedTo = ".", nil
+	}
+	return r.addRepository(a.Env)
+}
+
+// noteActiveJobs says that the jobs of a stopped or deleted instance keep running.
+func noteActiveJobs(a *cli.App, inst *model.Instance) {
+	if jobs := inst.ActiveJobs; len(jobs) > 0 && inst.Desired != model.DesiredRunning {
+		a.PrintNote("%s still has %s. To cancel: berth stop %s", inst.Name, words.Count(len(jobs), "active job"), strings.Join(jobs, " "))
+	}
+}
+
+func apiText(i *model.Instance) string {
+	if i.ChangeableOptions == nil {
+		return ""
+	}
+	return i.API
+}

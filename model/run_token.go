@@ -1,0 +1,81 @@
+package model
+
+import (
+	"crypto/hmac"
+	"crypto/sha256"
+	"encoding/hex"
+	"slices"
+	"strconv"
+	"strings"
+)
+
+// Values of the option API, which says what a container may ask berth to do. Each includes the previous one.
+const (
+	APINone     = "none" // empty in a RunSpec
+	APIServices = "services"
+	APIJobs     = "jobs"
+)
+
+// LesserAPI returns the level that allows less.
+func LesserAPI(a, b string) string {
+	if a == APIJobs || b == "" {
+		return b
+	}
+	return a
+}
+
+// Where a container with the option API reaches berth.
+const (
+	InsidePort = 7180
+	InsideHost = "127.0.0.1:7180"
+)
+
+// RunTokenKey is the key of the run token in Assignment.Secrets. No template variable has a space in its name.
+const RunTokenKey = "run token" // #nosec G101 -- a name
+
+// SessionKeyPurpose derives the key for the credentials that aren't stored: browser sessions and run tokens.
+const SessionKeyPurpose = "browser sessions"
+
+const runTokenPrefix = "berth_run_" // #nosec G101 -- a prefix
+
+// RunToken returns the credential of a run's container.
+func RunToken(sessionKey []byte, run string) Secret {
+	mac := hmac.New(sha256.New, sessionKey)
+	mac.Write([]byte(runTokenPrefix + run))
+	return NewSecret(runTokenPrefix + hex.EncodeToString(mac.Sum(nil)))
+}
+
+// IsRunToken reports whether a credential looks like a result of RunToken.
+func IsRunToken(text string) bool { return strings.HasPrefix(text, runTokenPrefix) }
+
+// InsideError is the refusal for something that a run token can't do. what is a verb phrase.
+func InsideError(what string) *Error {
+	return Errorf(CodeDenied, "can't %s from inside an instance", what).Advise("Run the command outside, with your own login")
+}
+
+// CallingInstance describes the instance that a request comes from. Its settings are the defaults for its jobs.
+type CallingInstance struct {
+	Name    string       `json:"name"`
+	Image   string       `json:"image"`
+	Secrets []SecretRef  `json:"secrets,omitempty"`
+	Shares  []ShareMount `json:"shares,omitempty"`
+}
+
+// AdmitsOthers reports whether the instance has a web app or port that's open to more than its owner and admins.
+func (i *Instance) AdmitsOthers() bool {
+	return i.Spec.WebAccess != WebOwner || len(i.WebUsers) > 0 || len(i.Spec.PublicPorts()) > 0
+}
+
+func (i *Instance) validateAPI() error {
+	switch {
+	case i.Spec.API == "":
+	case slices.ContainsFunc(i.Spec.Ports, func(p Port) bool { return p.Number == strconv.Itoa(InsidePort) }):
+		return InvalidField("api", "needs port %d in the container", InsidePort).Advise("Use another port for your program")
+	case i.Spec.API == APIJobs && i.Parent != "":
+		return InvalidField("api", "a job submitted from inside an instance can't submit jobs itself").Advise("Use --api services or --api none")
+	case i.Spec.API == APIJobs && i.AdmitsOthers():
+		return InvalidField("api", "can't be jobs with a shared web app or a public port, because visitors could submit jobs as %s", i.Owner).
+			Advise("Keep access to the owner, or use --api services")
+	}
+	return nil
+}

@@ -1,0 +1,212 @@
+package state
+
+import (
+	"cmp"
+	"iter"
+	"slices"
+	"strings"
+	"time"
+
+	"berth/model"
+	"berth/model/oci"
+	"berth/state/memdb"
+)
+
+// A run token lets a container act for its owner (Caller.Run). The jobs that it submits are children of its instance.
+// The container's code may be hostile, so it must neither read what its instance lacks, nor plant anything that the
+// owner's other work would pick up. See "Run tokens" in api/DESIGN.md.
+
+// RunCaller returns who a run's token acts as, and its level: model.APIServices, model.APIJobs, or "" if it's invalid.
+// Lowering the option takes effect immediately, and raising it at the next start.
+func (v View) RunCaller(id string) (by Caller, level string) {
+	run := v.Run(id)
+	if run == nil || !run.Phase.IsActive() {
+		return by, ""
+	}
+	inst := v.Instance(run.Instance)
+	if inst == nil || strings.HasPrefix(inst.Owner, model.FormerUserPrefix) {
+		return by, ""
+	}
+	by = Caller{Principal: inst.Owner, Role: model.RoleMember, Workspace: inst.Workspace}
+	since := run.Times.Created
+	if roleOf(v, by, inst.Workspace) == "" { // a cluster admin needs no membership
+		since = inst.CreatedAt
+	}
+	if WasRemovedSince(v, by, since) {
+		return Caller{}, ""
+	}
+	by.Run, by.Instance = id, inst.JobID()
+	return by, model.LesserAPI(run.Spec.API, inst.Spec.API)
+}
+
+// checkRunCaller refuses all commands of a run token that aren't listed here.
+func (t *entryTx) checkRunCaller(cmd Command) error {
+	if t.env.Run == "" {
+		return nil
+	}
+	by, level := t.view().RunCaller(t.env.Run)
+	if level == "" || by.Principal != t.env.Principal || by.Instance != t.env.Instance || by.Workspace != t.env.Workspace || by.Role != t.env.Role {
+		return model.Errorf(model.CodeUnauthorized, "this run's token is no longer valid")
+	}
+	if _, isWake := cmd.(*WakeService); isWake {
+		return nil
+	}
+	if level == model.APIJobs {
+		switch c := cmd.(type) {
+		case *CreateInstance, *StopInstance, *DeleteInstance, *SetWorkspaceImageNames, *StoreAnswer:
+			return nil
+		case *StartInstance:
+			return t.checkChildStart(c.ID, c.ImageDigest)
+		case *RestartInstance:
+			return t.checkChildStart(c.ID, c.ImageDigest)
+		}
+	}
+	return model.InsideError("do this")
+}
+
+// checkParent is checkOwner for a run token.
+func checkParent(in memdb.Reader, by Caller, x model.Owned) error {
+	parent := ""
+	switch x := x.(type) {
+	case *model.Instance:
+		parent = x.Parent
+	case *model.Volume:
+		parent = cmp.Or(instanceOfResults(in, x), &noInstance).Parent
+	case *model.ImageName:
+		parent = x.SavedBy
+	}
+	if o := x.Ownership(); parent != by.Instance || o.Owner != by.Principal {
+		return model.InsideError("access " + o.Object)
+	}
+	return nil
+}
+
+// checkNewChild checks an instance that a run token creates. It accepts those of other callers.
+func (t *entryTx) checkNewChild(child *model.Instance, volume string) error {
+	switch upload := child.Spec.Upload; {
+	case t.env.Run == "":
+		return nil
+	case child.Kind != model.KindJob:
+		return model.InsideError("create anything but jobs")
+	case volume != "":
+		return model.InsideError("use a volume or backup")
+	case upload != nil && !strings.HasPrefix(upload.ID, model.InsideUploaderID(upload.ID, child.Parent)):
+		return model.InsideError("use files that were uploaded elsewhere")
+	}
+	return t.checkChild(child)
+}
+
+// checkChildStart checks a child again, because the owner may have changed it or its parent.
+func (t *entryTx) checkChildStart(id, digest string) error {
+	job := JobOf(t, InstanceOrTask(t, id))
+	if job == nil || job.Parent != t.env.Instance {
+		return nil // the command refuses it
+	}
+	return t.checkChild(withDigest(job, digest))
+}
+
+// checkChild refuses a job that would get more than the calling run has.
+func (t *entryTx) checkChild(child *model.Instance) error {
+	if !t.view().mayUseImage(t.env.Caller, child.Spec.ImageDigest) {
+		return model.InsideError("use your private image " + child.Spec.Image)
+	}
+	return cmp.Or(checkWithinParent(child, &t.view().Run(t.env.Run).Spec), checkSiblings(t, child))
+}
+
+// checkChangedChild keeps the owner from passing something to a parent by accident, through a child that it can read.
+func checkChangedChild(in memdb.Reader, old, n *model.Instance) error {
+	if n.Parent == "" {
+		return nil
+	}
+	parent := instances.Get(in, "id", n.Parent)
+	if parent == nil {
+		return nil
+	}
+	has := parent.Spec
+	has.Secrets = slices.Concat(has.Secrets, old.Spec.Secrets)
+	return cmp.Or(checkWithinParent(n, &has), checkSiblings(in, n))
+}
+
+func checkWithinParent(child *model.Instance, parent *model.RunSpec) error {
+	for _, s := range child.Spec.Secrets {
+		if !slices.ContainsFunc(parent.Secrets, func(has model.SecretRef) bool { return has.Name == s.Name }) {
+			return beyondParentError(child, "secret "+s.Name)
+		}
+	}
+	for _, s := range child.Spec.Shares {
+		if !slices.ContainsFunc(parent.Shares, func(has model.ShareMount) bool { return has.Name == s.Name }) {
+			return beyondParentError(child, "share "+s.Name)
+		}
+	}
+	for _, p := range child.Spec.Ports {
+		if p.IsPublished() && !slices.ContainsFunc(parent.Ports, func(has model.Port) bool { return has.IsPublished() && has.Number == p.Number }) {
+			return beyondParentError(child, "open port "+p.Number)
+		}
+	}
+	if keys, _ := child.Spec.SplitSSHKeys(); len(keys) > 0 {
+		return beyondParentError(child, "an SSH key of its own")
+	}
+	if child.AdmitsOthers() {
+		return beyondParentError(child, "a shared web app or a public port")
+	}
+	return nil
+}
+
+func checkSiblings(in memdb.Reader, child *model.Instance) error {
+	for _, d := range child.After {
+		if job := instances.Get(in, "id", d.ID); job != nil && job.Parent != child.Parent {
+			return beyondParentError(child, "a dependency on "+d.Job)
+		}
+	}
+	return nil
+}
+
+func beyondParentError(child *model.Instance, what string) error {
+	return model.Errorf(model.CodeDenied, "%s can't have %s: a job gets no more than the instance that submits it", child.Name, what).
+		Advise("Submit the job from outside, with your own login")
+}
+
+// mayUseImage reports whether a run token may run an image. The owner's private images have files of other instances.
+func (v View) mayUseImage(by Caller, digest string) bool {
+	return digest == v.Run(by.Run).Spec.ImageDigest || v.ImportScope(digest, oci.Scope{Workspace: by.Workspace, Owner: by.Principal}).Owner == "" ||
+		memdb.Count(imageNames.Scan(v, "digest", digest), func(n *model.ImageName) bool { return n.SavedBy == by.Instance }) > 0
+}
+
+// CheckImageReplacement refuses to let a run token replace or remove an image that its instance didn't save.
+func (v View) CheckImageReplacement(by Caller, stored string) error {
+	if old := v.ImageName(stored); by.Run != "" && old != nil && old.SavedBy != by.Instance {
+		_, name := oci.CutScope(stored)
+		return model.Errorf(model.CodeDenied, "can't replace image %s: it wasn't saved from inside this instance", name).Advise("Choose another name")
+	}
+	return nil
+}
+
+// ActiveChildren returns the unfinished jobs that an instance has submitted, oldest first.
+func (v View) ActiveChildren(id string) iter.Seq[*model.Instance] {
+	return instances.Scan(v, "parent", id)
+}
+
+// hasBusyChildren reports whether jobs keep a run from being idle. One that waits for a dependency may wait forever.
+func (v View) hasBusyChildren(run *model.Run) bool {
+	children := v.ActiveChildren(cmp.Or(run.JobID(), run.Instance))
+	return memdb.First(memdb.Filter(children, func(job *model.Instance) bool { return !job.AwaitsDependencies() })) != nil
+}
+
+// resetIdleParent follows the submission or the end of a child. If its parent is idle, the node reports that again.
+func (t runRules) resetIdleParent(child *model.Instance) {
+	if child.Parent == "" {
+		return
+	}
+	for _, run := range latestRunsOf(t, cmp.Or(instances.Get(t, "id", child.Parent), &noInstance)) {
+		switch n := *run; {
+		case !run.Phase.IsActive() || run.Desired == model.RunDesiredStopped:
+		case run.IsIdleInBusyGang || run.IsIdleService():
+			n.IsIdleInBusyGang, n.UnusedSince = false, time.Time{}
+			t.put(&n)
+		case run.IsIdle() && t.view().hasBusyChildren(run):
+			t.withdrawWarning(&n, model.ReasonIdle, childrenAreActive)
+		}
+	}
+}
+
+const childrenAreActive = "idle stop canceled: its jobs are active"
