@@ -125,7 +125,7 @@ func TestEveryOptionArrives(t *testing.T) {
 		"Ports": []Port{{Name: "web", Number: "80", Protocol: "HTTP"}}, "WebAccess": WebPublic, "Probe": &Probe{Port: "80"}, "VolumePath": "/data",
 		"Models": []string{"qwen"},
 		"Shares": []ShareMount{{"a", "/a"}}, "Init": new(false), "OnFault": FaultEvict, "Stoppable": new(false),
-		"StopSignal": "USR1", "ResultsDir": "outputs", "CommandDir": "src", "Cache": "models",
+		"StopSignal": "USR1", "ResultsDir": "outputs", "CommandDir": "src", "Cache": "models", "API": APIJobs,
 	}
 	for i, o := range layerTypes[reflect.TypeFor[Spec]()] {
 		if o.in == "run" || o.Name == "upload" || o.Name == "work_dir" { // the API checks the last two
