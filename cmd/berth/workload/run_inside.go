@@ -30,7 +30,7 @@ func (r *runFlags) inherit(ctx context.Context, a *cli.App, cl *client.Client) e
 	isOwnSetup := r.hasSetup() && setupcache.IsImage(parent.Image) // don't run a setup on top of its result
 	if request.Image == "" && request.Template.Variables["image"] == "" && request.Template.Name == "" && !isOwnSetup {
 		request.Image = parent.Image
-		a.PrintNote("Using the image of %s, without packages you installed since. To include them, run `berth image save %s env` and add --image env",
+		a.PrintNote("Using the image of %s, without packages you installed since. To include them, run `berth image save %s NAME` and add --image NAME",
 			parent.Name, parent.Name)
 	}
 	// These count as typed, so berth.yaml needs approval to choose the code that gets them.
