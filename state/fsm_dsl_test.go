@@ -597,10 +597,3 @@ func (w *world) epochOf(text string) (id string, e gpu.Epoch) {
 	}
 	return id, e
 }
-
-func (l *line) servedPorts() (ports []model.Port) {
-	for _, number := range l.args["serve"] {
-		ports = append(ports, model.Port{Name: number, Number: number, Protocol: "HTTP"})
-	}
-	return ports
-}

@@ -170,3 +170,10 @@ func showOffers(n *model.Node) string {
 	}
 	return out
 }
+
+func (l *line) servedPorts() (ports []model.Port) {
+	for _, number := range l.args["serve"] {
+		ports = append(ports, model.Port{Name: number, Number: number, Protocol: "HTTP"})
+	}
+	return ports
+}
