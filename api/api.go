@@ -115,4 +115,6 @@ type Config struct {
 	// with whether the request is long-lived (a stream or a long poll). The returned function is
 	// called with the HTTP status at the end, or with 0 when the handler sent no status.
 	Observe func(route, method string, lasting bool) func(status int)
+	// ObserveServiceRequest is described in access.API. It may be nil.
+	ObserveServiceRequest func(result string, held time.Duration)
 }

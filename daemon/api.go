@@ -25,6 +25,7 @@ func NewAPI(c api.Config) (*server.API, error) {
 func (d *Daemon) openAPI(c api.Config, addAddresses func(*api.ClusterStatus)) (err error) {
 	c.NodeID, c.Version, c.Log = d.config.NodeID, d.config.Version, d.config.Log
 	c.Metrics, c.Observe = d.Metrics.Handler(), d.Metrics.Observe
+	c.ObserveServiceRequest = d.Metrics.ObserveServiceRequest
 	c.LocalView, c.LocalLogs = d.localView, d.Agent.LocalLogs
 	if d.Server == nil {
 		c.WorkerStatus, c.ServerTransport = d.workerOverview, d.worker.APITransport

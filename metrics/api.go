@@ -37,6 +37,9 @@ func newAPICounters(registry prometheus.Registerer) *apiCounters {
 	}
 }
 
+// proxyRoutes are answered by containers, so their errors aren't berthd's. The alert BerthAPIErrors has the same list.
+var proxyRoutes = []string{"service", "web app"}
+
 var methods = []string{http.MethodGet, http.MethodHead, http.MethodPost, http.MethodPut, http.MethodPatch, http.MethodDelete, http.MethodOptions}
 
 // Observe counts a request that begins. The caller calls done with the status of the
@@ -60,7 +63,7 @@ func (m *Metrics) Observe(route, method string, isStream bool) (done func(status
 		if status == 0 {
 			status = http.StatusOK // net/http sends 200 for a handler that sets no status
 		}
-		if status == http.StatusInternalServerError {
+		if status == http.StatusInternalServerError && !slices.Contains(proxyRoutes, route) {
 			m.api.internalErrors.Add(1)
 		}
 		m.api.requests.WithLabelValues(route, method, strconv.Itoa(status/100)+"xx").Inc()

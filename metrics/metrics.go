@@ -65,6 +65,7 @@ type Metrics struct {
 	guard        cachedSample[*guardStatus]
 	runs         *runCounters
 	api          *apiCounters
+	services     *serviceCounters
 	driverEvents *driverEvents
 	samples      counterSamples
 }
@@ -73,7 +74,8 @@ type Metrics struct {
 func New(c Config) *Metrics {
 	registry := prometheus.NewRegistry()
 	registry.MustRegister(collectors.NewGoCollector(), collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}))
-	m := &Metrics{Config: c, runs: newRunCounters(), api: newAPICounters(registry), driverEvents: newDriverEvents(registry)}
+	m := &Metrics{Config: c, runs: newRunCounters(), api: newAPICounters(registry), services: newServiceCounters(registry),
+		driverEvents: newDriverEvents(registry)}
 	for _, collect := range []collector{
 		func(ch chan<- prometheus.Metric) { buildInfo.send(ch, 1, m.Version, m.Host) },
 		m.collectRaft, m.collectAgent, m.collectGuard, m.collectDriver, m.driverEvents.collectErrors, m.collectDevices, m.collectDCGM,

@@ -77,6 +77,8 @@ func sample(t *testing.T) string {
 	}{{"/berth/v1/instances/{id}", "GET", false, 200}, {"/berth/v1/instances", "POST", false, 201}, {"", "BREW", false, 404}} {
 		m.Observe(request.route, request.method, request.lasting)(request.status)
 	}
+	m.ObserveServiceRequest("delivered", 0)
+	m.ObserveServiceRequest("delivered", 48*time.Second)
 	m.Observe("/berth/v1/events/stream", "GET", true)
 	m.Observe("/berth/v1/instances", "GET", false)
 	synctest.Wait()

@@ -21,7 +21,7 @@ import (
 // right.
 type runCounters struct {
 	starts, ends                     *prometheus.CounterVec
-	restarts, evictions              prometheus.Counter
+	restarts, evictions, wakes       prometheus.Counter
 	pendingTime, pullTime, startTime prometheus.Histogram
 	deniedRenewals                   *prometheus.CounterVec
 	expiredLeases, unpaidTime        prometheus.Counter
@@ -52,6 +52,7 @@ func newRunCounters() *runCounters {
 		restarts: register.NewCounter(counterOpts("run_restarts_total", "Total number of runs created by a restart policy")),
 		evictions: register.NewCounter(counterOpts("run_evictions_total",
 			"Total number of runs evicted because of a GPU failure")),
+		wakes:       register.NewCounter(counterOpts("service_wakes_total", "Total number of times a request woke a sleeping service")),
 		pendingTime: histogram("run_pending_seconds", "Time from when a run is created until it's scheduled", waitBuckets),
 		pullTime:    histogram("run_pull_seconds", "Time spent pulling the image, for runs that had to pull one", startBuckets),
 		startTime:   histogram("run_start_seconds", "Time from when a run is scheduled until it starts", startBuckets),
@@ -116,6 +117,9 @@ func eventIndex(event string) uint64 {
 }
 
 func (c *runCounters) countEvent(view state.View, e *model.Event) {
+	if e.Type == "instance.woken" {
+		c.wakes.Inc()
+	}
 	name, ok := strings.CutPrefix(e.Type, "run.")
 	if !ok {
 		return

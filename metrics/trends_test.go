@@ -61,6 +61,8 @@ func TestTrends(t *testing.T) {
 		wantAfter(15 * time.Minute) // the first sample can be older than the first sample of the driver
 		for range 3 {
 			m.Observe("", "GET", false)(503) // the cause has its own warning
+			m.Observe("service", "POST", true)(500)
+			m.Observe("web app", "GET", true)(500)
 		}
 		wantAfter(3 * time.Minute)
 		count.Store(6)

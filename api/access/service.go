@@ -52,6 +52,7 @@ func (g *Gate) callService(w http.ResponseWriter, r *http.Request, inst *model.I
 		}
 		conn, err = held.wait(ctx)
 	}
+	held.observe(ctx, err)
 	if err != nil {
 		return err
 	}
@@ -102,6 +103,7 @@ type heldRequest struct {
 	use     model.PortUse
 	isPage  bool // a browser gets a page that reloads itself instead of waiting
 
+	waited       time.Duration
 	wakes        int
 	failingSince time.Time
 	nextForecast time.Time
@@ -110,6 +112,7 @@ type heldRequest struct {
 // wait calls try whenever an instance changes, until it has a result.
 func (h *heldRequest) wait(ctx context.Context) (net.Conn, error) {
 	began := time.Now()
+	defer func() { h.waited = time.Since(began) }()
 	for {
 		v := h.gate.api.Cluster.View()
 		if conn, err := h.try(ctx, v); conn != nil || err != nil {
@@ -124,6 +127,19 @@ func (h *heldRequest) wait(ctx context.Context) (net.Conn, error) {
 		if ctx.Err() != nil {
 			return nil, context.Cause(ctx)
 		}
+	}
+}
+
+// observe updates the metrics. It skips polls and reloading pages, whose refusal is routine.
+func (h *heldRequest) observe(ctx context.Context, err error) {
+	switch count := h.gate.api.ObserveServiceRequest; {
+	case count == nil || h.use != model.PortRequest:
+	case err == nil:
+		count("delivered", h.waited)
+	case ctx.Err() != nil:
+		count("canceled", h.waited)
+	case !h.isPage:
+		count("refused", h.waited)
 	}
 }
 

@@ -45,6 +45,7 @@ func New(c api.Config) (*API, error) {
 		FindWorkspace: func(r *http.Request, caller access.Principal) (*model.Workspace, error) {
 			return (&api.View{View: s.Cluster.View(), Service: s, Caller: caller}).FindWorkspace(r.Header.Get("X-Berth-Workspace"))
 		},
+		ObserveServiceRequest: s.ObserveServiceRequest,
 		ExpectedStart: func(v state.View, run string) (time.Time, bool) {
 			return expectedStart(&api.View{View: v, Service: s}, run)
 		},

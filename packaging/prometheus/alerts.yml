@@ -357,7 +357,8 @@ groups:
 
       - alert: BerthAPIErrors
         expr: >-
-          sum by (job, instance) (rate(berth_api_requests_total{code="5xx"}[5m])) / sum by (job, instance) (rate(berth_api_requests_total[5m])) > 0.05
+          sum by (job, instance) (rate(berth_api_requests_total{code="5xx",route!~"service|web app"}[5m]))
+          / sum by (job, instance) (rate(berth_api_requests_total{route!~"service|web app"}[5m])) > 0.05
           unless on (job, instance) (berth_raft_has_leader == 0 or berth_worker_connected_servers == 0)
           unless on (job) max by (job) (berth_raft_has_leader) == 0
         for: 10m

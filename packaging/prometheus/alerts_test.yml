@@ -764,6 +764,9 @@ tests:
     input_series:
       - series: 'berth_api_requests_total{job="berth",instance="h1:7182",code="5xx",route="/a",method="GET"}'
         values: '0+1x30'
+      # Something keeps polling a sleeping service.
+      - series: 'berth_api_requests_total{job="berth",instance="h1:7182",code="5xx",route="service",method="GET"}'
+        values: '0+54x30'
       - series: 'berth_api_requests_total{job="berth",instance="h1:7182",code="4xx",route="/a",method="GET"}'
         values: '0+54x30'
     promql_expr_test:

@@ -169,6 +169,8 @@ func TestServiceSleepsAndWakes(t *testing.T) {
 			t.Errorf("%s pays for anna's service", run.User)
 		}
 		anna.Await(`woken by a request from bob`, "events")
+		wantResponse(t, h.call("GET /metrics", ""),
+			`hold_seconds_bucket{le="10"} 0\n.*hold_seconds_count 500\n.*result="delivered"} 501\n#.*berth_service_wakes_total 1\n`)
 		awaitSleep(anna, "qwen")
 		bob.AwaitRunning("sweep", 2)
 
