@@ -29,6 +29,7 @@ the first cases of each kind, and the JSON has all, with the figures of each wee
 	c.Flags().IntVar(&config.Hosts, "hosts", lab.DefaultHosts, "number of hosts")
 	c.Flags().IntVar(&config.Days, "days", 365, "number of days on which people submit work")
 	c.Flags().Uint64Var(&config.Seed, "seed", 1, "seed of the random work")
+	c.Flags().StringVar(&config.Services, "services", "", "add four model servers in this `mode`: awake, sleeping, or priority (sleeping, with priority 10)")
 	c.Flags().StringVar(&file, "save", "", "also write the result as JSON to this `file`")
 	c.Flags().BoolVar(&showsEvents, "events", false, "write all events of the cluster to standard error")
 	c.RunE = func(c *cobra.Command, _ []string) error {
@@ -37,6 +38,9 @@ the first cases of each kind, and the JSON has all, with the figures of each wee
 		}
 		if config.Hosts < 2 || config.Days < 1 {
 			return cli.Usagef("--hosts %d --days %d: the lab needs at least 2 hosts and 1 day", config.Hosts, config.Days)
+		}
+		if _, isKnown := lab.ServiceModes[config.Services]; !isKnown && config.Services != "" {
+			return cli.Usagef("--services must be awake, sleeping or priority")
 		}
 		r, err := lab.Run(c.Context(), config)
 		if err != nil {

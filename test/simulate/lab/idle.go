@@ -190,6 +190,9 @@ func (l *lab) countGPUHours(hours float64) {
 	for c := range l.containers() {
 		used := float64(c.task.job.gpus) * hours
 		w.UsedGPUHours += used
+		if c.task.job.isService {
+			r.ServiceUse.HeldGPUHours += used
+		}
 		if othersWait {
 			r.ContestedGPUHours += used
 		}

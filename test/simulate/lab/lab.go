@@ -1,8 +1,8 @@
 // Package lab simulates a year in a research lab using the real state, scheduler and leader. Only nodes, users and time
 // are simulated. The checks keep their own records to measure what users experience.
 //
-// work.go and episodes.go define what happens, people.go and hosts.go carry it out, and the other files check the
-// outcome.
+// work.go, episodes.go and services.go define what happens, people.go and hosts.go carry it out, and the other files
+// check the outcome.
 package lab
 
 import (
@@ -28,6 +28,8 @@ type Config struct {
 	Days  int    `json:"days"` // on which people submit work
 	Hosts int    `json:"hosts"`
 	Seed  uint64 `json:"seed"`
+	// Services is a key of ServiceModes, or empty for a lab without services.
+	Services string `json:"services,omitempty"`
 	// Events gets a line for each event of the cluster, to find the cause of a violation; nil: no output.
 	Events io.Writer `json:"-"`
 }
@@ -70,6 +72,8 @@ type lab struct {
 	jobs   map[string]*job // by instance
 	open   []*job          // not ended
 
+	services []*service
+
 	queue    queueWatch
 	idle     idleWatch
 	promises promiseWatch
@@ -93,6 +97,7 @@ func Run(ctx context.Context, c Config) (*Result, error) {
 			l.agenda = l.agenda[1:]
 			next.do()
 		}
+		l.tendServices()
 		err = errors.Join(l.settle(ctx), l.err, ctx.Err())
 		l.watchQueue()
 		l.watchIdleGPUs()
@@ -117,6 +122,7 @@ func newLab(ctx context.Context, c Config) (l *lab, err error) {
 	l.must(admin, &state.UpdateCluster{BackupIntervalSeconds: new(int64(0))})
 	l.addHosts()
 	l.addPeople()
+	l.addServices()
 	for d := range c.Days {
 		l.at(firstDay.AddDate(0, 0, d), func() { l.planDay(d) })
 	}
@@ -158,6 +164,11 @@ func (l *lab) nextWakeUp() time.Time {
 	for _, w := range l.queue.runs {
 		consider(w.NotBefore)
 	}
+	for _, s := range l.services {
+		if at := l.idleAt(s); !s.hasRequestBy(at) {
+			consider(at)
+		}
+	}
 	for v := range l.View().IncomingVolumes() {
 		consider(moveTime(v))
 	}
@@ -178,6 +189,7 @@ func (l *lab) advance(to time.Time) {
 	l.countMoney(hours)
 	if l.now.Before(l.end) {
 		l.countGPUHours(hours)
+		l.serveRequests(to)
 	}
 	l.now = to
 }

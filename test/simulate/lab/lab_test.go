@@ -37,13 +37,13 @@ var monthLimits = limits{
 }
 
 // simulate runs one seed, and fails the test on any violation.
-func simulate(t *testing.T, days int, seed uint64) *Result {
-	r, err := Run(t.Context(), Config{Days: days, Hosts: DefaultHosts, Seed: seed})
+func simulate(t *testing.T, days int, seed uint64, services string) *Result {
+	r, err := Run(t.Context(), Config{Days: days, Hosts: DefaultHosts, Seed: seed, Services: services})
 	if err != nil {
 		t.Fatal(err)
 	}
 	if t.Log("\n" + r.Tables(3)); len(r.Violations) > 0 {
-		t.Errorf("%d violations; to see all: berth-sim year --days %d --seed %d -o json", len(r.Violations), days, seed)
+		t.Errorf("%d violations; to see all: berth-sim year --days %d --seed %d --services=%s -o json", len(r.Violations), days, seed, services)
 	}
 	return r
 }
@@ -57,7 +57,7 @@ func requireLimits(t *testing.T, l limits, results ...*Result) {
 
 func TestWeek(t *testing.T) {
 	tier.Gate(t)
-	r := simulate(t, 7, *firstSeed)
+	r := simulate(t, 7, *firstSeed, "")
 	// The first week has a reservation of all GPUs, which otherwise comes once in two months.
 	requireLimits(t, limits{idlePercent: 5}, r)
 	for _, feature := range []string{"moved disks", "failed attempts", "reservations"} {
@@ -81,7 +81,7 @@ func TestMonths(t *testing.T) {
 			seed := *firstSeed + uint64(i)
 			t.Run(fmt.Sprint(seed), func(t *testing.T) {
 				t.Parallel()
-				results[i] = simulate(t, 28, seed)
+				results[i] = simulate(t, 28, seed, "")
 			})
 		}
 	})
@@ -93,8 +93,17 @@ func TestMonths(t *testing.T) {
 	requireLimits(t, monthLimits, results...)
 }
 
+// TestServices sends the same week of requests to services that stay awake and to services that sleep.
+func TestServices(t *testing.T) {
+	tier.Full(t, "year")
+	awake, sleeping := simulate(t, 7, *firstSeed, "awake").ServiceUse, simulate(t, 7, *firstSeed, "sleeping").ServiceUse
+	if awake.Requests != sleeping.Requests || sleeping.Waited == 0 || sleeping.usedPercent() < 2*awake.usedPercent() {
+		t.Errorf("sleep should at least double the used share of held GPU time:\nawake    %+v\nsleeping %+v", awake, sleeping)
+	}
+}
+
 // TestYear covers what takes longer than a month: the expiry of jobs and volumes, and growth.
 func TestYear(t *testing.T) {
 	tier.Full(t, "year")
-	requireLimits(t, goals, simulate(t, 365, *firstSeed))
+	requireLimits(t, goals, simulate(t, 365, *firstSeed, ""))
 }

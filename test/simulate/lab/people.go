@@ -66,6 +66,7 @@ type job struct {
 	onStart               func() // called at the first start
 
 	isNotebook, isPreemptible, hasCheckpoints bool
+	isService                                 bool // isNotebook is set too
 
 	id                   string
 	tasks                map[string]*task
@@ -149,6 +150,10 @@ func (l *lab) describe(j *job) *state.CreateInstance {
 		Policies:  model.Policies{Priority: j.priority, Preemptible: j.isPreemptible}}
 	if j.dataMiB > 0 {
 		c.Spec.VolumePath, c.Resources.StorageMiB = "/data", max(10<<10, 2*j.dataMiB)
+	}
+	if j.isService {
+		c.Spec.Serve, c.Spec.Ports = 8000, []model.Port{{Name: "api", Number: "8000", Protocol: "HTTP"}}
+		c.Spec.IdleTimeout = int64(ServiceModes[l.Services].idleTimeout.Seconds())
 	}
 	if j.retries > 0 {
 		c.RestartPolicy = model.RestartPolicy{Mode: model.RestartOnFailure, MaxRestarts: j.retries}

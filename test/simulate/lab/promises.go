@@ -78,7 +78,8 @@ func (l *lab) checkWarned(run *model.Run, reason string) {
 	if run.StoppedBy != "" || j.isDeleted || !j.owner.removedAt.IsZero() {
 		return
 	}
-	needsNoWarning := slices.Contains(unforeseeableStops, reason) || reason == model.ReasonPreempted && run.Preemptible
+	needsNoWarning := slices.Contains(unforeseeableStops, reason) || reason == model.ReasonPreempted && run.Preemptible ||
+		reason == model.ReasonIdle && j.isService
 	isWarning := func(e model.Event) bool {
 		return e.At.Before(l.now) && (e.Reason != model.ReasonMaxDuration || reason == model.ReasonMaxDuration)
 	}

@@ -22,6 +22,10 @@ func (r *Result) Tables(examples int) string {
 	line("days: %d; hosts: %d; jobs: %d; GPU hours used: %.1f%%, idle although a waiting run would have fitted: %.2f%%", r.Days, r.Hosts, r.Jobs, used, idle)
 	line("expected starts: %d kept, %d broken (%.0f%% kept), %d unknown", f.Kept, len(f.Examples), f.KeptPercent(), f.Unknown)
 	line("%d greedy people had %.1f%% of the used GPUs while others waited", greedyPeople, r.greedyPercent())
+	if u := r.ServiceUse; r.Services != "" {
+		line("services (%s): %.0f GPU hours held, %.0f%% of them used; %d wakes; of %d requests, %d waited and %d were refused",
+			r.Services, u.HeldGPUHours, u.usedPercent(), u.Wakes, u.Requests, u.Waited, u.Refused)
+	}
 	line("at the end: snapshot %d MiB, heap %d MiB, disks %d GiB, %d logs", sizes[snapshotSize]>>10, sizes[heapSize]>>10, sizes[diskSize]>>10, sizes[logCount])
 	addTable(line, "IDLE FOR\tGPU HOURS\tOF ALL", r.IdleGPUHours, func(h float64) string { return fmt.Sprintf("%.0f\t%.2f%%", h, r.percentOfCluster(h)) })
 	addTable(line, "WAIT IN HOURS\tRUNS\tMEAN\tP95\tLONGEST", r.Waits, func(w Waits) string {

@@ -24,6 +24,7 @@ type Result struct {
 	Seen              map[string]int   `json:"seen"`     // how often some features were used
 	NearMisses        map[string]int   `json:"near_misses"`
 	Forecasts         Forecasts        `json:"forecasts"`
+	ServiceUse        ServiceUse       `json:"service_use,omitzero"`
 	Weeks             []Week           `json:"weeks"`
 	Violations        []Violation      `json:"violations"`
 }

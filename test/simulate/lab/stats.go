@@ -3,6 +3,7 @@ package lab
 import (
 	"fmt"
 	"math"
+	"slices"
 	"strings"
 	"text/tabwriter"
 )
@@ -61,6 +62,14 @@ var metrics = []metric{
 	nearMisses(costlyVictims),
 }
 
+var serviceMetrics = []metric{
+	{"services: held GPU hours", func(r *Result) float64 { return r.ServiceUse.HeldGPUHours }},
+	{"services: held time used (%)", func(r *Result) float64 { return r.ServiceUse.usedPercent() }},
+	{"services: wakes", func(r *Result) float64 { return float64(r.ServiceUse.Wakes) }},
+	{"requests that waited (%)", func(r *Result) float64 { return r.ServiceUse.percentOfRequests(r.ServiceUse.Waited) }},
+	{"refused requests (%)", func(r *Result) float64 { return r.ServiceUse.percentOfRequests(r.ServiceUse.Refused) }},
+}
+
 func meanWait(kind string) metric {
 	return metric{"wait: " + kind + " (h)", func(r *Result) float64 { return r.Waits[kind].Mean }}
 }
@@ -93,7 +102,11 @@ func Stats(results []*Result) string {
 		add("\t%d", r.Seed)
 	}
 	add("\tMEAN\tSTDDEV\n")
-	for _, m := range metrics {
+	rows := metrics
+	if slices.ContainsFunc(results, func(r *Result) bool { return r.Services != "" }) {
+		rows = slices.Concat(metrics, serviceMetrics)
+	}
+	for _, m := range rows {
 		add("%s", m.name)
 		for _, r := range results {
 			add("\t%.2f", m.value(r))

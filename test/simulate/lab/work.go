@@ -15,15 +15,21 @@ var dailyWork = []struct {
 	{0.8, (*lab).planGang},
 }
 
-// planDay draws all that people and hosts will do on a day. Every sixth week has a deadline.
-func (l *lab) planDay(number int) {
-	factor := float64(l.Hosts) / DefaultHosts
+// activityOn returns how busy a day is compared to a normal working day. Every sixth week has a deadline.
+func activityOn(number int) float64 {
+	factor := 1.0
 	if number%7 >= 5 {
 		factor *= 0.3
 	}
 	if number/7%6 == 2 {
 		factor *= 1.5
 	}
+	return factor
+}
+
+// planDay draws all that people and hosts will do on a day.
+func (l *lab) planDay(number int) {
+	factor := activityOn(number) * (float64(l.Hosts) / DefaultHosts)
 	for _, work := range dailyWork {
 		for at := l.random.ExpFloat64(); at < factor*work.perDay; at += l.random.ExpFloat64() {
 			l.after(l.between(7*time.Hour, 20*time.Hour), work.plan(l, l.anybody()))

@@ -1,0 +1,156 @@
+package lab
+
+import (
+	"cmp"
+	"math/rand/v2"
+	"slices"
+	"time"
+
+	"berth/model"
+	"berth/state"
+)
+
+// ServiceModes has the values of Config.Services. A seed has the same requests and the same other work in each mode.
+var ServiceModes = map[string]struct {
+	idleTimeout time.Duration
+	priority    int
+}{
+	"awake":    {},
+	"sleeping": {idleTimeout: 30 * time.Minute},
+	"priority": {idleTimeout: 30 * time.Minute, priority: 10},
+}
+
+// serviceUses has a row for each model server. Requests come in sessions, such as a chat or a batch of evaluations.
+var serviceUses = []struct {
+	sessionsPerDay    float64       // on a working day
+	from, until       time.Duration // time of day at which sessions begin
+	shortest, longest time.Duration
+}{
+	{20, 8 * time.Hour, 19 * time.Hour, tick, 45 * time.Minute}, // a coding assistant
+	{8, 9 * time.Hour, 22 * time.Hour, tick, 25 * time.Minute},  // a chat model
+	{2, 0, day, 30 * time.Minute, 2 * time.Hour},                // a judge for evaluations
+	{1, 10 * time.Hour, 17 * time.Hour, tick, 20 * time.Minute}, // a paper's demo
+}
+
+const (
+	// requestInterval is shorter than gpu.ShortestIdleTime, so berth counts a whole session as use.
+	requestInterval = 30 * time.Second
+	modelLoadTime   = 2 * time.Minute
+	maxHold         = 270 * time.Second // as in the proxy
+)
+
+// ServiceUse adds up the GPU time and the requests of all services.
+type ServiceUse struct {
+	HeldGPUHours float64 `json:"held_gpu_hours"`
+	UsedGPUHours float64 `json:"used_gpu_hours"`
+	Wakes        int     `json:"wakes"`
+	Requests     int     `json:"requests"`
+	Waited       int     `json:"waited"`  // answered after a start
+	Refused      int     `json:"refused"` // not answered within maxHold
+}
+
+func (u ServiceUse) usedPercent() float64 { return 100 * u.UsedGPUHours / max(1, u.HeldGPUHours) }
+
+func (u ServiceUse) percentOfRequests(n int) float64 {
+	return 100 * float64(n) / float64(max(1, u.Requests))
+}
+
+type service struct {
+	*job
+	requests  []time.Time // held and future ones, in order
+	usedUntil time.Time
+}
+
+func (l *lab) addServices() {
+	if l.Services == "" {
+		return
+	}
+	plans := &lab{random: rand.New(rand.NewPCG(l.Seed, 1))} // #nosec G404 -- a second stream leaves the other work unchanged
+	for _, use := range serviceUses {
+		s := &service{job: newNotebook(l.join(openWorkspace, false), 0)}
+		s.kind, s.isService, s.priority = "service", true, ServiceModes[l.Services].priority
+		for d := range l.Days {
+			for n := plans.random.ExpFloat64(); n < activityOn(d)*use.sessionsPerDay; n += plans.random.ExpFloat64() {
+				at := firstDay.AddDate(0, 0, d).Add(plans.between(use.from, use.until))
+				for end := at.Add(plans.between(use.shortest, use.longest)); at.Before(end) && l.end.Sub(at) > tick; at = at.Add(requestInterval) {
+					s.requests = append(s.requests, at)
+				}
+			}
+		}
+		slices.SortFunc(s.requests, time.Time.Compare)
+		l.result.ServiceUse.Requests += len(s.requests)
+		l.services = append(l.services, s)
+		l.submit(s.job)
+		l.at(l.end, func() { l.delete(s.job) })
+	}
+}
+
+// serverOf returns the container that takes a service's requests, or will once it has loaded the model. It may be nil.
+func (l *lab) serverOf(s *service) (c *container, readyAt time.Time) {
+	for c := range l.containers() {
+		if c.task.job == s.job && !c.startedAt.IsZero() && c.run.Desired == model.RunDesiredRunning {
+			return c, c.startedAt.Add(modelLoadTime)
+		}
+	}
+	return nil, readyAt
+}
+
+// idleAt returns when a service becomes idle without further requests, or the zero time if it isn't running.
+func (l *lab) idleAt(s *service) time.Time {
+	if c, readyAt := l.serverOf(s); c != nil {
+		return latest(readyAt, s.usedUntil).Add(model.ServiceIdleAfter)
+	}
+	return time.Time{}
+}
+
+func (s *service) hasRequestBy(t time.Time) bool {
+	return len(s.requests) > 0 && !s.requests[0].After(t)
+}
+
+func latest(times ...time.Time) time.Time { return slices.MaxFunc(times, time.Time.Compare) }
+
+// tendServices reports idle services like an agent, and wakes sleeping ones like the proxy. Owners restart a failed
+// service as soon as it's needed.
+func (l *lab) tendServices() {
+	for _, s := range l.services {
+		inst, isNeeded := l.View().Instance(s.id), s.hasRequestBy(l.now)
+		switch c, _ := l.serverOf(s); {
+		case c != nil:
+			if isIdle := !isNeeded && !l.idleAt(s).After(l.now); isIdle != c.run.IsIdle() {
+				l.report(l.host(c.run.Node), &model.Report{Idle: &[]model.RunIdle{{Run: c.run.ID, Epoch: c.run.Epoch, IsIdle: isIdle}}})
+			}
+		case isNeeded && inst.IsSleeping():
+			l.must(s.owner.caller(), &state.WakeService{ID: s.id})
+			l.noteSubmitted(s.job)
+			l.result.ServiceUse.Wakes++
+		case isNeeded && inst.Status == model.StatusFailed:
+			l.ask(s.job, "start", &state.StartInstance{ID: s.id, Run: l.newID()})
+		case isNeeded && inst.Status == model.StatusStopped:
+			l.violate("a service stays off", l.View().Run(inst.Run), "it hasn't failed, and its owner hasn't stopped it")
+		}
+	}
+}
+
+// serveRequests answers or refuses requests until a time before which no container changes.
+func (l *lab) serveRequests(until time.Time) {
+	u := &l.result.ServiceUse
+	for _, s := range l.services {
+		_, readyAt := l.serverOf(s)
+		for ; len(s.requests) > 0; s.requests = s.requests[1:] {
+			sentAt := s.requests[0]
+			servedAt := latest(sentAt, cmp.Or(readyAt, until))
+			if servedAt.Sub(sentAt) > maxHold {
+				u.Refused++
+				continue
+			} else if !servedAt.Before(until) {
+				break
+			}
+			if servedAt.After(sentAt) {
+				u.Waited++
+			}
+			end := servedAt.Add(requestInterval)
+			u.UsedGPUHours += end.Sub(latest(servedAt, s.usedUntil)).Hours()
+			s.usedUntil = end
+		}
+	}
+}
