@@ -12,12 +12,9 @@ has_status() {
   [[ $status == "$2 "${3:-*} ]]
 }
 
-# assigned_gpu JOB prints the device file of the GPU that the scheduler chose.
-assigned_gpu() {
-  local uuid
-  uuid=$(berth get "$1" -o json | jq '.runs[0].devices[0].uuid')
-  berth admin device ls -o json | jq -r ".[] | select(.uuid == $uuid) | \"/dev/nvidia\(.minor)\""
-}
+# gpu_of JOB prints the UUID of the GPU that the scheduler chose, and assigned_gpu JOB prints its device file.
+gpu_of() { berth get "$1" -o json | jq -r '.run as $id | .runs[] | select(.id == $id) | .devices[0].uuid'; }
+assigned_gpu() { berth admin device ls -o json | jq -r --arg uuid "$(gpu_of "$1")" '.[] | select(.uuid == $uuid) | "/dev/nvidia\(.minor)"'; }
 
 # last_step RUN reads the job's log file directly, so it works while berthd is down.
 last_step() { awk '/ step [0-9]+: / {step = $5} END {print step + 0}' "$dir/data/logs/$1.log"; }

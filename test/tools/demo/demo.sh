@@ -12,6 +12,7 @@ await "a GPU is free" has_free_gpus 1
 gpus=$(free_gpus)
 berth image import "$dir/image.tar"
 berth template create -f "$repo/test/tools/demo/small.yaml"
+berth template create -f "$repo/test/tools/demo/toy-model.yaml"
 berth admin price set gpu '*' 2.50
 berth workspace set default --spending-limit 200
 add_user anna
@@ -74,6 +75,27 @@ await "Bob's job is stopped" has_status bob/debug STOPPED kill_switch
 await "all GPUs are free" has_free_gpus "$gpus"
 expect "Anna's processes" "$(processes_of "$run")" ""
 check_ledger
-check_readme
 say "Both running jobs have stopped, and their GPUs are free."
+
+chapter "A model by day, a sweep by night, on one GPU"
+berth rm --yes anna/train bob/debug bob/big
+curl -sf --unix-socket "$BERTH_SOCKET" localhost/v1/workspace/kill-switch -H 'Content-Type: application/json' -d '{"active": false}'
+as anna 'berth up model -t toy-model --gpus 1 --serve 8000'
+export URL=$(awk '$1 == "URL:" {print $2}' <<<"$output")
+gpu=$(gpu_of anna/model)
+berth admin device drain --now $(berth admin device ls -o json | jq -r '.[].uuid')
+await "the model is asleep" has_status anna/model STOPPED sleeping
+berth admin device enable "$gpu"
+say "To skip that wait, the demo drains all GPUs, which also puts a service to sleep, then enables one."
+as bob 'berth run -d night -t small --gpus 1 --upload . --priority -10 --preemptible \
+    --sweep lr=0.1,0.2 -- ./fit.awk {lr} 1e9'
+await "the sweep is running" has_status bob/night_0 RUNNING
+expect "the sweep's GPU" "$(gpu_of bob/night_0)" "$gpu"
+say "The sweep has the model's GPU. In the morning, the first request takes it back:"
+as anna 'curl -s -u :$BERTH_TOKEN "$URL/?x=4"'
+expect "the prediction" "$output" '{"y": 14}'
+expect "the model's GPU" "$(gpu_of anna/model)" "$gpu"
+await "the preempted task is back in the queue" has_status bob/night_0 PENDING
+say "The preempted task is back in the queue until the model sleeps again."
+check_readme
 has_passed=yes

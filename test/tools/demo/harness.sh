@@ -130,5 +130,5 @@ clean_up() {
     exit 1
   fi
   say "" "All checks passed in ${SECONDS}s. For details, see build/demo.log" \
-    "The script, the small template and fit.awk are in test/tools/demo"
+    "The script, its templates and fit.awk are in test/tools/demo"
 }
