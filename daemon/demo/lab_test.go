@@ -97,6 +97,9 @@ func (v *visit) checkSituation() {
 	if got := v.instance("plover/lr-sweep").JobArray.Counts; got.Running != 4 || got.Failed != 1 || got.Succeeded < 15 || got.Waiting < 3 {
 		v.t.Errorf("the sweep: %s", got)
 	}
+	if chat := v.instance("chat"); !chat.IsSleeping() || chat.Attempts != 3 {
+		v.t.Errorf("after %d runs, the service is %s: %s", chat.Attempts, chat.Status, chat.Message)
+	}
 	queue, err := v.client.Queue.List(v.t.Context(), client.ListOptions{})
 	v.check(err)
 	if len(queue.Items) != 4 || slices.ContainsFunc(queue.Items, func(e model.QueueEntry) bool { return !e.StartsAt.After(v.wall) }) {

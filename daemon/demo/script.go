@@ -13,8 +13,8 @@ import (
 )
 
 // The last 30 hours before the start of the demo (the opening) follow a script instead of random work (the routine). So
-// each visitor finds the same situation: an idle notebook, a broken GPU, a hyperparameter sweep, and a queue. Times of
-// the script are hours from the opening.
+// each visitor finds the same situation: an idle notebook, a broken GPU, a hyperparameter sweep, a sleeping service, and
+// a queue. Times of the script are hours from the opening.
 const (
 	scriptStart = -30 * time.Hour
 	// routineEnd leaves the last runs of the routine an hour before the script needs their GPUs.
@@ -120,6 +120,14 @@ func (l *lab) planScript() {
 	submit(-0.9, newJob(visitor, "vit-large", 1, h100, hours(7.4)))
 	submit(-0.5, newJob("skua", "asr-large", 2, h100, hours(8.2)))
 	submit(0.05, newJob("eider", "unet-eval", 1, a100, hours(0.6))) // so that the visitor sees a start
+
+	submit(-10, &work{owner: visitor, name: "chat", gpus: 1, gpuType: a100, place: &place{2, 7, 7},
+		program: simhost.Program{Pattern: simhost.Serving, Idle: []simhost.Span{{From: hours(1.4), To: simhost.Forever}}}})
+	for h, caller := range map[float64]string{-6.5: "auk", -3: "heron"} {
+		at(h, func(ctx context.Context) error {
+			return l.propose(ctx, caller, &state.WakeService{ID: l.cluster.View().InstanceByName(l.workspace(), "chat").ID})
+		})
+	}
 
 	h100b, a100a := l.cluster.hosts[1], l.cluster.hosts[2]
 	at(-220, func(ctx context.Context) error { return a100a.BreakGPU(ctx, 6) })

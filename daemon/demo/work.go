@@ -15,7 +15,7 @@ import (
 	"berth/state"
 )
 
-// work is a job or a notebook that a made-up person of the demo submits, with the simulated program of its runs.
+// work is a job, notebook or service that a made-up person of the demo submits, with the simulated program of its runs.
 type work struct {
 	owner, name string
 	gpus        int
@@ -38,6 +38,12 @@ func (w *work) request() *model.CreateInstanceRequest {
 	}
 	r.StoragePolicy, r.MaxDuration = "delete", new(int64(w.limit.Seconds()))
 	if w.isNotebook() {
+		return r
+	}
+	if w.program.Pattern == simhost.Serving {
+		r.Template, r.Kind = model.TemplateChoice{Name: "job", Variables: map[string]string{"image": jobImage}}, model.KindInteractive
+		r.Serve, r.Models, r.WebAccess = new(int64(8000)), []string{"lab/" + w.name + "-8b"}, model.WebMembers
+		r.Command = []string{"python", "serve.py"}
 		return r
 	}
 	command := "python train.py --config " + w.name + ".yaml"

@@ -142,7 +142,7 @@ func useDemoClient(t *testing.T, demo *lab.Lab) {
 			t.Errorf("berth %s: %v, want %q in:\n%s", c.args, err, c.want, out)
 		}
 	}
-	if files, _ := filepath.Glob(dir + "/*"); len(files) != 1 || filepath.Base(files[0]) != "metrics.json" {
+	if files, _ := filepath.Glob(dir + "/*"); !slices.Equal(files, []string{dir + "/.berth-results", dir + "/metrics.json"}) {
 		t.Errorf("want only the results of the job, got %q", files)
 	}
 }

@@ -117,3 +117,15 @@ func TestResultsAfterHandOver(t *testing.T) {
 		browser.Script(`fetch(document.querySelector(".job-results a[download]").href).then((a) => a.text()).then((t) => { window.tar = t })`),
 		browser.WaitFor(`!!window.tar?.includes("weights")`))
 }
+
+func TestJobLinksToTheInstanceThatSubmittedIt(t *testing.T) {
+	t.Parallel()
+	d := daemon.New(t)
+	d.Up()
+	d.Prepare()
+	d.Run("up", "nb", "--api", "jobs", "--image", daemon.ImageName, "--cpus", "0.5", "--memory", "256MiB", "--storage", "16MiB")
+	d.Execute("nb", "berth run -d child --cpus 0.1 --memory 128MiB --storage 16MiB -- true")
+	p := newPage(t, d)
+	p.signIn(d.Client, "jobs/child")
+	p.do("the link", browser.SeeText("Submitted from"), browser.ClickText("nb"), browser.SeeText("Your instance has been running"))
+}

@@ -160,7 +160,7 @@ func (h *Host) Step(ctx context.Context) error {
 			lifetime.EndMS = lease.End.BoottimeMS
 		}
 		beat.Runs = append(beat.Runs, lifetime)
-		if isIdle := c.needsIdleWarning(run, age); isIdle != (run.Warnings.Of(model.ReasonIdle) != nil) && len(idle) < model.MaxReportChanges {
+		if isIdle := c.needsIdleWarning(run, age); isIdle != run.IsIdle() && len(idle) < model.MaxReportChanges {
 			idle = append(idle, model.RunIdle{Run: run.ID, Epoch: run.Epoch, IsIdle: isIdle})
 			r.Idle = &idle
 		}
@@ -288,7 +288,7 @@ func (h *Host) end(run *model.Run, c container, end *model.RunReport, r *model.R
 // needsIdleWarning reports whether a run with an idle timeout has been idle for so long that its owner is warned.
 func (c *container) needsIdleWarning(run *model.Run, age time.Duration) bool {
 	span, isIdle := c.idleSpanAt(age)
-	return isIdle && run.Spec.IdleTimeout > 0 && age >= span.From+run.Spec.IdleWarningAfter()
+	return isIdle && run.Spec.WatchesIdleness() && age >= span.From+run.Spec.IdleWarningAfter()
 }
 
 // NextEvent returns the next time at which the host has something to report; zero: no such time is known.

@@ -45,6 +45,9 @@ func (c *container) logAt(now time.Time) []logLine {
 
 func (c *container) logText(age time.Duration, number int) string {
 	chance := noise(c.seed+7, number)
+	if c.Pattern == Serving {
+		return fmt.Sprintf("INFO POST /v1/chat/completions 200 in %.1fs", 1+20*chance)
+	}
 	if !c.hasMetrics() {
 		if chance < 0.3 {
 			return "INFO Saving file at /analysis.ipynb"

@@ -24,6 +24,7 @@ const (
 	Training                   // full load, with a short drop at each checkpoint
 	Varying                    // medium load, as of an evaluation
 	Interactive                // short peaks, as of a notebook
+	Serving                    // the same load, from a model server
 )
 
 // Forever is longer than any demo runs.
@@ -52,6 +53,8 @@ var (
 func GuessProgram(run *model.Run) Program {
 	command := strings.Join(run.Spec.Command, " ")
 	switch sleep := sleepCommand.FindStringSubmatch(command); {
+	case run.Spec.IsService():
+		return Program{Pattern: Serving, Idle: []Span{{3 * time.Minute, Forever}}}
 	case run.Kind != model.KindJob:
 		return Program{Pattern: Interactive, Idle: []Span{{3 * time.Minute, Forever}}}
 	case trainingCommand.MatchString(command):

@@ -77,6 +77,7 @@ func (l *Lab) Screens(ctx context.Context) (screens []Screen, err error) {
 		{"timeline", "", "", "pretrain-13b"},
 		{"instances", "instances", "", "scratch"},
 		{"instance", "instances/", "scratch", "H100"},
+		{"service", "instances/", "chat", "/models/v1"},
 		{"jobs", "jobs", "", "pretrain-7b"},
 		{"job", "jobs/", "curlew/pretrain-7b", "torchrun"},
 		{"sweep", "jobs/", "plover/lr-sweep", "Best"},

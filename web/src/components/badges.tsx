@@ -23,6 +23,7 @@ const states = {
   running: ["good", <circle cx="6" cy="6" r="4.5" fill="currentColor" stroke="none" />],
   idle: ["warn", <circle cx="6" cy="6" r="4" />],
   waiting: ["soft", <circle cx="6" cy="6" r="4" stroke-dasharray="2.4 1.8" />],
+  sleeping: ["soft", <path d="M5 1.2A4.9 4.9 0 1 0 10.8 7 4.3 4.3 0 0 1 5 1.2z" fill="currentColor" stroke="none" />],
   failed: ["bad", <path d="M2.5 2.5l7 7M9.5 2.5l-7 7" stroke-linecap="round" />],
   done: ["soft", <path d="M2 6.5l2.8 2.8L10 3.2" stroke-linecap="round" stroke-linejoin="round" />],
   stopped: ["soft", <rect x="2.5" y="2.5" width="7" height="7" rx="1.5" fill="currentColor" stroke="none" />],

@@ -11,6 +11,7 @@ import { Command } from "./copy";
 import { start } from "./lifecycle";
 import { Menu } from "./menu";
 import { Failure } from "./placeholders";
+import { isSleeping } from "./status";
 
 /** A menu with the connections to a running instance. A stopped instance has a button that starts the instance. */
 export function Connect({ instance, kind }: { instance: Instance; kind?: "primary" }) {
@@ -27,9 +28,9 @@ export function Connect({ instance, kind }: { instance: Instance; kind?: "primar
   return <Action run={() => start(instance)}>Start</Action>;
 }
 
-/** A menu with the pages that the owner of a running instance has opened to the other members. */
+/** A menu with the pages that the owner of a running or sleeping instance has opened to the other members. */
 function SharedWebApps({ instance, kind }: { instance: Instance; kind?: "primary" }) {
-  if (instance.status !== "RUNNING" || !mayVisit(instance)) return null;
+  if ((instance.status !== "RUNNING" && !isSleeping(instance)) || !mayVisit(instance)) return null;
   return (
     <Menu text="Open" kind={kind} label={`Open ${instance.name}`}>
       {() => <WebApps instance={instance} />}
@@ -85,10 +86,10 @@ async function readConnections(instance: Instance) {
   return { endpoints: await readEndpoints(instance), directory: await readStartDirectory(instance) };
 }
 
-export async function readEndpoints(instance: Instance) {
-  const { endpoints } = await bodyOf(api.GET("/berth/v1/instances/{id}/access", { params: { path: { id: instance.id } } }));
-  return endpoints ?? [];
-}
+export const readAccess = ({ id }: Instance, query?: { hide_secrets: boolean }) =>
+  bodyOf(api.GET("/berth/v1/instances/{id}/access", { params: { path: { id }, query } }));
+
+export const readEndpoints = async (instance: Instance) => (await readAccess(instance)).endpoints ?? [];
 
 /** Returns the address at which this browser opens an endpoint, or an empty text. */
 export function addressOf({ web_app_url: webApp, url }: Endpoint): string {

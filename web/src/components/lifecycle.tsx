@@ -13,6 +13,7 @@ import { Command } from "./copy";
 import { Menu } from "./menu";
 import { deletionTime, filesAfterDeletion, Lifetime } from "./retention";
 import { Settings } from "./settings";
+import { isSleeping } from "./status";
 import { stopWithUndo } from "./stop";
 
 interface LifecycleProps {
@@ -33,7 +34,7 @@ export function Lifecycle({ instance, onChange, extra }: MoreActionsProps) {
   if (!mayChange(instance) || instance.deleted_at) return null;
   return (
     <>
-      <StartOrStop instance={instance} onChange={onChange} isPrimary={instance.kind !== "job" && !instance.remedy} />
+      <StartOrStop instance={instance} onChange={onChange} isPrimary={instance.kind !== "job" && !instance.remedy && !isSleeping(instance)} />
       <MoreActions instance={instance} onChange={onChange} extra={extra} />
     </>
   );
@@ -41,14 +42,14 @@ export function Lifecycle({ instance, onChange, extra }: MoreActionsProps) {
 
 const isStarted = ({ desired, status }: Instance) => desired === "running" && (status === "RUNNING" || status === "PENDING");
 
-/** Stop happens at once, and can be undone. */
+/** Stop happens at once, and can be undone. A sleeping service has both buttons: Stop keeps requests from waking it. */
 function StartOrStop({ instance, onChange, isPrimary }: LifecycleProps & { isPrimary?: boolean }) {
   const counts = instance.job_array?.counts;
   const notSucceeded = counts ? counts.failed + counts.cancelled : 0;
   const startIt = () => start(instance).then(onChange);
   return (
     <>
-      {isStarted(instance) && <Action run={() => stopWithUndo([instance]).then(onChange)}>Stop</Action>}
+      {(isStarted(instance) || isSleeping(instance)) && <Action run={() => stopWithUndo([instance]).then(onChange)}>Stop</Action>}
       {!isStarted(instance) && !counts && (
         <Action kind={isPrimary && instance.status !== "RUNNING" ? "primary" : "plain"} run={startIt}>
           Start

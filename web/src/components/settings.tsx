@@ -32,7 +32,7 @@ const amounts = [
 /** The inputs for time limits, in hours. An active run gets these limits at once. */
 const limits = [
   { flag: "max-duration", label: "Time limit (hours, 0 for none)", field: "max_duration_seconds" },
-  { flag: "idle-timeout", label: "GPU idle timeout (hours, 0 to disable)", field: "idle_timeout_seconds" },
+  { flag: "idle-timeout", label: "Idle timeout (hours, 0 to disable)", field: "idle_timeout_seconds" },
 ] as const;
 
 export function Settings({ instance, onClose, onChange }: { instance: Instance; onClose: () => void; onChange?: () => void }) {

@@ -4,8 +4,12 @@ import type { Instance } from "../model";
 import { State, type StateKind } from "./badges";
 import { Command } from "./copy";
 
-/** Returns the status as the command line shows it: a stopped job has succeeded or was cancelled. */
+/** Whether the instance is a service that the next request starts. */
+export const isSleeping = (instance: Instance) => statusOf(instance) === "SLEEPING";
+
+/** Returns the status as the command line shows it: a stopped job has succeeded or was cancelled, and a service may be sleeping. */
 export function statusOf({ kind, status, run, reason, job_array, array }: Instance): string {
+  if (status === "STOPPED" && reason === "sleeping") return "SLEEPING";
   if (kind !== "job" || status !== "STOPPED" || !(run || job_array || array)) return status;
   return reason === "exited" || reason === "launcher_ended" ? "SUCCEEDED" : "CANCELLED";
 }
@@ -34,6 +38,7 @@ export function endReason({ ends_reason = "" }: Instance): string {
 const looks: Record<string, [StateKind, string]> = {
   RUNNING: ["running", "Running"],
   PENDING: ["waiting", "Pending"],
+  SLEEPING: ["sleeping", "Sleeping"],
   SUCCEEDED: ["done", "Succeeded"],
   FAILED: ["failed", "Failed"],
   CANCELLED: ["stopped", "Canceled"],

@@ -6,6 +6,7 @@ import { count, listOf } from "../format";
 import type { Instance } from "../model";
 import { isMe } from "../people";
 import { Dialog } from "./controls";
+import { isSleeping } from "./status";
 import { toast } from "./toasts";
 
 /** The open question about the instances of other users. */
@@ -44,6 +45,7 @@ async function startAgain(instances: Instance[]) {
 function whatUndoDoes(instances: Instance[]): string {
   if (instances.some(({ job_array }) => job_array))
     return "Undo requeues every job that didn't succeed.";
+  if (instances.every(({ service }) => service)) return "Requests no longer wake it. Undo starts it once resources are available.";
   if (instances.every(({ status }) => status === "PENDING")) return "Undo requeues it as a new run.";
   if (instances.some(({ kind }) => kind === "job")) return "Undo reruns the command from the beginning once resources are available.";
   return "Undo restarts it once resources are available. In-memory state is lost.";
@@ -61,8 +63,8 @@ function Question({ instances, answer }: NonNullable<typeof question.value>) {
     <Dialog title={`Stop ${nameOf(instances)}?`} onClose={() => answer(false)}>
       <div class="content">
         <p>
-          {nameOf(others)} {others.length === 1 ? "belongs" : "belong"} to {listOf([...new Set(others.map(({ owner }) => owner))])}. This
-          stops all running processes. Files are kept.
+          {nameOf(others)} {others.length === 1 ? "belongs" : "belong"} to {listOf([...new Set(others.map(({ owner }) => owner))])}.{" "}
+          {instances.every(isSleeping) ? "Requests will no longer wake it." : "This stops all running processes."} Files are kept.
         </p>
         <footer>
           <button type="button" class="danger" onClick={() => answer(true)}>

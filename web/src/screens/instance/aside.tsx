@@ -10,13 +10,14 @@ import { Curve } from "../../components/small-charts";
 import { resourcesInUse } from "../../components/status";
 import { count, gpuName, listOf, partOf, percent, relative, runCores, runMemory, short, size, span, when } from "../../format";
 import { now, useResource } from "../../live";
-import { findWorkspace, mayChange, openWorkspaces } from "../../me";
+import { findWorkspace, mayChange, mayVisit, openWorkspaces } from "../../me";
 import type { Instance, MetricsHistory } from "../../model";
 import { href, instanceHref } from "../../router";
 import { GangRanks } from "../job/gang";
 import { Provenance, WhatRuns } from "../job/source";
 import { type Details, isLive } from "./details";
 import { clause, sentence } from "./events";
+import { CallService } from "./service";
 import { tabAddress } from "./tab";
 
 interface AsideProps {
@@ -29,6 +30,7 @@ export function Aside({ instance, details }: AsideProps) {
   const metrics = details.metrics.value.value;
   return (
     <aside class="instance-aside" aria-label={`About ${instance.name}`}>
+      {instance.service && !instance.deleted_at && (mayChange(instance) || mayVisit(instance)) && <CallService instance={instance} />}
       {runs && isLive(instance) && mayChange(instance) && <Connect instance={instance} details={details} />}
       {runs && !!metrics?.times.length && <Now instance={instance} metrics={metrics} />}
       {(instance.group || instance.gang_jobs) && <GangRanks job={instance} />}
@@ -120,7 +122,7 @@ const Fact = ({ title, children }: { title: string; children: ComponentChildren 
   ) : null;
 
 function About({ instance, details }: AsideProps) {
-  const { latest_run: run, array, web_users: visitors, web_access: access } = instance;
+  const { latest_run: run, array, web_users: visitors, web_access: access, idle_timeout_seconds: timeout } = instance;
   const { cpu_milli, memory_mib, storage_mib, gpu_count } = resourcesInUse(instance);
   const spec = details.run?.spec;
   return (
@@ -141,6 +143,7 @@ function About({ instance, details }: AsideProps) {
           {!!(gpu_count || run?.node) && <Place instance={instance} details={details} />}
         </Fact>
         <Fact title="Resources">{`${runCores(cpu_milli)}, ${runMemory(memory_mib)}, ${size(storage_mib)} storage`}</Fact>
+        <Fact title="Sleeps after">{instance.service && !!timeout && `${span(timeout * 1000)} without requests`}</Fact>
         <Fact title="Started">{run?.started_at && when(run.started_at)}</Fact>
         <Fact title="Depends on">{!!instance.after?.length && <Dependencies instance={instance} />}</Fact>
         <Fact title="Image">{instance.kind !== "job" && spec?.image && <code>{spec.image.replace(/^docker\.io\/(library\/)?/, "")}</code>}</Fact>

@@ -2,6 +2,7 @@
 // measurements, and the addresses of its ports.
 import { api, bodyOf } from "../../api";
 import { readEndpoints } from "../../components/connect";
+import { isSleeping } from "../../components/status";
 import { ranksOf, standsFor } from "../../gangs";
 import { eventsOf, now, useResource } from "../../live";
 import { mayChange, mayVisit } from "../../me";
@@ -53,8 +54,8 @@ export function useDetails(instance: Instance): Details {
     polls: true,
   }).value.value;
 
-  const mayOpen =
-    status === "RUNNING" && isLive(instance) && instance.reason !== "node_unreachable" && (mayChange(instance) || mayVisit(instance));
+  const takesRequests = isSleeping(instance) || (status === "RUNNING" && isLive(instance) && instance.reason !== "node_unreachable");
+  const mayOpen = takesRequests && (mayChange(instance) || mayVisit(instance));
   const endpoints =
     useResource(async () => (mayOpen ? readEndpoints(instance) : []), [summary?.id, instance.name, mayOpen]).value.value ?? [];
 

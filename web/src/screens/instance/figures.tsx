@@ -1,6 +1,7 @@
 // The four figures of an instance: its cost, its price, its end, and what is left of the budget.
 import type { ComponentChildren } from "preact";
 import { LiveAmount } from "../../components/amount";
+import { isSleeping } from "../../components/status";
 import { rateOf, useWorkspaceUsages } from "../../data";
 import { cents, count, money, span, when } from "../../format";
 import { latestRuns } from "../../gangs";
@@ -72,7 +73,7 @@ function NextMoment({ instance, details: { queue, end } }: { instance: Instance;
   }
   if (ended_at) {
     return (
-      <Figure title="Ended" unit={started_at && `after ${span(Date.parse(ended_at) - Date.parse(started_at))}`}>
+      <Figure title={isSleeping(instance) ? "Asleep since" : "Ended"} unit={started_at && `after ${span(Date.parse(ended_at) - Date.parse(started_at))}`}>
         {when(ended_at)}
       </Figure>
     );
@@ -86,7 +87,7 @@ function NextMoment({ instance, details: { queue, end } }: { instance: Instance;
           ? `${distance(end.at)}, ${conditions[end.cause]}`
           : instance.kind === "job"
             ? "runs until the command exits"
-            : "runs until stopped"
+            : `runs until ${instance.service && instance.idle_timeout_seconds ? "idle" : "stopped"}`
       }
     >
       {end ? when(end.at) : "Not set"}

@@ -3,7 +3,7 @@ import { useSignal } from "@preact/signals";
 import type { ComponentChildren } from "preact";
 import { State } from "../../components/badges";
 import { NotifyMe } from "../../components/notify";
-import { resourcesInUse, Status } from "../../components/status";
+import { isSleeping, resourcesInUse, Status } from "../../components/status";
 import { count, percent, span, when } from "../../format";
 import { countRunGpus, isPart, nodeNames } from "../../gangs";
 import { now } from "../../live";
@@ -45,7 +45,7 @@ export function Headline({ instance, details, onChange }: HeadlineProps & { onCh
     isMe(instance.owner) && isLive(instance) && !isPart(instance) && (instance.kind === "job" || instance.latest_run?.phase === "pending");
   return (
     <>
-      {describe(instance, details)} {end && (runs || end.cause === "deletion" || end.cause === "start") && describeEnd(end)}{" "}
+      {describe(instance, details)} {end && (runs || end.cause === "deletion" || end.cause === "start") && describeEnd(end, instance)}{" "}
       {canKeep && (
         <button type="button" class="link" onClick={() => (isKeeping.value = true)}>
           Keep running…
@@ -59,11 +59,18 @@ export function Headline({ instance, details, onChange }: HeadlineProps & { onCh
 
 function describe(instance: Instance, { idleSince, queue, run: full }: Details): ComponentChildren {
   const { owner, kind, reason, status, latest_run: run } = instance;
-  const it = `${isMe(owner) ? "Your" : `${owner}'s`} ${kind === "job" ? "job" : isNotebook(instance) ? "notebook" : "instance"}`;
+  const it = `${isMe(owner) ? "Your" : `${owner}'s`} ${kind === "job" ? "job" : instance.service ? "service" : isNotebook(instance) ? "notebook" : "instance"}`;
   const why = clause(instance.cause ?? instance.message, instance); // a button offers the remedy
   const host = <b>{nodeNames(instance) || "its node"}</b>;
   const gpus = resourcesInUse(instance).gpu_count ?? 0;
   if (status === "DELETED") return `${it} is being deleted.`;
+  if (isSleeping(instance))
+    return (
+      <>
+        {it} has been asleep since {at(instance.since)}: {why}
+      </>
+    );
+  if (instance.service && run && status === "STOPPED") return `${it} is stopped (${phrase(instance.message, instance)}). Requests won't start it.`;
   if (!run)
     return instance.attempts || reason !== "never_started"
       ? `${it}: ${why}`
@@ -148,9 +155,10 @@ function describeWait(it: string, queue: QueueEntry, instance: Instance) {
   );
 }
 
-function describeEnd({ at, cause, isForecast }: End): string {
+function describeEnd({ at, cause, isForecast }: End, { service }: Instance): string {
   const time = `${isForecast ? "around" : "at"} ${when(at)}`;
   if (cause === "deletion") return `It will be deleted ${time}.`;
+  if (cause === "idle" && service) return `It will go to sleep ${time} unless it gets a request.`;
   if (cause === "start") return `It will time out ${time} if it hasn't started by then.`;
   if (cause === "GPU memory") return `It will be stopped ${time} unless it uses less GPU memory.`;
   if (cause === "lost node") return `It will be stopped ${time} unless its node reconnects.`;

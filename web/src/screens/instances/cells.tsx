@@ -3,7 +3,7 @@ import { about } from "../../commands";
 import { LiveAmount } from "../../components/amount";
 import { State, Avatar } from "../../components/badges";
 import { Meter } from "../../components/small-charts";
-import { endReason, borrowedText, lookOf, resourcesInUse, Status } from "../../components/status";
+import { endReason, borrowedText, isSleeping, lookOf, resourcesInUse, Status } from "../../components/status";
 import { Elapsed } from "../../components/time";
 import { cores, count, gpuName, hourly, inLocalTime, money, partOf, percent, runCores, runMemory, span, when } from "../../format";
 import { nodeNames } from "../../gangs";
@@ -23,10 +23,11 @@ interface ActivityProps extends CellProps {
 }
 
 export function NameCell({ instance }: CellProps) {
-  const { name, job_array, gang_jobs, description, template, kind } = instance;
+  const { name, job_array, gang_jobs, description, template, kind, models } = instance;
   const workspace = (me.value?.workspaces.length ?? 0) > 1 && findWorkspace(instance.workspace)?.slug;
   const parts = job_array ? `sweep of ${count(job_array.counts.total, "task")}` : gang_jobs && `gang of ${count(gang_jobs.length, "rank")}`;
-  const what = parts || description || (kind !== "job" && template?.name);
+  const service = instance.service && (models?.length ? `serves ${models.join(", ")}` : "service");
+  const what = parts || description || service || (kind !== "job" && template?.name);
   return (
     <span class="listed-name">
       <Avatar user={instance.owner} />
@@ -50,7 +51,8 @@ export function StatusCell({ instance, activity }: CellProps & { activity?: Acti
   const start = status === "PENDING" && activity?.starts.value?.get(instance.id);
   const idleSince = status === "RUNNING" && activity && idleSinceOf(instance, activity);
   const isPlain = !job_array && ["running", "exited", "stop_requested"].includes(instance.reason) && lookOf(instance)[0] !== "failed";
-  const reason = warning || pulled || (start ? `starts around ${when(start)}` : "") || (isPlain ? "" : readable(instance.message));
+  const wake = isSleeping(instance) && "wakes on the next request";
+  const reason = warning || wake || pulled || (start ? `starts around ${when(start)}` : "") || (isPlain ? "" : readable(instance.message));
   return (
     <span class="two-lines">
       <span>

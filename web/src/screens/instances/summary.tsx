@@ -16,9 +16,13 @@ const withStatus = (all: Instance[], status: string) => all.filter((instance) =>
 export function titleOf(counts: Count[], noun: string, workspace: string | undefined): string {
   const place = workspace ? ` in ${workspace}` : "";
   if (counts.length === 0) return `No ${noun}s${place} yet`;
-  const [running, waiting] = [sumOf(counts, "RUNNING"), sumOf(counts, "PENDING")];
-  if (running === 0) return waiting ? `${count(waiting, noun)} pending${place}` : `No running ${noun}s${place}`;
-  return `${count(running, noun)} running${place}${waiting ? `, ${waiting} pending` : ""}`;
+  const parts = ["RUNNING", "PENDING", "SLEEPING"]
+    .filter((status) => sumOf(counts, status) > 0)
+    .map((status, at) => {
+      const [number, word] = [sumOf(counts, status), status.toLowerCase()];
+      return at === 0 ? `${count(number, noun)} ${word}${place}` : `${number} ${word}`;
+    });
+  return parts.join(", ") || `No running ${noun}s${place}`;
 }
 
 const Name = ({ of }: { of: Instance }) => (

@@ -5,6 +5,7 @@ import { Skeleton, Problem } from "../../components/placeholders";
 import { Section } from "../../components/sections";
 import { bytes } from "../../format";
 import type { Instance } from "../../model";
+import { instanceHref } from "../../router";
 import { linesOf } from "./command";
 import { useSource } from "./data";
 
@@ -34,6 +35,10 @@ export function WhatRuns({ job, before, after }: { job: Instance; before?: Compo
             <dt>Code</dt>
             <dd>{source.code.id ? `Uploaded (${bytes(source.code.size_bytes)})` : "Uploaded by the previous owner"}</dd>
           </>
+        )}
+        {job.parent && <dt>Submitted from</dt>}
+        {job.parent && (
+          <dd>{job.parent_name ? <a href={instanceHref({ id: job.parent, kind: "interactive" })}>{job.parent_name}</a> : "a deleted instance"}</dd>
         )}
         {job.local_folder?.path && <dt>Directory</dt>}
         {job.local_folder?.path && <dd>{job.local_folder.path}</dd>}

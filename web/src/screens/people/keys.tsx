@@ -91,9 +91,8 @@ const scopes: Partial<Record<Key["kind"], string>> = {
 
 function KeyRow({ apiKey: key, refresh, onRotated }: Omit<KeyTableProps, "keys"> & { apiKey: Key }) {
   const params = { params: { path: { id: key.id } } };
-  const limits = [key.read_only && (key.read_contents ? "read-only (with logs and files)" : "read-only"), ...(key.allowed_ips ?? [])]
-    .filter(Boolean)
-    .join(", ");
+  const readOnly = key.read_only && (key.read_contents ? "read-only (with logs and files)" : "read-only");
+  const limits = [readOnly, key.services_only && "services only", ...(key.allowed_ips ?? [])].filter(Boolean).join(", ");
   const mayChange =
     !me.value?.read_only &&
     (key.user === me.value?.user || me.value?.cluster_admin || (key.workspace !== undefined && mayManage(key.workspace)));

@@ -20,6 +20,7 @@ export function LoginLines({ issued, workspace }: { issued: IssuedKey; workspace
   const choice = issued.kind === "user" && !findWorkspace(workspace)?.default ? ` -w ${quote(workspace)}` : "";
   const name = issued.kind === "workspace" ? ` --name ${quote(workspace)}` : choice;
   if (issued.kind === "metrics") return <Line title="Key for scraping /metrics:" text={issued.key} />;
+  if (issued.services_only) return <Line title="Key for calling services:" text={issued.key} />;
   if (issued.kind === "drain") return <Line title="Key for draining and enabling GPUs:" text={issued.key} />;
   return (
     <>

@@ -123,6 +123,7 @@ function Cell({ view, runs, hasText, hasCaption, isTabStop, progressOf }: CellPr
     stopped: "canceled",
     running: "running",
     idle: "running",
+    sleeping: "stopped",
   };
   const text =
     kind === "failed"

@@ -83,7 +83,7 @@ export function runsOf(
   return runs;
 }
 
-const standings: Record<StateKind, number> = { done: 0, running: 0, idle: 0, stopped: 0, failed: 1, waiting: 2 };
+const standings: Record<StateKind, number> = { done: 0, running: 0, idle: 0, sleeping: 0, stopped: 0, failed: 1, waiting: 2 };
 
 /** Compares runs, the better run first. The value of a failed run counts only if no other run has a value. */
 export function byMerit(a: SweepRun, b: SweepRun): number {
