@@ -3,8 +3,10 @@ package runio
 
 import (
 	"context"
+	"errors"
 	"time"
 
+	"berth/internal/keylock"
 	"berth/model"
 	"berth/runtime"
 )
@@ -41,6 +43,8 @@ type Config struct {
 type Server struct {
 	cfg    Config
 	limits limiter
+
+	connecting keylock.Locks // by run
 }
 
 // New returns a Server.
@@ -55,9 +59,12 @@ func (s *Server) Dial(ctx context.Context, run string, port int, use model.PortU
 	if err != nil {
 		return nil, err
 	}
-	conn, err := s.cfg.Networks.Dial(ctx, run, port)
+	conn, err := s.connect(ctx, run, port, use)
 	if err != nil {
 		end()
+		if errors.Is(err, errBacklogFull) {
+			return nil, err
+		}
 		return nil, model.Errorf(model.CodeUnavailable, "can't connect to port %d in the container: %v", port, s.cfg.Runs.Redact(run, err)).
 			Advise("Check that your app is listening on that port")
 	}
