@@ -28,6 +28,8 @@ type Key struct {
 
 	ReadContents bool `json:"read_contents,omitempty" cbor:"18,keyasint,omitempty" doc:"whether the read-only key can also read logs, files, results, commands, environment variables and snapshots"`
 	ServicesOnly bool `json:"services_only,omitempty" cbor:"1000,keyasint,omitempty" doc:"whether the key can only call services"`
+	// ActsAsMember marks a cluster admin's own services-only key. Admins use a workspace without being members of it.
+	ActsAsMember bool `json:"-" cbor:"1009,keyasint,omitempty"`
 	// Sponsor is the workspace admin who created a service key, and whose fair share the key uses. It's empty if a
 	// cluster admin created the key.
 	Sponsor string `json:"-" cbor:"910,keyasint,omitempty"`

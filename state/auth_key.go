@@ -50,6 +50,7 @@ func (c *CreateKey) apply(t *entryTx) error {
 	if c.Service || c.Kind == model.KeyDrain && c.User == "" { // a program must not own the drains of the person who has set it up
 		n.User = serviceUser(c.ID)
 	}
+	n.ActsAsMember = c.ServicesOnly && c.Kind == model.KeyWorkspace && n.User == t.env.Principal && t.env.isClusterAdmin()
 	if c.Service && !t.env.isClusterAdmin() {
 		n.Sponsor = t.env.Principal
 	}

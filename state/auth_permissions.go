@@ -45,6 +45,9 @@ func roleOf(in memdb.Reader, by Caller, workspaceID string) model.Role {
 	}
 	m := members.Get(in, "id", workspaceID, by.Principal)
 	if m == nil {
+		if key := keys.Get(in, "id", by.Key); key != nil && key.ActsAsMember {
+			return model.RoleMember
+		}
 		return ""
 	}
 	return m.Role // empty if the row only records that a non-member is blocked

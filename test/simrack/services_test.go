@@ -338,3 +338,31 @@ func TestNoRequestIsLostOrRepeated(t *testing.T) {
 		anna.AwaitRunning("a", 7)
 	})
 }
+
+// Whoever installs berth is a cluster admin, but not a member of any workspace.
+func TestServicesKeyOfAClusterAdmin(t *testing.T) {
+	tier.Gate(t)
+	withModelServers(t, Config{Servers: 1}, func(t *testing.T, m *modelServers) {
+		h := m.Hosts[0]
+		anna, bob := h.AddMember("anna"), h.AddMember("bob")
+		upService(h.User, "own")
+		upService(anna, "shared", "--access", "web=members")
+		upService(anna, "private")
+		h.Berth("workspace", "create", "other")
+		editor := h.newUser(apiPort, h.Berth("key", "create", "--services-only"))
+		awaitSleep(h.User, "own")
+		wantResponse(t, editor.ask("own", ""), `^200`)
+		wantResponse(t, editor.ask("shared", ""), `^200`)
+		wantResponse(t, editor.ask("private", ""), `^404`)
+		wantResponse(t, editor.call("GET /w/other/models/v1/models", ""), `^404`)
+
+		others := []string{
+			bob.Berth("key", "create", "--services-only"), h.Berth("key", "create", "--services-only", "--all"),
+			h.Berth("key", "create", "--services-only", "--user", "eve"), h.Berth("key", "create"),
+		}
+		h.Berth("member", "rm", "bob")
+		for _, key := range others {
+			wantResponse(t, h.newUser(apiPort, key).call("GET /w/default/services/shared/", ""), `^40[14]`)
+		}
+	})
+}
