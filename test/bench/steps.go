@@ -44,6 +44,7 @@ var steps = []step{
 	{"forwarded ports with a delay", true, (*host).measureDelayedForwarding},
 	{"copies of many files", true, (*host).measureCopies},
 	{"edit-run loop", true, (*host).measureEditLoop},
+	{"services", true, (*host).measureServices},
 	{"reads", true, (*host).measureReads},
 	{"first leader", true, (*host).measureFirstLeader},
 	{"an idle berthd", true, (*host).measureIdle},
