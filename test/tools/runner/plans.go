@@ -102,6 +102,7 @@ var areas = []area{
 	{name: "ui", before: []step{jupyterImage}},
 	{name: "training"},
 	{name: "python", before: []step{jupyterImage, script("make python-image")}},
+	{name: "services", before: []step{jupyterImage}},
 	{name: "clients", before: []step{jupyterImage}, after: []step{
 		// With BERTH_SPECS, which this area requires, these tests also validate their responses against the specs.
 		tests(batch{name: "specs", selects: func(t test) bool { return t.pkg == "api/dialects" && inTiers(unit, gate)(t) }, flags: []string{"-test.short"}}),
@@ -131,7 +132,7 @@ var areas = []area{
 
 // isForRaceDetector leaves out those tests of "make test-full" in which the detector would see little code of berthd.
 func isForRaceDetector(t test) bool {
-	return inTiers(unit, mainPath, gate, "ui", "clients")(t) || t.pkg == "cluster" || t.pkg == "test/e2e" && t.tier != "python"
+	return inTiers(unit, mainPath, gate, "ui", "clients")(t) || t.pkg == "cluster" || t.pkg == "test/e2e" && t.tier != "python" && t.tier != "services"
 }
 
 // tortureAreas has two more areas, each of which takes an hour.
