@@ -128,7 +128,7 @@ func (a *App) completeCommands(text string) string {
 		if a.Socket+a.Addr+a.context+a.Env.Get("BERTH_SOCKET")+a.Env.Get("BERTH_ADDR") == "" {
 			add("--context", a.Env.Get("BERTH_CONTEXT"))
 		}
-		if scope == ScopeWorkspace && !hasWorkspace {
+		if scope == ScopeWorkspace && !hasWorkspace && !model.IsRunToken(a.Env.Get("BERTH_TOKEN")) { // a run has only one workspace
 			add("-w", cmp.Or(a.workspace, a.Env.Get("BERTH_WORKSPACE")))
 		}
 		return strings.Join(words, " ")

@@ -31,6 +31,9 @@ func ExecuteContext(ctx context.Context, env local.Env, newRoot func(*App) *cobr
 	out := &checkedFile{File: stdout}
 	a := &App{Printer: &output.Printer{Stdout: out, Env: env}, Console: prompt.Console{Stdin: stdin, Stderr: stderr, Interrupted: ctx.Done()}}
 	a.Env, a.args, a.StdoutFile = env, args, stdout
+	if env.IsNotebookCell() && a.IsInteractive() {
+		a.Stdin = strings.NewReader("") // a prompt would wait forever
+	}
 	root := newRoot(a)
 	a.root, a.warned = root, map[string]bool{}
 	a.CompleteCommands = a.completeCommands
@@ -42,7 +45,7 @@ func ExecuteContext(ctx context.Context, env local.Env, newRoot func(*App) *cobr
 	a.addOutputFlags(root)
 	root.SetGlobalNormalizationFunc(normalizeFlag)
 	root.SetArgs(args)
-	root.SetIn(stdin)
+	root.SetIn(a.Stdin)
 	root.SetOut(out)
 	root.SetErr(stderr)
 	err := checkCommandExists(root, args)

@@ -22,7 +22,7 @@ func TerminalSize(streams ...any) (width, height int) {
 
 // supportsANSI reports whether the stream is a terminal that can show colours and move the cursor.
 func supportsANSI(env local.Env, stream any) bool {
-	return prompt.IsTerminal(stream) && env.Get("TERM") != "dumb"
+	return prompt.IsTerminal(stream) && env.Get("TERM") != "dumb" && !env.IsNotebookCell()
 }
 
 // hasColours reports whether the stream is a terminal on which colours aren't switched off (https://no-color.org).
