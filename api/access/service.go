@@ -244,7 +244,7 @@ func (h *heldRequest) checkQueue(v state.View, inst *model.Instance, run *model.
 		}
 		return nil, &FinalError{http.StatusServiceUnavailable,
 			model.Errorf(model.CodeUnavailable, "service %s is queued (%s), and %s", inst.Name, words.Reason(run.Reason), when).
-				Advise("It stays in the queue. For details: `berth get %s`", inst.Name)}
+				Advise("It stays in the queue. For details: `berth get %s`", model.ShellWord(inst.Owner+"/"+inst.Name))}
 	})
 	return err
 }
