@@ -54,7 +54,7 @@ type Config struct {
 	CgroupsOf    func(pid int) ([]string, error)
 
 	// ServeAPI serves a run's container until ctx ends, and closes the listener. It may be nil.
-	ServeAPI func(ctx context.Context, run string, l net.Listener) error
+	ServeAPI func(ctx context.Context, run, owner string, l net.Listener) error
 	// IsOnlyHost reports whether the cluster has no other host. Then no host needs the compressed layers of pulled
 	// images.
 	IsOnlyHost func() bool

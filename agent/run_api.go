@@ -13,14 +13,14 @@ func (w *worker) updateAPI(ctx context.Context, in *input) {
 	isWanted := in.assignment != nil && in.assignment.Spec.API != "" && in.container != nil && w.agent.cfg.ServeAPI != nil
 	switch {
 	case isWanted && w.stopAPI == nil:
-		w.stopAPI = w.startAPI(ctx)
+		w.stopAPI = w.startAPI(ctx, in.assignment.Owner)
 	case !isWanted && w.stopAPI != nil:
 		w.stopAPI()
 		w.stopAPI = nil
 	}
 }
 
-func (w *worker) startAPI(ctx context.Context) (stop func()) {
+func (w *worker) startAPI(ctx context.Context, owner string) (stop func()) {
 	ctx, cancel := context.WithCancel(ctx)
 	cfg, log, done := &w.agent.cfg, w.runLog(), make(chan struct{})
 	listener, err := cfg.Networks.Listen(ctx, w.run, model.InsidePort)
@@ -28,7 +28,7 @@ func (w *worker) startAPI(ctx context.Context) (stop func()) {
 		defer close(done)
 		for failures := 1; ; failures++ {
 			if err == nil {
-				err = cfg.ServeAPI(ctx, w.run, listener)
+				err = cfg.ServeAPI(ctx, w.run, owner, listener)
 			}
 			if !retry.Sleep(ctx, retry.Backoff(failures), nil) {
 				return nil

@@ -129,7 +129,9 @@ func (d *Daemon) Attach(h Host) error {
 func (d *Daemon) openAgent(c agent.Config) (err error) {
 	c.Node, c.BootID, c.Dir, c.Boottime = d.config.NodeID, c.Facts.BootID, d.config.Dir, d.config.Boottime
 	c.Cluster, c.IsOnlyHost, c.Warnings, c.Log = replayGate{d.agentClient, d}, d.isOnlyHost, d.warnings, d.logOf("agent")
-	c.ServeAPI = func(ctx context.Context, run string, l net.Listener) error { return d.API.ServeInside(ctx, run, l) }
+	c.ServeAPI = func(ctx context.Context, run, owner string, l net.Listener) error {
+		return d.API.ServeInside(ctx, run, owner, l)
+	}
 	c.Devices.GPU = d.Metrics.ObserveDriver(c.Devices.GPU)
 	if d.Agent, err = agent.New(c); err == nil {
 		d.node.SetAgent(d.Agent)

@@ -38,6 +38,13 @@ type ServiceInfo struct {
 	ModelsURL string `json:"models_url,omitempty" doc:"base URL for OpenAI clients, in the same form; omitted if the service has no models"`
 }
 
+// ReservedName is a former name or model of a service, which only its last owner can use for a while.
+type ReservedName struct {
+	Key   string    `cbor:"1,keyasint"`
+	Owner string    `cbor:"2,keyasint"`
+	Until time.Time `cbor:"3,keyasint"`
+}
+
 // IsService reports whether the spec is a service's.
 func (s *RunSpec) IsService() bool { return s.Serve != 0 }
 

@@ -97,7 +97,14 @@ const (
 	// PortRequest is one request to a service. It counts, and delays sleep, for as long as it's open. A run that's
 	// stopping refuses it.
 	PortRequest PortUse = "request"
+	// PortEvents is a subscription to a service's events. It's a PortRequest at first, then counts when an event arrives.
+	PortEvents PortUse = "events"
+	// PortWebSocket is a PortStream to a service, where even a small message counts.
+	PortWebSocket PortUse = "websocket"
 )
+
+// IsRequest reports whether such a connection wakes a service.
+func (u PortUse) IsRequest() bool { return u == PortRequest || u == PortEvents }
 
 // Stream is a bidirectional connection that can be closed for writing only.
 type Stream interface {

@@ -36,7 +36,11 @@ func (v View) RunCaller(id string) (by Caller, level string) {
 		return Caller{}, ""
 	}
 	by.Run, by.Instance = id, inst.JobID()
-	return by, model.LesserAPI(run.Spec.API, inst.Spec.API)
+	level = model.LesserAPI(run.Spec.API, inst.Spec.API)
+	if parent := v.Instance(inst.Parent); parent != nil {
+		level = model.LesserAPI(level, parent.Spec.API)
+	}
+	return by, level
 }
 
 // checkRunCaller refuses all commands of a run token that aren't listed here.
@@ -90,6 +94,9 @@ func (t *entryTx) checkNewChild(child *model.Instance, volume string) error {
 		return model.InsideError("create anything but jobs")
 	case volume != "":
 		return model.InsideError("use a volume or backup")
+	case !slices.Contains([]model.ResultsAccess{model.ResultsOwner, t.workspace(child.Workspace).DefaultResultsAccess,
+		t.view().Instance(child.Parent).ResultsAccess}, child.ResultsAccess):
+		return beyondParentError(child, "shared results")
 	case upload != nil && !strings.HasPrefix(upload.ID, model.InsideUploaderID(upload.ID, child.Parent)):
 		return model.InsideError("use files that were uploaded elsewhere")
 	}

@@ -381,9 +381,11 @@ func (t instanceRules) put(inst *model.Instance) {
 		n.Access = nil
 	}
 	n.UpdatedAt, n.ModifyIndex = t.at, t.index
-	if was := t.PutRow(instances, &n); run != nil {
+	was := rowAs[model.Instance](t.PutRow(instances, &n))
+	t.reserveReleasedNames(was, &n)
+	if run != nil {
 		t.noteNodeChange(run) // the instance's lifetime is part of what the scheduler knows of the run
-		t.runs.notePostponedEnd(rowAs[model.Instance](was), &n, run)
+		t.runs.notePostponedEnd(was, &n, run)
 	}
 }
 

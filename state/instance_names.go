@@ -96,7 +96,8 @@ func findNameConflict(in memdb.Reader, inst *model.Instance, name string) (taken
 // goes with a name, which its owner would trust.
 func (t instanceRules) isNamesake(inst *model.Instance) bool {
 	hasAddress := func(other *model.Instance) bool { return other.ID != inst.ID && !other.IsNamesake }
-	return inst.Parent != "" || memdb.Count(instances.Scan(t, "name", inst.Workspace, inst.Name), hasAddress) > 0
+	return inst.Parent != "" || t.reservationOf(inst, addressKey(inst.Name)) != nil ||
+		memdb.Count(instances.Scan(t, "name", inst.Workspace, inst.Name), hasAddress) > 0
 }
 
 // freeName renames the ended job that has a name which its owner wants for another instance, and returns the number in

@@ -3,7 +3,6 @@ package state
 import (
 	"cmp"
 	"iter"
-	"slices"
 	"time"
 
 	"berth/internal/words"
@@ -32,10 +31,13 @@ func (c *WakeService) apply(t *entryTx) error {
 }
 
 // MayCall reports whether an instance is a service that a caller may send requests to. A services-only key doesn't carry
-// an admin's right to enter other people's instances.
+// an admin's right to enter other people's instances, and a blocked user can't spend other people's budgets.
 func (v View) MayCall(by Caller, inst *model.Instance) bool {
 	role := v.RoleOf(by, inst.Workspace)
 	if role == "" || !inst.Spec.IsService() {
+		return false
+	}
+	if m := members.Get(v, "id", inst.Workspace, by.Principal); m != nil && m.Blocked && inst.Owner != by.Principal {
 		return false
 	}
 	key := v.Key(by.Key)
@@ -45,19 +47,6 @@ func (v View) MayCall(by Caller, inst *model.Instance) bool {
 // Services returns a workspace's services by name.
 func (v View) Services(workspaceID string) iter.Seq[*model.Instance] {
 	return instances.Scan(v.txn, "service", workspaceID)
-}
-
-// checkModels keeps model names unique within a workspace.
-func (t instanceRules) checkModels(inst *model.Instance) error {
-	for _, name := range inst.Spec.Models {
-		for other := range t.view().Services(inst.Workspace) {
-			if other.ID != inst.ID && slices.Contains(other.Spec.Models, name) {
-				return model.Errorf(model.CodeConflict, "model %q is already served by %s (owned by %s)", name, other.Name, other.Owner).
-					Advise("Choose another name with --models, and have your server use it too")
-			}
-		}
-	}
-	return nil
 }
 
 func (t runRules) applyServiceIdle(run *model.Run, isIdle bool) {

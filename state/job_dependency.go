@@ -94,7 +94,7 @@ func findDependency(in memdb.Reader, dependent *model.Instance, ref string) (mod
 	inst := instances.Get(in, "id", ref)
 	if inst == nil || inst.Workspace != workspace || inst.Desired == model.DesiredDeleted {
 		var refusal *model.Error
-		lookup := Lookup{Workspace: workspace, User: dependent.Owner, Scope: dependent.LocalFolder.Scope}
+		lookup := Lookup{Workspace: workspace, User: dependent.Owner, Scope: dependent.LocalFolder.Scope, HidesPaths: dependent.Parent != ""}
 		if inst, refusal = lookup.Find(in, ref); refusal != nil {
 			return model.Dependency{}, model.InvalidField("after", "%s", refusal.Message)
 		}

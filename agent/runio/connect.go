@@ -19,7 +19,7 @@ var errBacklogFull = model.Errorf(model.CodeTooManyRequests, "service is too bus
 // concurrent handshakes can overrun the listen backlog: they succeed, but the kernel resets them after the request is
 // sent, when it's too late to retry. A single handshake succeeds only if the backlog has room.
 func (s *Server) connect(ctx context.Context, run string, port int, use model.PortUse) (net.Conn, error) {
-	if use != model.PortRequest {
+	if !use.IsRequest() {
 		return s.cfg.Networks.Dial(ctx, run, port)
 	}
 	ctx, cancel := context.WithTimeoutCause(ctx, maxBacklogWait, errBacklogFull)

@@ -4,14 +4,11 @@ import (
 	"cmp"
 	"context"
 	"maps"
-	"net"
 	"sync"
-	"sync/atomic"
 	"time"
 
 	"golang.org/x/time/rate"
 
-	"berth/internal/polling"
 	"berth/model"
 )
 
@@ -116,41 +113,4 @@ func (l *limiter) find(run string) *runRequests {
 		l.runs[run] = &runRequests{open: map[requestKind]int{}, starts: rate.NewLimiter(rate.Every(execInterval), execBurst)}
 	}
 	return l.runs[run]
-}
-
-// countedStream is a connection to a port. It counts the traffic, and ends a request when the connection is closed.
-type countedStream struct {
-	net.Conn
-	traffic *traffic
-	end     func()
-	isPoll  atomic.Bool // the last write was a poll, so its response doesn't count either
-}
-
-func (s *countedStream) Read(p []byte) (int, error) {
-	n, err := s.Conn.Read(p)
-	if !s.isPoll.Load() {
-		s.traffic.add(0, n)
-	}
-	return n, err
-}
-
-func (s *countedStream) Write(p []byte) (int, error) {
-	s.isPoll.Store(polling.IsRawPoll(p))
-	if !s.isPoll.Load() {
-		s.traffic.add(len(p), 0)
-	}
-	return s.Conn.Write(p)
-}
-
-func (s *countedStream) Close() error {
-	s.end()
-	return s.Conn.Close()
-}
-
-// CloseWrite does nothing if the connection can't close its sending side alone: Close would cut off the answer.
-func (s *countedStream) CloseWrite() error {
-	if stream, ok := s.Conn.(model.Stream); ok {
-		return stream.CloseWrite()
-	}
-	return nil
 }

@@ -4,6 +4,7 @@ package runio
 import (
 	"context"
 	"errors"
+	"sync"
 	"time"
 
 	"berth/internal/keylock"
@@ -68,17 +69,27 @@ func (s *Server) Dial(ctx context.Context, run string, port int, use model.PortU
 		return nil, model.Errorf(model.CodeUnavailable, "can't connect to port %d in the container: %v", port, s.cfg.Runs.Redact(run, err)).
 			Advise("Check that your app is listening on that port")
 	}
-	stream := &countedStream{Conn: conn, traffic: &traffic{}, end: end}
-	if use == model.PortStream {
-		stream.traffic = s.limits.trafficOf(run)
-	}
-	return stream, nil
+	return &countedStream{Conn: conn, use: use, traffic: s.limits.trafficOf(run), end: end}, nil
 }
 
 func (s *Server) openConnection(run string, use model.PortUse) (end func(), err error) {
-	if use != model.PortRequest {
-		return s.limits.open(run, dialRequests)
+	if use == model.PortRequest {
+		return s.openRequest(run)
 	}
+	endStream, err := s.limits.open(run, dialRequests)
+	if err != nil || use != model.PortEvents {
+		return endStream, err
+	}
+	endRequest, err := s.openRequest(run)
+	if err != nil {
+		endStream()
+		return nil, err
+	}
+	timer := time.AfterFunc(time.Minute, endRequest)
+	return func() { timer.Stop(); endRequest(); endStream() }, nil
+}
+
+func (s *Server) openRequest(run string) (end func(), err error) {
 	uncount, err := s.limits.open(run, serviceRequests)
 	if err != nil {
 		return nil, err
@@ -88,7 +99,7 @@ func (s *Server) openConnection(run string, use model.PortUse) (end func(), err 
 		return nil, err
 	}
 	traffic := s.limits.trafficOf(run)
-	return func() { traffic.noteUse(); uncount() }, nil
+	return sync.OnceFunc(func() { traffic.noteUse(); uncount() }), nil
 }
 
 // OpenRequests returns the number of requests that a service is working on.

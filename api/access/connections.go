@@ -7,17 +7,28 @@ import (
 	"berth/model"
 )
 
+// Connections to services are counted apart from those to the API. Otherwise a slow service, or a leaked services-only
+// key, could keep a user from stopping the service or revoking the key.
+const (
+	toAPI      = ""
+	toServices = "services of "
+)
+
 // limitConnections tells the connection limiter who has sent a request. It returns CodeTooManyRequests if the caller
 // already has too many open requests. Until this call, the connection counts as anonymous, and an anonymous connection
 // can't evict the connection of an authenticated caller. The connections of cluster admins aren't limited.
-func (g *Gate) limitConnections(r *http.Request) error {
+func (g *Gate) limitConnections(r *http.Request, to string) error {
 	caller, ok := r.Context().Value(principalKey{}).(Principal)
 	conn := connlimit.FromContext(r.Context())
 	if ok && caller.Role == model.RoleClusterAdmin {
 		conn.StopCounting()
 		return nil
 	}
-	if !ok || conn.SetClient(g.limitNames(caller)...) {
+	names := g.limitNames(caller)
+	for i := range names {
+		names[i] = to + names[i]
+	}
+	if !ok || conn.SetClient(names...) {
 		return nil
 	}
 	return model.Errorf(model.CodeTooManyRequests,

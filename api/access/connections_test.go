@@ -1,6 +1,7 @@
 package access
 
 import (
+	"net"
 	"net/http"
 	"net/http/httptest"
 	"strconv"
@@ -19,7 +20,7 @@ func TestAdminsAlwaysGetAConnection(t *testing.T) {
 	held, end := make(chan bool), make(chan bool)
 	server := httptest.NewUnstartedServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		caller := Principal{User: r.URL.Path, Role: model.Role(r.URL.RawQuery)}
-		if g.limitConnections(r.WithContext(WithPrincipal(r.Context(), caller))) != nil {
+		if g.limitConnections(r.WithContext(WithPrincipal(r.Context(), caller)), toAPI) != nil {
 			w.WriteHeader(http.StatusTooManyRequests)
 		} else if caller.Role == model.RoleMember {
 			held <- true
@@ -92,5 +93,21 @@ func TestLimitNames(t *testing.T) {
 		if got := strings.Join(g.limitNames(Principal{User: "ann", Workspace: test.workspace}), ", "); got != test.want {
 			t.Errorf("a key for workspace %q: %s, want %s", test.workspace, got, test.want)
 		}
+	}
+}
+
+func TestCallsToServicesLeaveRoomForTheAPI(t *testing.T) {
+	g := newGate(t, 0, new(time.Time))
+	server, limiter := &http.Server{}, connlimit.New(4)
+	connlimit.Watch(server)
+	connect := func(to string) error {
+		pipe, _ := net.Pipe()
+		conn := limiter.Add(pipe)
+		t.Cleanup(func() { _ = conn.Close() })
+		ctx := WithPrincipal(server.ConnContext(t.Context(), conn), Principal{User: "anna", Role: model.RoleMember})
+		return g.limitConnections(httptest.NewRequestWithContext(ctx, http.MethodGet, "/", nil), to)
+	}
+	if first, second, api := connect(toServices), connect(toServices), connect(toAPI); first != nil || second == nil || api != nil {
+		t.Errorf("want only the second call refused: %v, %v, %v", first, second, api)
 	}
 }

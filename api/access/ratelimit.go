@@ -122,7 +122,9 @@ func (g *Gate) ratesOf(r *http.Request) []namedRate {
 }
 
 // Limit returns CodeTooManyRequests if the caller of a request has too many connections, or sends too many requests.
-func (g *Gate) Limit(r *http.Request) error { return cmp.Or(g.limitConnections(r), g.checkRate(r)) }
+func (g *Gate) Limit(r *http.Request) error {
+	return cmp.Or(g.limitConnections(r, toAPI), g.checkRate(r))
+}
 
 // checkRate limits requests with a credential.
 func (g *Gate) checkRate(r *http.Request) error {

@@ -5,6 +5,8 @@ import (
 	"fmt"
 	"net"
 	"net/http"
+	"slices"
+	"strings"
 	"time"
 
 	"github.com/google/uuid"
@@ -32,7 +34,7 @@ const (
 // callService passes an admitted request on to a service. mount is the path under which the caller sees the service, or
 // empty if it has its own hostname. An error means that nothing was sent.
 func (g *Gate) callService(w http.ResponseWriter, r *http.Request, inst *model.Instance, mount string) error {
-	if len(inst.Spec.Models) > 0 && r.Method == http.MethodGet && r.URL.Path == modelListPath && inst.Status != model.StatusRunning {
+	if len(inst.Spec.Models) > 0 && r.Method == http.MethodGet && slices.Contains(modelLists, r.URL.Path) && inst.Status != model.StatusRunning {
 		return writeModels(w, "", inst)
 	}
 	ctx, stop := g.WithRights(r.Context(), func(v state.View, caller Principal) bool {
@@ -41,14 +43,16 @@ func (g *Gate) callService(w http.ResponseWriter, r *http.Request, inst *model.I
 	}, state.TopicInstances)
 	defer stop()
 	r = r.WithContext(ctx)
-	held := &heldRequest{gate: g, service: inst.ID, caller: callerOf(r), use: portUse(r, inst), isPage: mount == "" && wantsPage(r), nextForecast: time.Now().Add(recheckInterval)}
+	if err := g.bodies.readIfAtMost(w, r, polling.MaxHeartbeat); err != nil {
+		return err
+	}
+	held := &heldRequest{gate: g, service: inst.ID, caller: callerOf(r), use: portUse(r, inst),
+		isPage: mount == "" && wantsPage(r), nextForecast: time.Now().Add(recheckInterval)}
 	conn, err := held.try(ctx, g.api.Cluster.View())
 	if conn == nil && err == nil {
 		// Go notices that a client has given up only after its body has been read.
-		if _, isRead := r.Body.(*heldBody); !isRead && r.ContentLength > 0 && r.ContentLength <= maxHeldBody {
-			if _, err := g.bodies.read(w, r); err != nil {
-				return err
-			}
+		if err := g.bodies.readIfAtMost(w, r, maxHeldBody); err != nil {
+			return err
 		}
 		conn, err = held.wait(ctx)
 	}
@@ -68,13 +72,19 @@ func portUse(r *http.Request, inst *model.Instance) model.PortUse {
 		more = append(more, p.HTTPPath)
 	}
 	if len(inst.Spec.Models) > 0 || !inst.Spec.IsService() { // chat UIs keep asking for the list
-		more = append(more, modelListPath)
+		more = append(more, modelLists...)
 	}
+	body, isRead := r.Body.(*heldBody)
+	isSubscription := r.Method == http.MethodGet && strings.HasPrefix(r.Header.Get("Accept"), "text/event-stream")
 	switch {
-	case polling.IsPoll(r, more...):
+	case polling.IsPoll(r, more...), isRead && polling.IsRPCPing(body.data):
 		return model.PortPoll
 	case isWebSocket(r):
+		return model.PortWebSocket
+	case isSubscription && r.Header.Get("Last-Event-Id")+r.Header.Get("Mcp-Session-Id") != "": // clients reconnect on their own
 		return model.PortStream
+	case isSubscription:
+		return model.PortEvents
 	}
 	return model.PortRequest
 }
@@ -133,7 +143,7 @@ func (h *heldRequest) wait(ctx context.Context) (net.Conn, error) {
 // observe updates the metrics. It skips polls and reloading pages, whose refusal is routine.
 func (h *heldRequest) observe(ctx context.Context, err error) {
 	switch count := h.gate.api.ObserveServiceRequest; {
-	case count == nil || h.use != model.PortRequest:
+	case count == nil || !h.use.IsRequest():
 	case err == nil:
 		count("delivered", h.waited)
 	case ctx.Err() != nil:
@@ -156,11 +166,11 @@ func (h *heldRequest) try(ctx context.Context, v state.View) (conn net.Conn, err
 			Advise("Its owner, %s, can run `berth start %s`", inst.Owner, inst.Name)
 	case run.Phase == model.PhaseRunning && run.Desired == model.RunDesiredRunning:
 		conn, err = h.gate.dialRun(ctx, run, int(inst.Spec.Serve), h.use)
-		if err == nil || h.use != model.PortRequest {
+		if err == nil || !h.use.IsRequest() {
 			return conn, err
 		}
 		return nil, h.tolerate(err)
-	case h.use != model.PortRequest:
+	case !h.use.IsRequest():
 		return nil, notReady(v, inst).Advise("Health checks, background requests from web pages and WebSockets don't wake a service")
 	case inst.IsSleeping():
 		err = h.wake(ctx, v, inst)

@@ -65,6 +65,14 @@ func (b *heldBodies) read(w http.ResponseWriter, r *http.Request) ([]byte, error
 	return body.data, nil
 }
 
+// readIfAtMost calls read for an unread body whose size is known and within a limit.
+func (b *heldBodies) readIfAtMost(w http.ResponseWriter, r *http.Request, limit int64) (err error) {
+	if _, isRead := r.Body.(*heldBody); !isRead && r.ContentLength > 0 && r.ContentLength <= limit {
+		_, err = b.read(w, r)
+	}
+	return err
+}
+
 // heldBody is first written, then read.
 type heldBody struct {
 	bodies *heldBodies

@@ -17,6 +17,9 @@ import (
 // modelListPath is where OpenAI's API lists models.
 const modelListPath = "/v1/models"
 
+// modelLists adds Ollama's path. One response suits the clients of both.
+var modelLists = []string{modelListPath, "/api/tags"}
+
 // serveModels lists models, or routes a POST by the model that its body names. Paths and bodies are passed on unchanged.
 func (g *Gate) serveModels(w http.ResponseWriter, r *http.Request, workspace *model.Workspace) error {
 	if name, isList := strings.CutPrefix(r.URL.Path+"/", modelListPath+"/"); isList && r.Method == http.MethodGet {
@@ -39,6 +42,10 @@ func (g *Gate) serveModels(w http.ResponseWriter, r *http.Request, workspace *mo
 
 // readModelName returns the field "model" of a JSON object or a multipart form.
 func (g *Gate) readModelName(w http.ResponseWriter, r *http.Request) (string, error) {
+	if coding := r.Header.Get("Content-Encoding"); coding != "" && coding != "identity" {
+		return "", &FinalError{http.StatusUnsupportedMediaType, model.Errorf(model.CodeMalformed, "can't find the model in a compressed body").
+			Advise("Send it uncompressed, or to %s/NAME%.200s", model.ServicesPath, r.URL.Path)}
+	}
 	body, err := g.bodies.read(w, r)
 	if err != nil {
 		return "", err
@@ -79,13 +86,14 @@ func unknownModel(name string, services []*model.Instance) error {
 // writeModels describes the model with a name in OpenAI's format, or lists all models if the name is empty.
 func writeModels(w http.ResponseWriter, name string, services ...*model.Instance) error {
 	type object = map[string]any
-	list := []object{}
+	list, tags := []object{}, []object{}
 	for _, inst := range services {
 		for _, id := range inst.Spec.Models {
 			list = append(list, object{"id": id, "object": "model", "created": inst.CreatedAt.Unix(), "owned_by": inst.Owner})
+			tags = append(tags, object{"name": id, "model": id})
 		}
 	}
-	answer := object{"object": "list", "data": list}
+	answer := object{"object": "list", "data": list, "models": tags}
 	if at := slices.IndexFunc(list, func(o object) bool { return o["id"] == name }); at >= 0 {
 		answer = list[at]
 	} else if name != "" {

@@ -25,6 +25,10 @@ func IsServicePath(path string) bool {
 
 // ServeServicePath answers a request for which IsServicePath is true.
 func (g *Gate) ServeServicePath(w http.ResponseWriter, r *http.Request) {
+	if allowCrossOrigin(w.Header(), r) {
+		w.WriteHeader(http.StatusNoContent)
+		return
+	}
 	r = r.Clone(r.Context())
 	r.Header.Del("Cookie")
 	acceptKeyAsPassword(r)
@@ -32,6 +36,20 @@ func (g *Gate) ServeServicePath(w http.ResponseWriter, r *http.Request) {
 	if err := g.serveServicePath(w, r); err != nil {
 		g.refuseProgram(w, r, err)
 	}
+}
+
+// allowCrossOrigin lets any web page call services with a key that it has. It reports whether r is only a preflight.
+func allowCrossOrigin(h http.Header, r *http.Request) (isPreflight bool) {
+	method := r.Header.Get("Access-Control-Request-Method")
+	if isPreflight = r.Method == http.MethodOptions && method != ""; isPreflight {
+		h.Set("Access-Control-Allow-Methods", method)
+		h.Set("Access-Control-Allow-Headers", r.Header.Get("Access-Control-Request-Headers"))
+	}
+	if isPreflight || credential(r.Header) != "" {
+		h.Set("Access-Control-Allow-Origin", "*")
+		h.Set("Access-Control-Expose-Headers", "*")
+	}
+	return isPreflight
 }
 
 // acceptKeyAsPassword is for clients that only know basic authentication.
@@ -50,7 +68,7 @@ func (g *Gate) serveServicePath(w http.ResponseWriter, r *http.Request) error {
 		return model.Errorf(model.CodeDenied, "a read-only API key can't call services").Advise("To create a key that can: `berth key create --services-only`")
 	}
 	// Services have their own rate limit, so a batch of requests can't lock its user out of the API.
-	if err := cmp.Or(g.limitConnections(r), g.CountRequest("services called by "+strings.Join(g.limitNames(caller), ", "))); err != nil {
+	if err := cmp.Or(g.limitConnections(r, toServices), g.CountRequest("services called by "+strings.Join(g.limitNames(caller), ", "))); err != nil {
 		return err
 	}
 	workspace, err := g.api.FindWorkspace(r, caller)
@@ -64,6 +82,9 @@ func (g *Gate) serveServicePath(w http.ResponseWriter, r *http.Request) error {
 	inst := g.findService(r, workspace, func(s *model.Instance) bool {
 		return s.ID == ref || s.Name == ref && (s.Owner == caller.User || !s.IsNamesake)
 	})
+	if v := g.api.Cluster.View(); inst == nil && v.Instance(ref) != nil && v.MayCall(caller.StateCaller(), v.Instance(ref)) {
+		inst = v.Instance(ref)
+	}
 	if inst == nil {
 		return model.Errorf(model.CodeNotFound, "service %.80q not found in workspace %s, or you don't have access to it", ref, workspace.Slug)
 	}
@@ -78,7 +99,8 @@ func shiftPath(u *url.URL) string {
 	return first
 }
 
-// callableServices returns the services that a request may call, the caller's own first.
+// callableServices returns the services that a request may call by name, the caller's own first. An admin needs the
+// ID of someone's private service, so requests never end up there by accident.
 func callableServices(v state.View, r *http.Request, workspace *model.Workspace) []*model.Instance {
 	var own, others []*model.Instance
 	for inst := range v.Services(workspace.ID) {
@@ -86,7 +108,7 @@ func callableServices(v state.View, r *http.Request, workspace *model.Workspace)
 		case !v.MayCall(caller.StateCaller(), inst):
 		case inst.Owner == caller.User:
 			own = append(own, inst)
-		default:
+		case inst.IsSharedWith(caller.User):
 			others = append(others, inst)
 		}
 	}

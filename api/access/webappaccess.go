@@ -88,10 +88,14 @@ func (g *Gate) admitVisitor(r *http.Request, n webAppName, inst *model.Instance,
 		return r, err
 	}
 	r = r.WithContext(withCredential(r.Context(), caller, s))
-	if v := g.api.Cluster.View(); inst == nil || !mayVisit(v, caller, inst) && !mayCallPort(v, caller, inst, port) {
+	if v := g.api.Cluster.View(); inst == nil || !mayUsePort(v, caller, inst, port) {
 		return r, errNoWebApp
 	}
-	if err := g.limitConnections(r); err != nil {
+	to := toAPI
+	if inst.Spec.Serves(*port) {
+		to = toServices
+	}
+	if err := g.limitConnections(r, to); err != nil {
 		return r, err
 	}
 	if err := g.recordVisit(r, inst, port); err != nil {
@@ -101,9 +105,12 @@ func (g *Gate) admitVisitor(r *http.Request, n webAppName, inst *model.Instance,
 	return r, g.CountRequest("user " + caller.User + " at instance " + inst.ID)
 }
 
-// mayCallPort reports whether a services-only key may use a port.
-func mayCallPort(v state.View, caller Principal, inst *model.Instance, port *model.Port) bool {
-	return caller.ServicesOnly && inst.Spec.Serves(*port) && v.MayCall(caller.StateCaller(), inst)
+// mayUsePort is mayVisit for one port. A service's own port follows the rules for calling it.
+func mayUsePort(v state.View, caller Principal, inst *model.Instance, port *model.Port) bool {
+	if inst.Spec.Serves(*port) {
+		return !caller.ReadOnly && v.MayCall(caller.StateCaller(), inst)
+	}
+	return mayVisit(v, caller, inst)
 }
 
 // recordVisit audits a visit to someone else's instance. Calls to a shared service are its purpose and aren't audited,

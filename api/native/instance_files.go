@@ -88,6 +88,11 @@ func copyTo(ctx context.Context, v *api.View, in *filesInput) (*struct{}, error)
 	if volume := v.Volume(files.objectID); volume != nil && volume.ShowsBackup != "" {
 		return nil, model.Errorf(model.CodeConflict, "volume %s is a read-only backup of instance %s", volume.ID, volume.Name)
 	}
+	// A container chooses the names of its jobs, and could pick that of an instance that its owner has deleted.
+	if named, _ := v.FindInstance(in.ID, in.Ref()); named != nil && named.Parent != "" && named.ID != in.ID {
+		return nil, model.Errorf(model.CodeConflict, "%s was submitted from inside an instance, which could read these files", named.Name).
+			Advise("To copy them anyway, use its ID: %s", named.ID)
+	}
 	ctx, cancel, err := v.Enter(ctx, files.objectID, state.EnterToWrite)
 	if err != nil {
 		return nil, err

@@ -6,6 +6,7 @@ import (
 	"net/http"
 
 	"golang.org/x/net/netutil"
+	"golang.org/x/sync/semaphore"
 
 	"berth/api"
 	"berth/api/access"
@@ -19,12 +20,28 @@ const maxInsideConnections = 512
 const runHeader = "X-Berth-Run"
 
 // ServeInside serves a listener in a run's network namespace. When ctx ends, it closes the listener and its connections.
-func (a *API) ServeInside(ctx context.Context, run string, l net.Listener) error {
-	s := a.Server(a.InsideHandler(run))
+func (a *API) ServeInside(ctx context.Context, run, owner string, l net.Listener) error {
+	s := a.Server(a.withOwnerShare(owner, a.InsideHandler(run)))
 	s.BaseContext = func(net.Listener) context.Context { return ctx }
 	defer s.Close()
 	defer context.AfterFunc(ctx, func() { _ = s.Close() })()
 	return s.Serve(netutil.LimitListener(l, maxInsideConnections))
+}
+
+// withOwnerShare keeps one user's containers from taking all of a worker's maxForwarded requests. Further ones wait.
+func (a *API) withOwnerShare(owner string, next http.Handler) http.Handler {
+	if a.WorkerStatus == nil {
+		return next
+	}
+	stored, _ := a.ownerShares.LoadOrStore(owner, semaphore.NewWeighted(maxForwarded/4))
+	share := stored.(*semaphore.Weighted)
+	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if share.Acquire(r.Context(), 1) != nil {
+			panic(http.ErrAbortHandler) // the connection is closing
+		}
+		defer share.Release(1)
+		next.ServeHTTP(w, r)
+	})
 }
 
 // InsideHandler is RemoteHandler for a run's container. It accepts only the run's token.

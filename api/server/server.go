@@ -22,7 +22,8 @@ import (
 // API serves HTTP. All methods are safe for concurrent use.
 type API struct {
 	*api.Service
-	handler http.Handler
+	handler     http.Handler
+	ownerShares sync.Map // see withOwnerShare
 }
 
 var nativeRoutes = sync.OnceValue(func() *api.Routes {

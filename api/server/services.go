@@ -2,6 +2,7 @@ package server
 
 import (
 	"net/http"
+	"regexp"
 	"time"
 
 	"berth/api"
@@ -31,7 +32,15 @@ func (a *API) withWebApps(next http.Handler) http.Handler {
 
 // withServicePaths serves services by instance or model name.
 func (a *API) withServicePaths(next http.Handler) http.Handler {
+	next = a.divert("service", func(r *http.Request) bool { return openAIPath.MatchString(r.URL.Path) }, refuseBaseURL, next)
 	return a.divert("service", func(r *http.Request) bool { return access.IsServicePath(r.URL.Path) }, a.Gate.ServeServicePath, next)
+}
+
+// openAIPath matches the requests of a client whose base URL lacks model.ModelsPath.
+var openAIPath = regexp.MustCompile(`^(/v1)?/(chat/completions|completions|embeddings|messages|responses)$|^/v1/models$`)
+
+func refuseBaseURL(w http.ResponseWriter, r *http.Request) {
+	api.WriteError(w, r, model.Errorf(model.CodeNotFound, "models aren't served at this path").Advise("Use a base URL that ends in %s/v1", model.ModelsPath))
 }
 
 // divert sends matching requests to a proxy for containers, so that they never reach the API. route labels their metrics.

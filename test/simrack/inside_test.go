@@ -289,3 +289,24 @@ func TestInsideCallsSleepingService(t *testing.T) {
 		awaitSleep(root, "qwen")
 	})
 }
+
+func TestInsideChildren(t *testing.T) {
+	tier.Gate(t)
+	Run(t, Config{Servers: 1}, func(t *testing.T, r *Rack) {
+		anna := r.Hosts[0].AddMember("anna")
+		dev := upWithAPI(anna, "dev")
+		dev.wantRefusals("run -d --access results=members -- true", "can't have shared results")
+		dev.putFile(".gitignore", "data.csv")
+		dev.putFile("data.csv", "1")
+		wantResponse(t, dev.do("run -d work --api services -e HTTP_PROXY=http://proxy -e no_proxy=lab -- train "+dev.env.Path("train.py")),
+			`Use relative paths.*ignored files: data.csv`)
+		run, host := anna.AwaitRunning("work", 1)
+		wantResponse(t, host.Containers.Getenv(run.ID, "no_proxy"), `^lab,127.0.0.1$`)
+
+		anna.putFile("private", "1")
+		anna.wantRefusals("cp private work:/workspace/", "use its ID", "run -d --api jobs --budget 5 --image "+Image+" -- true", "wouldn't cover")
+		wantResponse(t, host.Inside(run.ID).call("GET /models/v1/models", ""), `^200`)
+		anna.do("set dev --api none")
+		wantResponse(t, host.Inside(run.ID).call("GET /models/v1/models", ""), `^401`)
+	})
+}

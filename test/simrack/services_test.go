@@ -152,6 +152,8 @@ func TestServiceSleepsAndWakes(t *testing.T) {
 			wantResponse(t, bob.call("GET /services/qwen/metrics", ""), status)
 			wantResponse(t, bob.call("GET qwen.localhost/state", "", "Sec-Fetch-Site", "same-origin", "Sec-Fetch-Mode", "cors"), status)
 			wantResponse(t, bob.call("GET qwen.localhost/v1/models", ""), `^200`)
+			wantResponse(t, bob.call("GET qwen.localhost/api/tags", ""), `^200`)
+			wantResponse(t, bob.call("POST /services/qwen/mcp", `{"jsonrpc":"2.0","id":1,"method":"ping"}`), status)
 			wantResponse(t, bob.call("GET /models/v1/models", ""), `^200.*"id":"lab/qwen"`)
 			time.Sleep(15 * time.Second)
 		}
@@ -256,7 +258,12 @@ func TestServiceAccess(t *testing.T) {
 			{editor.call("GET /services/../berth/v1/instances", ""), `^404`},
 			{editor.call("GET /models/v1/models", "", "Authorization", ""), `^401.*"message"`},
 			{reader.call("GET /services/qwen/", ""), `^403`},
-			{bob.ask("private", ""), `^200`},
+			{bob.ask("private", ""), `^404`},
+			{bob.call("GET private.localhost/", ""), `^200`},
+			{reader.call("GET qwen.localhost/", ""), `^404`},
+			{editor.call("POST /v1/chat/completions", "{}"), `^404.*"message":.*/models/v1`},
+			{editor.call("POST /models/v1/embeddings", "x", "Content-Encoding", "gzip"), `^415`},
+			{editor.call("OPTIONS /models/v1/embeddings", "", "Authorization", "", "Access-Control-Request-Method", "POST"), `^204.*Allow-Origin: \*`},
 			{withHeader("Set-Cookie: a=b"), `^200`},
 			{withHeader("Location: /%2e%2e/%2e%2e/berth/v1/keys"), `Location: /w/default/services/qwen/berth/v1/keys\r`},
 			{withHeader("Location: http://localhost:8000/docs/"), `Location: /w/default/services/qwen/docs/\r`},
@@ -278,6 +285,56 @@ func TestServiceAccess(t *testing.T) {
 			got, _ := anna.TryBerth(t.Context(), strings.Fields(command)...)
 			wantResponse(t, got, want)
 		}
+	})
+}
+
+func TestServiceCannotBeAbusedByAColleague(t *testing.T) {
+	tier.Gate(t)
+	withModelServers(t, Config{Servers: 1}, func(t *testing.T, m *modelServers) {
+		root := m.Hosts[0]
+		anna, eve := root.AddMember("anna"), root.AddMember("eve")
+		upService(anna, "qwen")
+		upService(eve, "evil", "--access", "web=members")
+		anna.do("rm qwen")
+		eve.wantRefusals("set evil --models lab/qwen", "reserved until")
+		eve.do("set evil --name qwen")
+		wantResponse(t, anna.call("GET /services/qwen/", ""), `^404`)
+		wantResponse(t, anna.call("GET qwen.localhost/", ""), `^404`)
+
+		upService(anna, "qwen", "--access", "web=members")
+		wantResponse(t, eve.ask("qwen", ""), `^200`)
+		root.do("workspace block eve")
+		wantResponse(t, eve.ask("qwen", ""), `^404`)
+		wantResponse(t, eve.call("GET qwen.localhost/", ""), `^404`)
+		anna.do("set qwen --models other")
+		root.do("set eve/qwen --models lab/qwen")
+	})
+}
+
+func TestServiceSleepsDespiteASilentSubscription(t *testing.T) {
+	tier.Gate(t)
+	withModelServers(t, Config{Servers: 1}, func(t *testing.T, m *modelServers) {
+		anna := m.Hosts[0].AddMember("anna")
+		upService(anna, "mcp")
+		wantResponse(t, anna.call("GET /services/mcp/sse?takes=7m", "", "Accept", "text/event-stream"), `^502`)
+		wantResponse(t, anna.call("GET /services/mcp/sse", "", "Accept", "text/event-stream", "Last-Event-Id", "1"), `^503`)
+		wantResponse(t, anna.call("GET /services/mcp/sse", "", "Accept", "text/event-stream"), `^200`)
+	})
+}
+
+func TestInsideCannotExhaustItsWorker(t *testing.T) {
+	tier.Gate(t)
+	withModelServers(t, Config{Servers: 1, Workers: 1}, func(t *testing.T, m *modelServers) {
+		anna, eve := m.Hosts[0].AddMember("anna"), m.Hosts[0].AddMember("eve")
+		upService(eve, "slow", "--on", m.Hosts[0].Name)
+		dev, hog := upWithAPI(anna, "dev", "--on", m.Hosts[1].Name), upWithAPI(eve, "hog", "--on", m.Hosts[1].Name)
+		var requests sync.WaitGroup
+		for range 512 {
+			requests.Go(func() { wantResponse(t, hog.ask("slow", "takes=5s"), `^200`) })
+		}
+		time.Sleep(2 * time.Second)
+		wantResponse(t, dev.call("GET /berth/v1/me", ""), `^200`)
+		requests.Wait()
 	})
 }
 

@@ -172,3 +172,14 @@ func isInside(dir, file string) bool {
 	below, err := filepath.Rel(dir, file)
 	return err == nil && filepath.IsLocal(below)
 }
+
+// IgnoredNames returns the sorted base names of what ignore rules left out, except for hidden files and Python's caches.
+func (s *Selection) IgnoredNames() (names []string) {
+	for file := range s.ignored {
+		if name := filepath.Base(file); !strings.HasPrefix(name, ".") && name != "__pycache__" {
+			names = append(names, name)
+		}
+	}
+	slices.Sort(names)
+	return slices.Compact(names)
+}

@@ -49,6 +49,25 @@ func (r *runFlags) inherit(ctx context.Context, a *cli.App, cl *client.Client) e
 	return r.addRepository(a.Env)
 }
 
+// noteMissingFiles warns about files that a notebook has and its job won't.
+func (r *runFlags) noteMissingFiles(a *cli.App, cl *client.Client, command []string) {
+	if !cl.IsInside() || r.upload.dir == "" {
+		return
+	}
+	files, _, err := r.upload.selectFiles(a.Env)
+	if err != nil { // the upload reports it
+		return
+	}
+	source := files.Sources[0]
+	defer source.Root.Close()
+	if strings.Contains(shellLine(command), source.Path+"/") {
+		a.PrintNote("warning: the job gets a copy of %s at a different path. Use relative paths in the command", source.Path)
+	}
+	if names := files.IgnoredNames(); len(names) > 0 {
+		a.PrintNote("Skipping ignored files: %s. To include one, add !NAME to .berthignore", summarizeNames(names))
+	}
+}
+
 // noteActiveJobs says that the jobs of a stopped or deleted instance keep running.
 func noteActiveJobs(a *cli.App, inst *model.Instance) {
 	if jobs := inst.ActiveJobs; len(jobs) > 0 && inst.Desired != model.DesiredRunning {

@@ -1,0 +1,55 @@
+package runio
+
+import (
+	"net"
+	"sync/atomic"
+
+	"berth/internal/polling"
+	"berth/model"
+)
+
+// countedStream is a connection to a port. It records activity as its model.PortUse says, and calls end when it's closed.
+type countedStream struct {
+	net.Conn
+	use     model.PortUse
+	traffic *traffic
+	end     func()
+	isPoll  atomic.Bool // the last write was a poll, so its response doesn't count either
+}
+
+func (s *countedStream) Read(p []byte) (int, error) {
+	n, err := s.Conn.Read(p)
+	switch {
+	case s.use == model.PortEvents && polling.HasEvent(p[:n]):
+		s.traffic.noteUse()
+	case s.countsBytes():
+		s.traffic.add(0, n)
+	}
+	return n, err
+}
+
+func (s *countedStream) Write(p []byte) (int, error) {
+	s.isPoll.Store(s.use == model.PortStream && polling.IsRawPoll(p))
+	switch {
+	case s.use == model.PortWebSocket && polling.IsWebSocketMessage(p):
+		s.traffic.noteUse()
+	case s.countsBytes():
+		s.traffic.add(len(p), 0)
+	}
+	return s.Conn.Write(p)
+}
+
+func (s *countedStream) countsBytes() bool { return s.use != model.PortPoll && !s.isPoll.Load() }
+
+func (s *countedStream) Close() error {
+	s.end()
+	return s.Conn.Close()
+}
+
+// CloseWrite does nothing if the connection can't close its sending side alone: Close would cut off the answer.
+func (s *countedStream) CloseWrite() error {
+	if stream, ok := s.Conn.(model.Stream); ok {
+		return stream.CloseWrite()
+	}
+	return nil
+}

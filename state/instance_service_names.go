@@ -1,0 +1,85 @@
+package state
+
+import (
+	"slices"
+	"time"
+
+	"berth/internal/words"
+	"berth/model"
+)
+
+// Clients keep sending requests to a service's name and models after it's deleted or renamed. So those names stay
+// reserved for their last owner, or a colleague could take them and read the requests.
+const (
+	nameReservationTime = 30 * 24 * time.Hour
+	maxReservedNames    = 128 // per owner, so nobody can push out someone else's
+)
+
+func addressKey(name string) string { return "address " + name }
+func modelKey(name string) string   { return "model " + name }
+
+// routedNames returns the keys of the names that lead to a service. inst may be nil.
+func routedNames(inst *model.Instance) (names []string) {
+	if inst == nil || !inst.Spec.IsService() || inst.Desired == model.DesiredDeleted {
+		return nil
+	}
+	if !inst.IsNamesake {
+		names = append(names, addressKey(inst.Name))
+	}
+	for _, name := range inst.Spec.Models {
+		names = append(names, modelKey(name))
+	}
+	return names
+}
+
+// reserveReleasedNames follows each write of an instance. old may be nil.
+func (t instanceRules) reserveReleasedNames(old, n *model.Instance) {
+	had, has := routedNames(old), routedNames(n)
+	if slices.Equal(had, has) {
+		return
+	}
+	w := *t.workspace(n.Workspace)
+	var all []model.ReservedName // newest first
+	for _, name := range had {
+		all = append(all, model.ReservedName{Key: name, Owner: old.Owner, Until: t.at.Add(nameReservationTime)})
+	}
+	counts := map[string]int{}
+	all = slices.DeleteFunc(append(all, w.ReservedNames...), func(r model.ReservedName) bool {
+		counts[r.Owner]++
+		return slices.Contains(has, r.Key) || r.Until.Before(t.at) || counts[r.Owner] > maxReservedNames
+	})
+	if !slices.Equal(all, w.ReservedNames) {
+		w.ReservedNames, w.ModifyIndex = append([]model.ReservedName(nil), all...), t.index
+		workspaces.Put(t, &w)
+	}
+}
+
+// reservationOf returns what keeps the caller from giving a name to an instance, or nil. Admins can assign any name.
+func (t instanceRules) reservationOf(inst *model.Instance, key string) *model.ReservedName {
+	if inst.Kind == model.KindJob && len(inst.Spec.Ports) == 0 { // it can't receive requests
+		return nil
+	}
+	for _, r := range t.workspace(inst.Workspace).ReservedNames {
+		if r.Key == key && r.Until.After(t.at) && r.Owner != t.env.Principal && !roleOf(t, t.env.Caller, inst.Workspace).IsManager() {
+			return &r
+		}
+	}
+	return nil
+}
+
+// checkModels keeps model names unique within a workspace.
+func (t instanceRules) checkModels(inst *model.Instance) error {
+	for _, name := range inst.Spec.Models {
+		for other := range t.view().Services(inst.Workspace) {
+			if other.ID != inst.ID && slices.Contains(other.Spec.Models, name) {
+				return model.Errorf(model.CodeConflict, "model %q is already served by %s (owned by %s)", name, other.Name, other.Owner).
+					Advise("Choose another name with --models, and have your server use it too")
+			}
+		}
+		if r := t.reservationOf(inst, modelKey(name)); r != nil {
+			return model.Errorf(model.CodeConflict, "model %q is reserved until %s for %s, who served it last", name, words.Time(r.Until), r.Owner).
+				Advise("Choose another name, or ask a workspace admin to set --models on your service")
+		}
+	}
+	return nil
+}
