@@ -23,7 +23,7 @@ const runHeader = "X-Berth-Run"
 func (a *API) ServeInside(ctx context.Context, run, owner string, l net.Listener) error {
 	s := a.Server(a.withOwnerShare(owner, a.InsideHandler(run)))
 	s.BaseContext = func(net.Listener) context.Context { return ctx }
-	defer s.Close()
+	defer func() { _ = s.Close() }()
 	defer context.AfterFunc(ctx, func() { _ = s.Close() })()
 	return s.Serve(netutil.LimitListener(l, maxInsideConnections))
 }

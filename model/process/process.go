@@ -23,7 +23,7 @@ const HelperPath = "/.berth/helper"
 // ResultsDirVariable tells berth's init which directory to keep as a job's results.
 const ResultsDirVariable = "BERTH_RESULTS_FROM"
 
-// SrunOptionalVariable, if set to 1, lets a job succeed after it has tried to call Slurm's srun.
+// SrunOptionalVariable can be set to 1 to let a job succeed after it has tried to call Slurm's srun.
 const SrunOptionalVariable = "SRUN_OPTIONAL"
 
 // SrunAdvice is for a job that failed because it called srun.

@@ -423,3 +423,31 @@ func TestServicesKeyOfAClusterAdmin(t *testing.T) {
 		}
 	})
 }
+
+func TestServiceOutlivesClusterEvents(t *testing.T) {
+	tier.Gate(t)
+	withModelServers(t, Config{Servers: 1, Workers: 1}, func(t *testing.T, m *modelServers) {
+		root, worker := m.Hosts[0], m.Hosts[1]
+		anna, bob := root.AddMember("anna"), root.AddMember("bob")
+		upService(anna, "qwen", "--gpus", "1", "--on", worker.Name, "--access", "web=members", "--max-duration", "1m")
+		time.Sleep(time.Minute)
+		anna.Await(`qwen anna SLEEPING`, "ps")
+
+		m.PowerOff(worker)
+		time.Sleep(time.Minute)
+		wantResponse(t, bob.ask("qwen", ""), `^503.*X-Should-Retry: false.*is queued`)
+		worker.Start()
+		anna.AwaitRunning("qwen", 2)
+		time.Sleep(time.Minute)
+
+		anna.do("set qwen --max-duration none")
+		wantResponse(t, bob.ask("qwen", ""), `^200`)
+		root.do("admin reservation create 4 --from +2m --for 10s --name class")
+		time.Sleep(3 * time.Minute)
+		anna.Await(`qwen anna SLEEPING`, "ps")
+
+		root.do("member rm anna")
+		wantResponse(t, bob.ask("qwen", ""), `^404`)
+		root.Await(`qwen \S+ STOPPED`, "ps", "-a")
+	})
+}
