@@ -85,10 +85,10 @@ func TestCIRecipe(t *testing.T) {
 		t.Fatal(err)
 	}
 	steps := regexp.MustCompile("```sh\n(.*)").FindAllStringSubmatch(string(recipe), -1)
+	// Under nohup, the client would inherit ignored signals. Handled ones are reset.
+	_, stopHandling := ossignal.NotifyContext(t.Context(), syscall.SIGHUP, syscall.SIGINT)
+	defer stopHandling()
 	for id, signal := range map[string]syscall.Signal{"term": syscall.SIGTERM, "int": syscall.SIGINT, "hup": syscall.SIGHUP, "kill": syscall.SIGKILL} {
-		if ossignal.Ignored(signal) { // under nohup
-			continue
-		}
 		start := func(step int) *exec.Cmd {
 			cmd := exec.CommandContext(t.Context(), "sh", "-c", steps[step][1])
 			cmd.Dir = project

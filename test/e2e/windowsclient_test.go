@@ -68,7 +68,8 @@ func (l *laptop) checkUp() {
 	l.write("My Project/src/new.py", "new")
 	below := l.client("up", "--trust")
 	below.Dir += "/src"
-	wantText(l.T, l.finish(below, "", 0), ": src/new.py", `--upload "C:\My Project"`)
+	wantText(l.T, l.finish(below, "", 0), "Synced 1 file to nb: src/new.py")
+	equal(l.T, "the synced file", l.run(0, "exec", "nb", "cat", "src/new.py"), "new")
 	l.write("clone/.berthignore", "\xff\xfea\x00")
 	for upload, want := range map[string]string{`..\users`: "only upload from its own directory", `\\server\share`: "another drive", ".": "must be UTF-8"} {
 		l.write("clone/berth.yaml", strings.Replace(cloned, "upload: .", "upload: "+upload, 1))
