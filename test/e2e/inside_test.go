@@ -45,7 +45,8 @@ func TestInside(t *testing.T) {
 	wantSetup(anna.sh("train", "echo second >deps && "+show), "second\n", true) // it doesn't trust the container's setup
 
 	const run = "berth run -f none --cpus 0.5 --memory 256MiB --storage 256MiB "
-	wantText(t, inside("berth image save dev env && "+run+`saved --image env --api services --access results=members -- 'echo $GIVEN $BERTH_TOKEN'`), "given-value berth_run_")
+	wantText(t, inside("berth image save dev env && "+run+`saved --image env --api services -- 'echo $GIVEN $BERTH_TOKEN'`), "given-value berth_run_")
+	anna.must("set", "saved", "--access", "results=members")
 	wantText(t, d.newPerson("bob").must("logs", "anna/saved").Stdout, "[redacted] [redacted]")
 
 	inside("(" + run + `minute --gpus 1 -- 'echo begun; sleep 60; cp deps $BERTH_RESULTS; exit 7'; echo status=$?) >/tmp/out 2>&1 </dev/null &`)
