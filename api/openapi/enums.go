@@ -258,6 +258,8 @@ var enums = map[string][]string{
 	"berth/model.PortUse": {
 		"poll",
 		"request",
+		"events",
+		"websocket",
 	},
 	"berth/model.RDMALink": {
 		"InfiniBand",
