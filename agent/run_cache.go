@@ -2,6 +2,7 @@ package agent
 
 import (
 	"context"
+	"errors"
 	"path/filepath"
 
 	"berth/agent/caches"
@@ -22,19 +23,22 @@ func (a *Agent) newCaches() *caches.Store {
 
 // promisedMiB returns the disk space that the volumes of active runs have yet to take.
 func (a *Agent) promisedMiB(ctx context.Context) (mib int64, err error) {
-	list, err := a.cfg.Volumes.List(ctx)
-	taken := map[string]int64{}
-	for _, v := range list {
-		taken[v.ID] = v.DiskMiB
-	}
+	sizes := map[string]int64{}
 	a.mu.Lock()
-	defer a.mu.Unlock()
 	for _, run := range a.view.assignments {
 		if !run.Phase.IsTerminal() {
-			mib += max(0, containerspec.DiskMiB(run)-taken[containerspec.DiskID(run.Run, containerspec.VolumeID(run))])
+			sizes[containerspec.DiskID(run.Run, containerspec.VolumeID(run))] = containerspec.DiskMiB(run)
 		}
 	}
-	return mib, err
+	a.mu.Unlock()
+	for id, sizeMiB := range sizes {
+		v, err := a.cfg.Volumes.Inspect(ctx, id)
+		if err != nil && !errors.Is(err, runtime.ErrNotFound) {
+			return 0, err
+		}
+		mib += max(0, sizeMiB-v.DiskMiB)
+	}
+	return mib, nil
 }
 
 // mountCache adds the run's cache to r, or the reason why the run has to do without it.

@@ -128,13 +128,11 @@ func removeInputs(ctx context.Context, disk string) error {
 
 // freeInputs deletes the inputs on a volume whose run has ended. A failure doesn't delay the end of the run.
 func (a *Agent) freeInputs(ctx context.Context, volume string) {
-	list, err := a.cfg.Volumes.List(ctx)
-	for _, v := range list {
-		if v.ID == volume && v.Mounted {
-			err = removeInputs(ctx, v.Path)
-		}
+	v, err := a.cfg.Volumes.Inspect(ctx, volume)
+	if v.Mounted {
+		err = removeInputs(ctx, v.Path)
 	}
-	if err != nil {
+	if err != nil && !errors.Is(err, runtime.ErrNotFound) {
 		a.warn("failed to delete inputs from finished run; will retry the next time a run uses the volume", err, "volume", volume)
 	}
 }

@@ -12,6 +12,7 @@ import (
 	"berth/gpu"
 	"berth/internal/message"
 	"berth/model"
+	"berth/runtime"
 )
 
 // After its container is gone, a run releases its network, its disk, and last its GPUs. Each action is repeated until it
@@ -66,15 +67,12 @@ func (a *Agent) reportIdleVolume(ctx context.Context, id string) {
 	if containerspec.IsTemporary(id) {
 		return
 	}
-	list, err := a.cfg.Volumes.List(ctx)
-	if err != nil {
+	switch v, err := a.cfg.Volumes.Inspect(ctx, id); {
+	case errors.Is(err, runtime.ErrNotFound):
+	case err != nil:
 		a.warn("failed to read disk usage of unmounted volume; keeping the full volume size reserved", err, "volume", id)
-		return
-	}
-	for _, v := range list {
-		if v.ID == id && !v.Mounted {
-			a.reports.Add(model.Report{Volumes: []model.VolumeReport{{ID: id, OnDisk: true, IdleMiB: max(1, v.DiskMiB)}}})
-		}
+	case !v.Mounted:
+		a.reports.Add(model.Report{Volumes: []model.VolumeReport{{ID: id, OnDisk: true, IdleMiB: max(1, v.DiskMiB)}}})
 	}
 }
 

@@ -2,7 +2,7 @@ package agent
 
 import (
 	"context"
-	"slices"
+	"errors"
 
 	"berth/agent/containerspec"
 	"berth/model"
@@ -71,8 +71,8 @@ func (w *worker) reportEndAndFaults(ctx context.Context, end *model.RunReport, i
 func (w *worker) reportEndAndVolume(ctx context.Context, end model.RunReport, a *model.Assignment) {
 	id := containerspec.VolumeID(a)
 	if id != "" && !a.Volume.OnDisk {
-		list, err := w.agent.cfg.Volumes.List(ctx)
-		end.HasNoVolume = err == nil && !slices.ContainsFunc(list, func(v runtime.Volume) bool { return v.ID == id })
+		_, err := w.agent.cfg.Volumes.Inspect(ctx, id)
+		end.HasNoVolume = errors.Is(err, runtime.ErrNotFound)
 	}
 	w.reportEnd(w.blameMissingSrun(&end))
 	if id != "" && w.progress.mountedDisk == "" { // otherwise the report follows the unmount

@@ -2,8 +2,8 @@ package agent
 
 import (
 	"context"
+	"errors"
 	"path/filepath"
-	"slices"
 
 	"berth/agent/containerspec"
 	"berth/agent/locks"
@@ -27,12 +27,12 @@ func (a *Agent) RunMetrics(ctx context.Context, request jobmetrics.Request) ([]j
 	a.mu.Unlock()
 	dirs := map[string]string{}
 	if len(runOn) > 0 {
-		list, err := a.cfg.Volumes.List(ctx)
+		list, err := a.cfg.Volumes.ListMounted(ctx)
 		if err != nil {
 			return nil, model.Errorf(model.CodeUnavailable, "node %s can't list its volumes: %v", a.cfg.Facts.Name, err)
 		}
 		for _, v := range list {
-			if run := runOn[v.ID]; run != "" && v.Mounted {
+			if run := runOn[v.ID]; run != "" {
 				dirs[run] = resultsDir(v.Path)
 			}
 		}
@@ -54,15 +54,15 @@ func (w *worker) saveMetrics(ctx context.Context, job *model.Assignment) {
 	if other := a.locks.TryLock(w.run, locks.Volume(id)); other != "" {
 		return
 	}
-	list, err := a.cfg.Volumes.List(ctx)
-	if at := slices.IndexFunc(list, func(v runtime.Volume) bool { return v.ID == id }); at >= 0 {
-		dir := list[at].Path
-		if !list[at].Mounted { // the host was restarted; unmountDisk follows
-			dir, err = a.cfg.Volumes.Mount(ctx, runtime.VolumeSpec{ID: id, SizeMiB: list[at].SizeMiB, IsUnreserved: true})
-		}
-		if err == nil {
-			err = a.results.Save(w.run, resultsDir(dir))
-		}
+	v, err := a.cfg.Volumes.Inspect(ctx, id)
+	if errors.Is(err, runtime.ErrNotFound) {
+		return
+	}
+	if err == nil && !v.Mounted { // the host was restarted; unmountDisk follows
+		_, err = a.cfg.Volumes.Mount(ctx, runtime.VolumeSpec{ID: id, SizeMiB: v.SizeMiB, IsUnreserved: true})
+	}
+	if err == nil {
+		err = a.results.Save(w.run, resultsDir(v.Path))
 	}
 	if err != nil {
 		a.warn("failed to save run metrics", err, "run", w.run)

@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"io/fs"
 	"os"
-	"slices"
 
 	"berth/agent/containerspec"
 	"berth/agent/hostcheck"
@@ -74,12 +73,10 @@ func (p *preparer) tryMount(ctx context.Context, image string, resources *contai
 		return err
 	}
 	if a.Volume.OnDisk {
-		list, err := volumes.List(ctx)
-		if err != nil {
-			return err
-		}
-		if !slices.ContainsFunc(list, func(v runtime.Volume) bool { return v.ID == a.Volume.ID }) {
+		if _, err := volumes.Inspect(ctx, a.Volume.ID); errors.Is(err, runtime.ErrNotFound) {
 			return errVolumeLost
+		} else if err != nil {
+			return err
 		}
 	}
 	user, err := p.agent.cfg.Runtime.ImageUser(ctx, image, a.Spec.ImageDigest)

@@ -31,7 +31,12 @@ type Volumes interface {
 	// Remove unmounts the volume and deletes all its data. Remove is idempotent. The error is
 	// ErrInUse, and nothing is deleted, while a process still uses files of the volume.
 	Remove(ctx context.Context, id string) error
-	// List returns all volumes of this host, ordered by id.
+	// Inspect returns one volume, or ErrNotFound.
+	Inspect(ctx context.Context, id string) (Volume, error)
+	// ListMounted returns the mounted volumes, ordered by id.
+	ListMounted(ctx context.Context) ([]Volume, error)
+	// List returns all volumes of this host, ordered by id. That includes those of completed jobs, so it's too slow to
+	// call for each run.
 	List(ctx context.Context) ([]Volume, error)
 
 	// Send writes the stream that changes base into the volume at one moment. Send delays no other call: Mount, Unmount,

@@ -1,7 +1,6 @@
 package disktransfer
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -44,19 +43,9 @@ func (s *Service) ReceiveStatus(ctx context.Context, file string) (model.Receive
 	if err != nil {
 		return model.ReceiveStatus{}, err
 	}
-	volume, err := s.findVolume(ctx, file)
+	volume, err := s.cfg.Volumes.Inspect(ctx, file)
 	if errors.Is(err, runtime.ErrNotFound) || o.receivers.Load() > 0 { // a volume is listed before it is durable
 		return model.ReceiveStatus{MiB: o.receivedMiB.Load()}, nil
 	}
 	return model.ReceiveStatus{MiB: volume.DiskMiB, IsComplete: err == nil}, s.explain(ctx, err)
-}
-
-func (s *Service) findVolume(ctx context.Context, id string) (runtime.Volume, error) {
-	list, err := s.cfg.Volumes.List(ctx)
-	for _, volume := range list {
-		if volume.ID == id {
-			return volume, nil
-		}
-	}
-	return runtime.Volume{}, cmp.Or(err, fmt.Errorf("volume %s is missing its disk file: %w", id, runtime.ErrNotFound))
 }

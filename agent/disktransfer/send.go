@@ -26,7 +26,7 @@ var ErrMoving = model.Errorf(model.CodeConflict, "volume is moving to another no
 // SendDisk implements model.DiskService.
 func (s *Service) SendDisk(ctx context.Context, id string, base io.Reader, stream io.Writer) error {
 	return s.call(ctx, orderKey{id, true}, func(ctx context.Context, o *order) error {
-		volume, err := s.findVolume(ctx, o.send.File)
+		volume, err := s.cfg.Volumes.Inspect(ctx, o.send.File)
 		if err != nil {
 			return err
 		}

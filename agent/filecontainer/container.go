@@ -5,7 +5,6 @@ import (
 	"errors"
 	"os"
 	"path/filepath"
-	"slices"
 	"time"
 
 	"berth/agent/containerspec"
@@ -21,12 +20,10 @@ func (s *Server) start(c *container) error {
 	if err := s.lock(c); err != nil {
 		return err
 	}
-	list, err := s.cfg.Volumes.List(c.ctx)
-	if err != nil {
-		return s.explain(c, err)
-	}
-	if !slices.ContainsFunc(list, func(v runtime.Volume) bool { return v.ID == c.disk.Volume }) {
+	if _, err := s.cfg.Volumes.Inspect(c.ctx, c.disk.Volume); errors.Is(err, runtime.ErrNotFound) {
 		return model.Errorf(model.CodeConflict, "volume %s (instance %s) is no longer on node %s", c.disk.Volume, c.disk.Name, s.cfg.Node)
+	} else if err != nil {
+		return s.explain(c, err)
 	}
 	image, err := s.cfg.Image(c.ctx, &c.disk)
 	if err != nil {

@@ -79,9 +79,11 @@ func (c *Collector) trimVolume(ctx context.Context, order model.TrimOrder) (mode
 		return report, errVolumeInUse
 	}
 	defer c.unlock(trimTask)
-	volume, err := c.findVolume(ctx, id)
-	if volume == nil {
-		return report, err // a missing volume isn't empty: the host may lack one of its disks for now
+	volume, err := c.Volumes.Inspect(ctx, id)
+	if errors.Is(err, runtime.ErrNotFound) {
+		return report, nil // a missing volume isn't empty: the host may lack one of its disks for now
+	} else if err != nil {
+		return report, err
 	}
 	ctx, cancel := context.WithTimeout(ctx, mountTimeout)
 	defer cancel()
@@ -93,7 +95,7 @@ func (c *Collector) trimVolume(ctx context.Context, order model.TrimOrder) (mode
 	if err := errors.Join(err, c.Volumes.Unmount(ctx, id)); err != nil {
 		return report, err
 	}
-	if volume, err = c.findVolume(ctx, id); volume != nil {
+	if volume, err = c.Volumes.Inspect(ctx, id); err == nil {
 		report.IdleMiB = max(1, volume.DiskMiB) // 0 would mean "unchanged"
 	}
 	return report, err
@@ -138,24 +140,10 @@ func isEmptyDir(root *os.Root, name string) bool {
 	return errors.Is(err, io.EOF)
 }
 
-// findVolume returns a volume of this host, or nil.
-func (c *Collector) findVolume(ctx context.Context, id string) (*runtime.Volume, error) {
-	list, err := c.Volumes.List(ctx)
-	if err != nil {
-		return nil, err
-	}
-	for i := range list {
-		if list[i].ID == id {
-			return &list[i], nil
-		}
-	}
-	return nil, nil
-}
-
 // checkMounted makes sure that the open directory dir is a volume, and not the empty directory below the mount. The
 // open root keeps the volume mounted.
 func (c *Collector) checkMounted(ctx context.Context, id, dir string, root *os.Root) error {
-	volume, err := c.findVolume(ctx, id)
+	volume, err := c.Volumes.Inspect(ctx, id)
 	if err != nil {
 		return err
 	}
@@ -163,7 +151,7 @@ func (c *Collector) checkMounted(ctx context.Context, id, dir string, root *os.R
 	if err != nil {
 		return err
 	}
-	if current, err := os.Stat(dir); err != nil || volume == nil || !volume.Mounted || !os.SameFile(opened, current) {
+	if current, err := os.Stat(dir); err != nil || !volume.Mounted || !os.SameFile(opened, current) {
 		return errors.Join(errors.New("volume was unmounted during cleanup"), err)
 	}
 	return nil

@@ -1,6 +1,7 @@
 package runtimetest
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -180,15 +181,36 @@ func (f *FakeVolumes) detach(id string, v *fakeVolume) error {
 // Sync implements runtime.Volumes.
 func (f *FakeVolumes) Sync(ctx context.Context, _ string) error { return f.enter(ctx, "Sync") }
 
+// Inspect implements runtime.Volumes.
+func (f *FakeVolumes) Inspect(ctx context.Context, id string) (runtime.Volume, error) {
+	list, err := f.list(ctx, "Inspect", func(other string) bool { return other == id })
+	if len(list) == 0 {
+		return runtime.Volume{}, cmp.Or(err, fmt.Errorf("volume %s is missing its disk file: %w", id, runtime.ErrNotFound))
+	}
+	return list[0], nil
+}
+
+// ListMounted implements runtime.Volumes.
+func (f *FakeVolumes) ListMounted(ctx context.Context) ([]runtime.Volume, error) {
+	return f.list(ctx, "ListMounted", func(id string) bool { return f.volumes[id].mounted })
+}
+
 // List implements runtime.Volumes.
 func (f *FakeVolumes) List(ctx context.Context) ([]runtime.Volume, error) {
-	if err := f.enter(ctx, "List"); err != nil {
+	return f.list(ctx, "List", func(string) bool { return true })
+}
+
+func (f *FakeVolumes) list(ctx context.Context, method string, isWanted func(id string) bool) ([]runtime.Volume, error) {
+	if err := f.enter(ctx, method); err != nil {
 		return nil, err
 	}
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	var list []runtime.Volume
 	for id, v := range f.volumes {
+		if !isWanted(id) {
+			continue
+		}
 		at := f.hidden(id)
 		if v.mounted {
 			at = f.path(id)

@@ -206,6 +206,17 @@ func (s *volumesSuite) list(t *testing.T) {
 	if disk := list[1].DiskMiB; disk < 3 || disk > 17 {
 		t.Errorf("a volume of 16 MiB with a file of 3 MiB takes %d MiB of the disk", disk)
 	}
+	if got, err := s.Volumes.ListMounted(t.Context()); err != nil || len(got) != 1 || got[0].Path != b {
+		t.Errorf("ListMounted = %v, %v, want vol-b", got, err)
+	}
+	if got, err := s.Volumes.Inspect(t.Context(), "vol-a"); err != nil || got != list[0] {
+		t.Errorf("Inspect = %v, %v, want %v", got, err, list[0])
+	}
+	for _, id := range []string{"vol-c", "", "../images/vol-a"} {
+		if _, err := s.Volumes.Inspect(t.Context(), id); !errors.Is(err, runtime.ErrNotFound) {
+			t.Errorf("Inspect(%q) = %v, want ErrNotFound", id, err)
+		}
+	}
 }
 
 func (s *volumesSuite) reopen(t *testing.T) {

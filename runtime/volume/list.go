@@ -1,25 +1,48 @@
 package volume
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"io/fs"
+	"maps"
+	"os"
 	"slices"
 	"strings"
 
+	"github.com/moby/sys/mountinfo"
 	"golang.org/x/sys/unix"
 
 	"berth/runtime"
 )
 
-// List implements runtime.Volumes. List doesn't wait for other calls: if another call changes a
-// volume at the same time, List returns the state before or after the change.
-func (v *Volumes) List(ctx context.Context) ([]runtime.Volume, error) {
-	if err := ctx.Err(); err != nil {
+// Inspect implements runtime.Volumes. Like the lists, it doesn't wait for other calls: if another call changes the
+// volume at the same time, Inspect returns the state before or after the change.
+func (v *Volumes) Inspect(ctx context.Context, id string) (runtime.Volume, error) {
+	mounted, err := v.findMounts()
+	if err != nil {
+		return runtime.Volume{}, err
+	}
+	list, err := v.describe(ctx, []string{id}, mounted)
+	if len(list) == 0 {
+		return runtime.Volume{}, cmp.Or(err, fmt.Errorf("volume %s is missing its disk file: %w", id, runtime.ErrNotFound))
+	}
+	return list[0], nil
+}
+
+// ListMounted implements runtime.Volumes.
+func (v *Volumes) ListMounted(ctx context.Context) ([]runtime.Volume, error) {
+	mounted, err := v.findMounts()
+	if err != nil {
 		return nil, err
 	}
-	entries, err := fs.ReadDir(v.images.FS(), ".")
+	return v.describe(ctx, slices.Sorted(maps.Keys(mounted)), mounted)
+}
+
+// List implements runtime.Volumes.
+func (v *Volumes) List(ctx context.Context) ([]runtime.Volume, error) {
+	entries, err := os.ReadDir(v.images.Name())
 	if err != nil {
 		return nil, fmt.Errorf("list volumes in %s: %w", v.dir, err)
 	}
@@ -27,16 +50,30 @@ func (v *Volumes) List(ctx context.Context) ([]runtime.Volume, error) {
 	if err != nil {
 		return nil, err
 	}
-	var list []runtime.Volume
+	var ids []string
 	for _, entry := range entries {
-		id, isImage := strings.CutSuffix(entry.Name(), imageSuffix)
-		if !isImage || !validID.MatchString(id) {
+		if id, isImage := strings.CutSuffix(entry.Name(), imageSuffix); isImage {
+			ids = append(ids, id)
+		}
+	}
+	slices.Sort(ids)
+	return v.describe(ctx, ids, mounted)
+}
+
+// describe returns those of the volumes that exist.
+func (v *Volumes) describe(ctx context.Context, ids []string, mounted map[string]*mountinfo.Info) ([]runtime.Volume, error) {
+	if err := ctx.Err(); err != nil {
+		return nil, err
+	}
+	var list []runtime.Volume
+	for _, id := range ids {
+		if !validID.MatchString(id) {
 			continue
 		}
 		var stat unix.Stat_t
-		err := unix.Stat(v.imagePath(entry.Name()), &stat)
+		err := unix.Stat(v.imagePath(id+imageSuffix), &stat)
 		if errors.Is(err, fs.ErrNotExist) {
-			continue // the volume was removed in the meantime
+			continue
 		}
 		if err != nil {
 			return nil, fmt.Errorf("volume %s: %w", id, err)
@@ -46,6 +83,5 @@ func (v *Volumes) List(ctx context.Context) ([]runtime.Volume, error) {
 			SizeMiB: stat.Size / mebibyte, DiskMiB: (stat.Blocks*sectorSize + mebibyte - 1) / mebibyte,
 		})
 	}
-	slices.SortFunc(list, func(a, b runtime.Volume) int { return strings.Compare(a.ID, b.ID) })
 	return list, nil
 }
