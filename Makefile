@@ -122,8 +122,8 @@ gpu-test: prepare-run build ## test berth on this machine's NVIDIA GPUs (output 
 pictures: prepare-full build ## save screenshots of every demo screen to docs/images
 	FONTCONFIG_FILE=$(CURDIR)/test/tools/pictures/fonts.conf go run ./test/tools/pictures
 
-bench: prepare-bench build ## run benchmarks and update docs/performance.md (options: STEPS="starts idle" AGAINST=COMMIT)
-	go run ./test/bench -against="$(AGAINST)" $(STEPS)
+bench: prepare-bench build ## run benchmarks and update docs/performance.md (option: STEPS="run sweep")
+	go run ./test/bench $(STEPS)
 
 TRACES ?= .testdata/traces
 

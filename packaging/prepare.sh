@@ -11,7 +11,7 @@
 #   test       + ssh, xz
 #   gate       + rsync, bindfs, promtool, nginx, aiosmtpd, systemd, a Chromium (on Ubuntu, install one yourself)
 #   full       + mmdebstrap, a font for pictures, Ansible, cloud-init, Wine, g++, micromamba (install it yourself)
-#   bench      the same as image, rsync and restic
+#   bench      the same as run, rsync, and for Nomad micromamba (install it yourself)
 #   image      the same as run, and mmdebstrap
 #   vm         the same as image, and qemu
 #   emulation  the same as image, and qemu for arm64
@@ -85,10 +85,9 @@ missing_packages() {
 	command -v ip >/dev/null || echo iproute2
 	[[ -e /bin/busybox ]] || echo busybox-static
 	command -v mkfs.ext4 >/dev/null || echo e2fsprogs # also has e2fsck and resize2fs
-	[[ $purpose == @(run|test|gate) ]] || command -v mmdebstrap >/dev/null || echo mmdebstrap
+	[[ $purpose == @(run|test|gate|bench) ]] || command -v mmdebstrap >/dev/null || echo mmdebstrap
 	if [[ $purpose == bench ]]; then
 		command -v rsync >/dev/null || echo rsync
-		command -v restic >/dev/null || echo restic
 	fi
 	if [[ $purpose == vm ]]; then
 		command -v qemu-system-x86_64 >/dev/null || echo qemu-system-x86

@@ -1,68 +1,84 @@
 package main
 
 import (
-	"context"
-	"errors"
 	"fmt"
 	"math/rand/v2"
-	"os"
-	"os/exec"
 	"path/filepath"
 	"strconv"
-	"time"
+	"syscall"
 )
 
-var (
-	repositoryFiles = sized(5000, 50)
-	editRounds      = sized(5, 1)
+// The tasks print how many edits they see.
+const (
+	editedFile = "0/7.py"
+	tasks      = "tasks:\n  check: grep -c edit " + editedFile + "\n  train: stamp; grep -c edit " + editedFile + "; sleep 0.5; stamp\n"
 )
 
-// measureEditLoop times `berth run TASK` after a one-file edit, from the command to the prompt. The baseline is a job
-// without an upload.
-func (h *host) measureEditLoop(ctx context.Context) ([]result, error) {
-	dir := filepath.Join(h.dir, "repository")
-	berth, err := filepath.Abs("bin/berth")
-	err = errors.Join(err, writeRepository(dir))
-	timeLine := func(line string) time.Duration {
-		cmd := exec.CommandContext(ctx, "sh", "-ec", line)
-		cmd.Dir, cmd.Env = dir, append(os.Environ(), "XDG_STATE_HOME="+filepath.Join(h.dir, "state"), "berth="+berth)
-		began := time.Now()
-		if text, runErr := cmd.CombinedOutput(); runErr != nil && err == nil {
-			err = fmt.Errorf("%s: %w: %s", line, runErr, text)
+// measureEditLoop edits one file of a repository before each run. The node has one GPU, so an array's tasks take turns.
+func measureEditLoop(b *bench) {
+	n := b.startNode(1)
+	n.prepareCtr()
+	writeRepository(b)
+	edits, file, mirror := 0, filepath.Join(b.project(), editedFile), filepath.Join(b.dir, "mirror")
+	edit := func() string {
+		writeFile(file, readFile(file)+"edit\n")
+		edits++
+		return strconv.Itoa(edits)
+	}
+	withBerth := func() float64 {
+		defer n.awaitRelease()
+		return b.timeOutput(n.berth("run check --trust"+jobFlags), edit())
+	}
+	withRsync := func() float64 {
+		want := edit()
+		return b.timeOutput(b.command("rsync", "-a", "--delete", "--exclude=.git", b.project()+"/", mirror), "") +
+			b.timeOutput(n.ctrRun("--rm --cwd /code --mount type=bind,dst=/code,options=rbind,src="+mirror, "grep -c edit "+editedFile), want)
+	}
+	b.interleave(1, withBerth, withRsync) // the first runs send everything
+	syscall.Sync()
+	times := b.interleave(11, withBerth, withRsync)
+	b.record(goalRerun, times[0], times[1])
+
+	var gaps, plain samples
+	for range sized(3, 1) {
+		gaps = append(gaps, measureGaps(n, edit())...)
+		plain = append(plain, b.interleave(5, n.timeCtrRun)[0]...)
+	}
+	b.record(goalIdleGPU, gaps, plain)
+}
+
+// measureGaps returns the times from the end of each task's command to the start of the next one's.
+func measureGaps(n node, edits string) (gaps samples) {
+	count := sized(6, 2)
+	name := n.run(fmt.Sprintf("run -d train -o name --trust --array 0-%d %s", count-1, jobFlags))
+	n.run("wait", name)
+	n.awaitRelease()
+	var previousEnd int64
+	for i := range count {
+		var start, end int64
+		var seen string
+		must(fmt.Sscan(n.run(fmt.Sprintf("logs %s_%d", name, i)), &start, &seen, &end))
+		expect("edits seen by the task", seen, edits)
+		expect("the tasks ran in order", start > previousEnd, true)
+		if i > 0 {
+			gaps = append(gaps, float64(start-previousEnd)/1e9)
 		}
-		return time.Since(began)
+		previousEnd = end
 	}
-	run := `"$berth" --socket ` + h.socket() + " run --image " + imageName + " --gpus 0 --cpus 1 --memory 256MiB --storage 256MiB "
-	timeLine("echo 'tasks: {check: grep edit 0/7.py -c}' >berth.yaml; echo edit >>0/7.py; git init -q; git add .")
-	first := timeLine(run + "check --trust")
-	var edited, plain []time.Duration
-	for round := range editRounds {
-		timeLine("echo edit >>0/7.py")
-		edited = append(edited, timeLine(fmt.Sprintf(`test "$(%s check)" = %d`, run, round+2))) // the job must see the edit
-		plain = append(plain, timeLine(run+"-f none -- true"))
-	}
-	if err != nil {
-		return nil, err
-	}
-	name := fmt.Sprintf("Rerun a task after editing 1 of %s files, vs. a job without an upload", count(repositoryFiles))
-	return []result{
-		newResult(name, median(edited), "ms").beside(median(plain)).ratioAtMost(2),
-		newResult("… first run, which uploads everything", first.Seconds()*1000, "ms"),
-	}, nil
+	return gaps
 }
 
 // writeRepository writes files of 5.5 KiB that compress about as well as source code.
-func writeRepository(dir string) error {
+func writeRepository(b *bench) {
 	random := rand.New(rand.NewPCG(1, 2))
-	for i := range repositoryFiles {
+	for i := range sized(5000, 50) {
 		var text []byte
 		for len(text) < 5632 {
 			text = fmt.Appendf(text, "value_%d = compute(%d)\n", random.IntN(1000), random.IntN(100_000))
 		}
-		file := filepath.Join(dir, strconv.Itoa(i/100), strconv.Itoa(i)+".py")
-		if err := errors.Join(os.MkdirAll(filepath.Dir(file), 0o700), os.WriteFile(file, text, 0o600)); err != nil {
-			return err
-		}
+		writeFile(fmt.Sprintf("%s/%d/%d.py", b.project(), i/100, i), string(text))
 	}
-	return nil
+	writeFile(filepath.Join(b.project(), "berth.yaml"), tasks)
+	b.output(b.command("git", "-C", b.project(), "init"))
+	b.output(b.command("git", "-C", b.project(), "add", "."))
 }

@@ -1,35 +1,29 @@
-// Command bench benchmarks berth on this machine. Each timing is paired with a baseline from the same run, such as
-// plain containerd or bare Raft. It prints a table and writes build/bench.json and build/cost.svg. A full run with no
-// failures also updates docs/performance.md. With arguments, it runs only the steps whose names contain one of them,
-// and writes no JSON.
+// Command bench measures what users wait for, next to a peer or a physical limit on the same machine. Its arguments
+// are the steps to run (default: all). See DESIGN.md.
 //
-// It requires root and the binaries from "make build". It fails on errors, never on slow results. Every step cleans up
-// after itself, even if interrupted.
+// It requires root and the binaries from "make build". It fails if a step couldn't measure, never on a slow result.
 package main
 
 import (
 	"context"
 	"errors"
-	"flag"
 	"fmt"
 	"os"
+	"os/exec"
 	"os/signal"
+	"slices"
+	"strings"
 	"syscall"
 	"time"
 )
 
-const output = "build/bench.json"
-
-// Environment variables.
 const (
-	profileEnv = "BERTH_BENCH_PROFILE" // path for a CPU profile of the last step; steps for memory also write PATH.heap
-	tinyEnv    = "BERTH_BENCH_TINY"    // not empty: the steps only show that they work, and their figures mean nothing
-	stepEnv    = "BERTH_BENCH_STEP"    // set by this program: the step that the process runs
+	tinyEnv = "BERTH_BENCH_TINY" // if set, the steps only show that they work, and their numbers mean nothing
+	stepEnv = "BERTH_BENCH_STEP" // set by this program: the step that the process runs
 )
 
 var isTiny = os.Getenv(tinyEnv) != ""
 
-// sized returns the size of a measurement.
 func sized[T any](full, tiny T) T {
 	if isTiny {
 		return tiny
@@ -38,10 +32,8 @@ func sized[T any](full, tiny T) T {
 }
 
 func main() {
-	against := flag.String("against", "", "a commit whose steps run in turns with those of this tree, as the baseline")
-	flag.Parse()
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
-	err := run(ctx, *against, flag.Args())
+	err := run(ctx, os.Args[1:])
 	stop()
 	if err != nil {
 		fmt.Fprintln(os.Stderr, "bench:", err)
@@ -49,50 +41,42 @@ func main() {
 	}
 }
 
-func run(ctx context.Context, against string, words []string) error {
-	if name := os.Getenv(stepEnv); name != "" {
-		return runStep(ctx, name)
+func run(ctx context.Context, names []string) (failures error) {
+	all := stepNames()
+	if i := slices.Index(all, os.Getenv(stepEnv)); i >= 0 {
+		return steps[i].runAndSave(ctx)
 	}
-	selected, err := selectSteps(words)
-	if err != nil {
-		return err
+	if len(names) == 0 {
+		names = all
 	}
-	measure := measureStep
-	if against != "" {
-		other, err := buildCommit(ctx, against)
-		if err != nil {
-			return err
+	for _, name := range names {
+		if !slices.Contains(all, name) {
+			return fmt.Errorf("unknown step %q (steps: %s)", name, strings.Join(all, " "))
 		}
-		measure = other.compare
+		_ = os.Remove(reportFile(name)) // a failed step must not show an earlier result
 	}
-	results, err := measureAll(ctx, selected, measure)
-	err = errors.Join(err, printTable(os.Stdout, results))
-	if against != "" || isTiny || ctx.Err() != nil {
-		return err
+	for _, name := range names {
+		began := time.Now()
+		if err := runInOwnProcess(ctx, name); err != nil {
+			failures = errors.Join(failures, fmt.Errorf("step %s failed: %w", name, err))
+		}
+		if ctx.Err() != nil {
+			return errors.New("interrupted")
+		}
+		fmt.Fprintf(os.Stderr, "bench: %s took %.0fs\n", name, time.Since(began).Seconds())
 	}
-	if err = errors.Join(err, writePlot(results)); len(words) > 0 {
-		return err
+	measured, _ := loadReports(names)
+	fmt.Print(formatTable(measured.Results))
+	if whole, isComplete := loadReports(all); isComplete && !isTiny {
+		return errors.Join(failures, writePage(whole))
 	}
-	if err = errors.Join(err, writeJSON(output, results)); err != nil {
-		return err
-	}
-	return writePage(ctx, results)
+	return failures
 }
 
-// measureAll goes on after a failed step, which gets a row that says so.
-func measureAll(ctx context.Context, selected []step, measure func(context.Context, step) ([]result, error)) (all []result, failures error) {
-	for _, s := range selected {
-		began := time.Now()
-		fmt.Fprintf(os.Stderr, "bench: %s …", s.name)
-		results, err := measure(ctx, s)
-		fmt.Fprintf(os.Stderr, " %.1f s\n", time.Since(began).Seconds())
-		if all = append(all, results...); ctx.Err() != nil {
-			return all, errors.Join(failures, errors.New("interrupted; no file was written"))
-		}
-		if err != nil {
-			all = append(all, newResult("FAILED: "+s.name, 0, "–").with("no error", false))
-			failures = errors.Join(failures, fmt.Errorf("%s: %w", s.name, err))
-		}
-	}
-	return all, failures
+// runInOwnProcess keeps a step's garbage and crashes away from the other steps.
+func runInOwnProcess(ctx context.Context, step string) error {
+	cmd := exec.CommandContext(ctx, "/proc/self/exe")
+	cmd.Env, cmd.Stderr = append(os.Environ(), stepEnv+"="+step), os.Stderr
+	cmd.Cancel = func() error { return cmd.Process.Signal(os.Interrupt) } // so that it cleans up
+	return cmd.Run()
 }

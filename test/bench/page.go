@@ -1,58 +1,81 @@
 package main
 
 import (
-	"context"
+	"errors"
 	"fmt"
 	"os"
-	"os/exec"
-	goruntime "runtime"
 	"strings"
-	"time"
 )
 
-// The page with the figures, and the plot that it shows.
 const (
-	pageFile     = "docs/performance.md"
-	pagePlotFile = "docs/images/cost.svg"
+	pageFile = "docs/performance.md"
+
+	// A run replaces the text between these lines.
+	tableBegin = "<!-- make bench: begin -->\n"
+	tableEnd   = "<!-- make bench: end -->\n"
 )
 
-// figuresBegin is the beginning of the part of the page that a run replaces.
-const figuresBegin = "\nThese results are from "
-
-// writePage replaces the figures and the plot of the page by those of one whole run.
-func writePage(ctx context.Context, results []result) error {
+func writePage(r report) error {
 	old, err := os.ReadFile(pageFile)
 	if err != nil {
 		return err
 	}
-	plot, err := os.ReadFile(plotFile)
+	page, err := replaceTable(string(old), r)
 	if err != nil {
 		return err
 	}
-	commit, err := exec.CommandContext(ctx, "git", "describe", "--always", "--dirty").Output()
-	if err != nil {
-		return fmt.Errorf("name the commit: %w", err)
-	}
-	origin := fmt.Sprintf("a single run of commit %s on %s, with %d CPUs (%s)",
-		strings.TrimSpace(string(commit)), time.Now().Format(time.DateOnly), goruntime.NumCPU(), goruntime.GOARCH)
-	if err := os.WriteFile(pagePlotFile, plot, 0o644); err != nil {
-		return err
-	}
-	return os.WriteFile(pageFile, []byte(replaceFigures(string(old), origin, results)), 0o644)
+	return errors.Join(os.WriteFile(pageFile, []byte(page), 0o644),
+		os.WriteFile("docs/images/waits.svg", []byte(drawPlot(r.Results, lightTheme)), 0o644),
+		os.WriteFile("docs/images/waits-dark.svg", []byte(drawPlot(r.Results, darkTheme)), 0o644))
 }
 
-// replaceFigures returns the page with its introduction, and a new table.
-func replaceFigures(old, origin string, results []result) string {
-	introduction, _, _ := strings.Cut(old, figuresBegin)
-	var page strings.Builder
-	fmt.Fprintf(&page, "%s%s%s.\n\n| Benchmark | Result | Baseline | Ratio | Goal | Met |\n|---|---|---|---|---|---|\n", introduction, figuresBegin, origin)
-	for _, r := range results {
-		met := ""
-		if r.Met != nil {
-			met = map[bool]string{true: "yes", false: "**no**"}[*r.Met]
-		}
-		cells := []string{r.Name, quantity(r.Value, r.Unit), baselineCell(r), ratioCell(r), goalCell(r), met}
-		page.WriteString("| " + strings.Join(cells, " | ") + " |\n")
+func replaceTable(page string, r report) (string, error) {
+	before, rest, _ := strings.Cut(page, tableBegin)
+	_, after, ok := strings.Cut(rest, tableEnd)
+	if !ok {
+		return "", fmt.Errorf("%s has no markers around its table", pageFile)
 	}
-	return page.String()
+	return before + tableBegin + "\n" + formatTable(r.Results) + "\nMeasured at " + strings.Join(r.Origins, " and ") + ".\n\n" + tableEnd + after, nil
+}
+
+// formatTable returns Markdown.
+func formatTable(results []result) string {
+	var table strings.Builder
+	table.WriteString("| | What | berth | Compared with | Ratio | Goal |\n|--:|---|--:|---|--:|---|\n")
+	for _, r := range results {
+		g := goals[r.Goal]
+		var peers []string
+		for _, p := range r.peers() {
+			peers = append(peers, p.Name+": "+g.unit.format(p.Samples))
+		}
+		sign, ratio, verdict := "≤", "", "not compared"
+		if g.unit == perSecond {
+			sign = "≥"
+		}
+		if len(r.Baseline) > 0 {
+			if ratio, verdict = fmt.Sprintf("%.2f", r.ratio()), "met"; !r.isMet() {
+				verdict = "**not met**"
+			}
+		}
+		fmt.Fprintf(&table, "| %d | %s | %s | %s | %s | %s %g, %s |\n",
+			r.Goal, g.what, g.unit.format(r.Berth), strings.Join(peers, "; "), ratio, sign, g.limit, verdict)
+	}
+	return table.String()
+}
+
+// format returns the median.
+func (u unit) format(s samples) string {
+	if len(s) == 0 {
+		return "unavailable"
+	}
+	switch value := s.median(); {
+	case u == pieces:
+		return fmt.Sprint(value)
+	case u == perSecond:
+		return fmt.Sprintf("%.0f/s", value)
+	case value < 0.9995:
+		return fmt.Sprintf("%.0f ms", value*1000)
+	default:
+		return fmt.Sprintf("%.3g s", value)
+	}
 }

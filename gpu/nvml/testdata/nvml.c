@@ -42,8 +42,7 @@
 //   event_poll_ms    time between two looks for an event: 5
 // nvml_mig.c has the keys of MIG, and nvml_checks.c those of settings, fabric, PCIe and wear.
 //
-// -DOLD leaves out the functions that old drivers lack. With -DSTILL the stub reads
-// control only once, when it is loaded, so that benchmarks don't measure the reads.
+// -DOLD leaves out the functions that old drivers lack.
 #include <signal.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -59,19 +58,7 @@ static const char *path(const char *name) {
 	return buf;
 }
 
-#ifdef STILL
-static char still[1024];
-__attribute__((constructor)) static void load(void) {
-	FILE *f = fopen(path("control"), "r");
-	if (!f)
-		return;
-	still[fread(still, 1, sizeof still - 1, f)] = 0;
-	fclose(f);
-}
-static FILE *control(void) { return fmemopen(still, strlen(still), "r"); }
-#else
 static FILE *control(void) { return fopen(path("control"), "r"); }
-#endif
 
 enum { MAX_VALUES = 16 };
 struct values { int n; char text[MAX_VALUES][128]; };
@@ -379,8 +366,8 @@ EXPORT nvmlReturn_t nvmlDeviceGetSupportedEventTypes(nvmlDevice_t d, unsigned lo
 EXPORT nvmlReturn_t nvmlDeviceRegisterEvents(nvmlDevice_t d, unsigned long long types, nvmlEventSet_t s) { WHOLE(d); return NVML_SUCCESS; }
 EXPORT nvmlReturn_t nvmlEventSetWait_v2(nvmlEventSet_t s, nvmlEventData_t *e, unsigned int timeout) {
 	ENTER();
-	// The real library sleeps until the driver has an event. Benchmarks of an idle
-	// process set a long event_poll_ms, because the stub has to poll.
+	// The real library sleeps until the driver has an event. Long-running
+	// tests set a long event_poll_ms, because the stub has to poll.
 	unsigned int step = number("event_poll_ms", HOST, 5);
 	for (unsigned int waited = 0;; waited += step) {
 		FILE *f = fopen(path("event"), "r");
