@@ -1,11 +1,10 @@
-// Package chunks represents a volume image as a list of SHA-256 chunk hashes, and implements the stream that turns one
+// Package chunks represents a volume image as a list of BLAKE3 chunk hashes, and implements the stream that turns one
 // list into another. Moves, backups and restores all use it.
 package chunks
 
 import (
 	"bufio"
 	"bytes"
-	"crypto/sha256"
 	"encoding/binary"
 	"errors"
 	"fmt"
@@ -13,6 +12,8 @@ import (
 	"iter"
 	"maps"
 	"slices"
+
+	"github.com/zeebo/blake3"
 )
 
 // Size is the size of a chunk in bytes. So a size in MiB is a number of chunks.
@@ -21,8 +22,9 @@ const Size = 1 << 20
 // ErrInvalid reports a list or a stream that is damaged, or larger than allowed.
 var ErrInvalid = errors.New("data is corrupt")
 
-// Sum is the SHA-256 sum of a chunk. The zero value stands for a chunk of zeros.
-type Sum [sha256.Size]byte
+// Sum is the BLAKE3 sum of a chunk. The zero value stands for a chunk of zeros. SHA-256 would take a third
+// of a move's CPU time on processors without instructions for it.
+type Sum [32]byte
 
 var zeros [Size]byte
 
@@ -31,7 +33,7 @@ func SumOf(data []byte) Sum {
 	if len(data) == 0 || bytes.Equal(data, zeros[:]) {
 		return Sum{}
 	}
-	return sha256.Sum256(data)
+	return blake3.Sum256(data)
 }
 
 const pageLength = 256
@@ -116,9 +118,9 @@ func (l *List) Encode(w io.Writer) error {
 	return errors.Join(entry{Index: endIndex}.write(out), out.Flush())
 }
 
-// Sum returns the SHA-256 sum of the encoded list, which identifies the content of the image.
+// Sum returns the BLAKE3 sum of the encoded list, which identifies the content of the image.
 func (l *List) Sum() Sum {
-	h := sha256.New()
+	h := blake3.New()
 	_ = l.Encode(h) // a hash never fails
 	return Sum(h.Sum(nil))
 }
