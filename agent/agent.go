@@ -7,6 +7,7 @@
 package agent
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -160,7 +161,7 @@ func New(cfg Config) (*Agent, error) {
 	}
 	a := &Agent{
 		uploads:      store,
-		backups:      backupstore.NewDir(BackupsDir(cfg.Dir)),
+		backups:      cmp.Or(cfg.Backups, backupstore.NewDir(BackupsDir(cfg.Dir))),
 		cfg:          cfg,
 		checkpoint:   file,
 		locks:        locks.New(),

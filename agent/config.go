@@ -13,6 +13,7 @@ import (
 	"berth/agent/guard"
 	"berth/agent/hostcheck"
 	"berth/agent/pathprobe"
+	"berth/backupstore"
 	"berth/internal/message"
 	"berth/model"
 	"berth/runtime"
@@ -38,6 +39,8 @@ type Config struct {
 	Facts    model.NodeFacts // static part; the agent adds runtime, driver and publish address
 	// Storage returns the disk space for all volumes together in MiB; nil: as in Facts.
 	Storage func() (int64, error)
+	// Backups has the backups that this node keeps for others; nil: the store in BackupsDir.
+	Backups *backupstore.Dir
 	// DiskSpace returns the space of the disk with the volumes; nil: the space of mounted volumes is
 	// reserved, so that writes of containers succeed even if the disk gets full.
 	DiskSpace func() (hostcheck.DiskSpace, error)
@@ -115,7 +118,7 @@ func (a *Agent) Reconfigure(s Settings) {
 	a.hubCaches.Store(&s.HubCaches)
 	a.devices.SetTolerated(s.Tolerate)
 	a.collector.SetLimits(s.Images, cmp.Or(s.MaxLogBytes, defaultMaxLogBytes))
-	a.collector.Wake()
+	a.collector.Sweep()
 	a.refusesMemberImages.Store(s.RefusesMemberImages)
 	a.checkHardwareNow()
 }

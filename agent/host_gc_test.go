@@ -132,6 +132,7 @@ func TestVolumesAreDeletedAsOrdered(t *testing.T) {
 			t.Fatal(err)
 		}
 		release := h.volumes.Hold("other")
+		advance(gc.Interval) // a sweep unmounts it
 		c.deleteVolumes("volume-1", "other", "never-made")
 		waitIdle()
 		said := map[string]string{}

@@ -14,6 +14,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"berth/internal/disktally"
 	"berth/internal/durablefile"
 	"berth/internal/words"
 	"berth/model"
@@ -31,6 +32,9 @@ type Dir struct {
 	root   string
 	statfs func(string, *unix.Statfs_t) error
 
+	findFolders sync.Once
+	size        disktally.Tally // of the folders with objects
+
 	mu       sync.Mutex      // also keeps Delete from removing a folder that Put is about to use
 	unsynced map[string]bool // folders with new entries
 }
@@ -41,6 +45,29 @@ func NewDir(root string) *Dir {
 }
 
 func (d *Dir) pathOf(name string) string { return filepath.Join(d.root, name) }
+
+// Bytes returns the size of all objects. Only the first call reads the whole store.
+func (d *Dir) Bytes() int64 {
+	d.findFolders.Do(func() { d.addFolders(d.root) })
+	return d.size.Bytes()
+}
+
+func (d *Dir) addFolders(folder string) {
+	dir, err := os.Open(folder)
+	if err != nil {
+		return
+	}
+	defer dir.Close()
+	for entries, _ := dir.ReadDir(1024); len(entries) > 0; entries, _ = dir.ReadDir(1024) {
+		for _, entry := range entries {
+			if entry.IsDir() {
+				d.addFolders(filepath.Join(folder, entry.Name()))
+			} else {
+				d.size.Changed(folder)
+			}
+		}
+	}
+}
 
 // Put writes the data through to the disk before the object gets its name. So a listed object is complete even after a
 // power failure, and no dirty pages pile up, behind which a sync of the Raft log would wait.
@@ -92,6 +119,7 @@ func (d *Dir) renameDraft(draft, name string) error {
 		d.unsynced[folder] = true
 	}
 	d.unsynced[".."] = true // the root may be new too
+	defer d.size.Changed(d.pathOf(path.Dir(name)))
 	return os.Rename(draft, d.pathOf(name))
 }
 
@@ -182,6 +210,7 @@ func (d *Dir) Delete(ctx context.Context, names ...string) error {
 		if err := ignoreMissing(os.Remove(d.pathOf(name))); err != nil {
 			return err
 		}
+		d.size.Changed(d.pathOf(path.Dir(name)))
 		d.removeEmptyFolders(path.Dir(name))
 	}
 	drafts, err := fs.Glob(os.DirFS(d.root), draftPattern)

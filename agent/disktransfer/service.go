@@ -88,7 +88,9 @@ func (s *Service) SetOrders(sends []model.SendOrder, receives []model.ReceiveOrd
 			next[key] = old
 		} else {
 			old.endCall(s.unavailable("transfer is no longer scheduled"))
-			retry.Notify(s.wake)
+			if !key.isSend { // a send leaves nothing to delete
+				retry.Notify(s.wake)
+			}
 		}
 	}
 	s.orders = next

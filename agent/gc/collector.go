@@ -16,10 +16,11 @@ import (
 	"berth/runtime"
 )
 
-// Intervals between two collections.
+// Intervals of the periodic work. Orders are carried out as they arrive.
 const (
-	Interval      = 30 * time.Second
-	ImageInterval = 5 * time.Minute
+	Interval          = 30 * time.Second // between sweeps, which remove leftovers and enforce quotas
+	ImageInterval     = 5 * time.Minute
+	InventoryInterval = 10 * time.Minute
 )
 
 const mountTimeout = 10 * time.Minute
@@ -94,10 +95,14 @@ type Config struct {
 type Collector struct {
 	Config
 	images            imageCollector
+	logs              logIndex
+	temporaryDisks    map[string]bool // that may still exist
+	nextInventory     time.Duration
+	sweepDue          atomic.Bool
 	wake              chan struct{}
 	imagesDue         atomic.Bool
 	layersDue         atomic.Bool
-	newLogBytes       atomic.Int64 // size of the logs that were added since the last collection
+	newLogBytes       atomic.Int64 // size of the logs that were added since the last sweep
 	areLogsNearlyFull atomic.Bool
 	limits            atomic.Pointer[limits]
 }
@@ -111,9 +116,11 @@ type limits struct {
 // New returns a Collector.
 func New(cfg Config) *Collector {
 	c := &Collector{
-		Config: cfg,
-		images: imageCollector{Store: cfg.Runtime},
-		wake:   make(chan struct{}, 1),
+		Config:         cfg,
+		images:         imageCollector{Store: cfg.Runtime},
+		logs:           logIndex{dir: cfg.LogDir, ended: map[string]endedLog{}},
+		temporaryDisks: map[string]bool{},
+		wake:           make(chan struct{}, 1),
 	}
 	c.SetLimits(cfg.Images, cfg.MaxLogBytes)
 	return c
@@ -124,13 +131,19 @@ func (c *Collector) SetLimits(images ImagePolicy, maxLogBytes int64) {
 	c.limits.Store(&limits{images, maxLogBytes})
 }
 
-// Wake starts the next collection now.
+// Wake makes the collector carry out its orders now. That's cheap enough to do for each job.
 func (c *Collector) Wake() { retry.Notify(c.wake) }
 
-// RemoveImages wakes the collector, which then also removes unused images if the disk is full.
+// Sweep wakes the collector, which then also removes leftovers and enforces quotas.
+func (c *Collector) Sweep() {
+	c.sweepDue.Store(true)
+	c.Wake()
+}
+
+// RemoveImages starts a sweep that also removes unused images if the disk is full.
 func (c *Collector) RemoveImages() {
 	c.imagesDue.Store(true)
-	c.Wake()
+	c.Sweep()
 }
 
 // DiscardLayers wakes the collector, which then also deletes the compressed layers of pulled images if no other host
@@ -142,22 +155,26 @@ func (c *Collector) DiscardLayers() {
 
 // Run collects at every interval, and after Wake, until ctx ends.
 func (c *Collector) Run(ctx context.Context) {
-	var lastImages time.Duration
+	var lastImages, nextSweep time.Duration
 	volumes := map[string]string{}        // volume → last reported outcome
 	logs := map[string]bool{}             // runs whose deleted logs were reported
 	trims := map[model.TrimOrder]string{} // order → last error; "": trimmed
 	for ctx.Err() == nil {
+		pause := Interval
 		if orders, ok := c.Orders(); ok {
-			c.removeLeftovers(ctx)
-			c.clearStaleDeadlines(ctx)
-			c.removeStaleNotices()
-			c.repairNetworks(ctx)
+			isSweep := c.sweepDue.Swap(false) || c.Boottime() >= nextSweep
+			if isSweep {
+				c.sweepLeftovers(ctx)
+			}
 			c.deleteVolumes(ctx, orders.Volumes, volumes)
 			c.trimVolumes(ctx, orders.Trims, trims)
 			c.deleteOrderedLogs(orders.Logs, logs)
 			c.deleteImages(ctx, append(c.findNames(ctx, orders.WithdrawnImages), orders.Images...))
-			c.removeLogs()
-			c.RemoveUploads()
+			if isSweep { // after the orders, which may have made room
+				c.removeLogs()
+				c.RemoveUploads()
+				nextSweep = c.Boottime() + Interval
+			}
 			now := c.Boottime()
 			if isUrgent := c.imagesDue.Swap(false); isUrgent || lastImages == 0 || now >= lastImages+ImageInterval {
 				lastImages = now
@@ -167,9 +184,24 @@ func (c *Collector) Run(ctx context.Context) {
 			if c.layersDue.Swap(false) {
 				c.discardLayers(ctx)
 			}
+			pause = nextSweep - c.Boottime()
 		}
-		retry.Sleep(ctx, Interval, c.wake)
+		retry.Sleep(ctx, pause, c.wake)
 	}
+}
+
+func (c *Collector) sweepLeftovers(ctx context.Context) {
+	if now := c.Boottime(); now >= c.nextInventory {
+		if err := c.takeInventory(ctx); err != nil {
+			c.warn("failed to list volumes and run logs", err)
+		} else {
+			c.nextInventory = now + InventoryInterval
+		}
+	}
+	c.removeLeftovers(ctx)
+	c.clearStaleDeadlines(ctx)
+	c.removeStaleNotices()
+	c.repairNetworks(ctx)
 }
 
 // unlock releases the locks of a task and wakes the runs that wait for them.

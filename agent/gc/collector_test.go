@@ -42,6 +42,7 @@ func TestIntervals(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		start := time.Now()
 		store := &countingStore{Fake: runtimetest.New("demo")}
+		var sweeps atomic.Int32
 		var isOnlyHost atomic.Bool
 		c := New(Config{
 			LogDir: t.TempDir(), NoticeDir: t.TempDir(), Runtime: store, Locks: locks.New(), Runs: noRuns{},
@@ -49,7 +50,8 @@ func TestIntervals(t *testing.T) {
 			Boottime: func() time.Duration { return time.Since(start) + 1 }, Log: slog.New(slog.DiscardHandler),
 			Images: ImagePolicy{High: 85, Low: 75}, MaxLogBytes: 1 << 30,
 			Orders: func() (Orders, bool) { return Orders{}, true },
-			Report: func(model.Report) {}, Unlocked: func() {}, ImagesChanged: func(context.Context) {}, RemoveUploads: func() {}, Crash: func(string) {},
+			Report: func(model.Report) {}, Unlocked: func() {}, ImagesChanged: func(context.Context) {},
+			RemoveUploads: func() { sweeps.Add(1) }, Crash: func(string) {},
 			IsOnlyHost: isOnlyHost.Load, Guard: guard.NewClient(""), // a guard that doesn't answer
 		})
 		ctx, cancel := context.WithCancel(t.Context())
@@ -91,6 +93,14 @@ func TestIntervals(t *testing.T) {
 		synctest.Wait()
 		if n := store.discards.Load(); n != 2 {
 			t.Errorf("layers were deleted %d times after the interval", n)
+		}
+		sweeps.Store(0)
+		for range 100 {
+			c.Wake()
+			time.Sleep(Interval / 50)
+		}
+		if synctest.Wait(); sweeps.Load() != 2 {
+			t.Errorf("%d sweeps in two intervals: orders must neither cause nor delay them", sweeps.Load())
 		}
 		cancel()
 		<-ended

@@ -153,13 +153,18 @@ func TestImagesPulledInAdvance(t *testing.T) {
 	}
 }
 
-// listedVolumes has a fixed list of volumes.
+// listedVolumes has at most one volume.
 type listedVolumes struct {
 	runtime.Volumes
 	list []runtime.Volume
 }
 
-func (v listedVolumes) List(context.Context) ([]runtime.Volume, error) { return v.list, nil }
+func (v listedVolumes) Inspect(context.Context, string) (runtime.Volume, error) {
+	if len(v.list) == 0 {
+		return runtime.Volume{}, runtime.ErrNotFound
+	}
+	return v.list[0], nil
+}
 
 func TestKeepListHasCompleteReferences(t *testing.T) {
 	if !isOnKeepList([]string{"docker.io/library/*"}, "busybox:1") {

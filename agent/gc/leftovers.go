@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"io/fs"
+	"maps"
 	"os"
 	"path/filepath"
 	"strings"
@@ -29,27 +30,43 @@ func (c *Collector) removeLeftovers(ctx context.Context) {
 		}
 		c.Locks.Unlock(leftoverTask)
 	}
-	volumes, err := c.Volumes.List(ctx)
+	mounted, err := c.Volumes.ListMounted(ctx)
 	if err != nil {
 		c.warn("failed to list volumes", err)
 	}
-	for _, volume := range volumes {
-		release := c.Volumes.Unmount
+	for _, volume := range mounted {
 		if containerspec.IsTemporary(volume.ID) {
-			release = c.Volumes.Remove
-		} else if !volume.Mounted {
-			continue
-		}
-		if c.Locks.TryLock(leftoverTask, locks.Volume(volume.ID)) != "" {
-			continue
-		}
-		if err := release(ctx, volume.ID); err != nil {
-			c.warn("failed to unmount unused volume; will retry", err, "volume", volume.ID)
+			c.temporaryDisks[volume.ID] = true
 		} else {
-			c.Unmounted(ctx, volume.ID)
+			c.releaseIfUnused(ctx, volume.ID, c.Volumes.Unmount)
 		}
-		c.Locks.Unlock(leftoverTask)
 	}
+	maps.DeleteFunc(c.temporaryDisks, func(id string, _ bool) bool { return c.releaseIfUnused(ctx, id, c.Volumes.Remove) })
+}
+
+func (c *Collector) releaseIfUnused(ctx context.Context, volume string, release func(context.Context, string) error) (isReleased bool) {
+	if c.Locks.TryLock(leftoverTask, locks.Volume(volume)) != "" {
+		return false
+	}
+	defer c.Locks.Unlock(leftoverTask)
+	if err := release(ctx, volume); err != nil {
+		c.warn("failed to unmount unused volume; will retry", err, "volume", volume)
+		return false
+	}
+	c.Unmounted(ctx, volume)
+	return true
+}
+
+// takeInventory finds the logs and temporary disks that the collector wasn't told about, such as those from before a
+// reboot. Nothing else in this package reads the files of all completed jobs.
+func (c *Collector) takeInventory(ctx context.Context) error {
+	volumes, err := c.Volumes.List(ctx)
+	for _, volume := range volumes {
+		if containerspec.IsTemporary(volume.ID) {
+			c.temporaryDisks[volume.ID] = true
+		}
+	}
+	return errors.Join(err, c.logs.reload())
 }
 
 // clearStaleDeadlines removes the deadlines of unknown runs from the guard, the process that ends runs on time.

@@ -27,8 +27,9 @@ const (
 
 // AddEndedLog marks the log of a run that has just ended with the current time and the run's workspace and owner.
 // On a file system without extended attributes, the logs of all people count together. When the new
-// logs take much space, AddEndedLog wakes the collector.
+// logs take much space, AddEndedLog starts a sweep.
 func (c *Collector) AddEndedLog(run string, owner oci.Scope) {
+	c.logs.unmeasured.Store(run, true)
 	now, path := time.Now(), filepath.Join(c.LogDir, run+".log")
 	for _, name := range []string{path, path + ".1"} {
 		info, err := os.Stat(name)
@@ -37,16 +38,9 @@ func (c *Collector) AddEndedLog(run string, owner oci.Scope) {
 		}
 		_ = unix.Setxattr(name, ownerAttribute, []byte(owner.String()), 0)
 		if c.newLogBytes.Add(info.Size()) > c.limits.Load().maxLogBytes/8 {
-			c.Wake()
+			c.Sweep()
 		}
 	}
-}
-
-// endedLog is the log of an ended run with its rotated file.
-type endedLog struct {
-	run, workspace, owner string
-	size                  int64 // bytes on the disk
-	ended                 time.Time
 }
 
 // deleteOrderedLogs deletes the logs of runs as the cluster has ordered, and reports the deletion once for each run. A
@@ -66,44 +60,36 @@ func (c *Collector) deleteOrderedLogs(runs []string, isReported map[string]bool)
 
 // deleteLogs deletes the current and the rotated logs of runs, and returns the runs of which no file is left.
 func (c *Collector) deleteLogs(runs []string) (deleted []string) {
-	if len(runs) == 0 {
-		return nil
-	}
-	entries, err := os.ReadDir(c.LogDir)
-	if err != nil {
-		c.warn("failed to list run logs", err)
-		return nil
-	}
-	isDeleted := map[string]bool{}
 	for _, run := range runs {
-		isDeleted[run] = true
-	}
-	for _, entry := range entries {
-		// With the added dot, both RUN.log and RUN.log.1 match.
-		if run, _, isLog := strings.Cut(entry.Name()+".", ".log."); isLog && isDeleted[run] {
-			if err := os.Remove(filepath.Join(c.LogDir, entry.Name())); err != nil && !errors.Is(err, fs.ErrNotExist) {
-				c.warn("failed to delete run log; will retry", err, "run", run)
-				delete(isDeleted, run)
+		var failed error
+		for _, path := range c.logs.pathsOf(run) {
+			if err := os.Remove(path); !errors.Is(err, fs.ErrNotExist) {
+				failed = errors.Join(failed, err)
 			}
 		}
+		if failed != nil {
+			c.warn("failed to delete run log; will retry", failed, "run", run)
+			continue
+		}
+		c.logs.forget(run)
+		deleted = append(deleted, run)
 	}
-	return slices.Sorted(maps.Keys(isDeleted))
+	slices.Sort(deleted)
+	return deleted
 }
 
 // removeLogs deletes the logs of ended runs that exceed the space for logs.
 func (c *Collector) removeLogs() {
 	c.newLogBytes.Store(0)
-	logs, err := c.endedLogs()
-	if err != nil {
-		c.warn("failed to list run logs", err)
-		return
+	c.logs.update(c.Runs)
+	space := c.logSpace()
+	c.areLogsNearlyFull.Store(model.IsNearlyFull(c.logs.bytes, space))
+	if c.logs.bytes > space {
+		c.deleteLogs(slices.DeleteFunc(logsToRemove(slices.Collect(maps.Values(c.logs.ended)), space), c.Runs.IsManaged))
 	}
-	space := c.logSpace(logs)
-	c.areLogsNearlyFull.Store(model.IsNearlyFull(sizeOf(logs), space))
-	c.deleteLogs(logsToRemove(logs, space))
 }
 
-// LogProblem returns a warning if the space for the logs of ended runs was nearly used up at the last collection, or "".
+// LogProblem returns a warning if the space for the logs of ended runs was nearly used up at the last sweep, or "".
 func (c *Collector) LogProblem() string {
 	if !c.areLogsNearlyFull.Load() {
 		return ""
@@ -112,51 +98,15 @@ func (c *Collector) LogProblem() string {
 		"Raise logs.max_mib, free up disk space or delete old jobs: berth job prune --older-than 30d"
 }
 
-func sizeOf(logs []endedLog) (bytes int64) {
-	for _, log := range logs {
-		bytes += log.size
-	}
-	return bytes
-}
-
 // logSpace returns the space for the logs of ended runs in bytes: MaxLogBytes, but at most half of
 // the space that the disk would have without these logs.
-func (c *Collector) logSpace(logs []endedLog) int64 {
+func (c *Collector) logSpace() int64 {
 	var disk unix.Statfs_t
 	if unix.Statfs(c.LogDir, &disk) != nil {
 		return c.limits.Load().maxLogBytes
 	}
 	free := int64(disk.Bavail) * disk.Bsize // #nosec G115 -- the size of a disk
-	return min(c.limits.Load().maxLogBytes, (free+sizeOf(logs))/2)
-}
-
-// endedLogs returns the logs of all runs that the agent doesn't manage any more.
-func (c *Collector) endedLogs() ([]endedLog, error) {
-	entries, err := os.ReadDir(c.LogDir)
-	if err != nil {
-		return nil, err
-	}
-	byRun := map[string]endedLog{}
-	for _, entry := range entries {
-		run, _, isLog := strings.Cut(entry.Name(), ".log") // also the rotated log
-		var stat unix.Stat_t
-		path := filepath.Join(c.LogDir, entry.Name())
-		if !isLog || unix.Lstat(path, &stat) != nil || c.Runs.IsManaged(run) {
-			continue
-		}
-		log := byRun[run]
-		log.run = run
-		log.size += max(stat.Blocks*512, minLogSize)
-		if at := time.Unix(stat.Mtim.Unix()); at.After(log.ended) {
-			log.ended = at
-		}
-		name := make([]byte, 128)
-		if n, err := unix.Lgetxattr(path, ownerAttribute, name); err == nil {
-			log.workspace, log.owner = oci.SplitScope(string(name[:n]))
-		}
-		byRun[run] = log
-	}
-	return slices.Collect(maps.Values(byRun)), nil
+	return min(c.limits.Load().maxLogBytes, (free+c.logs.bytes)/2)
 }
 
 // logsToRemove returns the runs whose logs must be deleted so that the other logs fit into

@@ -19,6 +19,9 @@ const (
 // pausePerScanTime makes the scans of a large state take about 1 % of a core.
 const pausePerScanTime = 100
 
+// rarePausePerScanTime makes scans take 0.1 % of a core.
+const rarePausePerScanTime = 1000
+
 // urgentPausePerScanTime limits the scans that changes of the nodes cause, for example a node that comes and goes.
 const urgentPausePerScanTime = 10
 
@@ -36,7 +39,8 @@ func (d *Driver) proposeDueBackups(ctx context.Context) {
 	var wholeAt time.Time
 	var wholeTook time.Duration
 	d.proposeDue(ctx, hasChanged, func(view state.View, now time.Time) []state.Command {
-		pause := pausePerScanTime * wholeTook
+		// Unless the whole scan is almost free, jobs don't make it more frequent than it is in an idle cluster.
+		pause := max(pausePerScanTime*wholeTook, min(rarePausePerScanTime*wholeTook, maxScanPause))
 		if scan.HaveTargetsChanged(view, now) {
 			pause = urgentPausePerScanTime * wholeTook
 		}

@@ -10,6 +10,7 @@ import (
 	"berth/agent"
 	"berth/agent/caches"
 	"berth/agent/hostcheck"
+	"berth/backupstore"
 	"berth/daemon/config"
 	"berth/model"
 	"berth/runtime/volume"
@@ -21,31 +22,38 @@ const minStorageStep = 64
 // storage is the disk space that the node offers to runs. It shrinks while other files fill the disk
 // with the data directory.
 type storage struct {
-	volumes string      // directory of the volumes
-	backups *folderSize // of the backups that this node keeps for other nodes
-	offered int64       // by the configuration and the size of the disk, in MiB
-	reserve int64       // for the host, in MiB
-	isThin  bool        // offered is more than the host has, which is possible with simulated GPUs only
+	dir     string // of the volumes
+	volumes *volume.Volumes
+	backups *backupstore.Dir // that this node keeps for other nodes
+	offered int64            // by the configuration and the size of the disk, in MiB
+	reserve int64            // for the host, in MiB
+	isThin  bool             // offered is more than the host has, which is possible with simulated GPUs only
 }
 
-func newStorage(c config.Config, offered int64) (storage, error) {
-	s := storage{volumes: volumesDir(c), backups: &folderSize{path: agent.BackupsDir(c.DataDir)}, offered: offered}
+// openStorage opens the volumes, which the caller closes.
+func openStorage(c config.Config, offered int64, log *slog.Logger) (storage, error) {
+	s := storage{dir: volumesDir(c), backups: backupstore.NewDir(agent.BackupsDir(c.DataDir)), offered: offered}
 	// The reserve applies only if the operator hasn't configured the size of the storage.
 	if c.Node.StorageMiB == 0 {
 		s.reserve = c.Reserve.StorageMiB
 	}
-	available, err := s.available()
+	mib, err := volume.AvailableMiB(s.dir)
+	if err != nil {
+		return s, err
+	}
+	available := s.availableWith(mib)
 	s.isThin = c.SimulateGPUs != "" && c.Node.StorageMiB > available
+	s.volumes, err = openVolumes(c, s.isThin, log)
 	return s, err
 }
 
 // offer returns the space for all volumes together in MiB, rounded down so that small changes don't
 // change the result.
 func (s storage) offer() (int64, error) {
+	available, err := s.available() // also if thin, or unmeasured changes would pile up in memory
 	if s.isThin {
 		return s.offered, nil
 	}
-	available, err := s.available()
 	if available = model.StorageForRuns(available); err != nil || available >= s.offered {
 		return s.offered, err
 	}
@@ -59,8 +67,13 @@ func (s storage) offer() (int64, error) {
 // available returns the space for all volumes and backups in MiB: the free space of the disk, plus the space that volumes and
 // kept backups occupy (the cluster subtracts both) and that of caches, minus the reserve.
 func (s storage) available() (int64, error) {
-	mib, err := volume.AvailableMiB(s.volumes)
-	return max(0, mib+volume.OccupiedMiB(filepath.Join(s.volumes, cachesDir))+s.backups.bytes()>>20-s.reserve), err
+	occupied, err := s.volumes.OccupiedMiB()
+	free, _, freeErr := s.volumes.FreeSpace()
+	return s.availableWith(free>>20 + occupied), errors.Join(err, freeErr)
+}
+
+func (s storage) availableWith(freeAndVolumesMiB int64) int64 {
+	return max(0, freeAndVolumesMiB+volume.OccupiedMiB(filepath.Join(s.dir, cachesDir))+s.backups.Bytes()>>20-s.reserve)
 }
 
 // diskSpace returns the function with which the agent watches the space for volumes, or nil if the space of mounted

@@ -5,25 +5,25 @@ import (
 	"os"
 	"path/filepath"
 	"testing"
-	"time"
 
 	"berth/agent"
 	"berth/daemon/config"
+	"berth/runtime/volume"
 )
 
 func TestStorage(t *testing.T) {
 	dir := t.TempDir()
-	available, err := storage{volumes: dir, backups: &folderSize{}}.available()
+	available, err := volume.AvailableMiB(dir)
 	if err != nil || available <= 0 {
 		t.Fatalf("%d MiB are available, %v", available, err)
 	}
 	for offered, want := range map[int64]bool{100: true, available * 2: false} {
-		s, err := newStorage(config.Config{DataDir: dir}, offered)
+		s, err := openStorage(config.Config{DataDir: dir}, offered, nil)
 		if got, err2 := s.offer(); err != nil || err2 != nil || (got == offered) != want || got > available {
 			t.Errorf("the configuration offers %d MiB, %d are free: the node offers %d, %v, %v", offered, available, got, err, err2)
 		}
 	}
-	thin, err := newStorage(config.Config{DataDir: dir, SimulateGPUs: "T4:1", Node: config.Sizes{StorageMiB: available * 2}}, available*2)
+	thin, err := openStorage(config.Config{DataDir: dir, SimulateGPUs: "T4:1", Node: config.Sizes{StorageMiB: available * 2}}, available*2, nil)
 	if got, err2 := thin.offer(); err != nil || err2 != nil || got != available*2 || !thin.isThin {
 		t.Errorf("with simulated GPUs the node offers %d MiB, %v, %v", got, err, err2)
 	}
@@ -33,15 +33,18 @@ func TestStorage(t *testing.T) {
 func TestBackupsCountAsStorage(t *testing.T) {
 	const tebibyte = 1 << 40 // far more than other tests write meanwhile
 	dir := t.TempDir()
-	s, err := newStorage(config.Config{DataDir: dir}, 1)
-	before, _ := s.available()
-	for i, name := range []string{"a", "b"} {
-		folder := filepath.Join(agent.BackupsDir(dir), "volume")
-		object := filepath.Join(folder, name)
-		err = errors.Join(err, os.MkdirAll(folder, 0o700), os.WriteFile(object, nil, 0o600), os.Truncate(object, tebibyte),
-			os.Chtimes(folder, time.Time{}, time.Unix(int64(i), 0)))
-		if now, _ := s.available(); err != nil || ((now-before)<<20+tebibyte/2)/tebibyte != int64(i+1) {
-			t.Errorf("%d sparse objects of 1 TiB add %d MiB: %v", i+1, now-before, err)
+	before := valueOf(volume.AvailableMiB(dir))
+	object := filepath.Join(agent.BackupsDir(dir), "volume", "old")
+	err := errors.Join(os.MkdirAll(filepath.Dir(object), 0o700), os.WriteFile(object, nil, 0o600), os.Truncate(object, tebibyte))
+	s := valueOf(openStorage(config.Config{DataDir: dir}, 1, nil))
+	want := func(err error, objects int64) {
+		t.Helper()
+		if now, _ := s.available(); err != nil || ((now-before)<<20+tebibyte/2)/tebibyte != objects {
+			t.Errorf("%d sparse objects of 1 TiB add %d MiB: %v", objects, now-before, err)
 		}
 	}
+	want(err, 1)
+	want(errors.Join(s.backups.Put(t.Context(), "other/new", nil), os.Truncate(filepath.Join(agent.BackupsDir(dir), "other", "new"), tebibyte)), 2)
+	want(s.backups.Delete(t.Context(), "volume/old"), 1)
+	want(os.RemoveAll(agent.BackupsDir(dir)), 1) // untouched backups aren't read again
 }

@@ -55,12 +55,10 @@ func (p *components) open(ctx context.Context) (err error) {
 	if p.runtime, err = openRuntime(ctx, p.config, daemon.ComponentLog(p.log, "runtime")); err != nil {
 		return err
 	}
-	if p.storage, err = newStorage(p.config, facts.StorageMiB); err != nil {
+	if p.storage, err = openStorage(p.config, facts.StorageMiB, daemon.ComponentLog(p.log, "volumes")); err != nil {
 		return err
 	}
-	if p.volumes, err = openVolumes(p.config, p.storage.isThin, daemon.ComponentLog(p.log, "volumes")); err != nil {
-		return err
-	}
+	p.volumes = p.storage.volumes
 	if p.caches, err = openCaches(p.config, daemon.ComponentLog(p.log, "caches")); err != nil {
 		return err
 	}
@@ -136,7 +134,7 @@ func (p *components) agentConfig(ctx context.Context, facts model.NodeFacts) (ag
 			GPU: p.gpus, Tolerate: settings.Tolerate, CgroupParent: c.Containerd.CgroupParent,
 			HealthChecker: healthChecker, TestsAutomatically: c.GPU.HealthCheck,
 		},
-		Facts: facts, Storage: p.storage.offer, Caches: p.cacheDisk(), DiskSpace: diskSpace,
+		Facts: facts, Storage: p.storage.offer, Backups: p.storage.backups, Caches: p.cacheDisk(), DiskSpace: diskSpace,
 		Shares:      settings.Shares,
 		HubCaches:   settings.HubCaches,
 		RDMA:        c.RDMA.ForAgent(),

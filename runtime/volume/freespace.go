@@ -85,11 +85,25 @@ func AvailableMiB(dir string) (int64, error) {
 	return free/mebibyte + OccupiedMiB(dir), err
 }
 
-// OccupiedMiB returns the disk space that the volumes of a directory take, including incomplete ones.
-func OccupiedMiB(dir string) int64 {
+// OccupiedMiB returns the disk space that the volumes take, including incomplete ones. It measures only those that are
+// mounted or were used since the last call.
+func (v *Volumes) OccupiedMiB() (int64, error) {
+	mounted, err := v.findMounts()
+	for id := range mounted {
+		v.occupied.Changed(v.imagePath(id + imageSuffix))
+	}
+	return v.occupied.Bytes() / mebibyte, err
+}
+
+func imagesIn(dir string) []string {
 	images, _ := filepath.Glob(filepath.Join(dir, imagesDir, "*.*")) // fails only for a malformed pattern
+	return images
+}
+
+// OccupiedMiB is like the method, for a directory that doesn't have to be open. It measures all volumes.
+func OccupiedMiB(dir string) int64 {
 	occupied := int64(0)
-	for _, image := range images {
+	for _, image := range imagesIn(dir) {
 		var stat unix.Stat_t
 		if unix.Stat(image, &stat) == nil { // the volume may have been removed in the meantime
 			occupied += stat.Blocks * sectorSize

@@ -97,7 +97,7 @@ func (v *Volumes) finishPart(ctx context.Context, id string) error {
 
 // RemoveIncomplete implements runtime.Volumes.
 func (v *Volumes) RemoveIncomplete(ctx context.Context, isWanted func(id string) bool) error {
-	names, err := fs.Glob(v.images.FS(), "*"+partSuffix)
+	names, err := fs.Glob(os.DirFS(v.images.Name()), "*"+partSuffix)
 	for _, name := range names {
 		if id := strings.TrimSuffix(name, partSuffix); validID.MatchString(id) && !isWanted(id) {
 			err = errors.Join(err, v.withPart(ctx, id, func() error { return v.removePart(id) }))

@@ -103,6 +103,22 @@ func TestWithoutTools(t *testing.T) {
 	}
 }
 
+func TestOccupiedSpaceFollowsChanges(t *testing.T) {
+	f := newFixture(t)
+	check := func(when string, err error) {
+		t.Helper()
+		got, countErr := f.OccupiedMiB()
+		if want := volume.OccupiedMiB(f.dir); err != nil || countErr != nil || got != want {
+			t.Errorf("%s: %d MiB, want %d (%v, %v)", when, got, want, err, countErr)
+		}
+	}
+	check("empty", nil)
+	f.mustMount("vol", 64)
+	check("mounted", nil)
+	check("unmounted", f.Unmount(t.Context(), "vol"))
+	check("removed", f.Remove(t.Context(), "vol"))
+}
+
 // TestAvailableSpace checks that the space which a volume occupies counts as available for volumes.
 func TestAvailableSpace(t *testing.T) {
 	f := newFixture(t)

@@ -33,6 +33,7 @@ import (
 	"sync"
 	"time"
 
+	"berth/internal/disktally"
 	"berth/internal/durablefile"
 	"berth/internal/keylock"
 	"berth/runtime"
@@ -78,7 +79,8 @@ type Volumes struct {
 	thin         bool
 	inUseTimeout time.Duration // see defaultInUseTimeout
 	log          *slog.Logger
-	locks        keylock.Locks // by id, and for an incomplete image by the name of its file
+	locks        keylock.Locks   // by id, and for an incomplete image by the name of its file
+	occupied     disktally.Tally // of the images
 	live         *live.Copier
 	sends        sync.Map // id → *context.CancelCauseFunc of the call of Send
 	listed       sync.Map // id → *chunks.List of an incomplete image, from ListReceived for the next Receive
@@ -105,6 +107,9 @@ func New(cfg Config) (*Volumes, error) {
 	// The last process may have been killed between the rename of an image and the sync.
 	if err := errors.Join(v.removeLeftovers(), durablefile.SyncFolder(v.images.Name())); err != nil {
 		return nil, errors.Join(fmt.Errorf("volumes in %s: %w", cfg.Dir, err), v.Close())
+	}
+	for _, image := range imagesIn(v.dir) {
+		v.occupied.Changed(image)
 	}
 	return v, nil
 }
@@ -193,6 +198,8 @@ func (v *Volumes) withLock(ctx context.Context, id, key string, work func() erro
 		return err
 	}
 	defer unlock()
+	defer v.occupied.Changing(v.imagePath(id + imageSuffix))()
+	defer v.occupied.Changing(v.imagePath(id + partSuffix))()
 	if err := work(); err != nil {
 		return fmt.Errorf("volume %s: %w", id, err)
 	}
