@@ -23,6 +23,7 @@ import (
 
 	"berth/agent/caches"
 	"berth/agent/checkpoint"
+	"berth/agent/code"
 	"berth/agent/containerspec"
 	"berth/agent/devices"
 	"berth/agent/disktransfer"
@@ -113,6 +114,7 @@ type Agent struct {
 	transfers  *disktransfer.Service
 	backups    *backupstore.Dir
 	uploads    *uploads.Store
+	code       *code.Store
 	results    *results.Store
 	samples    *samples.Store // of runs and GPUs
 	meter      *samples.Meter
@@ -176,6 +178,9 @@ func New(cfg Config) (*Agent, error) {
 		containers:   map[string]runtime.State{},
 		workers:      map[string]*worker{},
 		orphans:      map[string]model.Orphan{},
+	}
+	if a.code, err = code.New(code.Config{Dir: filepath.Join(cfg.Dir, "code"), IsLocked: a.mayUseDisk, Log: cfg.Log}); err != nil {
+		return nil, err
 	}
 	a.refusesMemberImages.Store(cfg.Facts.RefusesMemberImages)
 	a.hubCaches.Store(&cfg.HubCaches)
@@ -245,7 +250,7 @@ func (a *Agent) run(ctx context.Context) error {
 	group.Go(func() error { return a.watchAssignments(ctx) })
 	for _, loop := range []func(context.Context){
 		a.monitorHost, a.sendHeartbeats, a.sendReports, a.measure,
-		a.collector.Run, a.caches.Run, a.images.Run, a.files.Run, a.devices.Run, a.shares.Run, a.disk.Run, a.transfers.Run,
+		a.collector.Run, a.caches.Run, a.code.Run, a.images.Run, a.files.Run, a.devices.Run, a.shares.Run, a.disk.Run, a.transfers.Run,
 	} {
 		group.Go(func() error {
 			loop(ctx)

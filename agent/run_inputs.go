@@ -1,6 +1,8 @@
 package agent
 
 import (
+	"archive/tar"
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -8,11 +10,13 @@ import (
 	"os"
 	"path/filepath"
 	"sync/atomic"
+	"syscall"
 
 	"berth/agent/containerspec"
 	"berth/internal/words"
 	"berth/model"
 	"berth/runtime"
+	"berth/runtime/archive"
 	"berth/runtime/tenantfiles"
 )
 
@@ -31,9 +35,9 @@ func (p *preparer) fetchInputs(ctx context.Context, image string, resources *con
 	if p.assignment.InputsMiB == 0 {
 		return nil
 	}
-	dir, err := p.makeInputsDir(ctx, image, resources.Disk)
+	dir, user, err := p.makeInputsDir(ctx, image, resources.Disk)
 	if err == nil {
-		err = p.unpackInputs(ctx, image, &containerspec.Resources{Disk: resources.Disk, Inputs: dir}, received)
+		err = p.unpackInputs(ctx, dir, user, received)
 	}
 	f := &failure{err: err, reason: model.ReasonInputsFailed, message: "can't fetch inputs"}
 	refusal, isFromCluster := errors.AsType[*model.Error](err)
@@ -57,36 +61,37 @@ func (p *preparer) fetchInputs(ctx context.Context, image string, resources *con
 	return f
 }
 
-// makeInputsDir returns an empty directory for the inputs on a disk.
-func (p *preparer) makeInputsDir(ctx context.Context, image, disk string) (string, error) {
+// makeInputsDir returns an empty directory for the inputs on a disk, and its owner.
+func (p *preparer) makeInputsDir(ctx context.Context, image, disk string) (dir string, user runtime.User, err error) {
 	if p.agent.disk.IsFull() {
-		return "", errHostDiskFull
+		return "", user, errHostDiskFull
 	}
-	user, err := p.agent.cfg.Runtime.ImageUser(ctx, image, p.assignment.Spec.ImageDigest)
+	user, err = p.agent.cfg.Runtime.ImageUser(ctx, image, p.assignment.Spec.ImageDigest)
 	if err == nil {
 		err = removeInputs(ctx, disk)
 	}
 	if err != nil {
-		return "", err
+		return "", user, err
 	}
-	return makeUserDir(filepath.Join(disk, runtime.DiskInputs), user)
+	dir, err = makeUserDir(filepath.Join(disk, runtime.DiskInputs), user)
+	return dir, user, err
 }
 
-// unpackInputs passes the archive from the cluster to a file container. An archive can break off between two files, so
+// unpackInputs unpacks the archive that the cluster sends. An archive can break off between two files, so
 // only the cluster's answer proves that the inputs are complete.
-func (p *preparer) unpackInputs(ctx context.Context, image string, disk *containerspec.Resources, received *atomic.Int64) error {
+func (p *preparer) unpackInputs(ctx context.Context, dir string, owner runtime.User, received *atomic.Int64) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	reader, writer := io.Pipe()
 	received.Store(0)
 	// Zeros need no space on the disk, so a hostile node could send them without an end.
-	limited := &limitedWriter{to: writer, written: received, limit: 2 * p.diskSpec().SizeMiB << 20}
+	limited := &limitedWriter{to: writer, written: received, limit: 2 * p.diskSpec().SizeMiB << 20, isDiskFull: p.agent.disk.IsFull}
 	answer := make(chan error, 1)
 	go func() {
 		answer <- p.agent.cfg.Cluster.ReadInputs(ctx, p.run, limited)
 		_ = writer.Close() // never fails
 	}()
-	err := p.agent.files.Unpack(ctx, p.assignment, image, disk, reader)
+	err := unpackAs(owner, dir, reader)
 	if err == nil {
 		_, _ = io.Copy(io.Discard, reader) // ends with the answer
 	} else if len(answer) == 0 { // the cluster isn't the cause
@@ -97,22 +102,44 @@ func (p *preparer) unpackInputs(ctx context.Context, image string, disk *contain
 	}
 	if cause := <-answer; received.Load() > limited.limit {
 		return runtime.ErrNoSpace
+	} else if cause != nil && p.agent.disk.IsFull() {
+		return errHostDiskFull
 	} else if cause != nil {
 		return cause
 	}
 	return err
 }
 
-// limitedWriter fails after a number of bytes.
+// unpackAs unpacks an untrusted archive into a directory that no container is using.
+func unpackAs(owner runtime.User, dir string, from io.Reader) error {
+	var skipped error // the server has already left out such entries
+	_, err := archive.Unpack(from, dir, archive.Options{
+		Owner: &archive.Owner{UID: int(owner.UID), GID: int(owner.GID)},
+		Skip:  func(entry *tar.Header, reason string) { skipped = fmt.Errorf("%q: %s", entry.Name, reason) },
+	})
+	switch err = cmp.Or(err, skipped); {
+	case err == nil:
+		return nil
+	case errors.Is(err, syscall.ENOSPC):
+		return runtime.ErrNoSpace
+	}
+	return fmt.Errorf("%w: %.500s", runtime.ErrInvalid, err.Error())
+}
+
+// limitedWriter fails after a number of bytes, or when the host's disk is full.
 type limitedWriter struct {
-	to      io.Writer
-	written *atomic.Int64
-	limit   int64
+	to         io.Writer
+	written    *atomic.Int64
+	limit      int64
+	isDiskFull func() bool
 }
 
 func (w *limitedWriter) Write(p []byte) (int, error) {
 	if w.written.Add(int64(len(p))) > w.limit {
 		return 0, runtime.ErrNoSpace
+	}
+	if w.isDiskFull() {
+		return 0, errHostDiskFull
 	}
 	return w.to.Write(p)
 }

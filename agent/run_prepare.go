@@ -74,7 +74,7 @@ func (w *worker) prepareResources(ctx context.Context, in input) error {
 		var mounting sync.WaitGroup
 		mounting.Go(func() {
 			if volumeFailure = p.mountDisk(ctx, image, &resources); volumeFailure == nil {
-				volumeFailure = p.unpackUpload(ctx, image, &resources)
+				volumeFailure = p.provideUpload(ctx, image, &resources)
 			}
 			if volumeFailure == nil {
 				volumeFailure = p.fetchInputs(ctx, image, &resources, &w.startup.inputBytes)

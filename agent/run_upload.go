@@ -5,9 +5,11 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"io/fs"
 	"os"
 	"path/filepath"
 
+	"berth/agent/code"
 	"berth/agent/containerspec"
 	"berth/internal/durablefile"
 	"berth/internal/resume"
@@ -42,28 +44,13 @@ func (a *Agent) removeUploads() {
 	}
 }
 
-// unpackUpload unpacks the uploaded files on the mounted disk of the run, unless an earlier run of the instance has done so.
-// That run may have changed the files, although the report of its start has never reached the cluster.
-func (p *preparer) unpackUpload(ctx context.Context, image string, resources *containerspec.Resources) *failure {
-	if p.assignment.Spec.Upload == nil {
-		return nil
-	}
-	markPath, mark := filepath.Join(resources.Disk, runtime.DiskUploadMark), p.assignment.Instance+" "+p.assignment.Spec.Upload.ID
-	if _, _, isTask := model.SplitTaskRef(p.assignment.Instance); isTask {
-		// The id of an array's task changes when the array gets another owner. The mark doesn't need this id, because
-		// the disk never moves to another instance.
-		mark = p.assignment.Spec.Upload.ID
-	}
-	if text, _ := os.ReadFile(markPath); string(text) == mark { // #nosec G304 -- users can't write there
-		return nil
-	}
+// provideUpload makes the run's uploaded files appear in its data directory.
+func (p *preparer) provideUpload(ctx context.Context, image string, resources *containerspec.Resources) *failure {
 	archive := &uploadReader{ctx: ctx, cluster: p.agent.cfg.Cluster, run: p.run}
-	err := error(errHostDiskFull)
-	if !p.agent.disk.IsFull() { // the files may be much larger than the archive
-		err = p.agent.files.Unpack(ctx, p.assignment, image, &containerspec.Resources{Disk: resources.Disk}, archive)
-	}
-	switch {
-	case errors.Is(err, errHostDiskFull):
+	switch err := p.addUploadOnce(ctx, image, resources, archive); {
+	case err == nil:
+		return nil
+	case errors.Is(err, errHostDiskFull), errors.Is(err, code.ErrNoRoom):
 		return &failure{err: runtime.ErrNoSpace, reason: model.ReasonDiskFull,
 			message: fmt.Sprintf("node %s is too low on disk space for the uploaded files", p.agent.cfg.Facts.Name)}
 	case archive.err != nil:
@@ -72,14 +59,77 @@ func (p *preparer) unpackUpload(ctx context.Context, image string, resources *co
 	case errors.Is(err, runtime.ErrNoSpace):
 		return &failure{err: err, reason: reasonUploadFailed, permanent: true, advice: "Use a larger --storage",
 			message: fmt.Sprintf("uploaded files don't fit on the %s volume", words.Size(p.diskSpec().SizeMiB))}
-	case err != nil:
-		return &failure{err: err, reason: reasonUploadFailed, permanent: errors.Is(err, runtime.ErrInvalid),
+	default:
+		return &failure{err: err, reason: reasonUploadFailed, permanent: errors.Is(err, runtime.ErrInvalid) || errors.Is(err, code.ErrUnshareable),
 			message: "can't unpack the uploaded files"}
+	}
+}
+
+// addUploadOnce adds the upload to the disk, unless an earlier run has done so. That run may have changed the files, even
+// if the cluster never heard that it started.
+func (p *preparer) addUploadOnce(ctx context.Context, image string, resources *containerspec.Resources, archive *uploadReader) error {
+	if p.assignment.Spec.Upload == nil {
+		return p.openCode(ctx, image, resources)
+	}
+	markPath, mark := filepath.Join(resources.Disk, runtime.DiskUploadMark), p.assignment.Instance+" "+p.assignment.Spec.Upload.ID
+	if _, _, isTask := model.SplitTaskRef(p.assignment.Instance); isTask {
+		// The id of an array's task changes when the array gets another owner. The mark doesn't need this id, because
+		// the disk never moves to another instance.
+		mark = p.assignment.Spec.Upload.ID
+	}
+	if text, _ := os.ReadFile(markPath); string(text) == mark { // #nosec G304 -- users can't write there
+		return p.openCode(ctx, image, resources)
+	}
+	if err := p.addUpload(ctx, image, resources, archive); err != nil {
+		return err
 	}
 	if err := durablefile.Write(markPath, []byte(mark)); err != nil {
 		p.agent.warn("failed to mark upload as unpacked", err, "run", p.run)
 	}
 	return nil
+}
+
+// addUpload shares the code of a job on a new disk. Anything else gets a private copy.
+func (p *preparer) addUpload(ctx context.Context, image string, resources *containerspec.Resources, archive *uploadReader) error {
+	if p.agent.disk.IsFull() { // the files may be much larger than the archive
+		return errHostDiskFull
+	}
+	if _, err := os.Lstat(filepath.Join(resources.Disk, runtime.DiskData)); errors.Is(err, fs.ErrNotExist) && p.assignment.Kind == model.KindJob {
+		err := p.shareCode(ctx, image, resources, archive)
+		if err == nil || archive.err != nil || ctx.Err() != nil {
+			return err
+		}
+		p.agent.cfg.Log.Info("can't share uploaded files; unpacking a private copy", "run", p.run, "reason", err)
+		resources.Code, archive.offset, archive.data = "", 0, nil
+	}
+	if err := p.openCode(ctx, image, resources); err != nil {
+		return err
+	}
+	return p.agent.files.Unpack(ctx, p.assignment, image, &containerspec.Resources{Disk: resources.Disk, Code: resources.Code}, archive)
+}
+
+func (p *preparer) shareCode(ctx context.Context, image string, resources *containerspec.Resources, archive io.Reader) error {
+	a, disk := p.assignment, p.diskSpec()
+	user, err := p.agent.cfg.Runtime.ImageUser(ctx, image, a.Spec.ImageDigest)
+	if err != nil {
+		return err
+	}
+	job, _, _ := model.SplitTaskRef(a.Instance)
+	resources.Code, err = p.agent.code.Add(ctx, code.Disk{ID: disk.ID, Dir: resources.Disk},
+		code.Upload{ID: a.Spec.Upload.ID, Size: a.Spec.Upload.Size, Archive: archive, Job: job, Owner: user, MaxBytes: disk.SizeMiB << 20})
+	return err
+}
+
+// openCode finds the shared code that the disk already depends on, if any.
+func (p *preparer) openCode(ctx context.Context, image string, resources *containerspec.Resources) error {
+	if _, err := os.Lstat(filepath.Join(resources.Disk, runtime.DiskUpload)); errors.Is(err, fs.ErrNotExist) {
+		return nil
+	}
+	user, err := p.agent.cfg.Runtime.ImageUser(ctx, image, p.assignment.Spec.ImageDigest)
+	if err == nil {
+		resources.Code, err = p.agent.code.Open(ctx, code.Disk{ID: p.diskSpec().ID, Dir: resources.Disk}, &user)
+	}
+	return err
 }
 
 // uploadReader reads the upload of a run from the cluster.

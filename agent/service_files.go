@@ -23,7 +23,7 @@ var (
 func (a *Agent) newFileContainers() *filecontainer.Server {
 	return filecontainer.New(filecontainer.Config{
 		Node: a.cfg.Facts.Name, Runtime: a.cfg.Runtime, Volumes: a.cfg.Volumes, Locks: a.locks, Log: a.cfg.Log,
-		Image: a.images.FindForDisk,
+		Image: a.images.FindForDisk, Code: a.code,
 		ClusterID: func() string {
 			a.mu.Lock()
 			defer a.mu.Unlock()

@@ -26,6 +26,13 @@ func (a *Agent) adoptResources(c *runtime.Container) (disk string) {
 	return disk
 }
 
+// mayUseDisk reports whether a container may be using a disk.
+func (a *Agent) mayUseDisk(id string) bool {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	return !a.containersListed || a.locks.IsLocked(locks.Volume(id))
+}
+
 func lockNames(run, instance, disk string) []string {
 	names := []string{locks.Network(run), locks.Volume(disk)}
 	if instance != "" {

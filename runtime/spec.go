@@ -51,6 +51,9 @@ type Spec struct {
 	// the disk of the images and are deleted with the container.
 	Disk string
 	Root RootPolicy // which changes of earlier containers with the same Disk the container sees
+	// Code is a directory that other containers may be using. Its files appear in the mount of DiskData, and changes to
+	// them are stored there. Every container with the same Disk must get the same files. Empty: none.
+	Code string
 	// Cache is the directory of a mounted volume that other containers may be using. Containers with the same user share
 	// $HOME/.cache there, except for the entries that they'd have without it. Empty: none.
 	Cache string
@@ -99,16 +102,20 @@ const (
 
 // Directories on the disk of a container.
 const (
-	DiskData     = "data"     // the user's data, which is kept when the image changes
-	DiskRoot     = "root"     // changes to the root file system
-	DiskOldRoot  = "old-root" // the former DiskRoot, while it is being set aside
-	DiskPrevious = "previous" // mounted at PreviousPath in each container with this disk
-	DiskResults  = "results"  // mounted at ResultsPath in each container with this disk
-	DiskInputs   = "inputs"   // mounted at InputsPath; exists only while a run with inputs uses the disk
+	DiskData     = "data"      // the user's data, which is kept when the image changes
+	DiskDataWork = "data-work" // used by overlayfs, for Spec.Code
+	DiskRoot     = "root"      // changes to the root file system
+	DiskOldRoot  = "old-root"  // the former DiskRoot, while it is being set aside
+	DiskPrevious = "previous"  // mounted at PreviousPath in each container with this disk
+	DiskResults  = "results"   // mounted at ResultsPath in each container with this disk
+	DiskInputs   = "inputs"    // mounted at InputsPath; exists only while a run with inputs uses the disk
 )
 
 // DiskUploadMark is the file on a disk that names the upload that was unpacked last, and its instance.
 const DiskUploadMark = "unpacked"
+
+// DiskUpload is the file on a disk with the archive of Spec.Code.
+const DiskUpload = "upload.tar.gz"
 
 // Files of the root layer, below DiskRoot.
 const (

@@ -7,6 +7,7 @@ import (
 	"path/filepath"
 	"time"
 
+	"berth/agent/code"
 	"berth/agent/containerspec"
 	"berth/agent/locks"
 	"berth/internal/retry"
@@ -34,7 +35,14 @@ func (s *Server) start(c *container) error {
 	if err != nil {
 		return s.explain(c, err)
 	}
-	spec := containerspec.New(s.cfg.ClusterID(), image.Reference, "", c.assignment(image.Digest), &containerspec.Resources{Disk: dir, Results: resultsDir(dir)})
+	resources := &containerspec.Resources{Disk: dir, Results: resultsDir(dir)}
+	resources.Code, err = s.cfg.Code.Open(c.ctx, code.Disk{ID: c.disk.Volume, Dir: dir}, nil)
+	if errors.Is(err, code.ErrUnshareable) { // the job's own files must stay accessible
+		s.cfg.Log.Warn("volume's uploaded files are corrupted; opening it without them", "volume", c.disk.Volume, "error", err)
+	} else if err != nil {
+		return s.explain(c, err)
+	}
+	spec := containerspec.New(s.cfg.ClusterID(), image.Reference, "", c.assignment(image.Digest), resources)
 	spec.Root = runtime.RootInspect
 	if _, err := s.cfg.Runtime.Create(c.ctx, spec); err != nil {
 		return s.explain(c, err)
@@ -100,7 +108,7 @@ func (s *Server) explain(c *container, err error) error {
 	switch {
 	case err == nil, model.CodeOf(err) == model.CodeConflict:
 		return err
-	case errors.Is(err, runtime.ErrNoSpace):
+	case errors.Is(err, runtime.ErrNoSpace), errors.Is(err, code.ErrNoRoom):
 		return model.Errorf(model.CodeConflict, "not enough disk space on node %s to mount the volume for instance %s: %v",
 			s.cfg.Node, c.disk.Name, err)
 	case errors.Is(err, runtime.ErrCorrupt):

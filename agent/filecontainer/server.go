@@ -13,6 +13,7 @@ import (
 	"sync"
 	"time"
 
+	"berth/agent/code"
 	"berth/agent/locks"
 	"berth/internal/retry"
 	"berth/model"
@@ -61,6 +62,7 @@ type Config struct {
 	Runtime runtime.Runtime
 	Volumes runtime.Volumes
 	Locks   *locks.Table
+	Code    *code.Store
 	Log     *slog.Logger
 	// Image returns the image of a disk if the host has it, and otherwise an empty image. Errors are API errors.
 	Image func(ctx context.Context, disk *model.StoredDisk) (runtime.Image, error)

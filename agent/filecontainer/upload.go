@@ -16,8 +16,8 @@ import (
 // signalExitCode plus the number of a signal is the exit code of a process that the signal has killed.
 const signalExitCode = 128
 
-// Unpack unpacks an archive for a run that is about to start, within the limits of the run: in disk.Inputs if that
-// is set, otherwise in the data directory. The caller has locked the disk. The error is runtime.ErrNoSpace if the files don't fit on the
+// Unpack unpacks an archive into the data directory of a run that is about to start, within the limits of the run.
+// The caller has locked the disk. The error is runtime.ErrNoSpace if the files don't fit on the
 // disk, runtime.ErrInvalid if another try would fail too, and the argument of CloseAll if CloseAll has ended Unpack.
 func (s *Server) Unpack(ctx context.Context, a *model.Assignment, image string, disk *containerspec.Resources, archive io.Reader) error {
 	id := idPrefix + a.Run + "-upload"
@@ -38,12 +38,8 @@ func (s *Server) Unpack(ctx context.Context, a *model.Assignment, image string, 
 	unpacker := *a
 	unpacker.Run, unpacker.Devices, unpacker.Secrets, unpacker.Gang = id, nil, nil, nil
 	unpacker.Spec = model.RunSpec{ImageDigest: a.Spec.ImageDigest, VolumePath: a.Spec.DataDir(), Entrypoint: []string{runtime.HelperPath, "pause"}}
-	spec := containerspec.New(s.cfg.ClusterID(), image, "", &unpacker, &containerspec.Resources{Disk: disk.Disk})
-	dir := unpacker.Spec.VolumePath
-	if disk.Inputs != "" {
-		dir, spec.Mounts = runtime.InputsPath, append(spec.Mounts, runtime.Mount{Source: disk.Inputs, Target: runtime.InputsPath})
-	}
-	err := s.runUnpacker(ctx, spec, dir, archive)
+	spec := containerspec.New(s.cfg.ClusterID(), image, "", &unpacker, disk)
+	err := s.runUnpacker(ctx, spec, unpacker.Spec.VolumePath, archive)
 	if err != nil && ctx.Err() != nil {
 		err = context.Cause(ctx)
 	}

@@ -119,7 +119,7 @@ func (c *Collector) trimMounted(ctx context.Context, order model.TrimOrder, dir 
 	defer top.Close()
 	names := []string{runtime.DiskRoot, runtime.DiskOldRoot, runtime.DiskPrevious}
 	if order.DeletesData {
-		names = append(names, runtime.DiskData)
+		names = append(names, runtime.DiskUpload, runtime.DiskData) // in this order, or deleted files could reappear
 	}
 	for _, name := range names {
 		if err := tenantfiles.RemoveAll(ctx, top, name); err != nil {

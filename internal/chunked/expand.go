@@ -47,6 +47,21 @@ func (x Index) Add(file io.ReaderAt, series Series) bool {
 	return offset > 0
 }
 
+// Split returns parts of a gzip file that can be decompressed separately. A file without chunks has one part.
+func Split(file io.ReaderAt, size int64) (parts []*io.SectionReader) {
+	data := make([]byte, headerSize)
+	for offset := int64(0); offset < size; {
+		length := size - offset
+		n, _ := file.ReadAt(data, offset) // reading the part returns the error
+		if h, ok := parseHeader(data[:n]); ok && len(parts) < 2*MaxIndexed {
+			length = min(length, int64(headerSize)+int64(h.BodySize))
+		}
+		parts = append(parts, io.NewSectionReader(file, offset, length))
+		offset += length
+	}
+	return parts
+}
+
 // IDs returns the hashes of the chunks.
 func (x Index) IDs() []string { return slices.Sorted(maps.Keys(x)) }
 

@@ -8,6 +8,7 @@ import (
 	"encoding/binary"
 	"hash/crc32"
 	"io"
+	"sync"
 
 	"github.com/klauspost/compress/flate"
 )
@@ -17,20 +18,19 @@ const boundaryBits = 15
 
 // Writer compresses its input in chunks. The output doesn't depend on the sizes of the writes.
 type Writer struct {
-	out     *bufio.Writer
-	series  Series
-	known   map[string]bool
-	gear    [256]uint64 // a random number for each byte value
-	rolling uint64      // gear hash of the last 64 bytes
-	chunk   []byte
-	body    bytes.Buffer
-	deflate *flate.Writer
+	out             *bufio.Writer // small, so that the receiver can expand references while later ones are being computed
+	series          Series
+	known           map[string]bool
+	gear            [256]uint64 // a random number for each byte value
+	rolling         uint64      // gear hash of the last 64 bytes
+	chunk           []byte
+	isInSmallRecord bool
+	pending         []chan []byte // chunks that are being encoded, in order
 }
 
 // NewWriter returns a Writer that sends only references for the known chunks, which come from Index.IDs.
 func NewWriter(out io.Writer, series Series, known []string) *Writer {
-	w := &Writer{out: bufio.NewWriterSize(out, maxChunk), series: series, known: map[string]bool{}}
-	w.deflate, _ = flate.NewWriter(nil, flate.BestSpeed) // the level is valid
+	w := &Writer{out: bufio.NewWriterSize(out, 4<<10), series: series, known: map[string]bool{}, chunk: newChunk()}
 	for _, id := range known {
 		w.known[id] = true
 	}
@@ -39,6 +39,20 @@ func NewWriter(out io.Writer, series Series, known []string) *Writer {
 		w.gear[i] = binary.LittleEndian.Uint64(sum[:])
 	}
 	return w
+}
+
+// StartRecord announces the next record of the input, such as a tar entry. Chunks then end between records where
+// possible, so that a reader can skip the records it already has.
+func (w *Writer) StartRecord(name string, size int64) error {
+	const averageChunk, overhead = minChunk + 1<<boundaryBits, 512
+	// The choice ignores earlier records, so an edit doesn't shift later boundaries.
+	sum := sha256.Sum256([]byte(name))
+	isBoundary := !w.isInSmallRecord || int64(binary.LittleEndian.Uint32(sum[:])%averageChunk) < size+overhead || int64(len(w.chunk))+size > maxChunk-minChunk
+	w.isInSmallRecord = size < averageChunk
+	if !isBoundary || len(w.chunk) == 0 {
+		return nil
+	}
+	return w.writeChunk()
 }
 
 func (w *Writer) Write(p []byte) (written int, err error) {
@@ -56,7 +70,7 @@ func (w *Writer) Write(p []byte) (written int, err error) {
 func (w *Writer) scan(p []byte) (n int, isBoundary bool) {
 	p = p[:min(len(p), maxChunk-len(w.chunk))]
 	rolling := w.rolling
-	for i := max(0, minChunk-len(w.chunk)); i < len(p); i++ {
+	for i := max(0, minChunk-len(w.chunk)); i < len(p) && !w.isInSmallRecord; i++ {
 		if rolling = rolling<<1 + w.gear[p[i]]; rolling>>(64-boundaryBits) == 0 {
 			return i + 1, true
 		}
@@ -65,23 +79,53 @@ func (w *Writer) scan(p []byte) (n int, isBoundary bool) {
 	return len(p), len(w.chunk)+len(p) == maxChunk
 }
 
+// maxPending is how many chunks are hashed and compressed in parallel.
+const maxPending = 8
+
+var (
+	buffers   = sync.Pool{New: func() any { return new([maxChunk]byte) }}
+	deflaters = sync.Pool{New: func() any {
+		w, _ := flate.NewWriter(nil, flate.BestSpeed) // the level is valid
+		return w
+	}}
+)
+
+func newChunk() []byte { return buffers.Get().(*[maxChunk]byte)[:0] }
+
 func (w *Writer) writeChunk() error {
-	h := header{Series: w.series, Sum: sha256.Sum256(w.chunk)}
-	w.body.Reset()
-	if !w.known[h.id()] {
-		w.deflate.Reset(&w.body)
-		_, err := w.deflate.Write(w.chunk)
-		trailer := []uint32{crc32.ChecksumIEEE(w.chunk), uint32(len(w.chunk))} // #nosec G115 -- at most maxChunk
-		if err := cmp.Or(err, w.deflate.Close(), binary.Write(&w.body, binary.LittleEndian, trailer)); err != nil {
-			return err
-		}
-		h.BodySize, h.BodyCRC = uint32(w.body.Len()), crc32.ChecksumIEEE(w.body.Bytes()) // #nosec G115 -- at most maxBody
+	chunk, member := w.chunk, make(chan []byte, 1)
+	go func() {
+		member <- w.encode(chunk)
+		buffers.Put((*[maxChunk]byte)(chunk[:maxChunk]))
+	}()
+	w.chunk, w.rolling, w.pending = newChunk(), 0, append(w.pending, member)
+	return w.drainTo(maxPending)
+}
+
+func (w *Writer) drainTo(pending int) (err error) {
+	for ; len(w.pending) > pending; w.pending = w.pending[1:] {
+		_, err = w.out.Write(<-w.pending[0]) // errors are sticky
 	}
-	w.chunk, w.rolling = w.chunk[:0], 0
-	_, _ = w.out.Write(h.encode()) // the next write returns the same error
-	_, err := w.out.Write(w.body.Bytes())
 	return err
 }
 
+// encode returns a chunk's gzip member, or its reference.
+func (w *Writer) encode(chunk []byte) []byte {
+	h := header{Series: w.series, Sum: sha256.Sum256(chunk)}
+	if w.known[h.id()] {
+		return h.encode()
+	}
+	var compressed bytes.Buffer
+	deflater := deflaters.Get().(*flate.Writer)
+	defer deflaters.Put(deflater)
+	deflater.Reset(&compressed)
+	_, _ = deflater.Write(chunk) // writes to a buffer can't fail
+	_ = deflater.Close()
+	body := binary.LittleEndian.AppendUint32(compressed.Bytes(), crc32.ChecksumIEEE(chunk))
+	body = binary.LittleEndian.AppendUint32(body, uint32(len(chunk)))   // #nosec G115 -- at most maxChunk
+	h.BodySize, h.BodyCRC = uint32(len(body)), crc32.ChecksumIEEE(body) // #nosec G115 -- at most maxBody
+	return append(h.encode(), body...)
+}
+
 // Close writes the last chunk.
-func (w *Writer) Close() error { return cmp.Or(w.writeChunk(), w.out.Flush()) }
+func (w *Writer) Close() error { return cmp.Or(w.writeChunk(), w.drainTo(0), w.out.Flush()) }

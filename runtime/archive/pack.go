@@ -75,9 +75,17 @@ func PackCode(w io.Writer, report func(error), sync *Sync, sources ...Source) (S
 	return (&packer{report: report, isCode: true, sync: sync}).pack(w, sources)
 }
 
+// recordWriter is a buffered writer that wants to know where entries start, like chunked.Writer.
+type recordWriter interface {
+	StartRecord(name string, size int64) error
+}
+
 func (p *packer) pack(w io.Writer, sources []Source) (Stats, error) {
 	out := bufio.NewWriterSize(w, bufferSize)
-	p.tar, p.buffer = tar.NewWriter(out), make([]byte, bufferSize)
+	if p.records, _ = w.(recordWriter); p.records == nil {
+		w = out
+	}
+	p.tar, p.buffer = tar.NewWriter(w), make([]byte, bufferSize)
 	if p.sync != nil {
 		if err := p.sync.writeHeaders(p.tar, sources[0].Name); err != nil {
 			return p.stats, err
@@ -206,10 +214,11 @@ func (s *Source) Scan(visit func(below string, entry fs.DirEntry, err error)) {
 }
 
 type packer struct {
-	tar    *tar.Writer
-	buffer []byte // for the content of files
-	report func(error)
-	stats  Stats
+	tar     *tar.Writer
+	buffer  []byte       // for the content of files
+	records recordWriter // may be nil
+	report  func(error)
+	stats   Stats
 
 	isCode bool
 	sync   *Sync
@@ -354,6 +363,11 @@ func (p *packer) writeHeader(kind byte, info fs.FileInfo, content io.ReaderAt, n
 	}
 	if p.isCode {
 		header.ModTime = time.Unix(0, 0)
+	}
+	if p.records != nil {
+		if err := cmp.Or(p.tar.Flush(), p.records.StartRecord(name, header.Size)); err != nil {
+			return err
+		}
 	}
 	return p.tar.WriteHeader(header)
 }

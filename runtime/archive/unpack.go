@@ -30,9 +30,14 @@ type Options struct {
 	Trusted bool
 	// ListsResults records the copy in a ResultList. It requires Name.
 	ListsResults bool
+	// Owner, if set, gets the new files, as if it had unpacked them with the umask 022.
+	Owner *Owner
 	// Skip is called for each entry that isn't unpacked, with the reason.
 	Skip func(entry *tar.Header, reason string)
 }
+
+// Owner is a user and a group.
+type Owner struct{ UID, GID int }
 
 // Unpack unpacks an archive into an existing directory:
 //
@@ -230,13 +235,29 @@ func (u *unpacker) create(name string, entry *tar.Header) error {
 	if err := u.checkName(name); err != nil {
 		return err
 	}
+	var err error
 	switch entry.Typeflag {
 	case tar.TypeSymlink:
-		return u.replace(name, func(temporary string) error { return u.root.Symlink(entry.Linkname, temporary) })
+		err = u.replace(name, func(temporary string) error { return u.root.Symlink(entry.Linkname, temporary) })
 	case tar.TypeLink:
 		return u.replace(name, func(temporary string) error { return u.root.Link(path.Clean(entry.Linkname), temporary) })
+	default:
+		err = u.addFile(name, entry)
 	}
-	return u.addFile(name, entry)
+	if err != nil {
+		return err
+	}
+	return u.setOwner(name, entry.FileInfo().Mode())
+}
+
+func (u *unpacker) setOwner(name string, mode fs.FileMode) error {
+	if u.Owner == nil {
+		return nil
+	}
+	if err := u.root.Lchown(name, u.Owner.UID, u.Owner.GID); err != nil || mode&fs.ModeSymlink != 0 {
+		return err
+	}
+	return u.root.Chmod(name, mode.Perm()&^0o022)
 }
 
 func (u *unpacker) checkName(name string) error {
@@ -286,6 +307,9 @@ func (u *unpacker) makeDir(dir string, mode fs.FileMode) error {
 	}
 	if err != nil || !info.IsDir() {
 		if err := u.root.Mkdir(dir, mode.Perm()|0o700); err != nil {
+			return err
+		}
+		if err := u.setOwner(dir, mode|0o700); err != nil {
 			return err
 		}
 	}

@@ -128,6 +128,9 @@ func (r *Runtime) storeRecord(ctx context.Context, c *creation) error {
 	if c.spec.Disk != "" {
 		labels[diskLabel] = c.spec.Disk
 	}
+	if c.spec.Code != "" {
+		labels[codeLabel] = c.spec.Code
+	}
 	if c.spec.Limits.CPUMilli > 0 {
 		labels[cpuLabel] = strconv.FormatInt(c.spec.Limits.CPUMilli, 10)
 	}
@@ -194,6 +197,11 @@ func (r *Runtime) createTask(ctx context.Context, c *creation) (pid uint32, err 
 		return 0, err
 	}
 	defer unmountShares()
+	unmountData, err := r.mountData(c)
+	defer unmountData()
+	if err != nil {
+		return 0, err
+	}
 	unmountCache, err := r.mountCache(ctx, c, root, oci)
 	defer unmountCache()
 	if err != nil {

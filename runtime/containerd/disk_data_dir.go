@@ -32,12 +32,12 @@ const userAttribute = "trusted.berth.user"
 const changingUser = "changing"
 
 // prepareDataDirs prepares the Source of each mount that has FromImage set for the user of the image.
-func (r *Runtime) prepareDataDirs(ctx context.Context, mounts []runtime.Mount, layers []mount.Mount, user specs.User) error {
-	for _, m := range mounts {
+func (r *Runtime) prepareDataDirs(ctx context.Context, spec runtime.Spec, layers []mount.Mount, user specs.User) error {
+	for _, m := range spec.Mounts {
 		if !m.FromImage || recordedUser(m.Source) == strconv.Itoa(int(user.UID)) {
 			continue
 		}
-		if err := r.withReadOnlyMount(layers, func(root string) error { return r.prepareDataDir(ctx, root, m, user) }); err != nil {
+		if err := r.withReadOnlyMount(layers, func(root string) error { return r.prepareDataDir(ctx, root, spec.Code, m, user) }); err != nil {
 			return fmt.Errorf("prepare data directory %s: %w", m.Target, err)
 		}
 	}
@@ -60,10 +60,10 @@ func recordedUser(dir string) string {
 // An image whose user is root may start its program as another user, as the images of databases do. Such an image has
 // prepared the directory for that user. So if the image's user is root, a new directory keeps the owners from the image,
 // and an existing directory is given to the owner of the image's directory.
-func (r *Runtime) prepareDataDir(ctx context.Context, root string, m runtime.Mount, user specs.User) error {
+func (r *Runtime) prepareDataDir(ctx context.Context, root, code string, m runtime.Mount, user specs.User) error {
 	from, stat, isInImage := findDir(root, m.Target)
 	if _, err := os.Lstat(m.Source); errors.Is(err, fs.ErrNotExist) {
-		if err := createDataDir(ctx, m.Source, from, isInImage); err != nil {
+		if err := createDataDir(ctx, m.Source, from, code, isInImage); err != nil {
 			return fmt.Errorf("copy image files to volume: %w", err)
 		}
 	}
@@ -117,13 +117,17 @@ func (r *Runtime) changeOwner(ctx context.Context, dir string, owner specs.User)
 
 // createDataDir creates dir as a copy of the image's directory from, or empty. The directory gets its final name when
 // the copy is complete and on disk, so that a crash leaves no incomplete directory.
-func createDataDir(ctx context.Context, dir, from string, isInImage bool) error {
+func createDataDir(ctx context.Context, dir, from, code string, isInImage bool) error {
 	work := dir + ".new"
 	if err := removeTree(ctx, work); err != nil {
 		return err
 	}
 	if isInImage {
-		if err := continuity.CopyDir(work, from); err != nil {
+		err := continuity.CopyDir(work, from)
+		if err == nil && code != "" {
+			err = uncoverCode(ctx, work, code)
+		}
+		if err != nil {
 			return errors.Join(err, removeTree(ctx, work))
 		}
 	} else if err := makeRootDir(work); err != nil {

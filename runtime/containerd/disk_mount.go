@@ -64,6 +64,9 @@ func (r *Runtime) unmapUnusedDisks(mapped []os.DirEntry, records []containers.Co
 // mountSource returns the source path of a mount for the OCI spec. A source below spec.Disk becomes the same path below
 // diskPath.
 func (r *Runtime) mountSource(spec runtime.Spec, source string, ids idMapping) string {
+	if spec.Code != "" && source == filepath.Join(spec.Disk, runtime.DiskData) {
+		return r.dataPath(spec.ID)
+	}
 	if below, ok := strings.CutPrefix(source, spec.Disk+"/"); ok && spec.Disk != "" {
 		return filepath.Join(r.diskPath(spec, ids), below)
 	}

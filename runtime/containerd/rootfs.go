@@ -42,7 +42,7 @@ func (r *Runtime) rootFS(ctx context.Context, c *creation) (files mount.Mount, e
 		if err := r.prepareRootLayer(ctx, c); err != nil {
 			return files, fmt.Errorf("prepare root layer: %w", err)
 		}
-		if err := r.prepareDataDirs(ctx, spec.Mounts, c.layers, c.details.user); err != nil {
+		if err := r.prepareDataDirs(ctx, spec, c.layers, c.details.user); err != nil {
 			return files, err
 		}
 		files = overlay(c.layers, filepath.Join(disk, runtime.DiskRoot), c.ids)

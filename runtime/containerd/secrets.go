@@ -3,6 +3,7 @@ package containerd
 import (
 	"context"
 	"fmt"
+	"path/filepath"
 
 	"berth/internal/secretscan"
 	"berth/runtime"
@@ -28,5 +29,22 @@ func (r *Runtime) FindSecretsOnDisk(ctx context.Context, container string, searc
 	if disk == "" {
 		return nil, fmt.Errorf("%w: container %s has no volume", runtime.ErrInvalid, container)
 	}
-	return layerdiff.FindSecrets(ctx, r.cfg.Helper, disk, search)
+	code := record.Labels[codeLabel]
+	if code == "" || !exists(filepath.Join(disk, runtime.DiskData)) {
+		return layerdiff.FindSecrets(ctx, r.cfg.Helper, disk, search)
+	}
+	// Search what the next owner would see: uploaded files count, unless they've been deleted or replaced.
+	found, err := layerdiff.FindSecrets(ctx, r.cfg.Helper, disk, search, "/"+runtime.DiskData, "/"+runtime.DiskUpload)
+	if err != nil {
+		return nil, err
+	}
+	err = r.withDataDir(disk, code, func(dir string) error {
+		inData, err := layerdiff.FindSecrets(ctx, r.cfg.Helper, dir, search)
+		for _, finding := range inData {
+			finding.File = "/" + runtime.DiskData + finding.File
+			found = append(found, finding)
+		}
+		return err
+	})
+	return found, err
 }

@@ -23,7 +23,7 @@ const (
 )
 
 var (
-	layoutDirs = []string{runtime.DiskData, runtime.DiskResults, runtime.DiskInputs, runtime.DiskPrevious, runtime.DiskRoot,
+	layoutDirs = []string{runtime.DiskData, runtime.DiskDataWork, runtime.DiskResults, runtime.DiskInputs, runtime.DiskPrevious, runtime.DiskRoot,
 		path.Join(runtime.DiskRoot, runtime.LayerUpper), path.Join(runtime.DiskRoot, runtime.LayerWork),
 		runtime.DiskOldRoot, path.Join(runtime.DiskOldRoot, runtime.LayerUpper)}
 	layoutFiles = []string{markerName, runtime.DiskUploadMark, path.Join(runtime.DiskRoot, runtime.LayerImage)}
@@ -40,7 +40,7 @@ func checkContent(top, id string) error {
 // checkLayout returns ErrCorrupt if an entry could lead root out of the disk, block it, or be changed by a container. Entries
 // with unknown names are checked too, so that a new use of the disk is safe without a change here.
 func checkLayout(top string) error {
-	err := checkEntries(top, slices.Concat([]string{"."}, layoutDirs, layoutFiles))
+	err := checkEntries(top, slices.Concat([]string{"."}, layoutDirs, layoutFiles, []string{runtime.DiskUpload}))
 	for _, dir := range []string{".", runtime.DiskRoot} {
 		if err == nil {
 			err = checkDir(top, dir)

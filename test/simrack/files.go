@@ -30,10 +30,13 @@ func HostPath(spec runtime.Spec, path string) string {
 	panic(fmt.Sprintf("%q is on no mount of container %s: %+v", path, spec.ID, spec.Mounts))
 }
 
-// createMountSources creates the directories that the real runtime copies from the image.
+// createMountSources creates the directories that the real runtime copies from the image. A copy stands in for the
+// overlay on spec.Code.
 func createMountSources(spec runtime.Spec) (err error) {
 	for _, mount := range spec.Mounts {
-		if mount.FromImage {
+		if _, missing := os.Stat(mount.Source); mount.FromImage && missing != nil && spec.Code != "" {
+			err = errors.Join(err, os.CopyFS(mount.Source, os.DirFS(spec.Code)))
+		} else if mount.FromImage {
 			err = errors.Join(err, os.MkdirAll(mount.Source, 0o700))
 		}
 	}

@@ -10,6 +10,7 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"syscall"
 
@@ -18,9 +19,14 @@ import (
 	"berth/internal/secretscan"
 )
 
-// FindSecrets searches all files below dir, with the program helper. The findings have paths below dir.
-func FindSecrets(ctx context.Context, helper, dir string, search secretscan.Search) (findings []secretscan.Finding, err error) {
-	request, _ := json.Marshal(search) // not an argument, which all users of the node could read
+type searchRequest struct {
+	Search secretscan.Search
+	Skip   []string
+}
+
+// FindSecrets searches all files below dir, with the program helper. Paths in skip and in the findings treat dir as the root.
+func FindSecrets(ctx context.Context, helper, dir string, search secretscan.Search, skip ...string) (findings []secretscan.Finding, err error) {
+	request, _ := json.Marshal(searchRequest{search, skip}) // not an argument, which all users of the node could read
 	var stdout, stderr bytes.Buffer
 	if err := runHelper(ctx, helper, []string{"find-secrets", dir}, bytes.NewReader(request), &stdout, &stderr); err != nil {
 		return nil, errors.Join(context.Cause(ctx), fmt.Errorf("%w: %.200s", err, stderr.String()))
@@ -31,8 +37,8 @@ func FindSecrets(ctx context.Context, helper, dir string, search secretscan.Sear
 // RunFindSecrets is `berth-helper find-secrets`. It reads the search from standard input, and writes the findings to
 // standard output.
 func RunFindSecrets(dir string) error {
-	var search secretscan.Search
-	if err := errors.Join(limitMemory(), json.NewDecoder(os.Stdin).Decode(&search)); err != nil {
+	var request searchRequest
+	if err := errors.Join(limitMemory(), json.NewDecoder(os.Stdin).Decode(&request)); err != nil {
 		return err
 	}
 	tree, err := openTree(dir)
@@ -42,9 +48,11 @@ func RunFindSecrets(dir string) error {
 	if err := changeRoot(tree); err != nil {
 		return err
 	}
-	s := treeScanner{secretscan.NewScanner(search), map[uint64]bool{}}
+	s := treeScanner{secretscan.NewScanner(request.Search), map[[2]uint64]bool{}}
 	err = filepath.WalkDir("/", func(name string, entry fs.DirEntry, err error) error {
-		if err == nil {
+		if isSkipped := slices.Contains(request.Skip, name); isSkipped && entry.IsDir() {
+			return fs.SkipDir
+		} else if err == nil && !isSkipped {
 			err = s.scanEntry(name, entry)
 		}
 		if failed, ok := errors.AsType[*fs.PathError](err); ok { // the path may contain a secret
@@ -60,7 +68,7 @@ func RunFindSecrets(dir string) error {
 
 type treeScanner struct {
 	*secretscan.Scanner
-	seen map[uint64]bool // inodes with several names
+	seen map[[2]uint64]bool // inodes with several names
 }
 
 func (s treeScanner) scanEntry(name string, entry fs.DirEntry) error {
@@ -83,10 +91,11 @@ func (s treeScanner) scanFile(name string) error {
 		return err
 	}
 	stat, _ := info.Sys().(*syscall.Stat_t)
-	if s.seen[stat.Ino] || !info.Mode().IsRegular() {
+	inode := [2]uint64{stat.Dev, stat.Ino}
+	if s.seen[inode] || !info.Mode().IsRegular() {
 		return s.Scan(context.Background(), name, strings.NewReader(""))
 	} else if stat.Nlink > 1 {
-		s.seen[stat.Ino] = true
+		s.seen[inode] = true
 	}
 	for start, end := int64(0), int64(0); ; {
 		if err := s.Scan(context.Background(), name, io.NewSectionReader(file, start, end-start)); err != nil {

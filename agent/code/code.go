@@ -1,0 +1,223 @@
+// Package code unpacks a job's upload once per node, and shares the files between jobs as the read-only lower layer of
+// their data directories. See DESIGN.md.
+package code
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"strings"
+	"syscall"
+	"time"
+
+	"berth/runtime"
+)
+
+var (
+	// ErrUnshareable means that an archive is too large, is damaged, or has entries that the CLI doesn't produce.
+	ErrUnshareable = errors.New("unsupported archive")
+	// ErrNoRoom means that the store or the node's disk is full.
+	ErrNoRoom = errors.New("not enough disk space on the node")
+)
+
+// Disk is a mounted volume that the caller has locked.
+type Disk struct{ ID, Dir string }
+
+func (d Disk) archivePath() string { return filepath.Join(d.Dir, runtime.DiskUpload) }
+
+// Upload is a job's code.
+type Upload struct {
+	ID       string
+	Size     int64     // of the archive, in bytes
+	Archive  io.Reader // read only if the node doesn't have it yet
+	Job      string    // the same for all tasks of an array
+	Owner    runtime.User
+	MaxBytes int64 // of the unpacked files
+}
+
+// Add stores an upload's archive on a disk that has no data directory yet, and returns the directory with the
+// unpacked files. The directory doesn't change while the disk is locked. After an error, the disk has no archive.
+// Syncing disk.Dir makes the archive durable.
+func (s *Store) Add(ctx context.Context, disk Disk, u Upload) (dir string, err error) {
+	if err := os.RemoveAll(disk.archivePath()); err != nil {
+		return "", err
+	}
+	if !supportsLayers(s.cfg.Dir) {
+		return "", fmt.Errorf("%w on this filesystem", ErrUnshareable)
+	}
+	source, err := s.fetch(ctx, disk, u)
+	if err != nil {
+		return "", err
+	}
+	defer source.Close()
+	stored, err := os.OpenFile(disk.archivePath()+".new", os.O_WRONLY|os.O_CREATE|os.O_TRUNC, 0o600)
+	if err != nil {
+		return "", err
+	}
+	defer os.Remove(stored.Name()) //nolint:errcheck // nothing to remove after the rename
+	defer stored.Close()
+	copied := make(chan error, 1)
+	go func() {
+		_, err := io.Copy(stored, source)
+		copied <- errors.Join(err, stored.Sync())
+	}()
+	uploader, _, _ := strings.Cut(u.ID, "-")
+	t, err := s.checkOut(ctx, source, request{disk: disk.ID, uploader: uploader, job: u.Job, stamp: stamp{owner: u.Owner}, maxBytes: min(u.MaxBytes, maxTreeBytes)})
+	if err = errors.Join(err, <-copied); err != nil {
+		return "", err
+	}
+	if err := t.stamp.apply(stored.Name()); err != nil {
+		return "", err
+	}
+	return t.dir, os.Rename(stored.Name(), disk.archivePath())
+}
+
+// Open is Add for a disk that may already have an archive, possibly from another node. It returns "" if there's none.
+// The files keep their modification time, and their owner too if owner is nil.
+func (s *Store) Open(ctx context.Context, disk Disk, owner *runtime.User) (dir string, err error) {
+	archive, err := os.Open(disk.archivePath())
+	if errors.Is(err, fs.ErrNotExist) {
+		return "", nil
+	} else if err != nil {
+		return "", err
+	}
+	defer archive.Close()
+	info, err := archive.Stat()
+	if err != nil {
+		return "", err
+	}
+	stat := info.Sys().(*syscall.Stat_t)
+	want := stamp{runtime.User{UID: stat.Uid, GID: stat.Gid}, info.ModTime().UnixNano()}
+	if owner != nil && *owner != want.owner {
+		want.owner = *owner
+		if err := want.apply(archive.Name()); err != nil {
+			return "", err
+		}
+	}
+	t, err := s.checkOut(ctx, archive, request{disk: disk.ID, stamp: want, maxBytes: maxTreeBytes})
+	if err != nil {
+		return "", err
+	}
+	return t.dir, nil
+}
+
+// fetch opens the node's copy of an archive, so that an array downloads it only once.
+func (s *Store) fetch(ctx context.Context, disk Disk, u Upload) (*os.File, error) {
+	unlock, err := s.lock(ctx, u.ID)
+	if err != nil {
+		return nil, err
+	}
+	defer unlock()
+	it, isNew, err := s.acquire(disk.ID, func(it *item) int {
+		if it.upload == u.ID {
+			return exactMatch
+		}
+		return 0
+	})
+	if err != nil {
+		return nil, err
+	}
+	if isNew {
+		if err = s.resize(it, u.Size, false); err == nil {
+			err = download(it.content(), u)
+		}
+		if err != nil {
+			return nil, errors.Join(err, s.remove(it))
+		}
+		s.publish(it, contents{upload: u.ID})
+	}
+	return os.Open(it.content())
+}
+
+func download(path string, u Upload) error {
+	file, err := os.Create(path) // #nosec G304 -- in the store
+	if err != nil {
+		return err
+	}
+	n, err := io.Copy(file, io.LimitReader(u.Archive, u.Size+1))
+	if err == nil && n != u.Size { // the size is the user's claim
+		err = fmt.Errorf("%w: wrong size", ErrUnshareable)
+	}
+	return errors.Join(err, file.Close())
+}
+
+// request asks for a tree.
+type request struct {
+	disk     string
+	uploader string // empty if the disk already depends on the tree, which must then have exactly this stamp
+	job      string
+	stamp    stamp
+	maxBytes int64
+}
+
+// checkOut returns a tree with an archive's files: one that has them, the uploader's most similar idle one after an
+// update, or a new one.
+func (s *Store) checkOut(ctx context.Context, file *os.File, r request) (*tree, error) {
+	a, err := scan(file)
+	if err != nil {
+		return nil, err
+	}
+	unlock, err := s.lock(ctx, a.id)
+	if err != nil {
+		return nil, err
+	}
+	defer unlock()
+	it, isPrivate, err := s.acquire(r.disk, func(it *item) int { return s.rate(it, a, r) })
+	if err != nil {
+		return nil, err
+	}
+	if !isPrivate {
+		return it.tree, nil
+	}
+	if r.uploader != "" {
+		r.stamp.modTime = time.Now().UnixNano()
+	}
+	t, err := unpack(ctx, it.content(), it.tree, a, r.stamp, func(bytes int64) error {
+		if bytes > r.maxBytes {
+			return fmt.Errorf("%w: too large", ErrUnshareable)
+		}
+		return s.resize(it, bytes, r.uploader == "")
+	})
+	if err != nil {
+		return nil, errors.Join(err, s.remove(it))
+	}
+	s.publish(it, contents{tree: t, uploader: r.uploader, job: r.job})
+	return t, nil
+}
+
+// rate says how well an item suits a request, for acquire.
+func (s *Store) rate(it *item, a *archive, r request) int {
+	t := it.tree
+	if t == nil {
+		return 0
+	}
+	isSame := t.archive == a.id && t.stamp.owner == r.stamp.owner && t.bytes <= r.maxBytes
+	switch {
+	case r.uploader == "" && isSame && t.stamp == r.stamp:
+		return exactMatch
+	case r.uploader == "" || it.uploader != r.uploader:
+		return 0
+	case isSame && it.job == r.job:
+		return exactMatch
+	case s.isIdle(it):
+		return t.countShared(a)
+	case isSame && s.isLatest(it):
+		return exactMatch
+	}
+	return 0
+}
+
+// isLatest reports whether the uploader has no newer tree. Files that go back in time, as after a reverted edit, would
+// make tools like make and cargo reuse the other version's build.
+func (s *Store) isLatest(it *item) bool {
+	for other := range s.items {
+		if other.tree != nil && other.uploader == it.uploader && other.tree.stamp.modTime > it.tree.stamp.modTime {
+			return false
+		}
+	}
+	return true
+}

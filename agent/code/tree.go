@@ -1,0 +1,234 @@
+package code
+
+import (
+	"archive/tar"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"io/fs"
+	"os"
+	"path"
+	"path/filepath"
+	"slices"
+	"strings"
+
+	"golang.org/x/sys/unix"
+
+	"berth/runtime"
+)
+
+// tree describes an unpacked archive. It's immutable.
+type tree struct {
+	dir      string
+	archive  string // archive.id
+	stamp    stamp
+	bytes    int64
+	segments map[uint64]*segment // by first chunk
+	entries  map[string]entry    // by path
+}
+
+// segment is a run of chunks that starts and ends between two tar entries.
+type segment struct {
+	sums    []uint64
+	entries []entry
+}
+
+type entry struct {
+	name    string
+	isDir   bool
+	bytes   int64 // counted against the limits
+	segment *segment
+}
+
+// stamp is the owner and the modification time, in Unix nanoseconds, of all files in a tree.
+type stamp struct {
+	owner   runtime.User
+	modTime int64
+}
+
+func (s stamp) apply(path string) error {
+	return errors.Join(s.chown(unix.AT_FDCWD, path), s.touch(unix.AT_FDCWD, path))
+}
+
+func (s stamp) chown(dir int, name string) error {
+	return unix.Fchownat(dir, name, int(s.owner.UID), int(s.owner.GID), unix.AT_SYMLINK_NOFOLLOW)
+}
+
+func (s stamp) touch(dir int, name string) error {
+	at := unix.NsecToTimespec(s.modTime)
+	return unix.UtimesNanoAt(dir, name, []unix.Timespec{at, at}, unix.AT_SYMLINK_NOFOLLOW)
+}
+
+// countShared returns about how many of an archive's segments the tree has.
+func (t *tree) countShared(a *archive) (n int) {
+	for _, sum := range a.sums {
+		if t.segments[sum] != nil {
+			n++
+		}
+	}
+	return n
+}
+
+// unpacker turns a directory from one tree into another. The archive is untrusted, but nothing else writes to the
+// directory, and admit requires every parent to be a directory that was already unpacked. So no path has a symlink.
+type unpacker struct {
+	*tree
+	old     *tree
+	from    *archive
+	top     int // descriptor of dir
+	reserve func(bytes int64) error
+	buffer  []byte
+}
+
+// unpack updates dir, which has the files of old, or doesn't exist if old is nil. It calls reserve with the tree's size
+// before each entry. After an error, dir must be deleted.
+func unpack(ctx context.Context, dir string, old *tree, from *archive, s stamp, reserve func(int64) error) (*tree, error) {
+	if old == nil {
+		old = &tree{}
+		if err := os.Mkdir(dir, 0o700); err != nil {
+			return nil, err
+		}
+	}
+	top, err := unix.Open(dir, unix.O_DIRECTORY|unix.O_CLOEXEC, 0)
+	if err != nil {
+		return nil, err
+	}
+	defer unix.Close(top)
+	t := &tree{dir: dir, archive: from.id, stamp: s, segments: map[uint64]*segment{}, entries: make(map[string]entry, len(old.entries))}
+	u := &unpacker{tree: t, old: old, from: from, top: top, reserve: reserve, buffer: make([]byte, 64<<10)}
+	for isLast := false; !isLast; {
+		if isLast, err = u.addSegment(ctx); err != nil {
+			return nil, err
+		}
+	}
+	return t, u.finish()
+}
+
+func (u *unpacker) addSegment(ctx context.Context) (isLast bool, err error) {
+	first := u.from.next
+	if rest := u.from.sums[first:]; len(rest) > 0 {
+		if s := u.old.segments[rest[0]]; s != nil && slices.Equal(s.sums, rest[:min(len(rest), len(s.sums))]) {
+			return false, u.keep(s)
+		}
+	}
+	for s := new(segment); ctx.Err() == nil; {
+		if err := u.addEntry(s); errors.Is(err, io.EOF) {
+			return true, u.from.finish()
+		} else if err != nil {
+			return false, err
+		}
+		if u.from.isBetweenChunks() {
+			s.sums = slices.Clone(u.from.sums[first:u.from.next])
+			u.segments[s.sums[0]] = s
+			return false, nil
+		}
+	}
+	return false, context.Cause(ctx)
+}
+
+// keep skips a segment whose files are already there. If one of them has been replaced, admit finds a duplicate or a
+// missing parent.
+func (u *unpacker) keep(s *segment) error {
+	for _, e := range s.entries {
+		if err := u.admit(e); err != nil {
+			return err
+		}
+	}
+	u.segments[s.sums[0]] = s
+	u.from.next += len(s.sums)
+	return nil
+}
+
+func (u *unpacker) admit(e entry) error {
+	const maxPath = 2048
+	if _, isDuplicate := u.entries[e.name]; isDuplicate || e.name == "." || len(e.name) > maxPath || !filepath.IsLocal(e.name) || !u.hasParent(e.name) {
+		return fmt.Errorf("%w: entry %.100q", ErrUnshareable, e.name)
+	}
+	u.entries[e.name] = e
+	u.bytes += e.bytes
+	return u.reserve(u.bytes)
+}
+
+func (u *unpacker) hasParent(name string) bool {
+	parent := path.Dir(name)
+	return parent == "." || u.entries[parent].isDir
+}
+
+// addEntry unpacks the next entry, or returns io.EOF.
+func (u *unpacker) addEntry(s *segment) error {
+	const tarBlock, diskBlock, maxHeaders = 512, 4096, 16 << 10
+	input := &io.LimitedReader{R: u.from, N: maxHeaders}
+	content := tar.NewReader(input)
+	h, err := content.Next()
+	switch {
+	case input.N == 0 || err != nil && !errors.Is(err, io.EOF):
+		return fmt.Errorf("%w: invalid header", ErrUnshareable)
+	case err != nil:
+		return err
+	case h.Size < 0 || h.Size > maxTreeBytes:
+		return fmt.Errorf("%w: too large", ErrUnshareable)
+	}
+	input.N = h.Size
+	// Names stay in memory, so they cost more than their bytes.
+	e := entry{strings.Clone(path.Clean(h.Name)), h.Typeflag == tar.TypeDir, h.Size + diskBlock + 16*int64(len(h.Name)), s}
+	if err := u.admit(e); err != nil {
+		return err
+	}
+	s.entries = append(s.entries, e)
+	if err := u.create(e, h, content); err != nil {
+		return fmt.Errorf("unpack %.100q: %w", e.name, err)
+	}
+	_, err = io.ReadFull(u.from, u.buffer[:-u.from.position&(tarBlock-1)])
+	return err
+}
+
+func (u *unpacker) create(e entry, h *tar.Header, content io.Reader) error {
+	mode := uint32(h.FileInfo().Mode().Perm() &^ 0o022) // a container's umask
+	if before, exists := u.old.entries[e.name]; before.isDir && e.isDir {
+		return unix.Fchmodat(u.top, e.name, mode|0o700, 0)
+	} else if exists {
+		if err := os.RemoveAll(filepath.Join(u.dir, e.name)); err != nil {
+			return err
+		}
+	}
+	switch h.Typeflag {
+	case tar.TypeSymlink:
+		return unix.Symlinkat(h.Linkname, u.top, e.name)
+	case tar.TypeDir:
+		if err := unix.Mkdirat(u.top, e.name, 0o700); err != nil {
+			return err
+		}
+		return unix.Fchmodat(u.top, e.name, mode|0o700, 0)
+	case tar.TypeReg:
+		fd, err := unix.Openat(u.top, e.name, unix.O_WRONLY|unix.O_CREAT|unix.O_EXCL|unix.O_CLOEXEC, 0o600)
+		if err != nil {
+			return err
+		}
+		file := os.NewFile(uintptr(fd), e.name)                              // #nosec G115 -- not negative
+		_, err = io.CopyBuffer(struct{ io.Writer }{file}, content, u.buffer) // hide ReadFrom, which allocates its own buffer
+		return errors.Join(err, file.Chmod(fs.FileMode(mode)), file.Close())
+	}
+	return ErrUnshareable
+}
+
+// finish deletes the files that only the old tree has, and stamps the rest.
+func (u *unpacker) finish() error {
+	for name := range u.old.entries {
+		if _, isKept := u.entries[name]; !isKept && u.hasParent(name) {
+			if err := os.RemoveAll(filepath.Join(u.dir, name)); err != nil {
+				return err
+			}
+		}
+	}
+	for name, e := range u.entries {
+		err := u.stamp.touch(u.top, name)
+		if err == nil && (u.old.entries[name].segment != e.segment || u.old.stamp.owner != u.stamp.owner) {
+			err = u.stamp.chown(u.top, name)
+		}
+		if err != nil {
+			return fmt.Errorf("unpack %.100q: %w", name, err)
+		}
+	}
+	return nil
+}

@@ -1,0 +1,85 @@
+package containerd
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"path/filepath"
+
+	"github.com/containerd/containerd/v2/core/mount"
+
+	"berth/runtime"
+)
+
+// codeLabel is the container label with runtime.Spec.Code.
+const codeLabel = "berth.dev/code"
+
+// dataPath returns where mountData mounts a container's data directory.
+func (r *Runtime) dataPath(id string) string { return filepath.Join(r.cfg.tempMountsDir(), "data-"+id) }
+
+// mountData mounts the data directory on top of the container's code, if it has any. The caller unmounts it once runc
+// has created the container, and after an error too.
+func (r *Runtime) mountData(c *creation) (unmount func(), err error) {
+	disk := r.diskPath(c.spec, c.ids)
+	lower, upper, work := c.spec.Code, filepath.Join(disk, runtime.DiskData), filepath.Join(disk, runtime.DiskDataWork)
+	if lower == "" || !exists(upper) { // a view doesn't create the directory
+		return func() {}, nil
+	}
+	target := r.dataPath(c.spec.ID)
+	unmount = func() { _ = removeMount(target) } // removeStaleMounts tries again
+	if err := errors.Join(os.MkdirAll(target, 0o700), os.MkdirAll(work, 0o700)); err != nil {
+		return unmount, err
+	}
+	if c.ids.isUsed() {
+		// The overlay makes its own read-only clone of this mount.
+		lower = filepath.Join(r.cfg.tempMountsDir(), "code-"+c.spec.ID)
+		defer removeMount(lower) //nolint:errcheck // removeStaleMounts tries again
+		if err := r.mapDisk(c.spec.Code, lower, c.ids); err != nil {
+			return unmount, err
+		}
+	}
+	// Without redirect_dir, renaming an uploaded directory would fail. A forged redirect can only reach the same upload.
+	// xino gives all files the same st_dev, as on a plain volume.
+	return unmount, mountOverlay(target, "lowerdir="+lower, "upperdir="+upper, "workdir="+work, "redirect_dir=on", "xino=auto")
+}
+
+// withDataDir calls read with a read-only mount of the files that containers see in a disk's data directory.
+func (r *Runtime) withDataDir(disk, code string, read func(dir string) error) error {
+	target, err := os.MkdirTemp(r.cfg.tempMountsDir(), "data-")
+	if err != nil {
+		return err
+	}
+	defer removeMount(target) //nolint:errcheck // removeStaleMounts tries again
+	if err := mountOverlay(target, "lowerdir="+filepath.Join(disk, runtime.DiskData)+":"+code, "redirect_dir=follow", "ro"); err != nil {
+		return err
+	}
+	return read(target)
+}
+
+func mountOverlay(target string, options ...string) error {
+	m := mount.Mount{Type: "overlay", Source: "overlay", Options: append(options, "index=off", "metacopy=off", "nosuid", "nodev")}
+	if err := m.Mount(target); err != nil {
+		return fmt.Errorf("mount uploaded files: %w", err)
+	}
+	return nil
+}
+
+// uncoverCode deletes the image's files from a new data directory where they would hide uploaded ones.
+func uncoverCode(ctx context.Context, data, code string) error {
+	entries, err := os.ReadDir(data)
+	for i := 0; i < len(entries) && err == nil; i++ {
+		fromImage, uploaded := filepath.Join(data, entries[i].Name()), filepath.Join(code, entries[i].Name())
+		switch info, statErr := os.Lstat(uploaded); {
+		case errors.Is(statErr, fs.ErrNotExist):
+		case statErr != nil:
+			err = statErr
+		case info.IsDir() && entries[i].IsDir():
+			err = uncoverCode(ctx, fromImage, uploaded)
+		default:
+			err = removeTree(ctx, fromImage)
+		}
+	}
+	return err
+}
