@@ -34,9 +34,9 @@ func SeriesOf(name string) Series {
 
 type header struct {
 	Series   Series
-	Sum      [sha256.Size]byte // of the uncompressed chunk
-	BodySize uint32            // rest of the gzip member; 0 for a reference
-	BodyCRC  uint32            // detects damage on disk without decompressing
+	Sum      [32]byte // BLAKE3 of the uncompressed chunk; SHA-256 is several times slower on many CPUs
+	BodySize uint32   // rest of the gzip member; 0 for a reference
+	BodyCRC  uint32   // detects damage on disk without decompressing
 }
 
 func (h *header) id() string { return hex.EncodeToString(h.Sum[:]) }

@@ -3,7 +3,6 @@ package chunked
 import (
 	"bufio"
 	"bytes"
-	"crypto/sha256"
 	"errors"
 	"hash/crc32"
 	"io"
@@ -11,6 +10,7 @@ import (
 	"slices"
 
 	"github.com/klauspost/compress/gzip"
+	"github.com/zeebo/blake3"
 )
 
 // Errors of the reader that Expand returns.
@@ -118,7 +118,7 @@ func (e *expander) next() ([]byte, error) {
 		return nil, err
 	}
 	// A chunk stored under a false hash would end up in later files.
-	sum := sha256.New()
+	sum := blake3.New()
 	err := e.plain.Reset(bytes.NewReader(member))
 	if err == nil {
 		_, err = io.CopyN(sum, &e.plain, maxChunk+1)

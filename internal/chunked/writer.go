@@ -11,6 +11,7 @@ import (
 	"sync"
 
 	"github.com/klauspost/compress/flate"
+	"github.com/zeebo/blake3"
 )
 
 // boundaryBits makes chunks 32 KiB longer than minChunk on average.
@@ -111,7 +112,7 @@ func (w *Writer) drainTo(pending int) (err error) {
 
 // encode returns a chunk's gzip member, or its reference.
 func (w *Writer) encode(chunk []byte) []byte {
-	h := header{Series: w.series, Sum: sha256.Sum256(chunk)}
+	h := header{Series: w.series, Sum: blake3.Sum256(chunk)}
 	if w.known[h.id()] {
 		return h.encode()
 	}

@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"sync"
 
 	"berth/cmd/berth/cli"
 	"berth/cmd/berth/folder"
@@ -12,9 +13,16 @@ import (
 	"berth/model/process"
 )
 
+// startProvenance compares an upload with git in the background. The returned function waits, and calls addProvenance.
+func startProvenance(a *cli.App, files *folder.Selection, r *model.CreateInstanceRequest) (finish func()) {
+	compare := sync.OnceValues(files.CompareWithGit)
+	go compare() //nolint:errcheck // addProvenance gets the same result
+	return func() { addProvenance(a, files, compare, r) }
+}
+
 // addProvenance records an upload's commit in the request, and warns about what a full git checkout has and the upload lacks.
-func addProvenance(a *cli.App, files *folder.Selection, r *model.CreateInstanceRequest) {
-	c, err := files.CompareWithGit()
+func addProvenance(a *cli.App, files *folder.Selection, compare func() (folder.Checkout, error), r *model.CreateInstanceRequest) {
+	c, err := compare()
 	if err != nil {
 		a.WarnOnce("can't record the git commit: "+err.Error(), "")
 	}

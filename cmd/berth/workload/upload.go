@@ -91,7 +91,9 @@ func (u *uploadFlags) sendOnce(ctx context.Context, t *transfer, cl *client.Clie
 	}
 	source := files.Sources[0]
 	defer source.Root.Close()
-	addProvenance(t.a, files, r)
+	finishProvenance := startProvenance(t.a, files, r)
+	defer finishProvenance()
+	defer t.progress.Clear()
 	t.noteResults(files)
 	t.noteWarnings(files)
 	known := &model.UploadChunks{}
