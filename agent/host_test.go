@@ -472,7 +472,7 @@ func TestImages(t *testing.T) {
 				t.Errorf("import: %v, want code %s", err, test.code)
 			}
 		}
-		stored, err := d.ImportImage(t.Context(), archive(t, "imported"), "")
+		stored, err := d.ImportImage(t.Context(), imageArchive(t, "imported"), "")
 		if err != nil || len(stored) != 1 || len(c.nodeReports().images) != 2 || c.nodeReports().images[1] != stored[0] {
 			t.Errorf("import gave %v, %v; the cluster knows of %v", stored, err, c.nodeReports().images)
 		}
@@ -487,8 +487,8 @@ func TestImages(t *testing.T) {
 	})
 }
 
-// archive returns an OCI image layout with one empty image.
-func archive(t *testing.T, name string) io.Reader {
+// imageArchive returns an OCI image layout with one empty image.
+func imageArchive(t *testing.T, name string) io.Reader {
 	t.Helper()
 	digest := func(text string) string { return fmt.Sprintf("%x", sha256.Sum256([]byte(text))) }
 	config := "{}"
