@@ -4,6 +4,7 @@ import (
 	"errors"
 	"os"
 	"path/filepath"
+	"slices"
 	"testing"
 
 	"berth/model"
@@ -98,4 +99,43 @@ func TestEditLoop(t *testing.T) {
 	}
 	wantText(t, berth(0, "run", "next", "--trust", "--after", "fit", "--", "test ! -e fit-results && cat $BERTH_INPUTS/fit/best.pt"),
 		"weights", "Skipping downloaded results")
+}
+
+// TestSharedCode follows a sweep's code through edits, a berthd restart, and the jobs and copies that come after it.
+func TestSharedCode(t *testing.T) {
+	tier.Full(t, "clients")
+	t.Parallel()
+	d := newDaemon(t)
+	d.Up()
+	d.Prepare()
+	dir := t.TempDir()
+	submit := func(name, version, script string, flags ...string) {
+		if err := os.WriteFile(filepath.Join(dir, "version"), []byte(version), 0o600); err != nil {
+			t.Fatal(err)
+		}
+		d.Run(slices.Concat([]string{"run", "-d", name, "--upload", dir, "--image", testdaemon.ImageName,
+			"--cpus", "0.5", "--memory", "128MiB", "--storage", "64MiB"}, flags, []string{"--", script})...)
+	}
+	submit("sweep", "v1", "printf +{index} >>version; cp version $BERTH_RESULTS", "--array", "0-2")
+	d.Run("wait", "sweep")
+	trees, _ := filepath.Glob(filepath.Join(d.Data(), "code/*/content/*/version"))
+	equal(t, "the unpacked copies", len(trees), 1)
+
+	submit("long", "v2", "sleep 1000")
+	d.WaitFor("long", "running")
+	const describe = "cat version; stat -c %Y version"
+	before := d.Execute("long", describe)
+	d.Kill()
+	d.Up()
+	submit("next", "v3", "cat version $(find $BERTH_INPUTS -name version | sort); echo", "--after", "sweep")
+	equal(t, "the next job's code and inputs", d.Run("wait", "next", "--logs"), "v3v1+0v1+1v1+2\n")
+	equal(t, "the running job's code", d.Execute("long", describe), before)
+
+	d.Run("stop", "long", "--wait")
+	copied := filepath.Join(t.TempDir(), "version")
+	d.Run("cp", "long:version", copied)
+	content, _ := os.ReadFile(copied)
+	equal(t, "the stopped job's code", string(content), "v2")
+	d.StartInstance("long")
+	equal(t, "the restarted job's code", d.Execute("long", describe), before)
 }
