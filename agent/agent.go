@@ -116,6 +116,7 @@ type Agent struct {
 	uploads    *uploads.Store
 	code       *code.Store
 	results    *results.Store
+	packs      *results.Packs
 	samples    *samples.Store // of runs and GPUs
 	meter      *samples.Meter
 	idleRuns   atomic.Pointer[map[string]*model.IdleSample] // by run; nil: not measured yet
@@ -192,7 +193,8 @@ func New(cfg Config) (*Agent, error) {
 func (a *Agent) addParts() {
 	cfg := &a.cfg
 	a.caches = a.newCaches()
-	cfg.Volumes = a.caches.YieldTo(cfg.Volumes)
+	a.packs = results.NewPacks(filepath.Join(cfg.Dir, "volumes", "results"), cfg.Volumes)
+	cfg.Volumes = a.caches.YieldTo(a.packs)
 	a.transfers = a.newTransfers()
 	cfg.Volumes = a.transfers.GuardedVolumes()
 	a.images = images.New(images.Config{

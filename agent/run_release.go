@@ -47,6 +47,7 @@ func (w *worker) unmountDisk(ctx context.Context, in input) {
 			release = a.cfg.Volumes.Remove
 		} else {
 			a.freeInputs(ctx, id)
+			w.packResults(ctx, id)
 		}
 		if err := release(ctx, id); err != nil {
 			w.retryRelease(in, "unmount volume", fmt.Errorf("can't unmount volume %s: %w", id, err))

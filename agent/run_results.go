@@ -68,3 +68,14 @@ func (w *worker) saveMetrics(ctx context.Context, job *model.Assignment) {
 		a.warn("failed to save run metrics", err, "run", w.run)
 	}
 }
+
+// packResults packs a job's small results, just before its volume is unmounted.
+func (w *worker) packResults(ctx context.Context, volume string) {
+	job := w.lastAssignment
+	if job == nil || job.Kind != model.KindJob {
+		return
+	}
+	if err := w.agent.packs.Save(ctx, volume, job.Spec.DataDir()); err != nil {
+		w.agent.warn("failed to pack results; they'll be read from the volume", err, "run", w.run)
+	}
+}

@@ -1,6 +1,7 @@
 package agent
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"io"
@@ -9,6 +10,8 @@ import (
 	"berth/agent/filecontainer"
 	"berth/model"
 	"berth/model/listing"
+	"berth/runtime"
+	"berth/runtime/resultfiles"
 )
 
 // Errors for the users of a file container that must end. A file container is a short-lived container through which
@@ -23,7 +26,7 @@ var (
 func (a *Agent) newFileContainers() *filecontainer.Server {
 	return filecontainer.New(filecontainer.Config{
 		Node: a.cfg.Facts.Name, Runtime: a.cfg.Runtime, Volumes: a.cfg.Volumes, Locks: a.locks, Log: a.cfg.Log,
-		Image: a.images.FindForDisk, Code: a.code,
+		Image: a.images.FindForDisk, Code: a.code, Packs: a.packs, CheckVolume: a.checkVolumeCanOpen,
 		ClusterID: func() string {
 			a.mu.Lock()
 			defer a.mu.Unlock()
@@ -36,27 +39,37 @@ func (a *Agent) newFileContainers() *filecontainer.Server {
 	})
 }
 
-// OpenDisk implements model.NodeService. It starts a file container and returns its id, which the methods below accept in
-// place of the id of a run.
+// OpenDisk implements model.NodeService. The methods below accept its result in place of the id of a run.
 func (a *Agent) OpenDisk(ctx context.Context, disk model.StoredDisk) (id string, err error) {
 	if err := (hostRuns{a}).WaitUntilSynced(ctx); err != nil {
 		return "", err
 	}
+	return a.files.Open(ctx, disk)
+}
+
+func (a *Agent) checkVolumeCanOpen(volume string) error {
 	if a.disk.IsFull() {
-		return "", errHostDiskFull
+		return errHostDiskFull
 	}
-	if err := a.transfers.CheckNotMoving(disk.Volume); err != nil {
-		return "", err
+	if err := a.transfers.CheckNotMoving(volume); err != nil {
+		return err
 	}
 	// The sender of the request may not know yet that the volume has moved. Changes to the old file would be lost.
-	if orders, _ := a.deletionOrders(); slices.Contains(orders.Volumes, disk.Volume) {
-		return "", errDiskGone
+	if orders, _ := a.deletionOrders(); slices.Contains(orders.Volumes, volume) {
+		return errDiskGone
 	}
-	return a.files.Open(ctx, disk)
+	return nil
 }
 
 // CopyFrom implements model.NodeService.
 func (a *Agent) CopyFrom(ctx context.Context, run, path string, w io.Writer) error {
+	name := cmp.Or(path, runtime.ResultsPath)
+	err := a.files.ReadResults(ctx, run, name, func(ctx context.Context, results *resultfiles.Tree) error {
+		return results.WriteArchive(ctx, w, name)
+	})
+	if !errors.Is(err, resultfiles.ErrNeedsContainer) {
+		return err
+	}
 	return a.files.Use(ctx, run, func(ctx context.Context) error {
 		return a.Server.CopyFrom(ctx, run, path, w)
 	})
@@ -64,6 +77,13 @@ func (a *Agent) CopyFrom(ctx context.Context, run, path string, w io.Writer) err
 
 // ListFiles implements model.NodeService.
 func (a *Agent) ListFiles(ctx context.Context, run, path string) (l *listing.Listing, err error) {
+	err = a.files.ReadResults(ctx, run, path, func(_ context.Context, results *resultfiles.Tree) error {
+		l, err = results.List(path)
+		return err
+	})
+	if !errors.Is(err, resultfiles.ErrNeedsContainer) {
+		return l, err
+	}
 	err = a.files.Use(ctx, run, func(ctx context.Context) error {
 		l, err = a.Server.ListFiles(ctx, run, path)
 		return err

@@ -45,6 +45,7 @@ func (p *preparer) mountDisk(ctx context.Context, image string, resources *conta
 		f.permanent, f.reason = errors.Is(err, runtime.ErrInvalid), reasonImageInvalid
 		f.message = "can't use image " + p.assignment.Spec.Image
 	case errors.Is(err, errVolumeLost):
+		f.err = errors.Join(err, p.agent.packs.Delete(id))
 		p.agent.reports.Add(model.Report{Volumes: []model.VolumeReport{{ID: id, Deleted: true}}})
 		f.permanent, f.reason = true, model.ReasonVolumeLost
 		f.message = fmt.Sprintf("volume on node %s was lost, and won't be replaced with an empty one automatically", node)

@@ -40,7 +40,7 @@ type worker struct {
 
 	// Used by the loop only.
 	container        *runtime.Container
-	lastAssignment   *model.Assignment // kept for the log after the assignment is gone; may be nil
+	lastAssignment   *model.Assignment // kept after the assignment is gone; may be nil
 	isContainerStale bool              // the container must be inspected
 	progress         progress
 	failures         int // in a row

@@ -15,9 +15,8 @@ import (
 	"berth/runtime"
 )
 
-// start locks and mounts the volume and starts the container, through which a user reaches the files of an ended run.
-// After an error, remove must be called too. Errors are API errors.
-func (s *Server) start(c *container) error {
+// mount locks and mounts the volume. After an error, remove must be called too. Errors are API errors.
+func (s *Server) mount(c *container) (err error) {
 	if err := s.lock(c); err != nil {
 		return err
 	}
@@ -26,17 +25,19 @@ func (s *Server) start(c *container) error {
 	} else if err != nil {
 		return s.explain(c, err)
 	}
+	// The scheduler may have given the unused space of the volume to other runs.
+	c.dir, err = s.cfg.Volumes.Mount(c.ctx, runtime.VolumeSpec{ID: c.disk.Volume, SizeMiB: c.disk.SizeMiB, IsUnreserved: true})
+	return s.explain(c, err)
+}
+
+// start starts the container on the mounted volume. Errors are API errors.
+func (s *Server) start(c *container) error {
 	image, err := s.cfg.Image(c.ctx, &c.disk)
 	if err != nil {
 		return err
 	}
-	// The scheduler may have given the unused space of the volume to other runs.
-	dir, err := s.cfg.Volumes.Mount(c.ctx, runtime.VolumeSpec{ID: c.disk.Volume, SizeMiB: c.disk.SizeMiB, IsUnreserved: true})
-	if err != nil {
-		return s.explain(c, err)
-	}
-	resources := &containerspec.Resources{Disk: dir, Results: resultsDir(dir)}
-	resources.Code, err = s.cfg.Code.Open(c.ctx, code.Disk{ID: c.disk.Volume, Dir: dir}, nil)
+	resources := &containerspec.Resources{Disk: c.dir, Results: resultsDir(c.dir)}
+	resources.Code, err = s.cfg.Code.Open(c.ctx, code.Disk{ID: c.disk.Volume, Dir: c.dir}, nil)
 	if errors.Is(err, code.ErrUnshareable) { // the job's own files must stay accessible
 		s.cfg.Log.Warn("volume's uploaded files are corrupted; opening it without them", "volume", c.disk.Volume, "error", err)
 	} else if err != nil {
@@ -126,10 +127,13 @@ func (s *Server) remove(c *container) {
 	c.mounting.Lock()
 	defer c.mounting.Unlock()
 	base := context.WithoutCancel(c.ctx)
-	// TryLock returns "" if c has the lock. If somebody else has it, start has failed before it mounted anything.
+	// TryLock returns "" if c has the lock. If somebody else has it, nothing was mounted.
 	for s.cfg.Locks.TryLock(c.id, locks.Volume(c.disk.Volume)) == "" {
 		ctx, cancel := context.WithTimeout(base, removeTimeout)
-		err := s.deleteContainer(ctx, c.id)
+		var err error
+		if c.isNeeded.Load() {
+			err = s.deleteContainer(ctx, c.id)
+		}
 		if s.isStopping() { // a report would be lost now; the next agent finds the mount, and reports the change of the volume
 			cancel()
 			return

@@ -1,6 +1,7 @@
 // Package filecontainer gives users access to the files of finished runs. Those files are untrusted and can include
-// links, devices and arbitrary names, so berthd never opens them. Instead, berth-helper accesses them from a file
-// container, which has the run's disk and isolation but no GPU, network or user process.
+// links, devices and arbitrary names, so berth-helper accesses them from a file container, which has the run's disk and
+// isolation but no GPU, network or user process. The container starts with the first request that needs it. Reading
+// results usually doesn't (results.go).
 package filecontainer
 
 import (
@@ -11,13 +12,16 @@ import (
 	"log/slog"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"berth/agent/code"
 	"berth/agent/locks"
+	"berth/agent/results"
 	"berth/internal/retry"
 	"berth/model"
 	"berth/runtime"
+	"berth/runtime/resultfiles"
 )
 
 // Limits for file containers. The scheduler doesn't know file containers and nobody pays for them, so
@@ -63,7 +67,10 @@ type Config struct {
 	Volumes runtime.Volumes
 	Locks   *locks.Table
 	Code    *code.Store
+	Packs   *results.Packs
 	Log     *slog.Logger
+	// CheckVolume returns an API error if a volume can't be opened now.
+	CheckVolume func(volume string) error
 	// Image returns the image of a disk if the host has it, and otherwise an empty image. Errors are API errors.
 	Image func(ctx context.Context, disk *model.StoredDisk) (runtime.Image, error)
 	// ClusterID returns the id of the cluster.
@@ -74,29 +81,37 @@ type Config struct {
 
 // Server starts and ends the file containers of one host. All methods are safe for concurrent use.
 type Server struct {
-	cfg Config
+	cfg       Config
+	postponed sync.Map // id → *model.StoredDisk that Open hasn't mounted
 
 	mu         sync.Mutex
 	ctx        context.Context // of Run; nil before and after Run
 	group      sync.WaitGroup
+	reads      map[string]int                     // calls of ReadResults in progress, by id
 	containers map[string]*container              // by id
 	unpacking  map[string]context.CancelCauseFunc // ends a call of Unpack, by id of its container
 }
 
 type container struct {
-	id     string
-	disk   model.StoredDisk
-	ctx    context.Context // ends when the container accepts no more requests; the cause is the error for its users
-	end    context.CancelCauseFunc
-	opened chan struct{} // closed when the container has started or has failed to start
-	err    error         // why the container has failed to start; valid after opened is closed
-	gone   chan struct{} // closed when the container is deleted and the volume is unlocked
+	id      string
+	disk    model.StoredDisk
+	ctx     context.Context // ends when the container accepts no more requests; the cause is the error for its users
+	end     context.CancelCauseFunc
+	opened  chan struct{} // closed when the volume is mounted, or ctx has ended
+	dir     string        // of the mounted volume; valid after opened is closed
+	started chan struct{} // closed when the container is running, or ctx has ended
+	gone    chan struct{} // closed when the container is deleted and the volume is unlocked
+
+	isNeeded   atomic.Bool   // a request has asked for the container, not just the mounted volume
+	wake       chan struct{} // tells serve about isNeeded
+	unanswered atomic.Int32  // calls of open, minus the requests that ReadResults has answered
+	results    func() (*resultfiles.Tree, error)
 
 	mounting sync.Mutex // keeps ReserveSpace from mounting a volume that is released
 
 	// Guarded by Server.mu.
 	requests int       // in progress
-	opening  int       // calls of Open in progress
+	opening  int       // calls that wait for the mount or the start
 	lastUse  time.Time // the latest end of a request or of a call of Open
 }
 
@@ -111,7 +126,7 @@ func (c *container) unusedFor() time.Duration {
 
 // New returns a Server. Its containers live only during Run.
 func New(cfg Config) *Server {
-	return &Server{cfg: cfg, containers: map[string]*container{}, unpacking: map[string]context.CancelCauseFunc{}}
+	return &Server{cfg: cfg, reads: map[string]int{}, containers: map[string]*container{}, unpacking: map[string]context.CancelCauseFunc{}}
 }
 
 // Run returns when ctx has ended and all file containers are gone.
@@ -126,27 +141,39 @@ func (s *Server) Run(ctx context.Context) {
 	s.group.Wait()
 }
 
-// Open starts the file container of a disk unless it runs already, and returns its id. The container
-// ends some seconds after its last request, or at once when a run needs the disk.
+// Open makes a disk available to Use and ReadResults, and returns its id. The disk is closed some seconds after its
+// last request, or at once when a run needs it.
 func (s *Server) Open(ctx context.Context, disk model.StoredDisk) (id string, err error) {
+	if err = s.cfg.CheckVolume(disk.Volume); err == nil && !s.postpone(ctx, disk) {
+		_, err = s.open(ctx, disk)
+	}
+	return ID(disk.Volume), err
+}
+
+// open mounts a disk, unless it's open already.
+func (s *Server) open(ctx context.Context, disk model.StoredDisk) (*container, error) {
+	if err := s.cfg.CheckVolume(disk.Volume); err != nil {
+		return nil, err
+	}
 	for {
 		c, retryAfter, err := s.findOrStart(disk)
 		if err != nil {
-			return "", err
+			return nil, err
 		}
 		if c != nil {
-			return c.id, s.waitForStart(ctx, c)
+			c.unanswered.Add(1)
+			return c, s.await(ctx, c, c.opened)
 		}
 		select {
 		case <-ctx.Done():
-			return "", context.Cause(ctx)
+			return nil, context.Cause(ctx)
 		case <-retryAfter:
 		}
 	}
 }
 
-// waitForStart waits until a container from findOrStart can be used.
-func (s *Server) waitForStart(ctx context.Context, c *container) error {
+// await waits for c.opened or c.started. The caller has incremented c.opening.
+func (s *Server) await(ctx context.Context, c *container, ready <-chan struct{}) error {
 	defer func() {
 		s.mu.Lock()
 		defer s.mu.Unlock()
@@ -156,12 +183,12 @@ func (s *Server) waitForStart(ctx context.Context, c *container) error {
 	select {
 	case <-ctx.Done():
 		return context.Cause(ctx)
-	case <-c.opened:
-		return c.err
+	case <-ready:
+		return context.Cause(c.ctx)
 	}
 }
 
-// findOrStart returns the container of a disk, for which the caller must call waitForStart. If another container must
+// findOrStart returns the container of a disk, for which the caller must call await. If another container must
 // end first, c is nil: the caller waits until retryAfter is closed, and repeats the call.
 func (s *Server) findOrStart(disk model.StoredDisk) (c *container, retryAfter <-chan struct{}, err error) {
 	s.mu.Lock()
@@ -185,6 +212,7 @@ func (s *Server) findOrStart(disk model.StoredDisk) (c *container, retryAfter <-
 // startContainer starts the goroutine of a new container. The caller holds mu.
 func (s *Server) startContainer(disk model.StoredDisk) *container {
 	c := &container{id: ID(disk.Volume), disk: disk, opened: make(chan struct{}), gone: make(chan struct{}), opening: 1}
+	c.started, c.wake, c.results = make(chan struct{}), make(chan struct{}, 1), c.scanOnce()
 	c.ctx, c.end = context.WithCancelCause(s.ctx)
 	s.containers[c.id] = c
 	s.group.Go(func() { s.serve(c) })
@@ -209,7 +237,8 @@ func (s *Server) makeRoom(disk *model.StoredDisk) (retryAfter <-chan struct{}, e
 			"node %s is already copying files for too many stopped instances (max %d %s)", s.cfg.Node, limit, whose).
 			Advise("Try again when another copy finishes")
 	}
-	if left := minOpenTime - unused.unusedFor(); left > 0 {
+	isDone := unused.opening == 0 && unused.unanswered.Load() <= 0 && !unused.isNeeded.Load()
+	if left := minOpenTime - unused.unusedFor(); left > 0 && !isDone {
 		timeout := make(chan struct{})
 		time.AfterFunc(left, func() { close(timeout) })
 		return timeout, nil
@@ -243,13 +272,21 @@ func sameWorkspace(a, b *model.StoredDisk) bool {
 	return a.Workspace == b.Workspace || a.LimitOwner != "" && a.LimitOwner == b.LimitOwner
 }
 
-// serve starts a container, waits until it must end, and removes it.
+// serve mounts a disk, starts its container if that's needed, waits until it must end, and removes it.
 func (s *Server) serve(c *container) {
-	if c.err = s.start(c); c.err != nil {
-		c.end(c.err)
-		c.err = context.Cause(c.ctx) // if the container was ended during its start, report that cause
+	if err := s.mount(c); err != nil {
+		c.end(err)
 	}
 	close(c.opened)
+	for s.endIfIdle(c); c.ctx.Err() == nil && !c.isNeeded.Load(); s.endIfIdle(c) {
+		retry.Sleep(c.ctx, idleTime, c.wake)
+	}
+	if c.ctx.Err() == nil {
+		if err := s.start(c); err != nil {
+			c.end(err)
+		}
+	}
+	close(c.started)
 	for s.endIfIdle(c); c.ctx.Err() == nil; s.endIfIdle(c) {
 		retry.Sleep(c.ctx, idleTime, nil)
 	}
@@ -265,7 +302,7 @@ func (s *Server) endIfIdle(c *container) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if c.unusedFor() >= idleTime {
-		c.end(nil)
+		c.end(errClosed)
 	}
 }
 
@@ -273,15 +310,40 @@ func (s *Server) endIfIdle(c *container) {
 // work has returned. If the file container must end earlier, the context of work ends, and the error of Use
 // is the reason. For all other containers Use only calls work.
 func (s *Server) Use(ctx context.Context, id string, work func(context.Context) error) error {
-	s.mu.Lock()
-	c := s.containers[id]
-	if c == nil || c.ctx.Err() != nil {
-		s.mu.Unlock()
-		if IsFileContainer(id) {
-			return errClosed
-		}
+	if !IsFileContainer(id) {
 		return work(ctx)
 	}
+	c, err := s.find(ctx, id)
+	if err != nil {
+		return err
+	}
+	s.mu.Lock()
+	c.opening++
+	s.mu.Unlock()
+	c.isNeeded.Store(true)
+	retry.Notify(c.wake)
+	if err := s.await(ctx, c, c.started); err != nil {
+		return err
+	}
+	return s.request(ctx, c, work)
+}
+
+// find returns the disk with an id from Open, and mounts it if Open has postponed that.
+func (s *Server) find(ctx context.Context, id string) (*container, error) {
+	if disk := s.postponedDisk(id); disk != nil {
+		return s.open(ctx, *disk)
+	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if c := s.containers[id]; c != nil && c.ctx.Err() == nil {
+		return c, nil
+	}
+	return nil, errClosed
+}
+
+// request keeps a disk open during work.
+func (s *Server) request(ctx context.Context, c *container, work func(context.Context) error) error {
+	s.mu.Lock()
 	c.requests++
 	s.mu.Unlock()
 	workCtx, cancel := context.WithCancel(ctx)

@@ -268,7 +268,7 @@ func (p *packer) add(dir *os.Root, entry fs.DirEntry, base, file, name string) e
 // portableTarget returns the target that a link gets in the archive.
 func (s *Source) portableTarget(link, target string) string {
 	below, _ := filepath.Rel(s.Path, link) // the link is below Path
-	if s.ContainerPath == "" || s.ContainerPath == "/" || isInside(below, target) {
+	if s.ContainerPath == "" || s.ContainerPath == "/" || IsInside(below, target) {
 		return target
 	}
 	full := target

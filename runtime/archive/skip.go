@@ -28,7 +28,7 @@ func (u *unpacker) skipReason(name string, entry *tar.Header) string {
 	case entry.Typeflag == tar.TypeLink || entry.Typeflag == tar.TypeGNUSparse || isSparse(entry):
 		// A short archive can have a sparse file that fills the disk.
 		return "hard links and sparse files aren't supported"
-	case entry.Typeflag == tar.TypeSymlink && !isInside(name, entry.Linkname):
+	case entry.Typeflag == tar.TypeSymlink && !IsInside(name, entry.Linkname):
 		return fmt.Sprintf("symlink target %.200q is outside the copied directory", entry.Linkname)
 	}
 	return ""
@@ -44,10 +44,10 @@ func isSparse(entry *tar.Header) bool {
 	return false
 }
 
-// isInside reports whether the target of a symbolic link is below the destination directory. The parent directories of
+// IsInside reports whether the target of a symbolic link is below the destination directory. The parent directories of
 // the link aren't links, so each ".." at the beginning of the target goes up exactly one level. A ".." after another
 // name is refused, because that name may be a link to any path in the destination.
-func isInside(link, target string) bool {
+func IsInside(link, target string) bool {
 	rest := target + "/"
 	for strings.HasPrefix(rest, "../") {
 		rest = rest[len("../"):]

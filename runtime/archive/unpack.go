@@ -222,7 +222,7 @@ func (u *unpacker) create(name string, entry *tar.Header) error {
 	if reason := u.skipReason(name, entry); reason != "" {
 		return refusal(reason)
 	}
-	if entry.Typeflag == tar.TypeSymlink && platform.IsWindows { // links need a privilege there, and isInside knows only the paths of Unix
+	if entry.Typeflag == tar.TypeSymlink && platform.IsWindows { // links need a privilege there, and IsInside knows only the paths of Unix
 		return refusal(fmt.Sprintf("can't create symlink to %.200q on Windows", entry.Linkname))
 	}
 	if entry.Typeflag == tar.TypeDir {

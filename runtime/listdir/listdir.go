@@ -11,14 +11,15 @@ import (
 	"path"
 	"path/filepath"
 	"slices"
+	"time"
 
 	"golang.org/x/sys/unix"
 
 	"berth/model/listing"
 )
 
-// maxText limits the bytes of all names and targets in a listing. As JSON, a byte needs up to 6 bytes.
-const maxText = 512 << 10
+// MaxText limits the bytes of all names and targets in a listing. As JSON, a byte needs up to 6 bytes.
+const MaxText = 512 << 10
 
 // Read describes a file or directory. If the path is a link, Read describes the file to which the link
 // leads.
@@ -49,7 +50,7 @@ func Read(name string) (*listing.Listing, error) {
 	return l, nil
 }
 
-// addEntries adds the files of a directory, in any order, up to MaxEntries and maxText.
+// addEntries adds the files of a directory, in any order, up to MaxEntries and MaxText.
 func addEntries(l *listing.Listing, dir *os.File) error {
 	for text := 0; ; {
 		found, err := dir.ReadDir(256)
@@ -69,7 +70,7 @@ func addEntries(l *listing.Listing, dir *os.File) error {
 				followLink(&file, filepath.Join(dir.Name(), file.Name))
 			}
 			text += len(file.Name) + len(file.Target)
-			if len(l.Entries) == listing.MaxEntries || text > maxText {
+			if len(l.Entries) == listing.MaxEntries || text > MaxText {
 				l.Truncated = true
 				return nil
 			}
@@ -79,15 +80,21 @@ func addEntries(l *listing.Listing, dir *os.File) error {
 }
 
 func describe(info fs.FileInfo) listing.File {
-	f := listing.File{Name: info.Name(), Type: typeOf(info), Mode: fmt.Sprintf("%04o", info.Mode().Perm()), ModifiedAt: info.ModTime().UTC()}
+	return Describe(info.Name(), info.Mode(), info.Size(), info.ModTime())
+}
+
+// Describe returns a file's entry in a listing, without a link's target.
+func Describe(name string, mode fs.FileMode, size int64, modified time.Time) listing.File {
+	f := listing.File{Name: name, Type: TypeOf(mode), Mode: fmt.Sprintf("%04o", mode.Perm()), ModifiedAt: modified.UTC()}
 	if f.Type == listing.TypeFile {
-		f.Size = new(info.Size())
+		f.Size = &size
 	}
 	return f
 }
 
-func typeOf(info fs.FileInfo) listing.Type {
-	switch info.Mode().Type() {
+// TypeOf returns a file's type in a listing.
+func TypeOf(mode fs.FileMode) listing.Type {
+	switch mode.Type() {
 	case 0:
 		return listing.TypeFile
 	case fs.ModeDir:
@@ -102,6 +109,6 @@ func typeOf(info fs.FileInfo) listing.Type {
 func followLink(f *listing.File, name string) {
 	f.Target, _ = os.Readlink(name) // empty if the link was deleted meanwhile
 	if info, err := os.Stat(name); err == nil {
-		f.TargetType = typeOf(info)
+		f.TargetType = TypeOf(info.Mode())
 	}
 }

@@ -75,10 +75,10 @@ func TestLimits(t *testing.T) {
 		t.Errorf("%d entries, truncated: %v, %v", len(l.Entries), l.Truncated, err)
 	}
 	long := t.TempDir()
-	for i := range maxText/4000 + 1 {
+	for i := range MaxText/4000 + 1 {
 		noErrors(t, os.Symlink(strings.Repeat("x", 4000), filepath.Join(long, fmt.Sprint(i))))
 	}
-	if l, err := Read(long); err != nil || len(l.Entries) > maxText/4000 || !l.Truncated {
+	if l, err := Read(long); err != nil || len(l.Entries) > MaxText/4000 || !l.Truncated {
 		t.Errorf("%d long links, truncated: %v, %v", len(l.Entries), l.Truncated, err)
 	}
 }

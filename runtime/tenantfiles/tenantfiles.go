@@ -1,6 +1,6 @@
 // Package tenantfiles safely reads, deletes and chowns tenant-controlled files in images and containers. Any path
 // component may be a symlink, and any file may turn out to be a pipe, a device, endless, or an arbitrarily deep tree.
-// Code running as host root must access such files only through this package.
+// Code running as host root must access such files only through this package or resultfiles.
 package tenantfiles
 
 import (

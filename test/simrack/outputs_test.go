@@ -136,6 +136,7 @@ func TestOutputsAreBackedUpThroughCrashes(t *testing.T) {
 		root := r.Hosts[0]
 		runSweep(root.User)
 		for _, victim := range slices.Backward(r.Hosts) {
+			r.Must(os.RemoveAll(filepath.Join(r.Hosts[1].Dir, "volumes/results"))) // without packs, the backups wait for Mount
 			release := r.Hosts[1].Volumes.Block("Mount")
 			time.Sleep(15 * time.Second)
 			r.Kill(victim)
@@ -196,6 +197,7 @@ func TestChangedResultsAreBackedUpAgain(t *testing.T) {
 		anna.Await("results backed up", "get", "train")
 		run, err := anna.LatestRun(t.Context(), "train")
 		r.Must(errors.Join(err, os.WriteFile(file, []byte("cleaned"), 0o600)))
+		anna.Berth("ls", "train:"+run.Spec.DataDir()) // the backup didn't mount the volume
 		wasReserved := worker.Volumes.IsReserved(run.Volume)
 		if anna.Berth("cp", file, "train:"+runtime.ResultsPath); wasReserved || !worker.Volumes.IsReserved(run.Volume) {
 			t.Error("only a write may reserve the space of an idle volume, and it must")

@@ -1,0 +1,115 @@
+package filecontainer
+
+import (
+	"context"
+	"errors"
+	"sync"
+	"time"
+
+	"berth/agent/locks"
+	"berth/internal/retry"
+	"berth/model"
+	"berth/runtime/resultfiles"
+)
+
+const (
+	// packWait is how long Open waits for a run that has just finished to pack its results.
+	packWait     = 2 * time.Second
+	packInterval = 5 * time.Millisecond
+	// postponeTime is how long the ID of a disk with packed results stays valid.
+	postponeTime = 2 * idleTime
+	// maxReads limits the concurrent reads of one disk's results.
+	maxReads = 32
+)
+
+// scanLimits bound the index of a mounted disk to about 8 MB. With more files, starting a container is a small part of a copy.
+var scanLimits = resultfiles.Limits{Entries: 20_000}
+
+var errTooManyReads = model.Errorf(model.CodeTooManyRequests, "too many concurrent downloads of these results (max %d)", maxReads).
+	Advise("Try again when one finishes")
+
+// postpone reports whether a disk has packed results. If so, it's only mounted once a request needs more than those.
+func (s *Server) postpone(ctx context.Context, disk model.StoredDisk) bool {
+	id := ID(disk.Volume)
+	retry.Poll(ctx, packInterval, packWait, func() bool {
+		return !s.cfg.Locks.IsLocked(locks.Volume(disk.Volume)) || s.IsOpen(id) || s.cfg.Packs.Has(disk.Volume)
+	})
+	if !s.cfg.Packs.Has(disk.Volume) {
+		return false
+	}
+	s.postponed.Store(id, &disk)
+	time.AfterFunc(postponeTime, func() { s.postponed.CompareAndDelete(id, &disk) })
+	return true
+}
+
+func (s *Server) postponedDisk(id string) *model.StoredDisk {
+	value, _ := s.postponed.Load(id)
+	disk, _ := value.(*model.StoredDisk)
+	return disk
+}
+
+// ReadResults calls read with the results on an open disk, from their pack or else from the mounted disk. If the error is
+// resultfiles.ErrNeedsContainer, the caller must fall back to Use. That's always so for a run's ID, and for a path outside
+// the results.
+func (s *Server) ReadResults(ctx context.Context, id, path string, read func(context.Context, *resultfiles.Tree) error) error {
+	if !IsFileContainer(id) || !resultfiles.Contains(path) {
+		return resultfiles.ErrNeedsContainer
+	}
+	defer s.countReads(id, -1)
+	if s.countReads(id, 1) > maxReads {
+		return errTooManyReads
+	}
+	if disk := s.postponedDisk(id); disk != nil {
+		isPacked, err := s.cfg.Packs.Read(disk.Volume, func(t *resultfiles.Tree) error { return read(ctx, t) })
+		if isPacked {
+			return explainRead(ctx, err)
+		}
+	}
+	c, err := s.find(ctx, id)
+	if err != nil {
+		return err
+	}
+	return s.request(ctx, c, func(ctx context.Context) error {
+		if c.isNeeded.Load() { // the container may be changing the files
+			return resultfiles.ErrNeedsContainer
+		}
+		tree, err := c.results()
+		if err != nil { // the container copies what it can, and explains the rest
+			return resultfiles.ErrNeedsContainer
+		}
+		if err = read(ctx, tree); !errors.Is(err, resultfiles.ErrNeedsContainer) {
+			c.unanswered.Add(-1)
+		}
+		return explainRead(ctx, err)
+	})
+}
+
+// scanOnce returns the function that indexes the results on c's disk, once it's mounted.
+func (c *container) scanOnce() func() (*resultfiles.Tree, error) {
+	return sync.OnceValues(func() (*resultfiles.Tree, error) {
+		if <-c.opened; c.ctx.Err() != nil {
+			return nil, errClosed
+		}
+		return resultfiles.Scan(c.ctx, c.dir, c.disk.VolumePath, scanLimits)
+	})
+}
+
+func (s *Server) countReads(id string, change int) int {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.reads[id] += change; s.reads[id] == 0 {
+		delete(s.reads, id)
+	}
+	return s.reads[id]
+}
+
+// explainRead returns the API error that berth-helper would have caused.
+func explainRead(ctx context.Context, err error) error {
+	switch {
+	case err == nil, errors.Is(err, resultfiles.ErrNeedsContainer):
+		return err
+	case ctx.Err() != nil:
+		return context.Cause(ctx)
+	}
+	return model.Errorf(model.CodeInvalid, "in the container: %v", err)
+}

@@ -1,0 +1,138 @@
+package resultfiles
+
+import (
+	"archive/tar"
+	"bufio"
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"io/fs"
+	"os"
+	"path"
+
+	"berth/internal/platform"
+	"berth/model/listing"
+	"berth/runtime"
+	"berth/runtime/listdir"
+)
+
+const bufferSize = 64 << 10
+
+// WriteArchive writes a file or directory as berth-helper tar-out does.
+func (t *Tree) WriteArchive(ctx context.Context, w io.Writer, name string) error {
+	first, err := t.find(name)
+	if errors.Is(err, fs.ErrNotExist) {
+		return fmt.Errorf("%s: no such file or directory", name)
+	} else if err != nil {
+		return err
+	}
+	buffered, buffer := bufio.NewWriterSize(w, bufferSize), make([]byte, bufferSize)
+	out, top := tar.NewWriter(buffered), t.entries[first].Path
+	for i := first; i < len(t.entries) && isWithin(t.entries[i].Path, top); i++ {
+		e := &t.entries[i]
+		header := &tar.Header{Name: path.Base(name) + e.Path[len(top):], ModTime: e.ModTime, Mode: int64(e.Mode.Perm())}
+		switch e.Mode.Type() {
+		case 0:
+			header.Typeflag, header.Size = tar.TypeReg, e.Size
+		case fs.ModeDir:
+			header.Typeflag, header.Name = tar.TypeDir, header.Name+"/"
+		case fs.ModeSymlink:
+			header.Typeflag, header.Linkname = tar.TypeSymlink, e.portableTarget(top)
+		default:
+			continue
+		}
+		if err = out.WriteHeader(header); err == nil {
+			err = t.copyContent(ctx, out, e, buffer)
+		}
+		if pathErr, ok := errors.AsType[*fs.PathError](err); ok {
+			err = pathErr.Err // without the host's path
+		}
+		if err != nil {
+			return fmt.Errorf("archive %s: %w", e.Path, err)
+		}
+	}
+	return cmp.Or(out.Close(), buffered.Flush())
+}
+
+var errChanged = errors.New("changed while it was being read")
+
+// copyContent writes exactly e.Size bytes, or fails.
+func (t *Tree) copyContent(ctx context.Context, w io.Writer, e *entry, buffer []byte) error {
+	if e.Size == 0 || ctx.Err() != nil {
+		return ctx.Err()
+	}
+	content := t.pack
+	if content == nil {
+		file, err := t.open(e)
+		if err != nil {
+			return err
+		}
+		defer file.Close()
+		// A stalled client must not keep the volume busy.
+		defer context.AfterFunc(ctx, func() { _ = file.Close() })()
+		content = file
+	}
+	n, err := io.CopyBuffer(w, io.NewSectionReader(content, e.Offset, e.Size), buffer)
+	if err == nil && n < e.Size {
+		return errChanged
+	}
+	return cmp.Or(ctx.Err(), err)
+}
+
+// open opens a regular file on the volume. berth cp may have replaced it, or any of its directories, since the scan.
+func (t *Tree) open(e *entry) (*os.File, error) {
+	root, err := os.OpenRoot(t.dir)
+	if err != nil {
+		return nil, err
+	}
+	defer root.Close()
+	file, err := root.OpenFile(e.Path[len(runtime.ResultsPath)+1:], platform.ReadFlags, 0)
+	if err != nil {
+		return nil, err
+	}
+	if info, err := file.Stat(); err != nil || info.Mode() != e.Mode || info.Size() != e.Size {
+		return nil, errors.Join(errChanged, file.Close())
+	}
+	return file, nil
+}
+
+// List describes a file or directory as berth-helper list does.
+func (t *Tree) List(name string) (*listing.Listing, error) {
+	first, err := t.find(name)
+	if errors.Is(err, fs.ErrNotExist) {
+		return nil, fmt.Errorf("list files: %s doesn't exist", name)
+	} else if err != nil {
+		return nil, err
+	}
+	top := &t.entries[first]
+	l := &listing.Listing{Path: name, File: top.describe(name)}
+	if top.Mode.IsDir() {
+		l.Entries = []listing.File{}
+	}
+	for i, text := first+1, 0; i < len(t.entries) && isWithin(t.entries[i].Path, top.Path); i++ {
+		e := &t.entries[i]
+		if path.Dir(e.Path) != top.Path {
+			continue
+		}
+		file := e.describe(e.Path)
+		if final, ok := t.byPath[e.Final]; ok {
+			file.TargetType = listdir.TypeOf(t.entries[final].Mode)
+		} else if e.Final != "" {
+			return nil, ErrNeedsContainer // the target may be in the image
+		}
+		if text += len(file.Name) + len(file.Target); len(l.Entries) == listing.MaxEntries || text > listdir.MaxText {
+			l.Truncated = true
+			break
+		}
+		l.Entries = append(l.Entries, file)
+	}
+	return l, nil
+}
+
+func (e *entry) describe(name string) listing.File {
+	file := listdir.Describe(path.Base(name), e.Mode, e.Size, e.ModTime)
+	file.Target = e.Target
+	return file
+}
