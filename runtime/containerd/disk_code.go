@@ -45,14 +45,18 @@ func (r *Runtime) mountData(c *creation) (unmount func(), err error) {
 	return unmount, mountOverlay(target, "lowerdir="+lower, "upperdir="+upper, "workdir="+work, "redirect_dir=on", "xino=auto")
 }
 
-// withDataDir calls read with a read-only mount of the files that containers see in a disk's data directory.
+// withDataDir calls read with the files that a run would see in a disk's data directory. read must not change them.
 func (r *Runtime) withDataDir(disk, code string, read func(dir string) error) error {
+	upper := filepath.Join(disk, runtime.DiskData)
+	if !exists(upper) { // no run has started yet
+		return read(code)
+	}
 	target, err := os.MkdirTemp(r.cfg.tempMountsDir(), "data-")
 	if err != nil {
 		return err
 	}
 	defer removeMount(target) //nolint:errcheck // removeStaleMounts tries again
-	if err := mountOverlay(target, "lowerdir="+filepath.Join(disk, runtime.DiskData)+":"+code, "redirect_dir=follow", "ro"); err != nil {
+	if err := mountOverlay(target, "lowerdir="+upper+":"+code, "redirect_dir=follow", "ro"); err != nil {
 		return err
 	}
 	return read(target)

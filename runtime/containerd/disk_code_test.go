@@ -1,12 +1,14 @@
 package containerd
 
 import (
+	"fmt"
 	"os"
 	"slices"
 	"testing"
 	"testing/fstest"
 
 	"berth/internal/secretscan"
+	"berth/runtime"
 	"berth/test/support/ociarchive"
 )
 
@@ -39,14 +41,40 @@ func TestSharedCode(t *testing.T) {
 		t.Error("the rename failed, so mv made a copy")
 	}
 
-	spec := onDisk("search", disk, "true")
-	spec.Code = code
-	if _, err := f.Create(t.Context(), spec); err != nil {
+	search := func(id, disk string) []secretscan.Finding {
+		spec := onDisk(id, disk, "true")
+		spec.Code, spec.Root = code, runtime.RootInspect
+		if _, err := f.Create(t.Context(), spec); err != nil {
+			t.Fatal(err)
+		}
+		defer f.Delete(t.Context(), id) //nolint:errcheck // unmounting the disk would fail
+		found, err := f.FindSecretsOnDisk(t.Context(), id, secretscan.NewSearch(secrets))
+		if err != nil {
+			t.Fatal(err)
+		}
+		return found
+	}
+	if found := search("used", disk); !slices.Equal(found, []secretscan.Finding{{Secret: "kept", File: "/data/p/moved/key"}}) {
+		t.Errorf("found %v", found)
+	}
+	if found := search("unused", newDisk(t, 64)); len(found) != 2 {
+		t.Errorf("on the disk of a job that never started, found %v", found)
+	}
+}
+
+// A job that has filled its disk must be able to restart and delete files.
+func TestSharedCodeOnFullDisk(t *testing.T) {
+	f := newFixture(t, ociarchive.Options{})
+	disk, code := newDisk(t, 32), t.TempDir()
+	if err := os.CopyFS(code, fstest.MapFS{"p/main": {}}); err != nil {
 		t.Fatal(err)
 	}
-	defer f.Delete(t.Context(), spec.ID) //nolint:errcheck // unmounting the disk would fail
-	found, err := f.FindSecretsOnDisk(t.Context(), spec.ID, secretscan.NewSearch(secrets))
-	if err != nil || !slices.Equal(found, []secretscan.Finding{{Secret: "kept", File: "/data/p/moved/key"}}) {
-		t.Errorf("found %v, %v", found, err)
+	const fill = "cat /dev/zero >big; sync; i=0; while echo x >$i; do i=$((i+1)); done; sync; while mkdir d$i; do i=$((i+1)); done;"
+	for i, script := range []string{"{ " + fill + " } 2>/dev/null", "true", "rm big main && echo x >new"} {
+		spec := onDisk(fmt.Sprint("full-", i), disk, "cd /workspace/p; "+script+" && echo ok")
+		spec.Code = code
+		if got := f.output(spec); got != "ok\n" {
+			t.Fatalf("container %d wrote %q", i, got)
+		}
 	}
 }

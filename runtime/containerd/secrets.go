@@ -3,7 +3,6 @@ package containerd
 import (
 	"context"
 	"fmt"
-	"path/filepath"
 
 	"berth/internal/secretscan"
 	"berth/runtime"
@@ -30,7 +29,7 @@ func (r *Runtime) FindSecretsOnDisk(ctx context.Context, container string, searc
 		return nil, fmt.Errorf("%w: container %s has no volume", runtime.ErrInvalid, container)
 	}
 	code := record.Labels[codeLabel]
-	if code == "" || !exists(filepath.Join(disk, runtime.DiskData)) {
+	if code == "" {
 		return layerdiff.FindSecrets(ctx, r.cfg.Helper, disk, search)
 	}
 	// Search what the next owner would see: uploaded files count, unless they've been deleted or replaced.
