@@ -126,7 +126,8 @@ func (c *Collector) trimMounted(ctx context.Context, order model.TrimOrder, dir 
 			return false, err
 		}
 	}
-	return isEmptyDir(root, runtime.DiskData) && isEmptyDir(root, runtime.DiskResults), nil
+	_, err = root.Lstat(runtime.DiskUpload)
+	return errors.Is(err, fs.ErrNotExist) && isEmptyDir(root, runtime.DiskData) && isEmptyDir(root, runtime.DiskResults), nil
 }
 
 // isEmptyDir reports whether a directory is known to be empty or missing.

@@ -47,6 +47,19 @@ func TestTrimKeepsOnlyResults(t *testing.T) {
 	}
 }
 
+// A task that has written nothing still has its uploaded files.
+func TestVolumeWithCodeIsNotEmpty(t *testing.T) {
+	c, dir := New(Config{Volumes: listedVolumes{list: []runtime.Volume{{ID: "v", Mounted: true}}}}), t.TempDir()
+	if err := os.WriteFile(filepath.Join(dir, runtime.DiskUpload), nil, 0o600); err != nil {
+		t.Fatal(err)
+	}
+	for _, deletesData := range []bool{false, true} {
+		if isEmpty, err := c.trimMounted(t.Context(), model.TrimOrder{Volume: "v", DeletesData: deletesData}, dir); isEmpty != deletesData || err != nil {
+			t.Errorf("with DeletesData %v, the volume is empty: %v, %v", deletesData, isEmpty, err)
+		}
+	}
+}
+
 // The host has booted without the disk that has the volumes. The cluster would forget a volume that is reported as empty.
 func TestMissingVolumeIsNotEmpty(t *testing.T) {
 	c := New(Config{Volumes: listedVolumes{}, Locks: locks.New(), Unlocked: func() {}})
