@@ -114,8 +114,9 @@ func (p *preparer) unpackInputs(ctx context.Context, dir string, owner runtime.U
 func unpackAs(owner runtime.User, dir string, from io.Reader) error {
 	var skipped error // the server has already left out such entries
 	_, err := archive.Unpack(from, dir, archive.Options{
-		Owner: &archive.Owner{UID: int(owner.UID), GID: int(owner.GID)},
-		Skip:  func(entry *tar.Header, reason string) { skipped = fmt.Errorf("%q: %s", entry.Name, reason) },
+		IsCaseSensitive: true, // volumes are ext4 without casefold
+		Owner:           &archive.Owner{UID: int(owner.UID), GID: int(owner.GID)},
+		Skip:            func(entry *tar.Header, reason string) { skipped = fmt.Errorf("%q: %s", entry.Name, reason) },
 	})
 	switch err = cmp.Or(err, skipped); {
 	case err == nil:

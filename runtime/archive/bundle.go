@@ -13,7 +13,7 @@ import (
 
 // Bundle combines several archives into a tar archive of a single directory.
 type Bundle struct {
-	// Skip is for a bundle that is unpacked as a trusted archive. If it is set, AddArchive leaves out the entries that Unpack
+	// Skip is for a bundle that must be unpacked completely. If it is set, AddArchive leaves out the entries that Unpack
 	// skips in an untrusted archive, such as links out of the directory, and calls Skip for each.
 	Skip func(name, reason string)
 

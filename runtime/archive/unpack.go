@@ -28,6 +28,9 @@ type Options struct {
 	// Trusted means that the archive comes from the owner of the directory. All names and links
 	// are then unpacked as they are.
 	Trusted bool
+	// IsCaseSensitive means that the directory's filesystem tells all names apart. That skips nameChecker, whose memory
+	// grows with the number of files.
+	IsCaseSensitive bool
 	// ListsResults records the copy in a ResultList. It requires Name.
 	ListsResults bool
 	// Owner, if set, gets the new files, as if it had unpacked them with the umask 022.
@@ -261,7 +264,7 @@ func (u *unpacker) setOwner(name string, mode fs.FileMode) error {
 }
 
 func (u *unpacker) checkName(name string) error {
-	if u.Trusted {
+	if u.Trusted || u.IsCaseSensitive {
 		return nil
 	}
 	return u.names.check(name)
