@@ -207,13 +207,7 @@ func (r *Runtime) createTask(ctx context.Context, c *creation) (pid uint32, err 
 	if err != nil {
 		return 0, err
 	}
-	request := &tasks.CreateTaskRequest{
-		ContainerID: c.spec.ID, Stdout: output, Stderr: output,
-		Rootfs: []*types.Mount{{Type: "bind", Source: root, Options: []string{"rbind", "rw"}}},
-	}
-	bounded, cancel := context.WithTimeout(context.WithoutCancel(ctx), taskTimeout)
-	defer cancel()
-	response, err := r.client.TaskService().Create(bounded, request)
+	response, err := r.requestTask(ctx, c.spec.ID, root, output)
 	if err != nil {
 		return 0, err
 	}
@@ -222,6 +216,16 @@ func (r *Runtime) createTask(ctx context.Context, c *creation) (pid uint32, err 
 	}
 	// If ctx has ended meanwhile, Create must fail and remove the task.
 	return response.Pid, ctx.Err()
+}
+
+// requestTask waits for containerd's answer even if ctx ends; see taskTimeout.
+func (r *Runtime) requestTask(ctx context.Context, id, root, output string) (*tasks.CreateTaskResponse, error) {
+	bounded, cancel := context.WithTimeout(context.WithoutCancel(ctx), taskTimeout)
+	defer cancel()
+	return r.client.TaskService().Create(bounded, &tasks.CreateTaskRequest{
+		ContainerID: id, Stdout: output, Stderr: output,
+		Rootfs: []*types.Mount{{Type: "bind", Source: root, Options: []string{"rbind", "rw"}}},
+	})
 }
 
 // logAddress returns the binary:// URI with which the shim starts berth-helper as the container's logger. The shim
