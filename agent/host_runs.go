@@ -114,13 +114,20 @@ func (r hostRuns) Redact(run string, err error) error {
 	return redact.Error(err, secrets)
 }
 
-// HasEnded reports whether the run will write no more output.
+// HasEnded reports whether the run's process has exited, or will never start.
 func (r hostRuns) HasEnded(run string) bool {
 	a := r.agent
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	assignment, w, known := a.view.assignments[run], a.workers[run], a.containerState(run)
 	return (known == "" || known == runtime.StateExited) && (assignment == nil || assignment.Phase.IsTerminal() || w == nil || w.hasRun)
+}
+
+// HasLogWriter reports whether the run's container, and so its log writer, may still exist.
+func (r hostRuns) HasLogWriter(run string) bool {
+	r.agent.mu.Lock()
+	defer r.agent.mu.Unlock()
+	return r.agent.containerState(run) != ""
 }
 
 // containerState returns the latest known state of a run's container; empty: no container. The caller holds mu.

@@ -304,8 +304,8 @@ func TestLogsAreFollowed(t *testing.T) {
 				t.Errorf("read %q, want %q", got.String(), want)
 			}
 		}
+		appendTo(t, path, "after\n") // not read before the exit
 		h.Exit("run-1", 0)
-		appendTo(t, path, "after\n") // the logger writes a little after the exit
 		advance(2 * time.Second)
 		select {
 		case err := <-done:

@@ -13,8 +13,10 @@ import (
 
 // Parameters for following a log.
 const (
-	PollInterval = 100 * time.Millisecond // between reads of the file
-	drainTime    = 300 * time.Millisecond // the last lines may arrive after the exit of the process
+	PollInterval = 100 * time.Millisecond // longest pause between reads of the file
+	firstPause   = 4 * time.Millisecond   // a short job doesn't wait a whole interval
+	// drainTime ends a silent log whose container can't be deleted. containerd gives a log writer 12s to finish.
+	drainTime = 15 * time.Second
 )
 
 // Logs writes the part of a run's output that spec selects to w. With spec.Follow, Logs continues until
@@ -42,20 +44,31 @@ func (s *Server) Logs(ctx context.Context, run string, spec model.LogSpec, w io.
 	if !spec.Follow {
 		return nil
 	}
-	for quiet := time.Duration(0); ; {
-		ended := s.cfg.Runs.HasEnded(run) // checked before the read, so that the read includes the last output
+	return s.follow(ctx, run, log)
+}
+
+// follow copies new output until the log is complete. The last lines may arrive after the process has exited, but not
+// after its container is deleted, because the deletion waits for the log writer.
+func (s *Server) follow(ctx context.Context, run string, log *logReader) error {
+	began := time.Now()
+	for lastActive := began; ; {
+		hasEnded := s.cfg.Runs.HasEnded(run) // checked before the read, so that the read includes the last output
+		isComplete := hasEnded && !s.cfg.Runs.HasLogWriter(run)
 		n, err := log.copyNew()
 		if err != nil || ctx.Err() != nil {
 			return s.logError(ctx, errors.Join(err, ctx.Err()))
 		}
-		quiet += PollInterval
-		if n > 0 || !ended {
-			quiet = 0
-		}
-		if quiet > drainTime {
+		if n > 0 || !hasEnded {
+			lastActive = time.Now()
+		} else if isComplete || time.Since(lastActive) > drainTime {
 			return nil
 		}
-		retry.Sleep(ctx, PollInterval, nil)
+		if hasEnded {
+			began = lastActive
+		}
+		if !isComplete {
+			retry.Sleep(ctx, min(firstPause+time.Since(began)/16, PollInterval), nil)
+		}
 	}
 }
 

@@ -13,19 +13,24 @@ import (
 	"berth/runtime/crilog"
 )
 
-// endedRuns has one run, which ends at a time.
+// endedRuns has one exited run, whose container is deleted at some time.
 type endedRuns struct {
 	Runs
-	endsAt time.Time
+	deletedAt time.Time
 }
 
 func (r endedRuns) WaitUntilSynced(context.Context) error { return nil }
-func (r endedRuns) HasEnded(string) bool                  { return !time.Now().Before(r.endsAt) }
+func (r endedRuns) HasEnded(string) bool                  { return true }
+func (r endedRuns) HasLogWriter(string) bool              { return time.Now().Before(r.deletedAt) }
 func (r endedRuns) IsManaged(string) bool                 { return true }
 
-// Output that arrives up to drainTime after the end of the run is still read.
+// A followed log has the last line, however slow the log writer is, and ends as soon as the container is deleted.
 func TestLogsAfterTheEnd(t *testing.T) {
-	for delay, want := range map[time.Duration]string{drainTime - 1: "first\nlate\n", drainTime + PollInterval: "first\n"} {
+	for _, c := range []struct{ written, deleted, maxWait time.Duration }{
+		{30 * time.Millisecond, 30*time.Millisecond + 1, 40 * time.Millisecond},
+		{5 * time.Second, 5*time.Second + 1, 5*time.Second + PollInterval + 1},
+		{time.Second, time.Hour, 2*time.Second + drainTime}, // the runtime hangs
+	} {
 		synctest.Test(t, func(t *testing.T) {
 			path := filepath.Join(t.TempDir(), "run.log")
 			write := func(text string) {
@@ -39,13 +44,16 @@ func TestLogsAfterTheEnd(t *testing.T) {
 				}
 			}
 			write("first\n")
-			s := New(Config{Runs: endedRuns{endsAt: time.Now()}, LogPath: func(string) string { return path }})
-			time.AfterFunc(delay, func() { write("late\n") })
+			began, want := time.Now(), "first\nlate\n"
+			s := New(Config{Runs: endedRuns{deletedAt: began.Add(c.deleted)}, LogPath: func(string) string { return path }})
+			time.AfterFunc(c.written, func() { write("late\n") })
 			var got bytes.Buffer
 			if err := s.Logs(t.Context(), "run-1", model.LogSpec{Tail: -1, Follow: true}, &got); err != nil || got.String() != want {
-				t.Errorf("written %s after the end: %q, want %q (%v)", delay, got.String(), want, err)
+				t.Errorf("written %s after the end: %q, want %q (%v)", c.written, got.String(), want, err)
 			}
-			time.Sleep(time.Second)
+			if waited := time.Since(began); waited > c.maxWait {
+				t.Errorf("deleted after %s: log ended after %s", c.deleted, waited)
+			}
 		})
 	}
 }

@@ -20,8 +20,10 @@ type Runs interface {
 	CheckRunning(ctx context.Context, run string) error
 	// AdmitRequest is called for each request to a service, once OpenRequests counts it. It fails if the run is stopping.
 	AdmitRequest(run string) error
-	// HasEnded reports whether the run will write no more output.
+	// HasEnded reports whether the run's process has exited, or will never start.
 	HasEnded(run string) bool
+	// HasLogWriter reports whether the run's container, and so its log writer, may still exist.
+	HasLogWriter(run string) bool
 	// IsManaged reports whether a run or a container has this id.
 	IsManaged(id string) bool
 	// Redact removes the secrets of the run from an error.
