@@ -391,3 +391,23 @@ func TestNoTestWithoutAFabric(t *testing.T) {
 		h.expectTests("with a fabric", "3", "")
 	})
 }
+
+// A typo in a job without a restart policy is reported at once, but its GPU is still tested before the next run.
+func TestFinalFailureDoesntWaitForTheTest(t *testing.T) {
+	onTestedHost(t, nil, func(t *testing.T, h *testedHost) {
+		h.expectTests("at the start", "0123", "")
+		h.set(map[int]string{1: "broken"}, nil)
+		h.cluster.place("typo", func(a *model.Assignment) { a.IsNeverRetried = true }, uuid(1))
+		advance(time.Second)
+		h.Exit("typo", 127)
+		advance(testTime / 10)
+		if phase := h.cluster.runState("typo").Phase; phase != model.PhaseFailed {
+			t.Errorf("run is %s after its exit", phase)
+		}
+		if _, all := h.cluster.volumeAndHealthReports(); all[len(all)-1].Reason != gpu.ReasonChecking {
+			t.Errorf("GPU is offered to other runs before its test: %+v", all[len(all)-1])
+		}
+		advance(2 * testTime)
+		h.expectTests("after the failure", "1", "1:health_check_failed")
+	})
+}

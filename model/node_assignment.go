@@ -58,6 +58,8 @@ type Assignment struct {
 	Gang *AssignedGang `json:"gang,omitempty"`
 	// GangWait keeps the process from starting while other members aren't ready.
 	GangWait GangWait `json:"gang_wait,omitempty"`
+	// IsNeverRetried means that a failure is final even if a GPU caused it, so its report needn't wait for a health check.
+	IsNeverRetried bool `json:"is_never_retried,omitempty"`
 	// RestartPolicy is set if the node may restart the process while it can't reach the cluster. The assignment then
 	// keeps its command, environment and secrets after the start. Restarts is Run.Restarts.
 	RestartPolicy *RestartPolicy `json:"restart_policy,omitempty"`

@@ -68,12 +68,16 @@ func mayCauseGPUFaults(run *model.Run, gpus []*gpu.Device) bool {
 	return gpuFailuresUntil(run, gpus[0].FaultySince) >= maxGPUFailures
 }
 
-// mayRunAgain reports whether a run may start again after the failure of its GPU, which the restart policy treats like
-// the loss of a node. The fault policy "evict" overrides the restart policy, but only if it was set for the run itself,
-// and not for its workspace or its host.
+// mayRunAgain reports whether a run may start again after the failure of its GPU.
 func mayRunAgain(inst *model.Instance, run *model.Run) bool {
-	return !hasStarted(run) || run.Spec.OnFault == model.FaultEvict && !run.InheritsOnFault ||
-		inst.RestartPolicy.WithDefault(inst.Kind).ShouldRestart(model.PhaseLost)
+	return !hasStarted(run) || RestartsAfterGPUFailure(inst, run)
+}
+
+// RestartsAfterGPUFailure reports whether a started run is retried if its GPU fails, which the restart policy treats
+// like the loss of a node. The fault policy "evict" overrides the restart policy, but only if it was set for the run
+// itself, and not for its workspace or its host.
+func RestartsAfterGPUFailure(inst *model.Instance, run *model.Run) bool {
+	return run.Spec.OnFault == model.FaultEvict && !run.InheritsOnFault || inst.RestartPolicy.WithDefault(inst.Kind).ShouldRestart(model.PhaseLost)
 }
 
 // faultyGPUsOfGang returns the faulty GPUs of a run, or of all runs of its gang, the most serious fault first.

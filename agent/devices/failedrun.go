@@ -79,9 +79,9 @@ type failureKind struct {
 	hasPeers bool // the run had several GPUs
 }
 
-// TestAfterEnd tests the GPUs of a run that has failed soon after its start, and returns when the result is reported. So
-// the cluster knows a broken GPU before the end of the run, and gives the GPU no further run. The container of the run
-// must be gone.
+// TestAfterEnd requests a test of the GPUs if a run has failed soon after its start. No other run starts on them until
+// it passes. If the result decides whether the run is retried, TestAfterEnd waits until it's reported. The run's
+// container must be gone.
 func (m *Manager) TestAfterEnd(ctx context.Context, end *model.RunReport, a *model.Assignment) {
 	t := &m.tester
 	switch {
@@ -116,8 +116,7 @@ func (t *tester) isInCooldown(devices []model.DeviceAllocation) bool {
 	})
 }
 
-// testAfterFailure requests the test of the devices of a failed run, and waits for the result. A GPU that other runs
-// share is tested when these runs have ended.
+// testAfterFailure requests the test of a failed run's devices. A GPU that other runs share is tested when they've ended.
 func (t *tester) testAfterFailure(ctx context.Context, a *model.Assignment) {
 	began := t.m.host.Boottime()
 	var releases []model.DeviceRelease
@@ -125,7 +124,7 @@ func (t *tester) testAfterFailure(ctx context.Context, a *model.Assignment) {
 		releases = append(releases, model.DeviceRelease{Device: d.UUID})
 		t.m.updateHealth(d.UUID, (*checkpoint.DeviceHealth).RequestTest)
 	}
-	if t.awaitUnused(ctx, a.Run, releases) {
+	if !a.IsNeverRetried && t.awaitUnused(ctx, a.Run, releases) {
 		t.mu.Lock()
 		t.endedRuns[a.Run] = true
 		t.mu.Unlock()

@@ -46,6 +46,7 @@ func (s *Server) assignment(view state.View, run *model.Run) (model.Assignment, 
 	if inst.Warning != nil {
 		a.Warnings = append(a.Warnings, *inst.Warning)
 	}
+	a.IsNeverRetried = !state.RestartsAfterGPUFailure(inst, run)
 	if restartsLocally(inst, run) {
 		a.RestartPolicy, a.Restarts = new(inst.RestartPolicy), run.Restarts
 	}
