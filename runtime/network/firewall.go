@@ -3,11 +3,15 @@ package network
 import (
 	"bytes"
 	"context"
+	"encoding/binary"
 	"errors"
 	"fmt"
 	"os/exec"
 	"regexp"
 	"strings"
+
+	"github.com/vishvananda/netlink/nl"
+	"golang.org/x/sys/unix"
 
 	"berth/internal/message"
 	"berth/runtime"
@@ -23,6 +27,7 @@ type firewall struct {
 	// applied is the text of the current rules. listed is the output of "nft list" for these rules. A different listing
 	// later means that another program has changed the rules.
 	applied, listed string
+	generation      uint32 // of the kernel's ruleset right after the rules were applied; 0: unknown
 
 	counts *bool // result of countsConnections; nil: not known yet
 }
@@ -51,9 +56,13 @@ func (f *firewall) countsConnections(ctx context.Context) bool {
 	return *f.counts
 }
 
+// apply sets the rules, unless the kernel is known to have them. nft takes a tenth of a job's start.
 func (f *firewall) apply(ctx context.Context, text string) error {
+	before := rulesetGeneration()
 	if text != f.applied {
 		f.applied, f.listed = "", ""
+	} else if before != 0 && before == f.generation {
+		return nil
 	}
 	if _, err := run(ctx, text, "nft", "-f", "-"); err != nil {
 		// An existing table may have another structure, from another version of berth.
@@ -61,8 +70,29 @@ func (f *firewall) apply(ctx context.Context, text string) error {
 			return fmt.Errorf("apply rules to nftables table %s: %w", f.tableName(), err)
 		}
 	}
-	f.applied = text
+	f.applied, f.generation = text, 0
+	if before != 0 && rulesetGeneration() == before+1 { // otherwise, another program has changed something too
+		f.generation = before + 1
+	}
 	return nil
+}
+
+// rulesetGeneration returns a number that the kernel increments with each change to nftables, or 0 after an error.
+func rulesetGeneration() uint32 {
+	const headerSize = 4 // struct nfgenmsg
+	request := nl.NewNetlinkRequest(unix.NFNL_SUBSYS_NFTABLES<<8|unix.NFT_MSG_GETGEN, 0)
+	request.AddData(&nl.Nfgenmsg{})
+	replies, err := request.Execute(unix.NETLINK_NETFILTER, 0)
+	if err != nil || len(replies) == 0 || len(replies[0]) < headerSize {
+		return 0
+	}
+	attributes, _ := nl.ParseRouteAttr(replies[0][headerSize:])
+	for _, a := range attributes {
+		if a.Attr.Type == unix.NFTA_GEN_ID && len(a.Value) == 4 {
+			return binary.BigEndian.Uint32(a.Value)
+		}
+	}
+	return 0
 }
 
 // repair sets the rules if they aren't in the kernel, and returns descriptions of what another

@@ -86,6 +86,20 @@ func TestRepair(t *testing.T) {
 	}
 }
 
+// A container without ports changes no rule, but never starts behind a firewall that another program has removed.
+func TestAttachSetsRulesOnlyIfNeeded(t *testing.T) {
+	serveWorld(t)
+	n := newNetworks(t, nil)
+	attach(t, n, "a")
+	before := rulesetGeneration()
+	attach(t, n, "b")
+	if after := rulesetGeneration(); before == 0 || after != before {
+		t.Errorf("ruleset generation went from %d to %d", before, after)
+	}
+	mustRun(t, "nft", "delete", "table", "inet", n.firewall.tableName())
+	denied(t, attach(t, n, "c").NetNS, at(metadata, 80))
+}
+
 // TestCrashLeftovers checks that a crash at any point of Attach leaves nothing that the next
 // Attach can't complete and Detach can't remove.
 func TestCrashLeftovers(t *testing.T) {
