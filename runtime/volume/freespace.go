@@ -88,8 +88,8 @@ func AvailableMiB(dir string) (int64, error) {
 // OccupiedMiB returns the disk space that the volumes take, including incomplete ones. It measures only those that are
 // mounted or were used since the last call.
 func (v *Volumes) OccupiedMiB() (int64, error) {
-	mounted, err := v.findMounts()
-	for id := range mounted {
+	mounted, err := v.mountedIDs()
+	for _, id := range mounted {
 		v.occupied.Changed(v.imagePath(id + imageSuffix))
 	}
 	return v.occupied.Bytes() / mebibyte, err

@@ -16,13 +16,13 @@ import (
 // namespace, or because a process still has files open after a lazy unmount. A second loop device for the same image
 // would destroy the data, because two file systems would write to the image.
 func findDeviceInUse(image *os.File) (*loopDevice, error) {
-	attached, err := filepath.Glob("/sys/block/loop*/loop")
+	disks, err := os.ReadDir("/sys/block")
 	if err != nil {
 		return nil, err
 	}
-	for _, dir := range attached {
-		number, err := strconv.Atoi(strings.TrimPrefix(filepath.Base(filepath.Dir(dir)), "loop"))
-		if err != nil {
+	for _, disk := range disks {
+		number, err := strconv.Atoi(strings.TrimPrefix(disk.Name(), "loop"))
+		if err != nil || unix.Access("/sys/block/"+disk.Name()+"/loop", unix.F_OK) != nil { // not attached
 			continue
 		}
 		device, err := openLoop(number)

@@ -6,12 +6,10 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
-	"maps"
 	"os"
 	"slices"
 	"strings"
 
-	"github.com/moby/sys/mountinfo"
 	"golang.org/x/sys/unix"
 
 	"berth/runtime"
@@ -20,11 +18,11 @@ import (
 // Inspect implements runtime.Volumes. Like the lists, it doesn't wait for other calls: if another call changes the
 // volume at the same time, Inspect returns the state before or after the change.
 func (v *Volumes) Inspect(ctx context.Context, id string) (runtime.Volume, error) {
-	mounted, err := v.findMounts()
+	isMounted, err := v.isMounted(id)
 	if err != nil {
 		return runtime.Volume{}, err
 	}
-	list, err := v.describe(ctx, []string{id}, mounted)
+	list, err := v.describe(ctx, []string{id}, func(string) bool { return isMounted })
 	if len(list) == 0 {
 		return runtime.Volume{}, cmp.Or(err, fmt.Errorf("volume %s is missing its disk file: %w", id, runtime.ErrNotFound))
 	}
@@ -33,11 +31,11 @@ func (v *Volumes) Inspect(ctx context.Context, id string) (runtime.Volume, error
 
 // ListMounted implements runtime.Volumes.
 func (v *Volumes) ListMounted(ctx context.Context) ([]runtime.Volume, error) {
-	mounted, err := v.findMounts()
+	mounted, err := v.mountedIDs()
 	if err != nil {
 		return nil, err
 	}
-	return v.describe(ctx, slices.Sorted(maps.Keys(mounted)), mounted)
+	return v.describe(ctx, mounted, func(string) bool { return true })
 }
 
 // List implements runtime.Volumes.
@@ -46,7 +44,7 @@ func (v *Volumes) List(ctx context.Context) ([]runtime.Volume, error) {
 	if err != nil {
 		return nil, fmt.Errorf("list volumes in %s: %w", v.dir, err)
 	}
-	mounted, err := v.findMounts()
+	mounted, err := v.mountedIDs()
 	if err != nil {
 		return nil, err
 	}
@@ -57,11 +55,11 @@ func (v *Volumes) List(ctx context.Context) ([]runtime.Volume, error) {
 		}
 	}
 	slices.Sort(ids)
-	return v.describe(ctx, ids, mounted)
+	return v.describe(ctx, ids, func(id string) bool { return slices.Contains(mounted, id) })
 }
 
 // describe returns those of the volumes that exist.
-func (v *Volumes) describe(ctx context.Context, ids []string, mounted map[string]*mountinfo.Info) ([]runtime.Volume, error) {
+func (v *Volumes) describe(ctx context.Context, ids []string, isMounted func(id string) bool) ([]runtime.Volume, error) {
 	if err := ctx.Err(); err != nil {
 		return nil, err
 	}
@@ -79,7 +77,7 @@ func (v *Volumes) describe(ctx context.Context, ids []string, mounted map[string
 			return nil, fmt.Errorf("volume %s: %w", id, err)
 		}
 		list = append(list, runtime.Volume{
-			ID: id, Path: v.mountPath(id), Mounted: mounted[id] != nil,
+			ID: id, Path: v.mountPath(id), Mounted: isMounted(id),
 			SizeMiB: stat.Size / mebibyte, DiskMiB: (stat.Blocks*sectorSize + mebibyte - 1) / mebibyte,
 		})
 	}

@@ -1,9 +1,10 @@
 package volume
 
 import (
+	"errors"
 	"fmt"
+	"io/fs"
 	"os"
-	"path/filepath"
 	"slices"
 	"strings"
 
@@ -11,26 +12,45 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// findMounts returns the topmost mount of each mounted volume by id.
-func (v *Volumes) findMounts() (map[string]*mountinfo.Info, error) {
-	dir := filepath.Join(v.dir, mountsDir)
-	mounts, err := mountinfo.GetMounts(func(m *mountinfo.Info) (skip, stop bool) {
-		return filepath.Dir(m.Mountpoint) != dir, false
-	})
+// findMount returns the topmost mount at the mount point of a volume, or nil if there is none.
+func (v *Volumes) findMount(id string) (*mountinfo.Info, error) {
+	if isMounted, err := v.isMounted(id); !isMounted || err != nil {
+		return nil, err
+	}
+	path := v.mountPath(id)
+	mounts, err := mountinfo.GetMounts(func(m *mountinfo.Info) (skip, stop bool) { return m.Mountpoint != path, false })
 	if err != nil {
 		return nil, fmt.Errorf("read mount table: %w", err)
 	}
-	byID := map[string]*mountinfo.Info{}
-	for _, m := range mounts {
-		byID[filepath.Base(m.Mountpoint)] = m
+	if len(mounts) == 0 {
+		return nil, nil
 	}
-	return byID, nil
+	return mounts[len(mounts)-1], nil
 }
 
-// findMount returns the topmost mount at the mount point of a volume, or nil if there is none.
-func (v *Volumes) findMount(id string) (*mountinfo.Info, error) {
-	mounted, err := v.findMounts()
-	return mounted[id], err
+// mountedIDs returns the sorted IDs of the mounted volumes. Unmounted ones have no mount point, except after a crash.
+func (v *Volumes) mountedIDs() (ids []string, err error) {
+	entries, err := os.ReadDir(v.mounts.Name())
+	if err != nil {
+		return nil, fmt.Errorf("list mounted volumes: %w", err)
+	}
+	for _, entry := range entries {
+		if isMounted, err := v.isMounted(entry.Name()); err != nil {
+			return nil, err
+		} else if isMounted {
+			ids = append(ids, entry.Name())
+		}
+	}
+	return ids, nil
+}
+
+// isMounted is much cheaper than reading the mount table, which grows with the number of containers.
+func (v *Volumes) isMounted(id string) (bool, error) {
+	isMounted, err := mountinfo.Mounted(v.mountPath(id))
+	if errors.Is(err, fs.ErrNotExist) {
+		return false, nil
+	}
+	return isMounted, err
 }
 
 // openMountedDevice opens the loop device of a mount. The result is nil if the mounted device

@@ -17,8 +17,8 @@ import (
 )
 
 const (
-	// defaultInUseTimeout limits how long an unmount waits until no process uses the volume. A short wait is necessary,
-	// because any starting container holds a copy of all mounts of the host until it has switched to its own root file system.
+	// defaultInUseTimeout limits how long an unmount waits until no process uses the volume. The kernel may need a
+	// moment to let go of a container's mounts.
 	defaultInUseTimeout = 2 * time.Second
 	pollInterval        = 5 * time.Millisecond
 )
@@ -26,7 +26,7 @@ const (
 // Sync implements runtime.Volumes.
 func (v *Volumes) Sync(ctx context.Context, id string) error {
 	return v.withVolume(ctx, id, func() error {
-		if mounted, err := v.findMount(id); mounted == nil || err != nil {
+		if isMounted, err := v.isMounted(id); !isMounted || err != nil {
 			return err
 		}
 		return durablefile.SyncFilesystem(v.mountPath(id))
@@ -56,9 +56,6 @@ func (v *Volumes) UnmountAll(ctx context.Context, timeout time.Duration) error {
 	for _, entry := range mountPoints {
 		if id := entry.Name(); validID.MatchString(id) {
 			errs = append(errs, v.withVolume(ctx, id, func() error { return v.detach(ctx, id) }))
-			// The removal of the mount point also removes the copies of the mount in other mount namespaces. A mount point
-			// with files stays.
-			_ = v.mounts.Remove(id)
 		}
 	}
 	deadline := time.Now().Add(timeout)
@@ -117,6 +114,8 @@ func (v *Volumes) detach(ctx context.Context, id string) error {
 	for ctx.Err() == nil { // there may be several mounts on top of each other
 		err := unix.Unmount(v.mountPath(id), unix.UMOUNT_NOFOLLOW|unix.MNT_DETACH)
 		if errors.Is(err, unix.EINVAL) || errors.Is(err, unix.ENOENT) { // not mounted
+			// This also removes the copies of the mount that starting containers hold. A mount point with files stays.
+			_ = v.mounts.Remove(id)
 			return nil
 		}
 		if err != nil {
@@ -170,8 +169,7 @@ func (v *Volumes) trimFreeBlocks(id string) {
 	// The range is a struct fstrim_range of linux/fs.h, and fitrim is the ioctl FITRIM.
 	blocks := struct{ start, length, smallest uint64 }{length: math.MaxUint64}
 	const fitrim = 0xc0185879
-	mounted, err := v.findMount(id)
-	if mounted == nil || err != nil {
+	if isMounted, err := v.isMounted(id); !isMounted || err != nil {
 		return
 	}
 	dir, err := os.Open(v.mountPath(id))

@@ -40,7 +40,7 @@ func (c FS) file(controller, path, name string) string {
 }
 
 // Dirs returns the existing directories of a cgroup.
-func (c FS) Dirs(path string) []string {
+func (c FS) Dirs(path string) (dirs []string) {
 	if c.Unified {
 		dir := filepath.Join(c.Root, path)
 		if _, err := os.Stat(dir); err != nil {
@@ -49,7 +49,12 @@ func (c FS) Dirs(path string) []string {
 		return []string{dir}
 	}
 	// Controllers that are mounted together have several names. The duplicates are harmless.
-	dirs, _ := filepath.Glob(filepath.Join(c.Root, "*", path))
+	controllers, _ := os.ReadDir(c.Root)
+	for _, controller := range controllers {
+		if dir := filepath.Join(c.Root, controller.Name(), path); unix.Access(dir, unix.F_OK) == nil {
+			dirs = append(dirs, dir)
+		}
+	}
 	return dirs
 }
 
@@ -60,6 +65,11 @@ func (c FS) UnifiedDir(path string) string { return c.file("unified", path, "") 
 // tree returns the directories of a cgroup and of its descendants, each parent before its children.
 func (c FS) tree(path string) (dirs []string) {
 	for _, dir := range c.Dirs(path) {
+		var stat unix.Stat_t
+		if unix.Lstat(dir, &stat) == nil && stat.Nlink == 2 { // no subdirectories, so there's no need to list its many files
+			dirs = append(dirs, dir)
+			continue
+		}
 		_ = filepath.WalkDir(dir, func(name string, entry fs.DirEntry, err error) error {
 			if err == nil && entry.IsDir() {
 				dirs = append(dirs, name)
