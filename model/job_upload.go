@@ -26,7 +26,7 @@ type Upload struct {
 
 // UploadChunks lists the parts of a user's earlier uploads that a server can reuse.
 type UploadChunks struct {
-	Chunks []string `json:"chunks" doc:"SHA-256 hashes of the uncompressed chunks"`
+	Chunks []string `json:"chunks" doc:"BLAKE3 hashes of the uncompressed chunks"`
 }
 
 // UploaderID identifies a user in a workspace. The ids of the user's uploads begin with this text, and only this user

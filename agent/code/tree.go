@@ -10,9 +10,11 @@ import (
 	"os"
 	"path"
 	"path/filepath"
+	goruntime "runtime"
 	"slices"
 	"strings"
 
+	"golang.org/x/sync/errgroup"
 	"golang.org/x/sys/unix"
 
 	"berth/runtime"
@@ -79,6 +81,7 @@ type unpacker struct {
 	top     int // descriptor of dir
 	reserve func(bytes int64) error
 	buffer  []byte
+	order   []string // of the entries in the archive, which keeps a directory's files together
 }
 
 // unpack updates dir, which has the files of old, or doesn't exist if old is nil. It calls reserve with the tree's size
@@ -145,7 +148,7 @@ func (u *unpacker) admit(e entry) error {
 	if _, isDuplicate := u.entries[e.name]; isDuplicate || e.name == "." || len(e.name) > maxPath || !filepath.IsLocal(e.name) || !u.hasParent(e.name) {
 		return fmt.Errorf("%w: entry %.100q", ErrUnshareable, e.name)
 	}
-	u.entries[e.name] = e
+	u.entries[e.name], u.order = e, append(u.order, e.name)
 	u.bytes += e.bytes
 	return u.reserve(u.bytes)
 }
@@ -221,9 +224,19 @@ func (u *unpacker) finish() error {
 			}
 		}
 	}
-	for name, e := range u.entries {
+	const batchSize = 512
+	var batches errgroup.Group
+	batches.SetLimit(goruntime.NumCPU())
+	for batch := range slices.Chunk(u.order, batchSize) {
+		batches.Go(func() error { return u.stampAll(batch) })
+	}
+	return batches.Wait()
+}
+
+func (u *unpacker) stampAll(names []string) error {
+	for _, name := range names {
 		err := u.stamp.touch(u.top, name)
-		if err == nil && (u.old.entries[name].segment != e.segment || u.old.stamp.owner != u.stamp.owner) {
+		if err == nil && (u.old.entries[name].segment != u.entries[name].segment || u.old.stamp.owner != u.stamp.owner) {
 			err = u.stamp.chown(u.top, name)
 		}
 		if err != nil {

@@ -3,6 +3,7 @@ package main
 
 import (
 	"os"
+	"runtime/debug"
 
 	"github.com/spf13/cobra"
 
@@ -14,6 +15,7 @@ import (
 var version = "dev"
 
 func main() {
+	debug.SetGCPercent(400) // the heap is small, and at the default, an upload spends a tenth of its time collecting it
 	os.Exit(run(os.Args[1:], os.Stdin, os.Stdout, os.Stderr))
 }
 
