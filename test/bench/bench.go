@@ -100,11 +100,17 @@ func (b *bench) settle() {
 	check(b.ctx.Err())
 }
 
-// machineBusyTime returns how long all CPUs together have worked or waited for a disk.
 func machineBusyTime() time.Duration {
+	cpu, disk := machineTimes()
+	return cpu + disk
+}
+
+// machineTimes returns how long all CPUs together have worked, and waited for a disk.
+func machineTimes() (time.Duration, time.Duration) {
 	var user, nice, system, idle, disk time.Duration
 	must(fmt.Sscanf(readFile("/proc/stat"), "cpu %d %d %d %d %d", &user, &nice, &system, &idle, &disk))
-	return (user + nice + system + disk) * 10 * time.Millisecond
+	const tick = 10 * time.Millisecond
+	return (user + nice + system) * tick, disk * tick
 }
 
 // await polls a condition. The pause grows with the wait, so it adds at most 2% to a time, and little load.

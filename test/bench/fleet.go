@@ -29,8 +29,11 @@ type fleet struct {
 	created int
 }
 
+// bootID is the machine's, so that a fleet can stand in for real nodes.
+var bootID = strings.TrimSpace(readFile("/proc/sys/kernel/random/boot_id"))
+
 func stampNow() model.BootTimestamp {
-	return model.BootTimestamp{BootID: "boot", BoottimeMS: boottime().Milliseconds()}
+	return model.BootTimestamp{BootID: bootID, BoottimeMS: boottime().Milliseconds()}
 }
 
 func (b *bench) startFleet(servers, workers int) *fleet {
@@ -43,7 +46,7 @@ func (b *bench) startFleet(servers, workers int) *fleet {
 		reports = append(reports, model.Report{
 			Node: id, Devices: new(must(gpusim.New(id, gpus).Inventory(b.ctx))), Ready: &model.Readiness{Ready: true},
 			Images: &[]model.NodeImage{{Reference: fleetImage, Digest: "sha256:" + strings.Repeat("1", 64)}},
-			Facts: &model.NodeFacts{Name: fmt.Sprint("worker-", n), BootID: "boot", GPUSource: "simulated",
+			Facts: &model.NodeFacts{Name: fmt.Sprint("worker-", n), BootID: bootID, GPUSource: "simulated",
 				CPUMilli: 256_000, MemoryMiB: 1 << 20, StorageMiB: 1 << 24},
 		})
 	}
@@ -60,8 +63,9 @@ func (f *fleet) leader() *cluster.Cluster {
 func (f *fleet) send(reports []model.Report) {
 	var work errgroup.Group
 	work.SetLimit(64)
+	stamp := stampNow() // the same for all, or the state ignores parts of a report that another has overtaken
 	for _, report := range reports {
-		report.Stamp = stampNow()
+		report.Stamp = stamp
 		work.Go(func() error { return f.leader().AgentServer(report.Node).Report(f.b.ctx, report) })
 	}
 	check(work.Wait())

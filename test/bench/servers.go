@@ -43,7 +43,7 @@ func (b *bench) startServers(count int) []*cluster.Cluster {
 }
 
 // startServer creates a cluster if token is nil.
-func (b *bench) startServer(name string, token *model.IssuedJoinToken) (server *cluster.Cluster) {
+func (b *bench) startServer(name string, token *model.IssuedJoinToken) *cluster.Cluster {
 	dir, listener := filepath.Join(b.dir, name), must(net.Listen("tcp", "127.0.0.1:0"))
 	address := listener.Addr().String()
 	check(listener.Close())
@@ -51,6 +51,11 @@ func (b *bench) startServer(name string, token *model.IssuedJoinToken) (server *
 	if token != nil {
 		must(cluster.Join(b.ctx, cluster.JoinConfig{Dir: dir, Server: token.Address, Token: token.Token, Name: name, Listen: address}))
 	}
+	return b.openServer(dir, name, address)
+}
+
+// openServer runs the server of a data directory. Without an address, no other node can connect.
+func (b *bench) openServer(dir, name, address string) (server *cluster.Cluster) {
 	work := leader.New(leader.Config{
 		Log: slog.New(slog.DiscardHandler), History: leader.HistoryConfig{Retention: 24 * time.Hour},
 		NewCluster: state.InitCluster{ID: "cluster", Name: "bench", Workspace: "lab"}, Now: time.Now, Boottime: boottime,

@@ -23,6 +23,7 @@ var steps = []step{
 	{"edit", measureEditLoop},
 	{"sweep", measureSweep},
 	{"containers", countContainers},
+	{"history", measureHistory},
 	{"instance", measureInstance},
 	{"pull", measurePull},
 	{"move", measureMove},
