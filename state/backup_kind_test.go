@@ -167,13 +167,25 @@ func TestOutputBackupsAreCheckedOnceInEachInterval(t *testing.T) {
 	}
 	for now := tx.at; now.Sub(tx.at) < 3*interval; now = now.Add(30 * time.Minute) {
 		want := slices.Collect(memdb.Filter(tx.view().AllBackups(), func(c *model.Backup) bool {
-			age := now.Sub(c.CreatedAt)
+			age := now.Add(window).Sub(c.CreatedAt)
 			return c.Problem == "" && age >= interval && age%interval < window
 		}))
 		got := slices.SortedFunc(slices.Values(tx.view().BackupsToCheck(now, window)), func(a, b *model.Backup) int { return strings.Compare(a.ID, b.ID) })
 		if !slices.Equal(got, want) {
 			t.Fatalf("after %s, %d backups are checked, want %d", now.Sub(tx.at), len(got), len(want))
 		}
+	}
+}
+
+func TestSearchForChecksSkipsNewBackups(t *testing.T) {
+	tx := scratch(t)()
+	for minute := range 100 {
+		backups.Put(tx, &model.Backup{ID: fmt.Sprint(minute), Subject: LogOf(fmt.Sprint(minute)), Phase: model.BackupComplete, Head: "f",
+			CreatedAt: tx.at.Add(-time.Duration(minute) * time.Minute)})
+	}
+	view := tx.view()
+	if reads := memdb.CountReads(func() { view.BackupsToCheck(tx.at, 4*time.Hour) }); reads > 2*int64(len(SubjectKinds())) {
+		t.Errorf("read %d backups, want only the ends of two index ranges per kind", reads)
 	}
 }
 

@@ -26,20 +26,20 @@ func checkKey(b *model.Backup) []byte {
 	return memdb.KeyIf(isIntact(b), string(b.Subject.Kind), phaseOf(b.CreatedAt, checkInterval(b.Subject)), b.ID)
 }
 
-// BackupsToCheck returns the intact backups whose age has reached a multiple of their check interval within the latest
-// window. So a restart forgets no check. It reads no other backups.
+// BackupsToCheck returns the intact backups whose age will reach a multiple of their check interval within the
+// window. So a restart forgets no check. It reads no other backups: a window in the past would include all new ones.
 func (v View) BackupsToCheck(now time.Time, window time.Duration) (due []*model.Backup) {
 	for _, kind := range SubjectKinds() {
 		interval := checkInterval(model.Subject{Kind: kind})
 		add := func(first, last uint64) {
 			isInRange := func(b *model.Backup) bool { return b.Subject.Kind == kind && phaseOf(b.CreatedAt, interval) <= last }
 			for b := range takeWhile(backups.ScanFrom(v, "checked", string(kind), first), isInRange) {
-				if now.Sub(b.CreatedAt) > interval/2 { // the age 0 is a multiple too, but needs no check
+				if now.Sub(b.CreatedAt) > interval/2 { // the age 0 is ahead if this clock is behind, but needs no check
 					due = append(due, b)
 				}
 			}
 		}
-		if first, last := phaseOf(now.Add(-window), interval)+1, phaseOf(now, interval); first <= last {
+		if first, last := phaseOf(now, interval)+1, phaseOf(now.Add(window), interval); first <= last {
 			add(first, last)
 		} else {
 			add(first, math.MaxUint64)
