@@ -27,7 +27,7 @@ const urgentPausePerScanTime = 10
 
 // proposeDueMoves begins the moves of drains.
 func (d *Driver) proposeDueMoves(ctx context.Context) {
-	d.proposeDue(ctx, needsEarlyScan, state.View.DueMoves)
+	d.proposeDue(ctx, needsEarlyScan, func(view state.View, now time.Time) ([]state.Command, bool) { return view.DueMoves(now), false })
 }
 
 // proposeDueBackups begins and deletes backups.
@@ -38,25 +38,26 @@ func (d *Driver) proposeDueBackups(ctx context.Context) {
 	var scan state.BackupScan
 	var wholeAt time.Time
 	var wholeTook time.Duration
-	d.proposeDue(ctx, hasChanged, func(view state.View, now time.Time) []state.Command {
+	d.proposeDue(ctx, hasChanged, func(view state.View, now time.Time) ([]state.Command, bool) {
 		// Unless the whole scan is almost free, jobs don't make it more frequent than it is in an idle cluster.
 		pause := max(pausePerScanTime*wholeTook, min(rarePausePerScanTime*wholeTook, maxScanPause))
 		if scan.HaveTargetsChanged(view, now) {
 			pause = urgentPausePerScanTime * wholeTook
 		}
 		if time.Since(wholeAt) < pause {
-			return scan.Changed(view, now)
+			return scan.Changed(view, now), false
 		}
 		wholeAt = time.Now()
 		due := scan.All(view, now)
 		wholeTook = time.Since(wholeAt)
-		return due
+		return due, true
 	})
 }
 
 // proposeDue proposes the results of scan while this server is the leader. Without a reason for an early scan, it waits for maxScanPause.
+// A slow scan delays the next one, unless it's of a rare kind that has its own throttle.
 func (d *Driver) proposeDue(ctx context.Context, isEarly func(scanned, present state.View) bool,
-	scan func(state.View, time.Time) []state.Command) {
+	scan func(state.View, time.Time) (due []state.Command, isRare bool)) {
 	for scanned, at, pause := d.Cluster.View(), time.Now(), minScanPause; retry.Sleep(ctx, pause, nil); {
 		if time.Since(at) < maxScanPause && !isEarly(scanned, d.Cluster.View()) {
 			continue
@@ -65,8 +66,10 @@ func (d *Driver) proposeDue(ctx context.Context, isEarly func(scanned, present s
 			continue
 		}
 		err := d.OnPanic.Guard("move and backup scheduling", func() error {
-			due := scan(scanned, d.Now())
-			pause = min(max(minScanPause, pausePerScanTime*time.Since(at)), maxScanPause)
+			due, isRare := scan(scanned, d.Now())
+			if pause = minScanPause; !isRare {
+				pause = min(max(pause, pausePerScanTime*time.Since(at)), maxScanPause)
+			}
 			return d.proposeAll(ctx, due)
 		})
 		if err != nil {
