@@ -90,7 +90,9 @@ func (k *carrier) send(ctx context.Context, h header) error {
 		k.conn.config.Limit.WaitToSend(ctx, len(data))
 		k.conn.config.PeerLimit.WaitToSend(ctx, len(data))
 		if len(data) > 0 {
+			k.conn.mu.Lock() // a hostile peer can acknowledge the data early, which frees its block for reuse
 			data = s2.Encode(compressed, data)
+			k.conn.mu.Unlock()
 		}
 		h.Length = uint32(len(data))
 		frame, _ = binary.Append(frame[:0], binary.BigEndian, h) // header has a fixed size

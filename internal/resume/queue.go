@@ -1,11 +1,16 @@
 package resume
 
-const blockSize = 64 << 10
+const (
+	blockSize = 64 << 10
+	// maxSpareBlocks are kept for reuse. Otherwise, garbage collection takes a seventh of a transfer's CPU time.
+	maxSpareBlocks = 16
+)
 
-// queue holds the bytes of a stream between two offsets. Stored bytes never move, so the result of at stays valid.
+// queue holds the bytes of a stream between two offsets. Stored bytes never move, so the result of at stays valid
+// until they're dropped.
 type queue struct {
-	start, end int64
-	blocks     []*[blockSize]byte
+	start, end    int64
+	blocks, spare []*[blockSize]byte
 }
 
 func (q *queue) size() int64 { return q.end - q.start }
@@ -13,11 +18,20 @@ func (q *queue) size() int64 { return q.end - q.start }
 func (q *queue) add(p []byte) {
 	for len(p) > 0 {
 		if q.end%blockSize == 0 {
-			q.blocks = append(q.blocks, new([blockSize]byte))
+			q.blocks = append(q.blocks, q.takeBlock())
 		}
 		n := copy(q.blocks[len(q.blocks)-1][q.end%blockSize:], p)
 		p, q.end = p[n:], q.end+int64(n)
 	}
+}
+
+func (q *queue) takeBlock() (block *[blockSize]byte) {
+	last := len(q.spare) - 1
+	if last < 0 {
+		return new([blockSize]byte)
+	}
+	block, q.spare[last], q.spare = q.spare[last], nil, q.spare[:last]
+	return block
 }
 
 // at returns the bytes from offset to the end of its block.
@@ -31,6 +45,7 @@ func (q *queue) at(offset int64) []byte {
 
 func (q *queue) dropBefore(offset int64) {
 	n := offset/blockSize - q.start/blockSize
+	q.spare = append(q.spare, q.blocks[:min(int(n), maxSpareBlocks-len(q.spare))]...)
 	clear(q.blocks[:n])
 	q.start, q.blocks = offset, q.blocks[n:]
 }
