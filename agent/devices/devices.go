@@ -111,7 +111,7 @@ func New(cfg Config, host Host) *Manager {
 	m.SetTolerated(cfg.Tolerate)
 	m.tester = tester{
 		m: m, busy: make(chan struct{}, 1), wake: make(chan struct{}, 1),
-		endedRuns: map[string]bool{}, retests: map[string]backoff{}, cooldownUntil: map[failureKind]time.Duration{},
+		endedRuns: map[string]string{}, retests: map[string]backoff{}, cooldownUntil: map[failureKind]time.Duration{},
 	}
 	m.slicer = slicer{m: m, changed: make(chan struct{}, 1), results: map[string]sliceResult{}}
 	m.events.init(host.Checkpoint)

@@ -124,20 +124,25 @@ func (t *tester) testAfterFailure(ctx context.Context, a *model.Assignment) {
 		releases = append(releases, model.DeviceRelease{Device: d.UUID})
 		t.m.updateHealth(d.UUID, (*checkpoint.DeviceHealth).RequestTest)
 	}
-	if !a.IsNeverRetried && t.awaitUnused(ctx, a.Run, releases) {
-		t.mu.Lock()
-		t.endedRuns[a.Run] = true
-		t.mu.Unlock()
-		retry.Poll(ctx, retry.MinBackoff, testResultTimeout, func() bool { return t.m.AwaitsTest(a.Devices) == "" })
+	if t.awaitUnused(ctx, a.Run, releases) {
+		t.addEndedRun(a)
+		retry.Poll(ctx, retry.MinBackoff, testResultTimeout, func() bool { return t.m.AwaitsTest(a.Devices) == "" || a.IsNeverRetried })
 	}
 	for _, d := range a.Devices {
 		t.refresh(d.UUID)
 	}
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	delete(t.endedRuns, a.Run)
 	now := t.m.host.Boottime()
 	for _, d := range a.Devices {
 		t.cooldownUntil[failureKind{d.UUID, len(a.Devices) > 1}] = now + max(minCooldown, cooldownFactor*min(now-began, testResultTimeout))
 	}
+}
+
+// addEndedRun lets tests use the devices that a run still holds, and forgets the runs that have released theirs.
+func (t *tester) addEndedRun(a *model.Assignment) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	maps.DeleteFunc(t.endedRuns, func(run, device string) bool { return !slices.Contains(t.m.host.Checkpoint.DeviceHolders(device), run) })
+	t.endedRuns[a.Run] = a.Devices[0].UUID
 }

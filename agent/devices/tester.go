@@ -37,7 +37,7 @@ type tester struct {
 	driverLoadID  string     // identifies the present boot and load of the driver; a change makes tests due
 	isConfigured  bool       // the runtime knows the devices of the latest inventory
 	orders        map[string]delayedOrder
-	endedRuns     map[string]bool               // runs without a container that hold their devices until the end of a test
+	endedRuns     map[string]string             // failed runs without a container, each with one of the devices that it may still hold
 	retests       map[string]backoff            // by device; a run that works resets the delay
 	cooldownUntil map[failureKind]time.Duration // until this time on the boot clock, failed runs cause no test
 	pause         backoff                       // of all automatic tests, after a test that couldn't run
@@ -134,7 +134,7 @@ func (t *tester) runTest(ctx context.Context, devices []string, load time.Durati
 func (t *tester) reserve(device string) bool {
 	t.mu.Lock()
 	d := t.m.findDevice(device)
-	isReserved := d != nil && t.isFree(d) && t.m.host.Checkpoint.ReserveForTest(healthcheck.ContainerID, device, func(run string) bool { return t.endedRuns[run] })
+	isReserved := d != nil && t.isFree(d) && t.m.host.Checkpoint.ReserveForTest(healthcheck.ContainerID, device, func(run string) bool { return t.endedRuns[run] != "" })
 	t.mu.Unlock()
 	if isReserved {
 		t.m.updateHealth(device, func(h *checkpoint.DeviceHealth) { h.Test.DriverLoadID = testInProgress })

@@ -88,7 +88,7 @@ func (t *tester) isReserved(device string) bool {
 // isolated from each other. The caller holds t.mu.
 func (t *tester) isFree(d *gpu.Info) bool {
 	return !slices.ContainsFunc(append(t.m.withSlices(d.UUID), d.Parent), func(device string) bool {
-		return slices.ContainsFunc(t.m.host.Checkpoint.DeviceHolders(device), func(run string) bool { return run != healthcheck.ContainerID && !t.endedRuns[run] })
+		return slices.ContainsFunc(t.m.host.Checkpoint.DeviceHolders(device), func(run string) bool { return run != healthcheck.ContainerID && t.endedRuns[run] == "" })
 	})
 }
 
