@@ -4,6 +4,7 @@ package conda
 import (
 	"context"
 	"crypto/sha256"
+	"errors"
 	"fmt"
 	"os"
 	"os/exec"
@@ -29,6 +30,10 @@ func Prefix(ctx context.Context, dir string, packages ...string) (string, error)
 		return prefix, nil
 	}
 	if err := os.RemoveAll(prefix); err != nil { // of an interrupted call
+		return "", err
+	}
+	// Some packages include Go sources, which would otherwise count as part of this module.
+	if err := errors.Join(os.MkdirAll(root, 0o755), os.WriteFile(filepath.Join(root, "go.mod"), []byte("module conda\n"), 0o644)); err != nil {
 		return "", err
 	}
 	args := []string{"create", "--yes", "--quiet", "--root-prefix", root, "--prefix", prefix, "--override-channels", "--channel", "conda-forge"}
