@@ -1,6 +1,7 @@
 package native
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"io"
@@ -67,9 +68,21 @@ func findArchive(ctx context.Context, v *api.View, in *filesInput) (objectID str
 // $BERTH_RESULTS, clients take the error not_found to mean that the run has left no files. A not_found of the node can
 // mean something else, such as a missing image, so it becomes a conflict.
 func (f *instanceFiles) writeArchive(ctx context.Context, name string, w io.Writer) error {
+	if f.disk == nil && name == "" && f.run.Desired == model.RunDesiredStopped { // it may be writing a last checkpoint
+		f = cmp.Or(f.afterExit(ctx, maxStopWait), f)
+	}
+	watched := &watchedWriter{Writer: w}
 	id, err := f.open(ctx)
 	if err == nil {
-		err = f.agent.CopyFrom(ctx, id, name, w)
+		err = f.agent.CopyFrom(ctx, id, name, watched)
+	}
+	if code := model.CodeOf(err); err != nil && f.disk == nil && (code == model.CodeConflict || code == model.CodeInternal) {
+		switch stored := f.afterExit(ctx, maxExitWait); {
+		case stored != nil && watched.hasData.Load():
+			return model.Errorf(model.CodeConflict, "download interrupted: the run finished").Advise("Run the same command again")
+		case stored != nil:
+			return stored.writeArchive(ctx, name, w)
+		}
 	}
 	if name == "" && model.CodeOf(err) == model.CodeNotFound {
 		return model.Errorf(model.CodeConflict, "can't read results: %s", model.ErrorOf(err).Message)

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"berth/api"
+	"berth/internal/retry"
 	"berth/internal/words"
 	"berth/model"
 	"berth/state"
@@ -20,6 +21,38 @@ type instanceFiles struct {
 	agent    model.NodeService
 	run      *model.Run        // the active or last run; it has no ID if only its settings are known
 	disk     *model.StoredDisk // nil: the container of the run is running
+	// For a running container only:
+	state  func() state.View
+	reader string // the caller
+}
+
+// runningFiles returns the files in a run's container.
+func runningFiles(v *api.View, objectID string, agent model.NodeService, run *model.Run) *instanceFiles {
+	return &instanceFiles{objectID: objectID, agent: agent, run: run, state: v.Service.Cluster.View, reader: v.Caller.User}
+}
+
+// afterExit waits for the run to finish, and returns the same files on its volume. It returns nil if the run doesn't
+// finish in time, or its volume is no longer there.
+func (f *instanceFiles) afterExit(ctx context.Context, timeout time.Duration) *instanceFiles {
+	const interval = 20 * time.Millisecond
+	now := f.state()
+	before := now.Volume(f.run.Volume)
+	if before == nil || !retry.Poll(ctx, interval, timeout, func() bool {
+		now = f.state()
+		run := now.Run(f.run.ID)
+		return run == nil || run.Phase.IsTerminal()
+	}) {
+		return nil
+	}
+	volume := now.Volume(f.run.Volume)
+	if volume == nil || volume.Node != f.run.Node || volume.Owner != before.Owner || volume.Purging || volume.Incoming != nil {
+		return nil
+	}
+	disk := now.StoredDisk(volume, f.run)
+	if volume.Owner != f.reader {
+		disk.Reader = f.reader
+	}
+	return &instanceFiles{objectID: f.objectID, agent: f.agent, run: f.run, disk: &disk}
 }
 
 // open returns the id to pass to the agent's CopyFrom, CopyTo and ListFiles. For a running container, this is the id of
@@ -56,11 +89,14 @@ func findFiles(ctx context.Context, v *api.View, in *filesInput) (*instanceFiles
 	if err != nil {
 		return nil, err
 	}
-	return &instanceFiles{objectID: inst.ID, agent: agent, run: run}, nil
+	return runningFiles(v, inst.ID, agent, run), nil
 }
 
 // maxStopWait is longer than the usual grace period of a process.
 const maxStopWait = 45 * time.Second
+
+// maxExitWait is how long a node may take to report that a process has exited, since it first syncs the run's files.
+const maxExitWait = 10 * time.Second
 
 // waitForStop waits for a stopping instance with a disk, because the end of its container would interrupt a copy. If
 // the container still runs after maxStopWait, waitForStop returns without an error, and the copy uses that container.

@@ -125,5 +125,5 @@ func findResultsOnNode(v *api.View, volume *model.Volume, last *model.Run) (*ins
 			Advise("Try again once it's running")
 	}
 	agent, err := v.Service.Cluster.Node(last.Node)
-	return &instanceFiles{objectID: volume.ID, agent: agent, run: last}, err
+	return runningFiles(v, volume.ID, agent, last), err
 }

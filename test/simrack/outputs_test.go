@@ -176,6 +176,20 @@ func TestIncompleteOutputsSaySo(t *testing.T) {
 	})
 }
 
+// The cluster still shows a job as running while its node syncs the volume.
+func TestResultsOfAJobThatIsFinishing(t *testing.T) {
+	Run(t, Config{Servers: 1, Programs: scoring}, func(t *testing.T, r *Rack) {
+		root := r.Hosts[0]
+		submit(root.User, "train", "--", "score", "0.5")
+		root.AwaitRunning("train", 1)
+		time.AfterFunc(5*time.Second, root.Volumes.Block("Sync"))
+		time.Sleep(3 * time.Second)
+		if out, err := root.TryBerth(t.Context(), "job", "results", "train", "-"); err != nil || !strings.Contains(out, `{"loss":0.5}`) {
+			t.Errorf("%v: %.200q", err, out)
+		}
+	})
+}
+
 func TestLostResultsWithoutABackupAreNamed(t *testing.T) {
 	Run(t, Config{Servers: 1, Workers: 1, Programs: scoring}, func(t *testing.T, r *Rack) {
 		root := r.Hosts[0]
