@@ -16,6 +16,7 @@ import (
 
 	tasks "github.com/containerd/containerd/api/services/tasks/v1"
 	"github.com/containerd/containerd/api/types"
+	"github.com/containerd/containerd/api/types/runc/options"
 	"github.com/containerd/containerd/v2/core/containers"
 	"github.com/containerd/containerd/v2/core/images"
 	"github.com/containerd/containerd/v2/core/mount"
@@ -207,7 +208,7 @@ func (r *Runtime) createTask(ctx context.Context, c *creation) (pid uint32, err 
 	if err != nil {
 		return 0, err
 	}
-	response, err := r.requestTask(ctx, c.spec.ID, root, output)
+	response, err := r.requestTask(ctx, c, root, output)
 	if err != nil {
 		return 0, err
 	}
@@ -219,11 +220,17 @@ func (r *Runtime) createTask(ctx context.Context, c *creation) (pid uint32, err 
 }
 
 // requestTask waits for containerd's answer even if ctx ends; see taskTimeout.
-func (r *Runtime) requestTask(ctx context.Context, id, root, output string) (*tasks.CreateTaskResponse, error) {
+func (r *Runtime) requestTask(ctx context.Context, c *creation, root, output string) (*tasks.CreateTaskResponse, error) {
+	// Container root owns the pipes of exec processes, or they couldn't open /dev/stdout.
+	owner := uint32(c.ids.first) // #nosec G115 -- a host UID
+	shimOptions, err := typeurl.MarshalAnyToProto(&options.Options{IoUid: owner, IoGid: owner})
+	if err != nil {
+		return nil, err
+	}
 	bounded, cancel := context.WithTimeout(context.WithoutCancel(ctx), taskTimeout)
 	defer cancel()
 	return r.client.TaskService().Create(bounded, &tasks.CreateTaskRequest{
-		ContainerID: id, Stdout: output, Stderr: output,
+		ContainerID: c.spec.ID, Stdout: output, Stderr: output, Options: shimOptions,
 		Rootfs: []*types.Mount{{Type: "bind", Source: root, Options: []string{"rbind", "rw"}}},
 	})
 }

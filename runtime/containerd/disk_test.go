@@ -153,6 +153,26 @@ func TestFullDisk(t *testing.T) {
 	}
 }
 
+// Scripts write to /dev/stderr, and images link their log files to /dev/stdout.
+func TestOutputCanBeReopened(t *testing.T) {
+	const script = "echo out >/dev/stdout && echo err >/dev/stderr"
+	f := newFixture(t, ociarchive.Options{User: "1000"})
+	spec := shellSpec("reopen", script+"; touch /tmp/done; sleep 600")
+	spec.LogPath = filepath.Join(t.TempDir(), "log")
+	f.start(spec)
+	var out, errs strings.Builder
+	_, err := f.Exec(t.Context(), "reopen", execSpec("sh", "-c", "until [ -e /tmp/done ]; do sleep 0.01; done; "+script), process.ExecStreams{Stdout: &out, Stderr: &errs})
+	if err != nil || out.String() != "out\n" || errs.String() != "err\n" {
+		t.Errorf("exec printed %q and %q (%v)", &out, &errs, err)
+	}
+	if err := errors.Join(f.Kill(t.Context(), "reopen"), f.Delete(t.Context(), "reopen")); err != nil {
+		t.Fatal(err)
+	}
+	if log, _ := crilog.ReadFile(spec.LogPath); !strings.Contains(string(log), "out\n") || !strings.Contains(string(log), "err\n") {
+		t.Errorf("log is %q", log)
+	}
+}
+
 // TestRootInAContainer checks that root has the rights that package managers and services need, and
 // no rights on the host.
 func TestRootInAContainer(t *testing.T) {

@@ -24,7 +24,8 @@ type CappedFile struct {
 	dropped int64 // bytes since the last successful write
 	dropErr error // why the latest write has failed
 
-	hasRateNote bool // the current file has rateNote
+	hasRateNote   bool // the current file has rateNote
+	isRateNoteDue bool
 }
 
 func (c *CappedFile) Write(p []byte) (int, error) {
@@ -38,7 +39,13 @@ func (c *CappedFile) record(stream string, output []byte) {
 	defer c.mu.Unlock()
 	stored := 0
 	if c.writeDropNote() {
-		stored = c.store(stream, output)
+		if end := bytes.IndexByte(output, '\n') + 1; c.isRateNoteDue && end > 0 {
+			stored = c.store(stream, output[:end])
+			c.writeDueRateNote()
+			stored += c.store(stream, output[end:])
+		} else {
+			stored = c.store(stream, output)
+		}
 	}
 	c.dropped += int64(len(output) - stored)
 }
@@ -57,12 +64,18 @@ func (c *CappedFile) writeDropNote() bool {
 }
 
 // writeRateNote notes in the log that the program is slowed down because it writes too much. Each file gets the note
-// once.
+// once, after the current line.
 func (c *CappedFile) writeRateNote() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if !c.hasRateNote {
-		c.hasRateNote = c.writeNote(rateNote)
+	if c.isRateNoteDue = !c.hasRateNote; !c.midLine {
+		c.writeDueRateNote()
+	}
+}
+
+func (c *CappedFile) writeDueRateNote() {
+	if c.isRateNoteDue {
+		c.isRateNoteDue, c.hasRateNote = false, c.writeNote(rateNote)
 	}
 }
 
@@ -146,6 +159,7 @@ func (c *CappedFile) Close() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	_ = c.writeDropNote()
+	c.writeDueRateNote()
 	if c.file != nil {
 		_ = c.file.Close()
 	}

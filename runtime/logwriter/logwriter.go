@@ -42,6 +42,9 @@ func Run(target string) int {
 	// The shim sends SIGTERM when the container is deleted, but the last lines may still be in the pipe.
 	signal.Ignore(unix.SIGTERM, unix.SIGINT, unix.SIGHUP)
 
+	// The pipes belong to host root, so the container couldn't open /dev/stdout. Others can't reach them through /proc.
+	_, _ = unix.Fchmod(fdStdout, 0o666), unix.Fchmod(fdStderr, 0o666)
+
 	var streams sync.WaitGroup
 	limiter := newOutputLimiter()
 	streams.Go(func() { limiter.copyOutput(file, crilog.Stdout, os.NewFile(fdStdout, "output")) })

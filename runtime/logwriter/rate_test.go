@@ -61,6 +61,17 @@ func TestEndlessOutput(t *testing.T) {
 	})
 }
 
+func TestRateNoteDoesntSplitALine(t *testing.T) {
+	log := &CappedFile{Path: filepath.Join(t.TempDir(), "run.log"), Limit: outputBurst}
+	log.record(crilog.Stdout, []byte("1\n2"))
+	log.writeRateNote()
+	log.record(crilog.Stdout, []byte("2\n3\n"))
+	log.Close()
+	if got, err := crilog.ReadFile(log.Path); err != nil || string(got) != "1\n22\n"+rateNote+"\n3\n" {
+		t.Errorf("log is %q (%v)", got, err)
+	}
+}
+
 // TestSmallWrites checks that a program that writes single bytes without end causes at most one read
 // per readInterval, and that the first reads have no delay.
 func TestSmallWrites(t *testing.T) {
