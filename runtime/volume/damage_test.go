@@ -277,7 +277,7 @@ func TestNotTheVolume(t *testing.T) {
 		f := newFixture(t)
 		path := f.mustMount("vol", 16)
 		f.mustUnmount("vol")
-		if err := unix.Mount("tmpfs", path, "tmpfs", 0, ""); err != nil {
+		if err := errors.Join(os.Mkdir(path, 0o700), unix.Mount("tmpfs", path, "tmpfs", 0, "")); err != nil {
 			t.Fatal(err)
 		}
 		if err := f.tryMount("vol"); !errors.Is(err, runtime.ErrCorrupt) {
@@ -288,6 +288,9 @@ func TestNotTheVolume(t *testing.T) {
 		f := newFixture(t)
 		path := f.mustMount("vol", 16)
 		f.mustUnmount("vol")
+		if err := os.Mkdir(path, 0o700); err != nil {
+			t.Fatal(err)
+		}
 		file := filepath.Join(path, "file")
 		writeFile(t, file, "not on the volume")
 		if err := f.tryMount("vol"); !errors.Is(err, runtime.ErrCorrupt) {

@@ -15,11 +15,13 @@ func TestOnlyRootSeesVolumes(t *testing.T) {
 	f := newFixture(t)
 	path := f.mustMount("vol", 16)
 	f.mustUnmount("vol")
+	if _, err := os.Stat(path); !os.IsNotExist(err) {
+		t.Errorf("unused mount point remains, so files could be written there (%v)", err)
+	}
 	for name, want := range map[string]os.FileMode{
 		filepath.Join(f.dir, "images"): 0o700,
 		filepath.Join(f.dir, "mounts"): 0o700,
 		f.image("vol"):                 0o600,
-		path:                           0, // no user may write to an unused mount point
 	} {
 		if info, err := os.Stat(name); err != nil || info.Mode().Perm() != want {
 			t.Errorf("%s has mode %v (%v), want %v", name, info.Mode(), err, want)
