@@ -16,6 +16,7 @@ import (
 	"berth/agent/filecontainer"
 	"berth/gpu"
 	"berth/model"
+	"berth/runtime"
 )
 
 // fakeCluster replaces the servers. fakeCluster follows the rules of the state for
@@ -59,7 +60,7 @@ type faults struct {
 	delay             time.Duration // of answers to GoAhead
 	reportTakes       time.Duration
 	lag               bool // answers to GoAhead come from an old state
-	remains           bool // containers can't be deleted, so ends may arrive before that
+	isUnkillable      bool // processes survive SIGKILL, so ends may arrive while they run
 	grants            bool // leases are granted and renewed
 	refusesHeartbeats bool // heartbeats fail
 }
@@ -350,8 +351,8 @@ func (c *fakeCluster) apply(report model.RunReport) {
 		}
 		return
 	}
-	if report.Phase.IsTerminal() && report.Reason != reasonUnkillable && report.Reason != reasonDisplaced && !c.remains && c.container(report.Run) {
-		c.broken = append(c.broken, report.Run+": its end was reported while it has a container")
+	if report.Phase.IsTerminal() && report.Reason != reasonUnkillable && report.Reason != reasonDisplaced && !c.isUnkillable && c.containerState(report.Run) == runtime.StateRunning {
+		c.broken = append(c.broken, report.Run+": its end was reported while its process runs")
 	}
 	r.Phase, r.reason, r.message, r.modified = report.Phase, report.Reason, report.Message, c.at.Index
 	r.access = report.Access
@@ -376,7 +377,7 @@ func (c *fakeCluster) release(release model.DeviceRelease) {
 		r.stuckBy = release.Message
 		return
 	}
-	if c.container(release.Run) {
+	if c.hasContainer(release.Run) {
 		c.broken = append(c.broken, release.Run+": released while it has a container")
 	}
 	if _, attached := c.host.networks.Attached(release.Run); attached {
@@ -389,9 +390,11 @@ func (c *fakeCluster) release(release model.DeviceRelease) {
 	c.history = append(c.history, release.Run+" release "+release.Device)
 }
 
-func (c *fakeCluster) container(run string) bool {
-	_, err := c.host.Inspect(context.Background(), run)
-	return err == nil
+func (c *fakeCluster) hasContainer(run string) bool { return c.containerState(run) != "" }
+
+func (c *fakeCluster) containerState(run string) runtime.State {
+	container, _ := c.host.Inspect(context.Background(), run) // empty after an error
+	return container.State
 }
 
 // started is called when the process of a run starts. started checks whether the

@@ -123,11 +123,12 @@ func (r hostRuns) HasEnded(run string) bool {
 	return (known == "" || known == runtime.StateExited) && (assignment == nil || assignment.Phase.IsTerminal() || w == nil || w.hasRun)
 }
 
-// HasLogWriter reports whether the run's container, and so its log writer, may still exist.
+// HasLogWriter reports whether the run's log may still get more output.
 func (r hostRuns) HasLogWriter(run string) bool {
 	r.agent.mu.Lock()
 	defer r.agent.mu.Unlock()
-	return r.agent.containerState(run) != ""
+	w := r.agent.workers[run]
+	return r.agent.containerState(run) != "" && (w == nil || !w.isLogComplete)
 }
 
 // containerState returns the latest known state of a run's container; empty: no container. The caller holds mu.

@@ -129,7 +129,7 @@ func TestAFencedRunIsKilledWhenItsNodeReturns(t *testing.T) {
 		c.markLost("run-1", true)
 		c.place("run-2", nil, uuid(0))
 		c.reported = func(r model.RunReport) {
-			if r.Run == "run-2" && r.Phase == model.PhaseStarting && c.container("run-1") {
+			if r.Run == "run-2" && r.Phase == model.PhaseStarting && c.hasContainer("run-1") {
 				t.Error("the next run starts beside it")
 			}
 		}

@@ -89,7 +89,7 @@ func (n *hostNetworks) Detach(ctx context.Context, id string) error {
 	if err := n.alive(); err != nil {
 		return err
 	}
-	if n.host.cluster.container(id) {
+	if n.host.cluster.hasContainer(id) {
 		n.host.cluster.addViolation("network %s was detached from a container", id)
 	}
 	return n.Networks.Detach(ctx, id)

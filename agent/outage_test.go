@@ -10,6 +10,8 @@ import (
 	"testing"
 	"time"
 
+	"golang.org/x/sys/unix"
+
 	"berth/agent/checkpoint"
 	"berth/internal/retry"
 	"berth/model"
@@ -17,33 +19,21 @@ import (
 	"berth/runtime"
 )
 
-// A container that can't be deleted doesn't change the end of its run, and its
-// device isn't reported as stuck.
+// The end of a run doesn't wait for the deletion of its container, but its GPU does.
 func TestEndOfAnUndeletableContainer(t *testing.T) {
 	inSynctest(t, func(t *testing.T, h *host) {
 		c := h.cluster
-		told := 0
-		c.remains = true
-		c.reported = func(report model.RunReport) {
-			if report.Reason == reasonContainerLeft {
-				told++
-			}
-		}
 		d := h.startRun(t, nil)
-		busy := errors.New("snapshot: device or resource busy")
-		repeat(20, func() { h.FailNext("Delete", busy) })
+		repeat(20, func() { h.FailNext("Delete", errors.New("snapshot: device or resource busy")) })
 		h.Exit("run-1", 0)
-		advance(killTimeout - time.Second)
-		if r := c.runState("run-1"); r.Phase != model.PhaseRunning || r.reason != "container_left" || !strings.Contains(r.message, busy.Error()) {
-			t.Errorf("at first: %s (%s: %s)", r.Phase, r.reason, r.message)
-		}
-		advance(retry.MaxBackoff)
+		waitIdle()
 		r := c.runState("run-1")
-		if r.Phase != model.PhaseSucceeded || r.reason != "exited" || *r.end.ExitCode != 0 || !strings.Contains(r.message, busy.Error()) {
-			t.Errorf("then: %s (%s: %s)", r.Phase, r.reason, r.message)
+		if r.Phase != model.PhaseSucceeded || r.reason != "exited" || !r.held[uuid(0)] || r.stuck[uuid(0)] {
+			t.Fatalf("at first: %s (%s: %s), held %v, stuck %v", r.Phase, r.reason, r.message, r.held, r.stuck)
 		}
-		if !r.held[uuid(0)] || r.stuck[uuid(0)] || told != 1 {
-			t.Errorf("held %v, stuck %v, told %d times", r.held, r.stuck, told)
+		advance(killTimeout + retry.MaxBackoff)
+		if r := c.runState("run-1"); !r.held[uuid(0)] || !r.stuck[uuid(0)] {
+			t.Errorf("later: held %v, stuck %v", r.held, r.stuck)
 		}
 		d.stop(t)
 		d = h.startDaemon("")
@@ -63,7 +53,6 @@ func TestEndOfAnUndeletableContainer(t *testing.T) {
 func TestEndDuringAnOutageOfTheRuntime(t *testing.T) {
 	inSynctest(t, func(t *testing.T, h *host) {
 		d := h.startRun(t, nil)
-		h.cluster.configure(func() { h.cluster.remains = true })
 		repeat(4, func() { h.FailNext("Delete", runtime.ErrUnavailable) })
 		repeat(8, func() { h.FailNext("Inspect", runtime.ErrUnavailable) })
 		h.Exit("run-1", 0)
@@ -80,7 +69,7 @@ func TestEndDuringAnOutageOfTheRuntime(t *testing.T) {
 func TestStoredEndOfAStuckContainer(t *testing.T) {
 	inSynctest(t, func(t *testing.T, h *host) {
 		c := h.cluster
-		c.remains = true
+		c.isUnkillable = true
 		h.startRun(t, nil).stop(t)
 		kept, err := checkpoint.Open(filepath.Join(h.dir, "agent.json"))
 		if err != nil {
@@ -269,5 +258,30 @@ func TestARunOutlivesAnOutageOfAllServers(t *testing.T) {
 		c.checkPhase(t, "run-1", model.PhaseRunning, "running")
 		d.stop(t)
 		c.check(t)
+	})
+}
+
+// Whoever sees that a run has finished can read its whole log.
+func TestEndWaitsForTheLogWriter(t *testing.T) {
+	inSynctest(t, func(t *testing.T, h *host) {
+		d := h.startRun(t, nil)
+		logs := filepath.Dir(d.LogPath("run-1"))
+		writer, err := os.Open(logs)
+		if err != nil {
+			t.Fatal(err)
+		}
+		if err := unix.FcntlFlock(writer.Fd(), unix.F_OFD_SETLK, &unix.Flock_t{Type: unix.F_RDLCK}); err != nil { // all logs
+			t.Fatal(err)
+		}
+		h.Exit("run-1", 0)
+		advance(time.Second)
+		before := h.cluster.runState("run-1").Phase
+		writer.Close()
+		advance(10 * time.Millisecond)
+		if after := h.cluster.runState("run-1").Phase; before != model.PhaseRunning || after != model.PhaseSucceeded {
+			t.Errorf("%s while the log is being written, then %s", before, after)
+		}
+		d.stop(t)
+		h.cluster.check(t)
 	})
 }

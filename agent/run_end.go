@@ -109,14 +109,6 @@ func newEndReport(a *model.Assignment, phase model.Phase, reason, message string
 	return &model.RunReport{Run: a.Run, Epoch: a.Epoch, Phase: phase, Reason: reason, Message: message}
 }
 
-// endReportWithContainer returns the final report of a run whose container can't be deleted.
-func endReportWithContainer(p *progress) *model.RunReport {
-	end := *p.end
-	end.Message = fmt.Sprintf("%s. Its devices stay allocated until the container can be removed (retrying): %s",
-		end.Message, p.stop.deleteError)
-	return &end
-}
-
 func stopReason(a *model.Assignment) string { return cmp.Or(a.StopReason, reasonStopped) }
 
 // exitMeanings explains the exit codes that have the same meaning for nearly all programs: the codes of

@@ -25,7 +25,7 @@ func (c *fakeCluster) setGangWait(run string, wait model.GangWait) {
 
 func (c *fakeCluster) wantWaiting(t *testing.T, run, reason string) {
 	t.Helper()
-	if r := c.runState(run); r.Phase != model.PhasePulling || r.reason != reason || len(r.starts) > 0 || !c.container(run) {
+	if r := c.runState(run); r.Phase != model.PhasePulling || r.reason != reason || len(r.starts) > 0 || !c.hasContainer(run) {
 		t.Fatalf("%s is %s (%s: %s) after %d starts; want a created container, and the reason %s", run, r.Phase, r.reason, r.message, len(r.starts), reason)
 	}
 }
@@ -118,7 +118,7 @@ func TestWaitingRankGivesUp(t *testing.T) {
 				r := c.runState("run-1")
 				if r.Phase != model.PhaseStopped || r.reason != test.reason ||
 					!strings.Contains(r.message, test.message) || !slices.Equal(r.end.UnreachableRanks, test.ranks) ||
-					len(r.starts) > 0 || r.end.ExitCode != nil || r.end.LivedMS != 0 || c.container("run-1") {
+					len(r.starts) > 0 || r.end.ExitCode != nil || r.end.LivedMS != 0 || c.hasContainer("run-1") {
 					t.Errorf("the end after %d starts: %+v", len(r.starts), r.end)
 				}
 				d.stop(t)

@@ -55,13 +55,12 @@ type guardProgress struct {
 
 // stopProgress is the progress of the end of a container.
 type stopProgress struct {
-	orderedAt      time.Duration // when this agent learned that the cluster wants the run stopped
-	graceStart     time.Duration // first attempt to send SIGTERM
-	termSent       bool          // by this agent
-	killedAt       time.Duration // first SIGKILL
-	nextKillAt     time.Duration
-	deleteFailedAt time.Duration // first failure to delete the container
-	deleteError    string
+	orderedAt    time.Duration // when this agent learned that the cluster wants the run stopped
+	graceStart   time.Duration // first attempt to send SIGTERM
+	termSent     bool          // by this agent
+	killedAt     time.Duration // first SIGKILL
+	nextKillAt   time.Duration
+	deleteFailed bool
 }
 
 // releaseProgress is the progress of the release of a run's devices.

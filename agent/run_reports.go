@@ -58,9 +58,7 @@ func (w *worker) reportEndAndFaults(ctx context.Context, end *model.RunReport, i
 		w.agent.images.Suspect(in.assignment.Spec.ImageDigest)
 	}
 	w.agent.devices.ReportFaults(ctx, end, in.assignment.Devices)
-	if in.container == nil {
-		w.agent.devices.TestAfterEnd(ctx, end, in.assignment)
-	}
+	w.agent.devices.TestAfterEnd(ctx, end, in.assignment)
 	ctx, cancel := context.WithTimeout(ctx, actionTimeout)
 	defer cancel()
 	w.reportEndAndVolume(ctx, *end, in.assignment)

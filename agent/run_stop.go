@@ -125,23 +125,19 @@ func (w *worker) killContainer(ctx context.Context, in input) {
 	}
 }
 
-// deleteContainer deletes a container without a live process, after the end of its run is on disk. An error means that
-// the checkpoint can't be written.
+// deleteContainer deletes a container without a live process. The end of its run is stored and reported first, so that
+// nobody waits for the deletion. An error means that the checkpoint can't be written.
 func (w *worker) deleteContainer(ctx context.Context, next action, in input) error {
 	a := w.agent
-	if next.end != nil {
-		w.syncOutput(ctx)
-		if err := a.checkpoint.SaveEnd(*next.end); err != nil {
-			return err
-		}
+	if err := w.saveEnd(ctx, next.end, in); err != nil {
+		return err
 	}
-	w.progress.end = next.end
-	if next.end == nil { // the cluster may have ended the run without knowing how long it ran
-		a.saveLifetimes([]model.RunLifetime{{Run: w.run, LivedMS: in.livedMS(), Unused: in.progress.lifecycle.Unused}})
+	// A container that seems unstarted may be starting after a timeout. Only an attempt to delete it tells.
+	if next.end != nil && in.owesEndReport() && (w.container.State == runtime.StateExited || w.progress.stop.deleteFailed) {
+		w.reportEndAndFaults(ctx, next.end, in)
 	}
-	if next.end != nil || !in.isRestarting() {
-		w.saveMetrics(ctx, in.assignment)
-	}
+	ctx, cancel := context.WithTimeout(ctx, actionTimeout)
+	defer cancel()
 	a.cfg.Crash(crashBeforeDelete)
 	if err := a.cfg.Runtime.Delete(ctx, w.run); err != nil {
 		w.handleDeleteError(in, err)
@@ -150,7 +146,7 @@ func (w *worker) deleteContainer(ctx context.Context, next action, in input) err
 	if next.end == nil && (in.assignment == nil || in.assignment.Phase.IsTerminal()) {
 		w.logEndByCluster(in)
 	}
-	w.failures = 0
+	w.failures, w.progress.release.failedAt = 0, 0
 	w.clearDeadline(ctx)
 	a.removeNotice(w.run)
 	if in.assignment != nil {
@@ -165,10 +161,35 @@ func (w *worker) deleteContainer(ctx context.Context, next action, in input) err
 	return nil
 }
 
-// syncOutput makes a run's files and log durable, so that a power cut can't leave a finished job without its results. A
-// failing disk doesn't keep the run from ending.
+// saveEnd stores all that must outlive a container. end is nil if the cluster has ended the run, or if it continues in a
+// new container.
+func (w *worker) saveEnd(ctx context.Context, end *model.RunReport, in input) error {
+	ctx, cancel := context.WithTimeout(ctx, actionTimeout)
+	defer cancel()
+	if end != nil {
+		w.syncOutput(ctx)
+		if err := w.agent.checkpoint.SaveEnd(*end); err != nil {
+			return err
+		}
+	} else { // the cluster may have ended the run without knowing how long it ran
+		w.agent.saveLifetimes([]model.RunLifetime{{Run: w.run, LivedMS: in.livedMS(), Unused: in.progress.lifecycle.Unused}})
+	}
+	w.progress.end = end
+	if end != nil || !in.isRestarting() {
+		w.saveMetrics(ctx, in.assignment)
+	}
+	return nil
+}
+
+// syncOutput waits for the last lines of a run's log, and makes the log and the run's files durable, so that a power cut
+// can't leave a finished job without its results. A failing disk doesn't keep the run from ending.
 func (w *worker) syncOutput(ctx context.Context) {
 	a := w.agent
+	if w.container.State == runtime.StateExited && logwriter.Finish(ctx, a.LogPath(w.run)) {
+		a.mu.Lock()
+		w.isLogComplete = true
+		a.mu.Unlock()
+	}
 	err := logwriter.Sync(a.LogPath(w.run))
 	if id := w.progress.mountedDisk; id != "" && !containerspec.IsTemporary(id) {
 		err = errors.Join(err, a.cfg.Volumes.Sync(ctx, id))
@@ -181,11 +202,13 @@ func (w *worker) syncOutput(ctx context.Context) {
 // handleDeleteError reports why the container can't be deleted and schedules
 // another try. The devices stay held until then.
 func (w *worker) handleDeleteError(in input, err error) {
-	p := &w.progress
-	w.isContainerStale = true
-	p.stop.deleteFailedAt = cmp.Or(p.stop.deleteFailedAt, w.agent.cfg.Boottime())
-	p.stop.deleteError = w.redact(err).Error()
-	w.reportDelay(in, reasonContainerLeft, "exited, but can't remove the container (retrying): "+p.stop.deleteError)
+	w.isContainerStale, w.progress.stop.deleteFailed = true, true
+	err = fmt.Errorf("can't remove the container: %w", err)
+	if w.progress.endSent || in.assignment != nil && in.assignment.Phase.IsTerminal() {
+		w.retryRelease(in, "delete", err)
+		return
+	}
+	w.reportDelay(in, reasonContainerLeft, w.redact(err).Error()+" (retrying)")
 	w.retryLater("delete", err)
 }
 
@@ -196,7 +219,7 @@ func (w *worker) reportStuck(in input) {
 		words.Duration(killTimeout)).Advise("The devices stay allocated until the processes exit or the node reboots")
 	p := &w.progress
 	p.stuckReported = true
-	if a := in.assignment; a != nil && !a.Phase.IsTerminal() && !p.endSent {
+	if a := in.assignment; in.owesEndReport() {
 		stuck := *cmp.Or(p.end, newEndReport(a, model.PhaseFailed, reasonUnkillable, text.Message))
 		stuck.LivedMS, stuck.Unused = in.livedMS(), in.progress.lifecycle.Unused
 		w.reportEnd(&stuck)

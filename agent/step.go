@@ -79,8 +79,6 @@ func step(in input) action {
 	switch {
 	case in.now < p.retryAt && !in.isOverdue():
 		return action{do: doNothing, until: earliest(p.retryAt, in.nextDeadline())}
-	case in.isEndReportOverdue():
-		return action{do: doReportEnd, end: endReportWithContainer(p)}
 	case in.isPreparing: // wait for the task, even if it was canceled
 		return action{do: doNothing}
 	case in.isContainerStale && !in.isRunning():
@@ -264,9 +262,9 @@ func (in *input) getsGracePeriod() bool {
 func stepGone(in input) action {
 	p, a := &in.progress, in.assignment
 	switch {
-	case !a.Phase.IsTerminal() && !p.endSent && in.needsGuardQuery():
+	case in.owesEndReport() && in.needsGuardQuery():
 		return stepQueryGuard(in)
-	case !a.Phase.IsTerminal() && !p.endSent:
+	case in.owesEndReport():
 		return action{do: doReportEnd, end: endReport(in)}
 	case p.networkAttached:
 		return action{do: doDetach}
@@ -322,13 +320,9 @@ func (in *input) needsProbe() bool {
 	return in.assignment.Spec.Probe != nil && in.phase().CanBecome(model.PhaseRunning)
 }
 
-// isEndReportOverdue reports whether the end of the run is known but unreported,
-// because the container can't be deleted for killTimeout.
-func (in *input) isEndReportOverdue() bool {
-	p := &in.progress
-	return in.assignment != nil && !in.assignment.Phase.IsTerminal() && p.end != nil && !p.endSent &&
-		in.container != nil && in.container.State != runtime.StateRunning &&
-		p.stop.deleteFailedAt != 0 && in.now >= p.stop.deleteFailedAt+killTimeout
+// owesEndReport reports whether the cluster still has to be told when the run ends.
+func (in *input) owesEndReport() bool {
+	return in.assignment != nil && !in.assignment.Phase.IsTerminal() && !in.progress.endSent
 }
 
 // phase returns the later of the cluster's phase and the reported phase.

@@ -28,6 +28,7 @@ type worker struct {
 	stateContradicted bool                    // the runtime lists another state than containerState
 	containerState    runtime.State           // empty: no container
 	hasRun            bool                    // the container is or was running
+	isLogComplete     bool                    // the container has exited, and its log writer is done
 	waitsForLock      bool                    // another run or task holds a lock that this run needs
 	isStopping        bool                    // the cluster or this agent has decided to stop the run
 	secrets           map[string]model.Secret // kept here because the assignment drops them once the run is running
@@ -214,6 +215,7 @@ func (w *worker) setContainer(c *runtime.Container) {
 	}
 	w.agent.mu.Lock()
 	w.containerState = state
+	w.isLogComplete = w.isLogComplete && state == runtime.StateExited
 	w.hasRun = w.hasRun || state == runtime.StateRunning || state == runtime.StateExited
 	w.agent.mu.Unlock()
 	w.agent.disk.Wake()

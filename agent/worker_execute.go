@@ -67,7 +67,7 @@ func (w *worker) executeEnd(ctx, actionCtx context.Context, next action, in inpu
 	case doReportStuck:
 		w.reportStuck(in)
 	case doDelete:
-		return w.deleteContainer(actionCtx, next, in)
+		return w.deleteContainer(ctx, next, in)
 	case doReportEnd:
 		w.reportEndAndFaults(ctx, next.end, in)
 	case doDetach:

@@ -81,7 +81,7 @@ type failureKind struct {
 
 // TestAfterEnd requests a test of the GPUs if a run has failed soon after its start. No other run starts on them until
 // it passes. If the result decides whether the run is retried, TestAfterEnd waits until it's reported. The run's
-// container must be gone.
+// processes must have exited.
 func (m *Manager) TestAfterEnd(ctx context.Context, end *model.RunReport, a *model.Assignment) {
 	t := &m.tester
 	switch {

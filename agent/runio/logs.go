@@ -9,14 +9,13 @@ import (
 
 	"berth/internal/retry"
 	"berth/model"
+	"berth/runtime/logwriter"
 )
 
 // Parameters for following a log.
 const (
 	PollInterval = 100 * time.Millisecond // longest pause between reads of the file
 	firstPause   = 4 * time.Millisecond   // a short job doesn't wait a whole interval
-	// drainTime ends a silent log whose container can't be deleted. containerd gives a log writer 12s to finish.
-	drainTime = 15 * time.Second
 )
 
 // Logs writes the part of a run's output that spec selects to w. With spec.Follow, Logs continues until
@@ -47,8 +46,7 @@ func (s *Server) Logs(ctx context.Context, run string, spec model.LogSpec, w io.
 	return s.follow(ctx, run, log)
 }
 
-// follow copies new output until the log is complete. The last lines may arrive after the process has exited, but not
-// after its container is deleted, because the deletion waits for the log writer.
+// follow copies new output until the log is complete. The last lines may arrive after the process has exited.
 func (s *Server) follow(ctx context.Context, run string, log *logReader) error {
 	began := time.Now()
 	for lastActive := began; ; {
@@ -60,7 +58,7 @@ func (s *Server) follow(ctx context.Context, run string, log *logReader) error {
 		}
 		if n > 0 || !hasEnded {
 			lastActive = time.Now()
-		} else if isComplete || time.Since(lastActive) > drainTime {
+		} else if isComplete || time.Since(lastActive) > logwriter.DrainTime {
 			return nil
 		}
 		if hasEnded {

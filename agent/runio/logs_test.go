@@ -11,6 +11,7 @@ import (
 
 	"berth/model"
 	"berth/runtime/crilog"
+	"berth/runtime/logwriter"
 )
 
 // endedRuns has one exited run, whose container is deleted at some time.
@@ -29,7 +30,7 @@ func TestLogsAfterTheEnd(t *testing.T) {
 	for _, c := range []struct{ written, deleted, maxWait time.Duration }{
 		{30 * time.Millisecond, 30*time.Millisecond + 1, 40 * time.Millisecond},
 		{5 * time.Second, 5*time.Second + 1, 5*time.Second + PollInterval + 1},
-		{time.Second, time.Hour, 2*time.Second + drainTime}, // the runtime hangs
+		{time.Second, time.Hour, 2*time.Second + logwriter.DrainTime}, // the runtime hangs
 	} {
 		synctest.Test(t, func(t *testing.T) {
 			path := filepath.Join(t.TempDir(), "run.log")

@@ -22,7 +22,7 @@ type Runs interface {
 	AdmitRequest(run string) error
 	// HasEnded reports whether the run's process has exited, or will never start.
 	HasEnded(run string) bool
-	// HasLogWriter reports whether the run's container, and so its log writer, may still exist.
+	// HasLogWriter reports whether the run's log may still get more output.
 	HasLogWriter(run string) bool
 	// IsManaged reports whether a run or a container has this id.
 	IsManaged(id string) bool

@@ -15,6 +15,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"berth/runtime/crilog"
+	"berth/runtime/logwriter"
 	"berth/test/support/need"
 	"berth/test/support/tier"
 )
@@ -76,6 +77,30 @@ func TestLogKeepsBothStreams(t *testing.T) {
 	content, err := os.ReadFile(file)
 	if err != nil || strings.Count(string(content), "out\n") != 2 || strings.Count(string(content), "err\n") != 2 {
 		t.Errorf("the log has %q, %v", content, err)
+	}
+}
+
+// The shim keeps the pipes open after the container has exited.
+func TestFinishedLogIsComplete(t *testing.T) {
+	dir := t.TempDir()
+	l, neighbor := startLogger(t, "1000000:"+dir+"/log"), startLogger(t, "1000000:"+dir+"/other")
+	want := strings.Repeat("a line\n", 8000) + "no newline" // fits into the pipe
+	if err := l.cmd.Process.Signal(unix.SIGSTOP); err != nil {
+		t.Fatal(err)
+	}
+	fmt.Fprint(l.stdout, want)
+	time.AfterFunc(20*time.Millisecond, func() { _ = l.cmd.Process.Signal(unix.SIGCONT) })
+	if !logwriter.Finish(t.Context(), dir+"/log") {
+		t.Error("the writer didn't finish")
+	}
+	if got, err := crilog.ReadFile(dir + "/log"); string(got) != want {
+		t.Errorf("the log has %d of %d bytes (%v)", len(got), len(want), err)
+	}
+	l.end(t)
+	fmt.Fprintln(neighbor.stdout, "still running")
+	neighbor.end(t)
+	if got, err := crilog.ReadFile(dir + "/other"); string(got) != "still running\n" {
+		t.Errorf("another log has %q (%v)", got, err)
 	}
 }
 

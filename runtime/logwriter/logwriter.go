@@ -28,8 +28,8 @@ const (
 // logChunkSize is the size of a read and of a write.
 const logChunkSize = 32 << 10
 
-// Run copies the container's output to a file until both streams end. The
-// streams are read even if the file can't be written, because a container without a
+// Run copies the container's output to a file until both streams end, or Finish is called.
+// The streams are read even if the file can't be written, because a container without a
 // reader blocks or dies.
 func Run(target string) int {
 	limit, path, err := parseTarget(target)
@@ -42,13 +42,23 @@ func Run(target string) int {
 	// The shim sends SIGTERM when the container is deleted, but the last lines may still be in the pipe.
 	signal.Ignore(unix.SIGTERM, unix.SIGINT, unix.SIGHUP)
 
-	// The pipes belong to host root, so the container couldn't open /dev/stdout. Others can't reach them through /proc.
-	_, _ = unix.Fchmod(fdStdout, 0o666), unix.Fchmod(fdStderr, 0o666)
+	stdout, stderr := openPipe(fdStdout), openPipe(fdStderr)
+	finished := make(chan os.Signal, 1)
+	signal.Notify(finished, finishSignal)
+	go func() {
+		<-finished
+		stdout.finish()
+		stderr.finish()
+	}()
+	// Without the lock, readers may miss the last lines, but that's no reason to keep the container from running.
+	if lock, err := lockLog(path); err == nil {
+		defer lock.Close()
+	}
 
 	var streams sync.WaitGroup
 	limiter := newOutputLimiter()
-	streams.Go(func() { limiter.copyOutput(file, crilog.Stdout, os.NewFile(fdStdout, "output")) })
-	streams.Go(func() { limiter.copyOutput(file, crilog.Stderr, os.NewFile(fdStderr, "output")) })
+	streams.Go(func() { limiter.copyOutput(file, crilog.Stdout, stdout) })
+	streams.Go(func() { limiter.copyOutput(file, crilog.Stderr, stderr) })
 	_ = os.NewFile(fdReady, "ready").Close()
 	streams.Wait()
 	file.Close()

@@ -1,0 +1,83 @@
+package logwriter
+
+import (
+	"context"
+	"errors"
+	"hash/fnv"
+	"io"
+	"os"
+	"path/filepath"
+	"time"
+
+	"golang.org/x/sys/unix"
+
+	"berth/internal/retry"
+)
+
+// containerd's shim keeps the pipes open until the container is deleted, so a writer has to be told that no more output
+// will come. It holds a lock that reveals its PID, and finishes when it gets finishSignal.
+const (
+	finishSignal = unix.SIGWINCH // ignored by default, in case the PID was reused
+	// DrainTime is how long a writer may take to finish. When it deletes a container, containerd waits for 12s.
+	DrainTime = 15 * time.Second
+)
+
+// Finish makes the writer of a log store what's left in its pipes and exit. It reports whether the log is complete, and
+// gives up after DrainTime. The container must have no processes left.
+func Finish(ctx context.Context, path string) bool {
+	dir, err := os.Open(filepath.Dir(path))
+	if err != nil {
+		return errors.Is(err, os.ErrNotExist)
+	}
+	defer dir.Close()
+	return retry.Poll(ctx, time.Millisecond, DrainTime, func() bool {
+		lock := lockOf(path, unix.F_WRLCK)
+		if err = unix.FcntlFlock(dir.Fd(), unix.F_OFD_GETLK, lock); lock.Pid > 0 {
+			_ = unix.Kill(int(lock.Pid), finishSignal) // fails if the writer has just exited
+		}
+		return err != nil || lock.Type == unix.F_UNLCK
+	}) && err == nil
+}
+
+// lockLog marks a log as being written by this process, until it closes any descriptor of the log's directory.
+func lockLog(path string) (io.Closer, error) {
+	dir, err := os.Open(filepath.Dir(path))
+	if err != nil {
+		return nil, err
+	}
+	return dir, unix.FcntlFlock(dir.Fd(), unix.F_SETLK, lockOf(path, unix.F_RDLCK))
+}
+
+// lockOf returns a log's byte of its directory. A lock on the file wouldn't survive a rotation.
+func lockOf(path string, kind int16) *unix.Flock_t {
+	sum := fnv.New64a()
+	sum.Write([]byte(filepath.Base(path)))
+	return &unix.Flock_t{Type: kind, Start: int64(sum.Sum64() >> 2), Len: 1} // #nosec G115 -- 62 bits
+}
+
+// pipe reads one of a container's output streams.
+type pipe struct {
+	fd   int
+	file *os.File
+}
+
+func openPipe(fd int) pipe {
+	// The pipe belongs to host root, so the container couldn't open /dev/stdout. Others can't reach it through /proc.
+	_ = unix.Fchmod(fd, 0o666)
+	_ = unix.SetNonblock(fd, true)                     // enables deadlines; without them, the log ends with the deletion
+	return pipe{fd, os.NewFile(uintptr(fd), "output")} // #nosec G115 -- not negative
+}
+
+// finish makes Read return io.EOF once the pipe is empty.
+func (p pipe) finish() { _ = p.file.SetReadDeadline(time.Now()) }
+
+func (p pipe) Read(buffer []byte) (int, error) {
+	n, err := p.file.Read(buffer)
+	if !errors.Is(err, os.ErrDeadlineExceeded) {
+		return n, err
+	}
+	if n, _ = unix.Read(p.fd, buffer); n <= 0 {
+		return 0, io.EOF
+	}
+	return n, nil
+}
