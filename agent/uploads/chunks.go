@@ -1,6 +1,7 @@
 package uploads
 
 import (
+	"io"
 	"io/fs"
 	"os"
 	"path/filepath"
@@ -18,14 +19,24 @@ const offeredArchives = 4
 // Chunks returns the chunks that an upload of the directory with this name doesn't have to send. Only the uploader's
 // own archives count, so the answer reveals nothing about other users' files.
 func (s *Store) Chunks(uploader, name string) []string {
-	index, files := s.openIndex(uploader, chunked.SeriesOf(name), offeredArchives)
-	closeAll(files)
-	return index.IDs()
+	archives := s.latestArchives(uploader, offeredArchives)
+	defer archives.close()
+	for archives.indexNext(chunked.SeriesOf(name)) {
+		continue
+	}
+	return archives.index.IDs()
 }
 
-// openIndex indexes the uploader's latest archives in a series, including spares. The caller closes the files.
-// Errors are ignored, because they only make the client send more.
-func (s *Store) openIndex(uploader string, series chunked.Series, limit int) (index chunked.Index, files []*os.File) {
+// archiveSearch indexes archives only as far as needed. Errors are ignored, because they only make the client send more.
+type archiveSearch struct {
+	unread []string // paths, latest first
+	limit  int      // of files
+	files  []*os.File
+	index  chunked.Index
+}
+
+// latestArchives starts a search of the uploader's archives, including spares. The caller closes it.
+func (s *Store) latestArchives(uploader string, limit int) *archiveSearch {
 	var own []fs.FileInfo
 	entries, _ := os.ReadDir(s.dir)
 	for _, entry := range entries {
@@ -37,16 +48,39 @@ func (s *Store) openIndex(uploader string, series chunked.Series, limit int) (in
 		}
 	}
 	slices.SortFunc(own, func(a, b fs.FileInfo) int { return lastUse(b).Compare(lastUse(a)) })
-	index = chunked.Index{}
-	for i := 0; i < len(own) && len(files) < limit; i++ {
-		file, err := os.Open(filepath.Join(s.dir, own[i].Name()))
-		if err == nil && index.Add(file, series) {
-			files = append(files, file)
-		} else if err == nil {
-			file.Close()
-		}
+	search := &archiveSearch{limit: limit, index: chunked.Index{}}
+	for _, info := range own {
+		search.unread = append(search.unread, filepath.Join(s.dir, info.Name()))
 	}
-	return index, files
+	return search
+}
+
+// indexNext indexes the next archive if it's in the series, and returns false if there's none left.
+func (a *archiveSearch) indexNext(series chunked.Series) bool {
+	if len(a.unread) == 0 || len(a.files) == a.limit {
+		return false
+	}
+	file, err := os.Open(a.unread[0])
+	if err == nil && a.index.Add(file, series) {
+		a.files = append(a.files, file)
+	} else if err == nil {
+		file.Close()
+	}
+	a.unread = a.unread[1:]
+	return true
+}
+
+func (a *archiveSearch) find(series chunked.Series, id string) *io.SectionReader {
+	for a.index[id] == nil && a.indexNext(series) {
+		continue
+	}
+	return a.index[id]
+}
+
+func (a *archiveSearch) close() {
+	for _, file := range a.files {
+		file.Close()
+	}
 }
 
 // lastUse estimates when an archive was uploaded or used. Becoming a spare resets its time, at least minAge later.
@@ -55,10 +89,4 @@ func lastUse(archive fs.FileInfo) time.Time {
 		return archive.ModTime().Add(-minAge)
 	}
 	return archive.ModTime()
-}
-
-func closeAll(files []*os.File) {
-	for _, file := range files {
-		file.Close()
-	}
 }

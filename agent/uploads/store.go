@@ -3,9 +3,10 @@
 package uploads
 
 import (
+	"bufio"
+	"cmp"
 	"context"
 	"crypto/rand"
-	"crypto/sha256"
 	"encoding/hex"
 	"errors"
 	"fmt"
@@ -18,6 +19,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/zeebo/blake3"
 	"golang.org/x/sync/semaphore"
 	"golang.org/x/sys/unix"
 
@@ -73,12 +75,9 @@ func (s *Store) Add(ctx context.Context, uploader string, archive io.Reader) (id
 	if err != nil {
 		return "", 0, storeError(err)
 	}
-	var earlier []*os.File
-	archive, err = chunked.Expand(archive, func(series chunked.Series) (index chunked.Index) {
-		index, earlier = s.openIndex(uploader, series, 2*offeredArchives)
-		return index
-	})
-	defer closeAll(earlier)
+	earlier := s.latestArchives(uploader, 2*offeredArchives)
+	defer earlier.close()
+	archive, err = chunked.Expand(archive, earlier.find)
 	if err != nil {
 		return "", 0, storeError(err)
 	}
@@ -88,10 +87,12 @@ func (s *Store) Add(ctx context.Context, uploader string, archive io.Reader) (id
 		return "", 0, storeError(err)
 	}
 	defer os.Remove(name) //nolint:errcheck // after the rename there is nothing to remove
-	sum := sha256.New()
-	size, err = s.copyArchive(io.MultiWriter(file, sum), archive, model.UploadGroup(uploader), model.MaxUploadsOfUser-used)
+	sum := blake3.New()
+	// BLAKE3 is fastest with large writes.
+	out := bufio.NewWriterSize(io.MultiWriter(eagerFile{file}, sum), 512<<10)
+	size, err = s.copyArchive(out, archive, model.UploadGroup(uploader), model.MaxUploadsOfUser-used)
 	if err == nil {
-		err = file.Sync()
+		err = cmp.Or(out.Flush(), file.Sync())
 	}
 	if err = errors.Join(err, file.Close()); err != nil {
 		return "", 0, storeError(err)
@@ -101,6 +102,15 @@ func (s *Store) Add(ctx context.Context, uploader string, archive io.Reader) (id
 		return "", 0, model.InvalidField("uploader", "invalid value %.80q", uploader)
 	}
 	return id, size, storeError(s.move(filepath.Base(name), id))
+}
+
+// eagerFile starts writing to the disk right away, so that little is left for Sync.
+type eagerFile struct{ file *os.File }
+
+func (f eagerFile) Write(p []byte) (int, error) {
+	n, err := f.file.Write(p)
+	_ = unix.SyncFileRange(int(f.file.Fd()), 0, 0, unix.SYNC_FILE_RANGE_WRITE) // #nosec G115 -- not negative; Sync reports errors
+	return n, err
 }
 
 // storeError returns API errors unchanged, and converts errors of the host's disk to API errors.

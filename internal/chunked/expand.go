@@ -66,22 +66,23 @@ func Split(file io.ReaderAt, size int64) (parts []*io.SectionReader) {
 func (x Index) IDs() []string { return slices.Sorted(maps.Keys(x)) }
 
 // Expand verifies the chunks that a Writer has sent, and fills in its references. Input that doesn't start with a chunk
-// passes through unchanged. Expand calls index at most once, before it returns.
-func Expand(r io.Reader, index func(Series) Index) (io.Reader, error) {
+// passes through unchanged. find returns a stored chunk, or nil.
+func Expand(r io.Reader, find func(series Series, id string) *io.SectionReader) (io.Reader, error) {
 	in := bufio.NewReader(r)
 	start, err := in.Peek(headerSize)
 	if err != nil && !errors.Is(err, io.EOF) {
 		return nil, err
 	}
 	if h, ok := parseHeader(start); ok {
-		return &expander{in: in, index: index(h.Series), buffer: make([]byte, headerSize+maxBody)}, nil
+		return &expander{in: in, series: h.Series, find: find, buffer: make([]byte, headerSize+maxBody)}, nil
 	}
 	return in, nil
 }
 
 type expander struct {
 	in             io.Reader
-	index          Index
+	series         Series
+	find           func(Series, string) *io.SectionReader
 	buffer, unread []byte
 	count          int
 	plain          gzip.Reader
@@ -130,7 +131,7 @@ func (e *expander) next() ([]byte, error) {
 }
 
 func (e *expander) load(id string) ([]byte, error) {
-	stored := e.index[id]
+	stored := e.find(e.series, id)
 	if stored == nil {
 		return nil, ErrMissing
 	}

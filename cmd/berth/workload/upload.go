@@ -12,6 +12,7 @@ import (
 	"slices"
 
 	"github.com/spf13/cobra"
+	"golang.org/x/sync/errgroup"
 
 	"berth/api/client"
 	"berth/cmd/berth/cli"
@@ -85,22 +86,30 @@ func (u *uploadFlags) send(ctx context.Context, a *cli.App, cl *client.Client, r
 
 // sendOnce reads every file and hashes what it has read, so no timestamp or local cache can make an upload stale.
 func (u *uploadFlags) sendOnce(ctx context.Context, t *transfer, cl *client.Client, r *model.CreateInstanceRequest, reusesChunks bool) error {
-	files, followed, err := u.selectFiles(t.a.Env)
+	source, err := u.open(t.a.Env)
 	if err != nil {
 		return err
 	}
-	source := files.Sources[0]
 	defer source.Root.Close()
+	known := &model.UploadChunks{}
+	var query errgroup.Group // runs during the walk
+	if reusesChunks {
+		query.Go(func() (err error) {
+			known, err = cl.UploadChunks(ctx, source.Name)
+			return err
+		})
+	}
+	files, followed, err := u.selectIn(t.a.Env, source)
+	if err != nil {
+		return err
+	}
 	finishProvenance := startProvenance(t.a, files, r)
 	defer finishProvenance()
 	defer t.progress.Clear()
 	t.noteResults(files)
 	t.noteWarnings(files)
-	known := &model.UploadChunks{}
-	if reusesChunks {
-		if known, err = cl.UploadChunks(ctx, source.Name); err != nil {
-			return fmt.Errorf("--upload %s: %w", u.dir, err)
-		}
+	if err := query.Wait(); err != nil {
+		return fmt.Errorf("--upload %s: %w", u.dir, err)
 	}
 	var sync *archive.Sync
 	if u.isSynced {
@@ -126,6 +135,17 @@ func (u *uploadFlags) sendOnce(ctx context.Context, t *transfer, cl *client.Clie
 // selectFiles returns the files to upload, and the resolved directories of --follow-links. The caller closes the Root of the
 // first source.
 func (u *uploadFlags) selectFiles(env local.Env) (files *folder.Selection, followed []string, err error) {
+	source, err := u.open(env)
+	if err != nil {
+		return nil, nil, err
+	}
+	if files, followed, err = u.selectIn(env, source); err != nil {
+		source.Root.Close()
+	}
+	return files, followed, err
+}
+
+func (u *uploadFlags) selectIn(env local.Env, source *archive.Source) (files *folder.Selection, followed []string, err error) {
 	followed = slices.Clone(u.followedByFile)
 	for _, dir := range u.followed {
 		if dir, err = resolvePath(env, dir); err != nil {
@@ -133,12 +153,7 @@ func (u *uploadFlags) selectFiles(env local.Env) (files *folder.Selection, follo
 		}
 		followed = append(followed, dir)
 	}
-	source, err := u.open(env)
-	if err != nil {
-		return nil, nil, err
-	}
 	if files = folder.Select(env, *source, followed); files.Err != nil {
-		source.Root.Close()
 		return nil, nil, fmt.Errorf("upload aborted: %w", files.Err)
 	}
 	return files, followed, nil
