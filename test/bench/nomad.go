@@ -114,6 +114,12 @@ func nomadSweep(n node) sampler {
 			b.output(agent.command("nomad", "job", "run", "-detach", writeFile(b.dir+"/job.hcl", fmt.Sprintf(nomadJob, round, sweepJobs, script))))
 		})
 		b.await("Nomad's job to finish", func() bool { return strings.Contains(agent.get(fmt.Sprint("job/sweep", round)), `"Status":"dead"`) })
+		// Each finished job leaves two mounts, which would slow down runc in berth's next sample.
+		b.await("Nomad to delete its jobs", func() bool {
+			b.output(agent.command("nomad", "system", "gc"))
+			agent.get("client/gc")
+			return !strings.Contains(b.output(agent.command("cat", "/proc/self/mounts")), "/nomad/alloc/")
+		})
 		return took
 	}
 }
