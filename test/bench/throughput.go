@@ -25,7 +25,7 @@ func measureThroughput(b *bench) {
 		baseline = func() float64 { return float64(burstStarts) / timeBurst() }
 	}
 	f := b.startFleet(3, sized(1000, 10))
-	rates := b.interleave(11, func() float64 {
+	rates := b.interleave(21, func() float64 {
 		took := timeOf(f.startBurst)
 		expect("placed runs", f.endRuns(model.PhaseStopped, "stopped", func(*model.Run) bool { return true }), burstStarts)
 		return float64(burstStarts) / took
