@@ -24,14 +24,18 @@ func TestEndOfAnUndeletableContainer(t *testing.T) {
 	inSynctest(t, func(t *testing.T, h *host) {
 		c := h.cluster
 		d := h.startRun(t, nil)
-		repeat(20, func() { h.FailNext("Delete", errors.New("snapshot: device or resource busy")) })
+		repeat(int(deleteTimeout/retry.MaxBackoff)+20, func() { h.FailNext("Delete", errors.New("snapshot: device or resource busy")) })
 		h.Exit("run-1", 0)
 		waitIdle()
 		r := c.runState("run-1")
 		if r.Phase != model.PhaseSucceeded || r.reason != "exited" || !r.held[uuid(0)] || r.stuck[uuid(0)] {
 			t.Fatalf("at first: %s (%s: %s), held %v, stuck %v", r.Phase, r.reason, r.message, r.held, r.stuck)
 		}
-		advance(killTimeout + retry.MaxBackoff)
+		advance(deleteTimeout - time.Second)
+		if r := c.runState("run-1"); r.stuck[uuid(0)] {
+			t.Errorf("stuck while a volume move may still be retrying: %s", r.stuckBy)
+		}
+		advance(2 * retry.MaxBackoff)
 		if r := c.runState("run-1"); !r.held[uuid(0)] || !r.stuck[uuid(0)] {
 			t.Errorf("later: held %v, stuck %v", r.held, r.stuck)
 		}

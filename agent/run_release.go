@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"time"
 
 	"berth/agent/containerspec"
 	"berth/agent/devices"
@@ -23,7 +24,7 @@ func (w *worker) detachNetwork(ctx context.Context, in input) {
 	a := w.agent
 	a.cfg.Crash(crashBeforeDetach)
 	if err := a.cfg.Networks.Detach(ctx, w.run); err != nil {
-		w.retryRelease(in, "detach network", fmt.Errorf("can't detach the network: %w", err))
+		w.retryRelease(in, "detach network", fmt.Errorf("can't detach the network: %w", err), killTimeout)
 		return
 	}
 	a.cfg.Crash(crashAfterDetach)
@@ -50,7 +51,7 @@ func (w *worker) unmountDisk(ctx context.Context, in input) {
 			w.packResults(ctx, id)
 		}
 		if err := release(ctx, id); err != nil {
-			w.retryRelease(in, "unmount volume", fmt.Errorf("can't unmount volume %s: %w", id, err))
+			w.retryRelease(in, "unmount volume", fmt.Errorf("can't unmount volume %s: %w", id, err), killTimeout)
 			return
 		}
 		a.cfg.Crash(crashAfterUnmount)
@@ -97,7 +98,7 @@ func (w *worker) releaseDevices(ctx context.Context, in input) {
 		w.retryLater("release devices", err) // the devices aren't stuck
 		return
 	} else if err != nil {
-		w.retryRelease(in, "release devices", err)
+		w.retryRelease(in, "release devices", err, killTimeout)
 		return
 	}
 	w.failures = 0
@@ -116,9 +117,9 @@ func (w *worker) heldDevices(in input) []model.DeviceRelease {
 	return w.progress.release.orphanDevices
 }
 
-// retryRelease schedules another try. After killTimeout it reports the devices as
+// retryRelease schedules another try. After the timeout it reports the devices as
 // stuck, with err as the reason.
-func (w *worker) retryRelease(in input, action string, err error) {
+func (w *worker) retryRelease(in input, action string, err error, timeout time.Duration) {
 	p, now := &w.progress, w.agent.cfg.Boottime()
 	p.release.failedAt = cmp.Or(p.release.failedAt, now)
 	w.retryLater(action, err)
@@ -128,7 +129,7 @@ func (w *worker) retryRelease(in input, action string, err error) {
 	}
 	text = text.Advise("The node will keep trying to release the GPUs")
 	releases := w.heldDevices(in)
-	if now-p.release.failedAt < killTimeout || len(releases) == 0 || p.release.reported == text.Message {
+	if now-p.release.failedAt < timeout || len(releases) == 0 || p.release.reported == text.Message {
 		return
 	}
 	p.release.reported = text.Message

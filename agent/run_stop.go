@@ -149,9 +149,7 @@ func (w *worker) deleteContainer(ctx context.Context, next action, in input) err
 	w.failures, w.progress.release.failedAt = 0, 0
 	w.clearDeadline(ctx)
 	a.removeNotice(w.run)
-	if in.assignment != nil {
-		a.collector.AddEndedLog(w.run, images.OwnerOf(in.assignment))
-	} else {
+	if in.assignment == nil {
 		placement, _ := containerspec.ParseLabels(w.container)
 		w.progress.release.orphanDevices = releasesOf(w.run, placement.Epoch, placement.Devices)
 		a.count(&a.stats.Reaped)
@@ -178,6 +176,9 @@ func (w *worker) saveEnd(ctx context.Context, end *model.RunReport, in input) er
 	if end != nil || !in.isRestarting() {
 		w.saveMetrics(ctx, in.assignment)
 	}
+	if in.assignment != nil {
+		w.agent.collector.AddEndedLog(w.run, images.OwnerOf(in.assignment))
+	}
 	return nil
 }
 
@@ -199,13 +200,17 @@ func (w *worker) syncOutput(ctx context.Context) {
 	}
 }
 
+// deleteTimeout is how long a container may resist deletion before its GPUs count as stuck. It outlasts a volume move's
+// retries, because a job doesn't wait for a volume that a stuck run holds.
+const deleteTimeout = 10 * time.Minute
+
 // handleDeleteError reports why the container can't be deleted and schedules
 // another try. The devices stay held until then.
 func (w *worker) handleDeleteError(in input, err error) {
 	w.isContainerStale, w.progress.stop.deleteFailed = true, true
 	err = fmt.Errorf("can't remove the container: %w", err)
 	if w.progress.endSent || in.assignment != nil && in.assignment.Phase.IsTerminal() {
-		w.retryRelease(in, "delete", err)
+		w.retryRelease(in, "delete", err, deleteTimeout)
 		return
 	}
 	w.reportDelay(in, reasonContainerLeft, w.redact(err).Error()+" (retrying)")

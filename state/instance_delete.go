@@ -10,7 +10,7 @@ import (
 	"berth/model"
 )
 
-// DeleteInstance deletes an instance. The row is deleted when the container is gone.
+// DeleteInstance deletes an instance. The row is deleted when its run has finished.
 type DeleteInstance struct {
 	ID string `cbor:"1,keyasint"`
 	// IsFinal deletes the backups too if the storage policy is delete, as the API of exalsius promises. If the volume had

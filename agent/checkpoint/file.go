@@ -38,7 +38,7 @@ type data struct {
 	HighestEpoch gpu.Epoch `json:"seen"` // highest Raft log position (epoch) of a placement that the agent has acted on
 	// Devices has the latest placement of each device, by UUID.
 	Devices map[string]placement `json:"devices"`
-	// Ends has the final report of each run whose container is deleted, until the cluster has recorded the report.
+	// Ends has the final report of each run that has ended, until the cluster has recorded the report.
 	Ends map[string]model.RunReport `json:"ends"`
 	// GraceStarts has the time at which each stopping run was asked to end.
 	GraceStarts map[string]model.BootTimestamp `json:"stops"`

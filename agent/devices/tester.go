@@ -37,7 +37,7 @@ type tester struct {
 	driverLoadID  string     // identifies the present boot and load of the driver; a change makes tests due
 	isConfigured  bool       // the runtime knows the devices of the latest inventory
 	orders        map[string]delayedOrder
-	endedRuns     map[string]string             // failed runs without a container, each with one of the devices that it may still hold
+	endedRuns     map[string]string             // failed runs whose processes have exited, each with one of the devices that it may still hold
 	retests       map[string]backoff            // by device; a run that works resets the delay
 	cooldownUntil map[failureKind]time.Duration // until this time on the boot clock, failed runs cause no test
 	pause         backoff                       // of all automatic tests, after a test that couldn't run

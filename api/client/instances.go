@@ -42,7 +42,7 @@ func (c *Client) UpdateImage(ctx context.Context, ref string) (*model.Instance, 
 }
 
 // DeleteInstance deletes an instance. The name can be reused at once; the id stays valid until the
-// container is gone, so wait for the end by id.
+// run has finished, so wait for the end by id.
 func (c *Client) DeleteInstance(ctx context.Context, ref string) (*model.Instance, error) {
 	return requestObject[model.Instance](ctx, c, request{method: http.MethodDelete, path: path("instances", ref)})
 }

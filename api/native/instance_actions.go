@@ -39,7 +39,7 @@ func registerInstanceActions(r *api.Router) {
 	api.AddObject(r, "POST /instances/{id}/keep", "keep-instance",
 		"Postpone the idle timeout and automatic deletion of an instance, job, array or gang", keepInstance, api.Conditional)
 	api.AddObject(r, "DELETE /instances/{id}", "delete-instance",
-		"Delete an instance. Its ID remains valid until its container is removed", onInstance(DeleteCommand), api.Conditional)
+		"Delete an instance. Its ID remains valid until its run has finished", onInstance(DeleteCommand), api.Conditional)
 }
 
 // A CommandBuilder returns the command that changes an instance. It is called after the check of permissions.
