@@ -32,7 +32,7 @@ imports = []
 [plugins."io.containerd.server.v1.ttrpc"]
   address = "%[1]s/socket.ttrpc"
 [plugins."io.containerd.transfer.v1.local"]
-  max_concurrent_downloads = 4
+  max_concurrent_downloads = 5
   max_concurrent_unpacks = %[2]d
 `
 
@@ -41,7 +41,7 @@ func measurePull(b *bench) {
 	n, registry := nodes[0], must(rack.ServeRegistry(b.ctx, largeImage(), 0))
 	check(rack.FormCluster(b.ctx, 1))
 	check(rack.WaitNodes(b.ctx, 1))
-	config := writeFile(b.dir+"/containerd.toml", fmt.Sprintf(containerdConfig, b.dir, min(8, max(2, goruntime.NumCPU()))))
+	config := writeFile(b.dir+"/containerd.toml", fmt.Sprintf(containerdConfig, b.dir, min(8, max(2, goruntime.NumCPU())+1)))
 	b.background(n.NetworkCommand(b.ctx, "containerd", "--config", config))
 	ctr := func(args ...string) *exec.Cmd {
 		return b.command("ctr", append([]string{"-a", b.dir + "/socket"}, args...)...)

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"math"
 	goruntime "runtime"
 	"sync/atomic"
 	"time"
@@ -44,13 +45,14 @@ func (s *Store) unpackLayers(ctx context.Context, image images.Image, applier di
 		return err
 	}
 	// Without the capability "rebase", which old versions of containerd lack, one layer is unpacked after another.
-	unpacks := min(MaxParallelUnpacks, max(2, goruntime.NumCPU()))
+	unpacks := min(MaxParallelUnpacks-1, max(2, goruntime.NumCPU())) // plus the largest layer
+	order := &layerOrder{Applier: applier, fetchLayer: fetch, layers: manifest.Layers, unpacks: semaphore.NewWeighted(int64(unpacks))}
 	unpacker, err := unpack.NewUnpacker(ctx, store,
 		unpack.WithUnpackPlatform(unpack.Platform{
 			Platform: hostPlatform, SnapshotterKey: Snapshotter, Snapshotter: s.snapshotter(),
-			SnapshotterCapabilities: capabilities, Applier: applier,
+			SnapshotterCapabilities: capabilities, Applier: order,
 		}),
-		unpack.WithLimiter(semaphore.NewWeighted(registry.ParallelFetches)), unpack.WithUnpackLimiter(semaphore.NewWeighted(int64(unpacks))))
+		unpack.WithLimiter(semaphore.NewWeighted(registry.ParallelFetches)), unpack.WithUnpackLimiter(semaphore.NewWeighted(math.MaxInt64)))
 	if err != nil {
 		return err
 	}
@@ -59,13 +61,14 @@ func (s *Store) unpackLayers(ctx context.Context, image images.Image, applier di
 		case images.IsManifestType(d.MediaType):
 			return append([]ocispec.Descriptor{manifest.Config}, manifest.Layers...), nil
 		case images.IsLayerType(d.MediaType):
-			return nil, fetch(ctx, d)
+			return nil, order.fetch(ctx, d)
 		}
 		return nil, nil
 	})
 	start := ocispec.Descriptor{MediaType: ocispec.MediaTypeImageManifest, Digest: image.Target.Digest, Size: image.Target.Size}
 	err = images.Dispatch(ctx, unpacker.Unpack(handler), nil, start)
 	_, unpackErr := unpacker.Wait()
+	order.wait()
 	return errors.Join(err, unpackErr)
 }
 
