@@ -187,6 +187,9 @@ func (w *worker) saveEnd(ctx context.Context, end *model.RunReport, in input) er
 func (w *worker) syncOutput(ctx context.Context) {
 	a := w.agent
 	if w.container.State == runtime.StateExited && logwriter.Finish(ctx, a.LogPath(w.run)) {
+		if w.container.Exit.Known { // otherwise, the run's reason explains it
+			logwriter.NoteKilledWriter(a.LogPath(w.run))
+		}
 		a.mu.Lock()
 		w.isLogComplete = true
 		a.mu.Unlock()

@@ -104,6 +104,22 @@ func TestFinishedLogIsComplete(t *testing.T) {
 	}
 }
 
+func TestKilledLogWriterIsNoted(t *testing.T) {
+	for _, isKilled := range []bool{false, true} {
+		file := filepath.Join(t.TempDir(), "log")
+		if l := startLogger(t, "1000000:"+file); isKilled {
+			_, _ = l.cmd.Process.Kill(), l.cmd.Wait()
+		} else {
+			l.end(t)
+		}
+		logwriter.NoteKilledWriter(file)
+		logwriter.NoteKilledWriter(file)
+		if got, _ := crilog.ReadFile(file); (bytes.Count(got, []byte("output is missing")) == 1) != isKilled {
+			t.Errorf("killed: %v; log: %q", isKilled, got)
+		}
+	}
+}
+
 func TestLogIsCapped(t *testing.T) {
 	const limit = 100_000
 	file := filepath.Join(t.TempDir(), "log")

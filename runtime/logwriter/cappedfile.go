@@ -3,9 +3,12 @@ package logwriter
 import (
 	"bytes"
 	"fmt"
+	"math"
 	"os"
 	"sync"
 	"time"
+
+	"golang.org/x/sys/unix"
 
 	"berth/runtime/crilog"
 )
@@ -138,6 +141,7 @@ func (c *CappedFile) open() {
 		return
 	}
 	c.file, c.size = file, 0
+	_ = unix.Setxattr(c.Path, openAttribute, nil, 0) // without it, there's only no note
 	if info, err := file.Stat(); err == nil {
 		c.size = info.Size()
 	}
@@ -161,6 +165,18 @@ func (c *CappedFile) Close() {
 	_ = c.writeDropNote()
 	c.writeDueRateNote()
 	if c.file != nil {
-		_ = c.file.Close()
+		_, _ = unix.Removexattr(c.Path, openAttribute), c.file.Close()
+	}
+}
+
+// openAttribute marks a log that hasn't been closed.
+const openAttribute = "user.berth.open"
+
+// NoteKilledWriter adds a note to a log whose writer didn't close it. The writer must have exited.
+func NoteKilledWriter(path string) {
+	if _, err := unix.Getxattr(path, openAttribute, nil); err == nil {
+		log := &CappedFile{Path: path, Limit: math.MaxInt64, midLine: true}
+		log.writeNote("berth: the log writer on the node was killed, so later output is missing. Writing it may have failed with SIGPIPE")
+		log.Close()
 	}
 }
