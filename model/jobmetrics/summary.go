@@ -8,11 +8,13 @@ import (
 
 // Limits of a summary.
 const (
-	MaxMetrics = 100
-	MaxPoints  = 60
-	MaxFiles   = 50
-	MaxName    = 80 // bytes of the name of a metric
-	MaxText    = 80 // bytes of a value that is a text
+	MaxMetrics        = 100
+	MaxPoints         = 600  // of one curve
+	MaxTotalPoints    = 6000 // of all curves in a file
+	MaxComparedPoints = 120  // of a curve that's requested by name, usually for many runs
+	MaxFiles          = 50
+	MaxName           = 80 // bytes of the name of a metric
+	MaxText           = 80 // bytes of a value that is a text
 	// MaxRuns limits the runs of a Request, so that the largest answer of a node has less than 4 MiB.
 	MaxRuns = 32
 )
@@ -51,7 +53,7 @@ type Metric struct {
 	Curve *Curve   `json:"curve,omitempty" doc:"value history; omitted if not requested or if the metric has only one value"`
 }
 
-// Curve has at most MaxPoints values of a metric, including the first and the last value.
+// Curve has at most MaxPoints values of a metric, including the first, the last and all spikes (see Downsample).
 type Curve struct {
 	Axis   string     `json:"axis,omitempty" doc:"key used for steps, e.g. step or epoch; if omitted, values are numbered sequentially"`
 	Steps  []float64  `json:"steps" doc:"step values, ascending"`
@@ -77,8 +79,10 @@ func (s Summary) WithCurve(name string) Summary {
 	}
 	s.Metrics, s.Files = slices.Clone(s.Metrics), nil
 	for i := range s.Metrics {
-		if s.Metrics[i].Name != name {
-			s.Metrics[i].Curve = nil
+		if m := &s.Metrics[i]; m.Name == name {
+			m.Curve = m.Curve.downsampled(MaxComparedPoints)
+		} else {
+			m.Curve = nil
 		}
 	}
 	return s

@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"fmt"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 
@@ -115,12 +116,47 @@ func TestLongFiles(t *testing.T) {
 		file := &endlessLines{}
 		s := Read("f", file, 64*lines, true)
 		c := s.Metrics[1].Curve
-		if n := len(c.Steps); file.bytesRead > MaxBytes || n > jobmetrics.MaxPoints || n < jobmetrics.MaxPoints-2 ||
+		if n := len(c.Steps); file.bytesRead > MaxBytes || n > jobmetrics.MaxPoints || n < 2*samples ||
 			c.Steps[0] != 0 || c.Steps[n-1] != float64(lines-1) || *s.Metrics[1].Value != float64(1-lines) {
 			t.Errorf("%d lines: read %d bytes, and got the steps %v", lines, file.bytesRead, c.Steps)
 		}
 		if middle := c.Steps[len(c.Steps)/2] / float64(lines); middle < 0.45 || middle > 0.55 {
 			t.Errorf("%d lines: the steps aren't evenly spaced: %v", lines, c.Steps)
 		}
+	}
+}
+
+// A spike is in the curve wherever it falls, and however short it is.
+func TestCurvesKeepSpikes(t *testing.T) {
+	const steps = 20_000
+	for _, at := range []int{1, 777, 4095, 12_345, steps - 2} {
+		for spike, want := range map[string]string{"9": ":9", "-9": ":-9", "NaN": ":null"} {
+			var text []byte
+			for step := range steps {
+				value := fmt.Sprint(1 + step%7)
+				if step == at {
+					value = spike
+				}
+				text = fmt.Appendf(text, `{"step": %d, "loss": %s}`+"\n", step, value)
+			}
+			for _, curve := range []string{jobmetrics.Everything, "loss"} {
+				if got := describe(Parse(text).WithCurve(curve)); !strings.Contains(got, fmt.Sprint(" ", at, want, " ")) {
+					t.Errorf("curve %s lacks the value %s at step %d", curve, spike, at)
+				}
+			}
+		}
+	}
+}
+
+func TestCurvesShareALimit(t *testing.T) {
+	var text []byte
+	for key := range jobmetrics.MaxMetrics {
+		text = fmt.Appendf(text, `{"k%d": [%s0]}`, key, strings.Repeat("1,2,", jobmetrics.MaxPoints))
+	}
+	isTooLong := func(m jobmetrics.Metric) bool {
+		return len(m.Curve.Steps) > jobmetrics.MaxTotalPoints/jobmetrics.MaxMetrics
+	}
+	if slices.ContainsFunc(Parse(text).Metrics, isTooLong) {
+		t.Error("the curves have too many points together")
 	}
 }

@@ -48,5 +48,5 @@ func Load(path, curve string) (s jobmetrics.Summary, err error) {
 			err = errors.Join(err, json.Unmarshal(lines[2+i], &m.Curve))
 		}
 	}
-	return s, err
+	return s.WithCurve(curve), err
 }

@@ -1,14 +1,13 @@
 package metricsfile
 
 import (
-	"math"
 	"strconv"
 
 	"berth/model/jobmetrics"
 )
 
-// maxKeptPoints limits the memory of a series. At the limit, every second point is dropped.
-const maxKeptPoints = 2048
+// maxKeptPoints limits the memory of a series. At the limit, it's downsampled to half as many.
+const maxKeptPoints = 4096
 
 // series has the values of one key of a job's metrics file, such as "loss": the last value, and a sample of the numbers
 // for a curve. The x axis of the curve is another key, such as "step", or else the position of each number.
@@ -17,11 +16,8 @@ type series struct {
 	isAxis bool // the key is one of axisKeys, and gets no curve
 	last   value
 	count  float64 // of the numbers, including the estimate for unread parts of the file
-	newest point
 	points []point
-	// After a kept point, the next gap numbers are dropped. skipped counts these numbers.
-	gap, skipped int
-	axis         string // empty: the records have no common axis that only goes forward
+	axis   string // empty: the records have no common axis that only goes forward
 }
 
 type point struct {
@@ -38,54 +34,32 @@ func (s *series) add(v value, axis string, step float64) {
 	}
 	if len(s.points) == 0 {
 		s.axis = axis
-	} else if axis != s.axis || step < s.newest.step {
+	} else if axis != s.axis || step < s.points[len(s.points)-1].step {
 		s.axis = ""
 	}
 	s.count++
-	s.newest = point{s.count, step, v.number}
-	s.skipped++
-	if s.skipped <= s.gap {
-		return
-	}
-	s.points = append(s.points, s.newest)
-	s.skipped = 0
-	if len(s.points) > maxKeptPoints {
-		for i := range maxKeptPoints/2 + 1 {
-			s.points[i] = s.points[2*i]
-		}
-		s.points = s.points[:maxKeptPoints/2+1]
-		s.gap = 2*s.gap + 1
+	if s.points = append(s.points, point{s.count, step, v.number}); len(s.points) >= maxKeptPoints {
+		s.points = append(s.points[:0], jobmetrics.Downsample(s.points, maxKeptPoints/2, point.byCount)...)
 	}
 }
 
-// curve returns points that are evenly spaced along the axis; nil: the series has fewer than two numbers.
-func (s *series) curve() *jobmetrics.Curve {
-	if s.isAxis || len(s.points) < 2 {
+func (p point) byCount() (x, y float64) { return p.count, p.value }
+func (p point) byStep() (x, y float64)  { return p.step, p.value }
+
+func (s *series) hasCurve() bool { return !s.isAxis && len(s.points) > 1 }
+
+// curve returns at most limit points, or nil if the series has no curve.
+func (s *series) curve(limit int) *jobmetrics.Curve {
+	if !s.hasCurve() {
 		return nil
 	}
-	points := s.points
-	if s.skipped > 0 {
-		points = append(points, s.newest)
+	c, xy := &jobmetrics.Curve{Axis: s.axis}, point.byStep
+	if length := s.points[len(s.points)-1].step - s.points[0].step; s.axis == "" || length == 0 || !isFinite(length) {
+		c.Axis, xy = "", point.byCount
 	}
-	c := &jobmetrics.Curve{Axis: s.axis}
-	stepOf := func(p point) float64 { return p.step }
-	if length := s.newest.step - points[0].step; s.axis == "" || length == 0 || !isFinite(length) {
-		c.Axis = ""
-		stepOf = func(p point) float64 { return p.count }
-	}
-	first, last := stepOf(points[0]), stepOf(s.newest)
-	// With too many points, the axis is cut into intervals of equal length, and the curve gets the first point of each.
-	hasTooMany := len(points) > jobmetrics.MaxPoints
-	distance := (last - first) / (jobmetrics.MaxPoints - 1)
-	next := first // start of the next interval
-	for i, p := range points {
-		isLast := i == len(points)-1
-		hasRoomForLastOnly := len(c.Steps) == jobmetrics.MaxPoints-1
-		if hasTooMany && !isLast && (stepOf(p) < next || hasRoomForLastOnly) {
-			continue
-		}
-		c.Steps, c.Values = append(c.Steps, stepOf(p)), append(c.Values, rounded(p.value))
-		next = first + distance*(math.Floor((stepOf(p)-first)/distance)+1)
+	for _, p := range jobmetrics.Downsample(s.points, limit, xy) {
+		x, y := xy(p)
+		c.Steps, c.Values = append(c.Steps, x), append(c.Values, rounded(y))
 	}
 	return c
 }

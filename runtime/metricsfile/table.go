@@ -101,6 +101,12 @@ func (t *table) skip(factor float64) {
 }
 
 func (t *table) metrics() (metrics []jobmetrics.Metric) {
+	curves := 0
+	for _, s := range t.all {
+		if s.hasCurve() {
+			curves++
+		}
+	}
 	for _, s := range t.all {
 		m := jobmetrics.Metric{Name: strings.ToValidUTF8(s.name, "?")}
 		switch v := s.last; {
@@ -115,7 +121,7 @@ func (t *table) metrics() (metrics []jobmetrics.Metric) {
 		default:
 			m.Text = strings.NewReplacer("+Inf", "Infinity", "-Inf", "-Infinity").Replace(strconv.FormatFloat(v.number, 'g', -1, 64))
 		}
-		m.Curve = s.curve()
+		m.Curve = s.curve(min(jobmetrics.MaxPoints, jobmetrics.MaxTotalPoints/max(1, curves)))
 		metrics = append(metrics, m)
 	}
 	return metrics

@@ -129,3 +129,35 @@ func TestJobLinksToTheInstanceThatSubmittedIt(t *testing.T) {
 	p.signIn(d.Client, "jobs/child")
 	p.do("the link", browser.SeeText("Submitted from"), browser.ClickText("nb"), browser.SeeText("Your instance has been running"))
 }
+
+// A loss spike of 30 steps in 20,000 is visible, and a closer look needs no other tool.
+func TestZoomIntoASpike(t *testing.T) {
+	t.Parallel()
+	d := daemon.New(t)
+	d.Up()
+	d.Prepare()
+	dir := filepath.Join(t.TempDir(), "project")
+	var metrics []byte
+	for step := range 20_000 {
+		loss := 0.2 + 2000/float64(1000+step)
+		if step >= 12_345 && step < 12_375 {
+			loss = 8
+		}
+		metrics = fmt.Appendf(metrics, `{"step": %d, "loss": %g}`+"\n", step, loss)
+	}
+	if err := os.CopyFS(dir, fstest.MapFS{"metrics.json": {Data: metrics}}); err != nil {
+		t.Fatal(err)
+	}
+	d.Run("run", "train", "--upload", dir, "--image", daemon.ImageName, "--", "sh", "-c", "cat metrics.json > $BERTH_RESULTS/metrics.json; echo done")
+	const chart = ".metric-chart svg"
+	hasLabel := func(text string, want bool) browser.Step {
+		return browser.WaitFor(fmt.Sprintf(`[...document.querySelectorAll(%q)].some((label) => label.textContent === %q) === %v`, chart+" text", text, want))
+	}
+	p := newPage(t, d)
+	p.signIn(d.Client, "jobs/train")
+	p.do("results come first", hasLabel("5000", true), hasLabel("8", true),
+		browser.WaitFor(`document.querySelector(".job-results").offsetTop < document.querySelector(".life").offsetTop`))
+	p.do("log scale", browser.Click(".chart-tools input"), hasLabel("0.3", true), hasLabel("3", true))
+	p.do("zoom", browser.Drag(chart, 0.58, 0.66), hasLabel("12.4k", true), hasLabel("5000", false))
+	p.do("reset", browser.ClickText("Reset zoom"), hasLabel("5000", true))
+}

@@ -179,6 +179,22 @@ func onElement(selector, statements string) Step {
 	})()`, selector, statements))
 }
 
+// Drag drags the mouse horizontally across a visible element, from one fraction of its width to another.
+func Drag(selector string, from, to float64) Step {
+	return chromedp.Func(func(ctx context.Context, tab *chromedp.Target) error {
+		box, err := chromedp.Evaluate[struct{ X, Y, Width, Height float64 }](
+			fmt.Sprintf(`document.querySelector(%q).getBoundingClientRect().toJSON()`, selector))(ctx, tab)
+		if err != nil {
+			return err
+		}
+		mouse := func(event input.DispatchMouseEventType, at float64) Step {
+			return chromedp.MouseEvent(event, box.X+at*box.Width, box.Y+box.Height/2, chromedp.ButtonLeft)
+		}
+		_, err = chromedp.Steps(mouse("mousePressed", from), mouse("mouseMoved", to), mouse("mouseReleased", to))(ctx, tab)
+		return err
+	})
+}
+
 // ClickText waits for a visible link or button with exactly this text, and clicks on the first.
 func ClickText(text string) Step {
 	return WaitFor(fmt.Sprintf(`(() => {

@@ -87,6 +87,14 @@ function Loaded({ instance, resource }: { instance: Instance; resource: Resource
         Share
       </button>
     );
+  const showsResultsFirst = instance.kind === "job" && !!instance.latest_run?.started_at; // until then, the forecast matters most
+  const costAndTime = (
+    <section class="life" aria-label="Cost and time">
+      <Figures instance={instance} details={details} />
+      <RunChart instance={instance} details={details} />
+      {details.failed && <Problem of={details.failed} />}
+    </section>
+  );
   return (
     <>
       <Head
@@ -106,12 +114,8 @@ function Loaded({ instance, resource }: { instance: Instance; resource: Resource
       </Head>
       <Problem of={resource} />
       <Remarks instance={instance} queue={details.queue} onChange={resource.refresh} />
-      <section class="life" aria-label="Cost and time">
-        <Figures instance={instance} details={details} />
-        <RunChart instance={instance} details={details} />
-        {details.failed && <Problem of={details.failed} />}
-      </section>
-      <div class="split">
+      {!showsResultsFirst && costAndTime}
+      <div class={showsResultsFirst ? "split results-first" : "split"}>
         <div>
           {instance.kind === "job" && mayReadResults(instance) && <JobResults key={instance.id} job={instance} />}
           {container && container !== instance && <p class="small soft block">The tabs below show {container.name} only.</p>}
@@ -119,6 +123,7 @@ function Loaded({ instance, resource }: { instance: Instance; resource: Resource
         </div>
         <Aside instance={instance} details={details} />
       </div>
+      {showsResultsFirst && costAndTime}
       {isSharing.value && (
         <Share instance={instance} details={details} onChange={resource.refresh} onClose={() => (isSharing.value = false)} />
       )}

@@ -1,9 +1,9 @@
-// Curves of a metric, with axes. The pointer selects the nearest curve.
+// Curves of a metric, with axes. The pointer selects the nearest curve, and dragging zooms in.
 import { useSignal } from "@preact/signals";
 import type { RefObject } from "preact";
 import { useLayoutEffect, useRef } from "preact/hooks";
 import type { MetricCurve } from "./metrics";
-import { formatTick, type Scale, ticksBetween } from "./scale";
+import { formatTick, levelsOf, type Scale, scaleOf, ticksBetween, withLogarithm } from "./scale";
 
 export interface Line {
   id: string;
@@ -47,7 +47,54 @@ export function useWidth(element: RefObject<HTMLElement | null>): number {
 const top = 16;
 const bottom = 24;
 
-export function Chart({ label, lines, scale, height, margin = 4, stepNames, onPoint, onOpen }: ChartProps) {
+/** The first and the last step that a chart shows. */
+type Zoom = [number, number];
+
+const isShown = (step: number, zoom?: Zoom) => !zoom || (step >= zoom[0] && step <= zoom[1]);
+
+const valuesIn = (lines: Line[], zoom?: Zoom) => lines.map(({ curve }) => curve.values.filter((_, at) => isShown(curve.steps[at], zoom)));
+
+export function Chart(props: ChartProps) {
+  const zoom = useSignal<Zoom | undefined>(undefined);
+  const wantsLogarithm = useSignal<boolean | undefined>(undefined);
+  const values = valuesIn(props.lines, zoom.value);
+  const fitted = zoom.value ? scaleOf(values) : props.scale;
+  const scale = withLogarithm(fitted, wantsLogarithm.value ?? fitted.isLogarithmic, values);
+  const zoomTo = (range: Zoom) => {
+    if (valuesIn(props.lines, range).some(({ length }) => length > 1)) zoom.value = range;
+  };
+  return (
+    <>
+      <Drawing {...props} scale={scale} zoom={zoom.value} onZoom={zoomTo} />
+      <div class="chart-tools small">
+        {zoom.value ? (
+          <button type="button" class="link" onClick={() => (zoom.value = undefined)}>
+            Reset zoom
+          </button>
+        ) : (
+          !props.stepNames && <span class="soft">Drag to zoom</span>
+        )}
+        {fitted.high > 0 && (
+          <label class="check soft">
+            <input
+              type="checkbox"
+              checked={scale.isLogarithmic}
+              onChange={({ currentTarget }) => (wantsLogarithm.value = currentTarget.checked)}
+            />
+            Log scale
+          </label>
+        )}
+      </div>
+    </>
+  );
+}
+
+/** A shorter drag, in pixels, is a click. */
+const shortestDrag = 8;
+
+function Drawing(props: ChartProps & { zoom?: Zoom; onZoom: (zoom: Zoom) => void }) {
+  const { label, lines, scale, height, margin = 4, stepNames, onPoint, onOpen, zoom, onZoom } = props;
+  const drag = useSignal<[number, number] | undefined>(undefined); // from and to, in pixels
   const box = useRef<HTMLDivElement>(null);
   const width = useWidth(box);
   const right = Math.max(1, width - margin);
@@ -55,9 +102,11 @@ export function Chart({ label, lines, scale, height, margin = 4, stepNames, onPo
     ? [-0.5, stepNames.length - 0.5]
     : [Math.min(...lines.map(({ curve }) => curve.steps[0])), Math.max(...lines.map(({ curve }) => curve.steps.at(-1)!))];
   if (first > 0 && first < last / 10) first = 0;
+  if (zoom) [first, last] = zoom;
   const x = (step: number) => ((step - first) / (last - first || 1)) * right;
   const y = (value: number) => top + (1 - Math.max(-0.04, Math.min(1.06, scale.place(value) || 0))) * (height - top - bottom - 8);
-  const pointsOf = ({ steps, values }: MetricCurve) => values.map((value, at) => (value === null ? undefined : [x(steps[at]), y(value)]));
+  const pointsOf = ({ steps, values }: MetricCurve) =>
+    values.map((value, at) => (value === null || !isShown(steps[at], zoom) ? undefined : [x(steps[at]), y(value)]));
 
   const nearest = ({ clientX, clientY }: MouseEvent) => {
     const { left, top } = box.current!.getBoundingClientRect();
@@ -70,19 +119,30 @@ export function Chart({ label, lines, scale, height, margin = 4, stepNames, onPo
     }
     return found;
   };
+  const pixelOf = ({ clientX }: MouseEvent) => Math.max(0, Math.min(right, clientX - box.current!.getBoundingClientRect().left));
   const point = (event: MouseEvent) => {
     const { id, at } = nearest(event);
     onPoint?.(id, at);
+    if (drag.value) drag.value = [drag.value[0], pixelOf(event)];
   };
-  const open = (event: MouseEvent) => {
+  const press = (event: PointerEvent) => {
+    point(event);
+    if (event.button !== 0) return;
+    (event.currentTarget as Element).setPointerCapture(event.pointerId);
+    drag.value = [pixelOf(event), pixelOf(event)];
+  };
+  const dragged = drag.value?.toSorted((a, b) => a - b);
+  const release = (event: PointerEvent) => {
+    if (!drag.value) return;
+    const [from, to] = [drag.value[0], pixelOf(event)].sort((a, b) => a - b);
+    const stepAt = (pixel: number) => first + (pixel / right) * (last - first);
     const { id } = nearest(event);
-    if (id && matchMedia("(hover: hover)").matches) onOpen?.(id); // a finger first has to see which line it has hit
+    drag.value = undefined;
+    if (to - from >= shortestDrag && !stepNames) onZoom([stepAt(from), stepAt(to)]);
+    else if (id && matchMedia("(hover: hover)").matches) onOpen?.(id); // a finger first has to see which line it has hit
   };
 
-  const rows = Math.max(3, Math.round(height / 60));
-  const levels = scale.isLogarithmic
-    ? ticksBetween(Math.log10(scale.low), Math.log10(scale.high), rows, 1).map((power) => 10 ** power)
-    : ticksBetween(scale.low, scale.high, rows);
+  const levels = levelsOf(scale, Math.max(3, Math.round(height / 60)));
   const marks = ticksBetween(
     Math.max(first, stepNames ? 0 : first),
     last,
@@ -105,10 +165,12 @@ export function Chart({ label, lines, scale, height, margin = 4, stepNames, onPo
           role="img"
           aria-label={label}
           onPointerMove={point}
-          onPointerDown={point}
+          onPointerDown={press}
+          onPointerUp={release}
+          onPointerCancel={() => (drag.value = undefined)}
           onPointerLeave={({ pointerType }) => pointerType === "mouse" && onPoint?.(undefined, 0)}
-          onClick={open}
         >
+          {dragged && !stepNames && <rect x={dragged[0]} width={dragged[1] - dragged[0]} height={height - bottom} fill="var(--line)" />}
           {levels.map((level) => (
             <line key={level} x2={right} y1={y(level)} y2={y(level)} stroke="var(--line)" />
           ))}

@@ -21,7 +21,28 @@ export function scaleOf(curves: (number | null)[][]): Scale {
   let high = Math.max(...starts, ...highs.filter((value) => value <= highs[usual] + reach));
   let low = Math.min(...starts, ...lows.filter((value) => value >= lows[usual] - reach));
   if (!(high > low)) [low, high] = Number.isFinite(low) ? [low - (Math.abs(low) || 1) / 2, low + (Math.abs(low) || 1) / 2] : [0, 1];
-  const isLogarithmic = low > 0 && high / low > 300;
+  return scaleBetween(low, high, low > 0 && high / low > 300);
+}
+
+/** Returns a linear or logarithmic scale with the same upper end. A logarithmic one starts at a positive value. */
+export function withLogarithm({ low, high }: Scale, isLogarithmic: boolean, curves: (number | null)[][]): Scale {
+  if (!isLogarithmic || high <= 0) return scaleBetween(low, high, false);
+  const lowest = curves.flat().reduce<number>((least, value) => (value !== null && value > 0 ? Math.min(least, value) : least), high / 2);
+  return scaleBetween(low > 0 ? low : lowest, high, true);
+}
+
+/** Returns the values that get a grid line. */
+export function levelsOf({ low, high, isLogarithmic }: Scale, count: number): number[] {
+  const powers = isLogarithmic ? ticksBetween(Math.log10(low), Math.log10(high), count, 1) : [];
+  if (powers.length > 1) return powers.map((power) => 10 ** power);
+  const decade = 10 ** Math.floor(Math.log10(low));
+  const steps = [1, 3, 10, 30, 100, 300].map((factor) => factor * decade).filter((level) => level >= low && level <= high);
+  if (isLogarithmic && steps.length > 1) return steps;
+  const levels = ticksBetween(low, high, count);
+  return levels.length > 1 ? levels : ticksBetween(low, high, 2 * count); // one line alone doesn't show the scale
+}
+
+function scaleBetween(low: number, high: number, isLogarithmic: boolean): Scale {
   const map = (value: number) => (isLogarithmic ? Math.log10(Math.max(value, low / 10)) : value / 2); // halves can't overflow
   return { low, high, isLogarithmic, place: (value) => (map(value) - map(low)) / (map(high) - map(low)) };
 }

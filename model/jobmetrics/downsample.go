@@ -1,0 +1,67 @@
+package jobmetrics
+
+import "math"
+
+// Downsample returns at most limit (4 or more) of the points, which are sorted by x. It keeps the first and the last
+// point, cuts the rest into intervals of equal length, and keeps the lowest and the highest point of each, so that no
+// spike is lost. NaN counts as the highest value.
+func Downsample[P any](points []P, limit int, xy func(P) (x, y float64)) []P {
+	if len(points) <= limit {
+		return points
+	}
+	inner, intervals := points[1:len(points)-1], float64((limit-2)/2)
+	first, _ := xy(inner[0])
+	last, _ := xy(inner[len(inner)-1])
+	intervalOf := func(i int) float64 {
+		x, _ := xy(inner[i])
+		if share := (x - first) / (last - first); !math.IsNaN(share) {
+			return min(math.Floor(share*intervals), intervals-1)
+		}
+		return 0
+	}
+	valueOf := func(i int) float64 {
+		if _, y := xy(inner[i]); !math.IsNaN(y) {
+			return y
+		}
+		return math.Inf(1)
+	}
+	kept := append(make([]P, 0, limit), points[0])
+	for i := 0; i < len(inner); {
+		low, high := i, i
+		for interval := intervalOf(i); i < len(inner) && intervalOf(i) == interval; i++ {
+			if valueOf(i) < valueOf(low) {
+				low = i
+			}
+			if valueOf(i) > valueOf(high) {
+				high = i
+			}
+		}
+		if kept = append(kept, inner[min(low, high)]); low != high {
+			kept = append(kept, inner[max(low, high)])
+		}
+	}
+	return append(kept, points[len(points)-1])
+}
+
+// downsampled returns a curve with at most limit points. c may be nil.
+func (c *Curve) downsampled(limit int) *Curve {
+	if c == nil || len(c.Steps) <= limit || len(c.Values) != len(c.Steps) {
+		return c
+	}
+	indexes := make([]int, len(c.Steps))
+	for i := range indexes {
+		indexes[i] = i
+	}
+	short := &Curve{Axis: c.Axis}
+	for _, i := range Downsample(indexes, limit, c.point) {
+		short.Steps, short.Values = append(short.Steps, c.Steps[i]), append(short.Values, c.Values[i])
+	}
+	return short
+}
+
+func (c *Curve) point(i int) (step, value float64) {
+	if c.Values[i] == nil {
+		return c.Steps[i], math.NaN()
+	}
+	return c.Steps[i], *c.Values[i]
+}
