@@ -63,7 +63,11 @@ func (g *Gate) serveWebApp(w http.ResponseWriter, r *http.Request, n webAppName)
 		return g.callService(w, r, inst, "")
 	}
 	run := v.Run(inst.Run)
-	if err := checkWebAppRuns(r, inst, run); err != nil {
+	if err := checkWebAppRuns(r, inst, run); model.CodeOf(err) == model.CodeConflict && wantsPage(r) && callerOf(r).User == inst.Owner {
+		// A start costs money, so its button is on berth's own origin, where no other site can trigger it.
+		redirect(w, r, g.berthOrigin(r)+uiPath+"instances/"+inst.ID)
+		return nil
+	} else if err != nil {
 		return err
 	}
 	ctx, stop := g.WithRights(r.Context(), func(v state.View, caller Principal) bool {

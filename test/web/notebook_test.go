@@ -94,6 +94,9 @@ func TestInstanceScreen(t *testing.T) {
 	p.do("give back", browser.ClickText("Stop"), browser.SeeText("Your notebook stopped at"), browser.SeeText("(requested by anna)"),
 		browser.ClickText("Undo"), browser.SeeText("across 2 runs"), browser.SeeText("Open notebook"))
 
+	p.do("a bookmark while it's stopped", browser.ClickText("Stop"),
+		browser.SeeText("Your notebook stopped at"), browser.Open(p.address("open?app=nb")), browser.ClickText("Start"), browser.SeeText("Open notebook"))
+
 	p.do("hand over", browser.ClickText("Share"), enter(`select[aria-label="New owner"]`, `"bob"`),
 		browser.ClickText("Stop and transfer to bob"), browser.SeeText("bob's notebook hasn't been started"))
 	q.do("the new owner", browser.Open(q.address("instances/nb")), browser.ClickText("Start"), browser.SeeText("Open notebook"))
