@@ -1,9 +1,11 @@
 package web
 
 import (
+	"fmt"
 	"strings"
 	"testing"
 
+	"berth/api/client"
 	"berth/model"
 	"berth/test/support/browser"
 	"berth/test/support/daemon"
@@ -26,7 +28,7 @@ func TestFromCreateToStop(t *testing.T) {
 
 	p.do("the form", browser.ClickText("New run"), browser.Click(`input[value="demo"]`),
 		browser.Fill(`input[name="name"]`, "nb"), browser.Fill(`input[name="memory"]`, "0.125"), browser.Fill(`input[name="storage"]`, "0.0625"),
-		browser.SeeText("Starts now"), browser.ClickText("Create instance"))
+		setValue(`select[name="idle-timeout"]`, "4h"), browser.SeeText("--idle-timeout 4h"), browser.SeeText("Starts now"), browser.ClickText("Create instance"))
 	p.do("its start", browser.SeeText("Running"))
 	if inst := d.WaitFor("nb", "running"); inst.Resources.MemoryMiB != 128 || inst.Resources.GPUCount != 1 {
 		t.Errorf("created with %+v", inst.Resources)
@@ -99,4 +101,32 @@ func TestSessionEnds(t *testing.T) {
 	p.do("a wrong key", browser.Fill(`input[name="key"]`, "berth_wrong"), browser.ClickText("Sign in"), browser.See(`.field em`))
 	p.do("the new key", browser.Script(`document.querySelector('input[name="key"]').select()`), browser.Type(second.Secret), browser.ClickText("Sign in"),
 		browser.See("header.top"), browser.WaitFor(`location.pathname === "/ui/jobs"`))
+}
+
+// The form offers only images and volumes that berth will accept.
+func TestFormOffersWhatTheUserMayUse(t *testing.T) {
+	t.Parallel()
+	d := daemon.New(t)
+	d.Up()
+	d.Prepare()
+	anna, bob := d.As("anna", model.RoleMember), d.As("bob", model.RoleMember)
+	d.CreateTemplate(model.Template{Name: "box", Kind: model.KindInteractive, Spec: model.Spec{
+		Image: daemon.ImageName, VolumePath: "/data", StopGrace: new(int64(1)), Command: daemon.Shell("exec sleep 100000"),
+	}})
+	for name, c := range map[string]*client.Client{"annas": anna, "bobs": bob} {
+		if _, err := c.Instances.Create(t.Context(), daemon.NewInstance(name, "box", 0)); err != nil {
+			t.Fatal(err)
+		}
+		d.WaitFor(name, "running")
+		if _, err := c.SaveImage(t.Context(), name, model.SaveImageRequest{Reference: name + ":1"}); err != nil {
+			t.Fatal(err)
+		}
+		d.Run("rm", name, "--yes", "--wait")
+	}
+	offers := func(selector, want string) browser.Step {
+		return browser.WaitFor(fmt.Sprintf(`[...document.querySelectorAll(%q)].map((o) => o.outerHTML.match(/annas|bobs/)).filter(Boolean).join() === %q`, selector, want))
+	}
+	p := newPage(t, d)
+	p.signIn(anna, "create")
+	p.do("her own", offers("#images option", "annas"), offers(`select[name="volume"] option`, "annas"))
 }

@@ -5,7 +5,7 @@ import { api, listAll } from "../../api";
 import { Field } from "../../components/controls";
 import { day } from "../../format";
 import { useResource } from "../../live";
-import { homeWorkspace } from "../../me";
+import { homeWorkspace, mayManage, me } from "../../me";
 import type { NamedSecret, ShareOnNode, Variable as TemplateVariable, Volume } from "../../model";
 import { allOptions, linesOf, restarts, variablesOf } from "./draft";
 import { Choice, type FormProps, Lines, OptionInput } from "./input";
@@ -31,7 +31,7 @@ export function Extras(form: FormProps) {
   const shares = useResource(() => listAll<ShareOnNode>((page) => api.GET("/berth/v1/shares", { params: { query: page } })), []).value
     .value;
   const optional = variablesOf(template).filter(({ required }) => !required);
-  const alsoPlaced = [isJob ? "max-duration" : "access web"];
+  const alsoPlaced = isJob ? ["max-duration"] : ["access web", "idle-timeout"];
   const restartChoices = Object.entries(restarts)
     .filter(([value]) => !isJob || value !== "always")
     .map(([value, { label }]): [string, string] => [value, label]);
@@ -174,6 +174,9 @@ function Checks({ form, name, label, all = [], hint, none }: ChecksProps) {
   );
 }
 
+const canAttach = (volume: Volume) =>
+  (volume.owner === me.value?.user || mayManage(volume.workspace)) && !volume.purging && !volume.shows_backup && volume.reason !== "volume_lost" && !volume.array;
+
 /** The volumes of deleted instances, whose files the new instance can use. */
 function Volumes(form: FormProps) {
   const workspace = form.draft.flags.workspace || undefined;
@@ -181,7 +184,7 @@ function Volumes(form: FormProps) {
     () => listAll<Volume>((page) => api.GET("/berth/v1/volumes", { params: { query: { workspace, detached: true, ...page } } })),
     [workspace],
   ).value.value;
-  const detached = (volumes ?? []).filter(({ purging, shows_backup }) => !purging && !shows_backup);
+  const detached = (volumes ?? []).filter(canAttach);
   if (!detached.length && !form.draft.flags.volume) return null;
   const options = detached.map(({ id, instance_name, updated_at }): [string, string] => [
     id,

@@ -1,6 +1,7 @@
-// The image of a new instance. The field suggests the images that the hosts have already.
+// The image of a new instance. The field suggests the images on the nodes that the user may run.
 import { api, listAll } from "../../api";
 import { useResource } from "../../live";
+import { findWorkspace, homeWorkspace, me } from "../../me";
 import type { ImageOnNode } from "../../model";
 import { type FormProps, Text } from "./input";
 
@@ -8,7 +9,9 @@ export function Image(form: FormProps) {
   const { template } = form;
   const images = useResource(() => listAll<ImageOnNode>((page) => api.GET("/berth/v1/images", { params: { query: page } })), []).value
     .value;
-  const names = new Set(images?.map(({ reference }) => reference));
+  const chosen = findWorkspace(form.draft.flags.workspace) ?? homeWorkspace();
+  const usable = images?.filter(({ workspace, owner }) => (!workspace || workspace === chosen?.id) && (!owner || owner === me.value?.user));
+  const names = new Set(usable?.map(({ reference }) => reference));
   const variable = template?.variables?.find(({ name }) => template.image === `\${${name}}`);
   return (
     <div class="wide">

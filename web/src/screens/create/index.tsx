@@ -170,6 +170,16 @@ function Basics(form: FormProps) {
       ) : (
         <Choice form={form} name="lifetime" label="Delete after" path={["to_be_deleted_at"]} options={[["", "Never"], ...spans]} />
       )}
+      {!isJob && (
+        <Choice
+          form={form}
+          name="idle-timeout"
+          label="Stop when idle for"
+          path={["idle_timeout_seconds"]}
+          hint="Your files are kept"
+          options={[["", "Workspace default"], ...spans.slice(0, 4), ["0s", "Never stop"]]}
+        />
+      )}
       <Image {...form} />
       {isJob && (
         <div class="wide">
