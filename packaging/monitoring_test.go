@@ -45,6 +45,7 @@ func families(t *testing.T) map[string]map[string]bool {
 
 var (
 	selector = regexp.MustCompile(`\b((?:berth|process|go|DCGM)_\w+|up)\b(?:\{([^}]*)\})?`)
+	idLabel  = regexp.MustCompile(`\$labels\.(instance|device|node|workspace)\b`)
 	matcher  = regexp.MustCompile(`(\w+)(?:=~|!~|!=|=)"`)
 )
 
@@ -120,7 +121,12 @@ func TestAlerts(t *testing.T) {
 	known := families(t)
 	for _, group := range alerts.Groups {
 		for _, r := range group.Rules {
-			checkExpr(t, r.Alert, r.Expr, known)
+			if checkExpr(t, r.Alert+r.Record, r.Expr, known); r.Record != "" {
+				continue
+			}
+			if summary := r.Annotations["summary"]; idLabel.MatchString(summary) {
+				t.Errorf("%s: the summary has an address or an ID instead of a name: %s", r.Alert, summary)
+			}
 			if r.Annotations["summary"] == "" || r.Annotations["description"] == "" || r.Labels["severity"] == "" {
 				t.Errorf("%s: no summary, description or severity", r.Alert)
 			}

@@ -43,6 +43,9 @@ func readAlerts(t *testing.T) map[string]rule {
 	alerts := map[string]rule{}
 	for _, group := range file.Groups {
 		for _, r := range group.Rules {
+			if r.Record != "" {
+				continue
+			}
 			alerts[r.Alert] = r
 		}
 	}

@@ -6,17 +6,33 @@
 groups:
   - name: berth
     rules:
+      # Each target's node name. A target that's down keeps its last name, and one that was never up uses its address.
+      - record: berth:node_name
+        expr: >-
+          topk by (job, instance) (1, group by (job, instance, node_name) (berth_build_info))
+          or on (job, instance) (berth:node_name and on (job, instance) up)
+          or on (job, instance) label_replace(group by (job, instance) (up{job="berth"}), "node_name", "$1", "instance", "(.*)")
+
+      # Each GPU's node name and index. Only the leader exports them, so they're kept through an election.
+      - record: berth:gpu_name
+        expr: >-
+          topk by (job, device) (1, group by (job, device, node_name, index) (berth_device_info)
+          or on (job, device) group by (job, device, node_name, index) (last_over_time(berth_device_info[1h])))
+
       - alert: BerthDown
-        expr: up{job="berth"} == 0 unless on (job) count by (job) (up{job="berth"} == 0) > 3
+        expr: >-
+          (up{job="berth"} == 0 unless on (job) count by (job) (up{job="berth"} == 0) > 3)
+          * on (job, instance) group_left (node_name) berth:node_name
         for: 3m
         labels: {severity: critical}
         annotations:
           status: node_unreachable
           runbook: berth admin runbook node-unreachable
-          summary: "Can't scrape berthd on {{ $labels.instance }}"
+          summary: "Can't scrape berthd on {{ $labels.node_name }}"
           description: >-
             Containers keep running, but runs can't start or stop on this node. Check `systemctl status berthd`
-            and `journalctl -u berthd -n 100` on the node. If berthd is running, its metrics address is blocked.
+            and `journalctl -u berthd -n 100` on the node. If berthd is running, its metrics address
+            ({{ $labels.instance }}) is blocked.
 
       - alert: BerthManyDown
         expr: count by (job) (up{job="berth"} == 0) > 3
@@ -45,27 +61,30 @@ groups:
             `berth status` and the berthd log on each server.
 
       - alert: BerthServerWithoutLeader
-        expr: berth_raft_has_leader == 0 and on (job) max by (job) (berth_raft_has_leader) == 1
+        expr: >-
+          (berth_raft_has_leader == 0 and on (job) max by (job) (berth_raft_has_leader) == 1)
+          * on (job, instance) group_left (node_name) berth:node_name
         for: 2m
         labels: {severity: warning}
         annotations:
           status: server_without_leader
           runbook: berth admin runbook no-leader
-          summary: "Server {{ $labels.instance }} can't find a leader"
+          summary: "Server {{ $labels.node_name }} can't find a leader"
           description: >-
             Requests to this server are blocked. Check its network connection and run `berth status` on another
             server.
 
       - alert: BerthServerBehind
         expr: >-
-          max by (job) (berth_raft_commit_index) - on (job) group_right () berth_raft_commit_index > 1000
-          and on (job, instance) berth_raft_has_leader == 1
+          (max by (job) (berth_raft_commit_index) - on (job) group_right () berth_raft_commit_index > 1000
+          and on (job, instance) berth_raft_has_leader == 1)
+          * on (job, instance) group_left (node_name) berth:node_name
         for: 5m
         labels: {severity: warning}
         annotations:
           status: server_behind
           runbook: berth admin runbook no-leader
-          summary: "Server {{ $labels.instance }} is {{ $value }} log entries behind"
+          summary: "Server {{ $labels.node_name }} is {{ $value }} log entries behind"
           description: >-
             It's serving stale data and can't take over if another server fails. Check its disk, network and
             log. Run `berth admin cluster status` to see all servers.
@@ -120,45 +139,50 @@ groups:
             Look for a common cause, such as power or a network switch. Run `berth status` to list the nodes.
 
       - alert: BerthDriverUnresponsive
-        expr: berth_nvml_unresponsive == 1
+        expr: >-
+          (berth_nvml_unresponsive == 1)
+          * on (job, instance) group_left (node_name) berth:node_name
         for: 2m
         labels: {severity: critical}
         annotations:
           status: driver_silent
           runbook: berth admin runbook gpu-fault
-          summary: "GPU driver on {{ $labels.instance }} isn't responding"
+          summary: "GPU driver on {{ $labels.node_name }} isn't responding"
           description: >-
             New GPU runs won't be scheduled on this node. Check whether nvidia-smi hangs, and search dmesg for
             NVRM and Xid. Reboot the node if the driver doesn't recover.
 
       - alert: BerthMetricsStale
         expr: >-
-          berth_nvml_last_success_timestamp_seconds > 0 and time() - berth_nvml_last_success_timestamp_seconds > 120
-          unless berth_nvml_unresponsive == 1
+          (berth_nvml_last_success_timestamp_seconds > 0 and time() - berth_nvml_last_success_timestamp_seconds > 120
+          unless berth_nvml_unresponsive == 1)
+          * on (job, instance) group_left (node_name) berth:node_name
         for: 1m
         labels: {severity: warning}
         annotations:
           status: driver_silent
           runbook: berth admin runbook gpu-fault
-          summary: "GPU metrics from {{ $labels.instance }} are stale"
+          summary: "GPU metrics from {{ $labels.node_name }} are stale"
           description: >-
             GPU health may be out of date. Check the node's berthd log (component gpu) and whether nvidia-smi
             responds.
 
       - alert: BerthDriverProcessRestarts
-        expr: increase(berth_nvml_restarts_total[1h]) > 3
+        expr: >-
+          (increase(berth_nvml_restarts_total[1h]) > 3)
+          * on (job, instance) group_left (node_name) berth:node_name
         labels: {severity: warning}
         annotations:
           status: driver_restarts
           runbook: berth admin runbook gpu-fault
-          summary: "NVML helper process on {{ $labels.instance }} keeps crashing"
+          summary: "NVML helper process on {{ $labels.node_name }} keeps crashing"
           description: >-
             The driver library is crashing or hanging. berthd and containers aren't affected. Check dmesg, and
             run nvidia-smi to confirm that the driver and library versions match.
 
       - alert: BerthDeviceUnhealthy
         expr: >-
-          max by (job, device, node, node_name, type) (berth_device_info) and on (job, device) berth_device_healthy == 0
+          max by (job, device, index, node, node_name, type) (berth_device_info) and on (job, device) berth_device_healthy == 0
           unless on (job, device) berth_device_unhealthy_info{reason=~"fabric_starting|nvlink_starting"}
           unless on (job, node) berth_node_reachable == 0
         for: 1m
@@ -166,7 +190,7 @@ groups:
         annotations:
           status: device_unusable
           runbook: berth admin runbook gpu-fault
-          summary: "GPU {{ $labels.device }} ({{ $labels.type }}) on node {{ $labels.node_name }} is unhealthy"
+          summary: "GPU {{ $labels.index }} ({{ $labels.type }}) on node {{ $labels.node_name }} is unhealthy"
           description: >-
             This GPU is unschedulable or limited to single-GPU runs. Run
             `berth admin device get {{ $labels.device }}` to see the fault and how to fix it.
@@ -175,25 +199,25 @@ groups:
       - alert: BerthDeviceNotice
         expr: >-
           max by (job, device, reason) (berth_device_notice_info{reason!~"too_hot|memory_errors"})
-          * on (job, device) group_left (node, node_name) max by (job, device, node, node_name) (berth_device_info)
+          * on (job, device) group_left (index, node, node_name) max by (job, device, index, node, node_name) (berth_device_info)
         for: 5m
         labels: {severity: warning}
         annotations:
           status: device_notice
           runbook: berth admin runbook gpu-fault
-          summary: "GPU {{ $labels.device }} on {{ $labels.node_name }} needs attention ({{ $labels.reason }})"
+          summary: "GPU {{ $labels.index }} on {{ $labels.node_name }} needs attention ({{ $labels.reason }})"
           description: >-
             This GPU is still schedulable. Run `berth admin device get {{ $labels.device }}` for details and
             next steps.
 
       - alert: BerthDeviceStuck
-        expr: max by (job, device, node, node_name) (berth_device_info) and on (job, device) berth_device_state{state="stuck"} == 1
+        expr: max by (job, device, index, node, node_name) (berth_device_info) and on (job, device) berth_device_state{state="stuck"} == 1
         for: 5m
         labels: {severity: critical}
         annotations:
           status: device_unusable
           runbook: berth admin runbook gpu-fault
-          summary: "GPU {{ $labels.device }} on {{ $labels.node_name }} wasn't released by a finished run"
+          summary: "GPU {{ $labels.index }} on {{ $labels.node_name }} wasn't released by a finished run"
           description: >-
             A process can't be killed, or GPU memory wasn't freed. Run
             `berth admin device get {{ $labels.device }}` to find the process. If it's in state D, reboot the
@@ -201,64 +225,71 @@ groups:
 
       - alert: BerthDeviceReleasing
         expr: >-
-          max by (job, device, node, node_name) (berth_device_info) and on (job, device) berth_device_state{state="releasing"} == 1
+          max by (job, device, index, node, node_name) (berth_device_info) and on (job, device) berth_device_state{state="releasing"} == 1
           unless on (job, node) berth_node_reachable == 0
         for: 15m
         labels: {severity: warning}
         annotations:
           status: device_releasing
           runbook: berth admin runbook gpu-fault
-          summary: "GPU {{ $labels.device }} on {{ $labels.node_name }} is taking a long time to release"
+          summary: "GPU {{ $labels.index }} on {{ $labels.node_name }} is taking a long time to release"
           description: >-
             The node hasn't confirmed that the finished run's processes have exited. Run
             `berth admin device get {{ $labels.device }}`, and check containerd and the node's network
             connection.
 
       - alert: BerthDeviceHot
-        expr: berth_device_throttled{reason=~"thermal|hardware_thermal"} == 1
+        expr: >-
+          (berth_device_throttled{reason=~"thermal|hardware_thermal"} == 1)
+          * on (job, device) group_left (node_name, index) berth:gpu_name
         for: 15m
         labels: {severity: warning}
         annotations:
           status: device_notice
           runbook: berth admin runbook gpu-fault
-          summary: "GPU {{ $labels.device }} on {{ $labels.instance }} is thermally throttled"
+          summary: "GPU {{ $labels.index }} on {{ $labels.node_name }} is thermally throttled"
           description: >-
             Runs on this GPU are slower than usual. Check the fans, air filters and room temperature.
 
       - alert: BerthDeviceMemoryErrors
-        expr: increase(berth_device_ecc_errors_total{kind="uncorrected"}[1h]) > 0 or berth_device_row_remap_failed == 1
+        expr: >-
+          (increase(berth_device_ecc_errors_total{kind="uncorrected"}[1h]) > 0 or berth_device_row_remap_failed == 1)
+          * on (job, device) group_left (node_name, index) berth:gpu_name
         labels: {severity: warning}
         annotations:
           status: device_notice
           runbook: berth admin runbook gpu-fault
-          summary: "GPU {{ $labels.device }} on {{ $labels.instance }} has uncorrectable memory errors"
+          summary: "GPU {{ $labels.index }} on {{ $labels.node_name }} has uncorrectable memory errors"
           description: >-
             The affected application crashed or may be using corrupted data. Reset the GPU with
             `berth admin device repair`, and replace it if the errors come back.
 
       # The limit is that of DCGM for 16 lanes of PCIe 5: 31 replays in a minute.
       - alert: BerthDevicePCIeErrors
-        expr: rate(berth_device_pcie_replays_total[10m]) * 60 > 31
+        expr: >-
+          (rate(berth_device_pcie_replays_total[10m]) * 60 > 31)
+          * on (job, device) group_left (node_name, index) berth:gpu_name
         for: 15m
         labels: {severity: warning}
         annotations:
           status: pcie_errors
           runbook: berth admin runbook gpu-fault
-          summary: "GPU {{ $labels.device }} on {{ $labels.instance }} has a high PCIe replay rate"
+          summary: "GPU {{ $labels.index }} on {{ $labels.node_name }} has a high PCIe replay rate"
           description: >-
             Transfers to and from this GPU are slow, and it may fall off the bus. Power off the node and reseat
             the card and its riser.
 
       - alert: BerthDiskNearlyFull
         expr: >-
-          berth_disk_free_bytes / berth_disk_size_bytes < 0.1
-          unless berth_disk_size_bytes{disk="images"} == on (job, instance) group_left () berth_disk_size_bytes{disk="data"}
+          (berth_disk_free_bytes / berth_disk_size_bytes < 0.1
+          unless berth_disk_size_bytes{disk="images"} == on (job, instance) group_left () berth_disk_size_bytes{disk="data"})
+          * on (job, instance) group_left (node_name) berth:node_name
         for: 10m
         labels: {severity: warning}
         annotations:
           status: node_check
           runbook: berth admin runbook node-not-ready
-          summary: "The {{ $labels.disk }} disk on {{ $labels.instance }} has only {{ $value | humanizePercentage }} free"
+          summary: "The {{ $labels.disk }} disk on {{ $labels.node_name }} has only {{ $value | humanizePercentage }} free"
           description: >-
             On the images disk, berth has already removed every image that isn't in use or listed in
             images.keep. The data disk stores volumes, logs and the Raft log, so delete detached volumes
@@ -329,44 +360,48 @@ groups:
 
       - alert: BerthReportsFail
         expr: >-
-          increase(berth_agent_reports_total{result="failed"}[5m]) >= 3
+          (increase(berth_agent_reports_total{result="failed"}[5m]) >= 3
           unless on (job, instance) increase(berth_agent_reports_total{result="recorded"}[5m]) > 0
           unless on (job, instance) (berth_raft_has_leader == 0 or berth_worker_connected_servers == 0)
-          unless on (job) max by (job) (berth_raft_has_leader) == 0
+          unless on (job) max by (job) (berth_raft_has_leader) == 0)
+          * on (job, instance) group_left (node_name) berth:node_name
         for: 5m
         labels: {severity: warning}
         annotations:
           status: reports_fail
           runbook: berth admin runbook node-not-ready
-          summary: "{{ $labels.instance }} can't report to the cluster"
+          summary: "{{ $labels.node_name }} can't report to the cluster"
           description: >-
             The cluster isn't seeing changes on this node, so finished runs look active and free GPUs look busy.
             Reports are retried automatically. Check the berthd log (component agent).
 
       - alert: BerthQuarantinedContainers
-        expr: berth_agent_quarantined_containers > 0
+        expr: >-
+          (berth_agent_quarantined_containers > 0)
+          * on (job, instance) group_left (node_name) berth:node_name
         for: 10m
         labels: {severity: warning}
         annotations:
           status: quarantined_containers
           runbook: berth admin runbook undo
-          summary: "{{ $labels.instance }} has quarantined containers ({{ $value }})"
+          summary: "{{ $labels.node_name }} has quarantined containers ({{ $value }})"
           description: >-
             These containers don't belong to any known run, and their GPUs are unschedulable. See the runbook
             for how to inspect and remove them.
 
       - alert: BerthAPIErrors
         expr: >-
-          sum by (job, instance) (rate(berth_api_requests_total{code="5xx",route!~"service|web app"}[5m]))
+          (sum by (job, instance) (rate(berth_api_requests_total{code="5xx",route!~"service|web app"}[5m]))
           / sum by (job, instance) (rate(berth_api_requests_total{route!~"service|web app"}[5m])) > 0.05
           unless on (job, instance) (berth_raft_has_leader == 0 or berth_worker_connected_servers == 0)
-          unless on (job) max by (job) (berth_raft_has_leader) == 0
+          unless on (job) max by (job) (berth_raft_has_leader) == 0)
+          * on (job, instance) group_left (node_name) berth:node_name
         for: 10m
         labels: {severity: warning}
         annotations:
           status: api_errors
           runbook: berth admin runbook no-leader
-          summary: "{{ $value | humanizePercentage }} of requests to {{ $labels.instance }} are failing"
+          summary: "{{ $value | humanizePercentage }} of requests to {{ $labels.node_name }} are failing"
           description: >-
             A 503 means a node isn't responding. Any other error is a problem in berth. The berthd log
             (component api) lists each error with its request ID.
@@ -381,11 +416,10 @@ groups:
         annotations:
           status: budget_nearly_used
           runbook: berth admin runbook jobs-pending
-          summary: "Workspace {{ $labels.slug }} has spent or reserved {{ $value | humanizePercentage }} of its budget ({{ $labels.budget }})"
+          summary: "{{ with $labels.slug }}Workspace {{ . }}{{ else }}The cluster{{ end }} has spent or reserved {{ $value | humanizePercentage }} of its budget ({{ $labels.budget }})"
           description: >-
             Once the budget is exhausted, new runs can't start and active runs stop when their paid time runs
-            out. Run `berth workspace usage {{ $labels.slug }}` to see usage and the next reset. If no workspace
-            is shown, this alert is for the cluster budget.
+            out. Run `berth workspace usage {{ $labels.slug }}` to see usage and the next reset.
 
       - alert: BerthLeaseEndsSoon
         expr: berth_lease_min_remaining_seconds < 600
@@ -400,13 +434,15 @@ groups:
             `berth events`) or the node is unreachable (see `berth admin node ls`).
 
       - alert: BerthGuardDown
-        expr: berth_guard_up == 0
+        expr: >-
+          (berth_guard_up == 0)
+          * on (job, instance) group_left (node_name) berth:node_name
         for: 1m
         labels: {severity: critical}
         annotations:
           status: node_check
           runbook: berth admin runbook node-not-ready
-          summary: "berth-guard on {{ $labels.instance }} isn't responding"
+          summary: "berth-guard on {{ $labels.node_name }} isn't responding"
           description: >-
             Runs with a time or budget limit can't start on this node, and active runs may overrun their
             deadlines. Check `systemctl status berth-guard` and the berthd log (component guard).
@@ -460,7 +496,7 @@ groups:
         annotations:
           status: kill_switch
           runbook: berth admin runbook jobs-pending
-          summary: "A kill switch ({{ $labels.scope }}) has been on for a day"
+          summary: "The kill switch for {{ with $labels.slug }}workspace {{ . }}{{ else }}the cluster{{ end }} has been on for a day"
           description: >-
             No runs can start in {{ if $labels.slug }}workspace {{ $labels.slug }}{{ else }}the
             cluster{{ end }}. To turn it off, run `berth workspace kill-switch off` or
@@ -482,13 +518,15 @@ groups:
             has free space.
 
       - alert: BerthSnapshotFailed
-        expr: berth_saved_snapshot_failed == 1
+        expr: >-
+          (berth_saved_snapshot_failed == 1)
+          * on (job, instance) group_left (node_name) berth:node_name
         for: 1h
         labels: {severity: warning}
         annotations:
           status: snapshot_failed
           runbook: berth admin runbook disk-full
-          summary: "{{ $labels.instance }} can't write scheduled snapshots"
+          summary: "{{ $labels.node_name }} can't write scheduled snapshots"
           description: >-
             The cluster state is no longer being saved to snapshot files. Check `berth status` and the server's
             berthd log (component snapshots). Make sure snapshots.dir is writable and has free space.

@@ -5,17 +5,21 @@ tests:
   - name: BerthDown
     interval: 1m
     input_series:
+      - series: 'berth_build_info{job="berth",instance="h1:7182",node_name="h1"}'
+        values: '1 stale'
       - series: 'up{job="berth",instance="h1:7182"}'
         values: '0x30'
     promql_expr_test:
       - expr: ALERTS{alertstate="firing"}
         eval_time: 5m
         exp_samples:
-          - labels: 'ALERTS{alertname="BerthDown", alertstate="firing", instance="h1:7182", job="berth", severity="critical"}'
+          - labels: 'ALERTS{alertname="BerthDown", alertstate="firing", instance="h1:7182", job="berth", severity="critical", node_name="h1"}'
             value: 1
   - name: BerthDown, silent
     interval: 1m
     input_series:
+      - series: 'berth_build_info{job="berth",instance="h1:7182",node_name="h1"}'
+        values: '1 stale'
       - series: 'up{job="berth",instance="h1:7182"}'
         values: '1x30'
     promql_expr_test:
@@ -126,6 +130,10 @@ tests:
   - name: BerthServerWithoutLeader
     interval: 1m
     input_series:
+      - series: 'berth_build_info{job="berth",instance="h1:7182",node_name="h1"}'
+        values: '1x30'
+      - series: 'berth_build_info{job="berth",instance="h2:7182",node_name="h2"}'
+        values: '1x30'
       - series: 'berth_raft_has_leader{job="berth",instance="h1:7182"}'
         values: '0x30'
       - series: 'berth_raft_has_leader{job="berth",instance="h2:7182"}'
@@ -138,11 +146,13 @@ tests:
       - expr: ALERTS{alertstate="firing"}
         eval_time: 20m
         exp_samples:
-          - labels: 'ALERTS{alertname="BerthServerWithoutLeader", alertstate="firing", instance="h1:7182", job="berth", severity="warning"}'
+          - labels: 'ALERTS{alertname="BerthServerWithoutLeader", alertstate="firing", instance="h1:7182", job="berth", severity="warning", node_name="h1"}'
             value: 1
   - name: BerthServerWithoutLeader, silent
     interval: 1m
     input_series:
+      - series: 'berth_build_info{job="berth",instance="h1:7182",node_name="h1"}'
+        values: '1x30'
       - series: 'berth_raft_has_leader{job="berth",instance="h1:7182"}'
         values: '0x1 1x30'
     promql_expr_test:
@@ -152,6 +162,10 @@ tests:
   - name: BerthServerBehind
     interval: 1m
     input_series:
+      - series: 'berth_build_info{job="berth",instance="h1:7182",node_name="h1"}'
+        values: '1x30'
+      - series: 'berth_build_info{job="berth",instance="h2:7182",node_name="h2"}'
+        values: '1x30'
       - series: 'berth_raft_commit_index{job="berth",instance="h1:7182"}'
         values: '5000x30'
       - series: 'berth_raft_commit_index{job="berth",instance="h2:7182"}'
@@ -164,11 +178,15 @@ tests:
       - expr: ALERTS{alertstate="firing"}
         eval_time: 10m
         exp_samples:
-          - labels: 'ALERTS{alertname="BerthServerBehind", alertstate="firing", instance="h2:7182", job="berth", severity="warning"}'
+          - labels: 'ALERTS{alertname="BerthServerBehind", alertstate="firing", instance="h2:7182", job="berth", severity="warning", node_name="h2"}'
             value: 1
   - name: BerthServerBehind, silent
     interval: 1m
     input_series:
+      - series: 'berth_build_info{job="berth",instance="h1:7182",node_name="h1"}'
+        values: '1x30'
+      - series: 'berth_build_info{job="berth",instance="h2:7182",node_name="h2"}'
+        values: '1x30'
       - series: 'berth_raft_commit_index{job="berth",instance="h1:7182"}'
         values: '5000x30'
       - series: 'berth_raft_commit_index{job="berth",instance="h2:7182"}'
@@ -232,7 +250,7 @@ tests:
         values: '0x30'
       - series: 'berth_node_ready{job="berth",instance="h1:7182",node="n1"}'
         values: '0x30'
-      - series: 'berth_device_info{job="berth",instance="h1:7182",type="T4",device="GPU-a",node="n1",node_name="gpu-1"}'
+      - series: 'berth_device_info{index="0",job="berth",instance="h1:7182",type="T4",device="GPU-a",node="n1",node_name="gpu-1"}'
         values: '1x30'
       - series: 'berth_device_healthy{job="berth",instance="h1:7182",device="GPU-a"}'
         values: '0x30'
@@ -292,17 +310,21 @@ tests:
   - name: BerthDriverUnresponsive
     interval: 1m
     input_series:
+      - series: 'berth_build_info{job="berth",instance="h1:7182",node_name="h1"}'
+        values: '1x30'
       - series: 'berth_nvml_unresponsive{job="berth",instance="h1:7182"}'
         values: '1x30'
     promql_expr_test:
       - expr: ALERTS{alertstate="firing"}
         eval_time: 5m
         exp_samples:
-          - labels: 'ALERTS{alertname="BerthDriverUnresponsive", alertstate="firing", instance="h1:7182", job="berth", severity="critical"}'
+          - labels: 'ALERTS{alertname="BerthDriverUnresponsive", alertstate="firing", instance="h1:7182", job="berth", severity="critical", node_name="h1"}'
             value: 1
   - name: BerthDriverUnresponsive, silent
     interval: 1m
     input_series:
+      - series: 'berth_build_info{job="berth",instance="h1:7182",node_name="h1"}'
+        values: '1x30'
       - series: 'berth_nvml_unresponsive{job="berth",instance="h1:7182"}'
         values: '1 0x30'
     promql_expr_test:
@@ -312,17 +334,23 @@ tests:
   - name: BerthMetricsStale
     interval: 1m
     input_series:
+      - series: 'berth_build_info{job="berth",instance="h1:7182",node_name="h1"}'
+        values: '1x30'
       - series: 'berth_nvml_last_success_timestamp_seconds{job="berth",instance="h1:7182"}'
         values: '60x30'
     promql_expr_test:
       - expr: ALERTS{alertstate="firing"}
         eval_time: 10m
         exp_samples:
-          - labels: 'ALERTS{alertname="BerthMetricsStale", alertstate="firing", instance="h1:7182", job="berth", severity="warning"}'
+          - labels: 'ALERTS{alertname="BerthMetricsStale", alertstate="firing", instance="h1:7182", job="berth", severity="warning", node_name="h1"}'
             value: 1
   - name: BerthMetricsStale, silent
     interval: 1m
     input_series:
+      - series: 'berth_build_info{job="berth",instance="h1:7182",node_name="h1"}'
+        values: '1x30'
+      - series: 'berth_build_info{job="berth",instance="no-driver:7182",node_name="no-driver"}'
+        values: '1x30'
       - series: 'berth_nvml_last_success_timestamp_seconds{job="berth",instance="h1:7182"}'
         values: '60+60x30'
       - series: 'berth_nvml_last_success_timestamp_seconds{job="berth",instance="no-driver:7182"}'
@@ -334,17 +362,21 @@ tests:
   - name: BerthDriverProcessRestarts
     interval: 1m
     input_series:
+      - series: 'berth_build_info{job="berth",instance="h1:7182",node_name="h1"}'
+        values: '1x1500'
       - series: 'berth_nvml_restarts_total{job="berth",instance="h1:7182"}'
         values: '0+1x60'
     promql_expr_test:
       - expr: ALERTS{alertstate="firing"}
         eval_time: 1h
         exp_samples:
-          - labels: 'ALERTS{alertname="BerthDriverProcessRestarts", alertstate="firing", instance="h1:7182", job="berth", severity="warning"}'
+          - labels: 'ALERTS{alertname="BerthDriverProcessRestarts", alertstate="firing", instance="h1:7182", job="berth", severity="warning", node_name="h1"}'
             value: 1
   - name: BerthDriverProcessRestarts, silent
     interval: 1m
     input_series:
+      - series: 'berth_build_info{job="berth",instance="h1:7182",node_name="h1"}'
+        values: '1x1500'
       - series: 'berth_nvml_restarts_total{job="berth",instance="h1:7182"}'
         values: '0 1x60'
     promql_expr_test:
@@ -356,26 +388,26 @@ tests:
     input_series:
       - series: 'berth_device_healthy{job="berth",instance="h1:7182",device="GPU-a"}'
         values: '0x30'
-      - series: 'berth_device_info{job="berth",instance="h1:7182",type="T4",device="GPU-a",node="n1",node_name="gpu-1"}'
+      - series: 'berth_device_info{index="0",job="berth",instance="h1:7182",type="T4",device="GPU-a",node="n1",node_name="gpu-1"}'
         values: '1x30'
     promql_expr_test:
       - expr: ALERTS{alertstate="firing"}
         eval_time: 5m
         exp_samples:
-          - labels: 'ALERTS{alertname="BerthDeviceUnhealthy", alertstate="firing", device="GPU-a", node_name="gpu-1", job="berth", node="n1", severity="critical", type="T4"}'
+          - labels: 'ALERTS{alertname="BerthDeviceUnhealthy", alertstate="firing", device="GPU-a", node_name="gpu-1", job="berth", node="n1", severity="critical", type="T4", index="0"}'
             value: 1
   - name: BerthDeviceUnhealthy, silent
     interval: 1m
     input_series:
       - series: 'berth_device_healthy{job="berth",instance="h1:7182",device="GPU-b"}'
         values: '0x30'
-      - series: 'berth_device_info{job="berth",instance="h1:7182",device="GPU-b",node="n1",type="H100",model="NVIDIA H100"}'
+      - series: 'berth_device_info{index="0",job="berth",instance="h1:7182",device="GPU-b",node="n1",type="H100",model="NVIDIA H100"}'
         values: '1x30'
       - series: 'berth_device_unhealthy_info{job="berth",instance="h1:7182",device="GPU-b",reason="fabric_starting"}'
         values: '1x30'
       - series: 'berth_device_healthy{job="berth",instance="h1:7182",device="GPU-a"}'
         values: '1x30'
-      - series: 'berth_device_info{job="berth",instance="h1:7182",device="GPU-a",node="n1",type="T4",model="Tesla T4"}'
+      - series: 'berth_device_info{index="0",job="berth",instance="h1:7182",device="GPU-a",node="n1",type="T4",model="Tesla T4"}'
         values: '1x30'
     promql_expr_test:
       - expr: ALERTS{alertstate="firing"}
@@ -386,37 +418,37 @@ tests:
     input_series:
       - series: 'berth_device_healthy{job="berth",instance="h1:7182",device="GPU-a"}'
         values: '0x5 stale'
-      - series: 'berth_device_info{job="berth",instance="h1:7182",type="T4",device="GPU-a",node="n1",node_name="gpu-1"}'
+      - series: 'berth_device_info{index="0",job="berth",instance="h1:7182",type="T4",device="GPU-a",node="n1",node_name="gpu-1"}'
         values: '1x5 stale'
       - series: 'berth_device_healthy{job="berth",instance="h2:7182",device="GPU-a"}'
         values: '_x5 0x5'
-      - series: 'berth_device_info{job="berth",instance="h2:7182",type="T4",device="GPU-a",node="n1",node_name="gpu-1"}'
+      - series: 'berth_device_info{index="0",job="berth",instance="h2:7182",type="T4",device="GPU-a",node="n1",node_name="gpu-1"}'
         values: '_x5 1x5'
     promql_expr_test:
       - expr: ALERTS{alertstate="firing"}
         eval_time: 6m
         exp_samples:
-          - labels: 'ALERTS{alertname="BerthDeviceUnhealthy", alertstate="firing", device="GPU-a", node_name="gpu-1", job="berth", node="n1", severity="critical", type="T4"}'
+          - labels: 'ALERTS{alertname="BerthDeviceUnhealthy", alertstate="firing", device="GPU-a", node_name="gpu-1", job="berth", node="n1", severity="critical", type="T4", index="0"}'
             value: 1
   - name: BerthDeviceNotice
     interval: 1m
     input_series:
       - series: 'berth_device_notice_info{job="berth",instance="h1:7182",device="GPU-a",reason="slow"}'
         values: '1x10'
-      - series: 'berth_device_info{job="berth",instance="h1:7182",type="T4",device="GPU-a",node="n1",node_name="gpu-1"}'
+      - series: 'berth_device_info{index="0",job="berth",instance="h1:7182",type="T4",device="GPU-a",node="n1",node_name="gpu-1"}'
         values: '1x30'
     promql_expr_test:
       - expr: ALERTS{alertstate="firing"}
         eval_time: 6m
         exp_samples:
-          - labels: 'ALERTS{alertname="BerthDeviceNotice", alertstate="firing", device="GPU-a", node_name="gpu-1", job="berth", node="n1", reason="slow", severity="warning"}'
+          - labels: 'ALERTS{alertname="BerthDeviceNotice", alertstate="firing", device="GPU-a", node_name="gpu-1", job="berth", node="n1", reason="slow", severity="warning", index="0"}'
             value: 1
   - name: BerthDeviceNotice, silent
     interval: 1m
     input_series:
       - series: 'berth_device_notice_info{job="berth",instance="h1:7182",device="GPU-a",reason="slow"}'
         values: '1x2 stale'
-      - series: 'berth_device_info{job="berth",instance="h1:7182",type="T4",device="GPU-a",node="n1",node_name="gpu-1"}'
+      - series: 'berth_device_info{index="0",job="berth",instance="h1:7182",type="T4",device="GPU-a",node="n1",node_name="gpu-1"}'
         values: '1x30'
     promql_expr_test:
       - expr: ALERTS{alertstate="firing"}
@@ -427,13 +459,13 @@ tests:
     input_series:
       - series: 'berth_device_state{job="berth",instance="h1:7182",device="GPU-a",state="stuck"}'
         values: '1x30'
-      - series: 'berth_device_info{job="berth",instance="h1:7182",type="T4",device="GPU-a",node="n1",node_name="gpu-1"}'
+      - series: 'berth_device_info{index="0",job="berth",instance="h1:7182",type="T4",device="GPU-a",node="n1",node_name="gpu-1"}'
         values: '1x30'
     promql_expr_test:
       - expr: ALERTS{alertstate="firing"}
         eval_time: 10m
         exp_samples:
-          - labels: 'ALERTS{alertname="BerthDeviceStuck", alertstate="firing", device="GPU-a", node_name="gpu-1", job="berth", node="n1", severity="critical"}'
+          - labels: 'ALERTS{alertname="BerthDeviceStuck", alertstate="firing", device="GPU-a", node_name="gpu-1", job="berth", node="n1", severity="critical", index="0"}'
             value: 1
   - name: BerthDeviceStuck, silent
     interval: 1m
@@ -442,7 +474,7 @@ tests:
         values: '0x30'
       - series: 'berth_device_state{job="berth",instance="h1:7182",device="GPU-a",state="held"}'
         values: '1x30'
-      - series: 'berth_device_info{job="berth",instance="h1:7182",type="T4",device="GPU-a",node="n1",node_name="gpu-1"}'
+      - series: 'berth_device_info{index="0",job="berth",instance="h1:7182",type="T4",device="GPU-a",node="n1",node_name="gpu-1"}'
         values: '1x30'
     promql_expr_test:
       - expr: ALERTS{alertstate="firing"}
@@ -453,20 +485,20 @@ tests:
     input_series:
       - series: 'berth_device_state{job="berth",instance="h1:7182",device="GPU-a",state="releasing"}'
         values: '1x30'
-      - series: 'berth_device_info{job="berth",instance="h1:7182",type="T4",device="GPU-a",node="n1",node_name="gpu-1"}'
+      - series: 'berth_device_info{index="0",job="berth",instance="h1:7182",type="T4",device="GPU-a",node="n1",node_name="gpu-1"}'
         values: '1x30'
     promql_expr_test:
       - expr: ALERTS{alertstate="firing"}
         eval_time: 20m
         exp_samples:
-          - labels: 'ALERTS{alertname="BerthDeviceReleasing", alertstate="firing", device="GPU-a", node_name="gpu-1", job="berth", node="n1", severity="warning"}'
+          - labels: 'ALERTS{alertname="BerthDeviceReleasing", alertstate="firing", device="GPU-a", node_name="gpu-1", job="berth", node="n1", severity="warning", index="0"}'
             value: 1
   - name: BerthDeviceReleasing, silent
     interval: 1m
     input_series:
       - series: 'berth_device_state{job="berth",instance="h1:7182",device="GPU-a",state="releasing"}'
         values: '1x10 0x30'
-      - series: 'berth_device_info{job="berth",instance="h1:7182",type="T4",device="GPU-a",node="n1",node_name="gpu-1"}'
+      - series: 'berth_device_info{index="0",job="berth",instance="h1:7182",type="T4",device="GPU-a",node="n1",node_name="gpu-1"}'
         values: '1x30'
     promql_expr_test:
       - expr: ALERTS{alertstate="firing"}
@@ -475,17 +507,21 @@ tests:
   - name: BerthDeviceHot
     interval: 1m
     input_series:
+      - series: 'berth_device_info{job="berth",instance="h1:7182",device="GPU-a",index="0",node_name="h1"}'
+        values: '1x30'
       - series: 'berth_device_throttled{job="berth",instance="h1:7182",device="GPU-a",reason="thermal"}'
         values: '1x30'
     promql_expr_test:
       - expr: ALERTS{alertstate="firing"}
         eval_time: 20m
         exp_samples:
-          - labels: 'ALERTS{alertname="BerthDeviceHot", alertstate="firing", device="GPU-a", instance="h1:7182", job="berth", reason="thermal", severity="warning"}'
+          - labels: 'ALERTS{alertname="BerthDeviceHot", alertstate="firing", device="GPU-a", instance="h1:7182", job="berth", reason="thermal", severity="warning", index="0", node_name="h1"}'
             value: 1
   - name: BerthDeviceHot, silent
     interval: 1m
     input_series:
+      - series: 'berth_device_info{job="berth",instance="h1:7182",device="GPU-a",index="0",node_name="h1"}'
+        values: '1x30'
       - series: 'berth_device_throttled{job="berth",instance="h1:7182",device="GPU-a",reason="power_cap"}'
         values: '1x30'
     promql_expr_test:
@@ -495,17 +531,21 @@ tests:
   - name: BerthDeviceMemoryErrors
     interval: 1m
     input_series:
+      - series: 'berth_device_info{job="berth",instance="h1:7182",device="GPU-a",index="0",node_name="h1"}'
+        values: '1x30'
       - series: 'berth_device_ecc_errors_total{job="berth",instance="h1:7182",device="GPU-a",kind="uncorrected"}'
         values: '0x20 1x40'
     promql_expr_test:
       - expr: ALERTS{alertstate="firing"}
         eval_time: 30m
         exp_samples:
-          - labels: 'ALERTS{alertname="BerthDeviceMemoryErrors", alertstate="firing", device="GPU-a", instance="h1:7182", job="berth", kind="uncorrected", severity="warning"}'
+          - labels: 'ALERTS{alertname="BerthDeviceMemoryErrors", alertstate="firing", device="GPU-a", instance="h1:7182", job="berth", kind="uncorrected", severity="warning", index="0", node_name="h1"}'
             value: 1
   - name: BerthDeviceMemoryErrors, silent
     interval: 1m
     input_series:
+      - series: 'berth_device_info{job="berth",instance="h1:7182",device="GPU-a",index="0",node_name="h1"}'
+        values: '1x30'
       - series: 'berth_device_ecc_errors_total{job="berth",instance="h1:7182",device="GPU-a",kind="corrected"}'
         values: '0+1x60'
       - series: 'berth_device_ecc_errors_total{job="berth",instance="h1:7182",device="GPU-a",kind="uncorrected"}'
@@ -519,17 +559,23 @@ tests:
   - name: BerthDevicePCIeErrors
     interval: 1m
     input_series:
+      - series: 'berth_device_info{job="berth",instance="h1:7182",device="GPU-a",index="0",node_name="h1"}'
+        values: '1x30'
       - series: 'berth_device_pcie_replays_total{job="berth",instance="h1:7182",device="GPU-a"}'
         values: '0+40x60'
     promql_expr_test:
       - expr: ALERTS{alertstate="firing"}
         eval_time: 30m
         exp_samples:
-          - labels: 'ALERTS{alertname="BerthDevicePCIeErrors", alertstate="firing", device="GPU-a", instance="h1:7182", job="berth", severity="warning"}'
+          - labels: 'ALERTS{alertname="BerthDevicePCIeErrors", alertstate="firing", device="GPU-a", instance="h1:7182", job="berth", severity="warning", index="0", node_name="h1"}'
             value: 1
   - name: BerthDevicePCIeErrors, silent
     interval: 1m
     input_series:
+      - series: 'berth_device_info{job="berth",instance="h1:7182",device="GPU-a",index="0",node_name="h1"}'
+        values: '1x30'
+      - series: 'berth_device_info{job="berth",instance="h1:7182",device="GPU-b",index="0",node_name="h1"}'
+        values: '1x30'
       - series: 'berth_device_pcie_replays_total{job="berth",instance="h1:7182",device="GPU-a"}'
         values: '0+20x60'
       - series: 'berth_device_pcie_replays_total{job="berth",instance="h1:7182",device="GPU-b"}'
@@ -541,6 +587,8 @@ tests:
   - name: BerthDiskNearlyFull
     interval: 1m
     input_series:
+      - series: 'berth_build_info{job="berth",instance="h1:7182",node_name="h1"}'
+        values: '1x30'
       - series: 'berth_disk_free_bytes{job="berth",instance="h1:7182",node="n1",disk="images"}'
         values: '5x30'
       - series: 'berth_disk_size_bytes{job="berth",instance="h1:7182",node="n1",disk="images"}'
@@ -549,11 +597,13 @@ tests:
       - expr: ALERTS{alertstate="firing"}
         eval_time: 15m
         exp_samples:
-          - labels: 'ALERTS{alertname="BerthDiskNearlyFull", alertstate="firing", disk="images", instance="h1:7182", job="berth", node="n1", severity="warning"}'
+          - labels: 'ALERTS{alertname="BerthDiskNearlyFull", alertstate="firing", disk="images", instance="h1:7182", job="berth", node="n1", severity="warning", node_name="h1"}'
             value: 1
   - name: BerthDiskNearlyFull, silent
     interval: 1m
     input_series:
+      - series: 'berth_build_info{job="berth",instance="h1:7182",node_name="h1"}'
+        values: '1x30'
       - series: 'berth_disk_free_bytes{job="berth",instance="h1:7182",node="n1",disk="data"}'
         values: '15x30'
       - series: 'berth_disk_size_bytes{job="berth",instance="h1:7182",node="n1",disk="data"}'
@@ -565,6 +615,8 @@ tests:
   - name: BerthDiskNearlyFull, once for one disk
     interval: 1m
     input_series:
+      - series: 'berth_build_info{job="berth",instance="h1:7182",node_name="h1"}'
+        values: '1x30'
       - series: 'berth_disk_free_bytes{job="berth",instance="h1:7182",node="n1",disk="data"}'
         values: '5x30'
       - series: 'berth_disk_size_bytes{job="berth",instance="h1:7182",node="n1",disk="data"}'
@@ -577,7 +629,7 @@ tests:
       - expr: ALERTS{alertstate="firing"}
         eval_time: 15m
         exp_samples:
-          - labels: 'ALERTS{alertname="BerthDiskNearlyFull", alertstate="firing", disk="data", instance="h1:7182", job="berth", node="n1", severity="warning"}'
+          - labels: 'ALERTS{alertname="BerthDiskNearlyFull", alertstate="firing", disk="data", instance="h1:7182", job="berth", node="n1", severity="warning", node_name="h1"}'
             value: 1
   - name: BerthStorageNearlyPromised
     interval: 1m
@@ -707,17 +759,21 @@ tests:
   - name: BerthReportsFail
     interval: 1m
     input_series:
+      - series: 'berth_build_info{job="berth",instance="h1:7182",node_name="h1"}'
+        values: '1x30'
       - series: 'berth_agent_reports_total{job="berth",instance="h1:7182",result="failed"}'
         values: '0+2x30'
     promql_expr_test:
       - expr: ALERTS{alertstate="firing"}
         eval_time: 20m
         exp_samples:
-          - labels: 'ALERTS{alertname="BerthReportsFail", alertstate="firing", instance="h1:7182", job="berth", result="failed", severity="warning"}'
+          - labels: 'ALERTS{alertname="BerthReportsFail", alertstate="firing", instance="h1:7182", job="berth", result="failed", severity="warning", node_name="h1"}'
             value: 1
   - name: BerthReportsFail, silent
     interval: 1m
     input_series:
+      - series: 'berth_build_info{job="berth",instance="h1:7182",node_name="h1"}'
+        values: '1x30'
       - series: 'berth_agent_reports_total{job="berth",instance="h1:7182",result="failed"}'
         values: '0 1x30'
       - series: 'berth_agent_reports_total{job="berth",instance="h1:7182",result="recorded"}'
@@ -729,17 +785,21 @@ tests:
   - name: BerthQuarantinedContainers
     interval: 1m
     input_series:
+      - series: 'berth_build_info{job="berth",instance="h1:7182",node_name="h1"}'
+        values: '1x30'
       - series: 'berth_agent_quarantined_containers{job="berth",instance="h1:7182"}'
         values: '2x30'
     promql_expr_test:
       - expr: ALERTS{alertstate="firing"}
         eval_time: 15m
         exp_samples:
-          - labels: 'ALERTS{alertname="BerthQuarantinedContainers", alertstate="firing", instance="h1:7182", job="berth", severity="warning"}'
+          - labels: 'ALERTS{alertname="BerthQuarantinedContainers", alertstate="firing", instance="h1:7182", job="berth", severity="warning", node_name="h1"}'
             value: 1
   - name: BerthQuarantinedContainers, silent
     interval: 1m
     input_series:
+      - series: 'berth_build_info{job="berth",instance="h1:7182",node_name="h1"}'
+        values: '1x30'
       - series: 'berth_agent_quarantined_containers{job="berth",instance="h1:7182"}'
         values: '2x5 0x30'
     promql_expr_test:
@@ -749,6 +809,8 @@ tests:
   - name: BerthAPIErrors
     interval: 1m
     input_series:
+      - series: 'berth_build_info{job="berth",instance="h1:7182",node_name="h1"}'
+        values: '1x30'
       - series: 'berth_api_requests_total{job="berth",instance="h1:7182",code="5xx",route="/a",method="GET"}'
         values: '0+6x30'
       - series: 'berth_api_requests_total{job="berth",instance="h1:7182",code="2xx",route="/a",method="GET"}'
@@ -757,11 +819,13 @@ tests:
       - expr: ALERTS{alertstate="firing"}
         eval_time: 20m
         exp_samples:
-          - labels: 'ALERTS{alertname="BerthAPIErrors", alertstate="firing", instance="h1:7182", job="berth", severity="warning"}'
+          - labels: 'ALERTS{alertname="BerthAPIErrors", alertstate="firing", instance="h1:7182", job="berth", severity="warning", node_name="h1"}'
             value: 1
   - name: BerthAPIErrors, silent
     interval: 1m
     input_series:
+      - series: 'berth_build_info{job="berth",instance="h1:7182",node_name="h1"}'
+        values: '1x30'
       - series: 'berth_api_requests_total{job="berth",instance="h1:7182",code="5xx",route="/a",method="GET"}'
         values: '0+1x30'
       # Something keeps polling a sleeping service.
@@ -843,17 +907,21 @@ tests:
   - name: BerthGuardDown
     interval: 1m
     input_series:
+      - series: 'berth_build_info{job="berth",instance="h1:7182",node_name="h1"}'
+        values: '1x30'
       - series: 'berth_guard_up{job="berth",instance="h1:7182"}'
         values: '1 0x30'
     promql_expr_test:
       - expr: ALERTS{alertstate="firing"}
         eval_time: 5m
         exp_samples:
-          - labels: 'ALERTS{alertname="BerthGuardDown", alertstate="firing", instance="h1:7182", job="berth", severity="critical"}'
+          - labels: 'ALERTS{alertname="BerthGuardDown", alertstate="firing", instance="h1:7182", job="berth", severity="critical", node_name="h1"}'
             value: 1
   - name: BerthGuardDown, silent
     interval: 1m
     input_series:
+      - series: 'berth_build_info{job="berth",instance="h1:7182",node_name="h1"}'
+        values: '1x30'
       - series: 'berth_guard_up{job="berth",instance="h1:7182"}'
         values: '1 0 1x30'
     promql_expr_test:
@@ -1015,20 +1083,35 @@ tests:
   - name: BerthSnapshotFailed
     interval: 1m
     input_series:
+      - series: 'berth_build_info{job="berth",instance="h1:7182",node_name="h1"}'
+        values: '1x70'
       - series: 'berth_saved_snapshot_failed{job="berth",instance="h1:7182"}'
         values: '1x90'
     promql_expr_test:
       - expr: ALERTS{alertstate="firing"}
         eval_time: 70m
         exp_samples:
-          - labels: 'ALERTS{alertname="BerthSnapshotFailed", alertstate="firing", job="berth", instance="h1:7182", severity="warning"}'
+          - labels: 'ALERTS{alertname="BerthSnapshotFailed", alertstate="firing", job="berth", instance="h1:7182", severity="warning", node_name="h1"}'
             value: 1
   - name: BerthSnapshotFailed, silent
     interval: 1m
     input_series:
+      - series: 'berth_build_info{job="berth",instance="h1:7182",node_name="h1"}'
+        values: '1x70'
       - series: 'berth_saved_snapshot_failed{job="berth",instance="h1:7182"}'
         values: '0x90'
     promql_expr_test:
       - expr: ALERTS{alertstate="firing"}
         eval_time: 70m
         exp_samples: []
+  - name: a target that was never up is named by its address
+    interval: 1m
+    input_series:
+      - series: 'up{job="berth",instance="10.0.0.7:7182"}'
+        values: '0x30'
+    promql_expr_test:
+      - expr: ALERTS{alertstate="firing"}
+        eval_time: 5m
+        exp_samples:
+          - labels: 'ALERTS{alertname="BerthDown", alertstate="firing", instance="10.0.0.7:7182", job="berth", severity="critical", node_name="10.0.0.7:7182"}'
+            value: 1
