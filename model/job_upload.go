@@ -49,7 +49,7 @@ func UploadAccount(uploader string) string { return uploader[:min(len(uploader),
 // UploadGroup returns the first part of an UploaderID. All uploaders of a group share MaxUploadsTogether.
 func UploadGroup(uploader string) string { return uploader[:min(len(uploader), 8)] }
 
-// IsUploadID reports whether a text can be the id of an upload: an UploaderID, and the BLAKE3 hash of
+// IsUploadID reports whether a text can be the id of an upload: an UploaderID, and the SHA-256 of
 // the archive.
 func IsUploadID(id string) bool {
 	uploader, digest, _ := strings.Cut(id, "-")

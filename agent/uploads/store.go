@@ -7,6 +7,7 @@ import (
 	"cmp"
 	"context"
 	"crypto/rand"
+	"crypto/sha256"
 	"encoding/hex"
 	"errors"
 	"fmt"
@@ -19,7 +20,6 @@ import (
 	"sync"
 	"time"
 
-	"github.com/zeebo/blake3"
 	"golang.org/x/sync/semaphore"
 	"golang.org/x/sys/unix"
 
@@ -87,8 +87,7 @@ func (s *Store) Add(ctx context.Context, uploader string, archive io.Reader) (id
 		return "", 0, storeError(err)
 	}
 	defer os.Remove(name) //nolint:errcheck // after the rename there is nothing to remove
-	sum := blake3.New()
-	// BLAKE3 is fastest with large writes.
+	sum := sha256.New()
 	out := bufio.NewWriterSize(io.MultiWriter(eagerFile{file}, sum), 512<<10)
 	size, err = s.copyArchive(out, archive, model.UploadGroup(uploader), model.MaxUploadsOfUser-used)
 	if err == nil {

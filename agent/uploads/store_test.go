@@ -2,6 +2,7 @@ package uploads
 
 import (
 	"bytes"
+	"crypto/sha256"
 	"errors"
 	"fmt"
 	"io"
@@ -32,7 +33,7 @@ func TestStore(t *testing.T) {
 	var ids []string
 	for _, prefix := range []string{anna, anna, ben} {
 		id, size, err := s.Add(t.Context(), prefix, strings.NewReader(content))
-		if err != nil || size != int64(len(content)) || !strings.HasPrefix(id, prefix) {
+		if err != nil || size != int64(len(content)) || id != fmt.Sprintf("%s%x", prefix, sha256.Sum256([]byte(content))) { // backups verify it
 			t.Fatalf("%s, %d bytes, %v", id, size, err)
 		}
 		ids = append(ids, id)
