@@ -312,16 +312,20 @@ func TestWhoMayOpenWebApps(t *testing.T) {
 
 // Rights count at once, also for an open page. A new instance with an old name needs a new login.
 func TestWebAppRightsEnd(t *testing.T) {
-	p := newWebAppRig(t, "")
+	p := newWebAppRig(t, `,"web_access":"members"`)
+	visitor, _ := p.visit(p.signedIn("bob"), "/")
 	webApp, _ := p.visit(p.ann, "/")
 	if a := webApp.send("GET", "/", ""); a.Status != 200 {
 		t.Fatalf("before: %d %s", a.Status, a.Body)
 	}
 	p.SetPhase(p.nb.Run, model.PhaseFailed, "exited")
-	if a := webApp.send("GET", "/", "", navigation...); a.Status != http.StatusConflict || !strings.Contains(string(a.Body), "berth start nb") {
+	if a := webApp.send("GET", "/", "", navigation...); !strings.HasSuffix(a.Header.Get("Location"), "/ui/instances/"+p.nb.ID) {
+		t.Errorf("the owner isn't sent to the Start button: %d %s", a.Status, a.Body)
+	}
+	if a := visitor.send("GET", "/", "", navigation...); a.Status != http.StatusConflict || !strings.Contains(string(a.Body), "berth start nb") {
 		t.Errorf("an instance that has ended: %d %s", a.Status, a.Body)
 	}
-	if a := webApp.send("GET", "//evil.example/x", "", append(navigation, "Sec-Fetch-Site", "none")...); strings.Contains(string(a.Body), "url=//") {
+	if a := visitor.send("GET", "//evil.example/x", "", append(navigation, "Sec-Fetch-Site", "none")...); strings.Contains(string(a.Body), "url=//") {
 		t.Errorf("a page that waits for the instance leads to another site: %s", a.Body)
 	}
 	p.workspaceOf("ann", "second") // so that her key stays valid
