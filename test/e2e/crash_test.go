@@ -96,10 +96,10 @@ func (d *daemon) stopAndCheck(name string) {
 	if run.Phase != model.PhaseStopped {
 		d.T.Errorf("the run ended %s (%s: %s), not stopped", run.Phase, run.Reason, run.Message)
 	}
-	if n := d.Containers(); n != 0 {
-		d.T.Errorf("%d containers are left after the stop", n)
-	}
 	d.allFree()
+	if n := d.Containers(); n != 0 {
+		d.T.Errorf("%d containers are left after their GPUs were released", n)
+	}
 	if _, err := d.Client.StartInstance(d.T.Context(), name); err != nil {
 		d.T.Fatal(err)
 	}
