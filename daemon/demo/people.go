@@ -40,7 +40,7 @@ var hosts = []struct{ name, gpus string }{{"h100-a", "H100-80GB-HBM3:8"}, {"h100
 
 const (
 	jobImage      = "docker.io/pytorch/pytorch:2.9-cuda12"
-	notebookImage = "quay.io/jupyter/minimal-notebook:latest"
+	notebookImage = "quay.io/jupyter/pytorch-notebook:cuda12-latest"
 	dollar        = 1_000_000 // in micro-USD
 )
 

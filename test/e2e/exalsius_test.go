@@ -26,7 +26,7 @@ func TestExalsiusClientsAsPublished(t *testing.T) {
 	d := newDaemon(t, "--http-listen", address, "--node-cpu-milli", "16000", "--node-memory-mib", "65536", "--node-storage-mib", "409600")
 	d.Up()
 	d.Prepare()
-	d.jupyter("--name", "quay.io/jupyter/minimal-notebook:latest")
+	d.jupyter("--name", "quay.io/jupyter/pytorch-notebook:cuda12-latest")
 	d.Run("member", "add", "ada")
 	sshKey := filepath.Join(dir, "key")
 	runIn(t, dir, nil, "ssh-keygen", "-q", "-t", "ed25519", "-N", "", "-f", sshKey)
