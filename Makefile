@@ -79,7 +79,7 @@ compile:
 
 # berthd contains the web page. The types and the inputs in web/src/*.gen.* come from the document of the API.
 # Directories are prerequisites too, so that deleting a file causes a rebuild.
-web/dist/index.html: $(shell find web/src ! -name '*.gen.*') web/build.mjs web/cycles.mjs web/tsconfig.json docs/openapi/native.json web/node_modules/.package-lock.json
+web/dist/index.html: $(shell find web/src ! -name '*.gen.*') $(wildcard web/*.mjs) $(filter-out docs/internals/%,$(wildcard docs/*.md docs/*/*.md)) web/tsconfig.json docs/openapi/native.json web/node_modules/.package-lock.json
 	@echo "berth: building the web UI"
 	@cd web && npm run --silent build
 

@@ -2,9 +2,10 @@
 // "node build.mjs --watch" rebuilds after each change, without minifying.
 import { execFileSync, spawnSync } from "node:child_process";
 import { gzipSync } from "node:zlib";
-import { readdirSync, readFileSync, rmSync, writeFileSync } from "node:fs";
+import { mkdirSync, readdirSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { context, transformSync } from "esbuild";
 import { findCycles } from "./cycles.mjs";
+import { renderHelp } from "./help.mjs";
 
 const watch = process.argv.includes("--watch");
 
@@ -14,10 +15,15 @@ if (cycles.length > 0) throw new Error(`modules import each other:\n${cycles.joi
 const { schemas } = JSON.parse(readFileSync("../docs/openapi/native.json", "utf8")).components;
 const forms = { options: optionsOf("CreateInstanceRequest"), workspaceLimits: limitsOf("WorkspaceLimitsChange"), clusterLimits: limitsOf("LimitChanges") };
 writeFileSync("src/forms.gen.json", JSON.stringify(forms, undefined, 2));
+const help = renderHelp();
+const helpDirectory = `help-${help.hash}`; // browsers cache it forever
+writeFileSync("src/help.gen.ts", `export const directory = "${helpDirectory}";\nexport type Topic = ${help.topics.map((topic) => JSON.stringify(topic)).join(" | ")};\n`);
 execFileSync("node_modules/.bin/openapi-typescript", ["../docs/openapi/native.json", "--output", "src/native.gen.d.ts"], { stdio: ["ignore", "ignore", "inherit"] });
 if (!watch && spawnSync("node_modules/.bin/tsc", ["--noEmit"], { stdio: "inherit" }).status !== 0) process.exit(1);
 
 for (const name of readdirSync("dist")) if (name !== ".gitignore") rmSync(`dist/${name}`, { recursive: true });
+mkdirSync(`dist/${helpDirectory}`);
+for (const [name, html] of Object.entries(help.pages)) writeFileSync(`dist/${helpDirectory}/${name.replaceAll("/", ".")}.html`, html);
 
 // optionsOf returns the fields of a request that are flags of berth, with those of the objects in the request.
 function optionsOf(request, parent = "") {
@@ -80,6 +86,6 @@ function writeIndex(result) {
 // compress writes a file with the suffix .gz beside each file. The server sends these files to browsers.
 function compress() {
   for (const name of readdirSync("dist")) {
-    if (name !== ".gitignore") writeFileSync(`dist/${name}.gz`, gzipSync(readFileSync(`dist/${name}`), { level: 9 }));
+    if (name !== ".gitignore" && name !== helpDirectory) writeFileSync(`dist/${name}.gz`, gzipSync(readFileSync(`dist/${name}`), { level: 9 }));
   }
 }

@@ -4,6 +4,7 @@ import (
 	"context"
 	"net/url"
 	"slices"
+	"strings"
 	"testing"
 
 	"berth/model"
@@ -20,22 +21,8 @@ func TestUISurvivesLeaderFailure(t *testing.T) {
 	}
 	leader := tr.leader()
 	other := slices.DeleteFunc(tr.servers(), func(h *hosts.Host) bool { return h == leader })[0]
-	address, end, err := other.ForwardWeb()
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer func() { _ = end() }()
-	b, err := browser.New(browser.Options{})
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer b.Close()
-	code, err := other.Client().CreateLoginCode(t.Context())
-	if err != nil {
-		t.Fatal(err)
-	}
-	page := &url.URL{Scheme: "http", Host: address, Path: "/ui/costs", Fragment: "code=" + code.Code}
-	if err := b.Do(browser.Open(page), browser.Click(`button[aria-label="Edit limits for workspace default"]`),
+	b := tr.openUI(other, "costs")
+	if err := b.Do(browser.Click(`button[aria-label="Edit limits for workspace default"]`),
 		browser.Fill(`dialog input`, "12.5")); err != nil {
 		t.Fatal(err)
 	}
@@ -51,4 +38,48 @@ func TestUISurvivesLeaderFailure(t *testing.T) {
 		browser.WaitFor(`document.querySelector("dialog input").value === "12.5"`)); err != nil {
 		t.Errorf("%v (%v)", err, b.Screenshot("../../build/web-failed-leader.png"))
 	}
+}
+
+// When a notebook's node dies, its owner continues from the latest backup without leaving the browser.
+func TestUIContinuesOnAnotherNode(t *testing.T) {
+	tr := newHosts(t, 0, 2)
+	ctx, server, worker := t.Context(), tr.rack.Hosts[0], tr.rack.Hosts[1]
+	tr.must(nil, tr.rack.FormCluster(ctx, 1))
+	tr.startLab(worker)
+	tr.must(server.Client().Nodes.Do(ctx, server.Name, "uncordon"))
+	tr.must(server.Berth(ctx, "volume", "backup", "lab"))
+	tr.awaitBackups(server, model.SubjectBlob, "docker.io/library/demo:latest", 3) // manifest, configuration and layer
+	b := tr.openUI(server, "instances/lab?tab=backups")
+	tr.must(nil, b.Do(browser.SeeText("Browse"), browser.WaitFor(`!document.body.innerText.includes("Continue on another node")`)))
+
+	tr.must(nil, worker.PowerOff(ctx))
+	if err := b.Do(browser.SeeText("Node lost"), browser.ClickText("Continue on another node…"), browser.SeeText("may still be running on unreachable node"),
+		browser.ClickText("Restore and start"), browser.SeeText("has been running on "+server.Name),
+		browser.WaitFor(`!document.body.innerText.includes("Continue on another node")`)); err != nil {
+		t.Fatalf("%v (%v)", err, b.Screenshot("../../build/web-failed-continue.png"))
+	}
+	tr.awaitOutput(server, "berth exec lab -- cat /data/thesis", "thesis")
+}
+
+// openUI signs in to a host's web UI as an admin, and opens a screen.
+func (tr *faultTest) openUI(h *hosts.Host, screen string) *browser.Browser {
+	tr.Helper()
+	address, end, err := h.ForwardWeb()
+	if err != nil {
+		tr.Fatal(err)
+	}
+	tr.Cleanup(func() { _ = end() })
+	b, err := browser.New(browser.Options{})
+	if err != nil {
+		tr.Fatal(err)
+	}
+	tr.Cleanup(b.Close)
+	code, err := h.Client().CreateLoginCode(tr.Context())
+	if err != nil {
+		tr.Fatal(err)
+	}
+	path, query, _ := strings.Cut(screen, "?")
+	page := &url.URL{Scheme: "http", Host: address, Path: "/ui/" + path, RawQuery: query, Fragment: "code=" + code.Code}
+	tr.must(nil, b.Do(browser.Open(page)))
+	return b
 }

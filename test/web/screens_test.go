@@ -23,7 +23,7 @@ import (
 var listAll = client.ListOptions{Limit: 500}
 
 // screens are the paths of the screens.
-var screens = []string{"", "instances", "jobs", "nodes", "costs", "people", "create"}
+var screens = []string{"", "instances", "jobs", "nodes", "costs", "people", "create", "compare", "help"}
 
 // TestScreens opens each screen as each role, in a wide and in a narrow window, light and dark. No screen has a stray
 // scrollbar, and axe-core finds no problem for people who use a keyboard or a screen reader.

@@ -1,7 +1,7 @@
 // Data that several screens read.
 import { api, ApiError, bodyOf, listAll } from "./api";
 import { eventsOf, useResource } from "./live";
-import type { Device, Instance, Node, Overview, OwnWorkspace, Sample, Run, WorkspaceUsage } from "./model";
+import type { Device, Instance, NamedSecret, Node, Overview, OwnWorkspace, Sample, Run, Volume, WorkspaceUsage } from "./model";
 import type { paths } from "./native.gen";
 
 export const useNodes = () =>
@@ -55,15 +55,17 @@ export const withOlder = (recent: Instance[], older: Instance[] = []) => [
   ...new Map([...older, ...recent].map((instance) => [instance.id, instance])).values(),
 ];
 
-/** Reads an instance; undefined: the instance is gone. */
-export async function readInstance(id: string): Promise<Instance | undefined> {
-  try {
-    return (await bodyOf(api.GET("/berth/v1/instances/{id}", { params: { path: { id } } }))) as Instance;
-  } catch (error) {
-    if (error instanceof ApiError && error.code === "not_found") return undefined;
-    throw error;
-  }
+function unlessNotFound(error: unknown): undefined {
+  if (!(error instanceof ApiError && error.code === "not_found")) throw error;
 }
+
+/** Returns undefined if the instance was deleted. */
+export const readInstance = (id: string) =>
+  bodyOf(api.GET("/berth/v1/instances/{id}", { params: { path: { id } } })).catch(unlessNotFound) as Promise<Instance | undefined>;
+
+/** Returns undefined if the volume was deleted. */
+export const readVolume = (id: string) =>
+  bodyOf(api.GET("/berth/v1/volumes/{id}", { params: { path: { id } } })).catch(unlessNotFound) as Promise<Volume | undefined>;
 
 /** Reads an instance, or the whole gang if the instance is a rank of a gang; undefined: the instance is gone. */
 export async function readWholeJob(id: string): Promise<Instance | undefined> {
@@ -98,4 +100,12 @@ export const useWorkspaceUsages = (workspaces: OwnWorkspace[]) =>
       ),
     [workspaces.map(({ id }) => id).join()],
     { polls: workspaces.length <= 3, changedBy: eventsOf("workspace.", "kill_switch.", "run.") },
+  );
+
+/** Lists the secrets in a workspace that the user can use. */
+export const useSecrets = (id: string) =>
+  useResource(
+    () => listAll<NamedSecret>((page) => api.GET("/berth/v1/workspaces/{id}/secrets", { params: { path: { id }, query: page } })),
+    [id],
+    { changedBy: eventsOf("secret.") },
   );

@@ -66,3 +66,5 @@ export type FileEntry = Schemas["File"];
 
 /** A directory with its entries, or a file without entries. */
 export type Listing = Schemas["Listing"];
+export type Backup = Schemas["Backup"];
+export type Upload = Schemas["Upload"];

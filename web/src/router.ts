@@ -53,5 +53,5 @@ addEventListener("click", (event) => {
   if (!link || event.defaultPrevented || event.button !== 0 || event.metaKey || event.ctrlKey || event.shiftKey || event.altKey) return;
   if (link.target || link.hasAttribute("download") || link.origin !== location.origin || !link.pathname.startsWith(base)) return;
   event.preventDefault();
-  navigate(link.pathname.slice(base.length) + link.search);
+  navigate(link.pathname.slice(base.length) + link.search + link.hash);
 });

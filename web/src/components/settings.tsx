@@ -1,9 +1,11 @@
-// The dialog that changes the name, the description, the resources and the time limits of an instance.
+// The dialog that changes the name, the description, the resources, the secrets and the time limits of an instance.
 import { useSignal } from "@preact/signals";
 import { api, bodyOf } from "../api";
 import { berth, quote } from "../commands";
+import { useSecrets } from "../data";
 import type { Instance } from "../model";
 import type { components } from "../native.gen";
+import { isMe } from "../people";
 import { Action, Dialog, Field } from "./controls";
 import { Command } from "./copy";
 import { toast } from "./toasts";
@@ -43,18 +45,20 @@ export function Settings({ instance, onClose, onChange }: { instance: Instance; 
     value: typed.value[flag] ?? String(present),
     onInput: (event: { currentTarget: { value: string } }) => (typed.value = { ...typed.value, [flag]: event.currentTarget.value }),
   });
-  const { name, description } = typed.value;
+  const { name, description, secret } = typed.value;
+  const secrets = new Set(useSecrets(instance.workspace).value.value?.map(({ name }) => name));
   const resized = amounts.filter(({ flag }) => typed.value[flag]);
   const timed = limits.filter(({ flag }) => typed.value[flag]);
   const flags = [
     ...Object.entries({ name, description }).flatMap(([flag, text]) => (text === undefined ? [] : `--${flag} ${quote(text)}`)),
     ...resized.map(({ flag, unit }) => `--${flag} ${typed.value[flag]}${unit}`),
     ...timed.map(({ flag }) => `--${flag} ${typed.value[flag]}h`),
+    ...(secret ? [`--secret ${secret}`] : []),
   ];
   const save = async () => {
     const resources = Object.fromEntries(resized.map(({ flag, field, scale }) => [field, Math.round(Number(typed.value[flag]) * scale)]));
     const seconds = Object.fromEntries(timed.map(({ flag, field }) => [field, Math.round(Number(typed.value[flag]) * 3600)]));
-    const notice = await update(instance, { name, description, resources, ...seconds });
+    const notice = await update(instance, { name, description, resources, ...seconds, secrets: secret ? [{ name: secret }] : undefined });
     if (notice) toast("Changes saved", { detail: notice });
     onChange?.();
     onClose();
@@ -76,13 +80,23 @@ export function Settings({ instance, onClose, onChange }: { instance: Instance; 
         <p>
           {isWaiting
             ? "Changes apply to the queued run, which keeps its place in the queue."
-            : "The settings above apply immediately. Resource changes apply on the next start. Files are kept."}
+            : "The settings above apply immediately. Those below apply on the next start. Files are kept."}
         </p>
         {amounts.map(({ flag, label, field, scale }) => (
           <Field key={flag} label={label}>
             <input type="number" min="0" step={scale === 1 ? "1" : "any"} {...bind(flag, (instance.resources[field] ?? 0) / scale)} />
           </Field>
         ))}
+        {isMe(instance.owner) && (
+          <Field label="Add a secret" hint={!secrets.size && "To create one, choose Secrets in the account menu"}>
+            <select {...bind("secret", "")}>
+              <option value="">None</option>
+              {[...secrets].map((name) => (
+                <option key={name}>{name}</option>
+              ))}
+            </select>
+          </Field>
+        )}
         <footer>
           <Command text={berth("set", instance, flags.join(" ") || "--help")} />
           <Action kind="primary" disabled={flags.length === 0} run={save}>

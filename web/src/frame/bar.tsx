@@ -108,6 +108,10 @@ function OwnMenu() {
           </p>
           <Segments label="Theme" options={themes} value={theme.value} onChange={chooseTheme} />
           <hr />
+          <a href={href("people?tab=secrets")}>Secrets</a>
+          <a href={href("people?tab=keys")}>API keys</a>
+          <a href={href("people?tab=ssh")}>SSH keys</a>
+          <hr />
           <button type="button" onClick={signOut}>
             Sign out
           </button>

@@ -1,5 +1,7 @@
 // All screens, in the order of the navigation.
 import type { ComponentType } from "preact";
+import { Compare } from "./compare";
+import { Help } from "./help";
 import { Create } from "./create";
 import { Nodes } from "./nodes";
 import { Instances, Jobs } from "./instances";
@@ -29,5 +31,7 @@ export const screens: Screen[] = [
   { path: "nodes", title: "Nodes", view: Nodes },
   { path: "costs", title: "Costs", view: Costs, key: "c", icon: "M3 16V9M8 16V5M13 16v-6M18 16V3" },
   { path: "people", title: "Team", view: People },
+  { path: "help", title: "Help", view: Help },
+  { path: "compare", title: "Compare jobs", view: Compare, isHidden: true },
   { path: "create", title: "New run", view: Create, key: "n", isHidden: true },
 ];

@@ -13,6 +13,7 @@ import { Audit } from "./people/audit";
 import { Keys } from "./people/keys";
 import { Members } from "./people/members";
 import { NewWorkspace } from "./people/newworkspace";
+import { Secrets } from "./people/secrets";
 import { SshKeys } from "./people/sshkeys";
 import { type Team, TeamSentence, teamTitle, useTeam } from "./people/team";
 import { chosenWorkspace, NoWorkspace, WorkspaceChoice } from "./workspaces";
@@ -30,6 +31,7 @@ const inWorkspace = (verb: string) => (workspace: OwnWorkspace) => `berth ${verb
 
 const tabs: Tab[] = [
   { name: "members", title: "Members", view: Members, command: inWorkspace("member ls") },
+  { name: "secrets", title: "Secrets", view: Secrets, command: inWorkspace("secret ls") },
   { name: "keys", title: "API keys", view: Keys, command: () => "berth key ls" },
   { name: "ssh", title: "SSH keys", view: SshKeys, command: inWorkspace("ssh-key ls") },
   {

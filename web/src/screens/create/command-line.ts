@@ -2,7 +2,7 @@
 import { quote } from "../../commands";
 import type { Template } from "../../model";
 import { joinValues } from "../job/command";
-import { type Draft, enteredOptions, enteredVariables, lineOf, linesOf, type Option, sweepOf } from "./draft";
+import { directoryName, type Draft, enteredOptions, enteredVariables, lineOf, linesOf, type Option, sweepOf } from "./draft";
 
 /** The longest command on a single line. */
 const maxLine = 48;
@@ -23,10 +23,12 @@ export function commandLine(draft: Draft, template: Template | undefined): strin
     ...enteredOptions(draft).flatMap((option) => optionWords(option, flags[option.flag])),
     ...sweepOf(draft).flatMap(({ name, values }) => flag("sweep", `${name}=${joinValues(values, ",")}`)),
     ...["lifetime", "restart", "volume"].flatMap((name) => flag(name, flags[name])),
+    ...flag("upload", flags.code && directoryName(flags["code-path"])),
     ...(line ? [`-- ${quote(line)}`] : []),
   ];
   const command = words.join(" ");
-  return command.length > maxLine ? words.join(" \\\n  ") : command;
+  const copy = flags["code-instance"] ? `berth cp ${quote(`${flags["code-instance"]}:${flags["code-path"]}`)} .\n` : "";
+  return copy + (command.length > maxLine ? words.join(" \\\n  ") : command);
 }
 
 const flag = (name: string, value: string | undefined) => (value ? [`--${name} ${quote(value)}`] : []);

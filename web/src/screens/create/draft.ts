@@ -173,3 +173,9 @@ function omitEmpty<T extends object>(fields: T): T {
     (typeof value === "object" && value !== null && Object.keys(value).length === 0);
   return Object.fromEntries(Object.entries(fields).filter(([, value]) => !isEmpty(value))) as T;
 }
+
+/** The value of the "code" flag for a folder on the user's computer. Any other value is an instance's ID. */
+export const fromComputer = "computer";
+
+/** Returns the name of the job's working directory for the code at path. */
+export const directoryName = (path = "") => path.split("/").findLast((name) => name && !/^\.\.?$/.test(name)) ?? "code";

@@ -3,10 +3,12 @@ import type { ComponentChildren } from "preact";
 import { useLayoutEffect, useRef } from "preact/hooks";
 import { api, listAll } from "../../api";
 import { Field } from "../../components/controls";
+import { useSecrets } from "../../data";
 import { day } from "../../format";
 import { useResource } from "../../live";
 import { homeWorkspace, mayManage, me } from "../../me";
-import type { NamedSecret, ShareOnNode, Variable as TemplateVariable, Volume } from "../../model";
+import type { ShareOnNode, Variable as TemplateVariable, Volume } from "../../model";
+import { SetSecret } from "../people/secrets";
 import { allOptions, linesOf, restarts, variablesOf } from "./draft";
 import { Choice, type FormProps, Lines, OptionInput } from "./input";
 
@@ -23,11 +25,11 @@ export function Extras(form: FormProps) {
   const { draft, template, problem } = form;
   const isJob = draft.kind === "job";
   const workspace = draft.flags.workspace || homeWorkspace()?.slug || "default";
-  const secrets = useResource(
-    () =>
-      listAll<NamedSecret>((page) => api.GET("/berth/v1/workspaces/{id}/secrets", { params: { path: { id: workspace }, query: page } })),
-    [workspace],
-  ).value.value;
+  const secrets = useSecrets(workspace);
+  const selectSecret = (name: string) => {
+    form.set({ secret: [...new Set([...linesOf(draft.flags.secret), name])].join("\n") });
+    return secrets.refresh();
+  };
   const shares = useResource(() => listAll<ShareOnNode>((page) => api.GET("/berth/v1/shares", { params: { query: page } })), []).value
     .value;
   const optional = variablesOf(template).filter(({ required }) => !required);
@@ -62,10 +64,12 @@ export function Extras(form: FormProps) {
           form={form}
           name="secret"
           label="Secrets"
-          all={secrets}
+          all={secrets.value.value}
           hint="Secrets are exposed as environment variables."
-          none={<>No secrets yet. To add one: <code>berth secret set NAME</code></>}
-        />
+          none="No secrets yet. Use them for API tokens and passwords."
+        >
+          <SetSecret workspace={workspace} existing={secrets.value.value} onSaved={selectSecret} />
+        </Checks>
         <Checks
           form={form}
           name="share"
@@ -149,11 +153,12 @@ interface ChecksProps {
   label: string;
   all: { name: string }[] | undefined;
   hint: string;
-  none: ComponentChildren;
+  none: string;
+  children?: ComponentChildren;
 }
 
 /** A checkbox for each item that a list can have. */
-function Checks({ form, name, label, all = [], hint, none }: ChecksProps) {
+function Checks({ form, name, label, all = [], hint, none, children }: ChecksProps) {
   const chosen = linesOf(form.draft.flags[name]);
   const names = [...new Set([...all.map((item) => item.name), ...chosen])].sort();
   const toggle = (item: string) =>
@@ -165,9 +170,10 @@ function Checks({ form, name, label, all = [], hint, none }: ChecksProps) {
       {names.map((item) => (
         <label key={item} class="check">
           <input type="checkbox" checked={chosen.includes(item)} onChange={() => toggle(item)} />
-          {item}
+          <code>{item}</code>
         </label>
       ))}
+      {children}
       <small>{names.length ? hint : none}</small>
       {problem && <em role="alert">{problem}</em>}
     </fieldset>
@@ -188,7 +194,7 @@ function Volumes(form: FormProps) {
   if (!detached.length && !form.draft.flags.volume) return null;
   const options = detached.map(({ id, instance_name, updated_at }): [string, string] => [
     id,
-    `${instance_name} (deleted ${day(updated_at)})`,
+    `${instance_name} (unused since ${day(updated_at)})`,
   ]);
-  return <Choice form={form} name="volume" label="Volume from a deleted instance" options={[["", "None"], ...options]} />;
+  return <Choice form={form} name="volume" label="Reuse a volume" options={[["", "None"], ...options]} />;
 }

@@ -2,8 +2,12 @@
 import { api, listAll } from "../../api";
 import { useResource } from "../../live";
 import { findWorkspace, homeWorkspace, me } from "../../me";
-import type { ImageOnNode } from "../../model";
+import type { ImageOnNode, Template } from "../../model";
 import { type FormProps, Text } from "./input";
+
+const imageVariableOf = (template: Template | undefined) => template?.variables?.find(({ name }) => template.image === `\${${name}}`);
+
+export const defaultImageOf = (template: Template | undefined) => (imageVariableOf(template) ?? { default: template?.image }).default;
 
 export function Image(form: FormProps) {
   const { template } = form;
@@ -12,7 +16,6 @@ export function Image(form: FormProps) {
   const chosen = findWorkspace(form.draft.flags.workspace) ?? homeWorkspace();
   const usable = images?.filter(({ workspace, owner }) => (!workspace || workspace === chosen?.id) && (!owner || owner === me.value?.user));
   const names = new Set(usable?.map(({ reference }) => reference));
-  const variable = template?.variables?.find(({ name }) => template.image === `\${${name}}`);
   return (
     <div class="wide">
       <Text
@@ -21,8 +24,8 @@ export function Image(form: FormProps) {
         label="Image"
         path={["image", "template.image", "template.variables.image"]}
         list="images"
-        required={variable?.required}
-        placeholder={variable ? variable.default || "pytorch/pytorch" : template?.image}
+        required={imageVariableOf(template)?.required}
+        placeholder={template && (defaultImageOf(template) || "pytorch/pytorch")}
       />
       <datalist id="images">
         {[...names].map((name) => (

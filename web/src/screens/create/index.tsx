@@ -1,9 +1,11 @@
 // The screen that creates an instance or a job. The address selects the kind and the template.
 import { useSignal } from "@preact/signals";
+import type { ComponentChildren } from "preact";
 import { useLayoutEffect } from "preact/hooks";
 import { api, ApiError, bodyOf, listAll } from "../../api";
 import { Segments } from "../../components/controls";
 import { Command } from "../../components/copy";
+import { HelpLink } from "../../components/help-link";
 import { Failure, Skeleton, Problem } from "../../components/placeholders";
 import { Head } from "../../components/sections";
 import { useDevices } from "../../data";
@@ -13,10 +15,11 @@ import { homeWorkspace, me, openWorkspaces } from "../../me";
 import type { Template } from "../../model";
 import { navigate, query, setQuery } from "../../router";
 import { session } from "../../session";
+import { CodeField, useCode } from "./code-field";
 import { commandLine } from "./command-line";
 import { type Draft, hasCommandVariable, isComplete, requestOf, sweepOf, variablesOf, withDefaultGpu } from "./draft";
 import { Extras, Variable } from "./extras";
-import { Image } from "./image";
+import { defaultImageOf, Image } from "./image";
 import { Choice, type FormProps, Lines, Text } from "./input";
 import { Answer, Outlook, usePlacement } from "./preview";
 import { Resources } from "./resources";
@@ -60,12 +63,15 @@ function Form({ kind }: { kind: Draft["kind"] }) {
     },
     problem: (...paths) => Object.entries(error.value?.fields ?? {}).find(([field]) => paths.some((path) => field.startsWith(path)))?.[1],
   };
+  const code = useCode(entered, form.set);
+  const notebook = templates.value.value?.find(({ name }) => name === standardTemplate.interactive);
   const submit = async (event: SubmitEvent) => {
     event.preventDefault();
     isBusy.value = true;
     error.value = undefined;
     try {
-      const { id } = await bodyOf(api.POST("/berth/v1/instances", { body: requestOf(entered, template, Date.now()) }));
+      const body = { ...requestOf(entered, template, Date.now()), ...(await code.upload()) };
+      const { id } = await bodyOf(api.POST("/berth/v1/instances", { body }));
       forget(kind);
       navigate(`${kind === "job" ? "jobs" : "instances"}/${id}`, { replace: true });
     } catch (cause) {
@@ -100,7 +106,7 @@ function Form({ kind }: { kind: Draft["kind"] }) {
         <div class="inputs">
           <Problem of={templates} />
           <Templates {...form} templates={fitting} />
-          <Basics {...form} />
+          <Basics form={form}>{kind === "job" && <CodeField form={form} code={code} defaultImage={defaultImageOf(notebook)} />}</Basics>
           <Resources {...form} devices={devices.value.value ?? []} />
           <Extras {...form} />
         </div>
@@ -144,7 +150,7 @@ const spans: [string, string][] = [
 ];
 
 /** The name, the image and the command, and everything that the template requires. */
-function Basics(form: FormProps) {
+function Basics({ form, children }: { form: FormProps; children: ComponentChildren }) {
   const { template, draft } = form;
   const workspaces = openWorkspaces();
   const isJob = draft.kind === "job";
@@ -176,10 +182,11 @@ function Basics(form: FormProps) {
           name="idle-timeout"
           label="Stop when idle for"
           path={["idle_timeout_seconds"]}
-          hint="Your files are kept"
+          hint={<>Your files are kept. <HelpLink to="users/time-limits#idle-timeout" /></>}
           options={[["", "Workspace default"], ...spans.slice(0, 4), ["0s", "Never stop"]]}
         />
       )}
+      {children}
       <Image {...form} />
       {isJob && (
         <div class="wide">
@@ -202,7 +209,12 @@ function Basics(form: FormProps) {
             path={["job_array"]}
             rows={2}
             placeholder={"lr = 0.1, 0.01\nseed = 1..3"}
-            hint="Optional. One parameter per line. Each combination runs as its own job. Use {lr} in the command to insert the value."
+            hint={
+              <>
+                Optional. One parameter per line. Each combination runs as its own job. Use {"{lr}"} in the command to insert the value.{" "}
+                <HelpLink to="users/sweeps" />
+              </>
+            }
           />
         </div>
       )}

@@ -15,6 +15,7 @@ export function useDraft(kind: Draft["kind"]): Signal<Draft> {
       ...saved.flags,
       template: query("template") || saved.flags?.template || "",
       workspace: query("workspace") || saved.flags?.workspace || "",
+      ...(kind === "job" && query("code") && { code: query("code"), "code-path": query("path") }),
     };
     return signal({ ...emptyDraft(kind), ...saved, flags });
   }, [kind]);

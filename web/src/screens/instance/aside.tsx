@@ -1,6 +1,5 @@
 // The column beside the tabs: how to connect, what the instance uses now, and what the instance is.
 import type { ComponentChildren } from "preact";
-import { api, bodyOf } from "../../api";
 import { Person } from "../../components/badges";
 import { addressOf, editorAddress, EndpointLink, sshHost } from "../../components/connect";
 import { Copy, CopyLine } from "../../components/copy";
@@ -8,6 +7,7 @@ import { defaultStoragePolicy } from "../../components/retention";
 import { Section } from "../../components/sections";
 import { Curve } from "../../components/small-charts";
 import { resourcesInUse } from "../../components/status";
+import { readVolume } from "../../data";
 import { count, gpuName, listOf, partOf, percent, relative, runCores, runMemory, short, size, span, when } from "../../format";
 import { now, useResource } from "../../live";
 import { findWorkspace, mayChange, mayVisit, openWorkspaces } from "../../me";
@@ -160,8 +160,7 @@ function About({ instance, details }: AsideProps) {
 
 /** The move of the volume, and its last backup. */
 function VolumeFacts({ id, instance }: { id: string; instance: Instance }) {
-  const read = () => bodyOf(api.GET("/berth/v1/volumes/{id}", { params: { path: { id } } }));
-  const volume = useResource(read, [id], { changedBy: (event) => event.object === id, polls: true }).value.value;
+  const volume = useResource(() => readVolume(id), [id], { changedBy: (event) => event.object === id, polls: true }).value.value;
   if (!volume) return null;
   const { incoming, message, last_backup_at, is_backup_current, results_backup_at, backup_problem } = volume;
   return (

@@ -1,4 +1,5 @@
 // The files of an instance, which may be stopped.
+import type { ComponentChildren } from "preact";
 import { useEffect } from "preact/hooks";
 import { api, bodyOf } from "../../api";
 import { quote, refOf, workspaceOption } from "../../commands";
@@ -7,17 +8,16 @@ import { type Column, Table } from "../../components/table";
 import { readStartDirectory } from "../../data";
 import { bytes, when } from "../../format";
 import { useResource } from "../../live";
-import { mayChange } from "../../me";
+import { findWorkspace, mayChange } from "../../me";
 import type { FileEntry, Listing, Instance } from "../../model";
-import { query, setQuery } from "../../router";
+import { isMe } from "../../people";
+import { href, query, setQuery } from "../../router";
 import { tabAddress, type TabProps, useTabQuery } from "./tab";
 import { Uploads } from "./uploads";
 
 /** Returns the address of a request about a path in an instance. */
 const fileAddress = (instance: string, what: "" | "/content", path: string) =>
   `/berth/v1/instances/${instance}/files${what}?${new URLSearchParams({ path })}`;
-
-const folderAddress = (path: string) => tabAddress({ tab: "files", path });
 
 const join = (folder: string, name: string) => `${folder === "/" ? "" : folder}/${name}`;
 
@@ -36,44 +36,67 @@ export function Files({ instance, isShown }: TabProps) {
     return () => void (isLeft = true);
   }, [path, isShown]);
   if (!instance.run && !instance.volume) return <Empty>No files yet. Start {instance.name} to create its volume.</Empty>;
-  return path ? <Folder instance={instance} path={path} isShown={isShown} /> : null;
+  if (!path) return null;
+  const isWriter = mayChange(instance);
+  const form = new URLSearchParams({ kind: "job", code: instance.id, path, workspace: findWorkspace(instance.workspace)?.slug ?? "" });
+  return (
+    <Folder
+      source={instance}
+      path={path}
+      linkTo={(path) => tabAddress({ tab: "files", path })}
+      tools={
+        isWriter && instance.kind !== "job" && isMe(instance.owner) && (
+          <a class="button small" href={href(`create?${form}`)}>
+            Run as job
+          </a>
+        )
+      }
+      uploads={(existing, onEnd) =>
+        isWriter && <Uploads address={fileAddress(instance.id, "", path)} folder={path} isShown={isShown} existing={existing} onEnd={onEnd} />
+      }
+    />
+  );
 }
 
-function Folder({ instance, path, isShown }: TabProps & { path: string }) {
+interface FolderProps {
+  /** An instance or a detached volume. */
+  source: { id: string; name: string };
+  path: string;
+  /** Returns the URL of the screen that shows another path. */
+  linkTo: (path: string) => string;
+  tools?: ComponentChildren;
+  uploads?: (existing: FileEntry[], onEnd: () => void) => ComponentChildren;
+}
+
+/** Lists a directory, with download links. */
+export function Folder(props: FolderProps) {
+  const { source: { id, name }, path, tools, uploads } = props;
   const files = useResource(
-    async () =>
-      (await bodyOf(api.GET("/berth/v1/instances/{id}/files/list", { params: { path: { id: instance.id }, query: { path } } }))) as Listing,
-    [instance.id, path],
+    async () => (await bodyOf(api.GET("/berth/v1/instances/{id}/files/list", { params: { path: { id }, query: { path } } }))) as Listing,
+    [id, path],
   );
   const list = files.value.value;
   return (
     <>
       <div class="tools plain">
-        <Path path={path} />
+        <Path {...props} />
         <div class="end">
+          {tools}
           <button type="button" class="small" onClick={files.refresh}>
             Refresh
           </button>
-          <a class="button small" href={fileAddress(instance.id, "", path)} download={`${path.split("/").at(-1) || instance.name}.tar`}>
+          <a class="button small" href={fileAddress(id, "", path)} download={`${path.split("/").at(-1) || name}.tar`}>
             Download directory
           </a>
         </div>
       </div>
       <Problem of={files} />
-      {mayChange(instance) && !(list && !list.entries) && (
-        <Uploads
-          address={fileAddress(instance.id, "", path)}
-          folder={path}
-          isShown={isShown}
-          existing={list?.entries ?? []}
-          onEnd={files.refresh}
-        />
-      )}
-      {list && !list.entries && <File instance={instance.id} file={list} />}
+      {!(list && !list.entries) && uploads?.(list?.entries ?? [], files.refresh)}
+      {list && !list.entries && <File instance={id} file={list} />}
       {list?.entries?.length === 0 && <Empty>This directory is empty</Empty>}
       {!!list?.entries?.length && (
         <div class="files">
-          <Table label={`Files in ${path}`} rows={inOrder(list.entries)} columns={columnsOf(instance.id, path)} idOf={({ name }) => name} />
+          <Table label={`Files in ${path}`} rows={inOrder(list.entries)} columns={columnsOf(props)} idOf={({ name }) => name} />
         </div>
       )}
       {list?.truncated && <p class="soft">Some files aren't shown. Download the directory to get them all.</p>}
@@ -83,13 +106,16 @@ function Folder({ instance, path, isShown }: TabProps & { path: string }) {
 
 const isFolder = ({ type, target_type }: FileEntry) => (target_type ?? type) === "directory";
 
-const inOrder = (entries: FileEntry[]) => [...entries.filter(isFolder), ...entries.filter((entry) => !isFolder(entry))];
+/** Directories come first, and hidden files last. */
+const rank = (entry: FileEntry) => (entry.name.startsWith(".") ? 2 : 0) + (isFolder(entry) ? 0 : 1);
 
-const columnsOf = (instance: string, folder: string): Column<FileEntry>[] => [
+const inOrder = (entries: FileEntry[]) => entries.toSorted((a, b) => rank(a) - rank(b));
+
+const columnsOf = (folder: FolderProps): Column<FileEntry>[] => [
   {
     title: "Name",
     sort: ({ name }) => name.toLowerCase(),
-    cell: (entry) => <Name instance={instance} path={join(folder, entry.name)} entry={entry} />,
+    cell: (entry) => <Name folder={folder} entry={entry} />,
   },
   {
     title: "Size",
@@ -101,12 +127,13 @@ const columnsOf = (instance: string, folder: string): Column<FileEntry>[] => [
   { title: "Mode", cell: ({ mode }) => <code>{mode}</code>, align: "right", priority: 3 },
 ];
 
-function Name({ instance, path, entry }: { instance: string; path: string; entry: FileEntry }) {
+function Name({ folder, entry }: { folder: FolderProps; entry: FileEntry }) {
+  const path = join(folder.path, entry.name);
   const target = entry.target && <span class="soft"> → {entry.target}</span>;
   if (isFolder(entry)) {
     return (
       <>
-        <a href={folderAddress(path)}>{entry.name}/</a>
+        <a href={folder.linkTo(path)}>{entry.name}/</a>
         {target}
       </>
     );
@@ -121,7 +148,7 @@ function Name({ instance, path, entry }: { instance: string; path: string; entry
     );
   return (
     <>
-      <a href={fileAddress(instance, "/content", path)} download={entry.name} title={`Download ${entry.name}`}>
+      <a href={fileAddress(folder.source.id, "/content", path)} download={entry.name} title={`Download ${entry.name}`}>
         {entry.name}
       </a>
       {target}
@@ -139,15 +166,15 @@ const File = ({ instance, file }: { instance: string; file: Listing }) => (
 );
 
 /** The path with a link for each folder above. */
-function Path({ path }: { path: string }) {
+function Path({ path, linkTo }: FolderProps) {
   const names = path.split("/").filter(Boolean);
   return (
     <nav class="path" aria-label="Path">
-      <a href={folderAddress("/")}>/</a>
+      <a href={linkTo("/")}>/</a>
       {names.map((name, at) => (
         <a
           key={at}
-          href={folderAddress(`/${names.slice(0, at + 1).join("/")}`)}
+          href={linkTo(`/${names.slice(0, at + 1).join("/")}`)}
           aria-current={at === names.length - 1 ? "page" : undefined}
         >
           {name}

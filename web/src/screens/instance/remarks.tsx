@@ -9,6 +9,7 @@ import { cores, listOf, percent, size, span, when } from "../../format";
 import { mayChange } from "../../me";
 import type { Instance, QueueEntry } from "../../model";
 import { clause, sentence } from "./events";
+import { ContinueElsewhere } from "./restore";
 
 /** Reasons of a running instance about which the sentence says all. */
 const usualReasons = ["running", "stopping", "node_unreachable"];
@@ -31,6 +32,7 @@ export function Remarks({ instance, queue, onChange }: RemarksProps) {
     <div class="remarks">
       {hasProblem && <p class="warn">{sentence(instance.cause ?? instance.message, instance)}</p>}
       {instance.status === "PENDING" && instance.advice && <p class="soft">{about(instance, instance.advice)}</p>}
+      <ContinueElsewhere instance={instance} />
       {remedy && mayChange(instance) && (
         <div class="buttons">
           <GiveMore instance={instance} onChange={onChange} /> <Command text={about(instance, remedy.command)} />

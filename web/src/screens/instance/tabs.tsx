@@ -6,6 +6,7 @@ import { Command } from "../../components/copy";
 import { mayChange, mayRead, mayReadLog } from "../../me";
 import type { Instance } from "../../model";
 import { query, url } from "../../router";
+import { Backups } from "./backups";
 import { copyCommand, Files } from "./files";
 import { History } from "./history";
 import { Logs } from "./logs";
@@ -42,6 +43,13 @@ const tabs: Tab[] = [
     staysOpen: true,
   },
   { name: "files", title: "Files", view: Files, command: copyCommand, isHidden: (instance) => !mayRead(instance), staysOpen: true },
+  {
+    name: "backups",
+    title: "Backups",
+    view: Backups,
+    command: (instance) => berth("volume backups", instance),
+    isHidden: (instance) => !mayRead(instance) || !(instance.volume || instance.run),
+  },
   { name: "metrics", title: "Metrics", view: Metrics, command: ({ resources }) => (resources.gpu_count ? "berth top" : undefined) },
   { name: "history", title: "History", view: History, command: (instance) => berth("get", instance) },
 ];

@@ -113,7 +113,7 @@ function replaced(entries: Entry[], existing: FileEntry[]): string[] {
 }
 
 /** A button that opens the browser's window for the choice of files. */
-function FileButton({ text, isFolder, onChoose }: { text: string; isFolder?: boolean; onChoose: (entries: Entry[]) => void }) {
+export function FileButton({ text, isFolder, onChoose }: { text: string; isFolder?: boolean; onChoose: (entries: Entry[]) => void }) {
   const input = useRef<HTMLInputElement>(null);
   const change = () => {
     onChoose(fromInput(input.current!));

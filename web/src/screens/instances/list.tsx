@@ -64,6 +64,11 @@ export function List({ kind }: { kind: Kind }) {
   return (
     <>
       <Head title={all ? titleOf(counts, noun, workspace) : title} sentence={isLoading ? <Skeleton width={300} /> : sentence}>
+        {kind === "job" && !!all?.length && (
+          <a class="button" href={href("compare")}>
+            Compare
+          </a>
+        )}
         {isWriter && (
           <a class="button primary" href={href(form ? `create?${form}` : "create")}>
             {create}

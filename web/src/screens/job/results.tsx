@@ -1,10 +1,12 @@
 // The results of a single job: its metrics with their curves, and its files.
 import { useSignal } from "@preact/signals";
+import { HelpLink } from "../../components/help-link";
 import { Skeleton, Problem } from "../../components/placeholders";
 import { Section } from "../../components/sections";
 import { bytes, count } from "../../format";
 import type { Instance } from "../../model";
 import { colour } from "../../people";
+import { href } from "../../router";
 import { Chart } from "./chart";
 import { isLive, readMetrics, useMetrics } from "./data";
 import { formatMetric, formatNumber, hasDiverged, importanceOf, type Metric, type Report, titleOf } from "./metrics";
@@ -34,6 +36,11 @@ export function JobResults({ job }: { job: Instance }) {
           {showsAll.value ? "Show less" : "Show all"}
         </button>
       )}
+      {metrics.length > 0 && (
+        <a class="button small" href={href(`compare?jobs=${job.id}`)}>
+          Compare
+        </a>
+      )}
       {(hasOnlyDisk || !!report?.file_count || (job.latest_run?.attempt ?? 0) > 1) && (
         <a class="button small" href={`/berth/v1/instances/${job.id}/results`} download={`${job.name}-results.tar`}>
           Download results
@@ -50,7 +57,7 @@ export function JobResults({ job }: { job: Instance }) {
       {report && !metrics.length && !report.problem && (
         <p class="soft">
           {isLive(job) ? "No metrics yet" : "No metrics"}. Write lines like <code>{`{"step": 100, "loss": 0.31}`}</code> to{" "}
-          <code>$BERTH_RESULTS/metrics.json</code> to chart them here.
+          <code>$BERTH_RESULTS/metrics.json</code> to chart them here. <HelpLink to="users/metrics" />
         </p>
       )}
       {withCurves.length > 0 && (

@@ -24,7 +24,8 @@ export function Curves({ view }: { view: SweepView }) {
   const { shown, total, scale } = useMemo(() => {
     const all = runs.filter(curveOf).sort(byMerit);
     const every = hasCurves ? Math.ceil(all.length / mostLines) : Math.ceil(all.length / 1000);
-    const shown = all.filter(({ kind }, at) => at % every === 0 || kind === "running").reverse();
+    const extremes = [all.at(-1), all.findLast((run) => !isBad(run, goal.name)), all.find((run) => isBad(run, goal.name))];
+    const shown = all.filter((run, at) => at % every === 0 || run.kind === "running" || extremes.includes(run)).reverse();
     const sound = shown.filter((run) => !isBad(run, goal.name));
     const scale = scaleOf((sound.length ? sound : shown).map((run) => curveOf(run)!.values));
     return { shown, total: all.length, scale: widenScale(scale, curveOf(best)?.values ?? []) };

@@ -11,7 +11,7 @@ import { now } from "../../live";
 import { mayReadResults, me } from "../../me";
 import type { Instance } from "../../model";
 import type { Resource } from "../../resource";
-import { query, setQuery } from "../../router";
+import { href, query, setQuery } from "../../router";
 import { Remarks } from "../instance/remarks";
 import { AgainButton } from "../job/again";
 import { isLive } from "../job/data";
@@ -56,6 +56,11 @@ export function Sweep({ array, resource }: { array: Instance; resource: Resource
         {reports.some(({ file_count }) => file_count) && (
           <a class="button" href={`/berth/v1/instances/${array.id}/results`} download={`${array.name}-results.tar`}>
             Download results
+          </a>
+        )}
+        {name && (
+          <a class="button" href={href(`compare?jobs=${array.id}`)}>
+            Compare
           </a>
         )}
         <Lifecycle instance={array} onChange={resource.refresh} />

@@ -1,0 +1,28 @@
+// The docs, as help.mjs rendered them at build time.
+import { useLayoutEffect } from "preact/hooks";
+import { ApiError } from "../../api";
+import { Problem, Skeleton } from "../../components/placeholders";
+import { directory } from "../../help.gen";
+import { useResource } from "../../live";
+import { href, path, url } from "../../router";
+
+async function readPage(name: string): Promise<string> {
+  const response = await fetch(href(`${directory}/${encodeURIComponent(name.replaceAll("/", "."))}.html`)).catch(() => undefined);
+  if (response?.ok) return response.text();
+  throw new ApiError("Couldn't load this page. If berth was just upgraded, reload.", "not_found");
+}
+
+export function Help() {
+  const name = path.value.slice(1).join("/") || "README";
+  const page = useResource(() => readPage(name), [name]);
+  const html = page.value.value;
+  const { hash } = url.value;
+  useLayoutEffect(() => document.getElementById(hash.slice(1))?.scrollIntoView(), [html, hash]);
+  return (
+    <>
+      <p class="crumb">{name !== "README" && <a href={href("help")}>All help topics</a>}</p>
+      <Problem of={page} />
+      {html ? <article class="help" dangerouslySetInnerHTML={{ __html: html }} /> : !page.error.value && <Skeleton width={320} />}
+    </>
+  );
+}

@@ -1,0 +1,192 @@
+// The Backups tab: list an instance's backups, browse their files, and restore one.
+import { useSignal } from "@preact/signals";
+import { useEffect } from "preact/hooks";
+import { api, ApiError, bodyOf, listAll } from "../../api";
+import { Action } from "../../components/controls";
+import { HelpLink } from "../../components/help-link";
+import { Empty, Problem, Skeleton } from "../../components/placeholders";
+import { Time } from "../../components/time";
+import { readVolume } from "../../data";
+import { percent, size, when } from "../../format";
+import { eventsOf, useResource } from "../../live";
+import { mayChange } from "../../me";
+import type { Backup, Instance, Volume } from "../../model";
+import { query } from "../../router";
+import { Folder } from "./files";
+import { Restore } from "./restore";
+import { tabAddress, type TabProps } from "./tab";
+
+export function Backups({ instance }: TabProps) {
+  const { id } = instance;
+  const follows = { changedBy: eventsOf("volume.", "backup.", "instance.restored"), polls: true };
+  const backups = useResource(
+    () => listAll<Backup>((page) => api.GET("/berth/v1/volumes/{id}/backups", { params: { path: { id }, query: page } })),
+    [id],
+    follows,
+  );
+  const volumes = useResource(
+    () =>
+      listAll<Volume>((page) =>
+        api.GET("/berth/v1/volumes", { params: { query: { workspace: instance.workspace, instance: id, detached: true, ...page } } }),
+      ),
+    [id],
+    follows,
+  );
+  const all = backups.value.value?.toReversed();
+  const earlier = volumes.value.value?.filter(({ purging, shows_backup }) => !purging && !shows_backup) ?? [];
+  const isRunning = !!all?.some(({ phase }) => phase === "open");
+  useRefresh(backups.refresh, isRunning);
+
+  const browsed = all?.find((backup) => backup.id === query("backup"));
+  const browsedVolume = earlier.find((volume) => volume.id === query("volume"));
+  if (browsed) return <BackupFiles key={browsed.id} instance={instance} backup={browsed} />;
+  if (browsedVolume) return <EarlierFiles volume={browsedVolume} />;
+  const backUp = () => bodyOf(api.POST("/berth/v1/volumes/{id}/backups", { params: { path: { id } } })).then(backups.refresh);
+  return (
+    <div class="backups">
+      <div class="tools plain">
+        <p class="soft">
+          Browse a backup to download a file, or restore it to get all files back. <HelpLink to="users/volumes#back-up-and-restore" />
+        </p>
+        {mayChange(instance) && instance.volume && (
+          <div class="end">
+            <Action small disabled={isRunning} run={backUp}>
+              Back up now
+            </Action>
+          </div>
+        )}
+      </div>
+      <Problem of={backups.error.value ? backups : volumes} />
+      {!all && !backups.error.value && <Skeleton width="60%" />}
+      {all?.length === 0 && <Empty>No backups yet</Empty>}
+      <ul class="entries" aria-label="Backups">
+        {all?.map((backup) => <BackupEntry key={backup.id} instance={instance} backup={backup} />)}
+        {earlier.map((volume) => <VolumeEntry key={volume.id} volume={volume} />)}
+      </ul>
+    </div>
+  );
+}
+
+/** Refreshes every second while isActive, since progress causes no events. */
+function useRefresh(refresh: () => unknown, isActive: boolean) {
+  useEffect(() => {
+    const timer = isActive ? setInterval(refresh, 1000) : undefined;
+    return () => clearInterval(timer);
+  }, [refresh, isActive]);
+}
+
+/** Returns why a backup can't be read right now, if anything. */
+function obstacleOf({ phase, problem, is_unreachable }: Backup): string | undefined {
+  if (phase === "open") return "In progress";
+  if (problem) return `Damaged: ${problem}`;
+  return is_unreachable ? "Its backup node is unreachable" : undefined;
+}
+
+function BackupEntry({ instance, backup }: { instance: Instance; backup: Backup }) {
+  const obstacle = obstacleOf(backup);
+  return (
+    <li>
+      <span class="two-lines">
+        <b>{when(backup.created_at)}</b>
+        <small>
+          <Time at={backup.created_at} />, {obstacle ?? size(backup.data_mib)}
+          {backup.is_of_detached && ", from before a restore"}
+        </small>
+      </span>
+      {!obstacle && mayChange(instance) && (
+        <span class="buttons">
+          <a class="button small" href={tabAddress({ tab: "backups", backup: backup.id })}>
+            Browse
+          </a>
+          <RestoreButton instance={instance} backup={backup} />
+        </span>
+      )}
+    </li>
+  );
+}
+
+const VolumeEntry = ({ volume }: { volume: Volume }) => (
+  <li>
+    <span class="two-lines">
+      <b>Files from before a restore</b>
+      <small>{volume.purge_at ? `Kept until ${when(volume.purge_at)}` : "Kept until you delete them"}</small>
+    </span>
+    <a class="button small" href={tabAddress({ tab: "backups", volume: volume.id })}>
+      Browse old files
+    </a>
+  </li>
+);
+
+function RestoreButton({ instance, backup }: { instance: Instance; backup: Backup }) {
+  const isOpen = useSignal(false);
+  if (instance.array) return null; // array tasks can't start from a backup
+  return (
+    <>
+      <button type="button" class="small" onClick={() => (isOpen.value = true)}>
+        Restore…
+      </button>
+      {isOpen.value && <Restore instance={instance} backup={backup} onClose={() => (isOpen.value = false)} />}
+    </>
+  );
+}
+
+const BackLink = () => (
+  <a class="link" href={tabAddress({ tab: "backups" })}>
+    ← All backups
+  </a>
+);
+
+/** The server restores the backup to a temporary, read-only volume first. */
+function BackupFiles({ instance, backup }: { instance: Instance; backup: Backup }) {
+  const opened = useSignal("");
+  const read = async () => {
+    opened.value ||= (await bodyOf(api.POST("/berth/v1/backups/{id}/show", { params: { path: { id: backup.id } } }))).id!;
+    const found = await readVolume(opened.value);
+    if (found) return found;
+    opened.value = "";
+    throw new ApiError("Couldn't open this backup. The History tab may say why.", "conflict");
+  };
+  const resource = useResource(read, [backup.id]);
+  const volume = resource.value.value;
+  const { data_mib = 0, received_mib = 0 } = volume?.incoming ?? {};
+  useRefresh(resource.refresh, !!volume?.incoming && !resource.error.value);
+  return (
+    <div class="backups">
+      <div class="tools plain">
+        <BackLink />
+        <b>Backup from {when(backup.created_at)}</b>
+        <div class="end">
+          <RestoreButton instance={instance} backup={backup} />
+        </div>
+      </div>
+      <Problem of={resource} />
+      {volume && !volume.incoming ? (
+        <VolumeFolder volume={volume} />
+      ) : (
+        !resource.error.value && <p role="status">Opening the backup ({percent(received_mib / (data_mib || 1))})</p>
+      )}
+    </div>
+  );
+}
+
+function EarlierFiles({ volume: { id } }: { volume: Volume }) {
+  const resource = useResource(() => readVolume(id), [id]); // lists omit start_dir
+  return (
+    <div class="backups">
+      <div class="tools plain">
+        <BackLink />
+        <b>Files from before a restore</b>
+      </div>
+      <Problem of={resource} />
+      {resource.value.value && <VolumeFolder volume={resource.value.value} />}
+    </div>
+  );
+}
+
+const VolumeFolder = ({ volume }: { volume: Volume }) => (
+  <Folder
+    source={{ id: volume.id, name: volume.instance_name }}
+    path={query("path") || volume.start_dir || "/"}
+    linkTo={(path) => tabAddress({ tab: "backups", ...(query("backup") ? { backup: query("backup") } : { volume: volume.id }), path })}
+  />
+);
