@@ -121,6 +121,23 @@ func TestSaveAndRestore(t *testing.T) {
 	}
 }
 
+func TestHeaderListsKeysOfAllSecrets(t *testing.T) {
+	c := newFakeCluster(t, "c1")
+	sealed := func(key string) model.SealedSecret { return model.SealedSecret{KeyID: key, Ciphertext: []byte{1}} }
+	c.create(t, "a")
+	for _, cmd := range []state.Command{
+		&state.SetSecret{Workspace: "w0", Name: "A", Value: sealed("k2")},
+		&state.SetSecret{Workspace: "w0", Name: "A", Value: sealed("k3")},
+		&state.UpdateCluster{Bucket: &model.Bucket{URL: "https://s3.example.com/lab", SecretKey: sealed("k4")}},
+		&state.AddTarget{ID: "t", Destination: model.Destination{Service: "webhook", URL: sealed("k5"), SigningSecret: new(sealed("k6"))}},
+	} {
+		c.mustPropose(t, cmd, state.Caller{Principal: "root", Role: model.RoleClusterAdmin})
+	}
+	if head, err := snapshotfile.Verify(bytes.NewReader(c.save(t))); err != nil || strings.Join(head.Keys, " ") != "k1 k2 k3 k4 k5 k6" {
+		t.Errorf("the header lists the keys %v, %v", head.Keys, err)
+	}
+}
+
 // A failed restore changes nothing and leaves no parts of the snapshot in the state.
 func TestRestoreBrokenOff(t *testing.T) {
 	c := newFakeCluster(t, "c1")
