@@ -1,0 +1,150 @@
+// Package keyset encrypts and signs data with a set of keys. The output names its key, so it stays valid when a newer key
+// is added. Both output formats are stored: see docs/internals/formats.md before you change them.
+package keyset
+
+import (
+	"crypto/aes"
+	"crypto/cipher"
+	"crypto/hkdf"
+	"crypto/hmac"
+	"crypto/sha256"
+	"encoding/hex"
+	"errors"
+	"fmt"
+	"regexp"
+	"slices"
+	"strings"
+)
+
+const (
+	// SecretLen is the length of Key.Secret, for AES-256.
+	SecretLen = 32
+	// MaxOverhead is the most that Seal adds to its input: the header, the nonce and the tag.
+	MaxOverhead = 2 + maxIDLen + 12 + 16
+
+	maxIDLen     = 32
+	sealedFormat = 1
+)
+
+// ErrInvalid reports data that's malformed, was modified, or was made for another purpose.
+var ErrInvalid = errors.New("authentication failed")
+
+// UnknownKeyError is the ID of a key that isn't in the set. The ID comes from unauthenticated data.
+type UnknownKeyError string
+
+func (e UnknownKeyError) Error() string { return fmt.Sprintf("key %q isn't in secret.key", string(e)) }
+
+// Key is a secret with a public ID.
+type Key struct {
+	ID     string // see IsValidID
+	Secret []byte
+}
+
+var idPattern = regexp.MustCompile(fmt.Sprintf(`^[A-Za-z0-9]{1,%d}$`, maxIDLen))
+
+// IsValidID reports whether id fits both output formats: 1 to 32 ASCII letters and digits.
+func IsValidID(id string) bool { return idPattern.MatchString(id) }
+
+// MAC returns the HMAC-SHA-256 of data. The caller must record the key's ID.
+func (k Key) MAC(data []byte) []byte {
+	mac := hmac.New(sha256.New, k.Secret)
+	mac.Write(data)
+	return mac.Sum(nil)
+}
+
+// Sign returns "ID_MAC", with the MAC in hex. Equal data gives equal signatures.
+func (k Key) Sign(data string) string { return k.ID + "_" + hex.EncodeToString(k.MAC([]byte(data))) }
+
+// AEAD returns AES-256-GCM that puts a random 12-byte nonce before the ciphertext. The caller must record the key's ID.
+func (k Key) AEAD() cipher.AEAD {
+	return must(cipher.NewGCMWithRandomNonce(must(aes.NewCipher(k.Secret))))
+}
+
+// must is for calls that fail only with a wrong key length.
+func must[T any](value T, err error) T {
+	if err != nil {
+		panic(err)
+	}
+	return value
+}
+
+// Set has at least one key, oldest first. The newest key encrypts and signs, and all keys decrypt and verify.
+type Set []Key
+
+// Source provides the cluster's keys.
+type Source interface {
+	// DeriveKeys returns the keys for a purpose, which are the same on all servers.
+	DeriveKeys(purpose string) Set
+}
+
+// DeriveKeys returns a set with the same IDs, and secrets that reveal nothing about those of s or of other purposes.
+func (s Set) DeriveKeys(purpose string) Set {
+	derived := make(Set, len(s))
+	for i, k := range s {
+		derived[i] = Key{k.ID, must(hkdf.Key(sha256.New, k.Secret, nil, "berth "+purpose, SecretLen))}
+	}
+	return derived
+}
+
+// Newest returns the key for new data.
+func (s Set) Newest() Key { return s[len(s)-1] }
+
+// Oldest returns the key for identities, such as an SSH host key, which must not change when a key is added.
+func (s Set) Oldest() Key { return s[0] }
+
+// Find returns the key with an ID, or an UnknownKeyError. A malformed ID gives ErrInvalid.
+func (s Set) Find(id string) (Key, error) {
+	if i := slices.IndexFunc(s, func(k Key) bool { return k.ID == id }); i >= 0 {
+		return s[i], nil
+	}
+	if !IsValidID(id) {
+		return Key{}, ErrInvalid
+	}
+	return Key{}, UnknownKeyError(id)
+}
+
+// Verify checks a result of Key.Sign in constant time, with the key that it names.
+func (s Set) Verify(data, signature string) error {
+	id, _, hasID := strings.Cut(signature, "_")
+	if !hasID {
+		return ErrInvalid
+	}
+	key, err := s.Find(id)
+	if err == nil && !hmac.Equal([]byte(signature), []byte(key.Sign(data))) {
+		return ErrInvalid
+	}
+	return err
+}
+
+// Seal encrypts plaintext with the newest key and AES-256-GCM. The result is a header (the format, the length of the key's
+// ID, and the ID), a random nonce, the ciphertext and the tag. The tag also covers the header and context.
+//
+// Seal overwrites buffer, which may be nil or plaintext itself, and allocates unless it has room for the result.
+func (s Set) Seal(buffer, plaintext []byte, context string) []byte {
+	key := s.Newest()
+	header := append([]byte{sealedFormat, byte(len(key.ID))}, key.ID...) // #nosec G115 -- at most maxIDLen
+	out := slices.Grow(buffer[:0], len(plaintext)+MaxOverhead)[:len(header)+len(plaintext)]
+	copy(out[len(header):], plaintext)
+	copy(out, header)
+	return key.AEAD().Seal(out[:len(header)], nil, out[len(header):], append(header, context...))
+}
+
+// Open decrypts a result of Seal with the key that it names.
+func (s Set) Open(sealed []byte, context string) ([]byte, error) {
+	if len(sealed) > 0 && sealed[0] != sealedFormat {
+		return nil, fmt.Errorf("unknown encryption format %d (corrupt, or written by a newer berthd)", sealed[0])
+	}
+	if len(sealed) < 2 || len(sealed) < 2+int(sealed[1]) {
+		return nil, ErrInvalid
+	}
+	header := sealed[:2+int(sealed[1])]
+	key, err := s.Find(string(header[2:]))
+	if err != nil {
+		return nil, err
+	}
+	plaintext, err := key.AEAD().Open(nil, nil, sealed[len(header):], slices.Concat(header, []byte(context)))
+	if err != nil {
+		return nil, ErrInvalid
+	}
+	return plaintext, nil
+}
