@@ -36,8 +36,6 @@ type Cluster interface {
 	Seal(model.Secret) (model.SealedSecret, error)
 	// Open decrypts a secret that Seal has encrypted.
 	Open(model.SealedSecret) (model.Secret, error)
-	// DeriveStorageKey returns a key for the stores of backups.
-	DeriveStorageKey(purpose string) []byte
 	// Missing returns those of the given encryption keys (see Seal) that this server lacks, and the file that should
 	// contain them.
 	Missing(keys []string) (missing []string, file string)

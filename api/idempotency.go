@@ -3,13 +3,12 @@ package api
 import (
 	"bytes"
 	"context"
-	"crypto/aes"
-	"crypto/cipher"
 	"crypto/hmac"
 	"crypto/sha256"
 	"encoding/base64"
 	"encoding/hex"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"hash"
 	"io"
@@ -20,6 +19,7 @@ import (
 	"github.com/danielgtaylor/huma/v2"
 
 	"berth/api/access"
+	"berth/internal/keyset"
 	"berth/model"
 	"berth/state"
 )
@@ -121,21 +121,19 @@ func canonicalJSON(body []byte) []byte {
 	return out
 }
 
-// answerCipher returns the cipher for the stored answer to a request. Its key depends on three things:
+const answerPurpose = "stored answer "
+
+// answerKeys returns the keys for the stored answer to a request. They depend on three things:
 //   - the keyring, so that the log and snapshots don't reveal the answer
 //   - the client's Idempotency-Key, which no server stores
 //   - the caller with the credential, so that a weaker credential of the same user can't get the answer by guessing
 //     the Idempotency-Key
-func (v *View) answerCipher(i *idempotency) (cipher.AEAD, error) {
-	key := hmac.New(sha256.New, v.Service.Cluster.SessionKey())
-	if err := json.NewEncoder(key).Encode([]any{"stored answer", i.scope, []byte(i.clientKey), v.Caller}); err != nil {
-		return nil, fmt.Errorf("derive key for stored response: %w", err)
-	}
-	block, err := aes.NewCipher(key.Sum(nil))
+func (v *View) answerKeys(i *idempotency) (keyset.Set, error) {
+	request, err := json.Marshal([]any{i.scope, []byte(i.clientKey), v.Caller})
 	if err != nil {
 		return nil, fmt.Errorf("derive key for stored response: %w", err)
 	}
-	return cipher.NewGCMWithRandomNonce(block)
+	return v.Service.Cluster.DeriveKeys(answerPurpose + string(request)), nil
 }
 
 // proposeWithAnswer proposes a command, and stores an answer for repetitions of the request. For a repeated request,
@@ -145,18 +143,23 @@ func (v *View) proposeWithAnswer(ctx context.Context, i *idempotency, cmd state.
 	if err != nil {
 		return state.Result{}, nil, err
 	}
-	aead, err := v.answerCipher(i)
+	keys, err := v.answerKeys(i)
 	if err != nil {
 		return state.Result{}, nil, err
 	}
-	key.Answer = base64.RawStdEncoding.EncodeToString(aead.Seal(nil, nil, answer, nil))
+	key.Answer = base64.RawStdEncoding.EncodeToString(keys.Seal(nil, answer, ""))
 	res, err := v.propose(ctx, cmd, key)
 	// If the command of the first request reaches the leader twice, the result is a replay without a stored answer.
 	if err != nil || res.Answer == "" {
 		return res, answer, err
 	}
 	sealed, _ := base64.RawStdEncoding.DecodeString(res.Answer) // Open refuses a damaged text
-	if answer, err = aead.Open(nil, nil, sealed, nil); err != nil {
+	answer, err = keys.Open(sealed, "")
+	if unknown, ok := errors.AsType[keyset.UnknownKeyError](err); ok {
+		return res, nil, model.Errorf(model.CodeIdempotencyKeyReused,
+			"can't decrypt the stored response for this Idempotency-Key: %v", unknown).Advise("Use a new Idempotency-Key")
+	}
+	if err != nil {
 		return res, nil, model.Errorf(model.CodeIdempotencyKeyReused,
 			"this Idempotency-Key was used with different credentials in the last 24h").Advise("Use a new Idempotency-Key")
 	}

@@ -15,7 +15,7 @@ import (
 // Catalog is the content of a store, for somebody who has no cluster.
 type Catalog[T any] struct {
 	Items      []T
-	Unreadable int // number of further items, which are damaged or belong to another key
+	Unreadable []error // one for each further item, which is damaged or needs another key
 }
 
 // StoredBackup is a complete backup in a store.
@@ -62,8 +62,8 @@ func FindSnapshots(ctx context.Context, store model.ObjectStore, keys Keys) (Cat
 	found, err := readCatalog(ctx, store, snapshotsFolder, "*/*/"+streamHead, func(name string) (Snapshot, error) {
 		s := Snapshot{folder: path.Dir(name)}
 		data, err := folder.get(ctx, name)
-		if err == nil {
-			err = json.Unmarshal(data, &s)
+		if err == nil && (json.Unmarshal(data, &s) != nil || s.Format != formatVersion) {
+			err = formatError(s.folder, s.Format)
 		}
 		return s, err
 	})
@@ -95,7 +95,7 @@ func readCatalog[T any](ctx context.Context, store model.ObjectStore, folder, pa
 	for _, name := range names {
 		switch item, err := read(name); {
 		case errors.Is(err, ErrDamaged):
-			c.Unreadable++
+			c.Unreadable = append(c.Unreadable, err)
 		case err != nil:
 			return c, err
 		default:

@@ -106,7 +106,7 @@ func (d *deletion) spareNamedChunks(ctx context.Context, backupID string, names 
 	if !slices.Equal(names, []string{markerName}) {
 		err = ErrDamaged
 	}
-	spare := func(e entry) { delete(d.garbage, storedChunk{d.backups.numberOf(e.storedBy), d.idOf(e.sum)}) }
+	spare := func(e entry) { delete(d.garbage, storedChunk{d.backups.numberOf(e.storedBy), e.id}) }
 	for _, name := range names {
 		if sum, isHead := strings.CutPrefix(name, headPrefix); isHead {
 			if _, err = d.readList(ctx, Ref{backupID, sum}, spare); err != nil {

@@ -3,7 +3,6 @@ package backupstore
 import (
 	"bytes"
 	"context"
-	"crypto/sha256"
 	"errors"
 	"io"
 	"strings"
@@ -11,15 +10,11 @@ import (
 	"testing"
 
 	"berth/internal/chunks"
+	"berth/internal/keyset/keysettest"
 	"berth/model"
 )
 
-type testKeys string
-
-func (k testKeys) DeriveStorageKey(purpose string) []byte {
-	key := sha256.Sum256([]byte(string(k) + purpose))
-	return key[:]
-}
+var testKeys = keysettest.New
 
 var errUnreachable = model.Errorf(model.CodeUnavailable, "unreachable")
 

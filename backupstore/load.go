@@ -84,7 +84,7 @@ func (v *Volume) readChunks(ctx context.Context, backupID string, h *head, isNee
 	err := v.readEntries(ctx, backupID, h, func(e entry) error {
 		if isNeeded(e) {
 			d := &download{entry: e}
-			d.done.Go(func() { d.data, d.err = v.get(ctx, chunkName(e.storedBy, v.idOf(e.sum))) })
+			d.done.Go(func() { d.data, d.err = v.get(ctx, chunkName(e.storedBy, e.id)) })
 			queue = append(queue, d)
 		}
 		return shortenQueue(parallelRequests - 1)
@@ -101,7 +101,7 @@ const checkedChunks = 16
 // Check reads the list of a backup, makes sure that all its chunks exist, and reads a few random ones.
 func (v *Volume) Check(ctx context.Context, ref Ref) error {
 	index := newChunkIndex()
-	h, err := v.readList(ctx, ref, func(e entry) { index.set(v.idOf(e.sum), e.storedBy, false) })
+	h, err := v.readList(ctx, ref, func(e entry) { index.set(e.id, e.storedBy, false) })
 	if err != nil {
 		return err
 	}

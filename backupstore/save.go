@@ -89,7 +89,7 @@ func (s *saver) readBase(ctx context.Context) error {
 	_, err := s.volume.readList(ctx, s.Base, func(e entry) {
 		if e.storedBy < s.ID { // Delete relies on this order if a list is damaged
 			s.sums.Set(e.index, e.sum)
-			s.index.set(s.volume.idOf(e.sum), e.storedBy, false)
+			s.index.set(e.id, e.storedBy, false)
 		}
 	})
 	if err != nil && model.CodeOf(err) != model.CodeUnavailable {
@@ -100,6 +100,7 @@ func (s *saver) readBase(ctx context.Context) error {
 }
 
 // findStoredChunks adds the chunks of earlier attempts to the index, and removes missing chunks from the base.
+// Chunks of an older key have other names, so they count as missing: a backup never depends on two keys.
 func (s *saver) findStoredChunks(ctx context.Context) error {
 	err := s.volume.listChunks(ctx, maxChunksOfVolume(s.SizeMiB), func(storedBy string, id objectID, bytes int64) error {
 		if storedBy != s.ID || bytes == 0 {
@@ -224,7 +225,8 @@ func (s *saver) confirmChunks(ctx context.Context) error {
 
 // writeList writes the head last, so a backup with a head is complete.
 func (s *saver) writeList(ctx context.Context) (Saved, error) {
-	h := &head{Format: formatVersion, Description: s.Description, CompletedAt: time.Now().UTC().Truncate(time.Second), Parts: []string{}}
+	h := &head{Format: formatVersion, KeyID: s.volume.names.Newest().ID, Description: s.Description,
+		CompletedAt: time.Now().UTC().Truncate(time.Second), Parts: []string{}}
 	if err := s.writeParts(ctx, h); err != nil {
 		return Saved{}, err
 	}
@@ -250,7 +252,7 @@ func (s *saver) writeParts(ctx context.Context, h *head) error {
 		if index >= s.SizeMiB {
 			return fmt.Errorf("volume is smaller than its last backup: %w", chunks.ErrInvalid)
 		}
-		part = entry{index, sum, s.index.storedBy(s.volume.idOf(sum))}.appendTo(part)
+		part = entry{index: index, sum: sum, storedBy: s.index.storedBy(s.volume.idOf(sum))}.appendTo(part)
 		if h.DataMiB++; h.DataMiB%entriesPerPart == 0 {
 			if err := putPart(); err != nil {
 				return err

@@ -4,10 +4,6 @@ package backupstore
 
 import (
 	"context"
-	"crypto/aes"
-	"crypto/cipher"
-	"crypto/hmac"
-	"crypto/sha256"
 	"encoding/hex"
 	"errors"
 	"fmt"
@@ -17,6 +13,7 @@ import (
 	"github.com/klauspost/compress/zstd"
 
 	"berth/internal/chunks"
+	"berth/internal/keyset"
 	"berth/model"
 )
 
@@ -25,32 +22,32 @@ import (
 var ErrDamaged = errors.New("backup data is corrupt")
 
 // Keys is the keyring of the cluster.
-type Keys interface {
-	// DeriveStorageKey returns 32 secret bytes for a purpose, which never change.
-	DeriveStorageKey(purpose string) []byte
-}
+type Keys = keyset.Source
 
 const (
 	parallelRequests = 8
 	parallelCoders   = 4
 	maxListingTime   = 2 * time.Hour
+
+	namesPurpose   = "storage: names of "
+	objectsPurpose = "storage: objects of "
 )
 
-// sealedFolder is a folder of a store whose objects are compressed, and encrypted with the folder's own key. The methods
+// sealedFolder is a folder of a store whose objects are compressed, and encrypted with the folder's own keys. The methods
 // take names within the folder, and are safe for concurrent use.
 type sealedFolder struct {
 	store   model.ObjectStore
 	prefix  string // ends with a slash
-	nameKey []byte
-	aead    cipher.AEAD
+	names   keyset.Set
+	objects keyset.Set
 	encoder *zstd.Encoder
 	decoder *zstd.Decoder
 }
 
 func newSealedFolder(store model.ObjectStore, keys Keys, folder string) *sealedFolder {
 	return &sealedFolder{
-		store: store, prefix: folder + "/", nameKey: keys.DeriveStorageKey("names of " + folder),
-		aead: must(cipher.NewGCMWithRandomNonce(must(aes.NewCipher(keys.DeriveStorageKey("objects of " + folder))))),
+		store: store, prefix: folder + "/",
+		names: keys.DeriveKeys(namesPurpose + folder), objects: keys.DeriveKeys(objectsPurpose + folder),
 		encoder: must(zstd.NewWriter(nil, zstd.WithEncoderLevel(zstd.SpeedFastest), zstd.WithEncoderConcurrency(parallelCoders),
 			zstd.WithWindowSize(chunks.Size), zstd.WithEncoderCRC(false))),
 		decoder: must(zstd.NewReader(nil, zstd.WithDecoderConcurrency(parallelCoders), zstd.WithDecoderMaxMemory(chunks.Size))),
@@ -70,11 +67,10 @@ type objectID [16]byte
 
 func (id objectID) String() string { return hex.EncodeToString(id[:]) }
 
-func (f *sealedFolder) idOf(sum chunks.Sum) objectID {
-	mac := hmac.New(sha256.New, f.nameKey)
-	mac.Write(sum[:])
-	return objectID(mac.Sum(nil))
-}
+func objectIDOf(nameKey keyset.Key, sum chunks.Sum) objectID { return objectID(nameKey.MAC(sum[:])) }
+
+// idOf names an object of a new backup. Existing backups have their own name key: see entry.id.
+func (f *sealedFolder) idOf(sum chunks.Sum) objectID { return objectIDOf(f.names.Newest(), sum) }
 
 // decodeHex reports whether the text has filled the whole buffer.
 func decodeHex(buffer []byte, text string) bool {
@@ -87,8 +83,8 @@ func decodeHex(buffer []byte, text string) bool {
 
 // seal returns the object for at most chunks.Size bytes. The object is valid only under its name.
 func (f *sealedFolder) seal(name string, data []byte) []byte {
-	packed := f.encoder.EncodeAll(data, make([]byte, 0, f.encoder.MaxEncodedSize(len(data))+f.aead.Overhead()))
-	return f.aead.Seal(packed[:0], nil, packed, []byte(f.prefix+name))
+	packed := f.encoder.EncodeAll(data, make([]byte, 0, f.encoder.MaxEncodedSize(len(data))+keyset.MaxOverhead))
+	return f.objects.Seal(packed, packed, f.prefix+name)
 }
 
 func (f *sealedFolder) put(ctx context.Context, name string, data []byte) error {
@@ -103,8 +99,10 @@ func (f *sealedFolder) get(ctx context.Context, name string) ([]byte, error) {
 	if err != nil {
 		return nil, err
 	}
-	if data, err = f.aead.Open(nil, nil, data, []byte(f.prefix+name)); err != nil {
-		return nil, f.damageError(name, "was modified or encrypted with a different secret.key")
+	if data, err = f.objects.Open(data, f.prefix+name); errors.Is(err, keyset.ErrInvalid) {
+		return nil, f.damageError(name, "was modified")
+	} else if err != nil { // an unknown key or format counts as damage too: the store can forge both
+		return nil, f.damageError(name, "can't be decrypted: "+err.Error())
 	}
 	if data, err = f.decoder.DecodeAll(data, nil); err != nil {
 		return nil, f.damageError(name, "can't be decompressed")

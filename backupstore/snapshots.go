@@ -34,6 +34,7 @@ func OpenSnapshots(store model.ObjectStore, keys Keys) *Snapshots {
 
 // Snapshot is the head of a stored snapshot file.
 type Snapshot struct {
+	Format int                  `json:"format"`
 	ID     string               `json:"id"`
 	Header model.SnapshotHeader `json:"header"`
 	Parts  int                  `json:"parts"`
@@ -53,7 +54,8 @@ func (s *Snapshots) Save(ctx context.Context, cluster *model.Cluster, target str
 	if err != nil {
 		return err
 	}
-	data, err := json.Marshal(Snapshot{ID: id, Header: header, Parts: parts, Target: target, Claim: cmp.Or(cluster.Bucket, &model.Bucket{}).Claim.ID})
+	data, err := json.Marshal(Snapshot{Format: formatVersion, ID: id, Header: header, Parts: parts, Target: target,
+		Claim: cmp.Or(cluster.Bucket, &model.Bucket{}).Claim.ID})
 	if err != nil {
 		return err
 	}

@@ -51,7 +51,8 @@ type Description struct {
 
 // head is the root of a backup's list. Ref.Sum is the sum of its JSON.
 type head struct {
-	Format int `json:"format"`
+	Format int    `json:"format"`
+	KeyID  string `json:"key_id"` // of the key that names the chunks
 	Description
 	CompletedAt time.Time `json:"completed_at"`
 	DataMiB     int64     `json:"data_mib"`
@@ -62,7 +63,8 @@ type head struct {
 type entry struct {
 	index    int64
 	sum      chunks.Sum
-	storedBy string // id of the backup in whose folder the chunk is
+	storedBy string   // id of the backup in whose folder the chunk is
+	id       objectID // set by readEntries
 }
 
 func (e entry) appendTo(part []byte) []byte {
@@ -102,6 +104,10 @@ func formatError(id string, format int) error {
 
 // readEntries visits the entries of a list by index.
 func (v *Volume) readEntries(ctx context.Context, backupID string, h *head, visit func(entry) error) error {
+	nameKey, err := v.names.Find(h.KeyID)
+	if err != nil {
+		return fmt.Errorf("%w: can't locate the chunks of backup %s: %w", ErrDamaged, backupID, err)
+	}
 	for _, part := range h.Parts {
 		data, err := v.get(ctx, listName(backupID, part))
 		if err != nil {
@@ -112,6 +118,7 @@ func (v *Volume) readEntries(ctx context.Context, backupID string, h *head, visi
 			if !ok {
 				return v.damageError(listName(backupID, part), "has an invalid line")
 			}
+			e.id = objectIDOf(nameKey, e.sum)
 			if err := visit(e); err != nil {
 				return err
 			}

@@ -41,7 +41,7 @@ func TestStoreLearnsNothing(t *testing.T) {
 	if OpenVolume(store, testKeys("k"), "other").idOf(sum) == v.idOf(sum) {
 		t.Error("equal chunks of two volumes have equal names")
 	}
-	wantError(t, OpenVolume(store, testKeys("wrong"), "v").Check(t.Context(), ref), model.CodeInternal, "different secret.key")
+	wantError(t, OpenVolume(store, testKeys("wrong"), "v").Check(t.Context(), ref), model.CodeInternal, `key "k" isn't in secret.key`)
 }
 
 func TestDamageIsNoticed(t *testing.T) {

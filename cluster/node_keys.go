@@ -9,7 +9,6 @@ import (
 
 	"berth/cluster/keyring"
 	"berth/internal/message"
-	"berth/model"
 )
 
 // openKeys reads secret.key. Only a server without other servers creates the file.
@@ -29,14 +28,19 @@ func (c *Cluster) openKeys() (err error) {
 	return nil
 }
 
-// SessionKey returns the key that protects the sessions of browsers, 32 bytes. All servers have the
-// same key.
-func (c *Cluster) SessionKey() []byte { return c.DeriveKey(model.SessionKeyPurpose) }
+// The purposes of the cluster's identities. Others have pinned these keys, so they must not change.
+const (
+	sshHostPurpose     = "ssh host key"
+	acmeAccountPurpose = "acme account"
+)
 
 // SSHHostKey returns the host key of the cluster's SSH gateway, which is the same on all servers.
 func (c *Cluster) SSHHostKey() ed25519.PrivateKey {
-	return ed25519.NewKeyFromSeed(c.DeriveKey("ssh host key"))
+	return ed25519.NewKeyFromSeed(c.DeriveKeys(sshHostPurpose).Oldest().Secret)
 }
+
+// ACMEAccountSeed returns the secret of the cluster's ACME account, which is the same on all servers.
+func (c *Cluster) ACMEAccountSeed() []byte { return c.DeriveKeys(acmeAccountPurpose).Oldest().Secret }
 
 // AuthorityHash returns the fingerprint of the cluster's certificate authority.
 func (c *Cluster) AuthorityHash() string { return c.Authority().Hash() }

@@ -120,7 +120,7 @@ type Destination struct {
 	Service string       `json:"service" cbor:"1,keyasint" doc:"service type, e.g. slack, mailto or webhook"`
 	Address string       `json:"address" cbor:"2,keyasint" doc:"host or email address, with secrets removed"`
 	URL     SealedSecret `json:"-" cbor:"3,keyasint"`
-	// Fingerprint is a keyed hash of the URL, which is equal for equal URLs.
+	// Fingerprint is a keyed hash of the URL with the ID of its key. It's equal for equal URLs.
 	Fingerprint   string        `json:"-" cbor:"4,keyasint"`
 	SigningSecret *SealedSecret `json:"-" cbor:"5,keyasint,omitempty"` // of a webhook
 }

@@ -1,12 +1,11 @@
 package model
 
 import (
-	"crypto/hmac"
-	"crypto/sha256"
-	"encoding/hex"
 	"slices"
 	"strconv"
 	"strings"
+
+	"berth/internal/keyset"
 )
 
 // Values of the option API, which says what a container may ask berth to do. Each includes the previous one.
@@ -33,16 +32,31 @@ const (
 // RunTokenKey is the key of the run token in Assignment.Secrets. No template variable has a space in its name.
 const RunTokenKey = "run token" // #nosec G101 -- a name
 
-// SessionKeyPurpose derives the key for the credentials that aren't stored: browser sessions and run tokens.
-const SessionKeyPurpose = "browser sessions"
+const (
+	runTokenPrefix  = "berth_run_" // #nosec G101 -- a prefix
+	runTokenPurpose = "run tokens" // #nosec G101 -- a name
+)
 
-const runTokenPrefix = "berth_run_" // #nosec G101 -- a prefix
+// RunToken returns the credential for a new container of a run.
+func RunToken(keys keyset.Source, run string) Secret {
+	return NewSecret(runTokenPrefix + keys.DeriveKeys(runTokenPurpose).Newest().Sign(run))
+}
 
-// RunToken returns the credential of a run's container.
-func RunToken(sessionKey []byte, run string) Secret {
-	mac := hmac.New(sha256.New, sessionKey)
-	mac.Write([]byte(runTokenPrefix + run))
-	return NewSecret(runTokenPrefix + hex.EncodeToString(mac.Sum(nil)))
+// AllRunTokens returns every credential that a run's container may have, one per key.
+func AllRunTokens(keys keyset.Source, run string) (tokens []string) {
+	for _, key := range keys.DeriveKeys(runTokenPurpose) {
+		tokens = append(tokens, runTokenPrefix+key.Sign(run))
+	}
+	return tokens
+}
+
+// VerifyRunToken checks that token is one of AllRunTokens. It returns the errors of keyset.Set.Verify.
+func VerifyRunToken(keys keyset.Source, run, token string) error {
+	signature, isRunToken := strings.CutPrefix(token, runTokenPrefix)
+	if !isRunToken {
+		return keyset.ErrInvalid
+	}
+	return keys.DeriveKeys(runTokenPurpose).Verify(run, signature)
 }
 
 // IsRunToken reports whether a credential looks like a result of RunToken.

@@ -13,6 +13,7 @@ import (
 
 	"golang.org/x/sync/singleflight"
 
+	"berth/internal/keyset"
 	"berth/model"
 	"berth/state"
 )
@@ -59,9 +60,7 @@ type Cluster interface {
 	// Current returns a state at least as new as the leader's state at the time of the call.
 	// When there is no leader, Current returns this server's state.
 	Current(ctx context.Context) state.View
-	// SessionKey returns the key that protects the sessions of browsers, 32 bytes. All servers
-	// have the same key.
-	SessionKey() []byte
+	keyset.Source
 	// Node returns the agent of a node, or CodeUnavailable when the node can't be reached.
 	Node(id string) (model.NodeService, error)
 }
@@ -105,16 +104,14 @@ type Gate struct {
 }
 
 // New returns a gate. The caller runs Gate.Run.
-func New(c Config, api API) (*Gate, error) {
+func New(c Config, api API) *Gate {
 	c.LocalURL, c.PublicURL = cmp.Or(c.LocalURL, &url.URL{}), cmp.Or(c.PublicURL, &url.URL{})
 	g := &Gate{config: c, api: api, codes: loginCodes{startedAt: api.Now(), used: map[string]time.Time{}}}
 	g.visits.at = map[visit]time.Time{}
 	g.SetRequestsPerSecond(c.RequestsPerSecond)
 	g.webAppTransport, g.pollTransport = g.newWebAppTransport(model.PortStream), g.newWebAppTransport(model.PortPoll)
-	if api.Cluster == nil {
-		return g, nil
+	if api.Cluster != nil {
+		g.sealer = sealer{api.Cluster.DeriveKeys(sealerPurpose)}
 	}
-	var err error
-	g.sealer, err = newSealer(api.Cluster.SessionKey())
-	return g, err
+	return g
 }

@@ -13,11 +13,7 @@ import (
 // newGate returns the gate of a server whose clock shows *now.
 func newGate(t *testing.T, requestsPerSecond int, now *time.Time) *Gate {
 	t.Helper()
-	g, err := New(Config{RequestsPerSecond: requestsPerSecond}, API{Cluster: apitest.NewCluster(t), Now: func() time.Time { return *now }})
-	if err != nil {
-		t.Fatal(err)
-	}
-	return g
+	return New(Config{RequestsPerSecond: requestsPerSecond}, API{Cluster: apitest.NewCluster(t), Now: func() time.Time { return *now }})
 }
 
 func TestRateLimitBoundary(t *testing.T) {

@@ -2,11 +2,12 @@ package access
 
 import (
 	"context"
-	"crypto/subtle"
+	"errors"
 	"net/http"
 	"regexp"
 	"strings"
 
+	"berth/internal/keyset"
 	"berth/model"
 	"berth/state"
 )
@@ -64,7 +65,11 @@ var errRunToken = model.Errorf(model.CodeUnauthorized, "invalid run token: it on
 // authenticateRun accepts a token only from its own run, so one that leaks through a log or a file is useless.
 func (g *Gate) authenticateRun(r *http.Request, token string) (Principal, session, error) {
 	run := RunOf(r.Context())
-	if run == "" || subtle.ConstantTimeCompare([]byte(token), []byte(model.RunToken(g.api.Cluster.SessionKey(), run).Reveal())) != 1 {
+	err := model.VerifyRunToken(g.api.Cluster, run, token)
+	if unknown, ok := errors.AsType[keyset.UnknownKeyError](err); ok && run != "" {
+		return Principal{}, session{}, model.Errorf(model.CodeUnauthorized, "invalid run token: %v", unknown)
+	}
+	if run == "" || err != nil {
 		return Principal{}, session{}, errRunToken
 	}
 	by, level := g.api.Cluster.View().RunCaller(run)

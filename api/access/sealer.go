@@ -1,29 +1,18 @@
 package access
 
 import (
-	"crypto/aes"
-	"crypto/cipher"
 	"encoding/base64"
 	"encoding/json"
-	"fmt"
+
+	"berth/internal/keyset"
 )
 
-// sealer encrypts values that browsers store for this cluster. All servers have the same key, so any server can decrypt
+// sealer encrypts values that browsers store for this cluster. All servers have the same keys, so any server can decrypt
 // the values. The purpose is the additional data of the AEAD: a text that was encrypted for one purpose is invalid for
 // any other purpose.
-type sealer struct{ aead cipher.AEAD }
+type sealer struct{ keys keyset.Set }
 
-func newSealer(key []byte) (sealer, error) {
-	block, err := aes.NewCipher(key)
-	if err != nil {
-		return sealer{}, fmt.Errorf("access: load session key: %w", err)
-	}
-	aead, err := cipher.NewGCMWithRandomNonce(block)
-	if err != nil {
-		return sealer{}, fmt.Errorf("access: load session key: %w", err)
-	}
-	return sealer{aead}, nil
-}
+const sealerPurpose = "browser sessions"
 
 // seal returns a text that is valid in cookies and URLs.
 func (s sealer) seal(purpose string, v any) string {
@@ -31,7 +20,7 @@ func (s sealer) seal(purpose string, v any) string {
 	if err != nil {
 		panic(err) // a value that JSON can't express is a bug
 	}
-	return base64.RawURLEncoding.EncodeToString(s.aead.Seal(nil, nil, text, []byte(purpose)))
+	return base64.RawURLEncoding.EncodeToString(s.keys.Seal(text, text, purpose))
 }
 
 // open reports whether seal has made the text for this purpose, and reads the value into v.
@@ -40,6 +29,6 @@ func (s sealer) open(purpose, text string, v any) bool {
 	if err != nil {
 		return false
 	}
-	plain, err := s.aead.Open(nil, nil, sealed, []byte(purpose))
+	plain, err := s.keys.Open(sealed, purpose)
 	return err == nil && json.Unmarshal(plain, v) == nil
 }

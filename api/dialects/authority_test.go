@@ -106,7 +106,7 @@ func (w *tenants) addRunTokens() {
 			level = model.APIServices
 		}
 		run := w.startWithAPI(model.RoleClusterAdmin, "root", caller, level)
-		w.keys[caller], w.runs[caller] = model.RunToken(w.SessionKey(), run).Reveal(), run
+		w.keys[caller], w.runs[caller] = model.RunToken(w, run).Reveal(), run
 	}
 	w.SetPhase(w.runs["ended"], model.PhaseSucceeded, "completed")
 	delete(w.runs, "leaked")

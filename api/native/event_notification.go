@@ -2,9 +2,6 @@ package native
 
 import (
 	"context"
-	"crypto/hmac"
-	"crypto/sha256"
-	"encoding/hex"
 	"iter"
 	"strings"
 
@@ -87,9 +84,7 @@ func addTarget(ctx context.Context, v *api.View, in *addTargetInput) (*model.Add
 	if err != nil {
 		return nil, err
 	}
-	fingerprint := hmac.New(sha256.New, v.Service.Cluster.SessionKey())
-	fingerprint.Write([]byte("notification target\x00" + v.Caller.User + "\x00" + url.Reveal()))
-	to := model.Destination{Service: parsed.Service, Address: parsed.Address, Fingerprint: hex.EncodeToString(fingerprint.Sum(nil))}
+	to := model.Destination{Service: parsed.Service, Address: parsed.Address, Fingerprint: fingerprintURL(v, url)}
 	if to.URL, err = v.Service.Cluster.Seal(url); err != nil {
 		return nil, err
 	}
@@ -117,6 +112,20 @@ func addTarget(ctx context.Context, v *api.View, in *addTargetInput) (*model.Add
 		return nil, err
 	}
 	return &model.AddedTarget{NotificationTarget: *added, Secret: secret}, nil
+}
+
+const fingerprintPurpose = "notification targets"
+
+// fingerprintURL returns model.Destination.Fingerprint for a URL of the caller. The state compares fingerprints as text, so
+// a URL that the caller already has keeps its fingerprint, even if that names an older key.
+func fingerprintURL(v *api.View, url model.Secret) string {
+	keys, data := v.Service.Cluster.DeriveKeys(fingerprintPurpose), v.Caller.User+"\x00"+url.Reveal()
+	for t := range v.Targets() {
+		if t.User == v.Caller.User && t.Workspace == v.Caller.Workspace && keys.Verify(data, t.Fingerprint) == nil {
+			return t.Fingerprint
+		}
+	}
+	return keys.Newest().Sign(data)
 }
 
 func testTarget(ctx context.Context, v *api.View, in *targetInput) (*model.NotificationTarget, error) {

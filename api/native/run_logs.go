@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"io"
+	"strconv"
 	"time"
 
 	"github.com/danielgtaylor/huma/v2"
@@ -97,7 +98,9 @@ func newLogFilter(v *api.View, inst *model.Instance, run *model.Run) (func(io.Wr
 	}
 	secrets := map[string]model.Secret{}
 	if run.Spec.API != "" {
-		secrets[model.RunTokenKey] = model.RunToken(v.Service.Cluster.SessionKey(), run.ID)
+		for i, token := range model.AllRunTokens(v.Service.Cluster, run.ID) {
+			secrets[model.RunTokenKey+strconv.Itoa(i)] = model.NewSecret(token)
+		}
 	}
 	for name, value := range sealed {
 		if secrets[name], err = v.Service.Cluster.Open(value); err != nil {

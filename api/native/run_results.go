@@ -85,7 +85,7 @@ func withoutSecrets(v *api.View, volume *model.Volume, write outputWriter) outpu
 	}
 	values, err := v.PrivateValues(volume.Workspace, volume.Owner, variables)
 	if run := lastRunOn(v, volume); err == nil && run != nil && run.Spec.API != "" {
-		values[model.RunTokenKey] = []string{model.RunToken(v.Service.Cluster.SessionKey(), run.ID).Reveal()}
+		values[model.RunTokenKey] = model.AllRunTokens(v.Service.Cluster, run.ID)
 	}
 	return func(ctx context.Context, w io.Writer) error {
 		if err != nil {

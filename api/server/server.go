@@ -39,7 +39,7 @@ func New(c api.Config) (*API, error) {
 	if err != nil {
 		return nil, err
 	}
-	s.Gate, err = access.New(c.Config, access.API{
+	s.Gate = access.New(c.Config, access.API{
 		Cluster: s.Cluster, Log: s.Log, Now: s.Now, Shutdown: s.Shutdown,
 		WriteError: api.WriteError,
 		StatusOf:   func(err error) int { return api.ProblemOf(err).Status },
@@ -54,9 +54,6 @@ func New(c api.Config) (*API, error) {
 			return native.StartPath(&api.View{View: v, Service: s, Caller: caller}, inst, port)
 		},
 	})
-	if err != nil {
-		return nil, err
-	}
 	a := &API{Service: s}
 	if c.WorkerStatus != nil {
 		a.serveWorker()

@@ -3,20 +3,18 @@
 package keyring
 
 import (
-	"crypto/aes"
-	"crypto/cipher"
-	"crypto/hkdf"
 	"crypto/rand"
-	"crypto/sha256"
 	"encoding/json"
 	"errors"
 	"fmt"
 	"io/fs"
 	"os"
+	"slices"
 	"time"
 
 	"berth/cluster/trust"
 	"berth/internal/durablefile"
+	"berth/internal/keyset"
 	"berth/internal/message"
 	"berth/model"
 )
@@ -26,26 +24,22 @@ type Keyring struct {
 	path      string
 	content   []byte // of the file at path
 	authority *trust.Authority
-	sealingID string // id of the key for new secrets
-	sealing   []byte // the key for new secrets
-	oldest    []byte // the first key of the file
-	keys      map[string]cipher.AEAD
+	keys      keyset.Set
 }
 
-// keyFile is the content of the file. The last key encrypts new secrets, and every key
-// decrypts.
+// keyFile is the content of the file. The keys are oldest first, as in keyset.Set.
 type keyFile struct {
 	Keys      []sealingKey `json:"keys"`
 	Authority string       `json:"authority"` // output of trust.Authority.PEM
 }
 
 type sealingKey struct {
-	ID  string `json:"id"`
-	Key []byte `json:"key"`
+	ID     string `json:"id"`
+	Secret []byte `json:"key"`
 }
 
-// sealingKeyLen is the length of a key for AES-256.
-const sealingKeyLen = 32
+// nonceLen is the length of model.SealedSecret.Nonce.
+const nonceLen = 12
 
 // Open reads the file with the keys. If there is no file, Open creates a new key and a new
 // authority. Only the owner may have access to the file.
@@ -64,17 +58,11 @@ func Open(path string) (*Keyring, error) {
 	if json.Unmarshal(content, &file) != nil || len(file.Keys) == 0 {
 		return nil, message.Errorf("no keys found in %s", path).Advise("Restore the file from a backup")
 	}
-	k := &Keyring{path: path, content: content, oldest: file.Keys[0].Key, keys: map[string]cipher.AEAD{}}
+	k := &Keyring{path: path, content: content}
 	for _, key := range file.Keys {
-		block, err := aes.NewCipher(key.Key)
-		if err != nil || len(key.Key) != sealingKeyLen {
-			return nil, message.Errorf("key %s in %s is %d bytes, expected %d", key.ID, path, len(key.Key), sealingKeyLen).
-				Advise("Restore the file from a backup")
+		if err := k.addKey(keyset.Key(key)); err != nil {
+			return nil, message.Errorf("%s: %w", path, err).Advise("Restore the file from a backup")
 		}
-		if k.keys[key.ID], err = cipher.NewGCM(block); err != nil {
-			return nil, fmt.Errorf("key %s in %s: %w", key.ID, path, err)
-		}
-		k.sealingID, k.sealing = key.ID, key.Key
 	}
 	if k.authority, err = trust.ParseAuthority([]byte(file.Authority)); err != nil {
 		return nil, message.Errorf("%s: %w", path, err).Advise("Restore the file from a backup")
@@ -82,14 +70,27 @@ func Open(path string) (*Keyring, error) {
 	return k, nil
 }
 
+func (k *Keyring) addKey(key keyset.Key) error {
+	switch _, err := k.keys.Find(key.ID); {
+	case !keyset.IsValidID(key.ID):
+		return errors.New("invalid key ID: must be 1 to 32 letters and digits")
+	case err == nil:
+		return fmt.Errorf("duplicate key ID %s", key.ID)
+	case len(key.Secret) != keyset.SecretLen:
+		return fmt.Errorf("key %s is %d bytes, expected %d", key.ID, len(key.Secret), keyset.SecretLen)
+	}
+	k.keys = append(k.keys, key)
+	return nil
+}
+
 func create(path string) error {
 	authority, err := trust.NewAuthority(time.Now())
 	if err != nil {
 		return err
 	}
-	key := make([]byte, sealingKeyLen)
+	key := make([]byte, keyset.SecretLen)
 	rand.Read(key) // never fails, as documented
-	text, err := json.MarshalIndent(keyFile{Keys: []sealingKey{{ID: rand.Text()[:8], Key: key}}, Authority: string(authority.PEM())}, "", "  ")
+	text, err := json.MarshalIndent(keyFile{Keys: []sealingKey{{ID: rand.Text()[:8], Secret: key}}, Authority: string(authority.PEM())}, "", "  ")
 	if err != nil {
 		return fmt.Errorf("create encryption key: %w", err)
 	}
@@ -104,53 +105,36 @@ func (k *Keyring) FileContent() []byte { return k.content }
 
 // Seal encrypts a secret with AES-256-GCM.
 func (k *Keyring) Seal(s model.Secret) (model.SealedSecret, error) {
-	aead := k.keys[k.sealingID]
-	nonce := make([]byte, aead.NonceSize())
-	rand.Read(nonce) // never fails, as documented
-	return model.SealedSecret{
-		KeyID: k.sealingID, Nonce: nonce, Ciphertext: aead.Seal(nil, nonce, []byte(s.Reveal()), nil),
-	}, nil
+	key := k.keys.Newest()
+	sealed := key.AEAD().Seal(nil, nil, []byte(s.Reveal()), nil)
+	return model.SealedSecret{KeyID: key.ID, Nonce: sealed[:nonceLen:nonceLen], Ciphertext: sealed[nonceLen:]}, nil
 }
 
 // Open decrypts a secret. An error names the key and its file, never the secret.
 func (k *Keyring) Open(s model.SealedSecret) (model.Secret, error) {
-	aead := k.keys[s.KeyID]
-	if aead == nil {
+	key, err := k.keys.Find(s.KeyID)
+	if err != nil {
 		return model.Secret{}, message.Errorf("can't decrypt secret: %s is missing key %q", k.path, s.KeyID).
 			Advise("Restore the file from a backup")
 	}
-	if len(s.Nonce) != aead.NonceSize() {
+	if len(s.Nonce) != nonceLen {
 		return model.Secret{}, fmt.Errorf("secret encrypted with key %q is corrupt: invalid nonce length %d", s.KeyID, len(s.Nonce))
 	}
-	text, err := aead.Open(nil, s.Nonce, s.Ciphertext, nil)
+	text, err := key.AEAD().Open(nil, nil, slices.Concat(s.Nonce, s.Ciphertext), nil)
 	if err != nil {
 		return model.Secret{}, fmt.Errorf("can't decrypt secret with key %q from %s: the secret or the key is corrupt", s.KeyID, k.path)
 	}
 	return model.NewSecret(string(text)), nil
 }
 
-// DeriveKey returns a secret key of 32 bytes for a purpose, which is the same on all servers. A new key for
-// secrets also changes the derived keys. A derived key reveals nothing about the keys of the file.
-func (k *Keyring) DeriveKey(purpose string) []byte { return deriveKey(k.sealing, purpose) }
-
-// DeriveStorageKey is DeriveKey for stored data, which must stay readable: a new key for secrets doesn't change the result.
-func (k *Keyring) DeriveStorageKey(purpose string) []byte {
-	return deriveKey(k.oldest, "storage: "+purpose)
-}
-
-func deriveKey(secret []byte, purpose string) []byte {
-	key, err := hkdf.Key(sha256.New, secret, nil, "berth "+purpose, sealingKeyLen)
-	if err != nil {
-		panic(err) // only for a key that is longer than HKDF allows
-	}
-	return key
-}
+// DeriveKeys implements keyset.Source. The keys of the file never leave this package.
+func (k *Keyring) DeriveKeys(purpose string) keyset.Set { return k.keys.DeriveKeys(purpose) }
 
 // Missing returns which of the key ids this server lacks, and the path of the file with the
 // keys.
 func (k *Keyring) Missing(ids []string) (missing []string, file string) {
 	for _, id := range ids {
-		if k.keys[id] == nil {
+		if _, err := k.keys.Find(id); err != nil {
 			missing = append(missing, id)
 		}
 	}

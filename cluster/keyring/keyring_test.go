@@ -8,6 +8,7 @@ import (
 	"strings"
 	"testing"
 
+	"berth/internal/keyset"
 	"berth/model"
 )
 
@@ -78,7 +79,7 @@ func TestNewKeySealsOldKeysOpen(t *testing.T) {
 	if err := json.Unmarshal(text, &file); err != nil {
 		t.Fatal(err)
 	}
-	file.Keys = append(file.Keys, sealingKey{ID: "second", Key: bytes.Repeat([]byte{7}, sealingKeyLen)})
+	file.Keys = append(file.Keys, sealingKey{ID: "second", Secret: bytes.Repeat([]byte{7}, keyset.SecretLen)})
 	text, _ = json.Marshal(file)
 	if err := os.WriteFile(path, text, 0o600); err != nil {
 		t.Fatal(err)
@@ -90,11 +91,24 @@ func TestNewKeySealsOldKeysOpen(t *testing.T) {
 	if s, _ := c.Seal(model.NewSecret("x")); s.KeyID != "second" {
 		t.Errorf("sealed with %s", s.KeyID)
 	}
-	if !bytes.Equal(c.DeriveStorageKey("a"), first.DeriveStorageKey("a")) {
-		t.Error("a new key makes the stored copies unreadable")
+	derived := c.DeriveKeys("a")
+	if err := derived.Verify("x", first.DeriveKeys("a").Newest().Sign("x")); err != nil || derived.Newest().ID != "second" {
+		t.Errorf("derived keys: %v, and the newest is %s", err, derived.Newest().ID)
 	}
-	if bytes.Equal(c.DeriveKey("a"), first.DeriveKey("a")) {
-		t.Error("a derived key is the same with a new key for secrets")
+}
+
+func TestBadKeyIDs(t *testing.T) {
+	path := filepath.Join(t.TempDir(), "secret.key")
+	authority := string(openTest(t, path).Authority().PEM())
+	for id, want := range map[string]string{"": "invalid key ID", "a_b": "invalid key ID", strings.Repeat("a", 33): "invalid key ID", "a": "duplicate"} {
+		secret := make([]byte, keyset.SecretLen)
+		text, _ := json.Marshal(keyFile{Keys: []sealingKey{{"a", secret}, {id, secret}}, Authority: authority})
+		if err := os.WriteFile(path, text, 0o600); err != nil {
+			t.Fatal(err)
+		}
+		if _, err := Open(path); err == nil || !strings.Contains(err.Error(), want) {
+			t.Errorf("ID %q gave %v", id, err)
+		}
 	}
 }
 
@@ -122,10 +136,10 @@ func TestDeriveKey(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "secret.key")
 	derive := func(path, purpose string) string {
 		t.Helper()
-		return string(openTest(t, path).DeriveKey(purpose))
+		return string(openTest(t, path).DeriveKeys(purpose).Newest().Secret)
 	}
 	first := derive(path, "a")
-	if len(first) != sealingKeyLen || derive(path, "a") != first {
+	if len(first) != keyset.SecretLen || derive(path, "a") != first {
 		t.Errorf("the key has %d bytes, or changes at a restart", len(first))
 	}
 	if derive(path, "b") == first || derive(path+"2", "a") == first {
@@ -135,7 +149,7 @@ func TestDeriveKey(t *testing.T) {
 
 func TestMissing(t *testing.T) {
 	k := openTest(t, filepath.Join(t.TempDir(), "secret.key"))
-	if missing, _ := k.Missing([]string{k.sealingID, "other"}); len(missing) != 1 || missing[0] != "other" {
+	if missing, _ := k.Missing([]string{k.keys.Newest().ID, "other"}); len(missing) != 1 || missing[0] != "other" {
 		t.Errorf("missing are %v", missing)
 	}
 }

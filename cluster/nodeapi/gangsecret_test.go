@@ -64,6 +64,15 @@ func TestGangSecret(t *testing.T) {
 	}
 }
 
+func TestGangSecretSurvivesNewKey(t *testing.T) {
+	c := newCluster(t, 0)
+	want := c.assignGang(t, "a", false)[0].Secrets[model.GangSecretKey].Reveal()
+	c.addedKeys = []string{"k2"}
+	if got := assignments(t, c.server(testNode), gpu.Epoch{}).Upsert[0].Secrets[model.GangSecretKey].Reveal(); got != want {
+		t.Error("a rank that starts after a new key gets another secret")
+	}
+}
+
 func TestAssignmentsWithLauncher(t *testing.T) {
 	for rank, a := range newCluster(t, 0).assignGang(t, "a", true) {
 		if hasProbe := a.Spec.Probe != nil; !a.Gang.HasLauncher || hasProbe != (rank == 0) {

@@ -140,7 +140,7 @@ func (s *Server) openSecrets(a *model.Assignment, inst *model.Instance, view sta
 	}
 	a.Secrets = map[string]model.Secret{}
 	if a.Spec.API != "" {
-		a.Secrets[model.RunTokenKey] = model.RunToken(s.cluster.DeriveKey(model.SessionKeyPurpose), a.Run)
+		a.Secrets[model.RunTokenKey] = model.RunToken(s.cluster, a.Run)
 	}
 	for name, sealed := range inst.Secrets {
 		secret, err := s.cluster.Open(sealed)

@@ -8,6 +8,7 @@ import (
 	"log/slog"
 	"sync"
 
+	"berth/internal/keyset"
 	"berth/model"
 	"berth/state"
 )
@@ -20,10 +21,7 @@ type Cluster interface {
 	Propose(ctx context.Context, cmd state.Command, caller state.Caller) (state.Result, error)
 	// Open decrypts a secret.
 	Open(secret model.SealedSecret) (model.Secret, error)
-	// DeriveKey returns a secret key for a purpose. All servers return the same key.
-	DeriveKey(purpose string) []byte
-	// DeriveStorageKey returns a key for the stores of backups.
-	DeriveStorageKey(purpose string) []byte
+	keyset.Source
 	// Node returns the agent of a node.
 	Node(id string) (model.NodeService, error)
 	// Heartbeat passes a heartbeat to the leader.

@@ -12,6 +12,8 @@ import (
 	"time"
 
 	"berth/gpu"
+	"berth/internal/keyset"
+	"berth/internal/keyset/keysettest"
 	"berth/model"
 	"berth/model/process"
 	"berth/state"
@@ -27,8 +29,9 @@ var (
 
 // fakeCluster applies commands to a state at once, without a log.
 type fakeCluster struct {
-	t     *testing.T
-	store *state.Store
+	addedKeys []string // IDs of the keys after k1
+	t         *testing.T
+	store     *state.Store
 
 	mu         sync.Mutex
 	index      uint64
@@ -101,7 +104,9 @@ func (c *fakeCluster) Open(s model.SealedSecret) (model.Secret, error) {
 	return model.NewSecret(string(s.Ciphertext)), nil
 }
 
-func (c *fakeCluster) DeriveKey(purpose string) []byte { return []byte("key for " + purpose) }
+func (c *fakeCluster) DeriveKeys(purpose string) keyset.Set {
+	return keysettest.New(append([]string{"k1"}, c.addedKeys...)...).DeriveKeys(purpose)
+}
 
 func (c *fakeCluster) Heartbeat(_ context.Context, heartbeat model.Heartbeat) error {
 	c.heartbeats = append(c.heartbeats, heartbeat)

@@ -77,6 +77,3 @@ func readError(s *Server, run string) error {
 	_, err := s.ReadUpload(context.Background(), run, 0)
 	return err
 }
-
-// DeriveStorageKey implements Cluster.
-func (c *fakeCluster) DeriveStorageKey(purpose string) []byte { return c.DeriveKey(purpose) }

@@ -57,14 +57,14 @@ func (s Source) ChooseSnapshot(ctx context.Context, keys backupstore.Keys, id st
 		return all[i], nil
 	case err != nil:
 		return none, err
-	case len(all)+found.Unreadable == 0:
+	case len(all)+len(found.Unreadable) == 0:
 		return none, fmt.Errorf("no snapshots found in %s", s.Place)
 	case len(all) == 0:
-		return none, fmt.Errorf("can't decrypt any snapshot in %s: the key is for a different cluster or the snapshots are corrupt", s.Place)
+		return none, fmt.Errorf("can't decrypt any snapshot in %s: the key is for a different cluster or the snapshots are corrupt (%v)", s.Place, found.Unreadable[0])
 	case id != "":
 		return none, message.Errorf("snapshot %q not found", id).Advise(advice, s.Place)
-	case found.Unreadable > 0:
-		return none, message.Errorf("a snapshot in %s is corrupt and may be the latest", s.Place).Advise(advice, s.Place)
+	case len(found.Unreadable) > 0:
+		return none, message.Errorf("a snapshot in %s is corrupt and may be the latest (%v)", s.Place, found.Unreadable[0]).Advise(advice, s.Place)
 	case slices.ContainsFunc(all, func(x backupstore.Snapshot) bool { return x.Header.Cluster != all[0].Header.Cluster }):
 		return none, message.Errorf("%s has snapshots from multiple clusters", s.Place).Advise(advice, s.Place)
 	}

@@ -13,6 +13,8 @@ import (
 
 	"berth/backupstore"
 	"berth/internal/chunks"
+	"berth/internal/keyset"
+	"berth/internal/keyset/keysettest"
 	"berth/model"
 	"berth/state"
 	"berth/state/statetest"
@@ -94,7 +96,7 @@ func (l *lab) move(name, to string) { l.apply(&state.MoveVolume{ID: l.volume(nam
 
 func (l *lab) View() state.View                               { return l.store.View() }
 func (l *lab) Consistent(context.Context) (state.View, error) { return l.View(), nil }
-func (l *lab) DeriveStorageKey(string) []byte                 { return make([]byte, 32) }
+func (l *lab) DeriveKeys(string) keyset.Set                   { return keysettest.New("test") }
 func (l *lab) Open(model.SealedSecret) (model.Secret, error)  { return model.Secret{}, nil }
 func (l *lab) Node(id string) (model.NodeService, error)      { return fakeNode{lab: l, id: id}, nil }
 

@@ -31,6 +31,15 @@ func authority(t *testing.T) *Authority {
 	return a
 }
 
+// Every cluster's CA has the same subject, so only the key ID tells two CAs apart in a chain.
+func TestCertificateNamesAuthorityKey(t *testing.T) {
+	a := authority(t)
+	id := identity(t, a, Peer{Role: Worker, Node: "n1"}).Certificate().AuthorityKeyId
+	if len(id) == 0 || !bytes.Equal(id, a.Certificate().SubjectKeyId) || bytes.Equal(id, authority(t).Certificate().SubjectKeyId) {
+		t.Errorf("the authority key ID is %x, and the CA's is %x", id, a.Certificate().SubjectKeyId)
+	}
+}
+
 func identity(t *testing.T, a *Authority, who Peer) *Identity {
 	t.Helper()
 	key, err := NewKey()

@@ -81,14 +81,14 @@ func withoutCode(err error) error {
 }
 
 // checkFound fails if nothing is readable, and warns if only a part is.
-func (r storeReader) checkFound(what string, readable, unreadable int) error {
+func (r storeReader) checkFound(what string, readable int, unreadable []error) error {
 	switch {
-	case readable+unreadable == 0:
+	case readable+len(unreadable) == 0:
 		return fmt.Errorf("no %s found in %s", what, r.place)
 	case readable == 0:
-		return fmt.Errorf("can't decrypt any %s in %s: they're corrupt, or %s belongs to another cluster", what, r.place, r.keyFile)
-	case unreadable > 0:
-		r.cmd.PrintErrf("warning: skipped %d of the %s (corrupt or encrypted with another key)\n", unreadable, what)
+		return fmt.Errorf("can't decrypt any %s in %s: they're corrupt, or %s belongs to another cluster (%v)", what, r.place, r.keyFile, unreadable[0])
+	case len(unreadable) > 0:
+		r.cmd.PrintErrf("warning: skipped %d of the %s (%v)\n", len(unreadable), what, unreadable[0])
 	}
 	return nil
 }
@@ -104,7 +104,8 @@ func (r storeReader) listContent([]string) error {
 	}
 	snapshots, err := backupstore.FindSnapshots(r.cmd.Context(), r.store, r.keys)
 	if err == nil {
-		err = r.checkFound("backups or snapshots", len(backups.Items)+len(outputs.Items)+len(snapshots.Items), backups.Unreadable+outputs.Unreadable+snapshots.Unreadable)
+		err = r.checkFound("backups or snapshots", len(backups.Items)+len(outputs.Items)+len(snapshots.Items),
+			slices.Concat(backups.Unreadable, outputs.Unreadable, snapshots.Unreadable))
 	}
 	if err != nil {
 		return err

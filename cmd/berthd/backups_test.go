@@ -72,6 +72,7 @@ func TestExtractBackup(t *testing.T) {
 	valueOf(keyring.Open("other.key"))
 	t.Setenv("AWS_ACCESS_KEY_ID", "")
 	runBackups(t, "extract store c1 bad --key-file other.key", 1, "other.key belongs to another cluster")
+	runBackups(t, "ls store --key-file other.key", 1, fmt.Sprintf("key %q isn't in", valueOf(keyring.Open("secret.key")).DeriveKeys("").Newest().ID))
 	runBackups(t, "ls store --key-file bad", 1, "Use --key-file")
 	runBackups(t, "ls bad", 1, "no such file")
 	runBackups(t, "ls https://s3.example.com/lab", 1, "Set AWS_ACCESS_KEY_ID")
@@ -124,23 +125,38 @@ func TestExtractSnapshot(t *testing.T) {
 // TestBackupFormat reads a backup as docs/reference/backup-format.md says, without code of berth. If it fails, old backups are unreadable.
 func TestBackupFormat(t *testing.T) {
 	want := storeCopy(t)
-	var secret struct{ Keys []struct{ Key []byte } }
+	var secret struct {
+		Keys []struct {
+			ID  string
+			Key []byte
+		}
+	}
 	json.Unmarshal(valueOf(os.ReadFile("secret.key")), &secret)
-	keyFor := func(use string) []byte {
-		return valueOf(hkdf.Key(sha256.New, secret.Keys[0].Key, nil, "berth storage: "+use+" of volumes/v1", 32))
+	secrets := map[string][]byte{}
+	for _, k := range secret.Keys {
+		secrets[k.ID] = k.Key
+	}
+	keyFor := func(id, use string) []byte {
+		return valueOf(hkdf.Key(sha256.New, secrets[id], nil, "berth storage: "+use+" of volumes/v1", 32))
 	}
 	read := func(name string) []byte {
-		object, aead := valueOf(os.ReadFile("store/"+name)), valueOf(cipher.NewGCM(valueOf(aes.NewCipher(keyFor("objects")))))
-		return valueOf(valueOf(zstd.NewReader(nil)).DecodeAll(valueOf(aead.Open(nil, object[:12], object[12:], []byte(name))), nil))
+		object := valueOf(os.ReadFile("store/" + name))
+		if object[0] != 1 {
+			t.Fatalf("%s has encryption format %d", name, object[0])
+		}
+		header, rest := string(object[:2+object[1]]), object[2+object[1]:]
+		aead := valueOf(cipher.NewGCM(valueOf(aes.NewCipher(keyFor(header[2:], "objects")))))
+		return valueOf(valueOf(zstd.NewReader(nil)).DecodeAll(valueOf(aead.Open(nil, rest[:12], rest[12:], []byte(header+name))), nil))
 	}
 	var head struct {
-		SizeMiB int `json:"size_mib"`
+		KeyID   string `json:"key_id"`
+		SizeMiB int    `json:"size_mib"`
 		Parts   []string
 	}
 	json.Unmarshal(read(findObject("volumes/v1/lists/c1/head-*")), &head)
 	image := make([]byte, head.SizeMiB<<20)
 	for line := range strings.Lines(string(read("volumes/v1/lists/c1/" + head.Parts[0]))) {
-		index, sum, storedBy, mac := 0, []byte{}, "", hmac.New(sha256.New, keyFor("names"))
+		index, sum, storedBy, mac := 0, []byte{}, "", hmac.New(sha256.New, keyFor(head.KeyID, "names"))
 		fmt.Sscanf(line, "%d %x %s", &index, &sum, &storedBy)
 		mac.Write(sum)
 		copy(image[index<<20:], read(fmt.Sprintf("volumes/v1/chunks/%s/%x", storedBy, mac.Sum(nil)[:16])))

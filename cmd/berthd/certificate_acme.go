@@ -25,7 +25,7 @@ func (p *components) openACME(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	c.Dir, c.AccountSeed, c.Log = dir, p.daemon.Server.DeriveKey("acme account"), daemon.ComponentLog(p.log, "acme")
+	c.Dir, c.AccountSeed, c.Log = dir, p.daemon.Server.ACMEAccountSeed(), daemon.ComponentLog(p.log, "acme")
 	manager, err := acme.New(ctx, c)
 	p.certificates.acme.Store(manager)
 	return err

@@ -13,6 +13,7 @@ import (
 
 	"berth/api"
 	"berth/daemon/demo/simhost"
+	"berth/internal/keyset"
 	"berth/metrics"
 	"berth/model"
 	"berth/state"
@@ -34,12 +35,12 @@ func (c *clock) now() time.Time {
 // memoryCluster applies commands to the real state at once, without Raft and without a disk. It implements [api.Cluster]
 // and [leader.Cluster].
 type memoryCluster struct {
-	clock      clock
-	store      *state.Store
-	hosts      []*simhost.Host // the first host leads
-	version    string
-	sessionKey [32]byte
-	prepare    func(state.View, state.Command) // fills in values such as new ids
+	clock   clock
+	store   *state.Store
+	hosts   []*simhost.Host // the first host leads
+	version string
+	secret  [keyset.SecretLen]byte
+	prepare func(state.View, state.Command) // fills in values such as new ids
 
 	mu sync.Mutex // one command at a time
 }
@@ -92,7 +93,9 @@ func (c *memoryCluster) Current(context.Context) state.View { return c.View() }
 
 func (c *memoryCluster) Consistent(context.Context) (state.View, error) { return c.View(), nil }
 
-func (c *memoryCluster) SessionKey() []byte { return c.sessionKey[:] }
+func (c *memoryCluster) DeriveKeys(purpose string) keyset.Set {
+	return keyset.Set{{ID: "demo", Secret: c.secret[:]}}.DeriveKeys(purpose)
+}
 
 // Seal forgets the secret: no container needs the value, and a snapshot of the demo must not reveal the value.
 func (c *memoryCluster) Seal(model.Secret) (model.SealedSecret, error) {
@@ -106,8 +109,6 @@ func (c *memoryCluster) Open(s model.SealedSecret) (model.Secret, error) {
 
 // Missing reports that the demo lacks no encryption key.
 func (c *memoryCluster) Missing([]string) (missing []string, file string) { return nil, "" }
-
-func (c *memoryCluster) DeriveStorageKey(string) []byte { return make([]byte, 32) }
 
 func (c *memoryCluster) Node(id string) (model.NodeService, error) {
 	for _, h := range c.hosts {

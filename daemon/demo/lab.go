@@ -72,7 +72,7 @@ type plannedAction struct {
 // newLab returns the lab at the beginning of its history.
 func newLab(ctx context.Context, config api.Config, wall func() time.Time) (l *lab, err error) {
 	c := &memoryCluster{clock: clock{wall: wall}, store: state.New(), version: config.Version}
-	rand.Read(c.sessionKey[:]) // never fails, as documented
+	rand.Read(c.secret[:]) // never fails, as documented
 	l = &lab{cluster: c, opening: wall().UTC().Truncate(time.Second), works: map[string]*work{}, numbers: map[string]int{},
 		random: mathrand.New(mathrand.NewPCG(1, 2))} // #nosec G404 -- made-up work
 	founding := l.opening.Add(-past)

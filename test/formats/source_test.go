@@ -16,9 +16,9 @@ import (
 	"testing/fstest"
 )
 
-// keptFolders have the code that writes files, labels containers, or talks to processes of other versions.
+// keptFolders have the code that writes files or backups, labels containers, or talks to processes of other versions.
 var keptFolders = []string{
-	"agent", "cluster", "cmd/berth/cli", "cmd/berth-helper", "cmd/berthd", "daemon", "gpu", "model", "runtime", "state/snapshots",
+	"agent", "backupstore", "cluster", "cmd/berth/cli", "cmd/berth-helper", "cmd/berthd", "daemon", "gpu", "model", "runtime", "state/snapshots",
 	"guest", "internal/durablefile",
 }
 
@@ -27,12 +27,13 @@ var keptFolders = []string{
 func TestKeptFiles(t *testing.T) {
 	now := describeSource(t, os.DirFS("../.."), keptFolders)
 	wantParts(t, now, "json model.Assignment.run", "json cmd/berthd.dataVersion.cluster_version", "toml daemon/config.Config.data_dir",
-		`constant "dev.berth/run"`, `constant "/node/report"`, `constant "cluster.json"`)
+		`constant "dev.berth/run"`, `constant "/node/report"`, `constant "cluster.json"`,
+		"json backupstore.head.key_id", `constant "ssh host key"`, `constant "run tokens"`)
 	store.Check(t, "files", now)
 }
 
 // keptConstant matches the names of constants whose texts are outside of the program.
-var keptConstant = regexp.MustCompile(`^([lL]abel|path|protocol)[A-Z]|(Label|File|Folder|Dir|Name|Prefix|Suffix|Magic|Layout)$|^(FileType|magic)$`)
+var keptConstant = regexp.MustCompile(`^([lL]abel|path|protocol)[A-Z]|(Label|File|Folder|Dir|Name|Prefix|Suffix|Magic|Layout|Purpose)$|^(FileType|magic)$`)
 
 type sourceDescriber struct {
 	types map[string]ast.Expr // by folder and name

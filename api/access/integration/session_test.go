@@ -291,10 +291,7 @@ func TestUIHeaders(t *testing.T) {
 	r := newRig(t)
 	mux := http.NewServeMux()
 	ui := http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { _ = json.NewEncoder(w).Encode("page") })
-	worker, err := access.New(access.Config{UI: ui}, access.API{Now: time.Now})
-	if err != nil {
-		t.Fatal(err)
-	}
+	worker := access.New(access.Config{UI: ui}, access.API{Now: time.Now})
 	worker.Register(mux)
 	for path, want := range map[string]int{"/": http.StatusFound, "/ui/": 200, "/ui/x.js": 200, "/other": 404} {
 		a := apitest.Request(t.Context(), mux, "GET", path, "")

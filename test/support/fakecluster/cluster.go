@@ -15,6 +15,8 @@ import (
 
 	"berth/api"
 	"berth/cluster/leader"
+	"berth/internal/keyset"
+	"berth/internal/keyset/keysettest"
 	"berth/internal/message"
 	"berth/internal/secretscan"
 	"berth/model"
@@ -168,8 +170,6 @@ func (c *cluster) Consistent(context.Context) (state.View, error) { return c.Vie
 // Missing returns no keys: secrets aren't encrypted here.
 func (c *cluster) Missing([]string) ([]string, string) { return nil, "secret.key" }
 
-func (c *cluster) DeriveStorageKey(string) []byte { return make([]byte, 32) }
-
 // Seal doesn't encrypt: the secret never leaves the test.
 func (c *cluster) Seal(s model.Secret) (model.SealedSecret, error) {
 	return model.SealedSecret{KeyID: "test", Ciphertext: []byte(s.Reveal())}, nil
@@ -180,8 +180,10 @@ func (c *cluster) Open(s model.SealedSecret) (model.Secret, error) {
 	return model.NewSecret(string(s.Ciphertext)), nil
 }
 
-// SessionKey returns a key that everybody knows.
-func (c *cluster) SessionKey() []byte { return make([]byte, 32) }
+// DeriveKeys returns keys that everybody knows.
+func (c *cluster) DeriveKeys(purpose string) keyset.Set {
+	return keysettest.New("test").DeriveKeys(purpose)
+}
 
 // Node returns the fake agent, which answers for all nodes.
 func (c *cluster) Node(string) (model.NodeService, error) { return c, nil }
