@@ -1,20 +1,20 @@
-# "make help" lists the targets. docs/internals/testing.md describes those for tests.
+# "make help" lists the targets. docs/internals/testing.md covers the test targets.
 SHELL := /bin/bash
 .SHELLFLAGS := -euo pipefail -c
 .DEFAULT_GOAL := build
 .DELETE_ON_ERROR:
-# The prerequisites of a target must run from left to right, even with -j.
+# Prerequisites must run left to right, even with -j.
 .NOTPARALLEL:
 
 VERSION := $(shell git describe --tags --always --dirty 2>/dev/null || echo dev)
-# All programs and tests are built with the same flags, so that the go command compiles each package
-# once. The tags leave out the C library's functions for names of hosts and users: with them, berth
-# and berth-helper are static. Go's own version stamp (-buildvcs) fails if another user owns the
-# checkout, because git then refuses to read the repository; the linker sets the version. The
-# programs have no information for debuggers (DWARF), so the compiler needn't write any.
+# Binaries and tests use the same flags, so Go compiles each package only once.
+# - The tags skip libc's host and user lookups, which makes berth and berth-helper static.
+# - The linker sets the version. Go's own stamp (-buildvcs) fails if another user owns the checkout,
+#   because git refuses to read it.
+# - The binaries are stripped, so the compiler can skip DWARF.
 TAGS := netgo,osusergo
 export GOFLAGS += -trimpath -buildvcs=false -gcflags=all=-dwarf=false -tags=$(TAGS)
-# Compiler and linker are faster with fewer garbage collections. Programs that they build must not inherit GOGC.
+# A higher GOGC speeds up the compiler and linker. The programs they build must not inherit it.
 export GO_ENV := GOGC=400
 # Go already compiles one package per core. With only two cores, threads within each compiler just add overhead.
 ifeq ($(shell nproc 2>/dev/null),2)
@@ -23,10 +23,9 @@ GOFLAGS += -p=2
 endif
 GO := $(GO_ENV) go
 GO_BUILD = $(GO) build -ldflags '-s -w -X main.version=$(VERSION)'
-# With "-z lazy", the dynamic linker looks up an NVML function at the first call. Therefore
-# berthd also starts on hosts without NVML, and only the child process that loads the library
-# needs the functions. The warnings about deprecated functions are off, because old drivers need
-# these functions.
+# "-z lazy" resolves NVML symbols on first use. That lets berthd start on hosts without NVML, since
+# only the child process that loads the library calls them. Deprecation warnings are off because
+# old drivers need those functions.
 export CGO_CFLAGS := -O2 -g -Wno-deprecated-declarations
 export CGO_LDFLAGS := -O2 -g -Wl,-z,lazy
 GOLANGCI_VERSION := v2.15.0
@@ -35,27 +34,27 @@ NFPM_VERSION := v2.45.0
 NFPM := build/tools/nfpm-$(NFPM_VERSION)
 
 export PATH := $(CURDIR)/bin/runtime:$(CURDIR)/build/tools:$(shell bash packaging/toolpath.sh)
-# BERTH_BUSYBOX is the static busybox for the images of the tests and demos. If /bin/busybox
-# isn't static, packaging/prepare.sh unpacks a static busybox to build/tools.
+# BERTH_BUSYBOX is the static busybox for test and demo images. If /bin/busybox isn't static,
+# packaging/prepare.sh unpacks one to build/tools.
 export BERTH_BUSYBOX = $(shell if [[ -x build/tools/busybox ]]; then echo $(CURDIR)/build/tools/busybox; else echo /bin/busybox; fi)
 # Third-party data for some of the slow tests. See docs/internals/testing.md#external-test-data.
 export BERTH_SPECS ?= $(realpath .testdata/specs)
 export BERTH_GPU_DUMPS ?= $(realpath .testdata/gpu-dumps)
-# WHY_NO_CONTAINERS is empty where containers can run.
+# WHY_NO_CONTAINERS is empty if this machine can run containers.
 WHY_NO_CONTAINERS := $(shell sh test/support/need/root.sh)
 RUNNER := build/tools/test-runner
 
-# Each target with a line of help is a command, not a file.
+# Every target with help text is phony.
 .PHONY: $(shell sed -n 's/^\([a-z-]*\):.* [\#][\#] .*/\1/p' Makefile) compile build-berth build-runtime build-arm64 $(RUNNER)
 
-# The containerd and runc that berthd starts. go.mod has their versions
-# (docs/internals/upgrading-the-runtime.md). The tags leave out the parts that berth doesn't use.
+# The bundled containerd and runc are pinned in go.mod (see docs/internals/upgrading-the-runtime.md).
+# The tags disable features that berth doesn't use.
 PROGRAMS := ./cmd/berthd ./cmd/berth ./cmd/berth-helper
 CONTAINERD := github.com/containerd/containerd/v2/cmd
 RUNTIME := $(CONTAINERD)/containerd github.com/opencontainers/runc
 RUNTIME_TAGS := no_cri,no_btrfs,no_devmapper,no_zfs,no_tracing,nri_no_wasm,runc_nocriu,urfave_cli_no_docs,seccomp
 
-# These build into the directory $(1). $(2) has extra linker flags.
+# $(1) is the output directory, and $(2) is extra linker flags.
 define build_runtime
 $(GO) build -ldflags '-s -w$(2)' -tags $(TAGS),$(RUNTIME_TAGS) -o $(1)/runtime/ $(RUNTIME)
 $(GO) build -ldflags '-s -w' -tags $(TAGS),no_grpc -o $(1)/runtime/ $(CONTAINERD)/containerd-shim-runc-v2
@@ -77,7 +76,7 @@ compile:
 	@$(GO_ENV) bash packaging/compile.sh -tags $(TAGS),$(RUNTIME_TAGS) $(PROGRAMS) $(COMPILE_TOO) & \
 	$(MAKE) --silent web/dist/index.html; wait
 
-# berthd contains the web page. The types and the inputs in web/src/*.gen.* come from the document of the API.
+# berthd embeds the web UI. The types and inputs in web/src/*.gen.* are generated from the OpenAPI spec.
 # Directories are prerequisites too, so that deleting a file causes a rebuild.
 web/dist/index.html: $(shell find web/src ! -name '*.gen.*') web/build.mjs web/cycles.mjs web/tsconfig.json docs/openapi/native.json web/node_modules/.package-lock.json
 	@echo "berth: building the web UI"
@@ -95,7 +94,7 @@ test-unit: prepare-build compile $(RUNNER) ## run the tests that don't need root
 test: $(if $(WHY_NO_CONTAINERS),prepare-build compile,prepare-test build-runtime) $(RUNNER) ## run test-unit plus the main end-to-end tests with real containers
 	@$(RUNNER) test build/test-result.json
 
-# .ci/run sets TEST_RESULT to the file that "make test" has written.
+# .ci/run sets TEST_RESULT to the result file from "make test".
 test-gate: prepare-gate build $(RUNNER) ## run the extra tests that .ci/run requires beyond make test
 	@$(RUNNER) gate $(TEST_RESULT)
 
@@ -146,7 +145,7 @@ PACK := bash packaging/package/build.sh $(VERSION) $(NFPM)
 deb: build $(NFPM) ## build the Debian package for this machine (build/berth_VERSION_ARCH.deb)
 	$(PACK) $$(go env GOARCH) bin build deb
 
-# A release is built on amd64. MAX_GLIBC is the version of the C library in RHEL 9; Ubuntu 22.04 has 2.35.
+# Releases are built on amd64. MAX_GLIBC is RHEL 9's glibc version (Ubuntu 22.04 has 2.35).
 release: export MAX_GLIBC := 2.34
 release: prepare-release build build-arm64 build-darwin-amd64 build-darwin-arm64 build-windows-amd64 $(NFPM) ## build all amd64 and arm64 release artifacts in build/release
 	rm -rf build/release && mkdir build/release
@@ -162,7 +161,7 @@ build-arm64: prepare-release web/dist/index.html
 	$(call build_runtime,build/arm64, -extldflags=-L$(CURDIR)/build/tools/arm64)
 	$(call build_ctr,build/arm64)
 
-# Only the client runs on macOS and Windows. It uses the resolver of the system (no tag netgo), which knows the names behind a VPN.
+# Only the client runs on macOS and Windows. It uses the system resolver (no netgo tag) so that VPN host names resolve.
 build-darwin-%:
 	GOOS=darwin GOARCH=$* CGO_ENABLED=0 $(GO_BUILD) -tags= -o build/darwin-$*/ ./cmd/berth
 
@@ -199,8 +198,8 @@ help: ## list targets
 prepare-%:
 	@bash packaging/prepare.sh $* $(MAKECMDGOALS)
 
-# The file name has the version, and the finished binary is moved to its name at the end.
-# Therefore make never uses an older or an incomplete golangci-lint.
+# The file name includes the version, and the binary is moved into place last, so make never uses
+# an outdated or partial golangci-lint.
 $(GOLANGCI):
 	GOBIN=$(CURDIR)/build/tools/new $(GO) install github.com/golangci/golangci-lint/v2/cmd/golangci-lint@$(GOLANGCI_VERSION)
 	mv build/tools/new/golangci-lint $@

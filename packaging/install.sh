@@ -29,7 +29,7 @@ find_machine() {
 	esac
 }
 
-# choose_package sets format, and the texts before and after the version in the name of the package.
+# choose_package sets format, plus the prefix and suffix around the version in the package's file name.
 choose_package() {
 	if [ -e /etc/debian_version ]; then
 		format=deb prefix=berth_ suffix=_$arch.deb
@@ -40,7 +40,7 @@ choose_package() {
 	fi
 }
 
-# fetch copies a file of the release to the temporary directory, where no other user can change the file after its check.
+# fetch copies a release file to the temp directory, where other users can't modify it after it's verified.
 fetch() {
 	case $source in
 	http://* | https://*)
@@ -62,7 +62,7 @@ installed_version() {
 	fi
 }
 
-# The variable for needrestart keeps Ubuntu from asking about other services, and from restarting them.
+# NEEDRESTART_SUSPEND keeps Ubuntu from prompting about other services or restarting them.
 apt_get() {
 	DEBIAN_FRONTEND=noninteractive NEEDRESTART_SUSPEND=1 apt-get --yes -o DPkg::Lock::Timeout=600 -o APT::Sandbox::User=root "$@"
 }
@@ -70,7 +70,7 @@ apt_get() {
 install_package() {
 	if [ $format = deb ]; then
 		set -- install --allow-downgrades --no-remove "$1"
-		apt_get "$@" || { apt_get update || true; apt_get "$@"; } # a new host has no lists of packages
+		apt_get "$@" || { apt_get update || true; apt_get "$@"; } # a new host has no package lists
 	elif command -v dnf >/dev/null; then
 		dnf install --assumeyes "$1"
 	else
@@ -125,7 +125,7 @@ install_host() {
 		cat "$work/log" >&2
 		fail "failed to install $file (see the package manager output above)"
 	fi
-	# The scripts of the package report a configuration that this version can't use, but don't fail.
+	# The package scripts report a config that's invalid for this version, but don't fail.
 	sed -n '/^berth: /,/^berth: /p' "$work/log" >&2
 	echo "installed berth $version"
 }

@@ -1,4 +1,4 @@
-# The packages for dpkg and rpm. package/build.sh sets the variables.
+# Defines the deb and rpm packages. package/build.sh sets the variables.
 name: berth
 arch: ${BERTH_ARCH}
 platform: linux
@@ -22,7 +22,7 @@ overrides:
       - e2fsprogs
       - passwd # groupadd
   rpm:
-    depends: # the packages of libraries and of groupadd have different names in different distributions
+    depends: # the package names for libraries and groupadd vary by distribution
       - libc.so.6(GLIBC_${BERTH_GLIBC})(64bit)
       - libseccomp.so.2()(64bit)
       - nftables

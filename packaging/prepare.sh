@@ -1,9 +1,9 @@
 #!/usr/bin/env bash
 # Checks that this host can build, run or test berth, and installs missing packages.
-# A package is installed only if its program is missing, so that programs from other
-# sources stay. No package is ever removed.
+# It installs a package only if its program is missing, so programs from other sources
+# are left alone. It never removes packages.
 #
-# The first argument is the purpose. Further arguments are the targets of make, for messages.
+# The first argument is the purpose. The rest are make targets, used in messages.
 #
 #   build      Go, a C compiler, because berthd calls the GPU driver's library, and Node.js for the web UI
 #   runtime    + libseccomp for runc
@@ -17,8 +17,8 @@
 #   emulation  the same as image, and qemu for arm64
 #   release    the same as runtime, zip, and a C compiler and libseccomp for arm64
 #
-# Most Debian servers have a busybox with shared libraries, which their initramfs needs.
-# There a static busybox is unpacked to build/tools.
+# Most Debian servers have a dynamically linked busybox that their initramfs needs. On
+# those, a static busybox is unpacked to build/tools instead.
 set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/.."
 
@@ -52,7 +52,7 @@ check_host() {
 	[[ -z $why ]] || fail "make $targets: $why."
 }
 
-# check_owner finds the files that an earlier "sudo make" has left.
+# check_owner finds files left by an earlier "sudo make".
 check_owner() {
 	local name
 	for name in bin build build/* web/node_modules web/node_modules/.tests web/dist/*; do
@@ -118,7 +118,7 @@ missing_packages() {
 	done
 }
 
-# missing_browser accepts any Chromium. The package without a window is the smallest.
+# missing_browser accepts any Chromium. The headless package is the smallest.
 missing_browser() {
 	local name
 	for name in chromium-headless-shell chromium google-chrome; do
@@ -179,7 +179,7 @@ apt_download() {
 }
 
 # prepare_arm64 installs the cross compiler, and unpacks libseccomp for arm64 to build/tools/arm64. apt-get uses
-# temporary lists of packages, so that the host gets no second architecture.
+# temporary package lists to avoid adding a second architecture to the host.
 prepare_arm64() {
 	[[ $(uname -m) == x86_64 ]] || fail "releases must be built on x86_64 (found $(uname -m))." "To build a package for this machine: make deb"
 	command -v aarch64-linux-gnu-gcc >/dev/null && [[ -e /usr/aarch64-linux-gnu/include/stdlib.h ]] ||

@@ -1,8 +1,8 @@
-# For berth-sim mig: eight A100 with 40 GB, and how often each profile is requested.
+# Input for berth-sim mig: eight 40 GB A100s, and how often each profile is requested.
 gpus:
   - model: A100-SXM4-40GB
     count: 8
-    slices: 7 # for compute
+    slices: 7 # compute slices
     profiles: # as nvidia-smi mig -lgip and -lgipp print them
       - {name: 1g.5gb, slices: 1, instances: 7, size: 1, starts: [0, 1, 2, 3, 4, 5, 6]}
       - {name: 1g.5gb+me, slices: 1, instances: 1, size: 1, starts: [0, 1, 2, 3, 4, 5, 6]}
