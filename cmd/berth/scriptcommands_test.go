@@ -28,7 +28,11 @@ func calledCommand(ts *testscript.TestScript, neg bool, args []string) {
 func writesCommand(ts *testscript.TestScript, _ bool, args []string) {
 	ctx, cancel := context.WithTimeout(context.Background(), scriptTime)
 	defer cancel()
-	ts.Check(server(ts).AppendLog(ctx, args[0], args[1]+"\n"))
+	end := "\n"
+	if args[0] == "-n" {
+		args, end = args[1:], ""
+	}
+	ts.Check(server(ts).AppendLog(ctx, args[0], args[1]+end))
 }
 
 func pullsCommand(ts *testscript.TestScript, _ bool, args []string) {

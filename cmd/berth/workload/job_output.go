@@ -3,6 +3,7 @@ package workload
 import (
 	"cmp"
 	"context"
+	"io"
 	"slices"
 	"strconv"
 	"sync"
@@ -152,7 +153,7 @@ func (o *jobOutput) follow(ctx context.Context, r *model.Run) {
 		options.Tail, options.Since = o.firstRange.Tail, o.firstRange.Since
 	}
 	if !o.isAsync {
-		o.warn(ctx, "logs", o.cl.FollowLogs(ctx, o.job.ID, options, o.a.Stdout))
+		o.warn(ctx, "logs", o.copyLogs(ctx, o.job.ID, options))
 		return
 	}
 	if o.job.JobArray != nil {
@@ -173,7 +174,7 @@ func (o *jobOutput) follow(ctx context.Context, r *model.Run) {
 		return true
 	}
 	if o.lines == nil {
-		o.followers.add(func() { o.warn(ctx, "logs", o.cl.FollowLogs(ctx, r.Instance, options, o.a.Stdout)) })
+		o.followers.add(func() { o.warn(ctx, "logs", o.copyLogs(ctx, r.Instance, options)) })
 		return
 	}
 	options.Timestamps = true // a LineSplitter expects them
@@ -182,6 +183,31 @@ func (o *jobOutput) follow(ctx context.Context, r *model.Run) {
 		err := o.cl.FollowLogs(ctx, r.Instance, options, w)
 		o.warn(ctx, "logs for "+o.lines.Noun+" "+partNumber(o.job, r), cmp.Or(w.Close(), err))
 	})
+}
+
+// copyLogs streams a run's output to stdout. If the last line has no newline, it prints one to stderr, so that berth's
+// next message gets its own line and stdout stays exactly what the job wrote.
+func (o *jobOutput) copyLogs(ctx context.Context, instance string, options client.LogOptions) error {
+	out := &lineTracker{w: o.a.Stdout}
+	err := o.cl.FollowLogs(ctx, instance, options, out)
+	if out.isMidLine {
+		o.a.PrintNote("")
+	}
+	return err
+}
+
+// lineTracker records whether the output so far ends in an unfinished line.
+type lineTracker struct {
+	w         io.Writer
+	isMidLine bool
+}
+
+func (t *lineTracker) Write(p []byte) (int, error) {
+	n, err := t.w.Write(p)
+	if n > 0 {
+		t.isMidLine = p[n-1] != '\n'
+	}
+	return n, err
 }
 
 // finish shows the rest of the output of a job that has ended.
