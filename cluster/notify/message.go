@@ -30,6 +30,22 @@ type details struct {
 	Run       string `json:"run,omitempty"`
 	Node      string `json:"node,omitempty"`
 	Reason    string `json:"reason,omitempty"`
+
+	WorkspaceName string `json:"workspace_name,omitempty"` // the slug
+	InstanceName  string `json:"instance_name,omitempty"`
+	NodeName      string `json:"node_name,omitempty"`
+}
+
+func detailsOf(view state.View, e *model.Event) details {
+	d := details{Notification: *e.Notification, Cluster: view.Cluster().Name, Event: e.ID,
+		Workspace: e.Workspace, Instance: e.Instance, InstanceName: e.InstanceName, Run: e.Run, Node: e.Node, Reason: e.Reason}
+	if w := view.Workspace(e.Workspace); w != nil {
+		d.WorkspaceName = w.Slug
+	}
+	if n := view.Node(e.Node); n != nil {
+		d.NodeName = n.Name
+	}
+	return d
 }
 
 // maxMessage limits the text of a message with several notifications, in bytes. Chats refuse longer messages.
@@ -96,11 +112,10 @@ func messageOf(view state.View, e *model.Event) send.Message {
 	cluster := view.Cluster()
 	return send.Message{
 		// The id has no dots, because the text that is signed for a webhook joins the id and other parts with dots.
-		ID:    "event_" + cluster.ID + "_" + strings.ReplaceAll(e.ID, ".", "_"),
-		Title: cluster.Name + ": " + e.Notification.Title,
-		Text:  words.Time(e.At) + ": " + e.Notification.Text,
-		Payload: payload{e.Type, e.At, details{Notification: *e.Notification, Cluster: cluster.Name, Event: e.ID,
-			Workspace: e.Workspace, Instance: e.Instance, Run: e.Run, Node: e.Node, Reason: e.Reason}},
+		ID:      "event_" + cluster.ID + "_" + strings.ReplaceAll(e.ID, ".", "_"),
+		Title:   cluster.Name + ": " + e.Notification.Title,
+		Text:    words.Time(e.At) + ": " + e.Notification.Text,
+		Payload: payload{e.Type, e.At, detailsOf(view, e)},
 	}
 }
 

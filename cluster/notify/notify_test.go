@@ -300,3 +300,15 @@ func TestRightsAreCheckedAtTheDelivery(t *testing.T) {
 		})
 	}
 }
+
+func TestWebhookPayloadHasNames(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		l := newLab(t)
+		l.apply(&state.IdentifyNode{Node: "n1", Name: "gpu-1", Role: model.NodeServer}, state.Caller{Role: model.RoleSystem})
+		e := &model.Event{Workspace: "w0", Instance: "i1", InstanceName: "train", Node: "n1", Notification: &model.Notification{}}
+		got := messageOf(l.View(), e).Payload.(payload).Data
+		if got.WorkspaceName != "default" || got.InstanceName != "train" || got.NodeName != "gpu-1" {
+			t.Errorf("payload = %+v, want the names default, train and gpu-1", got)
+		}
+	})
+}
