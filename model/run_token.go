@@ -74,11 +74,11 @@ func (i *Instance) validateAPI() error {
 	case i.Spec.API == APIJobs && i.Parent != "":
 		return InvalidField("api", "a job submitted from inside an instance can't submit jobs itself").Advise("Use --api services or --api none")
 	case i.Spec.API == APIJobs && i.Budget != nil:
-		return InvalidField("api", "can't be jobs for a job with a budget, which wouldn't cover the jobs that it submits").
-			Advise("For one hard budget, use a separate workspace")
+		return InvalidField("api", "a job with a budget can't submit jobs: its budget wouldn't cover them").
+			Advise("To cap the total cost, use a separate workspace with its own budget")
 	case i.Spec.API == APIJobs && i.AdmitsOthers():
-		return InvalidField("api", "can't be jobs with a shared web app or a public port, because visitors could submit jobs as %s", i.Owner).
-			Advise("Keep access to the owner, or use --api services")
+		return InvalidField("api", "can't allow jobs with a shared web app or a public port: visitors could submit jobs as %s", i.Owner).
+			Advise("Restrict access to the owner, or use --api services")
 	}
 	return nil
 }

@@ -151,7 +151,7 @@ func checkWithinParent(child *model.Instance, parent *model.RunSpec) error {
 		}
 	}
 	if keys, _ := child.Spec.SplitSSHKeys(); len(keys) > 0 {
-		return beyondParentError(child, "an SSH key of its own")
+		return beyondParentError(child, "its own SSH key")
 	}
 	if child.AdmitsOthers() {
 		return beyondParentError(child, "a shared web app or a public port")
@@ -169,7 +169,7 @@ func checkSiblings(in memdb.Reader, child *model.Instance) error {
 }
 
 func beyondParentError(child *model.Instance, what string) error {
-	return model.Errorf(model.CodeDenied, "%s can't have %s: a job gets no more than the instance that submits it", child.Name, what).
+	return model.Errorf(model.CodeDenied, "%s can't have %s: jobs are limited to the submitting instance's access", child.Name, what).
 		Advise("Submit the job from outside, with your own login")
 }
 

@@ -154,7 +154,7 @@ func (v View) UnreachableMessage(inst *model.Instance, now time.Time) (message s
 	}
 	fate := "The instance may still be running"
 	if deadline := v.OfflineDeadline(run); v.isPastOfflineDeadline(run, now) {
-		fate = "The run was over by " + words.Time(deadline) + ", but its outcome isn't known yet"
+		fate = "The run ended no later than " + words.Time(deadline) + ", but its outcome isn't known yet"
 	} else if !deadline.IsZero() {
 		fate = "Unless it reconnects, the node stops the instance by " + words.Time(deadline)
 	}
@@ -166,7 +166,7 @@ func (v View) UnreachableMessage(inst *model.Instance, now time.Time) (message s
 
 // AdviseWithoutNode tells the owner of an instance with an UnreachableMessage what to do.
 func (v View) AdviseWithoutNode(inst *model.Instance) string {
-	advice := "A stop or restart can't reach the container, which is billed until it really stops. " +
+	advice := "A stop or restart can't reach the container, which is billed until it actually stops. " +
 		"The run is then marked lost once the node has been unreachable for " + words.Duration(abandonAfter)
 	if volume := v.Volume(inst.Volume); volume != nil && volume.OnDisk && inst.Array == "" && inst.Desired != model.DesiredDeleted {
 		advice += ". The volume is on that node, so wait for it to come back, or " + AdviseRestore(v, volume)

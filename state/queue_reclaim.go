@@ -98,7 +98,7 @@ func (t placer) reclaim(ranks []Placement) {
 			t.runs.warn(v, model.Warning{Reason: rule.StopReason, EndsAt: end, Text: message.Plain(why)})
 		case end.After(t.at):
 		case ground == model.GroundPreemption && v.IsIdleService():
-			t.runs.stop(v, model.ReasonIdle, "gave way to another run while idle")
+			t.runs.stop(v, model.ReasonIdle, "preempted by another run while idle")
 		case rule.Requeues(inst) || v.Spec.IsService():
 			t.runs.stop(v, rule.StopReason, why)
 		default:

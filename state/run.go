@@ -292,7 +292,7 @@ func (t runRules) endAt(run *model.Run, lived int64, phase model.Phase, reason, 
 	if m := billing.Meters.Get(t, run.ID); m != nil && phase == model.PhaseStopped && reason == model.ReasonLeaseExpired {
 		switch {
 		case m.DenialCode != "":
-			reason, message = string(m.DenialCode), "paid time ran out: "+m.DenialMessage
+			reason, message = string(m.DenialCode), "prepaid time ran out: "+m.DenialMessage
 		case run.StopReason == "" || run.StopReason == model.ReasonGangRankEnded: // only the outage ended it
 			phase = model.PhaseLost
 		}

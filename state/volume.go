@@ -135,7 +135,7 @@ func whyVolumeIsUnusable(in memdb.Reader, v *model.Volume, run *model.Run) (reas
 	case user != nil && IsOutOfReach(in, v):
 		return reasonVolume, fmt.Sprintf("volume is on unreachable node %s. Wait for the node, or %s", node, AdviseRestore(in, v))
 	case user != nil:
-		return reasonVolume, fmt.Sprintf("waiting for the previous run (still %s) to release the volume on node %s", user.Phase, node)
+		return reasonVolume, "waiting for the previous run to release the volume on node " + node
 	case orphan != nil:
 		return reasonVolume, fmt.Sprintf("volume is in use by a quarantined container. "+
 			"Wait for it to exit, or ask a cluster admin to run berth admin node reap %s %s", node, orphan.Container)

@@ -213,7 +213,7 @@ func (h *heldRequest) tolerate(err error) error {
 // retry loop can't fill it.
 func (h *heldRequest) wake(ctx context.Context, v state.View, inst *model.Instance) error {
 	if h.wakes == maxWakes {
-		return model.Errorf(model.CodeConflict, "service %s keeps being stopped before it's ready (%s)", inst.Name, words.Reason(v.Run(inst.Run).Reason))
+		return model.Errorf(model.CodeConflict, "service %s keeps getting stopped before it's ready (%s)", inst.Name, words.Reason(v.Run(inst.Run).Reason))
 	}
 	g, by := h.gate, h.caller.StateCaller()
 	_, err, _ := g.flights.Do(fmt.Sprint(inst.Run, by), func() (any, error) {

@@ -71,7 +71,7 @@ func CachedSetups(v *api.View, job *model.Instance) (found []setupcache.CachedSe
 func saveSetup(ctx context.Context, v *api.View, c Container) (*model.ImageOnNode, error) {
 	job, owner := c.Instance, oci.Scope{Workspace: c.Instance.Workspace, Owner: v.Caller.User}
 	if job.JobStatus() != model.JobSucceeded || job.Owner != owner.Owner || job.Parent != v.Caller.Instance {
-		return nil, model.Errorf(model.CodeConflict, "can't cache %s: it isn't a successful setup of yours", job.Name)
+		return nil, model.Errorf(model.CodeConflict, "can't cache %s: it must be your own setup job, and it must have succeeded", job.Name)
 	}
 	reference, err := oci.ParseReference(setupcache.ImageName(model.Slugify(c.Spec.Image), job.ID))
 	if err != nil {

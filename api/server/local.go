@@ -32,7 +32,7 @@ func (a *API) forLocalAdmin(handle func(http.ResponseWriter, *http.Request) erro
 		switch {
 		case err != nil:
 		case access.HasCredential(r) || a.Cluster == nil && caller.User != "root":
-			err = model.Errorf(model.CodeDenied, "only root can see this node's runs without the cluster").
+			err = model.Errorf(model.CodeDenied, "only root can view this node's runs locally").
 				Advise("Use sudo, or set BERTH_TOKEN to ask a server about your own runs")
 		default:
 			err = handle(w, r)
