@@ -21,8 +21,14 @@ func (c *SetPrice) apply(t *entryTx) error {
 	}
 	billing.Prices.Put(t, p)
 	t.addEvent(model.Event{Type: "price.set", Object: p.Label(), Node: p.Node,
-		Message: "price for " + p.Label() + " set to " + words.ExactMoney(p.Amount) + " per hour"})
+		Message: "price for " + t.priceLabel(*p) + " set to " + words.ExactMoney(p.Amount) + " per hour"})
 	return nil
+}
+
+// priceLabel is Price.Label with the node's name instead of its ID.
+func (t *entryTx) priceLabel(p model.Price) string {
+	p.Node = nodeName(t, p.Node)
+	return p.Label()
 }
 
 // RemovePrice deletes a price.
@@ -35,12 +41,12 @@ type RemovePrice struct {
 func (c *RemovePrice) apply(t *entryTx) error {
 	old := billing.Prices.Get(t, "id", c.Resource, c.Node, gpu.TypeKey(c.GPUType))
 	if old == nil {
-		missing := &model.Price{Resource: c.Resource, GPUType: c.GPUType, Node: c.Node}
-		return model.Errorf(model.CodeNotFound, "no price set for %s", missing.Label()).
+		missing := model.Price{Resource: c.Resource, GPUType: c.GPUType, Node: c.Node}
+		return model.Errorf(model.CodeNotFound, "no price set for %s", t.priceLabel(missing)).
 			Advise("To list prices: `berth admin price ls`")
 	}
 	billing.Prices.Delete(t, old)
-	t.addEvent(model.Event{Type: "price.removed", Object: old.Label(), Node: old.Node, Message: "price for " + old.Label() + " removed"})
+	t.addEvent(model.Event{Type: "price.removed", Object: old.Label(), Node: old.Node, Message: "price for " + t.priceLabel(*old) + " removed"})
 	return nil
 }
 

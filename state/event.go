@@ -27,6 +27,7 @@ func (t *entryTx) addEvent(e model.Event) {
 	e.ID = strconv.FormatUint(t.index, 10) + "." + strconv.Itoa(len(t.events))
 	e.At = t.at
 	e.Principal = t.env.Principal
+	e.Message = withHardwareNames(t, e.Message)
 	if inst := instances.Get(t, "id", e.Instance); inst != nil {
 		e.InstanceName, e.Owner, e.Message = inst.Name, inst.Owner, withUniqueName(t, inst, e.Message)
 	}

@@ -92,7 +92,7 @@ func (t deviceRules) check(d *gpu.Device, run *model.Run, milli int) (reason, me
 	case problems&fit.DeviceUnusable != 0:
 		return "device_unusable", fmt.Sprintf("%s is unusable: %s", t.name(d), d.Unusable)
 	case problems&(fit.DeviceMissing|fit.DeviceUnhealthy|fit.DeviceFaulty) != 0:
-		return "device_unhealthy", fmt.Sprintf("%s is unavailable: %s", t.name(d), d.Problem().Message)
+		return "device_unhealthy", fmt.Sprintf("%s is unavailable: %s", t.name(d), withHardwareNames(t, d.Problem().Message))
 	case problems&fit.DeviceDrained != 0:
 		return "device_drained", t.name(d) + " has been " + d.DescribeDrains()
 	case fit.IsKeptOff(d, run, onFault):
@@ -215,7 +215,7 @@ func (t deviceRules) put(d *gpu.Device) {
 }
 
 // name returns the name of a device for messages.
-func (t deviceRules) name(d *gpu.Device) string { return d.NameOn(nodeName(t, d.Node)) }
+func (t deviceRules) name(d *gpu.Device) string { return deviceName(t, d) }
 
 // require returns the device that a command names.
 func (t deviceRules) require(uuid string) (*gpu.Device, error) {

@@ -118,7 +118,7 @@ func runsOnGPU(in memdb.Reader, d *gpu.Device) (all []*model.Run) {
 
 // describeDrain tells the users of a drained GPU when their runs are stopped.
 func describeDrain(in memdb.Reader, d *gpu.Device) string {
-	text := d.NameOn(nodeName(in, d.Node)) + " has been " + d.DescribeDrains()
+	text := deviceName(in, d) + " has been " + d.DescribeDrains()
 	if deadline := d.DrainDeadline(); !deadline.IsZero() {
 		return text + ". The run will be stopped at " + words.Time(deadline)
 	}

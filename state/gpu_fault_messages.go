@@ -49,7 +49,7 @@ func (v View) evictionOutlook(inst *model.Instance, run *model.Run, faulty []*gp
 
 // describeFault says since when a GPU has a fault, for the users of its runs.
 func describeFault(in memdb.Reader, d *gpu.Device) string {
-	name, since, problem := d.NameOn(nodeName(in, d.Node)), words.Time(d.FaultySince), d.ShownProblem()
+	name, since, problem := deviceName(in, d), words.Time(d.FaultySince), d.ShownProblem()
 	switch {
 	case problem.Reason == gpu.ReasonDriverUnresponsive:
 		return fmt.Sprintf("the driver for %s has been unresponsive since %s", name, since)
@@ -69,7 +69,7 @@ func describeSharedGPU(in memdb.Reader, run *model.Run) string {
 		if d := devices.Get(in, "id", a.UUID); d != nil && d.Node == run.Node && d.Problem().Reason == gpu.ReasonHeldByOther {
 			return fmt.Sprintf("a process outside berth has been using %s since %s, so the run may be slow or run out of GPU memory. "+
 				"Ask a cluster admin to stop that process",
-				d.NameOn(nodeName(in, d.Node)), words.Time(d.FaultySince))
+				deviceName(in, d), words.Time(d.FaultySince))
 		}
 	}
 	return ""
@@ -82,7 +82,7 @@ func describeMultiGPUFault(in memdb.Reader, run *model.Run) string {
 		// such as for a test.
 		if d := devices.Get(in, "id", a.UUID); d != nil && fit.IsKeptOff(d, run, model.FaultExclude) && !gpu.IsRoutine(d.Reason) {
 			return fmt.Sprintf("%s has a fault that affects multi-GPU runs (%s), so the run may be slow or hang",
-				d.NameOn(nodeName(in, d.Node)), words.Reason(d.Reason))
+				deviceName(in, d), words.Reason(d.Reason))
 		}
 	}
 	return ""

@@ -45,7 +45,7 @@ func (t deviceRules) setInventory(node *model.Node, inv *gpu.Inventory) {
 	}
 	if len(moved) > 0 {
 		t.addEvent(model.Event{Type: "device.moved", Object: moved[0], Node: node.ID,
-			Message: fmt.Sprintf("%s moved from node %s to node %s", shortList(moved), nodeName(t, from), node.Name)})
+			Message: fmt.Sprintf("%s moved from node %s", t.listNames(moved), nodeName(t, from))})
 	}
 	if len(foreign) > 0 {
 		t.addConflictEvent(node, foreign)
@@ -58,9 +58,18 @@ func (t deviceRules) setInventory(node *model.Node, inv *gpu.Inventory) {
 func (t deviceRules) addConflictEvent(node *model.Node, uuids []string) {
 	owner := nodeName(t, devices.Get(t, "id", uuids[0]).Node)
 	t.addEvent(model.Event{Type: "device.conflict", Object: uuids[0], Node: node.ID, Reason: "on_another_node",
-		Message: fmt.Sprintf("ignoring GPUs reported by node %s: %s already registered to node %s. "+
+		Message: fmt.Sprintf("ignoring GPUs reported by node %s: already registered as %s. "+
 			"If you moved the hardware, boot %s with at least one other GPU installed (or run berth admin node remove %s), then restart berthd on %s",
-			node.Name, shortList(uuids), owner, owner, owner, node.Name)})
+			node.Name, t.listNames(uuids), owner, owner, node.Name)})
+}
+
+// listNames returns a short list of the names of stored devices.
+func (t deviceRules) listNames(uuids []string) string {
+	var names []string
+	for _, uuid := range uuids {
+		names = append(names, t.name(devices.Get(t, "id", uuid)))
+	}
+	return shortList(names)
 }
 
 // markMissing marks the devices of a node that aren't listed. A GPU leaves a host only while the

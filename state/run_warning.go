@@ -80,7 +80,7 @@ func findGPUDrain(in memdb.Reader, run *model.Run) model.Warning {
 	if d == nil {
 		return model.Warning{}
 	}
-	return model.Warning{EndsAt: d.DrainDeadline(), Text: message.Plain(d.NameOn(nodeName(in, d.Node)) + " has been " + d.DescribeDrains())}
+	return model.Warning{EndsAt: d.DrainDeadline(), Text: message.Plain(deviceName(in, d) + " has been " + d.DescribeDrains())}
 }
 
 // findLeaseEnd warns if the node is unreachable and will stop the run at the end of its lease (the time paid in advance).

@@ -101,9 +101,9 @@ func (f *findings) checkReleases(v *api.View, n *model.Node) {
 			hasEndedLongAgo := run != nil && run.Phase.IsTerminal() && v.Now().Sub(run.Times.Ended) > maxReleaseTime
 			if d.State == gpu.Releasing && hasEndedLongAgo {
 				about := aboutNode(n, model.SeverityWarning, codeDeviceReleasing, "")
-				about.More = "berth admin device get " + d.UUID
+				about.More = v.WithHardwareNames("berth admin device get " + d.UUID)
 				f.add(about, message.New("%s still hasn't been released, although its run finished at %s",
-					d.NameOn(n.Name), words.Time(run.Times.Ended)).
+					v.DeviceName(d), words.Time(run.Times.Ended)).
 					Advise("Check containerd on that node"))
 				return
 			}

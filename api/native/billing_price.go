@@ -44,6 +44,7 @@ func getPrice(_ context.Context, v *api.View, in *priceInput) (*model.Price, err
 			return &p, nil
 		}
 	}
+	want.Node = in.Node // as the caller wrote it
 	return nil, model.Errorf(model.CodeNotFound, "no price set for %s", want.Label()).
 		Advise("To list prices: `berth admin price ls`")
 }

@@ -53,9 +53,9 @@ func getStatus(ctx context.Context, v *api.View, in *statusInput) (*model.Overvi
 		warnAboutNode(s, shown)
 		warnAboutStorage(v, s, shown)
 		warnAboutNewServer(v, s, n)
-		warnAboutDevices(s, n, v.NodeDevices(n.ID))
-		warnAboutDrains(s, n, v.NodeDevices(n.ID))
-		warnAboutNotices(s, n, v.NodeDevices(n.ID))
+		warnAboutDevices(v, s, n)
+		warnAboutDrains(v, s, n)
+		warnAboutNotices(v, s, n)
 	}
 	for d := range v.Devices() {
 		countDevice(s, state.WithReservation(v.View, d))

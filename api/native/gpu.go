@@ -79,7 +79,11 @@ func listDevices(_ context.Context, v *api.View, in *listDevicesInput) (*api.Pag
 // GPU), presentDevice clears the ids of runs that the caller may not see.
 func presentDevice(v *api.View, d *gpu.Device) *gpu.Device {
 	shown, problem := *state.WithReservation(v.View, d), d.ShownProblem()
-	shown.Reason, shown.Text, shown.CanClear = problem.Reason, problem.Text, problem.CanClear
+	shown.Reason, shown.Text, shown.CanClear = problem.Reason, problem.Map(v.WithHardwareNames), problem.CanClear
+	shown.Notices = slices.Clone(d.Notices)
+	for i, notice := range d.Notices {
+		shown.Notices[i].Text = notice.Map(v.WithHardwareNames)
+	}
 	shown.Name = d.UUID
 	if n := v.Node(d.Node); n != nil {
 		shown.Name = gpu.ShortName(d, n.Name, slices.Collect(v.NodeDevices(n.ID)))

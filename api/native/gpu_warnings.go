@@ -3,7 +3,6 @@ package native
 import (
 	"cmp"
 	"fmt"
-	"iter"
 	"maps"
 	"slices"
 
@@ -20,11 +19,11 @@ import (
 
 // warnAboutDevices adds a warning for each kind of problem that GPUs of a node have. The warning describes the
 // problem of the first GPU. A MIG slice isn't counted if its parent GPU has the same problem.
-func warnAboutDevices(s *model.Overview, n *model.Node, devices iter.Seq[*gpu.Device]) {
+func warnAboutDevices(v *api.View, s *model.Overview, n *model.Node) {
 	affected := map[string][]*gpu.Device{} // by reason
 	reasonOf := map[string]string{}        // by UUID
 	var reasons []string                   // in the order of the devices
-	for d := range devices {
+	for d := range v.NodeDevices(n.ID) {
 		if p := d.ShownProblem(); p != (gpu.Fault{}) && !p.IsIntended() {
 			reasonOf[d.UUID] = p.Reason
 			if affected[p.Reason] == nil {
@@ -37,19 +36,19 @@ func warnAboutDevices(s *model.Overview, n *model.Node, devices iter.Seq[*gpu.De
 		gpus := slices.DeleteFunc(affected[reason], func(d *gpu.Device) bool { return reasonOf[d.Parent] == reason })
 		first, about := gpus[0], model.StatusWarning{Severity: model.SeverityError, Code: "device_unusable", Reason: reason}
 		if p := first.ShownProblem(); p.Severity == gpu.SingleGPUOnly {
-			warnAboutGPUs(s, about, n, devices, gpus, p.Prefix(" limited to single-GPU runs (%s): ", words.Reason(reason)))
+			warnAboutGPUs(v, s, about, n, gpus, p.Prefix(" limited to single-GPU runs (%s): ", words.Reason(reason)))
 			continue
 		}
 		since := words.Time(cmp.Or(first.FaultySince, first.Since))
-		warnAboutGPUs(s, about, n, devices, gpus, first.Problem().Prefix(" unusable since %s (%s): ", since, words.Reason(reason)))
+		warnAboutGPUs(v, s, about, n, gpus, first.Problem().Prefix(" unusable since %s (%s): ", since, words.Reason(reason)))
 	}
 }
 
 // warnAboutNotices adds a warning for each kind of notice that GPUs of a node have, with the message of the first GPU.
-func warnAboutNotices(s *model.Overview, n *model.Node, devices iter.Seq[*gpu.Device]) {
+func warnAboutNotices(v *api.View, s *model.Overview, n *model.Node) {
 	affected := map[string][]*gpu.Device{} // by reason
 	var firsts []gpu.Notice
-	for d := range devices {
+	for d := range v.NodeDevices(n.ID) {
 		for _, notice := range d.Notices {
 			if affected[notice.Reason] == nil {
 				firsts = append(firsts, notice)
@@ -59,31 +58,30 @@ func warnAboutNotices(s *model.Overview, n *model.Node, devices iter.Seq[*gpu.De
 	}
 	for _, notice := range firsts {
 		about := model.StatusWarning{Severity: model.SeverityWarning, Code: "device_notice", Reason: notice.Reason}
-		warnAboutGPUs(s, about, n, devices, affected[notice.Reason], notice.Prefix(": "))
+		warnAboutGPUs(v, s, about, n, affected[notice.Reason], notice.Prefix(": "))
 	}
 }
 
 // warnAboutDrains adds a warning for the drained GPUs of a node, also if they have a fault. GPUs with the same text
 // share a warning.
-func warnAboutDrains(s *model.Overview, n *model.Node, devices iter.Seq[*gpu.Device]) {
+func warnAboutDrains(v *api.View, s *model.Overview, n *model.Node) {
 	affected := map[string][]*gpu.Device{} // by text
-	for d := range devices {
+	for d := range v.NodeDevices(n.ID) {
 		if d.IsDrained() && d.Parent == "" {
 			affected[d.DescribeDrains()] = append(affected[d.DescribeDrains()], d)
 		}
 	}
 	for _, text := range slices.Sorted(maps.Keys(affected)) {
-		warnAboutGPUs(s, model.StatusWarning{Severity: model.SeverityWarning, Code: "device_drained"}, n, devices, affected[text],
+		warnAboutGPUs(v, s, model.StatusWarning{Severity: model.SeverityWarning, Code: "device_drained"}, n, affected[text],
 			message.Plain(": "+text))
 	}
 }
 
-// warnAboutGPUs adds one warning about GPUs of a node. all has the devices of the node, and text follows the names of the GPUs.
-func warnAboutGPUs(s *model.Overview, about model.StatusWarning, n *model.Node, all iter.Seq[*gpu.Device], gpus []*gpu.Device, text message.Text) {
-	subject := gpus[0].NameOn(n.Name)
+// warnAboutGPUs adds one warning about GPUs of a node. text follows the names of the GPUs.
+func warnAboutGPUs(v *api.View, s *model.Overview, about model.StatusWarning, n *model.Node, gpus []*gpu.Device, text message.Text) {
+	subject := v.DeviceName(gpus[0])
 	about.Kind, about.ID, about.Name, about.Nodes = "device", gpus[0].UUID, subject, []string{n.Name}
-	ref := gpus[0].Ref(n.Name, all)
-	about.More, text = "berth admin device get "+ref, gpus[0].WithRef(text, ref)
+	about.More, text = v.WithHardwareNames("berth admin device get "+gpus[0].UUID), text.Map(v.WithHardwareNames)
 	if more := len(gpus) - 1; more > 0 {
 		subject = fmt.Sprintf("%s and %s", subject, words.Count(more, "other GPU"))
 		about.More = "berth admin device ls --node " + n.Name

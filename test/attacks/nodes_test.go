@@ -140,7 +140,7 @@ func TestInventedHardware(t *testing.T) {
 	victim := d.WaitStatus("victim", model.StatusPending, model.ReasonWaitingForAcceptance)
 	for command, want := range map[string]string{
 		"status": "berth admin node accept eve", "get victim": "berth admin node accept eve", "admin node get eve": "NVIDIA B900 with 1 TiB (GPU-invented)",
-		"admin device ls": "hasn't been accepted", "admin device get GPU-invented": "berth admin node accept " + eve, "events": "node.hardware_waiting",
+		"admin device ls": "hasn't been accepted", "admin device get GPU-invented": "berth admin node accept eve", "events": "node.hardware_waiting",
 	} {
 		if out := d.Run(strings.Fields(command)...); !strings.Contains(out, want) {
 			t.Errorf("berth %s doesn't say %q:\n%s", command, want, out)

@@ -38,11 +38,6 @@ func deviceView(n *cli.NameResolver) output.View[gpu.Device] {
 }
 
 func deviceDetail(n *cli.NameResolver, d *gpu.Device) []output.Section {
-	ref := d.Ref(n.Node(d.Node), slices.Values(output.Map(n.NodeDevices(d.Node), func(other gpu.Device) *gpu.Device { return &other })))
-	notices := output.Map(d.Notices, func(notice gpu.Notice) gpu.Notice {
-		notice.Text = d.WithRef(notice.Text, ref)
-		return notice
-	})
 	return []output.Section{
 		{Label: "Name", Text: d.Name},
 		{Label: "UUID", Text: d.UUID},
@@ -55,9 +50,9 @@ func deviceDetail(n *cli.NameResolver, d *gpu.Device) []output.Section {
 		{Label: "State", Text: string(d.State)},
 		{Label: "Health", Text: deviceHealth(d)},
 		{Label: "Reason", Text: words.Reason(d.ShownProblem().Reason)},
-		messageSection("Message", d.WithRef(d.ShownProblem().Text, ref)),
+		messageSection("Message", d.Text),
 		{Label: "Drains", Rows: drainRows(d)},
-		{Label: "Notices", Rows: noticeRows(notices)},
+		{Label: "Notices", Rows: noticeRows(d.Notices)},
 		{Label: "Since", Text: output.Time(d.Since)},
 		{Label: "Reserved for", Text: reservationText(d)},
 		{Label: "Blocked by", Text: d.Blocked},
@@ -104,11 +99,10 @@ func deviceHealth(d *gpu.Device) string {
 
 // deviceMessages returns the messages of a device's problem, its drains and its notices.
 func deviceMessages(d *gpu.Device) (messages []string) {
-	problem := d.ShownProblem()
-	if problem.Message != "" {
-		messages = append(messages, problem.Message)
+	if d.Message != "" {
+		messages = append(messages, d.Message)
 	}
-	if d.IsDrained() && problem.Reason != gpu.ReasonDrained {
+	if d.IsDrained() && d.Reason != gpu.ReasonDrained {
 		messages = append(messages, d.DescribeDrains())
 	}
 	return append(messages, output.Map(d.Notices, func(notice gpu.Notice) string { return notice.Message })...)

@@ -27,6 +27,14 @@ func eventSubject(n *cli.NameResolver, e *model.Event) string {
 	return "" // deleted before the event; -o wide has the ID
 }
 
+// eventActor returns the name of the user or node that caused an event.
+func eventActor(n *cli.NameResolver, e *model.Event) string {
+	if e.Principal == e.Node {
+		return n.Node(e.Node)
+	}
+	return e.Principal
+}
+
 func eventView(n *cli.NameResolver) output.View[model.Event] {
 	return output.View[model.Event]{
 		Name: func(e *model.Event) string { return e.ID },
@@ -38,7 +46,7 @@ func eventView(n *cli.NameResolver) output.View[model.Event] {
 			{Title: "REASON", Cell: func(e *model.Event) string { return words.Reason(e.Reason) }},
 			{Title: "MESSAGE", HasAdvice: true, Cell: n.EventMessage},
 			{Title: "NODE", Wide: true, Cell: func(e *model.Event) string { return n.Node(e.Node) }},
-			{Title: "BY", Wide: true, Cell: func(e *model.Event) string { return e.Principal }},
+			{Title: "BY", Wide: true, Cell: func(e *model.Event) string { return eventActor(n, e) }},
 			{Title: "OBJECT ID", Wide: true, Cell: func(e *model.Event) string { return e.Object }},
 			{Title: "ID", Wide: true, Cell: func(e *model.Event) string { return e.ID }},
 		},

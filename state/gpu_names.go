@@ -1,0 +1,46 @@
+package state
+
+import (
+	"fmt"
+	"regexp"
+	"strings"
+
+	"berth/gpu"
+	"berth/state/memdb"
+)
+
+// DeviceName returns a device's name for messages, such as "GPU 3 on gpu-1 (T4)".
+func (v View) DeviceName(d *gpu.Device) string { return deviceName(v.txn, d) }
+
+func deviceName(in memdb.Reader, d *gpu.Device) string {
+	node := nodeName(in, d.Node)
+	if parent := devices.Get(in, "id", d.Parent); parent != nil && parent.Node == d.Node {
+		return fmt.Sprintf("MIG slice %d:%d on %s (%s)", parent.Index, d.Index, node, d.Type)
+	}
+	return d.NameOn(node)
+}
+
+// hardwareCommand matches a suggested command and the ID that it acts on. It omits "device export", which is about a
+// physical card wherever that's installed.
+var hardwareCommand = regexp.MustCompile(`(berth admin (?:device (?:clear|enable|get|repair)|node accept) )([\w-]+)`)
+
+// WithHardwareNames replaces GPU UUIDs and node IDs with names in the commands that a message suggests. Agents and
+// package gpu only know the IDs. A GPU keeps its UUID if its name could mean another device.
+func (v View) WithHardwareNames(text string) string { return withHardwareNames(v.txn, text) }
+
+func withHardwareNames(in memdb.Reader, text string) string {
+	if !strings.Contains(text, "berth admin ") { // true of most events
+		return text
+	}
+	return hardwareCommand.ReplaceAllStringFunc(text, func(match string) string {
+		parts := hardwareCommand.FindStringSubmatch(match)
+		command, id := parts[1], parts[2]
+		if strings.HasPrefix(command, "berth admin node ") {
+			return command + nodeName(in, id)
+		}
+		if d := devices.Get(in, "id", id); d != nil {
+			return command + d.Ref(nodeName(in, d.Node), devices.Scan(in, "node", d.Node))
+		}
+		return match
+	})
+}
