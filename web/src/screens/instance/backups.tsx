@@ -109,7 +109,7 @@ const VolumeEntry = ({ volume }: { volume: Volume }) => (
   <li>
     <span class="two-lines">
       <b>Files from before a restore</b>
-      <small>{volume.purge_at ? `Kept until ${when(volume.purge_at)}` : "Kept until you delete them"}</small>
+      <small>{volume.purge_at ? `Kept until ${when(volume.purge_at)}` : volume.awaits_node ? "Available once their node is back" : "Kept until you delete them"}</small>
     </span>
     <a class="button small" href={tabAddress({ tab: "backups", volume: volume.id })}>
       Browse old files
