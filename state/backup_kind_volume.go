@@ -260,12 +260,15 @@ func isSuperseded(in memdb.Reader, b *model.Backup, v *model.Volume, now time.Ti
 	// Beyond the most recent backups, keep one per day.
 	const day = 24 * time.Hour
 	isLastOfDay := !newer[0].CreatedAt.Truncate(day).Equal(b.CreatedAt.Truncate(day))
-	if len(newer) >= recentBackups && !isLastOfDay && !isLastResort(in, b, now) {
-		return true
-	}
+	isThinnedOut := len(newer) >= recentBackups && !isLastOfDay
 	// When the target needs room, the oldest backup goes first.
-	isOlder := func(x *model.Backup) bool { return x.Target == b.Target && x.Number < b.Number }
-	return newestBackup(in, v.Subject(), isOlder) == nil && isFirstToMakeRoom(in, b)
+	isOlder := func(x *model.Backup) bool {
+		return x.Target == b.Target && x.Number < b.Number && !isLastResort(in, x, now)
+	}
+	makesRoom := func() bool {
+		return isQuotaNearlyFull(in, b) && newestBackup(in, v.Subject(), isOlder) == nil && isFirstToMakeRoom(in, b, now)
+	}
+	return (isThinnedOut || makesRoom()) && !isLastResort(in, b, now)
 }
 
 // IsOutOfReach reports whether a volume is lost, or on an unreachable node.

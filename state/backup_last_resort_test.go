@@ -1,6 +1,8 @@
 package state
 
 import (
+	"fmt"
+	"strings"
 	"testing"
 
 	"berth/model"
@@ -105,7 +107,7 @@ func TestBackupsOfOneVolumeLeaveRoomForOthers(t *testing.T) {
 	w.play("create other home=/home run=o on=n1 by=bob\nreport n1 run=o:running volume=o:made\nBackUpVolume ID=v")
 	w.wantDue("1h", "backup")
 	last := w.backUp("StoredMiB=1400")
-	w.wantDue("0s", "backup delete")
+	w.wantDue("24h", "backup delete")
 	w.want("MarkBackupDamaged by=system ID=" + last)
 	w.apply(w.wantDue("0s", "backup delete")[0], Caller{Role: model.RoleSystem})
 	expectEqual(t, "the damaged backup", w.store.View().Backup(last).Phase, model.BackupDeleting)
@@ -149,4 +151,50 @@ func TestWriteToAStoppedVolumeOutdatesItsBackup(t *testing.T) {
 	w.want("OutdateBackups by=system Volume=v")
 	w.want("TransferInstance ID=nb To=bob NewID=given by=ann", "] ok")
 	w.want("ShowBackup by=bob ID="+id, "not_found: backup")
+}
+
+// After an accidental rm -r, the backup that follows the stop must not push out the one with the files.
+func TestFullQuotaKeepsYesterdaysBackup(t *testing.T) {
+	w := newTransferWorld(t, "")
+	yesterday := w.backUp("StoredMiB=1400")
+	w.want("clock 24h")
+	today := w.backUp("StoredMiB=5")
+	w.stop()
+	wiped := w.backUp("StoredMiB=1")
+	wantDeleted := func(after, id string) {
+		t.Helper()
+		w.apply(w.wantDue(after, "delete")[0], Caller{Role: model.RoleSystem})
+		expectEqual(t, "phase after "+after, w.store.View().Backup(id).Phase, model.BackupDeleting)
+		w.want("ForgetBackup by=system ID=" + id)
+	}
+	wantDeleted("0s", today)
+	w.wantDue("23h", "")
+	wantDeleted("1h", yesterday)
+	expectEqual(t, "the last backup", LastBackup(w.store.View(), "v").ID, wiped)
+}
+
+func TestOwnerHearsThatResultsHaveNoBackup(t *testing.T) {
+	w := newTransferWorld(t, "kind=job")
+	w.stop()
+	w.play("notify all by=ann")
+	for range failuresUntilLate {
+		w.want("clock 24h")
+		w.applyDueOutputs()
+		w.finishOutputs(EndBackup{Error: "no room"})
+	}
+	if got := showQueue(w.store.View(), "all"); !strings.Contains(got, "no room") || !strings.HasSuffix(got, "\n1 queued\n") {
+		t.Error(got)
+	}
+}
+
+func TestOwnerHearsOnceThatBackupsKeepFailing(t *testing.T) {
+	w := newTransferWorld(t, "")
+	w.play("notify all by=ann")
+	for i, want := range []int{0, 0, 1, 1} {
+		w.backUp("Error=refused")
+		expectEqual(t, fmt.Sprint("notifications after failure ", i+1), w.store.View().Target("all").Queued, want)
+	}
+	if got := showQueue(w.store.View(), "all"); !strings.Contains(got, "[problem] volume nb isn't being backed up") || !strings.Contains(got, "refused") {
+		t.Error(got)
+	}
 }

@@ -2,6 +2,7 @@ package state
 
 import (
 	"math"
+	"time"
 
 	"berth/model"
 	"berth/state/memdb"
@@ -91,26 +92,26 @@ func RoomFor(in memdb.Reader, b *model.Backup, target string) int64 {
 	return room
 }
 
-// isFirstToMakeRoom reports whether the owner of a volume's backup has used nine tenths of the quota on its target, and has no
-// larger volume with several backups there.
-func isFirstToMakeRoom(in memdb.Reader, b *model.Backup) bool {
+// isQuotaNearlyFull reports whether the owner of a backup has used nine tenths of the quota on its target.
+func isQuotaNearlyFull(in memdb.Reader, b *model.Backup) bool {
 	node := nodes.Get(in, "id", b.Target)
 	if node == nil {
 		return false
 	}
-	if quota, used := quotaOf(in, b, node); used < quota*9/10 {
-		return false
-	}
-	most, mib, count := int64(0), map[string]int64{}, map[string]int{}
+	quota, used := quotaOf(in, b, node)
+	return used >= quota*9/10
+}
+
+// isFirstToMakeRoom reports whether the owner of a volume's backup has no larger volume with a backup to spare on its target.
+func isFirstToMakeRoom(in memdb.Reader, b *model.Backup, now time.Time) bool {
+	most, mib, hasSpare := int64(0), map[string]int64{}, map[string]bool{}
 	for x := range backups.Scan(in, "disks", b.Target, b.Owner) {
 		if x.Phase == model.BackupDeleting { // its space may be enough
 			return false
 		}
 		id := x.Subject.ID
-		if mib[id] += x.StoredMiB; isComplete(x) {
-			count[id]++
-		}
-		if count[id] > 1 {
+		mib[id] += x.StoredMiB
+		if hasSpare[id] = hasSpare[id] || isComplete(x) && !isLastResort(in, x, now); hasSpare[id] {
 			most = max(most, mib[id])
 		}
 	}

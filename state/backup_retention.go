@@ -86,9 +86,10 @@ func (t volumeRules) dropBackups(v *model.Volume, why string) {
 	}
 }
 
-// shortenProtection applies a new retention of a workspace to the backups of its deleted volumes.
+// shortenProtection applies a new retention of a workspace to the backups of its deleted volumes. It leaves them at least
+// PurgeWarning, so that a mistake can be corrected.
 func (t volumeRules) shortenProtection(w *model.Workspace) {
-	end := t.at.Add(w.Retention.Duration())
+	end := t.at.Add(max(w.Retention.Duration(), model.PurgeWarning))
 	for v := range volumes.Scan(t, "detached", w.ID) {
 		if n := *v; n.BackupsKeptUntil.After(end) {
 			n.BackupsKeptUntil = end

@@ -65,6 +65,14 @@ func TestBackupsOutliveEveryDeletion(t *testing.T) {
 	}
 }
 
+func TestMistypedRetentionLeavesADayToRestore(t *testing.T) {
+	w, _ := stoppedWithBackup(t)
+	w.play("delete nb by=ann\nRemoveVolume ID=v by=ann")
+	w.setRetention(1)
+	w.wantBackups("23h", true)
+	w.wantBackups("1h", false)
+}
+
 func TestRetentionLimitsKeptBackups(t *testing.T) {
 	for _, isShortenedLater := range []bool{false, true} {
 		w, _ := stoppedWithBackup(t)

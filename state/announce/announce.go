@@ -104,6 +104,7 @@ var rules = map[string]rule{
 	"volume.purge_soon":     ofVolume("will be deleted", model.NotifyEndsSoon),
 	"volume.returned":       ofVolume("is back", model.NotifyProblem),
 	"volume.lost":           ofVolume("was lost", model.NotifyProblem),
+	"volume.backup_late":    ofVolume("isn't being backed up", model.NotifyProblem),
 
 	"instance.inputs_stale":    ofInstance(withMessage("has stale inputs", model.NotifyProblem)),
 	"instance.image_withdrawn": ofInstance(withMessage("needs a different image", model.NotifyProblem)),
