@@ -6,12 +6,14 @@ import (
 	"berth/internal/secretscan"
 	"berth/internal/words"
 	"berth/model"
+	"berth/model/process"
+	"berth/model/redact"
 )
 
 // PrivateValues returns the values that berth keeps from other people, by the names of their secrets: the present and
-// earlier values of all secrets of a user, and the secret variables of an instance. The workspace's shared secrets aren't
-// private, because every member can use them.
-func (v *View) PrivateValues(workspace, user string, variables map[string]model.SealedSecret) (map[string][]string, error) {
+// earlier values of all secrets of a user, the secret variables of an instance, and the credentials in its environment. The
+// workspace's shared secrets aren't private, because every member can use them.
+func (v *View) PrivateValues(workspace, user string, variables map[string]model.SealedSecret, env []process.EnvVar) (map[string][]string, error) {
 	sealed := map[string][]model.SealedSecret{}
 	for s := range v.Secrets(workspace, user) {
 		if s.Owner != "" {
@@ -21,7 +23,7 @@ func (v *View) PrivateValues(workspace, user string, variables map[string]model.
 	for name, value := range variables {
 		sealed[name] = append(sealed[name], value)
 	}
-	values := map[string][]string{}
+	values := redact.EnvSecrets(env)
 	for name, all := range sealed {
 		for _, value := range all {
 			secret, err := v.Service.Cluster.Open(value)

@@ -57,7 +57,7 @@ func publishImage(ctx context.Context, v *api.View, in *publishInput) (*model.Im
 
 // checkForSecrets refuses an image that has a secret of the caller, or in which a save has found anybody's secret.
 func checkForSecrets(ctx context.Context, v *api.View, agent model.NodeService, workspace string, image model.NodeImage, name string) error {
-	values, err := v.PrivateValues(workspace, v.Caller.User, nil)
+	values, err := v.PrivateValues(workspace, v.Caller.User, nil, nil)
 	if err != nil {
 		return err
 	}

@@ -54,7 +54,7 @@ func save(ctx context.Context, v *api.View, c Container, reference oci.Reference
 	if order.Base, err = SourceWithPass(v, c.Node.ID, c.Spec, order.Owner); err != nil {
 		return nil, err
 	}
-	values, err := v.PrivateValues(c.Instance.Workspace, c.Instance.Owner, c.Instance.Secrets)
+	values, err := v.PrivateValues(c.Instance.Workspace, c.Instance.Owner, c.Instance.Secrets, slices.Concat(c.Instance.Spec.Env, c.Spec.Env))
 	if err != nil {
 		return nil, err
 	}

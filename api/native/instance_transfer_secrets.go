@@ -15,6 +15,7 @@ import (
 	"berth/cluster/transfer"
 	"berth/internal/secretscan"
 	"berth/model"
+	"berth/model/process"
 	"berth/runtime"
 	"berth/state"
 )
@@ -48,7 +49,7 @@ func checkSecretsExist(v *api.View, what string, inst *model.Instance) error {
 }
 
 func searchInstance(ctx context.Context, v *api.View, inst *model.Instance, variables map[string]string) error {
-	values, err := v.PrivateValues(inst.Workspace, inst.Owner, inst.Secrets)
+	values, err := v.PrivateValues(inst.Workspace, inst.Owner, inst.Secrets, envOfInstance(v, inst))
 	if err != nil {
 		return err
 	}
@@ -77,6 +78,17 @@ func searchInstance(ctx context.Context, v *api.View, inst *model.Instance, vari
 		return api.SearchError(inst.Name, model.Errorf(model.CodeConflict, "its files haven't been restored from backup yet"))
 	}
 	return searchVolumes(ctx, v, inst.Name, givenVolumes(v, inst), search)
+}
+
+// envOfInstance returns the environment of an instance and of its latest run, which differ after a change.
+func envOfInstance(v *api.View, inst *model.Instance) []process.EnvVar {
+	return slices.Concat(inst.Spec.Env, cmp.Or(v.Run(inst.Run), &model.Run{}).Spec.Env)
+}
+
+// privateValuesOn returns the private values that a volume's files may contain.
+func privateValuesOn(v *api.View, volume *model.Volume) (map[string][]string, error) {
+	job := cmp.Or(v.Instance(volume.Instance), v.Instance(volume.Job), &model.Instance{})
+	return v.PrivateValues(volume.Workspace, volume.Owner, job.Secrets, slices.Concat(job.Spec.Env, runOfDetached(v, volume).Spec.Env))
 }
 
 func scanUpload(ctx context.Context, v *api.View, scanner *secretscan.Scanner, upload *model.Upload) error {
@@ -138,11 +150,7 @@ func checkVolumeForSecrets(ctx context.Context, v *api.View, volume *model.Volum
 	if err := checkSecretsExist(v, what, last); err != nil {
 		return err
 	}
-	var variables map[string]model.SealedSecret
-	if job := v.Instance(volume.Job); job != nil {
-		variables = job.Secrets
-	}
-	values, err := v.PrivateValues(volume.Workspace, volume.Owner, variables)
+	values, err := privateValuesOn(v, volume)
 	if search := secretscan.NewSearch(values); err == nil && !search.IsEmpty() {
 		err = searchVolumes(ctx, v, what, []*model.Volume{volume}, search)
 	}

@@ -3,7 +3,9 @@ package native
 import (
 	"cmp"
 	"context"
+	"fmt"
 	"io"
+	"slices"
 	"time"
 
 	"github.com/danielgtaylor/huma/v2"
@@ -98,6 +100,11 @@ func newLogFilter(v *api.View, inst *model.Instance, run *model.Run) (func(io.Wr
 	secrets := map[string]model.Secret{}
 	if run.Spec.API != "" {
 		secrets[model.RunTokenKey] = model.RunToken(v.Service.Cluster.SessionKey(), run.ID)
+	}
+	for name, values := range redact.EnvSecrets(slices.Concat(inst.Spec.Env, run.Spec.Env)) {
+		for i, value := range values {
+			secrets[fmt.Sprint(name, "=", i)] = model.NewSecret(value)
+		}
 	}
 	for name, value := range sealed {
 		if secrets[name], err = v.Service.Cluster.Open(value); err != nil {

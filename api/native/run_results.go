@@ -79,11 +79,7 @@ func findResults(v *api.View, id string) (*results, error) {
 
 // withoutSecrets hides the secrets of a volume's owner in the results that write sends.
 func withoutSecrets(v *api.View, volume *model.Volume, write outputWriter) outputWriter {
-	var variables map[string]model.SealedSecret
-	if job := cmp.Or(v.Instance(volume.Instance), v.Instance(volume.Job)); job != nil {
-		variables = job.Secrets
-	}
-	values, err := v.PrivateValues(volume.Workspace, volume.Owner, variables)
+	values, err := privateValuesOn(v, volume)
 	if run := lastRunOn(v, volume); err == nil && run != nil && run.Spec.API != "" {
 		values[model.RunTokenKey] = []string{model.RunToken(v.Service.Cluster.SessionKey(), run.ID).Reveal()}
 	}

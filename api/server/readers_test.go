@@ -173,6 +173,36 @@ func TestReadersGetNoSecretsFromResults(t *testing.T) {
 	}
 }
 
+func TestReadersGetNoCredentialsFromEnv(t *testing.T) {
+	r := newReaderRig(t)
+	r.run("job", `"kind":"job","results_access":"members","env":[{"name":"WANDB_API_KEY","value":"0a1b2c3d4e"},{"name":"MODEL","value":"resnet-50"}]`)
+	const text = "resnet-50 0a1b2c3d4e"
+	r.agent.logs = func(_ context.Context, _ string, _ model.LogSpec, w io.Writer) error {
+		_, err := io.WriteString(w, text)
+		return err
+	}
+	r.agent.copyFrom = func(_ string, w io.Writer) error {
+		out := tar.NewWriter(w)
+		_ = out.WriteHeader(&tar.Header{Name: "results/config.yaml", Size: int64(len(text))})
+		_, _ = io.WriteString(out, text)
+		return out.Close()
+	}
+	for path, redacted := range map[string]string{"logs": "resnet-50 [redacted]", "results": "resnet-50 **********"} {
+		for by, want := range map[access.Principal]string{r.anna: text, r.eve: redacted} {
+			if got := r.requestAs(by, "GET", "instances/anna%2Fjob/"+path, "").Body; !bytes.Contains(got, []byte(want)) {
+				t.Errorf("%s of %s: no %q in %q", path, by.User, want, bytes.ReplaceAll(got, []byte{0}, nil))
+			}
+		}
+	}
+}
+
+func TestTransferFindsCredentialsFromEnv(t *testing.T) {
+	r := newReaderRig(t)
+	run := r.run("job", `"kind":"job","command":["login","0a1b2c3d4e"],"env":[{"name":"WANDB_API_KEY","value":"0a1b2c3d4e"}]`)
+	r.SetPhase(run, model.PhaseSucceeded, model.ReasonExited)
+	wantProblem(t, r.requestAs(r.anna, "POST", "instances/anna%2Fjob/transfer", `{"to":"eve"}`), 409, model.CodeConflict, "secret WANDB_API_KEY")
+}
+
 func TestDefaultReadersOpenOnlyNewJobs(t *testing.T) {
 	r := newReaderRig(t)
 	r.run("old", `"kind":"job"`)

@@ -16,6 +16,7 @@ import (
 	"berth/internal/message"
 	"berth/model"
 	"berth/model/process"
+	"berth/model/redact"
 )
 
 // envFlags are the flags for environment variables. --env works as with docker run, and the files are read as
@@ -59,7 +60,7 @@ func (e *envFlags) read(a *cli.App) (env []process.EnvVar, err error) {
 		if err := model.ValidateEnvName("--env", name); err != nil {
 			return nil, err
 		}
-		if hasValue && e.confinedTo == nil && secretVariable.MatchString(text) {
+		if hasValue && e.confinedTo == nil && redact.IsSecretVariable(text) {
 			a.PrintNote("warning: %s is on the command line, where other users of this machine can see it", name)
 			a.PrintNote("Use -e %s to read it from your environment, or store it as a secret: berth secret set %[1]s", name)
 		}
@@ -104,7 +105,7 @@ func (e *envFlags) readFile(a *cli.App, name string) (*input.EnvFile, error) {
 // hasReferences reports whether the node should expand $NAME in text, which is NAME=VALUE or NAME. On the command line,
 // the local shell may have inserted arbitrary data, so only search paths are expanded there.
 func hasReferences(text string, isInBerthFile bool) bool {
-	return strings.Contains(text, "$") && !secretVariable.MatchString(text) && (isInBerthFile || process.IsSearchPath(variableName(text)))
+	return strings.Contains(text, "$") && !redact.IsSecretVariable(text) && (isInBerthFile || process.IsSearchPath(variableName(text)))
 }
 
 // overrideEnv puts a task's variables on top of the shared ones. A task's PATH=/tools:$PATH extends the shared PATH.
@@ -123,10 +124,6 @@ func overrideEnv(shared, own []string) []string {
 	}
 	return append(withoutNames(shared, own), own...)
 }
-
-// secretVariable matches NAME=VALUE if the name is usual for a secret, such as HF_TOKEN, PGPASSWORD or WANDB_API_KEY, or
-// if the value is a URL with a password.
-var secretVariable = regexp.MustCompile(`(?i)^[^=]*(token|secret|password|passwd|credentials?|(api|access|private|secret)_?key)=|://[^/@:]*:[^/@]+@`)
 
 func envRows(env []process.EnvVar) [][]string {
 	return output.Map(env, func(v process.EnvVar) []string { return []string{v.Name, v.Value} })

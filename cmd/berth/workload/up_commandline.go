@@ -9,6 +9,7 @@ import (
 
 	"berth/cmd/berth/cli"
 	"berth/cmd/berth/output"
+	"berth/model/redact"
 )
 
 // Messages of berth up suggest a next command, such as the same call with --recreate.
@@ -32,10 +33,10 @@ func (u *upFlags) upLine(name string, flags ...string) string {
 }
 
 // typedFlags returns the flags of this call for upLine, each flag as a list of words. The value of an --env that
-// matches secretVariable is left out, because messages end up in logs.
+// looks like a secret is left out, because messages end up in logs.
 func typedFlags(a *cli.App, c *cobra.Command) (flags [][]string) {
 	a.VisitTypedFlags(c, func(flag *pflag.Flag, value string) {
-		if flag.Name == "env" && secretVariable.MatchString(value) {
+		if flag.Name == "env" && redact.IsSecretVariable(value) {
 			value = variableName(value)
 		}
 		switch {

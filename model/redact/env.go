@@ -1,0 +1,44 @@
+package redact
+
+import (
+	"regexp"
+	"strings"
+
+	"berth/internal/secretscan"
+	"berth/model/process"
+)
+
+var (
+	secretName    = regexp.MustCompile(`(?i)(token|secret|password|passwd|credentials?|(api|access|private|secret)_?key)$`)
+	passwordInURL = regexp.MustCompile(`://[^/@:]*:([^/@]+)@`)
+	// harmlessValue matches a tokenizer's special token, the path of a key file, and a template's reference to a variable.
+	harmlessValue = regexp.MustCompile(`^[<\[].*[>\]]$|^[~.]*/[\w./-]*\.\w+$|\$\{\w+\}`)
+)
+
+// IsSecretVariable reports whether text is NAME=VALUE with a name that's usual for a secret, such as HF_TOKEN, PGPASSWORD or
+// WANDB_API_KEY, or contains a URL with a password.
+func IsSecretVariable(text string) bool {
+	name, _, hasValue := strings.Cut(text, "=")
+	return hasValue && secretName.MatchString(name) || passwordInURL.MatchString(text)
+}
+
+// EnvSecrets returns the credentials among plain environment variables, by name. People who know Docker pass them with --env
+// and --env-file. Since this is a guess, it leaves out values that could be in any file.
+func EnvSecrets(env []process.EnvVar) map[string][]string {
+	found := map[string][]string{}
+	for _, v := range env {
+		if !IsSecretVariable(v.Name+"="+v.Value) || harmlessValue.MatchString(v.Value) {
+			continue
+		}
+		values := []string{v.Value}
+		if match := passwordInURL.FindStringSubmatch(v.Value); match != nil {
+			values = append(values, match[1])
+		}
+		for _, value := range values {
+			if len(secretscan.Forms(value)) > 0 {
+				found[v.Name] = append(found[v.Name], value)
+			}
+		}
+	}
+	return found
+}
