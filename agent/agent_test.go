@@ -205,8 +205,11 @@ func (l *daemonCluster) ReadBlob(_ context.Context, request model.BlobRequest) (
 	return oci.BlobPart{Data: []byte("content"), Size: 7}, nil
 }
 
-// ReadInputs has no inputs: test/simrack tests them.
-func (l *daemonCluster) ReadInputs(context.Context, string, io.Writer) error { return nil }
+// ReadInputs writes the same archive for every run.
+func (l *daemonCluster) ReadInputs(_ context.Context, _ string, w io.Writer) error {
+	_, err := w.Write(l.inputs)
+	return err
+}
 
 // ReadUpload returns the uploaded text in pieces of 3 bytes.
 func (l *daemonCluster) ReadUpload(_ context.Context, run string, offset int64) ([]byte, error) {

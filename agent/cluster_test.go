@@ -35,6 +35,7 @@ type fakeCluster struct {
 	purges     []string          // volumes to delete
 	blobs      map[string]string // run by digest of a blob that another node has; must be set before the run is placed
 	uploads    map[string]string // by run; must be set before the run is placed
+	inputs     []byte            // likewise
 	purgeIndex uint64
 	sends      []model.SendOrder
 	receives   []model.ReceiveOrder

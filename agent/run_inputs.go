@@ -9,6 +9,7 @@ import (
 	"io"
 	"os"
 	"path/filepath"
+	"strings"
 	"sync/atomic"
 	"syscall"
 
@@ -17,6 +18,7 @@ import (
 	"berth/model"
 	"berth/runtime"
 	"berth/runtime/archive"
+	"berth/runtime/logwriter"
 	"berth/runtime/tenantfiles"
 )
 
@@ -59,6 +61,22 @@ func (p *preparer) fetchInputs(ctx context.Context, image string, resources *con
 		f.permanent = errors.Is(err, runtime.ErrInvalid)
 	}
 	return f
+}
+
+// noteSkippedInputs warns in a run's log, before its container exists, if the inputs in dir lack some of the results.
+func (w *worker) noteSkippedInputs(dir string) {
+	file, err := os.OpenInRoot(dir, archive.SkippedListName)
+	if err != nil { // nothing was skipped
+		return
+	}
+	defer file.Close()
+	const maxRead = 4 << 10
+	list, _ := io.ReadAll(io.LimitReader(file, maxRead)) // error ignored: a part will do
+	first, others, _ := strings.Cut(string(list), "\n")
+	if others != "" {
+		first += " (and more; see $BERTH_INPUTS/" + archive.SkippedListName + ")"
+	}
+	logwriter.Note(w.agent.LogPath(w.run), "warning: $BERTH_INPUTS is missing "+words.Sanitize(first))
 }
 
 // makeInputsDir returns an empty directory for the inputs on a disk, and its owner.

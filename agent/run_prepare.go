@@ -104,6 +104,9 @@ func (w *worker) finishPreparing(in input, resources *containerspec.Resources, m
 		w.handlePrepareError(in, failures[max(0, permanent)])
 		return
 	}
+	if resources.Inputs != "" && !in.isRestarting() {
+		w.noteSkippedInputs(resources.Inputs)
+	}
 	w.resetFailures()
 	w.progress.resources = resources
 }

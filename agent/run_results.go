@@ -3,6 +3,7 @@ package agent
 import (
 	"context"
 	"errors"
+	"fmt"
 	"path/filepath"
 
 	"berth/agent/containerspec"
@@ -10,6 +11,8 @@ import (
 	"berth/model"
 	"berth/model/jobmetrics"
 	"berth/runtime"
+	"berth/runtime/logwriter"
+	"berth/runtime/resultfiles"
 )
 
 // RunMetrics implements model.NodeService.
@@ -67,6 +70,35 @@ func (w *worker) saveMetrics(ctx context.Context, job *model.Assignment) {
 	if err != nil {
 		a.warn("failed to save run metrics", err, "run", w.run)
 	}
+}
+
+// maxCheckedResults limits the entries that noteOutsideLinks reads, because the end of the run waits for it.
+const maxCheckedResults = 2000
+
+// noteOutsideLinks warns in a job's finished log about results that are only links to other files.
+func (w *worker) noteOutsideLinks(ctx context.Context) {
+	a, job, id := w.agent, w.lastAssignment, w.progress.mountedDisk
+	if job == nil || job.Kind != model.KindJob || id == "" || containerspec.IsTemporary(id) {
+		return
+	}
+	v, err := a.cfg.Volumes.Inspect(ctx, id)
+	if err != nil || !v.Mounted {
+		return
+	}
+	tree, err := resultfiles.Scan(ctx, v.Path, job.Spec.DataDir(), resultfiles.Limits{Entries: maxCheckedResults})
+	if err != nil { // downloads and dependent jobs still report the links
+		return
+	}
+	links := tree.OutsideLinks()
+	if len(links) == 0 {
+		return
+	}
+	more := ""
+	if len(links) > 1 {
+		more = fmt.Sprintf(" (and %d more)", len(links)-1)
+	}
+	logwriter.Note(a.LogPath(w.run), fmt.Sprintf("warning: symlink %.200q%s points outside $BERTH_RESULTS, so its target "+
+		"isn't downloaded, backed up or passed to other jobs. Copy or move the file instead", links[0], more))
 }
 
 // packResults packs a job's small results, just before its volume is unmounted.

@@ -1,9 +1,12 @@
 package agent
 
 import (
+	"bytes"
+	"errors"
 	"os"
 	"path/filepath"
 	"slices"
+	"strings"
 	"testing"
 	"time"
 
@@ -13,6 +16,7 @@ import (
 	"berth/model"
 	"berth/model/jobmetrics"
 	"berth/runtime"
+	"berth/runtime/archive"
 )
 
 // waitFinished returns when run-1 has ended and left output, results on a volume,
@@ -165,4 +169,42 @@ func TestMetricsOutliveTheRun(t *testing.T) {
 			})
 		})
 	}
+}
+
+func (h *host) wantInLog(t *testing.T, want string) {
+	t.Helper()
+	if log, err := os.ReadFile(filepath.Join(h.dir, "logs", "run-1.log")); bytes.Count(log, []byte(want)) != 1 {
+		t.Errorf("want %q once in the log: %q, %v", want, log, err)
+	}
+}
+
+func TestLogNamesLinksThatLeaveTheResults(t *testing.T) {
+	inSynctest(t, func(t *testing.T, h *host) {
+		d := h.startPrepared(t, func(a *model.Assignment) { a.Kind = model.KindJob })
+		dir := h.volumeDir(t, "volume-1")
+		h.write(t, dir, "results/9.pt")
+		for link, target := range map[string]string{"best.pt": "/home/user/best.pt", "last.pt": runtime.ResultsPath + "/9.pt", "near.pt": "9.pt"} {
+			if err := os.Symlink(target, filepath.Join(dir, "results", link)); err != nil {
+				t.Fatal(err)
+			}
+		}
+		h.Exit("run-1", 0)
+		advance(time.Minute)
+		h.wantInLog(t, `berth: warning: symlink "best.pt" points outside $BERTH_RESULTS`)
+		d.stop(t)
+	})
+}
+
+func TestLogNamesSkippedInputs(t *testing.T) {
+	inSynctest(t, func(t *testing.T, h *host) {
+		var inputs bytes.Buffer
+		bundle := archive.NewBundle(&inputs, "")
+		if err := errors.Join(bundle.AddFile("skipped.txt", []byte(strings.Repeat("\"prep/x\": why\n", 7))), bundle.Close()); err != nil {
+			t.Fatal(err)
+		}
+		h.cluster.inputs = inputs.Bytes()
+		d := h.startPrepared(t, func(a *model.Assignment) { a.Kind, a.InputsMiB = model.KindJob, 1 })
+		h.wantInLog(t, `berth: warning: $BERTH_INPUTS is missing "prep/x": why (and more; see $BERTH_INPUTS/skipped.txt)`)
+		d.stop(t)
+	})
 }

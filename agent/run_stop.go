@@ -190,6 +190,7 @@ func (w *worker) syncOutput(ctx context.Context) {
 		if w.container.Exit.Known { // otherwise, the run's reason explains it
 			logwriter.NoteKilledWriter(a.LogPath(w.run))
 		}
+		w.noteOutsideLinks(ctx)
 		a.mu.Lock()
 		w.isLogComplete = true
 		a.mu.Unlock()

@@ -22,11 +22,8 @@ import (
 // has the layout of a download of its results, and the files come from the same nodes and backups.
 type Inputs struct{ Service *api.Service }
 
-// skippedName is the file beside the folders that lists the entries which the inputs lack, up to maxSkippedBytes.
-const (
-	skippedName     = "skipped.txt"
-	maxSkippedBytes = 64 << 10
-)
+// maxSkippedBytes limits the list of the entries that the inputs lack.
+const maxSkippedBytes = 64 << 10
 
 // Write writes the inputs of a run to w as a tar archive. Unlike a download of results, it fails at the first problem.
 func (in Inputs) Write(ctx context.Context, view state.View, run *model.Run, w io.Writer) error {
@@ -50,7 +47,7 @@ func (in Inputs) Write(ctx context.Context, view state.View, run *model.Run, w i
 	}
 	// A job may have been started again, closed or deleted during the copy.
 	if _, _, err = in.Service.Cluster.View().InputsOf(run); err == nil && skipped.Len() > 0 {
-		err = bundle.AddFile(skippedName, []byte(skipped.String()))
+		err = bundle.AddFile(archive.SkippedListName, []byte(skipped.String()))
 	}
 	if err != nil {
 		return err

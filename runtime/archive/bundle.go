@@ -22,6 +22,9 @@ type Bundle struct {
 	err error
 }
 
+// SkippedListName is the file in a job's inputs that lists what Bundle.Skip has left out, one entry per line.
+const SkippedListName = "skipped.txt"
+
 // NewBundle returns a Bundle whose entries are below dir.
 func NewBundle(w io.Writer, dir string) *Bundle { return &Bundle{out: tar.NewWriter(w), dir: dir} }
 

@@ -3,6 +3,7 @@ package logwriter
 import (
 	"bytes"
 	"fmt"
+	"io"
 	"math"
 	"os"
 	"sync"
@@ -175,8 +176,26 @@ const openAttribute = "user.berth.open"
 // NoteKilledWriter adds a note to a log whose writer didn't close it. The writer must have exited.
 func NoteKilledWriter(path string) {
 	if _, err := unix.Getxattr(path, openAttribute, nil); err == nil {
-		log := &CappedFile{Path: path, Limit: math.MaxInt64, midLine: true}
-		log.writeNote("berth: the log writer on the node was killed, so later output is missing. Writing it may have failed with SIGPIPE")
-		log.Close()
+		Note(path, "the log writer on the node was killed, so later output is missing. Writing it may have failed with SIGPIPE")
 	}
+}
+
+// Note adds a line of berth's own to a log that has no writer.
+func Note(path, text string) {
+	log := &CappedFile{Path: path, Limit: math.MaxInt64, midLine: endsMidLine(path)}
+	log.writeNote("berth: " + text)
+	log.Close()
+}
+
+// endsMidLine reports whether a log's last record is partial or torn.
+func endsMidLine(path string) bool {
+	file, err := os.Open(path) // #nosec G304 -- a log of berth's
+	if err != nil {
+		return false
+	}
+	defer file.Close()
+	_, _ = file.Seek(-2*logChunkSize, io.SeekEnd) // fails for a shorter file, which is read whole
+	tail, _ := io.ReadAll(file)
+	records, isWhole := bytes.CutSuffix(tail, []byte("\n"))
+	return len(tail) > 0 && (!isWhole || crilog.Parse(tail[bytes.LastIndexByte(records, '\n')+1:]).IsPartial)
 }

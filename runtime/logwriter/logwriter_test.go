@@ -3,6 +3,7 @@ package logwriter
 import (
 	"os"
 	"path/filepath"
+	"strings"
 	"testing"
 
 	"berth/runtime/crilog"
@@ -38,3 +39,16 @@ func TestLogAtItsLimit(t *testing.T) {
 }
 
 func recordSize(text string) int64 { return int64(crilog.HeaderSize + len(text) + 1) }
+
+func TestNoteIsOnItsOwnLine(t *testing.T) {
+	long := strings.Repeat("a\n", logChunkSize)
+	for output, want := range map[string]string{"": "", "done\n": "done\n", "50%": "50%\n", long + "50%": long + "50%\n"} {
+		log := &CappedFile{Path: filepath.Join(t.TempDir(), "run.log"), Limit: outputBurst}
+		log.record(crilog.Stdout, []byte(output))
+		log.Close()
+		Note(log.Path, "hello")
+		if got, err := crilog.ReadFile(log.Path); string(got) != want+"berth: hello\n" {
+			t.Errorf("after %.20q: %q, %v", output, got[max(0, len(got)-40):], err)
+		}
+	}
+}

@@ -95,6 +95,17 @@ func (e *entry) portableTarget(top string) string {
 	return relative
 }
 
+// OutsideLinks returns the links that lead out of the results, relative to the results. Copies lack their targets.
+func (t *Tree) OutsideLinks() (names []string) {
+	for i := range t.entries {
+		e := &t.entries[i]
+		if name := strings.TrimPrefix(e.Path, runtime.ResultsPath+"/"); e.Target != "" && !archive.IsInside(name, e.portableTarget(runtime.ResultsPath)) {
+			names = append(names, name)
+		}
+	}
+	return names
+}
+
 // find returns the index of the entry that a clean path leads to. The error is fs.ErrNotExist or ErrNeedsContainer.
 func (t *Tree) find(name string) (int, error) {
 	if name == runtime.ResultsPath {

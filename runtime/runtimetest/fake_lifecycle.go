@@ -85,7 +85,8 @@ func (c *container) begin() error {
 	if c.log == "" {
 		return nil
 	}
-	return os.WriteFile(c.log, crilog.Append(nil, time.Now(), crilog.Stdout, []byte("ready\n")), 0o640)
+	earlier, _ := os.ReadFile(c.log) // the log may not exist yet
+	return os.WriteFile(c.log, crilog.Append(earlier, time.Now(), crilog.Stdout, []byte("ready\n")), 0o640)
 }
 
 func (c *container) behaviour() (name, argument string) {

@@ -140,9 +140,12 @@ func (d *daemon) checkInputs() {
 	r := d.submitJob("links", `cd $BERTH_RESULTS; echo code >/workspace/own; ln /workspace/own hard; ln -s /workspace/own soft; `+
 		`umask 077; head -c 30000000 /dev/urandom >big`)
 	equal(d.T, "exit code of the job with links", r.Code, 0)
+	wantText(d.T, r.Stdout, `berth: warning: symlink "soft" points outside $BERTH_RESULTS`)
 	r = d.submitJob("report", `cd $BERTH_INPUTS; cat train/deep/model; wc -c <links/big; ls links; cut -d: -f1 skipped.txt; touch x 2>/dev/null || echo read-only`,
 		"--after", "train:any,links")
-	equal(d.T, "what the dependent found", r.Stdout, "weights\n30000000\nbig\n\"links/soft\"\nread-only\n")
+	equal(d.T, "what the dependent found", r.Stdout,
+		`berth: warning: $BERTH_INPUTS is missing "links/soft": symlink target "/workspace/own" is outside the copied directory`+
+			"\nweights\n30000000\nbig\n\"links/soft\"\nread-only\n")
 	wantText(d.T, d.submitJob("small", "true", "--after", "links", "--storage", "24MiB").Stderr, "again with --storage 1GiB")
 }
 
