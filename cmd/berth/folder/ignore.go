@@ -26,6 +26,7 @@ import (
 //  2. A .berthignore, which has the format of .gitignore, leaves a file out or includes the file.
 //  3. A file in git's index is uploaded.
 //  4. A file that git ignores is left out.
+//  5. A file that may contain credentials is left out, and reported.
 //
 // All paths are absolute and without symbolic links. If the file system ignores case, the rules do so too, as in git.
 type ignoreRules struct {
@@ -33,6 +34,8 @@ type ignoreRules struct {
 	berthIgnore  *gitignore.Matcher     // rules of all .berthignore files
 	repositories map[string]*repository // by directory; filled by enter
 	ignoresCase  bool
+	home         string   // the user's home directory, if it's part of the upload
+	credentials  []string // left out by rule 5
 	warnings     []string
 	err          error // of the first ignore file that can't be read
 }
@@ -143,10 +146,32 @@ func (r *ignoreRules) isIgnored(file string, isDir bool) bool {
 		}
 		return true
 	}
+	if !isIncluded && (!isDir && credentialFile.MatchString(filepath.Base(file)) || r.isHomeDotfile(file)) {
+		r.credentials = append(r.credentials, file)
+		return true
+	}
 	if isDir {
 		r.enter(file)
 	}
 	return false
+}
+
+// credentialFile matches names that are hardly ever used for anything but credentials.
+var credentialFile = regexp.MustCompile(
+	`(?i)^(\.env(\.(local|dev|development|prod|production))?|\.(netrc|pypirc|pgpass|git-credentials)|id_(rsa|ecdsa|ed25519)|kaggle\.json)$`)
+
+// isHomeDotfile reports whether a file is among the hidden files of the home directory, where programs keep their logins,
+// and isn't below a directory that a .berthignore includes.
+func (r *ignoreRules) isHomeDotfile(file string) bool {
+	if r.home == "" || !strings.HasPrefix(r.key(file), r.key(r.home)+"/.") {
+		return false
+	}
+	for dir := filepath.Dir(file); len(dir) > len(r.home); dir = filepath.Dir(dir) {
+		if r.berthIgnore.MatchDetail(r.key(dir) + "/").Negate {
+			return false
+		}
+	}
+	return true
 }
 
 // isInIncludedDir reports whether a file is below a directory that git ignores and a .berthignore includes.

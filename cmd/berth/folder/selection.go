@@ -18,12 +18,13 @@ import (
 
 // Selection is what an upload of a directory contains.
 type Selection struct {
-	Sources  []archive.Source // the directory, then the targets of the links that are followed
-	Entries  []Entry          // all files, directories and links below the directory
-	Dead     []DeadLinks
-	Results  []string // skipped files and directories of downloaded job results
-	Warnings []string
-	Err      error // an ignore file can't be read, so the selection may have private files
+	Sources     []archive.Source // the directory, then the targets of the links that are followed
+	Entries     []Entry          // all files, directories and links below the directory
+	Dead        []DeadLinks
+	Results     []string // skipped files and directories of downloaded job results
+	Credentials []string // skipped files and directories that may contain credentials
+	Warnings    []string
+	Err         error // an ignore file can't be read, so the selection may have private files
 
 	rules        *ignoreRules
 	ignored      map[string]bool   // by the path on this machine
@@ -51,6 +52,7 @@ type DeadLinks struct {
 func Select(env local.Env, dir archive.Source, followed []string) *Selection {
 	s := &Selection{ignored: map[string]bool{}, archivePaths: map[string]string{}, targets: map[string]string{}}
 	rules := newIgnoreRules(env, dir.Path)
+	rules.home = homeInside(env, dir.Path)
 	var resultLists []string
 	s.addSource(dir, func(file string, isDir bool) bool {
 		if !isDir && strings.HasPrefix(filepath.Base(file), archive.ResultListName) {
@@ -63,10 +65,15 @@ func Select(env local.Env, dir archive.Source, followed []string) *Selection {
 		return s.ignored[file]
 	})
 	for _, name := range setupcache.ProjectFiles() {
-		if file := filepath.Join(dir.Path, name); s.ignored[file] && !rules.berthIgnore.MatchPath(rules.key(file), false) {
+		if file := filepath.Join(dir.Path, name); s.ignored[file] && !rules.berthIgnore.MatchPath(rules.key(file), false) &&
+			!slices.Contains(rules.credentials, file) {
 			rules.warnings = append(rules.warnings,
 				fmt.Sprintf("warning: skipping %s, which git ignores. In .berthignore, add !%[1]s to upload it, or %[1]s to hide this warning", name))
 		}
+	}
+	for _, file := range rules.credentials {
+		name, _ := filepath.Rel(dir.Path, file) // never fails for a file below dir
+		s.Credentials = append(s.Credentials, filepath.ToSlash(name))
 	}
 	s.skipResults(resultLists, rules)
 	s.Warnings, s.Err, s.rules = rules.warnings, rules.err, rules
@@ -78,6 +85,18 @@ func Select(env local.Env, dir archive.Source, followed []string) *Selection {
 	isReplacedLink := func(e Entry) bool { return e.Info.Mode().Type() == fs.ModeSymlink && s.archivePaths[e.File] == "" }
 	s.Entries = slices.DeleteFunc(s.Entries, isReplacedLink)
 	return s
+}
+
+// homeInside returns the user's home directory if it's dir or below dir, and otherwise "".
+func homeInside(env local.Env, dir string) string {
+	home, err := env.HomeDir()
+	if err == nil {
+		home, err = platform.ResolveLinks(home)
+	}
+	if err != nil || !isInside(dir, home) {
+		return ""
+	}
+	return home
 }
 
 // IsExcluded reports whether a path is missing from the archive because of a rule, rather than because it was deleted.

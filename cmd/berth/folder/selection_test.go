@@ -226,3 +226,39 @@ func TestOriginDropsReplacedDirectories(t *testing.T) {
 		}
 	}
 }
+
+// People who work over SSH keep train.py in their home directory, next to ~/.ssh and their berth login.
+func TestDotfilesOfHomeAreSkipped(t *testing.T) {
+	home := newHome(t)
+	writeFiles(t, home, map[string]string{
+		".ssh/id_ed25519": "", ".config/berth/config.toml": "", ".netrc": "", ".python-version": "", ".berthignore": "!.python-version\n!.data/\n",
+		".data/set/x": "", "train.py": "", "project/.flake8": "",
+	})
+	if got, want := uploaded(home), []string{".data/set/x", ".python-version", "project/.flake8", "train.py"}; !slices.Equal(got, want) {
+		t.Errorf("uploaded %q, want %q", got, want)
+	}
+	if got, want := selectAll(home).Credentials, []string{".berthignore", ".config", ".netrc", ".ssh"}; !slices.Equal(got, want) {
+		t.Errorf("reported %q, want %q", got, want)
+	}
+	if got := uploaded(home + "/.config"); len(got) != 1 {
+		t.Errorf("a hidden directory that the user asked for: %q", got)
+	}
+	if got := uploaded(filepath.Dir(home)); slices.Contains(got, filepath.Base(home)+"/.netrc") {
+		t.Errorf("from the parent directory: %q", got)
+	}
+}
+
+func TestUntrackedCredentialsAreSkipped(t *testing.T) {
+	dir := newHome(t) + "/project"
+	writeFiles(t, dir, map[string]string{
+		".env": "", "deploy/id_rsa": "", "deploy/id_rsa.pub": "", ".env.example": "", "tokens.py": "", "venv/.env/bin/python": "",
+		"tracked/.env": "", "wanted/.env": "", "ignored/.env": "", ".berthignore": "!/wanted/.env\n", ".gitignore": "/ignored/.env\n",
+	})
+	shell(t, dir, "git init -q; git add tracked")
+	if got, want := selectAll(dir).Credentials, []string{".env", "deploy/id_rsa"}; !slices.Equal(got, want) {
+		t.Errorf("reported %q, want %q", got, want)
+	}
+	if got := uploaded(dir); slices.Contains(got, ".env") || !slices.Contains(got, "tracked/.env") || !slices.Contains(got, "wanted/.env") {
+		t.Errorf("uploaded %q", got)
+	}
+}
