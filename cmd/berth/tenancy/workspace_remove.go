@@ -4,12 +4,14 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"slices"
 	"strings"
 
 	"github.com/spf13/cobra"
 
 	"berth/api/client"
 	"berth/cmd/berth/cli"
+	"berth/cmd/berth/output"
 	"berth/internal/words"
 	"berth/model"
 )
@@ -22,7 +24,7 @@ func workspaceArchiveCommand(a *cli.App) *cobra.Command {
 start. This can't be undone, so you're asked to confirm. In scripts, add --yes.`,
 		Example: `  berth workspace archive vision --yes`,
 		RunE: a.WithClient(func(c *cobra.Command, cl *client.Client, args []string) error {
-			if err := confirmWorkspaceEnd(c.Context(), a, cl, "Archive", args[0]); err != nil {
+			if err := confirmWorkspaceEnd(c.Context(), a, cl, "Archive", args[0], affectedRunsText); err != nil {
 				return err
 			}
 			w, err := cl.Workspaces.Do(c.Context(), args[0], "archive")
@@ -41,11 +43,12 @@ func workspaceRemoveCommand(a *cli.App) *cobra.Command {
 		Long: `Delete a workspace, including its instances and projects. This can't be undone, so you're
 asked to confirm. In scripts, add --yes.
 
-Volumes are kept according to their storage policy. Costs stay in the ledger under the
+Its members lose their files: volumes and backups can't be opened or restored afterward.
+To keep them, use berth workspace archive instead. Costs stay in the ledger under the
 workspace ID.`,
 		Example: `  berth workspace rm vision --yes`,
 		RunE: a.WithClient(func(c *cobra.Command, cl *client.Client, args []string) error {
-			if err := confirmWorkspaceEnd(c.Context(), a, cl, "Delete", args[0]); err != nil {
+			if err := confirmWorkspaceEnd(c.Context(), a, cl, "Delete", args[0], deletedWorkText); err != nil {
 				return err
 			}
 			if err := cl.Workspaces.Delete(c.Context(), args[0]); err != nil {
@@ -57,8 +60,9 @@ workspace ID.`,
 	})
 }
 
-// confirmWorkspaceEnd shows how many runs the archiving or deletion of a workspace stops, and asks for confirmation.
-func confirmWorkspaceEnd(ctx context.Context, a *cli.App, cl *client.Client, verb, ref string) error {
+// confirmWorkspaceEnd shows the effects of archiving or deleting a workspace, and asks for confirmation.
+func confirmWorkspaceEnd(ctx context.Context, a *cli.App, cl *client.Client, verb, ref string,
+	describeEffects func(ctx context.Context, cl *client.Client, id string) (string, error)) error {
 	if a.Yes {
 		return nil
 	}
@@ -66,16 +70,33 @@ func confirmWorkspaceEnd(ctx context.Context, a *cli.App, cl *client.Client, ver
 	if err != nil {
 		return err
 	}
-	stops, err := affectedRunsText(ctx, cl, w.ID)
+	effects, err := describeEffects(ctx, cl, w.ID)
 	if err != nil {
 		return err
 	}
-	what := fmt.Sprintf("%s workspace %s permanently? This %s.", verb, w.Slug, stops)
+	what := fmt.Sprintf("%s workspace %s permanently? This %s.", verb, w.Slug, effects)
 	if !a.IsInteractive() {
-		return cli.Usagef("confirmation required to permanently %s workspace %s: this %s", strings.ToLower(verb), w.Slug, stops).
+		return cli.Usagef("confirmation required to permanently %s workspace %s: this %s", strings.ToLower(verb), w.Slug, effects).
 			Advise("Add --yes to confirm")
 	}
 	return a.Confirm("%s", what)
+}
+
+// deletedWorkText adds the files that are lost with a workspace to affectedRunsText.
+func deletedWorkText(ctx context.Context, cl *client.Client, id string) (string, error) {
+	runs, err := affectedRunsText(ctx, cl, id)
+	if err != nil {
+		return "", err
+	}
+	volumes, err := cli.ListAll(ctx, cl.Volumes, client.ListOptions{Workspace: id})
+	volumes = slices.DeleteFunc(volumes, func(v model.Volume) bool { return !v.MayHaveData() || v.Purging })
+	if len(volumes) == 0 {
+		return runs, err
+	}
+	owners := output.Map(volumes, func(v model.Volume) string { return v.Owner })
+	slices.Sort(owners)
+	return fmt.Sprintf("%s. The files on %s (owned by %s) can't be restored afterward",
+		runs, words.Count(len(volumes), "volume"), strings.Join(slices.Compact(owners), ", ")), err
 }
 
 // affectedRunsText returns how many runs the end of a workspace stops and cancels.
