@@ -50,6 +50,7 @@ contents:
   - {src: packaging/grafana/berth.json, dst: /usr/share/berth/grafana/berth.json}
   - {src: packaging/prometheus/alerts.yml, dst: /usr/share/berth/prometheus/alerts.yml}
   - {src: docs/README.md, dst: /usr/share/doc/berth/README.md}
+  - {src: docs/limitations.md, dst: /usr/share/doc/berth/limitations.md}
   - {src: docs/runbooks/*.md, dst: /usr/share/doc/berth/runbooks/}
   - {src: docs/getting-started, dst: /usr/share/doc/berth/getting-started, type: tree}
   - {src: docs/users, dst: /usr/share/doc/berth/users, type: tree}

@@ -228,6 +228,9 @@ func TestReleaseNotes(t *testing.T) {
 	if err != nil || !strings.HasPrefix(string(out), "# berth v0.1.0\n\nThe first release.") {
 		t.Errorf("the notes of v0.1.0: %v\n%s", err, out)
 	}
+	if !strings.Contains(string(out), "\n## Known limitations\n") || strings.Contains(string(out), ".md)") {
+		t.Errorf("want the known limitations, and no relative links:\n%s", out)
+	}
 	if out, err := exec.Command("package/notes.sh", "v0.0.9").CombinedOutput(); err == nil {
 		t.Errorf("a release without a section has the notes:\n%s", out)
 	}

@@ -1,5 +1,6 @@
 #!/usr/bin/env bash
-# Prints the release notes of a version, which are its section of CHANGELOG.md. A build between releases gets the newest section.
+# Prints the release notes of a version, which are its section of CHANGELOG.md and the known limitations.
+# A build between releases gets the newest section.
 #
 #   notes.sh VERSION
 set -euo pipefail
@@ -12,4 +13,5 @@ if [[ -z $notes ]]; then
 	echo "notes.sh: CHANGELOG.md has no \"## $section\" section. Add the release notes there" >&2
 	exit 1
 fi
-printf '# berth %s\n%s\n' "$1" "$notes"
+# Relative links lead nowhere outside the repository, so only their text stays.
+printf '# berth %s\n%s\n\n#%s\n' "$1" "$notes" "$(<docs/limitations.md)" | sed -E 's/\[([^]]*)\]\([^):]*\)/\1/g'
