@@ -3,7 +3,9 @@ package native
 import (
 	"cmp"
 	"context"
+	"fmt"
 	"io"
+	"slices"
 	"strconv"
 	"time"
 
@@ -100,6 +102,11 @@ func newLogFilter(v *api.View, inst *model.Instance, run *model.Run) (func(io.Wr
 	if run.Spec.API != "" {
 		for i, token := range model.AllRunTokens(v.Service.Cluster, run.ID) {
 			secrets[model.RunTokenKey+strconv.Itoa(i)] = model.NewSecret(token)
+		}
+	}
+	for name, values := range redact.EnvSecrets(slices.Concat(inst.Spec.Env, run.Spec.Env)) {
+		for i, value := range values {
+			secrets[fmt.Sprint(name, "=", i)] = model.NewSecret(value)
 		}
 	}
 	for name, value := range sealed {
