@@ -75,7 +75,11 @@ func (r *round) withMoveObstacle(request *Request, d Decision) Decision {
 		return d
 	}
 	if text := describeMoveObstacle(r.hosts, request); text != "" {
-		d.Reason = &Reason{Code: d.Reason.Code, Message: d.Reason.Message + ". " + text, Summary: cmp.Or(d.Reason.Summary, d.Reason.Message)}
+		summary := cmp.Or(d.Reason.Summary, d.Reason.Message)
+		if d.Reason.Code == CodeWaitingForNode { // waiting may never help, so the owner needs to see what would
+			summary += ". " + text
+		}
+		d.Reason = &Reason{Code: d.Reason.Code, Message: d.Reason.Message + ". " + text, Summary: summary}
 	}
 	return d
 }

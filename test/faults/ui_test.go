@@ -54,10 +54,11 @@ func TestUIContinuesOnAnotherNode(t *testing.T) {
 
 	tr.must(nil, worker.PowerOff(ctx))
 	if err := b.Do(browser.SeeText("Node lost"), browser.ClickText("Continue on another node…"), browser.SeeText("may still be running on unreachable node"),
-		browser.ClickText("Restore and start"), browser.SeeText("has been running on "+server.Name),
-		browser.WaitFor(`!document.body.innerText.includes("Continue on another node")`)); err != nil {
+		browser.ClickText("Restore and start"), browser.SeeText("until an admin runs berth admin node restore")); err != nil {
 		t.Fatalf("%v (%v)", err, b.Screenshot("../../build/web-failed-continue.png"))
 	}
+	tr.must(server.Berth(ctx, "admin", "cluster", "set", "--trust-worker-volumes")) // the only node left is a server
+	tr.must(nil, b.Do(browser.SeeText("has been running on "+server.Name), browser.WaitFor(`!document.body.innerText.includes("Continue on another node")`)))
 	tr.awaitOutput(server, "berth exec lab -- cat /data/thesis", "thesis")
 }
 
