@@ -13,6 +13,7 @@ import (
 	"io/fs"
 	"os"
 	"os/exec"
+	goruntime "runtime"
 	"strings"
 
 	"github.com/google/go-containerregistry/pkg/name"
@@ -132,7 +133,7 @@ func assemble(rootfs tarball.Opener, level int, c v1.Config) (v1.Image, error) {
 	if err != nil {
 		return nil, err
 	}
-	config.OS, config.Architecture = "linux", "amd64"
+	config.OS, config.Architecture = "linux", goruntime.GOARCH // the programs come from this machine
 	config.Config = c
 	return mutate.ConfigFile(image, config)
 }
