@@ -39,6 +39,8 @@ type Store struct {
 	logPath func(run string) string
 	readers chan struct{} // has a value for each request that reads
 	savers  chan struct{} // has a value for each call of Save
+	// largeSavers replaces savers for files that take seconds to read, so that they don't delay the end of other jobs.
+	largeSavers chan struct{}
 
 	mu   sync.Mutex
 	live map[string]snapshot // by run
@@ -53,7 +55,8 @@ type snapshot struct {
 
 // New returns a Store. logPath returns the path of a run's log.
 func New(logPath func(run string) string) *Store {
-	return &Store{logPath: logPath, readers: make(chan struct{}, maxReaders), savers: make(chan struct{}, maxReaders), live: map[string]snapshot{}}
+	return &Store{logPath: logPath, readers: make(chan struct{}, maxReaders), savers: make(chan struct{}, maxReaders),
+		largeSavers: make(chan struct{}, 1), live: map[string]snapshot{}}
 }
 
 // Get returns the summaries of the runs that have results. dirs has the directories of the runs whose disks are mounted.
@@ -118,8 +121,12 @@ func versionOf(dir string) (version string, size int64) {
 
 // Save stores the summary of a run whose processes have ended.
 func (s *Store) Save(run, dir string) error {
-	s.savers <- struct{}{}
-	defer func() { <-s.savers }()
+	savers := s.savers
+	if _, size := versionOf(dir); size > metricsfile.ChunkBytes {
+		savers = s.largeSavers
+	}
+	savers <- struct{}{}
+	defer func() { <-savers }()
 	summary := withFiles(readMetrics(dir, true), dir)
 	if summary.IsEmpty() {
 		return nil

@@ -7,10 +7,12 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+	"testing/synctest"
 
 	"golang.org/x/sys/unix"
 
 	"berth/model/jobmetrics"
+	"berth/runtime/metricsfile"
 )
 
 func newStore(t *testing.T) (s *Store, dir string, get func() jobmetrics.Summary) {
@@ -91,4 +93,25 @@ func TestLifeOfMetrics(t *testing.T) {
 	if got := get(); len(got.Files) != jobmetrics.MaxFiles || got.FileCount != jobmetrics.MaxFiles+3 || len(s.live) > 0 {
 		t.Errorf("%d of %d files are listed, and %d runs are in memory", len(got.Files), got.FileCount, len(s.live))
 	}
+}
+
+func TestLargeFilesDontDelayOtherJobs(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s, large, _ := newStore(t)
+		path := filepath.Join(large, "metrics.json")
+		if err := errors.Join(os.WriteFile(path, nil, 0o600), os.Truncate(path, metricsfile.ChunkBytes+1)); err != nil {
+			t.Fatal(err)
+		}
+		s.largeSavers <- struct{}{} // another large file is being read
+		go func() { _ = s.Save("large", large) }()
+		synctest.Wait()
+		if err := s.Save("small", t.TempDir()); err != nil || s.IsSaved("large") {
+			t.Errorf("%v; the large file has waited: %t", err, !s.IsSaved("large"))
+		}
+		<-s.largeSavers
+		synctest.Wait()
+		if !s.IsSaved("large") {
+			t.Error("the large file wasn't saved")
+		}
+	})
 }

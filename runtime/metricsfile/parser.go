@@ -23,20 +23,23 @@ type parser struct {
 	at    int
 	name  []byte // keys that lead to the current value, joined with dots
 
+	linesBefore            int // in the earlier texts
 	badLines, firstBadLine int
 	isTruncated            bool // the text ends inside of an object
 }
 
-// parseLines parses a text. After an error, parsing goes on at the next line that begins with a brace.
-func (p *parser) parseLines(text []byte) {
+// parseLines parses a text, and keeps no reference to it. After an error, parsing goes on at the next line that begins
+// with a brace. Unless isLast is set, such a line follows the text.
+func (p *parser) parseLines(text []byte, isLast bool) {
 	p.text, p.at = text, 0
+	defer func() { p.text, p.linesBefore = nil, p.linesBefore+bytes.Count(text, []byte("\n")) }()
 	for p.skipSpace() {
 		start := p.at
 		p.name = p.name[:0]
 		if c := text[start]; (c == '{' || c == '[') && p.parseRecords(0) {
 			continue
 		}
-		if p.at >= len(text) {
+		if p.at >= len(text) && isLast {
 			p.isTruncated = true
 			return
 		}
@@ -44,7 +47,7 @@ func (p *parser) parseLines(text []byte) {
 		if p.badLines == 1 {
 			p.firstBadLine = p.lineOfError(start)
 		}
-		from := max(start, p.at-1) // the brace of the next line may have caused the error
+		from := max(start, min(p.at, len(text))-1) // the brace of the next line may have caused the error
 		next := bytes.Index(text[from:], []byte("\n{"))
 		if next < 0 {
 			return
@@ -55,11 +58,11 @@ func (p *parser) parseLines(text []byte) {
 
 // lineOfError returns the number of the line with the error in the value that begins at start.
 func (p *parser) lineOfError(start int) int {
-	at := p.at
-	if at > start && p.text[at-1] == '\n' && p.text[at] == '{' { // the line before is incomplete
+	at := min(p.at, len(p.text))
+	if at > start && p.text[at-1] == '\n' && (at == len(p.text) || p.text[at] == '{') { // the line before is incomplete
 		at--
 	}
-	return 1 + bytes.Count(p.text[:at], []byte("\n"))
+	return p.linesBefore + 1 + bytes.Count(p.text[:at], []byte("\n"))
 }
 
 // skipSpace reports whether a byte follows the white space.

@@ -12,13 +12,17 @@ import (
 	"berth/model/jobmetrics"
 )
 
-// Of a file with more than MaxBytes, Read takes the end, and evenly spaced samples of the rest.
-const (
-	MaxBytes   = 16 << 20
-	endBytes   = MaxBytes / 2
-	samples    = 128
-	sampleSize = (MaxBytes - endBytes) / samples
-)
+// MaxBytes is the most that Read reads. Up to this size, every value counts, so no spike is lost. Of a larger file, Read
+// takes the end, and evenly spaced samples of the rest.
+const MaxBytes = 256 << 20
+
+// ChunkBytes is how much of a file is in memory at once, and so the limit for one JSON object.
+const ChunkBytes = 16 << 20
+
+const samples = 128
+
+// limits has MaxBytes and ChunkBytes, except in tests.
+type limits struct{ file, chunk int64 }
 
 // Parse returns the summary of a finished metrics.json.
 func Parse(text []byte) jobmetrics.Summary {
@@ -28,20 +32,26 @@ func Parse(text []byte) jobmetrics.Summary {
 // Read returns the summary of a file with JSON objects. name is for messages. Unless isFinished is set, the job may
 // still write the file, so an incomplete last object isn't a problem.
 func Read(name string, file io.ReaderAt, size int64, isFinished bool) jobmetrics.Summary {
-	p := &parser{table: newTable()}
-	read := p.readAll
-	if size > MaxBytes {
-		read = p.readSamples
+	return limits{MaxBytes, ChunkBytes}.read(name, file, size, isFinished)
+}
+
+func (l limits) read(name string, file io.ReaderAt, size int64, isFinished bool) jobmetrics.Summary {
+	p := &reader{parser: parser{table: newTable()}, file: file, buffer: make([]byte, min(size, l.chunk))}
+	var err error
+	if size > l.file {
+		err = p.readSamples(size, l.file/2)
+	} else {
+		err = p.readRange(0, size)
 	}
-	if err := read(file, size); err != nil {
+	if err != nil {
 		return jobmetrics.Summary{Problem: fmt.Sprintf("can't read %s: %v", name, err)}
 	}
 	s := jobmetrics.Summary{Metrics: p.table.metrics()}
 	switch {
-	case size > MaxBytes && len(s.Metrics) == 0:
-		s.AddProblem(fmt.Sprintf("%s is larger than %s and isn't in JSON Lines format. Write one JSON object per line", name, words.Bytes(MaxBytes)))
-	case size > MaxBytes:
-		s.AddProblem(fmt.Sprintf("%s is larger than %s, so the charts show a sample", name, words.Bytes(MaxBytes)))
+	case p.hasHugeObject || size > l.file && len(s.Metrics) == 0:
+		s.AddProblem(fmt.Sprintf("%s is larger than %s and isn't in JSON Lines format. Write one JSON object per line", name, words.Bytes(l.chunk)))
+	case size > l.file:
+		s.AddProblem(fmt.Sprintf("%s is larger than %s, so the charts show a sample and can miss spikes. Log less often", name, words.Bytes(l.file)))
 	case p.badLines > 0 && len(s.Metrics) == 0:
 		s.AddProblem(fmt.Sprintf(`invalid JSON on line %d of %s. Write a single object like {"loss": 0.3}, or one object per line`, p.firstBadLine, name))
 	case p.badLines > 0:
@@ -55,41 +65,63 @@ func Read(name string, file io.ReaderAt, size int64, isFinished bool) jobmetrics
 	return s
 }
 
-func (p *parser) readAll(file io.ReaderAt, size int64) error {
-	text, err := readPart(file, 0, size)
-	p.parseLines(bytes.TrimPrefix(text, []byte("\xef\xbb\xbf"))) // byte order mark
-	return err
+// reader feeds a file to its parser, one chunk at a time.
+type reader struct {
+	parser
+	file          io.ReaderAt
+	buffer        []byte
+	hasHugeObject bool // a whole chunk had no line that begins an object
 }
 
-func (p *parser) readSamples(file io.ReaderAt, size int64) error {
-	distance := (size - endBytes) / samples
-	for i := range int64(samples + 1) {
-		offset, length := i*distance, int64(sampleSize)
-		if i == samples {
-			offset, length = size-endBytes, endBytes
-		}
-		text, err := readPart(file, offset, length)
-		if err != nil {
+// objectStart is where a file can be cut.
+var objectStart = []byte("\n{")
+
+// readRange parses the objects that begin in a range of the file.
+func (p *reader) readRange(offset, end int64) error {
+	for isAtObject := offset == 0; offset < end; {
+		n, err := p.file.ReadAt(p.buffer[:min(int64(len(p.buffer)), end-offset)], offset)
+		if err != nil && !errors.Is(err, io.EOF) {
 			return err
+		}
+		text, isLast := p.buffer[:n], n < len(p.buffer) || offset+int64(n) == end // the file may have become shorter
+		cut := bytes.LastIndex(text, objectStart)
+		if !isLast && cut >= 0 {
+			text = text[:cut+1]
+		}
+		p.hasHugeObject = p.hasHugeObject || !isLast && cut < 0
+		next := offset + int64(len(text))
+		if offset == 0 {
+			text = bytes.TrimPrefix(text, []byte("\xef\xbb\xbf")) // byte order mark
+		} else if start := bytes.Index(text, objectStart); !isAtObject && start >= 0 {
+			text = text[start+1:]
+		} else if !isAtObject {
+			text = nil
+		}
+		p.parseLines(text, isLast)
+		if isLast {
+			break
+		}
+		offset, isAtObject = next, cut >= 0
+	}
+	return nil
+}
+
+// readSamples reads the last half bytes of the file, and as many again in samples of the rest.
+func (p *reader) readSamples(size, half int64) error {
+	distance, sampleSize := (size-half)/samples, half/samples
+	for i := range int64(samples + 1) {
+		offset, end := i*distance, i*distance+sampleSize
+		if i == samples {
+			offset, end = size-half, size
 		}
 		if i > 0 {
 			gapStart, gapEnd := (i-1)*distance+sampleSize, i*distance // the unread bytes before this part
 			// skip estimates the number of unread values: it multiplies the counts so far by this factor.
 			p.table.skip(float64(gapEnd) / float64(gapStart))
-			_, text, _ = bytes.Cut(text, []byte("\n{")) // the part begins somewhere in a line
-			text = append([]byte("{"), text...)
 		}
-		p.parseLines(text)
+		if err := p.readRange(offset, end); err != nil {
+			return err
+		}
 	}
 	return nil
-}
-
-// readPart returns fewer bytes if the file has become shorter.
-func readPart(file io.ReaderAt, offset, length int64) ([]byte, error) {
-	text := make([]byte, length)
-	n, err := file.ReadAt(text, offset)
-	if errors.Is(err, io.EOF) {
-		err = nil
-	}
-	return text[:n], err
 }

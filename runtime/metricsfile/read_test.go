@@ -114,9 +114,10 @@ func (f *endlessLines) ReadAt(p []byte, offset int64) (int, error) {
 func TestLongFiles(t *testing.T) {
 	for _, lines := range []int64{jobmetrics.MaxPoints + 1, 10_000, 1 << 34} {
 		file := &endlessLines{}
-		s := Read("f", file, 64*lines, true)
+		l := limits{file: 16 << 20, chunk: 1 << 20}
+		s := l.read("f", file, 64*lines, true)
 		c := s.Metrics[1].Curve
-		if n := len(c.Steps); file.bytesRead > MaxBytes || n > jobmetrics.MaxPoints || n < 2*samples ||
+		if n := len(c.Steps); file.bytesRead > int(l.file)+1000 /* a line per chunk is read twice */ || n > jobmetrics.MaxPoints || n < 2*samples ||
 			c.Steps[0] != 0 || c.Steps[n-1] != float64(lines-1) || *s.Metrics[1].Value != float64(1-lines) {
 			t.Errorf("%d lines: read %d bytes, and got the steps %v", lines, file.bytesRead, c.Steps)
 		}
@@ -145,6 +146,57 @@ func TestCurvesKeepSpikes(t *testing.T) {
 				}
 			}
 		}
+	}
+}
+
+func TestLargeFileKeepsASpike(t *testing.T) {
+	const steps, at = 20_000, 3210
+	var text []byte
+	for step := range steps {
+		loss := 1
+		if step >= at && step < at+30 {
+			loss = 9
+		}
+		text = fmt.Appendf(text, `{"step": %d, "loss": %d%*s}`+"\n", step, loss, 2*ChunkBytes/steps, "")
+	}
+	if s := Parse(text); !strings.Contains(describe(s), ":9 ") || s.Problem != "" {
+		t.Errorf("the curve lacks the spike, or has the problem %q", s.Problem)
+	}
+}
+
+// Wherever a chunk ends, the summary is the same.
+func TestChunksAreInvisible(t *testing.T) {
+	lines := strings.Repeat(`{"loss": 3}`+"\n"+`{"loss": 2}`+"\n", 5)
+	for _, odd := range []string{"", `{"model": "first"}` + "\n", `{"lo` + "\n", `{"a": 1,` + "\n", `{"a": "\` + "\n\n", "{\n \"a\": 1\n}\n", "Done\n"} {
+		text := lines + odd + lines + `{"loss": 1`
+		want := Parse([]byte(text))
+		for chunk := int64(24); chunk <= int64(len(text)); chunk++ {
+			if got := (limits{MaxBytes, chunk}).read("metrics.json", strings.NewReader(text), int64(len(text)), true); !cmp.Equal(got, want) {
+				t.Fatalf("%q in chunks of %d: %s", odd, chunk, cmp.Diff(want, got))
+			}
+		}
+	}
+}
+
+func TestObjectLargerThanAChunk(t *testing.T) {
+	text := `{"a": 1}` + "\n" + `{"b": "` + strings.Repeat("x", 200) + `"}` + "\n" + `{"a": 2}`
+	s := limits{MaxBytes, 64}.read("f", strings.NewReader(text), int64(len(text)), true)
+	if describe(s) != "a=2 [1:1 2:2]" || !strings.Contains(s.Problem, "one JSON object per line") {
+		t.Errorf("got %s with the problem %q", describe(s), s.Problem)
+	}
+}
+
+func BenchmarkRead(b *testing.B) {
+	for name, line := range map[string]string{
+		"typical": `{"step": 123456, "loss": 0.123456789012, "lr": 0.000312345, "grad_norm": 1.23456789}` + "\n", "dense": `{"a":1}` + "\n",
+	} {
+		text := bytes.Repeat([]byte(line), ChunkBytes/len(line))
+		b.Run(name, func(b *testing.B) {
+			b.SetBytes(int64(len(text)))
+			for b.Loop() {
+				Parse(text)
+			}
+		})
 	}
 }
 

@@ -1,6 +1,7 @@
 package metricsfile
 
 import (
+	"bytes"
 	"strconv"
 
 	"berth/model/jobmetrics"
@@ -30,6 +31,7 @@ type point struct {
 func (s *series) add(v value, axis string, step float64) {
 	s.last = v
 	if !v.isNumber {
+		s.last.text = bytes.Clone(v.text[:min(len(v.text), jobmetrics.MaxText+1)]) // the reader reuses its buffer
 		return
 	}
 	if len(s.points) == 0 {
