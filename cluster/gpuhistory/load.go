@@ -1,7 +1,7 @@
 package gpuhistory
 
 import (
-	"bytes"
+	"slices"
 	"time"
 
 	"berth/model"
@@ -23,7 +23,50 @@ type Load struct {
 	GPU      int       `json:"gpu"`
 	From     time.Time `json:"from"`
 	IsCoarse bool      `json:"thin,omitempty"` // each value is for a quarter of an hour
-	Percent  []byte    `json:"percent"`        // or timeline.UnknownLoad
+	Percent  []byte    `json:"percent"`        // the mean, or timeline.UnknownLoad
+	Min      []byte    `json:"min,omitempty"`  // where missing, the mean
+	Max      []byte    `json:"max,omitempty"`
+}
+
+// cell is the utilization in a span of time, in percent. It keeps the extremes, because a mean hides a burst or a stall.
+type cell struct{ mean, low, high byte }
+
+var unknownCell = cellOf(timeline.UnknownLoad)
+
+func cellOf(percent byte) cell { return cell{percent, percent, percent} }
+
+func newLoad(lane laneKey, from time.Time, cells []cell) *Load {
+	l := &Load{Node: lane.node, GPU: lane.gpu, From: from, IsCoarse: len(cells) == coarseCells}
+	l.Percent, l.Min, l.Max = splitCells(cells)
+	return l
+}
+
+func splitCells(cells []cell) (means, lows, highs []byte) {
+	means, lows, highs = make([]byte, len(cells)), make([]byte, len(cells)), make([]byte, len(cells))
+	for i, c := range cells {
+		means[i], lows[i], highs[i] = c.mean, c.low, c.high
+	}
+	return means, lows, highs
+}
+
+// minutes returns a cell for each minute.
+func (l *Load) minutes() (cells []cell) {
+	width := 1
+	if l.IsCoarse {
+		width = coarseMinutes
+	}
+	for i, percent := range l.Percent {
+		c := cellOf(percent)
+		if percent > 100 {
+			c = unknownCell
+		} else if i < len(l.Min) && i < len(l.Max) {
+			c.low, c.high = min(percent, l.Min[i]), min(100, max(percent, l.Max[i]))
+		}
+		for range width {
+			cells = append(cells, c)
+		}
+	}
+	return cells
 }
 
 // laneKey names a GPU by its index, so that a replaced GPU continues its row (lane) in the timeline.
@@ -34,24 +77,18 @@ type laneKey struct {
 
 // mergeLoad fills the unknown cells.
 func (s *Store) mergeLoad(l *Load) (isChanged bool) {
-	percent := l.Percent
-	if l.IsCoarse {
-		percent = make([]byte, len(l.Percent)*coarseMinutes)
-		for i := range percent {
-			percent[i] = l.Percent[i/coarseMinutes]
-		}
-	}
-	for from := l.From; len(percent) > 0; from = (model.DayOf(from) + 1).Start() {
+	minutes := l.minutes()
+	for from := l.From; len(minutes) > 0; from = (model.DayOf(from) + 1).Start() {
 		day := model.DayOf(from)
 		first := int(from.Sub(day.Start()) / time.Minute)
-		part := percent[:min(len(percent), minutesPerDay-first)]
-		percent = percent[len(part):]
+		part := minutes[:min(len(minutes), minutesPerDay-first)]
+		minutes = minutes[len(part):]
 		cells := s.cellsOf(laneKey{l.Node, l.GPU}, day, l.IsCoarse)
 		if len(cells) == coarseCells {
 			part, first = downsample(part, first), first/coarseMinutes
 		}
 		for i, value := range part {
-			if value <= 100 && cells[first+i] == timeline.UnknownLoad {
+			if value != unknownCell && cells[first+i] == unknownCell {
 				cells[first+i], isChanged = value, true
 			}
 		}
@@ -60,28 +97,28 @@ func (s *Store) mergeLoad(l *Load) (isChanged bool) {
 }
 
 // cellsOf returns the cells of a day. If the day has no cells yet, isCoarse selects the resolution.
-func (s *Store) cellsOf(lane laneKey, day model.Day, isCoarse bool) []byte {
+func (s *Store) cellsOf(lane laneKey, day model.Day, isCoarse bool) []cell {
 	if s.loads[lane] == nil {
-		s.loads[lane] = map[model.Day][]byte{}
+		s.loads[lane] = map[model.Day][]cell{}
 	}
 	if s.loads[lane][day] == nil {
 		count := minutesPerDay
 		if isCoarse {
 			count = coarseCells
 		}
-		s.loads[lane][day] = bytes.Repeat([]byte{timeline.UnknownLoad}, count)
+		s.loads[lane][day] = slices.Repeat([]cell{unknownCell}, count)
 	}
 	return s.loads[lane][day]
 }
 
-// downsample returns the means of the quarters of an hour. first is the minute of the day that the first value is for.
-func downsample(minutes []byte, first int) []byte {
+// downsample returns a cell for each quarter of an hour. first is the minute of the day that the first value is for.
+func downsample(minutes []cell, first int) []cell {
 	offset := first % coarseMinutes
-	means := make([]mean, (offset+len(minutes)+coarseMinutes-1)/coarseMinutes)
+	summaries := make([]summary, (offset+len(minutes)+coarseMinutes-1)/coarseMinutes)
 	for i, value := range minutes {
-		means[(offset+i)/coarseMinutes].add(value, 1)
+		summaries[(offset+i)/coarseMinutes].add(value, 1)
 	}
-	return percentsOf(means)
+	return toCells(summaries)
 }
 
 func (s *Store) pruneLoads(now time.Time) {
@@ -100,48 +137,56 @@ func (s *Store) pruneLoads(now time.Time) {
 	}
 }
 
-// loadOf returns the mean load of a lane in each step of a window, without unknown steps at the end.
-func (s *Store) loadOf(lane laneKey, w *window) []byte {
+// loadOf returns the load of a lane in each step of a window, without unknown steps at the end.
+func (s *Store) loadOf(lane laneKey, w *window) []cell {
 	// All times are minutes since 1970. A cell counts for a step with the minutes that both have in common.
 	first, step := w.from.Unix()/60, w.stepSeconds/60
 	end := (earlier(w.to, w.now).Unix() + 59) / 60
-	means := make([]mean, max(0, (end-first+step-1)/step))
-	end = first + int64(len(means))*step
+	summaries := make([]summary, max(0, (end-first+step-1)/step))
+	end = first + int64(len(summaries))*step
 	for day, cells := range s.loads[lane] {
 		start, width := int64(day)*minutesPerDay, int64(minutesPerDay/len(cells))
 		for at, last := max(first, start), min(end, start+minutesPerDay); at < last; {
 			cell, i := (at-start)/width, (at-first)/step
 			next := min(start+(cell+1)*width, first+(i+1)*step)
-			means[i].add(cells[cell], next-at)
+			summaries[i].add(cells[cell], next-at)
 			at = next
 		}
 	}
-	for len(means) > 0 && means[len(means)-1].weight == 0 {
-		means = means[:len(means)-1]
+	for len(summaries) > 0 && summaries[len(summaries)-1].weight == 0 {
+		summaries = summaries[:len(summaries)-1]
 	}
-	return percentsOf(means)
+	return toCells(summaries)
 }
 
-// mean is the weighted mean of known loads.
-type mean struct{ sum, weight int64 }
-
-func (m *mean) add(percent byte, weight int64) {
-	if percent != timeline.UnknownLoad {
-		m.sum, m.weight = m.sum+int64(percent)*weight, m.weight+weight
-	}
+// summary combines known cells into one: their weighted mean, and their extremes.
+type summary struct {
+	sum, weight int64
+	low, high   byte
 }
 
-func (m *mean) percent() byte {
-	if m.weight == 0 {
-		return timeline.UnknownLoad
+func (s *summary) add(c cell, weight int64) {
+	if c == unknownCell {
+		return
 	}
-	return byte((m.sum + m.weight/2) / m.weight) // #nosec G115 -- a mean of bytes
+	if s.weight == 0 {
+		s.low = c.low
+	}
+	s.sum, s.weight = s.sum+int64(c.mean)*weight, s.weight+weight
+	s.low, s.high = min(s.low, c.low), max(s.high, c.high)
 }
 
-func percentsOf(means []mean) []byte {
-	percents := make([]byte, len(means))
-	for i := range means {
-		percents[i] = means[i].percent()
+func (s *summary) cell() cell {
+	if s.weight == 0 {
+		return unknownCell
 	}
-	return percents
+	return cell{byte((s.sum + s.weight/2) / s.weight), s.low, s.high} // #nosec G115 -- a mean of bytes
+}
+
+func toCells(summaries []summary) []cell {
+	cells := make([]cell, len(summaries))
+	for i := range summaries {
+		cells[i] = summaries[i].cell()
+	}
+	return cells
 }

@@ -15,14 +15,14 @@ import (
 )
 
 // The timeline shows who had which GPU when. It has a row, called a lane, for each GPU of each host, with the runs,
-// outages and reservations of the GPU, and with its mean load in each step of time.
+// outages and reservations of the GPU, and with its load in each step of time.
 
 // Bounds of an answer.
 const (
 	defaultPeriod = 24 * time.Hour
 	defaultSteps  = 200
 	maxSteps      = 1500
-	maxLoadBytes  = 1 << 20 // of all lanes together
+	maxLoadCells  = 1 << 20 // of all lanes together
 	maxRuns       = 10_000
 	maxIdleSpans  = 10_000
 )
@@ -56,7 +56,7 @@ func newWindow(q timeline.Query, now time.Time, lanes int) (*window, error) {
 	}
 	first := max(0, from.Unix())
 	seconds := to.Unix() - first
-	steps := int64(max(1, min(maxSteps, maxLoadBytes/max(1, lanes))))
+	steps := int64(max(1, min(maxSteps, maxLoadCells/max(1, lanes))))
 	step := max(1, cmp.Or(q.StepSeconds, seconds/defaultSteps), (seconds+steps-1)/steps)
 	step = (step + 59) / 60 * 60 // whole minutes
 	return &window{from: time.Unix(first-first%step, 0).UTC(), to: to, now: now.UTC(), stepSeconds: step}, nil
@@ -147,7 +147,7 @@ func (b *query) completeLanes(h *timeline.NodeLanes) {
 	latest, n := b.store.samples[h.ID], b.view.Node(h.ID)
 	for i := range h.Lanes {
 		lane := &h.Lanes[i]
-		lane.Load = b.store.loadOf(laneKey{h.ID, lane.Index}, b.window)
+		lane.Load, lane.LoadMin, lane.LoadMax = splitCells(b.store.loadOf(laneKey{h.ID, lane.Index}, b.window))
 		if latest.isFresh(b.now) {
 			if percent, ok := latest.percent[lane.Index]; ok {
 				lane.LoadNow = new(int(percent))

@@ -9,7 +9,7 @@ import (
 	"berth/state"
 )
 
-// A lane is the row of one GPU in the timeline, named by its node and an index. The samples of a minute are averaged
+// A lane is the row of one GPU in the timeline, named by its node and an index. The samples of a minute are combined
 // into one value of the lane's load, a cell.
 
 // sampleInterval is the time between two measurements of a node.
@@ -23,7 +23,7 @@ const maxClockError = 3 * sampleInterval
 type sample struct {
 	at      time.Time
 	percent map[int]byte     // by lane
-	minute  map[int]*mean    // of all measurements in the minute of at, by lane
+	minute  map[int]*summary // of all measurements in the minute of at, by lane
 	isIdle  map[runLane]bool // GPUs that are idle now
 }
 
@@ -39,7 +39,7 @@ func (x *sample) isFresh(now time.Time) bool { return x != nil && now.Sub(x.at) 
 func (s *Store) AddSamples(view state.View, node string, samples []gpu.Sample, now time.Time) {
 	s.Observe(view, now) // record new runs first: the idle spans below refer to them
 	lanes := lanesOf(view, node)
-	next := &sample{at: now, percent: map[int]byte{}, minute: map[int]*mean{}, isIdle: map[runLane]bool{}}
+	next := &sample{at: now, percent: map[int]byte{}, minute: map[int]*summary{}, isIdle: map[runLane]bool{}}
 	whole, sliced := map[int]float64{}, map[int]float64{}
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -69,7 +69,7 @@ func (s *Store) AddSamples(view state.View, node string, samples []gpu.Sample, n
 	s.addSample(node, next)
 }
 
-// addSample replaces the latest sample of a node, and makes the mean of the present minute the load of that minute.
+// addSample replaces the latest sample of a node, and updates the cell of the present minute.
 func (s *Store) addSample(node string, next *sample) {
 	minute, day := next.at.Truncate(time.Minute), model.DayOf(next.at)
 	if last := s.samples[node]; last != nil && last.at.Truncate(time.Minute).Equal(minute) {
@@ -82,11 +82,11 @@ func (s *Store) addSample(node string, next *sample) {
 		cells := s.cellsOf(laneKey{node, index}, day, false)
 		cell := &cells[int(minute.Sub(day.Start())/time.Minute)*len(cells)/minutesPerDay]
 		if next.minute[index] == nil {
-			next.minute[index] = &mean{}
+			next.minute[index] = &summary{}
 			next.minute[index].add(*cell, 1+int64(next.at.Sub(minute)/sampleInterval)) // keeps a load from before a restart
 		}
-		next.minute[index].add(percent, 1)
-		*cell = next.minute[index].percent()
+		next.minute[index].add(cellOf(percent), 1)
+		*cell = next.minute[index].cell()
 	}
 }
 
@@ -94,7 +94,7 @@ func (s *Store) addSample(node string, next *sample) {
 func (s *Store) closeMinute(node string, x *sample) {
 	for index, m := range x.minute {
 		if s.file != nil {
-			s.unsaved = append(s.unsaved, record{Load: &Load{Node: node, GPU: index, From: x.at.Truncate(time.Minute).UTC(), Percent: []byte{m.percent()}}})
+			s.unsaved = append(s.unsaved, record{Load: newLoad(laneKey{node, index}, x.at.Truncate(time.Minute).UTC(), []cell{m.cell()})})
 		}
 	}
 }

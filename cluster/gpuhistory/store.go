@@ -76,7 +76,7 @@ type Store struct {
 	idle       map[string][]Idle                // by run, in order of start
 	outages    map[outageKey][]Outage           // ended outages
 	current    map[outageKey]Outage             // outages that go on
-	loads      map[laneKey]map[model.Day][]byte // see Load
+	loads      map[laneKey]map[model.Day][]cell // see Load
 	samples    map[string]*sample               // latest measurement, by node
 	observed   state.View                       // the latest view that Observe has read
 	observedAt gpu.Epoch                        // of observed
@@ -86,7 +86,7 @@ type Store struct {
 // New returns an empty Store without a file.
 func New() *Store {
 	return &Store{limits: defaultLimits, runs: map[string]*Run{}, idle: map[string][]Idle{}, outages: map[outageKey][]Outage{},
-		current: map[outageKey]Outage{}, loads: map[laneKey]map[model.Day][]byte{}, samples: map[string]*sample{}}
+		current: map[outageKey]Outage{}, loads: map[laneKey]map[model.Day][]cell{}, samples: map[string]*sample{}}
 }
 
 // AddRun adds or replaces a run. Observe adds the runs of the state by itself.
@@ -227,7 +227,7 @@ func (s *Store) records(isSelected func(model.Day) bool) (all []record) {
 	for lane, days := range s.loads {
 		for day, cells := range days {
 			if isSelected(day) {
-				all = append(all, record{Load: &Load{lane.node, lane.gpu, day.Start(), len(cells) == coarseCells, slices.Clone(cells)}})
+				all = append(all, record{Load: newLoad(lane, day.Start(), cells)})
 			}
 		}
 	}

@@ -71,7 +71,8 @@ func TestFilters(t *testing.T) {
 	if len(answer.Hosts) != 1 || len(answer.Hosts[0].Lanes) != 2 {
 		t.Errorf("the lanes of an instance: %+v", answer.Hosts)
 	}
-	same(t, timeline.Lane{Index: 3, UUID: uuid("a", 3), Type: "H100", Rate: rate, IsFree: true, Load: []byte{}}, l.ask(timeline.Query{}).Hosts[0].Lanes[3])
+	same(t, timeline.Lane{Index: 3, UUID: uuid("a", 3), Type: "H100", Rate: rate, IsFree: true, Load: []byte{}, LoadMin: []byte{}, LoadMax: []byte{}},
+		l.ask(timeline.Query{}).Hosts[0].Lanes[3])
 }
 
 func TestFractionsAndSlices(t *testing.T) {
@@ -109,6 +110,29 @@ func TestLoad(t *testing.T) {
 	same(t, new(100), lane(60).LoadNow)
 	l.pass(time.Minute)
 	same(t, nil, lane(60).LoadNow)
+}
+
+// One sample survives the mean of its minute, the file, the quarter of an hour that replaces the minute, and a long step.
+func TestLoadKeepsExtremes(t *testing.T) {
+	l := newLab(t, "a")
+	for _, load := range []float64{0.5, 0.97, 0.5, 0.03, 0.5} {
+		length := sampleInterval
+		if load == 0.5 {
+			length = 2 * time.Minute
+		}
+		l.measure("a", length, map[string]float64{uuid("a", 0): load})
+	}
+	check := func() {
+		t.Helper()
+		l.restart()
+		lane := l.ask(timeline.Query{From: start, To: start.Add(time.Hour), StepSeconds: 3600}).Hosts[0].Lanes[0]
+		same(t, [][]byte{{50}, {3}, {97}}, [][]byte{lane.Load, lane.LoadMin, lane.LoadMax})
+	}
+	check()
+	l.now = start.Add(7 * 24 * time.Hour)
+	l.history.prune(l.now)
+	l.history.file.room = -1
+	check()
 }
 
 func TestRestartWithinAMinuteKeepsItsLoad(t *testing.T) {

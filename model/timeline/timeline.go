@@ -49,6 +49,8 @@ type Lane struct {
 	IsFree  bool   `json:"free,omitempty" doc:"whether the whole GPU is available now"`
 	LoadNow *int   `json:"load_now,omitempty" doc:"current utilization in percent, if known"`
 	Load    []byte `json:"load" doc:"mean utilization in percent, one byte per step; 255 and missing trailing bytes mean unknown"`
+	LoadMin []byte `json:"load_min,omitempty" doc:"lowest utilization sampled in each step, encoded like load"`
+	LoadMax []byte `json:"load_max,omitempty" doc:"highest utilization sampled in each step, encoded like load"`
 }
 
 // LaneRun is a run on its GPUs.
