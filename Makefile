@@ -46,7 +46,7 @@ WHY_NO_CONTAINERS := $(shell sh test/support/need/root.sh)
 RUNNER := build/tools/test-runner
 
 # Each target with a line of help is a command, not a file.
-.PHONY: $(shell sed -n 's/^\([a-z-]*\):.* [\#][\#] .*/\1/p' Makefile) compile build-berth build-runtime build-arm64 $(RUNNER)
+.PHONY: $(shell sed -n 's/^\([a-z-]*\):.* [\#][\#] .*/\1/p' Makefile) compile build-berth build-runtime build-arm64 build/tools/gpu-test $(RUNNER)
 
 # The containerd and runc that berthd starts. go.mod has their versions
 # (docs/internals/upgrading-the-runtime.md). The tags leave out the parts that berth doesn't use.
@@ -115,9 +115,12 @@ demo: $(if $(WHY_NO_CONTAINERS),prepare-build,prepare-run build-runtime) build-b
 cluster-demo: prepare-run build ## run a simulated four-node cluster through leader and worker failures
 	go run ./test/tools/cluster-demo
 
-# The folder has what the driver answers, for the stub of the driver in the tests.
-gpu-test: prepare-run build ## test berth on this machine's NVIDIA GPUs (output in build/gpu-test)
-	go test ./test/realgpu -run . -count=1 -timeout 1h -v -real -out $(CURDIR)/build/gpu-test
+# The script builds the prerequisites itself, so that a failed build also ends with a report.
+gpu-test: ## test berth on this machine's NVIDIA GPUs and write build/gpu-test.txt (option: GPUS=0,1)
+	@exec bash test/realgpu/run.sh -gpus "$(GPUS)"
+
+build/tools/gpu-test:
+	@$(GO_BUILD) -o $@ ./test/realgpu
 
 pictures: prepare-full build ## save screenshots of every demo screen to docs/images
 	FONTCONFIG_FILE=$(CURDIR)/test/tools/pictures/fonts.conf go run ./test/tools/pictures

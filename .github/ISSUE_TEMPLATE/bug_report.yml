@@ -39,3 +39,10 @@ body:
         If relevant, add the output of `berth status` and `sudo journalctl -u berthd --since "1 hour ago"`. Remove
         anything you don't want to publish.
       render: text
+  - type: textarea
+    id: gpu-test
+    attributes:
+      label: GPU test
+      description: >-
+        If the problem involves a GPU and you have a source checkout, run `sudo make gpu-test` and drag
+        `build/gpu-test.txt` here.

@@ -12,8 +12,8 @@ import (
 	"berth/gpu"
 )
 
-// replay makes the stub answer like a host on which make gpu-test has written a folder. The stub gets the values in
-// nvidia-smi.txt, and the host gets the files in memory.txt.
+// replay makes the stub answer like a host on which make gpu-test has written a report. The stub gets the values in
+// its section nvidia-smi.txt, and the host gets the files in memory.txt.
 func (s *stubDriver) replay(folder string) {
 	s.t.Helper()
 	read := func(name string) string {
