@@ -6,6 +6,7 @@ import { clock, day, money, span, when } from "../../format";
 import { now, staleSince } from "../../live";
 import type { Instance, Run } from "../../model";
 import { colour } from "../../people";
+import { combine, loadLayers, type LoadSeries } from "../../utilization";
 import type { Details } from "./details";
 import { cutSpans, findTicks, type Span } from "./run-spans";
 
@@ -101,7 +102,10 @@ function Band({ instance, details, run, width }: RunChartProps & { run: Run; wid
       <rect {...box(from, to)} rx="6" fill="var(--lane)" />
       {placed && <rect {...box(placed, ended ?? Math.max(last, next ?? to))} fill={held} />}
       {expected && <rect {...box(Math.max(last, expected), next || to)} rx="3" fill={held} fill-opacity="0.5" stroke={edge} />}
-      {placed && <path d={areaOf(loadOf(details), x, placed, last)} fill={load} clip-path="url(#life-run)" />}
+      {placed &&
+        loadLayers.map(({ series, ink, opacity }) => (
+          <path key={series} d={areaOf(loadOf(details, series), x, placed, last)} fill={{ load, edge }[ink]} opacity={opacity} clip-path="url(#life-run)" />
+        ))}
       {spans.map(
         (part) =>
           (part.isBroken || part.idleGpus > 0) && (
@@ -147,7 +151,7 @@ function labelsOf({ from, until, idleGpus, isBroken, cost }: Span, gpus: number,
 }
 
 /** Returns the load by time. The measurements of the last hour are finer than the timeline; a run without GPUs shows its cores. */
-function loadOf({ lanes, metrics, run }: Details): [number, number][] {
+function loadOf({ lanes, metrics, run }: Details, layer: LoadSeries): [number, number][] {
   const { times = [], values, gpus } = metrics.value.value ?? {};
   const cores = (run?.resources.cpu_milli || 1000) / 1000;
   const series = run?.resources.gpu_count
@@ -155,9 +159,9 @@ function loadOf({ lanes, metrics, run }: Details): [number, number][] {
     : [values?.cpu?.map((used) => used && used / cores)];
   const recent = times.flatMap((seconds, at): [number, number][] => {
     const known = series.flatMap((one) => one?.[at] ?? []);
-    return known.length ? [[seconds * 1000, known.reduce((sum, value) => sum + value) / known.length]] : [];
+    return known.length ? [[seconds * 1000, combine[layer](known)]] : [];
   });
-  const coarse = lanes?.load ?? [];
+  const coarse = lanes?.load(layer) ?? [];
   // In a long run, the detail would be noise.
   const coversQuarter = recent.length > 0 && coarse.filter(([at]) => at >= recent[0][0]).length * 4 >= coarse.length;
   return coversQuarter ? [...coarse.filter(([at]) => at < recent[0][0]), ...recent] : coarse;

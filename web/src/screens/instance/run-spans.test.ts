@@ -9,8 +9,8 @@ const time = (hours: number) => new Date(hours * hour).toISOString();
 
 function lanesWith(idle: object[], outages: object[] = []) {
   const lanes = [
-    { index: 0, load: btoa("\x64\xff\xff") },
-    { index: 1, load: btoa("\x00\x32") },
+    { index: 0, load: btoa("\x64\xff\xff"), load_max: btoa("\x64\xff\xff") },
+    { index: 1, load: btoa("\x00\x32"), load_max: btoa("\x00\x50") },
     { index: 2, load: btoa("\x01") },
   ];
   return findLanes(
@@ -20,7 +20,7 @@ function lanesWith(idle: object[], outages: object[] = []) {
 }
 
 test("the load is the mean of the known loads of the run's GPUs", () => {
-  assert.deepEqual(lanesWith([]).load, [
+  assert.deepEqual(lanesWith([]).load("load"), [
     [0.5 * hour, 0.5],
     [1.5 * hour, 0.5],
   ]);
@@ -69,4 +69,8 @@ test("keeping an instance moves only the ends that come earlier", () => {
     max_duration_seconds: 21 * 3600,
     to_be_deleted_at: time(21),
   });
+});
+
+test("a peak on any of the run's GPUs is kept", () => {
+  assert.deepEqual(lanesWith([]).load("load_max").map(([, peak]) => peak), [1, 0.8]);
 });

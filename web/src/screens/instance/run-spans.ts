@@ -1,6 +1,7 @@
 // Cuts a run into spans of used, idle and broken time, with their costs. The source is the server's timeline, in which a lane is the
 // history of one GPU. All times are in ms.
 import type { components } from "../../native.gen";
+import { combine, type LoadSeries, unknownLoad } from "../../utilization";
 
 type Timeline = components["schemas"]["Timeline"];
 
@@ -17,16 +18,13 @@ interface Stretch {
 export interface Lanes {
   gpus: number[];
   type: string | undefined;
-  /** The mean load of the GPUs from 0 to 1, by time. */
-  load: [at: number, load: number][];
+  /** Returns the GPUs' utilization from 0 to 1, by time. */
+  load: (series: LoadSeries) => [at: number, load: number][];
   idle: Stretch[];
   broken: Stretch[];
   /** The time since which all GPUs are idle. */
   idleSince: number | undefined;
 }
-
-/** The load of a lane is base64 with one byte for each step of time: a percentage, or this value. */
-const unknownLoad = 255;
 
 export function findLanes(timeline: Timeline, id: string): Lanes | undefined {
   const host = timeline.nodes?.find(({ runs }) => runs?.some(({ run }) => run === id));
@@ -34,16 +32,15 @@ export function findLanes(timeline: Timeline, id: string): Lanes | undefined {
   if (!host || !run) return undefined;
   const gpus = run.gpus ?? [];
   const lanes = (host.lanes ?? []).filter(({ index }) => gpus.includes(index));
-  const loads = lanes.map(({ load }) => atob(load ?? ""));
-  const load: Lanes["load"] = [];
-  for (let step = 0; loads.some(({ length }) => step < length); step++) {
-    const known = loads.map((bytes) => bytes.charCodeAt(step)).filter((value) => value < unknownLoad);
-    if (known.length)
-      load.push([
-        Date.parse(timeline.from) + (step + 0.5) * timeline.step_seconds * 1000,
-        known.reduce((sum, value) => sum + value) / known.length / 100,
-      ]);
-  }
+  const load = (series: LoadSeries) => {
+    const loads = lanes.map((lane) => atob(lane[series] ?? ""));
+    const points: [number, number][] = [];
+    for (let step = 0; loads.some(({ length }) => step < length); step++) {
+      const known = loads.map((bytes) => bytes.charCodeAt(step)).filter((value) => value < unknownLoad);
+      if (known.length) points.push([Date.parse(timeline.from) + (step + 0.5) * timeline.step_seconds * 1000, combine[series](known) / 100]);
+    }
+    return points;
+  };
   const stretch = (part: { gpus?: number[] | null; from: string; until?: string; cost_micro_usd?: number }) => ({
     from: Date.parse(part.from),
     until: part.until ? Date.parse(part.until) : Infinity,

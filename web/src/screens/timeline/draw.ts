@@ -5,6 +5,7 @@ import { clock, count, money, span as duration, when } from "../../format";
 import type { Lane, Timeline } from "../../model";
 import { initials, isMe, youOr } from "../../people";
 import { isDark, token } from "../../theme";
+import { loadLayers, type LoadSeries, unknownLoad } from "../../utilization";
 import {
   type Area,
   type Block,
@@ -48,14 +49,13 @@ const tokens = [
   "page",
   "surface",
 ] as const;
-const unknownLoad = 255;
 const radius = 3;
-const loads = new WeakMap<Lane, string>();
+const loads = new WeakMap<Lane, Partial<Record<LoadSeries, string>>>();
 
 /** Returns the load of a lane, with one character for each step. */
-function loadOf(lane: Lane): string {
-  if (!loads.has(lane)) loads.set(lane, atob(lane.load ?? ""));
-  return loads.get(lane)!;
+function loadOf(lane: Lane, series: LoadSeries): string {
+  if (!loads.has(lane)) loads.set(lane, {});
+  return (loads.get(lane)![series] ??= atob(lane[series] ?? ""));
 }
 
 const middleOf = ({ top, bottom }: Box) => (top + bottom) / 2;
@@ -186,7 +186,7 @@ class Painter {
           this.drawLoad(
             row.host.lanes[lane],
             { ...past, top: row.top + lane * row.pitch, bottom: row.top + lane * row.pitch + row.bar },
-            load,
+            { load, edge },
           );
       for (const { box } of idles) {
         pen.fill(box, held);
@@ -212,12 +212,22 @@ class Painter {
       );
   }
 
-  /** Draws the load of a lane as the height of an area. */
-  private drawLoad(lane: Lane, box: Box, ink: string) {
+  private drawLoad(lane: Lane, box: Box, inks: { load: string; edge: string }) {
+    const { context } = this.pen;
+    const alpha = context.globalAlpha;
+    for (const { series, ink, opacity } of loadLayers) {
+      context.globalAlpha = alpha * opacity;
+      this.drawSeries(lane, series, box, inks[ink]);
+    }
+    context.globalAlpha = alpha;
+  }
+
+  /** Draws a lane's utilization as the height of an area. */
+  private drawSeries(lane: Lane, series: LoadSeries, box: Box, ink: string) {
     const { timeline } = this.scene;
     if (!timeline) return;
     const { context } = this.pen;
-    const [start, step, values] = [Date.parse(timeline.from), timeline.step_seconds * 1000, loadOf(lane)];
+    const [start, step, values] = [Date.parse(timeline.from), timeline.step_seconds * 1000, loadOf(lane, series)];
     const [first, last] = [box.left, box.right].map((x) => Math.floor((timeAt(this.layout, x) - start) / step));
     const present = Math.floor((this.scene.now - start) / step);
     context.fillStyle = ink;
