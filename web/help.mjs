@@ -35,6 +35,7 @@ function render(name, names, topics) {
       return names.includes(page) ? `<a href="/ui/help/${page}${anchor ? `#${anchor}` : ""}">${text}</a>` : text;
     },
     image: () => "",
+    html: ({ text }) => text.replace(/<img[^>]*>/g, ""),
   };
   const markdown = readFileSync(`${docs}/${name}.md`, "utf8").replace(/^## Internals\n[^]*/m, "");
   return new Marked({ renderer }).parse(markdown);

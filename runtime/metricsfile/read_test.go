@@ -39,6 +39,7 @@ var files = []struct{ text, want, problem string }{
 	{`{"val": {"loss": 1, "top": {"1": 2}}, "matrix": [[1, 2], [3, 4]]}`, "val.loss=1, val.top.1=2", ""},
 	{"{\"loss\": 2, \"epoch\": 0, \"step\": 10}\n{\"loss\": NaN, \"epoch\": 0, \"step\": 20}\n", "loss=NaN step[10:2 20:null], epoch=0, step=20", ""},
 	{"{\"step\": 5, \"loss\": 2}\n{\"step\": 0, \"loss\": 1}", "step=0, loss=1 [1:2 2:1]", ""},
+	{`{"step": 1, "loss": 9}{"step": 2, "loss": 8}{"step": 3, "loss": 7}{"step": 4, "loss": 6}{"step": 3, "loss": 5}`, "step=3, loss=5 step[1:9 2:8 3:5]", ""},
 	{`{"loss": 3}{"loss": 2}`, "loss=2 [1:3 2:2]", ""},
 	{`{"loss": [3, 2, 1]}`, "loss=1 [1:3 2:2 3:1]", ""},
 	{`[{"epoch": 1, "loss": 3}, {"epoch": 2, "loss": 2}]`, "epoch=2, loss=2 epoch[1:3 2:2]", ""},

@@ -2,6 +2,7 @@ package metricsfile
 
 import (
 	"bytes"
+	"slices"
 	"strconv"
 
 	"berth/model/jobmetrics"
@@ -34,6 +35,9 @@ func (s *series) add(v value, axis string, step float64) {
 		s.last.text = bytes.Clone(v.text[:min(len(v.text), jobmetrics.MaxText+1)]) // the reader reuses its buffer
 		return
 	}
+	if s.axis != "" && axis == s.axis && s.isResumedAt(step) {
+		s.points = slices.DeleteFunc(s.points, func(p point) bool { return p.step >= step })
+	}
 	if len(s.points) == 0 {
 		s.axis = axis
 	} else if axis != s.axis || step < s.points[len(s.points)-1].step {
@@ -43,6 +47,13 @@ func (s *series) add(v value, axis string, step float64) {
 	if s.points = append(s.points, point{s.count, step, v.number}); len(s.points) >= maxKeptPoints {
 		s.points = append(s.points[:0], jobmetrics.Downsample(s.points, maxKeptPoints/2, point.byCount)...)
 	}
+}
+
+// isResumedAt reports whether step repeats earlier ones because the job resumed from a checkpoint, in which case the new
+// values replace the old. A step near the first one more likely comes from a counter that restarts with each epoch.
+func (s *series) isResumedAt(step float64) bool {
+	first, last := s.points[0].step, s.points[len(s.points)-1].step
+	return step < last && step > first+(last-first)/4
 }
 
 func (p point) byCount() (x, y float64) { return p.count, p.value }

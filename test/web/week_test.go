@@ -133,7 +133,7 @@ func (p *page) runLocalFolder() {
 	p.do("no folder yet", browser.Open(p.address("create?kind=job")), browser.Fill(`input[name="name"]`, "second"), smallSizes,
 		setValue(`textarea[name="command"]`, "bin/go"), setValue(`select[name="code"]`, "computer"), browser.SeeText("Choose folder"),
 		browser.ClickText("Submit job"), browser.SeeText("No code selected"))
-	p.do("a folder", chromedp.SetUploadFiles(`input[aria-label="Choose folder"]`, []string{dir}), browser.SeeText("plus 2 skipped"),
+	p.do("a folder", chromedp.SetUploadFiles(`input[aria-label="Choose folder"]`, []string{dir}), browser.SeeText("Found 4 files"),
 		browser.ClickText("Submit job"), browser.SeeText("finished successfully"), browser.SeeText("files: bin train.py | token length: 0"))
 }
 

@@ -1,7 +1,7 @@
 // Data that several screens read.
 import { api, ApiError, bodyOf, listAll } from "./api";
 import { eventsOf, useResource } from "./live";
-import type { Device, Instance, NamedSecret, Node, Overview, OwnWorkspace, Sample, Run, Volume, WorkspaceUsage } from "./model";
+import type { Device, Instance, Listing, NamedSecret, Node, Overview, OwnWorkspace, Sample, Run, Volume, WorkspaceUsage } from "./model";
 import type { paths } from "./native.gen";
 
 export const useNodes = () =>
@@ -109,3 +109,7 @@ export const useSecrets = (id: string) =>
     [id],
     { changedBy: eventsOf("secret.") },
   );
+
+/** Lists a directory in an instance or a detached volume. */
+export const listFiles = (id: string, path: string) =>
+  bodyOf(api.GET("/berth/v1/instances/{id}/files/list", { params: { path: { id }, query: { path } } })) as Promise<Listing>;

@@ -3,6 +3,7 @@ import type { ComponentChildren } from "preact";
 import { inLocalTime } from "../format";
 import { isStale } from "../live";
 import type { Resource } from "../resource";
+import { href } from "../router";
 
 /** The place of a text that is still being read. Sizes are in pixels. */
 export function Skeleton({ width, height }: { width: number | string; height?: number | string }) {
@@ -18,7 +19,7 @@ export function Failure({ error }: { error: Error | undefined }) {
   if (!error) return null;
   return (
     <p class="failure" role="alert">
-      {inLocalTime(error.message)}
+      {inLocalTime(error.message)} {error.message.includes("berth secret set") && <a href={href("people?tab=secrets")}>Manage secrets</a>}
     </p>
   );
 }

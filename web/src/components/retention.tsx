@@ -75,9 +75,9 @@ export function Lifetime({ instance, onClose, onChange }: RetentionProps & { onC
 export const defaultStoragePolicy = "retain:45";
 
 /** Says what happens to the files of an instance after its deletion. */
-export function filesAfterDeletion({ volume, job_array, gang_jobs, kind, expires_at, storage_policy }: Instance): string {
+export function filesAfterDeletion({ volume, run, job_array, gang_jobs, kind, expires_at, storage_policy }: Instance): string {
   if (job_array) return "This also deletes the results of every job.";
-  if (!volume && !gang_jobs) return "This instance has no files.";
+  if (!volume && !run && !gang_jobs) return "This instance has no files.";
   const files = gang_jobs ? "Files from all ranks" : "Its files";
   const [policy, days] = (storage_policy ?? defaultStoragePolicy).split(":");
   if (policy === "delete") return `${files} are deleted too.`;
@@ -86,5 +86,5 @@ export function filesAfterDeletion({ volume, job_array, gang_jobs, kind, expires
       ? ` (or until ${expires_at ? when(expires_at) : "the job's retention period ends"}, if sooner)`
       : "";
   const end = days ? `for ${count(Number(days), "day")}${limit}` : "until you delete them";
-  return `${files} are kept ${end} and can be attached to a new instance. To find them: berth volume ls`;
+  return `${files} are kept ${end} and can be attached to a new instance: in the New run form, choose “Reuse a volume”.`;
 }

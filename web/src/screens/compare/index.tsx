@@ -15,7 +15,7 @@ import { colourOf, isMe } from "../../people";
 import { instanceHref, query, setQuery } from "../../router";
 import { Chart } from "../job/chart";
 import { readMetrics } from "../job/data";
-import { formatMetric, isProgress, type Report, titleOf } from "../job/metrics";
+import { formatMetric, hasDiverged, isProgress, type Report, titleOf } from "../job/metrics";
 import { scaleOf } from "../job/scale";
 import { chosenMetric } from "../sweep/data";
 import { namesOf } from "../sweep/runs";
@@ -83,7 +83,8 @@ function Curves({ rows, metric, names, pointed }: { rows: Row[]; metric: string;
   const lines = rows.flatMap((row, at) => {
     const curve = metricOf(row, metric)?.curve;
     const isPointed = idOf(row) === pointed.value;
-    return curve ? { id: idOf(row), curve, colour: colourOf(at, "edge"), weight: isPointed ? 2.6 : 1.5, label: isPointed ? nameOf(row) : undefined } : [];
+    const label = hasDiverged(metricOf(row, metric)) ? `${nameOf(row)} diverged` : isPointed ? nameOf(row) : undefined;
+    return curve ? { id: idOf(row), curve, colour: colourOf(at, "edge"), weight: isPointed ? 2.6 : 1.5, label } : [];
   });
   const axes = [...new Set(lines.map(({ curve }) => titleOf(curve.axis ?? "entry").trim()))];
   const choice = (
@@ -102,7 +103,7 @@ function Curves({ rows, metric, names, pointed }: { rows: Row[]; metric: string;
           key={metric}
           label={`${titleOf(metric)} for ${count(lines.length, "job")}. See the table below for values.`}
           lines={lines}
-          scale={scaleOf(lines.map(({ curve }) => curve.values))}
+          scale={scaleOf([lines.flatMap(({ curve }) => curve.values)])}
           height={320}
           onPoint={(id) => (pointed.value = id)}
         />

@@ -4,14 +4,14 @@ import { useEffect } from "preact/hooks";
 import { api, ApiError, bodyOf } from "../../api";
 import { HelpLink } from "../../components/help-link";
 import { Problem, Skeleton } from "../../components/placeholders";
-import { readInstance, readInstances } from "../../data";
+import { listFiles, readInstance, readInstances } from "../../data";
 import { bytes, count } from "../../format";
 import { useResource } from "../../live";
-import type { CreateInstanceRequest, FileEntry, Listing } from "../../model";
+import type { CreateInstanceRequest } from "../../model";
 import type { Resource } from "../../resource";
 import type { Entry } from "../instance/tar";
 import { FileButton } from "../instance/uploads";
-import { isSkippedByDefault, readFromInstance, uploadCode, withModes, withoutIgnored } from "./code";
+import { checkLinks, ignoreFiles, isSkippedByDefault, readFromInstance, uploadCode, withModes, withoutIgnored } from "./code";
 import { directoryName, type Draft, fromComputer } from "./draft";
 import { Choice, type FormProps, Text } from "./input";
 
@@ -37,43 +37,57 @@ export interface Code {
   upload: () => Promise<Partial<CreateInstanceRequest>>;
 }
 
+const skippedFiles = ".git, credential files such as .env, and whatever .gitignore or .berthignore excludes";
+
 const topName = ({ path }: Entry) => path.split("/")[0];
 
 async function readFolder(picked: Entry[]): Promise<Source> {
   const all = picked.map((entry) => ({ ...entry, path: entry.path.slice(topName(entry).length + 1) }));
   const kept = await withoutIgnored(all);
-  const skipped = all.length - kept.length;
   return {
     items: [...new Map(kept.map((entry) => [topName(entry), { name: topName(entry), isDirectory: entry.path.includes("/") }])).values()],
-    note: `${count(kept.length, "file")} (${bytes(kept.reduce((sum, { file }) => sum + file!.size, 0))})${skipped ? `, plus ${skipped} skipped because of .git, .gitignore or .berthignore` : ""}.`,
+    note: `Found ${count(kept.length, "file")} (${bytes(kept.reduce((sum, { file }) => sum + file!.size, 0))}). Skipped: symlinks, empty directories, ${skippedFiles}. If you change or add files, choose the folder again.`,
     read: (names) => withModes(kept.filter((entry) => names.includes(topName(entry)))),
   };
 }
 
 async function readDirectory(id: string, path: string): Promise<Source> {
-  const { entries, truncated } = (await bodyOf(api.GET("/berth/v1/instances/{id}/files/list", { params: { path: { id }, query: { path } } }))) as Listing;
+  const { entries, truncated } = await listFiles(id, path);
   if (!entries) throw new ApiError(`${path} isn't a directory`, "invalid");
   if (truncated) throw new ApiError(`${path} has too many files to list.\nChoose a subdirectory.`, "invalid");
-  const offered = entries.filter(({ name, type }: FileEntry) => name !== ".git" && ["file", "directory", "link"].includes(type));
+  const rules = await readFromInstance(id, path, entries.filter(({ name }) => ignoreFiles.includes(name)));
+  const keep = async (some: Entry[]) => (await withoutIgnored([...rules, ...some])).filter((entry) => !rules.includes(entry));
+  const listed = entries.filter(({ type }) => type !== "other");
+  const kept = await keep(listed.map(({ name, type }) => ({ path: name, file: type === "directory" ? undefined : new Blob() })));
+  const offered = listed.filter(({ name }) => kept.some(({ path }) => path === name));
   return {
     items: offered.map(({ name, type }) => ({ name, isDirectory: type === "directory" })),
-    note: "The job gets a copy of these files, but not packages you installed. Install those in the command.",
-    read: (names) => readFromInstance(id, path, offered.filter(({ name }) => names.includes(name))),
+    note: `Skipped: ${skippedFiles}. Packages you installed aren't copied, so install them in the command.`,
+    read: async (names) => {
+      const files = await keep(await readFromInstance(id, path, offered.filter(({ name }) => names.includes(name))));
+      checkLinks(path.replace(/\/$/, ""), files);
+      return files;
+    },
   };
+}
+
+/** Browsers refuse to read a file that has changed since the user chose it. */
+function explainStaleFolder(error: unknown): never {
+  if (error instanceof ApiError) throw error;
+  throw new ApiError("Couldn't read the folder: a file changed after you chose it.\nChoose the folder again.", "invalid");
 }
 
 export function useCode({ flags }: Draft, set: FormProps["set"]): Code {
   const { code, "code-path": path } = flags;
   const folder = useSignal<Entry[] | undefined>(undefined);
-  const toggled = useSignal<string[]>([]);
-  const read = async () => (code === fromComputer ? folder.value && readFolder(folder.value) : code && path ? readDirectory(code, path) : undefined);
+  const toggled = flags["code-toggled"]?.split("/") ?? []; // the items that differ from the default; no name contains a slash
+  const read = async () => (code === fromComputer ? folder.value && readFolder(folder.value).catch(explainStaleFolder) : code && path ? readDirectory(code, path) : undefined);
   const source = useResource(read, [code, path, folder.value]);
-  useEffect(() => void (toggled.value = []), [source]);
-  const isChecked = (name: string) => isSkippedByDefault(name) === toggled.value.includes(name);
+  const isChecked = (name: string) => isSkippedByDefault(name) === toggled.includes(name);
   return {
     source,
     isChecked,
-    toggle: (name) => (toggled.value = toggled.value.includes(name) ? toggled.value.filter((other) => other !== name) : [...toggled.value, name]),
+    toggle: (name) => set({ "code-toggled": (toggled.includes(name) ? toggled.filter((other) => other !== name) : [...toggled, name]).join("/") }),
     chooseFolder: (entries) => {
       if (!entries.length) return;
       folder.value = entries;
@@ -85,7 +99,8 @@ export function useCode({ flags }: Draft, set: FormProps["set"]): Code {
       const names = current?.items.map(({ name }) => name).filter(isChecked) ?? [];
       if (!names.length) throw new ApiError("No code selected.\nChoose a folder and check at least one file.", "invalid");
       const name = directoryName(path);
-      return { work_dir: name, upload: await uploadCode(flags.workspace || undefined, name, await current!.read(names)) };
+      const upload = current!.read(names).then((entries) => uploadCode(flags.workspace || undefined, name, entries));
+      return { work_dir: name, upload: await (code === fromComputer ? upload.catch(explainStaleFolder) : upload) };
     },
   };
 }
@@ -113,7 +128,7 @@ export function CodeField({ form, code, defaultImage }: { form: FormProps; code:
   return (
     <>
       <Choice
-        form={{ ...form, set: (flags) => form.set({ ...flags, "code-path": "", "code-instance": "" }) }}
+        form={{ ...form, set: (flags) => form.set({ ...flags, "code-path": "", "code-instance": "", "code-toggled": "" }) }}
         name="code"
         label="Code"
         path={["upload", "work_dir"]}
@@ -147,6 +162,6 @@ const Items = ({ source: { items, note }, code }: { source: Source; code: Code }
         <code>{isDirectory ? `${name}/` : name}</code>
       </label>
     ))}
-    <small>{items.length ? note : "This directory is empty"}</small>
+    <small>{!items.length && "Nothing to include. "}{note}</small>
   </fieldset>
 );

@@ -13,11 +13,16 @@ const tooLarge = () =>
 /** Whether to leave out a top-level file or directory unless the user checks it. Hidden files often hold tokens or caches. */
 export const isSkippedByDefault = (name: string) => name.startsWith(".") || ["venv", "node_modules", "__pycache__", "lost+found"].includes(name);
 
-/** Returns the entries that .gitignore and .berthignore files don't exclude. As with the CLI, .git is never uploaded. */
+/** Names that almost always hold credentials. A test in cmd/berth/folder checks that the CLI has the same pattern. */
+const credentialFile = /^(\.env(\.(local|dev|development|prod|production))?|\.(netrc|pypirc|pgpass|git-credentials)|id_(rsa|ecdsa|ed25519)|kaggle\.json)$/i;
+
+export const ignoreFiles = [".gitignore", ".berthignore"];
+
+/** Returns the entries that ignoreFiles don't exclude. .git and credential files are never uploaded. */
 export async function withoutIgnored(entries: Entry[]): Promise<Entry[]> {
   const { default: ignore } = await import("ignore");
   const rules = new Map<string, ReturnType<typeof ignore>>(); // by directory, with a final slash
-  for (const name of [".gitignore", ".berthignore"]) {
+  for (const name of ignoreFiles) {
     for (const { path, file } of entries) {
       if (!file || (path !== name && !path.endsWith(`/${name}`))) continue;
       const directory = path.slice(0, -name.length);
@@ -32,7 +37,8 @@ export async function withoutIgnored(entries: Entry[]): Promise<Entry[]> {
       const { ignored, unignored } = rule.test(path.slice(directory.length) + (file || link ? "" : "/"));
       if (ignored || unignored) isIgnored = ignored;
     }
-    return !isIgnored && !path.split("/").includes(".git");
+    const names = path.split("/");
+    return !isIgnored && !names.includes(".git") && !(file && credentialFile.test(names.at(-1)!));
   });
 }
 
@@ -62,6 +68,24 @@ export async function readFromInstance(id: string, directory: string, chosen: Fi
     }
   }
   return entries.flat();
+}
+
+/** Throws if a symlink would be broken in the job. directory is where the entries came from. */
+export function checkLinks(directory: string, entries: Entry[]) {
+  const paths = new Set(entries.map(({ path }) => path));
+  const links = entries.filter(({ link }) => link);
+  for (const { path, link = "" } of links) {
+    const names = path.split("/").slice(0, -1);
+    for (const name of link.split("/")) {
+      if (name === ".." && names.length && names.at(-1) !== "..") names.pop();
+      else if (name && name !== ".") names.push(name);
+    }
+    const target = names.join("/");
+    const isIncluded = !target || paths.has(target) || links.some((other) => target.startsWith(`${other.path}/`));
+    // Other absolute links lead into the image or a share.
+    if (link.startsWith("/") ? link.startsWith(`${directory}/`) : !isIncluded)
+      throw new ApiError(`Symlink ${path} points to ${link}, which the job won't have.\nInclude the target and use a relative link, or leave the link out.`, "invalid");
+  }
 }
 
 /** Uploads entries as the contents of a directory called name. */

@@ -22,7 +22,7 @@ export function commandLine(draft: Draft, template: Template | undefined): strin
     ),
     ...enteredOptions(draft).flatMap((option) => optionWords(option, flags[option.flag])),
     ...sweepOf(draft).flatMap(({ name, values }) => flag("sweep", `${name}=${joinValues(values, ",")}`)),
-    ...["lifetime", "restart", "volume"].flatMap((name) => flag(name, flags[name])),
+    ...["lifetime", "restart", "volume", "gang"].flatMap((name) => flag(name, flags[name])),
     ...flag("upload", flags.code && directoryName(flags["code-path"])),
     ...(line ? [`-- ${quote(line)}`] : []),
   ];

@@ -109,6 +109,16 @@ export const sweepOf = ({ flags }: Draft) =>
     return { name: name.trim(), values: splitValues(line.slice(name.length + 1)) };
   });
 
+/** Returns the environment variable that holds a sweep parameter, like model.SweepVariable. */
+export const sweepVariable = (name: string) => `BERTH_SWEEP_${name.replace(/[.-]/g, "_").toUpperCase()}`;
+
+/** Returns the sweep parameters that neither the command nor the environment mentions. */
+export function unusedParameters(draft: Draft): string[] {
+  const text = `${textOf(draft, "command")} ${textOf(draft, "env")}`;
+  const isUsed = (name: string) => text.replaceAll("${", "").includes(`{${name}}`) || text.includes(sweepVariable(name));
+  return textOf(draft, "command") ? sweepOf(draft).flatMap(({ name }) => (isUsed(name) ? [] : name)) : [];
+}
+
 /** Returns the draft with one GPU, if the cluster has GPUs, and neither the user nor the template has chosen a number. */
 export function withDefaultGpu(draft: Draft, template: Template | undefined, devices: Device[]): Draft {
   const isChosen = draft.flags.gpus !== undefined || !!template?.resources?.gpu_count;
@@ -154,6 +164,7 @@ export function requestOf(draft: Draft, template: Template | undefined, now: num
     command: line && (quote(line) === line ? [line] : shellCommand("-c", line)), // special characters are for the shell
     to_be_deleted_at: lifetime && new Date(now + numbers.seconds(lifetime) * 1000).toISOString().replace(/\.\d+/, ""),
     volume: draft.flags.volume,
+    gang_size: Number(draft.flags.gang || NaN),
     job_array: omitEmpty({ sweep: sweepOf(draft) }),
     ...restarts[draft.flags.restart]?.request,
   };

@@ -17,7 +17,7 @@ import { navigate, query, setQuery } from "../../router";
 import { session } from "../../session";
 import { CodeField, useCode } from "./code-field";
 import { commandLine } from "./command-line";
-import { type Draft, hasCommandVariable, isComplete, requestOf, sweepOf, variablesOf, withDefaultGpu } from "./draft";
+import { type Draft, hasCommandVariable, isComplete, requestOf, sweepOf, sweepVariable, unusedParameters, variablesOf, withDefaultGpu } from "./draft";
 import { Extras, Variable } from "./extras";
 import { defaultImageOf, Image } from "./image";
 import { Choice, type FormProps, Lines, Text } from "./input";
@@ -113,6 +113,11 @@ function Form({ kind }: { kind: Draft["kind"] }) {
         <aside aria-label="Summary">
           <h2>Summary</h2>
           <div aria-live="polite">{placement.answer ? <Answer answer={placement.answer} /> : !placement.error && unanswered}</div>
+          {unusedParameters(entered).map((name) => (
+            <p key={name} class="warn">
+              The command doesn't use <code>{`{${name}}`}</code>, so tasks will repeat the same work unless they read <code>${sweepVariable(name)}</code>.
+            </p>
+          ))}
           {!isReadOnly && <Failure error={error.value ?? placement.error} />}
           <button class="primary" disabled={isBusy.value || !isLoaded || isReadOnly} aria-busy={isBusy.value}>
             {kind === "job" ? (sweepOf(entered).length ? "Submit sweep" : "Submit job") : "Create instance"}
@@ -195,7 +200,7 @@ function Basics({ form, children }: { form: FormProps; children: ComponentChildr
             name="command"
             label="Command"
             path={["command", "template.variables.command"]}
-            required={hasCommandVariable(template) && !draft.flags.image}
+            required={hasCommandVariable(template) && (!draft.flags.image || !!draft.flags.code)}
             placeholder="python train.py --epochs 3"
           />
         </div>

@@ -1,4 +1,5 @@
 // GPUs, cores, memory and disk of a new instance.
+import { HelpLink } from "../../components/help-link";
 import { useNodes } from "../../data";
 import { cores, size } from "../../format";
 import { groupBy } from "../../lists";
@@ -23,6 +24,18 @@ export function Resources({ devices, ...form }: FormProps & { devices: Device[] 
       <NumberInput form={form} name="cpus" label="CPUs" step="any" placeholder={cpu_milli ? cores(cpu_milli) : "auto"} />
       <NumberInput form={form} name="memory" label="Memory (GiB)" step="any" placeholder={memory_mib ? String(memory_mib / gib) : "auto"} />
       <NumberInput form={form} name="storage" label="Storage (GiB)" step="any" placeholder={String((storage_mib || 10 * gib) / gib)} />
+      {form.draft.kind === "job" && nodes.length > 1 && (
+        <NumberInput
+          form={form}
+          name="gang"
+          label="Ranks"
+          path={["gang_size"]}
+          step="1"
+          min="2"
+          placeholder="1"
+          hint={<HelpLink to="users/gangs">For multi-node jobs</HelpLink>}
+        />
+      )}
     </fieldset>
   );
 }

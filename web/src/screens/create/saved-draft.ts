@@ -2,7 +2,7 @@
 import { type Signal, signal } from "@preact/signals";
 import { useEffect, useMemo } from "preact/hooks";
 import type { Template } from "../../model";
-import { query } from "../../router";
+import { query, setQuery } from "../../router";
 import { type Draft, emptyDraft } from "./draft";
 
 const keyOf = (kind: Draft["kind"]) => `berth-create-${kind}`;
@@ -15,7 +15,7 @@ export function useDraft(kind: Draft["kind"]): Signal<Draft> {
       ...saved.flags,
       template: query("template") || saved.flags?.template || "",
       workspace: query("workspace") || saved.flags?.workspace || "",
-      ...(kind === "job" && query("code") && { code: query("code"), "code-path": query("path") }),
+      ...(kind === "job" && query("code") && { code: query("code"), "code-path": query("path"), "code-toggled": "" }),
     };
     return signal({ ...emptyDraft(kind), ...saved, flags });
   }, [kind]);
@@ -27,6 +27,8 @@ export function useSaved(draft: Draft, template: Template | undefined) {
     const secret = template?.variables?.filter(({ type }) => type === "secret").map(({ name }) => name) ?? [];
     const variables = Object.fromEntries(Object.entries(draft.variables).filter(([name]) => !secret.includes(name)));
     sessionStorage.setItem(keyOf(draft.kind), JSON.stringify({ ...draft, variables }));
+    // The URL wins after a reload, so it must not contradict what the user has entered since.
+    if (query("code") || query("workspace")) setQuery({ code: "", path: "", workspace: query("workspace") && draft.flags.workspace });
   }, [draft]);
 }
 

@@ -9,7 +9,7 @@ import { href, path, url } from "../../router";
 async function readPage(name: string): Promise<string> {
   const response = await fetch(href(`${directory}/${encodeURIComponent(name.replaceAll("/", "."))}.html`)).catch(() => undefined);
   if (response?.ok) return response.text();
-  throw new ApiError("Couldn't load this page. If berth was just upgraded, reload.", "not_found");
+  throw new ApiError("Help page not found. Check the link, or reload if berth was just upgraded.", "not_found");
 }
 
 export function Help() {

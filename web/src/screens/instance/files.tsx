@@ -1,11 +1,10 @@
 // The files of an instance, which may be stopped.
 import type { ComponentChildren } from "preact";
-import { useEffect } from "preact/hooks";
-import { api, bodyOf } from "../../api";
+import { useEffect, useRef } from "preact/hooks";
 import { quote, refOf, workspaceOption } from "../../commands";
 import { Empty, Problem } from "../../components/placeholders";
 import { type Column, Table } from "../../components/table";
-import { readStartDirectory } from "../../data";
+import { listFiles, readStartDirectory } from "../../data";
 import { bytes, when } from "../../format";
 import { useResource } from "../../live";
 import { findWorkspace, mayChange } from "../../me";
@@ -43,6 +42,7 @@ export function Files({ instance, isShown }: TabProps) {
     <Folder
       source={instance}
       path={path}
+      isShown={isShown}
       linkTo={(path) => tabAddress({ tab: "files", path })}
       tools={
         isWriter && instance.kind !== "job" && isMe(instance.owner) && (
@@ -51,8 +51,8 @@ export function Files({ instance, isShown }: TabProps) {
           </a>
         )
       }
-      uploads={(existing, onEnd) =>
-        isWriter && <Uploads address={fileAddress(instance.id, "", path)} folder={path} isShown={isShown} existing={existing} onEnd={onEnd} />
+      uploads={(onEnd) =>
+        isWriter && <Uploads address={fileAddress(instance.id, "", path)} folder={path} isShown={isShown} list={() => listFiles(instance.id, path)} onEnd={onEnd} />
       }
     />
   );
@@ -64,17 +64,20 @@ interface FolderProps {
   path: string;
   /** Returns the URL of the screen that shows another path. */
   linkTo: (path: string) => string;
+  isShown?: boolean;
   tools?: ComponentChildren;
-  uploads?: (existing: FileEntry[], onEnd: () => void) => ComponentChildren;
+  uploads?: (onEnd: () => void) => ComponentChildren;
 }
 
 /** Lists a directory, with download links. */
 export function Folder(props: FolderProps) {
-  const { source: { id, name }, path, tools, uploads } = props;
-  const files = useResource(
-    async () => (await bodyOf(api.GET("/berth/v1/instances/{id}/files/list", { params: { path: { id }, query: { path } } }))) as Listing,
-    [id, path],
-  );
+  const { source: { id, name }, path, isShown = true, tools, uploads } = props;
+  const files = useResource(() => listFiles(id, path), [id, path]);
+  const wasShown = useRef(isShown);
+  useEffect(() => {
+    if (isShown && !wasShown.current) void files.refresh();
+    wasShown.current = isShown;
+  }, [isShown]);
   const list = files.value.value;
   return (
     <>
@@ -91,7 +94,7 @@ export function Folder(props: FolderProps) {
         </div>
       </div>
       <Problem of={files} />
-      {!(list && !list.entries) && uploads?.(list?.entries ?? [], files.refresh)}
+      {!(list && !list.entries) && uploads?.(files.refresh)}
       {list && !list.entries && <File instance={id} file={list} />}
       {list?.entries?.length === 0 && <Empty>This directory is empty</Empty>}
       {!!list?.entries?.length && (

@@ -32,8 +32,9 @@ export function Restore({ instance, backup, onClose }: { instance: Instance; bac
   const restore = async () => {
     await stopAndWait(instance);
     const restored = await bodyOf(api.POST("/berth/v1/instances/{id}/restore", { params: { path: { id } }, body: { backup: backup.id } }));
-    if (restored.status !== "PENDING") await start(instance);
-    toast(`Restoring ${name} from the backup taken ${relative(backup.created_at, now.value)}`);
+    const refusal = restored.status === "PENDING" ? undefined : await start(instance).then(() => undefined, (error: Error) => error);
+    if (refusal) toast(`${name} will use the backup, but couldn't start`, { detail: refusal.message });
+    else toast(`Restoring ${name} from the backup taken ${relative(backup.created_at, now.value)}`);
     onClose();
     setQuery({ backup: "", path: "" });
   };

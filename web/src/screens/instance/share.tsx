@@ -19,7 +19,8 @@ import { type Details, isNotebook } from "./details";
 
 interface ShareProps {
   instance: Instance;
-  details: Details;
+  /** Missing for a sweep, which can only share its results. */
+  details?: Details;
   onChange: () => Promise<void>;
   onClose: () => void;
 }
@@ -33,28 +34,45 @@ export function Share({ instance, details, onChange, onClose }: ShareProps) {
     [instance.workspace],
   );
   const others = members.value.value?.filter(({ user, role }) => role && user !== instance.owner) ?? [];
-  const hasWebApps = !details.run || !!details.run.spec?.ports?.some(({ protocol }) => protocol?.startsWith("HTTP"));
+  const hasWebApps = !details?.run || !!details.run.spec?.ports?.some(({ protocol }) => protocol?.startsWith("HTTP"));
   return (
     <Dialog title={`Share ${instance.name}`} onClose={onClose}>
       <div class="content share">
         <Problem of={members} />
         {members.value.value && !others.length && <p>No one else is in this workspace yet. Admins can add members on the Team page.</p>}
-        {hasWebApps ? (
+        {instance.kind === "job" && <ResultsAccess job={instance} onChange={onChange} />}
+        {!details ? null : hasWebApps ? (
           <Visitors instance={instance} details={details} others={others} onChange={onChange} />
         ) : (
           <Section title="Share a link">
             <div class="stack">
               <p class="soft">
-                {instance.name} doesn't serve a web app. With this link, workspace members can see its status, cost, and utilization, but
-                not its logs or files.
+                {instance.name} doesn't serve a web app. With this link, workspace members can see its status, cost, and utilization
+                {instance.results_access === "members" ? "." : ", but not its logs or files."}
               </p>
               <CopyLine text={location.origin + instanceHref(instance)} />
             </div>
           </Section>
         )}
-        {others.length > 0 && <TransferOwnership instance={instance} users={others.map(({ user }) => user)} />}
+        {others.length > 0 && details && <TransferOwnership instance={instance} users={others.map(({ user }) => user)} />}
       </div>
     </Dialog>
+  );
+}
+
+function ResultsAccess({ job, onChange }: { job: Instance; onChange: () => Promise<void> }) {
+  const isShared = job.results_access === "members";
+  const toggle = async () => {
+    await update((await readInstance(job.id)) ?? job, { results_access: isShared ? "owner" : "members" });
+    await onChange();
+  };
+  return (
+    <Section title="Results access">
+      <div class="buttons">
+        <p class="soft">{isShared ? "Everyone in the workspace" : "Only the owner and workspace admins"} can read its results, metrics, and logs.</p>
+        <Action run={toggle}>{isShared ? "Make results private" : "Share results with workspace"}</Action>
+      </div>
+    </Section>
   );
 }
 
@@ -69,7 +87,7 @@ function UserChoice({ label, users, chosen }: { label: string; users: string[]; 
   );
 }
 
-function Visitors({ instance, details, others, onChange }: Omit<ShareProps, "onClose"> & { others: Member[] }) {
+function Visitors({ instance, details, others, onChange }: Required<Omit<ShareProps, "onClose">> & { others: Member[] }) {
   const chosen = useSignal("");
   const visitors = instance.web_users ?? [];
   const thing = isNotebook(instance) ? "Notebook" : "Web app";
@@ -126,7 +144,7 @@ function Visitors({ instance, details, others, onChange }: Omit<ShareProps, "onC
   );
 }
 
-function Addresses({ instance, details }: Pick<ShareProps, "instance" | "details">) {
+function Addresses({ instance, details }: { instance: Instance; details: Details }) {
   const pages = details.endpoints.flatMap(({ web_app_url }) => web_app_url || []);
   if (instance.status !== "RUNNING") return <p>The URL will appear here once {instance.name} is running.</p>;
   if (!pages.length) return <p>Web apps aren't reachable from other machines yet. Ask an operator to set up a domain for them.</p>;

@@ -4,7 +4,7 @@ import { useEffect, useRef } from "preact/hooks";
 import { type ApiError, upload } from "../../api";
 import { Failure } from "../../components/placeholders";
 import { bytes, count, percent } from "../../format";
-import type { FileEntry } from "../../model";
+import type { Listing } from "../../model";
 import { fromDrop, fromInput } from "./chosen-files";
 import { type Entry, tar } from "./tar";
 
@@ -13,24 +13,29 @@ interface UploadsProps {
   address: string;
   folder: string;
   isShown: boolean;
-  existing: FileEntry[];
+  /** Lists the folder as it is now. What the tab shows may be out of date. */
+  list: () => Promise<Listing>;
   onEnd: () => void;
 }
 
-export function Uploads({ address, folder, isShown, existing, onEnd }: UploadsProps) {
+export function Uploads({ address, folder, isShown, list, onEnd }: UploadsProps) {
   const waiting = useSignal<Entry[]>([]); // files that would replace others
   const isOver = useSignal(false);
   const { progress, error, start } = useUpload(address, folder, onEnd);
-  const choose = (entries: Entry[]) => {
-    if (replaced(entries, existing).length) waiting.value = entries;
-    else if (entries.length) start(entries);
+  const conflicts = useSignal<string[]>([]);
+  const choose = async (entries: Entry[]) => {
+    if (!entries.length) return;
+    conflicts.value = replaced(entries, await list().catch(() => undefined));
+    if (conflicts.value.length) waiting.value = entries;
+    else start(entries);
   };
+  useEffect(() => void (waiting.value = []), [address]); // the question was about another folder
   useDrop(isOver, choose, isShown);
   const replace = () => {
     start(waiting.value);
     waiting.value = [];
   };
-  const names = replaced(waiting.value, existing);
+  const names = waiting.value.length ? conflicts.value : [];
   return (
     <div class={`drop ${isOver.value ? "over" : ""}`}>
       {progress ? (
@@ -106,10 +111,11 @@ function useUpload(address: string, folder: string, onEnd: () => void) {
 
 const describe = (entries: Entry[]) => (entries.length === 1 ? entries[0].path : count(entries.filter(({ file }) => file).length, "file"));
 
-/** Returns the names in the folder that the upload would change. */
-function replaced(entries: Entry[], existing: FileEntry[]): string[] {
+/** Returns the names in the folder that the upload would change. Without a complete listing, that may be all of them. */
+function replaced(entries: Entry[], listing: Listing | undefined): string[] {
   const names = new Set(entries.map(({ path }) => path.split("/")[0]));
-  return existing.filter(({ name }) => names.has(name)).map(({ name }) => name);
+  if (!listing || listing.truncated) return [...names];
+  return (listing.entries ?? []).filter(({ name }) => names.has(name)).map(({ name }) => name);
 }
 
 /** A button that opens the browser's window for the choice of files. */

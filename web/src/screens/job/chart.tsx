@@ -1,7 +1,7 @@
 // Curves of a metric, with axes. The pointer selects the nearest curve, and dragging zooms in.
 import { useSignal } from "@preact/signals";
 import type { RefObject } from "preact";
-import { useLayoutEffect, useRef } from "preact/hooks";
+import { useId, useLayoutEffect, useRef } from "preact/hooks";
 import type { MetricCurve } from "./metrics";
 import { formatTick, levelsOf, type Scale, scaleOf, ticksBetween, withLogarithm } from "./scale";
 
@@ -95,6 +95,7 @@ const shortestDrag = 8;
 function Drawing(props: ChartProps & { zoom?: Zoom; onZoom: (zoom: Zoom) => void }) {
   const { label, lines, scale, height, margin = 4, stepNames, onPoint, onOpen, zoom, onZoom } = props;
   const drag = useSignal<[number, number] | undefined>(undefined); // from and to, in pixels
+  const clip = useId();
   const box = useRef<HTMLDivElement>(null);
   const width = useWidth(box);
   const right = Math.max(1, width - margin);
@@ -104,7 +105,7 @@ function Drawing(props: ChartProps & { zoom?: Zoom; onZoom: (zoom: Zoom) => void
   if (first > 0 && first < last / 10) first = 0;
   if (zoom) [first, last] = zoom;
   const x = (step: number) => ((step - first) / (last - first || 1)) * right;
-  const y = (value: number) => top + (1 - Math.max(-0.04, Math.min(1.06, scale.place(value) || 0))) * (height - top - bottom - 8);
+  const y = (value: number) => top + (1 - Math.max(-5, Math.min(5, scale.place(value) || 0))) * (height - top - bottom - 8);
   const pointsOf = ({ steps, values }: MetricCurve) =>
     values.map((value, at) => (value === null || !isShown(steps[at], zoom) ? undefined : [x(steps[at]), y(value)]));
 
@@ -149,9 +150,13 @@ function Drawing(props: ChartProps & { zoom?: Zoom; onZoom: (zoom: Zoom) => void
     Math.max(2, right / (stepNames ? 70 : 120)),
     stepNames || last - first >= 1 ? 1 : 0,
   );
+  const endOf = (curve: MetricCurve) => {
+    const end = pointsOf(curve).findLast(Boolean);
+    return end && [end[0], Math.max(2, Math.min(height - bottom, end[1]))];
+  };
   const taken: number[][] = []; // places of labels; the label of a later line wins
   const labelled = lines.toReversed().filter(({ label, curve }) => {
-    const end = label && pointsOf(curve).findLast(Boolean);
+    const end = label && endOf(curve);
     if (!end || taken.some(([x, y]) => Math.abs(x - end[0]) < 90 && Math.abs(y - end[1]) < 13)) return false;
     taken.push(end);
     return true;
@@ -170,6 +175,10 @@ function Drawing(props: ChartProps & { zoom?: Zoom; onZoom: (zoom: Zoom) => void
           onPointerCancel={() => (drag.value = undefined)}
           onPointerLeave={({ pointerType }) => pointerType === "mouse" && onPoint?.(undefined, 0)}
         >
+          {/* An outlier leaves the chart. Drawn along the edge, it would look like a plateau. */}
+          <clipPath id={clip}>
+            <rect x={-8} width={width + 16} height={height - bottom} />
+          </clipPath>
           {dragged && !stepNames && <rect x={dragged[0]} width={dragged[1] - dragged[0]} height={height - bottom} fill="var(--line)" />}
           {levels.map((level) => (
             <line key={level} x2={right} y1={y(level)} y2={y(level)} stroke="var(--line)" />
@@ -183,6 +192,7 @@ function Drawing(props: ChartProps & { zoom?: Zoom; onZoom: (zoom: Zoom) => void
             <path
               key={id}
               d={pathOf(pointsOf(curve))}
+              clip-path={`url(#${clip})`}
               fill="none"
               stroke={colour}
               stroke-width={curve.steps.length === 1 ? 5 + 2 * weight : weight}
@@ -200,7 +210,7 @@ function Drawing(props: ChartProps & { zoom?: Zoom; onZoom: (zoom: Zoom) => void
             return dot && <circle key={id} cx={dot[0]} cy={dot[1]} r="3" fill={colour} />;
           })}
           {labelled.map(({ id, curve, colour, label }) => {
-            const [endX, endY] = pointsOf(curve).findLast(Boolean)!;
+            const [endX, endY] = endOf(curve)!;
             const isLeft = endX + 9 + 6.6 * label!.length > width;
             return (
               <g key={id}>

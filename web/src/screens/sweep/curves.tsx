@@ -45,7 +45,8 @@ export function Curves({ view }: { view: SweepView }) {
   };
   const layer = (run: SweepRun) => (run === marked ? 3 : run === best ? 2 : run.kind === "done" ? 0 : 1);
   const lines = [...new Set([...shown, ...(marked && curveOf(marked) ? [marked] : [])])].sort((a, b) => layer(a) - layer(b)).map(lineOf);
-  const title = `${titleOf(goal.name)} by ${hasCurves ? titleOf(shown.at(-1)?.curve?.axis ?? "entry").trim() : titleOf(along?.name ?? "task")}`;
+  const axes = new Set(shown.flatMap(({ curve }) => (curve ? titleOf(curve.axis ?? "entry").trim() : [])));
+  const title = `${titleOf(goal.name)} by ${hasCurves ? [...axes].join(" or ") : titleOf(along?.name ?? "task")}`;
   const note = marked
     ? `${describe(marked, parameters)} → ${formatMetric(marked.metrics.get(goal.name))}`
     : shown.length < total

@@ -9,10 +9,12 @@ import { Head, Section } from "../../components/sections";
 import { lookOf, Status } from "../../components/status";
 import { now } from "../../live";
 import { mayReadResults, me } from "../../me";
+import { mayChange } from "../../me";
 import type { Instance } from "../../model";
 import type { Resource } from "../../resource";
 import { href, query, setQuery } from "../../router";
 import { Remarks } from "../instance/remarks";
+import { Share } from "../instance/share";
 import { AgainButton } from "../job/again";
 import { isLive } from "../job/data";
 import { isLowerBetter, type Report, titleOf } from "../job/metrics";
@@ -31,6 +33,7 @@ const none: Report[] = [];
 export function Sweep({ array, resource }: { array: Instance; resource: Resource<Instance> }) {
   const tasks = useTasks(array);
   const metrics = useReports(array);
+  const isSharing = useSignal(false);
   const pointed = useSignal<string | undefined>(undefined);
   const reports = metrics.value.value ?? none;
   const name = useMemo(() => chosenMetric(reports), [reports, query("metric")]);
@@ -63,6 +66,12 @@ export function Sweep({ array, resource }: { array: Instance; resource: Resource
             Compare
           </a>
         )}
+        {mayChange(array) && (
+          <button type="button" onClick={() => (isSharing.value = true)}>
+            Share
+          </button>
+        )}
+        {isSharing.value && <Share instance={array} onChange={resource.refresh} onClose={() => (isSharing.value = false)} />}
         <Lifecycle instance={array} onChange={resource.refresh} />
       </Head>
       <Problem of={[resource, tasks].find(({ error }) => error.value) ?? metrics} />
