@@ -23,7 +23,7 @@ type Device struct {
 	ListedAtBoot string `json:"-" cbor:"11,keyasint,omitempty"`
 	// LeftHost reports that the driver of the node lists other devices after a boot, but not this
 	// one: the device may be in another host.
-	LeftHost bool `json:"-" cbor:"12,keyasint,omitempty"`
+	LeftHost bool `json:"left_host,omitempty" cbor:"12,keyasint,omitempty" doc:"whether the device has been missing since its node booted, so it may have been removed"`
 	// ReplacedBy is the UUID of the GPU that was found at the PCI address of this device when the host booted.
 	// The device is deleted when no run holds the device any more.
 	ReplacedBy string `json:"replaced_by,omitempty" cbor:"18,keyasint,omitempty" doc:"UUID of the GPU that replaced this one at the same PCI address"`
