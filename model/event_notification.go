@@ -54,7 +54,7 @@ var NotificationKinds = []NotificationKindInfo{
 	{NotifyIdle, false, "a run was or will be stopped because its GPUs are idle"},
 	{NotifyStarted, false, "a queued run started"},
 	{NotifyInTheWay, false, "your run is blocking a queued run"},
-	{NotifyProblem, false, "a GPU fault, low memory or disk space, a lost volume, failing backups, a withdrawn image, or stale inputs"},
+	{NotifyProblem, false, "a GPU fault, low memory or disk space, a lost volume, overdue backups, a withdrawn image, or stale inputs"},
 	{NotifyTransferred, false, "an instance or volume was transferred to you"},
 	{NotifyReservation, false, "your or your workspace's reservation was created, started or deleted, or is short of GPUs"},
 	{NotifyHosts, true, "a node joined, became unreachable or not ready, or recovered"},

@@ -55,7 +55,7 @@ func NewAuthority(now time.Time) (*Authority, error) {
 	_, everyIPv4, _ := net.ParseCIDR("0.0.0.0/0") // constants
 	_, everyIPv6, _ := net.ParseCIDR("::/0")
 	template := &x509.Certificate{
-		Subject:                     pkix.Name{CommonName: "berth cluster"},
+		Subject:                     pkix.Name{CommonName: "berth-ca"},
 		NotBefore:                   time.Unix(0, 0), // the CA can't be replaced, so it must survive a clock that was ahead
 		NotAfter:                    now.AddDate(authorityYears, 0, 0),
 		IsCA:                        true,

@@ -20,7 +20,7 @@ import (
 // format's number, the header as JSON, and the SHA-256 of the first two lines. The header
 // contains the SHA-256 of the state, so the third line protects every byte of the file.
 const (
-	FileType      = "berth snapshot, format "
+	FileType      = "berth-snapshot, format "
 	format        = "1"
 	MaxHeaderLine = 64 << 10
 )
