@@ -59,7 +59,7 @@ func (w *world) buildMoney(l *line) Command {
 	case "block", "unblock":
 		return &BlockUser{Workspace: l.word(0), User: l.word(1), Blocked: l.words[0] == "block"}
 	case "delete-workspace":
-		return &DeleteWorkspace{ID: l.word(0), Idle: l.has("idle")}
+		return &DeleteWorkspace{ID: l.word(0), Idle: l.has("idle"), LoseVolumes: l.has("lose-volumes")}
 	case "extend":
 		c := &UpdateInstance{ID: l.word(0), ToBeDeletedAt: model.Optional[time.Time]{Set: true}}
 		if v := l.get("until", ""); v != "" {

@@ -142,7 +142,7 @@ func (m *modelRun) workspaces(t *rapid.T) {
 	case len(ids) > 3 && rarely(t, "archive"):
 		cmd = &ArchiveWorkspace{ID: oneOf(t, ids)}
 	case len(ids) > 3 && rarely(t, "delete"):
-		cmd = &DeleteWorkspace{ID: oneOf(t, ids), Idle: rapid.Bool().Draw(t, "idle")}
+		cmd = &DeleteWorkspace{ID: oneOf(t, ids), Idle: rapid.Bool().Draw(t, "idle"), LoseVolumes: true}
 	case len(ids) > 3 && rarely(t, "slug"):
 		cmd = &UpdateWorkspace{ID: oneOf(t, ids), Slug: ptr(one(t, []string{"team", "crew", "Crew", ""}, "slug"))}
 	case len(ids) > 3:

@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"fmt"
 	"iter"
+	"maps"
 	"slices"
 	"strings"
 
@@ -326,6 +327,8 @@ type DeleteWorkspace struct {
 	ID string `cbor:"1,keyasint"`
 	// With Idle, the deletion is refused if an instance has an active or pending run.
 	Idle bool `cbor:"2,keyasint,omitempty"`
+	// Without LoseVolumes, the deletion is refused if it would put files out of their owners' reach.
+	LoseVolumes bool `cbor:"3,keyasint,omitempty"`
 }
 
 func (c *DeleteWorkspace) apply(t *entryTx) error {
@@ -346,6 +349,11 @@ func (c *DeleteWorkspace) apply(t *entryTx) error {
 	if err != nil {
 		return err
 	}
+	if !c.LoseVolumes {
+		if err := t.workspaces.checkNoKeptVolumes(w); err != nil {
+			return err
+		}
+	}
 	n := *w
 	n.DeletedAt, n.UpdatedAt, n.ModifyIndex = t.at, t.at, t.index
 	workspaces.Put(t, &n)
@@ -354,6 +362,23 @@ func (c *DeleteWorkspace) apply(t *entryTx) error {
 	t.addEventOf("workspace.deleted", &n, "",
 		"workspace "+n.Slug+" deleted by "+t.env.Principal+"; its cost history is kept")
 	return nil
+}
+
+// checkNoKeptVolumes refuses a workspace with files that would outlast their instances, on a disk or in a backup.
+func (t workspaceRules) checkNoKeptVolumes(w *model.Workspace) error {
+	count, owners := 0, map[string]bool{}
+	for v := range volumes.Scan(t, "workspace", w.ID) {
+		isGivenUp := v.Purging || v.ShowsBackup != "" || !v.Detached && v.Policy == "delete"
+		if !isGivenUp && (v.OnDisk || hasBackup(t, v)) {
+			count, owners[v.Owner] = count+1, true
+		}
+	}
+	if count == 0 {
+		return nil
+	}
+	return model.Errorf(model.CodeConflict, "deleting workspace %s would lose the data in %s (owned by %s)",
+		w.Slug, words.Count(count, "volume"), shortList(slices.Sorted(maps.Keys(owners)))).
+		Advise("To keep the files, use `berth workspace archive %s`. If nobody needs them, use `berth workspace rm %[1]s --lose-volumes`", w.Slug)
 }
 
 // deleteObjects deletes the objects of a deleted workspace. The members stay, since they must be able to end external

@@ -103,9 +103,14 @@ func ChangeWorkspace(ctx context.Context, v *api.View, cmd state.Command) (*mode
 	return v.WithSpending(w), nil
 }
 
-func deleteWorkspace(ctx context.Context, v *api.View, in *api.WorkspaceTarget) (*struct{}, error) {
+type deleteWorkspaceInput struct {
+	api.WorkspaceTarget
+	LoseVolumes bool `query:"lose_volumes" doc:"delete the workspace even if it still has volumes, losing their data"`
+}
+
+func deleteWorkspace(ctx context.Context, v *api.View, in *deleteWorkspaceInput) (*struct{}, error) {
 	w, findErr := in.Find(v)
-	return nil, v.ProposeDeletion(ctx, findErr, func() state.Command { return &state.DeleteWorkspace{ID: w.ID} })
+	return nil, v.ProposeDeletion(ctx, findErr, func() state.Command { return &state.DeleteWorkspace{ID: w.ID, LoseVolumes: in.LoseVolumes} })
 }
 
 // workspaceRows returns the rows of one workspace, or of all visible workspaces when ref is

@@ -37,27 +37,34 @@ start. This can't be undone, so you're asked to confirm. In scripts, add --yes.`
 }
 
 func workspaceRemoveCommand(a *cli.App) *cobra.Command {
-	return a.WithYesFlag(&cobra.Command{
+	var loseVolumes bool
+	c := &cobra.Command{
 		Use:   "rm SLUG",
 		Short: "Delete a workspace and its instances",
 		Long: `Delete a workspace, including its instances and projects. This can't be undone, so you're
 asked to confirm. In scripts, add --yes.
 
-Its members lose their files: volumes and backups can't be opened or restored afterward.
-To keep them, use berth workspace archive instead. Costs stay in the ledger under the
-workspace ID.`,
+If the workspace still has volumes, you must add --lose-volumes. Its members can't open or
+restore their files afterward. To keep them, use berth workspace archive instead. Costs stay
+in the ledger under the workspace ID.`,
 		Example: `  berth workspace rm vision --yes`,
 		RunE: a.WithClient(func(c *cobra.Command, cl *client.Client, args []string) error {
-			if err := confirmWorkspaceEnd(c.Context(), a, cl, "Delete", args[0], deletedWorkText); err != nil {
+			describeEffects := affectedRunsText
+			if loseVolumes {
+				describeEffects = deletedWorkText
+			}
+			if err := confirmWorkspaceEnd(c.Context(), a, cl, "Delete", args[0], describeEffects); err != nil {
 				return err
 			}
-			if err := cl.Workspaces.Delete(c.Context(), args[0]); err != nil {
+			if err := cl.Workspaces.DeleteWith(c.Context(), args[0], map[string]any{"lose_volumes": loseVolumes}); err != nil {
 				return err
 			}
 			a.PrintLine("workspace %s deleted", args[0])
 			return nil
 		}),
-	})
+	}
+	c.Flags().BoolVar(&loseVolumes, "lose-volumes", false, "delete the workspace even if it has volumes (their data is lost)")
+	return a.WithYesFlag(c)
 }
 
 // confirmWorkspaceEnd shows the effects of archiving or deleting a workspace, and asks for confirmation.
