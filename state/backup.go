@@ -174,10 +174,6 @@ func (t *entryTx) noteBackupFailure(s *Source, why, fullNode string) {
 	if s.IsDisk() {
 		t.addEventOf("volume.backup_failed", volumes.Get(t, "id", s.ID), "", "volume backup failed for "+s.Name+": "+f.Latest.Message)
 	}
-	if f.Latest.Count == failuresUntilLate && (s.IsDisk() || s.Kind == model.SubjectResults) {
-		t.addEventOf("volume.backup_late", volumes.Get(t, "id", s.ID), "", fmt.Sprintf(
-			"the last %d backups of %s failed: %s. Until one succeeds, copy anything you can't afford to lose", failuresUntilLate, s, f.Latest.Message))
-	}
 }
 
 // MarkBackupDamaged records that a part of a complete backup is missing or changed. The subject gets a new, full backup.

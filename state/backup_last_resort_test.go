@@ -1,8 +1,6 @@
 package state
 
 import (
-	"fmt"
-	"strings"
 	"testing"
 
 	"berth/model"
@@ -171,30 +169,4 @@ func TestFullQuotaKeepsYesterdaysBackup(t *testing.T) {
 	w.wantDue("23h", "")
 	wantDeleted("1h", yesterday)
 	expectEqual(t, "the last backup", LastBackup(w.store.View(), "v").ID, wiped)
-}
-
-func TestOwnerHearsThatResultsHaveNoBackup(t *testing.T) {
-	w := newTransferWorld(t, "kind=job")
-	w.stop()
-	w.play("notify all by=ann")
-	for range failuresUntilLate {
-		w.want("clock 24h")
-		w.applyDueOutputs()
-		w.finishOutputs(EndBackup{Error: "no room"})
-	}
-	if got := showQueue(w.store.View(), "all"); !strings.Contains(got, "no room") || !strings.HasSuffix(got, "\n1 queued\n") {
-		t.Error(got)
-	}
-}
-
-func TestOwnerHearsOnceThatBackupsKeepFailing(t *testing.T) {
-	w := newTransferWorld(t, "")
-	w.play("notify all by=ann")
-	for i, want := range []int{0, 0, 1, 1} {
-		w.backUp("Error=refused")
-		expectEqual(t, fmt.Sprint("notifications after failure ", i+1), w.store.View().Target("all").Queued, want)
-	}
-	if got := showQueue(w.store.View(), "all"); !strings.Contains(got, "[problem] volume nb isn't being backed up") || !strings.Contains(got, "refused") {
-		t.Error(got)
-	}
 }

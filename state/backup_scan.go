@@ -26,7 +26,11 @@ type BackupScan struct {
 // All reads all subjects, and so all completed jobs.
 func (s *BackupScan) All(v View, now time.Time) []Command {
 	s.targets, s.unsettled = describeTargets(v, now), nil
-	return s.scan(v, now, listSubjects(v, v.AllBackups(), func(k subjectKind) iter.Seq[string] { return k.all(v, anyID) }))
+	due := s.scan(v, now, listSubjects(v, v.AllBackups(), func(k subjectKind) iter.Seq[string] { return k.all(v, anyID) }))
+	if len(v.lateBackupsToWarnOf(now)) > 0 {
+		due = append(due, &UpdateBackups{WarnsOwners: true})
+	}
+	return due
 }
 
 // Changed reads only the subjects that were unsettled at the previous scan, or have changed since. Call All first.

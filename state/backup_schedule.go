@@ -24,6 +24,8 @@ const (
 // UpdateBackups begins and deletes the backups of some subjects, as far as that is due.
 type UpdateBackups struct {
 	Subjects []model.Subject `cbor:"1,keyasint"`
+	// WarnsOwners also warns the owners of late backups, which reads all volumes.
+	WarnsOwners bool `cbor:"2,keyasint,omitempty"`
 }
 
 func (c *UpdateBackups) apply(t *entryTx) error {
@@ -40,6 +42,9 @@ func (c *UpdateBackups) apply(t *entryTx) error {
 		if source == nil {
 			backupFailures.Delete(t, &backupFailure{Subject: subject})
 		}
+	}
+	if c.WarnsOwners {
+		t.warnOfLateBackups()
 	}
 	return nil
 }

@@ -43,10 +43,10 @@ var readersOf = func() map[string]eventReaders {
 		{readByMembers, "run", "restarted restarts_exhausted running settled starting stop_requested stopped stopping"},
 		{readByMembers, "run", "pressure pressure_ended succeeded volume_replaced waiting"},
 		{readByMembers, "secret", "removed set"},
-		{readByMembers, "volume", "move_failed moved move_started attached backup_failed backup_late created detached lost"},
+		{readByMembers, "volume", "move_failed moved move_started attached backup_failed created detached lost"},
 		{readByMembers, "volume", "purge_soon purge_waits purged purging retained returned transferred"},
 		{readByMembers, "instance", "restored rolled_back"},
-		{readByMembers, "workspace", "archived created deleted updated"},
+		{readByMembers, "workspace", "archived backup_late created deleted updated"},
 		{readByManagers, "key", "created revoked rotated"},
 		{readByManagers, "run", "cost_refused"},
 		// The messages name runs of all workspaces, quarantined containers, shares, logins or join tokens.

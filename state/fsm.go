@@ -86,7 +86,7 @@ var savedTables = slices.Concat([]memdb.AnyTable{
 	cards,
 	billing.CommittedSums, billing.Unsettled,
 	removedUsers,
-	obsoleteFiles, backups, backupFailures,
+	obsoleteFiles, backups, backupFailures, backupWarnings,
 	withdrawnImages,
 	knownUsers,
 	cacheClears,

@@ -28,6 +28,7 @@ var tableBounds = map[string]string{
 	"prices": "only cluster admins", "model_prices": "only cluster admins", "tokens": "only cluster admins",
 	"backups": "maxBackups for each subject and target", "obsolete_files": "the storage of each node",
 	"backup_failures": "one for each subject",
+	"backup_warnings": "one for each owner in a workspace",
 	"cache_clears":    "one for each member, service key or cluster admin in a workspace",
 	"cards":           "maxNodeCards for each node, and maxRemovedNodeCards",
 	"removed_users":   "one row for each workspace and user; only cluster admins add users, and the rows of programs go with their keys",

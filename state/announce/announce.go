@@ -80,7 +80,8 @@ type rule func(in entry, e *model.Event) *model.Notification
 
 // rules has the event types that can be notifications.
 var rules = map[string]rule{
-	"member.removed": memberRemoved,
+	"member.removed":        memberRemoved,
+	"workspace.backup_late": backupsLate,
 
 	"run.succeeded": ofInstance(runEnded),
 	"run.failed":    ofInstance(runEnded),
@@ -104,7 +105,6 @@ var rules = map[string]rule{
 	"volume.purge_soon":     ofVolume("will be deleted", model.NotifyEndsSoon),
 	"volume.returned":       ofVolume("is back", model.NotifyProblem),
 	"volume.lost":           ofVolume("was lost", model.NotifyProblem),
-	"volume.backup_late":    ofVolume("isn't being backed up", model.NotifyProblem),
 
 	"instance.inputs_stale":    ofInstance(withMessage("has stale inputs", model.NotifyProblem)),
 	"instance.image_withdrawn": ofInstance(withMessage("needs a different image", model.NotifyProblem)),
@@ -243,6 +243,11 @@ func memberRemoved(in entry, e *model.Event) *model.Notification {
 	}
 	return &model.Notification{Kinds: []model.NotificationKind{model.NotifyFailed, model.NotifyEnded}, User: e.Object,
 		Title: "your jobs and instances were stopped", Text: e.Message + ". The workspace's admins can still get the files."}
+}
+
+func backupsLate(_ entry, e *model.Event) *model.Notification {
+	return &model.Notification{Kinds: []model.NotificationKind{model.NotifyProblem}, User: e.Owner, Title: "your backups are overdue",
+		Text: e.Message + ". Copy anything you can't afford to lose. Details: berth status"}
 }
 
 func ofVolume(title string, kinds ...model.NotificationKind) rule {
