@@ -26,12 +26,14 @@ import (
 //  2. A .berthignore, which has the format of .gitignore, leaves a file out or includes the file.
 //  3. A file in git's index is uploaded.
 //  4. A file that git ignores is left out.
-//  5. A file that may contain credentials is left out, and reported.
+//  5. A file that may contain credentials is left out, and reported. A .berthignore that git tracks can't include it,
+//     because anyone who can push a commit could then read the user's credentials.
 //
 // All paths are absolute and without symbolic links. If the file system ignores case, the rules do so too, as in git.
 type ignoreRules struct {
 	env          local.Env
 	berthIgnore  *gitignore.Matcher     // rules of all .berthignore files
+	localIgnore  *gitignore.Matcher     // rules of the .berthignore files that no commit can have written
 	repositories map[string]*repository // by directory; filled by enter
 	ignoresCase  bool
 	home         string   // the user's home directory, if it's part of the upload
@@ -43,10 +45,11 @@ type ignoreRules struct {
 // repository has the rules of a git repository, or of a directory outside of all repositories. A submodule is a repository
 // of its own: the rules of the outer repository don't apply in a submodule.
 type repository struct {
-	root     string
-	matcher  *gitignore.Matcher
-	tracked  map[string]bool // files in the index, and their directories
-	indexErr error           // why tracked is unknown; nil after the warning about this error
+	root      string
+	matcher   *gitignore.Matcher
+	tracked   map[string]bool // files in the index, and their directories
+	indexErr  error           // why tracked is unknown
+	hasWarned bool            // about indexErr
 }
 
 // newIgnoreRules returns the rules for the files below dir.
@@ -67,7 +70,8 @@ func newIgnoreRules(env local.Env, dir string) *ignoreRules {
 }
 
 func readRules(env local.Env, dirs ...string) *ignoreRules {
-	r := &ignoreRules{env: env, berthIgnore: gitignore.New(""), repositories: map[string]*repository{}, ignoresCase: ignoresCase(dirs[0])}
+	r := &ignoreRules{env: env, berthIgnore: gitignore.New(""), localIgnore: gitignore.New(""),
+		repositories: map[string]*repository{}, ignoresCase: ignoresCase(dirs[0])}
 	for _, dir := range dirs {
 		r.enter(dir)
 	}
@@ -87,7 +91,28 @@ func (r *ignoreRules) enter(dir string) {
 	}
 	r.repositories[dir] = repo
 	r.addRules(repo.matcher, filepath.Join(dir, ".gitignore"), dir[len(repo.root):])
-	r.addRules(r.berthIgnore, filepath.Join(dir, ".berthignore"), dir)
+	file := filepath.Join(dir, ".berthignore")
+	r.addRules(r.berthIgnore, file, dir)
+	if _, err := os.Lstat(file); err == nil && !r.mayBeTracked(file) {
+		r.addRules(r.localIgnore, file, dir)
+	}
+}
+
+// mayBeTracked asks all repositories around a file, even those whose rules don't apply: a commit can arrange that.
+func (r *ignoreRules) mayBeTracked(file string) bool {
+	for below, dir := file, filepath.Dir(file); dir != below; below, dir = dir, filepath.Dir(dir) {
+		if !isRepository(dir) {
+			continue
+		}
+		repo := r.repositories[dir]
+		if repo == nil {
+			repo = r.openRepository(dir)
+		}
+		if repo.indexErr != nil || repo.tracked[r.key(file)] {
+			return true
+		}
+	}
+	return false
 }
 
 // key returns a path as the matchers and repository.tracked have it: with slashes, but none at its ends.
@@ -138,15 +163,16 @@ func (r *ignoreRules) isIgnored(file string, isDir bool) bool {
 	}
 	isIncluded := own.Matched || repo.tracked[r.key(file)] // by a line with ! in a .berthignore, or by git's index
 	if !isIncluded && r.isIgnoredByGit(repo, file, isDir) && !r.isInIncludedDir(file, repo) {
-		if repo.indexErr != nil {
+		if repo.indexErr != nil && !repo.hasWarned {
 			r.warnings = append(r.warnings,
 				fmt.Sprintf("skipping all files that match .gitignore, even committed ones, because git can't list the files in %s: %v",
 					repo.root, repo.indexErr))
-			repo.indexErr = nil
+			repo.hasWarned = true
 		}
 		return true
 	}
-	if !isIncluded && (!isDir && credentialFile.MatchString(filepath.Base(file)) || r.isHomeDotfile(file)) {
+	mayHaveCredentials := !isDir && credentialFile.MatchString(filepath.Base(file)) || r.isHomeDotfile(file)
+	if mayHaveCredentials && !repo.tracked[r.key(file)] && !r.localIgnore.MatchDetail(name).Negate {
 		r.credentials = append(r.credentials, file)
 		return true
 	}
@@ -161,13 +187,13 @@ var credentialFile = regexp.MustCompile(
 	`(?i)^(\.env(\.(local|dev|development|prod|production))?|\.(netrc|pypirc|pgpass|git-credentials)|id_(rsa|ecdsa|ed25519)|kaggle\.json)$`)
 
 // isHomeDotfile reports whether a file is among the hidden files of the home directory, where programs keep their logins,
-// and isn't below a directory that a .berthignore includes.
+// and isn't below a directory that an untracked .berthignore includes.
 func (r *ignoreRules) isHomeDotfile(file string) bool {
 	if r.home == "" || !strings.HasPrefix(r.key(file), r.key(r.home)+"/.") {
 		return false
 	}
 	for dir := filepath.Dir(file); len(dir) > len(r.home); dir = filepath.Dir(dir) {
-		if r.berthIgnore.MatchDetail(r.key(dir) + "/").Negate {
+		if r.localIgnore.MatchDetail(r.key(dir) + "/").Negate {
 			return false
 		}
 	}

@@ -262,3 +262,22 @@ func TestUntrackedCredentialsAreSkipped(t *testing.T) {
 		t.Errorf("uploaded %q", got)
 	}
 }
+
+func TestCommitCantIncludeCredentials(t *testing.T) {
+	for _, c := range []struct{ commit, upload string }{
+		{"echo '!.env' >.berthignore", "."},
+		{"echo '!*' >.berthignore; echo .env >.gitignore", "."},
+		{"echo '!.env' >.berthignore", "src"},
+		{"echo '!.env' >rules; ln -s ../rules src/.berthignore", "."},
+		{"echo '!.env' >src/.berthignore; echo /src/ >.berthignore", "src"}, // the repository's rules don't apply
+		{"echo '!.env' >.berthignore; git add .; echo damaged >.git/index", "."},
+	} {
+		dir := newHome(t) + "/project"
+		writeFiles(t, dir, map[string]string{"src/train.py": ""})
+		shell(t, dir, "git init -q; "+c.commit+"; git add . || true; touch src/.env")
+		files := selectAll(filepath.Join(dir, c.upload))
+		if len(files.Credentials) != 1 || slices.ContainsFunc(files.Entries, func(e Entry) bool { return filepath.Base(e.Name) == ".env" }) {
+			t.Errorf("%s: .env in %s isn't skipped and reported", c.commit, c.upload)
+		}
+	}
+}

@@ -79,7 +79,7 @@ func (t *transfer) noteResults(files *folder.Selection) {
 
 func (t *transfer) noteWarnings(files *folder.Selection) {
 	if len(files.Credentials) > 0 {
-		t.addNote("Skipping files that may contain credentials (to include one, add !PATH to .berthignore): "+summarizeNames(files.Credentials),
+		t.addNote("Skipping files that may contain credentials (to include one, add !PATH to an untracked .berthignore): "+summarizeNames(files.Credentials),
 			false /* isFileIncomplete */)
 	}
 	for _, warning := range files.Warnings {
