@@ -2,6 +2,8 @@ package cli
 
 import (
 	"cmp"
+	"context"
+	"errors"
 	"maps"
 	"os"
 	"slices"
@@ -10,22 +12,25 @@ import (
 	"github.com/spf13/cobra"
 
 	"berth/api/client"
+	"berth/internal/message"
 	"berth/model"
 )
 
 func LogoutCommand(a *App) *cobra.Command {
-	return &cobra.Command{
+	var revokes bool
+	c := &cobra.Command{
 		Use:   "logout [CONTEXT]",
 		Short: "Remove a saved login from this machine",
 		Long: `Remove the current context and its API key from this machine. To remove another one,
 pass its name or --addr.
 
-The key itself stays valid. To revoke it, run berth key revoke before you log out.`,
+The key itself stays valid, because you may use it on other machines. To revoke it
+everywhere, add --revoke. Keys and tokens that you created with it stay valid.`,
 		Example: `  berth logout
-  berth logout lab`,
+  berth logout lab --revoke`,
 		ValidArgsFunction: a.contextNames,
-		RunE: func(_ *cobra.Command, args []string) error {
-			err := logOut(a, cmp.Or(args...))
+		RunE: func(c *cobra.Command, args []string) error {
+			err := logOut(c.Context(), a, cmp.Or(args...), revokes)
 			if a.Env.Get("BERTH_TOKEN") != "" {
 				a.PrintNote("BERTH_TOKEN is set, so commands will still use that key")
 				a.PrintNote("To clear it: %s", unsetCommand("BERTH_TOKEN"))
@@ -33,6 +38,8 @@ The key itself stays valid. To revoke it, run berth key revoke before you log ou
 			return err
 		},
 	}
+	c.Flags().BoolVar(&revokes, "revoke", false, "also revoke the API key, on all machines that use it")
+	return c
 }
 
 // chooseLogin returns the context that the argument, the flags or the environment select, in the order of App.client.
@@ -69,7 +76,7 @@ func (a *App) chooseLogin(known *savedLogins, name string) (string, error) {
 }
 
 // logOut removes a saved login. name is the command's argument, if any.
-func logOut(a *App, name string) error {
+func logOut(ctx context.Context, a *App, name string, revokes bool) error {
 	known, err := loadLogins(a.Env)
 	if err != nil {
 		return err
@@ -85,6 +92,12 @@ func logOut(a *App, name string) error {
 	case !ok:
 		return Usagef("context %q not found", name).Advise("To list contexts: `berth context ls`")
 	}
+	id, _, _ := model.ParseKey(login.Token)
+	if revokes { // first, so that a failure leaves the key for another try
+		if err := revokeLogin(ctx, login, id); err != nil {
+			return message.Errorf("still logged in: can't revoke the API key: %w", err).Advise("To log out anyway, omit --revoke")
+		}
+	}
 	delete(known.Logins, name)
 	wasCurrent := known.Current == name
 	if wasCurrent {
@@ -94,12 +107,29 @@ func logOut(a *App, name string) error {
 		return err
 	}
 	a.PrintLine("Logged out of %s (context %s)", login.endpoint(), name)
-	id, _, _ := model.ParseKey(login.Token)
-	// a.PrintNote would add the flags that select the removed login to the command.
-	a.Console.PrintNote("The API key is still valid. To revoke it, run this from another login, or ask an admin to: berth key revoke %s",
-		cmp.Or(id, "ID"))
+	if revokes {
+		a.PrintLine("API key %s revoked", id)
+	} else {
+		// a.PrintNote would add the flags that select the removed login to the command.
+		a.Console.PrintNote("The API key is still valid. To revoke it, run this from another login, or ask an admin to: berth key revoke %s",
+			cmp.Or(id, "ID"))
+	}
 	if _, err := os.Stat(a.Env.Path(client.DefaultSocket)); err == nil && wasCurrent {
 		a.PrintNote("Commands now connect to berthd on this node, using your Unix account.")
 	}
 	return nil
+}
+
+// revokeLogin revokes the saved key with that key itself, whatever the environment selects.
+func revokeLogin(ctx context.Context, login savedLogin, keyID string) error {
+	if keyID == "" {
+		return errors.New("the saved token wasn't issued by berth")
+	}
+	cl, err := client.New(login.options())
+	if err != nil {
+		return err
+	}
+	ctx, cancel := context.WithTimeout(ctx, loginTimeout)
+	defer cancel()
+	return cl.Keys.DeleteWith(ctx, keyID, map[string]any{"keep_issued": true})
 }
