@@ -1,5 +1,6 @@
 // What a screen shows instead of data: while the data loads, if there is none, and after an error.
 import type { ComponentChildren } from "preact";
+import type { ApiError } from "../api";
 import { inLocalTime } from "../format";
 import { isStale } from "../live";
 import type { Resource } from "../resource";
@@ -19,7 +20,7 @@ export function Failure({ error }: { error: Error | undefined }) {
   if (!error) return null;
   return (
     <p class="failure" role="alert">
-      {inLocalTime(error.message)} {error.message.includes("berth secret set") && <a href={href("people?tab=secrets")}>Manage secrets</a>}
+      {inLocalTime(error.message)} {(error as ApiError).command?.startsWith("berth secret set") && <a href={href("people?tab=secrets")}>Manage secrets</a>}
     </p>
   );
 }
