@@ -5,9 +5,11 @@ import { Help } from "./help";
 import { Create } from "./create";
 import { Nodes } from "./nodes";
 import { Instances, Jobs } from "./instances";
-import { Costs } from "./costs";
+import { lazy } from "./lazy";
 import { People } from "./people";
 import { Home } from "./timeline";
+
+const Costs = lazy(async () => (await import("./costs")).Costs);
 
 export interface Screen {
   /** The first part of the path below /ui/. The screen itself reads the rest of the path. */

@@ -109,7 +109,7 @@ function NextStart({ instance }: { instance: Instance }) {
   });
   return (
     <p role="status">
-      Pending changes: {changes.join(", ")}.{" "}
+      Pending changes: <span class="mono">{changes.join(", ")}</span>.{" "}
       {mayChange(instance) &&
         (instance.size ? "Restart the gang to apply them." : "Restart to apply them. Files are kept.")}
     </p>
