@@ -10,6 +10,7 @@ import (
 
 	"golang.org/x/crypto/ssh"
 
+	"berth/internal/sshorder"
 	"berth/model"
 )
 
@@ -35,26 +36,20 @@ func newPeer[C ssh.Conn](conn C, channels <-chan ssh.NewChannel, requests <-chan
 func join(client, instance *peer, open chan struct{}) {
 	var passing sync.WaitGroup
 	defer passing.Wait()
-	passing.Go(func() { ssh.DiscardRequests(instance.requests) })
-	passing.Go(func() {
-		for request := range client.requests {
-			ok, answer, err := instance.SendRequest(request.Type, request.WantReply, request.Payload)
-			if request.WantReply {
-				_ = request.Reply(ok && err == nil, answer)
-			}
-		}
-	})
-	passing.Go(func() { joinAllChannels(client, instance, open) })
-	passing.Go(func() { joinAllChannels(instance, client, open) })
+	passing.Go(func() { client.passTo(instance, open, instance.relay) })
+	passing.Go(func() { instance.passTo(client, open, func(request *ssh.Request) { _ = request.Reply(false, nil) }) })
 }
 
-// joinAllChannels serves the channels that a peer opens, until the connection of this peer ends. Then it closes
-// the connection of the other peer.
-func joinAllChannels(from, to *peer, open chan struct{}) {
+// passTo forwards the channels that p opens to another peer, and gives p's requests to onRequest. When p's connection
+// ends, it closes the other one, which also interrupts a request that's waiting for its reply.
+func (p *peer) passTo(to *peer, open chan struct{}, onRequest func(*ssh.Request)) {
 	var joined sync.WaitGroup
 	defer joined.Wait()
-	defer func() { _ = to.Close() }()
-	for offer := range from.channels {
+	joined.Go(func() {
+		_ = p.Wait()
+		_ = to.Close()
+	})
+	sshorder.Serve(p.channels, p.requests, func(offer ssh.NewChannel) {
 		select {
 		case open <- struct{}{}:
 			joined.Go(func() {
@@ -64,7 +59,13 @@ func joinAllChannels(from, to *peer, open chan struct{}) {
 		default:
 			_ = offer.Reject(ssh.ResourceShortage, fmt.Sprintf("SSH channel limit reached (%d)", cap(open)))
 		}
-	}
+	}, onRequest)
+}
+
+// relay sends another peer's global request to p, and passes the reply back.
+func (p *peer) relay(request *ssh.Request) {
+	ok, answer, err := p.SendRequest(request.Type, request.WantReply, request.Payload)
+	_ = request.Reply(ok && err == nil, answer)
 }
 
 // joinChannels opens the offered channel at the other peer too, and connects both until they are closed.

@@ -100,17 +100,6 @@ func newListeners(client ssh.Conn) *listeners {
 	return &listeners{client: client, open: map[string]net.Listener{}}
 }
 
-// serve answers the requests of a connection, and closes all listeners at the end.
-func (l *listeners) serve(ctx context.Context, requests <-chan *ssh.Request) {
-	for request := range requests {
-		answer, err := l.handle(ctx, request)
-		if request.WantReply {
-			_ = request.Reply(err == nil, answer)
-		}
-	}
-	l.closeAll()
-}
-
 // closeAll returns after the end of all forwarded connections, which end with ctx.
 func (l *listeners) closeAll() {
 	for _, listener := range l.open {

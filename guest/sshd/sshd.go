@@ -18,6 +18,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"berth/guest/account"
+	"berth/internal/sshorder"
 )
 
 const (
@@ -208,9 +209,10 @@ func (s *sshServer) serveClient(ctx context.Context, client *ssh.ServerConn, cha
 	ctx, cancel := context.WithCancel(ctx)
 	var serving sync.WaitGroup
 	defer serving.Wait()
-	defer cancel() // before serving.Wait: all channels end with the connection
-	serving.Go(func() { newListeners(client).serve(ctx, requests) })
-	for offer := range channels {
+	listeners := newListeners(client)
+	defer listeners.closeAll()
+	defer cancel() // before the waits: all channels end with the connection
+	sshorder.Serve(channels, requests, func(offer ssh.NewChannel) {
 		switch offer.ChannelType() {
 		case "session":
 			serving.Go(func() { s.serveSession(ctx, client, offer) })
@@ -219,5 +221,8 @@ func (s *sshServer) serveClient(ctx context.Context, client *ssh.ServerConn, cha
 		default:
 			_ = offer.Reject(ssh.UnknownChannelType, "only sessions and forwarding are supported")
 		}
-	}
+	}, func(request *ssh.Request) {
+		answer, err := listeners.handle(ctx, request)
+		_ = request.Reply(err == nil, answer)
+	})
 }
