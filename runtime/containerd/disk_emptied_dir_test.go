@@ -8,6 +8,7 @@ import (
 	"strconv"
 	"testing"
 
+	"berth/runtime/runtimetest"
 	"berth/test/support/ociarchive"
 )
 
@@ -44,13 +45,18 @@ func TestEmptiedDataDir(t *testing.T) {
 	if _, err := r.Import(t.Context(), bytes.NewReader(demoArchive(t, ociarchive.Options{})), demoImage); err != nil {
 		t.Fatal(err)
 	}
-	if _, err := r.Create(t.Context(), shellSpec("forgotten", "sleep 600")); err != nil {
+	if _, err := r.Create(t.Context(), shellSpec("forgotten", "touch /tmp/started; sleep 600")); err != nil {
 		t.Fatal(err)
 	}
 	process, err := r.Start(t.Context(), "forgotten")
 	if err != nil {
 		t.Fatal(err)
 	}
+	// Until then, the container adds files to its root filesystem, which is in the directory.
+	runtimetest.Eventually(t, "the container has started", func() bool {
+		_, err := os.Stat(pathInContainer(process.Pid, "/tmp/started"))
+		return err == nil
+	})
 	if err := os.RemoveAll(own.dir); err != nil {
 		t.Fatal(err)
 	}

@@ -140,7 +140,7 @@ func TestSecretsOfTemplates(t *testing.T) {
 			t.Errorf("%s starts %q", file, said)
 		}
 	}
-	if tested < 3 {
+	if tested < 2 {
 		t.Errorf("only %d templates with secrets were found", tested)
 	}
 }

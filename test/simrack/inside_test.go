@@ -98,7 +98,7 @@ func TestInsideCannotEscape(t *testing.T) {
 		other.do("run cousin -- sleep 1")
 		other.do("image save other theirs")
 		dev.do("run child --cache models -- python train.py")
-		const hidden, beyond, outside = "has no job named", "no more than the instance", "from inside an instance"
+		const hidden, beyond, outside = "has no job named", "limited to the submitting instance's access", "from inside an instance"
 		dev.wantRefusals("run --secret OTHER -- true", beyond, "run --secret ABSENT -- true", beyond, "run -t leaky -- true", beyond,
 			"run --share data -- true", beyond, "run --after prep -- true", beyond, "run --after dev:any -- true", beyond,
 			"run -p 80 --access web=members -- true", beyond, "run --access port:80=public -- true", beyond, "run -p 22/ssh -- true", beyond,
