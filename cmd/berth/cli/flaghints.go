@@ -117,6 +117,9 @@ func unknownFlagHint(c *cobra.Command, hyphens, name string) string {
 	if name == "help-all" {
 		return "use --help, which lists all of this command's flags"
 	}
+	if has("wait") && (name == "d" || name == "detach") {
+		return "not needed; the command returns right away unless you pass --wait"
+	}
 	if has("access") {
 		hint = cmp.Or(hint, RemovedFlags.find(name))
 	}

@@ -65,7 +65,7 @@ func SlurmHint(option string) string {
 	return SlurmOptions[at].Hint
 }
 
-// slurmHintFor is SlurmHint for a command of berth. Only commands that describe a job or an transfer such hints.
+// slurmHintFor is SlurmHint for the commands that configure a job or an instance, and empty for all others.
 func slurmHintFor(c *cobra.Command, option string) string {
 	if c.Flags().Lookup("max-duration") == nil {
 		return ""

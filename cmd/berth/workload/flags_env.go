@@ -60,7 +60,7 @@ func (e *envFlags) read(a *cli.App) (env []process.EnvVar, err error) {
 		if err := model.ValidateEnvName("--env", name); err != nil {
 			return nil, err
 		}
-		if hasValue && e.confinedTo == nil && redact.IsSecretVariable(text) {
+		if value != "" && e.confinedTo == nil && redact.IsSecretVariable(text) {
 			a.PrintNote("warning: %s is on the command line, where other users of this machine can see it", name)
 			a.PrintNote("Use -e %s to read it from your environment, or store it as a secret: berth secret set %[1]s", name)
 		}
