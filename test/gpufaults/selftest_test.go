@@ -131,7 +131,7 @@ func TestPCIeCardsBehindACS(t *testing.T) {
 	}
 	findings := func() string {
 		status := strings.Join(strings.Fields(c.berth("status")), " ")
-		return fmt.Sprint(strings.Count(status, "peer-to-peer copies fail") + strings.Count(status, "copies between"))
+		return fmt.Sprint(strings.Count(status, "peer-to-peer copies fail"))
 	}
 	runJob("first", "1")
 	c.eventually("1", findings)
