@@ -230,6 +230,7 @@ func (t keyRules) prune() {
 		if end := cmp.Or(k.RevokedAt, k.ExpiresAt); !end.IsZero() && end.Add(keyRetention).Before(t.at) && !isIssuer[k.ID] {
 			t.removeServiceUser(k)
 			removedUsers.DeleteAll(t, "id", serviceUser(k.ID))
+			signOuts.DeleteAll(t, "id", serviceUser(k.ID))
 			cacheClears.DeleteAll(t, "id", k.Workspace, serviceUser(k.ID))
 			keys.Delete(t, k)
 		}

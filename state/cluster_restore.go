@@ -177,6 +177,9 @@ func (t restorer) reconcile(present View) {
 	for u := range knownUsers.Scan(present, "id") {
 		knownUsers.Put(t, u)
 	}
+	for l := range signOuts.Scan(present, "id") {
+		signOuts.Put(t, l)
+	}
 	t.restoreSSHKeys(present)
 	t.restoreTargets(present)
 	t.restoreVolumeOwners(present)

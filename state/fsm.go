@@ -90,6 +90,7 @@ var savedTables = slices.Concat([]memdb.AnyTable{
 	withdrawnImages,
 	knownUsers,
 	cacheClears,
+	signOuts,
 })
 
 var unsavedTables = append([]memdb.AnyTable{testCapacity}, derivedTables...)

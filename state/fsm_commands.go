@@ -155,6 +155,7 @@ var commandKinds = map[Type]commandKind{
 
 	640: forAdmins(&RemoveUser{}),
 	641: forAll(&EnterInstance{}),
+	642: forSystem(&SignOut{}),
 
 	650: forAll(&MoveVolume{}),
 	651: forSystem(&EndMove{}),

@@ -301,6 +301,7 @@ func sampleCommands() []Command {
 		&WithdrawImage{Digest: "sha256:1", Message: "CVE-1"},
 		&ReinstateImage{Digest: "sha256:1"},
 		&ClearCaches{Workspace: "w1"},
+		&SignOut{User: "bob", Workspace: "w1", Session: "s1"},
 	}
 }
 

@@ -143,7 +143,7 @@ func may(v View, cmd Command, by Caller) bool {
 	}
 	switch c := cmd.(type) {
 	case *InitCluster, *RaiseVersion, *Tick, *FoldHistory, *PlaceRuns, *EvictRuns, *RenewLeases, *ChargeRuns, *ExpireLeases, *SetReachable, *InstallTemplates,
-		*AdmitNode, *IdentifyNode, *LoadSnapshot, *RaiseIncarnation, *NoteKeyUse:
+		*AdmitNode, *IdentifyNode, *LoadSnapshot, *RaiseIncarnation, *NoteKeyUse, *SignOut:
 		return system
 	case *CreateKey:
 		return admin || mayIssue(v, c, by)

@@ -43,9 +43,9 @@ func (g *Gate) watchRights(ctx context.Context, cancel context.CancelFunc, isAll
 	g.cancelAt(ctx, login.ExpiresAt, cancel)
 	hasRights := func(v state.View) bool {
 		isKeyValid := caller.Key == "" || isSameKey(key, v.Key(caller.Key))
-		return isKeyValid && !caller.hasLostRun(v) && login.checkRemoval(v) == nil && isAllowed(v, caller)
+		return isKeyValid && !caller.hasLostRun(v) && login.checkEnded(v, caller) == nil && isAllowed(v, caller)
 	}
-	topics := append([]state.Topic{state.TopicMembers, state.TopicKeys, state.TopicRemovals}, further...)
+	topics := append([]state.Topic{state.TopicMembers, state.TopicKeys, state.TopicRemovals, state.TopicSignOuts}, further...)
 	if caller.Run != "" {
 		topics = append(topics, state.TopicRuns, state.TopicInstances)
 	}

@@ -1,7 +1,9 @@
 package access
 
 import (
+	"cmp"
 	"context"
+	"crypto/rand"
 	"net/http"
 	"strings"
 	"time"
@@ -14,8 +16,10 @@ import (
 const maxSessionTime = 12 * time.Hour
 
 // session is the content of a session cookie: the caller in whose name a browser sends requests. Servers
-// store no sessions: the cookie is encrypted, and any server can decrypt the cookie.
+// store only the IDs of sessions that have signed out: the cookie is encrypted, and any server can decrypt the cookie.
 type session struct {
+	// ID is shared by a browser's session cookie and its web app cookies, so that signing out ends all of them.
+	ID string `json:"id,omitempty"`
 	// Key is the caller's API key. Each request is checked like a request with this key, so
 	// changes of the key count at once.
 	Key       string    `json:"key,omitempty"`
@@ -74,11 +78,22 @@ func (g *Gate) authenticateSession(r *http.Request) (Principal, session, error) 
 
 // callerOfSession returns the caller with the present rights of the API key.
 func (g *Gate) callerOfSession(r *http.Request, s session) (Principal, error) {
-	if s.Key == "" {
-		return s.Principal, s.checkRemoval(g.api.Cluster.View())
+	caller := s.Principal
+	if s.Key != "" {
+		var err error
+		if caller, _, err = g.authenticateCredential(r, s.Key); err != nil {
+			return caller, err
+		}
 	}
-	caller, _, err := g.authenticateCredential(r, s.Key)
-	return caller, err
+	return caller, s.checkEnded(g.api.Cluster.View(), caller)
+}
+
+// checkEnded refuses a session that was ended early, by signing out or by the removal of its user.
+func (s session) checkEnded(v state.View, caller Principal) error {
+	if v.HasSignedOut(caller.User, s.ID) {
+		return model.Errorf(model.CodeUnauthorized, "you've signed out").Advise("Sign in again")
+	}
+	return s.checkRemoval(v)
 }
 
 // checkRemoval refuses a session or a token whose user was removed after it was issued. A session with an API key is
@@ -101,9 +116,14 @@ func (s session) limitTime(now time.Time) session {
 	return s
 }
 
-// startSession sets the session cookie.
+// startSession sets the session cookie. A session that replaces another one keeps its ID, so that signing out also ends
+// the web app cookies from before.
 func (g *Gate) startSession(w http.ResponseWriter, r *http.Request, s session) session {
 	s = s.limitTime(g.api.Now())
+	s.ID = rand.Text()
+	if _, old, err := g.authenticateSession(r); err == nil {
+		s.ID = cmp.Or(old.ID, s.ID)
+	}
 	setCookie(w, r, sessionCookie, g.sealer.seal(cookieName(r, sessionCookie), s), s.ExpiresAt.Sub(g.api.Now()))
 	return s
 }

@@ -1,6 +1,7 @@
 package access
 
 import (
+	"context"
 	"encoding/json"
 	"net/http"
 	"net/url"
@@ -9,6 +10,7 @@ import (
 
 	"berth/internal/connlimit"
 	"berth/model"
+	"berth/state"
 )
 
 // In this file, "berth's page" is the web UI below /ui/. A browser signs in there with an API key, a one-time code from
@@ -19,6 +21,8 @@ const (
 	sessionPath = "/ui/session"
 	// MaxSignInBody limits the body of a sign-in, whose caller isn't known yet.
 	MaxSignInBody = 16 << 10
+	// signOutTimeout limits the wait for a leader. The browser keeps its cookie until it gets the response.
+	signOutTimeout = 5 * time.Second
 )
 
 // IsSignIn reports whether a path belongs to the sign-in of browsers, which needs no credential.
@@ -155,12 +159,29 @@ func (g *Gate) readSignIn(r *http.Request) (caller Principal, s session, err err
 	return caller, s, nil
 }
 
-// signOut deletes the cookie. Another web site can't sign a person out.
+// signOut ends the session and deletes its cookie. Another web site can't sign a person out.
 func (g *Gate) signOut(w http.ResponseWriter, r *http.Request) {
 	if err := CheckOrigin(r); err != nil {
 		g.api.WriteError(w, r, err)
 		return
 	}
 	setCookie(w, r, sessionCookie, "", -time.Second)
+	if err := g.endSession(r); err != nil {
+		g.api.WriteError(w, r, model.Errorf(model.CodeUnavailable, "couldn't sign you out of your notebooks and web apps: %s", model.ErrorOf(err).Message).
+			Advise("On a shared computer, clear the browser's cookies"))
+		return
+	}
 	w.WriteHeader(http.StatusNoContent)
+}
+
+// endSession makes all servers refuse the request's session, if it's still valid.
+func (g *Gate) endSession(r *http.Request) error {
+	caller, s, invalid := g.authenticateSession(r) // not sessionOf, which refuses a DELETE with a read-only key
+	if invalid != nil || s.ID == "" {
+		return nil //nolint:nilerr // nothing is left to end
+	}
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(r.Context()), signOutTimeout) // people close the tab right away
+	defer cancel()
+	_, err := g.api.Cluster.Propose(ctx, &state.SignOut{User: caller.User, Workspace: caller.Workspace, Session: s.ID}, state.Caller{Role: model.RoleSystem})
+	return err
 }

@@ -370,6 +370,7 @@ var enums = map[string][]string{
 		"tokens",
 	},
 	"berth/state.Topic": {
+		"sign_outs",
 		"notification_targets",
 		"meta",
 		"workspaces",

@@ -79,9 +79,10 @@ function continueToWebApp() {
 }
 
 export async function signOut() {
-  await fetch(path, { method: "DELETE" }).catch(() => undefined);
+  const response = await fetch(path, { method: "DELETE" }).catch(() => undefined);
+  const problem = response?.ok ? undefined : "Sign-out didn't finish. On a shared computer, clear the browser's cookies.";
   sessionStorage.clear(); // the next user must not find the forms of this user
-  session.value = { ...signedOut, provider: session.value?.provider ?? "" };
+  session.value = { ...signedOut, provider: session.value?.provider ?? "", problem };
 }
 
 /**

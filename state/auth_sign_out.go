@@ -1,0 +1,50 @@
+package state
+
+import (
+	"slices"
+
+	"berth/state/memdb"
+)
+
+// TopicSignOuts changes when a browser signs out.
+const TopicSignOuts Topic = "sign_outs"
+
+// maxSignOuts limits the sessions in a signOutList. It's far more than a person ends in the 12 hours that a session lasts.
+const maxSignOuts = 64
+
+// signOutList holds a user's most recently ended browser sessions, oldest first. Sessions that are restricted to a
+// workspace have their own list, because its admins can sign in as the user and could push other sessions out.
+type signOutList struct {
+	User      string   `cbor:"1,keyasint"`
+	Workspace string   `cbor:"2,keyasint,omitempty"`
+	Sessions  []string `cbor:"3,keyasint"`
+}
+
+var signOuts = memdb.NewTable(TopicSignOuts, func(l *signOutList) []byte { return memdb.Key(l.User, l.Workspace) })
+
+// SignOut ends a browser session. Deleting its cookie isn't enough, because each web app that the browser has opened
+// has its own cookie on another origin.
+type SignOut struct {
+	User      string `cbor:"1,keyasint"`
+	Workspace string `cbor:"2,keyasint,omitempty"` // the only workspace that the session can use; empty: unrestricted
+	Session   string `cbor:"3,keyasint"`
+}
+
+func (c *SignOut) apply(t *entryTx) error {
+	var kept []string
+	if old := signOuts.Get(t, "id", c.User, c.Workspace); old != nil {
+		kept = old.Sessions[max(0, len(old.Sessions)+1-maxSignOuts):]
+	}
+	signOuts.Put(t, &signOutList{User: c.User, Workspace: c.Workspace, Sessions: slices.Concat(kept, []string{c.Session})})
+	return nil
+}
+
+// HasSignedOut reports whether a user has ended a browser session.
+func (v View) HasSignedOut(user, session string) bool {
+	for l := range signOuts.Scan(v.txn, "id", user) {
+		if slices.Contains(l.Sessions, session) {
+			return true
+		}
+	}
+	return false
+}
