@@ -25,7 +25,9 @@ variables, secrets, SSH keys or logs. Template secrets are regenerated, and web 
 ports become private.
 
 All files are included, even the home directory. The transfer fails if they contain one
-of your stored secrets. Delete any other credentials first.`,
+of your stored secrets. Delete any other credentials first.
+
+Older backups are deleted, so restore anything you need from them first.`,
 		Example:           `  berth stop nb --wait && berth transfer nb --to bob`,
 		ValidArgsFunction: a.Complete(instanceAndVolumeNames),
 		RunE: a.WithClient(func(c *cobra.Command, cl *client.Client, args []string) error {
@@ -49,7 +51,8 @@ func transferOwnership(ctx context.Context, a *cli.App, cl *client.Client, ref s
 		return model.Errorf(model.CodeConflict, "%s matches both an instance and a detached volume", ref).
 			Advise("Use an ID: %s for the instance, or %s for the volume", found.instance.ID, found.namesake.ID)
 	}
-	if err := a.ConfirmOnTerminal("Transfer %s to %s, including all files and any credentials they contain?", ref, r.To); err != nil {
+	const question = "Transfer %s to %s, including all files and any credentials they contain, and delete its older backups?"
+	if err := a.ConfirmOnTerminal(question, ref, r.To); err != nil {
 		return err
 	}
 	if found.volume != nil {

@@ -197,6 +197,9 @@ function TransferOwnership({ instance, users }: { instance: Instance; users: str
           {to.value || "The new owner"} pays for future runs. Secrets, logs, and past costs stay with{" "}
           {isMe(instance.owner) ? "you" : instance.owner}. Only the new owner or an admin can transfer it back.
         </p>
+        <p class="soft">
+          <strong>Older backups are deleted.</strong> Download anything you need from the Backups tab first.
+        </p>
       </div>
     </Section>
   );
