@@ -51,7 +51,7 @@ var NotificationKinds = []NotificationKindInfo{
 	{NotifyFailed, false, "a run failed, or your work won't finish and you didn't stop it"},
 	{NotifyEndsSoon, false, "a run will be stopped soon, or an instance or volume will be deleted soon"},
 	{NotifyBudget, false, "a run was or will be stopped because a budget ran out"},
-	{NotifyIdle, false, "a run was or will be stopped because its GPUs are idle"},
+	{NotifyIdle, false, "a run was or will be stopped because its GPUs are idle, or a job's GPUs have been idle for hours"},
 	{NotifyStarted, false, "a queued run started"},
 	{NotifyInTheWay, false, "your run is blocking a queued run"},
 	{NotifyProblem, false, "a GPU fault, low memory or disk space, a lost volume, overdue backups, a withdrawn image, or stale inputs"},

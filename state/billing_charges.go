@@ -25,6 +25,7 @@ func (c *ChargeRuns) apply(t *entryTx) error {
 			lifetime, unused := m.ClampTimes(r.LivedMS, r.Unused, t.at)
 			t.books().Charge(r.Run, lifetime, unused)
 			t.runs.limitStartup(&r)
+			t.runs.announceIdleJob(r.Run, unused.IdleMS)
 		}
 	}
 	return nil

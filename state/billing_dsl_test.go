@@ -29,8 +29,9 @@ func (w *world) buildMoney(l *line) Command {
 		return l.price()
 	case "renew":
 		return w.buildRenew(l)
-	case "charge": // RUN startup=RUN:5m pulled=MIB
-		return &ChargeRuns{Runs: []model.RunLifetime{{Run: l.word(0), Unused: unusedOf(l, l.word(0)), PulledMiB: l.number("pulled", 0)}}}
+	case "charge": // RUN startup=RUN:5m pulled=MIB lived=5m
+		return &ChargeRuns{Runs: []model.RunLifetime{{Run: l.word(0), LivedMS: millis(l.t, l.get("lived", "")),
+			Unused: unusedOf(l, l.word(0)), PulledMiB: l.number("pulled", 0)}}}
 	case "expire":
 		c := &ExpireLeases{Term: uint64(l.number("term", 0))}
 		for _, word := range l.words[1:] {

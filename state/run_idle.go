@@ -10,6 +10,30 @@ import (
 	"berth/model"
 )
 
+// The owner of a job without an idle timeout is told after idleNoticeAfter of idle GPU time, and after each further
+// idleNoticeEvery.
+const (
+	idleNoticeAfter = 2 * time.Hour
+	idleNoticeEvery = 24 * time.Hour
+)
+
+// announceIdleJob tells the owner about a job that may be hung, and that no idle timeout will stop.
+func (t runRules) announceIdleJob(id string, idleMS int64) {
+	if idleMS < idleNoticeAfter.Milliseconds() {
+		return
+	}
+	run := runs.Get(t, "id", id)
+	isDue := run.AnnouncedIdleMS == 0 || idleMS >= run.AnnouncedIdleMS+idleNoticeEvery.Milliseconds()
+	if !isDue || run.Kind != model.KindJob || run.Spec.WatchesIdleness() || run.Desired == model.RunDesiredStopped {
+		return
+	}
+	n := *run
+	n.AnnouncedIdleMS = idleMS
+	t.put(&n)
+	t.addEventOf("run.idle", &n, "", fmt.Sprintf("GPUs have been idle for %s in total, and no idle timeout is set. If the job is hung: berth stop %s",
+		words.RoughDuration(time.Duration(idleMS)*time.Millisecond), instances.Get(t, "id", run.Instance).TaskName()))
+}
+
 // applyIdle warns the owner of a run that has become idle, or removes the warning when the run is in use again. At the
 // time that the warning announces, Tick (the command for all timed work) stops the run.
 func (t runRules) applyIdle(node string, r *model.RunIdle) {

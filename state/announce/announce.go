@@ -89,6 +89,7 @@ var rules = map[string]rule{
 	"run.stopped":   ofInstance(runEnded),
 	"run.running":   ofInstance(runStarted),
 	"run.ends_soon": ofInstance(runEndsSoon),
+	"run.idle":      ofInstance(runIsIdle),
 	"run.waiting":   runWaitsForBudget,
 
 	"run.gpu_faulty":        ofInstance(withMessage("has a faulty GPU", model.NotifyProblem)),

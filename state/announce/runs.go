@@ -63,6 +63,9 @@ func runWaitsForBudget(in entry, e *model.Event) *model.Notification {
 // describeTask announces only the events of an array's task on which the owner must act before the array ends.
 func describeTask(in entry, e *model.Event, job *model.Instance) *model.Notification {
 	switch {
+	case e.Type == "run.idle":
+		return &model.Notification{Kinds: []model.NotificationKind{model.NotifyIdle}, Title: "has tasks with idle GPUs",
+			Text: "task " + job.Name + ": " + e.Message}
 	case e.Type == "run.ends_soon" && isOfBudget(e.Reason):
 		return &model.Notification{Kinds: []model.NotificationKind{model.NotifyBudget, model.NotifyEndsSoon}, Title: "is running out of budget",
 			Text: "task " + job.Name + ": " + e.Message}
@@ -71,6 +74,13 @@ func describeTask(in entry, e *model.Event, job *model.Instance) *model.Notifica
 			Title: "has tasks that will stop soon (" + words.Reason(e.Reason) + ")", Text: "task " + job.Name + ": " + e.Message}
 	}
 	return nil
+}
+
+func runIsIdle(in entry, e *model.Event, _ *model.Instance) *model.Notification {
+	if in.Run(e.Run).Rank > 0 { // a gang is announced once
+		return nil
+	}
+	return &model.Notification{Kinds: []model.NotificationKind{model.NotifyIdle}, Title: "has idle GPUs", Text: e.Message}
 }
 
 func runEndsSoon(in entry, e *model.Event, inst *model.Instance) *model.Notification {
