@@ -330,6 +330,7 @@ func (t volumeRules) followInstance(inst *model.Instance) {
 
 func (t volumeRules) put(v *model.Volume) {
 	v.UpdatedAt, v.ModifyIndex = t.at, t.index
+	t.expireWithWorkspace(v)
 	t.followDeletion(v)
 	if v.IsErased() && removedNodes.Get(t, "id", v.Node) != nil { // no node can confirm the deletion
 		volumes.Delete(t, v)

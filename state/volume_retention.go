@@ -62,6 +62,21 @@ func (t volumeRules) expireWithJob(v *model.Volume, end time.Time) (fate string)
 	return fmt.Sprintf("will be kept until %s (job retention)", words.Time(end))
 }
 
+// expireWithWorkspace precedes each write of a volume. A deleted workspace isn't listed, so nobody would remove its
+// volumes. They're kept no longer than the default storage policy allows.
+func (t volumeRules) expireWithWorkspace(v *model.Volume) {
+	if !v.Detached || v.Purging {
+		return
+	}
+	w := t.workspace(v.Workspace)
+	if w == nil || w.DeletedAt.IsZero() {
+		return
+	}
+	if latest, _ := model.PurgeTime(model.DefaultStoragePolicy, w.DeletedAt); v.PurgeAt.IsZero() || v.PurgeAt.After(latest) {
+		v.Policy, v.PurgeAt = model.DefaultStoragePolicy, latest
+	}
+}
+
 func (t volumeRules) addDetachedEvent(v *model.Volume, fate string) {
 	t.addEventOf("volume.detached", v, "",
 		fmt.Sprintf("volume %s (%s on node %s) %s", v.Name, words.Size(v.SizeMiB), nodeName(t, v.Node), fate))

@@ -322,7 +322,7 @@ func (t workspaceRules) archive(old *model.Workspace) (*model.Workspace, error) 
 }
 
 // DeleteWorkspace archives a workspace, deletes its instances and projects, and removes it from
-// lists. Its ledger stays. The storage policy of each volume applies.
+// lists. Its ledger stays. The storage policy of each volume applies, up to a limit (expireWithWorkspace).
 type DeleteWorkspace struct {
 	ID string `cbor:"1,keyasint"`
 	// With Idle, the deletion is refused if an instance has an active or pending run.
@@ -384,6 +384,11 @@ func (t workspaceRules) checkNoKeptVolumes(w *model.Workspace) error {
 // deleteObjects deletes the objects of a deleted workspace. The members stay, since they must be able to end external
 // runs: programs outside of the cluster that use its budgets.
 func (t workspaceRules) deleteObjects(workspaceID string) {
+	for v := range volumes.Scan(t, "workspace", workspaceID) {
+		if n := *v; n.Detached && !n.Purging {
+			t.volumes.put(&n) // for expireWithWorkspace
+		}
+	}
 	for inst := range instances.Scan(t, "workspace", workspaceID) {
 		if inst.Desired != model.DesiredDeleted {
 			t.instances.delete(inst, "deleted with its workspace")

@@ -1,6 +1,9 @@
 package state
 
-import "testing"
+import (
+	"testing"
+	"time"
+)
 
 func TestWorkspaceWithKeptVolumesStays(t *testing.T) {
 	const refusal = "would lose the data in 1 volume (owned by ann)"
@@ -17,5 +20,27 @@ func TestWorkspaceWithKeptVolumesStays(t *testing.T) {
 		w.backUp("")
 		w.play("workspace w1 name=other\nUpdateWorkspace ID=w1 IsDefault=true\n" + c.before)
 		w.want("delete-workspace w0 "+c.flag, c.want)
+	}
+}
+
+func TestVolumesOfDeletedWorkspaceExpire(t *testing.T) {
+	for _, c := range []struct {
+		policy, before, after string
+		days                  time.Duration
+	}{
+		{"retain", "", "", 45},
+		{"retain", "delete nb", "", 45},
+		{"retain:400", "", "", 45},
+		{"retain:3", "", "", 3},
+		{"retain:60", "", "RemoveUser User=ann", 45}, // which keeps the volumes of other workspaces forever
+	} {
+		w := newTransferWorld(t, "policy="+c.policy)
+		w.stop()
+		w.play("workspace w1 name=other\nUpdateWorkspace ID=w1 IsDefault=true\n" + c.before)
+		w.play("delete-workspace w0 lose-volumes\n" + c.after)
+		v := w.store.View()
+		if kept := v.Volume("v").PurgeAt.Sub(v.Workspace("w0").DeletedAt); kept != c.days*24*time.Hour {
+			t.Errorf("%+v: the volume is kept for %s", c, kept)
+		}
 	}
 }

@@ -45,8 +45,9 @@ func workspaceRemoveCommand(a *cli.App) *cobra.Command {
 asked to confirm. In scripts, add --yes.
 
 If the workspace still has volumes, you must add --lose-volumes. Its members can't open or
-restore their files afterward. To keep them, use berth workspace archive instead. Costs stay
-in the ledger under the workspace ID.`,
+restore their files afterward, and the volumes are deleted within 45 days, regardless of
+their storage policy. To keep them, use berth workspace archive instead. Costs stay in the
+ledger under the workspace ID.`,
 		Example: `  berth workspace rm vision --yes`,
 		RunE: a.WithClient(func(c *cobra.Command, cl *client.Client, args []string) error {
 			describeEffects := affectedRunsText
