@@ -113,8 +113,9 @@ func checkWrongResults(s *suite, ctx context.Context) (string, error) {
 	if err := s.awaitRelease(ctx); err != nil {
 		return "", err
 	}
-	if out, err := s.berth(ctx, "admin", "node", "check", s.host.Name); !strings.Contains(fmt.Sprint(err), "1 of 5 GPUs failed") ||
-		!strings.Contains(out, "computed a wrong value") {
+	out, err := s.berth(ctx, "admin", "node", "check", s.host.Name)
+	want := fmt.Sprintf("1 of %d GPUs failed", 5-strings.Count(out, " skipped "))
+	if !strings.Contains(fmt.Sprint(err), want) || !strings.Contains(out, "computed a wrong value") {
 		return "", fmt.Errorf("berth admin node check says: %s, %w", out, err)
 	}
 	if out, err := s.berth(ctx, "admin", "placement", "dry-run", "--gpus", "2"); !strings.Contains(fmt.Sprint(out, err), "can't be scheduled right now") {

@@ -97,12 +97,13 @@ func checkNodes(ctx context.Context, a *cli.App, cl *client.Client, nodes []stri
 	if err := output.PrintList(a.Printer, healthCheckView(), gpus); err != nil {
 		return err
 	}
+	checked := words.Count(len(gpus)-counts["skipped"], "GPU")
 	if failed := counts["failed"]; failed > 0 {
-		errs = append(errs, message.Errorf("%d of %s failed the health check", failed, words.Count(len(gpus), "GPU")).
+		errs = append(errs, message.Errorf("%d of %s failed the health check", failed, checked).
 			Advise("Failed GPUs are unschedulable until they pass"))
 	}
 	if untested := counts["untested"]; untested > 0 {
-		errs = append(errs, fmt.Errorf("couldn't check %d of %s; scheduling isn't affected", untested, words.Count(len(gpus), "GPU")))
+		errs = append(errs, fmt.Errorf("couldn't check %d of %s; scheduling isn't affected", untested, checked))
 	}
 	return errors.Join(errs...)
 }
