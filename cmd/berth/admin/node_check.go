@@ -84,18 +84,22 @@ func checkNodes(ctx context.Context, a *cli.App, cl *client.Client, nodes []stri
 	tests.Wait()
 	progress.Clear()
 	var gpus []model.DeviceHealthCheck
-	counts := map[string]int{} // by result
 	for _, r := range results {
-		if r == nil {
-			continue
-		}
-		gpus = append(gpus, r.GPUs...)
-		for _, g := range r.GPUs {
-			counts[healthCheckResult(g.Result)]++
+		if r != nil {
+			gpus = append(gpus, r.GPUs...)
 		}
 	}
 	if err := output.PrintList(a.Printer, healthCheckView(), gpus); err != nil {
 		return err
+	}
+	return errors.Join(append(errs, healthCheckErrors(gpus)...)...)
+}
+
+// healthCheckErrors summarizes the GPUs that failed or couldn't be checked. The totals leave out skipped GPUs.
+func healthCheckErrors(gpus []model.DeviceHealthCheck) (errs []error) {
+	counts := map[string]int{} // by result
+	for _, g := range gpus {
+		counts[healthCheckResult(g.Result)]++
 	}
 	checked := words.Count(len(gpus)-counts["skipped"], "GPU")
 	if failed := counts["failed"]; failed > 0 {
@@ -105,7 +109,7 @@ func checkNodes(ctx context.Context, a *cli.App, cl *client.Client, nodes []stri
 	if untested := counts["untested"]; untested > 0 {
 		errs = append(errs, fmt.Errorf("couldn't check %d of %s; scheduling isn't affected", untested, checked))
 	}
-	return errors.Join(errs...)
+	return errs
 }
 
 func healthCheckView() output.View[model.DeviceHealthCheck] {
