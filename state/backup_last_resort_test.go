@@ -170,3 +170,22 @@ func TestFullQuotaKeepsYesterdaysBackup(t *testing.T) {
 	wantDeleted("1h", yesterday)
 	expectEqual(t, "the last backup", LastBackup(w.store.View(), "v").ID, wiped)
 }
+
+// A transferred volume's only backup stays until the new owner has one, so it can't make room.
+func TestWithdrawnBackupDoesNotBlockEviction(t *testing.T) {
+	w := newTransferWorld(t, "")
+	w.play("cordon n3\ncreate big home=/home run=o on=n1 by=ann\nreport n1 run=o:running volume=o:made")
+	w.want("BackUpVolume by=ann ID=o", "] ok")
+	large := openBackupOf(w.store.View(), model.VolumeSubject("o")).ID
+	w.want("EndBackup Head=s DataMiB=100 by=system StoredMiB=1400 ID=" + large)
+	w.play("stop big\nreport n1 run=o:stopped volume=o:idle/100")
+	w.want("TransferInstance ID=big To=bob NewID=given by=ann", "] ok")
+	expectEqual(t, "withdrawn", w.store.View().Backup(large).IsWithdrawn, true)
+
+	w.backUp("StoredMiB=5")
+	spare := w.backUp("StoredMiB=5")
+	w.backUp("StoredMiB=5")
+	view := w.store.View()
+	expectEqual(t, "the withdrawn backup expires", isBackupExpired(view, view.Backup(large), w.clock), false)
+	expectEqual(t, "the spare backup expires", isBackupExpired(view, view.Backup(spare), w.clock), true)
+}

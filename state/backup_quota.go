@@ -111,7 +111,7 @@ func isFirstToMakeRoom(in memdb.Reader, b *model.Backup, now time.Time) bool {
 		}
 		id := x.Subject.ID
 		mib[id] += x.StoredMiB
-		if hasSpare[id] = hasSpare[id] || isComplete(x) && !isLastResort(in, x, now); hasSpare[id] {
+		if hasSpare[id] = hasSpare[id] || x.IsUsable() && !isLastResort(in, x, now); hasSpare[id] {
 			most = max(most, mib[id])
 		}
 	}
