@@ -12,7 +12,7 @@ var (
 	secretName    = regexp.MustCompile(`(?i)(token|secret|password|passwd|credentials?|(api|access|private|secret)_?key)$`)
 	passwordInURL = regexp.MustCompile(`://[^/@:]*:([^/@]+)@`)
 	// harmlessValue matches a tokenizer's special token, the path of a key file, and a template's reference to a variable.
-	harmlessValue = regexp.MustCompile(`^[<\[].*[>\]]$|^[~.]*/[\w./-]*\.\w+$|\$\{\w+\}`)
+	harmlessValue = regexp.MustCompile(`^[<\[].*[>\]]$|^[~.]*/[\w./-]*\.\w+$|^[\w./-]+\.(json|pem|key|txt|toml|ya?ml)$|\$\{\w+\}`)
 )
 
 // IsSecretVariable reports whether text is NAME=VALUE with a name that's usual for a secret, such as HF_TOKEN, PGPASSWORD or

@@ -17,6 +17,7 @@ func TestEnvSecrets(t *testing.T) {
 		"MAX_TOKEN=4096":                         "",
 		"EOS_TOKEN=<|endoftext|>":                "",
 		"APPLICATION_CREDENTIALS=/work/key.json": "",
+		"APPLICATION_CREDENTIALS=creds/key.json": "",
 		"JUPYTER_TOKEN=${token}":                 "",
 	} {
 		name, value, _ := strings.Cut(text, "=")
