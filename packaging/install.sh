@@ -125,7 +125,7 @@ install_host() {
 		cat "$work/log" >&2
 		fail "failed to install $file (see the package manager output above)"
 	fi
-	# The package scripts report a config that's invalid for this version, but don't fail.
+	# The package scripts report an invalid config or a failed start, but don't fail.
 	sed -n '/^berth: /,/^berth: /p' "$work/log" >&2
 	echo "installed berth $version"
 }

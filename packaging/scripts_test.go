@@ -174,6 +174,19 @@ func TestScriptsControlUnits(t *testing.T) {
 	}
 }
 
+func TestFailedStartIsReported(t *testing.T) {
+	tier.Gate(t)
+	s := newSystem(t)
+	s.write("/bin/postinst", readFile(t, "package/postinst"))
+	s.write("/usr/share/berth/berthd.toml", "sample")
+	s.record("systemctl", `case "$*" in *start*berthd.service) exit 1 ;; esac`)
+	for _, installedVersions := range []string{"1", "2"} {
+		if out, err := s.run("chroot", s.root, "postinst", installedVersions); err != nil || !strings.Contains(out, "berth: berthd failed to start") {
+			t.Errorf("postinst %s: %v\n%s", installedVersions, err, out)
+		}
+	}
+}
+
 // TestInstallScript checks that install.sh chooses the package for the host, installs it only once, and installs no
 // damaged package.
 func TestInstallScript(t *testing.T) {

@@ -60,7 +60,12 @@ func runCommand() *cobra.Command {
 			"  berthd run --data-dir ./data --socket ./berth.sock --simulate-gpus A100-SXM4-80GB:8",
 	}
 	addConfigFlags(cmd)
-	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
+	cmd.RunE = func(cmd *cobra.Command, _ []string) (err error) {
+		defer func() {
+			if err != nil {
+				reportFailure(err)
+			}
+		}()
 		hangUps := make(chan os.Signal, 1) // keeps a signal that arrives during the start
 		signal.Notify(hangUps, syscall.SIGHUP)
 		load := configLoader(cmd)

@@ -1,25 +1,33 @@
 package main
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"log/slog"
 	"net"
+	"net/http"
 	"os"
 	"os/user"
 	"path/filepath"
 	"strconv"
 	"sync"
 	"syscall"
+	"time"
 
 	"github.com/coreos/go-systemd/v22/activation"
 
+	"berth/api"
 	"berth/internal/message"
+	"berth/model"
 )
 
 // controlGroup is the group whose members may use the control socket, which gives them root's
 // power on this host.
 const controlGroup = "berth"
+
+// reportTime is how long a failed berthd answers waiting clients before it exits.
+const reportTime = 500 * time.Millisecond
 
 // inheritedSockets returns the sockets from systemd. The files stay open, because berthd can restart without a new
 // process.
@@ -28,6 +36,14 @@ var inheritedSockets = sync.OnceValue(func() []*os.File { return activation.File
 // listenControl returns the control socket of systemd, or a new one: 0660 root:berth, or 0600
 // root if the group doesn't exist.
 func listenControl(path string) (net.Listener, error) {
+	if l, err := listenInherited(); l != nil || err != nil {
+		return l, err
+	}
+	return listenUnix("control socket", path, allowControlGroup)
+}
+
+// listenInherited returns the control socket of systemd, or nil if there is none.
+func listenInherited() (net.Listener, error) {
 	for _, file := range inheritedSockets() {
 		l, err := net.FileListener(file) // Close of such a listener doesn't delete the socket file
 		if err != nil {
@@ -38,7 +54,24 @@ func listenControl(path string) (net.Listener, error) {
 		}
 		_ = l.Close() // error ignored: the listener is only a copy
 	}
-	return listenUnix("control socket", path, allowControlGroup)
+	return nil, nil
+}
+
+// reportFailure tells the clients that are waiting at systemd's socket why berthd is exiting. systemd keeps their
+// connections across restarts, so they would otherwise hang for as long as berthd keeps failing.
+func reportFailure(failure error) {
+	l, _ := listenInherited() // error ignored: the failure is logged either way
+	if l == nil {
+		return
+	}
+	why := message.Of(failure)
+	answer := model.Errorf(model.CodeUnavailable, "berthd failed and is restarting: %s", why.Brief()).
+		Advise("%s", cmp.Or(why.Advice, "To see its log: journalctl -u berthd"))
+	server := &http.Server{ReadHeaderTimeout: reportTime, Handler: http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		api.WriteError(w, r, answer)
+	})}
+	time.AfterFunc(reportTime, func() { _ = server.Close() })
+	_ = server.Serve(l)
 }
 
 // listenAPISocket returns the API socket, which is beside the control socket. Every user of this

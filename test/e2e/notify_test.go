@@ -73,21 +73,19 @@ func TestServiceManagerIsTold(t *testing.T) {
 	}
 }
 
-// TestSocketActivation checks that berthd uses the control socket that systemd passes, and
-// doesn't delete the socket at its end.
-func TestSocketActivation(t *testing.T) {
-	t.Parallel()
+// newActivatedDaemon returns a daemon that inherits its control socket, as it does from systemd.
+func newActivatedDaemon(t *testing.T) *daemon {
 	d := newDaemon(t)
 	l, err := net.ListenUnix("unix", &net.UnixAddr{Name: d.Socket(), Net: "unix"})
 	if err != nil {
 		t.Fatal(err)
 	}
-	defer l.Close()
+	t.Cleanup(func() { l.Close() })
 	handed, err := l.File()
 	if err != nil {
 		t.Fatal(err)
 	}
-	defer handed.Close()
+	t.Cleanup(func() { handed.Close() })
 	// LISTEN_PID must be the daemon's process ID. The shell knows its own process ID and
 	// replaces itself with the daemon.
 	d.Wrap = func(cmd *exec.Cmd) {
@@ -96,6 +94,35 @@ func TestSocketActivation(t *testing.T) {
 		cmd.Env = append(cmd.Env, "LISTEN_FDS=1")
 		cmd.ExtraFiles = []*os.File{handed}
 	}
+	return d
+}
+
+// systemd keeps a client's connection for the next attempt, so it would wait forever for a berthd that can't start.
+func TestFailedStartAnswersWaitingClients(t *testing.T) {
+	t.Parallel()
+	d := newActivatedDaemon(t)
+	d.Args = []string{"--config", filepath.Join(d.Dir, "missing.toml")}
+	conn, err := net.Dial("unix", d.Socket())
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer conn.Close()
+	fmt.Fprint(conn, "GET /berth/v1/status HTTP/1.0\r\n\r\n")
+	d.Start()
+	d.Wait()
+	d.Cmd = nil // nothing to clean up
+	_ = conn.SetDeadline(time.Now().Add(time.Second)) // berthd has exited, so any response is already here
+	answer, _ := io.ReadAll(conn)
+	if !strings.Contains(string(answer), "berthd failed and is restarting") || !strings.Contains(string(answer), "missing.toml") {
+		t.Errorf("the waiting client got %q", answer)
+	}
+}
+
+// TestSocketActivation checks that berthd uses the control socket that systemd passes, and
+// doesn't delete the socket at its end.
+func TestSocketActivation(t *testing.T) {
+	t.Parallel()
+	d := newActivatedDaemon(t)
 	d.Args = []string{"--socket", filepath.Join(d.Dir, "unused.sock")}
 	d.Up()
 	if _, err := os.Stat(filepath.Join(d.Dir, "unused.sock")); err == nil {
