@@ -166,22 +166,24 @@ func (g *Gate) signOut(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	setCookie(w, r, sessionCookie, "", -time.Second)
-	if err := g.endSession(r); err != nil {
-		g.api.WriteError(w, r, model.Errorf(model.CodeUnavailable, "couldn't sign you out of your notebooks and web apps: %s", model.ErrorOf(err).Message).
-			Advise("On a shared computer, clear the browser's cookies"))
-		return
+	// Not sessionOf, which refuses a DELETE with a read-only key.
+	if caller, s, invalid := g.authenticateSession(r); invalid == nil && s.ID != "" {
+		if err := g.endSession(r, caller, s); err != nil {
+			g.api.WriteError(w, r, err)
+			return
+		}
 	}
 	w.WriteHeader(http.StatusNoContent)
 }
 
-// endSession makes all servers refuse the request's session, if it's still valid.
-func (g *Gate) endSession(r *http.Request) error {
-	caller, s, invalid := g.authenticateSession(r) // not sessionOf, which refuses a DELETE with a read-only key
-	if invalid != nil || s.ID == "" {
-		return nil //nolint:nilerr // nothing is left to end
-	}
+// endSession makes all servers refuse a session's cookies.
+func (g *Gate) endSession(r *http.Request, caller Principal, s session) error {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(r.Context()), signOutTimeout) // people close the tab right away
 	defer cancel()
-	_, err := g.api.Cluster.Propose(ctx, &state.SignOut{User: caller.User, Workspace: caller.Workspace, Session: s.ID}, state.Caller{Role: model.RoleSystem})
-	return err
+	signOut := &state.SignOut{User: caller.User, Workspace: caller.Workspace, Session: s.ID}
+	if _, err := g.api.Cluster.Propose(ctx, signOut, state.Caller{Role: model.RoleSystem}); err != nil {
+		return model.Errorf(model.CodeUnavailable, "couldn't sign you out of your notebooks and web apps: %s", model.ErrorOf(err).Message).
+			Advise("On a shared computer, clear the browser's cookies")
+	}
+	return nil
 }

@@ -56,6 +56,13 @@ func (g *Gate) serveWebApp(w http.ResponseWriter, r *http.Request, n webAppName)
 	if err != nil {
 		return err
 	}
+	if _, s, _ := sessionOf(r.Context()); s.ID != "" && isLogout(r) && !inst.Spec.Serves(*port) {
+		if err := g.endSession(r, callerOf(r), s); err != nil {
+			return err
+		}
+		redirect(w, r, g.berthOrigin(r)+uiPath)
+		return nil
+	}
 	if isRootServiceWorker(r) {
 		return model.Errorf(model.CodeDenied, "root-scoped service workers aren't allowed because they would also control future instances with this name")
 	}
@@ -116,6 +123,12 @@ func (g *Gate) watchWebAppAccess(ctx context.Context, cancel context.CancelFunc,
 			return
 		}
 	}
+}
+
+// isLogout reports whether the visitor has clicked a web app's own logout link, such as Jupyter's or code-server's. That
+// has to end berth's session, which would otherwise sign the next person at this browser right back in.
+func isLogout(r *http.Request) bool {
+	return r.Method == http.MethodGet && r.URL.Path == "/logout" && isSameOrigin(r)
 }
 
 // isRootServiceWorker reports whether a browser loads a service worker that would control all paths of the page,

@@ -41,6 +41,19 @@ func TestSignOutEndsWebApps(t *testing.T) {
 	wantProblem(t, first.send("GET", "/files", ""), 401, model.CodeUnauthorized, "requires a login")
 }
 
+// Jupyter's Log Out only deletes its own cookie, and berth would hand the token to the next visitor.
+func TestLogoutOfWebAppSignsOut(t *testing.T) {
+	p := newWebAppRig(t, "")
+	notebook, _ := p.visit(p.ann, "/")
+	notebook.send("GET", "/logout", "", "Sec-Fetch-Site", "cross-site", "Sec-Fetch-Mode", "navigate", "Sec-Fetch-Dest", "document")
+	if a := notebook.send("GET", "/files", ""); a.Status != 200 {
+		t.Fatalf("another site's link signed the visitor out: %d %s", a.Status, a.Body)
+	}
+	notebook.send("GET", "/logout", "")
+	wantProblem(t, notebook.send("GET", "/files", ""), 401, model.CodeUnauthorized, "requires a login")
+	wantProblem(t, p.ann.send("GET", api.BasePath+"/me", ""), 401, model.CodeUnauthorized, "signed out")
+}
+
 func TestSignOutWithoutALeader(t *testing.T) {
 	b := &browser{rig: newRig(t)}
 	b.signIn(`{"code":"` + b.code().Code + `"}`)
