@@ -90,7 +90,9 @@ func explainCapacity(hosts []host, d *demand, name string, f *filter, candidates
 	needs, most := formatPair(f, f.requested(c), largest)
 	text := fmt.Sprintf("no node%s has %s%s (max %s)", among, needs, c.restText(), most)
 	if c.host.withholdsFrom(d) {
-		text += "; the rest is set aside for GPU runs. Request less, request a GPU, or ask an admin to lower [gpu] node_percent"
+		text += fmt.Sprintf("; the rest is set aside for GPU runs. Request less (%s), request a GPU, or ask an admin to lower [gpu] node_percent", f.flag)
+	} else {
+		text += fmt.Sprintf(". Request less (%s)", f.flag)
 	}
 	return &Reason{Code: CodeResourcesImpossible, Message: text}
 }

@@ -26,6 +26,7 @@ type filter struct {
 	capacity  func(c candidate) int64 // amount that the host has when it is idle and takes new runs
 	format    func(int64) string      // writes an amount with its unit; nil for GPUs
 	noun      string                  // what the amount measures; empty for GPUs
+	flag      string                  // the flag that sets the amount; empty for GPUs
 }
 
 // passes reports whether a host meets the condition now.
@@ -143,6 +144,7 @@ var cpuFilter = &filter{
 	capacity:  func(c candidate) int64 { return c.host.totalFor(c.demand).CPUMilli },
 	format:    words.Cores,
 	noun:      "CPUs",
+	flag:      "--cpus",
 }
 
 var memoryFilter = &filter{
@@ -153,6 +155,7 @@ var memoryFilter = &filter{
 	capacity:  func(c candidate) int64 { return c.host.totalFor(c.demand).MemoryMiB },
 	format:    memory,
 	noun:      "memory",
+	flag:      "--memory",
 }
 
 var storageFilter = &filter{
@@ -167,6 +170,7 @@ var storageFilter = &filter{
 	},
 	format: storage,
 	noun:   "storage",
+	flag:   "--storage",
 }
 
 var fullFilter = &filter{
