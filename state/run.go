@@ -302,6 +302,12 @@ func (t runRules) endAt(run *model.Run, lived int64, phase model.Phase, reason, 
 	}
 	n.Blockers = nil
 	t.books().Close(&n, lived)
+	if phase == model.PhaseStopped && reason == string(model.CodeJobBudget) {
+		// The denial was written for a job that still ran, so its amounts and its advice no longer apply.
+		if job := instances.Get(t, "id", run.JobID()); job != nil {
+			message = t.instances.describeExhaustedBudget(job)
+		}
+	}
 	t.instances.addPastCost(n.Instance, n.Cost)
 	t.devices.markReleasing(&n)
 	t.keepLog(&n)

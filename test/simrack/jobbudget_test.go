@@ -31,6 +31,9 @@ func TestEveryJobHasABudget(t *testing.T) {
 				}
 				submit(h.User, "train", strings.Fields(shape+" --gpus 1 --budget 4 -- sleep 300")...)
 				awaitEnd(string(model.CodeJobBudget), 2, 4)
+				if out := h.Berth("get", "train"); !strings.Contains(out, "berth start train --budget AMOUNT") || strings.Contains(out, "Active runs") {
+					t.Errorf("the job doesn't say how to continue:\n%s", out)
+				}
 				if _, err := h.TryBerth(t.Context(), "start", "train"); err == nil || !strings.Contains(err.Error(), "berth start train --budget") {
 					t.Errorf("start without money: %v", err)
 				}
