@@ -5,9 +5,11 @@ import (
 	"context"
 	"iter"
 	"slices"
+	"strings"
 	"time"
 
 	"berth/api"
+	"berth/internal/words"
 	"berth/model"
 	"berth/state"
 	"berth/state/memdb"
@@ -213,14 +215,31 @@ func findVolume(v *api.View, ref, workspaceRef string, prefersDetached bool) (*m
 	case len(detached) == 1:
 		return detached[0], nil
 	case len(detached) > 1:
-		return nil, model.Errorf(model.CodeConflict, "%d deleted instances were named %s", len(detached), ref).
-			Advise("Specify the volume by ID, e.g. %s. To list volumes: `berth volume ls`", detached[len(detached)-1].ID)
+		return nil, ambiguousVolumeError(ref, detached)
 	}
 	if job, err := v.FindInstance(ref, workspaceRef); err == nil && job.HasParts() {
 		return nil, job.NoVolumeError()
 	}
 	return nil, model.Errorf(model.CodeNotFound, "volume %q not found in workspace %s", ref, w.Slug).
 		Advise("To list volumes: `berth volume ls`")
+}
+
+// ambiguousVolumeError lists the detached volumes that share a name. They must be sorted oldest first.
+func ambiguousVolumeError(name string, detached []*model.Volume) error {
+	const maxListed = 5
+	var choices []string
+	for _, volume := range detached[max(0, len(detached)-maxListed):] {
+		details := "created " + words.Time(volume.CreatedAt)
+		if volume.IdleMiB > 0 {
+			details += ", " + words.Size(volume.IdleMiB) + " on disk"
+		}
+		choices = append(choices, volume.ID+" ("+details+")")
+	}
+	if older := len(detached) - maxListed; older > 0 {
+		choices = append(choices, words.Count(older, "older volume"))
+	}
+	return model.Errorf(model.CodeConflict, "%d deleted instances were named %s", len(detached), name).
+		Advise("Specify the volume by ID: %s. To list volumes with their IDs: `berth volume ls -o wide`", strings.Join(choices, " or "))
 }
 
 // volumesOfOneOwner returns the volumes of the instances with an id or a name. A name follows the rules of
