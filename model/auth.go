@@ -20,7 +20,7 @@ func (i *Instance) Ownership() Ownership {
 }
 
 func (v *Volume) Ownership() Ownership {
-	return Ownership{v.Workspace, v.Owner, "volume " + v.ID + " of instance " + v.Name}
+	return Ownership{v.Workspace, v.Owner, "the volume of " + v.Name}
 }
 
 // Ownership implements Owned. While the instance of the run exists, callers must check the instance's owner instead.

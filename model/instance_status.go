@@ -34,6 +34,9 @@ const (
 	MessageReady   = "container is ready"
 )
 
+// MessageGone is the message of a deleted instance whose containers are gone.
+const MessageGone = "cleanup complete"
+
 // Text returns the instance's message with its parts.
 func (i *Instance) Text() message.Text { return message.Split(i.Message, i.Advice) }
 
@@ -44,6 +47,8 @@ func (i *Instance) DescribeStatus(run *RunSummary) string {
 	switch {
 	case i.Status == StatusFailed:
 		text = "failed"
+	case i.Status == StatusDeleted && i.Message == MessageGone:
+		return "was deleted"
 	case i.Status == StatusDeleted:
 		text = "is being deleted"
 	case i.JobStatus() == JobSucceeded:

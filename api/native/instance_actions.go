@@ -180,7 +180,7 @@ func replayedInstance(ctx context.Context, v *api.View, lastKnown *model.Instanc
 func asDeleted(inst *model.Instance) *model.Instance {
 	n := *inst
 	n.Desired, n.Status, n.Access = model.DesiredDeleted, model.StatusDeleted, nil
-	n.Reason, n.Message = "deleted", "cleanup complete"
+	n.Reason, n.Message = "deleted", model.MessageGone
 	n.Kind = cmp.Or(n.Kind, model.KindInteractive) // the kind of a deleted instance may be unknown, but answers must have a kind
 	return &n
 }

@@ -83,7 +83,7 @@ const maxRecipients = 5
 
 func (t *Target) setRecipients(server *MailServer, list string) error {
 	if server == nil {
-		return errors.New("no mail server configured. Ask a cluster admin to set notify.smtp in berthd.toml, or specify your own server with an smtp:// URL")
+		return errors.New("email needs a mail server, but the cluster has none. Ask a cluster admin to set notify.smtp in berthd.toml, or specify your own server with an smtp:// URL")
 	}
 	addresses, err := mail.ParseAddressList(list)
 	if err != nil || len(addresses) == 0 || len(addresses) > maxRecipients {

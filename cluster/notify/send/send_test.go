@@ -193,3 +193,10 @@ func TestChatsGetNoMentions(t *testing.T) {
 		t.Errorf("got %q, want %q", body, want)
 	}
 }
+
+func TestMailWithoutAServer(t *testing.T) {
+	err := new(Target).setRecipients(nil, "anna@lab.org")
+	if err == nil || !strings.HasPrefix(err.Error(), "email needs a mail server") {
+		t.Errorf("got %v, want an error about the missing mail server", err)
+	}
+}
