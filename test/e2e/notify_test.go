@@ -111,7 +111,8 @@ func TestFailedStartAnswersWaitingClients(t *testing.T) {
 	d.Start()
 	d.Wait()
 	d.Cmd = nil // nothing to clean up
-	_ = conn.SetDeadline(time.Now().Add(time.Second)) // berthd has exited, so any response is already here
+	// berthd has exited, so any response is already here.
+	_ = conn.SetDeadline(time.Now().Add(time.Second))
 	answer, _ := io.ReadAll(conn)
 	if !strings.Contains(string(answer), "berthd failed and is restarting") || !strings.Contains(string(answer), "missing.toml") {
 		t.Errorf("the waiting client got %q", answer)
