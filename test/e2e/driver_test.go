@@ -134,7 +134,7 @@ func cudaImage(t *testing.T) []byte {
 // driver libraries that berthd found on the host, and that a container without a GPU has no
 // driver files.
 func TestDriverLibrariesInAContainer(t *testing.T) {
-	tier.MainPath(t)
+	tier.Gate(t)
 	driver := stubDriver(t, driverRoot(t))
 	inventory, err := driver.Inventory(t.Context())
 	for errors.Is(err, gpu.ErrStarting) || err == nil && len(inventory.Devices) == 0 && driver.Status().IsSlow {

@@ -19,7 +19,7 @@ import (
 // TestGuardOutlivesTheDaemon checks that berthd starts the guard, restarts a killed guard, and
 // that the guard enforces a deadline while berthd is dead.
 func TestGuardOutlivesTheDaemon(t *testing.T) {
-	tier.MainPath(t)
+	tier.Gate(t)
 	tier.Invariant(t)
 	t.Parallel()
 	d := newDaemon(t)

@@ -88,7 +88,7 @@ func TestPublishedPort(t *testing.T) {
 // TestWorkspacesAreApart checks that a container reaches neither containers of another
 // workspace nor the host.
 func TestWorkspacesAreApart(t *testing.T) {
-	tier.MainPath(t)
+	tier.Gate(t)
 	t.Parallel()
 	d := newDaemon(t)
 	d.Up()
