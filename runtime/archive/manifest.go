@@ -59,8 +59,8 @@ func LoadManifest(root *os.Root, name string) Manifest {
 	return m
 }
 
-// saveManifest replaces a file atomically, without following a link of that name.
-func saveManifest(root *os.Root, name string, text []byte) error {
+// replaceFile replaces a file atomically, without following a link of that name.
+func replaceFile(root *os.Root, name string, text []byte) error {
 	return (&unpacker{root: root}).replace(name, func(temporary string) error { return root.WriteFile(temporary, text, 0o644) })
 }
 

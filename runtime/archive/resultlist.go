@@ -33,30 +33,67 @@ func ResultVersion(info fs.FileInfo) string {
 	return fmt.Sprintf("%d@%d", info.Size(), info.ModTime().UnixNano())
 }
 
-// ResultList records the files that a download creates in a directory.
+// ResultList records the files that a download creates in a directory, which tells them apart from the user's own.
 type ResultList struct {
 	root     *os.Root
 	files    Manifest
 	hasAdded bool
+	onBackup func(name, backup string)
 }
 
-// OpenResultList continues the directory's list, if it has one.
-func OpenResultList(root *os.Root) *ResultList {
-	return &ResultList{root: root, files: LoadManifest(root, ResultListName)}
+// OpenResultList continues the directory's list, if it has one. onBackup is called when a download replaces a file that
+// the user wrote or edited, with the name under which the old content is kept.
+func OpenResultList(root *os.Root, onBackup func(name, backup string)) *ResultList {
+	return &ResultList{root: root, files: LoadManifest(root, ResultListName), onBackup: onBackup}
 }
 
-// Add calls create and lists the file, unless it replaces one of the user's own: results often include a copy of the
-// code or its configuration.
-func (l *ResultList) Add(name string, create func() error) error {
-	old, err := l.root.Lstat(name)
-	isUsers := err == nil && l.files[name] != ResultVersion(old)
+// inPlaceOfUsers prefixes the version of a result that replaced one of the user's files. Uploads still include it,
+// because results often contain a copy of the code or its configuration.
+const inPlaceOfUsers = "replaced:"
+
+// WriteFile adds a file with the given content.
+func (l *ResultList) WriteFile(name string, content []byte) error {
+	return l.add(name, func() error { return replaceFile(l.root, name, content) })
+}
+
+// add calls create, which must not write to an existing file in place, and lists the new file.
+func (l *ResultList) add(name string, create func() error) error {
+	prefix := ""
+	if old, err := l.root.Lstat(name); err == nil && l.files[name] != ResultVersion(old) {
+		if !old.Mode().IsRegular() {
+			return create()
+		}
+		if prefix = inPlaceOfUsers; l.files[name] != prefix+ResultVersion(old) {
+			return l.replaceUsersFile(name, create)
+		}
+	}
 	if err := create(); err != nil {
 		return err
 	}
-	if info, err := l.root.Lstat(name); err == nil && !isUsers {
-		l.files[name], l.hasAdded = ResultVersion(info), true
-	}
+	l.record(name, prefix)
 	return nil
+}
+
+// replaceUsersFile calls create, and keeps a backup unless the content stays the same.
+func (l *ResultList) replaceUsersFile(name string, create func() error) error {
+	backup, err := backUpFile(l.root, name)
+	if err != nil {
+		return fmt.Errorf("back up the local file: %w", err)
+	}
+	err = create()
+	if hasSameContent(l.root, name, backup) {
+		return cmp.Or(err, l.root.Remove(backup))
+	}
+	l.record(name, inPlaceOfUsers)
+	l.record(backup, "") // an ignore rule for name wouldn't keep the backup out of uploads
+	l.onBackup(name, backup)
+	return err
+}
+
+func (l *ResultList) record(name, prefix string) {
+	if info, err := l.root.Lstat(name); err == nil {
+		l.files[name], l.hasAdded = prefix+ResultVersion(info), true
+	}
 }
 
 // Save writes the list if it has changed.
@@ -64,7 +101,7 @@ func (l *ResultList) Save() error {
 	if !l.hasAdded {
 		return nil
 	}
-	return saveManifest(l.root, ResultListName, append([]byte(resultListComment), l.files.Encode()...))
+	return replaceFile(l.root, ResultListName, append([]byte(resultListComment), l.files.Encode()...))
 }
 
 // WithResultList passes the archive of one directory from write to w, and appends a result list for people who unpack

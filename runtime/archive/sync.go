@@ -126,7 +126,7 @@ func (u *unpacker) applyRecords(records map[string]string) {
 }
 
 func (s *syncer) saveBase() error {
-	return cmp.Or(s.u.makeDir(path.Dir(s.basePath), fs.ModePerm), saveManifest(s.u.root, s.basePath, s.base.Encode()))
+	return cmp.Or(s.u.makeDir(path.Dir(s.basePath), fs.ModePerm), replaceFile(s.u.root, s.basePath, s.base.Encode()))
 }
 
 func (s *syncer) delete(name string) {

@@ -31,8 +31,8 @@ type Options struct {
 	// IsCaseSensitive means that the directory's filesystem tells all names apart. That skips nameChecker, whose memory
 	// grows with the number of files.
 	IsCaseSensitive bool
-	// ListsResults records the copy in a ResultList. It requires Name.
-	ListsResults bool
+	// OnBackup, if set, records the copy in a ResultList, and is passed to OpenResultList. It requires Name.
+	OnBackup func(name, backup string)
 	// Owner, if set, gets the new files, as if it had unpacked them with the umask 022.
 	Owner *Owner
 	// Skip is called for each entry that isn't unpacked, with the reason.
@@ -120,10 +120,10 @@ func (u *unpacker) addCopy() error {
 }
 
 func (u *unpacker) listResults(unpack func() error) error {
-	if !u.ListsResults {
+	if u.OnBackup == nil {
 		return unpack()
 	}
-	u.results = OpenResultList(u.root)
+	u.results = OpenResultList(u.root, u.OnBackup)
 	return cmp.Or(unpack(), u.results.Save())
 }
 
@@ -209,7 +209,7 @@ func (u *unpacker) add(name string, entry *tar.Header) (err error) {
 	case u.sync != nil:
 		err = u.sync.add(name, entry)
 	case u.results != nil:
-		err = u.results.Add(name, func() error { return u.create(name, entry) })
+		err = u.results.add(name, func() error { return u.create(name, entry) })
 	default:
 		err = u.create(name, entry)
 	}

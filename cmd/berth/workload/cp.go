@@ -46,7 +46,8 @@ Use - as the local path to stream a tar archive to stdout, or from stdin into PA
 Archives from a container aren't sanitized, so don't extract them as root.
 
 Good to know:
-  - An existing file is replaced only after the new one is fully copied.
+  - An existing file is replaced only after the new one is fully copied. If a job's file
+    replaces one that you wrote or edited, yours is kept as NAME.~1~.
   - Files copied into a container belong to the container's user.
   - Symlinks at the destination are never followed.
   - Downloads skip special files and links that point outside the copied directory.
@@ -242,8 +243,12 @@ func copyFromInstance(ctx context.Context, a *cli.App, cl *client.Client, from, 
 // unpackHere unpacks the tar archive that download writes to dir/name on this machine.
 func unpackHere(a *cli.App, dir, name string, isResult bool, download func(io.Writer) error) error {
 	t := newTransfer(a)
+	options := archive.Options{Name: name, Skip: t.skip}
+	if isResult {
+		options.OnBackup = t.noteBackup
+	}
 	err := pipe(download, func(r io.Reader) (err error) {
-		t.done, err = archive.Unpack(io.TeeReader(r, t), a.Env.Path(dir), archive.Options{Name: name, ListsResults: isResult, Skip: t.skip})
+		t.done, err = archive.Unpack(io.TeeReader(r, t), a.Env.Path(dir), options)
 		return err
 	})
 	return t.finish(err, filepath.Join(dir, name))

@@ -23,8 +23,9 @@ func jobResultsCommand(a *cli.App) *cobra.Command {
 		Use:   "results NAME [DIRECTORY]",
 		Short: "Download a job's results",
 		Long: `Download the files a job wrote to $BERTH_RESULTS. They go to DIRECTORY (default:
-NAME-results) and overwrite existing files. This works for running and finished jobs, and
-for deleted jobs whose volume still exists. Later uploads skip the downloaded files.
+NAME-results). This works for running and finished jobs, and for deleted jobs whose volume
+still exists. Later uploads skip the downloaded files. If a result replaces a file that you
+wrote or edited, yours is kept as FILE.~1~.
 
 All attempts share one results directory. If the job got a new volume, e.g. after losing
 its node, earlier results go to the subdirectory attempt-N (volume-ID if N is unknown).

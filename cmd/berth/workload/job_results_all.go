@@ -1,17 +1,16 @@
 package workload
 
 import (
+	"bytes"
 	"cmp"
 	"context"
 	"encoding/csv"
-	"errors"
 	"fmt"
 	"os"
 	"path/filepath"
 
 	"berth/api/client"
 	"berth/cmd/berth/cli"
-	"berth/cmd/berth/local"
 	"berth/internal/words"
 	"berth/model"
 	"berth/model/jobmetrics"
@@ -30,7 +29,7 @@ func fetchResultsOfJobs(ctx context.Context, a *cli.App, cl *client.Client, arra
 		return err
 	}
 	// #nosec G301 -- the umask applies
-	if err := cmp.Or(os.MkdirAll(a.Env.Path(to), 0o777), writeTaskTable(a.Env, to, model.TaskTable(jobs, reports))); err != nil {
+	if err := cmp.Or(os.MkdirAll(a.Env.Path(to), 0o777), writeTaskTable(a, to, model.TaskTable(jobs, reports))); err != nil {
 		return err
 	}
 	copied, failed := 0, 0
@@ -107,19 +106,16 @@ func fetchJobResults(ctx context.Context, a *cli.App, cl *client.Client, m *mode
 	return err == nil, err
 }
 
-func writeTaskTable(env local.Env, dir string, rows [][]string) error {
-	root, err := os.OpenRoot(env.Path(dir))
+func writeTaskTable(a *cli.App, dir string, rows [][]string) error {
+	root, err := os.OpenRoot(a.Env.Path(dir))
 	if err != nil {
 		return err
 	}
 	defer root.Close()
-	list := archive.OpenResultList(root)
-	err = list.Add(model.TaskTableName, func() error {
-		file, err := root.Create(model.TaskTableName)
-		if err != nil {
-			return err
-		}
-		return errors.Join(csv.NewWriter(file).WriteAll(rows), file.Close())
-	})
-	return cmp.Or(err, list.Save())
+	var table bytes.Buffer
+	if err := csv.NewWriter(&table).WriteAll(rows); err != nil {
+		return err
+	}
+	list := archive.OpenResultList(root, func(name, backup string) { a.PrintNote("%s", backupText(name, backup)) })
+	return cmp.Or(list.WriteFile(model.TaskTableName, table.Bytes()), list.Save())
 }

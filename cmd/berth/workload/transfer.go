@@ -56,6 +56,14 @@ func (t *transfer) skip(entry *tar.Header, reason string) {
 	t.addNote(fmt.Sprintf("skipped %.200q: %s", entry.Name, reason), entry.Typeflag == tar.TypeReg)
 }
 
+func (t *transfer) noteBackup(name, backup string) {
+	t.addNote(backupText(name, backup), false /* isFileIncomplete */)
+}
+
+func backupText(name, backup string) string {
+	return fmt.Sprintf("Replaced %.200q; your version is now %.200q", name, backup)
+}
+
 // pack writes an archive of local files.
 func (t *transfer) pack(w io.Writer, sources ...archive.Source) (err error) {
 	t.done, err = archive.Pack(w, func(err error) { t.addNote(err.Error(), true /* isFileIncomplete */) }, sources...)

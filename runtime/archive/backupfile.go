@@ -1,0 +1,70 @@
+package archive
+
+import (
+	"bytes"
+	"crypto/sha256"
+	"errors"
+	"fmt"
+	"io"
+	"io/fs"
+	"os"
+
+	"berth/internal/platform"
+)
+
+// backUpFile gives a regular file a second name, NAME.~N~ as in "cp --backup=numbered", and returns it.
+func backUpFile(root *os.Root, name string) (string, error) {
+	for n := 1; ; n++ {
+		backup := fmt.Sprintf("%s.~%d~", name, n)
+		err := root.Link(name, backup)
+		if err != nil && !errors.Is(err, fs.ErrExist) { // some filesystems have no hard links
+			err = copyToNewFile(root, name, backup)
+		}
+		if !errors.Is(err, fs.ErrExist) {
+			return backup, err
+		}
+	}
+}
+
+func copyToNewFile(root *os.Root, from, to string) error {
+	source, err := root.OpenFile(from, platform.ReadFlags, 0)
+	if err != nil {
+		return err
+	}
+	defer source.Close()
+	target, err := root.OpenFile(to, os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o600)
+	if err != nil {
+		return err
+	}
+	_, err = io.Copy(target, source)
+	if err := errors.Join(err, target.Close()); err != nil {
+		return errors.Join(err, root.Remove(to))
+	}
+	return nil
+}
+
+// hasSameContent returns false if it can't read both files.
+func hasSameContent(root *os.Root, a, b string) bool {
+	infoA, errA := root.Lstat(a)
+	infoB, errB := root.Lstat(b)
+	if errA != nil || errB != nil || !infoA.Mode().IsRegular() || infoA.Size() != infoB.Size() {
+		return false
+	}
+	if os.SameFile(infoA, infoB) {
+		return true
+	}
+	sumA, errA := hashContent(root, a)
+	sumB, errB := hashContent(root, b)
+	return errA == nil && errB == nil && bytes.Equal(sumA, sumB)
+}
+
+func hashContent(root *os.Root, name string) ([]byte, error) {
+	file, err := root.OpenFile(name, platform.ReadFlags, 0)
+	if err != nil {
+		return nil, err
+	}
+	defer file.Close()
+	sum := sha256.New()
+	_, err = io.Copy(sum, file)
+	return sum.Sum(nil), err
+}
