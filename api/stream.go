@@ -87,7 +87,7 @@ func (v *View) stream(ctx context.Context, raw *RawConnection, contentType strin
 	if err != nil && (RequestOf(ctx).IsFromBrowser || access.IsProxied(ctx)) {
 		// The error is in an HTTP trailer, but browsers can't read trailers, and nginx drops them. So the panic breaks
 		// the connection, which both report as a failure.
-		if !errors.Is(err, context.Canceled) {
+		if !errors.Is(err, context.Canceled) && !errors.Is(err, access.ErrShutdown) {
 			v.Log.Info("response stream failed", "request_id", RequestOf(ctx).ID, "path", RequestOf(ctx).Path, "error", err)
 		}
 		panic(http.ErrAbortHandler)
