@@ -27,16 +27,22 @@ var clusterSteps = []step[*cluster]{
 }
 
 func bootHosts(ctx context.Context, c *cluster) error {
-	if err := forEachHost(c.hosts, func(h *server) error { return h.boot(ctx) }); err != nil {
+	if err := forEachHost(c.hosts, func(h *server) error {
+		if err := h.boot(ctx); err != nil {
+			return err
+		}
+		return h.eventually(ctx, recoveryTimeout, "ok", "curl -fsS 127.0.0.1:7180/livez && echo ok")
+	}); err != nil {
 		return err
 	}
+	// Until the hosts have finished booting, they're too busy to answer in time.
 	return forEachHost(c.hosts, func(h *server) error {
 		for _, other := range c.hosts {
 			if err := h.eventually(ctx, minute, "there", "timeout 5 bash -c '</dev/tcp/%s/22' && echo there", other.address); err != nil {
 				return err
 			}
 		}
-		return h.eventually(ctx, recoveryTimeout, "ok", "curl -fsS 127.0.0.1:7180/livez && echo ok")
+		return nil
 	})
 }
 

@@ -68,10 +68,11 @@ func (m *machine) boot(ctx context.Context) error {
 	}
 	m.boots++
 	inDir := func(file string) string { return filepath.Join(m.dir, file) }
-	// The emulation doesn't use KVM, because nested KVM may hang.
-	args := slices.Concat([]string{"-accel", "tcg,thread=multi", "-cpu", "max",
+	// The emulation doesn't use KVM, because nested KVM may hang. It's faster with a plain x86-64-v2 CPU, and without the
+	// kernel's mitigations for speculative execution.
+	args := slices.Concat([]string{"-accel", "tcg,thread=multi", "-cpu", "Nehalem",
 		"-display", "none", "-vga", "none", "-monitor", "none", "-no-reboot", "-kernel", inDir("vmlinuz"), "-initrd", inDir("initrd"),
-		"-append", "root=/dev/vda rw console=ttyS0 systemd.unified_cgroup_hierarchy=1",
+		"-append", "root=/dev/vda rw console=ttyS0 systemd.unified_cgroup_hierarchy=1 mitigations=off",
 		"-drive", "file=nbd:unix:" + inDir("disk.sock") + ",if=virtio,format=raw,cache=writeback",
 		"-nic", fmt.Sprintf("user,model=virtio-net-pci,restrict=on,hostfwd=tcp:127.0.0.1:%d-:22%s", port, m.forwards),
 		"-serial", fmt.Sprintf("file:%s", inDir(fmt.Sprintf("console-%d.log", m.boots)))}, m.sizeArgs, m.networkArgs)
