@@ -16,9 +16,10 @@ import (
 
 const runningSetup = "Running the setup"
 
+// newSetupUser starts a node without room for a volume of the default size, because the projects ask for less.
 func newSetupUser(t *testing.T) *person {
 	t.Parallel()
-	d := newDaemon(t)
+	d := newDaemon(t, "--node-storage-mib", "8192")
 	d.Up()
 	d.Prepare()
 	return d.newPerson("anna")

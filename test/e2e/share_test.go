@@ -118,8 +118,8 @@ func TestSharedModels(t *testing.T) {
 	d.Up()
 	d.Prepare()
 	d.CreateTemplate(model.Template{Name: "lab", Spec: model.Spec{VolumePath: "/data"}})
-	d.Run("up", "curator", "-t", "lab", "--share", "models-fill:/hub")
+	d.Run("up", "curator", "-t", "lab", "--storage", "64MiB", "--share", "models-fill:/hub")
 	d.Execute("curator", "mkdir -p /hub/models--a/blobs && echo weights >/hub/models--a/blobs/1")
-	d.Run("up", "nb", "-t", "lab", "--share", "models")
+	d.Run("up", "nb", "-t", "lab", "--storage", "64MiB", "--share", "models")
 	equal(t, "the cache", d.Execute("nb", "cd ~/.cache/huggingface/hub/models--a/blobs && echo own >2 && ! (echo x >1) 2>/dev/null && cat 1 2"), "weights\nown")
 }

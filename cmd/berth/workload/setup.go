@@ -37,6 +37,9 @@ func (n *createFlags) findSetup(ctx context.Context, env local.Env, cl *client.C
 	if err != nil {
 		return nil, err
 	}
+	if request.Resources.StorageMiB == nil {
+		request.Resources.StorageMiB = setupStorage(ctx, cl, n.request.Resources.StorageMiB)
+	}
 	probe := *request
 	probe.Name = model.Slugify("setup-" + rand.Text())
 	planned, err := planInstance(ctx, cl, probe, true /* findsImage */)

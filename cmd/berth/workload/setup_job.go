@@ -77,9 +77,7 @@ func (s *setup) failure(instance string, cause error) error {
 // startSetup returns the setup's job, and whether this command created it. The job is nil if another command got ahead.
 func (n *createFlags) startSetup(ctx context.Context, a *cli.App, cl *client.Client, s *setup, base *model.RunSpec) (job *model.Instance, isOwn bool, err error) {
 	r, upload := *s.request, n.upload // the record of the upload belongs to the instance
-	if r.Name = s.jobName(); r.Resources.StorageMiB == nil {
-		r.Resources.StorageMiB = setupStorage(ctx, cl, n.request.Resources.StorageMiB)
-	}
+	r.Name = s.jobName()
 	if job, err = n.joinSetup(ctx, a, cl, r.Name); job != nil || err != nil {
 		return job, false, err
 	}
