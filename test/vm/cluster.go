@@ -71,7 +71,13 @@ func testCluster(ctx context.Context, base, dir, deb string) error {
 		if err := h.prepareDisk(ctx, own, released, i == 1 /* hasContainers */); err != nil {
 			return err
 		}
-		m.sizeArgs = []string{"-m", "1536", "-smp", "1"}
+		if i == 1 {
+			if err := preloadJupyter(ctx, own); err != nil {
+				return err
+			}
+		} else {
+			m.sizeArgs = []string{"-m", "1536", "-smp", "1"}
+		}
 		m.forwards = fmt.Sprintf(",hostfwd=tcp:127.0.0.1:%d-:7000", port)
 		m.networkArgs = []string{"-netdev", fmt.Sprintf("socket,id=cable,mcast=230.0.0.77:%d,localaddr=127.0.0.1", cable),
 			"-device", "virtio-net-pci,netdev=cable,mac=" + h.mac()}
@@ -114,6 +120,9 @@ cat > etc/systemd/system/api.service <<E
 ExecStart=/lib/systemd/systemd-socket-proxyd /run/berth/berth.sock
 E
 chroot . systemctl enable api.socket
+# With its default weight, a berthd under load starves the commands of the steps.
+mkdir etc/systemd/system/system.slice.d
+printf '[Slice]\nCPUWeight=1000\n' > etc/systemd/system/system.slice.d/weight.conf
 sed -i 's/^raft_multiplier = 1 /raft_multiplier = 10 /' etc/berth/berthd.toml
 grep -q '^raft_multiplier = 10' etc/berth/berthd.toml
 mkdir -p -m 711 var/lib/berth

@@ -4,7 +4,8 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"os"
+	"os/exec"
+	"path/filepath"
 	"strings"
 	"time"
 
@@ -35,20 +36,38 @@ const notebookTemplate = `{"name": "notebook", "image": "jupyter:latest", "kind"
 
 // askJupyter is a script that sends a request about kernels to the Jupyter of an instance, with a method.
 // The pause leaves the processor to Jupyter while the script is repeated.
-const askJupyter = "sleep 5; berth exec %s -- curl -fsS -X %s http://127.0.0.1:8888/api/kernels"
+const askJupyter = "sleep 15; berth exec %s -- curl -fsS -X %s http://127.0.0.1:8888/api/kernels"
+
+// preloadJupyter imports the Jupyter image into the disk in dir before the first boot, using the package's containerd.
+// Under emulation, the import takes over 15 minutes.
+func preloadJupyter(ctx context.Context, dir string) error {
+	const script = `mount -o loop disk.img root
+mount -t tmpfs run /run
+PATH=$PWD/root/usr/lib/berth:$PATH
+mkdir -m 711 root/var/lib/berth/containerd
+containerd --config /dev/null --root "$PWD/root/var/lib/berth/containerd/root" &
+trap 'kill $!; wait; umount root' EXIT
+timeout 60 sh -c 'until ctr version >/dev/null 2>&1; do sleep 0.2; done'
+export CONTAINERD_NAMESPACE=berth
+ctr images import --local "$0"
+ctr images tag --local jupyter:latest docker.io/library/jupyter:latest
+ctr images rm jupyter:latest`
+	image, err := filepath.Abs("build/jupyter.tar")
+	if err != nil {
+		return err
+	}
+	cmd := exec.CommandContext(ctx, "unshare", "--mount", "bash", "-euc", script, image)
+	cmd.Dir = dir
+	if out, err := cmd.CombinedOutput(); err != nil {
+		return fmt.Errorf("preload the Jupyter image (make jupyter-image builds it): %w\n%s", err, out)
+	}
+	return nil
+}
 
 func startNotebooks(ctx context.Context, c *cluster) error {
 	h := c.hosts[0]
 	if err := h.eventually(ctx, recoveryTimeout, `"ready": true`, `berth admin node get %s -o json | grep '"ready": true'`, h.name); err != nil {
 		return err
-	}
-	image, err := os.Open("build/jupyter.tar")
-	if err != nil {
-		return fmt.Errorf("%w: run make jupyter-image", err)
-	}
-	defer func() { _ = image.Close() }()
-	if _, err := h.api.ImportImage(ctx, image, client.ImportOptions{Node: h.name}, nil); err != nil {
-		return fmt.Errorf("import the image with Jupyter: %w", err)
 	}
 	if _, err := h.shWithInput(ctx, strings.NewReader(notebookTemplate), "berth template create -f -"); err != nil {
 		return err
