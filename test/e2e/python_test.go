@@ -83,7 +83,8 @@ func (project pythonProject) try(p *person, dir string) {
 	guide := strings.Split(strings.ReplaceAll(codeOf(p.T, pythonGuide, "sh"), "#", "$TRUST #"), "\n")
 	job, notebook := "TRUST=--trust; "+guide[1], "TRUST=--trust; "+guide[2]
 	p.write(dir+"/src/lab/__init__.py", "version = 'first'")
-	p.write(dir+"/train.py", "import sys, humanize, lab\nprint(lab.version, 'in', sys.prefix + '.')")
+	// A single argument is a single write, so a shell's prompt on stderr can't land in the middle of it.
+	p.write(dir+"/train.py", "import sys, humanize, lab\nprint(f'{lab.version} in {sys.prefix}.')")
 	p.write(dir+"/train.ipynb", trainNotebook) // builds list this directory, so adding a file later would rerun the setup
 	run(guide[0], false, "for a "+project.tool+" project")
 	run(job, true, "first in "+project.prefix+".")
