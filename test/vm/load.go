@@ -33,7 +33,8 @@ type ackedWrite struct {
 
 const (
 	writers        = 2
-	writePause     = 100 * time.Millisecond
+	writePause     = time.Second // a rebooted server replays every write, which is slow under emulation
+	retryPause     = 100 * time.Millisecond
 	requestTimeout = 5 * time.Second // after a timeout, the next request goes to another server
 )
 
@@ -69,7 +70,7 @@ func (l *load) write(ctx context.Context, slug string, server int) int {
 		if l.recordResult(slug, began, made, err) {
 			break
 		}
-		time.Sleep(writePause)
+		time.Sleep(retryPause)
 	}
 	return server
 }
@@ -125,9 +126,9 @@ func (l *load) checkServers(ctx context.Context) error {
 		return errors.New("no write was acknowledged")
 	}
 	for i, server := range l.servers {
-		there, err := workspaceSlugs(ctx, server)
+		there, err := waitForWorkspaceSlugs(ctx, server)
 		if err != nil {
-			return err
+			return fmt.Errorf("server %d: %w", i+1, err)
 		}
 		lost := slices.DeleteFunc(slices.Clone(all), func(w ackedWrite) bool { return there[w.slug] })
 		if len(lost) > 0 {
@@ -136,6 +137,20 @@ func (l *load) checkServers(ctx context.Context) error {
 	}
 	logf("each server has all %d acknowledged writes", len(all))
 	return nil
+}
+
+// waitForWorkspaceSlugs retries while the server is unavailable. A rebooted server can vote as soon
+// as it has stored the log, but can't serve consistent reads until it has applied it.
+func waitForWorkspaceSlugs(ctx context.Context, server *client.Client) (map[string]bool, error) {
+	deadline := time.Now().Add(recoveryTimeout)
+	for {
+		there, err := workspaceSlugs(ctx, server)
+		var apiErr *model.Error
+		if !errors.As(err, &apiErr) || apiErr.Code != model.CodeUnavailable || time.Now().After(deadline) {
+			return there, err
+		}
+		time.Sleep(retryPause)
+	}
 }
 
 func workspaceSlugs(ctx context.Context, server *client.Client) (map[string]bool, error) {
