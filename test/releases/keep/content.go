@@ -76,7 +76,8 @@ func (s *script) fillWorkspace(name string) {
 	s.do(func() error { return waitUntilIdle(s.ctx, s.client.Host) })
 }
 
-// waitUntilIdle waits until all runs have ended and have released their resources.
+// waitUntilIdle waits until all runs have finished and released their resources, and the node has measured their
+// volumes. The node reports each of these separately.
 func waitUntilIdle(ctx context.Context, h *hosts.Host) error {
 	return hosts.Eventually(ctx, func(ctx context.Context) error {
 		for run, err := range client.All(ctx, h.Client().Runs, client.ListOptions{Workspace: "*"}) {
@@ -90,6 +91,14 @@ func waitUntilIdle(ctx context.Context, h *hosts.Host) error {
 		for node, err := range client.All(ctx, h.Client().Nodes, client.ListOptions{}) {
 			if err != nil || len(node.Runs) > 0 {
 				return fmt.Errorf("a node hasn't released its runs: %+v (%w)", node, err)
+			}
+		}
+		for volume, err := range client.All(ctx, h.Client().Volumes, client.ListOptions{Workspace: "*"}) {
+			if err != nil {
+				return err
+			}
+			if volume.IdleMiB == 0 {
+				return fmt.Errorf("volume %s hasn't been measured", volume.Name)
 			}
 		}
 		return nil

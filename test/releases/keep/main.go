@@ -101,11 +101,10 @@ func record(ctx context.Context, r *releases.Release, c releases.Client, dir str
 	s.fillWorkspace(releases.Workspaces[1])
 	r.APIKey = s.run("key create laptop --all --user " + releases.User)
 	s.do(func() error { return waitUntilIdle(ctx, h) })
-	s.run("admin cluster snapshot save", filepath.Join(dir, releases.SnapshotFile))
 	if s.err != nil {
 		return fmt.Errorf("%w\nlog of berthd:\n%s", s.err, h.Log())
 	}
-	answers, err := c.Ask(ctx, questions())
+	answers, err := saveSnapshot(ctx, c, filepath.Join(dir, releases.SnapshotFile))
 	if err = errors.Join(err, h.Stop()); err != nil {
 		return err
 	}
@@ -119,6 +118,30 @@ func record(ctx context.Context, r *releases.Release, c releases.Client, dir str
 	_, err = output(ctx, "tar", "-C", h.Data(), "--create", "--gzip", "--sparse", "--sort=name", "--numeric-owner", "-f", filepath.Join(dir, releases.DataFile),
 		"--exclude=./containerd", "--exclude=./containerd.json", "--exclude=./run-dir", "--exclude=./lock", ".")
 	return errors.Join(err, writeJSON(filepath.Join(dir, releases.ReleaseFile), r), writeJSON(filepath.Join(dir, releases.AnswersFile), answers))
+}
+
+// saveSnapshot saves a snapshot and returns the answers that describe it. The cluster also changes on its own, so the
+// snapshot only counts if the answers before and after it match.
+func saveSnapshot(ctx context.Context, c releases.Client, file string) ([]releases.Answer, error) {
+	before, err := c.Ask(ctx, questions())
+	if err != nil {
+		return nil, err
+	}
+	var changes []string
+	for range 5 {
+		if _, err := c.Run(ctx, "", "admin cluster snapshot save", file); err != nil {
+			return nil, err
+		}
+		after, err := c.Ask(ctx, before)
+		if err != nil {
+			return nil, err
+		}
+		if changes = releases.Differences(before, after); len(changes) == 0 {
+			return after, nil
+		}
+		before = after
+	}
+	return nil, fmt.Errorf("the cluster keeps changing:\n%s", strings.Join(changes, "\n"))
 }
 
 // compactLog replaces the log in a data directory by a snapshot of Raft. berthd writes its first snapshot only after
