@@ -582,3 +582,23 @@ func TestFailingHeartbeats(t *testing.T) {
 
 // guard.Client implements Guard.
 var _ Guard = (*guard.Client)(nil)
+
+// A worker's first heartbeat fails because it isn't connected yet. If it waited a whole interval to try again, the
+// leader could declare it unreachable right after it reported that it's ready.
+func TestHeartbeatFollowsFirstContact(t *testing.T) {
+	inSynctest(t, func(t *testing.T, h *host) {
+		c := h.cluster
+		c.configure(func() { c.deaf = true })
+		d := h.startDaemon("")
+		advance(100 * time.Millisecond)
+		c.configure(func() { c.deaf = false })
+		advance(model.HeartbeatInterval / 2)
+		c.configure(func() {
+			if len(c.heartbeats) == 0 {
+				t.Error("no heartbeat after the first contact")
+			}
+		})
+		d.stop(t)
+		c.check(t)
+	})
+}
