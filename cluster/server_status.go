@@ -62,7 +62,11 @@ func (a *autopilotLoop) describeServer(s *autopilot.Server, all []autopilot.Serv
 		out.IsSilent = true
 		out.Message = "no response for " + words.Duration(s.SilentFor)
 	case offset.Abs() > autopilot.MaxClockSkew:
-		out.Message = fmt.Sprintf("clock is %s off from the leader. Check time sync on both nodes", words.Duration(offset))
+		direction := "ahead of"
+		if offset < 0 {
+			direction = "behind"
+		}
+		out.Message = fmt.Sprintf("clock is %s %s the leader's. Check time sync on both nodes", words.Duration(offset.Abs()), direction)
 	}
 	return out
 }

@@ -280,7 +280,7 @@ func (p *backupPlanner) chooseTarget(next *model.Backup, s *Source) (target, why
 		return hasIt || target != "" && target == s.Node || !mayFit(p.in, next, target)
 	})
 	if len(targets) == 0 {
-		return "", "no other node has space for backups and no bucket is configured. To add one: berth admin cluster set --bucket URL"
+		return "", p.whyNoTarget(s)
 	}
 	if last := newestBackup(p.in, s.Subject, isComplete); last != nil && s.IsDisk() { // that target needs only the changes
 		if i := slices.Index(targets, last.Target); i > 0 {
@@ -289,4 +289,14 @@ func (p *backupPlanner) chooseTarget(next *model.Backup, s *Source) (target, why
 	}
 	failures := cmp.Or(BackupFailure(p.in, s.Subject), &model.TransferFailure{}).Count
 	return targets[failures/2%len(targets)], "" // the next target after every two failures
+}
+
+// whyNoTarget explains why no node can take a backup of s.
+func (p *backupPlanner) whyNoTarget(s *Source) string {
+	for node := range nodes.Scan(p.in, "id") {
+		if !node.Reachable && node.ID != s.Node {
+			return fmt.Sprintf("node %s is unreachable and no other node has space for backups", node.Name)
+		}
+	}
+	return "no other node has space for backups and no bucket is configured. To add one: berth admin cluster set --bucket URL"
 }

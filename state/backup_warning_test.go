@@ -24,7 +24,7 @@ func TestOwnerHearsDailyOfBackupThatNeverBegins(t *testing.T) {
 	w := newTransferWorld(t, "")
 	w.play("notify all by=ann\nunreachable n2\nunreachable n3")
 	w.wantWarnings("23h", 0, "")
-	w.wantWarnings("3h", 1, "the volume of nb: no other node has space")
+	w.wantWarnings("3h", 1, "the volume of nb: node host-n2 is unreachable and no other node has space")
 	w.wantWarnings("23h", 1, "")
 	w.wantWarnings("1h", 2, "")
 	w.want("reachable n2")
