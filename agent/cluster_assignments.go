@@ -127,12 +127,8 @@ func (a *Agent) acceptView(view model.AssignmentView) bool {
 		a.view.withdrawnImages = view.WithdrawnImages
 		a.collector.Wake()
 	}
-	if view.Snapshot {
-		retry.Notify(a.heartbeatNow) // earlier heartbeats may have failed for lack of a connection
-	}
-	// A lease is the time that a run may live without contact to the cluster.
-	if slices.ContainsFunc(view.Upsert, func(as model.Assignment) bool { return as.Lease != nil && as.Lease.End.BootID != a.cfg.BootID }) {
-		retry.Notify(a.heartbeatNow) // the leader needs a heartbeat to convert the lease's end to this boot's clock
+	if a.needsHeartbeat(&view) {
+		retry.Notify(a.heartbeatNow)
 	}
 	a.view.unsettledRuns = view.UnsettledRuns
 	a.checkpoint.RetainRuns(func(run string) bool { return next[run] != nil || slices.Contains(view.UnsettledRuns, run) })

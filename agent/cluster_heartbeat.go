@@ -41,6 +41,13 @@ func (a *Agent) sendHeartbeats(ctx context.Context) {
 	a.saveLifetimes(a.newHeartbeat().Runs)
 }
 
+// needsHeartbeat reports whether a view calls for an immediate heartbeat. A snapshot marks first contact, so earlier
+// heartbeats may have failed. And the leader needs a heartbeat to convert a lease's end to this boot's clock.
+func (a *Agent) needsHeartbeat(view *model.AssignmentView) bool {
+	return view.Snapshot ||
+		slices.ContainsFunc(view.Upsert, func(as model.Assignment) bool { return as.Lease != nil && as.Lease.End.BootID != a.cfg.BootID })
+}
+
 func (a *Agent) sendHeartbeat(ctx context.Context, b model.Heartbeat) error {
 	ctx, cancel := context.WithTimeout(ctx, heartbeatTimeout)
 	defer cancel()
