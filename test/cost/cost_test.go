@@ -18,6 +18,7 @@ import (
 	"berth/scheduler"
 	"berth/state"
 	"berth/state/memdb"
+	"berth/test/support/tier"
 )
 
 // lab is a cluster with the real scheduler and API.
@@ -147,8 +148,11 @@ func TestWorkOfAJob(t *testing.T) {
 	l := newLab(t)
 	l.runJob(1)
 	rows, allocations := memdb.CountReads(func() { l.runJob(1) }), testing.AllocsPerRun(20, func() { l.runJob(1) })
-	if rows > maxRows || allocations > maxAllocations {
-		t.Errorf("a job reads %d rows (limit: %d), and needs %.0f allocations (limit: %d)", rows, maxRows, allocations, maxAllocations)
+	if rows > maxRows {
+		t.Errorf("a job reads %d rows (limit: %d)", rows, maxRows)
+	}
+	if allocations > maxAllocations && !tier.IsRaceBuild() { // the race detector adds a varying number of allocations
+		t.Errorf("a job needs %.0f allocations (limit: %d)", allocations, maxAllocations)
 	}
 }
 
