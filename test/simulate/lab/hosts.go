@@ -42,6 +42,9 @@ type container struct {
 	task      *task
 	startedAt time.Time // zero: it waits for a disk
 	paidUntil time.Time // SIGTERM for the end of the lease; zero: the lease ends nothing
+	// prepaid is the part of the first lease that was reserved for the day of the placement. That day's budget pays for
+	// it, even if the process starts late and uses some of it after midnight.
+	prepaid time.Duration
 }
 
 func (l *lab) addHosts() {
@@ -147,7 +150,8 @@ func (l *lab) syncRun(h *host, run *model.Run, r *model.Report) bool {
 		return false
 	}
 	if at < 0 {
-		at, h.containers = len(h.containers), append(h.containers, &container{task: l.taskOf(run)})
+		lease, untilMidnight := time.Duration(l.View().Meter(run.ID).GrantedMS)*time.Millisecond, (model.DayOf(run.Times.Assigned) + 1).Start().Sub(run.Times.Assigned)
+		at, h.containers = len(h.containers), append(h.containers, &container{task: l.taskOf(run), prepaid: min(lease, untilMidnight)})
 		h.logs[run.ID] = h.containers[at].task.job
 	}
 	c := h.containers[at]

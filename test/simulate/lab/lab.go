@@ -175,8 +175,9 @@ func (l *lab) nextWakeUp() time.Time {
 	for c := range l.containers() {
 		end, _, _ := c.plannedEnd()
 		consider(end)
-		consider(c.paidUntil.Add(-time.Minute)) // the last chance to renew the lease
-		if c.paidUntil.Sub(c.startedAt) <= time.Minute {
+		// Real nodes send a heartbeat every few seconds. A short lease isn't due for renewal yet a minute before it ends.
+		consider(c.paidUntil.Add(-time.Minute))
+		if c.paidUntil.Sub(c.startedAt) <= 2*time.Minute {
 			consider(c.paidUntil.Add(-time.Second))
 		}
 	}
@@ -185,10 +186,9 @@ func (l *lab) nextWakeUp() time.Time {
 
 // advance moves the clock, and adds the time to all sums.
 func (l *lab) advance(to time.Time) {
-	hours := to.Sub(l.now).Hours()
-	l.countMoney(hours)
+	l.countMoney(to.Sub(l.now))
 	if l.now.Before(l.end) {
-		l.countGPUHours(hours)
+		l.countGPUHours(to.Sub(l.now).Hours())
 		l.serveRequests(to)
 	}
 	l.now = to

@@ -13,11 +13,11 @@ import (
 type promiseWatch struct {
 	people map[string]*person
 	told   map[string][]model.Event // by run or volume: the events that tell its owner of a stop or a loss
-	spent  float64                  // USD of the paid workspace on this day
+	spent  map[model.Day]float64    // by the paid workspace, in USD
 }
 
 func newPromiseWatch() promiseWatch {
-	return promiseWatch{people: map[string]*person{}, told: map[string][]model.Event{}}
+	return promiseWatch{people: map[string]*person{}, told: map[string][]model.Event{}, spent: map[model.Day]float64{}}
 }
 
 // readEvents gets the events of each log entry.
@@ -110,19 +110,24 @@ func (l *lab) checkQuickStop(c *container) {
 	}
 }
 
-// countMoney adds the price of the running processes of the paid workspace, and checks its budget at the end of a day.
-func (l *lab) countMoney(hours float64) {
-	if l.now.Truncate(day).Equal(l.now) {
-		if l.promises.spent > float64(paidWorkspace.dailyBudget)+0.01 {
-			l.violate("a budget is overrun", nil, "the processes of the past day have cost $%.2f of $%d", l.promises.spent, paidWorkspace.dailyBudget)
-		}
-		l.promises.spent = 0
-	}
+// countMoney adds the cost of the paid workspace's processes for the next stretch of time, which never spans midnight.
+func (l *lab) countMoney(elapsed time.Duration) {
 	for c := range l.containers() {
 		isBroken := func(d model.DeviceAllocation) bool { return l.host(c.run.Node).brokenGPUs[d.UUID] } // such time is free
 		if j := c.task.job; j.owner.workspace == paidWorkspace && !c.startedAt.IsZero() && !slices.ContainsFunc(c.run.Devices, isBroken) {
-			l.promises.spent += gpuPrice * float64(j.gpus) * hours
+			rate, prepaid := gpuPrice*float64(j.gpus), min(max(c.prepaid-c.age(l.now), 0), elapsed)
+			l.spend(c.run.Times.Assigned, rate*prepaid.Hours())
+			l.spend(l.now, rate*(elapsed-prepaid).Hours())
 		}
+	}
+}
+
+// spend adds usd to the day of at, and checks that day's budget.
+func (l *lab) spend(at time.Time, usd float64) {
+	date, limit := model.DayOf(at), float64(paidWorkspace.dailyBudget)+0.01
+	before := l.promises.spent[date]
+	if l.promises.spent[date] += usd; before <= limit && before+usd > limit {
+		l.violate("a budget is overrun", nil, "processes have cost $%.2f of the $%d for %s", before+usd, paidWorkspace.dailyBudget, date)
 	}
 }
 
