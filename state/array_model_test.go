@@ -72,7 +72,7 @@ func arraysHold(before, after View, _ Command) error {
 			return fmt.Errorf("I30: member %s has no array", i.ID)
 		case i.Array != "" && (after.Run(gangOf(after, i).Run).Phase.IsTerminal() || after.Run(i.Run).Array != i.Array):
 			return fmt.Errorf("I30: member %s is stored with the run %+v", i.ID, after.Run(i.Run))
-		case i.Array != "" && array.Desired != model.DesiredRunning && i.Desired == model.DesiredRunning:
+		case i.Array != "" && array.Desired != model.DesiredRunning && shouldRun(after, i):
 			return fmt.Errorf("I30: array %s is wanted %s, and its member %s should run", array.ID, array.Desired, i.ID)
 		case i.JobArray != nil && i.Desired != model.DesiredDeleted:
 			if err := arrayHolds(before, after, i); err != nil {
@@ -86,6 +86,12 @@ func arraysHold(before, after View, _ Command) error {
 		}
 	}
 	return nil
+}
+
+// shouldRun reports whether a task or one of its ranks is meant to run, now or later. Stopping one rank stops the whole
+// gang, so the gang's desired state counts for all of its ranks.
+func shouldRun(v View, i *model.Instance) bool {
+	return gangOf(v, i).Desired == model.DesiredRunning || v.Run(i.Run).Desired == model.RunDesiredRunning
 }
 
 func arrayHolds(before, after View, i *model.Instance) error {

@@ -246,3 +246,21 @@ func TestArrayCostsLittle(t *testing.T) {
 		t.Error("the members need too much space")
 	}
 }
+
+// The kill switch only stops the ranks that are still active, which is enough to stop the task for good.
+func TestStoppedArrayDoesNotRestartAFinishedRank(t *testing.T) {
+	w := arrayWorld{newWorld(t)}
+	w.play("init\nreport n1 facts ready gpus=GPU-0")
+	w.want("gang s kind=job members=2 array=0-1%1 restart=on-failure", "] ok")
+	ranks := w.store.View().Gang("s_0")
+	w.want(fmt.Sprintf("place %s@n1 %s@n1", ranks[0].ID, ranks[1].ID), "run.assigned")
+	w.want(fmt.Sprintf("report n1 run=%s:running run=%s:running", ranks[0].ID, ranks[1].ID), "run.running")
+	w.want(fmt.Sprintf("report n1 run=%s:succeeded exit=0", ranks[0].ID))
+	w.want("kill-switch on", "run.stop_requested")
+	w.want("kill-switch off", "] ok")
+	w.want("stop s", "] ok")
+	w.want(fmt.Sprintf("report n1 run=%s:failed exit=1", ranks[1].ID), "array.ended")
+	for run := range w.store.View().PendingRuns() {
+		t.Errorf("run %s of %s is queued", run.ID, run.Instance)
+	}
+}
