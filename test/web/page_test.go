@@ -48,9 +48,18 @@ func TestFromCreateToStop(t *testing.T) {
 	p.do("the dialog", choose("Edit"))
 	replace("name", "larger")
 	replace("memory", "0.25")
+	p.do("an unrelated change just before the save", browser.Script(`{
+		const send = window.fetch;
+		window.fetch = async (...args) => {
+			const request = new Request(...args), headers = new Headers(request.headers);
+			headers.delete("If-Match");
+			if (request.method === "PATCH") await send(request.url, { method: "PATCH", headers, body: '{"description": "from another tab"}' });
+			return send(request);
+		};
+	}`))
 	p.do("the change", browser.SeeText("--name larger --memory 0.25GiB"), browser.ClickText("Save"), browser.WaitFor(`!document.querySelector("dialog[open]")`))
-	if inst := d.WaitFor("larger", "stopped"); inst.Resources.MemoryMiB != 256 {
-		t.Errorf("changed to %+v", inst.Resources)
+	if inst := d.WaitFor("larger", "stopped"); inst.Resources.MemoryMiB != 256 || inst.Description != "from another tab" {
+		t.Errorf("changed to %+v with description %q", inst.Resources, inst.Description)
 	}
 }
 

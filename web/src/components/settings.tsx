@@ -11,12 +11,12 @@ import { Command } from "./copy";
 import { toast } from "./toasts";
 
 /**
- * Changes an instance, unless the instance has changed since the page has read it. Returns the server's notice about
- * parts of the change that have no effect now, or an empty text.
+ * Changes the given fields of an instance, and returns the server's notice about any that have no immediate effect.
+ * With ifIndex, the request fails if the instance has changed in any way, even just its status.
  */
-export async function update({ id, workspace, modify_index }: Instance, body: components["schemas"]["UpdateInstanceRequest"]) {
+export async function update({ id, workspace }: Instance, body: components["schemas"]["UpdateInstanceRequest"], ifIndex?: number) {
   const request = api.PATCH("/berth/v1/instances/{id}", {
-    params: { path: { id }, query: { workspace }, header: { "If-Match": `"${modify_index}"` } },
+    params: { path: { id }, query: { workspace }, header: ifIndex ? { "If-Match": `"${ifIndex}"` } : undefined },
     body,
   });
   await bodyOf(request);

@@ -4,7 +4,6 @@ import { api, ApiError, bodyOf } from "../../api";
 import { Action, Dialog, Field } from "../../components/controls";
 import { update } from "../../components/settings";
 import { toast } from "../../components/toasts";
-import { readInstance } from "../../data";
 import { money, span, when } from "../../format";
 import { now } from "../../live";
 import type { Instance } from "../../model";
@@ -45,7 +44,7 @@ export function Keep({ instance, details: { run, end }, onChange, onClose }: Kee
   const hasChange = !!(change.max_duration_seconds || change.to_be_deleted_at);
   const keep = async () => {
     const { max_duration_seconds } = change;
-    let notice = max_duration_seconds ? await update((await readInstance(instance.id)) ?? instance, { max_duration_seconds }) : "";
+    let notice = max_duration_seconds ? await update(instance, { max_duration_seconds }) : "";
     if (isIdleAllowed || change.to_be_deleted_at) {
       const request = api.POST("/berth/v1/instances/{id}/keep", {
         params: { path: { id: instance.id } },

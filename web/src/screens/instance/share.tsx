@@ -63,7 +63,7 @@ export function Share({ instance, details, onChange, onClose }: ShareProps) {
 function ResultsAccess({ job, onChange }: { job: Instance; onChange: () => Promise<void> }) {
   const isShared = job.results_access === "members";
   const toggle = async () => {
-    await update((await readInstance(job.id)) ?? job, { results_access: isShared ? "owner" : "members" });
+    await update(job, { results_access: isShared ? "owner" : "members" });
     await onChange();
   };
   return (
@@ -94,7 +94,7 @@ function Visitors({ instance, details, others, onChange }: Required<Omit<SharePr
   // The list is read again, so that a change in another window isn't undone.
   const change = (edit: (visitors: string[]) => Parameters<typeof update>[1]) => async () => {
     const present = (await readInstance(instance.id)) ?? instance;
-    await update(present, edit(present.web_users ?? []));
+    await update(present, edit(present.web_users ?? []), present.modify_index);
     chosen.value = "";
     await onChange();
   };
