@@ -1,6 +1,7 @@
 package volume
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -8,6 +9,7 @@ import (
 	"os/exec"
 	"path/filepath"
 	goruntime "runtime"
+	"slices"
 	"strconv"
 	"syscall"
 	"time"
@@ -43,7 +45,9 @@ func (t tool) run(ctx context.Context, image *os.File) (err error) {
 		return err
 	}
 	var output toolOutput
-	command := exec.CommandContext(ctx, path, append(t.options, toolImage)...)
+	// The shell waits for a line of input, so the tool can't fork or exit before runWatched has found its namespace.
+	shell := []string{"-c", `read -r line || exit 125; exec "$0" "$@"`, path} // e2fsck uses 1 and 2 for success
+	command := exec.CommandContext(ctx, "/bin/sh", slices.Concat(shell, t.options, []string{toolImage})...)
 	command.Stdout, command.Stderr, command.WaitDelay = &output, &output, time.Second
 	command.Dir, command.Env, command.ExtraFiles = "/", []string{"LC_ALL=C"}, []*os.File{image, t.input}
 	command.SysProcAttr = &syscall.SysProcAttr{
@@ -51,17 +55,31 @@ func (t tool) run(ctx context.Context, image *os.File) (err error) {
 		Cloneflags: syscall.CLONE_NEWNET, Setsid: true,
 		Pdeathsig: syscall.SIGKILL, // the next daemon must be the only writer of the image
 	}
+	err = runWatched(command)
+	return t.explain(err, output)
+}
+
+// runWatched starts a command that's waiting for a line of input, opens its network namespace, and only then sends the
+// line. When the command exits, it kills whatever is left in the namespace.
+func runWatched(command *exec.Cmd) error {
+	stdin, err := command.StdinPipe()
+	if err != nil {
+		return err
+	}
 	goruntime.LockOSThread() // the end of this thread would send Pdeathsig
 	defer goruntime.UnlockOSThread()
-	if err = command.Start(); err == nil {
-		// The process has inherited the daemon's protection from the OOM killer. It may have ended already.
-		_ = os.WriteFile(fmt.Sprintf("/proc/%d/oom_score_adj", command.Process.Pid), []byte("1000"), 0)
-		if network, openErr := os.Open(fmt.Sprintf("/proc/%d/ns/net", command.Process.Pid)); openErr == nil {
-			defer killAllIn(network)
-		}
-		err = command.Wait()
+	if err := command.Start(); err != nil {
+		return err
 	}
-	return t.explain(err, output)
+	process := fmt.Sprintf("/proc/%d", command.Process.Pid)
+	_ = os.WriteFile(process+"/oom_score_adj", []byte("1000"), 0) // it inherited the daemon's protection from the OOM killer
+	network, err := os.Open(process + "/ns/net")
+	if err == nil {
+		defer killAllIn(network)
+		_, err = stdin.Write([]byte("\n"))
+	}
+	_ = stdin.Close() // without the line, the shell exits instead of running the tool
+	return cmp.Or(err, command.Wait())
 }
 
 // killAllIn kills the processes in a tool's network namespace, and closes it. A PID namespace would do that by itself, but

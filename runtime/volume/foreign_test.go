@@ -136,14 +136,18 @@ func TestNameThatExistsTwiceIsRefused(t *testing.T) {
 // plantTool replaces a program, as a disk could that exploits one of its bugs. The program reports what it can reach,
 // leaves a process behind, and fails.
 func plantTool(t *testing.T, name, victim string) (dir string) {
+	t.Setenv("SECRET", "of berthd")
+	return plantScript(t, name, "echo ids $(id -u) $(id -G), secret $SECRET, $(grep CapEff /proc/self/status), other disk $(head -c1 "+victim+" 2>&- | wc -c),\n"+
+		"readlink /proc/self/ns/net; setsid sh -c 'sleep 20; :' $0 >&- 2>&- & seq 100000; exit 4")
+}
+
+// plantScript puts a shell script first on the PATH, and returns its directory.
+func plantScript(t *testing.T, name, script string) (dir string) {
 	dir, err := os.MkdirTemp("/tmp", "tools")
 	must(t, err)
 	t.Cleanup(func() { _ = os.RemoveAll(dir) })
-	script := "#!/bin/sh\necho ids $(id -u) $(id -G), secret $SECRET, $(grep CapEff /proc/self/status), other disk $(head -c1 " + victim + " 2>&- | wc -c),\n" +
-		"readlink /proc/self/ns/net; setsid sh -c 'sleep 20; :' $0 >&- 2>&- & seq 100000; exit 4"
-	must(t, os.WriteFile(dir+"/"+name, []byte(script), 0), os.Chmod(dir+"/"+name, 0o755), os.Chmod(dir, 0o755))
+	must(t, os.WriteFile(dir+"/"+name, []byte("#!/bin/sh\n"+script), 0), os.Chmod(dir+"/"+name, 0o755), os.Chmod(dir, 0o755))
 	t.Setenv("PATH", dir+":"+os.Getenv("PATH"))
-	t.Setenv("SECRET", "of berthd")
 	return dir
 }
 
@@ -168,13 +172,30 @@ func TestToolsAreConfined(t *testing.T) {
 			if network, _ := os.Readlink("/proc/self/ns/net"); len(report) > 4096 || strings.Contains(report, network) {
 				t.Errorf("the tool has the network of the host, or an unlimited output: %.200s", report)
 			}
-			processes, _ := filepath.Glob("/proc/[0-9]*/cmdline")
-			for _, file := range processes {
-				if line, _ := os.ReadFile(file); bytes.Contains(line, []byte(dir)) {
-					t.Errorf("the tool has left a process: %q", line)
-				}
-			}
+			wantNoProcessFrom(t, dir)
 		})
+	}
+}
+
+// A tool that forks and exits immediately can be gone before berthd is scheduled again.
+func TestQuickToolLeavesNoProcess(t *testing.T) {
+	f := newFixture(t)
+	dir := plantScript(t, "mkfs.ext4", "(sleep 20; :) >&- 2>&- & exit 4")
+	for range 100 {
+		if err := f.tryMount("new"); !strings.Contains(fmt.Sprint(err), "exit status 4") {
+			t.Fatalf("got %v, want the planted tool's exit status", err)
+		}
+	}
+	wantNoProcessFrom(t, dir)
+}
+
+func wantNoProcessFrom(t *testing.T, dir string) {
+	t.Helper()
+	processes, _ := filepath.Glob("/proc/[0-9]*/cmdline")
+	for _, file := range processes {
+		if line, _ := os.ReadFile(file); bytes.Contains(line, []byte(dir)) {
+			t.Errorf("the tool left a process running: %q", line)
+		}
 	}
 }
 
