@@ -75,10 +75,11 @@ func TestNothingStartsBeforeItsLeaseIsGranted(t *testing.T) {
 		if len(h.createdSpecs()) != 0 || len(h.leftovers()) != 2 {
 			t.Errorf("made %d containers, prepared %v", len(h.createdSpecs()), h.leftovers())
 		}
-		c.grant("run-1", h.boottime().Milliseconds()-29_999) // gets SIGTERM in a moment
+		// A grant for an earlier boot. It takes one entry, because the agent may act on any state in between.
 		c.edit("run-1", func(r *clusterRun) {
 			lease := *r.Lease // the agent may read the stored one
-			lease.End.BootID = "boot-0"
+			lease.GrantNumber++
+			lease.End = model.BootTimestamp{BootID: "boot-0", BoottimeMS: h.boottime().Milliseconds() + 30_001}
 			r.Lease = &lease
 		})
 		advance(time.Second)
