@@ -191,9 +191,14 @@ func importAsMember(t *testing.T, d *daemon.Daemon, eve, bob *client.Client) {
 	if err := bob.RemoveImage(t.Context(), daemon.ImageName, "", ""); err == nil {
 		t.Error("bob removes the image of the cluster")
 	}
-	if err := eve.RemoveImage(t.Context(), daemon.ImageName, "", ""); err != nil {
-		t.Errorf("eve removes her image: %v", err)
-	}
+	// A run's end is reported before its container is deleted, so the image can still be in use.
+	d.Eventually("eve removes her image", func(ctx context.Context) error {
+		err := eve.RemoveImage(ctx, daemon.ImageName, "", "")
+		if err != nil && model.CodeOf(err) != model.CodeConflict {
+			t.Fatalf("eve removes her image: %v", err)
+		}
+		return err
+	})
 }
 
 // liar is the agent of a worker that claims to have imported other images.
