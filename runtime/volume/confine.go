@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"math/rand/v2"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -15,8 +16,12 @@ import (
 	"time"
 )
 
-// confinedID is the user and the group of the tools. Distributions reserve this id, whereas other services may run as nobody.
-const confinedID = 65533
+// newToolID returns a random UID and GID for one run of a tool, because processes with the same UID can open each other's
+// images through /proc. The IDs are in the last, incomplete block of 65,536, far above those of accounts and containers.
+func newToolID() uint32 {
+	const first, count = 1<<32 - 1<<16, 65_000
+	return first + rand.Uint32N(count) // #nosec G404 -- math/rand/v2 is seeded by the OS, and the ID isn't a secret
+}
 
 // The paths at which a tool finds the image and its other file.
 const (
@@ -33,15 +38,16 @@ type tool struct {
 }
 
 // run runs the tool on an image, and is the only way in which this package starts a program. A hostile image may take the
-// tool over, so the tool has no privileges and no network, and the processes that it leaves are killed.
+// tool over, so the tool has its own UID, no privileges and no network, and any processes it leaves are killed.
 func (t tool) run(ctx context.Context, image *os.File) (err error) {
 	path, err := findTool(t.name)
 	if err != nil {
 		return err
 	}
+	id := newToolID()
 	defer func() { err = errors.Join(err, image.Chmod(0o600), image.Chown(0, 0)) }()
 	// The group can't enter the directory of the images, so only a process with the descriptor can open the image.
-	if err := errors.Join(image.Chown(0, confinedID), image.Chmod(0o660)); err != nil {
+	if err := errors.Join(image.Chown(0, int(id)), image.Chmod(0o660)); err != nil {
 		return err
 	}
 	var output toolOutput
@@ -51,7 +57,7 @@ func (t tool) run(ctx context.Context, image *os.File) (err error) {
 	command.Stdout, command.Stderr, command.WaitDelay = &output, &output, time.Second
 	command.Dir, command.Env, command.ExtraFiles = "/", []string{"LC_ALL=C"}, []*os.File{image, t.input}
 	command.SysProcAttr = &syscall.SysProcAttr{
-		Credential: &syscall.Credential{Uid: confinedID, Gid: confinedID},
+		Credential: &syscall.Credential{Uid: id, Gid: id},
 		Cloneflags: syscall.CLONE_NEWNET, Setsid: true,
 		Pdeathsig: syscall.SIGKILL, // the next daemon must be the only writer of the image
 	}

@@ -9,8 +9,10 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"regexp"
 	goruntime "runtime"
 	"slices"
+	"strconv"
 	"strings"
 	"testing"
 
@@ -166,7 +168,7 @@ func TestToolsAreConfined(t *testing.T) {
 			forge("")
 			dir := plantTool(t, name, f.image("vol"))
 			report := fmt.Sprint(use(f))
-			if want := "ids 65533 65533, secret , CapEff: 0000000000000000, other disk 0, net:"; !strings.Contains(report, want) {
+			if want := `ids 42949\d{5} 42949\d{5}, secret , CapEff: 0{16}, other disk 0, net:`; !regexp.MustCompile(want).MatchString(report) {
 				t.Errorf("got %.300s, want %q", report, want)
 			}
 			if network, _ := os.Readlink("/proc/self/ns/net"); len(report) > 4096 || strings.Contains(report, network) {
@@ -174,6 +176,25 @@ func TestToolsAreConfined(t *testing.T) {
 			}
 			wantNoProcessFrom(t, dir)
 		})
+	}
+}
+
+// Processes with the same UID can open each other's files through /proc.
+func TestToolCannotOpenAnotherToolsImage(t *testing.T) {
+	victim, attacker := newFixture(t), newFixture(t)
+	pidPipe := plantScript(t, "mkfs.ext4", `echo $$ >"${0%/*}/pid"; exec sleep 600`) + "/pid"
+	must(t, unix.Mkfifo(pidPipe, 0), os.Chmod(pidPipe, 0o666))
+	done := make(chan error)
+	go func() { done <- victim.tryMount("new") }()
+	line, err := os.ReadFile(pidPipe)
+	must(t, err)
+	pid, err := strconv.Atoi(strings.TrimSpace(string(line)))
+	must(t, err)
+	defer func() { _ = unix.Kill(pid, unix.SIGKILL); <-done }()
+
+	plantScript(t, "mkfs.ext4", fmt.Sprintf("echo own $(head -c1 /proc/$$/fd/3 | wc -c), other $(head -c1 /proc/%d/fd/3 2>&- | wc -c); exit 4", pid))
+	if report, want := fmt.Sprint(attacker.tryMount("new")), "own 1, other 0"; !strings.Contains(report, want) {
+		t.Errorf("got %s, want %q", report, want)
 	}
 }
 
