@@ -9,6 +9,7 @@ import (
 
 	"berth/gpu"
 	"berth/internal/message"
+	"berth/test/support/tier"
 )
 
 // fill sets all texts below v to the same text, all numbers to 1, and gives all lists the same
@@ -137,6 +138,7 @@ func TestNumbersAreMovedIntoTheirRange(t *testing.T) {
 // An honest node sends no report that the cluster refuses, and the copy leaves the original
 // unchanged.
 func TestWithinLimits(t *testing.T) {
+	tier.Gate(t)
 	long := strings.Repeat("ü", 700)
 	r := filledReport(long, 2100)
 	r.Runs, r.Released, r.Health, r.Volumes, r.Expired, r.ProgramErrors = r.Runs[:30],

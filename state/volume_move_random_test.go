@@ -8,6 +8,7 @@ import (
 	"testing"
 
 	"berth/model"
+	"berth/test/support/tier"
 )
 
 // transfersHold checks I54 and I55: no node may delete or change the file that a volume needs, and no needed backup is
@@ -38,6 +39,7 @@ func transfersHold(before, v View, _ Command) error {
 // TestRandomTransfers mixes moves, backups and restores with everything that can disturb them, and checks all invariants
 // after each entry. TestModel has too many other commands to get there often.
 func TestRandomTransfers(t *testing.T) {
+	tier.Gate(t)
 	seeds := uint64(40)
 	if testing.Short() {
 		seeds = 6

@@ -12,6 +12,7 @@ import (
 	"berth/agent/locks"
 	"berth/model"
 	"berth/runtime/runtimetest"
+	"berth/test/support/tier"
 )
 
 var hosts = [2]netip.Addr{netip.MustParseAddr("10.0.0.1"), netip.MustParseAddr("10.0.0.2")}
@@ -71,6 +72,7 @@ func (e testEnd) hasNetwork() bool {
 }
 
 func TestOpenPath(t *testing.T) {
+	tier.Gate(t)
 	a, b := newEnds(t)
 	a.do(model.PathStepOpen)
 	if got := b.do(model.PathStepOpen); got.GangPort != 7182 || got.PacketBytes == 0 || got.Interface.Address != "10.0.0.2" || !b.hasNetwork() {

@@ -13,6 +13,7 @@ import (
 
 	"berth/model/jobmetrics"
 	"berth/runtime/metricsfile"
+	"berth/test/support/tier"
 )
 
 func newStore(t *testing.T) (s *Store, dir string, get func() jobmetrics.Summary) {
@@ -25,6 +26,7 @@ func newStore(t *testing.T) (s *Store, dir string, get func() jobmetrics.Summary
 
 // TestHostileFiles checks that a job can't read files of the host through its metrics, or block the agent.
 func TestHostileFiles(t *testing.T) {
+	tier.Gate(t)
 	secret := filepath.Join(t.TempDir(), "secret.json")
 	if err := os.WriteFile(secret, []byte(`{"password": "okapi"}`), 0o600); err != nil {
 		t.Fatal(err)

@@ -18,6 +18,7 @@ import (
 	"berth/api/dialects"
 	"berth/model"
 	"berth/state"
+	"berth/test/support/tier"
 )
 
 // tenants is a cluster with two workspaces. All names in the workspace "ours" contain the
@@ -236,6 +237,7 @@ func operationsOf(t *testing.T, r *rig, document string) (all []string) {
 // testdata/authority.txt. Read each difference in that file before you commit. The checks in
 // the code hold for any table.
 func TestAuthority(t *testing.T) {
+	tier.Gate(t)
 	w := newTenants(t)
 	const file = "testdata/authority.txt"
 	var table strings.Builder

@@ -12,6 +12,7 @@ import (
 	"github.com/google/go-cmp/cmp"
 
 	"berth/model/jobmetrics"
+	"berth/test/support/tier"
 )
 
 // describe returns the metrics as a text such as "loss=1 step[10:2 20:1]".
@@ -130,6 +131,7 @@ func TestLongFiles(t *testing.T) {
 
 // A spike is in the curve wherever it falls, and however short it is.
 func TestCurvesKeepSpikes(t *testing.T) {
+	tier.Gate(t)
 	const steps = 20_000
 	for _, at := range []int{1, 777, 4095, 12_345, steps - 2} {
 		for spike, want := range map[string]string{"9": ":9", "-9": ":-9", "NaN": ":null"} {

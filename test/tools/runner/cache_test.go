@@ -58,6 +58,7 @@ func use() {
 }`
 
 func TestCacheNoticesEachInput(t *testing.T) {
+	tier.Gate(t)
 	tr := newTrial(t, "x", "func TestUse(*testing.T) { use() }")
 	files := []struct {
 		name, text string // no text: the file doesn't exist at first
@@ -119,6 +120,7 @@ func TestCacheNoticesEachInput(t *testing.T) {
 }
 
 func TestCacheAssumesThatScriptsReadEverything(t *testing.T) {
+	tier.Gate(t)
 	tr := newTrial(t, "x", "func TestUse(*testing.T) { use() }")
 	tr.write("x/use_test.go", `package x; import "os/exec"; func use() { exec.Command("sh", "notes.sh").Run() }`)
 	tr.write("x/notes.sh", "cd .. && cat CHANGELOG.md")
