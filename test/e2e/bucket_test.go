@@ -7,6 +7,7 @@ import (
 	"os/exec"
 	"path/filepath"
 	"regexp"
+	"strconv"
 	"strings"
 	"syscall"
 	"testing"
@@ -107,8 +108,24 @@ func (d *daemon) workInLab(bucket, keyFile string) *person {
 		}
 		return nil
 	})
-	time.Sleep(45 * time.Second) // the documented delay of a snapshot, on a busy machine
+	d.awaitStoredSnapshot()
 	return anna
+}
+
+// awaitStoredSnapshot waits until the bucket has the current state. The delay grows with the machine's load.
+func (d *daemon) awaitStoredSnapshot() {
+	current := d.State().Index()
+	d.Run("workspace", "create", "marker") // not every log entry makes a snapshot due, but this one does
+	stored := regexp.MustCompile(`msg="snapshot stored" .* index=(\d+)`)
+	d.Eventually("the bucket has the current state", func(context.Context) error {
+		for _, match := range stored.FindAllStringSubmatch(d.Log(), -1) {
+			if index, _ := strconv.ParseUint(match[1], 10, 64); index >= current {
+				return nil
+			}
+		}
+		time.Sleep(time.Second)
+		return fmt.Errorf("no snapshot has reached index %d", current)
+	})
 }
 
 // inLab runs a command in the project lab, and returns its output.
