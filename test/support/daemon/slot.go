@@ -9,6 +9,8 @@ import (
 	"testing"
 
 	"golang.org/x/sys/unix"
+
+	"berth/runtime/containerd/cgroup"
 )
 
 // slot is a number that no other test daemon on this host has at the same time. The names, the subnet and the published
@@ -38,15 +40,18 @@ func claimSlot(t *testing.T) slot {
 			t.Fatal(err)
 		}
 		t.Cleanup(func() { file.Close() })
-		if unix.Flock(int(file.Fd()), unix.LOCK_EX|unix.LOCK_NB) != nil {
-			continue
-		}
-		if _, err := os.Stat("/sys/class/net/" + s.bridge()); errors.Is(err, os.ErrNotExist) { // a killed test may have left the bridge
+		if unix.Flock(int(file.Fd()), unix.LOCK_EX|unix.LOCK_NB) == nil && s.isClean() {
 			return s
 		}
 	}
-	t.Fatalf("%d test daemons run on this host, or killed tests have left their bridges", slots)
+	t.Fatalf("all %d slots are in use or have bridges or cgroups left by killed tests", slots)
 	return 0
+}
+
+// isClean reports whether the slot has no leftovers from a killed test, which the next test would be blamed for.
+func (s slot) isClean() bool {
+	_, err := os.Stat("/sys/class/net/" + s.bridge())
+	return errors.Is(err, os.ErrNotExist) && len(cgroup.Host().Dirs(CgroupParent()+"/"+s.name())) == 0
 }
 
 func (s slot) name() string   { return fmt.Sprintf("test%d", s) }
