@@ -15,6 +15,25 @@ import (
 // reload waits for the new page, so that later steps can't act on the old one.
 var reload = chromedp.Steps(browser.Script(`window.isOld = true; location.reload()`), browser.WaitFor(`!window.isOld && !!document.querySelector("main h1")`))
 
+// The ignore files of a repository also apply when the job's code is one of its subdirectories.
+func TestJobFromASubdirectory(t *testing.T) {
+	t.Parallel()
+	d := daemon.New(t)
+	d.Up()
+	d.Prepare()
+	d.Run("up", "nb", "--image", daemon.ImageName, "--memory", "128MiB", "--storage", "16MiB", "--stop-grace", "1s")
+	d.Execute("nb", `cd /workspace && echo '*.py' >.gitignore && mkdir -p repo/.git repo/src/conf repo/scratch && cd repo &&
+		printf 'secrets.yaml\n/src/conf/prod.json\nscratch/\n' >.gitignore &&
+		touch src/train.py src/secrets.yaml src/conf/prod.json src/conf/base.json scratch/try.py`)
+	p := newPage(t, d)
+	p.signIn(d.Client, "instances/nb?tab=files&path=/workspace/repo/scratch")
+	p.do("a directory that git ignores", browser.ClickText("Run as job"), browser.See(`input[name="include try.py"]`))
+	d.StopInstance("nb")
+	p.do("a job from the stopped instance", setValue(`input[name="code-path"]`, "/workspace/repo/src"), browser.See(`input[name="include train.py"]`),
+		browser.Fill(`input[name="name"]`, "train"), smallSizes, setValue(`textarea[name="command"]`, `echo got $(find . -type f | sort) end`),
+		browser.ClickText("Submit job"), browser.SeeText("got ./conf/base.json ./train.py end"))
+}
+
 // A job gets exactly the files that the form shows, and an upload never overwrites a file without asking.
 func TestJobGetsWhatTheFormShows(t *testing.T) {
 	t.Parallel()

@@ -62,3 +62,21 @@ func TestCosts(t *testing.T) {
 		browser.ClickText("Stop"), browser.SeeText("No active runs"))
 	d.WaitFor("nb", "stopped")
 }
+
+// Every screen that forecasts costs shows that a spending limit will stop a sweep.
+func TestSpendingLimitIsForecast(t *testing.T) {
+	t.Parallel()
+	d := daemon.New(t)
+	d.Up()
+	d.Prepare()
+	d.Run("admin", "price", "set", "gpu", "*", "10")
+	d.Run("workspace", "set", "default", "--spending-limit", "50")
+	d.Run("run", "-d", "grid", "--sweep", "s=1,2", "--gpus", "1", "--image", daemon.ImageName,
+		"--cpus", "0.25", "--memory", "128MiB", "--storage", "16MiB", "--stop-grace", "1s", "--", "sleep", "{s}00000")
+	p := newPage(t, d)
+	p.signIn(d.Client, "jobs/grid")
+	p.do("the sweep", browser.SeeText("runs out around"))
+	p.do("the home screen", browser.Open(p.address("")), browser.SeeText("budget runs out around"))
+	p.do("the form", browser.Open(p.address("create?kind=job")), setValue(`input[name="image"]`, daemon.ImageName), smallSizes,
+		setValue(`textarea[name="command"]`, "sleep {s}"), setValue(`textarea[name="sweep"]`, "s = 1..3"), browser.SeeText("sooner if jobs run in parallel"))
+}

@@ -3,6 +3,7 @@ package web
 import (
 	"os"
 	"path/filepath"
+	"strings"
 	"testing"
 
 	"github.com/chromedp/chromedp"
@@ -74,6 +75,49 @@ func TestFiles(t *testing.T) {
 		if (link && !window.content) fetch(link.href).then((answer) => answer.text()).then((text) => (window.content = text));
 		return window.content === "42 berths";
 	})()`))
+}
+
+// An upload asks before the page is closed, and reports its failure on whichever screen the user has gone to.
+func TestFailedUploadIsReported(t *testing.T) {
+	t.Parallel()
+	d := daemon.New(t)
+	d.Up()
+	d.Prepare()
+	d.Run("up", "nb", "--image", daemon.ImageName, "--memory", "128MiB", "--storage", "16MiB")
+	p := newPage(t, d)
+	dir := p.writeFiles("laptop", map[string]string{"big.bin": strings.Repeat("x", 17<<20)})
+	const mayLeave = `dispatchEvent(new Event("beforeunload", { cancelable: true }))`
+	p.signIn(d.Client, "instances/nb?tab=files&path=/workspace")
+	p.do("an upload that waits", browser.Script(`{
+		const send = XMLHttpRequest.prototype.send;
+		XMLHttpRequest.prototype.send = function (body) { window.resume = () => send.call(this, body) };
+	}`), browser.See(`input[aria-label="Upload files"] + *`), chromedp.SetUploadFiles(`input[aria-label="Upload files"]`, []string{filepath.Join(dir, "big.bin")}),
+		browser.SeeText("Uploading big.bin"), browser.WaitFor("!"+mayLeave))
+	p.do("its failure", browser.ClickText("Jobs"), browser.WaitFor(`!document.querySelector("progress")`), browser.Script(`resume()`),
+		browser.SeeText("Couldn't upload big.bin"), browser.SeeText("The volume is full"), browser.WaitFor(mayLeave))
+}
+
+// An instance shows its secrets, and one whose secret was deleted can start again without it.
+func TestRemoveASecret(t *testing.T) {
+	t.Parallel()
+	d := daemon.New(t)
+	d.Up()
+	d.Prepare()
+	for _, name := range []string{"HF_TOKEN", "WANDB_API_KEY"} {
+		d.RunWithInput("value-of-"+name, "secret", "set", name)
+	}
+	d.Run("up", "nb", "--image", daemon.ImageName, "--memory", "128MiB", "--storage", "16MiB", "--stop-grace", "1s",
+		"--secret", "HF_TOKEN", "--secret", "WANDB_API_KEY")
+	d.StopInstance("nb")
+	d.Run("secret", "rm", "WANDB_API_KEY")
+	p := newPage(t, d)
+	p.signIn(d.Client, "instances/nb")
+	p.do("the removal", browser.SeeText("HF_TOKEN, WANDB_API_KEY"), choose("Edit"), setValue(`select[name="removed-secret"]`, "WANDB_API_KEY"),
+		browser.ClickText("Save"), browser.WaitFor(`!document.querySelector("dialog[open]")`), browser.ClickText("Start"), browser.SeeText("Running"))
+	d.WaitFor("nb", "running")
+	if got := strings.TrimSpace(d.Execute("nb", `echo "$HF_TOKEN,$WANDB_API_KEY"`)); got != "value-of-HF_TOKEN," {
+		t.Errorf("the secrets are %q", got)
+	}
 }
 
 // Other members of the workspace see how the instance is doing, and nothing that the server would refuse.

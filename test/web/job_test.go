@@ -99,6 +99,7 @@ func (p *page) checkAgain(mary *client.Client, rules string) {
 			browser.ClickText("Start"), browser.WaitFor(`document.querySelector(".metric-curves strong")?.innerText === "`+lr+`.100"`),
 			browser.SeeText("finished successfully"))
 	}
+	p.do("no Start, which would overwrite the results", browser.WaitFor(`![...document.querySelectorAll("button")].some((e) => e.innerText === "Start")`))
 }
 
 // The receiver of a job downloads its results before the job has run again.

@@ -6,6 +6,8 @@ import (
 	"testing"
 
 	"berth/api/client"
+	"github.com/chromedp/chromedp"
+
 	"berth/model"
 	"berth/test/support/browser"
 	"berth/test/support/daemon"
@@ -110,6 +112,32 @@ func TestSessionEnds(t *testing.T) {
 	p.do("a wrong key", browser.Fill(`input[name="key"]`, "berth_wrong"), browser.ClickText("Sign in"), browser.See(`.field em`))
 	p.do("the new key", browser.Script(`document.querySelector('input[name="key"]').select()`), browser.Type(second.Secret), browser.ClickText("Sign in"),
 		browser.See("header.top"), browser.WaitFor(`location.pathname === "/ui/jobs"`))
+}
+
+// On a shared computer, a form with a token in it never reaches the next user.
+func TestDraftStaysWithItsUser(t *testing.T) {
+	t.Parallel()
+	d := daemon.New(t)
+	d.Up()
+	d.Prepare()
+	anna, bob := d.As("anna", model.RoleMember), d.As("bob", model.RoleMember)
+	const isStored = `JSON.stringify(sessionStorage).includes("sk-private")`
+	typeToken := chromedp.Steps(setValue(`textarea[name="command"]`, "train --token sk-private"), browser.WaitFor(isStored))
+	p := newPage(t, d)
+	p.signIn(anna, "create?kind=job")
+	p.do("the draft", typeToken, reload, browser.SeeText("sk-private"), browser.ClickText("Jobs"))
+	p.do("the session ends unnoticed", browser.Script(`fetch("/ui/session", { method: "DELETE" }).then(() => (window.hasEnded = true))`),
+		browser.WaitFor(`window.hasEnded === true`))
+	p.signIn(bob, "create?kind=job")
+	p.do("the next user", browser.WaitFor(`document.querySelector('textarea[name="command"]')?.value === "" && !`+isStored))
+
+	p.do("a sign-out in another tab", typeToken, browser.Script(`void (window.other = open("/ui/jobs"))`),
+		browser.WaitFor(`(() => {
+			const signOut = [...other.document.querySelectorAll("button")].find((e) => e.textContent === "Sign out");
+			(signOut ?? other.document.querySelector("button.self"))?.click();
+			return !!signOut;
+		})()`),
+		browser.WaitFor(`!`+isStored+` && !!document.querySelector('input[name="key"]')`))
 }
 
 // The form offers only images and volumes that berth will accept.

@@ -73,6 +73,8 @@ export async function readWholeJob(id: string): Promise<Instance | undefined> {
   return instance?.group ? readInstance(instance.group) : instance;
 }
 
+export const readRun = (id: string) => bodyOf(api.GET("/berth/v1/runs/{id}", { params: { path: { id } } })) as Promise<Run>;
+
 /** Reads all runs of an instance, the oldest first. */
 export const readRuns = (id: string) =>
   listAll<Run>((page) => api.GET("/berth/v1/instances/{id}/runs", { params: { path: { id }, query: page } }));

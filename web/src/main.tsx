@@ -1,7 +1,8 @@
 import { render } from "preact";
 import { App } from "./app";
-import { loadPastedCode, loadSession } from "./session";
+import { loadPastedCode, loadSession, protectTabStorage } from "./session";
 
+protectTabStorage();
 void loadSession();
 addEventListener("hashchange", loadPastedCode);
 const root = document.getElementById("app")!;

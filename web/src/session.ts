@@ -1,5 +1,5 @@
 // The user who is signed in. The cookie of the session is invisible to scripts.
-import { signal } from "@preact/signals";
+import { effect, signal } from "@preact/signals";
 import { withAdvice } from "./format";
 
 interface Session {
@@ -81,8 +81,28 @@ function continueToWebApp() {
 export async function signOut() {
   const response = await fetch(path, { method: "DELETE" }).catch(() => undefined);
   const problem = response?.ok ? undefined : "Sign-out didn't finish. On a shared computer, clear the browser's cookies.";
-  sessionStorage.clear(); // the next user must not find the forms of this user
   session.value = { ...signedOut, provider: session.value?.provider ?? "", problem };
+  new BroadcastChannel(signOuts).postMessage(null);
+}
+
+/** The channel that tells every tab, including this one, about a sign-out. */
+const signOuts = "sign-out";
+
+/**
+ * Keeps what a tab has stored, such as a form with a token in it, from reaching the next user. An expired session
+ * keeps it, so the same user can sign in again and continue.
+ */
+export function protectTabStorage() {
+  new BroadcastChannel(signOuts).onmessage = () => {
+    sessionStorage.clear();
+    sessionEnded("You signed out in another tab.");
+  };
+  effect(() => {
+    const user = session.value?.user;
+    if (!user || user === sessionStorage.getItem("user")) return;
+    sessionStorage.clear();
+    sessionStorage.setItem("user", user);
+  });
 }
 
 /**

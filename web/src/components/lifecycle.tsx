@@ -13,7 +13,7 @@ import { Command } from "./copy";
 import { Menu } from "./menu";
 import { deletionTime, filesAfterDeletion, Lifetime } from "./retention";
 import { Settings } from "./settings";
-import { isSleeping } from "./status";
+import { isSleeping, statusOf } from "./status";
 import { stopWithUndo } from "./stop";
 
 interface LifecycleProps {
@@ -42,7 +42,10 @@ export function Lifecycle({ instance, onChange, extra }: MoreActionsProps) {
 
 const isStarted = ({ desired, status }: Instance) => desired === "running" && (status === "RUNNING" || status === "PENDING");
 
-/** Stop happens at once, and can be undone. A sleeping service has both buttons: Stop keeps requests from waking it. */
+/**
+ * Stop happens at once, and can be undone. A sleeping service has both buttons: Stop keeps requests from waking it.
+ * A job that succeeded has no Start, which would overwrite its results. "Rerun…" submits a copy instead.
+ */
 function StartOrStop({ instance, onChange, isPrimary }: LifecycleProps & { isPrimary?: boolean }) {
   const counts = instance.job_array?.counts;
   const notSucceeded = counts ? counts.failed + counts.cancelled : 0;
@@ -50,7 +53,7 @@ function StartOrStop({ instance, onChange, isPrimary }: LifecycleProps & { isPri
   return (
     <>
       {(isStarted(instance) || isSleeping(instance)) && <Action run={() => stopWithUndo([instance]).then(onChange)}>Stop</Action>}
-      {!isStarted(instance) && !counts && (
+      {!isStarted(instance) && !counts && statusOf(instance) !== "SUCCEEDED" && (
         <Action kind={isPrimary && instance.status !== "RUNNING" ? "primary" : "plain"} run={startIt}>
           Start
         </Action>

@@ -2,7 +2,8 @@
 import { useSignal } from "@preact/signals";
 import { api, bodyOf } from "../api";
 import { berth, quote } from "../commands";
-import { useSecrets } from "../data";
+import { readRun, useSecrets } from "../data";
+import { useResource } from "../live";
 import type { Instance } from "../model";
 import type { components } from "../native.gen";
 import { isMe } from "../people";
@@ -37,6 +38,12 @@ const limits = [
   { flag: "idle-timeout", label: "Idle timeout (hours, 0 to disable)", field: "idle_timeout_seconds" },
 ] as const;
 
+/** Returns the variables that secrets filled in the latest run. The API doesn't list an instance's own. */
+function useAttachedSecrets({ run }: Instance): string[] {
+  const spec = useResource(async () => (run ? readRun(run) : undefined), [run]).value.value?.spec;
+  return spec?.secrets?.map(({ name, env }) => env || name) ?? [];
+}
+
 export function Settings({ instance, onClose, onChange }: { instance: Instance; onClose: () => void; onChange?: () => void }) {
   const typed = useSignal<Record<string, string>>({}); // by flag; only the inputs that the user has changed
   const isWaiting = instance.latest_run?.phase === "pending";
@@ -45,8 +52,9 @@ export function Settings({ instance, onClose, onChange }: { instance: Instance; 
     value: typed.value[flag] ?? String(present),
     onInput: (event: { currentTarget: { value: string } }) => (typed.value = { ...typed.value, [flag]: event.currentTarget.value }),
   });
-  const { name, description, secret } = typed.value;
+  const { name, description, secret, "removed-secret": removed } = typed.value;
   const secrets = new Set(useSecrets(instance.workspace).value.value?.map(({ name }) => name));
+  const attached = useAttachedSecrets(instance);
   const resized = amounts.filter(({ flag }) => typed.value[flag]);
   const timed = limits.filter(({ flag }) => typed.value[flag]);
   const flags = [
@@ -54,11 +62,13 @@ export function Settings({ instance, onClose, onChange }: { instance: Instance; 
     ...resized.map(({ flag, unit }) => `--${flag} ${typed.value[flag]}${unit}`),
     ...timed.map(({ flag }) => `--${flag} ${typed.value[flag]}h`),
     ...(secret ? [`--secret ${secret}`] : []),
+    ...(removed ? [`--env ${removed}=`] : []),
   ];
   const save = async () => {
     const resources = Object.fromEntries(resized.map(({ flag, field, scale }) => [field, Math.round(Number(typed.value[flag]) * scale)]));
     const seconds = Object.fromEntries(timed.map(({ flag, field }) => [field, Math.round(Number(typed.value[flag]) * 3600)]));
-    const notice = await update(instance, { name, description, resources, ...seconds, secrets: secret ? [{ name: secret }] : undefined });
+    const env = removed ? [{ name: removed, value: "" }] : undefined; // a variable replaces the secret of the same name
+    const notice = await update(instance, { name, description, resources, ...seconds, env, secrets: secret ? [{ name: secret }] : undefined });
     if (notice) toast("Changes saved", { detail: notice });
     onChange?.();
     onClose();
@@ -92,6 +102,16 @@ export function Settings({ instance, onClose, onChange }: { instance: Instance; 
             <select {...bind("secret", "")}>
               <option value="">None</option>
               {[...secrets].map((name) => (
+                <option key={name}>{name}</option>
+              ))}
+            </select>
+          </Field>
+        )}
+        {attached.length > 0 && (
+          <Field label="Remove a secret">
+            <select {...bind("removed-secret", "")}>
+              <option value="">None</option>
+              {attached.map((name) => (
                 <option key={name}>{name}</option>
               ))}
             </select>

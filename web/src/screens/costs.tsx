@@ -9,7 +9,7 @@ import { query, setQuery } from "../router";
 import { Budgets } from "./costs/budgets";
 import { Chart } from "./costs/chart";
 import { chosenDimension, useCosts } from "./costs/costs";
-import { useSpending } from "./costs/data";
+import { endOfSpending, useSpending } from "./costs/data";
 import { headline } from "./costs/headline";
 import { downloadLedger } from "./costs/ledger";
 import { dayOf, nameOf, type Period, periodAt, type Unit } from "./costs/period";
@@ -55,7 +55,7 @@ function Content() {
         period={period}
         present={present}
         groups={costs.groups}
-        outlook={outlook}
+        outlook={outlook && { ...outlook, used_up_at: outlook.used_up_at ?? endOfSpending(spending.value.value) }}
         rate={rate}
         pointed={pointed.value}
       />

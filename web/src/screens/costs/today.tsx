@@ -1,17 +1,18 @@
 // Today's costs on the home screen.
 import { LiveAmount } from "../../components/amount";
 import { Skeleton } from "../../components/placeholders";
-import { clock, roughMoney } from "../../format";
+import { roughMoney, when } from "../../format";
 import { href } from "../../router";
 import { limitText } from "./amount";
 import { BudgetBar } from "./budget-bar";
-import { endOfDay, useSpending } from "./data";
+import { endOfDay, firstToRunOut, useSpending } from "./data";
 
 /** What today has cost in all workspaces of the user, with the forecast and the limit. */
 export function CostToday() {
   const { value, error } = useSpending("*");
   const spending = value.value;
   const day = spending?.day;
+  const usedUpAt = firstToRunOut(spending)?.used_up_at;
   const hasLimit = typeof day?.limit_micro_usd === "number";
   return (
     <a class="tally fades" href={href("costs?period=day")}>
@@ -30,13 +31,13 @@ export function CostToday() {
       <BudgetBar spent={day?.spent_micro_usd ?? 0} forecast={day?.forecast_micro_usd ?? 0} limit={day?.limit_micro_usd} />
       <small class="ends soft">
         {!day && <span>{error.value ? "Couldn't load costs" : <Skeleton width={140} />}</span>}
-        {day?.used_up_at && <span class="warn">runs out around {clock(day.used_up_at)}</span>}
-        {day && !day.used_up_at && (
+        {usedUpAt && <span class="warn">budget runs out around {when(usedUpAt)}</span>}
+        {day && !usedUpAt && (
           <span>
             {day.forecast_micro_usd ? `about ${roughMoney(day.forecast_micro_usd)} by ${endOfDay(day.until)}` : "no current spend"}
           </span>
         )}
-        {day && <span>{hasLimit ? `${limitText(day.limit_micro_usd!)} budget` : "no budget"}</span>}
+        {day && (hasLimit || !usedUpAt) && <span>{hasLimit ? `${limitText(day.limit_micro_usd!)} budget` : "no daily budget"}</span>}
       </small>
     </a>
   );

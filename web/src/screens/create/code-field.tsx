@@ -1,18 +1,19 @@
 // Where a job's code comes from: its image, a folder on the user's computer, or one of the user's instances.
 import { useSignal } from "@preact/signals";
 import { useEffect } from "preact/hooks";
-import { api, ApiError, bodyOf } from "../../api";
+import { ApiError } from "../../api";
 import { HelpLink } from "../../components/help-link";
 import { Problem, Skeleton } from "../../components/placeholders";
-import { listFiles, readInstance, readInstances } from "../../data";
+import { listFiles, readInstance, readInstances, readRun } from "../../data";
 import { bytes, count } from "../../format";
 import { useResource } from "../../live";
 import type { CreateInstanceRequest } from "../../model";
 import type { Resource } from "../../resource";
 import type { Entry } from "../instance/tar";
 import { FileButton } from "../instance/uploads";
-import { checkLinks, ignoreFiles, isSkippedByDefault, readFromInstance, uploadCode, withModes, withoutIgnored } from "./code";
+import { checkLinks, isSkippedByDefault, readFromInstance, uploadCode, withModes, withoutIgnored } from "./code";
 import { directoryName, type Draft, fromComputer } from "./draft";
+import { readIgnoreRules } from "./ignore-rules";
 import { Choice, type FormProps, Text } from "./input";
 
 /** A file or directory at the top of the code's directory. */
@@ -46,7 +47,7 @@ async function readFolder(picked: Entry[]): Promise<Source> {
   const kept = await withoutIgnored(all);
   return {
     items: [...new Map(kept.map((entry) => [topName(entry), { name: topName(entry), isDirectory: entry.path.includes("/") }])).values()],
-    note: `Found ${count(kept.length, "file")} (${bytes(kept.reduce((sum, { file }) => sum + file!.size, 0))}). Skipped: symlinks, empty directories, ${skippedFiles}. If you change or add files, choose the folder again.`,
+    note: `Found ${count(kept.length, "file")} (${bytes(kept.reduce((sum, { file }) => sum + file!.size, 0))}). Skipped: symlinks, empty directories, ${skippedFiles}. Ignore files outside this folder don't apply. If you change or add files, choose the folder again.`,
     read: (names) => withModes(kept.filter((entry) => names.includes(topName(entry)))),
   };
 }
@@ -55,8 +56,7 @@ async function readDirectory(id: string, path: string): Promise<Source> {
   const { entries, truncated } = await listFiles(id, path);
   if (!entries) throw new ApiError(`${path} isn't a directory`, "invalid");
   if (truncated) throw new ApiError(`${path} has too many files to list.\nChoose a subdirectory.`, "invalid");
-  const rules = await readFromInstance(id, path, entries.filter(({ name }) => ignoreFiles.includes(name)));
-  const keep = async (some: Entry[]) => (await withoutIgnored([...rules, ...some])).filter((entry) => !rules.includes(entry));
+  const keep = await readIgnoreRules(id, path, entries);
   const listed = entries.filter(({ type }) => type !== "other");
   const kept = await keep(listed.map(({ name, type }) => ({ path: name, file: type === "directory" ? undefined : new Blob() })));
   const offered = listed.filter(({ name }) => kept.some(({ path }) => path === name));
@@ -107,7 +107,7 @@ export function useCode({ flags }: Draft, set: FormProps["set"]): Code {
 
 async function readWithImage(id: string) {
   const instance = await readInstance(id);
-  const run = instance?.run ? await bodyOf(api.GET("/berth/v1/runs/{id}", { params: { path: { id: instance.run } } })) : undefined;
+  const run = instance?.run ? await readRun(instance.run) : undefined;
   return instance && { ...instance, image: run?.spec?.image };
 }
 

@@ -73,7 +73,12 @@ export function Answer({ answer }: { answer: Plan }) {
           {runCores(resources.cpu_milli)}, {size(resources.memory_mib)} memory{runs > 1 && " per job"}
         </p>
       )}
-      {price?.paid_until && (
+      {price?.paid_until && runs > 1 && (
+        <p class="warn">
+          Running one job at a time, {price.budget} runs out around {when(price.paid_until)}. It runs out sooner if jobs run in parallel.
+        </p>
+      )}
+      {price?.paid_until && runs === 1 && (
         <p class="soft">
           Stops around {when(price.paid_until)}, when {price.budget} runs out. <Fix fix={price.fix} />
         </p>

@@ -3,6 +3,7 @@
 import { api, bodyOf } from "../../api";
 import { readEndpoints } from "../../components/connect";
 import { isSleeping } from "../../components/status";
+import { readRun } from "../../data";
 import { ranksOf, standsFor } from "../../gangs";
 import { eventsOf, now, useResource } from "../../live";
 import { mayChange, mayVisit } from "../../me";
@@ -34,7 +35,7 @@ export function useDetails(instance: Instance): Details {
   const { id, status, latest_run: summary } = instance;
   const follows = { changedBy: (event: { instance?: string }) => standsFor(instance, event.instance), polls: !!summary && !summary.ended_at };
   const latest = useResource(
-    async () => (summary ? ((await bodyOf(api.GET("/berth/v1/runs/{id}", { params: { path: { id: summary.id } } }))) as Run) : undefined),
+    async () => (summary ? readRun(summary.id) : undefined),
     [summary?.id],
     follows,
   );

@@ -1,8 +1,9 @@
 // The place for uploads: two buttons, and a target for dropped files and folders.
 import { useSignal } from "@preact/signals";
 import { useEffect, useRef } from "preact/hooks";
-import { type ApiError, upload } from "../../api";
+import { ApiError, upload } from "../../api";
 import { Failure } from "../../components/placeholders";
+import { toast } from "../../components/toasts";
 import { bytes, count, percent } from "../../format";
 import type { Listing } from "../../model";
 import { fromDrop, fromInput } from "./chosen-files";
@@ -93,12 +94,17 @@ function useUpload(address: string, folder: string, onEnd: () => void) {
     const control = new AbortController();
     const text = `${describe(entries)} (${bytes(archive.size)}) to ${folder}`;
     const show = (fraction: number) => (progress.value = { fraction, text, stop: () => control.abort() });
+    const askBeforeLeaving = (event: Event) => event.preventDefault();
+    addEventListener("beforeunload", askBeforeLeaving);
     show(0);
     try {
       await upload(address, archive, show, control.signal);
     } catch (cause) {
-      error.value = cause as ApiError;
+      error.value = withStorageAdvice(cause as ApiError);
+      // The upload continues when the user goes to another screen, where the inline error isn't visible.
+      if (!control.signal.aborted) toast(`Couldn't upload ${text}`, { detail: error.value.message });
     }
+    removeEventListener("beforeunload", askBeforeLeaving);
     progress.value = undefined;
     onEnd();
   };
@@ -108,6 +114,9 @@ function useUpload(address: string, folder: string, onEnd: () => void) {
   };
   return { progress: progress.value, error: error.value, start };
 }
+
+const withStorageAdvice = (error: ApiError) =>
+  error.message.includes("no space left on device") ? new ApiError("The volume is full.\nDelete some files, or choose Edit to add storage.", error.code) : error;
 
 const describe = (entries: Entry[]) => (entries.length === 1 ? entries[0].path : count(entries.filter(({ file }) => file).length, "file"));
 

@@ -3,13 +3,21 @@
 import { useEffect, useRef } from "preact/hooks";
 import { api, listAll } from "../../api";
 import { readInstance } from "../../data";
-import { useCollection } from "../../live";
+import { useCollection, useResource } from "../../live";
 import { mayReadResults } from "../../me";
 import type { Instance } from "../../model";
 import { query } from "../../router";
 import { readMetrics, useMetrics } from "../job/data";
 import { isProgress, type Report } from "../job/metrics";
 import { namesOf } from "./runs";
+
+/** Returns when a budget will stop the tasks. The server forecasts that for each running task, counting all active runs. */
+export function useBudgetForecast(tasks: Instance[] = []) {
+  const id = tasks.find(({ status }) => status === "RUNNING")?.id;
+  const changedBy = ({ type }: { type: string }) => /^(run|workspace)\./.test(type);
+  const price = useResource(async () => (id ? readInstance(id) : undefined), [id], { changedBy }).value.value?.price;
+  return price && { ...price, note: undefined }; // a note is about that one task
+}
 
 export function useTasks(array: Instance) {
   const tasks = useCollection<Instance>(

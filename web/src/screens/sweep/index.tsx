@@ -19,7 +19,7 @@ import { AgainButton } from "../job/again";
 import { isLive } from "../job/data";
 import { isLowerBetter, type Report, titleOf } from "../job/metrics";
 import { Curves } from "./curves";
-import { chosenMetric, useTasks, useReports } from "./data";
+import { chosenMetric, useBudgetForecast, useTasks, useReports } from "./data";
 import { Facts } from "./facts";
 import { Axes, Grid } from "./grid";
 import { Problems, Sentence } from "./headline";
@@ -32,6 +32,7 @@ const none: Report[] = [];
 
 export function Sweep({ array, resource }: { array: Instance; resource: Resource<Instance> }) {
   const tasks = useTasks(array);
+  const price = useBudgetForecast(tasks.value.value);
   const metrics = useReports(array);
   const isSharing = useSignal(false);
   const pointed = useSignal<string | undefined>(undefined);
@@ -75,7 +76,7 @@ export function Sweep({ array, resource }: { array: Instance; resource: Resource
         <Lifecycle instance={array} onChange={resource.refresh} />
       </Head>
       <Problem of={[resource, tasks].find(({ error }) => error.value) ?? metrics} />
-      <Remarks instance={array} onChange={resource.refresh} />
+      <Remarks instance={{ ...array, price }} onChange={resource.refresh} />
       <Problems runs={runs} />
       <div class="sweep block">
         <Section
