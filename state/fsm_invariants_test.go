@@ -2,6 +2,7 @@ package state
 
 import (
 	"fmt"
+	"math"
 	"slices"
 	"strings"
 	"time"
@@ -9,7 +10,12 @@ import (
 	"berth/gpu"
 	"berth/model"
 	"berth/state/billing"
+	"berth/state/memdb"
 )
+
+// The invariants recognize rows by their addresses, but a packed row is read as a copy, so nothing is packed here. The
+// tests that use statetest or simrack pack every cold row.
+func init() { memdb.UnpackedRows = math.MaxInt }
 
 // invariant is a condition on each state, or on the step that a command makes from one state to
 // the next.
@@ -377,8 +383,11 @@ func namesUnique(_, v View, _ Command) error {
 			}
 			ref := i.JobScope() + model.OwnedRef(i.Owner, i.Name)
 			isOfFormerUser := strings.HasPrefix(i.Owner, model.FormerUserPrefix) // several removed users can have had one name
-			if names[ref] && !isOfFormerUser || !slices.Contains(v.InstancesNamed(ws.ID, i.Name), i) {
+			if names[ref] && !isOfFormerUser {
 				return fmt.Errorf("instance name %q is there twice in %s", ref, ws.Slug)
+			}
+			if !slices.Contains(v.InstancesNamed(ws.ID, i.Name), i) {
+				return fmt.Errorf("instance %q isn't found by its name in %s", ref, ws.Slug)
 			}
 			if !i.IsNamesake && v.InstanceByName(ws.ID, i.Name) != i {
 				return fmt.Errorf("two instances have the pages at the name %q in %s", i.Name, ws.Slug)
