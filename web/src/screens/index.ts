@@ -6,10 +6,10 @@ import { Create } from "./create";
 import { Nodes } from "./nodes";
 import { Instances, Jobs } from "./instances";
 import { lazy } from "./lazy";
-import { People } from "./people";
 import { Home } from "./timeline";
 
 const Costs = lazy(async () => (await import("./costs")).Costs);
+const People = lazy(async () => (await import("./people")).People);
 
 export interface Screen {
   /** The first part of the path below /ui/. The screen itself reads the rest of the path. */

@@ -147,7 +147,7 @@ function About({ instance, details }: AsideProps) {
         <Fact title="Started">{run?.started_at && when(run.started_at)}</Fact>
         <Fact title="Depends on">{!!instance.after?.length && <Dependencies instance={instance} />}</Fact>
         <Fact title="Image">{instance.kind !== "job" && spec?.image && <code>{spec.image.replace(/^docker\.io\/(library\/)?/, "")}</code>}</Fact>
-        <Fact title="Secrets">{spec?.secrets?.map(({ name }) => name).join(", ")}</Fact>
+        <Fact title="Secrets">{!!spec?.secrets?.length && <code>{spec.secrets.map(({ name }) => name).join(", ")}</code>}</Fact>
         {instance.kind !== "job" && <Provenance of={spec} canSync />}
         <Fact title="Volume">{instance.volume && [spec?.volume_path, describeStorage(instance)].filter(Boolean).join(", ")}</Fact>
         {instance.volume && <VolumeFacts id={instance.volume} instance={instance} />}
