@@ -149,9 +149,12 @@ func MayFollowGang(in memdb.Reader, run *model.Run) bool {
 		return false
 	}
 	return slices.ContainsFunc(gangRanks(in, instances.Get(in, "id", run.Instance)), func(m *model.Instance) bool {
-		other := runs.Get(in, "id", m.Run)
-		hasLeft := other.ReplacedVolume != "" || awaitsVolume(in, other) && FailsOver(in, other) // the entry may have placed the rank already
-		return hasLeft || whyVolumeIsLeft(in, other) != ""
+		other := *runs.Get(in, "id", m.Run)
+		if awaitsVolume(in, &other) {
+			// This entry has placed the rank already. Judge it as it was before, because a move for lack of room doesn't count.
+			other.Phase = model.PhasePending
+		}
+		return other.ReplacedVolume != "" || whyVolumeIsLeft(in, &other) != ""
 	})
 }
 
