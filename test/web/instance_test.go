@@ -94,7 +94,7 @@ func TestFailedUploadIsReported(t *testing.T) {
 	}`), browser.See(`input[aria-label="Upload files"] + *`), chromedp.SetUploadFiles(`input[aria-label="Upload files"]`, []string{filepath.Join(dir, "big.bin")}),
 		browser.SeeText("Uploading big.bin"), browser.WaitFor("!"+mayLeave))
 	p.do("its failure", browser.ClickText("Jobs"), browser.WaitFor(`!document.querySelector("progress")`), browser.Script(`resume()`),
-		browser.SeeText("Couldn't upload big.bin"), browser.SeeText("The volume is full"), browser.WaitFor(mayLeave))
+		browser.SeeText("Couldn't upload big.bin"), browser.SeeText("no space left on device"), browser.WaitFor(mayLeave))
 }
 
 // An instance shows its secrets, and one whose secret was deleted can start again without it.

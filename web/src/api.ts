@@ -81,7 +81,7 @@ function unreachable(cause: unknown) {
 
 function problemError(status: number, body: unknown) {
   const problem = (body ?? {}) as Partial<Problem>;
-  if (status === 401) sessionEnded(problem.detail?.split("\n")[0]); // the advice is for CLI users
+  if (status === 401) sessionEnded(problem.detail);
   const message = withAdvice({ ...problem, message: problem.detail }) || `Request failed (HTTP ${status})`;
   return new ApiError(message, problem.code ?? "", problem.fields, problem.command);
 }

@@ -1,7 +1,7 @@
 // The place for uploads: two buttons, and a target for dropped files and folders.
 import { useSignal } from "@preact/signals";
 import { useEffect, useRef } from "preact/hooks";
-import { ApiError, upload } from "../../api";
+import { type ApiError, upload } from "../../api";
 import { Failure } from "../../components/placeholders";
 import { toast } from "../../components/toasts";
 import { bytes, count, percent } from "../../format";
@@ -100,7 +100,7 @@ function useUpload(address: string, folder: string, onEnd: () => void) {
     try {
       await upload(address, archive, show, control.signal);
     } catch (cause) {
-      error.value = withStorageAdvice(cause as ApiError);
+      error.value = cause as ApiError;
       // The upload continues when the user goes to another screen, where the inline error isn't visible.
       if (!control.signal.aborted) toast(`Couldn't upload ${text}`, { detail: error.value.message });
     }
@@ -114,9 +114,6 @@ function useUpload(address: string, folder: string, onEnd: () => void) {
   };
   return { progress: progress.value, error: error.value, start };
 }
-
-const withStorageAdvice = (error: ApiError) =>
-  error.message.includes("no space left on device") ? new ApiError("The volume is full.\nDelete some files, or choose Edit to add storage.", error.code) : error;
 
 const describe = (entries: Entry[]) => (entries.length === 1 ? entries[0].path : count(entries.filter(({ file }) => file).length, "file"));
 
