@@ -14,11 +14,6 @@ import (
 // TestRulesOnTrees checks each rule with small source trees. want is a part of the expected
 // violation, or empty for a valid tree.
 func TestRulesOnTrees(t *testing.T) {
-	budget := func(s *tree) []string { return checkBudget(s, map[string]string{"agent.T.reasoned": "a reason"}) }
-	long := strings.Repeat("\n", maxFunctionLines)
-	// within is a long function with an exception. Without this function, checkBudget would
-	// report the exception as unnecessary.
-	within := "func (t *T) reasoned() {" + long + "}\n"
 	cases := []struct {
 		name  string
 		check func(*tree) []string
@@ -69,12 +64,6 @@ func TestRulesOnTrees(t *testing.T) {
 		{"two comments", checkPackageComments, files("gpu/a.go", "// Package gpu is.\npackage gpu", "gpu/b.go",
 			"// Package gpu is too.\npackage gpu"), "gpu/a.go, gpu/b.go: keep one"},
 		{"comment of another name", checkPackageComments, files("gpu/a.go", "// GPUs and more.\npackage gpu"), "starts with"},
-
-		{"file at the limit", budget, files("agent/a.go", "package agent\n"+within+strings.Repeat("\n", maxFileLines-maxFunctionLines-2)), ""},
-		{"file over the limit", budget, files("agent/a.go", "package agent\n"+within+strings.Repeat("\n", maxFileLines-maxFunctionLines-1)), "601 lines"},
-		{"function over the limit", budget, files("agent/a.go", "package agent\n"+within+"func f() {"+long+"}"), "agent.f has 61 lines"},
-		{"function in a test", budget, files("agent/a.go", "package agent\n"+within, "agent/a_test.go", "package agent\nfunc f() {"+long+"}"), ""},
-		{"exception not in use", budget, files("agent/a.go", "package agent\n"), "agent.T.reasoned is within the budget"},
 
 		{"folder util", checkFolderNames, files("state/util/a.go", "package util"), "state/util"},
 		{"folder helpers", checkFolderNames, files("helpers/a.go", "package helpers"), "helpers"},

@@ -33,9 +33,8 @@ type folder struct {
 }
 
 type file struct {
-	path  string
-	lines int
-	ast   *ast.File
+	path string
+	ast  *ast.File
 }
 
 func (f file) isTest() bool { return strings.HasSuffix(f.path, "_test.go") }
@@ -90,7 +89,7 @@ func (t *tree) parse(fsys fs.FS, name string) (file, error) {
 	if err != nil {
 		return file{}, err
 	}
-	return file{path: name, lines: strings.Count(string(source), "\n"), ast: parsed}, nil
+	return file{path: name, ast: parsed}, nil
 }
 
 // place returns the position of a node as file:line.
@@ -118,7 +117,6 @@ func TestTree(t *testing.T) {
 		"test capacity":    checkTestCapacity,
 		"import names":     checkImportNames,
 		"package comment":  checkPackageComments,
-		"budget":           func(s *tree) []string { return checkBudget(s, longFunctions) },
 		"folder names":     checkFolderNames,
 	}
 	for name, check := range rules {

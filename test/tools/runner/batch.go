@@ -49,7 +49,6 @@ func (r *runner) runBatch(b batch) {
 	built := r.build(b, packages)
 	defer os.RemoveAll(built.dir)
 
-	defer r.sampleReference()()
 	var running sync.WaitGroup
 	slots := make(chan struct{}, max(b.packagesAtOnce, 1))
 	for _, pkg := range packages {

@@ -53,9 +53,6 @@ func (r *runner) execute(args []string) (err error) {
 	case command == "test" && len(args) == 1:
 		r.runUnitTests()
 		r.runBatch(gateBatch(mainPath))
-		if r.Cached == 0 {
-			r.addNote("%s", r.describe(testBudget))
-		}
 		err = r.save(args[0])
 	case command == "gate" && len(args) <= 1:
 		err = r.runGate(cmp.Or(args...))

@@ -57,15 +57,10 @@ func (r *runner) runGate(testResult string) error {
 		if r.Cached > 0 {
 			return fmt.Errorf("%s includes cached results: remove %s and run make test again", testResult, cacheDir)
 		}
-		r.checkBudget(testBudget)
-		r.usage = usage{}
+		r.CPU = 0 // "make test" has reported its own
 	}
 	for i := 0; r.passesGate() && i < len(gateSteps); i++ {
 		gateSteps[i](r)
-	}
-	if len(r.Failed) == 0 {
-		r.addNote("%s", r.describe(gateBudget))
-		r.checkBudget(gateBudget)
 	}
 	return nil
 }

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"os"
 	"slices"
+	"time"
 )
 
 // result is the outcome of tests and scripts.
@@ -13,9 +14,9 @@ type result struct {
 	Cached   int // of those passed, the number that didn't have to run
 	Failed   []problem
 	LeftOut  []problem
-	ByChance []problem // failed once, and then passed alone
-	usage
-	Notes []string // lines for the summary
+	ByChance []problem     // failed once, and then passed alone
+	CPU      time.Duration // used by the tests; reported, but never a reason to fail
+	Notes    []string      // lines for the summary
 }
 
 // problem is a test, a package or a script that hasn't passed.

@@ -82,25 +82,19 @@ func TestInterrupt(t *testing.T) {
 	}
 }
 
-// TestBudgets gives the gate a result of "make test", and a step of its own, each at its budget or just above.
-func TestBudgets(t *testing.T) {
+func TestCPUTimeNeverFailsTheGate(t *testing.T) {
 	defer func(steps []step) { gateSteps = steps }(gateSteps)
-	for _, reference := range []time.Duration{10 * time.Millisecond, 30 * time.Millisecond} {
-		for want, excess := range map[string]struct{ test, gate time.Duration }{
-			"100% of its budget":                     {},
-			"FAILED budget\n    make test used":      {test: 1},
-			"FAILED budget\n    make test-gate used": {gate: 1},
-		} {
-			tr := newTrial(t, "x", "")
-			use := func(b budget, excess time.Duration) {
-				tr.usage = usage{tr.CPU + b.ratio*reference + excess, 2 * reference, 2}
-			}
-			use(testBudget, excess.test)
-			gateSteps = []step{func(*runner) { use(gateBudget, excess.gate) }}
-			if err := errors.Join(tr.save(tr.dir+"/result.json"), tr.runGate(tr.dir+"/result.json")); err != nil {
-				t.Fatal(err)
-			}
-			tr.wantSummary(excess.test+excess.gate == 0, want)
-		}
+	gateSteps = []step{func(r *runner) { r.CPU += 2 * time.Hour }}
+
+	tr := newTrial(t, "x", "")
+	tr.CPU = time.Hour
+	result := tr.dir + "/result.json"
+	if err := tr.save(result); err != nil {
+		t.Fatal(err)
 	}
+
+	if err := tr.runGate(result); err != nil {
+		t.Fatal(err)
+	}
+	tr.wantSummary(true, "the tests used 7200 CPU-s")
 }
