@@ -61,7 +61,7 @@ func (n *Networks) connectGang(ctx context.Context, ns *os.File, r record, recor
 	switch {
 	case err != nil:
 	case len(remoteHosts(gang)) == 0:
-		err = inNetNS(ns.Name(), func() error { return ensureIdlePair(link != nil, mtu) })
+		err = inNetNS(ns.Name(), func() error { return ensureIdlePair(link != nil, r, mtu) })
 	case link == nil:
 		err = n.makeVXLAN(ns, r, mtu)
 	}
@@ -117,11 +117,12 @@ func gangMTU(gang *runtime.GangSpec) int {
 // ensureIdlePair runs in the namespace of a rank whose gang is on one host. There eth0 only holds the address, so eth0
 // is one end of a veth pair that carries no packets. Unlike VXLAN, the pair needs no further module of the kernel, and
 // no UDP port and VNI of the host, which another berthd on the host may use.
-func ensureIdlePair(exists bool, mtu int) error {
+func ensureIdlePair(exists bool, r record, mtu int) error {
 	attrs := netlink.NewLinkAttrs()
 	attrs.Name, attrs.MTU = idleInterface, mtu
 	veth := netlink.NewVeth(attrs)
 	veth.PeerName = containerInterface // the peer gets the lower index
+	veth.PeerHardwareAddr = macOf(r.visibleAddress())
 	if !exists {
 		if err := netlink.LinkAdd(veth); err != nil {
 			return fmt.Errorf("create interface %s: %w", containerInterface, err)
@@ -165,6 +166,9 @@ func (n *Networks) configureGangLink(gang *runtime.GangSpec) error {
 	if err != nil {
 		return fmt.Errorf("interface %s: %w", containerInterface, err)
 	}
+	if err := ensureMAC(link, macOf(runtime.RankAddress(gang.Rank))); err != nil {
+		return err
+	}
 	if err := netlink.LinkSetUp(link); errors.Is(err, unix.EADDRINUSE) {
 		return message.Errorf("gang UDP port %d is used by another process: %w", n.gangPort, runtime.ErrUnavailable).
 			Advise("To find it: ss -ulpn")
@@ -194,18 +198,15 @@ func (n *Networks) configureGangLink(gang *runtime.GangSpec) error {
 	return nil
 }
 
-// isGangConnected reports whether a rank has its interfaces to the gang, and whether the bridge knows the hardware
-// address of the rank. The bridge needs a permanent entry, because no interface of the rank has r.Address, so the
-// rank can't answer ARP for it.
-func (n *Networks) isGangConnected(bridge netlink.Link, r record, records map[string]record) bool {
-	path := n.nsPath(r.Spec.ID)
-	entries, _ := netlink.NeighList(bridge.Attrs().Index, netlink.FAMILY_V4) // after an error, the result is false
-	isKnown := slices.ContainsFunc(entries, func(e netlink.Neigh) bool { return e.State == netlink.NUD_PERMANENT && e.IP.Equal(r.Address.AsSlice()) })
+// isGangConnected reports whether a rank's interfaces to its gang are intact.
+func (n *Networks) isGangConnected(r record, records map[string]record) bool {
 	names := []string{containerInterface}
 	for _, other := range n.localRanks(r, records) {
 		names = append(names, rankLinkName(other))
 	}
-	return isKnown && hasLinks(path, names...) && hasAddress(path, r.visibleAddress())
+
+	path := n.nsPath(r.Spec.ID)
+	return hasLinks(path, r.visibleAddress(), names...) && hasAddress(path, r.visibleAddress())
 }
 
 // removeGangLinks deletes the interfaces between a namespace and its gang. The namespace and its interfaces can still

@@ -182,7 +182,7 @@ func TestGangOnOneHost(t *testing.T) {
 	old, ranks := newGang("train", 1, "127.0.0.1", "127.0.0.1"), newGang("train", 3, "127.0.0.1", "127.0.0.1")
 	stopping := attachRank(t, n, rankSpec(old, 1))
 	first := attachRank(t, n, rankSpec(ranks, 0))
-	if silent, err := n.PingGang(t.Context(), "vni3", 0); !slices.Equal(silent, []int{1}) || err != nil || hasLinks(stopping.NetNS, "rank0") {
+	if silent, err := n.PingGang(t.Context(), "vni3", 0); !slices.Equal(silent, []int{1}) || err != nil || hasLinks(stopping.NetNS, runtime.RankAddress(1), "rank0") {
 		t.Errorf("a member of the earlier attempt is connected: PingGang: %v, %v", silent, err)
 	}
 	second := attachRank(t, n, rankSpec(ranks, 1))

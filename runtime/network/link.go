@@ -1,6 +1,7 @@
 package network
 
 import (
+	"bytes"
 	"errors"
 	"fmt"
 	"net"
@@ -16,6 +17,22 @@ const defaultMTU = 1500
 func macOf(address netip.Addr) net.HardwareAddr {
 	b := address.As4()
 	return net.HardwareAddr{0x0a, 0x59, b[0], b[1], b[2], b[3]}
+}
+
+func hasMAC(link netlink.Link, mac net.HardwareAddr) bool {
+	return bytes.Equal(link.Attrs().HardwareAddr, mac)
+}
+
+// ensureMAC restores an interface's MAC address if another program has changed it. The kernel then drops the
+// interface's ARP entries, including the static ones.
+func ensureMAC(link netlink.Link, mac net.HardwareAddr) error {
+	if hasMAC(link, mac) {
+		return nil
+	}
+	if err := netlink.LinkSetHardwareAddr(link, mac); err != nil {
+		return fmt.Errorf("set MAC address of %s: %w", link.Attrs().Name, err)
+	}
+	return nil
 }
 
 // findLink returns nil if the interface doesn't exist.
@@ -109,8 +126,9 @@ func setLoopbackUp() error {
 	return netlink.LinkSetUp(link)
 }
 
-// hasLinks reports whether all named interfaces exist in a namespace and are up.
-func hasLinks(nsPath string, names ...string) bool {
+// hasLinks reports whether all named interfaces exist in a namespace, are up, and have the MAC address that belongs to
+// address.
+func hasLinks(nsPath string, address netip.Addr, names ...string) bool {
 	return inNetNS(nsPath, func() error {
 		for _, name := range names {
 			link, err := netlink.LinkByName(name)
@@ -119,6 +137,9 @@ func hasLinks(nsPath string, names ...string) bool {
 			}
 			if link.Attrs().RawFlags&unix.IFF_UP == 0 {
 				return unix.ENETDOWN
+			}
+			if !hasMAC(link, macOf(address)) {
+				return unix.EADDRNOTAVAIL
 			}
 		}
 		return nil

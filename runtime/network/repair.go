@@ -1,9 +1,11 @@
 package network
 
 import (
+	"bytes"
 	"context"
 	"errors"
 	"fmt"
+	"net/netip"
 	"slices"
 
 	"github.com/vishvananda/netlink"
@@ -11,7 +13,7 @@ import (
 
 // Repair implements runtime.Networks. It restores what other programs have removed or changed, and returns descriptions of
 // these parts: nftables rules, iptables chains, the bridge with its kernel parameters, and the interfaces of containers.
-// If nothing is missing, Repair only runs two programs that list rules and reads a few files.
+// If nothing is missing, Repair only runs two programs that list rules, and reads the state of the interfaces.
 //
 // Without containers, Repair restores only the nftables table, and only if this process has set it. The table is needed
 // even then: it keeps the users of this host from sending into the private networks of gangs (groups of cooperating
@@ -50,23 +52,27 @@ func (n *Networks) Repair(ctx context.Context) ([]string, error) {
 	return slices.Concat(rules, chains, missing, links), err
 }
 
-// reconnect connects interfaces that are no longer part of the bridge, that have lost their packet filter (gate.go), or
-// that no longer lead to their gang.
+// reconnect repairs the interfaces of each container that has lost its connection to the bridge or to its gang.
 func (n *Networks) reconnect(ctx context.Context, bridge netlink.Link, records map[string]record) (missing []string, err error) {
-	links, err := listLinks()
+	ports, err := intactPorts(bridge)
 	if err != nil {
 		return nil, err
 	}
-	isConnected := map[string]bool{}
-	for _, link := range links {
-		isConnected[link.Attrs().Name] = isBridgePortUp(link, bridge) && hasGate(link)
+	neighbours, err := staticNeighbours(bridge)
+	if err != nil {
+		return nil, err
 	}
+
 	var errs []error // an error in one network doesn't stop the repair of the other networks
 	for id, r := range records {
-		isIntact := isConnected[n.linkName(id)] && (r.Spec.Gang == nil || n.isGangConnected(bridge, r, records))
-		if isIntact || !isNetNS(n.nsPath(id)) || !n.isAssignable(r.Address) {
+		if !isNetNS(n.nsPath(id)) || !n.isAssignable(r.Address) {
 			continue
 		}
+		hostSideIntact := ports[n.linkName(id)] && neighbours[r.Address]
+		if hostSideIntact && n.isInsideIntact(r, records) {
+			continue
+		}
+
 		if err := n.connect(ctx, bridge, r, records); err != nil {
 			errs = append(errs, fmt.Errorf("network %s: %w", id, err))
 			continue
@@ -74,4 +80,49 @@ func (n *Networks) reconnect(ctx context.Context, bridge netlink.Link, records m
 		missing = append(missing, "interface for "+id)
 	}
 	return missing, errors.Join(errs...)
+}
+
+// intactPorts returns the names of the bridge's ports that are up, and have their packet filter (gate.go) and the
+// bridge's MAC address (bypassBridge).
+func intactPorts(bridge netlink.Link) (map[string]bool, error) {
+	links, err := listLinks()
+	if err != nil {
+		return nil, err
+	}
+
+	ports := map[string]bool{}
+	for _, link := range links {
+		if isBridgePortUp(link, bridge) && hasMAC(link, bridge.Attrs().HardwareAddr) && hasGate(link) {
+			ports[link.Attrs().Name] = true
+		}
+	}
+	return ports, nil
+}
+
+// staticNeighbours returns the addresses that have their static ARP entry on the bridge. The kernel drops these entries
+// when the bridge goes down or its MAC address changes. Without one, a container could answer ARP for another's address,
+// and a rank is unreachable, because none of its interfaces has the address.
+func staticNeighbours(bridge netlink.Link) (map[netip.Addr]bool, error) {
+	entries, err := netlink.NeighList(bridge.Attrs().Index, netlink.FAMILY_V4)
+	// An interrupted dump may lack entries. That only causes a repair that wasn't needed.
+	if err != nil && !errors.Is(err, netlink.ErrDumpInterrupted) {
+		return nil, fmt.Errorf("list neighbors of %s: %w", bridge.Attrs().Name, err)
+	}
+
+	addresses := map[netip.Addr]bool{}
+	for _, entry := range entries {
+		address, ok := netip.AddrFromSlice(entry.IP.To4())
+		if ok && entry.State == netlink.NUD_PERMANENT && bytes.Equal(entry.HardwareAddr, macOf(address)) {
+			addresses[address] = true
+		}
+	}
+	return addresses, nil
+}
+
+// isInsideIntact reports whether the interfaces in a container's namespace are up and have their MAC addresses.
+func (n *Networks) isInsideIntact(r record, records map[string]record) bool {
+	if !hasLinks(n.nsPath(r.Spec.ID), r.Address, r.bridgeInterface()) {
+		return false
+	}
+	return r.Spec.Gang == nil || n.isGangConnected(r, records)
 }

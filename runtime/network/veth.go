@@ -44,16 +44,8 @@ func (n *Networks) connect(ctx context.Context, bridge netlink.Link, r record, r
 		return err
 	}
 	if outer == nil {
-		attrs := netlink.NewLinkAttrs()
-		attrs.Name, attrs.MTU = n.linkName(r.Spec.ID), bridge.Attrs().MTU
-		veth := netlink.NewVeth(attrs)
-		veth.PeerName, veth.PeerHardwareAddr, veth.PeerMTU = r.bridgeInterface(), macOf(r.Address), uint32(attrs.MTU) // #nosec G115 -- at most 1500
-		veth.PeerNamespace = netlink.NsFd(int(ns.Fd()))
-		if err := netlink.LinkAdd(veth); err != nil {
-			return fmt.Errorf("create interface %s: %w", attrs.Name, err)
-		}
-		if outer, err = netlink.LinkByName(attrs.Name); err != nil {
-			return fmt.Errorf("interface %s: %w", attrs.Name, err)
+		if outer, err = n.makeVeth(bridge, ns, r); err != nil {
+			return err
 		}
 	}
 	if err := inNetNS(ns.Name(), func() error { return n.configureInside(bridge, r) }); err != nil {
@@ -62,11 +54,39 @@ func (n *Networks) connect(ctx context.Context, bridge netlink.Link, r record, r
 	return n.attachToBridge(bridge, outer, r.Address)
 }
 
+// makeVeth creates a container's veth pair and returns the host's end.
+func (n *Networks) makeVeth(bridge netlink.Link, ns *os.File, r record) (netlink.Link, error) {
+	attrs := netlink.NewLinkAttrs()
+	attrs.Name = n.linkName(r.Spec.ID)
+	attrs.MTU = bridge.Attrs().MTU
+	// udev assigns a MAC address to an interface that was created without one. It runs in the background, so it could
+	// overwrite an address that we set later.
+	attrs.HardwareAddr = bridge.Attrs().HardwareAddr
+
+	veth := netlink.NewVeth(attrs)
+	veth.PeerName = r.bridgeInterface()
+	veth.PeerHardwareAddr = macOf(r.Address)
+	veth.PeerMTU = uint32(attrs.MTU) // #nosec G115 -- at most 1500
+	veth.PeerNamespace = netlink.NsFd(int(ns.Fd()))
+	if err := netlink.LinkAdd(veth); err != nil {
+		return nil, fmt.Errorf("create interface %s: %w", attrs.Name, err)
+	}
+
+	outer, err := netlink.LinkByName(attrs.Name)
+	if err != nil {
+		return nil, fmt.Errorf("interface %s: %w", attrs.Name, err)
+	}
+	return outer, nil
+}
+
 // attachToBridge connects the host's end of the veth pair to the bridge. The port is isolated, so its frames reach only
 // the host. The address behind the port is set statically and never learned, so a container can't take over the address
 // of another.
 func (n *Networks) attachToBridge(bridge, outer netlink.Link, address netip.Addr) error {
 	if err := setGate(outer); err != nil { // the filter for unchecked packets must exist before packets can flow
+		return err
+	}
+	if err := ensureMAC(outer, bridge.Attrs().HardwareAddr); err != nil { // see bypassBridge
 		return err
 	}
 	err := errors.Join(
@@ -91,9 +111,6 @@ func (n *Networks) attachToBridge(bridge, outer netlink.Link, address netip.Addr
 // bridge those for a published port on this host instead of routing them, and the isolated ports would drop them. The
 // host only accepts the packets if outer has the bridge's MAC address.
 func bypassBridge(bridge, outer netlink.Link) error {
-	if err := netlink.LinkSetHardwareAddr(outer, bridge.Attrs().HardwareAddr); err != nil {
-		return err
-	}
 	redirect := netlink.NewMirredAction(bridge.Attrs().Index)
 	redirect.MirredAction = netlink.TCA_INGRESS_REDIR
 	filter := &netlink.U32{Actions: []netlink.Action{redirect},
@@ -124,19 +141,27 @@ func (n *Networks) configureInside(bridge netlink.Link, r record) error {
 	if err != nil {
 		return fmt.Errorf("interface %s: %w", name, err)
 	}
+	if err := ensureMAC(link, macOf(r.Address)); err != nil {
+		return err
+	}
 	if err := netlink.LinkSetUp(link); err != nil {
 		return fmt.Errorf("bring up %s: %w", name, err)
 	}
+
 	if r.Spec.Gang == nil {
-		err = netlink.AddrReplace(link, &netlink.Addr{IPNet: singleAddressNetwork(r.Address)})
-	} else { // a static ARP entry, because a host with rp_filter ignores ARP requests from the address in the gang
-		gateway := neighbour(link, n.gateway)
-		gateway.HardwareAddr = bridge.Attrs().HardwareAddr
-		err = netlink.NeighSet(gateway)
+		if err := netlink.AddrReplace(link, &netlink.Addr{IPNet: singleAddressNetwork(r.Address)}); err != nil {
+			return fmt.Errorf("configure %s with address %s: %w", name, r.Address, err)
+		}
 	}
-	if err != nil {
-		return fmt.Errorf("configure %s with address %s: %w", name, r.Address, err)
+
+	// The gateway's ARP entry is static, so that a repair after the bridge's MAC address has changed takes effect at
+	// once. A rank also needs it because a host with rp_filter ignores ARP requests from the address in the gang.
+	gateway := neighbour(link, n.gateway)
+	gateway.HardwareAddr = bridge.Attrs().HardwareAddr
+	if err := netlink.NeighSet(gateway); err != nil {
+		return fmt.Errorf("add gateway %s to %s: %w", n.gateway, name, err)
 	}
+
 	index := link.Attrs().Index
 	for _, route := range []netlink.Route{
 		{LinkIndex: index, Src: source, Dst: singleAddressNetwork(n.gateway), Scope: netlink.SCOPE_LINK},

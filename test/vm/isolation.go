@@ -49,7 +49,7 @@ nsenter -t %[1]s --net curl -s -o /dev/null --unix-socket /run/berth/berth.sock 
 // checkAddress pings the container as root and as another user. berthd is stopped while the rules are missing, so that
 // berthd can't restore the rules too early.
 func checkAddress(ctx context.Context, h *hostTest) error {
-	const script = `address=$(nsenter -t %s --net ip -o -4 addr show eth0 | awk '{sub("/.*", "", $4); print $4}')
+	const script = printAddress + `address=$(address %s)
 try() { if runuser -u $1 -- ping -c 1 -W $2 $address >/dev/null 2>&1; then echo $1 reaches; else echo $1 fails; fi; }
 try root 30; try nobody 2
 systemctl stop berthd.socket berthd.service; nft flush ruleset

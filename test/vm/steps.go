@@ -25,6 +25,8 @@ var steps = []step[*hostTest]{
 	{"programs in the container see these limits, and can't change them", checkLimitsInside},
 	{"a container with a share reaches no Unix socket of the node", checkSocketFilter},
 	{"only root reaches the address of a container; after a flush of the firewall, nobody does", checkAddress},
+	{"50 containers start while udev handles their interfaces, and each one is reachable", reachEveryContainer},
+	{"a restarted berthd restores a MAC address that another program has changed", repairMAC},
 	{"berthd finds soft RoCE, and names the options for an NFS export that doesn't squash users", configureSharesAndRDMA},
 	{"the jobs of a gang start, with one visible address", startGang},
 	{"the jobs share checkpoints on an NFS export that squashes users", checkCheckpoints},
