@@ -22,7 +22,7 @@ type Recovery struct {
 	TrustsBackups bool `cbor:"2,keyasint,omitempty"`
 	// UnreadStores has the values of Backup.Target whose backups may differ from those in the state.
 	UnreadStores []string `cbor:"3,keyasint,omitempty"`
-	// Since is the time of the state that the cluster continues from.
+	// Since is the time of the state that the cluster continues from, or of the oldest backup that was open in it.
 	Since time.Time `cbor:"4,keyasint,omitzero"`
 }
 

@@ -1,7 +1,6 @@
 package state
 
 import (
-	"cmp"
 	"slices"
 	"strings"
 
@@ -14,16 +13,34 @@ import (
 
 // BackupRecord has the rows with which a restored cluster adopts a backup. The backup's head stores it.
 type BackupRecord struct {
-	Backup model.Backup  `cbor:"1,keyasint"`           // while it was open
-	Volume *model.Volume `cbor:"2,keyasint,omitempty"` // that the subject is on; nil: none
+	// Backup is the row while the backup was open.
+	Backup model.Backup `cbor:"1,keyasint"`
+	// Volume is set for the backup of a volume or of its results.
+	Volume *model.Volume `cbor:"2,keyasint,omitempty"`
+	// Run is the finished run that wrote the results, without its Spec.
+	Run *model.Run `cbor:"3,keyasint,omitempty"`
+	// Image is an image that has the blob.
+	Image *model.ImageName `cbor:"4,keyasint,omitempty"`
 }
 
 // EncodeBackupRecord returns the BackupRecord of an open backup.
 func (v View) EncodeBackupRecord(b *model.Backup) []byte {
 	record := BackupRecord{Backup: *b}
-	if b.Subject.IsDisk() || b.Subject.Kind == model.SubjectResults {
-		record.Volume = v.Volume(b.Subject.ID)
+	switch id := b.Subject.ID; b.Subject.Kind {
+	case model.SubjectVolume:
+		record.Volume = v.Volume(id)
+	case model.SubjectResults:
+		record.Volume = v.Volume(id)
+		if last := lastRunOnVolume(v, id); last != nil && last.Phase.IsTerminal() {
+			record.Run = new(*last)
+			record.Run.Spec = model.RunSpec{}
+		}
+	case model.SubjectBlob:
+		if link := memdb.First(blobLinks.Scan(v, "id", id)); link != nil {
+			record.Image = v.ImageName(link.Reference)
+		}
 	}
+
 	data, _ := memdb.Marshal(record) // rows can always be encoded
 	return data
 }
@@ -31,33 +48,136 @@ func (v View) EncodeBackupRecord(b *model.Backup) []byte {
 // Decode reads the result of EncodeBackupRecord.
 func (r *BackupRecord) Decode(data []byte) error { return memdb.Unmarshal(data, r) }
 
-// AdoptBackup adds a complete backup from a store, unless the state has a newer one or doesn't need it.
+// AdoptBackup adds a complete backup from a store, and whatever the state lacks of its subject. If the state has no use
+// for the backup, nothing changes. The data then stays in the store, because only backups with a row are ever deleted.
 type AdoptBackup struct {
 	BackupRecord `cbor:"1,keyasint"`
 }
 
 func (c *AdoptBackup) apply(t *entryTx) error {
 	b := c.Backup
-	b.Number, b.Phase, b.Base, b.From = t.index, model.BackupComplete, "", ""
-	isAsNew := func(x *model.Backup) bool {
-		return x.CreatedAt.After(b.CreatedAt) || x.CreatedAt.Equal(b.CreatedAt) && x.Target == b.Target
-	}
-	if backups.Get(t, "id", b.ID) != nil || memdb.Count(backupsOf(t, b.Subject), isAsNew) > 0 {
+	b.Phase = model.BackupComplete
+	b.Base = ""
+	b.From = ""
+	if backups.Get(t, "id", b.ID) != nil {
 		return nil
 	}
-	switch source := FindSource(t, b.Subject, t.at); {
-	// After a transfer that the snapshot lacks, the backup has another person's files.
+
+	// The state has known an older backup and has dropped its row, for example together with the backup's node.
+	isLeftover := b.CreatedAt.Before(t.cluster().Recovery.Since)
+	if isReplaced(t, &b) && (isLeftover || !b.Subject.IsDisk()) {
+		return nil
+	}
+
+	if c.Image != nil {
+		t.adoptImage(c.Image)
+	}
+	if c.Run != nil && c.Volume != nil {
+		t.restorer.adoptEndOfRun(c.Run, c.Volume)
+	}
+
+	source := FindSource(t, b.Subject, t.at)
+	switch {
 	case source != nil && c.Volume != nil && !isSamePerson(source.Owner, c.Volume.Owner):
-	case source != nil, b.Subject.Kind == model.SubjectLog && cmp.Or(runs.Get(t, "id", b.Subject.ID), &model.Run{}).Phase.IsActive():
-		backups.Put(t, &b)
-	// An older backup of an unknown volume was left behind in the store, and the volume was deleted since.
-	case c.Volume != nil && volumes.Get(t, "id", c.Volume.ID) == nil && !b.CreatedAt.Before(t.cluster().Recovery.Since):
-		backups.Put(t, &b)
-		if t.volumes.adopt(c.Volume); volumes.Get(t, "id", c.Volume.ID) == nil {
+		// The volume was transferred after the snapshot, so the backup has another person's files.
+	case source != nil, isLogOfActiveRun(t, b.Subject):
+		t.insertBackup(&b)
+	case c.Volume != nil && volumes.Get(t, "id", c.Volume.ID) == nil && !isLeftover:
+		t.insertBackup(&b) // first, because a volume without a node is added only if it has a backup
+		t.volumes.adopt(c.Volume, b.Subject)
+		if volumes.Get(t, "id", c.Volume.ID) == nil {
 			backups.Delete(t, &b)
 		}
 	}
 	return nil
+}
+
+// isReplaced reports whether the state has a good backup that makes b unnecessary: a newer one, or the same in b's target.
+func isReplaced(in memdb.Reader, b *model.Backup) bool {
+	for other := range memdb.Filter(backupsOf(in, b.Subject), isIntact) {
+		isSame := other.CreatedAt.Equal(b.CreatedAt) && other.Target == b.Target
+		if isSame || other.CreatedAt.After(b.CreatedAt) {
+			return true
+		}
+	}
+	return false
+}
+
+func isLogOfActiveRun(in memdb.Reader, s model.Subject) bool {
+	run := runs.Get(in, "id", s.ID)
+	return s.Kind == model.SubjectLog && run != nil && run.Phase.IsActive()
+}
+
+// insertBackup writes a new row before the subject's newer backups. Those can exist because stores are read in any order.
+func (t *entryTx) insertBackup(b *model.Backup) {
+	b.Number = t.index
+	for _, other := range slices.Backward(slices.Collect(backupRowsOf(t, b.Subject))) {
+		if !other.CreatedAt.After(b.CreatedAt) {
+			break
+		}
+		newer := *other
+		newer.Number = b.Number
+		backups.Put(t, &newer)
+		b.Number = other.Number
+	}
+	backups.Put(t, b)
+}
+
+// adoptImage adds the name of an image that was saved or imported after the snapshot.
+func (t *entryTx) adoptImage(name *model.ImageName) {
+	if name.UpdatedAt.Before(t.cluster().Recovery.Since) {
+		return
+	}
+	if w := t.workspace(name.Workspace); name.Workspace != "" && (w == nil || !w.DeletedAt.IsZero()) {
+		return
+	}
+
+	old := imageNames.Get(t, "id", name.Reference)
+	if old != nil && !old.UpdatedAt.Before(name.UpdatedAt) {
+		return
+	}
+	if old != nil && old.Digest != name.Digest {
+		t.keepReplacedImage(old)
+	}
+
+	row := *name
+	row.ModifyIndex = t.index
+	if row.Owner != "" {
+		row.Owner = restoredOwner(t, row.Workspace, row.Owner)
+	}
+	imageNames.Put(t, &row)
+}
+
+// adoptEndOfRun ends a run that is queued or active in the snapshot, and has since finished with the results on v.
+// Otherwise the job would be shown as lost, or would run and be paid for again.
+func (t restorer) adoptEndOfRun(ended *model.Run, v *model.Volume) {
+	run := runs.Get(t, "id", ended.ID)
+	if run == nil || run.Phase.IsTerminal() || nodes.Get(t, "id", ended.Node) == nil {
+		return
+	}
+	if run.Group != "" { // the other ranks may have no record, and a gang ends as a whole
+		return
+	}
+	// A run that was placed since the restore has a container of its own, or is about to.
+	if run.Phase.IsActive() && run.Epoch != ended.Epoch {
+		return
+	}
+
+	inst := instances.Get(t, "id", run.Instance)
+	if inst == nil || inst.Desired == model.DesiredDeleted || inst.Owner != v.Owner {
+		return
+	}
+	if inst.Volume == "" && volumes.Get(t, "id", v.ID) == nil {
+		inst = t.attachNewVolume(inst, v)
+	}
+	if inst.Volume != v.ID {
+		return
+	}
+
+	placed := *runs.Get(t, "id", run.ID)
+	placed.Node = ended.Node
+	placed.Times = ended.Times
+	t.repeatEnd(&placed, ended)
 }
 
 func isSamePerson(a, b string) bool {
@@ -65,9 +185,15 @@ func isSamePerson(a, b string) bool {
 }
 
 // adopt adds a volume that is newer than the snapshot. If the snapshot has its instance, the instance continues on it.
-func (t volumeRules) adopt(v *model.Volume) {
+func (t volumeRules) adopt(v *model.Volume, saved model.Subject) {
 	found := model.Volume{ID: v.ID, Workspace: v.Workspace, Instance: v.Instance, Name: v.Name, Owner: v.Owner, Node: v.Node, File: v.File,
 		SizeMiB: v.SizeMiB, OnDisk: true, CreatedAt: v.CreatedAt}
+	if saved.Kind == model.SubjectResults && instances.Get(t, "id", v.Job) == nil {
+		// The results can then be downloaded by the job's name, as after the job's deletion.
+		found.Job = v.Job
+		found.Scope = v.Scope
+	}
+
 	old := instances.Get(t, "id", v.Instance)
 	if !mayContinueOn(t, old, v) {
 		t.addFound(found)
@@ -130,6 +256,14 @@ func (t *entryTx) beginReadingStores() {
 	t.dropBucketClaim()
 	n := *t.cluster()
 	n.Recovery = model.Recovery{Since: t.view().At()}
+
+	// An open backup may have finished in the lost entries. Without its row, it can be adopted like any other, and
+	// nothing deletes its data for being unfinished.
+	for b := range t.view().OpenBackups() {
+		n.Recovery.Since = earliest(n.Recovery.Since, b.CreatedAt)
+		backups.Delete(t, b)
+	}
+
 	if n.Bucket != nil {
 		n.Recovery.UnreadStores = []string{""}
 	} else if t.view().HasSeveralNodes() {

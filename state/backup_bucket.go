@@ -39,23 +39,3 @@ func (t *entryTx) dropBucketClaim() {
 	}
 	clusters.Put(t, &n)
 }
-
-// maxSnapshotNodes limits the workers that store snapshots.
-const maxSnapshotNodes = 2
-
-// SnapshotTargets returns the stores for the snapshots of the cluster, as values of Backup.Target. Without a bucket, these
-// are workers, because servers have the state anyway. An outage doesn't change the choice: it would scatter old snapshots.
-func (v View) SnapshotTargets() (targets []string) {
-	if bucket := backupSettings(v).Bucket; bucket != nil {
-		if bucket.IsReadOnly {
-			return nil
-		}
-		return []string{""}
-	}
-	for n := range v.Nodes() {
-		if !isServer(n) && n.FencedAt.IsZero() && len(targets) < maxSnapshotNodes {
-			targets = append(targets, n.ID)
-		}
-	}
-	return targets
-}

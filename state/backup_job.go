@@ -115,8 +115,13 @@ func isJobBackupExpired(in memdb.Reader, b *model.Backup, v *model.Volume) bool 
 
 // hasSucceededOn reports whether the last run on a volume has succeeded.
 func hasSucceededOn(in memdb.Reader, v *model.Volume) bool {
-	last := cmp.Or(memdb.First(runs.ScanBackward(in, "volume", v.ID)), runs.Get(in, "id", v.ID))
+	last := lastRunOnVolume(in, v.ID)
 	return last != nil && last.Phase == model.PhaseSucceeded
+}
+
+// lastRunOnVolume returns the latest run that has used a volume, or nil. A volume has the ID of its first run.
+func lastRunOnVolume(in memdb.Reader, id string) *model.Run {
+	return cmp.Or(memdb.First(runs.ScanBackward(in, "volume", id)), runs.Get(in, "id", id))
 }
 
 // isOutOfRoom reports whether a target has lately refused the volume of an instance for lack of room. Then the backups of jobs

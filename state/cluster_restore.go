@@ -238,11 +238,7 @@ func (t restorer) endRunsEndedInOnce(present View) (some bool) {
 		case current == nil || r.Phase.IsTerminal():
 			continue
 		case current.Phase.IsTerminal():
-			n := *r
-			n.ExitCode, n.OOM, n.StopReason, n.StopMessage = current.ExitCode, current.OOM, current.StopReason, current.StopMessage
-			n.Volume = cmp.Or(n.Volume, current.Volume)
-			t.books().Charge(n.ID, current.ChargedMS, current.Unused)
-			t.runs.endAt(&n, current.ChargedMS+current.UnpaidMS, current.Phase, current.Reason, current.Message)
+			t.repeatEnd(r, current)
 		case current.Node != "" && current.Epoch != r.Epoch: // its container belongs to a placement that the snapshot doesn't know
 			t.runs.end(r, model.PhaseLost, "restored", "cluster was restored from a snapshot taken before this run was scheduled")
 		default:
@@ -251,6 +247,19 @@ func (t restorer) endRunsEndedInOnce(present View) (some bool) {
 		some = true
 	}
 	return some
+}
+
+// repeatEnd ends a run of the restored state in the way that it has already ended after the snapshot.
+func (t restorer) repeatEnd(run, ended *model.Run) {
+	n := *run
+	n.ExitCode = ended.ExitCode
+	n.OOM = ended.OOM
+	n.StopReason = ended.StopReason
+	n.StopMessage = ended.StopMessage
+	n.Volume = cmp.Or(n.Volume, ended.Volume)
+
+	t.books().Charge(n.ID, ended.ChargedMS, ended.Unused)
+	t.runs.endAt(&n, ended.ChargedMS+ended.UnpaidMS, ended.Phase, ended.Reason, ended.Message)
 }
 
 // announceLostWork tells the owners of work that was going to continue before the restore, and now won't. The restore's

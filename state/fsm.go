@@ -58,6 +58,8 @@ type position struct {
 	LogOffset   uint64 `cbor:"4,keyasint,omitempty"`
 	ClockResets uint64 `cbor:"5,keyasint,omitempty"`   // number of ResetClock commands that changed At
 	UrgentIndex uint64 `cbor:"710,keyasint,omitempty"` // see View.UrgentIndex
+	// SnapshotAt is the At of the latest snapshot that was stored beside the backups, or 0 if none was.
+	SnapshotAt int64 `cbor:"711,keyasint,omitempty"`
 }
 
 func (p position) logIndex() uint64 { return p.Index - p.LogOffset }

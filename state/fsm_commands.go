@@ -180,6 +180,7 @@ var commandKinds = map[Type]commandKind{
 	715: forSystem(&AdoptBackup{}),
 	716: forSystem(&DropBackups{}),
 	717: forSystem(&EndStoreRead{}),
+	718: forSystem(&RecordSnapshot{}),
 
 	970: forAll(&ClearCaches{}),
 

@@ -293,7 +293,7 @@ func sampleCommands() []Command {
 		&EndRecovery{},
 		&RestoreNode{Node: "n1", TrustBackups: true},
 		&UpdateCluster{IsKeySaved: new(true)},
-		&AdoptBackup{BackupRecord{model.Backup{ID: "c1", Subject: model.VolumeSubject("v1")}, &model.Volume{ID: "v1"}}},
+		&AdoptBackup{BackupRecord{Backup: model.Backup{ID: "c1", Subject: model.VolumeSubject("v1")}, Volume: &model.Volume{ID: "v1"}}},
 		&DropBackups{IDs: []string{"c1"}},
 		&EndStoreRead{Target: "n1"},
 		&DeleteInstance{ID: "i1", IsFinal: true},
@@ -302,6 +302,7 @@ func sampleCommands() []Command {
 		&ReinstateImage{Digest: "sha256:1"},
 		&ClearCaches{Workspace: "w1"},
 		&SignOut{User: "bob", Workspace: "w1", Session: "s1"},
+		&RecordSnapshot{At: time.Unix(1_700_000_000, 0).UTC()},
 	}
 }
 

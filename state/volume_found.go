@@ -37,12 +37,19 @@ func (t restorer) attachNewVolumes(present View) {
 		isUsable := v.OnDisk && !v.Purging && (!v.Detached || v.AwaitsMember) && (user == nil || !user.Phase.IsActive())
 		lacksVolume := inst != nil && inst.Volume == "" && inst.Desired != model.DesiredDeleted
 		if isUsable && lacksVolume && inst.Owner == v.Owner && volumes.Get(t, "id", v.ID) == nil {
-			n := *v
-			n.AwaitsMember, n.TrimIndex, n.Incoming = false, 0, nil
-			t.volumes.put(&n)
-			t.volumes.returnFound(inst, v.Node, v.ID)
+			t.attachNewVolume(inst, v)
 		}
 	}
+}
+
+// attachNewVolume adds a volume that the snapshot lacks, and gives it to its instance. It returns the instance's row.
+func (t restorer) attachNewVolume(inst *model.Instance, v *model.Volume) *model.Instance {
+	n := *v
+	n.AwaitsMember = false
+	n.TrimIndex = 0
+	n.Incoming = nil
+	t.volumes.put(&n)
+	return t.volumes.returnFound(inst, v.Node, v.ID)
 }
 
 // maxFoundVolumes limits the rows that the reports of one node can add.
@@ -63,8 +70,7 @@ func (t volumeRules) applyFound(node string, r *model.VolumeReport) {
 }
 
 // addFound adds a volume unless the state has the volume, or has a run that is going to create the volume. A volume has
-// the id of its first run. If the owner is no member of the workspace, another person may get the same user name later.
-// So the owner becomes "former:NAME", which leaves the volume to the admins of the workspace.
+// the id of its first run.
 func (t volumeRules) addFound(v model.Volume) {
 	if first := runs.Get(t, "id", v.ID); volumes.Get(t, "id", v.ID) == nil && (first == nil || first.Phase.IsTerminal()) {
 		t.putFound(v)
@@ -74,7 +80,7 @@ func (t volumeRules) addFound(v model.Volume) {
 func (t volumeRules) putFound(v model.Volume) {
 	w := t.workspace(v.Workspace)
 	if nodes.Get(t, "id", v.Node) == nil {
-		if newestBackup(t, v.Subject(), isComplete) == nil {
+		if !hasBackup(t, &v) {
 			return
 		}
 		v.OnDisk, v.Reason, v.Message = false, model.ReasonVolumeLost, "only backups remain"
@@ -85,16 +91,29 @@ func (t volumeRules) putFound(v model.Volume) {
 	if w == nil || !w.DeletedAt.IsZero() {
 		return
 	}
-	message := fmt.Sprintf("found a volume for instance %s (%s) that's newer than the restored snapshot; keeping it until someone deletes it. "+
-		"To open it: berth up NAME --volume %s", v.Name, v.Owner, v.ID)
-	if members.Get(t, "id", v.Workspace, v.Owner) == nil {
-		v.Owner = model.FormerUserPrefix + strings.TrimPrefix(v.Owner, model.FormerUserPrefix)
+	advice := "To open it: berth up NAME --volume " + v.ID
+	if BackupToRead(t, ResultsOf(v.ID)) != nil && v.Job != "" {
+		advice = "To download its results: berth job results " + v.Name
 	}
+	message := fmt.Sprintf("found a volume for instance %s (%s) that's newer than the restored snapshot; keeping it until someone deletes it. %s",
+		v.Name, v.Owner, advice)
+	v.Owner = restoredOwner(t, v.Workspace, v.Owner)
 	v.Workspace, v.Detached, v.Policy = w.ID, true, "retain"
 	t.put(&v)
 	if !v.Purging {
 		t.addEventOf("volume.detached", &v, "restored", message)
 	}
+}
+
+// restoredOwner returns the owner for something that is newer than the snapshot. If the user isn't a member of the
+// workspace, another person may get the same name later. The owner then becomes "former:NAME", which leaves the object
+// to the workspace's admins. Root needs no membership, and its name never passes to anybody else.
+func restoredOwner(in memdb.Reader, workspace, user string) string {
+	isRootsOwn := user == "root" && workspaces.Get(in, "id", workspace) != nil
+	if isRootsOwn || members.Get(in, "id", workspace, user) != nil {
+		return user
+	}
+	return model.FormerUserPrefix + strings.TrimPrefix(user, model.FormerUserPrefix)
 }
 
 // ensureRestored returns the workspace for the volumes whose own workspace the latest restore has lost, and creates it if

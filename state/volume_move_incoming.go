@@ -166,16 +166,11 @@ func whyMoveIsUseless(in memdb.Reader, v *model.Volume) string {
 	return ""
 }
 
-// forgetTransfers ends all moves and open backups after a restore or a recovery of the cluster, and deletes no data:
-// they may have succeeded in entries that are lost. Nodes report complete files as found volumes.
-func (t restorer) forgetTransfers() {
+// forgetMoves ends all moves after a restore or a recovery of the cluster, and deletes no data: they may have
+// succeeded in entries that are lost. Nodes report complete files as found volumes.
+func (t restorer) forgetMoves() {
 	for v := memdb.First(volumes.Scan(t, "incoming")); v != nil; v = memdb.First(volumes.Scan(t, "incoming")) {
 		t.volumes.dropMove(v, "the cluster was restored")
-	}
-	for b := range t.view().OpenBackups() {
-		if b.Subject.IsDisk() { // the others are simply written again
-			backups.Delete(t, b)
-		}
 	}
 }
 

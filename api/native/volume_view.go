@@ -19,7 +19,7 @@ func presentVolume(v *api.View, volume *model.Volume) *model.Volume {
 	if c := state.LastBackup(v.View, volume.ID); c != nil {
 		shown.LastBackupAt, shown.IsBackupCurrent = c.CreatedAt, !state.HasChangedSince(volume, c)
 	}
-	if c := v.SavedResults(volume); c != nil && !c.IsOutdated && c.Problem == "" {
+	if c := v.SavedResults(volume); c != nil && !c.IsOutdated && c.Problem == "" && v.IsRestorable(c) {
 		shown.ResultsBackupAt = c.CreatedAt
 	}
 	shown.BackupFailure = state.BackupFailure(v.View, volume.Subject())

@@ -49,13 +49,27 @@ func readStore(ctx context.Context, cluster Cluster, store model.ObjectStore, ta
 			return err
 		}
 	}
-	slices.SortFunc(found, func(a, b *state.AdoptBackup) int { return a.Backup.CreatedAt.Compare(b.Backup.CreatedAt) })
+	slices.SortFunc(found, compareForAdoption)
 	for _, adopt := range found {
 		if err := propose(ctx, cluster, adopt); err != nil {
 			return err
 		}
 	}
 	return nil
+}
+
+// compareForAdoption puts older backups first, and logs last. The log of a run that is queued in the snapshot can only be
+// adopted after the run's results have shown that it finished.
+func compareForAdoption(a, b *state.AdoptBackup) int {
+	aIsLog := a.Backup.Subject.Kind == model.SubjectLog
+	bIsLog := b.Backup.Subject.Kind == model.SubjectLog
+	switch {
+	case aIsLog && !bIsLog:
+		return 1
+	case bIsLog && !aIsLog:
+		return -1
+	}
+	return a.Backup.CreatedAt.Compare(b.Backup.CreatedAt)
 }
 
 func readHead(ctx context.Context, keys backupstore.Keys, store model.ObjectStore, head backupstore.Head) (*state.AdoptBackup, error) {

@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"log/slog"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -103,6 +104,13 @@ func (w *Writer) writeAll(ctx context.Context, cluster Cluster, view state.View,
 		writes.Go(func() { errs[i] = w.write(ctx, cluster, view, target, encode) })
 	}
 	writes.Wait()
+
+	if slices.Contains(errs, nil) {
+		if err := propose(ctx, cluster, &state.RecordSnapshot{At: view.At()}); err != nil {
+			return false, nil // the next attempt records its own snapshot
+		}
+	}
+
 	for i, target := range targets {
 		if target == "" || model.CodeOf(errs[i]) != model.CodeUnavailable {
 			err = cmp.Or(err, errs[i])

@@ -13,7 +13,6 @@ import (
 	"berth/internal/retry"
 	"berth/model"
 	"berth/runtime"
-	"berth/state"
 	"berth/test/support/tier"
 )
 
@@ -24,7 +23,7 @@ var belongings = map[model.SubjectKind]belonging{
 	model.SubjectVolume: func(u *User) func(*User) {
 		nb := newNotebook(u, "nb")
 		nb.stop()
-		u.Berth("volume", "backup", "nb")
+		_, _ = u.Client().BackUpVolume(u.rack.t.Context(), "nb") // without waiting; it fails if there is no store yet
 		return func(u *User) {
 			if nb.User = u; strings.Contains(u.Berth("volume", "get", "nb", "-o", "json"), model.ReasonVolumeLost) {
 				u.Berth("volume", "restore", "nb", "--yes")
@@ -143,19 +142,11 @@ func TestEverySubjectSurvivesEveryDisaster(t *testing.T) {
 				for _, worker := range r.Workers() { // they only store the backups
 					origin.Berth("admin", "node", "set", worker.Name, "--runs", "off")
 				}
-				var checks []func(*User)
-				for _, kind := range state.SubjectKinds() {
-					if belongings[kind] == nil {
-						t.Fatalf("no test covers subjects of kind %s", kind)
-					}
-					checks = append(checks, belongings[kind](origin.User))
-				}
+				check := createBelongings(t, origin.User)
 				settle()
 				uncordon(origin, r.Hosts[0])
 				survivor := strike(r, origin)
-				for _, check := range slices.Backward(checks) {
-					check(survivor.User)
-				}
+				check(survivor.User)
 			})
 		})
 	}

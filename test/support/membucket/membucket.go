@@ -8,6 +8,7 @@ import (
 	"maps"
 	"net/http"
 	"net/http/httptest"
+	"slices"
 	"strings"
 	"sync"
 	"time"
@@ -17,6 +18,38 @@ import (
 type Server struct {
 	mu      sync.Mutex
 	objects map[string]string
+
+	held     []string      // see HoldWrites
+	released chan struct{} // closed when the held writes can go on
+}
+
+// HoldWrites delays the writes of objects whose BUCKET/NAME contains one of some texts, like a slow link, until release
+// is called.
+func (s *Server) HoldWrites(texts ...string) (release func()) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	released := make(chan struct{})
+	s.held = texts
+	s.released = released
+	return func() { close(released) }
+}
+
+// awaitRelease returns an error if a held request is canceled.
+func (s *Server) awaitRelease(r *http.Request) error {
+	s.mu.Lock()
+	held := slices.ContainsFunc(s.held, func(text string) bool { return strings.Contains(r.URL.Path, text) })
+	released := s.released
+	s.mu.Unlock()
+	if !held || r.Method != http.MethodPut {
+		return nil
+	}
+
+	select {
+	case <-released:
+		return nil
+	case <-r.Context().Done():
+		return r.Context().Err()
+	}
 }
 
 // Objects returns the contents of all objects by BUCKET/NAME.
@@ -46,6 +79,9 @@ func (s *Server) RoundTrip(r *http.Request) (*http.Response, error) {
 		defer r.Body.Close()
 	}
 	if err := r.Context().Err(); err != nil {
+		return nil, err
+	}
+	if err := s.awaitRelease(r); err != nil {
 		return nil, err
 	}
 	answer := httptest.NewRecorder()
