@@ -34,6 +34,7 @@ const ReasonWaitingForKeptPlace = "restarting"
 // Reasons for the end of a run that agent, state and APIs share.
 const (
 	ReasonLeaseExpired = "lease_expired"
+	ReasonNodeRebooted = "node_rebooted"
 	ReasonInputsFailed = "inputs_failed"
 	ReasonKillSwitch   = "kill_switch" // stop reason
 	ReasonPreempted    = "preempted"   // stop reason: a run with a higher priority needs the resources

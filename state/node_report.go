@@ -161,7 +161,7 @@ func (t nodeRules) applyReport(old *model.Node, r *model.Report) {
 	nodes.Put(t, &n)
 	if rebooted { // no process of the earlier boot is left
 		t.addEventOf("node.rebooted", &n, "new_boot_id", "node "+n.Name+" rebooted; any active runs were lost")
-		t.endRuns(&n, "node_rebooted", "node "+n.Name+" rebooted")
+		t.endRuns(&n, model.ReasonNodeRebooted, "node "+n.Name+" rebooted")
 		t.runs.settleAll(n.ID)
 		t.devices.resumeAll(n.ID)
 	}

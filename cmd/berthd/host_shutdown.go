@@ -2,19 +2,19 @@ package main
 
 import (
 	"context"
+	"fmt"
 	"log/slog"
 	"os/exec"
 	"strings"
 	"time"
-
-	"golang.org/x/sync/errgroup"
-
-	"berth/runtime"
 )
 
-// hostShutdownGrace is the time that programs get to save their work when the host shuts down.
-// TimeoutStopSec of berthd.service is longer.
-const hostShutdownGrace = 45 * time.Second
+// While runs use their grace periods, berthd keeps asking systemd for more time. So max_shutdown_grace is the only
+// limit to set, and TimeoutStopSec of berthd.service still ends a berthd that hangs afterwards.
+const (
+	stopExtension         = time.Minute
+	stopExtensionInterval = 2 * time.Second
+)
 
 // isHostShuttingDown reports whether systemd is shutting down the host. The result is false without systemd.
 func isHostShuttingDown(ctx context.Context) bool {
@@ -25,32 +25,35 @@ func isHostShuttingDown(ctx context.Context) bool {
 	return strings.TrimSpace(string(state)) == "stopping"
 }
 
-// stopContainers stops all containers of a host that shuts down, and waits for their end. Otherwise
-// systemd would send SIGTERM to all processes at once, including processes that a program needs to
-// save its work. The agent ended earlier, so the cluster learns about the end of the runs after the
-// reboot.
-func stopContainers(ctx context.Context, r runtime.Runtime, log *slog.Logger) {
-	ctx, cancel := context.WithTimeout(ctx, hostShutdownGrace)
-	defer cancel()
-	containers, err := r.List(ctx)
-	if err != nil {
-		log.Warn("can't stop containers gracefully for node shutdown", "error", err)
-		return
-	}
-	var group errgroup.Group
-	for _, c := range containers {
-		if c.State != runtime.StateRunning {
-			continue
-		}
-		group.Go(func() error {
-			if err := r.Signal(ctx, c.ID, c.StopSignal); err != nil {
-				return err
+// stopContainers stops the containers of a host that is shutting down, and holds up the shutdown until they've exited.
+// berthd.service is ordered after containerd, the guard, the network and local file systems, so these stay up meanwhile.
+func (p *components) stopContainers(ctx context.Context) {
+	config := p.live.current()
+	limit := config.ShutdownGraceLimit()
+	p.log.Info("node is shutting down; stopping containers", "max_shutdown_grace", limit.String())
+
+	stopped := make(chan error, 1)
+	go func() { stopped <- p.daemon.Agent.StopForShutdown(ctx, limit) }()
+
+	// The agent bounds each of its steps. This deadline is for one that hangs in the kernel, such as on a dead disk.
+	giveUp := time.After(limit + stopExtension)
+	for tick := time.Tick(stopExtensionInterval); ; {
+		extendStopTimeout(p.log)
+		select {
+		case <-tick:
+		case <-giveUp:
+			p.log.Warn("timed out stopping containers for node shutdown")
+			return
+		case err := <-stopped:
+			if err != nil {
+				p.log.Warn("failed to stop some containers for node shutdown", "error", err)
 			}
-			_, err := r.Wait(ctx, c.ID)
-			return err
-		})
+			return
+		}
 	}
-	if err := group.Wait(); err != nil {
-		log.Warn("some containers didn't stop gracefully before node shutdown", "error", err)
-	}
+}
+
+// extendStopTimeout asks systemd not to kill berthd within the next stopExtension.
+func extendStopTimeout(log *slog.Logger) {
+	sdNotify(log, fmt.Sprintf("EXTEND_TIMEOUT_USEC=%d\nSTATUS=Waiting for containers to exit", stopExtension.Microseconds()))
 }

@@ -71,7 +71,7 @@ func serve(ctx context.Context, live *liveConfig, log *slog.Logger) (err error) 
 		"pid", os.Getpid())
 	err = p.daemon.Run(ctx, slices.Concat(p.hostServices(), p.listenerServices(l))...)
 	if detached := context.WithoutCancel(ctx); isHostShuttingDown(detached) {
-		stopContainers(detached, p.runtime, log)
+		p.stopContainers(detached)
 	}
 	return err
 }

@@ -17,40 +17,43 @@ import (
 // A key with the tag hidden is for tests, which run several daemons on one host. Help texts and
 // the sample file leave such a key out, and a release may remove it.
 type Config struct {
-	Name           string     `toml:"name" help:"node name (default: the host name)"`
-	DataDir        string     `toml:"data_dir" help:"directory for the Raft log, state, keys and container logs"`
-	RunDir         string     `toml:"run_dir" hidden:"true" help:"directory for temporary runtime files (CDI specs, network namespaces, pipes)"`
-	Socket         string     `toml:"socket" help:"control socket path"`
-	HTTPListen     string     `toml:"http_listen" help:"loopback address for the API (API key required), /livez, /readyz, /version and /metrics (empty to disable)"`
-	TLSListen      string     `toml:"tls_listen" help:"listen address for cluster traffic; opens once you create a join token, join a cluster or set tls.api (empty to disable)"`
-	TLSAdvertise   string     `toml:"tls_advertise" help:"address that other nodes use to reach this one, with optional port (default: the default route's address)"`
-	SSHListen      string     `toml:"ssh_listen" help:"SSH gateway address for users without the berth CLI, e.g. :7122 (servers only; empty to disable)"`
-	SimulateGPUs   string     `toml:"simulate_gpus" help:"simulate GPUs as MODEL:COUNT, e.g. A100-SXM4-80GB:8 (not allowed while an NVIDIA driver is loaded)"`
-	SimulateSteady bool       `toml:"simulate_steady" help:"keep simulated GPUs from occasionally idling or failing"`
-	LogLevel       string     `toml:"log_level" reload:"true" help:"log level: debug, info, warn or error"`
-	LogFormat      string     `toml:"log_format" help:"log format: text or json"`
-	TLS            TLS        `toml:"tls"`
-	ACME           ACME       `toml:"acme"`
-	Proxy          Proxy      `toml:"proxy"`
-	Auth           Auth       `toml:"auth"`
-	Limits         Limits     `toml:"limits"`
-	Cluster        Cluster    `toml:"cluster"`
-	Node           Sizes      `toml:"node" hidden:"true"`
-	Reserve        Sizes      `toml:"reserve"`
-	Containerd     Containerd `toml:"containerd"`
-	Isolation      Isolation  `toml:"isolation"`
-	GPU            GPU        `toml:"gpu"`
-	Network        Network    `toml:"network"`
-	RDMA           RDMA       `toml:"rdma"`
-	Images         Images     `toml:"images"`
-	Logs           Logs       `toml:"logs"`
-	Caches         Caches     `toml:"caches"`
-	History        History    `toml:"history"`
-	Snapshots      Snapshots  `toml:"snapshots"`
-	Metrics        Metrics    `toml:"metrics"`
-	Notify         Notify     `toml:"notify"`
-	Registries     []Registry `toml:"registry" reload:"true"`
-	Shares         []Share    `toml:"share" reload:"true"`
+	Name           string `toml:"name" help:"node name (default: the host name)"`
+	DataDir        string `toml:"data_dir" help:"directory for the Raft log, state, keys and container logs"`
+	RunDir         string `toml:"run_dir" hidden:"true" help:"directory for temporary runtime files (CDI specs, network namespaces, pipes)"`
+	Socket         string `toml:"socket" help:"control socket path"`
+	HTTPListen     string `toml:"http_listen" help:"loopback address for the API (API key required), /livez, /readyz, /version and /metrics (empty to disable)"`
+	TLSListen      string `toml:"tls_listen" help:"listen address for cluster traffic; opens once you create a join token, join a cluster or set tls.api (empty to disable)"`
+	TLSAdvertise   string `toml:"tls_advertise" help:"address that other nodes use to reach this one, with optional port (default: the default route's address)"`
+	SSHListen      string `toml:"ssh_listen" help:"SSH gateway address for users without the berth CLI, e.g. :7122 (servers only; empty to disable)"`
+	SimulateGPUs   string `toml:"simulate_gpus" help:"simulate GPUs as MODEL:COUNT, e.g. A100-SXM4-80GB:8 (not allowed while an NVIDIA driver is loaded)"`
+	SimulateSteady bool   `toml:"simulate_steady" help:"keep simulated GPUs from occasionally idling or failing"`
+	LogLevel       string `toml:"log_level" reload:"true" help:"log level: debug, info, warn or error"`
+	LogFormat      string `toml:"log_format" help:"log format: text or json"`
+
+	MaxShutdownGrace string `toml:"max_shutdown_grace" reload:"true" help:"longest time that a reboot or poweroff waits for a run's --stop-grace (0 to 10m)"`
+
+	TLS        TLS        `toml:"tls"`
+	ACME       ACME       `toml:"acme"`
+	Proxy      Proxy      `toml:"proxy"`
+	Auth       Auth       `toml:"auth"`
+	Limits     Limits     `toml:"limits"`
+	Cluster    Cluster    `toml:"cluster"`
+	Node       Sizes      `toml:"node" hidden:"true"`
+	Reserve    Sizes      `toml:"reserve"`
+	Containerd Containerd `toml:"containerd"`
+	Isolation  Isolation  `toml:"isolation"`
+	GPU        GPU        `toml:"gpu"`
+	Network    Network    `toml:"network"`
+	RDMA       RDMA       `toml:"rdma"`
+	Images     Images     `toml:"images"`
+	Logs       Logs       `toml:"logs"`
+	Caches     Caches     `toml:"caches"`
+	History    History    `toml:"history"`
+	Snapshots  Snapshots  `toml:"snapshots"`
+	Metrics    Metrics    `toml:"metrics"`
+	Notify     Notify     `toml:"notify"`
+	Registries []Registry `toml:"registry" reload:"true"`
+	Shares     []Share    `toml:"share" reload:"true"`
 }
 
 // Cluster has settings that must be the same on all servers.
@@ -78,7 +81,7 @@ type Containerd struct {
 func Default() Config {
 	return Config{
 		DataDir: "/var/lib/berth", RunDir: "/run/berth", Socket: "/run/berth/berth.sock", HTTPListen: "127.0.0.1:7180", TLSListen: ":7181",
-		LogLevel: "info", LogFormat: "text",
+		LogLevel: "info", LogFormat: "text", MaxShutdownGrace: "10m",
 		ACME:       ACME{Directory: letsEncrypt, HTTPListen: ":80"},
 		Proxy:      Proxy{WebApps: true},
 		Auth:       Auth{UserClaim: "sub", Scopes: []string{"openid", "profile", "email"}},

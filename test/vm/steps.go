@@ -44,7 +44,7 @@ var steps = []step[*hostTest]{
 	{"the guard is active and protected, and enforces deadlines while berthd is stopped", checkGuard},
 	{"the container continues during an upgrade, and the new berthd adopts the container", upgrade},
 	{"Docker and berth run beside each other, and a restart of Docker disturbs no container of berth", besideDocker},
-	{"after a reboot the instances run again", afterReboot((*hostTest).reboot)},
+	{"a reboot waits for --stop-grace, up to the operator's limit, and afterwards the instances run again", afterReboot((*hostTest).rebootSlowly)},
 	{"an instance runs on a GPU of the stub of NVIDIA's driver", useStubDriver},
 	{"a repair resets the other GPU, and stops and starts the services that hold it, but only with permission", resetGPU},
 	{"a repair reboots the node, and afterwards the instances run again", afterReboot((*hostTest).rebootForRepair)},

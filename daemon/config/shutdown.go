@@ -1,0 +1,24 @@
+package config
+
+import (
+	"fmt"
+	"time"
+)
+
+func (c *Config) validateShutdown() error {
+	limit, err := time.ParseDuration(c.MaxShutdownGrace)
+	if err != nil || limit < 0 || limit > longestStopGrace {
+		return fmt.Errorf("config: max_shutdown_grace must be a duration between 0 and 10m, the longest --stop-grace (got %q)", c.MaxShutdownGrace)
+	}
+	return nil
+}
+
+// longestStopGrace is the maximum of model.Spec's StopGrace. It's well below the 30 minutes after which systemd forces a
+// reboot.
+const longestStopGrace = 10 * time.Minute
+
+// ShutdownGraceLimit returns how long a reboot or poweroff waits for runs to exit.
+func (c *Config) ShutdownGraceLimit() time.Duration {
+	limit, _ := time.ParseDuration(c.MaxShutdownGrace) // Validate has checked the duration
+	return limit
+}
