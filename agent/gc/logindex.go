@@ -11,11 +11,12 @@ import (
 	"golang.org/x/sys/unix"
 
 	"berth/model/oci"
+	"berth/runtime/logwriter"
 	"berth/runtime/metricsfile"
 )
 
 // logSuffixes name the files that a run can have in the log directory, after RUN.log.
-var logSuffixes = []string{"", ".1", metricsfile.Suffix}
+var logSuffixes = []string{"", logwriter.RotatedSuffix, metricsfile.Suffix}
 
 // logIndex knows the logs of ended runs, so that neither the quota nor a deletion has to read the directory. Except for
 // unmeasured, only the collector's goroutine uses it.

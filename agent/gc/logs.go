@@ -15,6 +15,7 @@ import (
 
 	"berth/model"
 	"berth/model/oci"
+	"berth/runtime/logwriter"
 )
 
 const (
@@ -31,7 +32,7 @@ const (
 func (c *Collector) AddEndedLog(run string, owner oci.Scope) {
 	c.logs.unmeasured.Store(run, true)
 	now, path := time.Now(), filepath.Join(c.LogDir, run+".log")
-	for _, name := range []string{path, path + ".1"} {
+	for _, name := range []string{path, path + logwriter.RotatedSuffix} {
 		info, err := os.Stat(name)
 		if err != nil || os.Chtimes(name, now, now) != nil {
 			continue

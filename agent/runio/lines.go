@@ -54,3 +54,14 @@ func (l *lineWriter) Write(p []byte) (int, error) {
 	}
 	return len(p), nil
 }
+
+// endLine ends the current line, if it isn't complete.
+func (l *lineWriter) endLine() error {
+	wasShown := l.isMidLine && !l.isSkipped
+	l.isMidLine = false
+	if !wasShown {
+		return nil
+	}
+	_, err := io.WriteString(l.w, "\n")
+	return err
+}

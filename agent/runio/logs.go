@@ -82,7 +82,7 @@ func (s *Server) isUnknownRun(run string) bool {
 	if s.cfg.Runs.IsManaged(run) {
 		return false
 	}
-	for _, name := range []string{s.cfg.LogPath(run), s.cfg.LogPath(run) + rotatedSuffix} {
+	for _, name := range []string{s.cfg.LogPath(run), s.cfg.LogPath(run) + logwriter.RotatedSuffix} {
 		if _, err := os.Stat(name); err == nil {
 			return false
 		}

@@ -82,7 +82,7 @@ func TestLineNumbers(t *testing.T) {
 	at := func(second time.Duration, text string) []byte {
 		return crilog.Append(nil, start.Add(second*time.Second), crilog.Stdout, []byte(text))
 	}
-	for name, records := range map[string][][]byte{path + rotatedSuffix: {at(1, "a"), at(1, "a\n"), at(2, "b\n")}, path: {at(3, "c\n"), at(4, "d\n")}} {
+	for name, records := range map[string][][]byte{path + logwriter.RotatedSuffix: {at(1, "a"), at(1, "a\n"), at(2, "b\n")}, path: {at(3, "c\n"), at(4, "d\n")}} {
 		if err := os.WriteFile(name, bytes.Join(records, nil), 0o600); err != nil {
 			t.Fatal(err)
 		}

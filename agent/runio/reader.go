@@ -2,16 +2,16 @@ package runio
 
 import (
 	"bufio"
+	"bytes"
 	"errors"
 	"io"
 	"io/fs"
 	"os"
+	"time"
 
 	"berth/runtime/crilog"
+	"berth/runtime/logwriter"
 )
-
-// rotatedSuffix is added to the path of a log to get the path of its rotated file.
-const rotatedSuffix = ".1"
 
 // tailWindow is the size of a read from the end of a file.
 const tailWindow = 64 << 10
@@ -22,21 +22,25 @@ type logReader struct {
 	path string
 	out  lineWriter
 	file *os.File // nil: not created yet
+	// readUntil is the time of the last record before file, or zero if there is none.
+	readUntil time.Time
 }
 
 func (r *logReader) close() { r.file.Close() } // harmless for nil
 
 // copyTail writes the last lines of the rotated and the current log; a negative
 // number means all lines.
-func (r *logReader) copyTail(lines int) (err error) {
-	if r.file, err = openIfExists(r.path); err != nil {
-		return err
-	}
-	rotated, err := openIfExists(r.path + rotatedSuffix)
+func (r *logReader) copyTail(lines int) error {
+	rotated, current, err := logwriter.Open(r.path)
 	if err != nil {
 		return err
 	}
 	defer rotated.Close() // harmless for nil
+	r.file = current
+	if r.readUntil, err = lastRecordTime(rotated); err != nil {
+		return err
+	}
+
 	start, missing, err := tailStart(r.file, lines)
 	if err != nil {
 		return err
@@ -74,7 +78,7 @@ func (r *logReader) copyFrom(file *os.File, offset int64) error {
 func (r *logReader) copyNew() (written int64, err error) {
 	for {
 		if r.file == nil {
-			if r.file, err = openIfExists(r.path); err != nil || r.file == nil {
+			if err := r.openNext(); err != nil || r.file == nil {
 				return written, err
 			}
 		}
@@ -87,12 +91,78 @@ func (r *logReader) copyNew() (written int64, err error) {
 		if err != nil || !isRotated {
 			return written, err
 		}
+		if r.readUntil, err = lastRecordTime(r.file); err != nil {
+			return written, err
+		}
 		r.file.Close()
 		r.file, r.out.rest = nil, nil
 	}
 }
 
-// isRotated reports whether the open file was renamed. If the file was truncated,
+// openNext opens the current file, if there is one. A slow client may have missed whole files since the previous one, so
+// openNext first writes what's left of them in the rotated file, including the note about dropped output.
+func (r *logReader) openNext() error {
+	rotated, current, err := logwriter.Open(r.path)
+	if err != nil {
+		return err
+	}
+	defer rotated.Close() // harmless for nil
+	r.file = current
+	if current == nil || rotated == nil {
+		return nil
+	}
+
+	start, end, err := findRecordsAfter(rotated, r.readUntil)
+	if err != nil || start == end {
+		return err
+	}
+	if err := r.out.endLine(); err != nil {
+		return err
+	}
+	_, err = io.Copy(&r.out, io.NewSectionReader(rotated, start, end-start))
+	return err
+}
+
+// findRecordsAfter returns the offsets of the records at the end of a file that were written after a time.
+func findRecordsAfter(file *os.File, after time.Time) (start, end int64, err error) {
+	records := bufio.NewReaderSize(file, tailWindow) // larger than a record
+	for {
+		record, err := records.ReadSlice('\n')
+		if errors.Is(err, io.EOF) {
+			return start, end, nil
+		}
+		if err != nil {
+			return 0, 0, err
+		}
+		end += int64(len(record))
+		if !crilog.Parse(record).Time.After(after) {
+			start = end
+		}
+	}
+}
+
+// lastRecordTime returns when the last record of a file was written. A nil file is empty.
+func lastRecordTime(file *os.File) (time.Time, error) {
+	if file == nil {
+		return time.Time{}, nil
+	}
+	info, err := file.Stat()
+	if err != nil {
+		return time.Time{}, err
+	}
+
+	tail := make([]byte, min(info.Size(), tailWindow))
+	if _, err := file.ReadAt(tail, info.Size()-int64(len(tail))); err != nil {
+		return time.Time{}, err
+	}
+	var last []byte
+	for record := range bytes.Lines(tail) {
+		last = record
+	}
+	return crilog.Parse(last).Time, nil
+}
+
+// isRotated reports whether the open file was rotated. If the file was truncated,
 // isRotated seeks to its beginning.
 func (r *logReader) isRotated() (bool, error) {
 	open, err := r.file.Stat()
@@ -114,15 +184,6 @@ func (r *logReader) isRotated() (bool, error) {
 		return false, nil // the new file isn't created yet, or the log was deleted
 	}
 	return err == nil && !os.SameFile(open, current), err
-}
-
-// openIfExists opens a file for reading. The result is nil if there is no such file.
-func openIfExists(path string) (*os.File, error) {
-	file, err := os.Open(path)
-	if errors.Is(err, fs.ErrNotExist) {
-		return nil, nil
-	}
-	return file, err
 }
 
 // tailStart returns the offset of the last lines of a file, and how many of the requested lines the file lacks. A

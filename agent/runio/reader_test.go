@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"berth/runtime/crilog"
+	"berth/runtime/logwriter"
 )
 
 func TestCopyTail(t *testing.T) {
@@ -33,13 +34,13 @@ func TestCopyTail(t *testing.T) {
 		{"", long + long + long, 2, long + long},
 		{"a\n" + long, long, 2, long + long},
 	} {
-		for name, text := range map[string]string{path + rotatedSuffix: test.older, path: test.newer} {
+		for name, text := range map[string]string{path + logwriter.RotatedSuffix: test.older, path: test.newer} {
 			if err := os.WriteFile(name, crilog.Append(nil, time.Now(), crilog.Stdout, []byte(text)), 0o600); err != nil {
 				t.Fatal(err)
 			}
 		}
 		if test.older == "" {
-			os.Remove(path + rotatedSuffix)
+			os.Remove(path + logwriter.RotatedSuffix)
 		}
 		var got bytes.Buffer
 		r := &logReader{path: path, out: lineWriter{w: &got}}
@@ -55,7 +56,7 @@ func TestCopyTail(t *testing.T) {
 func TestTimes(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "run.log")
 	at := time.Date(2026, 1, 2, 3, 4, 5, 0, time.UTC)
-	for name, parts := range map[string][]string{path + rotatedSuffix: {"a\n", "b\nc"}, path: {"c\n", "d\n"}} {
+	for name, parts := range map[string][]string{path + logwriter.RotatedSuffix: {"a\n", "b\nc"}, path: {"c\n", "d\n"}} {
 		var log []byte
 		for i, part := range parts {
 			after := time.Duration(i) * time.Second

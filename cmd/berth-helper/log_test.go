@@ -138,6 +138,9 @@ func TestLogIsCapped(t *testing.T) {
 		t.Errorf("the log lacks the last line, %v", err)
 	}
 	older, err := crilog.ReadFile(file + ".1")
+	if !bytes.HasPrefix(older, []byte("line 0\nline 1\n")) || bytes.Count(older, []byte("berth: warning: log size limit reached")) != 1 {
+		t.Errorf("the rotated file lacks the first lines or the note about the gap: %.40q", older)
+	}
 	var last, first int
 	_, lastErr := fmt.Sscanf(string(older[max(0, bytes.LastIndex(older, []byte("line"))):]), "line %d", &last)
 	_, firstErr := fmt.Sscanf(string(newest), "line %d", &first)

@@ -42,6 +42,7 @@ func Append(log []byte, at time.Time, stream string, output []byte) []byte {
 // Record is a part of the output.
 type Record struct {
 	Time      time.Time // of the write
+	Stream    string    // Stdout or Stderr; empty in a damaged record
 	Text      []byte    // with the end of the line, unless the record is partial
 	IsPartial bool      // the next record continues the line
 }
@@ -55,7 +56,10 @@ func Parse(line []byte) Record {
 	if err != nil {
 		return Record{Text: line}
 	}
-	r := Record{Time: at, Text: line[HeaderSize:], IsPartial: line[tagOffset] == 'P'}
+	r := Record{Time: at, Stream: Stdout, Text: line[HeaderSize:], IsPartial: line[tagOffset] == 'P'}
+	if bytes.HasPrefix(line[len(timeLayout)+1:], []byte(Stderr)) {
+		r.Stream = Stderr
+	}
 	if r.IsPartial {
 		r.Text = bytes.TrimSuffix(r.Text, []byte("\n"))
 	}

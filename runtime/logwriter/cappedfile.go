@@ -11,11 +11,12 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"berth/internal/words"
 	"berth/runtime/crilog"
 )
 
-// CappedFile is a log of limited size with one rotated file (".1"). Write never
-// returns an error: output that can't be stored is dropped, and a note about the
+// CappedFile is a log that consists of a current and a rotated file, each of at most Limit bytes. It keeps the beginning
+// and the end of the output. Write never returns an error: output that can't be stored is dropped, and a note about the
 // gap follows later.
 type CappedFile struct {
 	Path  string
@@ -98,12 +99,13 @@ func (c *CappedFile) store(stream string, output []byte) (stored int) {
 	var records []byte
 	now := time.Now()
 	for line := range bytes.Lines(output) {
-		complete := len(records)
-		records = crilog.Append(records, now, stream, line)
-		if complete > 0 && (c.size+int64(len(records)) > c.Limit || complete > logChunkSize) {
-			stored += c.write(records[:complete])
-			records = records[complete:]
+		size := len(records) + crilog.HeaderSize + len(line) + 1
+		if len(records) > 0 && (c.size+int64(size) > c.Limit || len(records) > logChunkSize) {
+			stored += c.write(records)
+			records = records[:0]
+			now = time.Now() // followers tell the records of different files apart by their time
 		}
+		records = crilog.Append(records, now, stream, line)
 	}
 	return stored + c.write(records)
 }
@@ -149,15 +151,23 @@ func (c *CappedFile) open() {
 }
 
 func (c *CappedFile) rotate() {
-	if err := os.Rename(c.Path, c.Path+".1"); err != nil {
-		// The size must never exceed the limit, so a file that can't be renamed is truncated.
-		_ = c.file.Truncate(0)
-		c.size = 0
+	c.hasRateNote = false
+	err := rotate(c.Path, c.Limit)
+	if err == nil {
+		_ = c.file.Close()
+		c.file = nil
+		c.open()
 		return
 	}
-	_ = c.file.Close()
-	c.file, c.hasRateNote = nil, false
-	c.open()
+
+	// The size must never exceed the limit, and the newest output matters most, so the file starts over.
+	text := fmt.Sprintf("berth: warning: dropped the previous %s of the log: %v\n", words.Bytes(c.size), err)
+	if endsMidLine(c.Path + RotatedSuffix) {
+		text = "\n" + text
+	}
+	_ = c.file.Truncate(0)
+	n, _ := c.file.Write(crilog.Append(nil, time.Now(), crilog.Stderr, []byte(text))) // the next write reports a failure
+	c.size = int64(n)
 }
 
 func (c *CappedFile) Close() {

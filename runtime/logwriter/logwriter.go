@@ -1,4 +1,4 @@
-// Package logwriter writes container output to a file, with size and rate limits.
+// Package logwriter writes container output to a file, with size and rate limits. See DESIGN.md.
 package logwriter
 
 import (
@@ -69,7 +69,7 @@ func Run(target string) int {
 // Sync makes a log and its rotated file durable. A missing log isn't an error.
 func Sync(path string) error {
 	var errs []error
-	for _, name := range []string{path + ".1", path, filepath.Dir(path)} {
+	for _, name := range []string{path + RotatedSuffix, path, filepath.Dir(path)} {
 		if file, err := os.Open(name); err == nil {
 			errs = append(errs, file.Sync(), file.Close())
 		} else if !errors.Is(err, os.ErrNotExist) {

@@ -1,0 +1,336 @@
+package logwriter
+
+import (
+	"bufio"
+	"bytes"
+	"fmt"
+	"regexp"
+	"slices"
+	"strconv"
+	"time"
+	"unicode"
+	"unicode/utf8"
+
+	"berth/runtime/crilog"
+)
+
+const (
+	// maxRows is how far a program can move the cursor up and still have its redraws recognized.
+	maxRows = 256
+	// maxSequence is the longest escape sequence that's interpreted. Longer ones count as text.
+	maxSequence = 32
+	escape      = 0x1b
+)
+
+// redrawFilter copies a log without the text that a terminal would have overwritten. Each piece of text that's left
+// becomes a line of its own, without cursor movements. DESIGN.md explains the rules.
+type redrawFilter struct {
+	out     *bufio.Writer // keeps the first write error for Flush
+	midLine bool          // the last record in out is partial
+	written int64         // bytes
+	removed int           // redraws
+
+	// Each stream has its own screen, so that a bar on stderr can't overwrite what was printed to stdout.
+	screens map[string]*screen
+	pending []*span   // not yet written, in the order in which they began
+	now     time.Time // of the current record
+	record  []byte    // reused for each write
+}
+
+// span is the text between two movements of the cursor.
+type span struct {
+	time   time.Time
+	stream string
+	text   []byte
+
+	continues   bool // it's the rest of a line that began in the previous file, or in a span that grew too long
+	afterReturn bool // it began after a carriage return
+	endsLine    bool // a line feed came next
+	split       bool // it grew too long, and the next span of the stream continues it
+	done        bool // it has been written or removed
+}
+
+// screen follows the cursor of one stream.
+type screen struct {
+	stream string
+	rows   []*span // the last span on each row, or nil
+	row    int
+
+	open     *span // receives the next text; nil after the cursor has moved
+	replaced *span // what the row had before open
+	last     *span // the latest span, until the cursor leaves its row
+
+	continues  bool   // the cursor hasn't moved since the start of the file, or since a split
+	returned   bool   // the cursor has returned to the start of the row
+	backspaces int    // how far the cursor has moved back since the last text
+	sequence   []byte // an escape sequence that isn't complete yet
+}
+
+func newRedrawFilter(out *bufio.Writer, midLine bool) *redrawFilter {
+	return &redrawFilter{out: out, midLine: midLine, screens: map[string]*screen{}}
+}
+
+// add processes the next record of the log.
+func (f *redrawFilter) add(record crilog.Record) {
+	stream := record.Stream
+	if stream == "" { // a damaged record
+		stream = crilog.Stderr
+	} else {
+		f.now = record.Time
+	}
+	s := f.screens[stream]
+	if s == nil {
+		s = &screen{stream: stream, rows: []*span{nil}, continues: true}
+		f.screens[stream] = s
+	}
+
+	for text := record.Text; len(text) > 0; {
+		n := 1
+		switch c := text[0]; {
+		case len(s.sequence) > 0 && c >= ' ':
+			f.addToSequence(s, c)
+		case len(s.sequence) > 0:
+			f.printSequence(s)
+			n = 0
+		case c == escape:
+			s.sequence = append(s.sequence, c)
+		case c == '\n':
+			f.lineFeed(s)
+		case c == '\r':
+			f.carriageReturn(s)
+		case c == '\b':
+			f.closeSpan(s)
+			s.backspaces++
+		default:
+			if n = bytes.IndexAny(text, "\x1b\n\r\b"); n < 0 {
+				n = len(text)
+			}
+			f.print(s, text[:n])
+		}
+		text = text[n:]
+	}
+}
+
+// addToSequence adds a byte to an escape sequence, and interprets the sequence once it's complete (ECMA-48).
+func (f *redrawFilter) addToSequence(s *screen, c byte) {
+	s.sequence = append(s.sequence, c)
+	if s.sequence[1] != '[' || len(s.sequence) > maxSequence {
+		f.printSequence(s)
+		return
+	}
+	if len(s.sequence) == 2 || c < '@' {
+		return
+	}
+
+	argument, _ := strconv.Atoi(string(s.sequence[2 : len(s.sequence)-1])) // 0 if there is none
+	count := min(max(1, argument), logChunkSize)
+	switch {
+	case c == 'A': // cursor up
+		f.moveToRow(s, s.row-count)
+	case c == 'B': // cursor down
+		f.moveToRow(s, s.row+count)
+	case c == 'F': // to the start of a previous line
+		f.moveToRow(s, s.row-count)
+		s.returned = true
+	case c == 'D': // cursor back
+		f.closeSpan(s)
+		s.backspaces += count
+	case c == 'G' && count == 1: // to the first column
+		f.carriageReturn(s)
+	case c == 'K', c == 'J': // erase, which the next text on the row takes care of
+	default: // such as a color
+		f.printSequence(s)
+	}
+	s.sequence = s.sequence[:0]
+}
+
+func (f *redrawFilter) printSequence(s *screen) {
+	f.print(s, s.sequence)
+	s.sequence = s.sequence[:0]
+}
+
+func (f *redrawFilter) print(s *screen, text []byte) {
+	if s.open == nil && !s.returned && s.backspaces > 0 && s.last != nil && !s.last.done {
+		// The text overwrites the end of the span, as in "10%\b\b\b11%".
+		s.open = s.last
+		for ; s.backspaces > 0 && len(s.open.text) > 0; s.backspaces-- {
+			_, size := utf8.DecodeLastRune(s.open.text)
+			s.open.text = s.open.text[:len(s.open.text)-size]
+		}
+		s.backspaces = 0
+		f.removed++
+	}
+
+	if s.open != nil && (s.open.done || len(s.open.text)+len(text) > logChunkSize) {
+		s.open.split = true
+		s.open = nil
+		s.continues = true
+	}
+	if s.open == nil {
+		f.openSpan(s)
+	}
+	s.open.text = append(s.open.text, text...)
+}
+
+func (f *redrawFilter) openSpan(s *screen) {
+	if len(f.pending) >= 4*maxRows {
+		f.writePending(maxRows)
+	}
+
+	s.open = &span{time: f.now, stream: s.stream, continues: s.continues, afterReturn: s.returned}
+	f.pending = append(f.pending, s.open)
+	s.replaced = s.rows[s.row]
+	s.rows[s.row] = s.open
+	s.last = s.open
+
+	s.continues = false
+	s.returned = false
+	s.backspaces = 0
+}
+
+// closeSpan ends the open span, and removes the one that it has redrawn.
+func (f *redrawFilter) closeSpan(s *screen) {
+	next, old := s.open, s.replaced
+	s.open = nil
+	s.replaced = nil
+	s.continues = false
+	if next == nil || old == nil || old.done {
+		return
+	}
+
+	if next.text[0] == escape && len(visibleText(next.text)) == 0 {
+		// A change of color overwrites nothing.
+		next.done = true
+		s.rows[s.row] = old
+		s.last = old
+		return
+	}
+	if isBlank(old) {
+		old.done = true
+	} else if isRedraw(old, next) {
+		old.done = true
+		f.removed++
+	}
+}
+
+// isRedraw reports whether old can be removed, because next was written on the same row. When several processes share a
+// stream, a bar can land on somebody else's line, so being overwritten isn't enough.
+func isRedraw(old, next *span) bool {
+	switch {
+	case old.split:
+		return false
+	case old.afterReturn && !old.endsLine && next.afterReturn:
+		// Only a bar starts at a carriage return and doesn't end its line.
+		return true
+	default:
+		// The rows of a display with several bars end like any other line, but only their numbers and symbols change.
+		return bytes.Equal(letters(old.text), letters(next.text)) && !isBlank(next)
+	}
+}
+
+var controlSequence = regexp.MustCompile(`\x1b\[[0-?]*[ -/]*[@-~]`)
+
+func visibleText(text []byte) []byte {
+	if bytes.IndexByte(text, escape) < 0 {
+		return text
+	}
+	return controlSequence.ReplaceAll(text, nil)
+}
+
+func isBlank(s *span) bool {
+	return len(bytes.TrimSpace(visibleText(s.text))) == 0
+}
+
+func letters(text []byte) []byte {
+	return bytes.Map(func(r rune) rune {
+		if unicode.IsLetter(r) {
+			return r
+		}
+		return -1
+	}, visibleText(text))
+}
+
+func (f *redrawFilter) carriageReturn(s *screen) {
+	f.closeSpan(s)
+	s.returned = true
+}
+
+func (f *redrawFilter) lineFeed(s *screen) {
+	if s.rows[s.row] == nil { // an empty line, unless a bar is drawn there later
+		f.openSpan(s)
+	}
+	f.closeSpan(s)
+	if s.last != nil {
+		s.last.endsLine = true
+	}
+	f.moveToRow(s, s.row+1)
+}
+
+// moveToRow moves the cursor up or down. Below the last row, it adds one row.
+func (f *redrawFilter) moveToRow(s *screen, row int) {
+	f.closeSpan(s)
+	s.last = nil
+	s.returned = false
+	s.backspaces = 0
+
+	if row >= len(s.rows) {
+		s.rows = append(s.rows[max(0, len(s.rows)-maxRows):], nil)
+	}
+	s.row = min(max(0, row), len(s.rows)-1)
+}
+
+// writePending writes the pending spans, except for the latest ones, which may still be redrawn.
+func (f *redrawFilter) writePending(keep int) {
+	f.pending = slices.DeleteFunc(f.pending, func(s *span) bool { return s.done })
+	due := max(0, len(f.pending)-keep)
+	for _, s := range f.pending[:due] {
+		// A bar that's done erases itself with spaces.
+		if erases := s.afterReturn && !s.endsLine && isBlank(s); !erases {
+			f.write(s, !s.split)
+		}
+		s.done = true
+	}
+	f.pending = slices.Delete(f.pending, 0, due)
+}
+
+func (f *redrawFilter) write(s *span, endLine bool) {
+	f.record = f.record[:0]
+	if f.midLine && !s.continues {
+		f.record = crilog.Append(f.record, s.time, s.stream, []byte("\n"))
+	}
+	text := s.text
+	if endLine {
+		text = append(text, '\n')
+	}
+	f.record = crilog.Append(f.record, s.time, s.stream, text)
+
+	n, _ := f.out.Write(f.record)
+	f.written += int64(n)
+	f.midLine = !endLine
+}
+
+// finish writes the rest of the log, and a note about the removed redraws.
+func (f *redrawFilter) finish() {
+	for _, s := range f.screens {
+		if len(s.sequence) > 0 {
+			f.printSequence(s)
+		}
+	}
+
+	// If the file ends within a line, that line must stay last, because the next file continues it.
+	var unfinished *span
+	if n := len(f.pending); n > 0 && f.screens[f.pending[n-1].stream].open == f.pending[n-1] {
+		unfinished = f.pending[n-1]
+		f.pending = f.pending[:n-1]
+	}
+	f.writePending(0)
+
+	note := &span{time: f.now, stream: crilog.Stderr}
+	note.text = fmt.Appendf(nil, "berth: removed %d progress bar redraws from the output above to save space", f.removed)
+	f.write(note, true)
+
+	if unfinished != nil {
+		unfinished.time = f.now
+		f.write(unfinished, false)
+	}
+}

@@ -1,0 +1,311 @@
+package logwriter
+
+import (
+	"bufio"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"io/fs"
+	"iter"
+	"os"
+	"time"
+
+	"golang.org/x/sys/unix"
+
+	"berth/internal/retry"
+	"berth/runtime/crilog"
+)
+
+// RotatedSuffix is added to the path of a log to get the file with its older output.
+const RotatedSuffix = ".1"
+
+const (
+	draftSuffix = ".draft" // the next rotated file, while it's being written
+	// headShare is the part of the rotated file that's reserved for the beginning of the log: a quarter.
+	headShare = 4
+	// lockTimeout is how long a reader and the writer wait for each other. The lock only prevents duplicate output, so
+	// it's not worth blocking a container on a frozen berthd.
+	lockTimeout = time.Second
+)
+
+// gapFormat is the line that stands in for the middle of a log.
+const gapFormat = "berth: warning: log size limit reached; dropped %d lines (%d bytes) here, written from %s to %s\n"
+
+// Open opens both files of a log, without a rotation in between. A file that doesn't exist is nil.
+func Open(path string) (rotated, current *os.File, err error) {
+	for {
+		if current, err = openIfExists(path); err != nil {
+			return nil, nil, err
+		}
+		if current == nil {
+			break
+		}
+		lock(current, unix.LOCK_SH)
+		if !isRemoved(current) {
+			defer lock(current, unix.LOCK_UN)
+			break
+		}
+		_ = current.Close() // it was only opened for reading
+	}
+
+	if rotated, err = openIfExists(path + RotatedSuffix); err != nil {
+		_ = current.Close() // harmless for nil
+		return nil, nil, err
+	}
+	return rotated, current, nil
+}
+
+func openIfExists(path string) (*os.File, error) {
+	file, err := os.Open(path) // #nosec G304 -- a log of berth's
+	if errors.Is(err, fs.ErrNotExist) {
+		return nil, nil
+	}
+	return file, err
+}
+
+func isRemoved(file *os.File) bool {
+	var stat unix.Stat_t
+	return unix.Fstat(int(file.Fd()), &stat) == nil && stat.Nlink == 0 // #nosec G115 -- a file descriptor
+}
+
+// lock calls flock on a log's current file, and gives up after lockTimeout.
+func lock(file *os.File, how int) {
+	retry.Poll(context.Background(), time.Millisecond, lockTimeout, func() bool {
+		return !errors.Is(unix.Flock(int(file.Fd()), how|unix.LOCK_NB), unix.EWOULDBLOCK) // #nosec G115 -- a file descriptor
+	})
+}
+
+// rotate moves the output in a log's current file to the end of its rotated file, and removes the current file. To keep
+// the rotated file within limit, it leaves out progress bar redraws and, if that isn't enough, the middle of the log.
+func rotate(path string, limit int64) error {
+	current, err := os.Open(path) // #nosec G304 -- a log of berth's
+	if err != nil {
+		return err
+	}
+	defer current.Close()
+
+	draft, err := os.OpenFile(path+draftSuffix, os.O_RDWR|os.O_CREATE|os.O_TRUNC, 0o640) // #nosec G302 G304 -- like the log
+	if err != nil {
+		return err
+	}
+	defer os.Remove(draft.Name()) // it's already gone after a success
+	defer draft.Close()
+
+	if err := copyRotated(draft, path+RotatedSuffix); err != nil {
+		return err
+	}
+	if err := appendCurrent(draft, current, endsMidLine(draft.Name())); err != nil {
+		return err
+	}
+	if err := dropMiddle(draft, limit); err != nil {
+		return err
+	}
+	if err := draft.Sync(); err != nil {
+		return err
+	}
+
+	// Between these two steps, both files have the latest output.
+	lock(current, unix.LOCK_EX)
+	if err := os.Rename(draft.Name(), path+RotatedSuffix); err != nil {
+		return err
+	}
+	return os.Remove(path)
+}
+
+func copyRotated(draft *os.File, path string) error {
+	rotated, err := openIfExists(path)
+	if err != nil || rotated == nil {
+		return err
+	}
+	defer rotated.Close()
+
+	_, err = io.Copy(draft, rotated)
+	return err
+}
+
+// appendCurrent appends current to draft without redraws, or unchanged if that saves no space. midLine says whether
+// draft ends within a line.
+func appendCurrent(draft, current *os.File, midLine bool) error {
+	start, err := draft.Seek(0, io.SeekCurrent)
+	if err != nil {
+		return err
+	}
+	size, err := current.Seek(0, io.SeekEnd)
+	if err != nil {
+		return err
+	}
+
+	out := bufio.NewWriterSize(draft, logChunkSize)
+	filter := newRedrawFilter(out, midLine)
+	var readErr error
+	for _, record := range records(current, 0, size, &readErr) {
+		if filter.written >= size {
+			break
+		}
+		filter.add(record)
+	}
+	filter.finish()
+	if err := errors.Join(readErr, out.Flush()); err != nil {
+		return err
+	}
+	if filter.removed > 0 && filter.written < size {
+		return nil
+	}
+
+	if err := draft.Truncate(start); err != nil {
+		return err
+	}
+	_, err = io.Copy(io.NewOffsetWriter(draft, start), io.NewSectionReader(current, 0, size))
+	return err
+}
+
+// records yields the records between two offsets of a file, each with the offset at which it ends. A record is valid
+// until the next one. A read error ends the sequence and is stored in failure.
+func records(file *os.File, start, end int64, failure *error) iter.Seq2[int64, crilog.Record] {
+	return func(yield func(int64, crilog.Record) bool) {
+		reader := bufio.NewReaderSize(io.NewSectionReader(file, start, end-start), 2*logChunkSize) // larger than a record
+		for offset := start; ; {
+			line, err := reader.ReadSlice('\n')
+			if errors.Is(err, io.EOF) {
+				return
+			}
+			// A power cut can leave a long run of zeros, which is read in pieces.
+			if err != nil && !errors.Is(err, bufio.ErrBufferFull) {
+				*failure = err
+				return
+			}
+			offset += int64(len(line))
+			if !yield(offset, crilog.Parse(line)) {
+				return
+			}
+		}
+	}
+}
+
+// gap describes the output that was dropped from the middle of a log.
+type gap struct {
+	lines, bytes int64
+	from, to     time.Time
+}
+
+// parseGap reads the note of an earlier rotation, which may have been made by an earlier writer.
+func parseGap(record crilog.Record) (g gap, ok bool) {
+	const prefix = len("berth: warning: log size")
+	if len(record.Text) < prefix || string(record.Text[:prefix]) != gapFormat[:prefix] {
+		return gap{}, false // Sscanf is too slow for every line
+	}
+
+	var from, to string
+	if _, err := fmt.Sscanf(string(record.Text), gapFormat, &g.lines, &g.bytes, &from, &to); err != nil {
+		return gap{}, false
+	}
+	g.from, _ = time.Parse(time.RFC3339, from) // add replaces a zero time
+	g.to = record.Time
+	return g, true
+}
+
+func (g *gap) add(record crilog.Record) {
+	if g.from.IsZero() {
+		g.from = record.Time
+	}
+	g.to = record.Time
+	g.bytes += int64(len(record.Text))
+	if !record.IsPartial {
+		g.lines++
+	}
+}
+
+// appendTo appends the note about the gap to a log. The note has the time of the last dropped output, so everybody who
+// asks for the output since an earlier time gets it.
+func (g *gap) appendTo(log []byte) []byte {
+	text := fmt.Appendf(nil, gapFormat, g.lines, g.bytes, g.from.Format(time.RFC3339), g.to.Format(time.RFC3339))
+	return crilog.Append(log, g.to, crilog.Stderr, text)
+}
+
+// dropMiddle shortens a log to limit. It keeps the beginning, followed by a note and as much of the end as fits.
+func dropMiddle(log *os.File, limit int64) error {
+	size, err := log.Seek(0, io.SeekEnd)
+	if err != nil || size <= limit {
+		return err
+	}
+
+	head, err := findHead(log, size, limit/headShare)
+	if err != nil {
+		return err
+	}
+
+	// More is dropped than the note will take, so the tail only ever moves toward the start of the file.
+	const noteSpace = 256
+	minTailStart := head.end + (size - limit) + noteSpace
+	tailStart := head.end
+	var dropped gap
+	var readErr error
+	for end, record := range records(log, head.end, size, &readErr) {
+		if earlier, ok := parseGap(record); ok && tailStart == head.end {
+			dropped = earlier
+		} else {
+			dropped.add(record)
+		}
+		tailStart = end
+
+		// The tail starts with a whole line, unless the line is very long.
+		if end >= minTailStart && !record.IsPartial || end >= minTailStart+logChunkSize {
+			break
+		}
+	}
+	if readErr != nil {
+		return readErr
+	}
+
+	var note []byte
+	if head.last.IsPartial {
+		note = crilog.Append(note, head.last.Time, head.last.Stream, []byte("\n"))
+	}
+	note = dropped.appendTo(note)
+	if _, err := log.WriteAt(note, head.end); err != nil {
+		return err
+	}
+
+	noteEnd := head.end + int64(len(note))
+	moved, err := io.Copy(io.NewOffsetWriter(log, noteEnd), io.NewSectionReader(log, tailStart, size-tailStart))
+	if err != nil {
+		return err
+	}
+	return log.Truncate(noteEnd + moved)
+}
+
+// logHead is the beginning of a log, which is never dropped.
+type logHead struct {
+	end  int64
+	last crilog.Record // without its text
+}
+
+// findHead returns the part of a log before the note of an earlier rotation. Without a note, it returns the lines that
+// fit in limit.
+func findHead(log *os.File, size, limit int64) (logHead, error) {
+	var head, wholeLines logHead
+	var readErr error
+	for end, record := range records(log, 0, size, &readErr) {
+		if _, ok := parseGap(record); ok {
+			break
+		}
+		// The record that dropMiddle adds to end the head's last line may lie beyond the limit.
+		endsLastLine := head.last.IsPartial && string(record.Text) == "\n"
+		if end > limit && !endsLastLine {
+			break
+		}
+
+		record.Text = nil
+		head = logHead{end: end, last: record}
+		if !record.IsPartial {
+			wholeLines = head
+		}
+	}
+
+	// The head ends with a whole line, unless the line is very long.
+	if head.end-wholeLines.end < logChunkSize {
+		return wholeLines, readErr
+	}
+	return head, readErr
+}
