@@ -13,6 +13,7 @@ import (
 	"berth/api/client"
 	"berth/model"
 	"berth/runtime/crilog"
+	"berth/runtime/logwriter"
 	testdaemon "berth/test/support/daemon"
 	"berth/test/support/images"
 )
@@ -99,6 +100,31 @@ func TestWorkIsSaved(t *testing.T) {
 	if err != nil || string(log) != "working\nsaving\nsaved\n" {
 		t.Errorf("after the shutdown of the host, the log is %q, %v", log, err)
 	}
+}
+
+// TestShutdownGraceLimit checks that berthd asks systemd for more time while the host shuts down, and kills a job at the
+// operator's limit.
+func TestShutdownGraceLimit(t *testing.T) {
+	t.Parallel()
+	d := newDaemon(t)
+	if err := os.WriteFile(filepath.Join(d.Dir, "systemctl"), []byte("#!/bin/sh\necho stopping\n"), 0o755); err != nil {
+		t.Fatal(err)
+	}
+	manager := newSystemd(t, d.Dir)
+	d.Up("PATH="+d.Dir+":"+os.Getenv("PATH"), manager.env(), "BERTH_MAX_SHUTDOWN_GRACE=2s")
+	d.importImage(images.NoHome)
+	const script = "trap 'sleep 60; echo saved; exit' TERM; echo working; while :; do sleep 1; done"
+	job := d.submitSmall("slow", images.NoHome, "--stop-grace", "10m", "--", script)
+	d.waitForOutput(job.Run, "working")
+
+	d.Signal(syscall.SIGTERM)
+
+	path := filepath.Join(d.Data(), "logs", job.Run+".log")
+	logwriter.NoteKilledWriter(path) // adds a note if the log is still open, because the job wasn't killed
+	if log, err := crilog.ReadFile(path); err != nil || strings.Contains(string(log), "saved") || strings.Contains(string(log), "berth:") {
+		t.Fatalf("the job wasn't killed at the limit: its log is %q, %v", log, err)
+	}
+	manager.hears("EXTEND_TIMEOUT_USEC=")
 }
 
 // TestStopSignals checks that a program and an init of an image get the signal that the image names.

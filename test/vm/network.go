@@ -10,30 +10,37 @@ const printAddress = `address() { nsenter -t $1 --net ip -o -4 addr show eth0 | 
 `
 
 // reachEveryContainer starts 50 containers and pings each one. udev handles each new interface while berthd is still
-// setting it up, and a race between the two once left one container in seven without a network. The containers start in
-// batches, because the host doesn't have the memory for all of them.
+// setting it up, and a race between the two once left one container in seven without a network. The emulated host is
+// small, so two instances are restarted again and again.
 func reachEveryContainer(ctx context.Context, h *hostTest) error {
-	const batches, batchSize = 5, 10
-	// berthd is stopped during the pings, so that its repair loop can't hide a container that started without a network.
-	const script = printAddress + `names=$(seq -f 'net%%g' %d)
-echo "$names" | xargs -P 0 -I NAME berth up NAME --template demo --gpus 0 --cpus 0.05 --memory 64MiB --storage 64MiB \
-	--storage-policy delete --timeout 300s >/dev/null
-systemctl stop berthd.socket berthd.service
-udevadm settle
-reached=0
-for pid in $(/usr/lib/berth/ctr -a /var/lib/berth/containerd/containerd.sock -n berth task ls | awk '$3 == "RUNNING" {print $2}'); do
-	if [ $pid != %s ] && ping -c 1 -W 10 $(address $pid) >/dev/null; then reached=$((reached + 1)); fi
-done
-systemctl start berthd.socket berthd.service
-berth rm $names --yes --wait --timeout 300s >/dev/null
-echo reached $reached containers`
+	const create = `for name in net1 net2; do
+	berth up $name --template demo --gpus 0 --cpus 0.5 --memory 64MiB --storage 64MiB --timeout 120s
+done`
+	if _, err := h.sh(ctx, create); err != nil {
+		return err
+	}
 
-	for range batches {
-		if err := h.expect(ctx, fmt.Sprintf("reached %d containers", batchSize), script, batchSize, h.pid); err != nil {
-			return err
+	const restart = `berth stop net1 net2 --wait --timeout 120s; berth start net1 net2 --wait --timeout 120s`
+	const ping = printAddress + `for pid in $(/usr/lib/berth/ctr -a /var/lib/berth/containerd/containerd.sock -n berth task ls | awk 'NR > 1 {print $2}'); do
+	[ $pid = %s ] || ping -c 1 -W 10 $(address $pid) | grep -o '1 received'
+done`
+	for started := 2; started <= 50; started += 2 {
+		if started > 2 {
+			if _, err := h.sh(ctx, restart); err != nil {
+				return err
+			}
+		}
+		if err := h.expect(ctx, "1 received\n1 received", ping, h.pid); err != nil {
+			return fmt.Errorf("after starting %d containers: %w", started, err)
 		}
 	}
-	return h.expect(ctx, "0 repairs", "echo $(journalctl -u berthd | grep -c 'interface for' || true) repairs")
+
+	// The repair loop could have hidden a container that started without a network.
+	if err := h.expect(ctx, "had 0 repairs", "echo had $(journalctl -u berthd | grep -c 'interface for' || true) repairs"); err != nil {
+		return err
+	}
+	_, err := h.sh(ctx, "berth rm net1 net2 --yes --wait --timeout 120s")
+	return err
 }
 
 // repairMAC changes the address of the host's end of box's veth pair while berthd is stopped.

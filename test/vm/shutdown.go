@@ -9,7 +9,7 @@ func (h *hostTest) rebootSlowly(ctx context.Context) error {
 sed -i '/^max_shutdown_grace/d; 1i max_shutdown_grace = "100s"' /etc/berth/berthd.toml
 systemctl reload berthd
 for seconds in 70 150; do
-	berth run -d save$seconds --template hog --gpus 0 --cpus 0.1 --memory 64MiB --storage 64MiB --stop-grace 10m -- \
+	berth run -d save$seconds --template hog --gpus 0 --cpus 0.5 --memory 64MiB --storage 64MiB --stop-grace 10m -- \
 		/bin/sh -c "trap 'echo saving; sleep $seconds; echo saved; exit' TERM; echo working; while :; do sleep 1; done"
 	timeout 120 bash -c "until berth logs save$seconds | grep -q working; do sleep 0.5; done"
 done`
