@@ -25,6 +25,7 @@ const (
 	maxReserveBytes = 4 << 30
 	draftPattern    = ".new-*"
 	maxDraftAge     = time.Hour
+	renameAttempts  = 5
 )
 
 // Dir is a model.ObjectStore with a file for each object. It is safe for concurrent use.
@@ -111,16 +112,25 @@ func (d *Dir) checkSpace(needed int64) error {
 func (d *Dir) renameDraft(draft, name string) error {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	if err := os.MkdirAll(d.pathOf(path.Dir(name)), 0o700); err != nil {
-		return err
-	}
 	for folder := name; folder != "."; {
 		folder = path.Dir(folder)
 		d.unsynced[folder] = true
 	}
 	d.unsynced[".."] = true // the root may be new too
 	defer d.size.Changed(d.pathOf(path.Dir(name)))
-	return os.Rename(draft, d.pathOf(name))
+
+	// Another Dir on the same directory, perhaps on another server, may remove the folder while it's still empty.
+	var err error
+	for range renameAttempts {
+		err = os.MkdirAll(d.pathOf(path.Dir(name)), 0o700)
+		if err == nil {
+			err = os.Rename(draft, d.pathOf(name))
+		}
+		if !errors.Is(err, fs.ErrNotExist) {
+			break
+		}
+	}
+	return err
 }
 
 // Sync makes the names of the objects durable.

@@ -52,6 +52,9 @@ type Cluster interface {
 // OpenStore returns the store of the backups with a Target. bucket is that of the cluster, or nil. Only the owner of
 // a bucket can change it: see ErrNotOwner.
 func OpenStore(cluster Cluster, bucket *model.Bucket, target string) (model.ObjectStore, error) {
+	if bucket != nil && target == "" && bucket.IsDirectory() {
+		return &ownedStore{ObjectStore: mountedDir{NewDir(bucket.URL)}, claim: bucket.Claim}, nil
+	}
 	if bucket != nil && target == "" {
 		secret, err := cluster.Open(bucket.SecretKey)
 		if err != nil {

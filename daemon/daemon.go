@@ -80,6 +80,7 @@ type Daemon struct {
 	snapshots    *snapshots.Schedule
 	notifier     notify.Notifier
 	storeWriter  recovery.Writer
+	backupDir    recovery.Directory
 
 	// These fields are nil on a worker.
 	settings   atomic.Pointer[ServerSettings]

@@ -25,6 +25,7 @@ const newClusterName = "berth"
 type ServerSettings struct {
 	History   leader.HistoryConfig
 	Snapshots snapshots.ScheduleConfig
+	BackupDir string      // empty if backups.dir isn't set
 	Sender    send.Sender // of notifications
 }
 
@@ -43,6 +44,12 @@ func (d *Daemon) openServer() error {
 	d.settings.Store(&settings)
 	d.notifier.Log, d.notifier.Send = d.logOf("notify"), d.sendNotification
 	d.storeWriter = recovery.Writer{Now: d.config.Now, Log: d.logOf("snapshots")}
+	d.backupDir = recovery.Directory{
+		Path:     func() string { return d.settings.Load().BackupDir },
+		DataDir:  d.config.Dir,
+		IsLeader: d.isLeader,
+		Log:      d.logOf("backups"),
+	}
 	d.leader = NewLeader(newClusterName, leader.Config{
 		Log: d.config.Log, History: settings.History, Now: d.config.Now, Boottime: d.config.Boottime,
 		Notify:  func(ctx context.Context) { d.notifier.Run(ctx, d.Server) },
@@ -81,14 +88,17 @@ func (d *Daemon) runLeader(ctx context.Context, term uint64) error {
 	return d.leader.Run(ctx, d.Server, term)
 }
 
+func (d *Daemon) isLeader() bool { return d.Server.Status().Leader == d.config.NodeID }
+
 // serverServices returns the services that only a server runs.
 func (d *Daemon) serverServices() []Service {
 	node := d.config.NodeID
 	recorder := &gpuhistory.Recorder{Store: d.gpuHistory, Cluster: d.Server, NodeID: node, Now: d.config.Now, Log: d.logOf("gpu-history")}
 	transfers := &transfer.Driver{Cluster: d.Server, NodeID: node, Now: d.config.Now, Log: d.logOf("transfers"), OnPanic: d.Server.Panics.Record,
-		IsLeader: func() bool { return d.Server.Status().Leader == node }}
+		IsLeader: d.isLeader}
 	exportEvents := func(ctx context.Context) error { return d.eventLog.Run(ctx, d.Server, node) }
-	all := []Service{d.API.Run, d.WhenReady(recorder.Run), d.WhenReady(transfers.Run), exportEvents}
+	watchBackupDir := func(ctx context.Context) error { return d.backupDir.Run(ctx, d.Server) }
+	all := []Service{d.API.Run, d.WhenReady(recorder.Run), d.WhenReady(transfers.Run), d.WhenReady(watchBackupDir), exportEvents}
 	if remote := d.Server.WebListener(); remote != nil {
 		all = append(all, d.NewHTTPService(remote, d.API.Server(d.API.RemoteHandler())))
 	}

@@ -40,9 +40,18 @@ func (d *Daemon) componentWarnings() []model.StatusWarning {
 		NewWarnings("server_without_leader", model.SeverityError, d.leaderWarning()),
 		NewWarnings("server_refused", model.SeverityError, d.Server.RefusedServers()...),
 		NewWarnings("rule_failed", model.SeverityError, d.Server.Panics.Warning()),
-		NewWarnings("snapshot_not_stored", model.SeverityError, d.storeWriter.Warning()),
+		d.storeWarnings(),
 		NewWarnings("history_kept", model.SeverityError, d.historyWarning()),
 		NewWarnings("event_export", model.SeverityError, d.eventLog.Problem(time.Now())))
+}
+
+// storeWarnings returns the problems of the place where the cluster stores backups and snapshots.
+func (d *Daemon) storeWarnings() []model.StatusWarning {
+	warnings := d.backupDir.Warnings()
+	if len(warnings) > 0 && warnings[0].Severity == model.SeverityError {
+		return warnings // snapshots fail for the same reason
+	}
+	return append(warnings, NewWarnings("snapshot_not_stored", model.SeverityError, d.storeWriter.Warning())...)
 }
 
 // maxLeaderSilence is much longer than an election.
@@ -80,9 +89,9 @@ func (d *Daemon) CheckSnapshotPlace() []model.StatusWarning {
 	if schedule.Interval == 0 {
 		w.Code, w.Text = model.WarningSnapshotsOff, message.New("snapshots are disabled, so cluster state isn't backed up on this server").
 			Advise("Set snapshots.every in berthd.toml")
-	} else if problem := snapshots.PlaceProblem(schedule.Dir, d.config.Dir); problem != "" {
+	} else if problem := snapshots.PlaceProblem("snapshots", schedule.Dir, d.config.Dir); problem != "" {
 		w.Text = message.Plain(problem).
-			Advise("Set snapshots.dir in berthd.toml to another disk or a network mount, and save a copy of secret.key")
+			Advise("Set backups.dir in berthd.toml to another disk or a network mount, and save a copy of secret.key")
 	} else {
 		return nil
 	}

@@ -139,13 +139,24 @@ func (s *BackupSettings) Interval() time.Duration {
 	return time.Duration(*s.IntervalSeconds) * time.Second
 }
 
-// Bucket is an S3 bucket with its login.
+// Bucket is the cluster's own backup store: an S3 bucket with its login, or the directory that backups.dir names on its servers.
 type Bucket struct {
-	URL        string       `json:"url" cbor:"1,keyasint" doc:"bucket URL: https://HOST/BUCKET[/PREFIX]"`
+	URL        string       `json:"url" cbor:"1,keyasint" doc:"bucket URL (https://HOST/BUCKET[/PREFIX]), or the path of the backup directory"`
 	AccessKey  string       `json:"-" cbor:"2,keyasint,omitempty"`
 	SecretKey  SealedSecret `json:"-" cbor:"3,keyasint,omitzero"`
 	Claim      BucketClaim  `json:"-" cbor:"710,keyasint,omitzero"`
 	IsReadOnly bool         `json:"read_only,omitempty" cbor:"711,keyasint,omitempty" doc:"whether backups are paused because another copy of the cluster owns the bucket"`
+}
+
+// IsDirectory reports whether the store is a directory on the servers. URL is then its absolute path.
+func (b *Bucket) IsDirectory() bool { return strings.HasPrefix(b.URL, "/") }
+
+// Describe names the store in a message.
+func (b *Bucket) Describe() string {
+	if b.IsDirectory() {
+		return "backup directory " + b.URL
+	}
+	return "bucket " + b.URL
 }
 
 // BucketRequest sets the bucket of the cluster.
@@ -162,6 +173,9 @@ func ParseBucketURL(text string) (server *url.URL, bucket, prefix string, err er
 		if bucket, prefix, _ = strings.Cut(strings.Trim(u.Path, "/"), "/"); bucket != "" {
 			return &url.URL{Scheme: u.Scheme, Host: u.Host}, bucket, prefix, nil
 		}
+	}
+	if strings.HasPrefix(text, "/") {
+		return nil, "", "", InvalidField("bucket", "must be a URL. To back up to a directory, set backups.dir in berthd.toml")
 	}
 	// The text isn't repeated, because it may contain a password.
 	return nil, "", "", InvalidField("bucket", "must be https://HOST/BUCKET or https://HOST/BUCKET/PREFIX, without credentials")

@@ -272,7 +272,7 @@ func mayFit(in memdb.Reader, b *model.Backup, target string) bool {
 // chooseTarget returns the target for a new backup, or why there is none.
 func (p *backupPlanner) chooseTarget(next *model.Backup, s *Source) (target, why string) {
 	if isBucketReadOnly(p.in) {
-		return "", "another copy of this cluster owns the bucket. To take it over: " + model.TakeOverCommand
+		return "", "another copy of this cluster owns " + backupSettings(p.in).Bucket.Describe() + ". To take it over: " + model.TakeOverCommand
 	}
 	latest := latestBackups(p.in, s.Subject)
 	targets := slices.DeleteFunc(slices.Clone(p.targets), func(target string) bool {
@@ -298,5 +298,5 @@ func (p *backupPlanner) whyNoTarget(s *Source) string {
 			return fmt.Sprintf("node %s is unreachable and no other node has space for backups", node.Name)
 		}
 	}
-	return "no other node has space for backups and no bucket is configured. To add one: berth admin cluster set --bucket URL"
+	return "no other node has space for backups, and no bucket or backup directory is configured. To add a bucket: berth admin cluster set --bucket URL"
 }

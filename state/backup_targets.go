@@ -72,7 +72,7 @@ func (c *UpdateCluster) changeBackupSettings(t *entryTx, s *model.BackupSettings
 	if c.Bucket == nil {
 		return nil
 	}
-	if s.Bucket != nil && s.Bucket.URL != c.Bucket.URL {
+	if s.Bucket != nil && s.Bucket.URL != c.Bucket.URL && !isRemounted(s.Bucket, c.Bucket) {
 		if err := t.volumes.leaveBucket(s.Bucket.URL, c.Bucket.URL); err != nil {
 			return err
 		}
@@ -81,8 +81,16 @@ func (c *UpdateCluster) changeBackupSettings(t *entryTx, s *model.BackupSettings
 		return nil
 	}
 	s.Bucket, s.LastClaim = c.Bucket, c.Bucket.Claim.ID
+	if c.Bucket.IsDirectory() {
+		return nil
+	}
 	_, _, _, err := model.ParseBucketURL(c.Bucket.URL)
 	return err
+}
+
+// isRemounted reports whether next is the same backup directory at another path. The claim is stored in the directory.
+func isRemounted(old, next *model.Bucket) bool {
+	return old.IsDirectory() && next.IsDirectory() && old.Claim.ID != "" && old.Claim.ID == next.Claim.ID
 }
 
 // leaveBucket forgets the backups in a bucket, and leaves their data there. If they are the only copy of a volume, only the
@@ -94,10 +102,10 @@ func (t volumeRules) leaveBucket(oldURL, newURL string) error {
 	case len(names) == 0:
 		t.forgetStore("")
 		t.result.Notice = "existing backups in " + oldURL + " are no longer used and won't be deleted automatically"
-	case oldName == newName && oldPrefix == newPrefix:
+	case oldName != "" && oldName == newName && oldPrefix == newPrefix:
 		t.result.Notice = "make sure the backups in " + oldURL + " exist at the new URL; they're the only copy of " + shortList(names)
 	default:
-		return model.Errorf(model.CodeConflict, "the current bucket has the only copy of %s", shortList(names)).
+		return model.Errorf(model.CodeConflict, "%s has the only copy of %s", backupSettings(t).Bucket.Describe(), shortList(names)).
 			Advise("Restore the volumes you need and delete the rest. To delete a volume and its last backup: `berth volume rm NAME --purge`")
 	}
 	return nil

@@ -86,7 +86,11 @@ func (c *UpdateCluster) apply(t *entryTx) error {
 	if err := cmp.Or(c.merge(&n), c.changeOfflineLimit(&n), c.changeBackupSettings(t, &n.BackupSettings)); err != nil {
 		return err
 	}
-	if c.Bucket != nil && c.Bucket.Claim.Replaces != "" { // the former owner has made and deleted backups
+	if c.Bucket != nil { // a new store has no snapshot yet
+		t.position.UrgentIndex = t.index
+	}
+	// A former owner has made and deleted backups. A directory may be on a new disk, or still have backups from earlier.
+	if c.Bucket != nil && (c.Bucket.Claim.Replaces != "" || c.Bucket.IsDirectory()) {
 		n.Recovery.UnreadStores = append(withoutTarget(n.Recovery.UnreadStores, ""), "")
 	}
 	n.ModifyIndex = t.index

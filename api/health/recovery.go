@@ -11,8 +11,8 @@ func (f *findings) checkRecovery(v *api.View) {
 	switch c := v.Cluster(); {
 	case v.IsBucketReadOnly():
 		f.add(aboutCluster(model.SeverityError, "bucket_read_only", model.TakeOverCommand),
-			message.New("backups are paused: another copy of this cluster owns bucket %s", c.Bucket.URL).
-				Advise("To take over the bucket (only if this cluster replaces the other one): `%s`", model.TakeOverCommand))
+			message.New("backups are paused: another copy of this cluster owns %s", c.Bucket.Describe()).
+				Advise("To take it over (only if this cluster replaces the other one): `%s`", model.TakeOverCommand))
 	case !c.IsKeySaved && !v.IsDemo && len(v.SnapshotTargets()) > 0:
 		f.add(aboutCluster(model.SeverityWarning, "key_not_saved", ""),
 			message.New("the cluster key hasn't been saved, and backups can't be restored without it").

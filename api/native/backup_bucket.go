@@ -34,6 +34,8 @@ func prepareBucket(ctx context.Context, v *api.View, in *model.UpdateClusterRequ
 		return nil, nil
 	case v.IsDemo:
 		return nil, model.Errorf(model.CodeConflict, "backups aren't available in demo mode").Advise("Start berthd without --demo")
+	case isSame && old.IsDirectory():
+		return takeOverDirectory(ctx, v.Cluster(), old.URL)
 	case isSame:
 		secret, err := v.Service.Cluster.Open(old.SecretKey)
 		if err != nil {
@@ -47,6 +49,29 @@ func prepareBucket(ctx context.Context, v *api.View, in *model.UpdateClusterRequ
 	}
 	sealed, err := v.Service.Cluster.Seal(model.NewSecret(b.SecretKey))
 	return &model.Bucket{URL: b.URL, AccessKey: b.AccessKey, SecretKey: sealed, Claim: claim}, err
+}
+
+// takeOverDirectory returns the cluster's backup directory with a new claim. The directory may be on a new, empty disk.
+func takeOverDirectory(ctx context.Context, c *model.Cluster, dir string) (*model.Bucket, error) {
+	if err := backupstore.CheckMounted(dir, "/"); err != nil {
+		return nil, err
+	}
+	stored, err := backupstore.ReadClaim(ctx, backupstore.NewDir(dir))
+	if err != nil {
+		return nil, model.Errorf(model.CodeConflict, "can't read backup directory %s: %v", dir, err)
+	}
+
+	claim := model.BucketClaim{ID: rand.Text(), Cluster: c.ID, Replaces: stored.ID}
+	switch {
+	case stored.ID == "":
+		if err := backupstore.ClaimDirectory(ctx, dir, claim); err != nil {
+			return nil, model.Errorf(model.CodeConflict, "can't write to backup directory %s: %v", dir, err)
+		}
+	case stored.Cluster != c.ID:
+		return nil, model.Errorf(model.CodeConflict, "backup directory %s belongs to another cluster", dir).
+			Advise("Mount this cluster's disk there, or set backups.dir to a different directory")
+	}
+	return &model.Bucket{URL: dir, Claim: claim}, nil
 }
 
 // testBucket returns the claim with which a cluster may use a bucket. The first write stores the claim, so a refused

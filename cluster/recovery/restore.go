@@ -77,11 +77,13 @@ func (o *Options) beginRecovery(ctx context.Context, draft *cluster.Draft, snaps
 	begin := &state.BeginRecovery{Node: draft.NodeID,
 		Recovery: model.Recovery{WaitSeconds: max(1, int64(o.Wait.Seconds())), TrustsBackups: o.TrustBackups}}
 	target := snapshot.Target
-	if o.Source.IsBucket() {
+	switch {
+	case !o.Source.IsBucket() && isSameFile(o.Source.Place, o.BackupsDir):
+		begin.MovedStore = &snapshot.Target
+		target = draft.NodeID
+	case o.Source.HasOwner():
 		target = ""
 		begin.Bucket, err = o.describeBucket(ctx, draft)
-	} else if isSameFile(o.Source.Place, o.BackupsDir) {
-		begin.MovedStore, target = &snapshot.Target, draft.NodeID
 	}
 	if err == nil {
 		err = propose(ctx, draft, begin)
@@ -95,13 +97,21 @@ func (o *Options) beginRecovery(ctx context.Context, draft *cluster.Draft, snaps
 	return propose(ctx, draft, &state.ReplaceNamesake{Node: draft.NodeID, Name: o.Name})
 }
 
-// describeBucket returns the bucket of the restored cluster. Its address and its login may have changed since the snapshot.
+// describeBucket returns the bucket of the restored cluster. Its address or path and its login may have changed since the snapshot.
 func (o *Options) describeBucket(ctx context.Context, draft *cluster.Draft) (*model.Bucket, error) {
-	secret, err := draft.Seal(model.NewSecret(o.Source.secretKey))
-	bucket := &model.Bucket{URL: o.Source.Place, AccessKey: o.Source.accessKey, SecretKey: secret, IsReadOnly: !o.TakeOver}
-	if err != nil || !o.TakeOver {
-		return bucket, err
+	bucket := &model.Bucket{URL: o.Source.Place, IsReadOnly: !o.TakeOver}
+	if o.Source.IsBucket() {
+		secret, err := draft.Seal(model.NewSecret(o.Source.secretKey))
+		if err != nil {
+			return nil, err
+		}
+		bucket.AccessKey = o.Source.accessKey
+		bucket.SecretKey = secret
 	}
+	if !o.TakeOver {
+		return bucket, nil
+	}
+
 	stored, err := backupstore.ReadClaim(ctx, o.Source)
 	bucket.Claim = model.BucketClaim{ID: rand.Text(), Cluster: draft.View().Cluster().ID, Replaces: stored.ID}
 	return bucket, err

@@ -5,6 +5,7 @@ import (
 	"context"
 	"fmt"
 	"os"
+	"path/filepath"
 	"slices"
 	"strings"
 
@@ -16,24 +17,39 @@ import (
 // Source is a store of backups that is read without a cluster.
 type Source struct {
 	model.ObjectStore
-	Place string // the URL of a bucket, or a directory
+	Place string // the URL of a bucket, or the absolute path of a directory
 
 	accessKey, secretKey string // empty for a directory
 }
 
 // OpenSource takes the login of a bucket from AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY.
 func OpenSource(place string) (s Source, err error) {
-	if s.Place = place; !strings.Contains(place, "://") {
-		_, err = os.Stat(place)
-		s.ObjectStore = backupstore.NewDir(place)
-		return s, err
+	if !strings.Contains(place, "://") {
+		return openDirectory(place)
 	}
+
+	s.Place = place
 	if s.accessKey, s.secretKey = os.Getenv("AWS_ACCESS_KEY_ID"), os.Getenv("AWS_SECRET_ACCESS_KEY"); s.accessKey == "" || s.secretKey == "" {
 		return s, message.Errorf("missing bucket credentials").Advise("Set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY")
 	}
 	s.ObjectStore, err = backupstore.OpenBucket(place, s.accessKey, s.secretKey)
 	return s, err
 }
+
+func openDirectory(dir string) (Source, error) {
+	if _, err := os.Stat(dir); err != nil {
+		return Source{}, err
+	}
+	absolute, err := filepath.Abs(dir)
+	if err != nil {
+		return Source{}, err
+	}
+	return Source{ObjectStore: backupstore.NewDir(absolute), Place: absolute}, nil
+}
+
+// HasOwner reports whether only one cluster at a time can write to the store. That's true of a bucket and a backup
+// directory, but not of the store that a node keeps for other nodes.
+func (s Source) HasOwner() bool { return s.IsBucket() || backupstore.CheckClaimed(s.Place) == nil }
 
 // IsBucket reports whether the store isn't a directory.
 func (s Source) IsBucket() bool { return s.accessKey != "" }

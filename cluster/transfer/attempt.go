@@ -108,7 +108,7 @@ func describeEnd(view state.View, end string) string {
 		return "node " + node.Name
 	}
 	if bucket := view.Cluster().Bucket; end == "" && bucket != nil {
-		return "bucket " + bucket.URL
+		return bucket.Describe()
 	}
 	return "a removed node or bucket"
 }

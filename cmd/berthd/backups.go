@@ -20,8 +20,8 @@ import (
 	"berth/model"
 )
 
-const storeHelp = `STORE is a bucket URL or the volumes/backups directory in a node's data directory.
-For a bucket, set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY.`
+const storeHelp = `STORE is a bucket URL, a backup directory, or the volumes/backups directory in a node's
+data directory. For a bucket, set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY.`
 
 // backupsCommand returns berthd backups, which reads a store without a cluster.
 func backupsCommand() *cobra.Command {

@@ -49,7 +49,7 @@ func prepareConfig(c config.Config, isServer bool) (out preparedConfig, err erro
 	if out.network, err = network.ParsePolicy(c.ContainerNetwork(nil)); err != nil || !isServer {
 		return out, err
 	}
-	out.server = daemon.ServerSettings{History: c.History.LeaderConfig(), Snapshots: c.SnapshotSchedule()}
+	out.server = daemon.ServerSettings{History: c.History.LeaderConfig(), Snapshots: c.SnapshotSchedule(), BackupDir: c.Backups.CleanDir()}
 	if out.server.Sender, err = c.Notify.Sender(); err != nil {
 		return out, err
 	}

@@ -58,8 +58,8 @@ Run berthd rejoin on each one to add it back.`,
 			return err
 		}
 		fmt.Fprintln(out, "Recovered. This is now the cluster's only server; start berthd to continue")
-		if r.View.Cluster().Bucket != nil {
-			fmt.Fprintln(out, "The backup bucket is read-only until you run:", model.TakeOverCommand)
+		if bucket := r.View.Cluster().Bucket; bucket != nil {
+			fmt.Fprintln(out, "The", bucket.Describe(), "is read-only until you run:", model.TakeOverCommand)
 		}
 		return nil
 	})))

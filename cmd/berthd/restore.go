@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"io"
@@ -25,19 +26,19 @@ import (
 // restoreCommand returns berthd restore, which brings back a cluster that has lost all its servers.
 func restoreCommand() *cobra.Command {
 	cmd := &cobra.Command{
-		Use: "restore STORE", Short: "Restore a cluster from backups after losing all servers", Args: cobra.ExactArgs(1),
+		Use: "restore [STORE]", Short: "Restore a cluster from backups after losing all servers", Args: cobra.MaximumNArgs(1),
 		Long: `Restore the cluster in STORE, with this machine as its only server. Use a new machine
 or one of the cluster's workers, which keeps its volumes and containers.
 
-
 ` + storeHelp + `
+The default is backups.dir in berthd.toml.
 
 Nodes that don't connect within --wait are considered lost. Their runs restart according
 to their restart policy, and instances resume from their last backup on their next start.
 If any workers survived, increase --wait and run berthd connect on each one.
 
-Without --take-over, the bucket is read-only, so you can test a restore while the real
-cluster is running.
+Without --take-over, a bucket or backup directory is read-only, so you can test a restore
+while the real cluster is running.
 
 Under systemd, berthd restarts automatically. Otherwise, stop it first and start it
 afterward.`,
@@ -49,7 +50,7 @@ afterward.`,
 	keyFile := f.String("key-file", "", "path to your saved copy of the cluster's secret.key")
 	yes := f.BoolP("yes", "y", false, "skip the confirmation prompt")
 	f.StringVar(&o.Snapshot, "snapshot", "", "snapshot `ID` (default: the latest)")
-	f.BoolVar(&o.TakeOver, "take-over", false, "take ownership of the bucket (the previous owner stops backing up)")
+	f.BoolVar(&o.TakeOver, "take-over", false, "take ownership of the bucket or backup directory (the previous owner stops backing up)")
 	f.BoolVar(&o.TrustBackups, "trust-backups", false, "allow servers to mount volumes backed up from workers (unsafe after a breach)")
 	f.DurationVar(&o.Wait, "wait", recovery.DefaultWait, "how long to wait for the other nodes to connect")
 	return withConfig(cmd, func(cmd *cobra.Command, c config.Config) (err error) {
@@ -59,7 +60,11 @@ afterward.`,
 		if o.Key, err = os.ReadFile(*keyFile); err != nil {
 			return err
 		}
-		if o.Source, err = recovery.OpenSource(f.Arg(0)); err != nil {
+		store := cmp.Or(f.Arg(0), c.Backups.Dir)
+		if store == "" {
+			return message.Errorf("no backup store given").Advise("Pass a bucket URL or a directory, or set backups.dir in berthd.toml")
+		}
+		if o.Source, err = recovery.OpenSource(store); err != nil {
 			return withoutCode(err)
 		}
 		o.Dir, o.BackupsDir, o.Name, o.Log = c.DataDir, agent.BackupsDir(c.DataDir), nodeName(c), slog.New(slog.DiscardHandler)
@@ -86,12 +91,18 @@ func describeRestore(out io.Writer, o *recovery.Options, h *model.SnapshotHeader
 	fmt.Fprintf(out, "Snapshot of cluster %s, taken %s (%s ago): %s, %s\n", h.Name, words.ExactTime(h.TakenAt),
 		words.RoughDuration(time.Since(h.TakenAt)), words.Count(h.Contents.Instances, "instance"), words.Count(h.Contents.Nodes, "node"))
 	fmt.Fprintf(out, "Nodes that don't connect within %s (--wait) are considered lost, and their runs restart from backups.\n", words.Duration(o.Wait))
-	switch {
-	case !o.Source.IsBucket():
-	case o.TakeOver:
-		fmt.Fprintln(out, "This cluster will take over the bucket. If the previous owner is still running, it will stop backing up.")
-	default:
-		fmt.Fprintln(out, "The bucket will be read-only, so no new backups will be made. Add --take-over unless this is a test.")
+	if !o.Source.HasOwner() {
+		return
+	}
+
+	store := "bucket"
+	if !o.Source.IsBucket() {
+		store = "backup directory"
+	}
+	if o.TakeOver {
+		fmt.Fprintf(out, "This cluster will take over the %s. If the previous owner is still running, it will stop backing up.\n", store)
+	} else {
+		fmt.Fprintf(out, "The %s will be read-only, so no new backups will be made. Add --take-over unless this is a test.\n", store)
 	}
 }
 

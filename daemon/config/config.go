@@ -49,6 +49,7 @@ type Config struct {
 	Logs       Logs       `toml:"logs"`
 	Caches     Caches     `toml:"caches"`
 	History    History    `toml:"history"`
+	Backups    Backups    `toml:"backups"`
 	Snapshots  Snapshots  `toml:"snapshots"`
 	Metrics    Metrics    `toml:"metrics"`
 	Notify     Notify     `toml:"notify"`

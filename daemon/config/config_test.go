@@ -181,6 +181,7 @@ func TestConfigLimits(t *testing.T) {
 		{"gpu-tolerate", []string{"Xorg,, sway"}, []string{"bin/Xorg"}},
 		{"history-export", []string{"/a"}, []string{"a"}},
 		{"history-audit-export", []string{"/a"}, []string{"a"}},
+		{"backups-dir", []string{"/a"}, []string{"a"}},
 		{"snapshots-dir", []string{"/a"}, []string{"a"}},
 		{"metrics-tls-cert", []string{""}, []string{"/a"}},
 		{"metrics-tls-key", []string{""}, []string{"/a"}},

@@ -63,7 +63,8 @@ func (c *Config) Validate() error {
 	}
 	return errors.Join(c.Isolation.validate(), c.validateAPIAccess(), c.validateACME(),
 		c.validateProxy(), c.Auth.validate(), c.GPU.validate(), c.validateNetwork(),
-		c.Images.validate(), c.Logs.validate(), c.Caches.validate(), c.History.validate(), c.Snapshots.validate(), c.Metrics.validate(),
+		c.Images.validate(), c.Logs.validate(), c.Caches.validate(), c.History.validate(), c.Backups.validate(),
+		c.Snapshots.validate(), c.Metrics.validate(),
 		validateRegistries(c.Registries), c.validateShares(), c.RDMA.validate(), c.validateShutdown())
 }
 

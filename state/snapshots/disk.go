@@ -10,14 +10,14 @@ import (
 	"github.com/moby/sys/mountinfo"
 )
 
-// PlaceProblem says why the snapshots in a directory would be lost together with the data directory; empty: they
+// PlaceProblem says why what is in a directory (a plural, such as "snapshots") would be lost together with the data directory; empty: they
 // wouldn't, or the disks are unknown.
-func PlaceProblem(dir, dataDir string) string {
+func PlaceProblem(what, dir, dataDir string) string {
 	mounts, err := mountinfo.GetMounts(nil)
 	if err != nil {
 		return ""
 	}
-	return disks{mounts: mounts, sys: "/sys"}.placeProblem(dir, dataDir)
+	return disks{mounts: mounts, sys: "/sys"}.placeProblem(what, dir, dataDir)
 }
 
 // disks finds the physical disks below directories.
@@ -26,17 +26,17 @@ type disks struct {
 	sys    string // mount point of sysfs
 }
 
-func (d disks) placeProblem(dir, dataDir string) string {
+func (d disks) placeProblem(what, dir, dataDir string) string {
 	own, data := d.mountOf(dir), d.mountOf(dataDir)
 	switch {
 	case own == nil || data == nil:
 		return ""
 	case own.FSType == "tmpfs" || own.FSType == "ramfs":
-		return fmt.Sprintf("snapshots in %s are stored in memory (%s) and won't survive a reboot", dir, own.FSType)
+		return fmt.Sprintf("%s in %s are stored in memory (%s) and won't survive a reboot", what, dir, own.FSType)
 	}
 	dataDisks := d.disksOfMount(data, 0)
 	if slices.ContainsFunc(d.disksOfMount(own, 0), func(disk string) bool { return slices.Contains(dataDisks, disk) }) {
-		return fmt.Sprintf("snapshots in %s are on the same disk as the data directory", dir)
+		return fmt.Sprintf("%s in %s are on the same disk as the data directory", what, dir)
 	}
 	return ""
 }

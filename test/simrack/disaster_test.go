@@ -57,7 +57,7 @@ func TestRehearsalLeavesBucketAlone(t *testing.T) {
 		rehearsed.User = real.At(spare)
 		rehearsed.awaitRun(spare)
 		spare.Await("backups are paused.*"+model.TakeOverCommand, "status")
-		wantRefusal(t, rehearsed.User, "owns the bucket", "volume", "backup", "nb")
+		wantRefusal(t, rehearsed.User, "owns bucket", "volume", "backup", "nb")
 		wantRefusal(t, spare.User, "--take-over", "admin", "cluster", "set", "--bucket", BucketURL)
 
 		spare.Berth("workspace", "create", "rehearsal")
@@ -111,7 +111,7 @@ func TestFormerOwnerStops(t *testing.T) {
 		before := r.Bucket.Objects()
 		r.Must(lab.Client().Backups.Delete(t.Context(), backup)) // before it knows
 		lab.Await("backups are paused", "status")
-		wantRefusal(t, n.User, "owns the bucket", "volume", "backup", "nb")
+		wantRefusal(t, n.User, "owns bucket", "volume", "backup", "nb")
 		wantSameBucket(r, before)
 
 		lab.Berth("admin", "cluster", "set", "--take-over")

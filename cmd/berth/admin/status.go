@@ -157,7 +157,7 @@ func backupsText(s *model.Overview) string {
 	case total == 0:
 		return ""
 	case s.Nodes.Total == 1 && s.Cluster.Bucket == nil:
-		return "none (add a second node, or a bucket with berth admin cluster set --bucket URL)"
+		return "none (set backups.dir in berthd.toml, or add a second node or a bucket)"
 	}
 	text := fmt.Sprintf("%d of %s backed up", total-c.Missing, words.Count(total, "volume"))
 	if c.Changed > 0 {

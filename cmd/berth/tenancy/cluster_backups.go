@@ -16,7 +16,11 @@ func backupSections(s *model.BackupSettings) []output.Section {
 	if s.Interval() > 0 {
 		interval = words.Duration(s.Interval())
 	}
+	label := "Bucket"
 	if s.Bucket != nil {
+		if s.Bucket.IsDirectory() {
+			label = "Backup directory"
+		}
 		store = s.Bucket.URL
 		if s.Bucket.IsReadOnly {
 			store += " (read-only: owned by another copy of this cluster)"
@@ -25,7 +29,7 @@ func backupSections(s *model.BackupSettings) []output.Section {
 	if s.TrustsWorkerDisks {
 		trust = "trusted (can move to servers)"
 	}
-	return []output.Section{{Label: "Backup interval", Text: interval}, {Label: "Bucket", Text: store}, {Label: "Worker volumes", Text: trust}}
+	return []output.Section{{Label: "Backup interval", Text: interval}, {Label: label, Text: store}, {Label: "Worker volumes", Text: trust}}
 }
 
 func addBackupFlags(f *pflag.FlagSet, change *model.UpdateClusterRequest) {
@@ -33,7 +37,7 @@ func addBackupFlags(f *pflag.FlagSet, change *model.UpdateClusterRequest) {
 		"how often to back up in-use volumes, e.g. 6h, or off")
 	f.VarPF(quantity.BoolFlag(&change.TrustsWorkerDisks), "trust-worker-volumes", "",
 		"let servers mount worker volumes (unsafe if a worker is compromised)").NoOptDefVal = "true"
-	f.BoolVar(&change.TakesOverBucket, "take-over", false, "take over the bucket after a restore (the old cluster stops backing up)")
+	f.BoolVar(&change.TakesOverBucket, "take-over", false, "take over the bucket or backup directory after a restore (the old cluster stops backing up)")
 	f.VarPF(quantity.BoolFlag(&change.IsKeySaved), "key-saved", "", "confirm that secret.key is backed up outside the cluster").NoOptDefVal = "true"
 	f.Func("bucket", "S3 bucket `URL` for volume backups, or none",
 		func(text string) error {

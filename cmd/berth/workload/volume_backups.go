@@ -84,7 +84,7 @@ func backupView(n *cli.NameResolver, name string) output.View[model.Backup] {
 }
 
 func storeText(n *cli.NameResolver, c *model.Backup) string {
-	return cmp.Or(n.Node(c.Target), "the bucket")
+	return cmp.Or(n.Node(c.Target), "cluster storage")
 }
 
 // backupState returns the most important state of a backup.

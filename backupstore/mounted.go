@@ -1,0 +1,119 @@
+package backupstore
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"io/fs"
+	"os"
+	"path/filepath"
+
+	"golang.org/x/sys/unix"
+
+	"berth/model"
+)
+
+// A backup directory (backups.dir in berthd.toml) takes the place of the cluster's bucket. It's on a disk or a network
+// share that may not be mounted. Its path then leads to an empty directory on the root disk, which berth must neither
+// fill nor take for a store that has lost its backups.
+
+// CheckMounted returns an error if a backup directory is on the root filesystem, or on that of dataDir. The directory
+// doesn't have to exist yet.
+func CheckMounted(dir, dataDir string) error {
+	device, err := deviceOf(dir)
+	if err != nil {
+		return err
+	}
+
+	for _, other := range []string{"/", dataDir} {
+		otherDevice, err := deviceOf(other)
+		if err != nil {
+			return err
+		}
+		if device == otherDevice {
+			return model.Errorf(model.CodeConflict, "backup directory %s isn't mounted: it's on the same filesystem as %s", dir, other).
+				Advise("Mount a second disk or a network share there")
+		}
+	}
+	return nil
+}
+
+// deviceOf returns the filesystem that has a path, or that would have it if it was created.
+func deviceOf(path string) (uint64, error) {
+	for {
+		var stat unix.Stat_t
+		err := unix.Stat(path, &stat)
+		if err == nil {
+			return stat.Dev, nil
+		}
+		if !errors.Is(err, fs.ErrNotExist) || path == filepath.Dir(path) {
+			return 0, &fs.PathError{Op: "stat", Path: path, Err: err}
+		}
+		path = filepath.Dir(path)
+	}
+}
+
+// ClaimDirectory tests an unused backup directory, and writes its first claim. Call CheckMounted first. From then on,
+// the claim also shows that the right disk is mounted.
+func ClaimDirectory(ctx context.Context, dir string, claim model.BucketClaim) error {
+	store := NewDir(dir)
+	if err := Probe(ctx, store); err != nil {
+		return err
+	}
+	if err := store.Put(ctx, claimObject, must(json.Marshal(claim))); err != nil {
+		return err
+	}
+	return store.Sync(ctx)
+}
+
+// CheckClaimed returns an error unless a backup directory has the claim of some cluster.
+func CheckClaimed(dir string) error {
+	_, err := os.Stat(filepath.Join(dir, claimObject))
+	if errors.Is(err, fs.ErrNotExist) {
+		return model.Errorf(model.CodeConflict, "backup directory %s isn't mounted, or its backups are gone", dir).
+			Advise("Mount it. If you replaced the disk, start over on the new one: `%s`", model.TakeOverCommand)
+	}
+	return err
+}
+
+// mountedDir is a Dir that fails while it has no claim. Writes check before they start. Reads check afterward, so that
+// an unmount in between can't make objects seem lost.
+type mountedDir struct{ dir *Dir }
+
+func (m mountedDir) Put(ctx context.Context, name string, data []byte) error {
+	if err := CheckClaimed(m.dir.root); err != nil {
+		return err
+	}
+	return m.dir.Put(ctx, name, data)
+}
+
+func (m mountedDir) Get(ctx context.Context, name string) ([]byte, error) {
+	data, err := m.dir.Get(ctx, name)
+	if err != nil {
+		return nil, m.checkAfter(err)
+	}
+	return data, nil
+}
+
+func (m mountedDir) List(ctx context.Context, folder string, visit func(name string, bytes int64) error) error {
+	if err := CheckClaimed(m.dir.root); err != nil {
+		return err
+	}
+	return m.checkAfter(m.dir.List(ctx, folder, visit))
+}
+
+func (m mountedDir) Delete(ctx context.Context, names ...string) error {
+	return m.checkAfter(m.dir.Delete(ctx, names...))
+}
+
+func (m mountedDir) Sync(ctx context.Context) error {
+	return m.checkAfter(m.dir.Sync(ctx))
+}
+
+// checkAfter returns the result of an operation, unless the directory is no longer mounted.
+func (m mountedDir) checkAfter(result error) error {
+	if err := CheckClaimed(m.dir.root); err != nil {
+		return err
+	}
+	return result
+}
