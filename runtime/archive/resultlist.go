@@ -37,7 +37,7 @@ func ResultVersion(info fs.FileInfo) string {
 type ResultList struct {
 	root     *os.Root
 	files    Manifest
-	hasAdded bool
+	changed  bool
 	onBackup func(name, backup string)
 }
 
@@ -58,8 +58,11 @@ func (l *ResultList) WriteFile(name string, content []byte) error {
 
 // add calls create, which must not write to an existing file in place, and lists the new file.
 func (l *ResultList) add(name string, create func() error) error {
+	// A backup is listed like a result, but it has the user's content.
+	isBackup := backupSuffix.MatchString(name)
+
 	prefix := ""
-	if old, err := l.root.Lstat(name); err == nil && l.files[name] != ResultVersion(old) {
+	if old, err := l.root.Lstat(name); err == nil && (isBackup || l.files[name] != ResultVersion(old)) {
 		if !old.Mode().IsRegular() {
 			return create()
 		}
@@ -92,16 +95,21 @@ func (l *ResultList) replaceUsersFile(name string, create func() error) error {
 
 func (l *ResultList) record(name, prefix string) {
 	if info, err := l.root.Lstat(name); err == nil {
-		l.files[name], l.hasAdded = prefix+ResultVersion(info), true
+		l.files[name] = prefix + ResultVersion(info)
+		l.changed = true
 	}
 }
 
 // Save writes the list if it has changed.
 func (l *ResultList) Save() error {
-	if !l.hasAdded {
+	if !l.changed {
 		return nil
 	}
-	return replaceFile(l.root, ResultListName, append([]byte(resultListComment), l.files.Encode()...))
+	return writeResultList(l.root, ".", l.files)
+}
+
+func writeResultList(root *os.Root, dir string, files Manifest) error {
+	return replaceFile(root, path.Join(dir, ResultListName), append([]byte(resultListComment), files.Encode()...))
 }
 
 // WithResultList passes the archive of one directory from write to w, and appends a result list for people who unpack

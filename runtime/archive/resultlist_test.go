@@ -45,6 +45,22 @@ func TestResultsKeepTheUsersFiles(t *testing.T) {
 	}
 }
 
+func TestResultsCannotReplaceABackup(t *testing.T) {
+	top := t.TempDir()
+	if err := os.WriteFile(filepath.Join(top, "notes"), []byte("mine"), 0o600); err != nil {
+		t.Fatal(err)
+	}
+
+	results := tarOf(t, dir("results"), file("results/notes", "theirs"), file("results/notes.~1~", "theirs"))
+	if _, err := Unpack(results, top, Options{Name: ".", OnBackup: func(_, _ string) {}}); err != nil {
+		t.Fatal(err)
+	}
+
+	if text, err := os.ReadFile(filepath.Join(top, "notes.~1~.~1~")); string(text) != "mine" {
+		t.Errorf("the user's file is lost: %q, %v", text, err)
+	}
+}
+
 func TestBackupWithoutHardLinks(t *testing.T) {
 	root, err := os.OpenRoot(t.TempDir())
 	if err != nil {

@@ -33,6 +33,13 @@ type Options struct {
 	IsCaseSensitive bool
 	// OnBackup, if set, records the copy in a ResultList, and is passed to OpenResultList. It requires Name.
 	OnBackup func(name, backup string)
+	// Source, if set with OnBackup, is passed to ResultList.Claim when the archive of a directory begins. OnSetAside is
+	// then called with the subdirectory that other results were moved to, if there were any.
+	Source     string
+	OnSetAside func(dir string)
+	// Exclude, if set, leaves out the entries for which it returns true. It gets the path below the copy, and isn't
+	// called for the copy itself, whose name the caller chose.
+	Exclude func(name string, entry *tar.Header) bool
 	// Owner, if set, gets the new files, as if it had unpacked them with the umask 022.
 	Owner *Owner
 	// Skip is called for each entry that isn't unpacked, with the reason.
@@ -116,7 +123,24 @@ func (u *unpacker) addCopy() error {
 	defer func() { _ = u.root.Close() }()
 	u.checked, u.names = "", newNameChecker(u.root)
 	defer u.names.latest.close()
-	return u.listResults(func() error { return u.forEachEntry(u.add) })
+	return u.listResults(func() error {
+		if err := u.claimResults(); err != nil {
+			return err
+		}
+		return u.forEachEntry(u.add)
+	})
+}
+
+func (u *unpacker) claimResults() error {
+	if u.results == nil || u.Source == "" {
+		return nil
+	}
+
+	movedTo, err := u.results.Claim(u.Source)
+	if movedTo != "" {
+		u.OnSetAside(movedTo)
+	}
+	return err
 }
 
 func (u *unpacker) listResults(unpack func() error) error {
@@ -193,6 +217,9 @@ func (u *unpacker) forEachEntry(add func(name string, entry *tar.Header) error) 
 		if u.Name != "" {
 			_, below, _ := strings.Cut(name, "/")
 			name = path.Clean(below)
+		}
+		if u.Exclude != nil && u.Exclude(name, entry) {
+			continue
 		}
 		if err := add(name, entry); err != nil {
 			return fmt.Errorf("copy %q: %w", entry.Name, err)

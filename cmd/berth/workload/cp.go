@@ -27,6 +27,7 @@ import (
 )
 
 func copyCommand(a *cli.App) *cobra.Command {
+	var allFiles bool
 	cmd := &cobra.Command{
 		Use:   "cp SOURCE... DESTINATION",
 		Short: "Copy files to, from and between instances",
@@ -52,6 +53,8 @@ Good to know:
   - Symlinks at the destination are never followed.
   - Downloads skip special files and links that point outside the copied directory.
     To get everything: berth cp nb:/home/jovyan - >backup.tar
+  - Copies from someone else's instance skip .git, berth.yaml, .vscode and other files
+    that your tools act on, unless you add --all-files.
   - Uploads are limited to about one per second, so copy many files in one command.
   - Prefix a local path with ./ if it contains a colon.
   - On Windows, C:PATH means a drive. Use the ID for an instance with a one-letter name.`,
@@ -75,15 +78,16 @@ Good to know:
 					return err
 				}
 			}
-			return copyAll(c.Context(), a, cl, sources, to)
+			return copyAll(c.Context(), a, cl, sources, to, allFiles)
 		}),
 	}
 	cmd.Flags().BoolP("recursive", "r", true, "ignored (directories are always copied recursively)")
+	addAllFilesFlag(cmd, &allFiles)
 	return cmd
 }
 
 // copyAll copies sources of one kind: all are local, or all are in instances.
-func copyAll(ctx context.Context, a *cli.App, cl *client.Client, sources []copyPath, to copyPath) error {
+func copyAll(ctx context.Context, a *cli.App, cl *client.Client, sources []copyPath, to copyPath, allFiles bool) error {
 	if len(sources) > 1 { // the destination must be a directory
 		to.path = strings.TrimSuffix(to.path, "/") + "/"
 	}
@@ -94,7 +98,9 @@ func copyAll(ctx context.Context, a *cli.App, cl *client.Client, sources []copyP
 	if to.instance != "" {
 		copyOne = copyBetween
 	}
-	return cli.ForEach(ctx, sources, func(from copyPath) error { return copyOne(ctx, a, cl, from, to) })
+	return cli.ForEach(ctx, sources, func(from copyPath) error {
+		return copyOne(ctx, a, cl, from, to, allFiles || isOwnedByCaller(ctx, cl, from.instance))
+	})
 }
 
 // copyPath is a source or the destination of a copy.
@@ -221,7 +227,7 @@ func findStartDir(ctx context.Context, cl *client.Client, instance string) (stri
 }
 
 // copyFromInstance copies a file or directory of an instance to this machine.
-func copyFromInstance(ctx context.Context, a *cli.App, cl *client.Client, from, to copyPath) error {
+func copyFromInstance(ctx context.Context, a *cli.App, cl *client.Client, from, to copyPath, allFiles bool) error {
 	download := func(w io.Writer) error { return cl.CopyFrom(ctx, from.instance, from.path, w) }
 	isResult := strings.HasPrefix(path.Clean(from.path)+"/", process.ResultsPath+"/")
 	if to.path == "-" && isResult {
@@ -229,29 +235,20 @@ func copyFromInstance(ctx context.Context, a *cli.App, cl *client.Client, from, 
 	} else if to.path == "-" {
 		return download(a.Stdout)
 	}
-	if !isResult { // many jobs write their output elsewhere
-		inst, err := cl.Instances.Get(ctx, from.instance)
-		isResult = err == nil && inst.Kind == model.KindJob
+
+	options := downloadOptions{allFiles: allFiles, isResult: isResult}
+	if inst, err := cl.Instances.Get(ctx, from.instance); err == nil && inst.Kind == model.KindJob {
+		options.isResult = true // many jobs write their output elsewhere
+		if path.Clean(from.path) == process.ResultsPath {
+			options.source = cmp.Or(inst.Volume, inst.ID)
+		}
 	}
+
 	dir, name, err := localDestination(a.Env, to.path, path.Base(path.Clean(from.path)))
 	if err != nil {
 		return err
 	}
-	return unpackHere(a, dir, name, isResult, download)
-}
-
-// unpackHere unpacks the tar archive that download writes to dir/name on this machine.
-func unpackHere(a *cli.App, dir, name string, isResult bool, download func(io.Writer) error) error {
-	t := newTransfer(a)
-	options := archive.Options{Name: name, Skip: t.skip}
-	if isResult {
-		options.OnBackup = t.noteBackup
-	}
-	err := pipe(download, func(r io.Reader) (err error) {
-		t.done, err = archive.Unpack(io.TeeReader(r, t), a.Env.Path(dir), options)
-		return err
-	})
-	return t.finish(err, filepath.Join(dir, name))
+	return unpackHere(a, dir, name, options, download)
 }
 
 // localDestination returns the directory and the name for a copy to this machine. The name is empty
@@ -309,7 +306,7 @@ func copyToInstance(ctx context.Context, a *cli.App, cl *client.Client, sources 
 }
 
 // copyBetween copies a file or directory from one instance to another, through this machine.
-func copyBetween(ctx context.Context, a *cli.App, cl *client.Client, from, to copyPath) error {
+func copyBetween(ctx context.Context, a *cli.App, cl *client.Client, from, to copyPath, allFiles bool) error {
 	base := path.Base(path.Clean(from.path))
 	if base == "/" {
 		return cli.Usagef("can't copy the entire filesystem (%s)", from).Advise("Specify a subdirectory")
@@ -318,11 +315,17 @@ func copyBetween(ctx context.Context, a *cli.App, cl *client.Client, from, to co
 	if err != nil {
 		return err
 	}
+
 	t := newTransfer(a)
+	options := archive.Options{Name: name, Skip: t.skip}
+	if !allFiles {
+		options.Exclude = t.excludeProtected
+	}
+
 	download := func(w io.Writer) error { return cl.CopyFrom(ctx, from.instance, from.path, w) }
 	err = pipe(func(w io.Writer) error {
 		return pipe(download, func(r io.Reader) (err error) {
-			t.done, err = archive.Relay(io.TeeReader(r, t), w, archive.Options{Name: name, Skip: t.skip})
+			t.done, err = archive.Relay(io.TeeReader(r, t), w, options)
 			return err
 		})
 	}, func(r io.Reader) error { return cl.CopyTo(ctx, to.instance, dir, r) })

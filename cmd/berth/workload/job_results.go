@@ -18,14 +18,20 @@ import (
 )
 
 func jobResultsCommand(a *cli.App) *cobra.Command {
-	run := ""
+	var run string
+	var allFiles bool
 	c := &cobra.Command{
 		Use:   "results NAME [DIRECTORY]",
 		Short: "Download a job's results",
 		Long: `Download the files a job wrote to $BERTH_RESULTS. They go to DIRECTORY (default:
 NAME-results). This works for running and finished jobs, and for deleted jobs whose volume
 still exists. Later uploads skip the downloaded files. If a result replaces a file that you
-wrote or edited, yours is kept as FILE.~1~.
+wrote or edited, yours is kept as FILE.~1~. If DIRECTORY has another job's results, they
+move to its subdirectory previous.~1~ first.
+
+Files that your tools act on, such as .git, .gitignore, .berthignore, berth.yaml, .vscode,
+.idea and .envrc, are skipped unless you add --all-files. With - as DIRECTORY, you get a
+tar archive with everything in it, so don't extract it in your project.
 
 All attempts share one results directory. If the job got a new volume, e.g. after losing
 its node, earlier results go to the subdirectory attempt-N (volume-ID if N is unknown).
@@ -42,11 +48,11 @@ a deleted gang, specify a rank, e.g. train-0.`,
 				to = args[1]
 			}
 			if j, err := cl.Instances.Get(c.Context(), args[0]); err == nil && j.HasParts() && run == "" {
-				return fetchResultsOfJobs(c.Context(), a, cl, j, to)
+				return fetchResultsOfJobs(c.Context(), a, cl, j, to, allFiles)
 			}
 			runs, err := findRunsWithResults(c.Context(), cl, args[0], run)
 			if err == nil {
-				err = fetchResults(c.Context(), a, cl, args[0], runs, to)
+				err = fetchResults(c.Context(), a, cl, args[0], runs, to, allFiles)
 			}
 			if err == nil && to != "-" {
 				noteEndOfResults(c.Context(), a, cl, &runs[0])
@@ -55,6 +61,7 @@ a deleted gang, specify a rank, e.g. train-0.`,
 		}),
 	}
 	c.Flags().StringVar(&run, "run", "", "download results only from the volume used by the run with this ID (see berth get NAME -o wide)")
+	addAllFilesFlag(c, &allFiles)
 	return c
 }
 
@@ -115,8 +122,8 @@ func findJobAndDisk(ctx context.Context, cl *client.Client, job string) (instanc
 
 // fetchResults copies the results of a job to a directory, or to standard output. runs is a result of
 // findRunsWithResults. An earlier disk that can't be read causes only a note, since its host may never return.
-func fetchResults(ctx context.Context, a *cli.App, cl *client.Client, job string, runs []model.Run, to string) error {
-	latestErr := fetchResultsOfDisk(ctx, a, cl, runs[0].ID, to)
+func fetchResults(ctx context.Context, a *cli.App, cl *client.Client, job string, runs []model.Run, to string, allFiles bool) error {
+	latestErr := fetchResultsOfDisk(ctx, a, cl, &runs[0], to, allFiles)
 	for _, run := range runs[1:] {
 		folder := model.ResultsFolder(run.Volume, run.Attempt)
 		if to == "-" {
@@ -124,9 +131,12 @@ func fetchResults(ctx context.Context, a *cli.App, cl *client.Client, job string
 			a.PrintNote("To include them, download to a directory: berth job results %s", job)
 			continue
 		}
-		err := os.MkdirAll(a.Env.Path(to), 0o777) // #nosec G301 -- the umask applies
+		err := claimResultsDir(a, to, resultsSource(&runs[0]), func(list *archive.ResultList) error {
+			list.AddNested(folder)
+			return nil
+		})
 		if err == nil {
-			err = fetchResultsOfDisk(ctx, a, cl, run.ID, filepath.Join(to, folder))
+			err = fetchResultsOfDisk(ctx, a, cl, &run, filepath.Join(to, folder), allFiles)
 		}
 		isEmptyDiskOfTask := run.Array != "" && model.CodeOf(err) == model.CodeNotFound // such a disk is deleted
 		if err == nil && model.CodeOf(latestErr) == model.CodeNotFound {
@@ -138,8 +148,13 @@ func fetchResults(ctx context.Context, a *cli.App, cl *client.Client, job string
 	return latestErr
 }
 
-func fetchResultsOfDisk(ctx context.Context, a *cli.App, cl *client.Client, run, to string) error {
-	download := func(w io.Writer) error { return cl.Results(ctx, run, w) }
+// resultsSource identifies a run's results by its volume, which all attempts share. A volume has the ID of its first run.
+func resultsSource(run *model.Run) string {
+	return cmp.Or(run.Volume, run.ID)
+}
+
+func fetchResultsOfDisk(ctx context.Context, a *cli.App, cl *client.Client, run *model.Run, to string, allFiles bool) error {
+	download := func(w io.Writer) error { return cl.Results(ctx, run.ID, w) }
 	if to == "-" {
 		return archive.WithResultList(a.Stdout, download)
 	}
@@ -147,7 +162,9 @@ func fetchResultsOfDisk(ctx context.Context, a *cli.App, cl *client.Client, run,
 	if info, err := os.Lstat(a.Env.Path(filepath.Clean(to))); err == nil && info.IsDir() { // also .., a drive, and a name in other capitals
 		dir, name = to, "."
 	}
-	return unpackHere(a, cmp.Or(dir, "."), name, true /* isResult */, download)
+
+	options := downloadOptions{allFiles: allFiles, isResult: true, source: resultsSource(run)}
+	return unpackHere(a, cmp.Or(dir, "."), name, options, download)
 }
 
 // noteEndOfResults says until when the results on the disk of a run are kept.

@@ -2,11 +2,9 @@ package workload
 
 import (
 	"bytes"
-	"cmp"
 	"context"
 	"encoding/csv"
 	"fmt"
-	"os"
 	"path/filepath"
 
 	"berth/api/client"
@@ -19,7 +17,7 @@ import (
 
 // fetchResultsOfJobs copies the results of each job of an array or a gang into a folder with the job's number,
 // and writes the table of the jobs. A job whose results can't be copied doesn't stop the copies of the other jobs.
-func fetchResultsOfJobs(ctx context.Context, a *cli.App, cl *client.Client, array *model.Instance, to string) error {
+func fetchResultsOfJobs(ctx context.Context, a *cli.App, cl *client.Client, array *model.Instance, to string, allFiles bool) error {
 	if to == "-" {
 		return cli.Usagef("can't write the results of %s to stdout: each task or rank has its own archive", array.Name).
 			Advise("Specify a directory, or pick a single task or rank from `berth ps -a --array %s`", array.Name)
@@ -28,13 +26,12 @@ func fetchResultsOfJobs(ctx context.Context, a *cli.App, cl *client.Client, arra
 	if err != nil {
 		return err
 	}
-	// #nosec G301 -- the umask applies
-	if err := cmp.Or(os.MkdirAll(a.Env.Path(to), 0o777), writeTaskTable(a, to, model.TaskTable(jobs, reports))); err != nil {
+	if err := prepareResultsOfJobs(a, to, array, jobs, reports); err != nil {
 		return err
 	}
 	copied, failed := 0, 0
 	for i := 0; i < len(jobs) && ctx.Err() == nil; i++ {
-		hasResults, err := fetchJobResults(ctx, a, cl, &jobs[i], to)
+		hasResults, err := fetchJobResults(ctx, a, cl, &jobs[i], to, allFiles)
 		switch {
 		case err != nil:
 			failed++
@@ -76,7 +73,7 @@ func listContainers(ctx context.Context, cl *client.Client, job *model.Instance)
 }
 
 // fetchJobResults copies the results of one task into its folder below to. A task without results is no error.
-func fetchJobResults(ctx context.Context, a *cli.App, cl *client.Client, m *model.Instance, to string) (hasResults bool, err error) {
+func fetchJobResults(ctx context.Context, a *cli.App, cl *client.Client, m *model.Instance, to string, allFiles bool) (hasResults bool, err error) {
 	run := m.LatestRun
 	// A lost run counts as started: its node may have started it and failed before it could report that.
 	isUnstarted := run == nil || run.ExitCode == nil && run.StartedAt.IsZero() && run.Phase != model.PhaseLost
@@ -86,7 +83,7 @@ func fetchJobResults(ctx context.Context, a *cli.App, cl *client.Client, m *mode
 	if hasNeverStarted && !mayHaveFiles {
 		return false, nil
 	}
-	runs := []model.Run{{ID: m.Run}}
+	runs := []model.Run{{ID: m.Run, Volume: m.Volume}}
 	if m.Attempts > 1 || isUnstarted {
 		if runs, err = findRunsWithResults(ctx, cl, m.ID, ""); model.CodeOf(err) == model.CodeConflict { // no attempt has started
 			return false, nil
@@ -94,7 +91,9 @@ func fetchJobResults(ctx context.Context, a *cli.App, cl *client.Client, m *mode
 			return false, err
 		}
 	}
-	copyResults := func() error { return fetchResults(ctx, a, cl, m.Name, runs, filepath.Join(to, m.PartNumber())) }
+	copyResults := func() error {
+		return fetchResults(ctx, a, cl, m.Name, runs, filepath.Join(to, m.PartNumber()), allFiles)
+	}
 	err = copyResults()
 	// The disk of a task without files is deleted after the task's end, perhaps during the copy. So try once more.
 	if model.CodeOf(err) == model.CodeConflict {
@@ -106,16 +105,17 @@ func fetchJobResults(ctx context.Context, a *cli.App, cl *client.Client, m *mode
 	return err == nil, err
 }
 
-func writeTaskTable(a *cli.App, dir string, rows [][]string) error {
-	root, err := os.OpenRoot(a.Env.Path(dir))
-	if err != nil {
-		return err
-	}
-	defer root.Close()
+// prepareResultsOfJobs claims a directory for the results of an array or gang, and writes the table of its parts.
+func prepareResultsOfJobs(a *cli.App, dir string, job *model.Instance, parts []model.Instance, reports []jobmetrics.Report) error {
 	var table bytes.Buffer
-	if err := csv.NewWriter(&table).WriteAll(rows); err != nil {
+	if err := csv.NewWriter(&table).WriteAll(model.TaskTable(parts, reports)); err != nil {
 		return err
 	}
-	list := archive.OpenResultList(root, func(name, backup string) { a.PrintNote("%s", backupText(name, backup)) })
-	return cmp.Or(list.WriteFile(model.TaskTableName, table.Bytes()), list.Save())
+
+	return claimResultsDir(a, dir, job.ID, func(list *archive.ResultList) error {
+		for i := range parts {
+			list.AddNested(parts[i].PartNumber())
+		}
+		return list.WriteFile(model.TaskTableName, table.Bytes())
+	})
 }

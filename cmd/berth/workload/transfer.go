@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"io"
 	"io/fs"
+	"slices"
 
 	"berth/cmd/berth/cli"
 	"berth/cmd/berth/folder"
@@ -26,6 +27,9 @@ type transfer struct {
 	noteCount        int
 	isFileIncomplete bool
 	sawEdit          bool // a file changed or vanished during packCode
+
+	// protected has the paths that excludeProtected left out. They get their own line, which other notes can't push out.
+	protected []string
 }
 
 const maxCopyNotes = 10
@@ -106,6 +110,11 @@ func (t *transfer) printNotes() {
 	}
 	if t.noteCount > maxCopyNotes {
 		t.a.PrintNote("… and %d more", t.noteCount-maxCopyNotes)
+	}
+	if len(t.protected) > 0 {
+		slices.Sort(t.protected)
+		t.a.PrintNote("Skipped files that could run code or change what you upload: %s", summarizeNames(t.protected))
+		t.a.PrintNote("If you trust them, add --all-files")
 	}
 }
 

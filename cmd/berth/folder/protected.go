@@ -1,0 +1,75 @@
+package folder
+
+import (
+	"path"
+	"regexp"
+	"slices"
+	"strings"
+
+	"berth/runtime/archive"
+)
+
+// protectedNames are the files and directories that tools act on without being asked. Whoever writes one can run code
+// on this machine, or choose what the next commit or upload contains.
+var protectedNames = []string{
+	".git", ".gitignore", ".githooks", ".husky", ".pre-commit-config.yaml", ".hg",
+	".berthignore", SettingsFile,
+	".vscode", ".idea", ".envrc",
+}
+
+// ProtectedPart returns a slash-separated path up to its first protected name, or "" if it has none. A download from
+// someone else's container must not create such a path. The result is the same on every system, because a Linux
+// machine can mount a filesystem that follows the rules of Windows or macOS.
+func ProtectedPart(file string, isDir bool) string {
+	names := strings.Split(file, "/")
+	for i, name := range names {
+		if slices.ContainsFunc(strings.Split(name, `\`), isProtected) {
+			return path.Join(names[:i+1]...)
+		}
+	}
+
+	// Git treats a directory with a HEAD file as a repository, even without .git, and runs the programs that its config
+	// file names. A shell prompt that shows the branch is enough to trigger that.
+	if !isDir && canonicalName(path.Base(file)) == "head" {
+		return file
+	}
+	return ""
+}
+
+func isProtected(name string) bool {
+	name = canonicalName(name)
+
+	// A forged list could claim the user's own files as results, which uploads skip.
+	if strings.HasPrefix(name, archive.ResultListName) {
+		return true
+	}
+
+	return slices.ContainsFunc(protectedNames, func(protected string) bool {
+		return name == protected || isShortNameOf(name, protected)
+	})
+}
+
+// canonicalName extends FoldName by the rules of Windows, which compares names in upper case, ignores trailing dots and
+// spaces, and reads NAME:STREAM as a part of NAME.
+func canonicalName(name string) string {
+	name, _, _ = strings.Cut(name, ":")
+	name = FoldName(strings.ToUpper(name))
+	return strings.TrimRight(name, ". ")
+}
+
+// shortName matches the 8.3 aliases of Windows, such as git~1 and berth~1.yam.
+var shortName = regexp.MustCompile(`^([^.~]+)~\d+(\.[^.]+)?$`)
+
+func isShortNameOf(name, long string) bool {
+	const maxStem, maxExtension = 6, len(".yam")
+
+	match := shortName.FindStringSubmatch(name)
+	if match == nil {
+		return false
+	}
+
+	long = strings.TrimPrefix(long, ".")
+	extension := path.Ext(long)
+	stem := strings.TrimSuffix(long, extension)
+	return match[1] == stem[:min(len(stem), maxStem)] && match[2] == extension[:min(len(extension), maxExtension)]
+}

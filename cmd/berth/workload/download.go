@@ -1,0 +1,121 @@
+package workload
+
+import (
+	"archive/tar"
+	"context"
+	"errors"
+	"io"
+	"os"
+	"path/filepath"
+	"slices"
+
+	"github.com/spf13/cobra"
+
+	"berth/api/client"
+	"berth/cmd/berth/cli"
+	"berth/cmd/berth/folder"
+	"berth/runtime/archive"
+)
+
+// downloadOptions say how a container's files are stored on this machine.
+type downloadOptions struct {
+	// allFiles includes the files that tools act on (see folder.ProtectedPart).
+	allFiles bool
+	// isResult lists the files as job results, which uploads skip.
+	isResult bool
+	// source identifies a complete set of results, which must not mix with another. It's empty for a partial copy.
+	source string
+}
+
+func addAllFilesFlag(c *cobra.Command, allFiles *bool) {
+	c.Flags().BoolVar(allFiles, "all-files", false, "include .git, berth.yaml and other files that your tools act on")
+}
+
+// unpackHere unpacks the tar archive that download writes to dir/name on this machine.
+func unpackHere(a *cli.App, dir, name string, o downloadOptions, download func(io.Writer) error) error {
+	t := newTransfer(a)
+	destination := filepath.Join(dir, name)
+
+	options := archive.Options{Name: name, Skip: t.skip}
+	if !o.allFiles {
+		options.Exclude = t.excludeProtected
+	}
+	if o.isResult {
+		options.OnBackup = t.noteBackup
+		options.Source = o.source
+		options.OnSetAside = func(movedTo string) {
+			t.progress.Clear()
+			noteSetAside(a, filepath.Join(destination, movedTo))
+		}
+	}
+
+	err := pipe(download, func(r io.Reader) (err error) {
+		t.done, err = archive.Unpack(io.TeeReader(r, t), a.Env.Path(dir), options)
+		return err
+	})
+	return t.finish(err, destination)
+}
+
+// claimResultsDir creates a directory for the results of source, and moves any other results in it out of the way.
+// add records what the caller puts there.
+func claimResultsDir(a *cli.App, dir, source string, add func(*archive.ResultList) error) error {
+	// #nosec G301 -- the umask applies
+	if err := os.MkdirAll(a.Env.Path(dir), 0o777); err != nil {
+		return err
+	}
+	root, err := os.OpenRoot(a.Env.Path(dir))
+	if err != nil {
+		return err
+	}
+	defer root.Close()
+
+	list := archive.OpenResultList(root, func(name, backup string) { a.PrintNote("%s", backupText(name, backup)) })
+	movedTo, err := list.Claim(source)
+	if err != nil {
+		return err
+	}
+	if movedTo != "" {
+		noteSetAside(a, filepath.Join(dir, movedTo))
+	}
+
+	return errors.Join(add(list), list.Save())
+}
+
+func noteSetAside(a *cli.App, dir string) {
+	a.PrintNote("Moved the previously downloaded results to %s", dir)
+}
+
+// maxProtectedNames limits the memory for the names of skipped files, because a container decides how many there are.
+const maxProtectedNames = 1000
+
+// excludeProtected reports whether an entry has a protected name or links to one, and remembers it for the summary.
+func (t *transfer) excludeProtected(name string, entry *tar.Header) bool {
+	skipped := folder.ProtectedPart(name, entry.Typeflag == tar.TypeDir)
+
+	// The target may be the user's own .git, which a program would then change by writing to the link.
+	if skipped == "" && entry.Typeflag == tar.TypeSymlink && folder.ProtectedPart(entry.Linkname, true /* isDir */) != "" {
+		skipped = name
+	}
+	if skipped == "" {
+		return false
+	}
+
+	if len(t.protected) < maxProtectedNames && !slices.Contains(t.protected, skipped) {
+		t.protected = append(t.protected, skipped)
+	}
+	return true
+}
+
+// isOwnedByCaller reports whether the caller owns an instance, or the volume with an ID. If in doubt, it reports false.
+func isOwnedByCaller(ctx context.Context, cl *client.Client, ref string) bool {
+	me, err := cl.Identity(ctx)
+	if err != nil {
+		return false
+	}
+	if volume := volumeWithID(ctx, cl, ref); volume != nil {
+		return volume.Owner == me.User
+	}
+
+	inst, err := cl.Instances.Get(ctx, ref)
+	return err == nil && inst.Owner == me.User
+}

@@ -1,0 +1,133 @@
+package archive
+
+import (
+	"errors"
+	"fmt"
+	"io/fs"
+	"maps"
+	"os"
+	"path"
+	"regexp"
+	"slices"
+)
+
+const (
+	// sourceKey is the entry of a result list that says where its results came from. It's absolute, so no file has it.
+	sourceKey = "/source"
+	// nestedVersion is the version of a subdirectory that has its own list, such as that of an array's task.
+	nestedVersion = "results"
+)
+
+// backupSuffix matches the names that backUpFile chooses.
+var backupSuffix = regexp.MustCompile(`\.~\d+~$`)
+
+// Claim prepares the directory for the results of source, which is an ID without spaces. If the directory has the
+// results of another source, Claim moves them to a new subdirectory and returns its name. The user's files stay.
+func (l *ResultList) Claim(source string) (movedTo string, err error) {
+	if earlier := l.files[sourceKey]; earlier != "" && earlier != source {
+		if movedTo, err = l.setAside(); err != nil {
+			return "", fmt.Errorf("move the earlier results: %w", err)
+		}
+	}
+
+	l.files[sourceKey] = source
+	return movedTo, nil
+}
+
+// AddNested records that a subdirectory gets results of the same source, with a list of its own.
+func (l *ResultList) AddNested(name string) {
+	l.files[name] = nestedVersion
+	l.changed = true
+}
+
+// setAside moves the listed results to a new subdirectory and returns its name, or "" if there was nothing to move.
+func (l *ResultList) setAside() (string, error) {
+	for n := 1; ; n++ {
+		dir := fmt.Sprintf("previous.~%d~", n)
+		err := l.root.Mkdir(dir, fs.ModePerm)
+		if errors.Is(err, fs.ErrExist) {
+			continue
+		}
+		if err != nil {
+			return "", err
+		}
+
+		if err := moveResults(l.root, ".", dir); err != nil {
+			return "", err
+		}
+		l.files = LoadManifest(l.root, ResultListName)
+
+		if wasEmpty := l.root.Remove(dir) == nil; wasEmpty {
+			return "", nil
+		}
+		return dir, nil
+	}
+}
+
+// moveResults moves the unchanged results that are listed in the directory from, and gives them a list in the directory
+// to. If it's interrupted, the remaining results are still listed, so the next download moves them.
+func moveResults(root *os.Root, from, to string) error {
+	listed := LoadManifest(root, path.Join(from, ResultListName))
+	moving, staying := Manifest{}, Manifest{}
+	for name, version := range listed {
+		info, err := root.Lstat(path.Join(from, name))
+		switch {
+		case err != nil || name == "." || !fs.ValidPath(name):
+			// The file is gone, or the entry isn't a file.
+		case backupSuffix.MatchString(name):
+			// A backup has the user's content. It stays listed, so that uploads keep skipping it.
+			staying[name] = version
+		case version == ResultVersion(info), version == nestedVersion && info.IsDir():
+			moving[name] = version
+		default:
+			// The user edited the file, or it took the place of one of theirs. Their project may need it, so it stays.
+			// It's no longer listed, which makes the next download keep a backup of it.
+		}
+	}
+
+	if len(moving) > 0 {
+		if err := root.MkdirAll(to, fs.ModePerm); err != nil {
+			return err
+		}
+		if err := writeResultList(root, to, moving); err != nil {
+			return err
+		}
+	}
+
+	// The reverse order has the contents of a directory before the directory.
+	for _, name := range slices.Backward(slices.Sorted(maps.Keys(moving))) {
+		if err := moveResult(root, path.Join(from, name), path.Join(to, name), moving[name]); err != nil {
+			return err
+		}
+	}
+
+	if len(staying) > 0 {
+		return writeResultList(root, from, staying)
+	}
+	if err := root.Remove(path.Join(from, ResultListName)); !errors.Is(err, fs.ErrNotExist) {
+		return err
+	}
+	return nil
+}
+
+// moveResult moves one entry of a result list.
+func moveResult(root *os.Root, from, to, version string) error {
+	var err error
+	switch version {
+	case nestedVersion:
+		err = moveResults(root, from, to)
+	case dirVersion:
+		err = root.MkdirAll(to, fs.ModePerm)
+	default:
+		if err := root.MkdirAll(path.Dir(to), fs.ModePerm); err != nil {
+			return err
+		}
+		return root.Rename(from, to)
+	}
+	if err != nil {
+		return err
+	}
+
+	_ = root.Remove(from) // fails if the user has files in the directory, which then stays
+	return nil
+}
