@@ -119,7 +119,7 @@ func attackDeepDirectories(t *testing.T, d *daemon.Daemon) {
 		if got := d.Run("logs", "deep"); !strings.Contains(got, "No such file") || !strings.HasSuffix(got, "nested\n") {
 			t.Errorf("the job wrote %q", got)
 		}
-		d.Run("start", "deep")
+		d.Run("start", "deep", "--yes")
 	}
 	d.Run("wait", "deep")
 }

@@ -20,12 +20,12 @@ func TestEnvironment(t *testing.T) {
 	equal(t, "the environment", r.Stdout, "hf_old|${command} $HOME|0\n")
 
 	d.secret("hf_new")
-	d.Run("start", "show")
+	d.Run("start", "show", "--yes")
 	r = d.RunWithInput("", "wait", "show", "--logs")
 	equal(t, "the environment after a change of the secret", r.Stdout, "hf_old|${command} $HOME|0\nhf_new|${command} $HOME|0\n")
 
 	d.Run("secret", "rm", "HF_TOKEN")
-	out, _ := d.Berth("start", "show")
+	out, _ := d.Berth("start", "show", "--yes")
 	wantText(t, out, "needs secret HF_TOKEN")
 }
 

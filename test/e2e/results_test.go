@@ -32,7 +32,7 @@ func (d *daemon) startDelayed(ahead string) {
 // restart runs a job again and returns the new run and its output.
 func (d *daemon) restart(name string) (run, said string) {
 	d.T.Helper()
-	d.Run("start", name)
+	d.Run("start", name, "--yes")
 	d.Run("wait", name)
 	return testdaemon.RunJSON[model.Instance](d.Daemon, "get", name).Run, d.Run("logs", name)
 }
@@ -189,7 +189,7 @@ func TestImageIsImportedAgain(t *testing.T) {
 	}
 	wantResult("old", "old")
 	wantResult("new", "new")
-	wantText(t, d.RunWithInput("", "start", "old_0").Stderr, "--pull")
-	d.Run("start", "old_0", "--pull")
+	wantText(t, d.RunWithInput("", "start", "old_0", "--yes").Stderr, "--pull")
+	d.Run("start", "old_0", "--pull", "--yes")
 	wantResult("old", "new")
 }

@@ -116,7 +116,7 @@ func TestUnusedSetupsAreEvicted(t *testing.T) {
 		anna.train("lab", fmt.Sprint(i), true, "--name", fmt.Sprint("job", i))
 	}
 	equal(t, "the number of images", strings.Count(anna.must("image", "ls").Stdout, "berth.setup/"), 11)
-	wantText(t, anna.berth("lab", "start", "job0").Stderr, "setup image was removed")
+	wantText(t, anna.berth("lab", "start", "job0", "--yes").Stderr, "setup image was removed")
 	wantText(t, anna.must("ls", "job0:").Stdout, "core.so")
 	equal(t, "the instance's build", anna.must("exec", "lab", "--", "sh", "-c", "train").Stdout, "box")
 	wantText(t, anna.berth("lab", "up").Stderr, "unapplied changes: setup")
@@ -136,10 +136,10 @@ func TestFullQuotaEvictsASetup(t *testing.T) {
 	}
 	anna.checkOut("lab", "c", "")
 	wantText(t, anna.sh("lab", "berth run train --trust"), "can no longer be restarted: old\n")
-	for _, line := range []string{"start old", "start old --pull", "restart old", "run --like old"} {
+	for _, line := range []string{"start old -y", "start old --pull -y", "restart old -y", "run --like old"} {
 		wantText(t, anna.berth("lab", strings.Fields(line)...).Stderr, "can't rerun old", "~/lab", "berth run")
 	}
-	anna.sh("lab", "berth start recent")
+	anna.sh("lab", "berth start recent --yes")
 }
 
 func TestSetupDoesNotSeeTheCommit(t *testing.T) {

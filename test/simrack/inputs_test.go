@@ -98,9 +98,9 @@ func TestNoJobStartsWithoutItsInputs(t *testing.T) {
 
 		// The job runs again while its dependent is in the queue.
 		root.Berth("admin", "node", "cordon", root.Name)
-		anna.Berth("start", "patient")
+		anna.Berth("start", "patient", "--yes")
 		root.Berth("admin", "node", "cordon", worker.Name)
-		anna.Berth("start", "prep")
+		anna.Berth("start", "prep", "--yes")
 		root.Berth("admin", "node", "uncordon", root.Name)
 		anna.Await("waiting for prep to succeed", "get", "patient")
 		root.Berth("admin", "node", "uncordon", worker.Name)

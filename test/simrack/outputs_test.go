@@ -156,7 +156,7 @@ func TestIncompleteOutputsSaySo(t *testing.T) {
 		root, worker, dir := r.Hosts[0], r.Hosts[1], t.TempDir()
 		submit(root.User, "train", "--on", worker.Name, "--", "score", "0.5")
 		root.Await("results backed up", "get", "train")
-		root.Berth("start", "train", "--wait")
+		root.Berth("start", "train", "--wait", "--yes")
 		r.PowerOff(worker)
 		root.Await(`"reachable": false`, "admin", "node", "get", worker.Name, "-o", "json")
 		out, err := root.TryBerth(t.Context(), "job", "results", "train", dir)

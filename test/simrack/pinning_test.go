@@ -42,7 +42,7 @@ func TestInstancesKeepTheirImage(t *testing.T) {
 		wantDigest(t, bob, "other", second)
 		host.Containers.SetImageDisk(runtime.DiskUse{Used: 99, Total: 100})
 		time.Sleep(6 * time.Minute) // for the garbage collection
-		for _, command := range []string{"start box --wait", "restart box --wait", "up box --recreate --storage 16MiB --image " + tag, "start job --wait"} {
+		for _, command := range []string{"start box --wait", "restart box --wait", "up box --recreate --storage 16MiB --image " + tag, "start job --wait --yes"} {
 			args := strings.Fields(command)
 			anna.Berth(args...)
 			wantDigest(t, anna, args[1], first)

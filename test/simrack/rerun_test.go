@@ -57,9 +57,9 @@ func TestDependentsGetTheLatestResults(t *testing.T) {
 				wantLatest()
 
 				// prep is rerun or replaced while train is queued, or placed but not started.
-				for _, rerun := range []func(){func() { anna.Berth("start", "prep") }, func() { submit(anna, "prep", "--", "score", "0.3") }} {
+				for _, rerun := range []func(){func() { anna.Berth("start", "prep", "--yes") }, func() { submit(anna, "prep", "--", "score", "0.3") }} {
 					for _, verb := range []string{"cordon", "uncordon"} {
-						anna.Berth("start", "prep")
+						anna.Berth("start", "prep", "--yes")
 						anna.Berth("wait", "prep")
 						root.Berth("admin", "node", verb, root.Name)
 						_, err := anna.Client().StartInstance(t.Context(), "train")
@@ -192,5 +192,30 @@ func TestNotebookRestartsAfterItsContainerWasRemoved(t *testing.T) {
 		r.Must(h.Containers.Delete(t.Context(), run.ID))
 		h.Start()
 		h.AwaitRunning("nb", 2)
+	})
+}
+
+func TestRerunOfSucceededJobNeedsConfirmation(t *testing.T) {
+	tier.Gate(t)
+	Run(t, Config{Servers: 1, Programs: pipeline}, func(t *testing.T, r *Rack) {
+		u := r.Hosts[0].User
+		submit(u, "prep", waits, "--", "score", "0.5")
+		submit(u, "train", "--after", "prep", waits, "--", "collect")
+		submit(u, "pair", "--gang", "2", waits, "--", "score", "0.5")
+		submit(u, "grid", "--array", "0-1", waits, "--", "score", "0.5")
+		before := u.do("ps -a --runs -o name")
+
+		const asks = "add --yes"
+		u.wantRefusals("start prep", asks, "restart prep", asks, "start prep --description changed", asks, "start train", asks,
+			"start pair", asks, "start grid_1", asks, "start prep train pair", asks, "start grid", "already succeeded")
+		if u.do("ps -a --runs -o name") != before || strings.Contains(u.do("get prep"), "changed") {
+			t.Error("a refused start had an effect")
+		}
+
+		// A pipeline and a job with stale inputs need no confirmation.
+		for _, line := range []string{"start train prep", "start prep --yes", "start train", "restart pair -y"} {
+			u.do(line)
+			u.do("wait " + strings.Fields(line)[1])
+		}
 	})
 }

@@ -86,7 +86,7 @@ func TestResultsOutliveAPreemption(t *testing.T) {
 		wantResults(t, anna, "train", "best.pt", "last.pt")
 
 		time.Sleep(time.Second)
-		anna.Berth("start", "train", "--fresh-volume", "--wait")
+		anna.Berth("start", "train", "--fresh-volume", "--wait", "--yes")
 		wantResults(t, anna, "train", "best.pt", "attempt-2/last.pt")
 	})
 }

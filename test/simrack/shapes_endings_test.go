@@ -380,7 +380,7 @@ func (e ending) checkCharges(c *trial, job *model.Instance) {
 
 func (e ending) checkNextStart(c *trial) {
 	if !c.isRunning() {
-		out, err := c.try("start train")
+		out, err := c.try("start train --yes")
 		if (err != nil) != e.isFinal {
 			c.expect("berth start", out, map[bool]string{false: "success", true: "an error"}[e.isFinal])
 		}

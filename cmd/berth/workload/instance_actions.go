@@ -58,6 +58,11 @@ func instanceActionCommand(a *cli.App, c cobra.Command, act instanceAction) *cob
 				return err
 			}
 		}
+		if act.targetPhase == "running" {
+			if err := confirmReruns(c.Context(), a, cl, args); err != nil {
+				return err
+			}
+		}
 		return applyAction(c.Context(), a, cl, args, act, w)
 	})
 	w.addFlags(&c, act.targetPhase)
@@ -93,7 +98,8 @@ func instanceRestartCommand(a *cli.App) *cobra.Command {
 		Long: `Stop instances and start them again. An instance keeps its node and GPUs, unless it now
 needs more GPUs or no longer fits there.
 
-For an array, this restarts the running tasks and reruns the failed and canceled ones.`,
+For an array, this restarts the running tasks and reruns the failed and canceled ones.
+As with berth start, you're asked before a job that succeeded runs again.`,
 		Example: `  berth restart demo --wait`,
 	}, instanceAction{apply: restart, targetPhase: "running", confirmVerb: "Restart"})
 	c.Flags().BoolVar(&pull, "pull", false, pullUsage)

@@ -38,6 +38,10 @@ func instanceStartCommand(a *cli.App) *cobra.Command {
 command again, and an array reruns its failed and canceled tasks. To change settings
 first, add any flag from berth set. Jobs start in dependency order (see --after).
 
+Rerunning a job that succeeded can overwrite its results, so berth asks first, unless its
+inputs are stale or you name several jobs of one pipeline. In a script, add --yes. To keep
+the results, submit a new job with berth run --like NAME.
+
 If no GPU is free, the run is queued (see berth get). If it can start much sooner on
 another node, its volume moves there. Add --wait to see the progress.
 

@@ -50,20 +50,34 @@ func (g *dependencyGraph) load(ctx context.Context, ref string) (id string, err 
 	return id, nil
 }
 
+func loadDependencyGraph(ctx context.Context, cl *client.Client, refs []string) (*dependencyGraph, error) {
+	g := &dependencyGraph{cl: cl, ids: map[string]string{}, upstream: map[string]map[string]bool{}}
+	for _, ref := range refs {
+		if _, err := g.load(ctx, ref); err != nil {
+			return nil, err
+		}
+	}
+	return g, nil
+}
+
+// dependsOn reports whether one loaded job depends on another, directly or not.
+func (g *dependencyGraph) dependsOn(ref, other string) bool {
+	return g.upstream[g.ids[ref]][g.ids[other]]
+}
+
 // startInOrder calls start for dependencies before their dependents, which would otherwise run on the old results. For
 // the same reason, it skips the dependents of a job that fails to start.
 func startInOrder(ctx context.Context, cl *client.Client, refs []string, start func(ref string) error) error {
-	g := dependencyGraph{cl, map[string]string{}, map[string]map[string]bool{}}
-	for _, ref := range refs {
-		if _, err := g.load(ctx, ref); err != nil {
-			return err
-		}
+	g, err := loadDependencyGraph(ctx, cl, refs)
+	if err != nil {
+		return err
 	}
+
 	// A job has more upstream jobs than any of its dependencies.
 	refs = slices.SortedStableFunc(slices.Values(refs), func(x, y string) int { return len(g.upstream[g.ids[x]]) - len(g.upstream[g.ids[y]]) })
 	var failed []string
 	return cli.ForEach(ctx, refs, func(ref string) error {
-		if at := slices.IndexFunc(failed, func(other string) bool { return g.upstream[g.ids[ref]][g.ids[other]] }); at >= 0 {
+		if at := slices.IndexFunc(failed, func(other string) bool { return g.dependsOn(ref, other) }); at >= 0 {
 			return model.Errorf(model.CodeConflict, "skipped %s: it depends on %s, which didn't start", ref, failed[at])
 		}
 		err := start(ref)

@@ -1,0 +1,69 @@
+package workload
+
+import (
+	"context"
+	"slices"
+
+	"berth/api/client"
+	"berth/cmd/berth/cli"
+	"berth/model"
+)
+
+// confirmReruns asks before jobs that succeeded run again, over their own results. It doesn't ask if the intent is
+// clear: the job's inputs are stale, or the command also names another job of its pipeline.
+func confirmReruns(ctx context.Context, a *cli.App, cl *client.Client, refs []string) error {
+	if a.Yes {
+		return nil
+	}
+
+	graph, err := loadDependencyGraph(ctx, cl, refs)
+	if err != nil {
+		return err
+	}
+
+	var effects []string
+	for _, ref := range refs {
+		if graph.ids[ref] == "" {
+			continue // the start reports that it doesn't exist
+		}
+		inPipeline := slices.ContainsFunc(refs, func(other string) bool {
+			return graph.dependsOn(ref, other) || graph.dependsOn(other, ref)
+		})
+		if inPipeline {
+			continue
+		}
+
+		current, err := hasCurrentResults(ctx, cl, ref)
+		if err != nil {
+			return err
+		}
+		if current {
+			effects = append(effects, ref+" already succeeded, and rerunning it can overwrite its results")
+		}
+	}
+
+	if len(effects) == 0 {
+		return nil
+	}
+	return a.ConfirmEffects(effects, "Rerun anyway?")
+}
+
+// hasCurrentResults reports whether a start would rerun a job, task or rank that succeeded with its latest inputs.
+func hasCurrentResults(ctx context.Context, cl *client.Client, ref string) (bool, error) {
+	inst, err := cl.Instances.Get(ctx, ref)
+	if err != nil {
+		return false, err
+	}
+
+	// Starting a whole array reruns the tasks that succeeded only if its inputs are stale.
+	if inst.JobStatus() != model.JobSucceeded || inst.JobArray != nil {
+		return false, nil
+	}
+
+	if inst.IsPart() {
+		if inst, err = cl.Instances.Get(ctx, inst.JobID()); err != nil {
+			return false, err
+		}
+	}
+	return !inst.HasStaleInputs(), nil
+}
