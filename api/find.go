@@ -92,6 +92,10 @@ func (v *View) NeedsID(inst *model.Instance) bool {
 	if inst.LocalFolder.Scope == v.NameScope {
 		return false
 	}
+	// Every task of an array may have a child with this name, so avoid a lookup that reads them all.
+	if inst.Parent != "" && v.NameScope != "" && inst.Owner == v.Caller.User {
+		return true
+	}
 	found, refusal := v.Lookup(inst.Workspace).Find(v.View, model.OwnedRef(inst.Owner, inst.JobName()))
 	return refusal != nil || found != nil && found.ID != inst.JobID()
 }

@@ -14,6 +14,15 @@ func (i *Instance) JobScope() string {
 	return i.LocalFolder.Scope
 }
 
+// ChildScope returns the scope of the jobs that the instance's container submits. Every task and rank has its own,
+// because they all run the same code, which picks the same names. It stays the same across restarts.
+func (i *Instance) ChildScope() string {
+	if !i.IsPart() {
+		return i.ID
+	}
+	return i.JobID() + "_" + i.PartNumber()
+}
+
 // CanShareName reports whether two instances of one owner may have the same name.
 func (i *Instance) CanShareName(other *Instance) bool {
 	return i.LocalFolder.Scope != other.LocalFolder.Scope && i.JobScope() != other.JobScope()

@@ -43,6 +43,21 @@ func (v View) RunCaller(id string) (by Caller, level string) {
 	return by, level
 }
 
+// NameScope returns the scope of a caller's job names. That's the requested one, except for a run token, whose names
+// must not replace the owner's other jobs or take over their dependents. run is Caller.Run.
+func (v View) NameScope(run, requested string) string {
+	if run == "" {
+		return requested
+	}
+
+	if r := v.Run(run); r != nil {
+		if inst := v.Instance(r.Instance); inst != nil {
+			return inst.ChildScope()
+		}
+	}
+	return run // the token is no longer valid, and no job has this scope
+}
+
 // checkRunCaller refuses all commands of a run token that aren't listed here.
 func (t *entryTx) checkRunCaller(cmd Command) error {
 	if t.env.Run == "" {

@@ -72,8 +72,8 @@ func (c *CreateInstance) create(t *entryTx) error {
 		ToBeDeletedAt: c.ToBeDeletedAt, Gang: c.Gang(), LocalFolder: c.LocalFolder,
 		JobArray: model.NewArray(c.JobArray), Budget: c.Budget, WebUsers: model.SortedUsers(c.WebUsers), CreatedAt: t.at, UpdatedAt: t.at,
 	}
-	// A child's name belongs to its parent, so it can't replace another job of the owner, or take over its dependents.
-	inst.Parent, inst.LocalFolder.Scope = t.env.Instance, cmp.Or(t.env.Instance, c.LocalFolder.Scope)
+	inst.Parent = t.env.Instance
+	inst.LocalFolder.Scope = t.view().NameScope(t.env.Run, c.LocalFolder.Scope)
 	inst.RestartPolicy = inst.RestartPolicy.WithDefault(inst.Kind)
 	err = cmp.Or(inst.Validate(), t.instances.checkLifetime(inst), t.checkPriority(inst.Priority),
 		t.instances.checkSecrets(inst), t.instances.confineSSHKeys(inst), t.dependencies.bind(inst, c.After),

@@ -25,7 +25,9 @@ type Principal struct {
 
 	// Run and Instance are set for a run token, as in state.Caller. It never gets a session.
 	Run, Instance string `json:"-"`
-	level         string // of the run token
+	// NameScope is the scope of a run token's job names and idempotency keys. It's empty for other callers.
+	NameScope string `json:"-"`
+	level     string // of the run token
 }
 
 // CheckContents refuses callers who may read only metadata.

@@ -72,16 +72,19 @@ func (g *Gate) authenticateRun(r *http.Request, token string) (Principal, sessio
 	if run == "" || err != nil {
 		return Principal{}, session{}, errRunToken
 	}
-	by, level := g.api.Cluster.View().RunCaller(run)
+	view := g.api.Cluster.View()
+	by, level := view.RunCaller(run)
 	if level == "" { // this server may be behind
 		if err := g.CountRequest("run " + run); err != nil {
 			return Principal{}, session{}, err
 		}
-		if by, level = g.api.Cluster.Current(r.Context()).RunCaller(run); level == "" {
+		view = g.api.Cluster.Current(r.Context())
+		if by, level = view.RunCaller(run); level == "" {
 			return Principal{}, session{}, errRunToken
 		}
 	}
 	caller := Principal{User: by.Principal, Role: by.Role, Workspace: by.Workspace, Run: run, Instance: by.Instance, level: level}
+	caller.NameScope = view.NameScope(run, "")
 	return caller, session{Key: token}, checkRunRoute(level, r.Method, r.URL.EscapedPath())
 }
 

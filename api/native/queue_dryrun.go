@@ -107,7 +107,8 @@ func planInstance(v *api.View, c *state.CreateInstance, replaced string) (*model
 		JobArray: model.NewArray(c.JobArray), Gang: c.Gang(), Budget: c.Budget, WebUsers: model.SortedUsers(c.WebUsers),
 		Desired: model.DesiredStopped, Status: model.StatusStopped, Reason: "dry_run", Message: "nothing was created",
 	}
-	inst.Parent, inst.LocalFolder.Scope = v.Caller.Instance, cmp.Or(v.Caller.Instance, c.LocalFolder.Scope)
+	inst.Parent = v.Caller.Instance
+	inst.LocalFolder.Scope = cmp.Or(v.Caller.NameScope, c.LocalFolder.Scope)
 	inst.RestartPolicy = inst.RestartPolicy.WithDefault(inst.Kind)
 	inst = inst.WithTimeLimits(w)
 	addArrayPrice(v, inst)

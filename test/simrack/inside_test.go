@@ -145,7 +145,7 @@ func TestInsideCannotEscape(t *testing.T) {
 		root.do("set dev -e GIVEN=none")
 		root.do("restart dev")
 		dev = enter(root, "dev", 2)
-		dev.wantRefusals("start child", beyond, "restart child", beyond, "run --like child", beyond)
+		dev.wantRefusals("start child -y", beyond, "restart child -y", beyond, "run --like child", beyond)
 		dev.do("job results child")
 	})
 }
@@ -225,7 +225,9 @@ func TestInsideSettings(t *testing.T) {
 
 		submit(anna, "search", "--api=jobs", "--array=0-1", "--", "sleep", "600")
 		enter(anna, "search_0", 1).do("run trial --sweep x=1,2 -- sleep {x}")
-		enter(anna, "search_1", 1).do("logs trial")
+		trial, err := anna.Client().Instances.Get(t.Context(), "trial")
+		r.Must(err)
+		enter(anna, "search_1", 1).do("logs " + trial.ID) // the name belongs to the other task
 
 		anna.do("stop dev --wait")
 		anna.do("transfer dev --to bob")
@@ -309,4 +311,38 @@ func TestInsideChildren(t *testing.T) {
 		anna.do("set dev --api none")
 		wantResponse(t, host.Inside(run.ID).call("GET /models/v1/models", ""), `^401`)
 	})
+}
+
+func TestInsideEachPartHasItsOwnJobNames(t *testing.T) {
+	tier.Gate(t)
+	for shape, parts := range map[string][]string{
+		"--array 0-1":        {"train_0", "train_1"},
+		"--gang 2":           {"train-0", "train-1"},
+		"--array 0 --gang 2": {"train_0-0", "train_0-1"},
+	} {
+		t.Run(shape, func(t *testing.T) {
+			Run(t, Config{Servers: 1, Programs: reportsScript}, func(t *testing.T, r *Rack) {
+				anna := r.Hosts[0].AddMember("anna")
+				anna.do("run -d train " + shape + " --api jobs --image " + Image + " -- sleep infinity")
+
+				for _, part := range parts {
+					inside := enter(anna, part, 1)
+					inside.wantRefusals("get eval", "has no job named")
+					inside.putFile("train.py", `{"model": "`+part+`"}`)
+					inside.do("run -d eval -- python train.py")
+					inside.do("wait eval")
+				}
+
+				wantOwnResults := func(attempt int) {
+					for _, part := range parts {
+						inside := enter(anna, part, attempt)
+						wantResponse(t, inside.do("job results eval -"), `"model": "`+part+`"`)
+					}
+				}
+				wantOwnResults(1)
+				anna.do("restart train")
+				wantOwnResults(2)
+			})
+		})
+	}
 }
