@@ -29,6 +29,7 @@ type CreateInstanceRequest struct {
 	Replaces      string          `json:"replaces,omitempty" doc:"with dry_run, ID of the instance that this one would replace; the plan lists the differences, and limits aren't checked"`
 	SkipsRegistry bool            `json:"skip_registry,omitempty" doc:"with dry_run, skip the image lookup; useful for forms that validate on every change"`
 	LocalFolder   LocalFolder     `json:"local_folder,omitzero" doc:"directory on the caller's machine to link to the instance; set by berth up"`
+	Overrides     *Overrides      `json:"overrides,omitempty" doc:"the settings of this request that berth up --recreate should keep (default: all); ignored for jobs"`
 	After         []Dependency    `json:"after,omitempty" doc:"jobs to wait for (max 64). The request is rejected if a dependency can never be met"`
 	WebUsers      []string        `json:"web_users,omitempty" doc:"workspace members who can open the web apps, in addition to those allowed by web_access"`
 	Ranks         int             `json:"gang_size,omitempty" minimum:"0" maximum:"64" doc:"create a gang with this many ranks (name-0, name-1, …) that start and stop together; with job_array, each task is a gang"`

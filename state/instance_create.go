@@ -26,6 +26,7 @@ type CreateInstance struct {
 	Run            string                        `cbor:"15,keyasint,omitempty"` // id of the first run
 	Volume         string                        `cbor:"18,keyasint,omitempty"` // id of a detached volume, or of a backup, that the instance gets
 	LocalFolder    model.LocalFolder             `cbor:"21,keyasint,omitzero"`
+	Overrides      *model.Overrides              `cbor:"1094,keyasint,omitempty"`
 	Impossible     *model.Error                  `cbor:"23,keyasint,omitempty"`  // why no node could ever run the first run; nil: one could
 	After          []model.Dependency            `cbor:"200,keyasint,omitempty"` // by name or id
 	JobArray       *model.ArraySpec              `cbor:"180,keyasint,omitempty"` // the instance is an array, which always starts
@@ -64,12 +65,15 @@ func (c *CreateInstance) create(t *entryTx) error {
 	if err := checkNewID("instance", c.ID, instances.Get(t, "id", c.ID)); err != nil {
 		return err
 	}
+	if err := c.Overrides.Validate(); err != nil {
+		return err
+	}
 	inst := &model.Instance{
 		ID: c.ID, Workspace: c.Workspace, Project: c.Project, Name: c.Name, Description: c.Description,
 		Owner: t.env.Principal, ClusterID: t.cluster().ID, Template: c.Template, Secrets: c.Secrets,
 		Resources: c.Resources, Kind: c.Kind, Spec: c.Spec, Desired: model.DesiredStopped,
 		Policies: c.Policies, HasDefaultFailover: c.HasDefaultFailover,
-		ToBeDeletedAt: c.ToBeDeletedAt, Gang: c.Gang(), LocalFolder: c.LocalFolder,
+		ToBeDeletedAt: c.ToBeDeletedAt, Gang: c.Gang(), LocalFolder: c.LocalFolder, Overrides: c.Overrides,
 		JobArray: model.NewArray(c.JobArray), Budget: c.Budget, WebUsers: model.SortedUsers(c.WebUsers), CreatedAt: t.at, UpdatedAt: t.at,
 	}
 	inst.Parent = t.env.Instance

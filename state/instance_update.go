@@ -176,7 +176,27 @@ func (c *UpdateInstance) merge(old *model.Instance, w *model.Workspace) *model.I
 	}
 	model.Overlay(&n.Spec, &c.Spec)
 	model.Overlay(&n.Policies, &c.Policies)
+	if old.Overrides != nil {
+		n.Overrides = old.Overrides.With(c.overrides())
+	}
 	return &n
+}
+
+// overrides returns the changes that a replacement of the instance keeps. Without them, recreating an instance would
+// undo a change, and could reopen a port that was made private.
+func (c *UpdateInstance) overrides() *model.Overrides {
+	o := &model.Overrides{
+		Spec:           c.Spec,
+		Policies:       c.Policies,
+		Resources:      c.Resources,
+		PortAccess:     model.PortAccessOf(c.Spec.Ports),
+		HasWebAccess:   c.Spec.WebAccess != "" || c.WebUsers != nil,
+		HasDescription: c.Description != nil,
+		HasProject:     c.Project != nil,
+	}
+	o.Spec.Ports = nil // only their access can change
+	o.Spec.WebAccess = ""
+	return o
 }
 
 // checkIdleTimeout checks the idle timeout only if the command changes it or the GPUs. An instance can inherit a timeout

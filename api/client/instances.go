@@ -52,6 +52,11 @@ func (c *Client) ExplainInstance(ctx context.Context, ref string) (*model.Explan
 	return requestObject[model.Explanation](ctx, c, request{method: http.MethodGet, path: path("instances", ref, "explain")})
 }
 
+// InstanceOverrides returns the settings that were chosen for an instance, or CodeNotFound if they aren't known.
+func (c *Client) InstanceOverrides(ctx context.Context, ref string) (*model.Overrides, error) {
+	return requestObject[model.Overrides](ctx, c, request{method: http.MethodGet, path: path("instances", ref, "overrides")})
+}
+
 // DryRun returns where runs would be placed now, or why they fit on no node.
 func (c *Client) DryRun(ctx context.Context, d model.PlacementDryRunRequest) (*model.Placements, error) {
 	return requestObject[model.Placements](ctx, c, request{method: http.MethodPost, path: "/placements:dry-run", body: d})

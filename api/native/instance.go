@@ -34,6 +34,18 @@ func registerInstances(r *api.Router) {
 	api.AddObject(r, "GET /instance-counts", "get-instance-counts",
 		"Count instances in a workspace (* for all) by owner, kind and status", getInstanceCounts)
 	api.AddObject(r, "GET /instances/{id}", "get-instance", "Get an instance, array or gang", api.WithTarget(getInstance))
+	api.AddObject(r, "GET /instances/{id}/overrides", "get-instance-overrides",
+		"Get the settings that berth up --recreate keeps", api.WithTarget(getOverrides))
+}
+
+func getOverrides(_ context.Context, v *api.View, inst *model.Instance, _ *instanceInput) (*model.Overrides, error) {
+	if err := v.CheckOwner(inst); err != nil {
+		return nil, err
+	}
+	if inst.Overrides == nil {
+		return nil, model.Errorf(model.CodeNotFound, "%s has no overrides: it's a job, or it was transferred", inst.Name)
+	}
+	return inst.Overrides, nil
 }
 
 func getInstance(_ context.Context, v *api.View, inst *model.Instance, _ *instanceInput) (*model.Instance, error) {

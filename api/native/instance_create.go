@@ -112,8 +112,17 @@ func createCommand(ctx context.Context, v *api.View, w *model.Workspace, b *mode
 		Policies:           choosePolicies(w, t, b),
 		HasDefaultFailover: t.UsesGangFailover(b), Volume: volume, ToBeDeletedAt: end, LocalFolder: b.LocalFolder,
 		JobArray: array, Ranks: make([]string, b.Ranks), HasLauncher: b.HasLauncher, Budget: b.Budget, WebUsers: b.WebUsers,
-		Start: b.Start == nil || *b.Start, After: b.After,
+		Start: b.Start == nil || *b.Start, After: b.After, Overrides: chooseOverrides(t, b),
 	}, nil
+}
+
+// chooseOverrides returns the settings that a replacement of the instance keeps. Only berth up has other sources of
+// settings than the user's own choice, so the default is the whole request.
+func chooseOverrides(t *model.Template, b *model.CreateInstanceRequest) *model.Overrides {
+	if t.Kind == model.KindJob {
+		return nil
+	}
+	return cmp.Or(b.Overrides, b.AsOverrides()).WithoutSecrets(t)
 }
 
 // chooseImage returns the digest for a new instance. One that continues on a volume or a backup (from, an ID) under the

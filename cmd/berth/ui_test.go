@@ -43,6 +43,7 @@ func TestCommandsOfTheUI(t *testing.T) {
 				got.ToBeDeletedAt = lifetime
 			}
 			got.Kind = c.Request.Kind // the form takes it from the template
+			got.Overrides = nil       // the server takes them from the form's request
 			if !reflect.DeepEqual(got, c.Request) {
 				t.Errorf("%s sends\n%s\nand the form sends\n%s", c.Command, asJSON(t, got), asJSON(t, c.Request))
 			}

@@ -219,7 +219,7 @@ func (n *createFlags) choicesOfProgram() (choices []string, isOnlyTemplate bool)
 // givesTypedValuables reports whether the command line gives the container something that may be private.
 func (n *createFlags) givesTypedValuables() bool {
 	typed := &n.typed
-	return len(typed.Secrets)+len(typed.Shares)+len(typed.After)+len(n.env.ofHost)+len(n.env.files) > 0 || typed.Volume != "" ||
+	return n.hasKeptSecrets || len(typed.Secrets)+len(typed.Shares)+len(typed.After)+len(n.env.ofHost)+len(n.env.files) > 0 || typed.Volume != "" ||
 		typed.API != "" && typed.API != model.APINone || isSharedCache(typed.Cache) || n.upload.dir != "" && !n.uploadsWhatFileNames()
 }
 

@@ -31,6 +31,8 @@ type createFlags struct {
 	typed    model.CreateInstanceRequest // the request of the flags alone
 	file     *berthFile                  // nil: there is none
 	fromFile fileSettings
+
+	hasKeptSecrets bool // an earlier --env that berth up keeps looks like a secret
 }
 
 func (n *createFlags) addFlags(a *cli.App, c *cobra.Command) {
@@ -65,16 +67,27 @@ func (n *createFlags) readFile(env local.Env) (err error) {
 // buildRequest merges the settings of the file and of a task, which may be nil, with the flags. kind replaces
 // that of the template.
 func (n *createFlags) buildRequest(a *cli.App, kind model.RunKind, of *task) error {
-	merged := model.CreateInstanceRequest{Kind: kind}
+	if err := n.readLayers(a, kind, of); err != nil {
+		return err
+	}
+	return n.mergeLayers(a, kind)
+}
+
+// readLayers completes the settings of the file and the flags with what they need from this machine.
+func (n *createFlags) readLayers(a *cli.App, kind model.RunKind, of *task) error {
 	if n.file != nil {
 		if err := n.useFile(a, kind, of); err != nil {
 			return err
 		}
-		model.Overlay(&merged, &n.fromFile.request)
 	}
-	if err := n.complete(a); err != nil {
-		return err
-	}
+	return n.complete(a)
+}
+
+// mergeLayers puts the flags on top of the file's settings, and stores the result in n.request.
+func (n *createFlags) mergeLayers(a *cli.App, kind model.RunKind) error {
+	merged := model.CreateInstanceRequest{Kind: kind}
+	model.Overlay(&merged, &n.fromFile.request)
+
 	if n.typed.Template.Name != "" && n.typed.Template.Name != merged.Template.Name {
 		merged.Template.Variables = nil // the variables of the file belong to another template
 	}

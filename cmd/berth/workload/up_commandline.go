@@ -26,8 +26,8 @@ func (u *upFlags) upLine(name string, flags ...string) string {
 	if u.typedFile != "" {
 		words = append(words, "-f", u.typedFile)
 	}
-	if len(u.command) > 0 {
-		words = append(append(words, "--"), u.command...)
+	if len(u.typedCommand) > 0 {
+		words = append(append(words, "--"), u.typedCommand...)
 	}
 	return "berth " + strings.Join(output.Map(words, cli.LocalQuote), " ")
 }

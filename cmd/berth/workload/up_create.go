@@ -20,6 +20,12 @@ func (u *upFlags) create(ctx context.Context, a *cli.App, cl *client.Client, old
 	if err := u.takeOver(ctx, cl, old); err != nil {
 		return err
 	}
+	if err := u.checkKeptVariables(old); err != nil {
+		return err
+	}
+	if err := u.chooseKeptUpload(a, old); err != nil {
+		return err
+	}
 	if u.dryRun || u.file != nil || old != nil || u.upload.dir != "" {
 		planned, err := u.plan(ctx, a.Env, cl, old, u.dryRun)
 		if err != nil {
@@ -40,8 +46,12 @@ func (u *upFlags) create(ctx context.Context, a *cli.App, cl *client.Client, old
 	}
 	inst, err := u.createWithFreeName(ctx, a, cl)
 	if err != nil && old != nil && u.request.Volume != "" {
-		return message.Errorf("%w", err).Advise("Your files are safe in volume %s. Fix the problem, then run `%s`",
+		failure := message.Errorf("%w", err).Advise("Your files are safe in volume %s. Fix the problem, then run `%s`",
 			u.request.Volume, u.upLine(u.typed.Name, "--volume", u.request.Volume))
+		if kept := u.keptText(); kept != "" {
+			return failure.Advise("Also repeat your earlier settings: %s", kept)
+		}
+		return failure
 	}
 	if err != nil {
 		return err
@@ -81,6 +91,10 @@ func (u *upFlags) prepare(ctx context.Context, a *cli.App, cl *client.Client, ol
 	if _, err := u.keepVolumeSize(ctx, a, cl, u.request.Volume, plan.Changes); err != nil {
 		return err
 	}
+	if err := u.checkKeptPorts(plan); err != nil {
+		return err
+	}
+	u.noteKept(a)
 	if u.file != nil || old != nil {
 		a.PrintNote("%s: %s", u.request.Name, placementText(cli.NewNameResolver(ctx, cl), &plan.Placement))
 		if err := u.confirm(ctx, a, cl, old, plan.Spec.Image); err != nil {

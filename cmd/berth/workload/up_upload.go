@@ -19,32 +19,90 @@ import (
 // these changes, so in this case sendFiles uploads only if --upload is on the command line, and otherwise syncs.
 func (u *upFlags) sendFiles(ctx context.Context, a *cli.App, cl *client.Client, old *model.Instance) error {
 	u.upload.isSynced = true
+	if old != nil && u.upload.dir == "" && u.request.WorkDir != "" {
+		return u.keepUpload(ctx, a, cl, old)
+	}
 	if old == nil || !u.upload.isFromFile() {
 		return u.upload.send(ctx, a, cl, &u.request)
 	}
+
 	dirName, err := u.upload.nameOnDisk(a.Env)
 	if err != nil {
 		return err
 	}
-	runs, err := cli.ListAll(ctx, cl.Runs, client.ListOptions{Volume: old.Volume})
+	run, err := findRunInDir(ctx, cl, old, dirName)
 	if err != nil {
 		return err
 	}
+	if run == nil {
+		return u.upload.send(ctx, a, cl, &u.request)
+	}
+
+	u.request.WorkDir = dirName
+	u.request.Provenance = run.Spec.Provenance
+	u.needsSync = true
+	u.syncBeforeStart(ctx, a, cl, old)
+
+	u.upload.origin = folder.LoadOrigin(a.Env, old.ID)
+	if u.upload.origin != nil && len(u.upload.followedByFile) > 0 {
+		// These were approved only for the new instance.
+		u.upload.origin.Followed = append(u.upload.origin.Followed, u.upload.followedByFile...)
+		u.needsSync = true
+	}
+	return nil
+}
+
+// findRunInDir returns the latest run that worked in an uploaded directory on an instance's volume, or nil.
+func findRunInDir(ctx context.Context, cl *client.Client, inst *model.Instance, dirName string) (*model.Run, error) {
+	runs, err := cli.ListAll(ctx, cl.Runs, client.ListOptions{Volume: inst.Volume})
+	if err != nil {
+		return nil, err
+	}
+
 	for i := range slices.Backward(runs) {
 		r := &runs[i]
-		hasRunOnVolume := r.Volume == old.Volume && !r.Times.Running.IsZero()
-		if hasRunOnVolume && path.Base(r.Spec.WorkDir) == dirName {
-			u.request.WorkDir, u.request.Provenance = dirName, r.Spec.Provenance
-			u.needsSync = true
-			u.syncBeforeStart(ctx, a, cl, old)
-			if u.upload.origin = folder.LoadOrigin(a.Env, old.ID); u.upload.origin != nil && len(u.upload.followedByFile) > 0 {
-				// These were approved only for the new instance.
-				u.upload.origin.Followed, u.needsSync = append(u.upload.origin.Followed, u.upload.followedByFile...), true
-			}
-			return nil
+		hasRunOnVolume := r.Volume == inst.Volume && !r.Times.Running.IsZero()
+		if hasRunOnVolume && path.Base(r.Spec.WorkDir) == path.Base(dirName) {
+			return r, nil
 		}
 	}
-	return u.upload.send(ctx, a, cl, &u.request)
+	return nil, nil
+}
+
+// chooseKeptUpload lets an earlier --upload override berth.yaml, as it did when it was typed.
+func (u *upFlags) chooseKeptUpload(a *cli.App, old *model.Instance) error {
+	if old == nil || u.request.WorkDir == "" || !u.upload.isFromFile() {
+		return nil
+	}
+	if name, err := u.upload.nameOnDisk(a.Env); err == nil && name == u.request.WorkDir {
+		return nil
+	}
+
+	if u.hasSetup() { // it needs the files on this machine
+		return u.missingUploadError(old)
+	}
+	u.upload.dir = ""
+	return nil
+}
+
+// keepUpload gives the replacement of old the directory of an earlier --upload, which is normally on the volume.
+func (u *upFlags) keepUpload(ctx context.Context, a *cli.App, cl *client.Client, old *model.Instance) error {
+	run, err := findRunInDir(ctx, cl, old, u.request.WorkDir)
+	if err != nil {
+		return err
+	}
+	if run == nil {
+		return u.missingUploadError(old)
+	}
+
+	u.request.Provenance = run.Spec.Provenance
+	u.upload.origin = folder.LoadOrigin(a.Env, old.ID)
+	return nil
+}
+
+func (u *upFlags) missingUploadError(old *model.Instance) error {
+	return cli.Usagef("can't recreate %s without its uploaded directory %s", old.Name, u.request.WorkDir).
+		Advise("Add --upload DIRECTORY to upload it again")
 }
 
 // syncBeforeStart lets the instance's command start with the new code. If the volume is out of reach for now, the sync

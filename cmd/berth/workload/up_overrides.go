@@ -1,0 +1,268 @@
+package workload
+
+import (
+	"cmp"
+	"context"
+	"maps"
+	"slices"
+	"strings"
+
+	"berth/api/client"
+	"berth/cmd/berth/cli"
+	"berth/model"
+	"berth/model/process"
+	"berth/model/redact"
+)
+
+// An instance remembers the flags that it was given (model.Overrides), and berth up treats them as if they were typed
+// again. It doesn't remember the settings of berth.yaml, so one that is removed from the file is gone after --recreate.
+// The cluster stores values rather than command lines, so it can't make berth up read local files or variables.
+
+// imageVariable is the template variable that --image sets in the built-in templates.
+const imageVariable = "image"
+
+// findPredecessor returns the instance whose earlier flags apply, with its overrides, or nil. inst is the result of
+// findInstance.
+func (u *upFlags) findPredecessor(ctx context.Context, cl *client.Client, inst *model.Instance) (old *model.Instance, err error) {
+	switch {
+	case u.resetFlags:
+	case inst != nil:
+		old, err = cl.Instances.Get(ctx, inst.ID)
+	case u.recreate && u.typed.Name != "":
+		// The directory may take over an instance by its name, as after it was moved. See pickFreeName.
+		old, err = findOwn(ctx, cl, u.typed.Name)
+	}
+	if err != nil || old == nil || old.Kind != model.KindInteractive {
+		return nil, err
+	}
+
+	old.Overrides, err = cl.InstanceOverrides(ctx, old.ID)
+	if err != nil && model.CodeOf(err) != model.CodeNotFound {
+		return nil, err
+	}
+
+	// A new instance can't depend on a job that was deleted.
+	old.After = slices.DeleteFunc(old.After, func(d model.Dependency) bool {
+		job, err := cl.Instances.Get(ctx, d.ID)
+		return model.CodeOf(err) == model.CodeNotFound || err == nil && job.Desired == model.DesiredDeleted
+	})
+	return old, nil
+}
+
+// mergeFlags merges all layers into the request, with the earlier flags of old below those of this command. old may be
+// nil.
+func (u *upFlags) mergeFlags(a *cli.App, old *model.Instance) error {
+	overrides, err := u.typedOverrides(a)
+	if err != nil {
+		return err
+	}
+
+	if old != nil {
+		u.kept = u.earlierOverrides(old, overrides)
+		overrides = u.kept.With(overrides)
+		u.useOverrides(overrides, old)
+	}
+
+	definedPorts := slices.Concat(u.fromFile.request.Ports, u.request.Ports)
+	if err := u.mergeLayers(a, model.KindInteractive); err != nil {
+		return err
+	}
+	u.recordPortAccess(overrides, definedPorts)
+	u.applyPortAccess(overrides.PortAccess)
+
+	u.command = overrides.Spec.Command
+	if u.file != nil && len(u.command) == 0 {
+		u.command = u.file.shared.command
+		u.fromFile.command = u.file.shared.command
+	}
+
+	u.request.Overrides = overrides
+	return nil
+}
+
+// typedOverrides returns the settings on this command line, except for the access to ports.
+func (u *upFlags) typedOverrides(a *cli.App) (*model.Overrides, error) {
+	typed := u.request.AsOverrides()
+	typed.Spec.Command = u.typedCommand
+	typed.HasWebAccess = u.access.has(cli.Access{What: cli.AccessWeb})
+
+	if u.upload.dir == "" || u.upload.isFromFile() {
+		return typed, nil
+	}
+	name, err := u.upload.nameOnDisk(a.Env)
+	typed.Spec.WorkDir = name
+	return typed, err
+}
+
+// earlierOverrides returns the overrides of old, without those that the typed flags make obsolete.
+func (u *upFlags) earlierOverrides(old *model.Instance, typed *model.Overrides) *model.Overrides {
+	hadDefaultTemplate := old.Template.Name == shellTemplate || old.Template.Name == defaultJobTemplate
+
+	// An instance that was transferred has no overrides, so only its template is known.
+	if old.Overrides == nil {
+		if hadDefaultTemplate {
+			return &model.Overrides{}
+		}
+		return &model.Overrides{Template: old.Template.Name}
+	}
+
+	kept := *old.Overrides
+	kept.Variables = maps.Clone(kept.Variables)
+
+	// Variables belong to one template.
+	template := cmp.Or(typed.Template, kept.Template, u.fromFile.request.Template.Name)
+	sameTemplate := template == old.Template.Name || template == "" && hadDefaultTemplate
+	if !sameTemplate {
+		kept.Variables = nil
+		kept.SecretVariables = nil
+	}
+
+	// An image and a command can each be given directly or as a variable, but not both ways at once.
+	if typed.Spec.Image != "" {
+		delete(kept.Variables, imageVariable)
+	}
+	if typed.Variables[imageVariable] != "" {
+		kept.Spec.Image = ""
+	}
+	if len(typed.Spec.Command) > 0 || typed.Variables[model.CommandVariable] != "" {
+		kept.Spec.Command = nil
+		kept.Spec.CommandDir = ""
+	}
+	if len(typed.Spec.Command) > 0 || len(kept.Spec.Command) > 0 {
+		delete(kept.Variables, model.CommandVariable)
+	}
+	return &kept
+}
+
+// useOverrides puts overrides, which include the typed flags, in the place of the typed flags.
+func (u *upFlags) useOverrides(overrides *model.Overrides, old *model.Instance) {
+	r := &u.request
+	r.Template = model.TemplateChoice{Name: overrides.Template, Variables: maps.Clone(overrides.Variables)}
+	r.PolicyRequest = overrides.Policies
+	r.Resources = overrides.Resources
+	r.Spec = overrides.Spec
+	r.Command = nil // completeRequest adds it in the way that the template needs
+
+	if u.kept.HasDescription {
+		r.Description = cmp.Or(r.Description, old.Description)
+	}
+	if u.kept.HasProject {
+		r.Project = cmp.Or(r.Project, old.Project)
+	}
+	if u.kept.HasLifetime && u.lifetime == nil {
+		r.ToBeDeletedAt = old.ToBeDeletedAt
+	}
+
+	web := cli.Access{What: cli.AccessWeb, Who: cmp.Or(string(old.WebAccess), cli.WhoOwner), Users: old.WebUsers}
+	if u.kept.HasWebAccess && !u.access.has(web) {
+		u.access = append(u.access, web)
+	}
+
+	// Only a flag can give an instance dependencies.
+	if r.After == nil {
+		for _, d := range old.After {
+			r.After = append(r.After, model.Dependency{Job: d.ID, Condition: d.Condition})
+		}
+	}
+
+	// The earlier flags need no approval. But berth.yaml needs it to choose the code that gets their secrets.
+	typedName := u.typed.Name
+	u.typed = *r
+	u.typed.Name = typedName
+	u.hasKeptSecrets = slices.ContainsFunc(u.kept.Spec.Env, func(v process.EnvVar) bool {
+		return redact.IsSecretVariable(v.Name + "=" + v.Value)
+	})
+}
+
+// recordPortAccess adds the typed access to ports to overrides. definedPorts are the ports that existed before --access.
+func (u *upFlags) recordPortAccess(overrides *model.Overrides, definedPorts []model.Port) {
+	typed := &model.Overrides{PortAccess: map[string]string{}}
+	for _, access := range u.access {
+		if access.What != cli.AccessPort {
+			continue
+		}
+
+		port, _ := parsePortReference(access.Port) // the flag has checked it
+		at := slices.IndexFunc(u.request.Ports, func(p model.Port) bool { return p.Name == port.Name || p.Number == access.Port })
+		if at >= 0 {
+			port = u.request.Ports[at]
+		}
+		typed.PortAccess[port.Name] = access.Who
+
+		isNew := !slices.ContainsFunc(definedPorts, func(p model.Port) bool { return p.Name == port.Name })
+		if isNew && port.Number != "" {
+			typed.Spec.Ports = append(typed.Spec.Ports, port)
+		}
+	}
+	*overrides = *overrides.With(typed)
+}
+
+// applyPortAccess opens and closes the request's ports by name. A port that it doesn't have may be the template's.
+func (u *upFlags) applyPortAccess(access map[string]string) {
+	ports := slices.Clone(u.request.Ports)
+	for _, name := range slices.Sorted(maps.Keys(access)) {
+		public := access[name] == model.PortPublic
+		if at := slices.IndexFunc(ports, func(p model.Port) bool { return p.Name == name }); at >= 0 {
+			ports[at].Publish = public
+		} else if public {
+			ports = append(ports, model.Port{Name: name, Publish: true})
+		}
+	}
+	u.request.Ports = slices.DeleteFunc(ports, func(p model.Port) bool { return p.Number == "" && !p.Publish })
+}
+
+// checkKeptVariables refuses a replacement that would lose a secret variable, which can't be read back.
+func (u *upFlags) checkKeptVariables(old *model.Instance) error {
+	if u.kept == nil {
+		return nil
+	}
+
+	for _, name := range u.kept.SecretVariables {
+		if _, given := u.request.Template.Variables[name]; !given {
+			return cli.Usagef("can't recreate %s: secret variable %s can't be read back", old.Name, name).
+				Advise("Add --var %s to read it from $%[1]s or a prompt", name)
+		}
+	}
+	return nil
+}
+
+// checkKeptPorts refuses a plan in which the template reopens a port that was made private.
+func (u *upFlags) checkKeptPorts(plan *model.InstancePlan) error {
+	for _, p := range plan.Spec.Ports {
+		if p.Publish && u.request.Overrides.PortAccess[p.Name] == model.PortOwner {
+			return cli.Usagef("the template would make port %s public again", p.Name).
+				Advise("To keep it private, add --access port:%s:%s=owner", p.Name, p.Number)
+		}
+	}
+	return nil
+}
+
+// noteKept says which earlier flags the replacement gets, and which settings of berth.yaml they hide.
+func (u *upFlags) noteKept(a *cli.App) {
+	kept := u.keptText()
+	if kept == "" {
+		return
+	}
+	a.PrintNote("Keeping your earlier settings (to drop them, add --reset-flags): %s", kept)
+
+	flags := sharedLevel.flags(&requestFlags{})
+	for _, s := range u.fromFile.settings {
+		flag := flags.Lookup(cli.FlagName(s.Name))
+		if !isList(flag) && slices.Contains(u.kept.Flags(), "--"+flag.Name) {
+			a.PrintNote("note: %s: %s is overridden by --%s", s.Place, s.Name, flag.Name)
+		}
+	}
+}
+
+// keptText lists the earlier flags and command, or returns "" if there are none.
+func (u *upFlags) keptText() string {
+	if u.kept == nil {
+		return ""
+	}
+
+	kept := u.kept.Flags()
+	if len(u.kept.Spec.Command) > 0 {
+		kept = append(kept, "the command")
+	}
+	return strings.Join(kept, ", ")
+}

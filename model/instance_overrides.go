@@ -1,0 +1,172 @@
+package model
+
+import (
+	"cmp"
+	"maps"
+	"reflect"
+	"slices"
+)
+
+// Overrides are the settings that were chosen for one instance, with flags or in the web UI, as opposed to those from
+// its template or berth.yaml. `berth up --recreate` gives them to the replacement. They have no effect on the instance.
+//
+// A value is never modified, because copies of an instance share it.
+type Overrides struct {
+	Template        string            `json:"template,omitempty" cbor:"1,keyasint,omitempty"`
+	Variables       map[string]string `json:"variables,omitempty" cbor:"2,keyasint,omitempty" doc:"template variables, except for secret ones"`
+	SecretVariables []string          `json:"secret_variables,omitempty" cbor:"3,keyasint,omitempty" doc:"names of the secret template variables that were given"`
+	Spec            Spec              `json:"spec,omitzero" cbor:"4,keyasint,omitzero"`
+	Policies        PolicyRequest     `json:"policies,omitzero" cbor:"5,keyasint,omitzero"`
+	Resources       ResourceRequest   `json:"resources,omitzero" cbor:"6,keyasint,omitzero"`
+	PortAccess      map[string]string `json:"port_access,omitempty" cbor:"7,keyasint,omitempty" doc:"owner or public, by port name"`
+
+	// These settings can also change in other ways, such as when a visitor leaves the workspace. So their values are
+	// read from the instance.
+	HasWebAccess   bool `json:"has_web_access,omitempty" cbor:"8,keyasint,omitempty" doc:"whether the instance's web_access and web_users were chosen"`
+	HasDescription bool `json:"has_description,omitempty" cbor:"9,keyasint,omitempty" doc:"whether the instance's description was chosen"`
+	HasProject     bool `json:"has_project,omitempty" cbor:"10,keyasint,omitempty" doc:"whether the instance's project was chosen"`
+	HasLifetime    bool `json:"has_lifetime,omitempty" cbor:"11,keyasint,omitempty" doc:"whether the instance's to_be_deleted_at was chosen"`
+}
+
+// AsOverrides returns all settings of the request. The result has the values of secret variables, so it must go through
+// WithoutSecrets before it's stored.
+func (r *CreateInstanceRequest) AsOverrides() *Overrides {
+	o := &Overrides{
+		Template:       r.Template.Name,
+		Variables:      maps.Clone(r.Template.Variables),
+		Spec:           r.Spec,
+		Policies:       r.PolicyRequest,
+		Resources:      r.Resources,
+		HasWebAccess:   r.WebAccess != "" || len(r.WebUsers) > 0,
+		HasDescription: r.Description != "",
+		HasProject:     r.Project != "",
+		HasLifetime:    !r.ToBeDeletedAt.IsZero(),
+	}
+
+	// The uploaded files stay on the volume, so Spec.WorkDir is all that a replacement needs.
+	o.Spec.Upload = nil
+	o.Spec.Provenance = nil
+	o.Spec.WebAccess = ""
+	return o
+}
+
+// WithoutSecrets returns a copy that has only the names of the template's secret variables.
+func (o *Overrides) WithoutSecrets(t *Template) *Overrides {
+	n := *o
+	n.Variables = nil
+	n.SecretVariables = nil
+
+	for _, v := range t.Variables {
+		value, given := o.Variables[v.Name]
+		switch {
+		case !given:
+		case v.Type == VarSecret:
+			n.SecretVariables = append(n.SecretVariables, v.Name)
+		default:
+			n.Variables = mergeStrings(n.Variables, map[string]string{v.Name: value})
+		}
+	}
+	return &n
+}
+
+// With returns a copy in which newer settings replace the older ones, and those that they conflict with.
+func (o *Overrides) With(newer *Overrides) *Overrides {
+	n := *o
+	n.Template = cmp.Or(newer.Template, o.Template)
+	n.Variables = mergeStrings(o.Variables, newer.Variables)
+	n.PortAccess = mergeStrings(o.PortAccess, newer.PortAccess)
+
+	// Only a single GPU can be shared, and only services have an idle timeout without GPUs.
+	if gpus := newer.Resources.GPUCount; gpus != nil && *gpus != 1 {
+		n.Resources.GPUFraction = nil
+		if *gpus == 0 && o.Spec.Serve == nil {
+			n.Spec.IdleTimeout = nil
+		}
+	}
+	Overlay(&n.Spec, &newer.Spec)
+	Overlay(&n.Policies, &newer.Policies)
+	Overlay(&n.Resources, &newer.Resources)
+
+	n.HasWebAccess = o.HasWebAccess || newer.HasWebAccess
+	n.HasDescription = o.HasDescription || newer.HasDescription
+	n.HasProject = o.HasProject || newer.HasProject
+	n.HasLifetime = o.HasLifetime || newer.HasLifetime
+	return &n
+}
+
+func mergeStrings(older, newer map[string]string) map[string]string {
+	if len(newer) == 0 {
+		return older
+	}
+	merged := make(map[string]string, len(older)+len(newer))
+	maps.Copy(merged, older)
+	maps.Copy(merged, newer)
+	return merged
+}
+
+// PortAccessOf returns who can reach each of the ports, as in Overrides.PortAccess.
+func PortAccessOf(ports []Port) map[string]string {
+	access := map[string]string{}
+	for _, p := range ports {
+		access[p.Name] = PortOwner
+		if p.Publish {
+			access[p.Name] = PortPublic
+		}
+	}
+	return access
+}
+
+// Flags returns the sorted flags that the settings correspond to, such as --gpus.
+func (o *Overrides) Flags() []string {
+	isSet := map[string]bool{
+		"template":    o.Template != "",
+		"var":         len(o.Variables) > 0,
+		"upload":      o.Spec.WorkDir != "",
+		"restart":     o.Policies.RestartPolicy.Mode != "",
+		"access":      o.HasWebAccess || len(o.PortAccess) > 0,
+		"description": o.HasDescription,
+		"project":     o.HasProject,
+		"lifetime":    o.HasLifetime,
+	}
+	for _, option := range slices.Concat(OptionsOf(&o.Spec), OptionsOf(&o.Policies), OptionsOf(&o.Resources)) {
+		isSet[option.Flag] = !isUnset(reflect.ValueOf(option.Value).Elem())
+	}
+
+	var flags []string
+	for _, name := range slices.Sorted(maps.Keys(isSet)) {
+		if isSet[name] {
+			flags = append(flags, "--"+name)
+		}
+	}
+	return flags
+}
+
+// Validate bounds the number of items. Their values are checked when they're used in a request. o may be nil.
+func (o *Overrides) Validate() error {
+	if o == nil {
+		return nil
+	}
+
+	s := &o.Spec
+	items := len(o.Variables) + len(o.SecretVariables) + len(o.PortAccess) +
+		len(s.Command) + len(s.Entrypoint) + len(s.Env) + len(s.Secrets) + len(s.Ports) + len(s.Shares) + len(s.Models)
+	return validateCount("overrides", items, maxOverrideItems)
+}
+
+// maxOverrideItems is more than all lists of a valid request can have together.
+const maxOverrideItems = 2048
+
+// textSize returns the number of bytes of all texts. o may be nil.
+func (o *Overrides) textSize() int {
+	if o == nil {
+		return 0
+	}
+
+	n := textSize(reflect.ValueOf(o))
+	for _, texts := range []map[string]string{o.Variables, o.PortAccess} {
+		for name, value := range texts {
+			n += len(name) + len(value)
+		}
+	}
+	return n
+}
