@@ -2,8 +2,12 @@ package faults
 
 import (
 	"bytes"
+	"context"
+	"fmt"
+	"io/fs"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 
@@ -13,7 +17,28 @@ import (
 )
 
 // fitAndSave runs the demo's trainer, and saves weights that take several seconds to cross the link.
-const fitAndSave = `./fit.awk {lr} && cd $BERTH_RESULTS && head -c 6000000 /dev/urandom >model.pt && md5sum model.pt`
+const fitAndSave = `./fit.awk {lr} && cd $BERTH_RESULTS && head -c 10000000 /dev/urandom >model.pt && md5sum model.pt`
+
+// awaitNewObject calls cause, and waits until a store has a new object whose name matches a pattern.
+func (v *volumeTest) awaitNewObject(store, pattern string, cause func()) {
+	v.Helper()
+	before, err := fs.Glob(os.DirFS(store), pattern)
+	v.must(nil, err)
+
+	cause()
+	v.eventually(func(context.Context) error {
+		after, err := fs.Glob(os.DirFS(store), pattern)
+		if err != nil {
+			return err
+		}
+		for _, name := range after {
+			if !slices.Contains(before, name) {
+				return nil
+			}
+		}
+		return fmt.Errorf("%s has no new %s", store, pattern)
+	})
+}
 
 // TestSweepOutlivesTheServerBehindASlowLink runs the demo's sweep on the server of two machines, and follows
 // docs/runbooks/restore.md on the worker.
@@ -38,15 +63,17 @@ func TestSweepOutlivesTheServerBehindASlowLink(t *testing.T) {
 	want := filepath.Join(t.TempDir(), "results")
 	v.berth("job results tune", want)
 
-	// This stores a snapshot in which the backups are still running.
-	v.berth("workspace create marker")
+	// The last snapshot is one in which backups are still running.
+	store := agent.BackupsDir(worker.Data())
+	v.awaitNewObject(store, "outputs/*/*/part-1", func() {})
+	v.awaitNewObject(store, "snapshots/*/*/head", func() { v.berth("workspace create marker") })
 	for _, task := range []string{"tune_0", "tune_1", "tune_2"} {
 		v.await("results backed up", "get", task)
 	}
 	v.must(nil, server.PowerOff(v.Context()))
 
 	v.must(nil, worker.Stop())
-	v.must(worker.Berthd(v.Context(), "restore", agent.BackupsDir(worker.Data()), "--key-file", key, "--yes", "--wait", "1s"))
+	v.must(worker.Berthd(v.Context(), "restore", store, "--key-file", key, "--yes", "--wait", "1s"))
 	v.must(nil, worker.Start())
 	v.server = worker
 	v.await("was lost|is lost", "status")
