@@ -33,10 +33,7 @@ type storage struct {
 // openStorage opens the volumes, which the caller closes.
 func openStorage(c config.Config, offered int64, log *slog.Logger) (storage, error) {
 	s := storage{dir: volumesDir(c), backups: backupstore.NewDir(agent.BackupsDir(c.DataDir)), offered: offered}
-	// The reserve applies only if the operator hasn't configured the size of the storage.
-	if c.Node.StorageMiB == 0 {
-		s.reserve = c.Reserve.StorageMiB
-	}
+	s.reserve = hostReserveMiB(c)
 	mib, err := volume.AvailableMiB(s.dir)
 	if err != nil {
 		return s, err
@@ -45,6 +42,15 @@ func openStorage(c config.Config, offered int64, log *slog.Logger) (storage, err
 	s.isThin = c.SimulateGPUs != "" && c.Node.StorageMiB > available
 	s.volumes, err = openVolumes(c, s.isThin, log)
 	return s, err
+}
+
+// hostReserveMiB returns the disk space that stays free for the host. The reserve applies only if the operator hasn't
+// configured the size of the storage.
+func hostReserveMiB(c config.Config) int64 {
+	if c.Node.StorageMiB != 0 {
+		return 0
+	}
+	return c.Reserve.StorageMiB
 }
 
 // offer returns the space for all volumes together in MiB, rounded down so that small changes don't
@@ -104,7 +110,7 @@ func watchDisk(dir string) func() string {
 func volumesDir(c config.Config) string { return filepath.Join(c.DataDir, "volumes") }
 
 func openVolumes(c config.Config, isThin bool, log *slog.Logger) (*volume.Volumes, error) {
-	return volume.New(volume.Config{Dir: volumesDir(c), Thin: isThin, Log: log})
+	return volume.New(volume.Config{Dir: volumesDir(c), HostReserveMiB: hostReserveMiB(c), Thin: isThin, Log: log})
 }
 
 // cachesDir is in the directory of the volumes, so that both are on the same disk.
@@ -119,7 +125,8 @@ func (p *components) cacheDisk() caches.Disk {
 		Volumes: p.caches, MaxMiB: p.config.Caches.MaxMiB, OfferedMiB: p.storage.partOfOffer,
 		FreeMiB: func() (int64, error) {
 			free, _, err := p.caches.FreeSpace()
-			return free>>20 - p.storage.reserve, err
+			// Staged data leaves with its backup, which is no reason to evict a cache.
+			return free>>20 + p.volumes.StagedMiB() - p.storage.reserve, err
 		},
 	}
 }

@@ -58,7 +58,7 @@ func (m *Image) Read(index int64, buffer []byte) error {
 // List reads the whole image and returns its list.
 func (m *Image) List(ctx context.Context) (*List, error) {
 	list := &List{}
-	return list, m.scan(ctx, m.allIndexes, func(index int64, sum Sum, _ []byte) error {
+	return list, m.Scan(ctx, m.allIndexes, func(index int64, sum Sum, _ []byte) error {
 		list.Set(index, sum)
 		return nil
 	})
@@ -70,16 +70,16 @@ func (m *Image) Send(ctx context.Context, base *List, to io.Writer) error {
 	if err != nil {
 		return err
 	}
-	if err := m.SendChunks(ctx, w, m.allIndexes); err != nil {
+	if err := m.sendChunks(ctx, w, m.allIndexes); err != nil {
 		return err
 	}
 	return w.Finish()
 }
 
-// SendChunks reads some chunks, and sends those that the receiver lacks. The indexes must ascend.
-func (m *Image) SendChunks(ctx context.Context, w *Writer, indexes iter.Seq[int64]) error {
+// sendChunks reads some chunks, and sends those that the receiver lacks. The indexes must ascend.
+func (m *Image) sendChunks(ctx context.Context, w *Writer, indexes iter.Seq[int64]) error {
 	last := time.Now()
-	return m.scan(ctx, indexes, func(index int64, sum Sum, data []byte) error {
+	return m.Scan(ctx, indexes, func(index int64, sum Sum, data []byte) error {
 		if err := w.Put(index, sum, data); err != nil || time.Since(last) < KeepAliveInterval {
 			return err
 		}
@@ -102,8 +102,9 @@ type pendingRead struct {
 	done  chan error
 }
 
-// scan calls visit for each index, in the goroutine of the caller. The chunks with data come in ascending order.
-func (m *Image) scan(ctx context.Context, indexes iter.Seq[int64], visit func(index int64, sum Sum, data []byte) error) (err error) {
+// Scan calls visit for each index, in the goroutine of the caller. The indexes must ascend, and the chunks with data come
+// in that order. data is valid only during the call, and is nil for a hole.
+func (m *Image) Scan(ctx context.Context, indexes iter.Seq[int64], visit func(index int64, sum Sum, data []byte) error) (err error) {
 	var queue []*pendingRead
 	finishOldest := func() (buffer []byte) {
 		r := queue[0]

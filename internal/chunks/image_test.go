@@ -50,7 +50,7 @@ func TestSparseTebibyteSendsOnlyDifferences(t *testing.T) {
 func TestSenderWithoutChangesKeepsAlive(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var stream bytes.Buffer
-		check(t, newImage(t, 1, 0).SendChunks(t.Context(), &Writer{&stream, listOf(0)}, func(yield func(int64) bool) {
+		check(t, newImage(t, 1, 0).sendChunks(t.Context(), &Writer{&stream, listOf(0)}, func(yield func(int64) bool) {
 			time.Sleep(KeepAliveInterval)
 			yield(0)
 		}))
@@ -68,7 +68,7 @@ func TestImageReportsFailures(t *testing.T) {
 
 	from, to := io.Pipe()
 	from.Close()
-	wantError(t, image.SendChunks(t.Context(), &Writer{to, &List{}}, slices.Values([]int64{0, 1})), io.ErrClosedPipe)
+	wantError(t, image.sendChunks(t.Context(), &Writer{to, &List{}}, slices.Values([]int64{0, 1})), io.ErrClosedPipe)
 
 	check(t, errors.Join(image.Close(), os.Truncate(image.file.Name(), Size+1)))
 	wantError(t, image.Send(t.Context(), &List{}, io.Discard), os.ErrClosed)

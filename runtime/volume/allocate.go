@@ -30,6 +30,7 @@ func (v *Volumes) reserveSpace(id string, image *os.File, size int64) error {
 	if missing <= 0 {
 		return nil
 	}
+	v.evictStagedFor(missing)
 	free, _, err := diskSpace(v.dir)
 	if err != nil {
 		return err

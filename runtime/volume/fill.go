@@ -100,13 +100,31 @@ func (v *Volumes) writeChunk(part *os.File, c chunk) error {
 		}
 		c.data = make([]byte, chunks.Size)
 	}
+
+	err := v.checkSpaceForChunk()
+	if errors.Is(err, runtime.ErrNoSpace) {
+		v.live.EvictStaged()
+		err = v.checkSpaceForChunk()
+	}
+	if err != nil {
+		return err
+	}
+	_, err = part.WriteAt(c.data, c.index*chunks.Size)
+	return err
+}
+
+func (v *Volumes) checkSpaceForChunk() error {
 	free, total, err := diskSpace(v.dir)
 	if err != nil {
 		return err
 	}
-	if reserve := max(v.reserveMiB*mebibyte, min(maxFillReserve, total/10)); free-chunks.Size < reserve {
+	if reserve := v.fillReserve(total); free-chunks.Size < reserve {
 		return fmt.Errorf("%s is full (%s must stay free): %w", v.dir, words.Bytes(reserve), runtime.ErrNoSpace)
 	}
-	_, err = part.WriteAt(c.data, c.index*chunks.Size)
-	return err
+	return nil
+}
+
+// fillReserve returns the bytes that a transfer leaves free on a disk of this many bytes.
+func (v *Volumes) fillReserve(total int64) int64 {
+	return max(v.reserveMiB*mebibyte, min(maxFillReserve, total/10))
 }

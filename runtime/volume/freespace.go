@@ -55,6 +55,7 @@ func diskSpace(dir string) (free, total int64, err error) {
 // checkFreeSpace returns ErrNoSpace if a volume is larger than the host's disk, or if the disk is
 // nearly full. The volume may be larger than the free space, because reserveSpace checks the free space later.
 func (v *Volumes) checkFreeSpace(sizeMiB int64) error {
+	v.evictStagedFor(0)
 	free, total, err := diskSpace(v.dir)
 	switch {
 	case err != nil:
@@ -85,14 +86,14 @@ func AvailableMiB(dir string) (int64, error) {
 	return free/mebibyte + OccupiedMiB(dir), err
 }
 
-// OccupiedMiB returns the disk space that the volumes take, including incomplete ones. It measures only those that are
-// mounted or were used since the last call.
+// OccupiedMiB returns the disk space that the volumes take, including incomplete ones and StagedMiB. It measures
+// only those that are mounted or were used since the last call.
 func (v *Volumes) OccupiedMiB() (int64, error) {
 	mounted, err := v.mountedIDs()
 	for _, id := range mounted {
 		v.occupied.Changed(v.imagePath(id + imageSuffix))
 	}
-	return v.occupied.Bytes() / mebibyte, err
+	return v.occupied.Bytes()/mebibyte + v.StagedMiB(), err
 }
 
 func imagesIn(dir string) []string {

@@ -6,10 +6,11 @@ import (
 	"testing"
 
 	"berth/runtime"
+	"berth/runtime/volume/live"
 )
 
 func TestLargestVolume(t *testing.T) {
-	v := &Volumes{dir: t.TempDir()}
+	v := &Volumes{live: live.New(nil), dir: t.TempDir()}
 	_, total, err := v.FreeSpace()
 	if err := cmp.Or(err, v.checkFreeSpace(total/mebibyte)); err != nil {
 		t.Errorf("as large as the disk: %v", err)

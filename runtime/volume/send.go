@@ -79,8 +79,16 @@ func (v *Volumes) sendMounted(ctx context.Context, id string, base *chunks.List,
 		return err
 	}
 	defer image.Close()
-	reserve := func() error { return v.reserveAgain(image) }
-	return v.live.Send(ctx, live.Disk{ID: id, Image: image.Name(), Mount: v.mountPath(id), Pause: pause, Reserve: reserve}, base, stream)
+
+	disk := live.Disk{
+		ID:       id,
+		Image:    image.Name(),
+		Mount:    v.mountPath(id),
+		Pause:    pause,
+		Reserve:  func() error { return v.reserveAgain(image) },
+		SpareMiB: v.spareMiB,
+	}
+	return v.live.Send(ctx, disk, base, stream)
 }
 
 // endSend must precede each mount, growth and unmount. It doesn't wait for the network.

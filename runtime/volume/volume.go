@@ -63,6 +63,8 @@ type Config struct {
 	// if less space would stay free. 0 means 64 MiB. The total size of all volumes isn't limited
 	// here, but by the scheduler.
 	ReserveMiB int64
+	// HostReserveMiB is the space that the operator keeps for the host. Backups don't stage their data in it.
+	HostReserveMiB int64
 	// Thin mounts volumes without reserving their space on the disk, for hosts that offer more
 	// storage than they have. A write to a volume then fails when the disk is full.
 	Thin bool
@@ -72,18 +74,19 @@ type Config struct {
 
 // Volumes implements runtime.Volumes with ext4 images on loop devices. Volumes requires root.
 type Volumes struct {
-	dir          string   // absolute and without symbolic links, as in the mount table
-	images       *os.Root // contains <id>.img, <id>.part, and .new-<id>/ during the creation of a volume
-	mounts       *os.Root // contains the mount points <id>/
-	reserveMiB   int64
-	thin         bool
-	inUseTimeout time.Duration // see defaultInUseTimeout
-	log          *slog.Logger
-	locks        keylock.Locks   // by id, and for an incomplete image by the name of its file
-	occupied     disktally.Tally // of the images
-	live         *live.Copier
-	sends        sync.Map // id → *context.CancelCauseFunc of the call of Send
-	listed       sync.Map // id → *chunks.List of an incomplete image, from ListReceived for the next Receive
+	dir            string   // absolute and without symbolic links, as in the mount table
+	images         *os.Root // contains <id>.img, <id>.part, and .new-<id>/ during the creation of a volume
+	mounts         *os.Root // contains the mount points <id>/
+	reserveMiB     int64
+	hostReserveMiB int64
+	thin           bool
+	inUseTimeout   time.Duration // see defaultInUseTimeout
+	log            *slog.Logger
+	locks          keylock.Locks   // by id, and for an incomplete image by the name of its file
+	occupied       disktally.Tally // of the images
+	live           *live.Copier
+	sends          sync.Map // id → *context.CancelCauseFunc of the call of Send
+	listed         sync.Map // id → *chunks.List of an incomplete image, from ListReceived for the next Receive
 }
 
 var _ runtime.Volumes = (*Volumes)(nil)
@@ -97,8 +100,11 @@ func New(cfg Config) (*Volumes, error) {
 		return nil, errors.New("volumes: Dir must be set")
 	}
 	v := &Volumes{
-		reserveMiB: cmp.Or(cfg.ReserveMiB, defaultReserveMiB), thin: cfg.Thin, inUseTimeout: defaultInUseTimeout,
-		log: cmp.Or(cfg.Log, slog.New(slog.DiscardHandler)),
+		reserveMiB:     cmp.Or(cfg.ReserveMiB, defaultReserveMiB),
+		hostReserveMiB: cfg.HostReserveMiB,
+		thin:           cfg.Thin,
+		inUseTimeout:   defaultInUseTimeout,
+		log:            cmp.Or(cfg.Log, slog.New(slog.DiscardHandler)),
 	}
 	v.live = live.New(v.log)
 	if err := v.openDirs(cfg.Dir); err != nil {

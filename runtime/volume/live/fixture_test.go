@@ -27,6 +27,7 @@ type rig struct {
 	freezer sync.RWMutex // writers hold it for reading during each system call
 	log     bytes.Buffer
 
+	onSend   io.Writer // gets a copy of what send sends
 	backup   *os.File
 	received chunks.List
 }
@@ -34,9 +35,10 @@ type rig struct {
 func newRig(t *testing.T, size string, loopFlags ...string) *rig {
 	need.Root(t)
 	need.Programs(t, "mkfs.ext4", "e2fsck", "debugfs", "losetup")
-	dir, r := t.TempDir(), &rig{T: t}
+	dir, r := t.TempDir(), &rig{T: t, onSend: io.Discard}
 	r.copier = New(slog.New(slog.NewTextHandler(io.MultiWriter(&r.log, t.Output()), nil)))
 	r.disk = Disk{ID: "disk", Image: dir + "/image", Mount: t.TempDir(), Reserve: func() error { return nil }}
+	r.setSpare(1 << 20)
 	r.beforePause(func() {})
 	r.run("mkfs.ext4", "-q", "-b", "4096", "-E", "discard,lazy_itable_init=1,lazy_journal_init=1", r.disk.Image, size)
 	r.mount(loopFlags...)
@@ -55,6 +57,11 @@ func (r *rig) mount(loopFlags ...string) {
 	device := strings.TrimSpace(r.run("losetup", append(loopFlags, "--find", "--show", r.disk.Image)...))
 	defer r.run("losetup", "--detach", device) // takes effect at the unmount
 	r.want(unix.Mount(device, r.disk.Mount, "ext4", 0, ""), nil)
+}
+
+// setSpare sets the spare space that the disk has while nothing is staged.
+func (r *rig) setSpare(mib int64) {
+	r.disk.SpareMiB = func() int64 { return mib - r.copier.StagedMiB() }
 }
 
 func (r *rig) beforePause(f func()) {
@@ -100,7 +107,7 @@ func (r *rig) sendTo(to io.Writer) error {
 // send updates the backup.
 func (r *rig) send() error {
 	from, to := io.Pipe()
-	go func() { to.CloseWithError(r.sendTo(to)) }()
+	go func() { to.CloseWithError(r.sendTo(io.MultiWriter(to, r.onSend))) }()
 	defer io.Copy(io.Discard, from)
 	stream, err := chunks.NewReader(from, &r.received, 1<<30)
 	if err != nil {

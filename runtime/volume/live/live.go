@@ -23,6 +23,8 @@ var (
 	errInterrupted = fmt.Errorf("backup interrupted by an unmount, a resize or a newer backup: %w", runtime.ErrUnavailable)
 	errUnsupported = errors.New("this node can only back up a volume while its instance is stopped")
 	errTooBusy     = errors.New("volume is changing too fast to back up. Try again when there are fewer writes, or stop the instance")
+	errNoStaging   = errors.New("volume is changing faster than it can be sent, and the node has no spare disk space for a temporary copy. Free up disk space on the node, or stop the instance")
+	errEvicted     = fmt.Errorf("backup interrupted because a volume needs the disk space of its temporary copy: %w", runtime.ErrUnavailable)
 	errMissed      = errors.New("couldn't track all writes to the volume. Stop the instance to back it up")
 )
 
@@ -35,13 +37,16 @@ type Disk struct {
 	Pause func(ctx context.Context) (resume func(), err error)
 	// Reserve reserves the space of the image again, after each piece of a trim. It must not wait for a caller of Forget.
 	Reserve func() error
+	// SpareMiB returns the free space next to the image that nothing else has been promised.
+	SpareMiB func() int64
 }
 
 // Copier remembers which chunks of each disk were written since its last backup. It is safe for concurrent use.
 type Copier struct {
-	log    *slog.Logger
-	sends  *semaphore.Weighted
-	memory *semaphore.Weighted // for heldChunks, which only one Send may have
+	log     *slog.Logger
+	sends   *semaphore.Weighted
+	memory  *semaphore.Weighted // for heldChunks, which only one Send may have
+	staging stagingArea
 
 	mu    sync.Mutex
 	disks map[string]*history
@@ -62,7 +67,7 @@ func New(log *slog.Logger) *Copier {
 }
 
 // Send writes a whole stream, which changes base into the list of the disk at one moment. Send ends an earlier Send of the
-// same disk. The error is runtime.ErrUnavailable if Forget or a newer Send has ended the call.
+// same disk. The error is runtime.ErrUnavailable if Forget, EvictStaged or a newer Send has ended the call.
 func (c *Copier) Send(ctx context.Context, disk Disk, base *chunks.List, to io.Writer) error {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
@@ -94,6 +99,12 @@ func (c *Copier) Forget(id string) {
 		delete(c.disks, id)
 	}
 }
+
+// StagedMiB returns the disk space that backups in progress hold. EvictStaged frees it.
+func (c *Copier) StagedMiB() int64 { return c.staging.mib.Load() }
+
+// EvictStaged frees all of StagedMiB before it returns. The calls of Send that held some end with runtime.ErrUnavailable.
+func (c *Copier) EvictStaged() { c.staging.evict() }
 
 // takeOver ends the present use of a disk, and returns its history. The caller must close history.done.
 func (c *Copier) takeOver(id string, cancel context.CancelCauseFunc) *history {

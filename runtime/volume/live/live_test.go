@@ -194,9 +194,63 @@ func TestWriterFasterThanBackup(t *testing.T) {
 	r := newRig(t, "256M")
 	write, step := r.scatter(maxHeld+1), 0
 	r.beforePause(func() { step++; write(strconv.Itoa(step)) })
-	r.want(r.sendTo(io.Discard), errTooBusy)
+	r.setSpare(0)
+	r.want(r.sendTo(io.Discard), errNoStaging)
 	r.beforePause(sync.OnceFunc(func() { write("last") }))
-	r.wantCopy("scattered", strings.Repeat("last"+string(make([]byte, chunks.Size-4)), maxHeld+1))
+	r.wantCopy("scattered", scattered("last", maxHeld+1))
+}
+
+// scattered returns the content of the file of rig.scatter.
+func scattered(text string, count int) string {
+	return strings.Repeat(text+string(make([]byte, chunks.Size-len(text))), count)
+}
+
+// Before every pause, the writer changes more than fits into memory.
+func TestWriterFasterThanLocalDisk(t *testing.T) {
+	tier.Full(t, "hosts")
+	r := newRig(t, "256M")
+	write := r.scatter(maxHeld + 1)
+	step := 0
+	r.beforePause(func() {
+		step++
+		write(strconv.Itoa(step))
+	})
+
+	r.want(r.send(), nil)
+	if r.restore("scattered") != scattered(strconv.Itoa(step), maxHeld+1) {
+		t.Errorf("the backup isn't from step %d", step)
+	}
+}
+
+// The stage fills up with a file that never changes, and later needs the space for one that does.
+func TestStageSmallerThanVolume(t *testing.T) {
+	tier.Gate(t)
+	const busyChunks = maxDueBeforePause + 10
+	r := newRig(t, "512M")
+	r.setSpare(4 * stageGrowthMiB)
+	dataset := strings.Repeat("x", 2*stageGrowthMiB*chunks.Size)
+	r.write("dataset", dataset)
+	write := r.scatter(busyChunks)
+	write("0")
+
+	var sent, mostStaged int64
+	r.onSend = atChunk(func() error {
+		mostStaged = max(mostStaged, r.copier.StagedMiB())
+		if sent++; sent%(busyChunks/2) == 0 {
+			write(strconv.FormatInt(sent, 10))
+		}
+		return nil
+	})
+	r.wantCopy("dataset", dataset)
+
+	content := r.restore("scattered")
+	step, _, _ := strings.Cut(content, "\x00")
+	if content != scattered(step, busyChunks) {
+		t.Error("the backup mixes several steps")
+	}
+	if mostStaged != 2*stageGrowthMiB || r.copier.StagedMiB() != 0 {
+		t.Errorf("%d MiB were staged, and %d MiB still are", mostStaged, r.copier.StagedMiB())
+	}
 }
 
 func TestMemoryOfSeveralBackups(t *testing.T) {

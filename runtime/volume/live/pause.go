@@ -1,7 +1,6 @@
 package live
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -29,8 +28,8 @@ type heldChunks struct {
 	free []byte
 }
 
-// sendRest reads the last chunks into memory, with a pause, and sends them afterwards.
-func (t *transfer) sendRest(ctx context.Context) error {
+// readRest reads the last chunks into memory, with a pause, and stages or sends them afterwards.
+func (t *transfer) readRest(ctx context.Context) error {
 	if err := t.withKeepAlive(func() error { return t.memory.Acquire(ctx, 1) }); err != nil {
 		return err
 	}
@@ -42,25 +41,45 @@ func (t *transfer) sendRest(ctx context.Context) error {
 	}
 	defer func() { _ = unix.Munmap(memory) }()
 	held := &heldChunks{map[int64][]byte{}, memory}
+	holdDue := func(context.Context) error { return t.holdDue(held) }
+	holdRest := func(ctx context.Context) error { return t.readUntilUnchanged(ctx, holdDue) }
+
 	err = t.withKeepAlive(func() error {
-		if err := cmp.Or(t.holdDue(held), t.sync()); err != nil { // leaves little for the pause
+		// These two steps leave little for the pause.
+		if err := t.holdDue(held); err != nil {
 			return err
 		}
-		return t.whilePaused(ctx, func(ctx context.Context) error { return t.holdUntilUnchanged(ctx, held) })
+		if err := t.sync(); err != nil {
+			return err
+		}
+		return t.whilePaused(ctx, t.pauseLimit(), holdRest)
 	})
 	if err != nil && !errors.Is(err, errNextRound) {
 		return err
 	}
 	for index, data := range held.data {
-		if err := t.stream.Put(index, chunks.SumOf(data), data); err != nil {
+		if err := t.stageOrSend(index, chunks.SumOf(data), data); err != nil {
 			return err
 		}
 	}
 	return err
 }
 
-// holdUntilUnchanged repeats its reads until no write has come in between: the kernel also writes during a pause.
-func (t *transfer) holdUntilUnchanged(ctx context.Context, held *heldChunks) error {
+// stageRestWhilePaused is the last resort against a writer that is faster than the copy to the local disk.
+func (t *transfer) stageRestWhilePaused(ctx context.Context) error {
+	stageDue := func(ctx context.Context) error { return t.readDue(ctx, t.stageChunk) }
+	stageRest := func(ctx context.Context) error { return t.readUntilUnchanged(ctx, stageDue) }
+
+	return t.withKeepAlive(func() error {
+		if err := t.sync(); err != nil { // leaves less for the pause
+			return err
+		}
+		return t.whilePaused(ctx, longPause, stageRest)
+	})
+}
+
+// readUntilUnchanged repeats its reads until no write has come in between: the kernel also writes during a pause.
+func (t *transfer) readUntilUnchanged(ctx context.Context, readDue func(context.Context) error) error {
 	if err := t.sync(); err != nil {
 		return err
 	}
@@ -68,7 +87,7 @@ func (t *transfer) holdUntilUnchanged(ctx context.Context, held *heldChunks) err
 		if err := t.collect(ctx); err != nil || t.due.count() == 0 {
 			return err
 		}
-		if err := t.holdDue(held); err != nil {
+		if err := readDue(ctx); err != nil {
 			return err
 		}
 	}
@@ -96,13 +115,17 @@ func (t *transfer) holdDue(held *heldChunks) error {
 	return reads.Wait()
 }
 
+func (t *transfer) pauseLimit() time.Duration {
+	if t.expiredPauses >= maxShortPauses {
+		return longPause
+	}
+	return shortPause
+}
+
 // whilePaused runs work while the containers are frozen. When the context of the work ends, they go on at once, also if
 // the work hangs in the kernel.
-func (t *transfer) whilePaused(ctx context.Context, work func(context.Context) error) error {
-	began, limit := time.Now(), shortPause
-	if t.expiredPauses >= maxShortPauses {
-		limit = longPause
-	}
+func (t *transfer) whilePaused(ctx context.Context, limit time.Duration, work func(context.Context) error) error {
+	began := time.Now()
 	freezing, cancel := context.WithTimeout(ctx, longPause)
 	defer cancel()
 	resume, err := t.disk.Pause(freezing)

@@ -21,7 +21,7 @@ func TestTimerEndsPauseWhileDiskAndNetworkHang(t *testing.T) {
 		for i, want := range []time.Duration{shortPause, shortPause, shortPause, shortPause, shortPause, longPause} {
 			writes = 0
 			x.withKeepAlive(func() error {
-				return x.whilePaused(t.Context(), func(context.Context) error { time.Sleep(time.Minute); return nil })
+				return x.whilePaused(t.Context(), x.pauseLimit(), func(context.Context) error { time.Sleep(time.Minute); return nil })
 			})
 			if paused != want || writes == 0 {
 				t.Errorf("pause %d took %v, want %v; %d signs of life", i, paused, want, writes)

@@ -1,10 +1,10 @@
 package live
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"io"
+	"path/filepath"
 	"time"
 
 	"golang.org/x/sys/unix"
@@ -16,9 +16,15 @@ const (
 	maxRounds = 10
 	trimPiece = 1024                   // chunks whose space is without a reservation at one time
 	quietWait = 250 * time.Millisecond // for a moment without writes, before a pause makes one
+
+	// firstRoundStagingMiB limits what the first round stages. Most data of a large volume doesn't change during a
+	// backup, and isn't worth a second write to the local disk.
+	firstRoundStagingMiB = 1024
+	// roundsBeforeLongPause is the number of rounds after which the writer counts as faster than the local disk.
+	roundsBeforeLongPause = 5
 )
 
-// errNextRound ends a round that has run out of time or memory.
+// errNextRound ends a round that has run out of time, memory or staging space.
 var errNextRound = errors.New("backup needs another pass")
 
 // transfer is the state of one Send.
@@ -28,9 +34,14 @@ type transfer struct {
 	tracker   *tracker
 	image     *chunks.Image
 	stream    *chunks.Writer
+	received  *chunks.List // what the receiver has; stream keeps it up to date
+	stage     *stage       // what the receiver still lacks of the chunks that were read
 	keepAlive <-chan time.Time
 
+	round         int      // starts at 1
 	due           chunkSet // the chunks that must still be read
+	overflowed    bool     // the latest copy of the due chunks didn't fit into the stage
+	sentMiB       int64
 	hasMissed     bool
 	expiredPauses int
 	longestPause  time.Duration
@@ -45,51 +56,190 @@ func (c *Copier) send(ctx context.Context, disk Disk, h *history, base *chunks.L
 		return err
 	}
 	defer func() { _ = image.Close() }()
-	t := &transfer{Copier: c, disk: disk, tracker: h.tracker, image: image, keepAlive: time.Tick(chunks.KeepAliveInterval), due: make(chunkSet, image.Chunks)}
-	if t.stream, err = chunks.NewWriter(to, base, image.Chunks); err != nil {
+
+	stream, err := chunks.NewWriter(to, base, image.Chunks)
+	if err != nil {
 		return err
+	}
+	stage := c.staging.newStage(filepath.Dir(disk.Image), disk.SpareMiB, h.cancel)
+	defer stage.close()
+
+	t := &transfer{
+		Copier:    c,
+		disk:      disk,
+		tracker:   h.tracker,
+		image:     image,
+		stream:    stream,
+		received:  base,
+		stage:     stage,
+		keepAlive: time.Tick(chunks.KeepAliveInterval),
+		due:       make(chunkSet, image.Chunks),
 	}
 	if err := t.withKeepAlive(func() error { return c.sends.Acquire(ctx, 1) }); err != nil {
 		return err
 	}
 	defer c.sends.Release(1)
+
 	if base.Sum() != h.sum {
 		t.due.addAll()
 	}
 	h.sum = chunks.Sum{} // a failure loses the marks that were taken
-	if err := t.sendRounds(ctx); err != nil {
+	if err := t.readRounds(ctx); err != nil {
+		return err
+	}
+	if err := t.sendStaged(func(int64) bool { return true }); err != nil {
 		return err
 	}
 	h.sum = base.Sum()
 	return t.stream.Finish()
 }
 
-func (t *transfer) sendRounds(ctx context.Context) error {
-	if err := t.withKeepAlive(func() error { return t.trim(ctx) }); err != nil && ctx.Err() == nil {
-		t.log.Warn("volume trim didn't finish; the backup may be larger than necessary", "volume", t.disk.ID, "error", err)
-	}
-	for round := 1; round <= maxRounds && ctx.Err() == nil; round++ {
-		err := t.sendRound(ctx)
+// readRounds reads the disk until the receiver and the stage together have it at one moment.
+func (t *transfer) readRounds(ctx context.Context) error {
+	t.tryTrim(ctx)
+	for t.round = 1; t.round <= maxRounds && ctx.Err() == nil; t.round++ {
+		err := t.readRound(ctx)
 		if err == nil {
-			t.log.Info("finished reading live volume", "volume", t.disk.ID, "rounds", round, "pause", t.longestPause)
+			t.log.Info("finished reading live volume", "volume", t.disk.ID, "rounds", t.round, "pause", t.longestPause)
 		}
 		if !errors.Is(err, errNextRound) {
 			return err
 		}
 	}
-	return cmp.Or(ctx.Err(), errTooBusy)
+
+	switch {
+	case ctx.Err() != nil:
+		return ctx.Err()
+	case t.overflowed:
+		return errNoStaging
+	}
+	return errTooBusy
 }
 
-// sendRound sends the chunks that have changed. After a success, the receiver has the disk at one moment.
-func (t *transfer) sendRound(ctx context.Context) error {
-	if err := t.withKeepAlive(func() error { return t.syncAndCollect(ctx) }); err != nil {
+// readRound reads the chunks that have changed. It returns errNextRound unless it has caught up with the writer.
+func (t *transfer) readRound(ctx context.Context) error {
+	collect := func() error { return t.syncAndCollect(ctx) }
+	if err := t.withKeepAlive(collect); err != nil {
 		return err
 	}
 	if t.due.count() <= maxDueBeforePause {
-		return t.sendRest(ctx)
+		return t.readRest(ctx)
 	}
-	defer clear(t.due)
-	return cmp.Or(t.image.SendChunks(ctx, t.stream, t.due.all), errNextRound)
+
+	// A job that rotates its checkpoints has deleted the ones that earlier rounds have read.
+	if t.round > 1 {
+		t.tryTrim(ctx)
+		if err := t.withKeepAlive(collect); err != nil {
+			return err
+		}
+	}
+
+	if t.overflowed {
+		if err := t.freeStage(); err != nil {
+			return err
+		}
+	}
+
+	t.overflowed = false
+	if err := t.readDue(ctx, t.stageOrSend); err != nil {
+		return err
+	}
+	if t.round > roundsBeforeLongPause && !t.overflowed {
+		return t.stageRestWhilePaused(ctx)
+	}
+	return errNextRound
+}
+
+// freeStage sends the staged chunks that have stopped changing, to make space for those that haven't. It gives up
+// instead if another round over the network could bring the traffic above three times the volume's data.
+func (t *transfer) freeStage() error {
+	dataMiB := t.stage.usedMiB()
+	for range t.received.All() {
+		dataMiB++
+	}
+	if t.sentMiB >= 2*dataMiB && t.sentMiB > 0 {
+		return errNoStaging
+	}
+	return t.sendStaged(func(index int64) bool { return t.due[index] == 0 })
+}
+
+// readDue passes the due chunks to put. A chunk stays due unless put succeeds.
+func (t *transfer) readDue(ctx context.Context, put func(index int64, sum chunks.Sum, data []byte) error) error {
+	// A chunk that was written again is left to the next round, which has to read it anyway. Otherwise a slow round
+	// would follow the writer through the whole disk.
+	unchanged := func(yield func(int64) bool) {
+		for index := range t.due.all {
+			if !t.tracker.isMarked(index) && !yield(index) {
+				return
+			}
+		}
+	}
+
+	return t.image.Scan(ctx, unchanged, func(index int64, sum chunks.Sum, data []byte) error {
+		if err := put(index, sum, data); err != nil {
+			return err
+		}
+		t.due[index] = 0
+		return nil
+	})
+}
+
+// stageChunk keeps a chunk for sendStaged, unless the receiver has it. It returns errNextRound if the stage is full.
+func (t *transfer) stageChunk(index int64, sum chunks.Sum, data []byte) error {
+	t.stage.remove(index)
+	if t.received.Get(index) == sum {
+		return nil
+	}
+
+	if t.round > 1 || t.stage.usedMiB() < firstRoundStagingMiB {
+		if err := t.stage.put(index, sum, data); !errors.Is(err, errStageFull) {
+			return err
+		}
+	}
+	t.overflowed = true
+	return errNextRound
+}
+
+// stageOrSend stages a chunk, or sends it if the stage is full. It must not be called during a pause.
+func (t *transfer) stageOrSend(index int64, sum chunks.Sum, data []byte) error {
+	select {
+	case <-t.keepAlive:
+		if err := t.stream.KeepAlive(); err != nil {
+			return err
+		}
+	default:
+	}
+
+	if err := t.stageChunk(index, sum, data); !errors.Is(err, errNextRound) {
+		return err
+	}
+	return t.sendChunk(index, sum, data)
+}
+
+// sendStaged sends the selected chunks of the stage, and removes them from it.
+func (t *transfer) sendStaged(selected func(index int64) bool) error {
+	buffer := make([]byte, chunks.Size)
+	for _, index := range t.stage.indexes() {
+		if !selected(index) {
+			continue
+		}
+		sum, err := t.stage.read(index, buffer)
+		if err != nil {
+			return err
+		}
+		if err := t.sendChunk(index, sum, buffer); err != nil {
+			return err
+		}
+		t.stage.remove(index)
+	}
+	return nil
+}
+
+func (t *transfer) sendChunk(index int64, sum chunks.Sum, data []byte) error {
+	if sum != (chunks.Sum{}) {
+		t.sentMiB++
+	}
+	return t.stream.Put(index, sum, data)
 }
 
 func (t *transfer) syncAndCollect(ctx context.Context) error {
@@ -101,7 +251,7 @@ func (t *transfer) syncAndCollect(ctx context.Context) error {
 	if err := t.collect(briefly); !errors.Is(err, errNextRound) {
 		return err
 	}
-	return t.whilePaused(ctx, t.collect)
+	return t.whilePaused(ctx, t.pauseLimit(), t.collect)
 }
 
 // collect makes the marked chunks due, waits until their writes are in the image, and checks that no write was missed.
@@ -120,6 +270,14 @@ func (t *transfer) collect(ctx context.Context) error {
 }
 
 func (t *transfer) sync() error { return t.tracker.withMount(t.disk.Mount, unix.Syncfs) }
+
+// tryTrim only logs a failure, which makes the backup larger but not wrong.
+func (t *transfer) tryTrim(ctx context.Context) {
+	err := t.withKeepAlive(func() error { return t.trim(ctx) })
+	if err != nil && ctx.Err() == nil {
+		t.log.Warn("volume trim didn't finish; the backup may be larger than necessary", "volume", t.disk.ID, "error", err)
+	}
+}
 
 // trim keeps deleted files out of the backup.
 func (t *transfer) trim(ctx context.Context) error {

@@ -88,6 +88,13 @@ func (t *tracker) takeMarks(into chunkSet) {
 	}
 }
 
+// isMarked reports whether a chunk was written since the last takeMarks.
+func (t *tracker) isMarked(index int64) bool {
+	var marks [wordSize]byte
+	binary.NativeEndian.PutUint64(marks[:], t.words[1+index/wordSize].Load())
+	return marks[index%wordSize] != 0
+}
+
 // waitForWrites waits for a moment at which all issued writes are in the image. isMissed reports that the device has
 // counted other writes than the program since the last such moment, so that the marks are worthless.
 func (t *tracker) waitForWrites(ctx context.Context) (isMissed bool, err error) {

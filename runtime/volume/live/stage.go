@@ -1,0 +1,177 @@
+package live
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"os"
+	"slices"
+	"sync"
+	"sync/atomic"
+
+	"golang.org/x/sys/unix"
+
+	"berth/internal/chunks"
+)
+
+// stageGrowthMiB is how much disk space a stage takes at a time.
+const stageGrowthMiB = 64
+
+var errStageFull = errors.New("no spare disk space for staging")
+
+// stagingArea is the disk space of all stages of a Copier. Its zero value is empty.
+type stagingArea struct {
+	mib atomic.Int64 // changes only while mu is held
+
+	mu     sync.Mutex
+	stages map[*stage]bool // those that have a file
+}
+
+// stage keeps the newest version of some chunks in a file on the local disk. The file has no name, so it disappears
+// with the process. Only one goroutine at a time may use a stage, but stagingArea.evict can close it at any time.
+type stage struct {
+	area     *stagingArea
+	dir      string
+	spareMiB func() int64
+	cancel   context.CancelCauseFunc // ends the Send that owns the stage
+
+	chunks    map[int64]stagedChunk // by index in the image
+	freeSlots []int64
+	slots     int64 // size of the file in chunks; changes only while area.mu is held
+
+	file   *os.File // nil until the first chunk with data
+	closed bool     // guarded by area.mu
+}
+
+type stagedChunk struct {
+	sum  chunks.Sum
+	slot int64 // position in the file, in chunks; a chunk of zeros has none
+}
+
+func (a *stagingArea) newStage(dir string, spareMiB func() int64, cancel context.CancelCauseFunc) *stage {
+	return &stage{area: a, dir: dir, spareMiB: spareMiB, cancel: cancel, chunks: map[int64]stagedChunk{}}
+}
+
+// evict frees the space of all stages, and ends their backups. It waits for neither the network nor a volume.
+func (a *stagingArea) evict() {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	for s := range a.stages {
+		s.cancel(errEvicted)
+		s.closeLocked()
+	}
+}
+
+// usedMiB returns the size of the staged chunks.
+func (s *stage) usedMiB() int64 { return s.slots - int64(len(s.freeSlots)) }
+
+// indexes returns the staged chunks in ascending order.
+func (s *stage) indexes() []int64 { return slices.Sorted(maps.Keys(s.chunks)) }
+
+// put adds a chunk that isn't staged yet, or returns errStageFull. data must begin at a page of memory.
+func (s *stage) put(index int64, sum chunks.Sum, data []byte) error {
+	if sum == (chunks.Sum{}) {
+		s.chunks[index] = stagedChunk{}
+		return nil
+	}
+	if len(s.freeSlots) == 0 && !s.grow() {
+		return errStageFull
+	}
+
+	slot := s.freeSlots[0]
+	if _, err := s.file.WriteAt(data, slot*chunks.Size); err != nil {
+		return fmt.Errorf("write temporary copy: %w", err)
+	}
+	s.freeSlots = s.freeSlots[1:]
+	s.chunks[index] = stagedChunk{sum: sum, slot: slot}
+	return nil
+}
+
+// read returns the sum that a chunk had when it was staged, so the receiver notices if the file was damaged since.
+// For a chunk of zeros, buffer stays unchanged.
+func (s *stage) read(index int64, buffer []byte) (chunks.Sum, error) {
+	chunk := s.chunks[index]
+	if chunk.sum == (chunks.Sum{}) {
+		return chunk.sum, nil
+	}
+	if _, err := s.file.ReadAt(buffer, chunk.slot*chunks.Size); err != nil {
+		return chunks.Sum{}, fmt.Errorf("read temporary copy: %w", err)
+	}
+	return chunk.sum, nil
+}
+
+// remove does nothing if the chunk isn't staged.
+func (s *stage) remove(index int64) {
+	if chunk := s.chunks[index]; chunk.sum != (chunks.Sum{}) {
+		s.freeSlots = append(s.freeSlots, chunk.slot)
+	}
+	delete(s.chunks, index)
+}
+
+// grow adds free slots, and reports whether it could. All stages together take at most half of the space that would be
+// spare without them, which leaves the rest to images, logs and the backups of other nodes.
+func (s *stage) grow() bool {
+	area := s.area
+	area.mu.Lock()
+	defer area.mu.Unlock()
+
+	staged := area.mib.Load()
+	budget := (s.spareMiB() + staged) / 2
+	if s.closed || staged+stageGrowthMiB > budget {
+		return false
+	}
+	if s.file == nil && s.createFile() != nil {
+		return false
+	}
+
+	err := unix.Fallocate(int(s.file.Fd()), 0, s.slots*chunks.Size, stageGrowthMiB*chunks.Size)
+	if err != nil && !errors.Is(err, unix.EOPNOTSUPP) {
+		return false
+	}
+	for range stageGrowthMiB {
+		s.freeSlots = append(s.freeSlots, s.slots)
+		s.slots++
+	}
+	area.mib.Add(stageGrowthMiB)
+	return true
+}
+
+// createFile needs area.mu.
+func (s *stage) createFile() error {
+	file, err := os.OpenFile(s.dir, os.O_RDWR|unix.O_TMPFILE, 0o600)
+	if err != nil {
+		return err
+	}
+	// If the filesystem allows it, bypass the page cache. A sync of the Raft log would wait behind the dirty pages.
+	_, _ = unix.FcntlInt(file.Fd(), unix.F_SETFL, unix.O_DIRECT)
+
+	s.file = file
+	if s.area.stages == nil {
+		s.area.stages = map[*stage]bool{}
+	}
+	s.area.stages[s] = true
+	return nil
+}
+
+func (s *stage) close() {
+	s.area.mu.Lock()
+	defer s.area.mu.Unlock()
+	s.closeLocked()
+}
+
+func (s *stage) closeLocked() {
+	if s.closed {
+		return
+	}
+	s.closed = true
+	if s.file == nil {
+		return
+	}
+
+	// Closing alone would free the space only after a read in progress, or on XFS in the background.
+	_ = s.file.Truncate(0)
+	_ = s.file.Close()
+	s.area.mib.Add(-s.slots)
+	delete(s.area.stages, s)
+}

@@ -1,0 +1,40 @@
+package volume
+
+import "context"
+
+// The backup of a mounted volume stages its data on the host's disk (see live/DESIGN.md). Like an unused cache, that
+// data takes only spare space, counts as available to runs, and is deleted when a volume needs the space.
+
+// StagedMiB returns the disk space that backups in progress hold until a volume needs it.
+func (v *Volumes) StagedMiB() int64 { return v.live.StagedMiB() }
+
+// spareMiB returns the free space beyond the reserves and beyond what mounted volumes may still write. It's negative if
+// the disk can't cover those, and 0 if it can't be measured.
+func (v *Volumes) spareMiB() int64 {
+	free, total, err := diskSpace(v.dir)
+	if err != nil {
+		return 0
+	}
+	spare := free/mebibyte - max(v.hostReserveMiB, v.fillReserve(total)/mebibyte)
+	if v.thin { // the volumes were promised nothing
+		return spare
+	}
+
+	// Not every filesystem can reserve the space of a mounted volume.
+	mounted, err := v.ListMounted(context.Background())
+	if err != nil {
+		return 0
+	}
+	for _, volume := range mounted {
+		spare -= max(0, volume.SizeMiB-volume.DiskMiB)
+	}
+	return spare
+}
+
+// evictStagedFor deletes the staged data unless the disk can spare neededMiB without that.
+func (v *Volumes) evictStagedFor(neededMiB int64) {
+	if v.StagedMiB() > 0 && v.spareMiB() < neededMiB {
+		v.log.Info("interrupting backups to free the disk space of their temporary copies", "staged_mib", v.StagedMiB())
+		v.live.EvictStaged()
+	}
+}
