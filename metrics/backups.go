@@ -13,7 +13,7 @@ var (
 	volumesByBackup = gauge("volumes_by_backup",
 		"Number of volumes by backup status: current, changed (used since the last backup) or missing. Leader only.", "backup")
 	backupsLate = gauge("backups_late",
-		"Number of backups that have failed three times or are late by at least one backup interval (max 1000). Always "+
+		"Number of backups that have failed, have no space, or are late by at least a day (max 1000). Always "+
 			"0 in a single-node cluster with no S3 bucket. Leader only.")
 	volumesOldestBackup = gauge("volumes_oldest_backup_timestamp_seconds",
 		"Unix time of the last backup of the volume that's furthest behind. 0 if no volume has changed since its last "+

@@ -56,6 +56,8 @@ type Backup struct {
 	Owner string `json:"-" cbor:"17,keyasint,omitempty"`
 	// IsOutdated says that a run or a user may have changed the results since.
 	IsOutdated bool `json:"-" cbor:"18,keyasint,omitempty"`
+	// IsPeriodic says that only the backup interval caused this backup of an instance's volume, and no request or stop.
+	IsPeriodic bool `json:"-" cbor:"41,keyasint,omitempty"`
 	// HasMetrics says that the backup of a log has a summary of the run's metrics.
 	HasMetrics bool `json:"-" cbor:"19,keyasint,omitempty"`
 	// Head identifies the data of a complete backup in its store; empty: the node had nothing to back up.
@@ -70,12 +72,15 @@ type Backup struct {
 	IsOfDetached  bool `json:"is_of_detached,omitempty" cbor:"-" doc:"whether the instance was deleted or now uses a different volume"`
 }
 
-// BackupOrigin has the settings of the instance that are needed to show the files of a backup.
+// BackupOrigin has the settings of the instance that are needed to show the files of a backup, and to rank it when
+// space is short.
 type BackupOrigin struct {
 	Kind        RunKind `json:"kind,omitempty" cbor:"1,keyasint,omitempty"`
 	Image       string  `json:"image,omitempty" cbor:"2,keyasint,omitempty"`
 	ImageDigest string  `json:"image_digest,omitempty" cbor:"3,keyasint,omitempty"`
 	VolumePath  string  `json:"volume_path,omitempty" cbor:"4,keyasint,omitempty"`
+	// ServesModels says that the instance was a service with Spec.Models.
+	ServesModels bool `json:"serves_models,omitempty" cbor:"5,keyasint,omitempty"`
 }
 
 // BackupPhase is a stage in the life of a backup.
@@ -99,7 +104,7 @@ func (c *Backup) HasData() bool { return c.Phase == BackupComplete && c.Head != 
 func (c *Backup) ReadsDisk() bool { return c.Subject.IsDisk() && c.From == "" }
 
 const (
-	DefaultBackupInterval = 24 * time.Hour
+	DefaultBackupInterval = time.Hour
 	MinBackupInterval     = 10 * time.Minute
 	// BackupRetention is how long a backup is kept after the next backup, or after the deletion of its volume.
 	BackupRetention = 7 * 24 * time.Hour
@@ -123,7 +128,7 @@ type BackupCounts struct {
 
 // BackupSettings are the settings of the cluster for backups and moves of volumes.
 type BackupSettings struct {
-	IntervalSeconds   *int64  `json:"backup_interval_seconds,omitempty" cbor:"1,keyasint,omitempty" doc:"backup interval for volumes in use; 0 to disable automatic backups (default: 1 day)"`
+	IntervalSeconds   *int64  `json:"backup_interval_seconds,omitempty" cbor:"1,keyasint,omitempty" doc:"backup interval for volumes in use; 0 to disable automatic backups (default: 1 hour)"`
 	Bucket            *Bucket `json:"bucket,omitempty" cbor:"2,keyasint,omitempty" doc:"bucket for volume backups; if omitted, backups are stored on other nodes"`
 	TrustsWorkerDisks bool    `json:"trust_worker_volumes,omitempty" cbor:"3,keyasint,omitempty" doc:"whether servers mount volumes that come from workers, which exposes a server's kernel to a compromised worker"`
 	IsKeySaved        bool    `json:"key_saved,omitempty" cbor:"710,keyasint,omitempty" doc:"whether an admin has saved secret.key outside the cluster"`
@@ -131,7 +136,7 @@ type BackupSettings struct {
 	LastClaim string `json:"-" cbor:"711,keyasint,omitempty"`
 }
 
-// Interval returns the time between two backups of a volume in use; 0: no automatic backups.
+// Interval returns the time from the end of a backup of a volume in use to the start of the next; 0: no automatic backups.
 func (s *BackupSettings) Interval() time.Duration {
 	if s.IntervalSeconds == nil {
 		return DefaultBackupInterval

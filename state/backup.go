@@ -35,10 +35,13 @@ type backupFailure struct {
 	FullNode string `cbor:"3,keyasint,omitempty"`
 }
 
+// maxEvictingFailures is how often in a row a volume can fail to fit before it counts as too large; see isOutOfRoom.
+const maxEvictingFailures = 3
+
 var backupFailures = &memdb.Table[backupFailure]{Name: "backup_failures", Indexes: []memdb.Index[backupFailure]{
 	{Name: "id", Key: func(f *backupFailure) []byte { return memdb.Key(f.Subject.ID, string(f.Subject.Kind)) }},
 	{Name: "no room", Key: func(f *backupFailure) []byte {
-		return memdb.KeyIf(f.FullNode != "" && f.Latest.Count <= failuresUntilLate, f.FullNode, f.Subject.ID)
+		return memdb.KeyIf(f.FullNode != "" && f.Latest.Count <= maxEvictingFailures, f.FullNode, f.Subject.ID)
 	}},
 }}
 

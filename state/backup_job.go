@@ -15,9 +15,10 @@ import (
 // way to the backups of instances. The ranks of a gang begin their backups in one log entry, and resume only from such a set.
 
 const (
-	// jobBackupInterval is the longest time between two backups of a running job, and so the most work that a lost node costs.
+	// jobBackupInterval is the longest break between two backups of a running job.
 	jobBackupInterval = time.Hour
-	// maxSetSkew is how far apart the backups of a set may end. A backup has the files of a moment shortly before its end.
+	// maxSetSkew is how far apart the backups of a set may end. A backup has the files of the moment at which it
+	// had read them all, after which it only sends what it has staged.
 	maxSetSkew = time.Minute
 	// skewedSetRetry is the time until the next set after a skewed one. That set has only the changes, so it's faster.
 	skewedSetRetry = 5 * time.Minute
@@ -125,7 +126,8 @@ func lastRunOnVolume(in memdb.Reader, id string) *model.Run {
 }
 
 // isOutOfRoom reports whether a target has lately refused the volume of an instance for lack of room. Then the backups of jobs
-// leave the target. If that doesn't help for a few attempts, the volume is simply too large, and they come back.
+// and model services leave the target. If that doesn't help for a few attempts, the volume is simply too large, and
+// they come back.
 func isOutOfRoom(in memdb.Reader, target string) bool {
 	return memdb.First(backupFailures.Scan(in, "no room", target)) != nil
 }

@@ -200,14 +200,14 @@ func TestOldResultsStayUntilNewOnesAreBackedUp(t *testing.T) {
 	w := newOutputWorld(t)
 	w.want("start nb run=r2 on=n1")
 	w.stop()
+	expectEqual(t, "late", len(w.store.View().LateBackups(w.clock)), 0)
 	for _, target := range []string{"n2", "n2", "n3"} {
-		expectEqual(t, "late", len(w.store.View().LateBackups(w.clock)), 0)
 		w.want("clock 1h")
 		w.wantOutputs(fmt.Sprintf("log complete n2, log open %s, results complete n2, results open %[1]s", target))
 		w.finishOutputs(EndBackup{Error: "e"})
 		w.wantOutputs(bothOnN2)
+		expectEqual(t, "late", len(w.store.View().LateBackups(w.clock)), 2)
 	}
-	expectEqual(t, "late", len(w.store.View().LateBackups(w.clock)), 2)
 	w.want("TransferInstance To=bob ID=nb NewID=g1") // the second run may have deleted a token
 	w.wantOutputs("results complete n2")
 	for _, line := range []string{"unreachable n1", "fence n1"} {

@@ -13,8 +13,8 @@ import (
 const (
 	backupDelayAfterStop = 5 * time.Minute // a restart needs no backup
 	firstBackupAfter     = time.Hour       // of a new volume in use
-	// recentBackups is the number of newest backups that all stay. Of the older ones, the last backup of each day stays.
-	recentBackups = 12
+	// rebootTime is how long a periodic backup waits for its unreachable backup node, which needs only the changes.
+	rebootTime = time.Hour
 )
 
 type volumeKind struct{}
@@ -46,11 +46,18 @@ func (volumeKind) dueAt(in memdb.Reader, s *Source, last *model.Backup) time.Tim
 	case last == nil:
 		return v.CreatedAt.Add(min(firstBackupAfter, interval))
 	case v.Job != "":
-		return last.CreatedAt.Add(min(jobBackupInterval, interval))
+		return endOfBackup(last).Add(min(jobBackupInterval, interval))
 	default:
-		return last.CreatedAt.Add(interval)
+		due := endOfBackup(last).Add(interval)
+		if node := nodes.Get(in, "id", last.Target); node != nil && !node.Reachable {
+			return latestOf(due, node.Since.Add(min(rebootTime, interval)))
+		}
+		return due
 	}
 }
+
+// endOfBackup returns when a complete backup ended. The interval counts from there, so that a slow link gets a break.
+func endOfBackup(b *model.Backup) time.Time { return latestOf(b.CreatedAt, b.CompletedAt) }
 
 func (volumeKind) all(in memdb.Reader, _ func(string) bool) iter.Seq[string] {
 	return mapToIDs(volumes.Scan(in, "backed-up"), volumeID)
@@ -115,12 +122,20 @@ func hasBackup(in memdb.Reader, v *model.Volume) bool {
 	return newestBackup(in, v.Subject(), isComplete) != nil || BackupToRead(in, ResultsOf(v.ID)) != nil
 }
 
-// describeDisk fills in what a restore needs to know about the volume of a new backup.
+// describeDisk fills in what a restore and the retention rules need to know about the volume of a new backup.
 func describeDisk(in memdb.Reader, b *model.Backup) {
 	v := volumes.Get(in, "id", b.Subject.ID)
-	b.SizeMiB, b.IsFromWorker = v.SizeMiB, isWorker(in, v.Node)
+	b.SizeMiB = v.SizeMiB
+	b.IsFromWorker = isWorker(in, v.Node)
+	b.IsPeriodic = v.Job == "" && v.IdleMiB == 0
 	if inst := instances.Get(in, "id", v.Instance); inst != nil {
-		b.Origin = model.BackupOrigin{Kind: inst.Kind, Image: inst.Spec.Image, ImageDigest: inst.Spec.ImageDigest, VolumePath: inst.Spec.VolumePath}
+		b.Origin = model.BackupOrigin{
+			Kind:         inst.Kind,
+			Image:        inst.Spec.Image,
+			ImageDigest:  inst.Spec.ImageDigest,
+			VolumePath:   inst.Spec.VolumePath,
+			ServesModels: len(inst.Spec.Models) > 0,
+		}
 	} else if last := newestBackup(in, b.Subject, isComplete); last != nil {
 		b.Origin = last.Origin
 	}
@@ -137,6 +152,11 @@ func (c *BackUpVolume) apply(t *entryTx) error {
 		return err
 	}
 	if open := openBackupOf(t, v.Subject()); open != nil && open.From == "" {
+		if open.IsPeriodic {
+			requested := *open
+			requested.IsPeriodic = false
+			backups.Put(t, &requested)
+		}
 		t.result.Object = open.ID
 		return nil
 	}
@@ -147,6 +167,7 @@ func (c *BackUpVolume) apply(t *entryTx) error {
 	if next == nil {
 		return model.Errorf(model.CodeConflict, "can't back up %s: %s", v.Name, why)
 	}
+	next.IsPeriodic = false
 	t.beginBackup(next)
 	t.result.Object = next.ID
 	return nil
@@ -238,37 +259,10 @@ func isBackupExpired(in memdb.Reader, c *model.Backup, now time.Time) bool {
 		return true
 	case v.Job != "":
 		return isJobBackupExpired(in, c, v)
-	}
-	return isSuperseded(in, c, v, now)
-}
-
-// isSuperseded reports whether a volume's newer backups make b unnecessary.
-func isSuperseded(in memdb.Reader, b *model.Backup, v *model.Volume, now time.Time) bool {
-	isGoodTarget := func(target string) bool {
-		return target == b.Target || isStoreSafe(in, target, v.Node) && isStoreReachable(in, target)
-	}
-	newer := slices.Collect(memdb.Filter(backupsOf(in, v.Subject()), func(x *model.Backup) bool {
-		return x.Number > b.Number && x.IsUsable() && isGoodTarget(x.Target)
-	}))
-	if len(newer) == 0 {
-		return false
-	}
-	// Retention counts from the next backup, so the state before a mistake is kept for a week even after a long vacation.
-	if now.Sub(newer[0].CreatedAt) >= model.BackupRetention {
+	case c.Origin.ServesModels && isOutOfRoom(in, c.Target): // the weights can be downloaded again
 		return true
 	}
-	// Beyond the most recent backups, keep one per day.
-	const day = 24 * time.Hour
-	isLastOfDay := !newer[0].CreatedAt.Truncate(day).Equal(b.CreatedAt.Truncate(day))
-	isThinnedOut := len(newer) >= recentBackups && !isLastOfDay
-	// When the target needs room, the oldest backup goes first.
-	isOlder := func(x *model.Backup) bool {
-		return x.Target == b.Target && x.Number < b.Number && !isLastResort(in, x, now)
-	}
-	makesRoom := func() bool {
-		return isQuotaNearlyFull(in, b) && newestBackup(in, v.Subject(), isOlder) == nil && isFirstToMakeRoom(in, b, now)
-	}
-	return (isThinnedOut || makesRoom()) && !isLastResort(in, b, now)
+	return isSuperseded(in, c, v, now)
 }
 
 // IsOutOfReach reports whether a volume is lost, or on an unreachable node.

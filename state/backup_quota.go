@@ -2,7 +2,6 @@ package state
 
 import (
 	"math"
-	"time"
 
 	"berth/model"
 	"berth/state/memdb"
@@ -21,8 +20,11 @@ type backupUse struct {
 // backupUses is updated by each write. Snapshots don't contain it.
 var backupUses = memdb.NewTable("backup_uses", func(u *backupUse) []byte { return memdb.Key(u.Target, u.Owner) })
 
-// isSecondary is false only for the volumes of instances: the files that people can't make again.
-func isSecondary(b *model.Backup) bool { return !b.Subject.IsDisk() || b.Origin.Kind == model.KindJob }
+// isSecondary is false only for the files that people can't make again: the volumes of instances, except for services
+// with models, whose weights can be downloaded.
+func isSecondary(b *model.Backup) bool {
+	return !b.Subject.IsDisk() || b.Origin.Kind == model.KindJob || b.Origin.ServesModels
+}
 
 func (u *backupUse) add(b *model.Backup, sign int64) {
 	if u.MiB += sign * b.StoredMiB; isSecondary(b) {
@@ -100,20 +102,4 @@ func isQuotaNearlyFull(in memdb.Reader, b *model.Backup) bool {
 	}
 	quota, used := quotaOf(in, b, node)
 	return used >= quota*9/10
-}
-
-// isFirstToMakeRoom reports whether the owner of a volume's backup has no larger volume with a backup to spare on its target.
-func isFirstToMakeRoom(in memdb.Reader, b *model.Backup, now time.Time) bool {
-	most, mib, hasSpare := int64(0), map[string]int64{}, map[string]bool{}
-	for x := range backups.Scan(in, "disks", b.Target, b.Owner) {
-		if x.Phase == model.BackupDeleting { // its space may be enough
-			return false
-		}
-		id := x.Subject.ID
-		mib[id] += x.StoredMiB
-		if hasSpare[id] = hasSpare[id] || x.IsUsable() && !isLastResort(in, x, now); hasSpare[id] {
-			most = max(most, mib[id])
-		}
-	}
-	return mib[b.Subject.ID] >= most
 }

@@ -101,7 +101,7 @@ func (t volumeRules) shortenProtection(w *model.Workspace) {
 // isLastResort reports whether a backup is the newest of its volume, or shows the volume as it was a day ago (if no backup is
 // that old, the oldest does). The second helps if somebody wipes the files and then asks for new backups.
 func isLastResort(in memdb.Reader, b *model.Backup, now time.Time) bool {
-	isDayOld := func(x *model.Backup) bool { return x.IsUsable() && now.Sub(x.CreatedAt) >= 24*time.Hour }
+	isDayOld := func(x *model.Backup) bool { return x.IsUsable() && now.Sub(x.CreatedAt) >= backupDay }
 	earlier := cmp.Or(newestBackup(in, b.Subject, isDayOld), memdb.First(memdb.Filter(backupsOf(in, b.Subject), (*model.Backup).IsUsable)))
 	return b == earlier || b == LastBackup(in, b.Subject.ID)
 }

@@ -10,9 +10,6 @@ import (
 	"berth/state/memdb"
 )
 
-// failuresUntilLate is the number of failures in a row after which users are warned.
-const failuresUntilLate = 3
-
 // Risk is a subject that depends on a node: it has no up-to-date backup anywhere else.
 type Risk struct {
 	*Source
@@ -20,7 +17,7 @@ type Risk struct {
 	IsOnlyCopy bool
 	// IsPending reports that a backup is being written, or is about to begin.
 	IsPending bool
-	// IsLate reports that the backup has been due for a whole interval, or has failed repeatedly.
+	// IsLate reports that the backup has failed, can't start for lack of space, or has been due for a day.
 	IsLate bool
 	// Problem says why there is no backup; empty if the next one isn't due yet, or only waits for its turn.
 	Problem string
@@ -89,7 +86,7 @@ func (p *backupPlanner) assess(s *Source, node string) *Risk {
 	backup := p.locate(s.Subject, node)
 	next, problem := p.findMissing(s)
 	failure, dueAt := BackupFailure(p.in, s.Subject), backupDueAt(p.in, s)
-	isFailing := failure != nil && failure.Count >= failuresUntilLate
+	isFailing := failure != nil
 	needsRetry := isFailing && !dueAt.IsZero()
 	isMissing := next != nil || problem != "" || needsRetry
 
@@ -104,14 +101,15 @@ func (p *backupPlanner) assess(s *Source, node string) *Risk {
 	}
 	isDue := p.isDue(s)
 	isAlmostReadable := isDue && !s.IsReadable() && !s.isAway
-	isPastDeadline := !dueAt.IsZero() && !p.now.Before(dueAt.Add(backupPatience(p.in)))
+	isPastDeadline := !dueAt.IsZero() && !p.now.Before(dueAt.Add(backupPatience))
 	isOverdue := isDue && !s.isLost && isPastDeadline
+	isBlocked := isDue && next == nil && p.lacksRoom(s)
 	return &Risk{
 		Source:     s,
 		Problem:    problem,
 		IsOnlyCopy: hasOnlyCopy(node, s, backup),
 		IsPending:  failure == nil && (next != nil || isAlmostReadable),
-		IsLate:     problem != "" && (isOverdue || isFailing),
+		IsLate:     problem != "" && (isOverdue || isFailing || isBlocked),
 	}
 }
 

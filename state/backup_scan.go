@@ -53,7 +53,7 @@ func describeTargets(v View, now time.Time) string {
 	}
 	fmt.Fprintln(&b, backupSettings(v).Interval(), cmp.Or(backupSettings(v).Bucket, &model.Bucket{}).URL, targets)
 	for n := range v.Nodes() {
-		fmt.Fprintln(&b, n.ID, isOutOfRoom(v, n.ID), n.Reachable, n.DrainsVolumes, n.FencedAt.IsZero(), isGivenUp(v, n, now))
+		fmt.Fprintln(&b, n.ID, isOutOfRoom(v, n.ID), n.Reachable, n.DrainsVolumes, n.FencedAt.IsZero(), isGivenUp(n, now))
 	}
 	return b.String()
 }

@@ -19,6 +19,9 @@ const (
 	mibPerSlot   = 256
 	// maxBackups limits the rows of one subject in one target.
 	maxBackups = 32
+	// backupPatience is how long a node may be unreachable before the cluster stops waiting for it. It doesn't follow
+	// the backup interval, because giving up a node copies everything that it holds.
+	backupPatience = 24 * time.Hour
 )
 
 // UpdateBackups begins and deletes the backups of some subjects, as far as that is due.
@@ -174,13 +177,8 @@ func givenUpAt(in memdb.Reader, target string, s *Source) time.Time {
 	case isDrained(in, s.Node):
 		return node.Since
 	default:
-		return node.Since.Add(backupPatience(in))
+		return node.Since.Add(backupPatience)
 	}
-}
-
-// backupPatience is how long a node may be unreachable, or a backup overdue, before the cluster reacts.
-func backupPatience(in memdb.Reader) time.Duration {
-	return cmp.Or(backupSettings(in).Interval(), model.DefaultBackupInterval)
 }
 
 // latestBackups returns the undamaged backups with the newest data of a subject, oldest first. There are several after a
@@ -206,11 +204,11 @@ func isSafe(in memdb.Reader, b *model.Backup, s *Source, now time.Time) bool {
 // needsSecondBackup reports whether a backup has to stand in for an original that is gone, so that the loss of one more
 // node loses nothing. A bucket is enough by itself, and a lost volume gets a new original when it's restored.
 func needsSecondBackup(in memdb.Reader, s *Source, now time.Time) bool {
-	return !s.IsDisk() && backupSettings(in).Bucket == nil && (s.isLost || isGivenUp(in, nodes.Get(in, "id", s.Node), now))
+	return !s.IsDisk() && backupSettings(in).Bucket == nil && (s.isLost || isGivenUp(nodes.Get(in, "id", s.Node), now))
 }
 
-func isGivenUp(in memdb.Reader, n *model.Node, now time.Time) bool {
-	return !n.Reachable && (!n.FencedAt.IsZero() || now.Sub(n.Since) >= backupPatience(in))
+func isGivenUp(n *model.Node, now time.Time) bool {
+	return !n.Reachable && (!n.FencedAt.IsZero() || now.Sub(n.Since) >= backupPatience)
 }
 
 // findBackupToCopy returns a readable backup if the subject has too few safe ones.
@@ -258,7 +256,8 @@ func (p *backupPlanner) planBackup(s *Source, from *model.Backup) (next *model.B
 	return next, ""
 }
 
-// mayFit reports whether a backup is worth a try. A small stream always fits, and the volume of an instance may displace jobs.
+// mayFit reports whether a backup is worth a try. A small stream always fits, and the volume of an instance may displace
+// those of jobs and model services.
 func mayFit(in memdb.Reader, b *model.Backup, target string) bool {
 	switch {
 	case !b.Subject.IsDisk():
@@ -267,6 +266,27 @@ func mayFit(in memdb.Reader, b *model.Backup, target string) bool {
 		return RoomFor(in, b, target) > 0 && !isOutOfRoom(in, target)
 	}
 	return RoomFor(in, b, target) > 0 || memdb.First(memdb.Filter(backups.Scan(in, "disks", target), isSecondary)) != nil
+}
+
+// lacksRoom reports whether a subject has targets, but none with room for a backup of its original.
+func (p *backupPlanner) lacksRoom(s *Source) bool {
+	if !s.IsDisk() || !s.IsReadable() {
+		return false
+	}
+	next := &model.Backup{Subject: s.Subject, Owner: s.Owner}
+	describeDisk(p.in, next)
+
+	hasTarget := false
+	for _, target := range p.targets {
+		if target == s.Node {
+			continue
+		}
+		if mayFit(p.in, next, target) {
+			return false
+		}
+		hasTarget = true
+	}
+	return hasTarget
 }
 
 // chooseTarget returns the target for a new backup, or why there is none.

@@ -2,6 +2,7 @@ package state
 
 import (
 	"fmt"
+	"slices"
 	"time"
 
 	"berth/internal/words"
@@ -12,11 +13,14 @@ import (
 // backupWarningInterval is how often an owner is warned while backups are late.
 const backupWarningInterval = 24 * time.Hour
 
-// backupWarning is the latest warning to a user. It covers all their late backups in a workspace, so a sweep causes only one.
+// backupWarning is the daily warning to a user. It covers all their late backups in a workspace, so a sweep causes only one.
+// Only the volume of another instance causes an earlier one.
 type backupWarning struct {
 	Workspace string    `cbor:"1,keyasint"`
 	Owner     string    `cbor:"2,keyasint"`
 	At        time.Time `cbor:"3,keyasint"`
+	// Volumes has the IDs of the instance volumes that the warnings since At have covered.
+	Volumes []string `cbor:"4,keyasint,omitempty"`
 }
 
 var backupWarnings = memdb.NewTable("backup_warnings", func(w *backupWarning) []byte { return memdb.Key(w.Workspace, w.Owner) })
@@ -25,17 +29,33 @@ func (w *backupWarning) isRecent(now time.Time) bool {
 	return w != nil && now.Sub(w.At) < backupWarningInterval
 }
 
-// lateBackupsToWarnOf returns the LateBackups whose owners are due a warning, grouped by workspace and owner.
+// isInstanceVolume reports whether a risk concerns somebody's own work, and not one of possibly thousands of jobs.
+func isInstanceVolume(in memdb.Reader, risk *Risk) bool {
+	return risk.IsDisk() && volumes.Get(in, "id", risk.ID).Job == ""
+}
+
+// isNews reports whether the owner of a late backup is due a warning about it.
+func isNews(in memdb.Reader, risk *Risk, now time.Time) bool {
+	last := backupWarnings.Get(in, "id", risk.Workspace, risk.Owner)
+	if !last.isRecent(now) {
+		return true
+	}
+	return isInstanceVolume(in, risk) && !slices.Contains(last.Volumes, risk.ID)
+}
+
+// lateBackupsToWarnOf returns the LateBackups that are news to their owners, grouped by workspace and owner.
 func (v View) lateBackupsToWarnOf(now time.Time) (groups [][]*Risk) {
 	positions := map[[2]string]int{}
 	for _, risk := range v.LateBackups(now) {
 		w := v.Workspace(risk.Workspace)
-		if w == nil || !w.DeletedAt.IsZero() || risk.Owner == "" || backupWarnings.Get(v, "id", w.ID, risk.Owner).isRecent(now) {
+		if w == nil || !w.DeletedAt.IsZero() || risk.Owner == "" || !isNews(v, risk, now) {
 			continue
 		}
+
 		key := [2]string{w.ID, risk.Owner}
-		if _, isListed := positions[key]; !isListed {
-			positions[key], groups = len(groups), append(groups, nil)
+		if _, listed := positions[key]; !listed {
+			positions[key] = len(groups)
+			groups = append(groups, nil)
 		}
 		groups[positions[key]] = append(groups[positions[key]], risk)
 	}
@@ -48,10 +68,29 @@ func (t *entryTx) warnOfLateBackups() {
 			backupWarnings.Delete(t, old)
 		}
 	}
+
 	for _, late := range t.view().lateBackupsToWarnOf(t.at) {
 		first := late[0]
-		backupWarnings.Put(t, &backupWarning{first.Workspace, first.Owner, t.at})
-		t.addEvent(model.Event{Type: "workspace.backup_late", Object: first.Workspace, Workspace: first.Workspace, Owner: first.Owner,
-			Message: fmt.Sprintf("%s has %s (e.g. %s: %s)", first.Owner, words.Count(len(late), "overdue backup"), first, first.Problem)})
+		warning := backupWarning{Workspace: first.Workspace, Owner: first.Owner, At: t.at}
+		noun := "overdue backup"
+		if recent := backupWarnings.Get(t, "id", first.Workspace, first.Owner); recent != nil {
+			warning.At = recent.At
+			warning.Volumes = slices.Clone(recent.Volumes)
+			noun = "more overdue backup"
+		}
+		for _, risk := range late {
+			if isInstanceVolume(t, risk) {
+				warning.Volumes = append(warning.Volumes, risk.ID)
+			}
+		}
+		backupWarnings.Put(t, &warning)
+
+		t.addEvent(model.Event{
+			Type:      "workspace.backup_late",
+			Object:    first.Workspace,
+			Workspace: first.Workspace,
+			Owner:     first.Owner,
+			Message:   fmt.Sprintf("%s has %s (e.g. %s: %s)", first.Owner, words.Count(len(late), noun), first, first.Problem),
+		})
 	}
 }

@@ -51,19 +51,37 @@ func TestOwnerHearsThatResultsHaveNoBackup(t *testing.T) {
 	w := newTransferWorld(t, "kind=job")
 	w.stop()
 	w.play("notify all by=ann")
-	for range failuresUntilLate {
-		w.want("clock 1h")
-		w.applyDueOutputs()
-		w.finishOutputs(EndBackup{Error: "no room"})
-	}
+	w.want("clock 1h")
+	w.applyDueOutputs()
+	w.finishOutputs(EndBackup{Error: "no room"})
 	w.wantWarnings("0s", 1, "no room")
 }
 
 func TestOwnerHearsOnceThatBackupsKeepFailing(t *testing.T) {
 	w := newTransferWorld(t, "")
 	w.play("notify all by=ann")
-	for _, want := range []int{0, 0, 1, 1} {
+	for range 4 {
 		w.backUp("Error=refused")
-		w.wantWarnings("0s", want, strings.Repeat("refused", want))
+		w.wantWarnings("0s", 1, "refused")
 	}
+}
+
+func TestOwnerHearsOfFirstFailureOfEachInstance(t *testing.T) {
+	w := newTransferWorld(t, "")
+	w.play("notify all by=ann\ncreate other home=/home run=z on=n1 by=ann\nreport n1 run=z:running volume=z:made")
+	w.backUp("Error=refused")
+	w.wantWarnings("0s", 1, "the volume of nb: refused")
+
+	w.want("BackUpVolume ID=z")
+	w.want("EndBackup by=system Error=broken ID=" + openBackupOf(w.store.View(), model.VolumeSubject("z")).ID)
+	w.wantWarnings("0s", 2, "the volume of other: broken")
+	w.wantWarnings("5m", 2, "")
+}
+
+func TestOwnerHearsAtOnceThatQuotaStopsBackup(t *testing.T) {
+	w := newTransferWorld(t, "")
+	w.play("notify all by=ann\nremove n3")
+	w.backUp("StoredMiB=1500")
+	w.wantWarnings("59m", 0, "")
+	w.wantWarnings("1m", 1, "the volume of nb: no other node has space")
 }

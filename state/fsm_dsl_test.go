@@ -403,7 +403,7 @@ func (w *world) buildCreate(l *line) *CreateInstance {
 		Spec: model.RunSpec{Image: "shell:latest", ImageDigest: "sha256:1", Stoppable: !l.has("unstoppable"), Env: env,
 			VolumePath: l.get("home", ""), Upload: l.upload(), MaxDuration: l.number("most", 0),
 			StopGrace: l.number("grace", 0), Secrets: secrets, Shares: l.neededShares(),
-			Ports: l.servedPorts(), Serve: l.number("serve", 0),
+			Ports: l.servedPorts(), Serve: l.number("serve", 0), Models: l.all("models"),
 			IdleTimeout: l.number("idle", 0), OnFault: model.FaultPolicy(l.get("on-fault", ""))},
 		ToBeDeletedAt: until,
 		Policies: model.Policies{FailoverAfter: int(l.number("failover", 0)), StoragePolicy: l.get("policy", ""),

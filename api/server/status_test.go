@@ -339,10 +339,8 @@ func TestStatusWarnsAboutLateBackups(t *testing.T) {
 		s := decode[model.Overview](t, r.requestAs(as(user), "GET", "status", ""), 200)
 		return slices.ContainsFunc(s.Warnings, func(w model.StatusWarning) bool { return w.Code == "backup_late" })
 	}
-	for range 3 {
-		c := decode[model.Backup](t, r.request("POST", "volumes/nb/backups", ""), 201)
-		r.As(model.RoleSystem, "leader", &state.EndBackup{ID: c.ID, Error: "the disk is full"})
-	}
+	c := decode[model.Backup](t, r.request("POST", "volumes/nb/backups", ""), 201)
+	r.As(model.RoleSystem, "leader", &state.EndBackup{ID: c.ID, Error: "the disk is full"})
 	if !isWarned("eve") || !isWarned("adam") || isWarned("bob") || isWarned("vera") {
 		t.Error("the warning isn't exactly for the owner and the admin")
 	}

@@ -237,3 +237,22 @@ func TestChurnOfVolumes(t *testing.T) {
 		awaitVolumeCount(r, len(all), Without(r.Hosts, lost)...)
 	})
 }
+
+// With default settings, work that's an hour old survives its node.
+func TestNotebookIsBackedUpHourly(t *testing.T) {
+	tier.Gate(t)
+	Run(t, Config{Servers: 1, Workers: 1}, func(t *testing.T, r *Rack) {
+		server, worker := r.Hosts[0], r.Hosts[1]
+		cordon(server, server)
+		n := newNotebook(server.User, "nb")
+		uncordon(server, server)
+		n.Berth("volume", "backup", "nb")
+		n.work()
+
+		time.Sleep(time.Hour + 2*time.Minute)
+		r.PowerOff(worker)
+		server.Await(worker.Name+" is unreachable", "status")
+		server.Berth("admin", "node", "restore", worker.Name, "--yes", "--trust-backups")
+		n.awaitRun(server)
+	})
+}

@@ -20,7 +20,7 @@ func volumeBackupCommand(a *cli.App) *cobra.Command {
 		Use:   "backup NAME",
 		Short: "Back up a volume now",
 		Long: `Back up a volume to another node or the cluster's bucket, and wait for it to finish.
-A running instance pauses briefly. By default, volumes are also backed up daily and after
+A running instance pauses briefly. By default, volumes are also backed up hourly and after
 every stop.`,
 		Example: `  berth volume backup nb`,
 		RunE: a.WithClient(func(c *cobra.Command, cl *client.Client, args []string) error {
