@@ -216,7 +216,7 @@ func (a *Agent) addParts() {
 	})
 	a.meter = samples.NewMeter(a.samples, samples.Config{
 		GPU: cfg.Devices.GPU, Usage: cfg.Runtime.Usage, Holders: a.checkpoint.DeviceHolders, Running: a.running, Log: cfg.Log,
-		IsUsedByDesktopOnly: a.devices.IsUsedByDesktopOnly,
+		IsUsedByDesktopOnly: a.devices.IsUsedByDesktopOnly, LogPath: a.LogPath,
 	})
 	a.Server = runio.New(runio.Config{
 		Node: cfg.Facts.Name, Runs: hostRuns{a}, Runtime: cfg.Runtime, Networks: cfg.Networks, LogPath: a.LogPath,

@@ -16,7 +16,7 @@ const (
 
 // reportIdleRuns updates a.idleRuns. It tells the cluster which runs with an idle timeout have become idle, and which
 // idle runs are used again. A run is in use while one of its GPUs is in use, its cores are busy, or its connections have
-// traffic.
+// traffic. A job is also in use while it writes files or log lines.
 func (a *Agent) reportIdleRuns(list []gpu.Sample) {
 	idleSince := map[string]time.Time{} // by GPU
 	for _, r := range list {
@@ -60,12 +60,20 @@ func (a *Agent) measureIdleRun(assignment *model.Assignment, idleSince map[strin
 		idle.Use = model.UseOfCores
 	case a.HasTraffic(assignment.Run):
 		idle.Use = model.UseOfConnections
+	case a.isWriting(assignment):
+		idle.Use = model.UseOfWrites
 	case earlier != nil && earlier.Use == "":
 		idle.UnusedSince = earlier.UnusedSince
 	default:
 		idle.UnusedSince = time.Now()
 	}
 	return idle
+}
+
+// isWriting reports whether a run is a job that has just written to a file or to its log, as a slow download does. Other
+// runs don't count, because a forgotten notebook keeps saving itself and logging the polls of its page.
+func (a *Agent) isWriting(assignment *model.Assignment) bool {
+	return assignment.Kind == model.KindJob && time.Since(a.meter.LastWrite(assignment.Run)) < busySpan
 }
 
 // idleSampleOf returns the latest result of measureIdleRun.

@@ -1,6 +1,7 @@
 package model
 
 import (
+	"slices"
 	"time"
 
 	"berth/gpu"
@@ -20,8 +21,8 @@ const ReasonIdle = "idle_timeout"
 // idle timeout below 20 minutes, the time is half of the timeout; above two hours, it is a twelfth.
 const defaultIdleWarning = 10 * time.Minute
 
-// RunIdle reports whether a run is idle: its GPUs, its cores and its connections haven't been used for so long that
-// the owner must be warned.
+// RunIdle reports whether a run is idle: its GPUs, its cores and its connections haven't been used, and if it's a job, it
+// has written nothing, for so long that the owner must be warned.
 type RunIdle struct {
 	Run    string    `json:"run" cbor:"1,keyasint"`
 	Epoch  gpu.Epoch `json:"epoch" cbor:"2,keyasint"`
@@ -50,6 +51,18 @@ func (s *RunSpec) IdleWarningAfter() time.Duration {
 func (s *RunSpec) WatchesIdleness() bool { return s.IdleTimeout > 0 || s.IsService() }
 
 func (s *RunSpec) idleTimeout() time.Duration { return time.Duration(s.IdleTimeout) * time.Second }
+
+// GetsDefaultIdleTimeout reports whether an instance or a job that sets no idle timeout gets that of its workspace. A
+// service has a default of its own.
+func (s *RunSpec) GetsDefaultIdleTimeout(kind RunKind, gpuCount int) bool {
+	if gpuCount == 0 || !s.Stoppable || s.IsService() {
+		return false
+	}
+
+	// A job with a published port is a server. It waits for clients whose requests berth doesn't see.
+	hasPublishedPort := slices.ContainsFunc(s.Ports, func(p Port) bool { return p.IsPublished() })
+	return kind != KindJob || !hasPublishedPort
+}
 
 // CheckIdleTimeout rejects an idle timeout that a request sets for an instance that has no GPUs and isn't a service.
 func (s *Spec) CheckIdleTimeout(final *RunSpec, gpuCount int) error {

@@ -39,6 +39,7 @@ type RunUse string
 const (
 	UseOfCores       RunUse = "cores"
 	UseOfConnections RunUse = "connections"
+	UseOfWrites      RunUse = "writes" // to files or to the log; counts only for jobs
 )
 
 // RunMetrics has the current measurements of several runs.

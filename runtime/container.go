@@ -80,4 +80,7 @@ const (
 type Usage struct {
 	CPU    time.Duration // CPU time of all processes since the start of the container
 	Memory int64         // bytes, without page cache that the kernel can drop
+	// Written is how many bytes the processes have written to files on disks and network filesystems. It's only good for
+	// noticing writes: it counts whole pages, and it drops when a process that was started by Exec exits.
+	Written int64
 }

@@ -167,17 +167,13 @@ func (c *UpdateInstance) merge(old *model.Instance, w *model.Workspace) *model.I
 		n.Resources.GPUFraction = 0 // only a single GPU can be shared
 	}
 	model.Overlay(&n.Resources, &c.Resources)
-	switch had, has := old.Resources.GPUCount > 0, n.Resources.GPUCount > 0; {
-	case n.Spec.IsService():
-	case had && !has:
-		n.Spec.IdleTimeout = 0
-	case has && !had && n.Kind == model.KindInteractive && n.Spec.Stoppable && n.Spec.IdleTimeout == 0:
-		n.Spec.IdleTimeout = w.DefaultIdleTimeout
-	}
 	model.Overlay(&n.Spec, &c.Spec)
 	model.Overlay(&n.Policies, &c.Policies)
 	if old.Overrides != nil {
 		n.Overrides = old.Overrides.With(c.overrides())
+	}
+	if c.Spec.IdleTimeout == nil {
+		n.Spec.IdleTimeout = idleTimeoutAfterChange(w, old, &n)
 	}
 	return &n
 }
@@ -197,6 +193,25 @@ func (c *UpdateInstance) overrides() *model.Overrides {
 	o.Spec.Ports = nil // only their access can change
 	o.Spec.WebAccess = ""
 	return o
+}
+
+// idleTimeoutAfterChange returns the idle timeout of an instance after a change that doesn't set one. The workspace's
+// default comes and goes with the GPUs, and with the published ports of a job.
+func idleTimeoutAfterChange(w *model.Workspace, old, n *model.Instance) int64 {
+	hadDefault := old.Spec.GetsDefaultIdleTimeout(old.Kind, old.Resources.GPUCount)
+	getsDefault := n.Spec.GetsDefaultIdleTimeout(n.Kind, n.Resources.GPUCount)
+	losesGPUs := old.Resources.GPUCount > 0 && n.Resources.GPUCount == 0
+
+	switch timeout := n.Spec.IdleTimeout; {
+	case n.Spec.IsService():
+		return timeout
+	case losesGPUs, hadDefault && !getsDefault && timeout == w.DefaultIdleTimeout:
+		return 0
+	case getsDefault && !hadDefault && timeout == 0:
+		return w.DefaultIdleTimeout
+	default:
+		return timeout
+	}
 }
 
 // checkIdleTimeout checks the idle timeout only if the command changes it or the GPUs. An instance can inherit a timeout

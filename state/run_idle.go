@@ -10,28 +10,42 @@ import (
 	"berth/model"
 )
 
-// The owner of a job without an idle timeout is told after idleNoticeAfter of idle GPU time, and after each further
-// idleNoticeEvery.
+// The owner of a job is told after idleNoticeAfter of idle GPU time, and after each further idleNoticeEvery.
 const (
 	idleNoticeAfter = 2 * time.Hour
 	idleNoticeEvery = 24 * time.Hour
 )
 
-// announceIdleJob tells the owner about a job that may be hung, and that no idle timeout will stop.
+// announceIdleJob tells the owner about a job that may be hung, long before an idle timeout would stop it.
 func (t runRules) announceIdleJob(id string, idleMS int64) {
 	if idleMS < idleNoticeAfter.Milliseconds() {
 		return
 	}
 	run := runs.Get(t, "id", id)
-	isDue := run.AnnouncedIdleMS == 0 || idleMS >= run.AnnouncedIdleMS+idleNoticeEvery.Milliseconds()
-	if !isDue || run.Kind != model.KindJob || run.Spec.WatchesIdleness() || run.Desired == model.RunDesiredStopped {
+	if run.Kind != model.KindJob || run.Spec.IsService() || run.Desired == model.RunDesiredStopped {
 		return
 	}
+
+	// With a timeout this short, the warning before the stop comes first.
+	timeout := time.Duration(run.Spec.IdleTimeout) * time.Second
+	if timeout > 0 && timeout <= idleNoticeAfter {
+		return
+	}
+	isDue := run.AnnouncedIdleMS == 0 || idleMS >= run.AnnouncedIdleMS+idleNoticeEvery.Milliseconds()
+	if !isDue {
+		return
+	}
+
 	n := *run
 	n.AnnouncedIdleMS = idleMS
 	t.put(&n)
-	t.addEventOf("run.idle", &n, "", fmt.Sprintf("GPUs have been idle for %s in total, and no idle timeout is set. If the job is hung: berth stop %s",
-		words.RoughDuration(time.Duration(idleMS)*time.Millisecond), instances.Get(t, "id", run.Instance).TaskName()))
+
+	outlook := "no idle timeout is set"
+	if timeout > 0 {
+		outlook = "the job will be stopped after " + words.Seconds(run.Spec.IdleTimeout) + " without any activity"
+	}
+	t.addEventOf("run.idle", &n, "", fmt.Sprintf("GPUs have been idle for %s in total, and %s. If the job is hung: berth stop %s",
+		words.RoughDuration(time.Duration(idleMS)*time.Millisecond), outlook, instances.Get(t, "id", run.Instance).TaskName()))
 }
 
 // applyIdle warns the owner of a run that has become idle, or removes the warning when the run is in use again. At the

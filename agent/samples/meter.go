@@ -24,6 +24,7 @@ type Meter struct {
 	cfg    Config
 	store  *Store
 	latest atomic.Pointer[deviceSamples] // nil: not measured yet
+	writes sync.Map                      // run ID → writes
 }
 
 // Config configures a Meter. All fields are required.
@@ -32,6 +33,7 @@ type Config struct {
 	Usage   func(ctx context.Context, run string) (runtime.Usage, error) // of the container of a run
 	Holders func(device string) []string                                 // returns the runs that hold a device
 	Running func() []Running                                             // returns the runs with a running container
+	LogPath func(run string) string                                      // returns the file that receives the output of a run
 	Log     *slog.Logger
 	// IsUsedByDesktopOnly reports whether the load of a device comes from the desktop of the host.
 	IsUsedByDesktopOnly func(ctx context.Context, device string) bool
@@ -162,10 +164,14 @@ func (m *Meter) measureRuns(ctx context.Context) {
 				current[run] = cpuTime{usage.CPU, time.Now()}
 			}
 			m.store.Add(run, runValues(running.Assignment, usage, earlier[run], current[run]))
+			if err == nil {
+				m.noteWrites(run, usage.Written)
+			}
 		}
 		for run := range earlier {
 			if _, isRunning := current[run]; !isRunning {
 				m.store.Remove(run)
+				m.writes.Delete(run)
 			}
 		}
 		earlier = current

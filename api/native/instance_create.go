@@ -165,11 +165,11 @@ func chooseResources(v *api.View, t *model.Template, b *model.CreateInstanceRequ
 	return r.WithDefaults(t.Resources)
 }
 
-// ChooseIdleTimeout gives an interactive instance with GPUs the workspace's idle timeout, if neither the request nor
+// ChooseIdleTimeout gives an instance or a job with GPUs the workspace's idle timeout, if neither the request nor
 // the template sets one. An idle timeout for an instance without GPUs is an error.
 func ChooseIdleTimeout(spec *model.RunSpec, w *model.Workspace, t *model.Template, b *model.CreateInstanceRequest) error {
 	gpus := b.Resources.WithDefaults(t.Resources).GPUCount
-	if b.IdleTimeout == nil && t.IdleTimeout == nil && gpus > 0 && t.Kind == model.KindInteractive && spec.Stoppable && !spec.IsService() {
+	if b.IdleTimeout == nil && t.IdleTimeout == nil && spec.GetsDefaultIdleTimeout(t.Kind, gpus) {
 		spec.IdleTimeout = w.DefaultIdleTimeout
 	}
 	return b.CheckIdleTimeout(spec, gpus)

@@ -59,7 +59,7 @@ func TestChooseIdleTimeout(t *testing.T) {
 	}{
 		"nothing is set":  {func(*model.RunSpec, *model.Template, *model.CreateInstanceRequest) {}, 7200},
 		"no GPU":          {func(_ *model.RunSpec, t *model.Template, _ *model.CreateInstanceRequest) { t.Resources.GPUCount = 0 }, 0},
-		"a job":           {func(_ *model.RunSpec, t *model.Template, _ *model.CreateInstanceRequest) { t.Kind = model.KindJob }, 0},
+		"a job":           {func(_ *model.RunSpec, t *model.Template, _ *model.CreateInstanceRequest) { t.Kind = model.KindJob }, 7200},
 		"not stoppable":   {func(s *model.RunSpec, _ *model.Template, _ *model.CreateInstanceRequest) { s.Stoppable = false }, 0},
 		"template: never": {func(_ *model.RunSpec, t *model.Template, _ *model.CreateInstanceRequest) { t.IdleTimeout = zero }, 0},
 		"request: never":  {func(_ *model.RunSpec, _ *model.Template, b *model.CreateInstanceRequest) { b.IdleTimeout = zero }, 0},

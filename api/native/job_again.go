@@ -48,6 +48,10 @@ func submitAgain(ctx context.Context, v *api.View, in *againInput) (*model.Insta
 	}
 	cmd := againCommand(job, &in.Body)
 	dropUninheritedSettings(v, job, cmd)
+	wasExempt := !job.Spec.GetsDefaultIdleTimeout(job.Kind, job.Resources.GPUCount)
+	if wasExempt && cmd.Spec.IdleTimeout == 0 && cmd.Spec.GetsDefaultIdleTimeout(cmd.Kind, cmd.Resources.GPUCount) {
+		cmd.Spec.IdleTimeout = v.Workspace(job.Workspace).DefaultIdleTimeout
+	}
 	cmd.LocalFolder.Scope = cmp.Or(v.NameScope, cmd.LocalFolder.Scope)
 	cmd.Name = cmp.Or(in.Body.Name, nextJobName(v, job))
 	if cmd.Spec.ImageDigest, err = images.PinAgain(ctx, v, job); err != nil {

@@ -62,6 +62,8 @@ func describeIdleStop(run *model.Run, idle *model.IdleSample) string {
 		return "won't be stopped while its CPUs are busy"
 	case idle.Use == model.UseOfConnections:
 		return "won't be stopped while it has network activity, such as a shell or web app in use"
+	case idle.Use == model.UseOfWrites:
+		return "won't be stopped while it's writing files or log lines"
 	case run.IsIdleInBusyGang:
 		return "won't be stopped while another rank in its gang is active"
 	case !run.KeptUntil.Before(stop):

@@ -299,6 +299,7 @@ var enums = map[string][]string{
 	"berth/model.RunUse": {
 		"cores",
 		"connections",
+		"writes",
 	},
 	"berth/model.Severity": {
 		"error",

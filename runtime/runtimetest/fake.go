@@ -48,6 +48,7 @@ type container struct {
 	frozen   bool
 	pressure runtime.ResourcePressure
 	load     cpuLoad
+	written  int64         // bytes
 	ended    chan struct{} // closed when the container has ended
 }
 

@@ -187,7 +187,14 @@ func (f *Fake) Usage(ctx context.Context, id string) (runtime.Usage, error) {
 	if c == nil || c.State != runtime.StateRunning {
 		return runtime.Usage{}, nil
 	}
-	return runtime.Usage{CPU: c.usedCPU(), Memory: 64 << 20}, nil
+	return runtime.Usage{CPU: c.usedCPU(), Memory: 64 << 20, Written: c.written}, nil
+}
+
+// AddWritten makes a running container write some bytes to its files.
+func (f *Fake) AddWritten(id string, bytes int64) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	f.mustHave(id).written += bytes
 }
 
 // SetCores sets how many cores a running container uses from now on.

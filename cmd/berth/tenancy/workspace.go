@@ -186,7 +186,7 @@ func workspaceSetCommand(a *cli.App) *cobra.Command {
 	cli.AllowEmpty(f, "description")
 	f.Var(quantity.TextFlag(&change.Plan, planNames...), "plan", "workspace plan: "+strings.Join(planNames, ", "))
 	f.Var(quantity.NumberFlag(&change.DefaultIdleTimeout, "seconds", model.NoLimit), "idle-default",
-		"default idle timeout for new interactive instances (0 to disable)")
+		"default idle timeout for new instances and jobs with GPUs (0 to disable)")
 	f.Var(quantity.TextFlag(&change.OnFault, "node", "observe", "exclude", "evict"), "on-fault",
 		"default response to a GPU fault: observe, exclude, evict or node (use the node's setting)")
 	f.Func("access", "default access to new jobs' results, metrics and logs: `results=owner|members`", func(text string) error {

@@ -16,14 +16,26 @@ import (
 func (c FS) Usage(path string) runtime.Usage {
 	if c.Unified {
 		return runtime.Usage{
-			CPU:    time.Duration(readCounter(c.file("cpu", path, "cpu.stat"), "usage_usec")) * time.Microsecond,
-			Memory: c.memoryInUse(path, "memory.current", "active_file", "inactive_file"),
+			CPU:     time.Duration(readCounter(c.file("cpu", path, "cpu.stat"), "usage_usec")) * time.Microsecond,
+			Memory:  c.memoryInUse(path, "memory.current", "active_file", "inactive_file"),
+			Written: c.writtenBytes(path),
 		}
 	}
 	return runtime.Usage{
-		CPU:    time.Duration(readNumber(c.file("cpuacct", path, "cpuacct.usage"))),
-		Memory: c.memoryInUse(path, "memory.usage_in_bytes", "total_active_file", "total_inactive_file"),
+		CPU:     time.Duration(readNumber(c.file("cpuacct", path, "cpuacct.usage"))),
+		Memory:  c.memoryInUse(path, "memory.usage_in_bytes", "total_active_file", "total_inactive_file"),
+		Written: c.writtenBytes(path),
 	}
+}
+
+// writtenBytes returns how much the processes of a cgroup, and the children that they have waited for, have written to
+// files. Sockets and pipes don't count. The cgroup's own I/O counters won't do, because they miss network filesystems.
+func (c FS) writtenBytes(path string) (sum int64) {
+	pids, _ := os.ReadFile(c.file("pids", path, "cgroup.procs"))
+	for pid := range strings.FieldsSeq(string(pids)) {
+		sum += readCounter("/proc/"+pid+"/io", "write_bytes:")
+	}
+	return sum
 }
 
 // memoryInUse returns the memory of a cgroup without the page cache of files, which the kernel drops

@@ -1,0 +1,97 @@
+package simrack
+
+import (
+	"os"
+	"testing"
+	"time"
+
+	"berth/gpu"
+	"berth/model"
+)
+
+// stopAllWork makes the GPUs of a host and the cores of its running containers idle.
+func stopAllWork(h *Host) {
+	var samples []gpu.Sample
+	for _, uuid := range h.GPUs {
+		samples = append(samples, gpu.Sample{UUID: uuid, At: time.Now(), Values: map[gpu.Quantity]float64{gpu.Utilization: 0}})
+	}
+	h.Driver.SetSamples(samples...)
+
+	for _, id := range h.Containers.Running() {
+		h.Containers.SetCores(id, 0)
+	}
+}
+
+func instanceNamed(u *User, name string) *model.Instance {
+	u.rack.t.Helper()
+	inst, err := u.Client().Instances.Get(u.rack.t.Context(), name)
+	u.rack.Must(err)
+	return inst
+}
+
+func TestWhichJobsGetAnIdleTimeout(t *testing.T) {
+	Run(t, Config{Servers: 1}, func(t *testing.T, r *Rack) {
+		anna := r.Hosts[0].AddMember("anna")
+		job := " --image " + Image + " -- sleep 9999"
+
+		for _, step := range []struct {
+			command, name string
+			want          time.Duration
+		}{
+			{"run -d gpu --gpus 1" + job, "gpu", 12 * time.Hour},
+			{"run -d sweep --gpus 1 --array 0-1" + job, "sweep_1", 12 * time.Hour},
+			{"run -d gang --gpus 1 --gang 2" + job, "gang-1", 12 * time.Hour},
+			{"run -d patient --gpus 1 --idle-timeout 0" + job, "patient", 0},
+			{"set patient --gpus 2", "patient", 0},
+			{"run -d cpu --gpus 0" + job, "cpu", 0},
+			{"run -d copy --like cpu --gpus 1", "copy", 12 * time.Hour},
+			{"set cpu --gpus 1", "cpu", 12 * time.Hour},
+			{"run -d server --gpus 1 -p 8000 --access port:8000=public" + job, "server", 0},
+			{"run -d board --gpus 1 -p 6006" + job, "board", 12 * time.Hour},
+			{"set board --access port:6006=public", "board", 0},
+		} {
+			anna.do(step.command)
+
+			var got time.Duration
+			if seconds := instanceNamed(anna, step.name).IdleTimeout; seconds != nil {
+				got = time.Duration(*seconds) * time.Second
+			}
+			if got != step.want {
+				t.Errorf("after berth %s, the idle timeout of %s is %s, want %s", step.command, step.name, got, step.want)
+			}
+		}
+	})
+}
+
+// Files and output keep a job running, even if its log doesn't grow. They don't keep a notebook, whose server logs every poll.
+func TestHungJobIsStopped(t *testing.T) {
+	Run(t, Config{Servers: 1}, func(t *testing.T, r *Rack) {
+		host := r.Hosts[0]
+		host.do("workspace set default --idle-default 5m")
+		submit(host.User, "train", "--gpus", "1", "--", "sleep", "9999")
+		host.do("up nb --gpus 1 --image " + Image)
+		host.AwaitRunning("train", 1)
+		stopAllWork(host)
+
+		for minute := range 7 {
+			for _, spec := range host.Containers.Started() {
+				r.Must(os.WriteFile(spec.LogPath, []byte{'0' + byte(minute)}, 0o600))
+				r.Must(os.Chtimes(spec.LogPath, time.Now(), time.Now()))
+			}
+			time.Sleep(time.Minute)
+		}
+		if job := instanceNamed(host.User, "train"); job.Status != model.StatusRunning || len(job.Warnings) > 0 {
+			t.Fatalf("a job that writes its log is %s, with the warnings %+v", job.Status, job.Warnings)
+		}
+		wantResponse(t, host.do("ps -a"), "nb +root +STOPPED +idle")
+
+		for range 7 {
+			host.Containers.AddWritten(instanceNamed(host.User, "train").Run, 4096)
+			time.Sleep(50 * time.Second)
+		}
+		wantResponse(t, host.do("get train"), "won't be stopped while it's writing files")
+
+		time.Sleep(7 * time.Minute)
+		wantResponse(t, host.do("get train"), "GPUs were idle for 5m")
+	})
+}
