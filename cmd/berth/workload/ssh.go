@@ -47,7 +47,11 @@ To use plain ssh, scp, rsync or an editor instead, run berth ssh-config.`,
 		if run.Err != nil {
 			return cli.Usagef("ssh not found in PATH").Advise("Install the OpenSSH client, or use `berth shell %s`", args[0])
 		}
-		options, err := sshOptions(a, start)
+		var proxyFlags []string
+		if start {
+			proxyFlags = []string{"--start", "--after-idle-stop"} // a person has asked for this start
+		}
+		options, err := sshOptions(a, proxyFlags)
 		if err != nil {
 			return err
 		}
@@ -92,8 +96,14 @@ func addSSHFlags(f *pflag.FlagSet) func() []string {
 	}
 }
 
+// sshStart says whether a connection starts a stopped instance.
+type sshStart struct {
+	enabled       bool
+	afterIdleStop bool // even if the connection may come from an editor that reconnects by itself
+}
+
 func sshProxyCommand(a *cli.App) *cobra.Command {
-	start := false
+	var start sshStart
 	c := &cobra.Command{
 		Use:    "ssh-proxy HOST",
 		Short:  "Proxy an SSH connection over stdin and stdout (for ProxyCommand)",
@@ -113,7 +123,8 @@ func sshProxyCommand(a *cli.App) *cobra.Command {
 			})(c, args)
 		},
 	}
-	c.Flags().BoolVar(&start, "start", false, "start the instance if it's stopped")
+	c.Flags().BoolVar(&start.enabled, "start", false, "start the instance if it's stopped")
+	c.Flags().BoolVar(&start.afterIdleStop, "after-idle-stop", false, "with --start, start it even right after an idle stop")
 	return c
 }
 
@@ -129,7 +140,7 @@ func startAfterStop(ctx context.Context, a *cli.App, cl *client.Client, inst *mo
 
 // connectSSH starts an SSH server in the container of an instance and connects the server with the standard
 // streams.
-func connectSSH(ctx context.Context, a *cli.App, cl *client.Client, name string, start bool) error {
+func connectSSH(ctx context.Context, a *cli.App, cl *client.Client, name string, start sshStart) error {
 	seed, err := sshHostSeed(a.Env)
 	if err != nil {
 		return err
@@ -138,7 +149,13 @@ func connectSSH(ctx context.Context, a *cli.App, cl *client.Client, name string,
 	if err != nil {
 		return err
 	}
-	if start && (inst.Desired == model.DesiredStopped || inst.IsSleeping()) {
+
+	if start.enabled && (inst.Desired == model.DesiredStopped || inst.IsSleeping()) {
+		if !start.afterIdleStop {
+			if err := checkNotReconnecting(ctx, a.Env, cl, inst, name); err != nil {
+				return err
+			}
+		}
 		if inst, err = startAfterStop(ctx, a, cl, inst); err != nil {
 			return err
 		}

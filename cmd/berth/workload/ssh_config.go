@@ -34,7 +34,10 @@ workspace, use nb.WORKSPACE.berth. This works with any image and anything that u
 including scp, rsync, git, VS Code, JetBrains Gateway and Ansible. You don't need an SSH
 key or open port, because connections go through berthd with your login.
 
-New instances work right away. Rerun this command to add them to your editor's host list.`,
+New instances work right away. Rerun this command to add them to your editor's host list.
+
+With --start, connecting starts a stopped instance. After an idle stop, that takes 15 minutes
+without connection attempts, so an editor that keeps reconnecting doesn't undo the stop.`,
 		Example: `  berth ssh-config
   rsync -a data/ nb.berth:data/
   berth ssh-config --start      # start stopped instances on connect`,
@@ -43,7 +46,11 @@ New instances work right away. Rerun this command to add them to your editor's h
 			if err != nil {
 				return err
 			}
-			options, err := sshOptions(a, start)
+			var proxyFlags []string
+			if start {
+				proxyFlags = []string{"--start"}
+			}
+			options, err := sshOptions(a, proxyFlags)
 			if err != nil {
 				return err
 			}
@@ -73,8 +80,8 @@ New instances work right away. Rerun this command to add them to your editor's h
 // sshOption is an option of OpenSSH's client.
 type sshOption struct{ name, value string }
 
-// sshOptions returns the options with which ssh reaches instances through berthd.
-func sshOptions(a *cli.App, start bool) ([]sshOption, error) {
+// sshOptions returns the options with which ssh reaches instances through berthd. proxyFlags are for berth ssh-proxy.
+func sshOptions(a *cli.App, proxyFlags []string) ([]sshOption, error) {
 	program, err := os.Executable()
 	if err != nil {
 		return nil, err
@@ -85,9 +92,7 @@ func sshOptions(a *cli.App, start bool) ([]sshOption, error) {
 	}
 	proxy := append([]string{filepath.ToSlash(program)}, a.ConnectionArgs()...)
 	proxy = append(proxy, "ssh-proxy")
-	if start {
-		proxy = append(proxy, "--start")
-	}
+	proxy = append(proxy, proxyFlags...)
 	return []sshOption{
 		{"ProxyCommand", proxyCommand(proxy)},
 		{"HostKeyAlias", sshHostAlias},

@@ -1,0 +1,62 @@
+package workload
+
+import (
+	"context"
+	"os"
+	"path/filepath"
+	"time"
+
+	"berth/api/client"
+	"berth/cmd/berth/local"
+	"berth/cmd/berth/output"
+	"berth/internal/words"
+	"berth/model"
+)
+
+// An editor reconnects by itself when its instance stops. If that started the instance, a forgotten window would undo every
+// idle stop. An editor keeps trying, while a person comes back after a pause, so the pause tells them apart.
+//
+// Each machine remembers its own attempts. That way, a window on your desktop doesn't lock out your laptop.
+
+// quietTimeAfterIdleStop is how long no connection may have come since an idle stop for the next one to start the instance.
+const quietTimeAfterIdleStop = 15 * time.Minute
+
+// checkNotReconnecting refuses to start a stopped instance for a connection that follows its idle stop, or an earlier
+// refusal, too closely. name is what the user calls the instance.
+func checkNotReconnecting(ctx context.Context, env local.Env, cl *client.Client, inst *model.Instance, name string) error {
+	if inst.Run == "" {
+		return nil
+	}
+	run, err := cl.Runs.Get(ctx, inst.Run)
+	if err != nil {
+		return err
+	}
+	if run.StopReason != model.ReasonIdle {
+		return nil
+	}
+
+	file, err := sshFile(env, filepath.Join("ssh_attempts", filepath.Base(inst.ID)))
+	if err != nil {
+		return err
+	}
+	now := time.Now()
+	isLongAgo := func(at time.Time) bool { return now.Sub(at) >= quietTimeAfterIdleStop }
+	if run.Phase.IsTerminal() && isLongAgo(run.Times.Ended) && isLongAgo(readLastAttempt(env, file)) {
+		_ = os.Remove(env.Path(file)) // it may not exist
+		return nil
+	}
+
+	if err := output.WritePrivate(file, []byte(now.Format(time.RFC3339Nano))); err != nil {
+		return err
+	}
+	return model.Errorf(model.CodeConflict, "%s was stopped because it was idle, and connecting won't start it until %s after the last attempt",
+		name, words.Duration(quietTimeAfterIdleStop)).
+		Advise("To start it now: `berth start %s`", name)
+}
+
+// readLastAttempt returns the time in a file, or the zero time if the file is missing or damaged.
+func readLastAttempt(env local.Env, file string) time.Time {
+	text, _ := os.ReadFile(env.Path(file))
+	at, _ := time.Parse(time.RFC3339Nano, string(text))
+	return at
+}
