@@ -62,8 +62,12 @@ type Backup struct {
 	HasMetrics bool `json:"-" cbor:"19,keyasint,omitempty"`
 	// Head identifies the data of a complete backup in its store; empty: the node had nothing to back up.
 	Head string `json:"-" cbor:"11,keyasint,omitempty"`
-	// IsWithdrawn hides the backup from a new owner of the volume. The backup is deleted as soon as no restore needs it.
+	// IsWithdrawn hides the backup from a new owner of the volume. A withdrawn backup of a whole volume belongs to Owner.
 	IsWithdrawn bool `json:"-" cbor:"15,keyasint,omitempty"`
+	// VolumeName is the name by which Owner finds a withdrawn backup: that of the volume before the transfer.
+	VolumeName string `json:"-" cbor:"210,keyasint,omitempty"`
+	// ExpiresAt is when a withdrawn backup is deleted. It's zero if the volume had no newer backup at the transfer.
+	ExpiresAt time.Time `json:"-" cbor:"211,keyasint,omitzero"`
 	// IsFromWorker says that the volume was on a worker: see BackupSettings.TrustsWorkerDisks.
 	IsFromWorker bool         `json:"-" cbor:"12,keyasint,omitempty"`
 	Origin       BackupOrigin `json:"-" cbor:"13,keyasint,omitzero"`

@@ -21,7 +21,8 @@ type NodeService interface {
 	ImportImage(ctx context.Context, archive io.Reader, name string, needed ...string) ([]NodeImage, error)
 	// SaveImage stores the root file system of a container as an image.
 	SaveImage(ctx context.Context, order SaveOrder) (SavedImage, error)
-	// PublishImage gives the image of a member a second name, which has the scope of the workspace. needed is as for ImportImage.
+	// PublishImage gives the image of a member a second name, which has the scope of the workspace or of another
+	// member. needed is as for ImportImage.
 	PublishImage(ctx context.Context, reference, name string, needed ...string) (NodeImage, error)
 	// FindSecrets searches an image or a disk for the values of secrets.
 	FindSecrets(ctx context.Context, order SecretSearch) ([]secretscan.Finding, error)

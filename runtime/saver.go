@@ -20,7 +20,8 @@ type Saver interface {
 	// - ErrNoSpace: the disk would be full, or a limit for images is reached
 	Save(ctx context.Context, spec SaveSpec) (Saved, error)
 	// PublishImage gives the image of a member a second name, which has the scope of the workspace. The image still counts
-	// for the limits of the member. needed is as for Import. Errors: ErrNotFound, ErrNoSpace.
+	// for the limits of the member. If the name has the scope of another member, it counts for that member instead.
+	// needed is as for Import. Errors: ErrNotFound, ErrNoSpace.
 	PublishImage(ctx context.Context, reference, name string, needed ...string) (Image, error)
 	// FindSecretsInImage searches the configuration and all layers of an image. It also finds what the saves that made the
 	// image have found. Errors: ErrNotFound.

@@ -24,6 +24,8 @@ var backups = &memdb.Table[model.Backup]{Name: TopicBackups, Indexes: []memdb.In
 	{Name: "disks", Key: func(b *model.Backup) []byte { return memdb.KeyIf(b.Subject.IsDisk(), b.Target, b.Owner, b.ID) }},
 	// image: by the image that a restored volume needs
 	{Name: "image", Key: func(b *model.Backup) []byte { return memdb.KeyIf(imageOfBackup(b) != "", b.Origin.ImageDigest, b.ID) }},
+	// withdrawn: by owner, the backups that stayed behind when their volume was transferred
+	{Name: "withdrawn", Key: func(b *model.Backup) []byte { return memdb.KeyIf(b.IsWithdrawn && b.Subject.IsDisk(), b.Owner, b.ID) }},
 	{Name: "checked", Key: checkKey},
 }}
 

@@ -123,6 +123,9 @@ func (t *entryTx) withdrawResults(v *model.Volume) {
 	for b := range backupsOf(t, ResultsOf(v.ID)) {
 		n := *b
 		n.IsWithdrawn = b.IsOutdated
+		if !n.IsWithdrawn {
+			n.Owner = v.Owner
+		}
 		backups.Put(t, &n)
 	}
 }

@@ -192,7 +192,7 @@ func (c *RemoveBackup) apply(t *entryTx) error {
 	t.result.Object = old.ID
 	t.deleteBackup(old)
 	if v.KeepsBackups() {
-		t.volumes.put(new(*v)) // it may have no backup left
+		t.volumes.put(new(*volumes.Get(t, "id", v.ID))) // it may have no backup left
 	}
 	t.volumes.closeShown(v, func(b *model.Backup) bool { return b.ID == old.ID })
 	return nil
@@ -207,39 +207,23 @@ func (t volumeRules) closeShown(v *model.Volume, isRemoved func(*model.Backup) b
 	}
 }
 
-// requireBackup returns a backup of a volume that the caller may change, and this volume.
+// requireBackup returns a backup of a volume that the caller may change, and its VolumeOfBackup.
 func (t volumeRules) requireBackup(id string) (*model.Backup, *model.Volume, error) {
-	if c := backups.Get(t, "id", id); c != nil && c.Subject.IsDisk() && !c.IsWithdrawn {
-		if v, err := t.require(c.Subject.ID); v != nil {
-			return c, v, err
-		}
+	notFound := model.Errorf(model.CodeNotFound, "backup %.40q not found", id)
+	b := backups.Get(t, "id", id)
+	if b == nil || !b.Subject.IsDisk() {
+		return nil, nil, notFound
 	}
-	return nil, nil, model.Errorf(model.CodeNotFound, "backup %.40q not found", id)
-}
+	v := VolumeOfBackup(t, b)
+	if v == nil || !t.isMemberOf(v.Workspace) {
+		return nil, nil, notFound
+	}
 
-// withdrawBackups hides the backups of a volume that is transferred, because they may have files that the previous owner has
-// deleted, such as tokens. A backup that equals the volume stays.
-func (t volumeRules) withdrawBackups(v *model.Volume) {
-	t.cancelOpenBackup(v.Subject())
-	for c := range backupsOf(t, v.Subject()) {
-		if HasChangedSince(v, c) {
-			n := *c
-			n.IsWithdrawn = true
-			backups.Put(t, &n)
-		}
+	err := checkOwner(t, t.env.Caller, v)
+	if err != nil && b.IsWithdrawn {
+		return nil, nil, notFound
 	}
-	t.offerWithdrawnBackup(v)
-	t.withdrawResults(v)
-}
-
-// offerWithdrawnBackup gives the owner the newest withdrawn backup if nothing else is left of a volume. An outage of the
-// volume's node isn't enough: an admin must have fenced the node.
-func (t volumeRules) offerWithdrawnBackup(v *model.Volume) {
-	if c := newestBackup(t, v.Subject(), isComplete); c != nil && c.IsWithdrawn && isLostOrFenced(t, v) {
-		n := *c
-		n.IsWithdrawn = false
-		backups.Put(t, &n)
-	}
+	return b, v, err
 }
 
 func isLostOrFenced(in memdb.Reader, v *model.Volume) bool {
@@ -254,7 +238,7 @@ func isBackupExpired(in memdb.Reader, c *model.Backup, now time.Time) bool {
 	case !isComplete(c), IsOutOfReach(in, v) && !v.Purging:
 		return false
 	case c.IsWithdrawn:
-		return newestBackup(in, v.Subject(), isComplete) != c
+		return isWithdrawnBackupExpired(in, c, now)
 	case c.Problem != "" && RoomFor(in, c, c.Target) < c.DataMiB: // its replacement needs the room
 		return true
 	case v.Job != "":

@@ -91,7 +91,7 @@ func TestHandOverLeavesABackupForTheLossOfTheHost(t *testing.T) {
 		w := newTransferWorld(t, "")
 		id := w.backUp("")
 		w.stop()
-		w.want("TransferInstance ID=nb To=bob NewID=given by=ann")
+		w.want("TransferInstance ID=nb To=bob NewID=given")
 		w.wantDue("0s", "backup")
 		w.want("unreachable n1")
 		w.want("RestoreVolume Instance=given by=bob Backup="+id, "not_found: backup")
@@ -147,7 +147,7 @@ func TestOneQuotaForEachPerson(t *testing.T) {
 func TestWriteToAStoppedVolumeOutdatesItsBackup(t *testing.T) {
 	w, id := stoppedWithBackup(t)
 	w.want("OutdateBackups by=system Volume=v")
-	w.want("TransferInstance ID=nb To=bob NewID=given by=ann", "] ok")
+	w.want("TransferInstance ID=nb To=bob NewID=given", "] ok")
 	w.want("ShowBackup by=bob ID="+id, "not_found: backup")
 }
 
@@ -179,7 +179,7 @@ func TestWithdrawnBackupDoesNotBlockEviction(t *testing.T) {
 	large := openBackupOf(w.store.View(), model.VolumeSubject("o")).ID
 	w.want("EndBackup Head=s DataMiB=100 by=system StoredMiB=1400 ID=" + large)
 	w.play("stop big\nreport n1 run=o:stopped volume=o:idle/100")
-	w.want("TransferInstance ID=big To=bob NewID=given by=ann", "] ok")
+	w.want("TransferInstance ID=big To=bob NewID=given", "] ok")
 	expectEqual(t, "withdrawn", w.store.View().Backup(large).IsWithdrawn, true)
 
 	w.backUp("StoredMiB=5")

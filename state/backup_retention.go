@@ -36,7 +36,8 @@ func (t volumeRules) followDeletion(v *model.Volume) {
 	if !v.Purging {
 		return
 	}
-	if !v.BackupsKeptUntil.After(t.at) || LastBackup(t, v.ID) == nil && t.view().SavedResults(v) == nil {
+	hasBackups := LastBackup(t, v.ID) != nil || t.view().SavedResults(v) != nil || hasWithdrawnBackup(t, v)
+	if !v.BackupsKeptUntil.After(t.at) || !hasBackups {
 		v.BackupsKeptUntil = time.Time{}
 		return
 	}
@@ -49,7 +50,7 @@ func (t volumeRules) followDeletion(v *model.Volume) {
 
 // describeKeptBackup says how to get the files of a deleted volume back; empty: no backup stays.
 func describeKeptBackup(in memdb.Reader, v *model.Volume) string {
-	if !v.KeepsBackups() {
+	if !v.KeepsBackups() || LastBackup(in, v.ID) == nil && BackupToRead(in, ResultsOf(v.ID)) == nil {
 		return ""
 	}
 	command := "berth up NAME --volume " + v.Name + "@latest"
@@ -61,8 +62,8 @@ func describeKeptBackup(in memdb.Reader, v *model.Volume) string {
 
 // withKeptBackup adds describeKeptBackup to a text about the deletion of a volume.
 func withKeptBackup(in memdb.Reader, v *model.Volume, text string) string {
-	if v.KeepsBackups() {
-		return text + "; " + describeKeptBackup(in, v)
+	if kept := describeKeptBackup(in, v); kept != "" {
+		return text + "; " + kept
 	}
 	return text
 }

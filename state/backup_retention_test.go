@@ -163,7 +163,7 @@ func TestDeletionDoesntOfferTheGiversBackup(t *testing.T) {
 	w := newTransferWorld(t, "policy=delete")
 	id := w.backUp("")
 	w.stop()
-	w.play("TransferInstance ID=nb To=bob NewID=given by=ann\nBackUpVolume ID=v by=bob")
+	w.play("TransferInstance ID=nb To=bob NewID=given\nBackUpVolume ID=v by=bob")
 	w.want("EndBackup Head=s DataMiB=100 StoredMiB=1 by=system ID=" + openBackupOf(w.store.View(), model.VolumeSubject("v")).ID)
 	newest := LastBackup(w.store.View(), "v").ID
 	w.play("delete given by=bob\nreport n1 volume=v:gone\nRemoveBackup ID=" + newest)

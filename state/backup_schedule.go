@@ -17,7 +17,7 @@ const (
 	// maxOpenSlots limits the open backups of one queue, so that others soon get their turn.
 	maxOpenSlots = 32
 	mibPerSlot   = 256
-	// maxBackups limits the rows of one subject in one target.
+	// maxBackups limits the rows of one subject in one target, apart from those that a previous owner has kept.
 	maxBackups = 32
 	// backupPatience is how long a node may be unreachable before the cluster stops waiting for it. It doesn't follow
 	// the backup interval, because giving up a node copies everything that it holds.
@@ -240,12 +240,16 @@ func (p *backupPlanner) planBackup(s *Source, from *model.Backup) (next *model.B
 	case s.IsDisk():
 		describeDisk(p.in, next)
 	}
-	next.Phase, next.Owner = model.BackupOpen, s.Owner
+	next.Phase = model.BackupOpen
+	if !next.IsWithdrawn { // the copy of a withdrawn backup stays with the previous owner too
+		next.Owner = s.Owner
+	}
 	if next.Target, why = p.chooseTarget(next, s); why != "" {
 		return nil, why
 	}
 	isInTarget := func(b *model.Backup) bool { return b.Target == next.Target }
-	if memdb.Count(backupRowsOf(p.in, s.Subject), isInTarget) >= maxBackups {
+	countsForLimit := func(b *model.Backup) bool { return isInTarget(b) && !b.IsWithdrawn }
+	if memdb.Count(backupRowsOf(p.in, s.Subject), countsForLimit) >= maxBackups {
 		return nil, fmt.Sprintf("backup limit reached (%d). Try again after the oldest backups are deleted", maxBackups)
 	}
 	// After a damaged backup nothing is shared, because older backups may have the same damaged chunks.

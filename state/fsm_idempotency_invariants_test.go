@@ -181,6 +181,9 @@ func may(v View, cmd Command, by Caller) bool {
 		return mayRole(v, c.Workspace, c.User, c.Role, by) && (admin || userExists(v, c.User) || isServiceUser(v, c.User))
 	case *RemoveMember:
 		return mayRole(v, c.Workspace, c.User, "", by)
+	case *TransferInstance, *TransferVolumeOwnership:
+		ws, _ := objectOf(v, cmd, by)
+		return admin || owns(v, ws, by)
 	case *StartExternal:
 		return admin || belongs(v, c.Workspace, by) && (c.User == "" || c.User == by.Principal || owns(v, c.Workspace, by))
 	}

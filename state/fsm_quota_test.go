@@ -26,7 +26,7 @@ var tableBounds = map[string]string{
 	"events":      "Capacity.Events", "audits": "the leader deletes the oldest", "audit_counts": "one row for each class, and user or workspace",
 	"templates": "only cluster admins", "registries": "only cluster admins", "withdrawn_images": "only cluster admins",
 	"prices": "only cluster admins", "model_prices": "only cluster admins", "tokens": "only cluster admins",
-	"backups": "maxBackups for each subject and target", "obsolete_files": "the storage of each node",
+	"backups": "maxBackups for each subject, target and transfer", "obsolete_files": "the storage of each node",
 	"backup_failures": "one for each subject",
 	"backup_warnings": "one for each owner in a workspace",
 	"cache_clears":    "one for each member, service key or cluster admin in a workspace",

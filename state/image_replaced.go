@@ -40,7 +40,7 @@ func imageOfBackup(b *model.Backup) string {
 // isImageNeeded reports whether an instance or a backup in the scope of a name needs its image.
 func isImageNeeded(in memdb.Reader, name *model.ImageName) bool {
 	return memdb.First(ImageUsers(in, name)) != nil || memdb.Count(backups.Scan(in, "image", name.Digest), func(b *model.Backup) bool {
-		v := volumes.Get(in, "id", b.Subject.ID)
+		v := VolumeOfBackup(in, b)
 		return v == nil || name.Workspace == "" || name.Workspace == v.Workspace && (name.Owner == "" || name.Owner == v.Owner)
 	}) > 0
 }

@@ -1,7 +1,6 @@
 package state
 
 import (
-	"cmp"
 	"fmt"
 	"maps"
 	"slices"
@@ -10,13 +9,16 @@ import (
 	"berth/model"
 	"berth/model/oci"
 	"berth/model/process"
+	"berth/state/memdb"
 )
 
-// TransferInstance transfers a stopped instance with its volume to another member of the workspace. The new owner gets a new
-// instance, and the old instance is deleted. So the runs, logs and costs of the old instance, and the logins to its web
-// apps (such as Jupyter), aren't transferred. The new instance is stopped. It has no secrets or SSH keys of the old
-// owner and no published ports, and only its owner may open its web apps and read its results. An array or a gang is
-// transferred with all its tasks or ranks.
+// TransferInstance transfers a stopped instance, with its volume and its private image, to another member of the
+// workspace. Only the workspace's owners and admins can use it.
+//
+// The new owner gets a new instance, and the old instance is deleted. So the runs, logs and costs of the old instance, and
+// the logins to its web apps (such as Jupyter), aren't transferred. The new instance is stopped. It has no secrets or SSH
+// keys of the old owner and no published ports, and only its owner may open its web apps and read its results. An array
+// or a gang is transferred with all its tasks or ranks.
 type TransferInstance struct {
 	ID    string `cbor:"1,keyasint"`
 	To    string `cbor:"2,keyasint"`
@@ -25,6 +27,8 @@ type TransferInstance struct {
 	Variables map[string]string             `cbor:"4,keyasint,omitempty"`
 	Env       []process.EnvVar              `cbor:"5,keyasint,omitempty"`
 	Secrets   map[string]model.SealedSecret `cbor:"6,keyasint,omitempty"`
+	// ImageDigest is the private image that a node has stored for the new owner, if he needs one (View.PlanImageTransfer).
+	ImageDigest string `cbor:"7,keyasint,omitempty"`
 }
 
 func (c *TransferInstance) apply(t *entryTx) error {
@@ -38,23 +42,40 @@ func (c *TransferInstance) apply(t *entryTx) error {
 	if err := checkNewID("instance", c.NewID, instances.Get(t, "id", c.NewID)); err != nil {
 		return err
 	}
+
 	n := c.newInstance(t, old)
-	if err := cmp.Or(t.instances.checkTransferable(old, c.To), n.Validate()); err != nil {
+	if err := t.instances.checkTransferable(old); err != nil {
 		return err
 	}
-	// A colleague can't make a job of the new owner give up its name, or share it.
+	if err := n.Validate(); err != nil {
+		return err
+	}
+
+	// A transfer can't make a job of the new owner give up its name, or share it.
 	for _, name := range namesUsedBy(n, n.Name) {
 		if len(instancesOf(t, n.Workspace, n.Owner, name)) > 0 {
 			return model.Errorf(model.CodeExists, "%s already has an instance named %s", c.To, name).
 				Advise("Rename one of them first, e.g. `berth set %s --name NAME`", old.Name)
 		}
 	}
+	leftBehind := describeLeftBehind(old, n)
+
+	image, err := t.transferImage(oci.Scope{Workspace: old.Workspace, Owner: old.Owner}, old.Spec.ImageDigest, c.ImageDigest, c.To)
+	if err != nil {
+		return err
+	}
+	if image != "" {
+		renameImage(n, image)
+	}
+
 	t.dependencies.followOwnershipTransfer(old, c.NewID)
 	c.replace(t, old, n)
 	for _, rank := range storedParts(t, old) { // a finished array has no stored tasks
 		c.replace(t, rank, n.NewRank(rank.Rank))
 	}
-	t.result.Object, t.result.Notice = n.ID, describeLeftBehind(old, n)
+
+	t.result.Object = n.ID
+	t.result.Notice = leftBehind
 	t.addEventOf("instance.transferred", n, "", fmt.Sprintf(
 		"%s transferred instance %s from %s to %s. It's stopped and still has %s's software and files. To start it: berth start %s",
 		t.env.Principal, n.Name, old.Owner, c.To, old.Owner, n.Name))
@@ -77,7 +98,7 @@ func (c *TransferInstance) replace(t *entryTx, old, n *model.Instance) {
 		given := *v
 		given.Instance, given.Owner, given.Job, given.Scope = n.ID, c.To, "", ""
 		t.volumes.put(&given)
-		t.volumes.withdrawBackups(&given)
+		t.volumes.transferBackups(v, &given)
 	}
 	t.instances.put(n)
 }
@@ -110,7 +131,7 @@ func (t volumeRules) transferLeftBehind(old, n *model.Instance) {
 				given.Instance, given.Array = n.ID+strings.TrimPrefix(v.Instance, old.ID), n.ID
 			}
 			t.put(&given)
-			t.withdrawBackups(&given)
+			t.transferBackups(v, &given)
 		}
 	}
 }
@@ -153,6 +174,19 @@ func (c *TransferInstance) newInstance(t *entryTx, old *model.Instance) *model.I
 	return n
 }
 
+// renameImage changes the name of a new instance's image, also in the template variable that has chosen the image.
+func renameImage(n *model.Instance, image string) {
+	variables := maps.Clone(n.Template.Variables)
+	for _, name := range slices.Sorted(maps.Keys(variables)) {
+		if variables[name] == n.Spec.Image {
+			variables[name] = image
+		}
+	}
+
+	n.Template.Variables = variables
+	n.Spec.Image = image
+}
+
 // describeLeftBehind tells the previous owner which settings the new owner doesn't get. Empty: the new owner gets all settings.
 func describeLeftBehind(old, n *model.Instance) string {
 	var names []string
@@ -168,10 +202,8 @@ func describeLeftBehind(old, n *model.Instance) string {
 	return "these settings weren't transferred from " + old.Owner + " to " + n.Owner + ": " + shortList(names)
 }
 
-// checkTransferable refuses the transfer of an instance that is in use, or that the new owner could never start.
-func (t instanceRules) checkTransferable(inst *model.Instance, to string) error {
-	digest := inst.Spec.ImageDigest
-	isPrivate := t.view().ImportScope(digest, oci.Scope{Workspace: inst.Workspace, Owner: inst.Owner}).Owner != ""
+// checkTransferable refuses the transfer of an instance that is in use.
+func (t instanceRules) checkTransferable(inst *model.Instance) error {
 	switch run := t.latestRun(inst); {
 	case inst.JobArray != nil && !inst.JobArray.HasEnded():
 		return model.Errorf(model.CodeConflict, "can't transfer array %s until it finishes", inst.Name).
@@ -179,29 +211,17 @@ func (t instanceRules) checkTransferable(inst *model.Instance, to string) error 
 	case run != nil && !run.Phase.IsTerminal():
 		return model.Errorf(model.CodeConflict, "can't transfer instance %s while it's %s", inst.Name, run.Phase).
 			Advise("Stop it first: `berth stop %s --wait`", inst.Name)
-	case isPrivate && !t.view().IsImportedImage(digest, inst.Workspace, to):
-		return model.Errorf(model.CodeConflict, "image %s is private to %s. Ask %s to import a copy first, or ask a workspace admin to import it for everyone%s",
-			inst.Spec.Image, inst.Owner, to, t.adviseOnlyFiles(inst, to))
 	}
 	return nil
 }
 
-// adviseOnlyFiles returns the end of a refusal, with the commands that save the files of an instance; empty: it has no files.
-func (t instanceRules) adviseOnlyFiles(inst *model.Instance, to string) string {
-	switch v := volumes.Get(t, "id", inst.Volume); {
-	case inst.HasParts():
-		return ". To download just the results: berth job results " + inst.Name
-	case v == nil || !v.OnDisk:
-		return ""
-	}
-	return fmt.Sprintf(". To transfer just the files: berth set %s --storage-policy retain && berth rm %[1]s && berth transfer %s --to %s",
-		inst.Name, inst.Volume, model.ShellWord(to))
-}
-
-// TransferVolumeOwnership hands a detached volume over to another member of the workspace. The retention time counts from now.
+// TransferVolumeOwnership transfers a detached volume to another member of the workspace. Only the workspace's owners and
+// admins can use it. The retention time counts from now.
 type TransferVolumeOwnership struct {
 	ID string `cbor:"1,keyasint"`
 	To string `cbor:"2,keyasint"`
+	// ImageDigest is the image that was last used with the volume, or empty if the new owner doesn't get it.
+	ImageDigest string `cbor:"3,keyasint,omitempty"`
 }
 
 func (c *TransferVolumeOwnership) apply(t *entryTx) error {
@@ -221,24 +241,42 @@ func (c *TransferVolumeOwnership) apply(t *entryTx) error {
 	case v.Purging:
 		return model.Errorf(model.CodeConflict, "volume %s is being deleted", v.ID)
 	}
+
+	image, err := t.transferImage(oci.Scope{Workspace: v.Workspace, Owner: v.Owner}, c.ImageDigest, c.ImageDigest, c.To)
+	if err != nil {
+		return err
+	}
+
 	n := *v
 	n.Owner, n.Job, n.ShowsBackup, n.Scope = c.To, "", "", ""
 	if n.Policy == model.PolicyWithJob {
 		n.Policy = model.DefaultStoragePolicy
 	}
 	fate := t.volumes.setPurgeTime(&n)
-	t.volumes.withdrawBackups(&n)
+	t.volumes.transferBackups(v, &n)
+
+	command := "berth up NAME --volume " + n.ID
+	if image != "" {
+		command += " --image " + image
+		t.result.Notice = c.To + " also got the volume's image, as " + image
+	}
 	t.result.Object = n.ID
 	t.addEventOf("volume.transferred", &n, "",
-		fmt.Sprintf("%s transferred volume %s from %s to %s; it %s. To use it: berth up NAME --volume %s",
-			t.env.Principal, n.Name, v.Owner, c.To, fate, n.ID))
+		fmt.Sprintf("%s transferred volume %s from %s to %s; it %s. To use it: %s",
+			t.env.Principal, n.Name, v.Owner, c.To, fate, command))
 	return t.checkSpaceOfNewOwner(&n)
 }
 
-// checkNewOwner checks that a user can become the owner of an object.
+// checkNewOwner checks that the caller can make a user the owner of an object. Nobody asks the new owner, who then pays
+// for the object, has it in his quotas, and reaches it by its name. So a member can't do that to a colleague.
 func (t *entryTx) checkNewOwner(x model.Owned, user string) error {
 	o := x.Ownership()
 	w := t.workspace(o.Workspace)
+	if !roleOf(t, t.env.Caller, w.ID).IsManager() {
+		return t.deniedError("only workspace owners and admins can transfer ownership").
+			Advise("Ask one of them. To list members and their roles: `berth member ls`")
+	}
+
 	switch m := members.Get(t, "id", w.ID, user); {
 	case w.IsArchived():
 		return model.Errorf(model.CodeConflict, "can't transfer ownership: workspace %s is archived", w.Slug)
@@ -246,22 +284,35 @@ func (t *entryTx) checkNewOwner(x model.Owned, user string) error {
 		return model.InvalidField("to", "%.40q isn't a member of workspace %s. To list members: berth member ls", user, w.Slug)
 	case user == o.Owner:
 		return model.Errorf(model.CodeConflict, "%s already belongs to %s", o.Object, user)
+	case !t.env.isClusterAdmin() && user != t.env.Principal && isMemberWithoutConsent(t, w, m):
+		return model.Errorf(model.CodeDenied, "can't transfer ownership: %s hasn't used workspace %s yet", user, w.Slug).
+			Advise("Ask %s to create an instance or job there first, or ask a cluster admin to run the command", user)
 	}
 	return nil
 }
 
-// checkSpaceOfNewOwner refuses a transfer after which the new owner uses more than half of their space in the
-// state. Nobody asks the new owner, so transfers must leave room for their own work. A member could fill the
-// whole workspace through several new owners, so transfers by members also end at half of the workspace's space.
+// isMemberWithoutConsent reports whether neither a user nor a cluster admin has agreed to a membership or to its workspace.
+// Where anybody can create a workspace, a member could otherwise become a colleague's admin by adding him to hers.
+func isMemberWithoutConsent(in memdb.Reader, w *model.Workspace, m *model.Member) bool {
+	if w.CreatedBy == "" || !m.IsUnsolicited {
+		return false
+	}
+
+	for inst := range memdb.ScanMentioning(instances, in, []string{m.User}, "workspace", w.ID) {
+		if inst.Owner == m.User {
+			return false
+		}
+	}
+	return true
+}
+
+// checkSpaceOfNewOwner refuses a transfer after which the new owner uses more than half of their space in the state.
+// Nobody asks the new owner, so transfers must leave space for their own work.
 func (t *entryTx) checkSpaceOfNewOwner(row any) error {
 	s := spaceUseOf(row)
 	if sum, limit := spaceOf(t, s, s.user); sum.Bytes > limit.bytes/2 {
 		return model.Errorf(model.CodeConflict, "can't transfer to %s: they already have too many %s", s.user, limit.what).
 			Advise("Ask %s to delete some", s.user)
-	}
-	if sum, limit := spaceOf(t, s, ""); sum.Bytes > limit.bytes/2 && !roleOf(t, t.env.Caller, s.workspace).IsManager() {
-		return model.Errorf(model.CodeConflict, "members can't transfer ownership while the workspace has too many %s", limit.what).
-			Advise("Ask a workspace owner or admin to run the command")
 	}
 	return nil
 }

@@ -214,7 +214,7 @@ func TestReceiverGetsNoDeletedFilesOfTheGiver(t *testing.T) {
 	w.stop()
 	clean := w.backUp("")
 	w.want("create clone home=/home storage=1000 by=ann volume=" + withToken) // keeps the backup from being deleted
-	w.want("TransferInstance ID=nb To=bob NewID=given by=ann", "] ok")
+	w.want("TransferInstance ID=nb To=bob NewID=given", "] ok")
 	w.want("ShowBackup by=bob ID="+withToken, "not_found: backup")
 	w.want("ShowBackup by=ann ID="+clean, "denied")
 	w.want("ShowBackup by=bob ID="+clean, "restore of volume")
@@ -222,7 +222,8 @@ func TestReceiverGetsNoDeletedFilesOfTheGiver(t *testing.T) {
 	expectEqual(t, "arrivals", countRows(w.store.View().IncomingVolumes()), 1)
 	w.wantDue("0s", "")
 	w.want("delete clone")
-	w.wantDue("0s", "delete")
+	w.wantDue("0s", "")
+	w.wantDue("168h", "delete")
 }
 
 func TestRestoredClusterDeletesNoMovedFile(t *testing.T) {

@@ -23,7 +23,7 @@ func (t BackupTarget) Find(v *api.View) (*model.Backup, error) {
 		return nil, cmp.Or[error](err, model.Errorf(model.CodeNotFound, "backup %q not found", t.ID).
 			Advise("To list backups: `berth volume backups NAME`"))
 	}
-	return presentBackup(v, c), v.CheckOwner(v.Volume(c.Subject.ID))
+	return presentBackup(v, c), v.CheckOwner(state.VolumeOfBackup(v, c))
 }
 
 type backupInput struct {
@@ -61,7 +61,9 @@ func registerBackups(r *api.Router) {
 
 func presentBackup(v *api.View, c *model.Backup) *model.Backup {
 	shown, target := *c, v.Node(c.Target)
-	shown.IsUnreachable, shown.IsOfDetached = target != nil && !target.Reachable, v.Volume(c.Subject.ID).Detached
+	shown.IsUnreachable = target != nil && !target.Reachable
+	shown.IsOfDetached = state.VolumeOfBackup(v, c).Detached
+	shown.IsWithdrawn = false // whoever may see a withdrawn backup may also use it
 	return &shown
 }
 

@@ -10,17 +10,33 @@ import (
 	"berth/state"
 )
 
+// visibleBackup returns a backup of a volume that the caller may know about, or nil.
 func visibleBackup(v *api.View, id string) *model.Backup {
-	if c := v.Backup(model.CanonicalID(id)); c != nil && c.Subject.IsDisk() && !c.IsWithdrawn && visibleVolume(v, c.Subject.ID) != nil {
-		return c
+	b := v.Backup(model.CanonicalID(id))
+	if b == nil || !b.Subject.IsDisk() || visibleVolume(v, b.Subject.ID) == nil {
+		return nil
 	}
-	return nil
+	if b.IsWithdrawn && v.CheckOwner(state.VolumeOfBackup(v, b)) != nil {
+		return nil
+	}
+	return b
 }
 
-// findBackups returns the backups of a volume, or of all volumes of an instance, oldest first. inst is nil unless ref names
-// an existing instance.
+// findBackups returns the backups of a volume, or of all volumes of an instance, oldest first. They have one owner. inst is
+// nil unless ref names an existing instance.
 func findBackups(v *api.View, ref, workspaceRef string) (all []*model.Backup, inst *model.Instance, err error) {
 	volumes, inst, err := findOwnVolumes(v, ref, workspaceRef)
+	withdrawn := findWithdrawnBackups(v, ref, workspaceRef)
+	switch {
+	case err != nil && len(withdrawn) == 0:
+		return nil, nil, err
+	case err != nil:
+		// These backups are all that the previous owner has left under the name.
+		return withdrawn, nil, nil
+	case len(withdrawn) > 0 && (len(volumes) == 0 || volumes[0].Owner == withdrawn[0].Owner):
+		all = withdrawn
+	}
+
 	for _, volume := range volumes {
 		for c := range v.Backups(volume.ID) {
 			if c.Phase != model.BackupDeleting && !volume.IsErased() {
@@ -28,8 +44,29 @@ func findBackups(v *api.View, ref, workspaceRef string) (all []*model.Backup, in
 			}
 		}
 	}
-	slices.SortFunc(all, func(a, b *model.Backup) int { return cmp.Compare(a.Number, b.Number) })
-	return all, inst, err
+	slices.SortFunc(all, compareBackups)
+	return all, inst, nil
+}
+
+func compareBackups(a, b *model.Backup) int { return cmp.Compare(a.Number, b.Number) }
+
+// findWithdrawnBackups returns the backups that stayed with the caller, or with the OWNER in ref, when a volume with that
+// name or ID was transferred. The oldest comes first.
+func findWithdrawnBackups(v *api.View, ref, workspaceRef string) (found []*model.Backup) {
+	w := v.VisibleWorkspace(workspaceRef)
+	if w == nil {
+		return nil
+	}
+
+	owner, name := model.SplitOwnedRef(ref)
+	for b := range v.WithdrawnBackups(w.ID, cmp.Or(owner, v.Caller.User)) {
+		matches := b.VolumeName == name || b.Subject.ID == model.CanonicalID(name)
+		if matches && visibleBackup(v, b.ID) != nil {
+			found = append(found, presentBackup(v, b))
+		}
+	}
+	slices.SortFunc(found, compareBackups)
+	return found
 }
 
 // findOwnVolumes returns the volumes for findBackups. Several people may have used a name, but the result has one owner:
@@ -85,8 +122,8 @@ func findBackup(v *api.View, ref, workspaceRef, when string) (*model.Backup, err
 		}
 	}
 	all = slices.DeleteFunc(all, func(c *model.Backup) bool { return !c.IsUsable() })
-	if inst != nil { // the name alone isn't enough: a colleague can transfer a volume with any name and any programs
-		all, ref = slices.DeleteFunc(all, func(c *model.Backup) bool { return v.Volume(c.Subject.ID).Instance != inst.ID }), inst.Name
+	if inst != nil { // the name alone isn't enough: an admin can transfer a volume with any name and any programs
+		all, ref = slices.DeleteFunc(all, func(c *model.Backup) bool { return state.VolumeOfBackup(v, v.Backup(c.ID)).Instance != inst.ID }), inst.Name
 	}
 	// A volume that the instance has left gets a last backup afterwards, which isn't the state of the instance at that time.
 	isOfPresent := func(c *model.Backup) bool { return !c.IsOfDetached }

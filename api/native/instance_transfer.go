@@ -6,7 +6,9 @@ import (
 	"crypto/rand"
 
 	"berth/api"
+	"berth/api/images"
 	"berth/model"
+	"berth/model/oci"
 	"berth/state"
 )
 
@@ -17,36 +19,68 @@ type transferInstanceInput struct {
 
 func registerOwnershipTransfer(r *api.Router) {
 	api.AddObject(r, "POST /instances/{id}/transfer", "transfer-instance",
-		"Transfer a stopped instance and its volume to another member. The response is the new owner's instance, with a new ID",
+		"Transfer a stopped instance with its volume and private image to another member (workspace owners and admins only). "+
+			"The response is the new owner's instance, with a new ID",
 		transferInstance, api.Conditional)
 	api.AddObject(r, "POST /volumes/{id}/transfer", "transfer-volume",
-		"Transfer a detached volume to another member", api.WithTarget(transferVolumeOwnership), api.Conditional)
+		"Transfer a detached volume to another member (workspace owners and admins only)",
+		api.WithTarget(transferVolumeOwnership), api.Conditional)
 }
 
-// transferInstance hands an instance over to another user. The template is rendered again with new random secrets, so that
-// neither owner knows the secrets of the other.
+// transferInstance transfers an instance to another user. Nothing reaches that user before every check has passed.
 func transferInstance(ctx context.Context, v *api.View, in *transferInstanceInput) (*model.Instance, error) {
-	return changeInstance(ctx, v, &in.InstanceTarget, func(ctx context.Context, v *api.View, inst *model.Instance) (state.Command, error) {
-		var err error
-		secrets := map[string]model.Secret{}
-		for name, sealed := range inst.Secrets {
-			if secrets[name], err = v.Service.Cluster.Open(sealed); err != nil {
-				return nil, err
-			}
+	var image *images.Transfer
+	prepare := func(ctx context.Context, v *api.View, inst *model.Instance) (state.Command, error) {
+		cmd, err := transferCommand(v, inst, in.Body.To)
+		if err != nil {
+			return nil, err
 		}
-		cmd := &state.TransferInstance{ID: inst.ID, To: in.Body.To, Secrets: map[string]model.SealedSecret{}}
-		template := cmp.Or(v.Template(inst.Template.Name), &model.Template{}) // the template may be deleted
-		cmd.Variables, cmd.Env, secrets = template.RenderForNewOwner(inst, secrets, rand.Text)
-		for name, secret := range secrets {
-			if cmd.Secrets[name], err = v.Service.Cluster.Seal(secret); err != nil {
-				return nil, err
-			}
+
+		// The scans can take minutes, so the state's refusals come first.
+		trial := *cmd
+		trial.NewID = api.NewID()
+		if err := v.TryCommands(v.NewRequestCaller(), v.Now(), &trial); err != nil {
+			return nil, err
 		}
+
+		image = images.NewTransfer(v, oci.Scope{Workspace: inst.Workspace, Owner: inst.Owner}, cmd.ImageDigest, cmd.To)
 		if !in.Body.AllowSecrets {
-			err = checkInstanceForSecrets(ctx, v, inst, *cmd)
+			if err := checkInstanceForSecrets(ctx, v, inst, cmd.Variables, image); err != nil {
+				return nil, err
+			}
 		}
-		return cmd, err
-	})
+		if image == nil {
+			return cmd, nil
+		}
+		return cmd, image.Store(ctx, v)
+	}
+
+	inst, err := changeInstance(ctx, v, &in.InstanceTarget, prepare)
+	if err != nil && image != nil {
+		image.Discard(ctx, v, err)
+	}
+	return inst, err
+}
+
+// transferCommand renders the template of an instance again with new random secrets, so that neither owner knows the
+// secrets of the other.
+func transferCommand(v *api.View, inst *model.Instance, to string) (_ *state.TransferInstance, err error) {
+	secrets := map[string]model.Secret{}
+	for name, sealed := range inst.Secrets {
+		if secrets[name], err = v.Service.Cluster.Open(sealed); err != nil {
+			return nil, err
+		}
+	}
+
+	cmd := &state.TransferInstance{ID: inst.ID, To: to, Secrets: map[string]model.SealedSecret{}, ImageDigest: inst.Spec.ImageDigest}
+	template := cmp.Or(v.Template(inst.Template.Name), &model.Template{}) // the template may be deleted
+	cmd.Variables, cmd.Env, secrets = template.RenderForNewOwner(inst, secrets, rand.Text)
+	for name, secret := range secrets {
+		if cmd.Secrets[name], err = v.Service.Cluster.Seal(secret); err != nil {
+			return nil, err
+		}
+	}
+	return cmd, nil
 }
 
 type transferVolumeInput struct {
@@ -55,16 +89,56 @@ type transferVolumeInput struct {
 }
 
 func transferVolumeOwnership(ctx context.Context, v *api.View, volume *model.Volume, in *transferVolumeInput) (*model.Volume, error) {
-	cmd := &state.TransferVolumeOwnership{ID: volume.ID, To: in.Body.To}
 	earlier, err := v.ReplayedResult(ctx)
-	if err == nil && earlier == nil && !in.Body.AllowSecrets {
-		err = checkVolumeForSecrets(ctx, v, volume, cmd)
-	}
 	if err != nil {
 		return nil, err
 	}
-	if _, err := v.Propose(ctx, cmd); err != nil {
+	if earlier != nil {
+		return describeVolume(v, volume.ID, "")
+	}
+
+	cmd := &state.TransferVolumeOwnership{ID: volume.ID, To: in.Body.To, ImageDigest: runOfDetached(v, volume).Spec.ImageDigest}
+	if err := v.TryCommands(v.NewRequestCaller(), v.Now(), cmd); err != nil {
 		return nil, err
 	}
+	if !in.Body.AllowSecrets {
+		if err := checkVolumeForSecrets(ctx, v, volume); err != nil {
+			return nil, err
+		}
+	}
+
+	// A volume is useful without its image, and this is the way to save the files of an instance whose image can't go.
+	var imageErr error
+	image := images.NewTransfer(v, oci.Scope{Workspace: volume.Workspace, Owner: volume.Owner}, cmd.ImageDigest, cmd.To)
+	if image != nil {
+		imageErr = storeImageOfVolume(ctx, v, volume, image, in.Body.AllowSecrets)
+	}
+	if imageErr != nil {
+		cmd.ImageDigest = ""
+	}
+
+	if _, err := v.Propose(ctx, cmd); err != nil {
+		if image != nil {
+			image.Discard(ctx, v, err)
+		}
+		return nil, err
+	}
+	if imageErr != nil {
+		notice := "the volume was transferred without its image: " + model.ErrorOf(imageErr).Brief()
+		api.RequestOf(ctx).ResponseHeader.Set(model.NoticeHeader, notice)
+	}
 	return describeVolume(v, volume.ID, "")
+}
+
+func storeImageOfVolume(ctx context.Context, v *api.View, volume *model.Volume, image *images.Transfer, allowSecrets bool) error {
+	if !allowSecrets {
+		values, err := privateValuesOn(v, volume)
+		if err != nil {
+			return err
+		}
+		if err := image.CheckForSecrets(ctx, v, values); err != nil {
+			return err
+		}
+	}
+	return image.Store(ctx, v)
 }

@@ -12,27 +12,34 @@ import (
 	"strings"
 
 	"berth/api"
+	"berth/api/images"
 	"berth/cluster/transfer"
 	"berth/internal/secretscan"
 	"berth/model"
 	"berth/model/process"
 	"berth/runtime"
-	"berth/state"
 )
 
 // generatedValue matches the values of rand.Text.
 var generatedValue = regexp.MustCompile(`(?i)^[A-Z2-7]{26}$`)
 
-// checkInstanceForSecrets refuses a transfer that would give the new owner a secret of the old owner.
-func checkInstanceForSecrets(ctx context.Context, v *api.View, inst *model.Instance, give state.TransferInstance) error {
-	give.NewID = api.NewID()
-	if err := v.TryCommands(v.NewRequestCaller(), v.Now(), &give); err != nil { // the rest can take minutes
+// checkInstanceForSecrets refuses a transfer that would give the new owner a secret of the old owner. variables are the
+// template variables that he gets. image is nil unless he also gets a private image.
+func checkInstanceForSecrets(ctx context.Context, v *api.View, inst *model.Instance, variables map[string]string, image *images.Transfer) error {
+	values, err := privateValuesOf(v, inst)
+	if err != nil {
 		return err
 	}
+	if image != nil {
+		if err := image.CheckForSecrets(ctx, v, values); err != nil {
+			return err
+		}
+	}
+
 	if err := checkSecretsExist(v, inst.Name, inst); err != nil {
 		return err
 	}
-	if err := searchInstance(ctx, v, inst, give.Variables); err != nil {
+	if err := searchInstance(ctx, v, inst, variables, secretscan.NewSearch(values)); err != nil {
 		return err
 	}
 	return refreshBackups(ctx, v, givenVolumes(v, inst))
@@ -48,17 +55,21 @@ func checkSecretsExist(v *api.View, what string, inst *model.Instance) error {
 	return nil
 }
 
-func searchInstance(ctx context.Context, v *api.View, inst *model.Instance, variables map[string]string) error {
+// privateValuesOf returns the private values of an instance's owner that its files or its image may contain.
+func privateValuesOf(v *api.View, inst *model.Instance) (map[string][]string, error) {
 	values, err := v.PrivateValues(inst.Workspace, inst.Owner, inst.Secrets, envOfInstance(v, inst))
 	if err != nil {
-		return err
+		return nil, err
 	}
 	for name := range inst.Secrets { // a notebook's token is in its files, and is worthless once the transfer has replaced it
 		if isGenerated(v, inst, name) {
 			values[name] = slices.DeleteFunc(values[name], generatedValue.MatchString)
 		}
 	}
-	search := secretscan.NewSearch(values)
+	return values, nil
+}
+
+func searchInstance(ctx context.Context, v *api.View, inst *model.Instance, variables map[string]string, search secretscan.Search) error {
 	if search.IsEmpty() {
 		return nil
 	}
@@ -142,10 +153,7 @@ func givenVolumes(v *api.View, inst *model.Instance) (given []*model.Volume) {
 }
 
 // checkVolumeForSecrets is checkInstanceForSecrets for a detached volume.
-func checkVolumeForSecrets(ctx context.Context, v *api.View, volume *model.Volume, give *state.TransferVolumeOwnership) error {
-	if err := v.TryCommands(v.NewRequestCaller(), v.Now(), give); err != nil {
-		return err
-	}
+func checkVolumeForSecrets(ctx context.Context, v *api.View, volume *model.Volume) error {
 	what, last := "the volume for "+volume.Name, &model.Instance{Workspace: volume.Workspace, Owner: volume.Owner, Spec: runOfDetached(v, volume).Spec}
 	if err := checkSecretsExist(v, what, last); err != nil {
 		return err

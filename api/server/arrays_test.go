@@ -132,7 +132,7 @@ func TestJobAgain(t *testing.T) {
 	again("train-3_1", `{}`, "train-3-1", "echo", "2")
 	wantProblem(t, r.request("POST", "instances/train/again", "{}"), 403, model.CodeDenied, "only anna can")
 
-	given := r.As(model.RoleMember, "anna", &state.TransferInstance{ID: job.ID, To: "eve"}).Object
+	given := r.As(model.RoleClusterAdmin, "root", &state.TransferInstance{ID: job.ID, To: "eve"}).Object
 	wantProblem(t, r.request("POST", "instances/"+given+"/again", "{}"), 409, model.CodeConflict, "uploaded by the previous owner")
 }
 

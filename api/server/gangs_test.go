@@ -31,7 +31,7 @@ func TestGangOfOtherMember(t *testing.T) {
 			}
 		}
 	}
-	wantProblem(t, r.requestAs(anna, "POST", "instances/train/transfer", `{"to":"eve"}`), 409, model.CodeConflict, "berth stop train --wait")
+	wantProblem(t, r.request("POST", "instances/train/transfer", `{"to":"eve"}`), 409, model.CodeConflict, "berth stop train --wait")
 	wantProblem(t, r.requestAs(eve, "POST", "instances/anna%2Ftrain/transfer", `{"to":"eve"}`), 403, model.CodeDenied, "belongs to anna")
 	reader := anna
 	reader.ReadOnly = true

@@ -288,7 +288,9 @@ func TestTransferInstance(t *testing.T) {
 	r.request("PATCH", "instances/nb", `{"priority":5}`)
 	wantProblem(t, r.requestAs(eve, "POST", "instances/anna%2Fnb/transfer", `{"to":"eve"}`), 403, model.CodeDenied)
 
-	a := r.requestAs(anna, "POST", "instances/nb/transfer", `{"to":"eve"}`)
+	wantProblem(t, r.requestAs(anna, "POST", "instances/nb/transfer", `{"to":"eve"}`), 403, model.CodeDenied, "owners and admins")
+
+	a := r.request("POST", "instances/nb/transfer", `{"to":"eve"}`)
 	got := decode[model.Instance](t, a, 200)
 	if notice := a.Header.Get(model.NoticeHeader); !strings.Contains(notice, "weren't transferred from anna to eve") || strings.Contains(notice, "canary") {
 		t.Errorf("notice %q", notice)
@@ -343,7 +345,7 @@ func TestTransferWithAChangedTemplate(t *testing.T) {
 		model.Variable{Name: "login", Type: model.VarString, Default: "on"})
 	template.Env = append(template.Env, process.EnvVar{Name: "PASSWORD", Value: "${password}"}, process.EnvVar{Name: "LOGIN", Value: "${login}"})
 	r.putTemplate(template)
-	given := decode[model.Instance](t, r.requestAs(anna, "POST", "instances/nb/transfer", `{"to":"eve"}`), 200)
+	given := decode[model.Instance](t, r.request("POST", "instances/nb/transfer", `{"to":"eve"}`), 200)
 	if env := fmt.Sprint(r.View().Instance(given.ID).Spec.Env); env != "[{BERTH_SSH_KEY  false} {PASSWORD ${password} false} {LOGIN on false}]" {
 		t.Errorf("the receiver has %s", env)
 	}
@@ -352,7 +354,7 @@ func TestTransferWithAChangedTemplate(t *testing.T) {
 	}
 }
 
-// A member can't use up the space of a colleague, or of the workspace, with hand-overs.
+// Transfers can't use up the space of the new owner.
 func TestTransferLeavesRoom(t *testing.T) {
 	r := newRig(t)
 	anna, eve := r.twoMembers()
@@ -364,7 +366,7 @@ func TestTransferLeavesRoom(t *testing.T) {
 			id := fmt.Sprint(user, "-", i)
 			r.As(model.RoleMember, "anna", &state.CreateInstance{ID: id, Name: id, Workspace: junk.Workspace,
 				Template: junk.Template, Kind: junk.Kind, Resources: junk.Resources, Spec: junk.Spec})
-			if a := r.requestAs(anna, "POST", "instances/"+id+"/transfer", `{"to":"`+user+`"}`); a.Status != 200 {
+			if a := r.request("POST", "instances/"+id+"/transfer", `{"to":"`+user+`"}`); a.Status != 200 {
 				return a
 			}
 		}
@@ -372,12 +374,6 @@ func TestTransferLeavesRoom(t *testing.T) {
 		return testResponse{}
 	}
 	wantProblem(t, refusalFor("eve"), 409, model.CodeConflict, "eve: they already have too many")
-	var last testResponse
-	for _, user := range []string{"bob", "carl", "dora", "fred"} {
-		r.request("POST", "workspaces/default/members", `{"user":"`+user+`"}`)
-		last = refusalFor(user)
-	}
-	wantProblem(t, last, 409, model.CodeConflict, "while the workspace has")
 	r.create(eve, "own", command)
 }
 

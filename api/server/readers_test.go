@@ -119,7 +119,7 @@ func TestReadersGetResultsAndNothingElse(t *testing.T) {
 	r.mustRequestAs(r.anna, "PATCH", "instances/anna%2Fs", `{"results_access":"owner"}`)
 	r.want(403, r.eve, opened...)
 	r.mustRequestAs(r.anna, "PATCH", "instances/anna%2Fs", `{"results_access":"members"}`)
-	r.mustRequestAs(r.anna, "POST", "instances/anna%2Fs/transfer", `{"to":"eve"}`)
+	decode[model.Instance](t, r.request("POST", "instances/anna%2Fs/transfer", `{"to":"eve"}`), 200)
 	for _, path := range []string{"metrics", "results"} {
 		wantProblem(t, r.requestAs(r.anna, "GET", "instances/eve%2Fs/"+path, ""), 403, model.CodeDenied)
 	}
@@ -200,7 +200,7 @@ func TestTransferFindsCredentialsFromEnv(t *testing.T) {
 	r := newReaderRig(t)
 	run := r.run("job", `"kind":"job","command":["login","0a1b2c3d4e"],"env":[{"name":"WANDB_API_KEY","value":"0a1b2c3d4e"}]`)
 	r.SetPhase(run, model.PhaseSucceeded, model.ReasonExited)
-	wantProblem(t, r.requestAs(r.anna, "POST", "instances/anna%2Fjob/transfer", `{"to":"eve"}`), 409, model.CodeConflict, "secret WANDB_API_KEY")
+	wantProblem(t, r.request("POST", "instances/anna%2Fjob/transfer", `{"to":"eve"}`), 409, model.CodeConflict, "secret WANDB_API_KEY")
 }
 
 func TestDefaultReadersOpenOnlyNewJobs(t *testing.T) {

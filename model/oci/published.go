@@ -28,3 +28,13 @@ func (r Reference) PublishedBy(user string) Reference {
 
 // IsPublishedBy reports whether the reference is a result of PublishedBy for the user.
 func (r Reference) IsPublishedBy(user string) bool { return r.registry == publisherRegistry(user) }
+
+// TransferredFrom returns the reference under which a new owner knows this image of a user, such as
+// anna.berth/env:0123456789ab. The tag comes from the digest, so the image can't take the place of any other: not of
+// the new owner's env, not of a python:3.12 from a registry, and not of another version of itself.
+func (r Reference) TransferredFrom(user, digest string) Reference {
+	_, hex, _ := strings.Cut(digest, ":")
+	r.tag = hex[:min(len(hex), 12)]
+	r.digest = ""
+	return r.PublishedBy(user)
+}

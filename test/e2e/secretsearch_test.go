@@ -17,6 +17,13 @@ func (p *person) setSecret(name, value string) {
 	p.must("secret", "set", name, "--from-file", "value")
 }
 
+func (d *daemon) newAdmin(name string) *person {
+	d.T.Helper()
+	admin := d.newPerson(name)
+	d.Run("member", "set", name, "admin")
+	return admin
+}
+
 func (p *person) must(args ...string) testdaemon.Result {
 	p.T.Helper()
 	r := p.berth("", args...)
@@ -83,12 +90,12 @@ func TestFilesWithSecretAreNotHandedOver(t *testing.T) {
 	d := newDaemon(t)
 	d.Up()
 	d.Prepare()
-	anna, ben := d.newPerson("anna"), d.newPerson("ben")
+	anna, ben, adam := d.newPerson("anna"), d.newPerson("ben"), d.newAdmin("adam")
 	anna.setSecret("TOKEN", pipToken)
 	d.writeFile("of-the-node", pipToken)
 	hostile := "cd /workspace; mkfifo pipe; ln -s " + d.Dir + "/of-the-node link; ln -s / root; truncate -s 900G sparse; "
 	anna.runSmall("clean", testdaemon.ImageName, hostile, "--secret", "TOKEN")
-	anna.must("transfer", "clean", "--to", "ben")
+	adam.must("transfer", "anna/clean", "--to", "ben")
 
 	anna.runSmall("data", testdaemon.ImageName, hostile+"echo $TOKEN >>sparse", "--secret", "TOKEN", "--storage-policy", "retain")
 	anna.runSmall("root", testdaemon.ImageName, "echo $TOKEN >/etc/pip.conf", "--secret", "TOKEN")
@@ -97,12 +104,51 @@ func TestFilesWithSecretAreNotHandedOver(t *testing.T) {
 	anna.runSmall("command", testdaemon.ImageName, "true "+pipToken)
 	anna.setSecret("TOKEN", "a-new-Value-456")
 	for name, file := range map[string]string{"data": "/workspace/sparse", "root": "/etc/pip.conf", "sweep": "/.berth/results/env", "command": "its command"} {
-		anna.wantSecretFound("secret TOKEN in "+file, "transfer", name, "--to", "ben")
+		adam.wantSecretFound("secret TOKEN in "+file, "transfer", "anna/"+name, "--to", "ben")
 	}
 	masked := strings.Repeat("*", len(pipToken)) + "\n"
 	equal(t, "the input of a colleague's job", ben.runSmall("reader", testdaemon.ImageName, "cat $BERTH_INPUTS/*/*/env", "--after", "anna/sweep"), masked)
 
 	anna.must("rm", "data")
-	anna.wantSecretFound("secret TOKEN in /workspace/sparse", "transfer", "data", "--to", "ben")
-	anna.must("transfer", "data", "--to", "ben", "--allow-secrets")
+	adam.wantSecretFound("secret TOKEN in /workspace/sparse", "transfer", "anna/data", "--to", "ben")
+	adam.must("transfer", "anna/data", "--to", "ben", "--allow-secrets")
+}
+
+// An admin moves a leaver's work with its environment, unless an image has a secret of the leaver. His own don't matter.
+func TestLeaversEnvironmentIsTransferred(t *testing.T) {
+	t.Parallel()
+	d := newDaemon(t)
+	d.Up()
+	d.Prepare()
+	anna, ben, adam := d.newPerson("anna"), d.newPerson("ben"), d.newAdmin("adam")
+	const version = "tool-Version-1f4c9a"
+	adam.setSecret("OF_ADAM", version)
+
+	// Her token becomes a secret only after the save, so the image has no record of it.
+	anna.runSmall("login", testdaemon.ImageName, "echo "+pipToken+" >/etc/auth")
+	anna.must("image", "save", "login", "tools")
+	anna.runSmall("leaky", "tools", "true")
+	anna.setSecret("TOKEN", pipToken)
+	adam.wantSecretFound("secret TOKEN in /etc/auth", "transfer", "anna/leaky", "--to", "ben")
+
+	anna.runSmall("pip", testdaemon.ImageName, "echo $TOKEN >/etc/pip.conf", "--secret", "TOKEN")
+	anna.must("image", "save", "pip", "mirror")
+	anna.runSmall("recorded", "mirror", "cat /etc/pip.conf")
+
+	anna.write("berth.yaml", "name: lab\n"+cloned+"setup: ['echo "+version+" >/etc/tool']\n")
+	anna.must("up", "--trust")
+	anna.must("exec", "lab", "--", "sh", "-c", "echo notes >/etc/notes")
+	anna.must("stop", "lab", "--wait")
+	adam.must("member", "rm", "anna")
+
+	adam.wantSecretFound("secret TOKEN in /etc/pip.conf", "transfer", "former:anna/recorded", "--to", "ben")
+	if list := adam.must("image", "ls").Stdout; strings.Contains(list, "ben") {
+		t.Errorf("after the refusals: %s", list)
+	}
+	adam.must("transfer", "former:anna/recorded", "--to", "ben", "--allow-secrets")
+	wantText(t, ben.must("run", "--like", "recorded").Stdout, pipToken)
+
+	adam.must("transfer", "former:anna/lab", "--to", "ben")
+	ben.must("start", "lab", "--wait")
+	wantText(t, ben.must("exec", "lab", "--", "cat", "/etc/tool", "/etc/notes").Stdout, version, "notes")
 }

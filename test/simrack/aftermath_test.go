@@ -85,7 +85,7 @@ func TestGivenGangResumesAfterTheLossOfAllNodes(t *testing.T) {
 		submit(anna, "gang", "--restart", "on-loss", "--gang", "2", "--", "train")
 		settle()
 		anna.Berth("stop", "gang", "--wait")
-		anna.Berth("transfer", "gang", "--to", "bob")
+		r.Hosts[0].Berth("transfer", "gang", "--to", "bob")
 		bob.Berth("start", "gang")
 		time.Sleep(13 * time.Minute)
 		bob.At(r.LoseAllNodes()).Berth("wait", "gang", "--timeout", "3m")

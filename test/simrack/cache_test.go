@@ -64,7 +64,7 @@ func TestWhoSharesACache(t *testing.T) {
 		run("models", anna, "-f", file, "--trust")
 		check("none", host.User, "run", "-d", "--like", "anna/named")
 		anna.Berth("stop", "named", "--wait")
-		anna.Berth("transfer", "named", "--to", "bob")
+		r.Hosts[0].Berth("transfer", "anna/named", "--to", "bob")
 		check("none", bob, "start", "named")
 		check("none", anna, "up", "-d", "box", "--image", Image, "--cache=models")
 

@@ -230,7 +230,7 @@ func TestInsideSettings(t *testing.T) {
 		enter(anna, "search_1", 1).do("logs " + trial.ID) // the name belongs to the other task
 
 		anna.do("stop dev --wait")
-		anna.do("transfer dev --to bob")
+		host.do("transfer anna/dev --to bob")
 		host.wantRefusals("set bob/dev --api jobs", "only bob")
 		bob.do("start dev")
 		if enter(bob, "dev", 1).options.Token != "" {

@@ -216,7 +216,7 @@ func TestChangedResultsAreBackedUpAgain(t *testing.T) {
 		if anna.Berth("cp", file, "train:"+runtime.ResultsPath); wasReserved || !worker.Volumes.IsReserved(run.Volume) {
 			t.Error("only a write may reserve the space of an idle volume, and it must")
 		}
-		anna.Berth("transfer", "train", "--to", "bob")
+		r.Hosts[0].Berth("transfer", "anna/train", "--to", "bob")
 		time.Sleep(20 * time.Second)
 		r.Kill(worker)
 		bob.Await("cleaned", "job", "results", "train", "-")

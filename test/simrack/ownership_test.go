@@ -42,7 +42,7 @@ func TestTasksAreHandedOver(t *testing.T) {
 				bob.AwaitRunning(c.member+"0", 1)
 				bob.AwaitRunning(c.member+"1", 1)
 				time.Sleep(10 * time.Second)
-				wantRefusal(t, bob, "berth stop job --wait", "transfer", "job", "--to", "anna")
+				wantRefusal(t, host.User, "berth stop job --wait", "transfer", "job", "--to", "anna")
 				host.Berth("admin", "user", "rm", "bob")
 				time.Sleep(time.Minute)
 				wantRefusal(t, host.User, c.group, "transfer", c.member+"1", "--to", "anna")
@@ -90,11 +90,11 @@ func TestDependenciesAreHandedOver(t *testing.T) {
 	})
 }
 
-// The advice for a job with a private image hands the files over, and deletes no job without files.
-func TestAdviceForAPrivateImage(t *testing.T) {
+// An imported image goes along like a saved one. A new owner who has imported it himself keeps using his own name for it.
+func TestImportedImageIsHandedOver(t *testing.T) {
 	Run(t, Config{Servers: 1, Programs: resumable}, func(t *testing.T, r *Rack) {
 		host, archive := r.Hosts[0], filepath.Join(t.TempDir(), "image.tar")
-		anna, bob := host.AddMember("anna"), host.AddMember("bob")
+		anna, bob, carl := host.AddMember("anna"), host.AddMember("bob"), host.AddMember("carl")
 		var image bytes.Buffer
 		r.Must(ociarchive.Write(&image, ociarchive.Options{Busybox: "/bin/true"})) // the image never runs
 		r.Must(os.WriteFile(archive, image.Bytes(), 0o600))
@@ -104,15 +104,14 @@ func TestAdviceForAPrivateImage(t *testing.T) {
 		bob.AwaitRunning("used", 1)
 		host.Berth("admin", "user", "rm", "bob")
 		time.Sleep(30 * time.Second)
-		followAdvice(t, host.User, "transfer", "used", "--to", "anna")
-		time.Sleep(30 * time.Second)
-		wantResults(t, anna, "used", "best.pt")
 
-		if text, err := host.TryBerth(t.Context(), "transfer", "unused", "--to", "anna"); err == nil || strings.Contains(text, "berth rm") {
-			t.Errorf("want a refusal that advises no deletion, got: %s", text)
-		}
-		anna.Berth("image", "import", archive, "--name", "own:1")
-		host.Berth("transfer", "unused", "--to", "anna")
+		host.Berth("transfer", "used", "--to", "anna")
+		wantResults(t, anna, "used", "best.pt")
+		wantResponse(t, anna.Berth("get", "used"), "image +bob.berth/own:")
+
+		carl.Berth("image", "import", archive, "--name", "mine:1")
+		host.Berth("transfer", "unused", "--to", "carl")
+		wantResponse(t, carl.Berth("get", "unused"), `image +\S*mine:1`)
 	})
 }
 
@@ -125,11 +124,11 @@ func TestArrayWithSecretInItsUploadIsNotHandedOver(t *testing.T) {
 		anna.Berth("secret", "set", "TOKEN", "--from-file", file)
 		submit(anna, "s", "--array", "0-1", "--upload", dir, "--", "sleep", "1")
 		anna.Berth("wait", "s")
-		if said, _ := anna.TryBerth(t.Context(), "transfer", "s", "--to", "bob"); !strings.Contains(said, "/login\nRemove the secret") {
+		if said, _ := r.Hosts[0].TryBerth(t.Context(), "transfer", "s", "--to", "bob"); !strings.Contains(said, "/login\nRemove the secret") {
 			t.Error(said)
 		}
 		anna.Berth("secret", "rm", "TOKEN")
 		anna.Berth("secret", "set", "OTHER", "--from-file", "/proc/sys/kernel/random/uuid")
-		anna.Berth("transfer", "s", "--to", "bob")
+		r.Hosts[0].Berth("transfer", "s", "--to", "bob")
 	})
 }

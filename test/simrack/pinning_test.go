@@ -108,12 +108,15 @@ func TestSaveDoesNotChangeInstances(t *testing.T) {
 		anna.Berth("up", "nb", "--recreate", "--pull", "--image", "env", "--storage", "16MiB")
 		wantDigest(t, anna, "nb", second)
 
-		// A volume doesn't bring the private image of its former owner along.
+		// A volume brings its image along, but never under a name that the new owner might mean otherwise.
 		nb, err := anna.Client().Instances.Get(t.Context(), "nb")
 		r.Must(err)
 		anna.Berth("rm", "nb", "--yes", "--wait")
-		anna.Berth("transfer", nb.Volume, "--to", "bob")
-		wantRefusal(t, bob, "image env", "up", "taken", "--image", "env", "--volume", nb.Volume, "--no-start")
+		image := "anna.berth/env:" + second[len("sha256:"):][:12]
+		wantResponse(t, r.Hosts[0].Berth("transfer", nb.Volume, "--to", "bob"), image)
+		wantRefusal(t, bob, "image env", "up", "other", "--image", "env", "--no-start")
+		bob.Berth("up", "taken", "--image", image, "--volume", nb.Volume, "--storage", "16MiB")
+		wantDigest(t, bob, "taken", second)
 	})
 }
 

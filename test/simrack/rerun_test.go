@@ -115,7 +115,7 @@ func TestTransferKeepsTheLayoutOfResults(t *testing.T) {
 		if table, err := os.ReadFile(dir + "/jobs.csv"); !strings.Contains(string(table), "1-0,SUCCEEDED,0,1,0.5") {
 			t.Errorf("jobs.csv: %s, %v", table, err)
 		}
-		anna.Berth("transfer", "grid", "--to", "bob", "--yes")
+		r.Hosts[0].Berth("transfer", "anna/grid", "--to", "bob", "--yes")
 		submit(bob, "eval", "--after", "grid", "--", "collect")
 		wantInputs(bob, "eval", "grid/0-0/model.pt", "grid/1-1/model.pt")
 	})
@@ -174,7 +174,7 @@ func TestRelativePathsAfterTransfer(t *testing.T) {
 				submit(anna, "train", slices.Concat(shape.flags, []string{"--", "save"})...)
 				anna.Await("Status: FAILED", "get", "train")
 				anna.Await("weights", "cp", shape.container+":last.pt", "-")
-				anna.Await("", "transfer", "train", "--to", "bob")
+				r.Hosts[0].Await("", "transfer", "anna/train", "--to", "bob")
 				bob.Await("weights", "cp", shape.container+":last.pt", "-")
 			})
 		})

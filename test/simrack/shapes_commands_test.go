@@ -73,10 +73,10 @@ var jobCommands = map[string][]step{
 	"keep, part": {exits(0), prints("keep {last}", "")},
 	"rm":         {prints("rm train --yes --wait", "train deleted"), isIdle, prints("ps -a -o name", "^$"), refuses("get {part}", "exit code 3")},
 	"rm, part":   {stops, prints("rm {last} --yes", "")},
-	"transfer": {prints("sudo member add bob", ""), refuses("transfer train --to bob --yes", "berth stop train( |$)"), stops,
-		prints("transfer train --to bob --yes", "bob"), prints("ps -a --mine -o name", "^$"), refuses("cp bob/{part}:checkpoint -", "exit code 4"),
+	"transfer": {prints("sudo member add bob", ""), refuses("sudo transfer train --to bob --yes", "berth -w team. stop train( |$)"), stops,
+		prints("sudo transfer train --to bob --yes", "bob"), prints("ps -a --mine -o name", "^$"), refuses("cp bob/{part}:checkpoint -", "exit code 4"),
 		prints("sudo cp bob/{part}:checkpoint -", "checkpoint of {part}")},
-	"transfer, part": {prints("sudo member add bob", ""), stops, prints("transfer {last} --to bob --yes", "")},
+	"transfer, part": {prints("sudo member add bob", ""), stops, prints("sudo transfer {last} --to bob --yes", "")},
 
 	"job results":       {exits(0), prints("job results train {dir}", ""), downloaded("model"), summarized},
 	"job results, part": {exits(0), prints("job results {part} -", "model of {part}")},

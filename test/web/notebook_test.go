@@ -97,7 +97,10 @@ func TestInstanceScreen(t *testing.T) {
 	p.do("a bookmark while it's stopped", browser.ClickText("Stop"),
 		browser.SeeText("Your notebook stopped at"), browser.Open(p.address("open?app=nb")), browser.ClickText("Start"), browser.SeeText("Open notebook"))
 
-	p.do("hand over", browser.ClickText("Share"), enter(`select[aria-label="New owner"]`, `"bob"`),
+	p.do("a member can't hand over", browser.ClickText("Share"), browser.SeeText("Share nb"), browser.SeeText("bob"),
+		browser.WaitFor(`!document.querySelector('select[aria-label="New owner"]')`))
+	d.Run("member", "set", "anna", "admin")
+	p.do("hand over", browser.Open(p.address("instances/nb")), browser.ClickText("Share"), enter(`select[aria-label="New owner"]`, `"bob"`),
 		browser.ClickText("Stop and transfer to bob"), browser.SeeText("bob's notebook hasn't been started"))
 	q.do("the new owner", browser.Open(q.address("instances/nb")), browser.ClickText("Start"), browser.SeeText("Open notebook"))
 }

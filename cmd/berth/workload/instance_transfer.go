@@ -16,19 +16,21 @@ func transferCommand(a *cli.App) *cobra.Command {
 		Use:   "transfer NAME... --to USER",
 		Short: "Transfer a stopped instance, job or volume to another member",
 		Long: `Transfer a stopped instance, a stopped job or a detached volume to another workspace
-member. You lose access, but past costs stay with you. Workspace owners and admins can
-transfer anyone's work. Arrays and gangs include all their tasks or ranks. A volume's
+member. This requires the workspace owner or admin role. The previous owner loses access,
+but keeps past costs. Arrays and gangs include all their tasks or ranks. A volume's
 retention period restarts.
 
-The new owner gets the files, image, command and resources, but not your environment
-variables, secrets, SSH keys or logs. Template secrets are regenerated, and web apps and
-ports become private.
+The new owner gets the files, command, resources and image, including a saved or setup
+image. They don't get environment variables, secrets, SSH keys or logs. Template secrets
+are regenerated, and web apps and ports become private.
 
-All files are included, even the home directory. The transfer fails if they contain one
-of your stored secrets. Delete any other credentials first.
+All files are included, even the home directory. The transfer fails if the files or the
+image contain one of the previous owner's stored secrets. Removing a user deletes those
+secrets, so transfer their work first if you can.
 
-Older backups are deleted, so restore anything you need from them first.`,
-		Example:           `  berth stop nb --wait && berth transfer nb --to bob`,
+Older backups stay with the previous owner until they expire.`,
+		Example: `  berth stop anna/nb --wait && berth transfer anna/nb --to bob
+  berth transfer former:anna/nb former:anna/train --to bob   # after anna was removed`,
 		ValidArgsFunction: a.Complete(instanceAndVolumeNames),
 		RunE: a.WithClient(func(c *cobra.Command, cl *client.Client, args []string) error {
 			if r.To == "" {
@@ -38,7 +40,7 @@ Older backups are deleted, so restore anything you need from them first.`,
 		}),
 	}
 	c.Flags().StringVar(&r.To, "to", "", "workspace `member` to transfer to")
-	c.Flags().BoolVar(&r.AllowSecrets, "allow-secrets", false, "don't check the files for the owner's secrets")
+	c.Flags().BoolVar(&r.AllowSecrets, "allow-secrets", false, "don't check the files and image for the owner's secrets")
 	return a.WithYesFlag(c)
 }
 
@@ -51,7 +53,7 @@ func transferOwnership(ctx context.Context, a *cli.App, cl *client.Client, ref s
 		return model.Errorf(model.CodeConflict, "%s matches both an instance and a detached volume", ref).
 			Advise("Use an ID: %s for the instance, or %s for the volume", found.instance.ID, found.namesake.ID)
 	}
-	const question = "Transfer %s to %s, including all files and any credentials they contain, and delete its older backups?"
+	const question = "Transfer %s to %s, including its image, all files and any credentials they contain?"
 	if err := a.ConfirmOnTerminal(question, ref, r.To); err != nil {
 		return err
 	}

@@ -132,9 +132,15 @@ func (s *Store) storeDocument(ctx context.Context, mediaType string, document an
 
 // PublishImage implements runtime.Saver. If the image is a copy from another host, it may lack layers, and can't be given.
 func (s *Store) PublishImage(ctx context.Context, reference, name string, needed ...string) (runtime.Image, error) {
-	publisher, _ := oci.CutScope(reference)
-	given := images.Image{Name: name, Labels: map[string]string{labelPublisher: publisher}}
-	stored, err := s.importForWorkspace(ctx, publisher, []images.Image{given}, needed, func(ctx context.Context, _ *importSpace) ([]images.Image, error) {
+	// An image for another member counts toward his quota, and one for the whole workspace toward its publisher's.
+	given := images.Image{Name: name}
+	scope, _ := oci.CutScope(name)
+	if _, member := oci.SplitScope(scope); member == "" {
+		scope, _ = oci.CutScope(reference)
+		given.Labels = map[string]string{labelPublisher: scope}
+	}
+
+	stored, err := s.importForWorkspace(ctx, scope, []images.Image{given}, needed, func(ctx context.Context, _ *importSpace) ([]images.Image, error) {
 		own, err := s.client.ImageService().Get(ctx, reference)
 		if err != nil {
 			return nil, s.client.WrapError(err, "image %s", reference)

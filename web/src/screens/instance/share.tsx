@@ -11,7 +11,7 @@ import { update } from "../../components/settings";
 import { toast } from "../../components/toasts";
 import { readInstance } from "../../data";
 import { useResource } from "../../live";
-import { findWorkspace } from "../../me";
+import { findWorkspace, mayManage } from "../../me";
 import type { Instance, Member } from "../../model";
 import { isMe } from "../../people";
 import { instanceHref, navigate } from "../../router";
@@ -54,7 +54,9 @@ export function Share({ instance, details, onChange, onClose }: ShareProps) {
             </div>
           </Section>
         )}
-        {others.length > 0 && details && <TransferOwnership instance={instance} users={others.map(({ user }) => user)} />}
+        {others.length > 0 && details && mayManage(instance.workspace) && (
+          <TransferOwnership instance={instance} users={others.map(({ user }) => user)} />
+        )}
       </div>
     </Dialog>
   );
@@ -193,12 +195,9 @@ function TransferOwnership({ instance, users }: { instance: Instance; users: str
           )}
         </div>
         <p class="soft">
-          This stops {instance.name} and transfers it with all its files, including any saved credentials.{" "}
-          {to.value || "The new owner"} pays for future runs. Secrets, logs, and past costs stay with{" "}
-          {isMe(instance.owner) ? "you" : instance.owner}. Only the new owner or an admin can transfer it back.
-        </p>
-        <p class="soft">
-          <strong>Older backups are deleted.</strong> Download anything you need from the Backups tab first.
+          This stops {instance.name} and transfers it with its image and all its files, including any saved credentials.{" "}
+          {to.value || "The new owner"} pays for future runs. Secrets, logs, older backups, and past costs stay with{" "}
+          {isMe(instance.owner) ? "you" : instance.owner}.
         </p>
       </div>
     </Section>

@@ -1,0 +1,138 @@
+package images
+
+import (
+	"context"
+	"strings"
+
+	"berth/api"
+	"berth/internal/secretscan"
+	"berth/model"
+	"berth/model/oci"
+	"berth/state"
+)
+
+// Transfer is the private image of an instance or a volume, on its way to a new owner. The nodes' part happens here, and
+// the command that transfers the instance or the volume then names the image.
+type Transfer struct {
+	plan state.ImageTransfer
+	to   oci.Scope
+
+	// These are set by locate.
+	node   *model.Node
+	agent  model.NodeService
+	stored string // the previous owner's name on the node
+}
+
+// NewTransfer returns the transfer of an image that owner uses, or nil if the user to can use the image already.
+func NewTransfer(v *api.View, owner oci.Scope, digest, to string) *Transfer {
+	plan := v.PlanImageTransfer(owner, digest, to)
+	if plan.From == nil {
+		return nil
+	}
+	return &Transfer{plan: plan, to: oci.Scope{Workspace: owner.Workspace, Owner: to}}
+}
+
+// CheckForSecrets refuses an image that contains one of values, or in which a save has found a secret. The findings of
+// saves are all that's left to go by once the owner is removed and her secrets are deleted.
+func (t *Transfer) CheckForSecrets(ctx context.Context, v *api.View, values map[string][]string) error {
+	if err := t.locate(ctx, v); err != nil {
+		return err
+	}
+
+	order := model.SecretSearch{Image: t.stored, Digest: t.plan.From.Digest, Search: secretscan.NewSearch(values)}
+	found, err := t.agent.FindSecrets(ctx, order)
+	if err != nil {
+		return api.SearchError("image "+t.name(), v.ShutdownError(err))
+	}
+	if len(found) > 0 {
+		return model.Errorf(model.CodeConflict, "can't transfer image %s: found %s", t.name(), api.DescribeFindings(found)).
+			Advise("To transfer it anyway, add --allow-secrets")
+	}
+	return nil
+}
+
+// Store gives the image the new owner's name on a node. Call Discard if the transfer then fails.
+func (t *Transfer) Store(ctx context.Context, v *api.View) error {
+	if err := t.locate(ctx, v); err != nil {
+		return err
+	}
+
+	image := model.NodeImage{Reference: t.to.StoredName(t.plan.Name), Digest: t.plan.From.Digest}
+	if _, err := t.agent.PublishImage(ctx, t.stored, image.Reference); err != nil {
+		return v.ShutdownError(err)
+	}
+	return awaitImages(ctx, v, t.node.ID, []model.NodeImage{image})
+}
+
+// Discard undoes Store after the transfer has failed with cause, unless the state may have named the image after all.
+func (t *Transfer) Discard(ctx context.Context, v *api.View, cause error) {
+	name := t.to.StoredName(t.plan.Name)
+	outcomeUnknown := ctx.Err() != nil || model.CodeOf(cause) == model.CodeUnavailable
+	if t.agent == nil || outcomeUnknown || v.Service.Cluster.View().ImageName(name) != nil {
+		return
+	}
+	_ = t.agent.RemoveImage(ctx, name) // the node may not have got that far
+}
+
+// name returns the previous owner's name of the image, for messages.
+func (t *Transfer) name() string {
+	_, name := oci.CutScope(t.plan.From.Reference)
+	return name
+}
+
+// locate finds a reachable node with the image. If there is none, it restores the image from its backup.
+func (t *Transfer) locate(ctx context.Context, v *api.View) (err error) {
+	if t.agent != nil {
+		return nil
+	}
+
+	// Nodes know the images of a removed user by her old name.
+	from := t.plan.From
+	scope := oci.Scope{Workspace: from.Workspace, Owner: strings.TrimPrefix(from.Owner, model.FormerUserPrefix)}
+	t.node, t.stored = findHolder(v.View, scope, from.Digest)
+	if t.node == nil && state.IsImageBackedUp(v, from) {
+		if err := t.restore(ctx, v, scope); err != nil {
+			return err
+		}
+		t.node, t.stored = findHolder(v.Service.Cluster.View(), scope, from.Digest)
+	}
+	if t.node == nil {
+		return model.Errorf(model.CodeConflict, "can't transfer image %s: no reachable node or backup has it", t.name()).
+			Advise("Try again when its node is back. To see which node that is: `berth image ls`")
+	}
+
+	t.agent, err = v.Service.Cluster.Node(t.node.ID)
+	return err
+}
+
+// restore copies the image from its backup to a node, where it gets a name in scope.
+func (t *Transfer) restore(ctx context.Context, v *api.View, scope oci.Scope) error {
+	nodes, err := chooseNodes(v, nil)
+	if err != nil {
+		return err
+	}
+
+	from := t.plan.From
+	source := model.ImageSource{Reference: t.name(), Digest: from.Digest, Scope: scope, Workspace: from.Workspace, User: v.Caller.User}
+	owner := oci.Scope{Workspace: from.Workspace, Owner: from.Owner}
+	_, err = pullOnNode(ctx, v, nodes[0], nil, source, owner, func(model.PullEvent) {})
+	return v.ShutdownError(err)
+}
+
+// findHolder returns a reachable node that has an image of a scope, and the image's name there. It prefers the original to
+// a copy, which may lack layers. The node is nil if there is none.
+func findHolder(view state.View, scope oci.Scope, digest string) (holder *model.Node, stored string) {
+	for node := range view.Nodes() {
+		for _, image := range node.Images {
+			if !node.Reachable || image.Digest != digest || !scope.Has(image.Reference) {
+				continue
+			}
+			if !image.Pulled {
+				return node, image.Reference
+			}
+			holder = node
+			stored = image.Reference
+		}
+	}
+	return holder, stored
+}

@@ -1,0 +1,114 @@
+package state
+
+import (
+	"iter"
+	"slices"
+	"time"
+
+	"berth/model"
+	"berth/state/memdb"
+)
+
+// The older backups of a transferred volume may have files that the previous owner has deleted, such as tokens. They are
+// withdrawn from the new owner: they stay with Backup.Owner and count for her quota until they expire.
+
+// transferBackups divides the backups of a volume between its previous owner and its new owner. old is the volume before
+// the transfer, and v after it.
+func (t volumeRules) transferBackups(old, v *model.Volume) {
+	t.cancelOpenBackup(v.Subject())
+
+	all := slices.Collect(backupsOf(t, v.Subject()))
+	for i, b := range all {
+		n := *b
+		switch {
+		case b.IsWithdrawn && b.Owner != v.Owner:
+			// It stays with the owner before an earlier transfer.
+			continue
+		case b.IsWithdrawn:
+			// The volume returns to her.
+			n.IsWithdrawn = false
+			n.VolumeName = ""
+			n.ExpiresAt = time.Time{}
+		case !HasChangedSince(v, b):
+			// It has the same files as the volume.
+			n.Owner = v.Owner
+		default:
+			n.IsWithdrawn = true
+			n.Owner = old.Owner
+			n.VolumeName = old.Name
+			if i+1 < len(all) {
+				n.ExpiresAt = all[i+1].CreatedAt.Add(model.BackupRetention)
+			}
+		}
+		backups.Put(t, &n)
+	}
+
+	t.offerWithdrawnBackup(v)
+	t.withdrawResults(v)
+}
+
+// offerWithdrawnBackup gives the owner the last backup before the transfer if nothing else is left of a volume. An outage
+// of the volume's node isn't enough: an admin must have fenced the node.
+func (t volumeRules) offerWithdrawnBackup(v *model.Volume) {
+	b := newestBackup(t, v.Subject(), isComplete)
+	if b == nil || !b.IsWithdrawn || !isLostOrFenced(t, v) {
+		return
+	}
+	if wasSuperseded := !b.ExpiresAt.IsZero(); wasSuperseded {
+		return
+	}
+
+	n := *b
+	n.IsWithdrawn = false
+	n.Owner = v.Owner
+	n.VolumeName = ""
+	backups.Put(t, &n)
+}
+
+// isWithdrawnBackupExpired is isBackupExpired for a withdrawn backup. As always, the retention counts from the next backup.
+func isWithdrawnBackupExpired(in memdb.Reader, b *model.Backup, now time.Time) bool {
+	end := b.ExpiresAt
+	if end.IsZero() {
+		isNewer := func(x *model.Backup) bool { return isComplete(x) && x.Number > b.Number }
+		next := memdb.First(memdb.Filter(backupsOf(in, b.Subject), isNewer))
+		if next == nil {
+			return false // nothing else would be left if the volume were lost
+		}
+		end = next.CreatedAt.Add(model.BackupRetention)
+	}
+	if !now.Before(end) {
+		return true
+	}
+
+	// The volumes that she still has matter more to her than one that she gave up. The oldest backup goes first.
+	isOlder := func(x *model.Backup) bool { return x.Owner == b.Owner && x.Target == b.Target && x.Number < b.Number }
+	return isQuotaNearlyFull(in, b) && newestBackup(in, b.Subject, isOlder) == nil
+}
+
+func hasWithdrawnBackup(in memdb.Reader, v *model.Volume) bool {
+	return newestBackup(in, v.Subject(), func(b *model.Backup) bool { return isComplete(b) && b.IsWithdrawn }) != nil
+}
+
+// VolumeOfBackup returns the volume of a backup as the owner of the backup knows it, or nil if it's gone. For a withdrawn
+// backup, that is a detached volume with the owner and the name from before the transfer, which must not be stored.
+func VolumeOfBackup(in memdb.Reader, b *model.Backup) *model.Volume {
+	v := volumes.Get(in, "id", b.Subject.ID)
+	if v == nil || !b.IsWithdrawn {
+		return v
+	}
+
+	former := *v
+	former.Owner = b.Owner
+	former.Name = b.VolumeName
+	former.Instance = ""
+	former.Detached = true
+	return &former
+}
+
+// WithdrawnBackups returns the complete backups that a user has kept of volumes that were transferred away from her.
+func (v View) WithdrawnBackups(workspace, owner string) iter.Seq[*model.Backup] {
+	return memdb.Filter(backups.Scan(v, "withdrawn", owner), func(b *model.Backup) bool {
+		volume := v.Volume(b.Subject.ID)
+		return isComplete(b) && volume != nil && volume.Workspace == workspace && !volume.IsErased()
+	})
+}
