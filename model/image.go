@@ -66,6 +66,8 @@ type ImageName struct {
 	Setup       *SetupImage `cbor:"940,keyasint,omitempty"`  // nil: not the result of a setup
 	ExpiresAt   time.Time   `cbor:"941,keyasint,omitzero"`   // zero without Setup
 	SavedBy     string      `cbor:"1012,keyasint,omitempty"` // ID of the instance whose run token saved it; the name is valid only there
+	// SavedInScope is the ChildScope of the task, rank or instance that saved it. Only that one can replace the image.
+	SavedInScope string `cbor:"1013,keyasint,omitempty"`
 }
 
 // SetupImage says when the image of a berth.yaml setup can be reused.

@@ -196,9 +196,20 @@ func (v View) mayUseImage(by Caller, digest string) bool {
 
 // CheckImageReplacement refuses to let a run token replace or remove an image that its instance didn't save.
 func (v View) CheckImageReplacement(by Caller, stored string) error {
-	if old := v.ImageName(stored); by.Run != "" && old != nil && old.SavedBy != by.Instance {
-		_, name := oci.CutScope(stored)
+	old := v.ImageName(stored)
+	if by.Run == "" || old == nil {
+		return nil
+	}
+
+	_, name := oci.CutScope(stored)
+	if old.SavedBy != by.Instance {
 		return model.Errorf(model.CodeDenied, "can't replace image %s: it wasn't saved from inside this instance", name).Advise("Choose another name")
+	}
+	// All tasks of a sweep run the same code, and each would end up using the image that was saved last. Setups are
+	// named after their job, and any task can evict them.
+	if old.Setup == nil && old.SavedInScope != v.NameScope(by.Run, "") {
+		return model.Errorf(model.CodeDenied, "can't replace image %s: another task or rank of this job saved it", name).
+			Advise("Choose a name that's unique to this task or rank")
 	}
 	return nil
 }

@@ -120,6 +120,7 @@ func (t *entryTx) setImageName(scope oci.Scope, image NamedImage) error {
 	row := &model.ImageName{
 		Reference: scope.StoredName(name), Digest: image.Digest, User: t.env.Principal, UpdatedAt: t.at, ModifyIndex: t.index,
 		Workspace: scope.Workspace, Owner: scope.Owner, Setup: image.Setup, Blobs: image.Blobs, SavedBy: t.env.Instance,
+		SavedInScope: t.view().NameScope(t.env.Run, ""),
 	}
 	imageNames.Put(t, row)
 	t.renewSetupImage(row)

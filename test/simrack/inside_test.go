@@ -346,3 +346,20 @@ func TestInsideEachPartHasItsOwnJobNames(t *testing.T) {
 		})
 	}
 }
+
+// Otherwise the first task would go on to run its jobs on the files of the second.
+func TestInsideTaskCannotReplaceItsSiblingsImage(t *testing.T) {
+	Run(t, Config{Servers: 1}, func(t *testing.T, r *Rack) {
+		anna := r.Hosts[0].AddMember("anna")
+		anna.do("run -d train --array 0-1 --api jobs --image " + Image + " -- sleep infinity")
+		first := enter(anna, "train_0", 1)
+		second := enter(anna, "train_1", 1)
+		first.do("run prep -- sleep 1")
+		second.do("run prep -- sleep 1")
+
+		first.do("image save prep env")
+		first.do("image save prep env")
+		second.wantRefusals("image save prep env", "another task or rank")
+		second.do("image save prep env-1")
+	})
+}
