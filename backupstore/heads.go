@@ -59,6 +59,11 @@ func (h Head) Read(ctx context.Context, store model.ObjectStore, keys Keys, b *m
 	if err != nil {
 		return nil, err
 	}
-	b.SizeMiB, b.DataMiB, b.StoredMiB, b.CompletedAt = disk.SizeMiB, disk.DataMiB, toMiB(h.Bytes), disk.CompletedAt
+
+	b.SizeMiB = disk.SizeMiB
+	b.DataMiB = disk.DataMiB
+	b.StoredMiB = toMiB(h.Bytes)
+	b.CapturedAt = disk.CapturedAt
+	b.CompletedAt = disk.CompletedAt
 	return disk.Record, nil
 }

@@ -35,6 +35,8 @@ type SaveRequest struct {
 type Saved struct {
 	Sum                string
 	DataMiB, StoredMiB int64
+	// Age is how long ago the volume had the content of the backup.
+	Age time.Duration
 }
 
 const (
@@ -57,6 +59,7 @@ type saver struct {
 	index       *chunkIndex
 	ownChunks   int64
 	storedBytes atomic.Int64
+	capturedAt  time.Time
 }
 
 // Save writes a durable backup. It uses the chunks that an earlier attempt has stored. Several calls with one id don't
@@ -173,6 +176,7 @@ func (s *saver) storeRecords(ctx context.Context, uploads *errgroup.Group, reade
 		limited.N = maxKeepAliveBytes + chunks.Size
 		index, sum, err := reader.Next(buffer)
 		if errors.Is(err, io.EOF) {
+			s.capturedAt = cmp.Or(reader.CapturedAt, time.Now())
 			return nil
 		}
 		if err != nil {
@@ -225,8 +229,14 @@ func (s *saver) confirmChunks(ctx context.Context) error {
 
 // writeList writes the head last, so a backup with a head is complete.
 func (s *saver) writeList(ctx context.Context) (Saved, error) {
-	h := &head{Format: formatVersion, KeyID: s.volume.names.Newest().ID, Description: s.Description,
-		CompletedAt: time.Now().UTC().Truncate(time.Second), Parts: []string{}}
+	h := &head{
+		Format:      formatVersion,
+		KeyID:       s.volume.names.Newest().ID,
+		Description: s.Description,
+		CapturedAt:  s.capturedAt.UTC().Truncate(time.Second),
+		CompletedAt: time.Now().UTC().Truncate(time.Second),
+		Parts:       []string{},
+	}
 	if err := s.writeParts(ctx, h); err != nil {
 		return Saved{}, err
 	}
@@ -238,7 +248,11 @@ func (s *saver) writeList(ctx context.Context) (Saved, error) {
 	if err := s.put(ctx, listName(s.ID, headPrefix+sum), data); err != nil {
 		return Saved{}, err
 	}
-	return Saved{sum, h.DataMiB, toMiB(s.storedBytes.Load())}, s.volume.store.Sync(ctx)
+	if err := s.volume.store.Sync(ctx); err != nil {
+		return Saved{}, err
+	}
+
+	return Saved{Sum: sum, DataMiB: h.DataMiB, StoredMiB: toMiB(s.storedBytes.Load()), Age: time.Since(s.capturedAt)}, nil
 }
 
 func (s *saver) writeParts(ctx context.Context, h *head) error {

@@ -54,6 +54,7 @@ type head struct {
 	Format int    `json:"format"`
 	KeyID  string `json:"key_id"` // of the key that names the chunks
 	Description
+	CapturedAt  time.Time `json:"captured_at"`
 	CompletedAt time.Time `json:"completed_at"`
 	DataMiB     int64     `json:"data_mib"`
 	Parts       []string  `json:"parts"` // names of the objects with the entries

@@ -9,6 +9,8 @@ import (
 	goruntime "runtime"
 	"strings"
 	"testing"
+	"testing/synctest"
+	"time"
 
 	"berth/internal/chunks"
 	"berth/model"
@@ -82,6 +84,34 @@ func TestSaveSharesOnlyWhatExists(t *testing.T) {
 		v.wantDisk(v.save("2", base, "ab"), "", "ab")
 		v.wantObjects("chunks/2", stored)
 	}
+}
+
+func TestSaveRecordsWhenTheVolumeWasCaptured(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		v, store := newTestVolume(t)
+		began := time.Now()
+
+		request := disk("a").request("1", Ref{})
+		request.Send = func(_ context.Context, base io.Reader, stream io.Writer) error {
+			w := must(chunks.NewWriter(stream, must(chunks.Decode(base, 1)), 1))
+			time.Sleep(time.Minute)
+			if err := w.Captured(); err != nil {
+				return err
+			}
+			time.Sleep(time.Hour)
+			return w.Finish()
+		}
+		if age := must(v.Save(t.Context(), request)).Age; age != time.Hour {
+			t.Errorf("the backup is %s old, want an hour", age)
+		}
+
+		// A restored cluster has only the head to go by.
+		var adopted model.Backup
+		must(must(ListHeads(t.Context(), store))[0].Read(t.Context(), store, testKeys("k"), &adopted))
+		if after := adopted.CapturedAt.Sub(began); after != time.Minute {
+			t.Errorf("the head says that the volume was captured after %s, want a minute", after)
+		}
+	})
 }
 
 func TestSaveContinues(t *testing.T) {

@@ -50,7 +50,9 @@ type Backup struct {
 	Base string `json:"-" cbor:"10,keyasint,omitempty"`
 	// From is the id of the backup in another target that an open backup copies; empty: the original is read.
 	From string `json:"-" cbor:"16,keyasint,omitempty"`
-	// CompletedAt is when the original was completely read; a copy in another target has the same time.
+	// CapturedAt is when the original had the content of the backup. A copy in another target has the same time.
+	CapturedAt time.Time `json:"-" cbor:"21,keyasint,omitzero"`
+	// CompletedAt is when the backup was stored. A copy in another target has the same time.
 	CompletedAt time.Time `json:"-" cbor:"20,keyasint,omitzero"`
 	// Owner is the person for whose quota the backup counts.
 	Owner string `json:"-" cbor:"17,keyasint,omitempty"`

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"iter"
 	"slices"
+	"time"
 
 	"berth/internal/words"
 	"berth/model"
@@ -118,6 +119,7 @@ type EndBackup struct {
 	StoredMiB  int64  `cbor:"5,keyasint,omitempty"`
 	HasMetrics bool   `cbor:"6,keyasint,omitempty"`
 	IsNoRoom   bool   `cbor:"7,keyasint,omitempty"` // the Error is that the target lacks room
+	AgeMS      int64  `cbor:"8,keyasint,omitempty"` // how long ago the original had the content of the backup
 }
 
 func (c *EndBackup) apply(t *entryTx) error {
@@ -142,12 +144,20 @@ func (c *EndBackup) apply(t *entryTx) error {
 	if source.IsDisk() && newestBackup(t, n.Subject, isComplete) == nil {
 		t.position.UrgentIndex = t.index
 	}
-	n.Phase, n.Base, n.From, n.CompletedAt = model.BackupComplete, "", "", cmp.Or(n.CompletedAt, t.at)
-	n.Head, n.DataMiB, n.StoredMiB, n.HasMetrics = c.Head, c.DataMiB, c.StoredMiB, c.HasMetrics
+	n.Phase = model.BackupComplete
+	n.Base = ""
+	n.From = ""
+	n.CompletedAt = cmp.Or(n.CompletedAt, t.at)
+	n.Head = c.Head
+	n.DataMiB = c.DataMiB
+	n.StoredMiB = c.StoredMiB
+	n.HasMetrics = c.HasMetrics
+
 	if !source.IsDisk() {
 		t.deleteReplacedBackups(&n, source)
 	} else if open.From == "" {
 		n.SizeMiB = volumes.Get(t, "id", source.ID).SizeMiB // the volume may have grown
+		n.CapturedAt = t.at.Add(-time.Duration(c.AgeMS) * time.Millisecond)
 	}
 	backups.Put(t, &n)
 	backupFailures.Delete(t, &backupFailure{Subject: n.Subject})

@@ -17,8 +17,8 @@ import (
 const (
 	// jobBackupInterval is the longest break between two backups of a running job.
 	jobBackupInterval = time.Hour
-	// maxSetSkew is how far apart the backups of a set may end. A backup has the files of the moment at which it
-	// had read them all, after which it only sends what it has staged.
+	// maxSetSkew is how far apart the backups of a set may be captured. They can end much further apart, because the
+	// rank that saves the checkpoints has the most to send.
 	maxSetSkew = time.Minute
 	// skewedSetRetry is the time until the next set after a skewed one. That set has only the changes, so it's faster.
 	skewedSetRetry = 5 * time.Minute
@@ -64,10 +64,12 @@ func findResumeSet(in memdb.Reader, all []*model.Volume) []*model.Backup {
 	}
 	for _, first := range slices.Concat(candidates[:min(1, len(all))]...) {
 		var set []*model.Backup
-		earliest, latest := first.CompletedAt, first.CompletedAt
+		earliest, latest := first.CapturedAt, first.CapturedAt
 		for _, own := range candidates {
 			if i := slices.IndexFunc(own, func(b *model.Backup) bool { return b.CreatedAt.Equal(first.CreatedAt) }); i >= 0 {
-				set, earliest, latest = append(set, own[i]), earliestKnown(earliest, own[i].CompletedAt), latestOf(latest, own[i].CompletedAt)
+				set = append(set, own[i])
+				earliest = earliestKnown(earliest, own[i].CapturedAt)
+				latest = latestOf(latest, own[i].CapturedAt)
 			}
 		}
 		if len(set) == len(all) && latest.Sub(earliest) <= maxSetSkew {

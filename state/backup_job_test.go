@@ -3,6 +3,7 @@ package state
 import (
 	"fmt"
 	"testing"
+	"time"
 
 	"berth/model"
 )
@@ -97,8 +98,15 @@ func TestGangResumesOnlyFromASet(t *testing.T) {
 		endSecond func(transferWorld)
 		resumes   bool
 	}{
-		"together":   {func(w transferWorld) { w.want("clock 59s"); w.finishBackups(savedData, "g1") }, true},
-		"far apart":  {func(w transferWorld) { w.want("clock 60s"); w.finishBackups(savedData, "g1") }, false},
+		"together":  {func(w transferWorld) { w.want("clock 59s"); w.finishBackups(savedData, "g1") }, true},
+		"far apart": {func(w transferWorld) { w.want("clock 60s"); w.finishBackups(savedData, "g1") }, false},
+		"captured together, but slow to send": {func(w transferWorld) {
+			w.want("clock 4m")
+			w.finishBackups(EndBackup{Head: "f", StoredMiB: 10, AgeMS: (4 * time.Minute).Milliseconds()}, "g1")
+		}, true},
+		"ended together, but captured far apart": {func(w transferWorld) {
+			w.finishBackups(EndBackup{Head: "f", StoredMiB: 10, AgeMS: (2 * time.Minute).Milliseconds()}, "g1")
+		}, false},
 		"one failed": {func(w transferWorld) { w.finishBackups(EndBackup{Error: "e"}, "g1") }, false},
 	} {
 		w, ranks := newGangWorld(t)

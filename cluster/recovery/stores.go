@@ -82,9 +82,17 @@ func readHead(ctx context.Context, keys backupstore.Keys, store model.ObjectStor
 	if adopt.Decode(record) != nil {
 		return nil, backupstore.ErrDamaged
 	}
+
 	b := &adopt.Backup
-	b.Head, b.SizeMiB, b.DataMiB, b.StoredMiB, b.HasMetrics = stored.Head, stored.SizeMiB, stored.DataMiB, stored.StoredMiB, stored.HasMetrics
-	b.CompletedAt = cmp.Or(b.CompletedAt, stored.CompletedAt) // a copy keeps the time of its original
+	b.Head = stored.Head
+	b.SizeMiB = stored.SizeMiB
+	b.DataMiB = stored.DataMiB
+	b.StoredMiB = stored.StoredMiB
+	b.HasMetrics = stored.HasMetrics
+
+	// A copy keeps the times of its original.
+	b.CapturedAt = cmp.Or(b.CapturedAt, stored.CapturedAt)
+	b.CompletedAt = cmp.Or(b.CompletedAt, stored.CompletedAt)
 	return adopt, nil
 }
 

@@ -38,7 +38,15 @@ func (f diskFormat) save(ctx context.Context, objects model.ObjectStore, s *stat
 	if errors.Is(err, chunks.ErrInvalid) {
 		err = f.blame(f.from, err)
 	}
-	return &state.EndBackup{ID: f.id, Head: saved.Sum, DataMiB: saved.DataMiB, StoredMiB: saved.StoredMiB}, err
+
+	end := &state.EndBackup{
+		ID:        f.id,
+		Head:      saved.Sum,
+		DataMiB:   saved.DataMiB,
+		StoredMiB: saved.StoredMiB,
+		AgeMS:     saved.Age.Milliseconds(),
+	}
+	return end, err
 }
 
 // openSource returns a function like DiskService.SendDisk, for the backup that is copied or else for the volume.

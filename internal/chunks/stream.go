@@ -4,11 +4,18 @@ import (
 	"encoding/binary"
 	"fmt"
 	"io"
+	"time"
 )
 
 // A stream begins with the number of chunks of the image (8 bytes, big-endian). Each record is an entry, followed by the
 // chunk unless it has only zeros. A later record of a chunk replaces an earlier one. The last entry has the Sum of the
 // resulting list, so the receiver notices a missing record, and a sender that has assumed another base.
+
+// These entries carry no chunk, and don't end the stream.
+var (
+	keepAliveEntry = entry{Index: endIndex}
+	capturedEntry  = entry{Index: endIndex, Sum: Sum{1}}
+)
 
 // Writer writes a stream. It isn't safe for concurrent use.
 type Writer struct {
@@ -36,7 +43,11 @@ func (w *Writer) Put(index int64, sum Sum, data []byte) error {
 }
 
 // KeepAlive shows the receiver that the sender works, although it has found no change for some time.
-func (w *Writer) KeepAlive() error { return entry{Index: endIndex}.write(w.to) }
+func (w *Writer) KeepAlive() error { return keepAliveEntry.write(w.to) }
+
+// Captured states that the stream has the image as it is now. The remaining records come from a copy, so the image may
+// change while they're sent.
+func (w *Writer) Captured() error { return capturedEntry.write(w.to) }
 
 // Finish states that the receiver has the whole image now.
 func (w *Writer) Finish() error { return entry{endIndex, w.list.Sum()}.write(w.to) }
@@ -44,6 +55,8 @@ func (w *Writer) Finish() error { return entry{endIndex, w.list.Sum()}.write(w.t
 // Reader reads and checks a stream.
 type Reader struct {
 	Chunks int64 // of the image
+	// CapturedAt is when the Reader got the sender's call of Writer.Captured. It's zero if there was none.
+	CapturedAt time.Time
 
 	from io.Reader
 	list *List
@@ -65,9 +78,13 @@ func NewReader(from io.Reader, base *List, maxChunks int64) (*Reader, error) {
 // error is io.EOF only after a complete and correct stream, and io.ErrUnexpectedEOF if the stream was cut.
 func (r *Reader) Next(buffer []byte) (index int64, sum Sum, err error) {
 	e, err := readEntry(r.from, r.Chunks)
-	for err == nil && e == (entry{Index: endIndex}) { // from KeepAlive
+	for err == nil && (e == keepAliveEntry || e == capturedEntry) {
+		if e == capturedEntry {
+			r.CapturedAt = time.Now()
+		}
 		e, err = readEntry(r.from, r.Chunks)
 	}
+
 	switch {
 	case err != nil:
 		return 0, sum, err

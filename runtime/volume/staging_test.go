@@ -93,6 +93,17 @@ func TestFrequentCheckpointsBehindSlowLink(t *testing.T) {
 				t.Errorf("sent %d MiB for a checkpoint of %d MiB", sent, checkpointMiB)
 			}
 
+			// The checkpoint was captured before any of it was sent.
+			_, err = stream.Seek(0, io.SeekStart)
+			must(t, err)
+			reader, err := chunks.NewReader(stream, &chunks.List{}, 1024)
+			must(t, err)
+			_, _, err = reader.Next(make([]byte, chunks.Size))
+			must(t, err)
+			if reader.CapturedAt.IsZero() {
+				t.Error("the stream doesn't mark the moment of the backup")
+			}
+
 			_, err = stream.Seek(0, io.SeekStart)
 			must(t, err)
 			must(t, target.Receive(t.Context(), runtime.VolumeSpec{ID: "restored", SizeMiB: 1024}, stream, func(int64) {}))

@@ -87,6 +87,9 @@ func (c *Copier) send(ctx context.Context, disk Disk, h *history, base *chunks.L
 	if err := t.readRounds(ctx); err != nil {
 		return err
 	}
+	if err := t.stream.Captured(); err != nil {
+		return err
+	}
 	if err := t.sendStaged(func(int64) bool { return true }); err != nil {
 		return err
 	}
