@@ -30,6 +30,7 @@ function optionsOf(request, parent = "") {
   return Object.entries(schemas[request].properties).flatMap(([name, property]) => {
     const target = property.$ref?.split("/").at(-1);
     const { type, enum: words, description: hint, "x-flag": flag, "x-unit": unit } = { ...schemas[target], ...property };
+    if (target === "Overrides") return []; // it repeats the other fields
     if (target && type === "object") return optionsOf(target, `${name}.`);
     return flag ? [{ path: parent + name, flag, type: [type].flat()[0], unit, words, hint }] : [];
   });
