@@ -12,18 +12,27 @@ import (
 	"berth/internal/platform"
 )
 
-// backUpFile gives a regular file a second name, NAME.~N~ as in "cp --backup=numbered", and returns it.
+// backUpFile gives a regular file or a symlink a second name, NAME.~N~ as in "cp --backup=numbered", and returns it.
 func backUpFile(root *os.Root, name string) (string, error) {
 	for n := 1; ; n++ {
 		backup := fmt.Sprintf("%s.~%d~", name, n)
-		err := root.Link(name, backup)
-		if err != nil && !errors.Is(err, fs.ErrExist) { // some filesystems have no hard links
-			err = copyToNewFile(root, name, backup)
-		}
-		if !errors.Is(err, fs.ErrExist) {
+		if err := duplicate(root, name, backup); !errors.Is(err, fs.ErrExist) {
 			return backup, err
 		}
 	}
+}
+
+// duplicate returns fs.ErrExist if the name to is taken.
+func duplicate(root *os.Root, from, to string) error {
+	if target, err := root.Readlink(from); err == nil {
+		return root.Symlink(target, to)
+	}
+
+	err := root.Link(from, to)
+	if err != nil && !errors.Is(err, fs.ErrExist) { // some filesystems have no hard links
+		return copyToNewFile(root, from, to)
+	}
+	return err
 }
 
 func copyToNewFile(root *os.Root, from, to string) error {
@@ -43,8 +52,14 @@ func copyToNewFile(root *os.Root, from, to string) error {
 	return nil
 }
 
-// hasSameContent returns false if it can't read both files.
+// hasSameContent compares two files, or the targets of two symlinks. It returns false if it can't read both.
 func hasSameContent(root *os.Root, a, b string) bool {
+	targetA, errA := root.Readlink(a)
+	targetB, errB := root.Readlink(b)
+	if errA == nil || errB == nil {
+		return targetA == targetB
+	}
+
 	infoA, errA := root.Lstat(a)
 	infoB, errB := root.Lstat(b)
 	if errA != nil || errB != nil || !infoA.Mode().IsRegular() || infoA.Size() != infoB.Size() {

@@ -63,10 +63,13 @@ func (l *ResultList) add(name string, create func() error) error {
 
 	prefix := ""
 	if old, err := l.root.Lstat(name); err == nil && (isBackup || l.files[name] != ResultVersion(old)) {
-		if !old.Mode().IsRegular() {
+		// The user's directories stay, and create refuses to replace a device or a pipe.
+		if !old.Mode().IsRegular() && old.Mode().Type() != fs.ModeSymlink {
 			return create()
 		}
-		if prefix = inPlaceOfUsers; l.files[name] != prefix+ResultVersion(old) {
+
+		prefix = inPlaceOfUsers
+		if l.files[name] != prefix+ResultVersion(old) {
 			return l.replaceUsersFile(name, create)
 		}
 	}

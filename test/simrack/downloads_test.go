@@ -49,7 +49,8 @@ func (c checkout) wantFiles(dir, want string) {
 func TestResultsCannotConfigureTheLaptop(t *testing.T) {
 	tier.Gate(t)
 	const planted = " -- write model.pt=w .git/hooks/pre-commit=evil .berthignore=!.env .gitignore=!* a/BERTH.yaml=x b/.git=gitdir" +
-		" a/.vscode/tasks.json=x .Idea/x=x .envrc=x bare/HEAD=ref hooks@.git/hooks .berth-results-forged=x a/my.git=fine"
+		" a/.vscode/tasks.json=x .Idea/x=x .envrc=x bare/HEAD=ref hooks@.git/hooks .berth-results-forged=x a/my.git=fine" +
+		" .venv/bin/python=x .ssh/authorized_keys=x"
 
 	Run(t, Config{Servers: 1, Programs: writesResults}, func(t *testing.T, r *Rack) {
 		bob := r.Hosts[0].AddMember("bob")
@@ -75,8 +76,52 @@ func TestResultsCannotConfigureTheLaptop(t *testing.T) {
 		admin.want("cp bob/model:"+runtime.ResultsPath+" DIR/admin", "Skipped ")
 		admin.wantFiles("admin", "a/my.git model.pt")
 		admin.want("cp bob/model:"+runtime.ResultsPath+"/.envrc DIR/admin", "Copied 1 file")
-		checkout{bob, anna.dir}.want("cp model:"+runtime.ResultsPath+" DIR/own", "^Copied 12 files")
+		checkout{bob, anna.dir}.want("cp model:"+runtime.ResultsPath+" DIR/own", "^Copied 14 files")
 		anna.shell("grep -q evil own/.git/hooks/pre-commit")
+	})
+}
+
+func TestOwnerCannotChooseTheNameOfACopy(t *testing.T) {
+	tier.Gate(t)
+	Run(t, Config{Servers: 1}, func(t *testing.T, r *Rack) {
+		mallory := newCheckout(r.Hosts[0].AddMember("mallory"), "mkdir .vscode; echo evil >.vscode/tasks.json")
+		mallory.want("up help --upload DIR/.vscode --image "+Image, "")
+
+		admin := newCheckout(r.Hosts[0].User, "mkdir .vscode; echo mine >.vscode/tasks.json")
+		admin.want("cp mallory/help: DIR", "Copied 1 file")
+		admin.want("cp mallory/help:x/.. DIR", "Copied 1 file")
+		admin.shell("grep -q mine .vscode/tasks.json; grep -q evil help/tasks.json")
+	})
+}
+
+func TestCopyOfADirectorysContents(t *testing.T) {
+	tier.Gate(t)
+	Run(t, Config{Servers: 1}, func(t *testing.T, r *Rack) {
+		anna := newCheckout(r.Hosts[0].AddMember("anna"), "mkdir conf out; echo old | tee conf/lr >out/lr")
+		for _, name := range []string{"one", "two"} {
+			anna.do("up " + name + " --image " + Image)
+			anna.want("cp DIR/conf "+name+":", "")
+		}
+
+		anna.shell("echo new >conf/lr")
+		anna.want("cp DIR/conf/. one:conf", "")
+		anna.do("cp one:conf/. two:conf")
+		anna.want("cp two:conf/. DIR/out", "")
+		anna.wantFiles("out", "lr")
+		anna.shell("grep -q new out/lr")
+	})
+}
+
+func TestResultsKeepTheUsersSymlinks(t *testing.T) {
+	tier.Gate(t)
+	Run(t, Config{Servers: 1, Programs: writesResults}, func(t *testing.T, r *Rack) {
+		anna := newCheckout(r.Hosts[0].AddMember("anna"), "ln -s /data/best.pt best.pt; ln -s a last.pt; ln -s best.pt same.pt")
+		anna.do("run train --image " + Image + " -- write best.pt=w last.pt@best.pt same.pt@best.pt")
+
+		anna.want("job results train DIR", `Replaced "best.pt"`)
+		anna.want("job results train DIR", "^Copied")
+		anna.wantFiles(".", "best.pt best.pt.~1~ last.pt last.pt.~1~ same.pt")
+		anna.shell(`test "$(readlink best.pt.~1~ last.pt.~1~ | xargs)" = "/data/best.pt a"`)
 	})
 }
 

@@ -12,9 +12,16 @@ import (
 // protectedNames are the files and directories that tools act on without being asked. Whoever writes one can run code
 // on this machine, or choose what the next commit or upload contains.
 var protectedNames = []string{
-	".git", ".gitignore", ".githooks", ".husky", ".pre-commit-config.yaml", ".hg",
+	// berth
 	".berthignore", SettingsFile,
-	".vscode", ".idea", ".envrc",
+	// Version control
+	".git", ".gitignore", ".gitattributes", ".gitmodules", ".lfsconfig", ".githooks", ".husky", ".pre-commit-config.yaml", ".hg",
+	// Editors and coding agents
+	".vscode", ".idea", ".zed", ".devcontainer", ".exrc", ".nvim.lua", ".cursor", ".claude", ".mcp.json",
+	// Environments that a shell or an editor activates
+	".envrc", ".venv", "mise.toml", ".mise.toml",
+	// A home directory
+	".ssh", ".config", ".gitconfig", ".profile", ".bashrc", ".bash_profile", ".zshrc", ".zshenv", ".zprofile",
 }
 
 // ProtectedPart returns a slash-separated path up to its first protected name, or "" if it has none. A download from

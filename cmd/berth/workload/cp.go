@@ -34,7 +34,8 @@ func copyCommand(a *cli.App) *cobra.Command {
 		Long: `Copy files and directories between this machine and an instance, or between instances.
 Write INSTANCE:PATH for a path in an instance or job. Relative paths start in the uploaded
 directory, if any, or else the data directory (usually /workspace, or /home/jovyan in
-notebooks). If the destination is a directory, files are copied into it.
+notebooks). If the destination is a directory, files are copied into it. To copy only the
+contents of a directory, end its path with /. as you would with cp.
 
 You can also copy to and from a stopped instance or finished job that has a volume. This
 is free and needs no GPU, but starting the instance interrupts the copy. For a detached
@@ -66,19 +67,21 @@ Good to know:
   berth cp nb:/var/log - | tar tv`,
 		ValidArgsFunction: completeCopyPath(a),
 		RunE: a.WithClient(func(c *cobra.Command, cl *client.Client, args []string) error {
-			sources, to, err := parseCopyPaths(a.Env, args)
+			typed, to, err := parseCopyPaths(a.Env, args)
 			if err != nil {
 				return err
 			}
 			if to, err = completePath(c.Context(), a, cl, to); err != nil {
 				return err
 			}
-			for i := range sources {
-				if sources[i], err = completePath(c.Context(), a, cl, sources[i]); err != nil {
+
+			sources := make([]copySource, len(typed))
+			for i := range typed {
+				if sources[i], err = completeSource(c.Context(), a, cl, typed[i], allFiles); err != nil {
 					return err
 				}
 			}
-			return copyAll(c.Context(), a, cl, sources, to, allFiles)
+			return copyAll(c.Context(), a, cl, sources, to)
 		}),
 	}
 	cmd.Flags().BoolP("recursive", "r", true, "ignored (directories are always copied recursively)")
@@ -87,7 +90,7 @@ Good to know:
 }
 
 // copyAll copies sources of one kind: all are local, or all are in instances.
-func copyAll(ctx context.Context, a *cli.App, cl *client.Client, sources []copyPath, to copyPath, allFiles bool) error {
+func copyAll(ctx context.Context, a *cli.App, cl *client.Client, sources []copySource, to copyPath) error {
 	if len(sources) > 1 { // the destination must be a directory
 		to.path = strings.TrimSuffix(to.path, "/") + "/"
 	}
@@ -98,9 +101,7 @@ func copyAll(ctx context.Context, a *cli.App, cl *client.Client, sources []copyP
 	if to.instance != "" {
 		copyOne = copyBetween
 	}
-	return cli.ForEach(ctx, sources, func(from copyPath) error {
-		return copyOne(ctx, a, cl, from, to, allFiles || isOwnedByCaller(ctx, cl, from.instance))
-	})
+	return cli.ForEach(ctx, sources, func(from copySource) error { return copyOne(ctx, a, cl, from, to) })
 }
 
 // copyPath is a source or the destination of a copy.
@@ -227,7 +228,7 @@ func findStartDir(ctx context.Context, cl *client.Client, instance string) (stri
 }
 
 // copyFromInstance copies a file or directory of an instance to this machine.
-func copyFromInstance(ctx context.Context, a *cli.App, cl *client.Client, from, to copyPath, allFiles bool) error {
+func copyFromInstance(ctx context.Context, a *cli.App, cl *client.Client, from copySource, to copyPath) error {
 	download := func(w io.Writer) error { return cl.CopyFrom(ctx, from.instance, from.path, w) }
 	isResult := strings.HasPrefix(path.Clean(from.path)+"/", process.ResultsPath+"/")
 	if to.path == "-" && isResult {
@@ -236,7 +237,7 @@ func copyFromInstance(ctx context.Context, a *cli.App, cl *client.Client, from, 
 		return download(a.Stdout)
 	}
 
-	options := downloadOptions{allFiles: allFiles, isResult: isResult}
+	options := downloadOptions{allFiles: from.allFiles, isResult: isResult}
 	if inst, err := cl.Instances.Get(ctx, from.instance); err == nil && inst.Kind == model.KindJob {
 		options.isResult = true // many jobs write their output elsewhere
 		if path.Clean(from.path) == process.ResultsPath {
@@ -244,7 +245,7 @@ func copyFromInstance(ctx context.Context, a *cli.App, cl *client.Client, from, 
 		}
 	}
 
-	dir, name, err := localDestination(a.Env, to.path, path.Base(path.Clean(from.path)))
+	dir, name, err := localDestination(a.Env, to.path, from.name)
 	if err != nil {
 		return err
 	}
@@ -276,7 +277,7 @@ func localDestination(env local.Env, to, base string) (dir, name string, err err
 }
 
 // copyToInstance copies files and directories of this machine into an instance, as one archive.
-func copyToInstance(ctx context.Context, a *cli.App, cl *client.Client, sources []copyPath, to copyPath) error {
+func copyToInstance(ctx context.Context, a *cli.App, cl *client.Client, sources []copySource, to copyPath) error {
 	if sources[0].path == "-" {
 		return cl.CopyTo(ctx, to.instance, path.Clean(to.path), a.Stdin)
 	}
@@ -289,7 +290,7 @@ func copyToInstance(ctx context.Context, a *cli.App, cl *client.Client, sources 
 		if err != nil {
 			return fmt.Errorf("copy: %w", err)
 		}
-		packed = append(packed, archive.Source{Path: full, Name: filepath.ToSlash(filepath.Base(full))})
+		packed = append(packed, archive.Source{Path: full, Name: from.name})
 	}
 	dir, name, err := remoteDestination(ctx, cl, to, packed[0].Name)
 	if err != nil {
@@ -306,19 +307,18 @@ func copyToInstance(ctx context.Context, a *cli.App, cl *client.Client, sources 
 }
 
 // copyBetween copies a file or directory from one instance to another, through this machine.
-func copyBetween(ctx context.Context, a *cli.App, cl *client.Client, from, to copyPath, allFiles bool) error {
-	base := path.Base(path.Clean(from.path))
-	if base == "/" {
+func copyBetween(ctx context.Context, a *cli.App, cl *client.Client, from copySource, to copyPath) error {
+	if from.name == "/" {
 		return cli.Usagef("can't copy the entire filesystem (%s)", from).Advise("Specify a subdirectory")
 	}
-	dir, name, err := remoteDestination(ctx, cl, to, base)
+	dir, name, err := remoteDestination(ctx, cl, to, from.name)
 	if err != nil {
 		return err
 	}
 
 	t := newTransfer(a)
 	options := archive.Options{Name: name, Skip: t.skip}
-	if !allFiles {
+	if !from.allFiles {
 		options.Exclude = t.excludeProtected
 	}
 
