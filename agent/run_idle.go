@@ -1,6 +1,7 @@
 package agent
 
 import (
+	"slices"
 	"time"
 
 	"berth/gpu"
@@ -18,13 +19,16 @@ const (
 // idle runs are used again. A run is in use while one of its GPUs is in use, its cores are busy, or its connections have
 // traffic. A job is also in use while it writes files or log lines.
 func (a *Agent) reportIdleRuns(list []gpu.Sample) {
-	idleSince := map[string]time.Time{} // by GPU
-	for _, r := range list {
-		idleSince[r.UUID] = r.IdleSince
+	byGPU := map[string]gpu.Sample{}
+	for _, sample := range list {
+		byGPU[sample.UUID] = sample
 	}
-	idleRuns, changes := map[string]*model.IdleSample{}, []model.RunIdle{}
+
+	idleRuns := map[string]*model.IdleSample{}
+	var changes []model.RunIdle
 	for _, assignment := range a.running() {
-		run, idle := assignment.Run, a.measureIdleRun(assignment.Assignment, idleSince)
+		run := assignment.Run
+		idle := a.measureIdleRun(assignment.Assignment, byGPU)
 		if assignment.Spec.IsService() {
 			idle = a.measureIdleService(assignment.Assignment, list)
 		}
@@ -41,21 +45,32 @@ func (a *Agent) reportIdleRuns(list []gpu.Sample) {
 }
 
 // measureIdleRun returns the use of a run whose GPUs are all idle; nil: the run has no GPUs, or uses one of them.
-func (a *Agent) measureIdleRun(assignment *model.Assignment, idleSince map[string]time.Time) *model.IdleSample {
+func (a *Agent) measureIdleRun(assignment *model.Assignment, byGPU map[string]gpu.Sample) *model.IdleSample {
 	if len(assignment.Devices) == 0 {
 		return nil
 	}
+
+	earlier := a.idleSampleOf(assignment.Run)
 	idle := &model.IdleSample{}
 	for _, d := range assignment.Devices {
-		since := idleSince[d.UUID]
+		sample := byGPU[d.UUID]
+		since := sample.IdleSince
+		if since.IsZero() && a.isLoadOfNeighbor(assignment.Run, sample) {
+			since = sample.At
+			if earlier != nil {
+				since = earlier.GPUsIdleSince
+			}
+		}
 		if since.IsZero() {
 			return nil
-		} else if since.After(idle.GPUsIdleSince) {
+		}
+		if since.After(idle.GPUsIdleSince) {
 			idle.GPUsIdleSince = since
 		}
 	}
-	cores := a.samples.Mean(assignment.Run, model.RunCPU, busySpan)
-	switch earlier := a.idleSampleOf(assignment.Run); {
+
+	cores := a.coresInUse(assignment.Run)
+	switch {
 	case cores > 0 && cores >= min(busyCores, float64(assignment.Resources.CPUMilli)/2000):
 		idle.Use = model.UseOfCores
 	case a.HasTraffic(assignment.Run):
@@ -68,6 +83,25 @@ func (a *Agent) measureIdleRun(assignment *model.Assignment, idleSince map[strin
 		idle.UnusedSince = time.Now()
 	}
 	return idle
+}
+
+// isLoadOfNeighbor reports whether another run on a shared GPU explains its utilization, which the driver reports only
+// for the whole GPU. A program needs CPU time to feed a GPU, so the load is attributed to the run that uses the most.
+// Otherwise a colleague's training would keep a forgotten notebook running, at its owner's expense.
+func (a *Agent) isLoadOfNeighbor(run string, sample gpu.Sample) bool {
+	if _, known := sample.Values[gpu.Utilization]; !known {
+		return false
+	}
+
+	own := a.coresInUse(run)
+	return slices.ContainsFunc(a.checkpoint.DeviceHolders(sample.UUID), func(holder string) bool {
+		return holder != run && a.coresInUse(holder) > own
+	})
+}
+
+// coresInUse returns how many cores a run has used on average during the last busySpan.
+func (a *Agent) coresInUse(run string) float64 {
+	return a.samples.Mean(run, model.RunCPU, busySpan)
 }
 
 // isWriting reports whether a run is a job that has just written to a file or to its log, as a slow download does. Other

@@ -7,6 +7,7 @@ import (
 	"strings"
 	"time"
 
+	"berth/gpu"
 	"berth/model"
 	"berth/model/oci"
 	"berth/state/memdb"
@@ -219,10 +220,35 @@ func (v View) ActiveChildren(id string) iter.Seq[*model.Instance] {
 	return instances.Scan(v, "parent", id)
 }
 
-// hasBusyChildren reports whether jobs keep a run from being idle. One that waits for a dependency may wait forever.
+// hasBusyChildren reports whether jobs keep a run from being idle. One that waits for a dependency, or for the run's own
+// end, may wait forever.
 func (v View) hasBusyChildren(run *model.Run) bool {
-	children := v.ActiveChildren(cmp.Or(run.JobID(), run.Instance))
-	return memdb.First(memdb.Filter(children, func(job *model.Instance) bool { return !job.AwaitsDependencies() })) != nil
+	for job := range v.ActiveChildren(cmp.Or(run.JobID(), run.Instance)) {
+		if !job.AwaitsDependencies() && !v.waitsForParent(job, run) {
+			return true
+		}
+	}
+	return false
+}
+
+// waitsForParent reports whether a queued job can't run beside its parent, even if nothing else is running.
+func (v View) waitsForParent(job *model.Instance, parent *model.Run) bool {
+	if job.Status != model.StatusPending {
+		return false
+	}
+
+	var held, needs RunTotals
+	held.Add(&parent.Resources, int64(max(1, parent.Size)))
+	needs.Add(&job.Resources, int64(max(1, job.Size)))
+
+	heldByParent := func(RunScope) RunTotals { return held }
+	if checkActiveLimits(v, v.Workspace(job.Workspace), job.Owner, needs, heldByParent) != nil {
+		return true
+	}
+
+	// MIG slices count as GPUs on both sides.
+	gpus := int64(memdb.Count(devices.Scan(v, "id"), func(d *gpu.Device) bool { return !d.Missing }))
+	return needs.Resources.GPUMilli > 0 && held.plus(needs).Resources.GPUMilli > gpus*1000
 }
 
 // resetIdleParent follows the submission or the end of a child. If its parent is idle, the node reports that again.

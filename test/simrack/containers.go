@@ -24,6 +24,7 @@ type Containers struct {
 	*runtimetest.Fake
 	t        *testing.T
 	programs map[string]Program
+	sharing  string // see Config
 
 	mu         sync.Mutex
 	specs      map[string]runtime.Spec // by id
@@ -31,9 +32,10 @@ type Containers struct {
 	checkStart func(runtime.Spec) error
 }
 
-func newContainers(t *testing.T, programs map[string]Program) *Containers {
+func newContainers(t *testing.T, config Config) *Containers {
 	c := &Containers{Fake: runtimetest.New(Image), t: t, programs: map[string]Program{"sleep": sleep}, specs: map[string]runtime.Spec{}}
-	maps.Copy(c.programs, programs)
+	c.sharing = config.Sharing
+	maps.Copy(c.programs, config.Programs)
 	c.OnExec(runtime.HelperPath, c.runHelper)
 	return c
 }
@@ -87,6 +89,9 @@ func (c *Containers) Start(ctx context.Context, id string) (runtime.Process, err
 }
 
 func (c *Containers) checkHolders(spec runtime.Spec) {
+	if c.sharing != "" {
+		return
+	}
 	for _, other := range c.Running() {
 		for _, uuid := range c.specs[other].Devices {
 			if other != spec.ID && slices.Contains(spec.Devices, uuid) {

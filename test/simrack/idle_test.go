@@ -7,6 +7,7 @@ import (
 
 	"berth/gpu"
 	"berth/model"
+	"berth/test/support/tier"
 )
 
 // stopAllWork makes the GPUs of a host and the cores of its running containers idle.
@@ -94,4 +95,61 @@ func TestHungJobIsStopped(t *testing.T) {
 		time.Sleep(7 * time.Minute)
 		wantResponse(t, host.do("get train"), "GPUs were idle for 5m")
 	})
+}
+
+func TestNeighborDoesNotKeepAnIdleFractionRunning(t *testing.T) {
+	tier.Gate(t)
+	Run(t, Config{Servers: 1, GPUs: 1, Sharing: "timeslice"}, func(t *testing.T, r *Rack) {
+		host := r.Hosts[0]
+		host.do("workspace set default --idle-default 5m")
+		host.do("up nb --gpu-fraction 25% --image " + Image)
+		submit(host.User, "train", "--gpu-fraction", "50%", "--", "sleep", "9999")
+		train, _ := host.AwaitRunning("train", 1)
+
+		// The job uses too little CPU to count as active by that alone.
+		stopAllWork(host)
+		host.Containers.SetCores(train.ID, 0.05)
+		host.Driver.SetSamples(gpu.Sample{UUID: host.GPUs[0], At: time.Now(), Values: map[gpu.Quantity]float64{gpu.Utilization: 0.9}})
+		time.Sleep(8 * time.Minute)
+
+		wantResponse(t, host.do("ps -a"), "nb +root +STOPPED +idle")
+		if job := instanceNamed(host.User, "train"); job.Status != model.StatusRunning || len(job.Warnings) > 0 {
+			t.Errorf("the job that uses the GPU is %s, with the warnings %+v", job.Status, job.Warnings)
+		}
+	})
+}
+
+func TestJobThatWaitsForItsParentDoesNotKeepItRunning(t *testing.T) {
+	tier.Gate(t)
+	for name, c := range map[string]struct {
+		limit, job string
+		stops      bool
+	}{
+		"GPU limit":                    {"--user-gpus 1", "--gpus 1", true},
+		"size of the cluster":          {"--user-gpus 9", "--gpus 2", true},
+		"size of the cluster, gang":    {"--user-gpus 9", "--gpus 1 --gang 2", true},
+		"size of the cluster, array":   {"--user-gpus 9", "--gpus 2 --array 0-1", true},
+		"a colleague's job runs first": {"--user-gpus 2", "--gpus 1", false},
+	} {
+		t.Run(name, func(t *testing.T) {
+			Run(t, Config{Servers: 1, GPUs: 2}, func(t *testing.T, r *Rack) {
+				host := r.Hosts[0]
+				host.do("workspace set default " + c.limit)
+				dev := upWithAPI(host.User, "dev", "--gpus=1", "--idle-timeout=5m")
+				bob := host.AddMember("bob")
+				submit(bob, "first", "--gpus", "1", "--", "sleep", "9999")
+				bob.AwaitRunning("first", 1)
+				stopAllWork(host)
+
+				dev.do("run -d train " + c.job + " -- sleep 60")
+				time.Sleep(8 * time.Minute)
+
+				if c.stops {
+					wantResponse(t, host.do("ps -a"), "dev +root +STOPPED +idle")
+				} else {
+					wantResponse(t, host.do("get dev"), "won't be stopped while jobs that it submitted")
+				}
+			})
+		})
+	}
 }
