@@ -225,5 +225,18 @@ func (i *Instance) validateArray() error {
 		longest[p.Name] = slices.MaxFunc(p.Values, func(a, b string) int { return len(a) - len(b) })
 	}
 	spec := i.TaskSpec(longest)
-	return spec.validateTexts()
+	if err := spec.validateTexts(); err != nil {
+		return err
+	}
+
+	argv := slices.Concat(i.Spec.Entrypoint, i.Spec.Command)
+	for at, word := range argv {
+		if !isShellLineNext(argv[:at]) {
+			continue
+		}
+		if err := validateHeredocs(word, i.JobArray.Sweep, longest); err != nil {
+			return err
+		}
+	}
+	return nil
 }

@@ -49,7 +49,7 @@ func (i *Instance) TaskSpec(values map[string]string) RunSpec {
 	s.Entrypoint, s.Command = replaceInCommand(nil, s.Entrypoint, values), replaceInCommand(s.Entrypoint, s.Command, values)
 	s.Env = slices.Clone(s.Env)
 	for at := range s.Env {
-		s.Env[at].Value = replacePlaceholders(s.Env[at].Value, values, nil)
+		s.Env[at].Value = replacePlaceholders(s.Env[at].Value, values)
 	}
 	index, size := values[indexParameter], strconv.Itoa(len(i.JobArray.States))
 	s.Env = append(s.Env, process.EnvVar{Name: "BERTH_ARRAY_NAME", Value: i.Name},

@@ -11,35 +11,55 @@ import (
 
 var bracedName = regexp.MustCompile(`\$?\{+[a-zA-Z][a-zA-Z0-9_.-]*\}+`)
 
-// replacePlaceholders replaces {name} by the value with this name. Other braces stay, and so do ${name} of shells and
-// {{name}} of template languages. escape gets the text before a placeholder, and may change the value; nil: no change.
-func replacePlaceholders(text string, values map[string]string, escape func(before, value string) string) string {
+// sweepPlaceholder is one occurrence of {name} in a text.
+type sweepPlaceholder struct {
+	name       string
+	start, end int // byte offsets, including the braces
+}
+
+// findPlaceholders returns each {name} that has a value. It skips the ${name} of shells and the {{name}} of template
+// languages.
+func findPlaceholders(text string, values map[string]string) []sweepPlaceholder {
+	var found []sweepPlaceholder
+	for _, at := range bracedName.FindAllStringIndex(text, -1) {
+		name, _, _ := strings.Cut(text[at[0]+1:at[1]], "}")
+		if _, known := values[name]; known {
+			found = append(found, sweepPlaceholder{name: name, start: at[0], end: at[0] + len(name) + len("{}")})
+		}
+	}
+	return found
+}
+
+// replaceEach returns text with replacement(i) in place of found[i].
+func replaceEach(text string, found []sweepPlaceholder, replacement func(i int) string) string {
 	var out strings.Builder
 	done := 0
-	for _, at := range bracedName.FindAllStringIndex(text, -1) {
-		name, closing, _ := strings.Cut(text[at[0]+1:at[1]], "}")
-		value, isKnown := values[name]
-		if !isKnown {
-			continue
-		}
-		if escape != nil {
-			value = escape(text[:at[0]], value)
-		}
-		out.WriteString(text[done:at[0]] + value + closing)
-		done = at[1]
+	for i, p := range found {
+		out.WriteString(text[done:p.start])
+		out.WriteString(replacement(i))
+		done = p.end
 	}
-	return out.String() + text[done:]
+	out.WriteString(text[done:])
+	return out.String()
+}
+
+// replacePlaceholders replaces the placeholders in a text that no shell reads.
+func replacePlaceholders(text string, values map[string]string) string {
+	found := findPlaceholders(text, values)
+	return replaceEach(text, found, func(i int) string {
+		return values[found[i].name]
+	})
 }
 
 // replaceInCommand replaces the placeholders in a command that follows an entrypoint. A value reaches the program unchanged,
 // also through a line for a shell. An argument that is only a placeholder is left out if its value is empty.
 func replaceInCommand(entrypoint, command []string, values map[string]string) (out []string) {
 	for at, word := range command {
-		var escape func(before, value string) string
+		replace := replacePlaceholders
 		if isShellLineNext(slices.Concat(entrypoint, command[:at])) {
-			escape = escapeForShell
+			replace = replaceInScript
 		}
-		if replaced := replacePlaceholders(word, values, escape); replaced != "" || word == "" {
+		if replaced := replace(word, values); replaced != "" || word == "" {
 			out = append(out, replaced)
 		}
 	}
@@ -60,42 +80,6 @@ func isShellLineNext(words []string) bool {
 		}
 	}
 	return false
-}
-
-var doubleQuoteEscapes = strings.NewReplacer(`\`, `\\`, `"`, `\"`, `$`, `\$`, "`", "\\`")
-
-// escapeForShell returns a value so that a shell reads it literally after the beginning of a command line.
-func escapeForShell(before, value string) string {
-	switch quote := openQuote(before); {
-	case quote == '\'':
-		return strings.ReplaceAll(value, `'`, `'\''`)
-	case quote == '"':
-		return doubleQuoteEscapes.Replace(value)
-	case literalWord.MatchString(value):
-		return value
-	}
-	return ShellWord(value)
-}
-
-// literalWord matches a word without special characters of shells.
-var literalWord = regexp.MustCompile(`^[\pL\pN_.:/@%+=,-]*$`)
-
-// openQuote returns the quotation mark that is open at the end of a text for a shell; 0: none.
-func openQuote(text string) (quote byte) {
-	for at := 0; at < len(text); at++ {
-		switch c := text[at]; {
-		case c == '\\' && quote != '\'':
-			at++
-		case quote == 0 && c == '#' && (at == 0 || strings.ContainsRune(" \t\n", rune(text[at-1]))):
-			comment, _, _ := strings.Cut(text[at:], "\n")
-			at += len(comment)
-		case quote == 0 && (c == '\'' || c == '"'):
-			quote = c
-		case c == quote:
-			quote = 0
-		}
-	}
-	return quote
 }
 
 // SweepVariable returns the environment variable with the value of a sweep's parameter, such as BERTH_SWEEP_MODEL_LR.

@@ -1,0 +1,142 @@
+package model
+
+import (
+	"regexp"
+	"strings"
+	"unicode/utf8"
+)
+
+// A placeholder in a shell script is replaced by text that the shell reads back as exactly the value. What that takes
+// depends on where the placeholder is, which array_shell_parse.go finds out. Values never contain control characters.
+
+// quoting is a set of rules by which a shell reads text.
+type quoting int
+
+const (
+	unknownQuoting quoting = iota
+	unquoted               // an argument, which disappears if it's empty
+	operand                // unquoted, but even an empty or plain value needs quotes, as in [[ ]] or a pattern
+	singleQuoted
+	doubleQuoted
+	dollarQuoted  // $'...'
+	quotedDefault // the word in "${name:-word}", also in a heredoc
+	arithmetic
+	heredoc
+	quotedHeredoc // <<'EOF'
+)
+
+// shellContext describes the position of a placeholder in a script.
+type shellContext struct {
+	quoting quoting
+	// backquotes is the number of enclosing `...` substitutions. Each removes one level of backslashes.
+	backquotes int
+	// afterBackslash is set if a backslash in the script would escape the value's first character.
+	afterBackslash bool
+	// delimiter ends the enclosing heredoc. It's empty outside of heredocs.
+	delimiter string
+	// stripsTabs is set if the enclosing heredoc starts with <<-.
+	stripsTabs bool
+}
+
+var (
+	singleQuoteEscapes = strings.NewReplacer(`'`, `'\''`)
+	doubleQuoteEscapes = strings.NewReplacer(`\`, `\\`, `"`, `\"`, `$`, `\$`, "`", "\\`")
+	dollarQuoteEscapes = strings.NewReplacer(`\`, `\\`, `'`, `\047`)
+	heredocEscapes     = strings.NewReplacer(`\`, `\\`, `$`, `\$`, "`", "\\`")
+	backquoteEscapes   = strings.NewReplacer(`\`, `\\`, "`", "\\`")
+
+	// literalWord matches a word that needs no quotes. A comma does, because it would split a brace expansion.
+	literalWord = regexp.MustCompile(`^[\pL\pN_.:/@%+=-]*$`)
+)
+
+// replaceInScript replaces the placeholders in a shell script.
+func replaceInScript(script string, values map[string]string) string {
+	found := findPlaceholders(script, values)
+	contexts := findShellContexts(script, found)
+	return replaceEach(script, found, func(i int) string {
+		return contexts[i].escape(values[found[i].name])
+	})
+}
+
+// escape returns the text that a shell reads as value in this context.
+func (c shellContext) escape(value string) string {
+	var text string
+	switch {
+	case !c.afterBackslash || c.quoting == singleQuoted || c.quoting == quotedHeredoc:
+		text = c.quoting.escape(value)
+	case c.quoting == unquoted || c.quoting == operand:
+		// The script's backslash already quotes the first character.
+		_, size := utf8.DecodeRuneInString(value)
+		text = value[:size] + c.quoting.escape(value[size:])
+	default:
+		// The script's backslash stands for itself, so keep it from escaping the value.
+		text = `\` + c.quoting.escape(value)
+	}
+
+	for range c.backquotes {
+		text = backquoteEscapes.Replace(text)
+	}
+	return text
+}
+
+func (q quoting) escape(value string) string {
+	switch q {
+	case singleQuoted:
+		return singleQuoteEscapes.Replace(value)
+	case doubleQuoted:
+		return doubleQuoteEscapes.Replace(value)
+	case dollarQuoted:
+		return dollarQuoteEscapes.Replace(value)
+	case heredoc:
+		return heredocEscapes.Replace(value)
+	case quotedHeredoc:
+		return value
+	case quotedDefault:
+		return `"` + doubleQuoteEscapes.Replace(value) + `"`
+	case arithmetic:
+		// dash rejects quotes in arithmetic, so only values that could end the expression or run a command get them.
+		if strings.ContainsAny(value, "()[];$`\\'\"") {
+			return quotedDefault.escape(value)
+		}
+		return value
+	}
+
+	if q == unquoted && literalWord.MatchString(value) {
+		return value
+	}
+	return "'" + singleQuoteEscapes.Replace(value) + "'"
+}
+
+// validateHeredocs refuses a value that would turn a line of a heredoc into its delimiter, which no escape prevents in
+// a quoted heredoc. It only checks lines with a single placeholder. sample has a value for each placeholder.
+func validateHeredocs(script string, sweep []SweepParameter, sample map[string]string) error {
+	type assignment struct{ name, value string }
+	swept := map[assignment]bool{}
+	for _, parameter := range sweep {
+		for _, value := range parameter.Values {
+			swept[assignment{parameter.Name, value}] = true
+		}
+	}
+
+	found := findPlaceholders(script, sample)
+	for i, context := range findShellContexts(script, found) {
+		if context.delimiter == "" {
+			continue
+		}
+
+		p := found[i]
+		before := script[strings.LastIndexByte(script[:p.start], '\n')+1 : p.start]
+		if context.stripsTabs {
+			before = strings.TrimLeft(before, "\t")
+		}
+		after, _, _ := strings.Cut(script[p.end:], "\n")
+
+		value, hasPrefix := strings.CutPrefix(context.delimiter, before)
+		value, hasSuffix := strings.CutSuffix(value, after)
+		if hasPrefix && hasSuffix && swept[assignment{p.name, value}] {
+			return InvalidField("job_array.sweep."+p.name, "value %.40q would end the command's heredoc early", value).
+				Advise("Use a heredoc delimiter other than %.40q", context.delimiter)
+		}
+	}
+	return nil
+}

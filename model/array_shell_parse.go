@@ -1,0 +1,262 @@
+package model
+
+import (
+	"regexp"
+	"strconv"
+	"strings"
+
+	"mvdan.cc/sh/v3/syntax"
+)
+
+// Every server parses a task's script when it applies the log, so the work has to be bounded. Scripts beyond these
+// limits are treated like those that the parser rejects.
+const (
+	// maxBrackets bounds the parser's stack, which grows by kilobytes for each open ( or [.
+	maxBrackets = 2000
+	// maxBackquotes bounds the size of an escaped value, which can double with each level.
+	maxBackquotes = 2
+)
+
+// The parser sees a numbered marker in place of each placeholder. Braces would change how it reads ${x:-{p}}, and its
+// offsets are unreliable inside backquotes.
+const markerPrefix = "berthvalue"
+
+var marker = regexp.MustCompile(markerPrefix + `(\d+)_`)
+
+// findShellContexts returns the context of each placeholder in a script.
+func findShellContexts(script string, found []sweepPlaceholder) []shellContext {
+	if len(found) == 0 {
+		return nil
+	}
+
+	finder := contextFinder{contexts: make([]shellContext, len(found))}
+	finder.parse(script, found)
+
+	fallback := quoteScanner{script: script}
+	for i, p := range found {
+		context := &finder.contexts[i]
+		if context.quoting == unknownQuoting {
+			context.quoting = fallback.quotingAt(p.start)
+		}
+
+		// A bare number in front of a redirection would be taken for a file descriptor.
+		rest := script[p.end:]
+		if context.quoting == unquoted && (strings.HasPrefix(rest, "<") || strings.HasPrefix(rest, ">")) {
+			context.quoting = operand
+		}
+	}
+	return finder.contexts
+}
+
+// contextFinder looks for markers in a script's syntax tree.
+type contextFinder struct {
+	contexts []shellContext // by marker number
+	// escapedQuotes counts the \" seen so far in backquotes that are inside double quotes. Shells read those as real
+	// quotes, but the parser doesn't.
+	escapedQuotes      int
+	inQuotedBackquotes bool
+}
+
+// parse fills in the contexts that the parser can determine. It leaves the others unknown.
+func (f *contextFinder) parse(script string, found []sweepPlaceholder) {
+	brackets := strings.Count(script, "(") + strings.Count(script, "[")
+	tooComplex := len(script) > MaxArgumentSize || brackets > maxBrackets
+	if tooComplex || strings.Contains(script, markerPrefix) {
+		return
+	}
+
+	// A bug in the parser must not crash every server on the same log entry.
+	defer func() {
+		if recover() != nil {
+			clear(f.contexts)
+		}
+	}()
+
+	marked := replaceEach(script, found, func(i int) string {
+		return markerPrefix + strconv.Itoa(i) + "_"
+	})
+	file, err := syntax.NewParser().Parse(strings.NewReader(marked), "")
+	if err != nil {
+		return
+	}
+	f.visit(file, shellContext{})
+}
+
+// visit records the contexts of the markers in node, which is itself in context c.
+func (f *contextFinder) visit(node syntax.Node, c shellContext) {
+	switch n := node.(type) {
+	case *syntax.Lit:
+		f.record(n.Value, c)
+	case *syntax.SglQuoted:
+		switch {
+		case n.Dollar:
+			c.quoting = dollarQuoted
+		case c.quoting != quotedDefault: // where apostrophes are ordinary characters
+			c.quoting = singleQuoted
+		}
+		f.record(n.Value, c)
+	case *syntax.DblQuoted:
+		c.quoting = doubleQuoted
+	case *syntax.Stmt:
+		c.quoting = unquoted
+	case *syntax.TestClause, *syntax.CaseClause:
+		c.quoting = operand
+	case *syntax.ArithmExp, *syntax.ArithmCmd, *syntax.CStyleLoop:
+		c.quoting = arithmetic
+	case *syntax.ExtGlob:
+		return // the parser doesn't look for quotes in it
+	case *syntax.CmdSubst:
+		if n.Backquotes {
+			f.visitBackquotes(n, c)
+			return
+		}
+	case *syntax.Redirect:
+		f.visitRedirect(n, c)
+		return
+	case *syntax.ParamExp:
+		c.quoting = expansionQuoting(n, c.quoting)
+	}
+
+	syntax.Walk(node, func(child syntax.Node) bool {
+		if child != node && child != nil {
+			f.visit(child, c)
+		}
+		return child == node
+	})
+}
+
+func (f *contextFinder) visitBackquotes(n *syntax.CmdSubst, c shellContext) {
+	if c.backquotes == maxBackquotes {
+		return
+	}
+	c.backquotes++
+
+	outer := f.inQuotedBackquotes
+	f.inQuotedBackquotes = c.quoting == doubleQuoted
+	for _, stmt := range n.Stmts {
+		f.visit(stmt, c)
+	}
+	f.inQuotedBackquotes = outer
+}
+
+func (f *contextFinder) visitRedirect(n *syntax.Redirect, c shellContext) {
+	c.quoting = operand
+	f.visit(n.Word, c)
+	if n.Hdoc == nil {
+		return
+	}
+
+	delimiter, quoted := heredocDelimiter(n.Word.Parts)
+	c.delimiter = delimiter
+	c.stripsTabs = n.Op == syntax.DashHdoc
+	c.quoting = heredoc
+	if quoted {
+		c.quoting = quotedHeredoc
+	}
+	f.visit(n.Hdoc, c)
+}
+
+// record sets the context of each marker in a piece of literal text.
+func (f *contextFinder) record(text string, c shellContext) {
+	countsQuotes := f.inQuotedBackquotes && (c.quoting == unquoted || c.quoting == operand)
+	for {
+		match := marker.FindStringSubmatchIndex(text)
+		before := text
+		if match != nil {
+			before = text[:match[0]]
+		}
+		if countsQuotes {
+			f.escapedQuotes += strings.Count(before, `\"`)
+		}
+		if match == nil {
+			return
+		}
+
+		context := c
+		if countsQuotes && f.escapedQuotes%2 == 1 {
+			context.quoting = doubleQuoted
+		}
+		backslashes := len(before) - len(strings.TrimRight(before, `\`))
+		context.afterBackslash = backslashes%2 == 1
+
+		number, err := strconv.Atoi(text[match[2]:match[3]])
+		if err == nil && number < len(f.contexts) {
+			f.contexts[number] = context
+		}
+		text = text[match[1]:]
+	}
+}
+
+// expansionQuoting returns the quoting inside a parameter expansion, given the quoting around it.
+func expansionQuoting(n *syntax.ParamExp, outer quoting) quoting {
+	switch {
+	case n.Short:
+		return outer
+	case n.Repl != nil:
+		return operand
+	case n.Exp == nil:
+		return unquoted
+	}
+
+	switch n.Exp.Op {
+	case syntax.RemSmallPrefix, syntax.RemLargePrefix, syntax.RemSmallSuffix, syntax.RemLargeSuffix:
+		return operand
+	}
+	if outer == doubleQuoted || outer == heredoc || outer == quotedDefault {
+		return quotedDefault
+	}
+	return outer
+}
+
+// heredocDelimiter returns the word after << without its quotes, and reports whether it had any.
+func heredocDelimiter(parts []syntax.WordPart) (delimiter string, quoted bool) {
+	var text strings.Builder
+	for _, part := range parts {
+		switch part := part.(type) {
+		case *syntax.Lit:
+			text.WriteString(strings.ReplaceAll(part.Value, `\`, ""))
+			quoted = quoted || strings.Contains(part.Value, `\`)
+		case *syntax.SglQuoted:
+			text.WriteString(part.Value)
+			quoted = true
+		case *syntax.DblQuoted:
+			inner, _ := heredocDelimiter(part.Parts)
+			text.WriteString(inner)
+			quoted = true
+		}
+	}
+	return text.String(), quoted
+}
+
+// quoteScanner follows only quotes and comments. It's the fallback for what the parser can't read, such as zsh syntax.
+type quoteScanner struct {
+	script string
+	at     int
+	quote  byte // the open quotation mark, or 0
+}
+
+// quotingAt returns the quoting at an offset. Offsets must not decrease between calls.
+func (s *quoteScanner) quotingAt(offset int) quoting {
+	for ; s.at < offset; s.at++ {
+		startsWord := s.at == 0 || strings.ContainsRune(" \t\n", rune(s.script[s.at-1]))
+		switch c := s.script[s.at]; {
+		case c == '\\' && s.quote != '\'':
+			s.at++
+		case s.quote == 0 && c == '#' && startsWord:
+			comment, _, _ := strings.Cut(s.script[s.at:], "\n")
+			s.at += len(comment)
+		case s.quote == 0 && (c == '\'' || c == '"'):
+			s.quote = c
+		case c == s.quote:
+			s.quote = 0
+		}
+	}
+
+	switch s.quote {
+	case '\'':
+		return singleQuoted
+	case '"':
+		return doubleQuoted
+	}
+	return unquoted
+}
