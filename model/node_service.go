@@ -30,8 +30,9 @@ type NodeService interface {
 	PullImage(ctx context.Context, source ImageSource, progress func(oci.PullProgress)) (NodeImage, error)
 	// ResolveImage asks the registry for the current digest of an image reference.
 	ResolveImage(ctx context.Context, source ImageSource) (digest string, err error)
-	// RemoveImage deletes an image reference from the node.
-	RemoveImage(ctx context.Context, reference string) error
+	// RemoveImage deletes an image reference from the node. If the image's digest is in needed, the image stays under
+	// its oci.ReplacedName.
+	RemoveImage(ctx context.Context, reference string, needed ...string) error
 	// ReadBlob returns a part of a blob of an image on the node, from an offset on. The error is CodeNotFound
 	// if the node doesn't have the blob.
 	ReadBlob(ctx context.Context, blob oci.Blob, offset int64) (oci.BlobPart, error)

@@ -11,6 +11,7 @@ import (
 
 // When an import takes the name of an imported image, the old image stays under its oci.ReplacedName, on its node and in
 // imageNames, for as long as an instance or a backup needs it. So all jobs of an array use the same image.
+// The same happens when a member removes a published image that colleagues still use.
 
 // neededDigest returns the digest of the image that an instance needs for its runs; empty: none. An ended job stays
 // pinned, but holds no image: once its image is deleted, it starts again only with --pull. inst may be nil.
@@ -45,34 +46,114 @@ func isImageNeeded(in memdb.Reader, name *model.ImageName) bool {
 	}) > 0
 }
 
-// removeImageName refuses to take the image away from an instance. For the backups of volumes, the image stays in its own backup.
+// publisherOf returns the member who has published an image under this name. It's empty for all other names, including
+// those of old versions.
+func publisherOf(name *model.ImageName) string {
+	if name.Workspace == "" || name.Owner != "" || oci.IsReplaced(name.Reference, name.Digest) {
+		return ""
+	}
+
+	_, text := oci.CutScope(name.Reference)
+	reference, err := oci.ParseReference(text)
+	if err != nil || !reference.IsPublishedBy(name.User) {
+		return ""
+	}
+	return name.User
+}
+
+// removeImageName deletes a name without taking the image away from an instance or a volume backup. Colleagues can't
+// prevent the removal of a published image, because it counts toward its publisher's quota.
 func (t *entryTx) removeImageName(name *model.ImageName) error {
 	_, shown := oci.CutScope(name.Reference)
+	publisher := publisherOf(name)
 	imageNames.Delete(t, name)
+
+	usedByColleagues := false
 	for inst := range ImageUsers(t, name) {
-		if !t.view().IsImportedImage(name.Digest, inst.Workspace, inst.Owner) {
+		if t.view().IsImportedImage(name.Digest, inst.Workspace, inst.Owner) {
+			continue // the instance has the image under another name
+		}
+		if publisher == "" || inst.Owner == publisher {
 			return model.Errorf(model.CodeConflict, "image %s is in use by %s (owned by %s)", shown, inst.Name, inst.Owner).
 				Advise("Delete %s or change its image first", inst.Name)
 		}
+		usedByColleagues = true
 	}
-	if memdb.First(ImageUsers(t, name)) != nil || !isImageNeeded(t, name) {
+	if usedByColleagues {
+		t.keepForColleagues(name)
 		return nil
 	}
-	if !IsImageBackedUp(t, name) {
-		return model.Errorf(model.CodeConflict, "can't remove image %s until it's backed up: a volume backup depends on it", shown).
-			Advise("To check for overdue backups: `berth status`")
+
+	neededOnlyByBackups := memdb.First(ImageUsers(t, name)) == nil && isImageNeeded(t, name)
+	if !neededOnlyByBackups {
+		return nil
 	}
+	if IsImageBackedUp(t, name) {
+		t.keepReplacedImage(name)
+		t.result.Notice = "a backup of image " + shown + " will be kept as long as a volume backup needs it"
+		return nil
+	}
+	if publisher != "" && !isImageNeededIn(t, oci.Scope{Workspace: name.Workspace, Owner: publisher}, name.Digest) {
+		t.keepForColleagues(name)
+		return nil
+	}
+	return model.Errorf(model.CodeConflict, "can't remove image %s until it's backed up: a volume backup depends on it", shown).
+		Advise("To check for overdue backups: `berth status`")
+}
+
+// keepForColleagues keeps a published image that has lost its name, and tells the caller.
+func (t *entryTx) keepForColleagues(name *model.ImageName) {
 	t.keepReplacedImage(name)
-	t.result.Notice = "a backup of image " + shown + " will be kept as long as a volume backup needs it"
-	return nil
+
+	_, shown := oci.CutScope(name.Reference)
+	t.result.Notice = "image " + shown + " will be kept as long as teammates use it, " +
+		"but their use doesn't count toward its publisher's quota"
+}
+
+// isImageNeededIn reports whether an instance or a backup of a workspace or a member needs an image.
+func isImageNeededIn(in memdb.Reader, scope oci.Scope, digest string) bool {
+	return isImageNeeded(in, &model.ImageName{Digest: digest, Workspace: scope.Workspace, Owner: scope.Owner})
 }
 
 // NeededImages returns the digests of a workspace's images on a node that instances or backups in the scope still need. These
 // images stay even if an import takes their names.
+//
+// An old version of a published image counts toward its publisher's quota only if it's in the publisher's list. So a
+// member's list also has the old versions that nobody needs, until the node has deleted them. Otherwise a member who
+// delayed their deletion would get free space.
 func NeededImages(in memdb.Reader, node *model.Node, scope oci.Scope) (digests []string) {
+	if scope.Workspace == "" {
+		return nil
+	}
+
+	workspace := oci.Scope{Workspace: scope.Workspace}
 	for _, image := range node.Images {
-		name := &model.ImageName{Digest: image.Digest, Workspace: scope.Workspace, Owner: scope.Owner}
-		if scope.Workspace != "" && oci.WorkspaceOf(image.Reference) == scope.Workspace && isImageNeeded(in, name) {
+		if oci.WorkspaceOf(image.Reference) != scope.Workspace {
+			continue
+		}
+
+		oldSharedVersion := workspace.Has(image.Reference) && oci.IsReplaced(image.Reference, image.Digest)
+		leftOver := scope.Owner != "" && oldSharedVersion && !isImageNeededIn(in, workspace, image.Digest)
+		if leftOver || isImageNeededIn(in, scope, image.Digest) {
+			digests = append(digests, image.Digest)
+		}
+	}
+	return digests
+}
+
+// ImagesToKeep returns the digests of the images that a node must keep under their oci.ReplacedName when it removes the
+// stored name of a workspace's image. If only volume backups need an image, the image's own backup is enough.
+func ImagesToKeep(in memdb.Reader, node *model.Node, stored string) (digests []string) {
+	for _, image := range node.Images {
+		if image.Reference != stored || oci.IsReplaced(stored, image.Digest) {
+			continue
+		}
+
+		kept := imageNames.Get(in, "id", oci.ReplacedName(stored, image.Digest))
+		if kept == nil || kept.Workspace == "" {
+			continue
+		}
+		if memdb.First(ImageUsers(in, kept)) != nil || !IsImageBackedUp(in, kept) {
 			digests = append(digests, image.Digest)
 		}
 	}

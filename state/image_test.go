@@ -2,6 +2,7 @@ package state
 
 import (
 	"fmt"
+	"strings"
 	"testing"
 	"time"
 
@@ -58,4 +59,68 @@ func TestSetupImagesExpire(t *testing.T) {
 	instances.Delete(tx, finished)
 	after(29, false)
 	after(1, true)
+}
+
+func TestRemovePublishedImage(t *testing.T) {
+	const name = "bob.berth/env:latest"
+	digest := fmt.Sprintf("sha256:%064d", 1)
+	workspace := oci.Scope{Workspace: "w0"}
+	bob := oci.Scope{Workspace: "w0", Owner: "bob"}
+	current := model.NodeImage{Reference: workspace.StoredName(name), Digest: digest}
+	old := model.NodeImage{Reference: oci.ReplacedName(current.Reference, digest), Digest: digest}
+
+	addInstance := func(tx *entryTx, owner string) {
+		spec := model.RunSpec{ImageDigest: digest}
+		instances.Put(tx, &model.Instance{ID: owner, Name: "box-" + owner, Workspace: "w0", Owner: owner, Spec: spec})
+	}
+	addBackup := func(tx *entryTx, owner string) {
+		volumes.Put(tx, &model.Volume{ID: owner, Name: owner, Workspace: "w0", Owner: owner})
+		subject := model.Subject{Kind: model.SubjectVolume, ID: owner}
+		backups.Put(tx, &model.Backup{ID: owner, Subject: subject, Origin: model.BackupOrigin{ImageDigest: digest}})
+	}
+
+	newTx := scratch(t)
+	for _, c := range []struct {
+		what               string
+		namedBy            string
+		instances, backups []string // by owner
+		refusal            string
+		kept, charged      bool
+	}{
+		{what: "unused", namedBy: "bob", charged: true}, // if a node still had it
+		{what: "colleague's instance", namedBy: "bob", instances: []string{"anna"}, kept: true},
+		{what: "colleague's backup", namedBy: "bob", backups: []string{"anna"}, kept: true},
+		{what: "own instance", namedBy: "bob", instances: []string{"anna", "bob"}, refusal: "in use by box-bob"},
+		{what: "own backup", namedBy: "bob", backups: []string{"anna", "bob"}, refusal: "until it's backed up"},
+		{what: "both", namedBy: "bob", instances: []string{"anna"}, backups: []string{"bob"}, kept: true, charged: true},
+		{what: "admin's import", namedBy: "adam", instances: []string{"anna"}, refusal: "in use by box-anna"},
+	} {
+		t.Run(c.what, func(t *testing.T) {
+			tx := newTx()
+			row := &model.ImageName{Reference: current.Reference, Digest: digest, Workspace: "w0", User: c.namedBy}
+			imageNames.Put(tx, row)
+			for _, owner := range c.instances {
+				addInstance(tx, owner)
+			}
+			for _, owner := range c.backups {
+				addBackup(tx, owner)
+			}
+
+			err := tx.removeImageName(row)
+			if c.refusal != "" {
+				if err == nil || !strings.Contains(err.Error(), c.refusal) {
+					t.Errorf("got %v, want a refusal with %q", err, c.refusal)
+				}
+				return
+			}
+			expectEqual(t, "error", err, nil)
+
+			before := &model.Node{Images: []model.NodeImage{current}}
+			expectEqual(t, "kept on the node", len(ImagesToKeep(tx, before, current.Reference)) > 0, c.kept)
+			expectEqual(t, "obsolete", tx.view().isObsolete(old), !c.kept)
+
+			after := &model.Node{Images: []model.NodeImage{old}}
+			expectEqual(t, "counts for bob", len(NeededImages(tx, after, bob)) > 0, c.charged)
+		})
+	}
 }

@@ -186,7 +186,7 @@ func isOnKeepList(keep []string, reference string) bool {
 // ImageStore is the part of the runtime that manages images.
 type ImageStore interface {
 	Images(ctx context.Context) ([]runtime.Image, error)
-	RemoveImage(ctx context.Context, reference string) error
+	RemoveImage(ctx context.Context, reference string, needed ...string) error
 	ImageDisk(ctx context.Context) (runtime.DiskUse, error)
 	RemoveUnfinishedPulls(ctx context.Context) error
 	DiscardLayers(ctx context.Context) error

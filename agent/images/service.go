@@ -116,8 +116,8 @@ func (s *Service) importError(err error) error {
 
 // RemoveImage removes an image reference. RemoveImage returns after the cluster has
 // recorded the removal.
-func (s *Service) RemoveImage(ctx context.Context, reference string) error {
-	err := s.store.cfg.Runtime.RemoveImage(ctx, reference)
+func (s *Service) RemoveImage(ctx context.Context, reference string, needed ...string) error {
+	err := s.store.cfg.Runtime.RemoveImage(ctx, reference, needed...)
 	_, shown := oci.CutScope(reference)
 	switch {
 	case err == nil:

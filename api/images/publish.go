@@ -50,7 +50,10 @@ func publishImage(ctx context.Context, v *api.View, in *publishInput) (*model.Im
 				return own, err
 			}
 		}
-		_, err := agent.PublishImage(ctx, own.Reference, scope.StoredName(published.String()), state.NeededImages(v, node, scope)...)
+
+		// The node checks the publisher's quota, in which only the publisher's own use of old versions counts.
+		needed := state.NeededImages(v, node, oci.Scope{Workspace: w.ID, Owner: v.Caller.User})
+		_, err := agent.PublishImage(ctx, own.Reference, scope.StoredName(published.String()), needed...)
 		return own, err // the state knows the digest, so a worker has no say
 	})
 }

@@ -61,7 +61,7 @@ func removeFromNodes(ctx context.Context, v *api.View, nodes []*model.Node, stor
 	for _, n := range nodes {
 		agent, err := v.Service.Cluster.Node(n.ID)
 		if err == nil {
-			err = agent.RemoveImage(ctx, stored)
+			err = agent.RemoveImage(ctx, stored, state.ImagesToKeep(v, n, stored)...)
 		}
 		first = cmp.Or(first, err)
 	}

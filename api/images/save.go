@@ -146,14 +146,16 @@ func hasOtherName(v *api.View, digest, stored string) bool {
 	return false
 }
 
-// removeOldVersions frees the space of earlier images of the same name on other nodes, unless instances need them.
+// removeOldVersions frees the space of earlier images of the same name on other nodes. Those that instances need
+// stay under their oci.ReplacedName, as they do on the node that has the new image.
 func removeOldVersions(ctx context.Context, v *api.View, scope oci.Scope, image model.NodeImage) {
 	for n := range v.Nodes() {
 		isOld := func(has model.NodeImage) bool {
-			return has.Reference == image.Reference && has.Digest != image.Digest && !slices.Contains(state.NeededImages(v, n, scope), has.Digest)
+			return has.Reference == image.Reference && has.Digest != image.Digest
 		}
 		if agent, err := v.Service.Cluster.Node(n.ID); err == nil && slices.ContainsFunc(n.Images, isOld) {
-			_ = agent.RemoveImage(ctx, image.Reference) // an image that stays is listed, and its owner can remove it
+			needed := state.NeededImages(v, n, scope)
+			_ = agent.RemoveImage(ctx, image.Reference, needed...) // an image that stays is listed, and its owner can remove it
 		}
 	}
 }

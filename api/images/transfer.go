@@ -58,7 +58,8 @@ func (t *Transfer) Store(ctx context.Context, v *api.View) error {
 	}
 
 	image := model.NodeImage{Reference: t.to.StoredName(t.plan.Name), Digest: t.plan.From.Digest}
-	if _, err := t.agent.PublishImage(ctx, t.stored, image.Reference); err != nil {
+	needed := state.NeededImages(v, t.node, t.to)
+	if _, err := t.agent.PublishImage(ctx, t.stored, image.Reference, needed...); err != nil {
 		return v.ShutdownError(err)
 	}
 	return awaitImages(ctx, v, t.node.ID, []model.NodeImage{image})

@@ -158,7 +158,7 @@ func (a *testAgent) ImportImage(_ context.Context, archive io.Reader, name strin
 	return slices.Clone(a.images), nil
 }
 
-func (a *testAgent) RemoveImage(_ context.Context, reference string) error {
+func (a *testAgent) RemoveImage(_ context.Context, reference string, _ ...string) error {
 	a.removed = reference
 	return a.err
 }

@@ -123,8 +123,8 @@ func (a *agent) ResolveImage(ctx context.Context, image model.ImageSource) (stri
 	return ask[string](ctx, a, pathResolve, toWire(image))
 }
 
-func (a *agent) RemoveImage(ctx context.Context, reference string) error {
-	return CallNode(ctx, a.http, pathRemove, reference, nil)
+func (a *agent) RemoveImage(ctx context.Context, reference string, needed ...string) error {
+	return CallNode(ctx, a.http, pathRemove, removeRequest{reference, needed}, nil)
 }
 
 // pullingTimeout limits a request whose answer is only shown to people.

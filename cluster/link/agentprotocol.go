@@ -101,6 +101,10 @@ type (
 		Name      string   `json:"name"`
 		Needed    []string `json:"needed"`
 	}
+	removeRequest struct {
+		Reference string   `json:"reference"`
+		Needed    []string `json:"needed"`
+	}
 	blobRequest struct {
 		Blob   oci.Blob `json:"blob"`
 		Offset int64    `json:"offset"`

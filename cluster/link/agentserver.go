@@ -77,8 +77,8 @@ func serveImages(mux *http.ServeMux, agent model.NodeService) {
 	}))
 	mux.Handle(pathPull, HandleDownload(func(ctx context.Context, in imageSource, w io.Writer) error { return pull(ctx, agent, in.source(), w) }))
 	mux.Handle(pathResolve, Handle(func(ctx context.Context, in imageSource) (string, error) { return agent.ResolveImage(ctx, in.source()) }))
-	mux.Handle(pathRemove, Handle(func(ctx context.Context, reference string) (empty, error) {
-		return empty{}, agent.RemoveImage(ctx, reference)
+	mux.Handle(pathRemove, Handle(func(ctx context.Context, in removeRequest) (empty, error) {
+		return empty{}, agent.RemoveImage(ctx, in.Reference, in.Needed...)
 	}))
 	mux.Handle(pathPulling, Handle(func(_ context.Context, run string) (pullingAnswer, error) {
 		progress, pulling := agent.Pulling(run)

@@ -223,7 +223,7 @@ func (a *fakeAgent) ResolveImage(_ context.Context, source model.ImageSource) (s
 	return source.Login.Password.Reveal(), nil
 }
 
-func (a *fakeAgent) RemoveImage(_ context.Context, reference string) error {
+func (a *fakeAgent) RemoveImage(_ context.Context, reference string, _ ...string) error {
 	if reference == "none" {
 		return errComplete
 	}

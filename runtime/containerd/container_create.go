@@ -123,6 +123,7 @@ func (r *Runtime) storeRecord(ctx context.Context, c *creation) error {
 	}
 	labels := map[string]string{}
 	maps.Copy(labels, c.spec.Labels)
+	labels[imagestore.DigestLabel] = c.image.Target.Digest.String()
 	if c.ids.isUsed() {
 		labels[idLabel] = strconv.FormatInt(c.ids.first, 10)
 	}

@@ -17,6 +17,7 @@ import (
 
 	"berth/runtime"
 	"berth/runtime/containerd/connection"
+	"berth/runtime/containerd/imagestore"
 )
 
 // Inspect implements runtime.Runtime.
@@ -67,7 +68,9 @@ func (r *Runtime) List(ctx context.Context) ([]runtime.Container, error) {
 }
 
 // internalLabels are the labels that this package adds to a container. Callers don't see them.
-var internalLabels = []string{startedLabel, idLabel, stopSignalLabel, diskLabel, codeLabel, cpuLabel, coresLabel, sharesLabel}
+var internalLabels = []string{
+	startedLabel, idLabel, stopSignalLabel, diskLabel, codeLabel, cpuLabel, coresLabel, sharesLabel, imagestore.DigestLabel,
+}
 
 // describeContainer combines the record of a container with the process of its task; process is nil
 // if there is no task. Without a task, the cgroup decides: a started container with live processes

@@ -50,6 +50,8 @@ type container struct {
 	load     cpuLoad
 	written  int64         // bytes
 	ended    chan struct{} // closed when the container has ended
+
+	imageDigest string // of the image that had the name at the time of Create
 }
 
 // cpuLoad is the use of cores by a container from a time on. The zero value is half a core from the start on.

@@ -134,17 +134,26 @@ func (f *Fake) Images(ctx context.Context) ([]runtime.Image, error) {
 }
 
 // RemoveImage implements runtime.Runtime.
-func (f *Fake) RemoveImage(ctx context.Context, reference string) error {
+func (f *Fake) RemoveImage(ctx context.Context, reference string, needed ...string) error {
 	if err := f.enter(ctx, "RemoveImage"); err != nil {
 		return err
 	}
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	if _, ok := f.images[reference]; !ok {
+
+	image, ok := f.images[reference]
+	if !ok {
 		return fmt.Errorf("image %s: %w", reference, runtime.ErrNotFound)
 	}
+	if slices.Contains(needed, image.Digest) && !oci.IsReplaced(reference, image.Digest) {
+		image.Reference = oci.ReplacedName(reference, image.Digest)
+		f.images[image.Reference] = image
+		delete(f.images, reference)
+		return nil
+	}
+
 	for id, c := range f.containers {
-		if c.Image == reference {
+		if c.Image == reference && c.imageDigest == image.Digest {
 			return fmt.Errorf("image %s: container %s: %w", reference, id, runtime.ErrInUse)
 		}
 	}

@@ -130,7 +130,23 @@ func (s *suite) saveAndPublish(t *testing.T) {
 	if image, err := s.Runtime.PublishImage(t.Context(), name, given); err != nil || image.Reference != given || image.Digest != saved[1].Digest {
 		t.Errorf("PublishImage: %+v, %v", image, err)
 	}
-	for _, reference := range []string{name, given, oci.ReplacedName(name, saved[0].Digest)} {
+
+	// A needed image only loses its name, so a container doesn't prevent that.
+	spec.Image = given
+	s.mustCreate(t, spec)
+	if err := s.Runtime.RemoveImage(t.Context(), given, saved[1].Digest); err != nil {
+		t.Errorf("RemoveImage of a needed image: %v", err)
+	}
+	wantError(t, "second RemoveImage", s.Runtime.RemoveImage(t.Context(), given), runtime.ErrNotFound)
+
+	// Nor does the container hold on to another image that gets the name.
+	if _, err := s.Runtime.PublishImage(t.Context(), oci.ReplacedName(name, saved[0].Digest), given); err != nil {
+		t.Errorf("PublishImage: %v", err)
+	}
+	s.mustRemove(t, given)
+	s.remove(t, spec.ID)
+
+	for _, reference := range []string{name, oci.ReplacedName(given, saved[1].Digest), oci.ReplacedName(name, saved[0].Digest)} {
 		s.mustRemove(t, reference)
 	}
 	_, err := s.Runtime.PublishImage(t.Context(), name, given)

@@ -49,6 +49,40 @@ func TestSavedImageReachesHostsAndColleagues(t *testing.T) {
 	})
 }
 
+// Old versions of a published image get their replaced names on every node, and stay until colleagues are done with them.
+func TestPublishedImageOutlivesItsName(t *testing.T) {
+	Run(t, Config{Servers: 1, Workers: 1}, func(t *testing.T, r *Rack) {
+		server, worker := r.Hosts[0], r.Hosts[1]
+		anna := server.AddMember("anna")
+		bob := server.AddMember("bob")
+
+		for _, host := range r.Hosts {
+			anna.Berth("up", "src", "--image", Image, "--on", host.Name)
+			anna.Berth("image", "save", "src", "env")
+			anna.Berth("image", "publish", "env")
+			anna.Berth("rm", "src", "--yes")
+			bob.Berth("up", "on-"+host.Name, "--image", "anna.berth/env", "--on", host.Name)
+		}
+		if list := anna.Berth("image", "ls", "--node", server.Name); strings.Contains(list, "anna.berth/env:latest") {
+			t.Errorf("the first version still has the current name:\n%s", list)
+		}
+
+		anna.Berth("image", "rm", "anna.berth/env")
+		time.Sleep(time.Hour)
+		if list := anna.Berth("image", "ls"); strings.Count(list, "anna.berth/env:berth-replaced-") != 2 {
+			t.Errorf("want two old versions:\n%s", list)
+		}
+		bob.Berth("restart", "on-"+server.Name, "--wait")
+		bob.Berth("restart", "on-"+worker.Name, "--wait")
+
+		bob.Berth("rm", "on-"+server.Name, "on-"+worker.Name, "--yes")
+		time.Sleep(time.Hour)
+		if list := anna.Berth("image", "ls"); strings.Contains(list, "anna.berth/env") {
+			t.Errorf("old versions are left:\n%s", list)
+		}
+	})
+}
+
 // The start of an instance doesn't wait for its save.
 func TestStartEndsSave(t *testing.T) {
 	Run(t, Config{Servers: 1}, func(t *testing.T, r *Rack) {

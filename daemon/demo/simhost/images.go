@@ -51,7 +51,7 @@ func (h *Host) PublishImage(context.Context, string, string, ...string) (model.N
 }
 
 // RemoveImage implements [model.NodeService], and always fails.
-func (h *Host) RemoveImage(context.Context, string) error { return errNoDisk }
+func (h *Host) RemoveImage(context.Context, string, ...string) error { return errNoDisk }
 
 // ReadBlob implements [model.NodeService], and always fails.
 func (h *Host) ReadBlob(context.Context, oci.Blob, int64) (oci.BlobPart, error) {

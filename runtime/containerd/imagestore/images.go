@@ -3,17 +3,24 @@ package imagestore
 import (
 	"context"
 	"fmt"
+	"slices"
 	"time"
 
+	"github.com/containerd/containerd/v2/core/containers"
 	"github.com/containerd/containerd/v2/core/images"
 	"github.com/containerd/containerd/v2/core/leases"
 	"github.com/containerd/platforms"
 
 	"berth/internal/message"
 	"berth/internal/words"
+	"berth/model/oci"
 	"berth/runtime"
 	"berth/runtime/containerd/connection"
 )
+
+// DigestLabel is the container label that holds the digest of the container's image. The container's record has only the
+// image's name, which a later import can take.
+const DigestLabel = "berth.dev/image-digest"
 
 // hostPlatform matches the platform of this host. Images for other platforms are ignored.
 var hostPlatform = platforms.Default()
@@ -48,8 +55,8 @@ func (s *Store) describeImage(ctx context.Context, image images.Image) (runtime.
 
 // RemoveImage implements runtime.Runtime. When RemoveImage returns, the content that no other image
 // uses is deleted. To delete millions of files takes minutes, during which other containers can start.
-func (s *Store) RemoveImage(ctx context.Context, reference string) error {
-	if err := s.removeImageName(ctx, reference); err != nil {
+func (s *Store) RemoveImage(ctx context.Context, reference string, needed ...string) error {
+	if err := s.removeImageName(ctx, reference, needed); err != nil {
 		return err
 	}
 	s.collectGarbage(ctx)
@@ -68,19 +75,43 @@ func (s *Store) collectGarbage(ctx context.Context) {
 	}
 }
 
-func (s *Store) removeImageName(ctx context.Context, reference string) error {
+func (s *Store) removeImageName(ctx context.Context, reference string, needed []string) error {
 	s.removal.Lock()
 	defer s.removal.Unlock()
-	if _, err := s.client.ImageService().Get(ctx, reference); err != nil {
+
+	image, err := s.client.ImageService().Get(ctx, reference)
+	if err != nil {
 		return s.client.WrapError(err, "image %s", reference)
 	}
-	users, err := s.client.ContainerService().List(ctx, fmt.Sprintf("image==%q", reference))
-	if err != nil {
-		return s.client.WrapError(err, "list containers using image %s", reference)
+
+	digest := image.Target.Digest.String()
+	if slices.Contains(needed, digest) && !oci.IsReplaced(reference, digest) {
+		image.Name = oci.ReplacedName(reference, digest)
+		if err := s.putImage(ctx, image); err != nil {
+			return s.client.WrapError(err, "store image %s", image.Name)
+		}
+	} else if err := s.checkUnused(ctx, image); err != nil {
+		return err
 	}
+
+	return s.client.WrapError(s.client.ImageService().Delete(ctx, reference), "remove image %s", reference)
+}
+
+// checkUnused returns runtime.ErrInUse if a container was created from an image. Containers of earlier images with the
+// same name don't count.
+func (s *Store) checkUnused(ctx context.Context, image images.Image) error {
+	users, err := s.client.ContainerService().List(ctx, fmt.Sprintf("image==%q", image.Name))
+	if err != nil {
+		return s.client.WrapError(err, "list containers using image %s", image.Name)
+	}
+
+	users = slices.DeleteFunc(users, func(c containers.Container) bool {
+		digest := c.Labels[DigestLabel]
+		return digest != "" && digest != image.Target.Digest.String()
+	})
 	if len(users) > 0 {
 		return message.Errorf("can't remove image %s: %w by %s (e.g. %s)",
-			reference, runtime.ErrInUse, words.Count(len(users), "container"), users[0].ID).Advise("Delete the containers first")
+			image.Name, runtime.ErrInUse, words.Count(len(users), "container"), users[0].ID).Advise("Delete the containers first")
 	}
-	return s.client.WrapError(s.client.ImageService().Delete(ctx, reference), "remove image %s", reference)
+	return nil
 }

@@ -65,7 +65,7 @@ func (s *Store) importForWorkspace(ctx context.Context, scope string, expected [
 	ctx, cancel := context.WithTimeoutCause(ctx, leaseDuration,
 		fmt.Errorf("%w: import timed out after %s", runtime.ErrInvalid, words.Duration(leaseDuration)))
 	defer cancel()
-	limit, err := s.importLimit(ctx, scope, expected)
+	limit, err := s.importLimit(ctx, scope, expected, needed)
 	if err != nil {
 		return nil, err
 	}
@@ -113,7 +113,7 @@ func (s *Store) unpackForWorkspace(ctx context.Context, found []images.Image, sc
 	if err != nil {
 		return nil, err
 	}
-	limit, err := s.importLimit(ctx, scope, slices.Concat(found, kept))
+	limit, err := s.importLimit(ctx, scope, slices.Concat(found, kept), needed)
 	if err != nil {
 		return nil, err
 	} else if len(kept) > 0 {

@@ -35,8 +35,8 @@ const (
 var errManyImages = errors.New("node limit for workspace images reached")
 
 // importLimit returns the space left for an import into a scope: the workspace's or the member's, whichever is less.
-// It fails if a limit is already reached.
-func (s *Store) importLimit(ctx context.Context, scope string, added []images.Image) (Limit, error) {
+// It fails if a limit is already reached. needed has the digests of the images that the scope still uses.
+func (s *Store) importLimit(ctx context.Context, scope string, added []images.Image, needed []string) (Limit, error) {
 	stored, err := s.listUnreplaced(ctx, added)
 	if err != nil {
 		return Limit{}, err
@@ -51,7 +51,9 @@ func (s *Store) importLimit(ctx context.Context, scope string, added []images.Im
 	if member == "" || quota == 0 {
 		return shared, nil
 	}
-	own, err := memberLimit(scope, quota, imported, added)
+
+	charged := slices.DeleteFunc(imported, func(i images.Image) bool { return isKeptForColleagues(i, needed) })
+	own, err := memberLimit(scope, quota, charged, added)
 	if err != nil {
 		return Limit{}, err
 	}

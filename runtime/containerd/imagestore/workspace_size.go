@@ -64,3 +64,10 @@ func chargedScope(image images.Image) string {
 	scope, _ := oci.CutScope(image.Name)
 	return cmp.Or(image.Labels[labelPublisher], scope)
 }
+
+// isKeptForColleagues reports whether an image is an old version of a published image that its publisher doesn't need.
+// The publisher can't delete it while colleagues use it, so it counts only toward the workspace's quota.
+func isKeptForColleagues(image images.Image, needed []string) bool {
+	digest := image.Target.Digest.String()
+	return image.Labels[labelPublisher] != "" && oci.IsReplaced(image.Name, digest) && !slices.Contains(needed, digest)
+}

@@ -262,7 +262,7 @@ func (c *cluster) PublishImage(_ context.Context, reference, name string, _ ...s
 }
 
 // RemoveImage removes an image of the node by its reference.
-func (c *cluster) RemoveImage(_ context.Context, reference string) error {
+func (c *cluster) RemoveImage(_ context.Context, reference string, _ ...string) error {
 	images := c.images(reference)
 	if len(images) == len(c.View().Node(NodeID).Images) {
 		return model.Errorf(model.CodeNotFound, "node host1 has no image %s", reference)
