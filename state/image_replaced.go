@@ -84,8 +84,7 @@ func (t *entryTx) removeImageName(name *model.ImageName) error {
 		return nil
 	}
 
-	neededOnlyByBackups := memdb.First(ImageUsers(t, name)) == nil && isImageNeeded(t, name)
-	if !neededOnlyByBackups {
+	if !isLastNameForBackup(t, name) {
 		return nil
 	}
 	if IsImageBackedUp(t, name) {
@@ -93,12 +92,28 @@ func (t *entryTx) removeImageName(name *model.ImageName) error {
 		t.result.Notice = "a backup of image " + shown + " will be kept as long as a volume backup needs it"
 		return nil
 	}
-	if publisher != "" && !isImageNeededIn(t, oci.Scope{Workspace: name.Workspace, Owner: publisher}, name.Digest) {
+	ofPublisher := &model.ImageName{Digest: name.Digest, Workspace: name.Workspace, Owner: publisher}
+	if publisher != "" && !isLastNameForBackup(t, ofPublisher) {
 		t.keepForColleagues(name)
 		return nil
 	}
 	return model.Errorf(model.CodeConflict, "can't remove image %s until it's backed up: a volume backup depends on it", shown).
 		Advise("To check for overdue backups: `berth status`")
+}
+
+// isLastNameForBackup reports whether a volume backup in the scope of a deleted name needs its image, and the backup's
+// owner has no other name for that image.
+func isLastNameForBackup(t *entryTx, name *model.ImageName) bool {
+	for b := range backups.Scan(t, "image", name.Digest) {
+		v := VolumeOfBackup(t, b)
+		if v == nil {
+			return true
+		}
+		if isImageFor(name, v.Workspace, v.Owner) && !t.view().IsImportedImage(name.Digest, v.Workspace, v.Owner) {
+			return true
+		}
+	}
+	return false
 }
 
 // keepForColleagues keeps a published image that has lost its name, and tells the caller.

@@ -84,6 +84,7 @@ func TestRemovePublishedImage(t *testing.T) {
 		what               string
 		namedBy            string
 		instances, backups []string // by owner
+		hasPrivateName     bool     // bob still has the image that he published
 		refusal            string
 		kept, charged      bool
 	}{
@@ -93,12 +94,17 @@ func TestRemovePublishedImage(t *testing.T) {
 		{what: "own instance", namedBy: "bob", instances: []string{"anna", "bob"}, refusal: "in use by box-bob"},
 		{what: "own backup", namedBy: "bob", backups: []string{"anna", "bob"}, refusal: "until it's backed up"},
 		{what: "both", namedBy: "bob", instances: []string{"anna"}, backups: []string{"bob"}, kept: true, charged: true},
+		{what: "colleague's backup, and own instance under the private name", namedBy: "bob", instances: []string{"bob"},
+			backups: []string{"anna"}, hasPrivateName: true, kept: true, charged: true},
 		{what: "admin's import", namedBy: "adam", instances: []string{"anna"}, refusal: "in use by box-anna"},
 	} {
 		t.Run(c.what, func(t *testing.T) {
 			tx := newTx()
 			row := &model.ImageName{Reference: current.Reference, Digest: digest, Workspace: "w0", User: c.namedBy}
 			imageNames.Put(tx, row)
+			if c.hasPrivateName {
+				imageNames.Put(tx, &model.ImageName{Reference: bob.StoredName("env:latest"), Digest: digest, Workspace: "w0", Owner: "bob"})
+			}
 			for _, owner := range c.instances {
 				addInstance(tx, owner)
 			}
