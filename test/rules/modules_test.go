@@ -11,13 +11,15 @@ import (
 
 // pins lists module versions that must not change without care. raft v1.8.0 requires a
 // go-metrics version without the package that raft-boltdb imports. The module proxy serves
-// go-nvml only for an exact version.
+// go-nvml only for an exact version. The state machine escapes sweep values with the parser of mvdan.cc/sh, so all
+// servers must parse a script alike.
 var pins = map[string]string{
 	"github.com/hashicorp/raft":           "v1.7.3",
 	"github.com/hashicorp/raft-boltdb/v2": "v2.3.1",
 	"github.com/hashicorp/go-metrics":     "v0.6.0",
 	"go.etcd.io/bbolt":                    "v1.5.0",
 	"github.com/NVIDIA/go-nvml":           "v0.13.4-0",
+	"mvdan.cc/sh/v3":                      "v3.10.0",
 }
 
 // modFile is the part of the output of "go mod edit -json" that the pin rule needs.

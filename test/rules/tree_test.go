@@ -1,6 +1,5 @@
-// Package rules lints the source tree for allowed imports, state machine purity, file and function size, and pinned
-// module versions. Each rule is a function from a source tree to its violations, so it can be tested against invalid
-// trees too.
+// Package rules lints the source tree for allowed imports, state machine purity and pinned module versions. Each rule
+// is a function from a source tree to its violations, so it can be tested against invalid trees too.
 package rules
 
 import (
