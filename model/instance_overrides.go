@@ -141,7 +141,7 @@ func (o *Overrides) Flags() []string {
 	return flags
 }
 
-// Validate bounds the number of items. Their values are checked when they're used in a request. o may be nil.
+// Validate bounds the number and size of the items. Their values are checked when they're used in a request. o may be nil.
 func (o *Overrides) Validate() error {
 	if o == nil {
 		return nil
@@ -150,11 +150,22 @@ func (o *Overrides) Validate() error {
 	s := &o.Spec
 	items := len(o.Variables) + len(o.SecretVariables) + len(o.PortAccess) +
 		len(s.Command) + len(s.Entrypoint) + len(s.Env) + len(s.Secrets) + len(s.Ports) + len(s.Shares) + len(s.Models)
-	return validateCount("overrides", items, maxOverrideItems)
+	if err := validateCount("overrides", items, maxOverrideItems); err != nil {
+		return err
+	}
+
+	if size := o.textSize(); size > maxOverrideSize {
+		return InvalidField("overrides", "settings are too large (%d bytes, max %d)", size, maxOverrideSize)
+	}
+	return nil
 }
 
-// maxOverrideItems is more than all lists of a valid request can have together.
-const maxOverrideItems = 2048
+const (
+	// maxOverrideItems is more than all lists of a valid request can have together.
+	maxOverrideItems = 2048
+	// maxOverrideSize leaves room for the other settings beside the largest command and environment.
+	maxOverrideSize = MaxSpecSize + MaxArgumentSize
+)
 
 // textSize returns the number of bytes of all texts. o may be nil.
 func (o *Overrides) textSize() int {
