@@ -2,6 +2,7 @@ package logwriter
 
 import (
 	"bufio"
+	"bytes"
 	"context"
 	"errors"
 	"fmt"
@@ -42,7 +43,7 @@ func Open(path string) (rotated, current *os.File, err error) {
 			break
 		}
 		lock(current, unix.LOCK_SH)
-		if !isRemoved(current) {
+		if hasName(current, path) {
 			defer lock(current, unix.LOCK_UN)
 			break
 		}
@@ -64,9 +65,14 @@ func openIfExists(path string) (*os.File, error) {
 	return file, err
 }
 
-func isRemoved(file *os.File) bool {
-	var stat unix.Stat_t
-	return unix.Fstat(int(file.Fd()), &stat) == nil && stat.Nlink == 0 // #nosec G115 -- a file descriptor
+// hasName reports whether an open file is still the one at path.
+func hasName(file *os.File, path string) bool {
+	open, err := file.Stat()
+	if err != nil {
+		return true // reading it reports the error
+	}
+	named, err := os.Stat(path)
+	return err == nil && os.SameFile(open, named)
 }
 
 // lock calls flock on a log's current file, and gives up after lockTimeout.
@@ -85,6 +91,17 @@ func rotate(path string, limit int64) error {
 	}
 	defer current.Close()
 
+	mayHaveRedraws, err := hasCursorControls(current)
+	if err != nil {
+		return err
+	}
+
+	// The first rotation of a plain log has nothing to merge or remove.
+	if _, err := os.Stat(path + RotatedSuffix); errors.Is(err, fs.ErrNotExist) && !mayHaveRedraws {
+		lock(current, unix.LOCK_EX)
+		return os.Rename(path, path+RotatedSuffix)
+	}
+
 	draft, err := os.OpenFile(path+draftSuffix, os.O_RDWR|os.O_CREATE|os.O_TRUNC, 0o640) // #nosec G302 G304 -- like the log
 	if err != nil {
 		return err
@@ -95,7 +112,12 @@ func rotate(path string, limit int64) error {
 	if err := copyRotated(draft, path+RotatedSuffix); err != nil {
 		return err
 	}
-	if err := appendCurrent(draft, current, endsMidLine(draft.Name())); err != nil {
+	if mayHaveRedraws {
+		err = appendCurrent(draft, current, endsMidLine(draft.Name()))
+	} else {
+		_, err = io.Copy(draft, current)
+	}
+	if err != nil {
 		return err
 	}
 	if err := dropMiddle(draft, limit); err != nil {
@@ -111,6 +133,23 @@ func rotate(path string, limit int64) error {
 		return err
 	}
 	return os.Remove(path)
+}
+
+// hasCursorControls reports whether a file has any character with which a program can redraw text. It doesn't move the
+// file's offset.
+func hasCursorControls(file *os.File) (bool, error) {
+	buffer := make([]byte, logChunkSize)
+	for offset := int64(0); ; offset += int64(len(buffer)) {
+		n, err := file.ReadAt(buffer, offset)
+		switch {
+		case bytes.ContainsAny(buffer[:n], "\r\b\x1b"):
+			return true, nil
+		case errors.Is(err, io.EOF):
+			return false, nil
+		case err != nil:
+			return false, err
+		}
+	}
 }
 
 func copyRotated(draft *os.File, path string) error {
