@@ -48,6 +48,9 @@ func hasAdoptedLog(in memdb.Reader, run *model.Run) bool {
 }
 
 func mayStillWrite(run *model.Run, node *model.Node, now time.Time) bool {
+	if run.Reason == model.ReasonNodeRebooted {
+		return false
+	}
 	if run.Phase == model.PhaseLost { // the container may live until its node is back and has stopped it
 		return now.Sub(latestOf(run.Times.Ended, node.Since)) < stopGrace(run)+lastLinesDelay
 	}

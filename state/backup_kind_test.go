@@ -216,6 +216,15 @@ func TestOldResultsStayUntilNewOnesAreBackedUp(t *testing.T) {
 	}
 }
 
+func TestLogIsBackedUpRightAfterAReboot(t *testing.T) {
+	w := newTransferWorld(t, "kind=job")
+	w.want("report n1 facts boot=next ready")
+	w.applyDueOutputs()
+	if openBackupOf(w.store.View(), LogOf("v")) == nil {
+		t.Error("the backup waits for a container that can't have survived")
+	}
+}
+
 func TestNodeWithoutALogDoesntReplaceItsBackup(t *testing.T) {
 	w := newOutputWorld(t)
 	saved := BackupToRead(w.store.View(), LogOf("v")).ID
