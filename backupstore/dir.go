@@ -79,9 +79,14 @@ func (d *Dir) Put(ctx context.Context, name string, data []byte) error {
 	if err := os.MkdirAll(d.root, 0o700); err != nil {
 		return err
 	}
-	if err := d.checkSpace(int64(len(data))); err != nil {
-		return err
+
+	// The claim may use the reserve, because a new owner can't delete anything until the claim is written.
+	if name != claimObject {
+		if err := d.checkSpace(int64(len(data))); err != nil {
+			return err
+		}
 	}
+
 	draft, err := os.CreateTemp(d.root, draftPattern)
 	if err != nil {
 		return err

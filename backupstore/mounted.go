@@ -7,6 +7,8 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
+	"slices"
+	"time"
 
 	"golang.org/x/sys/unix"
 
@@ -76,38 +78,86 @@ func CheckClaimed(dir string) error {
 	return err
 }
 
-// mountedDir is a Dir that fails while it has no claim. Writes check before they start. Reads check afterward, so that
-// an unmount in between can't make objects seem lost.
+// mountedDir is a Dir that fails while it has no claim, or doesn't respond. Writes check the claim before they start.
+// Reads check afterward, so that an unmount in between can't make objects seem lost.
 type mountedDir struct{ dir *Dir }
 
 func (m mountedDir) Put(ctx context.Context, name string, data []byte) error {
-	if err := CheckClaimed(m.dir.root); err != nil {
-		return err
-	}
-	return m.dir.Put(ctx, name, data)
+	data = slices.Clone(data) // the write may outlive this call
+	return UnlessHung(ctx, m.dir.root, func() error {
+		if err := CheckClaimed(m.dir.root); err != nil {
+			return err
+		}
+		return m.dir.Put(ctx, name, data)
+	})
 }
 
 func (m mountedDir) Get(ctx context.Context, name string) ([]byte, error) {
-	data, err := m.dir.Get(ctx, name)
+	var data []byte
+	err := UnlessHung(ctx, m.dir.root, func() (err error) {
+		if data, err = m.dir.Get(ctx, name); err != nil {
+			return m.checkAfter(err)
+		}
+		return nil
+	})
 	if err != nil {
-		return nil, m.checkAfter(err)
+		return nil, err
 	}
 	return data, nil
 }
 
+// List calls visit in the caller's goroutine, so that a listing that was given up can't call it any more.
 func (m mountedDir) List(ctx context.Context, folder string, visit func(name string, bytes int64) error) error {
-	if err := CheckClaimed(m.dir.root); err != nil {
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+
+	type object struct {
+		name  string
+		bytes int64
+	}
+	objects := make(chan object)
+	send := func(name string, bytes int64) error {
+		select {
+		case objects <- object{name, bytes}:
+			return nil
+		case <-ctx.Done():
+			return ctx.Err()
+		}
+	}
+
+	done, err := startCall(m.dir.root, func() error {
+		if err := CheckClaimed(m.dir.root); err != nil {
+			return err
+		}
+		return m.checkAfter(m.dir.List(ctx, folder, send))
+	})
+	if err != nil {
 		return err
 	}
-	return m.checkAfter(m.dir.List(ctx, folder, visit))
+
+	for {
+		select {
+		case o := <-objects:
+			if err := visit(o.name, o.bytes); err != nil {
+				return err
+			}
+		case err := <-done:
+			return err
+		case <-time.After(hangTimeout):
+			return hungError(m.dir.root)
+		case <-ctx.Done():
+			return ctx.Err()
+		}
+	}
 }
 
 func (m mountedDir) Delete(ctx context.Context, names ...string) error {
-	return m.checkAfter(m.dir.Delete(ctx, names...))
+	names = slices.Clone(names) // the deletion may outlive this call
+	return UnlessHung(ctx, m.dir.root, func() error { return m.checkAfter(m.dir.Delete(ctx, names...)) })
 }
 
 func (m mountedDir) Sync(ctx context.Context) error {
-	return m.checkAfter(m.dir.Sync(ctx))
+	return UnlessHung(ctx, m.dir.root, func() error { return m.checkAfter(m.dir.Sync(ctx)) })
 }
 
 // checkAfter returns the result of an operation, unless the directory is no longer mounted.

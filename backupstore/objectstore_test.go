@@ -104,6 +104,17 @@ func TestDirLeavesSpaceForHost(t *testing.T) {
 	wantError(t, d.Put(t.Context(), "b", make([]byte, 11)), model.CodeConflict, "is full")
 }
 
+func TestNewOwnerCanFreeSpaceInAFullDir(t *testing.T) {
+	d := newTestDir(t, 1<<40)
+	check(t, d.Put(t.Context(), "a", nil))
+	check(t, d.Put(t.Context(), claimObject, []byte(`{"id":"old"}`)))
+
+	full := newTestDir(t, 1<<20)
+	full.root = d.root
+	store := &ownedStore{ObjectStore: full, claim: model.BucketClaim{ID: "new", Replaces: "old"}}
+	check(t, store.Delete(t.Context(), "a"))
+}
+
 func TestRealBucket(t *testing.T) {
 	tier.Full(t, "hosts")
 	url, stop := seaweed.Start(t, "../build")

@@ -13,7 +13,12 @@ import (
 // to look after its runs.
 const maxAgentDelay = 30 * time.Second
 
+// AgentStopped is closed once Run has stopped the agent. The other components may take longer.
+func (d *Daemon) AgentStopped() <-chan struct{} { return d.agentStopped }
+
 func (d *Daemon) runAgent(ctx context.Context) error {
+	defer close(d.agentStopped)
+
 	wait, cancel := context.WithTimeout(ctx, maxAgentDelay)
 	defer cancel()
 	if !d.waitUntilReady(wait) && ctx.Err() != nil {

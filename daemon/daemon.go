@@ -76,6 +76,7 @@ type Daemon struct {
 	node         serverOrWorker
 	view         func() state.View // returns the replicated state; on a worker, an empty state
 	agentClient  agent.ClusterClient
+	agentStopped chan struct{}
 	hostWarnings func() []model.StatusWarning
 	snapshots    *snapshots.Schedule
 	notifier     notify.Notifier
@@ -105,7 +106,7 @@ func Open(c Config) (*Daemon, error) {
 	if err != nil {
 		return nil, err
 	}
-	d := &Daemon{config: c}
+	d := &Daemon{config: c, agentStopped: make(chan struct{})}
 	open := d.openWorker
 	if m.Role == trust.Server {
 		open = d.openServer

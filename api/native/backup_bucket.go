@@ -35,7 +35,15 @@ func prepareBucket(ctx context.Context, v *api.View, in *model.UpdateClusterRequ
 	case v.IsDemo:
 		return nil, model.Errorf(model.CodeConflict, "backups aren't available in demo mode").Advise("Start berthd without --demo")
 	case isSame && old.IsDirectory():
-		return takeOverDirectory(ctx, v.Cluster(), old.URL)
+		var bucket *model.Bucket
+		err := backupstore.UnlessHung(ctx, old.URL, func() (err error) {
+			bucket, err = takeOverDirectory(ctx, v.Cluster(), old.URL)
+			return err
+		})
+		if err != nil {
+			return nil, err
+		}
+		return bucket, nil
 	case isSame:
 		secret, err := v.Service.Cluster.Open(old.SecretKey)
 		if err != nil {

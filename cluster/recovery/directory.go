@@ -1,6 +1,7 @@
 package recovery
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"hash/crc32"
@@ -44,7 +45,7 @@ func (d *Directory) Warnings() []model.StatusWarning {
 func (d *Directory) Run(ctx context.Context, cluster Cluster) error {
 	for {
 		if cluster.View().Cluster() != nil {
-			d.report(d.check(ctx, cluster))
+			d.report(d.checkUnlessHung(ctx, cluster))
 		}
 		if !retry.Sleep(ctx, directoryInterval, nil) {
 			return nil
@@ -57,6 +58,34 @@ func (d *Directory) report(w *model.StatusWarning) {
 	if w != nil && (previous == nil || previous.Message != w.Message) {
 		d.Log.Warn("backup directory needs attention", "problem", w.Message)
 	}
+}
+
+// checkUnlessHung is check for a directory that may not respond.
+func (d *Directory) checkUnlessHung(ctx context.Context, cluster Cluster) *model.StatusWarning {
+	dir := d.Path()
+	if bucket := cluster.View().Cluster().Bucket; bucket != nil && bucket.IsDirectory() {
+		dir = cmp.Or(dir, bucket.URL)
+	}
+	if dir == "" {
+		return nil
+	}
+
+	// A check that was given up must not change the cluster's store later.
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+
+	var warning *model.StatusWarning
+	err := backupstore.UnlessHung(ctx, dir, func() error {
+		warning = d.check(ctx, cluster)
+		return nil
+	})
+	switch {
+	case ctx.Err() != nil:
+		return nil
+	case err != nil:
+		return directoryError(err)
+	}
+	return warning
 }
 
 // check returns nil if all is well.

@@ -69,11 +69,17 @@ func serve(ctx context.Context, live *liveConfig, log *slog.Logger) (err error) 
 	}
 	log.Info("berthd started", "version", version, "node", p.node, "data_dir", c.DataDir, "socket", l.control.Addr().String(),
 		"pid", os.Getpid())
-	err = p.daemon.Run(ctx, slices.Concat(p.hostServices(), p.listenerServices(l))...)
+
+	services := slices.Concat(p.hostServices(), p.listenerServices(l))
+	ended := make(chan error, 1)
+	go func() { ended <- p.daemon.Run(ctx, services...) }()
+
+	// The containers wait only for the agent. Another component may be stuck on a network mount that's already gone.
+	<-p.daemon.AgentStopped()
 	if detached := context.WithoutCancel(ctx); isHostShuttingDown(detached) {
 		p.stopContainers(detached)
 	}
-	return err
+	return <-ended
 }
 
 // hostServices returns the services that work with the host.

@@ -1,12 +1,19 @@
 package e2e
 
 import (
+	"context"
+	"errors"
+	"fmt"
 	"os"
 	"os/exec"
 	"path/filepath"
+	"strings"
+	"sync"
 	"syscall"
 	"testing"
 
+	"berth/runtime/crilog"
+	"berth/test/support/images"
 	"berth/test/support/tier"
 )
 
@@ -103,4 +110,52 @@ func TestSingleNodeBacksUpToDirectory(t *testing.T) {
 	anna.inLab("start", "lab", "--wait")
 	wantText(t, anna.inLab("exec", "lab", "--", "sh", "-c", "cat ~/notes"), "precious")
 	anna.inLab("volume", "backup", "lab")
+}
+
+// A frozen filesystem blocks writes as a hard NFS mount does when its server is down.
+func TestHungBackupDirectoryDoesNotDelayShutdown(t *testing.T) {
+	tier.Gate(t)
+	disk := newBackupDisk(t)
+	disk.mount()
+	d := newDaemon(t, "--backups-dir", filepath.Join(disk.mountPoint, "berth"))
+	if err := os.WriteFile(filepath.Join(d.Dir, "systemctl"), []byte("#!/bin/sh\necho stopping\n"), 0o755); err != nil {
+		t.Fatal(err)
+	}
+	d.Up("PATH=" + d.Dir + ":" + os.Getenv("PATH"))
+	d.importImage(images.NoHome)
+	d.awaitBerthOutput(disk.mountPoint, "admin", "cluster", "get")
+
+	const script = "trap 'echo saved; exit' TERM; echo working; while :; do sleep 1; done"
+	job := d.submitSmall("train", images.NoHome, "--", script)
+	d.waitForOutput(job.Run, "working")
+
+	disk.run("fsfreeze", "--freeze", disk.mountPoint)
+	thaw := sync.OnceFunc(func() { disk.run("fsfreeze", "--unfreeze", disk.mountPoint) })
+	defer thaw()
+	d.Run("workspace", "create", "marker") // a snapshot follows at once
+	d.Eventually("a write that hangs", func(context.Context) error { return findBlockedThread(d.Cmd.Process.Pid) })
+
+	if err := d.Cmd.Process.Signal(syscall.SIGTERM); err != nil {
+		t.Fatal(err)
+	}
+	d.Eventually("the job to save its work", func(context.Context) error {
+		log, err := crilog.ReadFile(filepath.Join(d.Data(), "logs", job.Run+".log"))
+		if !strings.Contains(string(log), "saved") {
+			return errors.Join(err, fmt.Errorf("its log is %q", log))
+		}
+		return nil
+	})
+	thaw() // a process can't exit while it writes to a frozen filesystem
+	d.Wait()
+}
+
+// findBlockedThread returns an error unless a thread of a process is in an uninterruptible wait.
+func findBlockedThread(pid int) error {
+	files, _ := filepath.Glob(fmt.Sprintf("/proc/%d/task/*/status", pid)) // the pattern is valid
+	for _, file := range files {
+		if status, _ := os.ReadFile(file); strings.Contains(string(status), "State:\tD") {
+			return nil
+		}
+	}
+	return errors.New("no thread is blocked")
 }
