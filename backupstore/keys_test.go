@@ -36,7 +36,7 @@ func TestStreamsWithNewKey(t *testing.T) {
 	store, ctx := newMemoryStore(), t.Context()
 	for index, keys := range []Keys{testKeys("k1"), testKeys("k1", "k2")} {
 		send := func(w io.Writer) error { _, err := w.Write([]byte{byte(index)}); return err }
-		check(t, OpenSnapshots(store, keys).Save(ctx, &model.Cluster{ID: "lab"}, "", model.SnapshotHeader{Index: uint64(index)}, send))
+		must(OpenSnapshots(store, keys).Save(ctx, &model.Cluster{ID: "lab"}, "", model.SnapshotHeader{Index: uint64(index)}, send))
 		must(OpenOutputs(store, keys).Save(ctx, OutputRequest{ID: "b", Send: send}))
 	}
 	for _, c := range []struct{ keys, want, missing string }{{"k1 k2", "\x00\x01", ""}, {"k1", "\x00", "k2"}, {"k2", "\x01", "k1"}} {

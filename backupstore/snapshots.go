@@ -45,27 +45,38 @@ type Snapshot struct {
 
 // Save stores the file that write produces, and then deletes old snapshots of the same series. Each cluster has its own
 // series, and begins another one with each restore. So neither a new cluster nor a wrong restore displaces a snapshot.
-func (s *Snapshots) Save(ctx context.Context, cluster *model.Cluster, target string, header model.SnapshotHeader, write func(io.Writer) error) error {
+//
+// It returns the snapshot's folder, for Has.
+func (s *Snapshots) Save(ctx context.Context, cluster *model.Cluster, target string, header model.SnapshotHeader, write func(io.Writer) error) (string, error) {
 	series := fmt.Sprintf("%s-%d-%d", cluster.ID, cluster.Incarnation, max(0, cluster.IncarnationSince.Unix()))
 	id := strings.ToLower(rand.Text()[:10])
 	name := fmt.Sprintf("%020d-%s-%s", header.Index, header.TakenAt.UTC().Format("20060102-150405"), id)
 	folder := series + "/" + name
 	parts, err := writeParts(folder, write, func(name string, part []byte) error { return s.put(ctx, name, part) })
 	if err != nil {
-		return err
+		return "", err
 	}
 	data, err := json.Marshal(Snapshot{Format: formatVersion, ID: id, Header: header, Parts: parts, Target: target,
 		Claim: cmp.Or(cluster.Bucket, &model.Bucket{}).Claim.ID})
 	if err != nil {
-		return err
+		return "", err
 	}
 	if err := s.put(ctx, folder+"/"+streamHead, data); err != nil {
-		return err
+		return "", err
 	}
 	if err := s.store.Sync(ctx); err != nil {
-		return err
+		return "", err
 	}
-	return s.pruneSeries(ctx, series, name)
+	return folder, s.pruneSeries(ctx, series, name)
+}
+
+// Has reports whether the store has the snapshot in a folder.
+func (s *Snapshots) Has(ctx context.Context, folder string) (bool, error) {
+	_, err := s.store.Get(ctx, s.prefix+folder+"/"+streamHead)
+	if model.CodeOf(err) == model.CodeNotFound {
+		return false, nil
+	}
+	return err == nil, err
 }
 
 // pruneSeries deletes old and incomplete snapshots. It ignores those after newest, which a later leader writes.

@@ -16,7 +16,8 @@ func TestSnapshots(t *testing.T) {
 	snapshots, file := OpenSnapshots(store, keys), []byte("state")
 	save := func(cluster model.Cluster, index, day int) error {
 		header := model.SnapshotHeader{Index: uint64(index), TakenAt: time.Date(2030, 1, day, 0, 0, 0, 0, time.UTC)}
-		return snapshots.Save(ctx, &cluster, "", header, func(w io.Writer) error { _, err := w.Write(file); return err })
+		_, err := snapshots.Save(ctx, &cluster, "", header, func(w io.Writer) error { _, err := w.Write(file); return err })
+		return err
 	}
 	lab := model.Cluster{ID: "lab"}
 	store.Put(ctx, "snapshots/lab-0-0/0-incomplete/part-0", nil)

@@ -241,6 +241,14 @@ func (c *EndStoreRead) apply(t *entryTx) error {
 	n := *t.cluster()
 	n.Recovery.UnreadStores = withoutTarget(n.Recovery.UnreadStores, c.Target)
 	clusters.Put(t, &n)
+
+	// The bucket works, and may be another one than before. So earlier failures are no reason to wait.
+	if c.Target == "" {
+		for failure := range backupFailures.Scan(t, "id") {
+			backupFailures.Delete(t, failure)
+		}
+	}
+
 	t.volumes.continuePendingRuns()
 	return nil
 }

@@ -29,6 +29,33 @@ func (c *LoseBucket) apply(t *entryTx) error {
 	return nil
 }
 
+// RereadBucket has the leader compare the bucket with the state's backups, and then retry those that have failed.
+type RereadBucket struct{}
+
+func (*RereadBucket) apply(t *entryTx) error {
+	n := *t.cluster()
+	if n.Bucket == nil || n.Bucket.IsReadOnly {
+		return nil
+	}
+
+	// The state has lost nothing, so whatever it doesn't know in the bucket was deleted on purpose.
+	if len(n.Recovery.UnreadStores) == 0 {
+		n.Recovery.Since = t.at
+	}
+	n.Recovery.UnreadStores = append(withoutTarget(n.Recovery.UnreadStores, ""), "")
+	clusters.Put(t, &n)
+
+	t.position.SnapshotAt = 0
+	t.position.SnapshotInBucket = ""
+	t.position.UrgentIndex = t.index
+	return nil
+}
+
+// HasFailedBackups reports whether the latest backup of some subject has failed.
+func (v View) HasFailedBackups() bool {
+	return memdb.First(backupFailures.Scan(v, "id")) != nil
+}
+
 // dropBucketClaim makes the bucket read-only.
 func (t *entryTx) dropBucketClaim() {
 	n := *t.cluster()

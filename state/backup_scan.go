@@ -52,6 +52,7 @@ func describeTargets(v View, now time.Time) string {
 		targets = []string{"several"}
 	}
 	fmt.Fprintln(&b, backupSettings(v).Interval(), cmp.Or(backupSettings(v).Bucket, &model.Bucket{}).URL, targets)
+	fmt.Fprintln(&b, cmp.Or(v.Cluster(), &model.Cluster{}).Recovery.UnreadStores) // a read drops the rows of lost backups
 	for n := range v.Nodes() {
 		fmt.Fprintln(&b, n.ID, isOutOfRoom(v, n.ID), n.Reachable, n.DrainsVolumes, n.FencedAt.IsZero(), isGivenUp(n, now))
 	}

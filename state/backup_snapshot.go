@@ -32,12 +32,18 @@ func (v View) SnapshotTargets() (targets []string) {
 // RecordSnapshot records that a snapshot has reached at least one of the SnapshotTargets.
 type RecordSnapshot struct {
 	At time.Time `cbor:"1,keyasint"` // View.At of the snapshot
+	// FolderInBucket is the snapshot's folder, or empty if the snapshot is on workers.
+	FolderInBucket string `cbor:"2,keyasint,omitempty"`
 }
 
 func (c *RecordSnapshot) apply(t *entryTx) error {
 	t.position.SnapshotAt = c.At.UnixMicro()
+	t.position.SnapshotInBucket = c.FolderInBucket
 	return nil
 }
+
+// SnapshotInBucket returns the folder of the latest snapshot that was stored in the bucket, or "" if none is known.
+func (v View) SnapshotInBucket() string { return positionOf(v.txn).SnapshotInBucket }
 
 // IsRestorable reports whether a backup would come back together with its job after the loss that the cluster is
 // protected against. A job's results are of little use without the job, which is only in the cluster's state.

@@ -77,6 +77,11 @@ func (c *UpdateCluster) changeBackupSettings(t *entryTx, s *model.BackupSettings
 			return err
 		}
 	}
+	if s.Bucket != nil && isOnNewDisk(s.Bucket, c.Bucket) {
+		if names := describeOnlyCopies(t, "", t.at); len(names) > 0 {
+			t.result.Notice = "the previous disk has the only copy of " + shortList(names) + ". If it still works, mount it and take it over again"
+		}
+	}
 	if s.Bucket = nil; c.Bucket.URL == "" {
 		return nil
 	}
@@ -91,6 +96,11 @@ func (c *UpdateCluster) changeBackupSettings(t *entryTx, s *model.BackupSettings
 // isRemounted reports whether next is the same backup directory at another path. The claim is stored in the directory.
 func isRemounted(old, next *model.Bucket) bool {
 	return old.IsDirectory() && next.IsDirectory() && old.Claim.ID != "" && old.Claim.ID == next.Claim.ID
+}
+
+// isOnNewDisk reports whether next is the same backup directory on a disk that had no claim.
+func isOnNewDisk(old, next *model.Bucket) bool {
+	return next.IsDirectory() && next.URL == old.URL && next.Claim.Replaces == "" && next.Claim.ID != old.Claim.ID
 }
 
 // leaveBucket forgets the backups in a bucket, and leaves their data there. If they are the only copy of a volume, only the

@@ -60,6 +60,8 @@ type position struct {
 	UrgentIndex uint64 `cbor:"710,keyasint,omitempty"` // see View.UrgentIndex
 	// SnapshotAt is the At of the latest snapshot that was stored beside the backups, or 0 if none was.
 	SnapshotAt int64 `cbor:"711,keyasint,omitempty"`
+	// SnapshotInBucket is that snapshot's folder, if it's in the bucket.
+	SnapshotInBucket string `cbor:"712,keyasint,omitempty"`
 }
 
 func (p position) logIndex() uint64 { return p.Index - p.LogOffset }

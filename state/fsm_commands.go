@@ -181,6 +181,7 @@ var commandKinds = map[Type]commandKind{
 	716: forSystem(&DropBackups{}),
 	717: forSystem(&EndStoreRead{}),
 	718: forSystem(&RecordSnapshot{}),
+	719: forSystem(&RereadBucket{}),
 
 	970: forAll(&ClearCaches{}),
 

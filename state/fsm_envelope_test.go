@@ -270,7 +270,7 @@ func sampleCommands() []Command {
 		&MoveVolume{ID: "v1", Node: "n2"},
 		&EndMove{Volume: "v1", File: "f1", Error: "m"},
 		&BackUpVolume{ID: "v1"},
-		&EndBackup{ID: "c1", Error: "m", Head: "s", DataMiB: 2, StoredMiB: 1},
+		&EndBackup{ID: "c1", Error: "m", Head: "s", DataMiB: 2, StoredMiB: 1, AgeMS: 3},
 		&MarkBackupDamaged{ID: "c1", Problem: "m"},
 		&RemoveBackup{ID: "c1"},
 		&ForgetBackup{ID: "c1", FreedMiB: 1},
@@ -302,7 +302,8 @@ func sampleCommands() []Command {
 		&ReinstateImage{Digest: "sha256:1"},
 		&ClearCaches{Workspace: "w1"},
 		&SignOut{User: "bob", Workspace: "w1", Session: "s1"},
-		&RecordSnapshot{At: time.Unix(1_700_000_000, 0).UTC()},
+		&RecordSnapshot{At: time.Unix(1_700_000_000, 0).UTC(), FolderInBucket: "f"},
+		&RereadBucket{},
 	}
 }
 

@@ -11,6 +11,7 @@ import (
 	"berth/internal/retry"
 	"berth/internal/words"
 	"berth/model"
+	"berth/model/process"
 	"berth/state"
 )
 
@@ -221,6 +222,9 @@ func offerBackup(v *api.View, volume *model.Volume) (offer string) {
 	}
 	if c := state.LastBackup(v.View, volume.ID); c != nil {
 		browse := "browse the backup from " + words.Time(c.CreatedAt) + ": berth ls " + volume.ID + "@latest"
+		if offer == "" && state.IsVolumeOfJob(v, volume) {
+			browse += ":" + process.ResultsPath
+		}
 		if offer != "" {
 			return offer + " (or " + browse + ")"
 		}

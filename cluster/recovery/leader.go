@@ -33,16 +33,45 @@ func propose(ctx context.Context, cluster Cluster, cmd state.Command) error {
 	return err
 }
 
-// WatchBucket notices a takeover of the bucket while the cluster writes nothing. The leader runs it until ctx ends.
+// WatchBucket notices what happens to the bucket while the cluster writes nothing: a takeover, the loss of recent objects,
+// and the end of an outage. The leader runs it until ctx ends.
 func WatchBucket(ctx context.Context, cluster Cluster) {
+	wasDown := false
 	for retry.Sleep(ctx, claimInterval, nil) {
 		view := cluster.View()
-		if c := view.Cluster(); c != nil && c.Bucket != nil && !c.Bucket.IsReadOnly {
-			if store, err := backupstore.OpenStore(cluster, c.Bucket, ""); err == nil {
-				_ = noteLostBucket(ctx, cluster, view, store.Sync(ctx)) // the Writer reports a bucket that fails
-			}
+		if c := view.Cluster(); c == nil || c.Bucket == nil || c.Bucket.IsReadOnly {
+			continue
 		}
+
+		err := checkBucket(ctx, cluster, view)
+		if err == nil && wasDown && view.HasFailedBackups() {
+			// Otherwise they would wait for their next retry, which can be hours away.
+			err = propose(ctx, cluster, &state.RereadBucket{})
+		}
+		wasDown = noteLostBucket(ctx, cluster, view, err) != nil // the Writer reports a bucket that fails
 	}
+}
+
+// checkBucket checks the cluster's claim, and has the bucket read again if it lacks the latest snapshot. It was then
+// emptied, or replaced with an older copy, and probably lacks backups too.
+func checkBucket(ctx context.Context, cluster Cluster, view state.View) error {
+	store, err := backupstore.OpenStore(cluster, view.Cluster().Bucket, "")
+	if err != nil {
+		return err
+	}
+	if err := store.Sync(ctx); err != nil {
+		return err
+	}
+
+	folder := view.SnapshotInBucket()
+	if folder == "" {
+		return nil
+	}
+	found, err := backupstore.OpenSnapshots(store, cluster).Has(ctx, folder)
+	if err != nil || found {
+		return err
+	}
+	return propose(ctx, cluster, &state.RereadBucket{})
 }
 
 // noteLostBucket records a takeover that an error of a store reveals, and returns all other errors.

@@ -98,15 +98,20 @@ func (w *Writer) writeAll(ctx context.Context, cluster Cluster, view state.View,
 	defer cancel()
 	encode := sync.OnceValues(func() (*snapshots.File, error) { return snapshots.New(view, term, w.Now()) })
 	targets := view.SnapshotTargets()
+	folders := make([]string, len(targets))
 	errs := make([]error, len(targets))
 	var writes sync.WaitGroup
 	for i, target := range targets {
-		writes.Go(func() { errs[i] = w.write(ctx, cluster, view, target, encode) })
+		writes.Go(func() { folders[i], errs[i] = w.write(ctx, cluster, view, target, encode) })
 	}
 	writes.Wait()
 
-	if slices.Contains(errs, nil) {
-		if err := propose(ctx, cluster, &state.RecordSnapshot{At: view.At()}); err != nil {
+	if stored := slices.Index(errs, nil); stored >= 0 && folders[stored] != "" {
+		record := &state.RecordSnapshot{At: view.At()}
+		if targets[stored] == "" {
+			record.FolderInBucket = folders[stored]
+		}
+		if err := propose(ctx, cluster, record); err != nil {
 			return false, nil // the next attempt records its own snapshot
 		}
 	}
@@ -119,19 +124,30 @@ func (w *Writer) writeAll(ctx context.Context, cluster Cluster, view state.View,
 	return errors.Join(errs...) == nil, err
 }
 
-func (w *Writer) write(ctx context.Context, cluster Cluster, view state.View, target string, encode func() (*snapshots.File, error)) error {
+// write returns the folder of the new snapshot. It's empty without an error if another cluster has taken over the bucket.
+func (w *Writer) write(ctx context.Context, cluster Cluster, view state.View, target string, encode func() (*snapshots.File, error)) (string, error) {
+	// A new snapshot would hide that the bucket has lost the previous one.
+	if target == "" {
+		if err := checkBucket(ctx, cluster, view); err != nil {
+			return "", noteLostBucket(ctx, cluster, view, err)
+		}
+	}
+
 	store, err := backupstore.OpenStore(cluster, view.Cluster().Bucket, target)
 	if err != nil {
-		return err
+		return "", err
 	}
 	file, err := encode()
-	if err == nil {
-		err = backupstore.OpenSnapshots(store, cluster).Save(ctx, view.Cluster(), target, file.Header, file.Write)
+	if err != nil {
+		return "", err
 	}
-	if err == nil {
-		w.Log.Debug("snapshot stored", "target", target, "index", file.Header.Index)
+	folder, err := backupstore.OpenSnapshots(store, cluster).Save(ctx, view.Cluster(), target, file.Header, file.Write)
+	if err != nil {
+		return "", noteLostBucket(ctx, cluster, view, err)
 	}
-	return noteLostBucket(ctx, cluster, view, err)
+
+	w.Log.Debug("snapshot stored", "target", target, "index", file.Header.Index)
+	return folder, nil
 }
 
 // Warning describes the failure of the last attempt; empty: there is none, or this server isn't the leader.

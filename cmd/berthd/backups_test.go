@@ -104,7 +104,7 @@ func TestExtractSnapshot(t *testing.T) {
 	storeCopy(t)
 	store, keys := backupstore.NewDir("store"), valueOf(keyring.Open("secret.key"))
 	save := func(cluster string, index uint64) {
-		valueOf(0, backupstore.OpenSnapshots(store, keys).Save(t.Context(), &model.Cluster{ID: cluster}, "", model.SnapshotHeader{Cluster: cluster, Index: index},
+		valueOf(backupstore.OpenSnapshots(store, keys).Save(t.Context(), &model.Cluster{ID: cluster}, "", model.SnapshotHeader{Cluster: cluster, Index: index},
 			func(w io.Writer) error { _, err := fmt.Fprint(w, cluster, index); return err }))
 	}
 	runBackups(t, "snapshot store newest", 1, "no snapshots found")

@@ -19,6 +19,8 @@ type Server struct {
 	mu      sync.Mutex
 	objects map[string]string
 
+	down bool // see SetDown
+
 	held     []string      // see HoldWrites
 	released chan struct{} // closed when the held writes can go on
 }
@@ -32,6 +34,13 @@ func (s *Server) HoldWrites(texts ...string) (release func()) {
 	s.held = texts
 	s.released = released
 	return func() { close(released) }
+}
+
+// SetDown makes all requests fail, or work again.
+func (s *Server) SetDown(down bool) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.down = down
 }
 
 // awaitRelease returns an error if a held request is canceled.
@@ -105,6 +114,11 @@ func (s *Server) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 func (s *Server) answer(w http.ResponseWriter, r *http.Request, body []byte) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+	if s.down {
+		w.WriteHeader(http.StatusServiceUnavailable)
+		return
+	}
+
 	path := strings.TrimPrefix(r.URL.Path, "/")
 	bucket, name, _ := strings.Cut(path, "/")
 	switch data, exists := s.objects[path]; {
