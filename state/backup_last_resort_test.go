@@ -1,6 +1,7 @@
 package state
 
 import (
+	"strings"
 	"testing"
 
 	"berth/model"
@@ -73,6 +74,22 @@ func TestBucketWithTheOnlyFilesStays(t *testing.T) {
 	expectEqual(t, "another server", isAccepted("https://two/lab") && w.store.View().Backup(id) != nil, true)
 	w.want("reachable n1")
 	expectEqual(t, "another bucket", isAccepted("https://two/other") && w.store.View().Backup(id) == nil, true)
+}
+
+func TestNewBackupDiskNamesWhatOnlyTheOldOneHas(t *testing.T) {
+	w := newTransferWorld(t, "")
+	takeOver := func(claim string) string {
+		disk := &model.Bucket{URL: "/mnt/backup", Claim: model.BucketClaim{ID: claim}}
+		return w.apply(&UpdateCluster{Bucket: disk}, boundaryAdmin).Notice
+	}
+	takeOver("first")
+	w.backUp("")
+	expectEqual(t, "notice while the original exists", takeOver("second"), "")
+
+	w.want("unreachable n1")
+	if notice := takeOver("third"); !strings.Contains(notice, "the only copy of the volume of nb") {
+		t.Errorf("the notice is %q", notice)
+	}
 }
 
 func TestVolumeThatIsSetAsideKeepsTheLongerTime(t *testing.T) {

@@ -1,9 +1,12 @@
 package simrack
 
 import (
+	"context"
+	"strings"
 	"testing"
 	"time"
 
+	"berth/runtime"
 	"berth/test/support/tier"
 )
 
@@ -54,5 +57,36 @@ func TestFailedBackupsAreRetriedWhenTheStoreIsBack(t *testing.T) {
 		r.Bucket.SetDown(false)
 		time.Sleep(3 * time.Minute)
 		wantOutput(t, root.User, "get train", "results backed up", true)
+	})
+}
+
+// The job was still running when its node died, so only the backup of its whole volume has the results.
+func TestAdviceLeadsToTheResultsOfALostJob(t *testing.T) {
+	tier.Gate(t)
+	train := func(ctx context.Context, spec runtime.Spec) int {
+		if writeResult(HostPath(spec, runtime.ResultsPath), "epoch-1.pt=w") != nil {
+			return 1
+		}
+		<-ctx.Done()
+		return 0
+	}
+
+	Run(t, Config{Servers: 1, Workers: 2, Programs: map[string]Program{"train": train}}, func(t *testing.T, r *Rack) {
+		root, worker := r.Hosts[0], r.Hosts[1]
+		submit(root.User, "train", "--on", worker.Name, "--", "train")
+		root.AwaitRunning("train", 1)
+		time.Sleep(time.Second)
+		root.do("volume backup train")
+		r.PowerOff(worker)
+		settle()
+		root.do("admin node fence --yes " + worker.Name)
+		root.do("admin node remove --yes --lose-volumes " + worker.Name)
+
+		refusal, _ := root.TryBerth(t.Context(), "job", "results", "train", "-")
+		_, advice, found := strings.Cut(refusal, "berth ls ")
+		if !found {
+			t.Fatalf("no advice in %q", refusal)
+		}
+		wantResponse(t, root.do("ls "+advice), "epoch-1.pt")
 	})
 }
