@@ -1,0 +1,120 @@
+package simrack
+
+import (
+	"os"
+	"path/filepath"
+	"testing"
+	"time"
+
+	"berth/cluster/recovery"
+	"berth/test/support/tier"
+)
+
+// workerStages are backupStages for a server and a worker without a bucket, where the worker has the only store.
+var workerStages = map[string]backupStage{
+	"not started": func(r *Rack, create func()) func() {
+		server, worker := r.Hosts[0], r.Hosts[1]
+		cordon(server, worker) // it still gets snapshots, but no backups
+		create()
+		time.Sleep(SnapshotDelay)
+		if stored := keptOutputs(worker); len(stored) > 0 {
+			r.t.Fatalf("backups have started already: %v", stored)
+		}
+
+		goBack := keepSnapshotsOn(worker)
+		uncordon(server, worker)
+		server.Berth("volume", "backup", "nb")
+		return goBack
+	},
+	// Only the backups of volumes and images can be held. For results, see TestResultsThatAreCalledBackedUpComeBack.
+	"running": func(r *Rack, create func()) func() {
+		server, worker := r.Hosts[0], r.Hosts[1]
+		cordon(server, worker)
+		create()
+
+		defer server.Volumes.Block("Send")()
+		defer server.Containers.Block("ReadBlob")()
+		uncordon(server, worker)
+		_, err := server.Client().BackUpVolume(r.t.Context(), "nb")
+		r.Must(err)
+		time.Sleep(5*time.Second + SnapshotDelay)
+		wantOutput(r.t, server.User, "image ls", "(backup)", false)
+		return keepSnapshotsOn(worker)
+	},
+	"failing": func(r *Rack, create func()) func() {
+		server, worker := r.Hosts[0], r.Hosts[1]
+		r.Must(os.MkdirAll(worker.BackupsDir(), 0o700))
+		for _, folder := range backupFolders { // a file takes the folder's place
+			r.Must(os.WriteFile(filepath.Join(worker.BackupsDir(), folder), nil, 0o600))
+		}
+		create()
+		time.Sleep(5*time.Second + SnapshotDelay)
+		wantOutput(r.t, server.User, "get scored", "results backed up", false)
+
+		goBack := keepSnapshotsOn(worker)
+		for _, folder := range backupFolders {
+			r.Must(os.Remove(filepath.Join(worker.BackupsDir(), folder)))
+		}
+		server.Berth("volume", "backup", "nb")
+		time.Sleep(10 * time.Minute) // for the retries
+		return goBack
+	},
+	"finished": func(r *Rack, create func()) func() {
+		create()
+		settle()
+		return keepSnapshotsOn(r.Hosts[1])
+	},
+}
+
+// keepSnapshotsOn is keepSnapshots for the store of a worker. Call goBack while the server is off.
+func keepSnapshotsOn(worker *Host) (goBack func()) {
+	r := worker.rack
+	snapshots := filepath.Join(worker.BackupsDir(), "snapshots")
+	kept := r.t.TempDir()
+	r.Must(os.CopyFS(kept, os.DirFS(snapshots)))
+
+	return func() {
+		r.Must(os.RemoveAll(snapshots))
+		r.Must(os.CopyFS(snapshots, os.DirFS(kept)))
+	}
+}
+
+// storeOnly keeps runs off the workers, so that everything is lost with the server.
+func storeOnly(r *Rack) {
+	for _, worker := range r.Workers() {
+		r.Hosts[0].Berth("admin", "node", "set", worker.Name, "--runs", "off")
+	}
+}
+
+// restoreOnWorker loses the server, and restores the cluster on the first worker from the snapshot that goBack returns to.
+func restoreOnWorker(r *Rack, goBack func()) *Host {
+	server, worker := r.Hosts[0], r.Hosts[1]
+	key := server.Key()
+	r.PowerOff(server)
+	goBack()
+
+	worker.Restore(worker.BackupsDir(), recovery.Options{Key: key})
+	worker.Berth("admin", "node", "set", worker.Name, "--runs", "on")
+	uncordon(worker, worker)
+	return worker
+}
+
+func TestEverySubjectSurvivesOnAWorkerAtEveryStage(t *testing.T) {
+	tier.Gate(t)
+	tier.Invariant(t)
+	for name, stage := range workerStages {
+		t.Run(name+" in the snapshot", func(t *testing.T) {
+			Run(t, Config{Servers: 1, Workers: 1, Programs: disasterPrograms}, func(t *testing.T, r *Rack) {
+				storeOnly(r)
+				var check func(*User)
+				goBack := stage(r, func() { check = createBelongings(t, r.Hosts[0].User) })
+				settle()
+
+				worker := restoreOnWorker(r, goBack)
+				settle() // long enough to delete a backup by mistake
+
+				check(worker.User)
+			})
+		})
+	}
+}
