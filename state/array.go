@@ -226,7 +226,7 @@ func (u *arrayUpdate) addTasks() {
 		if position < 0 {
 			return
 		}
-		if err := u.addTask(position); err != nil {
+		if err := u.addTask(position, ""); err != nil {
 			u.StopReason, u.StopMessage = model.ReasonTaskRefused,
 				fmt.Sprintf("can't start the next task: %s. Fix the problem, then run berth start %s", model.ErrorOf(err).Message, u.inst.Name)
 		}
@@ -237,8 +237,9 @@ func (u *arrayUpdate) addTasks() {
 // the task's position there, so the tasks that one entry creates are queued in their order.
 const idOrderAt = len("01234567-89ab-8")
 
-// addTask creates the rows and the next runs of a task. The user who started the array pays for them.
-func (u *arrayUpdate) addTask(position int) error {
+// addTask creates the rows and the next runs of a task. The user who started the array pays for them. runID
+// is empty, unless the task has a single run whose ID is known already.
+func (u *arrayUpdate) addTask(position int, runID string) error {
 	task := u.inst.Task(u.layout, position)
 	task.Spec, task.CreatedAt = u.inst.TaskSpec(u.layout.Values(position)), u.at
 	if err := cmp.Or(u.instances.checkSecrets(task), checkSpaceOf(u, spaceUse{workspace: task.Workspace, user: u.User, kind: spaceRuns})); err != nil {
@@ -253,7 +254,8 @@ func (u *arrayUpdate) addTask(position int) error {
 	for _, m := range ranks {
 		m.Attempts = task.Attempts // the ranks' old runs may have expired at different times
 		id := u.derivedID()
-		run := u.runs.next(m, fmt.Sprintf("%s%03x%s", id[:idOrderAt], position%0x1000, id[idOrderAt+3:]))
+		id = fmt.Sprintf("%s%03x%s", id[:idOrderAt], position%0x1000, id[idOrderAt+3:])
+		run := u.runs.next(m, cmp.Or(runID, id))
 		run.User = u.User
 		u.volumes.returnToTask(m, run)
 		u.runs.add(m, run, fmt.Sprintf("run %d of %s created", run.Attempt, m.Name))

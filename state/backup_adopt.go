@@ -73,6 +73,7 @@ func (c *AdoptBackup) apply(t *entryTx) error {
 		t.adoptImage(c.Image)
 	}
 	if c.Run != nil && c.Volume != nil {
+		t.arrays.adoptRunOfTask(c.Run, c.Volume)
 		t.restorer.adoptEndOfRun(c.Run, c.Volume)
 	}
 
@@ -146,6 +147,45 @@ func (t *entryTx) adoptImage(name *model.ImageName) {
 		row.Owner = restoredOwner(t, row.Workspace, row.Owner)
 	}
 	imageNames.Put(t, &row)
+}
+
+// adoptRunOfTask queues the first run of a task that was still waiting in the snapshot, so that adoptEndOfRun can end
+// it. An array only has runs for its next few tasks.
+func (t arrayRules) adoptRunOfTask(ended *model.Run, v *model.Volume) {
+	isFirstOfTask := ended.Array != "" && ended.Group == "" && ended.Attempt == 1
+	isKnown := runs.Get(t, "id", ended.ID) != nil || volumes.Get(t, "id", v.ID) != nil
+	if !isFirstOfTask || isKnown || nodes.Get(t, "id", ended.Node) == nil {
+		return
+	}
+
+	array := instances.Get(t, "id", ended.Array)
+	if array == nil || array.JobArray == nil || array.Desired != model.DesiredRunning || array.Owner != v.Owner {
+		return
+	}
+	u := t.edit(array)
+	position, exists := u.layout.Position(ended.Instance)
+	if !exists || u.StopReason != "" || u.WaitReason != "" {
+		return
+	}
+
+	// The end of an earlier task may have queued this one under a new ID. Its log is stored under the old ID.
+	if task := instances.Get(t, "id", ended.Instance); task != nil {
+		queued := t.latestRun(task)
+		if queued.Phase != model.PhasePending || queued.Attempt != 1 || task.Volume != "" {
+			return
+		}
+		runs.Delete(t, queued)
+		instances.Delete(t, task)
+		u.States[position] = model.TaskWaiting
+	}
+
+	hasRun := memdb.First(runs.Scan(t, "task", ended.Instance)) != nil
+	if u.States[position] != model.TaskWaiting || hasRun {
+		return
+	}
+
+	_ = u.addTask(position, ended.ID) // after an error the task keeps waiting, and addTasks reports the problem
+	t.instances.put(u.inst)
 }
 
 // adoptEndOfRun ends a run that is queued or active in the snapshot, and has since finished with the results on v.

@@ -118,3 +118,25 @@ func TestEverySubjectSurvivesOnAWorkerAtEveryStage(t *testing.T) {
 		})
 	}
 }
+
+// Only the first tasks of a sweep have runs in the snapshot. The others are created as those end.
+func TestTasksThatWereWaitingInTheSnapshotStayFinished(t *testing.T) {
+	tier.Gate(t)
+	Run(t, Config{Servers: 1, Workers: 1, Programs: scoring}, func(t *testing.T, r *Rack) {
+		root := r.Hosts[0]
+		storeOnly(r)
+		resume := root.Volumes.Block("Sync")
+		submit(root.User, "sweep", "--sweep", "loss=0.4,0.1,0.3,0.2", "--array", "0%1", "--", "score", "{loss}")
+		time.Sleep(SnapshotDelay)
+		goBack := keepSnapshotsOn(r.Hosts[1])
+		resume()
+		root.Berth("wait", "sweep")
+		settle()
+		want := readSweep(root.User)
+
+		worker := restoreOnWorker(r, goBack)
+
+		worker.Berth("wait", "sweep", "--timeout", "1s")
+		wantSweep(worker.User, "after the restore", want)
+	})
+}
