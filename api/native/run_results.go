@@ -55,7 +55,12 @@ var (
 func findResults(v *api.View, id string) (*results, error) {
 	run, err := v.FindRun(id)
 	if err != nil { // a volume has the id of its first run, and may outlive that run
-		if volume := v.Volume(id); volume == nil || !v.CanSee(volume.Workspace) || !state.IsVolumeOfJob(v.View, volume) {
+		volume := v.Volume(id)
+		if volume == nil || !v.CanSee(volume.Workspace) {
+			return nil, err
+		}
+		// A volume that a restore has found may have results, but no job.
+		if !state.IsVolumeOfJob(v.View, volume) && v.SavedResults(volume) == nil {
 			return nil, err
 		}
 		run = &model.Run{Kind: model.KindJob, Volume: id}

@@ -140,3 +140,25 @@ func TestTasksThatWereWaitingInTheSnapshotStayFinished(t *testing.T) {
 		wantSweep(worker.User, "after the restore", want)
 	})
 }
+
+// A gang runs again after the restore, but the results of its first run are still there.
+func TestResultsOfAGangTaskThatWasWaitingCanBeDownloaded(t *testing.T) {
+	tier.Gate(t)
+	Run(t, Config{Servers: 1, Workers: 1, Programs: scoring}, func(t *testing.T, r *Rack) {
+		root := r.Hosts[0]
+		storeOnly(r)
+		resume := root.Volumes.Block("Sync")
+		submit(root.User, "sweep", "--array", "0-1%1", "--gang", "2", "--", "score", "0.5")
+		time.Sleep(SnapshotDelay)
+		goBack := keepSnapshotsOn(r.Hosts[1])
+		resume()
+		root.Berth("wait", "sweep")
+		run, err := root.LatestRun(t.Context(), "sweep_1-1")
+		r.Must(err)
+		settle()
+
+		worker := restoreOnWorker(r, goBack)
+
+		wantResponse(t, worker.do("job results sweep_1-1 -"), run.ID)
+	})
+}
