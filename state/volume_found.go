@@ -93,7 +93,11 @@ func (t volumeRules) putFound(v model.Volume) {
 	}
 	advice := "To open it: berth up NAME --volume " + v.ID
 	if BackupToRead(t, ResultsOf(v.ID)) != nil && v.Job != "" {
-		advice = "To download its results: berth job results " + v.Name
+		ref := v.Name
+		if len(instancesOrTasksOf(t, w.ID, v.Owner, v.Name)) > 0 { // the name means an older job
+			ref = v.ID
+		}
+		advice = "To download its results: berth job results " + ref
 	}
 	message := fmt.Sprintf("found a volume for instance %s (%s) that's newer than the restored snapshot; keeping it until someone deletes it. %s",
 		v.Name, v.Owner, advice)

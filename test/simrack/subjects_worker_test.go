@@ -3,6 +3,7 @@ package simrack
 import (
 	"os"
 	"path/filepath"
+	"regexp"
 	"testing"
 	"time"
 
@@ -160,5 +161,28 @@ func TestResultsOfAGangTaskThatWasWaitingCanBeDownloaded(t *testing.T) {
 		worker := restoreOnWorker(r, goBack)
 
 		wantResponse(t, worker.do("job results sweep_1-1 -"), run.ID)
+	})
+}
+
+// The snapshot has the first job of that name, so the name alone would download the wrong results.
+func TestAdviceFindsTheResultsOfAResubmittedJob(t *testing.T) {
+	tier.Gate(t)
+	Run(t, Config{Servers: 1, Workers: 1, Programs: scoring}, func(t *testing.T, r *Rack) {
+		root := r.Hosts[0]
+		storeOnly(r)
+		submit(root.User, "train", waits, "--", "score", "0.5")
+		settle()
+		goBack := keepSnapshotsOn(r.Hosts[1])
+		submit(root.User, "train", waits, "--", "score", "0.25")
+		settle()
+
+		worker := restoreOnWorker(r, goBack)
+
+		events := worker.do("events -o wide")
+		advice := regexp.MustCompile(`berth (job results \S+)`).FindStringSubmatch(events)
+		if advice == nil {
+			t.Fatalf("no event says how to get the results:\n%s", events)
+		}
+		wantResponse(t, worker.do(advice[1]+" -"), `"loss":0.25`)
 	})
 }
