@@ -303,6 +303,7 @@ func withoutTarget(targets []string, target string) []string {
 func (t *entryTx) beginReadingStores() {
 	t.dropBucketClaim()
 	n := *t.cluster()
+	unfinished := n.Recovery
 	n.Recovery = model.Recovery{Since: t.view().At()}
 
 	// An open backup may have finished in the lost entries. Without its row, it can be adopted like any other, and
@@ -317,6 +318,14 @@ func (t *entryTx) beginReadingStores() {
 	} else if t.view().HasSeveralNodes() {
 		for node := range nodes.Scan(t, "id") {
 			n.Recovery.UnreadStores = append(n.Recovery.UnreadStores, node.ID)
+		}
+	}
+
+	// The state may come from an earlier restore, and still lack the backups of a node that hasn't connected since.
+	for _, target := range unfinished.UnreadStores {
+		n.Recovery.Since = earliest(n.Recovery.Since, unfinished.Since)
+		if !slices.Contains(n.Recovery.UnreadStores, target) {
+			n.Recovery.UnreadStores = append(n.Recovery.UnreadStores, target)
 		}
 	}
 	clusters.Put(t, &n)

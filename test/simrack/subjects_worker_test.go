@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"berth/cluster/recovery"
+	"berth/model"
 	"berth/test/support/tier"
 )
 
@@ -185,4 +186,37 @@ func TestAdviceFindsTheResultsOfAResubmittedJob(t *testing.T) {
 		}
 		wantResponse(t, worker.do(advice[1]+" -"), `"loss":0.25`)
 	})
+}
+
+// One worker's store has backups that are newer than the snapshot, and that worker is off during the restore.
+func TestBackupsOfALateWorkerAreAdopted(t *testing.T) {
+	tier.Gate(t)
+	for name, restoresTwice := range map[string]bool{"one restore": false, "two restores": true} {
+		t.Run(name, func(t *testing.T) {
+			Run(t, Config{Servers: 1, Workers: 2, Programs: disasterPrograms}, func(t *testing.T, r *Rack) {
+				root, first, late := r.Hosts[0], r.Hosts[1], r.Hosts[2]
+				storeOnly(r)
+				cordon(root, first) // it gets no backups
+				time.Sleep(SnapshotDelay)
+				goBack := keepSnapshotsOn(first)
+				checkImage := belongings[model.SubjectBlob](root.User)
+				submit(root.User, "train", waits, "--", "score", "0.5")
+				settle()
+				r.PowerOff(late)
+
+				restoreOnWorker(r, goBack)
+				if restoresTwice {
+					first.Berth("admin", "cluster", "set", "--bucket", BucketURL)
+					settle()
+					first.Restore(BucketURL, recovery.Options{Key: first.Key(), TakeOver: true})
+				}
+				late.Start()
+				late.Connect(first)
+				settle()
+
+				first.Await(`"loss":0.5`, "job", "results", "train", "-")
+				checkImage(first.User)
+			})
+		})
+	}
 }
