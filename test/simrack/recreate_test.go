@@ -89,3 +89,23 @@ func TestRecreateKeepsFlags(t *testing.T) {
 		wantSettings(anna.User, "web", `"theme":"light"`)
 	})
 }
+
+func TestRecreateKeepsAccessToResults(t *testing.T) {
+	Run(t, Config{Servers: 1}, func(t *testing.T, r *Rack) {
+		anna := r.Hosts[0].AddMember("anna")
+		anna.do("up nb --access results=members --image " + Image)
+
+		anna.do("up nb --recreate")
+		if got := instanceNamed(anna, "nb").ResultsAccess; got != model.ResultsMembers {
+			t.Errorf("results access is %q, want members", got)
+		}
+
+		// Access that was revoked doesn't come back.
+		anna.do("set nb --access results=members")
+		anna.do("up nb --recreate --access results=owner")
+		anna.do("up nb --recreate")
+		if got := instanceNamed(anna, "nb").ResultsAccess; got == model.ResultsMembers {
+			t.Error("the results are shared again")
+		}
+	})
+}

@@ -85,6 +85,11 @@ func (u *upFlags) typedOverrides(a *cli.App) (*model.Overrides, error) {
 	typed := u.request.AsOverrides()
 	typed.Spec.Command = u.typedCommand
 	typed.HasWebAccess = u.access.has(cli.Access{What: cli.AccessWeb})
+	for _, access := range u.access {
+		if access.What == cli.AccessResults {
+			typed.Policies.ResultsAccess = model.ResultsAccess(access.Who)
+		}
+	}
 
 	if u.upload.dir == "" || u.upload.isFromFile() {
 		return typed, nil
