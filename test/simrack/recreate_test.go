@@ -109,3 +109,25 @@ func TestRecreateKeepsAccessToResults(t *testing.T) {
 		}
 	})
 }
+
+func TestRecreateRemovesAPortThatWasMadePublic(t *testing.T) {
+	Run(t, Config{Servers: 1}, func(t *testing.T, r *Rack) {
+		anna := newCheckout(r.Hosts[0].AddMember("anna"), "")
+		r.env.Dir = anna.dir
+		const withoutPort = "image: " + Image + "\n"
+		const withPort = withoutPort + "ports: [db:5432/tcp]\n"
+		anna.putFile("berth.yaml", withPort)
+		anna.do("up --trust --access port:db=public")
+
+		anna.putFile("berth.yaml", withoutPort)
+		anna.want("up --trust", "unapplied changes")
+		anna.do("up --recreate --trust")
+		wantSettings(anna.User, "train", `!"5432"`)
+		anna.wantRefusals("up --recreate --trust --access port:db=public", "no port")
+
+		// A later port with that name starts out private.
+		anna.putFile("berth.yaml", withPort)
+		anna.do("up --recreate --trust")
+		wantSettings(anna.User, "train", `"5432"`, `!"publish":true`)
+	})
+}

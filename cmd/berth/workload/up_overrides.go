@@ -216,6 +216,38 @@ func (u *upFlags) applyPortAccess(access map[string]string) {
 	u.request.Ports = slices.DeleteFunc(ports, func(p model.Port) bool { return p.Number == "" && !p.Publish })
 }
 
+// dropAccessToRemovedPorts forgets that a port was made public if neither berth.yaml nor the template has it anymore.
+func (u *upFlags) dropAccessToRemovedPorts(ctx context.Context, cl *client.Client) error {
+	// A port without a number refers to one of the template. If it's on this command line, the server checks it.
+	isKeptReference := func(p model.Port) bool {
+		isTyped := u.access.has(cli.Access{What: cli.AccessPort, Port: p.Name})
+		return p.Number == "" && !isTyped && u.kept.PortAccess[p.Name] != ""
+	}
+	if u.kept == nil || !slices.ContainsFunc(u.request.Ports, isKeptReference) {
+		return nil
+	}
+
+	template, err := cl.Templates.Get(ctx, u.request.Template.Name)
+	if err != nil {
+		return u.blameTemplate(err)
+	}
+
+	var ports []model.Port
+	access := maps.Clone(u.request.Overrides.PortAccess)
+	for _, p := range u.request.Ports {
+		inTemplate := slices.ContainsFunc(template.Ports, func(other model.Port) bool { return other.Name == p.Name })
+		if isKeptReference(p) && !inTemplate {
+			delete(access, p.Name)
+			continue
+		}
+		ports = append(ports, p)
+	}
+
+	u.request.Ports = ports
+	u.request.Overrides.PortAccess = access
+	return nil
+}
+
 // checkKeptVariables refuses a replacement that would lose a secret variable, which can't be read back.
 func (u *upFlags) checkKeptVariables(old *model.Instance) error {
 	if u.kept == nil {
