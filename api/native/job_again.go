@@ -160,8 +160,13 @@ func dropUninheritedSettings(v *api.View, old *model.Instance, cmd *state.Create
 // nextJobName returns the first free name of NAME-2, NAME-3, …. For the job NAME-2, the result is NAME-3
 // instead of NAME-2-2 if NAME exists. For a gang, NAME-again is tried first, and for the array task NAME_7, NAME-7.
 func nextJobName(v *api.View, job *model.Instance) string {
+	// Inside a container, the name must not depend on what the other tasks or ranks have submitted.
+	isOwn := func(i *model.Instance) bool {
+		inScope := v.Caller.NameScope == "" || i.LocalFolder.Scope == v.Caller.NameScope
+		return i.Owner == v.Caller.User && inScope
+	}
 	isUsed := func(name string) bool {
-		return slices.ContainsFunc(v.InstancesNamed(job.Workspace, name), func(i *model.Instance) bool { return i.Owner == v.Caller.User })
+		return slices.ContainsFunc(v.InstancesNamed(job.Workspace, name), isOwn)
 	}
 	isTaken := func(name string) bool { return isUsed(name) || job.Size > 0 && isUsed(name+"-0") }
 	base := strings.ReplaceAll(job.Name, "_", "-")

@@ -331,6 +331,8 @@ func TestInsideEachPartHasItsOwnJobNames(t *testing.T) {
 					inside.putFile("train.py", `{"model": "`+part+`"}`)
 					inside.do("run -d eval -- python train.py")
 					inside.do("wait eval")
+					inside.do("run -d --like eval")
+					inside.do("wait eval-2")
 				}
 
 				wantOwnResults := func(attempt int) {
