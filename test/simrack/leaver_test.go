@@ -137,3 +137,21 @@ func TestOlderBackupsStayWithThePreviousOwner(t *testing.T) {
 		}
 	})
 }
+
+// Users from an identity provider are often named by their email address, whose @ doesn't select a backup.
+func TestAdminReadsFilesOfAUserWithAnEmailAddress(t *testing.T) {
+	Run(t, Config{Servers: 1, Workers: 1, Programs: scoring}, func(t *testing.T, r *Rack) {
+		root := r.Hosts[0]
+		root.do("admin cluster set --trust-worker-volumes")
+		newNotebook(root.User, "first").do("rm first --yes --wait") // creates the template
+		anna := root.AddMember("anna@lab.org")
+		anna.do("up nb --template lab --gpus 1 --storage 16MiB")
+		adoptNotebook(anna, "nb").backUp()
+
+		wantResponse(t, root.do("ls anna@lab.org/nb:/data"), "model")
+		wantResponse(t, root.do("ls anna@lab.org/nb@latest:/data"), "model")
+
+		root.do("stop anna@lab.org/nb --wait")
+		root.do("volume restore anna@lab.org/nb@latest --yes")
+	})
+}

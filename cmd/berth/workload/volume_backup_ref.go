@@ -20,11 +20,21 @@ const whenHelp = `NAME@WHEN selects the latest backup as of WHEN, in your time z
 tuesday, 2026-12-29, 2026-12-29T14:30 or an age like 3h. WHEN can also be a backup ID.`
 
 // namesBackup reports whether a text has the form NAME@WHEN.
-func namesBackup(ref string) bool { return strings.Index(ref, "@") > 0 }
+func namesBackup(ref string) bool {
+	name, _, hasWhen := cutWhen(ref)
+	return hasWhen && name != ""
+}
+
+// cutWhen splits NAME@WHEN. NAME may have the form OWNER/NAME, and the owner may be an email address.
+func cutWhen(ref string) (name, when string, hasWhen bool) {
+	afterOwner := strings.LastIndex(ref, "/") + 1
+	name, when, hasWhen = strings.Cut(ref[afterOwner:], "@")
+	return ref[:afterOwner] + name, when, hasWhen
+}
 
 // findBackup returns the backup NAME@WHEN, or the latest backup of NAME.
 func findBackup(ctx context.Context, cl *client.Client, ref string) (*model.Backup, error) {
-	name, when, hasWhen := strings.Cut(ref, "@")
+	name, when, hasWhen := cutWhen(ref)
 	if !hasWhen || strings.EqualFold(when, model.LatestBackup) {
 		when = model.LatestBackup
 	} else if uuid.Validate(when) != nil {
@@ -64,7 +74,7 @@ func openBackup(ctx context.Context, a *cli.App, cl *client.Client, ref string) 
 // removeBackup deletes the backup NAME@WHEN. WHEN must be its id, or a period with no other backup: "the newest backup up to then"
 // would delete another backup each time that the command is repeated.
 func removeBackup(ctx context.Context, a *cli.App, cl *client.Client, ref string) error {
-	name, when, _ := strings.Cut(ref, "@")
+	name, when, _ := cutWhen(ref)
 	all, err := cli.ListAll(ctx, cl.VolumeBackups(name), client.ListOptions{})
 	if err != nil {
 		return err

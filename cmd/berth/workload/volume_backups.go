@@ -3,7 +3,6 @@ package workload
 import (
 	"cmp"
 	"context"
-	"strings"
 
 	"github.com/spf13/cobra"
 
@@ -143,7 +142,7 @@ func restoreVolume(ctx context.Context, a *cli.App, cl *client.Client, ref strin
 	if err != nil {
 		return nil, err
 	}
-	name, _, _ := strings.Cut(ref, "@")
+	name, _, _ := cutWhen(ref)
 	instance := name
 	if v := volumeWithID(ctx, cl, name); v != nil {
 		instance = v.Instance
