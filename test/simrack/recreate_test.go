@@ -131,3 +131,15 @@ func TestRecreateRemovesAPortThatWasMadePublic(t *testing.T) {
 		wantSettings(anna.User, "train", `"5432"`, `!"publish":true`)
 	})
 }
+
+func TestRecreateAfterTransferSaysWhatIsLost(t *testing.T) {
+	Run(t, Config{Servers: 1}, func(t *testing.T, r *Rack) {
+		root := r.Hosts[0]
+		anna, bob := root.AddMember("anna"), root.AddMember("bob")
+		anna.do("up llm --serve 8000 --gpus 1 --no-start --image " + Image)
+		root.do("transfer anna/llm --to bob")
+
+		out := bob.do("up llm --recreate --no-start --image " + Image)
+		wantResponse(t, out, "llm was transferred, so its earlier flags aren't kept")
+	})
+}

@@ -58,6 +58,7 @@ func (u *upFlags) mergeFlags(a *cli.App, old *model.Instance) error {
 	}
 
 	if old != nil {
+		u.flagsUnknown = old.Overrides == nil
 		u.kept = u.earlierOverrides(old, overrides)
 		overrides = u.kept.With(overrides)
 		u.useOverrides(overrides, old)
@@ -276,6 +277,11 @@ func (u *upFlags) checkKeptPorts(plan *model.InstancePlan) error {
 
 // noteKept says which earlier flags the replacement gets, and which settings of berth.yaml they hide.
 func (u *upFlags) noteKept(a *cli.App) {
+	if u.flagsUnknown {
+		a.PrintNote("note: %s was transferred, so its earlier flags aren't kept, except for --template", u.request.Name)
+		return
+	}
+
 	kept := u.keptText()
 	if kept == "" {
 		return
