@@ -142,7 +142,8 @@ type BackupSettings struct {
 	LastClaim string `json:"-" cbor:"711,keyasint,omitempty"`
 }
 
-// Interval returns the time from the end of a backup of a volume in use to the start of the next; 0: no automatic backups.
+// Interval returns the time from the end of a backup of a volume in use to the start of the next. It returns
+// 0 if automatic backups are off.
 func (s *BackupSettings) Interval() time.Duration {
 	if s.IntervalSeconds == nil {
 		return DefaultBackupInterval

@@ -134,7 +134,7 @@ type Limits struct {
 	Pids      int64 // processes and threads; 0: 4096
 	ShmMiB    int64 // size of /dev/shm; 0: 64
 	OpenFiles int64 // of each process; 0: 65536, and processes may raise the limit
-	LogBytes  int64 // maximum size of each of the log's two files; 0: 16 MiB
+	LogBytes  int64 // maximum size of each of the log's two files, or 0 for 16 MiB
 }
 
 // Paths inside every container that are reserved for berth. Files of the image and volumes at

@@ -10,8 +10,8 @@ import (
 	"github.com/moby/sys/mountinfo"
 )
 
-// PlaceProblem says why what is in a directory (a plural, such as "snapshots") would be lost together with the data directory; empty: they
-// wouldn't, or the disks are unknown.
+// PlaceProblem says why the files in dir would be lost together with the data directory. It returns "" if they wouldn't,
+// or if the disks are unknown. what is a plural name for the files, such as "snapshots".
 func PlaceProblem(what, dir, dataDir string) string {
 	mounts, err := mountinfo.GetMounts(nil)
 	if err != nil {
