@@ -106,7 +106,7 @@ func rotate(path string, limit int64) error {
 	if err != nil {
 		return err
 	}
-	defer os.Remove(draft.Name()) // it's already gone after a success
+	defer func() { _ = os.Remove(draft.Name()) }() // it's already gone after a success
 	defer draft.Close()
 
 	if err := copyRotated(draft, path+RotatedSuffix); err != nil {
