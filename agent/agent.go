@@ -32,7 +32,6 @@ import (
 	"berth/agent/hostcheck"
 	"berth/agent/images"
 	"berth/agent/locks"
-	"berth/agent/pathprobe"
 	"berth/agent/reports"
 	"berth/agent/results"
 	"berth/agent/runio"
@@ -97,9 +96,8 @@ const ClusterLabel = containerspec.LabelCluster
 type Agent struct {
 	clusterVersion atomic.Uint64 // 0: not known yet
 
-	*runio.Server     // Exec, Dial and Logs
-	*images.Service   // pulls and removes images for the cluster
-	*pathprobe.Prober // TestPath
+	*runio.Server   // Exec, Dial and Logs
+	*images.Service // pulls and removes images for the cluster
 
 	// Set by New. Each part has its own lock.
 	cfg        Config
@@ -201,7 +199,6 @@ func (a *Agent) addParts() {
 		Node: cfg.Facts.Name, Runtime: cfg.Runtime, Peers: cfg.Cluster, Reports: a.reports, Unavailable: a.runtimeUnavailable,
 		Pulled: func() { a.collector.DiscardLayers() },
 	})
-	a.Prober = pathprobe.New(cfg.PathProbe, cfg.Networks, a.locks, cfg.Log)
 	a.results = results.New(a.LogPath)
 	a.Service = images.NewService(a.images)
 	a.collector, a.files = a.newCollector(), a.newFileContainers()

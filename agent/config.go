@@ -12,7 +12,6 @@ import (
 	"berth/agent/gc"
 	"berth/agent/guard"
 	"berth/agent/hostcheck"
-	"berth/agent/pathprobe"
 	"berth/backupstore"
 	"berth/internal/message"
 	"berth/model"
@@ -73,7 +72,6 @@ type Config struct {
 	Interfaces func(gangAddress string) (used, faster model.NetworkInterface, err error)
 
 	Caches      caches.Disk        // the zero value gives no job a cache
-	PathProbe   pathprobe.Host     // required only for TestPath
 	Images      gc.ImagePolicy     // the zero value keeps all images
 	MaxLogBytes int64              // size of the output of all ended runs together; 0: 4 GiB
 	Crash       func(point string) // called at each point at which a test may crash the daemon (crash.go); may be nil

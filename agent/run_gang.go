@@ -8,6 +8,7 @@ import (
 	"berth/agent/hostcheck"
 	"berth/internal/words"
 	"berth/model"
+	"berth/runtime"
 )
 
 // A gang is a group of runs that start together, such as a training on several hosts. Each rank creates its container
@@ -48,31 +49,39 @@ func (in *input) gangReason() (reason, message string) {
 // awaitGang executes an action of stepAwaitGang.
 func (w *worker) awaitGang(ctx context.Context, do verb, in input) {
 	if do == doPingGang {
-		w.pingGang(ctx)
+		w.pingGang(ctx, in.assignment.Gang)
 		return
 	}
 	reason, message := in.gangReason()
 	w.reportDelay(in, reason, message)
 }
 
-// pingGang starts a task that pings the other ranks. If a rank doesn't answer, the gang goes back to the queue.
-func (w *worker) pingGang(ctx context.Context) {
+// pingGang starts a task that pings the other ranks. If a rank doesn't answer full-size packets, the gang goes back
+// to the queue, because the job would hang at its first large transfer.
+func (w *worker) pingGang(ctx context.Context, gang *model.AssignedGang) {
+	hostMTUs := map[int]int{}
+	for rank, peer := range gang.Ranks {
+		hostMTUs[rank] = peer.MTU
+	}
+
 	w.startTask(ctx, &w.prepareTask, pingTimeout+actionTimeout, func(ctx context.Context) func(input) {
-		unreachable, err := w.agent.cfg.Networks.PingGang(ctx, w.run, pingTimeout)
+		unreachable, err := w.agent.cfg.Networks.PingGang(ctx, w.run, hostMTUs, pingTimeout)
 		return func(in input) { w.finishPing(in, unreachable, err) }
 	})
 }
 
-func (w *worker) finishPing(in input, unreachable []int, err error) {
+func (w *worker) finishPing(in input, unreachable []runtime.UnreachableRank, err error) {
 	switch {
 	case in.assignment.GangWait == "": // the gang has started: this node had reported the answers before a restart of berthd
 	case err != nil:
 		w.failOrRetry(in, "ping gang", &failure{err: err, reason: hostcheck.ReasonNetworkFailed,
 			message: "node " + w.agent.cfg.Facts.Name + " can't ping the other ranks"})
 	case len(unreachable) > 0:
+		ranks, droppedMTU := firstCause(unreachable)
 		end := newEndReport(in.assignment, model.PhaseStopped, model.ReasonGangUnreachable,
-			explainUnreachable(in.assignment.Gang, unreachable, w.agent.cfg.GangPort))
-		end.UnreachableRanks = unreachable
+			explainUnreachable(in.assignment.Gang, ranks, droppedMTU, w.agent.cfg.GangPort))
+		end.UnreachableRanks = ranks
+		end.DroppedMTU = droppedMTU
 		w.progress.end = end
 	default:
 		w.resetFailures()
@@ -80,8 +89,20 @@ func (w *worker) finishPing(in input, unreachable []int, err error) {
 	}
 }
 
+// firstCause returns the ranks that failed in the same way as the first, because a report gives one cause. The gang's
+// next attempt finds any others.
+func firstCause(unreachable []runtime.UnreachableRank) (ranks []int, droppedMTU int) {
+	droppedMTU = unreachable[0].DroppedMTU
+	for _, failure := range unreachable {
+		if failure.DroppedMTU == droppedMTU {
+			ranks = append(ranks, failure.Rank)
+		}
+	}
+	return ranks, droppedMTU
+}
+
 // explainUnreachable names the first rank that doesn't answer, and says what to do.
-func explainUnreachable(gang *model.AssignedGang, ranks []int, port int) string {
+func explainUnreachable(gang *model.AssignedGang, ranks []int, droppedMTU, port int) string {
 	own, peer := gang.Ranks[gang.Rank], gang.Ranks[ranks[0]]
 	who := peer.Name
 	if len(ranks) > 1 {
@@ -89,6 +110,11 @@ func explainUnreachable(gang *model.AssignedGang, ranks []int, port int) string 
 	}
 	if peer.Node == own.Node {
 		return fmt.Sprintf("%s can't reach %s on the same node (%s). Ask a cluster admin to check the berthd log there", own.Name, who, own.Node)
+	}
+	if droppedMTU > 0 {
+		return fmt.Sprintf("%s can't reach %s: full-size packets (MTU %d) are dropped between node %s (%s) and node %s (%s), "+
+			"although small ones arrive. Ask a cluster admin to raise the MTU of the network between them or lower it on both nodes",
+			own.Name, who, droppedMTU, own.Node, own.Address, peer.Node, peer.Address)
 	}
 	return fmt.Sprintf("%s can't reach %s: no response from node %s (%s) on UDP port %d when pinged from node %s (%s). "+
 		"Ask a cluster admin to open the port in both directions or fix [network] gang_address",

@@ -15,7 +15,8 @@ import (
 // asRank makes a run rank 0 of a gang whose containers aren't all created yet. Rank 1 is on another node.
 func asRank(a *model.Assignment) {
 	a.GangWait, a.Gang = model.GangAwaitsContainers, &model.AssignedGang{Ranks: []model.AssignedRank{
-		{Name: "train-0", Node: "alpha", Address: "10.0.0.1", VNI: 7}, {Name: "train-1", Node: "beta", Address: "10.0.0.2", VNI: 8}}}
+		{Name: "train-0", Node: "alpha", Address: "10.0.0.1", VNI: 7, MTU: 9000},
+		{Name: "train-1", Node: "beta", Address: "10.0.0.2", VNI: 8, MTU: 4000}}}
 }
 
 func (c *fakeCluster) setGangWait(run string, wait model.GangWait) {
@@ -94,18 +95,24 @@ func TestWaitingRankGivesUp(t *testing.T) {
 		change          func(h *host)
 		reason, message string
 		ranks           []int
+		droppedMTU      int
 	}{
 		"no answer": {func(h *host) {
 			h.networks.SetUnreachable(1)
 			h.cluster.setGangWait("run-1", model.GangAwaitsPings)
 		}, model.ReasonGangUnreachable,
-			"train-0 can't reach train-1: no response from node beta (10.0.0.2) on UDP port 7182 when pinged from node alpha (10.0.0.1)", []int{1}},
+			"train-0 can't reach train-1: no response from node beta (10.0.0.2) on UDP port 7182 when pinged from node alpha (10.0.0.1)", []int{1}, 0},
+		"no answer to full-size packets": {func(h *host) {
+			h.networks.SetPathMTU(1500)
+			h.cluster.setGangWait("run-1", model.GangAwaitsPings)
+		}, model.ReasonGangUnreachable,
+			"full-size packets (MTU 4000) are dropped between node alpha (10.0.0.1) and node beta (10.0.0.2)", []int{1}, 4000},
 		"no CUDA any more": {func(h *host) {
 			inventory, _ := h.gpus.Inventory(h.t.Context())
 			inventory.Faults = map[string]gpu.Fault{uuid(0): {Reason: "cuda_unavailable", Text: message.New("/dev/nvidia-uvm is missing")}}
 			h.gpus.Set(inventory)
-		}, model.ReasonGPUNotReady, "/dev/nvidia-uvm is missing", nil},
-		"stopped": {func(h *host) { h.cluster.stop("run-1", model.ReasonGangRankEnded) }, model.ReasonGangRankEnded, "", nil},
+		}, model.ReasonGPUNotReady, "/dev/nvidia-uvm is missing", nil, 0},
+		"stopped": {func(h *host) { h.cluster.stop("run-1", model.ReasonGangRankEnded) }, model.ReasonGangRankEnded, "", nil, 0},
 	} {
 		t.Run(name, func(t *testing.T) {
 			inSynctest(t, func(t *testing.T, h *host) {
@@ -118,6 +125,7 @@ func TestWaitingRankGivesUp(t *testing.T) {
 				r := c.runState("run-1")
 				if r.Phase != model.PhaseStopped || r.reason != test.reason ||
 					!strings.Contains(r.message, test.message) || !slices.Equal(r.end.UnreachableRanks, test.ranks) ||
+					r.end.DroppedMTU != test.droppedMTU ||
 					len(r.starts) > 0 || r.end.ExitCode != nil || r.end.LivedMS != 0 || c.hasContainer("run-1") {
 					t.Errorf("the end after %d starts: %+v", len(r.starts), r.end)
 				}

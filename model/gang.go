@@ -27,6 +27,7 @@ type PlacedRank struct {
 	NodeName string `cbor:"4,keyasint"`
 	Address  string `cbor:"5,keyasint,omitempty"` // NodeFacts.GangAddress of the node
 	VNI      uint32 `cbor:"6,keyasint"`
+	MTU      int    `cbor:"7,keyasint,omitempty"` // of the node's NodeFacts.GangInterface; 0 if unknown
 }
 
 // Bounds of Gang.Size.

@@ -20,9 +20,8 @@ type RankAddress struct {
 	Interface NetworkInterface `json:"interface,omitzero" doc:"node interface with this address, if known"`
 }
 
-// MaxRankVNI is the highest VXLAN network identifier (VNI) of a rank of a gang. A VNI has 24 bits; the last 1024
-// numbers are for tests of the path between two nodes.
-const MaxRankVNI = 1<<24 - 1 - 1024
+// MaxRankVNI is the highest VXLAN network identifier (VNI) of a rank of a gang. A VNI has 24 bits.
+const MaxRankVNI = 1<<24 - 1
 
 // ParseGangAddress parses NodeFacts.GangAddress. ok is false unless other hosts can send the packets of gangs to the address.
 func ParseGangAddress(text string) (address netip.Addr, ok bool) {
@@ -36,6 +35,8 @@ type FailedPath struct {
 	Node    string    `cbor:"1,keyasint"` // id of the other node
 	Address string    `cbor:"2,keyasint"` // of the other node; the entry isn't valid for another address
 	Until   time.Time `cbor:"3,keyasint"`
+	// DroppedMTU is the MTU that the path should carry but doesn't, or 0 if it drops small packets too.
+	DroppedMTU int `cbor:"4,keyasint,omitempty"`
 }
 
 // FailedPathDuration is how long gangs avoid a pair of nodes.

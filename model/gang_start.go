@@ -23,6 +23,8 @@ type AssignedRank struct {
 	Node    string `json:"node"`    // name of the node
 	Address string `json:"address"` // NodeFacts.GangAddress of the node; may be empty if the whole gang is on one node
 	VNI     uint32 `json:"vni"`     // VXLAN network identifier of the rank's run
+	// MTU is the MTU of the node's interface with that address, or 0 if it's unknown.
+	MTU int `json:"mtu,omitempty"`
 }
 
 // GangWait says what the ranks of a gang wait for before their processes start. The empty value means that the

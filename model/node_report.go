@@ -94,6 +94,8 @@ type RunReport struct {
 	HasNoVolume bool `json:"has_no_volume,omitempty" cbor:"16,keyasint,omitempty"`
 	// UnreachableRanks has the gang ranks that haven't answered the pings, with ReasonGangUnreachable.
 	UnreachableRanks []int `json:"unreachable_ranks,omitempty" cbor:"330,keyasint,omitempty" max:"ranks"`
+	// DroppedMTU is set if UnreachableRanks answered small pings, but no pings of this size.
+	DroppedMTU int `json:"dropped_mtu,omitempty" cbor:"331,keyasint,omitempty" max:"capacity"`
 
 	LocalRestarts LocalRestarts `json:"local_restarts,omitzero" cbor:"850,keyasint,omitzero"`
 	// IsFromEarlierBoot marks the final report of a process that exited before the node rebooted.

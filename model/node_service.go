@@ -78,8 +78,6 @@ type NodeService interface {
 
 	// CheckGPUHealth tests the free GPUs of the node.
 	CheckGPUHealth(ctx context.Context, request HealthCheckRequest) ([]DeviceHealthCheck, error)
-	// TestPath runs one step of a test of the network path between the node and another node.
-	TestPath(ctx context.Context, request PathTestRequest) (PathTestAnswer, error)
 	// Warnings returns the problems that only the node knows, from its memory.
 	Warnings(ctx context.Context) ([]StatusWarning, error)
 	// Samples returns the current measurements of the node's GPUs.

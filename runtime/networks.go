@@ -32,13 +32,22 @@ type Networks interface {
 	// Listen listens on a port on 127.0.0.1 inside the network namespace. Close the listener before Detach. The error is
 	// ErrNotFound if the attachment doesn't exist.
 	Listen(ctx context.Context, id string, port int) (net.Listener, error)
-	// PingGang pings the other ranks of a gang from the network namespace until all have answered or the timeout has
-	// passed, and returns the ranks that haven't answered, in order. A rank answers as soon as its network is
-	// attached. The error is ErrNotFound if the attachment doesn't exist or has no gang.
-	PingGang(ctx context.Context, id string, timeout time.Duration) (unreachable []int, err error)
+	// PingGang pings the other ranks of a gang from the network namespace until all have answered a full-size packet or
+	// the timeout has passed, and returns the ranks that haven't, in order. A rank answers as soon as its network is
+	// attached. hostMTUs maps ranks to the MTUs of their hosts, where known. As with TCP, the smaller MTU of two hosts
+	// decides what full size is. The error is ErrNotFound if the attachment doesn't exist or has no gang.
+	PingGang(ctx context.Context, id string, hostMTUs map[int]int, timeout time.Duration) ([]UnreachableRank, error)
 	// Repair restores firewall rules that another program has removed (reloading a firewall
 	// deletes all rules), and returns descriptions of the rules that were missing.
 	Repair(ctx context.Context) (missing []string, err error)
+}
+
+// UnreachableRank is a rank that failed Networks.PingGang.
+type UnreachableRank struct {
+	Rank int
+	// DroppedMTU is set if the rank answers small packets only. It's the size that the unanswered packets have between
+	// the hosts, which is the MTU that the network must carry.
+	DroppedMTU int
 }
 
 // NetworkSpec describes the network of a container.

@@ -570,7 +570,7 @@ func (w *world) parseRunReport(l *line, v string) model.RunReport {
 	id, epoch := w.epochOf(who)
 	r := model.RunReport{Run: id, Epoch: epoch, Phase: model.Phase(phase),
 		Reason: l.get("reason", phase), Message: l.get("message", "it is "+phase),
-		OOM: l.has("oom"), HasNoVolume: l.has("no-volume"), UnreachableRanks: l.silentRanks()}
+		OOM: l.has("oom"), HasNoVolume: l.has("no-volume"), UnreachableRanks: l.silentRanks(), DroppedMTU: l.droppedMTU()}
 	if code := l.get("exit", ""); code != "" {
 		r.ExitCode = ptr(int(number(l.t, code)))
 	}

@@ -20,7 +20,7 @@ func (t placer) connectGang(placements []Placement) {
 		run := runs.Get(t, "id", placements[i].Run)
 		node := nodes.Get(t, "id", run.Node)
 		ranks[run.Rank] = model.PlacedRank{Run: run.ID, Name: model.Hostname(instanceName(t, run)), Node: node.ID, NodeName: node.Name,
-			Address: node.Facts.GangAddress, VNI: vnis[run.Rank]}
+			Address: node.Facts.GangAddress, VNI: vnis[run.Rank], MTU: node.Facts.GangInterface.MTU}
 	}
 	rdma := t.commonRDMA(ranks)
 	for i := range ranks {
@@ -93,8 +93,8 @@ func (t runRules) noteFailedPaths(run *model.Run, r *model.RunReport) {
 	own := run.Ranks[run.Rank]
 	for rank, peer := range run.Ranks {
 		if slices.Contains(r.UnreachableRanks, rank) && peer.Node != own.Node && hasStayedUp(t, peer.Node, run.Times.Assigned) {
-			t.nodes.addFailedPath(own.Node, peer)
-			t.nodes.addFailedPath(peer.Node, own)
+			t.nodes.addFailedPath(own.Node, peer, r.DroppedMTU)
+			t.nodes.addFailedPath(peer.Node, own, r.DroppedMTU)
 		}
 	}
 }
@@ -106,9 +106,11 @@ func hasStayedUp(in memdb.Reader, id string, since time.Time) bool {
 	return node != nil && node.Reachable && !node.Since.After(since)
 }
 
-func (t nodeRules) addFailedPath(node string, peer model.PlacedRank) {
+func (t nodeRules) addFailedPath(node string, peer model.PlacedRank, droppedMTU int) {
 	n := *nodes.Get(t, "id", node)
 	n.FailedPaths = slices.DeleteFunc(slices.Clone(n.FailedPaths), func(p model.FailedPath) bool { return p.Node == peer.Node || !p.Until.After(t.at) })
-	n.FailedPaths = append(n.FailedPaths, model.FailedPath{Node: peer.Node, Address: peer.Address, Until: t.at.Add(model.FailedPathDuration)})
+	n.FailedPaths = append(n.FailedPaths, model.FailedPath{
+		Node: peer.Node, Address: peer.Address, Until: t.at.Add(model.FailedPathDuration), DroppedMTU: droppedMTU,
+	})
 	t.put(&n)
 }

@@ -58,6 +58,15 @@ func (l *line) silentRanks() (ranks []int) {
 	return ranks
 }
 
+// droppedMTU parses dropped-mtu=BYTES in the report of a run.
+func (l *line) droppedMTU() int {
+	values := l.all("dropped-mtu")
+	if len(values) == 0 {
+		return 0
+	}
+	return int(number(l.t, values[0]))
+}
+
 // showGangWaits prints what each rank of a gang waits for.
 func showGangWaits(v View, group string) (out string) {
 	for _, r := range v.Gang(group) {

@@ -60,12 +60,6 @@ func (c *Client) CheckNodeHealth(ctx context.Context, ref string, load time.Dura
 	return requestObject[model.NodeHealthCheck](ctx, c, request{method: http.MethodPost, path: path("nodes", ref, "check"), body: body})
 }
 
-// CheckNetwork measures the path that the packets of gangs take between two nodes. The test ends with ctx.
-func (c *Client) CheckNetwork(ctx context.Context, ref, with string) (*model.NetworkCheck, error) {
-	body := model.NetworkCheckRequest{With: with}
-	return requestObject[model.NetworkCheck](ctx, c, request{method: http.MethodPost, path: path("nodes", ref, "check-network"), body: body})
-}
-
 // Orphans returns the quarantined containers of a node: containers that belong to no run and wait for an operator's
 // decision. An action on such a container returns the node.
 func (c *Client) Orphans(node string) Collection[model.Node] {

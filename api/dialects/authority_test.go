@@ -367,8 +367,7 @@ var authorityBodies = map[string]string{
 	api.BasePath + "/workspaces/{id}/ssh-keys POST":            `{"name":"new","public_key":"` + testPublicKey + `"}`,
 	api.BasePath + "/workspaces/{id}/projects/{project} PATCH": `{"title":"Other"}`, api.BasePath + "/workspaces/{id}/secrets/{name} PUT": `{"value":"v"}`,
 
-	api.BasePath + "/notification-targets POST":     `{"url":"https://example.org/hook"}`,
-	api.BasePath + "/nodes/{id}/check-network POST": `{"with":"other"}`,
+	api.BasePath + "/notification-targets POST": `{"url":"https://example.org/hook"}`,
 
 	"/compute/v1/admin/workspaces POST": `{"name":"New"}`, "/compute/v1/admin/workspaces/{id} POST": `{"name":"Other"}`,
 	"/compute/v1/admin/workspaces/{id}/spending-limit PUT": `{"type":"lifetime","limit":{"amount":5,"currency":"MILLI_USD"}}`,

@@ -231,12 +231,6 @@ var enums = map[string][]string{
 		"member_images",
 		"share",
 	},
-	"berth/model.PathStep": {
-		"open",
-		"probe",
-		"send",
-		"close",
-	},
 	"berth/model.Phase": {
 		"pending",
 		"assigned",

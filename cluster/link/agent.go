@@ -141,10 +141,6 @@ func (a *agent) CheckGPUHealth(ctx context.Context, request model.HealthCheckReq
 	return ask[[]model.DeviceHealthCheck](ctx, a, pathHealthCheck, request)
 }
 
-func (a *agent) TestPath(ctx context.Context, request model.PathTestRequest) (model.PathTestAnswer, error) {
-	return ask[model.PathTestAnswer](ctx, a, pathTestPath, request)
-}
-
 func (a *agent) Samples(ctx context.Context) ([]gpu.Sample, error) {
 	return ask[[]gpu.Sample](ctx, a, pathSamples, empty{})
 }

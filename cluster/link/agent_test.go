@@ -9,7 +9,6 @@ import (
 	"net"
 	"net/http"
 	"net/http/httptest"
-	"net/netip"
 	"strings"
 	"sync"
 	"testing"
@@ -322,10 +321,6 @@ func testImages(t *testing.T, agent model.NodeService, _ *fakeAgent) {
 	wantResults, _ := (&fakeAgent{}).CheckGPUHealth(t.Context(), request)
 	if results, err := agent.CheckGPUHealth(t.Context(), request); err != nil || !cmp.Equal(results, wantResults) {
 		t.Errorf("results %+v, %v", results, err)
-	}
-	step := model.PathTestRequest{Rank: 1, Hosts: [2]netip.Addr{1: netip.MustParseAddr("10.0.0.2")}}
-	if answer, err := agent.TestPath(t.Context(), step); err != nil || answer.Interface.Address != "10.0.0.2" {
-		t.Errorf("answer %+v, %v", answer, err)
 	}
 	wantWarnings, _ := (&fakeAgent{}).Warnings(t.Context())
 	if warnings, err := agent.Warnings(t.Context()); err != nil || !cmp.Equal(warnings, wantWarnings) {

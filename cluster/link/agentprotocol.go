@@ -28,7 +28,6 @@ const (
 	pathList        = "/agent/list-files"
 	pathCopyTo      = "/agent/copy-to"
 	pathHealthCheck = "/agent/check-gpus-compute"
-	pathTestPath    = "/agent/test-path"
 	pathWarnings    = "/agent/warnings"
 	pathSamples     = "/agent/samples"
 	pathRunSamples  = "/agent/run-samples"

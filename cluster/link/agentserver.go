@@ -25,9 +25,6 @@ func ServeAgent(agent model.NodeService) http.Handler {
 	mux.Handle(pathHealthCheck, Handle(func(ctx context.Context, in model.HealthCheckRequest) ([]model.DeviceHealthCheck, error) {
 		return agent.CheckGPUHealth(ctx, in)
 	}))
-	mux.Handle(pathTestPath, Handle(func(ctx context.Context, in model.PathTestRequest) (model.PathTestAnswer, error) {
-		return agent.TestPath(ctx, in)
-	}))
 	mux.Handle(pathWarnings, Handle(func(ctx context.Context, _ empty) ([]model.StatusWarning, error) { return agent.Warnings(ctx) }))
 	mux.Handle(pathSamples, Handle(func(ctx context.Context, _ empty) ([]gpu.Sample, error) { return agent.Samples(ctx) }))
 	mux.Handle(pathRunSamples, Handle(func(ctx context.Context, _ empty) ([]model.RunSample, error) { return agent.RunSamples(ctx) }))

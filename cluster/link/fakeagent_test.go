@@ -238,10 +238,6 @@ func (a *fakeAgent) CheckGPUHealth(_ context.Context, in model.HealthCheckReques
 	return []model.DeviceHealthCheck{{UUID: "GPU-1", Result: &gpu.HealthCheck{LoadSeconds: in.LoadSeconds}}}, nil
 }
 
-func (a *fakeAgent) TestPath(_ context.Context, in model.PathTestRequest) (model.PathTestAnswer, error) {
-	return model.PathTestAnswer{Interface: model.NetworkInterface{Address: in.Hosts[in.Rank].String()}}, nil
-}
-
 func (a *fakeAgent) Warnings(context.Context) ([]model.StatusWarning, error) {
 	return []model.StatusWarning{{Severity: model.SeverityError, Code: "node_check", Reason: "kernel", Text: message.New("too old")}}, nil
 }

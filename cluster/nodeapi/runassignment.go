@@ -106,7 +106,9 @@ func assignedGang(view state.View, run *model.Run) *model.AssignedGang {
 		gang.WorkspaceNames = view.Workspace(run.Workspace).TrustedNames()
 	}
 	for _, m := range run.Ranks {
-		gang.Ranks = append(gang.Ranks, model.AssignedRank{Name: m.Name, Node: m.NodeName, Address: m.Address, VNI: m.VNI})
+		gang.Ranks = append(gang.Ranks, model.AssignedRank{
+			Name: m.Name, Node: m.NodeName, Address: m.Address, VNI: m.VNI, MTU: m.MTU,
+		})
 	}
 	return gang
 }

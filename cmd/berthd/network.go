@@ -5,7 +5,6 @@ import (
 	"log/slog"
 	"net/netip"
 
-	"berth/agent/pathprobe"
 	"berth/cluster"
 	"berth/daemon/config"
 	"berth/model"
@@ -42,15 +41,4 @@ func findInterfaces(gangAddress string) (used, faster model.NetworkInterface, er
 	address, _ := netip.ParseAddr(gangAddress) // without a gang address, no interface is found
 	u, f, err := network.FindInterfaces(address)
 	return model.NetworkInterface(u), model.NetworkInterface(f), err
-}
-
-// pathProbeHost returns what the agent needs to test the network path to another node (berth admin node check --with).
-func pathProbeHost(c config.Config) pathprobe.Host {
-	return pathprobe.Host{
-		GangPort: int(c.Network.GangPort), InNetNS: network.InNetNS,
-		Route: func(from, to netip.Addr) (model.NetworkInterface, error) {
-			i, err := network.FindRoute(from, to)
-			return model.NetworkInterface(i), err
-		},
-	}
 }

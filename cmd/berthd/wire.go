@@ -142,7 +142,7 @@ func (p *components) agentConfig(ctx context.Context, facts model.NodeFacts) (ag
 		Publish:     agent.PublishRange{Address: publish.get, Replace: replace, First: ports[0], Last: ports[1]},
 		Images:      settings.Images,
 		MaxLogBytes: settings.MaxLogBytes, DNSProblem: p.network.DNSProblem, DiskProblem: watchDisk(c.DataDir),
-		Interfaces: findInterfaces, PathProbe: pathProbeHost(c), Crash: crashPoint(), OnClusterVersion: p.onClusterVersion,
+		Interfaces: findInterfaces, Crash: crashPoint(), OnClusterVersion: p.onClusterVersion,
 	}, nil
 }
 

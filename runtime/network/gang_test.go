@@ -128,13 +128,13 @@ func TestGang(t *testing.T) {
 	n := newNetworks(t, nil)
 	ranks := newGang("train", 7, thisHost, otherHost, thisHost)
 	last := attachRank(t, n, rankSpec(ranks, 2))
-	if silent, err := n.PingGang(t.Context(), "vni9", 0); !slices.Equal(silent, []int{0, 1}) || err != nil {
+	if silent, err := n.PingGang(t.Context(), "vni9", nil, 0); !slices.Equal(silent, []runtime.UnreachableRank{{Rank: 0}, {Rank: 1}}) || err != nil {
 		t.Errorf("PingGang of the only attached member: %v, %v", silent, err)
 	}
 	first := attachRank(t, n, rankSpec(ranks, 0, local(31001, 80), runtime.PublishedPort{HostIP: uplinkAddress, HostPort: 31002, Container: 80}))
 	shell(t, first.NetNS, strict)
 	remote := addRemoteRank(t, host, ranks, 1)
-	if silent, err := n.PingGang(t.Context(), "vni9", connectTimeout); len(silent) > 0 || err != nil {
+	if silent, err := n.PingGang(t.Context(), "vni9", nil, connectTimeout); len(silent) > 0 || err != nil {
 		t.Fatalf("PingGang: %v, %v", silent, err)
 	}
 	wantConnected(t, ranks, first.NetNS, remote, last.NetNS)
@@ -182,7 +182,8 @@ func TestGangOnOneHost(t *testing.T) {
 	old, ranks := newGang("train", 1, "127.0.0.1", "127.0.0.1"), newGang("train", 3, "127.0.0.1", "127.0.0.1")
 	stopping := attachRank(t, n, rankSpec(old, 1))
 	first := attachRank(t, n, rankSpec(ranks, 0))
-	if silent, err := n.PingGang(t.Context(), "vni3", 0); !slices.Equal(silent, []int{1}) || err != nil || hasLinks(stopping.NetNS, runtime.RankAddress(1), "rank0") {
+	if silent, err := n.PingGang(t.Context(), "vni3", nil, 0); !slices.Equal(silent, []runtime.UnreachableRank{{Rank: 1}}) || err != nil ||
+		hasLinks(stopping.NetNS, runtime.RankAddress(1), "rank0") {
 		t.Errorf("a member of the earlier attempt is connected: PingGang: %v, %v", silent, err)
 	}
 	second := attachRank(t, n, rankSpec(ranks, 1))
@@ -198,7 +199,7 @@ func TestGangOnOneHost(t *testing.T) {
 	first = attachRank(t, n, rankSpec(ranks, 0, local(31001, 80)))
 	wantConnected(t, ranks, first.NetNS, second.NetNS)
 	attach(t, n, "plain")
-	if _, err := n.PingGang(t.Context(), "plain", 0); !errors.Is(err, runtime.ErrNotFound) {
+	if _, err := n.PingGang(t.Context(), "plain", nil, 0); !errors.Is(err, runtime.ErrNotFound) {
 		t.Errorf("PingGang without a gang: %v", err)
 	}
 	// A container of an older berthd gets its gang with the next Attach.

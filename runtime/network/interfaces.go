@@ -1,7 +1,6 @@
 package network
 
 import (
-	"cmp"
 	"fmt"
 	"net"
 	"net/netip"
@@ -37,17 +36,6 @@ func FindInterfaces(address netip.Addr) (used, faster Interface, err error) {
 	}
 	used, faster = hostLinks{links, readCardSpeed}.compare(addresses, address)
 	return used, faster, nil
-}
-
-// FindRoute returns the interface by which packets from an address of this host leave for another address. The
-// routes decide, so the result may not be the interface that has the address.
-func FindRoute(from, to netip.Addr) (Interface, error) {
-	routes, err := netlink.RouteGetWithOptions(to.AsSlice(), &netlink.RouteGetOptions{SrcAddr: from.AsSlice()})
-	if err != nil || len(routes) == 0 {
-		return Interface{}, fmt.Errorf("no route from %s to %s: %w", from, to, cmp.Or(err, error(unix.ENETUNREACH)))
-	}
-	links, err := listLinks()
-	return hostLinks{links, readCardSpeed}.describe(routes[0].LinkIndex, from), err
 }
 
 // hostLinks are the interfaces of a host.

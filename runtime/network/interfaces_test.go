@@ -64,15 +64,3 @@ func TestFindInterfaces(t *testing.T) {
 		t.Errorf("used %+v, faster %+v, error %v; want only %+v", used, faster, err, want)
 	}
 }
-
-func TestFindRoute(t *testing.T) {
-	mustRun(t, "ip", "addr", "add", "203.0.113.7/32", "dev", "lo")
-	defer mustRun(t, "ip", "addr", "del", "203.0.113.7/32", "dev", "lo")
-	got, err := FindRoute(netip.MustParseAddr("203.0.113.7"), netip.MustParseAddr(internet))
-	if want := (Interface{Name: "up0", Address: "203.0.113.7", MTU: 1400}); err != nil || got != want {
-		t.Errorf("got %+v, %v; want %+v", got, err, want)
-	}
-	if _, err := FindRoute(netip.MustParseAddr("203.0.113.8"), netip.MustParseAddr(internet)); err == nil {
-		t.Error("an address of another host has a route")
-	}
-}

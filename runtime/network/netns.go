@@ -32,9 +32,6 @@ func onOwnThread(do func() error) error {
 	return <-done
 }
 
-// InNetNS runs do in the network namespace of an attachment (runtime.Attachment.NetNS).
-func InNetNS(path string, do func() error) error { return inNetNS(path, do) }
-
 // inNetNS runs do in the network namespace at path. Sockets that do opens stay in that
 // namespace.
 func inNetNS(path string, do func() error) error {

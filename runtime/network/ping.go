@@ -9,16 +9,38 @@ import (
 	"slices"
 	"time"
 
+	"github.com/vishvananda/netlink"
 	"golang.org/x/sys/unix"
 
 	"berth/runtime"
 )
 
-const pingInterval = 100 * time.Millisecond
+const (
+	pingInterval = 100 * time.Millisecond
 
-// PingGang implements runtime.Networks. From the network of one rank of a gang (a group of cooperating containers), it pings
-// the other ranks until the timeout, and returns the ranks (indexes) of those that haven't answered.
-func (n *Networks) PingGang(ctx context.Context, id string, timeout time.Duration) (unreachable []int, err error) {
+	icmpEchoRequest = 8 // the type in an ICMP header
+	icmpHeaderBytes = 8
+	ipHeaderBytes   = 20
+
+	// minHostMTU is the packet size that every IPv4 host must accept. It limits what another node can claim.
+	minHostMTU = 576
+
+	// minSmallReplies is how many small pings a rank must answer, with no full-size one, before the MTU gets the blame.
+	// On a link that loses packets of all sizes alike, the chance of that is less than one in a million.
+	minSmallReplies = 20
+)
+
+// pingTarget is a rank that hasn't answered a full-size ping yet.
+type pingTarget struct {
+	rank         int
+	fullSize     int // bytes of the largest IP packet that TCP would exchange with the rank
+	smallReplies int
+}
+
+// PingGang implements runtime.Networks. A reply is as large as its request, so a ping tests both directions.
+func (n *Networks) PingGang(
+	ctx context.Context, id string, hostMTUs map[int]int, timeout time.Duration,
+) (unreachable []runtime.UnreachableRank, err error) {
 	if err := checkID(id); err != nil {
 		return nil, err
 	}
@@ -30,25 +52,70 @@ func (n *Networks) PingGang(ctx context.Context, id string, timeout time.Duratio
 	if gang == nil || !isNetNS(n.nsPath(id)) {
 		return nil, fmt.Errorf("look up gang for network %s: %w", id, runtime.ErrNotFound)
 	}
+
+	ownMTU, err := rankMTU(n.nsPath(id))
+	if err != nil {
+		return nil, fmt.Errorf("network %s: %w", id, err)
+	}
+	targets := pingTargets(gang, ownMTU, hostMTUs)
+
 	conn, err := openPingSocket(n.nsPath(id))
 	if err != nil {
 		return nil, fmt.Errorf("network %s: open ping socket: %w", id, err)
 	}
 	defer func() { err = errors.Join(err, conn.Close()) }()
-	for rank := range gang.Ranks {
-		if rank != gang.Rank {
-			unreachable = append(unreachable, rank)
-		}
-	}
-	for deadline := time.Now().Add(timeout); ; {
-		unreachable = pingOnce(conn, unreachable)
+
+	deadline := time.Now().Add(timeout)
+	for {
+		sendPings(conn, targets)
+		targets = readReplies(conn, targets)
 		if ctx.Err() != nil {
 			return nil, context.Cause(ctx)
 		}
-		if len(unreachable) == 0 || time.Now().After(deadline) {
-			return unreachable, nil
+		if len(targets) == 0 || time.Now().After(deadline) {
+			break
 		}
 	}
+
+	for _, target := range targets {
+		failure := runtime.UnreachableRank{Rank: target.rank}
+		if target.smallReplies >= minSmallReplies {
+			failure.DroppedMTU = target.fullSize + vxlanOverhead
+		}
+		unreachable = append(unreachable, failure)
+	}
+	return unreachable, nil
+}
+
+// rankMTU returns the MTU of the interface that connects a rank to its gang.
+func rankMTU(nsPath string) (mtu int, err error) {
+	err = inNetNS(nsPath, func() error {
+		link, err := netlink.LinkByName(containerInterface)
+		if err != nil {
+			return fmt.Errorf("interface %s: %w", containerInterface, err)
+		}
+		mtu = link.Attrs().MTU
+		return nil
+	})
+	return mtu, err
+}
+
+// pingTargets returns the other ranks of a gang.
+func pingTargets(gang *runtime.GangSpec, ownMTU int, hostMTUs map[int]int) []pingTarget {
+	var targets []pingTarget
+	for rank := range gang.Ranks {
+		if rank == gang.Rank {
+			continue
+		}
+
+		// A host with jumbo frames can train with one that has none, because TCP uses the smaller MTU.
+		fullSize := ownMTU
+		if hostMTU := hostMTUs[rank]; hostMTU > 0 {
+			fullSize = min(ownMTU, max(hostMTU, minHostMTU)-vxlanOverhead)
+		}
+		targets = append(targets, pingTarget{rank: rank, fullSize: fullSize})
+	}
+	return targets
 }
 
 // openPingSocket opens an ICMP datagram socket in a network namespace. The kernel fills in the identifier and the
@@ -66,22 +133,43 @@ func openPingSocket(nsPath string) (conn net.PacketConn, err error) {
 	return conn, err
 }
 
-// pingOnce sends one echo request to each rank, and returns the ranks that haven't answered within pingInterval.
-func pingOnce(conn net.PacketConn, ranks []int) []int {
-	const echoRequest = 8
+// sendPings sends a full-size and a small echo request to each target.
+func sendPings(conn net.PacketConn, targets []pingTarget) {
 	_ = conn.SetWriteDeadline(time.Now().Add(time.Second)) // the socket is open
-	for _, rank := range ranks {
-		// After an error the rank counts as unreachable.
-		_, _ = conn.WriteTo([]byte{echoRequest, 0, 0, 0, 0, 0, 0, 0}, &net.UDPAddr{IP: runtime.RankAddress(rank).AsSlice()})
+	for _, target := range targets {
+		request := make([]byte, target.fullSize-ipHeaderBytes)
+		request[0] = icmpEchoRequest
+		to := &net.UDPAddr{IP: runtime.RankAddress(target.rank).AsSlice()}
+
+		// A request that can't be sent counts as lost.
+		_, _ = conn.WriteTo(request, to)
+		_, _ = conn.WriteTo(request[:icmpHeaderBytes], to)
 	}
-	_ = conn.SetReadDeadline(time.Now().Add(pingInterval))
-	for reply := make([]byte, 8); len(ranks) > 0; {
-		_, from, err := conn.ReadFrom(reply)
+}
+
+// readReplies reads replies for up to pingInterval, and returns the targets that still owe a full-size one.
+func readReplies(conn net.PacketConn, targets []pingTarget) []pingTarget {
+	_ = conn.SetReadDeadline(time.Now().Add(pingInterval)) // the socket is open
+
+	// The kernel cuts a reply to the size of the buffer. One byte after the header is enough to tell the sizes apart.
+	reply := make([]byte, icmpHeaderBytes+1)
+	for len(targets) > 0 {
+		size, from, err := conn.ReadFrom(reply)
 		sender, ok := from.(*net.UDPAddr)
 		if err != nil || !ok {
 			break
 		}
-		ranks = slices.DeleteFunc(ranks, func(rank int) bool { return sender.IP.Equal(runtime.RankAddress(rank).AsSlice()) })
+
+		i := slices.IndexFunc(targets, func(target pingTarget) bool {
+			return sender.IP.Equal(runtime.RankAddress(target.rank).AsSlice())
+		})
+		switch {
+		case i < 0: // The rank has passed already.
+		case size > icmpHeaderBytes:
+			targets = slices.Delete(targets, i, i+1)
+		default:
+			targets[i].smallReplies++
+		}
 	}
-	return ranks
+	return targets
 }

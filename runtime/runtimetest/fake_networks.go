@@ -30,6 +30,7 @@ type FakeNetworks struct {
 	taken    map[int]bool
 	missing  []string
 	silent   []int
+	pathMTU  int
 	dial     func(ctx context.Context, id string, port int) (net.Conn, error)
 	served   map[fakePort]func(net.Conn)
 }
@@ -81,6 +82,13 @@ func (f *FakeNetworks) SetUnreachable(ranks ...int) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	f.silent = slices.Sorted(slices.Values(ranks))
+}
+
+// SetPathMTU makes PingGang fail for the ranks whose hosts have a larger MTU. With 0, packets of all sizes arrive.
+func (f *FakeNetworks) SetPathMTU(mtu int) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	f.pathMTU = mtu
 }
 
 // SetDial replaces the function with which Dial connects to attached containers.
@@ -249,8 +257,8 @@ func (f *FakeNetworks) Dial(ctx context.Context, id string, port int) (net.Conn,
 	return ours, nil
 }
 
-// PingGang implements runtime.Networks. PingGang returns at once, with the ranks from SetUnreachable.
-func (f *FakeNetworks) PingGang(ctx context.Context, id string, _ time.Duration) ([]int, error) {
+// PingGang implements runtime.Networks. PingGang returns at once, and obeys SetUnreachable and SetPathMTU.
+func (f *FakeNetworks) PingGang(ctx context.Context, id string, hostMTUs map[int]int, _ time.Duration) ([]runtime.UnreachableRank, error) {
 	if err := f.enter(ctx, "PingGang"); err != nil {
 		return nil, err
 	}
@@ -260,7 +268,19 @@ func (f *FakeNetworks) PingGang(ctx context.Context, id string, _ time.Duration)
 	if gang == nil {
 		return nil, fmt.Errorf("look up gang for network %s: %w", id, runtime.ErrNotFound)
 	}
-	return slices.DeleteFunc(slices.Clone(f.silent), func(rank int) bool { return rank == gang.Rank || rank >= len(gang.Ranks) }), nil
+
+	var unreachable []runtime.UnreachableRank
+	for rank := range gang.Ranks {
+		mtu := min(hostMTUs[gang.Rank], hostMTUs[rank])
+		switch {
+		case rank == gang.Rank:
+		case slices.Contains(f.silent, rank):
+			unreachable = append(unreachable, runtime.UnreachableRank{Rank: rank})
+		case f.pathMTU > 0 && mtu > f.pathMTU:
+			unreachable = append(unreachable, runtime.UnreachableRank{Rank: rank, DroppedMTU: mtu})
+		}
+	}
+	return unreachable, nil
 }
 
 // Repair implements runtime.Networks.

@@ -25,15 +25,15 @@ func (h *GangHost) HasAddress() bool {
 	return ok
 }
 
-// failedUntil returns until when gangs avoid the network path to a peer because the path has failed. The result is zero
-// if no failure is stored for the present address of the peer.
-func (h *GangHost) failedUntil(peer *GangHost) time.Time {
+// failedPath returns the stored failure of the network path to a peer. The result is the zero value if no failure is
+// stored for the present address of the peer.
+func (h *GangHost) failedPath(peer *GangHost) model.FailedPath {
 	for _, p := range h.FailedPaths {
 		if p.Node == peer.ID && p.Address == peer.Address {
-			return p.Until
+			return p
 		}
 	}
-	return time.Time{}
+	return model.FailedPath{}
 }
 
 // GangConflict is a pair of hosts that can't both have ranks of one gang. A is the more probable cause: the host
@@ -63,16 +63,24 @@ func FindGangConflict(hosts []GangHost, now time.Time) *GangConflict {
 }
 
 func checkGangPath(a, b *GangHost, now time.Time) string {
-	switch until := a.failedUntil(b); {
+	path := a.failedPath(b)
+	avoided := path.Until.After(now) && b.failedPath(a).Until.After(now)
+
+	switch {
 	case !a.HasAddress():
 		return fmt.Sprintf("node %s has no address for multi-node jobs. Ask a cluster admin to set [network] gang_address on it", a.Name)
 	case a.Address == b.Address:
 		return fmt.Sprintf("nodes %s and %s have the same gang address (%s). "+
 			"Ask a cluster admin to give each its own [network] gang_address", a.Name, b.Name, a.Address)
-	case until.After(now) && b.failedUntil(a).After(now):
+	case avoided && path.DroppedMTU > 0:
+		return fmt.Sprintf("full-size packets (MTU %d) are dropped between %s (%s) and %s (%s); avoiding this pair until %s. "+
+			"Ask a cluster admin to raise the MTU of the network between them or lower it on both nodes, "+
+			"then run berth admin node uncordon %[2]s",
+			path.DroppedMTU, a.Name, a.Address, b.Name, b.Address, words.Time(path.Until))
+	case avoided:
 		return fmt.Sprintf("network check failed between %s (%s) and %s (%s); avoiding this pair until %s. "+
 			"Ask a cluster admin to allow UDP traffic between them on [network] gang_port, then run berth admin node uncordon %[1]s",
-			a.Name, a.Address, b.Name, b.Address, words.Time(until))
+			a.Name, a.Address, b.Name, b.Address, words.Time(path.Until))
 	}
 	return ""
 }

@@ -17,7 +17,7 @@ import (
 // products, the guard and the checkpoint write only to the daemon's log, and the doctor quotes system settings.
 var (
 	speaksToPeople = regexp.MustCompile(
-		`^(model|state|scheduler|agent|api/(native|images|networkcheck|access|client)|runtime/volume|runtime/containerd/imagestore|gpu/cuda|cmd/berth/workload)(/|$)`)
+		`^(model|state|scheduler|agent|api/(native|images|access|client)|runtime/volume|runtime/containerd/imagestore|gpu/cuda|cmd/berth/workload)(/|$)`)
 	speaksToOthers = regexp.MustCompile(`^(agent/(guard|checkpoint|doctor)|state/memdb)|test$`)
 )
 

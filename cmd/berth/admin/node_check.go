@@ -21,33 +21,21 @@ import (
 
 func nodeCheckCommand(a *cli.App) *cobra.Command {
 	var load time.Duration
-	var with string
 	c := &cobra.Command{
 		Use:   "check [NODE...]",
-		Short: "Run GPU health checks or network checks",
-		Long: `Run a health check on the free GPUs of the given nodes (default: all nodes). Add --with to
-check the network between nodes instead. The exit code is 1 if a check fails or can't run.
+		Short: "Run GPU health checks",
+		Long: `Run a health check on the free GPUs of the given nodes (default: all nodes). The exit code
+is 1 if a check fails or can't run.
 
 The health check runs a small computation on each GPU in a container and verifies the result.
 It also measures host-to-GPU and GPU-to-GPU bandwidth. Add --load for a sustained stress test.
 Nodes also run this check automatically, without the load.
 
 GPUs in use are skipped. A GPU is unschedulable during its check. If it fails, it stays
-unschedulable until it passes.
-
-The network check tests the path that gangs use between the --with node and each of the others.
-It tests full-size packets, round-trip time and bandwidth, saturating the link for 2 seconds
-in each direction.`,
+unschedulable until it passes.`,
 		Example: `  berth admin node check gpu-1
-  berth admin node check --load 60s
-  berth admin node check gpu-1 --with gpu-2`,
+  berth admin node check --load 60s`,
 		RunE: a.WithClient(func(c *cobra.Command, cl *client.Client, nodes []string) (err error) {
-			if c.Flags().Changed("with") {
-				if with == "" || load != 0 {
-					return cli.Usagef("--with requires a node name and can't be combined with --load")
-				}
-				return checkNetworks(c.Context(), a, cl, nodes, with)
-			}
 			if load < 0 || load > model.MaxHealthCheckLoad*time.Second {
 				return cli.Usagef("--load must be between 0s and %s (got %s)", words.Seconds(model.MaxHealthCheckLoad), load)
 			}
@@ -60,8 +48,6 @@ in each direction.`,
 		}),
 	}
 	c.Flags().DurationVar(&load, "load", 0, "stress test the GPUs for this long, e.g. 60s")
-	c.Flags().StringVar(&with, "with", "", "check the network path to this `node` instead of GPUs")
-	a.CompleteFlag(c, "with", a.Complete(reachableNodes))
 	return c
 }
 

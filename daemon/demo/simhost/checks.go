@@ -2,7 +2,6 @@ package simhost
 
 import (
 	"context"
-	"time"
 
 	"berth/gpu"
 	"berth/model"
@@ -31,12 +30,4 @@ func (h *Host) CheckGPUHealth(_ context.Context, in model.HealthCheckRequest) (r
 // gangInterface returns the made-up interface of the host.
 func (h *Host) gangInterface() model.NetworkInterface {
 	return model.NetworkInterface{Name: "ens1", Address: h.Address, SpeedMbit: 100_000, MTU: 9000}
-}
-
-// TestPath implements [model.NodeService]: each step of the test succeeds.
-func (h *Host) TestPath(context.Context, model.PathTestRequest) (model.PathTestAnswer, error) {
-	return model.PathTestAnswer{
-		Interface: h.gangInterface(), GangPort: 7182, PacketBytes: 8950,
-		RoundTrip: 60 * time.Microsecond, HasFullEcho: true, BitsPerSecond: 88e9, HasReceived: true,
-	}, nil
 }

@@ -24,8 +24,3 @@ func (c *cluster) CheckGPUHealth(_ context.Context, in model.HealthCheckRequest)
 	}
 	return results, nil
 }
-
-// TestPath fails, because only one node has an agent.
-func (c *cluster) TestPath(context.Context, model.PathTestRequest) (model.PathTestAnswer, error) {
-	return model.PathTestAnswer{}, model.Errorf(model.CodeUnavailable, "the fake cluster has no network")
-}
