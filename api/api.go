@@ -55,9 +55,8 @@ type ClusterStatus struct {
 	// LeaderProblem says why this server knows no leader, and what to do; empty: the leader is known.
 	LeaderProblem string
 
-	Address   string            // where other hosts reach the API; empty: nowhere
-	Authority string            // fingerprint of the cluster's certificate authority, when that has signed the API's certificate
-	SSH       *model.SSHGateway // nil: this server has no SSH gateway
+	Address   string // where other hosts reach the API; empty: nowhere
+	Authority string // fingerprint of the cluster's certificate authority, when that has signed the API's certificate
 }
 
 // Forecaster predicts when waiting runs will start. The argument nameOf returns "" for runs that the caller may not see.

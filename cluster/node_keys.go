@@ -1,7 +1,6 @@
 package cluster
 
 import (
-	"crypto/ed25519"
 	"errors"
 	"io/fs"
 	"os"
@@ -28,16 +27,8 @@ func (c *Cluster) openKeys() (err error) {
 	return nil
 }
 
-// The purposes of the cluster's identities. Others have pinned these keys, so they must not change.
-const (
-	sshHostPurpose     = "ssh host key"
-	acmeAccountPurpose = "acme account"
-)
-
-// SSHHostKey returns the host key of the cluster's SSH gateway, which is the same on all servers.
-func (c *Cluster) SSHHostKey() ed25519.PrivateKey {
-	return ed25519.NewKeyFromSeed(c.DeriveKeys(sshHostPurpose).Oldest().Secret)
-}
+// acmeAccountPurpose must not change, because certificate authorities know the account by the key that derives from it.
+const acmeAccountPurpose = "acme account"
 
 // ACMEAccountSeed returns the secret of the cluster's ACME account, which is the same on all servers.
 func (c *Cluster) ACMEAccountSeed() []byte { return c.DeriveKeys(acmeAccountPurpose).Oldest().Secret }

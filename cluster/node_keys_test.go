@@ -29,7 +29,7 @@ func TestIdentitiesSurviveNewKey(t *testing.T) {
 		t.Fatal(err)
 	}
 	after := open()
-	if !after.SSHHostKey().Equal(before.SSHHostKey()) || !bytes.Equal(after.ACMEAccountSeed(), before.ACMEAccountSeed()) {
-		t.Error("a new key changed the SSH host key or the ACME account")
+	if !bytes.Equal(after.ACMEAccountSeed(), before.ACMEAccountSeed()) {
+		t.Error("a new key changed the ACME account")
 	}
 }

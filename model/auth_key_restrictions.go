@@ -35,11 +35,6 @@ func (b *Restrictions) Outlasts(other *Restrictions) bool {
 	return !other.ExpiresAt.IsZero() && !b.HasExpired(other.ExpiresAt)
 }
 
-// Admits reports whether the client with an IP address may use the credential at a time.
-func (b *Restrictions) Admits(clientIP string, now time.Time) bool {
-	return !b.HasExpired(now) && b.Covers([]string{clientIP})
-}
-
 // ClientIP returns the IP address in the remote address of a connection, for a comparison with Restrictions.AllowedIPs.
 // Clients of a Unix socket and clients at ::1 count as 127.0.0.1.
 func ClientIP(remoteAddress string) string {

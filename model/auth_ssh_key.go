@@ -5,7 +5,6 @@ import (
 	"crypto/sha256"
 	"encoding/base64"
 	"regexp"
-	"slices"
 	"strings"
 	"time"
 
@@ -56,17 +55,6 @@ func (k *SSHKey) Fingerprint() string {
 	return "SHA256:" + base64.RawStdEncoding.EncodeToString(sum[:])
 }
 
-// Find returns the stored key with a public key, even if the key has expired; nil when there is none. The receiver may be nil.
-func (a *AuthorizedKeys) Find(publicKey string) *SSHKey {
-	if a == nil {
-		return nil
-	}
-	if i := slices.IndexFunc(a.Keys, func(k SSHKey) bool { return k.PublicKey == publicKey }); i >= 0 {
-		return &a.Keys[i]
-	}
-	return nil
-}
-
 // TextSize returns the number of bytes of all texts.
 func (a *AuthorizedKeys) TextSize() (n int) {
 	for i := range a.Keys {
@@ -99,10 +87,4 @@ func (s *RunSpec) SplitSSHKeys() (publicKeys []string, others []process.EnvVar) 
 type AddSSHKeyRequest struct {
 	Name      string `json:"name,omitempty" doc:"key name (default: the key's comment)"`
 	PublicKey string `json:"public_key" required:"true" doc:"line from authorized_keys or a .pub file, without options"`
-}
-
-// SSHGateway is a port at which people without a berth client reach their instances with SSH.
-type SSHGateway struct {
-	Address string `json:"address" doc:"host and port, for ssh -p PORT INSTANCE@HOST"`
-	HostKey string `json:"host_key" doc:"host key fingerprint that ssh shows on first connect; the same on all servers"`
 }

@@ -11,7 +11,6 @@ type Overview struct {
 	Version    string           `json:"version"`
 	Address    string           `json:"address,omitempty" doc:"API address for other nodes, if any"`
 	Authority  string           `json:"authority,omitempty" doc:"CA fingerprint, as shown by berth login; omitted if a custom certificate is used"`
-	SSH        *SSHGateway      `json:"ssh,omitempty" doc:"this server's SSH gateway, if any"`
 	Leader     string           `json:"leader" doc:"leader's node ID; empty if no leader is known"`
 	Term       uint64           `json:"term"`
 	Index      uint64           `json:"index" doc:"last applied log entry"`

@@ -6,7 +6,7 @@ import "berth/internal/message"
 const ScopeHeader = "X-Berth-Scope"
 
 // JobScope returns the repository to which the instance's name is private, or "" if the name works everywhere. The
-// names of interactive instances always do, because URLs and SSH logins have no repository.
+// names of interactive instances always do, because URLs and SSH host names have no repository.
 func (i *Instance) JobScope() string {
 	if i.Kind != KindJob {
 		return ""

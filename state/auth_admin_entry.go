@@ -11,7 +11,6 @@ type Entrance string
 const (
 	EnterByExec     Entrance = "exec" // also berth shell and berth ssh
 	EnterByTerminal Entrance = "terminal"
-	EnterBySSH      Entrance = "ssh" // the SSH gateway
 	EnterByPort     Entrance = "port"
 	EnterByWebApp   Entrance = "web_app" // a web page that the instance serves, such as Jupyter
 	EnterToList     Entrance = "list_files"

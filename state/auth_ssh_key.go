@@ -2,7 +2,6 @@ package state
 
 import (
 	"cmp"
-	"iter"
 	"slices"
 
 	"berth/model"
@@ -165,11 +164,6 @@ func (t restorer) restoreSSHKeys(present View) {
 			t.instances.put(&n)
 		}
 	}
-}
-
-// UsersOfSSHKey returns the rows that contain a public key: the users who have stored the key, with the workspaces.
-func (v View) UsersOfSSHKey(publicKey string) iter.Seq[*model.AuthorizedKeys] {
-	return memdb.Filter(authorizedKeys.Scan(v.txn, "id"), func(a *model.AuthorizedKeys) bool { return a.Find(publicKey) != nil })
 }
 
 // AuthorizedKeys returns the SSH keys of a user in a workspace; nil when there are none.

@@ -157,7 +157,7 @@ func (g *Gate) findKey(r *http.Request, id, hash string) (*model.Key, error) {
 	if k := matchKey(g.api.Cluster.View(), id, hash); k != nil {
 		return k, nil
 	}
-	if err := g.CountRequest(connlimit.NameOfAddress(r.RemoteAddr)); err != nil {
+	if err := g.countRequest(connlimit.NameOfAddress(r.RemoteAddr)); err != nil {
 		return nil, err
 	}
 	return matchKey(g.api.Cluster.Current(r.Context()), id, hash), nil

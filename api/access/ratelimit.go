@@ -143,8 +143,8 @@ func (g *Gate) ChargeBody(r *http.Request, size int) {
 	}
 }
 
-// CountRequest returns CodeTooManyRequests when a caller sends too many requests.
-func (g *Gate) CountRequest(caller string) error {
+// countRequest returns CodeTooManyRequests when a caller sends too many requests.
+func (g *Gate) countRequest(caller string) error {
 	if g.rateLimiter.allow(caller, g.api.Now()) {
 		return nil
 	}

@@ -75,7 +75,7 @@ func (g *Gate) authenticateRun(r *http.Request, token string) (Principal, sessio
 	view := g.api.Cluster.View()
 	by, level := view.RunCaller(run)
 	if level == "" { // this server may be behind
-		if err := g.CountRequest("run " + run); err != nil {
+		if err := g.countRequest("run " + run); err != nil {
 			return Principal{}, session{}, err
 		}
 		view = g.api.Cluster.Current(r.Context())

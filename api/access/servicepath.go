@@ -68,7 +68,7 @@ func (g *Gate) serveServicePath(w http.ResponseWriter, r *http.Request) error {
 		return model.Errorf(model.CodeDenied, "a read-only API key can't call services").Advise("To create a key that can: `berth key create --services-only`")
 	}
 	// Services have their own rate limit, so a batch of requests can't lock its user out of the API.
-	if err := cmp.Or(g.limitConnections(r, toServices), g.CountRequest("services called by "+strings.Join(g.limitNames(caller), ", "))); err != nil {
+	if err := cmp.Or(g.limitConnections(r, toServices), g.countRequest("services called by "+strings.Join(g.limitNames(caller), ", "))); err != nil {
 		return err
 	}
 	workspace, err := g.api.FindWorkspace(r, caller)

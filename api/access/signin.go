@@ -139,7 +139,7 @@ func (g *Gate) readSignIn(r *http.Request) (caller Principal, s session, err err
 	}
 	switch {
 	case err != nil:
-		if limited := g.CountRequest(connlimit.NameOfAddress(r.RemoteAddr)); limited != nil {
+		if limited := g.countRequest(connlimit.NameOfAddress(r.RemoteAddr)); limited != nil {
 			err = limited
 		}
 		return caller, s, err

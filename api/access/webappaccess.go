@@ -81,7 +81,7 @@ func (g *Gate) admitVisitor(r *http.Request, n webAppName, inst *model.Instance,
 		if !connlimit.FromContext(r.Context()).SetClient("visitors of public pages", "visitors of instance "+inst.ID) {
 			return r, model.Errorf(model.CodeTooManyRequests, "this web app has too many connections").Advise("Try again later")
 		}
-		return r, g.CountRequest(connlimit.NameOfAddress(r.RemoteAddr))
+		return r, g.countRequest(connlimit.NameOfAddress(r.RemoteAddr))
 	}
 	caller, s, err := g.findVisitor(r, n, inst)
 	if err != nil {
@@ -102,7 +102,7 @@ func (g *Gate) admitVisitor(r *http.Request, n webAppName, inst *model.Instance,
 		return r, err
 	}
 	// Each instance has a separate rate limit, so a page's scripts can't use up the visitor's limit for the API.
-	return r, g.CountRequest("user " + caller.User + " at instance " + inst.ID)
+	return r, g.countRequest("user " + caller.User + " at instance " + inst.ID)
 }
 
 // mayUsePort is mayVisit for one port. A service's own port follows the rules for calling it.

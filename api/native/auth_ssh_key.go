@@ -37,7 +37,7 @@ func registerSSHKeys(r *api.Router) {
 		"Add an SSH key. It grants access to your instances in the workspace, including running ones, "+
 			"and inherits the expiration and address restrictions of your credentials", api.WithTarget(addSSHKey), api.ReturnCreated)
 	api.AddObject(r, "GET /workspaces/{id}/ssh-keys/{key}", "get-ssh-key", "Get one of your SSH keys", api.WithTarget(getSSHKey))
-	api.AddRoute(r, "DELETE /workspaces/{id}/ssh-keys/{key}", "remove-ssh-key", "Delete an SSH key and close its SSH gateway connections", removeSSHKey)
+	api.AddRoute(r, "DELETE /workspaces/{id}/ssh-keys/{key}", "remove-ssh-key", "Delete an SSH key", removeSSHKey)
 }
 
 func listSSHKeys(_ context.Context, v *api.View, w *model.Workspace, in *workspaceListInput) (*api.PageResponse[model.SSHKey], error) {

@@ -34,7 +34,7 @@ func getStatus(ctx context.Context, v *api.View, in *statusInput) (*model.Overvi
 	s := &model.Overview{
 		Cluster: v.Cluster(), User: v.Caller.User, Server: v.NodeID, Version: v.Version, Leader: server.Leader,
 		Term: server.Term, Index: v.Index(),
-		Address: server.Address, Authority: server.Authority, SSH: server.SSH, Devices: map[string]int{},
+		Address: server.Address, Authority: server.Authority, Devices: map[string]int{},
 		Runs: map[string]int{}, Instances: map[string]int{}, Warnings: []model.StatusWarning{},
 	}
 	if ahead := v.At().Sub(v.Now()); ahead > clockWarning {

@@ -94,7 +94,7 @@ func serveStream(ctx context.Context, v *api.View, in *ContainerTarget, to strea
 	if err != nil {
 		return nil, err
 	}
-	run, agent, err := FindContainer(v, inst)
+	run, agent, err := findContainer(v, inst)
 	if err != nil {
 		return nil, err
 	}
@@ -119,9 +119,9 @@ func serveStream(ctx context.Context, v *api.View, in *ContainerTarget, to strea
 	return api.Answered(), nil
 }
 
-// FindContainer returns the run of an instance and the agent of the run's node. It fails when the run has no container
-// now. FindContainer checks no permissions.
-func FindContainer(v *api.View, inst *model.Instance) (*model.Run, model.NodeService, error) {
+// findContainer returns the run of an instance and the agent of the run's node. It fails when the run has no container
+// now. findContainer checks no permissions.
+func findContainer(v *api.View, inst *model.Instance) (*model.Run, model.NodeService, error) {
 	run := v.Run(inst.Run)
 	if err := inst.CheckContainer(run); err != nil {
 		return nil, nil, err

@@ -86,7 +86,7 @@ func findFiles(ctx context.Context, v *api.View, in *filesInput) (*instanceFiles
 	if run, volume := v.Run(inst.Run), v.Volume(inst.Volume); run == nil || !run.Phase.IsActive() || volume != nil && volume.Incoming != nil {
 		return findFilesOnDisk(v, inst)
 	}
-	run, agent, err := FindContainer(v, inst)
+	run, agent, err := findContainer(v, inst)
 	if err != nil {
 		return nil, err
 	}

@@ -355,7 +355,6 @@ var enums = map[string][]string{
 	"berth/state.Entrance": {
 		"exec",
 		"terminal",
-		"ssh",
 		"port",
 		"web_app",
 		"list_files",

@@ -33,13 +33,12 @@ func TestEnteringIsAudited(t *testing.T) {
 	agent.list = func(string, string) (*listing.Listing, error) { return nil, called() }
 	enter := func(user, want string) {
 		t.Helper()
-		before, key := r.View().Index(), r.View().AuthorizedKeys(workspace, user).Keys[0].PublicKey
+		before := r.View().Index()
 		for request := range strings.FieldsSeq(`GET/exec GET/exec?terminal=1 GET/forward?port=80 GET/files?path=/a PUT/files?path=/a
 			GET/files/content?path=/a GET/files/list?path=/a GET/logs GET/access`) {
 			ctx := access.WithPrincipal(t.Context(), as(user))
 			apitest.Request(ctx, r.api.Handler(), request[:3], api.BasePath+"/instances/eve%2Fnb"+request[3:], "", "Upgrade", "websocket")
 		}
-		_ = r.api.ServeSSH(t.Context(), "192.0.2.1:5", key, "eve/nb", process.ExecStreams{})
 		var got []string
 		for record := range r.View().Audits(0) {
 			if record.Index > before && record.Actor == user && record.Target == inst.ID && record.Workspace == workspace {
@@ -50,8 +49,6 @@ func TestEnteringIsAudited(t *testing.T) {
 			t.Errorf("%s has the records %q, want %q", user, got, want)
 		}
 	}
-	r.storeKey(as("eve"), "default", evesKey)
-	r.storeKey(as("adam"), "default", annasKey)
 	r.Down = model.Errorf(model.CodeUnavailable, "there is no leader")
 	if enter("adam", ""); calls > 0 {
 		t.Error("an admin has entered without a record")
@@ -60,10 +57,10 @@ func TestEnteringIsAudited(t *testing.T) {
 		t.Error("the owner needs a leader")
 	}
 	r.Down = nil
-	enter("adam", "exec terminal port read_files write_files read_files list_files logs tokens ssh")
-	enter("adam", "exec terminal read_files write_files read_files ssh")
+	enter("adam", "exec terminal port read_files write_files read_files list_files logs tokens")
+	enter("adam", "exec terminal read_files write_files read_files")
 	r.now = func() time.Time { return time.Now().Add(10 * time.Minute) }
-	enter("adam", "exec terminal port read_files write_files read_files list_files logs tokens ssh")
+	enter("adam", "exec terminal port read_files write_files read_files list_files logs tokens")
 	if a := r.requestAs(as("eve"), "GET", "events", ""); !strings.Contains(string(a.Body), "adam accessed instance nb") {
 		t.Errorf("the owner doesn't see who has entered: %s", a.Body)
 	}

@@ -1,6 +1,7 @@
 package server
 
 import (
+	"fmt"
 	"strings"
 	"testing"
 
@@ -288,4 +289,21 @@ func TestUserOutlivesHerWorkspaces(t *testing.T) {
 		r.mustRequestAs(adminPrincipal, "DELETE", "users/anna", "")
 		r.mustRequestAs(adminPrincipal, "POST", "workspaces/default/members", newAnna)
 	}
+}
+
+// sshKey returns a public key that consists of a letter.
+func sshKey(letter string) string {
+	return "ssh-ed25519 AAAAC3NzaC1lZDI1NTE5AAAAIA" + strings.Repeat(letter, 42)
+}
+
+func (r *rig) createFor(owner access.Principal, workspace, name string) {
+	r.T.Helper()
+	decode[model.Instance](r.T, r.requestAs(owner, "POST", "instances",
+		fmt.Sprintf(`{"workspace":%q,"name":%q,"template":{"name":"demo"}}`, workspace, name)), 201)
+}
+
+func (r *rig) storeKey(as access.Principal, workspace, key string) model.SSHKey {
+	r.T.Helper()
+	return decode[model.SSHKey](r.T, r.requestAs(as, "POST", "workspaces/"+workspace+"/ssh-keys",
+		fmt.Sprintf(`{"name":"k%d","public_key":%q}`, len(r.Callers), key)), 201)
 }

@@ -17,14 +17,10 @@ func (p *components) configureAPI(h *daemon.Host) error {
 		}
 		return nil
 	}
-	gateway, err := p.describeSSHGateway()
-	if err != nil {
-		return err
-	}
 	h.AddAddresses = func(s *api.ClusterStatus) {
-		s.SSH = gateway
 		s.Address, s.Authority = p.loginAddress()
 	}
+	var err error
 	if h.API.Proxy, err = c.Proxy.Load(); err != nil {
 		return err
 	}

@@ -47,7 +47,7 @@ func waitForClock(ctx context.Context, c config.Config, log *slog.Logger) error 
 
 // explainUntilSolved tells the log, systemd and local clients about a problem of the clock, until it's gone or ctx ends.
 func explainUntilSolved(ctx context.Context, c config.Config, log *slog.Logger, problem func() message.Text) error {
-	c.SSHListen, c.Metrics.Listen = "", ""
+	c.Metrics.Listen = ""
 	l, err := listen(&c, log)
 	if err != nil {
 		return err

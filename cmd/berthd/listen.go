@@ -14,7 +14,6 @@ type listeners struct {
 	control net.Listener    // the control socket
 	public  []net.Listener  // the API socket and loopback HTTP: open to all users of this host, who need an API key
 	metrics *metrics.Server // for scrapes by other hosts; nil: none
-	ssh     net.Listener    // the SSH gateway; nil: none
 }
 
 // listen opens berthd's sockets and ports. It replaces port 0 in c with the port that the kernel chose, because berthd
@@ -48,12 +47,6 @@ func listen(c *config.Config, log *slog.Logger) (_ *listeners, err error) {
 			}
 		}
 	}
-	if c.SSHListen != "" {
-		if l.ssh, err = listenOrWait("ssh_listen", c.SSHListen, log); err != nil {
-			return nil, err
-		}
-		c.SSHListen = withBoundPort(c.SSHListen, l.ssh)
-	}
 	l.metrics, err = listenMetrics(c.Metrics, daemon.ComponentLog(log, "metrics"))
 	return l, err
 }
@@ -78,7 +71,7 @@ func otherLoopback(address string) string {
 
 // close closes all listeners. Some of them may be closed already.
 func (l *listeners) close() {
-	for _, listener := range append(l.public, l.control, l.ssh) {
+	for _, listener := range append(l.public, l.control) {
 		if listener != nil {
 			_ = listener.Close()
 		}

@@ -10,7 +10,7 @@ import (
 )
 
 func TestPortZeroBecomesTheBoundPort(t *testing.T) {
-	c := config.Config{Socket: filepath.Join(t.TempDir(), "berth.sock"), HTTPListen: "127.0.0.1:0", SSHListen: "127.0.0.1:0"}
+	c := config.Config{Socket: filepath.Join(t.TempDir(), "berth.sock"), HTTPListen: "127.0.0.1:0"}
 	l, err := listen(&c, slog.New(slog.DiscardHandler))
 	if err != nil {
 		t.Fatal(err)
@@ -18,9 +18,6 @@ func TestPortZeroBecomesTheBoundPort(t *testing.T) {
 	defer l.close()
 	if got, want := c.LocalURL().Host, l.public[1].Addr().String(); got != want {
 		t.Errorf("URLs use %s, want %s", got, want)
-	}
-	if got, want := c.SSHListen, l.ssh.Addr().String(); got != want {
-		t.Errorf("the SSH gateway is advertised at %s, want %s", got, want)
 	}
 	if other, err := net.Listen("tcp", "[::1]:"+c.LocalURL().Port()); err == nil {
 		other.Close()

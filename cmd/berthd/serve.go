@@ -104,9 +104,6 @@ func (p *components) listenerServices(l *listeners) []daemon.Service {
 	for _, public := range l.public {
 		all = append(all, d.NewHTTPService(connlimit.New(connections).Listen(public), d.API.Server(d.API.Handler())))
 	}
-	if l.ssh != nil {
-		all = append(all, d.WhenReady(p.serveSSH(l.ssh)))
-	}
 	if l.metrics != nil {
 		all = append(all, func(ctx context.Context) error { return l.metrics.Serve(ctx, d.Metrics.Handler()) })
 	}

@@ -48,7 +48,7 @@ type TLS struct {
 // Limits limits the API's callers.
 type Limits struct {
 	RequestsPerSecond int64 `toml:"requests_per_second" reload:"true" help:"average requests per second allowed per API key (0 for no limit)"`
-	Connections       int64 `toml:"connections" hidden:"true" help:"max open connections per port from clients with an API key or SSH key (0 for no limit)"`
+	Connections       int64 `toml:"connections" hidden:"true" help:"max open connections per port from clients with an API key (0 for no limit)"`
 }
 
 // validateHTTPListen accepts loopback addresses only, because HTTP without TLS must not leave the

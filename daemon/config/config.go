@@ -24,7 +24,6 @@ type Config struct {
 	HTTPListen     string `toml:"http_listen" help:"loopback address for the API (API key required), /livez, /readyz, /version and /metrics (empty to disable)"`
 	TLSListen      string `toml:"tls_listen" help:"listen address for cluster traffic; opens once you create a join token, join a cluster or set tls.api (empty to disable)"`
 	TLSAdvertise   string `toml:"tls_advertise" help:"address that other nodes use to reach this one, with optional port (default: the default route's address)"`
-	SSHListen      string `toml:"ssh_listen" help:"SSH gateway address for users without the berth CLI, e.g. :7122 (servers only; empty to disable)"`
 	SimulateGPUs   string `toml:"simulate_gpus" help:"simulate GPUs as MODEL:COUNT, e.g. A100-SXM4-80GB:8 (not allowed while an NVIDIA driver is loaded)"`
 	SimulateSteady bool   `toml:"simulate_steady" help:"keep simulated GPUs from occasionally idling or failing"`
 	LogLevel       string `toml:"log_level" reload:"true" help:"log level: debug, info, warn or error"`

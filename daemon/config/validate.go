@@ -33,8 +33,7 @@ func (c *Config) Validate() error {
 	if n := c.Containerd.Namespace; !containerdNamespace.MatchString(n) {
 		return fmt.Errorf("config: containerd.namespace must be letters and digits, separated by single dots, underscores or hyphens (got %q)", n)
 	}
-	if err := errors.Join(validateHTTPListen(c.HTTPListen), validateListenPort("tls_listen", c.TLSListen),
-		validateListenPort("ssh_listen", c.SSHListen)); err != nil {
+	if err := errors.Join(validateHTTPListen(c.HTTPListen), validateListenPort("tls_listen", c.TLSListen)); err != nil {
 		return err
 	}
 	if c.SimulateGPUs != "" {

@@ -3,9 +3,11 @@ package e2e
 import (
 	"bytes"
 	"context"
+	"errors"
 	"fmt"
 	"io"
 	"net/http"
+	"net/http/httptest"
 	"net/url"
 	"os"
 	"os/exec"
@@ -97,6 +99,8 @@ func TestSSHToAnyInstance(t *testing.T) {
 	u.connectEditor()
 	u.loseConnection()
 	u.openManyChannels()
+	u.forwardBack()
+	u.syncFiles()
 	d.Kill()
 	d.Up()
 	equal(t, "the editor's server after a restart of berthd", u.run("", "ssh", "box.berth", "wget -qO- http://127.0.0.1:4000/hello"), "hello\n")
@@ -204,4 +208,46 @@ func (u *sshUser) openManyChannels() {
 		})
 	}
 	commands.Wait()
+}
+
+// forwardBack checks that programs of the instance reach a port and the SSH agent of the user's host.
+func (u *sshUser) forwardBack() {
+	u.T.Helper()
+	page := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { fmt.Fprint(w, "page") }))
+	defer page.Close()
+	_, port, _ := strings.Cut(page.Listener.Addr().String(), ":")
+	equal(u.T, "a page of the user's host", u.run("", "ssh", "-R", "4001:127.0.0.1:"+port, "box.berth", "wget -qO- http://127.0.0.1:4001/"), "page")
+	forwarding := []string{"ssh", "-F", filepath.Join(u.home, ".ssh", "config"), "-A", "box.berth", "test -S $SSH_AUTH_SOCK && echo agent"}
+	equal(u.T, "the forwarded agent", u.run("", "ssh-agent", forwarding...), "agent\n")
+}
+
+// syncFiles copies a directory with rsync, twice: the second call only compares. The image has no rsync, so the
+// program of this host is copied with its libraries.
+func (u *sshUser) syncFiles() {
+	u.T.Helper()
+	program, err := exec.LookPath("rsync")
+	if err != nil {
+		u.T.Fatal(err)
+	}
+	files := []string{program}
+	for _, word := range strings.Fields(u.run("", "ldd", program)) {
+		if filepath.IsAbs(word) {
+			files = append(files, word)
+		}
+	}
+	u.run("", "ssh", "box.berth", "mkdir /data/bin")
+	u.run("", "scp", append(files, "box.berth:/data/bin/")...)
+	loader := "/data/bin/" + filepath.Base(files[len(files)-1]) // ldd lists the loader last
+	source := filepath.Join(u.home, "source")
+	for i := range 50 {
+		if err := errors.Join(os.MkdirAll(source, 0o700), os.WriteFile(filepath.Join(source, fmt.Sprint(i)), make([]byte, 1000*i), 0o600)); err != nil {
+			u.T.Fatal(err)
+		}
+	}
+	for _, copied := range []string{"50", "0"} {
+		said := u.run("", "rsync", "--rsync-path", loader+" --library-path /data/bin /data/bin/rsync", "-a", "--stats", "source", "box.berth:/data/")
+		if !strings.Contains(said, "regular files transferred: "+copied) {
+			u.T.Errorf("rsync copies %s, not %s files", said, copied)
+		}
+	}
 }

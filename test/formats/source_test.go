@@ -28,7 +28,7 @@ func TestKeptFiles(t *testing.T) {
 	now := describeSource(t, os.DirFS("../.."), keptFolders)
 	wantParts(t, now, "json model.Assignment.run", "json cmd/berthd.dataVersion.cluster_version", "toml daemon/config.Config.data_dir",
 		`constant "dev.berth/run"`, `constant "/node/report"`, `constant "cluster.json"`,
-		"json backupstore.head.key_id", `constant "ssh host key"`, `constant "run tokens"`)
+		"json backupstore.head.key_id", `constant "acme account"`, `constant "run tokens"`)
 	store.Check(t, "files", now)
 }
 

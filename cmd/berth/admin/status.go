@@ -126,7 +126,6 @@ func showStatus(ctx context.Context, a *cli.App, cl *client.Client, s *model.Ove
 		{Label: "Server", Text: fmt.Sprintf("%s (berthd %s, index %d)", n.Node(s.Server), s.Version, s.Index)},
 		{Label: "Versions", Text: versionsText(nodes)},
 		{Label: "Remote login", Text: cli.RemoteLogin(s)},
-		{Label: "SSH", Text: sshGatewayText(s.SSH)},
 		{Label: "User", Text: s.User},
 		{Label: "Nodes", Text: nodeCounts},
 		{Label: "GPUs", Text: deviceCounts(devices)},
@@ -181,14 +180,6 @@ func versionsText(nodes []model.Node) string {
 		return ""
 	}
 	return countsText(counts, nil) + " (see berth admin node ls -o wide)"
-}
-
-// sshGatewayText returns "" for a server without an SSH gateway.
-func sshGatewayText(g *model.SSHGateway) string {
-	if g == nil {
-		return ""
-	}
-	return fmt.Sprintf("%s (host key %s)", cli.SSHCommand(g), g.HostKey)
 }
 
 func clusterText(s *model.Overview) string {

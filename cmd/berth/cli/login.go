@@ -75,15 +75,6 @@ func RemoteLogin(s *model.Overview) string {
 	return "berth login " + s.Address + " --ca-hash " + s.Authority
 }
 
-// SSHCommand returns the command with which OpenSSH's client reaches an instance through a gateway.
-func SSHCommand(g *model.SSHGateway) string {
-	host, port, err := net.SplitHostPort(g.Address)
-	if err != nil {
-		return "ssh INSTANCE@" + g.Address
-	}
-	return "ssh -p " + port + " INSTANCE@" + host
-}
-
 // parseClusterAddress completes the address that somebody typed: the default is HTTPS and the usual
 // port. An address that begins with https:// has the port 443 by default, as in a browser.
 func parseClusterAddress(typed string) (string, error) {

@@ -51,9 +51,8 @@ func sshKeyAddCommand(a *cli.App) *cobra.Command {
 		Long: `Add an SSH public key, so you can connect to your instances from machines without berth.
 Use - to read the key from stdin.
 
-The key works for all your instances in the workspace, including running ones. Connect through
-the SSH gateway, if it's enabled (see berth status), or through an SSH server in the instance,
-like the one in the ssh-dev template.
+The key works for all your instances in the workspace that have an SSH server, like the one in
+the ssh-dev template, including running ones. berth ssh and berth ssh-config don't need a key.
 
 The SSH key inherits the expiration and IP restrictions of your API key or token. It's deleted
 if that API key is revoked. To renew it, log in again and re-add it.`,
@@ -71,13 +70,7 @@ if that API key is revoked. To renew it, log in again and re-add it.`,
 			if err != nil {
 				return err
 			}
-			if err := a.PrintResult(k, k.Name, "SSH key %s added to workspace %s", k.Name, ref); err != nil {
-				return err
-			}
-			if s, err := cl.Status(c.Context()); err == nil && s.SSH != nil {
-				a.PrintNote("To connect: %s", cli.SSHCommand(s.SSH))
-			}
-			return nil
+			return a.PrintResult(k, k.Name, "SSH key %s added to workspace %s", k.Name, ref)
 		}),
 	}
 	c.Flags().StringVar(&name, "name", "", "key name (default: the key's comment)")
@@ -87,7 +80,7 @@ if that API key is revoked. To renew it, log in again and re-add it.`,
 func sshKeyRemoveCommand(a *cli.App) *cobra.Command {
 	return cli.DeleteCommand(a, cobra.Command{
 		Use:     "rm NAME...",
-		Short:   "Delete SSH keys and close their gateway connections",
+		Short:   "Delete SSH keys",
 		Example: `  berth ssh-key rm laptop`,
 	}, cli.SSHKeys, "SSH key %s deleted")
 }
