@@ -72,7 +72,7 @@ func (w *worker) reportEndAndVolume(ctx context.Context, end model.RunReport, a 
 		_, err := w.agent.cfg.Volumes.Inspect(ctx, id)
 		end.HasNoVolume = errors.Is(err, runtime.ErrNotFound)
 	}
-	w.reportEnd(w.blameMissingSrun(&end))
+	w.reportEnd(&end)
 	if id != "" && w.progress.mountedDisk == "" { // otherwise the report follows the unmount
 		w.agent.reportIdleVolume(ctx, id)
 	}

@@ -7,7 +7,6 @@ import (
 
 	"berth/model"
 	"berth/model/oci"
-	"berth/model/process"
 	"berth/state"
 )
 
@@ -73,13 +72,7 @@ func restartsLocally(inst *model.Instance, run *model.Run) bool {
 // withoutCommand removes what a node needs only to create a container.
 func withoutCommand(a model.Assignment) model.Assignment {
 	a.Spec.Entrypoint, a.Spec.Command, a.Secrets, a.RestartPolicy = nil, nil, nil, nil
-	env := a.Spec.Env
 	a.Spec.Env = nil
-	for _, v := range env {
-		if v.Name == process.SrunOptionalVariable && v.Value == "1" { // the node needs it when the run ends
-			a.Spec.Env = []process.EnvVar{v}
-		}
-	}
 	return a
 }
 

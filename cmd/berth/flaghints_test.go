@@ -18,7 +18,7 @@ var (
 func TestFlagHints(t *testing.T) {
 	root := newRootCommand(&cli.App{})
 	run, _ := cli.FindCommand(root, []string{"run"})
-	for _, h := range slices.Concat(cli.RemovedFlags, cli.ContainerFlags, cli.LaunchFlags) {
+	for _, h := range slices.Concat(cli.ContainerFlags, cli.LaunchFlags) {
 		c := run
 		if named := hintedCommand.FindStringSubmatch(h.Hint); named != nil {
 			c, _ = cli.FindCommand(root, named[1:])

@@ -28,11 +28,15 @@ func TestCommandHints(t *testing.T) {
 	for typed, hint := range cli.CommandHints {
 		want(typed+" nb --unknown 1", hint)
 	}
-	for _, typed := range []string{"explain", "runs get", "instance extend", "job ls", "admin node verify"} {
+	for _, typed := range []string{"inspect", "job submit", "image build", "context rm"} {
 		for _, line := range []string{typed, typed + " --help", "help " + typed, "-h " + typed, "-o json " + typed + " -- x"} {
 			want(line, cli.CommandHints[typed])
 		}
 	}
-	want("instances access nb", "--show-secrets")
-	want("jobs ls", "berth ps -a")
+	want("jobs queue", "berth ps -a")
+
+	// A command without a hint is an error too, also with --help.
+	for _, line := range []string{"frobnicate", "frobnicate --help", "help frobnicate", "volume frobnicate nb", "admin node frobnicate"} {
+		want(line, `unknown command "frobnicate"`)
+	}
 }

@@ -132,22 +132,15 @@ func TestConfigSaysWhatIsWrong(t *testing.T) {
 	}
 }
 
-// A former key is rejected, and the advice names a key that works in its place.
-func TestRenamedKeysGetAHint(t *testing.T) {
+func TestUnknownKeysAreRejected(t *testing.T) {
 	for file, want := range map[string]string{
-		"[gpu]\nverify = false\n":                  "Rename gpu.verify to gpu.health_check.",
-		"[proxy]\npages = false\n":                 "Rename proxy.pages to proxy.web_apps.",
-		"gpu.verify = false\nproxy.pages = true\n": "Rename gpu.verify to gpu.health_check and proxy.pages to proxy.web_apps.",
-		"[node]\nverify = false\n":                 "",
+		"color = 1\n":                      `unknown key "color" (line 1)`,
+		"[gpu]\ncolor = 1\n":               `unknown key "gpu.color" (line 2)`,
+		"gpu.color = 1\nproxy.shape = 2\n": `unknown key "gpu.color" (line 1), "proxy.shape" (line 2)`,
 	} {
 		_, err := load(t, file, nil, nil)
-		if err == nil || !strings.Contains(err.Error(), want) || strings.Contains(err.Error(), "Rename ") != (want != "") {
-			t.Errorf("%q: got %v, want an error with the hint %q", file, err, want)
-		}
-	}
-	for _, key := range renamedKeys {
-		if _, err := load(t, key+" = false\n", nil, nil); err != nil {
-			t.Errorf("%s: %v", key, err)
+		if err == nil || !strings.Contains(err.Error(), want) || !strings.Contains(err.Error(), "berthd config keys") {
+			t.Errorf("%q: got %v, want %s and how to list the keys", file, err, want)
 		}
 	}
 }

@@ -42,9 +42,6 @@ func Load(version, path string, named bool, lookup func(string) (string, bool), 
 	return c, c.Validate()
 }
 
-// renamedKeys maps former keys to their new names. It's only used for hints: the former keys are rejected.
-var renamedKeys = map[string]string{"gpu.verify": "gpu.health_check", "proxy.pages": "proxy.web_apps"}
-
 // readTOML returns an error for unknown keys, with key and line.
 func readTOML(version, path string, raw []byte, c *Config) error {
 	dec := toml.NewDecoder(strings.NewReader(string(raw))).DisallowUnknownFields()
@@ -53,20 +50,14 @@ func readTOML(version, path string, raw []byte, c *Config) error {
 	var bad *toml.DecodeError
 	switch {
 	case errors.As(err, &strict):
-		var unknown, renames []string
+		var unknown []string
 		for i := range strict.Errors {
 			row, _ := strict.Errors[i].Position()
 			key := strings.Join(strict.Errors[i].Key(), ".")
 			unknown = append(unknown, fmt.Sprintf("%q (line %d)", key, row))
-			if name := renamedKeys[key]; name != "" {
-				renames = append(renames, key+" to "+name)
-			}
 		}
-		advice := fmt.Sprintf("To list the keys that version %s supports: berthd config keys", version)
-		if len(renames) > 0 {
-			advice = "Rename " + strings.Join(renames, " and ") + ". " + advice
-		}
-		return message.Errorf("config %s: unknown key %s", path, strings.Join(unknown, ", ")).Advise("%s", advice)
+		return message.Errorf("config %s: unknown key %s", path, strings.Join(unknown, ", ")).
+			Advise("To list the keys that version %s supports: berthd config keys", version)
 	case errors.As(err, &bad):
 		row, col := bad.Position()
 		if key := strings.Join(bad.Key(), "."); strings.Contains(bad.Error(), "cannot decode") && describeType(key) != "" {

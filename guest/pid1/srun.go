@@ -16,12 +16,17 @@ import (
 const (
 	srunHook   = spec.ActivateDir + "/srun.sh"
 	srunRecord = "/dev/shm/.berth-srun" // any user can write there, and each run starts without it
+
+	// srunOptionalVariable can be set to 1 to let a job succeed after it has tried to call srun.
+	srunOptionalVariable = "SRUN_OPTIONAL"
+
+	srunAdvice = "Remove srun and its options from the script. If it has a fallback, add -e " + srunOptionalVariable + "=1"
 )
 
 // watchSrun must follow activate.Install, which writes the hook.
 func watchSrun() {
 	_, bashErr := exec.LookPath("bash")
-	if hook, _ := os.ReadFile(srunHook); len(hook) > 0 && bashErr == nil && os.Getenv(spec.SrunOptionalVariable) != "1" && os.Getenv("BASH_ENV") != srunHook {
+	if hook, _ := os.ReadFile(srunHook); len(hook) > 0 && bashErr == nil && os.Getenv(srunOptionalVariable) != "1" && os.Getenv("BASH_ENV") != srunHook {
 		_, _ = os.Setenv("BERTH_BASH_ENV", os.Getenv("BASH_ENV")), os.Setenv("BASH_ENV", srunHook)
 	}
 }
@@ -32,6 +37,6 @@ func blameSrun(code int) int {
 	if err != nil {
 		return code
 	}
-	fmt.Fprintf(os.Stderr, "berth: a step never ran: %s%s\n", call, spec.SrunAdvice)
+	fmt.Fprintf(os.Stderr, "berth: a step never ran: %s%s\n", call, srunAdvice)
 	return cmp.Or(code, diagnose.ExitNotFound)
 }

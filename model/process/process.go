@@ -23,12 +23,6 @@ const HelperPath = "/.berth/helper"
 // ResultsDirVariable tells berth's init which directory to keep as a job's results.
 const ResultsDirVariable = "BERTH_RESULTS_FROM"
 
-// SrunOptionalVariable can be set to 1 to let a job succeed after it has tried to call Slurm's srun.
-const SrunOptionalVariable = "SRUN_OPTIONAL"
-
-// SrunAdvice is for a job that failed because it called srun.
-const SrunAdvice = "Remove srun and its options from the script. If it has a fallback, add -e " + SrunOptionalVariable + "=1"
-
 // ActivateDir holds the hooks that keep a container's environment active in shells (package guest/activate).
 const ActivateDir = "/.berth/activate"
 

@@ -1,6 +1,7 @@
 package e2e
 
 import (
+	"bytes"
 	"context"
 	"errors"
 	"os"
@@ -8,11 +9,13 @@ import (
 	ossignal "os/signal"
 	"path/filepath"
 	"regexp"
+	"slices"
 	"strings"
 	"syscall"
 	"testing"
 
 	testdaemon "berth/test/support/daemon"
+	"berth/test/support/ociarchive"
 	"berth/test/support/tier"
 )
 
@@ -40,35 +43,80 @@ sleep 1000 & wait`
 		got, _ := os.ReadFile(filepath.Join(results, name))
 		equal(t, name, string(got), want)
 	}
-
-	r = d.submitJob("steps", "s=s; ${s}run train & wait") // hidden from the CLI, like a script in the image
-	equal(t, "failure with a hint in "+r.Stderr, r.Code != 0 && strings.Contains(r.Stderr, "Remove srun"), true)
 }
 
-// TestHiddenSrun needs an image with bash.
-func TestHiddenSrun(t *testing.T) {
-	tier.Full(t, "python")
+// TestSrunFailsTheJob checks that a job whose bash script calls srun fails and says why, wherever the script sends its errors.
+func TestSrunFailsTheJob(t *testing.T) {
 	t.Parallel()
 	d := newDaemon(t)
 	d.Up()
-	d.jupyter()
+	d.Prepare()
+	image := d.importImageWithBash()
+
 	anna := d.newPerson("anna")
-	anna.write("lab/berth.yaml", smallSizes+"image: jupyter\nupload: .\nenv: {BASH_ENV: $PWD/own.sh}\n")
+	anna.write("lab/berth.yaml", smallSizes+"image: "+image+"\nupload: .\nenv: {BASH_ENV: $PWD/own.sh}\n")
 	anna.write("lab/own.sh", "OWN=kept")
-	anna.write("lab/step.sh", "${LAUNCHER:-srun} train >log 2>&1 &\nwait")
-	for script, want := range map[string]string{
-		". $PWD/step.sh":                      "Remove srun",
-		"sh -c 'bash -l step.sh'":             "Remove srun",
-		"${L:-srun} train & wait; seq 3000":   "Remove srun",
-		"srun train || expr 1200 + 34":        "1234",
-		"typo; command -v srun; echo $OWN$?":  "kept1",
-		"(typo; echo $?) 2>&1 | tr '\\n' ' '": "line 1: typo: command not found 127",
+	anna.write("lab/step.sh", "srun train >log 2>&1 &\nwait")
+
+	const advice = "Remove srun"
+	for _, test := range []struct {
+		flags  []string
+		script string
+		want   string
+		fails  bool
+	}{
+		{nil, "bash step.sh", "a step never ran: step.sh: line 1: srun: command not found\n" + advice, true},
+		{nil, ". $PWD/step.sh", advice, true},
+		{nil, "sh -c 'bash -l step.sh'", advice, true},
+		{nil, "${L:-srun} train & wait; seq 3000", advice, true},
+		{nil, "srun train || true", "add -e SRUN_OPTIONAL=1", true},
+		{[]string{"-e", "SRUN_OPTIONAL=1"}, "srun train || expr 1200 + 34", "1234", false},
+		{nil, "if command -v srun; then srun train; else expr 1200 + 34; fi", "1234", false},
+		{nil, "typo; command -v srun; echo $OWN$?", "kept1", false},
+		{nil, "(typo; echo $?) 2>&1 | tr '\\n' ' '", "line 1: typo: command not found 127", false},
 	} {
-		r := anna.berth("lab", "run", "--trust", "--", script)
-		if !strings.Contains(r.Stdout+r.Stderr, want) || (r.Code != 0) != (want == "Remove srun") {
-			t.Errorf("%s: want %q, got exit code %d: %.200s%s", script, want, r.Code, r.Stdout, r.Stderr)
+		r := anna.berth("lab", slices.Concat([]string{"run", "--trust"}, test.flags, []string{"--", test.script})...)
+
+		failed := r.Code != 0
+		if failed != test.fails || !strings.Contains(r.Stdout+r.Stderr, test.want) {
+			t.Errorf("%s: want %q, got exit code %d: %.200s%s", test.script, test.want, r.Code, r.Stdout, r.Stderr)
 		}
 	}
+}
+
+// importImageWithBash imports the test image with this machine's bash and its libraries added, and returns its name.
+func (d *daemon) importImageWithBash() string {
+	d.T.Helper()
+	const name = "bash:1"
+
+	libraries, err := exec.CommandContext(d.T.Context(), "ldd", "/bin/bash").Output()
+	if err != nil {
+		d.T.Fatal(err)
+	}
+
+	files := map[string][]byte{}
+	for _, path := range append(strings.Fields(string(libraries)), "/bin/bash") {
+		if !filepath.IsAbs(path) {
+			continue
+		}
+		content, err := os.ReadFile(path)
+		if err != nil {
+			d.T.Fatal(err)
+		}
+		files[strings.TrimPrefix(path, "/")] = content
+	}
+
+	var image bytes.Buffer
+	if err := ociarchive.Write(&image, ociarchive.Options{Name: name, Files: files}); err != nil {
+		d.T.Fatal(err)
+	}
+	archive := filepath.Join(d.T.TempDir(), "bash.tar")
+	if err := os.WriteFile(archive, image.Bytes(), 0o600); err != nil {
+		d.T.Fatal(err)
+	}
+
+	d.Run("image", "import", archive)
+	return name
 }
 
 // TestCIRecipe runs the recipe's commands as written, and ends the client with each signal.

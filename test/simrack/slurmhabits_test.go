@@ -1,7 +1,6 @@
 package simrack
 
 import (
-	"context"
 	"os"
 	"path/filepath"
 	"strings"
@@ -9,8 +8,6 @@ import (
 	"time"
 
 	"berth/model"
-	"berth/runtime"
-	"berth/runtime/crilog"
 	"berth/test/support/tier"
 )
 
@@ -63,24 +60,6 @@ func TestRequeuedJobWaitsItsTurn(t *testing.T) {
 		h.AwaitRunning("long", 2)
 		h.Berth("set", "long", "--restart", "never")
 		h.Await("long root FAILED", "ps", "-a")
-	})
-}
-
-func TestMissingSrunFailsTheJob(t *testing.T) {
-	tier.Gate(t)
-	script := func(_ context.Context, spec runtime.Spec) int {
-		if err := os.WriteFile(spec.LogPath, crilog.Append(nil, time.Now(), crilog.Stdout, []byte("a.sh: line 3: srun: command not found\n")), 0o600); err != nil {
-			t.Error(err)
-		}
-		return 0
-	}
-	Run(t, Config{Servers: 1, Programs: map[string]Program{"script": script}}, func(t *testing.T, r *Rack) {
-		submit(r.Hosts[0].User, "train", "--", "script")
-		if text, err := r.Hosts[0].TryBerth(t.Context(), "wait", "train"); err == nil || !strings.Contains(text, "Remove srun") {
-			t.Errorf("got %q, %v", text, err)
-		}
-		submit(r.Hosts[0].User, "fallback", "-e", "SRUN_OPTIONAL=1", "--", "script")
-		r.Hosts[0].Berth("wait", "fallback")
 	})
 }
 

@@ -41,25 +41,12 @@ var credentialFlags = FlagHints{
 	{"password", "enter the password at the prompt or pipe it to stdin. Change this password, since other users on this machine may have seen it on the command line"},
 }
 
-// RemovedFlags apply to the commands with --access.
-var RemovedFlags = FlagHints{
-	{"page", "use --access web=members (or public, or owner)"},
-	{"visitors", "use --access web=USER,..."},
-	{"readers", "use --access results=members (or owner)"},
-	{"ports-without-login", "use --access port:PORT=public"},
-	{"on-wait", "no longer needed; users whose runs are blocking yours are notified automatically"},
-	{"idle-warn", "no longer needed; owners are warned automatically before --idle-timeout stops an instance"},
-}
-
 // ContainerFlags has what people type for run, up and set: guesses, and flags of Docker, SkyPilot and kubectl. SlurmOptions
 // has those of sbatch.
 var ContainerFlags = FlagHints{
 	{"depends-on", "use --after JOB"},
 	{retryFlags, "use --restart on-failure:3"},
-	{"members num-nodes nnodes", "use berth run --gang 2 for a multi-node job"},
-	{"gpu-share", "use --gpu-fraction 25%"},
-	{"failover-after", "use --restart on-unreachable:15m"},
-	{"on-fault", "use --restart on-gpu-fault"},
+	{"num-nodes nnodes", "use berth run --gang 2 for a multi-node job"},
 
 	{"v volumes mount volumes-from", MountHint},
 	{"workdir", workdirHint},
@@ -99,7 +86,6 @@ var ContainerFlags = FlagHints{
 // LaunchFlags apply to the commands with --detach.
 var LaunchFlags = FlagHints{
 	{"i interactive tty stdin", "for a shell, run berth up NAME --image IMAGE, then berth shell NAME"},
-	{"again", "use " + againHint},
 	{"rm down", "GPUs are released when a job finishes; to delete the job automatically, use --lifetime"},
 	{"wait", "not needed; the command waits unless you pass -d"},
 	{"logs attach", "not needed; output is streamed unless you pass -d"},
@@ -119,9 +105,6 @@ func unknownFlagHint(c *cobra.Command, hyphens, name string) string {
 	}
 	if has("wait") && (name == "d" || name == "detach") {
 		return "not needed; the command returns right away unless you pass --wait"
-	}
-	if has("access") {
-		hint = cmp.Or(hint, RemovedFlags.find(name))
 	}
 	if has("restart") {
 		hint = cmp.Or(hint, ContainerFlags.find(name))
@@ -166,21 +149,8 @@ func commonFlagHint(c *cobra.Command, name string) string {
 			return "pass each name as an argument; to list yours: berth ps --mine -o name"
 		}
 		return "pass each name as an argument"
-	case name == "by" && has("for") && has("until"):
-		return "use --for DURATION or --until TIME"
 	}
 	return globalFlags.find(name)
-}
-
-// removedSettings has the hints whose syntax differs in berth.yaml.
-var removedSettings = FlagHints{
-	{"page", "use access: {web: members}"},
-	{"visitors", "use access: {web: [bob, carl]}"},
-	{"readers", "use access: {results: members}"},
-	{"ports-without-login", `use access: {"port:8080": public}`},
-	{retryFlags, "use restart: on-failure:3"},
-	{"failover-after", "use restart: on-unreachable:15m"},
-	{"on-fault", "use restart: on-gpu-fault"},
 }
 
 // foreignSettings has the keys of SkyPilot, dstack, submitit, dev container and Compose files, in lowercase.
@@ -207,7 +177,7 @@ var foreignSettings = FlagHints{
 	{"remoteuser containeruser", "remove it; containers run as the image's user"},
 	{"cloud infra region regions zone backends fleets", "remove it, or choose nodes with on: pool=NAME"},
 	{"use-spot spot-policy", "use preemptible: true"},
-	{"job-recovery spot-recovery", "use restart: on-failure:3"},
+	{"job-recovery spot-recovery " + retryFlags, "use restart: on-failure:3"},
 	{"autostop idle-duration inactivity-duration utilization-policy", "use idle-timeout: 30m"},
 	{"max-price", "use budget: 50 in a task to cap its total cost"},
 	{"time timeout time-limit timeout-min slurm-time", "use max-duration: 4h"},
@@ -222,7 +192,7 @@ var foreignSettings = FlagHints{
 // SettingHint returns what to write instead of a key that berth.yaml doesn't have, or an empty string.
 func SettingHint(key string) string {
 	key = strings.ReplaceAll(strings.ToLower(key), "_", "-") // SkyPilot's files have num_nodes
-	return cmp.Or(removedSettings.find(key), foreignSettings.find(key), RemovedFlags.find(key), ContainerFlags.find(key), credentialFlags.find(key))
+	return cmp.Or(foreignSettings.find(key), ContainerFlags.find(key), credentialFlags.find(key))
 }
 
 // dockerValueHint returns the hint for a value that only Docker's flag of the same name accepts.

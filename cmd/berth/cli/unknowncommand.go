@@ -12,33 +12,24 @@ import (
 // longest match wins. A key with a flag is for a flag that people try in place of another command. SlurmCommands has the
 // commands of Slurm.
 var CommandHints = map[string]string{
-	// Former commands of berth.
-	"explain": getHint, "runs": runsHint, "runs ls": runsHint, "runs list": runsHint, "runs get": "berth get RUN_ID",
-	"instance": "berth ps, berth get NAME, berth keep NAME or berth transfer NAME --to USER", "instance access": urlHint,
-	"instance keep": keepHint, "instance extend": keepHint, "job keep": keepHint, "volume keep": keepHint,
-	"instance give": transferHint, "volume give": transferHint, "job ls": jobsHint, "job list": jobsHint,
-	"instance ask": "berth get NAME to see the owner; users whose runs are blocking yours are notified automatically",
-	"image give":   "berth image publish IMAGE", "image prefetch": pullHint, "admin reserve": reserveHint,
-	"admin node verify": "berth admin node check", "context rm": logoutHint, "context delete": logoutHint,
-
 	// Guesses from docker, kubectl, SkyPilot, gh and others.
-	"again": againHint, "rerun": againHint, "retry": againHint, "job again": againHint,
-	"apply": "berth up -f FILE", "create": upHint, "launch": upHint, "instance create": upHint, "instance new": upHint,
+	"rerun": againHint, "retry": againHint,
+	"apply": "berth up -f FILE", "create": upHint, "launch": upHint,
 	"compose": fileHint, "submit": "berth run NAME -- COMMAND", "job run": "berth run NAME -- COMMAND",
 	"job submit": submitHint, "job create": submitHint, "job launch": submitHint, "job queue": jobsHint,
 	"cancel": stopHint, "down": stopHint, "kill": stopHint, "pause": stopHint, "job cancel": stopHint,
 	"resume": "berth start NAME", "unpause": "berth start NAME", "rollout": "berth restart NAME",
 	"prune": "berth job prune or berth volume prune", "autostop": "berth set NAME --idle-timeout 2h",
 	"describe": getHint, "inspect": getHint, "env": getHint, "why": getHint, "history": runsHint, "open": "berth ui NAME", "port": urlHint,
-	"list": "berth ps", "container": "berth ps", "instance ls": "berth ps -a", "instance list": "berth ps -a",
+	"list": "berth ps", "container": "berth ps",
 	"attach": "berth logs -f NAME", "connect": "berth shell NAME", "enter": "berth shell NAME", "debug": "berth shell NAME",
 	"forward": "berth port-forward NAME PORT", "expose": "berth port-forward NAME PORT",
 	"serve": "berth up NAME --image IMAGE --ports 8000 to run a server with a URL",
 	"rsync": copyHint, "upload": copyHint, "download": "berth cp NAME:PATH DIR or berth job results NAME",
 	"results": "berth job results NAME", "storage": "berth volume ls or berth share ls",
 	"edit": setHint, "patch": setHint, "scale": "berth set NAME --gpus 2", "rename": "berth set NAME --name NEW",
-	"extend": keepHint, "give": transferHint, "handover": transferHint, "hand-over": transferHint, "chown": transferHint,
-	"build": buildHint, "image build": buildHint, "commit": "berth image save NAME IMAGE", "pull": pullHint, "prefetch": pullHint,
+	"extend": keepHint, "handover": transferHint, "hand-over": transferHint, "chown": transferHint,
+	"build": buildHint, "image build": buildHint, "commit": "berth image save NAME IMAGE", "pull": pullHint,
 	"import": "berth image import FILE", "load": "berth image import FILE", "rmi": "berth image rm NAME",
 	"push": "berth image import FILE, where FILE is an archive from docker save",
 	"info": "berth status", "cluster-info": "berth status", "check": "berth admin doctor", "dashboard": "berth ui", "browse": "berth ui",
@@ -46,10 +37,9 @@ var CommandHints = map[string]string{
 	"cost": "berth usage", "cost-report": "berth usage", "quota": "berth workspace usage", "reserve": reserveHint,
 	"nodes": "berth admin node ls", "cordon": "berth admin node cordon NODE", "uncordon": "berth admin node uncordon NODE",
 	"drain": "berth admin node drain NODE", "auth": "berth login, berth logout or berth whoami", "config": "berth context ls",
+	"context rm": logoutHint,
 
-	"set --owner": "use " + transferHint, "set --lifetime": "to postpone deletion, use " + keepHint,
-	"keep --by": "use --for 4h, which counts from now", "keep --never": "to keep it until you delete it, omit the flag: berth keep NAME",
-	"keep --policy": "use --for 30d, or change an instance's storage policy with berth set NAME --storage-policy retain:30",
+	"set --lifetime": "to postpone deletion, use " + keepHint,
 }
 
 const (
@@ -112,11 +102,8 @@ func withoutFlags(args []string) (words []string) {
 func suggestCommand(group *cobra.Command, words []string) string {
 	path := strings.Fields(group.CommandPath())[1:]
 	typed := slices.Concat(path, words[:min(2, len(words))])
-	if typed[0] == "instances" {
-		typed[0] = "instance"
-	}
 	hint := CommandHints[strings.Join(typed, " ")]
-	if isAboutWork := typed[0] == "instance" || typed[0] == "job"; isAboutWork && len(typed) > 1 { // e.g. berth job stop
+	if typed[0] == "job" && len(typed) > 1 { // e.g. berth job stop
 		hint = cmp.Or(hint, CommandHints[typed[0]+" "+typed[1]], findElsewhere(group.Root(), typed[1]))
 	}
 	if hint = cmp.Or(hint, CommandHints[strings.Join(typed[:len(path)+1], " ")]); !group.HasParent() {

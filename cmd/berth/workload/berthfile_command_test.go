@@ -72,22 +72,10 @@ func TestStrictScript(t *testing.T) {
 }
 
 func TestSettingHints(t *testing.T) {
-	for key, want := range map[string]string{"shm_size": "mean shm-size", "timeout_min": "max-duration: ", "slurm_partition": "pool="} {
+	for key, want := range map[string]string{"shm_size": "mean shm-size", "timeout_min": "max-duration: ", "slurm_partition": "pool=",
+		"retry": "use restart: on-failure:3"} {
 		if got := taskLevel.hintFor(key); !strings.Contains(got, want) {
 			t.Errorf("%s: %s", key, got)
-		}
-	}
-}
-
-func TestFindSrun(t *testing.T) {
-	for script, want := range map[string]int{
-		"# don't\nsrun train &\nwait": 2, "for i in 1 2; do A=1 /usr/bin/srun train >log 2>&1 & done": 1, "time srun \\\n train": 1,
-		"\nRUN=\"srun -n 1\"\n$RUN train": 2, "# srun train": 0, "echo 'a; srun b'": 0, "train --launcher srun --x=srun": 0,
-		"srun a 2>&1 ||\n a": 0, "srun a || { echo local; a; }": 0, "srun a || a\nsrun b": 2, "srun a || srun a": 1, "srun a & b || c": 1,
-		"srun a || true": 1, "srun a || echo failed; b": 1, "srun a || { echo failed; exit 1; } &": 1, "srun a || status=$?": 1,
-	} {
-		if got, _ := findSrun(script); got != want {
-			t.Errorf("%q: line %d, want %d", script, got, want)
 		}
 	}
 }

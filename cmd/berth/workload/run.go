@@ -160,7 +160,7 @@ func (r *runFlags) run(ctx context.Context, a *cli.App, cl *client.Client, name 
 	noteForeignVariables(a, shellLine(command), r.request.Env)
 	noteUnusedValues(a, &r.request, command)
 	r.noteMissingFiles(a, cl, command)
-	if err := cmp.Or(r.checkSrun(a, startDir, command), r.blameTemplate(r.checkTemplate(ctx, cl, command)), r.checkAwaitedTasks(ctx, cl)); err != nil {
+	if err := cmp.Or(r.blameTemplate(r.checkTemplate(ctx, cl, command)), r.checkAwaitedTasks(ctx, cl)); err != nil {
 		return err
 	}
 	if r.upload.isFromFile() {
